@@ -17,7 +17,7 @@ IMAGE    ?= kai:dev
 GO_IMAGE ?= golang:1.26
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.1
 
-.PHONY: help build run up down observe test race lint fuzz sim bench cost study servers e2e soak image image-local up-docker down-docker containers infra clean
+.PHONY: help build run up down observe test race lint fuzz sim bench cost study servers e2e soak image image-local up-docker down-docker containers kubernetes infra clean
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -96,6 +96,11 @@ down-docker: ## stop exactly those; their volumes stay, but with DATA=remove
 
 containers: ## three containers of IMAGE: start, kill, restart, cut off, check (build it with make image)
 	@IMAGE=$(IMAGE) .dev/containers
+
+kubernetes: ## the manifests on a Kubernetes of four machines, made for it on this one, with IMAGE, under load (five minutes; root and docker)
+	@mkdir -p bin
+	go test -c -o bin/e2e.test ./node/e2e
+	cd node/e2e && IMAGE=$(IMAGE) KAI_E2E=1 KAI_E2E_BIN=/kai KAI_E2E_KUBERNETES=1 ../../.dev/kubernetes ../../bin/e2e.test -test.run '^TestKubernetes$$' -test.v -test.timeout 30m
 
 infra: ## the modules for AWS, Google Cloud and Kubernetes: formats, tests, plans (terraform and its provider where they are there)
 	KAI_INFRA=1 go test ./terraform -v -count=1 -timeout 30m

@@ -70,17 +70,19 @@ func (l *ledger) insert(ctx context.Context, addrs []string, writers int, seed u
 
 func valueOf(key string) string { return "value of " + key }
 
-// verify reads every key through every node: what was acknowledged is there, what was refused is not.
+// verify reads every key through every node that runs: what was acknowledged is there, what was refused is not.
 func (l *ledger) verify(t *testing.T, c *cluster) {
+	t.Helper()
+	l.verifyThrough(t, c.live())
+}
+
+func (l *ledger) verifyThrough(t *testing.T, nodes []*node) {
 	t.Helper()
 	t.Logf("%d writes acknowledged, %d not applied, %d unknown", len(l.fates[definite]), len(l.fates[notApplied]), len(l.fates[unknown]))
 	for _, b := range l.bugs {
 		t.Error("senseless:", b)
 	}
-	for _, n := range c.nodes {
-		if _, ok := n.running(); !ok {
-			continue
-		}
+	for _, n := range nodes {
 		there, err := n.readBack(l.fates[definite])
 		if err != nil {
 			t.Errorf("node %s: %v", n.name, err)

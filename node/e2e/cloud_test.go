@@ -179,13 +179,16 @@ type fleet struct {
 }
 
 // settled: with three replicas in three zones shares depend on the zones; what counts is that those who are there hold everything.
-func (f *fleet) settled() error {
+func (f *fleet) settled() error { return holdAll(f.live(), f.partitions) }
+
+// holdAll reports why these nodes do not hold three replicas of each partition, or why not all that are ready say so.
+func holdAll(nodes []*node, partitions int) error {
 	running := map[string]bool{}
-	for _, n := range f.live() {
+	for _, n := range nodes {
 		running[n.admin()] = true
 	}
 	ready := 0
-	for _, n := range f.live() {
+	for _, n := range nodes {
 		if ok, _ := n.readyz(); !ok {
 			continue // it has not joined
 		}
@@ -201,7 +204,7 @@ func (f *fleet) settled() error {
 			}
 			held += o.Partitions
 		}
-		if st.Moving > 0 || held != 3*f.partitions {
+		if st.Moving > 0 || held != 3*partitions {
 			return fmt.Errorf("node %s: %d partitions move, %d replicas are held", n.name, st.Moving, held)
 		}
 	}

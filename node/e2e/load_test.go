@@ -61,6 +61,13 @@ const enough = 200
 // through every node that serves: their histories fit an order, all that was acknowledged is there.
 func (l *load) verify(t *testing.T, c *cluster) {
 	t.Helper()
+	l.finish(t)
+	c.mustServe()
+	l.verifyThrough(t, c.live())
+}
+
+func (l *load) finish(t *testing.T) {
+	t.Helper()
 	eventually(t, slow, "the clients have heard enough to show something", func() error {
 		if ops, sets := l.h.count(definite), l.ledger.count(definite); ops < enough || sets < enough {
 			return fmt.Errorf("%d and %d definite replies, and %d of each are wanted: the cluster hardly served", ops, sets, enough)
@@ -68,9 +75,12 @@ func (l *load) verify(t *testing.T, c *cluster) {
 		return nil
 	})
 	l.stop()
-	c.mustServe()
+}
+
+func (l *load) verifyThrough(t *testing.T, nodes []*node) {
+	t.Helper()
 	l.addrs = nil
-	for _, n := range c.live() {
+	for _, n := range nodes {
 		l.addrs = append(l.addrs, n.client())
 	}
 	answered, want := l.readAll(), len(l.h.byKey())*len(l.addrs)
@@ -78,5 +88,5 @@ func (l *load) verify(t *testing.T, c *cluster) {
 	if answered < want {
 		t.Errorf("%d of %d reads were answered", answered, want)
 	}
-	l.ledger.verify(t, c)
+	l.ledger.verifyThrough(t, nodes)
 }

@@ -45,7 +45,7 @@ spec:
                 matchLabels: { app.kubernetes.io/name: kai }
       containers:
         - name: kai
-          image: kai:dev # yours, with a tag of its own: kustomize edit set image kai=…
+          image: kai:dev # yours, with a tag of its own: kustomize edit set image kai:dev=…
           ports:
             - { name: memcache, containerPort: 11211 }
             - { name: peers, containerPort: 11212 }
