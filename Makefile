@@ -13,11 +13,12 @@ FUZZTIME ?= 10s
 SEEDS    ?= 1000
 RECORDS  ?= 1000000
 BENCH    ?= compare -kai bin/kai
+DURABILITY ?= always
 IMAGE    ?= kai:dev
 GO_IMAGE ?= golang:1.26
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.1
 
-.PHONY: help build run up down observe test race lint fuzz sim bench cost study servers e2e soak image image-local up-docker down-docker containers kubernetes infra clean
+.PHONY: help build run up down observe test race lint fuzz sim bench floor cost study servers e2e soak image image-local up-docker down-docker containers kubernetes infra clean
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -61,6 +62,11 @@ sim: ## the simulated cluster, SEEDS=1000 histories checked for linearizability
 bench: build ## load generator: Kai beside memcached (BENCH="run -h" and BENCH="compare -h" list its flags)
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
 	bin/kaibench $(BENCH)
+
+floor: ## Kai and memcached beside a program with Kai's messages and syncs alone: what this machine allows (Linux; DURABILITY=always)
+	$(GOBUILD) -o bin/kaifloor ./node/cmd/kaifloor
+	$(MAKE) bench BENCH="compare -rounds 20 -anew 4 -wake 1500ms -duration 1s -shares 25 \
+	  -systems memcached,kai-1-$(DURABILITY),kai-1-$(DURABILITY)-floor,kai-3-$(DURABILITY),kai-3-$(DURABILITY)-floor"
 
 cost: ## what telemetry costs a request, held to its limits (a minute; on a machine that does nothing else)
 	KAI_COST=1 go test ./node ./node/quorum ./node/memcache -run TestCost -v -count=1 -p 1

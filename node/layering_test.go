@@ -40,6 +40,7 @@ var rooms = map[string][]string{
 	"node/e2e":          {everything},
 	"node/cmd/kai":      {everything, "telemetry"},
 	"node/cmd/kaibench": {everything},
+	"node/cmd/kaifloor": {"node/rawio", "node/ring"},
 	"node/cmd/kaistudy": {everything},
 }
 

@@ -20,6 +20,7 @@ type plan struct {
 	load    Load // of every cell, but for targets, depth and rate
 	kai     string
 	earlier string // another build
+	floor   string // kaifloor
 	dir     string
 	systems []string
 	depths  []int
@@ -97,6 +98,7 @@ func parsePlan(args []string, note io.Writer) (*plan, error) {
 	fs := flag.NewFlagSet("kaibench compare", flag.ContinueOnError)
 	loadFlags(fs, &p.load)
 	fs.StringVar(&p.kai, "kai", "bin/kai", "path of the kai binary")
+	fs.StringVar(&p.floor, "floor", "bin/kaifloor", "path of kaifloor, of systems named kai-3-always"+floor+" and the like: what Kai's messages and syncs alone cost on this machine")
 	fs.StringVar(&p.earlier, "earlier", "bin/kai-earlier", "path of another build, of systems named kai-3-interval"+earlier+" and the like: what a change is worth is the ratio to it")
 	fs.StringVar(&p.dir, "dir", os.TempDir(), "where the systems keep their data while they run: the disk that is measured")
 	fs.IntVar(&p.rounds, "rounds", 3, "rounds; each measures every system once per column, in turn")
@@ -116,7 +118,7 @@ func parsePlan(args []string, note io.Writer) (*plan, error) {
 	p.systems = strings.Split(*systems, ",")
 	for _, s := range p.systems {
 		if !known(s) {
-			return nil, usagef("-systems: %q is none of %s, perhaps with %s or %s behind a Kai's", s, strings.Join(systemNames(), ","), untraced, earlier)
+			return nil, usagef("-systems: %q is none of %s, perhaps with %s, %s or %s behind a Kai's", s, strings.Join(systemNames(), ","), untraced, earlier, floor)
 		}
 	}
 	ds, err := numbers("depths", *depths)
@@ -215,6 +217,9 @@ func (p *plan) measure(ctx context.Context, r *report, note io.Writer) error {
 func (p *plan) binary(name string) string {
 	if strings.HasSuffix(strings.TrimSuffix(name, untraced), earlier) {
 		return p.earlier
+	}
+	if strings.HasSuffix(name, floor) {
+		return p.floor
 	}
 	return p.kai
 }

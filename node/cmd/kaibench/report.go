@@ -232,7 +232,7 @@ func (c Check) String() string {
 	if c.What == whatP99 {
 		sign = "≤"
 	}
-	return fmt.Sprintf("%s  %-14s  %-12s  %s %.2f ± %.2f × that of %s, must be %s %.2f", word, c.System, c.Column, c.What, c.Got, c.Error, c.Base, sign, c.Limit)
+	return fmt.Sprintf("%s  %-20s  %-12s  %s %.2f ± %.2f × that of %s, must be %s %.2f", word, c.System, c.Column, c.What, c.Got, c.Error, c.Base, sign, c.Limit)
 }
 
 const (
@@ -267,9 +267,10 @@ func (r *report) check() {
 	for _, w := range r.Rows {
 		if strings.HasPrefix(w.Column, "depth") {
 			hold(w, w.System+untraced, whatOps, ops, 0.97)
+			hold(w, w.System+floor, whatOps, ops, 0)
 		}
 		hold(w, w.System+earlier, whatOps, ops, 0)
-		if w.System == memcachedName || plain(w.System) != w.System {
+		if w.System == memcachedName || plain(w.System) != strings.TrimSuffix(w.System, floor) { // a floor shows whether the machine allows a threshold
 			continue
 		}
 		kind := w.System[:len("kai-1")]

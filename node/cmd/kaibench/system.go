@@ -88,8 +88,14 @@ const untraced = "-untraced"
 // earlier ends the name of a Kai of another build, for instance the one before a change.
 const earlier = "-earlier"
 
+// floor ends the name of what stands in for a Kai, with its messages and syncs and nothing else: node/cmd/kaifloor.
+const floor = "-floor"
+
 // plain is the name without what is special about the system.
 func plain(name string) string {
+	if kai, ok := strings.CutSuffix(name, floor); ok {
+		return kai
+	}
 	return strings.TrimSuffix(strings.TrimSuffix(name, untraced), earlier)
 }
 
@@ -253,6 +259,9 @@ func missing(name, kai string) string {
 		return ""
 	}
 	if _, err := os.Stat(kai); errors.Is(err, os.ErrNotExist) {
+		if strings.HasSuffix(name, floor) {
+			return kai + " does not exist: build it (go build -o bin/kaifloor ./node/cmd/kaifloor) or name it with -floor"
+		}
 		return kai + " does not exist: build it (go build -o bin/kai ./node/cmd/kai) or name it with -kai"
 	}
 	return ""
