@@ -63,7 +63,7 @@ bench: build ## load generator: Kai beside memcached (BENCH="run -h" and BENCH="
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
 	bin/kaibench $(BENCH)
 
-floor: ## Kai and memcached beside a program with Kai's messages and syncs alone: what this machine allows (Linux; DURABILITY=always)
+floor: ## Kai and memcached beside a program with Kai's messages and syncs alone: what this machine allows (17 minutes; Linux; DURABILITY=always)
 	$(GOBUILD) -o bin/kaifloor ./node/cmd/kaifloor
 	$(MAKE) bench BENCH="compare -rounds 20 -anew 4 -wake 1500ms -duration 1s -shares 25 \
 	  -systems memcached,kai-1-$(DURABILITY),kai-1-$(DURABILITY)-floor,kai-3-$(DURABILITY),kai-3-$(DURABILITY)-floor"
