@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
+	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -79,7 +80,7 @@ type Options struct {
 	// Tick is how often to look for something to do.
 	Tick   time.Duration
 	Logger *slog.Logger
-	// Without switches safety rules off. Only the simulator sets it.
+	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
 	Without Rule
 }
 
@@ -141,7 +142,7 @@ func NewMover(o Options) *Mover {
 // askPause is how long a node that has not pulled is left alone, at first.
 const askPause = 5 * time.Millisecond
 
-func (m *Mover) has(r Rule) bool { return m.o.Without&r == 0 }
+func (m *Mover) has(r Rule) bool { return !mutant.Disables(m.o.Without, r) }
 
 // Run looks for something to do until ctx ends, and returns when all it began has ended.
 func (m *Mover) Run(ctx context.Context) error {

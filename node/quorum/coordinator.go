@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -73,7 +74,7 @@ type Options struct {
 	Hinter Hinter
 	// Flights, if not nil, keeps what became of requests that were slow, failed, or found replicas that differ.
 	Flights *flight.Recorder
-	// Without switches safety rules off. Only the simulator sets it.
+	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
 	Without Rule
 }
 
@@ -144,7 +145,7 @@ func (c *Coordinator) ownSlot() uint16 { return uint16(c.slot.Load()) }
 // Counters returns the coordinator's counters.
 func (c *Coordinator) Counters() *Counters { return &c.counters }
 
-func (c *Coordinator) has(r Rule) bool { return c.opts.Without&r == 0 }
+func (c *Coordinator) has(r Rule) bool { return !mutant.Disables(c.opts.Without, r) }
 
 // group finds the partition of a hash and its group; nil before the cluster is founded.
 func (c *Coordinator) group(hash uint64) (ring.Partition, *Group) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -138,7 +139,7 @@ func (r *Repairer) purgeItems(p ring.Partition, c ring.Configuration, dead messa
 	}
 	votes := make([]int, count)
 	need := len(c.Members)
-	if r.o.Without&RulePurgeAll != 0 {
+	if mutant.Disables(r.o.Without, RulePurgeAll) {
 		need = need/2 + 1
 	}
 	for _, reply := range r.askAll(c.Members, q) {

@@ -59,7 +59,7 @@ type Options struct {
 	// most: 9 makes it use a tenth of the time.
 	Rest   int
 	Logger *slog.Logger
-	// Without switches safety rules off. Only the simulator sets it.
+	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
 	Without Rule
 }
 

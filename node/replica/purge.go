@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -67,7 +68,7 @@ func (r *Replica) raisePurgeFence(p ring.Partition, f record.Ballot) error {
 	defer func() { <-r.purges.raising }()
 	old := r.PurgeFence(p)
 	f = record.Ballot{Epoch: max(f.Epoch, old.Epoch), Stamp: max(f.Stamp, old.Stamp)}
-	if f == old || r.opts.Without&RulePurgeFence != 0 {
+	if f == old || mutant.Disables(r.opts.Without, RulePurgeFence) {
 		return nil // in force, and so durable: who raised it held the lock until then
 	}
 	r.purges.fences[p].Store(&f)
@@ -148,7 +149,7 @@ func (r *Replica) purgeItems(call *message.Call, f record.Ballot) {
 		}
 	}
 	fence := r.PurgeFence(call.Partition)
-	if r.opts.Without&RulePurgeFence != 0 {
+	if mutant.Disables(r.opts.Without, RulePurgeFence) {
 		fence = f
 	}
 	w := &purging{}

@@ -66,7 +66,7 @@ type Options struct {
 	// Wall tells the time that ballots are held against.
 	Wall   func() time.Time
 	Logger *slog.Logger
-	// Without switches safety rules off. Only the simulator sets it.
+	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
 	Without Rule
 }
 
