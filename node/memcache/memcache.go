@@ -71,6 +71,8 @@ type Options struct {
 	Expiration bool
 	// FlushAll allows flush_all (KAI_FLUSH_ALL).
 	FlushAll bool
+	// Order selects which pipelined commands may run concurrently (KAI_PIPELINE_ORDER).
+	Order Order
 	// DrainTimeout bounds how long Serve waits, once its context has ended, for clients that do not
 	// take their answers; 0 means 5 s. It should exceed the Store's request timeout, or answers to
 	// requests in flight may come too late to be sent.
@@ -114,6 +116,7 @@ type Server struct {
 
 	// unheardAt is when the log last told of a refusal that its client did not want to hear, in Unix seconds.
 	unheardAt atomic.Int64
+	refused   [numCauses]atomic.Uint64
 
 	mu     sync.Mutex
 	conns  map[*conn]struct{}
