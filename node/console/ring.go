@@ -26,6 +26,8 @@ const (
 	// NodeFull has a disk that is full, or hangs: it keeps what it holds, and is given nothing.
 	NodeFull = "full"
 	NodeDead = "dead"
+	// NodeLeft announced its shutdown before it stopped. Partitions that it still holds are replaced as for a dead node.
+	NodeLeft = "left"
 )
 
 // RingNode is one node's part of the ring.

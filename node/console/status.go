@@ -36,6 +36,18 @@ type Status struct {
 	Backup *Backup `json:"backup,omitempty"`
 	// Links are the connections to other nodes, sorted by node.
 	Links []Link `json:"links,omitempty"`
+	// SingleZoneQuorum counts the partitions that would lose their quorum with one zone. It is 0 without zones.
+	SingleZoneQuorum int `json:"single_zone_quorum,omitempty"`
+	// Refusals lists the causes for which this node has refused client requests since it started.
+	Refusals []RefusalCount `json:"refusals,omitempty"`
+}
+
+// RefusalCount is the number of client requests refused for one cause.
+type RefusalCount struct {
+	Cause string `json:"cause"`
+	Count uint64 `json:"count"`
+	// Fix tells the operator what to change.
+	Fix string `json:"fix"`
 }
 
 // Backup says how the snapshots get on.
