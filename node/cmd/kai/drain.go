@@ -151,7 +151,7 @@ func left(got console.Drain, ring console.Ring) string {
 	line := number(got.Partitions, "partition", "partitions") + " left"
 	if got.Reason != "" {
 		line += "; nobody can take them: " + got.Reason
-	} else if more := progress(ring.Transfer); len(more) == 3 {
+	} else if more := transferLines(ring.Transfer); len(more) == 3 {
 		line += fmt.Sprintf(", %s, %s", more[1], more[2])
 	}
 	return line

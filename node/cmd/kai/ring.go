@@ -107,7 +107,7 @@ func (w ringWatch) show(r console.Ring, err error, first bool) {
 	case !w.a.terminal && err != nil:
 		p.line(now.Format(time.TimeOnly) + "  " + err.Error())
 	case !w.a.terminal:
-		p.line(now.Format(time.TimeOnly) + "  moving: " + strings.Join(progress(r.Transfer), ", "))
+		p.line(now.Format(time.TimeOnly) + "  moving: " + strings.Join(transferLines(r.Transfer), ", "))
 	default:
 		var b strings.Builder
 		screen := printer{&b, p.colour}
@@ -189,7 +189,7 @@ func (p printer) ring(r console.Ring, now time.Time) {
 	}
 	facts = append(facts, [2]string{"under-replicated", p.underReplicated(r.UnderReplicated)})
 	facts = append(facts, p.generations(r.Lost, r.Recoveries)...)
-	for i, line := range progress(r.Transfer) {
+	for i, line := range transferLines(r.Transfer) {
 		facts = append(facts, [2]string{[]string{"moving", "rate", "time left"}[i], line})
 	}
 	if c.ID == "" {
@@ -198,8 +198,8 @@ func (p printer) ring(r console.Ring, now time.Time) {
 	p.facts(facts)
 }
 
-// progress is what moves, at which rate, and for how long.
-func progress(t console.Transfer) []string {
+// transferLines says what moves, at which rate, and for how long.
+func transferLines(t console.Transfer) []string {
 	if t.Moving+t.Planned == 0 {
 		return []string{"no partition"}
 	}

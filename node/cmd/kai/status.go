@@ -135,7 +135,7 @@ func moving(s console.Status) string {
 	if s.Moving > 0 && s.Transfer.Moving+s.Transfer.Planned == 0 { // a node of an earlier build
 		return fmt.Sprintf("%d partitions", s.Moving)
 	}
-	return strings.Join(progress(s.Transfer), "; ")
+	return strings.Join(transferLines(s.Transfer), "; ")
 }
 
 // link says how the answering node is linked to another.
