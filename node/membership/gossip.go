@@ -15,7 +15,7 @@ import (
 	"kai/node/ring"
 )
 
-// gossipConfig is memberlist's configuration, measured for this use (CLOUD: "Discovery"): a crash
+// gossipConfig is memberlist's configuration, measured for this use (docs/deployment.md): a crash
 // is seen by three nodes in 2 s and by fifty in 4 s, at about 100 B/s a node when idle.
 func (m *Membership) gossipConfig() *memberlist.Config {
 	o := &m.options
@@ -26,7 +26,10 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 		c.Keyring, _ = memberlist.NewKeyring(o.Keys, o.Keys[0]) // New has checked them
 	}
 	c.Transport = o.Transport
-	if o.Transport == nil {
+	if o.Sockets != nil {
+		c.Transport = newSocketTransport(o.Sockets, m.log)
+	}
+	if c.Transport == nil {
 		bind, _ := bindAddr(o.Bind) // checked by New
 		c.BindAddr, c.BindPort = bind.Addr().String(), int(bind.Port())
 		c.AdvertisePort = c.BindPort

@@ -80,7 +80,9 @@ type Options struct {
 	Find func(context.Context) ([]string, error)
 	// Transport replaces the network; nil for sockets. Run shuts it down.
 	Transport memberlist.Transport
-	Store     FoundingStore
+	// Sockets, if not nil, are used instead of binding to Bind. Run closes them.
+	Sockets *Sockets
+	Store   FoundingStore
 	// Registry, if not nil, decides which founding counts; then all nodes must have it.
 	Registry Registry
 	// Expect is the number of nodes that found a cluster.
@@ -158,7 +160,8 @@ func (o *Options) check() error {
 	if err := o.Quorum.Check(); err != nil {
 		errs = append(errs, fmt.Errorf("membership: %w", err))
 	}
-	if o.Transport == nil {
+	fault(o.Transport != nil && o.Sockets != nil, "Transport and Sockets are both set; set only one")
+	if o.Transport == nil && o.Sockets == nil {
 		_, err := bindAddr(o.Bind)
 		fault(err != nil, "gossip listen address %q: %v", o.Bind, err)
 		bind, _ := netip.ParseAddrPort(o.Bind)

@@ -34,8 +34,15 @@ func TestLoopback(t *testing.T) {
 		if i == 2 {
 			keys = [][]byte{newer, older}
 		}
+		var sockets *Sockets
+		if i < 3 { // the third node binds its own, so both transports must interoperate
+			var err error
+			if sockets, err = Listen("127.0.0.1:0"); err != nil {
+				t.Fatal(err)
+			}
+		}
 		m, err := New(Options{
-			Self: ring.NodeInfo{Node: ring.Node{ID: nodeID(i)}, Boot: 1}, Cluster: "loop", Keys: keys,
+			Self: ring.NodeInfo{Node: ring.Node{ID: nodeID(i)}, Boot: 1}, Cluster: "loop", Keys: keys, Sockets: sockets,
 			Bind: "127.0.0.1:0", Find: find, Store: &disk{}, Expect: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2},
 			Partitions: 64, VNodes: 16, Logger: slog.New(slog.NewTextHandler(&logs{}, nil)),
 			Timing: Timing{Join: 200 * time.Millisecond, Founding: 100 * time.Millisecond},

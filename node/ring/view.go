@@ -47,6 +47,8 @@ type NodeInfo struct {
 	Full bool
 	// IgnoresFull: the node's build neither says nor heeds that; so does the release of 1 December.
 	IgnoresFull bool
+	// Left reports that a node that is not alive announced its shutdown. It is for display only.
+	Left bool
 }
 
 // View is an immutable picture of the nodes, sorted by id. Serial grows with each new view of this
