@@ -2,80 +2,158 @@ package console
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 )
 
-// Restorer is a Source that takes records of a snapshot back: then the console answers
+// Restorer is a Source that restores snapshot records. It adds a route that is guarded like those of an Operator:
 //
-//	POST /api/restore  Restoration; overwrite=true takes them over newer ones, too; the body has records, each as its key's length (2 bytes, little endian), its encoding's (4), key, encoding
+//	POST /api/restore   Restoration; overwrite=true also replaces newer records
 //
-// The POST is guarded as those of an Operator are.
+// The body is a sequence of records: key length (2 bytes, little endian), encoding length (4), key, encoding.
 type Restorer interface {
-	// MaxRecord is the longest encoding of a record that it takes, in bytes.
+	// MaxRecord is the size in bytes of the largest encoded record that Restore accepts.
 	MaxRecord() int
-	// Restore takes what next returns, until its error, which is io.EOF at the end; the slices are its own. What is there and newer stays, unless it
-	// is to be overwritten. It blocks until each is decided. After an error some may have been taken: all may be brought again.
+	// Restore writes the records that next returns until io.EOF, and owns their slices. Newer records stay unless
+	// overwrite is set. After an error some records may have been written; the request can safely be repeated.
 	Restore(ctx context.Context, overwrite bool, next func() (key, enc []byte, err error)) (Restoration, error)
 }
 
-// Restoration says what became of records of a snapshot.
-type Restoration struct {
-	// Restored were written; Newer were not, because what is there is newer, or came of them, be it a deletion; Dead are deleted or expired, and so is
-	// what was there, unless it is newer.
-	Restored int64 `json:"restored"`
-	Newer    int64 `json:"newer"`
-	Dead     int64 `json:"dead"`
+// SelectiveRestorer is a Source that supports every RestoreMode, and dry runs. It adds
+//
+//	POST /api/restore/missing             Restoration
+//	POST /api/restore/dry-run?mode=MODE   the Restoration that a restore would return
+//
+// These are separate routes because older nodes ignore unknown parameters, and would run an ordinary restore.
+type SelectiveRestorer interface {
+	Restorer
+	// RestoreWith is Restore with options.
+	RestoreWith(ctx context.Context, o RestoreOptions, next func() (key, enc []byte, err error)) (Restoration, error)
 }
 
-// Add adds another's counts.
+// RestoreMode decides which of the cluster's records a restore replaces.
+type RestoreMode string
+
+const (
+	// RestoreMerge keeps values and deletions that are at least as new as the snapshot's record.
+	RestoreMerge RestoreMode = "merge"
+	// RestoreMissing restores deleted, expired and absent keys, and keeps every live key.
+	RestoreMissing RestoreMode = "missing"
+	// RestoreOverwrite replaces newer values and deletions too.
+	RestoreOverwrite RestoreMode = "overwrite"
+)
+
+// RestoreOptions are the options of a restore request.
+type RestoreOptions struct {
+	Mode RestoreMode
+	// DryRun counts what would be restored and writes nothing.
+	DryRun bool
+}
+
+// Restoration counts the outcomes of a restore.
+type Restoration struct {
+	// Restored counts the values that were written.
+	Restored int64 `json:"restored"`
+	// Newer counts the values that were skipped in favour of the cluster's record.
+	Newer int64 `json:"newer"`
+	// Dead counts the snapshot's tombstones and expired values.
+	Dead int64 `json:"dead"`
+}
+
+// Add adds other to r.
 func (r *Restoration) Add(other Restoration) {
 	r.Restored, r.Newer, r.Dead = r.Restored+other.Restored, r.Newer+other.Newer, r.Dead+other.Dead
 }
 
-// AppendRecord appends a record as POST /api/restore takes it.
+// AppendRecord appends a record to the body of a restore request.
 func AppendRecord(b, key, enc []byte) []byte {
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(key)))
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(enc)))
 	return append(append(b, key...), enc...)
 }
 
+// RestoreWith sends records encoded by AppendRecord. A node that does not support the options writes nothing.
+func (c Client) RestoreWith(ctx context.Context, records []byte, o RestoreOptions) (r Restoration, err error) {
+	var path string
+	switch {
+	case o.DryRun:
+		path = "/api/restore/dry-run?mode=" + url.QueryEscape(string(o.Mode))
+	case o.Mode == RestoreMissing:
+		path = "/api/restore/missing"
+	default:
+		return c.Restore(ctx, records, o.Mode == RestoreOverwrite)
+	}
+	err = c.send(ctx, http.MethodPost, path, bytes.NewReader(records), &r)
+	return r, err
+}
+
 const (
-	// restoring bounds the requests that are dealt with at once; others wait.
-	restoring = 32
-	// restoreTimeout bounds one request: some thousand records on a cluster that is in trouble.
+	// maxRestores bounds the concurrent requests of one route. Further requests wait.
+	maxRestores = 32
+	// restoreTimeout bounds one request, and allows for a few thousand records on a degraded cluster.
 	restoreTimeout = 2 * time.Minute
 )
 
-func restore(mux *http.ServeMux, to Restorer) {
-	turns := make(chan struct{}, restoring)
-	mux.HandleFunc("POST /api/restore", action(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case turns <- struct{}{}:
-			defer func() { <-turns }()
-		case <-r.Context().Done():
+type recordReader = func() (key, enc []byte, err error)
+
+func restoreHandler(to Restorer) http.HandlerFunc {
+	return recordsHandler(to, func(r *http.Request, next recordReader) (Restoration, error) {
+		return to.Restore(r.Context(), r.URL.Query().Get("overwrite") == "true", next)
+	})
+}
+
+func restoreMissingHandler(to SelectiveRestorer) http.HandlerFunc {
+	return recordsHandler(to, func(r *http.Request, next recordReader) (Restoration, error) {
+		return to.RestoreWith(r.Context(), RestoreOptions{Mode: RestoreMissing}, next)
+	})
+}
+
+func restoreDryRunHandler(to SelectiveRestorer) http.HandlerFunc {
+	return recordsHandler(to, func(r *http.Request, next recordReader) (Restoration, error) {
+		mode := RestoreMode(r.URL.Query().Get("mode"))
+		switch mode {
+		case "":
+			mode = RestoreMerge
+		case RestoreMerge, RestoreMissing, RestoreOverwrite:
+		default:
+			return Restoration{}, fmt.Errorf("unknown mode %q: must be merge, missing or overwrite", mode)
+		}
+		return to.RestoreWith(r.Context(), RestoreOptions{Mode: mode, DryRun: true}, next)
+	})
+}
+
+// recordsHandler streams the records of a request to consume.
+func recordsHandler(to Restorer, consume func(*http.Request, recordReader) (Restoration, error)) http.HandlerFunc {
+	slots := semaphore.NewWeighted(maxRestores)
+	return func(w http.ResponseWriter, r *http.Request) {
+		if slots.Acquire(r.Context(), 1) != nil {
 			return
 		}
-		until := time.Now().Add(restoreTimeout)
+		defer slots.Release(1)
+		deadline := time.Now().Add(restoreTimeout)
 		c := http.NewResponseController(w)
-		_ = c.SetReadDeadline(until) // who cannot do it keeps the server's
-		_ = c.SetWriteDeadline(until)
+		_ = c.SetReadDeadline(deadline) // if unsupported, the server's deadlines apply
+		_ = c.SetWriteDeadline(deadline)
 		body := bufio.NewReaderSize(r.Body, 64<<10)
-		done, err := to.Restore(r.Context(), r.URL.Query().Get("overwrite") == "true", func() (key, enc []byte, err error) { return nextRecord(body, to.MaxRecord()) })
+		done, err := consume(r, func() (key, enc []byte, err error) { return nextRecord(body, to.MaxRecord()) })
 		if err != nil {
 			refuse(w, http.StatusConflict, err)
 			return
 		}
 		answer(w, http.StatusOK, done)
-	}))
+	}
 }
 
-// nextRecord reads a record; io.EOF only between two.
+// nextRecord reads a record. It returns io.EOF only at a record boundary.
 func nextRecord(r io.Reader, limit int) (key, enc []byte, err error) {
 	var h [6]byte
 	if n, err := io.ReadFull(r, h[:]); n == 0 && errors.Is(err, io.EOF) {
@@ -85,7 +163,7 @@ func nextRecord(r io.Reader, limit int) (key, enc []byte, err error) {
 	}
 	n, m := int(binary.LittleEndian.Uint16(h[:])), int(binary.LittleEndian.Uint32(h[2:]))
 	if m > limit {
-		return nil, nil, fmt.Errorf("a record of %d bytes, more than the %d that KAI_MAX_VALUE_BYTES of this node allows", m, limit)
+		return nil, nil, fmt.Errorf("a record of %d bytes exceeds the limit of %d: raise KAI_MAX_VALUE_BYTES", m, limit)
 	}
 	b := make([]byte, n+m)
 	if _, err := io.ReadFull(r, b); err != nil {
