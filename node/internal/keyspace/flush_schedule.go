@@ -1,0 +1,133 @@
+package keyspace
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"kai/node/record"
+)
+
+// As in memcached, each flush_all replaces a pending delayed one. Behind a load balancer the two may reach different
+// nodes, so every flush_all first writes a random token to one replicated register. A delayed flush runs only if
+// the register still holds its token. The timer itself lives in the process that received the command.
+
+// flushRegister is the register's key. Its length makes it internal: clients cannot name it, and neither flush_all
+// nor a restore touches it.
+var flushRegister = []byte("latest flush_all" + strings.Repeat(".", record.MaxInternalKey))[:record.MaxInternalKey]
+
+// registerTries gives the register's partition about ten seconds to become available, like any other partition.
+const registerTries = 8
+
+// flushSchedule holds this node's pending delayed flush.
+type flushSchedule struct {
+	// lock keeps pending in the order of the register's writes. It is also held while a delayed flush runs, so that
+	// a later flush_all is not acknowledged before that has finished. It is a channel so that waiters can give up.
+	lock    chan struct{}
+	pending atomic.Pointer[delayedFlush]
+	changed chan struct{}
+}
+
+type delayedFlush struct {
+	due   time.Time
+	token string
+}
+
+func newFlushSchedule() flushSchedule {
+	return flushSchedule{lock: make(chan struct{}, 1), changed: make(chan struct{}, 1)}
+}
+
+func (s *flushSchedule) locked(ctx context.Context, f func() error) error {
+	select {
+	case s.lock <- struct{}{}:
+		defer func() { <-s.lock }()
+		return f()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// FlushAll deletes every key, now or after delay, and cancels any delayed flush that is pending in the cluster.
+// Each deletion is linearizable, but together they are not atomic.
+func (k *Keyspace) FlushAll(ctx context.Context, delay time.Duration) error {
+	next := &delayedFlush{due: time.Now().Add(delay), token: rand.Text()}
+	err := k.schedule.locked(ctx, func() error {
+		if _, err := k.useRegister(ctx, record.Op{Kind: record.Set, Value: []byte(next.token)}); err != nil {
+			return fmt.Errorf("flush_all not started: %w", err)
+		}
+		if delay <= 0 {
+			next = nil
+		}
+		k.schedule.pending.Store(next)
+		select {
+		case k.schedule.changed <- struct{}{}:
+		default:
+		}
+		return nil
+	})
+	if err != nil || delay > 0 {
+		return err
+	}
+	return k.flush(ctx)
+}
+
+// Run executes delayed flushes until ctx ends. It always returns nil.
+func (k *Keyspace) Run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		var due <-chan time.Time
+		pending := k.schedule.pending.Load()
+		if pending != nil {
+			due = time.After(time.Until(pending.due))
+		}
+		select {
+		case <-ctx.Done():
+		case <-k.schedule.changed:
+		case <-due:
+			if err := k.schedule.locked(ctx, func() error { return k.flushIfLatest(ctx, pending) }); err != nil {
+				k.opts.Logger.Error("delayed flush_all failed; send it again", "error", err)
+			}
+		}
+	}
+	if pending := k.schedule.pending.Load(); pending != nil {
+		k.opts.Logger.Warn("delayed flush_all cancelled because the node is stopping; send it again if it is needed",
+			"due", pending.due)
+	}
+	return nil
+}
+
+func (k *Keyspace) flushIfLatest(ctx context.Context, f *delayedFlush) error {
+	if !k.schedule.pending.CompareAndSwap(f, nil) {
+		return nil
+	}
+	latest, err := k.useRegister(ctx, record.Op{Kind: record.Get})
+	if err != nil {
+		return fmt.Errorf("cannot check whether a later flush_all replaced it: %w", err)
+	}
+	if latest != f.token {
+		k.opts.Logger.Info("delayed flush_all was replaced by a later one")
+		return nil
+	}
+	return k.flush(ctx)
+}
+
+// useRegister runs op on the flush register and returns the value that it read, if any.
+func (k *Keyspace) useRegister(ctx context.Context, op record.Op) (value string, err error) {
+	s := k.Session()
+	defer s.Close()
+	op.Key = flushRegister
+	r := retrier{keys: k, execute: s.Execute, tries: registerTries}
+	err = r.decide(ctx, []record.Op{op}, func(_ record.Op, result record.Result, _ bool) error {
+		if result.Status == record.Corrupt {
+			return fmt.Errorf("the flush_all register is corrupt: %s", result.Detail)
+		}
+		value = string(result.Value)
+		return nil
+	})
+	if err == nil && op.Mutates() {
+		err = r.awaitInFlight(ctx)
+	}
+	return value, err
+}

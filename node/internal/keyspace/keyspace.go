@@ -1,0 +1,120 @@
+// Package keyspace is a node's one entry point for key operations: client sessions, mutations forwarded by peers,
+// flush_all and restores. All of them pass the same write gate, so a node that is being sealed starts no writes.
+package keyspace
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"kai/node/console"
+	"kai/node/internal/cluster"
+	"kai/node/memcache"
+	"kai/node/message"
+	"kai/node/ring"
+)
+
+// Gate decides whether the node accepts writes.
+type Gate interface {
+	// Closed reports whether writes are refused. It is called for every batch and must be cheap.
+	Closed() bool
+	// State says why the gate is closed.
+	State() console.SealState
+}
+
+// Options are the dependencies that exist before the cluster does. Gate is required.
+type Options struct {
+	Self ring.NodeID
+	Gate Gate
+	// MaxValueBytes and Expiration limit restored records as they limit client writes.
+	MaxValueBytes int
+	Expiration    bool
+	// Wall decides which restored records have expired. The default is time.Now.
+	Wall   func() time.Time
+	Logger *slog.Logger
+}
+
+// Cluster holds the dependencies that exist once the cluster is bootstrapped.
+type Cluster struct {
+	Partitions int
+	Quorum     ring.Quorum
+	// Session and Forwarded are the coordinator's methods of the same names.
+	Session   func() memcache.Session
+	Forwarded func(*message.Call)
+	Table     interface {
+		Configuration(ring.Partition) ring.Configuration
+	}
+	Peers cluster.Peers
+	// Scan visits, in key order, the local records of a partition whose keys are greater than after.
+	Scan func(p ring.Partition, after []byte, visit func(key, enc []byte) error) error
+}
+
+// Keyspace implements memcache.Store and console.Restorer. It is safe for concurrent use.
+type Keyspace struct {
+	opts     Options
+	cluster  atomic.Pointer[Cluster]
+	schedule flushSchedule
+}
+
+var (
+	_ memcache.Store            = (*Keyspace)(nil)
+	_ console.Restorer          = (*Keyspace)(nil)
+	_ console.SelectiveRestorer = (*Keyspace)(nil)
+)
+
+// New returns a Keyspace that refuses every operation until Attach is called. It starts nothing.
+func New(opts Options) *Keyspace {
+	if opts.Wall == nil {
+		opts.Wall = time.Now
+	}
+	if opts.Logger == nil {
+		opts.Logger = slog.New(slog.DiscardHandler)
+	}
+	return &Keyspace{opts: opts, schedule: newFlushSchedule()}
+}
+
+// Attach starts serving c, including on sessions that are already open.
+func (k *Keyspace) Attach(c Cluster) { k.cluster.Store(&c) }
+
+// Send answers a peer's Mutate or Flush request. It does not block.
+func (k *Keyspace) Send(call *message.Call) {
+	switch c := k.cluster.Load(); {
+	case c == nil || k.opts.Gate.Closed():
+		call.Reply.Status = message.NotVoting
+		call.Completion.Done(call)
+	case call.Kind == message.Flush:
+		go k.serveFlush(context.Background(), c, call.Keep()) // bounded by the request's timeout
+	default:
+		c.Forwarded(call)
+	}
+}
+
+var (
+	errSealing = errors.New("this cluster is being sealed")
+	errEnded   = errors.New("this cluster has ended")
+)
+
+// refusal explains a closed gate.
+func (k *Keyspace) refusal() error {
+	if k.opts.Gate.State() == console.SealEnded {
+		return errEnded
+	}
+	return errSealing
+}
+
+// writable returns the cluster, or the reason why writes are refused.
+func (k *Keyspace) writable() (*Cluster, error) {
+	c := k.cluster.Load()
+	switch {
+	case c == nil:
+		return nil, cluster.ErrNotBootstrapped
+	case k.opts.Gate.Closed():
+		return nil, k.refusal()
+	}
+	return c, nil
+}
+
+// readQuorum is the number of members of conf that together hold every acknowledged write.
+func (c *Cluster) readQuorum(conf ring.Configuration) int { return c.Quorum.For(len(conf.Members)).R }

@@ -1,0 +1,175 @@
+package keyspace
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+
+	"go.opentelemetry.io/otel/attribute"
+
+	"kai/node/console"
+	"kai/node/flight"
+	"kai/node/record"
+)
+
+const (
+	// restoreBatch and restoreBytes bound the records that one restore request has in flight.
+	restoreBatch = 512
+	restoreBytes = 1 << 20
+	// restoreTries spans about 30 seconds, because restores often run against a cluster that is still recovering.
+	restoreTries = 12
+)
+
+// errNotRestored replaces a restore's error in traces, which must not contain keys.
+var errNotRestored = errors.New("restore incomplete; the cause was reported to the caller")
+
+// recordReader returns the next record of a restore request, or io.EOF.
+type recordReader = func() (key, enc []byte, err error)
+
+// MaxRecord implements console.Restorer.
+func (k *Keyspace) MaxRecord() int { return k.opts.MaxValueBytes + record.Overhead }
+
+// Restore implements console.Restorer.
+func (k *Keyspace) Restore(ctx context.Context, overwrite bool, next recordReader) (console.Restoration, error) {
+	opts := console.RestoreOptions{Mode: console.RestoreMerge}
+	if overwrite {
+		opts.Mode = console.RestoreOverwrite
+	}
+	return k.RestoreWith(ctx, opts, next)
+}
+
+// RestoreWith implements console.SelectiveRestorer. Each record is written by an ordinary consensus round.
+func (k *Keyspace) RestoreWith(
+	ctx context.Context, opts console.RestoreOptions, next recordReader,
+) (console.Restoration, error) {
+	c, err := k.writable()
+	if err != nil {
+		return console.Restoration{}, err
+	}
+	ctx, finish := flight.Work(ctx, "restore", "", nil, attribute.String("kai.node.id", string(k.opts.Self)),
+		attribute.Bool("kai.overwrite", opts.Mode == console.RestoreOverwrite))
+	s := k.Session()
+	defer s.Close()
+	r := restore{retrier: retrier{keys: k, execute: s.Execute, tries: restoreTries}, mode: opts.Mode}
+	if opts.DryRun {
+		r.execute = predictor{c, k.opts}.execute
+	}
+	var traced error
+	if err = r.run(ctx, next); err != nil {
+		traced = errNotRestored
+	}
+	finish(traced, attribute.Bool("kai.dry_run", opts.DryRun),
+		attribute.Int64("kai.records.restored", r.counts.Restored), attribute.Int64("kai.records.newer", r.counts.Newer))
+	return r.counts, err
+}
+
+// restore is one restore request.
+type restore struct {
+	retrier
+	mode   console.RestoreMode
+	counts console.Restoration
+}
+
+func (r *restore) run(ctx context.Context, next recordReader) error {
+	for last := false; !last; {
+		ops, err := r.readBatch(next)
+		if last = errors.Is(err, io.EOF); err != nil && !last {
+			return err
+		}
+		if err := r.apply(ctx, ops); err != nil {
+			return err
+		}
+	}
+	if r.mode == console.RestoreMerge {
+		return nil // a merge that arrives late loses against any later write
+	}
+	return r.awaitInFlight(ctx)
+}
+
+// readBatch returns io.EOF along with the last batch.
+func (r *restore) readBatch(next recordReader) (ops []record.Op, err error) {
+	for size := 0; len(ops) < restoreBatch && size < restoreBytes; {
+		key, enc, err := next()
+		if err != nil {
+			return ops, err
+		}
+		op, err := r.operation(key, enc)
+		if err != nil {
+			return nil, err
+		}
+		if op.Kind == record.Bury && r.mode == console.RestoreMissing {
+			r.counts.Dead++ // this mode never deletes
+			continue
+		}
+		ops, size = append(ops, op), size+len(enc)
+	}
+	return ops, nil
+}
+
+// operation returns the mutation that restores a record. An expired record is restored as a deletion that never
+// overwrites a newer value, because a client may have renewed it.
+func (r *restore) operation(key, enc []byte) (op record.Op, err error) {
+	if len(key) == 0 || record.Internal(key) {
+		return op, fmt.Errorf("invalid key of %d bytes: keys have 1 to %d bytes", len(key), record.MaxKey)
+	}
+	var rec record.Record
+	if err := record.Decode(key, enc, &rec); err != nil {
+		return op, fmt.Errorf("key %q: %w", key, err)
+	}
+	opts := &r.keys.opts
+	op = record.Op{Kind: record.Bury, Key: key, Delta: uint64(rec.Version)}
+	live := rec.Live(uint32(opts.Wall().Unix()))
+	if r.mode == console.RestoreOverwrite && (live || rec.Kind == record.Tombstone) {
+		op.Delta = math.MaxUint64 // newer than any version
+	}
+	switch {
+	case !live:
+		return op, nil
+	case rec.Expiry != 0 && !opts.Expiration:
+		return op, fmt.Errorf("key %q has an expiry time: set KAI_EXPIRATION=true on all nodes", key)
+	case len(rec.Value) > opts.MaxValueBytes:
+		return op, fmt.Errorf("key %q has a value of %d bytes: raise KAI_MAX_VALUE_BYTES", key, len(rec.Value))
+	}
+	op.Kind, op.Value, op.Flags, op.Expiry = record.Restore, rec.Value, rec.Flags, rec.Expiry
+	if r.mode == console.RestoreMissing {
+		op.Kind, op.Delta = record.Add, 0
+	}
+	return op, nil
+}
+
+// apply runs ops and counts their outcomes. A retry may be refused merely because an earlier attempt with an unknown
+// outcome succeeded, so such keys are read back, and count as restored if they hold the snapshot's value.
+func (r *restore) apply(ctx context.Context, ops []record.Op) error {
+	var reads []record.Op
+	written := map[string]record.Op{}
+	err := r.decide(ctx, ops, func(op record.Op, result record.Result, uncertain bool) error {
+		switch {
+		case result.Status != record.Stored && result.Status != record.NotStored:
+			return fmt.Errorf("key %q: %s: %s", op.Key, result.Status, result.Detail)
+		case op.Kind == record.Bury:
+			r.counts.Dead++
+		case result.Status == record.Stored:
+			r.counts.Restored++
+		case uncertain:
+			reads, written[string(op.Key)] = append(reads, record.Op{Kind: record.Get, Key: op.Key}), op
+		default:
+			r.counts.Newer++
+		}
+		return nil
+	})
+	if err != nil || len(reads) == 0 {
+		return err
+	}
+	return r.decide(ctx, reads, func(read record.Op, result record.Result, _ bool) error {
+		op := written[string(read.Key)]
+		if result.Status == record.Found && result.Flags == op.Flags && bytes.Equal(result.Value, op.Value) {
+			r.counts.Restored++
+		} else {
+			r.counts.Newer++
+		}
+		return nil
+	})
+}

@@ -1,0 +1,68 @@
+package keyspace
+
+import (
+	"time"
+
+	"kai/node/internal/cluster"
+	"kai/node/memcache"
+	"kai/node/record"
+)
+
+// Session implements memcache.Store.
+func (k *Keyspace) Session() memcache.Session { return &session{keys: k} }
+
+// session puts the write gate in front of a coordinator session, which it opens on first use after Attach.
+type session struct {
+	keys  *Keyspace
+	inner memcache.Session
+}
+
+// Execute implements memcache.Session.
+func (s *session) Execute(ops []record.Op, results []record.Result) time.Duration {
+	if s.inner == nil {
+		c := s.keys.cluster.Load()
+		if c == nil {
+			for i := range results {
+				results[i] = unavailable(cluster.ErrNotBootstrapped)
+			}
+			return 0
+		}
+		s.inner = c.Session()
+	}
+	if s.keys.opts.Gate.Closed() {
+		return s.executeReads(ops, results)
+	}
+	return s.inner.Execute(ops, results)
+}
+
+// executeReads refuses the mutations among ops. Once the cluster has ended it refuses reads too, because the next
+// generation may already hold newer values.
+func (s *session) executeReads(ops []record.Op, results []record.Result) time.Duration {
+	why := s.keys.refusal()
+	var reads []record.Op
+	var indexes []int
+	for i := range ops {
+		if ops[i].Mutates() || why == errEnded {
+			results[i] = unavailable(why)
+			continue
+		}
+		reads, indexes = append(reads, ops[i]), append(indexes, i)
+	}
+	found := make([]record.Result, len(reads))
+	took := s.inner.Execute(reads, found)
+	for i, result := range found {
+		results[indexes[i]] = result
+	}
+	return took
+}
+
+// Close implements memcache.Session.
+func (s *session) Close() {
+	if s.inner != nil {
+		s.inner.Close()
+	}
+}
+
+func unavailable(why error) record.Result {
+	return record.Result{Status: record.Unavailable, Detail: why.Error()}
+}
