@@ -1,0 +1,121 @@
+package bootstrap
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+
+	"kai/backup"
+	"kai/node/message"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// maxInFlightBytes bounds the records that wait for the disk. A single larger record is written alone.
+const maxInFlightBytes = 32 << 20
+
+// admit reports whether this node stores a record, and if so rewrites its ballot to the first epoch in place.
+func (a *attempt) admit(key, enc []byte) (p ring.Partition, hash uint64, keep bool, err error) {
+	if record.Internal(key) {
+		return 0, 0, false, nil // a register of the previous cluster
+	}
+	if err := record.Check(key, enc); err != nil {
+		return 0, 0, false, fmt.Errorf("invalid record: %w", err) // keys are never logged
+	}
+	if dead, expires := record.Dead(enc, 0); dead && expires == 0 {
+		return 0, 0, false, nil // no older value exists for the tombstone to hide
+	}
+	hash = ring.Hash(key)
+	p = ring.PartitionOf(hash, len(a.Initial))
+	if !a.Initial[p].Has(a.Self) || !a.Table.Configuration(p).Has(a.Self) {
+		return 0, 0, false, nil
+	}
+	record.Reballot(key, enc, record.Ballot{Epoch: a.Initial[p].Epoch, Stamp: record.PeekBallot(enc).Stamp})
+	return p, hash, true, nil
+}
+
+// learnAll writes the wanted snapshot partitions through the replica, and waits until they are durable.
+func (a *attempt) learnAll(ctx context.Context, m *backup.Manifest, wanted []bool) error {
+	want := func(p int) bool { return wanted[p] }
+	// Writes outlive Read, so they do not use the sink's context.
+	err := a.Snapshots.Read(ctx, m, want, func(_ context.Context, _ int, items []backup.Item) error {
+		for _, item := range items {
+			if err := a.learn(ctx, item.Key, item.Value); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return cmp.Or(err, a.wait())
+}
+
+// wait waits for all writes and returns the first failure.
+func (a *attempt) wait() error {
+	a.writes.Wait()
+	if err := a.writeErr.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// learn starts the write of one record. It blocks while too many bytes are in flight.
+func (a *attempt) learn(ctx context.Context, key, enc []byte) error {
+	if err := a.writeErr.Load(); err != nil {
+		return *err
+	}
+	p, hash, keep, err := a.admit(key, enc)
+	if err != nil || !keep {
+		return err
+	}
+	size := int64(len(key) + len(enc))
+	w := &write{
+		attempt: a, ctx: ctx, reserved: min(size, maxInFlightBytes),
+		request: message.Request{
+			Kind: message.Accept, Partition: p, Epoch: a.Table.Configuration(p).Epoch,
+			Hash: hash, Key: key, Record: enc,
+		},
+		retry: backoff.ExponentialBackOff{InitialInterval: 5 * time.Millisecond, Multiplier: 2, MaxInterval: time.Second},
+	}
+	if err := a.inFlight.Acquire(ctx, w.reserved); err != nil {
+		return err
+	}
+	a.records.Add(1)
+	a.bytes.Add(size)
+	a.writes.Add(1)
+	w.send()
+	return nil
+}
+
+// write is a record that is not durable yet.
+type write struct {
+	attempt  *attempt
+	ctx      context.Context
+	request  message.Request
+	reserved int64
+	retry    backoff.ExponentialBackOff
+}
+
+func (w *write) send() { w.attempt.Replica.Learn(&message.Call{Request: w.request, Completion: w}) }
+
+// Done implements message.Completion. It retries a record that a busy store refused, because a new attempt would
+// only fail again near the same place.
+func (w *write) Done(call *message.Call) {
+	status := call.Reply.Status
+	if status == message.Busy && !call.Reply.NoRoom() && w.ctx.Err() == nil {
+		time.AfterFunc(w.retry.NextBackOff(), w.send)
+		return
+	}
+	if status != message.OK {
+		reason := status.String()
+		if call.Reply.NoRoom() {
+			reason = "the disk is full; free space or use a larger disk"
+		}
+		err := fmt.Errorf("cannot store a record: %s", reason)
+		w.attempt.writeErr.CompareAndSwap(nil, &err)
+	}
+	w.attempt.inFlight.Release(w.reserved)
+	w.attempt.writes.Done()
+}

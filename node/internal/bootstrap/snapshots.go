@@ -1,0 +1,87 @@
+// Package bootstrap seeds replicas from snapshots. Load loads the snapshot that a new cluster starts from. A
+// Preloader seeds a partition that moves to this node, so that peers send only what has changed since the snapshot.
+package bootstrap
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"kai/backup"
+)
+
+// Rule names a safety rule that the simulator can turn off.
+type Rule uint8
+
+const (
+	// RuleLoadBeforeVote makes an initial member finish its load before it votes.
+	RuleLoadBeforeVote Rule = 1 << iota
+	// RulePurgeFence forbids preloading a snapshot that is older than a purged tombstone.
+	RulePurgeFence
+)
+
+// Snapshots reads snapshots.
+type Snapshots interface {
+	// Open returns a snapshot's manifest, and pins the snapshot in holder's name until release is called.
+	Open(ctx context.Context, snapshot, holder string) (m *backup.Manifest, release func(), err error)
+	// Newest returns the cluster's newest complete snapshot, or nil. It is not called concurrently with itself.
+	Newest(ctx context.Context) (*backup.Manifest, error)
+	// Read passes the records of the wanted partitions to sink, which owns them.
+	Read(ctx context.Context, m *backup.Manifest, want func(partition int) bool, sink backup.Sink) error
+	// Backlog is how long a new download would wait for the rate limit.
+	Backlog() time.Duration
+}
+
+// FromBucket returns the snapshots in a bucket. It calls open for each operation and never closes the result.
+func FromBucket(open func(context.Context) (*backup.Bucket, error), clusterID string) Snapshots {
+	return &bucketSnapshots{open: open, clusterID: clusterID, known: map[string]bool{}}
+}
+
+type bucketSnapshots struct {
+	open      func(context.Context) (*backup.Bucket, error)
+	clusterID string
+	pace      atomic.Pointer[backup.Pace] // of the bucket that Newest last used
+	known     map[string]bool
+	newest    *backup.Manifest
+}
+
+func (s *bucketSnapshots) Open(ctx context.Context, snapshot, holder string) (*backup.Manifest, func(), error) {
+	b, err := s.open(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	m, err := backup.Open(ctx, b, snapshot)
+	if err != nil {
+		return nil, nil, err
+	}
+	release, err := backup.Pin(ctx, b, m, holder)
+	return m, release, err
+}
+
+func (s *bucketSnapshots) Newest(ctx context.Context) (*backup.Manifest, error) {
+	b, err := s.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.pace.Store(b.Down)
+	// Begun reports each snapshot only once, possibly together with an error.
+	_, m, err := backup.Begun(ctx, b, s.clusterID, s.known)
+	if m != nil && (s.newest == nil || m.Cut.After(s.newest.Cut)) {
+		s.newest = m
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.newest, nil
+}
+
+func (s *bucketSnapshots) Read(ctx context.Context, m *backup.Manifest, want func(int) bool, sink backup.Sink) error {
+	b, err := s.open(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = backup.Restore(ctx, b, m, want, false, sink)
+	return err
+}
+
+func (s *bucketSnapshots) Backlog() time.Duration { return s.pace.Load().Behind() }
