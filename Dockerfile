@@ -1,37 +1,43 @@
-# The image of a Kai node: one static binary, no shell, not root, the root file system read only.
+# The image of a Kai node: one static binary and CA certificates. It has no shell and does not run as root.
 #
 #   docker build -t kai .
-#   docker run -p 11211:11211 -v kai:/data --read-only --cap-drop ALL kai
+#   docker run -p 127.0.0.1:11211:11211 -v kai:/data --read-only --cap-drop ALL kai
 #
-# Where there is no network, vendor the modules first (go mod vendor) and name a local Go image.
-# For other architectures: docker buildx build --platform linux/amd64,linux/arm64 .
+# Without a network, vendor the modules first (go mod vendor) and set GO_IMAGE to a local Go image.
 
 ARG GO_IMAGE=golang:1.26
 
-FROM ${GO_IMAGE} AS build
+# Go cross-compiles, so no stage needs emulation. The classic builder does not set BUILDPLATFORM.
+FROM --platform=${BUILDPLATFORM:-linux} ${GO_IMAGE} AS base
 LABEL kai.stage=build
+RUN mkdir -p /out/data
+
+# make push replaces this stage with the binaries that it compiled on the host.
+FROM base AS build
 ARG TARGETOS
 ARG TARGETARCH
 ARG VERSION=dev
 WORKDIR /src
 COPY . .
-# The same flags as in the Makefile, so that the binary is the same, bit for bit (vendored or not, like the other).
+# The same flags as in the Makefile, so that both produce the same binary.
 RUN CGO_ENABLED=0 GOOS=${TARGETOS} GOARCH=${TARGETARCH} \
-    go build -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=${VERSION}" -o /out/kai ./node/cmd/kai \
-    && mkdir -p /out/data
+    go build -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=${VERSION}" \
+    -o /binaries/${TARGETOS}_${TARGETARCH}/kai ./node/cmd/kai
 
 FROM scratch
+ARG TARGETOS
+ARG TARGETARCH
 ARG VERSION=dev
 LABEL org.opencontainers.image.title="kai" \
       org.opencontainers.image.description="Distributed, persistent key-value store that speaks the memcache protocol" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}"
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=build /out/kai /kai
-# A new volume takes its owner from here.
-COPY --from=build --chown=65532:65532 /out/data /data
+COPY --from=base /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+COPY --from=build /binaries/${TARGETOS}_${TARGETARCH}/kai /kai
+# A new volume inherits the owner of this directory.
+COPY --from=base --chown=65532:65532 /out/data /data
 
-# In a container loopback is of no use to anybody else; who may reach the ports is decided outside.
+# Listen on all interfaces: the container network decides who can connect.
 ENV KAI_LISTEN=:11211 KAI_PEER_LISTEN=:11212 KAI_GOSSIP_LISTEN=:11213 KAI_ADMIN_LISTEN=:11214 KAI_DATA_DIR=/data
 USER 65532:65532
 VOLUME /data
