@@ -66,6 +66,7 @@ var hotPath = []struct{ name, request string }{
 	{"get-16-keys", "get" + strings.Repeat(" some-key-of-usual-length", 16) + "\r\n"},
 	{"get-pipelined-16", strings.Repeat("get some-key-of-usual-length\r\n", 16)},
 	{"set-100", "set some-key-of-usual-length 0 0 100\r\n" + strings.Repeat("v", 100) + "\r\n"},
+	{"mixed", "add a 0 0 1\r\n1\r\nget b\r\nset b 0 0 1 noreply\r\n1\r\ndelete a noreply\r\n"},
 	{"incr", "incr some-key-of-usual-length 1\r\n"},
 	{"delete", "delete some-key-of-usual-length noreply\r\n"},
 }
@@ -74,8 +75,11 @@ var hotPath = []struct{ name, request string }{
 func TestNoAllocations(t *testing.T) {
 	for _, h := range hotPath {
 		c, request := loop(100), []byte(h.request)
-		if n := testing.AllocsPerRun(100, func() { c.feed(request) }); n != 0 {
-			t.Errorf("%s: %v allocations", h.name, n)
+		for _, order := range orders {
+			c.server.opt.Order = order
+			if n := testing.AllocsPerRun(100, func() { c.feed(request) }); n != 0 {
+				t.Errorf("%s, %s: %v allocations", h.name, order, n)
+			}
 		}
 	}
 }

@@ -1,10 +1,10 @@
 package memcache
 
 import (
+	"errors"
 	"net"
-	"strings"
 	"sync/atomic"
-	"time"
+	"syscall"
 
 	"kai/node/rawio"
 	"kai/node/record"
@@ -34,6 +34,7 @@ type conn struct {
 	// swallow counts the bytes that are still to be thrown away, before the next request.
 	swallow uint64
 	get     getState
+	long    *longGet // nil unless a line longer than maxLine is being read or answered
 	// from is where in out the reply to a retrieval begins; below 0: some of it has been written.
 	from int
 	// expect estimates the bytes of a value that a get will return: see getLimit.
@@ -42,6 +43,9 @@ type conn struct {
 	held   int // about the bytes that the Store keeps until the next Execute
 	// started: the first byte has been looked at. closing: answer, then close.
 	started, closing bool
+	usesNoreply      bool  // the client has sent a noreply operation
+	retriesSpent     bool  // see retryNoreply
+	writeErr         error // of the first write that failed; nothing is written after it
 	// late: nobody waits for answers any more, and nothing more is to be asked of the Store; set by drain.
 	late atomic.Bool
 }
@@ -63,37 +67,15 @@ func (c *conn) answer(n int) bool {
 			return false
 		}
 	}
+	if c.late.Load() {
+		c.closeWith(causeShuttingDown, lineShuttingDown)
+		return false
+	}
 	if !c.flush() || c.closing {
 		return false
 	}
 	c.letGo()
 	return true
-}
-
-// slow is how long a batch takes whose replies do not wait for the next one: it may take as long, and only a write tells that the
-// client has given up.
-const slow = 100 * time.Millisecond
-
-// execute runs the parsed batch and encodes the replies. It reports false when the client is gone.
-func (c *conn) execute() bool {
-	w := c.work
-	if len(w.results) < len(w.ops) {
-		w.results = make([]record.Result, cap(w.ops))
-	}
-	results, took := w.results[:len(w.ops)], time.Duration(0)
-	if len(w.ops) > 0 {
-		if c.session == nil {
-			c.session = c.server.opt.Store.Session()
-		}
-		took = c.session.Execute(w.ops, results)
-		c.totals.latencies.add(w.ops, results, took)
-	}
-	ok := c.encode(results)
-	// References must not keep the Store's values, or a grown buffer, alive.
-	clear(results)
-	clear(w.ops)
-	w.ops, w.entries = w.ops[:0], w.entries[:0]
-	return ok && (took < slow || c.flush())
 }
 
 // keptEach is about what the Store keeps of an operation beside its value.
@@ -120,8 +102,8 @@ func (c *conn) flush() bool {
 }
 
 func (c *conn) write(b []byte) bool {
-	n, err := 0, error(nil)
-	if c.try != nil {
+	n, err := 0, c.writeErr
+	if err == nil && c.try != nil {
 		n, err = c.try.TryWrite(b)
 	}
 	if err == nil && n < len(b) {
@@ -131,22 +113,38 @@ func (c *conn) write(b []byte) bool {
 	}
 	c.counts[bytesWritten] += uint64(n)
 	c.addCounts()
-	return err == nil
+	return err == nil || c.survives(err)
 }
 
 // writeWith writes the reply buffer and v behind it, without copying v.
 func (c *conn) writeWith(v []byte) bool {
 	c.vec = [2][]byte{c.out, v}
 	c.bufs = c.vec[:]
-	n, err := c.bufs.WriteTo(c.nc)
+	n, err := int64(0), c.writeErr
+	if err == nil {
+		n, err = c.bufs.WriteTo(c.nc)
+	}
 	c.vec, c.bufs = [2][]byte{}, nil
 	c.from -= len(c.out)
 	c.out = c.out[:0]
 	c.counts[bytesWritten] += uint64(n)
-	return err == nil
+	return err == nil || c.survives(err)
+}
+
+// survives records a failed write and reports whether the connection continues without replies. It does if a client
+// that uses noreply has closed its socket: that client considers everything it sent to be done.
+func (c *conn) survives(err error) bool {
+	if c.writeErr == nil {
+		c.writeErr = err
+		c.countStall(err)
+	}
+	return c.usesNoreply && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET))
 }
 
 func (c *conn) close() {
+	if c.long != nil {
+		c.releaseLongGet()
+	}
 	c.addCounts()
 	c.linger()
 	c.nc.Close()
@@ -161,15 +159,19 @@ func (c *conn) close() {
 
 // op appends an operation to the batch and its place in the order of replies.
 func (c *conn) op(op record.Op, e entry) {
+	c.usesNoreply = c.usesNoreply || e.noreply
 	c.ops = append(c.ops, op)
 	c.entries = append(c.entries, e)
 }
 
-// say appends a fixed reply line to the batch, unless the client asked for no reply.
+// say appends a fixed reply line to the batch, and counts it if it is a refusal. With noreply the entry is empty: it
+// still separates the commands around it.
 func (c *conn) say(line string, noreply bool) {
-	if !noreply {
-		c.entries = append(c.entries, entry{text: line})
-	} else if strings.Contains(line, "ERROR") {
-		c.server.unheard(line, c.nc)
+	if k, ok := causeOf(line, noreply); ok {
+		c.refused(k, line, noreply)
 	}
+	if noreply {
+		line = ""
+	}
+	c.entries = append(c.entries, entry{text: line})
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"runtime"
 	"slices"
@@ -14,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/testwait"
 )
 
 // memcached starts Debian's memcached on a free port until the test ends, or skips.
@@ -23,27 +26,21 @@ func memcached(t testing.TB, args ...string) string {
 	if err != nil {
 		t.Skip("SKIPPED: memcached is not installed, so nothing is compared with it (apt-get install memcached)")
 	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := ln.Addr().String()
-	_, port, _ := net.SplitHostPort(addr)
-	ln.Close()
-	cmd := exec.Command(path, append([]string{"-l", "127.0.0.1", "-p", port, "-U", "0", "-u", "root"}, args...)...)
+	// With port -1 memcached binds a free port and writes it to this file.
+	portFile := filepath.Join(t.TempDir(), "port")
+	cmd := exec.Command(path, append([]string{"-l", "127.0.0.1", "-p", "-1", "-U", "0", "-u", "root"}, args...)...)
+	cmd.Env = append(os.Environ(), "MEMCACHED_PORT_FILENAME="+portFile)
 	if err := cmd.Start(); err != nil {
 		t.Skipf("SKIPPED: memcached does not start: %v", err)
 	}
 	t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
-	for range 500 {
-		if nc, err := net.Dial("tcp", addr); err == nil {
-			nc.Close()
-			return addr
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	t.Fatal("memcached does not listen")
-	return ""
+	var port string
+	testwait.Until(t, "memcached listens", func() bool {
+		text, _ := os.ReadFile(portFile)
+		_, err := fmt.Sscanf(string(text), "TCP INET: %s", &port)
+		return err == nil
+	})
+	return net.JoinHostPort("127.0.0.1", port)
 }
 
 var casNumber = regexp.MustCompile(`(?m)^(VALUE \S+ \d+ \d+) \d+\r$`)
@@ -88,7 +85,9 @@ var sameAsMemcached = []string{
 	"set a 0 0 1\r\n1\r\nflush_all\r\nget a\r\nflush_all 0\r\nflush_all noreply\r\nflush_all 0 noreply\r\nflush_all x\r\nflush_all x noreply\r\nflush_all 1 2 3\r\nflush_all -1\r\n",
 	"quit\r\nversion\r\n", "version\r\nquit noreply\r\nversion\r\n", "quitx\r\n",
 	"GET / HTTP/1.1\r\n\r\nversion\r\n", "POST / HTTP/1.0\r\nversion\r\n", "x HTTP/1.1\r\nget / HTTP/1.1\r\nset / HTTP/1.1\r\ndelete / HTTP/1.1\r\n", "delete HTTP/1\r\n",
-	strings.Repeat("x", 3000), "set " + strings.Repeat("x", 3000), strings.Repeat(" ", 3000),
+	"set a 0 0 2147483647\r\nset a 0 0 4294967295\r\nversion\r\n",
+	"set a 0 4294967295 1\r\n1\r\nget a\r\nset a 0 0 1\r\n1\r\ntouch a 4294963696\r\nget a\r\n",
+	"set a 0 0 1\r\n1\r\ngat 4294967295 a\r\nget a\r\nset a 0 0 1\r\n1\r\nflush_all 4294967295\r\nget a\r\n",
 	"stats nosuch\r\nstats noreply\r\nstats items\r\nstats sizes\r\nstats reset\r\nstats detail\r\nstats detail on\r\nstats detail off\r\nstats detail x\r\n",
 	"shutdown\r\nmz\r\nmisbehave\r\nslabs\r\nlru\r\nextstore a\r\n",
 	"set a 0 0 3\r\nabc", "get a", "set a 0 0 3\r\nabc\r\nget a", "set a 0 0 1\r",
@@ -99,7 +98,7 @@ var sameAsMemcached = []string{
 	"set a 0 0 6\r\n\r\n\x00\xffEN\r\nget a\r\n",
 }
 
-// deviations is the table of DESIGN.md: requests that Kai answers otherwise than memcached 1.6.18, on
+// deviations is the table of docs/clients.md: requests that Kai answers otherwise than memcached 1.6.18, on
 // purpose. The test fails when memcached's answer turns out to be the same.
 var deviations = []exchange{
 	{"block of a refused storage command is swallowed (as memcached since 1.6.40)",
@@ -110,11 +109,15 @@ var deviations = []exchange{
 	{"exptime beyond 32 bits is refused, not cut", "set a 0 4294967296 1\r\n1\r\n", lineBadFormat},
 	{"exptime beyond 2038 is a time, not a negative number", "set a 0 4000000000 1\r\n1\r\nget a\r\n",
 		"STORED\r\nVALUE a 0 1\r\n1\r\nEND\r\n"},
-	{"length beyond 32 bits is refused, not cut", "set a 0 0 4294967297\r\n1\r\n", lineTooLarge},
+	{"length beyond 32 bits is refused, not cut", "set a 0 0 4294967297\r\n1\r\n", lineBadFormat + lineError},
+	{"cas without its token (as memcached 1.6.45)", "cas a 0 0 7\r\nversion\r\n", lineBadFormat},
+	{"an endless line gets an error", strings.Repeat("x", 3000), lineTooLong},
+	{"an endless set gets an error", "set " + strings.Repeat("x", 3000), lineTooLong},
+	{"endless spaces get an error", strings.Repeat(" ", 3000), lineTooLong},
 	{"a too large set keeps the old value", "set a 0 0 1\r\n1\r\nset a 0 0 3000000\r\n" + strings.Repeat("x", 3000000) + "\r\nget a\r\n",
 		"STORED\r\n" + lineTooLarge + "VALUE a 0 1\r\n1\r\nEND\r\n"},
 	{"a too long key in a get does not lose earlier replies", "version\r\nget a " + longKey + "\r\n", "VERSION\r\n" + lineBadFormat},
-	{"an endless line does not lose earlier replies", "version\r\n" + strings.Repeat("x", 3000), "VERSION\r\n"},
+	{"an endless line does not lose earlier replies", "version\r\n" + strings.Repeat("x", 3000), "VERSION\r\n" + lineTooLong},
 	{"meta commands", "mn\r\nmg a\r\nms a 1\r\n1\r\n", lineError + lineError + lineError},
 	{"commands about slabs and lru", "lru mode flat\r\ncache_memlimit 64\r\nbget a\r\n", lineError + lineError + lineError},
 	{"NUL is a byte of the key", "get a\x00" + longKey + "\r\n", lineBadFormat},

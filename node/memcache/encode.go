@@ -25,49 +25,43 @@ type entry struct {
 	last    bool // of them
 }
 
-// encode appends the batch's replies to the reply buffer, and writes it out whenever it has grown
+// encode appends the replies of one group to the reply buffer, and writes it out whenever it has grown
 // long. It reports false when the client is gone.
-func (c *conn) encode(results []record.Result) bool {
-	values, size, next := 0, 0, 0
-	for i := range c.entries {
-		e := &c.entries[i]
-		if e.form == formText {
-			c.out = append(c.out, e.text...)
-		} else {
-			op, res := &c.ops[next], &results[next]
-			next++
-			c.tally(op.Kind, res.Status)
-			switch {
-			case e.form != formStatus:
-				values++
-				size += len(res.Value)
-				if e.first {
-					c.from = len(c.out)
-				}
-				if e.first || i == 0 {
-					c.undecided(c.entries[i:], results[next-1:])
-				}
-				if !c.value(op.Key, res, e) {
-					return false
-				}
-			case !e.noreply:
+func (c *conn) encode(entries []entry, ops []record.Op, results []record.Result) bool {
+	values, size := 0, 0
+	for i := range entries {
+		e, op, res := &entries[i], &ops[i], &results[i]
+		c.tally(op.Kind, res.Status)
+		if e.form == formStatus {
+			c.countFailure(res, e.noreply)
+			if !e.noreply {
 				c.out = appendStatus(c.out, res)
+			}
+		} else {
+			values++
+			size += len(res.Value)
+			if e.first {
+				c.from = len(c.out)
+			}
+			if e.first || i == 0 {
+				c.undecided(entries[i:], results[i:])
+			}
+			if !c.value(op.Key, res, e) {
+				return false
 			}
 		}
 		if len(c.out) >= flushAt && !c.flush() {
 			return false
 		}
 	}
-	if len(results) > 0 { // else the Store was not asked, and holds what it held
-		c.held = size + len(results)*keptEach
-	}
+	c.held = max(c.held, size+len(results)*keptEach)
 	c.learn(size, values)
 	return true
 }
 
-// undecided fails the retrieval whose keys in this batch begin with entries, if one of them is undecided: that must
+// undecided fails the retrieval whose keys in this group begin with entries, if one of them is undecided: that must
 // not look like a miss. Its error line is the whole reply, as memcached's are (process_get_command_err), unless
-// VALUEs of batches before have been written already: then it ends them in the place of END.
+// VALUEs of earlier groups have been written already: then it ends them in the place of END.
 func (c *conn) undecided(entries []entry, results []record.Result) {
 	for i := range entries {
 		if s := results[i].Status; s != record.Found && s != record.NotFound {

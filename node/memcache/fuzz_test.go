@@ -42,9 +42,15 @@ func converse(input []byte, cut int) string {
 	m.limit = 5000
 	m.now = func() time.Time { return time.Unix(1_800_000_000, 0) }
 	o := permissive(m)
+	o.Order = orders[cut%len(orders)] // a single client gets the same replies in every order
 	o.MaxValueBytes, o.Now = m.limit, m.now
+	return play(NewServer(o), input, cut)
+}
+
+// play runs one connection of s on the caller's goroutine and returns its replies.
+func play(s *Server, input []byte, cut int) string {
 	nc := &scripted{input: input, cut: cut}
-	c := newConn(NewServer(o), nc)
+	c := newConn(s, nc)
 	c.owner = &listening{ctx: context.Background()}
 	c.serve()
 	return nc.out.String()

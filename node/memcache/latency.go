@@ -74,7 +74,7 @@ func (l *latency) add(count uint64, each time.Duration) {
 	l.nanos.Add(count * uint64(max(each, 0)))
 }
 
-// add counts a batch: all of it took as long. Neighbours of one kind and outcome are added together.
+// add counts a group: all of it took as long. Neighbours of one kind and outcome are added together.
 func (l *latencies) add(ops []record.Op, results []record.Result, took time.Duration) {
 	var run *latency
 	count := uint64(0)
@@ -95,7 +95,7 @@ func (l *latencies) add(ops []record.Op, results []record.Result, took time.Dura
 	}
 }
 
-// Latencies emits how many operations took how long since the server was made, from when they were read to when their reply
+// Latencies emits how many operations took how long since the server was made, from when they were started to when their reply
 // was made: a count for each bucket (see LatencyBounds), not added up, and the sum in seconds. Kinds and outcomes that never were are left out, but for
 // failures of get, set and kinds that were: who looks at rates sees nothing of a counter's first value, and where one fails many do. It may be called at any time, by anyone; emit keeps no slices.
 func (s *Server) Latencies(emit func(command, outcome string, buckets []uint64, sum float64)) {

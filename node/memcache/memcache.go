@@ -1,17 +1,14 @@
 // Package memcache speaks the memcache text protocol (memcached's doc/protocol.txt) over a Store.
 //
 // A Server accepts connections; each connection is one goroutine that reads what is there, parses
-// every complete request of it into one batch, executes the batch at once, and answers with one
-// write. DESIGN.md, beside this file, walks through the loop and lists where Kai, a store, means to
-// differ from memcached, a cache.
+// every complete request of it into one batch, executes the batch in the configured Order, and answers
+// with one write. DESIGN.md walks through the loop; docs/clients.md lists the differences from memcached.
 package memcache
 
 import (
 	"context"
 	"log/slog"
-	"net"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -73,6 +70,9 @@ type Options struct {
 	FlushAll bool
 	// Order selects which pipelined commands may run concurrently (KAI_PIPELINE_ORDER).
 	Order Order
+	// RequestTimeout is the Store's request timeout; 0 means 2 s. Once commands of a batch have spent half of it
+	// failing, the later ones that ask for a reply are not tried.
+	RequestTimeout time.Duration
 	// DrainTimeout bounds how long Serve waits, once its context has ended, for clients that do not
 	// take their answers; 0 means 5 s. It should exceed the Store's request timeout, or answers to
 	// requests in flight may come too late to be sent.
@@ -81,6 +81,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Now is the clock; nil means time.Now.
 	Now func() time.Time
+	// Without turns ordering rules off for the simulator. It has no effect without the build tag "mutants".
+	Without Rule
 }
 
 func (o Options) withDefaults() Options {
@@ -92,6 +94,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.MaxConnections <= 0 {
 		o.MaxConnections = 4096
+	}
+	if o.RequestTimeout <= 0 {
+		o.RequestTimeout = 2 * time.Second
 	}
 	if o.DrainTimeout <= 0 {
 		o.DrainTimeout = 5 * time.Second
@@ -114,9 +119,8 @@ type Server struct {
 	// resetAt is what the totals were at the last stats reset.
 	resetAt [numCounters]atomic.Uint64
 
-	// unheardAt is when the log last told of a refusal that its client did not want to hear, in Unix seconds.
-	unheardAt atomic.Int64
-	refused   [numCauses]atomic.Uint64
+	refusals [numCauses]refusals
+	lines    lineBudget
 
 	mu     sync.Mutex
 	conns  map[*conn]struct{}
@@ -133,13 +137,9 @@ func NewServer(o Options) *Server {
 		conns:   make(map[*conn]struct{}),
 	}
 	s.buffers.max = max(maxLine, maxShortLine+o.MaxValueBytes+2)
-	return s
-}
-
-// unheard logs, once a minute at most, that a request with noreply was refused: its client takes it for done.
-func (s *Server) unheard(line string, client net.Conn) {
-	now, last := s.opt.Now().Unix(), s.unheardAt.Load()
-	if now-last >= 60 && s.unheardAt.CompareAndSwap(last, now) {
-		s.opt.Logger.Warn("a request with noreply was refused, so its client does not know", "refusal", strings.TrimSpace(line), "client", client.RemoteAddr().String())
+	s.lines = lineBudget{shared: make(chan struct{}, sharedChunks), overdraft: make(chan struct{}, 1)}
+	for k := range s.refusals {
+		s.refusals[k].log.Interval = time.Minute
 	}
+	return s
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/testwait"
 	"kai/node/record"
 )
 
@@ -209,13 +210,7 @@ func TestIdleReleasesValuesBehindOtherCommands(t *testing.T) {
 		}
 		return n
 	}
-	for range 200 {
-		if held() == 0 {
-			return
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	t.Errorf("the Store holds %d values of 1 MiB for an idle connection", held())
+	testwait.Until(t, "the Store holds no values", func() bool { return held() == 0 })
 }
 
 // TestUploadsGrowWithBytes: an announced length costs nothing until the bytes arrive.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/testwait"
 	"kai/node/record"
 )
 
@@ -72,6 +73,16 @@ func (s modelSession) Execute(ops []record.Op, results []record.Result) time.Dur
 		}
 	}
 	return 0
+}
+
+// waitClosed waits until the only session has ended.
+func (m *model) waitClosed(t *testing.T) {
+	t.Helper()
+	testwait.Until(t, "the connection ends", func() bool {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return m.closed == 1
+	})
 }
 
 // Stats and FlushAll make model an Admin.

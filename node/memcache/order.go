@@ -1,10 +1,14 @@
 package memcache
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+
+	"kai/node/internal/mutant"
+	"kai/node/record"
 )
 
 // Order selects which pipelined commands of one connection may run concurrently (KAI_PIPELINE_ORDER). Commands on the
@@ -42,4 +46,72 @@ func (o *Order) UnmarshalText(text []byte) error {
 	}
 	*o = Order(i)
 	return nil
+}
+
+// Rule names an ordering rule that the simulator can turn off, to show that it detects the violation.
+type Rule uint8
+
+const (
+	// RuleNoreplyAlone keeps a noreply command out of every explicit batch.
+	RuleNoreplyAlone Rule = 1 << iota
+	// RuleSameCommand ends an explicit batch at a different command.
+	RuleSameCommand
+	// RuleStrict allows no explicit batch under OrderStrict.
+	RuleStrict
+)
+
+// groupLen returns how many leading operations may be passed to the Store together: at least one. entries[0] belongs
+// to ops[0]. A command without an operation, such as version, ends the group in every mode.
+func (s *Server) groupLen(entries []entry, ops []record.Op) int {
+	without := s.opt.Without
+	switch {
+	case s.opt.Order == OrderKey:
+		return keyGroupLen(entries, ops)
+	case s.opt.Order == OrderStrict && !mutant.Disables(without, RuleStrict):
+		return 1
+	}
+	first := batchClass(ops[0].Kind, entries[0].form)
+	n := 1
+	for ; n < len(entries) && entries[n].form != formText; n++ {
+		if (entries[0].noreply || entries[n].noreply) && !mutant.Disables(without, RuleNoreplyAlone) {
+			break
+		}
+		if batchClass(ops[n].Kind, entries[n].form) != first && !mutant.Disables(without, RuleSameCommand) {
+			break
+		}
+	}
+	return n
+}
+
+// class is equal for commands that can form an explicit batch.
+type class struct {
+	kind record.OpKind
+	form form
+}
+
+func batchClass(kind record.OpKind, f form) class {
+	if kind == record.Set {
+		return class{record.Get, formValue}
+	}
+	return class{kind, f}
+}
+
+// keyGroupLen is groupLen for OrderKey. A group with a noreply command names no key twice. The Store therefore starts
+// all of it at once, and retrying that command cannot move it behind a later one on its key.
+func keyGroupLen(entries []entry, ops []record.Op) int {
+	n, noreply := 0, false
+	for ; n < len(entries) && entries[n].form != formText; n++ {
+		noreply = noreply || entries[n].noreply
+	}
+	if !noreply {
+		return n
+	}
+	for i := range n {
+		for j := range i {
+			if bytes.Equal(ops[i].Key, ops[j].Key) {
+				return i
+			}
+		}
+	}
+	return n
 }

@@ -20,13 +20,16 @@ func (c *conn) other(verb []byte, words [][]byte) {
 	case "quit":
 		c.closing = true
 	case "shutdown":
-		c.say("ERROR: shutdown not enabled\r\n", false)
+		c.unsupported("ERROR: shutdown not enabled\r\n")
+	case "", "\r":
+		c.say(lineError, false)
 	default:
 		if isHTTP(verb, words) {
+			c.refused(causeWrongProtocol, "HTTP request", false)
 			c.closing = true
 			return
 		}
-		c.say(lineError, false)
+		c.unsupported(lineError)
 	}
 }
 
@@ -67,8 +70,8 @@ func (c *conn) flushAll(words [][]byte) {
 	}
 	var delay time.Duration
 	if args := len(words); args > 1 || args == 1 && !quiet {
-		exptime, ok := parseInt(words[0])
-		if !ok || exptime > math.MaxUint32 {
+		exptime, ok := parseExptime(words[0])
+		if !ok {
 			c.say(lineBadExpiry, quiet)
 			return
 		}
@@ -81,7 +84,7 @@ func (c *conn) flushAll(words [][]byte) {
 	if admin := c.server.opt.Admin; admin == nil {
 		line = "SERVER_ERROR flush_all not available\r\n"
 	} else if err := admin.FlushAll(c.owner.ctx, delay); err != nil {
-		c.server.opt.Logger.Error("flush_all failed", "error", err)
+		c.server.opt.Logger.Error("flush_all failed; some records may remain, so repeat it", "error", err)
 		line = "SERVER_ERROR flush_all failed (outcome unknown)\r\n"
 	}
 	c.say(line, quiet)

@@ -10,7 +10,7 @@ const (
 	// maxShortLine is the length from which a line without a newline ends the connection, unless it
 	// is a retrieval (memcached's try_read_command_ascii).
 	maxShortLine = 2048
-	// maxLine bounds a retrieval's line; memcached has no bound. It holds 4,000 longest keys.
+	// maxLine is the length from which a retrieval's line moves out of the read buffer: see longGet.
 	maxLine = 1 << 20
 	// maxWords is the largest number of words memcached takes from a line (MAX_TOKENS less the
 	// terminal token). More words than this are counted as this many.
@@ -30,6 +30,11 @@ const (
 	lineNoFlush   = "CLIENT_ERROR flush_all not allowed unless KAI_FLUSH_ALL=true\r\n"
 	lineOK        = "OK\r\n"
 	lineEnd       = "END\r\n"
+
+	lineTooLong      = "CLIENT_ERROR line too long: the limit is 2048 bytes except for retrievals\r\n"
+	lineGetTooLong   = "CLIENT_ERROR line too long: the limit is 64 MiB; send fewer keys in one get\r\n"
+	lineGetBusy      = "SERVER_ERROR unavailable (not applied): too many large gets; retry or send fewer keys\r\n"
+	lineShuttingDown = "SERVER_ERROR unavailable (not applied): the node is shutting down; use another node\r\n"
 )
 
 // parse fills the batch with the complete requests in the buffer, until the batch is full, a command
@@ -50,6 +55,9 @@ func (c *conn) parse() bool {
 // next consumes one request. It reports false when that takes more bytes, or must wait until the
 // batch before it is executed.
 func (c *conn) next() bool {
+	if c.long != nil {
+		return c.readLongGet()
+	}
 	if c.swallow > 0 {
 		n := min(c.swallow, uint64(c.w-c.r))
 		c.r += int(n)
@@ -70,7 +78,14 @@ func (c *conn) next() bool {
 	end := bytes.IndexByte(have[c.scanned:], '\n')
 	if end < 0 {
 		c.scanned = len(have)
-		c.closing = overlong(have)
+		switch {
+		case overlong(have):
+			c.say(lineTooLong, false)
+			c.closing = true
+		case len(have) >= maxLine && len(c.entries) == 0: // earlier commands must not wait for memory with it
+			c.long, c.scanned = &longGet{}, 0
+			return true
+		}
 		return false
 	}
 	end += c.scanned
@@ -85,13 +100,13 @@ func (c *conn) next() bool {
 	return true
 }
 
-// overlong reports whether have, which holds no newline, is longer than the line of a request.
+// overlong reports whether have, which holds no newline, is too long and is no retrieval.
 func overlong(have []byte) bool {
 	if len(have) <= maxShortLine {
 		return false
 	}
 	line := bytes.TrimLeft(have[:maxShortLine], " ")
-	if len(have) >= maxLine || maxShortLine-len(line) > 100 {
+	if maxShortLine-len(line) > 100 {
 		return true
 	}
 	for _, verb := range []string{"get ", "gets ", "gat ", "gats "} {

@@ -26,7 +26,7 @@ func run(t *testing.T, o func(*model) Options, cases []exchange) {
 	}
 }
 
-// TestKai holds the answers in which Kai means to differ from memcached (DESIGN.md, "Deviations");
+// TestKai holds the answers in which Kai means to differ from memcached (docs/clients.md);
 // TestSameAsMemcached holds the others.
 func TestKai(t *testing.T) {
 	run(t, permissive, []exchange{
@@ -34,7 +34,11 @@ func TestKai(t *testing.T) {
 			lineBadFormat + "VERSION 1.6.27\r\n"},
 		{"flags beyond 32 bits", "set a 4294967296 0 7\r\nversion\r\nget a\r\n", lineBadFormat + lineEnd},
 		{"exptime beyond 32 bits", "set a 0 4294967296 1\r\n1\r\nget a\r\n", lineBadFormat + lineEnd},
-		{"length beyond 32 bits", "set a 0 0 4294967298\r\nversion\r\n", lineTooLarge},
+		{"length beyond 32 bits", "set a 0 0 4294967298\r\nget a\r\n", lineBadFormat + lineEnd},
+		{"impossible lengths", "set a 0 0 2147483646\r\nset a 0 0 2147483647\r\nset a 0 0 4294967295\r\n" +
+			"add a 0 0 4294967295 noreply\r\nget a\r\n", strings.Repeat(lineBadFormat, 4) + lineEnd},
+		{"greatest length", "set a 0 0 2147483645\r\nget a\r\n", lineTooLarge},
+		{"cas without its token", "cas a 0 0 7 \r\nversion\r\nget a\r\n", lineBadFormat + lineEnd},
 		{"block of a too large set keeps the old value", "set a 0 0 1\r\n1\r\nset a 0 0 1048577\r\n" +
 			strings.Repeat("x", 1<<20+1) + "\r\nget a\r\n", "STORED\r\n" + lineTooLarge + "VALUE a 0 1\r\n1\r\nEND\r\n"},
 		{"largest value", "set a 0 0 1048576\r\n" + strings.Repeat("x", 1<<20) + "\r\nget a\r\n",
@@ -66,7 +70,9 @@ func TestStoreNotCache(t *testing.T) {
 	})
 }
 
-func TestUndecided(t *testing.T) {
+func TestUndecided(t *testing.T) { eachOrder(t, testUndecided) }
+
+func testUndecided(t *testing.T, order Order) {
 	outcome := map[string]record.Result{
 		"u": {Status: record.Unavailable, Detail: "no quorum"},
 		"t": {Status: record.Unknown, Detail: "deadline"},
@@ -76,7 +82,9 @@ func TestUndecided(t *testing.T) {
 	}
 	failing := func(m *model) Options {
 		m.fail = func(op *record.Op) (record.Result, bool) { r, ok := outcome[string(op.Key)]; return r, ok }
-		return permissive(m)
+		o := permissive(m)
+		o.Order = order
+		return o
 	}
 	const (
 		u = "SERVER_ERROR unavailable (not applied): no quorum\r\n"
@@ -85,20 +93,24 @@ func TestUndecided(t *testing.T) {
 		a = "set a 0 0 1\r\n1\r\n"
 	)
 	many, large := strings.Repeat(" a", 100), strings.Repeat("x", 40_000)
+	sent := "" // of a large value that precedes the failure
+	if order == OrderStrict {
+		sent = "VALUE a 0 40000\r\n" + large + "\r\n"
+	}
 	run(t, failing, []exchange{
 		{"set", "set u 0 0 1\r\n1\r\nset t 0 0 1\r\n1\r\nset c 0 0 1\r\n1\r\nappend l 0 0 1\r\n1\r\nset n 0 0 1\r\n1\r\n",
 			u + o + c + lineTooLarge + "SERVER_ERROR internal error (outcome unknown)\r\n"},
 		{"others", "incr u 1\r\ndelete t\r\ntouch c 0\r\ncas u 0 0 1 1\r\n1\r\n", u + o + c + u},
-		{"noreply", "set u 0 0 1 noreply\r\n1\r\ndelete t noreply\r\nversion\r\n", "VERSION 1.6.27\r\n"},
+		{"noreply", "set c 0 0 1 noreply\r\n1\r\ndelete t noreply\r\nversion\r\n", "VERSION 1.6.27\r\n"},
 		{"get", "get u\r\nget t\r\ngets c\r\ngat 0 u\r\nget a\r\n", u + o + c + u + lineEnd},
 		{"get of several", a + "get a u a\r\nget t a\r\nget a\r\n",
 			"STORED\r\n" + u + o + "VALUE a 0 1\r\n1\r\nEND\r\n"},
 		{"get of many", a + "get u" + many + "\r\nget" + many + " t\r\nget a nope t\r\nversion\r\n",
 			"STORED\r\n" + u + o + o + "VERSION 1.6.27\r\n"},
 		{"get of large values", "set a 0 0 40000\r\n" + large + "\r\nversion\r\nget nope a t\r\nget a\r\n",
-			"STORED\r\nVERSION 1.6.27\r\n" + o + "VALUE a 0 40000\r\n" + large + "\r\nEND\r\n"},
+			"STORED\r\nVERSION 1.6.27\r\n" + sent + o + "VALUE a 0 40000\r\n" + large + "\r\nEND\r\n"},
 		{"get of large values, in two batches", "set a 0 0 40000\r\n" + large + "\r\nget nope nope nope nope nope nope nope a a t\r\nversion\r\n",
-			"STORED\r\nVALUE a 0 40000\r\n" + large + "\r\n" + o + "VERSION 1.6.27\r\n"},
+			"STORED\r\nVALUE a 0 40000\r\n" + large + "\r\n" + sent + o + "VERSION 1.6.27\r\n"},
 	})
 }
 
@@ -162,7 +174,8 @@ func TestExpiry(t *testing.T) {
 	c := newConn(NewServer(Options{Expiration: true, Now: func() time.Time { return time.Unix(now, 999_999_999) }}), nil)
 	for word, want := range map[string]uint32{
 		"0": 0, "-0": 0, "1": now + 1, "2592000": now + month, "2592001": 1, "-1": 1, "-99999999999": 1,
-		"1799999999": 1, "1800000000": 1, "1800000001": now + 1, "2147483648": 1 << 31, "4294967295": 1<<32 - 1,
+		"1799999999": 1, "1800000000": 1, "1800000001": now + 1, "2147483648": 1 << 31,
+		"4102444800": 4102444800, "4260211199": 4260211199, "4260211200": 1, "4294963696": 1, "4294967295": 1,
 	} {
 		if at, fault := c.expiry([]byte(word), "malformed"); at != want || fault != "" {
 			t.Errorf("%s: %d %q, want %d", word, at, fault, want)

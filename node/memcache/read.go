@@ -30,19 +30,25 @@ func (c *conn) serve() {
 const lastFor = time.Second
 
 // last answers what has arrived already, though nobody has read it, and the request that is just arriving: its client would never know what became of it. Who
-// goes on sending may do so for lastFor.
+// goes on sending may do so for lastFor; a noreply pipeline is read until DrainTimeout.
 func (c *conn) last() {
 	if c.source == nil {
 		return
 	}
 	c.nc.SetReadDeadline(time.Now().Add(lastFor))
-	_ = c.source.Serve(func() rawio.Then {
+	err := c.source.Serve(func() rawio.Then {
 		then := c.step()
 		if c.work == nil || c.late.Load() { // nothing is left, also not behind a read that has filled the buffer
 			return rawio.End
 		}
+		if c.usesNoreply {
+			c.nc.SetReadDeadline(time.Now().Add(lastFor))
+		}
 		return then
 	})
+	if errors.Is(err, os.ErrDeadlineExceeded) && c.work != nil {
+		c.closeWith(causeShuttingDown, lineShuttingDown)
+	}
 }
 
 // step reads what is there and answers it.
@@ -61,6 +67,7 @@ func (c *conn) step() rawio.Then {
 	}
 	full := n == len(c.in)-c.w
 	if err != nil || !c.answer(n) {
+		c.countStall(err)
 		return rawio.End
 	}
 	if !rawio.ShortIsAll || full || !c.trust.wait() {
@@ -90,7 +97,11 @@ func (c *conn) ready() bool {
 	if c.work == nil {
 		c.work = c.server.buffers.get()
 	}
-	return c.server.buffers.room(c.work)
+	if !c.server.buffers.room(c.work) {
+		c.closeWith(causeLineTooLong, lineTooLong)
+		return false
+	}
+	return true
 }
 
 // rest gives the buffer back if nothing is in it.

@@ -1,5 +1,17 @@
 package memcache
 
+import (
+	"errors"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"kai/node/record"
+)
+
 // cause is the reason why a request or a connection was refused.
 type cause uint8
 
@@ -38,6 +50,77 @@ var causes = [numCauses]struct{ name, fix string }{
 // refused for it since the server was created. Causes with a count of zero are included. It is safe for concurrent use.
 func (s *Server) Refusals(emit func(cause, fix string, count uint64)) {
 	for k, c := range causes {
-		emit(c.name, c.fix, s.refused[k].Load())
+		emit(c.name, c.fix, s.refusals[k].count.Load())
 	}
+}
+
+// refusals counts the refusals of one cause and limits their log lines.
+type refusals struct {
+	count   atomic.Uint64
+	resetAt atomic.Uint64 // count at the last stats reset
+	log     rate.Sometimes
+}
+
+// refused counts a refusal and logs it, at most once a minute for each cause. line is the reply, whether or not it is
+// sent. It must hold nothing that the client wrote.
+func (c *conn) refused(k cause, line string, noreply bool) {
+	r := &c.server.refusals[k]
+	total := r.count.Add(1)
+	r.log.Do(func() {
+		c.server.opt.Logger.Warn("client request refused", "cause", causes[k].name, "fix", causes[k].fix,
+			"refusal", strings.TrimSpace(line), "noreply", noreply, "client", c.nc.RemoteAddr().String(),
+			"total", total)
+	})
+}
+
+// causeOf classifies a fixed reply line. It reports false for a line that is no refusal.
+func causeOf(line string, noreply bool) (cause, bool) {
+	switch line {
+	case lineNoExpiry:
+		return causeExpiryDisabled, true
+	case lineTooLarge:
+		return causeTooLarge, true
+	case lineNoFlush:
+		return causeFlushDisabled, true
+	case lineTooLong, lineGetTooLong, lineGetBusy:
+		return causeLineTooLong, true
+	case lineBinary:
+		return causeWrongProtocol, true
+	}
+	if strings.HasPrefix(line, "SERVER_ERROR") {
+		return causeNoreplyFailed, noreply
+	}
+	return causeMalformed, line == lineError || strings.HasPrefix(line, "CLIENT_ERROR")
+}
+
+// unsupported answers a command that Kai does not implement.
+func (c *conn) unsupported(line string) {
+	c.refused(causeUnsupported, line, false)
+	c.entries = append(c.entries, entry{text: line})
+}
+
+// countFailure counts a mutation that the Store refused for its size, or whose error noreply hides from the client.
+func (c *conn) countFailure(res *record.Result, noreply bool) {
+	switch {
+	case res.Status == record.TooLarge:
+		c.refused(causeTooLarge, lineTooLarge, noreply)
+	case noreply && (res.Status == record.NotNumeric || outcomeOf(res.Status) >= endUnavailable):
+		c.refused(causeNoreplyFailed, string(appendStatus(nil, res)), true)
+	}
+}
+
+// countStall counts a connection that the kernel closed after goneAfter. No error line can reach that client.
+func (c *conn) countStall(err error) {
+	if errors.Is(err, syscall.ETIMEDOUT) {
+		c.refused(causeClientStalled, "connection timed out", false)
+	}
+}
+
+// closeWith sends the finished replies and an error line, and marks the connection to be closed.
+func (c *conn) closeWith(k cause, line string) {
+	c.refused(k, line, false)
+	c.out = append(c.out, line...)
+	c.nc.SetWriteDeadline(time.Now().Add(lingerFor))
+	c.flush()
+	c.closing = true
 }

@@ -17,7 +17,7 @@ type getState struct {
 	// failed: an earlier key was undecided and its error line is sent, which ends the reply.
 	failed bool
 	expiry uint32
-	keys   []byte // not yet asked for; part of the read buffer, which does not move meanwhile
+	keys   []byte // not yet asked for; part of a longGet, or of the read buffer, which does not move meanwhile
 }
 
 // getLimit bounds the keys that the next batch looks up such that their values, if they are like
@@ -94,6 +94,10 @@ func (c *conn) continueGet() {
 		key, more := word(g.keys)
 		next, _ := word(more)
 		g.keys, g.active = more, len(next) > 0
+		if !g.active && c.long != nil {
+			g.keys = c.long.nextChunk()
+			g.active = g.keys != nil
+		}
 		c.op(record.Op{Kind: kind, Key: key, Expiry: g.expiry}, entry{form: form, last: !g.active})
 	}
 }

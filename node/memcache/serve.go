@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
+
 	"kai/node/rawio"
 )
 
@@ -58,25 +60,26 @@ type listening struct {
 // accept hands connections to their goroutines. Errors such as EMFILE pass when connections close,
 // so it waits and goes on; only a closed listener ends it.
 func (l *listening) accept(ctx context.Context, ln net.Listener) error {
-	wait := acceptBackoffMin
+	retry := backoff.ExponentialBackOff{InitialInterval: acceptBackoffMin, MaxInterval: acceptBackoffMax, Multiplier: 2}
 	for {
 		nc, err := ln.Accept()
 		switch {
 		case err == nil:
-			wait = acceptBackoffMin
+			retry.Reset()
 			l.start(nc)
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("memcache: accept: %w", err)
 		default:
-			l.server.opt.Logger.Error("accept failed, trying again", "error", err, "wait", wait)
+			wait := retry.NextBackOff()
+			l.server.opt.Logger.Error("cannot accept a client connection, retrying; check the open file limit",
+				"error", err, "wait", wait)
 			select {
 			case <-ctx.Done():
 				return nil
 			case <-time.After(wait):
 			}
-			wait = min(2*wait, acceptBackoffMax)
 		}
 	}
 }
@@ -96,6 +99,7 @@ func (l *listening) start(nc net.Conn) {
 	s.mu.Unlock()
 	if refused {
 		s.totals[0].n[rejectedConnections].Add(1)
+		c.refused(causeTooManyConnections, tooMany, false)
 		// A fresh socket has room for one line; the deadline is for the one that has not.
 		nc.SetWriteDeadline(time.Now().Add(time.Second))
 		nc.Write([]byte(tooMany))

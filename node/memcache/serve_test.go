@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/testwait"
 	"kai/node/record"
 )
 
@@ -87,6 +88,7 @@ func TestDrain(t *testing.T) {
 	<-g.entered
 	stop()
 	eof(t, idle)
+	expect(t, half, lineShuttingDown)
 	eof(t, half)
 	select {
 	case err := <-done:
@@ -187,13 +189,14 @@ func TestDrainEndsWithASlowStore(t *testing.T) {
 	io.WriteString(nc, strings.Repeat("incr a 1 noreply\r\n", 3*maxBatch))
 	<-g.entered
 	stop()
-	for late := false; !late; time.Sleep(time.Millisecond) {
+	testwait.Until(t, "the drain times out", func() (late bool) {
 		s.mu.Lock()
+		defer s.mu.Unlock()
 		for c := range s.conns {
 			late = c.late.Load()
 		}
-		s.mu.Unlock()
-	}
+		return late
+	})
 	g.open <- struct{}{}
 	select {
 	case <-g.entered:
@@ -206,6 +209,8 @@ func TestDrainEndsWithASlowStore(t *testing.T) {
 		<-done
 	case <-done:
 	}
+	expect(t, nc, lineShuttingDown)
+	wantRefusals(t, s, map[string]uint64{"shutting_down": 1})
 }
 
 func TestMaxConnections(t *testing.T) {
@@ -223,7 +228,8 @@ func TestMaxConnections(t *testing.T) {
 	io.WriteString(first, "stats\r\n")
 	first.CloseWrite()
 	stats, _ := io.ReadAll(first)
-	for _, want := range []string{"STAT rejected_connections 1\r\n", "STAT curr_connections 2\r\n", "STAT max_connections 2\r\n"} {
+	for _, want := range []string{"STAT rejected_connections 1\r\n", "STAT kai_refused_too_many_connections 1\r\n",
+		"STAT curr_connections 2\r\n", "STAT max_connections 2\r\n"} {
 		if !strings.Contains(string(stats), want) {
 			t.Errorf("stats lack %q: %s", want, stats)
 		}
@@ -322,17 +328,7 @@ func TestClientsThatLeaveUnseen(t *testing.T) {
 				}
 			}()
 			close(g.open)
-			for start := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-				g.mu.Lock()
-				closed := g.closed
-				g.mu.Unlock()
-				if closed == 1 {
-					break
-				}
-				if time.Since(start) > 20*time.Second {
-					t.Fatal("the connection is still there")
-				}
-			}
+			g.waitClosed(t)
 			stop()
 			if err := <-done; err != nil {
 				t.Errorf("Serve: %v", err)

@@ -39,7 +39,7 @@ func (c *conn) stats(words [][]byte) {
 		c.statsDetail(words[1:])
 		return
 	default:
-		c.say(lineError, false)
+		c.unsupported(lineError)
 		return
 	}
 	c.out = append(c.out, lineEnd...)
@@ -76,6 +76,9 @@ func (c *conn) stat(name, value string) {
 func (s *Server) reset() {
 	for k := range s.resetAt {
 		s.resetAt[k].Store(s.total(counter(k)))
+	}
+	for k := range s.refusals {
+		s.refusals[k].resetAt.Store(s.refusals[k].count.Load())
 	}
 }
 
@@ -126,6 +129,10 @@ func (s *Server) own(emit func(name, value string)) {
 		before := s.resetAt[k].Load() // first: a reset in between would make it more than the total
 		number(name, s.total(counter(k))-before)
 	}
+	for k, c := range causes {
+		before := s.refusals[k].resetAt.Load()
+		number("kai_refused_"+c.name, s.refusals[k].count.Load()-before)
+	}
 	number("limit_maxbytes", math.MaxInt64) // bounded by the disk: a store refuses, it does not evict
 	number("accepting_conns", 1)
 	number("listen_disabled_num", 0)
@@ -156,4 +163,5 @@ func (s *Server) settings(emit func(name, value string)) {
 	emit("dump_enabled", "no")
 	emit("idle_timeout", "0")
 	emit("kai_expiration", yes[s.opt.Expiration])
+	emit("kai_pipeline_order", s.opt.Order.String())
 }

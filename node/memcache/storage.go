@@ -6,6 +6,10 @@ import (
 	"kai/node/record"
 )
 
+// maxLength is the greatest number that memcached takes for the length of a data block (_process_request_storage).
+// A greater one is usually a wrapped negative number, and no block of that length follows.
+const maxLength = math.MaxInt32 - 2
+
 // storage parses <key> <flags> <exptime> <bytes> [<cas unique>] [noreply] and the data block
 // (protocol.txt, "Storage commands"). Once the length of the block is known, the block is consumed
 // whatever else is wrong: it must never be taken for commands. memcached does so since 1.6.40
@@ -15,15 +19,15 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 	if kind == record.CompareAndSwap {
 		args = 5
 	}
-	if len(words) != args && len(words) != args+1 {
+	if len(words) < 4 || len(words) > args+1 {
 		c.r += size
 		c.say(lineError, false)
 		return true
 	}
-	length, ok := parseUint(words[3], math.MaxUint64-2)
+	length, ok := parseUint(words[3], maxLength)
 	if !ok {
 		c.r += size
-		c.say(lineBadFormat, quiet)
+		c.say(lineBadFormat, quiet && length <= maxLength) // memcached rejects such a length before it sees noreply
 		return true
 	}
 	op := record.Op{Kind: kind, Key: words[0]}
@@ -66,6 +70,9 @@ func (c *conn) storageArgs(op *record.Op, words [][]byte) (fault string) {
 	}
 	op.Flags = uint32(flags)
 	if op.Kind == record.CompareAndSwap {
+		if len(words) < 5 {
+			return lineBadFormat
+		}
 		cas, ok := parseUint(words[4], math.MaxUint64)
 		if !ok {
 			return lineBadFormat
@@ -80,11 +87,11 @@ func (c *conn) storageArgs(op *record.Op, words [][]byte) (fault string) {
 func (c *conn) metaSet(words [][]byte, size int) bool {
 	c.r += size
 	if len(words) > 1 {
-		if length, ok := parseUint(words[1], math.MaxUint64-2); ok {
+		if length, ok := parseUint(words[1], maxLength); ok {
 			c.swallow = length + 2
 		}
 	}
-	c.say(lineError, false)
+	c.unsupported(lineError)
 	return true
 }
 
@@ -93,14 +100,29 @@ const (
 	relativeMax = 60 * 60 * 24 * 30
 	// expired is an expiry that has passed.
 	expired = 1
+	// wrappedFrom is 2105-01-01T00:00:00Z. Some clients print a negative exptime as an unsigned 32-bit number, so -1
+	// arrives as 4294967295. Numbers from here on are such times, down to -402 days; smaller ones are dates.
+	wrappedFrom = 4_260_211_200
 )
+
+// parseExptime reads an exptime and restores the sign of a wrapped negative one.
+func parseExptime(word []byte) (int64, bool) {
+	exptime, ok := parseInt(word)
+	if !ok || exptime > math.MaxUint32 {
+		return 0, false
+	}
+	if exptime >= wrappedFrom {
+		exptime -= 1 << 32
+	}
+	return exptime, true
+}
 
 // expiry turns an exptime into absolute Unix seconds, 0 for never. malformed is the fault of a word
 // that is no number.
 func (c *conn) expiry(word []byte, malformed string) (at uint32, fault string) {
-	exptime, ok := parseInt(word)
+	exptime, ok := parseExptime(word)
 	switch {
-	case !ok || exptime > math.MaxUint32:
+	case !ok:
 		return 0, malformed
 	case exptime == 0:
 		return 0, ""

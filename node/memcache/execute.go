@@ -1,0 +1,127 @@
+package memcache
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"kai/node/record"
+)
+
+const (
+	// slow is how long finished replies wait for the rest of their batch before they are written.
+	slow = 100 * time.Millisecond
+	// retryFor is how long a noreply command that was not applied is retried. It outlasts a reconnection between
+	// nodes, and the two seconds for which a node refuses writes after a pause.
+	retryFor   = 5 * time.Second
+	retryEvery = 50 * time.Millisecond
+
+	detailBehind = "earlier pipelined request timed out"
+)
+
+// execute runs the parsed batch and encodes the replies. It reports false when the client is gone.
+func (c *conn) execute() bool {
+	w := c.work
+	if len(w.results) < len(w.ops) {
+		w.results = make([]record.Result, cap(w.ops))
+	}
+	ok := c.executeGroups(w.entries, w.ops)
+	clear(w.ops) // they must not keep a grown buffer alive
+	w.ops, w.entries = w.ops[:0], w.entries[:0]
+	return ok
+}
+
+// executeGroups runs one group of concurrent operations after the other. Each is encoded before the next one starts,
+// because its values are valid only until then.
+func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
+	var sinceFlush, failedFor time.Duration
+	for len(entries) > 0 && !c.late.Load() {
+		switch e := &entries[0]; {
+		case e.form == formText:
+			c.out = append(c.out, e.text...)
+			entries = entries[1:]
+		case c.get.failed: // an error line has ended the reply that this key belongs to
+			c.get.failed = !e.last
+			entries, ops = entries[1:], ops[1:]
+		default:
+			n := c.server.groupLen(entries, ops)
+			results := c.results[:n]
+			took := c.decide(entries[:n], ops[:n], results, failedFor > c.server.opt.RequestTimeout/2)
+			sinceFlush += took
+			if n < len(entries) && slices.ContainsFunc(results, unavailableOrUnknown) {
+				failedFor += took
+			}
+			ok := c.encode(entries[:n], ops[:n], results)
+			clear(results) // they must not keep the Store's values alive
+			if !ok {
+				return false
+			}
+			entries, ops = entries[n:], ops[n:]
+		}
+		if (sinceFlush >= slow || len(c.out) >= flushAt) && !c.late.Load() {
+			if sinceFlush = 0; !c.flush() {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func unavailableOrUnknown(r record.Result) bool {
+	return r.Status == record.Unavailable || r.Status == record.Unknown
+}
+
+// decide fills the results of one group and returns how long that took. afterTimeout says that an earlier group of
+// the batch timed out. Commands that ask for a reply then fail at once, so that their client does not wait one
+// timeout for each. A noreply command is always tried, because its client would not learn of the failure.
+func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result, afterTimeout bool) time.Duration {
+	noreply := c.usesNoreply && slices.ContainsFunc(entries, func(e entry) bool { return e.noreply })
+	var took time.Duration
+	if afterTimeout && !noreply {
+		for i := range results {
+			results[i] = record.Result{Status: record.Unavailable, Detail: detailBehind}
+		}
+	} else {
+		if c.session == nil {
+			c.session = c.server.opt.Store.Session()
+		}
+		took = c.session.Execute(ops, results)
+	}
+	if noreply {
+		took += c.retryNoreply(entries, ops, results)
+	}
+	c.totals.latencies.add(ops, results, took)
+	return took
+}
+
+// retryNoreply repeats the group's noreply commands that were definitely not applied, as their client would if it
+// knew, and returns how long that took. An unknown outcome is never retried: the command could be applied twice.
+// Once retries have run out, the connection makes single attempts until one succeeds, so that a lasting condition
+// such as a full disk does not delay every command.
+func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.Result) (took time.Duration) {
+	for {
+		var at []int
+		var again []record.Op
+		for i := range entries {
+			if entries[i].noreply && results[i].Status == record.Unavailable {
+				at, again = append(at, i), append(again, ops[i])
+			}
+		}
+		if len(at) == 0 || c.retriesSpent || took >= retryFor || c.late.Load() {
+			c.retriesSpent = len(at) > 0
+			return took
+		}
+		if took == 0 {
+			for i := range results {
+				results[i].Value = bytes.Clone(results[i].Value) // the next Execute invalidates them
+			}
+			c.flush() // earlier replies need not wait; a failure is reported again by the next write
+		}
+		time.Sleep(retryEvery)
+		retried := make([]record.Result, len(again))
+		took += retryEvery + c.session.Execute(again, retried)
+		for k, i := range at {
+			results[i] = retried[k]
+		}
+	}
+}
