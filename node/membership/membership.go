@@ -39,6 +39,7 @@ type Membership struct {
 	claimed  chan ring.Founding     // its answers to claims; room for one
 	claiming bool                   // one is under way; the loop's own
 
+	copies chan uint64   // see Copies
 	inbox  chan []byte   // messages from peers; full: dropped
 	outbox chan func()   // what would block the loop; full: dropped
 	wake   chan struct{} // discovery should look at once; room for one
@@ -93,11 +94,11 @@ func New(o Options) (*Membership, error) {
 	m := &Membership{
 		options: o, log: o.Logger, born: time.Now(), members: newMembers(), genesis: g, whenDone: make(chan struct{}),
 		inbox: make(chan []byte, queueLen), outbox: make(chan func(), queueLen), wake: make(chan struct{}, 1),
-		grounds: make(chan Ground, 1), claimed: make(chan ring.Founding, 1),
+		grounds: make(chan Ground, 1), claimed: make(chan ring.Founding, 1), copies: make(chan uint64, 1),
 		nudge: make(chan struct{}, 1), renewing: make(chan struct{}, 1), failed: make(chan error, 1), spoken: map[string]time.Time{},
 	}
 	self := o.Self
-	self.Alive, self.ClusterID, self.Slot = true, "", -1
+	self.Alive, self.ClusterID, self.Slot, self.Backup = true, "", -1, o.Backup
 	m.slot.Store(-1)
 	m.boot.Store(o.Self.Boot)
 	if f := g.founded(); f != nil {
@@ -363,6 +364,11 @@ func (m *Membership) ownMeta() []byte {
 
 // Boot is this node's boot count.
 func (m *Membership) Boot() uint64 { return m.boot.Load() }
+
+// Copies delivers the boot count of each copy of this node's data directory that was started and has withdrawn. The
+// receiver should durably raise the node's boot count above it and call SetBoot, so that peers reject the copy even
+// while this node is down.
+func (m *Membership) Copies() <-chan uint64 { return m.copies }
 
 // SetBoot raises it, which is on the disk already.
 func (m *Membership) SetBoot(boot uint64) {

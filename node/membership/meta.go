@@ -26,6 +26,8 @@ type meta struct {
 	IgnoresFull bool
 	Process     uint64      // 0: not told
 	Weight      ring.Weight // 0: it says none
+	Backup      string
+	Leaving     bool // the node is shutting down cleanly
 }
 
 const (
@@ -33,7 +35,8 @@ const (
 	// flagDraining, flagFull and flagHeeds are bits of the flags.
 	flagDraining = 1
 	flagFull     = 2
-	flagHeeds    = 4   // this build heeds flagFull
+	flagHeeds    = 4 // this build heeds flagFull
+	flagLeaving  = 8
 	maxText      = 255 // bytes of a text in meta
 )
 
@@ -41,7 +44,8 @@ var errMeta = errors.New("gossiped node data is malformed")
 
 // appendMeta encodes: version byte; N, R, W a byte each; then uvarints boot, partitions, vnodes,
 // expect; then texts, each with its length before it; then uvarints: one more than the slot, flags (1:
-// draining, 2: full, 4: not IgnoresFull), the process, and the weight. Later builds may append fields.
+// draining, 2: full, 4: not IgnoresFull, 8: leaving), the process, and the weight; then the backup tag as a text.
+// Later builds may append fields.
 func appendMeta(b []byte, m meta) []byte {
 	b = append(b, metaVersion, byte(m.Settings.Quorum.N), byte(m.Settings.Quorum.R), byte(m.Settings.Quorum.W))
 	for _, n := range []uint64{m.Boot, uint64(m.Settings.Partitions), uint64(m.Settings.VNodes), uint64(m.Expect)} {
@@ -55,6 +59,9 @@ func appendMeta(b []byte, m meta) []byte {
 	if m.Draining {
 		flags |= flagDraining
 	}
+	if m.Leaving {
+		flags |= flagLeaving
+	}
 	if m.Full {
 		flags |= flagFull
 	}
@@ -63,7 +70,8 @@ func appendMeta(b []byte, m meta) []byte {
 	}
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(m.Slot+1)), flags)
 	b = binary.AppendUvarint(b, m.Process)
-	return binary.AppendUvarint(b, uint64(m.Weight))
+	b = binary.AppendUvarint(b, uint64(m.Weight))
+	return append(append(b, byte(len(m.Backup))), m.Backup...)
 }
 
 // parseMeta decodes; it ignores fields appended by later builds.
@@ -108,6 +116,7 @@ func parseMeta(b []byte) (meta, error) {
 			return meta{}, errMeta
 		}
 		m.Slot, m.Draining, m.Full, m.IgnoresFull = int(slot)-1, flags&flagDraining != 0, flags&flagFull != 0, flags&flagHeeds == 0
+		m.Leaving = flags&flagLeaving != 0
 		b = b[size:]
 	}
 	if len(b) > 0 { // nor of a process
@@ -124,6 +133,13 @@ func parseMeta(b []byte) (meta, error) {
 			return meta{}, errMeta
 		}
 		m.Weight = ring.Weight(weight)
+		b = b[size:]
+	}
+	if len(b) > 0 { // nor of a backup tag
+		if int(b[0]) >= len(b) {
+			return meta{}, errMeta
+		}
+		m.Backup = string(b[1:][:b[0]])
 	}
 	if m.ClusterID != "" && !isHex(m.ClusterID, len(clusterIDOfFullLength)) {
 		return meta{}, errMeta

@@ -67,6 +67,8 @@ type Options struct {
 	// Self describes this node; ID, Zone, PeerAddr, AdminAddr, Version, Boot, Weight and Process
 	// (0 if there is none) are used.
 	Self ring.NodeInfo
+	// Backup is gossiped as NodeInfo.Backup: at most 12 bytes, and may be empty.
+	Backup string
 	// Cluster is the name of the cluster: nodes of another name are strangers.
 	Cluster string
 	// Keys encrypt gossip, each of 16, 24 or 32 bytes; none: it is not encrypted. The first one encrypts, all are understood. So a key is changed node
@@ -135,8 +137,9 @@ func (t Timing) withDefaults() Timing {
 }
 
 const (
-	maxExpect  = 256 // founders; bounds the founding document
-	maxCluster = 200 // bytes of the cluster's name; gossip's label takes 255
+	maxBackupTag = 12
+	maxExpect    = 256 // founders; bounds the founding document
+	maxCluster   = 200 // bytes of the cluster's name; gossip's label takes 255
 )
 
 // check reports every fault at once.
@@ -155,6 +158,7 @@ func (o *Options) check() error {
 	fault(o.Expect < 1 || o.Expect > maxExpect, "expecting %d founding nodes, possible are 1 to %d", o.Expect, maxExpect)
 	fault(o.Partitions < 1 || o.Partitions > ring.MaxPartitions || o.Partitions&(o.Partitions-1) != 0, "%d partitions: needs a power of two, at most %d", o.Partitions, ring.MaxPartitions)
 	fault(o.VNodes < 1 || o.VNodes > maxVNodes, "%d vnodes: needs 1 to %d", o.VNodes, maxVNodes)
+	fault(len(o.Backup) > maxBackupTag, "the backup tag is longer than %d bytes", maxBackupTag)
 	fault(o.Store == nil, "no founding store")
 	fault(o.Logger == nil, "no logger")
 	if err := o.Quorum.Check(); err != nil {
@@ -217,6 +221,7 @@ func (o *Options) longestMeta() int {
 func (o *Options) meta(clusterID string, slot int, draining, full bool) meta {
 	return meta{
 		Boot: o.Self.Boot, Settings: o.settings(), Expect: o.Expect, ClusterID: clusterID, Zone: o.Self.Zone,
-		PeerAddr: o.Self.PeerAddr, AdminAddr: o.Self.AdminAddr, Version: o.Self.Version, Slot: slot, Draining: draining, Full: full, Process: o.Self.Process, Weight: o.Self.Weight,
+		PeerAddr: o.Self.PeerAddr, AdminAddr: o.Self.AdminAddr, Version: o.Self.Version, Slot: slot, Draining: draining,
+		Full: full, Process: o.Self.Process, Weight: o.Self.Weight, Backup: o.Backup,
 	}
 }

@@ -49,6 +49,8 @@ type NodeInfo struct {
 	IgnoresFull bool
 	// Left reports that a node that is not alive announced its shutdown. It is for display only.
 	Left bool
+	// Backup is an opaque tag for the node's backup format and key. Earlier releases send none.
+	Backup string
 }
 
 // View is an immutable picture of the nodes, sorted by id. Serial grows with each new view of this

@@ -1,0 +1,76 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var (
+	bucketSchemes = []string{"file", "gs", "s3"}
+	localPath     = regexp.MustCompile(`^(/|\.\.?/|~|\$\{?HOME\b)`)
+)
+
+// CheckBucketURL validates a bucket URL in canonical form without opening it. The empty URL is valid. An error's
+// text continues a sentence that begins with the URL.
+func CheckBucketURL(s string) error {
+	if s == "" {
+		return nil
+	}
+	u, err := url.Parse(s)
+	switch {
+	case err == nil && u.Scheme == "":
+		return errors.New("is ambiguous: without s3://, gs:// or file:// it may be a bucket or a directory")
+	case err != nil || !slices.Contains(bucketSchemes, u.Scheme):
+		return errors.New("is not an s3://, gs:// or file:// URL")
+	case u.Scheme == "file" && (u.Host != "" || len(u.Path) < 2 || strings.ContainsAny(s, "?#%")):
+		return errors.New("is not file:// followed by an absolute path without ?, # and %")
+	case u.Scheme != "file" && (u.Host == "" || strings.Trim(u.Path, "/") != ""):
+		return errors.New("must name a bucket, with any directory given only as ?prefix=dir/")
+	case u.Query().Has("prefix") && !strings.HasSuffix(u.Query().Get("prefix"), "/"):
+		return errors.New("has a prefix that does not end in /")
+	}
+	return nil
+}
+
+// BucketURL converts any form that KAI_BACKUP_URL accepts to a validated URL in canonical form.
+func BucketURL(text string, environ map[string]string) (string, error) {
+	l := newLoader(environ)
+	canonical := l.bucketURL(text)
+	if len(l.faults) > 0 {
+		return "", fmt.Errorf("bucket %q: %s; %s", text, l.faults[0].Problem, l.faults[0].Fix)
+	}
+	if err := CheckBucketURL(canonical); err != nil {
+		return "", fmt.Errorf("bucket %q %w", text, err)
+	}
+	return canonical, nil
+}
+
+// bucketURL turns a local path into a file:// URL, and s3://bucket/dir into s3://bucket?prefix=dir/.
+func (l *loader) bucketURL(raw string) string {
+	value := Clean(raw)
+	if dir := strings.TrimPrefix(value, "file://"); localPath.MatchString(Clean(dir)) {
+		if literal, ok := strings.CutPrefix(raw, "file://"); ok && CheckBucketURL(raw) == nil {
+			dir = literal // an earlier release may have stored snapshots there
+		}
+		dir = l.path("KAI_BACKUP_URL", dir, "", hasEntries)
+		if abs, err := filepath.Abs(dir); err == nil && !filepath.IsAbs(dir) {
+			dir = abs
+		}
+		return "file://" + dir
+	}
+	u, err := url.Parse(value)
+	if cause, _ := syntaxHint(value); err != nil || cause != "" || u.Scheme != "s3" && u.Scheme != "gs" {
+		return value
+	}
+	if dir := strings.Trim(u.Path, "/"); dir != "" && !u.Query().Has("prefix") {
+		dir = strings.ReplaceAll(url.QueryEscape(dir), "%2F", "/")
+		u.Path, u.RawQuery = "", strings.TrimPrefix(u.RawQuery+"&prefix="+dir+"/", "&")
+		return u.String()
+	}
+	return value
+}

@@ -1,0 +1,119 @@
+// Package config parses and validates a node's settings, which are KAI_* environment variables.
+package config
+
+import (
+	"time"
+
+	"kai/node/memcache"
+	"kai/node/ring"
+)
+
+// Config holds a node's settings. Load builds one from an environment; a Config built by hand must satisfy the
+// same checks.
+//
+// The tags are the single source for `kai config`, error messages and docs/reference/configuration.md: "means"
+// describes a setting and "want" its valid values.
+type Config struct {
+	// Listen defaults to loopback because the protocol has no authentication.
+	Listen ListenAddr `env:"KAI_LISTEN" envDefault:"127.0.0.1:11211" means:"Address for memcache clients (TCP)" want:"ip:port, such as 127.0.0.1:11211, or :11211 for all interfaces"`
+
+	PeerListen ListenAddr `env:"KAI_PEER_LISTEN" envDefault:"127.0.0.1:11212" means:"Address for replication traffic from other nodes (TCP)" want:"ip:port, such as 127.0.0.1:11212"`
+
+	GossipListen ListenAddr `env:"KAI_GOSSIP_LISTEN" envDefault:"127.0.0.1:11213" means:"Address for membership gossip (TCP and UDP)" want:"ip:port, such as 127.0.0.1:11213"`
+
+	AdminListen ListenAddr `env:"KAI_ADMIN_LISTEN" envDefault:"127.0.0.1:11214" means:"Address for health checks, status, metrics and the console (HTTP)" want:"ip:port, such as 127.0.0.1:11214"`
+
+	// Advertise is derived by Load or ResolveAdvertise when it is not set.
+	Advertise string `env:"KAI_ADVERTISE" means:"Host at which other nodes reach this node; by default the listen address or the first private interface address" want:"an IP address or a host name, without a port"`
+
+	DataDir string `env:"KAI_DATA_DIR" envDefault:"./data" means:"Directory for records and the node's identity; an empty directory starts a new node" want:"a directory path"`
+
+	Cluster string `env:"KAI_CLUSTER" envDefault:"kai" means:"Cluster name" want:"1 to 64 letters, digits, dots, dashes and underscores"`
+
+	Discovery string `env:"KAI_DISCOVERY" means:"Sources of peers' gossip addresses: a host list, static:, dns:, file:, aws: or gce:" want:"one or more discovery sources, such as static:10.0.0.1:11213,10.0.0.2:11213"`
+
+	// BootstrapExpect is ignored once the data directory belongs to a cluster.
+	BootstrapExpect int `env:"KAI_BOOTSTRAP_EXPECT" envDefault:"1" means:"Number of nodes that bootstrap a new cluster together" want:"a number from 1 to 256, the same on all initial nodes"`
+
+	Quorum ring.Quorum `env:"KAI_QUORUM" envDefault:"3:2:2" means:"N:R:W, the replicas per record, replies per read and acknowledgements per write; fixed at bootstrap" want:"N:R:W with R+W>N and W>N/2, such as 3:2:2"`
+
+	Partitions int `env:"KAI_PARTITIONS" envDefault:"1024" means:"Number of partitions; the default suits up to 100 nodes; fixed at bootstrap" want:"a power of two from 1 to 65536"`
+
+	VNodes int `env:"KAI_VNODES" envDefault:"128" means:"Positions per node on the hash ring; fixed at bootstrap" want:"a number from 1 to 4096"`
+
+	Zone string `env:"KAI_ZONE" means:"Failure domain; replicas spread across zones once every node has one; detected with aws: and gce: discovery" want:"up to 64 letters, digits, dots, dashes and underscores"`
+
+	Weight ring.Weight `env:"KAI_WEIGHT" envDefault:"1.0" means:"Share of the data that this node holds, relative to other nodes" want:"a number from 0.1 to 10"`
+
+	// With DurabilityInterval, a simultaneous power loss on W machines can lose the latest writes.
+	Durability Durability `env:"KAI_DURABILITY" envDefault:"always" means:"Whether writes are synced to disk before they are acknowledged (always) or shortly after (interval)" want:"always or interval"`
+
+	TraceSlow time.Duration `env:"KAI_TRACE_SLOW" envDefault:"100ms" means:"Requests that take at least this long are recorded for kai trace slow; 0 disables all request recording" want:"0, or a duration from 100us to 1m"`
+
+	TraceRatio float64 `env:"KAI_TRACE_RATIO" envDefault:"0" means:"Fraction of requests to record and export in addition to slow, failed, diverged and hinted ones" want:"a number from 0 to 1, or a percentage"`
+
+	RequestTimeout time.Duration `env:"KAI_REQUEST_TIMEOUT" envDefault:"2s" means:"Time limit for one client request" want:"a duration from 10ms to 1m"`
+
+	ReplaceAfter time.Duration `env:"KAI_REPLACE_AFTER" envDefault:"2m" means:"How long a node may be down before other nodes take over its partitions" want:"a duration from 1s to 24h"`
+
+	TransferRate Bytes `env:"KAI_TRANSFER_RATE" envDefault:"64MiB" means:"Maximum bytes per second for partition transfers; transfers are throttled further when client latency rises" want:"a rate from 1MiB to 1TiB"`
+
+	// A mutation that is retried after its own effect was purged reports an unknown outcome.
+	PurgeAfter time.Duration `env:"KAI_PURGE_AFTER" envDefault:"10m" means:"Minimum age at which tombstones and expired records are purged, if all replicas are up; 0 disables purging" want:"a duration from 0 to 365d"`
+
+	DrainTimeout time.Duration `env:"KAI_DRAIN_TIMEOUT" envDefault:"5m" means:"Time that a stopping node may spend handing over partitions or taking a final snapshot; 0 stops immediately" want:"a duration from 0 to 24h"`
+
+	ShutdownDelay time.Duration `env:"KAI_SHUTDOWN_DELAY" envDefault:"0s" means:"Minimum time, including the drain, that a stopping node keeps serving while /readyz fails, for load balancers to react" want:"a duration from 0 to 1h"`
+
+	Moves int `env:"KAI_MOVES" envDefault:"8" means:"Maximum number of concurrent partition moves" want:"a number from 1 to 1000"`
+
+	// MaxValueBytes applies to this node's clients. Its replicas accept any value up to ValueLimit.
+	MaxValueBytes Bytes `env:"KAI_MAX_VALUE_BYTES" envDefault:"1048576" means:"Largest value that clients may store through this node" want:"a size from 1 byte to 64MiB"`
+
+	MaxConnections int `env:"KAI_MAX_CONNECTIONS" envDefault:"4096" means:"Maximum number of client connections" want:"a number from 1 to 1000000"`
+
+	PipelineOrder memcache.Order `env:"KAI_PIPELINE_ORDER" envDefault:"batch" means:"Order of pipelined commands: connection order except within a batch (batch), without exception (strict), or per key only (key)" want:"batch, strict or key"`
+
+	CacheBytes Bytes `env:"KAI_CACHE_BYTES" envDefault:"256MiB" means:"Memory for the record cache; 0 disables it. The write buffer takes half as much again (64 to 256 MiB)" want:"0, or a size up to 1TiB, such as 256MiB"`
+
+	BackupURL string `env:"KAI_BACKUP_URL" means:"Bucket for snapshots, the same on all nodes; empty disables backups" want:"s3://BUCKET?region=REGION&prefix=DIR/, gs://BUCKET?prefix=DIR/ or file:///PATH"`
+
+	BackupInterval time.Duration `env:"KAI_BACKUP_INTERVAL" envDefault:"1h" means:"Time between snapshots; 0 disables scheduled snapshots" want:"0, or a duration from 1m to 365d"`
+
+	BackupKeep int `env:"KAI_BACKUP_KEEP" envDefault:"24" means:"Number of complete snapshots to retain per cluster" want:"a number from 1 to 100000"`
+
+	BackupKey Secret `env:"KAI_BACKUP_KEY" means:"Secret key that encrypts snapshots, the same on all nodes and for kai backup; they cannot be restored without it" want:"32 random bytes in base64 (openssl rand -base64 32)"`
+
+	BackupKeyFile string `env:"KAI_BACKUP_KEY_FILE" means:"File that contains KAI_BACKUP_KEY" want:"the path of a readable file with the key in base64"`
+
+	BackupAllowUnauthenticated bool `env:"KAI_BACKUP_ALLOW_UNAUTHENTICATED" envDefault:"false" means:"With a backup key, also read snapshots that it cannot authenticate, such as those taken before it was set" want:"true or false"`
+
+	BackupRequireSigned bool `env:"KAI_BACKUP_REQUIRE_SIGNED" envDefault:"false" means:"With a backup key, reject encrypted snapshots of earlier releases, whose manifests are unsigned" want:"true or false"`
+
+	BackupScrubPeriod time.Duration `env:"KAI_BACKUP_SCRUB_PERIOD" envDefault:"168h" means:"Period within which snapshots read back every pack that they reuse; 0 disables scrubbing" want:"0, or a duration from 1h to 365d"`
+
+	BackupUploadRate Bytes `env:"KAI_BACKUP_UPLOAD_RATE" envDefault:"0" means:"Maximum average bytes per second that a node uploads to the bucket; 0 is unlimited" want:"0, or a rate from 64KiB to 1TiB"`
+
+	BackupDownloadRate Bytes `env:"KAI_BACKUP_DOWNLOAD_RATE" envDefault:"0" means:"Maximum average bytes per second that a node or kai backup downloads; 0 is unlimited" want:"0, or a rate from 64KiB to 1TiB"`
+
+	// Expiration is off by default: a client that sets an expiry time out of habit would lose data.
+	Expiration bool `env:"KAI_EXPIRATION" envDefault:"false" means:"Allow expiry times other than 0" want:"true or false"`
+
+	// FlushAll is off by default: one stray command would empty the store.
+	FlushAll bool `env:"KAI_FLUSH_ALL" envDefault:"false" means:"Allow flush_all" want:"true or false"`
+
+	GossipKey Secrets `env:"KAI_GOSSIP_KEY" means:"Secret key that encrypts gossip, the same on all nodes; in a comma-separated list the first key encrypts and all decrypt" want:"16, 24 or 32 random bytes in base64 (openssl rand -base64 32)"`
+
+	GossipKeyFile string `env:"KAI_GOSSIP_KEY_FILE" means:"File that contains KAI_GOSSIP_KEY" want:"the path of a readable file with one base64 key per line"`
+
+	LogLevel LogLevel `env:"KAI_LOG_LEVEL" envDefault:"info" means:"Minimum log level" want:"debug, info, warn or error"`
+
+	LogFormat LogFormat `env:"KAI_LOG_FORMAT" envDefault:"json" means:"Format of the log on stderr" want:"json or text"`
+
+	sources           map[string]string // by variable; absent for defaults
+	advertiseResolved bool              // Advertise was derived
+	warnings          []Fault
+}
+
+// Warnings lists settings that Load accepted but had to interpret, or that are probably mistakes.
+func (c Config) Warnings() []Fault { return c.warnings }

@@ -1,0 +1,129 @@
+package config
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// Secret holds bytes that no format verb, logger or encoder shows.
+type Secret struct{ raw []byte }
+
+// Bytes are the decoded bytes, nil when none were given. The caller must not change them.
+func (s Secret) Bytes() []byte { return s.raw }
+
+// UnmarshalText accepts base64, standard or URL, with or without padding.
+func (s *Secret) UnmarshalText(text []byte) error {
+	plain := strings.TrimRight(Clean(string(text)), "=")
+	raw, err := base64.RawStdEncoding.DecodeString(plain)
+	if err != nil {
+		raw, err = base64.RawURLEncoding.DecodeString(plain)
+	}
+	if err != nil {
+		return errors.New("is not base64")
+	}
+	s.raw = raw
+	return nil
+}
+
+const masked = "(secret)"
+
+func (s Secret) String() string {
+	if len(s.raw) == 0 {
+		return ""
+	}
+	return masked
+}
+
+// Format implements fmt.Formatter, for all verbs: %d would otherwise print the bytes.
+func (s Secret) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(s.String())) }
+
+// MarshalText implements encoding.TextMarshaler.
+func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// LogValue implements slog.LogValuer.
+func (s Secret) LogValue() slog.Value { return slog.StringValue(s.String()) }
+
+// Secrets is a comma-separated list of secrets.
+type Secrets []Secret
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (s *Secrets) UnmarshalText(text []byte) error {
+	*s = nil
+	if len(text) == 0 {
+		return nil
+	}
+	for one := range bytes.SplitSeq(text, []byte(",")) {
+		var secret Secret
+		if err := secret.UnmarshalText(one); err != nil {
+			return err
+		}
+		*s = append(*s, secret)
+	}
+	return nil
+}
+
+func (s Secrets) String() string {
+	return strings.Join(slices.Repeat([]string{masked}, len(s)), ",")
+}
+
+// readSecretFile sets variable from the file that variable_FILE names, if any.
+func (l *loader) readSecretFile(variable string) {
+	fileVariable := variable + "_FILE"
+	if l.values[fileVariable] == "" {
+		return
+	}
+	if l.values[variable] != "" {
+		l.rejectWith(fileVariable, variable+" is also set", "set only one of them")
+		return
+	}
+	path := l.path(fileVariable, l.environ[fileVariable], "", exists)
+	keys, err := readKeys(path)
+	if err != nil {
+		l.reject(fileVariable, err.Error())
+		return
+	}
+	l.values[fileVariable], l.values[variable], l.sources[variable] = path, strings.Join(keys, ","), sourceFile
+}
+
+// readKeys returns the lines of a key file without comments. Errors omit the path, which may be a misplaced key.
+func readKeys(path string) (keys []string, err error) {
+	const maxBytes = 4096
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("cannot open the file: %w", errors.Unwrap(err))
+	}
+	defer f.Close() //nolint:errcheck // read only
+	text, err := io.ReadAll(io.LimitReader(f, maxBytes+1))
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("cannot read the file: %w", errors.Unwrap(err))
+	case len(text) > maxBytes:
+		return nil, fmt.Errorf("the file is larger than %d bytes", maxBytes)
+	case !utf8.Valid(text):
+		return nil, errors.New("the file is binary or UTF-16, not plain text")
+	}
+	for line := range strings.FieldsFuncSeq(string(text), func(r rune) bool { return r == '\r' || r == '\n' }) {
+		line, _, _ = strings.Cut(line, "#")
+		if line = Clean(line); line != "" {
+			keys = append(keys, line)
+		}
+	}
+	if len(keys) == 0 { // must not silently disable encryption
+		return nil, errors.New("the file is empty")
+	}
+	return keys, nil
+}
+
+// looksLikeKey reports whether the value of a *_FILE variable may be the secret itself.
+func looksLikeKey(value string) bool {
+	var keys Secrets
+	return keys.UnmarshalText([]byte(value)) == nil && len(keys) > 0 && slices.Contains(gossipKeySizes, len(keys[0].raw))
+}

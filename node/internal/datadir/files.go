@@ -1,0 +1,99 @@
+package datadir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"kai/node/membership"
+)
+
+const (
+	identityName = "node.json"
+	foundingName = "founding.json"
+)
+
+// HoldsNode reports whether a node has been started in dir. A directory that may not be read counts as one.
+func HoldsNode(dir string) bool {
+	for _, name := range []string{identityName, foundingName} {
+		if found, err := exists(filepath.Join(dir, name)); found || errors.Is(err, fs.ErrPermission) {
+			return true
+		}
+	}
+	return false
+}
+
+// FoundingStore returns the store for the cluster's bootstrap state in dir.
+func FoundingStore(dir string) membership.FoundingStore { return foundingFile{dir} }
+
+type foundingFile struct{ dir string }
+
+// Load implements membership.FoundingStore.
+func (f foundingFile) Load() (s membership.FoundingState, err error) {
+	_, err = readJSON(filepath.Join(f.dir, foundingName), &s)
+	return s, err
+}
+
+// Save implements membership.FoundingStore.
+func (f foundingFile) Save(s membership.FoundingState) error {
+	return writeJSON(filepath.Join(f.dir, foundingName), s)
+}
+
+func exists(path string) (bool, error) {
+	_, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func readJSON(path string, v any) (found bool, err error) {
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if err := json.Unmarshal(b, v); err != nil {
+		return false, fmt.Errorf("%s is damaged: %w; restore it from a copy, "+
+			"or empty the data directory to start as a new node", path, err)
+	}
+	return true, nil
+}
+
+// writeJSON replaces the file atomically and durably.
+func writeJSON(path string, v any) error {
+	b, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return err
+	}
+	tmp := path + ".new"
+	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o640)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(append(b, '\n'))
+	err = errors.Join(err, f.Sync(), f.Close())
+	if err == nil {
+		err = os.Rename(tmp, path)
+	}
+	if err == nil {
+		err = syncDir(filepath.Dir(path))
+	}
+	if err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	return nil
+}
+
+func syncDir(dir string) error {
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
