@@ -8,12 +8,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
 	"cloud.google.com/go/compute/metadata"
-	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 )
 
@@ -111,7 +109,8 @@ func (e *ec2) departure(ctx context.Context) (*Departure, error) {
 		if err != nil {
 			return nil, err
 		}
-		d.Why, d.group = cmp.Or(d.Why, "the autoscaling group ends it"), &asg{cfg: cfg, instance: instance}
+		d.Why = cmp.Or(d.Why, "terminated by its autoscaling group")
+		d.group = &asg{cfg: cfg, instance: instance, noticed: time.Now()}
 	}
 	if d.Why == "" {
 		return nil, nil
@@ -148,124 +147,3 @@ func preempted(ctx context.Context) (*Departure, error) {
 
 // preemptionNotice is what Compute Engine leaves between notice and end.
 const preemptionNotice = 30 * time.Second
-
-// asg is an autoscaling group's wait for one instance.
-type asg struct {
-	cfg      aws.Config
-	instance string
-	name     string // of the group, once it is known
-	hooks    []hook
-}
-
-// hook is one of those that instances of a group wait for before they end.
-type hook struct {
-	Name       string `xml:"LifecycleHookName"`
-	Transition string `xml:"LifecycleTransition"`
-	Seconds    int    `xml:"HeartbeatTimeout"`
-}
-
-const terminating = "autoscaling:EC2_INSTANCE_TERMINATING"
-
-// errNotYet marks what a group answers whose hooks do not wait yet: it first has the load balancer deregister the instance, which takes minutes.
-var errNotYet = errors.New("the hook has not begun")
-
-// notYetWait is the time until a group that has answered so is asked again.
-const notYetWait = 2 * time.Second
-
-// Hold tells the autoscaling group that this machine still has things to do, as often as its lifecycle hooks want it, until ctx
-// ends. Without a group it returns at once. Errors go to report.
-func (d *Departure) Hold(ctx context.Context, report func(error)) {
-	if d.group == nil {
-		return
-	}
-	for ctx.Err() == nil {
-		every, err := d.group.each(ctx, "RecordLifecycleActionHeartbeat", nil)
-		if err != nil && ctx.Err() == nil && !errors.Is(err, errNotYet) {
-			report(fmt.Errorf("discovery: aws: heartbeat: %w", err))
-		}
-		tick := time.NewTicker(every)
-		waitFor(ctx, tick)
-		tick.Stop()
-	}
-}
-
-// Complete tells the autoscaling group that this machine may end now. Without a group it does nothing. It blocks until that is said, has been tried often enough, or
-// ctx ends.
-func (d *Departure) Complete(ctx context.Context) error {
-	if d.group == nil {
-		return nil
-	}
-	for {
-		_, err := d.group.each(ctx, "CompleteLifecycleAction", url.Values{"LifecycleActionResult": {"CONTINUE"}})
-		if err == nil {
-			return nil
-		}
-		if errors.Is(err, errNotYet) && ctx.Err() == nil {
-			select {
-			case <-ctx.Done():
-			case <-time.After(notYetWait):
-				continue
-			}
-		}
-		return fmt.Errorf("discovery: aws: %w: the group ends this machine once its hook's timeout is over", err)
-	}
-}
-
-// each calls an action for each hook, and returns how often a heartbeat is due.
-func (g *asg) each(ctx context.Context, action string, with url.Values) (every time.Duration, err error) {
-	const soon = 5 * time.Second
-	if err := g.find(ctx); err != nil {
-		return soon, err
-	}
-	every = time.Hour
-	for _, h := range g.hooks {
-		form := url.Values{"AutoScalingGroupName": {g.name}, "LifecycleHookName": {h.Name}, "InstanceId": {g.instance}}
-		for k, v := range with {
-			form[k] = v
-		}
-		if e := g.call(ctx, action, form, nil); e != nil {
-			err = errors.Join(err, fmt.Errorf("hook %s: %w", h.Name, e))
-		}
-		if h.Seconds > 0 {
-			every = min(every, time.Duration(h.Seconds)*time.Second/3)
-		}
-	}
-	return max(every, soon), err
-}
-
-// find learns the group's name and hooks; what has been found once stays.
-func (g *asg) find(ctx context.Context) error {
-	if g.name == "" {
-		var answer struct {
-			Group string `xml:"DescribeAutoScalingInstancesResult>AutoScalingInstances>member>AutoScalingGroupName"`
-		}
-		if err := g.call(ctx, "DescribeAutoScalingInstances", url.Values{"InstanceIds.member.1": {g.instance}}, &answer); err != nil {
-			return err
-		}
-		if answer.Group == "" {
-			return fmt.Errorf("%s is in no autoscaling group", g.instance)
-		}
-		g.name = answer.Group
-	}
-	if g.hooks == nil {
-		var answer struct {
-			Hooks []hook `xml:"DescribeLifecycleHooksResult>LifecycleHooks>member"`
-		}
-		if err := g.call(ctx, "DescribeLifecycleHooks", url.Values{"AutoScalingGroupName": {g.name}}, &answer); err != nil {
-			return err
-		}
-		g.hooks = []hook{}
-		for _, h := range answer.Hooks {
-			if h.Transition == terminating {
-				g.hooks = append(g.hooks, h)
-			}
-		}
-	}
-	return nil
-}
-
-func (g *asg) call(ctx context.Context, action string, form url.Values, answer any) error {
-	form.Set("Action", action)
-	form.Set("Version", "2011-01-01")
-	return page(ctx, func(ctx context.Context) error { return query(ctx, g.cfg, "autoscaling", form, answer) })
-}

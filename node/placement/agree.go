@@ -125,7 +125,7 @@ func (m *Mover) ballots(ctx context.Context, p ring.Partition, c ring.Configurat
 		case len(last) == 0:
 			return nil, fmt.Errorf("records of partition %d from %s: empty page", p, id)
 		}
-		m.o.Pacer.Spend(ctx, len(reply.Items))
+		m.pacer(p).Spend(ctx, len(reply.Items))
 		after = last
 	}
 }

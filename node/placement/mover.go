@@ -75,6 +75,8 @@ type Options struct {
 	Moves int
 	// Pacer of what is taken over; nil for none.
 	Pacer *Pacer
+	// Unthrottled reports whether a partition must be pulled without waiting for the Pacer. It may be nil.
+	Unthrottled func(ring.Partition) bool
 	// Timeout of one message.
 	Timeout time.Duration
 	// Tick is how often to look for something to do.
@@ -100,11 +102,13 @@ const (
 	RuleGeneration
 	// RuleStayers: members that stay do not lack what a read quorum of the new ones may then miss.
 	RuleStayers
+	// RuleCritical: partitions that would lose their quorum with the nodes that are leaving move first.
+	RuleCritical
 )
 
 // Mover moves partitions: it decides their next configurations with their members, pulls what this
 // node is to hold, and ends moves that anybody began. Rival movers are harmless, and so is the end of
-// one at any moment: another finishes (CONSISTENCY: "Who owns a partition"). Safe for concurrent use.
+// one at any moment: another finishes (docs/consistency.md). Safe for concurrent use.
 type Mover struct {
 	o       Options
 	mu      sync.Mutex
@@ -129,6 +133,9 @@ type Mover struct {
 	doubts  int                              // how often they were to be asked anew
 	doubt   chan struct{}                    // room for one
 	tasks   sync.WaitGroup
+
+	// critical are the planned moves of partitions whose quorum depends on a node that is leaving. Only Run uses it.
+	critical map[ring.Partition][]ring.NodeID
 
 	counters Counters
 }
@@ -299,9 +306,12 @@ func (m *Mover) plan(ctx context.Context) {
 		current[p] = m.o.Configuration(ring.Partition(p))
 	}
 	m.urgent, m.todo = map[ring.Partition][]ring.NodeID{}, map[ring.Partition][]ring.NodeID{}
+	m.critical = map[ring.Partition][]ring.NodeID{}
 	for p, target := range m.o.Plan(current) {
 		switch c := current[p]; {
 		case len(c.Next) > 0 || len(target) == 0 || slices.Equal(target, c.Members):
+		case m.isCritical(c):
+			m.critical[ring.Partition(p)] = target
 		case len(c.Members) < len(target), m.o.Gone != nil && slices.ContainsFunc(c.Members, m.o.Gone):
 			m.urgent[ring.Partition(p)] = target
 		default:
@@ -317,11 +327,47 @@ func (m *Mover) plan(ctx context.Context) {
 
 // start begins planned moves, as many as may go on at once. What lacks a replica, or soon will, comes first: a cluster that grows may move partitions for hours, and who leaves has minutes.
 func (m *Mover) start(ctx context.Context) {
-	if len(m.urgent)+len(m.todo) == 0 {
+	if len(m.critical)+len(m.urgent)+len(m.todo) == 0 {
 		return
 	}
-	room := m.startSome(ctx, m.urgent, m.o.Moves-m.moving())
+	// Unthrottled moves do not queue behind the throttled ones that are under way.
+	extra := 0
+	for p := range m.critical {
+		if m.unthrottled(p) {
+			extra = m.o.Moves
+			break
+		}
+	}
+	room := m.startSome(ctx, m.critical, m.o.Moves+extra-m.moving()) - extra
+	room = m.startSome(ctx, m.urgent, room)
 	m.startSome(ctx, m.todo, room)
+}
+
+// isCritical reports whether a member is leaving and the healthy members that stay are no quorum.
+func (m *Mover) isCritical(c ring.Configuration) bool {
+	if m.o.Gone == nil || !m.has(RuleCritical) || !slices.ContainsFunc(c.Members, m.o.Gone) {
+		return false
+	}
+	staying := 0
+	for _, id := range c.Members {
+		if !m.o.Gone(id) && m.o.Peer(id).Healthy() {
+			staying++
+		}
+	}
+	q := m.o.Quorum.For(len(c.Members))
+	return staying < max(q.R, q.W)
+}
+
+func (m *Mover) unthrottled(p ring.Partition) bool {
+	return m.o.Unthrottled != nil && m.o.Unthrottled(p)
+}
+
+// pacer returns the Pacer for transfers of p. A nil Pacer never waits.
+func (m *Mover) pacer(p ring.Partition) *Pacer {
+	if m.unthrottled(p) {
+		return nil
+	}
+	return m.o.Pacer
 }
 
 // startSome begins up to room of the planned moves, takes them out, and returns how much room is left.

@@ -50,7 +50,7 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 		if m.o.Configuration(p).Epoch != c.Epoch {
 			return errMovedOn
 		}
-		m.o.Pacer.Spend(ctx, len(rows))
+		m.pacer(p).Spend(ctx, len(rows))
 		_, records, err := m.store(message.Accept, p, c.Epoch, rows)
 		some = some || records > 0
 		m.counters.LoadedRecords.Add(uint64(records))

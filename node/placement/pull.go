@@ -26,7 +26,7 @@ func (m *Mover) pull(ctx context.Context, p ring.Partition, c ring.Configuration
 	}
 	stays := slices.Contains(c.Members, m.o.Self)
 	if !stays {
-		m.o.Pacer.Spend(ctx, PartitionCost)
+		m.pacer(p).Spend(ctx, PartitionCost)
 	}
 	// A write quorum, too: what all of it holds is chosen, see agree. Without one the move could not be decided, either.
 	q := m.o.Quorum.For(len(c.Members))
@@ -193,10 +193,10 @@ func (m *Mover) pullFrom(ctx context.Context, p ring.Partition, c ring.Configura
 			m.counters.Bytes.Add(uint64(len(rows)))
 		}
 		if !more {
-			m.o.Pacer.Charge(len(reply.Items))
+			m.pacer(p).Charge(len(reply.Items))
 			return reply.Ballot, nil
 		}
-		m.o.Pacer.Spend(ctx, len(reply.Items))
+		m.pacer(p).Spend(ctx, len(reply.Items))
 		if len(last) == 0 {
 			return fence, fmt.Errorf("transfer of partition %d from %s: empty page", p, id)
 		}

@@ -69,6 +69,9 @@ type Rule uint8
 // RulePurgeAll: all members confirm that a record is dead before it is purged.
 const RulePurgeAll Rule = 1
 
+// RuleMerge: a final snapshot merges enough replicas to include every acknowledged write.
+const RuleMerge Rule = 2
+
 // Local is this node's own replica; see replica.Replica.
 type Local interface {
 	// Learn stores a chosen state, whatever was promised, unless there is a newer one, or it may have been

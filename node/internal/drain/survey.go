@@ -1,0 +1,167 @@
+package drain
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"time"
+
+	"kai/node/internal/cluster"
+	"kai/node/message"
+	"kai/node/ring"
+)
+
+// A survey is a message.Report with a key. Builds without surveys ignore the key and send an ordinary report.
+//
+//	request key: surveyTag, flags (1 byte), sender's node ID
+//	reply items: surveyTag, stance (1 byte), time of the freeze (8 bytes)
+const surveyTag = "kai:stop"
+
+// Flags of a survey request.
+const (
+	flagUrgent   = 1 << iota // the sender is handing over under a hard deadline
+	flagReading              // the sender is reading replicas for a final snapshot
+	flagBackedUp             // the sender's final snapshot is complete, and no partition could take writes during it
+)
+
+// stance is what a node tells its peers about its stop. The values are sent on the wire.
+type stance uint8
+
+const (
+	absent    stance = iota // does not answer, or does not vote
+	staying                 // is not stopping
+	leaving                 // is stopping and has yet to check the quorums
+	exiting                 // still accepts writes, but is about to exit or freeze
+	uploading               // is frozen and is taking a final snapshot
+	finished                // is frozen and needs nothing more from its peers
+)
+
+func (s stance) writable() bool { return s == staying || s == leaving || s == exiting }
+
+type answer struct {
+	stance   stance
+	frozenAt int64
+}
+
+func (d *Drainer) ownAnswer() answer {
+	state := d.State()
+	a := answer{states[state].stance, d.frozenAt.Load()}
+	switch c := d.cluster.Load(); {
+	case c == nil || !c.Voting():
+		return answer{}
+	case state == Stopped && a.frozenAt != 0:
+		a.stance = finished
+	}
+	return a
+}
+
+// IsSurvey reports whether a peer's request is for Answer.
+func IsSurvey(call *message.Call) bool {
+	return call.Kind == message.Report && len(call.Key) > len(surveyTag) && bytes.HasPrefix(call.Key, []byte(surveyTag))
+}
+
+// Answer completes a call for which IsSurvey is true. It does not block.
+func (d *Drainer) Answer(call *message.Call) {
+	flags, sender := call.Key[len(surveyTag)], ring.NodeID(call.Key[len(surveyTag)+1:])
+	d.note(sender, flags)
+	a := d.ownAnswer()
+	items := binary.LittleEndian.AppendUint64(append([]byte(surveyTag), byte(a.stance)), uint64(a.frozenAt))
+	call.Reply = message.Reply{Status: message.OK, Items: items}
+	call.Completion.Done(call)
+}
+
+// note records the flags of a survey. Requests for speed expire unless the next survey renews them.
+func (d *Drainer) note(sender ring.NodeID, flags byte) {
+	now := time.Now()
+	until := now.Add(2 * (d.o.Timing.Survey + d.o.Timing.SurveyTimeout))
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.urgentUntil, func(id ring.NodeID, t time.Time) bool { return id == sender || t.Before(now) })
+	if flags&flagUrgent != 0 {
+		d.urgentUntil[sender] = until
+	}
+	if flags&flagReading != 0 {
+		d.readingUntil = until
+	}
+	if flags&flagBackedUp != 0 {
+		d.backedUp.Store(true)
+	}
+}
+
+// Unthrottled reports whether transfers of p must bypass the pacer, on the sending and on the receiving node. That is
+// so while p's quorum depends on a node with a hard deadline, and during a final snapshot.
+func (d *Drainer) Unthrottled(p ring.Partition) bool {
+	c := d.cluster.Load()
+	if c == nil || !d.has(RuleUrgent) || int(p) >= c.Table.Snapshot().Len() {
+		return false
+	}
+	now, members, view := time.Now(), c.Table.Configuration(p).Members, d.o.View()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	urgent := func(id ring.NodeID) bool { return now.Before(d.urgentUntil[id]) }
+	stays := func(id ring.NodeID) bool {
+		info, _ := view.Find(id)
+		return info.Alive && !info.Draining && !urgent(id)
+	}
+	return now.Before(d.readingUntil) || slices.ContainsFunc(members, urgent) && !hasQuorum(c.Quorum, members, stays)
+}
+
+// survey asks every live node and every replica for its stance. The result includes this node.
+func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte) map[ring.NodeID]answer {
+	d.note(d.o.Self, flags)
+	draining := map[ring.NodeID]bool{} // has an entry for each node to ask
+	for id := range replicasOf(cluster.Configurations(c.Table)) {
+		draining[id] = false
+	}
+	for _, info := range d.o.View().Nodes {
+		if info.Alive && info.Slot >= 0 {
+			draining[info.ID] = info.Draining
+		}
+	}
+	delete(draining, d.o.Self)
+
+	type result struct {
+		id ring.NodeID
+		answer
+	}
+	results := make(chan result, len(draining))
+	key := append(append([]byte(surveyTag), flags), d.o.Self...)
+	for _, id := range slices.Sorted(maps.Keys(draining)) {
+		peer := c.Peers(id)
+		peer.Send(&message.Call{
+			Request: message.Request{Kind: message.Report, Key: key, Timeout: d.o.Timing.SurveyTimeout},
+			Completion: cluster.Completion(func(call *message.Call) {
+				results <- result{id, parseAnswer(&call.Reply, draining[id])}
+			}),
+		})
+		peer.Flush()
+	}
+	answers := map[ring.NodeID]answer{d.o.Self: d.ownAnswer()}
+	ctx, cancel := context.WithTimeout(ctx, d.o.Timing.SurveyTimeout)
+	defer cancel()
+	for range len(draining) {
+		select {
+		case r := <-results:
+			answers[r.id] = r.answer
+		case <-ctx.Done():
+			return answers
+		}
+	}
+	return answers
+}
+
+// parseAnswer decodes a reply. For a build without surveys, the gossiped drain flag stands in for the stance.
+func parseAnswer(reply *message.Reply, draining bool) answer {
+	body, tagged := bytes.CutPrefix(reply.Items, []byte(surveyTag))
+	switch {
+	case reply.Status != message.OK && reply.Status != message.Unsupported:
+		return answer{}
+	case tagged && len(body) >= 9:
+		return answer{stance(body[0]), int64(binary.LittleEndian.Uint64(body[1:]))}
+	case draining:
+		return answer{stance: leaving}
+	}
+	return answer{stance: staying}
+}
