@@ -55,7 +55,7 @@ func hog(t *testing.T, dir string, leave int64) (release func()) {
 		}
 	}
 	eventually(t, slow, "the disk is nearly filled", take(max(leave, 128<<20)))
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // part of the fault: the disk fills in two steps
 	eventually(t, slow, "the disk is filled", take(leave))
 	return func() { os.Remove(f.Name()) }
 }
@@ -155,7 +155,13 @@ func diskFullOfThree(t *testing.T) {
 	release()
 	c.again()
 	c.holds(keys)
-	time.Sleep(time.Second) // let it vote again before the others go
+	eventually(t, slow, "the node accepts writes again", func() error {
+		full, err := n.metric("kai_store_full")
+		if full != 0 {
+			return errors.New("its disk is still reported as full")
+		}
+		return err
+	})
 	c.nodes[0].kill()
 	eventually(t, slow, "the recovered node votes", func() error {
 		return (&cluster{nodes: c.nodes[1:]}).serves()

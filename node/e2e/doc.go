@@ -2,7 +2,7 @@
 // stopped and continued, cut off from each other, their disks full or failing. It has no code but
 // tests, and those run only when asked to:
 //
-//	make e2e                 # all, four at a time; E2E=, JOBS= and ROUNDS= say which, at how many, how often
+//	make e2e                 # .dev/e2e describes SUITE, JOBS and ROUNDS; E2E selects tests by name
 //	KAI_E2E=1 go test ./node/e2e -count=1 -v -run TestCorpus
 //
 // Settings, all optional:

@@ -43,7 +43,7 @@ func hang(t *testing.T, replaceAfter time.Duration) {
 	c := start(t, 4, fmt.Sprintf("KAI_PARTITIONS=%d", partitions), "KAI_REPLACE_AFTER="+replaceAfter.String())
 	eventually(t, slow, "shares", func() error { return c.balanced(3 * partitions) })
 	l := c.load(s, c.nodes...)
-	time.Sleep(time.Second)
+	l.advance(t, enough)
 	hung := c.nodes[1]
 	before := c.mustOwn(hung)
 	from := l.h.now()
@@ -62,7 +62,7 @@ func hang(t *testing.T, replaceAfter time.Duration) {
 	hung.resume()
 	l.h.fault(from, "hang %s", hung.name)
 	began := time.Now()
-	time.Sleep(2 * time.Second) // clients meet the node that has just woken
+	l.advance(t, enough) // clients meet the node that has just woken
 	l.stop()
 	c.heals(began, partitions)
 	if after := c.mustOwn(hung); after.ID != before.ID || after.Boot != before.Boot || after.Partitions == 0 {

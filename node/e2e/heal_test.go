@@ -74,7 +74,7 @@ func partitioned(c *cluster, w *network, seed uint64, partitions int, here, ther
 	}
 	l.h.fault(from, "%s", name)
 	began := time.Now()
-	time.Sleep(2 * time.Second)
+	l.advance(c.t, enough)
 	l.stop()
 	c.heals(began, partitions)
 	if len(here) > len(there) {

@@ -63,14 +63,10 @@ func TestKilledWhileItStarts(t *testing.T) {
 		if err := n.start(); err != nil {
 			t.Fatal(err)
 		}
-		for {
-			if _, ok := n.running(); !ok {
-				break
+		if err := n.awaitReady(slow); err != nil {
+			if _, ok := n.running(); ok { // otherwise it was killed, as intended
+				t.Error(err)
 			}
-			if ready, _ := n.readyz(); ready {
-				break
-			}
-			time.Sleep(10 * time.Millisecond)
 		}
 		n.kill()
 		<-done

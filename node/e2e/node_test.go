@@ -115,7 +115,7 @@ func (n *node) pause() {
 	n.signal(syscall.SIGSTOP)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for p := n.proc; p != nil && p.box == "" && p.runs(); {
+	for p, end := n.proc, time.Now().Add(slow); p != nil && p.box == "" && p.runs() && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
 }

@@ -372,7 +372,7 @@ func TestTraces(t *testing.T) {
 
 	down := c.nodes[2]
 	down.kill()
-	time.Sleep(time.Second)
+	c.awaitLinks()
 	for i := range 3000 {
 		_, _ = a.do(command{verb: "set", key: fmt.Sprint("traced-", i), value: "newer"})
 	}
@@ -534,7 +534,7 @@ func fetch(url, accept string) (string, error) {
 
 // A collector that takes connections and never answers keeps no node from stopping, and its stop is a clean one.
 func TestStopsWithoutItsCollector(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0") // accepts in the kernel only
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -544,7 +544,14 @@ func TestStopsWithoutItsCollector(t *testing.T) {
 	t.Setenv("OTEL_METRIC_EXPORT_INTERVAL", "100")
 	c := start(t, 1, "KAI_TRACE_RATIO=1")
 	must(t, c.client(0), "STORED", command{verb: "set", key: "k", value: "v"})
-	time.Sleep(300 * time.Millisecond)
+	_ = ln.(*net.TCPListener).SetDeadline(time.Now().Add(slow))
+	for range 2 { // the exports of metrics and of traces
+		conn, err := ln.Accept()
+		if err != nil {
+			t.Fatal("the node did not start an export:", err)
+		}
+		defer conn.Close()
+	}
 	if err := c.nodes[0].stop(); err != nil {
 		t.Error(err)
 	}

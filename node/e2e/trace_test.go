@@ -22,7 +22,7 @@ func TestSlowReplicaIsFound(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := c.load(seed(t), a)
-	time.Sleep(seconds(t, 0.1))
+	l.advance(t, enough)
 	eventually(t, slow, "a node that hangs again and again is named", func() error {
 		b.pause()
 		time.Sleep(hang)

@@ -3,7 +3,7 @@
 package e2e
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -15,43 +15,38 @@ import (
 	"time"
 )
 
-// firstBuild is the commit of the first build that served clients: version 1 of the protocol, format 1 of the log, no moves.
-const firstBuild = "20c0f14"
+// Commits whose disks, buckets and peers this build must work with.
+const (
+	firstBuild      = "20c0f14" // protocol 1, log format 1, no partition moves
+	previousRelease = "70a8d06"
+	releasedBuild   = "2f1a035" // RELEASED in the Makefile
+)
 
-// releasedBuild is the commit of the build that users have: they upgrade from it, and may want to go back to it.
-const releasedBuild = "70a8d06"
-
-// older builds a commit of this repository, or skips the test where its history is not there.
+// older returns kai built from a commit of this repository. It skips the test if the clone lacks that commit.
 func older(t *testing.T, commit string) (bin string) {
 	t.Helper()
 	wanted(t)
-	needsTool(t, "git", "git")
-	dir := t.TempDir()
-	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
+	out, err := exec.Command("../../.dev/build-commit", commit).Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		if exit.ExitCode() == 3 {
+			t.Skipf("SKIPPED: %s", exit.Stderr)
+		}
+		t.Logf("%s", exit.Stderr)
+	}
 	if err != nil {
-		t.Skip("SKIPPED: not in a git repository")
+		t.Fatalf("cannot build commit %s: %v", commit, err)
 	}
-	source, err := exec.Command("git", "-C", strings.TrimSpace(string(top)), "archive", commit).Output()
-	if err != nil {
-		t.Skipf("SKIPPED: commit %s is not in this clone", commit)
-	}
-	untar := exec.Command("tar", "-x", "-C", dir)
-	untar.Stdin = bytes.NewReader(source)
-	if out, err := untar.CombinedOutput(); err != nil {
-		t.Fatalf("tar: %v: %s", err, out)
-	}
-	bin = filepath.Join(dir, "kai-"+commit)
-	build := exec.Command("go", "build", "-o", bin, "./node/cmd/kai")
-	build.Dir = dir
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("go build of %s: %v\n%s", commit, err, out)
-	}
-	return bin
+	return strings.TrimSpace(string(out))
 }
 
-// TestUpgrade: a cluster of the first build becomes one of this build, node by node, while clients work; in between nodes of
-// both serve, one is killed and comes back, and nothing moves. Then the cluster can grow. Back to the first build a
-// node does not go, and loses nothing by the attempt.
+// encryptedBucket returns the settings that give nodes and commands a new, encrypted bucket.
+func encryptedBucket(t *testing.T) []string {
+	key := strings.Repeat("A", 43) + "="
+	return []string{"KAI_CLUSTER=e2e", "KAI_BACKUP_URL=file://" + t.TempDir(), "KAI_BACKUP_KEY=" + key}
+}
+
+// TestUpgrade upgrades a cluster of the first build node by node under load, killing a node of each build on the
+// way, and then grows it. The first build refuses an upgraded disk and leaves it intact.
 func TestUpgrade(t *testing.T) {
 	s := seed(t)
 	first := older(t, firstBuild)
@@ -61,7 +56,7 @@ func TestUpgrade(t *testing.T) {
 	}
 	c.found()
 	l := c.load(s, c.nodes...)
-	time.Sleep(seconds(t, 0.1))
+	l.advance(t, enough)
 	for i, n := range c.nodes {
 		began := time.Now()
 		if err := n.stop(); err != nil {
@@ -71,11 +66,11 @@ func TestUpgrade(t *testing.T) {
 		c.mustStart(n)
 		c.mustServe()
 		t.Logf("node %s is of this build, and serves, %.1f s after it was stopped", n.name, time.Since(began).Seconds())
-		time.Sleep(seconds(t, 0.1))
+		l.advance(t, enough)
 		if i == 0 { // one of the first build, then one of this build
 			for _, n := range []*node{c.nodes[1], c.nodes[0]} {
 				n.kill()
-				time.Sleep(time.Second)
+				l.advance(t, 50) // writes that the node misses
 				c.mustStart(n)
 			}
 			c.mustServe()
@@ -114,85 +109,95 @@ func TestUpgrade(t *testing.T) {
 	l.ledger.verify(t, c)
 }
 
-// TestUpgradeAndBack: a cluster of the last released build becomes one of this build, node by node, while clients work, and goes back. Half way nodes of both
-// builds are killed and come back, a node of each joins, and one hands over; each build takes a snapshot, asked by the other's command line, which the other can restore.
-func TestUpgradeAndBack(t *testing.T) {
-	released := older(t, releasedBuild)
-	for _, x := range []struct {
-		nodes      int
-		durability string
-	}{{3, "always"}, {5, "interval"}} {
-		t.Run(fmt.Sprintf("%d nodes, %s", x.nodes, x.durability), func(t *testing.T) {
-			s := seed(t)
-			env := []string{"KAI_BACKUP_URL=file://" + t.TempDir(), "KAI_BACKUP_KEY=" + strings.Repeat("A", 43) + "="}
-			c := prepare(t, x.nodes, append(env, "KAI_PARTITIONS=64", "KAI_DURABILITY="+x.durability, "KAI_DRAIN_TIMEOUT=0s", "KAI_BACKUP_INTERVAL=0s")...)
-			for _, n := range c.nodes {
-				n.bin = released
-			}
-			c.found()
-			l := c.load(s, c.nodes...)
-			change := func(n *node, bin string) {
-				t.Helper()
-				from := l.h.now()
-				if err := n.stop(); err != nil {
-					t.Fatal(err)
-				}
-				n.bin = bin
-				c.mustStart(n)
-				c.mustServe()
-				l.h.fault(from, "node %s gets another build", n.name)
-			}
-			first, last := c.nodes[0], c.nodes[x.nodes-1]
-			for _, n := range c.nodes[:x.nodes/2+1] {
-				change(n, "")
-			}
-			for _, n := range []*node{first, last} {
-				from := l.h.now()
-				n.kill()
-				time.Sleep(time.Second)
-				c.mustStart(n)
-				c.mustServe()
-				l.h.fault(from, "kill -9 %s", n.name)
-			}
-			this := os.Getenv("KAI_E2E_BIN")
-			for _, x := range []struct {
-				name, bin, other string
-				asked            *node
-			}{{"by-this", this, released, last}, {"by-released", released, this, first}} {
-				commandOf(t, x.bin, env, "backup", "create", "--name", x.name, "--admin", x.asked.admin(), "--wait", "1m")
-				commandOf(t, x.other, env, "backup", "drill", x.name)
-			}
-			for _, bin := range []string{released, ""} {
-				n := c.add()
-				n.bin = bin
-				c.mustStart(n)
-				eventually(t, 2*slow, "the node that joined has its share", func() error { return c.balanced(3 * 64) })
-			}
-			commandOf(t, this, nil, "drain", "--admin", c.nodes[x.nodes].admin())
-			for _, n := range c.nodes {
-				if n.bin != "" {
-					change(n, "")
-				}
-			}
-			l.verify(t, c)
+func TestUpgradeAndBack(t *testing.T) { upgradeAndBack(t, releasedBuild, 3, "always") }
 
-			l = c.load(s+1, c.nodes...)
-			for _, n := range c.nodes {
-				if n == last {
-					n.kill() // whoever goes back may do so because it crashes
-				}
-				change(n, released)
-			}
-			l.verify(t, c)
-			change(first, "") // and forward again, on a disk that both have written to
-			l.ledger.verify(t, c)
-		})
-	}
+func TestUpgradeAndBackFiveNodes(t *testing.T) { upgradeAndBack(t, releasedBuild, 5, "interval") }
+
+func TestUpgradeFromPreviousRelease(t *testing.T) {
+	t.Run("three nodes", func(t *testing.T) { upgradeAndBack(t, previousRelease, 3, "always") })
+	t.Run("five nodes", func(t *testing.T) { upgradeAndBack(t, previousRelease, 5, "interval") })
+	t.Run("by replacement", func(t *testing.T) { upgradeByReplacement(t, previousRelease) })
 }
 
-// commandOf runs a command of a build.
+// upgradeAndBack upgrades a cluster node by node under load, keeping its disks and its encrypted bucket, and then
+// downgrades it. While the builds are mixed, a node of each is killed, a node of each joins, and one drains.
+// Snapshots are taken at every stage, and each build restores the other's.
+func upgradeAndBack(t *testing.T, commit string, nodes int, durability string) {
+	released := older(t, commit)
+	s := seed(t)
+	env := encryptedBucket(t)
+	c := prepare(t, nodes, append(env, "KAI_PARTITIONS=64", "KAI_DURABILITY="+durability,
+		"KAI_DRAIN_TIMEOUT=0s", "KAI_BACKUP_INTERVAL=0s")...)
+	for _, n := range c.nodes {
+		n.bin = released
+	}
+	c.found()
+	l := c.load(s, c.nodes...)
+	snapshot := func(name, taker string, asked *node, reader string) {
+		t.Helper()
+		commandOf(t, taker, env, "backup", "create", "--name", name, "--admin", asked.admin(), "--wait", "2m")
+		commandOf(t, reader, env, "backup", "drill", name)
+	}
+	l.advance(t, enough)
+	snapshot("before", released, c.nodes[0], "")
+	change := func(n *node, bin string) {
+		t.Helper()
+		from := l.h.now()
+		if err := n.stop(); err != nil {
+			t.Fatal(err)
+		}
+		n.bin = bin
+		c.mustStart(n)
+		c.mustServe()
+		l.h.fault(from, "node %s gets another build", n.name)
+	}
+	first, last := c.nodes[0], c.nodes[nodes-1]
+	for _, n := range c.nodes[:nodes/2+1] {
+		change(n, "")
+	}
+	for _, n := range []*node{first, last} {
+		from := l.h.now()
+		n.kill()
+		l.advance(t, 50) // writes that the node misses
+		c.mustStart(n)
+		c.mustServe()
+		l.h.fault(from, "kill -9 %s", n.name)
+	}
+	snapshot("mixed-1", "", last, released)
+	snapshot("mixed-2", released, first, "")
+	for _, bin := range []string{released, ""} {
+		n := c.add()
+		n.bin = bin
+		c.mustStart(n)
+		eventually(t, 2*slow, "the node that joined has its share", func() error { return c.balanced(3 * 64) })
+	}
+	commandOf(t, "", nil, "drain", "--admin", c.nodes[nodes].admin())
+	for _, n := range c.nodes {
+		if n.bin != "" {
+			change(n, "")
+		}
+	}
+	snapshot("upgraded", "", first, released)
+	commandOf(t, "", env, "backup", "drill", "before")
+	l.verify(t, c)
+
+	l = c.load(s+1, c.nodes...)
+	for _, n := range c.nodes {
+		if n == last {
+			n.kill() // a downgrade often follows a crash
+		}
+		change(n, released)
+	}
+	snapshot("downgraded", released, first, "")
+	l.verify(t, c)
+	change(first, "") // and forward again, on a disk that both have written to
+	l.ledger.verify(t, c)
+}
+
+// commandOf runs a command of the given build, or of this build if bin is empty.
 func commandOf(t *testing.T, bin string, env []string, args ...string) {
 	t.Helper()
+	bin = cmp.Or(bin, os.Getenv("KAI_E2E_BIN"))
 	cmd := exec.Command(bin, args...)
 	cmd.Env = append(foreign(os.Environ()), env...)
 	out, err := cmd.CombinedOutput()
@@ -201,10 +206,12 @@ func commandOf(t *testing.T, bin string, env []string, args ...string) {
 	}
 }
 
-// TestUpgradeByReplacement: as in a cloud, where disks end with their machines. A node of this build joins before each one of the last released build hands over and
-// ends, until all are of this build; then the same backwards.
-func TestUpgradeByReplacement(t *testing.T) {
-	released := older(t, releasedBuild)
+func TestUpgradeByReplacement(t *testing.T) { upgradeByReplacement(t, releasedBuild) }
+
+// upgradeByReplacement upgrades as an instance refresh does: a new node joins before each old one drains and stops.
+// It then downgrades in the same way.
+func upgradeByReplacement(t *testing.T, commit string) {
+	released := older(t, commit)
 	s := seed(t)
 	const limit = 2 * slow
 	c := prepare(t, 3, "KAI_PARTITIONS=64", "KAI_DRAIN_TIMEOUT="+limit.String())
