@@ -3,6 +3,7 @@
 
 top=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 kai=$top/bin/kai
+# shellcheck disable=SC2034 # used by the scripts that source this file
 run=$top/run
 
 # ours PID: is that process alive, and is it our binary? A pid file outlives its process, and the
