@@ -54,8 +54,8 @@ type client struct {
 	tally tally
 }
 
-// dial opens all connections, dealt out over the targets in turn.
-func (l Load) dial(ctx context.Context) ([]*client, error) {
+// clients returns the unconnected clients, assigned to the targets in turn.
+func (l Load) clients() []*client {
 	filler := printable(rand.New(rand.NewPCG(l.Seed, 0)), l.ValueBytes+4096)
 	clients := make([]*client, 0, l.Conns)
 	for i := range l.Conns {
@@ -70,6 +70,14 @@ func (l Load) dial(ctx context.Context) ([]*client, error) {
 			tally:  newTally(),
 		}
 		clients = append(clients, c)
+	}
+	return clients
+}
+
+// dial opens all connections.
+func (l Load) dial(ctx context.Context) ([]*client, error) {
+	clients := l.clients()
+	for _, c := range clients {
 		if err := c.connect(ctx); err != nil {
 			for _, c := range clients {
 				c.close()
@@ -124,16 +132,23 @@ func (c *client) add(q request) {
 	c.out = append(c.out, "set "...)
 	c.out = appendKey(c.out, q.key)
 	c.out = append(c.out, c.head...)
-	at := len(c.out)
-	c.out = appendKey(c.out, q.key) // a value starts with its key, so that a get can be verified
-	if len(c.out) > at+c.value {
-		c.out = c.out[:at+c.value]
-	} else {
-		n := at + c.value - len(c.out)
-		from := c.rng.IntN(len(c.filler) - n)
-		c.out = append(c.out, c.filler[from:from+n]...)
+	c.out = append(c.appendValue(c.out, q.key), '\r', '\n')
+}
+
+// appendValue appends a random value. It starts with its key, so that a get can be verified.
+func (c *client) appendValue(dst []byte, key uint32) []byte {
+	end := len(dst) + c.value
+	if dst = appendKey(dst, key); len(dst) > end {
+		return dst[:end]
 	}
-	c.out = append(c.out, '\r', '\n')
+	n := end - len(dst)
+	from := c.rng.IntN(len(c.filler) - n)
+	return append(dst, c.filler[from:from+n]...)
+}
+
+// matches reports whether appendValue could have produced value for key.
+func (c *client) matches(key, value []byte) bool {
+	return len(value) == c.value && bytes.HasPrefix(value, key[:min(len(value), keyLen)])
 }
 
 func appendKey(dst []byte, key uint32) []byte {
@@ -238,10 +253,10 @@ func (c *client) found(q request, head []byte) (outcome, error) {
 	value := c.in[c.r : c.r+n]
 	c.r += n
 	if !bytes.HasPrefix(c.in[c.r:c.w], blockEnd) {
-		return wrong, fmt.Errorf("%w: no END behind a value", errProtocol)
+		return wrong, fmt.Errorf("%w: no END after a value", errProtocol)
 	}
 	c.r += len(blockEnd)
-	if k := min(n, keyLen); !good || n != c.value || !bytes.Equal(value[:k], want[:k]) {
+	if !good || !c.matches(want[:], value) {
 		return wrong, nil
 	}
 	return hit, nil
@@ -256,7 +271,7 @@ func (c *client) line() ([]byte, error) {
 			return bytes.TrimSuffix(line, crlf[:1]), nil
 		}
 		if c.w-c.r > 64<<10 {
-			return nil, fmt.Errorf("%w: a line without an end", errProtocol)
+			return nil, fmt.Errorf("%w: unterminated line", errProtocol)
 		}
 		seen := c.w - c.r
 		if err := c.fill(); err != nil {

@@ -21,6 +21,7 @@ type plan struct {
 	kai     string
 	earlier string // another build
 	floor   string // kaifloor
+	etcd    string
 	dir     string
 	systems []string
 	depths  []int
@@ -68,6 +69,9 @@ func compareCommand(ctx context.Context, args []string, out, note io.Writer) err
 	if len(p.systems) == 0 {
 		return fmt.Errorf("nothing to measure: %s", strings.Join(r.Notes, "; "))
 	}
+	if slices.Contains(p.systems, etcdName) {
+		r.Machine += ", " + etcdVersion(p.etcd)
+	}
 	if p.call > 0 {
 		took, err := makeDear(p.call)
 		if err != nil {
@@ -98,27 +102,33 @@ func parsePlan(args []string, note io.Writer) (*plan, error) {
 	fs := flag.NewFlagSet("kaibench compare", flag.ContinueOnError)
 	loadFlags(fs, &p.load)
 	fs.StringVar(&p.kai, "kai", "bin/kai", "path of the kai binary")
-	fs.StringVar(&p.floor, "floor", "bin/kaifloor", "path of kaifloor, of systems named kai-3-always"+floor+" and the like: what Kai's messages and syncs alone cost on this machine")
-	fs.StringVar(&p.earlier, "earlier", "bin/kai-earlier", "path of another build, of systems named kai-3-interval"+earlier+" and the like: what a change is worth is the ratio to it")
-	fs.StringVar(&p.dir, "dir", os.TempDir(), "where the systems keep their data while they run: the disk that is measured")
-	fs.IntVar(&p.rounds, "rounds", 3, "rounds; each measures every system once per column, in turn")
-	fs.IntVar(&p.anew, "anew", 0, "start the systems anew after so many rounds of the closed loops, 0 for never: two processes of one build may differ by more than what is looked for")
-	fs.DurationVar(&p.wake, "wake", 6*time.Second, "how long a system that was stopped has to itself before it is measured: links are made again, replicas compared; with -stop=false all together, once they have started")
-	fs.BoolVar(&p.stop, "stop", true, "stop systems whose turn it is not, so that they take nothing; false for many short rounds, in which a machine that changes its speed is alike for all")
-	fs.DurationVar(&p.call, "syscall", 0, "have each system call of all systems and of the load take at least so long, to compare with a machine on which it does (Linux): the thresholds are from one with 3.5µs")
+	fs.StringVar(&p.etcd, "etcd", "etcd", "path of the etcd binary, for the system etcd-3")
+	fs.StringVar(&p.floor, "floor", "bin/kaifloor", "path of kaifloor, for systems with the suffix -floor")
+	fs.StringVar(&p.earlier, "earlier", "bin/kai-earlier",
+		"path of another kai binary, for systems with the suffix -earlier")
+	fs.StringVar(&p.dir, "dir", os.TempDir(), "directory for temporary data, on the disk to measure")
+	fs.IntVar(&p.rounds, "rounds", 3, "number of rounds; each round measures every system in turn")
+	fs.IntVar(&p.anew, "anew", 0, "restart the systems after this many closed-loop rounds; 0 never restarts")
+	fs.DurationVar(&p.wake, "wake", 6*time.Second,
+		"settling time after a paused system resumes; with -stop=false, after all systems start")
+	fs.BoolVar(&p.stop, "stop", true, "pause idle systems with SIGSTOP; use false for many short rounds")
+	fs.DurationVar(&p.call, "syscall", 0, "slow every system call to at least this duration (Linux)")
 	fs.StringVar(&p.format, "o", "table", "table or json")
-	fs.BoolVar(&p.check, "check", false, "exit 1 when a figure is below its threshold, or cannot be compared")
-	systems := fs.String("systems", strings.Join(systemNames(), ","), "systems to measure; kai-3-interval"+untraced+" and the like are without telemetry")
+	fs.BoolVar(&p.check, "check", false,
+		"exit with 1 if throughput is below 0.95 of an -earlier system or 0.97 of an -untraced one")
+	systems := fs.String("systems", strings.Join(systemNames(), ","),
+		"systems to measure; also etcd-3, and kai names with the suffix -earlier, -floor or -untraced")
 	depths := fs.String("depths", "1,16", "pipeline depths of the closed loops")
 	rates := fs.String("rates", "", "rates of the open loops, requests per second; overrides -shares")
-	shares := fs.String("shares", "25,50", "rates of the open loops, in per cent of what the slowest system sustains at depth 1 (or the least depth); 0 for none")
+	shares := fs.String("shares", "25,50",
+		"open-loop rates as percentages of the slowest system's throughput at the first depth; 0 for none")
 	if err := parse(fs, args, note); err != nil {
 		return nil, err
 	}
 	p.systems = strings.Split(*systems, ",")
 	for _, s := range p.systems {
 		if !known(s) {
-			return nil, usagef("-systems: %q is none of %s, perhaps with %s, %s or %s behind a Kai's", s, strings.Join(systemNames(), ","), untraced, earlier, floor)
+			return nil, usagef("-systems: unknown system %q; see kaibench compare -h", s)
 		}
 	}
 	ds, err := numbers("depths", *depths)
@@ -213,8 +223,11 @@ func (p *plan) measure(ctx context.Context, r *report, note io.Writer) error {
 	return nil
 }
 
-// binary is the build that a system runs, if it is a Kai.
+// binary is the program that a system other than memcached runs.
 func (p *plan) binary(name string) string {
+	if name == etcdName {
+		return p.etcd
+	}
 	if strings.HasSuffix(strings.TrimSuffix(name, untraced), earlier) {
 		return p.earlier
 	}
@@ -242,6 +255,9 @@ func (p *plan) start(ctx context.Context, name string, note io.Writer) (*system,
 func (p *plan) fill(ctx context.Context, s *system) error {
 	l := p.load
 	l.Targets = s.targets
+	if s.name == etcdName {
+		return l.preloadEtcd(ctx)
+	}
 	clients, err := l.dial(ctx)
 	if err != nil {
 		return err
@@ -268,7 +284,11 @@ func (p *plan) column(ctx context.Context, r *report, all []*system, cell Cell, 
 		}
 		before, others := s.cpu(), othersCPU(all, s)
 		begun := time.Now()
-		res, err := l.Run(ctx)
+		run := l.Run
+		if s.name == etcdName {
+			run = l.runEtcd
+		}
+		res, err := run(ctx)
 		if err == nil {
 			err = s.alive()
 		}

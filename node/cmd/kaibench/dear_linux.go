@@ -32,7 +32,7 @@ func makeDear(want time.Duration) (time.Duration, error) {
 		}
 		// All threads at once: Go moves goroutines between them.
 		if other, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC, uintptr(unsafe.Pointer(&program))); errno != 0 || other != 0 {
-			return took, fmt.Errorf("-syscall: the kernel takes no more filters (%w) where a system call takes %v; want less", errno, took)
+			return took, fmt.Errorf("-syscall: cannot add another seccomp filter (%w); use at most %v", errno, took)
 		}
 	}
 }

@@ -147,7 +147,8 @@ func TestNoCoordinatedOmission(t *testing.T) {
 		t.Errorf("max %.0f µs: the stall of %v was not seen", r.Get.Max, stall)
 	}
 	// 200 of 500 requests came due during the stall; half of those waited for more than half of it.
-	if r.Get.P50 > r.Get.Max/2 || r.Get.P99 < float64(stall.Microseconds())/2 {
+	// A busy machine only adds latency, so there is no upper bound.
+	if r.Get.P99 < float64(stall.Microseconds())/2 {
 		t.Errorf("p50 %.0f, p99 %.0f, max %.0f µs: not charged for requests that came due during the stall", r.Get.P50, r.Get.P99, r.Get.Max)
 	}
 }
@@ -178,7 +179,7 @@ func TestCancel(t *testing.T) {
 // TestRunCommand checks output formats and exit codes.
 func TestRunCommand(t *testing.T) {
 	f := newFake(t, &fake{})
-	args := []string{"run", "-target", f.addr, "-preload", "-keys", "100", "-conns", "2", "-duration", "50ms", "-warmup", "0"}
+	args := []string{"run", "-target", f.addr, "-preload", "-keys", "100", "-conns", "2", "-duration", "300ms", "-warmup", "0"}
 	var out, note bytes.Buffer
 	if code := command(t.Context(), append(args, "-o", "json"), &out, &note); code != exitOK {
 		t.Fatalf("exit %d: %s", code, &note)

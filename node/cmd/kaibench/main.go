@@ -1,7 +1,7 @@
 // Command kaibench loads memcache servers over the text protocol and measures what they give.
 //
 //	kaibench run       one load against one system
-//	kaibench compare   Kai beside Debian's memcached, in one interleaved run
+//	kaibench compare   Kai, memcached and etcd, in one interleaved run
 //
 // It shares its machine with the servers it measures, so it is built to be cheap: whatever the
 // generator burns is missing on the other side. A request is copied together from parts made once,
@@ -26,18 +26,20 @@ const (
 	exitUsage  = 2
 )
 
-const usage = `kaibench loads memcache servers over the text protocol.
+const usage = `kaibench measures the throughput and latency of memcache servers.
 
-  kaibench run -target 127.0.0.1:11211 -preload            closed loop, 32 connections, 90 % gets
-  kaibench run -target a:11211,b:11211 -preload -depth 16  pipelined, connections spread over both
-  kaibench run -target 127.0.0.1:11211 -rate 5000          open loop: latency from when a request was due
-  kaibench compare -kai bin/kai                            Kai beside memcached, ratios per round
-  kaibench compare -kai bin/kai -check                     the same; exit 1 below the thresholds
-  kaibench compare -earlier old/kai -systems kai-3-interval,kai-3-interval-earlier -rounds 180 -anew 6 -stop=false -wake 4s -duration 200ms -warmup 50ms -shares 0
-                                                           what a change is worth: many short rounds, processes started anew
+Load running servers:
+  kaibench run -target 127.0.0.1:11211 -preload            closed loop, 32 connections, 90% gets
+  kaibench run -target a:11211,b:11211 -preload -depth 16  pipelined, across two servers
+  kaibench run -target 127.0.0.1:11211 -rate 5000          open loop at a fixed rate
+
+Start several systems and compare them in interleaved rounds:
+  kaibench compare -kai bin/kai
+  kaibench compare -systems memcached,kai-3-always,etcd-3
+  kaibench compare -systems kai-3-always,kai-3-always-earlier -earlier old/kai -check
 
 "kaibench run -h" and "kaibench compare -h" list the flags.
-Exit codes: 0 done, 1 failed (or below a threshold with -check), 2 wrong usage.
+Exit codes: 0 success, 1 failure (or a missed threshold with -check), 2 invalid usage.
 `
 
 func main() {
@@ -63,7 +65,7 @@ func command(ctx context.Context, args []string, out, note io.Writer) int {
 	case "help", "-h", "-help", "--help":
 		fmt.Fprint(out, usage)
 	default:
-		fmt.Fprintf(note, "kaibench: no subcommand %q\n\n%s", args[0], usage)
+		fmt.Fprintf(note, "kaibench: unknown subcommand %q\n\n%s", args[0], usage)
 		return exitUsage
 	}
 	switch {

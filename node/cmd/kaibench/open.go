@@ -37,7 +37,7 @@ func (l Load) open(clients []*client, w window) {
 		streams[i] = s
 		wg.Go(func() { s.read(w) })
 	}
-	l.pace(streams, w)
+	l.pace(w, func(conn int, due time.Duration) { streams[conn].ask(due) })
 	for _, s := range streams {
 		for s.waiting.Load() > 0 && !s.lost.Load() && time.Since(w.base) < w.end+grace {
 			time.Sleep(time.Millisecond)
@@ -56,7 +56,7 @@ func (l Load) open(clients []*client, w window) {
 }
 
 // pace sends every request at its time, until the window ends.
-func (l Load) pace(streams []*stream, w window) {
+func (l Load) pace(w window, send func(conn int, due time.Duration)) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 1)) // one for this thread: see sleep
@@ -72,8 +72,8 @@ func (l Load) pace(streams []*stream, w window) {
 		for now := time.Since(w.base); due > now; now = time.Since(w.base) {
 			sleep(due - now) // a signal may end it early
 		}
-		streams[next].ask(due)
-		next = (next + 1) % len(streams)
+		send(next, due)
+		next = (next + 1) % l.Conns
 	}
 }
 

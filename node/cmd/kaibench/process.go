@@ -3,9 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -84,26 +82,4 @@ func (p *process) cpu() time.Duration {
 	user, _ := strconv.ParseInt(string(fields[11]), 10, 64)
 	system, _ := strconv.ParseInt(string(fields[12]), 10, 64)
 	return time.Duration(user+system) * 10 * time.Millisecond
-}
-
-// freePorts returns n loopback addresses whose ports were free, for TCP and UDP, a moment ago.
-func freePorts(n int) ([]string, error) {
-	var addrs []string
-	for tries := 0; len(addrs) < n; tries++ {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close() // held until all are found, so that none is found twice
-		u, err := net.ListenPacket("udp", l.Addr().String())
-		if err != nil {
-			if tries > 100 {
-				return nil, errors.New("no ports are free for both TCP and UDP")
-			}
-			continue
-		}
-		defer u.Close()
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
 }

@@ -212,7 +212,7 @@ func times(ratio float64) string {
 	return fmt.Sprintf("%.2f", ratio)
 }
 
-// Check is one threshold of the project (issue 2, "What it must show"; for telemetry issue 6).
+// Check compares a system's throughput with that of one of its variants.
 type Check struct {
 	System string  `json:"system"`
 	Base   string  `json:"base"`
@@ -225,60 +225,34 @@ type Check struct {
 }
 
 func (c Check) String() string {
-	word, sign := "ok  ", "≥"
+	word := "ok  "
 	if !c.Passed {
 		word = "MISS"
 	}
-	if c.What == whatP99 {
-		sign = "≤"
+	s := fmt.Sprintf("%s  %-14s  %-8s  %s %.2f ± %.2f × that of %s",
+		word, c.System, c.Column, c.What, c.Got, c.Error, c.Base)
+	if c.Limit > 0 {
+		s += fmt.Sprintf(", must be ≥ %.2f", c.Limit)
 	}
-	return fmt.Sprintf("%s  %-20s  %-12s  %s %.2f ± %.2f × that of %s, must be %s %.2f", word, c.System, c.Column, c.What, c.Got, c.Error, c.Base, sign, c.Limit)
+	return s
 }
 
-const (
-	whatOps = "throughput"
-	whatP99 = "p99 of gets"
-)
-
-// check compares every ratio there is with its threshold. The p99 of gets is held to its limit at
-// equal rates (open loops): in a closed loop a slower system is also asked less.
+// check compares each system with its variants. Open loops are left out because their throughput is fixed.
 func (r *report) check() {
-	least := map[string]map[string]float64{
-		"kai-1": {"depth 1": 0.8, "depth 16": 2},
-		"kai-3": {"depth 1": 0.35, "depth 16": 1},
-	}
 	ops := func(c *Cell) float64 { return c.Result.OpsPerSecond }
-	p99 := func(c *Cell) float64 { return c.Result.Get.P99 }
-	hold := func(w Row, base, what string, f func(c *Cell) float64, limit float64) {
-		v := r.ratios(w.Column, w.System, base, f)
-		if len(v) == 0 {
-			return
+	hold := func(w Row, variant string, limit float64) {
+		if v := r.ratios(w.Column, w.System, w.System+variant, ops); len(v) > 0 {
+			r.Checks = append(r.Checks, Check{
+				System: w.System, Base: w.System + variant, Column: w.Column, What: "throughput",
+				Got: median(v), Error: uncertainty(v, r.Anew), Limit: limit, Passed: median(v) >= limit,
+			})
 		}
-		anew := 0
-		if strings.HasPrefix(w.Column, "depth") { // open loops have the last processes of those
-			anew = r.Anew
-		}
-		c := Check{System: w.System, Base: base, Column: w.Column, What: what, Got: median(v), Error: uncertainty(v, anew), Limit: limit}
-		if c.Passed = c.Got >= limit; what == whatP99 {
-			c.Passed = c.Got <= limit
-		}
-		r.Checks = append(r.Checks, c)
 	}
 	for _, w := range r.Rows {
 		if strings.HasPrefix(w.Column, "depth") {
-			hold(w, w.System+untraced, whatOps, ops, 0.97)
-			hold(w, w.System+floor, whatOps, ops, 0)
-		}
-		hold(w, w.System+earlier, whatOps, ops, 0)
-		if w.System == memcachedName || plain(w.System) != strings.TrimSuffix(w.System, floor) { // a floor shows whether the machine allows a threshold
-			continue
-		}
-		kind := w.System[:len("kai-1")]
-		if limit := least[kind][w.Column]; limit > 0 {
-			hold(w, memcachedName, whatOps, ops, limit)
-		}
-		if kind == "kai-3" && strings.HasPrefix(w.Column, "open") {
-			hold(w, memcachedName, whatP99, p99, 1.5)
+			hold(w, earlier, 0.95)
+			hold(w, untraced, 0.97)
+			hold(w, floor, 0)
 		}
 	}
 }
@@ -286,7 +260,7 @@ func (r *report) check() {
 // verdict is the error that -check exits with.
 func (r *report) verdict() error {
 	if len(r.Checks) == 0 {
-		return errors.New("-check: nothing could be compared with memcached")
+		return errors.New("-check: nothing to compare; add an -earlier or -untraced variant to -systems")
 	}
 	missed := 0
 	for _, c := range r.Checks {

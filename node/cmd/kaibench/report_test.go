@@ -20,6 +20,8 @@ func TestReport(t *testing.T) {
 		cell(memcachedName, 1, 1, 0, 200, 1), cell("kai-1-always", 1, 1, 0, 180, 1), cell("kai-3-always", 1, 1, 0, 80, 1),
 		cell(memcachedName, 2, 1, 0, 100, 1), cell("kai-1-always", 2, 1, 0, 90, 1), cell("kai-3-always", 2, 1, 0, 30, 1),
 		cell(memcachedName, 0, 0, 100, 100, 10), cell("kai-1-always", 0, 0, 100, 100, 99), cell("kai-3-always", 0, 0, 100, 100, 15),
+		cell("kai-1-always"+earlier, 0, 1, 0, 378, 1), cell("kai-3-always"+earlier, 0, 1, 0, 106, 1),
+		cell("kai-3-always"+floor, 0, 1, 0, 200, 1), cell(etcdName, 0, 1, 0, 20, 1),
 	}}
 	r.sum()
 	want := map[string]float64{"kai-1-always": 0.9, "kai-3-always": 0.3}
@@ -65,7 +67,7 @@ func TestCompare(t *testing.T) {
 	dir := t.TempDir()
 	var out, note strings.Builder
 	code := command(t.Context(), []string{"compare", "-systems", "memcached", "-dir", dir, "-rounds", "1",
-		"-duration", "50ms", "-warmup", "0", "-keys", "100", "-conns", "2", "-shares", "10", "-wake", "0"}, &out, &note)
+		"-duration", "200ms", "-warmup", "0", "-keys", "100", "-conns", "2", "-shares", "10", "-wake", "0"}, &out, &note)
 	if code != exitOK {
 		t.Fatalf("exit %d:\n%s", code, &note)
 	}
@@ -83,7 +85,7 @@ func TestAnew(t *testing.T) {
 	}
 	var out, note strings.Builder
 	code := command(t.Context(), []string{"compare", "-systems", "memcached", "-dir", t.TempDir(), "-rounds", "5", "-anew", "2", "-wake", "0",
-		"-duration", "20ms", "-warmup", "0", "-keys", "100", "-conns", "2", "-shares", "0", "-depths", "1"}, &out, &note)
+		"-duration", "200ms", "-warmup", "0", "-keys", "100", "-conns", "2", "-shares", "0", "-depths", "1"}, &out, &note)
 	if starts, rounds := strings.Count(note.String(), " started"), strings.Count(note.String(), "round "); code != exitOK || starts != 3 || rounds != 5 {
 		t.Errorf("exit %d, %d starts, %d rounds:\n%s", code, starts, rounds, &note)
 	}
@@ -121,7 +123,7 @@ func TestUnstopped(t *testing.T) {
 	}
 	var out, note strings.Builder
 	code := command(t.Context(), []string{"compare", "-systems", "memcached", "-dir", t.TempDir(), "-rounds", "3", "-stop=false", "-wake", "0",
-		"-duration", "20ms", "-warmup", "0", "-keys", "100", "-conns", "2", "-shares", "0", "-depths", "1"}, &out, &note)
+		"-duration", "200ms", "-warmup", "0", "-keys", "100", "-conns", "2", "-shares", "0", "-depths", "1"}, &out, &note)
 	if rounds := strings.Count(note.String(), "round "); code != exitOK || rounds != 3 {
 		t.Errorf("exit %d, %d rounds:\n%s", code, rounds, &note)
 	}

@@ -14,11 +14,12 @@ import (
 func runCommand(ctx context.Context, args []string, out, note io.Writer) error {
 	load, format := defaultLoad(), "table"
 	fs := flag.NewFlagSet("kaibench run", flag.ContinueOnError)
-	targets := fs.String("target", "127.0.0.1:11211", "servers, host:port[,host:port…]; connections are dealt out in turn")
+	targets := fs.String("target", "127.0.0.1:11211",
+		"servers as host:port[,host:port...]; connections are spread evenly")
 	loadFlags(fs, &load)
-	fs.IntVar(&load.Depth, "depth", load.Depth, "closed loop: requests sent at once on a connection before their replies are awaited")
-	fs.Float64Var(&load.Rate, "rate", 0, "open loop: requests per second in all, due whether or not replies come; 0 means closed loop")
-	fs.BoolVar(&load.Preload, "preload", false, "store every key first; from then on a get that misses is an error")
+	fs.IntVar(&load.Depth, "depth", load.Depth, "pipeline depth of a closed loop")
+	fs.Float64Var(&load.Rate, "rate", 0, "total requests per second of an open loop; 0 selects a closed loop")
+	fs.BoolVar(&load.Preload, "preload", false, "store every key first, and count misses as errors")
 	fs.StringVar(&format, "o", format, "table or json")
 	if err := parse(fs, args, note); err != nil {
 		return err
@@ -28,7 +29,7 @@ func runCommand(ctx context.Context, args []string, out, note io.Writer) error {
 		return err
 	}
 	if format != "table" && format != "json" {
-		return usagef("-o %q: table or json", format)
+		return usagef("-o %q: must be table or json", format)
 	}
 	res, err := load.Run(ctx)
 	if err != nil {
@@ -49,12 +50,12 @@ func runCommand(ctx context.Context, args []string, out, note io.Writer) error {
 // loadFlags registers the flags that run and compare share.
 func loadFlags(fs *flag.FlagSet, l *Load) {
 	fs.IntVar(&l.Conns, "conns", l.Conns, "connections")
-	fs.IntVar(&l.Gets, "gets", l.Gets, "per cent of requests that are gets; the others are sets")
-	fs.IntVar(&l.ValueBytes, "value", l.ValueBytes, "bytes of a value")
+	fs.IntVar(&l.Gets, "gets", l.Gets, "percentage of gets; the other requests are sets")
+	fs.IntVar(&l.ValueBytes, "value", l.ValueBytes, "value size in bytes")
 	fs.IntVar(&l.Keys, "keys", l.Keys, "number of keys, all equally likely")
 	fs.DurationVar(&l.Duration, "duration", l.Duration, "measured time")
 	fs.DurationVar(&l.Warmup, "warmup", l.Warmup, "time under load before measuring")
-	fs.Uint64Var(&l.Seed, "seed", l.Seed, "the same seed sends the same requests at the same due times")
+	fs.Uint64Var(&l.Seed, "seed", l.Seed, "random seed for requests and arrival times")
 }
 
 // Load is one load: against whom, how much, of what.
@@ -88,15 +89,15 @@ func (l *Load) check() error {
 	case len(l.Targets) == 0 || l.Targets[0] == "":
 		return usagef("-target is empty")
 	case l.Conns < 1 || l.Conns > 50_000:
-		return usagef("-conns %d: 1 to 50000", l.Conns)
+		return usagef("-conns %d: must be from 1 to 50000", l.Conns)
 	case l.Depth < 1 || l.Depth > 1024:
-		return usagef("-depth %d: 1 to 1024", l.Depth)
+		return usagef("-depth %d: must be from 1 to 1024", l.Depth)
 	case l.Gets < 0 || l.Gets > 100:
-		return usagef("-gets %d: 0 to 100 per cent", l.Gets)
+		return usagef("-gets %d: must be from 0 to 100 per cent", l.Gets)
 	case l.ValueBytes < 0 || l.ValueBytes > 64<<20:
-		return usagef("-value %d: 0 to 64 MiB", l.ValueBytes)
+		return usagef("-value %d: must be from 0 to 64 MiB", l.ValueBytes)
 	case l.Keys < 1 || l.Keys > maxKeys:
-		return usagef("-keys %d: 1 to %d", l.Keys, maxKeys)
+		return usagef("-keys %d: must be from 1 to %d", l.Keys, maxKeys)
 	case l.Duration <= 0 || l.Warmup < 0:
 		return usagef("-duration %v, -warmup %v: must be positive", l.Duration, l.Warmup)
 	case l.Rate < 0:

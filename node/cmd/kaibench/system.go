@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -18,7 +17,7 @@ import (
 // memcachedName is the system all ratios refer to.
 const memcachedName = "memcached"
 
-// system is one thing under test: a memcached, or a Kai of one or three nodes.
+// system is one thing under test: memcached, etcd, or Kai with one or three nodes.
 type system struct {
 	name    string
 	nodes   int
@@ -26,6 +25,7 @@ type system struct {
 	targets []string
 	admins  []string // of the nodes that have one
 	dir     string
+	claim   net.Listener // see reserve
 }
 
 // signal sends sig to all processes of the system.
@@ -48,7 +48,11 @@ func (s *system) wake(ctx context.Context, d time.Duration) error {
 		}
 	}
 	for n, p := range s.procs {
-		if err := p.await(ctx, 30*time.Second, func() bool { return stores(s.targets[n]) }); err != nil {
+		writable := func() bool { return stores(s.targets[n]) }
+		if s.name == etcdName {
+			writable = func() bool { return etcdStores(ctx, s.targets[n]) }
+		}
+		if err := p.await(ctx, 30*time.Second, writable); err != nil {
 			return err
 		}
 	}
@@ -101,12 +105,13 @@ func plain(name string) string {
 
 // known reports whether there is a system of that name.
 func known(name string) bool {
-	return slices.Contains(systemNames(), plain(name)) && (plain(name) != memcachedName || name == memcachedName)
+	return name == etcdName ||
+		slices.Contains(systemNames(), plain(name)) && (plain(name) != memcachedName || name == memcachedName)
 }
 
 // launch starts a system, with its data and logs in a directory of its own under dir, and waits
 // until it serves. Close it also after an error.
-func launch(ctx context.Context, name, kai, dir string) (*system, error) {
+func launch(ctx context.Context, name, binary, dir string) (*system, error) {
 	s := &system{name: name, nodes: 1}
 	var err error
 	if s.dir, err = os.MkdirTemp(dir, "kaibench-"+name+"-"); err != nil {
@@ -115,10 +120,13 @@ func launch(ctx context.Context, name, kai, dir string) (*system, error) {
 	if name == memcachedName {
 		return s, s.memcached(ctx)
 	}
+	if name == etcdName {
+		return s, s.etcd(ctx, binary)
+	}
 	if strings.HasPrefix(name, "kai-3") {
 		s.nodes = 3
 	}
-	return s, s.kai(ctx, kai, plain(name)[strings.LastIndexByte(plain(name), '-')+1:])
+	return s, s.kai(ctx, binary, plain(name)[strings.LastIndexByte(plain(name), '-')+1:])
 }
 
 // close stops the system and removes its files. It may be called on nil.
@@ -128,6 +136,9 @@ func (s *system) close() {
 	}
 	for _, p := range s.procs {
 		p.stop()
+	}
+	if s.claim != nil {
+		s.claim.Close()
 	}
 	if s.dir != "" {
 		os.RemoveAll(s.dir)
@@ -163,12 +174,12 @@ func (s *system) run(name string, cmd *exec.Cmd) (*process, error) {
 }
 
 func (s *system) memcached(ctx context.Context) error {
-	ports, err := freePorts(1)
+	ports, err := s.reserve(1)
 	if err != nil {
 		return err
 	}
-	_, port, _ := net.SplitHostPort(ports[0])
-	args := []string{"-l", "127.0.0.1", "-p", port, "-U", "0", "-t", "2", "-m", "1024", "-c", "4096"}
+	host, port, _ := net.SplitHostPort(ports[0])
+	args := []string{"-l", host, "-p", port, "-U", "0", "-t", "2", "-m", "1024", "-c", "4096"}
 	if os.Getuid() == 0 {
 		args = append(args, "-u", "root") // it refuses to run as root without being told
 	}
@@ -188,7 +199,7 @@ func (s *system) memcached(ctx context.Context) error {
 
 // kai starts s.nodes nodes; each gets four ports: clients, peers, gossip, admin.
 func (s *system) kai(ctx context.Context, binary, durability string) error {
-	ports, err := freePorts(4 * s.nodes)
+	ports, err := s.reserve(4 * s.nodes)
 	if err != nil {
 		return err
 	}
@@ -251,18 +262,22 @@ func answers(ctx context.Context, url string) bool {
 }
 
 // missing says why a system cannot be started on this machine; empty means that it can.
-func missing(name, kai string) string {
+func missing(name, binary string) string {
 	if name == memcachedName {
 		if _, err := exec.LookPath("memcached"); err != nil {
-			return "memcached is not installed, so there is nothing to compare with: ratios are left out (apt-get install memcached)"
+			return "memcached is not installed, so ratios to it are omitted (apt-get install memcached)"
 		}
 		return ""
 	}
-	if _, err := os.Stat(kai); errors.Is(err, os.ErrNotExist) {
-		if strings.HasSuffix(name, floor) {
-			return kai + " does not exist: build it (go build -o bin/kaifloor ./node/cmd/kaifloor) or name it with -floor"
-		}
-		return kai + " does not exist: build it (go build -o bin/kai ./node/cmd/kai) or name it with -kai"
+	switch _, err := exec.LookPath(binary); {
+	case err == nil:
+		return ""
+	case name == etcdName:
+		return binary + " was not found; install it (apt-get install etcd-server) or set -etcd"
+	case strings.HasSuffix(name, floor):
+		return binary + " was not found; run make floor or set -floor"
+	case strings.Contains(name, earlier):
+		return binary + " was not found; run make bench-released or set -earlier"
 	}
-	return ""
+	return binary + " was not found; run make build or set -kai"
 }

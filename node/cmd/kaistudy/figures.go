@@ -47,7 +47,7 @@ func readFigures(path string) (figures, error) {
 		partitions, err2 := strconv.Atoi(row[2])
 		value, err3 := strconv.ParseFloat(row[3], 64)
 		if err1 != nil || err2 != nil || err3 != nil {
-			return nil, fmt.Errorf("%s: not a figure: %q", path, row)
+			return nil, fmt.Errorf("%s: invalid row: %q", path, row)
 		}
 		f.add(row[0], nodes, partitions, value, row[4])
 	}

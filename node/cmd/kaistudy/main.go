@@ -1,5 +1,5 @@
 // Command kaistudy measures what grows with a cluster: the map that each node keeps of it, its exchange,
-// plans and moves, and the links between nodes; and draws the figures (node/DESIGN.md, "How large").
+// plans and moves, and the links between nodes; and draws the figures (docs/benchmarks.md).
 //
 //	kaistudy -figures F -gossip G -plot P   measure, add what gossip costs, write F, draw P
 //	kaistudy -figures F -plot P -draw       draw what F holds
@@ -24,10 +24,10 @@ func main() { os.Exit(run(os.Args[1:])) }
 
 func run(args []string) int {
 	flags := flag.NewFlagSet("kaistudy", flag.ContinueOnError)
-	path := flags.String("figures", "figures.csv", "file of the figures")
-	gossip := flags.String("gossip", "", "file of gossip's figures, to be added (see TestStudyGossip)")
-	plot := flags.String("plot", "study.svg", "file of the picture")
-	draw := flags.Bool("draw", false, "measure nothing, draw what the file of figures holds")
+	path := flags.String("figures", "figures.csv", "CSV file for the results")
+	gossip := flags.String("gossip", "", "CSV file from TestStudyGossip to include")
+	plot := flags.String("plot", "study.svg", "SVG file for the chart")
+	draw := flags.Bool("draw", false, "draw the chart from existing results without measuring")
 	if err := flags.Parse(args); err != nil {
 		return exitUsage
 	}

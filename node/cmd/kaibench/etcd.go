@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// etcdName is a three-member etcd cluster with default settings: writes are synced and reads are linearizable.
+const etcdName = "etcd-3"
+
+// etcd starts the members and waits until each accepts a write.
+func (s *system) etcd(ctx context.Context, binary string) error {
+	addrs, err := s.reserve(6)
+	if err != nil {
+		return err
+	}
+	s.nodes, s.targets = 3, addrs[:3]
+	var members []string
+	for n, peer := range addrs[3:] {
+		members = append(members, fmt.Sprintf("etcd-%c=http://%s", 'a'+n, peer))
+	}
+	for n, member := range members {
+		name, peer, _ := strings.Cut(member, "=")
+		client := "http://" + s.targets[n]
+		cmd := exec.Command(binary, "--name", name, "--data-dir", filepath.Join(s.dir, name),
+			"--listen-client-urls", client, "--advertise-client-urls", client,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+			"--initial-cluster", strings.Join(members, ","), "--logger", "zap", "--log-level", "error")
+		cmd.Env = []string{} // ETCD_ variables would change what is measured
+		if _, err := s.run(name, cmd); err != nil {
+			return err
+		}
+	}
+	for n, p := range s.procs {
+		if err := p.await(ctx, time.Minute, func() bool { return etcdStores(ctx, s.targets[n]) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// etcdStores reports whether the member at addr accepts a write.
+func etcdStores(ctx context.Context, addr string) bool {
+	conn, err := dialEtcd(addr)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, grace)
+	defer cancel()
+	message := appendField(nil, fieldKey, []byte(keyPrefix+"awake"))
+	return conn.Invoke(ctx, methodPut, &message, new([]byte)) == nil
+}
+
+func etcdVersion(binary string) string {
+	out, _ := exec.Command(binary, "--version").Output()
+	line, _, _ := strings.Cut(string(out), "\n")
+	return strings.Replace(line, " Version:", "", 1)
+}
