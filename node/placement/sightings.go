@@ -71,6 +71,9 @@ func (s *Sightings) note(view *ring.View, now time.Time) {
 	for _, info := range view.Nodes {
 		if info.Alive {
 			s.last[info.ID], s.met[info.ID] = now, info
+		} else if was, ok := s.met[info.ID]; ok && was.Left != info.Left {
+			was.Left = info.Left
+			s.met[info.ID] = was
 		}
 		if info.Alive || info.Weight != 0 {
 			s.known[info.ID] = ring.Weighted{Node: info.Node, Weight: info.Weight, Full: info.Full}
@@ -104,7 +107,7 @@ func (s *Sightings) Forgotten(id ring.NodeID) ring.NodeInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	was := s.met[id]
-	return ring.NodeInfo{Node: known.Node, Slot: -1, Weight: known.Weight, PeerAddr: was.PeerAddr, GossipAddr: was.GossipAddr, AdminAddr: was.AdminAddr, Version: was.Version, Boot: was.Boot}
+	return ring.NodeInfo{Node: known.Node, Slot: -1, Weight: known.Weight, PeerAddr: was.PeerAddr, GossipAddr: was.GossipAddr, AdminAddr: was.AdminAddr, Version: was.Version, Boot: was.Boot, Left: was.Left}
 }
 
 // unknownZone is no node's: that a zone is not known does not mean that there is none.
@@ -188,7 +191,7 @@ func (s *Sightings) Plan(current []ring.Configuration) [][]ring.NodeID {
 	lists := s.towardsLiving(s.Lists(current, nodes), current, nodes, view)
 	s.idle = true
 	for p := range lists {
-		if !changes(current[p], lists[p]) {
+		if !changes(current[p], lists[p]) || reorderMustWait(lists[p], current[p].Members, view) {
 			lists[p] = current[p].Members
 		}
 		s.idle = s.idle && slices.Equal(lists[p], current[p].Members)
@@ -321,7 +324,7 @@ func (s *Sightings) Lists(current []ring.Configuration, nodes []ring.Weighted) [
 	if len(nodes) == 0 {
 		return nil
 	}
-	return Plan(current, s.preferred(nodes), nodes, s.o.Founding.Quorum.N)
+	return balanceCoordinators(Plan(current, s.preferred(nodes), nodes, s.o.Founding.Quorum.N), current, nodes)
 }
 
 // preferred is the ring over the nodes, not to be changed. It is kept while they stay the same: moves go on for

@@ -68,7 +68,7 @@ func TestNothingMovesToTheFull(t *testing.T) {
 		if p == 3 {
 			want = []ring.NodeID{"a", "c", "b"}
 		}
-		if !slices.Equal(list, want) {
+		if !sameNodes(list, want) {
 			t.Errorf("partition %d: %v, want %v", p, list, want)
 		}
 	}
