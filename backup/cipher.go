@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/cipher"
+	"crypto/hkdf"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
@@ -23,13 +24,27 @@ type Bucket struct {
 	Key *Key
 	// Up and Down limit what is written and read; nil: nothing does.
 	Up, Down *Pace
+	// AllowUnauthenticated accepts snapshots that Key cannot authenticate, such as those taken before it was set.
+	AllowUnauthenticated bool
+	// RequireSigned rejects the encrypted snapshots of releases that did not sign manifests.
+	RequireSigned bool
+
+	unsigned bool // frames are read on behalf of an unsigned manifest; see reader
 }
 
-// Key encrypts frames: keys and values. Who reads the bucket without it sees names, sizes and times. Who can write there can take away, and
-// put back what was there before, but nothing else without being noticed.
+// Unlimited returns the same bucket without rate limits.
+func (b *Bucket) Unlimited() *Bucket {
+	c := *b
+	c.Up, c.Down = nil, nil
+	return &c
+}
+
+// Key encrypts frames and signs parts and manifests. Names, sizes and times stay readable without it. DESIGN.md
+// states what it guarantees against someone who can write to the bucket.
 type Key struct {
-	aead cipher.AEAD
-	id   string
+	aead    cipher.AEAD
+	id      string
+	signing [sha256.Size]byte
 }
 
 // KeySize is a key's length in bytes.
@@ -51,7 +66,11 @@ func NewKey(raw []byte) (*Key, error) {
 		return nil, err
 	}
 	sum := sha256.Sum256(append([]byte("kai backup key id\x00"), raw...))
-	return &Key{aead, hex.EncodeToString(sum[:6])}, nil
+	signing, err := hkdf.Key(sha256.New, raw, nil, "kai backup document signing", sha256.Size)
+	if err != nil {
+		return nil, err
+	}
+	return &Key{aead, hex.EncodeToString(sum[:6]), [sha256.Size]byte(signing)}, nil
 }
 
 // ID tells keys apart, and nothing about them; "" for none.
@@ -73,9 +92,12 @@ func (k *Key) encrypt(dst, frame []byte) []byte {
 	return k.aead.Seal(dst, nonce, frame, nil)
 }
 
-// decrypt returns what stored holds, encrypted or not.
+// decrypt returns what stored holds. Only a nil key accepts plaintext.
 func (k *Key) decrypt(stored []byte) ([]byte, error) {
 	rest, sealed := bytes.CutPrefix(stored, sealedMagic)
+	if !sealed && k != nil {
+		return nil, fmt.Errorf("%w or forged: plaintext in an encrypted snapshot", ErrDamaged)
+	}
 	if !sealed {
 		return stored, nil
 	}
@@ -91,17 +113,6 @@ func (k *Key) decrypt(stored []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%w: not encrypted with this key", ErrDamaged)
 	}
 	return frame, nil
-}
-
-// fits tells whether what m names can be read with the bucket's key.
-func (b *Bucket) fits(m *Manifest) error {
-	if own := b.Key.ID(); m.Key != "" && m.Key != own {
-		if own == "" {
-			own = "none"
-		}
-		return fmt.Errorf("%w: snapshot %s is encrypted with key %s, and the key here is %s: set KAI_BACKUP_KEY to that key", ErrKey, m.Snapshot, m.Key, own)
-	}
-	return nil
 }
 
 // Pace limits bytes a second, on the average of some objects: one goes as fast as it can, and the next waits. Safe for concurrent use.

@@ -66,7 +66,7 @@ func TestEncryption(t *testing.T) {
 		// Even if the manifest were not to tell.
 		m := *one.Manifest
 		m.Key = ""
-		if _, err := Restore(t.Context(), &other, &m, all, false, nil); !errors.Is(err, ErrKey) && !errors.Is(err, ErrDamaged) {
+		if _, err := Restore(t.Context(), &other, &m, all, false, nil); !errors.Is(err, ErrKey) && !errors.Is(err, ErrUnauthenticated) {
 			t.Errorf("%s, and the manifest does not tell: %v", name, err)
 		}
 	}

@@ -4,6 +4,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -48,6 +49,10 @@ type Ref struct {
 	Sum    Sum    `json:"sum"` // of the compressed bytes
 }
 
+func (r Ref) invalid() bool {
+	return min(r.Offset, r.Length, r.Raw) < 0 || max(r.Offset, r.Length) > maxPack || r.Raw > maxRaw
+}
+
 // Sum is the first half of a SHA-256.
 type Sum [16]byte
 
@@ -83,6 +88,17 @@ type Begin struct {
 	Key string `json:"key,omitempty"`
 	// Expires is when prune takes the snapshot for given up, if it is not complete.
 	Expires time.Time `json:"expires"`
+	// ReadBack makes nodes read every pack that they reuse, and upload the records of damaged ones again.
+	ReadBack bool `json:"read_back,omitempty"`
+	// Full makes Announce choose no parent. Unlike ReadBack, it works with nodes of every release.
+	Full bool `json:"full,omitempty"`
+	// Urgent asks nodes to take the snapshot at once, alongside any other, without yielding to clients.
+	Urgent bool `json:"urgent,omitempty"`
+}
+
+// compare orders snapshots by cut, then by name.
+func (b Begin) compare(o Begin) int {
+	return cmp.Or(b.Cut.Compare(o.Cut), cmp.Compare(b.Snapshot, o.Snapshot))
 }
 
 // Part is the content of snapshots/<id>/parts/<node>-<n>: partitions that one node has uploaded.
@@ -91,6 +107,11 @@ type Part struct {
 	Snapshot string  `json:"snapshot"`
 	Node     string  `json:"node"`
 	Entries  []Entry `json:"entries"`
+	// Cluster and Cut are those that the node worked for. BEGIN is unsigned and may have changed since.
+	Cluster string    `json:"cluster,omitempty"`
+	Cut     time.Time `json:"cut,omitzero"`
+
+	signature signature
 }
 
 // Entry is one partition of a snapshot.
@@ -104,6 +125,8 @@ type Entry struct {
 	Bytes    int64  `json:"bytes"`    // of keys and values, before compression
 	Uploaded int64  `json:"uploaded"` // that the parent did not have: frames, or its share of them, and the table
 	Packs    []Pack `json:"packs"`    // all that the tables and their frames lie in
+	// UserRecords counts the Records that Options.IsUserRecord accepted; nil if the writer did not count them.
+	UserRecords *int64 `json:"user_records,omitempty"`
 }
 
 // Pack is a pack's name and size in bytes.
@@ -117,6 +140,30 @@ type Manifest struct {
 	Begin
 	Completed time.Time `json:"completed"`
 	Entries   []Entry   `json:"entries"` // by partition, one each
+
+	signature signature
+}
+
+// UserRecords returns the number of user records. If it is not exact, it is an upper bound that includes
+// tombstones and internal records, because an earlier release wrote some of the entries.
+func (m *Manifest) UserRecords() (n int64, exact bool) {
+	exact = true
+	for _, e := range m.Entries {
+		n += *cmp.Or(e.UserRecords, &e.Records)
+		exact = exact && e.UserRecords != nil
+	}
+	return n, exact
+}
+
+// Packs returns the size of each pack that m needs.
+func (m *Manifest) Packs() map[PackID]int64 {
+	sizes := map[PackID]int64{}
+	for _, e := range m.Entries {
+		for _, p := range e.Packs {
+			sizes[p.ID] = p.Size
+		}
+	}
+	return sizes
 }
 
 // plainSize is up to what size documents can be read without tools; larger ones are compressed with zstd.
@@ -128,11 +175,15 @@ func seal(v any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return withChecksum(b), nil
+}
+
+func withChecksum(b []byte) []byte {
 	sum := sha256.Sum256(b)
 	if b = fmt.Appendf(b, "\nsha256:%x\n", sum); len(b) > plainSize {
 		b = zip.EncodeAll(b, nil)
 	}
-	return b, nil
+	return b
 }
 
 // zip is for documents.
@@ -161,7 +212,16 @@ func unseal(b []byte, v any) error {
 	if header.Format < 1 || header.Format > Format {
 		return fmt.Errorf("backup: format %d, this version reads 1 to %d: use the version that wrote it, or a later one", header.Format, Format)
 	}
-	return json.Unmarshal(body, v)
+	if err := json.Unmarshal(body, v); err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	switch v := v.(type) {
+	case *Manifest:
+		v.signature = signatureOf(body)
+	case *Part:
+		v.signature = signatureOf(body)
+	}
+	return nil
 }
 
 // Record is what a snapshot holds of one record. The slices are the caller's again when the call they were

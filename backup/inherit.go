@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 )
 
@@ -72,12 +73,22 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 	}
 	tables, err := t.old(ctx, b.entry.Partition)
 	if err != nil {
-		t.o.Logger.Warn("table of the earlier snapshot not readable: the partition is uploaded as a whole", "partition", b.entry.Partition, "error", err)
+		t.o.Logger.Warn("cannot read a table of the previous snapshot; uploading the whole partition",
+			"partition", b.entry.Partition, "error", err)
 		return all()
 	}
-	old := tables.last()
+	old, h := tables.last(), tables[len(tables)-1].header
+	if t.strict && !h.signedOnly {
+		return all() // written while unsigned parts were accepted
+	}
+	recounted := b.others != nil && len(h.others) != len(sums)
+	if recounted {
+		if sums, h.others, err = t.recount(ctx, e.Partition, sums); err != nil {
+			return all() // if the source keeps failing, gather reports it
+		}
+	}
 	used := make([]int64, len(old.frames))
-	same := true
+	same := !recounted
 	for i, l := range old.leaves {
 		if l.sum != sums[i] {
 			same = false
@@ -88,13 +99,19 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 		}
 	}
 	b.old = tables
+	for _, table := range tables {
+		if !t.reusable(ctx, table.pack) {
+			b.old, same = nil, false
+		}
+	}
 	gone := goneFrames(old.frames, used)
 	for i, f := range old.frames {
-		gone[i] = gone[i] || t.lost[f.Pack]
+		gone[i] = gone[i] || !t.reusable(ctx, e.pack(f.Pack))
 	}
 	if same && !slices.Contains(gone, true) {
 		b.table, b.entry, b.kept = *old, e, true
 		b.entry.Uploaded = 0
+		copy(b.others, h.others)
 		return nil
 	}
 	moved := map[int]int{} // frames, by their number in old
@@ -118,11 +135,39 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 			l.pieces[k].frame = number
 		}
 		b.table.leaves[i] = l
+		if b.others != nil {
+			b.others[i] = h.others[i]
+		}
 	}
 	for _, id := range b.table.packs() {
 		b.entry.Packs = append(b.entry.Packs, e.pack(id))
 	}
 	return changed
+}
+
+// recount scans a partition whose parent table has no counts, which avoids uploading it again. It returns the sums
+// of the records that it counted, so a count is only ever attached to an identical leaf. On error it returns before.
+func (t *taking) recount(ctx context.Context, p int, before []uint64) (sums []uint64, others []int64, err error) {
+	sums, others = make([]uint64, len(before)), make([]int64, len(before))
+	leaves := make([]int, len(before))
+	for i := range leaves {
+		leaves[i] = i
+	}
+	err = t.o.Source.Records(ctx, p, leaves, func(r Record) error {
+		if r.Leaf < 0 || r.Leaf >= len(sums) {
+			return fmt.Errorf("the source returned a record of unknown leaf %d", r.Leaf)
+		}
+		sums[r.Leaf] += r.Sum
+		if !t.o.IsUserRecord(r.Key, r.Value) {
+			others[r.Leaf]++
+		}
+		t.scanned(ctx, r)
+		return nil
+	}, ctx.Err)
+	if err != nil {
+		return before, nil, err
+	}
+	return sums, others, nil
 }
 
 // pack is one of those that the tables or their frames lie in.

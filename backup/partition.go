@@ -31,10 +31,16 @@ func (t *taking) upload(ctx context.Context, p int) (err error) {
 	if err != nil {
 		return err
 	}
+	if t.strict != t.requiresSignatures() { // a node that has just started learns of its peers late
+		return errModeChanged
+	}
 	if len(sums) != t.o.Leaves {
 		return fmt.Errorf("%d sums instead of %d", len(sums), t.o.Leaves)
 	}
 	b := &built{entry: Entry{Partition: p}, table: table{leaves: make([]leaf, t.o.Leaves)}}
+	if t.o.IsUserRecord != nil {
+		b.others = make([]int64, t.o.Leaves)
+	}
 	changed := t.inherit(ctx, b, sums)
 	t.done.Leaves += len(sums)
 	t.done.Unchanged += len(sums) - len(changed)
@@ -49,6 +55,13 @@ func (t *taking) upload(ctx context.Context, p int) (err error) {
 		for _, piece := range l.pieces {
 			b.entry.Bytes += int64(piece.length)
 		}
+	}
+	if b.others != nil {
+		users := b.entry.Records
+		for _, n := range b.others {
+			users -= n
+		}
+		b.entry.UserRecords = &users
 	}
 	span.SetAttributes(attribute.Int64("kai.records", b.entry.Records), attribute.Int64("kai.bytes", b.entry.Bytes), attribute.Int("kai.leaves.changed", len(changed)))
 	t.ready = append(t.ready, b)
@@ -146,10 +159,10 @@ func (t *taking) gather(ctx context.Context, b *built, leaves []int) error {
 		l.sum += r.Sum
 		l.records++
 		held.add(r)
-		if t.read += len(r.Key) + len(r.Value); t.read >= stretch && t.o.GiveWay != nil {
-			t.o.GiveWay(ctx, t.read)
-			t.read = 0
+		if b.others != nil && !t.o.IsUserRecord(r.Key, r.Value) {
+			b.others[r.Leaf]++
 		}
+		t.scanned(ctx, r)
 		return nil
 	}, func() error {
 		if len(held.raw) < gathered {
@@ -166,6 +179,14 @@ func (t *taking) gather(ctx context.Context, b *built, leaves []int) error {
 	return err
 }
 
+// scanned charges a record that was read from the source to Options.GiveWay.
+func (t *taking) scanned(ctx context.Context, r Record) {
+	if t.read += len(r.Key) + len(r.Value); t.read >= stretch && t.o.GiveWay != nil {
+		t.o.GiveWay(ctx, t.read)
+		t.read = 0
+	}
+}
+
 // sharedSize is how large a frame must be for the next partition to begin another one. Alone, a few records compress badly, and most changes are few in each of
 // many partitions; with more, whoever restores one partition would read too much of others.
 const sharedSize = 32 << 10
@@ -176,7 +197,7 @@ func (t *taking) endFrame(ctx context.Context) error {
 	if t.open.raw, t.open.ref = nil, nil; raw == nil {
 		return nil
 	}
-	return t.pack.add(ctx, raw, ref)
+	return t.pack.add(ctx, header{signedOnly: t.strict}, raw, ref)
 }
 
 // settle enters where the new frames lie, whose packs have names by now.

@@ -41,11 +41,13 @@ type Pruned struct {
 	Condemned int      // packs that nothing names, which stay for now
 	Packs     int      // deleted
 	Bytes     int64    // of those
+	// Held lists snapshots that stay beyond Keep because no newer one was read back intact and authentic.
+	Held []string
 }
 
 // Prune removes complete snapshots but for the newest of each cluster, those that are pinned, and those that a generation begins with; those that were given up, and packs that nothing has named for the
 // grace. It is safe beside snapshots and restores, and beside itself. What cannot be read might name any pack: then nothing is
-// removed, and the error names it.
+// removed, and the error names it. A complete snapshot is removed only after its successor has been read back.
 func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err error) {
 	if o.Keep < 1 || o.Grace <= 0 {
 		return done, fmt.Errorf("backup: keep %d snapshots and a grace of %v: at least one must stay, and the grace be more than nothing", o.Keep, o.Grace)
@@ -68,7 +70,8 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	if err != nil {
 		return done, fmt.Errorf("backup: nothing pruned: %w", err)
 	}
-	complete := map[string]int{} // by cluster, or who went on with all that it had
+	kept := map[string][]string{} // newest first, by cluster or by the generation that inherited its data
+	successors := succession{bucket: b, dryRun: o.DryRun, intact: map[PackID]bool{}}
 	unreadable := func(id string, err error) error {
 		return fmt.Errorf("backup: nothing pruned: snapshot %s cannot be read, and might need anything: remove %s%s/ yourself if it is lost: %w", id, snapshotsDir, id, err)
 	}
@@ -78,8 +81,18 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 		}
 		of := cmp.Or(heir[s.Cluster], s.Cluster)
 		switch {
-		case s.Complete() && s.Cluster != o.Forget && complete[of] < o.Keep:
-			complete[of]++
+		case s.Complete() && s.Cluster != o.Forget:
+			if len(kept[of]) >= o.Keep {
+				superseded, err := successors.superseded(ctx, s.Snapshot, kept[of])
+				if err != nil {
+					return done, fmt.Errorf("backup: nothing pruned: %w", err)
+				}
+				if superseded {
+					continue
+				}
+				done.Held = append(done.Held, s.Snapshot)
+			}
+			kept[of] = append(kept[of], s.Snapshot)
 			stays[s.Snapshot] = true
 		case !s.Complete() && now.Before(s.Expires):
 			stays[s.Snapshot], stays[s.Parent] = true, true
@@ -204,7 +217,14 @@ func sweep(ctx context.Context, b *Bucket, o PruneOptions, now time.Time, named 
 	}
 	after := condemned{Format: Format, Since: map[string]time.Time{}}
 	var gone []string
-	err := list(ctx, b, packsDir, false, func(obj *blob.ListObject) error {
+	obsolete, err := markedDamaged(ctx, b) // the markers of packs that no longer exist
+	if err != nil {
+		return err
+	}
+	err = list(ctx, b, packsDir, false, func(obj *blob.ListObject) error {
+		if id, ok := packOf(obj.Key); ok {
+			delete(obsolete, id)
+		}
 		if named[obj.Key] || !strings.HasSuffix(obj.Key, ".kp") || now.Sub(obj.ModTime) < o.Grace {
 			return nil
 		}
@@ -224,6 +244,9 @@ func sweep(ctx context.Context, b *Bucket, o PruneOptions, now time.Time, named 
 	})
 	if err != nil || o.DryRun {
 		return err
+	}
+	for id := range obsolete {
+		gone = append(gone, damagedDir+id.String())
 	}
 	for _, key := range gone {
 		if err := drop(ctx, b, key); err != nil {

@@ -8,12 +8,10 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
-	"go.opentelemetry.io/otel"
-	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
+	"golang.org/x/time/rate"
 )
 
 // Source is what a node holds. Its methods are called one at a time.
@@ -44,10 +42,29 @@ type Options struct {
 	// Leave, once closed, ends Take as soon as what it has uploaded can be used by the others; nil: never.
 	Leave  <-chan struct{}
 	Logger *slog.Logger
+	// IsUserRecord selects the records that Entry.UserRecords counts. If it is nil, they are not counted.
+	IsUserRecord func(key, value []byte) bool
+	// Mixed reports whether the cluster has nodes that cannot sign. Their parts are accepted while it does.
+	// The answer must not come from the bucket. Nil means false.
+	Mixed func() bool
+	// ScrubPeriod is the time within which successive snapshots read back every pack that they reuse; 0 for never.
+	ScrubPeriod time.Duration
+	// ReadBack and Urgent have the effect of those in Begin, and are stored there if Take begins the snapshot.
+	ReadBack, Urgent bool
+	// ReadBackUntil, unless zero, is the time after which packs are reused unread.
+	ReadBackUntil time.Time
+	// JoinOnly makes Take return ErrRemoved instead of beginning the snapshot.
+	JoinOnly bool
 }
 
 // ErrLeft is Take's answer to Options.Leave: the others complete the snapshot.
 var ErrLeft = errors.New("backup: this node has left the snapshot to the others")
+
+// ErrRemoved means that a snapshot in progress was abandoned or deleted from the bucket.
+var ErrRemoved = errors.New("backup: the snapshot was removed from the bucket before it was complete")
+
+// errModeChanged restarts Take when the answer of Options.Mixed changes.
+var errModeChanged = errors.New("backup: the cluster's signing mode changed")
 
 // Snapshotter is one node's part in the snapshots of its cluster.
 type Snapshotter struct{ o Options }
@@ -60,19 +77,27 @@ type Done struct {
 	*Manifest
 	Partitions, Puts  int
 	Records, Bytes    int64
-	Unchanged, Leaves int // of the leaves of those partitions
+	Unchanged, Leaves int   // of the leaves of those partitions
+	Covered           int   // partitions that any node had uploaded when Take last checked
+	Scrubbed          int64 // bytes of reused packs that were read back
+	Damaged           int   // packs of the parent that were damaged or missing
+	Unread            int   // packs that were reused unread because of Options.ReadBackUntil
 }
 
 // taking is one Take.
 type taking struct {
 	*Snapshotter
-	begin  Begin
-	parent map[int]Entry   // by partition
-	lost   map[PackID]bool // packs that the parent needs, and the bucket has no more
-	pack   *packer         // of records
-	tables *packer
-	ready  []*built
-	due    func(partition int) bool // whether it is this node's turn to upload it
+	begin    Begin
+	strict   bool      // unsigned parts and parents are ignored, and frames are restricted to signed manifests
+	cut      time.Time // the earliest cut that any accepted part was written for
+	scrubber scrubber
+	checked  map[PackID]bool // results of reusable
+	parent   map[int]Entry   // by partition
+	lost     map[PackID]bool // packs known to be missing or damaged
+	pack     *packer         // of records
+	tables   *packer
+	ready    []*built
+	due      func(partition int) bool // whether it is this node's turn to upload it
 	// fetched are tables of the parent that were read ahead, by partition.
 	fetched map[int]stored
 	// open is the frame that grows, behind the records of several partitions if they are few; ref is filled in once it is in a pack.
@@ -97,10 +122,11 @@ type taking struct {
 type built struct {
 	entry  Entry
 	table  table
-	frames []*Ref // those of table that are new, at its end
-	old    opened // the parent's; nil: there is none
-	kept   bool   // the entry is the parent's, since nothing has changed
-	ref    Ref    // of the table
+	frames []*Ref  // those of table that are new, at its end
+	old    opened  // the parent's; nil: there is none
+	kept   bool    // the entry is the parent's, since nothing has changed
+	ref    Ref     // of the table
+	others []int64 // see header
 }
 
 // Take takes part in the snapshot named id: it begins it if nobody has, uploads the partitions for which turn says so and which nobody has uploaded yet, and
@@ -109,7 +135,23 @@ type built struct {
 // when the snapshot is complete, by whoever, or with the error that kept this node from its part, or ErrLeft; called again, perhaps
 // after a restart, it goes on where it was.
 func (s *Snapshotter) Take(ctx context.Context, id string, turn func(partition int) time.Duration) (Done, error) {
-	t := &taking{Snapshotter: s}
+	var done Done
+	for {
+		t := &taking{Snapshotter: s, done: done, strict: s.requiresSignatures(),
+			lost: map[PackID]bool{}, checked: map[PackID]bool{}}
+		var err error
+		if done, err = t.take(ctx, id, turn); !errors.Is(err, errModeChanged) {
+			return done, err
+		}
+	}
+}
+
+func (s *Snapshotter) requiresSignatures() bool {
+	return s.o.Bucket.Key != nil && (s.o.Mixed == nil || !s.o.Mixed())
+}
+
+func (t *taking) take(ctx context.Context, id string, turn func(int) time.Duration) (Done, error) {
+	s := t.Snapshotter
 	if m, err := Open(ctx, s.o.Bucket, id); err == nil || !missing(err) {
 		t.done.Manifest = m
 		return t.done, err
@@ -124,7 +166,9 @@ func (s *Snapshotter) Take(ctx context.Context, id string, turn func(partition i
 	if t.tables, err = newPacker(s.o.Bucket, nil, id+" "+s.o.Node+" "+strconv.FormatInt(time.Now().UnixNano(), 36)+" tables"); err != nil {
 		return t.done, err
 	}
-	err = t.work(ctx, turn)
+	if err = t.work(ctx, turn); err == nil {
+		t.countersign(ctx)
+	}
 	for _, w := range []*packer{t.pack, t.tables} {
 		w.close()
 	}
@@ -138,7 +182,11 @@ func (t *taking) enter(ctx context.Context, id string) error {
 	o := t.o
 	err := document(ctx, o.Bucket, beginKey(id), &t.begin)
 	if missing(err) {
-		t.begin = Begin{Cluster: o.Cluster, Snapshot: id, Partitions: o.Partitions, Leaves: o.Leaves}
+		if o.JoinOnly {
+			return ErrRemoved
+		}
+		t.begin = Begin{Cluster: o.Cluster, Snapshot: id, Partitions: o.Partitions, Leaves: o.Leaves,
+			ReadBack: o.ReadBack, Urgent: o.Urgent}
 		t.done.Puts++
 		if err = Announce(ctx, o.Bucket, &t.begin, o.Patience); gcerrors.Code(err) == gcerrors.FailedPrecondition {
 			t.begin = Begin{} // what another one left out is not ours
@@ -155,6 +203,13 @@ func (t *taking) enter(ctx context.Context, id string) error {
 	if own := o.Bucket.Key.ID(); t.begin.Key != own {
 		return fmt.Errorf("backup: %w: snapshot %s was begun with key %q, and this node has %q: KAI_BACKUP_KEY must be the same on all nodes", ErrKey, id, t.begin.Key, own)
 	}
+	if t.begin.Snapshot != id {
+		return fmt.Errorf("backup: %s: %w: it belongs to snapshot %q", beginKey(id), ErrDamaged, t.begin.Snapshot)
+	}
+	if t.begin.Cut, err = cutOf(ctx, o.Bucket, id); err != nil {
+		return err
+	}
+	t.cut = t.begin.Cut
 	t.parent = map[int]Entry{}
 	if t.begin.Parent == "" {
 		return nil
@@ -165,9 +220,16 @@ func (t *taking) enter(ctx context.Context, id string) error {
 		o.Logger.Warn("earlier snapshot not readable: everything is uploaded", "snapshot", t.begin.Parent, "error", err)
 		return ctx.Err()
 	}
-	if t.lost, err = Lost(ctx, o.Bucket, m); err != nil {
+	if m.Cluster != o.Cluster || m.Partitions != o.Partitions || m.Key != t.begin.Key ||
+		t.strict && !o.Bucket.Signed(m) {
+		o.Logger.Info("the previous snapshot is not authenticated; uploading all records", "snapshot", m.Snapshot)
+		return nil
+	}
+	t.scrubber = newScrubber(o, m.Cut, t.begin.Cut)
+	if t.lost, err = Unusable(ctx, o.Bucket, m); err != nil {
 		return err
 	}
+	t.done.Damaged += len(t.lost)
 	if len(t.lost) > 0 {
 		o.Logger.Warn("packs of earlier snapshots are lost: what was in them is uploaded again; does a rule of the bucket delete objects?", "snapshot", m.Snapshot, "packs", len(t.lost))
 	}
@@ -180,23 +242,36 @@ func (t *taking) enter(ctx context.Context, id string) error {
 func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 	grew, most := time.Now(), 0 // when more partitions were there than before, and how many
 	t.told.at, t.told.last = grew, grew
-	var failed error // of a partition; another node may hold it
-	var said time.Time
-	first := 0 // the partition that comes first
+	var failed error                              // of a partition; another node may hold it
+	warn := rate.Sometimes{Interval: time.Minute} // a disk or a quorum may be missing for long
+	urgent := t.o.Urgent || t.begin.Urgent
+	var stands time.Duration // for how long nobody had uploaded anything
+	more := false            // the last pass was interrupted to exchange progress
+	first := 0               // the partition that comes first
 	for {
 		covered, err := t.covered(ctx)
 		if err != nil {
 			return err
 		}
+		if t.strict != t.requiresSignatures() {
+			return errModeChanged
+		}
 		now := time.Now()
-		if len(covered) > most {
+		t.done.Covered = len(covered)
+		if len(covered) != most {
 			most, grew = len(covered), now
 		}
-		stands := now.Sub(grew) // for how long nobody had uploaded anything
+		if !more { // otherwise the last pass continues
+			stands = now.Sub(grew)
+		}
 		if len(covered) == t.o.Partitions {
-			return t.complete(ctx, covered)
+			if err := t.complete(ctx, covered); err != nil || t.done.Manifest != nil {
+				return err
+			}
+			continue
 		}
 		waits := false
+		more = false
 		t.due = func(p int) bool {
 			delay := turn(p)
 			_, there := covered[p]
@@ -205,8 +280,9 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 			}
 			return !there && delay >= 0 && stands >= delay
 		}
+		start := first
 		for i := range t.o.Partitions {
-			p := (first + i) % t.o.Partitions
+			p := (start + i) % t.o.Partitions
 			if t.leaves() {
 				break
 			}
@@ -214,16 +290,23 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 				continue
 			}
 			if err := t.upload(ctx, p); err != nil {
-				if ctx.Err() != nil || t.pack.failed != nil { // the packer takes no more: the next Take has another
-					return err
+				// A packer that has failed takes no more frames; the next Take has a new one.
+				if ctx.Err() != nil || t.pack.failed != nil || errors.Is(err, errModeChanged) {
+					return errors.Join(err, failed)
 				}
 				failed = fmt.Errorf("backup: partition %d: %w", p, err)
-				if now.Sub(said) >= time.Minute { // that may go on for as long as a disk, or other nodes, are not there
-					said = now
+				warn.Do(func() {
 					t.o.Logger.Warn("partition not uploaded", "snapshot", t.begin.Snapshot, "partition", p, "error", err)
-				}
+				})
 				waits, first = true, p+1 // it may move, or lack a quorum, for hours: the others do not wait for it
-				break                    // look again what others did
+				if urgent && time.Since(now) < urgentFlushEvery {
+					continue
+				}
+				break // look again what others did
+			}
+			if urgent && time.Since(now) >= urgentFlushEvery {
+				more, first = true, p+1
+				break
 			}
 			switch {
 			case time.Since(t.told.last) >= flushEvery: // with slow work, a pack may take long to fill
@@ -244,6 +327,9 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 		}
 		if t.leaves() {
 			return ErrLeft
+		}
+		if more {
+			continue
 		}
 		if !waits && failed == nil {
 			if covered, err = t.covered(ctx); err != nil {
@@ -274,46 +360,14 @@ func (t *taking) leaves() bool {
 	}
 }
 
-// covered is what parts name, by partition: the first entry that was read. It reads those that are new since the last call: there may be a thousand after an hour, and whoever waits
-// for others looks every few seconds.
-func (t *taking) covered(ctx context.Context) (map[int]Entry, error) {
-	if t.there == nil {
-		t.there, t.known = map[int]Entry{}, map[string]bool{}
-	}
-	dir := partsDir(t.begin.Snapshot)
-	err := list(ctx, t.o.Bucket, dir, false, func(o *blob.ListObject) error {
-		if t.known[o.Key] {
-			return nil // it is never written again
-		}
-		if n, ok := strings.CutPrefix(o.Key, dir+t.o.Node+"-"); ok {
-			if n, err := strconv.Atoi(n); err == nil {
-				t.parts = max(t.parts, n)
-			}
-		}
-		var p Part
-		if err := document(ctx, t.o.Bucket, o.Key, &p); errors.Is(err, ErrDamaged) {
-			t.o.Logger.Warn("part is damaged: its partitions are uploaded again", "part", o.Key, "error", err)
-			return nil
-		} else if err != nil {
-			return err
-		}
-		t.known[o.Key] = true
-		for _, e := range p.Entries {
-			if _, there := t.there[e.Partition]; !there && e.Partition >= 0 && e.Partition < t.o.Partitions {
-				t.there[e.Partition] = e
-			}
-		}
-		return nil
-	})
-	return t.there, err
-}
-
 // A part is written once packs of tellBytes are, or tellEvery has passed: what no part names is uploaded again by whoever goes on. At least every
 // flushEvery, or with the next partition, there is one: by them, others see that this node does what is its turn.
 const (
 	tellBytes  = 16 * packSize
 	tellEvery  = 10 * time.Second
 	flushEvery = 30 * time.Second
+	// Nodes take over from each other within seconds in an urgent snapshot, so they exchange progress more often.
+	urgentFlushEvery = time.Second
 )
 
 // flush writes what the packers hold, and a part that names all partitions that are whole.
@@ -344,7 +398,7 @@ func (t *taking) tell(ctx context.Context) error {
 			continue
 		}
 		b.settle(t.pack.sizes)
-		if err := t.tables.add(ctx, b.encode(), &b.ref); err != nil {
+		if err := t.tables.add(ctx, header{t.strict, b.others}, b.encode(), &b.ref); err != nil {
 			return err
 		}
 	}
@@ -352,7 +406,7 @@ func (t *taking) tell(ctx context.Context) error {
 	if err := errors.Join(t.tables.flush(ctx), t.pack.kept()); err != nil {
 		return err
 	}
-	part := Part{Format: Format, Snapshot: t.begin.Snapshot, Node: t.o.Node}
+	part := Part{Format: Format, Snapshot: t.begin.Snapshot, Node: t.o.Node, Cluster: t.o.Cluster, Cut: t.begin.Cut}
 	for _, b := range ready {
 		if !b.kept {
 			b.entry.Table = b.ref
@@ -361,60 +415,29 @@ func (t *taking) tell(ctx context.Context) error {
 		}
 		part.Entries = append(part.Entries, b.entry)
 	}
-	content, err := seal(part)
-	if err != nil {
-		return err
-	}
 	for {
 		t.parts++
 		t.done.Puts++
-		err := put(ctx, t.o.Bucket, partsDir(t.begin.Snapshot)+t.o.Node+"-"+strconv.Itoa(t.parts), content, true)
+		key := partsDir(t.begin.Snapshot) + t.o.Node + "-" + strconv.Itoa(t.parts)
+		content, _, err := t.o.Bucket.Key.sign(key, part)
+		if err != nil {
+			return err
+		}
+		err = put(ctx, t.o.Bucket, key, content, true)
 		if gcerrors.Code(err) == gcerrors.FailedPrecondition {
 			continue // of an earlier life, which the list did not show
 		}
 		if err != nil {
 			return err
 		}
+		t.done.Bytes += int64(len(content))
 		break
 	}
 	for _, e := range part.Entries {
 		t.done.Partitions++
-		t.done.Records += e.Records
+		t.done.Records += *cmp.Or(e.UserRecords, &e.Records)
 	}
-	t.done.Bytes += int64(len(content))
 	t.ready = t.ready[len(ready):]
 	t.told.last = time.Now()
 	return nil
-}
-
-// complete writes the manifest, or reads the one of a node that was sooner.
-func (t *taking) complete(ctx context.Context, covered map[int]Entry) error {
-	ctx, span := otel.Tracer("kai").Start(ctx, "snapshot.manifest")
-	defer span.End()
-	m := &Manifest{Begin: t.begin, Completed: time.Now().UTC()}
-	m.Format = Format // whoever began it
-	var err error
-	if m.Cut, err = cutOf(ctx, t.o.Bucket, t.begin.Snapshot); err != nil { // not as it was when this node read it
-		return err
-	}
-	for _, e := range covered {
-		m.Entries = append(m.Entries, e)
-	}
-	slices.SortFunc(m.Entries, func(a, b Entry) int { return cmp.Compare(a.Partition, b.Partition) })
-	content, err := seal(m)
-	if err != nil {
-		return err
-	}
-	t.done.Puts++
-	err = put(ctx, t.o.Bucket, manifestKey(t.begin.Snapshot), content, true)
-	switch {
-	case err == nil:
-		t.done.Manifest = m
-		t.done.Bytes += int64(len(content))
-		return nil
-	case gcerrors.Code(err) != gcerrors.FailedPrecondition:
-		return err
-	}
-	t.done.Manifest, err = Open(ctx, t.o.Bucket, t.begin.Snapshot)
-	return err
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -49,16 +48,11 @@ func Lost(ctx context.Context, b *Bucket, m *Manifest) (map[PackID]bool, error) 
 
 // packSizes are the packs of m that the bucket has, with their sizes. It looks at no pack, and so takes one request for each thousand.
 func packSizes(ctx context.Context, b *Bucket, m *Manifest) (map[PackID]int64, error) {
-	named := map[PackID]bool{}
-	for _, e := range m.Entries {
-		for _, p := range e.Packs {
-			named[p.ID] = true
-		}
-	}
+	named := m.Packs()
 	there := make(map[PackID]int64, len(named))
 	err := list(ctx, b, packsDir, false, func(o *blob.ListObject) error {
-		var id PackID
-		if id.UnmarshalText([]byte(strings.TrimSuffix(path.Base(o.Key), ".kp"))) == nil && named[id] {
+		id, ok := packOf(o.Key)
+		if _, needed := named[id]; ok && needed {
 			there[id] = o.Size
 		}
 		return nil
@@ -66,10 +60,11 @@ func packSizes(ctx context.Context, b *Bucket, m *Manifest) (map[PackID]int64, e
 	return there, err
 }
 
-// Verify checks a snapshot: its tables, and that all packs are there with their sizes; with data, it reads and checks
+// Verify checks a snapshot: its tables, and that all packs are there with their sizes. It reads those marked as
+// damaged. With data, it reads and checks
 // every pack, and takes every record out of it, some packs at a time. A bucket that does not answer is an error, not a fault. progress may be nil; it hears of packs that were dealt with, one call at a time.
 func Verify(ctx context.Context, b *Bucket, m *Manifest, data bool, progress func(done, of int)) (faults []Fault, err error) {
-	if err := b.fits(m); err != nil {
+	if b, err = b.reader(m); err != nil {
 		return nil, err
 	}
 	tables, all := make([]*table, len(m.Entries)), fetchTables(ctx, b, m.Entries)
@@ -120,12 +115,16 @@ func Verify(ctx context.Context, b *Bucket, m *Manifest, data bool, progress fun
 			lock.Unlock()
 		}
 		if sha256.Sum256(content) != id {
-			return fmt.Errorf("%w: its checksum does not match its name", ErrDamaged)
+			return errPackChecksum
 		}
 		return nil
 	}
-	there := map[PackID]int64{}
+	var there map[PackID]int64
+	var marked map[PackID]bool
 	if !data {
+		if marked, err = markedDamaged(ctx, b); err != nil {
+			return faults, err
+		}
 		if there, err = packSizes(ctx, b, m); err != nil {
 			return faults, err
 		}
@@ -151,7 +150,7 @@ func Verify(ctx context.Context, b *Bucket, m *Manifest, data bool, progress fun
 	}
 	err = sideBySide(ctx, len(ids), func(ctx context.Context, i int) error {
 		check := look
-		if data {
+		if data || marked[ids[i]] {
 			check = read
 		}
 		err := check(ctx, ids[i])
@@ -207,7 +206,7 @@ func (t *table) count(b *Bucket, id PackID, content []byte, last *lastFrame) (n 
 			return n, fmt.Errorf("%w: it is too short", ErrDamaged)
 		}
 		if last.Ref != f.Ref {
-			raw, err := b.open(f.Ref, content[f.Offset:f.Offset+f.Length])
+			raw, _, err := b.open(f.Ref, content[f.Offset:f.Offset+f.Length])
 			if err != nil {
 				return n, err
 			}

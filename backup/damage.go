@@ -1,0 +1,80 @@
+package backup
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+
+	"gocloud.dev/blob"
+)
+
+// damagedDir holds one marker for each pack that was found damaged. A false marker only costs an upload.
+const damagedDir = "damaged/"
+
+var errPackChecksum = fmt.Errorf("%w: its checksum does not match its name", ErrDamaged)
+
+// packOf parses the name of a pack or of its marker.
+func packOf(key string) (id PackID, ok bool) {
+	err := id.UnmarshalText([]byte(strings.TrimSuffix(path.Base(key), ".kp")))
+	return id, err == nil
+}
+
+// checkPack reads a pack and compares it with its name. It needs no key.
+func checkPack(ctx context.Context, b *Bucket, id PackID) error {
+	content, err := get(ctx, b, packKey(id))
+	if err == nil && sha256.Sum256(content) != id {
+		return fmt.Errorf("backup: %s: %w", packKey(id), errPackChecksum)
+	}
+	return err
+}
+
+func markDamaged(ctx context.Context, b *Bucket, id PackID) error {
+	return put(ctx, b.Unlimited(), damagedDir+id.String(), []byte("Snapshots must not reuse this pack.\n"), true)
+}
+
+func markedDamaged(ctx context.Context, b *Bucket) (map[PackID]bool, error) {
+	marked := map[PackID]bool{}
+	err := list(ctx, b, damagedDir, false, func(o *blob.ListObject) error {
+		if id, ok := packOf(o.Key); ok {
+			marked[id] = true
+		}
+		return nil
+	})
+	return marked, err
+}
+
+// ReportDamage marks the damaged packs among faults, so that later snapshots upload their records again.
+func ReportDamage(ctx context.Context, b *Bucket, faults []Fault) error {
+	marked := map[PackID]bool{}
+	for _, f := range faults {
+		if id, ok := packOf(f.Object); ok && !marked[id] && errors.Is(f.Err, ErrDamaged) {
+			marked[id] = true
+			if err := markDamaged(ctx, b, id); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Unusable returns the packs of m that are missing, have the wrong size or are marked as damaged. It reads none.
+func Unusable(ctx context.Context, b *Bucket, m *Manifest) (map[PackID]bool, error) {
+	stored, err := packSizes(ctx, b, m)
+	if err != nil {
+		return nil, err
+	}
+	marked, err := markedDamaged(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	unusable := map[PackID]bool{}
+	for id, want := range m.Packs() {
+		if size, ok := stored[id]; !ok || size != want || marked[id] {
+			unusable[id] = true
+		}
+	}
+	return unusable, nil
+}

@@ -1,0 +1,156 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// Sink takes records in. The record's slices are its own. ctx ends with the restore.
+type Sink func(ctx context.Context, partition int, records []Item) error
+
+// Item is a record of a snapshot.
+type Item struct{ Key, Value []byte }
+
+// Restored is what Restore did.
+type Restored struct {
+	Partitions int
+	Records    int64
+	Bytes      int64   // of keys and values
+	Fetched    int64   // bytes read from the bucket
+	Faults     []Fault // partitions that were left out, or not brought back as a whole
+}
+
+// Restore hands the records of a snapshot's partitions to sink, for which want says so; each partition is one
+// call or more, those of several partitions in any order, but one at a time. A partition that is damaged ends it with an error that names it; with partial, it is left
+// out, and told in Faults: nothing of a damaged frame comes to sink. Bringing records back twice must do no harm in sink: what fails is
+// begun again, partition by partition.
+func Restore(ctx context.Context, b *Bucket, m *Manifest, want func(partition int) bool, partial bool, sink Sink) (done Restored, err error) {
+	if b, err = b.reader(m); err != nil {
+		return done, err
+	}
+	var wanted []Entry
+	for p, e := range m.Entries {
+		if want(p) {
+			wanted = append(wanted, e)
+		}
+	}
+	var counting, sinking sync.Mutex
+	inTurn := func(ctx context.Context, p int, items []Item) error {
+		sinking.Lock()
+		defer sinking.Unlock()
+		if err := ctx.Err(); err != nil { // another partition has failed meanwhile
+			return err
+		}
+		return sink(ctx, p, items)
+	}
+	err = sideBySide(ctx, len(wanted), func(ctx context.Context, i int) error {
+		e := wanted[i]
+		n, fetched, err := e.restore(ctx, b, m.Leaves, inTurn)
+		counting.Lock()
+		defer counting.Unlock()
+		done.Records, done.Fetched = done.Records+n.records, done.Fetched+fetched
+		done.Bytes += n.bytes
+		switch {
+		case err == nil:
+			done.Partitions++
+		case ctx.Err() != nil || !partial || n.refused || errors.Is(err, ErrUnauthenticated):
+			return fmt.Errorf("backup: restore partition %d of snapshot %s: %w", e.Partition, m.Snapshot, err)
+		default:
+			done.Faults = append(done.Faults, Fault{"", e.Partition, err})
+		}
+		return nil
+	})
+	slices.SortFunc(done.Faults, func(a, b Fault) int { return cmp.Compare(a.Partition, b.Partition) })
+	return done, err
+}
+
+// readers is how many partitions are read side by side: most of the time is the bucket's latency.
+const readers = 8
+
+// sideBySide calls f with each number below n, some at a time, until one fails; it returns that error, once none is under way any more.
+func sideBySide(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var next atomic.Int64
+	var wait sync.WaitGroup
+	for range min(readers, n) {
+		wait.Go(func() {
+			for ctx.Err() == nil {
+				i := int(next.Add(1)) - 1
+				if i >= n {
+					return
+				}
+				if err := f(ctx, i); err != nil {
+					cancel(err) // the first counts
+				}
+			}
+		})
+	}
+	wait.Wait()
+	return context.Cause(ctx)
+}
+
+type counted struct {
+	records, bytes int64
+	refused        bool // by sink
+}
+
+func (e Entry) restore(ctx context.Context, b *Bucket, leaves int, sink Sink) (n counted, fetched int64, err error) {
+	t, err := e.open(ctx, b, leaves)
+	if err != nil {
+		return n, e.tableBytes(), err
+	}
+	fetched = e.tableBytes()
+	inFrame, refs := make([][]piece, len(t.frames)), make([]Ref, len(t.frames))
+	for i, f := range t.frames {
+		refs[i] = f.Ref
+	}
+	for _, l := range t.leaves {
+		for _, p := range l.pieces {
+			inFrame[p.frame] = append(inFrame[p.frame], p)
+		}
+	}
+	for _, run := range runs(refs) {
+		frames, size, err := fetch(ctx, b, refs, run)
+		if err != nil {
+			return n, fetched, err
+		}
+		fetched += size
+		for k, i := range run {
+			f := refs[i]
+			raw, _, err := b.open(f, frames[k])
+			if err != nil {
+				return n, fetched, err
+			}
+			var items []Item
+			for _, p := range inFrame[i] {
+				for rest := raw[p.offset : p.offset+p.length]; len(rest) > 0; {
+					var it Item
+					var ok bool
+					if it.Key, it.Value, rest, ok = nextRecord(rest); !ok {
+						return n, fetched, fmt.Errorf("%w record in the frame at %d of pack %s", ErrDamaged, f.Offset, f.Pack)
+					}
+					items = append(items, it)
+					n.records++
+					n.bytes += int64(len(it.Key) + len(it.Value))
+				}
+			}
+			if len(items) == 0 {
+				continue
+			}
+			if err := sink(ctx, e.Partition, items); err != nil {
+				n.refused = true
+				return n, fetched, err
+			}
+		}
+	}
+	if n.records != e.Records {
+		return n, fetched, fmt.Errorf("%w: %d records instead of %d", ErrDamaged, n.records, e.Records)
+	}
+	return n, fetched, nil
+}

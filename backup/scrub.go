@@ -1,0 +1,94 @@
+package backup
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"time"
+)
+
+const (
+	// scrubExtra is how many bytes a snapshot reads back ahead of schedule, so small data sets heal at once.
+	scrubExtra = 16 << 20
+	// scrubDiscount scales what Options.GiveWay is charged: hashing is cheaper than scanning and compressing.
+	scrubDiscount = 8
+)
+
+// scrubber chooses the reused packs that one snapshot reads back.
+//
+// A pack's ID gives it a fixed time within each period, and it is read by the first snapshot after that time. This
+// covers every pack once a period without stored state, whichever node uploads its partition.
+type scrubber struct {
+	period   time.Duration
+	from, to time.Time // the cuts of the parent and of this snapshot
+	extra    int64     // bytes left for packs that are not due
+	limit    int64     // bytes left for packs that are due
+}
+
+func newScrubber(o Options, from, to time.Time) scrubber {
+	s := scrubber{period: o.ScrubPeriod, from: from, to: to, extra: scrubExtra, limit: 1 << 62}
+	if down := o.Bucket.Down; down != nil { // a low download limit must not make the snapshot expire
+		s.extra, s.limit = min(s.extra, down.rate), down.rate*int64(o.Patience.Seconds())/8
+	}
+	return s
+}
+
+// selects reports whether to read p, and charges it to the budget if so.
+func (s *scrubber) selects(p Pack) bool {
+	if s.period <= 0 {
+		return false
+	}
+	phase := time.Duration(binary.BigEndian.Uint64(p.ID[:]) % uint64(s.period))
+	budget := &s.extra
+	if s.to.Add(phase).Truncate(s.period).After(s.from.Add(phase)) {
+		budget = &s.limit
+	}
+	if p.Size > *budget {
+		return false
+	}
+	*budget -= p.Size
+	return true
+}
+
+// reusable reports whether the snapshot may refer to a pack of its parent. It reads a pack at most once.
+func (t *taking) reusable(ctx context.Context, p Pack) bool {
+	if t.lost[p.ID] {
+		return false
+	}
+	ok, decided := t.checked[p.ID]
+	if !decided {
+		ok = t.scrub(ctx, p)
+		t.checked[p.ID] = ok
+	}
+	return ok
+}
+
+func (t *taking) scrub(ctx context.Context, p Pack) bool {
+	if !t.begin.ReadBack && !t.o.ReadBack && !t.scrubber.selects(p) {
+		return true
+	}
+	if until := t.o.ReadBackUntil; !until.IsZero() && time.Now().After(until) {
+		t.done.Unread++
+		return true
+	}
+	if t.o.GiveWay != nil {
+		for left := p.Size / scrubDiscount; left > 0; left -= stretch {
+			t.o.GiveWay(ctx, int(min(left, stretch)))
+		}
+	}
+	err := checkPack(ctx, t.o.Bucket, p.ID)
+	if !unread(err) {
+		t.done.Scrubbed += p.Size
+	}
+	if err == nil || ctx.Err() != nil {
+		return err == nil
+	}
+	if !unread(err) {
+		t.done.Damaged++
+		t.lost[p.ID] = true
+		err = errors.Join(err, markDamaged(ctx, t.o.Bucket, p.ID))
+	}
+	t.o.Logger.Warn("cannot read back a pack of the previous snapshot; uploading its records again",
+		"snapshot", t.begin.Parent, "error", err)
+	return false
+}

@@ -1,0 +1,67 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"slices"
+)
+
+// succession decides whether a snapshot may be pruned: only if a newer one that stays is at least as restorable.
+//
+// It reads the packs that the newer snapshot has and the older one lacks. Damage to a shared pack affects both, so
+// keeping the older one would not help. A routine prune therefore reads one increment, not the whole data set.
+type succession struct {
+	bucket *Bucket
+	dryRun bool
+	intact map[PackID]bool // results of the reads so far
+}
+
+// superseded reports whether one of the newer snapshots, given newest first, replaces id.
+func (s *succession) superseded(ctx context.Context, id string, newer []string) (bool, error) {
+	old, err := Open(ctx, s.bucket, id)
+	if missing(err) || errors.Is(err, ErrDamaged) {
+		return true, nil // nothing can be restored from it
+	}
+	if err != nil {
+		return false, err
+	}
+	shared := old.Packs()
+	for _, name := range slices.Backward(newer) { // the closest one differs least
+		m, err := Open(ctx, s.bucket, name)
+		if unread(err) {
+			return false, err
+		}
+		if err != nil || s.bucket.Signed(old) && !s.bucket.Signed(m) {
+			continue
+		}
+		if ok, err := s.readBack(ctx, m, shared); ok || err != nil {
+			return ok, err
+		}
+	}
+	return false, nil
+}
+
+// readBack reports whether all packs of m outside skip are intact.
+func (s *succession) readBack(ctx context.Context, m *Manifest, skip map[PackID]int64) (bool, error) {
+	for id := range m.Packs() {
+		if _, ok := skip[id]; ok {
+			continue
+		}
+		if _, read := s.intact[id]; !read {
+			err := checkPack(ctx, s.bucket, id)
+			if unread(err) {
+				return false, err
+			}
+			s.intact[id] = err == nil
+			if errors.Is(err, ErrDamaged) && !s.dryRun {
+				if err := markDamaged(ctx, s.bucket, id); err != nil {
+					return false, err
+				}
+			}
+		}
+		if !s.intact[id] {
+			return false, nil
+		}
+	}
+	return true, nil
+}
