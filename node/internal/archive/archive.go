@@ -1,0 +1,174 @@
+// Package archive connects a node to its bucket. It owns the bucket handle, keeps the cluster registered, schedules
+// snapshots and prunes, replaces lost snapshots, and derives the tombstone purge horizon. Package backup implements
+// the format; backup/DESIGN.md states the invariants of both.
+package archive
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"kai/backup"
+	"kai/node/message"
+	"kai/node/ring"
+)
+
+const (
+	// Patience is the time after which an incomplete snapshot expires.
+	Patience = 12 * time.Hour
+	// Leaves is the number of leaves of a partition in a snapshot. They are the ones that replicas compare.
+	Leaves = message.Leaves
+
+	directoryPoll = 5 * time.Second
+	cloudPoll     = 30 * time.Second // each poll costs two list requests
+	leaveTimeout  = 15 * time.Second
+)
+
+// Pacer throttles snapshots when client latency rises. *placement.Pacer implements it.
+type Pacer interface {
+	SetRates(least, busy int64)
+	Spend(ctx context.Context, bytes int)
+}
+
+// Options configure an Archiver. Functions must be safe for concurrent use.
+type Options struct {
+	Self     ring.NodeID
+	Founding ring.Founding
+
+	Bucket Opener
+	Reopen func() // optional; called after the bucket has failed
+	URL    string
+	Tag    string // see Tag
+
+	Interval    time.Duration // between scheduled snapshots; 0 for none
+	Keep        int           // complete snapshots that a prune keeps
+	ScrubPeriod time.Duration // see backup.Options
+
+	Source        backup.Source
+	Configuration func(ring.Partition) ring.Configuration
+	Merger        func() Merger          // returns a new one
+	Members       func() []ring.NodeInfo // from gossip; NodeInfo.Backup is the Tag
+	Horizon       *Horizon
+	Pacer         Pacer
+	DataBytes     func() int64 // size of the node's data on disk
+
+	Quiet func() bool                 // the node refuses writes, so snapshots need not yield to clients
+	Ended func() bool                 // the node knows that the cluster has ended
+	End   func(context.Context) error // called when the bucket holds the cluster's seal
+
+	Logger *slog.Logger
+	Wall   func() time.Time // nil for time.Now
+	Poll   time.Duration    // between polls of the bucket; 0 for a default that depends on URL
+}
+
+// Archiver is one node's part in its cluster's backups. Its methods are safe for concurrent use.
+type Archiver struct {
+	o        Options
+	counters counters
+	wake     chan struct{}
+	leaving  chan struct{}
+	leave    sync.Once
+	workers  sync.WaitGroup
+	warnings [problemKinds]rate.Sometimes
+
+	mu        sync.Mutex
+	jobs      map[string]*job // by snapshot name, or queueJob or pruneJob
+	problems  [problemKinds]string
+	newest    time.Time
+	nextPrune time.Time
+
+	// Only the goroutine of Run uses the rest.
+	catalog      backup.Catalog
+	health       health
+	registration *backup.Founded
+	acknowledged map[string]bool
+	scheduled    bool // schedule has run before
+}
+
+// New returns an Archiver. It starts nothing.
+func New(o Options) *Archiver {
+	if o.Wall == nil {
+		o.Wall = time.Now
+	}
+	if strings.HasPrefix(o.URL, "file:") {
+		o.Poll = cmp.Or(o.Poll, directoryPoll)
+	}
+	o.Poll = cmp.Or(o.Poll, cloudPoll)
+	a := &Archiver{o: o, wake: make(chan struct{}, 1), leaving: make(chan struct{}), jobs: map[string]*job{}}
+	for i := range a.warnings {
+		a.warnings[i].Interval = time.Minute
+	}
+	return a
+}
+
+// Run polls the bucket until ctx or the cluster ends. Snapshots and prunes run in the background, so that a long
+// one does not delay the discovery of a seal. Failures are reported and never stop the node: Run returns nil.
+func (a *Archiver) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer a.workers.Wait()
+	defer cancel()
+	for ctx.Err() == nil && !a.o.Ended() {
+		if a.report(ctx, pollProblem, a.poll(ctx)); a.o.Ended() {
+			break
+		}
+		select {
+		case <-ctx.Done():
+		case <-a.wake:
+		case <-time.After(a.o.Poll):
+		}
+	}
+	return nil
+}
+
+func (a *Archiver) poll(ctx context.Context) error {
+	if ended, err := Ended(ctx, a.o.Bucket, a.o.Founding); err != nil {
+		return err
+	} else if ended {
+		return a.o.End(ctx)
+	}
+	b, err := a.o.Bucket(ctx)
+	if err != nil {
+		return err
+	}
+	b = b.Unlimited() // the limits may be minutes behind
+	a.report(ctx, registryProblem, a.keepRegistered(ctx, b))
+	running := a.running() // first, so that a job that ends during the poll is not started again
+	if err := a.observe(ctx, b); err != nil {
+		return err
+	}
+	return a.schedule(ctx, b, running)
+}
+
+func (a *Archiver) pollSoon() {
+	select {
+	case a.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Leave makes the node take part only in urgent snapshots from now on. It waits until the other nodes can use what
+// this one has uploaded, for at most 15 seconds or until ctx ends.
+func (a *Archiver) Leave(ctx context.Context) {
+	a.leave.Do(func() { close(a.leaving) })
+	if j := a.running()[queueJob]; j != nil {
+		select {
+		case <-j.done:
+		case <-ctx.Done():
+		case <-time.After(leaveTimeout):
+		}
+	}
+}
+
+func (a *Archiver) left() bool {
+	select {
+	case <-a.leaving:
+		return true
+	default:
+		return false
+	}
+}

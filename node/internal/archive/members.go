@@ -1,0 +1,110 @@
+package archive
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"kai/backup"
+	"kai/node/ring"
+)
+
+const (
+	tagNoBucket = "off"
+	tagNoKey    = "none"
+)
+
+// Tag summarizes a node's backup settings for gossip. It reveals nothing about the key. It is never empty, so an
+// empty tag identifies a release that cannot sign snapshots.
+func Tag(o BucketOptions) string {
+	if o.URL == "" {
+		return tagNoBucket
+	}
+	key, _ := backup.NewKey(o.Key) // Open reports an invalid key
+	return cmp.Or(key.ID(), tagNoKey)
+}
+
+// mixed reports whether a node that cannot sign may take part in snapshots, now or after a restart.
+func (a *Archiver) mixed() bool {
+	return slices.ContainsFunc(a.o.Members(), func(m ring.NodeInfo) bool {
+		return m.Backup == "" && (m.Alive || a.holds(m.ID))
+	})
+}
+
+func (a *Archiver) holds(id ring.NodeID) bool {
+	for p := range a.o.Founding.Partitions {
+		if a.o.Configuration(ring.Partition(p)).Has(id) {
+			return true
+		}
+	}
+	return false
+}
+
+// participants returns the nodes that can be expected to upload their share of this node's snapshots.
+func (a *Archiver) participants() map[ring.NodeID]bool {
+	all := map[ring.NodeID]bool{a.o.Self: true}
+	for _, m := range a.o.Members() {
+		if m.Alive && (m.Backup == "" || m.Backup == a.o.Tag) {
+			all[m.ID] = true
+		}
+	}
+	return all
+}
+
+// outvoted reports whether more live nodes use another key than this node's. Such a node begins no snapshots and
+// does not prune: it would take the scheduled name for a snapshot that the others can neither join nor read.
+func (a *Archiver) outvoted() bool {
+	own, others := len(a.participants()), map[string]int{}
+	for _, m := range a.o.Members() {
+		if m.Alive && m.Backup != tagNoBucket {
+			if others[m.Backup]++; others[m.Backup] > own {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// mismatch describes a live node whose backup settings differ from this node's, if there is one.
+func (a *Archiver) mismatch() string {
+	for _, m := range a.o.Members() {
+		switch {
+		case !m.Alive || m.Backup == "" || m.Backup == a.o.Tag:
+		case m.Backup == tagNoBucket:
+			return fmt.Sprintf("node %s has no bucket: set the same KAI_BACKUP_URL on all nodes", m.ID)
+		default:
+			return fmt.Sprintf("node %s has backup key %q, but this node has %q: "+
+				"set the same KAI_BACKUP_KEY on all nodes", m.ID, m.Backup, a.o.Tag)
+		}
+	}
+	return ""
+}
+
+// turns returns how long a snapshot must stall before this node uploads a partition; negative if it is no member.
+// Participating members are ranked by rendezvous hashing, which spreads the work evenly.
+func (a *Archiver) turns(snapshot string, step time.Duration) func(partition int) time.Duration {
+	var participants map[ring.NodeID]bool
+	var asOf time.Time
+	return func(p int) time.Duration {
+		members := a.o.Configuration(ring.Partition(p)).Members
+		if !slices.Contains(members, a.o.Self) {
+			return -1
+		}
+		if time.Since(asOf) >= finalLook { // not once for each of thousands of partitions
+			participants, asOf = a.participants(), time.Now()
+		}
+		weight := func(node ring.NodeID) uint64 {
+			return ring.Hash(fmt.Appendf(binary.LittleEndian.AppendUint32(nil, uint32(p)), "%s %s", snapshot, node))
+		}
+		var delay time.Duration
+		own := weight(a.o.Self)
+		for _, m := range members {
+			if participants[m] && weight(m) > own {
+				delay += step
+			}
+		}
+		return delay
+	}
+}

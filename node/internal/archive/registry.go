@@ -1,0 +1,120 @@
+package archive
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"kai/backup"
+	"kai/node/membership"
+	"kai/node/ring"
+)
+
+// Registry records in the bucket which cluster holds each generation of a name. It implements membership.Registry.
+type Registry struct {
+	Bucket Opener
+	Name   string // KAI_CLUSTER
+	Reopen func() // optional; called after the bucket has failed
+}
+
+// Ground returns the newest generation of the name.
+func (r Registry) Ground(ctx context.Context) (g membership.Ground, err error) {
+	b, err := r.Bucket(ctx)
+	if err != nil {
+		return g, err
+	}
+	f, sealed, err := backup.Generations(ctx, b, r.Name)
+	switch {
+	case err != nil:
+		return g, r.failed(err)
+	case f == nil:
+		return g, nil
+	case sealed != nil:
+		return membership.Ground{Generation: f.Generation, Ended: f.Cluster, Snapshot: sealed.Snapshot}, nil
+	}
+	founding, err := decodeFounding(f)
+	return membership.Ground{Generation: f.Generation, Founded: &founding}, err
+}
+
+// Claim registers f unless its generation is taken, and returns the cluster that holds it.
+func (r Registry) Claim(ctx context.Context, f ring.Founding) (chosen ring.Founding, err error) {
+	b, err := r.Bucket(ctx)
+	if err != nil {
+		return chosen, err
+	}
+	holder, err := register(ctx, b, f, time.Now())
+	if err != nil {
+		return chosen, r.failed(err)
+	}
+	return decodeFounding(holder)
+}
+
+func (r Registry) failed(err error) error {
+	if r.Reopen != nil {
+		r.Reopen()
+	}
+	return err
+}
+
+func register(ctx context.Context, b *backup.Bucket, f ring.Founding, now time.Time) (*backup.Founded, error) {
+	document, err := json.Marshal(f)
+	if err != nil {
+		return nil, err
+	}
+	return backup.Found(ctx, b, backup.Founded{
+		Name: f.Name, Generation: f.Generation, Cluster: f.ClusterID, At: now.UTC(), Founding: document,
+	})
+}
+
+func decodeFounding(f *backup.Founded) (founding ring.Founding, err error) {
+	err = json.Unmarshal(f.Founding, &founding)
+	if err == nil && (founding.ClusterID != f.Cluster || founding.Generation != f.Generation) {
+		err = fmt.Errorf("it names cluster %s but describes generation %d of cluster %s",
+			f.Cluster, founding.Generation, founding.ClusterID)
+	}
+	if err != nil {
+		err = fmt.Errorf("the bucket's registration of generation %d of cluster %q is invalid: %w; "+
+			"restore its FOUNDED object, or use another prefix or KAI_CLUSTER", f.Generation, f.Name, err)
+	}
+	return founding, err
+}
+
+// Ended reports whether the bucket holds the seal of cluster f.
+func Ended(ctx context.Context, bucket Opener, f ring.Founding) (bool, error) {
+	b, err := bucket(ctx)
+	if err != nil {
+		return false, err
+	}
+	s, err := backup.SealOf(ctx, b.Unlimited(), f.Name, f.Generation)
+	return s != nil && s.Cluster == f.ClusterID, err
+}
+
+// keepRegistered registers the cluster if the bucket is new or was emptied. Without the registration, nodes with
+// empty disks would bootstrap an empty cluster instead of waiting for this one.
+func (a *Archiver) keepRegistered(ctx context.Context, b *backup.Bucket) error {
+	f := a.o.Founding
+	holder, err := register(ctx, b, f, a.o.Wall())
+	if err != nil {
+		return err
+	}
+	before := a.registration
+	a.registration = holder
+	changed := before == nil || !before.At.Equal(holder.At)
+	if holder.Cluster != f.ClusterID {
+		const conflict = "the bucket belongs to another cluster of this name, so this one cannot be sealed: " +
+			"give each cluster its own bucket, prefix or KAI_CLUSTER"
+		a.setProblem(ownerProblem, conflict)
+		if changed {
+			a.o.Logger.Error(conflict, "cluster_id", f.ClusterID, "other_cluster_id", holder.Cluster)
+		}
+		return nil
+	}
+	a.setProblem(ownerProblem, "")
+	if before != nil && changed {
+		a.counters.failures.Add(1)
+		a.o.Logger.Error("the cluster's registration was deleted from the bucket and has been written again; "+
+			"check the bucket's lifecycle rules and who can delete from it", "bucket", a.o.URL)
+	}
+	return nil
+}
