@@ -181,3 +181,26 @@ func TestNoreplyOutlivesItsClient(t *testing.T) {
 		}
 	})
 }
+
+// A stopping server works off a noreply pipeline that takes longer than lastFor.
+func TestDrainFinishesNoreplyPipeline(t *testing.T) {
+	m, started := newModel(), make(chan struct{})
+	m.fail = func(op *record.Op) (record.Result, bool) {
+		switch op.Kind {
+		case record.Set:
+			close(started)
+			time.Sleep(lastFor / 10)
+		case record.Touch:
+			time.Sleep(lastFor * 11 / 10)
+		}
+		return record.Result{}, false
+	}
+	addr, stop, done := serving(t, Options{Store: m, DrainTimeout: time.Minute})
+	nc, incrs := dial(t, addr), strings.Repeat("incr n 1 noreply\r\n", 1200) // more than one read
+	io.WriteString(nc, "set n 0 0 1 noreply\r\n0\r\n"+incrs+"touch n 0 noreply\r\n"+incrs+"incr n 0\r\n")
+	<-started
+	stop()
+	expect(t, nc, "2400\r\n")
+	eof(t, nc)
+	<-done
+}

@@ -1,0 +1,222 @@
+package nodetest
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kai/node/memcache"
+	"kai/node/record"
+)
+
+// orderRun checks connection order across keys, through the real protocol server. One client pipelines commands that
+// each create a key. Readers on all nodes look for a later key and then for an earlier one: finding only the later
+// one is a violation if the order of the two commands is promised and the earlier one had a definite outcome.
+type orderRun struct {
+	cluster *Cluster
+	options memcache.Options
+	writes  []orderedWrite // write i creates the key "k<i>"
+	decided atomic.Int64   // about how many of them have an outcome
+
+	mu       sync.Mutex
+	outcomes map[string]record.Status // of the last attempt of each write, which noreply hides from the client
+	seen     []observation
+}
+
+type orderedWrite struct {
+	verb    string
+	noreply bool
+}
+
+// observation is a reader's finding that the key of write later exists.
+type observation struct {
+	earlier, later int
+	earlierFound   bool
+}
+
+// promised is the rule of docs/consistency.md: whether write i takes effect before the later write j.
+func (o *orderRun) promised(i, j int) bool {
+	if o.options.Order != memcache.OrderBatch {
+		return o.options.Order == memcache.OrderStrict
+	}
+	for _, w := range o.writes[i : j+1] {
+		if w.noreply || w.verb != o.writes[i].verb {
+			return true
+		}
+	}
+	return false
+}
+
+// outcomeTap is a Store that records the outcomes of one session's writes.
+type outcomeTap struct {
+	run     *orderRun
+	session memcache.Session
+}
+
+func (t outcomeTap) Session() memcache.Session { return t }
+func (t outcomeTap) Close()                    { t.session.Close() }
+
+func (t outcomeTap) Execute(ops []record.Op, results []record.Result) time.Duration {
+	took := t.session.Execute(ops, results)
+	t.run.mu.Lock()
+	defer t.run.mu.Unlock()
+	for i := range ops {
+		if ops[i].Mutates() {
+			t.run.outcomes[string(ops[i].Key)] = results[i].Status
+		}
+	}
+	t.run.decided.Store(int64(len(t.run.outcomes)))
+	return took
+}
+
+// pipeListener accepts the connections that are sent to it.
+type pipeListener chan net.Conn
+
+func (l pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+func (l pipeListener) Close() error   { close(l); return nil }
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	if nc, ok := <-l; ok {
+		return nc, nil
+	}
+	return nil, net.ErrClosed
+}
+
+// connect runs use on a client connection to inc.
+func (o *orderRun) connect(inc *incarnation, use func(net.Conn)) {
+	options := o.options
+	options.Store, options.RequestTimeout = outcomeTap{o, inc.session()}, o.cluster.Timeout
+	ctx, stop := context.WithCancel(context.Background())
+	ln := make(pipeListener)
+	var server sync.WaitGroup
+	server.Go(func() { _ = memcache.NewServer(options).Serve(ctx, ln) })
+	near, far := net.Pipe()
+	ln <- far
+	use(near)
+	near.Close()
+	stop()
+	server.Wait()
+}
+
+func (o *orderRun) write(nc net.Conn) {
+	var pipeline strings.Builder
+	for i, w := range o.writes {
+		fmt.Fprintf(&pipeline, "%s k%d 0 0 1", w.verb, i)
+		if w.noreply {
+			pipeline.WriteString(" noreply")
+		}
+		pipeline.WriteString("\r\nx\r\n")
+	}
+	_, _ = io.WriteString(nc, pipeline.String()+"quit\r\n")
+	_, _ = io.Copy(io.Discard, nc)
+}
+
+// read looks at pairs of keys near the writer's position. It pipelines the two lookups in a form whose order is
+// promised, so the order of reads is checked too.
+func (o *orderRun) read(nc net.Conn, r *rng, more func() bool) {
+	request := "gets k%d\r\nget k%d\r\nversion\r\n"
+	if o.options.Order == memcache.OrderStrict {
+		request = "get k%d k%d\r\nversion\r\n"
+	}
+	for lines := bufio.NewScanner(nc); more(); time.Sleep(r.between(0, 20*time.Millisecond)) {
+		later := min(max(int(o.decided.Load())-1+r.intn(4), 1), len(o.writes)-1)
+		earlier := max(later-1-r.intn(2), 0)
+		_, _ = fmt.Fprintf(nc, request, later, earlier)
+		reply := ""
+		for lines.Scan() && !strings.HasPrefix(lines.Text(), "VERSION") {
+			reply += lines.Text()
+		}
+		found := func(i int) bool { return strings.Contains(reply, fmt.Sprintf("VALUE k%d ", i)) }
+		if more() && found(later) && !strings.Contains(reply, "ERROR") {
+			o.mu.Lock()
+			o.seen = append(o.seen, observation{earlier, later, found(earlier)})
+			o.mu.Unlock()
+		}
+	}
+}
+
+// run plays the history. Odd seeds have a lossy network, cuts, pauses and crashes of the last node. Even seeds have
+// only slow disks and messages, so that readers are much faster than the writer.
+func (o *orderRun) run(seed uint64) {
+	cfg := base("").Config
+	cfg.Seed, cfg.Partitions = seed, 4
+	trouble := Trouble{Partitions: true, Pauses: true, Crashes: true, Victim: true}
+	if seed%2 == 0 {
+		cfg.Faults, cfg.LongSyncs, trouble = Faults{Slow: 3}, true, Trouble{}
+	}
+	c := NewCluster(cfg)
+	o.cluster = c
+	stop := make(chan struct{})
+	var others sync.WaitGroup
+	var done atomic.Bool
+	others.Go(func() { c.nemesis(trouble, stop) })
+	for i := range 4 * len(c.nodes) {
+		n := c.nodes[i%len(c.nodes)]
+		others.Go(func() {
+			for r := (rng{seed: mix(seed, 102, uint64(i))}); !done.Load(); time.Sleep(5 * time.Millisecond) {
+				if inc := n.current(); inc.alive() {
+					more := func() bool { return inc.alive() && !done.Load() }
+					o.connect(inc, func(nc net.Conn) { o.read(nc, &r, more) })
+				}
+			}
+		})
+	}
+	o.connect(c.nodes[0].current(), o.write)
+	done.Store(true)
+	close(stop)
+	others.Wait()
+	for i := range c.nodes {
+		c.crash(i)
+	}
+	time.Sleep(5 * time.Second) // timers and lanes end
+}
+
+// playOrder runs one seed. It returns the number of observations of a promised order, and those that violate it.
+func playOrder(t *testing.T, options memcache.Options, seed uint64) (checked int, violations []observation) {
+	o := &orderRun{options: options, outcomes: map[string]record.Status{}}
+	r := rng{seed: mix(seed, 101)}
+	for range 24 {
+		o.writes = append(o.writes, orderedWrite{[]string{"set", "add"}[r.intn(2)], r.chance(40)})
+	}
+	synctest.Test(t, func(*testing.T) { o.run(seed) })
+	for i, w := range o.writes {
+		if s := o.outcomes[fmt.Sprint("k", i)]; w.noreply && s != record.Stored && s != record.Unknown {
+			t.Errorf("seed %d: noreply write %d was dropped: %s", seed, i, s)
+		}
+	}
+	for _, s := range o.seen {
+		if o.promised(s.earlier, s.later) && o.outcomes[fmt.Sprint("k", s.earlier)] == record.Stored {
+			if checked++; !s.earlierFound {
+				violations = append(violations, s)
+			}
+		}
+	}
+	return checked, violations
+}
+
+// TestSimConnectionOrder plays SEEDS/60 histories in each order, and at least ten, from SEED on.
+func TestSimConnectionOrder(t *testing.T) {
+	for _, order := range []memcache.Order{memcache.OrderBatch, memcache.OrderStrict, memcache.OrderKey} {
+		t.Run(order.String(), func(t *testing.T) {
+			total := 0
+			for i := range max(envInt("SEEDS", 0)/60, 10) {
+				seed := uint64(envInt("SEED", 0) + i)
+				checked, violations := playOrder(t, memcache.Options{Order: order}, seed)
+				if total += checked; len(violations) > 0 {
+					t.Errorf("seed %d: writes took effect out of order: %+v", seed, violations)
+				}
+			}
+			if t.Logf("%d observations checked", total); total == 0 && order != memcache.OrderKey {
+				t.Error("the readers observed nothing")
+			}
+		})
+	}
+}
