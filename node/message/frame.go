@@ -85,10 +85,10 @@ func FrameSize(buf []byte, maxFrame int) (int, error) {
 // ParseHead verifies a complete frame, as cut by FrameSize, and returns its head.
 func ParseHead(frame []byte) (Head, error) {
 	if len(frame) < headLen || int(binary.LittleEndian.Uint32(frame)) != len(frame)-crcAt {
-		return Head{}, fmt.Errorf("%w: length", ErrDamaged)
+		return Head{}, fmt.Errorf("%w: length mismatch", ErrDamaged)
 	}
 	if binary.LittleEndian.Uint32(frame[crcAt:]) != crc32.Checksum(frame[versionAt:], castagnoli) {
-		return Head{}, fmt.Errorf("%w: checksum", ErrDamaged)
+		return Head{}, fmt.Errorf("%w: checksum mismatch", ErrDamaged)
 	}
 	return Head{
 		Version: frame[versionAt],
@@ -179,10 +179,10 @@ func (c *cursor) short() []byte { return c.take(int(c.u8())) }
 // end reports whether the body was as long as its fields said.
 func (c *cursor) end() error {
 	if c.bad {
-		return fmt.Errorf("%w: cut short", ErrInvalid)
+		return fmt.Errorf("%w: truncated", ErrInvalid)
 	}
 	if len(c.b) != 0 {
-		return fmt.Errorf("%w: %d bytes too many", ErrInvalid, len(c.b))
+		return fmt.Errorf("%w: %d trailing bytes", ErrInvalid, len(c.b))
 	}
 	return nil
 }

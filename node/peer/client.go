@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"sync/atomic"
 	"time"
+
+	"github.com/cenkalti/backoff/v5"
 
 	"kai/node/message"
 	"kai/node/rawio"
@@ -180,7 +181,11 @@ func (c *Client) Stats() Stats {
 // Run connects, and connects again, until ctx ends; then it answers what is pending and returns
 // nil. Call it once.
 func (c *Client) Run(ctx context.Context) error {
-	backoff := c.opts.MinBackoff
+	// Three quarters of a bound, give or take a third, is between half of the bound and all of it.
+	delays := backoff.ExponentialBackOff{
+		InitialInterval: c.opts.MinBackoff * 3 / 4, MaxInterval: c.opts.MaxBackoff * 3 / 4,
+		RandomizationFactor: 1.0 / 3, Multiplier: 2,
+	}
 	for ctx.Err() == nil {
 		start := time.Now()
 		err := c.connect(ctx)
@@ -189,21 +194,21 @@ func (c *Client) Run(ctx context.Context) error {
 		}
 		c.report(err)
 		if time.Since(start) > c.opts.MaxBackoff {
-			backoff = c.opts.MinBackoff // it was up for a while
+			delays.Reset() // it was up for a while
 		}
+		delay := delays.NextBackOff()
 		var no *RefusedError
 		if errors.As(err, &no) && no.Code == NotFounded {
-			backoff = min(backoff, 10*c.opts.MinBackoff) // founding is a matter of moments
+			delay = min(delay, 10*c.opts.MinBackoff) // bootstrap ends soon
 		}
-		wait := time.NewTimer(backoff/2 + rand.N(backoff/2+1))
+		wait := time.NewTimer(delay)
 		select {
 		case <-ctx.Done():
 		case <-wait.C:
 		case <-c.retry:
-			backoff = c.opts.MinBackoff
+			delays.Reset()
 		}
 		wait.Stop()
-		backoff = min(2*backoff, c.opts.MaxBackoff)
 	}
 	return nil
 }
@@ -259,9 +264,9 @@ func (c *Client) report(err error) {
 			level = slog.LevelError // only a person can put that right
 		}
 	}
-	if c.quiet.allow(kind, time.Now()) {
+	c.quiet.of(kind).Do(func() {
 		c.opts.Logger.Log(context.Background(), level, "peer link down", "node", c.opts.Node, "addr", c.opts.Addr, "error", err)
-	}
+	})
 }
 
 // observe folds one round trip into the average.

@@ -175,14 +175,15 @@ func judge(mine, theirs *Identity) *RefusedError {
 	}
 	switch {
 	case mine.ClusterID == "":
-		return refuse(NotFounded, "node %s belongs to no cluster yet (not founded)", mine.Node)
+		return refuse(NotFounded, "node %s has not joined or bootstrapped a cluster yet", mine.Node)
 	case theirs.ClusterID == "":
-		return refuse(NotFounded, "node %s belongs to no cluster yet (not founded)", theirs.Node)
+		return refuse(NotFounded, "node %s has not joined or bootstrapped a cluster yet", theirs.Node)
 	case mine.ClusterID != theirs.ClusterID:
-		return refuse(WrongCluster, "node %s is in cluster %q (id %s), node %s in cluster %q (id %s): clusters never merge",
+		return refuse(WrongCluster, "node %s is in cluster %q (id %s), node %s in cluster %q (id %s): "+
+			"clusters never merge; check KAI_DISCOVERY",
 			mine.Node, mine.Cluster, mine.ClusterID, theirs.Node, theirs.Cluster, theirs.ClusterID)
 	case mine.Node == theirs.Node && mine.Process != 0 && mine.Process == theirs.Process: // it was started where a node had been that gossip does not hold for dead yet
-		return refuse(WrongNode, "node %s has reached itself at the address of another one", mine.Node)
+		return refuse(WrongNode, "node %s reached itself at another node's address; check KAI_ADVERTISE", mine.Node)
 	case mine.Node == theirs.Node:
 		return refuse(SameNode, "both nodes have id %s: is one data directory a copy of the other?", mine.Node)
 	}
@@ -218,7 +219,7 @@ func greet(conn net.Conn, in *inbox, mine Identity, expect ring.NodeID, admit fu
 	}
 	no := judge(&mine, &theirs.id)
 	if no == nil && theirs.id.Node != expect {
-		no = &RefusedError{Code: WrongNode, Text: fmt.Sprintf("node %s answers where %s was expected", theirs.id.Node, expect)}
+		no = &RefusedError{Code: WrongNode, Text: fmt.Sprintf("reached node %s, expected %s", theirs.id.Node, expect)}
 	}
 	if no == nil && (theirs.version < speak[0] || theirs.version > speak[1]) {
 		no = &RefusedError{Code: NoVersion, Text: fmt.Sprintf("node %s chose protocol version %d out of %d to %d", theirs.id.Node, theirs.version, speak[0], speak[1])}
@@ -248,9 +249,10 @@ func welcome(conn net.Conn, in *inbox, identity func() Identity, admit func(Iden
 	switch {
 	case no != nil:
 	case theirs.expect != mine.Node:
-		no = &RefusedError{Code: WrongNode, Text: fmt.Sprintf("node %s lives here, %s was expected", mine.Node, theirs.expect)}
+		no = &RefusedError{Code: WrongNode, Text: fmt.Sprintf("reached node %s, expected %s", mine.Node, theirs.expect)}
 	case version < max(theirs.low, speak[0]):
-		no = &RefusedError{Code: NoVersion, Text: fmt.Sprintf("node %s speaks protocol versions %d to %d, node %s %d to %d",
+		no = &RefusedError{Code: NoVersion, Text: fmt.Sprintf("node %s supports protocol versions %d to %d, "+
+			"node %s %d to %d; upgrade the older node",
 			mine.Node, speak[0], speak[1], theirs.id.Node, theirs.low, theirs.high)}
 	default:
 		no = ask(admit, theirs.id)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/testwait"
 	"kai/node/message"
 )
 
@@ -54,8 +55,8 @@ func TestHandshake(t *testing.T) {
 		{"good", me, you, versions, versions, nil, 0, ""},
 		{"common version", me, you, [2]uint8{1, 3}, [2]uint8{2, 5}, nil, 0, ""},
 		{"no common version", me, you, [2]uint8{1, 2}, [2]uint8{3, 5}, nil, NoVersion, "1 to 2"},
-		{"server not founded", me, with(you, func(i *Identity) { i.ClusterID = "" }), versions, versions, nil, NotFounded, "not founded"},
-		{"client not founded", with(me, func(i *Identity) { i.ClusterID = "" }), you, versions, versions, nil, NotFounded, "not founded"},
+		{"server not founded", me, with(you, func(i *Identity) { i.ClusterID = "" }), versions, versions, nil, NotFounded, "has not joined"},
+		{"client not founded", with(me, func(i *Identity) { i.ClusterID = "" }), you, versions, versions, nil, NotFounded, "has not joined"},
 		{"two clusters", me, other, versions, versions, nil, WrongCluster, "cluster-2"},
 		{"another node there", me, with(you, func(i *Identity) { i.Node = "abc" }), versions, versions, nil, WrongNode, "abc"},
 		{"a copied directory", with(me, func(i *Identity) { i.Node = serverID }), you, versions, versions, nil, SameNode, "copy"},
@@ -157,9 +158,7 @@ func TestLinkComesUpAtFounding(t *testing.T) {
 	var all sync.WaitGroup
 	all.Go(func() { _ = s.Serve(ctx, p) })
 	all.Go(func() { _ = c.Run(ctx) })
-	for c.Stats().Refusals < 3 {
-		time.Sleep(time.Millisecond)
-	}
+	testwait.Until(t, "three attempts are refused", func() bool { return c.Stats().Refusals >= 3 })
 	if c.Healthy() {
 		t.Error("healthy before founding")
 	}
@@ -169,7 +168,7 @@ func TestLinkComesUpAtFounding(t *testing.T) {
 	(&rig{client: c}).connected(t)
 	cancel()
 	all.Wait()
-	if n := strings.Count(log.String(), "not founded"); n != 1 {
+	if n := strings.Count(log.String(), "has not joined"); n != 1 {
 		t.Errorf("%d lines about one refusal:\n%s", n, log.String())
 	}
 }

@@ -190,9 +190,9 @@ func (l *link) batch(now int64) error {
 }
 
 var (
-	errUnknownFrame = errors.New("frame of a type unknown here")
-	errStopped      = errors.New("this process did not run for a while")
-	errLeft         = errors.New("the node ends")
+	errUnknownFrame = errors.New("unknown frame type")
+	errStopped      = errors.New("this process was paused, so queued requests are stale")
+	errLeft         = errors.New("the peer is shutting down")
 )
 
 func (l *link) handle(frame []byte, now int64) error {
@@ -230,9 +230,10 @@ func (l *link) reply(h message.Head, frame []byte, now int64) {
 	call := &l.answer
 	if err := message.DecodeReply(h, message.Body(frame), s.asked(), &call.Reply); err != nil {
 		// The peer did something and tells it in words this build does not know.
-		if l.c.quiet.allow("reply", time.Now()) {
-			l.c.opts.Logger.Error("reply not understood", "node", l.c.opts.Node, "error", err)
-		}
+		l.c.quiet.of("reply").Do(func() {
+			l.c.opts.Logger.Error("cannot decode a peer's reply; check that the nodes run compatible versions",
+				"node", l.c.opts.Node, "error", err)
+		})
 		call.Reply = message.Reply{Status: message.TimedOut}
 	}
 	call.Reply.Came = time.Duration(now)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/testwait"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -54,9 +55,7 @@ func TestRoundTrips(t *testing.T) {
 		if got.status() != message.OK || len(got.reply.Result.Value) != 3+900<<10 {
 			t.Errorf("mutate with a large value: %v, %d bytes", got.reply.Status, len(got.reply.Result.Value))
 		}
-		for r.client.Stats().Pending != 0 { // slots are given back behind the last answer
-			time.Sleep(time.Millisecond)
-		}
+		testwait.Until(t, "all slots are free", func() bool { return r.client.Stats().Pending == 0 })
 		if s := r.client.Stats(); s.QueuedBytes != 0 || r.client.RTT() == 0 {
 			t.Errorf("left behind: %+v", s)
 		}
@@ -126,14 +125,12 @@ func TestStuckPeer(t *testing.T) {
 		q.Timeout = time.Hour
 		asked, busy := []*once{r.ask(q)}, 0
 		r.client.Flush()
-		for l := r.client.link.Load(); ; time.Sleep(time.Millisecond) { // until it is being written
+		l := r.client.link.Load()
+		testwait.Until(t, "the request is being written", func() bool {
 			l.out.mu.Lock()
-			sent := l.out.base
-			l.out.mu.Unlock()
-			if sent > 0 {
-				break
-			}
-		}
+			defer l.out.mu.Unlock()
+			return l.out.base > 0
+		})
 		for i := 1; busy < 10; i++ {
 			o := r.ask(q)
 			r.client.Flush()
@@ -301,9 +298,7 @@ func TestDamage(t *testing.T) {
 		}
 		in := overhear(t, conn)
 		r.connected(t)
-		for r.client.link.Load() == nil {
-			time.Sleep(time.Millisecond)
-		}
+		testwait.Until(t, "the link is up", func() bool { return r.client.link.Load() != nil })
 		o := r.ask(read("k"))
 		r.client.Flush()
 		if err := in.fill(); err != nil {
@@ -314,8 +309,6 @@ func TestDamage(t *testing.T) {
 		if s := o.status(); s != c.want {
 			t.Errorf("%s: %v, want %v", name, s, c.want)
 		}
-		for r.client.Healthy() {
-			time.Sleep(time.Millisecond)
-		}
+		testwait.Until(t, "the link is down", func() bool { return !r.client.Healthy() })
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/testwait"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -161,13 +162,7 @@ func start(t testing.TB, co ClientOptions, so ServerOptions, pipe bool) *rig {
 }
 
 func (r *rig) connected(t testing.TB) {
-	for range 2000 {
-		if r.client.Healthy() {
-			return
-		}
-		time.Sleep(time.Millisecond)
-	}
-	t.Fatal("no link")
+	testwait.Until(t, "the link is up", r.client.Healthy)
 }
 
 // once counts answers, and keeps copies of them.

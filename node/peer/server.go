@@ -126,9 +126,9 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("peer: accept: %w", err)
 		default: // out of descriptors, or the connection is gone already
-			if s.quiet.allow("accept", time.Now()) {
-				s.opts.Logger.Error("cannot accept peers", "error", err)
-			}
+			s.quiet.of("accept").Do(func() {
+				s.opts.Logger.Error("cannot accept a peer connection; check the open file limit", "error", err)
+			})
 			pause := time.NewTimer(50 * time.Millisecond)
 			select {
 			case <-ctx.Done():
@@ -230,7 +230,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) {
 func (s *Server) admit(full bool) func(Identity) error {
 	if full {
 		return func(Identity) error {
-			return &RefusedError{Code: Full, Text: fmt.Sprintf("%d connections are open", s.opts.MaxConnections)}
+			return &RefusedError{Code: Full, Text: fmt.Sprintf("limit of %d peer connections reached", s.opts.MaxConnections)}
 		}
 	}
 	return s.opts.Admit
@@ -255,7 +255,7 @@ func (s *Server) refused(id Identity, conn net.Conn, err error) {
 			level = slog.LevelError // only a person can put that right
 		}
 	}
-	if s.quiet.allow(kind+string(id.Node), time.Now()) {
+	s.quiet.of(kind + string(id.Node)).Do(func() {
 		s.opts.Logger.Log(context.Background(), level, "peer refused", "node", id.Node, "addr", conn.RemoteAddr().String(), "error", err)
-	}
+	})
 }

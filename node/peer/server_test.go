@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/testwait"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -115,7 +116,7 @@ func TestRequestsNotUnderstoodDoNotFillTheLog(t *testing.T) {
 	replies(t, in, 100)
 	conn.Close()
 	stop()
-	if n := bytes.Count(log.Bytes(), []byte("not understood")); n != 1 {
+	if n := bytes.Count(log.Bytes(), []byte("cannot decode")); n != 1 {
 		t.Errorf("%d lines", n)
 	}
 }
@@ -261,9 +262,7 @@ func TestServeAnswersBeforeItReturns(t *testing.T) {
 	first, second := <-held, <-held
 	var stopped sync.WaitGroup
 	stopped.Go(stop)
-	for !(*s.sessions.Load())[0].ending.Load() {
-		time.Sleep(time.Millisecond)
-	}
+	testwait.Until(t, "the session is ending", func() bool { return (*s.sessions.Load())[0].ending.Load() })
 	for _, c := range []*message.Call{second, first} {
 		c.Reply.Status = message.OK
 		c.Completion.Done(c)

@@ -5,11 +5,13 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"kai/node/clock"
 	"kai/node/message"
 )
 
-var errSilent = errors.New("peer: no sign of life")
+var errSilent = errors.New("peer: heartbeat timed out")
 
 // upkeep keeps deadlines while calls wait, and the heartbeat always, until the link closes.
 func (l *link) upkeep() {
@@ -105,21 +107,20 @@ func (l *link) sweep(late []uint64, now int64) ([]uint64, bool) {
 
 // throttle lets one line of each kind through a minute.
 type throttle struct {
-	mu   sync.Mutex
-	last map[string]time.Time
+	mu    sync.Mutex
+	kinds map[string]*rate.Sometimes
 }
 
 const maxKinds = 256
 
-func (t *throttle) allow(kind string, now time.Time) bool {
+func (t *throttle) of(kind string) *rate.Sometimes {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if last, ok := t.last[kind]; ok && now.Sub(last) < time.Minute {
-		return false
+	if t.kinds[kind] == nil {
+		if t.kinds == nil || len(t.kinds) >= maxKinds {
+			t.kinds = map[string]*rate.Sometimes{}
+		}
+		t.kinds[kind] = &rate.Sometimes{Interval: time.Minute}
 	}
-	if t.last == nil || len(t.last) >= maxKinds {
-		t.last = map[string]time.Time{}
-	}
-	t.last[kind] = now
-	return true
+	return t.kinds[kind]
 }

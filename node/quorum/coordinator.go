@@ -1,5 +1,5 @@
 // Package quorum coordinates requests over the replicas of a partition: quorum reads with write-back
-// and CASPaxos rounds for mutations (CONSISTENCY: "The register"). See DESIGN.md.
+// and CASPaxos rounds for mutations (docs/consistency.md). See DESIGN.md.
 package quorum
 
 import (
@@ -192,7 +192,7 @@ func (ignore) Done(*message.Call) {}
 
 const (
 	minHedge = time.Millisecond
-	detailNF = "the cluster is not founded yet"
+	detailNF = "the cluster is not bootstrapped yet"
 )
 
 // hedgeAfter is how long a read waits before it asks one more replica: well above what reads take.

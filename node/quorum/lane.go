@@ -137,7 +137,7 @@ func (c *Coordinator) submit(p ring.Partition, m *mutation, inline bool, from *S
 			return
 		}
 		s.mu.Unlock()
-		m.decide(record.Result{Status: record.Unavailable, Detail: "too many mutations wait on this key"})
+		m.decide(record.Result{Status: record.Unavailable, Detail: "too many writes are queued for this key"})
 		return
 	}
 	l := c.lanes.free.Get().(*lane)

@@ -18,14 +18,14 @@ const (
 )
 
 const (
-	whyDeadline = "no quorum of replicas in time"
-	whyStamp    = "cannot reserve time on disk"
-	whyLineage  = "too many later mutations to tell"
-	whyClock    = "this node's clock is too far from the others'"
+	whyDeadline = "no quorum of replicas answered in time"
+	whyStamp    = "cannot persist clock upper bound"
+	whyLineage  = "too many later writes to determine the outcome"
+	whyClock    = "this node's clock is too far from the other nodes' clocks"
 	whyCorrupt  = "the stored state failed its checksum on too many replicas"
 	whyFull     = "the disks of too many replicas are full"
-	whyBehind   = "what came before it in the same batch waited in vain"
-	whyHung     = "this node did not run for a while, and cannot tell how old this is: ask again"
+	whyBehind   = "earlier pipelined request timed out"
+	whyHung     = "this node was paused and the request may be stale; retry"
 )
 
 // decide runs CASPaxos rounds until every mutation of the batch is decided.

@@ -142,7 +142,7 @@ func checkApply(t *testing.T, name string, r Record, op Op, want Result, after *
 	}
 }
 
-// Counting as memcached 1.6.18 does, asked: see also node/memcache/DESIGN.md for deviations.
+// Counting as memcached 1.6.18 does, asked: see also docs/clients.md for deviations.
 func TestCount(t *testing.T) {
 	const most = "18446744073709551615"
 	for _, c := range []struct {

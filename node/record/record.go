@@ -164,7 +164,7 @@ func PeekBallot(enc []byte) Ballot {
 // Check verifies that enc is an undamaged record of key.
 func Check(key, enc []byte) error {
 	if len(enc) < headerLen {
-		return fmt.Errorf("%w: %d bytes are too few", ErrCorrupt, len(enc))
+		return fmt.Errorf("%w: truncated to %d bytes", ErrCorrupt, len(enc))
 	}
 	if enc[0] != format {
 		return fmt.Errorf("%w: format %d, this build reads %d", ErrCorrupt, enc[0], format)
@@ -177,10 +177,10 @@ func Check(key, enc []byte) error {
 		need += 8
 	}
 	if enc[1] > byte(Tombstone) || enc[2]&^bitCAS != 0 || enc[3] > MaxRecent || len(enc) < need {
-		return fmt.Errorf("%w: impossible header", ErrCorrupt)
+		return fmt.Errorf("%w: invalid header", ErrCorrupt)
 	}
 	if enc[1] != byte(Value) && len(enc) != need {
-		return fmt.Errorf("%w: a value in a record that holds none", ErrCorrupt)
+		return fmt.Errorf("%w: unexpected value in a tombstone or absent record", ErrCorrupt)
 	}
 	return nil
 }

@@ -98,7 +98,8 @@ func (r *Replica) cleanLate(p ring.Partition, c ring.Configuration) {
 	r.sweep()
 	err := r.clean(p, c)
 	if err != nil {
-		r.opts.Logger.Warn("partition not cleared", "partition", p, "error", err)
+		r.opts.Logger.Warn("cannot clear stale records of a partition before serving it; check the disk",
+			"partition", p, "error", err)
 	}
 	r.ungate(p)
 }

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kai/node/message"
@@ -31,7 +32,9 @@ func (s *slowly) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) e
 
 // A node that restarted before it had cleared a partition for a move clears it late. If the move is taken back meanwhile, and begins anew, what came by the
 // new one must stay.
-func TestLateClearingSparesTheNextMove(t *testing.T) {
+func TestLateClearingSparesTheNextMove(t *testing.T) { synctest.Test(t, testLateClearing) }
+
+func testLateClearing(t *testing.T) {
 	d := &slowly{disk: newDisk(), scanned: make(chan struct{}), goOn: make(chan struct{})}
 	joint := ring.Configuration{Epoch: 2, Members: []ring.NodeID{"a", "b"}, Next: []ring.NodeID{"a", self}}
 	tab := &table{joint} // as found on the disk, without the mark
@@ -79,7 +82,7 @@ func TestLateClearingSparesTheNextMove(t *testing.T) {
 	if d.goOn != nil {
 		close(d.goOn)
 	}
-	time.Sleep(50 * time.Millisecond)
+	synctest.Wait()
 	if _, found, _ := d.Get(nil, 0, 0, key); !found || !r.Pulled(0, 4) {
 		t.Errorf("pulled %v, and the record is there: %v", r.Pulled(0, 4), found)
 	}

@@ -227,7 +227,7 @@ func (r *reservation) Committed(err error) {
 }
 
 // errNoStamp reports that no stamp can be issued because the fence cannot be raised.
-var errNoStamp = errors.New("replica: cannot reserve time on disk")
+var errNoStamp = errors.New("replica: cannot persist clock upper bound")
 
 // maxStampWait is how long a stamp waits for a reservation: a disk that hangs must not keep clients from an answer.
 const maxStampWait = 200 * time.Millisecond
@@ -271,7 +271,7 @@ func (f *Fence) await(ticks uint64) error {
 	}
 }
 
-var errSlow = errors.New("the disk does not answer")
+var errSlow = errors.New("disk write timed out")
 
 // TryNext is Next, or false where that would block.
 func (f *Fence) TryNext(p ring.Partition, slot uint16) (record.Stamp, bool) {

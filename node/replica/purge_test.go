@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/testwait"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -139,9 +140,7 @@ func TestWriteBehindAPurge(t *testing.T) {
 	p := &asked{Call: message.Call{Request: message.Request{Kind: message.Purge, Epoch: 1, Ballot: ballot(6), Items: dead("key", ballot(5))}}}
 	p.Completion = p
 	r.Send(&p.Call)
-	for len(stagedNames(d)) == before {
-		time.Sleep(time.Millisecond)
-	}
+	testwait.Until(t, "the purge is staged", func() bool { return len(stagedNames(d)) != before })
 	w := r.accept0(ballot(8), "new")
 	d.hold = false
 	d.release(nil)

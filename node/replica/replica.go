@@ -1,6 +1,6 @@
-// Package replica holds the rules one replica obeys: read, promise, accept (CONSISTENCY: "The
-// register"; CASPaxos, arXiv 1802.07000). It is pure over a storage interface: no network, no
-// goroutines of its own, the clock injected.
+// Package replica holds the rules one replica obeys: read, promise, accept (docs/consistency.md, "The
+// register"; CASPaxos, arXiv 1802.07000). Storage and the clock are injected, and it uses no network. It
+// starts goroutines only for disk work that must not block the caller.
 package replica
 
 import (
@@ -445,7 +445,8 @@ func (r *Replica) fault(p ring.Partition, err error) message.Status {
 	switch {
 	case isCorrupt(err):
 		r.counters.Corrupt.Add(1)
-		r.opts.Logger.Error("corrupt record", "partition", p, "error", err)
+		r.opts.Logger.Error("corrupt record; repair or the next write replaces it, but check the disk",
+			"partition", p, "error", err)
 		return message.Corrupt
 	case r.opts.Refused(err) || errors.Is(err, errNotPurged):
 		return message.Busy
@@ -453,6 +454,6 @@ func (r *Replica) fault(p ring.Partition, err error) message.Status {
 	// The write may or may not be on disk, and the store takes no more: whatever this replica would
 	// say from now on could be forgotten, so it says nothing.
 	r.voting.Store(false)
-	r.opts.Logger.Error("store failed, this node stops voting; restart it when the disk is well", "error", err)
+	r.opts.Logger.Error("store failed, this node stops voting; repair the disk and restart the node", "error", err)
 	return message.TimedOut
 }

@@ -48,14 +48,14 @@ func (r *Replica) LoadPulled(meta func(name string) ([]byte, error)) error {
 		b, err := meta(PulledName(ring.Partition(p)))
 		switch {
 		case err != nil:
-			return fmt.Errorf("replica: mark of partition %d: %w", p, err)
+			return fmt.Errorf("replica: transfer marker of partition %d: %w", p, err)
 		case len(b) == 4:
 			r.transfers.pulled[p].Store(binary.BigEndian.Uint32(b))
 		case b != nil:
-			return fmt.Errorf("replica: mark of partition %d has %d bytes: %w", p, len(b), record.ErrCorrupt)
+			return fmt.Errorf("replica: transfer marker of partition %d has %d bytes: %w", p, len(b), record.ErrCorrupt)
 		}
 		if b, err = meta(CleanName(ring.Partition(p))); err != nil {
-			return fmt.Errorf("replica: mark of partition %d: %w", p, err)
+			return fmt.Errorf("replica: transfer marker of partition %d: %w", p, err)
 		}
 		if len(b) == 4 {
 			r.cleans.done[p].Store(binary.BigEndian.Uint32(b))
@@ -151,7 +151,7 @@ func (r *Replica) transfer(call *message.Call, patient bool) {
 func (r *Replica) Page(p ring.Partition, epoch uint32, after []byte, leaves *message.LeafSet, limit int, fn func(hash uint64, key, enc []byte) error) (last []byte, err error) {
 	scanner, ok := r.opts.Storage.(Scanner)
 	if s := r.serve(p, epoch, len(after)); s != message.OK || !ok {
-		return nil, fmt.Errorf("replica: records of partition %d: %s", p, s)
+		return nil, fmt.Errorf("replica: cannot read records of partition %d: %s", p, s)
 	}
 	size := 0
 	err = scanner.Scan(p, after, func(key, enc []byte) error {

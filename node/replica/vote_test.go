@@ -10,7 +10,7 @@ import (
 	"kai/node/ring"
 )
 
-// CONSISTENCY, "The register": B < promised(k) or B ≤ acc(k) → NACK{max}; else ACK{acc, state}.
+// docs/consistency.md, "The register": B < promised(k) or B ≤ acc(k) → NACK{max}; else ACK{acc, state}.
 func TestPrepare(t *testing.T) {
 	none := record.Ballot{}
 	for _, c := range []struct {
