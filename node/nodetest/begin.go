@@ -6,63 +6,52 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/message"
+	"kai/node/internal/bootstrap"
+	"kai/node/internal/cluster"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// begunName is the mark of a node that holds what its cluster began with.
-const begunName = "begun"
+const initialValue = "begins"
 
-// begin loads what the cluster begins with, as node/beginning.go does, and then has others see the node.
-func (c *Cluster) begin(inc *incarnation) {
-	r := rng{seed: mix(c.seed, 1919, uint64(inc.index), uint64(inc.boots))}
-	for k := 0; k < c.Begins; {
-		time.Sleep(r.between(time.Millisecond, 30*time.Millisecond))
-		key := fmt.Appendf(nil, "key%d", k)
-		hash := ring.Hash(key)
-		p := ring.PartitionOf(hash, c.Partitions)
-		now := inc.table.Configuration(p)
-		if !c.first[p].Has(inc.id) || !now.Has(inc.id) {
-			k++
-			continue
-		}
-		stamp := record.NewStamp(record.Ticks(time.Unix(1750000000, 0))+uint64(k), 7)
-		rec := record.Record{Kind: record.Value, Value: []byte("begins"), Version: record.Version(stamp), CAS: record.Version(stamp), Ballot: record.Ballot{Epoch: c.first[p].Epoch, Stamp: stamp}}
-		done := make(chan message.Status, 1)
-		call := &message.Call{Completion: completion(func(call *message.Call) { done <- call.Reply.Status })}
-		call.Request = message.Request{Kind: message.Accept, Partition: p, Epoch: now.Epoch, Hash: hash, Key: key, Record: record.Append(nil, key, &rec)}
-		inc.replica.Learn(call)
-		select {
-		case s := <-done:
-			if s == message.OK { // else the disk was busy, or a fence was not there yet
-				k++
-			}
-		case <-inc.died:
-			return
-		}
+// loadAndOpen runs the initial load, and then lets peers and clients reach the node.
+func (c *Cluster) loadAndOpen(inc *incarnation) {
+	o := bootstrap.Options{
+		Self: inc.id, Founding: c.founding, Initial: c.first, Table: inc.table, Replica: inc.replica, Meta: inc.volume,
+		Snapshots: snapshotReader{inc}, Retry: retryPause, Wall: inc.wall, Logger: c.logs,
 	}
-	marked := make(chan error, 1)
-	inc.volume.PutMeta(begunName, []byte{1}, durable(func(err error) { marked <- err }))
-	select {
-	case err := <-marked:
-		if err == nil && inc.alive() && c.Mutant&BeginsEarly == 0 {
-			c.open(inc)
-		}
-		inc.loading.CompareAndSwap(inc, nil)
-	case <-inc.died:
+	if c.Mutant&BeginsEarly != 0 {
+		o.Without = bootstrap.RuleLoadBeforeVote
+	}
+	for bootstrap.Load(inc.ctx, o) != nil && cluster.Sleep(inc.ctx, retryPause) {
+	}
+	if inc.loading.CompareAndSwap(inc, nil) { // fails after a crash
+		c.open(inc)
 	}
 }
 
-type durable func(error)
+// initialSnapshot is the snapshot of an earlier cluster, with a later epoch and twice as many partitions.
+func (c *Cluster) initialSnapshot() *snapshot {
+	s := &snapshot{rows: make([][]item, 2*c.Partitions)}
+	for k := range c.Begins {
+		key, stamp := fmt.Appendf(nil, "key%d", k), record.NewStamp(record.Ticks(time.Unix(1750000000, 0))+uint64(k), 7)
+		enc := record.Append(nil, key, &record.Record{
+			Kind: record.Value, Value: []byte(initialValue), Version: stamp, CAS: stamp,
+			Ballot: record.Ballot{Epoch: 9, Stamp: stamp},
+		})
+		p := ring.PartitionOf(ring.Hash(key), len(s.rows))
+		s.rows[p] = append(s.rows[p], item{key, enc})
+	}
+	return s
+}
 
-// Committed implements the journal's callback.
-func (f durable) Committed(err error) { f(err) }
-
-// begunWith are the operations that wrote what the cluster begins with, before all others.
+// begunWith returns the writes that the initial snapshot stands for. They precede the history.
 func (c *Cluster) begunWith() (ops []porcupine.Operation) {
 	for k := range c.Begins {
-		ops = append(ops, porcupine.Operation{ClientId: 900 + k, Input: input{kind: record.Set, key: fmt.Sprintf("key%d", k), arg: "begins"}, Output: output{status: record.Stored}, Call: -2, Return: -1})
+		ops = append(ops, porcupine.Operation{
+			ClientId: 900 + k, Input: input{kind: record.Set, key: fmt.Sprintf("key%d", k), arg: initialValue},
+			Output: output{status: record.Stored}, Call: -2, Return: -1,
+		})
 	}
 	return ops
 }

@@ -7,16 +7,19 @@ import (
 	"sync"
 	"time"
 
+	"kai/backup"
+	"kai/node/internal/archive"
+	"kai/node/internal/bootstrap"
+	"kai/node/internal/cluster"
 	"kai/node/message"
-	"kai/node/record"
 	"kai/node/ring"
 )
 
-// bucket keeps the snapshots of a simulated cluster. What it gives and tells follows the rules of node/backup.go and
-// node/bootstrap.go; how room backup keeps them is tested there.
+// bucket keeps the snapshots of a simulated cluster in memory. Package backup tests the stored format.
 type bucket struct {
 	mu       sync.Mutex
 	complete []*snapshot // the newest last
+	opened   sync.Map    // *backup.Manifest to *snapshot
 }
 
 type snapshot struct {
@@ -86,60 +89,102 @@ func (c *Cluster) upload(r *rng, p ring.Partition) (rows []item, err error) {
 	}
 	ctx, cancel := context.WithTimeout(inc.ctx, time.Second)
 	defer cancel()
-	if _, err := inc.repairer.Gather(ctx, p, c.Quorum); err != nil {
+	source := archive.Source{Replica: inc.repairer, Quorum: c.Quorum}
+	if _, err := source.Sums(ctx, int(p)); err != nil {
 		return nil, err
 	}
 	all := make([]int, message.Leaves)
 	for i := range all {
 		all[i] = i
 	}
-	err = inc.repairer.Own(ctx, p, all, func(_ uint64, key, enc []byte) error {
-		rows = append(rows, item{slices.Clone(key), slices.Clone(enc)})
+	err = source.Records(ctx, int(p), all, func(r backup.Record) error {
+		rows = append(rows, item{slices.Clone(r.Key), slices.Clone(r.Value)})
 		return nil
 	}, func() error { return nil })
 	return rows, err
 }
 
-// purgeAge is the node's age of records to be forgotten.
-func (i *incarnation) purgeAge() time.Duration {
-	if !i.c.Snapshots || i.c.Mutant&PurgesBeforeSnapshot != 0 {
-		return i.c.PurgeAge
+// newHorizon returns the node's purge age, computed by a real archive.Horizon that sees each snapshot at once.
+func (i *incarnation) newHorizon() func() time.Duration {
+	o := archive.HorizonOptions{PurgeAfter: i.c.PurgeAge, Margin: snapshotMargin + 2*i.c.Skew, Wall: i.wall}
+	if i.c.Mutant&PurgesBeforeSnapshot != 0 {
+		o.Without = archive.PurgesBeforeSnapshot
 	}
-	s := i.c.bucket.newest()
-	if s == nil {
-		return -1
+	horizon := archive.NewHorizon(o)
+	return func() time.Duration {
+		if s := i.c.bucket.newest(); s != nil {
+			horizon.Observe(s.cut, time.Time{})
+		}
+		return horizon.PurgeAge()
 	}
-	return max(i.c.PurgeAge, i.wall().Sub(s.cut)+snapshotMargin+2*i.c.Skew)
 }
 
-// preload is placement's Preload: it takes its time, and sometimes it fails in the middle.
-func (i *incarnation) preload(ctx context.Context, p ring.Partition, purged record.Ballot, take func(key, enc []byte) error) error {
-	r := rng{seed: mix(i.c.seed, 1818, uint64(i.index), uint64(time.Since(i.c.begun)))}
-	s := i.c.bucket.newest()
+func (i *incarnation) newPreloader() *bootstrap.Preloader {
+	o := bootstrap.PreloadOptions{
+		Snapshots: snapshotReader{i}, ClockMargin: snapshotMargin, Cooldown: retryPause, Logger: i.c.logs,
+	}
+	if i.c.Mutant&(PurgesBeforeSnapshot|LoadsOldSnapshot) != 0 {
+		o.Without = bootstrap.RulePurgeFence // it is the second defense against an early purge
+	}
+	return bootstrap.NewPreloader(o)
+}
+
+// snapshotReader is a node's bootstrap.Snapshots. Reads are slow and sometimes fail midway.
+type snapshotReader struct{ *incarnation }
+
+func (r snapshotReader) Open(context.Context, string, string) (*backup.Manifest, func(), error) {
+	return r.c.bucket.manifest(r.c.initialSnapshot()), func() {}, nil
+}
+
+func (r snapshotReader) Newest(context.Context) (*backup.Manifest, error) {
+	b := &r.c.bucket
+	s := b.newest()
 	if s == nil {
-		return nil
+		return nil, nil
 	}
-	if i.c.Mutant&LoadsOldSnapshot != 0 {
-		i.c.bucket.mu.Lock()
-		s = i.c.bucket.complete[0]
-		i.c.bucket.mu.Unlock()
-	} else if i.c.Mutant&PurgesBeforeSnapshot == 0 && purged.Stamp.Time().Add(snapshotMargin).After(s.cut) {
-		return errNoSnapshot // a later one is lost
+	if r.c.staleBucket || r.c.Mutant&LoadsOldSnapshot != 0 {
+		b.mu.Lock()
+		s = b.complete[0]
+		b.mu.Unlock()
 	}
-	if i.c.SlowLoads {
-		time.Sleep(2 * time.Second)
-	}
-	time.Sleep(r.between(time.Millisecond, 30*time.Millisecond))
-	for _, it := range s.rows[p] {
-		if r.chance(10) {
-			time.Sleep(r.between(time.Millisecond, 10*time.Millisecond))
+	return b.manifest(s), nil
+}
+
+func (snapshotReader) Backlog() time.Duration { return 0 }
+
+func (r snapshotReader) Read(ctx context.Context, m *backup.Manifest, want func(int) bool, sink backup.Sink) error {
+	c := r.c
+	s, _ := c.bucket.opened.Load(m)
+	for p, rows := range s.(*snapshot).rows {
+		if !want(p) {
+			continue
 		}
-		if r.chance(2) && !i.c.SlowLoads {
-			return errNoSnapshot
+		random := rng{seed: mix(c.seed, 1818, uint64(r.index), uint64(p), uint64(time.Since(c.begun)))}
+		if c.SlowLoads {
+			cluster.Sleep(ctx, 2*time.Second)
 		}
-		if err := take(it.key, it.enc); err != nil {
-			return err
+		cluster.Sleep(ctx, random.between(time.Millisecond, 30*time.Millisecond))
+		for _, row := range rows {
+			if random.chance(10) {
+				cluster.Sleep(ctx, random.between(time.Millisecond, 10*time.Millisecond))
+			}
+			if ctx.Err() != nil || random.chance(2) && !c.SlowLoads {
+				return errNoSnapshot
+			}
+			if err := sink(ctx, p, []backup.Item{{Key: row.key, Value: slices.Clone(row.enc)}}); err != nil {
+				return err
+			}
 		}
 	}
 	return ctx.Err()
+}
+
+// manifest describes s, with every partition large enough to be worth preloading.
+func (b *bucket) manifest(s *snapshot) *backup.Manifest {
+	m := &backup.Manifest{
+		Begin:   backup.Begin{Cut: s.cut, Partitions: len(s.rows)},
+		Entries: slices.Repeat([]backup.Entry{{Bytes: 1 << 20}}, len(s.rows)),
+	}
+	b.opened.Store(m, s)
+	return m
 }

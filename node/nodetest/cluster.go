@@ -8,6 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/drain"
+	"kai/node/internal/keyspace"
+	"kai/node/internal/seal"
+	"kai/node/internal/topology"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/quorum"
@@ -16,7 +20,8 @@ import (
 	"kai/node/ring"
 )
 
-// Mutant switches a safety rule off, so that the simulator can show that it notices.
+// Mutant switches a safety rule off, so that the simulator can show that it notices. Rules inside a node's
+// components are switched off only with the build tag "mutants".
 type Mutant uint16
 
 const (
@@ -30,7 +35,7 @@ const (
 	PurgesBeforeSnapshot
 	// BeginsEarly: a founder votes before it has loaded what the cluster begins with.
 	BeginsEarly
-	// LoadsOldSnapshot: new members load the oldest snapshot in place of the newest.
+	// LoadsOldSnapshot: new members find only the oldest snapshot, and load it without the purge check.
 	LoadsOldSnapshot
 )
 
@@ -76,16 +81,21 @@ type Config struct {
 	Disks         Disks
 	RealStore     bool // the real store on a simulated disk, in place of the plain volume
 	Mixed         bool // each life of a node is of one of three builds: some speak only earlier versions of the protocol
+
+	hooks        *hooks // a pointer, so that Config stays comparable
+	transferRate int64  // in bytes per second; 0 for no limit
+	staleBucket  bool   // new members find only the oldest snapshot
 }
 
 // Cluster is a simulated cluster. Make and use it inside a synctest bubble.
 type Cluster struct {
 	Config
-	seed  uint64
-	net   *network
-	nodes []*node
-	index map[ring.NodeID]int
-	hot   []ring.Partition // those that the nemesis prefers; empty: all alike
+	seed     uint64
+	founding ring.Founding
+	net      *network
+	nodes    []*node
+	index    map[ring.NodeID]int
+	hot      []ring.Partition // those that the nemesis prefers; empty: all alike
 	// holders is who is to hold partitions, sorted by id, if movers plan; what gossip would tell.
 	holders atomic.Pointer[[]ring.Weighted]
 	living  atomic.Pointer[[]ring.NodeID]
@@ -134,13 +144,17 @@ type incarnation struct {
 	coordinator *quorum.Coordinator
 	links       []*link // by node
 	mover       *placement.Mover
+	pacer       *placement.Pacer
+	topology    *topology.Topology
+	seal        *seal.Seal
+	drain       *drain.Drainer
+	keys        *keyspace.Keyspace
 	repairer    *repair.Repairer
 	hints       *repair.Hints
 	ctx         context.Context // ends with this life
 	die         context.CancelFunc
 	died        <-chan struct{}
-	shrinks     atomic.Bool // it leaves though others are too few
-	protocol    uint8       // newest version that it speaks
+	protocol    uint8 // newest version that it speaks
 }
 
 func (i *incarnation) alive() bool {
@@ -163,6 +177,16 @@ func NewCluster(cfg Config) *Cluster {
 	}
 	if c.Founders == 0 {
 		c.Founders = cfg.Nodes
+	}
+	c.hooks = cmp.Or(c.hooks, &hooks{})
+	c.founding = ring.Founding{Partitions: c.Partitions, VNodes: 16, Quorum: c.Quorum}
+	if c.Begins > 0 {
+		c.founding.Snapshot = "initial"
+	}
+	for i := range c.Nodes {
+		if i < c.Founders || c.ReplaceAfter == 0 { // only nodes that join later claim a slot
+			c.founding.Nodes = append(c.founding.Nodes, ring.Node{ID: nodeID(i)})
+		}
 	}
 	for p := range cfg.Partitions {
 		conf := ring.Configuration{Epoch: 1}
@@ -248,12 +272,14 @@ func (c *Cluster) start(i int) {
 		panic(err)
 	}
 	inc.table = c.openTable(inc)
-	var purgeAge func() time.Duration
+	var horizon func() time.Duration
+	purgeAge := func() time.Duration { return c.PurgeAge }
 	if c.Snapshots {
-		purgeAge = inc.purgeAge
+		horizon = inc.newHorizon()
+		purgeAge = horizon
 	}
 	inc.replica = replica.New(replica.Options{
-		PurgeAge: purgeAge,
+		PurgeAge: horizon,
 		Self:     nd.id, Storage: inc.volume, Journal: inc.volume, Fence: fence,
 		Configurations: inc.table, EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
 		Partitions: c.Partitions, PromiseSlots: 256,
@@ -264,8 +290,10 @@ func (c *Cluster) start(i int) {
 		c.WideAfter = -1
 	}
 	inc.hints = repair.NewHints(simHints, repair.MaxHintBytes)
+	slot, err := topology.StoredSlot(inc.volume, c.founding, nd.id)
+	must(err)
 	inc.coordinator = quorum.New(quorum.Options{
-		Slot: uint16(inc.slot()), Stamps: fence, Wall: nd.wall, Timeout: c.Timeout, MaxValue: 1 << 20,
+		Slot: slot, Stamps: fence, Wall: nd.wall, Timeout: c.Timeout, MaxValue: 1 << 20,
 		StickyKeys: 64, WideAfter: c.WideAfter, Seed: mix(c.seed, 91, uint64(i), uint64(nd.boots)), Without: c.Without,
 		Adopt: inc.adopt, Hinter: inc.hinter(),
 	})
@@ -276,19 +304,17 @@ func (c *Cluster) start(i int) {
 	if err := inc.replica.LoadPulled(inc.volume.Meta); err != nil {
 		panic(err)
 	}
-	inc.mover = placement.NewMover(inc.moving())
 	inc.repairer = repair.New(repair.Options{
 		Self: nd.id, Partitions: c.Partitions, Configuration: inc.table.Configuration,
 		Peer:   func(id ring.NodeID) repair.Replica { return inc.peer(id) },
-		Chosen: inc.coordinator.Chosen, Rewrite: inc.coordinator.Rewrite, Local: inc.replica, Drop: inc.replica.Drop, PurgeAge: inc.purgeAge, Without: c.WithoutRepair,
+		Chosen: inc.coordinator.Chosen, Rewrite: inc.coordinator.Rewrite, Local: inc.replica, Drop: inc.replica.Drop, PurgeAge: purgeAge, Without: c.WithoutRepair,
 		Hints: inc.hints, Timeout: c.Timeout / 10, Pause: cmp.Or(c.RepairPause, moverTick/3), Rest: 1, Logger: c.logs,
 	})
-	if begun, _ := inc.volume.Meta(begunName); c.Begins > 0 && begun == nil {
+	inc.buildComponents()
+	if c.Begins > 0 {
 		nd.loading.Store(inc)
-		go c.begin(inc)
-		if c.Mutant&BeginsEarly == 0 {
-			return
-		}
+		go c.loadAndOpen(inc)
+		return
 	}
 	c.open(inc)
 }
@@ -307,11 +333,10 @@ func (c *Cluster) open(inc *incarnation) {
 		go func() { _ = inc.repairer.HandOff(inc.ctx) }() // the same
 	}
 	if c.Moving {
-		go func() {
-			if c.ReplaceAfter == 0 || inc.claim() {
-				_ = inc.mover.Run(inc.ctx) // nil: it ends with ctx
-			}
-		}()
+		go inc.runTopology()
+	}
+	if inc.pacer != nil {
+		go func() { _ = inc.pacer.Run(inc.ctx) }()
 	}
 }
 

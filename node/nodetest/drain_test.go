@@ -31,7 +31,7 @@ func TestWhoLeavesAwaitsNoMovesToTheDead(t *testing.T) {
 		}
 		c.crash(5)
 		leaver := c.nodes[4].current()
-		leaver.say(0, func(w *word) { w.draining = true })
+		requestDrain(t, leaver, false)
 		began := time.Now()
 		for left := 1; left > 0; {
 			time.Sleep(time.Second)
@@ -68,7 +68,7 @@ func TestWhoLeavesComesFirst(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		leaver := c.nodes[4].current()
-		leaver.say(0, func(w *word) { w.draining = true })
+		requestDrain(t, leaver, false)
 		before, held := moved()
 		moves, left := before, held
 		for ; left > 0; moves, left = moved() {

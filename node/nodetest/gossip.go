@@ -87,3 +87,34 @@ func (i *incarnation) view() *ring.View {
 	}
 	return v
 }
+
+// gossipWithin is longer than any delay of the simulated gossip.
+const gossipWithin = 200 * time.Millisecond
+
+// membership is the gossip layer as the components see it.
+type membership struct{ *incarnation }
+
+func (m membership) SetSlot(slot uint16) { m.announce(func(w *word) { w.slot = int(slot) }) }
+func (m membership) SetDraining(on bool) { m.announce(func(w *word) { w.draining = on }) }
+
+func (m membership) announce(change func(*word)) {
+	if m.alive() {
+		m.say(0, change)
+	}
+}
+
+// View is late and sometimes wrong with Config.ReplaceAfter, and exact otherwise.
+func (m membership) View() *ring.View {
+	if m.c.ReplaceAfter > 0 {
+		return m.view()
+	}
+	v := &ring.View{Self: m.id, Serial: uint64(time.Since(m.c.begun))}
+	for _, n := range m.c.nodes {
+		info := ring.NodeInfo{Node: ring.Node{ID: n.id}, Slot: n.index}
+		if inc := n.current(); inc != nil {
+			info.Alive, info.Draining = inc.alive(), inc.drain.Draining()
+		}
+		v.Nodes = append(v.Nodes, info)
+	}
+	return v
+}

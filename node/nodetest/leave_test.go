@@ -10,6 +10,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"kai/node/internal/testwait"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -94,8 +95,7 @@ func toNAndBack(t *testing.T, q ring.Quorum, seed uint64) {
 	}
 	for i := q.N - 1; i > 0; i-- {
 		inc := c.nodes[i].current()
-		inc.shrinks.Store(true)
-		inc.say(0, func(w *word) { w.draining = true })
+		requestDrain(t, inc, true)
 		if !c.drain(inc) {
 			t.Fatalf("node %d does not come to leave: %+v", i, inc.configurations())
 		}
@@ -110,4 +110,10 @@ func toNAndBack(t *testing.T, q ring.Quorum, seed uint64) {
 	if v := judge(h.sorted(), time.Minute); v != porcupine.Ok {
 		t.Errorf("history: %v", v)
 	}
+}
+
+// requestDrain runs kai drain. It retries, because gossip may briefly show too few live nodes.
+func requestDrain(t *testing.T, inc *incarnation, shrink bool) {
+	t.Helper()
+	testwait.Until(t, "the node accepts the drain", func() bool { return inc.drain.SetDrain(true, shrink) == nil })
 }

@@ -32,7 +32,7 @@ func (c *Cluster) snapshot(t *testing.T) {
 // A new member is the first to follow a move. Before the old ones do, they may forget what has died, once a snapshot says so: the new member must not have
 // chosen one of before by then.
 func TestLoadWhileMembersForget(t *testing.T) {
-	for _, without := range []placement.Rule{0, placement.RuleLookLate} {
+	for _, without := range intactAndWithout(placement.RuleLookLate) {
 		synctest.Test(t, func(t *testing.T) {
 			c := NewCluster(Config{Seed: 1, Nodes: 4, Founders: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true,
 				Repairing: true, PurgeAge: time.Millisecond, Snapshots: true, SlowLoads: true, WithoutMoving: without})
@@ -76,7 +76,7 @@ func TestLoadWhileMembersForget(t *testing.T) {
 
 // What a recovery gave up does not come back with a snapshot.
 func TestLoadAfterRecovery(t *testing.T) {
-	for _, without := range []placement.Rule{0, placement.RuleGeneration} {
+	for _, without := range intactAndWithout(placement.RuleGeneration) {
 		synctest.Test(t, func(t *testing.T) {
 			c := NewCluster(Config{Seed: 1, Nodes: 5, Founders: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true,
 				Gossiping: true, Snapshots: true, WithoutMoving: without})

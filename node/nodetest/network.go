@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"kai/node/message"
-	"kai/node/placement"
 	"kai/node/ring"
 )
 
@@ -296,29 +295,10 @@ func (c *Cluster) deliver(l *link, frame []byte) bool {
 			c.net.send(flow{l.to, l.from.index, 0, about}, func() bool { l.receive(reply); return true })
 		}
 	})
-	if call.Kind == message.Mutate {
-		inc.coordinator.Forwarded(call)
-		useUp(call)
-		return false // a link delivers a mutation at most once
-	}
-	switch call.Kind {
-	case message.Hints:
-		inc.repairer.Pull(call)
-		useUp(call)
-		return true
-	case message.Gather:
-		inc.mover.AnswerGather(call)
-	case message.Configurations:
-		placement.Newer(call, c.Partitions, inc.table.Configuration)
-		call.Completion.Done(call)
-	case message.Digests:
-		placement.Differing(call, c.Partitions, inc.table.Configuration)
-		call.Completion.Done(call)
-	default:
-		inc.replica.Send(call)
-		useUp(call)
-	}
-	return !refused.Load()
+	once := call.Kind == message.Mutate || call.Kind == message.Flush // a link never repeats these
+	inc.serve(call)
+	useUp(call)
+	return !once && !refused.Load()
 }
 
 // useUp spoils a call that is a link's again, since whoever it was handed to has returned.

@@ -2,16 +2,18 @@ package nodetest
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/anishathalye/porcupine"
+
+	"kai/node/console"
+	"kai/node/internal/testwait"
+	"kai/node/internal/topology"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/record"
@@ -21,7 +23,7 @@ import (
 // ask runs one command at node i, and tries again while the outcome is not known.
 func (c *Cluster) ask(t *testing.T, i int, op record.Op) record.Result {
 	t.Helper()
-	s := c.nodes[i].current().coordinator.Session()
+	s := c.nodes[i].current().session()
 	defer s.Close()
 	var res [1]record.Result
 	for range 5 {
@@ -48,30 +50,25 @@ func (c *Cluster) set(t *testing.T, i int, key, value string) {
 	}
 }
 
-// lost looks at partition 0 from node i, with those gone that are dead.
-func (c *Cluster) lost(i int) (placement.Loss, bool) {
-	alive := func(id ring.NodeID) bool {
-		return slices.ContainsFunc(c.nodes, func(n *node) bool { return n.id == id && n.current().alive() })
-	}
-	return placement.Lost(c.nodes[i].current().table.Configuration(0), c.Quorum, func(id ring.NodeID) bool { return !alive(id) }, alive)
-}
+// lost reports whether kai recover on node i lists any partition.
+func (c *Cluster) lost(i int) bool { return len(c.nodes[i].current().topology.Lost().Partitions) > 0 }
 
-// recover has node i recover partition 0 from those that survive.
-func (c *Cluster) recover(t *testing.T, i int, next ...ring.NodeID) ring.Configuration {
+// recover runs kai recover --confirm on node i, expects it to recover every partition, and returns the configuration
+// that it gave to the first.
+func (c *Cluster) recover(t *testing.T, i int) (first ring.Configuration) {
 	t.Helper()
-	loss, lost := c.lost(i)
-	if !lost {
-		t.Fatalf("node %d has nothing to recover: %+v", i, c.nodes[i].current().table.Configuration(0))
+	top := c.nodes[i].current().topology
+	testwait.Until(t, "the node has heard from its peers", top.Informed)
+	r, err := top.Recover(t.Context())
+	failed := slices.ContainsFunc(r.Partitions, func(p console.LostPartition) bool { return !p.Recovered })
+	if err != nil || failed || len(r.Partitions) != c.Partitions {
+		t.Fatalf("node %d did not recover every partition: %+v, %v", i, r, err)
 	}
-	if len(next) == 0 {
-		next = loss.Survivors
+	first.Epoch = r.Partitions[0].Epoch
+	for _, id := range r.Partitions[0].New {
+		first.Members = append(first.Members, ring.NodeID(id))
 	}
-	inc := c.nodes[i].current()
-	conf, err := inc.mover.Recover(t.Context(), 0, inc.table.Configuration(0), uint16(i), loss.Survivors, next)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return conf
+	return first
 }
 
 func (c *Cluster) end() {
@@ -92,11 +89,11 @@ func TestRecover(t *testing.T) {
 			c.set(t, 0, fmt.Sprint("key", k), "old")
 		}
 		time.Sleep(time.Second)
-		if _, lost := c.lost(3); lost {
+		if c.lost(3) {
 			t.Fatal("lost, though nothing has happened")
 		}
 		c.crash(1)
-		if _, lost := c.lost(3); lost {
+		if c.lost(3) {
 			t.Fatal("lost, though there is a quorum")
 		}
 		c.set(t, 0, "late", "by two")
@@ -238,9 +235,10 @@ func TestRivalRecoveries(t *testing.T) {
 		for _, i := range []int{0, 1, 2} {
 			c.crash(i)
 		}
+		time.Sleep(5 * time.Second)
 		won := make(chan ring.Configuration, 2)
 		for _, i := range []int{3, 4} {
-			go func() { won <- c.recover(t, i, nodeID(i)) }()
+			go func() { won <- c.recover(t, i) }()
 		}
 		a, b := <-won, <-won
 		if a.Epoch == b.Epoch {
@@ -274,7 +272,7 @@ func TestRecoverRefusesWhatHasMovedOn(t *testing.T) {
 	})
 }
 
-// All partitions are lost, and of each three have survived, who gather from each other first: so one recovery does for all (node.Recover).
+// All partitions are lost, and of each three have survived, who gather from each other first: so one recovery does for all.
 func TestRecoverManyThatGather(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 3, Nodes: 5, Quorum: ring.Quorum{N: 5, R: 2, W: 4}, Partitions: 256, Timeout: time.Second, Moving: true, Gossiping: true})
@@ -282,25 +280,105 @@ func TestRecoverManyThatGather(t *testing.T) {
 		time.Sleep(time.Second)
 		c.crash(3)
 		c.crash(4)
-		survivors := []ring.NodeID{nodeID(0), nodeID(1), nodeID(2)}
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		defer cancel()
-		inc := c.nodes[0].current()
-		var failed atomic.Int32
-		var all sync.WaitGroup
-		room := make(chan struct{}, 16)
-		for p := range ring.Partition(c.Partitions) {
-			room <- struct{}{}
-			all.Go(func() {
-				if _, err := inc.mover.Recover(ctx, p, inc.table.Configuration(p), 0, survivors, survivors); err != nil {
-					failed.Add(1)
-				}
-				<-room
-			})
+		c.recover(t, 0)
+	})
+}
+
+// replaceable is three initial members and two spare nodes, which all plan from gossip.
+func replaceable(partitions int) Config {
+	return Config{
+		Seed: 1, Nodes: 5, Founders: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: partitions,
+		Timeout: time.Second, Moving: true, Tick: 200 * time.Millisecond, ReplaceAfter: 10 * time.Second,
+	}
+}
+
+// A recovery during a short outage must not give up the writes of nodes that then return.
+func TestRecoverWaitsForReplaceAfter(t *testing.T) {
+	for _, without := range intactAndWithout(topology.RuleRecoveryDelay) {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := replaceable(1)
+			cfg.hooks = &hooks{topology: func(_ *incarnation, o *topology.Options) { o.Without = without }}
+			c := NewCluster(cfg)
+			defer c.end()
+			time.Sleep(time.Second)
+			c.crash(0)
+			time.Sleep(time.Second)
+			c.set(t, 1, "key", "acknowledged")
+			c.crash(1)
+			c.crash(2)
+			c.start(0)
+			time.Sleep(5 * time.Second)
+			r, err := c.nodes[0].current().topology.Recover(t.Context())
+			if err != nil || without == 0 && len(r.Partitions) > 0 {
+				t.Errorf("%+v, %v", r, err)
+			}
+			c.start(1)
+			c.start(2)
+			time.Sleep(5 * time.Second)
+			got := c.ask(t, 0, record.Op{Kind: record.Get, Key: []byte("key")})
+			if lost := got.Status != record.Found; lost != (without != 0) {
+				t.Errorf("without rules %d: status %d", without, got.Status)
+			}
+		})
+	}
+}
+
+func TestCoordinatorsRebalanceAfterRecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(replaceable(64))
+		defer c.end()
+		time.Sleep(time.Second)
+		c.set(t, 0, "key", "value")
+		time.Sleep(time.Second)
+		c.crash(1)
+		c.crash(2)
+		c.join(3)
+		c.join(4)
+		time.Sleep(2 * c.ReplaceAfter)
+		c.recover(t, 0)
+		c.awaitEvenCoordinators(t)
+		c.want(t, 4, "key", "value")
+	})
+}
+
+// An earlier release may have left every partition with the same coordinator.
+func TestCoordinatorsRebalanceWithoutTransfers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(replaceable(64))
+		defer c.end()
+		for _, n := range c.nodes[:3] {
+			for p := range ring.Partition(c.Partitions) {
+				n.current().adopt(p, ring.Configuration{Epoch: 5, Members: c.first[0].Members})
+			}
 		}
-		all.Wait()
-		if failed.Load() > 0 {
-			t.Errorf("%d of %d partitions are not recovered", failed.Load(), c.Partitions)
+		h, stop := &history{start: time.Now()}, make(chan struct{})
+		clients := c.keepAsking(h, Load{Clients: 4, Keys: 8}, stop)
+		time.Sleep(time.Second)
+		c.awaitEvenCoordinators(t)
+		close(stop)
+		clients.Wait()
+		if verdict := judge(h.sorted(), time.Minute); verdict != porcupine.Ok {
+			t.Errorf("history: %s", verdict)
+		}
+		for _, n := range c.nodes[:3] {
+			if pulled := n.current().topology.Counters().Pulled.Load(); pulled > 0 {
+				t.Errorf("node %d copied %d partitions", n.index, pulled)
+			}
 		}
 	})
+}
+
+// awaitEvenCoordinators waits until three nodes are at rest, and expects each to coordinate a third of 64 partitions.
+func (c *Cluster) awaitEvenCoordinators(t *testing.T) {
+	t.Helper()
+	var r console.Ring
+	testwait.Until(t, "all moves have ended", func() bool {
+		r = c.nodes[0].current().topology.Ring()
+		return r.UnderReplicated.Partitions+r.Transfer.Moving+r.Transfer.Planned == 0
+	})
+	for _, n := range r.Nodes {
+		if n.Favoured < 20 || n.Favoured > 23 {
+			t.Errorf("node %s coordinates %d partitions", n.ID, n.Favoured)
+		}
+	}
 }

@@ -15,7 +15,7 @@ func TestRepairConverges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 4, Timeout: time.Second})
 		run := func(kind record.OpKind, value string) {
-			s := c.nodes[0].current().coordinator.Session()
+			s := c.nodes[0].current().session()
 			defer s.Close()
 			for i := range 40 {
 				op := record.Op{Kind: kind, Key: fmt.Appendf(nil, "key%d", i), Value: []byte(value)}

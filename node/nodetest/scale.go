@@ -1,7 +1,6 @@
 package nodetest
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"sync"
@@ -9,16 +8,12 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/placement"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
 // settleWithin is how long nodes may take to hand over what they hold, and the others to have it all, once trouble has ended.
 const settleWithin = 30 * time.Second
-
-// heldNothing is how long a node has held nothing when it leaves: longer than gossip needs (node.drain).
-const heldNothing = 200 * time.Millisecond
 
 // scale is an autoscaling group and its operator, until stop is closed: nodes hand over what they hold and leave, for good or for a while, one ends
 // without a word, and new ones join. All that may join have joined when it returns, and who leaves has left, unless that fails.
@@ -48,9 +43,7 @@ func (c *Cluster) scale(stop <-chan struct{}) {
 			killed = true
 			c.nodes[i].out.Store(true)
 			c.crash(i)
-		case inc.mayDrain():
-			inc.shrinks.Store(c.Shrinks)
-			inc.say(0, func(w *word) { w.draining = true })
+		case !inc.drain.Stopping() && (!c.Shrinks || inc.drain.SetDrain(true, true) == nil):
 			leaving.Go(func() {
 				if c.drain(inc) && back {
 					time.Sleep(rest)
@@ -68,20 +61,6 @@ func (c *Cluster) join(i int) {
 	c.joined.Add(1)
 }
 
-// mayDrain is what a node looks at before it hands over (node.cannotDrain).
-func (i *incarnation) mayDrain() bool {
-	others := 0
-	for _, info := range i.view().Nodes {
-		if info.ID == i.id && info.Draining {
-			return false
-		}
-		if info.ID != i.id && info.Alive && info.Slot >= 0 && !info.Draining {
-			others++
-		}
-	}
-	return others >= i.c.least()
-}
-
 // least is how many nodes may be left.
 func (c *Cluster) least() int {
 	if c.Shrinks {
@@ -93,84 +72,29 @@ func (c *Cluster) least() int {
 // staying counts the nodes that run, or will again, and are not to leave.
 func (c *Cluster) staying() (count int) {
 	for _, n := range c.nodes {
-		if inc := n.current(); inc != nil && !n.out.Load() {
-			if w, _ := inc.heard(n); !w.draining {
-				count++
-			}
+		if inc := n.current(); inc != nil && !n.out.Load() && !inc.drain.Stopping() {
+			count++
 		}
 	}
 	return count
 }
 
-// drain has a node hand over what it holds, and end then (node.drain). It reports whether it has come to that.
+// drain stops a node as SIGTERM does, and reports whether it handed over and left. A node that exits without a
+// handover is restarted on its disk.
 func (c *Cluster) drain(inc *incarnation) bool {
-	holds := func(conf ring.Configuration) bool { return conf.Has(inc.id) }
-	wait := heldNothing
-	if c.Shrinks {
-		wait += c.Timeout // of two who are to hold a partition none may be missing: what was decided before it was heard that this one leaves must be known
-	}
-	for start, held, asked := time.Now(), time.Now(), false; !asked || !inc.mover.Informed(); {
-		if !asked && time.Since(held) >= wait {
-			asked = true
-			inc.mover.Doubt()
-		}
-		time.Sleep(5*time.Millisecond + time.Duration(inc.index))
-		if !inc.alive() || time.Since(start) > settleWithin {
-			return false // misplaced tells
-		}
-		if slices.ContainsFunc(inc.configurations(), holds) {
-			held, asked = time.Now(), false
-		}
+	start := time.Now()
+	result := inc.drain.Stop(inc.ctx, nil)
+	if !inc.alive() || !result.Drained && time.Since(start) >= settleWithin {
+		return false // a stuck drain stays as it is, for misplaced to report
 	}
 	inc.out.Store(true)
 	c.crash(inc.index)
+	if !result.Drained {
+		c.start(inc.index)
+		inc.out.Store(false)
+		return false
+	}
 	c.drained.Add(1)
-	return true
-}
-
-// slot is the number that this node knows to have in ballots and versions, or -1.
-func (i *incarnation) slot() int {
-	if i.c.ReplaceAfter == 0 || i.index < i.c.Founders {
-		return i.index
-	}
-	if b, _ := i.volume.Meta("slot"); b != nil {
-		return int(binary.BigEndian.Uint16(b))
-	}
-	return -1
-}
-
-// claim takes a slot as a whole node does (node.takeSlot); false: this life has ended.
-func (i *incarnation) claim() bool {
-	slot := i.slot()
-	for next := i.c.Founders; slot < 0; {
-		i.mover.Learn()
-		if slices.ContainsFunc(i.view().Nodes, func(o ring.NodeInfo) bool { return o.ID != i.id && o.Slot == next }) {
-			next++
-			continue
-		}
-		owner, err := i.coordinator.Decide(i.ctx, placement.SlotKey(uint16(next)), []byte(i.id))
-		switch {
-		case !i.alive():
-			return false
-		case err != nil:
-			time.Sleep(10 * time.Millisecond)
-		case string(owner) != string(i.id):
-			next++
-		default:
-			kept := make(chan error, 1)
-			i.volume.PutMeta("slot", binary.BigEndian.AppendUint16(nil, uint16(next)), durable(func(err error) { kept <- err }))
-			select {
-			case err := <-kept:
-				if err == nil {
-					slot = next
-				}
-			case <-i.died:
-				return false
-			}
-		}
-	}
-	i.coordinator.SetSlot(uint16(slot))
-	i.say(0, func(w *word) { w.slot = slot })
 	return true
 }
 
@@ -244,7 +168,7 @@ func (c *Cluster) misplaced() string {
 
 // read reads a key for certain.
 func (i *incarnation) read(h *history, key string) string {
-	s := i.coordinator.Session()
+	s := i.session()
 	defer s.Close()
 	var res [1]record.Result
 	for range 20 {

@@ -15,10 +15,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/placement"
-	"kai/node/quorum"
-	"kai/node/repair"
-	"kai/node/replica"
+	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -282,6 +279,7 @@ func scenarios() []Scenario {
 			s.Config.RealStore, s.Config.Repairing, s.Config.PurgeAge = true, true, time.Millisecond
 		}),
 		with(base("new members load snapshots"), loading),
+		with(base("new members find only an old snapshot"), func(s *Scenario) { loading(s); s.Config.staleBucket = true }),
 		with(base("new members load snapshots, the real store, clocks jump"), func(s *Scenario) {
 			loading(s)
 			s.Config.RealStore, s.Config.Skew, s.Trouble.Jumps = true, 50*time.Millisecond, true
@@ -426,110 +424,13 @@ func playAndJudge(t *testing.T, s Scenario, n int) int {
 
 func per(n int, t tally) float64 { return float64(n) / float64(t.histories) }
 
-// TestMutants switches one safety rule off at a time: a simulator that does not notice is no
-// evidence for the others.
-func TestMutants(t *testing.T) {
-	mutants := []struct {
-		Scenario
-		seeds int // enough to be caught with room to spare
-		first uint64
-	}{
-		{Scenario: with(base("no write-back on reads"), func(s *Scenario) { s.Config.Without = quorum.RuleWriteBack }), seeds: 3000},
-		{Scenario: with(base("no dedupe on retry"), func(s *Scenario) { s.Config.Without = quorum.RuleDedupe }), seeds: 3000},
-		{Scenario: with(base("negative answer without a seal"), func(s *Scenario) {
-			s.Config.Without = quorum.RuleSeal
-			s.Config.Faults = Faults{Drop: 5, Slow: 20, Doubt: 50}
-			s.Load = Load{Clients: 5, Ops: 8, Keys: 2, Conditional: true}
-			s.Trouble = Trouble{Partitions: true}
-		}), first: 104700, seeds: 60000}, // about 1 in 20,000; a known seed is 104785
-		{Scenario: with(base("negative answer from the sticky state"), func(s *Scenario) { s.Config.Without = quorum.RuleStickyNegative }), first: 1380, seeds: 20000},
-		{Scenario: with(base("no prepare, ballots by the clock"), func(s *Scenario) {
-			s.Config.Without, s.Config.Skew = quorum.RulePrepare, 50*time.Millisecond
-		}), seeds: 3000},
-		{Scenario: with(base("unknown called not applied"), func(s *Scenario) { s.Config.Without = quorum.RuleUnknown }), seeds: 3000},
-		{Scenario: with(base("promises lost at a quick restart"), func(s *Scenario) {
-			s.Config.Mutant = LostFence
-			s.Config.Faults = Faults{Slow: 10, Doubt: 50}
-			s.Load = Load{Clients: 4, Ops: 8, Keys: 2}
-			s.Trouble = Trouble{Quick: true, Victim: true}
-		}), first: 4900, seeds: 20000}, // about 1 in 1,000; a known seed is 4939
-		{Scenario: with(base("gossiped views decide who owns a partition"), func(s *Scenario) {
-			moving(s)
-			s.Config.WithoutMoving = placement.RuleDecide
-		}), first: 195, seeds: 3000},
-		{Scenario: with(base("moved in one step"), func(s *Scenario) {
-			moving(s)
-			s.Config.WithoutMoving = placement.RuleJoint
-		}), seeds: 3000},
-		{Scenario: with(base("joint quorum closed before the transfer ended"), func(s *Scenario) {
-			moving(s)
-			s.Config.WithoutMoving = placement.RulePulled
-		}), seeds: 6000},
-		{Scenario: with(base("members that stay lack what few are asked for then"), func(s *Scenario) {
-			resizing(s)
-			s.Config.WithoutMoving = placement.RuleStayers
-		}), seeds: 6000},
-		{Scenario: with(base("zombies: dead records purged when a quorum has them"), func(s *Scenario) {
-			purging(s)
-			s.Config.WithoutRepair = repair.RulePurgeAll
-		}), seeds: 6000},
-		{Scenario: with(base("dead records purged without a fence"), func(s *Scenario) {
-			purging(s)
-			s.Config.WithoutVote = replica.RulePurgeFence
-		}), first: 1025, seeds: 60000},
-		{Scenario: with(base("each disk forgets what has expired"), func(s *Scenario) {
-			purging(s)
-			s.Config.Mutant, s.Config.PurgeAge = ForgetsExpired, 0
-		}), seeds: 6000},
-		{Scenario: with(base("new members keep what they had"), func(s *Scenario) {
-			moving(s)
-			purging(s)
-			s.Trouble.Moves = true
-			s.Config.WithoutVote = replica.RuleClean
-		}), first: 1355, seeds: 12000}, // about 1 in 1,000
-		{Scenario: with(base("a promise of a partition used where replicas differ"), func(s *Scenario) {
-			widely(s)
-			s.Config.Without = quorum.RuleWideSums
-		}), seeds: 20000},
-		{Scenario: with(base("a promise of a partition used twice for a key"), func(s *Scenario) {
-			widely(s)
-			s.Config.Without = quorum.RuleWideOnce
-		}), first: 465, seeds: 20000},
-		{Scenario: with(base("what is dead is forgotten before a snapshot has it so"), func(s *Scenario) {
-			loading(s)
-			s.Config.Mutant = PurgesBeforeSnapshot
-		}), seeds: 20000},
-		{Scenario: with(base("new members load an old snapshot"), func(s *Scenario) {
-			loading(s)
-			s.Config.Mutant = LoadsOldSnapshot
-		}), first: 145, seeds: 20000},
-		{Scenario: with(base("founders vote before they have loaded"), func(s *Scenario) {
-			beginning(s)
-			s.Config.Mutant = BeginsEarly
-		}), seeds: 3000},
-		{Scenario: with(base("a wiped disk that goes on voting"), func(s *Scenario) {
-			s.Config.Mutant, s.Trouble.Wipes = WipedVoter, true
-		}), seeds: 6000},
-		{Scenario: with(base("snapshots are restored whatever is there"), func(s *Scenario) {
-			restoring(s)
-			s.Load.Blindly = true
-		}), seeds: 3000},
+// intactAndWithout lists the variants of a scripted test: with all rules, and without rule if the build allows it.
+func intactAndWithout[R any](rule R) []R {
+	var none R
+	if !mutant.Enabled {
+		return []R{none}
 	}
-	if raceEnabled {
-		t.Skip("TestSim runs the same code with the race detector; searching for seeds with it takes minutes")
-	}
-	for _, m := range mutants {
-		if !strings.Contains(m.Name, os.Getenv("ONLY")) {
-			continue
-		}
-		t.Run(m.Name, func(t *testing.T) {
-			sum := playMany(t, m.Scenario, m.first, m.seeds, func(s *tally) bool { return len(s.illegal) > 0 && os.Getenv("RATE") == "" })
-			t.Logf("caught at seeds %v, after %d histories", sum.illegal, sum.histories)
-			if len(sum.illegal) == 0 {
-				t.Errorf("not caught in %d histories", sum.histories)
-			}
-		})
-	}
+	return []R{none, rule}
 }
 
 // reproduces tells whether two runs on one processor are the same, of a few. Go's scheduler takes the processor from a

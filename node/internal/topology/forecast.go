@@ -16,7 +16,7 @@ type forecast struct {
 	nodes   []ring.Weighted     // the nodes that should hold partitions; nil without a plan
 	lists   [][]ring.NodeID     // the planned members of each partition; nil without a plan
 	moving  int                 // partitions that are moving
-	planned int                 // partitions that wait to move
+	planned int                 // partitions that wait to move or to change their coordinator
 	left    int                 // replicas still to be copied
 	in, out map[ring.NodeID]int // moving and planned replicas, by node
 }
@@ -74,7 +74,7 @@ func newForecast(current []ring.Configuration, nodes []ring.Weighted, lists [][]
 		switch {
 		case len(c.Next) > 0:
 			f.moving++
-		case len(arrive)+len(leave) > 0:
+		case len(target) > 0 && !slices.Equal(target, c.Members):
 			f.planned++
 		}
 	}
