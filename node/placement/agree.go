@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"kai/node/message"
 	"kai/node/record"
@@ -76,27 +77,25 @@ func (m *Mover) agree(ctx context.Context, p ring.Partition, c ring.Configuratio
 
 // renewAll has keys of p decided anew.
 func (m *Mover) renewAll(ctx context.Context, p ring.Partition, keys map[string]bool) error {
-	var wait sync.WaitGroup
+	var group errgroup.Group
 	var failed atomic.Int32
-	room := make(chan struct{}, renewsAtOnce)
+	group.SetLimit(renewsAtOnce)
 	for _, key := range slices.Sorted(maps.Keys(keys)) { // in the same order each time, for the simulator
-		room <- struct{}{}
-		wait.Go(func() {
-			defer func() { <-room }()
+		group.Go(func() error {
 			for range requestTries {
 				if ctx.Err() != nil || failed.Load() > 0 {
 					break
 				}
 				if m.o.Renew([]byte(key)) {
-					return
+					return nil
 				}
 			}
 			failed.Add(1)
+			return fmt.Errorf("partition %d: cannot reconcile all %d keys on which the old members differ", p, len(keys))
 		})
 	}
-	wait.Wait()
-	if failed.Load() > 0 {
-		return fmt.Errorf("partition %d: of %d keys that old members do not hold alike some could not be decided anew", p, len(keys))
+	if err := group.Wait(); err != nil {
+		return err
 	}
 	return ctx.Err()
 }
@@ -108,13 +107,13 @@ func (m *Mover) ballots(ctx context.Context, p ring.Partition, c ring.Configurat
 		reply := m.request(ctx, c, id, message.Request{Kind: message.Transfer, Partition: p, Epoch: c.Epoch, Key: after, Items: leaves[:]})
 		rows, more, ok := message.OpenPage(reply.Items)
 		if reply.Status != message.OK || !ok {
-			return nil, fmt.Errorf("records of partition %d from %s: %s", p, id, reply.Status)
+			return nil, fmt.Errorf("cannot read partition %d from %s: %s", p, id, reply.Status)
 		}
 		last := []byte(nil)
 		for len(rows) > 0 {
 			key, enc, rest, ok := message.NextRow(rows)
 			if !ok {
-				return nil, fmt.Errorf("records of partition %d from %s: a damaged record", p, id)
+				return nil, fmt.Errorf("cannot read partition %d from %s: corrupt record", p, id)
 			}
 			all[string(key)] = record.PeekBallot(enc)
 			rows, last = rest, key
@@ -123,7 +122,7 @@ func (m *Mover) ballots(ctx context.Context, p ring.Partition, c ring.Configurat
 		case !more:
 			return all, nil
 		case len(last) == 0:
-			return nil, fmt.Errorf("records of partition %d from %s: empty page", p, id)
+			return nil, fmt.Errorf("cannot read partition %d from %s: empty page", p, id)
 		}
 		m.pacer(p).Spend(ctx, len(reply.Items))
 		after = last

@@ -89,7 +89,7 @@ func (m *Mover) learnFrom(id ring.NodeID) (all bool, err error) {
 		return false, errOlder
 	}
 	if reply.Status != message.OK {
-		return false, fmt.Errorf("node %s does not tell its digests: %s", id, reply.Status)
+		return false, fmt.Errorf("cannot get digests from node %s: %s", id, reply.Status)
 	}
 	all = true
 	for differ := reply.Items; len(differ) >= 2; {
@@ -114,7 +114,7 @@ func (m *Mover) learnRange(id ring.NodeID, first, end int) (all bool, err error)
 		epochs := appendEpochs(nil, first, min(first+askedAtOnce, end), m.o.Configuration)
 		reply := m.send(id, message.Request{Kind: message.Configurations, Partition: ring.Partition(first), Items: epochs})
 		if reply.Status != message.OK {
-			return false, fmt.Errorf("node %s does not tell its configurations: %s", id, reply.Status)
+			return false, fmt.Errorf("cannot get configurations from node %s: %s", id, reply.Status)
 		}
 		all = all && len(reply.Items) == 0
 		if err := m.adoptAll(reply.Items); err != nil {
@@ -179,7 +179,7 @@ func (m *Mover) Learn() {
 	}
 	m.mu.Unlock()
 	if err != nil {
-		m.o.Logger.Debug("configurations not learnt", "error", err)
+		m.o.Logger.Debug("cannot fetch configurations", "error", err)
 		return
 	}
 	m.mu.Lock()
@@ -200,7 +200,7 @@ func (m *Mover) Doubt() {
 }
 
 // errOlder: a node's build is too old to know of configurations that change. As long as there is one nothing moves.
-var errOlder = errors.New("its build is older and knows of no moves")
+var errOlder = errors.New("the node's version does not support partition moves; upgrade it")
 
 // curious reports that there is a node that this one has not heard of yet, and may at any moment.
 func (m *Mover) curious() bool {

@@ -49,7 +49,7 @@ func (m *Mover) finish(ctx context.Context, p ring.Partition, c ring.Configurati
 		if !m.has(RulePulled) || !m.needsPull(c, id) {
 			continue
 		}
-		for pause := askPause; ; pause = min(2*pause, m.o.Tick) {
+		for retry := newBackOff(m.o.Tick); ; {
 			status := m.ask(p, c, id)
 			if status == message.OK {
 				break
@@ -61,7 +61,7 @@ func (m *Mover) finish(ctx context.Context, p ring.Partition, c ring.Configurati
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case <-time.After(pause):
+			case <-time.After(retry.NextBackOff()):
 			}
 		}
 	}
@@ -132,7 +132,7 @@ func (m *Mover) passOn(p ring.Partition, c ring.Configuration) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%d more members of partition %d must know of configuration %d", need, p, c.Epoch)
+	return fmt.Errorf("%d more members of partition %d must adopt configuration %d", need, p, c.Epoch)
 }
 
 // decide has the members of p decide on c, and returns what they have decided for its epoch.

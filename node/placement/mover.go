@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
@@ -149,6 +150,11 @@ func NewMover(o Options) *Mover {
 // askPause is how long a node that has not pulled is left alone, at first.
 const askPause = 5 * time.Millisecond
 
+// newBackOff doubles from askPause up to limit. It has no jitter, so that simulations are reproducible.
+func newBackOff(limit time.Duration) *backoff.ExponentialBackOff {
+	return &backoff.ExponentialBackOff{InitialInterval: askPause, Multiplier: 2, MaxInterval: limit}
+}
+
 func (m *Mover) has(r Rule) bool { return !mutant.Disables(m.o.Without, r) }
 
 // Run looks for something to do until ctx ends, and returns when all it began has ended.
@@ -282,7 +288,8 @@ func (m *Mover) awaits(id ring.NodeID) bool {
 		m.waits = now
 	case now.Sub(m.waits) >= awaitsLong:
 		m.waits = now
-		m.o.Logger.Warn("no partition is moved before this node, which gossip holds for alive, has told what it knows: does it still start, or is its KAI_PEER_LISTEN out of reach?", "node", id)
+		m.o.Logger.Warn("rebalancing is blocked by a peer that is alive in gossip but does not answer; "+
+			"check that it has started and that its KAI_PEER_LISTEN is reachable", "node", id)
 	}
 	return id != ""
 }

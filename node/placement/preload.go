@@ -79,12 +79,12 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 	}
 	end(err)
 	if err != nil && ctx.Err() == nil {
-		m.o.Logger.DebugContext(ctx, "partition not loaded from a snapshot as a whole; the rest is pulled", "partition", p, "error", err)
+		m.o.Logger.DebugContext(ctx, "snapshot preload is incomplete; pulling the rest from peers", "partition", p, "error", err)
 	}
 	return some
 }
 
-var errMovedOn = errors.New("the partition has moved on")
+var errMovedOn = errors.New("the partition's configuration has changed")
 
 // followed reports whether an old member of c follows it, after telling it, and its purge fence: all have confirmed whatever any of them has forgotten.
 func (m *Mover) followed(ctx context.Context, p ring.Partition, c ring.Configuration) (purged record.Ballot, ok bool) {

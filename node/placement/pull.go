@@ -59,7 +59,7 @@ func (m *Mover) pull(ctx context.Context, p ring.Partition, c ring.Configuration
 		need--
 	}
 	if need > 0 {
-		return fmt.Errorf("%d more old members of partition %d needed: %w", need, p, failed)
+		return fmt.Errorf("%d more old members of partition %d must answer: %w", need, p, failed)
 	}
 	if err := m.agree(ctx, p, c, from); err != nil {
 		return err
@@ -111,7 +111,7 @@ func (m *Mover) pullRest(ctx context.Context, p ring.Partition, c ring.Configura
 func (m *Mover) sums(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID) (sums [message.Leaves]uint64, fence record.Ballot, err error) {
 	reply := m.request(ctx, c, id, message.Request{Kind: message.Sums, Partition: p, Epoch: c.Epoch})
 	if reply.Status != message.OK || len(reply.Items) != 8*message.Leaves {
-		return sums, fence, fmt.Errorf("sums of partition %d from %s: %s", p, id, reply.Status)
+		return sums, fence, fmt.Errorf("cannot read sums of partition %d from %s: %s", p, id, reply.Status)
 	}
 	for leaf := range sums {
 		sums[leaf] = binary.LittleEndian.Uint64(reply.Items[8*leaf:])
@@ -125,7 +125,7 @@ const requestTries = 6
 // request is send, to a node that may not have adopted c yet, since it was told at the same time as this one, or that
 // lost the question. Who gave up at once would take over again from others what it has.
 func (m *Mover) request(ctx context.Context, c ring.Configuration, id ring.NodeID, q message.Request) message.Reply {
-	for try, pause := 1, askPause; ; try, pause = try+1, 2*pause {
+	for try, retry := 1, newBackOff(16*askPause); ; try++ {
 		reply := m.send(id, q)
 		behind := reply.Status == message.WrongEpoch && reply.Configuration.Epoch < c.Epoch
 		lost := (reply.Status == message.TimedOut || reply.Status == message.Busy) && m.o.Peer(id).Healthy()
@@ -138,7 +138,7 @@ func (m *Mover) request(ctx context.Context, c ring.Configuration, id ring.NodeI
 		select {
 		case <-ctx.Done():
 			return reply
-		case <-time.After(pause):
+		case <-time.After(retry.NextBackOff()):
 		}
 	}
 }
@@ -174,19 +174,19 @@ func (m *Mover) pullFrom(ctx context.Context, p ring.Partition, c ring.Configura
 			return fence, err
 		}
 		if m.o.Configuration(p).Epoch != c.Epoch {
-			return fence, fmt.Errorf("partition %d has moved on", p)
+			return fence, fmt.Errorf("the configuration of partition %d has changed", p)
 		}
 		reply := m.request(ctx, c, id, message.Request{Kind: message.Transfer, Partition: p, Epoch: c.Epoch, Key: after, Items: leaves, Trace: flight.Of(ctx)})
 		if reply.Status != message.OK {
-			return fence, fmt.Errorf("transfer of partition %d from %s: %s", p, id, reply.Status)
+			return fence, fmt.Errorf("cannot transfer partition %d from %s: %s", p, id, reply.Status)
 		}
 		rows, more, ok := message.OpenPage(reply.Items)
 		if !ok {
-			return fence, fmt.Errorf("transfer of partition %d from %s: bad page", p, id)
+			return fence, fmt.Errorf("cannot transfer partition %d from %s: malformed page", p, id)
 		}
 		last, records, err := m.store(message.Accept, p, c.Epoch, rows)
 		if err != nil {
-			return fence, fmt.Errorf("transfer of partition %d from %s: %w", p, id, err)
+			return fence, fmt.Errorf("cannot transfer partition %d from %s: %w", p, id, err)
 		}
 		if id != m.o.Self {
 			m.counters.Records.Add(uint64(records))
@@ -198,7 +198,7 @@ func (m *Mover) pullFrom(ctx context.Context, p ring.Partition, c ring.Configura
 		}
 		m.pacer(p).Spend(ctx, len(reply.Items))
 		if len(last) == 0 {
-			return fence, fmt.Errorf("transfer of partition %d from %s: empty page", p, id)
+			return fence, fmt.Errorf("cannot transfer partition %d from %s: empty page", p, id)
 		}
 		after = last
 	}
@@ -207,15 +207,15 @@ func (m *Mover) pullFrom(ctx context.Context, p ring.Partition, c ring.Configura
 // store has this node's replica learn a page's records, for a transfer (Accept) or a Gather, and returns its last key and their number once all are durable.
 // A store that has much to do refuses some now and then: it is asked again, for as long as a message may take. Else the whole partition would begin anew, under a load that stays.
 func (m *Mover) store(kind message.Kind, p ring.Partition, epoch uint32, rows []byte) (last []byte, records int, err error) {
-	for until, pause := time.Now().Add(m.o.Timeout), askPause; ; pause = min(2*pause, 16*askPause) {
+	for until, retry := time.Now().Add(m.o.Timeout), newBackOff(16*askPause); ; {
 		if last, records, err = m.storeOnce(kind, p, epoch, rows); !errors.Is(err, errBusy) || !time.Now().Before(until) {
 			return last, records, err
 		}
-		time.Sleep(pause)
+		time.Sleep(retry.NextBackOff())
 	}
 }
 
-var errBusy = fmt.Errorf("not stored: %s", message.Busy)
+var errBusy = fmt.Errorf("cannot store records: %s", message.Busy)
 
 // storeOnce does not ask again.
 func (m *Mover) storeOnce(kind message.Kind, p ring.Partition, epoch uint32, rows []byte) (last []byte, records int, err error) {
@@ -223,7 +223,7 @@ func (m *Mover) storeOnce(kind message.Kind, p ring.Partition, epoch uint32, row
 	for len(rows) > 0 {
 		key, enc, rest, ok := message.NextRow(rows)
 		if !ok {
-			err = errors.New("a damaged record")
+			err = errors.New("corrupt record")
 			break
 		}
 		rows, last = rest, key
@@ -239,7 +239,7 @@ func (m *Mover) storeOnce(kind message.Kind, p ring.Partition, epoch uint32, row
 	case w.status == message.Busy:
 		err = errBusy
 	case w.status != message.OK:
-		err = fmt.Errorf("not stored: %s", w.status)
+		err = fmt.Errorf("cannot store records: %s", w.status)
 	}
 	return last, records, err
 }

@@ -96,7 +96,7 @@ var ErrNotRecovered = errors.New("placement: not recovered")
 func (m *Mover) Recover(ctx context.Context, p ring.Partition, c ring.Configuration, slot uint16, survivors, next []ring.NodeID) (ring.Configuration, error) {
 	epoch, ok := RecoveredEpoch(c.Epoch, slot)
 	if !ok || len(next) == 0 {
-		return c, fmt.Errorf("%w: partition %d has no next generation, or nobody to hold it", ErrNotRecovered, p)
+		return c, fmt.Errorf("%w: partition %d has no generation left or no node to hold it", ErrNotRecovered, p)
 	}
 	if mustGather(m.o.Quorum, survivors, next) {
 		for _, id := range next {
@@ -106,7 +106,7 @@ func (m *Mover) Recover(ctx context.Context, p ring.Partition, c ring.Configurat
 		}
 	}
 	if now := m.o.Configuration(p); !now.Equal(c) {
-		return now, fmt.Errorf("%w: partition %d has moved on to epoch %d meanwhile", ErrNotRecovered, p, now.Epoch)
+		return now, fmt.Errorf("%w: partition %d advanced to epoch %d during recovery; retry", ErrNotRecovered, p, now.Epoch)
 	}
 	recovered := ring.Configuration{Epoch: epoch, Members: next}
 	m.o.Adopt(p, recovered)
@@ -137,18 +137,18 @@ func (m *Mover) haveGathered(ctx context.Context, p ring.Partition, c ring.Confi
 	for _, other := range survivors {
 		m.tell(p, c, other) // one epoch, or they do not talk
 	}
-	for pause := askPause; ; pause = min(2*pause, m.o.Tick) {
+	for retry := newBackOff(m.o.Tick); ; {
 		switch status := m.askToGather(p, c, id, survivors); status {
 		case message.OK:
 			return nil
 		case message.Busy:
 		default:
-			return fmt.Errorf("node %s does not gather what the others hold: %s", id, status)
+			return fmt.Errorf("node %s cannot merge the surviving replicas: %s", id, status)
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(pause):
+		case <-time.After(retry.NextBackOff()):
 		}
 	}
 }
@@ -213,7 +213,7 @@ func (m *Mover) gather(ctx context.Context, p ring.Partition, g *gathering) {
 	}
 	m.mu.Unlock()
 	if err != nil {
-		m.o.Logger.Debug("gathering interrupted", "partition", p, "error", err)
+		m.o.Logger.Debug("merge of surviving replicas interrupted", "partition", p, "error", err)
 		return
 	}
 	time.AfterFunc(keepGathered, func() {
@@ -237,15 +237,15 @@ func (m *Mover) gatherFrom(ctx context.Context, p ring.Partition, epoch uint32, 
 		}
 		reply := m.send(id, message.Request{Kind: message.Transfer, Partition: p, Epoch: epoch, Key: after, Items: leaves[:]})
 		if reply.Status != message.OK {
-			return fmt.Errorf("records of partition %d from %s: %s", p, id, reply.Status)
+			return fmt.Errorf("cannot read partition %d from %s: %s", p, id, reply.Status)
 		}
 		rows, more, ok := message.OpenPage(reply.Items)
 		if !ok {
-			return fmt.Errorf("records of partition %d from %s: bad page", p, id)
+			return fmt.Errorf("cannot read partition %d from %s: malformed page", p, id)
 		}
 		last, records, err := m.store(message.Gather, p, epoch, rows)
 		if err != nil {
-			return fmt.Errorf("records of partition %d from %s: %w", p, id, err)
+			return fmt.Errorf("cannot read partition %d from %s: %w", p, id, err)
 		}
 		m.counters.Records.Add(uint64(records))
 		m.counters.Bytes.Add(uint64(len(rows)))
@@ -253,7 +253,7 @@ func (m *Mover) gatherFrom(ctx context.Context, p ring.Partition, epoch uint32, 
 		case !more:
 			return nil
 		case len(last) == 0:
-			return fmt.Errorf("records of partition %d from %s: empty page", p, id)
+			return fmt.Errorf("cannot read partition %d from %s: empty page", p, id)
 		}
 		after = last
 	}

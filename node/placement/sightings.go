@@ -211,7 +211,7 @@ func (s *Sightings) tellZones(nodes []ring.Weighted) {
 		without = nil // nobody wants zones
 	}
 	if len(without) > 0 && !slices.Equal(without, s.unzoned) {
-		s.o.Logger.Warn("zones do not count until all nodes have one: set KAI_ZONE on these, too", "nodes", without)
+		s.o.Logger.Warn("zone-aware placement is off because some nodes have no zone; set KAI_ZONE on them", "nodes", without)
 	}
 	s.unzoned = without
 }

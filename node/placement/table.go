@@ -14,7 +14,7 @@ import (
 // immutable snapshot and never wait; writers are few and take turns.
 //
 // A Table is a node's knowledge, not the truth: a partition's members decide its configurations
-// among themselves, everybody else adopts what they hear (CONSISTENCY: "Who owns a partition").
+// among themselves, everybody else adopts what they hear (docs/consistency.md).
 type Table struct {
 	founding ring.Founding
 	observe  func(ring.Partition, ring.Configuration)
@@ -125,16 +125,16 @@ func (t *Table) Adopt(p ring.Partition, c ring.Configuration) bool {
 func check(c ring.Configuration) error {
 	switch {
 	case c.Epoch == 0:
-		return fmt.Errorf("configuration of epoch 0")
+		return fmt.Errorf("configuration has epoch 0")
 	case len(c.Members) == 0:
 		return fmt.Errorf("configuration %d has no members", c.Epoch)
 	case len(c.Members) > ring.MaxReplicas || len(c.Next) > ring.MaxReplicas:
-		return fmt.Errorf("configuration %d has %d and %d members, at most %d", c.Epoch, len(c.Members), len(c.Next), ring.MaxReplicas)
+		return fmt.Errorf("configuration %d has %d and %d members; the limit is %d", c.Epoch, len(c.Members), len(c.Next), ring.MaxReplicas)
 	}
 	for _, ids := range [][]ring.NodeID{c.Members, c.Next} {
 		for i, id := range ids {
 			if id == "" || len(id) > maxID || slices.Contains(ids[:i], id) {
-				return fmt.Errorf("configuration %d: bad or repeated node id %q", c.Epoch, id)
+				return fmt.Errorf("configuration %d: invalid or duplicate node ID %q", c.Epoch, id)
 			}
 		}
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrMoves: while a partition moves, its transfer is at work there.
-var ErrMoves = errors.New("the partition moves")
+var ErrMoves = errors.New("the partition is moving")
 
 // Gather has this node's replica take over what other members of p hold newer, so many that it then holds all that was
 // acknowledged before the call, and returns the sums of its leaves after that: N−W others, since a write that none of those and
@@ -25,7 +25,7 @@ func (r *Repairer) Gather(ctx context.Context, p ring.Partition, quorum ring.Quo
 	case len(c.Next) > 0:
 		return nil, ErrMoves
 	case !slices.Contains(c.Members, r.o.Self):
-		return nil, errors.New("this node is no member")
+		return nil, errors.New("this node is not a replica of the partition")
 	}
 	if sums, err = r.own(ctx, p, c); err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (r *Repairer) Level(ctx context.Context, p ring.Partition) (diverged int, e
 	return diverged, err
 }
 
-var errBehind = errors.New("behind the page")
+var errBehind = errors.New("past the end of the page")
 
 // level reports whether another replica holds what this one does, whose sums are own. A dead record that only one of them has does not count if it may be forgotten: who was away, or
 // busy, when the others forgot it keeps it until it looks for such itself, and that may be after the next snapshot.
@@ -103,14 +103,14 @@ func (r *Repairer) level(ctx context.Context, p ring.Partition, c ring.Configura
 		reply := r.send(id, message.Request{Kind: message.Transfer, Partition: p, Epoch: c.Epoch, Key: after, Items: leaves[:]})
 		rows, further, ok := message.OpenPage(reply.Items)
 		if reply.Status != message.OK || !ok {
-			return false, fmt.Errorf("records of node %s: %s", id, reply.Status)
+			return false, fmt.Errorf("cannot read records of node %s: %s", id, reply.Status)
 		}
 		others := map[string][]byte{} // records of this page that this replica has not been seen to have
 		var last []byte
 		for len(rows) > 0 {
 			key, enc, rest, ok := message.NextRow(rows)
 			if !ok {
-				return false, fmt.Errorf("records of node %s: a damaged record", id)
+				return false, fmt.Errorf("cannot read records of node %s: corrupt record", id)
 			}
 			others[string(key)], rows, last = enc, rest, key
 		}
@@ -129,7 +129,7 @@ func (r *Repairer) level(ctx context.Context, p ring.Partition, c ring.Configura
 			return nil
 		})
 		if err != nil && !errors.Is(err, errBehind) {
-			return false, fmt.Errorf("own records: %w", err)
+			return false, fmt.Errorf("cannot read local records: %w", err)
 		}
 		for _, enc := range others {
 			differs = differs || alone(enc)
@@ -155,7 +155,7 @@ func (r *Repairer) Own(ctx context.Context, p ring.Partition, leaves []int, yiel
 	for ctx.Err() == nil {
 		last, err := r.o.Local.Page(p, c.Epoch, after, &set, ownPage, yield)
 		if err != nil {
-			return fmt.Errorf("own records: %w", err)
+			return fmt.Errorf("cannot read local records: %w", err)
 		}
 		if last == nil {
 			return nil

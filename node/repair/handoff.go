@@ -129,7 +129,7 @@ func (r *Repairer) tell(ctx context.Context, id ring.NodeID, batch []hint) bool 
 	}
 	var failed error
 	if reply.Status != message.OK {
-		failed = fmt.Errorf("answered %s", reply.Status)
+		failed = fmt.Errorf("peer replied %s", reply.Status)
 	}
 	end(failed, attribute.Int("kai.hints.handed_off", taken))
 	if left == len(batch) {

@@ -2,8 +2,9 @@ package repair
 
 import (
 	"errors"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"kai/node/message"
 	"kai/node/record"
@@ -66,8 +67,8 @@ func (r *Repairer) pull(from ring.NodeID, items []byte, until time.Time) (answer
 		return nil, false
 	}
 	reply := r.send(from, message.Request{Kind: message.ReadMany, Items: asked})
-	var wait sync.WaitGroup
-	room := make(chan struct{}, maxOffers)
+	var group errgroup.Group
+	group.SetLimit(maxOffers)
 	rest := reply.Items
 	for _, x := range keys {
 		a := message.Answer{Status: reply.Status}
@@ -76,13 +77,12 @@ func (r *Repairer) pull(from ring.NodeID, items []byte, until time.Time) (answer
 				return nil, false
 			}
 		}
-		room <- struct{}{}
-		wait.Go(func() {
+		group.Go(func() error {
 			x.status = r.pullOne(from, x, a, until)
-			<-room
+			return nil
 		})
 	}
-	wait.Wait()
+	_ = group.Wait() // failures are in the statuses
 	for _, x := range keys {
 		answers = message.AppendAnswer(answers, message.Answer{Status: x.status})
 	}

@@ -84,7 +84,7 @@ func (r *Repairer) purge(ctx context.Context, p ring.Partition, c ring.Configura
 		began := time.Now()
 		dead, err := r.o.Local.Dead(p, after, age, purgeAtOnce)
 		if err != nil {
-			return fmt.Errorf("dead records: %w", err)
+			return fmt.Errorf("cannot list tombstones: %w", err)
 		}
 		records, found, bytes = records+dead.Records, found+dead.Count, bytes+dead.Bytes
 		if len(dead.Items) > 0 {
@@ -133,7 +133,7 @@ func (r *Repairer) purgeItems(p ring.Partition, c ring.Configuration, dead messa
 	for rest := items; len(rest) > 0; count++ {
 		_, _, next, ok := message.NextDead(rest)
 		if !ok {
-			return false, fmt.Errorf("dead records: damaged")
+			return false, fmt.Errorf("corrupt tombstone list")
 		}
 		rest = next
 	}
@@ -145,7 +145,7 @@ func (r *Repairer) purgeItems(p ring.Partition, c ring.Configuration, dead messa
 	for _, reply := range r.askAll(c.Members, q) {
 		if reply.Status != message.OK || len(reply.Items) != count {
 			if need == len(c.Members) {
-				return false, fmt.Errorf("dead records: not confirmed: %s", reply.Status)
+				return false, fmt.Errorf("tombstones not confirmed: %s", reply.Status)
 			}
 			continue
 		}

@@ -232,7 +232,7 @@ func (r *Repairer) drop(ctx context.Context, p ring.Partition) {
 		began := time.Now()
 		var err error
 		if more, err = r.o.Drop(p); err != nil {
-			r.o.Logger.Debug("partition not dropped", "partition", p, "error", err)
+			r.o.Logger.Debug("cannot drop partition", "partition", p, "error", err)
 			return
 		}
 		if more {
@@ -328,11 +328,11 @@ func (r *Repairer) sums(p ring.Partition, c ring.Configuration, id ring.NodeID, 
 	}
 	reply := r.send(id, q)
 	if reply.Status == message.Corrupt {
-		return nil, fmt.Errorf("sums of node %s: %w", id, record.ErrCorrupt)
+		return nil, fmt.Errorf("cannot read sums of node %s: %w", id, record.ErrCorrupt)
 	}
 	same := own != nil && len(reply.Items) == 0
 	if reply.Status != message.OK || !same && len(reply.Items) != 8*message.Leaves {
-		return nil, fmt.Errorf("sums of node %s: %s, %d bytes", id, reply.Status, len(reply.Items))
+		return nil, fmt.Errorf("cannot read sums of node %s: %s, %d bytes", id, reply.Status, len(reply.Items))
 	}
 	return sumsIn(reply.Items), nil
 }

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"kai/node/flight"
 	"kai/node/message"
@@ -22,11 +23,11 @@ func (r *Repairer) take(ctx context.Context, p ring.Partition, c ring.Configurat
 		reply := r.send(id, message.Request{Kind: message.Transfer, Partition: p, Epoch: c.Epoch, Key: after, Items: leaves[:], Trace: flight.Of(ctx)})
 		rows, more, ok := message.OpenPage(reply.Items)
 		if reply.Status != message.OK || !ok {
-			return fmt.Errorf("records of node %s: %s", id, reply.Status)
+			return fmt.Errorf("cannot read records of node %s: %s", id, reply.Status)
 		}
 		last, undecided, err := r.offerAll(p, c, rows)
 		if err != nil {
-			return fmt.Errorf("records of node %s: %w", id, err)
+			return fmt.Errorf("cannot read records of node %s: %w", id, err)
 		}
 		if undecided {
 			open = errOpen
@@ -35,7 +36,7 @@ func (r *Repairer) take(ctx context.Context, p ring.Partition, c ring.Configurat
 			return open
 		}
 		if len(last) == 0 {
-			return fmt.Errorf("records of node %s: empty page", id)
+			return fmt.Errorf("cannot read records of node %s: empty page", id)
 		}
 		after = last
 	}
@@ -51,31 +52,25 @@ var errOpen = errors.New("some records are not decided yet")
 
 // offerAll offers the records of a page, and returns the last key. open: some are not decided yet.
 func (r *Repairer) offerAll(p ring.Partition, c ring.Configuration, rows []byte) (last []byte, open bool, err error) {
-	var wait sync.WaitGroup
-	var failed atomic.Pointer[error]
 	var undecided atomic.Bool
-	room := make(chan struct{}, offersAtOnce)
-	for len(rows) > 0 && failed.Load() == nil {
+	group, failed := errgroup.WithContext(context.Background())
+	group.SetLimit(offersAtOnce)
+	for len(rows) > 0 && failed.Err() == nil {
 		key, enc, rest, ok := message.NextRow(rows)
 		if !ok {
-			err = errors.New("a damaged record")
+			err = errors.New("corrupt record")
 			break
 		}
 		rows, last = rest, key
-		room <- struct{}{}
-		wait.Go(func() {
-			if err := r.offer(p, c, key, enc); errors.Is(err, errOpen) {
-				undecided.Store(true)
-			} else if err != nil {
-				failed.Store(&err)
+		group.Go(func() error {
+			if err := r.offer(p, c, key, enc); !errors.Is(err, errOpen) {
+				return err
 			}
-			<-room
+			undecided.Store(true)
+			return nil
 		})
 	}
-	wait.Wait()
-	if e := failed.Load(); e != nil && err == nil {
-		err = *e
-	}
+	err = errors.Join(err, group.Wait())
 	return last, undecided.Load(), err
 }
 
@@ -105,9 +100,9 @@ func (r *Repairer) offer(p ring.Partition, c ring.Configuration, key, enc []byte
 		if r.purgedHere(p, q.Record, have) {
 			return nil
 		}
-		return fmt.Errorf("own replica: %s", reply.Status)
+		return fmt.Errorf("local replica: %s", reply.Status)
 	default:
-		return fmt.Errorf("own replica: %s", reply.Status)
+		return fmt.Errorf("local replica: %s", reply.Status)
 	}
 	return nil
 }
