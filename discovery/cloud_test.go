@@ -258,9 +258,7 @@ func TestDeparture(t *testing.T) {
 	ctx, release := context.WithCancel(t.Context())
 	held := make(chan struct{})
 	go func() { d.Hold(ctx, report); close(held) }()
-	for beats := 0; beats == 0; time.Sleep(10 * time.Millisecond) {
-		beats, _ = a.Lifecycle("i-1")
-	}
+	waitUntil(t, "a heartbeat arrives", func() bool { beats, _ := a.Lifecycle("i-1"); return beats > 0 })
 	release()
 	<-held
 	if _, done := a.Lifecycle("i-1"); !done.IsZero() {
@@ -308,18 +306,12 @@ func TestDepartureBehindLoadBalancer(t *testing.T) {
 	ctx, release := context.WithCancel(t.Context())
 	held := make(chan struct{})
 	go func() { d.Hold(ctx, report); close(held) }()
-	asked := func(action string) {
-		for a.Calls(action) == 0 {
-			time.Sleep(10 * time.Millisecond)
-		}
-	}
-	asked("RecordLifecycleActionHeartbeat")
-	time.Sleep(50 * time.Millisecond) // for its answer
+	waitUntil(t, "a heartbeat is answered", func() bool { return !d.HeldUntil().IsZero() })
 	release()
 	<-held
 	done := make(chan error, 1)
 	go func() { done <- d.Complete(t.Context()) }()
-	asked("CompleteLifecycleAction")
+	waitUntil(t, "completion is tried", func() bool { return a.Calls("CompleteLifecycleAction") > 0 })
 	a.Balance(false)
 	if err := <-done; err != nil {
 		t.Error(err)

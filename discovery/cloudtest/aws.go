@@ -26,6 +26,8 @@ type AWS struct {
 	// Group is the group's name, Hook that of its one lifecycle hook for instances that end, Beat its timeout in seconds.
 	Group, Hook string
 	Beat        int
+	// OtherHook, if set, names a terminating hook of other software. Any action on it is a fault.
+	OtherHook string
 	// Tag is what all instances have beside that of their group, as key=value.
 	Tag string
 	// PageSize is how many instances a page of DescribeInstances has.
@@ -300,7 +302,12 @@ func (a *AWS) call(w http.ResponseWriter, r *http.Request) {
 		hook := func(name, transition string) string {
 			return fmt.Sprintf("<member><LifecycleHookName>%s</LifecycleHookName><LifecycleTransition>autoscaling:EC2_INSTANCE_%s</LifecycleTransition><HeartbeatTimeout>%d</HeartbeatTimeout></member>", name, transition, a.Beat)
 		}
-		fmt.Fprintf(w, "<R><DescribeLifecycleHooksResult><LifecycleHooks>%s%s</LifecycleHooks></DescribeLifecycleHooksResult></R>", hook("launch", "LAUNCHING"), hook(a.Hook, "TERMINATING"))
+		hooks := hook("launch", "LAUNCHING") + hook(a.Hook, "TERMINATING")
+		if a.OtherHook != "" {
+			hooks += hook(a.OtherHook, "TERMINATING")
+		}
+		fmt.Fprintf(w, "<R><DescribeLifecycleHooksResult><LifecycleHooks>%s</LifecycleHooks>"+
+			"</DescribeLifecycleHooksResult></R>", hooks)
 	case "RecordLifecycleActionHeartbeat", "CompleteLifecycleAction":
 		n := slices.IndexFunc(a.instances, func(i *instance) bool { return i.id == form.Get("InstanceId") })
 		if n < 0 || a.instances[n].state != "Terminated" || !a.instances[n].completed.IsZero() || form.Get("AutoScalingGroupName") != a.Group || form.Get("LifecycleHookName") != a.Hook {

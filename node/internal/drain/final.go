@@ -39,7 +39,12 @@ func (s *stop) cannotSnapshot() error {
 }
 
 // wantsSnapshot reports whether a final snapshot is both needed and possible.
-func (s *stop) wantsSnapshot() bool { return len(s.risk.critical) > 0 && s.cannotSnapshot() == nil }
+func (s *stop) wantsSnapshot() bool {
+	return len(s.risk.critical) > 0 && !s.covered() && s.cannotSnapshot() == nil
+}
+
+// covered reports whether the cluster has acknowledged no write since another node's final snapshot.
+func (s *stop) covered() bool { return s.backedUp.Load() && s.risk.writable == 0 }
 
 // snapshotDue reports whether the final snapshot should no longer wait for load balancers or new nodes.
 func (s *stop) snapshotDue() bool {
@@ -65,7 +70,7 @@ func (s *stop) check(ctx context.Context) State {
 		return Delaying
 	case len(s.risk.critical) == 0:
 		return Stopped
-	case s.backedUp.Load() && s.risk.writable == 0 && err != nil:
+	case s.covered():
 		s.o.Logger.Info("another node's final snapshot holds every acknowledged write")
 		return Stopped
 	case err == nil:

@@ -193,7 +193,7 @@ func (s *stop) stranded() bool {
 	}
 	if _, _, noticed := s.o.Notice(); noticed {
 		// The disk will be lost, so only a snapshot can take the place of a handover.
-		return s.snapshotDue() || s.backedUp.Load()
+		return s.snapshotDue() || s.covered()
 	}
 	// A receiver that does not answer may be restarting or cut off. Without a stopping peer, keep waiting for it.
 	return s.risk.anyPeer(leaving, exiting, uploading, finished) || s.count(isReceiver) == 0
