@@ -17,10 +17,24 @@ func testMeta() meta {
 	}
 }
 
+func TestMetaOnlyAppendsToTheReleasedFormat(t *testing.T) {
+	m := testMeta()
+	m.Leaving = true
+	released := appendMeta(nil, m)
+	m.Backup = "1:abcdef"
+	b := appendMeta(nil, m)
+	if got, err := parseMeta(b); err != nil || got != m || !strings.HasPrefix(string(b), string(released)) {
+		t.Errorf("%+v, %v, %x", got, err, b)
+	}
+	if _, err := parseMeta(b[:len(b)-1]); err == nil {
+		t.Error("a truncated tag was accepted")
+	}
+}
+
 func TestMeta(t *testing.T) {
 	want := testMeta()
 	b := appendMeta(nil, want)
-	got, err := parseMeta(append(b, 1, 2, 3)) // a later build's field
+	got, err := parseMeta(append(b, 0, 1, 2, 3)) // a later build's field
 	if err != nil || got != want {
 		t.Fatalf("%+v, %v", got, err)
 	}

@@ -35,9 +35,7 @@ func (d delegate) NotifyMsg(b []byte) {
 	}
 }
 
-func (delegate) GetBroadcasts(int, int) [][]byte   { return nil }
-func (delegate) LocalState(bool) []byte            { return nil }
-func (delegate) MergeRemoteState(_ []byte, _ bool) {}
+func (delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
 // NotifyAlive decides who is let in; an error keeps the node out.
 func (d delegate) NotifyAlive(node *memberlist.Node) error {
@@ -48,37 +46,30 @@ func (d delegate) NotifyAlive(node *memberlist.Node) error {
 	}
 	if id == m.options.Self.ID {
 		if err == nil {
-			if err := m.doubt(start{told.Boot, told.Process}); err != nil {
-				m.fail(err)
-			}
+			m.heardOfSelf(node.Address(), start{told.Boot, told.Process})
 		}
 		return nil // memberlist refutes what is said of this node
 	}
 	if err == nil {
 		err = m.admit(id, node, told)
 	}
-	if err != nil && !errors.Is(err, errOldBoot) { // old news is no reason to call a person
+	if err != nil && !errors.Is(err, errOldBoot) && !errors.Is(err, errContested) { // both are normal after a restart
 		m.stats.refused.Add(1)
 		m.complain(id, node.Address(), err)
 	}
 	return err
 }
 
-// ErrDirectory is wrapped by the errors of Run that a data directory is to blame for, which was set back or copied. That start must not count: with a higher boot count the next
-// one would soon be let in.
-var ErrDirectory = errors.New("put its newer data directory back, or give it an empty one")
-
-// errOldBoot is old gossip, or a node whose data directory was rolled back.
-var errOldBoot = errors.New("boot count is old")
-
 // admit checks a node that gossip holds for alive against all that must not come together.
 func (m *Membership) admit(id ring.NodeID, node *memberlist.Node, told meta) error {
-	is := start{told.Boot, told.Process}
-	if seen, ok := m.members.admit(id, is); !ok {
+	seen, err := m.members.admit(id, start{told.Boot, told.Process}, node.Address())
+	if errors.Is(err, errOldBoot) {
 		// Old gossip, or a disk that was rolled back; in the second case the node must know.
 		to := memberlist.Node{Name: node.Name, Addr: slices.Clone(node.Addr), Port: node.Port}
 		m.post(to, message{Kind: outdated, From: m.options.Self.ID, To: id, Boot: seen.boot, Process: seen.process})
-		return fmt.Errorf("%w: %s", errOldBoot, is.against(seen))
+	}
+	if err != nil {
+		return err
 	}
 	own := m.clusterID()
 	if own != "" && told.ClusterID != "" && own != told.ClusterID {
@@ -93,33 +84,6 @@ func (m *Membership) admit(id ring.NodeID, node *memberlist.Node, told meta) err
 		}
 		return fmt.Errorf("it is configured with %s, this node with %s: cluster-wide settings must be the same on all nodes", told.Settings, settings)
 	}
-	return nil
-}
-
-// against says how a start disagrees with the one that was seen.
-func (s start) against(seen start) string {
-	if s.boot == seen.boot {
-		return fmt.Sprintf("boot count %d, which another process bore", s.boot)
-	}
-	return fmt.Sprintf("boot count %d, but %d was seen", s.boot, seen.boot)
-}
-
-// doubt compares this process with a start of its own id that was seen, and returns why it must not go
-// on. Of two processes with one boot count the younger one ends.
-func (m *Membership) doubt(seen start) error {
-	self := &m.options.Self
-	own := start{m.boot.Load(), self.Process}
-	switch {
-	case !own.before(seen):
-		return nil
-	case own.boot < seen.boot && time.Since(m.born) >= newcomer:
-		return fmt.Errorf("membership: node %s has boot count %d, but peers have seen a later start, %d: a copy of its data directory was started, or its newer one, and only one may go on; stop the wrong one, and give it an empty data directory", self.ID, own.boot, seen.boot)
-	case own.boot < seen.boot:
-		return fmt.Errorf("membership: node %s starts with boot count %d, but peers have seen %d: the data directory was rolled back, and with it promises this node made; %w", self.ID, own.boot, seen.boot, ErrDirectory)
-	case time.Since(m.born) < newcomer:
-		return fmt.Errorf("membership: node %s starts with boot count %d, but peers have seen another process with it: the data directory was rolled back, and with it promises this node made, or is a copy; %w", self.ID, own.boot, ErrDirectory)
-	}
-	m.complain(self.ID, "", fmt.Errorf("another process bears the id and boot count %d of this one: a copied data directory", own.boot))
 	return nil
 }
 
@@ -142,22 +106,19 @@ func (d delegate) NotifyUpdate(node *memberlist.Node) {
 
 // NotifyLeave is a node that died or left.
 func (d delegate) NotifyLeave(node *memberlist.Node) {
-	if d.m.members.left(ring.NodeID(node.Name), time.Now()) {
+	last, _ := parseMeta(node.Meta)
+	if d.m.members.left(ring.NodeID(node.Name), last.Leaving, time.Now()) {
 		signal(d.m.wake)
 	}
 	if ring.NodeID(node.Name) == d.m.options.Self.ID {
 		return // this node stops, and says so itself
 	}
-	if node.State == memberlist.StateLeft {
+	if last.Leaving {
 		d.m.log.Info("node left", "node", node.Name, "addr", node.Address())
 	} else {
 		d.m.log.Warn("node dead", "node", node.Name, "addr", node.Address())
 	}
 }
-
-// newcomer is how young a process is that ends when it finds its twin; an older one only complains,
-// so that a copy of its data directory, started by mistake, cannot end it.
-const newcomer = time.Minute
 
 // NotifyConflict is one id at two addresses. Mostly a node has restarted at a new address before
 // gossip has noticed the death of its old process: the new one is joined as soon as it does.
@@ -169,11 +130,10 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	}
 	id := ring.NodeID(other.Name)
 	switch {
-	case is.Boot == was.Boot && id == d.m.options.Self.ID && time.Since(d.m.born) < newcomer:
-		d.m.fail(fmt.Errorf("membership: another process, at %s, runs with the id %s and boot count %d of this node: its data directory is a copy; %w", other.Address(), id, was.Boot, ErrDirectory))
+	case id == d.m.options.Self.ID: // see heardOfSelf
 	case is.Boot == was.Boot:
 		d.m.complain(id, other.Address(), fmt.Errorf("two processes have the same id and boot count, the other at %s: a copied data directory", existing.Address()))
-	case is.Boot > was.Boot && id != d.m.options.Self.ID:
+	case is.Boot > was.Boot:
 		d.m.members.update(id, func(o *member) { o.moved = other.Address() })
 	}
 }

@@ -9,9 +9,10 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -149,30 +150,28 @@ func (m *Membership) joinAll(ctx context.Context, addrs []string) error {
 		failures.Add(1)
 		failed.Store(&err)
 	}
-	var joins sync.WaitGroup
-	slots := make(chan struct{}, joinsAtOnce)
+	var joins errgroup.Group
+	joins.SetLimit(joinsAtOnce)
 	for _, addr := range m.members.wanted(addrs) {
 		if _, err := netip.ParseAddrPort(addr); err != nil { // memberlist would look it up without bound
 			m.log.Warn("peer address is not ip:port", "addr", addr)
 			fail(err)
 			continue
 		}
-		select {
-		case slots <- struct{}{}:
-		case <-ctx.Done():
-		}
 		if ctx.Err() != nil {
 			break
 		}
-		joins.Go(func() {
-			defer func() { <-slots }()
+		joins.Go(func() error {
+			if ctx.Err() != nil {
+				return nil
+			}
 			if _, err := m.list.Join([]string{addr}); err != nil {
 				if one := errors.Unwrap(err); one != nil {
 					err = one // of a list of one, which has lines of its own
 				}
 				m.log.Debug("peer did not answer", "addr", addr, "error", err)
 				if !slices.Contains(addrs, addr) {
-					return // it was only to be hoped
+					return nil // a former address, not a seed
 				}
 				if text := err.Error(); !strings.Contains(text, ": dial ") { // memberlist hands on nothing but the text
 					who := errStranger
@@ -184,9 +183,10 @@ func (m *Membership) joinAll(ctx context.Context, addrs []string) error {
 				}
 				fail(err)
 			}
+			return nil
 		})
 	}
-	joins.Wait()
+	_ = joins.Wait() // failures are collected above
 	m.stats.joinFailures.Add(failures.Load())
 	if err := cmp.Or(there.Load(), failed.Load()); err != nil {
 		return *err

@@ -8,9 +8,11 @@ import (
 	"log"
 	"log/slog"
 	"net/netip"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"golang.org/x/time/rate"
 
 	"kai/node/ring"
 )
@@ -77,11 +79,13 @@ var _ io.Writer = (*gossipLog)(nil)
 
 // post sends a message later; it may be lost.
 func (m *Membership) post(to memberlist.Node, msg message) {
-	m.later(func() {
-		if err := m.list.SendReliable(&to, encodeMessage(msg)); err != nil {
-			m.log.Debug("message not sent", "kind", msg.Kind, "peer", to.Name, "error", err)
-		}
-	})
+	m.later(func() { m.send(to, msg) })
+}
+
+func (m *Membership) send(to memberlist.Node, msg message) {
+	if err := m.list.SendReliable(&to, encodeMessage(msg)); err != nil {
+		m.log.Debug("message not sent", "kind", msg.Kind, "peer", to.Name, "error", err)
+	}
 }
 
 // later runs f on a sender; when all are busy and the queue is full it is dropped.
@@ -107,16 +111,24 @@ func (m *Membership) sendAll(ctx context.Context) {
 // complain logs about a node, about each not more often than sayEvery.
 func (m *Membership) complain(id ring.NodeID, addr string, err error) {
 	m.refusal.Store(&trouble{fmt.Sprintf("node %s at %s is refused: %v", id, addr, err), time.Now()})
-	const most = 1024
-	m.speak.Lock()
-	defer m.speak.Unlock()
-	key, now := string(id)+addr, time.Now()
-	if last, ok := m.spoken[key]; ok && now.Sub(last) < sayEvery {
-		return
+	m.throttle.do(string(id)+addr, func() { m.log.Error("node refused", "peer", id, "addr", addr, "error", err) })
+}
+
+// logThrottle runs a log call at most once in sayEvery for each key. The zero value is ready for use.
+type logThrottle struct {
+	mu   sync.Mutex
+	keys map[string]*rate.Sometimes
+}
+
+func (t *logThrottle) do(key string, write func()) {
+	const maxKeys = 1024
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.keys == nil || len(t.keys) >= maxKeys {
+		t.keys = map[string]*rate.Sometimes{}
 	}
-	if len(m.spoken) >= most {
-		clear(m.spoken)
+	if t.keys[key] == nil {
+		t.keys[key] = &rate.Sometimes{Interval: sayEvery}
 	}
-	m.spoken[key] = now
-	m.log.Error("node refused", "peer", id, "addr", addr, "error", err)
+	t.keys[key].Do(write)
 }

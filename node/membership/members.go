@@ -21,17 +21,10 @@ type members struct {
 	starts map[ring.NodeID]start
 	// away has the gossip addresses of nodes that left or died, and when: see wanted.
 	away map[string]time.Time
+	// departed has the boot counts of nodes that left before this process heard of them.
+	departed map[ring.NodeID]uint64
 	// dirty has room for one: "something changed".
 	dirty chan struct{}
-}
-
-// start is one start of a data directory.
-type start struct{ boot, process uint64 }
-
-// before reports that s, of a node that was seen as seen, must not take part: it is of an older disk, or
-// it bears the boot count of another process.
-func (s start) before(seen start) bool {
-	return s.boot < seen.boot || s.boot == seen.boot && s.process != seen.process && s.process != 0 && seen.process != 0
 }
 
 type member struct {
@@ -44,13 +37,18 @@ type member struct {
 	since   time.Time // of the last change of info.Alive
 	// moved is an address at which a later process of the node waits to be let in.
 	moved string
+	// rechecked is the last process for which recheck ran.
+	rechecked uint64
 }
 
 // forgetAfter is how long a dead node that is no founder stays known.
 const forgetAfter = time.Minute
 
 func newMembers() *members {
-	return &members{known: map[ring.NodeID]*member{}, starts: map[ring.NodeID]start{}, away: map[string]time.Time{}, dirty: make(chan struct{}, 1)}
+	return &members{
+		known: map[ring.NodeID]*member{}, starts: map[ring.NodeID]start{}, away: map[string]time.Time{},
+		departed: map[ring.NodeID]uint64{}, dirty: make(chan struct{}, 1),
+	}
 }
 
 // seen records that gossip holds node for alive.
@@ -78,7 +76,7 @@ func (s *members) seen(node *memberlist.Node, m meta, now time.Time) {
 }
 
 // left records that gossip holds a node for alive no more, and reports whether it waits at another address.
-func (s *members) left(id ring.NodeID, now time.Time) (moved bool) {
+func (s *members) left(id ring.NodeID, clean bool, now time.Time) (moved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.known[id]
@@ -86,7 +84,7 @@ func (s *members) left(id ring.NodeID, now time.Time) (moved bool) {
 		return false
 	}
 	if m.info.Alive {
-		m.info.Alive, m.since = false, now
+		m.info.Alive, m.info.Left, m.since = false, clean, now
 		if len(s.away) < mostAway && !m.foreign {
 			s.away[m.info.GossipAddr] = now
 		}
@@ -103,20 +101,6 @@ func (s *members) update(id ring.NodeID, f func(*member)) {
 		f(m)
 		signal(s.dirty)
 	}
-}
-
-// admit remembers a start of id, unless that must not take part beside the one seen before.
-func (s *members) admit(id ring.NodeID, told start) (seen start, ok bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	seen, known := s.starts[id]
-	if known && told.before(seen) {
-		return seen, false
-	}
-	if !known || told.boot > seen.boot || told.process != 0 {
-		s.starts[id] = told
-	}
-	return told, true
 }
 
 // address returns where to send to id.
@@ -214,7 +198,8 @@ func (s *members) list(f *ring.Founding, now time.Time) []ring.NodeInfo {
 		clusterID = f.ClusterID
 		for i, n := range f.Nodes {
 			if s.known[n.ID] == nil {
-				nodes = append(nodes, ring.NodeInfo{Node: n, ClusterID: clusterID, Slot: i})
+				boot, left := s.departed[n.ID]
+				nodes = append(nodes, ring.NodeInfo{Node: n, ClusterID: clusterID, Slot: i, Boot: boot, Left: left})
 			}
 		}
 	}

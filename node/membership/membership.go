@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	"github.com/hashicorp/memberlist"
 
 	"kai/node/ring"
@@ -51,8 +52,12 @@ type Membership struct {
 	nudge  chan struct{} // tick at once; room for one
 	search atomic.Bool   // every seed has been asked
 	stats  counters
-	spoken map[string]time.Time
-	speak  sync.Mutex // guards spoken
+
+	throttle      logThrottle
+	claimRetry    *backoff.ExponentialBackOff // used by one claim at a time
+	leaving       atomic.Bool
+	standing      atomic.Int32 // unlinked, linked or withdrawn
+	nextChallenge time.Time    // guarded by memberlist's lock
 
 	// What Trouble tells: of the search for peers, of the registry, of the founding, and of nodes refused.
 	astray, unregistered, stuck, refusal atomic.Pointer[trouble]
@@ -95,7 +100,10 @@ func New(o Options) (*Membership, error) {
 		options: o, log: o.Logger, born: time.Now(), members: newMembers(), genesis: g, whenDone: make(chan struct{}),
 		inbox: make(chan []byte, queueLen), outbox: make(chan func(), queueLen), wake: make(chan struct{}, 1),
 		grounds: make(chan Ground, 1), claimed: make(chan ring.Founding, 1), copies: make(chan uint64, 1),
-		nudge: make(chan struct{}, 1), renewing: make(chan struct{}, 1), failed: make(chan error, 1), spoken: map[string]time.Time{},
+		nudge: make(chan struct{}, 1), renewing: make(chan struct{}, 1), failed: make(chan error, 1),
+		claimRetry: &backoff.ExponentialBackOff{
+			InitialInterval: 2 * o.Timing.Founding, MaxInterval: 5 * o.Timing.Survey, Multiplier: 2, RandomizationFactor: 0.2,
+		},
 	}
 	self := o.Self
 	self.Alive, self.ClusterID, self.Slot, self.Backup = true, "", -1, o.Backup
@@ -144,16 +152,6 @@ func (m *Membership) clusterID() string {
 	return ""
 }
 
-// Admit says why a node must not take part: its disk was rolled back, or is a copy. It remembers those
-// who may.
-func (m *Membership) Admit(id ring.NodeID, boot, process uint64) error {
-	told := start{boot, process}
-	if seen, ok := m.members.admit(id, told); !ok {
-		return fmt.Errorf("%w: %s", errOldBoot, told.against(seen))
-	}
-	return nil
-}
-
 // Run takes part until ctx ends, then says good-bye and returns nil; it returns an error as soon
 // as this node must not go on: its disk fails, was rolled back or copied, or its settings are not
 // those of the cluster it met. It may be called once.
@@ -185,9 +183,7 @@ func (m *Membership) Run(ctx context.Context) error {
 		m.log.Error("membership ends: this node must not take part", "error", err)
 	}
 	cancel()
-	if e := list.Leave(m.options.Timing.Leave); e != nil {
-		m.log.Debug("good-bye not heard", "error", e)
-	}
+	m.leave(err)
 	children.Wait()
 	if e := list.Shutdown(); e != nil {
 		err = errors.Join(err, fmt.Errorf("membership: shut down: %w", e))
@@ -251,7 +247,8 @@ func (m *Membership) loop(ctx context.Context, children *sync.WaitGroup) {
 
 // survey looks at the registry until there is a founding, more seldom after a while: looks cost money.
 func (m *Membership) survey(ctx context.Context) {
-	pause := m.options.Timing.Survey
+	interval := m.options.Timing.Survey
+	pause := backoff.ExponentialBackOff{InitialInterval: interval, MaxInterval: 5 * interval, Multiplier: 1.125}
 	for ctx.Err() == nil && m.founding.Load() == nil {
 		look, cancel := context.WithTimeout(ctx, m.options.Timing.Claim)
 		ground, err := m.options.Registry.Ground(look)
@@ -269,21 +266,24 @@ func (m *Membership) survey(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-m.whenDone:
-		case <-time.After(pause):
-			pause = min(pause*9/8, 5*m.options.Timing.Survey)
+		case <-time.After(pause.NextBackOff()):
 		}
 	}
 }
 
 // claim asks the registry for a founding to be the one, and tells the loop what it answers: nothing after an error.
 func (m *Membership) claim(ctx context.Context, f ring.Founding) {
-	ctx, cancel := context.WithTimeout(ctx, m.options.Timing.Claim)
+	attempt, cancel := context.WithTimeout(ctx, m.options.Timing.Claim)
 	defer cancel()
-	chosen, err := m.options.Registry.Claim(ctx, f)
+	chosen, err := m.options.Registry.Claim(attempt, f)
 	if err != nil {
 		m.log.Warn("founding not registered yet", "cluster_id", f.ClusterID, "error", err)
 		m.unregistered.Store(&trouble{"the bucket does not take the founding of the cluster: " + err.Error(), time.Now()})
 		chosen = ring.Founding{}
+		select { // the loop claims again as soon as it has the answer
+		case <-ctx.Done():
+		case <-time.After(m.claimRetry.NextBackOff()):
+		}
 	}
 	m.claimed <- chosen // there is room: one at a time
 }
@@ -315,11 +315,14 @@ func (m *Membership) receive(b []byte) ([]outgoing, error) {
 		m.complain("", "", err)
 		return nil, nil
 	}
-	if msg.Kind == outdated {
+	switch msg.Kind {
+	case challenge, response, withdraw:
+		return nil, m.onTwin(msg)
+	case outdated:
 		if msg.To != "" && msg.To != m.options.Self.ID {
 			return nil, nil // who had this address before
 		}
-		return nil, m.doubt(start{msg.Boot, msg.Process})
+		return nil, m.checkStart(start{msg.Boot, msg.Process})
 	}
 	return m.genesis.receive(time.Now(), msg)
 }
@@ -358,7 +361,7 @@ func (m *Membership) retell() {
 // ownMeta is what this node says of itself now.
 func (m *Membership) ownMeta() []byte {
 	told := m.options.meta(m.clusterID(), int(m.slot.Load()), m.draining.Load(), m.full.Load())
-	told.Boot = m.boot.Load()
+	told.Boot, told.Leaving = m.boot.Load(), m.leaving.Load()
 	return appendMeta(nil, told)
 }
 

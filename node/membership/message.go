@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"kai/node/ring"
 )
@@ -19,6 +20,11 @@ const (
 	founded  kind = "founded"  // anyone → anyone: Founding is decided
 	ask      kind = "ask"      // unfounded → founded node: what are you founded on?
 	outdated kind = "outdated" // anyone → node To: your id was seen with boot count Boot, of Process
+
+	// Between two processes of one node, with Addr, Boot, Linked and Age. Earlier releases ignore them.
+	challenge kind = "challenge" // the sender is running, and asks for a response
+	response  kind = "response"  // the sender is running
+	withdraw  kind = "withdraw"  // the sender has never voted, and stops
 )
 
 // message is one message; fields not named with its kind are empty.
@@ -31,6 +37,9 @@ type message struct {
 	Founding  *ring.Founding `json:"founding,omitempty"`
 	Boot      uint64         `json:"boot,omitempty"`
 	Process   uint64         `json:"process,omitempty"`
+	Addr      string         `json:"addr,omitempty"`
+	Linked    bool           `json:"linked,omitempty"`
+	Age       time.Duration  `json:"age,omitempty"`
 }
 
 const (

@@ -45,7 +45,7 @@ var errMeta = errors.New("gossiped node data is malformed")
 // appendMeta encodes: version byte; N, R, W a byte each; then uvarints boot, partitions, vnodes,
 // expect; then texts, each with its length before it; then uvarints: one more than the slot, flags (1:
 // draining, 2: full, 4: not IgnoresFull, 8: leaving), the process, and the weight; then the backup tag as a text.
-// Later builds may append fields.
+// An empty tag is omitted, so a later build that appends fields must first write its length.
 func appendMeta(b []byte, m meta) []byte {
 	b = append(b, metaVersion, byte(m.Settings.Quorum.N), byte(m.Settings.Quorum.R), byte(m.Settings.Quorum.W))
 	for _, n := range []uint64{m.Boot, uint64(m.Settings.Partitions), uint64(m.Settings.VNodes), uint64(m.Expect)} {
@@ -71,6 +71,9 @@ func appendMeta(b []byte, m meta) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(m.Slot+1)), flags)
 	b = binary.AppendUvarint(b, m.Process)
 	b = binary.AppendUvarint(b, uint64(m.Weight))
+	if m.Backup == "" {
+		return b
+	}
 	return append(append(b, byte(len(m.Backup))), m.Backup...)
 }
 

@@ -229,25 +229,6 @@ func TestCopiedDiskIsRefused(t *testing.T) {
 	})
 }
 
-// A copy of the disk of a node that runs, started by mistake, is the later start. The node ends, since nobody can tell which one is right; it must not be told to throw away its own disk.
-func TestLaterCopyEndsTheOriginal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1)
-		defer w.close()
-		nodes := three(w, nil)
-		time.Sleep(2 * newcomer)
-		w.start(3, nodeAddr(9), &disk{state: nodes[2].disk.state, boot: nodes[2].disk.boot}, nil)
-		select {
-		case <-nodes[2].ended:
-		case <-time.After(time.Minute):
-			t.Fatal("both run")
-		}
-		if err := nodes[2].err; err == nil || errors.Is(err, ErrDirectory) || !strings.Contains(err.Error(), "stop the wrong one") {
-			t.Error(err)
-		}
-	})
-}
-
 // A disk may be set back though its node has run without a restart since the copy was made, last night.
 func TestDiskSetBackWithinAStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

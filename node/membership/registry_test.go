@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -176,5 +177,32 @@ func TestRegistryIsGivenUp(t *testing.T) {
 		<-n.ended
 		n = w.start(1, nodeAddr(1), n.disk, func(o *Options) { o.Expect, o.Registry = 1, &register{} })
 		w.eventually(time.Minute, "with a bucket it goes on", func() bool { return n.cluster() != "" })
+	})
+}
+
+// deniedClaims counts and rejects every claim.
+type deniedClaims struct {
+	register
+	claims atomic.Int32
+}
+
+func (r *deniedClaims) Claim(context.Context, ring.Founding) (ring.Founding, error) {
+	r.claims.Add(1)
+	return ring.Founding{}, errors.New("access denied")
+}
+
+func TestRejectedClaimsBackOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		defer w.close()
+		w.seeds = []string{nodeAddr(1), nodeAddr(2), nodeAddr(3)}
+		r := &deniedClaims{}
+		for i := 1; i <= 3; i++ {
+			w.start(i, nodeAddr(i), &disk{}, func(o *Options) { o.Registry = r })
+		}
+		time.Sleep(70 * time.Second)
+		if n := r.claims.Load(); n < 3 || n > 15 {
+			t.Errorf("%d claims in 70 s", n)
+		}
 	})
 }

@@ -1,0 +1,181 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"kai/node/ring"
+)
+
+// This file keeps rolled-back and copied data directories out of the cluster. DESIGN.md lists the rules.
+
+// ErrDirectory is wrapped by the errors of Run that a rolled-back or copied data directory causes. The caller must
+// not count that start: with a higher boot count, a later one would be admitted.
+var ErrDirectory = errors.New("start this node with its current data directory or with an empty one")
+
+var (
+	errOldBoot    = errors.New("stale boot count")
+	errContested  = errors.New("gossip still lists an earlier process of this node as alive")
+	errSuperseded = errors.New("only one process may use a node id; give this one an empty data directory")
+)
+
+// newcomer is the age below which a process blames its own data directory when peers reject it.
+const newcomer = time.Minute
+
+// Values of Membership.standing. A process leaves unlinked once, so it never both votes and withdraws.
+const (
+	unlinked  int32 = iota // no peer connection yet, so no peer has relied on this process
+	linked                 // may have voted
+	withdrawn              // gave way to another process of the same node
+)
+
+// start identifies one start of a data directory.
+type start struct{ boot, process uint64 }
+
+// before reports whether s must be rejected once seen is known: it is older, or reuses another process's boot count.
+func (s start) before(seen start) bool {
+	return s.boot < seen.boot || s.boot == seen.boot && s.otherProcess(seen)
+}
+
+func (s start) otherProcess(o start) bool {
+	return s.process != o.process && s.process != 0 && o.process != 0
+}
+
+// admit records a start of id unless it is stale or contested, and returns the start known before. addr is the
+// process's gossip address, or empty if unknown.
+func (s *members) admit(id ring.NodeID, claimed start, addr string) (start, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	seen, known := s.starts[id]
+	switch m := s.known[id]; {
+	case known && claimed.boot < seen.boot:
+		return seen, fmt.Errorf("%w: %d, but %d was already seen", errOldBoot, claimed.boot, seen.boot)
+	case known && claimed.before(seen):
+		return seen, fmt.Errorf("%w: another process already used %d", errOldBoot, claimed.boot)
+	case claimed.otherProcess(seen) && m != nil && m.info.Alive && m.info.GossipAddr != addr:
+		if addr != "" {
+			m.moved = addr
+		}
+		return seen, errContested
+	case !known || claimed.boot > seen.boot || claimed.process != 0:
+		s.starts[id] = claimed
+	}
+	return seen, nil
+}
+
+// Admit decides whether to accept a connection to or from a peer process. It rejects rolled-back and copied data
+// directories. Both ends must call it, the accepting end first.
+func (m *Membership) Admit(id ring.NodeID, boot, process uint64) error {
+	_, err := m.members.admit(id, start{boot, process}, "")
+	if errors.Is(err, errContested) {
+		m.recheck(id, process)
+	}
+	if err != nil {
+		return err
+	}
+	if m.standing.CompareAndSwap(unlinked, linked); m.standing.Load() == withdrawn {
+		return errors.New("this process runs on a copied data directory and is stopping")
+	}
+	return nil
+}
+
+// recheck exchanges state with a node's known address, once per new process. Usually the node has just restarted there.
+func (m *Membership) recheck(id ring.NodeID, process uint64) {
+	m.members.update(id, func(o *member) {
+		if addr := o.info.GossipAddr; o.rechecked != process {
+			o.rechecked = process
+			m.later(func() { _, _ = m.list.Join([]string{addr}) }) // on failure, probes decide
+		}
+	})
+}
+
+// checkStart returns why this process must stop, given a start of the same node that peers have admitted.
+func (m *Membership) checkStart(seen start) error {
+	id, own := m.options.Self.ID, start{m.boot.Load(), m.options.Self.Process}
+	switch {
+	case !own.before(seen):
+	case time.Since(m.born) < newcomer:
+		return fmt.Errorf("membership: node %s has boot count %d, but peers have seen another process with count %d: "+
+			"the data directory was rolled back or is a copy, and may lack acknowledged writes; %w",
+			id, own.boot, seen.boot, ErrDirectory)
+	case own.boot < seen.boot:
+		return fmt.Errorf("membership: node %s has boot count %d, but peers have admitted a copy of its data "+
+			"directory with count %d: %w", id, own.boot, seen.boot, errSuperseded)
+	default:
+		m.reportCopy("")
+	}
+	return nil
+}
+
+// heardOfSelf handles gossip about this node's id. It runs under memberlist's lock.
+func (m *Membership) heardOfSelf(addr string, seen start) {
+	if own := m.ownAddr(); own == "" || own == addr {
+		if err := m.checkStart(seen); err != nil {
+			m.fail(err)
+		}
+		return
+	}
+	// The report may come from a copy itself, so it proves nothing. Ask the process at that address.
+	if now := time.Now(); now.After(m.nextChallenge) {
+		m.nextChallenge = now.Add(m.options.Timing.Stream)
+		m.later(func() { m.sendToTwin(addr, challenge) })
+	}
+}
+
+// onTwin handles a message from another running process of this node, and returns an error if this one must stop.
+func (m *Membership) onTwin(msg message) error {
+	if msg.From != m.options.Self.ID || msg.Addr == m.ownAddr() {
+		return nil // the address now belongs to another node, or leads back to this process
+	}
+	yields := msg.Kind != withdraw && (msg.Linked || msg.Age > time.Since(m.born))
+	if yields && m.standing.CompareAndSwap(unlinked, withdrawn) {
+		m.sendToTwin(msg.Addr, withdraw)
+		fix := ErrDirectory
+		if !msg.Linked && msg.Boot < m.boot.Load() {
+			fix = errSuperseded // peers may have recorded this start instead of the other, so it must count
+		}
+		return fmt.Errorf("membership: node %s is already running at %s: this data directory is a copy; %w",
+			msg.From, msg.Addr, fix)
+	}
+	m.reportCopy(msg.Addr)
+	switch {
+	case msg.Kind == challenge:
+		m.later(func() { m.sendToTwin(msg.Addr, response) })
+	case msg.Kind == withdraw && m.standing.Load() == linked && msg.Boot > m.boot.Load():
+		select {
+		case m.copies <- msg.Boot:
+		default:
+		}
+	}
+	return nil
+}
+
+func (m *Membership) reportCopy(addr string) {
+	m.complain(m.options.Self.ID, addr,
+		errors.New("another process uses a copy of this node's data directory; give it an empty one"))
+}
+
+// sendToTwin blocks for up to Timing.Stream. A lost message is repeated when gossip next reports the other process.
+func (m *Membership) sendToTwin(addr string, k kind) {
+	to, err := netip.ParseAddrPort(addr)
+	if err != nil {
+		return
+	}
+	id := m.options.Self.ID
+	m.send(memberlist.Node{Name: string(id), Addr: to.Addr().AsSlice(), Port: to.Port()}, message{
+		Kind: k, From: id, Addr: m.ownAddr(), Boot: m.boot.Load(),
+		Linked: m.standing.Load() == linked, Age: time.Since(m.born),
+	})
+}
+
+// ownAddr returns this process's gossip address, or "" before gossip has started.
+func (m *Membership) ownAddr() string {
+	if self, _ := m.members.address(m.options.Self.ID); self.Addr != nil {
+		return self.Address()
+	}
+	return ""
+}
