@@ -38,11 +38,12 @@ func FromBucket(open func(context.Context) (*backup.Bucket, error), clusterID st
 }
 
 type bucketSnapshots struct {
-	open      func(context.Context) (*backup.Bucket, error)
-	clusterID string
-	pace      atomic.Pointer[backup.Pace] // of the bucket that Newest last used
-	known     map[string]bool
-	newest    *backup.Manifest
+	open       func(context.Context) (*backup.Bucket, error)
+	clusterID  string
+	pace       atomic.Pointer[backup.Pace] // of the bucket that Newest last used
+	readFailed atomic.Bool
+	known      map[string]bool
+	newest     *backup.Manifest
 }
 
 func (s *bucketSnapshots) Open(ctx context.Context, snapshot, holder string) (*backup.Manifest, func(), error) {
@@ -64,6 +65,9 @@ func (s *bucketSnapshots) Newest(ctx context.Context) (*backup.Manifest, error) 
 		return nil, err
 	}
 	s.pace.Store(b.Down)
+	if s.readFailed.Swap(false) { // the snapshot may have been removed
+		s.known, s.newest = map[string]bool{}, nil
+	}
 	// Begun reports each snapshot only once, possibly together with an error.
 	_, m, err := backup.Begun(ctx, b, s.clusterID, s.known)
 	if m != nil && (s.newest == nil || m.Cut.After(s.newest.Cut)) {
@@ -71,6 +75,9 @@ func (s *bucketSnapshots) Newest(ctx context.Context) (*backup.Manifest, error) 
 	}
 	if err != nil {
 		return nil, err
+	}
+	if s.newest != nil && b.Key != nil && !b.Signed(s.newest) {
+		return nil, nil // its cut, on which the purge check relies, is not authenticated
 	}
 	return s.newest, nil
 }
@@ -81,6 +88,9 @@ func (s *bucketSnapshots) Read(ctx context.Context, m *backup.Manifest, want fun
 		return err
 	}
 	_, err = backup.Restore(ctx, b, m, want, false, sink)
+	if err != nil {
+		s.readFailed.Store(true)
+	}
 	return err
 }
 

@@ -1,0 +1,90 @@
+package bootstrap
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kai/backup"
+	"kai/node/record"
+	"kai/node/replica"
+)
+
+func nodeWithSnapshot(t *testing.T) *testNode {
+	n := newNode(t, newBucket(t), 1)
+	n.fill(t, 200, 1<<10)
+	n.snapshot(t, testCluster, "s")
+	return n
+}
+
+func (n *testNode) preloader() *Preloader {
+	return NewPreloader(PreloadOptions{Snapshots: n.Snapshots, Logger: discard})
+}
+
+func countPreloaded(t *testing.T, l *Preloader, purgedUntil time.Time) (count int, err error) {
+	purged := record.Ballot{Epoch: 1, Stamp: record.NewStamp(record.Ticks(purgedUntil), 1)}
+	err = l.Preload(t.Context(), 0, purged, func(_, _ []byte) error { count++; return nil })
+	return count, err
+}
+
+func TestPreloadSkipsSnapshotOlderThanPurge(t *testing.T) {
+	n := nodeWithSnapshot(t)
+	m, err := backup.Open(t.Context(), n.bucket, "s")
+	check(t, err)
+	horizon := m.Cut.Add(-replica.MaxLead - time.Second) // what this snapshot allows to be purged
+	for purged, want := range map[time.Time]int{{}: 200, horizon: 200, m.Cut: 0, horizon.Add(time.Hour): 0} {
+		if count, err := countPreloaded(t, n.preloader(), purged); err != nil || count != want {
+			t.Errorf("purged until %v, cut %v: %d records, %v", purged, m.Cut, count, err)
+		}
+	}
+}
+
+// A low download rate sends partitions to the peers, and is not a bucket failure.
+func TestPreloadAtALowRate(t *testing.T) {
+	n := nodeWithSnapshot(t)
+	synctest.Test(t, func(t *testing.T) {
+		n.bucket.Down = backup.NewPace(50)
+		l := n.preloader()
+		for range 10 {
+			start := time.Now()
+			count, _ := countPreloaded(t, l, time.Time{})
+			if took := time.Since(start); took > stallTimeout || l.failedAt.Load() != nil {
+				t.Errorf("%d records after %v, failed at %v", count, took, l.failedAt.Load())
+			}
+		}
+	})
+}
+
+func TestPreloadForgetsAnEmptiedBucket(t *testing.T) {
+	n := nodeWithSnapshot(t)
+	l := n.preloader()
+	_, err := countPreloaded(t, l, time.Time{})
+	check(t, err)
+	n.bucket.Bucket = newBucket(t).Bucket
+	if _, err := countPreloaded(t, l, time.Time{}); err == nil {
+		t.Fatal("read a snapshot that no longer exists")
+	}
+	if _, err := countPreloaded(t, l, time.Time{}); !errors.Is(err, errCoolingDown) {
+		t.Errorf("directly after the failure: %v", err)
+	}
+	l.failedAt.Store(nil)
+	if count, err := countPreloaded(t, l, time.Time{}); count != 0 || err != nil {
+		t.Errorf("after the cooldown: %d records, %v", count, err)
+	}
+}
+
+func TestPreloadWithAKeyNeedsASignedSnapshot(t *testing.T) {
+	n := nodeWithSnapshot(t)
+	var err error
+	n.bucket.Key, err = backup.NewKey(make([]byte, 32))
+	check(t, err)
+	n.bucket.AllowUnauthenticated = true
+	if count, err := countPreloaded(t, n.preloader(), time.Time{}); count != 0 || err != nil {
+		t.Errorf("unsigned: %d records, %v", count, err)
+	}
+	n.snapshot(t, testCluster, "signed")
+	if count, err := countPreloaded(t, n.preloader(), time.Time{}); count != 200 || err != nil {
+		t.Errorf("signed: %d records, %v", count, err)
+	}
+}
