@@ -92,14 +92,18 @@ func (k *Keyspace) Send(call *message.Call) {
 }
 
 var (
-	errSealing = errors.New("this cluster is being sealed")
-	errEnded   = errors.New("this cluster has ended")
+	errStopping = errors.New("this node is stopping")
+	errSealing  = errors.New("this cluster is being sealed")
+	errEnded    = errors.New("this cluster has ended")
 )
 
 // refusal explains a closed gate.
 func (k *Keyspace) refusal() error {
-	if k.opts.Gate.State() == console.SealEnded {
+	switch k.opts.Gate.State() {
+	case console.SealEnded:
 		return errEnded
+	case console.SealOpen: // frozen for the final snapshot of a shutdown
+		return errStopping
 	}
 	return errSealing
 }
