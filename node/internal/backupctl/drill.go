@@ -1,0 +1,122 @@
+package backupctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"time"
+
+	"kai/backup"
+	"kai/node/console"
+)
+
+// scratchStartTimeout bounds the start of a drill's node.
+const scratchStartTimeout = 30 * time.Second
+
+// Endpoints are the addresses of a running node.
+type Endpoints struct{ Clients, Admin string }
+
+// DrillOptions are the options of Drill.
+type DrillOptions struct {
+	// Snapshot defaults to the newest.
+	Snapshot string
+	// Dir is the parent of the temporary data directory. The default is the system's temporary directory.
+	Dir string
+	// RunNode runs a node with the given settings until ctx ends, and calls ready once when it serves.
+	RunNode func(ctx context.Context, environ map[string]string, ready func(Endpoints)) error
+}
+
+// DrillResult is the result of Drill.
+type DrillResult struct {
+	Snapshot string    `json:"snapshot"`
+	Cut      time.Time `json:"cut"`
+	Tally
+	Fetched        int64   `json:"fetched"` // bytes read for the restore
+	Bytes          int64   `json:"bytes"`
+	RestoreSeconds float64 `json:"restore_seconds"`
+	CompareSeconds float64 `json:"compare_seconds"`
+	Comparison
+}
+
+// Drill restores a snapshot into a temporary node, and compares what a client reads there with the bucket.
+// Differences are a result, not an error.
+func (c Controller) Drill(ctx context.Context, opts DrillOptions) (DrillResult, error) {
+	m, err := c.Find(ctx, opts.Snapshot)
+	if err != nil {
+		return DrillResult{}, err
+	}
+	unpin, err := c.pin(ctx, m, "drill", false)
+	if err != nil {
+		return DrillResult{}, err
+	}
+	defer unpin()
+	var result DrillResult
+	err = withScratchNode(ctx, opts, func(node Endpoints) (err error) {
+		result, err = c.restoreAndCompare(ctx, m, node)
+		return err
+	})
+	if err != nil {
+		return result, fmt.Errorf("drill of snapshot %s failed: %w", m.Snapshot, err)
+	}
+	return result, nil
+}
+
+// withScratchNode calls use with an empty node that accepts any record, and then removes the node.
+func withScratchNode(ctx context.Context, opts DrillOptions, use func(Endpoints) error) (err error) {
+	dir, err := os.MkdirTemp(opts.Dir, "kai-drill-")
+	if err != nil {
+		return fmt.Errorf("%w: choose a writable directory with --dir", err)
+	}
+	environ := map[string]string{
+		"KAI_DATA_DIR": dir, "KAI_CLUSTER": "drill", "KAI_QUORUM": "1:1:1", "KAI_PARTITIONS": "64",
+		"KAI_DURABILITY": "interval", "KAI_EXPIRATION": "true", "KAI_MAX_VALUE_BYTES": "64MiB",
+		"KAI_CACHE_BYTES": "64MiB", "KAI_DRAIN_TIMEOUT": "0s",
+	}
+	ctx, stop := context.WithCancel(ctx)
+	ready, stopped := make(chan Endpoints, 1), make(chan struct{})
+	var runErr error
+	go func() {
+		defer close(stopped)
+		runErr = opts.RunNode(ctx, environ, func(e Endpoints) { ready <- e })
+	}()
+	select {
+	case node := <-ready:
+		err = use(node)
+	case <-stopped:
+		err = errors.New("the temporary node stopped before it was ready")
+	case <-time.After(scratchStartTimeout):
+		err = fmt.Errorf("the temporary node is not ready after %s", scratchStartTimeout)
+	}
+	stop()
+	<-stopped
+	return errors.Join(err, runErr, os.RemoveAll(dir))
+}
+
+func (c Controller) restoreAndCompare(ctx context.Context, m *backup.Manifest, node Endpoints) (DrillResult, error) {
+	c.Admin = node.Admin
+	plan := &RestorePlan{manifest: m}
+	plan.opts.Mode = console.RestoreMerge
+	began := time.Now()
+	restored, err := c.transfer(ctx, plan)
+	if err != nil {
+		return DrillResult{}, err
+	}
+	result := DrillResult{
+		Snapshot: m.Snapshot, Cut: m.Cut, Tally: restored.Tally, Fetched: restored.Fetched, Bytes: Describe(m).Bytes,
+		RestoreSeconds: time.Since(began).Seconds(),
+	}
+	began = time.Now()
+	conn, err := (&net.Dialer{Timeout: compareTimeout}).DialContext(ctx, "tcp", node.Clients)
+	if err != nil {
+		return result, err
+	}
+	defer conn.Close()
+	compare := newComparer(conn)
+	if _, err = c.scan(ctx, "comparing", m, allPartitions, false, compare.add); err == nil {
+		err = compare.flush()
+	}
+	result.Comparison, result.CompareSeconds = compare.result, time.Since(began).Seconds()
+	return result, err
+}

@@ -1,0 +1,36 @@
+package backupctl
+
+import (
+	"fmt"
+
+	"kai/backup"
+)
+
+// UsageError means that the request is ambiguous or needs an explicit option. Nothing was changed.
+type UsageError struct{ Reason string }
+
+func (e *UsageError) Error() string { return e.Reason }
+
+func usagef(format string, args ...any) error { return &UsageError{fmt.Sprintf(format, args...)} }
+
+// StatusError means that the node at Controller.Admin did not return its status.
+type StatusError struct{ Err error }
+
+func (e *StatusError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the client's error.
+func (e *StatusError) Unwrap() error { return e.Err }
+
+// DamagedError means that a snapshot could not be read back. Faults is not empty.
+type DamagedError struct {
+	Snapshot string
+	Faults   []backup.Fault
+}
+
+func (e *DamagedError) Error() string {
+	more := ""
+	if len(e.Faults) > 1 {
+		more = fmt.Sprintf(", and %d more", len(e.Faults)-1)
+	}
+	return fmt.Sprintf("snapshot %s cannot be read in full (%s%s)", e.Snapshot, e.Faults[0], more)
+}
