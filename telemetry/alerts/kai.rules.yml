@@ -1,5 +1,5 @@
-# Prometheus' rules for Kai. Scrape each node's /metrics under one job for each cluster; all rules are by job.
-# The objective: 99.9 % of commands are answered, neither unavailable, nor of unknown outcome, nor corrupt, over 30 days.
+# Prometheus rules for Kai. Scrape /metrics of every node, with one job per cluster.
+# The objective: over 30 days, at most 0.1% of commands end as unavailable, unknown or corrupt.
 groups:
   - name: kai-ratios
     rules:
@@ -23,8 +23,10 @@ groups:
         annotations:
           summary: '{{ $labels.job }}: {{ $value | humanizePercentage }} of commands failed in the last hour'
           runbook: >-
-            At this rate the month's budget of errors is gone in two days. kai status: are partitions unreachable, nodes dead, disks failed? The Quorum dashboard: which outcome, through which
-            node? unavailable is certainly not applied, unknown may be. If all goes through one node, stop it: load balancers leave it out at once, and it hands over first. After kai drain alone it goes on serving clients.
+            At this rate the monthly error budget lasts two days. Run kai status and look for unreachable partitions,
+            dead nodes and failed disks. The Quorum dashboard shows failures by outcome and node; "unavailable" commands
+            were not applied, and "unknown" ones may have been. If one node causes all failures, stop it. A node that is
+            only drained continues to serve clients.
       - alert: KaiErrorBudgetBurns
         expr: kai:command_errors:ratio_rate6h > 6 * 0.001 and kai:command_errors:ratio_rate30m > 6 * 0.001
         for: 15m
@@ -32,35 +34,48 @@ groups:
         annotations:
           summary: '{{ $labels.job }}: {{ $value | humanizePercentage }} of commands failed in the last six hours'
           runbook: >-
-            At this rate the month's budget is gone in five days. As KaiErrorBudgetBurnsFast; look also for what comes back: restarts, kai_peer_connects_total, long waits for the disk.
+            At this rate the monthly error budget lasts five days. Follow KaiErrorBudgetBurnsFast, and look for
+            recurring restarts, reconnects (kai_peer_connects_total) and disk stalls.
       - alert: KaiGetsAreSlow
         expr: histogram_quantile(0.99, sum by (job, le) (rate(kai_command_duration_seconds_bucket{command="get"}[10m]))) > 0.1
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.job }}: one get of a hundred takes more than {{ $value | humanizeDuration }}'
+          summary: '{{ $labels.job }}: the p99 latency of gets is {{ $value | humanizeDuration }}'
           runbook: >-
-            The Quorum dashboard's "round trips to each peer" and "hedged gets" show whether one replica is slow: then look at its disk and processor, or drain it. If all are: are there enough of them?
+            Check peer round trips and hedged gets on the Quorum dashboard. If one replica is slow, check its disk and
+            CPU, or drain it. If all are slow, add nodes.
       - alert: KaiConnectionsRejected
         expr: rate(kai_connections_rejected_total[5m]) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} turns clients away'
-          runbook: KAI_MAX_CONNECTIONS are open. Look for clients that open connections and leave them; else raise it, or add nodes.
+          summary: '{{ $labels.instance }} is rejecting client connections'
+          runbook: >-
+            The node has reached KAI_MAX_CONNECTIONS. Look for clients that leak connections, raise the limit, or add
+            nodes.
+      - alert: KaiRequestsRefused
+        expr: sum by (job, cause) (increase(kai_refusals_total[15m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.job }}: client requests are being refused ({{ $labels.cause }})'
+          runbook: >-
+            Clients that use noreply or ignore errors do not notice that these requests had no effect. kai status shows
+            the counts by cause, and the node's log names the setting or client change that fixes each.
 
   - name: kai-cluster
     rules:
       - alert: KaiAllNodesDown
-        # Those that are found, such as instances of a group, are no targets any more when they are gone: there is no up for them.
+        # Discovered targets disappear with their instances, so they may have no "up" series.
         expr: count by (job) (last_over_time(kai_node_info[1d])) unless on (job) count by (job) (up == 1)
         for: 1m
         labels: {severity: page}
         annotations:
           summary: '{{ $labels.job }}: no node can be scraped'
           runbook: >-
-            Nobody is left to count what fails, so no other alert pages. The last lines of the nodes' logs say why they ended. Start them on their disks: nothing is lost then. If the disks
-            are lost, too: kai backup seal --lost. If clients are served all the same, only Prometheus is cut off. If the cluster was ended on purpose, silence this for a day.
+            Check the end of each node's log, then restart the nodes on their disks, which loses no data. If the disks
+            are lost, run kai backup seal --lost. If clients are still served, check the network between Prometheus and
+            the nodes. If the cluster was shut down on purpose, silence this alert for a day.
       - alert: KaiNodeDown
         expr: up == 0 and on (job) count by (job) (last_over_time(kai_node_info[1d]))
         for: 2m
@@ -68,82 +83,108 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} cannot be scraped'
           runbook: >-
-            One node of N may be away without harm. If it does not come back, what it held moves to others after KAI_REPLACE_AFTER: start an empty one in its place. Its log's last lines say why it ended.
+            Check the end of the node's log. The default quorum tolerates one missing node. If it cannot be restarted,
+            start a node with an empty disk; the partitions move after KAI_REPLACE_AFTER.
       - alert: KaiNobodyReady
-        # Load balancers send nobody to them, so that no command fails that could be counted.
+        # Load balancers send no traffic to unready nodes, so the error budget alerts stay silent.
         expr: max by (job) (kai_ready) == 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.job }}: all nodes run, and none is ready'
+          summary: '{{ $labels.job }}: nodes are running, but none is ready'
           runbook: >-
-            GET /readyz on their admin ports says why. New nodes in the place of a cluster that is lost with its disks wait for kai backup seal --lost; those of a new one for KAI_BOOTSTRAP_EXPECT to be there.
+            GET /readyz on the admin port lists the reasons. Nodes that replace a lost cluster wait for kai backup seal
+            --lost. Nodes of a new cluster wait until KAI_BOOTSTRAP_EXPECT of them are running.
       - alert: KaiNotReady
         expr: kai_ready == 0
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} has not been ready for a quarter of an hour'
-          runbook: GET /readyz on its admin port says why, one reason a line, and what would help.
+          summary: '{{ $labels.instance }} has not been ready for 15 minutes'
+          runbook: >-
+            GET /readyz on its admin port lists the reasons and their fixes.
       - alert: KaiPartitionsUnreachable
         expr: max by (job) (kai_unreachable_partitions) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.job }}: {{ $value }} partitions have no quorum, as one of the nodes sees it'
+          summary: '{{ $labels.job }}: at least one node cannot reach a quorum for {{ $value }} partitions'
           runbook: >-
-            Their keys are answered unavailable; nothing is lost. kai status through several nodes: do they see different ones dead? Then the network is cut. Else bring nodes back: two of three replicas are enough.
+            The keys are unavailable, but no data is lost. Run kai status against several nodes. If they disagree about
+            which nodes are dead, repair the network. Otherwise restart the missing nodes.
       - alert: KaiPartitionsLost
-        # A node that is cut off takes those behind the cut for gone, too. It counts only if it sees all that Prometheus does.
+        # An isolated node also reports losses. Count only nodes that see as many nodes as Prometheus does.
         expr: max by (job) (kai_lost_partitions > 0 and on (job, instance) (sum by (job, instance) (kai_nodes{state!="dead"}) >= on (job) group_left count by (job) (kai_node_info)))
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.job }}: {{ $value }} partitions have lost too many nodes for good'
+          summary: '{{ $labels.job }}: {{ $value }} partitions have permanently lost their quorum'
           runbook: >-
-            Start the nodes that are gone if their disks can still be read: then nothing is lost. Only if they cannot: kai recover, which says what may be lost, and then kai backup restore of a snapshot from before, by its name. Do not confirm it in a hurry.
+            If the disks of the missing nodes are readable, restart those nodes, which loses no data. Otherwise run kai
+            recover and read what may be lost before you confirm. Then run kai backup restore with the name of a
+            snapshot from before the failure.
+      - alert: KaiQuorumInSingleZone
+        expr: max by (job) (kai_single_zone_quorum_partitions) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.job }}: the quorum of {{ $value }} partitions depends on a single zone'
+          runbook: >-
+            An outage of that zone would make their keys unavailable. This is common after nodes were replaced during a
+            zone outage. Check the zones in kai status and start nodes in the missing zone; replicas move there
+            automatically.
       - alert: KaiUnderReplicated
         expr: max by (job) (kai_under_replicated_partitions) > 0
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.job }}: {{ $value }} partitions have had fewer replicas than they should for half an hour'
-          runbook: kai ring plan says what is to move, and why it does not. Are there N nodes in enough zones? Is a node draining that nobody can take over from?
+          summary: '{{ $labels.job }}: {{ $value }} partitions have been under-replicated for 30 minutes'
+          runbook: >-
+            kai ring plan shows the pending moves and what blocks them. Check that N nodes run in enough zones, and that
+            any draining node has a replacement.
       - alert: KaiMovesStandStill
         expr: min by (job) (min_over_time(kai_moving_partitions[30m])) > 0 and sum by (job) (increase(kai_transfer_bytes_total[30m]) + increase(kai_transfer_loaded_bytes_total[30m]) + increase(kai_transfer_moves_ended_total[30m])) == 0
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.job }}: partitions are to move, and nothing has for half an hour'
+          summary: '{{ $labels.job }}: partition moves have made no progress for 30 minutes'
           runbook: >-
-            kai ring says which nodes are dead or full, and to which ones replicas have yet to come (IN). A member that is down holds up its moves until it is back, or replaced. If all are alive, the logs
-            name the node that the others wait for.
+            kai ring shows dead and full nodes, and which nodes await replicas (IN). A node that is down blocks its
+            moves until it returns or is replaced. If all nodes are up, the logs name the one that the others wait for.
       - alert: KaiPeerLinkDown
         expr: kai_peer_up == 0
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} does not reach node {{ $labels.peer }}'
-          runbook: If that node runs, port 11212 is closed between the two, or one of them refuses the other; the logs of both say which, once a minute.
+          summary: '{{ $labels.instance }} cannot reach node {{ $labels.peer }}'
+          runbook: >-
+            If that node is running, either port 11212 is blocked between the two or one rejects the other. Both log the
+            reason.
       - alert: KaiNodesRefused
         expr: increase(kai_refused_nodes_total[15m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} refuses a node that wants to join'
-          runbook: It is of another cluster, or has other settings for the cluster. The logs of both say which, with both values.
+          summary: '{{ $labels.instance }} rejected a joining node'
+          runbook: >-
+            The node belongs to another cluster or has different cluster-wide settings. Both nodes log the conflicting
+            values.
       - alert: KaiClocksDiffer
         expr: increase(kai_replica_clock_rejects_total[15m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} refuses ballots that are too far ahead of its clock'
-          runbook: A clock is wrong by seconds, here or elsewhere. Look at chrony or ntpd on all nodes; a node whose clock is wrong is refused, and does no other harm.
+          summary: '{{ $labels.instance }} is rejecting ballots that are too far ahead of its clock'
+          runbook: >-
+            The clock of this or another node is off by seconds. Check chrony or ntpd on all nodes. Consistency is not
+            affected.
       - alert: KaiVersionsMixed
         expr: count by (job) (count by (job, version) (kai_node_info)) > 1
         for: 1d
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.job }} has run {{ $value }} versions for a day'
-          runbook: An upgrade has not ended. Nodes of different builds work together, but beside some older ones nothing moves or repairs itself.
+          summary: '{{ $labels.job }} has been running {{ $value }} versions for a day'
+          runbook: >-
+            Finish the rolling upgrade. Different versions interoperate, but some older ones block rebalancing and
+            repair.
 
   - name: kai-replicas
     rules:
@@ -152,31 +193,37 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} has {{ $value }} hints that nobody takes'
-          runbook: A node that missed writes is away, or does not answer. Whatever hints are dropped, comparisons find; bring the node back, or end it for good, so that others replace it.
+          summary: '{{ $labels.instance }} cannot deliver {{ $value }} hints'
+          runbook: >-
+            A node that missed writes is down or unresponsive. Restart it, or remove it so that it is replaced.
+            Background repair covers any hints that are dropped.
       - alert: KaiReplicasDiverge
-        # A write is not durable everywhere at the same moment: a hundredth of a second's writes is more than differs for that reason alone.
+        # In-flight writes make replicas differ briefly. Allow for 10 ms of writes.
         expr: min_over_time(kai_diverged_leaves[15m]) > 0.01 * rate(kai_replica_accepts_total[15m])
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} has differed from other replicas in every pass of half an hour'
+          summary: '{{ $labels.instance }} has differed from other replicas in every repair pass for 30 minutes'
           runbook: >-
-            Under load a few leaves differ for the moment of a write, but not so many. kai_repair_failed_total and the log at level debug say which comparison fails. Reads are right all the same: they ask a quorum.
+            More data differs than in-flight writes explain. Check kai_repair_failed_total and the debug log for the
+            failing comparison. Reads remain correct because they use a quorum.
       - alert: KaiRepairMisses
         expr: min_over_time(kai_repair_missed[15m]) > 0
         for: 45m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} has not been able to compare some partitions for an hour'
-          runbook: A member of those partitions is away. Until it is back, or replaced, they live with fewer replicas.
+          summary: '{{ $labels.instance }} has been unable to compare some partitions for an hour'
+          runbook: >-
+            A replica of those partitions is down. They have less redundancy until you restart or replace it.
       - alert: KaiReadsDisagree
         expr: kai:unreconciled_gets:ratio_rate10m > 0.05
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.job }}: {{ $value | humanizePercentage }} of gets found replicas that differ'
-          runbook: A replica is behind, or keys are written so often that reads meet writes. The first shows in diverged leaves and hints; the second is costs, not danger.
+          summary: '{{ $labels.job }}: {{ $value | humanizePercentage }} of gets found differing replicas'
+          runbook: >-
+            Check diverged leaves and hints for a lagging replica. Otherwise reads overlap writes to hot keys, which
+            adds latency but is safe.
 
   - name: kai-disks
     rules:
@@ -184,59 +231,71 @@ groups:
         expr: kai_store_failed == 1
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }}: the disk failed, and this node does not vote any more"
-          runbook: Its acknowledgements stand; it gives none any more. Replace the node with an empty one. Do not restart it on that disk before you know that the disk is sound.
+          summary: '{{ $labels.instance }} has a failed disk and no longer takes part in quorums'
+          runbook: >-
+            Replace the node with one that has an empty disk. Its earlier acknowledgements remain valid. Do not restart
+            it on the same disk until you have checked that disk.
       - alert: KaiRecordsCorrupt
         expr: increase(kai_store_corrupt_total[1h]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} read records that fail their checksum'
+          summary: '{{ $labels.instance }} read records with invalid checksums'
           runbook: >-
-            They are never served: the other replicas answer for them. But until their keys are written again, or the node restarts, they are one replica short. Memory or disk of that machine is going: replace the node by an empty one.
+            Other replicas serve these keys, which lack one replica until they are rewritten or the node restarts. The
+            machine's memory or disk is probably failing. Replace the node with one that has an empty disk.
       - alert: KaiDiskNearlyFull
         expr: kai_disk_free_bytes / kai_disk_size_bytes < 0.15
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: '{{ $labels.instance }}: {{ $value | humanizePercentage }} of the disk is free'
-          runbook: Add nodes, and their share moves away; or larger disks. When it is full, writes are refused as not applied, and reads go on.
+          runbook: >-
+            Add nodes or enlarge the disk. A full node refuses writes and continues to serve reads.
       - alert: KaiDiskFillsUp
         expr: kai_disk_free_bytes / kai_disk_size_bytes < 0.4 and predict_linear(kai_disk_free_bytes[6h], 4 * 3600) < 0
         for: 30m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }}: the disk is full in four hours if this goes on'
-          runbook: What grows? kai_store_log_bytes_total by node; a load, a restore, or partitions that move here. Add nodes now.
+          summary: '{{ $labels.instance }}: the disk will be full within four hours at the current rate'
+          runbook: >-
+            Add nodes now. Compare kai_store_log_bytes_total across nodes, and look for a bulk load, a restore or
+            incoming partitions.
       - alert: KaiDiskFull
         expr: kai_store_full == 1
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }} refuses writes, for its disk is full'
+          summary: '{{ $labels.instance }} is refusing writes because its disk is full'
           runbook: >-
-            Add nodes, and their share moves away, or make the volume larger; it takes writes again by itself. The other replicas go on as long as they have room. Where none has,
-            clients may still delete, which makes room KAI_PURGE_AFTER later; with KAI_BACKUP_URL only once a snapshot was taken since: kai backup create.
+            Add nodes or enlarge the volume; writes then resume automatically. Other replicas accept writes while they
+            have space. Deletes still work and free space after KAI_PURGE_AFTER. With KAI_BACKUP_URL they also need a
+            later snapshot, so run kai backup create.
       - alert: KaiDiskSlow
         expr: rate(kai_store_sync_seconds_total[5m]) / rate(kai_store_syncs_total[5m]) > 0.1
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} waits {{ $value | humanizeDuration }} for its disk, each time'
-          runbook: A volume without credits, a neighbour, or a disk that is going. One slow replica costs little, for quorums go without it; two cost every write.
+          summary: '{{ $labels.instance }}: a disk sync takes {{ $value | humanizeDuration }} on average'
+          runbook: >-
+            Check for exhausted burst credits, a noisy neighbor or a failing disk. Quorums bypass one slow replica, but
+            two delay every write.
       - alert: KaiDiskHangs
         expr: kai_store_waiting_seconds > 10
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }} has waited {{ $value | humanizeDuration }} for its disk, in vain'
+          summary: '{{ $labels.instance }} has been waiting {{ $value | humanizeDuration }} for its disk'
           runbook: >-
-            It acknowledges no writes; quorums go on without it, as if it were down, but nobody replaces it. If the volume does not come back, end the node: its share moves after KAI_REPLACE_AFTER.
+            The node acknowledges no writes, but is not replaced while it runs. If the volume does not recover, stop the
+            node; its partitions move after KAI_REPLACE_AFTER.
       - alert: KaiCompactionBehind
         expr: max by (job, instance) (kai_store_level_score) > 3
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} has a table level {{ $value | humanize }} times as full as it should be'
-          runbook: More is written than this disk can sort. Reads slow down first, then writes (kai_store_stalls_total). Add nodes, or a faster disk; after a load it passes by itself.
+          summary: '{{ $labels.instance }} has a storage level at {{ $value | humanize }} times its target size'
+          runbook: >-
+            Writes outpace compaction. Reads slow down first, then writes (kai_store_stalls_total). Add nodes or use a
+            faster disk. After a bulk load, compaction catches up by itself.
 
   - name: kai-telemetry
     rules:
@@ -245,8 +304,10 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: 'a collector did not take {{ $value | humanize }} spans of {{ $labels.instance }}'
-          runbook: The node's log says why ("telemetry"). OTEL_EXPORTER_OTLP_ENDPOINT and its protocol, the collector's own log. Clients notice nothing, and kai trace works without it.
+          summary: '{{ $labels.instance }} failed to export {{ $value | humanize }} spans'
+          runbook: >-
+            Search the node's log for "telemetry". Check OTEL_EXPORTER_OTLP_ENDPOINT, its protocol and the collector's
+            log. Clients and kai trace are not affected.
 
   - name: kai-backups
     rules:
@@ -257,19 +318,22 @@ groups:
         annotations:
           summary: '{{ $labels.job }}: the newest complete snapshot is {{ $value | humanizeDuration }} old'
           runbook: >-
-            kai status shows the last error of the node that it asks: ask all. kai backup list shows what is in the bucket. Mostly it is the role's permission, or KAI_BACKUP_KEY that differs between nodes. A
-            snapshot that is under way there has not failed: with much to upload it may take six hours while clients feel it. Tombstones are not purged meanwhile, so that disks grow.
+            Run kai status against each node for its last backup error, and kai backup list for the bucket's contents.
+            Common causes are missing permissions and a KAI_BACKUP_KEY that differs between nodes. A large snapshot can
+            take six hours when client load throttles it. Disks grow meanwhile, because tombstones are not purged.
       - alert: KaiBackupMissing
         expr: max by (job) (kai_backup_interval_seconds) unless min by (job) (kai_backup_age_seconds)
         for: 3h
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.job }} is to take snapshots, and there is none'
-          runbook: As KaiBackupTooOld. The first snapshot has everything to upload.
+          summary: '{{ $labels.job }} has backups enabled but no snapshot'
+          runbook: >-
+            Follow KaiBackupTooOld. The first snapshot takes longest because it uploads all data.
       - alert: KaiBackupFails
         expr: increase(kai_backup_failures_total[1h]) > 3 and increase(kai_backup_failures_total[20m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }}: attempts for snapshots fail'
+          summary: '{{ $labels.instance }}: snapshot attempts are failing'
           runbook: >-
-            kai status through this node shows the last error. If it is that old snapshots are not removed, the bucket grows. Other nodes step in for all else; if all fail, KaiBackupTooOld follows.
+            Run kai status against this node for the last error. If pruning fails, the bucket grows. Other nodes take
+            over the remaining work; if all fail, KaiBackupTooOld follows.

@@ -18,8 +18,10 @@ tests:
             exp_annotations:
               summary: 'kai: 2% of commands failed in the last hour'
               runbook: >-
-                At this rate the month's budget of errors is gone in two days. kai status: are partitions unreachable, nodes dead, disks failed? The Quorum dashboard: which outcome, through which
-                node? unavailable is certainly not applied, unknown may be. If all goes through one node, stop it: load balancers leave it out at once, and it hands over first. After kai drain alone it goes on serving clients.
+                At this rate the monthly error budget lasts two days. Run kai status and look for unreachable
+                partitions, dead nodes and failed disks. The Quorum dashboard shows failures by outcome and node;
+                "unavailable" commands were not applied, and "unknown" ones may have been. If one node causes all
+                failures, stop it. A node that is only drained continues to serve clients.
       - {eval_time: 2h10m, alertname: KaiErrorBudgetBurnsFast, exp_alerts: []} # it is over, although the hour was bad
     promql_expr_test:
       - expr: round(1e6 * kai:command_errors:ratio_rate5m{job="calm"})
@@ -39,7 +41,8 @@ tests:
             exp_annotations:
               summary: 'kai: 1% of commands failed in the last six hours'
               runbook: >-
-                At this rate the month's budget is gone in five days. As KaiErrorBudgetBurnsFast; look also for what comes back: restarts, kai_peer_connects_total, long waits for the disk.
+                At this rate the monthly error budget lasts five days. Follow KaiErrorBudgetBurnsFast, and look for
+                recurring restarts, reconnects (kai_peer_connects_total) and disk stalls.
   - name: hints wait for a node that is away; another node's are taken
     interval: 1m
     input_series:
@@ -54,8 +57,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kai, instance: a}
             exp_annotations:
-              summary: a has 40 hints that nobody takes
-              runbook: A node that missed writes is away, or does not answer. Whatever hints are dropped, comparisons find; bring the node back, or end it for good, so that others replace it.
+              summary: 'a cannot deliver 40 hints'
+              runbook: >-
+                A node that missed writes is down or unresponsive. Restart it, or remove it so that it is replaced.
+                Background repair covers any hints that are dropped.
   - name: a replica differs in every pass; another in some
     interval: 1m
     input_series:
@@ -72,9 +77,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kai, instance: a}
             exp_annotations:
-              summary: a has differed from other replicas in every pass of half an hour
+              summary: 'a has differed from other replicas in every repair pass for 30 minutes'
               runbook: >-
-                Under load a few leaves differ for the moment of a write, but not so many. kai_repair_failed_total and the log at level debug say which comparison fails. Reads are right all the same: they ask a quorum.
+                More data differs than in-flight writes explain. Check kai_repair_failed_total and the debug log for the
+                failing comparison. Reads remain correct because they use a quorum.
   - name: snapshots stop
     interval: 1m
     input_series:
@@ -91,16 +97,19 @@ tests:
             exp_annotations:
               summary: 'kai: the newest complete snapshot is 3h 30m 0s old'
               runbook: >-
-                kai status shows the last error of the node that it asks: ask all. kai backup list shows what is in the bucket. Mostly it is the role's permission, or KAI_BACKUP_KEY that differs between nodes. A
-                snapshot that is under way there has not failed: with much to upload it may take six hours while clients feel it. Tombstones are not purged meanwhile, so that disks grow.
+                Run kai status against each node for its last backup error, and kai backup list for the bucket's
+                contents. Common causes are missing permissions and a KAI_BACKUP_KEY that differs between nodes. A large
+                snapshot can take six hours when client load throttles it. Disks grow meanwhile, because tombstones are
+                not purged.
       - {eval_time: 2h, alertname: KaiBackupMissing, exp_alerts: []}
       - eval_time: 4h
         alertname: KaiBackupMissing
         exp_alerts:
           - exp_labels: {severity: page, job: new}
             exp_annotations:
-              summary: new is to take snapshots, and there is none
-              runbook: As KaiBackupTooOld. The first snapshot has everything to upload.
+              summary: 'new has backups enabled but no snapshot'
+              runbook: >-
+                Follow KaiBackupTooOld. The first snapshot takes longest because it uploads all data.
   - name: a bucket is away for half an hour
     interval: 1m
     input_series:
@@ -111,9 +120,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: kai, instance: a}
             exp_annotations:
-              summary: 'a: attempts for snapshots fail'
+              summary: 'a: snapshot attempts are failing'
               runbook: >-
-                kai status through this node shows the last error. If it is that old snapshots are not removed, the bucket grows. Other nodes step in for all else; if all fail, KaiBackupTooOld follows.
+                Run kai status against this node for the last error. If pruning fails, the bucket grows. Other nodes
+                take over the remaining work; if all fail, KaiBackupTooOld follows.
       - {eval_time: 65m, alertname: KaiBackupFails, exp_alerts: []}
   - name: disks fill up
     interval: 1m
@@ -130,15 +140,18 @@ tests:
           - exp_labels: {severity: ticket, job: kai, instance: a}
             exp_annotations:
               summary: 'a: 14% of the disk is free'
-              runbook: Add nodes, and their share moves away; or larger disks. When it is full, writes are refused as not applied, and reads go on.
+              runbook: >-
+                Add nodes or enlarge the disk. A full node refuses writes and continues to serve reads.
       - {eval_time: 4h, alertname: KaiDiskFillsUp, exp_alerts: []}
       - eval_time: 6h20m
         alertname: KaiDiskFillsUp
         exp_alerts:
           - exp_labels: {severity: page, job: kai, instance: b}
             exp_annotations:
-              summary: 'b: the disk is full in four hours if this goes on'
-              runbook: What grows? kai_store_log_bytes_total by node; a load, a restore, or partitions that move here. Add nodes now.
+              summary: 'b: the disk will be full within four hours at the current rate'
+              runbook: >-
+                Add nodes now. Compare kai_store_log_bytes_total across nodes, and look for a bulk load, a restore or
+                incoming partitions.
   - name: a disk hangs, so that no sync ends; another one is slow for a moment
     interval: 1m
     input_series:
@@ -153,9 +166,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kai, instance: a}
             exp_annotations:
-              summary: a has waited 2m 40s for its disk, in vain
+              summary: 'a has been waiting 2m 40s for its disk'
               runbook: >-
-                It acknowledges no writes; quorums go on without it, as if it were down, but nobody replaces it. If the volume does not come back, end the node: its share moves after KAI_REPLACE_AFTER.
+                The node acknowledges no writes, but is not replaced while it runs. If the volume does not recover, stop
+                the node; its partitions move after KAI_REPLACE_AFTER.
   - name: a node is down, whatever the job is called; so is something else
     interval: 1m
     input_series:
@@ -168,9 +182,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: sessions, instance: a}
             exp_annotations:
-              summary: a cannot be scraped
+              summary: 'a cannot be scraped'
               runbook: >-
-                One node of N may be away without harm. If it does not come back, what it held moves to others after KAI_REPLACE_AFTER: start an empty one in its place. Its log's last lines say why it ended.
+                Check the end of the node's log. The default quorum tolerates one missing node. If it cannot be
+                restarted, start a node with an empty disk; the partitions move after KAI_REPLACE_AFTER.
   - name: all nodes of a cluster are down, which leaves nobody to tell of commands that fail; one of another
     interval: 1m
     input_series:
@@ -188,8 +203,9 @@ tests:
             exp_annotations:
               summary: 'kai: no node can be scraped'
               runbook: >-
-                Nobody is left to count what fails, so no other alert pages. The last lines of the nodes' logs say why they ended. Start them on their disks: nothing is lost then. If the disks
-                are lost, too: kai backup seal --lost. If clients are served all the same, only Prometheus is cut off. If the cluster was ended on purpose, silence this for a day.
+                Check the end of each node's log, then restart the nodes on their disks, which loses no data. If the
+                disks are lost, run kai backup seal --lost. If clients are still served, check the network between
+                Prometheus and the nodes. If the cluster was shut down on purpose, silence this alert for a day.
   - name: all instances of a group are gone, and with them Prometheus' targets
     interval: 1m
     input_series:
@@ -204,8 +220,9 @@ tests:
             exp_annotations:
               summary: 'kai: no node can be scraped'
               runbook: >-
-                Nobody is left to count what fails, so no other alert pages. The last lines of the nodes' logs say why they ended. Start them on their disks: nothing is lost then. If the disks
-                are lost, too: kai backup seal --lost. If clients are served all the same, only Prometheus is cut off. If the cluster was ended on purpose, silence this for a day.
+                Check the end of each node's log, then restart the nodes on their disks, which loses no data. If the
+                disks are lost, run kai backup seal --lost. If clients are still served, check the network between
+                Prometheus and the nodes. If the cluster was shut down on purpose, silence this alert for a day.
   - name: new nodes wait in the place of lost ones; another cluster has one that is not ready
     interval: 1m
     input_series:
@@ -220,9 +237,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kai}
             exp_annotations:
-              summary: 'kai: all nodes run, and none is ready'
+              summary: 'kai: nodes are running, but none is ready'
               runbook: >-
-                GET /readyz on their admin ports says why. New nodes in the place of a cluster that is lost with its disks wait for kai backup seal --lost; those of a new one for KAI_BOOTSTRAP_EXPECT to be there.
+                GET /readyz on the admin port lists the reasons. Nodes that replace a lost cluster wait for kai backup
+                seal --lost. Nodes of a new cluster wait until KAI_BOOTSTRAP_EXPECT of them are running.
   - name: partitions without a quorum
     interval: 1m
     input_series:
@@ -235,9 +253,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: kai}
             exp_annotations:
-              summary: 'kai: 12 partitions have no quorum, as one of the nodes sees it'
+              summary: 'kai: at least one node cannot reach a quorum for 12 partitions'
               runbook: >-
-                Their keys are answered unavailable; nothing is lost. kai status through several nodes: do they see different ones dead? Then the network is cut. Else bring nodes back: two of three replicas are enough.
+                The keys are unavailable, but no data is lost. Run kai status against several nodes. If they disagree
+                about which nodes are dead, repair the network. Otherwise restart the missing nodes.
   - name: partitions that are lost for good; and a node that is cut off, and takes the others for gone
     interval: 1m
     input_series:
@@ -260,6 +279,44 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: lost}
             exp_annotations:
-              summary: 'lost: 1024 partitions have lost too many nodes for good'
+              summary: 'lost: 1024 partitions have permanently lost their quorum'
               runbook: >-
-                Start the nodes that are gone if their disks can still be read: then nothing is lost. Only if they cannot: kai recover, which says what may be lost, and then kai backup restore of a snapshot from before, by its name. Do not confirm it in a hurry.
+                If the disks of the missing nodes are readable, restart those nodes, which loses no data. Otherwise run
+                kai recover and read what may be lost before you confirm. Then run kai backup restore with the name of a
+                snapshot from before the failure.
+  - name: a quorum stays in one zone; another cluster rebalances in time
+    interval: 1m
+    input_series:
+      - {series: 'kai_single_zone_quorum_partitions{job="kai",instance="a"}', values: '0x5 64x50 0x10'}
+      - {series: 'kai_single_zone_quorum_partitions{job="kai",instance="b"}', values: '0x5 60x50 0x10'}
+      - {series: 'kai_single_zone_quorum_partitions{job="brief",instance="c"}', values: '0x25 64x20 0x20'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: KaiQuorumInSingleZone, exp_alerts: []}
+      - eval_time: 40m
+        alertname: KaiQuorumInSingleZone
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kai}
+            exp_annotations:
+              summary: 'kai: the quorum of 64 partitions depends on a single zone'
+              runbook: >-
+                An outage of that zone would make their keys unavailable. This is common after nodes were replaced
+                during a zone outage. Check the zones in kai status and start nodes in the missing zone; replicas move
+                there automatically.
+      - {eval_time: 60m, alertname: KaiQuorumInSingleZone, exp_alerts: []}
+  - name: a single refusal alerts with its cause; old refusals and restarts do not
+    interval: 1m
+    input_series:
+      - {series: 'kai_refusals_total{job="kai",instance="a",cause="too_large"}', values: '0x10 1x40'}
+      - {series: 'kai_refusals_total{job="kai",instance="b",cause="flush_disabled"}', values: '7x10 0x40'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: KaiRequestsRefused, exp_alerts: []}
+      - eval_time: 15m
+        alertname: KaiRequestsRefused
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kai, cause: too_large}
+            exp_annotations:
+              summary: 'kai: client requests are being refused (too_large)'
+              runbook: >-
+                Clients that use noreply or ignore errors do not notice that these requests had no effect. kai status
+                shows the counts by cause, and the node's log names the setting or client change that fixes each.
+      - {eval_time: 30m, alertname: KaiRequestsRefused, exp_alerts: []}
