@@ -56,7 +56,7 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 	rm -rf bin run
 
 ##@ Test
-.PHONY: test race lint compat sim fuzz servers e2e soak containers kubernetes infra check-full
+.PHONY: test race lint compat sim fuzz servers e2e soak containers kubernetes infra packages check-full
 
 test: ## Run go vet and the unit tests, including the simulator's mutants
 	go vet -tags mutants ./...
@@ -103,8 +103,11 @@ kubernetes: ## Test the manifests and IMAGE on a temporary Kubernetes cluster (n
 	  ../../.dev/kubernetes ../../bin/e2e.test -test.run '^TestKubernetes$$' -test.v -test.timeout 30m
 
 infra: ## Check the Terraform modules and Kubernetes manifests
-	KAI_INFRA=1 go test ./terraform -v -count=1 -timeout 30m
+	KAI_INFRA=1 terraform/with-tools go test ./terraform -v -count=1 -parallel 6 -timeout 30m
 	go test -C terraform/kubernetes/check -v -count=1 ./...
+
+packages: ## Install from the .deb, the archive and a git clone, and serve a request from each (Linux)
+	KAI_PACKAGES=1 go test ./node/internal/packaging -v -count=1 -timeout 30m
 
 check-full: ## Run the slow checks that .ci/run leaves out
 	@.ci/full
@@ -142,7 +145,28 @@ study: ## Measure scaling to 1,000 nodes and update node/study.csv and node/stud
 	bin/kaistudy -figures node/study.csv -gossip bin/gossip.csv -plot node/study.svg
 
 ##@ Package
-.PHONY: image image-local up-docker down-docker
+.PHONY: install dist push image image-local up-docker down-docker
+
+PREFIX          ?= /usr/local
+DIST            ?= bin/dist
+PLATFORMS       ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64
+IMAGE_PLATFORMS ?= linux/amd64,linux/arm64
+BINDIR  = $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX)/bin)
+PACKAGE = go run ./node/internal/packaging -version "$(VERSION)" -out "$(DIST)"
+
+install: build ## Install kai into PREFIX/bin (PREFIX=/usr/local)
+	mkdir -p "$(BINDIR)"
+	install -m 755 bin/kai "$(BINDIR)/kai"
+
+dist: ## Build archives, Debian packages and checksums in bin/dist (PLATFORMS=linux/amd64,...)
+	$(PACKAGE) -platforms "$(PLATFORMS)"
+
+push: ## Publish an image for amd64 and arm64 (IMAGE=REGISTRY/kai:TAG; needs docker buildx)
+	@case "$(IMAGE)" in */*) ;; *) echo "IMAGE names no registry: set IMAGE=REGISTRY/kai:TAG" >&2; exit 2;; esac
+	@docker buildx version >/dev/null 2>&1 || { echo "make push needs Docker with the buildx plugin" >&2; exit 2; }
+	$(PACKAGE) -platforms "$(IMAGE_PLATFORMS)" -binaries-only
+	docker buildx build --platform "$(IMAGE_PLATFORMS)" --build-context build="$(DIST)" \
+	  --build-arg GO_IMAGE=$(GO_IMAGE) --build-arg VERSION=$(VERSION) $(DOCKER_FLAGS) -t "$(IMAGE)" --push .
 
 image: ## Build the container image (IMAGE=kai:dev GO_IMAGE=golang:1.26)
 	docker build --build-arg GO_IMAGE=$(GO_IMAGE) --build-arg VERSION=$(VERSION) $(DOCKER_FLAGS) -t $(IMAGE) .

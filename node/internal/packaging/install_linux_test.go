@@ -189,15 +189,17 @@ func TestCompose(t *testing.T) {
 	if image == "" || exec.Command("docker", "image", "inspect", image).Run() != nil {
 		t.Skip("KAI_E2E_IMAGE does not name a local image: make image builds one")
 	}
+	tool := []string{"docker", "compose"}
 	if exec.Command("docker", "compose", "version").Run() != nil {
-		t.Skip("docker compose is not installed")
+		need(t, "docker-compose")
+		tool = []string{"docker-compose"}
 	}
 	t.Setenv("IMAGE", image)
 	t.Setenv("BIND", host)
 	t.Setenv("COMPOSE_PROJECT_NAME", fmt.Sprint("kai-test-", os.Getpid()))
 	compose := func(args ...string) {
 		t.Helper()
-		command(t, repository+"/terraform/compose", append([]string{"docker", "compose"}, args...)...)
+		command(t, repository+"/terraform/compose", append(tool, args...)...)
 	}
 	defer compose("down", "--volumes")
 	compose("up", "--wait")
