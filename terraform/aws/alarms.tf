@@ -1,4 +1,4 @@
-# What the cloud sees. What only Kai sees, such as the age of the newest snapshot, Prometheus tells.
+# CloudWatch alarms. The Prometheus rules in telemetry/alerts cover the rest, such as the age of the newest snapshot.
 
 locals {
   load_balancer = { LoadBalancer = aws_lb.kai.arn_suffix, TargetGroup = aws_lb_target_group.kai.arn_suffix }
@@ -6,7 +6,7 @@ locals {
 
 resource "aws_cloudwatch_metric_alarm" "unready" {
   alarm_name          = "${var.name}-kai-unready"
-  alarm_description   = "A node of ${var.name} is not ready for 15 minutes: GET /readyz on its admin port says why."
+  alarm_description   = "A node of ${var.name} has not been ready for 15 minutes. GET /readyz on its admin port lists the reasons."
   namespace           = "AWS/NetworkELB"
   metric_name         = "UnHealthyHostCount"
   dimensions          = local.load_balancer
@@ -23,7 +23,7 @@ resource "aws_cloudwatch_metric_alarm" "unready" {
 
 resource "aws_cloudwatch_metric_alarm" "few" {
   alarm_name          = "${var.name}-kai-few"
-  alarm_description   = "Fewer nodes of ${var.name} are ready than a record has replicas (${local.replicas}): one more loss may stop partitions."
+  alarm_description   = "Fewer than ${local.replicas} nodes of ${var.name} are ready. Another failure may make partitions unavailable."
   namespace           = "AWS/NetworkELB"
   metric_name         = "HealthyHostCount"
   dimensions          = local.load_balancer
@@ -53,7 +53,7 @@ resource "aws_cloudwatch_log_metric_filter" "unreachable" {
 
 resource "aws_cloudwatch_metric_alarm" "unreachable" {
   alarm_name          = "${var.name}-kai-unreachable"
-  alarm_description   = "Partitions of ${var.name} have no quorum: their keys are unavailable. kai status says how many, kai recover whether for good."
+  alarm_description   = "Partitions of ${var.name} have no quorum, so their keys are unavailable. Run kai status to find the missing nodes."
   namespace           = "Kai"
   metric_name         = aws_cloudwatch_log_metric_filter.unreachable.name
   statistic           = "Sum"
@@ -67,11 +67,40 @@ resource "aws_cloudwatch_metric_alarm" "unreachable" {
   tags                = var.tags
 }
 
+# Nodes repeat this warning while the loss of one zone would cost some partition its quorum.
+resource "aws_cloudwatch_log_metric_filter" "single_zone" {
+  name           = "${var.name}-kai-single-zone"
+  log_group_name = aws_cloudwatch_log_group.kai.name
+  pattern        = "\"quorum depends on a single zone\""
+
+  metric_transformation {
+    name      = "${var.name}-kai-single-zone"
+    namespace = "Kai"
+    value     = "1"
+  }
+}
+
+resource "aws_cloudwatch_metric_alarm" "single_zone" {
+  alarm_name          = "${var.name}-kai-single-zone"
+  alarm_description   = "An outage of one zone would make partitions of ${var.name} unavailable. Run kai status and add nodes in the missing zone."
+  namespace           = "Kai"
+  metric_name         = aws_cloudwatch_log_metric_filter.single_zone.name
+  statistic           = "Sum"
+  period              = 600
+  evaluation_periods  = 3
+  comparison_operator = "GreaterThanThreshold"
+  threshold           = 0
+  treat_missing_data  = "notBreaching"
+  alarm_actions       = var.alarm_topic_arns
+  ok_actions          = var.alarm_topic_arns
+  tags                = var.tags
+}
+
 resource "aws_cloudwatch_metric_alarm" "cpu" {
   for_each = local.groups
 
   alarm_name          = "${local.group_names[each.key]}-cpu"
-  alarm_description   = "Nodes of ${local.group_names[each.key]} are busy: add some."
+  alarm_description   = "Nodes of ${local.group_names[each.key]} have high CPU utilization. Add nodes."
   namespace           = "AWS/EC2"
   metric_name         = "CPUUtilization"
   dimensions          = { AutoScalingGroupName = aws_autoscaling_group.node[each.key].name }
@@ -83,5 +112,33 @@ resource "aws_cloudwatch_metric_alarm" "cpu" {
   treat_missing_data  = "notBreaching"
   alarm_actions       = var.alarm_topic_arns
   ok_actions          = var.alarm_topic_arns
+  tags                = var.tags
+}
+
+# Prometheus cannot report this, because the node logs it as it exits.
+resource "aws_cloudwatch_log_metric_filter" "final_snapshot" {
+  name           = "${var.name}-kai-final-snapshot"
+  log_group_name = aws_cloudwatch_log_group.kai.name
+  pattern        = "\"stopping without a final snapshot\""
+
+  metric_transformation {
+    name      = "${var.name}-kai-final-snapshot"
+    namespace = "Kai"
+    value     = "1"
+  }
+}
+
+resource "aws_cloudwatch_metric_alarm" "final_snapshot" {
+  alarm_name          = "${var.name}-kai-final-snapshot"
+  alarm_description   = "A node of ${var.name} stopped with writes that are in no snapshot. Keep its data volume and read its log."
+  namespace           = "Kai"
+  metric_name         = aws_cloudwatch_log_metric_filter.final_snapshot.name
+  statistic           = "Sum"
+  period              = 300
+  evaluation_periods  = 1
+  comparison_operator = "GreaterThanThreshold"
+  threshold           = 0
+  treat_missing_data  = "notBreaching"
+  alarm_actions       = var.alarm_topic_arns
   tags                = var.tags
 }

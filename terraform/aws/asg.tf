@@ -74,13 +74,15 @@ resource "aws_launch_template" "node" {
     content {
       device_name = "/dev/sdf"
       ebs {
-        volume_type           = "gp3"
-        volume_size           = block_device_mappings.value.size
-        iops                  = block_device_mappings.value.iops
-        throughput            = block_device_mappings.value.throughput
-        encrypted             = true
-        kms_key_id            = var.ebs_kms_key_arn
-        delete_on_termination = true
+        volume_type = "gp3"
+        volume_size = block_device_mappings.value.size
+        iops        = block_device_mappings.value.iops
+        throughput  = block_device_mappings.value.throughput
+        encrypted   = true
+        kms_key_id  = var.ebs_kms_key_arn
+
+        # The group terminates any instance that stops. Spot instances never hold a quorum and are replaced often.
+        delete_on_termination = each.value.spot || !block_device_mappings.value.retain
       }
     }
   }
@@ -91,7 +93,8 @@ resource "aws_launch_template" "node" {
 
   user_data = base64encode(templatefile("${path.module}/user-data.sh.tftpl", {
     image        = var.image
-    registry     = var.ecr_repository_arn == null ? "" : split("/", var.image)[0]
+    registry     = local.ecr_repository_arn == null ? "" : split("/", var.image)[0]
+    ecr_region   = try(local.ecr.region, local.region)
     environment  = { for k, v in local.environment[each.key] : k => v if v != null } # an earlier release does not start with a name that it does not know
     secrets      = var.secrets
     data_device  = var.data_volume == null ? "" : "/dev/sdf"
@@ -131,9 +134,15 @@ resource "aws_autoscaling_group" "node" {
   default_instance_warmup   = 0 # the launching hook ends when the node has taken its share
   wait_for_capacity_timeout = "0"
 
-  # Balancing moves whole nodes for the sake of one that is missing in a zone.
-  suspended_processes = ["AZRebalance"]
+  # AZRebalance must run: after a zone outage, it moves the replacement nodes back so that no zone keeps a quorum.
+  suspended_processes = []
   capacity_rebalance  = each.value.spot
+
+  # Launch a replacement and wait for it before terminating an instance.
+  instance_maintenance_policy {
+    min_healthy_percentage = 100
+    max_healthy_percentage = 110
+  }
 
   termination_policies    = ["OldestLaunchTemplate", "OldestInstance"]
   enabled_metrics         = ["GroupDesiredCapacity", "GroupInServiceInstances", "GroupPendingInstances", "GroupTerminatingInstances"]
@@ -192,9 +201,9 @@ resource "aws_autoscaling_group" "node" {
     }
   }
 
-  # Told to end all at once, some nodes wait for others to hand over to, until their time is over.
+  # A node that holds the last replicas may keep its hook alive for 100 heartbeat timeouts, or 200 minutes.
   timeouts {
-    delete = "${ceil(var.drain_timeout / 60) + 15}m"
+    delete = "215m"
   }
 
   lifecycle {
@@ -202,8 +211,10 @@ resource "aws_autoscaling_group" "node" {
     ignore_changes = [desired_capacity, initial_lifecycle_hook]
   }
 
+  # Nodes need these from their first start until their final snapshot.
   depends_on = [
     aws_iam_role_policy.node,
+    aws_vpc_endpoint.s3,
     aws_vpc_security_group_egress_rule.apis,
     aws_vpc_security_group_egress_rule.node,
     aws_vpc_security_group_ingress_rule.node,
@@ -226,41 +237,4 @@ resource "aws_autoscaling_policy" "cpu" {
       predefined_metric_type = "ASGAverageCPUUtilization"
     }
   }
-}
-
-# What terraform destroy comes to first, and no further. The load balancer and the bucket refuse by themselves, but by then all nodes would be gone, with their disks.
-resource "terraform_data" "protection" {
-  input = var.deletion_protection
-
-  provisioner "local-exec" {
-    when    = destroy
-    command = self.input ? "echo deletion_protection is on. Set it to false and apply that first. && exit 1" : "exit 0"
-  }
-
-  # The provider replaces a load balancer that is to be in fewer subnets, and the listener would go before the load balancer refuses to.
-  lifecycle {
-    replace_triggered_by = [aws_lb.kai.id]
-  }
-
-  # All that nothing else depends on.
-  depends_on = [
-    aws_autoscaling_group.node,
-    aws_autoscaling_policy.cpu,
-    aws_cloudwatch_metric_alarm.cpu,
-    aws_cloudwatch_metric_alarm.few,
-    aws_cloudwatch_metric_alarm.unreachable,
-    aws_cloudwatch_metric_alarm.unready,
-    aws_iam_role_policy_attachment.ssm,
-    aws_kms_alias.snapshots,
-    aws_lb_listener.clients,
-    aws_route53_record.kai,
-    aws_s3_bucket_lifecycle_configuration.snapshots,
-    aws_s3_bucket_ownership_controls.snapshots,
-    aws_s3_bucket_policy.snapshots,
-    aws_vpc_endpoint.s3,
-    aws_vpc_security_group_egress_rule.lb,
-    aws_vpc_security_group_ingress_rule.admin,
-    aws_vpc_security_group_ingress_rule.clients,
-    aws_vpc_security_group_ingress_rule.lb,
-  ]
 }

@@ -1,6 +1,15 @@
 # What a node may do, and nothing else. tests/iam.tftest.hcl holds each statement.
 
 locals {
+  # The name of an image in ECR identifies its repository. Both values are null for other registries.
+  ecr = try(regex(
+    "^(?P<account>[0-9]{12})\\.dkr[.-]ecr(?:-fips)?\\.(?P<region>[a-z0-9-]+)\\.(?:amazonaws\\.com(?:\\.cn)?|on\\.aws)/(?P<name>[^:@]+)",
+    var.image,
+  ), null)
+  ecr_repository_arn = var.ecr_repository_arn != null ? var.ecr_repository_arn : try(
+    "arn:${local.partition}:ecr:${local.ecr.region}:${local.ecr.account}:repository/${local.ecr.name}", null
+  )
+
   group_arns = [for g in keys(local.groups) :
   "arn:${local.partition}:autoscaling:${local.region}:*:autoScalingGroup:*:autoScalingGroupName/${local.group_names[g]}"]
 
@@ -61,13 +70,13 @@ locals {
       Resource  = "*"
       Condition = { StringEquals = { "kms:ViaService" = "secretsmanager.${local.region}.amazonaws.com" } }
     }],
-    [for arn in var.ecr_repository_arn[*] : {
+    [for arn in local.ecr_repository_arn[*] : {
       Sid      = "Registry"
       Effect   = "Allow"
       Action   = "ecr:GetAuthorizationToken"
       Resource = "*"
     }],
-    [for arn in var.ecr_repository_arn[*] : {
+    [for arn in local.ecr_repository_arn[*] : {
       Sid      = "Image"
       Effect   = "Allow"
       Action   = ["ecr:BatchGetImage", "ecr:GetDownloadUrlForLayer"]

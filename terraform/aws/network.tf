@@ -6,6 +6,17 @@ resource "aws_security_group" "lb" {
   vpc_id      = var.vpc_id
   tags        = merge(var.tags, { Name = "${var.name}-kai-lb" })
 
+  # Inline, because the sources may be unknown until apply and so cannot be for_each keys. Keys by index would rewrite
+  # the rules of other clients whenever one is removed.
+  ingress {
+    description     = "memcache clients"
+    protocol        = "tcp"
+    from_port       = local.ports.clients
+    to_port         = local.ports.clients
+    cidr_blocks     = var.client_cidrs
+    security_groups = var.client_security_group_ids
+  }
+
   lifecycle {
     create_before_destroy = true
   }
@@ -22,19 +33,12 @@ resource "aws_security_group" "node" {
   }
 }
 
-resource "aws_vpc_security_group_ingress_rule" "clients" {
-  for_each = merge(
-    { for c in var.client_cidrs : c => { cidr = c, group = null } },
-    { for g in var.client_security_group_ids : g => { cidr = null, group = g } },
-  )
-
-  security_group_id            = aws_security_group.lb.id
-  description                  = "memcache clients"
-  ip_protocol                  = "tcp"
-  from_port                    = local.ports.clients
-  to_port                      = local.ports.clients
-  cidr_ipv4                    = each.value.cidr
-  referenced_security_group_id = each.value.group
+# Earlier versions managed the client rules as separate resources. The inline rule adopts them.
+removed {
+  from = aws_vpc_security_group_ingress_rule.clients
+  lifecycle {
+    destroy = false
+  }
 }
 
 # Requests, and health checks on the admin port.
@@ -94,7 +98,7 @@ resource "aws_vpc_security_group_egress_rule" "node" {
 # EC2, autoscaling, S3, secrets, logs, the registry. Time and names come from the VPC itself, which security groups do not filter.
 resource "aws_vpc_security_group_egress_rule" "apis" {
   security_group_id = aws_security_group.node.id
-  description       = "AWS APIs and the image's registry"
+  description       = "AWS APIs and the image registry"
   ip_protocol       = "tcp"
   from_port         = 443
   to_port           = 443

@@ -1,15 +1,15 @@
 output "endpoint" {
-  description = "Where memcache clients connect: host:port."
+  description = "Address for memcache clients, as host:port."
   value       = "${var.dns == null ? aws_lb.kai.dns_name : aws_route53_record.kai[0].fqdn}:${local.ports.clients}"
 }
 
 output "tls" {
-  description = "Whether clients must speak TLS."
+  description = "Whether clients must use TLS."
   value       = var.tls_certificate_arn != null
 }
 
 output "load_balancer" {
-  description = "The load balancer: its name in DNS, the zone of that, its ARN."
+  description = "dns_name, zone_id and arn of the load balancer."
   value       = { dns_name = aws_lb.kai.dns_name, zone_id = aws_lb.kai.zone_id, arn = aws_lb.kai.arn }
 }
 
@@ -19,21 +19,21 @@ output "node_security_group_id" {
 }
 
 output "autoscaling_groups" {
-  description = "Names of the autoscaling groups, by kind."
+  description = "Names of the Auto Scaling groups, keyed by main and spot."
   value       = { for k, g in aws_autoscaling_group.node : k => g.name }
 }
 
 output "role_name" {
-  description = "Role of the instances."
+  description = "IAM role of the instances."
   value       = aws_iam_role.node.name
 }
 
 output "backup_url" {
-  description = "KAI_BACKUP_URL, for kai backup from anywhere."
+  description = "Value of KAI_BACKUP_URL, for running `kai backup` elsewhere."
   value       = local.environment["main"].KAI_BACKUP_URL
 }
 
 output "log_group" {
-  description = "Where logs go in CloudWatch."
+  description = "CloudWatch log group of the nodes."
   value       = aws_cloudwatch_log_group.kai.name
 }

@@ -1,7 +1,7 @@
 # The bucket of snapshots, unless one is named.
 
 locals {
-  creates_bucket = var.backup.bucket == null
+  creates_bucket = var.backup.create_bucket != null ? var.backup.create_bucket : var.backup.bucket == null
   bucket         = local.creates_bucket ? aws_s3_bucket.snapshots[0].bucket : var.backup.bucket
   bucket_arn     = local.creates_bucket ? aws_s3_bucket.snapshots[0].arn : "arn:${local.partition}:s3:::${var.backup.bucket}"
   bucket_key_arn = local.creates_bucket ? aws_kms_key.snapshots[0].arn : var.backup.kms_key_arn

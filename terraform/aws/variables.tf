@@ -1,23 +1,23 @@
 variable "name" {
-  description = "Name of the cluster; of its resources, too."
+  description = "Name of the cluster, and prefix of its resource names."
   type        = string
   validation {
     condition     = can(regex("^[a-z][a-z0-9-]{0,22}[a-z0-9]$", var.name))
-    error_message = "name must be 2 to 24 lower-case letters, digits and hyphens, begin with a letter and not end with a hyphen: load balancers allow no more than 32, and the module adds to it."
+    error_message = "name must be 2 to 24 lowercase letters, digits and hyphens, start with a letter, and not end with a hyphen."
   }
 }
 
 variable "image" {
-  description = "Container image of Kai, with a tag or a digest: what `make image` builds, in a registry that the instances reach."
+  description = "Container image, with a tag other than latest or a digest. `make push` publishes one."
   type        = string
   validation {
     condition     = can(regex("(:[^:/]+|@sha256:[0-9a-f]{64})$", var.image)) && !endswith(var.image, ":latest")
-    error_message = "image must name a tag other than latest, or a digest: otherwise instances of one group may run different builds."
+    error_message = "image must have a digest or a tag other than latest, so that all instances run the same build."
   }
 }
 
 variable "ecr_repository_arn" {
-  description = "ARN of the ECR repository the image is in; instances may pull from it. Null if it is elsewhere, and public."
+  description = "ECR repository that instances may pull from. By default it is derived from image."
   type        = string
   default     = null
 }
@@ -28,16 +28,16 @@ variable "vpc_id" {
 }
 
 variable "subnet_ids" {
-  description = "Private subnets, one in each zone that nodes are to be in: three for a cluster that outlives the loss of any one. They need a way to EC2's and autoscaling's API and to the registry."
+  description = "Private subnets, one per zone. Use three to survive a zone outage."
   type        = list(string)
   validation {
     condition     = length(var.subnet_ids) > 0 && length(var.subnet_ids) == length(distinct(var.subnet_ids))
-    error_message = "subnet_ids must name at least one subnet, and each once."
+    error_message = "subnet_ids must list at least one subnet, without duplicates."
   }
 }
 
 variable "size" {
-  description = "How many nodes the group on demand has: at least, at most, and now. Autoscaling may change the last."
+  description = "Number of on-demand nodes: min, max and desired. desired applies only when the group is created."
   type        = object({ min = number, max = number, desired = number })
   default     = { min = 3, max = 9, desired = 3 }
   validation {
@@ -46,32 +46,32 @@ variable "size" {
   }
   validation {
     condition     = var.size.desired == 0 || var.size.min + try(var.spot.size.min, 0) >= tonumber(split(":", var.quorum)[0])
-    error_message = "size.min, with that of spot, must be at least N of quorum (N:R:W): with fewer nodes every record has fewer replicas. A cluster that was sealed may go to 0: set min and desired to 0."
+    error_message = "size.min plus spot.size.min must be at least N of quorum (N:R:W). To scale to zero, run kai backup seal, then set min and desired to 0."
   }
 }
 
 variable "founders" {
-  description = "How many nodes found the cluster together; null for as many as are desired at creation. It counts only once, so leave it alone afterwards, or set it to what it was."
+  description = "Number of nodes that bootstrap the cluster. Defaults to the desired size at creation. Changing it replaces the instances."
   type        = number
   default     = null
   validation {
     condition     = var.founders == null ? true : var.founders >= 1 && var.founders <= var.size.max + try(var.spot.size.max, 0)
-    error_message = "founders must be from 1 to what the groups may have: else the cluster is never founded."
+    error_message = "founders must be between 1 and the maximum number of nodes, or the cluster can never bootstrap."
   }
 }
 
 variable "instance_types" {
-  description = "Instance types, all of one architecture. The first is preferred on demand; spot takes the cheapest that is not likely to be taken away soon."
+  description = "Instance types of one architecture, in order of preference. Spot instances are chosen by price and capacity."
   type        = list(string)
   default     = ["m7i.large"]
   validation {
     condition     = length(var.instance_types) > 0
-    error_message = "instance_types must name at least one."
+    error_message = "instance_types must list at least one type."
   }
 }
 
 variable "architecture" {
-  description = "Architecture of the instance types and the image: x86_64 or arm64."
+  description = "Architecture of the instance types: x86_64 or arm64."
   type        = string
   default     = "x86_64"
   validation {
@@ -81,13 +81,13 @@ variable "architecture" {
 }
 
 variable "ami_id" {
-  description = "AMI with systemd, dnf, the AWS CLI and xfsprogs; null for the newest Amazon Linux 2023 at each launch."
+  description = "AMI with systemd, dnf, the AWS CLI and xfsprogs. Defaults to the latest Amazon Linux 2023 at each launch."
   type        = string
   default     = null
 }
 
 variable "spot" {
-  description = "A second group, of spot instances, in subnets of zones that subnet_ids has none in. As replicas spread over zones, at most one of three is then on spot. Null for none."
+  description = "Optional group of spot instances: subnet_ids, size and instance_types. It needs its own zone, so that it never holds a quorum."
   type = object({
     subnet_ids     = list(string)
     size           = object({ min = number, max = number, desired = number })
@@ -96,11 +96,11 @@ variable "spot" {
   default = null
   validation {
     condition     = var.spot == null ? true : length(var.spot.subnet_ids) > 0 && length(setintersection(var.spot.subnet_ids, var.subnet_ids)) == 0
-    error_message = "spot.subnet_ids must name subnets that are not in subnet_ids, and in zones of their own: two replicas of a record could be lost with one interruption otherwise."
+    error_message = "spot.subnet_ids must be in zones that subnet_ids does not use, or one interruption could remove two replicas of a record."
   }
   validation {
     condition     = var.spot == null ? true : length(var.spot.subnet_ids) <= tonumber(split(":", var.quorum)[0]) - max([for i in range(2) : tonumber(split(":", var.quorum)[i + 1])]...)
-    error_message = "spot.subnet_ids must be in at most as many zones as replicas may be missing: N less the larger of R and W of quorum."
+    error_message = "spot.subnet_ids may list at most N - max(R, W) subnets, so that a quorum survives without spot instances."
   }
   validation {
     condition     = var.spot == null ? true : var.spot.size.min <= var.spot.size.desired && var.spot.size.desired <= var.spot.size.max
@@ -109,7 +109,7 @@ variable "spot" {
 }
 
 variable "quorum" {
-  description = "KAI_QUORUM, N:R:W: replicas of a record, replies a read needs, acknowledgements a write needs. Fixed when the cluster is founded."
+  description = "N:R:W: replicas per record, read quorum and write quorum. Fixed at bootstrap."
   type        = string
   default     = "3:2:2"
   validation {
@@ -119,7 +119,7 @@ variable "quorum" {
 }
 
 variable "client_cidrs" {
-  description = "Networks whose memcache clients may connect."
+  description = "Networks from which memcache clients may connect."
   type        = list(string)
   default     = []
   validation {
@@ -128,11 +128,11 @@ variable "client_cidrs" {
   }
   validation {
     condition     = !contains(var.client_cidrs, "0.0.0.0/0")
-    error_message = "client_cidrs must not be everybody: clients are not authenticated."
+    error_message = "client_cidrs must not include 0.0.0.0/0, because clients are not authenticated."
   }
   validation {
     condition     = length(var.client_cidrs) + length(var.client_security_group_ids) > 0
-    error_message = "client_cidrs or client_security_group_ids must name somebody: otherwise no client can connect."
+    error_message = "Set client_cidrs or client_security_group_ids, or no client can connect."
   }
 }
 
@@ -143,93 +143,99 @@ variable "client_security_group_ids" {
 }
 
 variable "admin_cidrs" {
-  description = "Networks that reach the admin port (11214: console, metrics, /api) of the nodes. Whoever reaches it may drain and recover: operators and Prometheus only."
+  description = "Networks that may reach the unauthenticated admin port, 11214. List only operators and Prometheus."
   type        = list(string)
   default     = []
   validation {
     condition     = alltrue([for c in var.admin_cidrs : can(cidrnetmask(c)) && c != "0.0.0.0/0"])
-    error_message = "admin_cidrs must be IPv4 networks such as 10.0.0.0/16, and not everybody."
+    error_message = "admin_cidrs must be IPv4 networks such as 10.0.0.0/16, and must not include 0.0.0.0/0."
   }
 }
 
 variable "tls_certificate_arn" {
-  description = "ACM certificate: the load balancer then takes TLS, on the same port, from clients. Between it and the nodes it is plain TCP. Null for plain TCP all the way."
+  description = "ACM certificate with which the load balancer terminates TLS on port 11211. Traffic to the nodes stays unencrypted."
   type        = string
   default     = null
 }
 
 variable "dns" {
-  description = "Route 53 zone, and the name in it that is to point at the load balancer."
+  description = "Route 53 record for the load balancer: zone_id and name."
   type        = object({ zone_id = string, name = string })
   default     = null
 }
 
 variable "data_volume" {
-  description = "EBS volume (gp3) for a node's data: GiB, IOPS, MB/s. Null for the first NVMe disk of the instance."
+  description = "gp3 data volume: size (GiB), iops, throughput (MB/s), and retain, which keeps it when an on-demand instance terminates. Null uses the instance store."
   type = object({
     size       = optional(number, 100)
     iops       = optional(number, 3000)
     throughput = optional(number, 125)
+    retain     = optional(bool, true)
   })
   default = {}
   validation {
     condition     = var.data_volume == null ? true : var.data_volume.size >= 10 && var.data_volume.iops >= 3000 && var.data_volume.throughput >= 125
-    error_message = "data_volume must have at least 10 GiB, and gp3 has at least 3000 IOPS and 125 MB/s."
+    error_message = "data_volume needs at least 10 GiB, 3000 IOPS and 125 MB/s."
   }
 }
 
 variable "ebs_kms_key_arn" {
-  description = "KMS key for EBS; null for the account's own. The key's policy must let the service-linked role of autoscaling use it."
+  description = "KMS key for EBS, if not the account default. Its policy must allow the Auto Scaling service-linked role."
   type        = string
   default     = null
 }
 
 variable "backup" {
-  description = "Snapshots: time between two (KAI_BACKUP_INTERVAL) and how many are kept. bucket is one that exists; null creates one, encrypted with a key of its own. kms_key_arn is the key of a bucket that exists, if it has one."
+  description = "Snapshots: interval and keep. To use your own bucket, set bucket and, if it has one, kms_key_arn. Add create_bucket = false if its name is unknown until apply."
   type = object({
-    bucket      = optional(string)
-    kms_key_arn = optional(string)
-    interval    = optional(string, "1h")
-    keep        = optional(number, 24)
+    bucket        = optional(string)
+    kms_key_arn   = optional(string)
+    create_bucket = optional(bool)
+    interval      = optional(string, "1h")
+    keep          = optional(number, 24)
   })
   default = {}
   validation {
     condition     = can(regex("^([0-9]+h)?([0-9]+m)?([0-9]+s)?$", var.backup.interval)) && !can(regex("^([1-9]|[1-5][0-9])s$", var.backup.interval)) && var.backup.keep >= 1
-    error_message = "backup.interval must be a duration of a minute or more, such as 1h or 30m (0s: only when asked), backup.keep at least 1."
+    error_message = "backup.interval must be a duration of at least a minute, such as 30m, or 0s for manual snapshots only. backup.keep must be at least 1."
   }
   validation {
     condition     = !(var.backup.bucket == null && var.backup.kms_key_arn != null)
-    error_message = "backup.kms_key_arn is for a bucket that exists: name it as backup.bucket. The one that is created gets a key of its own."
+    error_message = "backup.kms_key_arn requires backup.bucket. A bucket that the module creates gets its own key."
+  }
+  validation {
+    condition     = var.backup.create_bucket == null ? true : var.backup.create_bucket == (var.backup.bucket == null)
+    error_message = "Set backup.create_bucket to false only together with backup.bucket, and to true only without it."
   }
 }
 
 variable "secrets" {
-  description = "ARNs of secrets of Secrets Manager, by setting: KAI_GOSSIP_KEY encrypts gossip, KAI_BACKUP_KEY snapshots. Instances read them when they start; they are in no plan, state or user data."
+  description = "Secrets Manager ARNs for KAI_GOSSIP_KEY and KAI_BACKUP_KEY. Instances read them at startup; the values never enter the state or user data."
   type        = map(string)
   default     = {}
   validation {
     condition     = alltrue([for k, v in var.secrets : contains(["KAI_GOSSIP_KEY", "KAI_BACKUP_KEY"], k) && can(regex("^arn:[a-z-]+:secretsmanager:[a-z0-9-]+:[0-9]+:secret:", v))])
-    error_message = "secrets may have KAI_GOSSIP_KEY and KAI_BACKUP_KEY, each the ARN of a secret of Secrets Manager."
+    error_message = "secrets accepts only KAI_GOSSIP_KEY and KAI_BACKUP_KEY, each set to a Secrets Manager ARN."
   }
 }
 
 variable "settings" {
-  description = "Further KAI_ settings, as in Kai's README, such as KAI_CACHE_BYTES (else a quarter of the memory). Cluster-wide ones are fixed at founding."
+  description = "Additional KAI_ and OTEL_ variables; a null value omits one. KAI_CACHE_BYTES defaults to a quarter of the memory."
   type        = map(string)
   default     = {}
   validation {
     condition     = alltrue([for k, v in var.settings : can(regex("^(KAI|OTEL)_[A-Z_]+$", k)) && !can(regex("[\r\n]", v))])
-    error_message = "settings must be KAI_ or OTEL_ variables, each value one line."
+    error_message = "settings accepts only KAI_ and OTEL_ variables with single-line values."
   }
   validation {
     condition = length(setintersection(keys(var.settings), ["KAI_CLUSTER", "KAI_DISCOVERY", "KAI_BOOTSTRAP_EXPECT", "KAI_QUORUM", "KAI_ZONE", "KAI_DRAIN_TIMEOUT",
     "KAI_BACKUP_URL", "KAI_BACKUP_INTERVAL", "KAI_BACKUP_KEEP", "KAI_BACKUP_KEY", "KAI_GOSSIP_KEY", "KAI_LISTEN", "KAI_PEER_LISTEN", "KAI_GOSSIP_LISTEN", "KAI_ADMIN_LISTEN", "KAI_DATA_DIR"])) == 0
-    error_message = "settings must not have what the module sets: cluster, discovery, founders, quorum, zone, drain timeout, ports, data directory and backups have variables of their own, and keys go into secrets."
+    error_message = "settings must not override the cluster name, discovery, bootstrap size, quorum, zone, drain timeout, ports, data directory or backups. Use the module's variables, and put keys in secrets."
   }
 }
 
 variable "drain_timeout" {
-  description = "Seconds that a node which is to end may take to hand over its partitions (KAI_DRAIN_TIMEOUT). A spot instance has two minutes at most."
+  description = "Seconds that a terminating node has to hand over its partitions. At most 100 on spot instances."
   type        = number
   default     = 900
   validation {
@@ -239,7 +245,7 @@ variable "drain_timeout" {
 }
 
 variable "join_timeout" {
-  description = "Seconds until an instance that is not ready to serve is given up."
+  description = "Seconds after which an instance that is not ready is abandoned."
   type        = number
   default     = 1800
   validation {
@@ -249,57 +255,57 @@ variable "join_timeout" {
 }
 
 variable "scale_out_cpu" {
-  description = "Mean CPU, in per cent, above which autoscaling adds nodes on demand; it never removes any by itself. Null for no such policy."
+  description = "Average CPU percentage above which on-demand nodes are added. The policy never removes nodes."
   type        = number
   default     = null
   validation {
     condition     = var.scale_out_cpu == null ? true : var.scale_out_cpu >= 20 && var.scale_out_cpu <= 90
-    error_message = "scale_out_cpu must be from 20 to 90 per cent."
+    error_message = "scale_out_cpu must be from 20 to 90 percent."
   }
 }
 
 variable "alarm_topic_arns" {
-  description = "SNS topics that alarms go to. Without any there are alarms, but nobody hears them."
+  description = "SNS topics that receive alarm notifications."
   type        = list(string)
   default     = []
 }
 
 variable "log_retention_days" {
-  description = "Days that logs stay in CloudWatch."
+  description = "Retention of logs in CloudWatch, in days."
   type        = number
   default     = 30
   validation {
     condition     = contains([1, 3, 5, 7, 14, 30, 60, 90, 120, 150, 180, 365], var.log_retention_days)
-    error_message = "log_retention_days must be one that CloudWatch knows: 1, 3, 5, 7, 14, 30, 60, 90, 120, 150, 180 or 365."
+    error_message = "log_retention_days must be 1, 3, 5, 7, 14, 30, 60, 90, 120, 150, 180 or 365."
   }
 }
 
 variable "s3_endpoint_route_table_ids" {
-  description = "Route tables that get a gateway endpoint for S3, which costs nothing and keeps snapshots off the NAT. Empty where the VPC has one already."
+  description = "Route tables that get an S3 gateway endpoint, so that snapshots bypass the NAT. Leave empty if the VPC has one."
   type        = list(string)
   default     = []
 }
 
 variable "ssm" {
-  description = "Let operators in by Systems Manager's Session Manager. There is no SSH."
+  description = "Allow operators to log in through Session Manager. There is no SSH access."
   type        = bool
   default     = true
 }
 
 variable "permissions_boundary" {
-  description = "ARN of a permissions boundary for the instances' role."
+  description = "ARN of a permissions boundary for the instance role."
   type        = string
   default     = null
 }
 
 variable "deletion_protection" {
-  description = "Keep terraform destroy from everything, and anybody from the load balancer and a bucket with snapshots in it. To destroy, set it to false and apply that first."
+  description = "Prevent Terraform from deleting the cluster. To delete it, first apply with false."
   type        = bool
   default     = true
 }
 
 variable "tags" {
-  description = "Tags of everything."
+  description = "Tags to add to the resources."
   type        = map(string)
   default     = {}
 }

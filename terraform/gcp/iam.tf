@@ -44,9 +44,18 @@ resource "google_secret_manager_secret_iam_member" "secrets" {
 resource "google_artifact_registry_repository_iam_member" "image" {
   count = var.artifact_registry == null ? 0 : 1
 
-  project    = var.project
+  project    = coalesce(var.artifact_registry.project, var.project)
   location   = var.artifact_registry.location
   repository = var.artifact_registry.repository
   role       = "roles/artifactregistry.reader"
   member     = google_service_account.node.member
+}
+
+# A warning only, since the repository may be public. The grant above is not derived from the image name, because the
+# name may be unknown until apply.
+check "image_access" {
+  assert {
+    condition     = var.artifact_registry != null || !strcontains(var.image, "-docker.pkg.dev/")
+    error_message = "The image is in Artifact Registry. Set artifact_registry, or the instances can pull it only if it is public."
+  }
 }

@@ -47,7 +47,8 @@ resource "google_compute_region_instance_template" "node" {
   }
 
   disk {
-    auto_delete  = true
+    auto_delete  = false # see stateful_disk
+    labels       = local.labels
     device_name  = "data"
     disk_type    = var.data_disk.type
     disk_size_gb = var.data_disk.size
@@ -81,7 +82,7 @@ resource "google_compute_region_instance_template" "node" {
     preemptible                 = each.value.spot
     automatic_restart           = !each.value.spot
     on_host_maintenance         = each.value.spot ? "TERMINATE" : "MIGRATE"
-    instance_termination_action = each.value.spot ? "DELETE" : null
+    instance_termination_action = each.value.spot ? "STOP" : null # managed instance groups reject DELETE
   }
 
   metadata = {
@@ -124,8 +125,18 @@ resource "google_compute_region_instance_group_manager" "node" {
     minimal_action                 = "REPLACE"
     most_disruptive_allowed_action = "REPLACE"
     instance_redistribution_type   = "NONE"
-    max_surge_fixed                = length(each.value.zones)
-    max_unavailable_fixed          = 0
+
+    # A stateful group must recreate instances in place, without surge. The API then requires at least one unavailable
+    # instance per zone; that limit applies only to rolling updates, which this module never starts.
+    replacement_method    = "RECREATE"
+    max_surge_fixed       = 0
+    max_unavailable_fixed = length(each.value.zones)
+  }
+
+  # An instance that is stopped, preempted, repaired or updated gets its data disk back.
+  stateful_disk {
+    device_name = "data"
+    delete_rule = var.data_disk.retain ? "NEVER" : "ON_PERMANENT_INSTANCE_DELETION"
   }
 
   named_port {
@@ -139,6 +150,8 @@ resource "google_compute_region_instance_group_manager" "node" {
   }
 
   depends_on = [
+    google_artifact_registry_repository_iam_member.image,
+    google_compute_firewall.deny,
     google_compute_firewall.nodes,
     google_project_iam_member.peers,
     google_storage_bucket_iam_member.snapshots,

@@ -65,3 +65,24 @@ resource "google_compute_firewall" "admin" {
     ports    = [tostring(local.ports.admin)]
   }
 }
+
+# The default network opens all ports to all of its instances at priority 65534. This rule overrides that, and yields to
+# the rules above and to any that the operator adds.
+resource "google_compute_firewall" "deny" {
+  name          = "${var.name}-kai-deny"
+  description   = "all other traffic to the ports of Kai"
+  project       = var.project
+  network       = var.network
+  priority      = 65533
+  source_ranges = ["0.0.0.0/0"]
+  target_tags   = [local.tag]
+
+  deny {
+    protocol = "tcp"
+    ports    = sort(values(local.ports))
+  }
+  deny {
+    protocol = "udp"
+    ports    = [tostring(local.ports.gossip)]
+  }
+}

@@ -1,7 +1,7 @@
 # The bucket of snapshots, unless one is named.
 
 locals {
-  creates_bucket = var.backup.bucket == null
+  creates_bucket = var.backup.create_bucket != null ? var.backup.create_bucket : var.backup.bucket == null
   bucket         = local.creates_bucket ? google_storage_bucket.snapshots[0].name : var.backup.bucket
   prefix         = "${var.name}/"
 }

@@ -1,28 +1,28 @@
 variable "name" {
-  description = "Name of the cluster; of its resources, too."
+  description = "Name of the cluster, and prefix of its resource names."
   type        = string
   validation {
     condition     = can(regex("^[a-z][a-z0-9-]{0,18}[a-z0-9]$", var.name))
-    error_message = "name must be 2 to 20 lower-case letters, digits and hyphens, begin with a letter and not end with a hyphen: service accounts allow no more than 30, and the module adds to it."
+    error_message = "name must be 2 to 20 lowercase letters, digits and hyphens, start with a letter, and not end with a hyphen."
   }
 }
 
 variable "project" {
-  description = "Project id."
+  description = "Project ID."
   type        = string
 }
 
 variable "region" {
-  description = "Region."
+  description = "Region of the cluster."
   type        = string
 }
 
 variable "zones" {
-  description = "Zones of the region that nodes are in: three for a cluster that outlives the loss of any one. Fixed when the group is created; what is set later changes nothing."
+  description = "Zones of the nodes. Use three to survive a zone outage. Changes after creation are ignored."
   type        = list(string)
   validation {
     condition     = length(var.zones) > 0 && length(var.zones) == length(distinct(var.zones)) && alltrue([for z in var.zones : startswith(z, "${var.region}-")])
-    error_message = "zones must name at least one zone of the region, and each once."
+    error_message = "zones must list at least one zone of the region, without duplicates."
   }
 }
 
@@ -32,37 +32,37 @@ variable "network" {
 }
 
 variable "subnetwork" {
-  description = "Self link of the subnetwork. It needs Private Google Access, or Cloud NAT."
+  description = "Self link of a subnetwork with Private Google Access or Cloud NAT."
   type        = string
 }
 
 variable "image" {
-  description = "Container image of Kai, with a tag or a digest: what `make image` builds, in a registry that the instances reach."
+  description = "Container image, with a tag other than latest or a digest. `make push` publishes one."
   type        = string
   validation {
     condition     = can(regex("(:[^:/]+|@sha256:[0-9a-f]{64})$", var.image)) && !endswith(var.image, ":latest")
-    error_message = "image must name a tag other than latest, or a digest: otherwise instances of one group may run different builds."
+    error_message = "image must have a digest or a tag other than latest, so that all instances run the same build."
   }
 }
 
 variable "artifact_registry" {
-  description = "The repository of Artifact Registry that the image is in: location and name; instances may pull from it. Null if it is elsewhere, and public."
-  type        = object({ location = string, repository = string })
+  description = "Repository that instances may pull from: location, repository and optionally project. Required unless the image is public."
+  type        = object({ location = string, repository = string, project = optional(string) })
   default     = null
 }
 
 variable "size" {
-  description = "How many nodes there are on demand."
+  description = "Number of on-demand nodes. Drain and delete instances before you lower it."
   type        = number
   default     = 3
   validation {
     condition     = var.size == 0 || var.size + try(var.spot.size, 0) >= tonumber(split(":", var.quorum)[0])
-    error_message = "size, with that of spot, must be at least N of quorum (N:R:W): with fewer nodes every record has fewer replicas. A cluster that was sealed may go to 0."
+    error_message = "size plus spot.size must be at least N of quorum (N:R:W). To scale to zero, run kai backup seal, then set size to 0."
   }
 }
 
 variable "founders" {
-  description = "How many nodes found the cluster together; null for all there are. It counts only once, so leave it alone afterwards, or set it to what it was."
+  description = "Number of nodes that bootstrap the cluster. Defaults to all nodes."
   type        = number
   default     = null
   validation {
@@ -72,27 +72,27 @@ variable "founders" {
 }
 
 variable "machine_type" {
-  description = "Machine type."
+  description = "Machine type of the instances (x86-64)."
   type        = string
   default     = "n2-standard-2"
 }
 
 variable "spot" {
-  description = "A second group, of spot instances, in zones that `zones` has none of. As replicas spread over zones, at most one of three is then on spot. Null for none."
+  description = "Optional group of spot instances: zones and size. It needs its own zone, so that it never holds a quorum."
   type        = object({ zones = list(string), size = number })
   default     = null
   validation {
     condition     = var.spot == null ? true : length(var.spot.zones) > 0 && length(setintersection(var.spot.zones, var.zones)) == 0
-    error_message = "spot.zones must name zones that are not in zones: two replicas of a record could be lost with one preemption otherwise."
+    error_message = "spot.zones must not overlap zones, or one preemption could remove two replicas of a record."
   }
   validation {
     condition     = var.spot == null ? true : length(var.spot.zones) <= tonumber(split(":", var.quorum)[0]) - max([for i in range(2) : tonumber(split(":", var.quorum)[i + 1])]...)
-    error_message = "spot.zones must be at most as many as replicas may be missing: N less the larger of R and W of quorum."
+    error_message = "spot.zones may list at most N - max(R, W) zones, so that a quorum survives without spot instances."
   }
 }
 
 variable "quorum" {
-  description = "KAI_QUORUM, N:R:W: replicas of a record, replies a read needs, acknowledgements a write needs. Fixed when the cluster is founded."
+  description = "N:R:W: replicas per record, read quorum and write quorum. Fixed at bootstrap."
   type        = string
   default     = "3:2:2"
   validation {
@@ -102,29 +102,30 @@ variable "quorum" {
 }
 
 variable "client_cidrs" {
-  description = "Networks whose memcache clients may connect."
+  description = "Networks from which memcache clients may connect."
   type        = list(string)
   validation {
     condition     = length(var.client_cidrs) > 0 && alltrue([for c in var.client_cidrs : can(cidrnetmask(c)) && c != "0.0.0.0/0"])
-    error_message = "client_cidrs must be IPv4 networks such as 10.0.0.0/16, at least one, and not everybody: clients are not authenticated."
+    error_message = "client_cidrs must list at least one IPv4 network such as 10.0.0.0/16. It must not include 0.0.0.0/0, because clients are not authenticated."
   }
 }
 
 variable "admin_cidrs" {
-  description = "Networks that reach the admin port (11214: console, metrics, /api) of the nodes. Whoever reaches it may drain and recover: operators and Prometheus only."
+  description = "Networks that may reach the unauthenticated admin port, 11214. List only operators and Prometheus."
   type        = list(string)
   default     = []
   validation {
     condition     = alltrue([for c in var.admin_cidrs : can(cidrnetmask(c)) && c != "0.0.0.0/0"])
-    error_message = "admin_cidrs must be IPv4 networks such as 10.0.0.0/16, and not everybody."
+    error_message = "admin_cidrs must be IPv4 networks such as 10.0.0.0/16, and must not include 0.0.0.0/0."
   }
 }
 
 variable "data_disk" {
-  description = "Disk for a node's data: type and GB."
+  description = "Data disk: type, size (GB), and retain, which keeps it when its instance is deleted. Changes of type and size apply to new disks only."
   type = object({
-    type = optional(string, "pd-ssd")
-    size = optional(number, 100)
+    type   = optional(string, "pd-ssd")
+    size   = optional(number, 100)
+    retain = optional(bool, true)
   })
   default = {}
   validation {
@@ -134,64 +135,69 @@ variable "data_disk" {
 }
 
 variable "kms_key" {
-  description = "Cloud KMS key of disks and bucket; null for Google's own. The service agents of Compute Engine and Cloud Storage must be allowed to use it."
+  description = "Cloud KMS key for the disks and the bucket. The Compute Engine and Cloud Storage service agents need access to it."
   type        = string
   default     = null
 }
 
 variable "backup" {
-  description = "Snapshots: time between two (KAI_BACKUP_INTERVAL) and how many are kept. bucket is one that exists; null creates one."
+  description = "Snapshots: interval and keep. To use your own bucket, set bucket. Add create_bucket = false if its name is unknown until apply."
   type = object({
-    bucket   = optional(string)
-    interval = optional(string, "1h")
-    keep     = optional(number, 24)
+    bucket        = optional(string)
+    create_bucket = optional(bool)
+    interval      = optional(string, "1h")
+    keep          = optional(number, 24)
   })
   default = {}
   validation {
     condition     = can(regex("^([0-9]+h)?([0-9]+m)?([0-9]+s)?$", var.backup.interval)) && !can(regex("^([1-9]|[1-5][0-9])s$", var.backup.interval)) && var.backup.keep >= 1
-    error_message = "backup.interval must be a duration of a minute or more, such as 1h or 30m (0s: only when asked), backup.keep at least 1."
+    error_message = "backup.interval must be a duration of at least a minute, such as 30m, or 0s for manual snapshots only. backup.keep must be at least 1."
+  }
+  validation {
+    condition     = var.backup.create_bucket == null ? true : var.backup.create_bucket == (var.backup.bucket == null)
+    error_message = "Set backup.create_bucket to false only together with backup.bucket, and to true only without it."
   }
 }
 
 variable "secrets" {
-  description = "Secrets of Secret Manager, by setting: KAI_GOSSIP_KEY encrypts gossip, KAI_BACKUP_KEY snapshots. Each is projects/P/secrets/S. Instances read them when they start; they are in no plan, state or metadata."
+  description = "Secret Manager secrets (projects/P/secrets/S) for KAI_GOSSIP_KEY and KAI_BACKUP_KEY. Instances read them at startup; the values never enter the state or metadata."
   type        = map(string)
   default     = {}
   validation {
     condition     = alltrue([for k, v in var.secrets : contains(["KAI_GOSSIP_KEY", "KAI_BACKUP_KEY"], k) && can(regex("^projects/[^/]+/secrets/[^/]+$", v))])
-    error_message = "secrets may have KAI_GOSSIP_KEY and KAI_BACKUP_KEY, each projects/P/secrets/S."
+    error_message = "secrets accepts only KAI_GOSSIP_KEY and KAI_BACKUP_KEY, each in the form projects/P/secrets/S."
   }
 }
 
 variable "settings" {
-  description = "Further KAI_ settings, as in Kai's README, such as KAI_CACHE_BYTES (else a quarter of the memory). Cluster-wide ones are fixed at founding."
+  description = "Additional KAI_ and OTEL_ variables; a null value omits one. KAI_CACHE_BYTES defaults to a quarter of the memory."
   type        = map(string)
   default     = {}
   validation {
     condition     = alltrue([for k, v in var.settings : can(regex("^(KAI|OTEL)_[A-Z_]+$", k)) && !can(regex("[\r\n]", v))])
-    error_message = "settings must be KAI_ or OTEL_ variables, each value one line."
+    error_message = "settings accepts only KAI_ and OTEL_ variables with single-line values."
   }
   validation {
     condition = length(setintersection(keys(var.settings), ["KAI_CLUSTER", "KAI_DISCOVERY", "KAI_BOOTSTRAP_EXPECT", "KAI_QUORUM", "KAI_ZONE", "KAI_DRAIN_TIMEOUT",
     "KAI_BACKUP_URL", "KAI_BACKUP_INTERVAL", "KAI_BACKUP_KEEP", "KAI_BACKUP_KEY", "KAI_GOSSIP_KEY", "KAI_LISTEN", "KAI_PEER_LISTEN", "KAI_GOSSIP_LISTEN", "KAI_ADMIN_LISTEN", "KAI_DATA_DIR"])) == 0
-    error_message = "settings must not have what the module sets: cluster, discovery, founders, quorum, zone, drain timeout, ports, data directory and backups have variables of their own, and keys go into secrets."
+    error_message = "settings must not override the cluster name, discovery, bootstrap size, quorum, zone, drain timeout, ports, data directory or backups. Use the module's variables, and put keys in secrets."
   }
 }
 
 variable "global_access" {
-  description = "Let clients of other regions in the network connect."
+  description = "Allow clients in other regions of the network to connect."
   type        = bool
   default     = false
 }
 
 variable "deletion_protection" {
-  description = "Protect a bucket with snapshots in it from terraform destroy."
+  description = "Make terraform destroy fail, and protect a bucket that holds snapshots. To delete the cluster, first apply with false."
   type        = bool
   default     = true
 }
 
 variable "labels" {
-  description = "Labels of everything that has some."
+  description = "Labels to add to the resources."
   type        = map(string)
   default     = {}
 }

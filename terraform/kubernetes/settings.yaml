@@ -1,4 +1,5 @@
-# Settings of all nodes: see the table in Kai's README. Keys (KAI_GOSSIP_KEY, KAI_BACKUP_KEY) go into a secret called kai, which may be missing.
+# Settings of all nodes: see docs/reference/configuration.md.
+# Keys (KAI_GOSSIP_KEY, KAI_BACKUP_KEY) belong in an optional Secret named kai.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -37,6 +37,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app.kubernetes.io/name: kai }
+      # Every pod needs its own worker node, so that one machine never holds a quorum.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

@@ -40,7 +40,8 @@ variables {
   client_cidrs = ["10.0.0.0/16"]
 }
 
-run "three_nodes_in_three_zones" {
+# Every run starts the provider several times, so all checks of the defaults share one.
+run "defaults" {
   assert {
     condition     = length(aws_autoscaling_group.node) == 1
     error_message = "without spot there is one group"
@@ -65,34 +66,22 @@ run "three_nodes_in_three_zones" {
     condition     = output.endpoint == "shop-kai-0123456789abcdef.elb.eu-central-1.amazonaws.com:11211" && !output.tls
     error_message = "the endpoint is the load balancer's, for memcache clients"
   }
-}
 
-run "more_nodes_replace_none" {
-  variables {
-    size = { min = 3, max = 9, desired = 5 }
-  }
-  assert {
-    condition     = strcontains(base64decode(aws_launch_template.node["main"].user_data), "\nKAI_BOOTSTRAP_EXPECT=3\n")
-    error_message = "a launch template that changes with the number of nodes has all of them replaced"
-  }
-}
-
-run "the_group_must_not_kill_who_is_slow" {
+  # Group health.
   assert {
     condition     = aws_autoscaling_group.node["main"].health_check_type == "EC2"
     error_message = "a node that is not ready, because it joins or drains, is not dead"
   }
   assert {
-    condition     = contains(aws_autoscaling_group.node["main"].suspended_processes, "AZRebalance")
-    error_message = "no rebalancing between zones"
+    condition     = !contains(aws_autoscaling_group.node["main"].suspended_processes, "AZRebalance")
+    error_message = "the group must rebalance after a zone outage"
   }
   assert {
     condition     = aws_autoscaling_group.node["main"].capacity_rebalance == false
     error_message = "nothing to rebalance on demand"
   }
-}
 
-run "refresh_keeps_all" {
+  # Instance refresh.
   assert {
     condition     = one(aws_autoscaling_group.node["main"].instance_refresh[0].preferences).min_healthy_percentage == 100 && one(aws_autoscaling_group.node["main"].instance_refresh[0].preferences).max_healthy_percentage == 110
     error_message = "one more before one less"
@@ -104,6 +93,119 @@ run "refresh_keeps_all" {
   assert {
     condition     = one(one(aws_autoscaling_group.node["main"].mixed_instances_policy[0].launch_template).launch_template_specification).version == "7"
     error_message = "a new template must show as a change of the group: otherwise no refresh starts"
+  }
+
+  # Health checks.
+  assert {
+    condition = alltrue([for h in aws_lb_target_group.kai.health_check :
+    h.protocol == "HTTP" && h.port == "11214" && h.path == "/readyz" && h.matcher == "200" && h.interval == 5])
+    error_message = "the load balancer asks /readyz on the admin port"
+  }
+  assert {
+    condition     = alltrue([for s in aws_lb_target_group.kai.target_health_state : !s.enable_unhealthy_connection_termination])
+    error_message = "a node that drains keeps the connections it has"
+  }
+  assert {
+    condition     = aws_lb_target_group.kai.port == 11211 && aws_lb_target_group.kai.protocol == "TCP" && aws_lb_listener.clients.protocol == "TCP"
+    error_message = "plain TCP to the memcache port"
+  }
+  assert {
+    condition     = aws_lb.kai.internal && aws_lb.kai.load_balancer_type == "network" && aws_lb.kai.enable_cross_zone_load_balancing
+    error_message = "an internal network load balancer across zones"
+  }
+
+  # Lost quorums.
+  assert {
+    condition     = aws_cloudwatch_log_metric_filter.unreachable.pattern == "\"no quorum in reach for\"" && aws_cloudwatch_log_metric_filter.unreachable.log_group_name == "/kai/shop"
+    error_message = "nodes are ready without quorums of a few partitions, and say it in the log only"
+  }
+  assert {
+    condition = alltrue([for m in aws_cloudwatch_log_metric_filter.unreachable.metric_transformation :
+    m.name == aws_cloudwatch_metric_alarm.unreachable.metric_name && m.namespace == aws_cloudwatch_metric_alarm.unreachable.namespace])
+    error_message = "the alarm watches what the log says"
+  }
+
+  # IMDSv2.
+  assert {
+    condition = alltrue([for m in aws_launch_template.node["main"].metadata_options :
+    m.http_tokens == "required" && m.http_put_response_hop_limit == 1 && m.http_endpoint == "enabled"])
+    error_message = "metadata by tokens only, and not from bridged containers"
+  }
+  assert {
+    condition     = strcontains(base64decode(aws_launch_template.node["main"].user_data), " --network host ") && strcontains(base64decode(aws_launch_template.node["main"].user_data), "X-aws-ec2-metadata-token: ")
+    error_message = "the container uses the host's network, one hop from the metadata; and the script a token"
+  }
+
+  # Encryption.
+  assert {
+    condition     = length(aws_launch_template.node["main"].block_device_mappings) == 2 && alltrue([for d in aws_launch_template.node["main"].block_device_mappings : one(d.ebs).encrypted == "true"])
+    error_message = "all volumes are encrypted"
+  }
+  assert {
+    condition = alltrue([for r in aws_s3_bucket_server_side_encryption_configuration.snapshots[0].rule :
+    r.bucket_key_enabled && one(r.apply_server_side_encryption_by_default).sse_algorithm == "aws:kms" && one(r.apply_server_side_encryption_by_default).kms_master_key_id == aws_kms_key.snapshots[0].arn])
+    error_message = "snapshots are encrypted with a key of their own"
+  }
+  assert {
+    condition     = aws_kms_key.snapshots[0].enable_key_rotation
+    error_message = "the key rotates"
+  }
+  assert {
+    condition = jsondecode(aws_s3_bucket_policy.snapshots[0].policy).Statement == [{
+      Sid       = "OnlyTLS"
+      Effect    = "Deny"
+      Principal = "*"
+      Action    = "s3:*"
+      Resource  = ["arn:aws:s3:::shop-kai-20261128", "arn:aws:s3:::shop-kai-20261128/*"]
+      Condition = { Bool = { "aws:SecureTransport" = "false" } }
+    }]
+    error_message = "the bucket is read and written by TLS only"
+  }
+  assert {
+    condition = (aws_s3_bucket_public_access_block.snapshots[0].block_public_acls && aws_s3_bucket_public_access_block.snapshots[0].block_public_policy &&
+    aws_s3_bucket_public_access_block.snapshots[0].ignore_public_acls && aws_s3_bucket_public_access_block.snapshots[0].restrict_public_buckets)
+    error_message = "the bucket is not public"
+  }
+  assert {
+    condition     = !aws_s3_bucket.snapshots[0].force_destroy && aws_lb.kai.enable_deletion_protection
+    error_message = "destroy does not take snapshots along by default"
+  }
+
+  # No rule deletes snapshots.
+  assert {
+    condition     = alltrue([for r in aws_s3_bucket_lifecycle_configuration.snapshots[0].rule : alltrue([for e in r.expiration : coalesce(e.days, 0) == 0 && e.date == null])])
+    error_message = "current objects are shared by snapshots: only Kai deletes them"
+  }
+
+  # No S3 endpoint by default.
+  assert {
+    condition     = length(aws_vpc_endpoint.s3) == 0
+    error_message = "the VPC may have one"
+  }
+
+  # Stopped instances and zone outages.
+  assert {
+    condition     = [for d in aws_launch_template.node["main"].block_device_mappings : d.device_name if one(d.ebs).delete_on_termination == "false"] == ["/dev/sdf"]
+    error_message = "the data volume, and only that, must outlive its instance"
+  }
+  assert {
+    condition     = one(aws_autoscaling_group.node["main"].instance_maintenance_policy).min_healthy_percentage == 100
+    error_message = "a replacement must launch before an instance terminates"
+  }
+  assert {
+    condition = alltrue([for m in aws_cloudwatch_log_metric_filter.single_zone.metric_transformation :
+    m.name == aws_cloudwatch_metric_alarm.single_zone.metric_name && m.namespace == aws_cloudwatch_metric_alarm.single_zone.namespace])
+    error_message = "the single-zone alarm must watch the metric of its log filter"
+  }
+}
+
+run "more_nodes_replace_none" {
+  variables {
+    size = { min = 3, max = 9, desired = 5 }
+  }
+  assert {
+    condition     = strcontains(base64decode(aws_launch_template.node["main"].user_data), "\nKAI_BOOTSTRAP_EXPECT=3\n")
+    error_message = "a launch template that changes with the number of nodes has all of them replaced"
   }
 }
 
@@ -140,95 +242,8 @@ run "destroy_waits_for_drains" {
     drain_timeout = 1200
   }
   assert {
-    condition     = aws_autoscaling_group.node["main"].timeouts.delete == "35m"
+    condition     = aws_autoscaling_group.node["main"].timeouts.delete == "215m"
     error_message = "terraform destroy must not give up before the nodes do"
-  }
-}
-
-run "health_checks" {
-  assert {
-    condition = alltrue([for h in aws_lb_target_group.kai.health_check :
-    h.protocol == "HTTP" && h.port == "11214" && h.path == "/readyz" && h.matcher == "200" && h.interval == 5])
-    error_message = "the load balancer asks /readyz on the admin port"
-  }
-  assert {
-    condition     = alltrue([for s in aws_lb_target_group.kai.target_health_state : !s.enable_unhealthy_connection_termination])
-    error_message = "a node that drains keeps the connections it has"
-  }
-  assert {
-    condition     = aws_lb_target_group.kai.port == 11211 && aws_lb_target_group.kai.protocol == "TCP" && aws_lb_listener.clients.protocol == "TCP"
-    error_message = "plain TCP to the memcache port"
-  }
-  assert {
-    condition     = aws_lb.kai.internal && aws_lb.kai.load_balancer_type == "network" && aws_lb.kai.enable_cross_zone_load_balancing
-    error_message = "an internal network load balancer across zones"
-  }
-}
-
-run "lost_quorums" {
-  assert {
-    condition     = aws_cloudwatch_log_metric_filter.unreachable.pattern == "\"no quorum in reach for\"" && aws_cloudwatch_log_metric_filter.unreachable.log_group_name == "/kai/shop"
-    error_message = "nodes are ready without quorums of a few partitions, and say it in the log only"
-  }
-  assert {
-    condition = alltrue([for m in aws_cloudwatch_log_metric_filter.unreachable.metric_transformation :
-    m.name == aws_cloudwatch_metric_alarm.unreachable.metric_name && m.namespace == aws_cloudwatch_metric_alarm.unreachable.namespace])
-    error_message = "the alarm watches what the log says"
-  }
-}
-
-run "imdsv2" {
-  assert {
-    condition = alltrue([for m in aws_launch_template.node["main"].metadata_options :
-    m.http_tokens == "required" && m.http_put_response_hop_limit == 1 && m.http_endpoint == "enabled"])
-    error_message = "metadata by tokens only, and not from bridged containers"
-  }
-  assert {
-    condition     = strcontains(base64decode(aws_launch_template.node["main"].user_data), " --network host ") && strcontains(base64decode(aws_launch_template.node["main"].user_data), "X-aws-ec2-metadata-token: ")
-    error_message = "the container uses the host's network, one hop from the metadata; and the script a token"
-  }
-}
-
-run "encryption" {
-  assert {
-    condition     = length(aws_launch_template.node["main"].block_device_mappings) == 2 && alltrue([for d in aws_launch_template.node["main"].block_device_mappings : one(d.ebs).encrypted == "true"])
-    error_message = "all volumes are encrypted"
-  }
-  assert {
-    condition = alltrue([for r in aws_s3_bucket_server_side_encryption_configuration.snapshots[0].rule :
-    r.bucket_key_enabled && one(r.apply_server_side_encryption_by_default).sse_algorithm == "aws:kms" && one(r.apply_server_side_encryption_by_default).kms_master_key_id == aws_kms_key.snapshots[0].arn])
-    error_message = "snapshots are encrypted with a key of their own"
-  }
-  assert {
-    condition     = aws_kms_key.snapshots[0].enable_key_rotation
-    error_message = "the key rotates"
-  }
-  assert {
-    condition = jsondecode(aws_s3_bucket_policy.snapshots[0].policy).Statement == [{
-      Sid       = "OnlyTLS"
-      Effect    = "Deny"
-      Principal = "*"
-      Action    = "s3:*"
-      Resource  = ["arn:aws:s3:::shop-kai-20261128", "arn:aws:s3:::shop-kai-20261128/*"]
-      Condition = { Bool = { "aws:SecureTransport" = "false" } }
-    }]
-    error_message = "the bucket is read and written by TLS only"
-  }
-  assert {
-    condition = (aws_s3_bucket_public_access_block.snapshots[0].block_public_acls && aws_s3_bucket_public_access_block.snapshots[0].block_public_policy &&
-    aws_s3_bucket_public_access_block.snapshots[0].ignore_public_acls && aws_s3_bucket_public_access_block.snapshots[0].restrict_public_buckets)
-    error_message = "the bucket is not public"
-  }
-  assert {
-    condition     = !aws_s3_bucket.snapshots[0].force_destroy && aws_lb.kai.enable_deletion_protection
-    error_message = "destroy does not take snapshots along by default"
-  }
-}
-
-run "no_rule_deletes_snapshots" {
-  assert {
-    condition     = alltrue([for r in aws_s3_bucket_lifecycle_configuration.snapshots[0].rule : alltrue([for e in r.expiration : coalesce(e.days, 0) == 0 && e.date == null])])
-    error_message = "current objects are shared by snapshots: only Kai deletes them"
   }
 }
 
@@ -314,8 +329,8 @@ run "network" {
     admin_cidrs               = ["10.9.0.0/24"]
   }
   assert {
-    condition = alltrue([for r in aws_vpc_security_group_ingress_rule.clients : r.from_port == 11211 && r.to_port == 11211]) && toset([for r in aws_vpc_security_group_ingress_rule.clients :
-    try(coalesce(r.cidr_ipv4, r.referenced_security_group_id), "")]) == toset(["10.0.0.0/16", "sg-shop"])
+    condition = [for r in aws_security_group.lb.ingress :
+    "${r.from_port}-${r.to_port} ${one(r.cidr_blocks)} ${one(r.security_groups)}"] == ["11211-11211 10.0.0.0/16 sg-shop"]
     error_message = "clients reach the memcache port of the load balancer, and nothing else"
   }
   assert {
@@ -333,13 +348,6 @@ run "network" {
   assert {
     condition     = alltrue([for n in aws_launch_template.node["main"].network_interfaces : n.associate_public_ip_address == "false"])
     error_message = "no public addresses"
-  }
-}
-
-run "no_endpoint_unless_asked" {
-  assert {
-    condition     = length(aws_vpc_endpoint.s3) == 0
-    error_message = "the VPC may have one"
   }
 }
 
@@ -373,9 +381,14 @@ run "endpoint" {
 run "unprotected" {
   variables {
     deletion_protection = false
+    data_volume         = { retain = false }
   }
   assert {
-    condition     = !terraform_data.protection.input && !aws_lb.kai.enable_deletion_protection && aws_s3_bucket.snapshots[0].force_destroy
+    condition     = alltrue([for d in aws_launch_template.node["main"].block_device_mappings : one(d.ebs).delete_on_termination == "true"])
+    error_message = "retain = false must leave no volume behind"
+  }
+  assert {
+    condition     = !terraform_data.protection.input && !aws_dynamodb_table.protection.deletion_protection_enabled && !aws_lb.kai.enable_deletion_protection && aws_s3_bucket.snapshots[0].force_destroy
     error_message = "what is not protected can be destroyed"
   }
 }

@@ -173,6 +173,14 @@ run "key_without_bucket" {
   expect_failures = [var.backup]
 }
 
+run "no_bucket_at_all" {
+  command = plan
+  variables {
+    backup = { create_bucket = false }
+  }
+  expect_failures = [var.backup]
+}
+
 run "interval" {
   command = plan
   variables {

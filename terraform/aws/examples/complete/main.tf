@@ -1,4 +1,4 @@
-# Everything: a VPC of its own, five nodes in three zones, TLS for clients, encrypted gossip and snapshots, alarms, a name.
+# All options: a dedicated VPC, five nodes in three zones, TLS for clients, encrypted gossip and snapshots, alarms, a name.
 
 terraform {
   required_version = ">= 1.9"
@@ -11,7 +11,7 @@ terraform {
 }
 
 variable "region" {
-  description = "Where."
+  description = "AWS region."
   type        = string
   default     = "eu-central-1"
 }
@@ -27,12 +27,12 @@ variable "ecr_repository_arn" {
 }
 
 variable "gossip_key_secret_arn" {
-  description = "Secret of Secrets Manager that holds KAI_GOSSIP_KEY."
+  description = "Secrets Manager secret that holds KAI_GOSSIP_KEY."
   type        = string
 }
 
 variable "backup_key_secret_arn" {
-  description = "Secret of Secrets Manager that holds KAI_BACKUP_KEY. Keep a copy elsewhere: without it snapshots are lost."
+  description = "Secrets Manager secret that holds KAI_BACKUP_KEY. Keep a copy elsewhere: without it snapshots are lost."
   type        = string
 }
 
@@ -49,7 +49,7 @@ variable "dns" {
 }
 
 variable "alarm_email" {
-  description = "Who hears alarms; null for nobody."
+  description = "Email address for alarm notifications, if any."
   type        = string
   default     = null
 }
@@ -184,11 +184,11 @@ module "kai" {
 }
 
 output "endpoint" {
-  description = "For memcache clients."
+  description = "Address for memcache clients."
   value       = module.kai.endpoint
 }
 
 output "backup_url" {
-  description = "For kai backup."
+  description = "Value of KAI_BACKUP_URL for kai backup."
   value       = module.kai.backup_url
 }

@@ -1,4 +1,4 @@
-# Three nodes in a VPC that is there: name its subnets, one in each of three zones.
+# Three nodes in an existing VPC, one in each of three zones.
 
 terraform {
   required_version = ">= 1.9"
@@ -21,7 +21,7 @@ variable "vpc_id" {
 }
 
 variable "subnet_ids" {
-  description = "Three private subnets, each in another zone."
+  description = "Three private subnets, each in a different zone."
   type        = list(string)
 }
 
@@ -41,6 +41,6 @@ module "kai" {
 }
 
 output "endpoint" {
-  description = "For memcache clients."
+  description = "Address for memcache clients."
   value       = module.kai.endpoint
 }

@@ -55,6 +55,6 @@ module "kai" {
 }
 
 output "endpoint" {
-  description = "For memcache clients."
+  description = "Address for memcache clients."
   value       = module.kai.endpoint
 }

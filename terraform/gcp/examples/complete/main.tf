@@ -1,4 +1,4 @@
-# Everything: a network of its own with Cloud NAT, five nodes in three zones, encrypted gossip and snapshots.
+# All options: a dedicated network with Cloud NAT, five nodes in three zones, encrypted gossip and snapshots.
 
 terraform {
   required_version = ">= 1.9"
@@ -27,7 +27,7 @@ variable "image" {
 }
 
 variable "repository" {
-  description = "Name of the repository of Artifact Registry, in the same region."
+  description = "Name of the Artifact Registry repository, in the same region."
   type        = string
 }
 
@@ -97,11 +97,11 @@ module "kai" {
 }
 
 output "endpoint" {
-  description = "For memcache clients."
+  description = "Address for memcache clients."
   value       = module.kai.endpoint
 }
 
 output "backup_url" {
-  description = "For kai backup."
+  description = "Value of KAI_BACKUP_URL for kai backup."
   value       = module.kai.backup_url
 }

@@ -38,9 +38,12 @@ module "kai" {
   subnetwork   = var.subnetwork
   image        = var.image
   client_cidrs = ["10.0.0.0/8"]
+
+  # Grants read access to the repository that the image names. Null for an image outside Artifact Registry.
+  artifact_registry = try(regex("^(?P<location>[a-z0-9-]+)-docker\\.pkg\\.dev/(?P<project>[^/]+)/(?P<repository>[^/]+)/", var.image), null)
 }
 
 output "endpoint" {
-  description = "For memcache clients."
+  description = "Address for memcache clients."
   value       = module.kai.endpoint
 }

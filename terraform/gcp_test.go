@@ -1,0 +1,64 @@
+package terraform
+
+import (
+	"encoding/json"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestGCP validates the module and its examples with the real provider. The plan uses that provider's schema and
+// validation with mocked responses, because a configured provider contacts Google.
+func TestGCP(t *testing.T) {
+	needTerraform(t)
+	checkGuarded(t, must(t, workspace(t, "google", "gcp"), "graph"))
+	dir := workspace(t, "google", "testdata/gcp")
+	must(t, dir, "validate")
+	var message struct {
+		Plan plan `json:"test_plan"`
+	}
+	for line := range strings.Lines(must(t, dir, "test", "-verbose", "-json")) {
+		check(t, json.Unmarshal([]byte(line), &message))
+	}
+	p := message.Plan
+	checkDocumented(t, "gcp", p)
+	checkConstraints(t, p)
+
+	const (
+		template = `google_compute_region_instance_template.node["main"]`
+		group    = `google_compute_region_instance_group_manager.node["main"]`
+		reader   = "google_artifact_registry_repository_iam_member.image[0]"
+	)
+	for example, zones := range map[string]string{"minimal": "3", "complete": "3", "spot_mixed": "2"} {
+		module := "module." + example + ".module.kai."
+		for _, c := range []struct{ resource, path, want string }{
+			{reader, "repository", "images"},
+			{reader, "location", "europe-west3"},
+			{group, "stateful_disk.device_name", "data"},
+			{group, "stateful_disk.delete_rule", "NEVER"},
+			{group, "update_policy.max_unavailable_fixed", zones},
+			{"google_compute_firewall.deny", "priority", "65533"},
+			{"google_compute_firewall.deny", "deny.ports", "11211,11212,11213,11214,11213"},
+		} {
+			if got := p.value(t, module+c.resource, c.path); got != c.want {
+				t.Errorf("%s%s: %s is %q, want %q", module, c.resource, c.path, got, c.want)
+			}
+		}
+		contains(t, p.value(t, module+template, "disk.device_name"), "data")
+		contains(t, p.value(t, module+template, "metadata.user-data"),
+			"--registries=europe-west3-docker.pkg.dev", "ExecStop=-", "ExecStartPre=/bin/bash /etc/kai/prepare")
+	}
+}
+
+// TestGroupOutlivesItsZones: the google provider replaces a group whose zones change. All nodes would end at once.
+func TestGroupOutlivesItsZones(t *testing.T) {
+	source, err := os.ReadFile("gcp/mig.tf")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, group, _ := strings.Cut(string(source), `resource "google_compute_region_instance_group_manager" "node"`)
+	if !regexp.MustCompile(`(?s)\n  lifecycle \{[^}]*ignore_changes += \[[^]]*\bdistribution_policy_zones\b`).MatchString(group) {
+		t.Error("another list of zones replaces the group of nodes")
+	}
+}

@@ -1,0 +1,54 @@
+# Everything that TestGCP validates and plans.
+
+terraform {
+  required_providers {
+    google = { source = "hashicorp/google" }
+  }
+}
+
+locals {
+  project    = "a-project-id-of-30-characters0"
+  image      = "europe-west3-docker.pkg.dev/${local.project}/images/kai:v1"
+  subnetwork = "projects/${local.project}/regions/europe-west3/subnetworks/default"
+}
+
+module "minimal" {
+  source     = "../../gcp/examples/minimal"
+  project    = local.project
+  image      = local.image
+  subnetwork = local.subnetwork
+}
+
+module "spot_mixed" {
+  source     = "../../gcp/examples/spot-mixed"
+  project    = local.project
+  image      = local.image
+  subnetwork = local.subnetwork
+}
+
+module "complete" {
+  source            = "../../gcp/examples/complete"
+  project           = local.project
+  image             = local.image
+  repository        = "images"
+  gossip_key_secret = "projects/${local.project}/secrets/gossip"
+  backup_key_secret = "projects/${local.project}/secrets/backup"
+}
+
+# Stands for any resource of the same configuration: its ID is unknown until apply.
+resource "terraform_data" "later" {}
+
+module "longest_name" {
+  for_each = { new_bucket = {}, unknown_bucket = { bucket = terraform_data.later.id, create_bucket = false } }
+
+  source       = "../../gcp"
+  name         = "name-of-20-character"
+  project      = local.project
+  region       = "europe-west3"
+  zones        = ["europe-west3-a"]
+  network      = "default"
+  subnetwork   = local.subnetwork
+  image        = "registry.example/kai:v1"
+  client_cidrs = ["10.0.0.0/8"]
+  backup       = each.value
+}
