@@ -33,7 +33,7 @@ func OpenDir(dir string, create bool) (*blob.Bucket, error) {
 		return nil, err
 	}
 	if !info.IsDir() {
-		return nil, fmt.Errorf("%s is no directory", dir)
+		return nil, fmt.Errorf("%s is not a directory", dir)
 	}
 	return blob.NewBucket(dirBucket{filepath.Clean(dir)}), nil
 }
@@ -48,7 +48,7 @@ const (
 	staleAfter = 24 * time.Hour
 )
 
-var errName = errors.New("not a name of an object in a directory")
+var errName = errors.New("invalid object name for a directory bucket")
 
 // path is the file of an object. Names that a path could not hold are refused: Kai uses none.
 func (d dirBucket) path(key string) (string, error) {

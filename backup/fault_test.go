@@ -31,6 +31,7 @@ type faultBucket struct {
 	never   string           // an object that cannot be written
 	locked  bool             // nothing can be deleted
 	blind   bool             // what must be the first of its name is written whatever is there
+	garbles bool             // packs are stored with a flipped bit
 	hangs   bool             // lists are never answered
 	skewed  int              // of 100 calls that are refused because of the caller's clock
 	age     time.Duration    // objects are this much older than they are
@@ -231,6 +232,9 @@ func (w *faultWriter) write() error {
 		return errThere
 	}
 	w.b.objects[w.key] = object{slices.Clone(w.Bytes()), time.Now()}
+	if w.b.garbles && strings.HasPrefix(w.key, packsDir) {
+		w.b.objects[w.key].content[w.Len()/2] ^= 1
+	}
 	w.b.writes++
 	return nil
 }

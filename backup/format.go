@@ -34,7 +34,7 @@ func (id PackID) MarshalText() ([]byte, error) { return []byte(id.String()), nil
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (id *PackID) UnmarshalText(text []byte) error {
 	if hex.DecodedLen(len(text)) != len(id) {
-		return fmt.Errorf("backup: %q is not a pack's id", text)
+		return fmt.Errorf("backup: %q is not a valid pack ID", text)
 	}
 	_, err := hex.Decode(id[:], text)
 	return err
@@ -67,7 +67,7 @@ func (s Sum) MarshalText() ([]byte, error) { return []byte(hex.EncodeToString(s[
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (s *Sum) UnmarshalText(text []byte) error {
 	if hex.DecodedLen(len(text)) != len(s) {
-		return fmt.Errorf("backup: %q is not a sum", text)
+		return fmt.Errorf("backup: %q is not a valid checksum", text)
 	}
 	_, err := hex.Decode(s[:], text)
 	return err
@@ -186,8 +186,13 @@ func withChecksum(b []byte) []byte {
 	return b
 }
 
-// zip is for documents.
-var zip, _ = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(frameSize), zstd.WithEncoderCRC(false))
+// zip is for documents. Its first use creates a channel, which must not belong to one synctest bubble.
+var zip = func() *zstd.Encoder {
+	e, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(frameSize),
+		zstd.WithEncoderCRC(false))
+	e.EncodeAll(nil, nil)
+	return e
+}()
 
 // zipMagic begins what zstd has compressed.
 var zipMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
@@ -210,7 +215,8 @@ func unseal(b []byte, v any) error {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if header.Format < 1 || header.Format > Format {
-		return fmt.Errorf("backup: format %d, this version reads 1 to %d: use the version that wrote it, or a later one", header.Format, Format)
+		return fmt.Errorf("backup: unsupported format %d (this version reads 1 to %d): "+
+			"use the version that wrote it, or a later one", header.Format, Format)
 	}
 	if err := json.Unmarshal(body, v); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)

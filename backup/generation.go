@@ -194,7 +194,8 @@ func conditional(ctx context.Context, b *Bucket) error {
 			return fmt.Errorf("backup: write %s: %w", conditionalKey, err)
 		}
 	}
-	return errors.New("backup: the bucket's server ignores conditions of writes (If-None-Match), by which nodes agree who was first: it does not do for Kai")
+	return errors.New("backup: the bucket's server ignores conditional writes (If-None-Match), which nodes need " +
+		"to agree on one cluster: use a server that supports them")
 }
 
 // Seal ends the generation of a cluster's name that s names, and returns how it ended: so, or as somebody else was sooner to say.

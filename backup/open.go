@@ -134,7 +134,7 @@ func Begun(ctx context.Context, b *Bucket, cluster string, known map[string]bool
 // b.Key names the nodes' key, if that is not the bucket's.
 func Announce(ctx context.Context, bucket *Bucket, b *Begin, patience time.Duration) error {
 	if id := b.Snapshot; id == "" || strings.ContainsAny(id, "/\\ ") {
-		return fmt.Errorf("backup: %q does not do as the name of a snapshot: it must not be empty, nor hold slashes or spaces", id)
+		return fmt.Errorf("backup: invalid snapshot name %q: it must not be empty or contain slashes or spaces", id)
 	}
 	all, err := outlines(ctx, bucket)
 	if err != nil {
@@ -179,7 +179,7 @@ func Announce(ctx context.Context, bucket *Bucket, b *Begin, patience time.Durat
 func cutOf(ctx context.Context, b *Bucket, snapshot string) (cut time.Time, err error) {
 	var there *blob.Attributes // first: they change when the cut is set right
 	if err := retry(ctx, func(ctx context.Context) (err error) { there, err = b.Attributes(ctx, beginKey(snapshot)); return err }); err != nil {
-		return cut, fmt.Errorf("backup: look for %s: %w", beginKey(snapshot), err)
+		return cut, fmt.Errorf("backup: stat %s: %w", beginKey(snapshot), err)
 	}
 	var begin Begin
 	if err := document(ctx, b, beginKey(snapshot), &begin); err != nil {
@@ -245,7 +245,8 @@ func Open(ctx context.Context, b *Bucket, snapshot string) (*Manifest, error) {
 		return nil, err
 	}
 	if m.Snapshot != snapshot || m.Partitions < 1 || len(m.Entries) != m.Partitions {
-		return nil, fmt.Errorf("backup: %s: %w: it is of snapshot %q, with %d of %d partitions", manifestKey(snapshot), ErrDamaged, m.Snapshot, len(m.Entries), m.Partitions)
+		return nil, fmt.Errorf("backup: %s: %w: it describes snapshot %q and has %d of %d partitions",
+			manifestKey(snapshot), ErrDamaged, m.Snapshot, len(m.Entries), m.Partitions)
 	}
 	if err := b.checkSignature(&m); err != nil {
 		return nil, err
@@ -261,7 +262,8 @@ func Open(ctx context.Context, b *Bucket, snapshot string) (*Manifest, error) {
 		}
 		tables[e.Table] = true
 		if e.Partition != p {
-			return nil, fmt.Errorf("backup: %s: %w: partition %d at the place of %d", manifestKey(snapshot), ErrDamaged, e.Partition, p)
+			return nil, fmt.Errorf("backup: %s: %w: found partition %d instead of %d",
+				manifestKey(snapshot), ErrDamaged, e.Partition, p)
 		}
 	}
 	return &m, nil

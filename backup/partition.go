@@ -35,7 +35,7 @@ func (t *taking) upload(ctx context.Context, p int) (err error) {
 		return errModeChanged
 	}
 	if len(sums) != t.o.Leaves {
-		return fmt.Errorf("%d sums instead of %d", len(sums), t.o.Leaves)
+		return fmt.Errorf("the source returned %d sums instead of %d", len(sums), t.o.Leaves)
 	}
 	b := &built{entry: Entry{Partition: p}, table: table{leaves: make([]leaf, t.o.Leaves)}}
 	if t.o.IsUserRecord != nil {
@@ -153,7 +153,7 @@ func (t *taking) gather(ctx context.Context, b *built, leaves []int) error {
 	}
 	err := t.o.Source.Records(ctx, b.entry.Partition, leaves, func(r Record) error {
 		if r.Leaf < 0 || r.Leaf >= len(wanted) || !wanted[r.Leaf] {
-			return fmt.Errorf("a record of leaf %d, which was not asked for", r.Leaf)
+			return fmt.Errorf("the source returned a record of leaf %d, which was not requested", r.Leaf)
 		}
 		l := &b.table.leaves[r.Leaf]
 		l.sum += r.Sum

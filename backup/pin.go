@@ -77,7 +77,7 @@ func pinned(ctx context.Context, b *Bucket, f func(pin)) error {
 			if now.Sub(o.ModTime) > pinLife {
 				return nil
 			}
-			return fmt.Errorf("%w: remove it yourself if nobody restores", err)
+			return fmt.Errorf("%w: delete this pin if no restore is running", err)
 		case err != nil:
 			return err
 		case now.After(p.Expires.Add(pinLife)):

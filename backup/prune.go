@@ -50,7 +50,8 @@ type Pruned struct {
 // removed, and the error names it. A complete snapshot is removed only after its successor has been read back.
 func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err error) {
 	if o.Keep < 1 || o.Grace <= 0 {
-		return done, fmt.Errorf("backup: keep %d snapshots and a grace of %v: at least one must stay, and the grace be more than nothing", o.Keep, o.Grace)
+		return done, fmt.Errorf("backup: cannot keep %d snapshots with a grace period of %v: both must be positive",
+			o.Keep, o.Grace)
 	}
 	all, err := outlines(ctx, b)
 	if err != nil {
@@ -73,7 +74,8 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	kept := map[string][]string{} // newest first, by cluster or by the generation that inherited its data
 	successors := succession{bucket: b, dryRun: o.DryRun, intact: map[PackID]bool{}}
 	unreadable := func(id string, err error) error {
-		return fmt.Errorf("backup: nothing pruned: snapshot %s cannot be read, and might need anything: remove %s%s/ yourself if it is lost: %w", id, snapshotsDir, id, err)
+		return fmt.Errorf("backup: nothing pruned: snapshot %s cannot be read, so its packs are unknown; "+
+			"delete %s%s/ if it is lost: %w", id, snapshotsDir, id, err)
 	}
 	for _, s := range slices.Backward(all) {
 		if s.Err != nil && !missing(s.Err) {
@@ -167,7 +169,8 @@ func clusterOf(has map[string]bool, id string) (string, error) {
 		}
 	}
 	if len(found) != 1 {
-		return "", fmt.Errorf("backup: nothing pruned: there are snapshots of %d clusters %s…", len(found), id)
+		return "", fmt.Errorf("backup: nothing pruned: %d clusters have an ID that starts with %q; "+
+			"name exactly one (see kai backup list)", len(found), id)
 	}
 	return found[0], nil
 }

@@ -197,11 +197,13 @@ func (t *taking) enter(ctx context.Context, id string) error {
 		return err
 	}
 	if b := t.begin; b.Partitions != o.Partitions || b.Leaves != o.Leaves || b.Cluster != o.Cluster {
-		return fmt.Errorf("backup: snapshot %s is one of cluster %q with %d partitions of %d leaves; this is %q with %d of %d: give each cluster its own bucket or prefix",
+		return fmt.Errorf("backup: snapshot %s belongs to cluster %q with %d partitions of %d leaves, "+
+			"but this is %q with %d of %d: give each cluster its own bucket or prefix",
 			id, b.Cluster, b.Partitions, b.Leaves, o.Cluster, o.Partitions, o.Leaves)
 	}
 	if own := o.Bucket.Key.ID(); t.begin.Key != own {
-		return fmt.Errorf("backup: %w: snapshot %s was begun with key %q, and this node has %q: KAI_BACKUP_KEY must be the same on all nodes", ErrKey, id, t.begin.Key, own)
+		return fmt.Errorf("backup: %w: snapshot %s was started with key %q, but this node has %q: "+
+			"KAI_BACKUP_KEY must be the same on all nodes", ErrKey, id, t.begin.Key, own)
 	}
 	if t.begin.Snapshot != id {
 		return fmt.Errorf("backup: %s: %w: it belongs to snapshot %q", beginKey(id), ErrDamaged, t.begin.Snapshot)
@@ -217,7 +219,8 @@ func (t *taking) enter(ctx context.Context, id string) error {
 	// Without its parent a snapshot is larger, not worse.
 	m, err := Open(ctx, o.Bucket, t.begin.Parent)
 	if err != nil {
-		o.Logger.Warn("earlier snapshot not readable: everything is uploaded", "snapshot", t.begin.Parent, "error", err)
+		o.Logger.Warn("cannot read the previous snapshot; uploading all records",
+			"snapshot", t.begin.Parent, "error", err)
 		return ctx.Err()
 	}
 	if m.Cluster != o.Cluster || m.Partitions != o.Partitions || m.Key != t.begin.Key ||
@@ -231,7 +234,8 @@ func (t *taking) enter(ctx context.Context, id string) error {
 	}
 	t.done.Damaged += len(t.lost)
 	if len(t.lost) > 0 {
-		o.Logger.Warn("packs of earlier snapshots are lost: what was in them is uploaded again; does a rule of the bucket delete objects?", "snapshot", m.Snapshot, "packs", len(t.lost))
+		o.Logger.Warn("packs of the previous snapshot are missing or damaged; uploading their records again; "+
+			"check the bucket's lifecycle rules", "snapshot", m.Snapshot, "packs", len(t.lost))
 	}
 	for _, e := range m.Entries {
 		t.parent[e.Partition] = e
@@ -296,7 +300,8 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 				}
 				failed = fmt.Errorf("backup: partition %d: %w", p, err)
 				warn.Do(func() {
-					t.o.Logger.Warn("partition not uploaded", "snapshot", t.begin.Snapshot, "partition", p, "error", err)
+					t.o.Logger.Warn("cannot upload a partition; retrying",
+						"snapshot", t.begin.Snapshot, "partition", p, "error", err)
 				})
 				waits, first = true, p+1 // it may move, or lack a quorum, for hours: the others do not wait for it
 				if urgent && time.Since(now) < urgentFlushEvery {

@@ -5,12 +5,15 @@ package buckettest
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -27,7 +30,7 @@ func S3(t testing.TB) (url string) {
 	if err := os.Mkdir(filepath.Join(dir, bucketName), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	addr := freePort(t)
+	addr := privateAddr()
 	for k, v := range map[string]string{"AWS_ACCESS_KEY_ID": "kai", "AWS_SECRET_ACCESS_KEY": "kaisecret123", "AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull} {
 		t.Setenv(k, v)
 	}
@@ -39,7 +42,7 @@ func S3(t testing.TB) (url string) {
 // the test ends. Without the server's binary the test is skipped.
 func GCS(t testing.TB) (url string) {
 	bin := binary(t, "fake-gcs-server")
-	addr := freePort(t)
+	addr := privateAddr()
 	host, port, _ := net.SplitHostPort(addr)
 	t.Setenv("STORAGE_EMULATOR_HOST", addr)
 	start(t, addr, nil, bin, "-scheme", "http", "-host", host, "-port", port, "-backend", "memory", "-public-host", addr, "-log-level", "error")
@@ -73,14 +76,14 @@ func binary(t testing.TB, name string) string {
 	}
 }
 
-func freePort(t testing.TB) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+// privateAddr returns an address for a server that cannot inherit a listener. The port is below the ephemeral
+// range, and on Linux the host is a random loopback address, so other tests do not compete for it.
+func privateAddr() string {
+	host := "127.0.0.1"
+	if runtime.GOOS == "linux" {
+		host = fmt.Sprintf("127.213.%d.%d", rand.IntN(256), 1+rand.IntN(254))
 	}
-	defer l.Close()
-	return l.Addr().String()
+	return fmt.Sprintf("%s:%d", host, 20000+rand.IntN(10000))
 }
 
 // start runs a server until the test ends, and returns when it listens.
@@ -98,16 +101,16 @@ func start(t testing.TB, addr string, env []string, bin string, args ...string) 
 	exited := make(chan struct{})
 	go func() { _ = cmd.Wait(); close(exited) }()
 	t.Cleanup(func() { stop(); <-exited })
-	for range 200 {
+	for range 2400 {
 		if conn, err := net.Dial("tcp", addr); err == nil {
 			_ = conn.Close()
 			return
 		}
 		select {
 		case <-exited:
-			t.Fatalf("%s has ended: %s", bin, output.String())
+			t.Fatalf("%s exited: %s", bin, output.String())
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
-	t.Fatalf("%s does not listen at %s", bin, addr)
+	t.Fatalf("%s is not listening on %s", bin, addr)
 }

@@ -29,7 +29,8 @@ func Tag(o BucketOptions) string {
 // mixed reports whether a node that cannot sign may take part in snapshots, now or after a restart.
 func (a *Archiver) mixed() bool {
 	return slices.ContainsFunc(a.o.Members(), func(m ring.NodeInfo) bool {
-		return m.Backup == "" && (m.Alive || a.holds(m.ID))
+		heard := m.PeerAddr != "" // the view also lists founders that this process has never heard from
+		return heard && m.Backup == "" && (m.Alive || a.holds(m.ID))
 	})
 }
 
