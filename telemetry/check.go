@@ -90,21 +90,21 @@ func (c *checker) sampler() {
 	switch strings.ToLower(c.get(sampler)) {
 	case "", "always_on", "always_off", "parentbased_always_on", "parentbased_always_off":
 	case "traceidratio", "parentbased_traceidratio":
-		c.check("is not a share", "set a number from 0 to 1", isShare, arg)
+		c.check("is not a ratio", "set a number from 0 to 1", isShare, arg)
 	default:
-		c.check("is a sampler that this build does not know", "set always_on, always_off, traceidratio, or one of them behind parentbased_",
+		c.check("is not a supported sampler", "set always_on, always_off, traceidratio, or one of them prefixed with parentbased_",
 			func(string) bool { return false }, sampler)
 	}
 }
 
 // exporter looks at the variables of a signal, or of all signals, which begin with prefix.
 func (c *checker) exporter(prefix string) {
-	c.check("is not a URL of a collector", "set one with its scheme, such as http://collector:4318", isEndpoint, prefix+"ENDPOINT")
+	c.check("is not a collector URL", "set one with its scheme, such as http://collector:4318", isEndpoint, prefix+"ENDPOINT")
 	c.check("is not a number of milliseconds", "set a whole number above 0, without a unit", isCount, prefix+"TIMEOUT")
-	c.check("is no compression that this build knows", "set gzip or none", isCompression, prefix+"COMPRESSION")
+	c.check("is not a supported compression", "set gzip or none", isCompression, prefix+"COMPRESSION")
 	c.check("is neither true nor false", "set true or false", isBool, prefix+"INSECURE")
 	if v := prefix + "HEADERS"; c.get(v) != "" && !areHeaders(c.get(v)) { // with tokens, as a rule
-		c.faults = append(c.faults, Fault{v, "***", "is not a list of headers", "set name=value, more of them behind commas, each value encoded as in a URL"})
+		c.faults = append(c.faults, Fault{v, "***", "is not a list of headers", "set comma-separated name=value pairs with URL-encoded values"})
 	}
 }
 

@@ -38,7 +38,7 @@ func protocol(getenv func(string) string, signal string) (string, *Fault) {
 		}
 		fallthrough
 	default:
-		return "", &Fault{name, value, "is an exporter that this build does not know", "set otlp or none"}
+		return "", &Fault{name, value, "is not a supported exporter", "set otlp or none"}
 	case "", "otlp":
 	}
 	if _, endpoint := get("OTEL_EXPORTER_OTLP_"+signal+"_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"); endpoint == "" {
@@ -50,7 +50,7 @@ func protocol(getenv func(string) string, signal string) (string, *Fault) {
 	case "grpc":
 		return value, nil
 	default:
-		return "", &Fault{name, value, "is a protocol that this build does not know", "set http/protobuf or grpc"}
+		return "", &Fault{name, value, "is not a supported protocol", "set http/protobuf or grpc"}
 	}
 }
 

@@ -13,18 +13,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
-// served is what /metrics has: by METRICS.md, which a test of package node holds to the code, and by the collectors of Go and of the process.
+// served is what /metrics has: by the generated metrics reference, and by the collectors of Go and of the process.
 func served(t *testing.T) map[string]bool {
 	t.Helper()
 	names := map[string]bool{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `(kai_[a-z_]+)` \\| ([a-z]+) ").FindAllStringSubmatch(read(t, "METRICS.md"), -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `(kai_[a-z_]+)` \\| ([a-z]+) ").FindAllStringSubmatch(read(t, "../docs/reference/metrics.md"), -1) {
 		names[m[1]] = true
 		if m[2] == "histogram" {
 			names[m[1]+"_bucket"], names[m[1]+"_count"], names[m[1]+"_sum"] = true, true, true
 		}
 	}
 	if len(names) < 50 {
-		t.Fatalf("METRICS.md names %d metrics", len(names))
+		t.Fatalf("the metrics reference names %d metrics", len(names))
 	}
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -40,6 +40,8 @@ var boards = map[string]board{
 		{title: "Mutations: how long", unit: "s", queries: []query{{quantile(0.5, "", `,command!="get"`), "p50"}, {quantile(0.99, "", `,command!="get"`), "p99"}, {quantile(0.999, "", `,command!="get"`), "p99.9"}}},
 		{title: "Budget burnt", unit: "none", about: "1: as fast as the objective allows for 30 days. 14.4 over an hour pages.", queries: []query{{ratio("1h") + " / 0.001", "1 h"}, {ratio("6h") + " / 0.001", "6 h"}}},
 		{title: "Nodes by state", unit: "none", stacked: true, about: "As the node that sees most of each sees it.", queries: []query{{fmt.Sprintf("max by (state) (kai_nodes{%s})", of), "{{state}}"}}},
+		{title: "Partitions that depend on one zone", unit: "none",
+			queries: []query{{most("kai_single_zone_quorum_partitions"), "partitions"}}},
 		{title: "Versions", unit: "none", stacked: true, queries: []query{{sum("kai_node_info", "version"), "{{version}}"}}},
 	}},
 	"quorum": {"Quorum", "Which replica makes requests slow, and do replicas agree?", []panel{
@@ -109,6 +111,7 @@ var boards = map[string]board{
 		{title: "Connections", unit: "none", stacked: true, queries: []query{{sum("kai_connections", "instance"), "{{instance}}"}}},
 		{title: "Connections opened and turned away", unit: "ops", queries: []query{{rate("kai_connections_total", ""), "opened"}, {rate("kai_connections_rejected_total", ""), "turned away"}}},
 		{title: "Traffic", unit: "Bps", queries: []query{{rate("kai_received_bytes_total", ""), "from clients"}, {rate("kai_sent_bytes_total", ""), "to clients"}}},
+		{title: "Refusals by cause", unit: "ops", queries: []query{{rate("kai_refusals_total", "cause"), "{{cause}}"}}},
 		{title: "Values too large", unit: "ops", queries: []query{{rate("kai_oversized_values_total", "instance"), "{{instance}}"}}},
 		{title: "Keys read and changed, by coordinator", unit: "ops", queries: []query{{rate("kai_gets_total", "instance"), "{{instance}} gets"}, {rate("kai_mutations_total", "instance"), "{{instance}} mutations"}}},
 	}},
