@@ -39,7 +39,7 @@ func cutOff(t *testing.T) (dir string) {
 func TestPowerCutOfTheOnlyNode(t *testing.T) {
 	var all sync.WaitGroup
 	defer all.Wait()
-	addrs := freeAddrs(t, 4)
+	addrs := bindAddrs(t, 4)
 	stop := runNode(t, &all, addrs, map[string]string{"KAI_DATA_DIR": cutOff(t), "KAI_DURABILITY": "interval"})
 	defer stop()
 	for began := time.Now(); !stores(addrs[0]); time.Sleep(50 * time.Millisecond) {
@@ -54,7 +54,7 @@ func TestPowerCutOfOne(t *testing.T) {
 	t.Parallel() // it mostly waits
 	var all sync.WaitGroup
 	defer all.Wait()
-	addrs := freeAddrs(t, 12)
+	addrs := bindAddrs(t, 12)
 	for i, dir := range []string{t.TempDir(), t.TempDir(), cutOff(t)} {
 		stop := runNode(t, &all, addrs[4*i:], map[string]string{
 			"KAI_DATA_DIR": dir, "KAI_DURABILITY": "interval", "KAI_BOOTSTRAP_EXPECT": "3", "KAI_DISCOVERY": "static:" + addrs[1] + "," + addrs[5] + "," + addrs[9],
@@ -84,7 +84,7 @@ func TestPowerCutOfAll(t *testing.T) {
 	t.Parallel()                                      // it mostly waits
 	dirs := []string{cutOff(t), cutOff(t), cutOff(t)} // of three nodes two would be a quorum if they voted
 	start := func() (addrs []string, stop func()) {
-		addrs = freeAddrs(t, 12) // others may have taken those of the last start
+		addrs = bindAddrs(t, 12) // others may have taken those of the last start
 		var all sync.WaitGroup
 		var stops []func()
 		for i, dir := range dirs {
@@ -141,7 +141,7 @@ func TestFailedStartForgetsNothing(t *testing.T) {
 	defer taken.Close()
 	for what, hinder := range map[string]func(dir string) error{
 		"port taken":    func(string) error { return nil },
-		"identity lost": func(dir string) error { return os.WriteFile(filepath.Join(dir, foundingName), []byte("{}"), 0o600) },
+		"identity lost": func(dir string) error { return os.WriteFile(filepath.Join(dir, "founding.json"), []byte("{}"), 0o600) },
 	} {
 		dir := t.TempDir()
 		if err := hinder(dir); err != nil {

@@ -16,7 +16,7 @@ import (
 // alone runs one node on its own until stop is called, which returns when it has ended. It is there for clients at addr.
 func alone(t *testing.T, dir string, settings ...string) (addr string, stop func()) {
 	t.Helper()
-	addrs := freeAddrs(t, 4)
+	addrs := bindAddrs(t, 4)
 	env := map[string]string{
 		"KAI_DATA_DIR": dir, "KAI_PARTITIONS": "64", "KAI_DURABILITY": "interval",
 		"KAI_LISTEN": addrs[0], "KAI_GOSSIP_LISTEN": addrs[1], "KAI_PEER_LISTEN": addrs[2], "KAI_ADMIN_LISTEN": addrs[3],

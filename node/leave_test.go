@@ -98,7 +98,7 @@ func newLeaver(t *testing.T, delay string) *leaver {
 func (l *leaver) join() {
 	var all sync.WaitGroup
 	l.t.Cleanup(all.Wait)
-	runNode(l.t, &all, freeAddrs(l.t, 4), map[string]string{"KAI_BOOTSTRAP_EXPECT": "3", "KAI_DISCOVERY": "static:" + l.addrs[1]})
+	runNode(l.t, &all, bindAddrs(l.t, 4), map[string]string{"KAI_BOOTSTRAP_EXPECT": "3", "KAI_DISCOVERY": "static:" + l.addrs[1]})
 }
 
 func (l *leaver) ready() bool {
@@ -231,3 +231,5 @@ func TestStopAmidADrain(t *testing.T) {
 		t.Error("the last one does not serve")
 	}
 }
+
+const stopsWithin = 5 * time.Second

@@ -1,107 +1,119 @@
 package node
 
 import (
+	"errors"
 	"fmt"
-	"net/http/httptest"
+	"io"
+	"log/slog"
+	"net/http"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
-	"kai/node/clock"
-	"kai/node/flight"
-	"kai/node/memcache"
-	"kai/node/placement"
-	"kai/node/record"
-	"kai/node/ring"
+	"kai/node/console"
+	"kai/node/internal/testwait"
 )
 
-// MetricsTable is what telemetry/METRICS.md says of Kai's own metrics.
-func metricsTable() string {
-	var b strings.Builder
-	b.WriteString("| metric | type | labels | stats | meaning |\n|---|---|---|---|---|\n")
-	for _, m := range metrics {
-		kind := map[any]string{counter: "counter", gauge: "gauge", histogram: "histogram"}[m.kind]
-		stat := ""
-		if m.stat != "" {
-			stat = "`kai_" + m.stat + "`"
-		}
-		fmt.Fprintf(&b, "| `kai_%s` | %s | %s | %s | %s |\n", m.name, kind, strings.Join(m.labels, ", "), stat, m.help)
-	}
-	return b.String()
-}
-
-// The page and the code say the same: the test compares the whole table. When it fails, paste what it prints.
-func TestMetricsPage(t *testing.T) {
-	page, err := os.ReadFile("../telemetry/METRICS.md")
+func scrape(t *testing.T, admin string) string {
+	t.Helper()
+	r, err := http.Get("http://" + admin + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, found := strings.Cut(string(page), "<!-- metrics: begin -->\n")
-	table, _, closed := strings.Cut(rest, "<!-- metrics: end -->")
-	if want := metricsTable(); !found || !closed || table != want {
-		t.Errorf("the table in telemetry/METRICS.md differs from the code; it should be, between <!-- metrics: begin --> and <!-- metrics: end -->:\n%s", want)
+	defer r.Body.Close()
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		t.Fatal(err)
 	}
+	return string(body)
 }
 
-// Every number of stats is a metric, with its value, and the other way round.
-func TestStatsAreMetrics(t *testing.T) {
-	f := ring.Founding{ClusterID: "00000000000000000000000000000001", Generation: 1, Name: "kai", Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 16, VNodes: 16}
-	n, d, end := benchNode(t, "file://"+t.TempDir(), f)
-	defer end()
-	d.backups.newest.Store(1)
-	n.opts.Spans = func() (uint64, uint64, uint64) { return 3, 2, 1 }
-	d.mover.Store(placement.NewMover(placement.Options{Self: n.identity.Node, Partitions: f.Partitions}))
-	stats := map[string]bool{}
-	n.measure(func(stat string, _ uint64) { stats[stat] = true })
-	for _, m := range metrics {
-		if m.stat != "" && !stats[m.stat] {
-			t.Errorf("%s shows %s, which is not in stats", m.name, m.stat)
-		}
-		delete(stats, m.stat)
-		if strings.HasSuffix(m.name, "_total") != (m.kind == counter) || !strings.HasSuffix(m.help, ".") {
-			t.Errorf("%s: counters, and only they, end in _total, and each help is a sentence", m.name)
-		}
-	}
-	for stat := range stats {
-		t.Errorf("%s of stats is no metric", stat)
-	}
-	r := newRegistry(n)
-	if problems, err := testutil.GatherAndLint(r); err != nil || len(problems) > 0 {
+// A running node serves every metric and stat that the reference lists.
+func TestDocumentedMetricsAreServed(t *testing.T) {
+	t.Parallel()
+	addrs, _ := runNodes(t, 1, func(int) map[string]string {
+		return map[string]string{"KAI_BACKUP_URL": "file://" + t.TempDir()}
+	})
+	var metrics string
+	testwait.Until(t, "the first snapshot is complete", func() bool {
+		metrics = scrape(t, addrs[3])
+		return strings.Contains(metrics, "\nkai_backup_age_seconds ")
+	})
+	if problems, err := promlint.New(strings.NewReader(metrics)).Lint(); err != nil || len(problems) > 0 {
 		t.Errorf("%v, %v", problems, err)
 	}
-	got := httptest.NewRecorder()
-	source{n}.Metrics().ServeHTTP(got, httptest.NewRequest("GET", "/metrics", nil))
-	body := got.Body.String()
-	for _, m := range metrics {
-		if len(m.labels) == 0 && m.kind != histogram && !strings.Contains(body, "\nkai_"+m.name+" ") || m.kind == histogram && len(m.labels) == 0 && !strings.Contains(body, "\nkai_"+m.name+"_count ") {
-			t.Errorf("kai_%s is not served", m.name)
+	page, err := os.ReadFile("../docs/reference/metrics.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	stats := ask(t, addrs[0], "stats\r\n")
+	rows := regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) \\| ([^|]*) \\| `?(\\w*)").FindAllStringSubmatch(string(page), -1)
+	if len(rows) < 50 {
+		t.Fatalf("the reference lists %d metrics", len(rows))
+	}
+	for _, row := range rows {
+		name, kind, labels, stat := row[1], row[2], row[3], row[4]
+		if labels == "" && !strings.Contains(metrics, fmt.Sprintf("# TYPE %s %s\n", name, kind)) {
+			t.Errorf("%s is not served as a %s", name, kind)
+		}
+		if stat != "" && !strings.Contains(stats, "STAT "+stat+" ") {
+			t.Errorf("stats lacks %s", stat)
+		}
+	}
+	for _, stat := range regexp.MustCompile(`kai_backup_\w+`).FindAllString(stats, -1) {
+		if !strings.Contains(string(page), "`"+stat+"`") {
+			t.Errorf("%s has no metric", stat)
 		}
 	}
 }
 
-// The newest kept request of each bucket is its exemplar; what was run for another node is that node's.
-func TestExemplars(t *testing.T) {
-	n := &node{flights: flight.New(flight.Options{Slow: time.Millisecond})}
-	add := func(took time.Duration, s record.Status, forwarded bool) string {
-		f := &flight.Flight{Context: flight.NewContext(), Took: took, Op: record.Get, Status: s, Class: flight.Slow | flight.Diverged, Forwarded: forwarded}
-		n.flights.Add(f, clock.Now(), 1)
-		return f.Trace()
+// Operators ask most when the disk hangs. Here, a look at the disk would find no directory.
+func TestStatusDoesNotAskTheDisk(t *testing.T) {
+	dir := t.TempDir() + "/data"
+	cfg, err := Load(map[string]string{"KAI_DATA_DIR": dir})
+	if err != nil {
+		t.Fatal(err)
 	}
-	add(3*time.Millisecond, record.NotFound, false)
-	newer, other, found := add(4*time.Millisecond, record.NotFound, false), add(30*time.Millisecond, record.NotFound, false), add(2*time.Second, record.Found, false)
-	add(time.Minute, record.Found, true)
-	got := map[string]bool{}
-	for of, buckets := range (&collector{n: n}).examples() {
-		for bucket, e := range buckets {
-			got[fmt.Sprint(of, memcache.LatencyBounds[bucket], e.Labels["trace_id"], e.Value)] = true
+	checked := errors.New("checked")
+	err = Run(t.Context(), cfg, Options{Logger: slog.New(slog.DiscardHandler), Identified: func(self Self) error {
+		if err := os.Rename(dir, dir+".away"); err != nil {
+			return err
 		}
+		if n, err := testutil.GatherAndCount(self.Metrics, "kai_disk_free_bytes"); n != 1 || err != nil {
+			t.Errorf("%d samples of free space, error %v", n, err)
+		}
+		return errors.Join(checked, os.Rename(dir+".away", dir))
+	}})
+	if !errors.Is(err, checked) {
+		t.Error(err)
 	}
-	for _, want := range []string{"[get miss] 0.005" + newer + "0.004", "[get miss] 0.05" + other + "0.03", "[get ok] 2" + found + "2"} {
-		if !got[want] || len(got) != 3 {
-			t.Errorf("%s is not among %v", want, got)
+}
+
+func TestStatusAndMetricsShowRefusalsZonesAndDepartures(t *testing.T) {
+	t.Parallel()
+	addrs, stops := runNodes(t, 3, func(i int) map[string]string { return map[string]string{"KAI_ZONE": "aab"[i : i+1]} })
+	ask(t, addrs[0], "set k 0 60 1 noreply\r\nv\r\n")
+	stops[2]()
+	var st console.Status
+	testwait.Until(t, "the stopped node is reported as left", func() bool {
+		return get(addrs[3], "status", &st) &&
+			slices.ContainsFunc(st.Nodes, func(n console.Node) bool { return n.State == console.NodeLeft })
+	})
+	if len(st.Refusals) != 1 || !strings.Contains(st.Refusals[0].Fix, "KAI_EXPIRATION") || st.SingleZoneQuorum != 64 {
+		t.Fatalf("refusals %+v, %d partitions depend on one zone", st.Refusals, st.SingleZoneQuorum)
+	}
+	metrics := scrape(t, addrs[3])
+	for _, want := range []string{
+		fmt.Sprintf("kai_refusals_total{cause=%q} 1", st.Refusals[0].Cause),
+		"kai_single_zone_quorum_partitions 64", `kai_nodes{state="left"} 1`, `kai_nodes{state="dead"} 0`,
+	} {
+		if !strings.Contains(metrics, "\n"+want+"\n") {
+			t.Errorf("metrics lack %s", want)
 		}
 	}
 }

@@ -5,15 +5,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"kai/node/console"
+	"kai/node/internal/testwait"
 )
 
 // TestClosedPeerPort: nodes that reach each other's gossip, but not the port for replica messages, found a cluster that serves nobody. They say which port it is.
 func TestClosedPeerPort(t *testing.T) {
 	t.Parallel() // it mostly waits
-	addrs := freeAddrs(t, 8)
+	addrs := bindAddrs(t, 8)
 	t.TempDir() // it goes last
 	var all sync.WaitGroup
 	t.Cleanup(all.Wait)
@@ -24,11 +24,15 @@ func TestClosedPeerPort(t *testing.T) {
 			"KAI_PEER_LISTEN": "127.0.0.2:" + port, // where the other one does not look for it
 		})
 	}
-	var st console.Status
-	for !strings.Contains(strings.Join(st.Reasons, "; "), addrs[6]+": is that port, its KAI_PEER_LISTEN, open") {
-		time.Sleep(10 * time.Millisecond)
-		get(addrs[3], "status", &st)
-	}
+	awaitReason(t, addrs[3], addrs[6]+" is alive in gossip but unreachable; check that its KAI_PEER_LISTEN")
+}
+
+func awaitReason(t *testing.T, admin, reason string) {
+	t.Helper()
+	testwait.Until(t, "the node reports: "+reason, func() bool {
+		var st console.Status
+		return get(admin, "status", &st) && strings.Contains(strings.Join(st.Reasons, "; "), reason)
+	})
 }
 
 // TestUnreachedNodeStopsNoMoves: a node whose port for replica messages is closed to the others takes no part, and says why; who comes after it gets its share.
@@ -38,21 +42,16 @@ func TestUnreachedNodeStopsNoMoves(t *testing.T) {
 	var all sync.WaitGroup
 	t.Cleanup(all.Wait)
 	join := func(peerHost string) (admin string) {
-		own := freeAddrs(t, 4)
+		own := bindAddrs(t, 4)
 		_, port, _ := strings.Cut(own[2], ":")
 		runNode(t, &all, own, map[string]string{"KAI_BOOTSTRAP_EXPECT": "2", "KAI_DISCOVERY": "static:" + addrs[1], "KAI_PEER_LISTEN": peerHost + ":" + port})
 		return own[3]
 	}
 	closed := join("127.0.0.2")
-	var st console.Status
-	for !strings.Contains(strings.Join(st.Reasons, "; "), "no other node reaches it at 127.0.0.1:") {
-		time.Sleep(10 * time.Millisecond)
-		get(closed, "status", &st)
-	}
+	awaitReason(t, closed, "no other node reaches it at 127.0.0.1:")
 	var d console.Drain
-	for open := join("127.0.0.1"); d.Partitions == 0; get(open, "drain", &d) {
-		time.Sleep(10 * time.Millisecond)
-	}
+	open := join("127.0.0.1")
+	testwait.Until(t, "the next node has partitions", func() bool { return get(open, "drain", &d) && d.Partitions > 0 })
 	if get(closed, "drain", &d); d.Partitions > 0 {
 		t.Errorf("%d partitions are at the node that nobody reaches", d.Partitions)
 	}

@@ -2,24 +2,28 @@ package node
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
-	"math/rand/v2"
 	"net"
 	"net/http"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kai/node/console"
+	"kai/node/internal/testwait"
 )
 
 // TestStopLeavesNothingUnknown: one of three nodes stops under load. Clients of the others hear of each write that it is stored, or not applied.
 func TestStopLeavesNothingUnknown(t *testing.T) {
-	addrs, stops := runNodes(t, 3, nil)
+	addrs, stops := runNodes(t, 3, func(int) map[string]string {
+		return map[string]string{"KAI_REQUEST_TIMEOUT": "30s"} // a stalled machine must not cause unknown outcomes
+	})
+	var replies atomic.Int64
 	var end atomic.Bool
 	var clients sync.WaitGroup
 	for c := range 16 {
@@ -33,22 +37,30 @@ func TestStopLeavesNothingUnknown(t *testing.T) {
 			for r, i := bufio.NewReader(nc), 0; !end.Load(); i++ {
 				if said := set(nc, r, fmt.Sprintf("%d-%d", c, i)); said != "STORED" && !strings.Contains(said, "not applied") {
 					t.Error(said)
+					return
 				}
+				replies.Add(1)
 			}
 		})
 	}
-	time.Sleep(500 * time.Millisecond)
+	defer clients.Wait()
+	defer end.Store(true)
+	awaitReplies := func() {
+		target := replies.Load() + 1000
+		testwait.Until(t, "clients get replies", func() bool { return replies.Load() >= target || t.Failed() })
+	}
+	awaitReplies()
 	stops[2]()
-	time.Sleep(time.Second)
-	end.Store(true)
-	clients.Wait()
+	testwait.Until(t, "the node has stopped", func() bool { return !get(addrs[11], "drain", new(console.Drain)) })
+	awaitReplies()
 }
 
 // TestStopAnswersWhatOthersWaitFor: a node stops while it looks for a quorum for what another node's clients have sent. It goes on for as long as they wait, so that they hear
 // that nothing was done.
 func TestStopAnswersWhatOthersWaitFor(t *testing.T) {
+	t.Parallel()
 	const timeout = 6 * time.Second
-	way, gossip := &passage{}, freeAddrs(t, 1)[0]
+	way, gossip := &passage{}, bindAddrs(t, 1)[0]
 	way.open(t)
 	addrs, stops := runNodes(t, 2, func(i int) map[string]string {
 		env := map[string]string{"KAI_QUORUM": "2:2:2", "KAI_REQUEST_TIMEOUT": timeout.String()}
@@ -58,6 +70,10 @@ func TestStopAnswersWhatOthersWaitFor(t *testing.T) {
 		return env
 	})
 	way.close()
+	forwarded := func() string {
+		return regexp.MustCompile(`kai_forwarded \d+`).FindString(ask(t, addrs[0], "stats\r\n"))
+	}
+	before := forwarded()
 	var clients sync.WaitGroup
 	for i := range 16 { // half of them are the other node's to decide
 		nc, err := net.Dial("tcp", addrs[0])
@@ -73,7 +89,7 @@ func TestStopAnswersWhatOthersWaitFor(t *testing.T) {
 			}
 		})
 	}
-	time.Sleep(200 * time.Millisecond) // until they have arrived there
+	testwait.Until(t, "writes are forwarded", func() bool { return forwarded() != before })
 	stops[1]()
 	clients.Wait()
 }
@@ -87,7 +103,7 @@ type passage struct {
 }
 
 func (p *passage) open(t *testing.T) {
-	p.to = freeAddrs(t, 1)[0]
+	p.to = bindAddrs(t, 1)[0]
 	_, port, _ := net.SplitHostPort(p.to)
 	var err error
 	if p.ln, err = net.Listen("tcp", "127.0.0.2:"+port); err != nil {
@@ -141,49 +157,26 @@ func TestStopWaitsForLoadBalancers(t *testing.T) {
 		defer r.Body.Close()
 		return r.StatusCode
 	}
-	for ready() != http.StatusOK {
-		time.Sleep(10 * time.Millisecond)
-	}
+	testwait.Until(t, "the node is ready", func() bool { return ready() == http.StatusOK })
 	stops[1]()
-	for ready() == http.StatusOK {
-		time.Sleep(time.Millisecond)
-	}
-	if !stores(addrs[4]) {
+	testwait.Until(t, "the node is not ready", func() bool { return ready() != http.StatusOK })
+	if ask(t, addrs[4], "set k 0 0 1\r\nv\r\n") != "STORED\r\n" {
 		t.Error("it does not serve new connections")
 	}
-	for stores(addrs[4]) {
-		time.Sleep(100 * time.Millisecond)
-	}
+	testwait.Until(t, "the node has stopped", func() bool { return !stores(addrs[4]) })
 }
 
 // TestStopBeforeTheFounding: a node that never was ready does not wait for load balancers.
 func TestStopBeforeTheFounding(t *testing.T) {
-	addrs := freeAddrs(t, 4)
-	cfg, err := Load(map[string]string{
-		"KAI_DATA_DIR": t.TempDir(), "KAI_BOOTSTRAP_EXPECT": "2", "KAI_DISCOVERY": "static:" + addrs[1], "KAI_SHUTDOWN_DELAY": "10m",
-		"KAI_LISTEN": addrs[0], "KAI_GOSSIP_LISTEN": addrs[1], "KAI_PEER_LISTEN": addrs[2], "KAI_ADMIN_LISTEN": addrs[3],
+	addrs := bindAddrs(t, 4)
+	stop := runNode(t, new(sync.WaitGroup), addrs, map[string]string{
+		"KAI_BOOTSTRAP_EXPECT": "2", "KAI_DISCOVERY": "static:" + addrs[1], "KAI_SHUTDOWN_DELAY": "3m",
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- Run(ctx, cfg, Options{Logger: slog.New(slog.DiscardHandler)}) }()
-	for said := ""; !strings.Contains(said, "not founded"); time.Sleep(10 * time.Millisecond) {
-		if nc, err := net.Dial("tcp", addrs[0]); err == nil {
-			said = set(nc, bufio.NewReader(nc), "k")
-			_ = nc.Close()
-		}
+	if reply := ask(t, addrs[0], "set k 0 0 1\r\nv\r\n"); !strings.Contains(reply, "(not applied)") {
+		t.Errorf("reply before the bootstrap: %q", reply)
 	}
 	stop()
-	select {
-	case err := <-ended:
-		if err != nil {
-			t.Error(err)
-		}
-	case <-time.After(time.Minute):
-		t.Fatal("it still runs")
-	}
+	testwait.Until(t, "the node has stopped", func() bool { return !get(addrs[3], "drain", new(console.Drain)) })
 }
 
 // TestAddressOfAnotherMachine: settings that were copied from there are told as such, not as a port that is taken.
@@ -196,95 +189,4 @@ func TestAddressOfAnotherMachine(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "KAI_LISTEN") || !strings.Contains(err.Error(), "an address that this machine has") {
 		t.Error(err)
 	}
-}
-
-// runNodes runs a cluster of nodes in this process until the test ends, and returns when it stores keys. Node i has its client port at addrs[4*i]; settings
-// are more of its environment.
-func runNodes(t *testing.T, nodes int, settings func(i int) map[string]string) (addrs []string, stops []context.CancelFunc) {
-	t.Helper()
-	addrs = freeAddrs(t, 4*nodes) // of each node: clients, gossip, peers, admin
-	var seeds []string
-	for i := range nodes {
-		seeds = append(seeds, addrs[4*i+1])
-	}
-	var all sync.WaitGroup
-	t.TempDir() // it goes last
-	t.Cleanup(all.Wait)
-	for i := range nodes {
-		env := map[string]string{"KAI_BOOTSTRAP_EXPECT": fmt.Sprint(nodes)}
-		if settings != nil {
-			maps.Copy(env, settings(i))
-		}
-		env["KAI_DISCOVERY"] += " static:" + strings.Join(seeds, ",")
-		stops = append(stops, runNode(t, &all, addrs[4*i:], env))
-	}
-	for began := time.Now(); !stores(addrs[0]) || !stores(addrs[4]); time.Sleep(100 * time.Millisecond) {
-		if time.Since(began) > 30*time.Second {
-			t.Fatal("no cluster")
-		}
-	}
-	return addrs, stops
-}
-
-// runNode runs a node in this process, in all, until the test ends, or stop is called.
-func runNode(t *testing.T, all *sync.WaitGroup, addrs []string, settings map[string]string) (stop context.CancelFunc) {
-	t.Helper()
-	env := map[string]string{
-		"KAI_DATA_DIR": t.TempDir(), "KAI_ADVERTISE": "127.0.0.1", "KAI_PARTITIONS": "64",
-		"KAI_LISTEN": addrs[0], "KAI_GOSSIP_LISTEN": addrs[1], "KAI_PEER_LISTEN": addrs[2], "KAI_ADMIN_LISTEN": addrs[3],
-	}
-	maps.Copy(env, settings)
-	cfg, err := Load(env)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	t.Cleanup(stop)
-	all.Go(func() {
-		if err := Run(ctx, cfg, Options{Logger: slog.New(slog.DiscardHandler)}); err != nil {
-			t.Error(err)
-		}
-	})
-	return stop
-}
-
-// freeAddrs are addresses at which nobody listens, and at which nobody will: the system gives out higher ports, also to other tests that run at the same time.
-func freeAddrs(t *testing.T, n int) (addrs []string) {
-	for tries := 0; len(addrs) < n; tries++ {
-		ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 20000+rand.N(12000)))
-		if err != nil {
-			if tries > 1000 {
-				t.Fatal(err)
-			}
-			continue
-		}
-		defer ln.Close() // when all are chosen
-		addrs = append(addrs, ln.Addr().String())
-	}
-	return addrs
-}
-
-// stores reports whether the node at addr stores keys of most partitions.
-func stores(addr string) bool {
-	nc, err := net.Dial("tcp", addr)
-	if err != nil {
-		return false
-	}
-	defer nc.Close()
-	r := bufio.NewReader(nc)
-	for i := range 100 {
-		if set(nc, r, fmt.Sprint(i)) != "STORED" {
-			return false
-		}
-	}
-	return true
-}
-
-func set(nc net.Conn, r *bufio.Reader, key string) string {
-	_, _ = fmt.Fprintf(nc, "set %s 0 0 1\r\n1\r\n", key)
-	said, err := r.ReadString('\n')
-	if err != nil {
-		return err.Error()
-	}
-	return strings.TrimSpace(said)
 }

@@ -138,10 +138,10 @@ func (c Client) send(ctx context.Context, method, path string, body io.Reader, i
 		}
 	}
 	if res.StatusCode != http.StatusOK && res.StatusCode != http.StatusServiceUnavailable {
-		return fmt.Errorf("http://%s%s answers %s: is this the admin port of a node?", c.Addr, path, res.Status)
+		return fmt.Errorf("http://%s%s returned %s: check that this is the admin port of a node", c.Addr, path, res.Status)
 	}
 	if err := json.NewDecoder(io.LimitReader(res.Body, maxAnswer)).Decode(into); err != nil {
-		return fmt.Errorf("http://%s%s does not answer as a node does: %w", c.Addr, path, err)
+		return fmt.Errorf("http://%s%s did not return a Kai response: %w", c.Addr, path, err)
 	}
 	return nil
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Source is what the console shows; the assembly of the node meets it. All methods are called
-// concurrently, answer from memory, and do not block.
+// Source is what the console shows. Its methods are called concurrently and never wait for the disk. While partitions
+// move, Status waits up to a second for other nodes' progress reports.
 type Source interface {
 	// Status may leave Ready and Reasons empty.
 	Status() Status
@@ -74,7 +74,7 @@ func (s *Server) Run(ctx context.Context) error {
 	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 	if err := s.http.Shutdown(stop); err != nil {
-		s.o.Logger.Debug("console: requests cut off", "error", err)
+		s.o.Logger.Debug("console: requests aborted at shutdown", "error", err)
 		_ = s.http.Close()
 	}
 	if err := <-failed; !errors.Is(err, http.ErrServerClosed) {

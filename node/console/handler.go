@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
-	"net/http/pprof"
 	"strings"
 
 	"go.opentelemetry.io/otel/propagation"
@@ -15,52 +14,21 @@ import (
 //go:embed page
 var pageFiles embed.FS
 
-// Handler answers the admin port's requests from source:
-//
-//	GET /livez       200 while the process answers
-//	GET /readyz      200 when the node may take traffic, else 503; and the reasons, see Source.Ready
-//	GET /api/status  Status
-//	GET /api/config  a list of Setting
-//	GET /metrics     Prometheus' text format, or OpenMetrics
-//	GET /debug/pprof profiles of Go
-//	GET /            the page
-//
-// These read only. If source is an Operator, a Recoverer, a Sealer, a Restorer or a Tracer, too, it answers more, see there.
-func Handler(source Source) http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { text(w, http.StatusOK, "ok\n") })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { readyz(w, r, source) })
-	mux.HandleFunc("GET /api/status", func(w http.ResponseWriter, _ *http.Request) {
-		status := source.Status()
-		status.Ready, status.Reasons = source.Ready()
-		answer(w, http.StatusOK, status)
-	})
-	mux.HandleFunc("GET /api/config", func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, http.StatusOK, source.Settings())
-	})
-	mux.Handle("GET /metrics", source.Metrics())
-	for path, profile := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
-		mux.HandleFunc("GET /debug/pprof/"+path, profile)
-	}
-	if t, ok := source.(Tracer); ok {
-		trace(mux, t)
-	}
-	if op, ok := source.(Operator); ok {
-		operate(mux, op)
-	}
-	if rec, ok := source.(Recoverer); ok {
-		recoverLost(mux, rec)
-	}
-	if s, ok := source.(Sealer); ok {
-		sealing(mux, s)
-	}
-	if to, ok := source.(Restorer); ok {
-		restore(mux, to)
-	}
-	if page, err := fs.Sub(pageFiles, "page"); err == nil { // "page" is a valid path, so it is nil
-		mux.Handle("GET /", http.FileServerFS(page))
-	}
-	return secure(mux)
+func servePage(w http.ResponseWriter, r *http.Request) {
+	page, _ := fs.Sub(pageFiles, "page") // fails only for an invalid path
+	http.FileServerFS(page).ServeHTTP(w, r)
+}
+
+func livez(w http.ResponseWriter, _ *http.Request) { text(w, http.StatusOK, "ok\n") }
+
+func readyHandler(source Source) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) { readyz(w, r, source) }
+}
+
+func statusOf(source Source) Status {
+	status := source.Status()
+	status.Ready, status.Reasons = source.Ready()
+	return status
 }
 
 // secure has what a request asks for be part of the trace that it names, and sets the headers that keep a browser from doing more than the page needs. The page loads

@@ -30,11 +30,10 @@ type Operator interface {
 const ActionHeader = "Kai-Action"
 
 // errNoPage refuses a request that a page in a browser may have sent.
-var errNoPage = errors.New("requests that change something need the header " + ActionHeader + ", and must not come from a page: use the kai command")
+var errNoPage = errors.New("requests that change something need the header " + ActionHeader + ", and must not come from a web page: use the kai command")
 
-func operate(mux *http.ServeMux, op Operator) {
-	mux.HandleFunc("GET /api/ring", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, op.Ring()) })
-	mux.HandleFunc("GET /api/plan", func(w http.ResponseWriter, r *http.Request) {
+func planHandler(op Operator) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		q, err := planQuery(r)
 		if err == nil {
 			var p Plan
@@ -44,11 +43,13 @@ func operate(mux *http.ServeMux, op Operator) {
 			}
 		}
 		refuse(w, http.StatusBadRequest, err)
-	})
-	mux.HandleFunc("GET /api/drain", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, op.Drain()) })
-	mux.HandleFunc("POST /api/drain", action(func(w http.ResponseWriter, r *http.Request) {
+	}
+}
+
+func drainHandler(op Operator) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		if want := r.FormValue("node"); want != "" && want != op.Drain().NodeID {
-			refuse(w, http.StatusConflict, errors.New("this is node "+op.Drain().NodeID+", not "+want+": run kai drain on the machine of that one, or have its KAI_ADMIN_LISTEN in reach from here"))
+			refuse(w, http.StatusConflict, errors.New("this is node "+op.Drain().NodeID+", not "+want+": run kai drain on that node's machine, or make its KAI_ADMIN_LISTEN reachable from here"))
 			return
 		}
 		if err := op.SetDrain(r.FormValue("undo") != "true", r.FormValue("shrink") == "true"); err != nil {
@@ -56,7 +57,7 @@ func operate(mux *http.ServeMux, op Operator) {
 			return
 		}
 		answer(w, http.StatusOK, op.Drain())
-	}))
+	}
 }
 
 // action keeps pages out. A page of another site cannot send a header of its own without being allowed, and nobody
@@ -84,12 +85,12 @@ func planQuery(r *http.Request) (q PlanQuery, err error) {
 	q.Without, q.Zones = values["without"], values["zone"]
 	if s := values.Get("with"); s != "" {
 		if q.With, err = strconv.Atoi(s); err != nil || q.With < 0 || q.With > MaxWith {
-			return q, errors.New("with: write a number from 0 to " + strconv.Itoa(MaxWith))
+			return q, errors.New("with must be a number from 0 to " + strconv.Itoa(MaxWith))
 		}
 	}
 	if s := strings.TrimSpace(values.Get("weight")); s != "" {
 		if q.Weight, err = strconv.ParseFloat(s, 64); err != nil {
-			return q, errors.New("weight: write a number, for example 2")
+			return q, errors.New("weight must be a number, for example 2")
 		}
 	}
 	return q, nil

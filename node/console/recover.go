@@ -27,6 +27,18 @@ type Recovery struct {
 	Partitions []LostPartition `json:"partitions"`
 	// Restart: this node did not vote, because it may have forgotten writes, and votes again once it is restarted.
 	Restart bool `json:"restart,omitempty"`
+	// Pending counts the partitions that have no quorum now, but regain it if the Awaited nodes return.
+	Pending int `json:"pending,omitempty"`
+	// Awaited lists the nodes that delay a recovery, because they have been down for less than KAI_REPLACE_AFTER.
+	Awaited []AwaitedNode `json:"awaited,omitempty"`
+}
+
+// AwaitedNode is a node that is down and may still return.
+type AwaitedNode struct {
+	ID       string `json:"id"`
+	PeerAddr string `json:"peer_addr,omitempty"`
+	// SecondsLeft is the time until the node counts as permanently lost.
+	SecondsLeft int `json:"seconds_left"`
 }
 
 // LostPartition is a partition without a quorum for good.
@@ -51,9 +63,8 @@ type LostPartition struct {
 	Recovered bool `json:"recovered,omitempty"`
 }
 
-func recoverLost(mux *http.ServeMux, rec Recoverer) {
-	mux.HandleFunc("GET /api/recover", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, rec.Lost()) })
-	mux.HandleFunc("POST /api/recover", action(func(w http.ResponseWriter, r *http.Request) {
+func recoverHandler(rec Recoverer) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		if lost := rec.Lost(); r.FormValue("confirm") != lost.Cluster || lost.Cluster == "" {
 			refuse(w, http.StatusConflict, errors.New("not confirmed: this is cluster "+lost.Cluster))
 			return
@@ -64,5 +75,5 @@ func recoverLost(mux *http.ServeMux, rec Recoverer) {
 			return
 		}
 		answer(w, http.StatusOK, done)
-	}))
+	}
 }

@@ -57,9 +57,8 @@ type Tracer interface {
 // MaxRequests bounds an answer.
 const MaxRequests = 1000
 
-// trace answers GET /api/requests?class=slow&limit=20.
-func trace(mux *http.ServeMux, source Tracer) {
-	mux.HandleFunc("GET /api/requests", func(w http.ResponseWriter, r *http.Request) {
+func requestsHandler(source Tracer) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		limit := 20
 		if text := r.FormValue("limit"); text != "" {
 			var err error
@@ -77,7 +76,7 @@ func trace(mux *http.ServeMux, source Tracer) {
 			all = []Request{}
 		}
 		answer(w, http.StatusOK, all)
-	})
+	}
 }
 
 // Requests asks for the newest requests of a class. Refusals are errors.

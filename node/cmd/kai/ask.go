@@ -22,8 +22,8 @@ type ask struct {
 }
 
 func (q *ask) addTo(cmd *cobra.Command, timeout time.Duration) {
-	cmd.Flags().StringVar(&q.admin, "admin", "", "host:port of the node's admin listener (default: KAI_ADMIN_LISTEN of this environment)")
-	cmd.Flags().DurationVar(&q.timeout, "timeout", timeout, "longest time to wait for an answer")
+	cmd.Flags().StringVar(&q.admin, "admin", "", "host:port of the node's admin listener (default: KAI_ADMIN_LISTEN)")
+	cmd.Flags().DurationVar(&q.timeout, "timeout", timeout, "maximum time to wait for a response")
 }
 
 // client asks the node of the environment, unless --admin names one.
@@ -41,7 +41,7 @@ func (a app) client(q ask) (console.Client, error) {
 // unanswered gives an error of a client its exit code and, if there was no answer, what to do.
 func unanswered(err error) error {
 	if errors.Is(err, console.ErrUnreachable) {
-		return failed{exitNotReady, fmt.Errorf("%w; is it running? KAI_ADMIN_LISTEN or --admin says where to ask", err)}
+		return failed{exitNotReady, fmt.Errorf("%w; check that the node is running, or set its address with KAI_ADMIN_LISTEN or --admin", err)}
 	}
 	return failed{exitFailure, err}
 }
@@ -51,16 +51,16 @@ func (a app) healthcheckCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "healthcheck",
-		Short: "Ask the node whether it may take traffic",
-		Long: `Ask the node's /readyz. Prints nothing when it is ready; otherwise says why and
-exits with 3. Made for the HEALTHCHECK of a container, and for scripts that wait.`,
+		Short: "Check whether a node is ready for traffic",
+		Long: `Query the node's /readyz. If the node is ready, print nothing. Otherwise print the
+reasons and exit with 3. Use it as a container's HEALTHCHECK, or to wait in a script.`,
 		Example: `  kai healthcheck && echo ready
   kai healthcheck --wait 1m
   kai healthcheck --admin 10.0.0.5:11214`,
 		Args: cobra.NoArgs,
 	}
 	q.addTo(cmd, 2*time.Second)
-	cmd.Flags().DurationVar(&wait, "wait", 0, "keep asking for this long until it is ready")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "retry for up to this long until the node is ready")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := a.client(q)
 		if err != nil {

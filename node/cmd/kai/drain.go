@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node/console"
+	"kai/node/internal/progress"
 )
 
 func (a app) drainCommand() *cobra.Command {
@@ -17,28 +18,27 @@ func (a app) drainCommand() *cobra.Command {
 	var undo, detach, shrink bool
 	cmd := &cobra.Command{
 		Use:   "drain",
-		Short: "Have a node hand over all it holds, and run on",
-		Long: `Have a node hand over all partitions it holds to the other nodes, and wait until it
-holds none. It goes on serving clients, as a coordinator. Stopped then, it ends within
-seconds. Ctrl-C ends the wait, not the drain; --undo has the node take partitions again.
-A restart does, too: a drain is not remembered. A node that does not answer for a minute
-is waited for no longer.
+		Short: "Move all partitions off a node and keep it running",
+		Long: `Move all of a node's partitions to the other nodes, and wait until it holds none.
+The node keeps serving clients as a coordinator, and can then be stopped in seconds.
 
-With fewer other nodes than there are replicas it is refused, unless --shrink says that
-they are to hold fewer.
+Ctrl-C stops waiting; the drain continues. --undo or a restart of the node cancels the
+drain. The command gives up if the node does not respond for a minute.
 
-The node is the one that answers at --admin, or the one of the cluster that --node
-names, if its admin listener can be reached from here.`,
+The drain is refused if fewer nodes than replicas would remain, unless --shrink is given.
+
+The target is the node at --admin, or the cluster member named by --node, whose admin
+listener must be reachable from here.`,
 		Example: `  kai drain
   kai drain --node 3fa2
   kai drain --admin 10.0.0.5:11214 --undo`,
 		Args: cobra.NoArgs,
 	}
 	q.addTo(cmd, 5*time.Second)
-	cmd.Flags().StringVar(&name, "node", "", "the node: the beginning of its id, or its peer or admin address (default: the one that answers)")
-	cmd.Flags().BoolVar(&undo, "undo", false, "have the node take partitions again")
-	cmd.Flags().BoolVar(&shrink, "shrink", false, "even if too few other nodes are left for as many replicas: partitions have fewer then")
-	cmd.Flags().BoolVar(&detach, "no-wait", false, "ask for the drain and do not wait for it")
+	cmd.Flags().StringVar(&name, "node", "", "node to drain: an ID prefix, or its peer or admin address (default: the node at --admin)")
+	cmd.Flags().BoolVar(&undo, "undo", false, "cancel the drain")
+	cmd.Flags().BoolVar(&shrink, "shrink", false, "allow partitions to have fewer replicas if too few nodes remain")
+	cmd.Flags().BoolVar(&detach, "no-wait", false, "start the drain and return at once")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := a.client(q)
 		if err != nil {
@@ -92,82 +92,70 @@ func (d *draining) ask(ctx context.Context, name string, on, shrink bool) error 
 	}
 	d.id = got.NodeID
 	if on {
-		d.a.printer().line(fmt.Sprintf("node %s hands over %s", d.id, number(got.Partitions, "partition", "partitions")))
+		d.a.printer().line(fmt.Sprintf("node %s is draining %s", d.id, number(got.Partitions, "partition", "partitions")))
 	} else {
-		d.a.printer().line(fmt.Sprintf("node %s takes partitions again; it holds %d", d.id, got.Partitions))
+		d.a.printer().line(fmt.Sprintf("node %s accepts partitions again; it holds %d", d.id, got.Partitions))
 	}
 	return nil
 }
 
-// wait shows how far the node is until it holds nothing. That nobody can take what is left may pass: others may
-// come.
+// wait follows the drain and prints its result.
 func (d *draining) wait(ctx context.Context) error {
 	p := d.a.printer()
+	switch err := d.follow(ctx); {
+	case ctx.Err() != nil:
+		p.line(fmt.Sprintf(`the drain of node %s continues; cancel it with "kai drain --admin %s --undo"`,
+			d.id, d.client.Addr))
+	case err != nil:
+		return unanswered(err)
+	default:
+		p.line(p.good(fmt.Sprintf("node %s holds no partitions and can be stopped", d.id)))
+	}
+	return nil
+}
+
+// follow shows progress until the node holds nothing. It keeps waiting while the drain is blocked, because new nodes
+// may join.
+func (d *draining) follow(ctx context.Context) error {
+	report := progress.New(d.a.stderr)
+	task := report.Start("draining", "partitions")
+	defer func() { task.Finish() }()
+	lastNote := ""
+	note := func(text string) {
+		if text != lastNote {
+			task.Finish()
+			report.Notef("%s", text)
+			task, lastNote = report.Start("draining", "partitions"), text
+		}
+	}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for heard := time.Now(); ; {
-		asking, cancel := context.WithTimeout(ctx, d.timeout)
-		got, err := d.client.Drain(asking)
-		ring := console.Ring{}
-		if err == nil {
-			heard = time.Now()
-			if got.Partitions > 0 {
-				ring, _ = d.client.Ring(asking) // it only says how fast it goes
-			}
-		}
+	for lastReply, total := time.Now(), 0; ; {
+		request, cancel := context.WithTimeout(ctx, d.timeout)
+		got, err := d.client.Drain(request)
 		cancel()
-		var line string
 		switch {
-		case ctx.Err() != nil:
-			d.show(fmt.Sprintf("the drain of node %s goes on; \"kai drain --admin %s --undo\" takes it back", d.id, d.client.Addr), true)
-			return nil
-		case err != nil && time.Since(heard) >= d.patience:
-			d.show("", true)
-			return unanswered(err)
+		case err != nil && (ctx.Err() != nil || time.Since(lastReply) >= d.patience):
+			return err
 		case err != nil:
-			line = "asking again: " + err.Error()
+			note("retrying: " + err.Error())
 		case got.NodeID != d.id:
-			return failed{exitFailure, fmt.Errorf("another node, %s, answers now", got.NodeID)}
+			return fmt.Errorf("a different node, %s, now responds at this address; check kai status", got.NodeID)
 		case !got.Asked:
-			d.show("", true)
-			return failed{exitFailure, fmt.Errorf("node %s takes partitions again: somebody took the drain back, or it was restarted", d.id)}
+			return fmt.Errorf("node %s stopped draining: it restarted or the drain was canceled; rerun kai drain", d.id)
 		case got.Partitions == 0:
-			d.show("", true)
-			p.line(p.good(fmt.Sprintf("node %s holds nothing, and may be stopped", d.id)))
 			return nil
 		default:
-			line = left(got, ring)
+			if got.Reason != "" {
+				note("waiting for nodes that can take the partitions: " + got.Reason)
+			}
+			lastReply, total = time.Now(), max(total, got.Partitions)
+			task.Update(int64(total-got.Partitions), int64(total))
 		}
-		d.show(line, false)
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
 		}
-	}
-}
-
-// left says what a node still holds, and how fast that goes.
-func left(got console.Drain, ring console.Ring) string {
-	line := number(got.Partitions, "partition", "partitions") + " left"
-	if got.Reason != "" {
-		line += "; nobody can take them: " + got.Reason
-	} else if more := transferLines(ring.Transfer); len(more) == 3 {
-		line += fmt.Sprintf(", %s, %s", more[1], more[2])
-	}
-	return line
-}
-
-// show replaces the line on a terminal, and prints another one elsewhere.
-func (d *draining) show(line string, last bool) {
-	switch {
-	case d.a.terminal && last && line == "":
-		_, _ = fmt.Fprint(d.a.stdout, "\r\x1b[K")
-	case d.a.terminal && !last:
-		_, _ = fmt.Fprint(d.a.stdout, "\r"+line+"\x1b[K")
-	case d.a.terminal:
-		_, _ = fmt.Fprint(d.a.stdout, "\r\x1b[K"+line+"\n")
-	case line != "":
-		_, _ = fmt.Fprintln(d.a.stdout, line)
 	}
 }
 
@@ -180,7 +168,7 @@ func findNode(nodes []console.Node, name string) (console.Node, error) {
 		}
 	}
 	if len(found) != 1 {
-		return console.Node{}, fmt.Errorf("%d nodes are called %q: write the beginning of an id, or an address; kai ring lists them", len(found), name)
+		return console.Node{}, fmt.Errorf("%d nodes match %q: give a unique ID prefix or an address; kai ring lists them", len(found), name)
 	}
 	return found[0], nil
 }

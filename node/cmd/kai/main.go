@@ -1,4 +1,4 @@
-// Command kai runs a Kai node, and asks nodes how they are. Run kai --help.
+// Command kai runs and manages Kai nodes. Run kai --help.
 package main
 
 import (
@@ -11,9 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"kai/node"
+	"kai/node/internal/progress"
 )
 
 // version of the build; the Makefile and the Dockerfile set it.
@@ -25,8 +24,9 @@ func main() {
 	signal.Notify(signals, stops()...)
 	go stopOnSignal(signals, time.Now, cancel, os.Exit)
 	a := app{
-		stdout: os.Stdout, stderr: os.Stderr, environ: environ(os.Environ()), version: version,
-		terminal: isTerminal(os.Stdout), size: func() (rows, columns int) { return sizeOf(os.Stdout) }, run: node.Run, interfaces: node.InterfaceAddrs,
+		stdout: os.Stdout, stderr: os.Stderr, environ: environ(os.Environ()), version: buildVersion(version),
+		terminal: progress.IsTerminal(os.Stdout), size: func() (rows, columns int) { return progress.TerminalSize(os.Stdout) },
+		run: node.Run, interfaces: node.InterfaceAddrs,
 	}
 	os.Exit(a.main(ctx, os.Args[1:]))
 }
@@ -82,18 +82,4 @@ func environ(list []string) map[string]string {
 		}
 	}
 	return m
-}
-
-func isTerminal(f *os.File) bool {
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
-}
-
-// sizeOf is how many rows and columns a terminal has; 0 if it does not say.
-func sizeOf(f *os.File) (rows, columns int) {
-	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
-	if err != nil {
-		return 0, 0
-	}
-	return int(size.Row), int(size.Col)
 }

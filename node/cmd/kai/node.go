@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os/signal"
-	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -15,6 +14,7 @@ import (
 
 	"kai/node"
 	"kai/node/flight"
+	"kai/node/internal/limits"
 	"kai/telemetry"
 )
 
@@ -26,21 +26,21 @@ func (a app) nodeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node",
 		Short: "Run a node until SIGINT or SIGTERM (the default command)",
-		Long: `Run a node until SIGINT, SIGTERM or SIGHUP; a second one ends it at once, which loses
-nothing that was acknowledged. Logs go to stderr.
+		Long: `Run a node until SIGINT, SIGTERM or SIGHUP. A second signal exits at once, without
+draining or a final snapshot; acknowledged writes stay on disk. Logs go to stderr.
 
-The node serves clients once it belongs to a founded cluster: at once when
+The node serves clients once its cluster is bootstrapped: at once if
 KAI_BOOTSTRAP_EXPECT is 1, otherwise when that many nodes have found each other
-through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for it.`,
+through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for that.`,
 		Example: `  # one node
   kai node
 
-  # one of three nodes on three machines; all three are started so
+  # a three-node cluster: run this on each machine
   KAI_LISTEN=:11211 KAI_PEER_LISTEN=:11212 KAI_GOSSIP_LISTEN=:11213 KAI_ADMIN_LISTEN=:11214 \
     KAI_BOOTSTRAP_EXPECT=3 KAI_DISCOVERY=static:10.0.0.1:11213,10.0.0.2:11213,10.0.0.3:11213 kai node`,
 		Args: cobra.NoArgs,
 	}
-	cmd.Flags().BoolVar(&hints, "hints", a.terminal, "print how to try the node once it serves (default: on a terminal)")
+	cmd.Flags().BoolVar(&hints, "hints", a.terminal, "print example commands once the node is ready (default: on a terminal)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := a.config()
 		if err != nil {
@@ -49,26 +49,6 @@ through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for it.`,
 		return a.runNode(cmd.Context(), c, hints)
 	}
 	return cmd
-}
-
-// spareProcs is how many processors Go uses beyond the machine's cores, unless GOMAXPROCS is set. A
-// thread that waits for the disk with each write keeps its place among them for a while, and requests
-// must not wait for it: two more, on two cores, are a quarter more requests. Where no thread waits,
-// more threads than cores get in each other's way (a fifth more processor time a request), but for a
-// node with always that is alone (up to 1.06 times the requests with them).
-func spareProcs(c node.Config, self node.Self) int {
-	if c.Durability == node.DurabilityAlways && (c.Discovery == "" || !self.SyncsAside) {
-		return 2
-	}
-	return 0
-}
-
-// addProcs adds to Go's processors by set, runtime.GOMAXPROCS. It is not called to add none: once
-// processors are set, Go no longer follows the container's limit.
-func addProcs(spare int, set func(int) int) {
-	if spare > 0 {
-		set(set(0) + spare)
-	}
 }
 
 // runNode runs a node and telemetry around it.
@@ -83,13 +63,16 @@ func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
 	defer unfollow()
 	identified := func(self node.Self) (err error) {
 		if a.environ["GOMAXPROCS"] == "" {
-			spare := spareProcs(c, self)
-			addProcs(spare, runtime.GOMAXPROCS)
-			followers.Go(func() { followFaults(following, majorFaults, diskWaits, func(many bool) { setProcs(spare, many) }) })
+			spare := limits.SpareProcs(c.Durability == node.DurabilityAlways, c.Discovery == "", self.SyncsAside)
+			followers.Go(func() { limits.RunProcs(following, spare) })
+		}
+		getenv, err := exportOTel(a.environ)
+		if err != nil {
+			return err
 		}
 		shutdown, err = telemetry.Start(ctx, telemetry.Options{
 			IDs: flight.SpanIDs, Spans: &spans, Service: "kai", Version: a.version, Attributes: describe(self), Metrics: self.Metrics,
-			Logger: logger, Getenv: a.getenv,
+			Logger: logger, Getenv: getenv,
 		})
 		return err
 	}
@@ -104,7 +87,7 @@ func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
 	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), telemetryStop)
 	defer cancel()
 	if err := shutdown(stop); err != nil {
-		logger.Warn("the last spans and metrics were not taken", "error", err) // the node has stopped all the same
+		logger.Warn("cannot export the last spans and metrics", "error", err) // the node has stopped all the same
 	}
 	if err != nil {
 		return failed{exitFailure, err}
@@ -136,9 +119,9 @@ Kai serves memcache clients on %[1]s. Try, in another terminal:
 
   printf 'set greeting 0 0 5\r\nhello\r\nget greeting\r\nquit\r\n' | nc %[2]s %[3]s
 
-  the console:  http://%[4]s/
-  its health:   curl http://%[4]s/readyz
-  to stop:      Ctrl-C
+  console:  http://%[4]s/
+  health:   curl http://%[4]s/readyz
+  stop:     Ctrl-C
 
 `, c.Listen, host, port, c.AdminListen.Dial())
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/progress"
 )
 
 func (a app) planCommand() *cobra.Command {
@@ -19,10 +19,9 @@ func (a app) planCommand() *cobra.Command {
 	var query console.PlanQuery
 	cmd := &cobra.Command{
 		Use:   "plan",
-		Short: "Show what would move before it does",
-		Long: `Show what would move: now (what is planned), if nodes were taken out (--without), or
-if there were more of them (--with). The node that is asked makes the plan, by the code
-that plans in earnest; nothing moves.`,
+		Short: "Preview partition moves",
+		Long: `Preview the partition moves that are planned now, or that would follow from removing
+(--without) or adding (--with) nodes. The node runs its real planner; nothing moves.`,
 		Example: `  kai ring plan
   kai ring plan --without 3fa2
   kai ring plan --without 10.0.0.5:11212 --with 2 --zone eu-1a --zone eu-1b`,
@@ -31,16 +30,16 @@ that plans in earnest; nothing moves.`,
 	q.addTo(cmd, 10*time.Second)
 	o.addTo(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "the same as -o json")
-	cmd.Flags().StringArrayVar(&query.Without, "without", nil, "a node to take out: the beginning of its id, or an address; may be repeated")
-	cmd.Flags().IntVar(&query.With, "with", 0, "how many nodes to add")
-	cmd.Flags().StringArrayVar(&query.Zones, "zone", nil, "zone of the nodes added, in turn if repeated (default: where the fewest nodes are)")
-	cmd.Flags().Float64Var(&query.Weight, "weight", 0, "weight of the nodes added (default 1)")
+	cmd.Flags().StringArrayVar(&query.Without, "without", nil, "node to remove: an ID prefix or an address (repeatable)")
+	cmd.Flags().IntVar(&query.With, "with", 0, "number of nodes to add")
+	cmd.Flags().StringArrayVar(&query.Zones, "zone", nil, "zone of the added nodes, round-robin if repeated (default: the smallest zone)")
+	cmd.Flags().Float64Var(&query.Weight, "weight", 0, "weight of the added nodes (default 1)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if query.With < 0 || query.With > console.MaxWith {
 			return failed{exitUsage, fmt.Errorf("--with must be from 0 to %d", console.MaxWith)}
 		}
 		if query.With == 0 && (len(query.Zones) > 0 || query.Weight != 0) {
-			return failed{exitUsage, errors.New("--zone and --weight are those of the nodes that --with adds")}
+			return failed{exitUsage, errors.New("--zone and --weight describe added nodes and require --with")}
 		}
 		client, err := a.client(q)
 		if err != nil {
@@ -93,9 +92,9 @@ func (p printer) plan(plan console.Plan) {
 	case plan.Partitions == 0:
 		p.line("nothing would move")
 	default:
-		line := fmt.Sprintf("%s would move, at most %d at once: %s to transfer, about %s", number(plan.Partitions, "partition", "partitions"), plan.AtOnce, number(plan.Replicas, "replica", "replicas"), node.Bytes(plan.Bytes).Round())
+		line := fmt.Sprintf("%s would move, at most %d at once: %s to transfer, about %s", number(plan.Partitions, "partition", "partitions"), plan.AtOnce, number(plan.Replicas, "replica", "replicas"), progress.Size(plan.Bytes))
 		if plan.Seconds > 0 {
-			line += "; at the rate of now " + timeLeft(plan.Seconds)
+			line += "; at the current rate " + timeLeft(plan.Seconds)
 		}
 		p.line(line)
 	}

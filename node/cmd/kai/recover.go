@@ -20,22 +20,21 @@ func (a app) recoverCommand() *cobra.Command {
 	var confirm string
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Go on without nodes that are gone for good",
-		Long: `Go on with partitions that can make no quorum any more, because too many of their
-nodes have been dead for longer than KAI_REPLACE_AFTER. Without --confirm it lists
-them, with what may be lost, and changes nothing. To a node that is cut off from the
-others they are dead, too: then mend the network, and do not recover.
+		Short: "Recover from permanent quorum loss",
+		Long: `Recover partitions that have no quorum because too many of their nodes have been down
+for longer than KAI_REPLACE_AFTER. Without --confirm, list the partitions and the
+possible data loss, and change nothing. A node that is cut off from the others also
+reports them as down: in that case repair the network and do not recover.
 
-With --confirm and the name of the cluster each of them begins a new generation with
-the nodes that survive, or with an empty one where none does; then they grow to N
-replicas again. Writes that only the nodes that are gone had are lost, and deletions
-that only they knew of are undone. You answer for it that those nodes never come
-back: should they, what they acknowledged meanwhile is lost, too. Start them instead
-if their disks can still be read.
+With --confirm and the cluster name, each partition starts a new generation on its
+surviving nodes, or empty if none survived, and then grows back to N replicas. Writes
+and deletions that only the lost nodes had are lost. You must ensure that those nodes
+never return; if they do, anything they acknowledged meanwhile is lost too. If their
+disks are still readable, start them instead.
 
-After a power cut under KAI_DURABILITY=interval nodes do not vote, since their last
-writes may be missing. If so many are left without a vote that the others cannot
-serve, ask each of those with --confirm, and then restart them: they go on with what
+After a power failure with KAI_DURABILITY=interval, nodes do not vote, because their
+last writes may be missing. If too few voting nodes remain, run this command with
+--confirm against every non-voting node, then restart them. They resume with the data
 they have.`,
 		Example: `  kai recover
   kai recover --confirm kai`,
@@ -43,7 +42,7 @@ they have.`,
 	}
 	q.addTo(cmd, 30*time.Second)
 	o.addTo(cmd)
-	cmd.Flags().StringVar(&confirm, "confirm", "", "name of the cluster (KAI_CLUSTER): recover, and lose what is lost")
+	cmd.Flags().StringVar(&confirm, "confirm", "", "cluster name (KAI_CLUSTER): recover and accept the data loss")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := a.client(q)
 		if err != nil {
@@ -74,6 +73,9 @@ they have.`,
 // recovered is nil if no lost partition is left.
 func recovered(r console.Recovery, confirmed bool) error {
 	left := 0
+	if confirmed && !r.Restart {
+		left = r.Pending
+	}
 	for _, p := range r.Partitions {
 		if !p.Recovered {
 			left++
@@ -83,23 +85,25 @@ func recovered(r console.Recovery, confirmed bool) error {
 	case left == 0:
 		return nil
 	case !confirmed:
-		return failed{exitFailure, errors.New("nothing was recovered: that wants --confirm " + r.Cluster)}
+		return failed{exitFailure, errors.New("nothing was recovered: rerun with --confirm " + r.Cluster)}
 	}
 	return failed{exitFailure, fmt.Errorf("%s not recovered", number(left, "partition was", "partitions were"))}
 }
 
 func (p printer) recovery(r console.Recovery, confirmed bool) {
 	if r.Restart {
-		p.line("node " + r.NodeID + " votes again once it is restarted, with what it has: do the same with each other node that does not vote, and only then restart them")
+		p.line("node " + r.NodeID + " will vote again after a restart; repeat this for every non-voting node before restarting any")
 		return
 	}
 	if len(r.Partitions) == 0 && r.Refused != "" {
-		p.line("node " + r.NodeID + " cannot tell what is lost: " + r.Refused)
+		p.line("node " + r.NodeID + " cannot determine which partitions are lost: " + r.Refused)
 		return
 	}
+	p.pending(r)
 	if len(r.Partitions) == 0 {
-		p.line("no partition is lost for good; one without a quorum now gets it back with its nodes")
-		p.line("a node that is dead counts as gone after KAI_REPLACE_AFTER; kai ring says when that is")
+		if r.Pending == 0 {
+			p.line("no partition has lost its quorum")
+		}
 		return
 	}
 	groups := groupLost(r.Partitions)
@@ -123,9 +127,9 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 		case g.Recovered:
 			facts = append(facts, [2]string{"recovered", p.good(fmt.Sprintf("generation %d at %s", g.Generation, join(g.New, short)))})
 		case g.Refused != "":
-			facts = append(facts, [2]string{"not now", p.bad(g.Refused)})
+			facts = append(facts, [2]string{"blocked", p.bad(g.Refused)})
 		default:
-			facts = append(facts, [2]string{"would go on", fmt.Sprintf("in generation %d at %s", g.Generation+1, join(g.New, short))})
+			facts = append(facts, [2]string{"would resume", fmt.Sprintf("in generation %d at %s", g.Generation+1, join(g.New, short))})
 		}
 		p.facts(facts)
 		for _, id := range g.Gone {
@@ -137,7 +141,7 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 	}
 	p.line("")
 	if r.Refused != "" {
-		p.line(p.bad("not now: " + r.Refused))
+		p.line(p.bad("blocked: " + r.Refused))
 		return
 	}
 	var names []string
@@ -145,9 +149,24 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 		names = append(names, id)
 	}
 	slices.Sort(names)
-	p.line("Start these nodes again if their disks can still be read; nothing is lost then: " + join(names, short) + " (kai ring has their addresses)")
-	p.line("If they run, the network between them and node " + short(r.NodeID) + " is cut: mend that, and do not recover")
-	p.line("If they never come back:  kai recover --confirm " + r.Cluster)
+	p.line("If their disks are readable, restart these nodes and no data is lost: " + join(names, short) + " (kai ring has their addresses)")
+	p.line("If they are running, they cannot reach node " + short(r.NodeID) + ": repair the network and do not recover")
+	p.line("If they will never return:  kai recover --confirm " + r.Cluster)
+}
+
+// pending prints the partitions and nodes for which it is too early to recover.
+func (p printer) pending(r console.Recovery) {
+	if r.Pending > 0 {
+		p.line(p.bad(number(r.Pending, "partition has", "partitions have") +
+			" no quorum, and cannot be recovered while these nodes may return:"))
+	}
+	for _, n := range r.Awaited {
+		wait := time.Duration(n.SecondsLeft) * time.Second
+		p.line(fmt.Sprintf("  %s %s counts as lost in %s (KAI_REPLACE_AFTER)", n.ID, n.PeerAddr, wait))
+	}
+	if len(r.Awaited) > 0 {
+		p.line("Restart them if their disks are intact. Otherwise wait, then run kai recover again.")
+	}
 }
 
 // holders lists nodes and how each is.

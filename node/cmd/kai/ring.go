@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/progress"
 )
 
 func (a app) ringCommand() *cobra.Command {
@@ -22,14 +22,13 @@ func (a app) ringCommand() *cobra.Command {
 	var watch, asJSON bool
 	cmd := &cobra.Command{
 		Use:   "ring",
-		Short: "Show who holds how much, and how moves go",
-		Long: `Show each node's part of the partitions, as one node knows it: how much it holds of
-what it should hold by its weight, and how many replicas are to arrive and to leave.
-Below it, how moves of partitions go. With --watch it does so every second until
-Ctrl-C; if stdout is no terminal, in one line each.
+		Short: "Show partition ownership and rebalancing progress",
+		Long: `Show each node's partitions, as one node sees them: its share relative to its weight,
+its incoming and outgoing replicas, and the progress of moves. --watch refreshes every
+second until Ctrl-C; if stdout is not a terminal, it prints one line per second.
 
-SLOT is a node's number in the cluster, FAVOURED how many partitions have their writes
-go to it first.`,
+SLOT is the node's number in the cluster. FAVOURED counts the partitions for which the
+node is the preferred write coordinator.`,
 		Example: `  kai ring
   kai ring --watch
   kai ring plan --with 3`,
@@ -38,7 +37,7 @@ go to it first.`,
 	q.addTo(cmd, 5*time.Second)
 	o.addTo(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "the same as -o json")
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "show it again every second until Ctrl-C")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second until Ctrl-C")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := a.client(q)
 		if err != nil {
@@ -116,7 +115,7 @@ func (w ringWatch) show(r console.Ring, err error, first bool) {
 		} else {
 			screen.ring(r, now)
 			screen.line("")
-			screen.line(now.Format(time.TimeOnly) + "  Ctrl-C ends this")
+			screen.line(now.Format(time.TimeOnly) + "  press Ctrl-C to exit")
 		}
 		text := b.String()
 		if w.a.size != nil {
@@ -183,7 +182,7 @@ func (p printer) ring(r console.Ring, now time.Time) {
 	p.table(rows)
 	p.line("")
 	c := r.Cluster
-	facts := [][2]string{{"partitions", fmt.Sprintf("%d, quorum %s, %d replicas at %s", c.Partitions, c.Quorum, held, number(replicas, "node", "nodes"))}}
+	facts := [][2]string{{"partitions", fmt.Sprintf("%d, quorum %s, %d replicas on %s", c.Partitions, c.Quorum, held, number(replicas, "node", "nodes"))}}
 	if r.Mean > 0 {
 		facts[0][1] += fmt.Sprintf("; a node of weight 1 should hold %.1f", r.Mean)
 	}
@@ -201,12 +200,12 @@ func (p printer) ring(r console.Ring, now time.Time) {
 // transferLines says what moves, at which rate, and for how long.
 func transferLines(t console.Transfer) []string {
 	if t.Moving+t.Planned == 0 {
-		return []string{"no partition"}
+		return []string{"none"}
 	}
-	lines := []string{fmt.Sprintf("%s, %d wait (%d at once); %s to go, about %s", number(t.Moving, "partition", "partitions"), t.Planned, t.AtOnce, number(t.LeftReplicas, "replica", "replicas"), node.Bytes(t.LeftBytes).Round())}
-	rate := fmt.Sprintf("%s/s, %.1f replicas/s", node.Bytes(t.BytesPerSecond).Round(), t.ReplicasPerSecond)
+	lines := []string{fmt.Sprintf("%s, %d waiting (%d at once); %s to go, about %s", number(t.Moving, "partition", "partitions"), t.Planned, t.AtOnce, number(t.LeftReplicas, "replica", "replicas"), progress.Size(t.LeftBytes))}
+	rate := fmt.Sprintf("%s/s, %.1f replicas/s", progress.Size(int64(t.BytesPerSecond)), t.ReplicasPerSecond)
 	if t.Silent > 0 {
-		rate += fmt.Sprintf(" (%s did not tell %s)", number(t.Silent, "node", "nodes"), word(t.Silent, "its own", "theirs"))
+		rate += fmt.Sprintf(" (%s did not report)", number(t.Silent, "node", "nodes"))
 	}
 	return append(lines, rate, timeLeft(t.SecondsLeft))
 }
@@ -223,13 +222,19 @@ func (p printer) state(n console.RingNode, now time.Time) string {
 	switch n.State {
 	case console.NodeAlive:
 		return p.good(n.State)
-	case console.NodeDead:
-		text := "dead"
+	case console.NodeDead, console.NodeLeft:
+		text, format := n.State, " for %s"
+		if n.State == console.NodeLeft {
+			format = " %s ago"
+		}
 		if n.LastSeen != nil {
-			text += " for " + now.Sub(*n.LastSeen).Round(time.Second).String()
+			text += fmt.Sprintf(format, now.Sub(*n.LastSeen).Round(time.Second))
 			if n.ReplacedAt != nil && now.Before(*n.ReplacedAt) && n.Partitions > 0 {
-				text += ", counts until " + n.ReplacedAt.Local().Format(time.TimeOnly)
+				text += ", replaced at " + n.ReplacedAt.Local().Format(time.TimeOnly)
 			}
+		}
+		if n.State == console.NodeLeft {
+			return text
 		}
 		return p.bad(text)
 	}

@@ -233,15 +233,15 @@ func TestDrain(t *testing.T) {
 	c.status.Nodes = []console.Node{{ID: "0123456789abcdef", AdminAddr: admin}, {ID: "fedcba9876543210", AdminAddr: "127.0.0.1:1"}}
 	c.step = func(c *cluster) { c.drain.Partitions = 0 }
 	code, out, errs := command(t, nil, nil, "drain", "--admin", admin, "--node", "0123")
-	for _, part := range []string{"node 0123456789abcdef hands over 96 partitions\n", "96 partitions left, 3.0MiB/s, 2.5 replicas/s", "about 42s\n", "node 0123456789abcdef holds nothing, and may be stopped\n"} {
-		if code != exitOK || errs != "" || !strings.Contains(out, part) {
+	for _, part := range []string{"node 0123456789abcdef is draining 96 partitions\n", "node 0123456789abcdef holds no partitions and can be stopped\n"} {
+		if code != exitOK || !strings.Contains(out, part) {
 			t.Errorf("%d %s, lacks %q:\n%s", code, errs, part, out)
 		}
 	}
-	if code, out, _ = command(t, nil, nil, "drain", "--admin", admin, "--undo"); code != exitOK || !strings.Contains(out, "takes partitions again") || c.drain.Asked {
+	if code, out, _ = command(t, nil, nil, "drain", "--admin", admin, "--undo"); code != exitOK || !strings.Contains(out, "accepts partitions again") || c.drain.Asked {
 		t.Error(code, out)
 	}
-	if code, _, errs = command(t, nil, nil, "drain", "--admin", admin, "--node", "9"); code != exitFailure || !strings.Contains(errs, `0 nodes are called "9"`) {
+	if code, _, errs = command(t, nil, nil, "drain", "--admin", admin, "--node", "9"); code != exitFailure || !strings.Contains(errs, `0 nodes match "9"`) {
 		t.Error(code, errs)
 	}
 	c.cannot = errors.New("nobody can take what this node holds: 2 other nodes for 3 replicas")
@@ -251,7 +251,7 @@ func TestDrain(t *testing.T) {
 	// Whoever takes it back meanwhile, or restarts the node, is told of.
 	c.cannot, c.drain.Partitions = nil, 5
 	c.step = func(c *cluster) { c.drain.Asked = false }
-	if code, _, errs = command(t, nil, nil, "drain", "--admin", admin); code != exitFailure || !strings.Contains(errs, "takes partitions again") {
+	if code, _, errs = command(t, nil, nil, "drain", "--admin", admin); code != exitFailure || !strings.Contains(errs, "stopped draining") {
 		t.Error(code, errs)
 	}
 }
@@ -284,12 +284,12 @@ func TestDrainIsPatient(t *testing.T) {
 	}))
 	defer server.Close()
 	code, out, errs := command(t, nil, nil, "drain", "--admin", server.Listener.Addr().String())
-	if code != exitOK || errs != "" || !strings.Contains(out, "asking again: no node answers") || !strings.Contains(out, "may be stopped") {
+	if code != exitOK || !strings.Contains(errs, "retrying: no node answers") || !strings.Contains(out, "can be stopped") {
 		t.Errorf("%d %s\n%s", code, errs, out)
 	}
 	silent = true
 	var f failed
-	err := (&draining{a: app{stdout: new(bytes.Buffer)}, client: console.Client{Addr: server.Listener.Addr().String()}, timeout: time.Minute}).wait(t.Context())
+	err := (&draining{a: app{stdout: new(bytes.Buffer), stderr: new(bytes.Buffer)}, client: console.Client{Addr: server.Listener.Addr().String()}, timeout: time.Minute}).wait(t.Context())
 	if !errors.As(err, &f) || f.code != exitNotReady {
 		t.Errorf("silent for longer than it has patience for: %v", err)
 	}
@@ -298,15 +298,21 @@ func TestDrainIsPatient(t *testing.T) {
 func TestRecover(t *testing.T) {
 	c := &cluster{lost: console.Recovery{NodeID: "aa", Cluster: "kai", Partitions: []console.LostPartition{}}}
 	admin := c.serve(t)
-	if code, out, errs := command(t, nil, nil, "recover", "--admin", admin); code != exitOK || errs != "" || !strings.Contains(out, "no partition is lost for good") {
+	if code, out, errs := command(t, nil, nil, "recover", "--admin", admin); code != exitOK || errs != "" || !strings.Contains(out, "no partition has lost its quorum") {
 		t.Error(code, out, errs)
 	}
+	c.lost.Pending, c.lost.Awaited = 7, []console.AwaitedNode{{ID: "bb", SecondsLeft: 90}}
+	if code, out, _ := command(t, nil, nil, "recover", "--admin", admin, "--confirm", "kai"); code != exitFailure ||
+		!strings.Contains(out, "7 partitions have no quorum") || !strings.Contains(out, "lost in 1m30s") {
+		t.Error(code, out)
+	}
+	c.lost.Pending, c.lost.Awaited = 0, nil
 	c.lost.Refused = "it may have forgotten"
-	if _, out, _ := command(t, nil, nil, "recover", "--admin", admin); out != "node aa cannot tell what is lost: it may have forgotten\n" {
+	if _, out, _ := command(t, nil, nil, "recover", "--admin", admin); out != "node aa cannot determine which partitions are lost: it may have forgotten\n" {
 		t.Error(out)
 	}
 	c.lost.Refused, c.lost.Restart = "", true
-	if code, out, errs := command(t, nil, nil, "recover", "--admin", admin, "--confirm", "kai"); code != exitOK || !strings.Contains(out, "node aa votes again once it is restarted") {
+	if code, out, errs := command(t, nil, nil, "recover", "--admin", admin, "--confirm", "kai"); code != exitOK || !strings.Contains(out, "node aa will vote again after a restart") {
 		t.Error(code, out, errs)
 	}
 	c.lost.Restart = false
@@ -324,7 +330,7 @@ func TestRecover(t *testing.T) {
 			t.Errorf("%d %s, lacks %q:\n%s", code, errs, part, out)
 		}
 	}
-	if !strings.Contains(errs, "nothing was recovered: that wants --confirm kai") || c.lost.Partitions[0].Recovered {
+	if !strings.Contains(errs, "nothing was recovered: rerun with --confirm kai") || c.lost.Partitions[0].Recovered {
 		t.Error(errs)
 	}
 	if code, _, errs = command(t, nil, nil, "recover", "--admin", admin, "--confirm", "other"); code != exitFailure || !strings.Contains(errs, "not confirmed: this is cluster kai") || c.lost.Partitions[0].Recovered {

@@ -13,7 +13,7 @@ import (
 	"kai/telemetry"
 )
 
-// Exit codes; the help of the root command and the README list them.
+// Exit codes; the help of the root command lists them.
 const (
 	exitOK       = 0
 	exitFailure  = 1
@@ -24,14 +24,14 @@ const (
 const rootHelp = `Kai is a distributed, persistent key-value store that speaks the memcache protocol.
 
 Without a subcommand, kai runs a node. A node takes all its settings from the
-environment (KAI_LISTEN, KAI_QUORUM, …); "kai config" lists them with what they
-mean and where each value comes from.
+environment (KAI_LISTEN, KAI_QUORUM, …); "kai config" lists each setting with
+its meaning and the source of its value.
 
 Exit codes:
-  0    done
-  1    failure; the last line on stderr says which
-  2    wrong usage or configuration; nothing was started
-  3    the node does not answer, or is not ready
+  0    success
+  1    failure; the last line on stderr gives the cause
+  2    invalid usage or configuration; nothing was started
+  3    the node is unreachable or not ready
   130  stopped at once by a second SIGINT (143: SIGTERM)`
 
 const rootExamples = `  # one node on this machine, data in ./data
@@ -40,7 +40,7 @@ const rootExamples = `  # one node on this machine, data in ./data
   # the same, with another port for clients and another data directory
   KAI_LISTEN=127.0.0.1:21211 KAI_DATA_DIR=/var/lib/kai kai node
 
-  # how is the node on this machine?
+  # status of the node on this machine
   kai status
 
   # store and fetch with any memcache client
@@ -91,7 +91,7 @@ func (a app) lastLine(s string) {
 func (a app) root() *cobra.Command {
 	nodeCmd := a.nodeCommand()
 	root := &cobra.Command{
-		Use: "kai", Short: "Run a Kai node, or ask one how it is", Long: rootHelp, Example: rootExamples,
+		Use: "kai", Short: "Run and manage Kai nodes", Long: rootHelp, Example: rootExamples,
 		Version: a.version, SilenceUsage: true, SilenceErrors: true, RunE: nodeCmd.RunE,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return noneEmpty(cmd.Flags()) },
 	}
@@ -108,7 +108,7 @@ func (a app) root() *cobra.Command {
 func noneEmpty(flags *pflag.FlagSet) (err error) {
 	flags.Visit(func(f *pflag.Flag) {
 		if f.Value.Type() == "string" && f.Value.String() == "" {
-			err = fmt.Errorf("--%s has no value: leave it out, or say which", f.Name)
+			err = fmt.Errorf("--%s has no value: give one or omit the flag", f.Name)
 		}
 	})
 	return err
@@ -125,7 +125,9 @@ func (a app) config() (node.Config, error) {
 	if err != nil && !errors.As(err, &all) {
 		return c, failed{exitUsage, err}
 	}
-	for _, f := range telemetry.Check(a.getenv) {
+	otel, faults := otelEnviron(a.environ)
+	all.Faults = append(all.Faults, faults...)
+	for _, f := range telemetry.Check(func(name string) string { return otel[name] }) {
 		all.Faults = append(all.Faults, node.Fault(f))
 	}
 	if len(all.Faults) > 0 {

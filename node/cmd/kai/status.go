@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/progress"
 )
 
 func (a app) statusCommand() *cobra.Command {
@@ -19,8 +19,8 @@ func (a app) statusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show the cluster as a node sees it",
 		Long: `Show the cluster as one node sees it: nodes, zones, partitions, under-replication,
-versions, and that node's store and links. Asks the node's admin listener. Exits
-with 0 when the node answers, ready or not; "kai healthcheck" tells those apart.`,
+versions, and that node's store, links and refused requests. Exits with 0 whenever
+the node responds; use "kai healthcheck" to test readiness.`,
 		Example: `  kai status
   kai status --admin 10.0.0.5:11214
   kai status -o json | jq '.nodes[] | select(.alive | not) | .id'`,
@@ -64,16 +64,23 @@ func (a app) printStatus(s console.Status) {
 	facts := [][2]string{
 		{"node", fmt.Sprintf("%s, %s, version %s, up %s", s.NodeID, readiness, s.Version, now.Sub(s.Started).Round(time.Second))},
 		{"cluster", fmt.Sprintf("%s, %s, id %s", c.Name, c.Founding, orDash(c.ID))},
-		{"quorum", fmt.Sprintf("%s (N:R:W), %d partitions, %d vnodes a node", c.Quorum, c.Partitions, c.VNodes)},
+		{"quorum", fmt.Sprintf("%s (N:R:W), %d partitions, %d vnodes per node", c.Quorum, c.Partitions, c.VNodes)},
 		{"under-replicated", p.underReplicated(s.UnderReplicated)},
 	}
 	if with, without := zoned(s.Nodes); with > 0 && without > 0 {
-		facts = append(facts, [2]string{"zones", p.bad(fmt.Sprintf("do not count until all nodes have one: KAI_ZONE is missing on %d of %d", without, with+without))})
+		facts = append(facts, [2]string{"zones", p.bad(fmt.Sprintf("ignored until every node has one: KAI_ZONE is missing on %d of %d", without, with+without))})
+	}
+	if s.SingleZoneQuorum > 0 {
+		facts = append(facts, [2]string{"zones", p.bad(number(s.SingleZoneQuorum, "partition", "partitions") +
+			" would lose quorum in an outage of one zone: run nodes in at least three zones")})
 	}
 	facts = append(facts, p.generations(s.Lost, s.Recoveries)...)
 	facts = append(facts, [2]string{"moving", moving(s)}, [2]string{"store", storeLine(s.Store, p)})
 	if s.Backup != nil {
 		facts = append(facts, [2]string{"backup", p.backup(*s.Backup, now)})
+	}
+	for _, r := range s.Refusals {
+		facts = append(facts, [2]string{"refused", p.bad(fmt.Sprintf("%d × %s", r.Count, r.Cause)) + ": " + r.Fix})
 	}
 	p.facts(facts)
 	rows := [][]string{{"NODE", "STATE", "ZONE", "SLOT", "PARTITIONS", "FAVOURED", "PEER ADDRESS", "LINK", "VERSION", "BOOT"}}
@@ -114,7 +121,7 @@ func zoned(nodes []console.Node) (with, without int) {
 
 func (p printer) underReplicated(u console.UnderReplicated) string {
 	if u.Partitions == 0 {
-		return p.good("no partition")
+		return p.good("none")
 	}
 	return p.bad(fmt.Sprintf("%d partitions: %s", u.Partitions, u.Reason))
 }
@@ -122,10 +129,10 @@ func (p printer) underReplicated(u console.UnderReplicated) string {
 // generations tells of partitions without a quorum for good, and of those that were; nothing if there are none.
 func (p printer) generations(lost int, r console.Recoveries) (facts [][2]string) {
 	if lost > 0 {
-		facts = append(facts, [2]string{"lost", p.bad(number(lost, "partition has", "partitions have") + " no quorum for good: kai recover")})
+		facts = append(facts, [2]string{"lost", p.bad(number(lost, "partition has", "partitions have") + " permanently lost quorum: run kai recover")})
 	}
 	if r.Partitions > 0 {
-		facts = append(facts, [2]string{"generation", fmt.Sprintf("%d; %s recovered without all of their nodes", r.Generation, number(r.Partitions, "partition was", "partitions were"))})
+		facts = append(facts, [2]string{"generation", fmt.Sprintf("%d; %s recovered from quorum loss", r.Generation, number(r.Partitions, "partition was", "partitions were"))})
 	}
 	return facts
 }
@@ -167,7 +174,7 @@ func (p printer) backup(b console.Backup, now time.Time) string {
 }
 
 func storeLine(s console.Store, p printer) string {
-	line := fmt.Sprintf("durability %s, %s on disk, cache %s", s.Durability, node.Bytes(s.DiskBytes).Round(), node.Bytes(s.CacheBytes).Round())
+	line := fmt.Sprintf("durability %s, %s on disk, cache %s", s.Durability, progress.Size(s.DiskBytes), progress.Size(s.CacheBytes))
 	if asked := s.CacheHits + s.CacheMisses; asked > 0 {
 		line += fmt.Sprintf(" with %.1f %% hits", 100*float64(s.CacheHits)/float64(asked))
 	}

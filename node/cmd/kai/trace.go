@@ -19,34 +19,34 @@ func (a app) traceCommand() *cobra.Command {
 	var limit int
 	cmd := &cobra.Command{
 		Use:   "trace slow|failed|diverged|hinted|sampled",
-		Short: "Show what became of single requests: which replica said what, and when",
-		Long: `Show the newest requests that a node has kept, each with a line for every message to a
-replica: when it was sent and answered, what the answer was, and what of that time the
-replica spent itself, in its queue and in its store. Commands that a client sends at once are
-answered together: one whose replicas have all answered waited for the others.
+		Short: "Show recorded requests with each replica's response and timing",
+		Long: `Show the newest requests that a node has recorded. Each message to a replica has a line
+with its timing, its response, and the time spent in the replica's queue and store.
+Commands in one batch are answered together, so a request may have waited for others.
 
   slow      took KAI_TRACE_SLOW or longer
-  failed    unavailable, of unknown outcome, or corrupt
-  diverged  a get found that its replicas differ; stale marks those that were behind
-  hinted    written while a replica was known not to take it; that one is told later
-  sampled   chosen by chance: KAI_TRACE_RATIO of all
+  failed    was unavailable, had an unknown outcome, or found a corrupt record
+  diverged  a get whose replicas differed; those that were behind are marked stale
+  hinted    a write that a replica missed and will receive by hinted handoff
+  sampled   chosen at random, at the rate KAI_TRACE_RATIO
 
-A node keeps those of its own clients, and what it ran for other nodes (forwarded): those have one
-trace on both. The newest 256 of each are kept, at most 100 a second. Keys are not shown.`,
+A node records its own clients' requests and those forwarded to it; a forwarded request
+has the same trace ID on both nodes. It keeps the newest 256 of each class, at most 100
+per second. Keys are not shown.`,
 		Example: `  kai trace slow
   kai trace failed -n 3 --admin 10.0.0.5:11214
   kai trace diverged -o json`,
 		ValidArgs: classes,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 || !slices.Contains(classes, args[0]) {
-				return fmt.Errorf("say which requests: %s", strings.Join(classes, ", "))
+				return fmt.Errorf("specify one request class: %s", strings.Join(classes, ", "))
 			}
 			return nil
 		},
 	}
 	q.addTo(cmd, 5*time.Second)
 	o.addTo(cmd)
-	cmd.Flags().IntVarP(&limit, "number", "n", 5, "how many at most")
+	cmd.Flags().IntVarP(&limit, "number", "n", 5, "maximum number of requests to show")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if limit < 1 || limit > console.MaxRequests {
 			return failed{exitUsage, fmt.Errorf("--number must be from 1 to %d", console.MaxRequests)}
@@ -120,7 +120,7 @@ func (p printer) request(r console.Request) {
 	}
 	p.table(rows)
 	if len(r.Steps) >= quorum.MaxSteps {
-		p.line("  … what was sent later is not kept")
+		p.line("  … later messages were not recorded")
 	}
 }
 

@@ -70,8 +70,8 @@ const partitions = (n) => n + (n === 1 ? " partition" : " partitions");
 
 // moving says what moves, at which rate, and for how long, as kai status does.
 function moving(t) {
-  if (t.moving + t.planned === 0) return "no partition";
-  return partitions(t.moving) + ", " + t.planned + " wait (" + t.at_once + " at once); " + t.left_replicas + " replicas to go, about " + bytes(t.left_bytes) + "; "
+  if (t.moving + t.planned === 0) return "none";
+  return partitions(t.moving) + ", " + t.planned + " waiting (" + t.at_once + " at once); " + t.left_replicas + " replicas to go, about " + bytes(t.left_bytes) + "; "
     + bytes(t.bytes_per_second) + "/s; time left " + (t.seconds_left < 0 ? "not known yet" : "about " + duration(t.seconds_left + 0.999));
 }
 
@@ -84,22 +84,22 @@ function show(status) {
   const here = (status.nodes || []).filter((n) => n.alive), nowhere = here.filter((n) => !n.zone).length;
   document.title = "Kai " + c.name;
   at("name").textContent = c.name;
-  at("ready").textContent = status.ready ? "Node " + status.node_id + " is ready" + (status.draining ? ", and hands over all it holds" : "") + (status.reasons ? ", but: " + status.reasons.join("; ") : ".")
+  at("ready").textContent = status.ready ? "Node " + status.node_id + " is ready" + (status.draining ? " and draining" : "") + (status.reasons ? ", but: " + status.reasons.join("; ") : ".")
     : "Node " + status.node_id + " is not ready: " + (status.reasons || ["no reason given"]).join("; ");
   at("ready").className = status.ready && !status.reasons ? "good" : "bad";
   facts("cluster", [
-    ["Founding", c.founding],
+    ["Bootstrap", c.founding],
     ["Cluster id", c.id || "none yet", "mono"],
     ["Quorum (N:R:W)", c.quorum],
-    ["Partitions", c.partitions + ", " + c.vnodes + " vnodes a node"],
+    ["Partitions", c.partitions + ", " + c.vnodes + " vnodes per node"],
     ["Under-replicated", under.partitions === 0 ? "none" : partitions(under.partitions) + ": " + under.reason,
       under.partitions === 0 ? "good" : "bad"],
-    status.lost > 0 && ["Lost", partitions(status.lost) + " without a quorum for good: see kai recover", "bad"],
-    again.partitions > 0 && ["Recovered", partitions(again.partitions) + ", without all of their nodes; generation " + again.generation],
-    nowhere > 0 && nowhere < here.length && ["Zones", "do not count until all nodes have one: KAI_ZONE is missing on " + nowhere + " of " + here.length, "bad"],
+    status.lost > 0 && ["Lost", partitions(status.lost) + " permanently lost quorum: run kai recover", "bad"],
+    again.partitions > 0 && ["Recovered", partitions(again.partitions) + " after quorum loss; generation " + again.generation],
+    nowhere > 0 && nowhere < here.length && ["Zones", "ignored until every node has one: KAI_ZONE is missing on " + nowhere + " of " + here.length, "bad"],
     ["Moving", moving(status.transfer)],
     backup && ["Newest snapshot", (backup.newest ? since(backup.newest) + " old" : "none is complete") + ", in " + backup.url, backup.newest ? "" : "bad"],
-    backup && backup.last_error && ["Snapshots fail", backup.last_error, "bad"],
+    backup && backup.last_error && ["Backup error", backup.last_error, "bad"],
     ["This node", status.version + ", up " + since(status.started)],
   ]);
   table("nodes", [
@@ -118,7 +118,7 @@ function show(status) {
     ["Address", (l) => l.addr, mono],
     ["State", (l) => l.up ? "up" : "down", (l) => l.up ? "good" : "bad"],
     ["Detail", (l) => l.detail || ""],
-  ], status.links, "No other node to be linked to.");
+  ], status.links, "No other nodes.");
   const asked = store.cache_hits + store.cache_misses;
   facts("store", [
     ["Durability", store.durability],
@@ -218,7 +218,7 @@ async function refresh() {
   try {
     show(await ask("api/status"));
   } catch {
-    at("ready").textContent = "The node does not answer; what is below is old.";
+    at("ready").textContent = "The node is not responding; the data below is out of date.";
     at("ready").className = "bad";
   }
   await requests();

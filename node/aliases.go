@@ -1,0 +1,55 @@
+package node
+
+import (
+	"net/netip"
+
+	"kai/node/internal/config"
+)
+
+type (
+	// Config holds a node's settings; see docs/reference/configuration.md.
+	Config = config.Config
+	// ConfigError lists every invalid variable of an environment.
+	ConfigError = config.Error
+	// Fault describes one problem with a variable.
+	Fault = config.Fault
+	// Setting describes the effective value of one variable.
+	Setting = config.Setting
+	// ListenAddr is an IP address and port to listen on.
+	ListenAddr = config.ListenAddr
+	// Bytes is a size in bytes.
+	Bytes = config.Bytes
+	// Durability selects when writes are synced to disk.
+	Durability = config.Durability
+	// LogLevel is the minimum level of log lines.
+	LogLevel = config.LogLevel
+	// LogFormat is the format of log lines.
+	LogFormat = config.LogFormat
+	// Secret holds bytes that are never printed.
+	Secret = config.Secret
+	// Secrets is a list of secrets.
+	Secrets = config.Secrets
+)
+
+// Values of Durability and LogFormat.
+const (
+	DurabilityAlways   = config.DurabilityAlways
+	DurabilityInterval = config.DurabilityInterval
+	LogJSON            = config.LogJSON
+	LogText            = config.LogText
+)
+
+// ErrNoAdvertise means that KAI_ADVERTISE is empty and cannot be derived.
+var ErrNoAdvertise = config.ErrNoAdvertise
+
+// Load builds a Config from an environment. Invalid settings are reported together in a *ConfigError.
+func Load(environ map[string]string) (Config, error) { return config.Load(environ) }
+
+// MakeListenAddr wraps addr, which must be valid.
+func MakeListenAddr(addr netip.AddrPort) ListenAddr { return config.MakeListenAddr(addr) }
+
+// InterfaceAddrs returns the addresses of the network interfaces that are up.
+func InterfaceAddrs() ([]netip.Addr, error) { return config.InterfaceAddrs() }
+
+// SettingsTable returns a Markdown table of all variables with their defaults and meanings.
+func SettingsTable() string { return config.SettingsTable() }

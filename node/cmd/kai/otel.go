@@ -1,0 +1,70 @@
+package main
+
+import (
+	"io"
+	"os"
+	"strings"
+
+	"kai/node/internal/config"
+)
+
+// maxHeadersFile bounds a file of OTLP headers.
+const maxHeadersFile = 64 << 10
+
+// otelEnviron returns the OTEL_ variables of environ without the quotes and line ends that env files leave. Headers
+// usually hold a token, so each NAME_HEADERS variable may come from the file at NAME_HEADERS_FILE.
+func otelEnviron(environ map[string]string) (vars map[string]string, faults []config.Fault) {
+	vars = map[string]string{}
+	for name, value := range environ {
+		if strings.HasPrefix(name, "OTEL_") {
+			vars[name] = config.Clean(value)
+		}
+	}
+	for _, signal := range []string{"", "TRACES_", "METRICS_"} {
+		name := "OTEL_EXPORTER_OTLP_" + signal + "HEADERS"
+		path := vars[name+"_FILE"]
+		if path == "" {
+			continue
+		}
+		fault := config.Fault{Variable: name + "_FILE", Value: path, Fix: "name a readable file of name=value pairs"}
+		switch headers, err := readPrefix(path, maxHeadersFile+1); {
+		case vars[name] != "":
+			fault.Problem, fault.Fix = "is set together with "+name, "set only one of them"
+		case err != nil:
+			fault.Problem = "cannot be read: " + err.Error()
+		case len(headers) > maxHeadersFile:
+			fault.Problem = "is larger than 64 KiB"
+		default:
+			vars[name] = config.Clean(string(headers))
+			continue
+		}
+		faults = append(faults, fault)
+	}
+	return vars, faults
+}
+
+// exportOTel applies otelEnviron to the process, because the OpenTelemetry SDK reads its settings from there.
+// It returns a lookup function for the same variables.
+func exportOTel(environ map[string]string) (getenv func(string) string, err error) {
+	vars, faults := otelEnviron(environ)
+	if len(faults) > 0 {
+		return nil, &config.Error{Faults: faults}
+	}
+	for name, value := range vars {
+		if value != environ[name] {
+			if err := os.Setenv(name, value); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return func(name string) string { return vars[name] }, nil
+}
+
+func readPrefix(path string, limit int64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, limit))
+}

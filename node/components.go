@@ -1,0 +1,90 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"kai/node/console"
+	"kai/node/internal/admin"
+	"kai/node/internal/config"
+	"kai/node/internal/departure"
+	"kai/node/internal/drain"
+	"kai/node/internal/keyspace"
+	"kai/node/internal/limits"
+	"kai/node/internal/observe"
+	"kai/node/internal/seal"
+	"kai/node/memcache"
+	"kai/node/peer"
+)
+
+// wireRequests creates the components that serve clients and peers. They refuse requests until the data path opens.
+func (n *node) wireRequests() {
+	cfg, self := n.cfg, n.id.Node
+	n.tracer = observe.NewTracer(observe.TracerOptions{
+		Self: self, PeerAddr: cfg.PeerAddr(), Links: n.mesh.Links, Slow: cfg.TraceSlow, Ratio: cfg.TraceRatio,
+	})
+	n.seal = seal.New(seal.Options{Self: self, Meta: n.store, Logger: n.log})
+	n.keys = keyspace.New(keyspace.Options{
+		Self: self, Gate: n.seal, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration, Logger: n.log,
+	})
+	n.peers = peer.NewServer(peer.ServerOptions{
+		Handler: peerHandler{n}, Identity: n.peerIdentity, Admit: n.admitPeer, Logger: n.log,
+		BatchEnd: n.mesh.Flush, Sampled: n.tracer.Served, MaxValue: config.ValueLimit,
+		DrainTimeout: max(2*time.Second, cfg.RequestTimeout), // other nodes' clients wait for forwarded requests
+	})
+	n.clients = memcache.NewServer(memcache.Options{
+		Store: n.keys, Admin: memcacheAdmin{n}, Logger: n.log,
+		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, n.log),
+		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
+		RequestTimeout: cfg.RequestTimeout, DrainTimeout: cfg.RequestTimeout + 3*time.Second,
+	})
+}
+
+// wireOperations creates the components that serve operators and the cloud.
+func (n *node) wireOperations(started time.Time) {
+	cfg := n.cfg
+	n.cloud = departure.New(cfg.Discovery, n.log)
+	n.drain = drain.New(drain.Options{
+		Self: n.id.Node, View: n.membership.View, SetDraining: n.membership.SetDraining, Notice: n.cloud.Notice,
+		Timeout: cfg.DrainTimeout, ShutdownDelay: cfg.ShutdownDelay, RequestTimeout: cfg.RequestTimeout,
+		WasReady: func() bool { return n.admin.WasReady() }, Logger: n.log,
+	})
+	n.admin = admin.New(admin.Options{
+		Self: n.id.Node, Version: n.opts.Version, PeerAddr: cfg.PeerAddr(), Started: started,
+		Configured: console.Cluster{
+			Name: cfg.Cluster, Quorum: cfg.Quorum.String(), Partitions: cfg.Partitions, VNodes: cfg.VNodes,
+		},
+		Expect: cfg.BootstrapExpect, Durability: cfg.Durability.String(), CacheBytes: int64(cfg.CacheBytes),
+		Membership: n.membership, Store: n.store, DataBytes: n.dataBytes, Drain: n.drain, SealState: n.seal.State,
+		Links: n.mesh.Status, Refusals: n.clients.Refusals, OnReady: n.opts.Ready, Logger: n.log,
+	})
+	sources := observe.Options{
+		Zone: cfg.Zone, Clients: n.clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
+		Links: n.mesh.Links, Status: n.admin.LocalStatus, Ready: n.admin.Ready,
+		Tracer: n.tracer, Spans: n.opts.Spans, Logger: n.log,
+	}
+	if n.bucket != nil {
+		sources.BackupInterval = cfg.BackupInterval
+	}
+	n.metrics = observe.NewMetrics(sources)
+}
+
+func (n *node) consoleSource() admin.Source {
+	s := admin.Source{
+		Admin: n.admin, Drainer: n.drain, Sealer: n.seal, SelectiveRestorer: n.keys, Tracer: n.tracer,
+		MetricsHandler: n.metrics.Handler(),
+	}
+	for _, setting := range n.cfg.Settings() {
+		s.Config = append(s.Config, console.Setting(setting))
+	}
+	return s
+}
+
+// memcacheAdmin implements memcache.Admin.
+type memcacheAdmin struct{ n *node }
+
+func (a memcacheAdmin) Stats(emit func(name, value string)) { a.n.metrics.Stats(emit) }
+
+func (a memcacheAdmin) FlushAll(ctx context.Context, delay time.Duration) error {
+	return a.n.keys.FlushAll(ctx, delay)
+}

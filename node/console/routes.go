@@ -1,0 +1,102 @@
+package console
+
+import (
+	"net/http"
+	"net/http/pprof"
+)
+
+// route is one endpoint of the admin port.
+type route struct {
+	method, path string
+	// handler returns nil if the source does not support the route.
+	handler func(Source) http.HandlerFunc
+	doc     string
+}
+
+// routes lists every endpoint. Handler guards all but the GET routes against requests from browsers.
+// docs/reference/http.md is generated from this table.
+var routes = []route{
+	{"GET", "/", fixed(servePage), "The console."},
+	{"GET", "/livez", fixed(livez), "200 while the process responds."},
+	{"GET", "/readyz", readyHandler,
+		"200 if the node can take traffic, otherwise 503, with reasons. `Readiness` if JSON is accepted."},
+	{"GET", "/metrics", func(s Source) http.HandlerFunc { return s.Metrics().ServeHTTP },
+		"[Metrics](metrics.md) in the Prometheus or OpenMetrics format."},
+	{"GET", "/api/status", query(statusOf), "`Status`: the node's view of itself and the cluster."},
+	{"GET", "/api/config", query(Source.Settings), "A list of `Setting`, with secrets masked."},
+	{"GET", "/api/requests", needs(requestsHandler),
+		"A list of `Request`. `class` is slow, failed, diverged, hinted or sampled; `limit` is 1 to 1000 (20)."},
+	{"GET", "/api/ring", query(Operator.Ring), "`Ring`: ownership and rebalancing progress."},
+	{"GET", "/api/plan", needs(planHandler),
+		"`Plan`: the moves that `without=NODE` or `with=COUNT` (with `zone` and `weight`) would cause."},
+	{"GET", "/api/drain", query(Operator.Drain), "`Drain`: the progress of a drain."},
+	{"POST", "/api/drain", needs(drainHandler),
+		"Starts a drain and returns `Drain`. `undo=true` cancels it, `shrink=true` allows fewer replicas, " +
+			"and `node=ID` makes any other node refuse."},
+	{"GET", "/api/recover", query(Recoverer.Lost), "`Recovery`: the partitions that have lost their quorum."},
+	{"POST", "/api/recover", needs(recoverHandler),
+		"Recovers those partitions and returns `Recovery`. `confirm` must be the cluster name."},
+	{"POST", "/api/seal", needs(sealHandler),
+		"Sets `state` (open, quiet, sealed or ended) and returns `Sealing`. `cluster` must be the cluster ID."},
+	{"POST", "/api/settle", needs(settleHandler),
+		"Returns `Sealing` once a quiet node's replicas match its peers'. `cluster` must be the cluster ID."},
+	{"POST", "/api/restore", needs(restoreHandler),
+		"Merges the records in the body and returns `Restoration`. `overwrite=true` also replaces newer records."},
+	{"POST", "/api/restore/missing", needs(restoreMissingHandler),
+		"Restores only deleted and absent keys, and returns `Restoration`."},
+	{"POST", "/api/restore/dry-run", needs(restoreDryRunHandler),
+		"Returns the `Restoration` for `mode` (merge, missing or overwrite) without writing."},
+	{"GET", "/debug/pprof/", fixed(pprof.Index), "Go's runtime profiles."},
+	{"GET", "/debug/pprof/cmdline", fixed(pprof.Cmdline), "The command line."},
+	{"GET", "/debug/pprof/profile", fixed(pprof.Profile), "A CPU profile."},
+	{"GET", "/debug/pprof/symbol", fixed(pprof.Symbol), "Symbol lookup."},
+	{"GET", "/debug/pprof/trace", fixed(pprof.Trace), "An execution trace."},
+}
+
+// FullSource supports every route. A node asserts it at compile time, so a changed signature cannot drop a route.
+type FullSource interface {
+	Source
+	Tracer
+	Operator
+	Recoverer
+	Sealer
+	SelectiveRestorer
+}
+
+// Handler serves the admin port from source. Routes whose interface source lacks (see FullSource) are left out.
+func Handler(source Source) http.Handler {
+	mux := http.NewServeMux()
+	for _, r := range routes {
+		h := r.handler(source)
+		if h == nil {
+			continue
+		}
+		if r.method != http.MethodGet {
+			h = action(h)
+		}
+		mux.Handle(r.method+" "+r.path, h)
+	}
+	return secure(mux)
+}
+
+// fixed is for routes that do not depend on the source.
+func fixed(h http.HandlerFunc) func(Source) http.HandlerFunc {
+	return func(Source) http.HandlerFunc { return h }
+}
+
+// needs is for routes that exist only if the source implements S.
+func needs[S any](handler func(S) http.HandlerFunc) func(Source) http.HandlerFunc {
+	return func(source Source) http.HandlerFunc {
+		if s, ok := source.(S); ok {
+			return handler(s)
+		}
+		return nil
+	}
+}
+
+// query is for routes that return the result of get as JSON.
+func query[S, T any](get func(S) T) func(Source) http.HandlerFunc {
+	return needs(func(s S) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, get(s)) }
+	})
+}

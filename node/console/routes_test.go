@@ -1,0 +1,91 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kai/node/internal/reference"
+)
+
+// untouchable supports every route and panics if a handler calls it.
+type untouchable struct{ FullSource }
+
+func (untouchable) Metrics() http.Handler { return http.NotFoundHandler() }
+
+func TestEveryRouteIsServedAndChangesAreGuarded(t *testing.T) {
+	for _, r := range routes {
+		if r.handler(untouchable{}) == nil {
+			t.Errorf("%s %s needs an interface that FullSource lacks", r.method, r.path)
+		}
+		if r.method == http.MethodGet {
+			continue
+		}
+		got := httptest.NewRecorder()
+		Handler(untouchable{}).ServeHTTP(got, httptest.NewRequest(r.method, r.path, nil))
+		if got.Code != http.StatusForbidden {
+			t.Errorf("%s %s without %s: status %d", r.method, r.path, ActionHeader, got.Code)
+		}
+	}
+}
+
+func TestHTTPReference(t *testing.T) {
+	var page strings.Builder
+	page.WriteString("# HTTP API\n\n" +
+		"The admin port (`KAI_ADMIN_LISTEN`) has no authentication. To keep web pages out, a POST needs the header\n" +
+		"`" + ActionHeader + ": 1` and must have no `Origin` or `Sec-Fetch-Site`; otherwise it gets 403.\n" +
+		"Parameters go in the query string. A refused request gets 400 or 409 and a `Refusal`.\n\n" +
+		"| Route | Description |\n|---|---|\n")
+	for _, r := range routes {
+		fmt.Fprintf(&page, "| `%s %s` | %s |\n", r.method, r.path, r.doc)
+	}
+	page.WriteString("\nA restore body is a sequence of records: key length (2 bytes) and record length (4 bytes),\n" +
+		"little-endian, then the key and the [encoded record](../formats.md). Prefer `kai backup restore`, which also\n" +
+		"checks that the snapshot cannot bring back deleted keys.\n\n" +
+		"## JSON objects\n\nFields may be added but are never renamed. `?` marks a field that is omitted when empty.\n\n" +
+		"| Object | Fields |\n|---|---|\n")
+	var objects []reflect.Type
+	for _, v := range []any{
+		Readiness{}, Status{}, Setting{}, Request{}, Ring{}, Plan{}, Drain{}, Recovery{}, Sealing{}, Restoration{}, Refusal{},
+	} {
+		objects = append(objects, reflect.TypeOf(v))
+	}
+	for i := 0; i < len(objects); i++ { // jsonType appends nested objects
+		var fields []string
+		for _, f := range reflect.VisibleFields(objects[i]) {
+			name, _, optional := strings.Cut(f.Tag.Get("json"), ",omit")
+			if optional {
+				name += "?"
+			}
+			fields = append(fields, fmt.Sprintf("`%s` %s", name, jsonType(f.Type, &objects)))
+		}
+		fmt.Fprintf(&page, "| %s | %s |\n", objects[i].Name(), strings.Join(fields, ", "))
+	}
+	reference.Check(t, "../../docs/reference/http.md", page.String())
+}
+
+// jsonType names t's JSON type, and adds t to objects if it is a new struct.
+func jsonType(t reflect.Type, objects *[]reflect.Type) string {
+	switch t.Kind() {
+	case reflect.Pointer:
+		return jsonType(t.Elem(), objects)
+	case reflect.Slice:
+		return "list of " + jsonType(t.Elem(), objects)
+	case reflect.String, reflect.Bool:
+		return t.Kind().String()
+	case reflect.Struct:
+		if t == reflect.TypeFor[time.Time]() {
+			return "time"
+		}
+		if !slices.Contains(*objects, t) {
+			*objects = append(*objects, t)
+		}
+		return t.Name()
+	}
+	return "number"
+}

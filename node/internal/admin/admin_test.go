@@ -1,0 +1,150 @@
+package admin
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kai/node/console"
+	"kai/node/placement"
+	"kai/node/ring"
+	"kai/node/store"
+)
+
+// fake is a node's surroundings. Its stored values survive a restart.
+type fake struct {
+	Topology
+	view    ring.View
+	links   []console.Link
+	meta    map[string][]byte
+	missing func() int // partitions without a quorum, of 64
+	log     strings.Builder
+}
+
+func (f *fake) View() *ring.View                 { return &f.view }
+func (f *fake) Founded() (ring.Founding, bool)   { return ring.Founding{}, true }
+func (f *fake) Trouble() string                  { return "" }
+func (f *fake) Stats() store.Stats               { return store.Stats{} }
+func (f *fake) Failure() error                   { return nil }
+func (f *fake) Amnesia() bool                    { return false }
+func (f *fake) Draining() bool                   { return false }
+func (f *fake) Stopping() bool                   { return false }
+func (f *fake) HasSlot() bool                    { return true }
+func (f *fake) Meta(name string) ([]byte, error) { return f.meta[name], nil }
+
+func (f *fake) PutMeta(name string, value []byte, done interface{ Committed(error) }) {
+	f.meta = map[string][]byte{name: value}
+	done.Committed(nil)
+}
+
+// run starts an Admin and lets watch run for d of virtual time.
+func (f *fake) run(t *testing.T, d time.Duration, watch func(*Admin, context.Context) error) (ready bool) {
+	founding := ring.Founding{
+		Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 64, VNodes: 8, Nodes: []ring.Node{{ID: "1"}, {ID: "2"}, {ID: "3"}},
+	}
+	table, err := placement.New(founding, placement.Configurations(founding), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		a := New(Options{
+			Membership: f, Store: f, Drain: f, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
+			SealState: func() console.SealState { return console.SealOpen },
+			Links:     func() []console.Link { return f.links },
+		})
+		a.Attach(Cluster{
+			Founding: founding, Table: table, Topology: f, Voting: func() bool { return true }, Unreachable: f.missing,
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), d)
+		defer cancel()
+		if err := watch(a, ctx); err != nil {
+			t.Fatal(err)
+		}
+		ready, _ = a.Ready()
+	})
+	return ready
+}
+
+func (f *fake) wantLogged(t *testing.T, counts map[string]int) {
+	t.Helper()
+	for text, want := range counts {
+		if got := strings.Count(f.log.String(), text); got != want {
+			t.Errorf("%q logged %d times, want %d:\n%s", text, got, want, &f.log)
+		}
+	}
+}
+
+func TestReadinessAcrossRestarts(t *testing.T) {
+	f := &fake{links: []console.Link{{Node: "2", Up: false}}}
+	for _, start := range []struct {
+		name      string
+		missing   int
+		peerAlive bool
+		uptime    time.Duration
+		ready     bool
+	}{
+		{"a new node needs every partition", 16, false, time.Minute, false},
+		{"it stays new after a restart", 16, false, time.Minute, false},
+		{"it reaches every partition", 0, false, time.Second, true},
+		{"restarted, links still coming up", 16, false, time.Second, false},
+		{"restarted, the other replicas are dead", 16, false, time.Minute, true},
+		{"restarted, a live peer is unreachable", 16, true, time.Minute, false},
+		{"restarted, most partitions are missing", 33, false, time.Minute, false},
+	} {
+		f.missing = func() int { return start.missing }
+		f.view.Nodes = []ring.NodeInfo{{Node: ring.Node{ID: "2"}, PeerAddr: "peer:1", Alive: start.peerAlive}}
+		if got := f.run(t, start.uptime, (*Admin).WatchReadiness); got != start.ready {
+			t.Errorf("%s: ready is %t", start.name, got)
+		}
+	}
+}
+
+func TestLostReadinessIsLoggedAtOnceAndEachMinute(t *testing.T) {
+	seconds := 0
+	f := &fake{missing: func() int {
+		if seconds++; seconds > 5 && seconds < 155 {
+			return 64
+		}
+		return 0
+	}}
+	f.run(t, 10*time.Minute, (*Admin).WatchReadiness)
+	f.wantLogged(t, map[string]int{
+		"node is ready": 2, "no longer ready": 1, "still not ready": 2, "no quorum in reach for 64 of 64": 3,
+	})
+
+	f = &fake{missing: func() int { return 64 }}
+	f.run(t, 150*time.Second, (*Admin).WatchReadiness)
+	f.wantLogged(t, map[string]int{"node is ready": 0, "still not ready": 2})
+}
+
+func TestQuorumInOneZoneIsLogged(t *testing.T) {
+	for zones, want := range map[string]int{"a,b,c": 0, ",,": 0, "a,,": 0, "a,a,b": 2, "a,a,a": 2} {
+		f := &fake{missing: func() int { return 0 }}
+		for i, zone := range strings.Split(zones, ",") {
+			f.view.Nodes = append(f.view.Nodes, ring.NodeInfo{Node: ring.Node{ID: ring.NodeID(rune('1' + i)), Zone: zone}})
+		}
+		f.run(t, 150*time.Second, (*Admin).WatchZones)
+		f.wantLogged(t, map[string]int{"quorum depends on a single zone": want, "partitions=64": want})
+	}
+}
+
+func TestDependsOnOneZone(t *testing.T) {
+	zones := map[ring.NodeID]string{"a1": "a", "a2": "a", "a3": "a", "b1": "b", "b2": "b", "c1": "c"}
+	for _, c := range []struct {
+		members []ring.NodeID
+		quorum  ring.Quorum
+		want    bool
+	}{
+		{[]ring.NodeID{"a1", "a2", "b1", "b2", "c1"}, ring.Quorum{N: 5, R: 3, W: 3}, false},
+		{[]ring.NodeID{"a1", "a2", "a3", "b1", "c1"}, ring.Quorum{N: 5, R: 3, W: 3}, true},
+		{[]ring.NodeID{"a1", "b1", "c1"}, ring.Quorum{N: 3, R: 1, W: 3}, false},
+		{[]ring.NodeID{"a1"}, ring.Quorum{N: 3, R: 2, W: 2}, false},
+	} {
+		if got := dependsOnOneZone(c.members, zones, c.quorum); got != c.want {
+			t.Errorf("%v with %s: %t", c.members, c.quorum, got)
+		}
+	}
+}

@@ -1,0 +1,36 @@
+package node
+
+import (
+	"log/slog"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"kai/discovery"
+)
+
+// Options is what Run needs besides the Config. Only Logger is required.
+type Options struct {
+	Logger *slog.Logger
+	// Version of the build, for status and gossip.
+	Version string
+	// Spans returns how many spans have ended, were exported, and failed to export.
+	Spans func() (ended, exported, failed uint64)
+	// Identified is called once, when the node knows its identity and before it serves. An error ends Run.
+	Identified func(Self) error
+	// Ready is called once, when the node first becomes ready.
+	Ready func()
+	// Listeners are used instead of binding the addresses in the Config, which must still name them. Run closes them.
+	Listeners Listeners
+}
+
+// Self describes a node for telemetry.
+type Self struct {
+	// ID is the same at every start on the same data directory.
+	ID, Cluster, Zone string
+	// Place is the location that the cloud reported; zero if it was not asked.
+	Place discovery.Place
+	// Metrics are those of /metrics. They may be gathered until Run returns.
+	Metrics prometheus.Gatherer
+	// SyncsAside is true if log syncs block no thread with KAI_DURABILITY=always.
+	SyncsAside bool
+}
