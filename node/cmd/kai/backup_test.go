@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/base64"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,6 +21,7 @@ import (
 	"kai/backup"
 	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/backupctl"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -41,6 +41,8 @@ func TestBackupNamesWhatIsWrong(t *testing.T) {
 		{[]string{"show", "--url", url}, exitFailure, "no complete snapshot"},
 		{[]string{"verify", "x", "--url", url}, exitFailure, `"x"`},
 		{[]string{"prune", "--keep", "0", "--url", url}, exitUsage, "--keep"},
+		{[]string{"restore", "--missing", "--overwrite", "--url", url}, exitUsage, "choose one"},
+		{[]string{"list", "--url", dir}, exitOK, ""},
 		{[]string{"prune", "--url", url}, exitOK, ""},
 		{[]string{"create", "--url", url, "--admin", closedPort(t)}, exitNotReady, "no node answers"},
 	} {
@@ -135,10 +137,11 @@ func TestCreateOfAnEarlierBuild(t *testing.T) {
 func TestCreateTwice(t *testing.T) {
 	dir := t.TempDir()
 	takeSnapshot(t, dir, "c", "one")
-	const twice = "kai: there is a snapshot \"one\" already: choose another --name\n"
+	const twice = "kai: snapshot \"one\" already exists: choose another --name\n"
 	for bucket, said := range map[string]string{
 		"file://" + dir: twice,
-		"s3://other":    "node n1 looks into s3://other, not into file://" + dir + ": unless both are the same bucket, nobody takes this snapshot\n" + twice,
+		"s3://other": "warning: node n1 uses s3://other, not file://" + dir +
+			"; unless these are the same bucket, no node will take this snapshot\n" + twice,
 	} {
 		server := httptest.NewServer(console.Handler(source{status: console.Status{NodeID: "n1", Cluster: console.Cluster{ID: "c", Name: "kai", Partitions: 4}, Backup: &console.Backup{URL: bucket}}}))
 		defer server.Close()
@@ -146,63 +149,6 @@ func TestCreateTwice(t *testing.T) {
 		if code != exitFailure || errs != said {
 			t.Errorf("%d %s", code, errs)
 		}
-	}
-}
-
-// What is not wanted or internal is left out; all else is sent, in requests of bounded size; the first refusal ends it.
-func TestSender(t *testing.T) {
-	var requests, refuseAt atomic.Int64
-	refuseAt.Store(-1)
-	l := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		n := requests.Add(1)
-		body, err := io.ReadAll(r.Body)
-		if err != nil || r.URL.Path != "/api/restore" || r.Header.Get(console.ActionHeader) == "" || len(body) > 2*sendBytes {
-			t.Errorf("%s, %d bytes, %v", r.URL, len(body), err)
-		}
-		if n == refuseAt.Load() {
-			w.WriteHeader(http.StatusConflict)
-			_, _ = io.WriteString(w, `{"error":"no room"}`)
-			return
-		}
-		done := console.Restoration{}
-		for len(body) > 0 {
-			key, enc := int(binary.LittleEndian.Uint16(body)), int(binary.LittleEndian.Uint32(body[2:]))
-			var rec record.Record
-			if err := record.Decode(body[6:6+key], body[6+key:6+key+enc], &rec); err != nil {
-				t.Error(err)
-			}
-			body = body[6+key+enc:]
-			done.Restored++
-		}
-		_ = json.NewEncoder(w).Encode(done)
-	}))
-	defer l.Close()
-	item := func(key string, size int) backup.Item {
-		r := record.Record{Kind: record.Value, Value: make([]byte, size), CAS: 1, Version: 1, Ballot: record.Ballot{Epoch: 1, Stamp: 1}}
-		return backup.Item{Key: []byte(key), Value: record.Append(nil, []byte(key), &r)}
-	}
-	items := []backup.Item{item("other", 1), item(strings.Repeat("key", 100), 1)}
-	const small, large = 3000, 20
-	for i := range small {
-		items = append(items, item(fmt.Sprint("key", i), 10))
-	}
-	for i := range large {
-		items = append(items, item(fmt.Sprint("key-large", i), sendBytes/2))
-	}
-	send := func() (*sender, error) {
-		s := newSender(console.Client{Addr: l.Listener.Addr().String()}, func(key []byte) bool { return strings.HasPrefix(string(key), "key") })
-		err := s.take(t.Context(), items)
-		if last := s.close(t.Context()); err == nil {
-			err = last
-		}
-		return s, err
-	}
-	if s, err := send(); err != nil || s.done.Restored != small+large || requests.Load() < large/2 {
-		t.Errorf("%+v in %d requests, %v", s.done, requests.Load(), err)
-	}
-	refuseAt.Store(requests.Load() + 2)
-	if _, err := send(); err == nil || !strings.Contains(err.Error(), "no room") {
-		t.Errorf("refused: %v", err)
 	}
 }
 
@@ -217,7 +163,7 @@ func (few) Sums(_ context.Context, p int) ([]uint64, error) {
 
 func (few) Records(_ context.Context, p int, leaves []int, yield func(backup.Record) error, _ func() error) error {
 	key := []byte(keyOf(p))
-	r := record.Record{Kind: record.Value, Value: make([]byte, sendBytes*6/10), CAS: 1, Version: 1, Ballot: record.Ballot{Epoch: 1, Stamp: 1}}
+	r := record.Record{Kind: record.Value, Value: make([]byte, 600<<10), CAS: 1, Version: 1, Ballot: record.Ballot{Epoch: 1, Stamp: 1}}
 	return yield(backup.Record{Key: key, Value: record.Append(nil, key, &r), Leaf: p, Sum: uint64(p + 1)})
 }
 
@@ -256,7 +202,7 @@ func TestDamageIsALineAnObject(t *testing.T) {
 		faults = append(faults, backup.Fault{Object: "b.kp", Partition: p, Err: fmt.Errorf("has 1000 bytes, not %d", 5000+p)})
 	}
 	faults = append(faults, backup.Fault{Object: "b.kp", Partition: 7, Err: errors.New("too short")}, backup.Fault{Object: "a.kp", Partition: 2, Err: errors.New("too long")})
-	if got, want := damage(faults), []string{"a.kp: too long; partition 2", "b.kp: too short, and 300 faults more; partitions 0–299"}; !slices.Equal(got, want) {
+	if got, want := damage(faults), []string{"a.kp: too long; partition 2", "b.kp: too short, and 300 more errors; partitions 0–299"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
@@ -295,7 +241,7 @@ func TestBackupPrintsJSON(t *testing.T) {
 			t.Errorf("%v: %v in %q", args, err, out)
 		}
 	}
-	var listed []shownSnapshot
+	var listed []backupctl.Info
 	if ask(exitOK, &listed, "list"); len(listed) != 2 || listed[1].Snapshot != "two" || listed[1].Records != 4 || listed[1].Parent != "one" {
 		t.Errorf("%+v", listed)
 	}
@@ -359,7 +305,7 @@ func TestVerifyOfALaterGeneration(t *testing.T) {
 			}
 		}
 		takeSnapshot(t, dir, "d", "two")
-		if code, out, errs := command(t, nil, nil, "backup", "verify", "--url", "file://"+dir); code != exitOK || !strings.Contains(out, "snapshot two is whole") {
+		if code, out, errs := command(t, nil, nil, "backup", "verify", "--url", "file://"+dir); code != exitOK || !strings.Contains(out, "snapshot two has no missing") {
 			t.Errorf("lost: %v; %d %s%s", lost, code, out, errs)
 		}
 	}
@@ -386,7 +332,7 @@ func TestVerifyAfterAGenerationWithoutSnapshots(t *testing.T) {
 		}
 	}
 	takeSnapshot(t, dir, "e", "two")
-	if code, out, errs := command(t, nil, nil, "backup", "verify", "--url", "file://"+dir); code != exitOK || !strings.Contains(out, "snapshot two is whole") {
+	if code, out, errs := command(t, nil, nil, "backup", "verify", "--url", "file://"+dir); code != exitOK || !strings.Contains(out, "snapshot two has no missing") {
 		t.Errorf("%d %s%s", code, out, errs)
 	}
 }
@@ -402,12 +348,12 @@ func TestPruneKeepsWhatNodesKeep(t *testing.T) {
 		args    []string
 		said    string
 	}{
-		{nil, nil, "0 snapshots removed"},
-		{map[string]string{"KAI_BACKUP_KEEP": "2"}, nil, "1 snapshot removed"},
-		{map[string]string{"KAI_BACKUP_KEEP": "2"}, []string{"--keep", "1"}, "2 snapshots removed"},
+		{nil, nil, "would remove 0 snapshots"},
+		{map[string]string{"KAI_BACKUP_KEEP": "2"}, nil, "would remove 1 snapshot"},
+		{map[string]string{"KAI_BACKUP_KEEP": "2"}, []string{"--keep", "1"}, "would remove 2 snapshots"},
 	} {
 		code, out, errs := command(t, c.environ, nil, append([]string{"backup", "prune", "--dry-run", "--url", "file://" + dir}, c.args...)...)
-		if code != exitOK || !strings.Contains(out, c.said) {
+		if code != exitOK || !strings.Contains(out, c.said) || strings.Contains(out, "removed") {
 			t.Errorf("%v %v: %d %s%s", c.environ, c.args, code, out, errs)
 		}
 	}
@@ -417,27 +363,31 @@ func TestPruneKeepsWhatNodesKeep(t *testing.T) {
 func TestRestoreWaits(t *testing.T) {
 	dir := t.TempDir()
 	takeSnapshot(t, dir, "c", "one")
-	var restored atomic.Int64
+	var restored, requests atomic.Int64
+	allSent := make(chan struct{})
 	l := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/api/restore" {
 			_ = json.NewEncoder(w).Encode(console.Status{})
 			return
 		}
 		body, err := io.ReadAll(r.Body)
+		if requests.Add(1) == 2 {
+			close(allSent)
+		}
 		select {
 		case <-r.Context().Done():
 			err = r.Context().Err()
-		case <-time.After(300 * time.Millisecond):
+		case <-allSent:
 		}
 		if err != nil {
 			t.Error(err)
 		}
 		restored.Add(int64(len(body)))
-		_ = json.NewEncoder(w).Encode(console.Restoration{Restored: 4})
+		_ = json.NewEncoder(w).Encode(console.Restoration{Restored: 2})
 	}))
 	defer l.Close()
 	code, out, errs := command(t, nil, nil, "backup", "restore", "--url", "file://"+dir, "--admin", l.Listener.Addr().String())
-	if code != exitOK || !strings.Contains(out, "8 records brought back") || restored.Load() == 0 {
+	if code != exitOK || !strings.Contains(out, "restored 4 of 4 records") || restored.Load() == 0 {
 		t.Errorf("%d %s %s", code, out, errs)
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -57,7 +58,7 @@ func TestRestoreThroughANodeThatHangs(t *testing.T) {
 	}))
 	defer l.Close()
 	code, _, errs := command(t, nil, nil, "backup", "restore", "--url", "file://"+dir, "--admin", l.Listener.Addr().String(), "--timeout", "100ms")
-	if code != exitFailure || !strings.Contains(errs, "has not answered for 1.2s") {
+	if code != exitFailure || !strings.Contains(errs, "has not responded for 1.2s") {
 		t.Errorf("%d %s", code, errs)
 	}
 }
@@ -99,7 +100,7 @@ func TestRestoreOfAnEarlierGeneration(t *testing.T) {
 // A snapshot whose manifest is damaged is the newest all the same: nodes may have forgotten deletions since it was complete, and what was written before it is not in an older one.
 // (Who checked the newest each week, without a name, was told that an older one is whole.)
 func TestDamagedNewestSnapshot(t *testing.T) {
-	for documents, why := range map[string]string{"MANIFEST": "two is: ", "MANIFEST BEGIN": "two may be newer than one"} {
+	for documents, why := range map[string]string{"MANIFEST": "two is newer", "MANIFEST BEGIN": "two may be newer than one"} {
 		dir := t.TempDir()
 		url := "file://" + dir
 		takeSnapshot(t, dir, "c", "one")
@@ -157,7 +158,7 @@ func TestNoGenerationBeginsWithLostPacks(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, _, errs := command(t, nil, nil, "backup", "seal", "--lost", "--confirm", "kai", "--wait", "0", "--url", "file://"+dir)
-	if sealed, err := backup.SealOf(t.Context(), b, "kai", 1); code != exitFailure || !strings.Contains(errs, "one is not whole") || sealed != nil || err != nil {
+	if sealed, err := backup.SealOf(t.Context(), b, "kai", 1); code != exitFailure || !strings.Contains(errs, "one cannot be read in full") || sealed != nil || err != nil {
 		t.Errorf("%d %s; %+v, %v", code, errs, sealed, err)
 	}
 }
@@ -250,7 +251,7 @@ func TestRestoreThatBringsNothingBack(t *testing.T) {
 	}))
 	defer l.Close()
 	code, out, errs := command(t, nil, nil, "backup", "restore", "--url", "file://"+dir, "--admin", l.Listener.Addr().String())
-	if code != exitOK || !strings.Contains(out, "nothing was brought back") || !strings.Contains(out, "--overwrite") {
+	if code != exitOK || !strings.Contains(out, "nothing to restore") || !strings.Contains(out, "--missing") {
 		t.Errorf("%d %s%s", code, out, errs)
 	}
 }
@@ -262,5 +263,28 @@ func TestRestoreIntoNodesThatWait(t *testing.T) {
 	admin := restoresTo(t, console.Status{NodeID: "n1", Reasons: []string{"being founded", "let the next generation begin: kai backup seal --lost"}})
 	if code, _, errs := command(t, nil, nil, "backup", "restore", "--url", "file://"+dir, "--admin", admin); code != exitFailure || !strings.Contains(errs, "kai backup seal --lost") {
 		t.Errorf("%d %s", code, errs)
+	}
+}
+
+// With a key set, an unencrypted snapshot may be forged. Every command that reads data names the option that accepts it.
+func TestSnapshotFromBeforeTheKey(t *testing.T) {
+	dir := t.TempDir()
+	takeSnapshot(t, dir, "c", "one")
+	founded(t, "file://"+dir, backup.Founded{Name: "kai", Generation: 1, Cluster: "c"})
+	environ := map[string]string{"KAI_BACKUP_KEY": base64.StdEncoding.EncodeToString(make([]byte, backup.KeySize))}
+	const option = "--allow-unauthenticated"
+	for _, args := range [][]string{
+		{"backup", "verify", "--read-data"},
+		{"backup", "restore", "--admin", restores(t, console.Cluster{ID: "c"})},
+		{"backup", "drill", "--dir", t.TempDir()},
+		{"backup", "seal", "--lost", "--confirm", "kai", "--wait", "0"},
+	} {
+		args = append(args, "--url", "file://"+dir)
+		if code, _, errs := command(t, environ, node.Run, args...); code != exitFailure || !strings.Contains(errs, option) {
+			t.Errorf("%v: %d %s", args, code, errs)
+		}
+		if code, _, errs := command(t, environ, node.Run, append(args, option)...); code != exitOK {
+			t.Errorf("%v %s: %d %s", args, option, code, errs)
+		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/testwait"
 )
 
 // A cluster that took writes again while its last snapshot was taken does not end with that: it lacks them.
@@ -46,23 +47,19 @@ func TestSealUndoneMeanwhile(t *testing.T) {
 		defer l.Close()
 		var nodes sync.WaitGroup
 		nodes.Go(func() { // what the cluster does
-			var begun []string
-			for len(begun) == 0 && t.Context().Err() == nil {
-				time.Sleep(10 * time.Millisecond)
-				begun, _ = filepath.Glob(filepath.Join(dir, "snapshots", "*", "BEGIN"))
-			}
+			name := requested(t, dir, "sealed-")
 			if undone { // and sealed once more, by somebody else
 				mu.Lock()
 				enter(console.SealOpen)
 				enter(console.SealSet)
 				mu.Unlock()
 			}
-			takeSnapshot(t, dir, "c", filepath.Base(filepath.Dir(begun[0])))
+			takeSnapshot(t, dir, "c", name)
 		})
 		code, out, errs := command(t, nil, nil, "backup", "seal", "--url", "file://"+dir, "--admin", l.Listener.Addr().String(), "--confirm", "kai")
 		nodes.Wait()
 		seal, err := backup.SealOf(t.Context(), b, "kai", 1)
-		if err != nil || undone != (seal == nil) || undone != (code == exitFailure) || undone && !strings.Contains(errs, "the cluster has not ended, and takes writes again: ") {
+		if err != nil || undone != (seal == nil) || undone != (code == exitFailure) || undone && !strings.Contains(errs, "the cluster was not sealed and accepts writes again: ") {
 			t.Errorf("undone %v: %d %s %s; %+v, %v", undone, code, out, errs, seal, err)
 		}
 		if mu.Lock(); undone != (now.State == console.SealOpen) {
@@ -97,7 +94,7 @@ func TestSealOfNodesOutOfReach(t *testing.T) {
 		t.Errorf("%d, %d changes: %s", code, changes.Load(), errs)
 	}
 	code, _, errs = command(t, nil, nil, "backup", "seal", "--undo", "--admin", admin)
-	if code != exitFailure || !strings.Contains(errs, "node n2 ") || strings.Contains(errs, "node n1 may") {
+	if code != exitFailure || !strings.Contains(errs, "node n2 ") || strings.Contains(errs, "node n1 at") {
 		t.Errorf("%d: %s", code, errs)
 	}
 }
@@ -113,7 +110,7 @@ func TestUnsealNamesWhoIsAway(t *testing.T) {
 	}))
 	defer l.Close()
 	code, out, errs := command(t, nil, nil, "backup", "seal", "--undo", "--admin", l.Listener.Addr().String())
-	if code != exitOK || !strings.Contains(out, "1 node takes writes") || !strings.Contains(out, "10.0.0.2:11214") {
+	if code != exitOK || !strings.Contains(out, "1 node accepts writes") || !strings.Contains(out, "10.0.0.2:11214") {
 		t.Errorf("%d %s %s", code, out, errs)
 	}
 }
@@ -126,14 +123,7 @@ func TestSealOfAClusterThatServes(t *testing.T) {
 	var nodes sync.WaitGroup
 	t.Cleanup(nodes.Wait)
 	nodes.Go(func() { // what the cluster does
-		var begun []string
-		for len(begun) == 0 && t.Context().Err() == nil {
-			time.Sleep(10 * time.Millisecond)
-			begun, _ = filepath.Glob(filepath.Join(dir, "snapshots", "lost-*", "BEGIN"))
-		}
-		if len(begun) > 0 {
-			takeSnapshot(t, dir, "c", filepath.Base(filepath.Dir(begun[0])))
-		}
+		takeSnapshot(t, dir, "c", requested(t, dir, "lost-"))
 	})
 	code, _, errs := command(t, nil, nil, "backup", "seal", "--lost", "--url", "file://"+dir, "--confirm", "kai")
 	if code != exitFailure || !strings.Contains(errs, "cluster c is not lost") {
@@ -152,9 +142,7 @@ func TestSealOfAClusterWhoseSnapshotWaits(t *testing.T) {
 	var nodes sync.WaitGroup
 	t.Cleanup(nodes.Wait)
 	nodes.Go(func() {
-		for begun := []string{}; len(begun) == 0 && t.Context().Err() == nil; time.Sleep(10 * time.Millisecond) {
-			begun, _ = filepath.Glob(filepath.Join(dir, "snapshots", "lost-*", "BEGIN"))
-		}
+		requested(t, dir, "lost-")
 		if err := backup.Greet(t.Context(), b, "c", "n1", map[string]bool{"one": true}); err != nil {
 			t.Error(err)
 		}
@@ -176,22 +164,38 @@ func TestSealOfAClusterWithAnotherKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	environ := map[string]string{"KAI_BACKUP_KEY": base64.StdEncoding.EncodeToString(key)}
-	if code, _, errs := command(t, environ, nil, "backup", "seal", "--lost", "--wait", "1ms", "--url", "file://"+dir, "--confirm", "kai"); code != exitOK {
-		t.Fatalf("%d %s", code, errs)
-	}
-	all, err := backup.List(t.Context(), b)
-	if err != nil {
-		t.Fatal(err)
-	}
-	asked := map[string]bool{}
-	for _, s := range all {
-		if strings.HasPrefix(s.Snapshot, "lost-") && time.Until(s.Expires) > 15*time.Minute {
-			asked[s.Key] = true
+	var nodes sync.WaitGroup
+	defer nodes.Wait()
+	nodes.Go(func() {
+		asked := map[string]bool{}
+		testwait.Until(t, "there is a long-lived probe for each key", func() bool {
+			all, _ := backup.List(t.Context(), b)
+			for _, s := range all {
+				if strings.HasPrefix(s.Snapshot, "lost-") && time.Until(s.Expires) > 15*time.Minute {
+					asked[s.Key] = true
+				}
+			}
+			return asked[""] && asked[own.ID()]
+		})
+		if err := backup.Greet(t.Context(), b, "c", "n1", map[string]bool{"one": true}); err != nil {
+			t.Error(err)
 		}
+	})
+	code, _, errs := command(t, environ, nil,
+		"backup", "seal", "--lost", "--allow-unauthenticated", "--url", "file://"+dir, "--confirm", "kai")
+	if code != exitFailure || !strings.Contains(errs, "is not lost") {
+		t.Errorf("%d %s", code, errs)
 	}
-	if !asked[""] || !asked[own.ID()] {
-		t.Errorf("asked for snapshots with the keys %v", asked)
-	}
+}
+
+// requested waits for a snapshot request with the given prefix, and returns its name.
+func requested(t *testing.T, dir, prefix string) string {
+	var begun []string
+	testwait.Until(t, "a snapshot is requested", func() bool {
+		begun, _ = filepath.Glob(filepath.Join(dir, "snapshots", prefix+"*", "BEGIN"))
+		return len(begun) > 0
+	})
+	return filepath.Base(filepath.Dir(begun[0]))
 }
 
 // A generation that was lost before it had a snapshot of its own, with what it had begun with on its disks, begins once more.
@@ -228,8 +232,8 @@ func TestSealLostByMistake(t *testing.T) {
 	takeSnapshot(t, dir, "c", "one")
 	b := founded(t, "file://"+dir, backup.Founded{Name: "kai", Generation: 1, Cluster: "c", Founding: json.RawMessage(`{"partitions":4}`)})
 	for said, args := range map[string][]string{
-		"name is empty":       {"", "--confirm", "kai"},
-		`KAI_CLUSTER of this`: {"--confirm", "prod"},
+		"name is empty":      {"", "--confirm", "kai"},
+		`but KAI_CLUSTER is`: {"--confirm", "prod"},
 	} {
 		code, _, errs := command(t, nil, nil, append([]string{"backup", "seal", "--lost", "--wait", "0", "--url", "file://" + dir}, args...)...)
 		if sealed, err := backup.SealOf(t.Context(), b, "kai", 1); code != exitUsage || !strings.Contains(errs, said) || strings.Contains(errs, "--confirm kai") || sealed != nil || err != nil {

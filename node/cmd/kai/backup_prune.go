@@ -1,0 +1,75 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kai/backup"
+	"kai/node/internal/backupctl"
+	"kai/node/internal/progress"
+)
+
+// shownPrune is what prune removed, or would remove in a dry run.
+type shownPrune struct {
+	Snapshots []string `json:"snapshots"`
+	Packs     int      `json:"packs"`
+	Bytes     int64    `json:"bytes"`
+	Condemned int      `json:"condemned"`      // unused packs in their grace period
+	Held      []string `json:"held,omitempty"` // snapshots kept because no newer one is intact
+	DryRun    bool     `json:"dry_run"`
+}
+
+func (a app) backupPruneCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "prune", Short: "Remove old snapshots and unused packs", Args: cobra.NoArgs,
+		Long: `Remove expired incomplete snapshots, and all but the newest complete ones of each
+cluster. An unused pack is marked once it is older than the grace period, and deleted
+one grace period later.
+
+Nodes prune automatically. Pruning is safe while snapshots and restores are running.`,
+		Example: "  kai backup prune --keep 7 --dry-run",
+	}
+	f := newBackupFlags(cmd)
+	var opts backup.PruneOptions
+	cmd.Flags().IntVar(&opts.Keep, "keep", 0, "complete snapshots to keep per cluster (default: KAI_BACKUP_KEEP)")
+	cmd.Flags().StringVar(&opts.Forget, "forget", "", "remove all snapshots of the cluster with this ID or ID prefix")
+	cmd.Flags().DurationVar(&opts.Grace, "grace", 24*time.Hour, "grace period for unused packs")
+	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "show what would be removed, without removing it")
+	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
+		if !cmd.Flags().Changed("keep") {
+			opts.Keep = r.config.BackupKeep
+		}
+		if opts.Keep < 1 || opts.Grace <= 0 {
+			return &backupctl.UsageError{Reason: "--keep must be at least 1, and --grace must be positive"}
+		}
+		done, err := backup.Prune(ctx, r.Bucket, opts)
+		if err != nil {
+			return err
+		}
+		shown := shownPrune{
+			Snapshots: append([]string{}, done.Snapshots...), Packs: done.Packs, Bytes: done.Bytes,
+			Condemned: done.Condemned, Held: done.Held, DryRun: opts.DryRun,
+		}
+		return a.printResult(f, shown, shown.print)
+	})
+	return cmd
+}
+
+func (s shownPrune) print(p printer) {
+	verb := "removed"
+	if s.DryRun {
+		verb = "dry run: would remove"
+	}
+	p.line(fmt.Sprintf("%s %s and %s (%s); %s in the grace period", verb,
+		number(len(s.Snapshots), "snapshot", "snapshots"), number(s.Packs, "pack", "packs"), progress.Size(s.Bytes),
+		number(s.Condemned, "unused pack is", "unused packs are")))
+	for _, name := range s.Snapshots {
+		p.line("  " + name)
+	}
+	for _, name := range s.Held {
+		p.line(p.bad("keeping " + name + " because no newer snapshot is intact: run kai backup verify --read-data"))
+	}
+}
