@@ -26,7 +26,7 @@ func (c *cluster) mustKai(args ...string) string {
 	c.t.Helper()
 	out, err := c.kai(args...)
 	for range 3 { // a busy machine; people would do as they are told, too
-		if err == nil || !strings.Contains(out, "restore again") {
+		if err == nil || !strings.Contains(out, "operations still failed") {
 			break
 		}
 		c.t.Logf("kai %s ...: %s", strings.Join(args[:2], " "), strings.TrimSpace(out))
@@ -122,9 +122,7 @@ func backUp(t *testing.T, url string, env ...string) {
 		State                    string
 	}
 	for i, name := range []string{"one", "two"} {
-		if err := json.Unmarshal([]byte(old.mustKai("backup", "show", name, "--url", url, "-o", "json")), &shown[i]); err != nil {
-			t.Fatal(err)
-		}
+		old.backupJSON(&shown[i], "show", name, "--url", url)
 	}
 	if a, b := shown[0], shown[1]; a.State != "complete" || b.State != "complete" || b.Records < a.Records+int64(count/100) {
 		t.Errorf("first %+v, second %+v", a, b)
@@ -138,11 +136,9 @@ func backUp(t *testing.T, url string, env ...string) {
 		old.loadRecords(count / 100) // again: 1 % of the records change, in as many leaves
 		old.mustKai("backup", "create", "--url", url, "--name", "small", "--admin", old.nodes[1].admin())
 		var small struct{ Records, Uploaded int64 }
-		if err := json.Unmarshal([]byte(old.mustKai("backup", "show", "small", "--url", url, "-o", "json")), &small); err != nil {
-			t.Fatal(err)
-		}
+		old.backupJSON(&small, "show", "small", "--url", url)
 		t.Logf("after 1 %% was written again: %.1f %% of the first", 100*float64(small.Uploaded)/float64(shown[0].Uploaded))
-		if small.Records < shown[1].Records || small.Uploaded > shown[0].Uploaded/10 {
+		if small.Records < int64(count+len(keys)) || small.Uploaded > shown[0].Uploaded/10 {
 			t.Errorf("first %+v, after 1 %% was written again %+v", shown[0], small)
 		}
 	}
@@ -200,11 +196,9 @@ func backUp(t *testing.T, url string, env ...string) {
 		}
 	}
 
-	var drill struct{ Restored, Newer, Compared, Different int64 } // newer: sent again, since no answer came in time
-	if err := json.Unmarshal([]byte(old.mustKai("backup", "drill", "--url", url, "--dir", t.TempDir(), "-o", "json")), &drill); err != nil {
-		t.Fatal(err)
-	}
-	if drill.Restored+drill.Newer < int64(count) || drill.Compared < drill.Restored || drill.Different != 0 {
+	var drill struct{ Restored, Compared, Different int64 }
+	old.backupJSON(&drill, "drill", "--url", url, "--dir", t.TempDir())
+	if drill.Restored < int64(count) || drill.Compared != drill.Restored || drill.Different != 0 {
 		t.Errorf("drill: %+v", drill)
 	}
 	fresh := start(t, 5, "KAI_PARTITIONS=64")
@@ -226,7 +220,7 @@ func backUp(t *testing.T, url string, env ...string) {
 	if r, _ := cl.do(command{verb: "get", key: keys[0]}); r.value != "newer" {
 		t.Errorf("a newer value became %q", r.value)
 	}
-	if out := fresh.mustKai("backup", "restore", "--url", url, "--admin", fresh.nodes[0].admin(), "--key", keys[1], "--overwrite"); !strings.Contains(out, " 1 records brought back") {
+	if out := fresh.mustKai("backup", "restore", "--url", url, "--admin", fresh.nodes[0].admin(), "--key", keys[1], "--overwrite"); !strings.Contains(out, "restored 1 of 1 record") {
 		t.Errorf("one key: %s", out)
 	}
 	fresh.holds(keys[1:2])

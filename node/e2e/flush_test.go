@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -74,15 +75,51 @@ func TestFlushAllWhileNodesComeAndGo(t *testing.T) {
 	}
 }
 
+// Behind a load balancer, the flush_all that replaces a delayed one may reach another node.
+func TestFlushAllReplacedThroughAnotherNode(t *testing.T) {
+	c := start(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true")
+	c.mustServe()
+	c.flushAllIn(0, 8)
+	c.flushAll(1)
+	keys := c.fill(2, "kept", 20)
+	cl := c.client(2)
+	left := func() int {
+		values, err := cl.values(keys)
+		if err != nil {
+			return -1
+		}
+		return len(values)
+	}
+	eventually(t, slow, "the first deadline has passed", func() error {
+		if strings.Contains(c.nodes[0].logged(), "delayed flush_all was replaced") || left() == 0 {
+			return nil
+		}
+		return errors.New("the flush is still pending")
+	})
+	c.holds(keys)
+	c.flushAllIn(1, 1)
+	eventually(t, slow, "a delayed flush that is not replaced runs", func() error {
+		if n := left(); n != 0 {
+			return fmt.Errorf("%d keys are left", n)
+		}
+		return nil
+	})
+}
+
 // flushAll has node i flush all, which must work.
 func (c *cluster) flushAll(i int) {
+	c.t.Helper()
+	c.flushAllIn(i, 0)
+}
+
+func (c *cluster) flushAllIn(i, seconds int) {
 	c.t.Helper()
 	conn, err := net.Dial("tcp", c.nodes[i].client())
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	defer conn.Close()
-	fmt.Fprint(conn, "flush_all\r\n")
+	fmt.Fprintf(conn, "flush_all %d\r\n", seconds)
 	if line, err := bufio.NewReader(conn).ReadString('\n'); err != nil || strings.TrimSpace(line) != "OK" {
 		c.t.Errorf("flush_all: %q %v", line, err)
 	}

@@ -36,7 +36,7 @@ func TestScaleToZero(t *testing.T) {
 	old := start(t, 3, env(64)...)
 	old.loadRecords(count)
 	l := old.load(s, old.nodes...)
-	time.Sleep(2 * time.Second)
+	l.advance(t, enough)
 	if out, err := old.kai("backup", "seal", "--url", url, "--admin", old.nodes[0].admin()); err == nil || !strings.Contains(out, "--confirm e2e") {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -197,7 +197,7 @@ func TestTwoHalves(t *testing.T) {
 			}
 			eventually(t, slow, "the other half knows of it", func() error {
 				for _, n := range loser.nodes {
-					if !strings.Contains(n.logged(), "the cluster is founded already, says the bucket") {
+					if !strings.Contains(n.logged(), "kai backup seal --lost") {
 						return fmt.Errorf("node %s does not", n.name)
 					}
 				}
