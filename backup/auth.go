@@ -103,4 +103,5 @@ func (b *Bucket) reader(m *Manifest) (*Bucket, error) {
 }
 
 var errStripped = fmt.Errorf("the snapshot is %w: its manifest is unsigned, but its data was written for a signed "+
-	"one; it is forged unless the cluster was downgraded, in which case %s", ErrUnauthenticated, allowHint)
+	"one; it is forged unless nodes were downgraded while it was taken, in which case %s",
+	ErrUnauthenticated, allowHint)

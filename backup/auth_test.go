@@ -216,6 +216,35 @@ func TestMixedCluster(t *testing.T) {
 	})
 }
 
+// Release 2f1a035 reuses a leaf whose stored sum matches, and a table in which all do. Its manifests are unsigned.
+func TestDowngradedNodeReusesNoRestrictedFrame(t *testing.T) {
+	_, b := newFaultBucket(1)
+	b.Key = testKey(t, 1)
+	h := newHeld(12, 10) // leaves some partitions empty
+	for round := range 4 {
+		h.set(strings.Repeat("k", round+1), "new")
+		done := take(t, b, strings.Repeat("s", round+1), h)
+		if round > 0 && done.Leaves-done.Unchanged != 1 {
+			t.Errorf("%d leaves uploaded for one change", done.Leaves-done.Unchanged)
+		}
+		for p, e := range done.Entries {
+			table, err := e.open(t.Context(), b, testLeaves)
+			check(t, err)
+			sums, _ := h.Sums(t.Context(), p)
+			for i, l := range table.leaves {
+				if l.sum == sums[i] && (l.records > 0 || i == 0) {
+					t.Errorf("leaf %d of partition %d would be reused", i, p)
+				}
+			}
+		}
+	}
+	o := options(b, "n1", h)
+	o.Mixed = func() bool { return true }
+	m := takeWith(t, o, "mixed").Manifest
+	m.signature = signature{}
+	same(t, restored(t, b, m), h.clone())
+}
+
 func FuzzHeader(f *testing.F) {
 	f.Add(header{true, []int64{0, 3, 0, 0, 1 << 20}}.appendTo(nil))
 	f.Add(header{others: []int64{0}}.appendTo(nil))

@@ -24,6 +24,15 @@ const (
 // maxLeaves bounds what a damaged object can make a reader allocate.
 const maxLeaves = 1 << 24
 
+// bias is what a signedOnly table adds to the sum of leaf i. To a downgraded node every leaf with records, and every
+// table, then looks changed, so it does not carry signedOnly frames into its unsigned manifests.
+func (h header) bias(i int, l leaf) uint64 {
+	if h.signedOnly && (l.records > 0 || i == 0) {
+		return 1
+	}
+	return 0
+}
+
 // appendTo appends nothing for the zero header.
 func (h header) appendTo(dst []byte) []byte {
 	body := []byte{0}

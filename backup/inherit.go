@@ -78,8 +78,8 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 		return all()
 	}
 	old, h := tables.last(), tables[len(tables)-1].header
-	if t.strict && !h.signedOnly {
-		return all() // written while unsigned parts were accepted
+	if t.strict != h.signedOnly {
+		return all() // the cluster was upgraded or downgraded since
 	}
 	recounted := b.others != nil && len(h.others) != len(sums)
 	if recounted {
@@ -90,7 +90,7 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 	used := make([]int64, len(old.frames))
 	same := !recounted
 	for i, l := range old.leaves {
-		if l.sum != sums[i] {
+		if l.sum-h.bias(i, l) != sums[i] {
 			same = false
 			continue
 		}
@@ -120,7 +120,7 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 		switch {
 		case sums[i] == 0:
 			continue // empty
-		case l.sum != sums[i] || thin:
+		case l.sum-h.bias(i, l) != sums[i] || thin:
 			changed = append(changed, i)
 			continue
 		}
@@ -134,6 +134,7 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 			}
 			l.pieces[k].frame = number
 		}
+		l.sum = sums[i]
 		b.table.leaves[i] = l
 		if b.others != nil {
 			b.others[i] = h.others[i]

@@ -126,8 +126,8 @@ func (t *taking) putManifest(ctx context.Context, m Manifest, fresh bool) (err e
 	return nil
 }
 
-// countersign signs a manifest that an older node of a mixed cluster completed. After a downgrade of that node,
-// the manifest may refer to frames that readers accept only with a signature.
+// countersign signs a manifest that an older node of a mixed cluster completed. If that node was downgraded
+// during the snapshot, the manifest may refer to frames that readers accept only with a signature.
 func (t *taking) countersign(ctx context.Context) {
 	b, m := t.o.Bucket, t.done.Manifest
 	if b.Key == nil || t.requiresSignatures() || b.Signed(m) || m.Key != b.Key.ID() || m.Cluster != t.o.Cluster {

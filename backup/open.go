@@ -328,10 +328,17 @@ func (o opened) last() *table { return o[len(o)-1].table }
 func (e Entry) decode(b *Bucket, s stored, leaves int) (o opened, bad PackID, err error) {
 	o = make(opened, len(s))
 	var base *table
+	// A downgraded node may use a signedOnly table as a base, but it overrides all of its leaves.
+	ofBases := *b
+	ofBases.unsigned = false
 	for i, ref := range e.refs() {
+		from := b
+		if i < len(e.Bases) {
+			from = &ofBases
+		}
 		var raw []byte
 		if err = s[i].err; err == nil {
-			raw, o[i].header, err = b.open(ref, s[i].frame)
+			raw, o[i].header, err = from.open(ref, s[i].frame)
 		}
 		if err != nil {
 			return nil, ref.Pack, err

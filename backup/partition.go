@@ -50,7 +50,10 @@ func (t *taking) upload(ctx context.Context, p int) (err error) {
 		}
 	}
 	b.entry.Records, b.entry.Bytes = 0, 0
-	for _, l := range b.table.leaves {
+	for i, l := range b.table.leaves {
+		if !b.kept {
+			b.table.leaves[i].sum += header{signedOnly: t.strict}.bias(i, l)
+		}
 		b.entry.Records += l.records
 		for _, piece := range l.pieces {
 			b.entry.Bytes += int64(piece.length)

@@ -1,0 +1,63 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestBucketHeals harms the bucket of a running cluster and expects a restorable snapshot each time.
+func TestBucketHeals(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "bucket")
+	url := "file://" + dir
+	c := start(t, 3, "KAI_PARTITIONS=16", "KAI_BACKUP_URL="+url, "KAI_BACKUP_INTERVAL=0")
+	c.loadRecords(2000)
+	create := []string{"backup", "create", "--url", url, "--admin", c.nodes[0].admin(), "--name"}
+	verify := []string{"backup", "verify", "--read-data", "--url", url}
+	c.mustKai(append(create, "first")...)
+
+	t.Run("damaged packs", func(t *testing.T) {
+		packs, _ := filepath.Glob(filepath.Join(dir, "packs", "*", "*.kp"))
+		if len(packs) == 0 {
+			t.Fatal("no packs")
+		}
+		for _, pack := range packs {
+			content, err := os.ReadFile(pack)
+			if err == nil {
+				content[len(content)/2] ^= 1
+				err = os.WriteFile(pack, content, 0o600)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.in(t).mustKai(append(create, "second")...)
+		c.in(t).mustKai(append(verify, "second")...)
+	})
+
+	t.Run("emptied", func(t *testing.T) {
+		if err := os.Rename(dir, dir+"-gone"); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, time.Minute, "the bucket is refilled", func() error {
+			if _, err := os.Stat(filepath.Join(dir, "clusters", "e2e", "00000001", "FOUNDED")); err != nil {
+				return err
+			}
+			for _, n := range c.nodes {
+				if !strings.Contains(n.logged(), "registration was deleted") {
+					return fmt.Errorf("node %s has not reported the loss", n.name)
+				}
+			}
+			_, err := c.kai(verify...)
+			return err
+		})
+		into := start(t, 1, "KAI_PARTITIONS=16")
+		into.mustKai("backup", "restore", "--url", url, "--admin", into.nodes[0].admin())
+		into.checkRecords(2000)
+	})
+}
