@@ -51,6 +51,8 @@ type Options struct {
 	ScrubPeriod time.Duration
 	// ReadBack and Urgent have the effect of those in Begin, and are stored there if Take begins the snapshot.
 	ReadBack, Urgent bool
+	// Full sets Begin.Full if Take begins the snapshot.
+	Full bool
 	// ReadBackUntil, unless zero, is the time after which packs are reused unread.
 	ReadBackUntil time.Time
 	// JoinOnly makes Take return ErrRemoved instead of beginning the snapshot.
@@ -186,7 +188,7 @@ func (t *taking) enter(ctx context.Context, id string) error {
 			return ErrRemoved
 		}
 		t.begin = Begin{Cluster: o.Cluster, Snapshot: id, Partitions: o.Partitions, Leaves: o.Leaves,
-			ReadBack: o.ReadBack, Urgent: o.Urgent}
+			ReadBack: o.ReadBack, Urgent: o.Urgent, Full: o.Full}
 		t.done.Puts++
 		if err = Announce(ctx, o.Bucket, &t.begin, o.Patience); gcerrors.Code(err) == gcerrors.FailedPrecondition {
 			t.begin = Begin{} // what another one left out is not ours

@@ -159,6 +159,19 @@ func TestLostSnapshotIsReportedAndReplaced(t *testing.T) {
 	}
 }
 
+func TestRepairInAMixedClusterHasNoParent(t *testing.T) {
+	simulate(t, 2, func(r *rig) {
+		r.interval = time.Hour
+		r.gossip(1, false, "")
+		r.start(0)
+		r.delete("packs/")
+		r.polls(auditPolls + 2)
+		if m := r.restorable(); m.Parent != "" {
+			r.Errorf("snapshot %s inherits from %s", m.Snapshot, m.Parent)
+		}
+	})
+}
+
 func TestDeadMemberHasNoTurn(t *testing.T) {
 	simulate(t, 3, func(r *rig) {
 		r.gossip(2, false, r.bucket.Key.ID())

@@ -100,7 +100,8 @@ func (a *Archiver) schedule(ctx context.Context, b *backup.Bucket, running map[s
 		}
 	}
 	if name := a.due(len(queue)+urgent == 0); name != "" {
-		queue = append(queue, request{name: name})
+		// Older nodes ignore damage markers and would inherit the damage into one repair after another.
+		queue = append(queue, request{name: name, full: !a.health.lost.IsZero() && a.mixed()})
 	}
 	if running[queueJob] == nil && !a.left() {
 		if len(queue) > 0 {

@@ -55,6 +55,7 @@ type request struct {
 	name          string
 	joinOnly      bool
 	urgent        bool
+	full          bool
 	final         bool // from Final
 	readBackUntil time.Time
 	turn          func(partition int) time.Duration // nil to rank the members of each partition
@@ -141,7 +142,7 @@ func (a *Archiver) take(ctx context.Context, r request) (done backup.Done, err e
 	o := backup.Options{
 		Bucket: b, Cluster: f.ClusterID, Node: string(a.o.Self), Partitions: f.Partitions, Leaves: Leaves,
 		Source: a.o.Source, IsUserRecord: IsUserRecord, Mixed: a.mixed, Patience: Patience, Look: urgentLook,
-		ScrubPeriod: a.o.ScrubPeriod, Urgent: r.urgent, JoinOnly: r.joinOnly, Logger: a.o.Logger,
+		ScrubPeriod: a.o.ScrubPeriod, Urgent: r.urgent, Full: r.full, JoinOnly: r.joinOnly, Logger: a.o.Logger,
 	}
 	switch {
 	case r.final:
