@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -31,12 +30,12 @@ type ec2 struct {
 	cfg *aws.Config // once it could be loaded
 }
 
-const awsForm = "aws:tag=KEY=VALUE or aws:asg=NAME, and perhaps port=11213,region=REGION"
+const awsForm = "aws:tag=KEY=VALUE or aws:asg=NAME, optionally followed by ,port=PORT,region=REGION"
 
 func parseAWS(rest string) (Finder, error) {
 	set, err := settings(rest, "tag", "asg", "port", "region")
 	if err != nil {
-		return nil, fmt.Errorf("%w; write %s", err, awsForm)
+		return nil, fmt.Errorf("%w; use %s", err, awsForm)
 	}
 	e := &ec2{region: set["region"]}
 	if e.port, err = portOf(set); err != nil {
@@ -45,11 +44,11 @@ func parseAWS(rest string) (Finder, error) {
 	tag, asg := set["tag"], set["asg"]
 	switch key, value, ok := strings.Cut(tag, "="); {
 	case tag == "" == (asg == ""):
-		return nil, fmt.Errorf("names no instances, or both ways; write %s", awsForm)
+		return nil, fmt.Errorf("names no instances, or selects them both ways; use %s", awsForm)
 	case asg != "":
 		e.tag, e.value = "aws:autoscaling:groupName", asg // EC2 Auto Scaling puts it on what it starts
 	case !ok || key == "" || value == "":
-		return nil, fmt.Errorf("tag=%s is not KEY=VALUE; write %s", tag, awsForm)
+		return nil, fmt.Errorf("tag=%s is not KEY=VALUE; use %s", tag, awsForm)
 	default:
 		e.tag, e.value = key, value
 	}
@@ -71,30 +70,13 @@ func (e *ec2) load(ctx context.Context) (aws.Config, error) {
 	if cfg.Region == "" {
 		here, err := imds.NewFromConfig(cfg).GetRegion(ctx, &imds.GetRegionInput{})
 		if err != nil {
-			return cfg, fmt.Errorf("no region: set AWS_REGION, or write region=REGION (%w)", err)
+			return cfg, fmt.Errorf("no region: set AWS_REGION, or add region=REGION (%w)", err)
 		}
 		cfg.Region = here.Region
 	}
 	e.cfg = &cfg
 	return cfg, nil
 }
-
-// awsEndpoint is where a service answers.
-func awsEndpoint(service, region string) string {
-	for _, name := range []string{"AWS_ENDPOINT_URL_" + awsVariables[service], "AWS_ENDPOINT_URL"} {
-		if u := os.Getenv(name); u != "" {
-			return strings.TrimSuffix(u, "/") + "/"
-		}
-	}
-	domain := "amazonaws.com"
-	if strings.HasPrefix(region, "cn-") {
-		domain = "amazonaws.com.cn"
-	}
-	return "https://" + service + "." + region + "." + domain + "/"
-}
-
-// awsVariables are the ends of the SDK's variables for a service's endpoint.
-var awsVariables = map[string]string{"ec2": "EC2", "autoscaling": "AUTO_SCALING"}
 
 // ec2Instances is the answer to DescribeInstances, as far as it matters.
 type ec2Instances struct {
@@ -156,7 +138,7 @@ func (e *ec2) Peers(ctx context.Context) (peers []Peer, err error) {
 // query asks a service by its query API, and reads its answer, if that is wanted.
 func query(ctx context.Context, cfg aws.Config, service string, form url.Values, answer any) error {
 	body := form.Encode()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, awsEndpoint(service, cfg.Region), strings.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, awsEndpoint(ctx, cfg, service), strings.NewReader(body))
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/cenkalti/backoff/v5"
 )
 
 // settings are the name=value of a specification, separated by commas; %XX stands for bytes that would end one.
@@ -26,14 +28,14 @@ func settings(rest string, known ...string) (map[string]string, error) {
 		case !ok || err != nil || decoded == "":
 			return nil, fmt.Errorf("%q is not name=value", one)
 		case set[name] != "":
-			return nil, fmt.Errorf("%q is there twice", name)
+			return nil, fmt.Errorf("%q is given twice", name)
 		}
 		good := false
 		for _, k := range known {
 			good = good || k == name
 		}
 		if !good {
-			return nil, fmt.Errorf("unknown %q; known are: %s", name, strings.Join(known, ", "))
+			return nil, fmt.Errorf("unknown %q (valid options: %s)", name, strings.Join(known, ", "))
 		}
 		set[name] = decoded
 	}
@@ -84,25 +86,25 @@ const (
 )
 
 // errTryAgain marks answers that another try may change.
-var errTryAgain = errors.New("try again")
+var errTryAgain = errors.New("temporary failure")
 
 // page asks until there is an answer, or an error that another try would not change.
 func page(ctx context.Context, ask func(ctx context.Context) error) error {
-	wait := cloudWait
-	for try := 1; ; try++ {
+	var last error
+	_, err := backoff.Retry(ctx, func() (any, error) {
 		one, cancel := context.WithTimeout(ctx, cloudCall)
-		err := ask(one)
-		cancel()
-		if err == nil || !errors.Is(err, errTryAgain) || try == cloudTries {
-			return err
+		defer cancel()
+		if last = ask(one); errors.Is(last, errTryAgain) {
+			return nil, last
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w, after: %w", ctx.Err(), err)
-		case <-time.After(wait):
-		}
-		wait *= 2
+		return nil, nil
+	}, backoff.WithMaxTries(cloudTries), backoff.WithBackOff(&backoff.ExponentialBackOff{
+		InitialInterval: cloudWait, MaxInterval: cloudCall, Multiplier: 2, RandomizationFactor: 0.2,
+	}))
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w, after: %w", ctx.Err(), last)
 	}
+	return last
 }
 
 // fetch sends a request and reads the answer; 429 and 5xx, and what never arrived, are worth another try.

@@ -44,8 +44,8 @@ const LookupTimeout = 3 * time.Second
 const Usage = "static:host:port,… dns:name:port dns:_service._tcp.name file:path aws:tag=KEY=VALUE aws:asg=NAME gce:label=KEY=VALUE gce:group=NAME"
 
 // Parse makes a finder of a specification: nothing (finds nobody), or any number of the forms of
-// Usage, separated by spaces or ';', whose answers are joined. It does no I/O; files and names are
-// looked up each time Peers is called. Errors say what would be right.
+// Usage, separated by spaces or ';', whose answers are joined. A bare host list is static:, and the default port is
+// 11213. It does no I/O; files and names are looked up each time Peers is called.
 func Parse(spec string) (Finder, error) { return ParseWith(spec, net.DefaultResolver) }
 
 // ParseWith is Parse with the resolver to use.
@@ -61,10 +61,6 @@ func ParseWith(spec string, r Resolver) (Finder, error) {
 	return all, nil
 }
 
-func split(spec string) []string {
-	return strings.FieldsFunc(spec, func(c rune) bool { return c == ';' || c == ' ' || c == '\t' || c == '\n' })
-}
-
 func parseOne(spec string, l lookup) (Finder, error) {
 	scheme, rest, _ := strings.Cut(spec, ":")
 	switch scheme {
@@ -78,11 +74,11 @@ func parseOne(spec string, l lookup) (Finder, error) {
 		return parseGCE(rest)
 	case "file":
 		if rest == "" {
-			return nil, errors.New("names no file; write file:path, for example file:/etc/kai/seeds")
+			return nil, errors.New("names no file; use file:path, such as file:/etc/kai/seeds")
 		}
 		return file{rest, l}, nil
 	}
-	return nil, fmt.Errorf("unknown form; write one of: %s", Usage)
+	return nil, fmt.Errorf("unknown form; use one of: %s", Usage)
 }
 
 // many joins the answers of several finders. They are asked together: one that hangs must not take the others' time.

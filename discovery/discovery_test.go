@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -88,7 +89,7 @@ func TestPartOfTheAnswerWithItsError(t *testing.T) {
 		t.Errorf("%q, %v", got, err)
 	}
 	seeds := filepath.Join(t.TempDir(), "seeds")
-	if err := os.WriteFile(seeds, []byte("10.0.0.1\n10.0.0.2:1\n"), 0o600); err != nil {
+	if err := os.WriteFile(seeds, []byte("10.0.0.1:x\n10.0.0.2:1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	got, err = peers(t, "file:"+seeds, zone{})
@@ -149,17 +150,18 @@ func TestASilentSourceLeavesTimeToOthers(t *testing.T) {
 
 func TestParseSaysWhatWouldBeRight(t *testing.T) {
 	for _, c := range []struct{ spec, hint string }{
-		{"10.0.0.1:5", "static:host:port"},
+		{"aws", "ambiguous"},
 		{"consul:x", "dns:name:port"},
-		{"static:", "names nobody"},
-		{"static:10.0.0.1", "not host:port"},
+		{"static:", "no address"},
+		{"fd00::7:7946", "brackets"},
+		{"10.0.0.1 11213", "port without a host"},
 		{"static::5", "not host:port"},
 		{"static:a:0", "1 to 65535"},
 		{"static:a:http", "1 to 65535"},
-		{"dns:kai", "not host:port"},
+		{"dns:", "not host:port"},
 		{"dns:_g._tcp.kai:5", "without one"},
 		{"file:", "names no file"},
-		{"static:a:1 nonsense", "nonsense"},
+		{"static:a:1 non=sense", "non=sense"},
 	} {
 		if _, err := Parse(c.spec); err == nil || !strings.Contains(err.Error(), c.hint) {
 			t.Errorf("%q: %v; want a hint of %q", c.spec, err, c.hint)
@@ -172,7 +174,7 @@ func FuzzParse(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, spec string) {
-		if strings.Contains(spec, "file") || strings.Contains(spec, "aws") || strings.Contains(spec, "gce") {
+		if regexp.MustCompile(`file:|aws:|gce:`).MatchString(strings.Join(split(spec), " ")) {
 			return // would read files, or ask clouds
 		}
 		finder, err := ParseWith(spec, zone{hosts: map[string][]string{"a": {"10.0.0.1"}}})

@@ -30,14 +30,14 @@ type gce struct {
 }
 
 const (
-	gceForm  = "gce:label=KEY=VALUE or gce:group=NAME, and perhaps port=11213,project=PROJECT"
+	gceForm  = "gce:label=KEY=VALUE or gce:group=NAME, optionally followed by ,port=PORT,project=PROJECT"
 	gceScope = "https://www.googleapis.com/auth/compute.readonly"
 )
 
 func parseGCE(rest string) (Finder, error) {
 	set, err := settings(rest, "label", "group", "port", "project")
 	if err != nil {
-		return nil, fmt.Errorf("%w; write %s", err, gceForm)
+		return nil, fmt.Errorf("%w; use %s", err, gceForm)
 	}
 	g := &gce{group: set["group"], project: set["project"]}
 	if g.port, err = portOf(set); err != nil {
@@ -45,11 +45,11 @@ func parseGCE(rest string) (Finder, error) {
 	}
 	label := set["label"]
 	if label == "" == (g.group == "") {
-		return nil, fmt.Errorf("names no instances, or both ways; write %s", gceForm)
+		return nil, fmt.Errorf("names no instances, or selects them both ways; use %s", gceForm)
 	}
 	var ok bool
 	if g.label, g.value, ok = strings.Cut(label, "="); label != "" && (!ok || g.label == "" || g.value == "" || strings.ContainsAny(label, " \"()")) {
-		return nil, fmt.Errorf("label=%s is not KEY=VALUE; write %s", label, gceForm)
+		return nil, fmt.Errorf("label=%s is not KEY=VALUE; use %s", label, gceForm)
 	}
 	return g, nil
 }
@@ -65,7 +65,7 @@ func (g *gce) load(ctx context.Context) (project string, tokens oauth2.TokenSour
 	defer g.mu.Unlock()
 	if g.project = cmp.Or(g.project, os.Getenv("GOOGLE_CLOUD_PROJECT")); g.project == "" {
 		if g.project, err = metadata.ProjectIDWithContext(ctx); err != nil {
-			return "", nil, fmt.Errorf("no project: write project=PROJECT, or set GOOGLE_CLOUD_PROJECT (%w)", err)
+			return "", nil, fmt.Errorf("no project: add project=PROJECT, or set GOOGLE_CLOUD_PROJECT (%w)", err)
 		}
 	}
 	if g.tokens == nil {

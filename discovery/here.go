@@ -50,7 +50,8 @@ func Here(ctx context.Context, spec string) (p Place, err error) {
 			continue
 		}
 		if err != nil {
-			return Place{}, fmt.Errorf("discovery: %s: the metadata service does not tell where this machine is: %w", one, err)
+			return Place{}, fmt.Errorf("discovery: %s: cannot get this machine's zone from the metadata service: %w",
+				one, err)
 		}
 		return p, nil
 	}
@@ -66,7 +67,7 @@ func inEC2(ctx context.Context, p *Place) error {
 	client := imds.NewFromConfig(cfg)
 	for path, to := range map[string]*string{"instance-id": &p.Instance, "placement/availability-zone": &p.Zone} {
 		if *to, err = metadataOf(ctx, client, path); err == nil && *to == "" {
-			err = errors.New(path + " is not told")
+			err = errors.New(path + " is empty")
 		}
 		if err != nil {
 			return fmt.Errorf("%w: %w", errTryAgain, err)

@@ -4,31 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
-	"strconv"
 	"strings"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // lookup turns names into addresses in bounded time.
 type lookup struct {
 	resolver Resolver
 	timeout  time.Duration
-}
-
-// hostPort checks host:port without looking the host up.
-func hostPort(s string) (host string, port uint16, err error) {
-	host, number, err := net.SplitHostPort(s)
-	if err != nil || host == "" {
-		return "", 0, fmt.Errorf("%q is not host:port; write for example 10.0.0.7:11213, [fd00::7]:11213 or kai-1.example:11213", s)
-	}
-	n, err := strconv.ParseUint(number, 10, 16)
-	if err != nil || n == 0 {
-		return "", 0, fmt.Errorf("%q: the port must be a number from 1 to 65535", s)
-	}
-	return host, uint16(n), nil
 }
 
 // host returns all addresses of a name; an address stands for itself.
@@ -75,16 +61,15 @@ const lookupsAtOnce = 8
 // all looks targets up together, so that a name that hangs costs one timeout, not one for each.
 func (l lookup) all(ctx context.Context, targets []target) ([]Peer, error) {
 	found, errs := make([][]Peer, len(targets)), make([]error, len(targets))
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, lookupsAtOnce)
+	var lookups errgroup.Group
+	lookups.SetLimit(lookupsAtOnce)
 	for i, t := range targets {
-		slots <- struct{}{}
-		wg.Go(func() {
+		lookups.Go(func() error {
 			found[i], errs[i] = l.host(ctx, t.host, t.port)
-			<-slots
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = lookups.Wait() // every error is in errs
 	var peers []Peer
 	for _, f := range found {
 		peers = append(peers, f...)

@@ -1,11 +1,8 @@
 package discovery
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"fmt"
-	"os"
 	"strings"
 )
 
@@ -16,21 +13,14 @@ type static struct {
 }
 
 func parseStatic(list string, l lookup) (Finder, error) {
-	s := static{lookup: l}
-	for one := range strings.SplitSeq(list, ",") {
-		if one = strings.TrimSpace(one); one == "" {
-			continue
-		}
-		host, port, err := hostPort(one)
-		if err != nil {
-			return nil, err
-		}
-		s.targets = append(s.targets, target{host, port})
+	targets, err := parseTargets(list)
+	if err != nil {
+		return nil, err
 	}
-	if len(s.targets) == 0 {
-		return nil, errors.New("names nobody; write static:host:port,host:port")
+	if len(targets) == 0 {
+		return nil, errors.New("lists no address; use static:host:port,host:port")
 	}
-	return s, nil
+	return static{targets, l}, nil
 }
 
 func (s static) Peers(ctx context.Context) ([]Peer, error) { return s.lookup.all(ctx, s.targets) }
@@ -54,9 +44,10 @@ type service struct {
 func (s service) Peers(ctx context.Context) ([]Peer, error) { return s.lookup.service(ctx, s.name) }
 
 func parseDNS(rest string, l lookup) (Finder, error) {
+	rest = strings.Trim(rest, quotes+",")
 	if strings.HasPrefix(rest, "_") {
 		if strings.Contains(rest, ":") {
-			return nil, errors.New("SRV records carry the port; write dns:_service._tcp.name without one")
+			return nil, errors.New("SRV records include the port; use dns:_service._tcp.name without one")
 		}
 		return service{rest, l}, nil
 	}
@@ -65,49 +56,4 @@ func parseDNS(rest string, l lookup) (Finder, error) {
 		return nil, err
 	}
 	return names{target{host, port}, l}, nil
-}
-
-// file is a list that someone else keeps, read anew each time.
-type file struct {
-	path   string
-	lookup lookup
-}
-
-const (
-	maxFileLine  = 4096
-	maxFilePeers = 10000
-)
-
-// Peers reads one address a line; '#' starts a comment. A bad line is an error that names it; the
-// good ones count all the same.
-func (f file) Peers(ctx context.Context) ([]Peer, error) {
-	r, err := os.Open(f.path)
-	if err != nil {
-		return nil, fmt.Errorf("discovery: %w", err)
-	}
-	defer r.Close() //nolint:errcheck // read only
-	var targets []target
-	var errs []error
-	lines := bufio.NewScanner(r)
-	lines.Buffer(nil, maxFileLine)
-	for number := 1; lines.Scan(); number++ {
-		line, _, _ := strings.Cut(lines.Text(), "#")
-		if line = strings.TrimSpace(line); line == "" {
-			continue
-		}
-		host, port, err := hostPort(line)
-		switch {
-		case err != nil:
-			errs = append(errs, fmt.Errorf("discovery: %s:%d: %w", f.path, number, err))
-		case len(targets) == maxFilePeers:
-			return nil, fmt.Errorf("discovery: %s: more than %d addresses", f.path, maxFilePeers)
-		default:
-			targets = append(targets, target{host, port})
-		}
-	}
-	if err := lines.Err(); err != nil {
-		errs = append(errs, fmt.Errorf("discovery: %s: %w", f.path, err))
-	}
-	peers, err := f.lookup.all(ctx, targets)
-	return peers, errors.Join(append(errs, err)...)
 }
