@@ -74,12 +74,14 @@ func (m *Membership) admit(id ring.NodeID, node *memberlist.Node, told meta) err
 	own := m.clusterID()
 	if own != "" && told.ClusterID != "" && own != told.ClusterID {
 		m.members.update(id, func(o *member) { o.foreign = true })
-		return fmt.Errorf("it belongs to cluster %s, this node to cluster %s: clusters never merge; remove it from the discovery of this cluster, or name the clusters differently", told.ClusterID, own)
+		return fmt.Errorf("it belongs to cluster %s, but this node belongs to cluster %s, and clusters never merge; "+
+			"remove it from KAI_DISCOVERY or use different KAI_CLUSTER names", told.ClusterID, own)
 	}
 	if settings := m.options.settings(); told.Settings != settings {
 		m.members.update(id, func(o *member) { o.foreign = true })
 		if own == "" && told.ClusterID != "" && !m.over(told.ClusterID) {
-			m.fail(fmt.Errorf("membership: this node is configured with %s, but node %s at %s belongs to cluster %s, which was founded with %s: cluster-wide settings are fixed at founding; configure this node with the cluster's values",
+			m.fail(fmt.Errorf("membership: this node is configured with %s, but node %s at %s belongs to cluster "+
+				"%s, which was bootstrapped with %s; these settings cannot change, so use the cluster's values",
 				settings, id, node.Address(), told.ClusterID, told.Settings))
 		}
 		return fmt.Errorf("it is configured with %s, this node with %s: cluster-wide settings must be the same on all nodes", told.Settings, settings)
@@ -132,7 +134,8 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	switch {
 	case id == d.m.options.Self.ID: // see heardOfSelf
 	case is.Boot == was.Boot:
-		d.m.complain(id, other.Address(), fmt.Errorf("two processes have the same id and boot count, the other at %s: a copied data directory", existing.Address()))
+		d.m.complain(id, other.Address(), fmt.Errorf("another process at %s has the same node id and boot count; "+
+			"stop the one whose data directory is a copy", existing.Address()))
 	case is.Boot > was.Boot:
 		d.m.members.update(id, func(o *member) { o.moved = other.Address() })
 	}

@@ -43,7 +43,7 @@ func (m *Membership) discover(ctx context.Context) {
 			if backoff = min(2*backoff, maxBackoff); len(found) > 0 || round < hopeful {
 				backoff = 1 // at first names of nodes that start as well are not known yet
 			}
-			m.log.Warn("look-up of peers failed; trying again", "error", err, "known", len(last))
+			m.log.Warn("peer discovery failed; retrying", "error", err, "known", len(last))
 		} else {
 			backoff = 1
 		}
@@ -63,18 +63,21 @@ func (m *Membership) discover(ctx context.Context) {
 		}
 		stranger := errors.Is(unanswered, errOtherKey) || errors.Is(unanswered, errStranger)
 		if stranger && m.options.Expect == 1 && m.founding.Load() == nil { // with others it may found one: they have this name and key
-			waits, hidden = true, fmt.Errorf("%w. Are the port, that of KAI_GOSSIP_LISTEN there, KAI_CLUSTER and KAI_GOSSIP_KEY right? If this node is to found a cluster of its own, leave that address out of KAI_DISCOVERY until it has", unanswered)
+			waits, hidden = true, fmt.Errorf("%w; check that the port is the peer's KAI_GOSSIP_LISTEN and that "+
+				"KAI_CLUSTER and KAI_GOSSIP_KEY match. To bootstrap a separate cluster, remove that address from "+
+				"KAI_DISCOVERY", unanswered)
 		}
 		m.looked(last, err, unanswered, hidden)
 		round++
 		if waits && round%hopeful == 1 {
-			m.log.Error("this node joins nobody, and founds no cluster", "error", hidden)
+			m.log.Error("cannot join or bootstrap a cluster", "error", hidden)
 		}
 		patient := round < patience || m.options.Expect == 1 && time.Since(m.born) < alone
 		if !waits && (err == nil && unanswered == nil || !patient && len(last) > 0) {
 			if !m.search.Swap(true) {
 				if unanswered != nil && m.founding.Load() == nil {
-					m.log.Warn("peers that were found do not answer; this node goes on without them, and may found a cluster of its own: are their address, KAI_CLUSTER and KAI_GOSSIP_KEY right?",
+					m.log.Warn("discovered peers do not respond, so this node may bootstrap a separate cluster; "+
+						"check their addresses, KAI_CLUSTER and KAI_GOSSIP_KEY",
 						"peers", last, "error", unanswered)
 				}
 				signal(m.nudge)
@@ -112,7 +115,9 @@ func (m *Membership) hidden(found []string) error {
 	}
 	for _, addr := range found {
 		if a, err := netip.ParseAddrPort(addr); err == nil && !a.Addr().IsLoopback() {
-			return fmt.Errorf("others are to reach this node at %s, which is loopback, and %s is elsewhere: set KAI_GOSSIP_LISTEN=:%d, KAI_PEER_LISTEN likewise, and KAI_ADVERTISE, if at all, to an address that they reach",
+			return fmt.Errorf("this node advertises the loopback address %s, which peer %s cannot reach; "+
+				"set KAI_GOSSIP_LISTEN=:%d and KAI_PEER_LISTEN likewise, and leave KAI_ADVERTISE empty or set it to "+
+				"a reachable host",
 				own, a, own.Port())
 		}
 	}
@@ -120,13 +125,13 @@ func (m *Membership) hidden(found []string) error {
 }
 
 // errNobody is a look-up that finds not even this node: a tag that no machine has, or a list that is still to be written. It proves nothing.
-var errNobody = errors.New("it finds nobody, not even this node")
+var errNobody = errors.New("KAI_DISCOVERY returned no addresses: the seed file is empty, or no instance matches")
 
 // errOtherKey is a node that has this one's KAI_CLUSTER, but not its key.
-var errOtherKey = errors.New("a node of the same KAI_CLUSTER has another KAI_GOSSIP_KEY")
+var errOtherKey = errors.New("a node with the same KAI_CLUSTER has a different KAI_GOSSIP_KEY")
 
 // errStranger is somebody who takes the connection, and does not answer as a node of this cluster: one that has another KAI_CLUSTER does that, and so do a node's other ports.
-var errStranger = errors.New("somebody is there, but not a node of this KAI_CLUSTER, or it hangs")
+var errStranger = errors.New("the address accepts connections but does not respond as a node of this KAI_CLUSTER")
 
 // find asks for peers, in bounded time.
 func (m *Membership) find(ctx context.Context) ([]string, error) {

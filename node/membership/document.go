@@ -55,7 +55,7 @@ func checkFounding(f *ring.Founding) error {
 	case !isHex(f.ClusterID, len(clusterIDOfFullLength)):
 		return fmt.Errorf("cluster id %q is not %d hex digits", f.ClusterID, len(clusterIDOfFullLength))
 	case len(f.Nodes) < 1 || len(f.Nodes) > maxExpect:
-		return fmt.Errorf("%d founding nodes, possible are 1 to %d", len(f.Nodes), maxExpect)
+		return fmt.Errorf("%d initial nodes; must be 1 to %d", len(f.Nodes), maxExpect)
 	case f.Partitions < 1 || f.Partitions > ring.MaxPartitions || f.Partitions&(f.Partitions-1) != 0:
 		return fmt.Errorf("%d partitions", f.Partitions)
 	case f.VNodes < 1 || f.VNodes > maxVNodes:
@@ -65,7 +65,7 @@ func checkFounding(f *ring.Founding) error {
 	}
 	for i, n := range f.Nodes {
 		if !validID(n.ID) || i > 0 && f.Nodes[i-1].ID >= n.ID || len(n.Zone) > maxText {
-			return fmt.Errorf("founding node %d: bad or out of order: %q", i, n.ID)
+			return fmt.Errorf("initial node %d is invalid or out of order: %q", i, n.ID)
 		}
 	}
 	return f.Quorum.Check()
@@ -73,6 +73,7 @@ func checkFounding(f *ring.Founding) error {
 
 // disagreement is the error of a node whose settings are not those of the cluster.
 func disagreement(f *ring.Founding, own settings) error {
-	return fmt.Errorf("this node is configured with %s, but cluster %s (%q) was founded with %s: cluster-wide settings are fixed at founding; configure this node with the cluster's values",
+	return fmt.Errorf("this node is configured with %s, but cluster %s (%q) was bootstrapped with %s; "+
+		"these settings cannot change, so use the cluster's values",
 		own, f.ClusterID, f.Name, settingsOf(f))
 }

@@ -77,11 +77,11 @@ func newGenesis(o *Options) (*genesis, error) {
 	}
 	var err error
 	if g.state, err = o.Store.Load(); err != nil {
-		return nil, fmt.Errorf("membership: load founding: %w", err)
+		return nil, fmt.Errorf("membership: cannot load the bootstrap state: %w", err)
 	}
 	if f := g.state.Founded; f != nil {
 		if err := checkFounding(f); err != nil {
-			return nil, fmt.Errorf("membership: founding on disk: %w", err)
+			return nil, fmt.Errorf("membership: invalid bootstrap record on disk: %w", err)
 		}
 		if f.Name != o.Cluster {
 			return nil, fmt.Errorf("membership: this node is configured for cluster %q, but its data directory belongs to cluster %q (%s): use that name, or another data directory", o.Cluster, f.Name, f.ClusterID)
@@ -92,7 +92,7 @@ func newGenesis(o *Options) (*genesis, error) {
 	}
 	if v := g.state.Vote; v != nil {
 		if err := checkFounding(&v.Founding); err != nil {
-			return nil, fmt.Errorf("membership: founding vote on disk: %w", err)
+			return nil, fmt.Errorf("membership: invalid bootstrap vote on disk: %w", err)
 		}
 		g.countOwn()
 	}
@@ -116,7 +116,7 @@ func (g *genesis) claiming() bool { return g.own() != nil && g.state.Vote.Claimi
 // save makes the state durable, then current. RULE: nothing is said before it is saved.
 func (g *genesis) save(s FoundingState) error {
 	if err := g.store.Save(s); err != nil {
-		return fmt.Errorf("membership: save founding: %w", err)
+		return fmt.Errorf("membership: cannot save the bootstrap state: %w", err)
 	}
 	g.state = s
 	clear(g.votes)
@@ -165,7 +165,7 @@ func (g *genesis) receive(now time.Time, m message) ([]outgoing, error) {
 		}
 	case rival:
 		if g.own() != nil && !g.claiming() && m.Proposer < g.self.ID {
-			return g.abandon(FoundingState{}, "a smaller node proposes too")
+			return g.abandon(FoundingState{}, "a node with a lower id is also proposing")
 		}
 	case founded:
 		return g.onFounded(m)
@@ -186,12 +186,14 @@ func (g *genesis) onPropose(m message) ([]outgoing, error) {
 		return nil, nil
 	}
 	if settingsOf(f) != g.settings || len(f.Nodes) != g.expect {
-		g.say("propose", slog.LevelError, "node proposes other settings; make them equal on all nodes", "peer", m.From,
+		g.say("propose", slog.LevelError, "a peer proposes different cluster settings; use the same on all nodes",
+			"peer", m.From,
 			"own_settings", g.settings.String(), "own_expect", g.expect, "peer_settings", settingsOf(f).String(), "peer_expect", len(f.Nodes))
 		return nil, nil
 	}
 	if f.Claimed != g.registered {
-		g.say("propose", slog.LevelError, "node proposes a founding with a bucket, this one has none, or the other way round; make KAI_BACKUP_URL equal on all nodes", "peer", m.From)
+		g.say("propose", slog.LevelError, "only some nodes have a bucket; set the same KAI_BACKUP_URL on all nodes",
+			"peer", m.From)
 		return nil, nil
 	}
 	if held := g.state.Vote; g.registered && held == nil && (g.ground == nil || g.ground.Founded != nil || f.Generation != g.ground.Generation+1) {
@@ -208,7 +210,8 @@ func (g *genesis) onPropose(m message) ([]outgoing, error) {
 	case held.Founding.ClusterID == f.ClusterID && held.Proposer == m.Proposer:
 		return g.send(m.From, vote), nil
 	case held.Proposer == g.self.ID && m.Proposer < g.self.ID && !g.claiming():
-		out, err := g.abandon(FoundingState{Vote: &Vote{Proposer: m.Proposer, Founding: *f}}, "a smaller node proposes too")
+		out, err := g.abandon(FoundingState{Vote: &Vote{Proposer: m.Proposer, Founding: *f}},
+			"a node with a lower id is also proposing")
 		if err != nil {
 			return nil, err
 		}
@@ -253,7 +256,9 @@ func (g *genesis) decide() ([]outgoing, error) {
 	f := g.own()
 	switch {
 	case g.claiming() && !g.registered:
-		g.say("registry", slog.LevelError, "this node has asked a bucket to register the founding of the cluster, and cannot know without it what became of that: set KAI_BACKUP_URL again. To go on without a bucket, stop all nodes of this list that are not founded, empty their data directories (they hold no data yet), start them again",
+		g.say("registry", slog.LevelError, "the outcome of registering the cluster is known only to the bucket; "+
+			"set KAI_BACKUP_URL again. To continue without one, stop the listed nodes that have not joined a "+
+			"cluster, empty their data directories (they hold no data yet) and restart them",
 			"cluster_id", f.ClusterID, "nodes", foundersOf(f))
 		return nil, nil
 	case g.claiming():
@@ -278,7 +283,8 @@ func (g *genesis) begin(f *ring.Founding) ([]outgoing, error) {
 	if err := g.save(FoundingState{Founded: f}); err != nil {
 		return nil, err
 	}
-	g.log.Info("cluster founded", "cluster_id", f.ClusterID, "nodes", len(f.Nodes), "settings", g.settings.String())
+	g.log.Info("cluster bootstrapped", "cluster_id", f.ClusterID, "nodes", len(f.Nodes),
+		"settings", g.settings.String())
 	return g.announce(f, message{Kind: founded, Founding: f}), nil
 }
 
@@ -300,7 +306,7 @@ func (g *genesis) onGround(now time.Time, ground Ground) ([]outgoing, error) {
 	case v == nil || !v.Founding.Claimed:
 	case f != nil && f.ClusterID == v.Founding.ClusterID:
 		if !equalFounding(&v.Founding, f) {
-			return nil, errors.New("membership: two foundings bear the cluster id " + f.ClusterID)
+			return nil, errors.New("membership: conflicting bootstrap records for cluster " + f.ClusterID)
 		}
 		if settingsOf(f) != g.settings {
 			return nil, fmt.Errorf("membership: %w", disagreement(f, g.settings))
@@ -313,7 +319,7 @@ func (g *genesis) onGround(now time.Time, ground Ground) ([]outgoing, error) {
 		return nil, err
 	case ground.Generation < v.Founding.Generation:
 	case g.own() != nil:
-		return g.abandon(FoundingState{}, "the bucket has another founding")
+		return g.abandon(FoundingState{}, "another cluster is registered in the bucket")
 	default:
 		// RULE: its proposer cannot found it any more.
 		return nil, g.save(FoundingState{})
@@ -328,7 +334,7 @@ func (g *genesis) abandon(next FoundingState, why string) ([]outgoing, error) {
 		return nil, err
 	}
 	g.quietUntil = g.now.Add(yieldFor + rand.N(yieldFor)) //nolint:gosec // spreads load, guards nothing
-	g.log.Info("founding proposal abandoned", "cluster_id", f.ClusterID, "reason", why)
+	g.log.Info("bootstrap proposal abandoned", "cluster_id", f.ClusterID, "reason", why)
 	return g.announce(&f, message{Kind: released, ClusterID: f.ClusterID}), nil
 }
 
@@ -336,7 +342,8 @@ func (g *genesis) onFounded(m message) ([]outgoing, error) {
 	f, held := m.Founding, g.state.Vote
 	if own := g.state.Founded; own != nil {
 		if own.ClusterID != f.ClusterID {
-			g.say("foreign", slog.LevelError, "another cluster of the same name is within reach; they never merge",
+			g.say("foreign", slog.LevelError, "another cluster with the same name is reachable; "+
+				"correct KAI_DISCOVERY, since clusters never merge",
 				"cluster_id", own.ClusterID, "peer_cluster_id", f.ClusterID, "peer", m.From)
 		}
 		return nil, nil
@@ -350,18 +357,20 @@ func (g *genesis) onFounded(m message) ([]outgoing, error) {
 	switch {
 	case held != nil && held.Founding.ClusterID == f.ClusterID:
 		if !equalFounding(&held.Founding, f) {
-			return nil, errors.New("membership: two foundings bear the cluster id " + f.ClusterID)
+			return nil, errors.New("membership: conflicting bootstrap records for cluster " + f.ClusterID)
 		}
 	case isFounder(f, g.self.ID):
 		// It cannot have been founded without this node's vote, and the vote is not on the disk.
-		return nil, fmt.Errorf("membership: cluster %s was founded with the vote of this node (%s), which its disk no longer holds: the data directory was rolled back; give the node an empty data directory", f.ClusterID, g.self.ID)
+		return nil, fmt.Errorf("membership: cluster %s was bootstrapped with a vote of this node (%s) that is no "+
+			"longer on disk: the data directory was rolled back; give the node an empty data directory",
+			f.ClusterID, g.self.ID)
 	case held != nil && held.Proposer != g.self.ID:
 		// RULE: still bound. The proposer will adopt the founding, and then release this node.
 		return append(g.send(held.Proposer, message{Kind: founded, Founding: f}), g.query()...), nil
 	case held != nil && g.claiming():
 		return nil, nil // the registry's answer comes first
 	case held != nil:
-		out, err := g.abandon(FoundingState{Founded: f}, "the cluster is founded already")
+		out, err := g.abandon(FoundingState{Founded: f}, "the cluster already exists")
 		g.logJoined(err)
 		return out, err
 	}

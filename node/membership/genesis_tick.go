@@ -62,7 +62,8 @@ func (g *genesis) askFounded(live []peer) (out []outgoing, exists bool) {
 	}
 	if len(ids) > 1 {
 		slices.Sort(ids)
-		g.say("two clusters", slog.LevelError, "two clusters of one name are within reach; name them differently, or correct the discovery", "cluster_ids", ids)
+		g.say("two clusters", slog.LevelError, "two clusters with the same name are reachable; "+
+			"correct KAI_DISCOVERY or use different KAI_CLUSTER names", "cluster_ids", ids)
 		return nil, true
 	}
 	return out, len(ids) == 1
@@ -75,7 +76,7 @@ func (g *genesis) pursue(live []peer) ([]outgoing, error) {
 		return g.decide()
 	}
 	if settingsOf(f) != g.settings || len(f.Nodes) != g.expect || f.Claimed != g.registered {
-		return g.abandon(FoundingState{}, "this node was configured anew")
+		return g.abandon(FoundingState{}, "this node's settings changed")
 	}
 	var out []outgoing
 	var missing []ring.NodeID
@@ -93,13 +94,13 @@ func (g *genesis) pursue(live []peer) ([]outgoing, error) {
 		if !known {
 			g.absent[n.ID] = g.now
 		} else if g.now.Sub(since) >= abandonAfter {
-			return g.abandon(FoundingState{}, "a listed node stays away")
+			return g.abandon(FoundingState{}, "a listed node is unreachable")
 		}
 	}
 	if len(missing) == 0 { // restarted, or alone
 		return g.decide()
 	}
-	g.say("votes", slog.LevelInfo, "founding waits for votes", "cluster_id", f.ClusterID, "nodes", missing)
+	g.say("votes", slog.LevelInfo, "bootstrap is waiting for votes", "cluster_id", f.ClusterID, "nodes", missing)
 	return out, nil
 }
 
@@ -109,7 +110,10 @@ func (g *genesis) waitFor(live []peer) []outgoing {
 	v := g.state.Vote
 	if !slices.ContainsFunc(live, func(p peer) bool { return p.Node.ID == v.Proposer }) {
 		g.say("proposer", slog.LevelError,
-			"founding stuck: the proposer is out of reach and this node's vote binds it. Start the proposer again with its data directory. Only if that is lost for good: stop all nodes of this list that are not founded, empty their data directories (they hold no data yet), start them again",
+			"bootstrap is blocked: this node voted for a proposer that is unreachable. "+
+				"Restart the proposer with its data directory. Only if that is permanently lost, stop the listed "+
+				"nodes that have not joined a cluster, empty their data directories (they hold no data yet) and "+
+				"restart them",
 			"proposer", v.Proposer, "cluster_id", v.Founding.ClusterID, "nodes", foundersOf(&v.Founding))
 	}
 	return g.query()
@@ -130,12 +134,14 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 	switch {
 	case !g.registered:
 	case g.ground == nil:
-		g.say("waiting", slog.LevelWarn, "waiting for the bucket, which decides who founds the cluster")
+		g.say("waiting", slog.LevelWarn, "waiting for the bucket before bootstrapping the cluster")
 		return nil, nil
 	case g.ground.Founded != nil:
 		f := g.ground.Founded
 		g.say("waiting", slog.LevelError,
-			"the cluster is founded already, says the bucket, but none of its nodes is in sight: start them, or correct the discovery. If it is not this one, give this one a KAI_CLUSTER of its own, or a prefix in KAI_BACKUP_URL. Only if all of them are lost for good, let the next generation begin: kai backup seal --lost",
+			"the bucket lists an existing cluster, but none of its nodes is reachable; "+
+				"start them or correct KAI_DISCOVERY. Give a separate cluster a KAI_CLUSTER of its own or a prefix "+
+				"in KAI_BACKUP_URL. Only if all nodes are permanently lost, run: kai backup seal --lost",
 			"cluster_id", f.ClusterID, "generation", f.Generation, "founders", foundersOf(f))
 		return nil, nil
 	default:
@@ -146,17 +152,20 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 		if g.matches(p) {
 			nodes = append(nodes, p.Node)
 		} else {
-			g.say("expect", slog.LevelError, "nodes of one cluster expect different foundings; make them equal on all nodes", "peer", p.Node.ID,
+			g.say("expect", slog.LevelError, "a peer has different bootstrap settings; use the same on all nodes",
+				"peer", p.Node.ID,
 				"own_settings", g.settings.String(), "own_expect", g.expect, "peer_settings", p.Settings.String(), "peer_expect", p.Expect)
 		}
 	}
 	slices.SortFunc(nodes, func(a, b ring.Node) int { return cmp.Compare(a.ID, b.ID) })
 	if len(nodes) < g.expect || !searched {
-		g.say("waiting", slog.LevelInfo, "waiting for nodes to found a cluster with", "nodes", len(nodes), "expect", g.expect, "seeds_searched", searched)
+		g.say("waiting", slog.LevelInfo, "waiting for more nodes to bootstrap the cluster",
+			"nodes", len(nodes), "expect", g.expect, "seeds_searched", searched)
 		return nil, nil
 	}
 	if nodes[0].ID != g.self.ID || g.now.Before(g.quietUntil) {
-		g.say("waiting", slog.LevelInfo, "waiting for the smallest node to found the cluster", "node", nodes[0].ID)
+		g.say("waiting", slog.LevelInfo, "waiting for the node with the lowest id to bootstrap the cluster",
+			"node", nodes[0].ID)
 		return nil, nil
 	}
 	f := ring.Founding{
@@ -166,7 +175,7 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 	if err := g.save(FoundingState{Vote: &Vote{Proposer: g.self.ID, Founding: f}}); err != nil {
 		return nil, err
 	}
-	g.log.Info("founding proposed", "cluster_id", f.ClusterID, "nodes", len(f.Nodes))
+	g.log.Info("bootstrap proposed", "cluster_id", f.ClusterID, "nodes", len(f.Nodes))
 	return g.pursue(live)
 }
 

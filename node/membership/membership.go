@@ -157,11 +157,13 @@ func (m *Membership) clusterID() string {
 // those of the cluster it met. It may be called once.
 func (m *Membership) Run(ctx context.Context) error {
 	if m.ran.Swap(true) {
-		return errors.New("membership: run twice")
+		return errors.New("membership: Run was called twice")
 	}
 	list, err := memberlist.Create(m.gossipConfig())
 	if err != nil {
-		return fmt.Errorf("membership: gossip on %s (KAI_GOSSIP_LISTEN): %w; write an address that this machine has, or :PORT for all of them, and a port that no other process uses, TCP or UDP", m.options.Bind, err)
+		return fmt.Errorf("membership: cannot listen on %s (KAI_GOSSIP_LISTEN): %w; "+
+			"use an address that this machine has, or :PORT for all interfaces, with a port that is free for both TCP and UDP",
+			m.options.Bind, err)
 	}
 	m.list = list
 
@@ -180,7 +182,7 @@ func (m *Membership) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case err = <-m.failed:
-		m.log.Error("membership ends: this node must not take part", "error", err)
+		m.log.Error("this node cannot stay in the cluster and is stopping", "error", err)
 	}
 	cancel()
 	m.leave(err)
@@ -254,8 +256,9 @@ func (m *Membership) survey(ctx context.Context) {
 		ground, err := m.options.Registry.Ground(look)
 		cancel()
 		if err != nil && ctx.Err() == nil {
-			m.log.Warn("the bucket does not tell whether the cluster is founded", "error", err)
-			m.unregistered.Store(&trouble{"the bucket does not tell whether the cluster is founded: " + err.Error(), time.Now()})
+			m.log.Warn("cannot read the cluster registration from the bucket; retrying", "error", err)
+			m.unregistered.Store(&trouble{"cannot read the cluster registration from the bucket: " + err.Error(),
+				time.Now()})
 		}
 		if err == nil {
 			select {
@@ -277,8 +280,8 @@ func (m *Membership) claim(ctx context.Context, f ring.Founding) {
 	defer cancel()
 	chosen, err := m.options.Registry.Claim(attempt, f)
 	if err != nil {
-		m.log.Warn("founding not registered yet", "cluster_id", f.ClusterID, "error", err)
-		m.unregistered.Store(&trouble{"the bucket does not take the founding of the cluster: " + err.Error(), time.Now()})
+		m.log.Warn("cannot register the cluster in the bucket; retrying", "cluster_id", f.ClusterID, "error", err)
+		m.unregistered.Store(&trouble{"cannot register the cluster in the bucket: " + err.Error(), time.Now()})
 		chosen = ring.Founding{}
 		select { // the loop claims again as soon as it has the answer
 		case <-ctx.Done():
@@ -346,7 +349,7 @@ func (m *Membership) renew() {
 		m.renewing <- struct{}{}
 		defer func() { <-m.renewing }()
 		if err := m.list.UpdateNode(m.options.Timing.Stream); err != nil {
-			m.log.Debug("gossip of this node's data is slow", "error", err)
+			m.log.Debug("gossip metadata update timed out", "error", err)
 		}
 	})
 }

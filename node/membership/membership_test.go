@@ -346,7 +346,7 @@ func TestOtherKeyFoundsNothing(t *testing.T) {
 			w.eventually(2*time.Minute, "a cluster", one(first))
 			second := start(2, key)
 			time.Sleep(5 * time.Minute)
-			if second.cluster() != "" || !strings.Contains(second.Trouble(), "another KAI_GOSSIP_KEY") {
+			if second.cluster() != "" || !strings.Contains(second.Trouble(), "different KAI_GOSSIP_KEY") {
 				t.Errorf("key %q: founded %q, %q", key, second.cluster(), second.Trouble())
 			}
 		})
@@ -399,7 +399,7 @@ func TestExpectOneFindsNobody(t *testing.T) {
 		defer w.close()
 		n := w.start(1, nodeAddr(1), &disk{}, func(o *Options) { o.Expect = 1 })
 		time.Sleep(5 * time.Minute)
-		if n.cluster() != "" || !strings.Contains(n.Trouble(), "nobody") {
+		if n.cluster() != "" || !strings.Contains(n.Trouble(), "no addresses") {
 			t.Errorf("founded %q, %q", n.cluster(), n.Trouble())
 		}
 	})
@@ -446,7 +446,7 @@ func TestProposerGoneForEver(t *testing.T) {
 		}
 		time.Sleep(5 * time.Minute)
 		for _, n := range []*node{b, c} {
-			if n.cluster() != "" || !n.logs.has("level=ERROR", "founding stuck", "Start the proposer again", string(nodeID(1))) || !strings.Contains(n.Trouble(), "proposer "+string(nodeID(1))) {
+			if n.cluster() != "" || !n.logs.has("level=ERROR", "bootstrap is blocked", "Restart the proposer", string(nodeID(1))) || !strings.Contains(n.Trouble(), "proposer "+string(nodeID(1))) {
 				t.Errorf("node %s: cluster %q, %q", n.id, n.cluster(), n.Trouble())
 			}
 		}

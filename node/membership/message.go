@@ -74,10 +74,10 @@ func decodeMessage(b []byte) (message, error) {
 	needsFounding, needsCluster := m.Kind == propose || m.Kind == founded, m.Kind == voted || m.Kind == released
 	if needsFounding {
 		if m.Founding == nil {
-			return message{}, errors.New("message: founding missing")
+			return message{}, errors.New("message: bootstrap record missing")
 		}
 		if err := checkFounding(m.Founding); err != nil {
-			return message{}, fmt.Errorf("message: founding: %w", err)
+			return message{}, fmt.Errorf("message: bootstrap record: %w", err)
 		}
 	}
 	if needsCluster && m.ClusterID == "" || m.Kind == rival && m.Proposer == "" {

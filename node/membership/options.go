@@ -151,13 +151,15 @@ func (o *Options) check() error {
 		}
 	}
 	fault(!validID(o.Self.ID), "node id %q is not 16 lower-case hex digits", o.Self.ID)
-	fault(o.Cluster == "" || len(o.Cluster) > maxCluster, "the cluster's name needs 1 to %d bytes, %q has %d", maxCluster, o.Cluster, len(o.Cluster))
+	fault(o.Cluster == "" || len(o.Cluster) > maxCluster, "the cluster name must have 1 to %d bytes, but %q has %d",
+		maxCluster, o.Cluster, len(o.Cluster))
 	for _, key := range o.Keys {
-		fault(memberlist.ValidateKey(key) != nil, "a gossip key has %d bytes, it needs 16, 24 or 32", len(key))
+		fault(memberlist.ValidateKey(key) != nil, "a gossip key has %d bytes; it must have 16, 24 or 32", len(key))
 	}
-	fault(o.Expect < 1 || o.Expect > maxExpect, "expecting %d founding nodes, possible are 1 to %d", o.Expect, maxExpect)
-	fault(o.Partitions < 1 || o.Partitions > ring.MaxPartitions || o.Partitions&(o.Partitions-1) != 0, "%d partitions: needs a power of two, at most %d", o.Partitions, ring.MaxPartitions)
-	fault(o.VNodes < 1 || o.VNodes > maxVNodes, "%d vnodes: needs 1 to %d", o.VNodes, maxVNodes)
+	fault(o.Expect < 1 || o.Expect > maxExpect, "expecting %d initial nodes; must be 1 to %d", o.Expect, maxExpect)
+	fault(o.Partitions < 1 || o.Partitions > ring.MaxPartitions || o.Partitions&(o.Partitions-1) != 0,
+		"%d partitions: must be a power of two, at most %d", o.Partitions, ring.MaxPartitions)
+	fault(o.VNodes < 1 || o.VNodes > maxVNodes, "%d vnodes: must be 1 to %d", o.VNodes, maxVNodes)
 	fault(len(o.Backup) > maxBackupTag, "the backup tag is longer than %d bytes", maxBackupTag)
 	fault(o.Store == nil, "no founding store")
 	fault(o.Logger == nil, "no logger")
@@ -173,7 +175,8 @@ func (o *Options) check() error {
 	}
 	if o.Advertise != "" {
 		a, err := netip.ParseAddrPort(o.Advertise)
-		fault(err != nil || a.Port() == 0 || a.Addr().IsUnspecified(), "advertised gossip address %q: write ip:port as others reach it, for example 10.0.0.7:11213", o.Advertise)
+		fault(err != nil || a.Port() == 0 || a.Addr().IsUnspecified(), "advertised gossip address %q is invalid; "+
+			"use an ip:port that other nodes can reach, such as 10.0.0.7:11213", o.Advertise)
 	}
 	for what, text := range map[string]string{"zone": o.Self.Zone, "peer address": o.Self.PeerAddr, "admin address": o.Self.AdminAddr, "version": o.Self.Version} {
 		fault(len(text) > maxText || !utf8.ValidString(text), "%s %q: needs valid UTF-8 of at most %d bytes", what, text, maxText)
@@ -190,7 +193,7 @@ func (o *Options) check() error {
 func bindAddr(s string) (netip.AddrPort, error) {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {
-		return netip.AddrPort{}, errors.New("write ip:port, for example 127.0.0.1:11213")
+		return netip.AddrPort{}, errors.New("use ip:port, such as 127.0.0.1:11213")
 	}
 	if host == "" {
 		host = "0.0.0.0"

@@ -36,9 +36,10 @@ func (m *Membership) looked(found []string, failed, unanswered, hidden error) {
 	case hidden != nil:
 		t = &trouble{text: hidden.Error()}
 	case failed != nil:
-		t = &trouble{text: "the look-up of peers fails: " + failed.Error()}
+		t = &trouble{text: "peer discovery failed: " + failed.Error()}
 	case unanswered != nil:
-		t = &trouble{text: fmt.Sprintf("not all peers that were found answer: %v; are their address, KAI_CLUSTER and KAI_GOSSIP_KEY right?", unanswered)}
+		t = &trouble{text: fmt.Sprintf("some discovered peers do not respond: %v; check their addresses, "+
+			"KAI_CLUSTER and KAI_GOSSIP_KEY", unanswered)}
 	case m.options.Find != nil && m.members.alone(m.options.Self.ID, found):
 		t = &trouble{text: "KAI_DISCOVERY finds no other node"}
 	}

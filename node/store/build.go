@@ -62,8 +62,8 @@ func (s *Store) Build() (*Build, error) {
 }
 
 var (
-	errFound = errors.New("there is one")
-	errOrder = errors.New("store: records to build a table of are not in order")
+	errFound = errors.New("the table is not empty")
+	errOrder = errors.New("store: cannot build a table from unsorted records")
 )
 
 func (s *Store) holdsRecords() bool {

@@ -184,7 +184,7 @@ func (s *Store) syncWritten() error {
 	}
 	seg := s.segments.find(s.written.segment)
 	if seg == nil {
-		return s.fail("sync", errors.New("segment is gone"))
+		return s.fail("sync", errors.New("the segment is missing"))
 	}
 	started := time.Now()
 	if err := seg.file.Sync(); err != nil {

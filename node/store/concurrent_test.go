@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"time"
 
 	"kai/node/record"
 	"kai/node/ring"
@@ -82,6 +83,10 @@ func TestConcurrentUse(t *testing.T) {
 						return
 					default:
 						step(rng)
+						if rng.IntN(8) == 0 {
+							// Go polls for completed disk writes only every 10 ms while all processors are busy.
+							time.Sleep(time.Microsecond)
+						}
 					}
 				}
 			})

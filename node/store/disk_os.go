@@ -36,7 +36,7 @@ func OpenDisk(dir string) (*OSDisk, error) {
 		if !errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, fmt.Errorf("store: lock data directory %s: %w", dir, err)
 		}
-		return nil, fmt.Errorf("%w: %s is held by process %s; stop it, or give this node a directory of its own",
+		return nil, fmt.Errorf("%w: %s is held by process %s; stop it, or use another KAI_DATA_DIR",
 			ErrInUse, dir, strings.TrimSpace(string(holder)))
 	}
 	// The process number is for people; the lock itself ends with the process, however it ends.

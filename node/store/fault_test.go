@@ -530,7 +530,7 @@ func TestOpenOnFullDisk(t *testing.T) {
 	disk := NewMemDisk(MemDiskOptions{})
 	disk.SetFaults(MemDiskFaults{Create: syscall.ENOSPC})
 	_, err := Open(Options{Dir: t.TempDir(), Disk: disk, Table: NewMemTable(), SegmentBytes: 32 << 20, ReserveBytes: 512 << 20})
-	for _, part := range []string{"no space left on device", "a segment of the log takes 32 MiB", "more than 512 MiB are free"} {
+	for _, part := range []string{"no space left on device", "a log segment needs 32 MiB", "more than 512 MiB free"} {
 		if err == nil || !strings.Contains(err.Error(), part) {
 			t.Errorf("%q is not in: %v", part, err)
 		}
@@ -625,6 +625,7 @@ func TestLogIsRemoved(t *testing.T) {
 
 // a table that cannot be written any more fails the store.
 func TestFlushRefused(t *testing.T) {
+	t.Parallel() // mostly waits for Badger's retries
 	opts := small(Options{Dir: t.TempDir()})
 	s, err := Open(opts)
 	if err != nil {
@@ -640,7 +641,9 @@ func TestFlushRefused(t *testing.T) {
 	}
 	go func() {
 		for n := uint64(2); ; n++ {
-			if err := tryPut(s, fmt.Sprint("key", n), n, 3000); err != nil && !errors.Is(err, ErrBusy) {
+			if err := tryPut(s, fmt.Sprint("key", n), n, 3000); errors.Is(err, ErrBusy) {
+				time.Sleep(time.Millisecond)
+			} else if err != nil {
 				return
 			}
 		}

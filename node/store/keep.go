@@ -59,7 +59,8 @@ func (s *Store) answersLoop(stop <-chan struct{}) {
 		hangs := waiting >= DiskHangs
 		switch {
 		case hangs && !hung:
-			s.log.Error("store_disk_hangs: no write ends until the disk answers", "waiting", waiting.Round(time.Second).String())
+			s.log.Error("store_disk_hangs: the disk is not responding and writes are blocked; check the device",
+				"waiting", waiting.Round(time.Second).String())
 		case hung && !hangs:
 			s.log.Info("store_disk_answers_again")
 		}
@@ -104,7 +105,8 @@ func (s *Store) checkSpace() {
 		return
 	}
 	if short {
-		s.log.Error("store_disk_full: writes are refused until space returns", "free_bytes", free, "reserve_bytes", s.opts.ReserveBytes)
+		s.log.Error("store_disk_full: writes are refused; free some space or enlarge the disk",
+			"free_bytes", free, "reserve_bytes", s.opts.ReserveBytes)
 	} else {
 		s.log.Info("store_disk_space_back", "free_bytes", free)
 	}

@@ -15,7 +15,7 @@ type reclaimer interface {
 	reclaim(apply func(...Row) error, enough func(fresh bool) bool) error
 }
 
-var errEnough = errors.New("store: enough")
+var errEnough = errors.New("store: compaction stopped")
 
 // reclaimEvery is how often it is looked whether a full disk has room to be given back; reclaimRest how many times as long as that takes the table is left alone afterwards.
 // reclaimStep is how many memtables' worth a step of it may write before it gives anything back.

@@ -34,7 +34,7 @@ func (s *Store) recover() error {
 	s.cleanStop = !st.Known || st.Clean
 	s.amnesia.Store(st.Amnesia || !s.cleanStop && st.Interval && (st.BootID != s.opts.BootID || st.BootID == ""))
 	if err := s.begin(seqs, st); err != nil {
-		return fmt.Errorf("store: begin the log: %w", err)
+		return fmt.Errorf("store: initialize the log: %w", err)
 	}
 	return nil
 }
@@ -100,7 +100,8 @@ func (s *Store) roomForTable(bytes int64) error {
 }
 
 func (s *Store) makeRoom(err error) error {
-	return fmt.Errorf("%w; make room on the disk of the data directory: a segment of the log takes %d MiB, and records are written while more than %d MiB are free",
+	return fmt.Errorf("%w; make room on the data directory's disk: a log segment needs %d MiB, and writes need more "+
+		"than %d MiB free",
 		err, s.opts.SegmentBytes>>20, s.opts.ReserveBytes>>20)
 }
 
@@ -140,7 +141,8 @@ func (r *replay) run(seqs []uint64, st state) error {
 }
 
 // whatToDo ends every message about a damaged log.
-const whatToDo = "Acknowledged writes may be lost: do not delete single files. Move the whole data directory away and start the node as a new one; its peers, or a backup, hold the data"
+const whatToDo = "Acknowledged writes may be lost: do not delete individual files. " +
+	"Move the whole data directory away and start the node empty; its peers or a backup hold the data"
 
 // segment replays one segment.
 func (r *replay) segment(seq uint64) (err error) {
@@ -165,7 +167,8 @@ func (r *replay) segment(seq uint64) (err error) {
 	}
 	buf := make([]byte, size)
 	if n, err := file.ReadAt(buf, 0); err != nil && !(errors.Is(err, io.EOF) && int64(n) == size) {
-		return fmt.Errorf("store: read log segment %s: %w. If that stays so, the log is damaged. %s", name, err, whatToDo)
+		return fmt.Errorf("store: read log segment %s: %w. If the error persists, the log is damaged. %s",
+			name, err, whatToDo)
 	}
 	if err := checkHeader(buf, seq); err != nil {
 		return fmt.Errorf("%w: segment %s: %w. %s", ErrLogCorrupt, name, err, whatToDo)
@@ -175,7 +178,7 @@ func (r *replay) segment(seq uint64) (err error) {
 	}
 	// A segment is durable whole before the next is written to.
 	if _, _, ok := parseEntry(buf[segmentHeaderLen:], seedOf(buf), segmentHeaderLen); ok {
-		return r.damaged("the log goes on in " + name)
+		return r.damaged("the log continues in " + name)
 	}
 	return r.doubt(seq, buf, segmentHeaderLen)
 }
@@ -217,7 +220,8 @@ func (r *replay) doubt(seq uint64, buf []byte, from int) error {
 			continue
 		}
 		if pos := positionOf(e.value); r.end.less(pos) {
-			return r.damaged(fmt.Sprintf("the log was whole up to offset %d of %s", pos.offset, segmentName(pos.segment)))
+			return r.damaged(fmt.Sprintf("the log was durable up to offset %d of %s",
+				pos.offset, segmentName(pos.segment)))
 		}
 	}
 	return nil

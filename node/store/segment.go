@@ -73,7 +73,7 @@ func checkHeader(h []byte, seq uint64) error {
 		return fmt.Errorf("it has format %d, this build reads %d to %d",
 			binary.LittleEndian.Uint32(h[8:]), oldSegmentFormat, segmentFormat)
 	case binary.LittleEndian.Uint64(h[16:]) != seq:
-		return fmt.Errorf("its header is that of segment %d", binary.LittleEndian.Uint64(h[16:]))
+		return fmt.Errorf("its header belongs to segment %d", binary.LittleEndian.Uint64(h[16:]))
 	case binary.LittleEndian.Uint32(h[12:]) > uint32(len(h)):
 		return fmt.Errorf("it has %d bytes instead of %d", len(h), binary.LittleEndian.Uint32(h[12:]))
 	}

@@ -127,7 +127,8 @@ func (s *Store) SyncsAside() bool {
 func (s *Store) noteWaits() {
 	if s.aside && !s.SyncsAside() {
 		s.aside = false
-		s.log.Info("store_waits_for_syncs: the kernel or the file system of the data directory does not take durable writes past its page cache; each sync keeps a thread waiting, which costs some speed", "dir", s.opts.Dir)
+		s.log.Info("store_waits_for_syncs: asynchronous direct writes are not supported for the data directory; "+
+			"using slower blocking syncs", "dir", s.opts.Dir)
 	}
 }
 
@@ -191,14 +192,16 @@ func (s *Store) Run(ctx context.Context) error {
 	if err := s.failed(); err != nil {
 		if s.lost() {
 			if err2 := s.forget(); err2 != nil { // a file system that has failed as a whole
-				s.log.Error("store_writes_lost: writes that were acknowledged may be missing from this disk, and it takes no note of that: do not start this node on it again, but with an empty data directory", "error", err2)
+				s.log.Error("store_writes_lost: acknowledged writes may be missing, and the loss could not be "+
+					"recorded on disk; restart this node only with an empty data directory", "error", err2)
 				err = errors.Join(err, err2)
 			}
 		}
 		return err
 	}
 	if err := s.roomForTable(1 << 20); err != nil {
-		s.log.Warn("store_stop_not_noted: the next start goes on from the log", "error", err)
+		s.log.Warn("store_stop_not_noted: cannot record the clean shutdown; the next start replays the log",
+			"error", err)
 		return nil
 	}
 	return s.writeState(true)
@@ -264,7 +267,7 @@ func (s *Store) fail(what string, err error) error {
 	err = fmt.Errorf("%w: %s: %w", ErrFailed, what, err)
 	if s.failure.CompareAndSwap(nil, &err) {
 		close(s.failing)
-		s.log.Error("store_failed: no more writes until restart", "error", err)
+		s.log.Error("store_failed: writes are refused; repair the disk and restart the node", "error", err)
 	}
 	return s.failed()
 }

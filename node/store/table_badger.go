@@ -20,6 +20,7 @@ import (
 	"github.com/dgraph-io/badger/v4/options"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
+	"golang.org/x/time/rate"
 
 	"kai/node/record"
 )
@@ -279,7 +280,7 @@ func (t *BadgerTable) value(dst []byte, txn *badger.Txn, item *badger.Item) ([]b
 		}
 	}
 	if len(dst)-start != length {
-		return dst[:start], fmt.Errorf("%w: pieces of a wrong length", record.ErrCorrupt)
+		return dst[:start], fmt.Errorf("%w: the pieces of a value have the wrong length", record.ErrCorrupt)
 	}
 	return dst, nil
 }
@@ -289,7 +290,7 @@ func (t *BadgerTable) count(length int) int { return (length + t.pieceLen - 1) /
 func piecesLen(item *badger.Item) (n int, err error) {
 	err = item.Value(func(v []byte) error {
 		if len(v) != 8 {
-			return fmt.Errorf("%w: row of a value in pieces", record.ErrCorrupt)
+			return fmt.Errorf("%w: invalid header of a split value", record.ErrCorrupt)
 		}
 		n = int(binary.LittleEndian.Uint64(v))
 		return nil
@@ -385,7 +386,7 @@ func (t *BadgerTable) Close() error {
 		case err = <-db.refused:
 		}
 	}
-	return fmt.Errorf("store: close table: the disk refuses its last writes, which the next start finds in its logs: %w", err)
+	return fmt.Errorf("store: close table: the final flush failed; the next start recovers it from the logs: %w", err)
 }
 
 // badgerLogger turns Badger's talk into log records: its Info is about its insides, thus Debug.
@@ -393,7 +394,7 @@ type badgerLogger struct {
 	log     *slog.Logger
 	refused chan error              // see database; nil: nobody's
 	step    *atomic.Pointer[func()] // likewise
-	said    *sync.Map               // when each complaint was last logged, by its format; nil: all are
+	said    *sync.Map               // a *rate.Sometimes for each format; nil disables throttling
 }
 
 // complainEvery is how often the log has the same complaint. A compaction that fails Badger tries again twenty times a second, for ever: on a file system that has become read-only, say, under a node that
@@ -401,14 +402,13 @@ type badgerLogger struct {
 const complainEvery = time.Minute
 
 func (l badgerLogger) complain(level slog.Level, message, format string, a []any) {
-	if l.said != nil {
-		now := time.Now()
-		if last, ok := l.said.Load(format); ok && now.Sub(last.(time.Time)) < complainEvery {
-			return
-		}
-		l.said.Store(format, now)
+	write := func() { l.log.Log(context.Background(), level, message, text(format, a)) }
+	if l.said == nil {
+		write()
+		return
 	}
-	l.log.Log(context.Background(), level, message, text(format, a))
+	throttle, _ := l.said.LoadOrStore(format, &rate.Sometimes{Interval: complainEvery})
+	throttle.(*rate.Sometimes).Do(write)
 }
 
 func (l badgerLogger) Errorf(format string, a ...any) {

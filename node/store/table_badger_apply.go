@@ -144,7 +144,7 @@ func (w *badgerWriter) written() error {
 			return err
 		case err := <-w.db.refused:
 			if tries++; tries == applyTries {
-				return fmt.Errorf("the disk refuses full memtables: %w", err)
+				return fmt.Errorf("cannot flush memtables: %w", err)
 			}
 		}
 	}

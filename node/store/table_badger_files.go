@@ -59,7 +59,8 @@ func checkAfterCrash(dir string, o Options) error {
 	if words == nil {
 		return nil
 	}
-	o.Logger.Warn("store_table_suspect: the last process ended in the midst of the table's files, so all of them are read before this one begins")
+	o.Logger.Warn("store_table_suspect: the previous process crashed while accessing the table; " +
+		"verifying all table files before starting")
 	err := checkFiles(dir, badgerOptions(dir, &o), func(t *table.Table) error {
 		if bytes.Contains(words, found(t.Filename())) {
 			return nil

@@ -32,7 +32,7 @@ func (t *BadgerTable) checkNumbers() error {
 	have := map[uint64]bool{}
 	err := t.Scan([]byte{spaceNumber}, []byte{spaceNumber + 1}, func(_, value []byte) error {
 		if len(value) != 8 {
-			return errors.New("a transaction's number is damaged")
+			return errors.New("a transaction number is damaged")
 		}
 		n := binary.BigEndian.Uint64(value)
 		have[n], t.last = true, max(t.last, n)
@@ -43,7 +43,7 @@ func (t *BadgerTable) checkNumbers() error {
 	}
 	for n := t.last; n > 0 && n+numbered > t.last; n-- {
 		if !have[n] {
-			return fmt.Errorf("%w: transaction %d is missing, though %d is there", ErrTableDamaged, n, t.last)
+			return fmt.Errorf("%w: transaction %d is missing, but transaction %d exists", ErrTableDamaged, n, t.last)
 		}
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"kai/node/internal/testwait"
 	"kai/node/record"
 )
 
@@ -263,15 +264,24 @@ func TestFailedCompactionsInTheLog(t *testing.T) {
 	if err := os.Rename(dir, dir+".away"); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(3 * time.Second)
+	logger := table.current.Load().Opts().Logger.(badgerLogger)
+	testwait.Until(t, "a compaction fails", func() (failed bool) {
+		for range logger.said.Range {
+			failed = true
+		}
+		return failed
+	})
+	for range 100 { // as Badger's retries do
+		logger.Warningf("compaction failed again")
+	}
 	if err := os.Rename(dir+".away", dir); err != nil {
 		t.Fatal(err)
 	}
 	if err := table.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if lines := strings.Count(log.String(), "\n"); lines == 0 || lines > 3 {
-		t.Errorf("%d lines in 3 s", lines)
+	if lines := strings.Count(log.String(), "\n"); lines < 2 || lines > 4 {
+		t.Errorf("%d lines", lines)
 	}
 	if strings.Contains(log.String(), strings.Trim(fmt.Sprint([]byte("secret")), "[]")) {
 		t.Errorf("a key is in the log: %.1000s", log.String())

@@ -50,7 +50,7 @@ func (s *Store) verifyLoop(stop <-chan struct{}) {
 			}
 			return
 		case !errors.Is(err, errStopping) && s.failed() == nil:
-			s.log.Warn("store_table_not_verified: tried again later", "error", err)
+			s.log.Warn("store_table_not_verified: verification did not finish and will be retried", "error", err)
 		}
 	}
 }
@@ -71,7 +71,8 @@ func (s *Store) reverify(st state) error {
 	if !st.Damaged || !ok {
 		return nil
 	}
-	s.log.Warn("store_table_condemned: the table has failed its daily check, so all of it is read before this node begins; that may take minutes")
+	s.log.Warn("store_table_condemned: the table failed its daily check; verifying it before starting, which may " +
+		"take minutes")
 	if err := v.Verify(func(time.Duration) error { return nil }); err != nil {
 		return fmt.Errorf("%w: %w. %s", ErrTableDamaged, err, whatToDo)
 	}

@@ -70,13 +70,14 @@ func TestVerifiedThoughRestarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := &counting{MemTable: NewMemTable()}
 		opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table})
+		opts.VerifyEvery = 3 * time.Hour
 		for range 30 {
 			_, stop := running(t, opts)
-			time.Sleep(8 * time.Hour)
+			time.Sleep(time.Hour)
 			stop()
 		}
 		if n := table.checks.Load(); n < 7 || n > 10 {
-			t.Errorf("verified %d times in 10 days", n)
+			t.Errorf("verified %d times in 10 periods", n)
 		}
 	})
 }
