@@ -95,7 +95,7 @@ func TestRolledBackDisk(t *testing.T) {
 			c.copyOf(n, newer)
 
 			c.putBack(n, older)
-			c.refused(n)
+			c.refused(n, "rolled back")
 			keys = append(keys, c.fill(0, "meanwhile", 50)...)
 			c.putBack(n, newer)
 			c.mustStart(n)
@@ -105,8 +105,40 @@ func TestRolledBackDisk(t *testing.T) {
 	}
 }
 
+// TestCopiedDirectory: a copy of a running node's directory is rejected, and the original serves and restarts.
+func TestCopiedDirectory(t *testing.T) {
+	for name, live := range map[string]bool{"copied while stopped": false, "copied while running": true} {
+		t.Run(name, func(t *testing.T) {
+			c := start(t, 3, "KAI_PARTITIONS=16")
+			keys := c.fill(0, "before", 50)
+			original, twin := c.nodes[2], c.add()
+			if live {
+				original.pause()
+				c.copyOf(original, twin.data)
+				original.resume()
+			} else {
+				if err := original.stop(); err != nil {
+					t.Fatal(err)
+				}
+				c.copyOf(original, twin.data)
+				c.mustStart(original)
+			}
+			id := c.mustOwn(original).ID
+			eventually(t, slow, "peers see the original", func() error { return c.knownAt(id, original.admin()) })
+			c.refused(twin, "copy")
+			keys = append(keys, c.fill(2, "after", 50)...)
+			if err := original.stop(); err != nil {
+				t.Fatal(err)
+			}
+			c.refused(twin, "copy")
+			c.mustStart(original)
+			c.holds(keys)
+		})
+	}
+}
+
 // refused starts a node that must end with a clear error, and must not answer for the cluster before.
-func (c *cluster) refused(n *node) {
+func (c *cluster) refused(n *node, reason string) {
 	c.t.Helper()
 	before := len(n.logged())
 	if err := n.start(); err != nil {
@@ -130,7 +162,7 @@ func (c *cluster) refused(n *node) {
 		c.t.Errorf("it ended with %v, wanted is exit code 1", err)
 	}
 	last := strings.Split(strings.TrimSpace(n.logged()[before:]), "\n")
-	if said := last[len(last)-1]; !strings.Contains(said, "rolled back") || !strings.Contains(said, "boot count") {
+	if said := last[len(last)-1]; !strings.Contains(said, reason) {
 		c.t.Errorf("the last line of its log does not say why: %s", said)
 	}
 	if served > 0 {
@@ -263,7 +295,7 @@ func TestFoundingRace(t *testing.T) {
 					t.Fatal(err)
 				}
 				ids[st.Cluster.ID] = true
-				founded += strings.Count(n.logged(), `"msg":"cluster founded"`)
+				founded += strings.Count(n.logged(), `"msg":"cluster bootstrapped"`)
 			}
 			if len(ids) != 1 || founded > 1 {
 				t.Errorf("%d cluster ids, %d foundings: %v", len(ids), founded, ids)

@@ -3,11 +3,14 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/console"
 )
 
 // A node whose disk has failed goes on without a vote. It must not be given what another one hands over: such moves cannot end, and keep the others waiting.
@@ -32,7 +35,13 @@ func TestNodeWithoutAVoteIsGivenNothing(t *testing.T) {
 	})
 	// What moves now must be served by the others: here a node joins.
 	c.mustStart(c.add())
-	time.Sleep(5 * time.Second)
+	eventually(t, slow, "partitions move to the new node", func() error {
+		own, err := c.nodes[5].own()
+		if err == nil && own.Partitions == 0 {
+			err = errors.New("it holds none")
+		}
+		return err
+	})
 	good := &cluster{nodes: append(append([]*node{}, c.nodes[:4]...), c.nodes[5])}
 	if err := good.serves(); err != nil {
 		t.Errorf("through the good nodes: %v", err)
@@ -57,7 +66,20 @@ func TestNodeWithAFullDiskIsGivenNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	release := hog(t, full.data, 8<<20)
-	time.Sleep(5 * time.Second) // so that everybody knows
+	eventually(t, slow, "all nodes know of the full disk", func() error {
+		for _, n := range c.nodes {
+			st, err := console.Client{Addr: n.admin()}.Ring(t.Context())
+			if err != nil {
+				return err
+			}
+			for _, o := range st.Nodes {
+				if o.ID == before.ID && o.State != console.NodeFull {
+					return fmt.Errorf("node %s does not", n.name)
+				}
+			}
+		}
+		return nil
+	})
 	c.leave(c.nodes[3], 30*time.Second)
 	if now, err := full.own(); err != nil || now.Partitions != before.Partitions {
 		t.Errorf("the full node held %d partitions, and holds %d (%v)", before.Partitions, now.Partitions, err)

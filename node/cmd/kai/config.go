@@ -13,11 +13,10 @@ func (a app) configCommand() *cobra.Command {
 	var o output
 	cmd := &cobra.Command{
 		Use:   "config",
-		Short: "Show the settings that a node started here would have",
-		Long: `Show every setting that a node started in this environment would have: its value,
-where that comes from (default, env, derived), and what it means. Secrets are masked.
-A wrong environment is reported as a node would report it, with exit code 2, below a
-list of all settings and their defaults.`,
+		Short: "Validate and show the effective settings",
+		Long: `Show the value, source (default, env, file or derived) and meaning of every setting
+for a node started in this environment. Secrets are masked, and warnings go to stderr.
+If a setting is invalid, list all variables, report the errors and exit with code 2.`,
 		Example: `  kai config
   KAI_QUORUM=5:3:3 kai config -o json | jq '.[] | select(.source == "env")'`,
 		Args: cobra.NoArgs,
@@ -26,16 +25,23 @@ list of all settings and their defaults.`,
 	cmd.RunE = func(*cobra.Command, []string) error {
 		c, err := a.config()
 		if err != nil {
-			if o.format == formatTable { // the fault may be a name that is none: its report sends people here for the right one
-				a.settings([]string{"VARIABLE", "DEFAULT", "MEANING"}, func(s node.Setting) []string { return []string{s.Name, orDash(s.Default), s.Meaning} }, node.Config{})
+			if o.format == formatTable { // the error for an unknown variable refers to this list
+				a.settings([]string{"VARIABLE", "DEFAULT", "MEANING"},
+					func(s node.Setting) []string { return []string{s.Name, orDash(s.Default), s.Meaning} }, node.Config{})
 				a.printer().line("")
 			}
 			return err
 		}
+		defer func() { // after the table, where they stay visible
+			for _, warning := range c.Warnings() {
+				_, _ = fmt.Fprintln(a.stderr, "warning:", warning)
+			}
+		}()
 		if o.format == formatJSON {
 			return printJSON(a.stdout, c.Settings())
 		}
-		a.settings([]string{"VARIABLE", "VALUE", "SOURCE", "MEANING"}, func(s node.Setting) []string { return []string{s.Name, orDash(s.Value), s.Source, s.Meaning} }, c)
+		a.settings([]string{"VARIABLE", "VALUE", "SOURCE", "MEANING"},
+			func(s node.Setting) []string { return []string{s.Name, orDash(s.Value), s.Source, s.Meaning} }, c)
 		return nil
 	}
 	return cmd

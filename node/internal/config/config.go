@@ -61,7 +61,7 @@ type Config struct {
 	// A mutation that is retried after its own effect was purged reports an unknown outcome.
 	PurgeAfter time.Duration `env:"KAI_PURGE_AFTER" envDefault:"10m" means:"Minimum age at which tombstones and expired records are purged, if all replicas are up; 0 disables purging" want:"a duration from 0 to 365d"`
 
-	DrainTimeout time.Duration `env:"KAI_DRAIN_TIMEOUT" envDefault:"5m" means:"Time that a stopping node may spend handing over partitions or taking a final snapshot; 0 stops immediately" want:"a duration from 0 to 24h"`
+	DrainTimeout time.Duration `env:"KAI_DRAIN_TIMEOUT" envDefault:"5m" means:"Time for a stopping node to hand over its partitions and, if its stop ends a quorum, take a final snapshot; 0 skips both" want:"a duration from 0 to 24h"`
 
 	ShutdownDelay time.Duration `env:"KAI_SHUTDOWN_DELAY" envDefault:"0s" means:"Minimum time, including the drain, that a stopping node keeps serving while /readyz fails, for load balancers to react" want:"a duration from 0 to 1h"`
 
