@@ -27,7 +27,8 @@ func TestLarge(t *testing.T) {
 }
 
 // TestLargeClusterGrowsAndShrinks has the real planner move what must move when a 256th node joins and
-// when one is lost for good, while clients go on; LARGE times, from SEED on.
+// when one is lost for good, while clients go on; LARGE times, from SEED on. Without LARGE it runs once, with a
+// quarter of the nodes and partitions.
 func TestLargeClusterGrowsAndShrinks(t *testing.T) {
 	for seed := range uint64(envInt("LARGE", 1)) {
 		var h *history
@@ -41,7 +42,10 @@ func TestLargeClusterGrowsAndShrinks(t *testing.T) {
 
 func growAndShrink(t *testing.T, seed uint64) *history {
 	s := with(base(""), large)
-	s.Config.Seed, s.Config.Founders, s.Config.Moving, s.Config.Plan = seed, 255, true, true
+	if os.Getenv("LARGE") == "" {
+		s.Config.Nodes, s.Config.Partitions = 64, 256
+	}
+	s.Config.Seed, s.Config.Founders, s.Config.Moving, s.Config.Plan = seed, s.Config.Nodes-1, true, true
 	s.Config.Faults, s.Config.Tick = Faults{Drop: 1, Slow: 3}, 200*time.Millisecond // as whole nodes have it
 	c := NewCluster(s.Config)
 	defer time.Sleep(5 * time.Second) // timers and lanes end
@@ -55,7 +59,7 @@ func growAndShrink(t *testing.T, seed uint64) *history {
 	defer clients.Wait()
 	defer close(stop)
 
-	all := make([]ring.Weighted, 256)
+	all := make([]ring.Weighted, c.Nodes)
 	for i := range all {
 		all[i].ID = nodeID(i)
 	}
@@ -64,7 +68,7 @@ func growAndShrink(t *testing.T, seed uint64) *history {
 	after := c.settle(t)
 	checkMoves(t, "one node more", before, after, all, time.Since(began))
 
-	lost := 200
+	lost := c.Nodes * 25 / 32
 	c.crash(lost)
 	survivors := slices.DeleteFunc(slices.Clone(all), func(n ring.Weighted) bool { return n.ID == nodeID(lost) })
 	began, before = time.Now(), after

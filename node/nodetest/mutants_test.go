@@ -25,19 +25,27 @@ func TestMutants(t *testing.T) {
 		first uint64
 		fault string // if set, an Outcome.Fault with this text also catches the mutant
 	}{
-		{Scenario: with(base("no write-back on reads"), func(s *Scenario) { s.Config.Without = quorum.RuleWriteBack }), seeds: 3000},
-		{Scenario: with(base("no dedupe on retry"), func(s *Scenario) { s.Config.Without = quorum.RuleDedupe }), seeds: 3000},
+		{Scenario: with(base("no write-back on reads"), func(s *Scenario) {
+			s.Config.Without = quorum.RuleWriteBack
+		}), seeds: 3000},
+		{Scenario: with(base("no dedupe on retry"), func(s *Scenario) {
+			s.Config.Without = quorum.RuleDedupe
+		}), seeds: 3000},
 		{Scenario: with(base("negative answer without a seal"), func(s *Scenario) {
 			s.Config.Without = quorum.RuleSeal
 			s.Config.Faults = Faults{Drop: 5, Slow: 20, Doubt: 50}
 			s.Load = Load{Clients: 5, Ops: 8, Keys: 2, Conditional: true}
 			s.Trouble = Trouble{Partitions: true}
-		}), first: 104700, seeds: 60000}, // about 1 in 20,000; a known seed is 104785
-		{Scenario: with(base("negative answer from the sticky state"), func(s *Scenario) { s.Config.Without = quorum.RuleStickyNegative }), first: 1380, seeds: 20000},
+		}), first: 105185, seeds: 60000}, // about 1 in 20,000; a known seed is 105191
+		{Scenario: with(base("negative answer from the sticky state"), func(s *Scenario) {
+			s.Config.Without = quorum.RuleStickyNegative
+		}), first: 1800, seeds: 20000},
 		{Scenario: with(base("no prepare, ballots by the clock"), func(s *Scenario) {
 			s.Config.Without, s.Config.Skew = quorum.RulePrepare, 50*time.Millisecond
 		}), seeds: 3000},
-		{Scenario: with(base("unknown called not applied"), func(s *Scenario) { s.Config.Without = quorum.RuleUnknown }), seeds: 3000},
+		{Scenario: with(base("unknown called not applied"), func(s *Scenario) {
+			s.Config.Without = quorum.RuleUnknown
+		}), seeds: 3000},
 		{Scenario: with(base("promises lost at a quick restart"), func(s *Scenario) {
 			s.Config.Mutant = LostFence
 			s.Config.Faults = Faults{Slow: 10, Doubt: 50}
@@ -47,7 +55,7 @@ func TestMutants(t *testing.T) {
 		{Scenario: with(base("gossiped views decide who owns a partition"), func(s *Scenario) {
 			moving(s)
 			s.Config.WithoutMoving = placement.RuleDecide
-		}), first: 195, seeds: 3000},
+		}), first: 300, seeds: 3000},
 		{Scenario: with(base("moved in one step"), func(s *Scenario) {
 			moving(s)
 			s.Config.WithoutMoving = placement.RuleJoint
@@ -59,7 +67,7 @@ func TestMutants(t *testing.T) {
 		{Scenario: with(base("members that stay lack what few are asked for then"), func(s *Scenario) {
 			resizing(s)
 			s.Config.WithoutMoving = placement.RuleStayers
-		}), seeds: 6000},
+		}), first: 458, seeds: 6000},
 		{Scenario: with(base("zombies: dead records purged when a quorum has them"), func(s *Scenario) {
 			purging(s)
 			s.Config.WithoutRepair = repair.RulePurgeAll
@@ -77,7 +85,7 @@ func TestMutants(t *testing.T) {
 			purging(s)
 			s.Trouble.Moves = true
 			s.Config.WithoutVote = replica.RuleClean
-		}), first: 1355, seeds: 12000}, // about 1 in 1,000
+		}), first: 1625, seeds: 12000}, // about 1 in 1,000
 		{Scenario: with(base("a promise of a partition used where replicas differ"), func(s *Scenario) {
 			widely(s)
 			s.Config.Without = quorum.RuleWideSums
@@ -93,7 +101,7 @@ func TestMutants(t *testing.T) {
 		{Scenario: with(base("new members load an old snapshot"), func(s *Scenario) {
 			loading(s)
 			s.Config.Mutant = LoadsOldSnapshot
-		}), first: 145, seeds: 20000},
+		}), first: 175, seeds: 20000},
 		{Scenario: with(base("founders vote before they have loaded"), func(s *Scenario) {
 			beginning(s)
 			s.Config.Mutant = BeginsEarly

@@ -309,7 +309,7 @@ func TestRecoverWaitsForReplaceAfter(t *testing.T) {
 			c.start(0)
 			time.Sleep(5 * time.Second)
 			r, err := c.nodes[0].current().topology.Recover(t.Context())
-			if err != nil || without == 0 && len(r.Partitions) > 0 {
+			if err != nil || without == 0 && (r.Pending != 1 || len(r.Awaited) != 2) {
 				t.Errorf("%+v, %v", r, err)
 			}
 			c.start(1)

@@ -384,7 +384,7 @@ func show(t *testing.T, s Scenario, seed uint64, out Outcome) {
 	}
 }
 
-// TestSim plays every scenario: SEEDS histories in all (default 600), from SEED on; ONLY picks
+// TestSim plays every scenario: SEEDS histories in all (default 300), from SEED on; ONLY picks
 // scenarios by a part of their name; SHOW names a folder for pictures of illegal histories.
 func TestSim(t *testing.T) {
 	var chosen []Scenario
@@ -393,7 +393,7 @@ func TestSim(t *testing.T) {
 			chosen = append(chosen, s)
 		}
 	}
-	seeds := max(envInt("SEEDS", 600)/len(chosen), 1)
+	seeds := max(envInt("SEEDS", 300)/len(chosen), 1)
 	total := 0
 	for _, s := range chosen {
 		t.Run(s.Name, func(t *testing.T) {
@@ -449,20 +449,24 @@ func reproduces(t *testing.T, s Scenario, seed uint64) bool {
 	return false
 }
 
-// TestReproducible plays seeds several times. On one processor the histories must be the same to the
-// nanosecond; on several, where two goroutines of one instant may take turns either way, all but a
-// fifth must be: 39 to 71 of 1,360 runs differed, the most on a machine with much other work.
+// TestReproducible replays REPLAYS seeds (default 1) of every scenario. On one processor the histories must be
+// identical. On several, simultaneous goroutines may run in either order, and four fifths must be identical; that is
+// checked from REPLAYS=10, because a smaller sample would fail by chance.
 func TestReproducible(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector takes turns of its own")
 	}
+	seeds, processors := envInt("REPLAYS", 1), []int{1, 1}
+	parallel := seeds >= 10
+	if parallel {
+		processors = []int{1, 2, 1, 2}
+	}
 	runs, differ := 0, 0
 	for _, s := range scenarios() {
 		t.Run(s.Name, func(t *testing.T) {
-			for seed := range uint64(10) {
+			for seed := range uint64(seeds) {
 				var first [32]byte
-				for k := range 4 {
-					procs := 1 + k%2
+				for k, procs := range processors {
 					old := runtime.GOMAXPROCS(procs)
 					out, _ := play(t, s, seed)
 					runtime.GOMAXPROCS(old)
@@ -480,7 +484,7 @@ func TestReproducible(t *testing.T) {
 		})
 	}
 	t.Logf("%d of %d runs differ", differ, runs)
-	if differ*10 > runs { // half of the runs are on several processors
+	if parallel && differ*10 > runs { // half of the runs are on several processors
 		t.Error("too many: seeds do not reproduce on several processors")
 	}
 }

@@ -1,9 +1,12 @@
 package topology
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -137,12 +140,46 @@ func (t *Topology) emptyRecovery() console.Recovery {
 // planRecovery returns the lost partitions, and a report with one row for each.
 func (t *Topology) planRecovery() ([]lostPartition, console.Recovery) {
 	r, current := t.emptyRecovery(), cluster.Configurations(t.o.Table)
+	// In this order, a partition that becomes lost meanwhile is counted twice instead of not at all.
+	r.Pending, r.Awaited = t.pending(current)
 	lost := t.lost(current)
 	t.assignOrphans(current, lost)
 	for _, l := range lost {
 		r.Partitions = append(r.Partitions, l.row())
 	}
 	return lost, r
+}
+
+// pending counts the partitions that have no quorum but are not lost yet. It also lists the nodes for which those
+// partitions, or lost ones, are waiting.
+func (t *Topology) pending(current []ring.Configuration) (count int, nodes []console.AwaitedNode) {
+	if !t.HasSlot() {
+		return 0, nil
+	}
+	alive, gone := t.liveness()
+	down := func(id ring.NodeID) bool { return !alive(id) }
+	awaited := map[ring.NodeID]bool{}
+	for _, c := range current {
+		loss, unavailable := placement.Lost(c, t.o.Founding.Quorum, down, alive)
+		if !unavailable {
+			continue
+		}
+		if _, lost := placement.Lost(c, t.o.Founding.Quorum, gone, alive); !lost {
+			count++
+		}
+		for _, id := range slices.DeleteFunc(loss.Gone, gone) {
+			awaited[id] = true
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(awaited)) {
+		info, _ := t.o.Membership.View().Find(id)
+		left := t.o.ReplaceAfter - time.Since(t.seen().LastSeen(id))
+		nodes = append(nodes, console.AwaitedNode{
+			ID: string(id), PeerAddr: cmp.Or(info.PeerAddr, t.seen().Forgotten(id).PeerAddr),
+			SecondsLeft: max(1, int(math.Ceil(left.Seconds()))),
+		})
+	}
+	return count, nodes
 }
 
 // Lost reports what Recover would do, and changes nothing.
@@ -201,7 +238,7 @@ func (t *Topology) Recover(ctx context.Context) (console.Recovery, error) {
 	}
 	_ = group.Wait() // failures are reported per partition
 	// An earlier call may have recovered every partition and then failed at this step.
-	if len(lost) > 0 || recoveries(cluster.Configurations(t.o.Table)).Partitions > 0 {
+	if len(lost) > 0 || r.Pending == 0 && recoveries(cluster.Configurations(t.o.Table)).Partitions > 0 {
 		t.restoreSlots(ctx)
 	}
 	return r, nil
