@@ -63,7 +63,9 @@ func (n *node) runDataPath(ctx context.Context) error {
 	}
 	n.wireRepair(d)
 	n.wireTopology(d)
-	sealable := seal.Cluster{Founding: f, Replica: d.replica, Level: d.repairer.Level}
+	sealable := seal.Cluster{
+		Founding: f, Replica: d.replica, Level: d.repairer.Level, Loading: func() bool { return n.data.Load() == nil },
+	}
 	if n.bucket != nil {
 		n.wireArchiver(d)
 		sealable.Ended = func(ctx context.Context) (bool, error) { return archive.Ended(ctx, n.bucket.Get, f) }

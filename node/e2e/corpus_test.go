@@ -70,9 +70,11 @@ func keyOf(path string) string {
 }
 
 // TestCorpus is the main job on real input: load a corpus through one node, lose another half way,
-// read everything back through the third.
+// read everything back through the third. Then all nodes get SIGTERM and lose their disks, and a new cluster
+// starts from the final snapshot, which is the only one.
 func TestCorpus(t *testing.T) {
-	c := start(t, 3)
+	bucket := "file://" + t.TempDir()
+	c := start(t, 3, "KAI_BACKUP_URL="+bucket, "KAI_BACKUP_INTERVAL=0")
 	docs := corpus(t)
 	through, victim, witness := c.nodes[0], c.nodes[1], c.nodes[2]
 	var bytes, retries atomic.Int64
@@ -100,6 +102,9 @@ func TestCorpus(t *testing.T) {
 	t.Run("libmemcached", func(t *testing.T) { outsideClient(t, docs, through, witness) })
 	c.again()
 	verifyCorpus(t, docs, victim)
+
+	c.stopTogether(c.nodes...)
+	verifyCorpus(t, docs, c.replaceFromBucket(bucket, 3).nodes[0])
 }
 
 // each runs f on all documents, in order of their start, on a few connections; f makes and breaks

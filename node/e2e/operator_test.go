@@ -106,6 +106,15 @@ func TestOperator(t *testing.T) {
 		}
 	}
 	eventually(t, 2*slow, "three replicas again", func() error { return c.balanced(3 * partitions) })
+	eventually(t, slow, "coordinators are balanced again", func() error {
+		r, err := asked.Ring(t.Context())
+		for _, n := range r.Nodes {
+			if n.Partitions > 0 && (n.Favoured < partitions/3-3 || n.Favoured > partitions/3+3) {
+				return fmt.Errorf("node %s coordinates %d of %d partitions", n.ID, n.Favoured, partitions)
+			}
+		}
+		return err
+	})
 	c.readThrough(t, 1, keys)
 	c.mustServe()
 	for _, n := range c.nodes {

@@ -77,6 +77,16 @@ func TestStop(t *testing.T) {
 		"last of three after a peer was back": {size: 3, err: errUnreadable,
 			before: func(w *world) { w.stop("b"); w.stop("c"); w.node("a").PeerUp() }},
 
+		"brief suspicion is no reason to shrink": {size: 4, after: drainTimeout,
+			tune: noBucket, before: func(w *world) {
+				time.AfterFunc(20*second, func() { w.node("d").down.Store(true) })
+				time.AfterFunc(20*second+second/2, func() { w.node("d").down.Store(false) })
+				time.AfterFunc(25*second, func() {
+					if w.node("a").Shrinks() {
+						w.t.Error("the node shrinks the cluster")
+					}
+				})
+			}},
 		"hook, quorum safe": {size: 6, tune: notice(0, hook), after: drainTimeout},
 		"hook, slow handover": {size: 6, with: "b", tune: notice(0, hook), before: moveAfter(2*time.Minute, "cde"),
 			drained: true, after: 2 * time.Minute},

@@ -51,13 +51,17 @@ func (s *stop) snapshotDue() bool {
 	return s.wantsSnapshot() && (passed(s.halfway(s.timeout())) || s.risk.anyPeer(uploading, finished))
 }
 
+// anySilent reports whether a node is alive in gossip but absent from the survey.
+func (s *stop) anySilent() bool {
+	return s.count(func(info ring.NodeInfo) bool { return s.risk.answers[info.ID].stance == absent }) > 0
+}
+
 // check runs state Checking. The node has published its stance before it asks, so of two nodes that stop together at
 // least one sees the other.
 func (s *stop) check(ctx context.Context) State {
 	s.refresh(ctx)
 	// A peer that has just restarted is alive in gossip before its link is up.
-	silent := func(info ring.NodeInfo) bool { return s.risk.answers[info.ID].stance == absent }
-	for until := s.clamp(time.Now().Add(s.o.Timing.Settle)); len(s.risk.critical) > 0 && s.count(silent) > 0; {
+	for until := s.clamp(time.Now().Add(s.o.Timing.Settle)); len(s.risk.critical) > 0 && s.anySilent(); {
 		if passed(until) || !s.tick(ctx) {
 			break
 		}
@@ -115,10 +119,10 @@ func (s *stop) snapshot(ctx context.Context) State {
 
 // quiesce waits until no write can be acknowledged with the vote of a node that takes no final snapshot of its own.
 // Such a node accepts writes until it is gone, and a write that it accepted can reach a quorum one request timeout
-// later.
+// later. An absent peer may only have missed a survey, so the wait is skipped only if all peers are frozen.
 func (s *stop) quiesce(ctx context.Context) error {
 	var quiet streak
-	for s.refresh(ctx); s.has(RuleQuiesce) && s.risk.anyPeer(staying, leaving, exiting); {
+	for s.refresh(ctx); s.has(RuleQuiesce) && s.risk.anyPeer(absent, staying, leaving, exiting); {
 		wait := min(s.o.RequestTimeout, time.Until(s.deadline())/2)
 		if quiet.lasts(!s.risk.anyPeer(exiting), wait) {
 			break

@@ -41,7 +41,8 @@ type stop struct {
 
 	risk     risk
 	surveyed time.Time
-	complete bool // the final snapshot holds every write of the cluster
+	tooFew   streak // a receiver that gossip suspects briefly must not start a shrink
+	complete bool   // the final snapshot holds every write of the cluster
 	progress rate.Sometimes
 	result   Result
 }
@@ -94,7 +95,7 @@ func (s *stop) refresh(ctx context.Context) {
 		flags = flagUrgent
 	case state == Snapshotting:
 		flags = flagReading
-	case s.complete:
+	case s.complete && !s.anySilent(): // a silent node may be cut off from this one only, and still take writes
 		flags = flagBackedUp
 	}
 	s.risk, s.surveyed = s.assess(s.c, s.survey(ctx, s.c, flags)), time.Now()
@@ -203,7 +204,8 @@ func (s *stop) stranded() bool {
 func (s *stop) shrinkIfLate(left int) {
 	end := earliest(s.timeout(), s.cutoff())
 	late := passed(end.Add(-s.o.Timing.Shrink)) && passed(s.halfway(end))
-	if receivers := s.count(isReceiver); late && receivers > 0 && receivers < s.c.Quorum.N && !s.shrinks.Swap(true) {
+	receivers := s.count(isReceiver)
+	if s.tooFew.lasts(receivers > 0 && receivers < s.c.Quorum.N, s.o.Timing.Settle) && late && !s.shrinks.Swap(true) {
 		s.o.Logger.Warn("too few replacements have joined: the remaining nodes continue with fewer replicas",
 			"partitions", left)
 	}

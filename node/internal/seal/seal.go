@@ -93,6 +93,9 @@ type Cluster struct {
 	Level func(context.Context, ring.Partition) (int, error)
 	// Ended reports whether the bucket has this cluster's seal. It is nil if there is no bucket.
 	Ended func(context.Context) (bool, error)
+	// Loading reports whether the node is still loading the cluster's initial snapshot. Operator requests are refused
+	// until then. It may be nil.
+	Loading func() bool
 }
 
 // Seal is the state machine. It implements console.Sealer and is safe for concurrent use.

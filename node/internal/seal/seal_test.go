@@ -20,7 +20,7 @@ type machine struct {
 	stored          []byte
 	diskErr         error
 	sealed, retired bool
-	ended           bool
+	ended, loading  bool
 	diverged        atomic.Int32
 }
 
@@ -42,8 +42,9 @@ func (m *machine) boot(t *testing.T) *Seal {
 	s := New(Options{Self: "a", Meta: m, Logger: slog.New(slog.DiscardHandler)})
 	if err := s.Attach(Cluster{
 		Founding: ring.Founding{ClusterID: "c", Partitions: 16}, Replica: m,
-		Level: func(context.Context, ring.Partition) (int, error) { return int(m.diverged.Load()), nil },
-		Ended: func(context.Context) (bool, error) { return m.ended, nil },
+		Loading: func() bool { return m.loading },
+		Level:   func(context.Context, ring.Partition) (int, error) { return int(m.diverged.Load()), nil },
+		Ended:   func(context.Context) (bool, error) { return m.ended, nil },
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -97,6 +98,9 @@ func TestRefusals(t *testing.T) {
 	if _, err := s.Seal(t.Context(), "other", console.SealSet); err == nil {
 		t.Error("sealed on behalf of another cluster")
 	}
+	m.loading = true
+	request(t, s, console.SealSet, "not bootstrapped")
+	m.loading = false
 	request(t, s, "shut", "must be open")
 	request(t, s, console.SealEnded, "no seal")
 	request(t, s, console.SealSet, "")

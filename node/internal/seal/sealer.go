@@ -90,7 +90,7 @@ func (c *Cluster) settle(ctx context.Context, p ring.Partition) error {
 func (s *Seal) memberOf(clusterID string) (*Cluster, error) {
 	c := s.cluster.Load()
 	switch {
-	case c == nil:
+	case c == nil || c.Loading != nil && c.Loading():
 		return nil, cluster.ErrNotBootstrapped
 	case c.Founding.ClusterID != clusterID:
 		return nil, fmt.Errorf("this node belongs to cluster %s, not %s", c.Founding.ClusterID, clusterID)

@@ -1,0 +1,257 @@
+package nodetest
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kai/node/internal/cluster"
+	"kai/node/internal/drain"
+	"kai/node/internal/mutant"
+	"kai/node/record"
+	"kai/node/repair"
+	"kai/node/ring"
+)
+
+// ledger records the keys whose write was acknowledged. Each key is written once.
+type ledger struct {
+	mu   sync.Mutex
+	keys []string
+}
+
+// put writes one key through a node.
+func (l *ledger) put(inc *incarnation, key string, size int) {
+	s := inc.session()
+	defer s.Close()
+	var result [1]record.Result
+	s.Execute([]record.Op{{Kind: record.Set, Key: []byte(key), Value: make([]byte, size)}}, result[:])
+	if result[0].Status == record.Stored && inc.alive() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.keys = append(l.keys, key)
+	}
+}
+
+// write writes through a node until it exits.
+func (l *ledger) write(inc *incarnation) {
+	for k := 0; cluster.Sleep(inc.ctx, 20*time.Millisecond+time.Duration(inc.index)); k++ {
+		go l.put(inc, fmt.Sprintf("key-%d-%d-%d", inc.index, inc.life, k), 1)
+	}
+}
+
+// check returns an error unless has is true for every acknowledged key.
+func (l *ledger) check(has func(key string) bool) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.keys) == 0 {
+		panic("no write was acknowledged")
+	}
+	for _, key := range l.keys {
+		if !has(key) {
+			return fmt.Errorf("acknowledged write of %s is lost", key)
+		}
+	}
+	return nil
+}
+
+// finals is a bucket of final snapshots. As in a real one, the first upload of a partition counts, and the snapshot
+// that began last is the newest.
+type finals struct {
+	mu     sync.Mutex
+	byName map[string]*finalSnapshot
+	newest *finalSnapshot // of the complete ones
+}
+
+type finalSnapshot struct {
+	cut        time.Time
+	partitions sync.Map
+	keys       sync.Map
+}
+
+// uploadTime is how long the upload of one partition takes.
+const uploadTime = 100 * time.Millisecond
+
+func (f *finals) backup(inc *incarnation) *drain.Backup {
+	return &drain.Backup{
+		Freeze: inc.seal.Freeze, Leave: func(context.Context) {}, Newest: func() time.Time { return time.Time{} },
+		Final: func(ctx context.Context, name string, turn func(int) time.Duration) error {
+			return f.take(ctx, inc, name, turn)
+		},
+	}
+}
+
+func (f *finals) take(ctx context.Context, inc *incarnation, name string, turn func(int) time.Duration) error {
+	f.mu.Lock()
+	if f.byName == nil {
+		f.byName = map[string]*finalSnapshot{}
+	}
+	if f.byName[name] == nil {
+		f.byName[name] = &finalSnapshot{cut: time.Now()}
+	}
+	s := f.byName[name]
+	f.mu.Unlock()
+	for missing := true; missing; {
+		missing = false
+		for p := range inc.c.Partitions {
+			if _, ok := s.partitions.Load(p); !ok && (time.Since(s.cut) < turn(p) || s.upload(ctx, inc, p) != nil) {
+				missing = true
+			}
+		}
+		if !cluster.Sleep(ctx, retryPause) {
+			return ctx.Err()
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.newest == nil || s.cut.After(f.newest.cut) {
+		f.newest = s
+	}
+	return nil
+}
+
+func (s *finalSnapshot) upload(ctx context.Context, inc *incarnation, p int) error {
+	merger := inc.repairer.Merger(inc.c.Quorum)
+	sums, err := merger.Sums(ctx, ring.Partition(p))
+	if err != nil {
+		return err
+	}
+	var leaves []int
+	for leaf, sum := range sums {
+		if sum != 0 {
+			leaves = append(leaves, leaf)
+		}
+	}
+	var keys []string
+	collect := func(_ uint64, key, _ []byte) error { keys = append(keys, string(key)); return nil }
+	if err := merger.Records(ctx, ring.Partition(p), leaves, collect, ctx.Err); err != nil {
+		return err
+	}
+	time.Sleep(uploadTime)
+	if _, late := s.partitions.LoadOrStore(p, true); !late {
+		for _, key := range keys {
+			s.keys.Store(key, true)
+		}
+	}
+	return nil
+}
+
+// has reports whether the newest complete snapshot holds key.
+func (f *finals) has(key string) (ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.newest != nil {
+		_, ok = f.newest.keys.Load(key)
+	}
+	return ok
+}
+
+// checkRule plays a scenario for several seeds. It must pass for all of them, or, if broken, fail for at least one.
+func checkRule(t *testing.T, name string, broken bool, scenario func(seed uint64) error) {
+	if broken && !mutant.Enabled {
+		return
+	}
+	t.Run(name, func(t *testing.T) {
+		seeds := envInt("SEEDS", 3)
+		if broken {
+			seeds = 5
+		}
+		for seed := range uint64(seeds) {
+			var err error
+			synctest.Test(t, func(*testing.T) { err = scenario(seed) })
+			if err != nil && broken {
+				t.Logf("caught with seed %d: %v", seed, err)
+				return
+			} else if err != nil {
+				t.Errorf("seed %d: %v", seed, err)
+			}
+		}
+		if broken {
+			t.Error("the mutant survived")
+		}
+	})
+}
+
+// stoppingConfig is a cluster with a lossy network and no repair, so that its replicas differ.
+func stoppingConfig(seed uint64, nodes int) Config {
+	return Config{
+		Seed: seed, Nodes: nodes, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 8, Timeout: 400 * time.Millisecond,
+		Moving: true, ReplaceAfter: time.Hour, Tick: 20 * time.Millisecond, Faults: Faults{Drop: 1, Duplicate: 3, Slow: 2},
+	}
+}
+
+// stoppingTiming keeps the proportions of the defaults: an observation settles over several surveys.
+func stoppingTiming(o *drain.Options) {
+	o.Timing.Survey, o.Timing.Settle, o.Timing.StepIn = 30*time.Millisecond, 500*time.Millisecond, 500*time.Millisecond
+}
+
+// shutdown stops nodes while clients write through all of them. The newest snapshot must then hold every
+// acknowledged write.
+type shutdown struct {
+	nodes   int
+	dead    bool          // the last node crashes first
+	at      []int         // when each node is told to stop, in milliseconds; further nodes crash in the end
+	exit    time.Duration // how long a process still runs after Stop
+	without drain.Rule
+	merge   repair.Rule
+}
+
+func (s shutdown) play(seed uint64) error {
+	var bucket finals
+	var writes ledger
+	cfg := stoppingConfig(seed, s.nodes)
+	cfg.WithoutRepair = s.merge
+	cfg.hooks = &hooks{drain: func(inc *incarnation, o *drain.Options, c *drain.Cluster) {
+		stoppingTiming(o)
+		o.Timeout, o.ShutdownDelay, o.Without, c.Backup = 15*time.Second, 0, s.without, bucket.backup(inc)
+	}}
+	c := NewCluster(cfg)
+	for _, n := range c.nodes {
+		go writes.write(n.current())
+	}
+	time.Sleep(500 * time.Millisecond)
+	if s.dead {
+		c.crash(s.nodes - 1)
+	}
+	time.Sleep(500 * time.Millisecond)
+	var stops sync.WaitGroup
+	r := rng{seed: seed}
+	for i, at := range s.at {
+		wait := time.Duration(at)*time.Millisecond + r.between(0, 5*time.Millisecond)
+		stops.Go(func() {
+			time.Sleep(wait)
+			inc := c.nodes[i].current()
+			inc.drain.Stop(inc.ctx, nil)
+			time.Sleep(s.exit)
+			c.crash(i)
+		})
+	}
+	stops.Wait()
+	time.Sleep(cfg.Timeout)
+	c.end()
+	return writes.check(bucket.has)
+}
+
+func TestFinalSnapshot(t *testing.T) {
+	const exit = 50 * time.Millisecond
+	// Each scenario also runs without the rule that it names.
+	for name, s := range map[string]shutdown{
+		"single node":      {nodes: 1, at: []int{0}, without: drain.RuleFreeze},
+		"three at once":    {nodes: 3, at: []int{0, 0, 0}, exit: exit, without: drain.RuleSurvey},
+		"two of three":     {nodes: 3, at: []int{0, 0}, merge: repair.RuleMerge},
+		"in turn":          {nodes: 3, at: []int{0, 1000, 5000}, without: drain.RuleFreeze},
+		"slow exit":        {nodes: 3, at: []int{0, 300}, exit: time.Second, without: drain.RuleQuiesce},
+		"six at once":      {nodes: 6, at: []int{0, 0, 0, 0, 0, 0}, exit: exit},
+		"six during moves": {nodes: 6, at: []int{0, 40, 80, 120, 160, 200}, exit: exit},
+		"dead peer":        {nodes: 3, dead: true, at: []int{0}},
+		"latecomers":       {nodes: 4, dead: true, at: []int{0, 1100, 1100}, without: drain.RuleLinger},
+	} {
+		if s.without != 0 || s.merge != 0 {
+			checkRule(t, name+" mutant", true, s.play)
+		}
+		s.without, s.merge = 0, 0
+		checkRule(t, name, false, s.play)
+	}
+}
