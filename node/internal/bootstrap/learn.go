@@ -77,7 +77,9 @@ func (a *attempt) learn(ctx context.Context, key, enc []byte) error {
 			Kind: message.Accept, Partition: p, Epoch: a.Table.Configuration(p).Epoch,
 			Hash: hash, Key: key, Record: enc,
 		},
-		retry: backoff.ExponentialBackOff{InitialInterval: 5 * time.Millisecond, Multiplier: 2, MaxInterval: time.Second},
+		retry: backoff.ExponentialBackOff{
+			InitialInterval: 5 * time.Millisecond, Multiplier: 2, MaxInterval: time.Second,
+		},
 	}
 	if err := a.inFlight.Acquire(ctx, w.reserved); err != nil {
 		return err

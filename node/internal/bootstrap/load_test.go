@@ -131,7 +131,9 @@ func TestLoadAfterClocksWereSetBack(t *testing.T) {
 	prepare := func(ticks uint64) message.Reply {
 		reply, ballot := make(chan message.Reply, 1), record.Ballot{Epoch: 1, Stamp: record.NewStamp(ticks, 2)}
 		n.replica.Send(&message.Call{
-			Request:    message.Request{Kind: message.Prepare, Epoch: 1, Hash: ring.Hash(key), Key: key, Ballot: ballot},
+			Request: message.Request{
+				Kind: message.Prepare, Epoch: 1, Hash: ring.Hash(key), Key: key, Ballot: ballot,
+			},
 			Completion: cluster.Completion(func(call *message.Call) { reply <- call.Reply }),
 		})
 		return <-reply

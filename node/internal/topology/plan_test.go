@@ -83,7 +83,9 @@ func TestResolveNodes(t *testing.T) {
 	if err != nil || !slices.Equal(ids, []ring.NodeID{"aabb", "aacc", "aabb", "aacc"}) {
 		t.Error(ids, err)
 	}
-	for name, problem := range map[string]string{"aa": "2 nodes", "b": "no node", "": "no node", "10.0.0.1": "no node"} {
+	for name, problem := range map[string]string{
+		"aa": "2 nodes", "b": "no node", "": "no node", "10.0.0.1": "no node",
+	} {
 		if _, err := resolveNodes(nodes, []string{name}); err == nil || !strings.Contains(err.Error(), problem) {
 			t.Errorf("%q: %v", name, err)
 		}
