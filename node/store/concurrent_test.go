@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"time"
 
 	"kai/node/record"
 	"kai/node/ring"
@@ -83,10 +82,6 @@ func TestConcurrentUse(t *testing.T) {
 						return
 					default:
 						step(rng)
-						if rng.IntN(8) == 0 {
-							// Go polls for completed disk writes only every 10 ms while all processors are busy.
-							time.Sleep(time.Microsecond)
-						}
 					}
 				}
 			})
