@@ -70,7 +70,7 @@ func TestPowerCutOfOne(t *testing.T) {
 	}
 	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		r, err := console.Client{Addr: addrs[11]}.Recover(t.Context(), "kai")
-		if err != nil && strings.Contains(err.Error(), "know more than this one") {
+		if err != nil && strings.Contains(err.Error(), "must not rejoin them") {
 			break
 		}
 		if err == nil || time.Since(began) > time.Minute {

@@ -96,9 +96,9 @@ func TestExitCodes(t *testing.T) {
 func TestAllFaultsTogether(t *testing.T) {
 	for _, command := range []string{"config", "node"} {
 		environ := map[string]string{"OTEL_SDK_DISABLED": "false", "KAI_QUORUM": "3:1:1", "OTEL_TRACES_EXPORTER": "zipkin", "OTEL_METRICS_EXPORTER": "statsd"}
-		for _, faults := range []string{"3 faults", "2 faults"} {
+		for _, faults := range []string{"3 invalid settings", "2 invalid settings"} {
 			code, errs := refused(t, environ, command)
-			for _, part := range []string{faults, "OTEL_TRACES_EXPORTER=\"zipkin\": is an exporter that this build does not know; set otlp or none\n", "statsd"} {
+			for _, part := range []string{faults, "OTEL_TRACES_EXPORTER=\"zipkin\": is not a supported exporter that this build does not know; set otlp or none\n", "statsd"} {
 				if code != exitUsage || !strings.Contains(errs+"\n", part) {
 					t.Errorf("%s: %d %q, want %q", command, code, errs, part)
 				}
@@ -155,10 +155,12 @@ func (s source) Ready() (bool, []string) { return s.ready || len(s.reasons) == 0
 func TestStatusAndHealthcheck(t *testing.T) {
 	s := source{reasons: []string{"waiting for 3 nodes, 2 are here"}, status: console.Status{
 		NodeID: "aa", Version: "v1", Cluster: console.Cluster{Name: "kai", Founding: "founded", Quorum: "3:2:2", Partitions: 64, VNodes: 8},
-		Nodes:           []console.Node{{ID: "aa", Alive: true, Zone: "z1", Partitions: 64}, {ID: "bb", Partitions: 64, PeerAddr: "10.0.0.2:2"}, {ID: "cc", State: console.NodeFull, Alive: true, Zone: "z2"}},
-		UnderReplicated: console.UnderReplicated{Partitions: 64, Reason: "2 nodes, N is 3"},
-		Store:           console.Store{Durability: "always", DiskBytes: 3 << 20, CacheHits: 1, CacheMisses: 1},
-		Links:           []console.Link{{Node: "bb"}},
+		Nodes:            []console.Node{{ID: "aa", Alive: true, Zone: "z1", Partitions: 64}, {ID: "bb", Partitions: 64, PeerAddr: "10.0.0.2:2"}, {ID: "cc", State: console.NodeFull, Alive: true, Zone: "z2"}},
+		UnderReplicated:  console.UnderReplicated{Partitions: 64, Reason: "2 nodes, N is 3"},
+		Store:            console.Store{Durability: "always", DiskBytes: 3 << 20, CacheHits: 1, CacheMisses: 1},
+		Links:            []console.Link{{Node: "bb"}},
+		Refusals:         []console.RefusalCount{{Cause: "expiration_disabled", Count: 4, Fix: "set KAI_EXPIRATION"}},
+		SingleZoneQuorum: 5,
 	}}
 	server := httptest.NewServer(console.Handler(s))
 	defer server.Close()
@@ -168,7 +170,9 @@ func TestStatusAndHealthcheck(t *testing.T) {
 		t.Error(code, out, errs)
 	}
 	code, out, _ = command(t, environ, nil, "status")
-	for _, part := range []string{"not ready: waiting", "64 partitions: 2 nodes, N is 3", "3.0MiB on disk", "50.0 % hits", "aa    alive", "bb    dead", "cc    full", "10.0.0.2:2    down"} {
+	for _, part := range []string{"not ready: waiting", "64 partitions: 2 nodes, N is 3", "3.0 MiB on disk",
+		"4 × expiration_disabled: set KAI_EXPIRATION", "5 partitions would lose quorum",
+		"50.0 % hits", "aa    alive", "bb    dead", "cc    full", "10.0.0.2:2    down"} {
 		if code != exitOK || !strings.Contains(out, part) {
 			t.Errorf("%d, lacks %q:\n%s", code, part, out)
 		}

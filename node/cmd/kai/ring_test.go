@@ -16,7 +16,7 @@ import (
 	"kai/node/console"
 )
 
-// cluster is a fake node that can do all; Ring makes one step.
+// cluster is a fake node that can do all; Ring, and Drain during a drain, make one step.
 type cluster struct {
 	source
 	mu     sync.Mutex
@@ -43,7 +43,11 @@ func (c *cluster) Ring() console.Ring {
 func (c *cluster) Drain() console.Drain {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.drain
+	before := c.drain
+	if c.step != nil && before.Asked {
+		c.step(c)
+	}
+	return before
 }
 
 func (c *cluster) Plan(q console.PlanQuery) (console.Plan, error) {
@@ -93,8 +97,8 @@ func TestRing(t *testing.T) {
 	admin := c.serve(t)
 	code, out, errs := command(t, nil, nil, "ring", "--admin", admin)
 	for _, part := range []string{
-		"012345678*  alive", "01234567f   draining", "dead for 34s, counts until", "100.0 %", "████████████████ ", "███▎░", "   2.5", " 12  10.0.0.1:2", " 96  10.0.0.2:2",
-		"8 partitions, 100 wait (8 at once); 108 replicas to go, about 64.0MiB", "3.0MiB/s, 2.5 replicas/s (1 node did not tell its own)", "about 42s",
+		"012345678*  alive", "01234567f   draining", "dead for 34s, replaced at", "100.0 %", "████████████████ ", "███▎░", "   2.5", " 12  10.0.0.1:2", " 96  10.0.0.2:2",
+		"8 partitions, 100 waiting (8 at once); 108 replicas to go, about 64 MiB", "3.0 MiB/s, 2.5 replicas/s (1 node did not report)", "about 42s",
 	} {
 		if code != exitOK || errs != "" || !strings.Contains(out, part) {
 			t.Errorf("%d %s, lacks %q:\n%s", code, errs, part, out)
@@ -106,7 +110,7 @@ func TestRing(t *testing.T) {
 	c.ring.Lost, c.ring.Recoveries = 3, console.Recoveries{Generation: 2, Partitions: 7}
 	c.ring.Transfer = console.Transfer{}
 	_, out, _ = command(t, nil, nil, "ring", "--admin", admin)
-	for _, part := range []string{"moving            no partition", "3 partitions have no quorum for good: kai recover", "2; 7 partitions were recovered"} {
+	for _, part := range []string{"moving            none", "3 partitions have permanently lost quorum: run kai recover", "2; 7 partitions were recovered"} {
 		if !strings.Contains(out, part) {
 			t.Errorf("lacks %q:\n%s", part, out)
 		}
@@ -203,7 +207,7 @@ func TestRingPlan(t *testing.T) {
 	}}}
 	admin := c.serve(t)
 	code, out, errs := command(t, nil, nil, "ring", "plan", "--admin", admin, "--without", "fed", "--with", "1", "--zone", "z1", "--weight", "2")
-	for _, part := range []string{"01234567", "   256    153", "fedcba98    leaves", "new node 1  new", "89 → 75", "170 partitions would move, at most 8 at once: 206 replicas to transfer, about 50.0MiB; at the rate of now about 10s"} {
+	for _, part := range []string{"01234567", "   256    153", "fedcba98    leaves", "new node 1  new", "89 → 75", "170 partitions would move, at most 8 at once: 206 replicas to transfer, about 50 MiB; at the current rate about 10s"} {
 		if code != exitOK || errs != "" || !strings.Contains(out, part) {
 			t.Errorf("%d %s, lacks %q:\n%s", code, errs, part, out)
 		}
@@ -261,7 +265,11 @@ func TestDrainGoesOn(t *testing.T) {
 	c := &cluster{ring: exampleRing(), drain: console.Drain{NodeID: "0123456789abcdef", Partitions: 96}}
 	admin := c.serve(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	c.step = func(*cluster) { cancel() }
+	c.step = func(c *cluster) {
+		if c.turn++; c.turn > 1 { // the first call answers the POST
+			cancel()
+		}
+	}
 	var out, errs bytes.Buffer
 	a := app{stdout: &out, stderr: &errs, environ: map[string]string{}}
 	if code := a.main(ctx, []string{"drain", "--admin", admin}); code != exitOK || !strings.Contains(out.String(), "kai drain --admin "+admin+" --undo") {
@@ -338,7 +346,7 @@ func TestRecover(t *testing.T) {
 	}
 	c.lost.Partitions[7].Refused = "node bbbb has not been away for KAI_REPLACE_AFTER yet"
 	code, out, errs = command(t, nil, nil, "recover", "--admin", admin, "--confirm", "kai")
-	if code != exitFailure || !strings.Contains(errs, "1 partition was not recovered") || !strings.Contains(out, "generation 1 at aaaaaaaa") || !strings.Contains(out, "not now      node bbbb has not been away") {
+	if code != exitFailure || !strings.Contains(errs, "1 partition was not recovered") || !strings.Contains(out, "generation 1 at aaaaaaaa") || !strings.Contains(out, "blocked      node bbbb has not been away") {
 		t.Errorf("%d %s:\n%s", code, errs, out)
 	}
 	c.lost.Partitions[7].Refused = ""

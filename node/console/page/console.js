@@ -97,6 +97,9 @@ function show(status) {
     status.lost > 0 && ["Lost", partitions(status.lost) + " permanently lost quorum: run kai recover", "bad"],
     again.partitions > 0 && ["Recovered", partitions(again.partitions) + " after quorum loss; generation " + again.generation],
     nowhere > 0 && nowhere < here.length && ["Zones", "ignored until every node has one: KAI_ZONE is missing on " + nowhere + " of " + here.length, "bad"],
+    status.single_zone_quorum > 0 &&
+      ["Zones", partitions(status.single_zone_quorum) + " would lose quorum in an outage of one zone", "bad"],
+    ...(status.refusals || []).map((r) => ["Refused", r.count + " × " + r.cause + ": " + r.fix, "bad"]),
     ["Moving", moving(status.transfer)],
     backup && ["Newest snapshot", (backup.newest ? since(backup.newest) + " old" : "none is complete") + ", in " + backup.url, backup.newest ? "" : "bad"],
     backup && backup.last_error && ["Backup error", backup.last_error, "bad"],
