@@ -33,7 +33,9 @@ func alone(t *testing.T, dir string, settings ...string) (addr string, stop func
 	ready, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
-		if err := Run(ctx, cfg, Options{Logger: slog.New(slog.DiscardHandler), Ready: func() { close(ready) }}); err != nil {
+		opts := Options{Logger: slog.New(slog.DiscardHandler), Listeners: takeListeners(cfg)}
+		opts.Ready = func() { close(ready) }
+		if err := Run(ctx, cfg, opts); err != nil {
 			t.Error(err)
 		}
 	}()

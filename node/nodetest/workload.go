@@ -13,7 +13,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/quorum"
+	"kai/node/memcache"
 	"kai/node/record"
 )
 
@@ -50,7 +50,7 @@ type client struct {
 	r     rng
 	load  Load
 	inc   *incarnation
-	sess  *quorum.Session
+	sess  memcache.Session
 	seen  map[string]record.Version // tokens by key
 	count int
 }
@@ -78,7 +78,7 @@ func (cl *client) connect() bool {
 	if inc == nil || !inc.alive() {
 		return false
 	}
-	cl.inc, cl.sess = inc, inc.coordinator.Session()
+	cl.inc, cl.sess = inc, inc.session()
 	return true
 }
 
@@ -107,7 +107,7 @@ func (cl *client) execute(n int) {
 	results := make([]record.Result, n)
 	call := time.Since(cl.h.start)
 	done := make(chan struct{})
-	go func(s *quorum.Session, results []record.Result) {
+	go func(s memcache.Session, results []record.Result) {
 		s.Execute(ops, results)
 		close(done)
 	}(cl.sess, results)
