@@ -83,6 +83,9 @@ func damageError(v backupctl.Verification) error {
 	if v.Reported {
 		repair = "run kai backup create, which no longer reuses these objects"
 	}
+	if !v.Exact { // written by nodes that ignore damage reports
+		repair += " (if the nodes run an older build, delete the listed packs first)"
+	}
 	return fmt.Errorf("snapshot %s is damaged: %s missing or corrupt%s. To get an intact snapshot from a running "+
 		"cluster, %s", v.Snapshot, number(len(damage(v.Faults)), "object is", "objects are"), impact, repair)
 }
@@ -106,7 +109,7 @@ func damage(faults []backup.Fault) (lines []string) {
 			line += ", and " + number(more, "more error", "more errors")
 		}
 		users := slices.Compact(slices.Sorted(slices.Values(partitions[object])))
-		lines = append(lines, fmt.Sprintf("%s; %s %s", line, word(len(users), "partition", "partitions"), ranges(users)))
+		lines = append(lines, line+"; "+word(len(users), "partition", "partitions")+" "+ranges(users))
 	}
 	return lines
 }

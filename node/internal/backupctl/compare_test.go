@@ -28,7 +28,8 @@ func compareWithReply(t *testing.T, key string, r record.Record, reply string) C
 
 func TestDrillComparesKeysWithWhiteSpace(t *testing.T) {
 	for _, key := range []string{"a\tb", "a\rb", "東京\u3000駅"} {
-		if got := compareWithReply(t, key, value, "VALUE "+key+" 7 1\r\nx\r\n"); got.Compared != 1 || got.Different != 0 {
+		got := compareWithReply(t, key, value, "VALUE "+key+" 7 1\r\nx\r\n")
+		if got.Compared != 1 || got.Different != 0 {
 			t.Errorf("%q: %+v", key, got)
 		}
 	}
@@ -47,7 +48,8 @@ func TestDrillFindsDifferences(t *testing.T) {
 		"deleted":     {record.Record{Kind: record.Tombstone}, "", 0, 0},
 		"resurrected": {record.Record{Kind: record.Tombstone}, "VALUE k 0 0\r\n\r\n", 0, 1},
 	} {
-		if got := compareWithReply(t, "k", c.record, c.reply); got.Compared != c.compared || got.Different != c.different {
+		got := compareWithReply(t, "k", c.record, c.reply)
+		if got.Compared != c.compared || got.Different != c.different {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

@@ -43,7 +43,8 @@ type fixture struct {
 func newFixture(t *testing.T, key []byte) *fixture {
 	f := &fixture{t: t, dir: t.TempDir(), sealing: console.Sealing{NodeID: "n1", State: console.SealOpen}}
 	var err error
-	if f.bucket, err = archive.Open(t.Context(), archive.BucketOptions{URL: "file://" + f.dir, Key: key}, true); err != nil {
+	f.bucket, err = archive.Open(t.Context(), archive.BucketOptions{URL: "file://" + f.dir, Key: key}, true)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = f.bucket.Close() })

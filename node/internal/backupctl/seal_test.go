@@ -36,7 +36,8 @@ func TestSealReadsBackTheFinalSnapshot(t *testing.T) {
 			}
 			f.takeRequestedSnapshots()
 			s := &sealer{
-				Controller: f.ctl, generation: &backup.Founded{}, deadline: time.Now().Add(time.Minute), unpin: func() {},
+				Controller: f.ctl, generation: &backup.Founded{}, deadline: time.Now().Add(time.Minute),
+				unpin: func() {},
 			}
 			defer func() { s.unpin() }()
 			expect := func(want sealPhase) func(sealPhase, error) {
@@ -107,5 +108,17 @@ func TestSealLostRemovesItsProbes(t *testing.T) {
 	}
 	if all, err := f.ctl.List(t.Context()); err != nil || len(all) != 1 {
 		t.Errorf("left %+v, %v", all, err)
+	}
+}
+
+// An operator who is told that a snapshot is damaged seals with an older one, and loses writes.
+func TestFailingBucketIsNotDamage(t *testing.T) {
+	for cause, want := range map[error]bool{
+		backup.ErrDamaged: true, backup.ErrDenied: false, errors.New("timeout"): false,
+	} {
+		err := readError("one", []backup.Fault{{Err: cause}})
+		if err == nil || errors.As(err, new(*DamagedError)) != want {
+			t.Errorf("%v: got %v", cause, err)
+		}
 	}
 }

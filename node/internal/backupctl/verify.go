@@ -3,6 +3,7 @@ package backupctl
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"kai/backup"
 	"kai/node/internal/archive"
@@ -88,10 +89,27 @@ func (c Controller) readRecords(ctx context.Context, m *backup.Manifest, want fu
 		}
 		return nil
 	})
-	if err == nil && len(read.Faults) > 0 {
-		err = &DamagedError{m.Snapshot, read.Faults}
+	if err != nil {
+		return count, err
 	}
-	return count, err
+	return count, readError(m.Snapshot, read.Faults)
+}
+
+// readError tells damage from a bucket that is merely failing, which is no reason to give up a snapshot.
+func readError(snapshot string, faults []backup.Fault) error {
+	for _, f := range faults {
+		if !isDamage(f.Err) {
+			return fmt.Errorf("cannot read snapshot %s: %w; check the bucket and try again", snapshot, f.Err)
+		}
+	}
+	if len(faults) > 0 {
+		return &DamagedError{snapshot, faults}
+	}
+	return nil
+}
+
+func isDamage(err error) bool {
+	return notFound(err) || errors.Is(err, backup.ErrDamaged) || errors.Is(err, backup.ErrKey)
 }
 
 // verifyChecksums reads back a snapshot that this machine cannot decrypt. Damage is a *DamagedError.
@@ -126,6 +144,7 @@ func (c Controller) scan(
 	}
 	task := c.Progress.Start(title, "entries")
 	defer task.Finish()
+	task.Update(0, total)
 	return backup.Restore(ctx, c.Bucket, m, want, partial, func(_ context.Context, _ int, items []backup.Item) error {
 		for _, item := range items {
 			if record.Internal(item.Key) {

@@ -61,8 +61,8 @@ func (k *Keyspace) RestoreWith(
 	if err = r.run(ctx, next); err != nil {
 		traced = errNotRestored
 	}
-	finish(traced, attribute.Bool("kai.dry_run", opts.DryRun),
-		attribute.Int64("kai.records.restored", r.counts.Restored), attribute.Int64("kai.records.newer", r.counts.Newer))
+	finish(traced, attribute.Bool("kai.dry_run", opts.DryRun), attribute.Int64("kai.records.restored", r.counts.Restored),
+		attribute.Int64("kai.records.newer", r.counts.Newer))
 	return r.counts, err
 }
 

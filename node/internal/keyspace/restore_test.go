@@ -20,6 +20,10 @@ import (
 
 var modes = [...]console.RestoreMode{console.RestoreMerge, console.RestoreMissing, console.RestoreOverwrite}
 
+func tombstone(v record.Version) record.Record {
+	return record.Record{Version: v, Kind: record.Tombstone}
+}
+
 func TestRestoreModesAndDryRun(t *testing.T) {
 	expired, recent := oldValue, oldValue
 	expired.Expiry, recent.Version = 1, 1000
@@ -33,8 +37,8 @@ func TestRestoreModesAndDryRun(t *testing.T) {
 		"value over deleted key":     {oldValue, deleted, [...]string{"", "old", "old"}},
 		"value over newer value":     {oldValue, live, [...]string{"new", "new", "old"}},
 		"value over older value":     {recent, live, [...]string{"old", "new", "old"}},
-		"tombstone over newer value": {record.Record{Version: 1, Kind: record.Tombstone}, live, [...]string{"new", "new", ""}},
-		"tombstone over older value": {record.Record{Version: 999, Kind: record.Tombstone}, live, [...]string{"", "new", ""}},
+		"tombstone over newer value": {tombstone(1), live, [...]string{"new", "new", ""}},
+		"tombstone over older value": {tombstone(999), live, [...]string{"", "new", ""}},
 		"expired over newer value":   {expired, live, [...]string{"new", "new", "new"}},
 		"never written":              {record.Record{}, live, [...]string{"new", "new", "new"}},
 	} {
@@ -53,7 +57,8 @@ func TestRestoreModesAndDryRun(t *testing.T) {
 				before := f.copyRecords()
 				for _, dry := range []bool{true, false} {
 					opts := console.RestoreOptions{Mode: mode, DryRun: dry}
-					if got, err := f.a.RestoreWith(t.Context(), opts, oneRecord("k", c.snapshot)); got != want || err != nil {
+					got, err := f.a.RestoreWith(t.Context(), opts, oneRecord("k", c.snapshot))
+					if got != want || err != nil {
 						t.Errorf("%s, %+v: got %+v, %v; want %+v", name, opts, got, err, want)
 					}
 					if dry && !reflect.DeepEqual(before, f.copyRecords()) {
@@ -99,7 +104,8 @@ func TestRestoreWaitsForWritesInFlight(t *testing.T) {
 			f.loseFirstReply()
 			ctx, cancel := context.WithTimeout(t.Context(), inFlightLimit-time.Second)
 			defer cancel()
-			if _, err := f.a.RestoreWith(ctx, console.RestoreOptions{Mode: mode}, oneRecord("k", oldValue)); err == nil {
+			_, err := f.a.RestoreWith(ctx, console.RestoreOptions{Mode: mode}, oneRecord("k", oldValue))
+			if err == nil {
 				t.Errorf("%s: succeeded while the first attempt could still be applied", mode)
 			}
 		})
@@ -133,7 +139,8 @@ func TestSpansOfARestoreHaveNoKeys(t *testing.T) {
 	if len(spans) != 1 || spans[0].Status().Code != codes.Error {
 		t.Fatalf("want one failed span, got %v", spans)
 	}
-	if text := fmt.Sprint(spans[0].Status(), spans[0].Events(), spans[0].Attributes()); strings.Contains(text, "customer") {
+	text := fmt.Sprint(spans[0].Status(), spans[0].Events(), spans[0].Attributes())
+	if strings.Contains(text, "customer") {
 		t.Errorf("the span contains the key: %s", text)
 	}
 }

@@ -80,7 +80,7 @@ func (t *Task) draw(done, total int64) {
 			progressbar.OptionSetWriter(t.reporter.w), progressbar.OptionSetDescription(t.title),
 			progressbar.OptionShowCount(), progressbar.OptionShowIts(), progressbar.OptionSetItsString(t.unit),
 			progressbar.OptionFullWidth(), progressbar.OptionThrottle(100*time.Millisecond),
-			progressbar.OptionClearOnFinish())
+			progressbar.OptionClearOnFinish(), progressbar.OptionSetRenderBlankState(true))
 	}
 	if t.bar.GetMax64() != total {
 		t.bar.ChangeMax64(total)
