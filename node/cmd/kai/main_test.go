@@ -98,7 +98,7 @@ func TestAllFaultsTogether(t *testing.T) {
 		environ := map[string]string{"OTEL_SDK_DISABLED": "false", "KAI_QUORUM": "3:1:1", "OTEL_TRACES_EXPORTER": "zipkin", "OTEL_METRICS_EXPORTER": "statsd"}
 		for _, faults := range []string{"3 invalid settings", "2 invalid settings"} {
 			code, errs := refused(t, environ, command)
-			for _, part := range []string{faults, "OTEL_TRACES_EXPORTER=\"zipkin\": is not a supported exporter that this build does not know; set otlp or none\n", "statsd"} {
+			for _, part := range []string{faults, "OTEL_TRACES_EXPORTER=\"zipkin\": is not a supported exporter; set otlp or none\n", "statsd"} {
 				if code != exitUsage || !strings.Contains(errs+"\n", part) {
 					t.Errorf("%s: %d %q, want %q", command, code, errs, part)
 				}
@@ -259,15 +259,11 @@ func TestColour(t *testing.T) {
 	}
 }
 
-// The README lists the exit codes that there are.
-func TestReadmeListsExitCodes(t *testing.T) {
-	readme, err := os.ReadFile("../../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+// The help, from which the command reference is generated, lists every exit code.
+func TestHelpListsExitCodes(t *testing.T) {
 	for _, code := range []int{exitOK, exitFailure, exitUsage, exitNotReady, 130} {
-		if n := strconv.Itoa(code); !strings.Contains(string(readme), "| "+n+" |") || !strings.Contains(rootHelp, "\n  "+n+" ") {
-			t.Errorf("exit code %s is missing in README.md or in the help", n)
+		if n := strconv.Itoa(code); !strings.Contains(rootHelp, "\n  "+n+" ") {
+			t.Errorf("exit code %s is missing from the help", n)
 		}
 	}
 }

@@ -333,7 +333,7 @@ func TestRecover(t *testing.T) {
 		c.lost.Partitions = append(c.lost.Partitions, l)
 	}
 	code, out, errs := command(t, nil, nil, "recover", "--admin", admin)
-	for _, part := range []string{"19: 0–6, 8–19", "1: 7", "aaaaaaaa alive, bbbbbbbb gone, cccccccc gone", "everything in it", "in generation 1 at aaaaaaaa", "in generation 1 at dddddddd", "kai recover --confirm kai", "nothing is lost then: aaaaaaaa, bbbbbbbb, cccccccc", "If they run, the network between them and node aa is cut"} {
+	for _, part := range []string{"19: 0–6, 8–19", "1: 7", "aaaaaaaa alive, bbbbbbbb gone, cccccccc gone", "everything in it", "in generation 1 at aaaaaaaa", "in generation 1 at dddddddd", "kai recover --confirm kai", "no data is lost: aaaaaaaa, bbbbbbbb, cccccccc", "they cannot reach node aa"} {
 		if code != exitFailure || !strings.Contains(out, part) {
 			t.Errorf("%d %s, lacks %q:\n%s", code, errs, part, out)
 		}

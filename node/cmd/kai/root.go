@@ -114,9 +114,6 @@ func noneEmpty(flags *pflag.FlagSet) (err error) {
 	return err
 }
 
-// getenv is a variable of the environment.
-func (a app) getenv(name string) string { return a.environ[name] }
-
 // config loads the configuration of the environment, with the address to advertise. The error has
 // every fault of Kai's variables and of OpenTelemetry's.
 func (a app) config() (node.Config, error) {
