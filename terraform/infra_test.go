@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // needTerraform skips a test outside make infra, and otherwise runs it in parallel.
@@ -81,7 +82,9 @@ func terraform(t *testing.T, dir string, args ...string) (string, error) {
 		}
 	}
 	cmd.Env = append(cmd.Env, "TF_IN_AUTOMATION=1", "TF_INPUT=0", "CHECKPOINT_DISABLE=1", "TF_CLI_ARGS=-no-color")
+	began := time.Now()
 	out, err := cmd.CombinedOutput()
+	t.Logf("terraform %s: %v", args[0], time.Since(began).Round(time.Second))
 	return string(out), err
 }
 

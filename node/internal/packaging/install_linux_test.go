@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -86,16 +87,18 @@ func exchange(t *testing.T, port, request, want string) {
 func serve(t *testing.T, argv []string, dataDir, request, want string) {
 	t.Helper()
 	node := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
-	node.Dir, node.Stderr = t.TempDir(), os.Stderr
+	var log strings.Builder
+	node.Dir, node.Stderr = t.TempDir(), &log
 	node.Env = []string{
-		"KAI_DATA_DIR=" + dataDir, "KAI_PARTITIONS=16", "KAI_LOG_LEVEL=error", "KAI_REQUEST_TIMEOUT=30s",
+		"KAI_DATA_DIR=" + dataDir, "KAI_PARTITIONS=16", "KAI_REQUEST_TIMEOUT=30s",
 		"KAI_LISTEN=" + host + ":11211", "KAI_PEER_LISTEN=" + host + ":11212",
 		"KAI_GOSSIP_LISTEN=" + host + ":11213", "KAI_ADMIN_LISTEN=" + host + ":11214",
 	}
 	check(t, node.Start())
 	defer func() {
-		check(t, node.Process.Signal(syscall.SIGTERM))
-		check(t, node.Wait())
+		if err := errors.Join(node.Process.Signal(syscall.SIGTERM), node.Wait()); err != nil || t.Failed() {
+			t.Errorf("the node's exit error is %v, and its log:\n%s", err, &log)
+		}
 	}()
 	command(t, node.Dir, "env", "-i", argv[0], "healthcheck", "--wait", "1m", "--admin", host+":11214")
 	exchange(t, "11211", request, want)
