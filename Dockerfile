@@ -6,13 +6,17 @@
 # Without a network, vendor the modules first (go mod vendor) and set GO_IMAGE to a local Go image.
 
 ARG GO_IMAGE=golang:1.26
+# The stage that supplies the binary: build, or prebuilt for make push, which compiles on the host.
+ARG BINARIES=build
 
 # Go cross-compiles, so no stage needs emulation. The classic builder does not set BUILDPLATFORM.
 FROM --platform=${BUILDPLATFORM:-linux} ${GO_IMAGE} AS base
 LABEL kai.stage=build
 RUN mkdir -p /out/data
 
-# make push replaces this stage with the binaries that it compiled on the host.
+FROM base AS prebuilt
+COPY . /
+
 FROM base AS build
 ARG TARGETOS
 ARG TARGETARCH
@@ -24,6 +28,8 @@ RUN CGO_ENABLED=0 GOOS=${TARGETOS} GOARCH=${TARGETARCH} \
     go build -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=${VERSION}" \
     -o /binaries/${TARGETOS}_${TARGETARCH}/kai ./node/cmd/kai
 
+FROM ${BINARIES} AS binaries
+
 FROM scratch
 ARG TARGETOS
 ARG TARGETARCH
@@ -33,7 +39,7 @@ LABEL org.opencontainers.image.title="kai" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}"
 COPY --from=base /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=build /binaries/${TARGETOS}_${TARGETARCH}/kai /kai
+COPY --from=binaries /binaries/${TARGETOS}_${TARGETARCH}/kai /kai
 # A new volume inherits the owner of this directory.
 COPY --from=base --chown=65532:65532 /out/data /data
 

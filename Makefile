@@ -151,22 +151,17 @@ PREFIX          ?= /usr/local
 DIST            ?= bin/dist
 PLATFORMS       ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64
 IMAGE_PLATFORMS ?= linux/amd64,linux/arm64
-BINDIR  = $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX)/bin)
-PACKAGE = go run ./node/internal/packaging -version "$(VERSION)" -out "$(DIST)"
+BINDIR           = $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX)/bin)
 
 install: build ## Install kai into PREFIX/bin (PREFIX=/usr/local)
 	mkdir -p "$(BINDIR)"
 	install -m 755 bin/kai "$(BINDIR)/kai"
 
 dist: ## Build archives, Debian packages and checksums in bin/dist (PLATFORMS=linux/amd64,...)
-	$(PACKAGE) -platforms "$(PLATFORMS)"
+	go run ./node/internal/packaging -version "$(VERSION)" -out "$(DIST)" -platforms "$(PLATFORMS)"
 
-push: ## Publish an image for amd64 and arm64 (IMAGE=REGISTRY/kai:TAG; needs docker buildx)
-	@case "$(IMAGE)" in */*) ;; *) echo "IMAGE names no registry: set IMAGE=REGISTRY/kai:TAG" >&2; exit 2;; esac
-	@docker buildx version >/dev/null 2>&1 || { echo "make push needs Docker with the buildx plugin" >&2; exit 2; }
-	$(PACKAGE) -platforms "$(IMAGE_PLATFORMS)" -binaries-only
-	docker buildx build --platform "$(IMAGE_PLATFORMS)" --build-context build="$(DIST)" \
-	  --build-arg GO_IMAGE=$(GO_IMAGE) --build-arg VERSION=$(VERSION) $(DOCKER_FLAGS) -t "$(IMAGE)" --push .
+push: ## Publish an image for amd64 and arm64 (IMAGE=REGISTRY/kai:TAG)
+	@IMAGE="$(IMAGE)" VERSION="$(VERSION)" PLATFORMS="$(IMAGE_PLATFORMS)" GO_IMAGE="$(GO_IMAGE)" .dev/push
 
 image: ## Build the container image (IMAGE=kai:dev GO_IMAGE=golang:1.26)
 	docker build --build-arg GO_IMAGE=$(GO_IMAGE) --build-arg VERSION=$(VERSION) $(DOCKER_FLAGS) -t $(IMAGE) .
