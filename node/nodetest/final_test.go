@@ -138,6 +138,12 @@ func (s *finalSnapshot) upload(ctx context.Context, inc *incarnation, p int) err
 	return nil
 }
 
+func (f *finals) begun() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.byName) > 0
+}
+
 // has reports whether the newest complete snapshot holds key.
 func (f *finals) has(key string) (ok bool) {
 	f.mu.Lock()
@@ -193,6 +199,7 @@ type shutdown struct {
 	nodes   int
 	dead    bool          // the last node crashes first
 	at      []int         // when each node is told to stop, in milliseconds; further nodes crash in the end
+	late    bool          // for all nodes but the first, at counts from the start of the first snapshot
 	exit    time.Duration // how long a process still runs after Stop
 	without drain.Rule
 	merge   repair.Rule
@@ -221,6 +228,9 @@ func (s shutdown) play(seed uint64) error {
 	for i, at := range s.at {
 		wait := time.Duration(at)*time.Millisecond + r.between(0, 5*time.Millisecond)
 		stops.Go(func() {
+			for s.late && i > 0 && !bucket.begun() && c.nodes[0].current().alive() {
+				time.Sleep(retryPause)
+			}
 			time.Sleep(wait)
 			inc := c.nodes[i].current()
 			inc.drain.Stop(inc.ctx, nil)
@@ -241,12 +251,12 @@ func TestFinalSnapshot(t *testing.T) {
 		"single node":      {nodes: 1, at: []int{0}, without: drain.RuleFreeze},
 		"three at once":    {nodes: 3, at: []int{0, 0, 0}, exit: exit, without: drain.RuleSurvey},
 		"two of three":     {nodes: 3, at: []int{0, 0}, merge: repair.RuleMerge},
-		"in turn":          {nodes: 3, at: []int{0, 1000, 5000}, without: drain.RuleFreeze},
+		"in turn":          {nodes: 3, at: []int{0, 1000, 6000}, without: drain.RuleFreeze},
 		"slow exit":        {nodes: 3, at: []int{0, 300}, exit: time.Second, without: drain.RuleQuiesce},
 		"six at once":      {nodes: 6, at: []int{0, 0, 0, 0, 0, 0}, exit: exit},
 		"six during moves": {nodes: 6, at: []int{0, 40, 80, 120, 160, 200}, exit: exit},
 		"dead peer":        {nodes: 3, dead: true, at: []int{0}},
-		"latecomers":       {nodes: 4, dead: true, at: []int{0, 1100, 1100}, without: drain.RuleLinger},
+		"latecomers":       {nodes: 4, dead: true, late: true, at: []int{0, 700, 700}, without: drain.RuleLinger},
 	} {
 		if s.without != 0 || s.merge != 0 {
 			checkRule(t, name+" mutant", true, s.play)

@@ -35,6 +35,8 @@ type Drainer struct {
 	// Until when each peer wants unthrottled handovers, and until when any wants unthrottled snapshot reads.
 	urgentUntil  map[ring.NodeID]time.Time
 	readingUntil time.Time
+	// undisturbed has an entry for each frozen peer, which is true if no link has come up since it froze.
+	undisturbed map[ring.NodeID]bool
 }
 
 // New returns a Drainer in state Serving.
@@ -46,7 +48,7 @@ func New(o Options) *Drainer {
 	if o.Notice == nil {
 		o.Notice = func() (by, heldUntil time.Time, noticed bool) { return }
 	}
-	return &Drainer{o: o, urgentUntil: map[ring.NodeID]time.Time{}}
+	return &Drainer{o: o, urgentUntil: map[ring.NodeID]time.Time{}, undisturbed: map[ring.NodeID]bool{}}
 }
 
 // Attach connects the Drainer to the cluster. Call it once, when the data path opens.
@@ -62,7 +64,14 @@ func (d *Drainer) Shrinks() bool { return d.shrinks.Load() }
 func (d *Drainer) Stopping() bool { return d.State() >= Waiting }
 
 // PeerUp reports that a link to a peer was established, so a lost quorum may accept writes again.
-func (d *Drainer) PeerUp() { d.backedUp.Store(false) }
+func (d *Drainer) PeerUp() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.backedUp.Store(false)
+	for id := range d.undisturbed {
+		d.undisturbed[id] = false
+	}
+}
 
 func (d *Drainer) has(r Rule) bool { return !mutant.Disables(d.o.Without, r) }
 

@@ -47,6 +47,12 @@ func TestStop(t *testing.T) {
 			w.node("b").failed.Store(true)
 			time.AfterFunc(second/2, func() { w.node("b").failed.Store(false) })
 		}},
+		"restart before gossip knows of a peer's return": {size: 3, before: func(w *world) {
+			w.node("b").down.Store(true)
+			time.AfterFunc(3*second/2, func() { w.node("b").down.Store(false) })
+		}},
+		"no lingering for a released peer": {size: 3, snapshot: true,
+			before: func(w *world) { w.node("b").released.Store(true); w.node("b").draining.Store(true) }},
 		"shutdown delay": {size: 3, tune: func(o *Options, _ *Cluster) { o.ShutdownDelay = time.Minute }, after: time.Minute},
 		"handover":       {size: 4, before: moveAfter(5*second, "bcd"), drained: true, after: 6 * second},
 		"stuck handover": {size: 4, after: drainTimeout},
@@ -55,12 +61,17 @@ func TestStop(t *testing.T) {
 		"single node":     {size: 1, snapshot: true},
 		"all at once":     {size: 3, with: "bc", snapshot: true},
 		"all of six":      {size: 6, with: "bcdef", snapshot: true},
-		"second of three": {size: 3, before: func(w *world) { w.stop("b") }, snapshot: true},
+		"second of three": {size: 3, before: func(w *world) { w.stop("b") }, snapshot: true, after: 4 * second},
 		"last of three":   {size: 3, before: func(w *world) { w.stop("b"); w.stop("c") }},
 		"peer without a vote": {size: 3, snapshot: true, after: 3 * second,
 			before: func(w *world) { w.node("b").failed.Store(true) }},
 		"delay beyond the timeout": {size: 3, with: "bc", snapshot: true, after: time.Minute,
 			tune: func(o *Options, _ *Cluster) { o.ShutdownDelay = time.Minute }},
+		"the only peer is briefly silent": {size: 3, snapshot: true, after: 6 * second, before: func(w *world) {
+			w.node("b").down.Store(true)
+			w.node("c").failed.Store(true)
+			time.AfterFunc(5*second, func() { w.node("c").failed.Store(false) })
+		}},
 		"bucket recovers": {size: 1, snapshot: true, after: 3 * second, before: func(w *world) {
 			bucketDown(w)
 			time.AfterFunc(3*second, func() { w.bucketDown.Store(false) })
@@ -74,6 +85,12 @@ func TestStop(t *testing.T) {
 		}},
 		"two peers crashed": {size: 3, err: errUnreadable,
 			before: func(w *world) { w.node("b").down.Store(true); w.node("c").down.Store(true) }},
+		"last of three after a peer was back during the snapshot": {size: 3, err: errUnreadable,
+			before: func(w *world) {
+				w.stop("b")
+				time.AfterFunc(5*second/2, w.node("a").PeerUp)
+				w.stop("c")
+			}},
 		"last of three after a peer was back": {size: 3, err: errUnreadable,
 			before: func(w *world) { w.stop("b"); w.stop("c"); w.node("a").PeerUp() }},
 
@@ -95,7 +112,7 @@ func TestStop(t *testing.T) {
 		"hook, no bucket": {size: 3, with: "bc", err: errNoBucket, after: hook - 5*second,
 			tune: func(o *Options, c *Cluster) { notice(0, hook)(o, c); noBucket(o, c) }},
 		"hook, bucket down": {size: 1, tune: notice(0, hook), before: bucketDown, err: errDeadline, after: hook - 5*second},
-		"hook, then a signal": {size: 6, tune: notice(0, hook), snapshot: true, after: 81 * second,
+		"hook, then a signal": {size: 6, tune: notice(0, hook), snapshot: true, after: 84 * second,
 			before: func(w *world) {
 				w.node("b").down.Store(true)
 				time.AfterFunc(time.Minute, func() { close(w.node("a").signal) })
@@ -125,7 +142,8 @@ func TestStop(t *testing.T) {
 				if errors.Is(tt.err, errNoBucket) {
 					missing = "all writes"
 				}
-				if failed := tt.err != nil; strings.Contains(log, "level=ERROR") != failed || strings.Contains(log, missing) != failed {
+				failed := tt.err != nil
+				if strings.Contains(log, "level=ERROR") != failed || strings.Contains(log, missing) != failed {
 					t.Error("the log does not match the result")
 				}
 				if t.Failed() {

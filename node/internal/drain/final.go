@@ -56,16 +56,14 @@ func (s *stop) anySilent() bool {
 	return s.count(func(info ring.NodeInfo) bool { return s.risk.answers[info.ID].stance == absent }) > 0
 }
 
+// quorumBack reports whether a frozen node's partitions have a quorum without it after all.
+func (s *stop) quorumBack() bool { return len(s.risk.critical) == 0 && s.c.Voting() }
+
 // check runs state Checking. The node has published its stance before it asks, so of two nodes that stop together at
 // least one sees the other.
 func (s *stop) check(ctx context.Context) State {
 	s.refresh(ctx)
-	// A peer that has just restarted is alive in gossip before its link is up.
-	for until := s.clamp(time.Now().Add(s.o.Timing.Settle)); len(s.risk.critical) > 0 && s.anySilent(); {
-		if passed(until) || !s.tick(ctx) {
-			break
-		}
-	}
+	s.awaitAbsentPeers(ctx)
 	err := s.cannotSnapshot()
 	switch {
 	case ctx.Err() != nil:
@@ -85,6 +83,30 @@ func (s *stop) check(ctx context.Context) State {
 		return Stopped
 	}
 	return Snapshotting
+}
+
+// awaitAbsentPeers repeats the survey for a while if a missing answer would decide the outcome.
+func (s *stop) awaitAbsentPeers(ctx context.Context) {
+	// In a rolling restart, a peer can be ready before this node has a link to it or has heard of its return.
+	until := s.clamp(time.Now().Add(2 * s.o.Timing.Settle))
+	if s.o.Timeout > 0 {
+		until = earliest(until, time.Now().Add(time.Until(s.deadline())/4))
+	}
+	for len(s.risk.critical) > 0 && (s.anySilent() || s.risk.anyPeer(absent) && s.risk.anyPeer(staying)) {
+		if passed(until) || !s.tick(ctx) {
+			break
+		}
+	}
+	// A lost survey must not cost the snapshot.
+	for since := time.Now(); len(s.risk.critical) > 0 && !s.covered() && errors.Is(s.cannotSnapshot(), errUnreadable); {
+		patience := s.o.Timing.Settle
+		if s.anySilent() {
+			patience = s.o.Timing.Confirm
+		}
+		if time.Since(since) >= patience || passed(s.deadline()) || !s.tick(ctx) {
+			break
+		}
+	}
 }
 
 func (s *stop) freeze(ctx context.Context) error {
@@ -122,16 +144,16 @@ func (s *stop) snapshot(ctx context.Context) State {
 // later. An absent peer may only have missed a survey, so the wait is skipped only if all peers are frozen.
 func (s *stop) quiesce(ctx context.Context) error {
 	var quiet streak
-	for s.refresh(ctx); s.has(RuleQuiesce) && s.risk.anyPeer(absent, staying, leaving, exiting); {
+	for s.refresh(ctx); s.has(RuleQuiesce) && s.risk.anyPeer(absent, staying, leaving, exiting, oldDraining); {
 		wait := min(s.o.RequestTimeout, time.Until(s.deadline())/2)
-		if quiet.lasts(!s.risk.anyPeer(exiting), wait) {
+		if s.quorumBack() || quiet.lasts(!s.risk.anyPeer(exiting), wait) {
 			break
 		}
 		if passed(s.deadline()) || !s.tick(ctx) {
 			return fmt.Errorf("%w: another stopping node still accepts writes", errDeadline)
 		}
 	}
-	if len(s.risk.critical) == 0 && s.c.Voting() {
+	if s.quorumBack() {
 		return errQuorumBack
 	}
 	return nil
@@ -162,7 +184,7 @@ func (s *stop) supervise(ctx context.Context, work func(context.Context) error) 
 	var cause error
 	for cause == nil && len(done) == 0 && s.tick(ctx) {
 		switch {
-		case needless.lasts(len(s.risk.critical) == 0 && s.c.Voting(), s.o.Timing.Settle):
+		case needless.lasts(s.quorumBack(), s.o.Timing.Settle):
 			cause = errQuorumBack
 		case passed(s.deadline()):
 			cause = errDeadline

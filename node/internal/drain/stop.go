@@ -98,6 +98,9 @@ func (s *stop) refresh(ctx context.Context) {
 	case s.complete && !s.anySilent(): // a silent node may be cut off from this one only, and still take writes
 		flags = flagBackedUp
 	}
+	if s.frozenAt.Load() != 0 {
+		flags |= flagFrozen
+	}
 	s.risk, s.surveyed = s.assess(s.c, s.survey(ctx, s.c, flags)), time.Now()
 	s.complete = s.complete && s.risk.writable == 0
 }

@@ -24,6 +24,7 @@ const (
 	flagUrgent   = 1 << iota // the sender is handing over under a hard deadline
 	flagReading              // the sender is reading replicas for a final snapshot
 	flagBackedUp             // the sender's final snapshot is complete, and no partition could take writes during it
+	flagFrozen               // the sender accepts no writes
 )
 
 // stance is what a node tells its peers about its stop. The values are sent on the wire.
@@ -36,9 +37,12 @@ const (
 	exiting                 // still accepts writes, but is about to exit or freeze
 	uploading               // is frozen and is taking a final snapshot
 	finished                // is frozen and needs nothing more from its peers
+
+	// oldDraining is never sent. It stands for a draining node of a build without final snapshots.
+	oldDraining stance = 255
 )
 
-func (s stance) writable() bool { return s == staying || s == leaving || s == exiting }
+func (s stance) writable() bool { return s != absent && s != uploading && s != finished }
 
 type answer struct {
 	stance   stance
@@ -85,7 +89,12 @@ func (d *Drainer) note(sender ring.NodeID, flags byte) {
 	if flags&flagReading != 0 {
 		d.readingUntil = until
 	}
-	if flags&flagBackedUp != 0 {
+	if _, known := d.undisturbed[sender]; flags&flagFrozen == 0 {
+		delete(d.undisturbed, sender)
+	} else if !known {
+		d.undisturbed[sender] = true
+	}
+	if flags&flagBackedUp != 0 && d.undisturbed[sender] {
 		d.backedUp.Store(true)
 	}
 }
@@ -161,7 +170,7 @@ func parseAnswer(reply *message.Reply, draining bool) answer {
 	case tagged && len(body) >= 9:
 		return answer{stance(body[0]), int64(binary.LittleEndian.Uint64(body[1:]))}
 	case draining:
-		return answer{stance: leaving}
+		return answer{stance: oldDraining}
 	}
 	return answer{stance: staying}
 }
