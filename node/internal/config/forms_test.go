@@ -104,6 +104,15 @@ func TestDataDirIsLiteralOnlyIfItHoldsANode(t *testing.T) {
 	}
 }
 
+func TestQuotedDataDirKeepsItsHashSign(t *testing.T) {
+	t.Chdir(t.TempDir())
+	write(t, "kai/node.json", "{}")
+	write(t, "kai #2/node.json", "{}")
+	if got := load(t, "KAI_DATA_DIR", `"kai #2"`).DataDir; got != "kai #2" {
+		t.Errorf("selected the directory of another node: %q", got)
+	}
+}
+
 func TestBucketDirectoryInUseStaysLiteral(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "bucket ")
 	write(t, dir+"/clusters/kai", "")

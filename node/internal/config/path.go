@@ -13,7 +13,7 @@ import (
 func (l *loader) path(variable, literal, fallback string, inUse func(string) bool) string {
 	intended, err := l.expand(cmp.Or(Clean(literal), fallback))
 	cause, fix := syntaxHint(intended)
-	if cause != "" {
+	if cause != "" && (intended == literal || !inUse(intended)) {
 		// A comment or a lone quote can be part of a real name. Drop it only if that leads to existing data.
 		if bare := trim(strings.Trim(inlineComment.ReplaceAllString(intended, ""), quotes)); bare != "" {
 			if bare, err := l.expand(bare); err == nil && inUse(bare) {
