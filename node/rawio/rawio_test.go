@@ -4,13 +4,17 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/testwait"
 )
 
 func pair(t testing.TB) (near, far net.Conn) {
@@ -31,12 +35,17 @@ func pair(t testing.TB) (near, far net.Conn) {
 }
 
 // feed is a Source as an io.Reader for tests. It never waits for what is there: each Read is a Serve.
-type feed struct{ *Source }
+type feed struct {
+	*Source
+	onWait func() // optional; called when the socket is empty
+}
 
 func (f feed) Read(p []byte) (n int, err error) {
 	ended := f.Serve(func() Then {
 		if n, err = f.Receive(p); err == syscall.EAGAIN {
-			err = nil
+			if err = nil; f.onWait != nil {
+				f.onWait()
+			}
 			return Wait
 		}
 		return End
@@ -48,14 +57,13 @@ func TestReceiveAndTryWrite(t *testing.T) {
 	near, far := pair(t)
 	w := NewWriter(near)
 	far.SetReadDeadline(time.Now().Add(10 * time.Second))
-	go func() {
-		time.Sleep(20 * time.Millisecond) // the reader waits
+	write := sync.OnceFunc(func() {
 		if n, err := w.TryWrite([]byte("hello")); n != 5 || err != nil {
 			t.Error(n, err)
 		}
 		near.(*net.TCPConn).CloseWrite()
-	}()
-	if got, err := io.ReadAll(feed{NewSource(far)}); string(got) != "hello" || err != nil {
+	})
+	if got, err := io.ReadAll(feed{NewSource(far), write}); string(got) != "hello" || err != nil {
 		t.Fatalf("%q %v", got, err)
 	}
 }
@@ -110,11 +118,7 @@ func TestOver(t *testing.T) {
 		s := NewSource(far)
 		over := func(want bool) {
 			t.Helper()
-			for start := time.Now(); s.Over() != want; time.Sleep(time.Millisecond) {
-				if time.Since(start) > 10*time.Second {
-					t.Fatalf("reset %v: over is not %v", reset, want)
-				}
-			}
+			testwait.Until(t, fmt.Sprintf("Over is %v (reset %v)", want, reset), func() bool { return s.Over() == want })
 		}
 		over(false)
 		near.Write([]byte("x"))
@@ -122,8 +126,8 @@ func TestOver(t *testing.T) {
 			near.(*net.TCPConn).SetLinger(0)
 			near.Close()
 		} else {
-			near.(*net.TCPConn).CloseWrite()
-			time.Sleep(10 * time.Millisecond)
+			near.(*net.TCPConn).SetLinger(60) // Close returns once the peer has acknowledged the FIN
+			near.Close()
 			if s.Over() {
 				t.Error("over with a byte to read")
 			}
@@ -139,28 +143,21 @@ func TestOver(t *testing.T) {
 
 func TestDeadlineAndClose(t *testing.T) {
 	near, far := pair(t)
-	r := feed{NewSource(far)}
+	r := feed{Source: NewSource(far)}
 	far.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
 	if _, err := r.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatal(err)
 	}
 	far.SetReadDeadline(time.Time{})
-	go func() {
-		time.Sleep(10 * time.Millisecond)
-		far.Close()
-	}()
+	r.onWait = func() { go far.Close() }
 	if _, err := r.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
 		t.Fatal(err)
 	}
 	w := NewWriter(near)
-	var err error
-	for try := 0; err == nil && try < 1000; try++ { // until the reset has come
-		_, err = w.TryWrite([]byte("x"))
-		time.Sleep(time.Millisecond)
-	}
-	if err == nil {
-		t.Fatal("writes to a closed peer succeed")
-	}
+	testwait.Until(t, "a write to the closed peer fails", func() bool {
+		_, err := w.TryWrite([]byte("x"))
+		return err != nil
+	})
 }
 
 // A peer that reads nothing is no reason to wait.
@@ -183,7 +180,7 @@ func TestTryWriteNeverWaits(t *testing.T) {
 		n += m
 	}
 	near.Close()
-	if got, err := io.ReadAll(feed{NewSource(far)}); err != nil || !bytes.Equal(got, whole[:n]) {
+	if got, err := io.ReadAll(feed{Source: NewSource(far)}); err != nil || !bytes.Equal(got, whole[:n]) {
 		t.Fatalf("%d bytes written, %d read, %v", n, len(got), err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"strconv"
 	"sync"
 	"testing"
@@ -39,6 +40,8 @@ func (k *track) allows(n, least uint64) bool {
 // Writers, readers and scanners at once, with an overlay so small that all is always in motion:
 // nobody ever sees a key go back behind what was acknowledged.
 func TestConcurrentUse(t *testing.T) {
+	// The three readers never block. Without processors of their own, each commit would wait for a preemption.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 3))
 	backends(t, func(t *testing.T, opts Options) {
 		s, _ := running(t, opts)
 		const writers, writes = 8, 250

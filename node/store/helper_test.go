@@ -48,7 +48,7 @@ func purge(t testing.TB, s *Store, key string) {
 func insist(t testing.TB, what string, try func() error) {
 	t.Helper()
 	err := try()
-	for ; errors.Is(err, ErrBusy); err = try() {
+	for deadline := time.Now().Add(2 * time.Minute); errors.Is(err, ErrBusy) && time.Now().Before(deadline); err = try() {
 		time.Sleep(time.Millisecond)
 	}
 	if err != nil {

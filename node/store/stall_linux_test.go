@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/testwait"
 )
 
 // TestHeaderThatWaits: while the file system is frozen, for a copy of its volume, whoever writes the header of a segment waits. The garbage collector must not
@@ -46,7 +48,7 @@ func TestHeaderThatWaits(t *testing.T) {
 	}
 	written := make(chan error, 1)
 	go func() { _, err := f.WriteAt(make([]byte, segmentHeaderLen), 0); written <- err }()
-	time.Sleep(200 * time.Millisecond) // it has begun, as a rule
+	testwait.Until(t, "the write has begun", func() bool { return inPwrite() || len(written) > 0 })
 	began := time.Now()
 	runtime.GC()
 	if took := time.Since(began); took > 10*time.Second {
@@ -57,6 +59,17 @@ func TestHeaderThatWaits(t *testing.T) {
 	if err := <-written; err != nil {
 		t.Error(err)
 	}
+}
+
+// inPwrite reports whether a thread of this process is stopped in pwrite64.
+func inPwrite() bool {
+	all, _ := filepath.Glob("/proc/self/task/*/syscall")
+	for _, name := range all {
+		if b, _ := os.ReadFile(name); strings.HasPrefix(string(b), strconv.Itoa(syscall.SYS_PWRITE64)+" ") {
+			return true
+		}
+	}
+	return false
 }
 
 // traced reports whether every thread of this process has a tracer.
