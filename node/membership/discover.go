@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -35,19 +36,16 @@ const (
 // joined: that is what heals a partition, because gossip forgets the dead after 30 s.
 func (m *Membership) discover(ctx context.Context) {
 	var last []string // the last good answer, and what has been found since it
-	met, round, backoff := false, 0, 1
+	met, round := false, 0
+	retry := backoff.ExponentialBackOff{Multiplier: 2, RandomizationFactor: 0.2}
 	for {
 		found, err := m.find(ctx)
 		if err != nil {
 			m.stats.findFailures.Add(1)
-			if backoff = min(2*backoff, maxBackoff); len(found) > 0 || round < hopeful {
-				backoff = 1 // at first names of nodes that start as well are not known yet
-			}
 			m.log.Warn("peer discovery failed; retrying", "error", err, "known", len(last))
-		} else {
-			backoff = 1
 		}
-		if err != nil { // what was found counts, and what was not may be there all the same
+		failing := err != nil && len(found) == 0 && round >= hopeful // names of starting nodes may not resolve at first
+		if err != nil {                                              // what was found counts, and what was not may be there all the same
 			found = append(found, last...)
 		}
 		slices.Sort(found)
@@ -84,11 +82,18 @@ func (m *Membership) discover(ctx context.Context) {
 			}
 		}
 		met = met || len(m.members.peers(m.options.Self.ID, m.clusterID())) > 0
+		pause := m.pause(met && m.search.Load(), round)
+		retry.InitialInterval, retry.MaxInterval = 2*pause, maxBackoff*pause
+		if failing {
+			pause = retry.NextBackOff()
+		} else {
+			retry.Reset()
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-m.wake:
-		case <-time.After(m.pause(met && m.search.Load(), round) * time.Duration(backoff)):
+		case <-time.After(pause):
 		}
 	}
 }

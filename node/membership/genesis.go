@@ -39,7 +39,7 @@ type genesis struct {
 	// quietUntil keeps a proposer that yielded from proposing again at once.
 	quietUntil time.Time
 	now        time.Time // of the last call
-	spoken     map[string]time.Time
+	throttle   logThrottle
 	trouble    *trouble // the last that a person should hear of
 }
 
@@ -73,7 +73,7 @@ const (
 func newGenesis(o *Options) (*genesis, error) {
 	g := &genesis{
 		self: o.Self.Node, name: o.Cluster, settings: o.settings(), expect: o.Expect, store: o.Store, log: o.Logger, registered: o.Registry != nil,
-		newID: newClusterID, votes: map[ring.NodeID]bool{}, absent: map[ring.NodeID]time.Time{}, spoken: map[string]time.Time{},
+		newID: newClusterID, votes: map[ring.NodeID]bool{}, absent: map[ring.NodeID]time.Time{},
 	}
 	var err error
 	if g.state, err = o.Store.Load(); err != nil {

@@ -191,9 +191,5 @@ func (g *genesis) say(what string, level slog.Level, text string, args ...any) {
 		}
 		g.trouble = &trouble{full, g.now}
 	}
-	if last, ok := g.spoken[what]; ok && g.now.Sub(last) < sayEvery {
-		return
-	}
-	g.spoken[what] = g.now
-	g.log.Log(context.Background(), level, text, args...)
+	g.throttle.do(what, func() { g.log.Log(context.Background(), level, text, args...) })
 }
