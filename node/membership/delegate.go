@@ -46,7 +46,7 @@ func (d delegate) NotifyAlive(node *memberlist.Node) error {
 	}
 	if id == m.options.Self.ID {
 		if err == nil {
-			m.heardOfSelf(node.Address(), start{told.Boot, told.Process})
+			m.heardOfSelf(node.Address(), told)
 		}
 		return nil // memberlist refutes what is said of this node
 	}
@@ -62,7 +62,7 @@ func (d delegate) NotifyAlive(node *memberlist.Node) error {
 
 // admit checks a node that gossip holds for alive against all that must not come together.
 func (m *Membership) admit(id ring.NodeID, node *memberlist.Node, told meta) error {
-	seen, err := m.members.admit(id, start{told.Boot, told.Process}, node.Address())
+	seen, err := m.members.admit(id, start{told.Boot, told.Process}, node.Address(), !told.Linked && m.has(ruleHoldBack))
 	if errors.Is(err, errOldBoot) {
 		// Old gossip, or a disk that was rolled back; in the second case the node must know.
 		to := memberlist.Node{Name: node.Name, Addr: slices.Clone(node.Addr), Port: node.Port}

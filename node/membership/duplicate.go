@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -33,6 +34,18 @@ const (
 	withdrawn              // gave way to another process of the same node
 )
 
+// rule names a safety rule that tests can turn off with the build tag "mutants".
+type rule uint8
+
+const (
+	ruleHoldBack  rule = 1 << iota // a second process is not admitted while the first is alive
+	ruleWithdraw                   // a copy that has not voted stops
+	ruleSupersede                  // a later process that may have voted replaces the earlier one on every peer
+	ruleConfirm                    // a process outranks a used copy only if no peer has admitted that copy
+)
+
+func (m *Membership) has(r rule) bool { return !mutant.Disables(m.options.without, r) }
+
 // start identifies one start of a data directory.
 type start struct{ boot, process uint64 }
 
@@ -46,8 +59,8 @@ func (s start) otherProcess(o start) bool {
 }
 
 // admit records a start of id unless it is stale or contested, and returns the start known before. addr is the
-// process's gossip address, or empty if unknown.
-func (s *members) admit(id ring.NodeID, claimed start, addr string) (start, error) {
+// process's gossip address, or empty if unknown. Only with holdBack can a start be contested.
+func (s *members) admit(id ring.NodeID, claimed start, addr string, holdBack bool) (start, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seen, known := s.starts[id]
@@ -56,7 +69,7 @@ func (s *members) admit(id ring.NodeID, claimed start, addr string) (start, erro
 		return seen, fmt.Errorf("%w: %d, but %d was already seen", errOldBoot, claimed.boot, seen.boot)
 	case known && claimed.before(seen):
 		return seen, fmt.Errorf("%w: another process already used %d", errOldBoot, claimed.boot)
-	case claimed.otherProcess(seen) && m != nil && m.info.Alive && m.info.GossipAddr != addr:
+	case holdBack && claimed.otherProcess(seen) && m != nil && m.info.Alive && m.info.GossipAddr != addr:
 		if addr != "" {
 			m.moved = addr
 		}
@@ -70,7 +83,7 @@ func (s *members) admit(id ring.NodeID, claimed start, addr string) (start, erro
 // Admit decides whether to accept a connection to or from a peer process. It rejects rolled-back and copied data
 // directories. Both ends must call it, the accepting end first.
 func (m *Membership) Admit(id ring.NodeID, boot, process uint64) error {
-	_, err := m.members.admit(id, start{boot, process}, "")
+	_, err := m.members.admit(id, start{boot, process}, "", m.has(ruleHoldBack))
 	if errors.Is(err, errContested) {
 		m.recheck(id, process)
 	}
@@ -112,15 +125,17 @@ func (m *Membership) checkStart(seen start) error {
 }
 
 // heardOfSelf handles gossip about this node's id. It runs under memberlist's lock.
-func (m *Membership) heardOfSelf(addr string, seen start) {
-	if own := m.ownAddr(); own == "" || own == addr {
-		if err := m.checkStart(seen); err != nil {
+func (m *Membership) heardOfSelf(addr string, told meta) {
+	own := m.ownAddr()
+	here := own == "" || own == addr
+	if here || told.Linked {
+		if err := m.checkStart(start{told.Boot, told.Process}); err != nil {
 			m.fail(err)
+			return
 		}
-		return
 	}
-	// The report may come from a copy itself, so it proves nothing. Ask the process at that address.
-	if now := time.Now(); now.After(m.nextChallenge) {
+	// The report may come from a copy that no peer has admitted. Ask the process at that address.
+	if now := time.Now(); !here && now.After(m.nextChallenge) {
 		m.nextChallenge = now.Add(m.options.Timing.Stream)
 		m.later(func() { m.sendToTwin(addr, challenge) })
 	}
@@ -132,7 +147,7 @@ func (m *Membership) onTwin(msg message) error {
 		return nil // the address now belongs to another node, or leads back to this process
 	}
 	yields := msg.Kind != withdraw && (msg.Linked || msg.Age > time.Since(m.born))
-	if yields && m.standing.CompareAndSwap(unlinked, withdrawn) {
+	if yields && m.has(ruleWithdraw) && m.standing.CompareAndSwap(unlinked, withdrawn) {
 		m.sendToTwin(msg.Addr, withdraw)
 		fix := ErrDirectory
 		if !msg.Linked && msg.Boot < m.boot.Load() {
@@ -146,12 +161,47 @@ func (m *Membership) onTwin(msg message) error {
 	case msg.Kind == challenge:
 		m.later(func() { m.sendToTwin(msg.Addr, response) })
 	case msg.Kind == withdraw && m.standing.Load() == linked && msg.Boot > m.boot.Load():
-		select {
-		case m.copies <- msg.Boot:
-		default:
-		}
+		m.later(func() { m.outrank(msg.Boot) })
 	}
 	return nil
+}
+
+// outrank asks for a boot count above that of a copy that has withdrawn. A copy that is more than one start ahead has
+// run before, and may have voted while this process was cut off. Every peer then gets a chance to reject this process.
+func (m *Membership) outrank(copyBoot uint64) {
+	var wait time.Duration
+	if copyBoot > m.boot.Load()+1 && m.has(ruleConfirm) {
+		if !m.reachesAllPeers() {
+			return
+		}
+		wait = m.options.Timing.Stream // a rejection arrives in a message of its own
+	}
+	time.AfterFunc(wait, func() {
+		if m.ends.Load() {
+			return
+		}
+		select {
+		case m.copies <- copyBoot:
+		default:
+		}
+	})
+}
+
+// reachesAllPeers exchanges state with every peer that has not left. It is false if one fails or there is none.
+func (m *Membership) reachesAllPeers() (reached bool) {
+	for _, n := range m.View().Nodes {
+		if n.ID == m.options.Self.ID || n.Left {
+			continue
+		}
+		if !n.Alive {
+			return false
+		}
+		if _, err := m.list.Join([]string{n.GossipAddr}); err != nil {
+			return false
+		}
+		reached = true
+	}
+	return reached
 }
 
 func (m *Membership) reportCopy(addr string) {

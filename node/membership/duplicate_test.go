@@ -85,7 +85,7 @@ func testCopy(t *testing.T, boot uint64, delay time.Duration) {
 	case seen := <-original.Copies():
 		original.disk.boot = seen + 1
 		original.SetBoot(seen + 1)
-	case <-time.After(time.Second):
+	case <-time.After(10 * time.Second):
 	}
 	time.Sleep(20 * time.Second)
 	if original.stopped() {

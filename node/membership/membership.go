@@ -365,6 +365,7 @@ func (m *Membership) retell() {
 func (m *Membership) ownMeta() []byte {
 	told := m.options.meta(m.clusterID(), int(m.slot.Load()), m.draining.Load(), m.full.Load())
 	told.Boot, told.Leaving = m.boot.Load(), m.leaving.Load()
+	told.Linked = m.standing.Load() == linked && m.has(ruleSupersede)
 	return appendMeta(nil, told)
 }
 

@@ -24,7 +24,7 @@ const (
 	// Between two processes of one node, with Addr, Boot, Linked and Age. Earlier releases ignore them.
 	challenge kind = "challenge" // the sender is running, and asks for a response
 	response  kind = "response"  // the sender is running
-	withdraw  kind = "withdraw"  // the sender has never voted, and stops
+	withdraw  kind = "withdraw"  // the sending process has not voted, and stops
 )
 
 // message is one message; fields not named with its kind are empty.

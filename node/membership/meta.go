@@ -28,6 +28,7 @@ type meta struct {
 	Weight      ring.Weight // 0: it says none
 	Backup      string
 	Leaving     bool // the node is shutting down cleanly
+	Linked      bool // the process has had a peer connection, so it may have voted
 }
 
 const (
@@ -37,6 +38,7 @@ const (
 	flagFull     = 2
 	flagHeeds    = 4 // this build heeds flagFull
 	flagLeaving  = 8
+	flagLinked   = 16
 	maxText      = 255 // bytes of a text in meta
 )
 
@@ -44,8 +46,8 @@ var errMeta = errors.New("gossiped node data is malformed")
 
 // appendMeta encodes: version byte; N, R, W a byte each; then uvarints boot, partitions, vnodes,
 // expect; then texts, each with its length before it; then uvarints: one more than the slot, flags (1:
-// draining, 2: full, 4: not IgnoresFull, 8: leaving), the process, and the weight; then the backup tag as a text.
-// An empty tag is omitted, so a later build that appends fields must first write its length.
+// draining, 2: full, 4: not IgnoresFull, 8: leaving, 16: linked), the process, and the weight; then the backup tag as
+// a text. An empty tag is omitted, so a later build that appends fields must first write its length.
 func appendMeta(b []byte, m meta) []byte {
 	b = append(b, metaVersion, byte(m.Settings.Quorum.N), byte(m.Settings.Quorum.R), byte(m.Settings.Quorum.W))
 	for _, n := range []uint64{m.Boot, uint64(m.Settings.Partitions), uint64(m.Settings.VNodes), uint64(m.Expect)} {
@@ -61,6 +63,9 @@ func appendMeta(b []byte, m meta) []byte {
 	}
 	if m.Leaving {
 		flags |= flagLeaving
+	}
+	if m.Linked {
+		flags |= flagLinked
 	}
 	if m.Full {
 		flags |= flagFull
@@ -119,7 +124,7 @@ func parseMeta(b []byte) (meta, error) {
 			return meta{}, errMeta
 		}
 		m.Slot, m.Draining, m.Full, m.IgnoresFull = int(slot)-1, flags&flagDraining != 0, flags&flagFull != 0, flags&flagHeeds == 0
-		m.Leaving = flags&flagLeaving != 0
+		m.Leaving, m.Linked = flags&flagLeaving != 0, flags&flagLinked != 0
 		b = b[size:]
 	}
 	if len(b) > 0 { // nor of a process

@@ -96,6 +96,8 @@ type Options struct {
 	Logger             *slog.Logger
 	// Timing may be zero.
 	Timing Timing
+
+	without rule
 }
 
 // Timing holds intervals; a zero field takes the default given with it.
