@@ -25,7 +25,7 @@ Ctrl-C stops the wait, not the snapshot.`,
 	f.ask.addTo(cmd, 5*time.Second)
 	var opts backupctl.CreateOptions
 	cmd.Flags().StringVar(&opts.Name, "name", "", "snapshot name (default: manual-TIMESTAMP)")
-	cmd.Flags().DurationVar(&opts.Wait, "wait", time.Hour, "maximum time to wait for the snapshot")
+	durationFlag(cmd, &opts.Wait, "wait", time.Hour, "maximum time to wait for the snapshot")
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
 		opts.URL = r.url
 		s, err := r.Create(ctx, opts)

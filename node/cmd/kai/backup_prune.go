@@ -36,7 +36,7 @@ Nodes prune automatically. Pruning is safe while snapshots and restores are runn
 	var opts backup.PruneOptions
 	cmd.Flags().IntVar(&opts.Keep, "keep", 0, "complete snapshots to keep per cluster (default: KAI_BACKUP_KEEP)")
 	cmd.Flags().StringVar(&opts.Forget, "forget", "", "remove all snapshots of the cluster with this ID or ID prefix")
-	cmd.Flags().DurationVar(&opts.Grace, "grace", 24*time.Hour, "grace period for unused packs")
+	durationFlag(cmd, &opts.Grace, "grace", 24*time.Hour, "grace period for unused packs")
 	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "show what would be removed, without removing it")
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
 		if !cmd.Flags().Changed("keep") {

@@ -29,8 +29,8 @@ snapshots but the newest. Repeating a restore from another cluster has the same 
 
 Restored keys get new CAS tokens. Keys with an expiry time need KAI_EXPIRATION=true.
 
-Exit codes: 0 success; 1 failure, skipped partitions or no matching key; 2 invalid
-usage; 3 node unreachable.`
+Exit codes: 0 success; 1 failure, skipped partitions, or no match for --key or for a
+--prefix that looks like a pattern; 2 invalid usage; 3 node unreachable.`
 
 func (a app) backupRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{

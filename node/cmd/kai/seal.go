@@ -38,16 +38,17 @@ func (a app) backupSealCommand() *cobra.Command {
 	confirm := cmd.Flags().String("confirm", "", "name of the cluster to end (KAI_CLUSTER)")
 	lost := cmd.Flags().Bool("lost", false, "seal with an existing snapshot because all nodes are lost")
 	undo := cmd.Flags().Bool("undo", false, "accept writes again after an interrupted seal")
-	wait := cmd.Flags().Duration("wait", time.Hour,
+	var wait time.Duration
+	durationFlag(cmd, &wait, "wait", time.Hour,
 		"maximum time to wait for the final snapshot; with --lost, for surviving nodes (90s unless set, 0 to skip)")
 	seal := a.withBucket(f, func(ctx context.Context, r backupRun) (err error) {
 		var result backupctl.SealResult
 		if *lost {
 			result, err = r.SealLost(ctx, backupctl.SealLostOptions{
-				Cluster: r.config.Cluster, Confirm: *confirm, Snapshot: r.snapshot, Wait: *wait,
+				Cluster: r.config.Cluster, Confirm: *confirm, Snapshot: r.snapshot, Wait: wait,
 			})
 		} else {
-			result, err = r.Seal(ctx, backupctl.SealOptions{Confirm: *confirm, Wait: *wait})
+			result, err = r.Seal(ctx, backupctl.SealOptions{Confirm: *confirm, Wait: wait})
 		}
 		if err != nil {
 			return err
@@ -61,7 +62,7 @@ func (a app) backupSealCommand() *cobra.Command {
 		case *undo:
 			return a.unseal(cmd.Context(), f)
 		case *lost && !cmd.Flags().Changed("wait"):
-			*wait = backupctl.DefaultLostWait
+			wait = backupctl.DefaultLostWait
 		}
 		return seal(cmd, args)
 	}

@@ -24,7 +24,15 @@ type Controller struct {
 	// Timeout bounds a short admin request.
 	Timeout  time.Duration
 	Progress progress.Reporter
+	// Without has no effect without the build tag "mutants".
+	Without Rule
 }
+
+// Rule names a safety rule that the simulator can turn off.
+type Rule uint8
+
+// RuleReadBack writes a seal only after its snapshot has been read back.
+const RuleReadBack Rule = 1
 
 // ClientFactory returns the client for an admin address.
 type ClientFactory func(addr string) console.Client

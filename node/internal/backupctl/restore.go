@@ -43,7 +43,7 @@ func (c Controller) Restore(ctx context.Context, plan *RestorePlan) (RestoreResu
 		return result, fmt.Errorf("%d of %d partitions cannot be read in full: an earlier snapshot may hold their "+
 			"keys (--partition with --older)", len(result.Faults), len(result.Faults)+result.Partitions)
 	case result.Records+result.Tombstones == 0:
-		return result, plan.noMatch()
+		return result, c.noMatch(plan)
 	}
 	return result, nil
 }
@@ -55,19 +55,32 @@ func withRestoreHint(err error) error {
 	return err
 }
 
-// noMatch is the error for an empty selection, or nil if no keys were asked for.
-func (p *RestorePlan) noMatch() error {
+// noMatch reports an empty selection. A literal prefix without keys is no error: jobs restore prefixes that may be
+// empty, and rely on the exit code.
+func (c Controller) noMatch(p *RestorePlan) error {
 	hint := ""
-	if strings.ContainsAny(p.opts.Key+p.opts.Prefix, "*?[^%") {
+	if looksLikePattern(cmp.Or(p.opts.Key, p.opts.Prefix)) {
 		hint = ": --key and --prefix are literal text, not patterns (--prefix user: selects user:17)"
+	}
+	where := "snapshot " + p.manifest.Snapshot
+	if p.opts.Partition != nil {
+		where = fmt.Sprintf("partition %d of %s", *p.opts.Partition, where)
 	}
 	switch {
 	case p.opts.Key != "":
-		return fmt.Errorf("snapshot %s has no key %q%s", p.manifest.Snapshot, p.opts.Key, hint)
-	case p.opts.Prefix != "" && (p.opts.Partition == nil || hint != ""): // one partition may well have no match
-		return fmt.Errorf("snapshot %s has no key that starts with %q%s", p.manifest.Snapshot, p.opts.Prefix, hint)
+		return fmt.Errorf("%s has no key %q%s", where, p.opts.Key, hint)
+	case hint != "":
+		return fmt.Errorf("%s has no key that starts with %q%s", where, p.opts.Prefix, hint)
+	case p.opts.Prefix != "":
+		c.Progress.Notef("warning: %s has no key that starts with %q (--prefix is literal text)", where, p.opts.Prefix)
 	}
 	return nil
+}
+
+// looksLikePattern recognizes a glob, a regular expression or an SQL pattern. It ignores ?, [ and an inner %, which
+// are common in real keys.
+func looksLikePattern(text string) bool {
+	return strings.Contains(text, "*") || strings.HasPrefix(text, "^") || strings.HasSuffix(text, "%")
 }
 
 // transfer sends the selected records to the node.

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"kai/node/console"
+	"kai/node/internal/progress"
 	"kai/node/record"
 )
 
@@ -39,13 +40,28 @@ func TestNewOptionsWriteNothingOnReleasedNodes(t *testing.T) {
 	}
 }
 
-func TestPrefixThatMatchesNothing(t *testing.T) {
+func TestSelectionThatMatchesNothing(t *testing.T) {
 	f := newFixture(t, nil)
 	f.take("one")
-	for prefix, want := range map[string]string{"user:*": "not patterns", "usr:": `starts with "usr:"`} {
-		_, err := f.restore(RestoreOptions{RestoreOptions: merge, Prefix: prefix})
-		if _, restores := f.observed(); err == nil || !strings.Contains(err.Error(), want) || restores > 0 {
-			t.Errorf("%s: %v, after %d restore requests", prefix, err, restores)
+	for _, c := range []struct {
+		key, prefix, want string
+		fails             bool
+	}{
+		{prefix: "usr:", want: `starts with "usr:"`},
+		{prefix: "/search?q=a%20b", want: "starts with"},
+		{prefix: "/search?", want: "starts with"},
+		{prefix: "items[3]", want: "starts with"},
+		{prefix: "user:*", want: "not patterns", fails: true},
+		{prefix: "user:%", want: "not patterns", fails: true},
+		{prefix: "^user:", want: "not patterns", fails: true},
+		{key: "user:9", want: `no key "user:9"`, fails: true},
+	} {
+		var notes strings.Builder
+		f.ctl.Progress = progress.New(&notes)
+		_, err := f.restore(RestoreOptions{RestoreOptions: merge, Key: c.key, Prefix: c.prefix})
+		said := fmt.Sprint(&notes, err)
+		if _, restores := f.observed(); (err != nil) != c.fails || !strings.Contains(said, c.want) || restores > 0 {
+			t.Errorf("%+v: %s, after %d restore requests", c, said, restores)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"kai/node/console"
 	"kai/node/internal/archive"
 	"kai/node/internal/cluster"
+	"kai/node/internal/mutant"
 )
 
 // SealOptions are the options of Seal.
@@ -175,8 +176,7 @@ func (s *sealer) snapshot(ctx context.Context) (next sealPhase, err error) {
 	return phaseReadBack, nil
 }
 
-// readBack reads the whole snapshot. It does not rely on the nodes' check, which covers only reused packs and which
-// older builds lack.
+// readBack reads the whole snapshot. It does not rely on the nodes' checks, which older builds lack.
 func (s *sealer) readBack(ctx context.Context) (next sealPhase, err error) {
 	began := time.Now()
 	s.count, err = s.verifyFinal(ctx)
@@ -194,6 +194,9 @@ func (s *sealer) readBack(ctx context.Context) (next sealPhase, err error) {
 }
 
 func (s *sealer) verifyFinal(ctx context.Context) (Count, error) {
+	if mutant.Disables(s.Without, RuleReadBack) {
+		return countOf(s.manifest), nil
+	}
 	if s.lacksKey(s.manifest) {
 		return s.verifyChecksums(ctx, s.manifest)
 	}

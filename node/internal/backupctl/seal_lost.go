@@ -11,6 +11,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/archive"
 	"kai/node/internal/cluster"
+	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -76,7 +77,27 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 			return none, err
 		}
 	}
+	if opts.Snapshot == "" {
+		if err := c.checkStillNewest(ctx, g.Cluster, latest); err != nil {
+			return none, err
+		}
+	}
 	return c.writeSeal(ctx, g, m, count, true)
+}
+
+// checkStillNewest fails if the cluster has completed another snapshot, as its last nodes do when they stop.
+func (c Controller) checkStillNewest(ctx context.Context, id string, before backup.Summary) error {
+	all, err := backup.List(ctx, c.Bucket)
+	switch now := newest(all, id); {
+	case err != nil:
+		return err
+	case now.Err != nil:
+		return newestUnreadable(now)
+	case now.Snapshot != before.Snapshot:
+		return fmt.Errorf("the cluster was not sealed: snapshot %s has become its newest in the meantime; make sure "+
+			"that all its nodes have stopped, then run the command again", now.Snapshot)
+	}
+	return nil
 }
 
 func (c Controller) chooseRecoveryPoint(
@@ -99,6 +120,9 @@ func (c Controller) chooseRecoveryPoint(
 // checkLoadable reads every record of m. It tolerates damage in bytes that m does not use, because no live data is
 // left to repair it from.
 func (c Controller) checkLoadable(ctx context.Context, m *backup.Manifest) (count Count, err error) {
+	if mutant.Disables(c.Without, RuleReadBack) {
+		return countOf(m), nil
+	}
 	if c.lacksKey(m) {
 		count, err = c.verifyChecksums(ctx, m)
 	} else {

@@ -3,11 +3,13 @@ package backupctl
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/progress"
 )
 
 func TestSealRepairsADamagedParent(t *testing.T) {
@@ -110,6 +112,26 @@ func TestSealLostRemovesItsProbes(t *testing.T) {
 		t.Errorf("left %+v, %v", all, err)
 	}
 }
+
+// Nodes that are stopping may complete their final snapshot while an earlier one is being read back.
+func TestSealLostNoticesANewerSnapshot(t *testing.T) {
+	for _, named := range []string{"", "one"} {
+		f := newFixture(t, make([]byte, backup.KeySize))
+		f.take("one")
+		f.ctl.Bucket = withoutKey(f.bucket) // so that the read-back starts with a note
+		f.ctl.Progress = progress.New(onWrite(func() { f.take("two") }))
+		opts := lost
+		opts.Snapshot = named
+		_, err := f.ctl.SealLost(t.Context(), opts)
+		if want := named != ""; f.sealed() != want || !want && !strings.Contains(fmt.Sprint(err), "snapshot two") {
+			t.Errorf("snapshot %q: sealed %v, error %v", named, f.sealed(), err)
+		}
+	}
+}
+
+type onWrite func()
+
+func (f onWrite) Write(p []byte) (int, error) { f(); return len(p), nil }
 
 // An operator who is told that a snapshot is damaged seals with an older one, and loses writes.
 func TestFailingBucketIsNotDamage(t *testing.T) {

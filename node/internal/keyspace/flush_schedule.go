@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/mutant"
 	"kai/node/record"
 )
 
@@ -106,7 +107,7 @@ func (k *Keyspace) flushIfLatest(ctx context.Context, f *delayedFlush) error {
 	if err != nil {
 		return fmt.Errorf("cannot check whether a later flush_all replaced it: %w", err)
 	}
-	if latest != f.token {
+	if latest != f.token && !mutant.Disables(k.opts.Without, RuleLatestFlush) {
 		k.opts.Logger.Info("delayed flush_all was replaced by a later one")
 		return nil
 	}

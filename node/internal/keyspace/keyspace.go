@@ -34,7 +34,19 @@ type Options struct {
 	// Wall decides which restored records have expired. The default is time.Now.
 	Wall   func() time.Time
 	Logger *slog.Logger
+	// Without has no effect without the build tag "mutants".
+	Without Rule
 }
+
+// Rule names a safety rule that the simulator can turn off.
+type Rule uint8
+
+const (
+	// RuleLatestFlush runs a delayed flush_all only if no node has received a later one.
+	RuleLatestFlush Rule = 1 << iota
+	// RuleKeepLive keeps a restore of missing keys from replacing a live value, even an older one.
+	RuleKeepLive
+)
 
 // Cluster holds the dependencies that exist once the cluster is bootstrapped.
 type Cluster struct {

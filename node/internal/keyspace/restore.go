@@ -12,6 +12,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/flight"
+	"kai/node/internal/mutant"
 	"kai/node/record"
 )
 
@@ -134,7 +135,7 @@ func (r *restore) operation(key, enc []byte) (op record.Op, err error) {
 		return op, fmt.Errorf("key %q has a value of %d bytes: raise KAI_MAX_VALUE_BYTES", key, len(rec.Value))
 	}
 	op.Kind, op.Value, op.Flags, op.Expiry = record.Restore, rec.Value, rec.Flags, rec.Expiry
-	if r.mode == console.RestoreMissing {
+	if r.mode == console.RestoreMissing && !mutant.Disables(opts.Without, RuleKeepLive) {
 		op.Kind, op.Delta = record.Add, 0
 	}
 	return op, nil

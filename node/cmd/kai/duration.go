@@ -1,0 +1,28 @@
+package main
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"kai/node/internal/config"
+)
+
+// durationFlag adds a duration flag that accepts what settings accept, such as 1d.
+func durationFlag(cmd *cobra.Command, target *time.Duration, name string, value time.Duration, usage string) {
+	cmd.Flags().DurationVar(target, name, value, usage)
+	flag := cmd.Flags().Lookup(name)
+	flag.Value = durationValue{flag.Value}
+}
+
+type durationValue struct{ pflag.Value }
+
+func (v durationValue) Set(text string) error {
+	d, err := config.ParseDuration(text)
+	if err != nil {
+		return fmt.Errorf("the value %w", err)
+	}
+	return v.Value.Set(d.String())
+}

@@ -1,0 +1,216 @@
+package nodetest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"gocloud.dev/blob/memblob"
+
+	"kai/backup"
+	"kai/node/console"
+	"kai/node/internal/archive"
+	"kai/node/internal/backupctl"
+	"kai/node/internal/cluster"
+	"kai/node/internal/seal"
+	"kai/node/ring"
+)
+
+// archivedCluster is a simulated cluster whose nodes run real archivers on a bucket in memory. ctl reaches them
+// through the real admin routes.
+type archivedCluster struct {
+	*Cluster
+	store  *backup.Bucket
+	ctl    backupctl.Controller
+	writes ledger
+}
+
+const (
+	archivedName = "kai"
+	archivePoll  = 200 * time.Millisecond
+)
+
+func named(f ring.Founding) ring.Founding {
+	f.Name, f.ClusterID, f.Generation = archivedName, "simulated", 1
+	return f
+}
+
+// newArchivedCluster returns a cluster that has one snapshot, while clients write through every node.
+func newArchivedCluster(seed uint64, without backupctl.Rule) *archivedCluster {
+	a := &archivedCluster{store: &backup.Bucket{Bucket: memblob.OpenBucket(nil)}}
+	cfg := stoppingConfig(seed, 3)
+	cfg.hooks = &hooks{seal: func(_ *incarnation, _ *seal.Options, c *seal.Cluster) {
+		c.Founding = named(c.Founding)
+		c.Ended = func(ctx context.Context) (bool, error) { return archive.Ended(ctx, a.openStore, c.Founding) }
+	}}
+	a.Cluster = NewCluster(cfg)
+	a.ctl = backupctl.Controller{
+		// The download limit makes reads take time, so damageFinals acts between a manifest's read and its packs'.
+		Bucket: &backup.Bucket{Bucket: a.store.Bucket, Down: backup.NewPace(64 << 10)},
+		Admin:  string(nodeID(0)), Client: a.adminClient, Timeout: time.Minute, Without: without,
+	}
+	for _, n := range a.nodes {
+		go a.runArchiver(n.current())
+		go a.writes.write(n.current())
+	}
+	time.Sleep(500 * time.Millisecond)
+	_, err := a.ctl.Create(context.Background(), backupctl.CreateOptions{Name: "first", Wait: time.Minute})
+	must(err)
+	return a
+}
+
+func (a *archivedCluster) openStore(context.Context) (*backup.Bucket, error) { return a.store, nil }
+
+func (a *archivedCluster) runArchiver(inc *incarnation) {
+	must(archive.New(archive.Options{
+		Self: inc.id, Founding: named(a.founding), Bucket: a.openStore, Keep: 24, Logger: a.logs,
+		Poll:   archivePoll + time.Duration(inc.index),
+		Source: archive.Source{Replica: inc.repairer, Quorum: a.Quorum}, Configuration: inc.table.Configuration,
+		Members: func() []ring.NodeInfo { return inc.view().Nodes },
+		Horizon: archive.NewHorizon(archive.HorizonOptions{}), Pacer: unpaced{}, DataBytes: func() int64 { return 0 },
+		Quiet: inc.seal.Closed, Ended: inc.seal.Ended, End: inc.seal.End,
+	}).Run(inc.ctx))
+}
+
+type unpaced struct{}
+
+func (unpaced) SetRates(int64, int64)      {}
+func (unpaced) Spend(context.Context, int) {}
+
+// adminClient returns a client that calls a node's handler directly. A node's admin address is its ID.
+func (a *archivedCluster) adminClient(addr string) console.Client {
+	inc := a.nodes[a.index[ring.NodeID(addr)]].current()
+	return console.Client{Addr: "localhost", HTTP: &http.Client{Transport: adminPort{inc.seal, a.Cluster}}}
+}
+
+// adminPort is a node's console.Source, and the transport to it.
+type adminPort struct {
+	console.Sealer
+	c *Cluster
+}
+
+func (p adminPort) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	console.Handler(p).ServeHTTP(w, r)
+	return w.Result(), nil
+}
+
+func (adminPort) Ready() (bool, []string)     { return true, nil }
+func (adminPort) Settings() []console.Setting { return nil }
+func (adminPort) Metrics() http.Handler       { return http.NotFoundHandler() }
+
+func (p adminPort) Status() console.Status {
+	f := named(p.c.founding)
+	st := console.Status{Now: time.Now(), Backup: &console.Backup{}, Cluster: console.Cluster{
+		ID: f.ClusterID, Name: f.Name, Generation: f.Generation, Partitions: f.Partitions, Quorum: f.Quorum.String(),
+	}}
+	for _, n := range p.c.nodes {
+		st.Nodes = append(st.Nodes, console.Node{
+			ID: string(n.id), AdminAddr: string(n.id), Alive: n.current().alive(), Partitions: f.Partitions,
+		})
+	}
+	return st
+}
+
+// damage overwrites one pack of a snapshot with zeros. The size stays, so only reading the pack reveals it.
+func (a *archivedCluster) damage(name string) {
+	m, err := backup.Open(context.Background(), a.store, name)
+	must(err)
+	pack := m.Entries[int(a.seed)%len(m.Entries)].Packs[0]
+	key := fmt.Sprintf("packs/%.2s/%[1]s.kp", pack.ID)
+	content, err := a.store.ReadAll(context.Background(), key)
+	must(err)
+	must(a.store.WriteAll(context.Background(), key, make([]byte, len(content)), nil))
+}
+
+// damageFinals damages the next count snapshots of a seal, after the nodes have checked and completed them.
+func (a *archivedCluster) damageFinals(ctx context.Context, count int) {
+	var catalog backup.Catalog
+	for done := map[string]bool{}; len(done) < count && cluster.Sleep(ctx, 10*time.Millisecond); {
+		must(catalog.Refresh(context.Background(), a.store))
+		for _, s := range catalog.Select(named(a.founding).ClusterID, backup.Complete) {
+			if strings.HasPrefix(s.Snapshot, "sealed-") && !done[s.Snapshot] {
+				done[s.Snapshot] = true
+				a.damage(s.Snapshot)
+			}
+		}
+	}
+}
+
+// inherited returns the keys that the next generation would load, or nil if there is no seal.
+func (a *archivedCluster) inherited(ctx context.Context) (map[string]bool, error) {
+	sealed, err := backup.SealOf(ctx, a.store, archivedName, 1)
+	if must(err); sealed == nil {
+		return nil, nil
+	}
+	m, err := backup.Open(ctx, a.store, sealed.Snapshot)
+	must(err)
+	keys := map[string]bool{}
+	collect := func(_ context.Context, _ int, items []backup.Item) error {
+		for _, it := range items {
+			keys[string(it.Key)] = true
+		}
+		return nil
+	}
+	_, err = backup.Restore(ctx, a.store, m, func(int) bool { return true }, false, collect)
+	return keys, err
+}
+
+// sealOverDamage runs "kai backup seal" while the newest snapshot has a damaged pack.
+type sealOverDamage struct {
+	finals  int  // how many of the seal's own snapshots are damaged too
+	lost    bool // all nodes crash first
+	refused bool // no intact snapshot can be had
+	without backupctl.Rule
+}
+
+func (s sealOverDamage) play(seed uint64) error {
+	a := newArchivedCluster(seed, s.without)
+	defer a.end()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	a.damage("first")
+	go a.damageFinals(ctx, s.finals)
+	var sealErr error
+	if s.lost {
+		a.end()
+		_, sealErr = a.ctl.SealLost(ctx, backupctl.SealLostOptions{Cluster: archivedName, Confirm: archivedName})
+	} else {
+		_, sealErr = a.ctl.Seal(ctx, backupctl.SealOptions{Confirm: archivedName, Wait: time.Minute})
+	}
+	time.Sleep(a.Timeout)
+	switch keys, err := a.inherited(ctx); {
+	case err != nil:
+		return fmt.Errorf("the next generation cannot start: %w", err)
+	case keys != nil && sealErr == nil && !s.refused:
+		return a.writes.check(func(key string) bool { return keys[key] })
+	case keys != nil || !s.refused || !errors.As(sealErr, new(*backupctl.DamagedError)):
+		return fmt.Errorf("unexpected outcome: sealed %t, error %v", keys != nil, sealErr)
+	}
+	for _, n := range a.nodes {
+		if n.current().seal.Closed() {
+			return fmt.Errorf("node %s refuses writes after a failed seal", n.id)
+		}
+	}
+	return nil
+}
+
+func TestSealWorkflowReadsBack(t *testing.T) {
+	for name, s := range map[string]sealOverDamage{
+		"damaged parent":         {},
+		"damaged final snapshot": {finals: 1, without: backupctl.RuleReadBack},
+		"damaged twice":          {finals: 2, refused: true},
+		"lost cluster":           {lost: true, refused: true, without: backupctl.RuleReadBack},
+	} {
+		if s.without != 0 {
+			checkRule(t, name+" mutant", true, s.play)
+		}
+		s.without = 0
+		checkRule(t, name, false, s.play)
+	}
+}
