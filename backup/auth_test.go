@@ -209,6 +209,11 @@ func TestMixedCluster(t *testing.T) {
 			t.Errorf("the old node's manifest was not countersigned: %v", err)
 		}
 
+		m.Snapshot, m.Cut = "postdated", m.Cut.Add(time.Hour)
+		if b.Signed(late(m.Snapshot, func() { writeUnsigned(t, b, manifestKey(m.Snapshot), m) }).Manifest) {
+			t.Error("a manifest with a later cut than its snapshot was countersigned")
+		}
+
 		oldPart("upgrade", released.Entries[:8])
 		if done := late("upgrade", func() { upgraded.Store(true) }); done.Partitions != testPartitions {
 			t.Errorf("uploaded %d partitions after the last node was upgraded", done.Partitions)

@@ -133,6 +133,11 @@ func (t *taking) countersign(ctx context.Context) {
 	if b.Key == nil || t.requiresSignatures() || b.Signed(m) || m.Key != b.Key.ID() || m.Cluster != t.o.Cluster {
 		return
 	}
+	if m.Cut.After(t.begin.Cut) || m.Partitions != t.o.Partitions || m.Leaves != t.o.Leaves {
+		t.o.Logger.Warn("not signing a manifest that differs from its snapshot; check who can write to the bucket",
+			"snapshot", m.Snapshot)
+		return
+	}
 	if err := t.putManifest(ctx, *m, false); err != nil {
 		t.o.Logger.Warn("cannot sign the manifest that an older node wrote", "snapshot", m.Snapshot, "error", err)
 	}

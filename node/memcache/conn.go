@@ -48,6 +48,8 @@ type conn struct {
 	writeErr         error // of the first write that failed; nothing is written after it
 	// late: nobody waits for answers any more, and nothing more is to be asked of the Store; set by drain.
 	late atomic.Bool
+	// stalled means that a long line missed its deadline; see newLongGet.
+	stalled atomic.Bool
 }
 
 func newConn(s *Server, nc net.Conn) *conn {

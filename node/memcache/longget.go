@@ -34,6 +34,17 @@ type longGet struct {
 	overdraft bool     // holds lineBudget.overdraft
 	refused   bool     // an error was sent, and the rest of the line is discarded
 	complete  bool     // the line has ended
+
+	deadline *time.Timer // for the end of the line
+}
+
+// newLongGet gives the client goneAfter to finish its line, because other connections need the memory. It uses a timer
+// because setting and clearing a read deadline could undo the one that drain sets.
+func (c *conn) newLongGet() *longGet {
+	return &longGet{deadline: time.AfterFunc(goneAfter, func() {
+		c.stalled.Store(true)
+		c.nc.SetReadDeadline(time.Unix(1, 0))
+	})}
 }
 
 // readLongGet moves the buffered words of the line to c.long, and starts the retrieval at the end of the line. It
@@ -63,6 +74,7 @@ func (c *conn) readLongGet() bool {
 	c.r += size
 	l.complete = complete
 	if complete && !l.refused {
+		l.deadline.Stop()
 		c.command(l.nextChunk(), 0)
 	}
 	return complete
@@ -128,6 +140,7 @@ func (l *longGet) nextChunk() []byte {
 // releaseLongGet returns the memory of c.long to the budget.
 func (c *conn) releaseLongGet() {
 	l, budget := c.long, &c.server.lines
+	l.deadline.Stop()
 	for range l.shared {
 		<-budget.shared
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -90,6 +91,26 @@ func TestGetBeyondLimitKeepsConnection(t *testing.T) {
 	io.WriteString(nc, " version\r\nget a\r\n")
 	expect(t, nc, lineEnd)
 	wantRefusals(t, s, map[string]uint64{"line_too_long": 1})
+}
+
+func TestStalledLongGetReturnsItsMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewServer(Options{Store: newModel()})
+		client, server := net.Pipe()
+		defer client.Close()
+		go newConn(s, server).serve()
+		line := "get" + strings.Repeat(" "+longKey[1:], 5000)
+		io.WriteString(client, line+"\r\n")
+		expect(t, client, lineEnd)
+		time.Sleep(2 * goneAfter) // a finished line has no deadline
+		client.SetDeadline(time.Now().Add(2 * goneAfter))
+		io.WriteString(client, line)
+		if got, err := io.ReadAll(client); err != nil || string(got) != lineGetStalled {
+			t.Errorf("got %q, %v", got, err)
+		}
+		wantBudgetFree(t, s)
+		wantRefusals(t, s, map[string]uint64{"client_stalled": 1})
+	})
 }
 
 func TestLongGetsShareBudget(t *testing.T) {

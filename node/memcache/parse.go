@@ -34,6 +34,7 @@ const (
 	lineTooLong      = "CLIENT_ERROR line too long: the limit is 2048 bytes except for retrievals\r\n"
 	lineGetTooLong   = "CLIENT_ERROR line too long: the limit is 64 MiB; send fewer keys in one get\r\n"
 	lineGetBusy      = "SERVER_ERROR unavailable (not applied): too many large gets; retry or send fewer keys\r\n"
+	lineGetStalled   = "CLIENT_ERROR line incomplete after 150 s; check the network or send fewer keys\r\n"
 	lineShuttingDown = "SERVER_ERROR unavailable (not applied): the node is shutting down; use another node\r\n"
 )
 
@@ -83,7 +84,7 @@ func (c *conn) next() bool {
 			c.say(lineTooLong, false)
 			c.closing = true
 		case len(have) >= maxLine && len(c.entries) == 0: // earlier commands must not wait for memory with it
-			c.long, c.scanned = &longGet{}, 0
+			c.long, c.scanned = c.newLongGet(), 0
 			return true
 		}
 		return false

@@ -20,7 +20,13 @@ func (c *conn) serve() {
 			err = c.read()
 		}
 	}
-	if errors.Is(err, os.ErrDeadlineExceeded) { // drained
+	switch {
+	case !errors.Is(err, os.ErrDeadlineExceeded):
+	case c.stalled.Load():
+		if c.ready() { // the reply needs a buffer
+			c.closeWith(causeClientStalled, lineGetStalled)
+		}
+	default: // drained
 		c.last()
 		c.closing = true
 	}

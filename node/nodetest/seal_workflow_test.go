@@ -41,7 +41,7 @@ func named(f ring.Founding) ring.Founding {
 }
 
 // newArchivedCluster returns a cluster that has one snapshot, while clients write through every node.
-func newArchivedCluster(seed uint64, without backupctl.Rule) *archivedCluster {
+func newArchivedCluster(seed uint64, scrubPeriod time.Duration) *archivedCluster {
 	a := &archivedCluster{store: &backup.Bucket{Bucket: memblob.OpenBucket(nil)}}
 	cfg := stoppingConfig(seed, 3)
 	cfg.hooks = &hooks{seal: func(_ *incarnation, _ *seal.Options, c *seal.Cluster) {
@@ -52,10 +52,10 @@ func newArchivedCluster(seed uint64, without backupctl.Rule) *archivedCluster {
 	a.ctl = backupctl.Controller{
 		// The download limit makes reads take time, so damageFinals acts between a manifest's read and its packs'.
 		Bucket: &backup.Bucket{Bucket: a.store.Bucket, Down: backup.NewPace(64 << 10)},
-		Admin:  string(nodeID(0)), Client: a.adminClient, Timeout: time.Minute, Without: without,
+		Admin:  string(nodeID(0)), Client: a.adminClient, Timeout: time.Minute,
 	}
 	for _, n := range a.nodes {
-		go a.runArchiver(n.current())
+		go a.runArchiver(n.current(), scrubPeriod)
 		go a.writes.write(n.current())
 	}
 	time.Sleep(500 * time.Millisecond)
@@ -66,10 +66,10 @@ func newArchivedCluster(seed uint64, without backupctl.Rule) *archivedCluster {
 
 func (a *archivedCluster) openStore(context.Context) (*backup.Bucket, error) { return a.store, nil }
 
-func (a *archivedCluster) runArchiver(inc *incarnation) {
+func (a *archivedCluster) runArchiver(inc *incarnation, scrubPeriod time.Duration) {
 	must(archive.New(archive.Options{
 		Self: inc.id, Founding: named(a.founding), Bucket: a.openStore, Keep: 24, Logger: a.logs,
-		Poll:   archivePoll + time.Duration(inc.index),
+		Poll: archivePoll + time.Duration(inc.index), ScrubPeriod: scrubPeriod,
 		Source: archive.Source{Replica: inc.repairer, Quorum: a.Quorum}, Configuration: inc.table.Configuration,
 		Members: func() []ring.NodeInfo { return inc.view().Nodes },
 		Horizon: archive.NewHorizon(archive.HorizonOptions{}), Pacer: unpaced{}, DataBytes: func() int64 { return 0 },
@@ -170,8 +170,9 @@ type sealOverDamage struct {
 }
 
 func (s sealOverDamage) play(seed uint64) error {
-	a := newArchivedCluster(seed, s.without)
+	a := newArchivedCluster(seed, 0)
 	defer a.end()
+	a.ctl.Without = s.without
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	a.damage("first")
@@ -213,4 +214,23 @@ func TestSealWorkflowReadsBack(t *testing.T) {
 		s.without = 0
 		checkRule(t, name, false, s.play)
 	}
+}
+
+// playScrub damages a pack without telling anyone. The next ordinary snapshot must not inherit the damage.
+func playScrub(seed uint64, period time.Duration) error {
+	a := newArchivedCluster(seed, period)
+	defer a.end()
+	a.damage("first")
+	_, err := a.ctl.Create(context.Background(), backupctl.CreateOptions{Name: "second", Wait: time.Minute})
+	must(err)
+	v, err := a.ctl.Verify(context.Background(), "second", true)
+	if must(err); len(v.Faults) > 0 {
+		return fmt.Errorf("the damage was inherited: %s", v.Faults[0])
+	}
+	return nil
+}
+
+func TestScrubHealsTheNextSnapshot(t *testing.T) {
+	checkRule(t, "intact", false, func(seed uint64) error { return playScrub(seed, time.Hour) })
+	checkRule(t, "no scrub mutant", true, func(seed uint64) error { return playScrub(seed, 0) })
 }

@@ -38,6 +38,19 @@ func TestFailedPruneAlertsAndIsReported(t *testing.T) {
 	})
 }
 
+func TestSnapshotsContinueAfterTheClockIsSetBack(t *testing.T) {
+	simulate(t, 1, func(r *rig) {
+		r.check(r.node(0, r.bucket).Final(r.Context(), "from-the-future", immediately))
+		r.interval = time.Hour
+		a := r.node(0, r.bucket)
+		a.o.Wall = func() time.Time { return time.Now().Add(-24 * time.Hour) }
+		r.run(a)
+		if r.polls(3); len(r.snapshots()) != 2 {
+			r.Errorf("got %d snapshots, want a scheduled one too", len(r.snapshots()))
+		}
+	})
+}
+
 func TestEndAmidASnapshot(t *testing.T) {
 	simulate(t, 1, func(r *rig) {
 		r.interval = time.Hour

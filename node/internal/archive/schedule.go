@@ -128,8 +128,8 @@ func (a *Archiver) due(idle bool) string {
 	if a.o.Interval > 0 {
 		slot := a.o.Wall().UTC().Truncate(a.o.Interval)
 		name := slot.Format(nameTime) + "-" + id
-		// The slot's snapshot may have been pruned in favor of a newer one.
-		covered := h.trusted && h.newest.Cut.After(slot)
+		// The slot's snapshot may have been pruned in favor of a newer one. A cut in the future covers nothing.
+		covered := h.trusted && h.newest.Cut.After(slot) && h.newest.Cut.Before(a.o.Wall().Add(defaultMargin))
 		if !covered && !h.lost.After(slot) && a.catalog.State(name) == backup.Absent {
 			return name
 		}

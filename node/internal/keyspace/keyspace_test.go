@@ -4,6 +4,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -185,6 +186,9 @@ func TestGateStopsEveryWriter(t *testing.T) {
 			f.a.Session().Execute([]record.Op{{Kind: record.Delete, Key: []byte("k")}, {Key: []byte("k")}}, results)
 			if results[0].Detail != why.Error() || (results[1].Status == record.Found) == (why == errEnded) {
 				t.Errorf("%s: delete and get: %+v", state, results)
+			}
+			if state == console.SealEnded && !strings.Contains(results[1].Detail, "has ended") {
+				t.Errorf("get on an ended cluster: %+v", results[1])
 			}
 			if _, err := f.a.Restore(t.Context(), true, oneRecord("k", oldValue)); err != why {
 				t.Errorf("%s: restore: %v", state, err)
