@@ -56,7 +56,7 @@ func (n *node) runDataPath(ctx context.Context) error {
 	d := &dataPath{founding: f, tasks: []task{n.metrics.LogFailures, n.admin.WatchZones}}
 	if n.bucket != nil {
 		d.horizon = archive.NewHorizon(archive.HorizonOptions{PurgeAfter: n.cfg.PurgeAfter})
-		d.snapshots = bootstrap.FromBucket(n.bucket.Get, f.ClusterID)
+		d.snapshots = bootstrap.FromBucket(n.bucket.Get, n.bucket.Reopen, f.ClusterID)
 	}
 	if err := n.wireReplication(d); err != nil {
 		return err
@@ -130,7 +130,6 @@ func (n *node) wireTopology(d *dataPath) {
 		Moves: n.cfg.Moves, ReplaceAfter: n.cfg.ReplaceAfter, Pacer: pacer, DataBytes: n.dataBytes,
 		Leaves: n.drain.Shrinks, Unthrottled: n.drain.Unthrottled,
 		Connected: func() bool { return n.peers.Stats().Connections > 0 },
-		Tune:      func(o *placement.Options) { o.Unthrottled = n.drain.Unthrottled },
 	}
 	if d.snapshots != nil {
 		o.Preload = bootstrap.NewPreloader(bootstrap.PreloadOptions{Snapshots: d.snapshots, Logger: n.log}).Preload

@@ -134,7 +134,8 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 	case <-failed.Done():
 	}
 	if failed.Err() == nil {
-		n.drain.Stop(context.Background(), ctx.Done()) // logs its own errors
+		// A failure ends the drain: a node that a copy has superseded must not keep voting. Stop logs its own errors.
+		n.drain.Stop(failed, ctx.Done())
 		n.log.Info("node is stopping")
 	}
 	err := n.stop(clients, peers, links, gossip, disk)

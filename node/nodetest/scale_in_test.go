@@ -39,6 +39,7 @@ func (s scaleIn) play(seed uint64) error {
 		topology: func(inc *incarnation, o *topology.Options) {
 			if s.throttleSender {
 				o.Unthrottled = nil
+				o.Tune = func(m *placement.Options) { inc.tuneMover(m); m.Unthrottled = inc.unthrottled }
 			}
 			if s.throttleReceiver {
 				o.Tune = func(m *placement.Options) { inc.tuneMover(m); m.Unthrottled = nil }

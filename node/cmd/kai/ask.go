@@ -23,7 +23,7 @@ type ask struct {
 
 func (q *ask) addTo(cmd *cobra.Command, timeout time.Duration) {
 	cmd.Flags().StringVar(&q.admin, "admin", "", "host:port of the node's admin listener (default: KAI_ADMIN_LISTEN)")
-	cmd.Flags().DurationVar(&q.timeout, "timeout", timeout, "maximum time to wait for a response")
+	durationFlag(cmd, &q.timeout, "timeout", timeout, "maximum time to wait for a response")
 }
 
 // client asks the node of the environment, unless --admin names one.
@@ -60,7 +60,7 @@ reasons and exit with 3. Use it as a container's HEALTHCHECK, or to wait in a sc
 		Args: cobra.NoArgs,
 	}
 	q.addTo(cmd, 2*time.Second)
-	cmd.Flags().DurationVar(&wait, "wait", 0, "retry for up to this long until the node is ready")
+	durationFlag(cmd, &wait, "wait", 0, "retry for up to this long until the node is ready")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := a.client(q)
 		if err != nil {

@@ -80,7 +80,7 @@ func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node)
 	return &testNode{store: s, replica: r, bucket: b, stop: stop, Options: Options{
 		Self: "a", Founding: f, Table: table, Replica: r, Meta: s, Logger: discard,
 		Build: s.Build, Staged: fence.Staged,
-		Snapshots: FromBucket(func(context.Context) (*backup.Bucket, error) { return b, nil }, testCluster),
+		Snapshots: FromBucket(func(context.Context) (*backup.Bucket, error) { return b, nil }, func() {}, testCluster),
 	}}
 }
 

@@ -33,12 +33,14 @@ type Snapshots interface {
 }
 
 // FromBucket returns the snapshots in a bucket. It calls open for each operation and never closes the result.
-func FromBucket(open func(context.Context) (*backup.Bucket, error), clusterID string) Snapshots {
-	return &bucketSnapshots{open: open, clusterID: clusterID, known: map[string]bool{}}
+// It calls reopen when a manifest cannot be read, so that the next attempt picks up new credentials.
+func FromBucket(open func(context.Context) (*backup.Bucket, error), reopen func(), clusterID string) Snapshots {
+	return &bucketSnapshots{open: open, reopen: reopen, clusterID: clusterID, known: map[string]bool{}}
 }
 
 type bucketSnapshots struct {
 	open       func(context.Context) (*backup.Bucket, error)
+	reopen     func()
 	clusterID  string
 	pace       atomic.Pointer[backup.Pace] // of the bucket that Newest last used
 	readFailed atomic.Bool
@@ -53,6 +55,7 @@ func (s *bucketSnapshots) Open(ctx context.Context, snapshot, holder string) (*b
 	}
 	m, err := backup.Open(ctx, b, snapshot)
 	if err != nil {
+		s.reopen()
 		return nil, nil, err
 	}
 	release, err := backup.Pin(ctx, b, m, holder)

@@ -86,7 +86,7 @@ type Options struct {
 	Preload func(ctx context.Context, p ring.Partition, purged record.Ballot, take func(key, enc []byte) error) error
 	// Pacer throttles transfers in both directions.
 	Pacer *placement.Pacer
-	// Unthrottled reports whether outgoing transfers of a partition bypass Pacer.
+	// Unthrottled reports whether transfers of a partition, in either direction, bypass Pacer.
 	Unthrottled func(ring.Partition) bool
 	// Tick is the mover's planning interval (default 200 ms), Timeout bounds one message of a move (5 s), and
 	// SlotRetry is the pause between attempts to claim a slot (500 ms).
@@ -118,7 +118,7 @@ func New(o Options) *Topology {
 	moves := placement.Options{
 		Self: o.Self, Partitions: o.Founding.Partitions, Quorum: o.Founding.Quorum,
 		Local: o.Replica, Decide: o.Coordinator.Decide, Renew: o.Coordinator.Renew, Preload: o.Preload,
-		Moves: o.Moves, Pacer: o.Pacer, Timeout: o.Timeout, Tick: o.Tick, Logger: o.Logger,
+		Moves: o.Moves, Pacer: o.Pacer, Unthrottled: o.Unthrottled, Timeout: o.Timeout, Tick: o.Tick, Logger: o.Logger,
 
 		Configuration: o.Table.Configuration,
 		Adopt:         func(p ring.Partition, c ring.Configuration) { Adopt(o.Replica, p, c) },
