@@ -39,7 +39,7 @@ func TestSealOverDamagedPacks(t *testing.T) {
 		if header, _, _ := strings.Cut(string(content), "\n"); strings.Contains(header, " tables ") {
 			continue // every snapshot reads the tables, and would notice
 		}
-		copy(content[len(content)/2:], "XXXX")
+		copy(content[len(content)/2:], "junk")
 		if err := os.WriteFile(pack, content, 0o600); err != nil {
 			t.Fatal(err)
 		}

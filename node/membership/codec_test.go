@@ -150,7 +150,7 @@ func TestOptionsSayAllFaults(t *testing.T) {
 	if err == nil {
 		t.Fatal("taken")
 	}
-	for _, word := range []string{"16 lower-case", "cluster name", "key has 5", "expecting 0", "power of two", "vnodes", "no founding store", "quorum", "must be an IP address", "ip:port that other", "too long to gossip"} {
+	for _, word := range []string{"16 lower-case", "cluster name", "key has 5", "expecting 0", "power of two", "vnodes", "Store is required", "quorum", "must be an IP address", "ip:port that other", "too long to gossip"} {
 		if !strings.Contains(err.Error(), word) {
 			t.Errorf("no word of %q in:\n%v", word, err)
 		}

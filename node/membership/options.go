@@ -163,7 +163,7 @@ func (o *Options) check() error {
 		"%d partitions: must be a power of two, at most %d", o.Partitions, ring.MaxPartitions)
 	fault(o.VNodes < 1 || o.VNodes > maxVNodes, "%d vnodes: must be 1 to %d", o.VNodes, maxVNodes)
 	fault(len(o.Backup) > maxBackupTag, "the backup tag is longer than %d bytes", maxBackupTag)
-	fault(o.Store == nil, "no founding store")
+	fault(o.Store == nil, "Store is required")
 	fault(o.Logger == nil, "no logger")
 	if err := o.Quorum.Check(); err != nil {
 		errs = append(errs, fmt.Errorf("membership: %w", err))

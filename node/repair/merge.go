@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"kai/node/internal/mutant"
 	"kai/node/message"
@@ -46,6 +47,10 @@ func (m *Merger) Sums(ctx context.Context, p ring.Partition) ([]uint64, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if q := m.quorum.For(len(c.Members)); len(replicas) > q.N-q.W+1 { // one can be spared
+		failed, _ := m.r.unreadable.Load(p)
+		replicas = slices.DeleteFunc(replicas, func(r replicaSums) bool { return r.id == failed })
 	}
 	if mutant.Disables(m.r.o.Without, RuleMerge) {
 		replicas = replicas[:1]
@@ -121,6 +126,7 @@ func (m *Merger) Records(
 			c := &cursors[i]
 			if bytes.Equal(c.key, key) {
 				if err := m.advance(ctx, c); err != nil {
+					m.r.unreadable.Store(p, c.id)
 					return fmt.Errorf("cannot read records of node %s: %w", c.id, err)
 				}
 			}

@@ -77,3 +77,32 @@ func TestMerger(t *testing.T) {
 		})
 	}
 }
+
+// One corrupt record must not cost the final snapshot while the other replicas hold every acknowledged write.
+func TestMergerRetriesWithoutAnUnreadableReplica(t *testing.T) {
+	held := stamps{"k": 1}
+	corrupt := &scripted{answer: func(q *message.Request) message.Reply {
+		if q.Kind == message.Transfer {
+			return message.Reply{Status: message.Corrupt}
+		}
+		return readOnly(held).(*scripted).answer(q)
+	}}
+	for _, third := range []stamps{held, nil} {
+		peers := map[ring.NodeID]Replica{"a": corrupt, "b": readOnly(held), "c": readOnly(third)}
+		r := New(Options{
+			Self: "a", Partitions: 1, Peer: func(id ring.NodeID) Replica { return peers[id] },
+			Configuration: func(ring.Partition) ring.Configuration {
+				return ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b", "c"}}
+			},
+		})
+		read := func() (keys string) {
+			_ = r.Merger(ring.Quorum{N: 3, R: 2, W: 2}).Records(t.Context(), 0, []int{message.Leaf(ring.Hash([]byte("k")))},
+				func(_ uint64, key, _ []byte) error { keys += string(key); return nil }, func() error { return nil })
+			return keys
+		}
+		// With the third replica down, the second alone may lack an acknowledged write.
+		if first, second := read(), read(); first != "" || (second == "k") != (third != nil) {
+			t.Errorf("third replica up: %t; read %q, then %q", third != nil, first, second)
+		}
+	}
+}

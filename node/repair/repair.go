@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -88,6 +89,9 @@ type Local interface {
 
 // Repairer is one node's part. Its methods are safe for concurrent use.
 type Repairer struct {
+	// unreadable maps a partition to the member whose records a Merger last failed to read. A retry avoids it.
+	unreadable sync.Map
+
 	o        Options
 	counters Counters
 	purges   []purgeState         // by partition; Pass's own

@@ -147,7 +147,7 @@ func (f *fixture) damagePacks(headerOnly bool) {
 		if headerOnly {
 			at = 0
 		}
-		copy(content[at:], "XXXX")
+		copy(content[at:], "junk")
 		if err := os.WriteFile(pack, content, 0o600); err != nil {
 			f.t.Fatal(err)
 		}
