@@ -14,6 +14,8 @@ RELEASED := 2f1a035
 # Variables to set on the command line.
 PORT        ?= 11211
 NODES       ?= 3
+# Packages tested at once: one more than the cores, because the cluster tests mostly wait.
+TEST_JOBS   ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
 FUZZTIME    ?= 10s
 SEEDS       ?= 1000
 RECORDS     ?= 1000000
@@ -60,11 +62,11 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 
 test: ## Run go vet and the unit tests, including the simulator's mutants
 	go vet -tags mutants ./...
-	go test -tags mutants ./...
+	go test -tags mutants -p $(TEST_JOBS) ./...
 	go test ./node/internal/mutant
 
 race: ## Run the unit tests with the race detector (needs a C compiler)
-	CGO_ENABLED=1 go test -race -vet=off -timeout 20m ./...
+	CGO_ENABLED=1 go test -race -vet=off -p $(TEST_JOBS) -timeout 20m ./...
 
 lint: ## Run gofmt, go vet, staticcheck and shellcheck
 	@.dev/lint $(STATICCHECK)

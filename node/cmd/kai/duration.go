@@ -15,6 +15,9 @@ func durationFlag(cmd *cobra.Command, target *time.Duration, name string, value 
 	cmd.Flags().DurationVar(target, name, value, usage)
 	flag := cmd.Flags().Lookup(name)
 	flag.Value = durationValue{flag.Value}
+	if value == 0 {
+		flag.DefValue = "0" // pflag omits only this spelling from the help of a custom type
+	}
 }
 
 type durationValue struct{ pflag.Value }
