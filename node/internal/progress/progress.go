@@ -5,6 +5,7 @@ package progress
 import (
 	"fmt"
 	"io"
+	"os"
 	"sync"
 	"time"
 
@@ -21,7 +22,13 @@ type Reporter struct {
 }
 
 // New returns a Reporter that writes to w.
-func New(w io.Writer) Reporter { return Reporter{w: w, terminal: IsTerminal(w)} }
+func New(w io.Writer) Reporter {
+	columns := 0
+	if f, ok := w.(*os.File); ok {
+		_, columns = TerminalSize(f)
+	}
+	return Reporter{w: w, terminal: columns > 0} // a terminal of unknown width would show no bar
+}
 
 // Notef prints a line. Finish any running Task first.
 func (r Reporter) Notef(format string, args ...any) {
