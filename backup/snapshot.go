@@ -60,7 +60,7 @@ type Options struct {
 }
 
 // ErrLeft is Take's answer to Options.Leave: the others complete the snapshot.
-var ErrLeft = errors.New("backup: this node has left the snapshot to the others")
+var ErrLeft = errors.New("backup: this node stopped taking part in the snapshot")
 
 // ErrRemoved means that a snapshot in progress was abandoned or deleted from the bucket.
 var ErrRemoved = errors.New("backup: the snapshot was removed from the bucket before it was complete")

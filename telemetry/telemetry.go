@@ -75,7 +75,7 @@ func Start(ctx context.Context, o Options) (shutdown func(context.Context) error
 	}
 	provider := sdktrace.NewTracerProvider(settings...)
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
-		o.Logger.Warn("telemetry", "error", err)
+		o.Logger.Warn("telemetry error; check the collector and the OTEL_ settings", "error", err)
 	}))
 	otel.SetTracerProvider(provider)
 	otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))

@@ -159,7 +159,7 @@ func nextRecord(r io.Reader, limit int) (key, enc []byte, err error) {
 	if n, err := io.ReadFull(r, h[:]); n == 0 && errors.Is(err, io.EOF) {
 		return nil, nil, io.EOF
 	} else if err != nil {
-		return nil, nil, fmt.Errorf("the request ends within a record: %w", err)
+		return nil, nil, fmt.Errorf("truncated record in the request body: %w", err)
 	}
 	n, m := int(binary.LittleEndian.Uint16(h[:])), int(binary.LittleEndian.Uint32(h[2:]))
 	if m > limit {
@@ -167,7 +167,7 @@ func nextRecord(r io.Reader, limit int) (key, enc []byte, err error) {
 	}
 	b := make([]byte, n+m)
 	if _, err := io.ReadFull(r, b); err != nil {
-		return nil, nil, fmt.Errorf("the request ends within a record: %w", io.ErrUnexpectedEOF)
+		return nil, nil, fmt.Errorf("truncated record in the request body: %w", io.ErrUnexpectedEOF)
 	}
 	return b[:n:n], b[n:], nil
 }

@@ -139,6 +139,6 @@ func (s *Store) drop(chunks []*chunk, bytes int64) {
 	}
 	signal(s.roomWake)
 	if err := s.segments.release(s.disk, end.segment); err != nil && !s.aborted() {
-		s.log.Warn("store_log_not_freed", "error", err)
+		s.log.Warn("store_log_not_freed", "error", err, "fix", "check the disk: old log segments cannot be removed")
 	}
 }

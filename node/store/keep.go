@@ -94,7 +94,7 @@ func (s *Store) checkSpace() {
 	}
 	free, err := s.disk.Free()
 	if err != nil {
-		s.log.Warn("store_disk_space_unknown", "error", err)
+		s.log.Warn("store_disk_space_unknown", "error", err, "fix", "check that the data directory is accessible")
 		return
 	}
 	short := free < uint64(max(s.opts.ReserveBytes, 0)) || s.tail.wantsSpare() && free < uint64(s.opts.SegmentBytes) || s.noSpare.Load()
@@ -143,7 +143,7 @@ func (s *Store) noteNoSpare(err, was error) {
 		}
 	case was == nil:
 		// Nothing of the log is lost by this; Put answers ErrBusy at the end of the segment.
-		s.log.Error("store_log_no_spare", "error", err)
+		s.log.Error("store_log_no_spare", "error", err, "fix", "check the disk: a log segment cannot be created")
 	}
 }
 

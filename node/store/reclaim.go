@@ -70,7 +70,7 @@ func (s *Store) reclaimLoop(stop <-chan struct{}) {
 			continue // with the rest, once the disk is full again
 		}
 		if err != nil {
-			s.log.Warn("store_space_not_reclaimed", "error", err)
+			s.log.Warn("store_space_not_reclaimed", "error", err, "fix", "check the disk and its free space")
 			continue
 		}
 		reclaimed = purged

@@ -46,7 +46,7 @@ func (s *Store) verifyLoop(stop <-chan struct{}) {
 		case errors.Is(err, record.ErrCorrupt):
 			s.fail("verify the table", err)
 			if err := s.condemn(); err != nil {
-				s.log.Error("store_table_not_condemned", "error", err)
+				s.log.Error("store_table_not_condemned", "error", err, "fix", "the table is corrupt: replace this node")
 			}
 			return
 		case !errors.Is(err, errStopping) && s.failed() == nil:
