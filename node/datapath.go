@@ -16,6 +16,7 @@ import (
 	"kai/node/internal/observe"
 	"kai/node/internal/seal"
 	"kai/node/internal/topology"
+	"kai/node/internal/upgrade"
 	"kai/node/memcache"
 	"kai/node/placement"
 	"kai/node/quorum"
@@ -61,6 +62,13 @@ func (n *node) runDataPath(ctx context.Context) error {
 	if err := n.wireReplication(d); err != nil {
 		return err
 	}
+	watch, err := n.upgrade.Watch(upgrade.Options{
+		Table: d.table, Membership: n.membership, Meta: n.store, Logger: n.log,
+	})
+	if err != nil {
+		return err
+	}
+	d.tasks = append(d.tasks, watch)
 	n.wireRepair(d)
 	n.wireTopology(d)
 	sealable := seal.Cluster{
@@ -73,7 +81,7 @@ func (n *node) runDataPath(ctx context.Context) error {
 	if err := errors.Join(n.checkVote(d), n.seal.Attach(sealable)); err != nil {
 		return err
 	}
-	err := bootstrap.Load(ctx, bootstrap.Options{
+	err = bootstrap.Load(ctx, bootstrap.Options{
 		Self: n.id.Node, Founding: f, Table: d.table, Replica: d.replica, Meta: n.store, Snapshots: d.snapshots,
 		Build: n.store.Build, Staged: n.fence.Staged, CacheBytes: int64(n.cfg.CacheBytes),
 		Progress: n.admin.SetLoading, Logger: n.log,

@@ -23,6 +23,7 @@ import (
 	"kai/node/internal/mesh"
 	"kai/node/internal/observe"
 	"kai/node/internal/seal"
+	"kai/node/internal/upgrade"
 	"kai/node/membership"
 	"kai/node/memcache"
 	"kai/node/peer"
@@ -43,6 +44,7 @@ type node struct {
 	fence      *replica.Fence
 	bucket     *archive.Bucket // nil without KAI_BACKUP_URL
 	membership *membership.Membership
+	upgrade    *upgrade.Gate
 	mesh       *mesh.Mesh
 	peers      *peer.Server
 	clients    *memcache.Server
@@ -75,7 +77,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		return err
 	}
 	started := time.Now()
-	n := &node{cfg: cfg, opts: opts, log: opts.Logger, mesh: mesh.New()}
+	n := &node{cfg: cfg, opts: opts, log: opts.Logger, mesh: mesh.New(), upgrade: new(upgrade.Gate)}
 	if cfg.BackupURL != "" {
 		n.bucket = archive.NewBucket(bucketOptions(cfg))
 		defer n.bucket.Close()

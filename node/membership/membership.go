@@ -31,6 +31,7 @@ type Membership struct {
 	boot     atomic.Uint64
 	draining atomic.Bool
 	full     atomic.Bool
+	upgraded atomic.Bool
 	told     atomic.Pointer[string] // the data that gossip holds of this node
 	renewing chan struct{}          // full while gossip is given new data; a mutex would stop virtual time
 	whenDone chan struct{}          // closed when founded
@@ -365,6 +366,7 @@ func (m *Membership) retell() {
 func (m *Membership) ownMeta() []byte {
 	told := m.options.meta(m.clusterID(), int(m.slot.Load()), m.draining.Load(), m.full.Load())
 	told.Boot, told.Leaving = m.boot.Load(), m.leaving.Load()
+	told.Extended, told.Upgraded = true, m.upgraded.Load()
 	told.Linked = m.standing.Load() == linked && m.has(ruleSupersede)
 	return appendMeta(nil, told)
 }
@@ -395,6 +397,12 @@ func (m *Membership) SetDraining(on bool) {
 func (m *Membership) SetFull(on bool) {
 	m.full.Store(on)
 	m.members.update(m.options.Self.ID, func(o *member) { o.info.Full = on })
+	m.renew()
+}
+
+// SetUpgraded publishes whether this node has seen its whole cluster upgraded; see ring.NodeInfo.
+func (m *Membership) SetUpgraded(on bool) {
+	m.upgraded.Store(on)
 	m.renew()
 }
 

@@ -29,6 +29,8 @@ type meta struct {
 	Backup      string
 	Leaving     bool // the node is shutting down cleanly
 	Linked      bool // the process has had a peer connection, so it may have voted
+	Extended    bool // see ring.NodeInfo
+	Upgraded    bool // see ring.NodeInfo
 }
 
 const (
@@ -39,6 +41,8 @@ const (
 	flagHeeds    = 4 // this build heeds flagFull
 	flagLeaving  = 8
 	flagLinked   = 16
+	flagExtended = 32
+	flagUpgraded = 64
 	maxText      = 255 // bytes of a text in meta
 )
 
@@ -46,8 +50,9 @@ var errMeta = errors.New("gossiped node data is malformed")
 
 // appendMeta encodes: version byte; N, R, W a byte each; then uvarints boot, partitions, vnodes,
 // expect; then texts, each with its length before it; then uvarints: one more than the slot, flags (1:
-// draining, 2: full, 4: not IgnoresFull, 8: leaving, 16: linked), the process, and the weight; then the backup tag as
-// a text. An empty tag is omitted, so a later build that appends fields must first write its length.
+// draining, 2: full, 4: not IgnoresFull, 8: leaving, 16: linked, 32: extended, 64: upgraded), the process, and the
+// weight; then the backup tag as a text. An empty tag is omitted, so a later build that appends fields must first write
+// its length.
 func appendMeta(b []byte, m meta) []byte {
 	b = append(b, metaVersion, byte(m.Settings.Quorum.N), byte(m.Settings.Quorum.R), byte(m.Settings.Quorum.W))
 	for _, n := range []uint64{m.Boot, uint64(m.Settings.Partitions), uint64(m.Settings.VNodes), uint64(m.Expect)} {
@@ -66,6 +71,12 @@ func appendMeta(b []byte, m meta) []byte {
 	}
 	if m.Linked {
 		flags |= flagLinked
+	}
+	if m.Extended {
+		flags |= flagExtended
+	}
+	if m.Upgraded {
+		flags |= flagUpgraded
 	}
 	if m.Full {
 		flags |= flagFull
@@ -125,6 +136,7 @@ func parseMeta(b []byte) (meta, error) {
 		}
 		m.Slot, m.Draining, m.Full, m.IgnoresFull = int(slot)-1, flags&flagDraining != 0, flags&flagFull != 0, flags&flagHeeds == 0
 		m.Leaving, m.Linked = flags&flagLeaving != 0, flags&flagLinked != 0
+		m.Extended, m.Upgraded = flags&flagExtended != 0, flags&flagUpgraded != 0
 		b = b[size:]
 	}
 	if len(b) > 0 { // nor of a process

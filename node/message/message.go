@@ -87,15 +87,21 @@ const (
 	Oldest uint8 = 1
 	// Moving has nearly all: moves, repair, hints, purges, promises of whole partitions, restored records.
 	Moving uint8 = 2
-	// Newest has Sums that are answered from memory only, Gather, and Flush of one partition.
-	Newest uint8 = 3
+	// Gathering has Sums that are answered from memory only, Gather, and Flush of one partition.
+	Gathering uint8 = 3
+	// Extended has every request that release 2f1a035 lacks.
+	Extended uint8 = 4
+	// Newest is the highest version that this build speaks.
+	Newest = Extended
 )
 
 // Since is the oldest version of the protocol in which a node understands the request.
 func (q *Request) Since() uint8 {
 	switch {
+	case q.Kind > Gather:
+		return Extended
 	case q.Kind == Flush || q.Kind == Gather || q.Kind == Sums && q.Digest:
-		return Newest
+		return Gathering
 	case q.Kind > Flush || q.Kind == Mutate && q.Op.Kind >= record.Restore || record.Internal(q.Key):
 		return Moving
 	}

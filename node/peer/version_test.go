@@ -23,7 +23,7 @@ func TestOlderBuild(t *testing.T) {
 		"restore":      {Kind: message.Mutate, Key: []byte("key"), Op: record.Op{Kind: record.Restore}, Timeout: 5 * time.Second},
 	}
 	since := map[string]uint8{"read many": message.Moving, "sums": message.Moving, "internal key": message.Moving, "restore": message.Moving,
-		"first look": message.Newest, "flush": message.Newest}
+		"first look": message.Gathering, "flush": message.Gathering}
 	for _, c := range []struct {
 		name           string
 		client, server [2]uint8

@@ -51,6 +51,10 @@ type NodeInfo struct {
 	Left bool
 	// Backup is an opaque tag for the node's backup format and key. Earlier releases send none.
 	Backup string
+	// Extended reports that the node's build knows the formats and operations that release 2f1a035 lacks.
+	Extended bool
+	// Upgraded reports that the node has seen every node of its cluster run such a build.
+	Upgraded bool
 }
 
 // View is an immutable picture of the nodes, sorted by id. Serial grows with each new view of this
