@@ -24,8 +24,6 @@ import (
 const (
 	// wholeName is a file in the directory of a database that was built: it was finished.
 	wholeName = "WHOLE"
-	// buildTable is the size of the files that are built: sixteen may be on their way to the disk.
-	buildTable = 16 << 20
 	// buildBuffer is how much of a stream is handed over at once.
 	buildBuffer = 1 << 20
 )
@@ -227,7 +225,6 @@ func (t *BadgerTable) build() (*Build, error) {
 	bo := badgerOptions(dir, &t.opts)
 	b := &Build{dir: dir, pieceLen: pieceLen(bo)}
 	var err error
-	bo.BaseTableSize, bo.TableSizeMultiplier = buildTable, 1
 	if b.db, err = badger.Open(bo); err != nil {
 		b.Discard()
 		return nil, err

@@ -56,7 +56,10 @@ type Options struct {
 	// for what the table may still have to write. Negative: no check.
 	ReserveBytes int64
 
-	// MemTableBytes and MemTables are Badger's; default 16 MiB and 2.
+	// TableMemoryBytes sizes Badger's memtables and table builders, which live on the Go heap; default 256 MiB, at
+	// least MinTableMemoryBytes. Indexes and filters are mapped files, which the kernel can evict.
+	TableMemoryBytes int64
+	// MemTableBytes and MemTables are Badger's; default 4 to 16 MiB, by TableMemoryBytes, and 2.
 	MemTableBytes int64
 	MemTables     int
 	// VerifyEvery is how often the whole table is read and checked while running, restarts or not; default a day,
@@ -95,7 +98,8 @@ func (o *Options) fill() error {
 	if longest := o.SegmentBytes + int64(entrySize(record.MaxInternalKey, o.MaxRecordBytes)); longest > math.MaxUint32 {
 		return fmt.Errorf("store: Options.SegmentBytes and MaxRecordBytes make segments of %d bytes, over 4 GiB", longest)
 	}
-	def(&o.MemTableBytes, 16<<20)
+	def(&o.TableMemoryBytes, 256<<20)
+	def(&o.MemTableBytes, memTableBytes(o.TableMemoryBytes))
 	def(&o.MemTables, 2)
 	def(&o.VerifyEvery, 24*time.Hour)
 	// What may come after the guards shut: the overlay and the queue into memtables (each a log and,

@@ -98,6 +98,9 @@ func openBadger(dir string, o Options) (*BadgerTable, error) {
 	if err := syncManifest(dir); err != nil {
 		return nil, err
 	}
+	if err := flushLargerMemTables(dir, o); err != nil {
+		return nil, err
+	}
 	refused, step := make(chan error, 1), new(atomic.Pointer[func()])
 	bo := badgerOptions(dir, &o).WithLogger(badgerLogger{o.Logger, refused, step, new(sync.Map)})
 	if err := checkFiles(dir, bo, func(*table.Table) error { return nil }); err != nil {
@@ -167,7 +170,13 @@ func removeEmpty(dir string) error {
 	return nil
 }
 
-func pieceLen(bo badger.Options) int { return int(bo.ValueThreshold) / 2 }
+// pieceLen is part of the format: it must not depend on the memory budget. Only tests have smaller memtables.
+func pieceLen(bo badger.Options) int {
+	if bo.MemTableSize >= minMemTable {
+		return 512 << 10
+	}
+	return int(bo.ValueThreshold) / 2
+}
 
 func badgerOptions(dir string, o *Options) badger.Options {
 	bo := badger.DefaultOptions(dir).
@@ -179,6 +188,11 @@ func badgerOptions(dir string, o *Options) badger.Options {
 		WithMemTableSize(o.MemTableBytes).
 		WithNumMemtables(o.MemTables).
 		WithNumCompactors(2).
+		WithBaseTableSize(tableFileBytes(o.TableMemoryBytes)).
+		// Badger merges four or more tables of level 0 into one, in memory, while the next level is busy.
+		WithNumLevelZeroTables(3).
+		WithNumLevelZeroTablesStall(4).
+		WithBaseLevelSize(4 * o.MemTableBytes).
 		WithValueLogFileSize(1 << 20).
 		WithCompression(options.None).
 		WithBlockCacheSize(o.BlockCacheBytes).
@@ -187,8 +201,12 @@ func badgerOptions(dir string, o *Options) badger.Options {
 		// it for absent, or for its older version further down (levelHandler.get drops the error).
 		// Without, damaged values come up and fail their own checksum; Verify finds the rest.
 		WithChecksumVerificationMode(options.NoVerification)
+	bo.TableSizeMultiplier = 1
 	// A transaction holds at most 15 % of a memtable, and a value must fit into one.
-	return bo.WithValueThreshold(min(1<<20, o.MemTableBytes/10))
+	if o.MemTableBytes >= minMemTable {
+		return bo.WithValueThreshold(min(1<<20, o.MemTableBytes/7))
+	}
+	return bo.WithValueThreshold(o.MemTableBytes / 10)
 }
 
 func (t *BadgerTable) levels() (all []Level) {

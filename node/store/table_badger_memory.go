@@ -1,0 +1,60 @@
+package store
+
+import (
+	"math/bits"
+	"os"
+	"path/filepath"
+)
+
+const (
+	// MinTableMemoryBytes is the least Options.TableMemoryBytes that has an effect.
+	MinTableMemoryBytes = 64 << 20
+
+	// Memtables are never larger than in earlier releases, which must be able to replay their logs after a rollback.
+	minMemTable, maxMemTable = 4 << 20, 16 << 20
+	// Each table file takes a descriptor and a memory map, so files grow with the budget.
+	minTableFile, maxTableFile = 2 << 20, 32 << 20
+)
+
+// memTableBytes is the size of a memtable within a budget. Four memtables may exist, each with an arena of 1.3 times
+// that size, and Badger pools the buffers of the builders that flush them.
+func memTableBytes(budget int64) int64 {
+	return min(max(floorPowerOfTwo(budget/16), minMemTable), maxMemTable)
+}
+
+// tableFileBytes is the size of table files within a budget. Badger builds about a dozen at once, each in a buffer of
+// twice that size.
+func tableFileBytes(budget int64) int64 {
+	return min(max(floorPowerOfTwo(budget/64), minTableFile), maxTableFile)
+}
+
+func floorPowerOfTwo(n int64) int64 { return 1 << bits.Len64(uint64(max(n, 1))) >> 1 }
+
+// flushLargerMemTables flushes the memtable logs that a crashed process with a larger budget left in dir. Badger
+// exits if a log does not fit into its memtable.
+func flushLargerMemTables(dir string, o Options) error {
+	if o.MemTableBytes < minMemTable || o.MemTableBytes >= maxMemTable {
+		return nil
+	}
+	files, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		info, err := f.Info()
+		if err != nil {
+			return err
+		}
+		// Badger creates a log at twice the size of its memtable, and truncates it on replay.
+		if filepath.Ext(f.Name()) != ".mem" || info.Size() == 2*o.MemTableBytes {
+			continue
+		}
+		o.MemTableBytes = maxMemTable
+		t, err := openBadger(dir, o)
+		if err != nil {
+			return err
+		}
+		return t.Close()
+	}
+	return nil
+}

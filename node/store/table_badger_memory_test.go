@@ -1,0 +1,49 @@
+package store
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+)
+
+// filled returns o with its defaults.
+func filled(t testing.TB, o Options) Options {
+	t.Helper()
+	if err := o.fill(); err != nil {
+		t.Fatal(err)
+	}
+	return o
+}
+
+// The memtable log holds more than the smaller memtable, and the values are split into pieces.
+func TestSmallerMemoryBudgetOpensAfterCrash(t *testing.T) {
+	dir := t.TempDir()
+	table, err := OpenBadger(filled(t, Options{Dir: dir}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer table.Close()
+	var rows []Row
+	for i := range 10 {
+		rows = append(rows, Row{Key: fmt.Appendf(nil, "r%d", i), Value: bytes.Repeat([]byte{byte(i)}, 1<<20)})
+	}
+	if err := table.Apply(rows); err != nil {
+		t.Fatal(err)
+	}
+	smaller, err := OpenBadger(filled(t, Options{Dir: copyDir(t, dir), TableMemoryBytes: MinTableMemoryBytes}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer smaller.Close()
+	if size := smaller.current.Load().Opts().MemTableSize; size != minMemTable {
+		t.Errorf("memtables have %d bytes", size)
+	}
+	for _, row := range rows {
+		if value, _, err := smaller.Get(nil, row.Key); err != nil || !bytes.Equal(value, row.Value) {
+			t.Fatalf("%s: %d bytes, %v", row.Key, len(value), err)
+		}
+	}
+	if err := smaller.Apply(rows); err != nil {
+		t.Fatal(err)
+	}
+}
