@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/json"
@@ -60,14 +59,14 @@ func (k *Key) sign(object string, v any) (content []byte, s signature, err error
 	return withChecksum(body), s, nil
 }
 
-// Signed reports whether m was stored with a valid signature of the bucket's key.
+// Signed reports whether m was stored with a valid signature of its key, which must be in the bucket's ring.
 func (b *Bucket) Signed(m *Manifest) bool {
-	return b.Key.verifies(manifestKey(m.Snapshot), m.signature)
+	return b.Key.find(m.Key).verifies(manifestKey(m.Snapshot), m.signature)
 }
 
-// checkSignature rejects a manifest that names the bucket's key and has an invalid signature.
+// checkSignature rejects a manifest that names one of the bucket's keys and has an invalid signature.
 func (b *Bucket) checkSignature(m *Manifest) error {
-	if b.Key != nil && m.Key == b.Key.ID() && m.signature != (signature{}) && !b.Signed(m) {
+	if b.Key.Has(m.Key) && m.signature != (signature{}) && !b.Signed(m) {
 		return fmt.Errorf("backup: %s is %w or forged: its signature does not match; use another snapshot",
 			manifestKey(m.Snapshot), ErrDamaged)
 	}
@@ -76,14 +75,13 @@ func (b *Bucket) checkSignature(m *Manifest) error {
 
 // reader returns the bucket through which the frames of m are read, or the reason why m is not accepted.
 func (b *Bucket) reader(m *Manifest) (*Bucket, error) {
-	if own := b.Key.ID(); m.Key != "" && m.Key != own {
-		return nil, fmt.Errorf("%w: snapshot %s is encrypted with key %s, but the configured key is %s: "+
-			"set KAI_BACKUP_KEY to the snapshot's key", ErrKey, m.Snapshot, m.Key, cmp.Or(own, "none"))
+	if m.Key != "" && !b.Key.Has(m.Key) {
+		return nil, b.Key.missingKey("snapshot "+m.Snapshot, m.Key)
 	}
 	if err := b.checkSignature(m); err != nil {
 		return nil, err
 	}
-	r := *b
+	r := *b.WithKey(m.Key)
 	switch {
 	case b.Key == nil || b.Signed(m):
 	case b.AllowUnauthenticated:

@@ -20,7 +20,7 @@ import (
 // Bucket is where snapshots lie, and how it is used. Copies share the limits.
 type Bucket struct {
 	*blob.Bucket
-	// Key encrypts what is written, and decrypts; nil: nothing is encrypted.
+	// Key encrypts what is written, and decrypts; nil: nothing is encrypted. It may be a ring (NewKeyRing).
 	Key *Key
 	// Up and Down limit what is written and read; nil: nothing does.
 	Up, Down *Pace
@@ -45,6 +45,7 @@ type Key struct {
 	aead    cipher.AEAD
 	id      string
 	signing [sha256.Size]byte
+	next    *Key // see NewKeyRing
 }
 
 // KeySize is a key's length in bytes.
@@ -70,7 +71,7 @@ func NewKey(raw []byte) (*Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Key{aead, hex.EncodeToString(sum[:6]), [sha256.Size]byte(signing)}, nil
+	return &Key{aead: aead, id: hex.EncodeToString(sum[:6]), signing: [sha256.Size]byte(signing)}, nil
 }
 
 // ID tells keys apart, and nothing about them; "" for none.

@@ -33,6 +33,10 @@ type PruneOptions struct {
 	Grace time.Duration
 	// DryRun tells what would be done.
 	DryRun bool
+	// Retention keeps further snapshots by age.
+	Retention Retention
+	// Dependent, if not nil, prunes the objects that depend on snapshots.
+	Dependent Dependent
 }
 
 // Pruned is what Prune did.
@@ -43,6 +47,11 @@ type Pruned struct {
 	Bytes     int64    // of those
 	// Held lists snapshots that stay beyond Keep because no newer one was read back intact and authentic.
 	Held []string
+	// Retained lists the complete snapshots that stay, oldest first.
+	Retained []Retained
+	// Objects and ObjectBytes count what PruneOptions.Dependent deleted.
+	Objects     int
+	ObjectBytes int64
 }
 
 // Prune removes complete snapshots but for the newest of each cluster, those that are pinned, and those that a generation begins with; those that were given up, and packs that nothing has named for the
@@ -52,6 +61,10 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	if o.Keep < 1 || o.Grace <= 0 {
 		return done, fmt.Errorf("backup: cannot keep %d snapshots with a grace period of %v: both must be positive",
 			o.Keep, o.Grace)
+	}
+	if r := o.Retention; min(r.Hourly, r.Daily, r.Weekly) < 0 {
+		return done, fmt.Errorf("backup: cannot keep %d hourly, %d daily and %d weekly snapshots: "+
+			"none may be negative", r.Hourly, r.Daily, r.Weekly)
 	}
 	all, err := outlines(ctx, b)
 	if err != nil {
@@ -77,6 +90,16 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 		return fmt.Errorf("backup: nothing pruned: snapshot %s cannot be read, so its packs are unknown; "+
 			"delete %s%s/ if it is lost: %w", id, snapshotsDir, id, err)
 	}
+	lineages := map[string][]Begin{} // oldest first
+	for _, s := range all {
+		if of := cmp.Or(heir[s.Cluster], s.Cluster); s.Complete() && s.Cluster != o.Forget {
+			lineages[of] = append(lineages[of], s.Begin)
+		}
+	}
+	aged := map[string]bool{} // kept by age
+	for _, snapshots := range lineages {
+		o.Retention.selects(snapshots, aged)
+	}
 	for _, s := range slices.Backward(all) {
 		if s.Err != nil && !missing(s.Err) {
 			return done, unreadable(s.Snapshot, s.Err)
@@ -85,6 +108,9 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 		switch {
 		case s.Complete() && s.Cluster != o.Forget:
 			if len(kept[of]) >= o.Keep {
+				if aged[s.Snapshot] {
+					continue
+				}
 				superseded, err := successors.superseded(ctx, s.Snapshot, kept[of])
 				if err != nil {
 					return done, fmt.Errorf("backup: nothing pruned: %w", err)
@@ -122,7 +148,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	}
 	for _, s := range all {
 		switch {
-		case !stays[s.Snapshot]:
+		case !stays[s.Snapshot] && !aged[s.Snapshot]:
 			done.Snapshots = append(done.Snapshots, s.Snapshot)
 		case s.Complete():
 			m, err := Open(ctx, b, s.Snapshot)
@@ -133,6 +159,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 				return done, unreadable(s.Snapshot, err)
 			}
 			name(m.Entries)
+			done.Retained = append(done.Retained, Retained{m.Begin, stays[s.Snapshot]})
 		default:
 			err := list(ctx, b, partsDir(s.Snapshot), false, func(o *blob.ListObject) error {
 				var p Part
@@ -154,7 +181,11 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 			}
 		}
 	}
-	return done, sweep(ctx, b, o, now, named, &done)
+	if err := sweep(ctx, b, o, now, named, &done); err != nil || o.Dependent == nil {
+		return done, err
+	}
+	done.Objects, done.ObjectBytes, err = o.Dependent.Prune(ctx, b, o, done.Retained)
+	return done, err
 }
 
 // clusterOf returns the id of has that begins with id, if that is not empty.

@@ -88,7 +88,8 @@ type Done struct {
 
 // taking is one Take.
 type taking struct {
-	*Snapshotter
+	*Snapshotter // a copy, whose bucket encrypts with the snapshot's key
+
 	begin    Begin
 	strict   bool      // unsigned parts and parents are ignored, and frames are restricted to signed manifests
 	cut      time.Time // the earliest cut that any accepted part was written for
@@ -139,7 +140,7 @@ type built struct {
 func (s *Snapshotter) Take(ctx context.Context, id string, turn func(partition int) time.Duration) (Done, error) {
 	var done Done
 	for {
-		t := &taking{Snapshotter: s, done: done, strict: s.requiresSignatures(),
+		t := &taking{Snapshotter: New(s.o), done: done, strict: s.requiresSignatures(),
 			lost: map[PackID]bool{}, checked: map[PackID]bool{}}
 		var err error
 		if done, err = t.take(ctx, id, turn); !errors.Is(err, errModeChanged) {
@@ -203,7 +204,8 @@ func (t *taking) enter(ctx context.Context, id string) error {
 			"but this is %q with %d of %d: give each cluster its own bucket or prefix",
 			id, b.Cluster, b.Partitions, b.Leaves, o.Cluster, o.Partitions, o.Leaves)
 	}
-	if own := o.Bucket.Key.ID(); t.begin.Key != own {
+	t.o.Bucket = o.Bucket.WithKey(t.begin.Key)
+	if own := t.o.Bucket.Key.ID(); t.begin.Key != own {
 		return fmt.Errorf("backup: %w: snapshot %s was started with key %q, but this node has %q: "+
 			"KAI_BACKUP_KEY must be the same on all nodes", ErrKey, id, t.begin.Key, own)
 	}

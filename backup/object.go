@@ -1,0 +1,93 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+
+	"golang.org/x/crypto/chacha20poly1305"
+)
+
+// objectMagic starts a sealed object. The last byte is the version of the envelope.
+var objectMagic = []byte("KaO1")
+
+// AppendRecord appends a record in the encoding that frames and sealed objects share.
+func AppendRecord(dst, key, value []byte) []byte {
+	return appendRecord(dst, Record{Key: key, Value: value})
+}
+
+// NextRecord decodes the first record of b. The results alias b.
+func NextRecord(b []byte) (key, value, rest []byte, ok bool) { return nextRecord(b) }
+
+// SealObject compresses raw for storage as the object called name. With a key, it also encrypts it and binds it to
+// that name, so the object needs no separate signature.
+//
+//	"KaO1" | key ID length 1 | key ID | [nonce 24] | zstd data, encrypted if there is a key | checksum 16
+func (b *Bucket) SealObject(name string, raw []byte) []byte {
+	id := b.Key.ID()
+	stored := append(append(bytes.Clone(objectMagic), byte(len(id))), id...)
+	if b.Key == nil {
+		stored = zip.EncodeAll(raw, stored)
+	} else {
+		nonce := make([]byte, chacha20poly1305.NonceSizeX)
+		_, _ = rand.Read(nonce) // it never fails
+		stored = b.Key.aead.Seal(append(stored, nonce...), nonce, zip.EncodeAll(raw, nil), objectContext(name))
+	}
+	sum := sumOf(stored)
+	return append(stored, sum[:]...)
+}
+
+// objectContext is never empty, unlike the additional data of a frame, so neither can pass for the other.
+func objectContext(name string) []byte { return append(bytes.Clone(objectMagic), name...) }
+
+// CheckObject verifies the checksum of a sealed object and returns the ID of its key. It needs no key.
+func CheckObject(name string, stored []byte) (keyID string, err error) {
+	keyID, _, err = splitObject(name, stored)
+	return keyID, err
+}
+
+func splitObject(name string, stored []byte) (keyID string, body []byte, err error) {
+	end, version := len(stored)-len(Sum{}), len(objectMagic)-1
+	if end <= len(objectMagic) || sumOf(stored[:end]) != Sum(stored[end:]) {
+		return "", nil, fmt.Errorf("backup: %s: %w: its checksum does not match", name, ErrDamaged)
+	}
+	if !bytes.HasPrefix(stored, objectMagic) {
+		return "", nil, fmt.Errorf("backup: %s: unsupported format %q: use the version that wrote it, or a later one",
+			name, stored[:version+1])
+	}
+	c := &cursor{b: stored[len(objectMagic):end]}
+	if keyID = string(c.bytes(int(c.bytes(1)[0]))); c.bad {
+		return "", nil, fmt.Errorf("backup: %s: %w: it is too short", name, ErrDamaged)
+	}
+	return keyID, c.b, nil
+}
+
+// OpenObject reverses SealObject with any key of the ring. Its errors wrap ErrDamaged, ErrKey or
+// ErrUnauthenticated, except for an object of a later release.
+func (b *Bucket) OpenObject(name string, stored []byte) ([]byte, error) {
+	id, body, err := splitObject(name, stored)
+	if err != nil {
+		return nil, err
+	}
+	const nonce = chacha20poly1305.NonceSizeX
+	switch key := b.Key.find(id); {
+	case id == "" && b.Key != nil && !b.AllowUnauthenticated:
+		return nil, fmt.Errorf("%s is %w: it is not encrypted, but KAI_BACKUP_KEY is set; "+
+			"if it was written before the key was set, %s", name, ErrUnauthenticated, allowHint)
+	case id == "":
+	case key == nil:
+		return nil, b.Key.missingKey(name, id)
+	case len(body) < nonce:
+		return nil, fmt.Errorf("backup: %s: %w: it is too short", name, ErrDamaged)
+	default:
+		if body, err = key.aead.Open(nil, body[:nonce], body[nonce:], objectContext(name)); err != nil {
+			return nil, fmt.Errorf("backup: %s is %w or forged: it was not written under this name with key %s",
+				name, ErrDamaged, id)
+		}
+	}
+	raw, err := unzip.DecodeAll(body, nil)
+	if err != nil {
+		return nil, fmt.Errorf("backup: %s: %w: %w", name, ErrDamaged, err)
+	}
+	return raw, nil
+}
