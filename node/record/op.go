@@ -2,6 +2,7 @@ package record
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 	"strconv"
 )
@@ -43,16 +44,25 @@ func (k OpKind) Valid() bool { return k < numOpKinds }
 
 // Op is one memcache command on one key. Key and Value belong to the caller.
 type Op struct {
-	Kind  OpKind
-	Key   []byte
-	Value []byte
-	Flags uint32
+	Kind OpKind
+	// Marks are stored with the value; a restore sets them.
+	Marks Marks
+	Mode  Mode
+	// NewExpiry is the expiry of a record that Vivify creates.
+	NewExpiry uint32
+	Key       []byte
+	Value     []byte
+	Flags     uint32
 	// Expiry is absolute, in Unix seconds; 0 means never.
 	Expiry uint32
 	// CAS is the token of cas.
 	CAS Version
 	// Delta is the amount of incr and decr, the version of restore and bury.
 	Delta uint64
+	// Token, unless 0, is the cas token that a changed value gets in place of its version.
+	Token Version
+	// Initial is the value of a counter that Vivify creates.
+	Initial uint64
 }
 
 // Mutates reports whether the operation can change a record.
@@ -103,8 +113,14 @@ func (s Status) Valid() bool { return s < numStatus }
 // Result is the outcome of one Op.
 type Result struct {
 	Status Status
-	Flags  uint32
-	CAS    Version
+	// Marks are those that the operation found, and Won or Created.
+	Marks Marks
+	Flags uint32
+	// Expiry is the one that a read, Incr or Decr with Describe found.
+	Expiry uint32
+	// CAS is the value's token after the operation. It needs Found or Describe.
+	CAS Version
+	// Number is the new value of a counter, or with Describe the new length after AppendTo or Prepend.
 	Number uint64
 	// Value of Found. Its owner is whoever filled the Result: see there how long it stays valid.
 	Value []byte
@@ -118,37 +134,77 @@ func (r *Record) Live(now uint32) bool {
 }
 
 // Apply runs op on r as memcached does, at now (Unix seconds), and reports whether it changed r.
-// A changed record gets the cas token id, except by touch. Version and lineage are the caller's to
+// A changed record gets the cas token id or op.Token, except by touch. Version and lineage are the caller's to
 // move (see Succeed). maxValue bounds the value's length in bytes. r.Value may alias op.Value or
 // the former value afterwards, but neither is written to.
 func (op *Op) Apply(r *Record, id Version, now uint32, maxValue int) (Result, bool) {
 	live := r.Live(now)
-	put := func(v []byte, flags, expiry uint32) {
-		r.Kind, r.Value, r.Flags, r.Expiry, r.CAS = Value, v, flags, expiry, id
-	}
-	switch op.Kind {
-	case Get:
-		return r.read(live), false
-	case Set:
-	case Add:
-		if live {
-			return Result{Status: NotStored}, false
-		}
-	case Replace:
-		if !live {
-			return Result{Status: NotStored}, false
-		}
-	case CompareAndSwap:
+	if op.Kind == Get {
 		if !live {
 			return Result{Status: NotFound}, false
 		}
-		if r.CAS != op.CAS {
+		return op.read(r), false
+	}
+	res, changed := op.mutate(r, live, id, maxValue)
+	switch {
+	case op.Mode&Describe != 0 || res.Status == Found:
+		return res, changed
+	case res.Status == Counted:
+		return Result{Status: Counted, Number: res.Number}, changed
+	}
+	return Result{Status: res.Status}, changed
+}
+
+// mutate is Apply for every kind but Get. Its result is as detailed as with Describe.
+func (op *Op) mutate(r *Record, live bool, id Version, maxValue int) (Result, bool) {
+	token := cmp.Or(op.Token, id)
+	switch {
+	case !live && op.Mode&Vivify != 0:
+		return op.vivify(r, token), true
+	case op.Kind == Restore || op.Kind == Bury:
+		if !r.outdated(Version(op.Delta), id) || op.Kind == Bury && r.Kind != Value {
+			return Result{Status: NotStored}, false
+		}
+		if op.Kind == Bury {
+			r.bury(id)
+			return Result{Status: Stored}, true
+		}
+	case op.Kind == Set || op.Kind == Add && !live:
+	case live:
+		return op.modify(r, token, maxValue)
+	case op.Kind == Replace || op.Kind == AppendTo || op.Kind == Prepend:
+		return Result{Status: NotStored}, false
+	default:
+		return Result{Status: NotFound}, false
+	}
+	r.put(op.Value, op.Flags, op.Expiry, token, op.Marks)
+	return Result{Status: Stored, CAS: token}, true
+}
+
+// modify runs a conditional operation on a live record.
+func (op *Op) modify(r *Record, token Version, maxValue int) (Result, bool) {
+	if op.Kind == Incr || op.Kind == Decr {
+		return op.count(r, token)
+	}
+	if op.mismatch(r) {
+		return Result{Status: Exists}, false
+	}
+	res := Result{Status: Stored, CAS: token}
+	switch op.Kind {
+	case Add:
+		return Result{Status: NotStored}, false
+	case Replace:
+		r.put(op.Value, op.Flags, op.Expiry, token, 0)
+	case CompareAndSwap:
+		switch {
+		case op.CAS == r.CAS:
+			r.put(op.Value, op.Flags, op.Expiry, token, 0)
+		case op.Mode&Invalidate != 0 && op.CAS != 0 && op.CAS < r.CAS:
+			r.put(op.Value, op.Flags, r.Expiry, token, r.Marks|Stale)
+		default:
 			return Result{Status: Exists}, false
 		}
 	case AppendTo, Prepend:
-		if !live {
-			return Result{Status: NotStored}, false
-		}
 		if len(r.Value)+len(op.Value) > maxValue {
 			return Result{Status: TooLarge}, false
 		}
@@ -156,38 +212,35 @@ func (op *Op) Apply(r *Record, id Version, now uint32, maxValue int) (Result, bo
 		if op.Kind == Prepend {
 			a, b = b, a
 		}
-		put(append(append(make([]byte, 0, len(a)+len(b)), a...), b...), r.Flags, r.Expiry)
-		return Result{Status: Stored}, true
-	case Incr, Decr:
-		return op.count(r, live, id)
+		r.put(append(append(make([]byte, 0, len(a)+len(b)), a...), b...), r.Flags, r.Expiry, token, 0)
+		res.Number = uint64(len(r.Value))
 	case Delete:
-		if !live {
-			return Result{Status: NotFound}, false
+		if op.Mode&(Invalidate|Empty) != 0 {
+			op.retire(r, token)
+		} else {
+			r.bury(token)
 		}
-		r.Kind, r.Value, r.Flags, r.Expiry, r.CAS = Tombstone, nil, 0, 0, id
-		return Result{Status: Deleted}, true
+		res = Result{Status: Deleted}
 	case Touch, GetAndTouch:
-		if !live {
-			return Result{Status: NotFound}, false
+		if op.Mode&Claim != 0 {
+			return op.claim(r)
 		}
-		res := Result{Status: Touched}
-		if op.Kind == GetAndTouch {
-			res = r.read(live)
+		if res = op.read(r); op.Kind == Touch {
+			res.Status, res.Value = Touched, nil
 		}
 		changed := r.Expiry != op.Expiry
 		r.Expiry = op.Expiry
 		return res, changed
-	case Restore, Bury:
-		if !r.outdated(Version(op.Delta), id) || op.Kind == Bury && r.Kind != Value {
-			return Result{Status: NotStored}, false
-		}
-		if op.Kind == Bury {
-			r.Kind, r.Value, r.Flags, r.Expiry, r.CAS = Tombstone, nil, 0, 0, id
-			return Result{Status: Stored}, true
-		}
 	}
-	put(op.Value, op.Flags, op.Expiry)
-	return Result{Status: Stored}, true
+	return res, true
+}
+
+func (r *Record) put(value []byte, flags, expiry uint32, token Version, marks Marks) {
+	r.Kind, r.Value, r.Flags, r.Expiry, r.CAS, r.Marks = Value, value, flags, expiry, token, marks
+}
+
+func (r *Record) bury(token Version) {
+	r.Kind, r.Value, r.Flags, r.Expiry, r.CAS, r.Marks = Tombstone, nil, 0, 0, token, 0
 }
 
 // outdated reports whether r, which a round with this id may have changed already, lacks the mutation v and is older than it. A record that is not
@@ -196,18 +249,20 @@ func (r *Record) outdated(v, id Version) bool {
 	return r.CAS != id && (r.Version == 0 || v > r.Version && r.Lineage(v) == NotFolded)
 }
 
-func (r *Record) read(live bool) Result {
-	if !live {
-		return Result{Status: NotFound}
+// read describes a live record. It reports the expiry only on request, because an older node could not decode it.
+func (op *Op) read(r *Record) Result {
+	res := Result{Status: Found, Marks: r.Marks, Flags: r.Flags, CAS: r.CAS, Value: r.Value}
+	if op.Mode&Describe != 0 {
+		res.Expiry = r.Expiry
 	}
-	return Result{Status: Found, Flags: r.Flags, CAS: r.CAS, Value: r.Value}
+	return res
 }
 
 // count is incr (wraps at 2^64) and decr (stops at 0). Like memcached's, a number that gets
 // shorter keeps its length, padded with spaces.
-func (op *Op) count(r *Record, live bool, id Version) (Result, bool) {
-	if !live {
-		return Result{Status: NotFound}, false
+func (op *Op) count(r *Record, token Version) (Result, bool) {
+	if len(r.Value) > 0 && op.mismatch(r) { // memcached reports an empty value first
+		return Result{Status: Exists}, false
 	}
 	n, ok := parseCounter(r.Value)
 	if !ok {
@@ -222,8 +277,12 @@ func (op *Op) count(r *Record, live bool, id Version) (Result, bool) {
 	for len(v) < len(r.Value) {
 		v = append(v, ' ')
 	}
-	r.Value, r.CAS = v, id
-	return Result{Status: Counted, Number: n}, true
+	res := Result{Status: Counted, Expiry: r.Expiry, CAS: token, Number: n}
+	r.Value, r.CAS = v, token
+	if op.Mode&SetExpiry != 0 {
+		r.Expiry = op.Expiry
+	}
+	return res, true
 }
 
 // space is what C's isspace calls white space.

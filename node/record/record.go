@@ -59,7 +59,7 @@ type Record struct {
 	// Version of the last real mutation.
 	Version Version
 	// CAS is the cas token a client sees: the version of the last mutation that memcache counts as
-	// one. It differs from Version only after touch.
+	// one. It differs from Version after a touch or a claim, and when a client chose it.
 	CAS Version
 	// Recent holds versions of earlier mutations folded into this state, newest first, without
 	// Version itself; at most MaxRecent. Every version folded in that is not listed is ≤ Floor.
@@ -70,18 +70,25 @@ type Record struct {
 	// Expiry is in Unix seconds; 0 means never.
 	Expiry uint32
 	Kind   Kind
-	Value  []byte
+	// Marks holds Stale and Claimed. Only a value has marks.
+	Marks Marks
+	Value []byte
 }
 
 // Encoding, little endian. The checksum covers the key and everything behind itself.
 //
-//	0  format (1)      1  kind      2  bits (1 = cas present)   3  number of recent versions
+//	0  format          1  kind      2  bits   3  number of recent versions
 //	4  crc32c          8  ballot epoch   12 ballot stamp   20 version   28 floor
 //	36 flags           40 expiry    44 [cas 8] [recent 8 each] value
+//
+// The bits are 1 if the cas token is present, and the marks shifted left by one. A record has format 2 if and only if
+// it has marks, so that a build which would misread it refuses it, and reads all others.
 const (
-	format    = 1
-	headerLen = 44
-	bitCAS    = 1
+	format       = 1
+	formatMarked = 2
+	marksShift   = 1
+	headerLen    = 44
+	bitCAS       = 1
 )
 
 // Overhead is the largest number of bytes the encoding adds to a value.
@@ -127,6 +134,10 @@ func Append(dst, key []byte, r *Record) []byte {
 	if r.CAS != r.Version {
 		h[2] |= bitCAS
 	}
+	if r.Marks != 0 {
+		h[0] = formatMarked
+		h[2] |= byte(r.Marks) << marksShift
+	}
 	binary.LittleEndian.PutUint32(h[8:], r.Ballot.Epoch)
 	binary.LittleEndian.PutUint64(h[12:], uint64(r.Ballot.Stamp))
 	binary.LittleEndian.PutUint64(h[20:], uint64(r.Version))
@@ -166,8 +177,8 @@ func Check(key, enc []byte) error {
 	if len(enc) < headerLen {
 		return fmt.Errorf("%w: truncated to %d bytes", ErrCorrupt, len(enc))
 	}
-	if enc[0] != format {
-		return fmt.Errorf("%w: format %d, this build reads %d", ErrCorrupt, enc[0], format)
+	if enc[0] != format && enc[0] != formatMarked {
+		return fmt.Errorf("%w: format %d, this build reads %d and %d", ErrCorrupt, enc[0], format, formatMarked)
 	}
 	if binary.LittleEndian.Uint32(enc[4:]) != checksum(key, enc) {
 		return fmt.Errorf("%w: checksum mismatch", ErrCorrupt)
@@ -176,7 +187,12 @@ func Check(key, enc []byte) error {
 	if enc[2]&bitCAS != 0 {
 		need += 8
 	}
-	if enc[1] > byte(Tombstone) || enc[2]&^bitCAS != 0 || enc[3] > MaxRecent || len(enc) < need {
+	marks := Marks(enc[2] >> marksShift)
+	marked := marks != 0
+	if marks&^storedMarks != 0 || marked != (enc[0] == formatMarked) || marked && enc[1] != byte(Value) {
+		return fmt.Errorf("%w: invalid marks", ErrCorrupt)
+	}
+	if enc[1] > byte(Tombstone) || enc[3] > MaxRecent || len(enc) < need {
 		return fmt.Errorf("%w: invalid header", ErrCorrupt)
 	}
 	if enc[1] != byte(Value) && len(enc) != need {
@@ -198,7 +214,7 @@ func Decode(key, enc []byte, r *Record) error {
 // network, the store what comes from the disk.
 func View(enc []byte, r *Record) {
 	r.Ballot = PeekBallot(enc)
-	r.Kind = Kind(enc[1])
+	r.Kind, r.Marks = Kind(enc[1]), Marks(enc[2]>>marksShift)
 	r.Version = Version(binary.LittleEndian.Uint64(enc[20:]))
 	r.Floor = Version(binary.LittleEndian.Uint64(enc[28:]))
 	r.Flags = binary.LittleEndian.Uint32(enc[36:])
