@@ -131,7 +131,7 @@ func (s *Store) drop(chunks []*chunk, bytes int64) {
 	end := chunks[len(chunks)-1].end
 	s.liveMu.Lock()
 	s.live = append([]*chunk(nil), s.live[len(chunks):]...)
-	s.sealed -= bytes
+	s.addSealed(-bytes)
 	s.liveMu.Unlock()
 	for _, c := range chunks {
 		s.window.slot(c.id).Store(nil)

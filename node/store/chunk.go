@@ -92,7 +92,7 @@ type window []atomic.Pointer[chunk]
 func newWindow(o Options) window {
 	// A chunk is closed when the next entry does not fit; two neighbours together hold at least one
 	// chunk's worth. So twice the bytes bounds the number, and the rest is slack.
-	n := 2*(o.OverlayBytes+2*o.QueueBytes)/int64(o.chunkBytes) + 64
+	n := 2*(o.OverlayBytes+o.HeadroomBytes+2*o.QueueBytes)/int64(o.chunkBytes) + 64
 	size := 1
 	for int64(size) < n {
 		size *= 2

@@ -92,7 +92,7 @@ func (s *Store) awaitCompany() {
 func (s *Store) awaitRoom() {
 	for s.failed() == nil && !s.aborted() {
 		s.liveMu.Lock()
-		full := s.sealed >= s.opts.OverlayBytes
+		full := s.sealed >= s.opts.OverlayBytes+s.opts.HeadroomBytes
 		s.liveMu.Unlock()
 		if !full || s.syncWritten() != nil { // the applier takes only what is synced
 			return
@@ -273,7 +273,7 @@ func (s *Store) sealFinished() {
 func (s *Store) seal(c *chunk) {
 	if !c.sealed {
 		c.sealed = true
-		s.sealed += int64(len(c.buf))
+		s.addSealed(int64(len(c.buf)))
 	}
 }
 

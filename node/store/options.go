@@ -41,8 +41,10 @@ type Options struct {
 	CacheBytes int64
 	// OverlayBytes bounds the log entries that are committed but not yet in the table; default
 	// 64 MiB. More memory, longer replay after a crash, fewer writes to the table when keys repeat.
-	// Commits wait while it is full.
+	// Commits wait while it and the headroom are full.
 	OverlayBytes int64
+	// HeadroomBytes may be committed beyond OverlayBytes, while Backlogged asks bulk writers to wait; default 0.
+	HeadroomBytes int64
 	// QueueBytes and QueueEntries bound what is staged and not yet committed; default a quarter of
 	// OverlayBytes, and 65,536.
 	// Beyond, Put answers ErrBusy. One entry may exceed QueueBytes.
@@ -106,7 +108,7 @@ func (o *Options) fill() error {
 	// flushed, a table file), a compaction beside them, and the two segments being made. A third of
 	// that on top is what purges may use before they have made room, and records larger than a segment, of which
 	// two may come before free space is looked at again.
-	last := 2*(o.OverlayBytes+o.QueueBytes) + int64(4*(o.MemTables+2))*o.MemTableBytes + 2*o.SegmentBytes
+	last := 2*(o.OverlayBytes+o.HeadroomBytes+o.QueueBytes) + int64(4*(o.MemTables+2))*o.MemTableBytes + 2*o.SegmentBytes
 	def(&o.ReserveBytes, last+last/3)
 	def(&o.chunkBytes, int(min(1<<20, max(o.OverlayBytes/32, 4<<10))))
 	return nil

@@ -63,6 +63,8 @@ type Store struct {
 	sealed int64    // bytes of the sealed ones among them
 	synced position // the log is durable up to here
 
+	backlogged atomic.Bool // sealed has reached OverlayBytes; written under liveMu
+
 	segments segments // retained segment files
 
 	wake      chan struct{} // committer: there is a batch
@@ -156,7 +158,7 @@ func (s *Store) open() error {
 		s.table = table
 		s.owned = append([]interface{ Close() error }{table}, s.owned...)
 	}
-	memory := newArena(s.opts.CacheBytes + s.opts.OverlayBytes + 2*s.opts.QueueBytes)
+	memory := newArena(s.opts.CacheBytes + s.opts.OverlayBytes + s.opts.HeadroomBytes + 2*s.opts.QueueBytes)
 	s.chunks = chunks{arena: memory, size: s.opts.chunkBytes}
 	s.shards = newShards(s.opts.CacheBytes, memory)
 	s.window = newWindow(s.opts)
