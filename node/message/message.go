@@ -124,7 +124,9 @@ type Request struct {
 	InMemory bool
 	// Unborn asks a Read, as every Prepare does, for the floor of the lineage of a key that is not there. It is for
 	// the local replica, and not sent.
-	Unborn    bool
+	Unborn bool
+	// Bulk says that the reply may be large, so that a link keeps the request away from small ones. It is not sent.
+	Bulk      bool
 	Partition ring.Partition
 	// Epoch of the configuration the sender goes by.
 	Epoch uint32
