@@ -90,9 +90,11 @@ func (p *bufferPool) room(w *work) bool {
 		w.w = copy(w.in, w.in[w.r:w.w])
 		w.r = 0
 	}
-	if w.w < len(w.in) {
-		return true
-	}
+	return w.w < len(w.in) || p.grow(w)
+}
+
+// grow moves what is pending to the next larger buffer. It fails when in has reached its limit.
+func (p *bufferPool) grow(w *work) bool {
 	size := baseBuffer
 	for class := range p.grown {
 		from := size
@@ -107,10 +109,15 @@ func (p *bufferPool) room(w *work) bool {
 			m := make([]byte, size)
 			b = &m
 		}
-		copy(*b, w.in)
-		p.release(w.in)
-		w.in = *b
+		p.move(w, *b)
 		return true
 	}
 	return false
+}
+
+// move replaces the read buffer by to, which takes what is pending.
+func (p *bufferPool) move(w *work, to []byte) {
+	w.r, w.w = 0, copy(to, w.in[w.r:w.w])
+	p.release(w.in)
+	w.in = to
 }

@@ -50,6 +50,7 @@ type conn struct {
 	late atomic.Bool
 	// stalled means that a long line missed its deadline; see newLongGet.
 	stalled atomic.Bool
+	hold    hold
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -110,7 +111,9 @@ func (c *conn) write(b []byte) bool {
 	}
 	if err == nil && n < len(b) {
 		var more int
+		c.hold.awaitClient()
 		more, err = c.nc.Write(b[n:])
+		c.hold.resume()
 		n += more
 	}
 	c.counts[bytesWritten] += uint64(n)
@@ -124,7 +127,9 @@ func (c *conn) writeWith(v []byte) bool {
 	c.bufs = c.vec[:]
 	n, err := int64(0), c.writeErr
 	if err == nil {
+		c.hold.awaitClient()
 		n, err = c.bufs.WriteTo(c.nc)
+		c.hold.resume()
 	}
 	c.vec, c.bufs = [2][]byte{}, nil
 	c.from -= len(c.out)
@@ -154,8 +159,7 @@ func (c *conn) close() {
 		c.session.Close()
 	}
 	if c.work != nil {
-		c.server.buffers.put(c.work)
-		c.work = nil
+		c.putWork()
 	}
 }
 

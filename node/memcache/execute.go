@@ -22,6 +22,7 @@ const (
 // execute runs the parsed batch and encodes the replies. It reports false when the client is gone.
 func (c *conn) execute() bool {
 	w := c.work
+	c.hold.resume()
 	if len(w.results) < len(w.ops) {
 		w.results = make([]record.Result, cap(w.ops))
 	}
@@ -47,6 +48,9 @@ func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
 			n := c.server.groupLen(entries, ops)
 			results := c.results[:n]
 			took := c.decide(entries[:n], ops[:n], results, failedFor > c.server.opt.RequestTimeout/2)
+			results = c.admitted(results)
+			n = len(results)
+			c.totals.latencies.add(ops[:n], results, took)
 			sinceFlush += took
 			if n < len(entries) && slices.ContainsFunc(results, unavailableOrUnknown) {
 				failedFor += took
@@ -90,7 +94,6 @@ func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result,
 	if noreply {
 		took += c.retryNoreply(entries, ops, results)
 	}
-	c.totals.latencies.add(ops, results, took)
 	return took
 }
 

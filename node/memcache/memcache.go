@@ -41,6 +41,15 @@ type Session interface {
 	Close()
 }
 
+// Details of record.Unavailable results with which a Session ends a group early. Every result behind one has the same.
+const (
+	// DetailDeferred asks for the operation to be executed again once the replies before it are written. It keeps a
+	// Session from holding many large values at once. The first operation of a group is never deferred.
+	DetailDeferred = "deferred"
+	// DetailOverloaded refuses an operation that could not be admitted.
+	DetailOverloaded = "overloaded; retry later"
+)
+
 // Admin answers the commands that do not act on one key.
 type Admin interface {
 	// Stats emits the store's and the node's statistics. A name that the server has a value for
@@ -64,6 +73,10 @@ type Options struct {
 	MaxValueBytes int
 	// MaxConnections bounds open connections; 0 means 4096. One more is told so and closed.
 	MaxConnections int
+	// BufferBytes bounds the read buffers that connections hold for large requests; 0 means no bound.
+	BufferBytes int64
+	// Starved reports that requests are waiting for memory that the Store holds for unwritten replies. It may be nil.
+	Starved func() bool
 	// Expiration allows an exptime other than 0 (KAI_EXPIRATION).
 	Expiration bool
 	// FlushAll allows flush_all (KAI_FLUSH_ALL).
@@ -121,6 +134,7 @@ type Server struct {
 
 	refusals [numCauses]refusals
 	lines    lineBudget
+	large    bufferBudget
 
 	mu     sync.Mutex
 	conns  map[*conn]struct{}
@@ -137,6 +151,7 @@ func NewServer(o Options) *Server {
 		conns:   make(map[*conn]struct{}),
 	}
 	s.buffers.max = max(maxLine, maxShortLine+o.MaxValueBytes+2)
+	s.large.init(&s.buffers, o.BufferBytes)
 	s.lines = lineBudget{shared: make(chan struct{}, sharedChunks), overdraft: make(chan struct{}, 1)}
 	for k := range s.refusals {
 		s.refusals[k].log.Interval = time.Minute

@@ -22,6 +22,10 @@ func (c *conn) serve() {
 	}
 	switch {
 	case !errors.Is(err, os.ErrDeadlineExceeded):
+	case c.hold.evicted.Load():
+		if c.work != nil {
+			c.closeWith(causeClientStalled, lineEvicted)
+		}
 	case c.stalled.Load():
 		if c.ready() { // the reply needs a buffer
 			c.closeWith(causeClientStalled, lineGetStalled)
@@ -66,12 +70,13 @@ func (c *conn) step() rawio.Then {
 	if !c.ready() {
 		return rawio.End
 	}
-	n, err := c.source.Receive(c.in[c.w:])
+	space := c.space()
+	n, err := c.source.Receive(space)
 	if err == syscall.EAGAIN {
 		c.rest()
 		return rawio.Wait
 	}
-	full := n == len(c.in)-c.w
+	full := n == len(space)
 	if err != nil || !c.answer(n) {
 		c.countStall(err)
 		return rawio.End
@@ -91,17 +96,24 @@ func (c *conn) read() error {
 	if !c.ready() {
 		return errDone
 	}
-	n, err := c.nc.Read(c.in[c.w:])
+	n, err := c.nc.Read(c.space())
 	if n > 0 && !c.answer(n) {
 		return errDone
 	}
 	return err
 }
 
-// ready makes room for what is to be read. It reports false when a request is longer than any can be.
+// ready makes room for what is to be read. It reports false when a request is longer than any can be, or no
+// memory became available for it.
 func (c *conn) ready() bool {
 	if c.work == nil {
 		c.work = c.server.buffers.get()
+	}
+	if c.need > 0 || c.w == len(c.in) || c.hold.class != nil {
+		if !c.fitBuffer() {
+			c.closeWith(causeOverloaded, lineOverloaded)
+			return false
+		}
 	}
 	if !c.server.buffers.room(c.work) {
 		c.closeWith(causeLineTooLong, lineTooLong)
@@ -113,9 +125,14 @@ func (c *conn) ready() bool {
 // rest gives the buffer back if nothing is in it.
 func (c *conn) rest() {
 	if c.r == c.w {
-		c.server.buffers.put(c.work)
-		c.work = nil
+		c.putWork()
 	}
+}
+
+func (c *conn) putWork() {
+	c.hold.exchange(nil)
+	c.server.buffers.put(c.work)
+	c.work = nil
 }
 
 // lingerFor and lingerBytes bound linger.

@@ -27,6 +27,7 @@ const (
 	causeWrongProtocol
 	causeClientStalled
 	causeShuttingDown
+	causeOverloaded
 	numCauses
 )
 
@@ -44,6 +45,7 @@ var causes = [numCauses]struct{ name, fix string }{
 	causeWrongProtocol:      {"wrong_protocol", "use the memcache text protocol on this port, not binary or HTTP"},
 	causeClientStalled:      {"client_stalled", "check the network, and that the client reads its replies"},
 	causeShuttingDown:       {"shutting_down", "send the unanswered commands to another node"},
+	causeOverloaded:         {"overloaded", "write more slowly, check the nodes' disks, or raise KAI_MEMORY_LIMIT"},
 }
 
 // Refusals emits every cause of refusal in a fixed order, with its fix and the number of requests or connections
@@ -109,9 +111,10 @@ func (c *conn) countFailure(res *record.Result, noreply bool) {
 	}
 }
 
-// countStall counts a connection that the kernel closed after goneAfter. No error line can reach that client.
+// countStall counts a connection that the kernel closed after goneAfter, or that evictStalled ended during a write.
+// No error line can reach that client.
 func (c *conn) countStall(err error) {
-	if errors.Is(err, syscall.ETIMEDOUT) {
+	if errors.Is(err, syscall.ETIMEDOUT) || err != nil && c.hold.evicted.Load() {
 		c.refused(causeClientStalled, "connection timed out", false)
 	}
 }

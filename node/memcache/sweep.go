@@ -52,9 +52,6 @@ func (t *trust) overdue() bool {
 // sweep ends connections whose clients left unseen, until ctx ends. One that is not waiting at all when
 // it is looked at may be taken for one that is; its client is gone in either case.
 func (l *listening) sweep(ctx context.Context) {
-	if !rawio.ShortIsAll {
-		return
-	}
 	ticker := time.NewTicker(lookEvery)
 	defer ticker.Stop()
 	for {
@@ -62,8 +59,9 @@ func (l *listening) sweep(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
+			l.evictStalled()
 			l.each(func(c *conn) {
-				if c.trust.overdue() && c.source.Over() {
+				if rawio.ShortIsAll && c.trust.overdue() && c.source.Over() {
 					c.nc.SetReadDeadline(time.Unix(1, 0))
 				}
 			})
