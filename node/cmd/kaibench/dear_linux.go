@@ -13,7 +13,10 @@ import (
 //
 // How near Kai comes to memcached depends on what a system call costs, since it needs fewer for a request. So figures of different machines compare only
 // where that is alike. The kernel runs the filters of seccomp before each call; these compute for a while, and allow it.
-func makeDear(want time.Duration) (time.Duration, error) {
+func makeDear(want time.Duration) (time.Duration, error) { return addFilters(want, callTime) }
+
+// addFilters adds seccomp filters until measure reports at least want.
+func addFilters(want time.Duration, measure func() time.Duration) (time.Duration, error) {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return 0, fmt.Errorf("-syscall: %w", err)
 	}
@@ -26,7 +29,7 @@ func makeDear(want time.Duration) (time.Duration, error) {
 	filter = append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW})
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	for {
-		took := callTime()
+		took := measure()
 		if took >= want {
 			return took, nil
 		}
@@ -39,9 +42,9 @@ func makeDear(want time.Duration) (time.Duration, error) {
 
 // callTime is what a system call that does nothing takes: the least of some means, which others have disturbed least.
 func callTime() time.Duration {
-	const calls = 5000
+	const calls = 100 // well within a time slice, so that some samples are not preempted on a busy machine
 	least := time.Hour
-	for range 5 {
+	for range 250 {
 		began := time.Now()
 		for range calls {
 			_, _, _ = syscall.RawSyscall(syscall.SYS_GETPPID, 0, 0, 0)

@@ -1,41 +1,50 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 )
 
-// What is made dear cannot be undone: processes of their own do it, and what they start has it, too.
+// seccompFilters returns the number of filters that a child of this process has.
+func seccompFilters(t *testing.T) int {
+	status, err := exec.Command("cat", "/proc/self/status").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	count := regexp.MustCompile(`Seccomp_filters:\s+(\d+)`).FindSubmatch(status)
+	if count == nil {
+		t.Skip("SKIPPED: this kernel does not count seccomp filters")
+	}
+	n, _ := strconv.Atoi(string(count[1]))
+	return n
+}
+
+// Filters cannot be removed, so the test runs in a process of its own. It counts them instead of timing them.
 func TestMakeDear(t *testing.T) {
-	const want = 5 * time.Microsecond
-	again := func(step string) string {
-		cmd := exec.Command(os.Args[0], "-test.run", "^TestMakeDear$")
-		cmd.Env = append(os.Environ(), "KAIBENCH_DEAR="+step)
+	if os.Getenv("KAIBENCH_DEAR") == "" {
+		cmd := exec.Command(os.Args[0], "-test.run", "^TestMakeDear$", "-test.v")
+		cmd.Env = append(os.Environ(), "KAIBENCH_DEAR=1")
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
-		return string(out)
+		if strings.Contains(string(out), "SKIPPED") {
+			t.Skip(string(out))
+		}
+		return
 	}
-	switch os.Getenv("KAIBENCH_DEAR") {
-	case "":
-		switch out := again("make"); {
-		case strings.Contains(out, "no filters: "):
-			t.Skip("SKIPPED:", out)
-		case !strings.Contains(out, "dear: true"):
-			t.Error(out)
-		}
-	case "make":
-		if _, err := makeDear(want); err != nil { // a sandbox may forbid it
-			fmt.Println("no filters:", err)
-			return
-		}
-		fmt.Print(again("look"))
-	case "look":
-		fmt.Println("dear:", callTime() >= want*3/4)
+	before := seccompFilters(t)
+	added := func() int { return seccompFilters(t) - before }
+	took, err := addFilters(3*time.Microsecond, func() time.Duration { return time.Duration(added()) * time.Microsecond })
+	if err != nil && added() == 0 {
+		t.Skip("SKIPPED: this sandbox forbids seccomp filters:", err)
+	}
+	if err != nil || took != 3*time.Microsecond || added() != 3 {
+		t.Errorf("a child inherits %d filters, want 3; took %v, error %v", added(), took, err)
 	}
 }
