@@ -115,7 +115,7 @@ check-full: ## Run the slow checks that .ci/run leaves out
 	@.ci/full
 
 ##@ Measure
-.PHONY: bench bench-peers bench-released floor cost study
+.PHONY: bench bench-peers bench-released bench-scale floor cost study
 
 bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
@@ -130,6 +130,10 @@ bench-released: ## Compare Kai with the released build; fails below 0.95 of its 
 	$(MAKE) bench BENCH="compare -check -earlier bin/kai-$(RELEASED) \
 	  -systems kai-1-always,kai-1-always-earlier,kai-3-always,kai-3-always-earlier \
 	  -rounds 24 -anew 8 -duration 300ms -warmup 50ms -stop=false -wake 4s -shares 0"
+
+bench-scale: ## Measure large values, ten million records and rebalancing beside the released build (SCALE=-h)
+	@.dev/build-commit $(RELEASED) >/dev/null
+	$(MAKE) bench BENCH="scale -earlier bin/kai-$(RELEASED) $(SCALE)"
 
 floor: ## Compare Kai with the cost of its messages and syncs alone (17 minutes; Linux; DURABILITY=always)
 	$(GOBUILD) -o bin/kaifloor ./node/cmd/kaifloor

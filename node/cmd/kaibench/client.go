@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -43,6 +44,7 @@ type client struct {
 	filler []byte // random bytes values are cut from
 	value  int    // bytes
 	hit    bool   // gets must hit
+	half   bool   // see Load.Compressible
 
 	out  []byte // requests being gathered
 	in   []byte // in[r:w] was read and not consumed
@@ -62,7 +64,7 @@ func (l Load) clients() []*client {
 		c := &client{
 			target: l.Targets[i%len(l.Targets)],
 			rng:    rand.New(rand.NewPCG(l.Seed, uint64(i)+1)),
-			gets:   l.Gets, keys: l.Keys, value: l.ValueBytes, hit: l.MustHit,
+			gets:   l.Gets, keys: l.Keys, value: l.ValueBytes, hit: l.MustHit, half: l.Compressible,
 			head:   fmt.Appendf(nil, " 0 0 %d\r\n", l.ValueBytes),
 			filler: filler,
 			in:     make([]byte, 16<<10),
@@ -142,6 +144,13 @@ func (c *client) appendValue(dst []byte, key uint32) []byte {
 		return dst[:end]
 	}
 	n := end - len(dst)
+	if c.half {
+		for len(dst) < end-c.value/2 {
+			dst = binary.LittleEndian.AppendUint64(dst, c.rng.Uint64())
+		}
+		dst = dst[:min(len(dst), end)]
+		return append(dst, make([]byte, end-len(dst))...)
+	}
 	from := c.rng.IntN(len(c.filler) - n)
 	return append(dst, c.filler[from:from+n]...)
 }

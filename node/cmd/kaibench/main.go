@@ -2,6 +2,7 @@
 //
 //	kaibench run       one load against one system
 //	kaibench compare   Kai, memcached and etcd, in one interleaved run
+//	kaibench scale     large values, many records, snapshots and rebalancing
 //
 // It shares its machine with the servers it measures, so it is built to be cheap: whatever the
 // generator burns is missing on the other side. A request is copied together from parts made once,
@@ -38,7 +39,10 @@ Start several systems and compare them in interleaved rounds:
   kaibench compare -systems memcached,kai-3-always,etcd-3
   kaibench compare -systems kai-3-always,kai-3-always-earlier -earlier old/kai -check
 
-"kaibench run -h" and "kaibench compare -h" list the flags.
+Measure large values, many records, snapshots and rebalancing on three nodes:
+  kaibench scale -kai bin/kai -earlier old/kai
+
+"kaibench COMMAND -h" lists a command's flags.
 Exit codes: 0 success, 1 failure (or a missed threshold with -check), 2 invalid usage.
 `
 
@@ -62,6 +66,8 @@ func command(ctx context.Context, args []string, out, note io.Writer) int {
 		err = runCommand(ctx, args[1:], out, note)
 	case "compare":
 		err = compareCommand(ctx, args[1:], out, note)
+	case "scale":
+		err = scaleCommand(ctx, args[1:], out, note)
 	case "help", "-h", "-help", "--help":
 		fmt.Fprint(out, usage)
 	default:

@@ -87,6 +87,8 @@ type Result struct {
 	FirstFault string `json:"first_fault,omitempty"`
 	// LoaderCPU is the generator's own processor time per request, in microseconds.
 	LoaderCPU float64 `json:"loader_cpu_us"`
+
+	gets *hdrhistogram.Histogram
 }
 
 // merge sums up what all connections counted. cpu is the generator's own during the run.
@@ -106,7 +108,7 @@ func merge(l Load, clients []*client, cpu time.Duration) Result {
 	o := &sum.outcomes
 	served := o[hit] + o[miss] + o[stored]
 	r := Result{
-		Load: l, Get: summarize(sum.get), Set: summarize(sum.set),
+		Load: l, Get: summarize(sum.get), Set: summarize(sum.set), gets: sum.get,
 		OpsPerSecond: float64(served) / l.Duration.Seconds(),
 		Hits:         o[hit], Misses: o[miss], Refused: o[refused], Wrong: o[wrong], Broken: o[broken] + sum.lost.Load(),
 	}

@@ -11,7 +11,7 @@ import (
 const (
 	firstPort  = 24000
 	portBlocks = 128
-	blockSize  = 16
+	blockSize  = 32
 )
 
 // reserve returns n < blockSize loopback addresses for the system. It holds the block's first port until the system

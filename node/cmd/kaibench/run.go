@@ -75,6 +75,8 @@ type Load struct {
 	// MustHit makes a miss an error: the keys were stored before.
 	MustHit bool   `json:"must_hit"`
 	Seed    uint64 `json:"seed"`
+	// Compressible makes half of each value fresh random bytes and the rest zeros.
+	Compressible bool `json:"compressible,omitempty"`
 }
 
 func defaultLoad() Load {
