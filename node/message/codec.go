@@ -15,7 +15,7 @@ import (
 // with every Mutate.)
 //
 // Body of a request: partition (4) epoch (4) timeout in ms (4) key (1+n)
-// [trace 25] [ballot 12] [next 12] [configuration] [op] [record (4+n)] [items (4+n)].
+// [trace 25] [ballot 12] [next 12] [configuration] [op] [record (4+n)] [items (4+n)] [op extension 23].
 const (
 	hasTrace = 1 << iota
 	isDigest // a fact, not a field
@@ -25,17 +25,19 @@ const (
 	hasOp
 	hasRecord
 	hasItems
+	hasOpExtension
 	requestFlags = 1<<iota - 1
 )
 
 // Flags of a reply. Body: status (1) queue µs (4) store µs (4)
-// [ballot 12] [configuration] [result] [record (4+n)] [items (4+n)].
+// [ballot 12] [configuration] [result] [record (4+n)] [items (4+n)] [result extension 5].
 const (
 	replyBallot = 1 << iota
 	replyConfiguration
 	replyResult
 	replyRecord
 	replyItems
+	replyResultExtension
 	replyFlags = 1<<iota - 1
 )
 
@@ -69,7 +71,7 @@ func (q *Request) Check() error {
 		return fmt.Errorf("%w: items", ErrInvalid)
 	case q.Kind == Accept && len(q.Record) == 0:
 		return fmt.Errorf("%w: accept without a record", ErrInvalid)
-	case !q.Op.Kind.Valid():
+	case !q.Op.Valid():
 		return fmt.Errorf("%w: operation %d", ErrInvalid, q.Op.Kind)
 	}
 	return checkConfiguration(&q.Configuration)
@@ -120,6 +122,9 @@ func AppendRequest(dst []byte, id uint64, q *Request) []byte {
 	if flags&hasItems != 0 {
 		dst = appendLong(dst, q.Items)
 	}
+	if flags&hasOpExtension != 0 {
+		dst = appendOpExtension(dst, &q.Op)
+	}
 	return seal(dst, at)
 }
 
@@ -141,6 +146,9 @@ func (q *Request) flags() (f uint16) {
 	}
 	if q.Kind == Mutate {
 		f |= hasOp
+		if q.Op.Extended() {
+			f |= hasOpExtension
+		}
 	}
 	if len(q.Record) != 0 {
 		f |= hasRecord
@@ -196,6 +204,9 @@ func DecodeRequest(h Head, body []byte, q *Request) error {
 	if h.Flags&hasItems != 0 {
 		q.Items = c.long()
 	}
+	if h.Flags&hasOpExtension != 0 && h.Flags&hasOp != 0 {
+		c.opExtension(&q.Op)
+	}
 	if err := c.end(); err != nil {
 		return err
 	}
@@ -236,6 +247,9 @@ func AppendReply(dst []byte, id uint64, r *Reply) []byte {
 	if flags&replyItems != 0 {
 		dst = appendLong(dst, r.Items)
 	}
+	if flags&replyResultExtension != 0 {
+		dst = appendResultExtension(dst, &r.Result)
+	}
 	return seal(dst, at)
 }
 
@@ -249,6 +263,9 @@ func (r *Reply) flags() (f uint16) {
 	x := &r.Result
 	if x.Status != 0 || x.Flags != 0 || x.CAS != 0 || x.Number != 0 || len(x.Value) != 0 || x.Detail != "" {
 		f |= replyResult
+	}
+	if x.Marks != 0 || x.Expiry != 0 {
+		f |= replyResultExtension
 	}
 	if len(r.Record) != 0 {
 		f |= replyRecord
@@ -291,6 +308,9 @@ func DecodeReply(h Head, body, key []byte, r *Reply) error {
 	}
 	if h.Flags&replyItems != 0 {
 		r.Items = c.long()
+	}
+	if h.Flags&replyResultExtension != 0 {
+		c.resultExtension(&r.Result)
 	}
 	if err := c.end(); err != nil {
 		return err

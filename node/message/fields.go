@@ -86,3 +86,30 @@ func (c *cursor) result(r *record.Result) {
 	r.Detail = string(c.short())
 	r.Value = c.long()
 }
+
+// An operation's extension is marks (1) mode (2) new expiry (4) token (8) initial (8). It needs protocol Extended.
+func appendOpExtension(dst []byte, op *record.Op) []byte {
+	dst = binary.LittleEndian.AppendUint16(append(dst, byte(op.Marks)), uint16(op.Mode))
+	dst = binary.LittleEndian.AppendUint32(dst, op.NewExpiry)
+	dst = binary.LittleEndian.AppendUint64(dst, uint64(op.Token))
+	return binary.LittleEndian.AppendUint64(dst, op.Initial)
+}
+
+func (c *cursor) opExtension(op *record.Op) {
+	op.Marks = record.Marks(c.u8())
+	op.Mode = record.Mode(c.u8()) | record.Mode(c.u8())<<8
+	op.NewExpiry = c.u32()
+	op.Token = record.Version(c.u64())
+	op.Initial = c.u64()
+}
+
+// A result's extension is marks (1) expiry (4). Only an extended operation or a record with marks yields one, so an
+// older node never receives it.
+func appendResultExtension(dst []byte, r *record.Result) []byte {
+	return binary.LittleEndian.AppendUint32(append(dst, byte(r.Marks)), r.Expiry)
+}
+
+func (c *cursor) resultExtension(r *record.Result) {
+	r.Marks = record.Marks(c.u8())
+	r.Expiry = c.u32()
+}

@@ -46,6 +46,10 @@ const (
 	RuleWideSums
 	// RuleWideOnce: a key is proposed at most once at the ballot of a wide promise.
 	RuleWideOnce
+	// RuleOneWinner stores a claim in the round that wins it.
+	RuleOneWinner
+	// RuleOwnToken gives the token of a round only to the last value that the round writes.
+	RuleOwnToken
 )
 
 // Options of New.

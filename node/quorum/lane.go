@@ -222,6 +222,9 @@ func foldable(waiting []*mutation) int {
 	n := min(len(waiting), maxFold)
 	wrote, shown := false, false
 	for i, m := range waiting[:n] {
+		if m.op.ChoosesToken() { // later operations of a round recognize its writes by their token
+			return max(i, 1)
+		}
 		switch m.op.Kind {
 		case record.Get, record.GetAndTouch:
 			shown = shown || wrote

@@ -158,6 +158,9 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 		return tried{why: whyStamp}
 	}
 	f := c.apply(l, batch, id)
+	if c.has(RuleOwnToken) {
+		f.supersede(id, b.Stamp)
+	}
 	if !f.wrote && !f.seal && agreed {
 		if !isSticky {
 			// The promise was given and not used: it serves the key's next mutation.
@@ -252,6 +255,9 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 		var wrote bool
 		f.seal = f.seal || m.rewrite
 		f.res[i], wrote = m.op.Apply(&l.next, id, now, c.opts.MaxValue)
+		if !c.has(RuleOneWinner) && f.res[i].Marks&record.Won != 0 {
+			l.next.Marks &^= record.Claimed
+		}
 		f.did[i] = wrote
 		f.wrote = f.wrote || wrote
 	}

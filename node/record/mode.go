@@ -46,6 +46,7 @@ const (
 )
 
 // Extended reports whether op uses a field that release 2f1a035 does not know.
+// NewExpiry and Initial have no meaning without Vivify.
 func (op *Op) Extended() bool { return op.Mode != 0 || op.Token != 0 || op.Marks != 0 }
 
 // Valid reports whether this build knows op's kind, modes and marks.
