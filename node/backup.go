@@ -37,7 +37,7 @@ func bucketOptions(c Config) archive.BucketOptions {
 
 func (n *node) wireArchiver(d *dataPath) {
 	cfg, served := n.cfg, d.replica.Counters()
-	pacer := archive.NewPacer(d.coordinator.Tail(), func() uint64 {
+	pacer := archive.NewPacer(cfg.LatencyBudget, d.coordinator.Tail(), func() uint64 {
 		return served.Reads.Load() + served.Prepares.Load() + served.Accepts.Load()
 	})
 	d.archiver = archive.New(archive.Options{

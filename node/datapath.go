@@ -131,12 +131,14 @@ func (n *node) wireReplication(d *dataPath) error {
 }
 
 func (n *node) wireTopology(d *dataPath) {
-	pacer := placement.NewPacer(placement.PacerOptions{Most: int64(n.cfg.TransferRate), Latency: d.coordinator.Tail()})
+	pacer := placement.NewPacer(placement.PacerOptions{
+		Most: int64(n.cfg.TransferRate), Budget: n.cfg.LatencyBudget, Latency: d.coordinator.Tail(),
+	})
 	o := topology.Options{
 		Self: n.id.Node, Founding: d.founding, Table: d.table, Replica: d.replica, Coordinator: d.coordinator,
 		Store: n.store, Membership: n.membership, Peers: n.mesh.Peer, Logger: n.log,
 		Moves: n.cfg.Moves, ReplaceAfter: n.cfg.ReplaceAfter, Pacer: pacer, DataBytes: n.dataBytes,
-		Leaves: n.drain.Shrinks, Unthrottled: n.drain.Unthrottled,
+		Leaves: n.drain.Shrinks, Unthrottled: n.drain.Unthrottled, HasDeadline: n.drain.HasDeadline,
 		Connected: func() bool { return n.peers.Stats().Connections > 0 },
 	}
 	if d.snapshots != nil {

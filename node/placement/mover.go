@@ -78,6 +78,9 @@ type Options struct {
 	Pacer *Pacer
 	// Unthrottled reports whether a partition must be pulled without waiting for the Pacer. It may be nil.
 	Unthrottled func(ring.Partition) bool
+	// Pressing reports whether moving a partition restores its redundancy or must meet a deadline. Such a move does
+	// not yield to clients or wait for other moves, but keeps to the Pacer's highest rate. It may be nil.
+	Pressing func(ring.Partition) bool
 	// Timeout of one message.
 	Timeout time.Duration
 	// Tick is how often to look for something to do.
@@ -337,17 +340,28 @@ func (m *Mover) start(ctx context.Context) {
 	if len(m.critical)+len(m.urgent)+len(m.todo) == 0 {
 		return
 	}
-	// Unthrottled moves do not queue behind the throttled ones that are under way.
-	extra := 0
-	for p := range m.critical {
-		if m.unthrottled(p) {
-			extra = m.o.Moves
-			break
+	// Faster moves do not queue behind the slower ones that are under way.
+	moving, yielding := m.moving()
+	extra, pressed := 0, 0
+	if anyOf(m.critical, m.pressing) || anyOf(m.urgent, m.pressing) {
+		pressed = min(yielding, m.o.Moves)
+		extra = pressed
+	}
+	if anyOf(m.critical, m.unthrottled) {
+		extra = m.o.Moves
+	}
+	room := m.startSome(ctx, m.critical, m.o.Moves+extra-moving) - extra
+	room = m.startSome(ctx, m.urgent, room+pressed) - pressed
+	m.startSome(ctx, m.todo, room)
+}
+
+func anyOf(planned map[ring.Partition][]ring.NodeID, is func(ring.Partition) bool) bool {
+	for p := range planned {
+		if is(p) {
+			return true
 		}
 	}
-	room := m.startSome(ctx, m.critical, m.o.Moves+extra-m.moving()) - extra
-	room = m.startSome(ctx, m.urgent, room)
-	m.startSome(ctx, m.todo, room)
+	return false
 }
 
 // isCritical reports whether a member is leaving and the healthy members that stay are no quorum.
@@ -369,10 +383,15 @@ func (m *Mover) unthrottled(p ring.Partition) bool {
 	return m.o.Unthrottled != nil && m.o.Unthrottled(p)
 }
 
+func (m *Mover) pressing(p ring.Partition) bool { return m.o.Pressing != nil && m.o.Pressing(p) }
+
 // pacer returns the Pacer for transfers of p. A nil Pacer never waits.
 func (m *Mover) pacer(p ring.Partition) *Pacer {
-	if m.unthrottled(p) {
+	switch {
+	case m.unthrottled(p):
 		return nil
+	case m.pressing(p):
+		return m.o.Pacer.Unbudgeted()
 	}
 	return m.o.Pacer
 }

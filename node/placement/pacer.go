@@ -24,6 +24,10 @@ type Pacer struct {
 	rest   time.Time // until when nothing is
 	served uint64    // Options.Served's last answer
 	unused int       // how often in a row next to nothing was served
+
+	ceiling      *Pacer // limits this pacer's work and unbudgeted work together to Most
+	charged      int64  // bytes since chargedSince
+	chargedSince time.Time
 }
 
 // PacerOptions of NewPacer.
@@ -31,6 +35,9 @@ type PacerOptions struct {
 	// Most is the highest rate, Least the lowest, in bytes a second; Least is 1 MiB if it is 0. While anybody is served, Busy is the highest, if it is
 	// not 0 and more than Least.
 	Most, Least, Busy int64
+	// Budget is the Latency that clients may have. The rate rises until it is reached, and is at least 4 MiB a
+	// second. Busy, Well and Strained apply only without a Budget: the rate then follows the idle latency.
+	Budget time.Duration
 	// Clients are well while their latency is below Well times that of calm times, and strained above Strained times; 0: 1.5 and 2.
 	Well, Strained float64
 	// Latency is how long the slowest hundredth of the clients' reads took since the last call; ok=false: too few
@@ -69,7 +76,12 @@ func NewPacer(o PacerOptions) *Pacer {
 	if o.Well == 0 {
 		o.Well, o.Strained = 1.5, 2
 	}
-	return &Pacer{o: o, rate: min(unknownRate, float64(o.Most)), busy: time.Now()}
+	now, most := time.Now(), float64(o.Most)
+	p := &Pacer{o: o, rate: min(unknownRate, most), busy: now, ceiling: &Pacer{rate: most}, chargedSince: now}
+	if o.Budget > 0 {
+		p.rate, p.early, p.silent = min(budgetStart, most), true, unknownAfter
+	}
+	return p
 }
 
 // SetRates sets PacerOptions.Least and Busy.
@@ -79,9 +91,9 @@ func (p *Pacer) SetRates(least, busy int64) {
 	p.o.Least, p.o.Busy = least, busy
 }
 
-// PartitionCost is what beginning to transfer a partition is charged for, in bytes: two decisions among its members,
-// and a dozen messages and syncs of all nodes. It is about what copying so much costs in processor time
-// (node/placement/DESIGN.md).
+// PartitionCost is the number of bytes that release 2f1a035 charges its pacer for starting a move.
+//
+// Deprecated: A Mover no longer uses it.
 const PartitionCost = 256 << 10
 
 // Spend waits until n more bytes are within the rate, or ctx ends. A nil Pacer does not wait.
@@ -103,10 +115,10 @@ func (p *Pacer) Charge(n int) time.Duration {
 	if p == nil {
 		return 0
 	}
-	now := time.Now()
+	now, atMost := time.Now(), p.ceiling.Charge(n)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.spent = now
+	p.spent, p.charged = now, p.charged+int64(n)
 	if p.free.Before(p.rest) {
 		p.free = p.rest
 	}
@@ -114,7 +126,7 @@ func (p *Pacer) Charge(n int) time.Duration {
 		p.free = early
 	}
 	p.free = p.free.Add(time.Duration(float64(n) / p.rate * float64(time.Second)))
-	return min(p.free.Sub(now), maxPace)
+	return min(max(p.free.Sub(now), atMost), maxPace)
 }
 
 // Rate is the present rate, in bytes a second.
@@ -159,6 +171,10 @@ func (p *Pacer) adapt(now time.Time, d time.Duration, ok bool, served uint64) {
 	since := p.heard // what d is of
 	if p.silent++; ok {
 		p.silent, p.heard = 0, now
+	}
+	if p.o.Budget > 0 {
+		p.followBudget(now, d, ok)
+		return
 	}
 	idle, resting := now.Sub(p.spent) > 2*paceEvery, now.Before(p.rest)
 	switch {

@@ -47,11 +47,13 @@ func (m *Mover) there(p ring.Partition, c ring.Configuration) bool {
 }
 
 // moving counts the partitions that move, and those whose first step is being decided by this node. Those that can be neither ended nor undone now do not count.
-func (m *Mover) moving() int {
-	count := 0
+// yielding is how many of them yield to clients.
+func (m *Mover) moving() (count, yielding int) {
 	for p := range m.joint {
 		if m.decidable(m.o.Configuration(p)) {
-			count++
+			if count++; !m.pressing(p) {
+				yielding++
+			}
 		}
 	}
 	m.mu.Lock()
@@ -61,7 +63,7 @@ func (m *Mover) moving() int {
 			count++
 		}
 	}
-	return count
+	return count, yielding
 }
 
 // inVain reports whether a move cannot end, since somebody whom it brings the partition is gone or has no room for it.

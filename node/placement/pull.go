@@ -15,6 +15,9 @@ import (
 	"kai/node/ring"
 )
 
+// moveCost is charged to the pacer for each partition, so that moves of nearly empty ones yield to clients too.
+const moveCost = 8 << 10
+
 // pull takes over p from a read quorum of the old members of the joint configuration c, and marks it as
 // pulled. The state of a key that counted before the move is at one of them, at least. The first one gives all it
 // holds, unless a snapshot did, the others what differs from that. What was pulled stays when the pull is interrupted; it begins anew.
@@ -26,7 +29,7 @@ func (m *Mover) pull(ctx context.Context, p ring.Partition, c ring.Configuration
 	}
 	stays := slices.Contains(c.Members, m.o.Self)
 	if !stays {
-		m.pacer(p).Spend(ctx, PartitionCost)
+		m.pacer(p).Spend(ctx, moveCost)
 	}
 	// A write quorum, too: what all of it holds is chosen, see agree. Without one the move could not be decided, either.
 	q := m.o.Quorum.For(len(c.Members))

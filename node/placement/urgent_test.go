@@ -81,3 +81,41 @@ func TestPlanForFormerMembersIsDropped(t *testing.T) {
 		})
 	}
 }
+
+// Slow moves that only balance load may fill every slot. They must not delay the replacement of a dead node.
+func TestPressingMovesDoNotQueue(t *testing.T) {
+	const moves, balancing = 2, 2
+	for pressing, want := range map[bool]int{false: 0, true: moves} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			m := NewMover(Options{
+				Self: "a", Partitions: 16, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Moves: moves,
+				Logger: slog.New(slog.DiscardHandler), Everybody: func() []ring.NodeID { return nil },
+				Configuration: func(p ring.Partition) ring.Configuration {
+					if p < balancing {
+						return ring.Configuration{Epoch: 2, Members: ids("b c d"), Next: ids("b c e")}
+					}
+					return ring.Configuration{Epoch: 1, Members: ids("a b x")}
+				},
+				Peer:     func(ring.NodeID) Replica { return &source{} },
+				Gone:     func(id ring.NodeID) bool { return id == "x" },
+				Pressing: func(p ring.Partition) bool { return pressing && p >= balancing },
+				Plan: func([]ring.Configuration) [][]ring.NodeID {
+					return slices.Repeat([][]ring.NodeID{ids("a b c")}, 16)
+				},
+				Decide: func(ctx context.Context, _, _ []byte) ([]byte, error) {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				},
+			})
+			m.plan(ctx)
+			m.lookAtAll(ctx)
+			m.start(ctx)
+			m.start(ctx)
+			if synctest.Wait(); len(m.busy) != want {
+				t.Errorf("pressing=%v: %d moves began, want %d", pressing, len(m.busy), want)
+			}
+		})
+	}
+}

@@ -27,20 +27,20 @@ const (
 // Rates are in bytes per second. Each byte counts twice (see backup.Options.GiveWay).
 const (
 	idleRate   = 4 << 30 // more than a node can do
-	busyRate   = 3 << 19 // while the node serves requests
+	busyRate   = 3 << 19 // while the node serves requests, without a latency budget
 	leastRate  = 1 << 20 // while client latency is elevated
 	busyTarget = 90 * time.Minute
 )
 
 // NewPacer returns the pacer for Options.Pacer, which the caller runs. See placement.PacerOptions.
-func NewPacer(latency func() (time.Duration, bool), served func() uint64) *placement.Pacer {
+func NewPacer(budget time.Duration, latency func() (time.Duration, bool), served func() uint64) *placement.Pacer {
 	return placement.NewPacer(placement.PacerOptions{
-		Most: idleRate, Well: 1.25, Strained: 1.5, Latency: latency, Served: served,
+		Most: idleRate, Budget: budget, Well: 1.25, Strained: 1.5, Latency: latency, Served: served,
 	})
 }
 
-// rates scales the pacer to the data. A full upload takes at most half of Patience. If clients are unaffected, it
-// takes busyTarget or a quarter of the interval, whichever is less; finishing sooner gains nothing.
+// rates scales the pacer to the data. A full upload takes at most half of Patience. Without a latency budget, it
+// takes at least busyTarget or a quarter of the interval, whichever is less.
 func rates(dataBytes int64, interval time.Duration) (least, busy int64) {
 	target := busyTarget
 	if interval > 0 {

@@ -72,6 +72,7 @@ func (l *loader) checkRanges(c *Config) {
 	between(l, "KAI_MAX_VALUE_BYTES", c.MaxValueBytes, 1, ValueLimit)
 	between(l, "KAI_CACHE_BYTES", c.CacheBytes, 0, 1<<40)
 	between(l, "KAI_TRANSFER_RATE", c.TransferRate, 1<<20, 1<<40)
+	zeroOrBetween(l, "KAI_LATENCY_BUDGET", c.LatencyBudget, 100*time.Microsecond, time.Minute)
 	between(l, "KAI_REQUEST_TIMEOUT", c.RequestTimeout, 10*time.Millisecond, time.Minute)
 	between(l, "KAI_REPLACE_AFTER", c.ReplaceAfter, time.Second, day)
 	between(l, "KAI_PURGE_AFTER", c.PurgeAfter, 0, year)

@@ -53,6 +53,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		"KAI_LOG_LEVEL": "DEBUG", "KAI_LOG_FORMAT": "text", "KAI_REPLACE_AFTER": "10s", "KAI_MOVES": "3", "KAI_DRAIN_TIMEOUT": "1m", "KAI_SHUTDOWN_DELAY": "30s", "KAI_WEIGHT": "2.5",
 		"KAI_PURGE_AFTER": "2m", "KAI_TRANSFER_RATE": "2MiB", "KAI_BACKUP_URL": "file:///b", "KAI_BACKUP_INTERVAL": "10m", "KAI_BACKUP_KEEP": "5", "KAI_BACKUP_KEY": "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=", "KAI_BACKUP_UPLOAD_RATE": "3MiB", "KAI_BACKUP_DOWNLOAD_RATE": "64KiB",
 		"KAI_BACKUP_ALLOW_UNAUTHENTICATED": "no", "KAI_BACKUP_REQUIRE_SIGNED": "yes", "KAI_BACKUP_SCRUB_PERIOD": "1d",
+		"KAI_LATENCY_BUDGET": "25ms",
 		"KAI_PIPELINE_ORDER": "strict", "KAI_BACKUP_KEY_FILE": "", "KAI_GOSSIP_KEY_FILE": "",
 		"KAI_TRACE_SLOW": "20ms", "KAI_TRACE_RATIO": "0.25",
 	}
@@ -69,6 +70,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 	if c.Quorum != (ring.Quorum{N: 5, R: 3, W: 3}) || c.RequestTimeout != 500*time.Millisecond || c.TraceSlow != 20*time.Millisecond || c.TraceRatio != 0.25 || c.MaxValueBytes != 2<<20 ||
 		c.Weight != 2500 || c.ReplaceAfter != 10*time.Second || c.Moves != 3 || c.DrainTimeout != time.Minute || c.ShutdownDelay != 30*time.Second || c.PurgeAfter != 2*time.Minute || c.TransferRate != 2<<20 || c.BackupURL != "file:///b" || c.BackupInterval != 10*time.Minute || c.BackupKeep != 5 || len(c.BackupKey.Bytes()) != 32 || c.BackupUploadRate != 3<<20 || c.BackupDownloadRate != 64<<10 || c.CacheBytes != 0 || !c.Expiration || !c.FlushAll || c.LogLevel.Level() != slog.LevelDebug || c.LogFormat != LogText ||
 		c.PipelineOrder != memcache.OrderStrict || !c.BackupRequireSigned || c.BackupScrubPeriod != day ||
+		c.LatencyBudget != 25*time.Millisecond ||
 		c.Durability != DurabilityInterval || len(c.GossipKey) != 2 || string(c.GossipKey[1].Bytes()) != "0123456789abcdef" {
 		t.Errorf("%+v", c)
 	}

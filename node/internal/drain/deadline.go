@@ -47,13 +47,11 @@ func (s *stop) cutoff() time.Time {
 // halfway returns the middle between the start of the stop and t.
 func (s *stop) halfway(t time.Time) time.Time { return s.began.Add(t.Sub(s.began) / 2) }
 
-// urgent reports whether a quorum depends on this node and its deadline is hard, or half of a hook's time is used up.
+// hardDeadline reports whether the deadline cannot be extended, or half of a hook's time is used up.
 // The first moment is exempt, because the hook is not known until the first heartbeat.
-func (s *stop) urgent() bool {
+func (s *stop) hardDeadline() bool {
 	by, _, noticed := s.o.Notice()
 	switch {
-	case len(s.risk.critical) == 0:
-		return false
 	case !noticed || !by.IsZero() || !s.signalled.IsZero():
 		return true
 	case s.held():

@@ -34,6 +34,7 @@ type Drainer struct {
 	mu sync.Mutex
 	// Until when each peer wants unthrottled handovers, and until when any wants unthrottled snapshot reads.
 	urgentUntil  map[ring.NodeID]time.Time
+	pressedUntil map[ring.NodeID]time.Time
 	readingUntil time.Time
 	// undisturbed has an entry for each frozen peer, which is true if no link has come up since it froze.
 	undisturbed map[ring.NodeID]bool
@@ -48,7 +49,10 @@ func New(o Options) *Drainer {
 	if o.Notice == nil {
 		o.Notice = func() (by, heldUntil time.Time, noticed bool) { return }
 	}
-	return &Drainer{o: o, urgentUntil: map[ring.NodeID]time.Time{}, undisturbed: map[ring.NodeID]bool{}}
+	return &Drainer{
+		o: o, urgentUntil: map[ring.NodeID]time.Time{}, pressedUntil: map[ring.NodeID]time.Time{},
+		undisturbed: map[ring.NodeID]bool{},
+	}
 }
 
 // Attach connects the Drainer to the cluster. Call it once, when the data path opens.

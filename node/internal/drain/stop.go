@@ -91,8 +91,10 @@ func (s *stop) refresh(ctx context.Context) {
 	}
 	var flags byte
 	switch state := s.State(); {
-	case state == HandingOver && s.urgent():
-		flags = flagUrgent
+	case state == HandingOver && s.hardDeadline():
+		if flags = flagDeadline; len(s.risk.critical) > 0 {
+			flags |= flagUrgent
+		}
 	case state == Snapshotting:
 		flags = flagReading
 	case s.complete && !s.anySilent(): // a silent node may be cut off from this one only, and still take writes

@@ -21,10 +21,11 @@ const surveyTag = "kai:stop"
 
 // Flags of a survey request.
 const (
-	flagUrgent   = 1 << iota // the sender is handing over under a hard deadline
+	flagUrgent   = 1 << iota // the sender is handing over under a hard deadline, and a quorum depends on it
 	flagReading              // the sender is reading replicas for a final snapshot
 	flagBackedUp             // the sender's final snapshot is complete, and no partition could take writes during it
 	flagFrozen               // the sender accepts no writes
+	flagDeadline             // the sender is handing over under a hard deadline
 )
 
 // stance is what a node tells its peers about its stop. The values are sent on the wire.
@@ -82,7 +83,12 @@ func (d *Drainer) note(sender ring.NodeID, flags byte) {
 	until := now.Add(2 * (d.o.Timing.Survey + d.o.Timing.SurveyTimeout))
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.urgentUntil, func(id ring.NodeID, t time.Time) bool { return id == sender || t.Before(now) })
+	outdated := func(id ring.NodeID, t time.Time) bool { return id == sender || t.Before(now) }
+	maps.DeleteFunc(d.urgentUntil, outdated)
+	maps.DeleteFunc(d.pressedUntil, outdated)
+	if flags&flagDeadline != 0 {
+		d.pressedUntil[sender] = until
+	}
 	if flags&flagUrgent != 0 {
 		d.urgentUntil[sender] = until
 	}
@@ -115,6 +121,13 @@ func (d *Drainer) Unthrottled(p ring.Partition) bool {
 		return info.Alive && !info.Draining && !urgent(id)
 	}
 	return now.Before(d.readingUntil) || slices.ContainsFunc(members, urgent) && !hasQuorum(c.Quorum, members, stays)
+}
+
+// HasDeadline reports whether a node is handing over its partitions under a hard deadline.
+func (d *Drainer) HasDeadline(id ring.NodeID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Now().Before(d.pressedUntil[id])
 }
 
 // survey asks every live node and every replica for its stance. The result includes this node.

@@ -2,10 +2,12 @@ package topology
 
 import (
 	"context"
+	"slices"
 
 	"kai/node/internal/cluster"
 	"kai/node/message"
 	"kai/node/placement"
+	"kai/node/ring"
 )
 
 // Serves reports whether Serve answers peer requests of this kind.
@@ -44,18 +46,36 @@ func (t *Topology) Serve(call *message.Call) {
 // serveTransfer sends one page of a partition. The size of a page is known only afterwards, so each request waits
 // until the pages before it are within the rate.
 func (t *Topology) serveTransfer(call *message.Call) {
-	pacer := t.o.Pacer
-	valid := int64(call.Partition) < int64(t.o.Founding.Partitions) // the replica rejects the others
-	if valid && t.o.Unthrottled != nil && t.o.Unthrottled(call.Partition) {
-		pacer = nil
-	}
+	pacer := t.pacer(call.Partition)
 	pacer.Spend(context.Background(), 0) // the pacer bounds this wait
-	if len(call.Key) == 0 {
-		pacer.Charge(placement.PartitionCost)
-	}
 	t.o.Replica.Send(&message.Call{Request: call.Request, Completion: cluster.Completion(func(page *message.Call) {
 		pacer.Charge(len(page.Reply.Items))
 		call.Reply = page.Reply
 		call.Completion.Done(call)
 	})})
+}
+
+// pacer returns the pacer for sending pages of p. A nil pacer never waits.
+func (t *Topology) pacer(p ring.Partition) *placement.Pacer {
+	switch {
+	case int64(p) >= int64(t.o.Founding.Partitions): // the replica rejects it
+	case t.o.Unthrottled != nil && t.o.Unthrottled(p):
+		return nil
+	case len(t.o.Table.Configuration(p).Next) > 0 && t.pressing(p):
+		return t.o.Pacer.Unbudgeted()
+	}
+	return t.o.Pacer
+}
+
+// pressing implements placement.Options.Pressing: p has too few replicas, or is moving away from a node that is down
+// or has a termination deadline.
+func (t *Topology) pressing(p ring.Partition) bool {
+	c, view := t.o.Table.Configuration(p), t.o.Membership.View()
+	return len(c.Members) < t.o.Founding.Quorum.N || slices.ContainsFunc(c.Members, func(id ring.NodeID) bool {
+		if slices.Contains(c.Next, id) {
+			return false
+		}
+		info, _ := view.Find(id)
+		return !info.Alive || t.o.HasDeadline != nil && t.o.HasDeadline(id)
+	})
 }

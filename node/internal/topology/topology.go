@@ -88,6 +88,8 @@ type Options struct {
 	Pacer *placement.Pacer
 	// Unthrottled reports whether transfers of a partition, in either direction, bypass Pacer.
 	Unthrottled func(ring.Partition) bool
+	// HasDeadline reports whether a node is handing over its partitions under a termination deadline.
+	HasDeadline func(ring.NodeID) bool
 	// Tick is the mover's planning interval (default 200 ms), Timeout bounds one message of a move (5 s), and
 	// SlotRetry is the pause between attempts to claim a slot (500 ms).
 	Tick, Timeout, SlotRetry time.Duration
@@ -121,6 +123,7 @@ func New(o Options) *Topology {
 		Moves: o.Moves, Pacer: o.Pacer, Unthrottled: o.Unthrottled, Timeout: o.Timeout, Tick: o.Tick, Logger: o.Logger,
 
 		Configuration: o.Table.Configuration,
+		Pressing:      t.pressing,
 		Adopt:         func(p ring.Partition, c ring.Configuration) { Adopt(o.Replica, p, c) },
 		Peer:          func(id ring.NodeID) placement.Replica { return o.Peers(id) },
 		Plan:          func(current []ring.Configuration) [][]ring.NodeID { return t.seen().Plan(current) },

@@ -127,3 +127,36 @@ func TestTransfersArePacedUnlessExempt(t *testing.T) {
 		}
 	})
 }
+
+func TestRedundancyAndDeadlinesPrecedeTheBudget(t *testing.T) {
+	move := func(from, to string) ring.Configuration {
+		c := ring.Configuration{Epoch: 100}
+		for _, id := range from {
+			c.Members = append(c.Members, ring.NodeID(id))
+		}
+		for _, id := range to {
+			c.Next = append(c.Next, ring.NodeID(id))
+		}
+		return c
+	}
+	for _, tt := range []struct {
+		name string
+		c    ring.Configuration
+		want bool
+	}{
+		{"rebalancing", move("abc", "abd"), false},
+		{"replacing a dead node", move("abx", "abc"), true},
+		{"a dead node stays", move("abx", "acx"), false},
+		{"repair beside a dead node", move("abx", ""), false},
+		{"too few replicas", move("ab", "abc"), true},
+		{"termination deadline", move("abd", "abc"), true},
+	} {
+		top, n := started(t, "a", "b", "c", "d")
+		top.o.Pacer = placement.NewPacer(placement.PacerOptions{Most: 1 << 20})
+		top.o.HasDeadline = func(id ring.NodeID) bool { return id == "d" }
+		n.table.Adopt(0, tt.c)
+		if got := top.pacer(0) != top.o.Pacer; got != tt.want || top.pacer(0) == nil {
+			t.Errorf("%s: ignores the budget: %v", tt.name, got)
+		}
+	}
+}
