@@ -15,7 +15,7 @@ import (
 // with every Mutate.)
 //
 // Body of a request: partition (4) epoch (4) timeout in ms (4) key (1+n)
-// [trace 25] [ballot 12] [next 12] [configuration] [op] [record (4+n)] [items (4+n)] [op extension 23].
+// [trace 25] [ballot 12] [next 12] [configuration] [op] [record (4+n)] [items (4+n)] [era 4] [op extension 23].
 const (
 	hasTrace = 1 << iota
 	isDigest // a fact, not a field
@@ -25,18 +25,20 @@ const (
 	hasOp
 	hasRecord
 	hasItems
+	hasEra
 	hasOpExtension
 	requestFlags = 1<<iota - 1
 )
 
 // Flags of a reply. Body: status (1) queue µs (4) store µs (4)
-// [ballot 12] [configuration] [result] [record (4+n)] [items (4+n)] [result extension 5].
+// [ballot 12] [configuration] [result] [record (4+n)] [items (4+n)] [era 4] [result extension 5].
 const (
 	replyBallot = 1 << iota
 	replyConfiguration
 	replyResult
 	replyRecord
 	replyItems
+	replyEra
 	replyResultExtension
 	replyFlags = 1<<iota - 1
 )
@@ -122,6 +124,9 @@ func AppendRequest(dst []byte, id uint64, q *Request) []byte {
 	if flags&hasItems != 0 {
 		dst = appendLong(dst, q.Items)
 	}
+	if flags&hasEra != 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, q.Era)
+	}
 	if flags&hasOpExtension != 0 {
 		dst = appendOpExtension(dst, &q.Op)
 	}
@@ -155,6 +160,9 @@ func (q *Request) flags() (f uint16) {
 	}
 	if len(q.Items) != 0 {
 		f |= hasItems
+	}
+	if q.Era != 0 {
+		f |= hasEra
 	}
 	return f
 }
@@ -204,6 +212,9 @@ func DecodeRequest(h Head, body []byte, q *Request) error {
 	if h.Flags&hasItems != 0 {
 		q.Items = c.long()
 	}
+	if h.Flags&hasEra != 0 {
+		q.Era = c.u32()
+	}
 	if h.Flags&hasOpExtension != 0 && h.Flags&hasOp != 0 {
 		c.opExtension(&q.Op)
 	}
@@ -247,6 +258,9 @@ func AppendReply(dst []byte, id uint64, r *Reply) []byte {
 	if flags&replyItems != 0 {
 		dst = appendLong(dst, r.Items)
 	}
+	if flags&replyEra != 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, r.LaterEra)
+	}
 	if flags&replyResultExtension != 0 {
 		dst = appendResultExtension(dst, &r.Result)
 	}
@@ -272,6 +286,9 @@ func (r *Reply) flags() (f uint16) {
 	}
 	if len(r.Items) != 0 {
 		f |= replyItems
+	}
+	if r.LaterEra != 0 {
+		f |= replyEra
 	}
 	return f
 }
@@ -308,6 +325,9 @@ func DecodeReply(h Head, body, key []byte, r *Reply) error {
 	}
 	if h.Flags&replyItems != 0 {
 		r.Items = c.long()
+	}
+	if h.Flags&replyEra != 0 {
+		r.LaterEra = c.u32()
 	}
 	if h.Flags&replyResultExtension != 0 {
 		c.resultExtension(&r.Result)

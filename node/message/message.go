@@ -98,7 +98,7 @@ const (
 // Since is the oldest version of the protocol in which a node understands the request.
 func (q *Request) Since() uint8 {
 	switch {
-	case q.Kind > Gather:
+	case q.Era != 0 || q.Kind > Gather:
 		return Extended
 	case q.Kind == Flush || q.Kind == Gather || q.Kind == Sums && q.Digest:
 		return Gathering
@@ -125,11 +125,16 @@ type Request struct {
 	// Unborn asks a Read, as every Prepare does, for the floor of the lineage of a key that is not there. It is for
 	// the local replica, and not sent.
 	Unborn bool
+	// Copied marks an Accept of another replica's record, which is taken whatever its era. It is for the local
+	// replica, and not sent.
+	Copied bool
 	// Bulk says that the reply may be large, so that a link keeps the request away from small ones. It is not sent.
 	Bulk      bool
 	Partition ring.Partition
 	// Epoch of the configuration the sender goes by.
 	Epoch uint32
+	// Era of the operation; see record.Flushed. A replica stores a later era than its own before it answers.
+	Era uint32
 	// Hash is ring.Hash(Key).
 	Hash   uint64
 	Key    []byte
@@ -216,7 +221,9 @@ const noRoom = 1
 // whoever answered: nobody else writes to them.
 type Reply struct {
 	Status Status
-	Ballot record.Ballot
+	// LaterEra is the replica's era if that is later than the request's, and otherwise 0.
+	LaterEra uint32
+	Ballot   record.Ballot
 	// Record is the encoded, checked state; empty for a digest or a key never written.
 	Record        []byte
 	Configuration ring.Configuration

@@ -295,7 +295,7 @@ func (c *Cluster) start(i int) {
 	inc.coordinator = quorum.New(quorum.Options{
 		Slot: slot, Stamps: fence, Wall: nd.wall, Timeout: c.Timeout, MaxValue: 1 << 20,
 		StickyKeys: 64, WideAfter: c.WideAfter, Seed: mix(c.seed, 91, uint64(i), uint64(nd.boots)), Without: c.Without,
-		Adopt: inc.adopt, Hinter: inc.hinter(),
+		Adopt: inc.adopt, Hinter: inc.hinter(), LocalEra: inc.replica.Era,
 	})
 	for k := range c.Nodes {
 		inc.links = append(inc.links, newLink(c, inc, k))

@@ -50,6 +50,10 @@ const (
 	RuleOneWinner
 	// RuleOwnToken gives the token of a round only to the last value that the round writes.
 	RuleOwnToken
+	// RuleLaterEra: a reply from a later era than the operation's does not count.
+	RuleLaterEra
+	// RuleFlushedAttempt: a proposal that is found only after a flush is not reported as applied.
+	RuleFlushedAttempt
 )
 
 // Options of New.
@@ -74,6 +78,8 @@ type Options struct {
 	// Adopt hears of newer configurations that replicas reported. It must not block, and calls
 	// SetRoutes in the end.
 	Adopt func(ring.Partition, ring.Configuration)
+	// LocalEra is the era that this node's replica has stored. It may be nil if the cluster is never flushed.
+	LocalEra func() uint32
 	// Hinter, if not nil, hears of replicas that missed a write.
 	Hinter Hinter
 	// Flights, if not nil, keeps what became of requests that were slow, failed, or found replicas that differ.
@@ -88,6 +94,7 @@ type Coordinator struct {
 	lanes    lanes // first, for its cache lines
 	opts     Options
 	slot     atomic.Uint32
+	era      atomic.Uint32
 	routes   atomic.Pointer[Routes]
 	pulse    pulse
 	sticky   sticky

@@ -69,7 +69,7 @@ func (c *Coordinator) Chosen(key []byte) (enc []byte, ok bool) {
 			return nil, false
 		}
 		// All that answer: the first ones may be those that are behind, or say at once that they cannot be reached.
-		r := c.round(p, g, &message.Request{Kind: message.Read, Hash: hash, Key: key}, nil, c.opts.Timeout, flight.Context{})
+		r := c.round(p, g, &message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: key}, nil, c.opts.Timeout, flight.Context{})
 		if ok = g.writes(r.atMax) && len(r.state) > 0; ok {
 			enc = append(enc, r.state...)
 		}

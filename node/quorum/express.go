@@ -41,7 +41,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	if !ok {
 		return false
 	}
-	l.batch = append(l.batch[:0], m)
+	l.batch, l.era = append(l.batch[:0], m), max(c.Era(), l.state.Era)
 	f := c.apply(l, l.batch, id)
 	if !f.wrote {
 		if c.has(RuleStickyNegative) {
@@ -57,6 +57,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	timeout := max(min(m.deadline.Sub(clock.Time(m.began)), c.opts.Timeout/4), time.Millisecond) // it began just now
 	r := c.rounds.Get().(*round)
 	r.reset(l.p, g, writeQuorum, message.Accept, m.began, timeout)
+	r.era = l.era
 	r.keep(l.key)
 	if m.context.Sampled() {
 		r.context = m.context
@@ -73,7 +74,7 @@ func (r *round) proposeAll(timeout time.Duration, s *Session) {
 	g, x := r.g, &r.express
 	call := r.c.call()
 	call.Request = message.Request{Kind: message.Accept, Partition: r.p, Epoch: g.conf.Epoch, Hash: x.l.hash,
-		Key: x.l.key, Record: x.l.enc, Next: x.next, Timeout: timeout, Came: r.began}
+		Era: r.era, Key: x.l.key, Record: x.l.enc, Next: x.next, Timeout: timeout, Came: r.began}
 	for i, m := range g.members {
 		if i != g.self {
 			r.ask(call, i)
@@ -123,9 +124,9 @@ func (r *round) arrive() {
 		return
 	}
 	c.refusedWide(l.p, r.g, x.b)
-	if !r.harmless() {
+	if !r.harmless() && !r.void(l.key, x.b) && l.did[0] {
 		x.res.Value = slices.Clone(x.res.Value)
-		m.attempts = append(m.attempts, attempt{x.id, x.res})
+		m.attempts = append(m.attempts, attempt{x.id, r.era, x.res})
 	}
 	c.counters.Retries.Add(1)
 	c.requeue(l, m)

@@ -33,6 +33,7 @@ type mutation struct {
 
 type attempt struct {
 	id  record.Version
+	era uint32
 	res record.Result
 }
 
@@ -46,7 +47,8 @@ type lane struct {
 	p       ring.Partition
 	waiting []*mutation
 	seed    uint64
-	outbid  bool // by the last round: a replica had promised more to somebody else
+	era     uint32 // of the current round
+	outbid  bool   // by the last round: a replica had promised more to somebody else
 	state   record.Record
 	next    record.Record
 	was     []byte          // backs state after a Prepare

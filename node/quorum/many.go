@@ -71,7 +71,7 @@ func (s *Session) askAll() {
 
 func (m *manyRead) send() {
 	c, call := m.c, m.c.call()
-	call.Request = message.Request{Kind: message.ReadMany, Items: m.items, Timeout: m.asks[0].o.timeout}
+	call.Request = message.Request{Kind: message.ReadMany, Era: m.asks[0].o.era, Items: m.items, Timeout: m.asks[0].o.timeout}
 	if m.context.Sampled() {
 		call.Trace = m.context
 	}
@@ -109,7 +109,7 @@ func (m *manyRead) Done(call *message.Call) {
 		if len(a.Record) > 0 && record.Check(x.o.key, a.Record) != nil {
 			a = message.Answer{Status: message.Corrupt}
 		}
-		x.o.answered(x.member, x.digest, a.Status, a.Ballot, a.Record, call.Reply.Timing, now)
+		x.o.answered(x.member, x.digest, a.Status, a.Ballot, a.Record, call.LaterEra, call.Reply.Timing, now)
 	}
 	if alone {
 		m.replica.Flush()

@@ -145,6 +145,7 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 	}
 	if isSticky {
 		c.counters.StickyRounds.Add(1)
+		l.era = max(c.Era(), l.state.Era)
 		agreed = !c.has(RuleStickyNegative)
 	} else {
 		c.missedWide(l.p, g)
@@ -188,7 +189,8 @@ func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ba
 		return b, false, whyStamp
 	}
 	b = record.Ballot{Epoch: g.conf.Epoch, Stamp: stamp}
-	req := message.Request{Kind: message.Prepare, Hash: l.hash, Key: l.key, Ballot: b}
+	l.era = c.Era()
+	req := message.Request{Kind: message.Prepare, Era: l.era, Hash: l.hash, Key: l.key, Ballot: b}
 	if !c.has(RulePrepare) {
 		req.Kind = message.Read
 	}
@@ -199,7 +201,7 @@ func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ba
 	for _, m := range batch {
 		r.note(m)
 	}
-	if !r.won() {
+	if !r.won() || r.outdated != 0 {
 		switch {
 		case r.clockRejected != 0 || !g.reads(g.all()&^r.beyond):
 			return b, false, whyClock
@@ -237,11 +239,16 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 	wall := c.opts.Wall()
 	now := uint32(wall.Unix())
 	l.next = l.state
+	flushed := l.next.Flush(l.key, l.era)
 	for i, m := range batch {
 		if len(m.attempts) > 0 && c.has(RuleDedupe) {
-			res, folded := m.lookup(&l.state)
+			a, folded := m.lookup(&l.state)
 			if folded == record.IsFolded {
-				f.res[i] = res
+				f.res[i] = a.res
+				if a.era < l.era && !record.Internal(l.key) && c.has(RuleFlushedAttempt) {
+					// It is flushed now. It may have been seen before that, or have begun after the flush.
+					f.res[i] = record.Result{Status: record.Unknown, Detail: whyFlushed}
+				}
 				continue
 			}
 			if folded == record.MaybeFolded {
@@ -259,27 +266,35 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 			l.next.Marks &^= record.Claimed
 		}
 		f.did[i] = wrote
-		f.wrote = f.wrote || wrote
+		f.wrote = f.wrote || wrote || flushed && m.op.Mutates() // any mutation reclaims a flushed value
 	}
-	if f.wrote {
-		age := lineageAge * c.opts.Timeout
-		l.recent = l.next.Succeed(id, record.NewStamp(record.Ticks(wall.Add(-age)), 0), l.recent)
+	if !f.wrote {
+		l.next = l.state
+		return f
 	}
+	if flushed && l.next.Kind == record.Tombstone {
+		l.next.CAS = id
+	}
+	if !record.Internal(l.key) {
+		l.next.Era = l.era
+	}
+	age := lineageAge * c.opts.Timeout
+	l.recent = l.next.Succeed(id, record.NewStamp(record.Ticks(wall.Add(-age)), 0), l.recent)
 	return f
 }
 
-// lookup tells whether one of m's proposals is part of the state, and what it answers then.
-func (m *mutation) lookup(s *record.Record) (record.Result, record.Folded) {
+// lookup tells whether one of m's proposals is part of the state, and which.
+func (m *mutation) lookup(s *record.Record) (attempt, record.Folded) {
 	maybe := record.NotFolded
 	for _, a := range m.attempts {
 		switch s.Lineage(a.id) {
 		case record.IsFolded:
-			return a.res, record.IsFolded
+			return a, record.IsFolded
 		case record.MaybeFolded:
 			maybe = record.MaybeFolded
 		}
 	}
-	return record.Result{}, maybe
+	return attempt{}, maybe
 }
 
 // answer decides the whole batch. A decided mutation belongs to who waited for it, who may use it
@@ -304,7 +319,7 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	next := record.Ballot{Epoch: g.conf.Epoch, Stamp: stamp}
 	l.next.Ballot = b
 	l.enc = record.Append(l.enc[:0], l.key, &l.next)
-	req := message.Request{Kind: message.Accept, Hash: l.hash, Key: l.key, Record: l.enc, Next: next}
+	req := message.Request{Kind: message.Accept, Era: l.era, Hash: l.hash, Key: l.key, Record: l.enc, Next: next}
 	r := c.round(l.p, g, &req, writeQuorum, c.roundTimeout(batch), sampled(batch))
 	defer r.release()
 	l.outbid = r.nacked != 0
@@ -324,12 +339,12 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	case r.clockRejected != 0 && r.harmless():
 		why = whyClock
 	}
-	if r.harmless() {
+	if r.harmless() || r.void(l.key, b) {
 		return tried{why: why}
 	}
 	for i, m := range batch {
 		if f.did[i] {
-			m.attempts = append(m.attempts, attempt{id, f.res[i]})
+			m.attempts = append(m.attempts, attempt{id, l.era, f.res[i]})
 			m.attempts[len(m.attempts)-1].res.Value = append([]byte(nil), f.res[i].Value...)
 		}
 	}

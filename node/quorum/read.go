@@ -26,6 +26,7 @@ type readOp struct {
 	g       *Group
 	key     []byte
 	hash    uint64
+	era     uint32
 	timeout time.Duration
 	asked   mask
 	ok      mask
@@ -59,7 +60,7 @@ func newReadOp(c *Coordinator) *readOp { return &readOp{c: c} }
 // readHere, the others together with what its other reads want of them.
 func (o *readOp) start(p ring.Partition, g *Group, key []byte, hash uint64, timeout time.Duration, s *Session) {
 	o.pending, o.wake = &s.pending, s.wake
-	o.p, o.g, o.hash, o.timeout = p, g, hash, timeout
+	o.p, o.g, o.hash, o.timeout, o.era = p, g, hash, timeout, s.era
 	o.key = append(o.key[:0], key...) // a late retry may outlive Execute, and with it the caller's key
 	o.asked, o.ok, o.bad, o.corrupt = 0, 0, 0, 0
 	o.equal, o.have, o.stale, o.valued, o.state = true, false, false, -1, reading
@@ -116,13 +117,17 @@ func (o *readOp) readHere(now time.Duration) {
 	}
 	// It was chosen for the value: nobody else writes to o.value, unless this is hedged.
 	g := o.g
+	if o.c.localEra() < o.era { // the replica must store it first
+		o.send(g.self, false)
+		return
+	}
 	s, b, enc, known := g.members[g.self].reader.ReadNow(o.value[:0], o.p, g.conf.Epoch, o.hash, o.key)
 	if !known {
 		o.send(g.self, false)
 		return
 	}
 	o.value = enc
-	o.answered(g.self, false, s, b, enc, message.Timing{}, now)
+	o.answered(g.self, false, s, b, enc, o.c.localEra(), message.Timing{}, now)
 }
 
 // send asks member i by a message of its own, without a lock: the answer may come before it returns.
@@ -133,7 +138,7 @@ func (o *readOp) send(i int, digest bool) {
 		o.answers[i].sent = clock.Now()
 	}
 	call.Request = message.Request{Kind: message.Read, Digest: digest, Partition: o.p, Epoch: o.g.conf.Epoch, Hash: o.hash, Key: o.key,
-		Timeout: o.timeout, Trace: o.answers.tell(i, &o.context)}
+		Era: o.era, Timeout: o.timeout, Trace: o.answers.tell(i, &o.context)}
 	to := o.g.members[i].replica
 	o.mu.Unlock()
 	call.Completion, call.Index = o, i<<1
@@ -147,16 +152,21 @@ func (o *readOp) send(i int, digest bool) {
 // Done takes the reply to a message of its own.
 func (o *readOp) Done(call *message.Call) {
 	rep := &call.Reply
-	o.answered(call.Index>>1, call.Index&1 != 0, rep.Status, rep.Ballot, rep.Record, rep.Timing, o.c.heard(rep))
+	o.answered(call.Index>>1, call.Index&1 != 0, rep.Status, rep.Ballot, rep.Record, rep.LaterEra, rep.Timing, o.c.heard(rep))
 }
 
 // answered takes one answer, which came at now. It copies what it keeps of enc, the encoded record, which is verified,
-// or o.value itself.
-func (o *readOp) answered(i int, digest bool, s message.Status, b record.Ballot, enc []byte, t message.Timing, now time.Duration) {
+// or o.value itself. era is the replica's, or 0 if that is not later than the read's.
+func (o *readOp) answered(
+	i int, digest bool, s message.Status, b record.Ballot, enc []byte, era uint32, t message.Timing, now time.Duration,
+) {
 	o.mu.Lock()
 	if o.state == reading {
 		o.answers.say(i, now, digest, s, b, t)
 		o.take(i, digest, s, b, enc)
+		if o.c.outdated(o.era, era, enc) {
+			o.equal = false // the session reads again, in the later era
+		}
 		o.settle()
 	}
 	retry := o.state == reading && o.bad.has(i)
@@ -330,7 +340,7 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		}
 		p, g := c.group(hash)
 		timeout, now := min(left, c.opts.Timeout/4), c.now()
-		req := message.Request{Kind: message.Read, Hash: hash, Key: op.Key}
+		req := message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: op.Key}
 		r := c.round(p, g, &req, readQuorum, timeout, context)
 		s.closer = r.answers.steps(s.closer, g, r.kind, g.all(), r.began, s.began)
 		won := r.won()
@@ -346,13 +356,14 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		}
 		if !settled && !empty {
 			c.counters.WriteBacks.Add(1)
-			w := c.round(p, g, &message.Request{Kind: message.Accept, Hash: hash, Key: op.Key, Record: buf}, writeQuorum, timeout, context)
+			req.Kind, req.Record = message.Accept, buf
+			w := c.round(p, g, &req, writeQuorum, timeout, context)
 			settled = w.won()
 			s.closer = w.answers.steps(s.closer, g, w.kind, g.all(), w.began, s.began)
 			w.release()
 		}
 		if settled {
-			return c.result(op, buf, now)
+			return c.result(op, buf, now, req.Era)
 		}
 		// Who coordinates may hang: the next one is asked soon, then with more patience.
 		patient := min(timeout, c.opts.Timeout>>max(4-try, 2))
@@ -373,14 +384,15 @@ func undecidedRead(why string) record.Result {
 // now is the time that records expire by.
 func (c *Coordinator) now() uint32 { return uint32(c.opts.Wall().Unix()) }
 
-// result reads an encoded record, checked by the codec or the store, as the answer to a get at now; its value
+// result reads an encoded record, checked by the codec or the store, as the answer to a get at now and in era; its value
 // aliases enc.
-func (c *Coordinator) result(op *record.Op, enc []byte, now uint32) record.Result {
+func (c *Coordinator) result(op *record.Op, enc []byte, now, era uint32) record.Result {
 	if len(enc) == 0 {
 		return record.Result{Status: record.NotFound}
 	}
 	var rec record.Record
 	record.View(enc, &rec)
+	rec.Flush(op.Key, era)
 	res, _ := op.Apply(&rec, 0, now, c.opts.MaxValue)
 	return res
 }

@@ -34,6 +34,10 @@ type round struct {
 	beyond                               mask // of nacked: who promised what this node's stamps will not reach
 	full                                 mask // of refused: whose disk is full
 
+	era        uint32
+	outdated   mask          // of refused: who is in a later era
+	outdatedAt record.Ballot // the highest ballot that those reported
+
 	answers answers
 	context flight.Context // zero unless a request of it is sampled, or known to need a hint
 	kind    message.Kind
@@ -65,7 +69,7 @@ func writeQuorum(g *Group, m mask) bool { return g.writes(m) }
 func (c *Coordinator) round(p ring.Partition, g *Group, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration, context flight.Context) *round {
 	r := c.rounds.Get().(*round)
 	r.reset(p, g, enough, req.Kind, clock.Now(), timeout)
-	r.context = context
+	r.context, r.era = context, req.Era
 	if req.Kind == message.Accept {
 		r.keep(req.Key)
 	}
@@ -115,6 +119,7 @@ func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool
 	r.context = flight.Context{}
 	r.ok, r.refused, r.nacked, r.failed, r.corrupt, r.clockRejected, r.beyond, r.full = 0, 0, 0, 0, 0, 0, 0, 0
 	r.max, r.atMax = record.Ballot{}, 0
+	r.outdated, r.outdatedAt = 0, record.Ballot{}
 	r.key, r.acked = r.key[:0], 0
 	if cap(r.state) > keepBuffer {
 		r.state = nil
@@ -227,6 +232,9 @@ func (r *round) take(call *message.Call) {
 		r.heard = came(rep.Came)
 	}
 	r.answers.say(call.Index, r.heard, false, rep.Status, rep.Ballot, rep.Timing)
+	if r.takeOutdated(bit, rep) {
+		return
+	}
 	switch rep.Status {
 	case message.OK:
 		r.ok |= bit

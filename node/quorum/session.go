@@ -30,6 +30,7 @@ type Session struct {
 	ended    time.Duration // of the segment before, when all of it was decided
 	closer   []flight.Step // of the get that is looked at more closely
 	observed time.Duration // when the gets began whose latency was observed last
+	era      uint32        // of the segment's gets
 	now      uint32        // when the segment's gets were asked, for expiry
 }
 
@@ -173,6 +174,7 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 		}
 	}
 	firstRead, gets := len(s.reads), 0
+	s.era = c.Era()
 	for i := range ops {
 		op, sl := &ops[i], &s.slots[i]
 		if op.Mutates() {
@@ -291,7 +293,7 @@ func (s *Session) collect(op *record.Op, sl *slot, res *record.Result, took time
 		if sl.read.ballot.IsZero() {
 			enc = nil
 		}
-		*res = s.c.result(op, enc, s.now)
+		*res = s.c.result(op, enc, s.now, s.era)
 		s.keepRead(sl.read, op, res, false, took)
 	case sl.mut != nil:
 		*res = sl.mut.m.res

@@ -69,7 +69,9 @@ type Record struct {
 	Flags uint32
 	// Expiry is in Unix seconds; 0 means never.
 	Expiry uint32
-	Kind   Kind
+	// Era is that of the last mutation of a client's key; see Flushed.
+	Era  uint32
+	Kind Kind
 	// Marks holds Stale and Claimed. Only a value has marks.
 	Marks Marks
 	Value []byte
@@ -79,16 +81,19 @@ type Record struct {
 //
 //	0  format          1  kind      2  bits   3  number of recent versions
 //	4  crc32c          8  ballot epoch   12 ballot stamp   20 version   28 floor
-//	36 flags           40 expiry    44 [cas 8] [recent 8 each] value
+//	36 flags           40 expiry    44 [era 4] [cas 8] [recent 8 each] value
 //
-// The bits are 1 if the cas token is present, and the marks shifted left by one. A record has format 2 if and only if
-// it has marks, so that a build which would misread it refuses it, and reads all others.
+// The bits are 1 if the cas token is present, 128 if the era is, and the marks shifted left by one. A record has
+// format 2 if and only if it has marks or an era, so that a build which would misread it refuses it, and reads all
+// others.
 const (
 	format       = 1
 	formatMarked = 2
 	marksShift   = 1
 	headerLen    = 44
 	bitCAS       = 1
+	bitEra       = 128
+	eraLen       = 4
 )
 
 // Overhead is the largest number of bytes the encoding adds to a value.
@@ -123,8 +128,25 @@ func (r *Record) Size() int {
 	if r.CAS != r.Version {
 		n += 8
 	}
+	if r.Era != 0 {
+		n += eraLen
+	}
 	return n
 }
+
+// valueAt is the offset of the value in enc, which has a whole header.
+func valueAt(enc []byte) int {
+	n := headerLen + 8*int(enc[3])
+	if enc[2]&bitCAS != 0 {
+		n += 8
+	}
+	if enc[2]&bitEra != 0 {
+		n += eraLen
+	}
+	return n
+}
+
+func peekMarks(enc []byte) Marks { return Marks(enc[2] &^ bitEra >> marksShift) }
 
 // Append appends the encoding of r, which belongs to key, to dst.
 func Append(dst, key []byte, r *Record) []byte {
@@ -138,6 +160,10 @@ func Append(dst, key []byte, r *Record) []byte {
 		h[0] = formatMarked
 		h[2] |= byte(r.Marks) << marksShift
 	}
+	if r.Era != 0 {
+		h[0] = formatMarked
+		h[2] |= bitEra
+	}
 	binary.LittleEndian.PutUint32(h[8:], r.Ballot.Epoch)
 	binary.LittleEndian.PutUint64(h[12:], uint64(r.Ballot.Stamp))
 	binary.LittleEndian.PutUint64(h[20:], uint64(r.Version))
@@ -145,6 +171,9 @@ func Append(dst, key []byte, r *Record) []byte {
 	binary.LittleEndian.PutUint32(h[36:], r.Flags)
 	binary.LittleEndian.PutUint32(h[40:], r.Expiry)
 	dst = append(dst, h[:]...)
+	if r.Era != 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, r.Era)
+	}
 	if h[2]&bitCAS != 0 {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(r.CAS))
 	}
@@ -183,13 +212,9 @@ func Check(key, enc []byte) error {
 	if binary.LittleEndian.Uint32(enc[4:]) != checksum(key, enc) {
 		return fmt.Errorf("%w: checksum mismatch", ErrCorrupt)
 	}
-	need := headerLen + 8*int(enc[3])
-	if enc[2]&bitCAS != 0 {
-		need += 8
-	}
-	marks := Marks(enc[2] >> marksShift)
-	marked := marks != 0
-	if marks&^storedMarks != 0 || marked != (enc[0] == formatMarked) || marked && enc[1] != byte(Value) {
+	need, marks := valueAt(enc), peekMarks(enc)
+	extended := enc[2]&^bitCAS != 0
+	if marks&^storedMarks != 0 || extended != (enc[0] == formatMarked) || marks != 0 && enc[1] != byte(Value) {
 		return fmt.Errorf("%w: invalid marks", ErrCorrupt)
 	}
 	if enc[1] > byte(Tombstone) || enc[3] > MaxRecent || len(enc) < need {
@@ -214,13 +239,16 @@ func Decode(key, enc []byte, r *Record) error {
 // network, the store what comes from the disk.
 func View(enc []byte, r *Record) {
 	r.Ballot = PeekBallot(enc)
-	r.Kind, r.Marks = Kind(enc[1]), Marks(enc[2]>>marksShift)
+	r.Kind, r.Marks = Kind(enc[1]), peekMarks(enc)
 	r.Version = Version(binary.LittleEndian.Uint64(enc[20:]))
 	r.Floor = Version(binary.LittleEndian.Uint64(enc[28:]))
 	r.Flags = binary.LittleEndian.Uint32(enc[36:])
 	r.Expiry = binary.LittleEndian.Uint32(enc[40:])
-	r.CAS = r.Version
+	r.CAS, r.Era = r.Version, 0
 	rest := enc[headerLen:]
+	if enc[2]&bitEra != 0 {
+		r.Era, rest = binary.LittleEndian.Uint32(rest), rest[eraLen:]
+	}
 	if enc[2]&bitCAS != 0 {
 		r.CAS = Version(binary.LittleEndian.Uint64(rest))
 		rest = rest[8:]
@@ -262,11 +290,14 @@ func (r *Record) Lineage(id Version) Folded {
 // is not written to, unless it lies there. Versions below keepFrom are dropped, because no operation that
 // old can still be looking for itself.
 func (r *Record) Succeed(id, keepFrom Version, room Versions) Versions {
-	recent := room[:0]
+	recent, limit := room[:0], MaxRecent
+	if r.Era != 0 {
+		limit-- // so that the encoding stays within Overhead
+	}
 	push := func(v Version) {
 		switch {
 		case v == 0:
-		case v < keepFrom || recent.Len() == MaxRecent:
+		case v < keepFrom || recent.Len() == limit:
 			r.Floor = max(r.Floor, v)
 		default:
 			recent = recent.Append(v)
@@ -301,11 +332,7 @@ func Holds(key, enc []byte) uint32 {
 	if Kind(enc[1]) != Value || Internal(key) {
 		return 0
 	}
-	n := headerLen + 8*int(enc[3])
-	if enc[2]&bitCAS != 0 {
-		n += 8
-	}
-	return uint32(len(key) + len(enc) - n)
+	return uint32(len(key) + len(enc) - valueAt(enc))
 }
 
 // Dead reports whether enc, which must have passed Check before, holds no value at now (Unix

@@ -83,7 +83,7 @@ func (r *Repairer) offer(p ring.Partition, c ring.Configuration, key, enc []byte
 	if have.Status == message.OK && !have.Ballot.Less(record.PeekBallot(enc)) {
 		return nil
 	}
-	q.Kind, q.Digest, q.Record = message.Accept, false, enc
+	q.Kind, q.Digest, q.Record, q.Copied = message.Accept, false, enc, true
 	switch reply := r.send(r.o.Self, q); reply.Status {
 	case message.OK:
 		r.counters.Taken.Add(1)

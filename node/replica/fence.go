@@ -55,11 +55,15 @@ type Fence struct {
 	seen    atomic.Uint64  // the highest ticks observed that were ahead of the clock
 	lasts   [clocks]newest // a partition's by its number
 
-	mu      sync.Mutex
-	staged  uint64
-	waiting []fenceWaiter
-	changed chan struct{} // closed when a reservation has ended; nil if nobody waits for that
-	err     error
+	era     atomic.Uint32 // durable; see era.go
+	raising chan struct{} // held while a later era is stored
+
+	mu        sync.Mutex
+	staged    uint64
+	stagedEra uint32
+	waiting   []fenceWaiter
+	changed   chan struct{} // closed when a reservation has ended; nil if nobody waits for that
+	err       error
 }
 
 // clocks is how many hybrid times a node has. Ballots and versions of different partitions never meet, so each partition may have its own; with one for
@@ -83,12 +87,16 @@ func OpenFence(j Journal, now func() time.Time) (*Fence, error) {
 	if err != nil {
 		return nil, fmt.Errorf("replica: read fence: %w", err)
 	}
-	f := &Fence{journal: j, now: now}
+	f := &Fence{journal: j, now: now, raising: make(chan struct{}, 1)}
 	if v != nil {
-		if len(v) != 8 {
-			return nil, fmt.Errorf("replica: fence of %d bytes on disk, want 8: %w", len(v), record.ErrCorrupt)
+		if len(v) != 8 && len(v) != 12 {
+			return nil, fmt.Errorf("replica: fence of %d bytes on disk, want 8 or 12: %w", len(v), record.ErrCorrupt)
 		}
 		f.boot = binary.LittleEndian.Uint64(v)
+	}
+	if len(v) == 12 {
+		f.stagedEra = binary.LittleEndian.Uint32(v[8:])
+		f.era.Store(f.stagedEra)
 	}
 	f.durable.Store(f.boot)
 	f.staged = f.boot
@@ -167,7 +175,7 @@ func (f *Fence) raise(ticks uint64) {
 	}
 	want := max(record.Ticks(now.Add(reserveAhead)), ticks+ticksOf(reserveStep))
 	r := &reservation{f: f, ticks: want}
-	f.journal.PutMeta(fenceName, binary.LittleEndian.AppendUint64(nil, want), r)
+	f.journal.PutMeta(fenceName, f.encode(want), r)
 	if r.state.CompareAndSwap(0, resStaged) {
 		f.staged = want
 		return

@@ -78,6 +78,10 @@ const (
 	RulePurgeFence Rule = 1 << iota
 	// RuleClean: a new member begins with nothing.
 	RuleClean
+	// RuleStoreEra: a later era is on disk before a request of it is answered.
+	RuleStoreEra
+	// RuleRefuseOldEra: a proposal of an earlier era is refused.
+	RuleRefuseOldEra
 )
 
 // Replica answers the register's messages for one node. Safe for concurrent use.
@@ -173,6 +177,9 @@ func (r *Replica) Send(call *message.Call) { r.send(call, false) }
 
 // send is Send; patient says that this goroutine may wait for the disk.
 func (r *Replica) send(call *message.Call, patient bool) {
+	if call.Era > r.Era() && !r.enterEra(call, patient) {
+		return
+	}
 	if !r.admit(call) {
 		call.Completion.Done(call)
 		return
@@ -286,6 +293,7 @@ func (r *Replica) read(call *message.Call, patient bool) {
 	if call.Digest {
 		if b, _, known := s.PeekBallot(call.Partition, call.Hash, call.Key); known {
 			call.Reply.Ballot = b
+			r.tellEra(call)
 			call.Completion.Done(call)
 			return
 		}
@@ -310,6 +318,7 @@ func (r *Replica) read(call *message.Call, patient bool) {
 			call.Reply.Record, call.Room = enc, enc
 		}
 	}
+	r.tellEra(call)
 	call.Completion.Done(call)
 }
 
@@ -383,6 +392,7 @@ func (r *Replica) readMany(call *message.Call, patient bool) {
 		}
 	}
 	r.counters.Reads.Add(reads)
+	r.tellEra(call)
 	call.Reply.Items, call.Room = answers, answers
 	call.Completion.Done(call)
 }

@@ -102,6 +102,7 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 		call.Reply.Record, call.Room = enc, enc
 	}
 	r.promise(call.Partition, call.Hash, call.Request.Ballot)
+	r.tellEra(call)
 	st.mu.Unlock()
 	r.whenCovered(call, call.Request.Ballot)
 }
@@ -145,6 +146,11 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 		return
 	}
 	switch {
+	case r.outdated(call):
+		if !readable {
+			acc.ballot = promised
+		}
+		r.refuseOutdated(call, acc.ballot)
 	case readable && acc.ballot == b: // a duplicate: what it asks for is here, or on its way
 		if p := st.pending(call.Hash); p != nil {
 			r.park(st, p, call)

@@ -33,6 +33,7 @@ func (a *attempt) admit(key, enc []byte) (p ring.Partition, hash uint64, keep bo
 	if !a.Initial[p].Has(a.Self) || !a.Table.Configuration(p).Has(a.Self) {
 		return 0, 0, false, nil
 	}
+	record.ResetEra(key, enc) // this cluster counts its own flushes, and a snapshot holds no flushed values
 	record.Reballot(key, enc, record.Ballot{Epoch: a.Initial[p].Epoch, Stamp: record.PeekBallot(enc).Stamp})
 	return p, hash, true, nil
 }

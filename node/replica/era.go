@@ -1,0 +1,85 @@
+package replica
+
+import (
+	"encoding/binary"
+
+	"kai/node/internal/mutant"
+	"kai/node/message"
+	"kai/node/record"
+)
+
+// encode returns the stored form of the fence. The era is part of it so that a build which does not know eras, and
+// would serve flushed values, refuses the data directory. f.mu is held.
+func (f *Fence) encode(ticks uint64) []byte {
+	b := binary.LittleEndian.AppendUint64(nil, ticks)
+	if f.stagedEra != 0 {
+		b = binary.LittleEndian.AppendUint32(b, f.stagedEra)
+	}
+	return b
+}
+
+// raiseEra returns once the node's durable era is at least era.
+func (f *Fence) raiseEra(era uint32) error {
+	f.raising <- struct{}{}
+	defer func() { <-f.raising }()
+	if era <= f.era.Load() {
+		return nil
+	}
+	durable := make(chan error, 1)
+	f.mu.Lock()
+	f.stagedEra = max(f.stagedEra, era)
+	f.journal.PutMeta(fenceName, f.encode(max(f.staged, f.durable.Load())), committed(func(err error) { durable <- err }))
+	f.mu.Unlock()
+	err := <-durable
+	if err == nil {
+		f.era.Store(era)
+	}
+	return err
+}
+
+// Era is the latest era that this node has stored; see record.Flushed.
+func (r *Replica) Era() uint32 { return r.opts.Fence.era.Load() }
+
+// enterEra stores the era of call, which is later than this node's. If it returns false, call is or will be answered.
+func (r *Replica) enterEra(call *message.Call, patient bool) bool {
+	switch {
+	case !r.voting.Load():
+		return true // admit refuses it
+	case mutant.Disables(r.opts.Without, RuleStoreEra):
+		r.opts.Fence.era.Store(call.Era)
+		return true
+	case !patient:
+		r.aside(call)
+		return false
+	}
+	if err := r.opts.Fence.raiseEra(call.Era); err != nil {
+		call.Reply = message.Reply{}
+		r.refuse(call, err)
+		call.Completion.Done(call)
+		return false
+	}
+	return true
+}
+
+// tellEra adds this node's era to a reply if the sender's is earlier. Call it after the state was read: a record that
+// came after a flush must not be reported with the era from before.
+func (r *Replica) tellEra(call *message.Call) {
+	if era := r.Era(); era > call.Era {
+		call.LaterEra = era
+	}
+}
+
+// outdated reports whether an accept is a proposal of an earlier era.
+func (r *Replica) outdated(call *message.Call) bool {
+	return call.Era < r.Era() && !call.Copied && !mutant.Disables(r.opts.Without, RuleRefuseOldEra)
+}
+
+// refuseOutdated answers such an accept with an upper bound of the ballots that this replica has ever accepted for
+// the key. If that is below the proposal's, no operation of the earlier era can ever find the proposal here.
+func (r *Replica) refuseOutdated(call *message.Call, accepted record.Ballot) {
+	if purged := r.PurgeFence(call.Partition); accepted.Less(purged) {
+		accepted = purged
+	}
+	r.nack(call, accepted)
+	r.tellEra(call)
+}
