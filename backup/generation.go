@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"path"
 	"slices"
@@ -43,6 +44,8 @@ type Sealed struct {
 	At         time.Time `json:"at"`
 	// Lost: an operator said that its nodes are lost, and with them what was written after the snapshot's cut.
 	Lost bool `json:"lost,omitempty"`
+	// Hibernated is true if empty nodes took over a hibernation. Any number of them may start the next generation.
+	Hibernated bool `json:"hibernated,omitempty"`
 }
 
 func generationKey(name string, generation uint32, what string) string {
@@ -85,22 +88,32 @@ func SealOf(ctx context.Context, b *Bucket, name string, generation uint32) (*Se
 }
 
 // beginnings are the snapshots that generations begin with which are not sealed yet, or not founded: by the newest seal of each name. A founder may need its
-// snapshot days later. By snapshot, the cluster that ended so.
+// snapshot days later. By snapshot, the cluster that ended so. The newest hibernation after that seal counts too.
 func beginnings(ctx context.Context, b *Bucket) (map[string]string, error) {
 	newest := map[string]string{} // keys of seals, by name
+	hibernations := map[string]string{}
 	err := list(ctx, b, clustersDir, false, func(o *blob.ListObject) error {
-		if path.Base(o.Key) == "SEALED" {
-			name := path.Dir(path.Dir(o.Key))
+		switch name, _, _ := strings.Cut(strings.TrimPrefix(o.Key, clustersDir), "/"); path.Base(o.Key) {
+		case "SEALED":
 			newest[name] = max(newest[name], o.Key) // generations have as many digits
+		case enteredName:
+			hibernations[name] = max(hibernations[name], o.Key)
 		}
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
+	keys := slices.Collect(maps.Values(newest))
+	for name, key := range hibernations {
+		sealed := newest[name]
+		if key > sealed && (sealed == "" || !strings.HasPrefix(key, path.Dir(sealed))) {
+			keys = append(keys, key)
+		}
+	}
 	all := map[string]string{}
-	for _, key := range newest {
-		var s Sealed
+	for _, key := range keys {
+		var s struct{ Cluster, Snapshot string }
 		if err := document(ctx, b, key, &s); err != nil {
 			return nil, err
 		}

@@ -30,6 +30,9 @@ type genesis struct {
 	registered bool
 	ground     *Ground
 	claim      *ring.Founding
+	// takeOver is true if the registry is to be asked for its hibernated cluster.
+	takeOver  bool
+	gathering gathering
 
 	state FoundingState
 	// votes counts who voted for the own proposal; lost with the process, asked for again.
@@ -185,7 +188,10 @@ func (g *genesis) onPropose(m message) ([]outgoing, error) {
 	if m.Proposer != m.From || f.Nodes[0].ID != m.From || !isFounder(f, g.self.ID) || f.Name != g.name {
 		return nil, nil
 	}
-	if settingsOf(f) != g.settings || len(f.Nodes) != g.expect {
+	if g.registered && g.ground == nil && len(f.Nodes) < g.expect {
+		return nil, nil // the registry has yet to tell whether so few may resume
+	}
+	if settingsOf(f) != g.settings || !g.fits(f) {
 		g.say("propose", slog.LevelError, "a peer proposes different cluster settings; use the same on all nodes",
 			"peer", m.From,
 			"own_settings", g.settings.String(), "own_expect", g.expect, "peer_settings", settingsOf(f).String(), "peer_expect", len(f.Nodes))
@@ -350,6 +356,9 @@ func (g *genesis) onFounded(m message) ([]outgoing, error) {
 	}
 	if f.Name != g.name || g.ground != nil && (g.ground.Ended == f.ClusterID || g.ground.Generation > f.Generation) { // it is over, though its nodes still run
 		return nil, nil
+	}
+	if g.hibernated() && g.ground.Founded.ClusterID == f.ClusterID && !isFounder(f, g.self.ID) {
+		return nil, nil // see withoutSleepers
 	}
 	if settingsOf(f) != g.settings {
 		return nil, fmt.Errorf("membership: %w", disagreement(f, g.settings))

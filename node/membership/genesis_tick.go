@@ -19,7 +19,7 @@ func (g *genesis) tick(now time.Time, live []peer, searched bool) ([]outgoing, e
 	if g.state.Founded != nil {
 		return nil, nil
 	}
-	live = g.current(live)
+	live = g.withoutSleepers(g.current(live))
 	out, exists := g.askFounded(live)
 	var more []outgoing
 	var err error
@@ -75,7 +75,7 @@ func (g *genesis) pursue(live []peer) ([]outgoing, error) {
 	if g.claiming() {
 		return g.decide()
 	}
-	if settingsOf(f) != g.settings || len(f.Nodes) != g.expect || f.Claimed != g.registered {
+	if settingsOf(f) != g.settings || !g.fits(f) || f.Claimed != g.registered {
 		return g.abandon(FoundingState{}, "this node's settings changed")
 	}
 	var out []outgoing
@@ -136,7 +136,7 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 	case g.ground == nil:
 		g.say("waiting", slog.LevelWarn, "waiting for the bucket before bootstrapping the cluster")
 		return nil, nil
-	case g.ground.Founded != nil:
+	case g.ground.Founded != nil && !g.ground.Hibernated:
 		f := g.ground.Founded
 		g.say("waiting", slog.LevelError,
 			"the bucket lists an existing cluster, but none of its nodes is reachable; "+
@@ -158,9 +158,13 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 		}
 	}
 	slices.SortFunc(nodes, func(a, b ring.Node) int { return cmp.Compare(a.ID, b.ID) })
-	if len(nodes) < g.expect || !searched {
+	if !g.enough(len(nodes)) || !searched {
 		g.say("waiting", slog.LevelInfo, "waiting for more nodes to bootstrap the cluster",
 			"nodes", len(nodes), "expect", g.expect, "seeds_searched", searched)
+		return nil, nil
+	}
+	if ground.Hibernated {
+		g.wantTakeOver()
 		return nil, nil
 	}
 	if nodes[0].ID != g.self.ID || g.now.Before(g.quietUntil) {
@@ -170,7 +174,7 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 	}
 	f := ring.Founding{
 		ClusterID: g.newID(), Generation: ground.Generation + 1, Claimed: g.registered, Snapshot: ground.Snapshot, Name: g.name, Quorum: g.settings.Quorum,
-		Partitions: g.settings.Partitions, VNodes: g.settings.VNodes, Nodes: nodes[:g.expect],
+		Partitions: g.settings.Partitions, VNodes: g.settings.VNodes, Nodes: nodes[:min(len(nodes), g.expect)],
 	}
 	if err := g.save(FoundingState{Vote: &Vote{Proposer: g.self.ID, Founding: f}}); err != nil {
 		return nil, err

@@ -60,6 +60,10 @@ type Ground struct {
 	Ended   string
 	// Snapshot is what the cluster of the next generation begins with, if the last one was sealed; empty: with nothing.
 	Snapshot string
+	// Hibernated is true if Founded has hibernated and nobody has resumed it yet. See Resumer.
+	Hibernated bool
+	// TakenOver is true if Ended hibernated and was left to empty nodes, which may then be fewer than Expect.
+	TakenOver bool
 }
 
 // Options of a Membership. All fields without a word about zero are required.

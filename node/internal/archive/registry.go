@@ -13,9 +13,10 @@ import (
 
 // Registry records in the bucket which cluster holds each generation of a name. It implements membership.Registry.
 type Registry struct {
-	Bucket Opener
-	Name   string // KAI_CLUSTER
-	Reopen func() // optional; called after the bucket has failed
+	Bucket  Opener
+	Name    string // KAI_CLUSTER
+	Reopen  func() // optional; called after the bucket has failed
+	Without Rule
 }
 
 // Ground returns the newest generation of the name.
@@ -31,10 +32,31 @@ func (r Registry) Ground(ctx context.Context) (g membership.Ground, err error) {
 	case f == nil:
 		return g, nil
 	case sealed != nil:
-		return membership.Ground{Generation: f.Generation, Ended: f.Cluster, Snapshot: sealed.Snapshot}, nil
+		return membership.Ground{
+			Generation: f.Generation, Ended: f.Cluster, Snapshot: sealed.Snapshot, TakenOver: sealed.Hibernated,
+		}, nil
 	}
 	founding, err := decodeFounding(f)
-	return membership.Ground{Generation: f.Generation, Founded: &founding}, err
+	if err != nil {
+		return g, err
+	}
+	h, err := backup.Generation{Name: r.Name, Number: f.Generation, Cluster: f.Cluster}.Hibernation(ctx, b)
+	if err != nil {
+		return g, r.failed(err)
+	}
+	return membership.Ground{Generation: f.Generation, Founded: &founding, Hibernated: h.Snapshot != ""}, nil
+}
+
+// TakeOver implements membership.Resumer.
+func (r Registry) TakeOver(ctx context.Context) error {
+	g, err := r.Ground(ctx)
+	if err != nil || !g.Hibernated {
+		return err
+	}
+	if err := (Hibernations{Bucket: r.Bucket, Founding: *g.Founded, Without: r.Without}).TakeOver(ctx); err != nil {
+		return r.failed(err)
+	}
+	return nil
 }
 
 // Claim registers f unless its generation is taken, and returns the cluster that holds it.

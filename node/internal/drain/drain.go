@@ -1,5 +1,6 @@
 // Package drain takes a node out of service without losing data. It hands partitions over, at an operator's request
-// or when the node stops, and takes a final snapshot if the stop ends a quorum. See DESIGN.md.
+// or when the node stops, and takes a final snapshot or hibernates if the stop ends a quorum.
+// See DESIGN.md.
 package drain
 
 import (
@@ -31,6 +32,11 @@ type Drainer struct {
 	// backedUp is set while a peer's final snapshot is known to hold every write of the cluster.
 	backedUp atomic.Bool
 
+	// suspensions carries the hibernation that a survey asks this node to join. completed is the one that the bucket
+	// last showed as complete and undecided, or 0.
+	suspensions chan uint32
+	completed   atomic.Uint32
+
 	mu sync.Mutex
 	// Until when each peer wants unthrottled handovers, and until when any wants unthrottled snapshot reads.
 	urgentUntil  map[ring.NodeID]time.Time
@@ -51,7 +57,7 @@ func New(o Options) *Drainer {
 	}
 	return &Drainer{
 		o: o, urgentUntil: map[ring.NodeID]time.Time{}, pressedUntil: map[ring.NodeID]time.Time{},
-		undisturbed: map[ring.NodeID]bool{},
+		undisturbed: map[ring.NodeID]bool{}, suspensions: make(chan uint32, 1),
 	}
 }
 

@@ -44,11 +44,14 @@ func (s *stop) wantsSnapshot() bool {
 }
 
 // covered reports whether the cluster has acknowledged no write since another node's final snapshot.
-func (s *stop) covered() bool { return s.backedUp.Load() && s.risk.writable == 0 }
+// That is not enough if this stop can still turn it into a hibernation.
+func (s *stop) covered() bool {
+	return s.hibernated() || s.backedUp.Load() && s.risk.writable == 0 && !s.wantsHibernation()
+}
 
 // snapshotDue reports whether the final snapshot should no longer wait for load balancers or new nodes.
 func (s *stop) snapshotDue() bool {
-	return s.wantsSnapshot() && (passed(s.halfway(s.timeout())) || s.risk.anyPeer(uploading, finished))
+	return s.wantsSnapshot() && (passed(s.halfway(s.timeout())) || s.risk.anyPeer(uploading, finished) || s.Hibernating())
 }
 
 // anySilent reports whether a node is alive in gossip but absent from the survey.
@@ -63,6 +66,7 @@ func (s *stop) quorumBack() bool { return len(s.risk.critical) == 0 && s.c.Votin
 // least one sees the other.
 func (s *stop) check(ctx context.Context) State {
 	s.refresh(ctx)
+	s.checkHibernation(ctx)
 	s.awaitAbsentPeers(ctx)
 	err := s.cannotSnapshot()
 	switch {
@@ -70,6 +74,10 @@ func (s *stop) check(ctx context.Context) State {
 		return Stopped
 	case !s.wantsSnapshot() && !s.delayOver():
 		return Delaying
+	case s.hibernated():
+		s.result.Hibernated = true
+		s.o.Logger.Info("the cluster has hibernated: the bucket holds every acknowledged write")
+		return Stopped
 	case len(s.risk.critical) == 0:
 		return Stopped
 	case s.covered():
@@ -93,7 +101,7 @@ func (s *stop) awaitAbsentPeers(ctx context.Context) {
 		until = earliest(until, time.Now().Add(time.Until(s.deadline())/4))
 	}
 	for len(s.risk.critical) > 0 && (s.anySilent() || s.risk.anyPeer(absent) && s.risk.anyPeer(staying)) {
-		if passed(until) || !s.tick(ctx) {
+		if s.hibernated() || passed(until) || !s.tick(ctx) {
 			break
 		}
 	}
@@ -125,9 +133,16 @@ func (s *stop) freeze(ctx context.Context) error {
 
 // snapshot runs state Snapshotting.
 func (s *stop) snapshot(ctx context.Context) State {
-	err := s.quiesce(ctx)
-	name, turn, complete := s.snapshotName(), s.turns(), s.risk.writable == 0
+	hibernation, err := s.suspendCluster(ctx)
 	if err == nil {
+		err = s.quiesce(ctx)
+	}
+	name, turn, complete := s.snapshotName(), s.turns(), s.risk.writable == 0
+	switch {
+	case err != nil:
+	case hibernation != 0:
+		name, err = s.hibernate(ctx, hibernation, name, turn)
+	default:
 		err = s.supervise(ctx, func(ctx context.Context) error { return s.upload(ctx, name, turn) })
 	}
 	if err != nil {
@@ -136,6 +151,10 @@ func (s *stop) snapshot(ctx context.Context) State {
 	}
 	s.result.Snapshot, s.complete = name, complete && s.risk.writable == 0
 	s.o.Logger.Info("final snapshot complete", "snapshot", name, "after", s.elapsed())
+	if s.result.Hibernated = s.hibernated(); s.result.Hibernated {
+		s.o.Logger.Info("cluster hibernated: start any number of nodes, empty or with these disks, to resume it",
+			"snapshot", name, "hibernation", hibernation)
+	}
 	return Lingering
 }
 
@@ -161,14 +180,19 @@ func (s *stop) quiesce(ctx context.Context) error {
 
 // upload retries until the snapshot is complete or ctx ends, and then returns the last error.
 func (s *stop) upload(ctx context.Context, name string, turn func(int) time.Duration) error {
-	retry := backoff.ExponentialBackOff{InitialInterval: s.o.Timing.Survey, Multiplier: 2, MaxInterval: progressInterval}
+	return s.retry(ctx, "final snapshot failed; retrying", func() error { return s.c.Backup.Final(ctx, name, turn) })
+}
+
+// retry calls attempt until it succeeds or ctx ends, and then returns the last error.
+func (s *stop) retry(ctx context.Context, warning string, attempt func() error) error {
+	pause := backoff.ExponentialBackOff{InitialInterval: s.o.Timing.Survey, Multiplier: 2, MaxInterval: progressInterval}
 	for {
-		err := s.c.Backup.Final(ctx, name, turn)
+		err := attempt()
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		s.o.Logger.Warn("final snapshot failed; retrying", "snapshot", name, "error", err)
-		if !cluster.Sleep(ctx, retry.NextBackOff()) {
+		s.o.Logger.Warn(warning, "error", err)
+		if !cluster.Sleep(ctx, pause.NextBackOff()) {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"kai/backup"
 	"kai/node/internal/cluster"
 	"kai/node/ring"
 )
@@ -23,7 +24,13 @@ type Options struct {
 	// Notice reports whether the cloud will terminate this instance, its deadline, and how long a lifecycle hook can
 	// postpone the termination. Either time may be zero. Notice may be nil.
 	Notice func() (by, heldUntil time.Time, noticed bool)
-	Timing Timing
+	// Hibernate is KAI_HIBERNATE. ReplaceAfter is KAI_REPLACE_AFTER: how long a hibernating node waits for the other
+	// old nodes before it resumes from the bucket instead.
+	Hibernate    bool
+	ReplaceAfter time.Duration
+	// Loading reports whether the node, before Attach, is loading the cluster's initial snapshot. It may be nil.
+	Loading func() bool
+	Timing  Timing
 	// Wall names final snapshots. It defaults to time.Now.
 	Wall   func() time.Time
 	Logger *slog.Logger
@@ -41,6 +48,30 @@ type Cluster struct {
 	Topology Topology
 	// Backup is nil if there is no bucket.
 	Backup *Backup
+	// Gate may be nil if Backup is. Hibernations is nil if there is no bucket.
+	Gate         Gate
+	Hibernations Hibernations
+}
+
+// Gate suspends the local replica for a hibernation. *seal.Seal implements it.
+type Gate interface {
+	Suspend(ctx context.Context, number uint32, grace time.Duration) error
+	Resume(ctx context.Context, number uint32) error
+	Suspended() (number uint32, durable bool)
+	Ended() bool
+}
+
+// Hibernations is the bucket's record of this generation's hibernations. archive.Hibernations implements it.
+type Hibernations interface {
+	// Current returns the undecided hibernation, and whether the generation is sealed.
+	Current(context.Context) (h backup.Hibernation, sealed bool, err error)
+	// Complete verifies the snapshot and records it. The error is backup.ErrDamaged if another snapshot is needed.
+	Complete(ctx context.Context, number uint32, snapshot string) error
+	// Wake and TakeOver claim a hibernation for the old disks and for empty nodes. Current tells who won.
+	Wake(ctx context.Context, number uint32) error
+	TakeOver(context.Context) error
+	// SnapshotName returns a name that only nodes use which have suspended the cluster for this hibernation.
+	SnapshotName(final string, number uint32, attempt int) string
 }
 
 // Topology is this node's part in partition moves.
@@ -82,6 +113,8 @@ type Timing struct {
 	StepIn time.Duration
 	// Exit is the time left for the process to exit before the cloud's deadline (5 s).
 	Exit time.Duration
+	// Poll is the pause between two reads of the bucket by a node that waits to resume (3 s).
+	Poll time.Duration
 }
 
 func (t Timing) withDefaults() Timing {
@@ -94,11 +127,12 @@ func (t Timing) withDefaults() Timing {
 		Shrink:        cmp.Or(t.Shrink, time.Minute),
 		StepIn:        cmp.Or(t.StepIn, 3*time.Second),
 		Exit:          cmp.Or(t.Exit, 5*time.Second),
+		Poll:          cmp.Or(t.Poll, 3*time.Second),
 	}
 }
 
 // Rule names a safety rule that the simulator can turn off.
-type Rule uint8
+type Rule uint16
 
 const (
 	// RuleHandOver keeps a draining node running until it holds nothing.
@@ -115,4 +149,12 @@ const (
 	RuleQuiesce
 	// RuleLinger keeps the replica readable until the other stopping nodes have their final snapshots.
 	RuleLinger
+	// RuleFence begins a hibernation's snapshot only when the suspended replicas block every quorum.
+	RuleFence
+	// RuleDecide resumes a suspended node only after the bucket has decided for the old disks.
+	RuleDecide
+	// RuleLastQuorum hibernates only if the stop leaves no partition with a quorum.
+	RuleLastQuorum
+	// RuleWakeQuorum lets the old disks claim a complete hibernation only if they can serve every partition.
+	RuleWakeQuorum
 )

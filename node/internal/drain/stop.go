@@ -24,6 +24,8 @@ type Result struct {
 	Drained bool
 	// Snapshot names the final snapshot, if this node completed one.
 	Snapshot string
+	// Hibernated is true if the bucket records a hibernation that holds every acknowledged write.
+	Hibernated bool
 	// Err explains why acknowledged writes of partitions without a quorum may be missing from the bucket.
 	// It has been logged.
 	Err error
@@ -39,12 +41,13 @@ type stop struct {
 	delay     time.Duration
 	left      <-chan error // ready once the node has left scheduled snapshots
 
-	risk     risk
-	surveyed time.Time
-	tooFew   streak // a receiver that gossip suspects briefly must not start a shrink
-	complete bool   // the final snapshot holds every write of the cluster
-	progress rate.Sometimes
-	result   Result
+	risk        risk
+	surveyed    time.Time
+	tooFew      streak // a receiver that gossip suspects briefly must not start a shrink
+	complete    bool   // the final snapshot holds every write of the cluster
+	hibernation uint32 // the one that surveys ask peers to join, or 0
+	progress    rate.Sometimes
+	result      Result
 }
 
 // Stop returns when the process may exit. The rest of the node must keep running until then. signal is closed once
@@ -103,12 +106,13 @@ func (s *stop) refresh(ctx context.Context) {
 	if s.frozenAt.Load() != 0 {
 		flags |= flagFrozen
 	}
-	s.risk, s.surveyed = s.assess(s.c, s.survey(ctx, s.c, flags)), time.Now()
+	s.risk, s.surveyed = s.assess(s.c, s.survey(ctx, s.c, flags, s.hibernation)), time.Now()
 	s.complete = s.complete && s.risk.writable == 0
 }
 
 // wait runs state Waiting.
 func (s *stop) wait(ctx context.Context) State {
+	s.awaitLoads(ctx)
 	if s.c = s.cluster.Load(); s.c == nil {
 		return Stopped
 	}
@@ -132,7 +136,7 @@ func (s *stop) wait(ctx context.Context) State {
 
 // shouldHandOver is false for a node that has too few receivers and may return with its disk.
 func (s *stop) shouldHandOver(held int) bool {
-	if !s.c.Voting() || held == 0 && !s.c.Topology.HasSlot() {
+	if !s.c.Voting() || s.Hibernating() || held == 0 && !s.c.Topology.HasSlot() {
 		return false
 	}
 	if _, _, noticed := s.o.Notice(); noticed && held > 0 {
@@ -192,6 +196,9 @@ func (s *stop) handOver(ctx context.Context) State {
 
 // stranded reports whether every other node is stopping or gone, and waiting for a new one is no longer worthwhile.
 func (s *stop) stranded() bool {
+	if s.Hibernating() {
+		return true // nothing can move
+	}
 	for _, a := range s.risk.answers {
 		if a.stance == staying {
 			return false

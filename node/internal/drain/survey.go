@@ -15,9 +15,12 @@ import (
 
 // A survey is a message.Report with a key. Builds without surveys ignore the key and send an ordinary report.
 //
-//	request key: surveyTag, flags (1 byte), sender's node ID
-//	reply items: surveyTag, stance (1 byte), time of the freeze (8 bytes)
-const surveyTag = "kai:stop"
+//	request key: surveyTag, flags (1 byte), hibernation to join or 0 (4), sender's node ID
+//	reply items: surveyTag, stance (1 byte), time of the freeze (8), whether it may hibernate (1), hibernation joined (4)
+const (
+	surveyTag    = "kai:stop"
+	surveyHeader = len(surveyTag) + 5
+)
 
 // Flags of a survey request.
 const (
@@ -48,32 +51,48 @@ func (s stance) writable() bool { return s != absent && s != uploading && s != f
 type answer struct {
 	stance   stance
 	frozenAt int64
+	// hibernates is true if the node may join a hibernation. joined is the one for which it is durably suspended.
+	hibernates bool
+	joined     uint32
 }
+
+// stopping reports whether the node answers and is on its way out.
+func (a answer) stopping() bool { return a.stance != absent && a.stance != staying }
 
 func (d *Drainer) ownAnswer() answer {
 	state := d.State()
-	a := answer{states[state].stance, d.frozenAt.Load()}
-	switch c := d.cluster.Load(); {
+	a := answer{stance: states[state].stance, frozenAt: d.frozenAt.Load()}
+	c := d.cluster.Load()
+	switch {
 	case c == nil || !c.Voting():
 		return answer{}
 	case state == Stopped && a.frozenAt != 0:
 		a.stance = finished
+	}
+	if a.hibernates = d.o.Hibernate && c.Hibernations != nil; a.hibernates {
+		if number, durable := c.Gate.Suspended(); durable {
+			a.joined = number
+		}
 	}
 	return a
 }
 
 // IsSurvey reports whether a peer's request is for Answer.
 func IsSurvey(call *message.Call) bool {
-	return call.Kind == message.Report && len(call.Key) > len(surveyTag) && bytes.HasPrefix(call.Key, []byte(surveyTag))
+	return call.Kind == message.Report && len(call.Key) > surveyHeader && bytes.HasPrefix(call.Key, []byte(surveyTag))
 }
 
 // Answer completes a call for which IsSurvey is true. It does not block.
 func (d *Drainer) Answer(call *message.Call) {
-	flags, sender := call.Key[len(surveyTag)], ring.NodeID(call.Key[len(surveyTag)+1:])
+	flags, sender := call.Key[len(surveyTag)], ring.NodeID(call.Key[surveyHeader:])
 	d.note(sender, flags)
+	d.join(binary.LittleEndian.Uint32(call.Key[len(surveyTag)+1:]))
 	a := d.ownAnswer()
 	items := binary.LittleEndian.AppendUint64(append([]byte(surveyTag), byte(a.stance)), uint64(a.frozenAt))
-	call.Reply = message.Reply{Status: message.OK, Items: items}
+	if items = append(items, 0); a.hibernates {
+		items[len(items)-1] = 1
+	}
+	call.Reply = message.Reply{Status: message.OK, Items: binary.LittleEndian.AppendUint32(items, a.joined)}
 	call.Completion.Done(call)
 }
 
@@ -130,9 +149,11 @@ func (d *Drainer) HasDeadline(id ring.NodeID) bool {
 	return time.Now().Before(d.pressedUntil[id])
 }
 
-// survey asks every live node and every replica for its stance. The result includes this node.
-func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte) map[ring.NodeID]answer {
+// survey asks every live node and every replica for its stance, and to join a hibernation unless that is 0. The
+// result includes this node.
+func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte, hibernation uint32) map[ring.NodeID]answer {
 	d.note(d.o.Self, flags)
+	d.join(hibernation)
 	draining := map[ring.NodeID]bool{} // has an entry for each node to ask
 	for id := range replicasOf(cluster.Configurations(c.Table)) {
 		draining[id] = false
@@ -149,7 +170,7 @@ func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte) map[ring.N
 		answer
 	}
 	results := make(chan result, len(draining))
-	key := append(append([]byte(surveyTag), flags), d.o.Self...)
+	key := append(binary.LittleEndian.AppendUint32(append([]byte(surveyTag), flags), hibernation), d.o.Self...)
 	for _, id := range slices.Sorted(maps.Keys(draining)) {
 		peer := c.Peers(id)
 		peer.Send(&message.Call{
@@ -180,8 +201,11 @@ func parseAnswer(reply *message.Reply, draining bool) answer {
 	switch {
 	case reply.Status != message.OK && reply.Status != message.Unsupported:
 		return answer{}
-	case tagged && len(body) >= 9:
-		return answer{stance(body[0]), int64(binary.LittleEndian.Uint64(body[1:]))}
+	case tagged && len(body) >= 14:
+		return answer{
+			stance: stance(body[0]), frozenAt: int64(binary.LittleEndian.Uint64(body[1:])),
+			hibernates: body[9] != 0, joined: binary.LittleEndian.Uint32(body[10:]),
+		}
 	case draining:
 		return answer{stance: oldDraining}
 	}

@@ -9,10 +9,12 @@
 //  2. A restriction is lifted only after it has been removed from disk.
 //  3. No transition leaves ended, and a node reopens only if the bucket has no seal.
 //  4. Freeze lasts until the process exits, whatever the state, and is never stored.
+//  5. A node that is suspended for a hibernation serves no read or write, across restarts, until Resume.
 package seal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -65,6 +67,10 @@ const (
 	RuleReplica
 	// RuleAskBucket keeps a node from reopening once the bucket has the seal.
 	RuleAskBucket
+	// RuleStaySuspended keeps a node suspended across a restart.
+	RuleStaySuspended
+	// RuleRefuseReads makes a suspended replica refuse reads as well as proposals.
+	RuleRefuseReads
 )
 
 // Options configures a Seal.
@@ -83,6 +89,7 @@ type Replica interface {
 	Seal() error
 	Unseal()
 	SetVoting(bool)
+	RefuseReads(bool)
 }
 
 // Cluster is what a Seal needs once the cluster exists.
@@ -104,11 +111,14 @@ type Seal struct {
 	closed  atomic.Bool
 	current atomic.Pointer[console.Sealing]
 	cluster atomic.Pointer[Cluster]
+	// suspended is the hibernation that the node waits for, or 0. promised is the same once it is durable.
+	suspended, promised atomic.Uint32
 
 	// lock serializes transitions and guards the fields below. It is a channel because its holder waits for the disk.
 	lock        chan struct{}
 	frozen      bool
-	interrupted bool // a transition failed, so the replica or the disk may not match current
+	interrupted bool   // a transition failed, so the replica or the disk may not match current
+	resumed     uint32 // the last hibernation that Resume ended
 }
 
 // New returns an open Seal.
@@ -127,7 +137,11 @@ func (s *Seal) Attach(c Cluster) error {
 	if err != nil {
 		return fmt.Errorf("cannot read the seal state: %w", err)
 	}
-	if state := console.SealState(stored); state != "" && !mutant.Disables(s.o.Without, RuleRestore) {
+	if number, ok := parseSuspension(stored); ok {
+		if err := s.restoreSuspension(c.Replica, number); err != nil {
+			return fmt.Errorf("cannot restore hibernation %d: %w", number, err)
+		}
+	} else if state := console.SealState(stored); state != "" && !mutant.Disables(s.o.Without, RuleRestore) {
 		if !states[state].durable {
 			return fmt.Errorf("unknown seal state %q in the data directory; run the version that wrote it", state)
 		}
@@ -187,6 +201,8 @@ func (s *Seal) transition(ctx context.Context, to console.SealState) error {
 			return nil
 		case from != to && !slices.Contains(states[from].next, to):
 			return errEnded(c)
+		case to != console.SealEnded && s.suspended.Load() != 0:
+			return errors.New("this node is hibernating: wait until the cluster has resumed")
 		}
 		err := s.apply(ctx, c.Replica, to)
 		if s.interrupted = err != nil; s.interrupted {
@@ -215,11 +231,13 @@ func (s *Seal) apply(ctx context.Context, r Replica, state console.SealState) er
 }
 
 func (s *Seal) enforce(r Replica, state console.SealState) error {
-	s.closed.Store(s.frozen || state != console.SealOpen)
+	suspended := s.suspended.Load() != 0
+	s.closed.Store(s.frozen || suspended || state != console.SealOpen)
+	r.RefuseReads(suspended && !mutant.Disables(s.o.Without, RuleRefuseReads))
 	switch {
 	case state == console.SealEnded:
 		r.SetVoting(false)
-	case (s.frozen || state == console.SealSet) && !mutant.Disables(s.o.Without, RuleReplica):
+	case (s.frozen || suspended || state == console.SealSet) && !mutant.Disables(s.o.Without, RuleReplica):
 		return r.Seal()
 	default:
 		r.Unseal()

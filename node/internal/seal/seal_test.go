@@ -27,6 +27,7 @@ type machine struct {
 func (m *machine) Meta(string) ([]byte, error) { return m.stored, nil }
 func (m *machine) Seal() error                 { m.sealed = true; return nil }
 func (m *machine) Unseal()                     { m.sealed = false }
+func (m *machine) RefuseReads(bool)            {}
 func (m *machine) SetVoting(on bool)           { m.retired = !on }
 
 func (m *machine) PutMeta(_ string, value []byte, done interface{ Committed(error) }) {

@@ -1,0 +1,172 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"time"
+
+	"gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
+)
+
+// The hibernations of a generation are numbered from 1. Each has up to two objects, both written conditionally:
+//
+//	clusters/<name>/<generation>/hibernations/<number>/ENTERED   the snapshot that holds every acknowledged write
+//	clusters/<name>/<generation>/hibernations/<number>/RESUMED   who continues: the old disks or empty nodes
+//
+// The old disks may write RESUMED first, which cancels an attempt and voids a later ENTERED. The next number is used
+// only after they have resumed, so at most one hibernation is undecided.
+const (
+	hibernationsDir = "hibernations/"
+	enteredName     = "ENTERED"
+	resumedName     = "RESUMED"
+
+	byDisks      = "disks"
+	byEmptyNodes = "empty nodes"
+)
+
+type entered struct {
+	Format   int       `json:"format"`
+	Cluster  string    `json:"cluster"`
+	Snapshot string    `json:"snapshot"`
+	At       time.Time `json:"at"`
+}
+
+type resumed struct {
+	Format int       `json:"format"`
+	By     string    `json:"by"`
+	At     time.Time `json:"at"`
+}
+
+// Hibernation is the first hibernation of a generation from which its own nodes have not resumed.
+type Hibernation struct {
+	// Number is at least 1. The generation's nodes have resumed from all lower numbers.
+	Number uint32
+	// Snapshot holds every acknowledged write. It is empty unless the hibernation is complete.
+	Snapshot string
+	// TakenOver is true if empty nodes have won the right to resume. The generation must never serve again.
+	TakenOver bool
+}
+
+// Generation identifies one generation of a cluster name.
+type Generation struct {
+	Name    string
+	Number  uint32
+	Cluster string // ID
+}
+
+func (g Generation) hibernationKey(number uint32, what string) string {
+	return generationKey(g.Name, g.Number, fmt.Sprintf("%s%08d/%s", hibernationsDir, number, what))
+}
+
+// Hibernation returns the generation's current hibernation. Usually nothing is stored for it yet.
+func (g Generation) Hibernation(ctx context.Context, b *Bucket) (Hibernation, error) {
+	var newest uint32
+	err := list(ctx, b, generationKey(g.Name, g.Number, hibernationsDir), false, func(o *blob.ListObject) error {
+		if n, err := strconv.ParseUint(path.Base(path.Dir(o.Key)), 10, 32); err == nil {
+			newest = max(newest, uint32(n))
+		}
+		return nil
+	})
+	if err != nil || newest == 0 {
+		return Hibernation{Number: 1}, err
+	}
+	var r resumed
+	if err := document(ctx, b, g.hibernationKey(newest, resumedName), &r); err != nil && !missing(err) {
+		return Hibernation{}, err
+	}
+	if r.By == byDisks {
+		return Hibernation{Number: newest + 1}, nil
+	}
+	var e entered
+	if err := document(ctx, b, g.hibernationKey(newest, enteredName), &e); err != nil {
+		return Hibernation{}, err
+	}
+	if e.Cluster != g.Cluster {
+		return Hibernation{}, fmt.Errorf("backup: cluster %s, not %s, has hibernated under the name %q: "+
+			"give each cluster its own bucket, prefix or KAI_CLUSTER", e.Cluster, g.Cluster, g.Name)
+	}
+	return Hibernation{Number: newest, Snapshot: e.Snapshot, TakenOver: r.By != ""}, nil
+}
+
+// Hibernate completes a hibernation, unless another node already has. Before the snapshot began, enough nodes to
+// block every quorum must have promised durably not to serve until Wake has succeeded for this number.
+func (g Generation) Hibernate(ctx context.Context, b *Bucket, number uint32, snapshot string) error {
+	return putFirst(ctx, b, g.hibernationKey(number, enteredName), entered{Format, g.Cluster, snapshot, time.Now().UTC()})
+}
+
+// Wake claims a hibernation for the generation's own nodes. Hibernation tells whether the claim won.
+func (g Generation) Wake(ctx context.Context, b *Bucket, number uint32) error {
+	return putFirst(ctx, b, g.hibernationKey(number, resumedName), resumed{Format, byDisks, time.Now().UTC()})
+}
+
+// TakeOver claims a complete hibernation for empty nodes. Hibernation tells whether the claim won. If it did, the
+// generation can be sealed with the hibernation's snapshot.
+func (g Generation) TakeOver(ctx context.Context, b *Bucket, number uint32) error {
+	return putFirst(ctx, b, g.hibernationKey(number, resumedName), resumed{Format, byEmptyNodes, time.Now().UTC()})
+}
+
+// putFirst writes a document unless the object exists.
+func putFirst(ctx context.Context, b *Bucket, key string, v any) error {
+	content, err := seal(v)
+	if err == nil {
+		err = put(ctx, b, key, content, true)
+	}
+	if gcerrors.Code(err) == gcerrors.FailedPrecondition {
+		return nil
+	}
+	return err
+}
+
+// CheckResumable returns an error unless b's key opens the snapshot and all its packs are present. It reads no pack.
+// The error is ErrDamaged if the snapshot is at fault.
+func CheckResumable(ctx context.Context, b *Bucket, snapshot string) error {
+	m, err := Open(ctx, b, snapshot)
+	if missing(err) {
+		return fmt.Errorf("snapshot %s is %w: its manifest is missing", snapshot, ErrDamaged)
+	} else if err != nil {
+		return err
+	}
+	if _, err := b.reader(m); err != nil {
+		return err
+	}
+	unusable, err := Unusable(ctx, b, m)
+	if err == nil && len(unusable) > 0 {
+		err = fmt.Errorf("snapshot %s is %w: %d of its packs are missing or corrupt", snapshot, ErrDamaged, len(unusable))
+	}
+	return err
+}
+
+// ReadBackSince reads the packs of m that base lacks, or all of them if base is nil. It marks those that are damaged,
+// so that the next snapshot uploads their records again, and then returns ErrDamaged.
+func ReadBackSince(ctx context.Context, b *Bucket, m, base *Manifest) error {
+	var old map[PackID]int64
+	if base != nil {
+		old = base.Packs()
+	}
+	var ids []PackID
+	for id := range m.Packs() {
+		if _, ok := old[id]; !ok {
+			ids = append(ids, id)
+		}
+	}
+	damage := make([]error, len(ids))
+	err := sideBySide(ctx, len(ids), func(ctx context.Context, i int) error {
+		err := checkPack(ctx, b, ids[i])
+		if err == nil || unread(err) {
+			return err
+		}
+		damage[i] = err
+		return markDamaged(ctx, b, ids[i])
+	})
+	if i := slices.IndexFunc(damage, func(err error) bool { return err != nil }); i >= 0 && err == nil {
+		if err = damage[i]; !errors.Is(err, ErrDamaged) {
+			err = fmt.Errorf("snapshot %s is %w: %w", m.Snapshot, ErrDamaged, err)
+		}
+	}
+	return err
+}

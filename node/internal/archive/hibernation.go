@@ -1,0 +1,131 @@
+package archive
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"kai/backup"
+	"kai/node/internal/mutant"
+	"kai/node/ring"
+)
+
+const (
+	// RuleReadBack verifies a hibernation's snapshot before it is recorded.
+	RuleReadBack Rule = 2 << iota
+	// RuleTakeOver seals a hibernated generation only if empty nodes have won the conditional write.
+	RuleTakeOver
+)
+
+// Hibernations is the bucket's record of one generation's hibernations. It implements drain.Hibernations.
+type Hibernations struct {
+	Bucket   Opener
+	Founding ring.Founding
+	Without  Rule
+}
+
+func (h Hibernations) open(ctx context.Context) (*backup.Bucket, backup.Generation, error) {
+	g := backup.Generation{Name: h.Founding.Name, Number: h.Founding.Generation, Cluster: h.Founding.ClusterID}
+	b, err := h.Bucket(ctx)
+	if err != nil {
+		return nil, g, err
+	}
+	return b.Unlimited(), g, nil
+}
+
+// Current returns the undecided hibernation, and whether the generation is sealed.
+func (h Hibernations) Current(ctx context.Context) (current backup.Hibernation, sealed bool, err error) {
+	b, g, err := h.open(ctx)
+	if err != nil {
+		return current, false, err
+	}
+	if sealed, err = Ended(ctx, h.Bucket, h.Founding); err == nil { // first, because a takeover seals last
+		current, err = g.Hibernation(ctx, b)
+	}
+	return current, sealed, err
+}
+
+func hibernationTag(number uint32) string { return fmt.Sprintf("-h%d-", number) }
+
+// SnapshotName returns the name of a hibernation's snapshot, given that of an ordinary final snapshot.
+func (Hibernations) SnapshotName(final string, number uint32, attempt int) string {
+	return fmt.Sprint(final, hibernationTag(number), attempt)
+}
+
+// Complete verifies a snapshot and records it. The error is backup.ErrDamaged if another snapshot is needed.
+//
+// It reads the packs that this hibernation has uploaded. Older packs must be present and not marked as damaged;
+// reading them is left to the scrub, so that the work depends on recent changes only.
+func (h Hibernations) Complete(ctx context.Context, number uint32, snapshot string) error {
+	b, g, err := h.open(ctx)
+	if err != nil {
+		return err
+	}
+	if !mutant.Disables(h.Without, RuleReadBack) {
+		if err := readBack(ctx, b, number, snapshot); err != nil {
+			return fmt.Errorf("cannot verify snapshot %s: %w", snapshot, err)
+		}
+	}
+	return g.Hibernate(ctx, b, number, snapshot)
+}
+
+func readBack(ctx context.Context, b *backup.Bucket, number uint32, snapshot string) error {
+	m, err := backup.Open(ctx, b, snapshot)
+	if err != nil {
+		return err
+	}
+	base := m
+	for base != nil && strings.Contains(base.Snapshot, hibernationTag(number)) {
+		if parent := base.Parent; parent == "" {
+			base = nil
+		} else {
+			base, _ = backup.Open(ctx, b, parent) // without it, every pack is read
+		}
+	}
+	if err := backup.ReadBackSince(ctx, b, m, base); err != nil {
+		return err
+	}
+	return backup.CheckResumable(ctx, b, snapshot)
+}
+
+// Wake claims a hibernation for the generation's own nodes. Current tells whether they won.
+func (h Hibernations) Wake(ctx context.Context, number uint32) error {
+	b, g, err := h.open(ctx)
+	if err != nil {
+		return err
+	}
+	return g.Wake(ctx, b, number)
+}
+
+// TakeOver claims a complete hibernation for empty nodes, and seals the generation if they win. It finishes a takeover
+// that another node began. It claims nothing unless this node could load the snapshot.
+func (h Hibernations) TakeOver(ctx context.Context) error {
+	b, g, err := h.open(ctx)
+	if err != nil {
+		return err
+	}
+	before, err := g.Hibernation(ctx, b)
+	if err != nil || before.Snapshot == "" {
+		return err
+	}
+	if !before.TakenOver {
+		if err := backup.CheckResumable(ctx, b, before.Snapshot); err != nil {
+			return err
+		}
+		if err := g.TakeOver(ctx, b, before.Number); err != nil {
+			return err
+		}
+	}
+	after, err := g.Hibernation(ctx, b)
+	if mutant.Disables(h.Without, RuleTakeOver) {
+		after.Snapshot, after.TakenOver = before.Snapshot, true
+	}
+	if err != nil || !after.TakenOver {
+		return err
+	}
+	_, err = backup.Seal(ctx, b, g.Name, backup.Sealed{
+		Generation: g.Number, Cluster: g.Cluster, Snapshot: after.Snapshot, At: time.Now().UTC(), Hibernated: true,
+	})
+	return err
+}

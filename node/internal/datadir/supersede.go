@@ -1,0 +1,80 @@
+package datadir
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+const (
+	// supersededName holds the files of the last node that lost a resume from hibernation in this directory.
+	supersededName = "superseded"
+	// supersedingName has them while they are moved. Its presence means that the directory must not be opened.
+	supersedingName = "superseded.new"
+)
+
+// isNodeFile reports whether a name in the data directory belongs to the node. Others, such as lost+found, stay.
+func isNodeFile(name string) bool {
+	return slices.Contains([]string{identityName, foundingName, "log", "blobs", "table"}, name) ||
+		strings.HasPrefix(name, "table.")
+}
+
+// SetAside moves a stopped node's files into a subdirectory, so that the next start is that of an empty node. It
+// deletes the files that were set aside before: two hibernation snapshots have replaced them by now.
+func SetAside(dir string, log *slog.Logger) error {
+	err := os.MkdirAll(filepath.Join(dir, supersedingName), 0o750)
+	if err == nil {
+		err = syncDir(dir)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot set the node's old data aside: %w; empty the data directory", err)
+	}
+	return FinishSetAside(dir, log)
+}
+
+// FinishSetAside completes a SetAside that was interrupted. Call it before opening anything in dir.
+func FinishSetAside(dir string, log *slog.Logger) error {
+	moving, kept := filepath.Join(dir, supersedingName), filepath.Join(dir, supersededName)
+	if begun, _ := exists(moving); !begun { // an unreadable directory fails later, with a better message
+		return nil
+	}
+	if found, _ := exists(kept); found {
+		log.Warn("deleting the data that was set aside after an earlier hibernation", "path", kept)
+	}
+	if err := moveNodeFiles(dir, moving, kept); err != nil {
+		return fmt.Errorf("cannot set the node's old data aside: %w; empty the data directory", err)
+	}
+	log.Warn("the cluster has resumed from the bucket, so this node starts again as an empty one; "+
+		"its old data is set aside and can be deleted once the cluster is ready", "path", kept)
+	return nil
+}
+
+func moveNodeFiles(dir, moving, kept string) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if isNodeFile(e.Name()) {
+			if err := os.Rename(filepath.Join(dir, e.Name()), filepath.Join(moving, e.Name())); err != nil {
+				return err
+			}
+		}
+	}
+	if err := syncDir(moving); err != nil {
+		return err
+	}
+	if err := syncDir(dir); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(kept); err != nil {
+		return err
+	}
+	if err := os.Rename(moving, kept); err != nil {
+		return err
+	}
+	return syncDir(dir)
+}
