@@ -47,6 +47,8 @@ func (n *node) wireOperations(started time.Time) {
 	n.drain = drain.New(drain.Options{
 		Self: n.id.Node, View: n.membership.View, SetDraining: n.membership.SetDraining, Notice: n.cloud.Notice,
 		Timeout: cfg.DrainTimeout, ShutdownDelay: cfg.ShutdownDelay, RequestTimeout: cfg.RequestTimeout,
+		Hibernate: cfg.Hibernate, ReplaceAfter: cfg.ReplaceAfter,
+		Loading:  func() bool { _, founded := n.membership.Founded(); return founded },
 		WasReady: func() bool { return n.admin.WasReady() }, Logger: n.log,
 	})
 	n.admin = admin.New(admin.Options{

@@ -179,11 +179,15 @@ func (n *node) openDataPath(d *dataPath) {
 	})
 	drainable := drain.Cluster{
 		Quorum: f.Quorum, Table: d.table, Peers: n.mesh.Peer, Voting: d.replica.Healthy, Topology: d.topology,
+		Gate: n.seal,
 	}
 	if a := d.archiver; a != nil {
 		drainable.Backup = &drain.Backup{Freeze: n.seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
+		drainable.Backup.FinalIncrement = a.Final
+		drainable.Hibernations = archive.Hibernations{Bucket: n.bucket.Get, Founding: f}
 	}
 	n.drain.Attach(drainable)
+	d.tasks = append(d.tasks, n.drain.Run)
 	n.keys.Attach(keyspace.Cluster{
 		Partitions: f.Partitions, Quorum: f.Quorum, Table: d.table, Peers: n.mesh.Peer, Scan: n.store.Scan,
 		Session: func() memcache.Session { return d.coordinator.Session() }, Forwarded: d.coordinator.Forwarded,

@@ -38,7 +38,7 @@ var allowedImports = map[string]string{
 	"node/internal/config":    "datadir discovery memcache ring",
 	"node/internal/datadir":   "discovery membership ring store",
 	"node/internal/departure": "discovery",
-	"node/internal/drain":     "cluster console message mutant ring",
+	"node/internal/drain":     "backup cluster console message mutant ring",
 	"node/internal/keyspace":  "cluster console flight memcache message mutant quorum record ring",
 	"node/internal/mesh":      "cluster console message peer quorum ring",
 	"node/internal/upgrade":   "cluster ring",

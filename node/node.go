@@ -2,6 +2,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,9 +63,13 @@ type node struct {
 // stopTimeout is how long components may take to stop, in addition to the request timeout.
 const stopTimeout = time.Minute
 
+// ErrSuperseded means that empty nodes resumed the cluster from its hibernation before this node could. Run has set the
+// node's data aside, so the next Run on the same directory joins them as an empty node.
+var ErrSuperseded = drain.ErrSuperseded
+
 // Run runs a node until ctx ends or its cloud terminates the instance, and returns nil after a clean stop. It waits
 // for everything that it started. If that takes over a minute, as with a hung disk, it returns an error and the
-// process must exit.
+// process must exit. After ErrSuperseded, call it again.
 func Run(ctx context.Context, cfg Config, opts Options) error {
 	l := opts.Listeners
 	defer func() { l.Close() }()
@@ -81,6 +86,9 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	if cfg.BackupURL != "" {
 		n.bucket = archive.NewBucket(bucketOptions(cfg))
 		defer n.bucket.Close()
+	}
+	if err := datadir.FinishSetAside(cfg.DataDir, n.log); err != nil {
+		return err
 	}
 	if err := n.openStore(); err != nil { // first, because the store locks the data directory
 		return err
@@ -144,6 +152,9 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 	stopWatching()
 	watcher.Wait()
 	n.cloud.Complete(context.Background())
+	if errors.Is(err, ErrSuperseded) {
+		return cmp.Or(datadir.SetAside(n.cfg.DataDir, n.log), ErrSuperseded)
+	}
 	if err == nil {
 		n.log.Info("node stopped")
 	}

@@ -91,6 +91,7 @@ type Replica struct {
 	parts     []part
 	voting    atomic.Bool
 	sealed    atomic.Bool
+	noReads   atomic.Bool
 	commits   sync.Pool // of *commit
 	answers   sync.Pool // of *message.Call, to answer with
 	counters  Counters
@@ -160,6 +161,9 @@ func (r *Replica) Seal() error {
 // Unseal takes Seal back.
 func (r *Replica) Unseal() { r.sealed.Store(false) }
 
+// RefuseReads makes a sealed replica refuse reads of keys too. It still answers Sums and Transfer, for snapshots.
+func (r *Replica) RefuseReads(on bool) { r.noReads.Store(on) }
+
 // proposal reports whether a message of that kind may change what is accepted, promised or forgotten.
 func proposal(k message.Kind) bool {
 	return k == message.Prepare || k == message.PrepareAll || k == message.Accept || k == message.Purge
@@ -226,7 +230,7 @@ func (r *Replica) admit(call *message.Call) bool {
 		switch {
 		case int(call.Partition) >= len(r.parts):
 			call.Reply.Status = message.Invalid
-		case !r.voting.Load():
+		case !r.voting.Load(), call.Kind == message.ReadMany && r.sealed.Load() && r.noReads.Load():
 			call.Reply.Status = message.NotVoting
 			if call.Kind == message.Configure {
 				// It never votes again in this life, so its disk need not know; but it coordinates, and drives moves, which takes the configurations of now.
@@ -237,7 +241,7 @@ func (r *Replica) admit(call *message.Call) bool {
 	}
 	switch s := r.serve(call.Partition, call.Epoch, len(call.Key)); s {
 	case message.OK:
-		if r.sealed.Load() && proposal(call.Kind) {
+		if r.sealed.Load() && (proposal(call.Kind) || call.Kind == message.Read && r.noReads.Load()) {
 			call.Reply.Status = message.NotVoting
 			return false
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os/signal"
@@ -46,7 +47,12 @@ through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for that.`,
 		if err != nil {
 			return err
 		}
-		return a.runNode(cmd.Context(), c, hints)
+		for cmd.Context().Err() == nil || err == nil {
+			if err = a.runNode(cmd.Context(), c, hints); !errors.Is(err, node.ErrSuperseded) {
+				return err
+			}
+		}
+		return nil
 	}
 	return cmd
 }
@@ -89,10 +95,10 @@ func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
 	if err := shutdown(stop); err != nil {
 		logger.Warn("cannot export the last spans and metrics", "error", err) // the node has stopped all the same
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, node.ErrSuperseded) {
 		return failed{exitFailure, err}
 	}
-	return nil
+	return err
 }
 
 // describe says who a node is, by OpenTelemetry's names, as far as it is known.

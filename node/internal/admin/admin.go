@@ -33,6 +33,7 @@ type Store interface {
 type Drain interface {
 	Draining() bool
 	Stopping() bool
+	Hibernating() bool
 }
 
 // Topology reports and repairs partition placement. *topology.Topology implements it.

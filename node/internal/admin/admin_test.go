@@ -30,6 +30,7 @@ func (f *fake) Trouble() string                  { return "" }
 func (f *fake) Stats() store.Stats               { return store.Stats{} }
 func (f *fake) Failure() error                   { return nil }
 func (f *fake) Amnesia() bool                    { return false }
+func (f *fake) Hibernating() bool                { return false }
 func (f *fake) Draining() bool                   { return false }
 func (f *fake) Stopping() bool                   { return false }
 func (f *fake) HasSlot() bool                    { return true }

@@ -74,6 +74,9 @@ func (a *Admin) localObstacles(c *attachment) (reasons []string) {
 	case console.SealEnded:
 		reasons = append(reasons, "this node's cluster has ended: its seal is in the bucket")
 	}
+	if a.o.Drain.Hibernating() && a.o.SealState() == console.SealOpen {
+		reasons = append(reasons, "the cluster is hibernating; it resumes when enough old nodes or any empty node starts")
+	}
 	if !c.Topology.HasSlot() { // it could not take over from a node that a rollout stops next
 		reason := "this node has no slot in the cluster yet"
 		if !c.Topology.Reachable() {

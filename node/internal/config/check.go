@@ -50,6 +50,11 @@ func (l *loader) check(c *Config) {
 	if err := CheckBucketURL(c.BackupURL); err != nil {
 		l.reject("KAI_BACKUP_URL", err.Error())
 	}
+	if c.Hibernate && c.BackupURL == "" {
+		l.rejectWith("KAI_HIBERNATE", "needs a bucket", "set KAI_BACKUP_URL, or unset KAI_HIBERNATE")
+	} else if c.Hibernate && c.DrainTimeout == 0 {
+		l.warn("KAI_DRAIN_TIMEOUT", "leaves no time to hibernate", "raise it, or unset KAI_HIBERNATE")
+	}
 	if c.BackupAllowUnauthenticated && c.BackupRequireSigned {
 		l.rejectWith("KAI_BACKUP_REQUIRE_SIGNED", "contradicts KAI_BACKUP_ALLOW_UNAUTHENTICATED", "set only one of them")
 	}

@@ -65,6 +65,8 @@ type Config struct {
 
 	DrainTimeout time.Duration `env:"KAI_DRAIN_TIMEOUT" envDefault:"5m" means:"Time for a stopping node to hand over its partitions and, if its stop ends a quorum, take a final snapshot; 0 skips both" want:"a duration from 0 to 24h"`
 
+	Hibernate bool `env:"KAI_HIBERNATE" envDefault:"false" means:"When orderly stops end the last quorum, save the cluster in the bucket so that empty nodes or the old ones resume it without a command" want:"true or false"`
+
 	ShutdownDelay time.Duration `env:"KAI_SHUTDOWN_DELAY" envDefault:"0s" means:"Minimum time, including the drain, that a stopping node keeps serving while /readyz fails, for load balancers to react" want:"a duration from 0 to 1h"`
 
 	Moves int `env:"KAI_MOVES" envDefault:"8" means:"Maximum number of concurrent partition moves" want:"a number from 1 to 1000"`

@@ -66,6 +66,9 @@ func (d *Disk) sample() {
 func allocatedBytes(dir string) (total int64) {
 	// The trailing slash makes WalkDir follow a data directory that is a symbolic link.
 	_ = filepath.WalkDir(dir+"/", func(_ string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && d.Name() == supersededName {
+			return filepath.SkipDir
+		}
 		if err != nil || d.IsDir() {
 			return nil // files may be deleted during the walk
 		}

@@ -165,7 +165,7 @@ func (s *stop) hibernate(ctx context.Context, number uint32, final string, turn 
 			}
 			if h.Number != number || h.Snapshot == "" {
 				name = s.c.Hibernations.SnapshotName(final, number, attempt)
-				if err := s.c.Backup.Final(ctx, name, turn); err != nil {
+				if err := s.c.Backup.FinalIncrement(ctx, name, turn); err != nil {
 					return err
 				}
 				err := s.c.Hibernations.Complete(ctx, number, name)

@@ -90,6 +90,8 @@ type Backup struct {
 	// Final begins or joins the named snapshot, reading through a repair.Merger, and returns nil once it is complete.
 	// turn is how long the snapshot must stall before this node uploads a partition.
 	Final func(ctx context.Context, name string, turn func(partition int) time.Duration) error
+	// FinalIncrement is Final without reading back the packs that the snapshot reuses. Hibernations use it.
+	FinalIncrement func(ctx context.Context, name string, turn func(partition int) time.Duration) error
 	// Leave withdraws from scheduled snapshots and waits until this node's uploads are published.
 	Leave func(context.Context)
 	// Newest returns the cut of the newest complete snapshot, or zero.
