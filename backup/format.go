@@ -11,13 +11,26 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
 )
 
-// Format is the version of everything in the bucket. A reader takes earlier ones as well, and refuses a later one.
+// Format is the version of everything in the bucket, except the parts and manifests that have FormatLayered. A reader
+// takes earlier versions as well, and refuses later ones.
 const Format = 2
+
+// FormatLayered is the version of parts and manifests in which an entry has Layers.
+const FormatLayered = 3
+
+// formatOf returns the oldest version that can hold entries.
+func formatOf(entries []Entry) int {
+	if slices.ContainsFunc(entries, func(e Entry) bool { return e.Layers > 0 }) {
+		return FormatLayered
+	}
+	return Format
+}
 
 // ErrDamaged: what the bucket holds is not what was written.
 var ErrDamaged = errors.New("damaged")
@@ -127,6 +140,8 @@ type Entry struct {
 	Packs    []Pack `json:"packs"`    // all that the tables and their frames lie in
 	// UserRecords counts the Records that Options.IsUserRecord accepted; nil if the writer did not count them.
 	UserRecords *int64 `json:"user_records,omitempty"`
+	// Layers is the number of layers, if the table has format 3. Bytes is then an estimate.
+	Layers int `json:"layers,omitempty"`
 }
 
 // Pack is a pack's name and size in bytes.
@@ -214,9 +229,9 @@ func unseal(b []byte, v any) error {
 	if err := json.Unmarshal(body, &header); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if header.Format < 1 || header.Format > Format {
+	if header.Format < 1 || header.Format > FormatLayered {
 		return fmt.Errorf("backup: unsupported format %d (this version reads 1 to %d): "+
-			"use the version that wrote it, or a later one", header.Format, Format)
+			"use the version that wrote it, or a later one", header.Format, FormatLayered)
 	}
 	if err := json.Unmarshal(body, v); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -57,36 +57,58 @@ func (t *taking) old(ctx context.Context, p int) (opened, error) {
 	return o, cmp.Or(ctx.Err(), err)
 }
 
-// inherit takes over from the parent the leaves that have not changed and lie in frames that stay, and returns the others.
-func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed []int) {
-	all := func() []int {
+// inherit builds a partition from its parent and what has changed since. It returns the number of changed leaves.
+func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed int, err error) {
+	rewrite := func(leaves []int) (int, error) { return len(leaves), t.gather(ctx, b, leaves) }
+	whole := func() (int, error) {
+		var leaves []int
 		for i, sum := range sums {
 			if sum != 0 {
-				changed = append(changed, i)
+				leaves = append(leaves, i)
 			}
 		}
-		return changed
+		return rewrite(leaves)
 	}
 	e, ok := t.parent[b.entry.Partition]
 	if !ok {
-		return all()
+		return whole()
 	}
 	tables, err := t.old(ctx, b.entry.Partition)
 	if err != nil {
 		t.o.Logger.Warn("cannot read a table of the previous snapshot; uploading the whole partition",
 			"partition", b.entry.Partition, "error", err)
-		return all()
+		return whole()
 	}
-	old, h := tables.last(), tables[len(tables)-1].header
-	if t.strict != h.signedOnly {
-		return all() // the cluster was upgraded or downgraded since
-	}
+	h := &tables[len(tables)-1].header
 	recounted := b.others != nil && len(h.others) != len(sums)
-	if recounted {
+	switch layered := tables.last().layered; {
+	case t.strict != h.signedOnly, recounted && layered:
+		return whole() // the cluster was upgraded or downgraded since
+	case recounted:
 		if sums, h.others, err = t.recount(ctx, e.Partition, sums); err != nil {
-			return all() // if the source keeps failing, gather reports it
+			return whole() // if the source keeps failing, gather reports it
 		}
+	case layered || t.o.Layered != nil && t.o.Layered():
+		if changed, ok, err = t.addLayer(ctx, b, e, tables, sums); ok || err != nil {
+			return changed, err
+		}
+		return whole()
 	}
+	return rewrite(t.inheritLeaves(ctx, b, e, tables, sums, recounted))
+}
+
+// keep makes b the parent's entry.
+func (b *built) keep(e Entry, old *table, h header) {
+	b.table, b.entry, b.kept = *old, e, true
+	b.entry.Uploaded = 0
+	copy(b.others, h.others)
+}
+
+// inheritLeaves takes over the leaves that have not changed and lie in frames that stay, and returns the others.
+func (t *taking) inheritLeaves(
+	ctx context.Context, b *built, e Entry, tables opened, sums []uint64, recounted bool,
+) (changed []int) {
+	old, h := tables.last(), tables[len(tables)-1].header
 	used := make([]int64, len(old.frames))
 	same := !recounted
 	for i, l := range old.leaves {
@@ -109,9 +131,7 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 		gone[i] = gone[i] || !t.reusable(ctx, e.pack(f.Pack))
 	}
 	if same && !slices.Contains(gone, true) {
-		b.table, b.entry, b.kept = *old, e, true
-		b.entry.Uploaded = 0
-		copy(b.others, h.others)
+		b.keep(e, old, h)
 		return nil
 	}
 	moved := map[int]int{} // frames, by their number in old

@@ -84,10 +84,10 @@ func (t *taking) complete(ctx context.Context, covered map[int]Entry) error {
 	ctx, span := otel.Tracer("kai").Start(ctx, "snapshot.manifest")
 	defer span.End()
 	m := &Manifest{Begin: t.begin, Completed: time.Now().UTC()}
-	m.Format, m.Cut = Format, t.cut
 	for p := range t.o.Partitions {
 		m.Entries = append(m.Entries, covered[p])
 	}
+	m.Format, m.Cut = formatOf(m.Entries), t.cut
 	lost, err := Unusable(ctx, t.o.Bucket, m)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -15,7 +16,7 @@ import (
 // one is written. That takes about as long as so many bytes do.
 const partitionCost = 64 << 10
 
-// upload builds the table of a partition, out of new frames for the leaves that have changed and the parent's for the others.
+// upload builds the table of a partition, out of the parent's frames and new ones for what has changed.
 func (t *taking) upload(ctx context.Context, p int) (err error) {
 	ctx, span := otel.Tracer("kai").Start(ctx, "snapshot.partition", trace.WithAttributes(attribute.Int("kai.partition", p)))
 	defer func() {
@@ -37,27 +38,18 @@ func (t *taking) upload(ctx context.Context, p int) (err error) {
 	if len(sums) != t.o.Leaves {
 		return fmt.Errorf("the source returned %d sums instead of %d", len(sums), t.o.Leaves)
 	}
-	b := &built{entry: Entry{Partition: p}, table: table{leaves: make([]leaf, t.o.Leaves)}}
-	if t.o.IsUserRecord != nil {
-		b.others = make([]int64, t.o.Leaves)
+	b, changed, err := t.build(ctx, p, sums)
+	if err != nil {
+		return err
 	}
-	changed := t.inherit(ctx, b, sums)
 	t.done.Leaves += len(sums)
-	t.done.Unchanged += len(sums) - len(changed)
-	if len(changed) > 0 {
-		if err := t.gather(ctx, b, changed); err != nil {
-			return err
-		}
-	}
-	b.entry.Records, b.entry.Bytes = 0, 0
+	t.done.Unchanged += len(sums) - changed
+	b.entry.Records, b.entry.Bytes = 0, b.table.liveBytes()
 	for i, l := range b.table.leaves {
 		if !b.kept {
 			b.table.leaves[i].sum += header{signedOnly: t.strict}.bias(i, l)
 		}
 		b.entry.Records += l.records
-		for _, piece := range l.pieces {
-			b.entry.Bytes += int64(piece.length)
-		}
 	}
 	if b.others != nil {
 		users := b.entry.Records
@@ -66,9 +58,24 @@ func (t *taking) upload(ctx context.Context, p int) (err error) {
 		}
 		b.entry.UserRecords = &users
 	}
-	span.SetAttributes(attribute.Int64("kai.records", b.entry.Records), attribute.Int64("kai.bytes", b.entry.Bytes), attribute.Int("kai.leaves.changed", len(changed)))
+	span.SetAttributes(attribute.Int64("kai.records", b.entry.Records), attribute.Int64("kai.bytes", b.entry.Bytes), attribute.Int("kai.leaves.changed", changed))
 	t.ready = append(t.ready, b)
 	return nil
+}
+
+// build starts over, without that pack, whenever a pack of the parent turns out to be unreadable.
+func (t *taking) build(ctx context.Context, p int, sums []uint64) (b *built, changed int, err error) {
+	for {
+		b = &built{entry: Entry{Partition: p}, table: table{leaves: make([]leaf, t.o.Leaves)}}
+		if t.o.IsUserRecord != nil {
+			b.others = make([]int64, t.o.Leaves)
+		}
+		var bad packError
+		if changed, err = t.inherit(ctx, b, sums); ctx.Err() != nil || !errors.As(err, &bad) {
+			return b, changed, err
+		}
+		t.reject(ctx, bad.pack, bad.error)
+	}
 }
 
 // gathered bounds, but for what comes before a pause, the bytes of records that are held at once. They are written leaf by leaf, so that a leaf
@@ -123,68 +130,80 @@ func (g *gathering) reset() {
 
 // gather reads the records of leaves, and adds frames of them.
 func (t *taking) gather(ctx context.Context, b *built, leaves []int) error {
-	held, wanted := &t.held, make([]bool, t.o.Leaves)
-	held.reset() // a partition that failed may have left some
-	for _, l := range leaves {
-		wanted[l] = true
-	}
-	write := func() error {
-		of := int32(-1) // the leaf of the piece that grows; -1: none
-		for _, r := range held.byLeaf(t.o.Leaves) {
-			if len(t.open.raw) > 0 && len(t.open.raw)+int(r.length) > frameSize {
-				if err := t.endFrame(ctx); err != nil {
-					return err
-				}
-			}
-			if t.open.raw == nil {
-				t.open.raw, t.open.ref = t.pack.buffer(), &Ref{}
-			}
-			if n := len(b.frames); n == 0 || b.frames[n-1] != t.open.ref {
-				b.frames, of = append(b.frames, t.open.ref), -1
-				b.table.frames = append(b.table.frames, frame{})
-			}
-			l, own := &b.table.leaves[r.leaf], &b.table.frames[len(b.table.frames)-1].own
-			if r.leaf != of {
-				l.pieces, of = append(l.pieces, piece{len(b.table.frames) - 1, len(t.open.raw), 0}), r.leaf
-			}
-			l.pieces[len(l.pieces)-1].length += int(r.length)
-			*own += int64(r.length)
-			t.open.raw = append(t.open.raw, held.raw[r.offset:r.offset+r.length]...)
-		}
-		held.reset()
+	if len(leaves) == 0 {
 		return nil
 	}
+	t.held.reset() // a partition that failed may have left some
+	wanted := newLeafSet(leaves, t.o.Leaves)
 	err := t.o.Source.Records(ctx, b.entry.Partition, leaves, func(r Record) error {
-		if r.Leaf < 0 || r.Leaf >= len(wanted) || !wanted[r.Leaf] {
-			return fmt.Errorf("the source returned a record of leaf %d, which was not requested", r.Leaf)
+		if err := wanted.check(r.Leaf); err != nil {
+			return err
 		}
 		l := &b.table.leaves[r.Leaf]
 		l.sum += r.Sum
 		l.records++
-		held.add(r)
+		t.held.add(r)
 		if b.others != nil && !t.o.IsUserRecord(r.Key, r.Value) {
 			b.others[r.Leaf]++
 		}
 		t.scanned(ctx, r)
 		return nil
-	}, func() error {
-		if len(held.raw) < gathered {
-			return nil
+	}, func() error { return t.spill(ctx, b) })
+	if err != nil {
+		return err
+	}
+	return t.endPartition(ctx, b)
+}
+
+// spill writes the held records if they have reached their bound.
+func (t *taking) spill(ctx context.Context, b *built) error {
+	if len(t.held.raw) < gathered {
+		return nil
+	}
+	return t.writeHeld(ctx, b)
+}
+
+// endPartition writes the held records, and leaves their last frame open only if it is small.
+func (t *taking) endPartition(ctx context.Context, b *built) error {
+	if err := t.writeHeld(ctx, b); err != nil || len(t.open.raw) < sharedSize {
+		return err
+	}
+	return t.endFrame(ctx)
+}
+
+// writeHeld moves the held records into frames and enters them in b's table.
+func (t *taking) writeHeld(ctx context.Context, b *built) error {
+	of := int32(-1) // the leaf of the piece that grows; -1: none
+	for _, r := range t.held.byLeaf(t.o.Leaves) {
+		if len(t.open.raw) > 0 && len(t.open.raw)+int(r.length) > frameSize {
+			if err := t.endFrame(ctx); err != nil {
+				return err
+			}
 		}
-		return write()
-	})
-	if err == nil {
-		err = write()
+		if t.open.raw == nil {
+			t.open.raw, t.open.ref = t.pack.buffer(), &Ref{}
+		}
+		if n := len(b.frames); n == 0 || b.frames[n-1] != t.open.ref {
+			b.frames, of = append(b.frames, t.open.ref), -1
+			b.table.frames = append(b.table.frames, frame{layer: b.layer})
+		}
+		l, own := &b.table.leaves[r.leaf], &b.table.frames[len(b.table.frames)-1].own
+		if r.leaf != of {
+			l.pieces, of = append(l.pieces, piece{len(b.table.frames) - 1, len(t.open.raw), 0}), r.leaf
+		}
+		l.pieces[len(l.pieces)-1].length += int(r.length)
+		*own += int64(r.length)
+		t.open.raw = append(t.open.raw, t.held.raw[r.offset:r.offset+r.length]...)
 	}
-	if err == nil && len(t.open.raw) >= sharedSize {
-		err = t.endFrame(ctx)
-	}
-	return err
+	t.held.reset()
+	return nil
 }
 
 // scanned charges a record that was read from the source to Options.GiveWay.
-func (t *taking) scanned(ctx context.Context, r Record) {
-	if t.read += len(r.Key) + len(r.Value); t.read >= stretch && t.o.GiveWay != nil {
+func (t *taking) scanned(ctx context.Context, r Record) { t.charge(ctx, len(r.Key)+len(r.Value)) }
+
+func (t *taking) charge(ctx context.Context, bytes int) {
+	if t.read += bytes; t.read >= stretch && t.o.GiveWay != nil {
 		t.o.GiveWay(ctx, t.read)
 		t.read = 0
 	}

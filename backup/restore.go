@@ -25,7 +25,7 @@ type Restored struct {
 	Faults     []Fault // partitions that were left out, or not brought back as a whole
 }
 
-// Restore hands the records of a snapshot's partitions to sink, for which want says so; each partition is one
+// Restore hands the newest state of each key of a snapshot's partitions to sink, for which want says so; each partition is one
 // call or more, those of several partitions in any order, but one at a time. A partition that is damaged ends it with an error that names it; with partial, it is left
 // out, and told in Faults: nothing of a damaged frame comes to sink. Bringing records back twice must do no harm in sink: what fails is
 // begun again, partition by partition.
@@ -105,49 +105,22 @@ func (e Entry) restore(ctx context.Context, b *Bucket, leaves int, sink Sink) (n
 	if err != nil {
 		return n, e.tableBytes(), err
 	}
-	fetched = e.tableBytes()
-	inFrame, refs := make([][]piece, len(t.frames)), make([]Ref, len(t.frames))
-	for i, f := range t.frames {
-		refs[i] = f.Ref
-	}
-	for _, l := range t.leaves {
-		for _, p := range l.pieces {
-			inFrame[p.frame] = append(inFrame[p.frame], p)
+	var items []Item
+	fetched, err = t.read(ctx, b, keySet{}, func(r row) {
+		if !r.removed && !r.superseded {
+			items = append(items, r.Item)
+			n.records++
+			n.bytes += int64(len(r.Key) + len(r.Value))
 		}
-	}
-	for _, run := range runs(refs) {
-		frames, size, err := fetch(ctx, b, refs, run)
-		if err != nil {
-			return n, fetched, err
+	}, func() (err error) {
+		if len(items) > 0 {
+			err = sink(ctx, e.Partition, items)
 		}
-		fetched += size
-		for k, i := range run {
-			f := refs[i]
-			raw, _, err := b.open(f, frames[k])
-			if err != nil {
-				return n, fetched, err
-			}
-			var items []Item
-			for _, p := range inFrame[i] {
-				for rest := raw[p.offset : p.offset+p.length]; len(rest) > 0; {
-					var it Item
-					var ok bool
-					if it.Key, it.Value, rest, ok = nextRecord(rest); !ok {
-						return n, fetched, fmt.Errorf("%w record in the frame at %d of pack %s", ErrDamaged, f.Offset, f.Pack)
-					}
-					items = append(items, it)
-					n.records++
-					n.bytes += int64(len(it.Key) + len(it.Value))
-				}
-			}
-			if len(items) == 0 {
-				continue
-			}
-			if err := sink(ctx, e.Partition, items); err != nil {
-				n.refused = true
-				return n, fetched, err
-			}
-		}
+		items, n.refused = nil, err != nil
+		return err
+	})
+	if fetched += e.tableBytes(); err != nil {
+		return n, fetched, err
 	}
 	if n.records != e.Records {
 		return n, fetched, fmt.Errorf("%w: %d records instead of %d", ErrDamaged, n.records, e.Records)

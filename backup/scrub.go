@@ -83,12 +83,17 @@ func (t *taking) scrub(ctx context.Context, p Pack) bool {
 	if err == nil || ctx.Err() != nil {
 		return err == nil
 	}
-	if !unread(err) {
+	t.reject(ctx, p.ID, err)
+	return false
+}
+
+// reject stops the reuse of a pack that could not be read, and marks it if it is damaged.
+func (t *taking) reject(ctx context.Context, id PackID, err error) {
+	if t.checked[id] = false; !unread(err) {
 		t.done.Damaged++
-		t.lost[p.ID] = true
-		err = errors.Join(err, markDamaged(ctx, t.o.Bucket, p.ID))
+		t.lost[id] = true
+		err = errors.Join(err, markDamaged(ctx, t.o.Bucket, id))
 	}
 	t.o.Logger.Warn("cannot read back a pack of the previous snapshot; uploading its records again",
 		"snapshot", t.begin.Parent, "error", err)
-	return false
 }

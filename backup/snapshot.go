@@ -57,6 +57,9 @@ type Options struct {
 	ReadBackUntil time.Time
 	// JoinOnly makes Take return ErrRemoved instead of beginning the snapshot.
 	JoinOnly bool
+	// Layered reports whether all nodes can read FormatLayered. Until then a changed leaf is written whole. Nil means
+	// false. In that format, keys must not be empty.
+	Layered func() bool
 }
 
 // ErrLeft is Take's answer to Options.Leave: the others complete the snapshot.
@@ -84,23 +87,25 @@ type Done struct {
 	Scrubbed          int64 // bytes of reused packs that were read back
 	Damaged           int   // packs of the parent that were damaged or missing
 	Unread            int   // packs that were reused unread because of Options.ReadBackUntil
+	Scanned           int   // partitions that were scanned because the source could not name their changes
 }
 
 // taking is one Take.
 type taking struct {
 	*Snapshotter // a copy, whose bucket encrypts with the snapshot's key
 
-	begin    Begin
-	strict   bool      // unsigned parts and parents are ignored, and frames are restricted to signed manifests
-	cut      time.Time // the earliest cut that any accepted part was written for
-	scrubber scrubber
-	checked  map[PackID]bool // results of reusable
-	parent   map[int]Entry   // by partition
-	lost     map[PackID]bool // packs known to be missing or damaged
-	pack     *packer         // of records
-	tables   *packer
-	ready    []*built
-	due      func(partition int) bool // whether it is this node's turn to upload it
+	begin        Begin
+	strict       bool      // unsigned parts and parents are ignored, and frames are restricted to signed manifests
+	cut          time.Time // the earliest cut that any accepted part was written for
+	scrubber     scrubber
+	downloadable int64           // bytes of the parent that may still be read to find changes
+	checked      map[PackID]bool // results of reusable
+	parent       map[int]Entry   // by partition
+	lost         map[PackID]bool // packs known to be missing or damaged
+	pack         *packer         // of records
+	tables       *packer
+	ready        []*built
+	due          func(partition int) bool // whether it is this node's turn to upload it
 	// fetched are tables of the parent that were read ahead, by partition.
 	fetched map[int]stored
 	// open is the frame that grows, behind the records of several partitions if they are few; ref is filled in once it is in a pack.
@@ -130,6 +135,7 @@ type built struct {
 	kept   bool    // the entry is the parent's, since nothing has changed
 	ref    Ref     // of the table
 	others []int64 // see header
+	layer  int     // of the new frames
 }
 
 // Take takes part in the snapshot named id: it begins it if nobody has, uploads the partitions for which turn says so and which nobody has uploaded yet, and
@@ -233,6 +239,7 @@ func (t *taking) enter(ctx context.Context, id string) error {
 		return nil
 	}
 	t.scrubber = newScrubber(o, m.Cut, t.begin.Cut)
+	t.downloadable = t.scrubber.limit
 	if t.lost, err = Unusable(ctx, o.Bucket, m); err != nil {
 		return err
 	}
@@ -415,7 +422,7 @@ func (t *taking) tell(ctx context.Context) error {
 	if err := errors.Join(t.tables.flush(ctx), t.pack.kept()); err != nil {
 		return err
 	}
-	part := Part{Format: Format, Snapshot: t.begin.Snapshot, Node: t.o.Node, Cluster: t.o.Cluster, Cut: t.begin.Cut}
+	part := Part{Snapshot: t.begin.Snapshot, Node: t.o.Node, Cluster: t.o.Cluster, Cut: t.begin.Cut}
 	for _, b := range ready {
 		if !b.kept {
 			b.entry.Table = b.ref
@@ -424,6 +431,7 @@ func (t *taking) tell(ctx context.Context) error {
 		}
 		part.Entries = append(part.Entries, b.entry)
 	}
+	part.Format = formatOf(part.Entries)
 	for {
 		t.parts++
 		t.done.Puts++

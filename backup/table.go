@@ -9,21 +9,27 @@ import (
 
 // table says where the records of one partition are.
 type table struct {
-	frames []frame
-	leaves []leaf
+	frames  []frame
+	leaves  []leaf
+	layered bool // it is encoded in format 3
 }
 
 // frame is one in which some of a partition's records lie, beside those of others perhaps.
 type frame struct {
 	Ref
 	own int64 // of the partition, of Raw, when it was written
+	// layer orders frames by age. A key occurs once in a layer, and supersedes the same key in lower ones. Above
+	// layer 0, a record with an empty key marks the key in its value as removed.
+	layer int
 }
 
 // leaf is one of the parts that a partition's records are compared in.
 type leaf struct {
 	sum     uint64 // as Source has it
 	records int64
-	pieces  []piece
+	pieces  []piece // oldest layer first
+	// stale counts the stored rows that are superseded or mark a removal; staleBytes estimates their size.
+	stale, staleBytes int64
 }
 
 // piece is a run of a frame's raw bytes: records of one leaf, one behind the other.
@@ -45,7 +51,7 @@ func packsOf(frames []frame) []PackID {
 }
 
 // tableMagic begins a table. Those of format 1 had none, and never began so: zero packs hold zero frames.
-var tableMagic = []byte{0, 2}
+var tableMagic, layeredMagic = []byte{0, Format}, []byte{0, FormatLayered}
 
 // encode writes what differs from base, or, where that is nil, from a table without records. Behind the lists of packs and of frames that base does not have come
 // columns of the leaves that differ, and of their pieces: numbers of one kind side by side are what compresses.
@@ -71,11 +77,19 @@ func (t *table) encode(base *table) []byte {
 			differ = append(differ, i)
 		}
 	}
-	b := slices.Clone(tableMagic)
+	b, changed := slices.Clone(tableMagic), slices.Clone(t.leaves)
+	kept := make([]int, len(differ)) // leading pieces that base has too
+	if t.layered {
+		b = slices.Clone(layeredMagic)
+		for k, i := range differ {
+			kept[k] = t.sharedPieces(base, i)
+			changed[i].pieces = changed[i].pieces[kept[k]:]
+		}
+	}
 	number := func(v int) { b = binary.AppendUvarint(b, uint64(v)) }
 	each := func(f func(l leaf)) {
 		for _, i := range differ {
-			f(t.leaves[i])
+			f(changed[i])
 		}
 	}
 	ids := packsOf(frames)
@@ -88,7 +102,9 @@ func (t *table) encode(base *table) []byte {
 		for _, v := range []int64{int64(slices.Index(ids, f.Pack)), f.Offset, f.Length, f.Raw, f.own} {
 			number(int(v))
 		}
-		b = append(b, f.Sum[:]...)
+		if b = append(b, f.Sum[:]...); t.layered {
+			number(f.layer)
+		}
 	}
 	number(len(differ))
 	next := 0
@@ -98,6 +114,13 @@ func (t *table) encode(base *table) []byte {
 	}
 	each(func(l leaf) { b = binary.LittleEndian.AppendUint64(b, l.sum) })
 	each(func(l leaf) { number(int(l.records)) })
+	if t.layered {
+		each(func(l leaf) { number(int(l.stale)) })
+		each(func(l leaf) { number(int(l.staleBytes)) })
+		for _, n := range kept {
+			number(n)
+		}
+	}
 	each(func(l leaf) { number(len(l.pieces)) })
 	eachPiece := func(f func(p piece)) {
 		each(func(l leaf) {
@@ -128,21 +151,32 @@ func (p piece) behind(frame int) int {
 // sameLeaf tells whether leaf i is the same in both.
 func (t *table) sameLeaf(o *table, i int) bool {
 	a, b := t.leaves[i], o.leaves[i]
-	return a.sum == b.sum && a.records == b.records && slices.EqualFunc(a.pieces, b.pieces, func(p, q piece) bool {
-		return p.offset == q.offset && p.length == q.length && t.frames[p.frame] == o.frames[q.frame]
-	})
+	return a.sum == b.sum && a.records == b.records && a.stale == b.stale && a.staleBytes == b.staleBytes &&
+		len(a.pieces) == len(b.pieces) && t.sharedPieces(o, i) == len(a.pieces)
+}
+
+// sharedPieces counts the leading pieces of leaf i that are the same in both.
+func (t *table) sharedPieces(o *table, i int) (n int) {
+	a, b := t.leaves[i].pieces, o.leaves[i].pieces
+	for n < min(len(a), len(b)) && a[n].offset == b[n].offset && a[n].length == b[n].length &&
+		t.frames[a[n].frame] == o.frames[b[n].frame] {
+		n++
+	}
+	return n
 }
 
 // decodeTable reads what encode wrote, and leaves base as it is.
 func decodeTable(b []byte, base *table, leaves int) (*table, error) {
-	if !bytes.HasPrefix(b, tableMagic) {
+	layered := bytes.HasPrefix(b, layeredMagic)
+	if !layered && !bytes.HasPrefix(b, tableMagic) {
 		return decodeTable1(b, leaves)
 	}
 	if base == nil {
 		base = &table{leaves: make([]leaf, leaves)}
 	}
 	c := &cursor{b: b[len(tableMagic):]}
-	t := &table{frames: append(slices.Clone(base.frames), c.frames(true)...), leaves: slices.Clone(base.leaves)}
+	t := &table{frames: append(slices.Clone(base.frames), c.frames(int(b[1]))...), leaves: slices.Clone(base.leaves),
+		layered: layered}
 	differ := make([]*leaf, c.count(11))
 	next := 0
 	for k := range differ {
@@ -156,19 +190,31 @@ func decodeTable(b []byte, base *table, leaves int) (*table, error) {
 		l.sum = binary.LittleEndian.Uint64(c.bytes(8))
 	}
 	for _, l := range differ {
-		l.records = c.uvarint(maxRecords)
+		l.records, l.stale, l.staleBytes = c.uvarint(maxRecords), 0, 0
+	}
+	kept := make([]int, len(differ))
+	if layered {
+		for _, l := range differ {
+			l.stale = c.uvarint(maxRecords)
+		}
+		for _, l := range differ {
+			l.staleBytes = c.uvarint(maxLeafBytes)
+		}
+		for k, l := range differ {
+			kept[k] = int(c.uvarint(int64(len(l.pieces))))
+		}
 	}
 	pieces := 0
-	for _, l := range differ {
+	for k, l := range differ {
 		n := c.count(3)
 		if pieces += n; pieces > len(c.b) { // each takes some of what is left
 			return nil, fmt.Errorf("%w table", ErrDamaged)
 		}
-		l.pieces = make([]piece, n)
+		l.pieces = slices.Concat(l.pieces[:kept[k]], make([]piece, n))
 	}
 	eachPiece := func(f func(p *piece)) {
-		for _, l := range differ {
-			for k := range l.pieces {
+		for i, l := range differ {
+			for k := kept[i]; k < len(l.pieces); k++ {
 				f(&l.pieces[k])
 			}
 		}
@@ -186,7 +232,7 @@ func decodeTable(b []byte, base *table, leaves int) (*table, error) {
 // decodeTable1 reads a table of format 1.
 func decodeTable1(b []byte, leaves int) (*table, error) {
 	c := &cursor{b: b}
-	t := &table{frames: c.frames(false)}
+	t := &table{frames: c.frames(1)}
 	t.leaves = make([]leaf, c.count(10))
 	for i := range t.leaves {
 		l := &t.leaves[i]
@@ -209,12 +255,14 @@ func (t *table) check(c *cursor, leaves int) (*table, error) {
 	for i := range t.leaves {
 		l := &t.leaves[i]
 		l.pieces = slices.Clone(l.pieces) // they may be base's
+		layer := 0
 		for k := range l.pieces {
 			p := &l.pieces[k]
 			f := t.frames[p.frame]
-			if p.offset < 0 || int64(p.offset)+int64(p.length) > f.Raw {
+			if p.offset < 0 || int64(p.offset)+int64(p.length) > f.Raw || f.layer < layer {
 				return nil, fmt.Errorf("%w table", ErrDamaged)
 			}
+			layer = f.layer
 			if numbers[p.frame] == 0 {
 				used = append(used, f)
 				numbers[p.frame] = len(used)
@@ -226,8 +274,8 @@ func (t *table) check(c *cursor, leaves int) (*table, error) {
 	return t, nil
 }
 
-// maxRecords of a leaf.
-const maxRecords = 1 << 40
+// Limits of a leaf, and of the number of a layer.
+const maxRecords, maxLeafBytes, maxLayer = 1 << 40, 1 << 48, 1 << 30
 
 // cursor reads what encode wrote; after the first thing that cannot be, bad is set and all is zero.
 type cursor struct {
@@ -255,8 +303,8 @@ func (c *cursor) varint() int64 {
 	return v
 }
 
-// frames reads the lists of packs and of frames; own: with what part of each is the partition's own, else all is.
-func (c *cursor) frames(own bool) []frame {
+// frames reads the lists of packs and of frames of a table in the given format.
+func (c *cursor) frames(format int) []frame {
 	ids := make([]PackID, c.count(len(PackID{})))
 	for i := range ids {
 		ids[i] = PackID(c.bytes(len(PackID{})))
@@ -268,10 +316,12 @@ func (c *cursor) frames(own bool) []frame {
 			f.Pack = ids[pack]
 		}
 		f.Offset, f.Length, f.Raw = c.uvarint(maxPack), c.uvarint(maxPack), c.uvarint(maxRaw)
-		if f.own = f.Raw; own {
+		if f.own = f.Raw; format >= Format {
 			f.own = c.uvarint(f.Raw)
 		}
-		f.Sum = Sum(c.bytes(len(Sum{})))
+		if f.Sum = Sum(c.bytes(len(Sum{}))); format >= FormatLayered {
+			f.layer = int(c.uvarint(maxLayer))
+		}
 	}
 	return frames
 }

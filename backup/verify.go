@@ -176,8 +176,13 @@ func Verify(ctx context.Context, b *Bucket, m *Manifest, data bool, progress fun
 	}
 	for p, e := range m.Entries {
 		affected := slices.ContainsFunc(faults, func(f Fault) bool { return f.Partition == p })
-		if data && !affected && records[p] != e.Records {
-			faults = append(faults, Fault{manifestKey(m.Snapshot), p, fmt.Errorf("%w: %d records instead of %d", ErrDamaged, records[p], e.Records)})
+		if !data || affected {
+			continue
+		}
+		live, stored := tables[p].rows()
+		if n := records[p] - (stored - live); n != e.Records || live != e.Records {
+			faults = append(faults, Fault{manifestKey(m.Snapshot), p,
+				fmt.Errorf("%w: %d records instead of %d", ErrDamaged, n, e.Records)})
 		}
 	}
 	slices.SortStableFunc(faults, func(a, b Fault) int {

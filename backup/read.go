@@ -1,0 +1,152 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"hash/maphash"
+	"maps"
+	"slices"
+)
+
+// row is a stored state of a key. Its slices stay valid after it was visited.
+type row struct {
+	Item
+	leaf       int
+	size       int  // in its frame
+	removed    bool // the key was purged; there is no value
+	superseded bool // a newer layer has the same key
+}
+
+// fingerprint identifies a byte string within this process. At 128 bits, collisions do not occur.
+type fingerprint [2]uint64
+
+var fingerprintSeeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
+
+func fingerprintOf(b []byte) fingerprint {
+	return fingerprint{maphash.Bytes(fingerprintSeeds[0], b), maphash.Bytes(fingerprintSeeds[1], b)}
+}
+
+// keySet holds keys in a fixed amount of memory each.
+type keySet map[fingerprint]struct{}
+
+func (s keySet) add(key []byte) { s[fingerprintOf(key)] = struct{}{} }
+
+func (s keySet) has(key []byte) (found bool) {
+	if len(s) > 0 {
+		_, found = s[fingerprintOf(key)]
+	}
+	return found
+}
+
+// packError is a failure to read records from a pack.
+type packError struct {
+	pack PackID
+	error
+}
+
+func (e packError) Unwrap() error { return e.error }
+
+// read visits the rows of a table, newest layer first, and calls endFrame after each frame. A frame is checked before
+// its rows are visited. Keys in newer count as superseded; read adds those of all but the oldest layer of each leaf.
+func (t *table) read(
+	ctx context.Context, b *Bucket, newer keySet, visit func(row), endFrame func() error,
+) (fetched int64, err error) {
+	type leafPiece struct {
+		piece
+		leaf   int
+		oldest bool // it is in the leaf's oldest layer, so it supersedes nothing
+	}
+	inFrame, layers := make([][]leafPiece, len(t.frames)), map[int][]int{}
+	for i, l := range t.leaves {
+		for _, p := range l.pieces {
+			layer := t.frames[p.frame].layer
+			if inFrame[p.frame] == nil {
+				layers[layer] = append(layers[layer], p.frame)
+			}
+			inFrame[p.frame] = append(inFrame[p.frame], leafPiece{p, i, layer == t.frames[l.pieces[0].frame].layer})
+		}
+	}
+	visitFrame := func(number int, stored []byte) error {
+		f := t.frames[number]
+		raw, _, err := b.open(f.Ref, stored)
+		if err != nil {
+			return packError{f.Pack, err}
+		}
+		for _, p := range inFrame[number] {
+			for rest := raw[p.offset : p.offset+p.length]; len(rest) > 0; {
+				r, ok := row{leaf: p.leaf, size: len(rest)}, false
+				if r.Key, r.Value, rest, ok = nextRecord(rest); !ok {
+					return packError{f.Pack,
+						fmt.Errorf("%w record in the frame at %d of pack %s", ErrDamaged, f.Offset, f.Pack)}
+				}
+				if r.size -= len(rest); f.layer > 0 && len(r.Key) == 0 {
+					r.Key, r.Value, r.removed = r.Value, nil, true
+				}
+				if r.superseded = newer.has(r.Key); !r.superseded && !p.oldest {
+					newer.add(r.Key)
+				}
+				visit(r)
+			}
+		}
+		return endFrame()
+	}
+	for _, layer := range slices.Backward(slices.Sorted(maps.Keys(layers))) {
+		refs := make([]Ref, len(layers[layer]))
+		for i, number := range layers[layer] {
+			refs[i] = t.frames[number].Ref
+		}
+		for _, run := range runs(refs) {
+			frames, size, err := fetch(ctx, b, refs, run)
+			if err != nil {
+				return fetched, packError{refs[run[0]].Pack, err}
+			}
+			fetched += size
+			for k, i := range run {
+				if err := visitFrame(layers[layer][i], frames[k]); err != nil {
+					return fetched, err
+				}
+			}
+		}
+	}
+	return fetched, nil
+}
+
+// only returns a table with the named leaves of t.
+func (t *table) only(leaves []int) *table {
+	part := &table{frames: t.frames, leaves: make([]leaf, len(t.leaves))}
+	for _, i := range leaves {
+		part.leaves[i] = t.leaves[i]
+	}
+	return part
+}
+
+// used returns how many raw bytes of each frame the leaves refer to.
+func (t *table) used() []int64 {
+	used := make([]int64, len(t.frames))
+	for _, l := range t.leaves {
+		for _, p := range l.pieces {
+			used[p.frame] += int64(p.length)
+		}
+	}
+	return used
+}
+
+// liveBytes estimates the size of the newest states. It is exact if no row is stale.
+func (t *table) liveBytes() (total int64) {
+	for _, l := range t.leaves {
+		n := -l.staleBytes
+		for _, p := range l.pieces {
+			n += int64(p.length)
+		}
+		total += max(n, l.records)
+	}
+	return total
+}
+
+// rows returns the number of newest states, and that of all stored rows.
+func (t *table) rows() (records, stored int64) {
+	for _, l := range t.leaves {
+		records, stored = records+l.records, stored+l.records+l.stale
+	}
+	return records, stored
+}
