@@ -55,7 +55,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		"KAI_BACKUP_ALLOW_UNAUTHENTICATED": "no", "KAI_BACKUP_REQUIRE_SIGNED": "yes", "KAI_BACKUP_SCRUB_PERIOD": "1d",
 		"KAI_LATENCY_BUDGET": "25ms",
 		"KAI_PIPELINE_ORDER": "strict", "KAI_BACKUP_KEY_FILE": "", "KAI_GOSSIP_KEY_FILE": "",
-		"KAI_TRACE_SLOW": "20ms", "KAI_TRACE_RATIO": "0.25",
+		"KAI_TRACE_SLOW": "20ms", "KAI_TRACE_RATIO": "0.25", "KAI_HIBERNATE": "true",
 	}
 	if names := variables(); len(names) != len(environ) {
 		t.Fatalf("%d variables, %d in this test: %v", len(names), len(environ), names)
