@@ -31,6 +31,21 @@ func (s *Store) sealLast() {
 	}
 }
 
+// flush has the applier take all that is in the overlay now, without waiting for more.
+func (s *Store) flush() {
+	s.liveMu.Lock()
+	if n := len(s.live); n > 0 {
+		s.flushID.Store(s.live[n-1].id + 1)
+	}
+	s.liveMu.Unlock()
+	signal(s.wake) // for hasten
+}
+
+// hurried reports whether the overlay holds entries that must not wait for it to fill.
+func (s *Store) hurried() bool {
+	return s.noSpace.Load() && s.purgesWait() || s.flushID.Load() > s.appliedID.Load()
+}
+
 // applySome applies the oldest sealed chunks, some applyAt() bytes of them, if there are least bytes.
 func (s *Store) applySome(least int64) bool {
 	if s.aborted() || s.failed() != nil {
@@ -47,10 +62,7 @@ func (s *Store) applySome(least int64) bool {
 	}
 	started := time.Now()
 	rows := s.collect(chunks, durable)
-	s.applyMu.Lock()
-	err := s.table.Apply(rows)
-	s.applyMu.Unlock()
-	if err != nil {
+	if err := s.applyRows(rows); err != nil {
 		if !s.aborted() {
 			s.fail("write to the table", err)
 		}
@@ -60,6 +72,9 @@ func (s *Store) applySome(least int64) bool {
 	s.counts.applied.Add(int64(len(rows) - 1))
 	s.counts.applyNanos.Add(int64(time.Since(started)))
 	s.drop(chunks, bytes)
+	if s.blobs.on.Load() {
+		signal(s.collectWake)
+	}
 	return true
 }
 
@@ -85,7 +100,7 @@ func (s *Store) applicable() (chunks []*chunk, bytes, ready int64, durable uint6
 
 // collect returns the rows that chunks bring to the table, and last the mark that they did. An
 // entry is left out when a newer one of its key is durable in the log, where it stays until it is in
-// the table itself.
+// the table itself. The rows are sorted, which keeps a partition's records together in blob files.
 func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
 	var rows []Row
 	for _, c := range chunks {
@@ -99,7 +114,7 @@ func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
 			}
 		})
 	}
-	return append(rows, appliedRow(chunks[len(chunks)-1].end))
+	return append(inOrder(rows), appliedRow(chunks[len(chunks)-1].end))
 }
 
 // each calls fn with the published records, purges and metas of c from an offset on, in order.
@@ -132,6 +147,7 @@ func (s *Store) drop(chunks []*chunk, bytes int64) {
 	s.liveMu.Lock()
 	s.live = append([]*chunk(nil), s.live[len(chunks):]...)
 	s.addSealed(-bytes)
+	s.appliedID.Store(chunks[len(chunks)-1].id + 1)
 	s.liveMu.Unlock()
 	for _, c := range chunks {
 		s.window.slot(c.id).Store(nil)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -42,6 +43,10 @@ type Build struct {
 	w        *badger.StreamWriter
 	dir      string
 	pieceLen int
+	blobs    bool // large records go to blob files
+
+	mu      sync.Mutex
+	writers []*blobWriter // one for each stream, until the table has their files
 }
 
 // Build begins to build a table. It is nil if that cannot be done: there are records already, or the table is of another kind. Until Finish has returned nobody else
@@ -55,7 +60,7 @@ func (s *Store) Build() (*Build, error) {
 	if err != nil {
 		return nil, fmt.Errorf("store: build table: %w", err)
 	}
-	b.s = s
+	b.s, b.blobs = s, s.blobsAllowed()
 	return b, nil
 }
 
@@ -79,19 +84,24 @@ func (s *Store) holdsRecords() bool {
 
 // Stream is a part of what is built: records in the order of partitions and keys. Those of different streams must not interleave. It is for one goroutine.
 type Stream struct {
-	b    *Build
-	id   uint32
-	buf  *z.Buffer
-	last []byte // key in the table
+	b     *Build
+	id    uint32
+	buf   *z.Buffer
+	last  []byte // key in the table
+	blobs *blobWriter
 }
 
 // Stream returns the stream of a number.
 func (b *Build) Stream(id int) *Stream {
-	return &Stream{b: b, id: uint32(id), buf: z.NewBuffer(buildBuffer+buildBuffer/8, "store.Build")}
+	w := &blobWriter{blobs: b.s.blobs}
+	b.mu.Lock()
+	b.writers = append(b.writers, w)
+	b.mu.Unlock()
+	return &Stream{b: b, id: uint32(id), blobs: w, buf: z.NewBuffer(buildBuffer+buildBuffer/8, "store.Build")}
 }
 
 // Fits reports whether a record of n bytes can be built; larger ones are put once the build is finished.
-func (b *Build) Fits(n int) bool { return n <= b.pieceLen }
+func (b *Build) Fits(n int) bool { return b.blobs || n <= b.pieceLen }
 
 // Put adds a record, which is valid and fits. It may wait for the disk. It keeps no slice.
 func (s *Stream) Put(p ring.Partition, key, enc []byte) error {
@@ -100,6 +110,15 @@ func (s *Stream) Put(p ring.Partition, key, enc []byte) error {
 		return errOrder // Badger would end the process
 	}
 	s.last = k
+	if s.b.blobs && s.b.s.blobs.takes(Row{Key: k, Value: enc}) {
+		if s.b.s.noSpace.Load() {
+			return ErrFull
+		}
+		var err error
+		if enc, err = s.blobs.append(k, enc); err != nil {
+			return fmt.Errorf("store: build table: %w", err)
+		}
+	}
 	badger.KVToBuffer(&pb.KV{Key: k, Value: enc, Version: 1, StreamId: s.id}, s.buf)
 	if s.buf.LenNoPadding() < buildBuffer {
 		return nil
@@ -134,6 +153,27 @@ func (b *Build) Discard() {
 		_ = b.db.Close()
 	}
 	_ = os.RemoveAll(b.dir)
+	for _, w := range b.writers {
+		for _, g := range w.grown {
+			_ = b.s.blobs.remove(g.file) // or the next start does
+		}
+	}
+	b.writers = nil
+}
+
+// syncBlobs makes the streams' blob files durable, and prepares the store for pointers into them.
+func (b *Build) syncBlobs() (grown []growth, err error) {
+	for _, w := range b.writers {
+		more, err := w.sync()
+		if err != nil {
+			return nil, err
+		}
+		grown, w.grown = append(grown, more...), more // for Discard
+	}
+	if len(grown) == 0 {
+		return nil, nil
+	}
+	return grown, b.s.enableBlobs()
 }
 
 // Finish has what was built take the place of the table. It waits for the disk; all of it is durable then. All streams are closed. After an error the table is as it
@@ -149,10 +189,14 @@ func (b *Build) Finish() error {
 	if err != nil {
 		return fmt.Errorf("store: build table: %w", err)
 	}
+	grown, err := b.syncBlobs()
+	if err != nil {
+		return fmt.Errorf("store: build table: %w", err)
+	}
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	var rows []Row
-	for _, space := range []byte{spaceMeta, spaceState} {
+	for _, space := range []byte{spaceBlob, spaceMeta, spaceState} {
 		if err := s.table.Scan([]byte{space}, []byte{space + 1}, func(key, value []byte) error {
 			rows = append(rows, Row{Key: append([]byte(nil), key...), Value: append([]byte(nil), value...)})
 			return nil
@@ -160,6 +204,13 @@ func (b *Build) Finish() error {
 			return fmt.Errorf("store: build table: %w", err)
 		}
 	}
+	b.writers = nil
+	s.blobs.mu.Lock()
+	for _, g := range grown {
+		_, row := s.blobs.grow(g)
+		rows = append(rows, row)
+	}
+	s.blobs.mu.Unlock()
 	if err := s.table.(builder).replace(b, rows); err != nil {
 		return s.fail("replace the table", err)
 	}

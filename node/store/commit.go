@@ -16,7 +16,7 @@ func (s *Store) commitLoop(stop <-chan struct{}) {
 		select {
 		case <-s.wake:
 			s.commitStaged()
-			s.hastenPurges()
+			s.hasten()
 		case <-syncDue:
 			syncDue = nil
 			s.counts.began.Store(int64(s.age()))
@@ -288,7 +288,7 @@ func (s *Store) applyAt() int64 { return s.opts.OverlayBytes / 4 }
 // When the disk is full and there are purges in the overlay, they must not wait for writes to fill it:
 // there may be none until they have made room.
 func (s *Store) applyFrom() int64 {
-	if s.noSpace.Load() && s.purgesWait() {
+	if s.hurried() {
 		return 1
 	}
 	return s.opts.OverlayBytes * 3 / 4

@@ -207,6 +207,9 @@ func crashes(t *testing.T, seed uint64, interval bool) {
 	if seed%3 == 0 { // larger than a segment
 		opts.SegmentBytes, opts.MaxRecordBytes, h.large = 4<<10, 8<<10, 6<<10
 	}
+	if seed%2 == 1 {
+		withBlobs(&opts)
+	}
 	var least int64
 	for life := range 8 {
 		opts.Disk, opts.Table, opts.BootID = disk, table, strconv.Itoa(life)

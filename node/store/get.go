@@ -28,7 +28,7 @@ func (s *Store) get(dst []byte, want *entry) (enc []byte, found bool, err error)
 		if tableKey == nil {
 			tableKey = want.tableKey(make([]byte, 0, recordPrefixLen+len(want.key)))
 		}
-		enc, found, err = s.table.Get(dst, tableKey)
+		enc, found, err = s.blobs.get(dst, tableKey)
 		value := enc[len(dst):]
 		if err == nil && found && want.kind == kindRecord {
 			err = record.Check(want.key, value)

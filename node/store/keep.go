@@ -27,8 +27,8 @@ func (s *Store) keepLoop(stop <-chan struct{}) {
 			s.noteNoSpare(err, was)
 		}
 		was = err
-		if s.noSpace.Load() && s.purgesWait() {
-			signal(s.wake) // for hastenPurges
+		if s.hurried() {
+			signal(s.wake) // for hasten
 		}
 		signal(s.applyWake) // it may have waited for space
 		select {

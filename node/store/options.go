@@ -15,7 +15,8 @@ import (
 type Options struct {
 	// Dir is the data directory. Needed unless both Disk and Table are given.
 	Dir string
-	// Disk holds the commit log; default: files in Dir/log. A given Disk is not closed by Close.
+	// Disk holds the commit log and the blob files; default: Dir/log and Dir/blobs.
+	// A given Disk is not closed by Close.
 	Disk Disk
 	// Table holds the records; default: Badger in Dir/table. A given Table is not closed by Close.
 	Table Table
@@ -70,6 +71,14 @@ type Options struct {
 	// BlockCacheBytes is for Badger's blocks; default 0: the page cache and the record cache do it.
 	BlockCacheBytes int64
 
+	// Blobs reports whether large records may go to blob files; nil: no. The first such record makes the directory
+	// unreadable for release 2f1a035, and Blobs is not asked again. It must not block.
+	Blobs func() bool
+	// BlobBytes is the length from which an encoded record is large; default 4 KiB.
+	BlobBytes int
+	// Without turns safety rules off, for tests.
+	Without Rule
+
 	// chunkBytes is the unit of the overlay; tests make it small.
 	chunkBytes int
 }
@@ -103,6 +112,7 @@ func (o *Options) fill() error {
 	def(&o.TableMemoryBytes, 256<<20)
 	def(&o.MemTableBytes, memTableBytes(o.TableMemoryBytes))
 	def(&o.MemTables, 2)
+	def(&o.BlobBytes, 4<<10)
 	def(&o.VerifyEvery, 24*time.Hour)
 	// What may come after the guards shut: the overlay and the queue into memtables (each a log and,
 	// flushed, a table file), a compaction beside them, and the two segments being made. A third of

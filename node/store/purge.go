@@ -22,11 +22,11 @@ func (s *Store) Purge(p ring.Partition, hash uint64, key []byte, done interface{
 // purgesWait reports whether there are purges that have not come to the table yet.
 func (s *Store) purgesWait() bool { return s.counts.purges.Load() > s.counts.purged.Load() }
 
-// hastenPurges gives the applier the purges of the chunk being filled, if the disk is full: nothing else
+// hasten gives the applier the chunk being filled, if the store is hurried: nothing else
 // may come that fills it. It runs on the committer: only there is it sure that whatever is published is
 // in the index, without which the applier would take the newest entry of a key for an old one.
-func (s *Store) hastenPurges() {
-	if !s.noSpace.Load() || !s.purgesWait() {
+func (s *Store) hasten() {
+	if !s.hurried() {
 		return
 	}
 	s.liveMu.Lock()

@@ -16,6 +16,10 @@ func (s *Store) recover() error {
 	if err != nil {
 		return err
 	}
+	s.blobs.on.Store(st.blobs)
+	if err := s.blobs.open(); err != nil {
+		return fmt.Errorf("store: open blob files: %w", err)
+	}
 	if err := s.reverify(st); err != nil {
 		return err
 	}
@@ -258,7 +262,7 @@ func (r *replay) apply() error {
 	}
 	slices.SortFunc(rows, func(a, b Row) int { return bytes.Compare(a.Key, b.Key) })
 	r.s.log.Info("store_log_replayed", "rows", len(rows), "bytes", r.bytes)
-	if err := r.s.table.Apply(append(rows, appliedRow(r.end))); err != nil {
+	if err := r.s.blobs.apply(append(rows, appliedRow(r.end))); err != nil {
 		return fmt.Errorf("store: replay the log: %w", err)
 	}
 	r.rows, r.bytes = map[string]Row{}, 0

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -14,6 +15,14 @@ import (
 // first called, some may be, and nothing of what is later. The slices are valid until fn returns. It ends with fn's first error, or with one that
 // wraps record.ErrCorrupt at a damaged record, and record.Damaged if its key is known.
 func (s *Store) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) error) error {
+	return s.ScanWhere(p, after, nil, fn)
+}
+
+// visitor receives a verified record, or its head and the pointer to all of it.
+type visitor func(key, head []byte, rest *pointer) error
+
+// scan is Scan without reading blob files.
+func (s *Store) scan(p ring.Partition, after []byte, fn visitor) error {
 	// Overlay first, table second: what moves from the one to the other in between is seen twice,
 	// not missed. Which of the two is newer does not matter: both were current during the scan.
 	fresh, release := s.overlayOf(p, after)
@@ -26,8 +35,9 @@ func (s *Store) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) er
 	if p+1 == 0 {
 		to = []byte{spaceRecord + 1}
 	}
-	err := s.table.Scan(from, to, func(key, enc []byte) error {
-		key = key[recordPrefixLen:]
+	var rest pointer
+	err := s.table.Scan(from, to, func(tableKey, enc []byte) (err error) {
+		key := tableKey[recordPrefixLen:]
 		for len(fresh) > 0 && bytes.Compare(fresh[0].Key, key) < 0 {
 			if err := fresh[0].tell(fn); err != nil {
 				return err
@@ -41,11 +51,16 @@ func (s *Store) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) er
 			}
 			enc = newer.Value
 		}
-		if err := record.Check(key, enc); err != nil {
-			s.counts.corrupt(err)
-			return fmt.Errorf("store: scan partition %d: %w", p, &record.Damaged{Key: slices.Clone(key), Err: err})
+		if isPointer(enc) {
+			if rest, err = parsePointer(tableKey, enc); err != nil {
+				return s.scanFailed(p, key, err)
+			}
+			return fn(key, rest.head, &rest)
 		}
-		return fn(key, enc)
+		if err := record.Check(key, enc); err != nil {
+			return s.scanFailed(p, key, err)
+		}
+		return fn(key, enc, nil)
 	})
 	for _, row := range fresh {
 		if err == nil {
@@ -55,12 +70,21 @@ func (s *Store) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) er
 	return err
 }
 
+// scanFailed is the error for a record that a scan cannot read.
+func (s *Store) scanFailed(p ring.Partition, key []byte, err error) error {
+	if errors.Is(err, record.ErrCorrupt) {
+		s.counts.corrupt(err)
+		err = &record.Damaged{Key: slices.Clone(key), Err: err}
+	}
+	return fmt.Errorf("store: scan partition %d: %w", p, err)
+}
+
 // tell calls fn with a row of the overlay, unless it is a removal.
-func (r Row) tell(fn func(key, enc []byte) error) error {
+func (r Row) tell(fn visitor) error {
 	if r.Delete {
 		return nil
 	}
-	return fn(r.Key, r.Value)
+	return fn(r.Key, r.Value, nil)
 }
 
 // overlayOf returns the newest entries of p's records behind after in the overlay, in the order of keys,

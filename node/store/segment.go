@@ -83,11 +83,12 @@ func checkHeader(h []byte, seq uint64) error {
 // segments are the files of the log. Files no longer needed become spares: their blocks are written
 // already, which makes syncs faster, and no space has to be found for them.
 type segments struct {
-	mu      sync.Mutex
-	used    []*segment // oldest first; the last may still be waiting as tail.spare
-	free    []string   // names of spare files
-	last    uint64     // highest sequence number given
-	spareNo int
+	mu        sync.Mutex
+	used      []*segment // oldest first; the last may still be waiting as tail.spare
+	free      []string   // names of spare files
+	last      uint64     // highest sequence number given
+	spareNo   int
+	maxSpares int // bounds free
 }
 
 // make prepares the next segment from a spare file, or a new one. It may take long. Not concurrent.
@@ -182,9 +183,6 @@ func start(file File, seq uint64, size int64) (*segment, error) {
 	return &segment{seq: seq, seed: seedOf(header), size: size, file: file}, nil
 }
 
-// maxSpares bounds the spare files kept.
-const maxSpares = 2
-
 // release turns the segments before seq into spares, or removes them.
 func (g *segments) release(disk Disk, seq uint64) error {
 	g.mu.Lock()
@@ -203,7 +201,7 @@ func (g *segments) release(disk Disk, seq uint64) error {
 // retire makes the file a spare if one more is of use, else removes it.
 func (g *segments) retire(disk Disk, name string) error {
 	g.mu.Lock()
-	keep := len(g.free) < maxSpares
+	keep := len(g.free) < g.maxSpares
 	g.mu.Unlock()
 	if !keep {
 		return disk.Remove(name)
@@ -224,7 +222,7 @@ func (g *segments) adopt(disk Disk, name string) error {
 	if !ok {
 		return nil
 	}
-	if n, err := strconv.Atoi(no); err != nil || len(g.free) == maxSpares {
+	if n, err := strconv.Atoi(no); err != nil || len(g.free) == g.maxSpares {
 		return disk.Remove(name)
 	} else {
 		g.spareNo = max(g.spareNo, n)

@@ -27,7 +27,19 @@ type state struct {
 	Verified int64 `json:"verified,omitempty"`
 
 	applied position
+	// blobs: the table may point into blob files.
+	blobs bool
 }
+
+// storedState is the encoding of a state. Known is true in format 1, and the number of any later format. Release
+// 2f1a035 cannot decode a number there, so it refuses the directory before it changes anything.
+type storedState struct {
+	state
+	Known any `json:"known"`
+}
+
+// blobFormat is the format of a table that may point into blob files.
+const blobFormat = 2
 
 // appliedRow says that the table has the log up to pos. As the last row of what is applied, it
 // cannot be there before the rest.
@@ -36,7 +48,11 @@ func appliedRow(pos position) Row {
 }
 
 func (st state) row() Row {
-	text, err := json.Marshal(st)
+	stored := storedState{st, st.Known}
+	if st.blobs {
+		stored.Known = blobFormat
+	}
+	text, err := json.Marshal(stored)
 	if err != nil {
 		text = nil // a struct of booleans and a string: cannot be
 	}
@@ -49,9 +65,17 @@ func readState(t Table) (st state, err error) {
 		return st, err
 	}
 	if text != nil {
-		if err := json.Unmarshal(text, &st); err != nil {
+		var stored storedState
+		if err := json.Unmarshal(text, &stored); err != nil {
 			return st, fmt.Errorf("store: read %s: %w", stateKey, err)
 		}
+		st = stored.state
+		format, numbered := stored.Known.(float64)
+		if numbered && format != blobFormat {
+			return st, fmt.Errorf("store: the table has format %v, but this build reads 1 to %d; "+
+				"use the build that wrote it", format, blobFormat)
+		}
+		st.Known, st.blobs = numbered || stored.Known == true, numbered
 	}
 	applied, err := readRow(t, appliedKey)
 	if err == nil && len(applied) == 16 {
@@ -78,6 +102,11 @@ func readRow(t Table, key string) ([]byte, error) {
 func (s *Store) amend(change func(*state)) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
+	return s.amendLocked(change)
+}
+
+// amendLocked is amend for a caller that holds applyMu.
+func (s *Store) amendLocked(change func(*state)) error {
 	st, err := readState(s.table)
 	if err != nil {
 		return err
@@ -98,6 +127,7 @@ func (s *Store) writeState(clean bool) error {
 	logging := !clean || len(s.live) > 0 // the disk may have been too full to apply all
 	s.liveMu.Unlock()
 	st := state{Known: true, Clean: clean, Logging: logging, Interval: s.opts.Interval, BootID: s.opts.BootID, Amnesia: s.amnesia.Load(), Verified: s.verified.Load()}
+	st.blobs = s.blobs.on.Load()
 	if err := s.table.Apply([]Row{st.row()}); err != nil {
 		return fmt.Errorf("store: write %s: %w", stateKey, err)
 	}

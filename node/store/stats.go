@@ -31,6 +31,8 @@ type Stats struct {
 	Hits, Misses, Corrupt int64
 	// OverlayBytes and Segments of the log that the table does not have yet.
 	OverlayBytes, Segments int64
+	// BlobBytes are in blob files, BlobGarbage of them awaiting collection. The collector has copied BlobMoved.
+	BlobBytes, BlobGarbage, BlobMoved int64
 	// Full and Failed: why Put refuses, if it does.
 	Full, Failed bool
 }
@@ -107,6 +109,8 @@ func (s *Store) Stats() Stats {
 		Applied:  c.applied.Load(), Stalls: c.stalls.Load(), ApplyTime: time.Duration(c.applyNanos.Load()),
 		Waiting: s.waiting(), Corrupt: c.damaged.Load(), Full: s.noSpace.Load(), Failed: s.failed() != nil,
 	}
+	st.BlobBytes, st.BlobGarbage = s.blobs.usage()
+	st.BlobMoved = s.blobs.moved.Load()
 	for i := range c.syncBuckets {
 		st.SyncBuckets[i] = c.syncBuckets[i].Load()
 	}

@@ -50,6 +50,7 @@ type Store struct {
 	log    *slog.Logger
 	disk   Disk
 	table  Table
+	blobs  *blobs                       // reads and writes the table's records
 	owned  []interface{ Close() error } // what Close must close: only what Open opened
 	shards []shard
 	window window
@@ -62,17 +63,20 @@ type Store struct {
 	live   []*chunk
 	sealed int64    // bytes of the sealed ones among them
 	synced position // the log is durable up to here
+	// The chunks below appliedID are in the table; those below flushID should be soon.
+	appliedID, flushID atomic.Uint64
 
 	backlogged atomic.Bool // sealed has reached OverlayBytes; written under liveMu
 
 	segments segments // retained segment files
 
-	wake      chan struct{} // committer: there is a batch
-	applyWake chan struct{} // applier: there may be enough to apply
-	roomWake  chan struct{} // committer: the overlay has shrunk
-	spareWake chan struct{} // keeper: a spare segment is wanted
-	abort     chan struct{}
-	abortOnce sync.Once
+	wake        chan struct{} // committer: there is a batch
+	applyWake   chan struct{} // applier: there may be enough to apply
+	roomWake    chan struct{} // committer: the overlay has shrunk
+	spareWake   chan struct{} // keeper: a spare segment is wanted
+	collectWake chan struct{} // collector: there may be new garbage
+	abort       chan struct{}
+	abortOnce   sync.Once
 
 	durable  position // committer only: the log is synced up to here
 	written  position // committer only: the log is written up to here
@@ -95,11 +99,17 @@ type Store struct {
 	opened    time.Time
 
 	// applyMu: the table takes one Apply at a time.
-	applyMu sync.Mutex
+	applyMu slowLock
 
 	cleanStop bool        // as found by Open
 	amnesia   atomic.Bool // likewise, until Forgive
 }
+
+// slowLock is a mutex that is held across I/O. Unlike a sync.Mutex, it lets virtual time pass while somebody waits.
+type slowLock chan struct{}
+
+func (l slowLock) Lock()   { l <- struct{}{} }
+func (l slowLock) Unlock() { <-l }
 
 // Open opens or creates the store and replays the commit log into the table. It starts no goroutine
 // of its own, but nothing is committed before Run.
@@ -112,7 +122,10 @@ func Open(opts Options) (*Store, error) {
 		wake: make(chan struct{}, 1), applyWake: make(chan struct{}, 1),
 		roomWake: make(chan struct{}, 1), spareWake: make(chan struct{}, 1),
 		abort: make(chan struct{}), failing: make(chan struct{}), opened: time.Now(),
+		collectWake: make(chan struct{}, 1), applyMu: make(slowLock, 1),
 	}
+	// Without spares for all that one batch releases, new segments would be zeroed all the time.
+	s.segments.maxSpares = 2 + int(s.applyAt()/opts.SegmentBytes)
 	if err := s.open(); err != nil {
 		return nil, errors.Join(err, s.closeOwned())
 	}
@@ -159,6 +172,12 @@ func (s *Store) open() error {
 		s.owned = append([]interface{ Close() error }{table}, s.owned...)
 	}
 	memory := newArena(s.opts.CacheBytes + s.opts.OverlayBytes + s.opts.HeadroomBytes + 2*s.opts.QueueBytes)
+	blobDisk := s.opts.Disk
+	if blobDisk == nil {
+		blobDisk = newBlobDisk(s.opts.Dir)
+	}
+	s.blobs = newBlobs(blobDisk, s.table, &s.opts)
+	s.owned = append([]interface{ Close() error }{s.blobs}, s.owned...)
 	s.chunks = chunks{arena: memory, size: s.opts.chunkBytes}
 	s.shards = newShards(s.opts.CacheBytes, memory)
 	s.window = newWindow(s.opts)
@@ -181,6 +200,7 @@ func (s *Store) Run(ctx context.Context) error {
 	var keeper sync.WaitGroup
 	keeper.Go(func() { s.keepLoop(stopKeep) })
 	keeper.Go(func() { s.answersLoop(stopKeep) })
+	keeper.Go(func() { s.collectLoop(stopKeep) })
 	s.verifying.Go(func() { s.verifyLoop(stopKeep) })
 	s.verifying.Go(func() { s.reclaimLoop(stopKeep) })
 	s.commitLoop(ctx.Done()) // returns with the tail closed and empty

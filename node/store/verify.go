@@ -23,8 +23,7 @@ var errStopping = errors.New("store: stopping")
 // verifyLoop checks the table every VerifyEvery. A damaged table can make a record seem absent, and
 // with it what the node has promised and accepted: it must not vote any more, nor after a restart.
 func (s *Store) verifyLoop(stop <-chan struct{}) {
-	v, ok := s.table.(verifier)
-	if !ok || s.opts.VerifyEvery <= 0 {
+	if _, ok := s.table.(verifier); !ok || s.opts.VerifyEvery <= 0 {
 		return
 	}
 	wait := func(d time.Duration) error {
@@ -38,7 +37,7 @@ func (s *Store) verifyLoop(stop <-chan struct{}) {
 	}
 	for wait(s.untilVerify()) == nil {
 		started := time.Now()
-		err := v.Verify(func(took time.Duration) error { return wait(verifyRest * took) })
+		err := s.verify(func(took time.Duration) error { return wait(verifyRest * took) })
 		switch {
 		case err == nil:
 			s.verified.Store(time.Now().Unix())
@@ -55,6 +54,14 @@ func (s *Store) verifyLoop(stop <-chan struct{}) {
 	}
 }
 
+// verify checks the table, which is a verifier, and then the blob files.
+func (s *Store) verify(pause func(took time.Duration) error) error {
+	if err := s.table.(verifier).Verify(pause); err != nil {
+		return err
+	}
+	return s.blobs.Verify(pause)
+}
+
 // untilVerify is the time until the next check. Restarts do not put it off, or who restarts daily would never be checked; but a start has other things to read.
 func (s *Store) untilVerify() time.Duration {
 	every := s.opts.VerifyEvery
@@ -67,13 +74,13 @@ func (s *Store) condemn() error { return s.amend(func(st *state) { st.Damaged = 
 
 // reverify checks a condemned table. It may be whole after all: the fault may have been in memory.
 func (s *Store) reverify(st state) error {
-	v, ok := s.table.(verifier)
+	_, ok := s.table.(verifier)
 	if !st.Damaged || !ok {
 		return nil
 	}
 	s.log.Warn("store_table_condemned: the table failed its daily check; verifying it before starting, which may " +
 		"take minutes")
-	if err := v.Verify(func(time.Duration) error { return nil }); err != nil {
+	if err := s.verify(func(time.Duration) error { return nil }); err != nil {
 		return fmt.Errorf("%w: %w. %s", ErrTableDamaged, err, whatToDo)
 	}
 	return nil

@@ -1,0 +1,321 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"kai/node/internal/mutant"
+	"kai/node/record"
+)
+
+// Rule is a set of safety rules that tests can turn off; see package mutant.
+type Rule uint8
+
+const (
+	// RuleSyncBlobs syncs a blob file before the table points into it.
+	RuleSyncBlobs Rule = 1 << iota
+	// RuleMoveFirst gives up a blob file only after the new pointers to its records are written.
+	RuleMoveFirst
+	// RuleMoveCurrent moves a record only if it has not been overwritten since the collector found it.
+	RuleMoveCurrent
+	// RuleAwaitReaders keeps a collected file until the reads that may hold pointers into it have ended.
+	RuleAwaitReaders
+)
+
+// blobs keeps large records in blob files, and pointers to them in the table (DESIGN.md, "Blob files").
+type blobs struct {
+	disk      Disk
+	table     Table
+	least     int   // length of the smallest record that goes to a file
+	fileBytes int64 // a file ends with the entry that reaches this size
+	without   Rule
+
+	// on is set once the table's state bars older builds from the directory.
+	on     atomic.Bool
+	lastID atomic.Uint64
+	writer blobWriter // guarded by Store.applyMu
+	// stored and moved count the bytes appended for writers and by the collector.
+	stored, moved atomic.Int64
+
+	mu    sync.RWMutex
+	files map[uint64]*blobFile
+	// readers counts the reads that began since files were last retired.
+	readers atomic.Pointer[atomic.Int64]
+}
+
+// spaceBlob holds one row for each blob file: its size and its live bytes.
+const spaceBlob = 'b'
+
+func usageKey(id uint64) []byte { return binary.BigEndian.AppendUint64([]byte{spaceBlob}, id) }
+
+// usageRow describes f. The caller holds blobs.mu.
+func (f *blobFile) usageRow() Row {
+	key := usageKey(f.id)
+	value := binary.LittleEndian.AppendUint64(nil, uint64(f.size))
+	return Row{Key: key, Value: sealMeta(string(key), binary.LittleEndian.AppendUint64(value, uint64(f.live)))}
+}
+
+func newBlobs(disk Disk, table Table, o *Options) *blobs {
+	b := &blobs{
+		disk: disk, table: table, least: o.BlobBytes, fileBytes: min(2*o.SegmentBytes, 64<<20), without: o.Without,
+		files: map[uint64]*blobFile{},
+	}
+	b.writer.blobs = b
+	b.readers.Store(new(atomic.Int64))
+	return b
+}
+
+func (b *blobs) disables(r Rule) bool { return mutant.Disables(b.without, r) }
+
+// open opens all files and reads their rows. A file without a row has size zero, so the collector removes it.
+func (b *blobs) open() error {
+	names, err := b.disk.List()
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, name := range names {
+		var err error
+		if strings.HasSuffix(name, newBlobSuffix) {
+			err = b.disk.Remove(name)
+		} else if id, ok := parseBlobName(name); ok {
+			err = b.openFile(id)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return b.table.Scan([]byte{spaceBlob}, []byte{spaceBlob + 1}, func(key, value []byte) error {
+		value, err := openMeta(string(key), value)
+		if err != nil || len(key) != 9 || len(value) != 16 {
+			return fmt.Errorf("%w: the row of a blob file is damaged. %s", ErrTableDamaged, whatToDo)
+		}
+		id, size := binary.BigEndian.Uint64(key[1:]), int64(binary.LittleEndian.Uint64(value))
+		f := b.files[id]
+		if f == nil || f.torn < size {
+			return fmt.Errorf("%w: blob file %s is missing or truncated. %s", ErrTableDamaged, blobName(id), whatToDo)
+		}
+		f.size, f.torn, f.live = size, f.torn-size, int64(binary.LittleEndian.Uint64(value[8:]))
+		return nil
+	})
+}
+
+func (b *blobs) openFile(id uint64) error {
+	file, err := b.disk.Open(blobName(id))
+	if err != nil {
+		return err
+	}
+	f := &blobFile{id: id, file: file}
+	b.files[id] = f
+	b.lastID.Store(max(b.lastID.Load(), id))
+	f.torn, err = file.Size()
+	return err
+}
+
+// create returns an empty file with a durable name. Readers and the collector see it after grow.
+func (b *blobs) create() (*blobFile, error) {
+	id := b.lastID.Add(1)
+	name := fmt.Sprintf("%016x%s", id, newBlobSuffix)
+	file, err := b.disk.Create(name, 0)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.disk.Rename(name, blobName(id)); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return &blobFile{id: id, file: file}, nil
+}
+
+// remove deletes a file that nothing points into. It is safe to lose the deletion in a crash.
+func (b *blobs) remove(f *blobFile) error {
+	b.mu.Lock()
+	delete(b.files, f.id)
+	b.mu.Unlock()
+	return errors.Join(f.file.Close(), b.disk.Remove(blobName(f.id)))
+}
+
+func (b *blobs) Close() error {
+	var errs []error
+	for _, f := range b.all() {
+		errs = append(errs, f.file.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// all returns the files, oldest first.
+func (b *blobs) all() []*blobFile {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	files := make([]*blobFile, 0, len(b.files))
+	for _, f := range b.files {
+		files = append(files, f)
+	}
+	slices.SortFunc(files, func(x, y *blobFile) int { return int(x.id) - int(y.id) })
+	return files
+}
+
+func (b *blobs) file(id uint64) *blobFile {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.files[id]
+}
+
+// usage returns the bytes of all files, and how many of them are garbage.
+func (b *blobs) usage() (bytes, garbage int64) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	for _, f := range b.files {
+		bytes, garbage = bytes+f.size+f.torn, garbage+f.size+f.torn-f.live
+	}
+	return bytes, garbage
+}
+
+// pin keeps the files that the table points into, now or later, until the caller subtracts one from the result.
+func (b *blobs) pin() *atomic.Int64 {
+	for {
+		readers := b.readers.Load()
+		readers.Add(1)
+		if b.readers.Load() == readers {
+			return readers
+		}
+		readers.Add(-1)
+	}
+}
+
+// get is Table.Get that follows pointers.
+func (b *blobs) get(dst, key []byte) ([]byte, bool, error) {
+	defer b.pin().Add(-1)
+	value, found, err := b.table.Get(dst, key)
+	if err != nil || !found || key[0] != spaceRecord || !isPointer(value[len(dst):]) {
+		return value, found, err
+	}
+	var own [pointerHeaderLen + record.Overhead]byte // the record overwrites the pointer
+	p, err := parsePointer(key, append(own[:0], value[len(dst):]...))
+	if err != nil {
+		return dst, false, err
+	}
+	value, err = b.read(value[:len(dst)], key, p)
+	return value, err == nil, err
+}
+
+// read appends the record that p points to. The caller has pinned the files since before it read p.
+func (b *blobs) read(dst, key []byte, p pointer) ([]byte, error) {
+	f := b.file(p.file)
+	if f == nil {
+		return dst, fmt.Errorf("%w: blob file %s is missing", record.ErrCorrupt, blobName(p.file))
+	}
+	return f.read(dst, key, p)
+}
+
+// current returns the pointer that the table holds for key, if it holds one. It uses *buf, which the head aliases.
+func (b *blobs) current(buf *[]byte, key []byte) (p pointer, ok bool, err error) {
+	value, found, err := b.table.Get((*buf)[:0], key)
+	*buf = value
+	if err != nil || !found || !isPointer(value) {
+		return p, false, err
+	}
+	p, err = parsePointer(key, value)
+	return p, err == nil, err
+}
+
+// takes reports whether a row's value belongs in a blob file.
+func (b *blobs) takes(r Row) bool { return len(r.Value) >= b.least && r.Key[0] == spaceRecord }
+
+// apply is Table.Apply that moves large records to files. Each key occurs at most once. It changes rows.
+func (b *blobs) apply(rows []Row) error {
+	if !b.on.Load() {
+		return b.table.Apply(rows)
+	}
+	freed := map[uint64]int64{}
+	var buf []byte
+	for i, r := range rows {
+		if r.Key[0] != spaceRecord {
+			continue
+		}
+		// A damaged row must stay writable. The daily check finds the garbage that it hides.
+		old, ok, err := b.current(&buf, r.Key)
+		if err != nil && !errors.Is(err, record.ErrCorrupt) {
+			return err
+		}
+		if ok {
+			freed[old.file] += old.entrySize(r.Key)
+		}
+		if b.takes(r) {
+			if rows[i].Value, err = b.writer.append(r.Key, r.Value); err != nil {
+				return fmt.Errorf("store: write blob file: %w", err)
+			}
+			b.stored.Add(int64(len(r.Value)))
+		}
+	}
+	return b.commit(rows, freed)
+}
+
+// commit syncs the writer and applies rows, which replace pointers to the freed bytes of each file. Live bytes fall
+// before the rows and rise after them, so that no crash can hide garbage from the collector.
+func (b *blobs) commit(rows []Row, freed map[uint64]int64) error {
+	grown, err := b.writer.sync()
+	if err != nil {
+		return fmt.Errorf("store: sync blob file: %w", err)
+	}
+	var before, after []Row
+	b.mu.Lock()
+	for id, bytes := range freed {
+		if f := b.files[id]; f != nil {
+			f.live = max(f.live-bytes, 0)
+			before = append(before, f.usageRow())
+		}
+	}
+	for _, g := range grown {
+		without, with := b.grow(g)
+		before, after = append(before, without), append(after, with)
+	}
+	b.mu.Unlock()
+	return b.table.Apply(slices.Concat(before, rows, after))
+}
+
+// grow accounts for synced entries, and returns the file's row without and with their live bytes. The caller holds mu.
+func (b *blobs) grow(g growth) (without, with Row) {
+	f := g.file
+	b.files[f.id] = f
+	f.size += g.bytes
+	without = f.usageRow()
+	f.live += g.bytes
+	return without, f.usageRow()
+}
+
+// blobsAllowed reports whether large records may go to blob files.
+func (s *Store) blobsAllowed() bool {
+	return s.blobs.on.Load() || s.opts.Blobs != nil && s.opts.Blobs()
+}
+
+// enableBlobs bars older builds from the directory. It must precede the first pointer.
+func (s *Store) enableBlobs() error {
+	if s.blobs.on.Load() {
+		return nil
+	}
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	if err := s.amendLocked(func(st *state) { st.blobs = true }); err != nil {
+		return err
+	}
+	s.blobs.on.Store(true)
+	s.log.Info("store_blobs_enabled: large values now go to blob files; earlier releases cannot open this directory")
+	return nil
+}
+
+// applyRows writes a batch of the log to the table.
+func (s *Store) applyRows(rows []Row) error {
+	if s.blobsAllowed() && slices.ContainsFunc(rows, s.blobs.takes) {
+		if err := s.enableBlobs(); err != nil {
+			return err
+		}
+	}
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	return s.blobs.apply(rows)
+}

@@ -1,0 +1,319 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"kai/node/record"
+)
+
+// The collector takes a file once its live share has fallen to one of these. Moving a share s writes s/(1-s) bytes for
+// each byte that it frees.
+const (
+	liveShareBusy  = 0.3 // large values are being written, so the share is likely to fall further
+	liveShareIdle  = 0.5
+	liveShareShort = 0.9 // there is more garbage than free space
+)
+
+const (
+	collectEvery = 5 * time.Second
+	// collectIdle is how long after the last large write the store counts as idle. It also bounds how long the overlay
+	// holds back deletions, whose few bytes may free many.
+	collectIdle = time.Minute
+)
+
+// collector reclaims the space of overwritten and deleted records in blob files.
+type collector struct {
+	s    *Store
+	stop <-chan struct{}
+
+	stored    int64 // blobs.stored as of lastWrite
+	lastWrite time.Time
+	lastFlush time.Time
+	retired   []retirement // oldest first
+}
+
+// retirement is a group of collected files, and the readers that may still hold pointers into them.
+type retirement struct {
+	files   []*blobFile
+	readers *atomic.Int64
+}
+
+// victim is a file being collected.
+type victim struct {
+	*blobFile
+	records []located // that the table pointed to
+	err     error
+}
+
+// located is a table key and its pointer.
+type located struct {
+	key []byte
+	pointer
+}
+
+func (s *Store) collectLoop(stop <-chan struct{}) {
+	c := &collector{s: s, stop: stop, lastWrite: time.Now(), lastFlush: time.Now()}
+	ticker := time.NewTicker(collectEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-s.collectWake:
+		case <-s.abort:
+			return
+		case <-stop:
+			c.removeRetired()
+			return
+		}
+		c.flushOverlay()
+		for c.removeRetired(); c.round(); {
+			c.removeRetired()
+		}
+	}
+}
+
+func (c *collector) stopped() bool {
+	select {
+	case <-c.stop:
+		return true
+	default:
+		return c.s.aborted() || c.s.failed() != nil
+	}
+}
+
+// flushOverlay has the applier take the entries that have waited long, or all of them if the disk is full.
+func (c *collector) flushOverlay() {
+	s := c.s
+	if bytes, _ := s.blobs.usage(); bytes == 0 {
+		return
+	}
+	if since := time.Since(c.lastFlush); since >= collectIdle || since >= collectEvery && s.noSpace.Load() {
+		c.lastFlush = time.Now()
+		s.flush()
+	}
+}
+
+// liveShare is the highest live share of a file that is worth collecting now.
+func (c *collector) liveShare() float64 {
+	if stored := c.s.blobs.stored.Load(); stored != c.stored {
+		c.stored, c.lastWrite = stored, time.Now()
+	}
+	if _, garbage := c.s.blobs.usage(); garbage > 0 {
+		if room, err := c.s.Room(); err == nil && room < garbage {
+			return liveShareShort
+		}
+	}
+	if time.Since(c.lastWrite) < collectIdle {
+		return liveShareBusy
+	}
+	return liveShareIdle
+}
+
+// choose returns the emptiest files: enough to keep up with the applier, whose batches alternate with the collector's.
+func (c *collector) choose() (victims []*victim) {
+	s, share := c.s, c.liveShare()
+	type candidate struct {
+		file        *blobFile
+		live, bytes int64
+	}
+	var all []candidate
+	files := s.blobs.all()
+	s.blobs.mu.RLock()
+	for _, f := range files {
+		if n := f.size + f.torn; !f.damaged && !f.retired && float64(f.live) <= share*float64(n) {
+			all = append(all, candidate{f, f.live, max(n, 1)})
+		}
+	}
+	s.blobs.mu.RUnlock()
+	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(a.live*b.bytes, b.live*a.bytes) })
+	var live, total int64
+	for _, f := range all {
+		if live >= s.applyAt() || total >= 4*s.applyAt() || f.live > 0 && !s.roomFor(live+f.live) {
+			break
+		}
+		live, total = live+f.live, total+f.bytes
+		victims = append(victims, &victim{blobFile: f.file})
+	}
+	return victims
+}
+
+// round collects a group of files, and reports whether there may be more.
+func (c *collector) round() bool {
+	if c.stopped() {
+		return false
+	}
+	s, victims := c.s, c.choose()
+	if len(victims) == 0 {
+		return false
+	}
+	// After this no new pointer leads into a victim, and all earlier ones are in the table.
+	s.applyMu.Lock()
+	if slices.ContainsFunc(victims, func(v *victim) bool { return v.blobFile == s.blobs.writer.file }) {
+		s.blobs.writer.file = nil
+	}
+	s.applyMu.Unlock()
+	var live int64
+	for _, v := range victims {
+		v.err = s.blobs.eachLive(v.blobFile, c.stopped, func(key []byte, p pointer) error {
+			p.head = bytes.Clone(p.head)
+			v.records, live = append(v.records, located{bytes.Clone(key), p}), live+int64(p.length)
+			return nil
+		})
+	}
+	if c.stopped() || !s.roomFor(live) {
+		return false
+	}
+	s.applyMu.Lock()
+	err := s.blobs.move(victims)
+	s.applyMu.Unlock()
+	if err != nil {
+		if !s.aborted() {
+			_ = s.fail("collect blob files", err)
+		}
+		return false
+	}
+	c.retire(victims)
+	return true
+}
+
+// eachLive calls fn for the entries of f that the table points to. Its arguments are valid until it returns.
+func (b *blobs) eachLive(f *blobFile, stopped func() bool, fn func(key []byte, p pointer) error) error {
+	b.mu.RLock()
+	size := f.size
+	b.mu.RUnlock()
+	var buf []byte
+	return f.each(size, func(key []byte, offset uint32) error {
+		if stopped() {
+			return errStopping
+		}
+		p, ok, err := b.current(&buf, key)
+		if !ok || p.file != f.id || p.offset != offset {
+			return err
+		}
+		return fn(key, p)
+	})
+}
+
+// move copies the victims' live records to the newest file, and deletes the rows of those that it could read in full.
+// The caller holds Store.applyMu.
+func (b *blobs) move(victims []*victim) error {
+	var rows, gone []Row
+	var row, enc []byte
+	freed := map[uint64]int64{}
+	for _, v := range victims {
+		for _, r := range v.records {
+			key, p := r.key, r.pointer
+			now, ok, err := b.current(&row, key)
+			if err == nil && (!ok || now.file != v.id) && !b.disables(RuleMoveCurrent) {
+				continue // overwritten or purged since
+			}
+			if err == nil {
+				enc, err = v.readChecked(enc, key, p)
+			}
+			if err != nil {
+				v.err = err
+				continue
+			}
+			moved, err := b.writer.append(key, enc)
+			if err != nil {
+				return err
+			}
+			rows = append(rows, Row{Key: key, Value: moved})
+			freed[v.id] += p.entrySize(key)
+			b.moved.Add(int64(len(enc)))
+		}
+		if v.err == nil {
+			gone = append(gone, Row{Key: usageKey(v.id), Delete: true})
+		}
+	}
+	if b.disables(RuleMoveFirst) {
+		rows, gone = gone, rows
+	}
+	return b.commit(append(rows, gone...), freed)
+}
+
+// retire queues the emptied victims for removal.
+func (c *collector) retire(victims []*victim) {
+	b := c.s.blobs
+	var files []*blobFile
+	for _, v := range victims {
+		b.mu.Lock()
+		v.damaged, v.retired = v.err != nil, v.err == nil
+		b.mu.Unlock()
+		if v.err == nil {
+			files = append(files, v.blobFile)
+			continue
+		}
+		c.s.counts.corrupt(v.err)
+		c.s.log.Error("store_blob_not_collected: a blob file is kept because it cannot be read; replace this node",
+			"error", v.err)
+	}
+	c.retired = append(c.retired, retirement{files, b.readers.Swap(new(atomic.Int64))})
+}
+
+// removeRetired removes the collected files that no reader can reach any more.
+func (c *collector) removeRetired() {
+	s := c.s
+	for len(c.retired) > 0 && (c.retired[0].readers.Load() == 0 || s.blobs.disables(RuleAwaitReaders)) {
+		for _, f := range c.retired[0].files {
+			if err := s.blobs.remove(f); err != nil && !s.aborted() {
+				s.log.Warn("store_blob_not_removed: check the disk; the next start tries again", "error", err)
+			}
+		}
+		c.retired = c.retired[1:]
+	}
+}
+
+// Verify implements verifier for the records that the table points to. It also corrects live counts that are too high.
+func (b *blobs) Verify(pause func(took time.Duration) error) error {
+	for _, f := range b.all() {
+		began := time.Now()
+		if err := b.verifyFile(f); err != nil {
+			return err
+		}
+		if err := pause(time.Since(began)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *blobs) verifyFile(f *blobFile) error {
+	defer b.pin().Add(-1)
+	b.mu.RLock()
+	size, retired := f.size, f.retired
+	b.mu.RUnlock()
+	if retired {
+		return nil
+	}
+	var live int64
+	var enc []byte
+	err := b.eachLive(f, func() bool { return false }, func(key []byte, p pointer) (err error) {
+		live += p.entrySize(key)
+		enc, err = f.readChecked(enc, key, p)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	// The store's descriptor still reads a file that somebody has removed.
+	file, err := b.disk.Open(blobName(f.id))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: blob file %s has been removed", record.ErrCorrupt, blobName(f.id))
+	} else if err != nil {
+		return err
+	}
+	b.mu.Lock()
+	if f.size == size { // too low if a batch was being applied, which is harmless
+		f.live = min(f.live, live)
+	}
+	b.mu.Unlock()
+	return file.Close()
+}

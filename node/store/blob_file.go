@@ -1,0 +1,284 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kai/node/record"
+)
+
+// A blob file is a sequence of entries, little endian. The record carries its own checksum.
+//
+//	0 crc32c of the rest up to the record (4)   4 length of record (4)   8 length of key (2)   10 table key, record
+type blobFile struct {
+	id   uint64
+	file File
+
+	// Guarded by blobs.mu.
+	size    int64 // bytes of synced entries
+	torn    int64 // bytes after them, left by a crash
+	live    int64 // bytes of the entries that the table points to; a crash may leave it too low
+	damaged bool  // the collector could not read it
+	retired bool  // collected, and kept only for readers
+}
+
+const (
+	blobHeaderLen = 10
+	blobSuffix    = ".blob"
+	// newBlobSuffix marks a file until a rename has made its name durable.
+	newBlobSuffix = ".newblob"
+)
+
+func blobName(id uint64) string { return fmt.Sprintf("%016x%s", id, blobSuffix) }
+
+func parseBlobName(name string) (id uint64, ok bool) {
+	hex, ok := strings.CutSuffix(name, blobSuffix)
+	id, err := strconv.ParseUint(hex, 16, 64)
+	return id, ok && err == nil && name == blobName(id)
+}
+
+// pointer is the table's value for a record in a blob file. Encoded, little endian:
+//
+//	0 pointerTag (1)   1 crc32c of the table key and the rest (4)   5 file (8)   13 offset of the entry (4)
+//	17 length of record (4)   21 head
+type pointer struct {
+	file           uint64
+	offset, length uint32
+	// head is the record up to its value.
+	head []byte
+}
+
+const (
+	// pointerTag takes the place of a record's format byte.
+	pointerTag       = 0xb1
+	pointerHeaderLen = 21
+)
+
+func isPointer(value []byte) bool { return len(value) > 0 && value[0] == pointerTag }
+
+func pointerSum(key, enc []byte) uint32 {
+	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, enc[5:])
+}
+
+func (p pointer) encode(key []byte) []byte {
+	b := append(make([]byte, 0, pointerHeaderLen+len(p.head)), pointerTag, 0, 0, 0, 0)
+	b = binary.LittleEndian.AppendUint64(b, p.file)
+	b = binary.LittleEndian.AppendUint32(b, p.offset)
+	b = binary.LittleEndian.AppendUint32(b, p.length)
+	b = append(b, p.head...)
+	binary.LittleEndian.PutUint32(b[1:], pointerSum(key, b))
+	return b
+}
+
+var errBadPointer = fmt.Errorf("%w: the pointer to a large value is damaged", record.ErrCorrupt)
+
+// parsePointer decodes the table's value of key. The head aliases b.
+func parsePointer(key, b []byte) (pointer, error) {
+	if len(b) < pointerHeaderLen || binary.LittleEndian.Uint32(b[1:]) != pointerSum(key, b) {
+		return pointer{}, errBadPointer
+	}
+	return pointer{
+		file: binary.LittleEndian.Uint64(b[5:]), offset: binary.LittleEndian.Uint32(b[13:]),
+		length: binary.LittleEndian.Uint32(b[17:]), head: b[pointerHeaderLen:],
+	}, nil
+}
+
+// entrySize is the length of the entry that p points to.
+func (p pointer) entrySize(key []byte) int64 { return int64(blobHeaderLen+len(key)) + int64(p.length) }
+
+// read appends the record that p points to. The caller verifies its checksum, which is part of the head.
+func (f *blobFile) read(dst, key []byte, p pointer) ([]byte, error) {
+	start := len(dst)
+	dst = slices.Grow(dst, int(p.length))[:start+int(p.length)]
+	if err := f.readAt(dst[start:], int64(p.offset)+int64(blobHeaderLen+len(key))); err != nil {
+		return dst[:start], err
+	}
+	if !bytes.HasPrefix(dst[start:], p.head) {
+		return dst[:start], f.damagedAt(int64(p.offset))
+	}
+	return dst, nil
+}
+
+// readChecked is read into buf, for callers that do not verify the record.
+func (f *blobFile) readChecked(buf, key []byte, p pointer) ([]byte, error) {
+	buf, err := f.read(buf[:0], key, p)
+	if err == nil && record.Check(key[recordPrefixLen:], buf) != nil {
+		err = f.damagedAt(int64(p.offset))
+	}
+	return buf, err
+}
+
+func (f *blobFile) readAt(b []byte, off int64) error {
+	switch n, err := f.file.ReadAt(b, off); {
+	case n == len(b):
+		return nil
+	case errors.Is(err, os.ErrClosed):
+		return ErrClosed
+	default:
+		return fmt.Errorf("%w: cannot read blob file %s: %w", record.ErrCorrupt, blobName(f.id), err)
+	}
+}
+
+func (f *blobFile) damagedAt(off int64) error {
+	return fmt.Errorf("%w: blob file %s is damaged at offset %d", record.ErrCorrupt, blobName(f.id), off)
+}
+
+// each calls fn with the table key and offset of the entries in the first size bytes. The key is valid until fn returns.
+func (f *blobFile) each(size int64, fn func(key []byte, offset uint32) error) error {
+	const longest = blobHeaderLen + recordPrefixLen + record.MaxInternalKey
+	buf := make([]byte, min(size, 64<<10)) // one read covers several small entries
+	var ahead []byte                       // the bytes from off on that buf holds
+	for off := int64(0); off < size; {
+		if int64(len(ahead)) < min(longest, size-off) {
+			ahead = buf[:min(int64(len(buf)), size-off)]
+			if err := f.readAt(ahead, off); err != nil {
+				return err
+			}
+		}
+		if len(ahead) < blobHeaderLen {
+			return f.damagedAt(off)
+		}
+		keyEnd := blobHeaderLen + int(binary.LittleEndian.Uint16(ahead[8:]))
+		if keyEnd < blobHeaderLen+recordPrefixLen || keyEnd > len(ahead) ||
+			binary.LittleEndian.Uint32(ahead) != crc32.Checksum(ahead[4:keyEnd], castagnoli) {
+			return f.damagedAt(off)
+		}
+		if err := fn(ahead[blobHeaderLen:keyEnd], uint32(off)); err != nil {
+			return err
+		}
+		n := int64(keyEnd) + int64(binary.LittleEndian.Uint32(ahead[4:]))
+		off, ahead = off+n, ahead[min(n, int64(len(ahead))):]
+	}
+	return nil
+}
+
+// blobWriter appends records to blob files that it creates. It is for one goroutine at a time.
+type blobWriter struct {
+	blobs *blobs
+	file  *blobFile // nil: the next record starts a new file
+	end   int64     // of the entries in file and buf
+	buf   []byte    // not yet written
+	grown []growth  // since the last sync
+}
+
+// growth is what a writer has added to a file.
+type growth struct {
+	file  *blobFile
+	bytes int64
+}
+
+// blobBuffer is how much a writer gathers for one write.
+const blobBuffer = 256 << 10
+
+// append adds a valid record and returns its encoded pointer, which may be stored after the next sync.
+func (w *blobWriter) append(key, enc []byte) ([]byte, error) {
+	if w.file == nil || w.end >= w.blobs.fileBytes {
+		if err := w.flush(); err != nil {
+			return nil, err
+		}
+		f, err := w.blobs.create()
+		if err != nil {
+			return nil, err
+		}
+		w.file, w.end = f, 0
+	}
+	if n := len(w.grown); n == 0 || w.grown[n-1].file != w.file {
+		w.grown = append(w.grown, growth{file: w.file})
+	}
+	var r record.Record
+	record.View(enc, &r)
+	p := pointer{file: w.file.id, offset: uint32(w.end), length: uint32(len(enc)), head: enc[:len(enc)-len(r.Value)]}
+	w.grown[len(w.grown)-1].bytes += p.entrySize(key)
+
+	at := len(w.buf)
+	w.buf = binary.LittleEndian.AppendUint32(append(w.buf, 0, 0, 0, 0), p.length)
+	w.buf = append(binary.LittleEndian.AppendUint16(w.buf, uint16(len(key))), key...)
+	binary.LittleEndian.PutUint32(w.buf[at:], crc32.Checksum(w.buf[at+4:], castagnoli))
+	w.end += int64(len(w.buf) - at)
+	if len(w.buf)+len(enc) <= blobBuffer {
+		w.buf, w.end = append(w.buf, enc...), w.end+int64(len(enc))
+		return p.encode(key), nil
+	}
+	if err := w.flush(); err != nil {
+		return nil, err
+	}
+	_, err := w.file.file.WriteAt(enc, w.end)
+	w.end += int64(len(enc))
+	return p.encode(key), err
+}
+
+func (w *blobWriter) flush() error {
+	if len(w.buf) == 0 {
+		return nil
+	}
+	_, err := w.file.file.WriteAt(w.buf, w.end-int64(len(w.buf)))
+	w.buf = w.buf[:0]
+	return err
+}
+
+// sync makes all records durable, and returns what was added since the last call.
+func (w *blobWriter) sync() ([]growth, error) {
+	if err := w.flush(); err != nil {
+		return nil, err
+	}
+	for _, g := range w.grown {
+		if w.blobs.disables(RuleSyncBlobs) {
+			break
+		}
+		if err := g.file.file.Sync(); err != nil {
+			return nil, err
+		}
+	}
+	grown := w.grown
+	w.grown = nil
+	return grown, nil
+}
+
+// blobDisk is the directory of blob files. It is created with the first file, and uses plain buffered I/O.
+type blobDisk struct{ *OSDisk }
+
+func newBlobDisk(dataDir string) blobDisk {
+	return blobDisk{&OSDisk{dir: filepath.Join(dataDir, "blobs")}}
+}
+
+// Create implements Disk for empty files.
+func (d blobDisk) Create(name string, _ int64) (File, error) {
+	if err := os.Mkdir(d.dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return nil, err
+	}
+	if err := syncDir(filepath.Dir(d.dir)); err != nil {
+		return nil, err
+	}
+	return d.open(name, os.O_CREATE|os.O_EXCL|os.O_RDWR)
+}
+
+// Open implements Disk for reading: a start never appends to an old blob file.
+func (d blobDisk) Open(name string) (File, error) { return d.open(name, os.O_RDONLY) }
+
+func (d blobDisk) open(name string, flag int) (File, error) {
+	f, err := os.OpenFile(d.path(name), flag, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	return bufferedFile{&osFile{File: f}}, nil
+}
+
+// bufferedFile is an osFile whose writes all go through Go's scheduler and the page cache.
+type bufferedFile struct{ *osFile }
+
+func (f bufferedFile) WriteAt(p []byte, off int64) (int, error) { return f.File.WriteAt(p, off) }
+
+func (f bufferedFile) WriteSync(p []byte, off int64) error {
+	if _, err := f.WriteAt(p, off); err != nil {
+		return err
+	}
+	return f.Sync()
+}
