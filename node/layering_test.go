@@ -20,7 +20,7 @@ var allowedImports = map[string]string{
 	"node/message":    "record ring",
 	"node/membership": "mutant ring",
 	"node/memcache":   "mutant rawio record",
-	"node/store":      "rawio record ring",
+	"node/store":      "mutant rawio record ring",
 	"node/flight":     "clock message record ring",
 	"node/peer":       "clock message rawio record ring",
 	"node/replica":    "clock message mutant record ring",

@@ -19,6 +19,7 @@ import (
 // The replica finds these by type assertion.
 var _ interface {
 	replica.Scanner
+	replica.HeadScanner
 	replica.Purger
 } = (*store.Store)(nil)
 
@@ -37,6 +38,7 @@ func (n *node) openStore() (err error) {
 		MaxRecordBytes: config.ValueLimit + record.Overhead,
 		SegmentBytes:   max(16<<20, 2*(int64(cfg.MaxValueBytes)+record.Overhead)),
 		BatchBegin:     func() { n.peers.Hold() },
+		Blobs:          n.upgrade.Done,
 		BatchEnd:       n.endBatch,
 		Alone:          func() bool { return n.mesh.Len() == 0 },
 	})

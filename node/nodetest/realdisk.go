@@ -28,6 +28,8 @@ type realDisk struct {
 	table *store.MemTable
 	rng   *rand.Rand
 	lat   func() time.Duration
+	// without applies from the next start on.
+	without store.Rule
 }
 
 func newRealDisk(seed uint64, latency func() time.Duration) *realDisk {
@@ -48,6 +50,7 @@ func (d *realDisk) open(m *mood) (*realVolume, error) {
 	s, err := store.Open(store.Options{
 		Disk: d.disk, Table: &slowTable{d.table, m}, MaxRecordBytes: 4 << 10, CacheBytes: 64 << 10, OverlayBytes: 32 << 10,
 		QueueBytes: 64 << 10, SegmentBytes: 16 << 10, MemTableBytes: 16 << 10, MemTables: 1, ReserveBytes: -1,
+		Blobs: func() bool { return true }, BlobBytes: 64, Without: d.without,
 	})
 	if err != nil {
 		return nil, err

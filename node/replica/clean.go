@@ -127,8 +127,8 @@ func (r *Replica) forget(p ring.Partition, after []byte, limit int) (last []byte
 		s   state
 	}
 	var rows []row
-	err = scanner.Scan(p, after, func(key, enc []byte) error {
-		rows = append(rows, row{slices.Clone(key), state{record.PeekBallot(enc), record.Holds(key, enc)}})
+	err = scanHeads(scanner, p, after, func(key, head []byte, omitted int) error {
+		rows = append(rows, row{slices.Clone(key), state{record.PeekBallot(head), headHolds(key, head, omitted)}})
 		if len(rows) == limit {
 			return errEnough
 		}

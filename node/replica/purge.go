@@ -248,9 +248,9 @@ func (r *Replica) Dead(p ring.Partition, after []byte, age time.Duration, limit 
 		return dead, nil
 	}
 	now := r.opts.Wall()
-	err := scanner.Scan(p, after, func(key, enc []byte) error {
+	err := scanHeads(scanner, p, after, func(key, enc []byte, omitted int) error {
 		dead.Records++
-		dead.Bytes += int64(len(key) + len(enc))
+		dead.Bytes += int64(len(key) + len(enc) + omitted)
 		b, version := record.PeekBallot(enc), record.PeekVersion(enc)
 		is, expires := record.Dead(enc, uint32(now.Add(-MaxLead).Unix()))
 		if !is && expires == 0 {

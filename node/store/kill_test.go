@@ -56,7 +56,9 @@ func copyDir(t *testing.T, from string) string {
 func TestKilledProcessLosesNothing(t *testing.T) {
 	for _, interval := range []bool{false, true} { // the page cache survives a process
 		for _, writes := range []int{0, 1, 40, 500} {
-			dir, want := killed(t, small(Options{Interval: interval}), writes)
+			before := small(Options{Interval: interval})
+			withBlobs(&before)
+			dir, want := killed(t, before, writes)
 			opts := small(Options{Dir: dir})
 			for range 2 {
 				s, stop := running(t, opts)

@@ -118,5 +118,8 @@ func measureStore(s store.Stats, emit func(name string, v uint64)) {
 	emit("store_cache_misses", uint64(s.Misses))
 	emit("store_corrupt", uint64(s.Corrupt))
 	emit("store_overlay_bytes", uint64(s.OverlayBytes))
+	emit("store_blob_bytes", uint64(s.BlobBytes))
+	emit("store_blob_garbage_bytes", uint64(s.BlobGarbage))
+	emit("store_blob_moved_bytes", uint64(s.BlobMoved))
 	emit("store_segments", uint64(s.Segments))
 }
