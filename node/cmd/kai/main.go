@@ -24,7 +24,8 @@ func main() {
 	signal.Notify(signals, stops()...)
 	go stopOnSignal(signals, time.Now, cancel, os.Exit)
 	a := app{
-		stdout: os.Stdout, stderr: os.Stderr, environ: environ(os.Environ()), version: buildVersion(version),
+		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr,
+		environ: environ(os.Environ()), version: buildVersion(version),
 		terminal: progress.IsTerminal(os.Stdout), size: func() (rows, columns int) { return progress.TerminalSize(os.Stdout) },
 		run: node.Run, interfaces: node.InterfaceAddrs,
 	}
@@ -33,6 +34,7 @@ func main() {
 
 // app is the command with everything it touches, so that tests can hold it.
 type app struct {
+	stdin          io.Reader
 	stdout, stderr io.Writer
 	environ        map[string]string
 	version        string

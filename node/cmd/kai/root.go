@@ -43,7 +43,10 @@ const rootExamples = `  # one node on this machine, data in ./data
   # status of the node on this machine
   kai status
 
-  # store and fetch with any memcache client
+  # store and fetch a value
+  kai set greeting hello && kai get greeting
+
+  # the same with any memcache client
   printf 'set greeting 0 0 5\r\nhello\r\nget greeting\r\nquit\r\n' | nc 127.0.0.1 11211`
 
 // failed is an error of a command that had started, with its exit code.
@@ -100,6 +103,8 @@ func (a app) root() *cobra.Command {
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
 	root.AddCommand(nodeCmd, a.statusCommand(), a.ringCommand(), a.drainCommand(), a.recoverCommand(), a.traceCommand(), a.configCommand(), a.healthcheckCommand(), a.backupCommand(), a.versionCommand())
+	root.AddCommand(a.getCommand(), a.setCommand(), a.deleteCommand(), a.keysCommand())
+	root.AddCommand(a.exportCommand(), a.importCommand())
 	return root
 }
 

@@ -59,7 +59,16 @@ func (t *Task) Update(done, total int64) {
 	if total <= 0 {
 		return
 	}
-	done = min(max(done, 0), total)
+	t.report(min(max(done, 0), total), total)
+}
+
+// Count reports that done units of an unknown total are complete.
+func (t *Task) Count(done int64) { t.report(done, unknownTotal) }
+
+// unknownTotal makes the bar a spinner.
+const unknownTotal = -1
+
+func (t *Task) report(done, total int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
@@ -72,11 +81,14 @@ func (t *Task) Update(done, total int64) {
 }
 
 func (t *Task) line(done, total int64) string {
+	rate := float64(done) / time.Since(t.began).Seconds()
+	if total == unknownTotal {
+		return fmt.Sprintf("%s: %d %s (%.1f/s)", t.title, done, t.unit, rate)
+	}
 	line := fmt.Sprintf("%s: %d of %d %s", t.title, done, total, t.unit)
 	if done == 0 {
 		return line
 	}
-	rate := float64(done) / time.Since(t.began).Seconds()
 	left := time.Duration(float64(total-done) / rate * float64(time.Second))
 	return fmt.Sprintf("%s (%.1f/s, %s left)", line, rate, left.Round(time.Second))
 }
@@ -87,9 +99,10 @@ func (t *Task) draw(done, total int64) {
 			progressbar.OptionSetWriter(t.reporter.w), progressbar.OptionSetDescription(t.title),
 			progressbar.OptionShowCount(), progressbar.OptionShowIts(), progressbar.OptionSetItsString(t.unit),
 			progressbar.OptionFullWidth(), progressbar.OptionThrottle(100*time.Millisecond),
+			progressbar.OptionSetSpinnerChangeInterval(0), // no goroutine redraws it
 			progressbar.OptionClearOnFinish(), progressbar.OptionSetRenderBlankState(true))
 	}
-	if t.bar.GetMax64() != total {
+	if total != unknownTotal && t.bar.GetMax64() != total {
 		t.bar.ChangeMax64(total)
 	}
 	_ = t.bar.Set64(done) // a broken terminal must not fail the work

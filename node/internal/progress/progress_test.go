@@ -57,3 +57,20 @@ func TestSize(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownTotal(t *testing.T) {
+	for terminal, want := range map[bool]string{false: "listing: 20 keys (2.0/s)\n", true: "(20/-, 2 keys/s)"} {
+		var out strings.Builder
+		synctest.Test(t, func(*testing.T) {
+			task := Reporter{&out, terminal}.Start("listing", "keys")
+			defer task.Finish()
+			for i := range int64(11) {
+				task.Count(2 * i)
+				time.Sleep(time.Second)
+			}
+		})
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("got %q, want %q", out.String(), want)
+		}
+	}
+}

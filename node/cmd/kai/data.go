@@ -1,0 +1,241 @@
+package main
+
+import (
+	"bufio"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"kai/node"
+	"kai/node/internal/datactl"
+	"kai/node/internal/progress"
+)
+
+// dataFlags are the flags of the commands that use a node's memcache port.
+type dataFlags struct {
+	server  string
+	timeout time.Duration
+	base64  bool
+}
+
+func newDataFlags(cmd *cobra.Command, timeout time.Duration) *dataFlags {
+	f := &dataFlags{}
+	cmd.Flags().StringVar(&f.server, "server", "", "host:port of a node or load balancer (default: KAI_LISTEN)")
+	durationFlag(cmd, &f.timeout, "timeout", timeout, "maximum time to wait for a response")
+	return f
+}
+
+// newKeyFlags returns the flags of a command whose first argument is a key.
+func newKeyFlags(cmd *cobra.Command) *dataFlags {
+	f := newDataFlags(cmd, 10*time.Second)
+	cmd.Flags().BoolVar(&f.base64, "base64", false, "KEY is in base64")
+	return f
+}
+
+func (a app) server(f *dataFlags) (datactl.Server, error) {
+	if f.server != "" {
+		return datactl.Server{Addr: withMemcachePort(f.server), Timeout: f.timeout}, nil
+	}
+	c, err := node.Load(a.environ)
+	if err != nil {
+		return datactl.Server{}, failed{exitUsage, err}
+	}
+	return datactl.Server{Addr: c.Listen.Dial(), Timeout: f.timeout}, nil
+}
+
+// withMemcachePort completes a bare host or a bare port.
+func withMemcachePort(addr string) string {
+	if _, err := strconv.ParseUint(addr, 10, 16); err == nil {
+		return "127.0.0.1:" + addr
+	}
+	if _, _, err := net.SplitHostPort(addr); err != nil {
+		return net.JoinHostPort(strings.Trim(addr, "[]"), "11211")
+	}
+	return addr
+}
+
+// dataExit gives an error of package datactl its exit code.
+func dataExit(err error) error {
+	switch {
+	case err == nil, errors.As(err, new(failed)):
+		return err
+	case errors.Is(err, datactl.ErrUnreachable):
+		return failed{exitNotReady, fmt.Errorf("%w; check the address, and that the server is running", err)}
+	}
+	return failed{exitFailure, err}
+}
+
+// withKey returns a cobra RunE function that checks the key argument and finds the server.
+func (a app) withKey(
+	f *dataFlags, run func(cmd *cobra.Command, s datactl.Server, key []byte, rest []string) error,
+) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) (err error) {
+		key := []byte(args[0])
+		if f.base64 {
+			if key, err = base64.StdEncoding.DecodeString(args[0]); err != nil {
+				return fmt.Errorf("--base64: the key is not standard base64: %w", err)
+			}
+		}
+		if err := datactl.CheckKey(key); err != nil {
+			return err
+		}
+		s, err := a.server(f)
+		if err != nil {
+			return err
+		}
+		return dataExit(run(cmd, s, key, args[1:]))
+	}
+}
+
+func (a app) getCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "get KEY", Short: "Print the value of a key", Args: cobra.ExactArgs(1),
+		Long: `Write the value to stdout, byte for byte. On a terminal, a newline follows, and a value
+that is not printable text is quoted. With -o json, print the record with its flags and
+expiry, as kai export does. Exit with 1 if the key has no value.`,
+		Example: "  kai get greeting\n  kai get logo > logo.png",
+	}
+	f := newKeyFlags(cmd)
+	var out output
+	out.addTo(cmd)
+	cmd.RunE = a.withKey(f, func(cmd *cobra.Command, s datactl.Server, key []byte, _ []string) error {
+		if out.format == formatJSON {
+			r, err := s.Get(cmd.Context(), key)
+			if err != nil {
+				return err
+			}
+			w := datactl.NewWriter(a.stdout)
+			return errors.Join(w.Record(r), w.Flush())
+		}
+		value, err := s.Value(cmd.Context(), key)
+		if err != nil {
+			return err
+		}
+		if a.terminal {
+			text := strings.TrimSuffix(string(value), "\n")
+			if !printable(strings.NewReplacer("\r\n", "", "\n", "", "\t", "").Replace(text)) {
+				text = strconv.Quote(string(value))
+			}
+			value = []byte(text + "\n")
+		}
+		_, err = a.stdout.Write(value)
+		return err
+	})
+	return cmd
+}
+
+func printable(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsGraphic(r) })
+}
+
+func (a app) setCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "set KEY [VALUE]", Short: "Store a value", Args: cobra.RangeArgs(1, 2),
+		Long:    "Store VALUE, or stdin if it is omitted. Put -- before a key or value that starts with a dash.",
+		Example: "  kai set greeting hello\n  kai set logo < logo.png\n  kai set session:17 '{}' --ttl 1h",
+	}
+	f := newKeyFlags(cmd)
+	var r datactl.Record
+	var ttl time.Duration
+	cmd.Flags().Uint32Var(&r.Flags, "flags", 0, "client flags to store with the value")
+	durationFlag(cmd, &ttl, "ttl", 0, "expire the value after this time; the nodes need KAI_EXPIRATION=true")
+	cmd.RunE = a.withKey(f, func(cmd *cobra.Command, s datactl.Server, key []byte, rest []string) (err error) {
+		if r.Expires, err = datactl.Exptime(ttl); err != nil {
+			return failed{exitUsage, fmt.Errorf("--ttl %w", err)}
+		}
+		if r.Key = key; len(rest) > 0 {
+			r.Value = []byte(rest[0])
+			return s.Set(cmd.Context(), r)
+		}
+		stdin, err := a.input(cmd.Context(), "give the value as an argument, or redirect a file to stdin")
+		if err != nil {
+			return err
+		}
+		if r.Value, err = io.ReadAll(io.LimitReader(stdin, datactl.MaxValue+1)); err != nil {
+			return err
+		}
+		if len(r.Value) > datactl.MaxValue {
+			return fmt.Errorf("the value exceeds %s, which no node accepts", progress.Size(datactl.MaxValue))
+		}
+		return s.Set(cmd.Context(), r)
+	})
+	return cmd
+}
+
+func (a app) deleteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "delete KEY", Short: "Delete a key", Args: cobra.ExactArgs(1), Example: "  kai delete greeting",
+		Long: "Delete a key. A key without a value is noted on stderr and is no error, so the command can be repeated.",
+	}
+	cmd.RunE = a.withKey(newKeyFlags(cmd), func(cmd *cobra.Command, s datactl.Server, key []byte, _ []string) error {
+		err := s.Delete(cmd.Context(), key)
+		if errors.Is(err, datactl.ErrNotFound) {
+			progress.New(a.stderr).Notef("key %q had no value", key)
+			return nil
+		}
+		return err
+	})
+	return cmd
+}
+
+func (a app) keysCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "keys", Short: "List keys", Args: cobra.NoArgs,
+		Long: `Print the cluster's keys, one per line and in no particular order. A key that is not
+printable text, or that starts with a double quote, is quoted. Every key is scanned,
+also with --prefix. Keys that are written or deleted meanwhile may be missing.`,
+		Example: "  kai keys --prefix session: | wc -l",
+	}
+	f := newDataFlags(cmd, time.Minute)
+	prefix := cmd.Flags().String("prefix", "", "list only keys that start with this text")
+	cmd.Flags().BoolVar(&f.base64, "base64", false, "print every key in base64")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := a.server(f)
+		if err != nil {
+			return err
+		}
+		out, count := bufio.NewWriter(a.stdout), int64(0)
+		task := a.progressBeside(true).Start("listing", "keys")
+		defer task.Finish()
+		err = s.Keys(cmd.Context(), *prefix, func(key []byte) error {
+			text := string(key)
+			switch {
+			case f.base64:
+				text = base64.StdEncoding.EncodeToString(key)
+			case !printable(text) || text[0] == '"':
+				text = strconv.Quote(text)
+			}
+			count++
+			task.Count(count)
+			_, err := fmt.Fprintln(out, text)
+			return err
+		})
+		if err == nil && count == 0 {
+			a.warnOfPattern(*prefix)
+		}
+		return dataExit(errors.Join(err, out.Flush()))
+	}
+	return cmd
+}
+
+// progressBeside returns a reporter that stays silent if it would draw between lines of data on a terminal.
+func (a app) progressBeside(dataOnStdout bool) progress.Reporter {
+	if dataOnStdout && a.terminal {
+		return progress.Reporter{}
+	}
+	return progress.New(a.stderr)
+}
+
+func (a app) warnOfPattern(prefix string) {
+	if prefix != "" {
+		progress.New(a.stderr).Notef("no key starts with %q (--prefix is literal text, not a pattern)", prefix)
+	}
+}

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kai/node/internal/datactl"
+	"kai/node/internal/progress"
+	"kai/node/record"
+)
+
+func (a app) exportCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "export [FILE]", Short: "Write records as JSON Lines", Args: cobra.MaximumNArgs(1),
+		Long: `Write every record, with its flags and expiry, to FILE or to stdout. FILE is replaced
+only when the export is complete. kai import reads the format.
+
+An export of a running cluster is not a snapshot: each record is a state that its key
+had meanwhile. With --snapshot, the records come from the bucket and no node is needed.`,
+		Example: `  kai export all.jsonl
+  kai export --prefix user: | gzip > users.jsonl.gz
+  kai export --snapshot latest --url s3://backups all.jsonl`,
+	}
+	f, bucket := newDataFlags(cmd, time.Minute), &backupFlags{}
+	prefix := cmd.Flags().String("prefix", "", "export only keys that start with this text")
+	snapshot := cmd.Flags().String("snapshot", "", `read this snapshot, or the newest with "latest"`)
+	cmd.Flags().StringVar(&bucket.url, "url", "", "bucket URL for --snapshot (default: KAI_BACKUP_URL)")
+	bucket.addAllowUnauthenticated(cmd)
+	cmd.MarkFlagsMutuallyExclusive("server", "snapshot")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if bucket.url != "" && *snapshot == "" {
+			return errors.New("--url needs --snapshot; use --snapshot latest for the newest")
+		}
+		file, origin, count := "-", "", int64(0)
+		if len(args) > 0 {
+			file = args[0]
+		}
+		reporter := a.progressBeside(file == "-")
+		err := a.writeFile(file, func(out io.Writer) error {
+			w := datactl.NewWriter(out)
+			write := func(r datactl.Record) error {
+				count++
+				return w.Record(r)
+			}
+			var err error
+			if *snapshot != "" {
+				origin, err = a.exportSnapshot(cmd, bucket, *snapshot, *prefix, reporter, write)
+			} else {
+				origin, err = a.exportCluster(cmd.Context(), f, *prefix, reporter, write)
+			}
+			if err != nil {
+				return err
+			}
+			return w.Flush()
+		})
+		if err != nil {
+			return dataExit(err)
+		}
+		if count == 0 {
+			a.warnOfPattern(*prefix)
+		}
+		progress.New(a.stderr).Notef("exported %s from %s", recordCount(count), origin)
+		return nil
+	}
+	return cmd
+}
+
+func (a app) exportCluster(
+	ctx context.Context, f *dataFlags, prefix string, reporter progress.Reporter, write func(datactl.Record) error,
+) (origin string, err error) {
+	s, err := a.server(f)
+	if err != nil {
+		return "", err
+	}
+	task, count := reporter.Start("exporting", "records"), int64(0)
+	defer task.Finish()
+	return s.Addr, s.Records(ctx, prefix, func(r datactl.Record) error {
+		count++
+		task.Count(count)
+		return write(r)
+	})
+}
+
+func (a app) exportSnapshot(
+	cmd *cobra.Command, f *backupFlags, name, prefix string, reporter progress.Reporter,
+	write func(datactl.Record) error,
+) (origin string, err error) {
+	if name == "latest" {
+		name = ""
+	}
+	err = a.withBucket(f, func(ctx context.Context, r backupRun) (err error) {
+		r.Progress = reporter
+		name, err = r.Export(ctx, name, prefix, func(key []byte, rec *record.Record) error {
+			return write(datactl.Record{Key: key, Value: rec.Value, Flags: rec.Flags, Expires: int64(rec.Expiry)})
+		})
+		return err
+	})(cmd, nil)
+	return "snapshot " + name, err
+}
+
+// writeFile calls write with stdout for "-", with a pipe or device itself, and otherwise with a temporary file that
+// replaces path once it is complete and durable.
+func (a app) writeFile(path string, write func(io.Writer) error) error {
+	if path == "-" {
+		return write(a.stdout)
+	}
+	if path == "" {
+		return failed{exitUsage, errors.New("the file name is empty: give one, or omit it for stdout")}
+	}
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		if err != nil {
+			return err
+		}
+		return errors.Join(write(f), f.Close())
+	}
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	if err != nil {
+		return fmt.Errorf("cannot write %s: %w", path, errors.Unwrap(err))
+	}
+	defer os.Remove(f.Name())
+	defer f.Close()
+	if err := write(f); err != nil {
+		return err
+	}
+	if err := f.Sync(); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), path)
+}

@@ -1,0 +1,166 @@
+// Package datactl implements the commands that move data in and out of a cluster: get, set, delete, keys, export and
+// import. It speaks the memcache protocol, so it works through a load balancer, and reads from memcached too.
+package datactl
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+)
+
+// Record is a key with its value.
+type Record struct {
+	Key, Value []byte
+	Flags      uint32
+	// Expires is in Unix seconds; 0 means never.
+	Expires int64
+}
+
+// Server is a memcache server, or a load balancer in front of several.
+type Server struct {
+	Addr string
+	// Timeout bounds the wait for any progress on a connection, and the retries of one request.
+	Timeout time.Duration
+}
+
+// ErrUnreachable means that no connection could be opened.
+var ErrUnreachable = errors.New("no server answers")
+
+// ReplyError is a reply that reports a failure or that the request does not allow.
+type ReplyError struct{ Line string }
+
+func (e *ReplyError) Error() string {
+	return fmt.Sprintf("the server replied %q", e.Line[:min(len(e.Line), 200)])
+}
+
+// temporary reports whether the same request may succeed later.
+func temporary(err error) bool {
+	var reply *ReplyError
+	if errors.As(err, &reply) {
+		return strings.HasPrefix(reply.Line, "BUSY") ||
+			strings.Contains(reply.Line, "(not applied)") || strings.Contains(reply.Line, "(outcome unknown)")
+	}
+	var broken *brokenError
+	return errors.As(err, &broken) || errors.Is(err, ErrUnreachable)
+}
+
+// brokenError is a failure of the connection.
+type brokenError struct {
+	addr string
+	err  error
+}
+
+func (e *brokenError) Error() string {
+	return fmt.Sprintf("the connection to %s failed: %v", e.addr, e.err)
+}
+
+// conn is a connection that reconnects between the attempts of retry.
+type conn struct {
+	server  Server
+	nc      net.Conn
+	release func() bool
+	r       *bufio.Reader
+	w       *bufio.Writer
+}
+
+func (s Server) dial(ctx context.Context) (*conn, error) {
+	c := &conn{server: s}
+	c.r, c.w = bufio.NewReaderSize(c, 64<<10), bufio.NewWriterSize(c, 64<<10)
+	return c, c.connect(ctx)
+}
+
+func (c *conn) connect(ctx context.Context) error {
+	nc, err := (&net.Dialer{Timeout: c.server.Timeout}).DialContext(ctx, "tcp", c.server.Addr)
+	if err != nil {
+		return fmt.Errorf("%w at %s: %w", ErrUnreachable, c.server.Addr, err)
+	}
+	c.nc, c.release = nc, context.AfterFunc(ctx, func() { nc.Close() })
+	c.r.Reset(c)
+	c.w.Reset(c)
+	return nil
+}
+
+func (c *conn) close() {
+	if c.nc != nil {
+		c.release()
+		c.nc.Close()
+		c.nc = nil
+	}
+}
+
+func (c *conn) Read(p []byte) (int, error)  { return c.transfer(c.nc.Read, p) }
+func (c *conn) Write(p []byte) (int, error) { return c.transfer(c.nc.Write, p) }
+
+func (c *conn) transfer(call func([]byte) (int, error), p []byte) (int, error) {
+	_ = c.nc.SetDeadline(time.Now().Add(c.server.Timeout)) // fails only if the call does too
+	n, err := call(p)
+	if err != nil {
+		err = &brokenError{c.server.Addr, err}
+	}
+	return n, err
+}
+
+// retry repeats attempt on a new connection while it fails temporarily.
+func (c *conn) retry(ctx context.Context, attempt func() error) error {
+	pauses := backoff.NewExponentialBackOff()
+	pauses.InitialInterval, pauses.MaxInterval = 50*time.Millisecond, 2*time.Second
+	var firstFailure time.Time
+	for {
+		var err error
+		if c.nc == nil {
+			err = c.connect(ctx)
+		}
+		if err == nil {
+			err = attempt()
+		}
+		if err == nil {
+			return nil
+		}
+		c.close()
+		if firstFailure.IsZero() {
+			firstFailure = time.Now()
+		}
+		if ctx.Err() == nil && (!temporary(err) || time.Since(firstFailure) >= c.server.Timeout) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(pauses.NextBackOff()):
+		}
+	}
+}
+
+// line reads a line without its end. It is valid until the next read.
+func (c *conn) line() ([]byte, error) {
+	line, err := c.r.ReadSlice('\n')
+	if errors.Is(err, bufio.ErrBufferFull) {
+		return nil, &ReplyError{string(line)}
+	}
+	return bytes.TrimRight(line, "\r\n"), err
+}
+
+// ask sends a command and reads the first line of its reply.
+func (c *conn) ask(format string, args ...any) ([]byte, error) {
+	fmt.Fprintf(c.w, format+"\r\n", args...)
+	if err := c.w.Flush(); err != nil {
+		return nil, err
+	}
+	return c.line()
+}
+
+// needsBase64 reports whether key cannot be written in a classic command.
+func needsBase64(key []byte) bool {
+	return slices.ContainsFunc(key, func(b byte) bool { return b <= ' ' || b == 0x7f })
+}
+
+func encode(key []byte) string { return base64.StdEncoding.EncodeToString(key) }

@@ -1,0 +1,210 @@
+package datactl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+)
+
+const (
+	importConns = 16
+	// batchRecords and batchBytes bound one pipeline. Its replies fit in a socket buffer, so it is sent before any is read.
+	batchRecords = 256
+	batchBytes   = 1 << 20
+	// importMemory bounds the bytes of batches that are queued or in flight.
+	importMemory = 64 << 20
+)
+
+// ImportOptions are the options of Import.
+type ImportOptions struct {
+	// Missing leaves keys alone that already have a value.
+	Missing bool
+	// DropExpiry stores records without their expiry. Those that have expired are still skipped.
+	DropExpiry bool
+	// Rejected is told of each record that cannot be imported, one call at a time.
+	Rejected func(where string, why error)
+	// Progress is told how many records have been handled.
+	Progress func(records int64)
+}
+
+// Imported counts what became of the records.
+type Imported struct {
+	Stored   int64 `json:"stored"`
+	Existing int64 `json:"existing"`
+	Expired  int64 `json:"expired"`
+	Rejected int64 `json:"rejected"`
+}
+
+// Source calls yield with each record, or with what is wrong with it. line is 0 where there are no lines.
+type Source func(ctx context.Context, yield func(line int64, r Record, bad error) error) error
+
+type item struct {
+	Record
+	line int64
+}
+
+func (it item) where() string {
+	if it.line == 0 {
+		return fmt.Sprintf("key %q", it.Key)
+	}
+	return fmt.Sprintf("line %d", it.line)
+}
+
+type batch struct {
+	items []item
+	bytes int64
+}
+
+type importer struct {
+	ImportOptions
+	memory *semaphore.Weighted
+	mu     sync.Mutex
+	counts Imported
+}
+
+// Import stores the records of source. Those of one key use one connection, so they take effect in order. A record
+// that is rejected does not stop the others. After an error, the counts say how far it got.
+func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imported, error) {
+	im := &importer{ImportOptions: o, memory: semaphore.NewWeighted(importMemory)}
+	group, ctx := errgroup.WithContext(ctx)
+	var queues [importConns]chan batch
+	for i := range queues {
+		queue := make(chan batch, 2)
+		queues[i] = queue
+		group.Go(func() error { return im.send(ctx, s, queue) })
+	}
+	group.Go(func() error { return im.distribute(ctx, source, queues) })
+	err := group.Wait()
+	return im.counts, err
+}
+
+func (im *importer) distribute(ctx context.Context, source Source, queues [importConns]chan batch) error {
+	var open [importConns]batch
+	enqueue := func(i int) error {
+		b := open[i]
+		open[i] = batch{}
+		if err := im.memory.Acquire(ctx, min(b.bytes, importMemory)); err != nil {
+			return err
+		}
+		select {
+		case queues[i] <- b:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	seed := maphash.MakeSeed()
+	err := source(ctx, func(line int64, r Record, bad error) error {
+		switch {
+		case bad != nil:
+			im.reject(item{r, line}, bad)
+			return ctx.Err()
+		case r.Expires != 0 && r.Expires <= time.Now().Unix():
+			im.count(Imported{Expired: 1})
+			return ctx.Err()
+		case im.DropExpiry:
+			r.Expires = 0
+		}
+		i := int(maphash.Bytes(seed, r.Key) % importConns)
+		b := &open[i]
+		b.items, b.bytes = append(b.items, item{r, line}), b.bytes+int64(len(r.Key)+len(r.Value))
+		if len(b.items) < batchRecords && b.bytes < batchBytes {
+			return nil
+		}
+		return enqueue(i)
+	})
+	for i := range queues {
+		if err == nil && len(open[i].items) > 0 {
+			err = enqueue(i)
+		}
+		close(queues[i])
+	}
+	return err
+}
+
+func (im *importer) send(ctx context.Context, s Server, queue <-chan batch) error {
+	c, err := s.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case b, more := <-queue:
+			if !more {
+				return nil
+			}
+			if err := c.retry(ctx, func() error { return im.store(c, &b) }); err != nil {
+				return err
+			}
+			im.memory.Release(min(b.bytes, importMemory))
+		}
+	}
+}
+
+// store sends a batch and leaves in it what must be repeated: the records that failed temporarily, and later ones of
+// the same keys.
+func (im *importer) store(c *conn, b *batch) (failure error) {
+	for _, it := range b.items {
+		c.writeStore(it.Record, im.Missing)
+	}
+	if err := c.w.Flush(); err != nil {
+		return err
+	}
+	var counts Imported
+	defer func() { im.count(counts) }()
+	var again []item
+	repeated := map[string]bool{}
+	for i, it := range b.items {
+		stored, err := c.readStored()
+		var reply *ReplyError
+		switch {
+		case err != nil && !errors.As(err, &reply):
+			b.items = append(again, b.items[i:]...)
+			return err
+		case temporary(err):
+			failure, repeated[string(it.Key)] = fmt.Errorf("%s: %w", it.where(), err), true
+			again = append(again, it)
+		case err == nil && repeated[string(it.Key)] && !im.Missing:
+			again = append(again, it)
+		case err == nil && stored:
+			counts.Stored++
+		case err == nil:
+			counts.Existing++
+		case strings.Contains(reply.Line, "KAI_EXPIRATION"):
+			return fmt.Errorf("%s has an expiry, which the cluster refuses; set KAI_EXPIRATION=true on every node, "+
+				"or keep such records forever with --drop-expiry", it.where())
+		case strings.Contains(reply.Line, "too large"):
+			im.reject(it, fmt.Errorf("the value of %d bytes is too large; raise KAI_MAX_VALUE_BYTES", len(it.Value)))
+		default:
+			return fmt.Errorf("%s: %w", it.where(), err) // the following replies may be out of step
+		}
+	}
+	b.items = again
+	return failure
+}
+
+func (im *importer) reject(it item, why error) {
+	im.count(Imported{Rejected: 1})
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	im.Rejected(it.where(), why)
+}
+
+func (im *importer) count(more Imported) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	c := &im.counts
+	c.Stored, c.Existing = c.Stored+more.Stored, c.Existing+more.Existing
+	c.Expired, c.Rejected = c.Expired+more.Expired, c.Rejected+more.Rejected
+	im.Progress(c.Stored + c.Existing + c.Expired + c.Rejected)
+}

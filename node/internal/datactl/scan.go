@@ -1,0 +1,187 @@
+package datactl
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+)
+
+// fetchKeys is the number of keys in one get. Its values are passed on one at a time.
+const fetchKeys = 256
+
+// listed is a line of a key listing.
+type listed struct {
+	key     []byte
+	expires int64
+	cas     string
+}
+
+// Keys calls yield with each live key that starts with prefix, in no particular order. Keys that are written or
+// deleted meanwhile may be missing.
+func (s Server) Keys(ctx context.Context, prefix string, yield func(key []byte) error) error {
+	return s.list(ctx, prefix, func(l listed) error { return yield(l.key) })
+}
+
+func (s Server) list(ctx context.Context, prefix string, yield func(listed) error) error {
+	c, err := s.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	var line []byte
+	err = c.retry(ctx, func() (err error) {
+		// memcached's "all" misses keys that move between its lists meanwhile, but early releases have no "hash".
+		for _, classes := range []string{"hash", "all"} {
+			if line, err = c.ask("lru_crawler metadump %s", classes); err != nil {
+				return err
+			}
+			if bytes.HasPrefix(line, []byte("key=")) || string(line) == "END" {
+				return nil
+			}
+			if err = (&ReplyError{string(line)}); temporary(err) {
+				return err
+			}
+		}
+		return fmt.Errorf("%w; listing needs an upgraded Kai cluster, or memcached 1.4.31 or later without -X", err)
+	})
+	for ; err == nil && string(line) != "END"; line, err = c.line() {
+		l, err := parseListed(line)
+		if err != nil {
+			return fmt.Errorf("the listing of %s is incomplete: %w", s.Addr, err)
+		}
+		if bytes.HasPrefix(l.key, []byte(prefix)) {
+			if err := yield(l); err != nil {
+				return err
+			}
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("cannot list the keys of %s: %w", s.Addr, cause(ctx, err))
+	}
+	return nil
+}
+
+// cause prefers the reason for a cancellation to the failure that it produced.
+func cause(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+func parseListed(line []byte) (l listed, err error) {
+	for field := range strings.SplitSeq(string(line), " ") {
+		switch name, value, _ := strings.Cut(field, "="); name {
+		case "key":
+			value, err = url.PathUnescape(value)
+			l.key = []byte(value)
+		case "exp":
+			l.expires, err = strconv.ParseInt(value, 10, 64)
+			l.expires = max(l.expires, 0)
+		case "cas":
+			l.cas = value
+		}
+		if err != nil {
+			break
+		}
+	}
+	if err != nil || len(l.key) == 0 {
+		return l, &ReplyError{string(line)}
+	}
+	return l, nil
+}
+
+// Records calls yield with each live record whose key starts with prefix. Each is a state that its key had during the
+// call; together they are no snapshot. The record belongs to yield.
+func (s Server) Records(ctx context.Context, prefix string, yield func(Record) error) error {
+	c, err := s.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	f := fetcher{conn: c, yield: yield, plain: map[string]listed{}}
+	err = s.list(ctx, prefix, func(l listed) error {
+		if needsBase64(l.key) {
+			f.single = append(f.single, l)
+		} else {
+			f.plain[string(l.key)] = l
+		}
+		if len(f.plain)+len(f.single) < fetchKeys {
+			return nil
+		}
+		return c.retry(ctx, f.fetch)
+	})
+	if err != nil {
+		return err
+	}
+	return c.retry(ctx, f.fetch)
+}
+
+// fetcher reads the values of listed keys. A key leaves it once yielded, so that a retry repeats none.
+type fetcher struct {
+	conn   *conn
+	yield  func(Record) error
+	plain  map[string]listed
+	single []listed // keys that need a meta command
+}
+
+func (f *fetcher) fetch() error {
+	if err := f.fetchPlain(); err != nil {
+		return err
+	}
+	for ; len(f.single) > 0; f.single = f.single[1:] {
+		l := f.single[0]
+		r, err := f.conn.metaGet(l.key, l.expires)
+		switch {
+		case errors.Is(err, ErrNotFound):
+			continue
+		case err != nil:
+			return fmt.Errorf("key %q: %w", l.key, err)
+		}
+		if err := f.yield(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *fetcher) fetchPlain() error {
+	if len(f.plain) == 0 {
+		return nil
+	}
+	var keys strings.Builder
+	for key := range f.plain {
+		keys.WriteString(" " + key)
+	}
+	line, err := f.conn.ask("gets%s", keys.String())
+	for ; err == nil && string(line) != "END"; line, err = f.conn.line() {
+		words := bytes.Split(line, []byte(" "))
+		if len(words) != 5 || string(words[0]) != "VALUE" {
+			return &ReplyError{string(line)}
+		}
+		l, asked := f.plain[string(words[1])]
+		flags, err := strconv.ParseUint(string(words[2]), 10, 32)
+		if err != nil || !asked {
+			return &ReplyError{string(line)}
+		}
+		rewritten := l.cas != string(words[4])
+		value, err := f.conn.block(line, words[3])
+		if err != nil {
+			return err
+		}
+		delete(f.plain, string(l.key))
+		if rewritten { // the listed expiry belongs to another value
+			f.single = append(f.single, l)
+		} else if err := f.yield(Record{Key: l.key, Value: value, Flags: uint32(flags), Expires: l.expires}); err != nil {
+			return err
+		}
+	}
+	if err == nil {
+		clear(f.plain) // the rest were deleted or have expired
+	}
+	return err
+}

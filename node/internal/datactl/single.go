@@ -1,0 +1,199 @@
+package datactl
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"kai/node/record"
+)
+
+// ErrNotFound means that the key has no value.
+var ErrNotFound = errors.New("key not found")
+
+// MaxValue is the largest value that any node can be configured to accept.
+const MaxValue = 64 << 20
+
+// CheckKey reports a key that no server accepts.
+func CheckKey(key []byte) error {
+	if len(key) == 0 || len(key) > record.MaxKey {
+		return fmt.Errorf("the key has %d bytes, but must have 1 to %d", len(key), record.MaxKey)
+	}
+	return nil
+}
+
+// Exptime returns the Record.Expires with which Set gives a value that time to live. Where the protocol allows it,
+// the result is relative, so that it does not depend on this machine's clock.
+func Exptime(ttl time.Duration) (int64, error) {
+	const longestRelative = 30 * 24 * time.Hour
+	at := time.Now().Add(ttl).Unix()
+	switch {
+	case ttl < 0 || at > lastExpiry:
+		return 0, errors.New("must not be negative or end after 2104")
+	case ttl <= longestRelative:
+		return int64((ttl + time.Second - 1) / time.Second), nil
+	}
+	return at, nil
+}
+
+// once runs a request without retries, so that its caller learns of an unknown outcome.
+func (s Server) once(ctx context.Context, request func(*conn) error) error {
+	c, err := s.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	return request(c)
+}
+
+// Value returns the value of a key, or ErrNotFound. Where the key allows it, this is a classic get, which every
+// release understands and which never claims a stale value.
+func (s Server) Value(ctx context.Context, key []byte) (value []byte, err error) {
+	if needsBase64(key) {
+		r, err := s.Get(ctx, key)
+		return r.Value, err
+	}
+	err = s.once(ctx, func(c *conn) error {
+		line, err := c.ask("get %s", key)
+		switch words := bytes.Split(line, []byte(" ")); {
+		case err != nil:
+		case string(line) == "END":
+			err = ErrNotFound
+		case len(words) == 4 && string(words[0]) == "VALUE":
+			value, err = c.block(line, words[3])
+		default:
+			err = &ReplyError{string(line)}
+		}
+		return err
+	})
+	return value, err
+}
+
+// Get returns the record of a key, or ErrNotFound.
+func (s Server) Get(ctx context.Context, key []byte) (r Record, err error) {
+	err = s.once(ctx, func(c *conn) error {
+		r, err = c.metaGet(key, 0)
+		return err
+	})
+	return r, err
+}
+
+// Set stores a record.
+func (s Server) Set(ctx context.Context, r Record) error {
+	return s.once(ctx, func(c *conn) error {
+		c.writeStore(r, false)
+		if err := c.w.Flush(); err != nil {
+			return err
+		}
+		_, err := c.readStored()
+		return err
+	})
+}
+
+// Delete removes a key, or returns ErrNotFound.
+func (s Server) Delete(ctx context.Context, key []byte) error {
+	return s.once(ctx, func(c *conn) error {
+		command := "delete " + string(key)
+		if needsBase64(key) {
+			command = "md " + encode(key) + " b"
+		}
+		switch line, err := c.ask("%s", command); {
+		case err != nil:
+			return err
+		case string(line) == "DELETED", string(line) == "HD":
+			return nil
+		case string(line) == "NOT_FOUND", bytes.HasPrefix(line, []byte("NF")):
+			return ErrNotFound
+		default:
+			return &ReplyError{string(line)}
+		}
+	})
+}
+
+// writeStore buffers a set, or an add. A write error is reported by the next Flush.
+func (c *conn) writeStore(r Record, add bool) {
+	b := c.w.AvailableBuffer()
+	if needsBase64(r.Key) {
+		b = fmt.Appendf(b, "ms %s %d b F%d T%d", encode(r.Key), len(r.Value), r.Flags, r.Expires)
+		if add {
+			b = append(b, " ME"...)
+		}
+	} else {
+		command := "set "
+		if add {
+			command = "add "
+		}
+		b = append(append(b, command...), r.Key...)
+		for _, n := range [...]int64{int64(r.Flags), r.Expires, int64(len(r.Value))} {
+			b = strconv.AppendInt(append(b, ' '), n, 10)
+		}
+	}
+	c.w.Write(append(b, "\r\n"...))
+	c.w.Write(r.Value)
+	c.w.WriteString("\r\n")
+}
+
+func (c *conn) readStored() (stored bool, err error) {
+	line, err := c.line()
+	if err != nil {
+		return false, err
+	}
+	switch word, _, _ := bytes.Cut(line, []byte(" ")); string(word) {
+	case "STORED", "HD":
+		return true, nil
+	case "NOT_STORED", "NS":
+		return false, nil
+	}
+	return false, &ReplyError{string(line)}
+}
+
+// metaGet reads a value, its flags and its expiry at one instant. The reply has the time to live, which is rounded,
+// so listedExpiry is used if it agrees.
+func (c *conn) metaGet(key []byte, listedExpiry int64) (Record, error) {
+	name := string(key)
+	if needsBase64(key) {
+		name = encode(key) + " b"
+	}
+	line, err := c.ask("mg %s f t v", name)
+	if err != nil {
+		return Record{}, err
+	}
+	words := bytes.Split(line, []byte(" "))
+	if string(words[0]) == "EN" {
+		return Record{}, ErrNotFound
+	}
+	if string(words[0]) != "VA" || len(words) < 4 {
+		return Record{}, &ReplyError{string(line)}
+	}
+	r := Record{Key: key}
+	for _, word := range words[2:] {
+		n, _ := strconv.ParseInt(string(word[min(1, len(word)):]), 10, 64)
+		switch {
+		case bytes.HasPrefix(word, []byte("f")):
+			r.Flags = uint32(n)
+		case bytes.HasPrefix(word, []byte("t")) && n >= 0:
+			if r.Expires = time.Now().Unix() + n; max(r.Expires-listedExpiry, listedExpiry-r.Expires) <= 2 {
+				r.Expires = listedExpiry
+			}
+		}
+	}
+	r.Value, err = c.block(line, words[1])
+	return r, err
+}
+
+// block reads the data block that line announces with the given size.
+func (c *conn) block(line, size []byte) ([]byte, error) {
+	n, err := strconv.ParseUint(string(size), 10, 30) // memcached allows up to 1 GiB
+	if err != nil {
+		return nil, &ReplyError{string(line)}
+	}
+	value := make([]byte, n+2)
+	if _, err := io.ReadFull(c.r, value); err != nil {
+		return nil, err
+	}
+	return value[:n], nil
+}
