@@ -57,6 +57,10 @@ type Backup struct {
 	Key string `json:"key,omitempty"`
 	// Newest is the cut of the newest complete snapshot that this node knows of.
 	Newest *time.Time `json:"newest,omitempty"`
+	// ContinuousSeconds is KAI_BACKUP_CONTINUOUS. With it, RecoveryPoint is a time such that the bucket holds every
+	// write of the cluster that was acknowledged before it.
+	ContinuousSeconds float64    `json:"continuous_seconds,omitempty"`
+	RecoveryPoint     *time.Time `json:"recovery_point,omitempty"`
 	// Failures counts what went wrong since this node started, LastError is the last of it, empty once something went well.
 	Failures  uint64 `json:"failures"`
 	LastError string `json:"last_error,omitempty"`

@@ -67,11 +67,13 @@ const (
 	// Gather asks a member of Partition to take over what the members of Configuration hold that it does not: OK when
 	// that is done, Busy until then.
 	Gather
+	// Changes is a request of continuous backup. Package node/internal/continuous defines its Items.
+	Changes
 	numKinds
 )
 
 var kindNames = [numKinds]string{"none", "read", "prepare", "accept", "mutate", "configure", "flush", "read_many", "transfer", "pulled", "configurations",
-	"sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather"}
+	"sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather", "changes"}
 
 func (k Kind) String() string {
 	if k < numKinds {

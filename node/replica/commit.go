@@ -6,6 +6,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/message"
+	"kai/node/record"
 	"kai/node/ring"
 )
 
@@ -16,6 +17,9 @@ type commit struct {
 	index int
 	p     ring.Partition
 	hash  uint64
+	// key and ballot are set for Options.Stored.
+	key    []byte
+	ballot record.Ballot
 	// change is what the write does to its leaf's sum; lost: nobody knows.
 	change uint64
 	lost   bool
@@ -40,6 +44,9 @@ func (c *commit) Committed(err error) {
 // finish answers the write and whoever waited for it.
 func (c *commit) finish() {
 	r, err := c.r, c.err
+	if r.opts.Stored != nil && err == nil && !c.ballot.IsZero() {
+		r.opts.Stored(c.p, c.key, c.ballot)
+	}
 	now := clock.Now()
 	call := r.answers.Get().(*message.Call)
 	call.Completion, call.Index, call.Partition = c.done, c.index, c.p

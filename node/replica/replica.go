@@ -63,6 +63,8 @@ type Options struct {
 	// PurgeAge, if there are snapshots, is how long dead records must have been here, as such, before this replica confirms that they may be forgotten: longer than the
 	// newest snapshot is old. 0: for as long as they like; less: never. nil: there are none.
 	PurgeAge func() time.Duration
+	// Stored, if not nil, hears of each record that has become durable, before it is acknowledged. It must not block.
+	Stored func(p ring.Partition, key []byte, b record.Ballot)
 	// Wall tells the time that ballots are held against.
 	Wall   func() time.Time
 	Logger *slog.Logger

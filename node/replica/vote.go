@@ -250,6 +250,9 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	}
 	c.change, c.lost, c.undone = message.Term(call.Hash, b)-message.Term(call.Hash, acc.ballot), !readable, false
 	c.before, c.after = acc.holds, now.holds
+	if r.opts.Stored != nil {
+		c.key, c.ballot = append(c.key[:0], call.Key...), b
+	}
 	l := &r.leaves(c.p)[message.Leaf(c.hash)]
 	l.writes++
 	l.touched = true

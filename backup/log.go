@@ -1,0 +1,134 @@
+package backup
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The log holds the records that changed between snapshots. Its objects are written once:
+//
+//	log/<cluster>/<hour>/<Unix nanoseconds>-<node>    header length 4 | sealed header | sealed frames
+const (
+	logDir    = "log/"
+	logHour   = "2006010215"
+	logFormat = 1
+	// logFrameSize is small, so that a reader of a few partitions fetches little else.
+	logFrameSize = 256 << 10
+	// logPutTimeout ends an upload to a server that hangs, which would otherwise stop the log for minutes.
+	logPutTimeout = time.Minute
+)
+
+// Watermark states that every write to some partitions that was acknowledged before To is in the bucket, provided
+// that every write acknowledged before From is.
+type Watermark struct {
+	From time.Time `json:"from"`
+	// Idle is between From and To. The partitions did not change from From until then.
+	Idle       time.Time `json:"idle"`
+	To         time.Time `json:"to"`
+	Partitions []int     `json:"partitions"`
+}
+
+// LogHeader describes an object of the log.
+type LogHeader struct {
+	Format     int         `json:"format"`
+	Partitions int         `json:"partitions"` // of the cluster
+	Watermarks []Watermark `json:"watermarks,omitempty"`
+	// Parts names earlier objects that hold some of the records which the watermarks cover.
+	Parts  []string   `json:"parts,omitempty"`
+	Frames []LogFrame `json:"frames,omitempty"`
+
+	length int64 // in the object, with its prefix
+}
+
+// LogFrame describes records of the partitions from First to Last.
+type LogFrame struct {
+	First   int   `json:"first"`
+	Last    int   `json:"last"`
+	Records int64 `json:"records"`
+	Raw     int64 `json:"raw"`
+	Length  int64 `json:"length"`
+}
+
+// LogObject is an object of the log.
+type LogObject struct {
+	Name string
+	// Time is by the writer's clock. All of the object's records were read before it.
+	Time time.Time
+	Node string
+	Size int64
+}
+
+func logName(cluster, node string, t time.Time) string {
+	return fmt.Sprintf("%s%s/%s/%019d-%s", logDir, cluster, t.UTC().Format(logHour), t.UnixNano(), node)
+}
+
+// ParseLogName returns the object with that name, without its size.
+func ParseLogName(name string) (o LogObject, ok bool) {
+	digits, node, found := strings.Cut(path.Base(name), "-")
+	nanos, err := strconv.ParseInt(digits, 10, 64)
+	return LogObject{Name: name, Time: time.Unix(0, nanos).UTC(), Node: node}, found && err == nil
+}
+
+func frameName(object string, i int) string { return object + "#" + strconv.Itoa(i) }
+
+// LogBuilder collects the records of one object. The zero value is empty.
+type LogBuilder struct {
+	frames []LogFrame
+	raw    [][]byte
+	read   time.Time // of the last record
+	size   int
+}
+
+// Size is the number of bytes added, before compression.
+func (l *LogBuilder) Size() int { return l.size }
+
+// Add copies a record that was current at some time after read. Records should come roughly in partition order.
+func (l *LogBuilder) Add(partition int, read time.Time, key, value []byte) {
+	last := len(l.raw) - 1
+	if last < 0 || len(l.raw[last]) >= logFrameSize {
+		l.frames, l.raw = append(l.frames, LogFrame{First: partition, Last: partition}), append(l.raw, nil)
+		l.read = time.Time{}
+		last++
+	}
+	if !read.Equal(l.read) { // a record without a key holds the time of those that follow it
+		l.raw[last] = AppendRecord(l.raw[last], nil, binary.LittleEndian.AppendUint64(nil, uint64(read.UnixNano())))
+		l.read = read
+	}
+	l.raw[last] = AppendRecord(l.raw[last], key, value)
+	f := &l.frames[last]
+	f.First, f.Last, f.Records = min(f.First, partition), max(f.Last, partition), f.Records+1
+	l.size += len(key) + len(value)
+}
+
+// Put uploads the records under a name derived from cluster, node and now. It may be repeated after a failure.
+func (l *LogBuilder) Put(
+	ctx context.Context, b *Bucket, cluster, node string, now time.Time, h LogHeader,
+) (LogObject, error) {
+	name := logName(cluster, node, now)
+	var frames []byte
+	for i, raw := range l.raw {
+		sealed := b.SealObject(frameName(name, i), raw)
+		l.frames[i].Raw, l.frames[i].Length = int64(len(raw)), int64(len(sealed))
+		frames = append(frames, sealed...)
+	}
+	h.Format, h.Frames = logFormat, l.frames
+	header, err := json.Marshal(h)
+	if err != nil {
+		return LogObject{}, err
+	}
+	header = b.SealObject(name, header)
+	content := append(append(binary.LittleEndian.AppendUint32(nil, uint32(len(header))), header...), frames...)
+	if err := b.Up.wait(ctx, int64(len(content))); err != nil {
+		return LogObject{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, logPutTimeout)
+	defer cancel()
+	o := LogObject{Name: name, Time: now, Node: node, Size: int64(len(content))}
+	return o, put(ctx, b.Unlimited(), name, content, false)
+}

@@ -1,0 +1,147 @@
+package backup
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"time"
+
+	"gocloud.dev/blob"
+)
+
+// logHeadBytes is enough for one request to fetch nearly any header.
+const logHeadBytes = 16 << 10
+
+// ListLog returns the objects of a cluster's log from since on, oldest first.
+func ListLog(ctx context.Context, b *Bucket, cluster string, since time.Time) (all []LogObject, err error) {
+	first := since.UTC().Format(logHour)
+	err = walkLog(ctx, b, cluster, func(hour string) bool { return hour >= first }, func(o LogObject) {
+		if !o.Time.Before(since) {
+			all = append(all, o)
+		}
+	})
+	slices.SortStableFunc(all, func(x, y LogObject) int { return x.Time.Compare(y.Time) })
+	return all, err
+}
+
+func walkLog(ctx context.Context, b *Bucket, cluster string, want func(hour string) bool, visit func(LogObject)) error {
+	return list(ctx, b, logDir+cluster+"/", true, func(hour *blob.ListObject) error {
+		if !hour.IsDir || !want(path.Base(hour.Key)) {
+			return nil
+		}
+		return list(ctx, b, hour.Key, false, func(listed *blob.ListObject) error {
+			if o, ok := ParseLogName(listed.Key); ok {
+				o.Size = listed.Size
+				visit(o)
+			}
+			return nil
+		})
+	})
+}
+
+// ReadLogHeader reads and authenticates the header of a listed object, and checks the object's size.
+func ReadLogHeader(ctx context.Context, b *Bucket, o LogObject) (*LogHeader, error) {
+	damaged := func(why string) error { return fmt.Errorf("backup: %s: %w: %s", o.Name, ErrDamaged, why) }
+	if o.Size < 4 {
+		return nil, damaged("it is too short")
+	}
+	head, err := getRange(ctx, b, o.Name, 0, min(o.Size, logHeadBytes))
+	if err != nil {
+		return nil, err
+	}
+	h := &LogHeader{length: 4 + int64(binary.LittleEndian.Uint32(head))}
+	if h.length > o.Size {
+		return nil, damaged("it is shorter than its header")
+	}
+	if h.length > int64(len(head)) {
+		if head, err = getRange(ctx, b, o.Name, 0, h.length); err != nil {
+			return nil, err
+		}
+	}
+	raw, err := b.OpenObject(o.Name, head[4:h.length])
+	if err != nil {
+		return nil, err
+	}
+	if err = json.Unmarshal(raw, h); h.Format > logFormat {
+		return nil, fmt.Errorf("backup: %s: unsupported log format %d (this version reads 1 to %d): "+
+			"use the version that wrote it, or a later one", o.Name, h.Format, logFormat)
+	}
+	if err != nil || !h.valid(o.Size) {
+		return nil, damaged("it does not match its header")
+	}
+	return h, nil
+}
+
+func (h *LogHeader) valid(size int64) bool {
+	outside := func(p int) bool { return p < 0 || p >= h.Partitions }
+	for _, f := range h.Frames {
+		if size -= f.Length; f.Length < 0 || size < 0 || outside(f.First) || outside(f.Last) {
+			return false
+		}
+	}
+	return h.Format > 0 && h.Partitions > 0 && h.Partitions <= 1<<16 && size == h.length &&
+		!slices.ContainsFunc(h.Watermarks, func(w Watermark) bool { return slices.ContainsFunc(w.Partitions, outside) })
+}
+
+// ReadLog visits the records of the frames that want selects, each with its time from LogBuilder.Add. The slices are
+// valid during the call. It makes at most one request, and returns the bytes fetched.
+func ReadLog(
+	ctx context.Context, b *Bucket, o LogObject, h *LogHeader, want func(LogFrame) bool,
+	visit func(read time.Time, key, value []byte) error,
+) (fetched int64, err error) {
+	var wanted []int
+	offsets := []int64{h.length}
+	for i, f := range h.Frames {
+		if offsets = append(offsets, offsets[i]+f.Length); want(f) {
+			wanted = append(wanted, i)
+		}
+	}
+	if len(wanted) == 0 {
+		return 0, nil
+	}
+	start := offsets[wanted[0]]
+	content, err := getRange(ctx, b, o.Name, start, offsets[wanted[len(wanted)-1]+1]-start)
+	if err != nil {
+		return 0, err
+	}
+	fetched = int64(len(content))
+	for _, i := range wanted {
+		rest, err := b.OpenObject(frameName(o.Name, i), content[offsets[i]-start:offsets[i+1]-start])
+		for read := (time.Time{}); err == nil && len(rest) > 0; {
+			key, value, next, ok := NextRecord(rest)
+			switch rest = next; {
+			case !ok || len(key) == 0 && len(value) != 8:
+				err = fmt.Errorf("backup: %s: %w record", frameName(o.Name, i), ErrDamaged)
+			case len(key) == 0:
+				read = time.Unix(0, int64(binary.LittleEndian.Uint64(value)))
+			default:
+				err = visit(read, key, value)
+			}
+		}
+		if err != nil {
+			return fetched, err
+		}
+	}
+	return fetched, nil
+}
+
+// Registrations returns the generations of all cluster names. Those of one name are in order.
+func Registrations(ctx context.Context, b *Bucket) ([]Founded, error) {
+	var keys []string
+	err := list(ctx, b, clustersDir, false, func(o *blob.ListObject) error {
+		if path.Base(o.Key) == "FOUNDED" {
+			keys = append(keys, o.Key)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	all := make([]Founded, len(keys))
+	return all, sideBySide(ctx, len(keys), func(ctx context.Context, i int) error {
+		return document(ctx, b, keys[i], &all[i])
+	})
+}

@@ -1,0 +1,118 @@
+package quorum
+
+import (
+	"slices"
+	"time"
+
+	"kai/node/flight"
+	"kai/node/message"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// statesBytes is where ChosenStates ends a batch.
+const statesBytes = 256 << 10
+
+// ChosenStates reads a prefix of keys, which belong to partition p, in one round trip. For each key of the prefix it
+// returns the local replica's encoded state if a write quorum holds the same ballot, and otherwise nil; ChosenState
+// decides those. The prefix is not empty. The states lie in buffer, which is returned for reuse.
+func (c *Coordinator) ChosenStates(p ring.Partition, keys [][]byte, buffer []byte) (states [][]byte, _ []byte) {
+	keys = keys[:min(len(keys), message.MaxItems)]
+	g := c.routes.Load().group(p)
+	if g.self < 0 {
+		return make([][]byte, len(keys)), buffer
+	}
+	buffer = buffer[:0]
+	var items []byte
+	for _, key := range keys {
+		at := len(buffer)
+		buffer = c.appendLocal(buffer, p, g, key)
+		states = append(states, buffer[at:len(buffer):len(buffer)])
+		items = message.AppendItem(items, message.Item{Epoch: g.conf.Epoch, Digest: true, Key: key})
+		if len(buffer) >= statesBytes {
+			break
+		}
+	}
+	self := mask(1) << g.self
+	holders := slices.Repeat([]mask{self}, len(states))
+	replies := make(copiedReplies, len(g.members))
+	asked := self
+	for !g.writes(asked) {
+		i := g.pick(asked, 0, uint64(p))
+		asked |= 1 << i
+		g.members[i].replica.Send(&message.Call{
+			Request:    message.Request{Kind: message.ReadMany, Items: items, Timeout: c.opts.Timeout / 4},
+			Completion: replies, Index: i,
+		})
+		g.members[i].replica.Flush()
+	}
+	for range asked.count() - 1 {
+		reply := <-replies
+		for k, rest := 0, reply.Reply.Items; k < len(states) && reply.Reply.Status == message.OK; k++ {
+			a, next, ok := message.NextAnswer(rest)
+			if !ok {
+				break
+			}
+			if rest = next; a.Status == message.OK && a.Ballot == record.PeekBallot(states[k]) {
+				holders[k] |= 1 << reply.Index
+			}
+		}
+	}
+	for k := range states {
+		if len(states[k]) == 0 || !g.writes(holders[k]) {
+			states[k] = nil
+		}
+	}
+	return states, buffer
+}
+
+// appendLocal appends the local replica's state of key, if it has one and answers.
+func (c *Coordinator) appendLocal(dst []byte, p ring.Partition, g *Group, key []byte) []byte {
+	local, hash := g.members[g.self], ring.Hash(key)
+	if local.reader != nil {
+		if s, _, enc, known := local.reader.ReadNow(dst, p, g.conf.Epoch, hash, key); known && s == message.OK {
+			return enc
+		}
+	}
+	replies := make(copiedReplies, 1)
+	local.replica.Send(&message.Call{Completion: replies, Request: message.Request{
+		Kind: message.Read, Partition: p, Epoch: g.conf.Epoch, Hash: hash, Key: key,
+	}})
+	select {
+	case reply := <-replies:
+		return append(dst, reply.Reply.Record...)
+	case <-time.After(c.opts.Timeout / 4): // the disk hangs
+		return dst
+	}
+}
+
+// copiedReplies needs room for every reply.
+type copiedReplies chan *message.Call
+
+// Done implements message.Completion.
+func (r copiedReplies) Done(call *message.Call) {
+	r <- &message.Call{Index: call.Index, Reply: message.Reply{
+		Status: call.Reply.Status, Record: slices.Clone(call.Reply.Record), Items: slices.Clone(call.Reply.Items),
+	}}
+}
+
+// ChosenState makes one attempt to read the chosen state of key, which is empty if the key was never written. Like a
+// get, and unlike Chosen, it writes the newest state of a read quorum back and waits for no further replica.
+func (c *Coordinator) ChosenState(key []byte) (enc []byte, ok bool) {
+	hash := ring.Hash(key)
+	p, g := c.group(hash)
+	req := message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: key}
+	r := c.round(p, g, &req, readQuorum, c.opts.Timeout/4, flight.Context{})
+	won, settled := r.won(), g.writes(r.atMax)
+	if !r.max.IsZero() {
+		enc = slices.Clone(r.state)
+	}
+	r.release()
+	if !won || settled || enc == nil {
+		return enc, won
+	}
+	req = message.Request{Kind: message.Accept, Era: req.Era, Hash: hash, Key: key, Record: enc}
+	w := c.round(p, g, &req, writeQuorum, c.opts.Timeout/4, flight.Context{})
+	defer w.release()
+	return enc, w.won()
+}
