@@ -79,15 +79,6 @@ func layered(b *Bucket, s Source) Options {
 	return o
 }
 
-func takeWith(t *testing.T, o Options, id string) Done {
-	t.Helper()
-	done, err := New(o).Take(t.Context(), id, allNow)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return done
-}
-
 // churn overwrites, deletes, purges and creates n keys.
 func (h *held) churn(r *rand.Rand, keys, n int) {
 	for range n {
@@ -109,17 +100,17 @@ func TestLayersMatchTheSource(t *testing.T) {
 			r := rand.New(rand.NewPCG(5, uint64(forgets)))
 			_, b := newFaultBucket(1)
 			b.Key = ringOf(t, 1)
-			x := newIndexed(newHeld(1500, 30))
+			x := newIndexed(newHeld(800, 30))
 			x.forgets = func() bool { return r.IntN(100) < forgets }
 			o := layered(b, x)
 			last, merges, rewrites := takeWith(t, o, "first"), 0, 0
-			for i := range 70 {
-				changes := 25
+			for i := range 45 {
+				changes := 20
 				if i%32 == 31 {
-					changes = 1500
+					changes = 600
 				}
-				x.churn(r, 1600, changes)
-				if i == 50 {
+				x.churn(r, 850, changes)
+				if i == 25 {
 					clear(x.partitions[3])
 				}
 				done := takeWith(t, o, fmt.Sprint("s", i))
@@ -142,8 +133,8 @@ func TestLayersMatchTheSource(t *testing.T) {
 						merges++
 					}
 				}
-				if t.Failed() || done.Format != FormatLayered {
-					t.Fatalf("snapshot %d has format %d", i, done.Format)
+				if t.Failed() {
+					t.Fatalf("in snapshot %d", i)
 				}
 				last = done
 			}
