@@ -134,6 +134,7 @@ type Server struct {
 
 	refusals [numCauses]refusals
 	lines    lineBudget
+	dumps    atomic.Int32 // listings under way
 	large    bufferBudget
 
 	mu     sync.Mutex

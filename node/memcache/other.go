@@ -17,6 +17,8 @@ func (c *conn) other(verb []byte, words [][]byte) {
 		c.stats(words)
 	case "flush_all":
 		c.flushAll(words)
+	case "lru_crawler":
+		c.crawler(words)
 	case "quit":
 		c.closing = true
 	case "shutdown":

@@ -175,7 +175,7 @@ func (c *conn) command(line []byte, size int) bool {
 		return c.storage(record.CompareAndSwap, words, size)
 	case "ms":
 		return c.metaSet(words, size)
-	case "stats", "flush_all", "quit":
+	case "stats", "flush_all", "quit", "lru_crawler":
 		// These answer for, or act on, everything before them.
 		if len(c.entries) > 0 {
 			return false

@@ -23,7 +23,12 @@ func (c *conn) stats(words [][]byte) {
 		c.server.general(c.stat)
 	case "settings":
 		c.server.settings(c.stat)
-	case "items", "slabs", "conns":
+	case "items":
+		c.statsItems()
+	case "cachedump":
+		c.cachedump(words[1:])
+		return
+	case "slabs", "conns":
 		// Kai has no slabs, and shows no connections to clients: an empty list, as of an empty cache.
 		if what == "slabs" {
 			c.stat("active_slabs", "0")
@@ -160,7 +165,8 @@ func (s *Server) settings(emit func(name, value string)) {
 	emit("item_size_max", strconv.Itoa(s.opt.MaxValueBytes))
 	emit("maxconns_fast", "yes")
 	emit("flush_enabled", yes[s.opt.FlushAll])
-	emit("dump_enabled", "no")
+	_, lists := s.opt.Store.(Lister)
+	emit("dump_enabled", yes[lists])
 	emit("idle_timeout", "0")
 	emit("kai_expiration", yes[s.opt.Expiration])
 	emit("kai_pipeline_order", s.opt.Order.String())

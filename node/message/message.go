@@ -69,11 +69,16 @@ const (
 	Gather
 	// Changes is a request of continuous backup. Package node/internal/continuous defines its Items.
 	Changes
+	// List asks a replica for the next page of Partition's client values behind Key. Items of the reply describes
+	// them, by AppendListed. Result.Value is the key to continue behind, or empty at the end of the partition.
+	List
+	// Eras only exchanges eras with a member of Partition.
+	Eras
 	numKinds
 )
 
 var kindNames = [numKinds]string{"none", "read", "prepare", "accept", "mutate", "configure", "flush", "read_many", "transfer", "pulled", "configurations",
-	"sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather", "changes"}
+	"sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather", "changes", "list", "eras"}
 
 func (k Kind) String() string {
 	if k < numKinds {

@@ -219,6 +219,11 @@ func (r *Replica) send(call *message.Call, patient bool) {
 		r.prepareAll(call, patient)
 	case message.Purge:
 		r.purge(call, patient)
+	case message.List:
+		r.list(call, patient)
+	case message.Eras:
+		r.tellEra(call)
+		call.Completion.Done(call)
 	default:
 		call.Reply = message.Reply{Status: message.Invalid}
 		call.Completion.Done(call)
@@ -243,7 +248,7 @@ func (r *Replica) admit(call *message.Call) bool {
 	}
 	switch s := r.serve(call.Partition, call.Epoch, len(call.Key)); s {
 	case message.OK:
-		if r.sealed.Load() && (proposal(call.Kind) || call.Kind == message.Read && r.noReads.Load()) {
+		if r.sealed.Load() && (proposal(call.Kind) || readsKeys(call.Kind) && r.noReads.Load()) {
 			call.Reply.Status = message.NotVoting
 			return false
 		}

@@ -50,6 +50,7 @@ type Options struct {
 	ScrubPeriod time.Duration // see backup.Options
 
 	Source        backup.Source
+	Eras          Eras // may be nil
 	Configuration func(ring.Partition) ring.Configuration
 	Merger        func() Merger          // returns a new one
 	Members       func() []ring.NodeInfo // from gossip; NodeInfo.Backup is the Tag

@@ -141,12 +141,13 @@ func (a *Archiver) take(ctx context.Context, r request) (done backup.Done, err e
 	f, turn := a.o.Founding, urgentTurn
 	o := backup.Options{
 		Bucket: b, Cluster: f.ClusterID, Node: string(a.o.Self), Partitions: f.Partitions, Leaves: Leaves,
-		Source: a.o.Source, IsUserRecord: IsUserRecord, Mixed: a.mixed, Patience: Patience, Look: urgentLook,
+		Source: WithoutFlushed(a.o.Source, a.o.Eras), IsUserRecord: IsUserRecord,
+		Mixed: a.mixed, Patience: Patience, Look: urgentLook,
 		ScrubPeriod: a.o.ScrubPeriod, Urgent: r.urgent, Full: r.full, JoinOnly: r.joinOnly, Logger: a.o.Logger,
 	}
 	switch {
 	case r.final:
-		o.Source = mergedSource{a.o.Merger()}
+		o.Source = WithoutFlushed(mergedSource{a.o.Merger()}, a.o.Eras)
 		o.Bucket, o.Look, o.ReadBack, o.ReadBackUntil = b.Unlimited(), finalLook, true, r.readBackUntil
 	case !r.urgent:
 		a.o.Pacer.SetRates(rates(a.o.DataBytes(), a.o.Interval))

@@ -205,7 +205,7 @@ func deleteBatch(ctx context.Context, s memcache.Session, deletes []record.Op) (
 	s.Execute(deletes, results)
 	for _, result := range results {
 		switch result.Status {
-		case record.Deleted, record.NotFound:
+		case record.Deleted, record.NotFound, record.NotStored:
 		case record.Unknown:
 			return fmt.Errorf("%w: %s", errInFlight, result.Detail)
 		default:

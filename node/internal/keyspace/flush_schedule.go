@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -12,13 +11,15 @@ import (
 	"kai/node/record"
 )
 
+// This file schedules the key-by-key flush of a cluster that is not upgraded yet; era.go has the other kind.
+//
 // As in memcached, each flush_all replaces a pending delayed one. Behind a load balancer the two may reach different
 // nodes, so every flush_all first writes a random token to one replicated register. A delayed flush runs only if
 // the register still holds its token. The timer itself lives in the process that received the command.
 
 // flushRegister is the register's key. Its length makes it internal: clients cannot name it, and neither flush_all
 // nor a restore touches it.
-var flushRegister = []byte("latest flush_all" + strings.Repeat(".", record.MaxInternalKey))[:record.MaxInternalKey]
+var flushRegister = record.CutoffKey()
 
 // registerTries gives the register's partition about ten seconds to become available, like any other partition.
 const registerTries = 8
@@ -51,9 +52,12 @@ func (s *flushSchedule) locked(ctx context.Context, f func() error) error {
 	}
 }
 
-// FlushAll deletes every key, now or after delay, and cancels any delayed flush that is pending in the cluster.
-// Each deletion is linearizable, but together they are not atomic.
+// FlushAll removes every key, now or after delay, and cancels any delayed flush that is pending in the cluster.
+// Each removal is linearizable, but together they are not atomic.
 func (k *Keyspace) FlushAll(ctx context.Context, delay time.Duration) error {
+	if c := k.cluster.Load(); k.usesEras(c) {
+		return k.flushByEra(ctx, c, delay)
+	}
 	next := &delayedFlush{due: time.Now().Add(delay), token: rand.Text()}
 	err := k.schedule.locked(ctx, func() error {
 		if _, err := k.useRegister(ctx, record.Op{Kind: record.Set, Value: []byte(next.token)}); err != nil {
@@ -75,8 +79,8 @@ func (k *Keyspace) FlushAll(ctx context.Context, delay time.Duration) error {
 	return k.flush(ctx)
 }
 
-// Run executes delayed flushes until ctx ends. It always returns nil.
-func (k *Keyspace) Run(ctx context.Context) error {
+// runSchedule executes delayed flushes until ctx ends.
+func (k *Keyspace) runSchedule(ctx context.Context) {
 	for ctx.Err() == nil {
 		var due <-chan time.Time
 		pending := k.schedule.pending.Load()
@@ -96,7 +100,6 @@ func (k *Keyspace) Run(ctx context.Context) error {
 		k.opts.Logger.Warn("delayed flush_all cancelled because the node is stopping; send it again if it is needed",
 			"due", pending.due)
 	}
-	return nil
 }
 
 func (k *Keyspace) flushIfLatest(ctx context.Context, f *delayedFlush) error {

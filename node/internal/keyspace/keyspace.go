@@ -1,11 +1,12 @@
 // Package keyspace is a node's one entry point for key operations: client sessions, mutations forwarded by peers,
-// flush_all and restores. All of them pass the same write gate, so a node that is being sealed starts no writes.
+// flush_all, listings and restores. All writes pass the same gate, so a node that is being sealed starts none.
 package keyspace
 
 import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,7 +32,11 @@ type Options struct {
 	// MaxValueBytes and Expiration limit restored records as they limit client writes.
 	MaxValueBytes int
 	Expiration    bool
-	// Wall decides which restored records have expired. The default is time.Now.
+	// Upgraded reports whether all nodes know eras. Until then, flush_all deletes key by key. The default is never.
+	Upgraded func() bool
+	// Tick is the interval of background work. The default is a second.
+	Tick time.Duration
+	// Wall decides which records have expired and when a delayed flush is due. The default is time.Now.
 	Wall   func() time.Time
 	Logger *slog.Logger
 	// Without has no effect without the build tag "mutants".
@@ -46,6 +51,14 @@ const (
 	RuleLatestFlush Rule = 1 << iota
 	// RuleKeepLive keeps a restore of missing keys from replacing a live value, even an older one.
 	RuleKeepLive
+	// RuleEveryPartition acknowledges a flush_all only when a write quorum of every partition is in its era.
+	RuleEveryPartition
+	// RuleOwnClock has each node measure the delay of a flush_all by its own clock.
+	RuleOwnClock
+	// RuleListQuorum lists a partition from a quorum of its replicas.
+	RuleListQuorum
+	// RuleListAgreed lists a key without a get only if that quorum agrees on it.
+	RuleListAgreed
 )
 
 // Cluster holds the dependencies that exist once the cluster is bootstrapped.
@@ -61,6 +74,14 @@ type Cluster struct {
 	Peers cluster.Peers
 	// Scan visits, in key order, the local records of a partition whose keys are greater than after.
 	Scan func(p ring.Partition, after []byte, visit func(key, enc []byte) error) error
+	// Eras may be nil, and flush_all then deletes key by key. Otherwise Heads and Meta are required.
+	Eras Eras
+	Meta cluster.Meta
+	// Heads and Held are the replica's methods of the same names.
+	Heads func(p ring.Partition, after []byte, visit func(key, head []byte, omitted int) error) error
+	Held  func() (records, bytes uint64)
+
+	probes func() []uint32 // see findProbes
 }
 
 // Keyspace implements memcache.Store and console.Restorer. It is safe for concurrent use.
@@ -68,10 +89,12 @@ type Keyspace struct {
 	opts     Options
 	cluster  atomic.Pointer[Cluster]
 	schedule flushSchedule
+	watcher  eraWatcher
 }
 
 var (
 	_ memcache.Store            = (*Keyspace)(nil)
+	_ memcache.Lister           = (*Keyspace)(nil)
 	_ console.Restorer          = (*Keyspace)(nil)
 	_ console.SelectiveRestorer = (*Keyspace)(nil)
 )
@@ -84,11 +107,37 @@ func New(opts Options) *Keyspace {
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Keyspace{opts: opts, schedule: newFlushSchedule()}
+	if opts.Upgraded == nil {
+		opts.Upgraded = func() bool { return false }
+	}
+	if opts.Tick == 0 {
+		opts.Tick = time.Second
+	}
+	return &Keyspace{
+		opts: opts, schedule: newFlushSchedule(),
+		watcher: eraWatcher{storing: make(chan struct{}, 1), changed: make(chan struct{}, 1)},
+	}
 }
 
 // Attach starts serving c, including on sessions that are already open.
-func (k *Keyspace) Attach(c Cluster) { k.cluster.Store(&c) }
+func (k *Keyspace) Attach(c Cluster) {
+	c.probes = sync.OnceValue(func() []uint32 { return findProbes(c.Partitions) })
+	if c.Eras != nil {
+		k.loadPending(&c)
+	}
+	k.cluster.Store(&c)
+	k.watcher.wake()
+}
+
+// Run executes delayed flushes and reclaims flushed values until ctx ends. It always returns nil.
+func (k *Keyspace) Run(ctx context.Context) error {
+	var tasks sync.WaitGroup
+	tasks.Go(func() { k.watchEras(ctx) })
+	tasks.Go(func() { k.reclaimFlushed(ctx) })
+	k.runSchedule(ctx)
+	tasks.Wait()
+	return nil
+}
 
 // Send answers a peer's Mutate or Flush request. It does not block.
 func (k *Keyspace) Send(call *message.Call) {

@@ -87,6 +87,7 @@ func (p predictor) outcome(op record.Op, reply *message.Reply) record.Status {
 	var current record.Record
 	if len(reply.Record) > 0 {
 		record.View(reply.Record, &current)
+		current.Flush(op.Key, max(p.cluster.era(), reply.LaterEra))
 	}
 	result, _ := op.Apply(&current, math.MaxUint64, uint32(p.opts.Wall().Unix()), p.opts.MaxValueBytes)
 	return result.Status
