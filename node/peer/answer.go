@@ -57,6 +57,7 @@ func (c *serverCall) Done(call *message.Call) {
 	o := &x.out
 	o.mu.Lock()
 	if !o.closed {
+		o.buf = x.appendBacklog(o.buf)
 		at, reply := len(o.buf), &call.Reply
 		if c.read && at >= x.s.opts.MaxQueueBytes { // from the disk, perhaps, which is faster than the peer
 			x.s.count.busy.Add(1)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,6 +47,9 @@ type ClientOptions struct {
 	// bounds turn load away early, large ones keep memory and answer late.
 	MaxCalls      int
 	MaxQueueBytes int
+	// BulkBytes is the size from which a request takes a second connection, as do those with large replies; each
+	// connection has the limits above. 0 means one connection for everything.
+	BulkBytes int
 	// DefaultTimeout is for calls with Timeout 0 (2 s).
 	DefaultTimeout time.Duration
 	// Tick is how exactly deadlines are kept (10 ms). Each tick looks at all pending calls.
@@ -108,6 +112,7 @@ type Client struct {
 	opts    ClientOptions
 	frame   int                  // largest, in bytes
 	link    atomic.Pointer[link] // nil while not connected
+	bulk    *bulkLane            // nil without BulkBytes
 	healthy atomic.Bool
 	rtt     atomic.Int64
 	retry   chan struct{}
@@ -118,7 +123,11 @@ type Client struct {
 // NewClient returns a client that answers Unreachable until Run has connected it.
 func NewClient(o ClientOptions) *Client {
 	o = o.withDefaults()
-	return &Client{opts: o, frame: message.MaxFrame(o.MaxValue), retry: make(chan struct{}, 1)}
+	c := &Client{opts: o, frame: message.MaxFrame(o.MaxValue), retry: make(chan struct{}, 1)}
+	if o.BulkBytes > 0 {
+		c.bulk = newBulkLane(o)
+	}
+	return c
 }
 
 // Send encodes call's request for the peer; Flush (or the next tick) pushes it out. It never
@@ -129,13 +138,20 @@ func NewClient(o ClientOptions) *Client {
 // with Unreachable when it was certainly not sent; with Busy, before Send returns, when a queue is
 // full or Timeout is negative; with Invalid, before Send returns, when it cannot be encoded; with Unsupported, before
 // Send returns, when the peer's build is too old for it.
+//
+// With BulkBytes, calls may reach the peer in another order than they were sent in.
 func (c *Client) Send(call *message.Call) {
 	if call.Timeout == 0 {
 		call.Timeout = c.opts.DefaultTimeout
 	}
 	status := message.Unreachable
 	if l := c.link.Load(); l != nil {
-		status = l.send(call)
+		if c.bulk != nil && c.isBulk(&call.Request) {
+			status = c.bulk.send(call)
+		}
+		if status == message.Unreachable {
+			status = l.send(call)
+		}
 	}
 	if status != 0 {
 		answer(call, status)
@@ -146,6 +162,9 @@ func (c *Client) Send(call *message.Call) {
 // one writes for all, after it let those that are ready to run add theirs.
 func (c *Client) Flush() {
 	if l := c.link.Load(); l != nil {
+		l.out.flush()
+	}
+	if l := c.bulkLink(); l != nil {
 		l.out.flush()
 	}
 }
@@ -175,12 +194,20 @@ func (c *Client) Stats() Stats {
 		s.Pending, s.QueuedBytes = l.slots.pending(), len(l.out.buf)+len(l.out.rest)
 		l.out.mu.Unlock()
 	}
+	if c.bulk != nil {
+		s.add(c.bulk.Stats())
+	}
 	return s
 }
 
 // Run connects, and connects again, until ctx ends; then it answers what is pending and returns
 // nil. Call it once.
 func (c *Client) Run(ctx context.Context) error {
+	if c.bulk != nil {
+		var lane sync.WaitGroup
+		defer lane.Wait()
+		lane.Go(func() { c.bulk.run(ctx) })
+	}
 	// Three quarters of a bound, give or take a third, is between half of the bound and all of it.
 	delays := backoff.ExponentialBackOff{
 		InitialInterval: c.opts.MinBackoff * 3 / 4, MaxInterval: c.opts.MaxBackoff * 3 / 4,
@@ -248,6 +275,9 @@ func (c *Client) connect(ctx context.Context) error {
 	in.src, in.maxFrame = rawio.NewReader(conn), c.frame
 	c.count.connects.Add(1)
 	c.opts.Logger.Info("peer link up", "node", c.opts.Node, "addr", c.opts.Addr, "protocol", version)
+	if c.bulk != nil {
+		c.bulk.Retry()
+	}
 	err = newLink(c, conn, in, version).run()
 	c.count.failures.Add(1)
 	return err

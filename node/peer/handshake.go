@@ -20,6 +20,8 @@ const (
 	typePong   = message.TypeControl + 3
 	// typeLeave: the server ends. It answers what it is asked until the client, which asks nothing more, has all answers and closes.
 	typeLeave = message.TypeControl + 4
+	// typeBacklog: with id 1 the server asks bulk writers to wait, and with id 0 it lets them continue.
+	typeBacklog = message.TypeControl + 5
 )
 
 const (

@@ -35,6 +35,8 @@ type link struct {
 	claimed []uint64     // slots the reader answered and did not give back yet
 	answer  message.Call // the reader's, for one reply after the other
 
+	backlog backlog
+
 	once  sync.Once
 	cause error
 }
@@ -205,6 +207,8 @@ func (l *link) handle(frame []byte, now int64) error {
 		l.reply(h, frame, now)
 	case h.Type == typePong:
 		l.c.observe(time.Duration(now - int64(h.ID)))
+	case h.Type == typeBacklog:
+		l.backlog.heard(h, now)
 	case h.Type == typeLeave:
 		l.c.healthy.Store(false)
 		l.out.mu.Lock()

@@ -37,6 +37,9 @@ type ServerOptions struct {
 	// BatchEnd is called on a connection's goroutine after it handed a batch of requests to
 	// Handler: the place to flush what they sent to other nodes. It must not block.
 	BatchEnd func()
+	// Backlogged, if not nil, reports that this node's store wants bulk writers to wait: see Client.Backlog. It is
+	// called for every reply, and must neither block nor lock.
+	Backlogged func() bool
 
 	// Sampled, if not nil, hears of requests whose trace context says that all nodes are to keep their part: as they are answered, with the
 	// reply and how long it took since the request was read; of the request there are Kind, Partition, Epoch and Trace. It must not block, nor keep call.

@@ -25,13 +25,14 @@ type session struct {
 	in  *inbox
 
 	// Under out.mu:
-	free     []*serverCall // given back by Done
-	answered uint64
-	settled  chan struct{} // poked at each answer while draining is set
-	draining bool
-	isHeld   bool          // in the server's list for Release
-	handed   atomic.Uint64 // to the Handler; the reader writes it
-	over     atomic.Bool   // more replies are queued than the peer seems to read
+	free        []*serverCall // given back by Done
+	answered    uint64
+	settled     chan struct{} // poked at each answer while draining is set
+	draining    bool
+	toldBacklog bool          // what the peer was last told
+	isHeld      bool          // in the server's list for Release
+	handed      atomic.Uint64 // to the Handler; the reader writes it
+	over        atomic.Bool   // more replies are queued than the peer seems to read
 
 	// The reader's own:
 	local   []*serverCall
@@ -131,7 +132,7 @@ func (x *session) handle(frame []byte, start, now time.Duration) error {
 	}
 	switch {
 	case h.Type == typePing:
-		x.append(func(dst []byte) []byte { return message.AppendControl(dst, typePong, h.ID, nil) })
+		x.append(func(dst []byte) []byte { return message.AppendControl(x.appendBacklog(dst), typePong, h.ID, nil) })
 	case h.Type == typeRefuse:
 		body := message.Body(frame)
 		return fmt.Errorf("peer: refused by the peer: %q", body[min(1, len(body)):])
