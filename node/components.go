@@ -30,10 +30,13 @@ func (n *node) wireRequests() {
 	n.peers = peer.NewServer(peer.ServerOptions{
 		Handler: peerHandler{n}, Identity: n.peerIdentity, Admit: n.admitPeer, Logger: n.log,
 		BatchEnd: n.mesh.Flush, Sampled: n.tracer.Served, MaxValue: config.ValueLimit,
+		Backlogged: n.store.Backlogged, MaxQueueBytes: int(n.budget.LinkQueue),
 		DrainTimeout: max(2*time.Second, cfg.RequestTimeout), // other nodes' clients wait for forwarded requests
 	})
+	n.admission = n.newAdmission()
 	n.clients = memcache.NewServer(memcache.Options{
-		Store: n.keys, Admin: memcacheAdmin{n}, Logger: n.log,
+		Store: n.admission, Admin: memcacheAdmin{n}, Logger: n.log,
+		BufferBytes: n.budget.Requests, Starved: n.admission.Starved,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, n.log),
 		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
 		RequestTimeout: cfg.RequestTimeout, DrainTimeout: cfg.RequestTimeout + 3*time.Second,
@@ -63,6 +66,7 @@ func (n *node) wireOperations(started time.Time) {
 	sources := observe.Options{
 		Zone: cfg.Zone, Clients: n.clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
 		Links: n.mesh.Links, Status: n.admin.LocalStatus, Ready: n.admin.Ready,
+		Budget: n.budget, Admission: n.admission.Stats, Buffers: n.clients.Buffers,
 		Tracer: n.tracer, Spans: n.opts.Spans, Logger: n.log,
 	}
 	if n.bucket != nil {

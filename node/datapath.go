@@ -125,7 +125,8 @@ func (n *node) wireReplication(d *dataPath) error {
 	d.coordinator = quorum.New(quorum.Options{
 		Slot: slot, Stamps: n.fence, Wall: time.Now, Timeout: n.cfg.RequestTimeout, MaxValue: int(n.cfg.MaxValueBytes),
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.hints, Flights: n.tracer.Recorder(),
-		Adopt: func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.replica, p, c) },
+		Backlogged: n.store.Backlogged,
+		Adopt:      func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.replica, p, c) },
 	})
 	return d.replica.LoadPulled(n.store.Meta)
 }

@@ -31,6 +31,7 @@ var allowedImports = map[string]string{
 	"node/internal/limits": "", "node/internal/mutant": "", "node/internal/packaging": "",
 	"node/internal/progress": "", "node/internal/reference": "", "node/internal/testwait": "",
 	"node/internal/admin":     "cluster console ring store topology",
+	"node/internal/admission": "memcache quorum record",
 	"node/internal/archive":   "backup console flight membership message mutant placement record replica ring",
 	"node/internal/backupctl": "archive backup cluster console mutant progress record ring",
 	"node/internal/bootstrap": "backup cluster flight message mutant placement record replica ring store",
@@ -44,7 +45,8 @@ var allowedImports = map[string]string{
 	"node/internal/upgrade":   "cluster ring",
 	"node/internal/seal":      "cluster console mutant ring",
 	"node/internal/topology":  "cluster console message mutant placement record replica ring",
-	"node/internal/observe": "cluster console datadir flight membership memcache message peer placement quorum " +
+	"node/internal/observe": "admission limits " +
+		"cluster console datadir flight membership memcache message peer placement quorum " +
 		"record repair replica ring store",
 
 	"node":              anything,

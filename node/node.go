@@ -16,11 +16,13 @@ import (
 	"kai/discovery"
 	"kai/node/console"
 	"kai/node/internal/admin"
+	"kai/node/internal/admission"
 	"kai/node/internal/archive"
 	"kai/node/internal/datadir"
 	"kai/node/internal/departure"
 	"kai/node/internal/drain"
 	"kai/node/internal/keyspace"
+	"kai/node/internal/limits"
 	"kai/node/internal/mesh"
 	"kai/node/internal/observe"
 	"kai/node/internal/seal"
@@ -34,11 +36,12 @@ import (
 
 // node holds the components that exist from start-up. Each of them owns its state.
 type node struct {
-	cfg   Config
-	opts  Options
-	log   *slog.Logger
-	id    datadir.Identity
-	place discovery.Place
+	cfg    Config
+	opts   Options
+	log    *slog.Logger
+	id     datadir.Identity
+	place  discovery.Place
+	budget limits.Budget
 
 	store      *store.Store
 	disk       *datadir.Disk
@@ -49,6 +52,7 @@ type node struct {
 	mesh       *mesh.Mesh
 	peers      *peer.Server
 	clients    *memcache.Server
+	admission  *admission.Controller
 	keys       *keyspace.Keyspace
 	seal       *seal.Seal
 	drain      *drain.Drainer
@@ -131,7 +135,7 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 	peers := startStage("peers", fail, func(ctx context.Context) error { return n.peers.Serve(ctx, l.Peers) })
 	clients := startStage("clients", fail,
 		func(ctx context.Context) error { return n.clients.Serve(ctx, l.Clients) },
-		n.keys.Run, n.admin.WatchReadiness)
+		n.admission.Run, n.keys.Run, n.admin.WatchReadiness)
 	n.log.Info("node started", "version", n.opts.Version, "boot", n.id.Boot, "data_dir", n.cfg.DataDir,
 		"listen", l.Clients.Addr().String(), "peer_addr", n.cfg.PeerAddr(), "admin", l.Admin.Addr().String())
 

@@ -6,6 +6,7 @@ import (
 	"kai/node/internal/topology"
 	"kai/node/message"
 	"kai/node/peer"
+	"kai/node/quorum"
 	"kai/node/ring"
 )
 
@@ -36,6 +37,7 @@ func (n *node) newPeerClient(info ring.NodeInfo) *peer.Client {
 		Addr: info.PeerAddr, Node: info.ID, Identity: n.peerIdentity, Admit: n.admitPeer, Logger: n.log,
 		BatchBegin: n.peers.Hold, BatchEnd: n.endBatch, Up: n.peerUp,
 		MaxValue: config.ValueLimit, DefaultTimeout: n.cfg.RequestTimeout,
+		BulkBytes: quorum.BulkBytes, MaxQueueBytes: int(n.budget.LinkQueue),
 	})
 }
 

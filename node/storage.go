@@ -10,7 +10,6 @@ import (
 
 	"kai/node/internal/config"
 	"kai/node/internal/datadir"
-	"kai/node/internal/limits"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/store"
@@ -24,16 +23,18 @@ var _ interface {
 } = (*store.Store)(nil)
 
 func (n *node) openStore() (err error) {
-	cfg, cache := n.cfg, int64(n.cfg.CacheBytes)
+	n.planMemory()
+	cfg := n.cfg
 	if err := os.MkdirAll(cfg.DataDir, 0o750); err != nil {
 		return fmt.Errorf("data directory: %w; set KAI_DATA_DIR to a writable directory", err)
 	}
 	// Without a boot ID (outside Linux), every unclean stop counts as a power failure.
 	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	limits.ApplyMemory(cache, n.log)
+	overlay, headroom, queue := n.budget.Store()
 	n.store, err = store.Open(store.Options{
 		Dir: cfg.DataDir, Logger: n.log, Interval: cfg.Durability == DurabilityInterval,
-		BootID: strings.TrimSpace(string(bootID)), CacheBytes: cache, OverlayBytes: limits.OverlayBytes(cache),
+		BootID: strings.TrimSpace(string(bootID)), CacheBytes: n.budget.Cache, TableMemoryBytes: n.budget.Table,
+		OverlayBytes: overlay, HeadroomBytes: headroom, QueueBytes: queue,
 		// A replica must hold what any node accepts, whatever its own KAI_MAX_VALUE_BYTES is.
 		MaxRecordBytes: config.ValueLimit + record.Overhead,
 		SegmentBytes:   max(16<<20, 2*(int64(cfg.MaxValueBytes)+record.Overhead)),

@@ -82,6 +82,8 @@ type Options struct {
 	LocalEra func() uint32
 	// Hinter, if not nil, hears of replicas that missed a write.
 	Hinter Hinter
+	// Backlogged, if not nil, reports that this node's store wants bulk writers to wait: see Pressure.
+	Backlogged func() bool
 	// Flights, if not nil, keeps what became of requests that were slow, failed, or found replicas that differ.
 	Flights *flight.Recorder
 	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
@@ -108,6 +110,7 @@ type Coordinator struct {
 	calls      sync.Pool // of *message.Call, to ask and to answer with
 	latency    atomic.Int64
 	tail       tail
+	backlog    localBacklog
 	counters   Counters
 }
 

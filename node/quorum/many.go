@@ -13,6 +13,7 @@ type manyRead struct {
 	items   []byte
 	asks    []ask
 	context flight.Context
+	large   bool // it asks for a value that is expected to be large
 }
 
 // ask is one read's part of it.
@@ -40,6 +41,7 @@ func (s *Session) ask(o *readOp, i int, digest bool) {
 		m.context = o.answers.tell(i, &o.context)
 	}
 	m.items = message.AppendItem(m.items, message.Item{Epoch: o.g.conf.Epoch, Digest: digest, Key: o.key})
+	m.large = m.large || !digest && s.large
 	m.asks = append(m.asks, ask{o, i, digest})
 }
 
@@ -75,6 +77,7 @@ func (m *manyRead) send() {
 	if m.context.Sampled() {
 		call.Trace = m.context
 	}
+	call.Bulk = m.large
 	call.Completion = m
 	m.replica.Send(call)
 	c.recycle(call)
@@ -91,7 +94,7 @@ func (m *manyRead) Done(call *message.Call) {
 		return
 	}
 	rest, s, now := call.Reply.Items, call.Reply.Status, m.c.heard(&call.Reply)
-	alone := false
+	alone, values, valueBytes := false, 0, 0
 	for i := range m.asks {
 		x := &m.asks[i]
 		a, ok := message.Answer{Status: s}, true
@@ -102,9 +105,12 @@ func (m *manyRead) Done(call *message.Call) {
 			}
 		}
 		if a.Status == message.Busy && s == message.OK && !x.digest { // too large to be one of many
-			x.o.send(x.member, x.digest)
+			x.o.fetchLarge(x.member, valueBytes/max(values, 1))
 			alone = true
 			continue
+		}
+		if len(a.Record) > 0 {
+			values, valueBytes = values+1, valueBytes+len(a.Record)
 		}
 		if len(a.Record) > 0 && record.Check(x.o.key, a.Record) != nil {
 			a = message.Answer{Status: message.Corrupt}
@@ -119,6 +125,7 @@ func (m *manyRead) Done(call *message.Call) {
 
 func (m *manyRead) release() {
 	clear(m.asks)
+	m.large = false
 	m.asks, m.items, m.replica, m.context = m.asks[:0], m.items[:0], nil, flight.Context{}
 	m.c.manies.Put(m)
 }

@@ -191,6 +191,7 @@ func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ba
 	b = record.Ballot{Epoch: g.conf.Epoch, Stamp: stamp}
 	l.era = c.Era()
 	req := message.Request{Kind: message.Prepare, Era: l.era, Hash: l.hash, Key: l.key, Ballot: b}
+	req.Bulk = len(batch[0].op.Value) >= BulkBytes // the reply has the old value, which is probably as large
 	if !c.has(RulePrepare) {
 		req.Kind = message.Read
 	}

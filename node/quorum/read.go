@@ -43,15 +43,20 @@ type readOp struct {
 	corrupt mask
 	stale   bool // a replica goes by another configuration
 	here    bool // readHere is to come; the session's own
+
+	meter Meter // the session's; may be nil
+	size  int   // of the largest record that meter was asked for
+	large bool  // the value is expected to be large
 }
 
 type readState uint8
 
 const (
-	reading readState = iota
-	agreed            // value (or absence) is decided
-	differs           // the session must look closer
-	failed            // no quorum can be had
+	reading      readState = iota
+	agreed                 // value (or absence) is decided
+	differs                // the session must look closer
+	failed                 // no quorum can be had
+	unaffordable           // the Meter refused the value
 )
 
 func newReadOp(c *Coordinator) *readOp { return &readOp{c: c} }
@@ -67,6 +72,7 @@ func (o *readOp) start(p ring.Partition, g *Group, key []byte, hash uint64, time
 	o.ballot = record.Ballot{}
 	o.value = o.value[:0]
 	o.here = false
+	o.meter, o.size, o.large = s.meter, 0, s.large
 	o.refs.Store(1)
 	o.answers.reset(o.c.opts.Flights, len(g.members))
 	o.context = sample(o.c.opts.Flights, s.began)
@@ -128,6 +134,13 @@ func (o *readOp) readHere(now time.Duration) {
 	}
 	o.value = enc
 	o.answered(g.self, false, s, b, enc, o.c.localEra(), message.Timing{}, now)
+	if len(enc) > keepBuffer {
+		o.mu.Lock()
+		if o.state == unaffordable {
+			o.value = nil
+		}
+		o.mu.Unlock()
+	}
 }
 
 // send asks member i by a message of its own, without a lock: the answer may come before it returns.
@@ -138,7 +151,7 @@ func (o *readOp) send(i int, digest bool) {
 		o.answers[i].sent = clock.Now()
 	}
 	call.Request = message.Request{Kind: message.Read, Digest: digest, Partition: o.p, Epoch: o.g.conf.Epoch, Hash: o.hash, Key: o.key,
-		Era: o.era, Timeout: o.timeout, Trace: o.answers.tell(i, &o.context)}
+		Era: o.era, Bulk: o.large && !digest, Timeout: o.timeout, Trace: o.answers.tell(i, &o.context)}
 	to := o.g.members[i].replica
 	o.mu.Unlock()
 	call.Completion, call.Index = o, i<<1
@@ -161,6 +174,9 @@ func (o *readOp) answered(
 	i int, digest bool, s message.Status, b record.Ballot, enc []byte, era uint32, t message.Timing, now time.Duration,
 ) {
 	o.mu.Lock()
+	if o.state == reading && !o.afford(len(enc)) {
+		o.finish(unaffordable)
+	}
 	if o.state == reading {
 		o.answers.say(i, now, digest, s, b, t)
 		o.take(i, digest, s, b, enc)
@@ -273,6 +289,7 @@ func (o *readOp) drop() {
 		if cap(o.value) > keepBuffer {
 			o.value = nil
 		}
+		o.meter = nil
 		o.c.reads.Put(o)
 	}
 }
@@ -283,7 +300,7 @@ func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
 	var others sync.WaitGroup
 	last := -1
 	for i, sl := range s.slots {
-		if sl.read == nil || sl.read.state == agreed || sl.twin > 0 && s.slots[sl.twin-1].read == sl.read {
+		if sl.read == nil || !sl.read.state.closer() || sl.twin > 0 && s.slots[sl.twin-1].read == sl.read {
 			continue
 		}
 		if k := last; k >= 0 {
@@ -299,7 +316,7 @@ func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
 	s.look(&ops[last], &s.slots[last], &results[last])
 	others.Wait()
 	for i, sl := range s.slots {
-		if sl.twin > 0 && sl.read != nil && sl.read.state != agreed && s.slots[sl.twin-1].read == sl.read {
+		if sl.twin > 0 && sl.read != nil && sl.read.state.closer() && s.slots[sl.twin-1].read == sl.read {
 			results[i] = results[sl.twin-1]
 		}
 	}
@@ -321,6 +338,9 @@ func (s *Session) look(op *record.Op, sl *slot, res *record.Result) {
 	}
 	s.keepRead(o, op, res, o.state == differs, clock.Now()-s.began)
 	s.closer = s.closer[:0]
+	if !o.afford(len(res.Value)) {
+		*res = o.noMemory()
+	}
 }
 
 // readSlow reads a key whose replicas differ, or of which too few could answer: it takes the newest state of a read quorum, has it

@@ -32,6 +32,8 @@ type Session struct {
 	observed time.Duration // when the gets began whose latency was observed last
 	era      uint32        // of the segment's gets
 	now      uint32        // when the segment's gets were asked, for expiry
+	meter    Meter         // may be nil
+	large    bool          // the first of the last gets returned BulkBytes or more
 }
 
 // slot says what decides an operation of the segment: a read or a mutation.
@@ -53,6 +55,9 @@ func (c *Coordinator) Session() *Session {
 func (s *Session) Close() { s.recycle() }
 
 func (s *Session) recycle() {
+	if len(s.reads) > 0 { // they are decided, so their sizes no longer change
+		s.large = s.reads[0].size >= BulkBytes
+	}
 	for i, o := range s.reads {
 		o.drop()
 		s.reads[i] = nil
@@ -295,6 +300,8 @@ func (s *Session) collect(op *record.Op, sl *slot, res *record.Result, took time
 		}
 		*res = s.c.result(op, enc, s.now, s.era)
 		s.keepRead(sl.read, op, res, false, took)
+	case sl.read != nil && sl.read.state == unaffordable:
+		*res = sl.read.noMemory()
 	case sl.mut != nil:
 		*res = sl.mut.m.res
 		sl.mut.m.keep(s.c.opts.Flights, sl.mut.p, res, len(s.slots), took)

@@ -75,6 +75,7 @@ func (l *loader) checkRanges(c *Config) {
 	between(l, "KAI_MOVES", c.Moves, 1, 1000)
 	between(l, "KAI_MAX_CONNECTIONS", c.MaxConnections, 1, 1_000_000)
 	between(l, "KAI_MAX_VALUE_BYTES", c.MaxValueBytes, 1, ValueLimit)
+	zeroOrBetween(l, "KAI_MEMORY_LIMIT", c.MemoryLimit, 128<<20, 16<<40)
 	between(l, "KAI_CACHE_BYTES", c.CacheBytes, 0, 1<<40)
 	between(l, "KAI_TRANSFER_RATE", c.TransferRate, 1<<20, 1<<40)
 	zeroOrBetween(l, "KAI_LATENCY_BUDGET", c.LatencyBudget, 100*time.Microsecond, time.Minute)

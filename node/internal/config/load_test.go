@@ -54,6 +54,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		"KAI_PURGE_AFTER": "2m", "KAI_TRANSFER_RATE": "2MiB", "KAI_BACKUP_URL": "file:///b", "KAI_BACKUP_INTERVAL": "10m", "KAI_BACKUP_KEEP": "5", "KAI_BACKUP_KEY": "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=", "KAI_BACKUP_UPLOAD_RATE": "3MiB", "KAI_BACKUP_DOWNLOAD_RATE": "64KiB",
 		"KAI_BACKUP_ALLOW_UNAUTHENTICATED": "no", "KAI_BACKUP_REQUIRE_SIGNED": "yes", "KAI_BACKUP_SCRUB_PERIOD": "1d",
 		"KAI_LATENCY_BUDGET": "25ms",
+		"KAI_MEMORY_LIMIT":   "2GiB",
 		"KAI_PIPELINE_ORDER": "strict", "KAI_BACKUP_KEY_FILE": "", "KAI_GOSSIP_KEY_FILE": "",
 		"KAI_TRACE_SLOW": "20ms", "KAI_TRACE_RATIO": "0.25", "KAI_HIBERNATE": "true",
 	}
@@ -207,7 +208,7 @@ func TestLoadReportsEveryFaultAtOnce(t *testing.T) {
 func TestLoadSuggestsOnlyWhatIsNear(t *testing.T) {
 	for name, want := range map[string]string{
 		"KAI_QUORM": "KAI_QUORUM?", "KAI_DATADIR": "KAI_DATA_DIR?", "KAI_CACHE": "KAI_CACHE_BYTES?", "KAI_LOG": "KAI_LOG_LEVEL?",
-		"KAI_HOST": "", "KAI_PORT": "", "KAI_SEEDS": "", "KAI_MEMORY": "",
+		"KAI_HOST": "", "KAI_PORT": "", "KAI_SEEDS": "", "KAI_MEMORY": "KAI_MEMORY_LIMIT?",
 	} {
 		_, err := Load(map[string]string{name: "11311"})
 		if err == nil || !strings.Contains(err.Error(), want) || want == "" && strings.Contains(err.Error(), "did you mean") {

@@ -5,6 +5,7 @@ import (
 
 	"kai/node/internal/cluster"
 	"kai/node/memcache"
+	"kai/node/quorum"
 	"kai/node/record"
 )
 
@@ -15,7 +16,11 @@ func (k *Keyspace) Session() memcache.Session { return &session{keys: k} }
 type session struct {
 	keys  *Keyspace
 	inner memcache.Session
+	meter quorum.Meter // for inner; may be nil
 }
+
+// SetMeter passes m to the coordinator session. It must precede the first Execute.
+func (s *session) SetMeter(m quorum.Meter) { s.meter = m }
 
 // Execute implements memcache.Session.
 func (s *session) Execute(ops []record.Op, results []record.Result) time.Duration {
@@ -28,6 +33,9 @@ func (s *session) Execute(ops []record.Op, results []record.Result) time.Duratio
 			return 0
 		}
 		s.inner = c.Session()
+		if metered, ok := s.inner.(interface{ SetMeter(quorum.Meter) }); ok {
+			metered.SetMeter(s.meter)
+		}
 	}
 	if s.keys.opts.Gate.Closed() {
 		return s.executeReads(ops, results)

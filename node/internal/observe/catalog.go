@@ -35,6 +35,21 @@ var metrics = []metric{
 	{name: "oversized_values_total", kind: counter,
 		help: "Values refused because they were larger than KAI_MAX_VALUE_BYTES."},
 
+	{name: "admission_waiting", kind: gauge, labels: []string{"cause"},
+		help: "Client connections that are being slowed, by what they wait for: writes or reads (bytes in flight), " +
+			"requests or replies (memory), backlog (a replica's table)."},
+	{name: "admission_wait_seconds_total", kind: counter, labels: []string{"cause"},
+		help: "Time that connections waited for admission, before the request timeout started."},
+	{name: "admission_refused_total", kind: counter, labels: []string{"cause"},
+		help: "Commands refused as overloaded and not applied, by what they waited for."},
+	{name: "admission_bytes", kind: gauge, labels: []string{"cause"}, help: "Bytes that admitted requests hold."},
+	{name: "admission_limit_bytes", kind: gauge, labels: []string{"cause"},
+		help: "Limit of kai_admission_bytes. For writes and reads it shrinks when latency rises."},
+	{name: "memory_limit_bytes", kind: gauge, help: "KAI_MEMORY_LIMIT, or the limit derived in its place."},
+	{name: "memory_budget_bytes", kind: gauge, labels: []string{"part"},
+		help: "Parts of the memory budget: cache, write_buffer and heap; within the heap table, requests, replies, " +
+			"background and link_queue."},
+
 	{name: "gets_total", stat: "gets", kind: counter, help: "Keys read through this node as a coordinator."},
 	{name: "mutations_total", stat: "mutations", kind: counter, help: "Mutations that clients sent to this node."},
 	{name: "forwarded_total", stat: "forwarded", kind: counter,
@@ -169,6 +184,7 @@ var metrics = []metric{
 	{name: "store_applied_total", stat: "store_applied", kind: counter, help: "Rows moved from the log to the table."},
 	{name: "store_stalls_total", stat: "store_stalls", kind: counter,
 		help: "Times that commits stalled waiting for the table."},
+	{name: "store_backlogged", kind: gauge, help: "1 while the table is so far behind that bulk writers are slowed."},
 	{name: "store_cache_hits_total", stat: "store_cache_hits", kind: counter, help: "Look-ups answered from memory."},
 	{name: "store_cache_misses_total", stat: "store_cache_misses", kind: counter,
 		help: "Look-ups that memory could not answer."},

@@ -55,6 +55,7 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	s.status()
 	s.disk()
 	s.links()
+	s.admission()
 	if data := c.cluster.Load(); data != nil {
 		records, bytes := data.Held()
 		s.emit("replica_records", float64(records))

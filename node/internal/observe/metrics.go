@@ -13,7 +13,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"kai/node/console"
+	"kai/node/internal/admission"
 	"kai/node/internal/datadir"
+	"kai/node/internal/limits"
 	"kai/node/membership"
 	"kai/node/peer"
 	"kai/node/placement"
@@ -49,6 +51,10 @@ type Options struct {
 	Status     func() console.Status
 	Ready      func() (bool, []string)
 	Tracer     *Tracer
+	Budget     limits.Budget
+	// Admission and Buffers report what clients wait for. They may be nil.
+	Admission func() []admission.Stats
+	Buffers   func() (bytes int64, waiting int)
 	// BackupInterval is zero without scheduled snapshots.
 	BackupInterval time.Duration
 	// Spans may be nil.

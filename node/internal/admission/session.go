@@ -1,0 +1,185 @@
+package admission
+
+import (
+	"slices"
+	"time"
+
+	"kai/node/memcache"
+	"kai/node/quorum"
+	"kai/node/record"
+)
+
+const (
+	// mutationBytes is what a mutation counts as beside its key and value, so that many small ones are bulk too.
+	mutationBytes = 512
+	// smallWrite and smallRead are the sizes below which a group takes no part of a window.
+	smallWrite = 16 << 10
+	smallRead  = 64 << 10
+	// A connection is light while it takes at least lightEvery to write lightBytes in small groups.
+	lightBytes = 32 << 10
+	lightEvery = 250 * time.Millisecond
+	// minPause and maxPause bound the time between looks at a backlog.
+	minPause = 2 * time.Millisecond
+	maxPause = 50 * time.Millisecond
+)
+
+// Session implements memcache.Store.
+func (c *Controller) Session() memcache.Session {
+	s := &session{c: c, inner: c.opts.Store.Session(), meter: meter{replies: &c.replies}}
+	if metered, ok := s.inner.(interface{ SetMeter(quorum.Meter) }); ok {
+		metered.SetMeter(&s.meter)
+	}
+	return s
+}
+
+// session admits the groups of one connection.
+type session struct {
+	c     *Controller
+	inner memcache.Session
+	meter meter
+	flows [numCauses]flow
+
+	valueBytes int64     // mean size of the values of the last gets, if they were large
+	written    int64     // in small groups, since writtenAt
+	writtenAt  time.Time // when written last reached lightBytes
+}
+
+// Execute implements memcache.Session. The time that it returns includes the wait for admission. A small group from a
+// light connection passes without a lock or a look at the clock.
+func (s *session) Execute(ops []record.Op, results []record.Result) time.Duration {
+	if s.meter.held > 0 {
+		s.dropValues()
+	}
+	var writeBytes, gets int64
+	for i := range ops {
+		if op := &ops[i]; op.Mutates() {
+			writeBytes += int64(mutationBytes + len(op.Key) + len(op.Value))
+		} else {
+			gets++
+		}
+	}
+	// A get cannot be repeated later if a mutation behind it may have been applied.
+	s.meter.force = writeBytes > 0
+	var took time.Duration
+	switch readBytes := gets * s.valueBytes; {
+	case writeBytes >= smallWrite:
+		took = s.admit(causeWrites, writeBytes, ops, results)
+	case writeBytes > 0 && s.heavy(writeBytes):
+		took = s.admit(causeWrites, 0, ops, results)
+	case readBytes >= smallRead:
+		took = s.admit(causeReads, min(readBytes, sessionBytes), ops, results)
+	default:
+		took = s.inner.Execute(ops, results)
+	}
+	if s.meter.refused {
+		took += s.deferRest(ops, results)
+	}
+	if gets > 0 {
+		s.valueBytes = s.meter.settle(results)
+	}
+	return took
+}
+
+// Close implements memcache.Session.
+func (s *session) Close() {
+	s.inner.Close()
+	s.meter.keep(0)
+}
+
+// dropValues ends the life of the last results, so that a connection holds nothing while it waits.
+func (s *session) dropValues() {
+	s.inner.Execute(nil, nil)
+	s.meter.keep(0)
+}
+
+// heavy counts a small group, and reports whether the connection writes so fast that it should heed a backlog now.
+func (s *session) heavy(bytes int64) bool {
+	if s.written += bytes; s.written < lightBytes {
+		return false
+	}
+	last := s.writtenAt
+	s.written, s.writtenAt = 0, time.Now()
+	return s.writtenAt.Sub(last) < lightEvery
+}
+
+// admit executes a group once its replicas are ready and bytes of k's window are free. bytes may be 0.
+func (s *session) admit(k cause, bytes int64, ops []record.Op, results []record.Result) time.Duration {
+	c, arrived := s.c, time.Now()
+	deadline, w := arrived.Add(c.opts.MaxWait), c.window(k)
+	for pause, holding := minPause, false; ; {
+		pressure := s.pressure(ops)
+		if holding && pressure != quorum.Ready { // it changed during the wait; other keys can use the window
+			w.release(bytes)
+			holding = false
+		}
+		switch {
+		case pressure == quorum.Backlogged:
+			if !c.wait(causeBacklog, nil, time.After(pause), deadline) {
+				return s.refuse(causeBacklog, results, arrived)
+			}
+			pause = min(2*pause, maxPause)
+		case pressure == quorum.Ready && bytes > 0 && !holding:
+			if holding = c.acquire(k, &s.flows[k], bytes, deadline); !holding {
+				return s.refuse(k, results, arrived)
+			}
+		default: // without a quorum the group may take its whole timeout, so it stays out of the window
+			began := time.Now()
+			took := s.inner.Execute(ops, results)
+			if holding {
+				w.finish(bytes, began)
+			}
+			return began.Sub(arrived) + took
+		}
+	}
+}
+
+// pressure returns Backlogged if any mutation should wait, otherwise NoQuorum if any operation lacks a quorum.
+func (s *session) pressure(ops []record.Op) quorum.Pressure {
+	worst := quorum.Ready
+	for i := range ops {
+		switch p := s.c.opts.Pressure(ops[i].Key); {
+		case p == quorum.Backlogged && ops[i].Mutates():
+			return p
+		case p == quorum.NoQuorum:
+			worst = p
+		}
+	}
+	return worst
+}
+
+// refuse answers a group that was never executed, and returns how long it waited.
+func (s *session) refuse(k cause, results []record.Result, arrived time.Time) time.Duration {
+	s.c.tallies[k].refused.Add(int64(len(results)))
+	fill(results, memcache.DetailOverloaded)
+	return time.Since(arrived)
+}
+
+// deferRest defers a group of gets from the first one whose value was refused. If that is the very first, it waits for
+// memory and executes that get alone, so that the connection always advances.
+func (s *session) deferRest(ops []record.Op, results []record.Result) time.Duration {
+	s.meter.refused = false
+	first := slices.IndexFunc(results, func(r record.Result) bool {
+		return r.Status == record.Unavailable && r.Detail == quorum.DetailNoMemory
+	})
+	if first != 0 {
+		if first > 0 {
+			fill(results[first:], memcache.DetailDeferred)
+		}
+		return 0
+	}
+	bytes, arrived := int64(results[0].Number), time.Now()
+	fill(results, memcache.DetailDeferred)
+	s.dropValues()
+	if !s.c.acquire(causeReplies, &s.flows[causeReplies], bytes, arrived.Add(s.c.opts.MaxWait)) {
+		return s.refuse(causeReplies, results, arrived)
+	}
+	s.meter.reserved, s.meter.force = bytes, true
+	results[0] = record.Result{}
+	return time.Since(arrived) + s.inner.Execute(ops[:1], results[:1])
+}
+
+func fill(results []record.Result, detail string) {
+	for i := range results {
+		results[i] = record.Result{Status: record.Unavailable, Detail: detail}
+	}
+}
