@@ -87,9 +87,13 @@ func (c *Cluster) upload(r *rng, p ring.Partition) (rows []item, err error) {
 	if inc == nil || !inc.alive() {
 		return nil, errNoSnapshot
 	}
-	ctx, cancel := context.WithTimeout(inc.ctx, time.Second)
+	return inc.upload(p)
+}
+
+func (i *incarnation) upload(p ring.Partition) (rows []item, err error) {
+	ctx, cancel := context.WithTimeout(i.ctx, time.Second)
 	defer cancel()
-	source := archive.Source{Replica: inc.repairer, Quorum: c.Quorum}
+	source := archive.WithoutFlushed(archive.Source{Replica: i.repairer, Quorum: i.c.Quorum}, i.eras())
 	if _, err := source.Sums(ctx, int(p)); err != nil {
 		return nil, err
 	}

@@ -81,7 +81,10 @@ type Config struct {
 	Disks         Disks
 	RealStore     bool // the real store on a simulated disk, in place of the plain volume
 	Mixed         bool // each life of a node is of one of three builds: some speak only earlier versions of the protocol
+	// FlushTick, if not zero, has flush_all start eras, and is the interval of the keyspace's background work.
+	FlushTick time.Duration
 
+	withoutKeys  keyspace.Rule
 	hooks        *hooks // a pointer, so that Config stays comparable
 	transferRate int64  // in bytes per second; 0 for no limit
 	staleBucket  bool   // new members find only the oldest snapshot
@@ -334,6 +337,9 @@ func (c *Cluster) open(inc *incarnation) {
 	}
 	if c.Moving {
 		go inc.runTopology()
+	}
+	if c.FlushTick > 0 {
+		go func() { must(inc.keys.Run(inc.ctx)) }()
 	}
 	if inc.pacer != nil {
 		go func() { _ = inc.pacer.Run(inc.ctx) }()

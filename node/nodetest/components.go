@@ -35,13 +35,16 @@ func (i *incarnation) buildComponents() {
 	i.buildTopology()
 	i.buildSeal()
 	i.buildDrain()
-	i.keys = keyspace.New(keyspace.Options{
+	keys := keyspace.Options{
 		Self: i.id, Gate: i.seal, MaxValueBytes: 1 << 20, Expiration: true, Wall: i.wall, Logger: i.c.logs,
-	})
-	i.keys.Attach(keyspace.Cluster{
+	}
+	attached := keyspace.Cluster{
 		Partitions: i.c.Partitions, Quorum: i.c.Quorum, Table: i.table, Peers: i.peer, Scan: i.volume.Scan,
 		Session: func() memcache.Session { return i.coordinator.Session() }, Forwarded: i.coordinator.Forwarded,
-	})
+	}
+	i.withEras(&keys, &attached)
+	i.keys = keyspace.New(keys)
+	i.keys.Attach(attached)
 }
 
 func (i *incarnation) buildTopology() {

@@ -57,6 +57,9 @@ func (s Scenario) Run(seed uint64) Outcome {
 			cl.run()
 		})
 	}
+	for i := range 2 * min(s.Load.Flushes, 1) {
+		clients.Go(func() { c.flusher(h, i, s.Load) })
+	}
 	clients.Wait()
 	close(stop)
 	nemesis.Wait()
@@ -95,6 +98,7 @@ func (s Scenario) Run(seed uint64) Outcome {
 		c.crash(n.index)
 	}
 	out.Counters["joined"], out.Counters["drained"] = c.joined.Load(), c.drained.Load()
+	out.Counters["flushes"] = uint64(h.flushes)
 	out.Counters["snapshots"] = uint64(len(c.bucket.complete))
 	c.net.checkUsedUp()
 	return out

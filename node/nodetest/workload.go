@@ -21,6 +21,7 @@ import (
 type Load struct {
 	Clients, Ops int
 	Keys         int
+	Flushes      int           // sent by each of two more clients
 	Batch        bool          // several operations in one Execute now and then
 	Conditional  bool          // mostly operations whose answer depends on whether the key exists
 	Restoring    bool          // records of snapshots are brought back, too: older than all, newer than all, or what was read before
@@ -38,6 +39,7 @@ type history struct {
 	start   time.Time
 	ops     []porcupine.Operation
 	unknown int
+	flushes int // acknowledged
 	denied  int // definitely not applied
 }
 

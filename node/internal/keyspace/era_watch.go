@@ -81,6 +81,9 @@ func (k *Keyspace) notePending(ctx context.Context, c *Cluster, cutoff record.Cu
 	if pending.due.Equal(cutoff.Due) {
 		return nil
 	}
+	if pending.due.Equal(own) && k.opts.Wall().Before(pending.at) {
+		k.opts.Logger.Info("delayed flush_all was replaced by a later one")
+	}
 	pending = pendingFlush{due: cutoff.Due, at: cutoff.Due}
 	var stored []byte
 	if cutoff.Delay > 0 {
