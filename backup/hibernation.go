@@ -2,10 +2,8 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path"
-	"slices"
 	"strconv"
 	"time"
 
@@ -137,36 +135,6 @@ func CheckResumable(ctx context.Context, b *Bucket, snapshot string) error {
 	unusable, err := Unusable(ctx, b, m)
 	if err == nil && len(unusable) > 0 {
 		err = fmt.Errorf("snapshot %s is %w: %d of its packs are missing or corrupt", snapshot, ErrDamaged, len(unusable))
-	}
-	return err
-}
-
-// ReadBackSince reads the packs of m that base lacks, or all of them if base is nil. It marks those that are damaged,
-// so that the next snapshot uploads their records again, and then returns ErrDamaged.
-func ReadBackSince(ctx context.Context, b *Bucket, m, base *Manifest) error {
-	var old map[PackID]int64
-	if base != nil {
-		old = base.Packs()
-	}
-	var ids []PackID
-	for id := range m.Packs() {
-		if _, ok := old[id]; !ok {
-			ids = append(ids, id)
-		}
-	}
-	damage := make([]error, len(ids))
-	err := sideBySide(ctx, len(ids), func(ctx context.Context, i int) error {
-		err := checkPack(ctx, b, ids[i])
-		if err == nil || unread(err) {
-			return err
-		}
-		damage[i] = err
-		return markDamaged(ctx, b, ids[i])
-	})
-	if i := slices.IndexFunc(damage, func(err error) bool { return err != nil }); i >= 0 && err == nil {
-		if err = damage[i]; !errors.Is(err, ErrDamaged) {
-			err = fmt.Errorf("snapshot %s is %w: %w", m.Snapshot, ErrDamaged, err)
-		}
 	}
 	return err
 }

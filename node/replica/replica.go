@@ -339,6 +339,9 @@ func (r *Replica) ReadNow(dst []byte, p ring.Partition, epoch uint32, hash uint6
 	if s = r.serve(p, epoch, len(key)); s != message.OK {
 		return s, b, dst, true
 	}
+	if r.noReads.Load() {
+		return s, b, dst, false // Send refuses it
+	}
 	enc, found, known, err := r.opts.Storage.Peek(dst, p, hash, key)
 	if err != nil || !known {
 		return s, b, dst, false // errors are Send's to deal with

@@ -3,7 +3,6 @@ package archive
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"kai/backup"
@@ -12,8 +11,8 @@ import (
 )
 
 const (
-	// RuleReadBack verifies a hibernation's snapshot before it is recorded.
-	RuleReadBack Rule = 2 << iota
+	// RuleVerify verifies a hibernation's snapshot before it is recorded.
+	RuleVerify Rule = 2 << iota
 	// RuleTakeOver seals a hibernated generation only if empty nodes have won the conditional write.
 	RuleTakeOver
 )
@@ -46,47 +45,26 @@ func (h Hibernations) Current(ctx context.Context) (current backup.Hibernation, 
 	return current, sealed, err
 }
 
-func hibernationTag(number uint32) string { return fmt.Sprintf("-h%d-", number) }
-
 // SnapshotName returns the name of a hibernation's snapshot, given that of an ordinary final snapshot.
 func (Hibernations) SnapshotName(final string, number uint32, attempt int) string {
-	return fmt.Sprint(final, hibernationTag(number), attempt)
+	return fmt.Sprintf("%s-h%d-%d", final, number, attempt)
 }
 
 // Complete verifies a snapshot and records it. The error is backup.ErrDamaged if another snapshot is needed.
 //
-// It reads the packs that this hibernation has uploaded. Older packs must be present and not marked as damaged;
-// reading them is left to the scrub, so that the work depends on recent changes only.
+// New packs were read back as they were uploaded. This checks the manifest, and that every pack is present and not
+// marked as damaged. Reading older packs is left to the scrub, so that the work depends on recent changes only.
 func (h Hibernations) Complete(ctx context.Context, number uint32, snapshot string) error {
 	b, g, err := h.open(ctx)
 	if err != nil {
 		return err
 	}
-	if !mutant.Disables(h.Without, RuleReadBack) {
-		if err := readBack(ctx, b, number, snapshot); err != nil {
+	if !mutant.Disables(h.Without, RuleVerify) {
+		if err := backup.CheckResumable(ctx, b, snapshot); err != nil {
 			return fmt.Errorf("cannot verify snapshot %s: %w", snapshot, err)
 		}
 	}
 	return g.Hibernate(ctx, b, number, snapshot)
-}
-
-func readBack(ctx context.Context, b *backup.Bucket, number uint32, snapshot string) error {
-	m, err := backup.Open(ctx, b, snapshot)
-	if err != nil {
-		return err
-	}
-	base := m
-	for base != nil && strings.Contains(base.Snapshot, hibernationTag(number)) {
-		if parent := base.Parent; parent == "" {
-			base = nil
-		} else {
-			base, _ = backup.Open(ctx, b, parent) // without it, every pack is read
-		}
-	}
-	if err := backup.ReadBackSince(ctx, b, m, base); err != nil {
-		return err
-	}
-	return backup.CheckResumable(ctx, b, snapshot)
 }
 
 // Wake claims a hibernation for the generation's own nodes. Current tells whether they won.

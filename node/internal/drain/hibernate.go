@@ -12,9 +12,6 @@ import (
 	"kai/node/ring"
 )
 
-// verifyAttempts bounds the snapshots that one hibernation takes when they fail verification.
-const verifyAttempts = 3
-
 // Hibernating reports whether the node is suspended for a hibernation, complete or not.
 func (d *Drainer) Hibernating() bool { return d.suspension() != 0 }
 
@@ -169,7 +166,7 @@ func (s *stop) hibernate(ctx context.Context, number uint32, final string, turn 
 					return err
 				}
 				err := s.c.Hibernations.Complete(ctx, number, name)
-				if errors.Is(err, backup.ErrDamaged) && attempt < verifyAttempts {
+				if errors.Is(err, backup.ErrDamaged) {
 					attempt++
 				}
 				if err != nil {

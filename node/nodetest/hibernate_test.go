@@ -1,0 +1,196 @@
+package nodetest
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kai/node/internal/archive"
+	"kai/node/internal/drain"
+	"kai/node/internal/seal"
+)
+
+const (
+	never    = -1
+	oldDisks = "the old nodes"
+	newNodes = "empty nodes"
+)
+
+// hibernation stops a cluster while clients use every node, and then starts old and empty nodes.
+type hibernation struct {
+	nodes int
+	stops []int // when each node is told to stop, in milliseconds; further nodes keep running
+	// back is when each old node restarts, and empty when the empty nodes start, after the last exit.
+	back   []int
+	empty  int
+	blind  bool   // from the last exit, the old nodes cannot reach the bucket for some seconds
+	winner string // if it is certain
+	hibernationFaults
+	without hibernationRules
+}
+
+func (s hibernation) play(seed uint64) error {
+	w := newSleepyWorld(seed, cmp.Or(s.nodes, 3), s.hibernationFaults, s.without)
+	defer w.close()
+	time.Sleep(500 * time.Millisecond)
+	w.stop(0, s.stops...)
+	complete := w.recorded("ENTERED")
+	if !complete && !w.crashed.Load() && !s.refuses {
+		return errors.New("the cluster did not hibernate")
+	}
+	w.blind.Store(s.blind)
+	time.AfterFunc(4*time.Second, func() { w.blind.Store(false) })
+	r := rng{seed: mix(seed, 3131)}
+	after := func(ms int) time.Duration {
+		return time.Duration(ms)*time.Millisecond + r.between(0, 100*time.Millisecond)
+	}
+	if s.empty != never {
+		w.launch(1+r.intn(4), after(s.empty))
+	}
+	if !complete && len(s.back) == 0 {
+		if w.serving(3*time.Second) != nil {
+			return errors.New("a cluster serves after an interrupted hibernation, without the old disks")
+		}
+		s.back, s.winner = make([]int, w.old.Nodes), oldDisks
+	}
+	for i, at := range s.back {
+		w.supervise(i, after(at))
+	}
+	if w.serving(20*time.Second) == nil {
+		return errors.New("no generation has resumed")
+	}
+	time.Sleep(2500 * time.Millisecond) // the loser's chance to serve
+	inc := w.serving(20 * time.Second)
+	if inc == nil {
+		return errors.New("the cluster has stopped serving")
+	}
+	if err := w.verify(inc); err != nil {
+		return err
+	}
+	winner := oldDisks
+	if inc.c != w.old {
+		winner = newNodes
+	}
+	if s.winner != "" && winner != s.winner {
+		return fmt.Errorf("%s have resumed instead of %s", winner, s.winner)
+	}
+	for since := time.Now(); winner == newNodes && len(w.old.alive()) > 0; time.Sleep(time.Second) {
+		if time.Since(since) > 20*time.Second {
+			return fmt.Errorf("old nodes %v do not notice that they have lost", w.old.alive())
+		}
+	}
+	if s.crashAt != "" && !w.crashed.Load() {
+		return fmt.Errorf("no process reached the step %q", s.crashAt)
+	}
+	return nil
+}
+
+var (
+	together = []int{0, 0, 0}
+	inTurn   = []int{0, 1000, 6000}
+)
+
+func TestHibernation(t *testing.T) {
+	late := []int{1500, 1500, 1500}
+	type (
+		faults = hibernationFaults
+		rules  = hibernationRules
+	)
+	// Each scenario also runs without the rule that it names.
+	for name, s := range map[string]hibernation{
+		"single node":        {nodes: 1, stops: []int{0}, winner: newNodes},
+		"pair in turn":       {nodes: 2, stops: []int{0, 4000}, winner: newNodes},
+		"six during moves":   {nodes: 6, stops: []int{0, 40, 80, 120, 160, 200}, winner: newNodes},
+		"one keeps running":  {stops: []int{0, 1000}, winner: newNodes},
+		"race":               {stops: inTurn, back: together, empty: 100},
+		"race, flaky bucket": {stops: together, back: together, empty: 100, hibernationFaults: faults{flaky: 15}},
+		"old disks first": {
+			stops: together, back: together, empty: 2000, winner: oldDisks, without: rules{drain: drain.RuleDecide},
+		},
+		"old disks win a close race": {
+			stops: together, back: []int{500, 500}, winner: oldDisks,
+			hibernationFaults: faults{slowNew: true}, without: rules{archive: archive.RuleTakeOver},
+		},
+		"too few old disks": {
+			stops: together, back: []int{0}, empty: 2000, winner: newNodes, without: rules{drain: drain.RuleWakeQuorum},
+		},
+		"losers restart without a bucket": {
+			stops: inTurn, back: late, blind: true, winner: newNodes, without: rules{seal: seal.RuleStaySuspended},
+		},
+		"losers get reads": {
+			stops: together, back: late, blind: true, winner: newNodes, without: rules{seal: seal.RuleRefuseReads},
+		},
+		"a node cannot suspend": {
+			stops: []int{0, 1000}, back: []int{0}, blind: true, winner: oldDisks,
+			hibernationFaults: faults{refuses: true}, without: rules{drain: drain.RuleFence},
+		},
+		"packs vanish": {
+			stops: together, winner: newNodes,
+			hibernationFaults: faults{losesPack: true}, without: rules{archive: archive.RuleVerify},
+		},
+	} {
+		if s.without != (rules{}) {
+			checkRule(t, name+" mutant", true, s.play)
+		}
+		s.without = rules{}
+		checkRule(t, name, false, s.play)
+	}
+}
+
+// TestHibernationCrashes crashes one process, or all old nodes too, before and after each durable step. The seed
+// chooses how the nodes stop and who returns.
+func TestHibernationCrashes(t *testing.T) {
+	steps := []string{"suspend", "BEGIN", "pack", "part", "MANIFEST", "ENTERED", "RESUMED", "resume", "SEALED"}
+	for i := range uint64(4 * len(steps)) {
+		faults := hibernationFaults{crashAt: []string{"before ", "after "}[i%2] + steps[i/4], crashAll: i%4 >= 2}
+		t.Run(fmt.Sprintf("%s, all %t", faults.crashAt, faults.crashAll), func(t *testing.T) {
+			for round := range uint64(envInt("SEEDS", 1)) {
+				seed := 100*round + i
+				r := rng{seed: mix(seed, 3232)}
+				s := hibernation{stops: [][]int{together, inTurn}[r.intn(2)], hibernationFaults: faults}
+				switch step := steps[i/4]; {
+				case step == "resume":
+					s.back, s.empty = together, 4000
+				case step == "SEALED":
+					s.back = []int{3000, 3000}
+				case r.chance(50):
+					s.back, s.empty = together, r.intn(300)
+				}
+				synctest.Test(t, func(t *testing.T) {
+					if err := s.play(seed); err != nil {
+						t.Errorf("seed %d: %v", seed, err)
+					}
+				})
+			}
+		})
+	}
+}
+
+// playRestarts restarts each node in turn, or scales in by two. Neither may begin a hibernation.
+func playRestarts(seed uint64, nodes int, without drain.Rule) error {
+	w := newSleepyWorld(seed, nodes, hibernationFaults{}, hibernationRules{drain: without})
+	defer w.close()
+	time.Sleep(500 * time.Millisecond)
+	if nodes > 4 {
+		w.stop(nodes-2, 0, 0)
+	}
+	for i := range min(nodes, 3) {
+		w.stop(i, 0)
+		w.restart(i)
+		time.Sleep(time.Second)
+	}
+	if w.recorded("ENTERED") || w.recorded("RESUMED") {
+		return errors.New("the cluster hibernated")
+	}
+	return w.verify(w.old.nodes[0].current())
+}
+
+func TestRestartsDoNotHibernate(t *testing.T) {
+	for _, nodes := range []int{2, 3, 5} {
+		checkRule(t, fmt.Sprint(nodes, " nodes"), false, func(seed uint64) error { return playRestarts(seed, nodes, 0) })
+	}
+	checkRule(t, "mutant", true, func(seed uint64) error { return playRestarts(seed, 2, drain.RuleLastQuorum) })
+}

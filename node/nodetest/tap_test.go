@@ -1,0 +1,107 @@
+package nodetest
+
+import (
+	"bytes"
+	"context"
+	"io"
+
+	"gocloud.dev/blob"
+	"gocloud.dev/blob/driver"
+	"gocloud.dev/gcerrors"
+
+	"kai/backup"
+)
+
+// bucketCall is one request to a bucket. A write is seen twice: before it takes effect, and before it is answered.
+type bucketCall struct {
+	key   string
+	write bool
+	done  bool
+}
+
+// tapped returns one process's handle on a shared bucket. tap may delay a request, or fail it with an error.
+func tapped(shared *blob.Bucket, tap func(bucketCall) error) *backup.Bucket {
+	return &backup.Bucket{Bucket: blob.NewBucket(&tapDriver{shared: shared, tap: tap})}
+}
+
+type tapDriver struct {
+	driver.Bucket // for the methods that nodes do not use
+	shared        *blob.Bucket
+	tap           func(bucketCall) error
+}
+
+func (*tapDriver) ErrorCode(err error) gcerrors.ErrorCode { return gcerrors.Code(err) }
+func (*tapDriver) As(any) bool                            { return false }
+func (*tapDriver) ErrorAs(error, any) bool                { return false }
+func (*tapDriver) Close() error                           { return nil }
+
+func (d *tapDriver) Attributes(ctx context.Context, key string) (*driver.Attributes, error) {
+	if err := d.tap(bucketCall{key: key}); err != nil {
+		return nil, err
+	}
+	a, err := d.shared.Attributes(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	return &driver.Attributes{ModTime: a.ModTime, Size: a.Size}, nil
+}
+
+func (d *tapDriver) Delete(ctx context.Context, key string, _ *driver.DeleteOptions) error {
+	if err := d.tap(bucketCall{key: key}); err != nil {
+		return err
+	}
+	return d.shared.Delete(ctx, key)
+}
+
+func (d *tapDriver) ListPaged(ctx context.Context, o *driver.ListOptions) (*driver.ListPage, error) {
+	if err := d.tap(bucketCall{key: o.Prefix}); err != nil {
+		return nil, err
+	}
+	all, _, err := d.shared.ListPage(ctx, blob.FirstPageToken, 1<<20,
+		&blob.ListOptions{Prefix: o.Prefix, Delimiter: o.Delimiter})
+	page := &driver.ListPage{}
+	for _, o := range all {
+		page.Objects = append(page.Objects, &driver.ListObject{Key: o.Key, ModTime: o.ModTime, Size: o.Size, IsDir: o.IsDir})
+	}
+	return page, err
+}
+
+func (d *tapDriver) NewRangeReader(
+	ctx context.Context, key string, offset, length int64, _ *driver.ReaderOptions,
+) (driver.Reader, error) {
+	if err := d.tap(bucketCall{key: key}); err != nil {
+		return nil, err
+	}
+	r, err := d.shared.NewRangeReader(ctx, key, offset, length, nil)
+	if err != nil {
+		return nil, err
+	}
+	return tapReader{r, &driver.ReaderAttributes{ModTime: r.ModTime(), Size: r.Size()}}, nil
+}
+
+type tapReader struct {
+	io.ReadCloser
+	attributes *driver.ReaderAttributes
+}
+
+func (r tapReader) Attributes() *driver.ReaderAttributes { return r.attributes }
+func (tapReader) As(any) bool                            { return false }
+
+func (d *tapDriver) NewTypedWriter(ctx context.Context, key, _ string, o *driver.WriterOptions) (driver.Writer, error) {
+	return &tapWriter{commit: func(content []byte) error {
+		if err := d.tap(bucketCall{key: key, write: true}); err != nil {
+			return err
+		}
+		if err := d.shared.WriteAll(ctx, key, content, &blob.WriterOptions{IfNotExist: o.IfNotExist}); err != nil {
+			return err
+		}
+		return d.tap(bucketCall{key: key, write: true, done: true})
+	}}, nil
+}
+
+type tapWriter struct {
+	bytes.Buffer
+	commit func([]byte) error
+}
+
+func (w *tapWriter) Close() error { return w.commit(w.Bytes()) }
