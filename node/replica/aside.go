@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"runtime"
 	"sync"
 
 	"kai/node/message"
@@ -53,7 +54,17 @@ func (d *diskQueue) take(r *Replica, call *message.Call) bool {
 	return true
 }
 
+// growStack gives a new goroutine a 16 KiB stack while it has few frames to copy. Growing it step by step inside the
+// table's lookup costs more than the lookup.
+//
+//go:noinline
+func growStack() {
+	var frame [12 << 10]byte
+	runtime.KeepAlive(&frame)
+}
+
 func (r *Replica) readDisk(call *message.Call) {
+	growStack()
 	for call != nil {
 		if call.Kind == message.Prepare || call.Kind == message.Accept {
 			// Into memory first, so that the stripe's lock is not held while the disk works. Whatever
