@@ -50,6 +50,7 @@ func (m *Mover) finish(ctx context.Context, p ring.Partition, c ring.Configurati
 			continue
 		}
 		for retry := newBackOff(m.o.Tick); ; {
+			asked := time.Now()
 			status := m.ask(p, c, id)
 			if status == message.OK {
 				break
@@ -61,13 +62,16 @@ func (m *Mover) finish(ctx context.Context, p ring.Partition, c ring.Configurati
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case <-time.After(retry.NextBackOff()):
+			case <-time.After(retry.NextBackOff() - time.Since(asked)):
 			}
 		}
 	}
 	err := m.advance(ctx, p, ring.Configuration{Epoch: c.Epoch + 1, Members: c.Next})
 	if err == nil {
 		m.counters.Ended.Add(1)
+		m.mu.Lock()
+		m.ended[p] = c.Epoch
+		m.mu.Unlock()
 	}
 	return err
 }
@@ -84,9 +88,10 @@ func needsPull(c ring.Configuration, id ring.NodeID, q ring.Quorum) bool {
 	return !slices.Contains(c.Members, id) || after.N < before.N || before.N-before.W > after.N-after.W
 }
 
-// ask asks a new member whether it has pulled; one that is behind is told the configuration.
+// ask asks a new member whether it has pulled; one that is behind is told the configuration. Digest makes the member
+// hold its answer until it has pulled, for a short time. Release 2f1a035 ignores that, and is polled.
 func (m *Mover) ask(p ring.Partition, c ring.Configuration, id ring.NodeID) message.Status {
-	reply := m.send(id, message.Request{Kind: message.Pulled, Partition: p, Epoch: c.Epoch})
+	reply := m.send(id, message.Request{Kind: message.Pulled, Digest: true, Partition: p, Epoch: c.Epoch})
 	if reply.Status == message.WrongEpoch {
 		if reply.Configuration.Epoch > c.Epoch {
 			m.o.Adopt(p, reply.Configuration)

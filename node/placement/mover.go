@@ -81,6 +81,8 @@ type Options struct {
 	// Pressing reports whether moving a partition restores its redundancy or must meet a deadline. Such a move does
 	// not yield to clients or wait for other moves, but keeps to the Pacer's highest rate. It may be nil.
 	Pressing func(ring.Partition) bool
+	// Backlogged reports whether the local store asks bulk writers to wait. It may be nil.
+	Backlogged func() bool
 	// Timeout of one message.
 	Timeout time.Duration
 	// Tick is how often to look for something to do.
@@ -141,12 +143,19 @@ type Mover struct {
 	// critical are the planned moves of partitions whose quorum depends on a node that is leaving. Only Run uses it.
 	critical map[ring.Partition][]ring.NodeID
 
+	// ended has the joint epochs whose successor was decided here since the last tick, but may not be stored yet.
+	ended map[ring.Partition]uint32
+
+	// Pulls that yield to clients hold their memory for long, so the others have their own.
+	yielding, hurried *window
+
 	counters Counters
 }
 
 // NewMover makes a mover; it starts nothing.
 func NewMover(o Options) *Mover {
-	return &Mover{o: o, busy: map[ring.Partition]bool{}, pulls: map[ring.Partition]bool{}, undone: map[ring.Partition]bool{}, gathers: map[ring.Partition]*gathering{},
+	return &Mover{o: o, yielding: newWindow(), hurried: newWindow(), ended: map[ring.Partition]uint32{},
+		busy: map[ring.Partition]bool{}, pulls: map[ring.Partition]bool{}, undone: map[ring.Partition]bool{}, gathers: map[ring.Partition]*gathering{},
 		joint: map[ring.Partition]time.Time{}, woken: map[ring.Partition]bool{}, wake: make(chan struct{}, 1), doubt: make(chan struct{}, 1), heard: map[ring.NodeID]bool{}, older: map[ring.NodeID]bool{}, loaded: map[ring.Partition]uint32{}}
 }
 
@@ -184,6 +193,9 @@ func (m *Mover) Run(ctx context.Context) error {
 }
 
 func (m *Mover) lookAtAll(ctx context.Context) {
+	m.mu.Lock()
+	clear(m.ended) // a successor that this node failed to store is fetched again
+	m.mu.Unlock()
 	for p := range ring.Partition(m.o.Partitions) {
 		m.look(ctx, p)
 	}
@@ -267,7 +279,10 @@ func (m *Mover) look(ctx context.Context, p ring.Partition) {
 	if slices.Contains(c.Next, m.o.Self) && !m.o.Local.Pulled(p, c.Epoch) {
 		m.begin(ctx, m.pulls, p, c, func(ctx context.Context) error { return m.pull(ctx, p, c) }, "pull")
 	}
-	if m.drives(c, time.Since(m.joint[p])) {
+	m.mu.Lock()
+	ended := m.ended[p] == c.Epoch
+	m.mu.Unlock()
+	if !ended && m.drives(c, time.Since(m.joint[p])) {
 		m.begin(ctx, m.busy, p, c, func(ctx context.Context) error { return m.finish(ctx, p, c) }, "move")
 	}
 }
@@ -457,6 +472,9 @@ func (m *Mover) begin(ctx context.Context, running map[ring.Partition]bool, p ri
 		m.mu.Lock()
 		delete(running, p)
 		m.mu.Unlock()
+		if err == nil && m.o.Configuration(p).Epoch >= joint.Epoch {
+			m.Wake(p) // the next step may have found this one still running
+		}
 	})
 	return true
 }

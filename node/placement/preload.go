@@ -42,7 +42,8 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 	}
 	page := message.BeginPage(nil)
 	some := false
-	flush := func() error {
+	w := m.newWriter(message.Accept, p, c.Epoch)
+	write := func() error {
 		rows, _, _ := message.OpenPage(page)
 		if len(rows) == 0 {
 			return nil
@@ -51,11 +52,14 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 			return errMovedOn
 		}
 		m.pacer(p).Spend(ctx, len(rows))
-		_, records, err := m.store(message.Accept, p, c.Epoch, rows)
+		if err := w.reserve(ctx); err != nil {
+			return err
+		}
+		_, records, err := w.write(rows)
 		some = some || records > 0
 		m.counters.LoadedRecords.Add(uint64(records))
 		m.counters.LoadedBytes.Add(uint64(len(rows)))
-		page = message.BeginPage(page[:0])
+		page = message.BeginPage(nil) // the writer keeps the last one
 		return err
 	}
 	inner, end := flight.Work(ctx, "pull.snapshot", "", nil, attribute.Int("kai.partition", int(p)))
@@ -65,18 +69,19 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 			return nil
 		}
 		var ok bool
-		if page, ok = message.AppendRow(page, key, enc); ok {
+		if page, ok = message.AppendBulkRow(page, key, enc); ok {
 			return nil
 		}
-		if err := flush(); err != nil {
+		if err := write(); err != nil {
 			return err
 		}
-		page, _ = message.AppendRow(page, key, enc)
+		page, _ = message.AppendBulkRow(page, key, enc)
 		return nil
 	})
 	if err == nil {
-		err = flush()
+		err = write()
 	}
+	err = errors.Join(err, w.flush())
 	end(err)
 	if err != nil && ctx.Err() == nil {
 		m.o.Logger.DebugContext(ctx, "snapshot preload is incomplete; pulling the rest from peers", "partition", p, "error", err)

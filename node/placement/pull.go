@@ -3,10 +3,8 @@ package placement
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"kai/node/flight"
@@ -79,6 +77,9 @@ func (m *Mover) pull(ctx context.Context, p ring.Partition, c ring.Configuration
 // lookAgain is how long a write that was under way at one of two nodes needs to be at the other.
 const lookAgain = 5 * time.Millisecond
 
+// fewLeaves is how many leaves may differ merely because of writes that are under way.
+const fewLeaves = 16
+
 // pullRest takes the records of p that a node holds in leaves that it does not hold alike with this one. Most that
 // differ do so for the moment of a write: they are looked at twice.
 func (m *Mover) pullRest(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID) (fence record.Ballot, err error) {
@@ -94,13 +95,18 @@ func (m *Mover) pullRest(ctx context.Context, p ring.Partition, c ring.Configura
 		}
 		fence = f
 		var now message.LeafSet
+		differing := 0
 		for leaf := range theirs {
 			if own[leaf] != theirs[leaf] && (try == 0 || leaves.Has(leaf)) {
 				now.Add(leaf)
+				differing++
 			}
 		}
 		if leaves = now; leaves == (message.LeafSet{}) {
 			return fence, nil
+		}
+		if differing > fewLeaves {
+			break
 		}
 		if try == 0 {
 			time.Sleep(lookAgain)
@@ -135,14 +141,26 @@ func (m *Mover) request(ctx context.Context, c ring.Configuration, id ring.NodeI
 		if !behind && !lost || try == requestTries {
 			return reply
 		}
-		if behind {
-			m.tell(q.Partition, c, id)
+		if behind && m.configure(q.Partition, c, id) {
+			continue
 		}
 		select {
 		case <-ctx.Done():
 			return reply
 		case <-time.After(retry.NextBackOff()):
 		}
+	}
+}
+
+// configure has a node adopt c, and reports whether it follows c now. A node is busy while it stores a configuration,
+// which is usually this one and takes one sync.
+func (m *Mover) configure(p ring.Partition, c ring.Configuration, id ring.NodeID) bool {
+	q := message.Request{Kind: message.Configure, Partition: p, Epoch: c.Epoch, Configuration: c}
+	for pause := askPause / 8; ; pause *= 2 {
+		if status := m.send(id, q).Status; status != message.Busy || pause > askPause {
+			return status == message.OK
+		}
+		time.Sleep(pause)
 	}
 }
 
@@ -171,10 +189,15 @@ func (m *Mover) mark(p ring.Partition, epoch uint32, fence record.Ballot) error 
 // pullFrom takes all records of p that a node holds, or those of some leaves, page by page, and tells the node's
 // purge fence.
 func (m *Mover) pullFrom(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, leaves []byte) (fence record.Ballot, err error) {
+	w := m.newWriter(message.Accept, p, c.Epoch)
+	defer w.flush() // after a failure
 	var after []byte
 	for {
 		if err := ctx.Err(); err != nil {
 			return fence, err
+		}
+		if err := w.reserve(ctx); err != nil {
+			return fence, fmt.Errorf("cannot transfer partition %d from %s: %w", p, id, err)
 		}
 		if m.o.Configuration(p).Epoch != c.Epoch {
 			return fence, fmt.Errorf("the configuration of partition %d has changed", p)
@@ -187,7 +210,10 @@ func (m *Mover) pullFrom(ctx context.Context, p ring.Partition, c ring.Configura
 		if !ok {
 			return fence, fmt.Errorf("cannot transfer partition %d from %s: malformed page", p, id)
 		}
-		last, records, err := m.store(message.Accept, p, c.Epoch, rows)
+		last, records, err := w.write(rows)
+		if err == nil && !more {
+			err = w.flush()
+		}
 		if err != nil {
 			return fence, fmt.Errorf("cannot transfer partition %d from %s: %w", p, id, err)
 		}
@@ -205,63 +231,4 @@ func (m *Mover) pullFrom(ctx context.Context, p ring.Partition, c ring.Configura
 		}
 		after = last
 	}
-}
-
-// store has this node's replica learn a page's records, for a transfer (Accept) or a Gather, and returns its last key and their number once all are durable.
-// A store that has much to do refuses some now and then: it is asked again, for as long as a message may take. Else the whole partition would begin anew, under a load that stays.
-func (m *Mover) store(kind message.Kind, p ring.Partition, epoch uint32, rows []byte) (last []byte, records int, err error) {
-	for until, retry := time.Now().Add(m.o.Timeout), newBackOff(16*askPause); ; {
-		if last, records, err = m.storeOnce(kind, p, epoch, rows); !errors.Is(err, errBusy) || !time.Now().Before(until) {
-			return last, records, err
-		}
-		time.Sleep(retry.NextBackOff())
-	}
-}
-
-var errBusy = fmt.Errorf("cannot store records: %s", message.Busy)
-
-// storeOnce does not ask again.
-func (m *Mover) storeOnce(kind message.Kind, p ring.Partition, epoch uint32, rows []byte) (last []byte, records int, err error) {
-	w := &learning{status: message.OK}
-	for len(rows) > 0 {
-		key, enc, rest, ok := message.NextRow(rows)
-		if !ok {
-			err = errors.New("corrupt record")
-			break
-		}
-		rows, last = rest, key
-		records++
-		call := &message.Call{Completion: w}
-		call.Request = message.Request{Kind: kind, Partition: p, Epoch: epoch, Hash: ring.Hash(key), Key: key, Record: enc}
-		w.wait.Add(1)
-		m.o.Local.Learn(call)
-	}
-	w.wait.Wait()
-	switch {
-	case err != nil:
-	case w.status == message.Busy:
-		err = errBusy
-	case w.status != message.OK:
-		err = fmt.Errorf("cannot store records: %s", w.status)
-	}
-	return last, records, err
-}
-
-// learning waits for the records of a page.
-type learning struct {
-	wait   sync.WaitGroup
-	mu     sync.Mutex
-	status message.Status // the worst
-}
-
-// Done implements message.Completion.
-func (l *learning) Done(call *message.Call) {
-	if s := call.Reply.Status; s != message.OK {
-		l.mu.Lock()
-		if l.status == message.OK || s != message.Busy {
-			l.status = s
-		}
-		l.mu.Unlock()
-	}
-	l.wait.Done()
 }

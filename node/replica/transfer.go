@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"kai/node/message"
 	"kai/node/record"
@@ -32,11 +33,17 @@ type transfers struct {
 	settling chan struct{}
 	mu       sync.Mutex
 	waiting  map[ring.Partition]uint32 // to be settled at that epoch, which is followed here
+	// askers has, by partition, a channel that is closed to answer the Pulled request that waits.
+	askers map[ring.Partition]chan struct{}
+	// written has a filter for each partition that this node is pulling, and filters counts them.
+	written []atomic.Pointer[writtenFilter]
+	filters atomic.Int32
 }
 
 func newTransfers(partitions int) transfers {
 	return transfers{settled: make([]atomic.Uint32, partitions), pulled: make([]atomic.Uint32, partitions),
-		settling: make(chan struct{}, 1), waiting: map[ring.Partition]uint32{}}
+		settling: make(chan struct{}, 1), waiting: map[ring.Partition]uint32{},
+		askers: map[ring.Partition]chan struct{}{}, written: make([]atomic.Pointer[writtenFilter], partitions)}
 }
 
 // PulledName is the Journal name of the mark that a partition was pulled.
@@ -83,6 +90,8 @@ func (r *Replica) MarkPulled(p ring.Partition, epoch uint32, fence record.Ballot
 	r.opts.Journal.PutMeta(PulledName(p), binary.BigEndian.AppendUint32(nil, epoch), committed(func(err error) {
 		if err == nil {
 			r.transfers.pulled[p].Store(epoch)
+			r.untrackWrites(p)
+			r.transfers.releaseAsker(p, nil)
 		}
 		done(err)
 	}))
@@ -125,41 +134,78 @@ func (r *Replica) transfer(call *message.Call, patient bool) {
 		call.Completion.Done(call)
 		return
 	}
-	page := message.BeginPage(call.Room[:0])
-	err := r.opts.Storage.(Scanner).Scan(call.Partition, call.Key, func(key, enc []byte) error {
-		if leaves != nil && !leaves.Has(message.Leaf(ring.Hash(key))) {
-			return nil
-		}
+	room := pages.Get().(*[]byte)
+	page, err := r.fillPage(message.BeginPage((*room)[:0]), call, leaves, len(conf.Next) > 0)
+	if err != nil {
+		r.refuse(call, err)
+	} else {
+		call.Reply.Items, call.Reply.Ballot = page, r.PurgeFence(call.Partition)
+	}
+	call.Completion.Done(call)
+	if cap(page) <= maxPooledPage {
+		*room = page
+		pages.Put(room)
+	}
+}
+
+// maxPooledPage has room for a value of the default maximum size.
+const maxPooledPage = 2 << 20
+
+var pages = sync.Pool{New: func() any { return new([]byte) }}
+
+// fillPage appends the records that a Transfer asks for. Pages of a partition that moves are larger.
+func (r *Replica) fillPage(page []byte, call *message.Call, leaves *message.LeafSet, moving bool) ([]byte, error) {
+	appendRow := message.AppendRow
+	if moving {
+		appendRow = message.AppendBulkRow
+	}
+	err := r.scanLeaves(call.Partition, call.Key, leaves, func(key, enc []byte) error {
 		var ok bool
-		if page, ok = message.AppendRow(page, key, enc); !ok {
+		if page, ok = appendRow(page, key, enc); !ok {
+			return errPageFull
+		}
+		if len(enc) > message.BulkPageBytes/2 { // the next value is probably as large, and would be read in vain
+			page = message.EndPage(page)
 			return errPageFull
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errPageFull) {
-		r.refuse(call, err)
-	} else {
-		call.Reply.Items, call.Room = page, page
-		call.Reply.Ballot = r.PurgeFence(call.Partition)
+	if errors.Is(err, errPageFull) {
+		err = nil
 	}
-	call.Completion.Done(call)
+	return page, err
+}
+
+// selectiveScanner is a Scanner that reads large values only for the records that want accepts.
+type selectiveScanner interface {
+	ScanWhere(p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error) error
+}
+
+// scanLeaves scans the records in leaves, or all records if leaves is nil. The storage is a Scanner.
+func (r *Replica) scanLeaves(p ring.Partition, after []byte, leaves *message.LeafSet, fn func(_, _ []byte) error) error {
+	want := func(key, _ []byte) bool { return leaves == nil || leaves.Has(message.Leaf(ring.Hash(key))) }
+	if s, ok := r.opts.Storage.(selectiveScanner); ok && leaves != nil {
+		return s.ScanWhere(p, after, want, fn)
+	}
+	return r.opts.Storage.(Scanner).Scan(p, after, func(key, enc []byte) error {
+		if !want(key, enc) {
+			return nil
+		}
+		return fn(key, enc)
+	})
 }
 
 // Page calls fn with the records of p behind the key after that lie in leaves, until they have limit bytes. Then it returns the last one's key, since there may be
 // others; else nil. It is a Transfer to this node itself: it reads the disk once for many of a transfer's pages, and blocks for that; fn must not block. What is on
 // its way to the disk may be missing. It ends with fn's first error.
 func (r *Replica) Page(p ring.Partition, epoch uint32, after []byte, leaves *message.LeafSet, limit int, fn func(hash uint64, key, enc []byte) error) (last []byte, err error) {
-	scanner, ok := r.opts.Storage.(Scanner)
+	_, ok := r.opts.Storage.(Scanner)
 	if s := r.serve(p, epoch, len(after)); s != message.OK || !ok {
 		return nil, fmt.Errorf("replica: cannot read records of partition %d: %s", p, s)
 	}
 	size := 0
-	err = scanner.Scan(p, after, func(key, enc []byte) error {
-		hash := ring.Hash(key)
-		if !leaves.Has(message.Leaf(hash)) {
-			return nil
-		}
-		if err := fn(hash, key, enc); err != nil {
+	err = r.scanLeaves(p, after, leaves, func(key, enc []byte) error {
+		if err := fn(ring.Hash(key), key, enc); err != nil {
 			return err
 		}
 		if size += len(key) + len(enc); size < limit {
@@ -188,6 +234,10 @@ func (r *Replica) settle(p ring.Partition, epoch uint32) error {
 		return nil
 	}
 	t := &r.transfers
+	if r.quiescent(p) {
+		t.settled[p].Store(epoch)
+		return nil
+	}
 	t.mu.Lock()
 	t.waiting[p] = epoch
 	t.mu.Unlock()
@@ -210,13 +260,65 @@ func (r *Replica) settle(p ring.Partition, epoch uint32) error {
 	return nil
 }
 
+// quiescent reports whether every write to p that was admitted before the call is durable. It takes each stripe lock,
+// as flush does, but needs no sync. A write with an unknown outcome leaves its leaf unknown.
+func (r *Replica) quiescent(p ring.Partition) bool {
+	t := r.leaves(p)
+	for i := range t {
+		st := &r.stripes[i]
+		st.mu.Lock()
+		quiet := t[i].known && t[i].writes == 0
+		st.mu.Unlock()
+		if !quiet {
+			return false
+		}
+	}
+	return true
+}
+
 // answerPulled answers Pulled. A replica that stays needs nothing, if even without what it may have
 // missed a read quorum of the new members meets every write that counted: see placement's DESIGN.
+// With Digest, one request per partition waits for the pull, so that a move ends without a polling delay.
 func (r *Replica) answerPulled(call *message.Call) {
-	if !r.Pulled(call.Partition, call.Epoch) {
-		call.Reply.Status = message.Busy
+	answer := func(call *message.Call) {
+		if !r.Pulled(call.Partition, call.Epoch) {
+			call.Reply.Status = message.Busy
+		}
+		call.Completion.Done(call)
 	}
-	call.Completion.Done(call)
+	t, p, released := &r.transfers, call.Partition, make(chan struct{})
+	t.mu.Lock()
+	waits := call.Digest && t.askers[p] == nil && !r.Pulled(p, call.Epoch)
+	if waits {
+		t.askers[p] = released
+	}
+	t.mu.Unlock()
+	if !waits {
+		answer(call)
+		return
+	}
+	call = call.Keep()
+	go func() {
+		select {
+		case <-released:
+		case <-time.After(min(call.Timeout/2, maxPulledWait)):
+			t.releaseAsker(p, released)
+		}
+		answer(call)
+	}()
+}
+
+// maxPulledWait is short because a stopping node waits for its handlers.
+const maxPulledWait = 250 * time.Millisecond
+
+// releaseAsker ends the wait of p's Pulled request, if it is the given one or that is nil.
+func (t *transfers) releaseAsker(p ring.Partition, which chan struct{}) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.askers[p]; c != nil && (which == nil || which == c) {
+		close(c)
+		delete(t.askers, p)
+	}
 }
 
 // purged reports whether the state at b may be one that all members have forgotten. What the survivors of a lost partition gather is not:
@@ -239,19 +341,26 @@ func (r *Replica) Learn(call *message.Call) {
 		call.Completion.Done(call)
 		return
 	}
-	// Into memory first, so that the stripe's lock is not held while the disk works.
-	if _, _, known := r.opts.Storage.PeekBallot(call.Partition, call.Hash, call.Key); !known {
-		_, _, _ = r.opts.Storage.Get(nil, call.Partition, call.Hash, call.Key)
-	}
 	st := r.stripe(call.Hash)
 	st.mu.Lock()
+	absent := r.neverWritten(call.Partition, call.Hash)
+	if !absent { // into memory first, so that the stripe's lock is not held while the disk works
+		st.mu.Unlock()
+		if _, _, known := r.opts.Storage.PeekBallot(call.Partition, call.Hash, call.Key); !known {
+			_, _, _ = r.opts.Storage.Get(nil, call.Partition, call.Hash, call.Key)
+		}
+		st.mu.Lock()
+	}
 	if s := r.serve(call.Partition, call.Epoch, len(call.Key)); s != message.OK {
 		st.mu.Unlock()
 		call.Reply.Status = s
 		call.Completion.Done(call)
 		return
 	}
-	acc, readable, _ := r.accepted(st, call, true)
+	acc, readable := state{}, true
+	if !absent {
+		acc, readable, _ = r.accepted(st, call, true)
+	}
 	switch {
 	case r.purged(call, b):
 		r.nack(call, r.PurgeFence(call.Partition))

@@ -243,6 +243,7 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 		acc.holds = now.holds
 	}
 	st.staged(call.Hash, now)
+	r.noteWritten(call.Partition, call.Hash)
 	c := r.commits.Get().(*commit)
 	c.done, c.index, c.p, c.hash, c.start = call.Completion, call.Index, call.Partition, call.Hash, call.Request.Came
 	if c.start == 0 {
@@ -328,6 +329,9 @@ func (r *Replica) follow(call *message.Call, p ring.Partition, conf ring.Configu
 	if err != nil {
 		r.refuse(call, err)
 	} else {
+		if r.untrackWrites(p); gated {
+			r.trackWrites(p)
+		}
 		r.opts.Configurations.Adopt(p, conf)
 		r.parts[p].serves.Store(0)
 	}

@@ -40,6 +40,8 @@ type PreloadOptions struct {
 	ClockMargin time.Duration
 	// Cooldown is how long the bucket is not used after a failure. The default is one minute.
 	Cooldown time.Duration
+	// SkipFor is how long a listing may show that a partition is not worth loading. Loading needs a new listing.
+	SkipFor time.Duration
 	// Without turns safety rules off. It has no effect without the build tag "mutants".
 	Without Rule
 }
@@ -67,8 +69,8 @@ func NewPreloader(o PreloadOptions) *Preloader {
 func (l *Preloader) Preload(
 	ctx context.Context, p ring.Partition, purged record.Ballot, take func(key, enc []byte) error,
 ) error {
-	m, err := l.findNewest(ctx)
-	if err != nil || m == nil || int(p) >= len(m.Entries) || m.Entries[p].Bytes < minPreloadBytes {
+	m, err := l.findNewest(ctx, p)
+	if err != nil || !worthLoading(m, p) {
 		return err
 	}
 	// A tombstone is purged only once a complete snapshot includes it. If that snapshot was lost, this older one may
@@ -107,9 +109,13 @@ func (l *Preloader) Preload(
 	return err
 }
 
+func worthLoading(m *backup.Manifest, p ring.Partition) bool {
+	return m != nil && int(p) < len(m.Entries) && m.Entries[p].Bytes >= minPreloadBytes
+}
+
 // findNewest returns a snapshot that was the newest at some time after the call began, so waiting callers can share
-// one listing. It returns nil if there is no snapshot or the download rate is exhausted.
-func (l *Preloader) findNewest(ctx context.Context) (*backup.Manifest, error) {
+// one listing. It returns nil if there is nothing to load for p or the download rate is exhausted.
+func (l *Preloader) findNewest(ctx context.Context, p ring.Partition) (*backup.Manifest, error) {
 	called := time.Now()
 	if err := l.listing.Acquire(ctx, 1); err != nil {
 		return nil, err
@@ -122,6 +128,8 @@ func (l *Preloader) findNewest(ctx context.Context) (*backup.Manifest, error) {
 		return nil, nil
 	case l.listedAt.After(called):
 		return l.newest, nil
+	case time.Since(l.listedAt) < l.o.SkipFor && !worthLoading(l.newest, p):
+		return nil, nil
 	}
 	started := time.Now()
 	bounded, cancel := context.WithTimeout(ctx, stallTimeout)

@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -87,4 +88,32 @@ func TestPreloadWithAKeyNeedsASignedSnapshot(t *testing.T) {
 	if count, err := countPreloaded(t, n.preloader(), time.Time{}); count != 200 || err != nil {
 		t.Errorf("signed: %d records, %v", count, err)
 	}
+}
+
+// countedListings is a bucket without snapshots.
+type countedListings struct {
+	Snapshots
+	listings int
+}
+
+func (*countedListings) Backlog() time.Duration { return 0 }
+
+func (c *countedListings) Newest(context.Context) (*backup.Manifest, error) {
+	c.listings++
+	return nil, nil
+}
+
+func TestNothingToPreloadIsNotListedForEachPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := &countedListings{}
+		l := NewPreloader(PreloadOptions{Snapshots: bucket, Logger: discard, SkipFor: time.Second})
+		for range 150 {
+			_, err := countPreloaded(t, l, time.Time{})
+			check(t, err)
+			time.Sleep(10 * time.Millisecond)
+		}
+		if bucket.listings != 2 {
+			t.Errorf("%d listings", bucket.listings)
+		}
+	})
 }

@@ -88,6 +88,8 @@ type Options struct {
 	Pacer *placement.Pacer
 	// Unthrottled reports whether transfers of a partition, in either direction, bypass Pacer.
 	Unthrottled func(ring.Partition) bool
+	// Backlogged reports whether the store asks bulk writers to wait.
+	Backlogged func() bool
 	// HasDeadline reports whether a node is handing over its partitions under a termination deadline.
 	HasDeadline func(ring.NodeID) bool
 	// Tick is the mover's planning interval (default 200 ms), Timeout bounds one message of a move (5 s), and
@@ -124,6 +126,7 @@ func New(o Options) *Topology {
 
 		Configuration: o.Table.Configuration,
 		Pressing:      t.pressing,
+		Backlogged:    o.Backlogged,
 		Adopt:         func(p ring.Partition, c ring.Configuration) { Adopt(o.Replica, p, c) },
 		Peer:          func(id ring.NodeID) placement.Replica { return o.Peers(id) },
 		Plan:          func(current []ring.Configuration) [][]ring.NodeID { return t.seen().Plan(current) },

@@ -1,0 +1,157 @@
+package placement
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"kai/node/message"
+	"kai/node/ring"
+)
+
+const (
+	// windowBytes bounds the pages that are requested or not yet durable. A larger page is copied alone.
+	windowBytes = 8 << 20
+	// maxBacklogWait keeps a pull going when clients keep the store backlogged.
+	maxBacklogWait = time.Second
+)
+
+// window is the memory that concurrent pulls share.
+type window struct {
+	free *semaphore.Weighted
+	// lastPage is the size of the last full page, which predicts the next one.
+	lastPage atomic.Int64
+}
+
+func newWindow() *window { return &window{free: semaphore.NewWeighted(windowBytes)} }
+
+// writer stores the pages of one partition in the local replica. Each page is staged as one sorted batch, and commits
+// while the next is fetched. The caller calls reserve before it fetches a page, and flush at the end.
+type writer struct {
+	m        *Mover
+	request  message.Request // without a record
+	window   *window
+	reserved int64  // for the page that is being fetched
+	staged   *batch // may not be durable yet
+}
+
+// newWriter returns a writer for a transfer (Accept) or a Gather.
+func (m *Mover) newWriter(kind message.Kind, p ring.Partition, epoch uint32) *writer {
+	w := &writer{m: m, request: message.Request{Kind: kind, Partition: p, Epoch: epoch}, window: m.yielding}
+	if m.unthrottled(p) || m.pressing(p) {
+		w.window = m.hurried
+	}
+	return w
+}
+
+// reserve waits until the store and the window have room for another page.
+func (w *writer) reserve(ctx context.Context) error {
+	if backlogged := w.m.o.Backlogged; backlogged != nil && w.window == w.m.yielding {
+		for until := time.Now().Add(maxBacklogWait); backlogged() && time.Now().Before(until); {
+			time.Sleep(askPause)
+		}
+	}
+	n := min(max(w.window.lastPage.Load(), message.BulkPageBytes), windowBytes)
+	if !w.window.free.TryAcquire(n) {
+		if err := w.flush(); err != nil { // writers that waited while holding memory could deadlock
+			return err
+		}
+		if err := w.window.free.Acquire(ctx, n); err != nil {
+			return err
+		}
+	}
+	w.reserved = n
+	return nil
+}
+
+// write stages a page's rows, which it keeps, and waits for the page before. It returns their number and last key.
+func (w *writer) write(page []byte) (last []byte, records int, err error) {
+	b := &batch{reserved: w.reserved}
+	for rest := page; len(rest) > 0; {
+		var r row
+		var ok bool
+		if r.key, r.enc, rest, ok = message.NextRow(rest); !ok {
+			return nil, 0, errors.New("corrupt record")
+		}
+		b.rows, last = append(b.rows, r), r.key
+	}
+	if len(page) >= message.BulkPageBytes/2 {
+		w.window.lastPage.Store(int64(len(page)))
+	}
+	// Snapshots are ordered by leaf. The table takes sorted rows faster.
+	slices.SortFunc(b.rows, func(x, y row) int { return bytes.Compare(x.key, y.key) })
+	w.stage(b)
+	w.reserved = 0
+	err = w.flush()
+	w.staged = b
+	return slices.Clone(last), len(b.rows), err
+}
+
+func (w *writer) stage(b *batch) {
+	b.status = message.OK
+	b.wait.Add(len(b.rows))
+	var call message.Call
+	for _, r := range b.rows {
+		call = message.Call{Request: w.request, Completion: b}
+		call.Hash, call.Key, call.Request.Record = ring.Hash(r.key), r.key, r.enc
+		w.m.o.Local.Learn(&call)
+	}
+}
+
+// flush waits until all pages are durable, and releases the writer's memory. A busy store is asked again for as long
+// as a message may take: otherwise the whole partition would start over, under the same load.
+func (w *writer) flush() error {
+	w.window.free.Release(w.reserved)
+	b := w.staged
+	if w.reserved, w.staged = 0, nil; b == nil {
+		return nil
+	}
+	defer w.window.free.Release(b.reserved)
+	for until, retry := time.Now().Add(w.m.o.Timeout), newBackOff(16*askPause); ; w.stage(b) {
+		b.wait.Wait()
+		switch {
+		case b.status == message.OK:
+			return nil
+		case b.status != message.Busy || !time.Now().Before(until):
+			return fmt.Errorf("cannot store records: %s", b.status)
+		}
+		time.Sleep(retry.NextBackOff())
+	}
+}
+
+// store writes one page and waits until it is durable.
+func (m *Mover) store(kind message.Kind, p ring.Partition, epoch uint32, page []byte) ([]byte, int, error) {
+	w := m.newWriter(kind, p, epoch)
+	last, records, err := w.write(page)
+	return last, records, errors.Join(err, w.flush())
+}
+
+type row struct{ key, enc []byte }
+
+// batch is a page on its way to the disk.
+type batch struct {
+	rows     []row
+	reserved int64
+	wait     sync.WaitGroup
+	mu       sync.Mutex
+	status   message.Status // the worst
+}
+
+// Done implements message.Completion.
+func (b *batch) Done(call *message.Call) {
+	if s := call.Reply.Status; s != message.OK {
+		b.mu.Lock()
+		if b.status == message.OK || s != message.Busy {
+			b.status = s
+		}
+		b.mu.Unlock()
+	}
+	b.wait.Done()
+}
