@@ -66,6 +66,12 @@ var hotPath = []struct{ name, request string }{
 	{"get-16-keys", "get" + strings.Repeat(" some-key-of-usual-length", 16) + "\r\n"},
 	{"get-pipelined-16", strings.Repeat("get some-key-of-usual-length\r\n", 16)},
 	{"set-100", "set some-key-of-usual-length 0 0 100\r\n" + strings.Repeat("v", 100) + "\r\n"},
+	{"mg", "mg some-key-of-usual-length v f\r\n"},
+	{"mg-all-flags", "mg c29tZS1rZXk= b v f t c s k h l N0 Oopaque q\r\nmn\r\n"},
+	{"ms-100", "ms some-key-of-usual-length 100 F1 c\r\n" + strings.Repeat("v", 100) + "\r\n"},
+	{"binary-get", requests(frame{opcode: opGet, key: "some-key-of-usual-length"})},
+	{"binary-multi-get", strings.Repeat(requests(frame{opcode: opGetKQ, key: "a"}), 16) + requests(frame{opcode: opNoop})},
+	{"binary-set-100", requests(setFrame(opSet, "some-key-of-usual-length", strings.Repeat("v", 100)))},
 	{"mixed", "add a 0 0 1\r\n1\r\nget b\r\nset b 0 0 1 noreply\r\n1\r\ndelete a noreply\r\n"},
 	{"incr", "incr some-key-of-usual-length 1\r\n"},
 	{"delete", "delete some-key-of-usual-length noreply\r\n"},
@@ -154,39 +160,59 @@ func process(b testing.TB) (addr string, pid int) {
 }
 
 // BenchmarkLoopback asks the whole server over loopback: 32 connections, 100-byte values, 90 % gets,
-// at depth 1 and 16; and memcached -t 2 in the same way, where it is installed.
+// at depth 1 and 16, in each protocol; and memcached -t 2, where it is installed.
 func BenchmarkLoopback(b *testing.B) {
 	for _, depth := range []int{1, 16} {
-		b.Run(fmt.Sprintf("kai/depth-%d", depth), func(b *testing.B) {
-			addr, _ := process(b)
-			ask(b, addr, depth)
-		})
+		for _, p := range protocols() {
+			b.Run(fmt.Sprintf("kai-%s/depth-%d", p.name, depth), func(b *testing.B) {
+				addr, _ := process(b)
+				ask(b, addr, p, depth)
+			})
+		}
 		b.Run(fmt.Sprintf("memcached/depth-%d", depth), func(b *testing.B) {
-			ask(b, memcached(b, "-t", "2"), depth)
+			ask(b, memcached(b, "-t", "2"), protocols()[0], depth)
 		})
 	}
 }
 
-func ask(b *testing.B, addr string, depth int) {
-	const connections = 32
+// protocol is a get and a set of 100 bytes, and the lengths of their replies.
+type protocol struct {
+	name, get, set string
+	hit, stored    int
+}
+
+func protocols() []protocol {
+	const key = "some-key-of-usual-length"
 	value := strings.Repeat("v", 100)
-	set := "set some-key-of-usual-length 0 0 100\r\n" + value + "\r\n"
-	get, hit := "get some-key-of-usual-length\r\n", "VALUE some-key-of-usual-length 0 100\r\n"+value+"\r\nEND\r\n"
-	expect(b, prime(b, addr, set), "STORED\r\n")
+	return []protocol{
+		{"text", lines("get " + key), lines("set " + key + " 0 0 100;" + value),
+			len(lines("VALUE " + key + " 0 100;" + value + ";END")), len(lines("STORED"))},
+		{"meta", lines("mg " + key + " v f"), lines("ms " + key + " 100 F0;" + value),
+			len(lines("VA 100 f0;" + value)), len(lines("HD"))},
+		{"binary", requests(frame{opcode: opGet, key: key}), requests(setFrame(opSet, key, value)),
+			headerBytes + 4 + len(value), headerBytes},
+	}
+}
+
+func ask(b *testing.B, addr string, p protocol, depth int) {
+	const connections = 32
+	if _, err := io.ReadFull(prime(b, addr, p.set), make([]byte, p.stored)); err != nil {
+		b.Fatal(err)
+	}
 	b.ReportAllocs()
 	b.ResetTimer()
 	var wg sync.WaitGroup
 	for i := range connections {
 		nc := dial(b, addr)
 		wg.Go(func() {
-			answer := make([]byte, 16*len(hit))
+			answer := make([]byte, 16*p.hit)
 			for n := i; n < b.N; n += connections * depth {
 				request, want := "", 0
 				for d := range depth {
 					if (n/connections+d)%10 == 9 {
-						request, want = request+set, want+len("STORED\r\n")
+						request, want = request+p.set, want+p.stored
 					} else {
-						request, want = request+get, want+len(hit)
+						request, want = request+p.get, want+p.hit
 					}
 				}
 				if _, err := io.WriteString(nc, request); err != nil {

@@ -43,9 +43,12 @@ type conn struct {
 	held   int // about the bytes that the Store keeps until the next Execute
 	// started: the first byte has been looked at. closing: answer, then close.
 	started, closing bool
-	usesNoreply      bool  // the client has sent a noreply operation
-	retriesSpent     bool  // see retryNoreply
-	writeErr         error // of the first write that failed; nothing is written after it
+	binary           bool          // the first byte was that of a binary request
+	request          binaryRequest // the binary request that is being parsed
+	followsUp        bool          // the client has sent a command that may need followUp
+	usesNoreply      bool          // the client has sent a noreply operation
+	retriesSpent     bool          // see retryNoreply
+	writeErr         error         // of the first write that failed; nothing is written after it
 	// late: nobody waits for answers any more, and nothing more is to be asked of the Store; set by drain.
 	late atomic.Bool
 	// stalled means that a long line missed its deadline; see newLongGet.
@@ -163,11 +166,22 @@ func (c *conn) close() {
 	}
 }
 
-// op appends an operation to the batch and its place in the order of replies.
+// op appends an operation to the batch and its place in the order of replies. Every operation of every protocol
+// enters here, so this is where one is permitted or refused.
 func (c *conn) op(op record.Op, e entry) {
+	if needsUpgrade(&op) && !c.server.opt.Upgraded() {
+		c.say(lineNotUpgraded, false)
+		return
+	}
 	c.usesNoreply = c.usesNoreply || e.noreply
 	c.ops = append(c.ops, op)
 	c.entries = append(c.entries, e)
+}
+
+// needsUpgrade reports whether older nodes could not execute op. A read that only asks for the expiry is decided on
+// this node.
+func needsUpgrade(op *record.Op) bool {
+	return op.Extended() && (op.Kind != record.Get || op.Mode != record.Describe)
 }
 
 // say appends a fixed reply line to the batch, and counts it if it is a refusal. With noreply the entry is empty: it
@@ -179,5 +193,14 @@ func (c *conn) say(line string, noreply bool) {
 	if noreply {
 		line = ""
 	}
-	c.entries = append(c.entries, entry{text: line})
+	c.reply(line)
+}
+
+// reply appends a fixed reply line to the batch, in the connection's protocol.
+func (c *conn) reply(line string) {
+	if c.binary {
+		c.entries = append(c.entries, c.binaryEntry(line))
+	} else {
+		c.entries = append(c.entries, entry{text: line})
+	}
 }

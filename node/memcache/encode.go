@@ -14,15 +14,33 @@ const (
 	formStatus               // one line
 	formValue                // VALUE, for get and gat
 	formValueCAS             // VALUE with the cas token, for gets and gats
+	formBinary
+	formMetaGet
+	formMetaSet
+	formMetaDelete
+	formMetaCount
+	formMetaDebug
 )
 
 // entry is one place in the order of replies.
 type entry struct {
-	text    string
-	form    form
+	text string
+	form form
+	// noreply marks a mutation whose client does not wait for it: it has noreply, or it is quiet.
 	noreply bool
 	first   bool // of a retrieval's keys
 	last    bool // of them
+	// quiet omits the usual reply of a meta or binary request: a retrieval's miss, or a mutation's success.
+	quiet      bool
+	readsToken bool // see askForToken
+
+	// A meta request has the flags b and v, and all its flags in the read buffer.
+	base64, withValue  bool
+	flagsFrom, flagsTo uint32
+
+	// A binary request without an operation is answered with status and text.
+	status  binaryStatus
+	request binaryRequest
 }
 
 // encode appends the replies of one group to the reply buffer, and writes it out whenever it has grown
@@ -32,12 +50,13 @@ func (c *conn) encode(entries []entry, ops []record.Op, results []record.Result)
 	for i := range entries {
 		e, op, res := &entries[i], &ops[i], &results[i]
 		c.tally(op.Kind, res.Status)
-		if e.form == formStatus {
+		switch e.form {
+		case formStatus:
 			c.countFailure(res, e.noreply)
 			if !e.noreply {
 				c.out = appendStatus(c.out, res)
 			}
-		} else {
+		case formValue, formValueCAS:
 			values++
 			size += len(res.Value)
 			if e.first {
@@ -47,6 +66,15 @@ func (c *conn) encode(entries []entry, ops []record.Op, results []record.Result)
 				c.undecided(entries[i:], results[i:])
 			}
 			if !c.value(op.Key, res, e) {
+				return false
+			}
+		default:
+			if op.Kind == record.Get || op.Kind == record.GetAndTouch {
+				values++
+				size += len(res.Value)
+			}
+			c.countFailure(res, false) // quiet requests are told of failures
+			if e.form == formBinary && !c.binaryReply(e, op, res) || e.form != formBinary && !c.metaReply(e, op, res) {
 				return false
 			}
 		}
@@ -93,9 +121,7 @@ func (c *conn) value(key []byte, res *record.Result, e *entry) bool {
 			c.out = strconv.AppendUint(c.out, uint64(res.CAS), 10)
 		}
 		c.out = append(c.out, "\r\n"...)
-		if len(res.Value) < direct {
-			c.out = append(c.out, res.Value...)
-		} else if !c.writeWith(res.Value) {
+		if !c.appendValue(res.Value) {
 			return false
 		}
 		c.out = append(c.out, "\r\n"...)
@@ -107,6 +133,26 @@ func (c *conn) value(key []byte, res *record.Result, e *entry) bool {
 		c.get.failed = false
 	}
 	return true
+}
+
+// appendValue appends a value, or writes it from the Store's memory if it is large. It reports false when the client
+// is gone.
+func (c *conn) appendValue(value []byte) bool {
+	if len(value) >= direct {
+		return c.writeWith(value)
+	}
+	c.out = append(c.out, value...)
+	return true
+}
+
+// appendFixed appends the reply of an entry that has no operation.
+func (c *conn) appendFixed(e *entry) {
+	switch {
+	case !c.binary:
+		c.out = append(c.out, e.text...)
+	case !e.quiet:
+		c.appendFrame(e.request, e.status, "", e.text)
+	}
 }
 
 // appendStatus is the one place where outcomes become reply lines.

@@ -1,7 +1,6 @@
 package memcache
 
 import (
-	"bytes"
 	"slices"
 	"time"
 
@@ -39,17 +38,23 @@ func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
 	for len(entries) > 0 && !c.late.Load() {
 		switch e := &entries[0]; {
 		case e.form == formText:
-			c.out = append(c.out, e.text...)
+			c.appendFixed(e)
 			entries = entries[1:]
 		case c.get.failed: // an error line has ended the reply that this key belongs to
 			c.get.failed = !e.last
 			entries, ops = entries[1:], ops[1:]
 		default:
 			n := c.server.groupLen(entries, ops)
+			if c.followsUp {
+				n = claimSafeLen(entries[:n], ops[:n])
+			}
 			results := c.results[:n]
 			took := c.decide(entries[:n], ops[:n], results, failedFor > c.server.opt.RequestTimeout/2)
 			results = c.admitted(results)
 			n = len(results)
+			if c.followsUp {
+				took += c.followUp(entries[:n], ops[:n], results)
+			}
 			c.totals.latencies.add(ops[:n], results, took)
 			sinceFlush += took
 			if n < len(entries) && slices.ContainsFunc(results, unavailableOrUnknown) {
@@ -115,9 +120,7 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 			return took
 		}
 		if took == 0 {
-			for i := range results {
-				results[i].Value = bytes.Clone(results[i].Value) // the next Execute invalidates them
-			}
+			keepValues(results)
 			c.flush() // earlier replies need not wait; a failure is reported again by the next write
 		}
 		time.Sleep(retryEvery)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -76,11 +77,18 @@ func replies(out string) (n int, err error) {
 				return n, errors.New("VALUE of a wrong length")
 			}
 			out, inside = out[size+2:], true
+		case "VA":
+			size, err := strconv.Atoi(words[1])
+			if err != nil || inside || len(out) < size+2 || out[size:size+2] != "\r\n" {
+				return n, errors.New("VA of a wrong length")
+			}
+			out, n = out[size+2:], n+1
 		case "STAT":
 			inside = true
 		case "END", "ERROR", "CLIENT_ERROR", "SERVER_ERROR", "ERROR:":
 			n, inside = n+1, false
-		case "STORED", "NOT_STORED", "EXISTS", "NOT_FOUND", "DELETED", "TOUCHED", "OK", "VERSION", "RESET":
+		case "STORED", "NOT_STORED", "EXISTS", "NOT_FOUND", "DELETED", "TOUCHED", "OK", "VERSION", "RESET",
+			"HD", "EN", "NS", "EX", "NF", "MN", "ME":
 			n++
 			if inside {
 				return n, errors.New("a retrieval does not end")
@@ -111,8 +119,13 @@ func FuzzConnection(f *testing.F) {
 			f.Add([]byte(d.in), uint16(1))
 		}
 	}
+	for _, c := range metaCases {
+		if len(c.in) < 10_000 {
+			f.Add([]byte(lines(c.in)), uint16(4))
+		}
+	}
 	f.Fuzz(func(t *testing.T, input []byte, cut uint16) {
-		if len(input) > 1<<16 {
+		if len(input) > 1<<16 || bytes.HasPrefix(input, []byte{magicRequest}) { // see FuzzBinary
 			return
 		}
 		// The general statistics tell the time, and an endless line ends the connection when more than
@@ -163,7 +176,10 @@ func request(rnd *rand.Rand) (string, int) {
 	if quiet != "" {
 		n = 0
 	}
-	switch rnd.IntN(8) {
+	switch rnd.IntN(10) {
+	case 8, 9:
+		command := randomMeta(rnd, key(), rnd.IntN(2) == 0, true)
+		return strings.NewReplacer(" q", "", "{cas}", number()).Replace(command), 1
 	case 0, 1, 2:
 		size := rnd.IntN(100)
 		if rnd.IntN(10) == 0 {
@@ -184,6 +200,28 @@ func request(rnd *rand.Rand) (string, int) {
 		return "delete " + key() + quiet + "\r\n", n
 	}
 	return pick("version", "verbosity 1", "stats", "stats slabs", "stats reset", "stats nosuch", "flush_all", "bogus", "", "mn", "get", "gat 0", "shutdown") + "\r\n", 1
+}
+
+// FuzzBinary is FuzzConnection for the binary protocol.
+func FuzzBinary(f *testing.F) {
+	rnd := rand.New(rand.NewPCG(1, 1))
+	for i, in := range binaryEdges {
+		if len(in) < 10_000 {
+			f.Add([]byte(in[1:]), uint16(i))
+		}
+		counter := i%2 == 0
+		f.Add([]byte(requests(randomFrame(rnd, "a", counter), randomFrame(rnd, "a", counter))[1:]), uint16(i))
+	}
+	f.Fuzz(func(t *testing.T, rest []byte, cut uint16) {
+		input := append([]byte{magicRequest}, rest...)
+		withoutStats := func(out string) []frame { // they tell the time
+			return slices.DeleteFunc(parseFrames(t, out), func(f frame) bool { return f.opcode == opStat })
+		}
+		whole, pieces := withoutStats(converse(input, 1<<20)), withoutStats(converse(input, 1+int(cut)))
+		if !slices.Equal(whole, pieces) {
+			t.Fatalf("%q answered\n%#v at once, and\n%#v in pieces of %d", input, whole, pieces, 1+cut)
+		}
+	})
 }
 
 func FuzzNumber(f *testing.F) {

@@ -1,4 +1,4 @@
-// Package memcache speaks the memcache text protocol (memcached's doc/protocol.txt) over a Store.
+// Package memcache speaks memcached's text, meta and binary protocols over a Store.
 //
 // A Server accepts connections; each connection is one goroutine that reads what is there, parses
 // every complete request of it into one batch, executes the batch in the configured Order, and answers
@@ -81,6 +81,9 @@ type Options struct {
 	Expiration bool
 	// FlushAll allows flush_all (KAI_FLUSH_ALL).
 	FlushAll bool
+	// Upgraded reports whether every node can execute operations that are record.Op.Extended. Commands that need them
+	// are refused while it is false. It is called for every such command; nil means true.
+	Upgraded func() bool
 	// Order selects which pipelined commands may run concurrently (KAI_PIPELINE_ORDER).
 	Order Order
 	// RequestTimeout is the Store's request timeout; 0 means 2 s. Once commands of a batch have spent half of it
@@ -117,13 +120,16 @@ func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	if o.Upgraded == nil {
+		o.Upgraded = func() bool { return true }
+	}
 	if o.Now == nil {
 		o.Now = time.Now
 	}
 	return o
 }
 
-// Server serves the memcache text protocol. Make it with NewServer, run it with Serve.
+// Server serves the memcache protocols. Make it with NewServer, run it with Serve.
 type Server struct {
 	opt     Options
 	started time.Time

@@ -70,13 +70,13 @@ func (s *Server) groupLen(entries []entry, ops []record.Op) int {
 	case s.opt.Order == OrderStrict && !mutant.Disables(without, RuleStrict):
 		return 1
 	}
-	first := batchClass(ops[0].Kind, entries[0].form)
+	first := batchClass(&ops[0], entries[0].form)
 	n := 1
 	for ; n < len(entries) && entries[n].form != formText; n++ {
 		if (entries[0].noreply || entries[n].noreply) && !mutant.Disables(without, RuleNoreplyAlone) {
 			break
 		}
-		if batchClass(ops[n].Kind, entries[n].form) != first && !mutant.Disables(without, RuleSameCommand) {
+		if batchClass(&ops[n], entries[n].form) != first && !mutant.Disables(without, RuleSameCommand) {
 			break
 		}
 	}
@@ -87,13 +87,16 @@ func (s *Server) groupLen(entries []entry, ops []record.Op) int {
 type class struct {
 	kind record.OpKind
 	form form
+	mode record.Mode
 }
 
-func batchClass(kind record.OpKind, f form) class {
-	if kind == record.Set {
-		return class{record.Get, formValue}
+// batchClass treats the plain reads and writes of the meta and binary protocols as get and set.
+func batchClass(op *record.Op, f form) class {
+	mode := op.Mode &^ record.Describe
+	if op.Kind == record.Set || op.Kind == record.Get && mode == 0 && (f == formMetaGet || f == formBinary) {
+		return class{kind: record.Get, form: formValue}
 	}
-	return class{kind, f}
+	return class{op.Kind, f, mode}
 }
 
 // keyGroupLen is groupLen for OrderKey. A group with a noreply command names no key twice. The Store therefore starts

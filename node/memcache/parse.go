@@ -25,7 +25,6 @@ const (
 	lineBadExpiry = "CLIENT_ERROR invalid exptime argument\r\n"
 	lineBadDelta  = "CLIENT_ERROR invalid numeric delta argument\r\n"
 	lineBadDelete = "CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]\r\n"
-	lineBinary    = "CLIENT_ERROR binary protocol not supported\r\n"
 	lineNoExpiry  = "CLIENT_ERROR exptime must be 0 unless KAI_EXPIRATION=true\r\n"
 	lineNoFlush   = "CLIENT_ERROR flush_all not allowed unless KAI_FLUSH_ALL=true\r\n"
 	lineOK        = "OK\r\n"
@@ -35,6 +34,7 @@ const (
 	lineGetTooLong   = "CLIENT_ERROR line too long: the limit is 64 MiB; send fewer keys in one get\r\n"
 	lineGetBusy      = "SERVER_ERROR unavailable (not applied): too many large gets; retry or send fewer keys\r\n"
 	lineGetStalled   = "CLIENT_ERROR line incomplete after 150 s; check the network or send fewer keys\r\n"
+	lineNotUpgraded  = "SERVER_ERROR unavailable (not applied): this command needs all nodes upgraded\r\n"
 	lineShuttingDown = "SERVER_ERROR unavailable (not applied): the node is shutting down; use another node\r\n"
 )
 
@@ -69,12 +69,10 @@ func (c *conn) next() bool {
 		return false
 	}
 	if !c.started {
-		c.started = true
-		if have[0] == 0x80 { // a binary protocol request (protocol_binary.h): its client cannot read text
-			c.say(lineBinary, false)
-			c.closing = true
-			return false
-		}
+		c.started, c.binary = true, have[0] == magicRequest
+	}
+	if c.binary {
+		return c.nextBinary(have)
 	}
 	end := bytes.IndexByte(have[c.scanned:], '\n')
 	if end < 0 {
@@ -158,6 +156,8 @@ func (c *conn) command(line []byte, size int) bool {
 		return c.startGet(rest, size, getState{touch: true})
 	case "gats":
 		return c.startGet(rest, size, getState{cas: true, touch: true})
+	case "mg", "ms", "md", "ma", "me", "mn":
+		return c.meta(verb[1], rest, c.r+len(line), size)
 	}
 	words := c.split(rest)
 	switch string(verb) {
@@ -173,8 +173,6 @@ func (c *conn) command(line []byte, size int) bool {
 		return c.storage(record.Prepend, words, size)
 	case "cas":
 		return c.storage(record.CompareAndSwap, words, size)
-	case "ms":
-		return c.metaSet(words, size)
 	case "stats", "flush_all", "quit", "lru_crawler":
 		// These answer for, or act on, everything before them.
 		if len(c.entries) > 0 {

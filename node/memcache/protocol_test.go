@@ -45,8 +45,6 @@ func TestKai(t *testing.T) {
 			"STORED\r\nVALUE a 0 1048576\r\n" + strings.Repeat("x", 1<<20) + "\r\nEND\r\n"},
 		{"bad key in a get after other commands", "version\r\nget a " + longKey + "\r\nversion\r\n",
 			"VERSION 1.6.27\r\n" + lineBadFormat + "VERSION 1.6.27\r\n"},
-		{"meta", "mn\r\nmg a\r\nms a 7\r\nversion\r\nma a\r\nmd a\r\nme a\r\n", strings.Repeat(lineError, 6)},
-		{"binary protocol", "\x80\x0a\x00\x00", lineBinary},
 		{"stats order", "set a 0 0 1\r\n1\r\nstats sizes\r\nget a\r\n",
 			"STORED\r\nSTAT sizes_status disabled\r\nEND\r\nVALUE a 0 1\r\n1\r\nEND\r\n"},
 		{"slabs are not Kai's", "slabs reassign 1 2\r\nlru mode flat\r\nwatch\r\ncache_memlimit 64\r\nbget a\r\n",

@@ -28,6 +28,7 @@ const (
 	causeClientStalled
 	causeShuttingDown
 	causeOverloaded
+	causeNotUpgraded
 	numCauses
 )
 
@@ -36,16 +37,17 @@ var causes = [numCauses]struct{ name, fix string }{
 	causeExpiryDisabled: {"expiry_disabled", "set KAI_EXPIRATION=true on every node, or send an expiry of 0"},
 	causeTooLarge:       {"too_large", "raise KAI_MAX_VALUE_BYTES on every node, or store smaller values"},
 	causeFlushDisabled:  {"flush_disabled", "set KAI_FLUSH_ALL=true to let clients delete all records"},
-	causeUnsupported:    {"unsupported_command", "use the classic text protocol commands listed in docs/clients.md"},
+	causeUnsupported:    {"unsupported_command", "use the commands listed in docs/clients.md"},
 	causeMalformed:      {"malformed", "check the client's arguments; a key has at most 250 bytes and no spaces"},
 	causeNoreplyFailed:  {"noreply_failed", "turn noreply off in the client so that it sees errors and can retry"},
 	causeLineTooLong:    {"line_too_long", "send fewer keys in one get, and end every command with a newline"},
 
 	causeTooManyConnections: {"too_many_connections", "raise KAI_MAX_CONNECTIONS, or use smaller connection pools"},
-	causeWrongProtocol:      {"wrong_protocol", "use the memcache text protocol on this port, not binary or HTTP"},
+	causeWrongProtocol:      {"wrong_protocol", "use a memcache client on this port, not HTTP"},
 	causeClientStalled:      {"client_stalled", "check the network, and that the client reads its replies"},
 	causeShuttingDown:       {"shutting_down", "send the unanswered commands to another node"},
 	causeOverloaded:         {"overloaded", "write more slowly, check the nodes' disks, or raise KAI_MEMORY_LIMIT"},
+	causeNotUpgraded:        {"not_upgraded", "finish the rolling upgrade, or remove the nodes of the earlier release"},
 }
 
 // Refusals emits every cause of refusal in a fixed order, with its fix and the number of requests or connections
@@ -86,8 +88,8 @@ func causeOf(line string, noreply bool) (cause, bool) {
 		return causeFlushDisabled, true
 	case lineTooLong, lineGetTooLong, lineGetBusy:
 		return causeLineTooLong, true
-	case lineBinary:
-		return causeWrongProtocol, true
+	case lineNotUpgraded:
+		return causeNotUpgraded, true
 	}
 	if strings.HasPrefix(line, "SERVER_ERROR") {
 		return causeNoreplyFailed, noreply
@@ -98,7 +100,7 @@ func causeOf(line string, noreply bool) (cause, bool) {
 // unsupported answers a command that Kai does not implement.
 func (c *conn) unsupported(line string) {
 	c.refused(causeUnsupported, line, false)
-	c.entries = append(c.entries, entry{text: line})
+	c.reply(line)
 }
 
 // countFailure counts a mutation that the Store refused for its size, or whose error noreply hides from the client.
@@ -119,10 +121,13 @@ func (c *conn) countStall(err error) {
 	}
 }
 
-// closeWith sends the finished replies and an error line, and marks the connection to be closed.
+// closeWith sends the finished replies and an error line, and marks the connection to be closed. A binary client gets
+// no error, because it would take any reply for that of a particular request.
 func (c *conn) closeWith(k cause, line string) {
 	c.refused(k, line, false)
-	c.out = append(c.out, line...)
+	if !c.binary {
+		c.out = append(c.out, line...)
+	}
 	c.nc.SetWriteDeadline(time.Now().Add(lingerFor))
 	c.flush()
 	c.closing = true

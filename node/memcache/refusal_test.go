@@ -34,14 +34,14 @@ func TestRefusalsAreCountedByCause(t *testing.T) {
 		lines string
 	}{
 		{"expiry_disabled", 4, "set a 0 9 1;1;set a 0 9 1 noreply;1;touch a 9 noreply;gat 9 a"},
+		{"expiry_disabled", 5, "ms a 1 T9 q;1;mg a T9;mg a N9;ma a N9;md a I T9;mg a R9 N0 T0"},
 		{"too_large", 2, "set a 0 0 3;123;set a 0 0 3 noreply;123"},
 		{"too_large", 2, "set a 0 0 2;12;append a 0 0 1;3;prepend a 0 0 1 noreply;0"},
 		{"flush_disabled", 2, "flush_all;flush_all noreply"},
-		{"unsupported_command", 5, "mn;ms a 1;1;cache_memlimit 1 noreply;stats cachedump;shutdown"},
+		{"unsupported_command", 3, "cache_memlimit 1 noreply;stats cachedump;shutdown"},
 		{"malformed", 4, ";get;incr a x noreply;delete " + longKey},
 		{"noreply_failed", 1, "set a 0 0 1;x;incr a 1 noreply;incr a 1;add a 0 0 1 noreply;1;delete b noreply"},
 		{"line_too_long", 1, strings.Repeat("x", 2*baseBuffer)},
-		{"wrong_protocol", 1, "\x80"},
 		{"wrong_protocol", 1, "GET / HTTP/1.1"},
 	} {
 		t.Run(c.cause, func(t *testing.T) {

@@ -47,10 +47,7 @@ func (c *conn) stats(words [][]byte) {
 		c.unsupported(lineError)
 		return
 	}
-	c.out = append(c.out, lineEnd...)
-	if len(c.out) >= flushAt && !c.flush() {
-		c.closing = true
-	}
+	c.say(lineEnd, false)
 }
 
 // statsDetail accepts the switch, and has nothing to tell.
@@ -71,6 +68,10 @@ func (c *conn) statsDetail(words [][]byte) {
 func (c *conn) stat(name, value string) {
 	if value == "" {
 		value = "NULL"
+	}
+	if c.binary {
+		c.appendFrame(c.request, statusOK, name, value)
+		return
 	}
 	c.out = append(append(c.out, "STAT "...), name...)
 	c.out = append(append(c.out, ' '), value...)
@@ -160,7 +161,7 @@ func (s *Server) settings(emit func(name, value string)) {
 	emit("evictions", "off")
 	emit("num_threads", strconv.Itoa(runtime.GOMAXPROCS(0)))
 	emit("cas_enabled", "yes")
-	emit("binding_protocol", "ascii")
+	emit("binding_protocol", "auto-negotiate")
 	emit("auth_enabled_sasl", "no")
 	emit("item_size_max", strconv.Itoa(s.opt.MaxValueBytes))
 	emit("maxconns_fast", "yes")

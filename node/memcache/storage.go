@@ -31,7 +31,16 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 		return true
 	}
 	op := record.Op{Kind: kind, Key: words[0]}
-	fault := c.storageArgs(&op, words)
+	var stored bool
+	if op.Value, stored, ok = c.dataBlock(size, length, c.storageArgs(&op, words), quiet); stored {
+		c.op(op, entry{form: formStatus, noreply: quiet})
+	}
+	return ok
+}
+
+// dataBlock consumes a line of size bytes and the data block behind it, unless more input is needed. It answers a
+// request that has a fault or a bad block itself; otherwise valid is true.
+func (c *conn) dataBlock(size int, length uint64, fault string, quiet bool) (value []byte, valid, consumed bool) {
 	if fault == "" && length > uint64(c.server.opt.MaxValueBytes) {
 		fault = lineTooLarge
 		c.counts[storeTooLarge]++
@@ -40,23 +49,21 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 		c.r += size
 		c.swallow = length + 2
 		c.say(fault, quiet)
-		return true
+		return nil, false, true
 	}
 	total := size + int(length) + 2
 	have := c.in[c.r:c.w]
 	if len(have) < total {
 		c.need = total
-		return false
+		return nil, false, false
 	}
 	c.r += total
 	c.counts[cmdSet]++
 	if have[total-2] != '\r' || have[total-1] != '\n' {
 		c.say(lineBadChunk, quiet)
-		return true
+		return nil, false, true
 	}
-	op.Value = have[size : total-2 : total-2]
-	c.op(op, entry{form: formStatus, noreply: quiet})
-	return true
+	return have[size : total-2 : total-2], true, true
 }
 
 // storageArgs fills flags, expiry and cas token, or says what is wrong.
@@ -83,18 +90,6 @@ func (c *conn) storageArgs(op *record.Op, words [][]byte) (fault string) {
 	return fault
 }
 
-// metaSet refuses the meta protocol's set, and throws its data block away.
-func (c *conn) metaSet(words [][]byte, size int) bool {
-	c.r += size
-	if len(words) > 1 {
-		if length, ok := parseUint(words[1], maxLength); ok {
-			c.swallow = length + 2
-		}
-	}
-	c.unsupported(lineError)
-	return true
-}
-
 const (
 	// relativeMax is the longest exptime that counts from now (protocol.txt, "Expiration times").
 	relativeMax = 60 * 60 * 24 * 30
@@ -111,32 +106,48 @@ func parseExptime(word []byte) (int64, bool) {
 	if !ok || exptime > math.MaxUint32 {
 		return 0, false
 	}
+	return unwrapExptime(exptime), true
+}
+
+func unwrapExptime(exptime int64) int64 {
 	if exptime >= wrappedFrom {
-		exptime -= 1 << 32
+		return exptime - 1<<32
 	}
-	return exptime, true
+	return exptime
 }
 
 // expiry turns an exptime into absolute Unix seconds, 0 for never. malformed is the fault of a word
 // that is no number.
 func (c *conn) expiry(word []byte, malformed string) (at uint32, fault string) {
 	exptime, ok := parseExptime(word)
-	switch {
-	case !ok:
+	if !ok {
 		return 0, malformed
-	case exptime == 0:
-		return 0, ""
-	case !c.server.opt.Expiration:
+	}
+	return c.expiryAt(exptime)
+}
+
+// expiryAt is absolute for a time that is to be stored, which needs Options.Expiration.
+func (c *conn) expiryAt(exptime int64) (at uint32, fault string) {
+	if exptime != 0 && !c.server.opt.Expiration {
 		return 0, lineNoExpiry
+	}
+	return c.absolute(exptime), ""
+}
+
+// absolute turns an exptime into Unix seconds, 0 for never.
+func (c *conn) absolute(exptime int64) uint32 {
+	switch {
+	case exptime == 0:
+		return 0
 	case exptime < 0:
-		return expired, ""
+		return expired
 	}
 	now := c.server.opt.Now().Unix()
 	if exptime <= relativeMax {
 		exptime += now
 	}
 	if exptime <= now || exptime > math.MaxUint32 {
-		return expired, ""
+		return expired
 	}
-	return uint32(exptime), ""
+	return uint32(exptime)
 }

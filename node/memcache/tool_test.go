@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestMemccapable runs libmemcached's conformance tests of the text protocol.
+// TestMemccapable runs libmemcached's conformance tests of the text and binary protocols.
 func TestMemccapable(t *testing.T) {
 	path, err := exec.LookPath("memccapable")
 	if err != nil {
@@ -15,8 +15,10 @@ func TestMemccapable(t *testing.T) {
 	}
 	_, addr := start(t, permissive(newModel()))
 	host, port, _ := net.SplitHostPort(addr)
-	out, err := exec.Command(path, "-h", host, "-p", port, "-a").CombinedOutput()
-	if err != nil || strings.Contains(string(out), "FAIL") || !strings.Contains(string(out), "All tests passed") {
-		t.Errorf("memccapable: %v\n%s", err, out)
+	for _, protocol := range []string{"-a", "-b"} {
+		out, err := exec.Command(path, "-h", host, "-p", port, protocol).CombinedOutput()
+		if err != nil || strings.Contains(string(out), "FAIL") || !strings.Contains(string(out), "All tests passed") {
+			t.Errorf("memccapable %s: %v\n%s", protocol, err, out)
+		}
 	}
 }
