@@ -1,0 +1,213 @@
+package nodetest
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+
+	"kai/node/memcache"
+	"kai/node/quorum"
+)
+
+// metaRun has clients send meta commands through the real protocol server of any node, and keeps a history per key.
+type metaRun struct {
+	cluster *Cluster
+	start   time.Time
+
+	mu        sync.Mutex
+	histories map[string][]porcupine.Operation
+	wins      int
+}
+
+// metaClient remembers, by key, the last token that it got and the value that came with it.
+type metaClient struct {
+	run       *metaRun
+	id, count int
+	r         rng
+	seen      map[string]metaReply
+}
+
+func (cl *metaClient) choose() metaCommand {
+	cl.count++
+	r, serial := &cl.r, cl.count*10+cl.id
+	c := metaCommand{key: "text", value: fmt.Sprint(serial, ",")}
+	c.verb = []string{"mg", "mg", "mg", "ms", "ms", "ms", "md"}[r.intn(7)]
+	if r.chance(20) {
+		c = metaCommand{key: "counter", value: fmt.Sprint(serial * 1000), verb: []string{"ma", "ma", "mg", "md"}[r.intn(4)]}
+	}
+	switch text := c.key == "text"; c.verb {
+	case "mg":
+		c.vivify, c.recache, c.expires = text && r.chance(50), r.chance(40), r.chance(15)
+	case "ms":
+		c.appends, c.vivify, c.expires, c.invalidate = r.chance(20), r.chance(50), r.chance(40), r.chance(30)
+	case "md":
+		c.invalidate, c.empty = r.chance(60), text && r.chance(25)
+	case "ma":
+		c.vivify = r.chance(70)
+	}
+	if c.verb != "mg" && r.chance(45) {
+		c.compare, c.basis = cl.seen[c.key].token, cl.seen[c.key].value
+	}
+	if r.chance(10) {
+		c.choose = uint64(serial)
+	}
+	return c
+}
+
+// exchange pipelines commands to inc. A command that was not applied gets the code SERVER_ERROR.
+func exchange(inc *incarnation, timeout time.Duration, commands []metaCommand) []metaReply {
+	ctx, stop := context.WithCancel(context.Background())
+	ln := make(pipeListener)
+	server := memcache.NewServer(memcache.Options{
+		Store: sessionStore(inc.session), Expiration: true, RequestTimeout: timeout, Order: memcache.OrderKey,
+	})
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = server.Serve(ctx, ln) })
+	near, far := net.Pipe()
+	ln <- far
+	var pipeline strings.Builder
+	for _, c := range commands {
+		pipeline.WriteString(c.String())
+	}
+	_, _ = io.WriteString(near, pipeline.String())
+	replies, lines := make([]metaReply, len(commands)), bufio.NewScanner(near)
+	for i := range replies {
+		if reply := readMetaReply(lines); inc.alive() { // a dead process sends nothing
+			replies[i] = reply
+		}
+	}
+	near.Close()
+	stop()
+	serving.Wait()
+	return replies
+}
+
+type sessionStore func() memcache.Session
+
+func (s sessionStore) Session() memcache.Session { return s() }
+
+func readMetaReply(lines *bufio.Scanner) (reply metaReply) {
+	if !lines.Scan() || strings.Contains(lines.Text(), "outcome unknown") {
+		return reply
+	}
+	words := strings.Fields(lines.Text())
+	reply.code = words[0]
+	for _, flag := range words[1:] {
+		if flag[0] == 'c' {
+			reply.token, _ = strconv.ParseUint(flag[1:], 10, 64)
+		} else if strings.Contains("ZXW", flag) {
+			reply.marks += flag
+		}
+	}
+	if reply.code == "VA" && lines.Scan() {
+		reply.code, reply.value = "HD", lines.Text()
+	}
+	return reply
+}
+
+func (cl *metaClient) work() {
+	m := cl.run
+	for time.Sleep(time.Duration(cl.id) * 137 * time.Microsecond); cl.count < 12; {
+		time.Sleep(cl.r.between(time.Microsecond, 8*time.Millisecond))
+		inc := m.cluster.nodes[cl.r.intn(len(m.cluster.nodes))].current()
+		if inc == nil || !inc.alive() {
+			continue
+		}
+		commands := []metaCommand{cl.choose()}
+		if cl.r.chance(25) {
+			commands = append(commands, cl.choose())
+		}
+		call := time.Since(m.start)
+		for i, reply := range exchange(inc, m.cluster.Timeout, commands) {
+			cl.record(commands[i], reply, call)
+		}
+	}
+}
+
+func (cl *metaClient) record(c metaCommand, reply metaReply, call time.Duration) {
+	m := cl.run
+	op := porcupine.Operation{Input: c, Output: reply, Call: int64(call), Return: int64(time.Since(m.start))}
+	switch {
+	case reply.code == "SERVER_ERROR":
+		return
+	case reply.code == "":
+		op.Return = math.MaxInt64
+	case reply.token != 0 && c.verb != "ms":
+		cl.seen[c.key] = reply
+	case reply.token != 0 && !c.appends:
+		cl.seen[c.key] = metaReply{token: reply.token, value: c.value}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.histories[c.key] = append(m.histories[c.key], op)
+	m.wins += strings.Count(reply.marks, "W")
+}
+
+// playMeta runs one seed. It returns the number of wins, and the history of a key if that is not linearizable.
+func playMeta(t *testing.T, without quorum.Rule, seed uint64) (wins int, illegal []porcupine.Operation) {
+	s := base("meta")
+	switch seed % 4 {
+	case 0: // without faults and with slow disks, many mutations share a round
+		s.Config.Faults, s.Config.LongSyncs, s.Trouble = Faults{Slow: 3}, true, Trouble{}
+	case 1:
+		moving(&s)
+		s.Config.Repairing = true
+	case 2:
+		widely(&s)
+		s.Config.RealStore, s.Config.Skew = seed%8 == 2, 50*time.Millisecond
+	}
+	s.Config.Seed, s.Config.Without = seed, without
+	m := &metaRun{histories: map[string][]porcupine.Operation{}}
+	synctest.Test(t, func(*testing.T) {
+		m.cluster, m.start = NewCluster(s.Config), time.Now()
+		stop := make(chan struct{})
+		var clients, nemesis sync.WaitGroup
+		nemesis.Go(func() { m.cluster.nemesis(s.Trouble, stop) })
+		for id := range 4 {
+			cl := &metaClient{run: m, id: id, r: rng{seed: mix(seed, 103, uint64(id))}, seen: map[string]metaReply{}}
+			clients.Go(cl.work)
+		}
+		clients.Wait()
+		close(stop)
+		nemesis.Wait()
+		for i := range m.cluster.nodes {
+			m.cluster.crash(i)
+		}
+		time.Sleep(5 * time.Second) // timers and lanes end
+	})
+	for _, history := range m.histories {
+		if !porcupine.CheckOperations(metaModel, history) {
+			return m.wins, history
+		}
+	}
+	return m.wins, nil
+}
+
+// TestSimMetaCommands plays SEEDS histories, and at least 60, from SEED on.
+func TestSimMetaCommands(t *testing.T) {
+	total := 0
+	for i := range max(envInt("SEEDS", 0), 60) {
+		seed := uint64(envInt("SEED", 0) + i)
+		wins, illegal := playMeta(t, 0, seed)
+		for _, op := range illegal {
+			t.Logf("%d to %d: %q, %+v", op.Call, op.Return, op.Input, op.Output)
+		}
+		if total += wins; illegal != nil {
+			t.Fatalf("seed %d is not linearizable", seed)
+		}
+	}
+	if t.Logf("%d wins", total); total == 0 {
+		t.Error("no client won a value")
+	}
+}
