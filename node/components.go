@@ -38,7 +38,7 @@ func (n *node) wireRequests() {
 		Store: n.admission, Admin: memcacheAdmin{n}, Logger: n.log,
 		BufferBytes: n.budget.Requests, Starved: n.admission.Starved,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, n.log),
-		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
+		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder, Upgraded: n.upgrade.Done,
 		RequestTimeout: cfg.RequestTimeout, DrainTimeout: cfg.RequestTimeout + 3*time.Second,
 	})
 }

@@ -105,7 +105,7 @@ const (
 // Since is the oldest version of the protocol in which a node understands the request.
 func (q *Request) Since() uint8 {
 	switch {
-	case q.Era != 0 || q.Kind > Gather:
+	case q.Era != 0 || q.Kind > Gather || q.Kind == Mutate && q.Op.Extended():
 		return Extended
 	case q.Kind == Flush || q.Kind == Gather || q.Kind == Sums && q.Digest:
 		return Gathering
