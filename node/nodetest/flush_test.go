@@ -58,12 +58,12 @@ func TestFlushMutants(t *testing.T) {
 		first  uint64
 		change func(*Scenario)
 	}{
-		{"replies of a later era count", 0, func(s *Scenario) { s.Config.Without = quorum.RuleLaterEra }},
-		{"flushed proposals count as applied", 0, func(s *Scenario) { s.Config.Without = quorum.RuleFlushedAttempt }},
-		{"proposals of an earlier era are accepted", 0, func(s *Scenario) {
+		{"replies of a later era count", 106, func(s *Scenario) { s.Config.Without = quorum.RuleLaterEra }},
+		{"flushed proposals count as applied", 602, func(s *Scenario) { s.Config.Without = quorum.RuleFlushedAttempt }},
+		{"proposals of an earlier era are accepted", 198, func(s *Scenario) {
 			s.Config.WithoutVote = replica.RuleRefuseOldEra
 		}},
-		{"the era is not stored", 0, func(s *Scenario) {
+		{"the era is not stored", 173, func(s *Scenario) {
 			s.Config.WithoutVote, s.Trouble.Quick = replica.RuleStoreEra, true
 		}},
 		{"partitions are not probed", 0, func(s *Scenario) { s.Config.withoutKeys = keyspace.RuleEveryPartition }},
