@@ -26,6 +26,7 @@ func (n *node) wireRequests() {
 	n.seal = seal.New(seal.Options{Self: self, Meta: n.store, Logger: n.log})
 	n.keys = keyspace.New(keyspace.Options{
 		Self: self, Gate: n.seal, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration, Logger: n.log,
+		Upgraded: n.upgrade.Done,
 	})
 	n.peers = peer.NewServer(peer.ServerOptions{
 		Handler: peerHandler{n}, Identity: n.peerIdentity, Admit: n.admitPeer, Logger: n.log,
@@ -36,6 +37,7 @@ func (n *node) wireRequests() {
 	n.admission = n.newAdmission()
 	n.clients = memcache.NewServer(memcache.Options{
 		Store: n.admission, Admin: memcacheAdmin{n}, Logger: n.log,
+		Lister:      n.keys,
 		BufferBytes: n.budget.Requests, Starved: n.admission.Starved,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, n.log),
 		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder, Upgraded: n.upgrade.Done,

@@ -62,6 +62,7 @@ func (n *node) newMembership() (*membership.Membership, error) {
 		Self: ring.NodeInfo{
 			Node: ring.Node{ID: n.id.Node, Zone: cfg.Zone}, PeerAddr: cfg.PeerAddr(), AdminAddr: cfg.AdminAddr(),
 			Version: n.opts.Version, Boot: n.id.Boot, Process: n.id.Process, Weight: cfg.Weight,
+			ClientAddr: cfg.ClientAddr(),
 		},
 		Bind: cfg.GossipListen.String(), Sockets: n.opts.Listeners.Gossip, Advertise: advertise.String(),
 		Cluster: cfg.Cluster, Quorum: cfg.Quorum, Partitions: cfg.Partitions, VNodes: cfg.VNodes,

@@ -29,12 +29,19 @@ func TestMetaOnlyAppendsToTheReleasedFormat(t *testing.T) {
 	if _, err := parseMeta(b[:len(b)-1]); err == nil {
 		t.Error("a truncated tag was accepted")
 	}
+	for _, m.Backup = range []string{"", "off"} {
+		m.ClientAddr = ":11211"
+		b := appendMeta(nil, m)
+		if got, err := parseMeta(b); err != nil || got != m || !strings.HasPrefix(string(b), string(released)) {
+			t.Errorf("%+v, %v, %x", got, err, b)
+		}
+	}
 }
 
 func TestMeta(t *testing.T) {
 	want := testMeta()
 	b := appendMeta(nil, want)
-	got, err := parseMeta(append(b, 0, 1, 2, 3)) // a later build's field
+	got, err := parseMeta(append(b, 0, 0, 1, 2, 3)) // a later build's field
 	if err != nil || got != want {
 		t.Fatalf("%+v, %v", got, err)
 	}

@@ -27,6 +27,7 @@ type meta struct {
 	Process     uint64      // 0: not told
 	Weight      ring.Weight // 0: it says none
 	Backup      string
+	ClientAddr  string
 	Leaving     bool // the node is shutting down cleanly
 	Linked      bool // the process has had a peer connection, so it may have voted
 	Extended    bool // see ring.NodeInfo
@@ -51,8 +52,8 @@ var errMeta = errors.New("gossiped node data is malformed")
 // appendMeta encodes: version byte; N, R, W a byte each; then uvarints boot, partitions, vnodes,
 // expect; then texts, each with its length before it; then uvarints: one more than the slot, flags (1:
 // draining, 2: full, 4: not IgnoresFull, 8: leaving, 16: linked, 32: extended, 64: upgraded), the process, and the
-// weight; then the backup tag as a text. An empty tag is omitted, so a later build that appends fields must first write
-// its length.
+// weight; then the backup tag and the client address as texts. Empty texts at the end are omitted, so a later build that
+// appends fields must first write their lengths.
 func appendMeta(b []byte, m meta) []byte {
 	b = append(b, metaVersion, byte(m.Settings.Quorum.N), byte(m.Settings.Quorum.R), byte(m.Settings.Quorum.W))
 	for _, n := range []uint64{m.Boot, uint64(m.Settings.Partitions), uint64(m.Settings.VNodes), uint64(m.Expect)} {
@@ -87,10 +88,13 @@ func appendMeta(b []byte, m meta) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(m.Slot+1)), flags)
 	b = binary.AppendUvarint(b, m.Process)
 	b = binary.AppendUvarint(b, uint64(m.Weight))
-	if m.Backup == "" {
-		return b
+	if m.Backup != "" || m.ClientAddr != "" {
+		b = append(append(b, byte(len(m.Backup))), m.Backup...)
 	}
-	return append(append(b, byte(len(m.Backup))), m.Backup...)
+	if m.ClientAddr != "" {
+		b = append(append(b, byte(len(m.ClientAddr))), m.ClientAddr...)
+	}
+	return b
 }
 
 // parseMeta decodes; it ignores fields appended by later builds.
@@ -155,11 +159,14 @@ func parseMeta(b []byte) (meta, error) {
 		m.Weight = ring.Weight(weight)
 		b = b[size:]
 	}
-	if len(b) > 0 { // nor of a backup tag
+	for _, s := range []*string{&m.Backup, &m.ClientAddr} { // nor of these
+		if len(b) == 0 {
+			break
+		}
 		if int(b[0]) >= len(b) {
 			return meta{}, errMeta
 		}
-		m.Backup = string(b[1:][:b[0]])
+		*s, b = string(b[1:][:b[0]]), b[1:][b[0]:]
 	}
 	if m.ClusterID != "" && !isHex(m.ClusterID, len(clusterIDOfFullLength)) {
 		return meta{}, errMeta

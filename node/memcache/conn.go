@@ -16,6 +16,7 @@ type conn struct {
 	server  *Server
 	owner   *listening
 	nc      net.Conn
+	client  net.Addr      // see Options.Client; may be nil
 	source  *rawio.Source // nil when nc has no file descriptor (net.Pipe)
 	try     *rawio.Writer // like source
 	trust   trust

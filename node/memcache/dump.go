@@ -25,7 +25,7 @@ type Item struct {
 	Written time.Time
 }
 
-// Lister is a Store that can list its keys. Without it, the dump commands are not supported.
+// Lister lists the keys of a Store.
 type Lister interface {
 	// List calls visit with pages of items, which may be empty, in no particular order. It ends with visit's first
 	// error. The items are valid until visit returns.
@@ -50,8 +50,8 @@ var errDumpDone = errors.New("dump ended")
 
 // crawler is lru_crawler metadump|mgdump <classes>. It runs with an empty batch, like stats.
 func (c *conn) crawler(words [][]byte) {
-	lister, ok := c.server.opt.Store.(Lister)
-	if !ok || len(words) != 2 || string(words[0]) != "metadump" && string(words[0]) != "mgdump" {
+	lister := c.server.opt.Lister
+	if lister == nil || len(words) != 2 || string(words[0]) != "metadump" && string(words[0]) != "mgdump" {
 		c.unsupported(lineError)
 		return
 	}
@@ -86,8 +86,8 @@ func selectsItems(classes []byte) (wanted, ok bool) {
 
 // cachedump is stats cachedump <class> <limit>. Unlike memcached's, its reply has no size limit.
 func (c *conn) cachedump(words [][]byte) {
-	lister, ok := c.server.opt.Store.(Lister)
-	if !ok {
+	lister := c.server.opt.Lister
+	if lister == nil {
 		c.unsupported(lineError)
 		return
 	}
@@ -208,8 +208,8 @@ func isTextKey(key []byte) bool {
 
 // statsItems reports all items as one slab class, from which tools learn what to pass to stats cachedump.
 func (c *conn) statsItems() {
-	lister, ok := c.server.opt.Store.(Lister)
-	if !ok {
+	lister := c.server.opt.Lister
+	if lister == nil {
 		return
 	}
 	items, size := lister.Count()

@@ -8,6 +8,7 @@ package memcache
 import (
 	"context"
 	"log/slog"
+	"net"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -66,6 +67,13 @@ type Options struct {
 	Store Store
 	// Admin may be nil: no further statistics, and flush_all fails.
 	Admin Admin
+	// Lister may be nil: keys cannot be dumped.
+	Lister Lister
+	// Endpoints answers config get cluster, with a version that grows whenever the nodes change. It may be nil.
+	Endpoints func() (version uint64, nodes []Endpoint)
+	// Client, if not nil, runs first on each connection's goroutine. It consumes a load balancer's header and returns
+	// the client's address. An error ends the connection, and is sent to it unless it is io.EOF.
+	Client func(net.Conn) (net.Addr, error)
 	// Version is what version and stats tell: the memcached that clients may take the server for. It must be three
 	// numbers with dots, of which the first is not 0: see DESIGN.md. "" means "1.6.27".
 	Version string

@@ -19,6 +19,8 @@ func (c *conn) other(verb []byte, words [][]byte) {
 		c.flushAll(words)
 	case "lru_crawler":
 		c.crawler(words)
+	case "config":
+		c.config(words)
 	case "quit":
 		c.closing = true
 	case "shutdown":

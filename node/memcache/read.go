@@ -12,6 +12,9 @@ import (
 // serve answers requests until the client ends the connection, an error does, or Serve drains.
 func (c *conn) serve() {
 	defer c.close()
+	if !c.identify() {
+		return
+	}
 	var err error
 	if c.source != nil {
 		err = c.source.Serve(c.step)

@@ -29,6 +29,7 @@ const (
 	causeShuttingDown
 	causeOverloaded
 	causeNotUpgraded
+	causeProxyHeader
 	numCauses
 )
 
@@ -45,6 +46,7 @@ var causes = [numCauses]struct{ name, fix string }{
 	causeTooManyConnections: {"too_many_connections", "raise KAI_MAX_CONNECTIONS, or use smaller connection pools"},
 	causeWrongProtocol:      {"wrong_protocol", "use a memcache client on this port, not HTTP"},
 	causeClientStalled:      {"client_stalled", "check the network, and that the client reads its replies"},
+	causeProxyHeader:        {"proxy_header", "check the load balancer's PROXY protocol and KAI_PROXY_PROTOCOL_FROM"},
 	causeShuttingDown:       {"shutting_down", "send the unanswered commands to another node"},
 	causeOverloaded:         {"overloaded", "write more slowly, check the nodes' disks, or raise KAI_MEMORY_LIMIT"},
 	causeNotUpgraded:        {"not_upgraded", "finish the rolling upgrade, or remove the nodes of the earlier release"},
@@ -72,7 +74,7 @@ func (c *conn) refused(k cause, line string, noreply bool) {
 	total := r.count.Add(1)
 	r.log.Do(func() {
 		c.server.opt.Logger.Warn("client request refused", "cause", causes[k].name, "fix", causes[k].fix,
-			"refusal", strings.TrimSpace(line), "noreply", noreply, "client", c.nc.RemoteAddr().String(),
+			"refusal", strings.TrimSpace(line), "noreply", noreply, "client", c.clientAddr().String(),
 			"total", total)
 	})
 }

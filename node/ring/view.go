@@ -26,6 +26,8 @@ type NodeInfo struct {
 	PeerAddr   string
 	GossipAddr string
 	AdminAddr  string
+	// ClientAddr is the memcache listener. Its host is empty if it is that of PeerAddr. Earlier releases send none.
+	ClientAddr string
 	// Version of the build.
 	Version string
 	// ClusterID the node belongs to; empty before founding.

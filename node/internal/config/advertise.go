@@ -87,6 +87,15 @@ func (c Config) AdminAddr() string {
 	return c.advertised(c.AdminListen)
 }
 
+// ClientAddr returns the host:port of the client listener. The host is empty if the node listens on all interfaces, or
+// on the one that it advertises.
+func (c Config) ClientAddr() string {
+	if ip := c.Listen.IP(); ip.IsUnspecified() || ip.String() == c.Advertise {
+		return ":" + strconv.Itoa(int(c.Listen.Port()))
+	}
+	return c.Listen.String()
+}
+
 func (c Config) advertised(l ListenAddr) string {
 	return net.JoinHostPort(c.Advertise, strconv.Itoa(int(l.Port())))
 }
