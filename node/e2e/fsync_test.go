@@ -27,10 +27,16 @@ func failSyncs(t *testing.T, n *node) (restore func()) {
 // tamperSyncs has strace do something to every flush to disk of a running node, until the returned function is called.
 func tamperSyncs(t *testing.T, n *node, how string) (restore func()) {
 	t.Helper()
+	return tamper(t, n, syncs, how)
+}
+
+// tamper is tamperSyncs for a comma-separated list of system calls.
+func tamper(t *testing.T, n *node, calls, how string) (restore func()) {
+	t.Helper()
 	strace := needsTool(t, "strace", "strace")
 	pid, _ := n.running()
-	cmd := exec.Command(strace, "-f", "-qq", "-o", "/dev/null", "-e", "trace="+syncs,
-		"-e", "inject="+syncs+":"+how, "-p", strconv.Itoa(pid))
+	cmd := exec.Command(strace, "-f", "-qq", "-o", "/dev/null", "-e", "trace="+calls,
+		"-e", "inject="+calls+":"+how, "-p", strconv.Itoa(pid))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM} // it detaches
 	var said strings.Builder
 	cmd.Stderr = &said

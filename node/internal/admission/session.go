@@ -107,7 +107,7 @@ func (s *session) admit(k cause, bytes int64, ops []record.Op, results []record.
 	c, arrived := s.c, time.Now()
 	deadline, w := arrived.Add(c.opts.MaxWait), c.window(k)
 	for pause, holding := minPause, false; ; {
-		pressure := s.pressure(ops)
+		pressure := s.pressure(k, ops)
 		if holding && pressure != quorum.Ready { // it changed during the wait; other keys can use the window
 			w.release(bytes)
 			holding = false
@@ -133,12 +133,12 @@ func (s *session) admit(k cause, bytes int64, ops []record.Op, results []record.
 	}
 }
 
-// pressure returns Backlogged if any mutation should wait, otherwise NoQuorum if any operation lacks a quorum.
-func (s *session) pressure(ops []record.Op) quorum.Pressure {
+// pressure returns Backlogged if a bulk write should wait, otherwise NoQuorum if any operation lacks a quorum.
+func (s *session) pressure(k cause, ops []record.Op) quorum.Pressure {
 	worst := quorum.Ready
 	for i := range ops {
 		switch p := s.c.opts.Pressure(ops[i].Key); {
-		case p == quorum.Backlogged && ops[i].Mutates():
+		case p == quorum.Backlogged && k == causeWrites && ops[i].Mutates():
 			return p
 		case p == quorum.NoQuorum:
 			worst = p

@@ -15,14 +15,14 @@ const (
 
 // window is a semaphore of bytes with a fair queue. A request that is larger than the window runs alone.
 //
-// The queue is self-clocked fair queueing: a request's tag is the number of bytes that its connection will have been
-// served with it, and the lowest tag goes first. Connections thus get equal bytes, and a small request passes large
-// ones.
+// The queue is weighted fair queueing with equal weights: a request's tag is the number of bytes that its connection
+// will have been served with it, and the lowest tag goes first. Connections thus get equal bytes, and a small request
+// passes large ones.
 type window struct {
 	mu         sync.Mutex
 	size, used int64
 	queue      tickets
-	clock      int64 // tag of the last request that was granted
+	clock      int64 // bytes that a connection would have been served had it always been waiting
 	serial     uint64
 
 	// The rest is for a window that adapts its size.
@@ -56,16 +56,21 @@ func (w *window) acquire(f *flow, bytes int64) *ticket {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	tag := max(f.tag, w.clock) + bytes
+	f.tag = tag
 	if (len(w.queue) == 0 || tag < w.queue[0].tag) && w.fits(bytes) {
-		w.used += bytes
-		f.tag, w.clock = tag, tag // or a stream of small requests would pass a large one for ever
+		w.serve(bytes, tag)
 		return nil
 	}
 	w.serial++
 	t := &ticket{bytes: bytes, tag: tag, serial: w.serial, granted: make(chan struct{})}
-	f.tag = tag
 	heap.Push(&w.queue, t)
 	return t
+}
+
+// serve takes a request's bytes, and advances the clock by the share of them that each waiting connection is owed.
+func (w *window) serve(bytes, tag int64) {
+	w.used += bytes
+	w.clock = max(w.clock, tag-bytes) + bytes/int64(len(w.queue)+1)
 }
 
 // tryAcquire takes bytes if they are free and nobody waits. With force it always takes them.
@@ -135,8 +140,7 @@ func (w *window) target(now time.Time, took time.Duration) time.Duration {
 func (w *window) grant() {
 	for len(w.queue) > 0 && w.fits(w.queue[0].bytes) {
 		t := heap.Pop(&w.queue).(*ticket)
-		w.used += t.bytes
-		w.clock = max(w.clock, t.tag)
+		w.serve(t.bytes, t.tag)
 		close(t.granted)
 	}
 }

@@ -1,0 +1,188 @@
+//go:build linux
+
+package e2e
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"regexp"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	floodConnections = 32
+	floodMemory      = 512 << 20
+)
+
+// flood is a set of values that floodConnections connections pipeline without waiting for replies.
+type flood struct {
+	name       string
+	each, size int // values of one connection, and their bytes
+}
+
+func (f flood) key(conn, i int) string { return fmt.Sprintf("%s-%d-%d", f.name, conn, i) }
+
+func (f flood) value(key string) []byte { return bytes.Repeat([]byte(key), f.size/len(key)+1)[:f.size] }
+
+func (f flood) set(nodes []*node) error {
+	return f.pipeline(nodes,
+		func(key string) []byte { return fmt.Appendf(nil, "set %s 0 0 %d\r\n%s\r\n", key, f.size, f.value(key)) },
+		func(string) []byte { return []byte("STORED\r\n") })
+}
+
+func (f flood) get(nodes []*node) error {
+	return f.pipeline(nodes,
+		func(key string) []byte { return fmt.Appendf(nil, "get %s\r\n", key) },
+		func(key string) []byte {
+			return fmt.Appendf(nil, "VALUE %s 0 %d\r\n%s\r\nEND\r\n", key, f.size, f.value(key))
+		})
+}
+
+// pipeline sends a request for every key, and returns the first reply that is not the expected one.
+func (f flood) pipeline(nodes []*node, request, reply func(key string) []byte) error {
+	var all errgroup.Group
+	for conn := range floodConnections {
+		nc, err := net.DialTimeout("tcp", nodes[conn%len(nodes)].client(), patience)
+		if err != nil {
+			return errors.Join(err, all.Wait())
+		}
+		_ = nc.SetDeadline(time.Now().Add(5 * slow))
+		all.Go(func() error {
+			out := bufio.NewWriter(nc)
+			for i := range f.each {
+				_, _ = out.Write(request(f.key(conn, i))) // the reader reports failures
+			}
+			_ = out.Flush()
+			return nil
+		})
+		all.Go(func() error {
+			defer nc.Close()
+			in := bufio.NewReader(nc)
+			for i := range f.each {
+				want := reply(f.key(conn, i))
+				line, err := in.ReadBytes('\n')
+				rest, ok := bytes.CutPrefix(want, line)
+				if err != nil || !ok {
+					return fmt.Errorf("%s: %q, %v", f.key(conn, i), line, err)
+				}
+				got := make([]byte, len(rest))
+				if _, err := io.ReadFull(in, got); err != nil || !bytes.Equal(got, rest) {
+					return fmt.Errorf("%s: wrong value, %v", f.key(conn, i), err)
+				}
+			}
+			return nil
+		})
+	}
+	return all.Wait()
+}
+
+func startFlooded(t *testing.T, nodes int) *cluster {
+	c := start(t, nodes, "KAI_PARTITIONS=64", fmt.Sprint("KAI_MEMORY_LIMIT=", floodMemory))
+	c.awaitLinks()
+	return c
+}
+
+var anonymous = regexp.MustCompile(`RssAnon:\s+(\d+) kB`)
+
+// watchMemory fails the test if a node's anonymous memory ever exceeds its budget.
+func watchMemory(t *testing.T, nodes []*node) {
+	stop, stopped := make(chan struct{}), make(chan struct{})
+	var peak int64
+	go func() {
+		defer close(stopped)
+		for {
+			for _, n := range nodes {
+				pid, _ := n.running()
+				status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+				if m := anonymous.FindSubmatch(status); m != nil {
+					kb, _ := strconv.ParseInt(string(m[1]), 10, 64)
+					peak = max(peak, kb<<10)
+				}
+			}
+			select {
+			case <-stop:
+				return
+			case <-time.After(20 * time.Millisecond):
+			}
+		}
+	}()
+	t.Cleanup(func() {
+		close(stop)
+		<-stopped
+		if t.Logf("peak anonymous memory: %s", mebibytes(peak)); peak == 0 || peak > floodMemory {
+			t.Errorf("the budget is %s", mebibytes(floodMemory))
+		}
+	})
+}
+
+// TestFlood uses four nodes, so that some values are read over a peer link.
+func TestFlood(t *testing.T) {
+	c := startFlooded(t, 4)
+	watchMemory(t, c.nodes)
+	for _, f := range []flood{{"tiny", 1000, 100}, {"small", 128, 10_000}, {"large", 16, 100_000}, {"huge", 10, 1_000_000}} {
+		if err := f.set(c.nodes); err != nil {
+			t.Fatalf("storing: %v", err)
+		}
+		if err := f.get(c.nodes[:1]); err != nil {
+			t.Fatalf("reading: %v", err)
+		}
+	}
+}
+
+// TestFloodWithLaggingReplica lets one node run for a third of the time.
+func TestFloodWithLaggingReplica(t *testing.T) {
+	c := startFlooded(t, 3)
+	watchMemory(t, c.nodes)
+	f, done := flood{"huge", 6, 1_000_000}, make(chan error, 1)
+	go func() { done <- errors.Join(f.set(c.nodes[:2]), f.get(c.nodes[:2])) }()
+	for {
+		c.nodes[2].signal(syscall.SIGSTOP)
+		time.Sleep(100 * time.Millisecond)
+		c.nodes[2].resume()
+		select {
+		case err := <-done:
+			if err != nil {
+				t.Fatal(err)
+			}
+			return
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
+
+// TestFloodThroughTableStall stalls the tables of two replicas for longer than the request timeout. The flood enters
+// through the third node, which learns of the stall only from its peers.
+func TestFloodThroughTableStall(t *testing.T) {
+	c := startFlooded(t, 3)
+	watchMemory(t, c.nodes)
+	var restores []func()
+	for _, n := range c.nodes[1:] {
+		restores = append(restores, tamper(t, n, "msync", "delay_enter=600s")) // only Badger uses msync
+	}
+	f, done := flood{"large", 32, 100_000}, make(chan error, 1)
+	go func() { done <- f.set(c.nodes[:1]) }()
+	eventually(t, 2*slow, "the flood has waited for three request timeouts", func() error {
+		waited, err := c.nodes[0].labelled("kai_admission_wait_seconds_total")
+		if seconds := waited[`cause="backlog"`]; err == nil && seconds < 6*floodConnections {
+			err = fmt.Errorf("%v", waited)
+		}
+		return err
+	})
+	must(t, c.client(0), "STORED", command{verb: "set", key: "light", value: "not held"})
+	for _, restore := range restores {
+		restore()
+	}
+	if err := errors.Join(<-done, f.get(c.nodes)); err != nil {
+		t.Fatal(err)
+	}
+}
