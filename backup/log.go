@@ -29,9 +29,36 @@ const (
 type Watermark struct {
 	From time.Time `json:"from"`
 	// Idle is between From and To. The partitions did not change from From until then.
-	Idle       time.Time `json:"idle"`
-	To         time.Time `json:"to"`
-	Partitions []int     `json:"partitions"`
+	Idle       time.Time    `json:"idle"`
+	To         time.Time    `json:"to"`
+	Partitions PartitionSet `json:"partitions"`
+}
+
+// PartitionSet is a list of partitions that is stored as a bitmap in base64.
+type PartitionSet []int
+
+// MarshalJSON implements json.Marshaler.
+func (s PartitionSet) MarshalJSON() ([]byte, error) {
+	bitmap := []byte{}
+	for _, p := range s {
+		for len(bitmap) <= p/8 {
+			bitmap = append(bitmap, 0)
+		}
+		bitmap[p/8] |= 1 << (p % 8)
+	}
+	return json.Marshal(bitmap)
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (s *PartitionSet) UnmarshalJSON(text []byte) error {
+	var bitmap []byte
+	err := json.Unmarshal(text, &bitmap)
+	for p := range 8 * len(bitmap) {
+		if bitmap[p/8]&(1<<(p%8)) != 0 {
+			*s = append(*s, p)
+		}
+	}
+	return err
 }
 
 // LogHeader describes an object of the log.

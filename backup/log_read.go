@@ -15,6 +15,12 @@ import (
 // logHeadBytes is enough for one request to fetch nearly any header.
 const logHeadBytes = 16 << 10
 
+// HasLog reports whether any cluster has a log in the bucket.
+func HasLog(ctx context.Context, b *Bucket) (found bool, err error) {
+	err = list(ctx, b, logDir, true, func(*blob.ListObject) error { found = true; return nil })
+	return found, err
+}
+
 // ListLog returns the objects of a cluster's log from since on, oldest first.
 func ListLog(ctx context.Context, b *Bucket, cluster string, since time.Time) (all []LogObject, err error) {
 	first := since.UTC().Format(logHour)

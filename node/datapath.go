@@ -9,6 +9,7 @@ import (
 	"kai/node/internal/archive"
 	"kai/node/internal/bootstrap"
 	"kai/node/internal/cluster"
+	"kai/node/internal/continuous"
 	"kai/node/internal/datadir"
 	"kai/node/internal/drain"
 	"kai/node/internal/keyspace"
@@ -44,6 +45,10 @@ type dataPath struct {
 	horizon   *archive.Horizon
 	snapshots bootstrap.Snapshots
 	archiver  *archive.Archiver
+
+	// These are nil without continuous backup.
+	journal    *continuous.Journal
+	continuous *continuous.Log
 }
 
 // runDataPath waits for the cluster to be bootstrapped, then builds, opens and runs the data path.
@@ -76,6 +81,7 @@ func (n *node) runDataPath(ctx context.Context) error {
 	}
 	if n.bucket != nil {
 		n.wireArchiver(d)
+		n.wireContinuous(d)
 		sealable.Ended = func(ctx context.Context) (bool, error) { return archive.Ended(ctx, n.bucket.Get, f) }
 	}
 	if err := errors.Join(n.checkVote(d), n.seal.Attach(sealable)); err != nil {
@@ -118,7 +124,10 @@ func (n *node) wireReplication(d *dataPath) error {
 		EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
 	}
 	if d.horizon != nil {
-		o.PurgeAge = d.horizon.PurgeAge
+		o.PurgeAge = d.purgeAge
+	}
+	if d.journal = n.newJournal(d.founding.Partitions); d.journal != nil {
+		o.Stored = d.journal.Record
 	}
 	d.replica = replica.New(o)
 	d.hints = repair.NewHints(repair.MaxHints, repair.MaxHintBytes)
@@ -200,11 +209,11 @@ func (n *node) openDataPath(d *dataPath) {
 	n.metrics.Attach(observe.Cluster{
 		Coordinator: d.coordinator.Counters(), Replica: d.replica.Counters(), Repair: d.repairer.Counters(),
 		Transfers: d.topology.Counters(), Hints: d.hints, Unreachable: d.coordinator.Unreachable,
-		Held: d.replica.Held, Backup: d.archiver.Measure,
+		Held: d.replica.Held, Backup: d.measureBackup,
 	})
 	n.admin.Attach(admin.Cluster{
 		Founding: f, Table: d.table, Topology: d.topology, Voting: d.replica.Healthy,
-		Unreachable: d.coordinator.Unreachable, Backup: d.archiver.Status,
+		Unreachable: d.coordinator.Unreachable, Backup: d.backupStatus,
 	})
 	n.log.Info("data path open",
 		"cluster_id", f.ClusterID, "quorum", f.Quorum.String(), "partitions", f.Partitions, "nodes", len(f.Nodes))

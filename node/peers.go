@@ -23,6 +23,8 @@ func (h peerHandler) Send(call *message.Call) {
 		h.n.keys.Send(call)
 	case call.Kind == message.Hints:
 		d.repairer.Pull(call)
+	case call.Kind == message.Changes:
+		d.continuous.Serve(call)
 	case drain.IsSurvey(call):
 		h.n.drain.Answer(call)
 	case topology.Serves(call.Kind):

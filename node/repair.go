@@ -31,7 +31,7 @@ func (n *node) wireRepair(d *dataPath) {
 		},
 	}
 	if d.horizon != nil {
-		o.PurgeAge = d.horizon.PurgeAge
+		o.PurgeAge = d.purgeAge
 	}
 	d.repairer = repair.New(o)
 	d.tasks = append(d.tasks, d.repairer.Run, d.repairer.HandOff, d.watchPauses)

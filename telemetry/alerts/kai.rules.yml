@@ -329,6 +329,17 @@ groups:
           summary: '{{ $labels.job }} has backups enabled but no snapshot'
           runbook: >-
             Follow KaiBackupTooOld. The first snapshot takes longest because it uploads all data.
+      - alert: KaiRecoveryPointTooOld
+        expr: >-
+          max by (job) (kai_backup_recovery_point_age_seconds)
+          > 60 + 3 * max by (job) (kai_backup_continuous_interval_seconds)
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.job }}: a total loss would cost the writes of the last {{ $value | humanizeDuration }}'
+          runbook: >-
+            Run kai status against each node for its last backup error. Check that the bucket accepts writes, that
+            every partition has a quorum, and that all nodes have KAI_BACKUP_CONTINUOUS. The log catches up by itself.
       - alert: KaiBackupFails
         expr: increase(kai_backup_failures_total[1h]) > 3 and increase(kai_backup_failures_total[20m]) > 0
         labels: {severity: ticket}

@@ -110,6 +110,24 @@ tests:
               summary: 'new has backups enabled but no snapshot'
               runbook: >-
                 Follow KaiBackupTooOld. The first snapshot takes longest because it uploads all data.
+  - name: continuous backup stalls for twenty minutes
+    interval: 1m
+    input_series:
+      - {series: 'kai_backup_recovery_point_age_seconds{job="kai",instance="a"}', values: '6x9 60+60x19 6x10'}
+      - {series: 'kai_backup_continuous_interval_seconds{job="kai",instance="a"}', values: '5x40'}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: KaiRecoveryPointTooOld, exp_alerts: []}
+      - eval_time: 19m
+        alertname: KaiRecoveryPointTooOld
+        exp_alerts:
+          - exp_labels: {severity: page, job: kai}
+            exp_annotations:
+              summary: 'kai: a total loss would cost the writes of the last 10m 0s'
+              runbook: >-
+                Run kai status against each node for its last backup error. Check that the bucket accepts writes, that
+                every partition has a quorum, and that all nodes have KAI_BACKUP_CONTINUOUS. The log catches up by
+                itself.
+      - {eval_time: 32m, alertname: KaiRecoveryPointTooOld, exp_alerts: []}
   - name: a bucket is away for half an hour
     interval: 1m
     input_series:

@@ -10,6 +10,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/backupctl"
+	"kai/node/internal/continuous"
 	"kai/node/internal/progress"
 )
 
@@ -20,7 +21,8 @@ purged. For snapshots from older builds only an upper bound is stored;
 func (a app) backupListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List snapshots, oldest first", Args: cobra.NoArgs,
-		Long:    "List the snapshots in a bucket, oldest first.\n\n" + recordsHelp,
+		Long: "List the snapshots in a bucket, oldest first, and the times that continuous backup\ncan restore.\n\n" +
+			recordsHelp,
 		Example: "  kai backup list --url file:///var/backups/kai -o json",
 	}
 	f := newBackupFlags(cmd)
@@ -48,6 +50,11 @@ func printSnapshots(p printer, all []backupctl.Info) {
 		rows = append(rows, append([]string{s.Snapshot, s.Cluster[:min(len(s.Cluster), 8)], s.State, age}, figures...))
 	}
 	p.table(rows)
+	for _, w := range backupctl.Windows(all) {
+		p.line(fmt.Sprintf("restorable with --time from %s to %s (%s ago)",
+			continuous.FormatTime(w.From.Add(time.Millisecond)), continuous.FormatTime(w.Until),
+			time.Since(w.Until).Round(time.Second)))
+	}
 	for _, s := range all {
 		if s.Error != "" {
 			p.line(p.bad(s.Snapshot + " cannot be read: " + s.Error))

@@ -20,6 +20,9 @@ type shownPrune struct {
 	Condemned int      `json:"condemned"`      // unused packs in their grace period
 	Held      []string `json:"held,omitempty"` // snapshots kept because no newer one is intact
 	DryRun    bool     `json:"dry_run"`
+	// LogObjects and LogBytes count what was removed of the continuous backup.
+	LogObjects int   `json:"log_objects,omitempty"`
+	LogBytes   int64 `json:"log_bytes,omitempty"`
 }
 
 func (a app) backupPruneCommand() *cobra.Command {
@@ -27,13 +30,14 @@ func (a app) backupPruneCommand() *cobra.Command {
 		Use: "prune", Short: "Remove old snapshots and unused packs", Args: cobra.NoArgs,
 		Long: `Remove expired incomplete snapshots, and all but the newest complete ones of each
 cluster. An unused pack is marked once it is older than the grace period, and deleted
-one grace period later.
+one grace period later. Continuous backup is kept back to the oldest of the --keep
+newest snapshots.
 
 Nodes prune automatically. Pruning is safe while snapshots and restores are running.`,
 		Example: "  kai backup prune --keep 7 --dry-run",
 	}
 	f := newBackupFlags(cmd)
-	var opts backup.PruneOptions
+	opts := backup.PruneOptions{Dependent: backup.LogPruner{}}
 	cmd.Flags().IntVar(&opts.Keep, "keep", 0, "complete snapshots to keep per cluster (default: KAI_BACKUP_KEEP)")
 	cmd.Flags().StringVar(&opts.Forget, "forget", "", "remove all snapshots of the cluster with this ID or ID prefix")
 	durationFlag(cmd, &opts.Grace, "grace", 24*time.Hour, "grace period for unused packs")
@@ -52,6 +56,7 @@ Nodes prune automatically. Pruning is safe while snapshots and restores are runn
 		shown := shownPrune{
 			Snapshots: append([]string{}, done.Snapshots...), Packs: done.Packs, Bytes: done.Bytes,
 			Condemned: done.Condemned, Held: done.Held, DryRun: opts.DryRun,
+			LogObjects: done.Objects, LogBytes: done.ObjectBytes,
 		}
 		return a.printResult(f, shown, shown.print)
 	})
@@ -68,6 +73,9 @@ func (s shownPrune) print(p printer) {
 		number(s.Condemned, "unused pack is", "unused packs are")))
 	for _, name := range s.Snapshots {
 		p.line("  " + name)
+	}
+	if s.LogObjects > 0 {
+		p.line(fmt.Sprintf("%s %s (%s)", verb, number(s.LogObjects, "log object", "log objects"), progress.Size(s.LogBytes)))
 	}
 	for _, name := range s.Held {
 		p.line(p.bad("keeping " + name + " because no newer snapshot is intact: run kai backup verify --read-data"))

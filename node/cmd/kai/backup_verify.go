@@ -31,6 +31,7 @@ func (a app) backupVerifyCommand() *cobra.Command {
 		Use: "verify [SNAPSHOT]", Short: "Check a snapshot for missing or corrupt objects", Args: cobra.MaximumNArgs(1),
 		Long: `Check a snapshot, by default the newest: its manifest, its tables, and that every
 pack exists with the expected size. Only --read-data detects corruption inside a pack.
+The continuous backup that follows the snapshot is checked too, up to the next one.
 
 Damaged objects are listed and the exit code is 1. Damaged packs are also marked in
 the bucket, so that running nodes upload their contents again in a new snapshot.`,
@@ -48,7 +49,11 @@ the bucket, so that running nodes upload their contents again in a new snapshot.
 		for _, fault := range v.Faults {
 			shown.Faults = append(shown.Faults, shownFault{fault.Object, fault.Partition, fault.Err.Error()})
 		}
-		return cmp.Or(a.printResult(f, shown, func(p printer) { printVerification(p, v) }), damageError(v))
+		err = a.printResult(f, shown, func(p printer) {
+			printVerification(p, v)
+			printLogVerification(p, v.Log)
+		})
+		return cmp.Or(err, damageError(v), gapError(v.Log))
 	})
 	return cmd
 }
@@ -66,6 +71,23 @@ func printVerification(p printer, v backupctl.Verification) {
 		p.line(fmt.Sprintf("snapshot %s has no missing objects: %s", v.Snapshot, contents))
 		p.line("the records were not read: use --read-data to detect corruption")
 	}
+}
+
+func printLogVerification(p printer, log *backupctl.PointInfo) {
+	if log == nil {
+		return
+	}
+	for _, fault := range log.Faults {
+		p.line(p.bad(fault))
+	}
+	p.line("the log after it has " + pointLine(log))
+}
+
+func gapError(log *backupctl.PointInfo) error {
+	if log == nil || log.Gap == "" {
+		return nil
+	}
+	return fmt.Errorf("%s. Times after the next snapshot are not affected: run kai backup create", log.Gap)
 }
 
 // damageError states the extent of any damage, and how to repair it.

@@ -20,7 +20,8 @@ func (a app) backupDrillCommand() *cobra.Command {
 		Use: "drill [SNAPSHOT]", Short: "Test a restore on a temporary node", Args: cobra.MaximumNArgs(1),
 		Long: `Restore a snapshot, by default the newest, into a temporary node on loopback. Then
 read every key over the memcache protocol, compare it with the bucket, and remove the
-node. Keys that have expired may be absent.
+node. Keys that have expired may be absent. Unless a snapshot is named, the drill
+includes the continuous backup up to its latest point.
 
 A drill needs read access to the bucket and disk space for one copy of the data. It
 does not contact the cluster.
@@ -74,6 +75,9 @@ func printDrill(p printer, r backupctl.DrillResult) {
 			recordCount(r.Restored), r.RestoreSeconds, float64(r.Restored)/r.RestoreSeconds, progress.Size(r.Fetched))},
 		{"compared", fmt.Sprintf("%s in %.1f s", recordCount(r.Compared), r.CompareSeconds)},
 	})
+	if r.Log != nil {
+		p.line("the log was included, with " + pointLine(r.Log))
+	}
 	for _, key := range r.Keys {
 		p.line(p.bad("differs: " + strconv.Quote(key)))
 	}

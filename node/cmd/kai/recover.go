@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ func (a app) recoverCommand() *cobra.Command {
 	var q ask
 	var o output
 	var confirm string
+	var noRestore bool
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Recover from permanent quorum loss",
@@ -32,6 +34,9 @@ and deletions that only the lost nodes had are lost. You must ensure that those 
 never return; if they do, anything they acknowledged meanwhile is lost too. If their
 disks are still readable, start them instead.
 
+With KAI_BACKUP_CONTINUOUS on the nodes, the command then restores these partitions to
+the latest recovery point. It needs KAI_BACKUP_URL and KAI_BACKUP_KEY for that.
+
 After a power failure with KAI_DURABILITY=interval, nodes do not vote, because their
 last writes may be missing. If too few voting nodes remain, run this command with
 --confirm against every non-voting node, then restart them. They resume with the data
@@ -43,10 +48,18 @@ they have.`,
 	q.addTo(cmd, 30*time.Second)
 	o.addTo(cmd)
 	cmd.Flags().StringVar(&confirm, "confirm", "", "cluster name (KAI_CLUSTER): recover and accept the data loss")
+	cmd.Flags().BoolVar(&noRestore, "no-restore", false, "do not restore the partitions from the continuous backup")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := a.client(q)
 		if err != nil {
 			return err
+		}
+		var restore *recoveryRestore
+		if confirm != "" && !noRestore {
+			if restore, err = a.planRecoveryRestore(cmd.Context(), client, q); err != nil {
+				return err
+			}
+			defer restore.close()
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), q.timeout)
 		defer cancel()
@@ -58,14 +71,16 @@ they have.`,
 		if err != nil {
 			return unanswered(err)
 		}
-		if o.format == formatJSON {
-			if err := printJSON(a.stdout, r); err != nil {
-				return err
-			}
-		} else {
+		if o.format != formatJSON {
 			a.printer().recovery(r, confirm != "")
 		}
-		return recovered(r, confirm != "")
+		restored, restoreErr := restore.run(cmd.Context(), r)
+		if o.format == formatJSON {
+			err = printJSON(a.stdout, shownRecovery{r, restored})
+		} else if restored != nil {
+			printRestore(a.printer(), *restored, console.RestoreMerge, false)
+		}
+		return cmp.Or(err, restoreErr, recovered(r, confirm != ""))
 	}
 	return cmd
 }

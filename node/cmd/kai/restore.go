@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,8 @@ import (
 	"kai/node/console"
 	"kai/node/flight"
 	"kai/node/internal/backupctl"
+	"kai/node/internal/config"
+	"kai/node/internal/continuous"
 )
 
 const restoreHelp = `Restore a snapshot, by default the newest, into a running cluster of any size.
@@ -22,6 +25,11 @@ the snapshot are never changed. For the others, the mode decides:
   default      keep newer values and newer deletions
   --missing    restore deleted and absent keys; keep every live key
   --overwrite  return to the snapshot, replacing newer values and deletions
+
+With KAI_BACKUP_CONTINUOUS on the nodes, --time restores the state at any time in the
+window that kai backup list shows, from the snapshot before it and the log. No write
+that began after that time is restored. Writes of the last few seconds before it may
+be missing: the result says up to when it is complete. Node clocks define the time.
 
 Tombstones are kept only until the next snapshot, so an older snapshot can bring
 deleted keys back. The default mode therefore needs --older for any of the cluster's
@@ -38,6 +46,7 @@ func (a app) backupRestoreCommand() *cobra.Command {
 		Long: restoreHelp,
 		Example: `  kai backup restore --admin 10.0.0.5:11214
   kai backup restore --prefix user: --missing --dry-run
+  kai backup restore --time -10m --prefix user: --missing
   kai backup restore before-upgrade --key user:17 --overwrite`,
 	}
 	f := newBackupFlags(cmd)
@@ -50,12 +59,20 @@ func (a app) backupRestoreCommand() *cobra.Command {
 	flags.BoolVar(&opts.Partial, "partial", false, "skip and list damaged partitions instead of stopping")
 	flags.BoolVar(&opts.Older, "older", false, "allow a snapshot that is not the newest; deleted keys may reappear")
 	flags.BoolVar(&opts.DryRun, "dry-run", false, "count what would be restored, without writing")
+	when := flags.String("time", "", "restore the state at this time: 2026-03-01T12:00:00Z, -10m or latest")
 	partition := flags.Int("partition", -1, "restore only this partition of the snapshot")
 	missing := flags.Bool("missing", false, "restore deleted and absent keys, and keep all live keys")
 	overwrite := flags.Bool("overwrite", false, "replace newer values and deletions too")
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) (err error) {
 		if opts.Mode, err = restoreMode(*missing, *overwrite); err != nil {
 			return err
+		}
+		if flags.Changed("time") {
+			t, err := parseRestoreTime(*when, time.Now())
+			if err != nil {
+				return &backupctl.UsageError{Reason: err.Error()}
+			}
+			opts.Time = &t
 		}
 		if *partition >= 0 {
 			opts.Partition = partition
@@ -70,6 +87,27 @@ func (a app) backupRestoreCommand() *cobra.Command {
 		return cmp.Or(err, a.printResult(f, result, func(p printer) { printRestore(p, result, opts.Mode, err == nil) }))
 	})
 	return cmd
+}
+
+// parseRestoreTime parses the value of --time. It returns the zero time for "latest".
+func parseRestoreTime(text string, now time.Time) (time.Time, error) {
+	if text == "latest" {
+		return time.Time{}, nil
+	}
+	t, err := time.Parse(time.RFC3339, text)
+	if ago, relative := strings.CutPrefix(text, "-"); relative {
+		var d time.Duration
+		d, err = config.ParseDuration(ago)
+		t = now.Add(-d)
+	}
+	switch {
+	case err != nil || t.Unix() <= 0:
+		return t, fmt.Errorf("invalid --time %q: use a time with its zone (2026-03-01T12:00:00Z), "+
+			"a duration before now (-10m), or latest", text)
+	case t.After(now):
+		return t, fmt.Errorf("--time %s is in the future: check its zone, or use latest", continuous.FormatTime(t))
+	}
+	return t.UTC(), nil
 }
 
 func restoreMode(missing, overwrite bool) (console.RestoreMode, error) {
@@ -100,6 +138,9 @@ func printRestore(p printer, r backupctl.RestoreResult, mode console.RestoreMode
 		restored, replayed = "dry run: would restore", "would replay"
 	}
 	p.line(fmt.Sprintf("%s %d of %s from snapshot %s", restored, r.Restored, recordCount(r.Records), r.Snapshot))
+	if r.Log != nil {
+		p.line("  and the log, with " + pointLine(r.Log))
+	}
 	if r.Newer > 0 && mode == console.RestoreMissing {
 		p.line(fmt.Sprintf("  %d skipped: the key exists", r.Newer))
 	} else if r.Newer > 0 {
@@ -114,7 +155,11 @@ func printRestore(p printer, r backupctl.RestoreResult, mode console.RestoreMode
 	if !succeeded || r.Restored > 0 {
 		return
 	}
-	p.line(p.bad("nothing to restore: for keys lost before this snapshot, name an earlier one from kai backup list"))
+	if r.Log != nil {
+		p.line(p.bad("nothing to restore: for keys lost before this time, use an earlier --time"))
+	} else {
+		p.line(p.bad("nothing to restore: for keys lost before this snapshot, name an earlier one from kai backup list"))
+	}
 	if mode == console.RestoreMerge && r.Newer > 0 {
 		p.line("use --missing to restore keys deleted since, or --overwrite to replace newer values too")
 	}

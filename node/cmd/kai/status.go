@@ -78,6 +78,9 @@ func (a app) printStatus(s console.Status) {
 	facts = append(facts, [2]string{"moving", moving(s)}, [2]string{"store", storeLine(s.Store, p)})
 	if s.Backup != nil {
 		facts = append(facts, [2]string{"backup", p.backup(*s.Backup, now)})
+		if s.Backup.ContinuousSeconds > 0 {
+			facts = append(facts, [2]string{"recovery point", p.recoveryPoint(*s.Backup, now)})
+		}
 	}
 	for _, r := range s.Refusals {
 		facts = append(facts, [2]string{"refused", p.bad(fmt.Sprintf("%d × %s", r.Count, r.Cause)) + ": " + r.Fix})
@@ -169,6 +172,18 @@ func (p printer) backup(b console.Backup, now time.Time) string {
 	}
 	if b.LastError != "" {
 		line += ", " + p.bad(b.LastError)
+	}
+	return line
+}
+
+func (p printer) recoveryPoint(b console.Backup, now time.Time) string {
+	if b.RecoveryPoint == nil {
+		return p.bad("none until a snapshot is complete")
+	}
+	age := max(0, now.Sub(*b.RecoveryPoint))
+	line := fmt.Sprintf("%s (%s ago)", b.RecoveryPoint.Format(time.RFC3339), age.Round(time.Second))
+	if age.Seconds() > 60+3*b.ContinuousSeconds { // as in the alert KaiRecoveryPointTooOld
+		return p.bad(line)
 	}
 	return line
 }

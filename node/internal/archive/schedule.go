@@ -179,7 +179,9 @@ func (a *Archiver) prune(ctx context.Context) bool {
 	var done backup.Pruned
 	b, err := a.o.Bucket(ctx)
 	if err == nil {
-		done, err = backup.Prune(ctx, b, backup.PruneOptions{Keep: a.o.Keep, Grace: pruneGrace})
+		done, err = backup.Prune(ctx, b, backup.PruneOptions{
+			Keep: a.o.Keep, Grace: pruneGrace, Dependent: backup.LogPruner{},
+		})
 	}
 	wait := pruneInterval
 	if err != nil {

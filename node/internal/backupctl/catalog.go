@@ -50,6 +50,9 @@ type Info struct {
 	PackBytes int64  `json:"pack_bytes"`
 	Parent    string `json:"parent,omitempty"`
 	Error     string `json:"error,omitempty"`
+	// RestorableFrom and RestorableUntil bound the times to which the log extends this snapshot. Only List sets them.
+	RestorableFrom  time.Time `json:"restorable_from,omitzero"`
+	RestorableUntil time.Time `json:"restorable_until,omitzero"`
 }
 
 func newInfo(b backup.Begin, state string) Info {
@@ -97,7 +100,7 @@ func (c Controller) List(ctx context.Context) ([]Info, error) {
 			infos[i] = newInfo(s.Begin, StateInProgress)
 		}
 	}
-	return infos, nil
+	return infos, c.addWindows(ctx, all, infos)
 }
 
 // Find opens the named snapshot, or the newest complete one if name is empty.

@@ -3,6 +3,7 @@ package backupctl
 import (
 	"bufio"
 	"bytes"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -55,6 +56,9 @@ func (c *comparer) add(item backup.Item) error {
 	if r.Kind == record.Value {
 		c.result.Compared++
 	}
+	if bytes.ContainsAny(item.Key, " \n") {
+		return c.compareBinaryKey(item.Key, r)
+	}
 	c.pending[string(item.Key)] = r
 	if c.bytes += len(item.Value); len(c.pending) < compareKeys && c.bytes < compareBytes {
 		return nil
@@ -95,6 +99,39 @@ func (c *comparer) flush() error {
 	}
 	clear(c.pending)
 	c.bytes = 0
+	return nil
+}
+
+// compareBinaryKey checks a key that a classic get cannot name.
+func (c *comparer) compareBinaryKey(key []byte, want record.Record) error {
+	deadline := time.Now().Add(compareTimeout)
+	if err := c.conn.SetDeadline(deadline); err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintf(c.conn, "mg %s b f v\r\n", base64.StdEncoding.EncodeToString(key)); err != nil {
+		return err
+	}
+	line, err := c.replies.ReadString('\n')
+	if err != nil {
+		return err
+	}
+	if line == "EN\r\n" {
+		if want.Live(uint32(deadline.Unix())) {
+			c.differs(string(key))
+		}
+		return nil
+	}
+	var size, flags uint32
+	if _, err := fmt.Sscanf(line, "VA %d f%d", &size, &flags); err != nil {
+		return fmt.Errorf("unexpected reply to mg: %q", line)
+	}
+	value := make([]byte, int64(size)+2)
+	if _, err := io.ReadFull(c.replies, value); err != nil {
+		return err
+	}
+	if want.Kind != record.Value || flags != want.Flags || !bytes.Equal(value[:size], want.Value) {
+		c.differs(string(key))
+	}
 	return nil
 }
 

@@ -8,7 +8,6 @@ import (
 	"os"
 	"time"
 
-	"kai/backup"
 	"kai/node/console"
 )
 
@@ -20,7 +19,7 @@ type Endpoints struct{ Clients, Admin string }
 
 // DrillOptions are the options of Drill.
 type DrillOptions struct {
-	// Snapshot defaults to the newest.
+	// Snapshot defaults to the newest, with the log that follows it.
 	Snapshot string
 	// Dir is the parent of the temporary data directory. The default is the system's temporary directory.
 	Dir string
@@ -38,16 +37,18 @@ type DrillResult struct {
 	RestoreSeconds float64 `json:"restore_seconds"`
 	CompareSeconds float64 `json:"compare_seconds"`
 	Comparison
+	// Log is set if the drill included continuous backup.
+	Log *PointInfo `json:"log,omitempty"`
 }
 
 // Drill restores a snapshot into a temporary node, and compares what a client reads there with the bucket.
 // Differences are a result, not an error.
 func (c Controller) Drill(ctx context.Context, opts DrillOptions) (DrillResult, error) {
-	m, err := c.Find(ctx, opts.Snapshot)
+	m, err := c.findLatest(ctx, opts.Snapshot)
 	if err != nil {
 		return DrillResult{}, err
 	}
-	unpin, err := c.pin(ctx, m, "drill", false)
+	unpin, err := c.pin(ctx, m.Manifest, "drill", false)
 	if err != nil {
 		return DrillResult{}, err
 	}
@@ -94,9 +95,9 @@ func withScratchNode(ctx context.Context, opts DrillOptions, use func(Endpoints)
 	return errors.Join(err, runErr, os.RemoveAll(dir))
 }
 
-func (c Controller) restoreAndCompare(ctx context.Context, m *backup.Manifest, node Endpoints) (DrillResult, error) {
+func (c Controller) restoreAndCompare(ctx context.Context, m contents, node Endpoints) (DrillResult, error) {
 	c.Admin = node.Admin
-	plan := &RestorePlan{manifest: m}
+	plan := &RestorePlan{manifest: m.Manifest, point: m.point}
 	plan.opts.Mode = console.RestoreMerge
 	began := time.Now()
 	restored, err := c.transfer(ctx, plan)
@@ -104,8 +105,8 @@ func (c Controller) restoreAndCompare(ctx context.Context, m *backup.Manifest, n
 		return DrillResult{}, err
 	}
 	result := DrillResult{
-		Snapshot: m.Snapshot, Cut: m.Cut, Tally: restored.Tally, Fetched: restored.Fetched, Bytes: Describe(m).Bytes,
-		RestoreSeconds: time.Since(began).Seconds(),
+		Snapshot: m.Snapshot, Cut: m.Cut, Tally: restored.Tally, Fetched: restored.Fetched, Log: restored.Log,
+		Bytes: restored.bytes, RestoreSeconds: time.Since(began).Seconds(),
 	}
 	began = time.Now()
 	conn, err := (&net.Dialer{Timeout: compareTimeout}).DialContext(ctx, "tcp", node.Clients)
@@ -114,7 +115,7 @@ func (c Controller) restoreAndCompare(ctx context.Context, m *backup.Manifest, n
 	}
 	defer conn.Close()
 	compare := newComparer(conn)
-	if _, err = c.scan(ctx, "comparing", m, allPartitions, false, compare.add); err == nil {
+	if _, err = c.scanContents(ctx, "comparing", m, allPartitions, false, compare.add); err == nil {
 		err = compare.flush()
 	}
 	result.Comparison, result.CompareSeconds = compare.result, time.Since(began).Seconds()

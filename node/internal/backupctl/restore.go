@@ -29,6 +29,10 @@ type RestoreResult struct {
 	Partitions int      `json:"partitions"` // read in full
 	Fetched    int64    `json:"fetched"`    // bytes
 	Faults     []string `json:"faults"`
+	// Log is set for a restore to a time.
+	Log *PointInfo `json:"log,omitempty"`
+
+	bytes int64 // of the keys and records that were read
 }
 
 // Restore carries out a plan. After an error the result says how far it got.
@@ -39,6 +43,8 @@ func (c Controller) Restore(ctx context.Context, plan *RestorePlan) (RestoreResu
 	switch {
 	case err != nil:
 		return result, withRestoreHint(cmp.Or(context.Cause(ctx), err))
+	case len(result.Faults) > 0 && plan.point != nil:
+		return result, errors.New("parts of the snapshot or the log cannot be read: their keys are missing or outdated")
 	case len(result.Faults) > 0:
 		return result, fmt.Errorf("%d of %d partitions cannot be read in full: an earlier snapshot may hold their "+
 			"keys (--partition with --older)", len(result.Faults), len(result.Faults)+result.Partitions)
@@ -63,6 +69,9 @@ func (c Controller) noMatch(p *RestorePlan) error {
 		hint = ": --key and --prefix are literal text, not patterns (--prefix user: selects user:17)"
 	}
 	where := "snapshot " + p.manifest.Snapshot
+	if p.point != nil {
+		where = "the backup at that time"
+	}
 	if p.opts.Partition != nil {
 		where = fmt.Sprintf("partition %d of %s", *p.opts.Partition, where)
 	}
@@ -91,7 +100,8 @@ func (c Controller) transfer(ctx context.Context, plan *RestorePlan) (RestoreRes
 		title = "checking"
 	}
 	to := newSender(ctx, c.Client(c.Admin), plan.opts.RestoreOptions)
-	read, err := c.scan(ctx, title, plan.manifest, plan.wantsPartition, plan.opts.Partial, func(it backup.Item) error {
+	from := contents{plan.manifest, plan.point}
+	read, err := c.scanContents(ctx, title, from, plan.wantsPartition, plan.opts.Partial, func(it backup.Item) error {
 		switch {
 		case !plan.wantsKey(it.Key):
 			return nil
@@ -105,8 +115,13 @@ func (c Controller) transfer(ctx context.Context, plan *RestorePlan) (RestoreRes
 	counts, sendErr := to.close()
 	result.Restoration, result.Expired = counts, max(0, counts.Dead-result.Tombstones)
 	result.Partitions, result.Fetched = read.Partitions, read.Fetched
+	result.Log, result.bytes = describePoint(plan.point), read.Bytes
 	for _, f := range read.Faults {
-		result.Faults = append(result.Faults, f.String())
+		text := f.String()
+		if f.Partition < 0 { // an object of the log, which its error names
+			text = f.Err.Error()
+		}
+		result.Faults = append(result.Faults, text)
 	}
 	return result, cmp.Or(sendErr, err)
 }

@@ -9,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/continuous"
 	"kai/node/ring"
 )
 
@@ -17,6 +18,8 @@ type RestoreOptions struct {
 	console.RestoreOptions
 	// Snapshot defaults to the newest.
 	Snapshot string
+	// Time, if not nil, adds the log up to then; the zero time means all of it. It also selects the default snapshot.
+	Time *time.Time
 	// Key, Prefix and Partition each narrow the selection if set.
 	Key, Prefix string
 	Partition   *int
@@ -30,6 +33,8 @@ type RestoreOptions struct {
 type RestorePlan struct {
 	opts     RestoreOptions
 	manifest *backup.Manifest
+	point    *continuous.Point // nil to restore only the snapshot
+	only     []bool            // see Only
 	unpin    func()
 }
 
@@ -38,21 +43,23 @@ func (p *RestorePlan) Close() { p.unpin() }
 
 func (p *RestorePlan) wantsPartition(partition int) bool {
 	o := p.opts
-	return (o.Partition == nil || partition == *o.Partition) &&
+	return (o.Partition == nil || partition == *o.Partition) && p.onlyOverlaps(partition) &&
 		(o.Key == "" || partition == int(ring.PartitionOf(ring.Hash([]byte(o.Key)), p.manifest.Partitions)))
 }
 
 func (p *RestorePlan) wantsKey(key []byte) bool {
-	return (p.opts.Key == "" || string(key) == p.opts.Key) && strings.HasPrefix(string(key), p.opts.Prefix)
+	return (p.opts.Key == "" || string(key) == p.opts.Key) && strings.HasPrefix(string(key), p.opts.Prefix) &&
+		p.onlyHasKey(key)
 }
 
 // PlanRestore selects a snapshot and checks that restoring it cannot resurrect deleted keys, unless opts asks for
 // that. It changes nothing in the cluster.
 func (c Controller) PlanRestore(ctx context.Context, opts RestoreOptions) (*RestorePlan, error) {
-	m, err := c.Find(ctx, opts.Snapshot)
+	from, err := c.findContents(ctx, opts)
 	if err != nil {
 		return nil, err
 	}
+	m := from.Manifest
 	if opts.Partition != nil && *opts.Partition >= m.Partitions {
 		return nil, usagef("--partition must be below %d, the snapshot's number of partitions", m.Partitions)
 	}
@@ -67,20 +74,35 @@ func (c Controller) PlanRestore(ctx context.Context, opts RestoreOptions) (*Rest
 		return nil, err
 	}
 	keepDeleted := opts.Mode == console.RestoreMerge && !opts.Older
-	plan := &RestorePlan{opts: opts, manifest: m, unpin: func() {}}
+	plan := &RestorePlan{opts: opts, manifest: m, point: from.point, unpin: func() {}}
 	// Pin before checking that m is the newest: nodes learn of a newer snapshot before they read the pins.
 	if !opts.DryRun {
 		if plan.unpin, err = c.pin(ctx, m, "restore", keepDeleted && m.Cluster == st.Cluster.ID); err != nil {
 			return nil, err
 		}
 	}
-	if keepDeleted {
+	// A generation purges nothing before its first snapshot, so its log and the snapshot that it began with are safe.
+	first := from.point != nil && from.point.Cluster == st.Cluster.ID && st.Backup != nil && st.Backup.Newest == nil &&
+		m.Cluster != st.Cluster.ID
+	if keepDeleted && !first {
 		if err := c.checkTombstonesKept(ctx, st, m); err != nil {
 			plan.Close()
 			return nil, err
 		}
 	}
 	return plan, nil
+}
+
+func (c Controller) findContents(ctx context.Context, opts RestoreOptions) (contents, error) {
+	if opts.Time == nil {
+		m, err := c.Find(ctx, opts.Snapshot)
+		return contents{Manifest: m}, err
+	}
+	point, err := c.findPoint(ctx, opts.Snapshot, *opts.Time)
+	if err != nil {
+		return contents{}, err
+	}
+	return contents{point.Base, point}, c.checkReachable(point, opts.Partial)
 }
 
 // checkSupported sends an empty request, so that a node without the route gets a clear error.

@@ -26,7 +26,8 @@ const (
 type SealLostOptions struct {
 	// Cluster is the cluster's name. Confirm must repeat it.
 	Cluster, Confirm string
-	// Snapshot defaults to the generation's newest, or else the one that it was bootstrapped from.
+	// Snapshot defaults to the generation's newest, or else the one that it was bootstrapped from, with the
+	// changes from the log.
 	Snapshot string
 	// Wait is how long surviving nodes have to respond. Zero skips the check.
 	Wait time.Duration
@@ -80,6 +81,9 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 	if opts.Snapshot == "" {
 		if err := c.checkStillNewest(ctx, g.Cluster, latest); err != nil {
 			return none, err
+		}
+		if m, count, err = c.foldLog(ctx, m, count, g.Cluster); err != nil {
+			return none, fmt.Errorf("the cluster was not sealed: %w", err)
 		}
 	}
 	return c.writeSeal(ctx, g, m, count, true)

@@ -20,15 +20,22 @@ type Verification struct {
 	Unrestorable []int `json:"unrestorable_partitions,omitempty"`
 	// Reported means that the damage is recorded in the bucket, so that nodes stop reusing those packs.
 	Reported bool `json:"damage_reported,omitempty"`
+	// Log describes the continuous backup that follows the snapshot, if there is one.
+	Log *PointInfo `json:"log,omitempty"`
 }
 
-// Verify checks a snapshot's tables and pack sizes, and with readData every byte. Damage is a result, not an error.
+// Verify checks a snapshot's tables and pack sizes, and the watermarks of the log that follows it. With readData
+// it reads every byte. Damage is a result, not an error.
 func (c Controller) Verify(ctx context.Context, name string, readData bool) (Verification, error) {
 	m, err := c.Find(ctx, name)
 	if err != nil {
 		return Verification{}, err
 	}
-	return c.verify(ctx, m, readData)
+	v, err := c.verify(ctx, m, readData)
+	if err == nil {
+		v.Log, err = c.verifyLog(ctx, m, name != "", readData)
+	}
+	return v, err
 }
 
 func (c Controller) verify(ctx context.Context, m *backup.Manifest, readData bool) (v Verification, err error) {
@@ -136,6 +143,12 @@ func (c Controller) scan(
 	ctx context.Context, title string, m *backup.Manifest, want func(int) bool, partial bool,
 	visit func(backup.Item) error,
 ) (backup.Restored, error) {
+	return c.scanContents(ctx, title, contents{Manifest: m}, want, partial, visit)
+}
+
+func (c Controller) scanContents(
+	ctx context.Context, title string, m contents, want func(int) bool, partial bool, visit func(backup.Item) error,
+) (backup.Restored, error) {
 	var done, total int64
 	for _, e := range m.Entries {
 		if want(e.Partition) {
@@ -145,7 +158,7 @@ func (c Controller) scan(
 	task := c.Progress.Start(title, "entries")
 	defer task.Finish()
 	task.Update(0, total)
-	return backup.Restore(ctx, c.Bucket, m, want, partial, func(_ context.Context, _ int, items []backup.Item) error {
+	sink := func(_ context.Context, _ int, items []backup.Item) error {
 		for _, item := range items {
 			if record.Internal(item.Key) {
 				continue
@@ -155,7 +168,11 @@ func (c Controller) scan(
 			}
 		}
 		done += int64(len(items))
-		task.Update(done, total)
+		task.Update(done, max(done, total)) // the log may add keys
 		return nil
-	})
+	}
+	if m.point != nil {
+		return m.point.Read(ctx, want, partial, sink)
+	}
+	return backup.Restore(ctx, c.Bucket, m.Manifest, want, partial, sink)
 }

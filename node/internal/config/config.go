@@ -87,6 +87,8 @@ type Config struct {
 
 	BackupInterval time.Duration `env:"KAI_BACKUP_INTERVAL" envDefault:"1h" means:"Time between snapshots; 0 disables scheduled snapshots" want:"0, or a duration from 1m to 365d"`
 
+	BackupContinuous time.Duration `env:"KAI_BACKUP_CONTINUOUS" envDefault:"0s" means:"Time between uploads of changed records, for recovery to the last seconds and point-in-time restore; the same on all nodes; 0 disables continuous backup" want:"0, or a duration from 100ms to 5m"`
+
 	BackupKeep int `env:"KAI_BACKUP_KEEP" envDefault:"24" means:"Number of complete snapshots to retain per cluster" want:"a number from 1 to 100000"`
 
 	BackupKey Secret `env:"KAI_BACKUP_KEY" means:"Secret key that encrypts snapshots, the same on all nodes and for kai backup; they cannot be restored without it" want:"32 random bytes in base64 (openssl rand -base64 32)"`

@@ -1,0 +1,56 @@
+package node
+
+import (
+	"time"
+
+	"kai/node/console"
+	"kai/node/internal/continuous"
+	"kai/node/replica"
+	"kai/node/ring"
+)
+
+// newJournal returns nil without continuous backup.
+func (n *node) newJournal(partitions int) *continuous.Journal {
+	if n.cfg.BackupContinuous == 0 {
+		return nil
+	}
+	return continuous.NewJournal(partitions, min(continuous.JournalBytes, n.budget.Background))
+}
+
+// wireContinuous follows wireArchiver.
+func (n *node) wireContinuous(d *dataPath) {
+	if d.journal == nil {
+		return
+	}
+	f := d.founding
+	d.continuous = continuous.New(continuous.Options{
+		Self: n.id.Node, Cluster: f.ClusterID, Partitions: f.Partitions, Quorum: f.Quorum, Origin: f.Snapshot,
+		Interval: n.cfg.BackupContinuous, Timeout: max(time.Second, n.cfg.RequestTimeout),
+		Skew: replica.MaxLead, Margin: replica.MaxLead + 2*n.cfg.RequestTimeout,
+		Journal: d.journal, Coordinator: d.coordinator, Configuration: d.table.Configuration,
+		Voting: d.replica.Healthy, Peers: n.mesh.Peer, Bucket: n.bucket.Get, Newest: d.archiver.Newest, Logger: n.log,
+		Enabled: func() bool { return n.upgrade.Done() && !n.seal.Ended() },
+		Scan: func(p ring.Partition, after []byte, fn func(key, head []byte) error) error {
+			return n.store.ScanHeads(p, after, func(key, head []byte, _ int) error { return fn(key, head) })
+		},
+		Nodes: func() (alive []ring.NodeID) {
+			for _, info := range n.membership.View().Nodes {
+				if info.Alive {
+					alive = append(alive, info.ID)
+				}
+			}
+			return alive
+		},
+	})
+	d.tasks = append(d.tasks, d.continuous.Run)
+}
+
+// purgeAge is the purge age of a node with a bucket.
+func (d *dataPath) purgeAge() time.Duration { return d.continuous.LimitPurge(d.horizon.PurgeAge()) }
+
+func (d *dataPath) backupStatus() *console.Backup { return d.continuous.Describe(d.archiver.Status()) }
+
+func (d *dataPath) measureBackup(emit func(name string, v uint64)) {
+	d.archiver.Measure(emit)
+	d.continuous.Measure(emit)
+}

@@ -1,0 +1,53 @@
+package continuous
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"kai/backup"
+	"kai/node/ring"
+)
+
+// audit checks, when it is due, that the objects which this node wrote since the newest snapshot are still in the
+// bucket. If one is not, the next round uploads everything that changed since that snapshot.
+func (l *Log) audit(ctx context.Context, base time.Time) error {
+	l.written = slices.DeleteFunc(l.written, func(o backup.LogObject) bool { return o.Time.Before(base) })
+	l.written = l.written[max(0, len(l.written)-maxAudited):]
+	if len(l.written) == 0 || time.Since(l.audited) < l.o.Heartbeat {
+		return nil
+	}
+	l.audited = time.Now()
+	b, err := l.o.Bucket(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
+	defer cancel()
+	listed, err := backup.ListLog(ctx, b, l.o.Cluster, l.written[0].Time)
+	if err != nil {
+		return err
+	}
+	sizes := map[string]int64{}
+	for _, o := range listed {
+		sizes[o.Name] = o.Size
+	}
+	i := slices.IndexFunc(l.written, func(o backup.LogObject) bool { return sizes[o.Name] != o.Size })
+	if i < 0 {
+		return nil
+	}
+	name := l.written[i].Name
+	l.written = nil
+	for p := range ring.Partition(l.o.Partitions) {
+		l.lost[p] = true
+	}
+	return fmt.Errorf("%s was deleted or truncated, so the changes since the newest snapshot are uploaded again; "+
+		"check the bucket's lifecycle rules and who can write to it", name)
+}
+
+const (
+	auditTimeout = 30 * time.Second
+	// maxAudited bounds the memory and the requests of audits while snapshots fail.
+	maxAudited = 10_000
+)

@@ -1,0 +1,126 @@
+package continuous
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+	"time"
+
+	"kai/node/message"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+const (
+	// maxScans bounds the scans that a node runs at once.
+	maxScans = 4
+	// scanRecords bounds the records that one request examines.
+	scanRecords = 20_000
+)
+
+var errPageFull = errors.New("page full")
+
+// Serve answers a message.Changes request without blocking. A nil Log, which stands for a node without continuous
+// backup, refuses it.
+func (l *Log) Serve(call *message.Call) {
+	call.Reply = message.Reply{Status: message.Invalid}
+	if items := call.Request.Items; l != nil && len(items) > 0 {
+		switch op, body := items[0], items[1:]; {
+		case op == opPoll:
+			call.Reply = l.answerPoll(body)
+		case op == opConfirm:
+			call.Reply = l.answerConfirm(body)
+		case op == opScan && len(body) == 8 && l.exists(call.Partition):
+			if l.startScan(call, time.Unix(0, int64(binary.LittleEndian.Uint64(body)))) {
+				return
+			}
+			call.Reply.Status = message.Busy
+		}
+	}
+	call.Completion.Done(call)
+}
+
+func (l *Log) exists(p ring.Partition) bool { return int(p) < l.o.Partitions }
+
+// follows reports whether this node votes in an epoch of p, and whether it is a full rather than an incoming member.
+func (l *Log) follows(p ring.Partition, epoch uint32) (current, member bool) {
+	c := l.o.Configuration(p)
+	current = (c.Epoch == epoch || l.without(RuleEpoch)) && c.Has(l.o.Self) && l.o.Voting()
+	return current, current && slices.Contains(c.Members, l.o.Self)
+}
+
+func (l *Log) answerPoll(body []byte) message.Reply {
+	queries, ok := decodeAll[query](body)
+	if !ok || slices.ContainsFunc(queries, func(q query) bool { return !l.exists(q.Partition) }) {
+		return message.Reply{Status: message.Invalid}
+	}
+	var reply []byte
+	now := l.o.Wall()
+	for _, q := range queries {
+		var head pageHead
+		var entries []byte
+		current, member := l.follows(q.Partition, q.Epoch)
+		if member {
+			head, entries = l.o.Journal.read(q.Partition, q.Offset, pageBytes-len(reply), now)
+		}
+		if current {
+			head.Current, head.Now, head.Mark = true, now.UnixNano(), l.mark(q.Partition)
+		}
+		head.Length = uint32(len(entries))
+		if reply = append(encode(reply, &head), entries...); len(reply) >= pageBytes {
+			break
+		}
+	}
+	return message.Reply{Status: message.OK, Items: reply}
+}
+
+func (l *Log) answerConfirm(body []byte) message.Reply {
+	receipts, ok := decodeAll[receipt](body)
+	if !ok || slices.ContainsFunc(receipts, func(r receipt) bool { return !l.exists(r.Partition) }) {
+		return message.Reply{Status: message.Invalid}
+	}
+	l.learn(receipts) // first: whoever finds entries gone must find the mark that covers them
+	for _, r := range receipts {
+		l.o.Journal.release(r)
+	}
+	return message.Reply{Status: message.OK}
+}
+
+func (l *Log) startScan(call *message.Call, since time.Time) bool {
+	select {
+	case l.scans <- struct{}{}:
+	default:
+		return false
+	}
+	call = call.Keep()
+	go func() {
+		call.Reply = l.scanPage(call.Partition, call.Epoch, call.Key, since)
+		<-l.scans
+		call.Completion.Done(call)
+	}()
+	return true
+}
+
+// scanPage lists the records that were proposed since a time, in place of a journal that lacks them. The ballot alone
+// would not do, because a promise may be used long after it was given.
+func (l *Log) scanPage(p ring.Partition, epoch uint32, after []byte, since time.Time) message.Reply {
+	var entries, last []byte
+	examined, ticks := 0, record.Ticks(since)
+	err := l.o.Scan(p, after, func(key, head []byte) error {
+		if b := record.PeekBallot(head); max(b.Stamp, record.PeekVersion(head)).Ticks() >= ticks {
+			entries = appendEntry(entries, key, b)
+		}
+		if examined++; examined < scanRecords && len(entries) < pageBytes {
+			return nil
+		}
+		last = slices.Clone(key)
+		return errPageFull
+	})
+	if err != nil && !errors.Is(err, errPageFull) {
+		return message.Reply{Status: message.Corrupt}
+	}
+	if _, member := l.follows(p, epoch); !member { // the partition may have been dropped during the scan
+		return message.Reply{Status: message.NotReplica}
+	}
+	return message.Reply{Status: message.OK, Items: slices.Concat([]byte{byte(len(last))}, last, entries)}
+}

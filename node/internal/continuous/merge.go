@@ -1,0 +1,194 @@
+package continuous
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"kai/backup"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// memoryBytes bounds the log records that a reader holds. A larger log is read in several passes.
+const memoryBytes = 128 << 20
+
+func checkRecord(object string, key, enc []byte) error {
+	if err := record.Check(key, enc); err != nil {
+		return fmt.Errorf("%s: %w record: %w", object, backup.ErrDamaged, err)
+	}
+	return nil
+}
+
+// overlay holds the newest logged state of each key, by partition of the base.
+type overlay map[int]map[string][]byte
+
+// Read is backup.Restore for a point: it passes each key of the wanted partitions to sink once, in its state at the
+// target. The partitions are those of the base. Values that a flush_all had removed by then are left out.
+func (p *Point) Read(
+	ctx context.Context, want func(partition int) bool, partial bool, sink backup.Sink,
+) (done backup.Restored, err error) {
+	era, err := p.era(ctx, partial)
+	if err != nil {
+		return done, err
+	}
+	return p.merge(ctx, want, partial, func(ctx context.Context, partition int, items []backup.Item) error {
+		items = slices.DeleteFunc(items, func(it backup.Item) bool { return record.Flushed(it.Key, it.Value, era) })
+		return sink(ctx, partition, items)
+	})
+}
+
+// era returns the number of flushes as of the target.
+func (p *Point) era(ctx context.Context, partial bool) (uint32, error) {
+	if p.knownEra != nil {
+		return *p.knownEra, nil
+	}
+	key, era := record.CutoffKey(), uint32(0)
+	home := p.partitionOf(key)
+	_, err := p.merge(ctx, func(i int) bool { return i == home }, partial,
+		func(_ context.Context, _ int, items []backup.Item) error {
+			for _, it := range items {
+				var r record.Record
+				if string(it.Key) == string(key) && record.Decode(key, it.Value, &r) == nil {
+					era = record.ParseCutoff(r.Value).Era
+				}
+			}
+			return nil
+		})
+	if err == nil {
+		p.knownEra = &era
+	}
+	return era, err
+}
+
+func (p *Point) partitionOf(key []byte) int {
+	return int(ring.PartitionOf(ring.Hash(key), p.Base.Partitions))
+}
+
+// stride is the number of partitions of the base whose share of so many bytes fits into memory.
+func (p *Point) stride(bytes int64) int {
+	for _, o := range p.objects {
+		if o.header != nil {
+			for _, f := range o.header.Frames {
+				bytes += f.Raw
+			}
+		}
+	}
+	return max(1, p.Base.Partitions/int(1+bytes/p.MemoryBytes))
+}
+
+func (p *Point) merge(
+	ctx context.Context, want func(int) bool, partial bool, sink backup.Sink,
+) (done backup.Restored, err error) {
+	stride := p.stride(0)
+	for first := 0; first < p.Base.Partitions; first += stride {
+		changes := overlay{}
+		for i := first; i < min(first+stride, p.Base.Partitions); i++ {
+			if want(i) {
+				changes[i] = map[string][]byte{}
+			}
+		}
+		if len(changes) == 0 {
+			continue
+		}
+		if err := p.load(ctx, changes, partial, &done); err != nil {
+			return done, err
+		}
+		if err := p.apply(ctx, changes, partial, sink, &done); err != nil {
+			return done, err
+		}
+	}
+	return done, nil
+}
+
+// load fills the partitions that changes has.
+func (p *Point) load(ctx context.Context, changes overlay, partial bool, done *backup.Restored) error {
+	var mu sync.Mutex
+	return each(ctx, len(p.objects), nil, func(ctx context.Context, i int) error {
+		o := p.objects[i]
+		if o.header == nil {
+			return nil
+		}
+		wanted := func(f backup.LogFrame) bool {
+			from, to := o.header.Partitions, p.Base.Partitions
+			for i := f.First * to / from; i <= ((f.Last+1)*to-1)/from; i++ {
+				if changes[i] != nil {
+					return true
+				}
+			}
+			return false
+		}
+		fetched, err := backup.ReadLog(ctx, p.bucket, o.LogObject, o.header, wanted,
+			func(read time.Time, key, enc []byte) error {
+				keys := changes[p.partitionOf(key)]
+				if keys == nil || read.Before(p.start()) {
+					return nil
+				}
+				if err := checkRecord(o.Name, key, enc); err != nil || !p.before(o.Time) && !p.before(writtenAt(enc)) {
+					return err
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				if record.PeekBallot(keys[string(key)]).Less(record.PeekBallot(enc)) {
+					keys[string(key)] = slices.Clone(enc)
+				}
+				return nil
+			})
+		mu.Lock()
+		defer mu.Unlock()
+		if done.Fetched += fetched; partial && isDamage(err) {
+			done.Faults, err = append(done.Faults, backup.Fault{Object: o.Name, Partition: -1, Err: err}), nil
+		}
+		return err
+	})
+}
+
+// writtenAt is when a state's last mutation was proposed. A state that only rules out proposals has none.
+func writtenAt(enc []byte) time.Time {
+	if v := record.PeekVersion(enc); v != 0 {
+		return v.Time()
+	}
+	return record.PeekBallot(enc).Stamp.Time()
+}
+
+// apply passes the base's records, and then the logged ones that replace them or are new.
+func (p *Point) apply(ctx context.Context, changes overlay, partial bool, sink backup.Sink, done *backup.Restored) error {
+	// The ballots of an earlier generation cannot be compared, but all of its states are older.
+	foreign := p.Base.Cluster != p.Cluster
+	counted := func(ctx context.Context, partition int, items []backup.Item) error {
+		for _, it := range items {
+			done.Records, done.Bytes = done.Records+1, done.Bytes+int64(len(it.Key)+len(it.Value))
+		}
+		return sink(ctx, partition, items)
+	}
+	read, err := p.ReadBase(ctx, func(i int) bool { return changes[i] != nil }, partial,
+		func(ctx context.Context, partition int, items []backup.Item) error {
+			return counted(ctx, partition, slices.DeleteFunc(items, func(it backup.Item) bool {
+				logged, ok := changes[partition][string(it.Key)]
+				if foreign {
+					record.ResetEra(it.Key, it.Value)
+					return ok || record.Internal(it.Key) // a generation inherits neither eras nor registers
+				}
+				if ok && !record.PeekBallot(it.Value).Less(record.PeekBallot(logged)) {
+					delete(changes[partition], string(it.Key))
+					return false
+				}
+				return ok
+			}))
+		})
+	done.Partitions, done.Fetched = done.Partitions+read.Partitions, done.Fetched+read.Fetched
+	done.Faults = append(done.Faults, read.Faults...)
+	for partition, keys := range changes {
+		if err != nil || len(keys) == 0 {
+			continue
+		}
+		items := make([]backup.Item, 0, len(keys))
+		for key, enc := range keys {
+			items = append(items, backup.Item{Key: []byte(key), Value: enc})
+		}
+		err = counted(ctx, partition, items)
+	}
+	return err
+}

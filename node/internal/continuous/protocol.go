@@ -1,0 +1,121 @@
+package continuous
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"kai/node/message"
+	"kai/node/ring"
+)
+
+// The first byte of a message.Changes request is one of these. Fixed-size little-endian structs follow.
+const (
+	// opPoll carries queries. The reply has a pageHead and its entries for each of the first few.
+	opPoll = 1 + iota
+	// opScan carries a time in Unix nanoseconds, and Request.Key is the key to continue after. The reply is a
+	// length-prefixed key to continue after, empty at the end, and entries.
+	opScan
+	// opConfirm carries receipts.
+	opConfirm
+)
+
+const (
+	// pageBytes bounds the entries of a reply.
+	pageBytes = 256 << 10
+	// maxReceipts bounds the receipts of a request.
+	maxReceipts = 4096
+)
+
+// mark is what a node knows about a partition's log, in Unix nanoseconds. The zero mark means nothing.
+type mark struct {
+	// Logged is the end of the newest watermark in the bucket.
+	Logged int64
+	// Point is the recovery point. It is later than Logged if the partition has not changed since.
+	Point int64
+}
+
+func (m mark) newest(other mark) mark {
+	if other.Point > m.Point {
+		return other
+	}
+	return m
+}
+
+// query asks a member for its journal of a partition.
+type query struct {
+	Partition ring.Partition
+	Epoch     uint32
+	Offset    uint64
+}
+
+// pageHead answers a query.
+type pageHead struct {
+	// Current means that the member votes and follows the query's epoch. Otherwise nothing else is set.
+	Current bool
+	Now     int64
+	Mark    mark
+	// The rest is zero for an incoming member of a joint configuration.
+	Recording   uint64
+	Started     int64
+	Whole, More bool
+	End         uint64 // offset after the entries
+	Length      uint32 // of the entries
+}
+
+// receipt tells a node a partition's new mark, and a member which of its entries are in the bucket.
+type receipt struct {
+	Partition      ring.Partition
+	Mark           mark
+	Recording, End uint64
+	Whole          bool
+	// Changed makes idle nodes upload their watermarks too, so that the bucket shows a time after the change.
+	Changed bool
+}
+
+// encode appends a fixed-size value or a slice of them.
+func encode(dst []byte, v any) []byte {
+	dst, err := binary.Append(dst, binary.LittleEndian, v)
+	if err != nil {
+		panic(err)
+	}
+	return dst
+}
+
+func decodeAll[T any](body []byte) (all []T, ok bool) {
+	size := binary.Size(new(T))
+	all = make([]T, len(body)/size)
+	_, err := binary.Decode(body, binary.LittleEndian, all)
+	return all, err == nil && len(body)%size == 0
+}
+
+func nextPage(body []byte) (head pageHead, entries, rest []byte, ok bool) {
+	n, err := binary.Decode(body, binary.LittleEndian, &head)
+	if err != nil || uint64(head.Length) > uint64(len(body)-n) {
+		return head, nil, nil, false
+	}
+	return head, body[n:][:head.Length], body[n+int(head.Length):], true
+}
+
+// replies receives a copy of each reply.
+type replies chan message.Reply
+
+// Done implements message.Completion.
+func (r replies) Done(call *message.Call) {
+	r <- message.Reply{Status: call.Reply.Status, Items: slices.Clone(call.Reply.Items)}
+}
+
+// send starts a request to a node, which may be this one.
+func (l *Log) send(to ring.NodeID, q message.Request, timeout time.Duration) replies {
+	q.Kind, q.Timeout = message.Changes, timeout
+	reply := make(replies, 1)
+	call := &message.Call{Request: q, Completion: reply}
+	if to == l.o.Self {
+		l.Serve(call)
+		return reply
+	}
+	peer := l.o.Peers(to)
+	peer.Send(call)
+	peer.Flush()
+	return reply
+}

@@ -1,0 +1,94 @@
+package continuous
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"kai/node/console"
+)
+
+// report records the outcome of a round. It counts every failure and logs one a minute.
+func (l *Log) report(ctx context.Context, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	problem := ""
+	if err != nil {
+		problem = "continuous backup: " + err.Error()
+		l.counters.failures.Add(1)
+		l.warning.Do(func() { l.o.Logger.Warn("continuous backup is falling behind", "error", err) })
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.problem = problem
+}
+
+// oldest returns the time up to which the log of every partition is complete, or 0 if that is unknown.
+func (l *Log) oldest() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	oldest := int64(math.MaxInt64)
+	for _, m := range l.marks {
+		oldest = min(oldest, m.Point)
+	}
+	return oldest
+}
+
+// RecoveryPoint returns a time such that the bucket holds every write of the cluster that was acknowledged before
+// it. It is zero while the bucket has no usable snapshot.
+func (l *Log) RecoveryPoint() time.Time {
+	base := l.base()
+	if base.IsZero() {
+		return base
+	}
+	return time.Unix(0, max(base.UnixNano(), l.oldest())).UTC()
+}
+
+// LimitPurge raises a purge age (see archive.Horizon.PurgeAge), so that a tombstone stays until the log has passed
+// it. A restore to a time before the next snapshot would otherwise miss the deletion. A nil Log changes nothing.
+func (l *Log) LimitPurge(age time.Duration) time.Duration {
+	if l == nil || age <= 0 || l.without(RuleTombstones) {
+		return age
+	}
+	oldest := l.oldest()
+	if oldest == 0 {
+		return -1
+	}
+	return max(age, l.o.Wall().Sub(time.Unix(0, oldest))+l.o.Margin)
+}
+
+// Describe adds to a node's backup status, unless l is nil.
+func (l *Log) Describe(s *console.Backup) *console.Backup {
+	if l == nil {
+		return s
+	}
+	s.ContinuousSeconds = l.o.Interval.Seconds()
+	if point := l.RecoveryPoint(); !point.IsZero() {
+		s.RecoveryPoint = &point
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s.LastError = cmp.Or(s.LastError, l.problem)
+	s.Failures += l.counters.failures.Load()
+	return s
+}
+
+// Measure emits the counters and the age of the recovery point, unless l is nil.
+func (l *Log) Measure(emit func(name string, v uint64)) {
+	if l == nil {
+		return
+	}
+	if point := l.RecoveryPoint(); !point.IsZero() {
+		emit("backup_recovery_point_age_seconds", uint64(max(0, math.Ceil(l.o.Wall().Sub(point).Seconds()))))
+	}
+	emit("backup_continuous_interval_seconds", uint64(math.Ceil(l.o.Interval.Seconds())))
+	emit("backup_log_objects", l.counters.objects.Load())
+	emit("backup_log_bytes", l.counters.bytes.Load())
+	emit("backup_log_records", l.counters.records.Load())
+	emit("backup_log_scans", l.counters.scans.Load())
+	emit("backup_log_failures", l.counters.failures.Load())
+	emit("backup_log_overflows", l.o.Journal.overflows.Load())
+	emit("backup_journal_bytes", uint64(l.o.Journal.used.Load()))
+}
