@@ -169,7 +169,7 @@ func (r *Replica) scan(p ring.Partition) (all [message.Leaves]uint64, err error)
 	}
 	begun, mortals := false, uint32(0)
 	var records, bytes [message.Leaves]int64
-	err = r.opts.Storage.(Scanner).Scan(p, nil, func(key, enc []byte) error {
+	err = scanHeads(r.opts.Storage.(Scanner), p, nil, func(key, enc []byte, omitted int) error {
 		if !begun {
 			begun = true
 			r.view(t)
@@ -177,7 +177,7 @@ func (r *Replica) scan(p ring.Partition) (all [message.Leaves]uint64, err error)
 		hash := ring.Hash(key)
 		leaf := message.Leaf(hash)
 		all[leaf] += message.Term(hash, record.PeekBallot(enc))
-		if n := record.Holds(key, enc); n > 0 {
+		if n := headHolds(key, enc, omitted); n > 0 {
 			records[leaf]++
 			bytes[leaf] += int64(n)
 		}

@@ -102,7 +102,11 @@ func (s *Store) applicable() (chunks []*chunk, bytes, ready int64, durable uint6
 // entry is left out when a newer one of its key is durable in the log, where it stays until it is in
 // the table itself. The rows are sorted, which keeps a partition's records together in blob files.
 func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
-	var rows []Row
+	entries := 0
+	for _, c := range chunks {
+		c.each(0, func(entry, ref) { entries++ })
+	}
+	rows := make([]Row, 0, entries)
 	for _, c := range chunks {
 		c.each(0, func(e entry, r ref) {
 			sh := s.shard(e.hash)

@@ -5,11 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kai/node/internal/testwait"
@@ -53,7 +55,7 @@ func blobNames(t *testing.T, dir string) []string {
 	return names
 }
 
-// The gate decides; records from before it, whole or in pieces, stay readable and can be replaced.
+// Records from before the upgrade, whole or in pieces, stay readable and can be replaced.
 func TestBlobsWaitForTheGate(t *testing.T) {
 	dir := t.TempDir()
 	var open atomic.Bool
@@ -178,6 +180,23 @@ func TestBlobSpaceIsReclaimed(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Uniform overwrites spread garbage evenly, which is the collector's worst case.
+func TestOverwritesKeepSpaceAndCopiesBounded(t *testing.T) {
+	const keys = 1000
+	bubble(t, withBlobs, func(t *testing.T, s *Store, _ *MemDisk, _ *MemTable) {
+		rng := rand.New(rand.NewPCG(1, 2))
+		for n := range uint64(8 * keys) {
+			put(t, s, numberedKey(rng.IntN(keys)), n+1, large)
+			synctest.Wait()
+		}
+		st, stored := s.Stats(), s.blobs.stored.Load()
+		t.Logf("%d bytes stored, %d moved; files have %d, %d of garbage", stored, st.BlobMoved, st.BlobBytes, st.BlobGarbage)
+		if st.BlobMoved > stored/2 || st.BlobGarbage > st.BlobBytes/3*2 {
+			t.Fail()
+		}
+	})
 }
 
 // A fifth of each file is garbage, which is worth collecting only on a full disk.

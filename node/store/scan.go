@@ -137,7 +137,7 @@ func inOrder(rows []Row) []Row {
 		}
 		return b.at - a.at // the newest comes first, and stays
 	})
-	sorted := make([]Row, 0, len(rows))
+	sorted := make([]Row, 0, len(rows)+1) // collect adds one
 	for i, p := range places {
 		if i == 0 || !bytes.Equal(p.key, places[i-1].key) {
 			sorted = append(sorted, rows[p.at])

@@ -1,6 +1,6 @@
 // Package store keeps a node's records and its small durable facts on disk: a commit log that all
 // writers of the node share, an overlay of what is not yet in the table, a record cache, and below
-// them the table (Badger). DESIGN.md says how they fit and why.
+// them the table (Badger) and blob files. DESIGN.md says how they fit and why.
 package store
 
 import (

@@ -2,6 +2,7 @@ package store
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"kai/node/ring"
 )
@@ -48,7 +49,7 @@ func (e *entry) tableKey(dst []byte) []byte {
 	if e.kind == kindMeta {
 		return append(append(dst, spaceMeta), e.key...)
 	}
-	return appendTableKey(dst, e.p, e.key)
+	return appendTableKey(slices.Grow(dst, recordPrefixLen+len(e.key)), e.p, e.key)
 }
 
 // row is what a log entry brings to the table.

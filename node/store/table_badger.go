@@ -193,6 +193,8 @@ func badgerOptions(dir string, o *Options) badger.Options {
 		WithNumLevelZeroTables(3).
 		WithNumLevelZeroTablesStall(4).
 		WithBaseLevelSize(4 * o.MemTableBytes).
+		// Each new key is looked up first, and a false positive may read the disk.
+		WithBloomFalsePositive(0.001).
 		WithValueLogFileSize(1 << 20).
 		WithCompression(options.None).
 		WithBlockCacheSize(o.BlockCacheBytes).
