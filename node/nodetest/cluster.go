@@ -154,7 +154,8 @@ type incarnation struct {
 	keys        *keyspace.Keyspace
 	repairer    *repair.Repairer
 	hints       *repair.Hints
-	ctx         context.Context // ends with this life
+	changes     func(*message.Call) // serves continuous backup, in the tests that run it
+	ctx         context.Context     // ends with this life
 	die         context.CancelFunc
 	died        <-chan struct{}
 	protocol    uint8 // newest version that it speaks
@@ -279,16 +280,23 @@ func (c *Cluster) start(i int) {
 	purgeAge := func() time.Duration { return c.PurgeAge }
 	if c.Snapshots {
 		horizon = inc.newHorizon()
+		if adjust, plain := c.hooks.purgeAge, horizon; adjust != nil {
+			horizon = func() time.Duration { return adjust(inc, plain()) }
+		}
 		purgeAge = horizon
 	}
-	inc.replica = replica.New(replica.Options{
+	voter := replica.Options{
 		PurgeAge: horizon,
 		Self:     nd.id, Storage: inc.volume, Journal: inc.volume, Fence: fence,
 		Configurations: inc.table, EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
 		Partitions: c.Partitions, PromiseSlots: 256,
 		Refused: func(err error) bool { return err == errBusy || err == errFull }, NoRoom: func(err error) bool { return err == errFull },
 		Wall: nd.wall, Logger: c.logs, Without: c.WithoutVote,
-	})
+	}
+	if c.hooks.replica != nil {
+		c.hooks.replica(inc, &voter)
+	}
+	inc.replica = replica.New(voter)
 	if c.WideAfter == 0 {
 		c.WideAfter = -1
 	}
@@ -325,6 +333,9 @@ func (c *Cluster) start(i int) {
 // open has others see a life of a node.
 func (c *Cluster) open(inc *incarnation) {
 	nd := inc.node
+	if c.hooks.open != nil {
+		c.hooks.open(inc)
+	}
 	nd.now.Store(inc)
 	nd.down.Store(0)
 	nd.say(0, func(w *word) { w.life, w.alive, w.draining = inc.life, true, false })

@@ -11,6 +11,7 @@ import (
 	"kai/node/memcache"
 	"kai/node/message"
 	"kai/node/placement"
+	"kai/node/replica"
 	"kai/node/ring"
 )
 
@@ -19,6 +20,11 @@ type hooks struct {
 	drain    func(*incarnation, *drain.Options, *drain.Cluster)
 	seal     func(*incarnation, *seal.Options, *seal.Cluster)
 	topology func(*incarnation, *topology.Options)
+	replica  func(*incarnation, *replica.Options)
+	// purgeAge adjusts the result of the snapshot horizon.
+	purgeAge func(*incarnation, time.Duration) time.Duration
+	// open runs just before peers and clients can reach the incarnation.
+	open func(*incarnation)
 }
 
 // retryPause replaces the components' retry intervals, which are longer than a whole history.
@@ -119,6 +125,8 @@ func (i *incarnation) serve(call *message.Call) {
 		i.keys.Send(call)
 	case call.Kind == message.Hints:
 		i.repairer.Pull(call)
+	case call.Kind == message.Changes:
+		i.changes(call)
 	case drain.IsSurvey(call):
 		i.drain.Answer(call)
 	case topology.Serves(call.Kind):
