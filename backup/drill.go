@@ -1,0 +1,42 @@
+package backup
+
+import (
+	"context"
+	"time"
+)
+
+// drillKey holds the result of the last restore drill. It belongs to no generation, so that it outlives them.
+const drillKey = "drill"
+
+// Drill is the result of a restore drill.
+type Drill struct {
+	Format int       `json:"format"`
+	At     time.Time `json:"at"` // when it ended
+	// Snapshot is empty if the drill found none.
+	Snapshot string `json:"snapshot,omitempty"`
+	Records  int64  `json:"records"` // that were compared
+	// Error is empty if all records matched.
+	Error string `json:"error,omitempty"`
+}
+
+// RecordDrill replaces the result of the last drill.
+func RecordDrill(ctx context.Context, b *Bucket, d Drill) error {
+	d.Format = Format
+	content, err := seal(d)
+	if err != nil {
+		return err
+	}
+	return put(ctx, b, drillKey, content, false)
+}
+
+// LastDrill returns the result of the last drill, or nil if there is none.
+func LastDrill(ctx context.Context, b *Bucket) (*Drill, error) {
+	var d Drill
+	switch err := document(ctx, b, drillKey, &d); {
+	case missing(err):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	return &d, nil
+}

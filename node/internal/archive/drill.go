@@ -1,0 +1,47 @@
+package archive
+
+import (
+	"context"
+	"strings"
+	"unicode"
+
+	"kai/backup"
+	"kai/node/console"
+)
+
+// maxDrillText bounds the texts of a drill's result, which any writer of the bucket can set.
+const maxDrillText = 300
+
+// observeDrill reads the result of the last restore drill. After an error the previous result stays.
+func (a *Archiver) observeDrill(ctx context.Context, b *backup.Bucket) {
+	d, err := backup.LastDrill(ctx, b)
+	switch a.report(ctx, drillProblem, err); {
+	case err != nil:
+	case d == nil:
+		a.drill.Store(nil)
+	default:
+		a.drill.Store(&console.Drill{
+			At: d.At, OK: d.Error == "", Snapshot: oneLine(d.Snapshot), Records: d.Records, Error: oneLine(d.Error),
+		})
+	}
+}
+
+func oneLine(text string) string {
+	if len(text) > maxDrillText {
+		text = strings.ToValidUTF8(text[:maxDrillText], "") + "…"
+	}
+	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
+}
+
+func (a *Archiver) measureDrill(emit func(name string, v uint64)) {
+	d := a.drill.Load()
+	if d == nil {
+		return
+	}
+	var ok uint64
+	if d.OK {
+		ok = 1
+	}
+	emit("backup_drill_success", ok)
+	emit("backup_drill_age_seconds", uint64(max(0, a.o.Wall().Unix()-d.At.Unix())))
+}
