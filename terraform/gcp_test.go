@@ -47,8 +47,13 @@ func TestGCP(t *testing.T) {
 		}
 		contains(t, p.value(t, module+template, "disk.device_name"), "data")
 		contains(t, p.value(t, module+template, "metadata.user-data"),
-			"--registries=europe-west3-docker.pkg.dev", "ExecStop=-", "ExecStartPre=/bin/bash /etc/kai/prepare")
+			"--registries=europe-west3-docker.pkg.dev", "ExecStop=-", "ExecStartPre=/bin/bash /etc/kai/prepare",
+			"KAI_HIBERNATE=true\n", "KAI_BACKUP_CONTINUOUS=5s\n")
 	}
+	if got := p.value(t, "module.at_zero."+group, "target_size"); got != "0" {
+		t.Errorf("a cluster of size 0 has target size %s", got)
+	}
+	contains(t, p.value(t, "module.at_zero."+template, "metadata.user-data"), "KAI_BOOTSTRAP_EXPECT=3\n")
 }
 
 // TestGroupOutlivesItsZones: the google provider replaces a group whose zones change. All nodes would end at once.

@@ -25,7 +25,6 @@ func checkUserData(t *testing.T, p plan) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	ring := kai + " ring -o json --admin " + singleNode(t, kai)
 	script := func(disk, group string) string {
 		address := fmt.Sprintf("module.user_data[%q].aws_launch_template.node[%q]", disk, group)
 		text, err := base64.StdEncoding.DecodeString(p.value(t, address, "user_data"))
@@ -34,7 +33,9 @@ func checkUserData(t *testing.T, p plan) {
 		}
 		return string(text)
 	}
-	for _, disk := range []string{"volume", "instance_store"} {
+	// With N = 3, a single node stands for a cluster that has resumed with one instance.
+	for disk, n := range map[string]int{"volume": 1, "instance_store": 3} {
+		ring := kai + " ring -o json --admin " + singleNode(t, kai, n)
 		for group, drain := range map[string]string{"main": "900s", "spot": "100s"} {
 			start(t, kai, ring, script(disk, group), group, drain)
 		}
@@ -69,16 +70,19 @@ func reported(t *testing.T, called string) (messages string) {
 	return messages
 }
 
-// singleNode runs a cluster of one node until the test ends, and returns its admin address.
-func singleNode(t *testing.T, kai string) (admin string) {
+// singleNode runs a cluster of one node that wants n replicas until the test ends, and returns its admin address.
+func singleNode(t *testing.T, kai string, n int) (admin string) {
 	t.Helper()
 	pid := os.Getpid() // selects a loopback address that no other process uses
 	ip := fmt.Sprintf("127.%d.%d.%d", 128+pid>>16, pid>>8&255, pid&255)
-	admin = ip + ":11214"
+	port := func(last int) string { return fmt.Sprintf("%s:%d", ip, 11200+10*n+last) }
+	admin = port(4)
 	node := exec.CommandContext(t.Context(), kai, "node")
-	node.Env = []string{"KAI_QUORUM=1:1:1", "KAI_PARTITIONS=16", "KAI_CACHE_BYTES=0", "KAI_DATA_DIR=" + t.TempDir(),
-		"KAI_LISTEN=" + ip + ":11211", "KAI_PEER_LISTEN=" + ip + ":11212", "KAI_GOSSIP_LISTEN=" + ip + ":11213",
-		"KAI_ADMIN_LISTEN=" + admin}
+	node.Env = []string{
+		fmt.Sprintf("KAI_QUORUM=%d:%d:%[2]d", n, n/2+1), "KAI_PARTITIONS=16", "KAI_CACHE_BYTES=0",
+		"KAI_DATA_DIR=" + t.TempDir(), "KAI_LISTEN=" + port(1), "KAI_PEER_LISTEN=" + port(2),
+		"KAI_GOSSIP_LISTEN=" + port(3), "KAI_ADMIN_LISTEN=" + admin,
+	}
 	check(t, node.Start())
 	t.Cleanup(func() { _ = node.Wait() }) // the test's context has killed it
 	wait := exec.CommandContext(t.Context(), kai, "healthcheck", "--wait", "1m", "--admin", admin)
@@ -177,7 +181,10 @@ func start(t *testing.T, kai, ring, script, group, drain string) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%s: the file of settings, which has keys, is %v, %v", group, info.Mode(), err)
 	}
-	for _, want := range []string{"\nKAI_DRAIN_TIMEOUT=" + drain + "\n", "\nKAI_BOOTSTRAP_EXPECT=6\n"} { // founders of both groups
+	for _, want := range []string{
+		"\nKAI_DRAIN_TIMEOUT=" + drain + "\n", "\nKAI_HIBERNATE=true\n", "\nKAI_BACKUP_CONTINUOUS=5s\n",
+		"\nKAI_BOOTSTRAP_EXPECT=6\n", // founders of both groups
+	} {
 		if !strings.Contains(string(settings), want) {
 			t.Errorf("%s: no %q in\n%s", group, want, settings)
 		}

@@ -17,7 +17,7 @@ func TestDrillResultIsReported(t *testing.T) {
 	c := start(t, 1, withBucket(bucket)...)
 	c.fill(0, "key", 100)
 	c.mustKai("backup", "create", "--url", bucket, "--admin", c.nodes[0].admin())
-	reported := func(line string, success float64) {
+	reported := func(line string, success int64) {
 		t.Helper()
 		eventually(t, slow, "the node reports the drill", func() error {
 			if out := c.mustKai("status", "--admin", c.nodes[0].admin()); !strings.Contains(out, line) {
@@ -25,7 +25,7 @@ func TestDrillResultIsReported(t *testing.T) {
 			}
 			return nil
 		})
-		got, err := c.nodes[0].metrics()
+		got, err := c.nodes[0].metrics("kai_backup_drill_")
 		if value, ok := got["kai_backup_drill_success"]; err != nil || !ok || value != success {
 			t.Errorf("kai_backup_drill_success is %v (present: %t), want %v: %v", value, ok, success, err)
 		}

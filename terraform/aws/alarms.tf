@@ -24,11 +24,6 @@ resource "aws_cloudwatch_metric_alarm" "unready" {
 resource "aws_cloudwatch_metric_alarm" "few" {
   alarm_name          = "${var.name}-kai-few"
   alarm_description   = "Fewer than ${local.replicas} nodes of ${var.name} are ready. Another failure may make partitions unavailable."
-  namespace           = "AWS/NetworkELB"
-  metric_name         = "HealthyHostCount"
-  dimensions          = local.load_balancer
-  statistic           = "Minimum"
-  period              = 60
   evaluation_periods  = 3
   comparison_operator = "LessThanThreshold"
   threshold           = local.replicas
@@ -36,6 +31,33 @@ resource "aws_cloudwatch_metric_alarm" "few" {
   alarm_actions       = var.alarm_topic_arns
   ok_actions          = var.alarm_topic_arns
   tags                = var.tags
+
+  # A group that is scaled to zero is not short of nodes.
+  metric_query {
+    id          = "nodes"
+    expression  = "IF(desired > 0, FILL(ready, 0), ${local.replicas})"
+    return_data = true
+  }
+  metric_query {
+    id = "ready"
+    metric {
+      namespace   = "AWS/NetworkELB"
+      metric_name = "HealthyHostCount"
+      dimensions  = local.load_balancer
+      stat        = "Minimum"
+      period      = 60
+    }
+  }
+  metric_query {
+    id = "desired"
+    metric {
+      namespace   = "AWS/AutoScaling"
+      metric_name = "GroupDesiredCapacity"
+      dimensions  = { AutoScalingGroupName = local.group_names["main"] }
+      stat        = "Maximum"
+      period      = 60
+    }
+  }
 }
 
 # Nodes stay ready, and in the load balancer, while a few partitions have lost their quorum. Each says so in its log once a minute.

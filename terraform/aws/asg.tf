@@ -9,16 +9,18 @@ locals {
 
   environment = { for g in keys(local.groups) : g => merge(
     {
-      AWS_REGION           = local.region
-      KAI_BACKUP_INTERVAL  = var.backup.interval
-      KAI_BACKUP_KEEP      = tostring(var.backup.keep)
-      KAI_BACKUP_URL       = "s3://${local.bucket}?region=${local.region}&prefix=${local.prefix}"
-      KAI_BOOTSTRAP_EXPECT = tostring(local.founders)
-      KAI_CLUSTER          = var.name
-      KAI_DISCOVERY        = "aws:tag=${local.cluster_tag}=${var.name}"
-      KAI_DRAIN_TIMEOUT    = "${local.drain_seconds[g]}s"
-      KAI_QUORUM           = var.quorum
-      KAI_SHUTDOWN_DELAY   = "${min(local.drain_seconds[g], 120)}s" # so long the load balancer may send new connections to a node that leaves
+      AWS_REGION            = local.region
+      KAI_BACKUP_CONTINUOUS = "5s"
+      KAI_BACKUP_INTERVAL   = var.backup.interval
+      KAI_BACKUP_KEEP       = tostring(var.backup.keep)
+      KAI_BACKUP_URL        = "s3://${local.bucket}?region=${local.region}&prefix=${local.prefix}"
+      KAI_BOOTSTRAP_EXPECT  = tostring(local.founders)
+      KAI_CLUSTER           = var.name
+      KAI_DISCOVERY         = "aws:tag=${local.cluster_tag}=${var.name}"
+      KAI_DRAIN_TIMEOUT     = "${local.drain_seconds[g]}s"
+      KAI_HIBERNATE         = "true"
+      KAI_QUORUM            = var.quorum
+      KAI_SHUTDOWN_DELAY    = "${min(local.drain_seconds[g], 120)}s" # so long the load balancer may send new connections to a node that leaves
     },
     var.settings,
   ) }

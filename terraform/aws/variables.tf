@@ -37,7 +37,7 @@ variable "subnet_ids" {
 }
 
 variable "size" {
-  description = "Number of on-demand nodes: min, max and desired. desired applies only when the group is created."
+  description = "Number of on-demand nodes: min, max and desired. desired applies only when the group is created. With min = 0 the cluster can scale to zero."
   type        = object({ min = number, max = number, desired = number })
   default     = { min = 3, max = 9, desired = 3 }
   validation {
@@ -45,13 +45,13 @@ variable "size" {
     error_message = "size must have min <= desired <= max."
   }
   validation {
-    condition     = var.size.desired == 0 || var.size.min + try(var.spot.size.min, 0) >= tonumber(split(":", var.quorum)[0])
-    error_message = "size.min plus spot.size.min must be at least N of quorum (N:R:W). To scale to zero, run kai backup seal, then set min and desired to 0."
+    condition     = var.size.desired == 0 || (var.size.min == 0 ? var.size.desired + try(var.spot.size.desired, 0) : var.size.min + try(var.spot.size.min, 0)) >= tonumber(split(":", var.quorum)[0])
+    error_message = "size.min plus spot.size.min must be at least N of quorum (N:R:W). For a cluster that may scale to zero, set min to 0, and desired to 0 or at least N."
   }
 }
 
 variable "founders" {
-  description = "Number of nodes that bootstrap the cluster. Defaults to the desired size at creation. Changing it replaces the instances."
+  description = "Number of nodes that bootstrap the cluster. Defaults to the desired size at creation, or N if that is 0. Changing it replaces the instances."
   type        = number
   default     = null
   validation {
@@ -220,7 +220,7 @@ variable "secrets" {
 }
 
 variable "settings" {
-  description = "Additional KAI_ and OTEL_ variables; a null value omits one. KAI_CACHE_BYTES defaults to a quarter of the memory."
+  description = "Additional KAI_ and OTEL_ variables; a null value omits one. The module sets KAI_HIBERNATE=true and KAI_BACKUP_CONTINUOUS=5s. Without KAI_MEMORY_LIMIT, Kai uses three quarters of the memory, and KAI_CACHE_BYTES defaults to one quarter."
   type        = map(string)
   default     = {}
   validation {

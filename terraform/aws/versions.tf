@@ -38,7 +38,7 @@ locals {
     },
   )
 
-  founders = coalesce(var.founders, terraform_data.founders.input)
+  founders = coalesce(var.founders, terraform_data.founders.input == 0 ? local.replicas : terraform_data.founders.input)
 }
 
 # As many found the cluster as were desired when it was created. What is desired later must not get into the launch template: all instances would be replaced.

@@ -6,16 +6,18 @@ locals {
 
   environment = { for g in keys(local.groups) : g => merge(
     {
-      GOOGLE_CLOUD_PROJECT = var.project
-      KAI_BACKUP_INTERVAL  = var.backup.interval
-      KAI_BACKUP_KEEP      = tostring(var.backup.keep)
-      KAI_BACKUP_URL       = "gs://${local.bucket}?prefix=${local.prefix}"
-      KAI_BOOTSTRAP_EXPECT = tostring(local.founders)
-      KAI_CLUSTER          = var.name
-      KAI_DISCOVERY        = "gce:label=${local.cluster_label}=${var.name}"
-      KAI_DRAIN_TIMEOUT    = "${local.drain_seconds[g]}s"
-      KAI_QUORUM           = var.quorum
-      KAI_SHUTDOWN_DELAY   = "15s" # two health checks, and what it takes to act on them
+      GOOGLE_CLOUD_PROJECT  = var.project
+      KAI_BACKUP_CONTINUOUS = "5s"
+      KAI_BACKUP_INTERVAL   = var.backup.interval
+      KAI_BACKUP_KEEP       = tostring(var.backup.keep)
+      KAI_BACKUP_URL        = "gs://${local.bucket}?prefix=${local.prefix}"
+      KAI_BOOTSTRAP_EXPECT  = tostring(local.founders)
+      KAI_CLUSTER           = var.name
+      KAI_DISCOVERY         = "gce:label=${local.cluster_label}=${var.name}"
+      KAI_DRAIN_TIMEOUT     = "${local.drain_seconds[g]}s"
+      KAI_HIBERNATE         = "true"
+      KAI_QUORUM            = var.quorum
+      KAI_SHUTDOWN_DELAY    = "15s" # two health checks, and what it takes to act on them
     },
     var.settings,
   ) }

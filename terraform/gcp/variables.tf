@@ -52,12 +52,12 @@ variable "artifact_registry" {
 }
 
 variable "size" {
-  description = "Number of on-demand nodes. Drain and delete instances before you lower it."
+  description = "Number of on-demand nodes. With 0 the cluster hibernates. Drain and delete instances before you lower it to any other size."
   type        = number
   default     = 3
   validation {
     condition     = var.size == 0 || var.size + try(var.spot.size, 0) >= tonumber(split(":", var.quorum)[0])
-    error_message = "size plus spot.size must be at least N of quorum (N:R:W). To scale to zero, run kai backup seal, then set size to 0."
+    error_message = "size plus spot.size must be at least N of quorum (N:R:W), unless size is 0."
   }
 }
 
@@ -170,7 +170,7 @@ variable "secrets" {
 }
 
 variable "settings" {
-  description = "Additional KAI_ and OTEL_ variables; a null value omits one. KAI_CACHE_BYTES defaults to a quarter of the memory."
+  description = "Additional KAI_ and OTEL_ variables; a null value omits one. The module sets KAI_HIBERNATE=true and KAI_BACKUP_CONTINUOUS=5s. Without KAI_MEMORY_LIMIT, Kai uses three quarters of the memory, and KAI_CACHE_BYTES defaults to one quarter."
   type        = map(string)
   default     = {}
   validation {

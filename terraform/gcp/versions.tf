@@ -27,6 +27,7 @@ locals {
     var.spot == null ? {} : { spot = { zones = var.spot.zones, size = var.spot.size, spot = true } },
   )
 
-  founders = coalesce(var.founders, sum([for g in local.groups : g.size]))
+  nodes    = sum([for g in local.groups : g.size])
+  founders = coalesce(var.founders, local.nodes == 0 ? tonumber(split(":", var.quorum)[0]) : local.nodes)
   labels   = merge(var.labels, { (local.cluster_label) = var.name })
 }

@@ -1,4 +1,5 @@
-# Clients of this namespace reach the memcache port, nodes each other, and Prometheus, from a namespace called monitoring, the admin port.
+# Clients of this namespace reach the memcache port, nodes each other, and the restore job and
+# Prometheus, from a namespace called monitoring, the admin port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -22,6 +23,8 @@ spec:
         - { protocol: UDP, port: 11213 }
         - { protocol: TCP, port: 11214 }
     - from:
+        - podSelector:
+            matchLabels: { app.kubernetes.io/name: kai-restore }
         - namespaceSelector:
             matchLabels: { kubernetes.io/metadata.name: monitoring }
       ports:

@@ -16,8 +16,10 @@ data:
   KAI_DRAIN_TIMEOUT: 0s
   # A volume that comes back elsewhere takes its time.
   KAI_REPLACE_AFTER: 15m
-  KAI_CACHE_BYTES: 512MiB
+  # The pods' memory request. A node that sized itself by the higher limit could be evicted.
+  KAI_MEMORY_LIMIT: 2GiB
   # KAI_BACKUP_URL: s3://my-snapshots?region=eu-central-1&prefix=kai/
+  # KAI_BACKUP_CONTINUOUS: 5s
 ---
 apiVersion: v1
 kind: ServiceAccount

@@ -213,6 +213,36 @@ run "to_zero_is_allowed" {
   }
   assert {
     condition     = aws_autoscaling_group.node["main"].desired_capacity == 0
-    error_message = "a sealed cluster goes to zero"
+    error_message = "a cluster may go to zero"
   }
+}
+
+run "created_at_zero" {
+  command = plan
+  variables {
+    size = { min = 0, max = 9, desired = 0 }
+  }
+  assert {
+    condition     = local.environment["main"].KAI_BOOTSTRAP_EXPECT == "3"
+    error_message = "a group that is created empty must expect N nodes"
+  }
+}
+
+run "may_scale_to_zero_later" {
+  command = plan
+  variables {
+    size = { min = 0, max = 9, desired = 3 }
+  }
+  assert {
+    condition     = local.environment["main"].KAI_HIBERNATE == "true" && local.environment["main"].KAI_BACKUP_CONTINUOUS == "5s"
+    error_message = "hibernation and continuous backup must be on"
+  }
+}
+
+run "too_few_desired" {
+  command = plan
+  variables {
+    size = { min = 0, max = 9, desired = 2 }
+  }
+  expect_failures = [var.size]
 }

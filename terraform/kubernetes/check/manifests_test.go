@@ -147,15 +147,24 @@ func TestManifests(t *testing.T) {
 	}
 }
 
-// TestSettings has kai take the settings, as a pod gets them.
-func TestSettings(t *testing.T) {
-	m := load(t)
+func buildKai(t *testing.T) string {
+	t.Helper()
 	kai := filepath.Join(t.TempDir(), "kai")
 	build := exec.CommandContext(t.Context(), "go", "build", "-C", "../../..", "-o", kai, "./node/cmd/kai")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	config := exec.CommandContext(t.Context(), kai, "config")
+	return kai
+}
+
+// TestSettings has kai take the settings, as a pod gets them.
+func TestSettings(t *testing.T) {
+	m := load(t)
+	requested := m.set.Spec.Template.Spec.Containers[0].Resources.Requests.Memory().String() + "B"
+	if limit := m.config.Data["KAI_MEMORY_LIMIT"]; limit != requested {
+		t.Errorf("KAI_MEMORY_LIMIT is %q, but the pods request %s", limit, requested)
+	}
+	config := exec.CommandContext(t.Context(), buildKai(t), "config")
 	for k, v := range m.config.Data {
 		config.Env = append(config.Env, k+"="+v)
 	}

@@ -52,3 +52,16 @@ module "longest_name" {
   client_cidrs = ["10.0.0.0/8"]
   backup       = each.value
 }
+
+module "at_zero" {
+  source       = "../../gcp"
+  name         = "kai"
+  project      = local.project
+  region       = "europe-west3"
+  zones        = ["europe-west3-a"]
+  network      = "default"
+  subnetwork   = local.subnetwork
+  image        = "registry.example/kai:v1"
+  client_cidrs = ["10.0.0.0/8"]
+  size         = 0
+}
