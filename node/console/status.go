@@ -61,6 +61,8 @@ type Backup struct {
 	// write of the cluster that was acknowledged before it.
 	ContinuousSeconds float64    `json:"continuous_seconds,omitempty"`
 	RecoveryPoint     *time.Time `json:"recovery_point,omitempty"`
+	// Drill is nil if no restore drill is recorded in the bucket.
+	Drill *Drill `json:"drill,omitempty"`
 	// Failures counts what went wrong since this node started, LastError is the last of it, empty once something went well.
 	Failures  uint64 `json:"failures"`
 	LastError string `json:"last_error,omitempty"`

@@ -340,6 +340,22 @@ groups:
           runbook: >-
             Run kai status against each node for its last backup error. Check that the bucket accepts writes, that
             every partition has a quorum, and that all nodes have KAI_BACKUP_CONTINUOUS. The log catches up by itself.
+      - alert: KaiDrillFailed
+        expr: min by (job) (kai_backup_drill_success) == 0
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.job }}: the last restore drill failed'
+          runbook: >-
+            Run kai status for the error. If packs are damaged, run kai backup verify --read-data and kai backup create.
+            The alert ends when kai backup drill passes.
+      - alert: KaiDrillOverdue
+        expr: min by (job) (kai_backup_drill_age_seconds) > 8 * 86400
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.job }}: no restore drill has finished for over eight days'
+          runbook: >-
+            Check the job that runs kai backup drill: it may be killed before it ends, or unable to write to the bucket.
+            If you schedule no drills, delete the object named drill from the bucket.
       - alert: KaiBackupFails
         expr: increase(kai_backup_failures_total[1h]) > 3 and increase(kai_backup_failures_total[20m]) > 0
         labels: {severity: ticket}

@@ -143,6 +143,32 @@ tests:
                 Run kai status against this node for the last error. If pruning fails, the bucket grows. Other nodes
                 take over the remaining work; if all fail, KaiBackupTooOld follows.
       - {eval_time: 65m, alertname: KaiBackupFails, exp_alerts: []}
+  - name: a drill fails, the next passes, and then none runs
+    interval: 1m
+    input_series:
+      - {series: 'kai_backup_drill_success{job="kai",instance="a"}', values: '0x10 1x30'}
+      - {series: 'kai_backup_drill_age_seconds{job="kai",instance="a"}', values: '690000+60x40'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: KaiDrillFailed
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kai}
+            exp_annotations:
+              summary: 'kai: the last restore drill failed'
+              runbook: >-
+                Run kai status for the error. If packs are damaged, run kai backup verify --read-data and kai backup
+                create. The alert ends when kai backup drill passes.
+      - {eval_time: 15m, alertname: KaiDrillFailed, exp_alerts: []}
+      - {eval_time: 15m, alertname: KaiDrillOverdue, exp_alerts: []}
+      - eval_time: 30m
+        alertname: KaiDrillOverdue
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kai}
+            exp_annotations:
+              summary: 'kai: no restore drill has finished for over eight days'
+              runbook: >-
+                Check the job that runs kai backup drill: it may be killed before it ends, or unable to write to the
+                bucket. If you schedule no drills, delete the object named drill from the bucket.
   - name: disks fill up
     interval: 1m
     input_series:

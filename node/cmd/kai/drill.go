@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node"
+	"kai/node/console"
 	"kai/node/internal/backupctl"
 	"kai/node/internal/progress"
 )
@@ -24,7 +25,8 @@ node. Keys that have expired may be absent. Unless a snapshot is named, the dril
 includes the continuous backup up to its latest point.
 
 A drill needs read access to the bucket and disk space for one copy of the data. It
-does not contact the cluster.
+does not contact the cluster. With write access it stores its result in the bucket,
+where the nodes find it for kai status and their metrics.
 
 Exit codes: 0 all records match; 1 the restore failed or records differ; 2 invalid
 usage.`,
@@ -35,6 +37,7 @@ usage.`,
 	dir := cmd.Flags().String("dir", "", "where to put the node's data (default: the system's temporary directory)")
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
 		result, err := r.Drill(ctx, backupctl.DrillOptions{Snapshot: r.snapshot, Dir: *dir, RunNode: a.runOnLoopback})
+		r.RecordDrill(ctx, r.snapshot, result, err)
 		if err != nil {
 			return err
 		}
@@ -84,4 +87,13 @@ func printDrill(p printer, r backupctl.DrillResult) {
 	if r.Different == 0 {
 		p.line(p.good("all records match"))
 	}
+}
+
+// lastDrill is the line of kai status.
+func (p printer) lastDrill(d console.Drill, now time.Time) string {
+	ago := max(0, now.Sub(d.At)).Round(time.Second)
+	if !d.OK {
+		return fmt.Sprintf("%s %s ago: %s", p.bad("failed"), ago, d.Error)
+	}
+	return fmt.Sprintf("passed %s ago, %s of snapshot %s", ago, recordCount(d.Records), d.Snapshot)
 }

@@ -82,6 +82,9 @@ func (a app) printStatus(s console.Status) {
 			facts = append(facts, [2]string{"recovery point", p.recoveryPoint(*s.Backup, now)})
 		}
 	}
+	if s.Backup != nil && s.Backup.Drill != nil {
+		facts = append(facts, [2]string{"last drill", p.lastDrill(*s.Backup.Drill, now)})
+	}
 	for _, r := range s.Refusals {
 		facts = append(facts, [2]string{"refused", p.bad(fmt.Sprintf("%d × %s", r.Count, r.Cause)) + ": " + r.Fix})
 	}

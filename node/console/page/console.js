@@ -102,6 +102,8 @@ function show(status) {
     ...(status.refusals || []).map((r) => ["Refused", r.count + " × " + r.cause + ": " + r.fix, "bad"]),
     ["Moving", moving(status.transfer)],
     backup && ["Newest snapshot", (backup.newest ? since(backup.newest) + " old" : "none is complete") + ", in " + backup.url, backup.newest ? "" : "bad"],
+    backup && backup.drill && ["Last drill", (backup.drill.ok ? "passed " : "failed ") + since(backup.drill.at) + " ago" +
+      (backup.drill.ok ? "" : ": " + backup.drill.error), backup.drill.ok ? "" : "bad"],
     backup && backup.last_error && ["Backup error", backup.last_error, "bad"],
     ["This node", status.version + ", up " + since(status.started)],
   ]);

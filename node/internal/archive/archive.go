@@ -9,11 +9,13 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
 
 	"kai/backup"
+	"kai/node/console"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -76,6 +78,7 @@ type Archiver struct {
 	leave    sync.Once
 	workers  sync.WaitGroup
 	warnings [problemKinds]rate.Sometimes
+	drill    atomic.Pointer[console.Drill]
 
 	mu        sync.Mutex
 	jobs      map[string]*job // by snapshot name, or queueJob or pruneJob
@@ -138,6 +141,7 @@ func (a *Archiver) poll(ctx context.Context) error {
 	}
 	b = b.Unlimited() // the limits may be minutes behind
 	a.report(ctx, registryProblem, a.keepRegistered(ctx, b))
+	a.observeDrill(ctx, b)
 	running := a.running() // first, so that a job that ends during the poll is not started again
 	if err := a.observe(ctx, b); err != nil {
 		return err

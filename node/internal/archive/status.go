@@ -20,6 +20,7 @@ const (
 	registryProblem
 	pruneProblem
 	ownerProblem
+	drillProblem
 	problemKinds
 )
 
@@ -71,7 +72,7 @@ func (a *Archiver) Status() *console.Backup {
 	if a == nil {
 		return nil
 	}
-	s := &console.Backup{URL: a.o.URL, Failures: a.counters.failures.Load()}
+	s := &console.Backup{URL: a.o.URL, Failures: a.counters.failures.Load(), Drill: a.drill.Load()}
 	if a.o.Tag != tagNoKey {
 		s.Key = a.o.Tag
 	}
@@ -93,6 +94,7 @@ func (a *Archiver) Measure(emit func(name string, v uint64)) {
 	if newest := a.Newest(); !newest.IsZero() {
 		emit("backup_age_seconds", uint64(max(0, a.o.Wall().Unix()-newest.Unix())))
 	}
+	a.measureDrill(emit)
 	c := &a.counters
 	emit("backup_snapshots", c.snapshots.Load())
 	emit("backup_failures", c.failures.Load())

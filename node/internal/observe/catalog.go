@@ -224,6 +224,10 @@ var metrics = []metric{
 
 	{name: "backup_age_seconds", stat: "backup_age_seconds", kind: gauge,
 		help: "Time since the cut of the newest complete snapshot. Absent while none is known."},
+	{name: "backup_drill_success", stat: "backup_drill_success", kind: gauge,
+		help: "1 if the last restore drill passed, 0 if it failed. Absent before the first drill."},
+	{name: "backup_drill_age_seconds", stat: "backup_drill_age_seconds", kind: gauge,
+		help: "Time since the last restore drill ended. Absent before the first drill."},
 	{name: "backup_snapshots_total", stat: "backup_snapshots", kind: counter,
 		help: "Completed snapshots in which this node took part."},
 	{name: "backup_failures_total", stat: "backup_failures", kind: counter,
