@@ -246,3 +246,14 @@ run "too_few_desired" {
   }
   expect_failures = [var.size]
 }
+
+run "manual_snapshots_only" {
+  command = plan
+  variables {
+    backup = { interval = "0s" }
+  }
+  assert {
+    condition     = local.environment["main"].KAI_BACKUP_CONTINUOUS == null
+    error_message = "Kai refuses continuous backup without scheduled snapshots"
+  }
+}
