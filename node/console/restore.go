@@ -97,8 +97,11 @@ func (c Client) RestoreWith(ctx context.Context, records []byte, o RestoreOption
 }
 
 const (
-	// maxRestores bounds the concurrent requests of one route. Further requests wait.
-	maxRestores = 32
+	// maxRestores and restoreMemory bound the concurrent requests of one route. Further requests wait.
+	maxRestores   = 32
+	restoreMemory = 16 << 20
+	// restoreWindow is how much of a request a Restorer holds at a time, besides its last record.
+	restoreWindow = 1 << 20
 	// restoreTimeout bounds one request, and allows for a few thousand records on a degraded cluster.
 	restoreTimeout = 2 * time.Minute
 )
@@ -133,12 +136,17 @@ func restoreDryRunHandler(to SelectiveRestorer) http.HandlerFunc {
 
 // recordsHandler streams the records of a request to consume.
 func recordsHandler(to Restorer, consume func(*http.Request, recordReader) (Restoration, error)) http.HandlerFunc {
-	slots := semaphore.NewWeighted(maxRestores)
+	memory := semaphore.NewWeighted(restoreMemory)
 	return func(w http.ResponseWriter, r *http.Request) {
-		if slots.Acquire(r.Context(), 1) != nil {
+		held := restoreWindow + int64(to.MaxRecord())
+		if r.ContentLength >= 0 {
+			held = min(held, r.ContentLength)
+		}
+		held = min(max(held, restoreMemory/maxRestores), restoreMemory)
+		if memory.Acquire(r.Context(), held) != nil {
 			return
 		}
-		defer slots.Release(1)
+		defer memory.Release(held)
 		deadline := time.Now().Add(restoreTimeout)
 		c := http.NewResponseController(w)
 		_ = c.SetReadDeadline(deadline) // if unsupported, the server's deadlines apply

@@ -1,13 +1,9 @@
 package replica
 
 import (
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/ring"
 )
-
-// RuleWritten is the rule that a transfer skips the lookup only for keys that were never written.
-const RuleWritten Rule = 1 << 7
 
 const (
 	// writtenBits is the size of one leaf's part of a filter. A filter takes 256 KiB, and reports a third of the
@@ -51,7 +47,7 @@ func (r *Replica) noteWritten(p ring.Partition, hash uint64) {
 	if r.transfers.filters.Load() == 0 {
 		return
 	}
-	if f := r.transfers.written[p].Load(); f != nil && !mutant.Disables(r.opts.Without, RuleWritten) {
+	if f := r.transfers.written[p].Load(); f != nil {
 		for _, bit := range writtenBitsOf(hash) {
 			f[message.Leaf(hash)][bit/64] |= 1 << (bit % 64)
 		}

@@ -21,6 +21,8 @@ import (
 const (
 	// minPreloadBytes is the smallest partition that is worth a few requests to the bucket.
 	minPreloadBytes = 64 << 10
+	// readBytes is the most that reading a partition holds in memory: one download and the records decoded from it.
+	readBytes = 6 << 20
 	// stallTimeout is how long the bucket may send nothing before the partition is left to the peers.
 	stallTimeout = 30 * time.Second
 	// maxBacklog is the longest wait for KAI_BACKUP_DOWNLOAD_RATE that a partition accepts.
@@ -40,6 +42,8 @@ type PreloadOptions struct {
 	ClockMargin time.Duration
 	// Cooldown is how long the bucket is not used after a failure. The default is one minute.
 	Cooldown time.Duration
+	// MemoryBytes bounds concurrent downloads. Partitions that do not fit are left to the peers. The default is 64 MiB.
+	MemoryBytes int64
 	// SkipFor is how long a listing may show that a partition is not worth loading. Loading needs a new listing.
 	SkipFor time.Duration
 	// Without turns safety rules off. It has no effect without the build tag "mutants".
@@ -50,6 +54,7 @@ type PreloadOptions struct {
 // supply whatever is missing. It is safe for concurrent use.
 type Preloader struct {
 	o                    PreloadOptions
+	memory               *semaphore.Weighted
 	failedAt             atomic.Pointer[time.Time]
 	logUsed, logOutdated sync.Once
 
@@ -62,7 +67,8 @@ type Preloader struct {
 func NewPreloader(o PreloadOptions) *Preloader {
 	o.ClockMargin = cmp.Or(o.ClockMargin, replica.MaxLead)
 	o.Cooldown = cmp.Or(o.Cooldown, time.Minute)
-	return &Preloader{o: o, listing: semaphore.NewWeighted(1)}
+	o.MemoryBytes = max(cmp.Or(o.MemoryBytes, 64<<20), readBytes)
+	return &Preloader{o: o, memory: semaphore.NewWeighted(o.MemoryBytes), listing: semaphore.NewWeighted(1)}
 }
 
 // Preload implements placement.Options.Preload.
@@ -83,6 +89,11 @@ func (l *Preloader) Preload(
 		})
 		return nil
 	}
+	held := min(2*m.Entries[p].Bytes, readBytes)
+	if !l.memory.TryAcquire(held) { // waiting could put an urgent move behind throttled ones
+		return nil
+	}
+	defer l.memory.Release(held)
 	l.logUsed.Do(func() {
 		l.o.Logger.Info("preloading partitions from a snapshot",
 			"snapshot", m.Snapshot, "age", time.Since(m.Cut).Round(time.Second).String())

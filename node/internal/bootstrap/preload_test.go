@@ -117,3 +117,15 @@ func TestNothingToPreloadIsNotListedForEachPartition(t *testing.T) {
 		}
 	})
 }
+
+func TestPreloadLeavesToPeersWhatExceedsItsMemory(t *testing.T) {
+	l := nodeWithSnapshot(t).preloader()
+	check(t, l.memory.Acquire(t.Context(), l.o.MemoryBytes))
+	if count, err := countPreloaded(t, l, time.Time{}); count != 0 || err != nil {
+		t.Errorf("without memory: %d records, %v", count, err)
+	}
+	l.memory.Release(l.o.MemoryBytes)
+	if count, err := countPreloaded(t, l, time.Time{}); count != 200 || !l.memory.TryAcquire(l.o.MemoryBytes) {
+		t.Errorf("with memory: %d records, %v, or it was not released", count, err)
+	}
+}

@@ -32,6 +32,9 @@ type Options struct {
 	// MaxValueBytes and Expiration limit restored records as they limit client writes.
 	MaxValueBytes int
 	Expiration    bool
+	// AdmittedSession opens a session of this Keyspace behind admission control, which slows restores to the rate at
+	// which the cluster commits. The default is Session.
+	AdmittedSession func() memcache.Session
 	// Upgraded reports whether all nodes know eras. Until then, flush_all deletes key by key. The default is never.
 	Upgraded func() bool
 	// Tick is the interval of background work. The default is a second.

@@ -2,11 +2,13 @@ package keyspace
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
+	"slices"
 
 	"go.opentelemetry.io/otel/attribute"
 
@@ -14,6 +16,7 @@ import (
 	"kai/node/flight"
 	"kai/node/internal/mutant"
 	"kai/node/record"
+	"kai/node/ring"
 )
 
 const (
@@ -52,9 +55,15 @@ func (k *Keyspace) RestoreWith(
 	}
 	ctx, finish := flight.Work(ctx, "restore", "", nil, attribute.String("kai.node.id", string(k.opts.Self)),
 		attribute.Bool("kai.overwrite", opts.Mode == console.RestoreOverwrite))
-	s := k.Session()
+	open := k.Session
+	if k.opts.AdmittedSession != nil {
+		open = k.opts.AdmittedSession
+	}
+	s := open()
 	defer s.Close()
-	r := restore{retrier: retrier{keys: k, execute: s.Execute, tries: restoreTries}, mode: opts.Mode}
+	r := restore{
+		retrier: retrier{keys: k, execute: s.Execute, tries: restoreTries}, mode: opts.Mode, partitions: c.Partitions,
+	}
 	if opts.DryRun {
 		r.execute = predictor{c, k.opts}.execute
 	}
@@ -70,8 +79,9 @@ func (k *Keyspace) RestoreWith(
 // restore is one restore request.
 type restore struct {
 	retrier
-	mode   console.RestoreMode
-	counts console.Restoration
+	mode       console.RestoreMode
+	counts     console.Restoration
+	partitions int
 }
 
 func (r *restore) run(ctx context.Context, next recordReader) error {
@@ -80,6 +90,7 @@ func (r *restore) run(ctx context.Context, next recordReader) error {
 		if last = errors.Is(err, io.EOF); err != nil && !last {
 			return err
 		}
+		r.sort(ops)
 		if err := r.apply(ctx, ops); err != nil {
 			return err
 		}
@@ -88,6 +99,15 @@ func (r *restore) run(ctx context.Context, next recordReader) error {
 		return nil // a merge that arrives late loses against any later write
 	}
 	return r.awaitInFlight(ctx)
+}
+
+// sort puts a batch in the order of the replicas' tables, so that their lookups and inserts touch adjacent rows.
+// Records of one key keep their order.
+func (r *restore) sort(ops []record.Op) {
+	partition := func(op *record.Op) ring.Partition { return ring.PartitionOf(ring.Hash(op.Key), r.partitions) }
+	slices.SortStableFunc(ops, func(a, b record.Op) int {
+		return cmp.Or(cmp.Compare(partition(&a), partition(&b)), bytes.Compare(a.Key, b.Key))
+	})
 }
 
 // readBatch returns io.EOF along with the last batch.
