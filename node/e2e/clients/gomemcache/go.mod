@@ -1,0 +1,5 @@
+module kai/node/e2e/clients/gomemcache
+
+go 1.26.0
+
+require github.com/bradfitz/gomemcache v0.0.0-20260422231931-4d751bb6e37c

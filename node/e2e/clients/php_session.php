@@ -1,0 +1,31 @@
+<?php
+
+// Runs PHP sessions with the default settings of both handlers. Each request goes to another node.
+
+declare(strict_types=1);
+
+set_error_handler(fn (int $level, string $message): never => throw new ErrorException($message));
+ob_start(); // a session cannot start after output
+foreach (['memcached' => '', 'memcache' => 'tcp://'] as $handler => $scheme) {
+    ini_set('session.save_handler', $handler);
+    $id = bin2hex(random_bytes(16));
+    $request = function (string $server) use ($id, $scheme): void {
+        session_save_path($scheme . $server);
+        session_id($id);
+        session_start();
+    };
+    foreach (array_slice($argv, 1) as $visits => $server) {
+        $request($server);
+        ($_SESSION['visits'] ?? 0) === $visits || throw new Error("$handler lost a visit");
+        $_SESSION['visits'] = $visits + 1;
+        session_write_close();
+        $request($server); // an unchanged session is only touched
+        session_write_close();
+    }
+    $request($argv[1]);
+    session_destroy();
+    $request($argv[2]);
+    $_SESSION === [] || throw new Error("$handler kept a destroyed session");
+    session_write_close();
+    echo "ok $handler\n";
+}

@@ -1,0 +1,108 @@
+//go:build linux
+
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// converse sends request to n on a new connection and returns all replies, or the error.
+func converse(n *node, request string) string {
+	nc, err := net.Dial("tcp", n.client())
+	if err != nil {
+		return err.Error()
+	}
+	defer nc.Close()
+	_ = nc.SetDeadline(time.Now().Add(slow))
+	_, _ = io.WriteString(nc, request)
+	_ = nc.(*net.TCPConn).CloseWrite()
+	replies, _ := io.ReadAll(nc)
+	return string(replies)
+}
+
+// awaitUpgraded waits until every node accepts the operations that need an upgraded cluster.
+func (c *cluster) awaitUpgraded() {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		c.awaitReplies(n, "md never-written I\r\n", "NF\r\n")
+	}
+}
+
+// awaitReplies repeats request until n gives the wanted replies.
+func (c *cluster) awaitReplies(n *node, request, want string) {
+	c.t.Helper()
+	eventually(c.t, slow, fmt.Sprintf("node %s answers %q with %q", n.name, request, want), func() error {
+		if got := converse(n, request); got != want {
+			return fmt.Errorf("got %q", got)
+		}
+		return nil
+	})
+}
+
+// TestMetaAndBinaryAcrossUpgrade uses both protocols beside nodes of the released build, then finishes the upgrade and
+// follows a stale value through contending clients, a restore and a restart.
+func TestMetaAndBinaryAcrossUpgrade(t *testing.T) {
+	released := older(t, releasedBuild)
+	env := encryptedBucket(t)
+	c := prepare(t, 3, append(env, "KAI_PARTITIONS=64", "KAI_DRAIN_TIMEOUT=0s", "KAI_BACKUP_INTERVAL=0s",
+		"KAI_EXPIRATION=true", "KAI_REQUEST_TIMEOUT=10s")...)
+	c.nodes[1].bin, c.nodes[2].bin = released, released
+	c.found().mustServe()
+	first := c.nodes[0]
+	for i := range 20 { // nodes of both builds coordinate these keys
+		key := fmt.Sprintf("k%02d", i)
+		c.awaitReplies(first, "ms "+key+" 1\r\n1\r\nma "+key+" v\r\nmg "+key+" v t\r\n", "HD\r\nVA 1\r\n2\r\nVA 1 t-1\r\n2\r\n")
+		eventually(t, slow, "the token of a binary set is valid", func() error {
+			set := func(token string) string {
+				return converse(first, "\x80\x01\x00\x03\x08\x00\x00\x00\x00\x00\x00\x0c...."+token+
+					strings.Repeat("\x00", 8)+key+"v")
+			}
+			reply := set(strings.Repeat("\x00", 8))
+			if len(reply) != 24 || len(set(reply[16:])) != 24 || !strings.Contains(set(reply[16:]), "exists") {
+				return errors.New("it does not allow exactly one cas")
+			}
+			return nil
+		})
+	}
+	if got := converse(first, "md k00 I\r\n"); !strings.Contains(got, "needs all nodes upgraded") {
+		t.Fatalf("md I in a mixed cluster: %q", got)
+	}
+
+	for _, n := range c.nodes[1:] {
+		if err := n.stop(); err != nil {
+			t.Fatal(err)
+		}
+		n.bin = ""
+		c.mustStart(n)
+	}
+	c.mustServe()
+	c.awaitUpgraded()
+	const key = "IA0KAA== b" // a space, a line break and NUL
+	c.awaitReplies(first, "ms IA0KAA== 1 b\r\n1\r\nmd "+key+" I\r\n", "HD\r\nHD\r\n")
+	replies := make([]string, 30)
+	var clients sync.WaitGroup
+	for i := range replies {
+		clients.Go(func() { replies[i] = converse(c.nodes[i%3], "mg "+key+"\r\n") })
+	}
+	clients.Wait()
+	if all := strings.Join(replies, ""); strings.Count(all, "HD X W") != 1 || strings.Count(all, "HD Z X") != 29 {
+		t.Fatalf("want one winner: %q", replies)
+	}
+
+	commandOf(t, "", env, "backup", "create", "--name", "marked", "--admin", first.admin(), "--wait", "2m")
+	commandOf(t, "", env, "backup", "drill", "marked")
+	c.awaitReplies(first, "md "+key+" q\r\nmg "+key+"\r\n", "EN\r\n")
+	commandOf(t, "", env, "backup", "restore", "marked", "--overwrite", "--admin", first.admin())
+	for _, n := range c.nodes {
+		n.kill()
+	}
+	c.again()
+	c.awaitReplies(c.nodes[2], "mg "+key+" v\r\n", "VA 1 Z X\r\n1\r\n")
+}

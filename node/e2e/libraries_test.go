@@ -1,0 +1,55 @@
+//go:build linux
+
+package e2e
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestClients runs the programs in ./clients against three nodes. Each gets the nodes' addresses as its arguments.
+func TestClients(t *testing.T) {
+	build := os.Getenv("KAI_E2E_CLIENTS")
+	if build == "" {
+		t.Skip("SKIPPED: make clients installs the client libraries and runs this test")
+	}
+	// The frameworks keep their default timeouts, which a disk sync on a busy machine can exceed.
+	c := start(t, 3, "KAI_EXPIRATION=true", "KAI_FLUSH_ALL=true", "KAI_DURABILITY=interval")
+	c.mustServe()
+	c.awaitUpgraded()
+	var servers []string
+	for _, n := range c.nodes {
+		servers = append(servers, n.client())
+	}
+	run := func(name, success string, command ...string) {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*slow)
+			defer cancel()
+			out, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput()
+			if t.Logf("\n%s", out); err != nil || !strings.Contains(string(out), success) {
+				t.Errorf("%s failed: %v", strings.Join(command, " "), err)
+			}
+		})
+	}
+	for _, program := range [][]string{
+		{"python", "/usr/bin/python3", "clients/python_libraries.py"},
+		{"django", "/usr/bin/python3", "clients/django_cache.py"},
+		{"php", "php", "-d", "zend.assertions=1", "clients/php_libraries.php"},
+		{"php sessions", "php", "clients/php_session.php"},
+		{"ruby", "ruby", "clients/ruby_dalli.rb"},
+		{"rails", "ruby", "clients/rails_cache.rb"},
+		{"perl", "/usr/bin/perl", "clients/perl_libraries.pl"},
+		{"java", "java", "-cp", build + ":/usr/share/java/spymemcached.jar", "Spymemcached"},
+		{"node", "node", filepath.Join(build, "node_libraries.js")},
+		{"go", filepath.Join(build, "gomemcache")},
+	} {
+		run(program[0], "ok ", append(program[1:], servers...)...)
+	}
+	for _, protocol := range []string{"-a", "-b"} {
+		run("memccapable "+protocol, "All tests passed", "memccapable", "-h", c.nodes[0].ip, "-t", "10", protocol)
+	}
+}
