@@ -58,7 +58,7 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 	rm -rf bin run
 
 ##@ Test
-.PHONY: test race lint compat sim fuzz servers e2e soak containers kubernetes infra packages check-full
+.PHONY: test race lint compat sim fuzz servers e2e clients soak containers kubernetes infra packages check-full
 
 test: ## Run go vet and the unit tests, including the simulator's mutants
 	go vet -tags mutants ./...
@@ -90,6 +90,9 @@ servers: ## Build the S3 and GCS test servers; tests that need them are otherwis
 
 e2e: ## Run end-to-end tests; some need root (E2E=pattern SUITE=all|core|extended JOBS=4 ROUNDS=1)
 	@.dev/e2e '$(E2E)'
+
+clients: ## Run real client libraries and frameworks against three nodes (Debian; installs them as root)
+	@.dev/clients
 
 soak: ## Run the long end-to-end tests (RECORDS=1000000)
 	KAI_E2E=1 KAI_E2E_SOAK=1 RECORDS=$(RECORDS) go test ./node/e2e -v -count=1 -timeout 3h \

@@ -20,9 +20,12 @@ func TestTools(t *testing.T) {
 	}
 	servers := "--servers=" + c.nodes[0].client()
 	t.Run("memccapable", func(t *testing.T) {
-		out, err := exec.Command(needsTool(t, "memccapable", "libmemcached-tools"), "-h", host, "-p", port, "-a").CombinedOutput()
-		if err != nil || !strings.Contains(string(out), "All tests passed") {
-			t.Errorf("memccapable -a: %v\n%s", err, out)
+		memccapable := needsTool(t, "memccapable", "libmemcached-tools")
+		for _, protocol := range []string{"-a", "-b"} {
+			out, err := exec.Command(memccapable, "-h", host, "-p", port, protocol).CombinedOutput()
+			if err != nil || !strings.Contains(string(out), "All tests passed") {
+				t.Errorf("memccapable %s: %v\n%s", protocol, err, out)
+			}
 		}
 	})
 	t.Run("memccp, memccat", func(t *testing.T) {
