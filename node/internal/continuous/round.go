@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"kai/backup"
@@ -30,9 +29,9 @@ type round struct {
 	silent  map[ring.NodeID]bool // nodes that are not asked again
 	pending int                  // bytes of the keys that wait to be read
 
-	objectMu sync.Mutex
-	object   backup.LogBuilder
-	parts    []string
+	adding chan struct{} // a lock for the rest, which is held during an upload
+	object backup.LogBuilder
+	parts  []string
 }
 
 // duty is one partition of a round.
@@ -53,7 +52,7 @@ type polled struct {
 }
 
 func (l *Log) newRound(base time.Time) *round {
-	return &round{Log: l, base: base, began: l.o.Wall(), silent: map[ring.NodeID]bool{}}
+	return &round{Log: l, base: base, began: l.o.Wall(), silent: map[ring.NodeID]bool{}, adding: make(chan struct{}, 1)}
 }
 
 func (r *round) run(ctx context.Context, partitions []ring.Partition) error {
@@ -150,8 +149,8 @@ func (r *round) confirm(done []*duty) {
 
 // add puts a chosen state into the object, and uploads the object once it is full.
 func (r *round) add(ctx context.Context, p ring.Partition, read time.Time, keys, states [][]byte) error {
-	r.objectMu.Lock()
-	defer r.objectMu.Unlock()
+	r.adding <- struct{}{}
+	defer func() { <-r.adding }()
 	for i, key := range keys {
 		r.object.Add(int(p), read, key, states[i])
 	}
