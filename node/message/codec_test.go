@@ -85,7 +85,7 @@ func randRequest(r *rand.Rand) *Request {
 	if q.Kind == Configurations || q.Kind == Digests || q.Kind == Changes {
 		q.Items = randBytes(r, 4, 64)
 	}
-	if q.Kind == ReadMany || q.Kind == Hints {
+	if q.Kind == ReadMany || q.Kind == Hints || q.Kind == History || q.Kind == Fetch {
 		for range 1 + r.IntN(4) {
 			q.Items = AppendItem(q.Items, randItem(r))
 		}

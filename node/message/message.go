@@ -74,11 +74,18 @@ const (
 	List
 	// Eras only exchanges eras with a member of Partition.
 	Eras
+	// History asks a replica's change index about Partition. Items are questions (AppendQuestion), and Items of the
+	// reply are the answers to the first of them, at least one (AppendChanges).
+	History
+	// Fetch asks a replica for the records of keys of Partition (AppendKey). Items of the reply are the records of the
+	// first keys, at least one (AppendFetched).
+	Fetch
 	numKinds
 )
 
 var kindNames = [numKinds]string{"none", "read", "prepare", "accept", "mutate", "configure", "flush", "read_many", "transfer", "pulled", "configurations",
-	"sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather", "changes", "list", "eras"}
+	"sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather", "changes", "list", "eras",
+	"history", "fetch"}
 
 func (k Kind) String() string {
 	if k < numKinds {

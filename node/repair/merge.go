@@ -69,6 +69,14 @@ func (m *Merger) Sums(ctx context.Context, p ring.Partition) ([]uint64, error) {
 	return sums, nil
 }
 
+// summed calls Sums unless its last result is that of p.
+func (m *Merger) summed(ctx context.Context, p ring.Partition) (err error) {
+	if m.replicas == nil || m.partition != p {
+		_, err = m.Sums(ctx, p)
+	}
+	return err
+}
+
 // ask returns the sums of the nodes that answer, the local replica first.
 func (m *Merger) ask(
 	ctx context.Context, p ring.Partition, c ring.Configuration, ids []ring.NodeID,
@@ -103,10 +111,8 @@ func (m *Merger) Records(
 	ctx context.Context, p ring.Partition, leaves []int,
 	yield func(hash uint64, key, enc []byte) error, pause func() error,
 ) error {
-	if m.replicas == nil || m.partition != p {
-		if _, err := m.Sums(ctx, p); err != nil {
-			return err
-		}
+	if err := m.summed(ctx, p); err != nil {
+		return err
 	}
 	cursors := make([]cursor, len(m.replicas))
 	for i, replica := range m.replicas {

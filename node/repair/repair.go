@@ -111,6 +111,8 @@ type Counters struct {
 	Compared, Taken, Reconciled, Failed atomic.Uint64
 	// Purged counts the dead records that were forgotten, by this node's doing.
 	Purged atomic.Uint64
+	// Scans counts the comparisons that scanned a partition because the change indexes did not reach back far enough.
+	Scans atomic.Uint64
 	// Passes counts the passes that have ended.
 	Passes atomic.Uint64
 	// Diverged is how many leaves differed, over all comparisons of the last pass.
@@ -307,14 +309,13 @@ func (r *Repairer) compare(ctx context.Context, p ring.Partition, c ring.Configu
 	if err != nil {
 		return 0, err
 	}
-	var leaves message.LeafSet
+	var leaves []int
 	for leaf := range theirs {
 		if own[leaf] != theirs[leaf] {
-			leaves.Add(leaf)
-			diverged++
+			leaves = append(leaves, leaf)
 		}
 	}
-	if diverged == 0 {
+	if diverged = len(leaves); diverged == 0 {
 		return 0, nil
 	}
 	taken, reconciled := r.counters.Taken.Load(), r.counters.Reconciled.Load()

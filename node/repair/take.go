@@ -15,10 +15,19 @@ import (
 	"kai/node/ring"
 )
 
-// take goes through the records of leaves that another replica holds. It is errOpen if this one may lack some in the end.
-func (r *Repairer) take(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, leaves message.LeafSet) error {
+// take takes over what another replica holds newer in leaves, through the change indexes where they reach and by a
+// scan elsewhere. It is errOpen if this replica may lack some in the end.
+func (r *Repairer) take(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, differing []int) error {
+	unknown, open := r.takeChanges(ctx, p, c, id, differing)
+	if len(unknown) == 0 || open != nil && !errors.Is(open, errOpen) {
+		return open
+	}
+	r.counters.Scans.Add(1)
+	var leaves message.LeafSet
+	for _, leaf := range unknown {
+		leaves.Add(leaf)
+	}
 	var after []byte
-	var open error
 	for ctx.Err() == nil {
 		reply := r.send(id, message.Request{Kind: message.Transfer, Partition: p, Epoch: c.Epoch, Key: after, Items: leaves[:], Trace: flight.Of(ctx)})
 		rows, more, ok := message.OpenPage(reply.Items)
@@ -52,26 +61,51 @@ var errOpen = errors.New("some records are not decided yet")
 
 // offerAll offers the records of a page, and returns the last key. open: some are not decided yet.
 func (r *Repairer) offerAll(p ring.Partition, c ring.Configuration, rows []byte) (last []byte, open bool, err error) {
-	var undecided atomic.Bool
-	group, failed := errgroup.WithContext(context.Background())
-	group.SetLimit(offersAtOnce)
-	for len(rows) > 0 && failed.Err() == nil {
+	offers := r.newOffers(p, c)
+	for len(rows) > 0 && !offers.failed() {
 		key, enc, rest, ok := message.NextRow(rows)
 		if !ok {
 			err = errors.New("corrupt record")
 			break
 		}
 		rows, last = rest, key
-		group.Go(func() error {
-			if err := r.offer(p, c, key, enc); !errors.Is(err, errOpen) {
-				return err
-			}
-			undecided.Store(true)
-			return nil
-		})
+		offers.add(key, enc)
 	}
-	err = errors.Join(err, group.Wait())
-	return last, undecided.Load(), err
+	open, failed := offers.wait()
+	return last, open, errors.Join(err, failed)
+}
+
+// offers are records of one partition that are being offered to this node's replica.
+type offers struct {
+	offer     func(key, enc []byte) error
+	group     *errgroup.Group
+	ctx       context.Context // ends with the first failure
+	undecided atomic.Bool
+}
+
+func (r *Repairer) newOffers(p ring.Partition, c ring.Configuration) *offers {
+	o := &offers{offer: func(key, enc []byte) error { return r.offer(p, c, key, enc) }}
+	o.group, o.ctx = errgroup.WithContext(context.Background())
+	o.group.SetLimit(offersAtOnce)
+	return o
+}
+
+func (o *offers) failed() bool { return o.ctx.Err() != nil }
+
+func (o *offers) add(key, enc []byte) {
+	o.group.Go(func() error {
+		if err := o.offer(key, enc); !errors.Is(err, errOpen) {
+			return err
+		}
+		o.undecided.Store(true)
+		return nil
+	})
+}
+
+// wait returns when all offers have ended. open: some are not decided yet.
+func (o *offers) wait() (open bool, err error) {
+	err = o.group.Wait()
+	return o.undecided.Load(), err
 }
 
 // offer has this node's replica accept a record of another, if it is newer. It is an accept like any

@@ -17,12 +17,13 @@ type commit struct {
 	index int
 	p     ring.Partition
 	hash  uint64
-	// key and ballot are set for Options.Stored.
+	// key and ballot are those of the write.
 	key    []byte
 	ballot record.Ballot
 	// change is what the write does to its leaf's sum; lost: nobody knows.
 	change uint64
 	lost   bool
+	term   uint64 // the key's part of that sum before the write
 	// undone: the store did not take the write, and none was staged on top of it.
 	undone bool
 	// before and after are what the key held, and holds.
@@ -65,6 +66,9 @@ func (c *commit) finish() {
 		r.held.replace(c.before, c.after)
 	case l.viewed:
 		r.held.since[message.Leaf(c.hash)].replace(c.before, c.after)
+	}
+	if err == nil && !c.lost {
+		r.history.add(c, now)
 	}
 	waiting := st.ended(c.hash)
 	st.mu.Unlock()

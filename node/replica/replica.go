@@ -65,6 +65,8 @@ type Options struct {
 	PurgeAge func() time.Duration
 	// Stored, if not nil, hears of each record that has become durable, before it is acknowledged. It must not block.
 	Stored func(p ring.Partition, key []byte, b record.Ballot)
+	// ChangeIndexBytes is the memory for recent changes, which spare repair and snapshots a scan; 0 for none.
+	ChangeIndexBytes int
 	// Wall tells the time that ballots are held against.
 	Wall   func() time.Time
 	Logger *slog.Logger
@@ -84,6 +86,8 @@ const (
 	RuleStoreEra
 	// RuleRefuseOldEra: a proposal of an earlier era is refused.
 	RuleRefuseOldEra
+	// RuleReachSum: the change index answers only if it reaches back to the state that it was asked about.
+	RuleReachSum
 )
 
 // Replica answers the register's messages for one node. Safe for concurrent use.
@@ -98,6 +102,7 @@ type Replica struct {
 	answers   sync.Pool // of *message.Call, to answer with
 	counters  Counters
 	held      held
+	history   history
 	disk      diskQueue
 	warmer    warmer // Storage, if it is one
 	transfers transfers
@@ -140,6 +145,7 @@ func New(opts Options) *Replica {
 			r.purges.late[p].Store(opts.Wall().UnixNano())
 		}
 	}
+	r.history.init(opts.Partitions, opts.ChangeIndexBytes)
 	r.warmer, _ = opts.Storage.(warmer)
 	r.commits.New = func() any { return &commit{r: r} }
 	r.answers.New = func() any { return new(message.Call) }
@@ -212,6 +218,10 @@ func (r *Replica) send(call *message.Call, patient bool) {
 		r.transfer(call, patient)
 	case message.Sums:
 		r.sumsOf(call, patient)
+	case message.History:
+		r.answerHistory(call, patient)
+	case message.Fetch:
+		r.fetch(call, patient)
 	case message.Pulled:
 		r.answerPulled(call)
 	case message.PrepareAll:

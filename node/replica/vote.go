@@ -249,11 +249,9 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	if c.start == 0 {
 		c.start = clock.Now()
 	}
-	c.change, c.lost, c.undone = message.Term(call.Hash, b)-message.Term(call.Hash, acc.ballot), !readable, false
+	c.key, c.ballot, c.term = append(c.key[:0], call.Key...), b, message.Term(call.Hash, acc.ballot)
+	c.change, c.lost, c.undone = message.Term(call.Hash, b)-c.term, !readable, false
 	c.before, c.after = acc.holds, now.holds
-	if r.opts.Stored != nil {
-		c.key, c.ballot = append(c.key[:0], call.Key...), b
-	}
 	l := &r.leaves(c.p)[message.Leaf(c.hash)]
 	l.writes++
 	l.touched = true

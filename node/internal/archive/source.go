@@ -15,6 +15,8 @@ type Replica interface {
 	Gather(ctx context.Context, p ring.Partition, quorum ring.Quorum) ([]uint64, error)
 	Own(ctx context.Context, p ring.Partition, leaves []int,
 		yield func(hash uint64, key, enc []byte) error, pause func() error) error
+	OwnChanges(ctx context.Context, p ring.Partition, since []message.Question,
+		yield func(c message.Change, enc []byte) error, pause func() error) (unknown []int, err error)
 }
 
 // Source adapts a Replica to backup.Source.
@@ -39,6 +41,8 @@ type Merger interface {
 	Sums(ctx context.Context, p ring.Partition) ([]uint64, error)
 	Records(ctx context.Context, p ring.Partition, leaves []int,
 		yield func(hash uint64, key, enc []byte) error, pause func() error) error
+	Changes(ctx context.Context, p ring.Partition, since []message.Question,
+		yield func(c message.Change, enc []byte) error, pause func() error) (unknown []int, err error)
 }
 
 type mergedSource struct{ merger Merger }

@@ -13,7 +13,7 @@ import (
 // Serves reports whether Serve answers peer requests of this kind.
 func Serves(kind message.Kind) bool {
 	switch kind {
-	case message.Configurations, message.Digests, message.Transfer, message.Report, message.Gather:
+	case message.Configurations, message.Digests, message.Transfer, message.Fetch, message.Report, message.Gather:
 		return true
 	}
 	return false
@@ -28,7 +28,7 @@ func (t *Topology) Serve(call *message.Call) {
 		placement.Differing(call, t.o.Founding.Partitions, t.o.Table.Configuration)
 	case message.Report:
 		call.Reply = message.Reply{Status: message.OK, Items: appendReport(nil, t.localReport())}
-	case message.Transfer:
+	case message.Transfer, message.Fetch:
 		go t.serveTransfer(call.Keep())
 		return
 	case message.Gather:
