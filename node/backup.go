@@ -29,7 +29,7 @@ func OpenBucket(ctx context.Context, c Config, url string, create bool) (*backup
 
 func bucketOptions(c Config) archive.BucketOptions {
 	return archive.BucketOptions{
-		URL: c.BackupURL, Key: c.BackupKey.Bytes(),
+		URL: c.BackupURL, Key: c.BackupKey.Bytes(), OtherKeys: c.BackupKey.Others(),
 		UploadRate: int64(c.BackupUploadRate), DownloadRate: int64(c.BackupDownloadRate),
 		AllowUnauthenticated: c.BackupAllowUnauthenticated, RequireSigned: c.BackupRequireSigned,
 	}
@@ -44,8 +44,9 @@ func (n *node) wireArchiver(d *dataPath) {
 		Self: n.id.Node, Founding: d.founding, Configuration: d.table.Configuration, Logger: n.log,
 		Bucket: n.bucket.Get, Reopen: n.bucket.Reopen, URL: cfg.BackupURL, Tag: archive.Tag(bucketOptions(cfg)),
 		Interval: cfg.BackupInterval, Keep: cfg.BackupKeep, ScrubPeriod: cfg.BackupScrubPeriod,
-		Horizon: d.horizon, Pacer: pacer, DataBytes: n.dataBytes,
-		Quiet: n.seal.Closed, Ended: n.seal.Ended, End: n.seal.End,
+		Retention: backup.Retention{Hourly: cfg.BackupKeepHourly, Daily: cfg.BackupKeepDaily, Weekly: cfg.BackupKeepWeekly},
+		Horizon:   d.horizon, Pacer: pacer, DataBytes: n.dataBytes,
+		Quiet: n.seal.Closed, Ended: n.seal.Ended, End: n.seal.End, Upgraded: n.upgrade.Done,
 		Source:  archive.Source{Replica: d.repairer, Quorum: d.founding.Quorum},
 		Merger:  func() archive.Merger { return d.repairer.Merger(d.founding.Quorum) },
 		Members: func() []ring.NodeInfo { return n.membership.View().Nodes },

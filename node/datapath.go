@@ -194,7 +194,7 @@ func (n *node) openDataPath(d *dataPath) {
 	}
 	if a := d.archiver; a != nil {
 		drainable.Backup = &drain.Backup{Freeze: n.seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
-		drainable.Backup.FinalIncrement = a.Final
+		drainable.Backup.FinalIncrement = a.FinalIncrement
 		drainable.Hibernations = archive.Hibernations{Bucket: n.bucket.Get, Founding: f}
 	}
 	n.drain.Attach(drainable)

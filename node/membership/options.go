@@ -71,7 +71,7 @@ type Options struct {
 	// Self describes this node; ID, Zone, PeerAddr, AdminAddr, ClientAddr, Version, Boot, Weight and Process
 	// (0 if there is none) are used.
 	Self ring.NodeInfo
-	// Backup is gossiped as NodeInfo.Backup: at most 12 bytes, and may be empty.
+	// Backup is gossiped as NodeInfo.Backup: at most 51 bytes, and may be empty.
 	Backup string
 	// Cluster is the name of the cluster: nodes of another name are strangers.
 	Cluster string
@@ -143,7 +143,7 @@ func (t Timing) withDefaults() Timing {
 }
 
 const (
-	maxBackupTag = 12
+	maxBackupTag = 51
 	maxExpect    = 256 // founders; bounds the founding document
 	maxCluster   = 200 // bytes of the cluster's name; gossip's label takes 255
 )

@@ -289,7 +289,7 @@ func (c *Cluster) start(i int) {
 		PurgeAge: horizon,
 		Self:     nd.id, Storage: inc.volume, Journal: inc.volume, Fence: fence,
 		Configurations: inc.table, EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
-		Partitions: c.Partitions, PromiseSlots: 256,
+		Partitions: c.Partitions, PromiseSlots: 256, ChangeIndexBytes: 1, // the least: some 18 writes a leaf
 		Refused: func(err error) bool { return err == errBusy || err == errFull }, NoRoom: func(err error) bool { return err == errFull },
 		Wall: nd.wall, Logger: c.logs, Without: c.WithoutVote,
 	}

@@ -48,11 +48,11 @@ func topic(call *message.Call) string {
 	if call.Kind == message.Configure {
 		return fmt.Sprint("partition ", call.Partition, " epoch ", call.Request.Configuration.Epoch)
 	}
-	if call.Kind == message.ReadMany || call.Kind == message.Hints {
+	if call.Kind == message.ReadMany || call.Kind == message.Hints || call.Kind == message.Fetch {
 		return string(call.Request.Items)
 	}
 	if call.Kind == message.Transfer || call.Kind == message.Pulled || call.Kind == message.Sums || call.Kind == message.Gather ||
-		call.Kind == message.Configurations || call.Kind == message.Digests {
+		call.Kind == message.History || call.Kind == message.Configurations || call.Kind == message.Digests {
 		return fmt.Sprint("partition ", call.Partition, " epoch ", call.Epoch, " behind ", call.Key)
 	}
 	return string(call.Key)

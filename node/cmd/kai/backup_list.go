@@ -97,8 +97,8 @@ func describeEncryption(b *backup.Bucket, m *backup.Manifest) string {
 	switch {
 	case m.Key == "":
 		return "none"
-	case m.Key != b.Key.ID():
-		return "key " + m.Key + ", which is not this environment's KAI_BACKUP_KEY"
+	case !b.Key.Has(m.Key):
+		return "key " + m.Key + ", which is not in this environment's KAI_BACKUP_KEY"
 	case b.Signed(m):
 		return "key " + m.Key + ", manifest signed"
 	}

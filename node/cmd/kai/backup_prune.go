@@ -28,23 +28,42 @@ type shownPrune struct {
 func (a app) backupPruneCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "prune", Short: "Remove old snapshots and unused packs", Args: cobra.NoArgs,
-		Long: `Remove expired incomplete snapshots, and all but the newest complete ones of each
-cluster. An unused pack is marked once it is older than the grace period, and deleted
-one grace period later. Continuous backup is kept back to the oldest of the --keep
+		Long: `Remove expired incomplete snapshots, and the complete ones of each cluster that are
+neither among the newest (--keep) nor the first of a retained hour, day or week (UTC).
+Periods without a snapshot do not count. An unused pack is marked once it is older than
+the grace period, and deleted one grace period later. Continuous backup is kept back to the oldest of the --keep
 newest snapshots.
 
 Nodes prune automatically. Pruning is safe while snapshots and restores are running.`,
-		Example: "  kai backup prune --keep 7 --dry-run",
+		Example: "  kai backup prune --keep 7 --keep-daily 14 --dry-run",
 	}
 	f := newBackupFlags(cmd)
 	opts := backup.PruneOptions{Dependent: backup.LogPruner{}}
 	cmd.Flags().IntVar(&opts.Keep, "keep", 0, "complete snapshots to keep per cluster (default: KAI_BACKUP_KEEP)")
+	cmd.Flags().IntVar(&opts.Retention.Hourly, "keep-hourly", 0,
+		"hours whose first snapshot is kept (default: KAI_BACKUP_KEEP_HOURLY)")
+	cmd.Flags().IntVar(&opts.Retention.Daily, "keep-daily", 0,
+		"days whose first snapshot is kept (default: KAI_BACKUP_KEEP_DAILY)")
+	cmd.Flags().IntVar(&opts.Retention.Weekly, "keep-weekly", 0,
+		"weeks whose first snapshot is kept (default: KAI_BACKUP_KEEP_WEEKLY)")
 	cmd.Flags().StringVar(&opts.Forget, "forget", "", "remove all snapshots of the cluster with this ID or ID prefix")
 	durationFlag(cmd, &opts.Grace, "grace", 24*time.Hour, "grace period for unused packs")
 	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "show what would be removed, without removing it")
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
 		if !cmd.Flags().Changed("keep") {
 			opts.Keep = r.config.BackupKeep
+		}
+		if !cmd.Flags().Changed("keep-hourly") {
+			opts.Retention.Hourly = r.config.BackupKeepHourly
+		}
+		if !cmd.Flags().Changed("keep-daily") {
+			opts.Retention.Daily = r.config.BackupKeepDaily
+		}
+		if !cmd.Flags().Changed("keep-weekly") {
+			opts.Retention.Weekly = r.config.BackupKeepWeekly
+		}
+		if age := opts.Retention; min(age.Hourly, age.Daily, age.Weekly) < 0 {
+			return &backupctl.UsageError{Reason: "--keep-hourly, --keep-daily and --keep-weekly must not be negative"}
 		}
 		if opts.Keep < 1 || opts.Grace <= 0 {
 			return &backupctl.UsageError{Reason: "--keep must be at least 1, and --grace must be positive"}

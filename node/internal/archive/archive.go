@@ -47,9 +47,10 @@ type Options struct {
 	URL    string
 	Tag    string // see Tag
 
-	Interval    time.Duration // between scheduled snapshots; 0 for none
-	Keep        int           // complete snapshots that a prune keeps
-	ScrubPeriod time.Duration // see backup.Options
+	Interval    time.Duration    // between scheduled snapshots; 0 for none
+	Keep        int              // complete snapshots that a prune keeps
+	Retention   backup.Retention // what a prune keeps in addition
+	ScrubPeriod time.Duration    // see backup.Options
 
 	Source        backup.Source
 	Eras          Eras // may be nil
@@ -60,9 +61,10 @@ type Options struct {
 	Pacer         Pacer
 	DataBytes     func() int64 // size of the node's data on disk
 
-	Quiet func() bool                 // the node refuses writes, so snapshots need not yield to clients
-	Ended func() bool                 // the node knows that the cluster has ended
-	End   func(context.Context) error // called when the bucket holds the cluster's seal
+	Upgraded func() bool                 // all nodes can read backup.FormatLayered; nil for never
+	Quiet    func() bool                 // the node refuses writes, so snapshots need not yield to clients
+	Ended    func() bool                 // the node knows that the cluster has ended
+	End      func(context.Context) error // called when the bucket holds the cluster's seal
 
 	Logger *slog.Logger
 	Wall   func() time.Time // nil for time.Now
@@ -104,6 +106,13 @@ func New(o Options) *Archiver {
 	}
 	o.Poll = cmp.Or(o.Poll, cloudPoll)
 	a := &Archiver{o: o, wake: make(chan struct{}, 1), leaving: make(chan struct{}), jobs: map[string]*job{}}
+	a.o.Bucket = func(ctx context.Context) (*backup.Bucket, error) {
+		b, err := o.Bucket(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return b.WithKey(a.WriteKey()), nil
+	}
 	for i := range a.warnings {
 		a.warnings[i].Interval = time.Minute
 	}

@@ -21,15 +21,21 @@ type Opener = func(context.Context) (*backup.Bucket, error)
 type BucketOptions struct {
 	URL string // validated by the caller
 	Key []byte // empty for no encryption
+	// OtherKeys follow Key in the key ring.
+	OtherKeys [][]byte
 	// UploadRate and DownloadRate are in bytes per second; 0 means no limit.
 	UploadRate, DownloadRate int64
 	// AllowUnauthenticated and RequireSigned are those of backup.Bucket.
 	AllowUnauthenticated, RequireSigned bool
 }
 
+func (o BucketOptions) keyRing() (*backup.Key, error) {
+	return backup.NewKeyRing(append([][]byte{o.Key}, o.OtherKeys...)...)
+}
+
 // Open opens a bucket, which the caller closes. With create, it creates the directory of a file:// URL.
 func Open(ctx context.Context, o BucketOptions, create bool) (*backup.Bucket, error) {
-	key, err := backup.NewKey(o.Key)
+	key, err := o.keyRing()
 	if err != nil {
 		return nil, fmt.Errorf("KAI_BACKUP_KEY: %w", err)
 	}

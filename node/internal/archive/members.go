@@ -5,25 +5,57 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
-	"kai/backup"
 	"kai/node/ring"
 )
 
 const (
 	tagNoBucket = "off"
 	tagNoKey    = "none"
+	maxTagKeys  = 4 // gossip metadata is small
 )
 
-// Tag summarizes a node's backup settings for gossip. It reveals nothing about the key. It is never empty, so an
-// empty tag identifies a release that cannot sign snapshots.
+// Tag summarizes a node's backup settings for gossip: the IDs of its first keys, separated by commas. It is never
+// empty, so an empty tag identifies a release that cannot sign snapshots.
 func Tag(o BucketOptions) string {
 	if o.URL == "" {
 		return tagNoBucket
 	}
-	key, _ := backup.NewKey(o.Key) // Open reports an invalid key
-	return cmp.Or(key.ID(), tagNoKey)
+	key, _ := o.keyRing() // Open reports an invalid key
+	ids := key.IDs()
+	return cmp.Or(strings.Join(ids[:min(len(ids), maxTagKeys)], ","), tagNoKey)
+}
+
+func tagHas(tag, key string) bool { return slices.Contains(strings.Split(tag, ","), key) }
+
+// WriteKey returns the ID of the key that this node encrypts with, or "" if it has none. That is its first key,
+// unless more live nodes hold a later one. A new key thus takes effect when a rolling restart has reached every node.
+func (a *Archiver) WriteKey() string {
+	if key := a.writeTag(); key != tagNoKey {
+		return key
+	}
+	return ""
+}
+
+func (a *Archiver) writeTag() (best string) {
+	if !strings.Contains(a.o.Tag, ",") {
+		return a.o.Tag
+	}
+	members, most := a.o.Members(), -1
+	for key := range strings.SplitSeq(a.o.Tag, ",") {
+		holders := 0
+		for _, m := range members {
+			if m.Alive && tagHas(m.Backup, key) {
+				holders++
+			}
+		}
+		if holders > most {
+			best, most = key, holders
+		}
+	}
+	return best
 }
 
 // mixed reports whether a node that cannot sign may take part in snapshots, now or after a restart.
@@ -45,9 +77,9 @@ func (a *Archiver) holds(id ring.NodeID) bool {
 
 // participants returns the nodes that can be expected to upload their share of this node's snapshots.
 func (a *Archiver) participants() map[ring.NodeID]bool {
-	all := map[ring.NodeID]bool{a.o.Self: true}
+	all, key := map[ring.NodeID]bool{a.o.Self: true}, a.writeTag()
 	for _, m := range a.o.Members() {
-		if m.Alive && (m.Backup == "" || m.Backup == a.o.Tag) {
+		if m.Alive && (m.Backup == "" || tagHas(m.Backup, key)) {
 			all[m.ID] = true
 		}
 	}
@@ -59,8 +91,11 @@ func (a *Archiver) participants() map[ring.NodeID]bool {
 func (a *Archiver) outvoted() bool {
 	own, others := len(a.participants()), map[string]int{}
 	for _, m := range a.o.Members() {
-		if m.Alive && m.Backup != tagNoBucket {
-			if others[m.Backup]++; others[m.Backup] > own {
+		if !m.Alive || m.Backup == tagNoBucket {
+			continue
+		}
+		for key := range strings.SplitSeq(m.Backup, ",") {
+			if others[key]++; others[key] > own {
 				return true
 			}
 		}
@@ -70,9 +105,10 @@ func (a *Archiver) outvoted() bool {
 
 // mismatch describes a live node whose backup settings differ from this node's, if there is one.
 func (a *Archiver) mismatch() string {
+	key := a.writeTag()
 	for _, m := range a.o.Members() {
 		switch {
-		case !m.Alive || m.Backup == "" || m.Backup == a.o.Tag:
+		case !m.Alive || m.Backup == "" || tagHas(m.Backup, key):
 		case m.Backup == tagNoBucket:
 			return fmt.Sprintf("node %s has no bucket: set the same KAI_BACKUP_URL on all nodes", m.ID)
 		default:

@@ -79,7 +79,7 @@ func (a *Archiver) schedule(ctx context.Context, b *backup.Bucket, running map[s
 	for _, s := range slices.Backward(a.catalog.Select(a.o.Founding.ClusterID, backup.InProgress)) {
 		r := request{name: s.Snapshot, joinOnly: true}
 		switch {
-		case s.Key != b.Key.ID():
+		case !b.Key.Writes(s.Key):
 			waiting = append(waiting, r.name)
 			if !a.health.newest.Cut.After(s.Cut) { // once it is superseded, nobody needs it
 				err = fmt.Errorf("%w: snapshot %s was started with key %q, but this node has %q: "+
@@ -180,7 +180,7 @@ func (a *Archiver) prune(ctx context.Context) bool {
 	b, err := a.o.Bucket(ctx)
 	if err == nil {
 		done, err = backup.Prune(ctx, b, backup.PruneOptions{
-			Keep: a.o.Keep, Grace: pruneGrace, Dependent: backup.LogPruner{},
+			Keep: a.o.Keep, Retention: a.o.Retention, Grace: pruneGrace, Dependent: backup.LogPruner{},
 		})
 	}
 	wait := pruneInterval

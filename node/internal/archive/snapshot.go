@@ -56,7 +56,8 @@ type request struct {
 	joinOnly      bool
 	urgent        bool
 	full          bool
-	final         bool // from Final
+	final         bool // from Final or FinalIncrement
+	readBack      bool
 	readBackUntil time.Time
 	turn          func(partition int) time.Duration // nil to rank the members of each partition
 }
@@ -69,10 +70,22 @@ type request struct {
 // Reused packs are read back during the first half of the time until ctx's deadline. After that they are reused
 // unread, because an incomplete snapshot would lose the recent writes for certain.
 func (a *Archiver) Final(ctx context.Context, name string, turn func(partition int) time.Duration) error {
-	r := request{name: name, urgent: true, final: true, turn: turn}
+	r := request{name: name, readBack: true, turn: turn}
 	if deadline, ok := ctx.Deadline(); ok {
 		r.readBackUntil = deadline.Add(-time.Until(deadline) / 2)
 	}
+	return a.final(ctx, r)
+}
+
+// FinalIncrement is Final without reading back reused packs, so its work depends only on what has changed. It relies
+// on the scrubbing that ordinary snapshots do.
+func (a *Archiver) FinalIncrement(ctx context.Context, name string, turn func(partition int) time.Duration) error {
+	return a.final(ctx, request{name: name, turn: turn})
+}
+
+func (a *Archiver) final(ctx context.Context, r request) error {
+	r.urgent, r.final = true, true
+	name := r.name
 	for { // take over from a poll that found the snapshot first
 		release, holder := a.claim(name, func() {})
 		if holder == nil {
@@ -144,11 +157,13 @@ func (a *Archiver) take(ctx context.Context, r request) (done backup.Done, err e
 		Source: WithoutFlushed(a.o.Source, a.o.Eras), IsUserRecord: IsUserRecord,
 		Mixed: a.mixed, Patience: Patience, Look: urgentLook,
 		ScrubPeriod: a.o.ScrubPeriod, Urgent: r.urgent, Full: r.full, JoinOnly: r.joinOnly, Logger: a.o.Logger,
+		Layered: a.o.Upgraded,
 	}
 	switch {
 	case r.final:
 		o.Source = WithoutFlushed(mergedSource{a.o.Merger()}, a.o.Eras)
-		o.Bucket, o.Look, o.ReadBack, o.ReadBackUntil = b.Unlimited(), finalLook, true, r.readBackUntil
+		o.Bucket, o.Look, o.ReadBack, o.ReadBackUntil = b.Unlimited(), finalLook, r.readBack, r.readBackUntil
+		o.ScrubPeriod = 0
 	case !r.urgent:
 		a.o.Pacer.SetRates(rates(a.o.DataBytes(), a.o.Interval))
 		turn, o.Look, o.Leave, o.GiveWay = ordinaryTurn, min(ordinaryLook, a.o.Poll), a.leaving, a.giveWay
@@ -174,7 +189,7 @@ func (a *Archiver) take(ctx context.Context, r request) (done backup.Done, err e
 	a.counters.snapshots.Add(1)
 	a.o.Logger.InfoContext(ctx, "snapshot complete", "snapshot", r.name, "partitions", done.Partitions,
 		"records", done.Records, "bytes", done.Bytes, "puts", done.Puts, "leaves", done.Leaves,
-		"unchanged", done.Unchanged, "took", time.Since(began).Round(time.Millisecond).String())
+		"unchanged", done.Unchanged, "scanned", done.Scanned, "took", time.Since(began).Round(time.Millisecond).String())
 	if done.Unread > 0 {
 		a.o.Logger.Warn("there was no time to read back all reused packs; run kai backup verify --read-data "+
 			"before discarding the disks", "snapshot", r.name, "packs", done.Unread)

@@ -72,10 +72,7 @@ func (a *Archiver) Status() *console.Backup {
 	if a == nil {
 		return nil
 	}
-	s := &console.Backup{URL: a.o.URL, Failures: a.counters.failures.Load(), Drill: a.drill.Load()}
-	if a.o.Tag != tagNoKey {
-		s.Key = a.o.Tag
-	}
+	s := &console.Backup{URL: a.o.URL, Failures: a.counters.failures.Load(), Drill: a.drill.Load(), Key: a.WriteKey()}
 	if newest := a.Newest().UTC().Truncate(time.Second); !newest.IsZero() {
 		s.Newest = &newest
 	}

@@ -78,7 +78,7 @@ func (c Controller) Seal(ctx context.Context, opts SealOptions) (SealResult, err
 		return SealResult{}, fmt.Errorf("the node belongs to cluster %q, but generation %d in the bucket is cluster "+
 			"%q: check --admin and --url", st.Cluster.ID, g.Generation, g.Cluster)
 	}
-	if c.nodesKey(st) != c.Bucket.Key.ID() {
+	if !c.Bucket.Key.Writes(c.nodesKey(st)) {
 		c.Bucket = withoutKey(c.Bucket)
 	}
 	s := &sealer{Controller: c, generation: g, deadline: time.Now().Add(opts.Wait), unpin: func() {}}

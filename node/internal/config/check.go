@@ -62,8 +62,10 @@ func (l *loader) check(c *Config) {
 	if c.BackupAllowUnauthenticated && c.BackupRequireSigned {
 		l.rejectWith("KAI_BACKUP_REQUIRE_SIGNED", "contradicts KAI_BACKUP_ALLOW_UNAUTHENTICATED", "set only one of them")
 	}
-	if len(c.BackupKey.raw) > 0 || c.BackupKeyFile != "" && l.values["KAI_BACKUP_KEY"] != "" {
-		l.checkKey("KAI_BACKUP_KEY", c.BackupKey, backupKeySizes)
+	if len(c.BackupKey.raw)+len(c.BackupKey.others) > 0 || c.BackupKeyFile != "" && l.values["KAI_BACKUP_KEY"] != "" {
+		for _, raw := range append([][]byte{c.BackupKey.raw}, c.BackupKey.others...) {
+			l.checkKey("KAI_BACKUP_KEY", Secret{raw: raw}, backupKeySizes)
+		}
 	}
 	for _, key := range c.GossipKey {
 		l.checkKey("KAI_GOSSIP_KEY", key, gossipKeySizes)
@@ -90,6 +92,9 @@ func (l *loader) checkRanges(c *Config) {
 	between(l, "KAI_SHUTDOWN_DELAY", c.ShutdownDelay, 0, time.Hour)
 	between(l, "KAI_TRACE_RATIO", c.TraceRatio, 0, 1)
 	between(l, "KAI_BACKUP_KEEP", c.BackupKeep, 1, 100_000)
+	between(l, "KAI_BACKUP_KEEP_HOURLY", c.BackupKeepHourly, 0, 100_000)
+	between(l, "KAI_BACKUP_KEEP_DAILY", c.BackupKeepDaily, 0, 100_000)
+	between(l, "KAI_BACKUP_KEEP_WEEKLY", c.BackupKeepWeekly, 0, 100_000)
 	zeroOrBetween(l, "KAI_TRACE_SLOW", c.TraceSlow, 100*time.Microsecond, time.Minute)
 	zeroOrBetween(l, "KAI_BACKUP_INTERVAL", c.BackupInterval, time.Minute, year)
 	zeroOrBetween(l, "KAI_BACKUP_CONTINUOUS", c.BackupContinuous, 100*time.Millisecond, 5*time.Minute)

@@ -91,9 +91,15 @@ type Config struct {
 
 	BackupKeep int `env:"KAI_BACKUP_KEEP" envDefault:"24" means:"Number of complete snapshots to retain per cluster" want:"a number from 1 to 100000"`
 
-	BackupKey Secret `env:"KAI_BACKUP_KEY" means:"Secret key that encrypts snapshots, the same on all nodes and for kai backup; they cannot be restored without it" want:"32 random bytes in base64 (openssl rand -base64 32)"`
+	BackupKeepHourly int `env:"KAI_BACKUP_KEEP_HOURLY" envDefault:"0" means:"Number of hours whose first snapshot is retained in addition to KAI_BACKUP_KEEP" want:"a number from 0 to 100000"`
 
-	BackupKeyFile string `env:"KAI_BACKUP_KEY_FILE" means:"File that contains KAI_BACKUP_KEY" want:"the path of a readable file with the key in base64"`
+	BackupKeepDaily int `env:"KAI_BACKUP_KEEP_DAILY" envDefault:"0" means:"Number of days (UTC) whose first snapshot is retained in addition to KAI_BACKUP_KEEP" want:"a number from 0 to 100000"`
+
+	BackupKeepWeekly int `env:"KAI_BACKUP_KEEP_WEEKLY" envDefault:"0" means:"Number of weeks whose first snapshot is retained in addition to KAI_BACKUP_KEEP" want:"a number from 0 to 100000"`
+
+	BackupKey Secret `env:"KAI_BACKUP_KEY" means:"Secret key that encrypts backups, the same on all nodes and for kai backup; they cannot be restored without it. In a comma-separated list the first key encrypts and all decrypt" want:"32 random bytes in base64 (openssl rand -base64 32)"`
+
+	BackupKeyFile string `env:"KAI_BACKUP_KEY_FILE" means:"File that contains KAI_BACKUP_KEY" want:"the path of a readable file with one base64 key per line"`
 
 	BackupAllowUnauthenticated bool `env:"KAI_BACKUP_ALLOW_UNAUTHENTICATED" envDefault:"false" means:"With a backup key, also read snapshots that it cannot authenticate, such as those taken before it was set" want:"true or false"`
 

@@ -14,13 +14,27 @@ import (
 )
 
 // Secret holds bytes that no format verb, logger or encoder shows.
-type Secret struct{ raw []byte }
+type Secret struct {
+	raw    []byte
+	others [][]byte
+}
 
 // Bytes are the decoded bytes, nil when none were given. The caller must not change them.
 func (s Secret) Bytes() []byte { return s.raw }
 
-// UnmarshalText accepts base64, standard or URL, with or without padding.
+// Others are the keys after the first in a comma-separated list. The caller must not change them.
+func (s Secret) Others() [][]byte { return s.others }
+
+// UnmarshalText accepts base64, standard or URL, with or without padding, or a comma-separated list of such keys.
 func (s *Secret) UnmarshalText(text []byte) error {
+	text, rest, listed := bytes.Cut(text, []byte(","))
+	if s.others = nil; listed {
+		var next Secret
+		if err := next.UnmarshalText(rest); err != nil {
+			return err
+		}
+		s.others = append([][]byte{next.raw}, next.others...)
+	}
 	plain := strings.TrimRight(Clean(string(text)), "=")
 	raw, err := base64.RawStdEncoding.DecodeString(plain)
 	if err != nil {
