@@ -25,6 +25,8 @@ func (n *node) wireRequests() {
 	})
 	n.seal = seal.New(seal.Options{Self: self, Meta: n.store, Logger: n.log})
 	n.keys = keyspace.New(keyspace.Options{
+		AdmittedSession: func() memcache.Session { return n.admission.Session() },
+
 		Self: self, Gate: n.seal, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration, Logger: n.log,
 		Upgraded: n.upgrade.Done,
 	})

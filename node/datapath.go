@@ -150,10 +150,13 @@ func (n *node) wireTopology(d *dataPath) {
 		Store: n.store, Membership: n.membership, Peers: n.mesh.Peer, Logger: n.log,
 		Moves: n.cfg.Moves, ReplaceAfter: n.cfg.ReplaceAfter, Pacer: pacer, DataBytes: n.dataBytes,
 		Leaves: n.drain.Shrinks, Unthrottled: n.drain.Unthrottled, HasDeadline: n.drain.HasDeadline,
-		Connected: func() bool { return n.peers.Stats().Connections > 0 },
+		Backlogged: n.store.Backlogged,
+		Connected:  func() bool { return n.peers.Stats().Connections > 0 },
 	}
 	if d.snapshots != nil {
-		o.Preload = bootstrap.NewPreloader(bootstrap.PreloadOptions{Snapshots: d.snapshots, Logger: n.log}).Preload
+		o.Preload = bootstrap.NewPreloader(bootstrap.PreloadOptions{
+			Snapshots: d.snapshots, MemoryBytes: n.budget.Background / 2, SkipFor: 5 * time.Second, Logger: n.log,
+		}).Preload
 	}
 	d.topology = topology.New(o)
 	d.tasks = append(d.tasks, d.topology.Run, pacer.Run, func(ctx context.Context) error {
