@@ -161,11 +161,15 @@ func process(b testing.TB) (addr string, pid int) {
 
 // BenchmarkLoopback asks the whole server over loopback: 32 connections, 100-byte values, 90 % gets,
 // at depth 1 and 16, in each protocol; and memcached -t 2, where it is installed.
+// KAI_COMPARED names a running node to use in place of a server whose Store costs nothing.
 func BenchmarkLoopback(b *testing.B) {
 	for _, depth := range []int{1, 16} {
 		for _, p := range protocols() {
 			b.Run(fmt.Sprintf("kai-%s/depth-%d", p.name, depth), func(b *testing.B) {
-				addr, _ := process(b)
+				addr := os.Getenv("KAI_COMPARED")
+				if addr == "" {
+					addr, _ = process(b)
+				}
 				ask(b, addr, p, depth)
 			})
 		}
