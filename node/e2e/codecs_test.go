@@ -58,7 +58,8 @@ func TestMetaAndBinaryAcrossUpgrade(t *testing.T) {
 	first := c.nodes[0]
 	for i := range 20 { // nodes of both builds coordinate these keys
 		key := fmt.Sprintf("k%02d", i)
-		c.awaitReplies(first, "ms "+key+" 1\r\n1\r\nma "+key+" v\r\nmg "+key+" v t\r\n", "HD\r\nVA 1\r\n2\r\nVA 1 t-1\r\n2\r\n")
+		c.awaitReplies(first, "ms "+key+" 1\r\n1\r\nma "+key+" v\r\nmg "+key+" v t\r\n",
+			"HD\r\nVA 1\r\n2\r\nVA 1 t-1\r\n2\r\n")
 		eventually(t, slow, "the token of a binary set is valid", func() error {
 			set := func(token string) string {
 				return converse(first, "\x80\x01\x00\x03\x08\x00\x00\x00\x00\x00\x00\x0c...."+token+

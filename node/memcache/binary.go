@@ -151,9 +151,14 @@ func (c *conn) nextBinary(have []byte) bool {
 // closeBinary refuses a request whose lengths cannot be trusted, and ends the connection as memcached does.
 func (c *conn) closeBinary(status binaryStatus) bool {
 	c.refused(causeMalformed, lineBadFrame, false)
-	c.entries = append(c.entries, entry{request: c.request, status: status, text: status.message()})
+	c.replyStatus(status)
 	c.closing = true
 	return false
+}
+
+// replyStatus answers the current request with a status and memcached's message for it.
+func (c *conn) replyStatus(status binaryStatus) {
+	c.entries = append(c.entries, entry{request: c.request, status: status, text: status.message()})
 }
 
 // binaryOp completes op from the extras and the token of its request, and adds it to the batch.
@@ -221,7 +226,7 @@ func (c *conn) binaryOther(command *binaryCommand, extras, key []byte) {
 			c.stats(bytes.Fields(key))
 		default:
 			c.refused(causeUnsupported, lineError, false)
-			c.entries = append(c.entries, entry{request: c.request, status: statusNotFound, text: statusNotFound.message()})
+			c.replyStatus(statusNotFound)
 		}
 	}
 }

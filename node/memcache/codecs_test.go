@@ -94,7 +94,8 @@ func TestMixedCluster(t *testing.T) {
 	store := newSpy()
 	s := NewServer(Options{Store: store, Expiration: true, Upgraded: func() bool { return false }})
 	const old = "ms a 1 T100 F1;1;mg a v t f;mg a T900 t;ms a 1 MA;0;ma a v;ms a 1 ME;1;ms a 1 C999;1;me b;md a"
-	if got, want := normalMeta(send(s, lines(old))), lines("HD;VA 1 t100 f1;1;HD t900;HD;VA 2;11;NS;EX;EN;HD"); got != want {
+	want := lines("HD;VA 1 t100 f1;1;HD t900;HD;VA 2;11;NS;EX;EN;HD")
+	if got := normalMeta(send(s, lines(old))); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	refused := []string{

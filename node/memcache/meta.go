@@ -50,6 +50,9 @@ func (c *conn) meta(name byte, args []byte, end, size int) bool {
 // metaOp adds the operation of a consumed request to the batch.
 func (c *conn) metaOp(op *record.Op, r *metaRequest, e entry) {
 	e.quiet, e.base64, e.withValue = r.seen.has('q'), r.seen.has('b'), r.seen.has('v')
+	if r.seen&returnedFlags == 0 {
+		e.flagsTo = e.flagsFrom
+	}
 	if op.Key = r.key; e.base64 {
 		op.Key = decodeKey(r.key)
 	}
@@ -101,7 +104,7 @@ func (c *conn) metaGet(op *record.Op, r *metaRequest, flags []byte) (fault strin
 func metaDebug(op *record.Op, r *metaRequest, flags []byte) (fault string) {
 	op.Kind, op.Mode = record.Get, record.Describe
 	if flag, _ := word(flags); string(flag) == "b" {
-		if r.seen = 1 << ('b' - 'A'); checkBase64(r.key) != "" {
+		if r.seen = flagsOf("b"); checkBase64(r.key) != "" {
 			return lineBadFormat
 		}
 	} else if len(r.key) > record.MaxKey {

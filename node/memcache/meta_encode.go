@@ -73,10 +73,13 @@ func (c *conn) metaSuccess(e *entry, op *record.Op, res *record.Result) bool {
 
 // appendMetaFlags answers the flags of the request in their order.
 func (c *conn) appendMetaFlags(e *entry, op *record.Op, res *record.Result, ok bool) {
+	if e.flagsFrom == e.flagsTo {
+		return
+	}
 	got := ok && e.form == formMetaGet
 	hasItem := got || ok && e.form == formMetaCount
 	expiry := res.Expiry
-	for w, rest := word(c.in[e.flagsFrom:e.flagsTo]); len(w) > 0; w, rest = word(rest) {
+	for w, rest := nextFlag(c.in[e.flagsFrom:e.flagsTo]); len(w) > 0; w, rest = nextFlag(rest) {
 		switch letter := w[0]; {
 		case letter == 'O':
 			c.out = append(append(c.out, ' '), w...)

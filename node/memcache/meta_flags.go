@@ -30,6 +30,33 @@ type flagSet uint64
 
 func (s flagSet) has(letter byte) bool { return s&(1<<(letter-'A')) != 0 }
 
+func flagsOf(letters string) (s flagSet) {
+	for _, letter := range letters {
+		s |= 1 << (letter - 'A')
+	}
+	return s
+}
+
+var (
+	// plainFlags need no parsing: they have no token, or one that is ignored.
+	plainFlags = flagsOf("cfhklqsuvxILP")
+	// returnedFlags add to a reply.
+	returnedFlags = flagsOf("cfhklstO")
+)
+
+// nextFlag is word for the very short words of flags, where a loop is faster than a search.
+func nextFlag(flags []byte) (flag, rest []byte) {
+	from := 0
+	for from < len(flags) && flags[from] == ' ' {
+		from++
+	}
+	to := from
+	for to < len(flags) && flags[to] != ' ' {
+		to++
+	}
+	return flags[from:to], flags[to:]
+}
+
 // metaRequest is the key and the flags of a meta command. As in memcached, every command accepts every flag and
 // ignores those that do not apply to it.
 type metaRequest struct {
@@ -61,7 +88,7 @@ func (c *conn) parseMetaFlags(r *metaRequest, flags []byte, words int) (fault st
 	if len(flags) >= 2*(maxMetaWords-words) && words+countWords(flags) > maxMetaWords {
 		return lineManyFlags
 	}
-	for w, rest := word(flags); len(w) > 0; w, rest = word(rest) {
+	for w, rest := nextFlag(flags); len(w) > 0; w, rest = nextFlag(rest) {
 		letter := w[0]
 		switch {
 		case letter >= 127:
@@ -71,7 +98,9 @@ func (c *conn) parseMetaFlags(r *metaRequest, flags []byte, words int) (fault st
 		case r.seen.has(letter):
 			return lineDuplicateFlag
 		}
-		r.seen |= 1 << (letter - 'A')
+		if r.seen |= 1 << (letter - 'A'); plainFlags.has(letter) {
+			continue
+		}
 		switch bad := c.parseMetaFlag(r, letter, w[1:]); {
 		case bad == lineInvalidFlag:
 			return bad
@@ -91,7 +120,6 @@ func (c *conn) parseMetaFlag(r *metaRequest, letter byte, token []byte) (fault s
 		return n
 	}
 	switch letter {
-	case 'c', 'f', 'h', 'k', 'l', 'q', 's', 'u', 'v', 'x', 'I', 'L', 'P':
 	case 'b':
 		fault = checkBase64(r.key)
 	case 't':
@@ -136,14 +164,14 @@ func (c *conn) parseMetaFlag(r *metaRequest, letter byte, token []byte) (fault s
 }
 
 func countWords(line []byte) (n int) {
-	for w, rest := word(line); len(w) > 0; w, rest = word(rest) {
+	for w, rest := nextFlag(line); len(w) > 0; w, rest = nextFlag(rest) {
 		n++
 	}
 	return n
 }
 
 func hasBase64Flag(flags []byte) bool {
-	for w, rest := word(flags); len(w) > 0; w, rest = word(rest) {
+	for w, rest := nextFlag(flags); len(w) > 0; w, rest = nextFlag(rest) {
 		if w[0] == 'b' {
 			return true
 		}

@@ -73,7 +73,7 @@ var metaModel = porcupine.Model{
 			return true, now
 		}
 		if c.verb == "mg" && was.live && !c.expires && got.marks != want.marks {
-			want.marks, now = strings.TrimSuffix(want.marks, "W"), was // the claim was refused, and this is a plain read
+			want.marks, now = strings.TrimSuffix(want.marks, "W"), was // a refused claim leaves a plain read
 		}
 		if want.code == "HD" && c.verb != "md" {
 			if now.token == 0 {
@@ -121,7 +121,8 @@ func (s metaItem) newerThan(token uint64) bool {
 func (s metaItem) get(c metaCommand) (metaReply, metaItem) {
 	switch {
 	case !s.live && c.vivify:
-		return metaReply{code: "HD", marks: "W"}, metaItem{live: true, claimed: true, expires: c.expires, token: c.choose}
+		s = metaItem{live: true, claimed: true, expires: c.expires, token: c.choose}
+		return metaReply{code: "HD", marks: "W"}, s
 	case !s.live:
 		return metaReply{code: "EN"}, s
 	}

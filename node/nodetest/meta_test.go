@@ -44,7 +44,8 @@ func (cl *metaClient) choose() metaCommand {
 	c := metaCommand{key: "text", value: fmt.Sprint(serial, ",")}
 	c.verb = []string{"mg", "mg", "mg", "ms", "ms", "ms", "md"}[r.intn(7)]
 	if r.chance(20) {
-		c = metaCommand{key: "counter", value: fmt.Sprint(serial * 1000), verb: []string{"ma", "ma", "mg", "md"}[r.intn(4)]}
+		c.key, c.value = "counter", fmt.Sprint(serial*1000)
+		c.verb = []string{"ma", "ma", "mg", "md"}[r.intn(4)]
 	}
 	switch text := c.key == "text"; c.verb {
 	case "mg":

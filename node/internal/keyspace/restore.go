@@ -154,7 +154,7 @@ func (r *restore) operation(key, enc []byte) (op record.Op, err error) {
 	case len(rec.Value) > opts.MaxValueBytes:
 		return op, fmt.Errorf("key %q has a value of %d bytes: raise KAI_MAX_VALUE_BYTES", key, len(rec.Value))
 	case rec.Marks != 0 && !opts.Upgraded():
-		return op, fmt.Errorf("key %q has a stale or win mark, which an earlier release cannot store: upgrade all nodes", key)
+		return op, fmt.Errorf("key %q has a stale or win mark: upgrade all nodes first", key)
 	}
 	op.Kind, op.Value, op.Flags, op.Expiry, op.Marks = record.Restore, rec.Value, rec.Flags, rec.Expiry, rec.Marks
 	if r.mode == console.RestoreMissing && !mutant.Disables(opts.Without, RuleKeepLive) {
