@@ -1,0 +1,62 @@
+package record
+
+import (
+	"bytes"
+	"testing"
+	"time"
+)
+
+func TestEraEncoding(t *testing.T) {
+	key := []byte("k")
+	want := Record{Kind: Value, Marks: Stale, Era: 7, Version: 100, CAS: 3, Value: []byte("value")}
+	for id := range Version(2 * MaxRecent) {
+		want.Succeed(101+id, 0, nil)
+	}
+	enc := Append(nil, key, &want)
+	if len(enc) != want.Size() || len(enc)-len(want.Value) > Overhead || enc[0] == format || Holds(key, enc) != 6 {
+		t.Errorf("format %d, %d bytes, holds %d", enc[0], len(enc), Holds(key, enc))
+	}
+	for _, era := range []uint32{7, 0} {
+		var got Record
+		if err := Decode(key, enc, &got); err != nil {
+			t.Fatal(err)
+		}
+		if want.Era = era; PeekEra(enc) != era || !bytes.Equal(Append(nil, key, &got), Append(nil, key, &want)) {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+		ResetEra(key, enc)
+	}
+}
+
+func TestOnlyEarlierClientValuesAreFlushed(t *testing.T) {
+	for _, c := range []struct {
+		key  []byte
+		r    Record
+		want bool
+	}{
+		{[]byte("k"), Record{Kind: Value}, true},
+		{[]byte("k"), Record{Kind: Value, Era: 1}, true},
+		{[]byte("k"), Record{Kind: Value, Era: 2}, false},
+		{[]byte("k"), Record{Kind: Value, Era: 3}, false},
+		{[]byte("k"), Record{Kind: Tombstone}, false},
+		{CutoffKey(), Record{Kind: Value}, false},
+	} {
+		if Flushed(c.key, Append(nil, c.key, &c.r), 2) != c.want || c.r.Flush(c.key, 2) != c.want {
+			t.Errorf("%.20s in era %d: want flushed %v", c.key, c.r.Era, c.want)
+		}
+	}
+}
+
+func TestCutoffFormat(t *testing.T) {
+	for text, want := range map[string]Cutoff{
+		"era 3 delay 0 due 0":                         {Era: 3},
+		"era 0 delay 2000000000 due 1800000000000001": {Delay: 2 * time.Second, Due: time.Unix(1800000000, 1000)},
+	} {
+		if got := ParseCutoff([]byte(text)); got != want || string(want.Encode()) != text {
+			t.Errorf("%s: parsed as %+v, encoded as %s", text, got, want.Encode())
+		}
+	}
+	if got := ParseCutoff([]byte("JBSWY3DPEHPK3PXPJBSWY3DPEH")); got != (Cutoff{}) {
+		t.Errorf("a token parsed as %+v", got)
+	}
+}
