@@ -224,6 +224,31 @@ func playListing(seed uint64, without keyspace.Rule) error {
 	return nil
 }
 
+// playSealedFlush has a node that is not sealed enter an era after the others were sealed and a snapshot was taken.
+func playSealedFlush(seed uint64, without replica.Rule) error {
+	c := eraCluster(seed, 0, func(cfg *Config) { cfg.Partitions, cfg.WithoutVote = 1, without })
+	defer c.end()
+	key, late := []byte(c.fill(0, "key", 1)[0]), c.nodes[0].current()
+	for _, n := range c.nodes[1:] {
+		must(n.current().replica.Seal())
+	}
+	if rows, err := c.nodes[1].current().upload(0); err != nil || len(rows) != 1 {
+		panic(fmt.Sprintf("the snapshot has %d records: %v", len(rows), err))
+	}
+	late.coordinator.EnterEra(1)
+	s, result := late.session(), make([]record.Result, 1)
+	defer s.Close()
+	if s.Execute([]record.Op{{Kind: record.Get, Key: key}}, result); result[0].Status == record.NotFound {
+		return errors.New("a flush took effect that the last snapshot lacks")
+	}
+	return late.keys.LearnEra(0)
+}
+
+func TestSealStopsFlush(t *testing.T) {
+	checkRule(t, "sealed", false, func(seed uint64) error { return playSealedFlush(seed, 0) })
+	checkRule(t, "mutant", true, func(seed uint64) error { return playSealedFlush(seed, replica.RuleSealEra) })
+}
+
 func TestFlushAndListingRules(t *testing.T) {
 	for name, s := range map[string]struct {
 		play  func(uint64, keyspace.Rule) error

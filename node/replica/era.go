@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"errors"
 
 	"kai/node/internal/mutant"
 	"kai/node/message"
@@ -18,8 +19,11 @@ func (f *Fence) encode(ticks uint64) []byte {
 	return b
 }
 
-// raiseEra returns once the node's durable era is at least era.
-func (f *Fence) raiseEra(era uint32) error {
+var errSealed = errors.New("replica: sealed")
+
+// raiseEra returns once the node's durable era is at least era. It returns errSealed instead if sealed says so;
+// otherwise latestEra reports era from then on.
+func (f *Fence) raiseEra(era uint32, sealed func() bool) error {
 	f.raising <- struct{}{}
 	defer func() { <-f.raising }()
 	if era <= f.era.Load() {
@@ -27,6 +31,10 @@ func (f *Fence) raiseEra(era uint32) error {
 	}
 	durable := make(chan error, 1)
 	f.mu.Lock()
+	if sealed() {
+		f.mu.Unlock()
+		return errSealed
+	}
 	f.stagedEra = max(f.stagedEra, era)
 	f.journal.PutMeta(fenceName, f.encode(max(f.staged, f.durable.Load())), committed(func(err error) { durable <- err }))
 	f.mu.Unlock()
@@ -37,10 +45,20 @@ func (f *Fence) raiseEra(era uint32) error {
 	return err
 }
 
+// latestEra includes an era that is still on its way to the disk.
+func (f *Fence) latestEra() uint32 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return max(f.stagedEra, f.era.Load())
+}
+
 // Era is the latest era that this node has stored; see record.Flushed.
 func (r *Replica) Era() uint32 { return r.opts.Fence.era.Load() }
 
 // enterEra stores the era of call, which is later than this node's. If it returns false, call is or will be answered.
+//
+// Entering an era removes values, so a sealed replica refuses it like a write. Otherwise a flush could be acknowledged
+// after the last snapshot of a cluster was taken.
 func (r *Replica) enterEra(call *message.Call, patient bool) bool {
 	switch {
 	case !r.voting.Load():
@@ -52,19 +70,28 @@ func (r *Replica) enterEra(call *message.Call, patient bool) bool {
 		r.aside(call)
 		return false
 	}
-	if err := r.opts.Fence.raiseEra(call.Era); err != nil {
-		call.Reply = message.Reply{}
+	err := r.opts.Fence.raiseEra(call.Era, func() bool {
+		return r.sealed.Load() && !mutant.Disables(r.opts.Without, RuleSealEra)
+	})
+	call.Reply = message.Reply{Status: message.NotVoting}
+	switch {
+	case err == nil, errors.Is(err, errSealed) && call.Kind == message.Eras:
+		return true
+	case !errors.Is(err, errSealed):
 		r.refuse(call, err)
-		call.Completion.Done(call)
-		return false
 	}
-	return true
+	call.Completion.Done(call)
+	return false
 }
 
 // tellEra adds this node's era to a reply if the sender's is earlier. Call it after the state was read: a record that
 // came after a flush must not be reported with the era from before.
 func (r *Replica) tellEra(call *message.Call) {
-	if era := r.Era(); era > call.Era {
+	era := r.Era()
+	if call.Kind == message.Eras {
+		era = r.opts.Fence.latestEra()
+	}
+	if era > call.Era {
 		call.LaterEra = era
 	}
 }
