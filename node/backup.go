@@ -49,6 +49,7 @@ func (n *node) wireArchiver(d *dataPath) {
 		Quiet: n.seal.Closed, Ended: n.seal.Ended, End: n.seal.End, Upgraded: n.upgrade.Done,
 		Source:  archive.Source{Replica: d.repairer, Quorum: d.founding.Quorum},
 		Merger:  func() archive.Merger { return d.repairer.Merger(d.founding.Quorum) },
+		Eras:    n.keys,
 		Members: func() []ring.NodeInfo { return n.membership.View().Nodes },
 	})
 	d.tasks = append(d.tasks, d.archiver.Run, pacer.Run)

@@ -134,7 +134,7 @@ func (n *node) wireReplication(d *dataPath) error {
 	d.hints = repair.NewHints(repair.MaxHints, repair.MaxHintBytes)
 	d.coordinator = quorum.New(quorum.Options{
 		Slot: slot, Stamps: n.fence, Wall: time.Now, Timeout: n.cfg.RequestTimeout, MaxValue: int(n.cfg.MaxValueBytes),
-		Seed: uint64(time.Now().UnixNano()), Hinter: d.hints, Flights: n.tracer.Recorder(),
+		Seed: uint64(time.Now().UnixNano()), Hinter: d.hints, LocalEra: d.replica.Era, Flights: n.tracer.Recorder(),
 		Backlogged: n.store.Backlogged,
 		Adopt:      func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.replica, p, c) },
 	})
@@ -205,6 +205,7 @@ func (n *node) openDataPath(d *dataPath) {
 	n.keys.Attach(keyspace.Cluster{
 		Partitions: f.Partitions, Quorum: f.Quorum, Table: d.table, Peers: n.mesh.Peer, Scan: n.store.Scan,
 		Session: func() memcache.Session { return d.coordinator.Session() }, Forwarded: d.coordinator.Forwarded,
+		Eras: d.coordinator, Meta: n.store, Heads: d.replica.Heads, Held: d.replica.Held,
 	})
 	n.data.Store(d)
 	if n.store.Failure() != nil { // runStore may have missed d

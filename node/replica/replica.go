@@ -86,6 +86,8 @@ const (
 	RuleStoreEra
 	// RuleRefuseOldEra: a proposal of an earlier era is refused.
 	RuleRefuseOldEra
+	// RuleSealEra: a sealed replica enters no later era.
+	RuleSealEra
 	// RuleReachSum: the change index answers only if it reaches back to the state that it was asked about.
 	RuleReachSum
 )
