@@ -17,6 +17,8 @@ type (
 	Setting = config.Setting
 	// ListenAddr is an IP address and port to listen on.
 	ListenAddr = config.ListenAddr
+	// Ranges is a list of IP address ranges.
+	Ranges = config.Ranges
 	// Bytes is a size in bytes.
 	Bytes = config.Bytes
 	// Durability selects when writes are synced to disk.

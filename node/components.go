@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"net"
+	"strconv"
 	"time"
 
 	"kai/node/console"
@@ -12,6 +14,7 @@ import (
 	"kai/node/internal/keyspace"
 	"kai/node/internal/limits"
 	"kai/node/internal/observe"
+	"kai/node/internal/proxy"
 	"kai/node/internal/seal"
 	"kai/node/memcache"
 	"kai/node/peer"
@@ -37,9 +40,14 @@ func (n *node) wireRequests() {
 		DrainTimeout: max(2*time.Second, cfg.RequestTimeout), // other nodes' clients wait for forwarded requests
 	})
 	n.admission = n.newAdmission()
+	endpoints := &admin.Endpoints{View: n.membership.View, Port: strconv.Itoa(int(cfg.Listen.Port()))}
+	var client func(net.Conn) (net.Addr, error)
+	if trusted := cfg.ProxyProtocolFrom.Prefixes(); len(trusted) > 0 {
+		client = proxy.Trusted(trusted).Client
+	}
 	n.clients = memcache.NewServer(memcache.Options{
 		Store: n.admission, Admin: memcacheAdmin{n}, Logger: n.log,
-		Lister:      n.keys,
+		Lister: n.keys, Endpoints: endpoints.List, Client: client,
 		BufferBytes: n.budget.Requests, Starved: n.admission.Starved,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, n.log),
 		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder, Upgraded: n.upgrade.Done,

@@ -30,7 +30,8 @@ var allowedImports = map[string]string{
 
 	"node/internal/limits": "", "node/internal/mutant": "", "node/internal/packaging": "",
 	"node/internal/progress": "", "node/internal/reference": "", "node/internal/testwait": "",
-	"node/internal/admin":      "cluster console ring store topology",
+	"node/internal/proxy":      "",
+	"node/internal/admin":      "cluster console memcache ring store topology",
 	"node/internal/admission":  "memcache quorum record",
 	"node/internal/archive":    "backup console flight membership message mutant placement record replica ring",
 	"node/internal/backupctl":  "archive backup cluster console continuous mutant progress record ring",

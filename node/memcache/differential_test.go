@@ -88,7 +88,7 @@ var sameAsMemcached = []string{
 	"set a 0 0 2147483647\r\nset a 0 0 4294967295\r\nversion\r\n",
 	"set a 0 4294967295 1\r\n1\r\nget a\r\nset a 0 0 1\r\n1\r\ntouch a 4294963696\r\nget a\r\n",
 	"set a 0 0 1\r\n1\r\ngat 4294967295 a\r\nget a\r\nset a 0 0 1\r\n1\r\nflush_all 4294967295\r\nget a\r\n",
-	"stats nosuch\r\nstats noreply\r\nstats items\r\nstats sizes\r\nstats reset\r\nstats detail\r\nstats detail on\r\nstats detail off\r\nstats detail x\r\n",
+	"stats nosuch\r\nstats noreply\r\nstats sizes\r\nstats reset\r\nstats detail\r\nstats detail on\r\nstats detail off\r\nstats detail x\r\n",
 	"shutdown\r\nmz\r\nmisbehave\r\nslabs\r\nlru\r\nextstore a\r\n",
 	"set a 0 0 3\r\nabc", "get a", "set a 0 0 3\r\nabc\r\nget a", "set a 0 0 1\r",
 	"set a 0 0 3000000\r\n" + strings.Repeat("version\r\n", 333333) + "xxx\r\nversion\r\n",

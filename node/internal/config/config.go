@@ -76,6 +76,8 @@ type Config struct {
 
 	MaxConnections int `env:"KAI_MAX_CONNECTIONS" envDefault:"4096" means:"Maximum number of client connections" want:"a number from 1 to 1000000"`
 
+	ProxyProtocolFrom Ranges `env:"KAI_PROXY_PROTOCOL_FROM" means:"Load balancers whose client connections may start with a PROXY protocol header, version 1 or 2; empty disables the protocol" want:"comma-separated IP addresses or CIDR ranges, such as 10.0.0.0/16"`
+
 	PipelineOrder memcache.Order `env:"KAI_PIPELINE_ORDER" envDefault:"batch" means:"Order of pipelined commands: connection order except within a batch (batch), without exception (strict), or per key only (key)" want:"batch, strict or key"`
 
 	MemoryLimit Bytes `env:"KAI_MEMORY_LIMIT" envDefault:"0" means:"Memory for the whole node, divided among cache, write buffer, compaction and requests; 0 means the cgroup's limit, or three quarters of the machine's memory" want:"0, or a size from 128MiB to 16TiB, such as 2GiB; at least 512MiB for production"`

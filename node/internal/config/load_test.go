@@ -58,6 +58,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		"KAI_MEMORY_LIMIT":   "2GiB",
 		"KAI_PIPELINE_ORDER": "strict", "KAI_BACKUP_KEY_FILE": "", "KAI_GOSSIP_KEY_FILE": "",
 		"KAI_TRACE_SLOW": "20ms", "KAI_TRACE_RATIO": "0.25", "KAI_HIBERNATE": "true",
+		"KAI_PROXY_PROTOCOL_FROM": "10.0.0.0/16",
 	}
 	if names := variables(); len(names) != len(environ) {
 		t.Fatalf("%d variables, %d in this test: %v", len(names), len(environ), names)
