@@ -4,12 +4,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/rawio"
 	"kai/node/record"
 )
 
 const (
-	// bufferWait is how long a connection waits for a larger read buffer before it is closed.
-	bufferWait = time.Minute
 	// evictAfter is how long a client may keep its connection waiting while others wait for memory.
 	evictAfter = 10 * time.Second
 
@@ -76,6 +75,7 @@ type hold struct {
 	// monotonic; 0 while it does not.
 	since   atomic.Int64
 	evicted atomic.Bool
+	overdue bool // the next request has waited for its buffer for longer than the request timeout
 }
 
 var processStart = time.Now()
@@ -108,7 +108,7 @@ func (h *hold) exchange(class *bufferClass) {
 func (h *hold) contended() bool { return h.class != nil && h.class.waiting.Load() > 0 }
 
 // fitBuffer grows or shrinks the read buffer within the budget. The connection reads nothing while it waits for a
-// slot, which slows its client down. It reports false if the wait was too long.
+// slot, which slows its client down. It reports false if the server stopped meanwhile.
 func (c *conn) fitBuffer() bool {
 	pool, pending := &c.server.buffers, c.w-c.r
 	switch next := c.server.large.above(len(c.in)); {
@@ -142,23 +142,50 @@ func (c *conn) space() []byte {
 	return c.in[c.w:]
 }
 
+// awaitSlot fails only at shutdown: slots go in order of arrival, and evictStalled keeps them moving.
 func (c *conn) awaitSlot(class *bufferClass) bool {
 	c.hold.resume()
 	class.waiting.Add(1)
 	defer class.waiting.Add(-1)
-	timeout := time.NewTimer(bufferWait)
-	defer timeout.Stop()
-	for stopping := c.owner.ctx.Done(); ; {
+	began, stopping := time.Now(), c.owner.ctx.Done()
+	var drained <-chan time.Time
+	for {
 		select {
 		case class.slots <- struct{}{}:
+			c.hold.overdue = c.hold.overdue || time.Since(began) > c.server.opt.RequestTimeout
 			return true
-		case <-timeout.C:
-			return false
 		case <-stopping:
-			stopping = nil
-			timeout.Reset(c.server.opt.RequestTimeout)
+			stopping, drained = nil, time.After(c.server.opt.DrainTimeout)
+		case <-drained:
+			return false
 		}
 	}
+}
+
+// abandoned reports that the client has closed its connection, though it expects replies. It has probably timed out,
+// and may have written newer values since, which a request that waited long must not overwrite.
+func (c *conn) abandoned() bool {
+	source := rawio.NewSource(c.nc) // the sweep looks at c.source
+	return !c.usesNoreply && source != nil && source.Over()
+}
+
+// executeGroup passes a group to the Session, unless its client gave up during the wait for a read buffer.
+func (c *conn) executeGroup(ops []record.Op, results []record.Result) time.Duration {
+	if c.hold.overdue {
+		if c.hold.overdue = false; c.abandoned() {
+			for i := range results {
+				results[i] = record.Result{Status: record.Unavailable, Detail: DetailOverloaded}
+			}
+			return 0
+		}
+	}
+	if c.session == nil {
+		c.session = c.server.opt.Store.Session()
+		if s, ok := c.session.(interface{ SetAbandoned(func() bool) }); ok {
+			s.SetAbandoned(c.abandoned)
+		}
+	}
+	return c.session.Execute(ops, results)
 }
 
 // evictStalled closes the connections whose clients have left a large request incomplete, or a reply unread, for too

@@ -119,3 +119,50 @@ func TestOverloadIsCounted(t *testing.T) {
 	}
 	wantRefusals(t, s, map[string]uint64{"overloaded": 2})
 }
+
+// overloaded refuses the first groups after a long wait.
+type overloaded struct {
+	*model
+	refusals int
+}
+
+func (o overloaded) Session() Session { return &overloadedSession{o.model.Session(), o.refusals} }
+
+type overloadedSession struct {
+	Session
+	refusals int
+}
+
+func (s *overloadedSession) Execute(ops []record.Op, results []record.Result) time.Duration {
+	if s.refusals--; s.refusals < 0 {
+		return s.Session.Execute(ops, results)
+	}
+	for i := range results {
+		results[i] = record.Result{Status: record.Unavailable, Detail: DetailOverloaded}
+	}
+	return 2 * retryFor
+}
+
+func TestNoreplyIsNotDroppedForWaiting(t *testing.T) {
+	s, addr := start(t, Options{Store: overloaded{newModel(), 3}})
+	if got := talk(t, addr, "set a 0 0 1 noreply\r\nv\r\nget a\r\n"); got != "VALUE a 0 1\r\nv\r\nEND\r\n" {
+		t.Errorf("got %q", got)
+	}
+	wantRefusals(t, s, nil)
+}
+
+func TestAbandonedWriteIsNotAppliedLate(t *testing.T) {
+	s, addr := start(t, Options{Store: newModel(), BufferBytes: 1, RequestTimeout: time.Nanosecond})
+	holder, late, set := dial(t, addr), dial(t, addr), setOf("held", 20_000)
+	io.WriteString(holder, set[:19_000])
+	testwait.Until(t, "the buffer is taken", func() bool { bytes, _ := s.Buffers(); return bytes > 0 })
+	io.WriteString(late, setOf("late", 20_000))
+	late.CloseWrite()
+	testwait.Until(t, "the second client waits", func() bool { _, waiting := s.Buffers(); return waiting > 0 })
+	io.WriteString(holder, set[19_000:])
+	expect(t, holder, "STORED\r\n")
+	expect(t, late, lineOverloaded)
+	if got := talk(t, addr, "get late\r\n"); got != lineEnd {
+		t.Errorf("got %.20q", got)
+	}
+}

@@ -91,10 +91,7 @@ func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result,
 			results[i] = record.Result{Status: record.Unavailable, Detail: detailBehind}
 		}
 	} else {
-		if c.session == nil {
-			c.session = c.server.opt.Store.Session()
-		}
-		took = c.session.Execute(ops, results)
+		took = c.executeGroup(ops, results)
 	}
 	if noreply {
 		took += c.retryNoreply(entries, ops, results)
@@ -115,7 +112,8 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 				at, again = append(at, i), append(again, ops[i])
 			}
 		}
-		if len(at) == 0 || c.retriesSpent || took >= retryFor || c.late.Load() {
+		untried := len(at) > 0 && results[at[0]].Detail == DetailOverloaded // waiting is no reason to drop a command
+		if len(at) == 0 || !untried && (c.retriesSpent || took >= retryFor) || c.late.Load() {
 			c.retriesSpent = len(at) > 0
 			return took
 		}

@@ -25,6 +25,9 @@ type Store interface {
 }
 
 // Session belongs to one connection and is used by one goroutine at a time.
+//
+// A Session that makes operations wait may implement SetAbandoned(func() bool). Execute may call that function to
+// learn whether the client has given up.
 type Session interface {
 	// Execute runs ops and fills results, which has the same length. It blocks until all of them are
 	// decided, at most the request timeout. Operations on different keys may take effect in any

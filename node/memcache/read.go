@@ -106,15 +106,15 @@ func (c *conn) read() error {
 	return err
 }
 
-// ready makes room for what is to be read. It reports false when a request is longer than any can be, or no
-// memory became available for it.
+// ready makes room for what is to be read. It reports false when a request is longer than any can be, or the
+// server stopped while it waited for memory.
 func (c *conn) ready() bool {
 	if c.work == nil {
 		c.work = c.server.buffers.get()
 	}
 	if c.need > 0 || c.w == len(c.in) || c.hold.class != nil {
 		if !c.fitBuffer() {
-			c.closeWith(causeOverloaded, lineOverloaded)
+			c.closeWith(causeShuttingDown, lineShuttingDown)
 			return false
 		}
 	}

@@ -139,5 +139,5 @@ func (c *Controller) wait(k cause, ready <-chan struct{}, pause <-chan time.Time
 func (c *Controller) acquire(k cause, f *flow, bytes int64, deadline time.Time) bool {
 	w := c.window(k)
 	ticket := w.acquire(f, bytes)
-	return ticket == nil || c.wait(k, ticket.granted, nil, deadline) || !w.cancel(ticket)
+	return ticket == nil || c.wait(k, ticket.granted, nil, deadline) || !w.cancel(f, ticket)
 }

@@ -38,6 +38,8 @@ type session struct {
 	inner memcache.Session
 	meter meter
 	flows [numCauses]flow
+	// abandoned reports that the client has given up; it may be nil.
+	abandoned func() bool
 
 	valueBytes int64     // mean size of the values of the last gets, if they were large
 	written    int64     // in small groups, since writtenAt
@@ -80,6 +82,9 @@ func (s *session) Execute(ops []record.Op, results []record.Result) time.Duratio
 	return took
 }
 
+// SetAbandoned is called by the memcache server before the first Execute.
+func (s *session) SetAbandoned(abandoned func() bool) { s.abandoned = abandoned }
+
 // Close implements memcache.Session.
 func (s *session) Close() {
 	s.inner.Close()
@@ -106,19 +111,23 @@ func (s *session) heavy(bytes int64) bool {
 func (s *session) admit(k cause, bytes int64, ops []record.Op, results []record.Result) time.Duration {
 	c, arrived := s.c, time.Now()
 	deadline, w := arrived.Add(c.opts.MaxWait), c.window(k)
-	for pause, holding := minPause, false; ; {
+	for pause, holding, waitedFor := minPause, false, k; ; {
 		pressure := s.pressure(k, ops)
-		if holding && pressure != quorum.Ready { // it changed during the wait; other keys can use the window
+		stale := s.abandoned != nil && time.Since(arrived) > c.opts.RequestTimeout && s.abandoned()
+		if holding && (stale || pressure != quorum.Ready) { // others can use the window
 			w.release(bytes)
 			holding = false
 		}
 		switch {
+		case stale: // its client may have written newer values since
+			return s.refuse(waitedFor, results, arrived)
 		case pressure == quorum.Backlogged:
-			if !c.wait(causeBacklog, nil, time.After(pause), deadline) {
+			if waitedFor = causeBacklog; !c.wait(causeBacklog, nil, time.After(pause), deadline) {
 				return s.refuse(causeBacklog, results, arrived)
 			}
 			pause = min(2*pause, maxPause)
 		case pressure == quorum.Ready && bytes > 0 && !holding:
+			waitedFor = k
 			if holding = c.acquire(k, &s.flows[k], bytes, deadline); !holding {
 				return s.refuse(k, results, arrived)
 			}

@@ -251,6 +251,25 @@ func TestLastingOverloadIsRefusedUnapplied(t *testing.T) {
 	})
 }
 
+func TestAbandonedWriteIsNotAppliedLate(t *testing.T) {
+	for stall, want := range map[time.Duration]record.Status{timeout / 2: record.Stored, 2 * timeout: record.Unavailable} {
+		synctest.Test(t, func(t *testing.T) {
+			store := &cluster{}
+			store.pressure.Store(uint32(quorum.Backlogged))
+			timer := time.AfterFunc(stall, func() { store.pressure.Store(uint32(quorum.Ready)) })
+			defer timer.Stop()
+			gate := store.controller()
+			s := gate.Session().(*session)
+			s.SetAbandoned(func() bool { return true })
+			results, _ := execute(s, sets(1, mb))
+			if applied := store.executed.Load() > 0; results[0].Status != want || applied != (want == record.Stored) {
+				t.Errorf("after a stall of %v: %+v, applied=%v", stall, results[0], applied)
+			}
+			wantIdle(t, gate)
+		})
+	}
+}
+
 func TestFullWindowRefusesInTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &cluster{rate: 1} // the disks hang

@@ -85,13 +85,14 @@ func (w *window) tryAcquire(bytes int64, force bool) bool {
 }
 
 // cancel withdraws t. It reports false if t has been granted meanwhile.
-func (w *window) cancel(t *ticket) bool {
+func (w *window) cancel(f *flow, t *ticket) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if t.index < 0 {
 		return false
 	}
 	heap.Remove(&w.queue, t.index)
+	f.tag -= t.bytes
 	w.grant()
 	return true
 }
