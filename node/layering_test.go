@@ -38,6 +38,7 @@ var allowedImports = map[string]string{
 	"node/internal/bootstrap":  "backup cluster flight message mutant placement record replica ring store",
 	"node/internal/cluster":    "message placement quorum ring",
 	"node/internal/config":     "datadir discovery memcache ring",
+	"node/internal/datactl":    "record",
 	"node/internal/datadir":    "discovery membership ring store",
 	"node/internal/departure":  "discovery",
 	"node/internal/drain":      "backup cluster console message mutant ring",
