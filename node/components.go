@@ -9,6 +9,7 @@ import (
 	"kai/node/console"
 	"kai/node/internal/admin"
 	"kai/node/internal/config"
+	"kai/node/internal/datadir"
 	"kai/node/internal/departure"
 	"kai/node/internal/drain"
 	"kai/node/internal/keyspace"
@@ -73,7 +74,7 @@ func (n *node) wireOperations(started time.Time) {
 		},
 		Expect: cfg.BootstrapExpect, Durability: cfg.Durability.String(), CacheBytes: int64(cfg.CacheBytes),
 		Membership: n.membership, Store: n.store, DataBytes: n.dataBytes, Drain: n.drain, SealState: n.seal.State,
-		Links: n.mesh.Status, Refusals: n.clients.Refusals, OnReady: n.opts.Ready, Logger: n.log,
+		Links: n.mesh.Status, Refusals: n.clients.Refusals, OnReady: n.onReady, Logger: n.log,
 	})
 	sources := observe.Options{
 		Zone: cfg.Zone, Clients: n.clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
@@ -86,6 +87,16 @@ func (n *node) wireOperations(started time.Time) {
 	}
 	n.metrics = observe.NewMetrics(sources)
 }
+
+// onReady runs once, when the node first becomes ready.
+func (n *node) onReady() {
+	if n.opts.Ready != nil {
+		n.opts.Ready()
+	}
+	datadir.FreeSetAside(n.cfg.DataDir, n.room(), n.log)
+}
+
+func (n *node) room() int64 { return n.disk.Usage().Room }
 
 func (n *node) consoleSource() admin.Source {
 	s := admin.Source{

@@ -198,7 +198,7 @@ func (n *node) openDataPath(d *dataPath) {
 	if a := d.archiver; a != nil {
 		drainable.Backup = &drain.Backup{Freeze: n.seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
 		drainable.Backup.FinalIncrement = a.FinalIncrement
-		drainable.Hibernations = archive.Hibernations{Bucket: n.bucket.Get, Founding: f}
+		drainable.Hibernations = archive.Hibernations{Bucket: n.bucket.Get, Founding: f, Room: n.room}
 	}
 	n.drain.Attach(drainable)
 	d.tasks = append(d.tasks, n.drain.Run)

@@ -73,7 +73,9 @@ func (n *node) newMembership() (*membership.Membership, error) {
 		o.Keys = append(o.Keys, key.Bytes())
 	}
 	if n.bucket != nil {
-		o.Registry = archive.Registry{Bucket: n.bucket.Get, Name: cfg.Cluster, Reopen: n.bucket.Reopen}
+		o.Registry = archive.Registry{
+			Bucket: n.bucket.Get, Name: cfg.Cluster, Reopen: n.bucket.Reopen, Room: n.room, Replicas: cfg.Quorum.N,
+		}
 	}
 	if cfg.Discovery != "" {
 		o.Find = func(ctx context.Context) (addrs []string, err error) {

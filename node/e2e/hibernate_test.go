@@ -76,7 +76,7 @@ func TestHibernationS3(t *testing.T) {
 
 func TestHibernationGCS(t *testing.T) {
 	wanted(t)
-	scaleThroughZero(t, buckettest.GCS(t))
+	scaleThroughZero(t, buckettest.GCS(t), "KAI_BACKUP_CONTINUOUS=1s", "KAI_BACKUP_INTERVAL=1h")
 }
 
 // scaleThroughZero scales 3, 0, 5, 0, 1 with empty disks and no command, while clients keep one history.
@@ -162,6 +162,16 @@ func TestHibernationOldDisks(t *testing.T) {
 	}
 	c.mustBeGeneration(3)
 	c.holds(keys[1:])
+
+	// The data that the losers set aside still runs, with another bucket.
+	old[0].kill()
+	rescue := "KAI_BACKUP_URL=file://" + t.TempDir()
+	for _, n := range old[1:] {
+		n.data, n.env = filepath.Join(n.data, "superseded"), append(n.env, rescue)
+	}
+	c.mustStart(old[1:]...)
+	c.mustBeGeneration(1)
+	c.holds(keys)
 }
 
 // TestHibernationInterrupted kills the nodes while the bucket refuses their snapshot.

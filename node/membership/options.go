@@ -64,6 +64,8 @@ type Ground struct {
 	Hibernated bool
 	// TakenOver is true if Ended hibernated and was left to empty nodes, which may then be fewer than Expect.
 	TakenOver bool
+	// MinNodes is how many nodes like this one it takes to hold a hibernated cluster; 0 if that is unknown.
+	MinNodes int
 }
 
 // Options of a Membership. All fields without a word about zero are required.

@@ -63,7 +63,16 @@ func (g *genesis) enough(nodes int) bool {
 	if nodes > g.gathering.most {
 		g.gathering.most, g.gathering.grown = nodes, g.now
 	}
-	return nodes >= g.expect || g.resumes() && g.now.Sub(g.gathering.grown) >= gatherFor
+	if nodes >= g.expect || !g.resumes() {
+		return nodes >= g.expect
+	}
+	if nodes < g.ground.MinNodes {
+		g.say("room", slog.LevelError, "the hibernated cluster does not fit on the disks of so few nodes; "+
+			"start more nodes, enlarge the disks, or delete the directory named superseded from them",
+			"nodes", nodes, "needed", min(g.ground.MinNodes, g.expect))
+		return false
+	}
+	return g.now.Sub(g.gathering.grown) >= gatherFor
 }
 
 // wantTakeOver has the registry asked for the hibernated cluster. Every empty node asks, so that each learns the

@@ -111,13 +111,14 @@ func (w *sleepyWorld) wire(inc *incarnation, o *drain.Options, c *drain.Cluster)
 		Self: inc.id, Founding: f, Bucket: bucket, Logger: inc.c.logs, Configuration: inc.table.Configuration,
 		Merger:  func() archive.Merger { return inc.repairer.Merger(f.Quorum) },
 		Members: func() []ring.NodeInfo { return inc.view().Nodes }, Quiet: inc.seal.Closed, Ended: inc.seal.Ended,
+		Upgraded: func() bool { return true },
 	})
 	stoppingTiming(o)
 	o.Timing.Confirm, o.Timing.Poll = 2*time.Second, 300*time.Millisecond
 	o.Hibernate, o.ReplaceAfter, o.Without = true, 8*time.Second, w.without.drain
 	o.Timeout, o.ShutdownDelay = 20*time.Second, 0
 	c.Backup = &drain.Backup{
-		Freeze: inc.seal.Freeze, Final: a.Final, FinalIncrement: a.Final, Leave: a.Leave, Newest: a.Newest,
+		Freeze: inc.seal.Freeze, Final: a.Final, FinalIncrement: a.FinalIncrement, Leave: a.Leave, Newest: a.Newest,
 	}
 	c.Hibernations = archive.Hibernations{Bucket: bucket, Founding: f, Without: w.without.archive}
 	c.Gate = tappedGate{inc.seal, func(step string) error {

@@ -2,7 +2,9 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"kai/backup"
@@ -21,7 +23,9 @@ const (
 type Hibernations struct {
 	Bucket   Opener
 	Founding ring.Founding
-	Without  Rule
+	// Room returns the free bytes of this node's disk. If it is set, TakeOver requires room for the whole snapshot.
+	Room    func() int64
+	Without Rule
 }
 
 func (h Hibernations) open(ctx context.Context) (*backup.Bucket, backup.Generation, error) {
@@ -91,6 +95,10 @@ func (h Hibernations) TakeOver(ctx context.Context) error {
 		if err := backup.CheckResumable(ctx, b, before.Snapshot); err != nil {
 			return err
 		}
+		if minNodes(ctx, b, before.Snapshot, h.Room, h.Founding.Quorum.N) > 1 {
+			return errors.New("this node has no room to load the snapshot beside its old data: " +
+				"start the other old nodes, or empty ones")
+		}
 		if err := g.TakeOver(ctx, b, before.Number); err != nil {
 			return err
 		}
@@ -106,4 +114,25 @@ func (h Hibernations) TakeOver(ctx context.Context) error {
 		Generation: g.Number, Cluster: g.Cluster, Snapshot: after.Snapshot, At: time.Now().UTC(), Hibernated: true,
 	})
 	return err
+}
+
+// minNodes returns how many nodes with this one's free space it takes to hold a snapshot. It returns 1 if that is
+// unknown: taking over or loading an unreadable snapshot reports the reason.
+func minNodes(ctx context.Context, b *backup.Bucket, snapshot string, room func() int64, replicas int) int {
+	if room == nil {
+		return 1
+	}
+	m, err := backup.Open(ctx, b, snapshot)
+	if err != nil {
+		return 1
+	}
+	var bytes int64
+	for _, e := range m.Entries {
+		bytes += e.Bytes
+	}
+	free := max(room(), 1)
+	if bytes <= free {
+		return 1
+	}
+	return int(min(int64(replicas)*bytes/free+1, math.MaxInt32)) // up to N nodes each hold everything
 }

@@ -13,10 +13,13 @@ import (
 
 // Registry records in the bucket which cluster holds each generation of a name. It implements membership.Registry.
 type Registry struct {
-	Bucket  Opener
-	Name    string // KAI_CLUSTER
-	Reopen  func() // optional; called after the bucket has failed
-	Without Rule
+	Bucket Opener
+	Name   string // KAI_CLUSTER
+	Reopen func() // optional; called after the bucket has failed
+	// Room returns the free bytes of this node's disk, and Replicas is N. Both are optional.
+	Room     func() int64
+	Replicas int
+	Without  Rule
 }
 
 // Ground returns the newest generation of the name.
@@ -32,9 +35,11 @@ func (r Registry) Ground(ctx context.Context) (g membership.Ground, err error) {
 	case f == nil:
 		return g, nil
 	case sealed != nil:
-		return membership.Ground{
-			Generation: f.Generation, Ended: f.Cluster, Snapshot: sealed.Snapshot, TakenOver: sealed.Hibernated,
-		}, nil
+		g = membership.Ground{Generation: f.Generation, Ended: f.Cluster, Snapshot: sealed.Snapshot}
+		if g.TakenOver = sealed.Hibernated; g.TakenOver {
+			g.MinNodes = minNodes(ctx, b, sealed.Snapshot, r.Room, r.Replicas)
+		}
+		return g, nil
 	}
 	founding, err := decodeFounding(f)
 	if err != nil {
@@ -44,7 +49,11 @@ func (r Registry) Ground(ctx context.Context) (g membership.Ground, err error) {
 	if err != nil {
 		return g, r.failed(err)
 	}
-	return membership.Ground{Generation: f.Generation, Founded: &founding, Hibernated: h.Snapshot != ""}, nil
+	g = membership.Ground{Generation: f.Generation, Founded: &founding, Hibernated: h.Snapshot != ""}
+	if g.Hibernated {
+		g.MinNodes = minNodes(ctx, b, h.Snapshot, r.Room, r.Replicas)
+	}
+	return g, nil
 }
 
 // TakeOver implements membership.Resumer.

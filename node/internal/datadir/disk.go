@@ -65,8 +65,8 @@ func (d *Disk) sample() {
 // allocatedBytes counts blocks instead of file sizes, because Badger's files are sparse.
 func allocatedBytes(dir string) (total int64) {
 	// The trailing slash makes WalkDir follow a data directory that is a symbolic link.
-	_ = filepath.WalkDir(dir+"/", func(_ string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && d.Name() == supersededName {
+	_ = filepath.WalkDir(dir+"/", func(path string, d fs.DirEntry, err error) error {
+		if path == filepath.Join(dir, supersededName) && err == nil && d.IsDir() {
 			return filepath.SkipDir
 		}
 		if err != nil || d.IsDir() {

@@ -23,7 +23,7 @@ func isNodeFile(name string) bool {
 }
 
 // SetAside moves a stopped node's files into a subdirectory, so that the next start is that of an empty node. It
-// deletes the files that were set aside before: two hibernation snapshots have replaced them by now.
+// deletes the files that were set aside before, whose successor has since served and hibernated.
 func SetAside(dir string, log *slog.Logger) error {
 	err := os.MkdirAll(filepath.Join(dir, supersedingName), 0o750)
 	if err == nil {
@@ -77,4 +77,17 @@ func moveNodeFiles(dir, moving, kept string) error {
 		return err
 	}
 	return syncDir(dir)
+}
+
+// FreeSetAside deletes the data that was set aside if it is larger than room, because the node could not take its
+// share of the partitions beside it. Call it only once the new generation serves.
+func FreeSetAside(dir string, room int64, log *slog.Logger) {
+	kept := filepath.Join(dir, supersededName)
+	if size := allocatedBytes(kept); size > max(room, 0) {
+		log.Warn("deleting the data that was set aside after a hibernation: the cluster has resumed and needs the space",
+			"path", kept, "bytes", size)
+		if err := os.RemoveAll(kept); err != nil {
+			log.Warn("cannot delete the data that was set aside", "error", err)
+		}
+	}
 }

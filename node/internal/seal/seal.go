@@ -218,7 +218,8 @@ func (s *Seal) transition(ctx context.Context, to console.SealState) error {
 // apply changes the node's behavior and its disk in the order that invariants 1 and 2 require.
 func (s *Seal) apply(ctx context.Context, r Replica, state console.SealState) error {
 	if states[state].durable {
-		if err := s.enforce(r, state); err != nil {
+		// A stored suspension makes the node ask the bucket anyway. Keeping it leaves the disk usable for a recovery.
+		if err := s.enforce(r, state); err != nil || s.promised.Load() != 0 {
 			return err
 		}
 		return cluster.PutMeta(ctx, s.o.Meta, metaName, []byte(state))
