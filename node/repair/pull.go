@@ -96,7 +96,9 @@ func (r *Repairer) pullOne(from ring.NodeID, x *pulled, a message.Answer, until 
 	}
 	enc, status := a.Record, a.Status
 	if status == message.Busy { // too large to be one of many
-		reply := r.send(from, message.Request{Kind: message.Read, Partition: x.p, Epoch: x.c.Epoch, Hash: ring.Hash(x.key), Key: x.key})
+		reply := r.send(from, message.Request{
+			Kind: message.Read, Bulk: true, Partition: x.p, Epoch: x.c.Epoch, Hash: ring.Hash(x.key), Key: x.key,
+		})
 		enc, status = reply.Record, reply.Status
 	}
 	if status == message.NotReplica { // any more; others are
