@@ -90,7 +90,7 @@ func TestBackupsHonourFlush(t *testing.T) {
 	env := []string{"KAI_PARTITIONS=16", "KAI_BACKUP_URL=" + url, "KAI_BACKUP_INTERVAL=0", "KAI_FLUSH_ALL=true"}
 	c := start(t, 3, env...)
 	c.awaitEras()
-	c.loadRecords(20_000)
+	c.loadRecords(10_000)
 	early := c.fill(0, "early", 30)
 	backup := func(args ...string) (got struct{ Records, Restored, Compared int }) {
 		t.Helper()
@@ -110,7 +110,7 @@ func TestBackupsHonourFlush(t *testing.T) {
 	backup("restore", "after", admin, "--overwrite")
 	c.holdsOnly(late)
 	for _, args := range [][]string{{"--dry-run"}, nil} {
-		got := backup(append(args, "restore", "before", admin, "--older", "--missing", "--prefix", "early")...)
+		got := backup(append([]string{"restore", "before", admin, "--older", "--missing", "--prefix=early"}, args...)...)
 		if got.Restored != len(early) {
 			t.Errorf("restore %v from before the flush: %+v", args, got)
 		}

@@ -87,7 +87,7 @@ func (r *reclaimer) pass(ctx context.Context, ownOnly bool) {
 		r.epochs[p], progressed = conf.Epoch, true
 	}
 	if values > 0 {
-		k.opts.Logger.Info("flushed values reclaimed", "values", values,
+		k.opts.Logger.Info("flushed values reclaimed", "records", values,
 			"took", time.Since(began).Round(time.Millisecond).String())
 	}
 	if progressed {
