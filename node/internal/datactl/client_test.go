@@ -108,7 +108,7 @@ func TestRecordsOfAChangingServer(t *testing.T) {
 	s := serve(t, func(words []string) (reply string) {
 		switch command := strings.Join(words, " "); {
 		case command == "lru_crawler metadump all":
-			return "key=same exp=4000000000 cas=1\nkey=gone exp=-1 cas=2\nkey=rewritten exp=4000000000 cas=3\n" +
+			return "OK\r\nkey=same exp=4000000000 cas=1 \nkey=gone exp=-1 cas=2\nkey=rewritten exp=4000000000 cas=3\n" +
 				"key=a%20b exp=-1 cas=4\nEND\r\n"
 		case command == "mg rewritten f t v", command == "mg YSBi b f t v":
 			return "VA 3 f9 t-1\r\nnew\r\n"

@@ -36,7 +36,11 @@ func (s Server) list(ctx context.Context, prefix string, yield func(listed) erro
 	err = c.retry(ctx, func() (err error) {
 		// memcached's "all" misses keys that move between its lists meanwhile, but early releases have no "hash".
 		for _, classes := range []string{"hash", "all"} {
-			if line, err = c.ask("lru_crawler metadump %s", classes); err != nil {
+			line, err = c.ask("lru_crawler metadump %s", classes)
+			if err == nil && string(line) == "OK" { // recent releases of memcached acknowledge the command first
+				line, err = c.line()
+			}
+			if err != nil {
 				return err
 			}
 			if bytes.HasPrefix(line, []byte("key=")) || string(line) == "END" {
