@@ -150,7 +150,7 @@ func printRestore(p printer, r backupctl.RestoreResult, mode console.RestoreMode
 		p.line(fmt.Sprintf("  %d skipped: expired", r.Expired))
 	}
 	if r.Tombstones > 0 && mode != console.RestoreMissing {
-		p.line(fmt.Sprintf("  %s %s from the snapshot", replayed, number(int(r.Tombstones), "deletion", "deletions")))
+		p.line(fmt.Sprintf("  %s %s from the backup", replayed, number(int(r.Tombstones), "deletion", "deletions")))
 	}
 	if !succeeded || r.Restored > 0 {
 		return

@@ -24,7 +24,7 @@ func item(key string, r record.Record) backup.Item {
 	return backup.Item{Key: []byte(key), Value: record.Append(nil, []byte(key), &r)}
 }
 
-var value = record.Record{Kind: record.Value, Flags: 7, Value: []byte("x")}
+var value = record.Record{Kind: record.Value, Flags: 7, Value: []byte("x"), Ballot: record.Ballot{Epoch: 1, Stamp: 1}}
 
 // fixture is a bucket and a fake node. The node's one partition has two user records, a tombstone and an internal
 // record. Its admin API has the routes of the released build.

@@ -43,7 +43,7 @@ func (c Controller) Restore(ctx context.Context, plan *RestorePlan) (RestoreResu
 	switch {
 	case err != nil:
 		return result, withRestoreHint(cmp.Or(context.Cause(ctx), err))
-	case len(result.Faults) > 0 && plan.point != nil:
+	case plan.point != nil && (len(result.Faults) > 0 || plan.point.Gap != nil):
 		return result, errors.New("parts of the snapshot or the log cannot be read: their keys are missing or outdated")
 	case len(result.Faults) > 0:
 		return result, fmt.Errorf("%d of %d partitions cannot be read in full: an earlier snapshot may hold their "+

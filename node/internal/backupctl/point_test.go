@@ -1,0 +1,163 @@
+package backupctl
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"kai/backup"
+	"kai/node/record"
+)
+
+// logged takes a snapshot, and writes a log object with one secret value for each of the next three seconds.
+func (f *fixture) logged(name string) (m *backup.Manifest, files []string) {
+	f.take(name)
+	m, err := f.ctl.Find(f.t.Context(), name)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	from := m.Cut
+	for i := range 3 {
+		to := m.Completed.Add(time.Duration(i+1) * time.Second)
+		stamp := record.NewStamp(record.Ticks(to), 1)
+		it := item("log:"+string(rune('a'+i)), record.Record{
+			Kind: record.Value, Value: []byte("secret"), Version: stamp, Ballot: record.Ballot{Epoch: 1, Stamp: stamp},
+		})
+		var object backup.LogBuilder
+		object.Add(0, to, it.Key, it.Value)
+		o, err := object.Put(f.t.Context(), f.bucket, "c", "n1", to, backup.LogHeader{
+			Partitions: 1, Watermarks: []backup.Watermark{{From: from, Idle: from, To: to, Partitions: []int{0}}},
+		})
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		from, files = to, append(files, filepath.Join(f.dir, o.Name))
+	}
+	return m, files
+}
+
+func (f *fixture) rewrite(file string, change func([]byte) []byte) {
+	content, err := os.ReadFile(file)
+	if err == nil {
+		err = os.WriteFile(file, change(content), 0o600)
+	}
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func TestRestoreToTime(t *testing.T) {
+	f := newFixture(t, nil)
+	m, files := f.logged("one")
+	restore := func(after time.Duration, opts RestoreOptions) (RestoreResult, error) {
+		at := m.Completed.Add(after)
+		opts.RestoreOptions, opts.Time = merge, &at
+		return f.restore(opts)
+	}
+	if r, err := restore(2500*time.Millisecond, RestoreOptions{}); err != nil || r.Records != 4 {
+		t.Errorf("%+v, %v", r, err)
+	}
+	if r, err := restore(time.Minute, RestoreOptions{Prefix: "log:"}); err != nil || r.Records != 3 {
+		t.Errorf("with a prefix, while the nodes are idle: %+v, %v", r, err)
+	}
+	infos, err := f.ctl.List(t.Context())
+	want := Window{m.Completed, m.Completed.Add(3 * time.Second)}
+	if w := Windows(infos); err != nil || len(w) != 1 || !w[0].From.Equal(want.From) || !w[0].Until.Equal(want.Until) {
+		t.Errorf("windows %v, %v; want %v", w, err, want)
+	}
+	for after, text := range map[time.Duration]string{-time.Second: "no snapshot was complete", time.Hour: "log ends at"} {
+		var usage *UsageError
+		if _, err := restore(after, RestoreOptions{}); !errors.As(err, &usage) || !strings.Contains(usage.Reason, text) {
+			t.Errorf("%v after the snapshot: %v", after, err)
+		}
+	}
+
+	if err := os.Remove(files[1]); err != nil {
+		t.Fatal(err)
+	}
+	_, before := f.observed()
+	_, err = restore(3*time.Second, RestoreOptions{})
+	if _, after := f.observed(); err == nil || !strings.Contains(err.Error(), "gap") || after != before {
+		t.Errorf("across a gap: %v, after %d requests", err, after-before)
+	}
+	if r, err := restore(3*time.Second, RestoreOptions{Partial: true}); err == nil || r.Records != 4 || r.Log.Gap == "" {
+		t.Errorf("with --partial: %+v, %v", r, err)
+	}
+	if _, err := f.ctl.Drill(t.Context(), DrillOptions{}); err == nil || !strings.Contains(err.Error(), "gap") {
+		t.Errorf("drill: %v", err)
+	}
+}
+
+func TestVerifyCoversLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		damage   func(f *fixture, files []string)
+		readData bool
+	}{
+		"missing":   {damage: func(_ *fixture, files []string) { _ = os.Remove(files[1]) }},
+		"truncated": {damage: func(f *fixture, files []string) { f.rewrite(files[2], func(b []byte) []byte { return b[:len(b)-1] }) }},
+		"replaced":  {damage: func(_ *fixture, files []string) { _ = os.Rename(files[2], files[1]) }},
+		"corrupt": {readData: true, damage: func(f *fixture, files []string) {
+			f.rewrite(files[0], func(b []byte) []byte { b[len(b)-20]++; return b })
+		}},
+	} {
+		f := newFixture(t, bytes.Repeat([]byte{1}, backup.KeySize))
+		_, files := f.logged("one")
+		f.rewrite(files[0], func(b []byte) []byte {
+			if bytes.Contains(b, []byte("secret")) || bytes.Contains(b, []byte("log:a")) {
+				t.Error("the log is not encrypted")
+			}
+			return b
+		})
+		if v, err := f.ctl.Verify(t.Context(), "", true); err != nil || v.Log.Gap != "" || v.Log.Records != 3 {
+			t.Errorf("intact: %+v, %v", v.Log, err)
+		}
+		c.damage(f, files)
+		for _, snapshot := range []string{"", "one"} {
+			if v, err := f.ctl.Verify(t.Context(), snapshot, c.readData); err != nil || v.Log == nil || v.Log.Gap == "" {
+				t.Errorf("%s: %+v, %v", name, v.Log, err)
+			}
+		}
+	}
+}
+
+func TestSealLostIncludesLog(t *testing.T) {
+	f := newFixture(t, bytes.Repeat([]byte{1}, backup.KeySize))
+	m, _ := f.logged("one")
+	keyless := f.ctl
+	keyless.Bucket = withoutKey(f.bucket)
+	if _, err := keyless.SealLost(t.Context(), lost); !errors.Is(err, backup.ErrKey) || f.sealed() {
+		t.Errorf("without the key: %v", err)
+	}
+	s, err := f.ctl.SealLost(t.Context(), lost)
+	if err != nil || s.Records != 5 || !s.Cut.Equal(m.Completed.Add(3*time.Second)) {
+		t.Errorf("%+v, %v", s, err)
+	}
+}
+
+func TestPruneKeepsLogOfRecentSnapshots(t *testing.T) {
+	f := newFixture(t, nil)
+	var object backup.LogBuilder
+	old, err := object.Put(t.Context(), f.bucket, "c", "n1", time.Now().Add(-2*time.Hour), backup.LogHeader{Partitions: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	prune := func(o backup.PruneOptions, removed, left int) {
+		t.Helper()
+		o.Grace, o.Dependent = time.Hour, backup.LogPruner{}
+		done, err := backup.Prune(t.Context(), f.bucket, o)
+		objects, _ := backup.ListLog(t.Context(), f.bucket, "c", old.Time)
+		if err != nil || done.Objects != removed || len(objects) != left {
+			t.Errorf("%+v removed %d objects and left %d: %v", o, done.Objects, len(objects), err)
+		}
+	}
+	prune(backup.PruneOptions{Keep: 1}, 0, 1) // the cluster has no snapshot of its own yet
+	f.logged("one")
+	prune(backup.PruneOptions{Keep: 2}, 0, 4)
+	prune(backup.PruneOptions{Keep: 1, DryRun: true}, 1, 4)
+	prune(backup.PruneOptions{Keep: 1}, 1, 3)
+	prune(backup.PruneOptions{Keep: 1, Forget: "c"}, 3, 0)
+}
