@@ -28,7 +28,8 @@ func (n *node) wireContinuous(d *dataPath) {
 		Interval: n.cfg.BackupContinuous, Timeout: max(time.Second, n.cfg.RequestTimeout),
 		Skew: replica.MaxLead, Margin: replica.MaxLead + 2*n.cfg.RequestTimeout,
 		Journal: d.journal, Coordinator: d.coordinator, Configuration: d.table.Configuration,
-		Voting: d.replica.Healthy, Peers: n.mesh.Peer, Bucket: n.bucket.Get, Newest: d.archiver.Newest, Logger: n.log,
+		Voting: d.replica.Healthy, Peers: n.mesh.Peer, Bucket: d.archiver.Bucket, Newest: d.archiver.Newest,
+		Logger:  n.log,
 		Enabled: func() bool { return n.upgrade.Done() && !n.seal.Ended() },
 		Scan: func(p ring.Partition, after []byte, fn func(key, head []byte) error) error {
 			return n.store.ScanHeads(p, after, func(key, head []byte, _ int) error { return fn(key, head) })

@@ -27,7 +27,8 @@ Exit codes: 0 success; 1 failure or damage; 2 invalid usage; 3 node unreachable.
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(a.backupListCommand(), a.backupShowCommand(), a.backupVerifyCommand(), a.backupPruneCommand(),
-		a.backupCreateCommand(), a.backupRestoreCommand(), a.backupDrillCommand(), a.backupSealCommand())
+		a.backupCreateCommand(), a.backupRestoreCommand(), a.backupDrillCommand(), a.backupSealCommand(),
+		a.backupKeysCommand())
 	return cmd
 }
 

@@ -2,12 +2,14 @@ package archive
 
 import (
 	"cmp"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"kai/backup"
 	"kai/node/ring"
 )
 
@@ -38,6 +40,9 @@ func (a *Archiver) WriteKey() string {
 	}
 	return ""
 }
+
+// Bucket is an Opener whose bucket encrypts with WriteKey.
+func (a *Archiver) Bucket(ctx context.Context) (*backup.Bucket, error) { return a.o.Bucket(ctx) }
 
 func (a *Archiver) writeTag() (best string) {
 	if !strings.Contains(a.o.Tag, ",") {
