@@ -20,7 +20,8 @@ func processCost() (cpu time.Duration, written int64) {
 }
 
 // BenchmarkGrowth loads new keys as a replica does, each after a lookup, into a store with a quarter of the default
-// sizes. It prints the cost of each tenth of the load, and of random reads after it. Run it with -benchtime 1x.
+// sizes. For each tenth of the load it prints the cost, the bytes written, the peak heap and the longest wait, and the
+// cost of random reads after it. Run it with -benchtime 1x.
 func BenchmarkGrowth(b *testing.B) {
 	for _, c := range []struct{ records, size int }{{2_500_000, 100}, {30_000, 10_000}, {3_000, 100_000}} {
 		b.Run(fmt.Sprint(c.size, "B"), func(b *testing.B) {
@@ -39,7 +40,7 @@ func BenchmarkGrowth(b *testing.B) {
 					buf, _ = lookUp(b, s, buf, rand.IntN(from+step))
 				}
 				read, _ := processCost()
-				fmt.Printf("%8d records: put %v, get %v of CPU; %.1f bytes written per byte; heap %d MiB; longest wait %v\n",
+				fmt.Printf("%8d records: CPU per put %v, per get %v; %.1f bytes per byte; heap %d MiB; wait %v\n",
 					from+step, (loaded-cpu)/time.Duration(step), (read-loaded)/reads,
 					float64(total-written)/float64(step*c.size), heap>>20, longest.Round(time.Millisecond))
 			}

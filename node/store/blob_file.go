@@ -131,7 +131,7 @@ func (f *blobFile) damagedAt(off int64) error {
 	return fmt.Errorf("%w: blob file %s is damaged at offset %d", record.ErrCorrupt, blobName(f.id), off)
 }
 
-// each calls fn with the table key and offset of the entries in the first size bytes. The key is valid until fn returns.
+// each calls fn with the table key and offset of the entries in the first size bytes. fn must not keep the key.
 func (f *blobFile) each(size int64, fn func(key []byte, offset uint32) error) error {
 	const longest = blobHeaderLen + recordPrefixLen + record.MaxInternalKey
 	buf := make([]byte, min(size, 64<<10)) // one read covers several small entries

@@ -192,7 +192,7 @@ func TestOverwritesKeepSpaceAndCopiesBounded(t *testing.T) {
 			synctest.Wait()
 		}
 		st, stored := s.Stats(), s.blobs.stored.Load()
-		t.Logf("%d bytes stored, %d moved; files have %d, %d of garbage", stored, st.BlobMoved, st.BlobBytes, st.BlobGarbage)
+		t.Logf("%d bytes stored, %d moved, %d kept, %d garbage", stored, st.BlobMoved, st.BlobBytes, st.BlobGarbage)
 		if st.BlobMoved > stored/2 || st.BlobGarbage > st.BlobBytes/3*2 {
 			t.Fail()
 		}
