@@ -32,12 +32,19 @@ func (m *Mover) agree(ctx context.Context, p ring.Partition, c ring.Configuratio
 		if err != nil {
 			return err
 		}
-		var now message.LeafSet
-		for _, id := range from {
-			theirs, _, err := m.sums(ctx, p, c, id)
-			if err != nil {
+		var asking errgroup.Group
+		all := make([][message.Leaves]uint64, len(from))
+		for i, id := range from {
+			asking.Go(func() (err error) {
+				all[i], _, err = m.sums(ctx, p, c, id)
 				return err
-			}
+			})
+		}
+		if err := asking.Wait(); err != nil {
+			return err
+		}
+		var now message.LeafSet
+		for _, theirs := range all {
 			for leaf := range theirs {
 				if own[leaf] != theirs[leaf] && (try == 0 || leaves.Has(leaf)) {
 					now.Add(leaf)

@@ -91,12 +91,13 @@ func needsPull(c ring.Configuration, id ring.NodeID, q ring.Quorum) bool {
 // ask asks a new member whether it has pulled; one that is behind is told the configuration. Digest makes the member
 // hold its answer until it has pulled, for a short time. Release 2f1a035 ignores that, and is polled.
 func (m *Mover) ask(p ring.Partition, c ring.Configuration, id ring.NodeID) message.Status {
-	reply := m.send(id, message.Request{Kind: message.Pulled, Digest: true, Partition: p, Epoch: c.Epoch})
+	q := message.Request{Kind: message.Pulled, Digest: true, Partition: p, Epoch: c.Epoch}
+	reply := m.send(id, q)
 	if reply.Status == message.WrongEpoch {
 		if reply.Configuration.Epoch > c.Epoch {
 			m.o.Adopt(p, reply.Configuration)
-		} else {
-			m.tell(p, c, id)
+		} else if m.configure(p, c, id) {
+			return m.send(id, q).Status
 		}
 	}
 	return reply.Status
@@ -129,8 +130,12 @@ func (m *Mover) passOn(p ring.Partition, c ring.Configuration) error {
 		return nil
 	}
 	need := m.o.Quorum.For(len(c.Members)).W
-	for _, id := range m.sources(c.Members) {
-		if reply := m.send(id, message.Request{Kind: message.Configure, Partition: p, Epoch: c.Epoch, Configuration: c}); reply.Status == message.OK {
+	w := &answer{done: make(chan message.Reply, len(c.Members))}
+	for _, id := range c.Members {
+		m.post(id, message.Request{Kind: message.Configure, Partition: p, Epoch: c.Epoch, Configuration: c}, w)
+	}
+	for range c.Members {
+		if reply := <-w.done; reply.Status == message.OK {
 			need--
 		}
 		if need == 0 {
@@ -154,21 +159,21 @@ func (m *Mover) decide(ctx context.Context, p ring.Partition, c ring.Configurati
 
 // tell has a node adopt c; who misses it learns it from whoever asks him by a newer epoch.
 func (m *Mover) tell(p ring.Partition, c ring.Configuration, id ring.NodeID) {
-	call := &message.Call{Completion: nobody{}}
-	call.Request = message.Request{Kind: message.Configure, Partition: p, Epoch: c.Epoch, Configuration: c, Timeout: m.o.Timeout}
+	m.post(id, message.Request{Kind: message.Configure, Partition: p, Epoch: c.Epoch, Configuration: c}, nobody{})
+}
+
+// post sends a request without waiting for the reply.
+func (m *Mover) post(id ring.NodeID, q message.Request, done message.Completion) {
+	q.Timeout = m.o.Timeout
 	r := m.o.Peer(id)
-	r.Send(call)
+	r.Send(&message.Call{Request: q, Completion: done})
 	r.Flush()
 }
 
 // send asks a node and waits; the reply's slices are copies.
 func (m *Mover) send(id ring.NodeID, q message.Request) message.Reply {
-	q.Timeout = m.o.Timeout
 	w := &answer{done: make(chan message.Reply, 1)}
-	call := &message.Call{Request: q, Completion: w}
-	r := m.o.Peer(id)
-	r.Send(call)
-	r.Flush()
+	m.post(id, q, w)
 	return <-w.done
 }
 

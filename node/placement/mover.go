@@ -276,7 +276,7 @@ func (m *Mover) look(ctx context.Context, p ring.Partition) {
 	if m.joint[p].IsZero() {
 		m.joint[p] = time.Now()
 	}
-	if slices.Contains(c.Next, m.o.Self) && !m.o.Local.Pulled(p, c.Epoch) {
+	if slices.Contains(c.Next, m.o.Self) && m.needsPull(c, m.o.Self) && !m.o.Local.Pulled(p, c.Epoch) {
 		m.begin(ctx, m.pulls, p, c, func(ctx context.Context) error { return m.pull(ctx, p, c) }, "pull")
 	}
 	m.mu.Lock()

@@ -26,7 +26,15 @@ func (m *Mover) decidable(c ring.Configuration) bool {
 // there has those that c brings the partition follow it before any old member does, and reports whether enough of them have. This node's hints may be half a second old, and who leaves
 // goes once it has heard for a while of nothing that comes to it; but a node that follows c stays until it has handed over. All are asked first: one that follows may tell the old members.
 func (m *Mover) there(p ring.Partition, c ring.Configuration) bool {
-	q := m.o.Quorum.For(len(c.Next))
+	q, staying := m.o.Quorum.For(len(c.Next)), 0
+	for _, id := range c.Next {
+		if slices.Contains(c.Members, id) && m.o.Peer(id).Healthy() {
+			staying++
+		}
+	}
+	if staying >= max(q.R, q.W) {
+		return true // none of the incoming members is needed, so all members can store c at the same time
+	}
 	for _, ask := range []message.Request{{Kind: message.Pulled}, {Kind: message.Configure, Configuration: c}} {
 		ask.Partition, ask.Epoch = p, c.Epoch
 		left := len(c.Next)

@@ -22,9 +22,6 @@ const moveCost = 8 << 10
 //
 // A member that stays learns nothing: that would be beside its promises. What it holds otherwise than the others is decided anew (agree), and so is at a write quorum of the new members.
 func (m *Mover) pull(ctx context.Context, p ring.Partition, c ring.Configuration) error {
-	if !m.needsPull(c, m.o.Self) {
-		return m.mark(p, c.Epoch, record.Ballot{})
-	}
 	stays := slices.Contains(c.Members, m.o.Self)
 	if !stays {
 		m.pacer(p).Spend(ctx, moveCost)
