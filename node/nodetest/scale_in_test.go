@@ -24,7 +24,7 @@ type scaleIn struct {
 
 func (s scaleIn) play(seed uint64) error {
 	cfg := stoppingConfig(seed, 6)
-	cfg.Partitions, cfg.transferRate, cfg.WithoutMoving = 32, 64<<10, s.order
+	cfg.Partitions, cfg.transferRate, cfg.WithoutMoving = 32, 256, s.order // a partition holds about 1 kB
 	cfg.Timeout, cfg.Tick, cfg.Faults = 5*time.Second, 100*time.Millisecond, Faults{Duplicate: 3}
 	var heldUntil time.Time
 	if s.hook {
