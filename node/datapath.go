@@ -188,6 +188,7 @@ func (n *node) checkVote(d *dataPath) error {
 // openDataPath attaches d to the other components: routes before requests, and readiness last.
 func (n *node) openDataPath(d *dataPath) {
 	f := d.founding
+	d.continuous.Begin(n.id.Boot == 1)
 	n.mesh.Attach(mesh.Local{
 		Self: n.id.Node, Quorum: f.Quorum, Table: d.table, Replica: d.replica, Router: d.coordinator,
 	})

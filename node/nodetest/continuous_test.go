@@ -139,6 +139,7 @@ func (r *logRun) hooks() *hooks {
 		open: func(inc *incarnation) {
 			journal, _ := journals.Load(inc)
 			log := continuous.New(r.options(inc, journal.(*continuous.Journal)))
+			log.Begin(inc.life == 1)
 			r.logs.Store(inc, log)
 			inc.changes = log.Serve
 			go func() { must(log.Run(inc.ctx)) }()

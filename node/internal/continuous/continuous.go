@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gocloud.dev/gcerrors"
 	"golang.org/x/time/rate"
 
 	"kai/backup"
@@ -113,11 +112,12 @@ type Log struct {
 	problem  string
 
 	// Only the goroutine of Run, or a round under its lock, uses the rest.
-	uploaded   time.Time          // when the last watermarks were uploaded
-	objectTime time.Time          // of the last object
-	written    []backup.LogObject // since the newest snapshot
-	audited    time.Time
-	lost       map[ring.Partition]bool // to be uploaded again from the newest snapshot on
+	uploaded      time.Time          // when the last watermarks were uploaded
+	objectTime    time.Time          // of the last object
+	written       []backup.LogObject // since the newest snapshot
+	audited       time.Time
+	originChecked bool
+	lost          map[ring.Partition]bool // to be uploaded again from the newest snapshot on
 }
 
 // New returns a Log. It starts nothing.
@@ -134,6 +134,21 @@ func New(o Options) *Log {
 }
 
 func (l *Log) without(rule Rule) bool { return mutant.Disables(l.o.Without, rule) }
+
+// Begin starts the journal of the partitions that the node holds. It is called after the initial load and before
+// the replica serves. fresh means that the node has never served before, so that its journal has no gap.
+// A nil Log does nothing.
+func (l *Log) Begin(fresh bool) {
+	if l == nil {
+		return
+	}
+	for p := range ring.Partition(l.o.Partitions) {
+		if slices.Contains(l.o.Configuration(p).Members, l.o.Self) {
+			head, _ := l.o.Journal.read(p, 0, 0, l.o.Wall())
+			l.o.Journal.release(receipt{Partition: p, Recording: head.Recording, Whole: fresh})
+		}
+	}
+}
 
 // Run uploads once per interval until ctx ends. Failures are reported and never stop the node: Run returns nil.
 func (l *Log) Run(ctx context.Context) error {
@@ -157,19 +172,24 @@ func (l *Log) step(ctx context.Context) error {
 	return errors.Join(l.newRound(base).run(ctx, l.duties()), audit)
 }
 
+// findOrigin makes the snapshot that the cluster was bootstrapped from the base, unless the cluster has one of its
+// own. After that, tombstones may have been purged and the start of the log pruned.
 func (l *Log) findOrigin(ctx context.Context) error {
-	if l.o.Origin == "" || !l.base().IsZero() {
+	if l.originChecked = l.originChecked || l.o.Origin == "" || !l.base().IsZero(); l.originChecked {
 		return nil
 	}
 	b, err := l.o.Bucket(ctx)
 	if err != nil {
 		return err
 	}
+	_, own, err := backup.Begun(ctx, b, l.o.Cluster, map[string]bool{})
+	if err != nil || own != nil {
+		l.originChecked = err == nil
+		return err
+	}
 	m, err := backup.Open(ctx, b, l.o.Origin)
 	if err == nil {
 		l.origin.Store(m.Cut.UnixNano())
-	} else if gcerrors.Code(err) == gcerrors.NotFound {
-		return nil // the cluster's own snapshots have replaced it
 	}
 	return err
 }

@@ -27,7 +27,7 @@ type Journal struct {
 	parts     []partJournal
 }
 
-// partJournal records nothing until the partition is first polled, or polled again after an overflow.
+// partJournal records nothing until it is read: when the node starts, joins the partition, or has overflowed.
 type partJournal struct {
 	mu      sync.Mutex
 	id      uint64 // of an uninterrupted recording; 0 while there is none
