@@ -186,3 +186,17 @@ func TestFloodThroughTableStall(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// TestFloodWithReleasedPeer has a node of the first release on the other end of bulk connections.
+func TestFloodWithReleasedPeer(t *testing.T) {
+	c := prepare(t, 3, "KAI_PARTITIONS=64")
+	c.nodes[2].bin = older(t, releasedBuild)
+	c.found().awaitLinks()
+	f := flood{"huge", 2, 1_000_000}
+	if err := errors.Join(f.set(c.nodes[:2]), f.get(c.nodes)); err != nil {
+		t.Fatal(err)
+	}
+	if lane := regexp.MustCompile(`peer link up.*"lane":"bulk".*` + c.nodes[2].ip); !lane.MatchString(c.nodes[0].logged()) {
+		t.Error("there was no bulk connection to the older node")
+	}
+}
