@@ -169,23 +169,18 @@ func (c *conn) abandoned() bool {
 	return !c.usesNoreply && source != nil && source.Over()
 }
 
-// executeGroup passes a group to the Session, unless its client gave up during the wait for a read buffer.
-func (c *conn) executeGroup(ops []record.Op, results []record.Result) time.Duration {
-	if c.hold.overdue {
-		if c.hold.overdue = false; c.abandoned() {
-			for i := range results {
-				results[i] = record.Result{Status: record.Unavailable, Detail: DetailOverloaded}
-			}
-			return 0
-		}
+// gaveUp reports that the client abandoned the next request while it waited for a read buffer.
+func (c *conn) gaveUp() bool {
+	overdue := c.hold.overdue
+	c.hold.overdue = false
+	return overdue && c.abandoned()
+}
+
+func (c *conn) openSession() {
+	c.session = c.server.opt.Store.Session()
+	if s, ok := c.session.(interface{ SetAbandoned(func() bool) }); ok {
+		s.SetAbandoned(c.abandoned)
 	}
-	if c.session == nil {
-		c.session = c.server.opt.Store.Session()
-		if s, ok := c.session.(interface{ SetAbandoned(func() bool) }); ok {
-			s.SetAbandoned(c.abandoned)
-		}
-	}
-	return c.session.Execute(ops, results)
 }
 
 // evictStalled closes the connections whose clients have left a large request incomplete, or a reply unread, for too

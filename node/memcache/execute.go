@@ -50,20 +50,12 @@ func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
 			}
 			results := c.results[:n]
 			took := c.decide(entries[:n], ops[:n], results, failedFor > c.server.opt.RequestTimeout/2)
-			results = c.admitted(results)
-			n = len(results)
-			if c.followsUp {
-				took += c.followUp(entries[:n], ops[:n], results)
-			}
-			c.totals.latencies.add(ops[:n], results, took)
-			sinceFlush += took
-			if n < len(entries) && slices.ContainsFunc(results, unavailableOrUnknown) {
-				failedFor += took
-			}
-			ok := c.encode(entries[:n], ops[:n], results)
-			clear(results) // they must not keep the Store's values alive
+			n, took, failed, ok := c.finishGroup(entries, ops, results, took)
 			if !ok {
 				return false
+			}
+			if sinceFlush += took; failed {
+				failedFor += took
 			}
 			entries, ops = entries[n:], ops[n:]
 		}
@@ -76,6 +68,26 @@ func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
 	return true
 }
 
+// finishGroup encodes the results of the group with which entries and ops begin. It returns how many commands that
+// answered, their time, whether one failed with others behind it, and false when the client is gone.
+//
+// It is apart from executeGroups to keep the stack small during Execute: a get should fit into 4 KiB, or every idle
+// connection keeps twice that.
+func (c *conn) finishGroup(
+	entries []entry, ops []record.Op, results []record.Result, took time.Duration,
+) (n int, total time.Duration, failed, ok bool) {
+	results = c.admitted(results)
+	n = len(results)
+	if c.followsUp {
+		took += c.followUp(entries[:n], ops[:n], results)
+	}
+	c.totals.latencies.add(ops[:n], results, took)
+	failed = n < len(entries) && slices.ContainsFunc(results, unavailableOrUnknown)
+	ok = c.encode(entries[:n], ops[:n], results)
+	clear(results) // they must not keep the Store's values alive
+	return n, took, failed, ok
+}
+
 func unavailableOrUnknown(r record.Result) bool {
 	return r.Status == record.Unavailable || r.Status == record.Unknown
 }
@@ -84,19 +96,39 @@ func unavailableOrUnknown(r record.Result) bool {
 // the batch timed out. Commands that ask for a reply then fail at once, so that their client does not wait one
 // timeout for each. A noreply command is always tried, because its client would not learn of the failure.
 func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result, afterTimeout bool) time.Duration {
-	noreply := c.usesNoreply && slices.ContainsFunc(entries, func(e entry) bool { return e.noreply })
+	noreply := c.usesNoreply && anyNoreply(entries)
 	var took time.Duration
-	if afterTimeout && !noreply {
-		for i := range results {
-			results[i] = record.Result{Status: record.Unavailable, Detail: detailBehind}
+	switch {
+	case afterTimeout && !noreply:
+		notApplied(results, detailBehind)
+	case c.gaveUp():
+		notApplied(results, DetailOverloaded)
+	default:
+		if c.session == nil {
+			c.openSession()
 		}
-	} else {
-		took = c.executeGroup(ops, results)
+		took = c.session.Execute(ops, results)
 	}
 	if noreply {
 		took += c.retryNoreply(entries, ops, results)
 	}
 	return took
+}
+
+func anyNoreply(entries []entry) bool {
+	for i := range entries {
+		if entries[i].noreply {
+			return true
+		}
+	}
+	return false
+}
+
+// notApplied refuses a whole group.
+func notApplied(results []record.Result, detail string) {
+	for i := range results {
+		results[i] = record.Result{Status: record.Unavailable, Detail: detail}
+	}
 }
 
 // retryNoreply repeats the group's noreply commands that were definitely not applied, as their client would if it

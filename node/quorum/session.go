@@ -89,19 +89,29 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 	for len(ops) > 0 {
 		n := s.segment(ops)
 		s.run(ops[:n], results[:n])
-		vain := s.ended-began > s.c.opts.Timeout/2 && slices.ContainsFunc(results[:n], undecided)
-		ops, results = ops[n:], results[n:]
-		if vain {
-			for i := range results {
-				results[i] = record.Result{Status: record.Unavailable, Detail: whyBehind}
-			}
+		if s.ended-began > s.c.opts.Timeout/2 && failBehind(results, n) {
 			break
 		}
+		ops, results = ops[n:], results[n:]
 	}
 	for _, f := range s.muts { // what the caller owns must not stay alive with a session that rests, nor in the pool
 		f.m.op = record.Op{}
 	}
 	return s.ended - began
+}
+
+// failBehind refuses the operations from n on if one before them is undecided, and reports whether it did. It is not
+// inlined, to keep the stack of every connection small.
+//
+//go:noinline
+func failBehind(results []record.Result, n int) bool {
+	if !slices.ContainsFunc(results[:n], undecided) {
+		return false
+	}
+	for i := n; i < len(results); i++ {
+		results[i] = record.Result{Status: record.Unavailable, Detail: whyBehind}
+	}
+	return true
 }
 
 func undecided(r record.Result) bool {
