@@ -162,7 +162,7 @@ func TestRandomMetaSameAsMemcached(t *testing.T) {
 			in += randomMeta(rnd, key, round/3%2 == 0, current)
 		}
 		send := func(addr string) string {
-			cas := "999999999"
+			cas := "18446744073709551614" // later than any token of either server
 			if m := token.FindStringSubmatch(talk(t, addr, "me "+key+"\r\n")); m != nil {
 				cas = m[1]
 			}
