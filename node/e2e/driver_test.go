@@ -50,7 +50,8 @@ func TestDriverDies(t *testing.T) {
 	const partitions = 128
 	s := seed(t)
 	// Not replaced meanwhile: who is dead stays a member of what does not move away from it.
-	c := start(t, 3, fmt.Sprintf("KAI_PARTITIONS=%d", partitions), "KAI_MOVES=2", "KAI_LOG_LEVEL=debug")
+	c := start(t, 3, fmt.Sprintf("KAI_PARTITIONS=%d", partitions), "KAI_MOVES=2", "KAI_LOG_LEVEL=debug",
+		"KAI_TRANSFER_RATE=1MiB") // so that the moves last until the kill
 	l := c.load(s, c.nodes...)
 	for _, part := range []string{"planner", "driver"} {
 		planner := c.planner()
