@@ -187,8 +187,10 @@ func TestHibernationInterrupted(t *testing.T) {
 		n.signal(syscall.SIGTERM)
 	}
 	eventually(t, slow, "the hibernation has begun", func() error {
-		if !c.anyLogged("taking the final snapshot") {
-			return errors.New("no node says so")
+		for _, n := range old {
+			if _, text := n.readyz(); !strings.Contains(text, "hibernating") {
+				return errors.New(text)
+			}
 		}
 		return nil
 	})
@@ -206,6 +208,9 @@ func TestHibernationInterrupted(t *testing.T) {
 	})
 	c.again()
 	c.mustBeGeneration(1)
+	if c.anyLogged(hibernatedLine) {
+		t.Error("the hibernation was not interrupted")
+	}
 	c.holds(keys)
 }
 

@@ -70,7 +70,7 @@ func (m *Membership) discover(ctx context.Context) {
 		if waits && round%hopeful == 1 {
 			m.log.Error("cannot join or bootstrap a cluster", "error", hidden)
 		}
-		patient := round < patience || m.options.Expect == 1 && time.Since(m.born) < alone
+		patient := round < patience || m.options.Expect == 1 && time.Since(m.born) < alone && !m.ground.Load().resumable()
 		if !waits && (err == nil && unanswered == nil || !patient && len(last) > 0) {
 			if !m.search.Swap(true) {
 				if unanswered != nil && m.founding.Load() == nil {

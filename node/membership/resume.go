@@ -34,12 +34,12 @@ type gathering struct {
 // hibernated reports whether the registry's cluster waits for either its old nodes or empty ones.
 func (g *genesis) hibernated() bool { return g.ground != nil && g.ground.Hibernated }
 
-// resumes reports whether the next generation continues a hibernated one, and so may start with fewer nodes.
-func (g *genesis) resumes() bool { return g.hibernated() || g.ground != nil && g.ground.TakenOver }
+// resumable reports whether the next generation continues a hibernated one, and so may start with fewer nodes.
+func (g *Ground) resumable() bool { return g != nil && (g.Hibernated || g.TakenOver) }
 
 // fits reports whether a proposal has an acceptable number of nodes.
 func (g *genesis) fits(f *ring.Founding) bool {
-	return len(f.Nodes) == g.expect || len(f.Nodes) < g.expect && g.resumes()
+	return len(f.Nodes) == g.expect || len(f.Nodes) < g.expect && g.ground.resumable()
 }
 
 // withoutSleepers removes the nodes of a hibernated cluster. A node that joined them would add nothing to their
@@ -63,7 +63,7 @@ func (g *genesis) enough(nodes int) bool {
 	if nodes > g.gathering.most {
 		g.gathering.most, g.gathering.grown = nodes, g.now
 	}
-	if nodes >= g.expect || !g.resumes() {
+	if nodes >= g.expect || !g.ground.resumable() {
 		return nodes >= g.expect
 	}
 	if nodes < g.ground.MinNodes {

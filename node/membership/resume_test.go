@@ -62,6 +62,18 @@ func TestAnyNumberOfNodesResumes(t *testing.T) {
 	}
 }
 
+// Seeds that do not answer normally delay a node that expects no other by a minute.
+func TestSingleNodeResumesPromptly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		defer w.close()
+		w.seeds = []string{nodeAddr(1), nodeAddr(2)}
+		r := &sleeping{register: register{founded: testFounding()}, hibernated: true}
+		n := w.start(1, nodeAddr(1), &disk{}, func(o *Options) { o.Expect, o.Registry = 1, r })
+		w.eventually(15*time.Second, "it resumes", one(n))
+	})
+}
+
 func TestTooFewNodesWait(t *testing.T) {
 	for reason, r := range map[string]*sleeping{
 		"":             {register: register{ended: testFounding()}}, // an operator's seal needs Expect nodes

@@ -53,7 +53,7 @@ var states = map[console.SealState]struct {
 		durable: true,
 		level:   slog.LevelWarn,
 		message: "this cluster has ended: its seal is in the bucket and this node no longer serves; " +
-			"to join the next generation, stop the node and empty its data directory",
+			"to join the next generation, stop the node and empty its data directory (automatic after a hibernation)",
 	},
 }
 
