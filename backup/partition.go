@@ -165,7 +165,11 @@ func (t *taking) spill(ctx context.Context, b *built) error {
 
 // endPartition writes the held records, and leaves their last frame open only if it is small.
 func (t *taking) endPartition(ctx context.Context, b *built) error {
-	if err := t.writeHeld(ctx, b); err != nil || len(t.open.raw) < sharedSize {
+	small := sharedSize
+	if b.layer > 0 {
+		small /= 8 // a restore reads the other partitions' share once for each layer
+	}
+	if err := t.writeHeld(ctx, b); err != nil || len(t.open.raw) < small {
 		return err
 	}
 	return t.endFrame(ctx)

@@ -11,7 +11,8 @@ const (
 	// scrubExtra is how many bytes a snapshot reads back ahead of schedule, so small data sets heal at once.
 	scrubExtra = 16 << 20
 	// scrubDiscount scales what Options.GiveWay is charged: hashing is cheaper than scanning and compressing.
-	scrubDiscount = 8
+	scrubDiscount      = 8
+	maxUrgentAncestors = 8
 )
 
 // scrubber chooses the reused packs that one snapshot reads back.
@@ -31,6 +32,20 @@ func newScrubber(o Options, from, to time.Time) scrubber {
 		s.extra, s.limit = min(s.extra, down.rate), down.rate*int64(o.Patience.Seconds())/8
 	}
 	return s
+}
+
+// scrubbedUntil returns the cut of the newest ancestor that is not urgent, starting with parent. An urgent snapshot
+// may have skipped the packs that were due.
+func scrubbedUntil(ctx context.Context, o Options, parent Begin) time.Time {
+	for range maxUrgentAncestors {
+		var older Begin
+		if o.ScrubPeriod <= 0 || !parent.Urgent || parent.Parent == "" ||
+			document(ctx, o.Bucket, beginKey(parent.Parent), &older) != nil || older.Cut.After(parent.Cut) {
+			break
+		}
+		parent = older
+	}
+	return parent.Cut
 }
 
 // selects reports whether to read p, and charges it to the budget if so.

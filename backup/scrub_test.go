@@ -205,3 +205,20 @@ func TestAbandon(t *testing.T) {
 		t.Errorf("%+v, %v", all, err)
 	}
 }
+
+// Packs that were due while an urgent snapshot was taken are read by the next one.
+func TestScrubCoversUrgentSnapshots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, b := newFaultBucket(1)
+		o := options(b, "n1", newHeld(100, 10))
+		first := takeWith(t, o, "1")
+		o.Urgent = true
+		time.Sleep(time.Hour)
+		takeWith(t, o, "2")
+		time.Sleep(time.Hour)
+		last := takeWith(t, o, "3")
+		if o.ScrubPeriod = 24 * time.Hour; !scrubbedUntil(t.Context(), o, last.Begin).Equal(first.Cut) {
+			t.Errorf("scrubbing continues from %v instead of %v", scrubbedUntil(t.Context(), o, last.Begin), first.Cut)
+		}
+	})
+}

@@ -238,7 +238,7 @@ func (t *taking) enter(ctx context.Context, id string) error {
 		o.Logger.Info("the previous snapshot is not authenticated; uploading all records", "snapshot", m.Snapshot)
 		return nil
 	}
-	t.scrubber = newScrubber(o, m.Cut, t.begin.Cut)
+	t.scrubber = newScrubber(o, scrubbedUntil(ctx, o, m.Begin), t.begin.Cut)
 	t.downloadable = t.scrubber.limit
 	if t.lost, err = Unusable(ctx, o.Bucket, m); err != nil {
 		return err
