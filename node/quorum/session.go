@@ -133,6 +133,8 @@ func (s *Session) segment(ops []record.Op) int {
 				case s.slots[j].hash != h:
 				case ops[i].Mutates() || ops[j].Mutates():
 					return i
+				case ops[i].Mode&^ops[j].Mode&record.Describe != 0: // a twin may get a copy of the earlier result
+					return i
 				case twin == 0 && bytes.Equal(ops[i].Key, ops[j].Key):
 					twin = j + 1
 				}
