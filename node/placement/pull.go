@@ -187,7 +187,7 @@ func (m *Mover) mark(p ring.Partition, epoch uint32, fence record.Ballot) error 
 // purge fence.
 func (m *Mover) pullFrom(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, leaves []byte) (fence record.Ballot, err error) {
 	w := m.newWriter(message.Accept, p, c.Epoch)
-	defer w.flush() // after a failure
+	defer func() { _ = w.flush() }() // releases the memory after a failure
 	var after []byte
 	for {
 		if err := ctx.Err(); err != nil {

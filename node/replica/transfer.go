@@ -182,7 +182,9 @@ type selectiveScanner interface {
 }
 
 // scanLeaves scans the records in leaves, or all records if leaves is nil. The storage is a Scanner.
-func (r *Replica) scanLeaves(p ring.Partition, after []byte, leaves *message.LeafSet, fn func(_, _ []byte) error) error {
+func (r *Replica) scanLeaves(
+	p ring.Partition, after []byte, leaves *message.LeafSet, fn func(key, enc []byte) error,
+) error {
 	want := func(key, _ []byte) bool { return leaves == nil || leaves.Has(message.Leaf(ring.Hash(key))) }
 	if s, ok := r.opts.Storage.(selectiveScanner); ok && leaves != nil {
 		return s.ScanWhere(p, after, want, fn)

@@ -102,7 +102,8 @@ func TestLoad(t *testing.T) {
 	}
 	source := newNode(t, newBucket(t), 16)
 	source.fill(t, 5000, 104)
-	source.fill(t, 3, 900_000) // too large for a bulk load
+	source.fill(t, 100, 10_000)
+	source.fill(t, 3, 1_000_000)
 	source.snapshot(t, testCluster, "s")
 	want := contents(source)
 	source.stop()
@@ -110,7 +111,7 @@ func TestLoad(t *testing.T) {
 		n := newNode(t, source.bucket, partitions)
 		for try := range 2 {
 			check(t, newAttempt(n.Options).run(t.Context()))
-			if got := contents(n); len(got) != 5003 || !maps.Equal(got, want) {
+			if got := contents(n); len(got) != 5103 || !maps.Equal(got, want) {
 				t.Errorf("%d partitions, attempt %d: the %d records differ from the source", partitions, try, len(got))
 			}
 		}
