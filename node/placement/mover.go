@@ -157,7 +157,7 @@ func NewMover(o Options) *Mover {
 	return &Mover{o: o, yielding: newWindow(), hurried: newWindow(), ended: map[ring.Partition]uint32{},
 		busy: map[ring.Partition]bool{}, pulls: map[ring.Partition]bool{}, undone: map[ring.Partition]bool{},
 		gathers: map[ring.Partition]*gathering{},
-		joint: map[ring.Partition]time.Time{}, woken: map[ring.Partition]bool{}, wake: make(chan struct{}, 1), doubt: make(chan struct{}, 1), heard: map[ring.NodeID]bool{}, older: map[ring.NodeID]bool{}, loaded: map[ring.Partition]uint32{}}
+		joint:   map[ring.Partition]time.Time{}, woken: map[ring.Partition]bool{}, wake: make(chan struct{}, 1), doubt: make(chan struct{}, 1), heard: map[ring.NodeID]bool{}, older: map[ring.NodeID]bool{}, loaded: map[ring.Partition]uint32{}}
 }
 
 // askPause is how long a node that has not pulled is left alone, at first.
