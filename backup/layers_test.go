@@ -41,7 +41,9 @@ func (x *indexed) Sums(ctx context.Context, p int) ([]uint64, error) {
 	return sums, err
 }
 
-func (x *indexed) Records(ctx context.Context, p int, leaves []int, yield func(Record) error, pause func() error) error {
+func (x *indexed) Records(
+	ctx context.Context, p int, leaves []int, yield func(Record) error, pause func() error,
+) error {
 	x.scans++
 	return x.held.Records(ctx, p, leaves, yield, pause)
 }
@@ -63,7 +65,7 @@ func (x *indexed) Changes(
 				c.Value, c.Sum, c.Removed = []byte(value), hashOf(key, value), false
 			}
 			if value, ok := before[key]; ok {
-				c.Previous = Previous{true, notTombstone(nil, []byte(value)), hashOf(key, value), len(key) + len(value) + 2}
+				c.Previous = Previous{true, value != "", hashOf(key, value), len(key) + len(value) + 2}
 			}
 			err = errors.Join(err, yield(c), pause())
 		}

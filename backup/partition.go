@@ -58,7 +58,8 @@ func (t *taking) upload(ctx context.Context, p int) (err error) {
 		}
 		b.entry.UserRecords = &users
 	}
-	span.SetAttributes(attribute.Int64("kai.records", b.entry.Records), attribute.Int64("kai.bytes", b.entry.Bytes), attribute.Int("kai.leaves.changed", changed))
+	span.SetAttributes(attribute.Int64("kai.records", b.entry.Records), attribute.Int64("kai.bytes", b.entry.Bytes),
+		attribute.Int("kai.leaves.changed", changed))
 	t.ready = append(t.ready, b)
 	return nil
 }

@@ -25,8 +25,8 @@ type Restored struct {
 	Faults     []Fault // partitions that were left out, or not brought back as a whole
 }
 
-// Restore hands the newest state of each key of a snapshot's partitions to sink, for which want says so; each partition is one
-// call or more, those of several partitions in any order, but one at a time. A partition that is damaged ends it with an error that names it; with partial, it is left
+// Restore hands the newest state of each key of a snapshot's partitions to sink, for which want says so; each
+// partition is one call or more, those of several partitions in any order, but one at a time. A partition that is damaged ends it with an error that names it; with partial, it is left
 // out, and told in Faults: nothing of a damaged frame comes to sink. Bringing records back twice must do no harm in sink: what fails is
 // begun again, partition by partition.
 func Restore(ctx context.Context, b *Bucket, m *Manifest, want func(partition int) bool, partial bool, sink Sink) (done Restored, err error) {

@@ -182,7 +182,8 @@ func (m *Merger) Changes(
 	}
 	previous := map[string]message.Change{}
 	for _, q := range since {
-		if slices.ContainsFunc(m.replicas, func(r replicaSums) bool { return !explained[state{q.Leaf, r.sums[q.Leaf]}] }) {
+		unexplained := func(r replicaSums) bool { return !explained[state{q.Leaf, r.sums[q.Leaf]}] }
+		if slices.ContainsFunc(m.replicas, unexplained) {
 			unknown = append(unknown, q.Leaf)
 			continue
 		}

@@ -111,8 +111,6 @@ type Counters struct {
 	Compared, Taken, Reconciled, Failed atomic.Uint64
 	// Purged counts the dead records that were forgotten, by this node's doing.
 	Purged atomic.Uint64
-	// Scans counts the comparisons that scanned a partition because the change indexes did not reach back far enough.
-	Scans atomic.Uint64
 	// Passes counts the passes that have ended.
 	Passes atomic.Uint64
 	// Diverged is how many leaves differed, over all comparisons of the last pass.

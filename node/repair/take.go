@@ -17,12 +17,13 @@ import (
 
 // take takes over what another replica holds newer in leaves, through the change indexes where they reach and by a
 // scan elsewhere. It is errOpen if this replica may lack some in the end.
-func (r *Repairer) take(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, differing []int) error {
+func (r *Repairer) take(
+	ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, differing []int,
+) error {
 	unknown, open := r.takeChanges(ctx, p, c, id, differing)
 	if len(unknown) == 0 || open != nil && !errors.Is(open, errOpen) {
 		return open
 	}
-	r.counters.Scans.Add(1)
 	var leaves message.LeafSet
 	for _, leaf := range unknown {
 		leaves.Add(leaf)

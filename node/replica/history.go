@@ -109,7 +109,8 @@ func (h *history) undo(p ring.Partition, leaf int, yield func(logged) bool) {
 	for n := 0; n < maxUndone && log.has(pos); n++ {
 		e := log.buf[pos%uint64(h.size):]
 		entry := logged{after: binary.LittleEndian.Uint64(e[12:]), Change: message.Change{
-			Key: e[entryHead:][:e[24]], Term: binary.LittleEndian.Uint64(e[4:]), Holds: binary.LittleEndian.Uint32(e[20:]),
+			Key: e[entryHead:][:e[24]], Term: binary.LittleEndian.Uint64(e[4:]),
+			Holds: binary.LittleEndian.Uint32(e[20:]),
 		}}
 		distance := binary.LittleEndian.Uint32(e)
 		if !yield(entry) || distance == 0 {

@@ -66,7 +66,8 @@ func TestRollingKeyRotation(t *testing.T) {
 					}
 				}
 				for _, s := range r.snapshots() {
-					if faults, err := backup.Verify(r.Context(), r.bucket, s.Manifest, true, nil); err != nil || faults != nil {
+					faults, err := backup.Verify(r.Context(), r.bucket, s.Manifest, true, nil)
+					if err != nil || faults != nil {
 						r.Errorf("snapshot %s with key %s: %v, %v", s.Snapshot, s.Key, faults, err)
 					}
 				}
