@@ -110,7 +110,8 @@ func TestBackupsHonourFlush(t *testing.T) {
 	backup("restore", "after", admin, "--overwrite")
 	c.holdsOnly(late)
 	for _, args := range [][]string{{"--dry-run"}, nil} {
-		got := backup(append([]string{"restore", "before", admin, "--older", "--missing", "--prefix=early"}, args...)...)
+		restore := []string{"restore", "before", admin, "--older", "--missing", "--prefix=early"}
+		got := backup(append(restore, args...)...)
 		if got.Restored != len(early) {
 			t.Errorf("restore %v from before the flush: %+v", args, got)
 		}

@@ -9,7 +9,8 @@ import (
 
 func TestErasTravelOnlyBetweenUpgradedNodes(t *testing.T) {
 	sent, got := Request{Kind: Read, Key: []byte("k"), Era: 7}, Request{}
-	if _, err := ParseRequest(AppendRequest(nil, 1, &sent), &got); err != nil || got.Era != 7 || got.Since() != Extended {
+	_, err := ParseRequest(AppendRequest(nil, 1, &sent), &got)
+	if err != nil || got.Era != 7 || got.Since() != Extended {
 		t.Errorf("era %d, protocol %d, %v", got.Era, got.Since(), err)
 	}
 	var reply Reply

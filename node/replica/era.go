@@ -36,7 +36,8 @@ func (f *Fence) raiseEra(era uint32, sealed func() bool) error {
 		return errSealed
 	}
 	f.stagedEra = max(f.stagedEra, era)
-	f.journal.PutMeta(fenceName, f.encode(max(f.staged, f.durable.Load())), committed(func(err error) { durable <- err }))
+	value := f.encode(max(f.staged, f.durable.Load()))
+	f.journal.PutMeta(fenceName, value, committed(func(err error) { durable <- err }))
 	f.mu.Unlock()
 	err := <-durable
 	if err == nil {

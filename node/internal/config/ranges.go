@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
-	"unicode"
 )
 
 // Ranges is a list of IP address ranges.
@@ -24,7 +23,7 @@ func (r Ranges) String() string {
 // UnmarshalText accepts CIDR ranges and single addresses, separated by commas or white space.
 func (r *Ranges) UnmarshalText(text []byte) error {
 	r.prefixes = nil
-	for field := range strings.FieldsFuncSeq(string(text), func(c rune) bool { return c == ',' || unicode.IsSpace(c) }) {
+	for field := range strings.FieldsSeq(strings.ReplaceAll(string(text), ",", " ")) {
 		prefix, err := netip.ParsePrefix(field)
 		if ip, ipErr := netip.ParseAddr(field); ipErr == nil {
 			prefix, err = ip.Prefix(ip.BitLen())
