@@ -20,7 +20,8 @@ func (n *node) planMemory() {
 // newAdmission puts admission control in front of the keyspace.
 func (n *node) newAdmission() *admission.Controller {
 	return admission.New(admission.Options{
-		Store: n.keys, WindowBytes: n.budget.Window(), ReplyBytes: n.budget.Replies, RequestTimeout: n.cfg.RequestTimeout,
+		Store: n.keys, WindowBytes: n.budget.Window(), ReplyBytes: n.budget.Replies,
+		RequestTimeout: n.cfg.RequestTimeout,
 		Pressure: func(key []byte) quorum.Pressure {
 			if d := n.data.Load(); d != nil {
 				return d.coordinator.Pressure(key)

@@ -129,7 +129,9 @@ func watchMemory(t *testing.T, nodes []*node) {
 func TestFlood(t *testing.T) {
 	c := startFlooded(t, 4)
 	watchMemory(t, c.nodes)
-	for _, f := range []flood{{"tiny", 1000, 100}, {"small", 128, 10_000}, {"large", 16, 100_000}, {"huge", 10, 1_000_000}} {
+	for _, f := range []flood{
+		{"tiny", 1000, 100}, {"small", 128, 10_000}, {"large", 16, 100_000}, {"huge", 10, 1_000_000},
+	} {
 		if err := f.set(c.nodes); err != nil {
 			t.Fatalf("storing: %v", err)
 		}
@@ -196,7 +198,8 @@ func TestFloodWithReleasedPeer(t *testing.T) {
 	if err := errors.Join(f.set(c.nodes[:2]), f.get(c.nodes)); err != nil {
 		t.Fatal(err)
 	}
-	if lane := regexp.MustCompile(`peer link up.*"lane":"bulk".*` + c.nodes[2].ip); !lane.MatchString(c.nodes[0].logged()) {
+	lane := regexp.MustCompile(`peer link up.*"lane":"bulk".*` + c.nodes[2].ip)
+	if !lane.MatchString(c.nodes[0].logged()) {
 		t.Error("there was no bulk connection to the older node")
 	}
 }

@@ -13,7 +13,8 @@ import (
 
 func largeAccept(key string) message.Request {
 	q := accept(key)
-	q.Record = record.Append(nil, q.Key, &record.Record{Ballot: q.Ballot, Kind: record.Value, Value: make([]byte, 1<<20)})
+	r := record.Record{Ballot: q.Ballot, Kind: record.Value, Value: make([]byte, 1<<20)}
+	q.Record = record.Append(nil, q.Key, &r)
 	return q
 }
 

@@ -43,7 +43,8 @@ func TestPressure(t *testing.T) {
 			co := New(Options{Timeout: timeout, StickyKeys: 64, Backlogged: func() bool { return c.local }})
 			links := map[ring.NodeID]Replica{"a": ready, "b": c.b, "c": c.c}
 			conf := []ring.Configuration{{Epoch: 1, Members: ids[:3]}}
-			co.SetRoutes(NewRoutes(conf, ring.Quorum{N: 3, R: 2, W: 2}, "a", func(id ring.NodeID) Replica { return links[id] }))
+			link := func(id ring.NodeID) Replica { return links[id] }
+			co.SetRoutes(NewRoutes(conf, ring.Quorum{N: 3, R: 2, W: 2}, "a", link))
 			first := co.Pressure(key)
 			time.Sleep(timeout)
 			if later := co.Pressure(key); first != c.first || later != c.later {
@@ -66,7 +67,8 @@ func TestMeterBoundsValues(t *testing.T) {
 			var ops []record.Op
 			for i := range keys {
 				k := fmt.Append(nil, "key", i)
-				r.want("set", r.do(0, record.Op{Kind: record.Set, Key: k, Value: make([]byte, size)}), record.Stored, "")
+				res := r.do(0, record.Op{Kind: record.Set, Key: k, Value: make([]byte, size)})
+				r.want("set", res, record.Stored, "")
 				ops = append(ops, record.Op{Kind: record.Get, Key: k})
 			}
 			var fetched atomic.Int32

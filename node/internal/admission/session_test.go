@@ -149,7 +149,8 @@ func TestOverloadIsSlowedAndNothingFails(t *testing.T) {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ops := sets(c.n, c.size)
-				if _, failed := load(&cluster{rate: c.rate}, 32, ops, 10*time.Second); failed == 0 && c.latency < timeout/20 {
+				_, failed := load(&cluster{rate: c.rate}, 32, ops, 10*time.Second)
+				if failed == 0 && c.latency < timeout/20 {
 					t.Fatal("this is no overload")
 				}
 				gate, began := (&cluster{rate: c.rate, latency: c.latency}).controller(), time.Now()
@@ -203,7 +204,8 @@ func TestBacklogHoldsBulkWritesOnly(t *testing.T) {
 		time.AfterFunc(stall, func() { store.pressure.Store(uint32(quorum.Ready)) })
 		var all sync.WaitGroup
 		all.Go(func() {
-			if results, took := execute(gate.Session(), sets(1, mb)); results[0].Status != record.Stored || took < stall {
+			results, took := execute(gate.Session(), sets(1, mb))
+			if results[0].Status != record.Stored || took < stall {
 				t.Errorf("a large write: %+v after %v", results[0], took)
 			}
 		})
@@ -252,7 +254,8 @@ func TestLastingOverloadIsRefusedUnapplied(t *testing.T) {
 }
 
 func TestAbandonedWriteIsNotAppliedLate(t *testing.T) {
-	for stall, want := range map[time.Duration]record.Status{timeout / 2: record.Stored, 2 * timeout: record.Unavailable} {
+	stalls := map[time.Duration]record.Status{timeout / 2: record.Stored, 2 * timeout: record.Unavailable}
+	for stall, want := range stalls {
 		synctest.Test(t, func(t *testing.T) {
 			store := &cluster{}
 			store.pressure.Store(uint32(quorum.Backlogged))

@@ -58,8 +58,9 @@ func newBudget(root string, asked, cache int64) Budget {
 
 	b.Requests, b.Replies, b.Background = limit/16, limit/32, limit/16
 	b.LinkQueue = clamp(limit/128, 4<<20, 16<<20)
-	b.Table = clamp(min(limit/4, b.heapLeft()-b.heapNeeded()), 64<<20, 2<<30) // it yields to an explicit cache
-	b.Heap = max(b.heapLeft(), b.heapNeeded())                                // below its needs, the garbage collector would run continuously
+	// The table yields to an explicit cache. Below its needs, the heap would be collected continuously.
+	b.Table = clamp(min(limit/4, b.heapLeft()-b.heapNeeded()), 64<<20, 2<<30)
+	b.Heap = max(b.heapLeft(), b.heapNeeded())
 	return b
 }
 
@@ -124,8 +125,8 @@ func (b Budget) Apply(log *slog.Logger) {
 // warn speaks at start-up, since the node would be killed only hours later, when its cache has filled.
 func (b Budget) warn(log *slog.Logger) {
 	if b.asked > b.Limit {
-		log.Warn("KAI_MEMORY_LIMIT exceeds the cgroup's limit, which applies instead; lower the setting or raise the limit",
-			"setting_bytes", b.asked, "memory_limit", b.Limit)
+		log.Warn("KAI_MEMORY_LIMIT exceeds the cgroup's limit, which applies instead; "+
+			"lower the setting or raise the limit", "setting_bytes", b.asked, "memory_limit", b.Limit)
 	}
 	switch {
 	case b.Limit < minMemory:

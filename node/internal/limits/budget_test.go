@@ -50,7 +50,8 @@ func TestLimitAndItsSource(t *testing.T) {
 		{"memory.max", "1073741824\n", 700 * mib, 700 * mib, "KAI_MEMORY_LIMIT"},
 		{"memory.max", "536870912\n", 700 * mib, 512 * mib, "cgroup"},
 	} {
-		if b := newBudget(machine(t, c.file, c.content), c.asked, DeriveCache); b.Limit != c.limit || b.Source != c.source {
+		b := newBudget(machine(t, c.file, c.content), c.asked, DeriveCache)
+		if b.Limit != c.limit || b.Source != c.source {
 			t.Errorf("%+v: %d MiB from %s", c, b.Limit/mib, b.Source)
 		}
 	}
