@@ -27,6 +27,7 @@ func (n *node) wireContinuous(d *dataPath) {
 		Self: n.id.Node, Cluster: f.ClusterID, Partitions: f.Partitions, Quorum: f.Quorum, Origin: f.Snapshot,
 		Interval: n.cfg.BackupContinuous, Timeout: max(time.Second, n.cfg.RequestTimeout),
 		Skew: replica.MaxLead, Margin: replica.MaxLead + 2*n.cfg.RequestTimeout,
+		ObjectBytes: int(min(continuous.ObjectBytes, n.budget.Background/4)), MaxValueBytes: int(n.cfg.MaxValueBytes),
 		Journal: d.journal, Coordinator: d.coordinator, Configuration: d.table.Configuration,
 		Voting: d.replica.Healthy, Peers: n.mesh.Peer, Bucket: d.archiver.Bucket, Newest: d.archiver.Newest,
 		Logger:  n.log,

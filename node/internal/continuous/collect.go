@@ -51,6 +51,7 @@ func (r *round) ask(ctx context.Context, id ring.NodeID, q message.Request, time
 	if r.silent[id] || !r.o.Peers(id).Healthy() {
 		return nil, false
 	}
+	q.Bulk = true
 	select {
 	case reply := <-r.send(id, q, timeout):
 		r.silent[id] = reply.Status == message.TimedOut

@@ -92,7 +92,9 @@ type Options struct {
 
 	Wall        func() time.Time
 	Heartbeat   time.Duration
-	ObjectBytes int // before compression
+	// ObjectBytes is the size, before compression, at which a round starts another object. MaxValueBytes limits the
+	// number of concurrent reads, so that their values take about as much memory.
+	ObjectBytes, MaxValueBytes int
 	// Without has no effect without the build tag "mutants".
 	Without Rule
 }
@@ -125,7 +127,7 @@ func New(o Options) *Log {
 	if o.Wall == nil {
 		o.Wall = time.Now
 	}
-	o.Heartbeat, o.ObjectBytes = cmp.Or(o.Heartbeat, Heartbeat), cmp.Or(o.ObjectBytes, objectBytes)
+	o.Heartbeat, o.ObjectBytes = cmp.Or(o.Heartbeat, Heartbeat), cmp.Or(o.ObjectBytes, ObjectBytes)
 	return &Log{
 		o: o, scans: make(chan struct{}, maxScans), warning: rate.Sometimes{Interval: time.Minute},
 		marks: make([]mark, o.Partitions), advanced: slices.Repeat([]time.Time{time.Now()}, o.Partitions),

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// readers is the number of batches that are read at once.
+	// readers bounds the batches that are read at once.
 	readers = 8
 	// settleTries bounds the reads of one key. From renewAfter on, a round precedes each.
 	settleTries = 8
@@ -37,7 +37,7 @@ func (r *round) resolve(ctx context.Context, duties []*duty) {
 	}
 	queue := make(chan batch)
 	var workers sync.WaitGroup
-	for range readers {
+	for range min(readers, 1+r.o.ObjectBytes/max(1, r.o.MaxValueBytes)) {
 		workers.Go(func() {
 			var buffer []byte
 			for b := range queue {

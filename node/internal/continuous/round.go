@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// objectBytes is the size of records, before compression, at which a round starts another object.
-	objectBytes = 16 << 20
+	// ObjectBytes is the default of Options.ObjectBytes.
+	ObjectBytes = 16 << 20
 	// groupPartitions is the number of partitions that are polled together.
 	groupPartitions = 64
 )
