@@ -95,6 +95,8 @@ var boards = map[string]board{
 		{title: "Partitions that move", unit: "none", queries: []query{{most("kai_moving_partitions"), "moving"}}},
 		{title: "Bytes taken over", unit: "Bps", stacked: true, queries: []query{{rate("kai_transfer_bytes_total", "instance"), "{{instance}} from peers"}, {rate("kai_transfer_loaded_bytes_total", "instance"), "{{instance}} from the bucket"}}},
 		{title: "Age of the newest snapshot", unit: "s", queries: []query{{fmt.Sprintf("min by (job) (kai_backup_age_seconds{%s})", of), "{{job}}"}, {fmt.Sprintf("max by (job) (kai_backup_interval_seconds{%s})", of), "{{job}} interval"}}},
+		{title: "Age of the recovery point", unit: "s", about: "With continuous backup: what a total loss would cost.", queries: []query{
+			{fmt.Sprintf("max by (job) (kai_backup_recovery_point_age_seconds{%s})", of), "{{job}}"}}},
 		{title: "Uploaded", unit: "Bps", queries: []query{{rate("kai_backup_bytes_total", "instance"), "{{instance}}"}}},
 		{title: "Attempts that failed", unit: "none", queries: []query{{fmt.Sprintf("sum by (instance) (increase(kai_backup_failures_total{%s}[1h]))", of), "{{instance}}"}}},
 		{title: "Leaves reused by snapshots", unit: "percentunit", queries: []query{{
