@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -147,12 +149,6 @@ func surviveTotalLoss(t *testing.T, bucket string, env ...string) {
 	mustKeepLater()
 	c.mustKai("backup", "verify", "--read-data")
 
-	c.mustKai("backup", "create", "--admin", admin, "--name", "full")
-	c.deleteAll(users[190:])
-	c.mustKai("backup", "create", "--admin", admin, "--name", "increment")
-	c.deleteAll(users[180:190])
-	users, gone = users[:180], append(gone, users[180:]...)
-
 	c.nodes[0].kill() // a coordinator crashes, and its journal with it
 	c.awaitRecoveryPoint(c.nodes[1], time.Now())
 	c.mustStart(c.nodes[0])
@@ -250,4 +246,55 @@ func TestRecoverRestoresLatestPoint(t *testing.T) {
 	}
 	mustHold(t, c.nodes[1], keys[50:], keys[:50])
 	c.awaitRecoveryPoint(c.nodes[1], time.Now())
+}
+
+// TestContinuousBackupAfterHibernation combines the two settings that the Terraform modules turn on.
+func TestContinuousBackupAfterHibernation(t *testing.T) {
+	bucket := "file://" + t.TempDir()
+	c := hibernating(t, 3, bucket, continuousEnv(bucket, "KAI_BACKUP_INTERVAL=1h")...)
+	keys := c.fill(0, "first", 50)
+	c.hibernate(3)
+	c.mustStart(c.nodes...) // with their disks, but without their journals
+	keys = append(keys, c.fill(1, "second", 50)...)
+	c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c.hibernate(3)
+	c.destroy()
+	c.mustStart(c.nodes[0])
+	keys = append(keys, c.fill(0, "third", 50)...)
+	c.deleteAll(keys[:10])
+	c.mustKai("backup", "create", "--url", bucket, "--admin", c.nodes[0].admin()) // the log extends an increment
+	keys = append(keys, c.fill(0, "fourth", 50)...)
+	c.deleteAll(keys[10:20])
+	c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c = c.replaceFromBucket(bucket, 1)
+	mustHold(t, c.nodes[0], keys[20:], keys[:20])
+}
+
+// TestContinuousBackupOutage puts a file in the place of the log's directory.
+func TestContinuousBackupOutage(t *testing.T) {
+	dir := t.TempDir()
+	bucket, log := "file://"+dir, filepath.Join(dir, "log")
+	if err := os.WriteFile(log, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := start(t, 3, continuousEnv(bucket)...)
+	c.awaitRecoveryPoint(c.nodes[0], time.Time{}) // by the first snapshot
+	keys := c.fill(0, "kept", 100)
+	written := time.Now()
+	eventually(t, slow, "the status shows the failure", func() error {
+		if out, _ := c.kai("status", "--admin", c.nodes[0].admin()); !strings.Contains(out, "continuous backup: ") {
+			return errors.New(out)
+		}
+		return nil
+	})
+	keys = append(keys, c.fill(1, "more", 100)...)
+	if point := c.awaitRecoveryPoint(c.nodes[0], time.Time{}); point.After(written) {
+		t.Errorf("the recovery point has advanced to %v without an upload", point)
+	}
+	if err := os.Remove(log); err != nil {
+		t.Fatal(err)
+	}
+	c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c = c.replaceFromBucket(bucket, 1)
+	mustHold(t, c.nodes[0], keys, nil)
 }

@@ -11,6 +11,7 @@ import (
 
 	"kai/backup"
 	"kai/node/record"
+	"kai/node/ring"
 )
 
 // logged takes a snapshot, and writes a log object with one secret value for each of the next three seconds.
@@ -160,4 +161,36 @@ func TestPruneKeepsLogOfRecentSnapshots(t *testing.T) {
 	prune(backup.PruneOptions{Keep: 1, DryRun: true}, 1, 4)
 	prune(backup.PruneOptions{Keep: 1}, 1, 3)
 	prune(backup.PruneOptions{Keep: 1, Forget: "c"}, 3, 0)
+}
+
+// A generation that is lost before its first snapshot has only a log, on top of the snapshot that it began with.
+func TestGenerationWithoutSnapshot(t *testing.T) {
+	f, ctx := newFixture(t, nil), t.Context()
+	f.take("one")
+	origin, err := f.ctl.SealLost(ctx, lost)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = backup.Found(ctx, f.bucket, backup.Founded{
+		Name: "kai", Generation: 2, Cluster: "d", At: time.Now(), Founding: []byte(`{"partitions":4,"snapshot":"one"}`),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var object backup.LogBuilder
+	now, it := time.Now(), item("user:1", record.Record{Kind: record.Tombstone, Ballot: value.Ballot})
+	object.Add(int(ring.PartitionOf(ring.Hash(it.Key), 4)), now, it.Key, it.Value)
+	_, err = object.Put(ctx, f.bucket, "d", "n2", now, backup.LogHeader{
+		Partitions: 4, Watermarks: []backup.Watermark{{From: origin.Cut, To: now, Partitions: []int{0, 1, 2, 3}}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := f.restore(RestoreOptions{RestoreOptions: merge, Time: new(time.Time)})
+	if err != nil || r.Records != 1 || r.Tombstones != 2 || !r.Log.Complete.Equal(now) {
+		t.Errorf("restore: %+v, %v", r, err)
+	}
+	if s, err := f.ctl.SealLost(ctx, lost); err != nil || s.Generation != 2 || s.Records != 1 || !s.Cut.Equal(now) {
+		t.Errorf("seal: %+v, %v", s, err)
+	}
 }

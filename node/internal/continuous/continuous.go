@@ -90,8 +90,8 @@ type Options struct {
 
 	// The remaining fields are optional.
 
-	Wall        func() time.Time
-	Heartbeat   time.Duration
+	Wall      func() time.Time
+	Heartbeat time.Duration
 	// ObjectBytes is the size, before compression, at which a round starts another object. MaxValueBytes limits the
 	// number of concurrent reads, so that their values take about as much memory.
 	ObjectBytes, MaxValueBytes int

@@ -181,3 +181,36 @@ func TestLogExtendsEarlierGeneration(t *testing.T) {
 		h.expect(time.Time{}, map[string]string{"kept": "x"})
 	}
 }
+
+func TestOriginIsTheBaseUntilTheFirstSnapshot(t *testing.T) {
+	h := newHistory(t)
+	take := func(cluster, name string) *backup.Manifest {
+		p, err := Open(t.Context(), h.bucket, Target{
+			Base: &backup.Manifest{Begin: h.base}, Cluster: cluster, ReadBase: h.readBase,
+		}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := p.Fold(t.Context(), name, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m
+	}
+	restarted := func() time.Time { // a node that has not listed the snapshots yet
+		l := New(Options{
+			Cluster: "c", Origin: "origin", Partitions: 1, Newest: func() time.Time { return time.Time{} },
+			Bucket: func(context.Context) (*backup.Bucket, error) { return h.bucket, nil },
+		})
+		if err := l.findOrigin(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return l.RecoveryPoint()
+	}
+	if origin := take("earlier", "origin"); !restarted().Equal(origin.Cut) {
+		t.Errorf("the recovery point is %v, not the origin's cut", restarted())
+	}
+	if take("c", "own"); !restarted().IsZero() {
+		t.Error("the origin is still the base")
+	}
+}
