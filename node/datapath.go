@@ -122,7 +122,7 @@ func (n *node) wireReplication(d *dataPath) error {
 		Partitions: d.founding.Partitions, PromiseSlots: promiseSlots, Wall: time.Now, Logger: n.log,
 		Refused: notWritten, NoRoom: func(err error) bool { return errors.Is(err, store.ErrFull) },
 		EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
-		ChangeIndexBytes:    int(n.budget.Background / 2),
+		ChangeIndexBytes:    int(min(n.budget.Background/2, 128<<20)),
 	}
 	if d.horizon != nil {
 		o.PurgeAge = d.purgeAge
