@@ -186,8 +186,11 @@ type protocol struct {
 	hit, stored    int
 }
 
+// benchKey is replaced by a key of the same length for each place in each connection's pipeline.
+const benchKey = "some-key-of-usual-length"
+
 func protocols() []protocol {
-	const key = "some-key-of-usual-length"
+	const key = benchKey
 	value := strings.Repeat("v", 100)
 	return []protocol{
 		{"text", lines("get " + key), lines("set " + key + " 0 0 100;" + value),
@@ -201,7 +204,13 @@ func protocols() []protocol {
 
 func ask(b *testing.B, addr string, p protocol, depth int) {
 	const connections = 32
-	if _, err := io.ReadFull(prime(b, addr, p.set), make([]byte, p.stored)); err != nil {
+	var gets, sets []string
+	for k := range connections * depth {
+		key := fmt.Sprintf("%0*d", len(benchKey), k)
+		gets = append(gets, strings.Replace(p.get, benchKey, key, 1))
+		sets = append(sets, strings.Replace(p.set, benchKey, key, 1))
+	}
+	if _, err := io.ReadFull(prime(b, addr, strings.Join(sets, "")), make([]byte, len(sets)*p.stored)); err != nil {
 		b.Fatal(err)
 	}
 	b.ReportAllocs()
@@ -215,9 +224,9 @@ func ask(b *testing.B, addr string, p protocol, depth int) {
 				request, want := "", 0
 				for d := range depth {
 					if (n/connections+d)%10 == 9 {
-						request, want = request+p.set, want+p.stored
+						request, want = request+sets[i*depth+d], want+p.stored
 					} else {
-						request, want = request+p.get, want+p.hit
+						request, want = request+gets[i*depth+d], want+p.hit
 					}
 				}
 				if _, err := io.WriteString(nc, request); err != nil {
