@@ -94,7 +94,8 @@ func (g Generation) Hibernation(ctx context.Context, b *Bucket) (Hibernation, er
 // Hibernate completes a hibernation, unless another node already has. Before the snapshot began, enough nodes to
 // block every quorum must have promised durably not to serve until Wake has succeeded for this number.
 func (g Generation) Hibernate(ctx context.Context, b *Bucket, number uint32, snapshot string) error {
-	return putFirst(ctx, b, g.hibernationKey(number, enteredName), entered{Format, g.Cluster, snapshot, time.Now().UTC()})
+	e := entered{Format, g.Cluster, snapshot, time.Now().UTC()}
+	return putFirst(ctx, b, g.hibernationKey(number, enteredName), e)
 }
 
 // Wake claims a hibernation for the generation's own nodes. Hibernation tells whether the claim won.
@@ -134,7 +135,7 @@ func CheckResumable(ctx context.Context, b *Bucket, snapshot string) error {
 	}
 	unusable, err := Unusable(ctx, b, m)
 	if err == nil && len(unusable) > 0 {
-		err = fmt.Errorf("snapshot %s is %w: %d of its packs are missing or corrupt", snapshot, ErrDamaged, len(unusable))
+		err = fmt.Errorf("snapshot %s is %w: %d packs are missing or corrupt", snapshot, ErrDamaged, len(unusable))
 	}
 	return err
 }

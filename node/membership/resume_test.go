@@ -55,7 +55,8 @@ func TestAnyNumberOfNodesResumes(t *testing.T) {
 			r := &sleeping{register: register{founded: testFounding()}, hibernated: true}
 			nodes := r.start(w, []int{1, 2, 3, 4, 5}[:count]...)
 			w.eventually(15*time.Second, "they resume", one(nodes...))
-			if f, _ := nodes[0].Founded(); f.Generation != testFounding().Generation+1 || len(f.Nodes) != min(count, 3) {
+			if f, _ := nodes[0].Founded(); f.Generation != testFounding().Generation+1 ||
+				len(f.Nodes) != min(count, 3) {
 				t.Errorf("%d nodes have bootstrapped %+v", count, f)
 			}
 		})

@@ -190,7 +190,9 @@ func playRestarts(seed uint64, nodes int, without drain.Rule) error {
 
 func TestRestartsDoNotHibernate(t *testing.T) {
 	for _, nodes := range []int{2, 3, 5} {
-		checkRule(t, fmt.Sprint(nodes, " nodes"), false, func(seed uint64) error { return playRestarts(seed, nodes, 0) })
+		checkRule(t, fmt.Sprint(nodes, " nodes"), false, func(seed uint64) error {
+			return playRestarts(seed, nodes, 0)
+		})
 	}
 	checkRule(t, "mutant", true, func(seed uint64) error { return playRestarts(seed, 2, drain.RuleLastQuorum) })
 }

@@ -61,7 +61,8 @@ func (d *tapDriver) ListPaged(ctx context.Context, o *driver.ListOptions) (*driv
 		&blob.ListOptions{Prefix: o.Prefix, Delimiter: o.Delimiter})
 	page := &driver.ListPage{}
 	for _, o := range all {
-		page.Objects = append(page.Objects, &driver.ListObject{Key: o.Key, ModTime: o.ModTime, Size: o.Size, IsDir: o.IsDir})
+		page.Objects = append(page.Objects,
+			&driver.ListObject{Key: o.Key, ModTime: o.ModTime, Size: o.Size, IsDir: o.IsDir})
 	}
 	return page, err
 }

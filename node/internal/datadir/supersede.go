@@ -84,7 +84,7 @@ func moveNodeFiles(dir, moving, kept string) error {
 func FreeSetAside(dir string, room int64, log *slog.Logger) {
 	kept := filepath.Join(dir, supersededName)
 	if size := allocatedBytes(kept); size > max(room, 0) {
-		log.Warn("deleting the data that was set aside after a hibernation: the cluster has resumed and needs the space",
+		log.Warn("deleting the data that was set aside after a hibernation: the resumed cluster needs the space",
 			"path", kept, "bytes", size)
 		if err := os.RemoveAll(kept); err != nil {
 			log.Warn("cannot delete the data that was set aside", "error", err)

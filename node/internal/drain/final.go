@@ -51,7 +51,8 @@ func (s *stop) covered() bool {
 
 // snapshotDue reports whether the final snapshot should no longer wait for load balancers or new nodes.
 func (s *stop) snapshotDue() bool {
-	return s.wantsSnapshot() && (passed(s.halfway(s.timeout())) || s.risk.anyPeer(uploading, finished) || s.Hibernating())
+	return s.wantsSnapshot() &&
+		(passed(s.halfway(s.timeout())) || s.risk.anyPeer(uploading, finished) || s.Hibernating())
 }
 
 // anySilent reports whether a node is alive in gossip but absent from the survey.
@@ -185,7 +186,9 @@ func (s *stop) upload(ctx context.Context, name string, turn func(int) time.Dura
 
 // retry calls attempt until it succeeds or ctx ends, and then returns the last error.
 func (s *stop) retry(ctx context.Context, warning string, attempt func() error) error {
-	pause := backoff.ExponentialBackOff{InitialInterval: s.o.Timing.Survey, Multiplier: 2, MaxInterval: progressInterval}
+	pause := backoff.ExponentialBackOff{
+		InitialInterval: s.o.Timing.Survey, Multiplier: 2, MaxInterval: progressInterval,
+	}
 	for {
 		err := attempt()
 		if err == nil || ctx.Err() != nil {

@@ -151,7 +151,9 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 }
 
 // hibernate takes a snapshot, has it verified and recorded, and returns the name of the snapshot that counts.
-func (s *stop) hibernate(ctx context.Context, number uint32, final string, turn func(int) time.Duration) (string, error) {
+func (s *stop) hibernate(
+	ctx context.Context, number uint32, final string, turn func(int) time.Duration,
+) (string, error) {
 	recorded := make(chan string, 1)
 	err := s.supervise(ctx, func(ctx context.Context) error {
 		attempt, name := 1, ""

@@ -43,7 +43,7 @@ func (d *Drainer) Run(ctx context.Context) error {
 		case errors.Is(err, ErrSuperseded):
 			return err
 		case err != nil && ctx.Err() == nil:
-			s.failures.Do(func() { d.o.Logger.Warn("cannot check for or resume from a hibernation; retrying", "error", err) })
+			s.failures.Do(func() { d.o.Logger.Warn("hibernation check failed; retrying", "error", err) })
 			cluster.Sleep(ctx, d.o.Timing.Poll)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // A survey is a message.Report with a key. Builds without surveys ignore the key and send an ordinary report.
 //
 //	request key: surveyTag, flags (1 byte), hibernation to join or 0 (4), sender's node ID
-//	reply items: surveyTag, stance (1 byte), time of the freeze (8), whether it may hibernate (1), hibernation joined (4)
+//	reply items: surveyTag, stance (1 byte), time of the freeze (8), may hibernate (1), hibernation joined (4)
 const (
 	surveyTag    = "kai:stop"
 	surveyHeader = len(surveyTag) + 5

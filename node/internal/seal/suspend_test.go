@@ -13,7 +13,8 @@ func TestSuspension(t *testing.T) {
 	expect := func(err error, want uint32) {
 		t.Helper()
 		on := want != 0
-		if got, durable := s.Suspended(); err != nil || got != want || durable != on || s.Closed() != on || m.sealed != on {
+		got, durable := s.Suspended()
+		if err != nil || got != want || durable != on || s.Closed() != on || m.sealed != on {
 			t.Fatalf("suspended for %d (durable %t, closed %t), want %d: %v", got, durable, s.Closed(), want, err)
 		}
 	}

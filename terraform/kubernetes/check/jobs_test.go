@@ -46,7 +46,9 @@ func TestJobsFitTheCluster(t *testing.T) {
 	admits := func(rule networkingv1.NetworkPolicyIngressRule) bool {
 		from := rule.From[0].PodSelector
 		return from != nil && labels.SelectorFromSet(from.MatchLabels).Matches(labels.Set(restore.Labels)) &&
-			slices.ContainsFunc(rule.Ports, func(p networkingv1.NetworkPolicyPort) bool { return p.Port.IntVal == 11214 })
+			slices.ContainsFunc(rule.Ports, func(p networkingv1.NetworkPolicyPort) bool {
+				return p.Port.IntVal == 11214
+			})
 	}
 	if !slices.ContainsFunc(m.network.Spec.Ingress, admits) {
 		t.Error("the network policy keeps the restore from the admin port")
@@ -64,8 +66,9 @@ func TestJobCommands(t *testing.T) {
 	admin := "--admin=" + ip + ":11214"
 	node := exec.CommandContext(t.Context(), kai, "node")
 	node.Env = []string{
-		bucket, "KAI_BACKUP_INTERVAL=0", "KAI_PARTITIONS=16", "KAI_DATA_DIR=" + t.TempDir(), "KAI_LISTEN=" + ip + ":11211",
-		"KAI_PEER_LISTEN=" + ip + ":11212", "KAI_GOSSIP_LISTEN=" + ip + ":11213", "KAI_ADMIN_LISTEN=" + ip + ":11214",
+		bucket, "KAI_BACKUP_INTERVAL=0", "KAI_PARTITIONS=16", "KAI_DATA_DIR=" + t.TempDir(),
+		"KAI_LISTEN=" + ip + ":11211", "KAI_PEER_LISTEN=" + ip + ":11212",
+		"KAI_GOSSIP_LISTEN=" + ip + ":11213", "KAI_ADMIN_LISTEN=" + ip + ":11214",
 	}
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
