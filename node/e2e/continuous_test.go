@@ -234,12 +234,13 @@ func TestRecoverRestoresLatestPoint(t *testing.T) {
 		}
 		return nil
 	})
-	if out, err := c.kai("recover", "--admin", admin, "--confirm", "e2e"); err == nil || !strings.Contains(out, "--no-restore") {
+	out, err := c.kai("recover", "--admin", admin, "--confirm", "e2e")
+	if err == nil || !strings.Contains(out, "--no-restore") {
 		t.Fatalf("without the bucket: %v\n%s", err, out)
 	}
 	t.Setenv("KAI_BACKUP_URL", bucket)
 	var result struct{ Restore struct{ Restored int } }
-	out := c.mustKai("recover", "--admin", admin, "--confirm", "e2e", "-o", "json")
+	out = c.mustKai("recover", "--admin", admin, "--confirm", "e2e", "-o", "json")
 	if err := json.NewDecoder(strings.NewReader(out[strings.Index(out, "{"):])).Decode(&result); err != nil ||
 		result.Restore.Restored == 0 || result.Restore.Restored >= 150 {
 		t.Errorf("%d records were restored, but only the lost partitions should be: %v", result.Restore.Restored, err)

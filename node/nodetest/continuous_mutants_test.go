@@ -25,7 +25,7 @@ func TestContinuousBackupMutants(t *testing.T) {
 		{name: "watermarks need not be continuous", rule: continuous.RuleChain, script: "lost object"},
 		{name: "an older chosen state settles an entry", rule: continuous.RuleBallot, script: "late accept"},
 		{name: "members of another epoch count", rule: continuous.RuleEpoch, script: "unnoticed move"},
-		{name: "tombstones are purged before the log has them", rule: continuous.RuleTombstones, script: "purge in an outage"},
+		{name: "tombstones are purged too early", rule: continuous.RuleTombstones, script: "purge in an outage"},
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			fault := ""

@@ -258,7 +258,8 @@ func (r *logRun) restore(base *snapshot, at time.Time) (*continuous.Point, map[s
 	}, nil)
 	must(err)
 	values := map[string]string{}
-	_, err = point.Read(ctx, func(int) bool { return true }, false, func(_ context.Context, _ int, items []backup.Item) error {
+	all := func(int) bool { return true }
+	_, err = point.Read(ctx, all, false, func(_ context.Context, _ int, items []backup.Item) error {
 		for _, it := range items {
 			var rec record.Record
 			must(record.Decode(it.Key, it.Value, &rec))

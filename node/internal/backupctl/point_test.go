@@ -98,9 +98,11 @@ func TestVerifyCoversLog(t *testing.T) {
 		damage   func(f *fixture, files []string)
 		readData bool
 	}{
-		"missing":   {damage: func(_ *fixture, files []string) { _ = os.Remove(files[1]) }},
-		"truncated": {damage: func(f *fixture, files []string) { f.rewrite(files[2], func(b []byte) []byte { return b[:len(b)-1] }) }},
-		"replaced":  {damage: func(_ *fixture, files []string) { _ = os.Rename(files[2], files[1]) }},
+		"missing": {damage: func(_ *fixture, files []string) { _ = os.Remove(files[1]) }},
+		"truncated": {damage: func(f *fixture, files []string) {
+			f.rewrite(files[2], func(b []byte) []byte { return b[:len(b)-1] })
+		}},
+		"replaced": {damage: func(_ *fixture, files []string) { _ = os.Rename(files[2], files[1]) }},
 		"corrupt": {readData: true, damage: func(f *fixture, files []string) {
 			f.rewrite(files[0], func(b []byte) []byte { b[len(b)-20]++; return b })
 		}},

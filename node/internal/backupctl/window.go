@@ -54,7 +54,9 @@ func (c Controller) addWindows(ctx context.Context, all []backup.Summary, infos 
 
 // Windows joins the restorable periods of the snapshots, oldest first.
 func Windows(infos []Info) (all []Window) {
-	infos = slices.SortedFunc(slices.Values(infos), func(a, b Info) int { return a.RestorableFrom.Compare(b.RestorableFrom) })
+	infos = slices.SortedFunc(slices.Values(infos), func(a, b Info) int {
+		return a.RestorableFrom.Compare(b.RestorableFrom)
+	})
 	for _, s := range infos {
 		switch last := len(all) - 1; {
 		case s.RestorableUntil.IsZero():

@@ -154,7 +154,9 @@ func writtenAt(enc []byte) time.Time {
 }
 
 // apply passes the base's records, and then the logged ones that replace them or are new.
-func (p *Point) apply(ctx context.Context, changes overlay, partial bool, sink backup.Sink, done *backup.Restored) error {
+func (p *Point) apply(
+	ctx context.Context, changes overlay, partial bool, sink backup.Sink, done *backup.Restored,
+) error {
 	// The ballots of an earlier generation cannot be compared, but all of its states are older.
 	foreign := p.Base.Cluster != p.Cluster
 	counted := func(ctx context.Context, partition int, items []backup.Item) error {

@@ -1,7 +1,6 @@
 package continuous
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"time"
@@ -70,7 +69,10 @@ func (l *Log) Describe(s *console.Backup) *console.Backup {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s.LastError = cmp.Or(s.LastError, l.problem)
+	if l.problem != "" && s.LastError != "" {
+		s.LastError += "; "
+	}
+	s.LastError += l.problem
 	s.Failures += l.counters.failures.Load()
 	return s
 }
