@@ -91,7 +91,7 @@ func (r *logRun) lateAccept() {
 		return <-done == message.OK
 	}
 	var writes []*logWrite
-	for k := range 16 {
+	for k := range 48 {
 		key, w := fmt.Sprint("key", k), &logWrite{value: "late", call: proposed, ret: farFuture}
 		r.writes[key], writes = []*logWrite{w}, append(writes, w)
 		if !accept(2, []byte(key)) {
@@ -99,14 +99,16 @@ func (r *logRun) lateAccept() {
 		}
 	}
 	r.catchUp(new(time.Time))
-	r.c.net.setCut(0, 1, true)
-	r.down.Store(1 << 1)
+	for _, other := range []int{0, 2} {
+		r.c.net.setCut(other, 1, true)
+		r.c.net.setCut(1, other, true)
+	}
 	for k, w := range writes {
 		if accept(1, fmt.Append(nil, "key", k)) {
 			w.ret, w.acknowledged = exactNow(), true
 		}
 	}
-	time.Sleep(5 * logInterval)
+	time.Sleep(40 * logInterval)
 	r.checkReported(new(time.Time))
 }
 
