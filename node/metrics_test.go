@@ -11,10 +11,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
+	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/testwait"
 )
@@ -36,13 +38,24 @@ func scrape(t *testing.T, admin string) string {
 // A running node serves every metric and stat that the reference lists.
 func TestDocumentedMetricsAreServed(t *testing.T) {
 	t.Parallel()
+	url := "file://" + t.TempDir()
+	bucket, err := OpenBucket(t.Context(), Config{}, url, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bucket.Close()
+	if err := backup.RecordDrill(t.Context(), bucket, backup.Drill{At: time.Now()}); err != nil {
+		t.Fatal(err)
+	}
 	addrs, _ := runNodes(t, 1, func(int) map[string]string {
-		return map[string]string{"KAI_BACKUP_URL": "file://" + t.TempDir()}
+		return map[string]string{"KAI_BACKUP_URL": url, "KAI_BACKUP_CONTINUOUS": "200ms"}
 	})
 	var metrics string
-	testwait.Until(t, "the first snapshot is complete", func() bool {
+	testwait.Until(t, "the node knows a snapshot, a recovery point and the drill", func() bool {
 		metrics = scrape(t, addrs[3])
-		return strings.Contains(metrics, "\nkai_backup_age_seconds ")
+		return strings.Contains(metrics, "\nkai_backup_age_seconds ") &&
+			strings.Contains(metrics, "\nkai_backup_recovery_point_age_seconds ") &&
+			strings.Contains(metrics, "\nkai_backup_drill_success ")
 	})
 	if problems, err := promlint.New(strings.NewReader(metrics)).Lint(); err != nil || len(problems) > 0 {
 		t.Errorf("%v, %v", problems, err)
