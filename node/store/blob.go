@@ -40,6 +40,9 @@ type blobs struct {
 	on     atomic.Bool
 	lastID atomic.Uint64
 	writer blobWriter // guarded by Store.applyMu
+	// failure is the error that ended apply or move; guarded by Store.applyMu. The other one may already be waiting for
+	// the lock, and would commit the size of entries that the file lacks.
+	failure error
 	// stored and moved count the bytes appended for writers and by the collector.
 	stored, moved atomic.Int64
 
@@ -227,7 +230,11 @@ func (b *blobs) current(buf *[]byte, key []byte) (p pointer, ok bool, err error)
 func (b *blobs) takes(r Row) bool { return len(r.Value) >= b.least && r.Key[0] == spaceRecord }
 
 // apply is Table.Apply that moves large records to files. Each key occurs at most once. It changes rows.
-func (b *blobs) apply(rows []Row) error {
+func (b *blobs) apply(rows []Row) (err error) {
+	if b.failure != nil {
+		return b.failure
+	}
+	defer func() { b.failure = err }()
 	if !b.on.Load() {
 		return b.table.Apply(rows)
 	}

@@ -203,7 +203,11 @@ func (b *blobs) eachLive(f *blobFile, stopped func() bool, fn func(key []byte, p
 
 // move copies the victims' live records to the newest file, and deletes the rows of those that it could read in full.
 // The caller holds Store.applyMu.
-func (b *blobs) move(victims []*victim) error {
+func (b *blobs) move(victims []*victim) (err error) {
+	if b.failure != nil {
+		return b.failure
+	}
+	defer func() { b.failure = err }()
 	var rows, gone []Row
 	var row, enc []byte
 	freed := map[uint64]int64{}

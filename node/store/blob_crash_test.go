@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -194,4 +195,34 @@ func TestScanOutlivesCollection(t *testing.T) {
 		}
 		return err
 	})
+}
+
+// The applier and the collector take turns, so one may be waiting for the lock when the other fails. It must not
+// record the size of entries that never reached the file.
+func TestNothingIsCommittedAfterAFailedBlobWrite(t *testing.T) {
+	disk := NewMemDisk(MemDiskOptions{})
+	opts := small(Options{Disk: disk, Table: NewMemTable()})
+	withBlobs(&opts)
+	s, err := Open(opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	apply := func(key string) error {
+		p, _ := place([]byte(key))
+		return s.applyRows([]Row{{Key: appendTableKey(nil, p, []byte(key)), Value: counted([]byte(key), 1, large)}})
+	}
+	if err := apply("kept"); err != nil {
+		t.Fatal(err)
+	}
+	disk.SetFaults(MemDiskFaults{Write: syscall.ENOSPC})
+	if err := apply("refused"); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatal(err)
+	}
+	disk.SetFaults(MemDiskFaults{})
+	if s.blobs.move(nil) == nil || apply("later") == nil {
+		t.Error("a commit followed the failure")
+	}
+	if err := errors.Join(s.Close(), recovers(opts, map[string]uint64{"kept": 1})); err != nil {
+		t.Error(err)
+	}
 }
