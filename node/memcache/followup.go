@@ -119,6 +119,11 @@ func (c *conn) executeAgain(ops []record.Op, group []record.Result) (results []r
 		took += c.session.Execute(ops[done:], results[done:])
 		previous = c.admitted(results[done:])
 	}
+	size := 0
+	for i := range results {
+		size += len(results[i].Value)
+	}
+	c.held = max(c.held, size) // for letGo: these values may not appear in any reply
 	return results, took
 }
 
