@@ -5,16 +5,22 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/continuous"
+	"kai/node/internal/limits"
 	"kai/node/replica"
 	"kai/node/ring"
 )
+
+// background divides the memory for background work.
+func (n *node) background() limits.BackgroundShares {
+	return n.budget.DivideBackground(n.cfg.BackupContinuous != 0)
+}
 
 // newJournal returns nil without continuous backup.
 func (n *node) newJournal(partitions int) *continuous.Journal {
 	if n.cfg.BackupContinuous == 0 {
 		return nil
 	}
-	return continuous.NewJournal(partitions, min(continuous.JournalBytes, n.budget.Background))
+	return continuous.NewJournal(partitions, min(continuous.JournalBytes, n.background().Journal))
 }
 
 // wireContinuous follows wireArchiver.
@@ -22,12 +28,12 @@ func (n *node) wireContinuous(d *dataPath) {
 	if d.journal == nil {
 		return
 	}
-	f := d.founding
+	f, objectBytes := d.founding, min(continuous.ObjectBytes, n.background().LogObject)
 	d.continuous = continuous.New(continuous.Options{
 		Self: n.id.Node, Cluster: f.ClusterID, Partitions: f.Partitions, Quorum: f.Quorum, Origin: f.Snapshot,
 		Interval: n.cfg.BackupContinuous, Timeout: max(time.Second, n.cfg.RequestTimeout),
 		Skew: replica.MaxLead, Margin: replica.MaxLead + 2*n.cfg.RequestTimeout,
-		ObjectBytes: int(min(continuous.ObjectBytes, n.budget.Background/4)), MaxValueBytes: int(n.cfg.MaxValueBytes),
+		MaxValueBytes: int(n.cfg.MaxValueBytes), ObjectBytes: int(objectBytes),
 		Journal: d.journal, Coordinator: d.coordinator, Configuration: d.table.Configuration,
 		Voting: d.replica.Healthy, Peers: n.mesh.Peer, Bucket: d.archiver.Bucket, Newest: d.archiver.Newest,
 		Logger:  n.log,

@@ -122,7 +122,7 @@ func (n *node) wireReplication(d *dataPath) error {
 		Partitions: d.founding.Partitions, PromiseSlots: promiseSlots, Wall: time.Now, Logger: n.log,
 		Refused: notWritten, NoRoom: func(err error) bool { return errors.Is(err, store.ErrFull) },
 		EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
-		ChangeIndexBytes:    int(min(n.budget.Background/2, 128<<20)),
+		ChangeIndexBytes:    int(min(n.background().ChangeIndex, 128<<20)),
 	}
 	if d.horizon != nil {
 		o.PurgeAge = d.purgeAge
@@ -155,7 +155,7 @@ func (n *node) wireTopology(d *dataPath) {
 	}
 	if d.snapshots != nil {
 		o.Preload = bootstrap.NewPreloader(bootstrap.PreloadOptions{
-			Snapshots: d.snapshots, MemoryBytes: n.budget.Background / 2, SkipFor: 5 * time.Second, Logger: n.log,
+			Snapshots: d.snapshots, MemoryBytes: n.background().Preload, SkipFor: 5 * time.Second, Logger: n.log,
 		}).Preload
 	}
 	d.topology = topology.New(o)

@@ -31,7 +31,7 @@ type Budget struct {
 	Table int64
 	// Requests is for client requests that are being read, and Replies for values that are being written to clients.
 	Requests, Replies int64
-	// Background is for transfers and backups together.
+	// Background is for repair, preloading and continuous backup together: see DivideBackground.
 	Background int64
 	// LinkQueue bounds what waits for one peer connection. It fills only while that peer does not read.
 	LinkQueue int64
@@ -95,6 +95,27 @@ func (b Budget) Store() (overlay, headroom, queue int64) {
 func (b Budget) Window() int64 {
 	_, headroom, _ := b.Store()
 	return min(headroom/8, b.LinkQueue/2)
+}
+
+// BackgroundShares are the parts of Budget.Background.
+type BackgroundShares struct {
+	ChangeIndex, Preload int64
+	// Journal and LogObject are for continuous backup. A round holds up to logObjectCopies times LogObject.
+	Journal, LogObject int64
+}
+
+// logObjectCopies counts the records being read, the object, its sealed frames and the upload.
+const logObjectCopies = 4
+
+// DivideBackground divides Background. Continuous backup, if it is on, takes half.
+func (b Budget) DivideBackground(continuous bool) BackgroundShares {
+	if !continuous {
+		return BackgroundShares{ChangeIndex: b.Background / 2, Preload: b.Background / 2}
+	}
+	quarter := b.Background / 4
+	return BackgroundShares{
+		ChangeIndex: quarter, Preload: quarter, Journal: quarter, LogObject: quarter / logObjectCopies,
+	}
 }
 
 // Shares emits the parts of the budget by name. cache, write_buffer and heap add up to seven eighths of the limit.

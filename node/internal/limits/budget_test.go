@@ -74,6 +74,20 @@ func TestSharesFitTheLimit(t *testing.T) {
 	}
 }
 
+func TestBackgroundIsNotOversubscribed(t *testing.T) {
+	for _, continuous := range []bool{false, true} {
+		b := newBudget(t.TempDir(), minMemory, DeriveCache)
+		s := b.DivideBackground(continuous)
+		if s.ChangeIndex+s.Preload+s.Journal+logObjectCopies*s.LogObject > b.Background {
+			t.Errorf("%+v exceeds %d", s, b.Background)
+		}
+		// Zero would turn a part off, or select its default.
+		if min(s.ChangeIndex, s.Preload) == 0 || continuous && min(s.Journal, s.LogObject) == 0 {
+			t.Errorf("continuous %v: %+v", continuous, s)
+		}
+	}
+}
+
 func TestExplicitCacheIsHonoured(t *testing.T) {
 	for _, cache := range []int64{0, 1000, 64 * mib, 4096 * mib} {
 		if b := newBudget(t.TempDir(), 1<<30, cache); b.Cache != cache || b.Heap < b.heapNeeded() {
