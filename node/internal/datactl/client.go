@@ -47,6 +47,7 @@ func temporary(err error) bool {
 	var reply *ReplyError
 	if errors.As(err, &reply) {
 		return strings.HasPrefix(reply.Line, "BUSY") ||
+			strings.HasPrefix(reply.Line, "ERROR locked") || // memcached is growing its hash table
 			strings.Contains(reply.Line, "(not applied)") || strings.Contains(reply.Line, "(outcome unknown)")
 	}
 	var broken *brokenError

@@ -134,6 +134,21 @@ func TestRecordsOfAChangingServer(t *testing.T) {
 	}
 }
 
+// memcached's "all" can miss keys, so it is no substitute for "hash" while that is merely locked.
+func TestListingWaitsForALockedHashTable(t *testing.T) {
+	var asked []string
+	s := serve(t, func(words []string) string {
+		if asked = append(asked, words[2]); len(asked) == 1 {
+			return "OK\r\nERROR locked try again later\r\n"
+		}
+		return "key=" + words[2] + " exp=-1 cas=1\nEND\r\n"
+	})
+	var got string
+	if err := s.Keys(t.Context(), "", func(key []byte) error { got = string(key); return nil }); got != "hash" {
+		t.Errorf("listed by %q: %v", got, err)
+	}
+}
+
 func TestAListingThatEndsEarlyIsAnError(t *testing.T) {
 	for _, end := range []string{hangUp, "SERVER_ERROR no quorum (not applied)\r\n"} {
 		s := serve(t, func([]string) string { return "key=a exp=-1 cas=1\n" + end })
