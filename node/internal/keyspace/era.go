@@ -49,13 +49,13 @@ func (k *Keyspace) usesEras(c *Cluster) bool {
 // flushByEra is FlushAll in an upgraded cluster.
 func (k *Keyspace) flushByEra(ctx context.Context, c *Cluster, delay time.Duration) error {
 	if delay <= 0 {
-		return k.startEra(ctx, c, func(record.Cutoff) bool { return true })
+		return k.startEra(ctx, c, nil)
 	}
 	due := k.opts.Wall().Add(delay).Truncate(time.Microsecond)
 	// The watcher must know whose clock the due time is by before it can find the flush in the register.
 	k.watcher.received(due)
 	_, err := k.updateCutoff(ctx, func(old record.Cutoff) record.Cutoff {
-		return record.Cutoff{Era: old.Era, Delay: delay, Due: due}
+		return record.Cutoff{Era: max(old.Era, c.era()), Delay: delay, Due: due}
 	})
 	if err != nil {
 		return fmt.Errorf("flush_all may not be scheduled: %w", err)
@@ -63,8 +63,9 @@ func (k *Keyspace) flushByEra(ctx context.Context, c *Cluster, delay time.Durati
 	return k.notePending(ctx, c, record.Cutoff{Delay: delay, Due: due})
 }
 
-// startEra flushes and cancels any pending flush, provided that wanted accepts the register's value.
-func (k *Keyspace) startEra(ctx context.Context, c *Cluster, wanted func(record.Cutoff) bool) error {
+// startEra flushes and cancels any pending flush. A delayed flush passes isPending, which must accept the register's
+// value; an immediate one passes nil.
+func (k *Keyspace) startEra(ctx context.Context, c *Cluster, isPending func(record.Cutoff) bool) error {
 	// The register alone could be behind, after its partition was recovered.
 	if err := k.probeAll(ctx, c); err != nil {
 		return fmt.Errorf("flush_all not started: %w", err)
@@ -75,8 +76,12 @@ func (k *Keyspace) startEra(ctx context.Context, c *Cluster, wanted func(record.
 	}
 	// From this write on, any node that reads the register completes the flush.
 	cutoff, err := k.updateCutoff(ctx, func(old record.Cutoff) record.Cutoff {
-		if !wanted(old) {
+		switch {
+		case isPending == nil:
+		case !isPending(old):
 			return old
+		case old.Era < latest: // a recovery has brought back a flush that already ran or was cancelled
+			return record.Cutoff{Era: latest}
 		}
 		return record.Cutoff{Era: max(old.Era, latest+1)}
 	})

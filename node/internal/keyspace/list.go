@@ -77,13 +77,20 @@ func (l *lister) retryPage(ctx context.Context, p ring.Partition, after []byte) 
 			return page, backoff.Permanent(err)
 		}
 		if err != nil { // a get exchanges configurations with the replicas, in case the partition has moved
-			l.session.Execute([]record.Op{{Kind: record.Get, Key: l.cluster.probeKey(p)}}, make([]record.Result, 1))
+			l.probe(p)
 		}
 		return page, err
 	}, backoff.WithMaxTries(listTries), backoff.WithMaxElapsedTime(2*listTimeout),
 		backoff.WithBackOff(&backoff.ExponentialBackOff{
 			InitialInterval: 100 * time.Millisecond, Multiplier: 2, MaxInterval: listTimeout,
 		}))
+}
+
+// probe runs a get in p and reports whether it was decided.
+func (l *lister) probe(p ring.Partition) bool {
+	results := make([]record.Result, 1)
+	l.session.Execute([]record.Op{{Kind: record.Get, Key: l.cluster.probeKey(p)}}, results)
+	return results[0].Status == record.NotFound
 }
 
 // page merges the replicas' next pages, as far as all of them reach. A key counts as they report it if all report the
@@ -156,10 +163,13 @@ func (l *lister) resolve(items []memcache.Item, entries []message.Listed) ([]mem
 }
 
 // askQuorum returns the pages of as many members as a get needs. During a move the old members suffice, because a
-// quorum of them takes part in every write.
+// quorum of them takes part in every write. They may not know that it has ended, though, which a get finds out.
 func (l *lister) askQuorum(p ring.Partition, after []byte) (pages []message.Reply, err error) {
 	c := l.cluster
 	conf := c.Table.Configuration(p)
+	if len(conf.Next) > 0 && (!l.probe(p) || c.Table.Configuration(p).Epoch != conf.Epoch) {
+		return nil, errors.New("the partition is moving and cannot be read: check kai status, then try again")
+	}
 	quorum := c.Quorum.For(len(conf.Members))
 	needed := max(quorum.R, quorum.W)
 	if mutant.Disables(l.keys.opts.Without, RuleListQuorum) {
