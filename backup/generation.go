@@ -88,7 +88,8 @@ func SealOf(ctx context.Context, b *Bucket, name string, generation uint32) (*Se
 }
 
 // beginnings are the snapshots that generations begin with which are not sealed yet, or not founded: by the newest seal of each name. A founder may need its
-// snapshot days later. By snapshot, the cluster that ended so. The newest hibernation after that seal counts too.
+// snapshot days later. By snapshot, the cluster that ended so. The newest hibernation after that seal counts too,
+// unless the old disks have resumed from it.
 func beginnings(ctx context.Context, b *Bucket) (map[string]string, error) {
 	newest := map[string]string{} // keys of seals, by name
 	hibernations := map[string]string{}
@@ -107,7 +108,14 @@ func beginnings(ctx context.Context, b *Bucket) (map[string]string, error) {
 	keys := slices.Collect(maps.Values(newest))
 	for name, key := range hibernations {
 		sealed := newest[name]
-		if key > sealed && (sealed == "" || !strings.HasPrefix(key, path.Dir(sealed))) {
+		if key < sealed || sealed != "" && strings.HasPrefix(key, path.Dir(sealed)) {
+			continue
+		}
+		var r resumed
+		if err := document(ctx, b, strings.TrimSuffix(key, enteredName)+resumedName, &r); err != nil && !missing(err) {
+			return nil, err
+		}
+		if r.By != byDisks {
 			keys = append(keys, key)
 		}
 	}
@@ -137,6 +145,9 @@ func Heirs(ctx context.Context, b *Bucket, has map[string]bool, lost bool) (map[
 		return nil, err
 	}
 	heir := map[string]string{}
+	// Retention by age keeps snapshots of generations that lie before others without any.
+	unplaced := maps.Clone(has)
+	maps.DeleteFunc(unplaced, func(_ string, present bool) bool { return !present })
 	for _, dirs := range generations {
 		if len(dirs) == 1 {
 			continue
@@ -147,6 +158,7 @@ func Heirs(ctx context.Context, b *Bucket, has map[string]bool, lost bool) (map[
 			return nil, err
 		}
 		goesOn := newest.Cluster
+		delete(unplaced, goesOn)
 		for _, dir := range slices.Backward(dirs[:last]) {
 			var s Sealed
 			if err := document(ctx, b, dir+"SEALED", &s); missing(err) {
@@ -157,8 +169,9 @@ func Heirs(ctx context.Context, b *Bucket, has map[string]bool, lost bool) (map[
 			if s.Lost && !lost {
 				goesOn = s.Cluster
 			}
-			if heir[s.Cluster] = goesOn; !has[s.Cluster] && !s.Lost { // that may have been before it had any
-				break // nor has any before it
+			heir[s.Cluster] = goesOn
+			if delete(unplaced, s.Cluster); len(unplaced) == 0 {
+				break
 			}
 		}
 	}

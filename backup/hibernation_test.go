@@ -23,8 +23,8 @@ func TestFirstClaimDecidesHibernation(t *testing.T) {
 	}
 	expect(nil, Hibernation{Number: 1})
 	expect(g.Wake(ctx, b, 1), Hibernation{Number: 2})
-	expect(g.Hibernate(ctx, b, 1, "void"), Hibernation{Number: 2}, "void")
-	expect(g.TakeOver(ctx, b, 1), Hibernation{Number: 2}, "void")
+	expect(g.Hibernate(ctx, b, 1, "void"), Hibernation{Number: 2})
+	expect(g.TakeOver(ctx, b, 1), Hibernation{Number: 2})
 
 	expect(g.Hibernate(ctx, b, 2, "first"), Hibernation{Number: 2, Snapshot: "first"}, "first")
 	expect(g.Hibernate(ctx, b, 2, "second"), Hibernation{Number: 2, Snapshot: "first"}, "first")

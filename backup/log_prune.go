@@ -2,8 +2,9 @@ package backup
 
 import (
 	"context"
-	"net/url"
 	"path"
+	"slices"
+	"sync"
 	"time"
 
 	"gocloud.dev/blob"
@@ -19,25 +20,30 @@ type LogPruner struct{}
 func (LogPruner) Prune(
 	ctx context.Context, b *Bucket, o PruneOptions, retained []Retained,
 ) (objects int, bytes int64, err error) {
-	recent := map[string][]time.Time{} // cuts by cluster, oldest first
+	recent, isRecent := map[string][]Begin{}, map[string]bool{} // by cluster, oldest first; by name
 	for _, s := range retained {
 		if s.Recent {
-			recent[s.Cluster] = append(recent[s.Cluster], s.Cut)
+			recent[s.Cluster], isRecent[s.Snapshot] = append(recent[s.Cluster], s.Begin), true
 		}
 	}
+	registrations := sync.OnceValues(func() ([]Founded, error) { return Registrations(ctx, b) })
 	var obsolete []LogObject
 	err = list(ctx, b, logDir, true, func(dir *blob.ListObject) error {
 		cluster := path.Base(dir.Key)
-		cuts := recent[cluster]
-		before := time.Now().AddDate(100, 0, 0)
-		if len(cuts) > 0 {
-			before = cuts[0].Add(-LogOverlap)
+		all, err := registrations()
+		if err != nil {
+			return err
 		}
-		if len(cuts) < o.Keep && cluster != o.Forget {
-			// The start of its log extends the snapshot that it was bootstrapped from.
-			if open, err := unsealed(ctx, b, cluster); err != nil || open {
-				return err
-			}
+		span, err := lifespanOf(ctx, b, all, cluster)
+		if err != nil {
+			return err
+		}
+		own, before := recent[cluster], time.Now().AddDate(100, 0, 0)
+		switch {
+		case len(own) < o.Keep && cluster != o.Forget && (span.open || isRecent[span.origin]):
+			return nil // the start of its log extends the snapshot that it was bootstrapped from
+		case len(own) > 0 && own[0].Snapshot != span.final:
+			before = own[0].Cut.Add(-LogOverlap)
 		}
 		last := before.UTC().Format(logHour)
 		return walkLog(ctx, b, cluster, func(hour string) bool { return hour <= last }, func(o LogObject) {
@@ -54,16 +60,28 @@ func (LogPruner) Prune(
 	return len(obsolete), bytes, err
 }
 
-// unsealed reports whether a cluster holds the newest generation of its name and has not ended.
-func unsealed(ctx context.Context, b *Bucket, cluster string) (open bool, err error) {
-	err = list(ctx, b, clustersDir, true, func(dir *blob.ListObject) error {
-		name, err := url.PathUnescape(path.Base(dir.Key))
-		if err != nil || !dir.IsDir {
-			return nil
-		}
-		f, seal, err := Generations(ctx, b, name)
-		open = open || f != nil && f.Cluster == cluster && seal == nil
-		return err
-	})
-	return open, err
+// lifespan is how a generation began and ended. It is zero for a cluster that is not registered.
+type lifespan struct {
+	open   bool   // it has not ended
+	origin string // the snapshot that it began with; set only if it has ended
+	final  string // the snapshot that it ended with, if that holds every write and so needs no log
+}
+
+func lifespanOf(ctx context.Context, b *Bucket, all []Founded, cluster string) (span lifespan, err error) {
+	i := slices.IndexFunc(all, func(f Founded) bool { return f.Cluster == cluster })
+	if i < 0 {
+		return span, nil
+	}
+	end, err := SealOf(ctx, b, all[i].Name, all[i].Generation)
+	if end == nil {
+		return lifespan{open: true}, err
+	}
+	if !end.Lost {
+		span.final = end.Snapshot
+	}
+	start, err := SealOf(ctx, b, all[i].Name, all[i].Generation-1)
+	if start != nil {
+		span.origin = start.Snapshot
+	}
+	return span, err
 }

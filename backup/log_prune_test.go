@@ -1,0 +1,125 @@
+package backup
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// lineage writes the generations of one name. Generation n is cluster "cn".
+type lineage struct {
+	t *testing.T
+	b *Bucket
+	g Generation
+}
+
+func newLineage(t *testing.T) *lineage {
+	_, b := newFaultBucket(1)
+	l := &lineage{t: t, b: b, g: Generation{Name: "kai"}}
+	l.found()
+	return l
+}
+
+func (l *lineage) found() {
+	l.g.Number++
+	l.g.Cluster = fmt.Sprint("c", l.g.Number)
+	_, err := Found(l.t.Context(), l.b, Founded{Name: l.g.Name, Generation: l.g.Number, Cluster: l.g.Cluster})
+	check(l.t, err)
+}
+
+// hour writes a log object, and an hour later a snapshot with a log object that overlaps it.
+func (l *lineage) hour(snapshot string) {
+	for _, pause := range []time.Duration{time.Hour, time.Second} {
+		_, err := new(LogBuilder).Put(l.t.Context(), l.b, l.g.Cluster, "n1", time.Now(), LogHeader{Partitions: 1})
+		check(l.t, err)
+		time.Sleep(pause)
+	}
+	o := options(l.b, "n1", newHeld(10, 10))
+	o.Cluster = l.g.Cluster
+	_, err := New(o).Take(l.t.Context(), snapshot, allNow)
+	check(l.t, err)
+	time.Sleep(time.Minute)
+}
+
+// succeed starts the next generation from a snapshot.
+func (l *lineage) succeed(snapshot string) {
+	_, err := Seal(l.t.Context(), l.b, l.g.Name, Sealed{Generation: l.g.Number, Cluster: l.g.Cluster, Snapshot: snapshot})
+	check(l.t, err)
+	l.found()
+}
+
+func (l *lineage) prune(o PruneOptions) Pruned {
+	o.Grace, o.Dependent = time.Hour, LogPruner{}
+	done, err := Prune(l.t.Context(), l.b, o)
+	check(l.t, err)
+	return done
+}
+
+func (l *lineage) expectLog(cluster string, want int) {
+	l.t.Helper()
+	if objects, err := ListLog(l.t.Context(), l.b, cluster, time.Time{}); err != nil || len(objects) != want {
+		l.t.Errorf("cluster %s has %d log objects, want %d: %v", cluster, len(objects), want, err)
+	}
+}
+
+func TestLogIsPrunedAfterDisksResume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLineage(t)
+		l.hour("asleep")
+		check(t, l.g.Hibernate(t.Context(), l.b, 1, "asleep"))
+		check(t, l.g.Wake(t.Context(), l.b, 1))
+		for i := range 4 {
+			l.hour(fmt.Sprint("later", i))
+		}
+		l.prune(PruneOptions{Keep: 2})
+		l.expectLog("c1", 3)
+	})
+}
+
+func TestLogOfEndedGenerations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLineage(t)
+		l.hour("a")
+		l.succeed("a")
+		l.hour("b")
+		l.succeed("b")
+		l.hour("c")
+		l.prune(PruneOptions{Keep: 3})
+		l.expectLog("c2", 2) // it extends a, which is one of the newest three
+		for i := range 3 {
+			l.hour(fmt.Sprint("later", i))
+		}
+		l.prune(PruneOptions{Keep: 3})
+		l.expectLog("c2", 0) // b stays for good, and a log beside it would keep an old key in use
+	})
+}
+
+// Retention by age leaves generations without a snapshot between those that have one.
+func TestRetentionSpansGenerations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLineage(t)
+		var done Pruned
+		for day := range 25 {
+			name := fmt.Sprint("day", day)
+			l.hour(name)
+			done = l.prune(PruneOptions{Keep: 1, Retention: Retention{Weekly: 2}})
+			l.succeed(name)
+			time.Sleep(23 * time.Hour)
+		}
+		var kept []string
+		has := map[string]bool{}
+		for _, s := range done.Retained {
+			kept, has[s.Cluster] = append(kept, s.Snapshot), true
+		}
+		if got, want := fmt.Sprint(kept), "[day16 day23 day24]"; got != want {
+			t.Errorf("kept %s, want %s", got, want)
+		}
+		heirs, err := Heirs(t.Context(), l.b, has, true)
+		for cluster := range has {
+			if heirs[cluster] != l.g.Cluster {
+				t.Errorf("the heir of %s is %q, so a restore would see several clusters: %v", cluster, heirs[cluster], err)
+			}
+		}
+	})
+}
