@@ -19,6 +19,7 @@ type KeyUse struct {
 	// Snapshots are complete or in progress, oldest first.
 	Snapshots []string `json:"snapshots"`
 	// Origin is the one among them that the current generation started from. Prune keeps it whatever its age.
+	// It is set only if a newer snapshot is complete: until then it is the only copy of the data.
 	Origin string `json:"origin,omitempty"`
 	// LogObjects is nil if they were not counted, because snapshots need every key of the ring anyway.
 	LogObjects *int `json:"log_objects,omitempty"`
@@ -51,7 +52,7 @@ func KeyUsage(ctx context.Context, b *Bucket, progress func(done, of int)) ([]Ke
 	if err != nil {
 		return nil, err
 	}
-	for _, s := range all {
+	for i, s := range all {
 		if s.Err != nil && !missing(s.Err) {
 			return nil, fmt.Errorf("backup: the key of snapshot %s is unknown: %w", s.Snapshot, s.Err)
 		}
@@ -59,7 +60,8 @@ func KeyUsage(ctx context.Context, b *Bucket, progress func(done, of int)) ([]Ke
 			continue
 		}
 		u := use(s.Key, s.Cut)
-		if u.Snapshots = append(u.Snapshots, s.Snapshot); origins[s.Snapshot] != "" {
+		u.Snapshots = append(u.Snapshots, s.Snapshot)
+		if origins[s.Snapshot] != "" && slices.ContainsFunc(all[i+1:], Summary.Complete) {
 			u.Origin = s.Snapshot
 		}
 	}

@@ -82,6 +82,16 @@ func TestOldKeyIsNeededUntilPruned(t *testing.T) {
 	b.expect(withBackupKeys(2), "verify --read-data", exitOK, "")
 }
 
+func TestKeyOfTheOnlySnapshotIsNeeded(t *testing.T) {
+	b, ring := keyedBucket{t, "file://" + t.TempDir()}, withBackupKeys(2, 1)
+	b.snapshot("last", time.Now().Add(-time.Hour), 1)
+	_, err := backup.Seal(t.Context(), b.open(1), "kai", backup.Sealed{Generation: 1, Cluster: "c", Snapshot: "last"})
+	b.check(err)
+	b.expect(ring, "keys", exitOK, "needed until")
+	b.snapshot("next", time.Now(), 2, 1)
+	b.expect(ring, "keys", exitOK, "needed only to restore last")
+}
+
 func TestPruneByAge(t *testing.T) {
 	b := keyedBucket{t, "file://" + t.TempDir()}
 	for i, name := range []string{"a", "b", "c", "d"} { // two on each of two days
