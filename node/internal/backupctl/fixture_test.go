@@ -36,12 +36,14 @@ type fixture struct {
 	legacy bool           // snapshots have no count of user records
 
 	mu       sync.Mutex
+	cluster  console.Cluster
 	sealing  console.Sealing
 	restores int
 }
 
 func newFixture(t *testing.T, key []byte) *fixture {
 	f := &fixture{t: t, dir: t.TempDir(), sealing: console.Sealing{NodeID: "n1", State: console.SealOpen}}
+	f.cluster = console.Cluster{ID: "c", Name: "kai", Generation: 1, Quorum: "1:1:1", Partitions: 1}
 	var err error
 	f.bucket, err = archive.Open(t.Context(), archive.BucketOptions{URL: "file://" + f.dir, Key: key}, true)
 	if err != nil {
@@ -68,7 +70,7 @@ func (f *fixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "/api/status":
 		_ = reply.Encode(console.Status{
 			Now: time.Now(), Backup: &console.Backup{Key: f.bucket.Key.ID()},
-			Cluster: console.Cluster{ID: "c", Name: "kai", Generation: 1, Quorum: "1:1:1", Partitions: 1},
+			Cluster: f.cluster,
 			Nodes:   []console.Node{{ID: "n1", Alive: true, Partitions: 1, AdminAddr: r.Host}},
 		})
 	case "/api/seal", "/api/settle":
@@ -110,7 +112,7 @@ func (*fixture) Records(_ context.Context, _ int, _ []int, yield func(backup.Rec
 
 func (f *fixture) take(name string) {
 	opts := backup.Options{
-		Bucket: f.bucket, Cluster: "c", Node: "n1", Partitions: 1, Leaves: archive.Leaves, Source: f,
+		Bucket: f.bucket, Cluster: f.cluster.ID, Node: "n1", Partitions: 1, Leaves: archive.Leaves, Source: f,
 		Patience: time.Hour, Look: time.Millisecond, Logger: slog.New(slog.DiscardHandler),
 	}
 	if !f.legacy {

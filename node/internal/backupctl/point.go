@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kai/backup"
@@ -14,6 +15,9 @@ import (
 
 // maxIdle is the longest time without a log object that idle nodes explain.
 const maxIdle = 2 * continuous.Heartbeat
+
+// foldedPrefix starts the name of a snapshot that includes the whole log of a lost cluster.
+const foldedPrefix = "recovered-"
 
 // contents is what a restore reads: a snapshot, and optionally the log that follows it.
 type contents struct {
@@ -74,7 +78,11 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 		return nil, usagef("snapshot %s was completed at %s, after --time: name an earlier one, or none",
 			snapshot, continuous.FormatTime(m.Completed))
 	case snapshot != "":
-		return c.openPoint(ctx, m, m.Cluster, t)
+		writer, err := c.writerAfter(ctx, m, t)
+		if err != nil {
+			return nil, err
+		}
+		return c.openPoint(ctx, m, writer, t)
 	}
 	all, err := backup.List(ctx, c.Bucket)
 	if err != nil {
@@ -91,6 +99,21 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 	}
 	return nil, usagef("no snapshot was complete at %s: see kai backup list for the restorable window",
 		continuous.FormatTime(t))
+}
+
+// writerAfter returns the cluster whose log extends m at t. That is the next generation if m's own has ended with m
+// and has logged nothing that m lacks.
+func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.Time) (string, error) {
+	all, err := c.generationsOf(ctx, m.Cluster)
+	i := slices.IndexFunc(all, func(g generation) bool { return g.cluster == m.Cluster })
+	if err != nil || i+1 == len(all) || all[i+1].origin != m.Snapshot || !t.IsZero() && all[i+1].began.After(t) {
+		return m.Cluster, err
+	}
+	seal, err := backup.SealOf(ctx, c.Bucket, all[i].name, all[i].number)
+	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, foldedPrefix) {
+		return m.Cluster, err
+	}
+	return all[i+1].cluster, nil
 }
 
 // findLatest returns the named snapshot alone, or else the latest point, which must have no gap.
@@ -112,6 +135,8 @@ func (c Controller) findLatest(ctx context.Context, snapshot string) (contents, 
 
 // generation is a cluster that has held a name.
 type generation struct {
+	name            string
+	number          uint32
 	cluster, origin string
 	began           time.Time
 }
@@ -133,7 +158,7 @@ func (c Controller) generationsOf(ctx context.Context, cluster string) ([]genera
 			if err := json.Unmarshal(f.Founding, &founding); err != nil {
 				return nil, fmt.Errorf("cannot read the registration of cluster %s: %w", f.Cluster, err)
 			}
-			all = append(all, generation{f.Cluster, founding.Snapshot, f.At})
+			all = append(all, generation{f.Name, f.Generation, f.Cluster, founding.Snapshot, f.At})
 		}
 	}
 	return all, nil
@@ -233,7 +258,7 @@ func (c Controller) foldLog(
 	if _, records := p.Size(); records == 0 {
 		return m, count, nil
 	}
-	name := "recovered-" + timestamp()
+	name := foldedPrefix + timestamp()
 	task := c.Progress.Start("applying the log", "partitions")
 	folded, err := p.Fold(ctx, name, func(done, total int) { task.Update(int64(done), int64(total)) })
 	task.Finish()

@@ -196,3 +196,53 @@ func TestGenerationWithoutSnapshot(t *testing.T) {
 		t.Errorf("seal: %+v, %v", s, err)
 	}
 }
+
+// succeed seals the first generation with snapshot "one", and starts cluster "d", which logs one deletion.
+func (f *fixture) succeed(lost bool) (logged time.Time) {
+	ctx := f.t.Context()
+	origin, _ := f.logged("one")
+	seal := backup.Sealed{Generation: 1, Cluster: "c", Snapshot: "one", Lost: lost}
+	_, sealErr := backup.Seal(ctx, f.bucket, "kai", seal)
+	_, foundErr := backup.Found(ctx, f.bucket, backup.Founded{
+		Name: "kai", Generation: 2, Cluster: "d", At: time.Now(), Founding: []byte(`{"partitions":1,"snapshot":"one"}`),
+	})
+	var object backup.LogBuilder
+	logged, it := time.Now(), item("user:1", record.Record{Kind: record.Tombstone, Ballot: value.Ballot})
+	object.Add(0, logged, it.Key, it.Value)
+	_, err := object.Put(ctx, f.bucket, "d", "n2", logged, backup.LogHeader{
+		Partitions: 1, Watermarks: []backup.Watermark{{From: origin.Cut, To: logged, Partitions: []int{0}}},
+	})
+	if err := errors.Join(sealErr, foundErr, err); err != nil {
+		f.t.Fatal(err)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.cluster.ID, f.cluster.Generation = "d", 2
+	return logged
+}
+
+// After an orderly end, the next generation's log extends the snapshot. After a loss, the lost cluster's does.
+func TestNamedOrigin(t *testing.T) {
+	for lost, want := range map[bool]int64{false: 1, true: 5} {
+		f := newFixture(t, nil)
+		f.succeed(lost)
+		r, err := f.restore(RestoreOptions{RestoreOptions: merge, Snapshot: "one", Time: new(time.Time), Older: true})
+		if err != nil || r.Records != want {
+			t.Errorf("lost=%v: %d records, want %d: %v", lost, r.Records, want, err)
+		}
+	}
+}
+
+// The node of the fixture reports no snapshot, like one that has just started.
+func TestMergeOfOriginNeedsAllTombstones(t *testing.T) {
+	f := newFixture(t, nil)
+	at := f.succeed(false)
+	opts := RestoreOptions{RestoreOptions: merge, Time: &at}
+	if _, err := f.restore(opts); err != nil {
+		t.Errorf("before the generation's first snapshot: %v", err)
+	}
+	f.take("two")
+	if _, err := f.restore(opts); err == nil || !strings.Contains(err.Error(), "--older") {
+		t.Errorf("after it: %v", err)
+	}
+}

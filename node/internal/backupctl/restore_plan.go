@@ -81,16 +81,25 @@ func (c Controller) PlanRestore(ctx context.Context, opts RestoreOptions) (*Rest
 			return nil, err
 		}
 	}
-	// A generation purges nothing before its first snapshot, so its log and the snapshot that it began with are safe.
-	first := from.point != nil && from.point.Cluster == st.Cluster.ID && st.Backup != nil && st.Backup.Newest == nil &&
-		m.Cluster != st.Cluster.ID
-	if keepDeleted && !first {
+	if keepDeleted && !c.extendsOrigin(ctx, st, from) {
 		if err := c.checkTombstonesKept(ctx, st, m); err != nil {
 			plan.Close()
 			return nil, err
 		}
 	}
 	return plan, nil
+}
+
+// extendsOrigin reports whether from is the snapshot that the cluster began with and its log, and the cluster has no
+// snapshot of its own. It has then purged nothing. The node's word is not enough: it also reports no snapshot just
+// after a start, and while the newest is damaged.
+func (c Controller) extendsOrigin(ctx context.Context, st console.Status, from contents) bool {
+	if from.point == nil || from.point.Cluster != st.Cluster.ID || from.Cluster == st.Cluster.ID ||
+		st.Backup == nil || st.Backup.Newest != nil {
+		return false
+	}
+	all, err := backup.List(ctx, c.Bucket)
+	return err == nil && newest(all, st.Cluster.ID).Snapshot == ""
 }
 
 func (c Controller) findContents(ctx context.Context, opts RestoreOptions) (contents, error) {
