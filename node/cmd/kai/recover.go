@@ -69,7 +69,7 @@ they have.`,
 		}
 		r, err := ask(ctx)
 		if err != nil {
-			return unanswered(err)
+			return unanswered(restore.withHint(err))
 		}
 		if o.format != formatJSON {
 			a.printer().recovery(r, confirm != "")

@@ -71,6 +71,20 @@ func (r *recoveryRestore) close() {
 	}
 }
 
+// withHint extends the error of a recovery that the node may have carried out all the same.
+func (r *recoveryRestore) withHint(err error) error {
+	if r == nil || !errors.Is(err, console.ErrUnreachable) {
+		return err
+	}
+	return fmt.Errorf("%w; the node may still recover the partitions, and another kai recover would not restore "+
+		"those: follow it with %s", err, r.command())
+}
+
+// command repeats the restore by hand.
+func (r *recoveryRestore) command() string {
+	return "kai backup restore " + r.plan.Snapshot() + " --time latest --older --partial"
+}
+
 // run restores the partitions that were recovered. It returns nil if there is nothing to do.
 func (r *recoveryRestore) run(ctx context.Context, recovery console.Recovery) (*backupctl.RestoreResult, error) {
 	var partitions []int
@@ -86,7 +100,7 @@ func (r *recoveryRestore) run(ctx context.Context, recovery console.Recovery) (*
 	result, err := r.Restore(ctx, r.plan)
 	if err != nil {
 		err = failed{exitFailure, fmt.Errorf("the partitions were recovered, but not restored in full: %w; "+
-			"repeat it with kai backup restore %s --time latest --older --partial", err, result.Snapshot)}
+			"repeat it with %s", err, r.command())}
 	}
 	return &result, err
 }

@@ -45,6 +45,9 @@ func (c Controller) PlanRecovery(ctx context.Context, st console.Status) (*Resto
 	return nil, errors.New("the bucket has no complete snapshot of this cluster")
 }
 
+// Snapshot names the snapshot that the plan starts from.
+func (p *RestorePlan) Snapshot() string { return p.manifest.Snapshot }
+
 // Only narrows a plan to some of a cluster's partitions, whose number may differ from the snapshot's.
 func (p *RestorePlan) Only(partitions []int, of int) {
 	p.only = make([]bool, of)
