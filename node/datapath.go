@@ -91,6 +91,7 @@ func (n *node) runDataPath(ctx context.Context) error {
 		Self: n.id.Node, Founding: f, Table: d.table, Replica: d.replica, Meta: n.store, Snapshots: d.snapshots,
 		Build: n.store.Build, Staged: n.fence.Staged, CacheBytes: int64(n.cfg.CacheBytes),
 		Progress: n.admin.SetLoading, Logger: n.log,
+		Resumed: func(ctx context.Context) (bool, error) { return archive.Resumed(ctx, n.bucket.Get, f) },
 	})
 	if err != nil || ctx.Err() != nil {
 		return err

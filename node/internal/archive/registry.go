@@ -121,6 +121,16 @@ func Ended(ctx context.Context, bucket Opener, f ring.Founding) (bool, error) {
 	return s != nil && s.Cluster == f.ClusterID, err
 }
 
+// Resumed reports whether cluster f began by taking over a hibernation.
+func Resumed(ctx context.Context, bucket Opener, f ring.Founding) (bool, error) {
+	b, err := bucket(ctx)
+	if err != nil {
+		return false, err
+	}
+	s, err := backup.SealOf(ctx, b.Unlimited(), f.Name, f.Generation-1)
+	return s != nil && s.Hibernated && s.Snapshot == f.Snapshot, err
+}
+
 // keepRegistered registers the cluster if the bucket is new or was emptied. Without the registration, nodes with
 // empty disks would bootstrap an empty cluster instead of waiting for this one.
 func (a *Archiver) keepRegistered(ctx context.Context, b *backup.Bucket) error {

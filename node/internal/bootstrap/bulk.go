@@ -161,12 +161,12 @@ func (b *bulk) readSorted(ctx context.Context, u unit) (rows []row, err error) {
 	want := func(p int) bool { return slices.Contains(u.partitions, p) }
 	err = b.Snapshots.Read(ctx, b.manifest, want, func(_ context.Context, source int, items []backup.Item) error {
 		for _, item := range items {
-			switch p, _, keep, err := b.admit(item.Key, item.Value); {
+			switch p, _, enc, err := b.admit(item.Key, item.Value); {
 			case err != nil:
 				return err
-			case !keep:
-			case b.eligible(item.Value):
-				rows = append(rows, row{p, item.Key, item.Value})
+			case enc == nil:
+			case b.eligible(enc):
+				rows = append(rows, row{p, item.Key, enc})
 			default:
 				b.remaining[source] = true
 			}

@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -17,25 +18,43 @@ import (
 // maxInFlightBytes bounds the records that wait for the disk. A single larger record is written alone.
 const maxInFlightBytes = 32 << 20
 
-// admit reports whether this node stores a record, and if so rewrites its ballot to the first epoch in place.
-func (a *attempt) admit(key, enc []byte) (p ring.Partition, hash uint64, keep bool, err error) {
+// admit returns what this node stores for a record, or nil. It rewrites the ballot to the first epoch in place.
+func (a *attempt) admit(key, enc []byte) (p ring.Partition, hash uint64, stored []byte, err error) {
 	if record.Internal(key) {
-		return 0, 0, false, nil // a register of the previous cluster
+		if enc = a.pendingFlush(key, enc); enc == nil {
+			return 0, 0, nil, nil // a register of the previous cluster
+		}
 	}
 	if err := record.Check(key, enc); err != nil {
-		return 0, 0, false, fmt.Errorf("invalid record: %w", err) // keys are never logged
+		return 0, 0, nil, fmt.Errorf("invalid record: %w", err) // keys are never logged
 	}
 	if dead, expires := record.Dead(enc, 0); dead && expires == 0 {
-		return 0, 0, false, nil // no older value exists for the tombstone to hide
+		return 0, 0, nil, nil // no older value exists for the tombstone to hide
 	}
 	hash = ring.Hash(key)
 	p = ring.PartitionOf(hash, len(a.Initial))
 	if !a.Initial[p].Has(a.Self) || !a.Table.Configuration(p).Has(a.Self) {
-		return 0, 0, false, nil
+		return 0, 0, nil, nil
 	}
 	record.ResetEra(key, enc) // this cluster counts its own flushes, and a snapshot holds no flushed values
 	record.Reballot(key, enc, record.Ballot{Epoch: a.Initial[p].Epoch, Stamp: record.PeekBallot(enc).Stamp})
-	return p, hash, true, nil
+	return p, hash, enc, nil
+}
+
+// pendingFlush returns the flush register in era 0 if it holds a delayed flush that this cluster inherits, or else nil.
+// A snapshot that an operator chose passes none on: it may have been chosen to undo that very flush.
+func (a *attempt) pendingFlush(key, enc []byte) []byte {
+	var r record.Record
+	if !a.resumed || !bytes.Equal(key, record.CutoffKey()) || record.Decode(key, enc, &r) != nil {
+		return nil
+	}
+	cutoff := record.ParseCutoff(r.Value)
+	if cutoff.Delay == 0 {
+		return nil
+	}
+	cutoff.Era = 0
+	r.Value = cutoff.Encode()
+	return record.Append(nil, key, &r)
 }
 
 // learnAll writes the wanted snapshot partitions through the replica, and waits until they are durable.
@@ -67,8 +86,8 @@ func (a *attempt) learn(ctx context.Context, key, enc []byte) error {
 	if err := a.writeErr.Load(); err != nil {
 		return *err
 	}
-	p, hash, keep, err := a.admit(key, enc)
-	if err != nil || !keep {
+	p, hash, enc, err := a.admit(key, enc)
+	if err != nil || enc == nil {
 		return err
 	}
 	size := int64(len(key) + len(enc))

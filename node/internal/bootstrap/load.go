@@ -58,6 +58,8 @@ type Options struct {
 	Staged func(ticks uint64) bool
 	// CacheBytes is the size of the record cache, whose memory a bulk load uses for sorting.
 	CacheBytes int64
+	// Resumed reports whether the cluster continues a hibernated one, whose delayed flush it then inherits.
+	Resumed func(context.Context) (bool, error)
 	// Progress receives the state of the load, as a phrase that follows "this node".
 	Progress func(string)
 	// Initial is each partition's first configuration. The default is placement.Configurations(Founding).
@@ -128,6 +130,7 @@ type attempt struct {
 	writes         sync.WaitGroup
 	records, bytes atomic.Int64
 	writeErr       atomic.Pointer[error]
+	resumed        bool
 }
 
 func newAttempt(o Options) *attempt {
@@ -153,6 +156,11 @@ func (a *attempt) run(ctx context.Context) error {
 		return err
 	}
 	defer release()
+	if a.Resumed != nil {
+		if a.resumed, err = a.Resumed(ctx); err != nil {
+			return err
+		}
+	}
 	wanted, total := make([]bool, m.Partitions), int64(0)
 	for p, entry := range m.Entries {
 		from, end := overlap(p, m.Partitions, len(a.Initial))
