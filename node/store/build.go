@@ -38,13 +38,16 @@ type builder interface {
 
 // Build is a table being built. Its user calls Finish or Discard in the end.
 type Build struct {
-	s        *Store
-	db       *badger.DB
-	w        *badger.StreamWriter
-	dir      string
-	pieceLen int
-	blobs    bool // large records go to blob files
+	s            *Store
+	db           *badger.DB
+	w            *badger.StreamWriter
+	dir          string
+	pieceLen     int
+	blobs        bool // large records go to blob files
+	*streamBlobs      // a pointer, so that Build stays comparable
+}
 
+type streamBlobs struct {
 	mu      sync.Mutex
 	writers []*blobWriter // one for each stream, until the table has their files
 }
@@ -274,7 +277,7 @@ func (t *BadgerTable) build() (*Build, error) {
 		return nil, err
 	}
 	bo := badgerOptions(dir, &t.opts)
-	b := &Build{dir: dir, pieceLen: pieceLen(bo)}
+	b := &Build{dir: dir, pieceLen: pieceLen(bo), streamBlobs: new(streamBlobs)}
 	var err error
 	if b.db, err = badger.Open(bo); err != nil {
 		b.Discard()

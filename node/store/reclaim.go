@@ -127,6 +127,7 @@ func (db *database) flatten(enough func(fresh bool) bool) (err error) {
 	}
 	db.step.Store(&step)
 	defer db.step.Store(nil)
+	db.share(nil) // it keeps what the last commit replaced
 	return db.Flatten(1)
 }
 

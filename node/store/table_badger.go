@@ -48,6 +48,8 @@ type database struct {
 	// refused has the error when Badger could not bring a full memtable to the disk. It tries again each second, for ever.
 	refused chan error
 	step    *atomic.Pointer[func()] // called before each step of flatten
+	blocks  blockLoader
+	shared  atomic.Pointer[view] // nil before the first commit
 }
 
 // use returns the database that is current, and keeps it open until release.
@@ -227,8 +229,10 @@ func (t *BadgerTable) Get(dst, key []byte) (value []byte, found bool, err error)
 	if t.closed.Load() {
 		return dst, false, ErrClosed
 	}
-	txn := db.NewTransaction(false)
-	defer txn.Discard()
+	db.loadBlocks(key, t.opts.TableMemoryBytes/2)
+	view := db.view()
+	defer view.release()
+	txn := view.txn
 	was := debug.SetPanicOnFault(true)
 	defer func() {
 		debug.SetPanicOnFault(was)
@@ -394,6 +398,7 @@ func (t *BadgerTable) Close() error {
 	for began := time.Now(); db.users.Load() > 0 && time.Since(began) < closeWait; {
 		time.Sleep(time.Millisecond)
 	}
+	db.share(nil)
 	go func() { done <- db.Close() }()
 	var err error
 	for tries := 0; tries < closeTries; tries++ {

@@ -155,6 +155,7 @@ func (w *badgerWriter) commit() error {
 		return err
 	}
 	w.t.last++
+	w.db.share(w.db.newView())
 	if err := w.db.Sync(); err != nil {
 		return err
 	}

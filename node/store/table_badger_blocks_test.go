@@ -1,0 +1,102 @@
+package store
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/dgraph-io/badger/v4"
+
+	"kai/node/internal/testwait"
+)
+
+func numberedRows(from, to int) (rows []Row) {
+	for i := from; i < to; i++ {
+		rows = append(rows, Row{Key: fmt.Appendf(nil, "r%07d", 2*i), Value: fmt.Appendf(nil, "value of %0200d;", i)})
+	}
+	return rows
+}
+
+// withoutCompactors opens a table with small memtables that is compacted only by Flatten.
+func withoutCompactors(t *testing.T) (*BadgerTable, *database) {
+	o := filled(t, Options{Dir: t.TempDir(), MemTableBytes: 256 << 10})
+	bo := badgerOptions(o.Dir, &o).WithNumCompactors(0)
+	db, err := badger.Open(bo)
+	if err != nil {
+		t.Fatal(err)
+	}
+	table := &BadgerTable{opts: o, pieceLen: pieceLen(bo)}
+	table.current.Store(&database{DB: db, dir: o.Dir})
+	t.Cleanup(func() { _ = table.Close() })
+	return table, table.current.Load()
+}
+
+// compactUntil compacts level 0 whenever it is full, until done delivers the result of an Apply.
+func compactUntil(t *testing.T, db *database, done <-chan error) {
+	testwait.Until(t, "the rows are applied", func() bool {
+		if err := db.Flatten(1); err != nil {
+			t.Fatal(err)
+		}
+		return len(done) > 0
+	})
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestReadsDoNotWaitForCompactions(t *testing.T) {
+	table, db := withoutCompactors(t)
+	done := make(chan error, 1)
+	go func() { done <- table.Apply(numberedRows(0, 15_000)) }()
+	defer compactUntil(t, db, done)
+	testwait.Until(t, "a commit waits for a compaction", func() bool {
+		logs, _ := filepath.Glob(filepath.Join(db.dir, "*.mem"))
+		return db.Levels()[0].NumTables >= db.Opts().NumLevelZeroTablesStall && len(logs) >= db.Opts().NumMemtables+2
+	})
+	found := make(chan bool, 1)
+	go func() {
+		ok := true
+		for _, row := range numberedRows(0, 2000) {
+			value, _, _ := table.Get(nil, row.Key)
+			ok = ok && bytes.Equal(value, row.Value)
+			time.Sleep(time.Microsecond) // lets the writer fill the last memtable
+		}
+		found <- ok
+	}()
+	testwait.Until(t, "the lookups return", func() bool { return len(found) > 0 })
+	if !<-found {
+		t.Error("committed rows are missing")
+	}
+}
+
+func TestLookupsLoadOnlyTheirBlocks(t *testing.T) {
+	table, db := withoutCompactors(t)
+	rows, done := numberedRows(0, 15_000), make(chan error, 1)
+	go func() { done <- table.Apply(rows) }()
+	compactUntil(t, db, done)
+	if list := db.listFiles(nil, 1<<30); len(list.levels) != 0 {
+		t.Error("a table that fits in memory is mapped twice")
+	}
+	list := db.listFiles(nil, 0)
+	absent := 0
+	for _, row := range rows[:3000] { // later ones may be in level 0
+		var loaded []byte
+		list.visitBlocks(row.Key, func(pages []byte) { loaded = append(loaded, pages...) })
+		if !bytes.Contains(loaded, row.Value) || len(loaded) > 3*4096+os.Getpagesize() {
+			t.Fatalf("%s: %d bytes loaded, with its value: %t", row.Key, len(loaded), bytes.Contains(loaded, row.Value))
+		}
+		list.visitBlocks(append(row.Key, 'x'), func([]byte) { absent++ })
+	}
+	if absent > 300 {
+		t.Errorf("%d of 3000 absent keys loaded a block", absent)
+	}
+
+	// Badger truncates the files that it replaces, while the list still has them.
+	if err := db.DropAll(); err != nil {
+		t.Fatal(err)
+	}
+	list.visitBlocks(rows[0].Key, func([]byte) { t.Error("a block of a removed file was loaded") })
+}
