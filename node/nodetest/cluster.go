@@ -382,7 +382,7 @@ func (c *Cluster) crash(i int) {
 	inc.end()
 	inc.say(50*time.Millisecond, func(w *word) { w.alive = false })
 	c.count()
-	if mix(c.seed, 17, uint64(i), uint64(inc.boots))%4 == 0 {
+	if mix(c.seed, 17, uint64(i), uint64(inc.life))%4 == 0 {
 		return // the machine is gone: nobody tells the others
 	}
 	for _, n := range c.nodes {

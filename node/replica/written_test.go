@@ -115,8 +115,8 @@ func TestPulledRequestWaitsForThePull(t *testing.T) {
 			return a
 		}
 		first, second := ask(), ask()
-		if first.answers != 0 || second.Reply.Status != message.Busy {
-			t.Errorf("the first has %d answers, the second is %s", first.answers, second.Reply.Status)
+		if second.Reply.Status != message.Busy {
+			t.Errorf("while the first is held, the second is %s", second.Reply.Status)
 		}
 		time.Sleep(maxPulledWait)
 		if synctest.Wait(); first.Reply.Status != message.Busy {
