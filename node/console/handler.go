@@ -1,23 +1,13 @@
 package console
 
 import (
-	"embed"
 	"encoding/json"
 	"fmt"
-	"io/fs"
 	"net/http"
 	"strings"
 
 	"go.opentelemetry.io/otel/propagation"
 )
-
-//go:embed page
-var pageFiles embed.FS
-
-func servePage(w http.ResponseWriter, r *http.Request) {
-	page, _ := fs.Sub(pageFiles, "page") // fails only for an invalid path
-	http.FileServerFS(page).ServeHTTP(w, r)
-}
 
 func livez(w http.ResponseWriter, _ *http.Request) { text(w, http.StatusOK, "ok\n") }
 

@@ -8,49 +8,50 @@ import (
 // route is one endpoint of the admin port.
 type route struct {
 	method, path string
+	role         role
 	// handler returns nil if the source does not support the route.
 	handler func(Source) http.HandlerFunc
 	doc     string
 }
 
-// routes lists every endpoint. Handler guards all but the GET routes against requests from browsers.
+// routes lists every endpoint. Handlers do not check credentials, origins or body sizes: the guard has done so.
 // docs/reference/http.md is generated from this table.
 var routes = []route{
-	{"GET", "/", fixed(servePage), "The console."},
-	{"GET", "/livez", fixed(livez), "200 while the process responds."},
-	{"GET", "/readyz", readyHandler,
+	{"GET", "/", roleOpen, fixed(servePage), "The console."},
+	{"GET", "/livez", roleOpen, fixed(livez), "200 while the process responds."},
+	{"GET", "/readyz", roleOpen, readyHandler,
 		"200 if the node can take traffic, otherwise 503, with reasons. `Readiness` if JSON is accepted."},
-	{"GET", "/metrics", func(s Source) http.HandlerFunc { return s.Metrics().ServeHTTP },
+	{"GET", "/metrics", roleRead, func(s Source) http.HandlerFunc { return s.Metrics().ServeHTTP },
 		"[Metrics](metrics.md) in the Prometheus or OpenMetrics format."},
-	{"GET", "/api/status", query(statusOf), "`Status`: the node's view of itself and the cluster."},
-	{"GET", "/api/config", query(Source.Settings), "A list of `Setting`, with secrets masked."},
-	{"GET", "/api/requests", needs(requestsHandler),
+	{"GET", "/api/status", roleRead, query(statusOf), "`Status`: the node's view of itself and the cluster."},
+	{"GET", "/api/config", roleRead, query(Source.Settings), "A list of `Setting`, with secrets masked."},
+	{"GET", "/api/requests", roleRead, needs(requestsHandler),
 		"A list of `Request`. `class` is slow, failed, diverged, hinted or sampled; `limit` is 1 to 1000 (20)."},
-	{"GET", "/api/ring", query(Operator.Ring), "`Ring`: ownership and rebalancing progress."},
-	{"GET", "/api/plan", needs(planHandler),
+	{"GET", "/api/ring", roleRead, query(Operator.Ring), "`Ring`: ownership and rebalancing progress."},
+	{"GET", "/api/plan", roleRead, needs(planHandler),
 		"`Plan`: the moves that `without=NODE` or `with=COUNT` (with `zone` and `weight`) would cause."},
-	{"GET", "/api/drain", query(Operator.Drain), "`Drain`: the progress of a drain."},
-	{"POST", "/api/drain", needs(drainHandler),
+	{"GET", "/api/drain", roleRead, query(Operator.Drain), "`Drain`: the progress of a drain."},
+	{"POST", "/api/drain", roleAdmin, needs(drainHandler),
 		"Starts a drain and returns `Drain`. `undo=true` cancels it, `shrink=true` allows fewer replicas, " +
 			"and `node=ID` makes any other node refuse."},
-	{"GET", "/api/recover", query(Recoverer.Lost), "`Recovery`: the partitions that have lost their quorum."},
-	{"POST", "/api/recover", needs(recoverHandler),
+	{"GET", "/api/recover", roleRead, query(Recoverer.Lost), "`Recovery`: the partitions that have lost their quorum."},
+	{"POST", "/api/recover", roleAdmin, needs(recoverHandler),
 		"Recovers those partitions and returns `Recovery`. `confirm` must be the cluster name."},
-	{"POST", "/api/seal", needs(sealHandler),
+	{"POST", "/api/seal", roleAdmin, needs(sealHandler),
 		"Sets `state` (open, quiet, sealed or ended) and returns `Sealing`. `cluster` must be the cluster ID."},
-	{"POST", "/api/settle", needs(settleHandler),
+	{"POST", "/api/settle", roleAdmin, needs(settleHandler),
 		"Returns `Sealing` once a quiet node's replicas match its peers'. `cluster` must be the cluster ID."},
-	{"POST", "/api/restore", needs(restoreHandler),
+	{"POST", "/api/restore", roleAdmin, needs(restoreHandler),
 		"Merges the records in the body and returns `Restoration`. `overwrite=true` also replaces newer records."},
-	{"POST", "/api/restore/missing", needs(restoreMissingHandler),
+	{"POST", "/api/restore/missing", roleAdmin, needs(restoreMissingHandler),
 		"Restores only deleted and absent keys, and returns `Restoration`."},
-	{"POST", "/api/restore/dry-run", needs(restoreDryRunHandler),
+	{"POST", "/api/restore/dry-run", roleAdmin, needs(restoreDryRunHandler),
 		"Returns the `Restoration` for `mode` (merge, missing or overwrite) without writing."},
-	{"GET", "/debug/pprof/", fixed(pprof.Index), "Go's runtime profiles."},
-	{"GET", "/debug/pprof/cmdline", fixed(pprof.Cmdline), "The command line."},
-	{"GET", "/debug/pprof/profile", fixed(pprof.Profile), "A CPU profile."},
-	{"GET", "/debug/pprof/symbol", fixed(pprof.Symbol), "Symbol lookup."},
-	{"GET", "/debug/pprof/trace", fixed(pprof.Trace), "An execution trace."},
+	{"GET", "/debug/pprof/", roleAdmin, fixed(pprof.Index), "Go's runtime profiles."},
+	{"GET", "/debug/pprof/cmdline", roleAdmin, fixed(pprof.Cmdline), "The command line."},
+	{"GET", "/debug/pprof/profile", roleAdmin, fixed(pprof.Profile), "A CPU profile."},
+	{"GET", "/debug/pprof/symbol", roleAdmin, fixed(pprof.Symbol), "Symbol lookup."},
+	{"GET", "/debug/pprof/trace", roleAdmin, fixed(pprof.Trace), "An execution trace."},
 }
 
 // FullSource supports every route. A node asserts it at compile time, so a changed signature cannot drop a route.

@@ -34,6 +34,15 @@ func TestEveryRouteIsServedAndChangesAreGuarded(t *testing.T) {
 	}
 }
 
+// documented lists the JSON objects that routes return. Nested objects are found by reflection.
+var documented = []any{
+	Readiness{}, Session{}, Status{}, Setting{},
+	Request{},
+	Ring{}, Plan{}, Drain{},
+	Recovery{}, Sealing{}, Restoration{},
+	Refusal{},
+}
+
 func TestHTTPReference(t *testing.T) {
 	var page strings.Builder
 	page.WriteString("# HTTP API\n\n" +
@@ -50,9 +59,7 @@ func TestHTTPReference(t *testing.T) {
 		"## JSON objects\n\nFields may be added but are never renamed. `?` marks a field that is omitted when empty.\n\n" +
 		"| Object | Fields |\n|---|---|\n")
 	var objects []reflect.Type
-	for _, v := range []any{
-		Readiness{}, Status{}, Setting{}, Request{}, Ring{}, Plan{}, Drain{}, Recovery{}, Sealing{}, Restoration{}, Refusal{},
-	} {
+	for _, v := range documented {
 		objects = append(objects, reflect.TypeOf(v))
 	}
 	for i := 0; i < len(objects); i++ { // jsonType appends nested objects

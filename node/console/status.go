@@ -40,6 +40,8 @@ type Status struct {
 	SingleZoneQuorum int `json:"single_zone_quorum,omitempty"`
 	// Refusals lists the causes for which this node has refused client requests since it started.
 	Refusals []RefusalCount `json:"refusals,omitempty"`
+	// Security says how the node's ports are protected. Nodes of earlier releases leave it out.
+	Security *Security `json:"security,omitempty"`
 }
 
 // RefusalCount is the number of client requests refused for one cause.

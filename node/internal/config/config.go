@@ -123,6 +123,20 @@ type Config struct {
 
 	GossipKeyFile string `env:"KAI_GOSSIP_KEY_FILE" means:"File that contains KAI_GOSSIP_KEY" want:"the path of a readable file with one base64 key per line"`
 
+	AdminToken Tokens `env:"KAI_ADMIN_TOKEN" means:"Bearer token for full access to the admin port; in a comma-separated list all are accepted and commands send the first" want:"at least 16 printable ASCII characters without spaces or commas, such as the output of kai keygen"`
+
+	AdminTokenFile string `env:"KAI_ADMIN_TOKEN_FILE" means:"File that contains KAI_ADMIN_TOKEN" want:"the path of a readable file with one token per line"`
+
+	AdminReadToken Tokens `env:"KAI_ADMIN_READ_TOKEN" means:"Bearer token, or a comma-separated list, for status and metrics only; without KAI_ADMIN_TOKEN the admin port is read-only" want:"at least 16 printable ASCII characters without spaces or commas, such as the output of kai keygen"`
+
+	AdminReadTokenFile string `env:"KAI_ADMIN_READ_TOKEN_FILE" means:"File that contains KAI_ADMIN_READ_TOKEN" want:"the path of a readable file with one token per line"`
+
+	AdminTLSCertFile string `env:"KAI_ADMIN_TLS_CERT_FILE" means:"Certificate chain with which the admin port serves HTTPS instead of HTTP; reloaded when it changes" want:"the path of a PEM file"`
+
+	AdminTLSKeyFile string `env:"KAI_ADMIN_TLS_KEY_FILE" means:"Private key of KAI_ADMIN_TLS_CERT_FILE" want:"the path of a PEM file"`
+
+	AdminTLSCAFile string `env:"KAI_ADMIN_TLS_CA_FILE" means:"Certificate authorities that commands trust for admin ports, instead of the system's; makes commands use HTTPS" want:"the path of a PEM file"`
+
 	LogLevel LogLevel `env:"KAI_LOG_LEVEL" envDefault:"info" means:"Minimum log level" want:"debug, info, warn or error"`
 
 	LogFormat LogFormat `env:"KAI_LOG_FORMAT" envDefault:"json" means:"Format of the log on stderr" want:"json or text"`

@@ -117,12 +117,13 @@ func (l *loader) warn(variable, problem, fix string) {
 // display returns a variable's value for a message.
 func (l *loader) display(variable string) string {
 	field := fieldOf(variable)
-	if isSecret(field) || strings.HasSuffix(variable, "_FILE") && looksLikeKey(l.values[variable]) {
+	if isSecret(field) || strings.HasSuffix(variable, "_FILE") && looksLikeKey(l.values[variable]) ||
+		mayBeToken(variable, l.values[variable]) {
 		return masked
 	}
 	return cmp.Or(l.environ[variable], field.Tag.Get("envDefault"))
 }
 
 func isSecret(field reflect.StructField) bool {
-	return field.Type == reflect.TypeFor[Secret]() || field.Type == reflect.TypeFor[Secrets]()
+	return field.Type == reflect.TypeFor[Secret]() || field.Type == reflect.TypeFor[Secrets]() || isTokens(field)
 }

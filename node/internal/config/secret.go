@@ -99,7 +99,7 @@ func (l *loader) readSecretFile(variable string) {
 		return
 	}
 	path := l.path(fileVariable, l.environ[fileVariable], "", exists)
-	keys, err := readKeys(path)
+	keys, err := readKeys(path, isTokens(fieldOf(variable)))
 	if err != nil {
 		l.reject(fileVariable, err.Error())
 		return
@@ -108,7 +108,8 @@ func (l *loader) readSecretFile(variable string) {
 }
 
 // readKeys returns the lines of a key file without comments. Errors omit the path, which may be a misplaced key.
-func readKeys(path string) (keys []string, err error) {
+// Tokens may contain #, so in a file of tokens a comment starts a line or follows white space.
+func readKeys(path string, tokens bool) (keys []string, err error) {
 	const maxBytes = 4096
 	f, err := os.Open(path)
 	if err != nil {
@@ -125,7 +126,11 @@ func readKeys(path string) (keys []string, err error) {
 		return nil, errors.New("the file is binary or UTF-16, not plain text")
 	}
 	for line := range strings.FieldsFuncSeq(string(text), func(r rune) bool { return r == '\r' || r == '\n' }) {
-		line, _, _ = strings.Cut(line, "#")
+		if tokens {
+			line = inlineComment.ReplaceAllString(" "+trim(line), "")
+		} else {
+			line, _, _ = strings.Cut(line, "#")
+		}
 		if line = Clean(line); line != "" {
 			keys = append(keys, line)
 		}
