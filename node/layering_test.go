@@ -30,7 +30,8 @@ var allowedImports = map[string]string{
 
 	"node/internal/limits": "", "node/internal/mutant": "", "node/internal/packaging": "",
 	"node/internal/progress": "", "node/internal/reference": "", "node/internal/testwait": "",
-	"node/internal/proxy":      "",
+	"node/internal/secure": "", "node/internal/secure/securetest": "",
+	"node/internal/proxy":      "secure",
 	"node/internal/admin":      "cluster console memcache ring store topology",
 	"node/internal/admission":  "memcache quorum record",
 	"node/internal/archive":    "backup console flight membership message mutant placement record replica ring",
@@ -67,7 +68,7 @@ func TestImportsPointDownward(t *testing.T) {
 	if err != nil || len(out) == 0 {
 		t.Fatalf("go list printed %q: %v", out, err)
 	}
-	restricted := []string{"telemetry", "nodetest", "e2e", "testwait", "reference"}
+	restricted := []string{"telemetry", "nodetest", "e2e", "testwait", "reference", "securetest"}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Fields(line)
 		name := strings.TrimPrefix(fields[0], "kai/")

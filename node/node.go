@@ -26,6 +26,7 @@ import (
 	"kai/node/internal/mesh"
 	"kai/node/internal/observe"
 	"kai/node/internal/seal"
+	"kai/node/internal/secure"
 	"kai/node/internal/upgrade"
 	"kai/node/membership"
 	"kai/node/memcache"
@@ -42,6 +43,7 @@ type node struct {
 	id     datadir.Identity
 	place  discovery.Place
 	budget limits.Budget
+	files  secure.Watcher // certificates and users
 
 	store      *store.Store
 	disk       *datadir.Disk
@@ -128,6 +130,7 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 	disk := startStage("store", fail, n.runStore, n.disk.Run)
 	gossip := startStage("gossip", fail,
 		func(ctx context.Context) error { return n.id.RunMembership(ctx, n.membership, n.log) },
+		func(ctx context.Context) error { return n.files.Run(ctx, n.log) },
 		console.New(console.Options{Listener: l.Admin, Source: n.consoleSource(), Logger: n.log}).Run)
 	links := startStage("links", fail,
 		func(ctx context.Context) error { return n.mesh.Run(ctx, n.membership, n.newPeerClient) },

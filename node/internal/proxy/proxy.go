@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"kai/node/internal/secure"
 )
 
 const (
@@ -39,11 +41,10 @@ type Trusted []netip.Prefix
 // caller's. The error is io.EOF if the connection ended, or reached that deadline, before its first byte.
 func (t Trusted) Client(conn net.Conn) (net.Addr, error) {
 	peer, isTCP := conn.RemoteAddr().(*net.TCPAddr)
-	socket, isSocket := conn.(syscall.Conn)
-	if !isTCP || !isSocket {
+	if _, isSocket := conn.(syscall.Conn); !isTCP || !isSocket {
 		return conn.RemoteAddr(), nil
 	}
-	first, err := peek(socket)
+	first, err := secure.FirstByte(conn)
 	switch ip := peer.AddrPort().Addr().Unmap().WithZone(""); {
 	case err != nil:
 		return nil, io.EOF
@@ -66,27 +67,6 @@ func (t Trusted) Client(conn net.Conn) (net.Addr, error) {
 		return client, nil
 	}
 	return peer, nil // the balancer's own connection, such as a health check
-}
-
-// peek waits for the first byte and leaves it in the socket.
-func peek(conn syscall.Conn) (byte, error) {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return 0, err
-	}
-	var first [1]byte
-	var n int
-	var recvErr error
-	err = raw.Read(func(fd uintptr) bool {
-		for recvErr = syscall.EINTR; recvErr == syscall.EINTR; {
-			n, _, recvErr = syscall.Recvfrom(int(fd), first[:], syscall.MSG_PEEK)
-		}
-		return recvErr != syscall.EAGAIN
-	})
-	if err = errors.Join(err, recvErr); err == nil && n == 0 {
-		err = io.EOF
-	}
-	return first[0], err
 }
 
 // readHeader gives the library a copy of the header, because its buffered reader would read past it.

@@ -1,0 +1,70 @@
+package secure
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// WatchKeyPair loads a PEM certificate chain and its private key. The pair expires with the chain's first certificate.
+func WatchKeyPair(cert, key File) (*Watched[tls.Certificate], error) {
+	return Watch(parseKeyPair, cert, key)
+}
+
+func parseKeyPair(contents [][]byte) (tls.Certificate, time.Time, error) {
+	chain, err := parseCertificates(contents[0])
+	if err != nil {
+		return tls.Certificate{}, time.Time{}, err
+	}
+	key := trimBOM(contents[1])
+	if bytes.Contains(key, []byte("ENCRYPTED")) {
+		return tls.Certificate{}, time.Time{}, errors.New("the private key has a passphrase; remove it with openssl pkey")
+	}
+	pair, err := tls.X509KeyPair(trimBOM(contents[0]), key)
+	if err != nil {
+		return pair, time.Time{}, fmt.Errorf("%w; use a PEM certificate chain, leaf first, and the leaf's key", err)
+	}
+	return pair, chain[0].NotAfter, nil
+}
+
+// WatchCertPool loads the PEM certificates of one or more authorities. The pool expires with the last of them.
+func WatchCertPool(ca File) (*Watched[*x509.CertPool], error) {
+	return Watch(func(contents [][]byte) (pool *x509.CertPool, expires time.Time, err error) {
+		certs, err := parseCertificates(contents[0])
+		pool = x509.NewCertPool()
+		for _, c := range certs {
+			pool.AddCert(c)
+			if c.NotAfter.After(expires) {
+				expires = c.NotAfter
+			}
+		}
+		return pool, expires, err
+	}, ca)
+}
+
+// parseCertificates fails on a damaged certificate, which the standard library would skip.
+func parseCertificates(text []byte) (certs []*x509.Certificate, err error) {
+	for block, rest := pem.Decode(trimBOM(text)); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, fmt.Errorf("certificate %d is invalid (%w); replace it", len(certs)+1, err)
+		}
+		certs = append(certs, c)
+	}
+	switch begun := bytes.Count(text, []byte("-----BEGIN CERTIFICATE-----")); {
+	case begun == 0:
+		return nil, errors.New("found no certificate; use a PEM file with a -----BEGIN CERTIFICATE----- line")
+	case begun != len(certs):
+		return nil, errors.New("a certificate is truncated or damaged; copy the file again")
+	}
+	return certs, nil
+}
+
+func trimBOM(text []byte) []byte { return bytes.TrimPrefix(text, []byte("\ufeff")) }
