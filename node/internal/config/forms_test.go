@@ -149,6 +149,9 @@ func TestBadSecretFiles(t *testing.T) {
 			{"key", "MDEy", "", "3 bytes"}, {"key", "==", "", "0 bytes"}, {"key", testKey, testKey, "also set"},
 			{"key", strings.Repeat("MDEy", 2000), "", "larger"}, {".", "", "", "directory"}, {testKey, "", "", "no such"},
 		} {
+			if isTokens(field) && (strings.HasSuffix(c.want, " bytes") || c.want == "not base64") {
+				c.want = "has only"
+			}
 			write(t, "key", c.content)
 			_, err := Load(map[string]string{variable + "_FILE": c.path, variable: c.direct})
 			if text := fmt.Sprint(err); !strings.Contains(text, variable+"_FILE") || !strings.Contains(text, c.want) ||
