@@ -16,6 +16,7 @@ import (
 	"kai/node/internal/limits"
 	"kai/node/internal/observe"
 	"kai/node/internal/proxy"
+	"kai/node/internal/query"
 	"kai/node/internal/seal"
 	"kai/node/memcache"
 	"kai/node/peer"
@@ -24,6 +25,7 @@ import (
 // wireRequests creates the components that serve clients and peers. They refuse requests until the data path opens.
 func (n *node) wireRequests() {
 	cfg, self := n.cfg, n.id.Node
+	n.queries = query.New(query.Options{Self: self, View: n.membership.View, Peers: n.mesh.Peer})
 	n.tracer = observe.NewTracer(observe.TracerOptions{
 		Self: self, PeerAddr: cfg.PeerAddr(), Links: n.mesh.Links, Slow: cfg.TraceSlow, Ratio: cfg.TraceRatio,
 	})

@@ -45,6 +45,7 @@ var allowedImports = map[string]string{
 	"node/internal/drain":      "backup cluster console message mutant ring",
 	"node/internal/keyspace":   "cluster console flight memcache message mutant quorum record ring",
 	"node/internal/mesh":       "cluster console message peer quorum ring",
+	"node/internal/query":      "cluster message ring",
 	"node/internal/upgrade":    "cluster ring",
 	"node/internal/seal":       "cluster console mutant ring",
 	"node/internal/topology":   "cluster console message mutant placement record replica ring",

@@ -25,6 +25,7 @@ import (
 	"kai/node/internal/limits"
 	"kai/node/internal/mesh"
 	"kai/node/internal/observe"
+	"kai/node/internal/query"
 	"kai/node/internal/seal"
 	"kai/node/internal/secure"
 	"kai/node/internal/upgrade"
@@ -53,6 +54,7 @@ type node struct {
 	upgrade    *upgrade.Gate
 	mesh       *mesh.Mesh
 	peers      *peer.Server
+	queries    *query.Service
 	clients    *memcache.Server
 	admission  *admission.Controller
 	keys       *keyspace.Keyspace
@@ -135,7 +137,8 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 	links := startStage("links", fail,
 		func(ctx context.Context) error { return n.mesh.Run(ctx, n.membership, n.newPeerClient) },
 		n.runDataPath, n.tracer.Run)
-	peers := startStage("peers", fail, func(ctx context.Context) error { return n.peers.Serve(ctx, l.Peers) })
+	peers := startStage("peers", fail,
+		func(ctx context.Context) error { return n.peers.Serve(ctx, l.Peers) }, n.queries.Run)
 	clients := startStage("clients", fail,
 		func(ctx context.Context) error { return n.clients.Serve(ctx, l.Clients) },
 		n.admission.Run, n.keys.Run, n.admin.WatchReadiness)

@@ -16,6 +16,8 @@ type peerHandler struct{ n *node }
 // Send implements peer.Handler.
 func (h peerHandler) Send(call *message.Call) {
 	switch d := h.n.data.Load(); {
+	case call.Kind == message.Query:
+		h.n.queries.Serve(call)
 	case d == nil:
 		call.Reply.Status = message.NotVoting
 		call.Completion.Done(call)

@@ -46,7 +46,7 @@ const (
 // itemsFit reports whether the kind has items if q has, and the other way round.
 func (q *Request) itemsFit() bool {
 	switch q.Kind {
-	case History, Fetch, ReadMany, Configurations, Digests, Changes, Purge, Hints:
+	case History, Fetch, ReadMany, Configurations, Digests, Changes, Purge, Hints, Query:
 		return len(q.Items) > 0
 	case Transfer:
 		return len(q.Items) == 0 || len(q.Items) == len(LeafSet{})
@@ -56,8 +56,8 @@ func (q *Request) itemsFit() bool {
 	return len(q.Items) == 0
 }
 
-// hasKey reports a kind that is about one key.
-func (k Kind) hasKey() bool { return k <= Mutate || k == Hints }
+// hasKey reports a kind whose Key must not be empty.
+func (k Kind) hasKey() bool { return k <= Mutate || k == Hints || k == Query }
 
 // Check refuses a request that the wire cannot carry, or that the other side would refuse to
 // understand. Whoever appends requests of others calls it first.

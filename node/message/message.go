@@ -80,12 +80,14 @@ const (
 	// Fetch asks a replica for the records of keys of Partition (AppendKey). Items of the reply are the records of the
 	// first keys, at least one (AppendFetched).
 	Fetch
+	// Query is an operator's question to a node. Key is its topic, and Items are JSON. See node/internal/query.
+	Query
 	numKinds
 )
 
 var kindNames = [numKinds]string{"none", "read", "prepare", "accept", "mutate", "configure", "flush", "read_many", "transfer", "pulled", "configurations",
 	"sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather", "changes", "list", "eras",
-	"history", "fetch"}
+	"history", "fetch", "query"}
 
 func (k Kind) String() string {
 	if k < numKinds {
