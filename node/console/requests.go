@@ -27,6 +27,19 @@ type Request struct {
 	// Forwarded: another node asked this one to run it; its own part has the same trace.
 	Forwarded bool          `json:"forwarded,omitempty"`
 	Steps     []RequestStep `json:"steps"`
+
+	// Node recorded the request.
+	Node string `json:"node,omitempty"`
+	// Client is the address of the client that sent it to Node.
+	Client string `json:"client,omitempty"`
+	// Internal is true if no client sent it: it belongs to placement, a flush, a restore or a listing.
+	Internal bool `json:"internal,omitempty"`
+	// BatchID is equal, on all nodes, for requests that were executed together.
+	BatchID string `json:"batch_id,omitempty"`
+	// BatchRecorded is how many requests of the batch Node recorded, including this one.
+	BatchRecorded int `json:"batch_recorded,omitempty"`
+	// ParentSpanID is the application's span, or for a forwarded request the SpanID of the step that sent it.
+	ParentSpanID string `json:"parent_span_id,omitempty"`
 }
 
 // RequestStep is one message to one replica. Times are seconds since the request began.
@@ -46,6 +59,11 @@ type RequestStep struct {
 	// Queue and Store are the replica's own account of the message, which may have been about several keys.
 	Queue float64 `json:"queue_seconds"`
 	Store float64 `json:"store_seconds"`
+	// SpanID identifies the message if the receiver was told of the trace.
+	SpanID string `json:"span_id,omitempty"`
+	// Remote is what the receiver of a mutate message did, if it recorded that. Only /api/requests/cluster sets it.
+	// Its steps' times count from its own start.
+	Remote *Request `json:"remote,omitempty"`
 }
 
 // Tracer is a Source that knows of requests.
