@@ -26,6 +26,7 @@ var (
 func (l *loader) check(c *Config) {
 	l.checkRanges(c)
 	l.checkListeners(c)
+	l.checkClusterTLS(c)
 	l.checkAdmin(c)
 	if c.Advertise != "" && !isHost(c.Advertise) {
 		l.reject("KAI_ADVERTISE", "is not a host that other nodes can connect to")

@@ -119,9 +119,25 @@ type Config struct {
 	// FlushAll is off by default: one stray command would empty the store.
 	FlushAll bool `env:"KAI_FLUSH_ALL" envDefault:"false" means:"Allow flush_all" want:"true or false"`
 
+	ClusterSecret Secrets `env:"KAI_CLUSTER_SECRET" means:"Secret that gives mutual TLS on peer links and encrypts gossip, the same on all nodes; in a comma-separated list the first is used and all are accepted" want:"32 or more random bytes in base64 (kai keygen)"`
+
+	ClusterSecretFile string `env:"KAI_CLUSTER_SECRET_FILE" means:"File that contains KAI_CLUSTER_SECRET" want:"the path of a readable file with one base64 secret per line"`
+
+	ClusterTLSMode ClusterTLSMode `env:"KAI_CLUSTER_TLS_MODE" means:"Step in protecting a running cluster, one rolling restart each: accept, then send, then require; unset means require if the node has a secret or certificate" want:"accept, send or require"`
+
+	ClusterTLSCertFile string `env:"KAI_CLUSTER_TLS_CERT_FILE" means:"Certificate that this node presents to other nodes instead of one derived from KAI_CLUSTER_SECRET; reloaded when it changes" want:"the path of a PEM certificate chain for server and client authentication"`
+
+	ClusterTLSKeyFile string `env:"KAI_CLUSTER_TLS_KEY_FILE" means:"Private key of KAI_CLUSTER_TLS_CERT_FILE; reloaded when it changes" want:"the path of a PEM key without a passphrase"`
+
+	ClusterTLSCAFile string `env:"KAI_CLUSTER_TLS_CA_FILE" means:"Authorities whose certificates are accepted as nodes of this cluster; reloaded when it changes" want:"the path of a file with PEM certificates"`
+
+	ClusterTLSName string `env:"KAI_CLUSTER_TLS_NAME" means:"DNS name that a certificate from KAI_CLUSTER_TLS_CA_FILE must contain to be accepted as a node; empty accepts any name" want:"a DNS name, such as kai.internal"`
+
 	GossipKey Secrets `env:"KAI_GOSSIP_KEY" means:"Secret key that encrypts gossip, the same on all nodes; in a comma-separated list the first key encrypts and all decrypt" want:"16, 24 or 32 random bytes in base64 (openssl rand -base64 32)"`
 
 	GossipKeyFile string `env:"KAI_GOSSIP_KEY_FILE" means:"File that contains KAI_GOSSIP_KEY" want:"the path of a readable file with one base64 key per line"`
+
+	GossipKeyIsNew bool `env:"KAI_GOSSIP_KEY_IS_NEW" envDefault:"false" means:"With KAI_CLUSTER_TLS_MODE accept or send: the cluster had no KAI_GOSSIP_KEY before, so other nodes may still gossip in plaintext" want:"true or false"`
 
 	AdminToken Tokens `env:"KAI_ADMIN_TOKEN" means:"Bearer token for full access to the admin port; in a comma-separated list all are accepted and commands send the first" want:"at least 16 printable ASCII characters without spaces or commas, such as the output of kai keygen"`
 

@@ -59,6 +59,9 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		"KAI_ADMIN_READ_TOKEN_FILE": "", "KAI_ADMIN_TLS_CERT_FILE": "/c", "KAI_ADMIN_TLS_KEY_FILE": "/k",
 		"KAI_ADMIN_TLS_CA_FILE": "/ca", "KAI_MEMORY_LIMIT": "2GiB",
 		"KAI_PIPELINE_ORDER": "strict", "KAI_BACKUP_KEY_FILE": "", "KAI_GOSSIP_KEY_FILE": "",
+		"KAI_CLUSTER_SECRET": randomSecret(32), "KAI_CLUSTER_SECRET_FILE": "", "KAI_CLUSTER_TLS_MODE": "send",
+		"KAI_CLUSTER_TLS_CERT_FILE": "/c", "KAI_CLUSTER_TLS_KEY_FILE": "/k", "KAI_CLUSTER_TLS_CA_FILE": "/ca",
+		"KAI_CLUSTER_TLS_NAME": "kai.internal", "KAI_GOSSIP_KEY_IS_NEW": "true",
 		"KAI_TRACE_SLOW": "20ms", "KAI_TRACE_RATIO": "0.25", "KAI_HIBERNATE": "true",
 		"KAI_PROXY_PROTOCOL_FROM": "10.0.0.0/16",
 	}
@@ -342,6 +345,7 @@ func FuzzLoad(f *testing.F) {
 		environ := map[string]string{names[int(a)%len(names)]: aValue, names[int(b)%len(names)]: bValue, other: "x"}
 		delete(environ, "KAI_BACKUP_KEY_FILE") // would open arbitrary paths
 		delete(environ, "KAI_GOSSIP_KEY_FILE")
+		delete(environ, "KAI_CLUSTER_SECRET_FILE")
 		before := maps.Clone(environ)
 		c, err := Load(environ)
 		if !maps.Equal(before, environ) {
@@ -357,7 +361,7 @@ func FuzzLoad(f *testing.F) {
 		if c.Quorum.Check() != nil || c.Partitions < 1 || c.Partitions > math.MaxUint16+1 || !c.Listen.addr.IsValid() || c.MaxValueBytes < 1 || c.RequestTimeout <= 0 {
 			t.Fatalf("accepted %+v", c)
 		}
-		again := map[string]string{}
+		again := map[string]string{"KAI_CLUSTER_SECRET": environ["KAI_CLUSTER_SECRET"]} // other settings need it
 		for _, s := range c.Settings() {
 			if !isSecret(fieldOf(s.Name)) {
 				again[s.Name] = s.Value

@@ -144,5 +144,9 @@ func readKeys(path string, tokens bool) (keys []string, err error) {
 // looksLikeKey reports whether the value of a *_FILE variable may be the secret itself.
 func looksLikeKey(value string) bool {
 	var keys Secrets
-	return keys.UnmarshalText([]byte(value)) == nil && len(keys) > 0 && slices.Contains(gossipKeySizes, len(keys[0].raw))
+	if keys.UnmarshalText([]byte(value)) != nil || len(keys) == 0 {
+		return false
+	}
+	size := len(keys[0].raw)
+	return slices.Contains(gossipKeySizes, size) || size > ClusterSecretBytes && !exists(value)
 }

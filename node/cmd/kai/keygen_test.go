@@ -1,0 +1,27 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"kai/node"
+)
+
+func TestKeygenPrintsASecretThatEverySettingAccepts(t *testing.T) {
+	// An invalid environment does not matter: keygen is the fix for it.
+	code, secret, errs := command(t, map[string]string{"KAI_CLUSTER_SECRET": "short"}, nil, "keygen")
+	if _, second, _ := command(t, nil, nil, "keygen"); code != exitOK || errs != "" || second == secret {
+		t.Fatalf("exit code %d, stderr %q, two equal secrets: %t", code, errs, second == secret)
+	}
+	for _, variable := range []string{
+		"KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN", "KAI_GOSSIP_KEY", "KAI_BACKUP_KEY",
+	} {
+		if _, err := node.Load(map[string]string{variable: secret}); err != nil {
+			t.Errorf("%s: %v", variable, err)
+		}
+	}
+	_, out, errs := command(t, map[string]string{"KAI_CLUSTER_SECRET": secret}, nil, "config")
+	if !strings.Contains(out, "KAI_CLUSTER_SECRET") || strings.Contains(out+errs, secret[:16]) {
+		t.Errorf("kai config printed:\n%s%s", out, errs)
+	}
+}
