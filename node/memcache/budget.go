@@ -178,6 +178,7 @@ func (c *conn) gaveUp() bool {
 
 func (c *conn) openSession() {
 	c.session = c.server.opt.Store.Session()
+	c.introduce()
 	if s, ok := c.session.(interface{ SetAbandoned(func() bool) }); ok {
 		s.SetAbandoned(c.abandoned)
 	}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"kai/node/internal/caller"
 	"kai/node/rawio"
 	"kai/node/record"
 )
@@ -55,6 +56,7 @@ type conn struct {
 	// stalled means that a long line missed its deadline; see newLongGet.
 	stalled atomic.Bool
 	hold    hold
+	caller  caller.Caller
 }
 
 func newConn(s *Server, nc net.Conn) *conn {

@@ -26,6 +26,7 @@ func (c *conn) execute() bool {
 		w.results = make([]record.Result, cap(w.ops))
 	}
 	ok := c.executeGroups(w.entries, w.ops)
+	c.caller.Reset()
 	clear(w.ops) // they must not keep a grown buffer alive
 	w.ops, w.entries = w.ops[:0], w.entries[:0]
 	return ok

@@ -50,11 +50,14 @@ func (c *conn) meta(name byte, args []byte, end, size int) bool {
 // metaOp adds the operation of a consumed request to the batch.
 func (c *conn) metaOp(op *record.Op, r *metaRequest, e entry) {
 	e.quiet, e.base64, e.withValue = r.seen.has('q'), r.seen.has('b'), r.seen.has('v')
-	if r.seen&returnedFlags == 0 {
-		e.flagsTo = e.flagsFrom
-	}
 	if op.Key = r.key; e.base64 {
 		op.Key = decodeKey(r.key)
+	}
+	if r.seen&traceFlags != 0 || e.form == formMetaDebug { // me does not parse its flags
+		c.noteParent(op.Key, c.in[e.flagsFrom:e.flagsTo])
+	}
+	if r.seen&returnedFlags == 0 {
+		e.flagsTo = e.flagsFrom
 	}
 	switch e.form {
 	case formMetaGet, formMetaDebug:

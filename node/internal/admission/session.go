@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/caller"
 	"kai/node/memcache"
 	"kai/node/quorum"
 	"kai/node/record"
@@ -84,6 +85,9 @@ func (s *session) Execute(ops []record.Op, results []record.Result) time.Duratio
 
 // SetAbandoned is called by the memcache server before the first Execute.
 func (s *session) SetAbandoned(abandoned func() bool) { s.abandoned = abandoned }
+
+// SetCaller implements caller.Session.
+func (s *session) SetCaller(c *caller.Caller) { caller.Pass(c, s.inner) }
 
 // Close implements memcache.Session.
 func (s *session) Close() {

@@ -3,6 +3,7 @@ package keyspace
 import (
 	"time"
 
+	"kai/node/internal/caller"
 	"kai/node/internal/cluster"
 	"kai/node/memcache"
 	"kai/node/quorum"
@@ -14,13 +15,17 @@ func (k *Keyspace) Session() memcache.Session { return &session{keys: k} }
 
 // session puts the write gate in front of a coordinator session, which it opens on first use after Attach.
 type session struct {
-	keys  *Keyspace
-	inner memcache.Session
-	meter quorum.Meter // for inner; may be nil
+	keys   *Keyspace
+	inner  memcache.Session
+	meter  quorum.Meter   // for inner; may be nil
+	caller *caller.Caller // for inner; nil unless the session serves a client
 }
 
 // SetMeter passes m to the coordinator session. It must precede the first Execute.
 func (s *session) SetMeter(m quorum.Meter) { s.meter = m }
+
+// SetCaller implements caller.Session.
+func (s *session) SetCaller(c *caller.Caller) { s.caller = c }
 
 // Execute implements memcache.Session.
 func (s *session) Execute(ops []record.Op, results []record.Result) time.Duration {
@@ -33,6 +38,7 @@ func (s *session) Execute(ops []record.Op, results []record.Result) time.Duratio
 			return 0
 		}
 		s.inner = c.Session()
+		caller.Pass(s.caller, s.inner)
 		if metered, ok := s.inner.(interface{ SetMeter(quorum.Meter) }); ok {
 			metered.SetMeter(s.meter)
 		}
