@@ -32,7 +32,7 @@ help:
 	  /^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Build and run
-.PHONY: build run up down observe docs clean
+.PHONY: build run up down observe docs dashboards clean
 
 build: ## Build bin/kai
 	@mkdir -p bin
@@ -54,6 +54,9 @@ docs: ## Regenerate docs/reference
 	UPDATE_DOCS=1 go test -count=1 -run Reference \
 	  ./node/internal/config ./node/internal/observe ./node/console ./node/cmd/kai
 
+dashboards: ## Regenerate the Grafana dashboards in telemetry/dashboards
+	go run -C telemetry/dashboards/generate .
+
 clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 	rm -rf bin run
 
@@ -64,6 +67,7 @@ test: ## Run go vet and the unit tests, including the simulator's mutants
 	go vet -tags mutants ./...
 	go test -tags mutants -p $(TEST_JOBS) ./...
 	go test ./node/internal/mutant
+	go test -C telemetry/dashboards/generate .
 
 race: ## Run the unit tests with the race detector (needs a C compiler)
 	CGO_ENABLED=1 go test -race -vet=off -p $(TEST_JOBS) -timeout 20m ./...

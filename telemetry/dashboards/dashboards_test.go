@@ -1,31 +1,25 @@
 package dashboards
 
 import (
-	"bytes"
-	"flag"
-	"os"
+	"encoding/json"
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write the files anew")
-
-// The files are what the code makes.
-func TestFiles(t *testing.T) {
+// Bookmarks and links depend on the UIDs, and programs on the file names.
+func TestAll(t *testing.T) {
 	files, err := All()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(files) != 5 {
-		t.Errorf("%d dashboards", len(files))
-	}
-	for name, want := range files {
-		if *update {
-			if err := os.WriteFile(name, want, 0o644); err != nil {
-				t.Fatal(err)
-			}
+	for _, name := range []string{"overview", "quorum", "node", "background", "memcache", "traces"} {
+		var board struct {
+			UID    string
+			Panels []any
 		}
-		if got, err := os.ReadFile(name); err != nil || !bytes.Equal(got, want) {
-			t.Errorf("%s is not what the code makes (%v); go test ./telemetry/dashboards -update writes it anew", name, err)
+		if err := json.Unmarshal(files[name+".json"], &board); err != nil {
+			t.Errorf("%s.json: %v", name, err)
+		} else if board.UID != "kai-"+name || len(board.Panels) == 0 {
+			t.Errorf("%s.json has the UID %q and %d panels", name, board.UID, len(board.Panels))
 		}
 	}
 }

@@ -1,0 +1,218 @@
+package main
+
+import "fmt"
+
+var overview = board{title: "Overview and objectives", about: "Cluster health. Start here.", panels: []panel{
+	number{title: "Nodes ready", unit: "none", query: query{sum("kai_ready", "job"), "{{job}}"}},
+	number{title: "Errors, last hour", unit: "percentunit", yellow: 0.001, red: 0.0144,
+		about: "The objective is less than 0.1 % over 30 days.",
+		query: query{errorRatio("1h"), ""}},
+	number{title: "Partitions without a quorum", unit: "none", red: 1,
+		query: query{most("kai_unreachable_partitions"), ""}},
+	number{title: "Under-replicated", unit: "none", yellow: 1,
+		query: query{most("kai_under_replicated_partitions"), ""}},
+	number{title: "Lost", unit: "none", red: 1, query: query{most("kai_lost_partitions"), ""}},
+	number{title: "Newest snapshot", unit: "s", yellow: 7200, red: 10800,
+		query: query{fmt.Sprintf("min(kai_backup_age_seconds{%s})", of), ""}},
+	graph{title: "Commands", unit: "ops", stacked: true,
+		queries: []query{{rate(commands, "command"), "{{command}}"}}},
+	graph{title: "Errors by outcome", unit: "ops",
+		about:   "unavailable: not applied. unknown: may have been applied. corrupt: too few intact replicas.",
+		queries: []query{{rateWhere(commands, "outcome", failed), "{{outcome}}"}}},
+	graph{title: "Get latency", unit: "s", queries: percentiles(`,command="get"`)},
+	graph{title: "Mutation latency", unit: "s", queries: percentiles(`,command!="get"`)},
+	graph{title: "Budget burnt", unit: "none",
+		about:   "1: as fast as the objective allows for 30 days. 14.4 over an hour pages.",
+		queries: []query{{errorRatio("1h") + " / 0.001", "1 h"}, {errorRatio("6h") + " / 0.001", "6 h"}}},
+	graph{title: "Nodes by state", unit: "none", stacked: true,
+		about:   "Maximum over all nodes.",
+		queries: []query{{maxBy("kai_nodes", "state"), "{{state}}"}}},
+	graph{title: "Partitions that depend on one zone", unit: "none",
+		queries: []query{{most("kai_single_zone_quorum_partitions"), "partitions"}}},
+	graph{title: "Versions", unit: "none", stacked: true,
+		queries: []query{{sum("kai_node_info", "version"), "{{version}}"}}},
+}}
+
+var quorum = board{title: "Quorum", about: "Slow replicas, and whether replicas agree.", panels: []panel{
+	graph{title: "Round trips to each peer, as the others measure them", unit: "s",
+		about:   "A node that stands out is slow, or far.",
+		queries: []query{{maxBy("kai_peer_rtt_seconds", "peer"), "{{peer}}"}}},
+	graph{title: "Hedged gets, by the replica that was slow", unit: "ops",
+		about:   "Gets that asked another replica because this one had not answered. A burst is a replica that hung.",
+		queries: []query{{rate("kai_peer_hedged_total", "peer"), "{{peer}}"}}},
+	graph{title: "Gets with divergent replicas", unit: "percentunit", queries: []query{
+		{rate("kai_unreconciled_gets_total", "instance") + " / " + rate("kai_gets_total", "instance"),
+			"{{instance}}"},
+	}},
+	graph{title: "Timeouts of calls to a peer", unit: "ops",
+		queries: []query{{rate("kai_peer_timeouts_total", "peer"), "{{peer}}"}}},
+	graph{title: "Pending calls by peer", unit: "none",
+		queries: []query{{maxBy("kai_peer_pending", "peer"), "{{peer}}"}}},
+	graph{title: "Links down", unit: "none",
+		queries: []query{{fmt.Sprintf("count by (peer) (kai_peer_up{%s} == 0)", of), "{{peer}}"}}},
+	graph{title: "Rounds", unit: "ops", stacked: true,
+		about: "One round trip by a promise of the key or of its partition, or two.",
+		queries: []query{
+			{rate("kai_sticky_rounds_total", "") + " - " + rate("kai_partition_promise_rounds_total", ""),
+				"one, promise of the key"},
+			{rate("kai_partition_promise_rounds_total", ""), "one, promise of the partition"},
+			{rate("kai_rounds_total", ""), "two"},
+		}},
+	graph{title: "Rounds tried again", unit: "ops",
+		about:   "Two coordinators at one key, or replicas that do not answer.",
+		queries: []query{{rate("kai_round_retries_total", "instance"), "{{instance}}"}}},
+	graph{title: "Refusals of replicas", unit: "ops", queries: []query{
+		{rate("kai_replica_nacks_total", ""), "a higher ballot"},
+		{rate("kai_replica_wrong_epochs_total", ""), "another configuration"},
+		{rate("kai_replica_clock_rejects_total", ""), "clock"},
+	}},
+	graph{title: "Not decided", unit: "ops", queries: []query{
+		{rate("kai_unavailable_total", ""), "unavailable"},
+		{rate("kai_outcomes_unknown_total", ""), "unknown"},
+		{rate("kai_seals_total", ""), "sealed"},
+	}},
+	graph{title: "Requests kept for kai trace", unit: "ops",
+		about:   "A request counts in each of its classes.",
+		queries: []query{{rate("kai_requests_kept_total", "class"), "{{class}}"}}},
+	graph{title: "Mutations forwarded", unit: "ops",
+		queries: []query{{rate("kai_forwarded_total", "instance"), "{{instance}}"}}},
+	graph{title: "Write-backs", unit: "ops",
+		queries: []query{{rate("kai_write_backs_total", "instance"), "{{instance}}"}}},
+}}
+
+var node = board{title: "Node", about: "Disk, memory and processor of each node.", panels: []panel{
+	graph{title: "Disk free", unit: "percentunit", queries: []query{
+		{series("kai_disk_free_bytes") + " / " + series("kai_disk_size_bytes"), "{{instance}}"},
+	}},
+	graph{title: "Records", unit: "none", stacked: true,
+		about:   "As replicas: N of each record.",
+		queries: []query{{sum("kai_replica_records", "instance"), "{{instance}}"}}},
+	graph{title: "Keys and values", unit: "bytes", stacked: true,
+		about:   "Replica data, excluding storage overhead.",
+		queries: []query{{sum("kai_replica_record_bytes", "instance"), "{{instance}}"}}},
+	graph{title: "Log sync latency", unit: "s",
+		about: "99 of 100 are shorter.",
+		queries: []query{
+			{"histogram_quantile(0.99, " + rate("kai_store_sync_duration_seconds_bucket", "le, instance") + ")",
+				"{{instance}}"},
+		}},
+	graph{title: "Waiting for the disk now", unit: "s",
+		about:   "Grows while a disk hangs. The previous panel shows only completed syncs.",
+		queries: []query{{sum("kai_store_waiting_seconds", "instance"), "{{instance}}"}}},
+	graph{title: "Entries that share a wait", unit: "none", queries: []query{
+		{rate("kai_store_puts_total", "instance") + " / " + rate("kai_store_batches_total", "instance"),
+			"{{instance}}"},
+	}},
+	graph{title: "Log written", unit: "Bps",
+		queries: []query{{rate("kai_store_log_bytes_total", "instance"), "{{instance}}"}}},
+	graph{title: "Not in the table yet", unit: "bytes",
+		queries: []query{{sum("kai_store_overlay_bytes", "instance"), "{{instance}}"}}},
+	graph{title: "Commit stalls", unit: "ops",
+		queries: []query{{rate("kai_store_stalls_total", "instance"), "{{instance}}"}}},
+	graph{title: "Table", unit: "bytes", stacked: true,
+		queries: []query{{sum("kai_store_level_bytes", "instance"), "{{instance}}"}}},
+	graph{title: "Compaction is behind", unit: "none",
+		about: "The fullest level, in multiples of what it should have. Far above 1 for long: the disk is too " +
+			"slow for what is written.",
+		queries: []query{{maxBy("kai_store_level_score", "instance"), "{{instance}}"}}},
+	graph{title: "Reads from memory", unit: "percentunit", queries: []query{
+		{fmt.Sprintf("%[1]s / (%[1]s + %[2]s)",
+			rate("kai_store_cache_hits_total", "instance"), rate("kai_store_cache_misses_total", "instance")),
+			"{{instance}}"},
+	}},
+	graph{title: "Refused, damaged", unit: "ops", queries: []query{
+		{rate("kai_store_refused_total", "instance"), "{{instance}} refused"},
+		{rate("kai_store_corrupt_total", "instance"), "{{instance}} damaged"},
+	}},
+	graph{title: "Disks that failed or are full", unit: "none", queries: []query{
+		{sum("kai_store_failed", "instance") + " > 0", "{{instance}} failed"},
+		{sum("kai_store_full", "instance") + " > 0", "{{instance}} full"},
+	}},
+	graph{title: "Processor", unit: "none",
+		about:   "Cores in use.",
+		queries: []query{{rate("process_cpu_seconds_total", "instance"), "{{instance}}"}}},
+	graph{title: "Memory", unit: "bytes",
+		queries: []query{{sum("process_resident_memory_bytes", "instance"), "{{instance}}"}}},
+	graph{title: "Goroutines", unit: "none", queries: []query{{sum("go_goroutines", "instance"), "{{instance}}"}}},
+}}
+
+var background = board{title: "Repair, moves and backups", about: "Background work and its backlog.", panels: []panel{
+	graph{title: "Leaves that differ", unit: "none",
+		about:   "In the last pass. Writes in flight cause a few under load.",
+		queries: []query{{sum("kai_diverged_leaves", "instance"), "{{instance}}"}}},
+	graph{title: "Pending hints by replica", unit: "none",
+		queries: []query{{sum("kai_peer_hints", "peer"), "{{peer}}"}}},
+	graph{title: "Hints", unit: "ops", queries: []query{
+		{rate("kai_hints_added_total", ""), "added"},
+		{rate("kai_hints_handed_off_total", ""), "handed off"},
+		{rate("kai_hints_dropped_total", ""), "dropped"},
+		{rate("kai_hints_forgotten_total", ""), "forgotten"},
+	}},
+	graph{title: "Records repaired", unit: "ops", queries: []query{
+		{rate("kai_repair_taken_total", "instance"), "{{instance}} taken over"},
+		{rate("kai_repair_reconciled_total", "instance"), "{{instance}} by a quorum"},
+	}},
+	graph{title: "Comparisons", unit: "ops", queries: []query{
+		{rate("kai_repair_compared_total", ""), "made"},
+		{rate("kai_repair_failed_total", ""), "failed"},
+	}},
+	graph{title: "Comparisons missed in the last pass", unit: "none",
+		queries: []query{{sum("kai_repair_missed", "instance"), "{{instance}}"}}},
+	graph{title: "Tombstones purged", unit: "ops",
+		queries: []query{{rate("kai_repair_purged_total", "instance"), "{{instance}}"}}},
+	graph{title: "Partitions that move", unit: "none", queries: []query{{most("kai_moving_partitions"), "moving"}}},
+	graph{title: "Bytes taken over", unit: "Bps", stacked: true, queries: []query{
+		{rate("kai_transfer_bytes_total", "instance"), "{{instance}} from peers"},
+		{rate("kai_transfer_loaded_bytes_total", "instance"), "{{instance}} from the bucket"},
+	}},
+	graph{title: "Age of the newest snapshot", unit: "s", queries: []query{
+		{fmt.Sprintf("min by (job) (kai_backup_age_seconds{%s})", of), "{{job}}"},
+		{maxBy("kai_backup_interval_seconds", "job"), "{{job}} interval"},
+	}},
+	graph{title: "Age of the recovery point", unit: "s",
+		about:   "With continuous backup: what a total loss would cost.",
+		queries: []query{{maxBy("kai_backup_recovery_point_age_seconds", "job"), "{{job}}"}}},
+	graph{title: "Uploaded", unit: "Bps",
+		queries: []query{{rate("kai_backup_bytes_total", "instance"), "{{instance}}"}}},
+	graph{title: "Attempts that failed", unit: "none",
+		queries: []query{{increase("kai_backup_failures_total", "instance", "1h"), "{{instance}}"}}},
+	graph{title: "Leaves reused by snapshots", unit: "percentunit", queries: []query{
+		{increase("kai_backup_unchanged_leaves_total", "", "6h") + " / " +
+			increase("kai_backup_leaves_total", "", "6h"), "unchanged"},
+	}},
+	graph{title: "Discovery and joins that failed", unit: "ops", queries: []query{
+		{rate("kai_discovery_failures_total", "instance"), "{{instance}} look-ups"},
+		{rate("kai_join_failures_total", "instance"), "{{instance}} joins"},
+	}},
+}}
+
+var memcache = board{title: "Memcache", about: "What clients ask for, and what they get.", panels: []panel{
+	graph{title: "Commands", unit: "ops", stacked: true,
+		queries: []query{{rate(commands, "command"), "{{command}}"}}},
+	graph{title: "Outcomes", unit: "ops", stacked: true,
+		queries: []query{{rate(commands, "outcome"), "{{outcome}}"}}},
+	graph{title: "Gets that hit", unit: "percentunit", queries: []query{
+		{rateWhere(commands, "", `,command="get",outcome="ok"`) + " / " +
+			rateWhere(commands, "", `,command="get"`), "hits"},
+	}},
+	graph{title: "p99 by command", unit: "s", queries: []query{{quantile(0.99, ", command", ""), "{{command}}"}}},
+	graph{title: "p99 by node", unit: "s", queries: []query{{quantile(0.99, ", instance", ""), "{{instance}}"}}},
+	graph{title: "Connections", unit: "none", stacked: true,
+		queries: []query{{sum("kai_connections", "instance"), "{{instance}}"}}},
+	graph{title: "Connections opened and turned away", unit: "ops", queries: []query{
+		{rate("kai_connections_total", ""), "opened"},
+		{rate("kai_connections_rejected_total", ""), "turned away"},
+	}},
+	graph{title: "Traffic", unit: "Bps", queries: []query{
+		{rate("kai_received_bytes_total", ""), "from clients"},
+		{rate("kai_sent_bytes_total", ""), "to clients"},
+	}},
+	graph{title: "Refusals by cause", unit: "ops",
+		queries: []query{{rate("kai_refusals_total", "cause"), "{{cause}}"}}},
+	graph{title: "Values too large", unit: "ops",
+		queries: []query{{rate("kai_oversized_values_total", "instance"), "{{instance}}"}}},
+	graph{title: "Keys read and changed, by coordinator", unit: "ops", queries: []query{
+		{rate("kai_gets_total", "instance"), "{{instance}} gets"},
+		{rate("kai_mutations_total", "instance"), "{{instance}} mutations"},
+	}},
+}}

@@ -1,0 +1,50 @@
+package main
+
+import "fmt"
+
+const (
+	// of restricts a selector to the clusters and nodes that the reader has chosen.
+	of        = `job=~"$job",instance=~"$instance"`
+	commands  = "kai_command_duration_seconds_count"
+	latencies = "kai_command_duration_seconds_bucket" // the only histogram with exemplars
+	failed    = `,outcome=~"unavailable|unknown|corrupt"`
+)
+
+func series(metric string) string { return fmt.Sprintf("%s{%s}", metric, of) }
+
+func sum(metric, by string) string { return fmt.Sprintf("sum by (%s) (%s)", by, series(metric)) }
+
+func maxBy(metric, by string) string { return fmt.Sprintf("max by (%s) (%s)", by, series(metric)) }
+
+func most(metric string) string { return fmt.Sprintf("max(%s)", series(metric)) }
+
+func rate(metric, by string) string { return rateWhere(metric, by, "") }
+
+// rateWhere is rate for the series that also match a selector, which starts with a comma.
+func rateWhere(metric, by, selector string) string {
+	return fmt.Sprintf("sum by (%s) (rate(%s{%s%s}[$__rate_interval]))", by, metric, of, selector)
+}
+
+func increase(metric, by, window string) string {
+	return fmt.Sprintf("sum by (%s) (increase(%s[%s]))", by, series(metric), window)
+}
+
+// quantile is a quantile of the commands' latency. by and selector are empty or start with a comma.
+func quantile(q float64, by, selector string) string {
+	return fmt.Sprintf("histogram_quantile(%g, %s)", q, rateWhere(latencies, "le"+by, selector))
+}
+
+// percentiles are the usual quantiles of the latency of the commands that match a selector.
+func percentiles(selector string) []query {
+	return []query{
+		{quantile(0.5, "", selector), "p50"},
+		{quantile(0.99, "", selector), "p99"},
+		{quantile(0.999, "", selector), "p99.9"},
+	}
+}
+
+// errorRatio is the fraction of commands that count against the objective.
+func errorRatio(window string) string {
+	return fmt.Sprintf("sum(rate(%s{%s%s}[%s])) / sum(rate(%s[%s]))",
+		commands, of, failed, window, series(commands), window)
+}
