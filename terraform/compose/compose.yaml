@@ -3,7 +3,10 @@
 #   make image
 #   docker compose -f terraform/compose/compose.yaml up --wait
 #
-# IMAGE selects another image, and BIND another host address for the published ports.
+# IMAGE selects another image, and BIND another host address for the nodes' published ports. KAI_CLUSTER_SECRET,
+# KAI_ADMIN_TOKEN and KAI_ADMIN_READ_TOKEN reach the nodes if they are set.
+#
+# COMPOSE_PROFILES=monitoring adds Grafana (http://127.0.0.1:3000), Prometheus and Jaeger; see docs/monitoring.md.
 name: kai
 
 x-node: &node
@@ -11,11 +14,26 @@ x-node: &node
   environment:
     KAI_DISCOVERY: static:kai-1:11213,kai-2:11213,kai-3:11213
     KAI_BOOTSTRAP_EXPECT: "3"
+    KAI_CLUSTER_SECRET:
+    KAI_CLUSTER_TLS_MODE:
+    KAI_ADMIN_TOKEN:
+    KAI_ADMIN_READ_TOKEN:
+    # A profile cannot change another service, so the endpoint depends on the variable. Jaeger accepts no metrics.
+    OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: ${COMPOSE_PROFILES:+http://jaeger:4318/v1/traces}
+    OTEL_TRACES_SAMPLER:
+    OTEL_TRACES_SAMPLER_ARG:
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
   restart: unless-stopped
   stop_grace_period: 6m # must exceed KAI_DRAIN_TIMEOUT
+
+# These services require no login, so their ports stay on loopback whatever BIND is.
+x-monitoring: &monitoring
+  profiles: [monitoring]
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges]
+  restart: unless-stopped
 
 services:
   kai-1:
@@ -31,7 +49,54 @@ services:
     ports: ["${BIND:-127.0.0.1}:11231:11211", "${BIND:-127.0.0.1}:11234:11214"]
     volumes: ["data-3:/data"]
 
+  prometheus:
+    <<: *monitoring
+    image: prom/prometheus:v3.5.0
+    entrypoint: [/bin/sh, /etc/kai/prometheus.sh]
+    command:
+      - --config.file=/etc/kai/prometheus.yml
+      - --storage.tsdb.path=/prometheus
+      - --enable-feature=exemplar-storage
+    environment:
+      KAI_ADMIN_READ_TOKEN:
+      NODES_HAVE_ADMIN_TOKEN: ${KAI_ADMIN_TOKEN:+yes}
+      NODES_EXPORT_TRACES: ${COMPOSE_PROFILES:+yes}
+    healthcheck:
+      test: [CMD, wget, -q, --spider, "http://127.0.0.1:9090/-/ready"]
+      interval: 5s
+      start_period: 1m
+    ports: ["127.0.0.1:9090:9090"]
+    volumes:
+      - ./monitoring/prometheus.sh:/etc/kai/prometheus.sh:ro
+      - ./monitoring/prometheus.yml:/etc/kai/prometheus.yml:ro
+      - ../../telemetry/alerts/kai.rules.yml:/etc/kai/kai.rules.yml:ro
+      - prometheus:/prometheus
+  jaeger:
+    <<: *monitoring
+    image: jaegertracing/all-in-one:1.75.0
+    command: [--memory.max-traces=20000]
+    environment:
+      OTEL_TRACES_SAMPLER: always_off # Jaeger would otherwise trace its own queries
+    # The user interface, and OTLP over gRPC and HTTP for your application's spans.
+    ports: ["127.0.0.1:16686:16686", "127.0.0.1:4317:4317", "127.0.0.1:4318:4318"]
+  grafana:
+    <<: *monitoring
+    image: grafana/grafana:12.2.1
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true" # as a viewer
+      GF_AUTH_BASIC_ENABLED: "false"
+      GF_AUTH_DISABLE_LOGIN_FORM: "true"
+      GF_ANALYTICS_REPORTING_ENABLED: "false"
+      GF_ANALYTICS_CHECK_FOR_UPDATES: "false"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/kai/dashboards/overview.json
+    ports: ["127.0.0.1:3000:3000"]
+    volumes:
+      - ./monitoring/datasources.yml:/etc/grafana/provisioning/datasources/kai.yml:ro
+      - ./monitoring/dashboards.yml:/etc/grafana/provisioning/dashboards/kai.yml:ro
+      - ../../telemetry/dashboards:/etc/kai/dashboards:ro
+
 volumes:
   data-1:
   data-2:
   data-3:
+  prometheus:
