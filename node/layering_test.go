@@ -32,6 +32,7 @@ var allowedImports = map[string]string{
 	"node/internal/limits": "", "node/internal/mutant": "", "node/internal/packaging": "",
 	"node/internal/progress": "", "node/internal/reference": "", "node/internal/testwait": "",
 	"node/internal/secure": "", "node/internal/secure/securetest": "",
+	"node/internal/users":      "record secure",
 	"node/internal/proxy":      "secure",
 	"node/internal/admin":      "cluster console memcache ring store topology",
 	"node/internal/admission":  "caller memcache quorum record",

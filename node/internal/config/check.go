@@ -28,6 +28,7 @@ func (l *loader) check(c *Config) {
 	l.checkListeners(c)
 	l.checkClusterTLS(c)
 	l.checkAdmin(c)
+	l.checkClients(c)
 	if c.Advertise != "" && !isHost(c.Advertise) {
 		l.reject("KAI_ADVERTISE", "is not a host that other nodes can connect to")
 	}

@@ -14,7 +14,7 @@ import (
 // The tags are the single source for `kai config`, error messages and docs/reference/configuration.md: "means"
 // describes a setting and "want" its valid values.
 type Config struct {
-	// Listen defaults to loopback because the protocol has no authentication.
+	// Listen defaults to loopback because TLS and authentication are off by default.
 	Listen ListenAddr `env:"KAI_LISTEN" envDefault:"127.0.0.1:11211" means:"Address for memcache clients (TCP)" want:"ip:port, such as 127.0.0.1:11211, or :11211 for all interfaces"`
 
 	PeerListen ListenAddr `env:"KAI_PEER_LISTEN" envDefault:"127.0.0.1:11212" means:"Address for replication traffic from other nodes (TCP)" want:"ip:port, such as 127.0.0.1:11212"`
@@ -77,6 +77,30 @@ type Config struct {
 	MaxConnections int `env:"KAI_MAX_CONNECTIONS" envDefault:"4096" means:"Maximum number of client connections" want:"a number from 1 to 1000000"`
 
 	ProxyProtocolFrom Ranges `env:"KAI_PROXY_PROTOCOL_FROM" means:"Load balancers whose client connections may start with a PROXY protocol header, version 1 or 2; empty disables the protocol" want:"comma-separated IP addresses or CIDR ranges, such as 10.0.0.0/16"`
+
+	TLSCertFile string `env:"KAI_TLS_CERT_FILE" means:"Certificate chain with which the client port serves TLS; reloaded when it changes" want:"the path of a PEM file"`
+
+	TLSKeyFile string `env:"KAI_TLS_KEY_FILE" means:"Private key of KAI_TLS_CERT_FILE" want:"the path of a PEM file"`
+
+	TLSMode Requirement `env:"KAI_TLS_MODE" means:"With optional, the client port serves plaintext beside TLS while clients migrate; if unset, a certificate makes TLS required" want:"required or optional"`
+
+	TLSClientCAFile string `env:"KAI_TLS_CLIENT_CA_FILE" means:"Certificate authorities that issue clients' certificates; reloaded when it changes" want:"the path of a PEM file"`
+
+	TLSClientCertMode Requirement `env:"KAI_TLS_CLIENT_CERT_MODE" means:"With optional, a TLS client may present no certificate; if unset, KAI_TLS_CLIENT_CA_FILE makes one required" want:"required or optional"`
+
+	AuthFile string `env:"KAI_AUTH_FILE" means:"Users of the client port, as USER:PASSWORD lines, and their restrictions; reloaded when it changes" want:"the path of a text file"`
+
+	AuthMode Requirement `env:"KAI_AUTH_MODE" means:"With optional, clients that do not authenticate keep full access while they migrate; if unset, KAI_AUTH_FILE makes authentication required" want:"required or optional"`
+
+	CLIAuth Withheld `env:"KAI_CLI_AUTH" means:"USER:PASSWORD with which kai get, set, delete, keys, export and import authenticate" want:"USER:PASSWORD"`
+
+	CLIAuthFile string `env:"KAI_CLI_AUTH_FILE" means:"File that contains KAI_CLI_AUTH" want:"the path of a file with one USER:PASSWORD line"`
+
+	CLITLSCAFile string `env:"KAI_CLI_TLS_CA_FILE" means:"Certificate authorities that those commands trust for client ports, instead of the system's; makes them use TLS" want:"the path of a PEM file"`
+
+	CLITLSCertFile string `env:"KAI_CLI_TLS_CERT_FILE" means:"Client certificate that those commands present; makes them use TLS" want:"the path of a PEM file"`
+
+	CLITLSKeyFile string `env:"KAI_CLI_TLS_KEY_FILE" means:"Private key of KAI_CLI_TLS_CERT_FILE" want:"the path of a PEM file"`
 
 	PipelineOrder memcache.Order `env:"KAI_PIPELINE_ORDER" envDefault:"batch" means:"Order of pipelined commands: connection order except within a batch (batch), without exception (strict), or per key only (key)" want:"batch, strict or key"`
 

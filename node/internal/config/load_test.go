@@ -63,6 +63,9 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		"KAI_CLUSTER_TLS_CERT_FILE": "/c", "KAI_CLUSTER_TLS_KEY_FILE": "/k", "KAI_CLUSTER_TLS_CA_FILE": "/ca",
 		"KAI_CLUSTER_TLS_NAME": "kai.internal", "KAI_GOSSIP_KEY_IS_NEW": "true",
 		"KAI_TRACE_SLOW": "20ms", "KAI_TRACE_RATIO": "0.25", "KAI_HIBERNATE": "true",
+		"KAI_TLS_CERT_FILE": "/c", "KAI_TLS_KEY_FILE": "/k", "KAI_TLS_MODE": "optional", "KAI_TLS_CLIENT_CA_FILE": "/ca",
+		"KAI_TLS_CLIENT_CERT_MODE": "optional", "KAI_AUTH_FILE": "/u", "KAI_AUTH_MODE": "required", "KAI_CLI_AUTH": "a:b",
+		"KAI_CLI_AUTH_FILE": "", "KAI_CLI_TLS_CA_FILE": "/ca", "KAI_CLI_TLS_CERT_FILE": "/c", "KAI_CLI_TLS_KEY_FILE": "/k",
 		"KAI_PROXY_PROTOCOL_FROM": "10.0.0.0/16",
 	}
 	if names := variables(); len(names) != len(environ) {

@@ -1,0 +1,160 @@
+package users
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kai/node/record"
+)
+
+const (
+	ruleReadOnly = "read-only"
+	rulePrefix   = "prefix"
+
+	blank = " \t"
+	forms = `write "USER:PASSWORD", "read-only USER" or "prefix USER PREFIX"`
+)
+
+// Parse reads memcached's user:password lines, and Kai's rules and comments:
+//
+//	app:secret
+//	# a comment
+//	read-only app
+//	prefix app session:
+//
+// A rule or comment has a space before any colon. No such line is a usable entry for memcached, whose clients end the
+// name at the first space. Anything unclear is an error, because ignoring a rule would grant access. Errors name the
+// line and never quote it.
+func Parse(text []byte) (*Table, error) {
+	if bytes.IndexByte(text, 0) >= 0 {
+		return nil, errors.New("the file is binary or UTF-16; save it as UTF-8")
+	}
+	t := &Table{byName: map[string]*User{}}
+	lines := splitLines(text)
+	for _, rules := range []bool{false, true} { // a rule may precede its user
+		for i, line := range lines {
+			var err error
+			switch {
+			case isComment(line) || isEntry(line) == rules:
+			case rules:
+				err = t.addRule(line)
+			default:
+				err = t.addEntry(line)
+			}
+			if err != nil {
+				return nil, fmt.Errorf("line %d %w", i+1, err)
+			}
+		}
+	}
+	if len(t.logins) == 0 {
+		return nil, errors.New("the file has no user; add a USER:PASSWORD line")
+	}
+	return t, nil
+}
+
+// splitLines also ends a line at a lone CR, where memcached ends a password.
+func splitLines(text []byte) []string {
+	unix := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))
+	lines := strings.Split(unix, "\n")
+	for i := range lines {
+		lines[i] = strings.TrimPrefix(lines[i], "\ufeff") // joined files may each have a byte order mark
+	}
+	return lines
+}
+
+func isEntry(line string) bool {
+	name, _, ok := strings.Cut(line, ":")
+	return ok && !strings.ContainsAny(name, blank)
+}
+
+func isComment(line string) bool {
+	trimmed := strings.TrimLeft(line, blank)
+	return trimmed == "" || trimmed[0] == '#' && !isEntry(line)
+}
+
+func (t *Table) addEntry(line string) error {
+	name, password, _ := strings.Cut(line, ":")
+	switch {
+	case name == "" || password == "":
+		return errors.New("has an empty user name or password; " + forms)
+	case name[0] == '#':
+		return errors.New("is ambiguous: memcached reads it as a user whose name starts with #; " +
+			"put a space after # to make it a comment, or rename the user")
+	case isRuleName(name) || isRuleName(strings.TrimSpace(password)):
+		return errors.New("is ambiguous: it may be a rule, or a user with a password; " + forms)
+	case len(line) > MaxCredential:
+		return fmt.Errorf("is longer than %d bytes; use a shorter password", MaxCredential)
+	}
+	u := t.byName[name]
+	if u == nil {
+		u = &User{Name: strings.Clone(name)} // a substring would keep all passwords in memory
+		t.byName[u.Name] = u
+	}
+	digest := digestOf([]byte(name), []byte(password))
+	u.passwords = append(u.passwords, digest)
+	t.logins, t.owners = append(t.logins, digest), append(t.owners, u)
+	return nil
+}
+
+func isRuleName(word string) bool {
+	return slices.Contains([]string{ruleReadOnly, "readonly", "read_only", rulePrefix}, strings.ToLower(word))
+}
+
+func (t *Table) addRule(line string) error {
+	rule, rest := cutWord(line)
+	name, rest := cutWord(rest)
+	u := t.byName[name]
+	switch {
+	case rule != ruleReadOnly && rule != rulePrefix:
+		return errors.New("is neither a user nor a rule; " + forms + ", with no space in or before a user's name")
+	case u == nil:
+		return errors.New("has a rule for a user who has no USER:PASSWORD line; correct the name or remove the rule")
+	case rule == ruleReadOnly && rest != "":
+		return errors.New(`has text after the user; write "read-only USER", with one rule on each line`)
+	case rule == ruleReadOnly:
+		u.ReadOnly = true
+		return nil
+	}
+	prefix, err := parsePrefix(rest)
+	u.prefixes = append(u.prefixes, []byte(prefix))
+	return err
+}
+
+func cutWord(text string) (word, rest string) {
+	text = strings.Trim(text, blank)
+	if i := strings.IndexAny(text, blank); i >= 0 {
+		return text[:i], strings.TrimLeft(text[i:], blank)
+	}
+	return text, ""
+}
+
+// parsePrefix accepts one word, or a string with Go's quotes and escapes.
+func parsePrefix(text string) (prefix string, err error) {
+	switch prefix = text; {
+	case strings.HasPrefix(text, `"`):
+		if prefix, err = strconv.Unquote(text); err != nil {
+			return "", errors.New(`has an invalid quoted prefix; close the quotes, and write \" and \\ inside them`)
+		}
+	case strings.ContainsAny(text, blank+"*,'“”‘’"):
+		return "", errors.New("has a prefix with a space, *, comma or quote; write one literal prefix on each line, " +
+			"in double quotes if that character is part of it")
+	}
+	if prefix == "" || len(prefix) > record.MaxKey {
+		return "", fmt.Errorf(`needs a prefix of 1 to %d bytes; write "prefix USER PREFIX"`, record.MaxKey)
+	}
+	return prefix, nil
+}
+
+// Credential returns the only USER:PASSWORD line of a client's file or variable.
+func Credential(text []byte) (name, password string, err error) {
+	lines := slices.DeleteFunc(splitLines(text), isComment)
+	if len(lines) != 1 || !isEntry(lines[0]) || bytes.IndexByte(text, 0) >= 0 {
+		return "", "", errors.New("must hold exactly one USER:PASSWORD line, as plain text")
+	}
+	name, password, _ = strings.Cut(lines[0], ":")
+	return name, password, nil
+}
