@@ -29,21 +29,7 @@ func List(ctx context.Context, b *Bucket) (all []Summary, err error) {
 		if !o.IsDir {
 			return nil
 		}
-		id := snapshotOf(o.Key)
-		s := Summary{Begin: Begin{Snapshot: id}}
-		if m, err := Open(ctx, b, id); err == nil {
-			s.Begin, s.Manifest = m.Begin, m
-		} else if missing(err) {
-			if err := document(ctx, b, beginKey(id), &s.Begin); err != nil {
-				s.Begin, s.Err = Begin{Snapshot: id}, err
-			}
-		} else {
-			if document(ctx, b, beginKey(id), &s.Begin) != nil { // it tells whose it is, and how new
-				s.Begin = Begin{Snapshot: id}
-			}
-			s.Err = err
-		}
-		all = append(all, s)
+		all = append(all, Summarize(ctx, b, snapshotOf(o.Key)))
 		return ctx.Err()
 	})
 	byCut(all)

@@ -34,7 +34,8 @@ pack exists with the expected size. Only --read-data detects corruption inside a
 The continuous backup that follows the snapshot is checked too, up to the next one.
 
 Damaged objects are listed and the exit code is 1. Damaged packs are also marked in
-the bucket, so that running nodes upload their contents again in a new snapshot.`,
+the bucket, so that running nodes upload their contents again in a new snapshot.
+With write access, the result is stored in the bucket, and the console shows it.`,
 		Example: "  kai backup verify --read-data",
 	}
 	f := newBackupFlags(cmd)
@@ -42,7 +43,8 @@ the bucket, so that running nodes upload their contents again in a new snapshot.
 	readData := cmd.Flags().Bool("read-data", false, "download and check every pack")
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
 		v, err := r.Verify(ctx, r.snapshot, *readData)
-		if err != nil {
+		damaged := cmp.Or(damageError(v), gapError(v.Log))
+		if r.RecordVerify(ctx, r.snapshot, *readData, v, cmp.Or(err, damaged)); err != nil {
 			return err
 		}
 		shown := shownVerify{v, []shownFault{}}
@@ -53,7 +55,7 @@ the bucket, so that running nodes upload their contents again in a new snapshot.
 			printVerification(p, v)
 			printLogVerification(p, v.Log)
 		})
-		return cmp.Or(err, damageError(v), gapError(v.Log))
+		return cmp.Or(err, damaged)
 	})
 	return cmd
 }

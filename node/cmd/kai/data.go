@@ -73,18 +73,23 @@ func dataExit(err error) error {
 	return failed{exitFailure, err}
 }
 
+// parseKey decodes and checks a key argument.
+func parseKey(arg string, encoded bool) (key []byte, err error) {
+	if key = []byte(arg); encoded {
+		if key, err = base64.StdEncoding.DecodeString(arg); err != nil {
+			return nil, fmt.Errorf("--base64: the key is not standard base64: %w", err)
+		}
+	}
+	return key, datactl.CheckKey(key)
+}
+
 // withKey returns a cobra RunE function that checks the key argument and finds the server.
 func (a app) withKey(
 	f *dataFlags, run func(cmd *cobra.Command, s datactl.Server, key []byte, rest []string) error,
 ) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) (err error) {
-		key := []byte(args[0])
-		if f.base64 {
-			if key, err = base64.StdEncoding.DecodeString(args[0]); err != nil {
-				return fmt.Errorf("--base64: the key is not standard base64: %w", err)
-			}
-		}
-		if err := datactl.CheckKey(key); err != nil {
+	return func(cmd *cobra.Command, args []string) error {
+		key, err := parseKey(args[0], f.base64)
+		if err != nil {
 			return err
 		}
 		s, err := a.server(f)

@@ -158,7 +158,8 @@ func (a *Archiver) poll(ctx context.Context) error {
 	return a.schedule(ctx, b, running)
 }
 
-func (a *Archiver) pollSoon() {
+// PollSoon makes the node look at the bucket without waiting for the next poll.
+func (a *Archiver) PollSoon() {
 	select {
 	case a.wake <- struct{}{}:
 	default:

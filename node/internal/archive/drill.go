@@ -20,13 +20,19 @@ func (a *Archiver) observeDrill(ctx context.Context, b *backup.Bucket) {
 	case d == nil:
 		a.drill.Store(nil)
 	default:
-		a.drill.Store(&console.Drill{
-			At: d.At, OK: d.Error == "", Snapshot: oneLine(d.Snapshot), Records: d.Records, Error: oneLine(d.Error),
-		})
+		a.drill.Store(DescribeDrill(d))
 	}
 }
 
-func oneLine(text string) string {
+// DescribeDrill converts the result of a drill for the admin API.
+func DescribeDrill(d *backup.Drill) *console.Drill {
+	return &console.Drill{
+		At: d.At, OK: d.Error == "", Snapshot: OneLine(d.Snapshot), Records: d.Records, Error: OneLine(d.Error),
+	}
+}
+
+// OneLine makes a text from the bucket short and printable.
+func OneLine(text string) string {
 	if len(text) > maxDrillText {
 		text = strings.ToValidUTF8(text[:maxDrillText], "") + "…"
 	}

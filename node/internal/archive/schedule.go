@@ -66,7 +66,7 @@ func (a *Archiver) start(ctx context.Context, name string, work func(context.Con
 		defer cancel()
 		changed := work(ctx)
 		if release(); changed {
-			a.pollSoon()
+			a.PollSoon()
 		}
 	})
 }
@@ -118,6 +118,9 @@ func (a *Archiver) schedule(ctx context.Context, b *backup.Bucket, running map[s
 	return errors.Join(err, a.acknowledge(ctx, b, waiting))
 }
 
+// Slot returns the time of the last scheduled snapshot up to now.
+func Slot(now time.Time, interval time.Duration) time.Time { return now.UTC().Truncate(interval) }
+
 // due returns the name of a snapshot to begin, if any. All nodes derive the same name, so they need no leader.
 func (a *Archiver) due(idle bool) string {
 	if a.outvoted() {
@@ -126,7 +129,7 @@ func (a *Archiver) due(idle bool) string {
 	h, id := &a.health, a.o.Founding.ClusterID
 	id = id[:min(len(id), 8)]
 	if a.o.Interval > 0 {
-		slot := a.o.Wall().UTC().Truncate(a.o.Interval)
+		slot := Slot(a.o.Wall(), a.o.Interval)
 		name := slot.Format(nameTime) + "-" + id
 		// The slot's snapshot may have been pruned in favor of a newer one. A cut in the future covers nothing.
 		covered := h.trusted && h.newest.Cut.After(slot) && h.newest.Cut.Before(a.o.Wall().Add(defaultMargin))

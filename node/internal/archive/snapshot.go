@@ -121,7 +121,7 @@ func (a *Archiver) final(ctx context.Context, r request) error {
 		_, err = register(ctx, b.Unlimited(), a.o.Founding, a.o.Wall())
 		a.report(ctx, registryProblem, err)
 	}
-	a.pollSoon()
+	a.PollSoon()
 	return nil
 }
 

@@ -40,6 +40,7 @@ type Info struct {
 	Snapshot   string    `json:"snapshot"`
 	State      string    `json:"state"`
 	Cut        time.Time `json:"cut"`
+	Completed  time.Time `json:"completed,omitzero"`
 	Cluster    string    `json:"cluster"`
 	Partitions int       `json:"partitions"`
 	Done       int       `json:"partitions_done"`
@@ -64,7 +65,7 @@ func newInfo(b backup.Begin, state string) Info {
 // Describe summarizes a complete snapshot.
 func Describe(m *backup.Manifest) Info {
 	info := newInfo(m.Begin, StateComplete)
-	info.Done, info.Count = m.Partitions, countOf(m)
+	info.Done, info.Count, info.Completed = m.Partitions, countOf(m), m.Completed
 	seen := map[backup.PackID]bool{}
 	for _, e := range m.Entries {
 		info.Bytes += e.Bytes
@@ -88,19 +89,23 @@ func (c Controller) List(ctx context.Context) ([]Info, error) {
 	}
 	infos := make([]Info, len(all))
 	for i, s := range all {
-		switch {
-		case s.Err != nil:
-			infos[i] = newInfo(s.Begin, StateUnreadable)
-			infos[i].Error = s.Err.Error()
-		case s.Complete():
-			infos[i] = Describe(s.Manifest)
-		case time.Now().After(s.Expires):
-			infos[i] = newInfo(s.Begin, StateExpired)
-		default:
-			infos[i] = newInfo(s.Begin, StateInProgress)
-		}
+		infos[i] = infoOf(s)
 	}
-	return infos, c.addWindows(ctx, all, infos)
+	return infos, c.addWindows(ctx, infos)
+}
+
+func infoOf(s backup.Summary) Info {
+	switch {
+	case s.Err != nil:
+		info := newInfo(s.Begin, StateUnreadable)
+		info.Error = s.Err.Error()
+		return info
+	case s.Complete():
+		return Describe(s.Manifest)
+	case time.Now().After(s.Expires):
+		return newInfo(s.Begin, StateExpired)
+	}
+	return newInfo(s.Begin, StateInProgress)
 }
 
 // Find opens the named snapshot, or the newest complete one if name is empty.

@@ -37,7 +37,7 @@ func (c Controller) Create(ctx context.Context, opts CreateOptions) (Info, error
 		c.Progress.Notef("warning: node %s uses %s, not %s; unless these are the same bucket, no node will take "+
 			"this snapshot", st.NodeID, st.Backup.URL, opts.URL)
 	}
-	begin := c.newBegin(st, cmp.Or(opts.Name, "manual-"+timestamp()))
+	begin := c.newBegin(st, cmp.Or(opts.Name, manualName()))
 	err = c.announce(ctx, begin, archive.Patience)
 	if gcerrors.Code(err) == gcerrors.FailedPrecondition {
 		err = fmt.Errorf("snapshot %q already exists: choose another --name", begin.Snapshot)
@@ -51,6 +51,17 @@ func (c Controller) Create(ctx context.Context, opts CreateOptions) (Info, error
 	}
 	return Describe(m), nil
 }
+
+// Request is Create without the wait, for a node that has its own status. It returns the snapshot's name.
+func (c Controller) Request(ctx context.Context, st console.Status) (string, error) {
+	if err := c.checkTakesSnapshots(ctx, st); err != nil {
+		return "", err
+	}
+	begin := c.newBegin(st, manualName())
+	return begin.Snapshot, c.announce(ctx, begin, archive.Patience)
+}
+
+func manualName() string { return "manual-" + timestamp() }
 
 func (c Controller) checkTakesSnapshots(ctx context.Context, st console.Status) error {
 	switch {
