@@ -82,7 +82,7 @@ func (n *node) wireOperations(started time.Time) {
 		Zone: cfg.Zone, Clients: n.clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
 		Links: n.mesh.Links, Status: n.admin.LocalStatus, Ready: n.admin.Ready,
 		Budget: n.budget, Admission: n.admission.Stats, Buffers: n.clients.Buffers,
-		Tracer: n.tracer, Spans: n.opts.Spans, Logger: n.log,
+		Tracer: n.tracer, Spans: n.opts.Spans, Security: n.security, Logger: n.log,
 	}
 	if n.bucket != nil {
 		sources.BackupInterval = cfg.BackupInterval
@@ -103,7 +103,7 @@ func (n *node) room() int64 { return n.disk.Usage().Room }
 func (n *node) consoleSource() admin.Source {
 	s := admin.Source{
 		Admin: n.admin, Drainer: n.drain, Sealer: n.seal, SelectiveRestorer: n.keys, Tracer: n.tracer,
-		MetricsHandler: n.metrics.Handler(),
+		MetricsHandler: n.metrics.Handler(), SecurityReporter: securityReporter(n.security),
 	}
 	for _, setting := range n.cfg.Settings() {
 		s.Config = append(s.Config, console.Setting(setting))

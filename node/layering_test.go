@@ -16,7 +16,7 @@ var allowedImports = map[string]string{
 	"backup": "", "backup/buckettest": "", "discovery": "", "discovery/cloudtest": "",
 	"telemetry": "", "telemetry/dashboards": "", "terraform": "", "docs": "",
 
-	"node/clock": "", "node/console": "", "node/rawio": "", "node/record": "", "node/ring": "",
+	"node/clock": "", "node/console": "secure", "node/rawio": "", "node/record": "", "node/ring": "",
 	"node/message":    "record ring",
 	"node/membership": "mutant ring",
 	"node/memcache":   "caller mutant rawio record",
@@ -40,7 +40,7 @@ var allowedImports = map[string]string{
 	"node/internal/backupctl":  "archive backup cluster console continuous mutant progress record ring",
 	"node/internal/bootstrap":  "backup cluster flight message mutant placement record replica ring store",
 	"node/internal/cluster":    "message placement quorum ring",
-	"node/internal/config":     "datadir discovery memcache ring",
+	"node/internal/config":     "datadir discovery memcache ring secure",
 	"node/internal/datactl":    "record",
 	"node/internal/datadir":    "discovery membership ring store",
 	"node/internal/departure":  "discovery",
@@ -55,6 +55,8 @@ var allowedImports = map[string]string{
 	"node/internal/observe": "admission limits " +
 		"cluster console datadir flight membership memcache message peer placement quorum " +
 		"record repair replica ring store",
+
+	"node/internal/adminclient": "config console secure",
 
 	"node":              anything,
 	"node/nodetest":     anything,

@@ -45,6 +45,7 @@ type node struct {
 	place  discovery.Place
 	budget limits.Budget
 	files  secure.Watcher // certificates and users
+	access *console.Access
 
 	store      *store.Store
 	disk       *datadir.Disk
@@ -91,6 +92,10 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	}
 	started := time.Now()
 	n := &node{cfg: cfg, opts: opts, log: opts.Logger, mesh: mesh.New(), upgrade: new(upgrade.Gate)}
+	if err := n.protectAdminPort(); err != nil {
+		return err
+	}
+	n.reportExposedPorts()
 	if cfg.BackupURL != "" {
 		n.bucket = archive.NewBucket(bucketOptions(cfg))
 		defer n.bucket.Close()
@@ -133,7 +138,7 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 	gossip := startStage("gossip", fail,
 		func(ctx context.Context) error { return n.id.RunMembership(ctx, n.membership, n.log) },
 		func(ctx context.Context) error { return n.files.Run(ctx, n.log) },
-		console.New(console.Options{Listener: l.Admin, Source: n.consoleSource(), Logger: n.log}).Run)
+		console.New(console.Options{Listener: l.Admin, Source: n.consoleSource(), Access: n.access, Logger: n.log}).Run)
 	links := startStage("links", fail,
 		func(ctx context.Context) error { return n.mesh.Run(ctx, n.membership, n.newPeerClient) },
 		n.runDataPath, n.tracer.Run)

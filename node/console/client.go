@@ -2,7 +2,9 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,13 +22,34 @@ var ErrUnreachable = errors.New("no node answers")
 // ErrRefused means that the node understood, and says why it will not.
 var ErrRefused = errors.New("refused")
 
+// ErrDenied means that the node refused the caller's token, or the lack of one. It is also an ErrRefused.
+var ErrDenied error = denied{}
+
+type denied struct{}
+
+func (denied) Error() string { return "access denied" }
+func (denied) Unwrap() error { return ErrRefused }
+
+// ErrTLS means that the node's certificate is not trusted, or that the node does not speak TLS.
+var ErrTLS = errors.New("no secure connection")
+
 // Client asks the admin port of a node. The zero Client lacks an address.
 type Client struct {
 	// Addr is host:port.
 	Addr string
 	// HTTP may be nil: a client that uses no proxy and keeps no connection. Bound calls by their
-	// context.
+	// context. Its transport adds the token, if the node requires one.
 	HTTP *http.Client
+	// TLS selects HTTPS.
+	TLS bool
+}
+
+// URL returns the scheme and address of the admin port.
+func (c Client) URL() string {
+	if c.TLS {
+		return "https://" + c.Addr
+	}
+	return "http://" + c.Addr
 }
 
 // maxAnswer bounds what a Client reads: enough for thousands of nodes, and for as many partitions as there can be, all of them lost.
@@ -113,7 +136,7 @@ func (c Client) ask(ctx context.Context, method, path string, into any) error {
 }
 
 func (c Client) send(ctx context.Context, method, path string, body io.Reader, into any) error {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.Addr+path, body)
+	req, err := http.NewRequestWithContext(ctx, method, c.URL()+path, body)
 	if err != nil {
 		return fmt.Errorf("admin address %q: %w", c.Addr, err)
 	}
@@ -128,20 +151,36 @@ func (c Client) send(ctx context.Context, method, path string, body io.Reader, i
 	}
 	res, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("%w at http://%s: %w", ErrUnreachable, c.Addr, errors.Unwrap(err))
+		return c.explain(errors.Unwrap(err))
 	}
 	defer func() { _ = res.Body.Close() }()
 	if res.StatusCode >= 400 && res.StatusCode < 500 {
 		var r Refusal
-		if err := json.NewDecoder(io.LimitReader(res.Body, maxAnswer)).Decode(&r); err == nil && r.Error != "" {
+		_ = json.NewDecoder(io.LimitReader(res.Body, maxAnswer)).Decode(&r) // a proxy may answer in another format
+		if res.StatusCode == http.StatusUnauthorized || res.StatusCode == http.StatusForbidden {
+			return fmt.Errorf("%w at %s: %s", ErrDenied, c.URL(), cmp.Or(r.Error, res.Status))
+		}
+		if r.Error != "" {
 			return fmt.Errorf("%w: %s", ErrRefused, r.Error)
 		}
 	}
 	if res.StatusCode != http.StatusOK && res.StatusCode != http.StatusServiceUnavailable {
-		return fmt.Errorf("http://%s%s returned %s: check that this is the admin port of a node", c.Addr, path, res.Status)
+		return fmt.Errorf("%s%s returned %s: check that this is the admin port of a node", c.URL(), path, res.Status)
 	}
 	if err := json.NewDecoder(io.LimitReader(res.Body, maxAnswer)).Decode(into); err != nil {
-		return fmt.Errorf("http://%s%s did not return a Kai response: %w", c.Addr, path, err)
+		return fmt.Errorf("%s%s did not return a Kai response: %w", c.URL(), path, err)
 	}
 	return nil
+}
+
+// explain classifies the error of a request that got no response.
+func (c Client) explain(err error) error {
+	if errors.Is(err, http.ErrSchemeMismatch) {
+		return fmt.Errorf("%w to %s: the port does not use TLS; set KAI_ADMIN_TLS_CERT_FILE on the node, "+
+			"or use --admin http://%s", ErrTLS, c.URL(), c.Addr)
+	}
+	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return fmt.Errorf("%w to %s: %w", ErrTLS, c.URL(), untrusted.Err)
+	}
+	return fmt.Errorf("%w at %s: %w", ErrUnreachable, c.URL(), err)
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -23,24 +24,37 @@ type Source interface {
 	Metrics() http.Handler
 }
 
-// Options configures a Server; all fields are required.
+// Options configures a Server. Listener, Source and Logger are required.
 type Options struct {
 	// Listener takes connections; Run closes it.
 	Listener net.Listener
 	Source   Source
-	Logger   *slog.Logger
+	// Logger also receives the audit log, whatever its level.
+	Logger *slog.Logger
+	// Access is nil for a port without tokens and TLS.
+	Access *Access
+}
+
+// Access protects the admin port.
+type Access struct {
+	// AdminTokens and ReadTokens are the accepted bearer tokens. With ReadTokens alone the port is read-only.
+	AdminTokens, ReadTokens []string
+	// Certificate, if set, turns on TLS. It is called for every handshake.
+	Certificate func() *tls.Certificate
 }
 
 // Server answers on the admin port.
 type Server struct {
-	o    Options
-	http http.Server
+	o        Options
+	guard    *guard
+	listener *listener
+	http     http.Server
 }
 
 // Limits of a request. They keep forgotten or hostile clients from holding connections for ever;
 // honest answers are small and come from memory.
 const (
-	headerTimeout = 5 * time.Second
+	headerTimeout = 5 * time.Second // includes the TLS handshake
 	readTimeout   = 10 * time.Second
 	writeTimeout  = 30 * time.Second
 	idleTimeout   = 2 * time.Minute
@@ -50,22 +64,26 @@ const (
 
 // New makes a server; it starts nothing.
 func New(o Options) *Server {
-	return &Server{o: o, http: http.Server{
-		Handler:           Handler(o.Source),
-		ReadHeaderTimeout: headerTimeout,
-		ReadTimeout:       readTimeout,
-		WriteTimeout:      writeTimeout,
-		IdleTimeout:       idleTimeout,
-		MaxHeaderBytes:    maxHeader,
-		ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
+	g := newGuard(routes, o)
+	return &Server{o: o, guard: g, listener: newListener(o, g.refusals), http: http.Server{
+		Handler:                      withHeaders(g),
+		ConnContext:                  withConn,
+		DisableGeneralOptionsHandler: true, // it would answer OPTIONS * without a token
+		ReadHeaderTimeout:            headerTimeout,
+		ReadTimeout:                  readTimeout,
+		WriteTimeout:                 writeTimeout,
+		IdleTimeout:                  idleTimeout,
+		MaxHeaderBytes:               maxHeader,
+		ErrorLog:                     slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 	}}
 }
 
 // Run serves until ctx ends, then lets requests under way finish for at most 3 s, closes what is
 // left, and returns nil. It returns an error if the listener fails. Call it once.
 func (s *Server) Run(ctx context.Context) error {
+	defer s.guard.audit.flush()
 	failed := make(chan error, 1)
-	go func() { failed <- s.http.Serve(s.o.Listener) }()
+	go func() { failed <- s.http.Serve(s.listener) }()
 	select {
 	case err := <-failed:
 		return fmt.Errorf("console: serve: %w", err)

@@ -18,12 +18,15 @@ func readyHandler(source Source) http.HandlerFunc {
 func statusOf(source Source) Status {
 	status := source.Status()
 	status.Ready, status.Reasons = source.Ready()
+	if reporter, ok := source.(SecurityReporter); ok {
+		status.Security = new(reporter.Security())
+	}
 	return status
 }
 
-// secure has what a request asks for be part of the trace that it names, and sets the headers that keep a browser from doing more than the page needs. The page loads
-// its own script and style and asks its own API, nothing else.
-func secure(next http.Handler) http.Handler {
+// withHeaders continues the caller's trace, and sets the headers that limit a browser to what the console needs: its
+// own script, style and API.
+func withHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'")
@@ -36,6 +39,11 @@ func secure(next http.Handler) http.Handler {
 
 func readyz(w http.ResponseWriter, r *http.Request, source Source) {
 	ready, reasons := source.Ready()
+	if _, known := callerOf(r); !known { // reasons name nodes, addresses and errors
+		if reasons = nil; !ready {
+			reasons = []string{"the reasons need a valid token"}
+		}
+	}
 	code := http.StatusOK
 	if !ready {
 		code = http.StatusServiceUnavailable

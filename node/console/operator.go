@@ -14,8 +14,7 @@ import (
 //	GET  /api/drain  Drain
 //	POST /api/drain  Drain, after it was asked for; node=ID refuses if this is another node, undo=true takes it back, shrink=true: be it that partitions have fewer replicas then
 //
-// What changes something wants a POST with the header ActionHeader and without one that browsers add: no page of
-// whatever site can send that. Who may reach the port may do it.
+// A POST needs the header ActionHeader, and the admin token if the node has tokens.
 type Operator interface {
 	// Ring and Drain answer from memory, but Ring may wait a moment for what other nodes tell.
 	Ring() Ring
@@ -25,12 +24,6 @@ type Operator interface {
 	// SetDrain asks for a drain, or takes it back; an error says why not. With shrink too few others for as many replicas are no reason: they hold fewer then.
 	SetDrain(on, shrink bool) error
 }
-
-// ActionHeader must be there, whatever its value, in a request that changes something.
-const ActionHeader = "Kai-Action"
-
-// errNoPage refuses a request that a page in a browser may have sent.
-var errNoPage = errors.New("requests that change something need the header " + ActionHeader + ", and must not come from a web page: use the kai command")
 
 func planHandler(op Operator) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -57,19 +50,6 @@ func drainHandler(op Operator) http.HandlerFunc {
 			return
 		}
 		answer(w, http.StatusOK, op.Drain())
-	}
-}
-
-// action keeps pages out. A page of another site cannot send a header of its own without being allowed, and nobody
-// is; one that has its name point here (DNS rebinding) can, but its browser says where it comes from.
-func action(next http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		h := r.Header
-		if h.Get(ActionHeader) == "" || h.Get("Origin") != "" || h.Get("Sec-Fetch-Site") != "" {
-			refuse(w, http.StatusForbidden, errNoPage)
-			return
-		}
-		next(w, r)
 	}
 }
 

@@ -153,11 +153,14 @@ func recordsHandler(to Restorer, consume func(*http.Request, recordReader) (Rest
 		_ = c.SetWriteDeadline(deadline)
 		body := bufio.NewReaderSize(r.Body, 64<<10)
 		done, err := consume(r, func() (key, enc []byte, err error) { return nextRecord(body, to.MaxRecord()) })
-		if err != nil {
+		switch {
+		case err == nil:
+			answer(w, http.StatusOK, done)
+		case isOverLimit(r):
+			refuseUnread(w, r, http.StatusRequestEntityTooLarge, errTooLarge(maxRecordsBody))
+		default:
 			refuse(w, http.StatusConflict, err)
-			return
 		}
-		answer(w, http.StatusOK, done)
 	}
 }
 

@@ -20,9 +20,11 @@ var routes = []route{
 	{"GET", "/", roleOpen, fixed(servePage), "The console."},
 	{"GET", "/livez", roleOpen, fixed(livez), "200 while the process responds."},
 	{"GET", "/readyz", roleOpen, readyHandler,
-		"200 if the node can take traffic, otherwise 503, with reasons. `Readiness` if JSON is accepted."},
+		"200 if the node can take traffic, otherwise 503. `Readiness` if JSON is accepted. " +
+			"A node with tokens gives its reasons only to a caller with a token."},
 	{"GET", "/metrics", roleRead, func(s Source) http.HandlerFunc { return s.Metrics().ServeHTTP },
 		"[Metrics](metrics.md) in the Prometheus or OpenMetrics format."},
+	{"GET", "/api/session", roleRead, fixed(serveSession), "`Session`: the caller's role and what it may do."},
 	{"GET", "/api/status", roleRead, query(statusOf), "`Status`: the node's view of itself and the cluster."},
 	{"GET", "/api/config", roleRead, query(Source.Settings), "A list of `Setting`, with secrets masked."},
 	{"GET", "/api/requests", roleRead, needs(requestsHandler),
@@ -57,6 +59,7 @@ var routes = []route{
 // FullSource supports every route. A node asserts it at compile time, so a changed signature cannot drop a route.
 type FullSource interface {
 	Source
+	SecurityReporter
 	Tracer
 	Operator
 	Recoverer
@@ -64,20 +67,10 @@ type FullSource interface {
 	SelectiveRestorer
 }
 
-// Handler serves the admin port from source. Routes whose interface source lacks (see FullSource) are left out.
+// Handler serves the admin port from source, without tokens or an audit log. Routes whose interface source lacks (see
+// FullSource) are left out.
 func Handler(source Source) http.Handler {
-	mux := http.NewServeMux()
-	for _, r := range routes {
-		h := r.handler(source)
-		if h == nil {
-			continue
-		}
-		if r.method != http.MethodGet {
-			h = action(h)
-		}
-		mux.Handle(r.method+" "+r.path, h)
-	}
-	return secure(mux)
+	return withHeaders(newGuard(routes, Options{Source: source}))
 }
 
 // fixed is for routes that do not depend on the source.

@@ -11,31 +11,31 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/adminclient"
 )
 
 // ask holds the flags of the commands that ask a node.
 type ask struct {
 	admin   string
 	timeout time.Duration
+	// keepAlive reuses connections. It has no flag.
+	keepAlive bool
 }
 
 func (q *ask) addTo(cmd *cobra.Command, timeout time.Duration) {
-	cmd.Flags().StringVar(&q.admin, "admin", "", "host:port of the node's admin listener (default: KAI_ADMIN_LISTEN)")
+	cmd.Flags().StringVar(&q.admin, "admin", "",
+		"host:port or https:// URL of the node's admin listener (default: KAI_ADMIN_LISTEN)")
 	durationFlag(cmd, &q.timeout, "timeout", timeout, "maximum time to wait for a response")
 }
 
-// client asks the node of the environment, unless --admin names one.
+// client asks the node of the environment, unless --admin names one. The credentials come from the environment.
 func (a app) client(q ask) (console.Client, error) {
-	if q.admin != "" {
-		return console.Client{Addr: q.admin}, nil
-	}
-	c, err := node.Load(a.environ)
+	client, err := adminclient.New(q.admin, a.environ, q.keepAlive)
 	if err != nil {
-		return console.Client{}, failed{exitUsage, err}
+		return client, failed{exitUsage, err}
 	}
-	return console.Client{Addr: c.AdminListen.Dial()}, nil
+	return client, nil
 }
 
 // unanswered gives an error of a client its exit code and, if there was no answer, what to do.

@@ -98,9 +98,9 @@ func (a app) withBucket(
 
 // backupController returns a controller without a bucket.
 func (a app) backupController(f *backupFlags) (backupctl.Controller, error) {
-	client, err := a.client(f.ask)
+	client, err := a.client(ask{admin: f.ask.admin, keepAlive: true})
 	return backupctl.Controller{
-		Admin: client.Addr, Client: backupctl.NewClientFactory(), Timeout: f.ask.timeout,
+		Admin: client.Addr, Client: backupctl.ClientsLike(client), Timeout: f.ask.timeout,
 		Progress: progress.New(a.stderr),
 	}, err
 }

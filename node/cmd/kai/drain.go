@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -105,7 +106,7 @@ func (d *draining) wait(ctx context.Context) error {
 	switch err := d.follow(ctx); {
 	case ctx.Err() != nil:
 		p.line(fmt.Sprintf(`the drain of node %s continues; cancel it with "kai drain --admin %s --undo"`,
-			d.id, d.client.Addr))
+			d.id, strings.TrimPrefix(d.client.URL(), "http://")))
 	case err != nil:
 		return unanswered(err)
 	default:
@@ -135,7 +136,7 @@ func (d *draining) follow(ctx context.Context) error {
 		got, err := d.client.Drain(request)
 		cancel()
 		switch {
-		case err != nil && (ctx.Err() != nil || time.Since(lastReply) >= d.patience):
+		case err != nil && (ctx.Err() != nil || errors.Is(err, console.ErrDenied) || time.Since(lastReply) >= d.patience):
 			return err
 		case err != nil:
 			note("retrying: " + err.Error())

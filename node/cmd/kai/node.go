@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node"
+	"kai/node/console"
 	"kai/node/flight"
 	"kai/node/internal/limits"
 	"kai/telemetry"
@@ -120,14 +121,15 @@ func howToTry(c node.Config) string {
 	if err != nil { // a ListenAddr always splits
 		return ""
 	}
+	admin := console.Client{Addr: c.AdminListen.Dial(), TLS: c.AdminTLSCertFile != ""}
 	return fmt.Sprintf(`
 Kai serves memcache clients on %[1]s. Try, in another terminal:
 
   printf 'set greeting 0 0 5\r\nhello\r\nget greeting\r\nquit\r\n' | nc %[2]s %[3]s
 
-  console:  http://%[4]s/
-  health:   curl http://%[4]s/readyz
+  console:  %[4]s/
+  health:   curl http://%[5]s/readyz
   stop:     Ctrl-C
 
-`, c.Listen, host, port, c.AdminListen.Dial())
+`, c.Listen, host, port, admin.URL(), admin.Addr)
 }

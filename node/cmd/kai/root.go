@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"kai/node"
+	"kai/node/console"
 	"kai/telemetry"
 )
 
@@ -19,19 +20,22 @@ const (
 	exitFailure  = 1
 	exitUsage    = 2
 	exitNotReady = 3
+	exitDenied   = 4
 )
 
 const rootHelp = `Kai is a distributed, persistent key-value store that speaks the memcache protocol.
 
 Without a subcommand, kai runs a node. A node takes all its settings from the
 environment (KAI_LISTEN, KAI_QUORUM, …); "kai config" lists each setting with
-its meaning and the source of its value.
+its meaning and the source of its value. Commands that use the admin port take
+KAI_ADMIN_TOKEN, KAI_ADMIN_READ_TOKEN and KAI_ADMIN_TLS_* from the environment too.
 
 Exit codes:
   0    success
   1    failure; the last line on stderr gives the cause
   2    invalid usage or configuration; nothing was started
   3    the node is unreachable or not ready
+  4    the node refused the credentials, or requires some
   130  stopped at once by a second SIGINT (143: SIGTERM)`
 
 const rootExamples = `  # one node on this machine, data in ./data
@@ -69,6 +73,9 @@ func (a app) main(ctx context.Context, args []string) int {
 	var f failed
 	if errors.As(err, &f) {
 		a.lastLine(fmt.Sprintf("kai: %v\n", err))
+		if errors.Is(err, console.ErrDenied) {
+			return exitDenied
+		}
 		return f.code
 	}
 	a.lastLine(fmt.Sprintf("kai: %v\nRun kai --help for usage.\n", err))

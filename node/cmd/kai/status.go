@@ -88,6 +88,7 @@ func (a app) printStatus(s console.Status) {
 	for _, r := range s.Refusals {
 		facts = append(facts, [2]string{"refused", p.bad(fmt.Sprintf("%d × %s", r.Count, r.Cause)) + ": " + r.Fix})
 	}
+	facts = append(facts, p.security(s.Security, now)...)
 	p.facts(facts)
 	rows := [][]string{{"NODE", "STATE", "ZONE", "SLOT", "PARTITIONS", "FAVOURED", "PEER ADDRESS", "LINK", "VERSION", "BOOT"}}
 	for _, n := range s.Nodes {

@@ -19,6 +19,7 @@ type Source struct {
 	console.Sealer
 	console.SelectiveRestorer
 	console.Tracer
+	console.SecurityReporter
 	MetricsHandler http.Handler
 	Config         []console.Setting
 }

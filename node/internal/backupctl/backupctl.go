@@ -37,11 +37,20 @@ const RuleReadBack Rule = 1
 // ClientFactory returns the client for an admin address.
 type ClientFactory func(addr string) console.Client
 
-// NewClientFactory returns a factory whose clients share connections and use no proxy.
+// ClientsLike returns a factory whose clients share the credentials and connections of client.
+func ClientsLike(client console.Client) ClientFactory {
+	return func(addr string) console.Client {
+		other := client
+		other.Addr = addr
+		return other
+	}
+}
+
+// NewClientFactory returns a factory for nodes without tokens and TLS. Its clients share connections and use no proxy.
 func NewClientFactory() ClientFactory {
 	// Idle connections are dropped early: a POST is not retried if the node closes its connection at that moment.
 	shared := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: senders, IdleConnTimeout: 2 * time.Second}}
-	return func(addr string) console.Client { return console.Client{Addr: addr, HTTP: shared} }
+	return ClientsLike(console.Client{HTTP: shared})
 }
 
 // pollInterval is the time between two checks while a workflow waits for the nodes.

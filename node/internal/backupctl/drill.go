@@ -96,7 +96,7 @@ func withScratchNode(ctx context.Context, opts DrillOptions, use func(Endpoints)
 }
 
 func (c Controller) restoreAndCompare(ctx context.Context, m contents, node Endpoints) (DrillResult, error) {
-	c.Admin = node.Admin
+	c.Admin, c.Client = node.Admin, NewClientFactory() // the cluster's credentials are not the temporary node's
 	plan := &RestorePlan{manifest: m.Manifest, point: m.point}
 	plan.opts.Mode = console.RestoreMerge
 	began := time.Now()

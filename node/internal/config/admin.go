@@ -1,11 +1,14 @@
 package config
 
 import (
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"reflect"
 	"slices"
 	"strings"
+
+	"kai/node/internal/secure"
 )
 
 // minTokenLength keeps even a token of random digits out of reach of guessing over the network.
@@ -79,6 +82,14 @@ func mayBeToken(variable, value string) bool {
 		!localPath.MatchString(value) && !exists(value)
 }
 
+const adminCertVariable, adminKeyVariable = "KAI_ADMIN_TLS_CERT_FILE", "KAI_ADMIN_TLS_KEY_FILE"
+
+// WatchAdminCertificate loads the admin port's certificate and key.
+func (c Config) WatchAdminCertificate() (*secure.Watched[tls.Certificate], error) {
+	return secure.WatchKeyPair(secure.File{Variable: adminCertVariable, Path: c.AdminTLSCertFile},
+		secure.File{Variable: adminKeyVariable, Path: c.AdminTLSKeyFile})
+}
+
 // checkAdmin validates the admin port's credentials. The node reads the certificate files when it starts.
 func (l *loader) checkAdmin(c *Config) {
 	isAdmin := func(token string) bool { return slices.Contains(c.AdminToken.Reveal(), token) }
@@ -86,7 +97,19 @@ func (l *loader) checkAdmin(c *Config) {
 		l.rejectWith("KAI_ADMIN_READ_TOKEN", "is also in KAI_ADMIN_TOKEN, so it would grant full access",
 			"make a second token with kai keygen")
 	}
-	const cert, key = "KAI_ADMIN_TLS_CERT_FILE", "KAI_ADMIN_TLS_KEY_FILE"
+	const cert, key = adminCertVariable, adminKeyVariable
+	for variable, path := range map[string]*string{
+		cert: &c.AdminTLSCertFile, key: &c.AdminTLSKeyFile, "KAI_ADMIN_TLS_CA_FILE": &c.AdminTLSCAFile,
+	} {
+		if strings.Contains(*path, "-----") {
+			l.faults = append(l.faults, Fault{variable, masked, "holds PEM text", "use the path of a PEM file"})
+		} else if *path != "" {
+			*path = l.path(variable, l.environ[variable], "", exists)
+		}
+	}
+	if c.AdminTLSName != "" && !isHostName(c.AdminTLSName) {
+		l.reject("KAI_ADMIN_TLS_NAME", "is not a DNS name")
+	}
 	switch {
 	case c.AdminTLSCertFile != "" && c.AdminTLSKeyFile == "":
 		l.rejectWith(cert, "needs a private key", "set "+key)

@@ -177,6 +177,8 @@ type Config struct {
 
 	AdminTLSCAFile string `env:"KAI_ADMIN_TLS_CA_FILE" means:"Certificate authorities that commands trust for admin ports, instead of the system's; makes commands use HTTPS" want:"the path of a PEM file"`
 
+	AdminTLSName string `env:"KAI_ADMIN_TLS_NAME" means:"Name that commands accept in the certificate of any admin port, besides the host that they dial; makes commands use HTTPS" want:"a DNS name, such as kai.internal"`
+
 	LogLevel LogLevel `env:"KAI_LOG_LEVEL" envDefault:"info" means:"Minimum log level" want:"debug, info, warn or error"`
 
 	LogFormat LogFormat `env:"KAI_LOG_FORMAT" envDefault:"json" means:"Format of the log on stderr" want:"json or text"`

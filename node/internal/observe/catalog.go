@@ -264,6 +264,13 @@ var metrics = []metric{
 		help: "Memory for the keys that changed and are not in the bucket yet."},
 	{name: "backup_interval_seconds", kind: gauge, help: "KAI_BACKUP_INTERVAL. Absent without scheduled snapshots."},
 
+	{name: "port_unprotected", kind: gauge, labels: []string{"port"},
+		help: "1 if the client, peer, gossip or admin port listens beyond loopback and needs no credential."},
+	{name: "file_reload_failing", kind: gauge, labels: []string{"variable"},
+		help: "1 while a certificate or user file cannot be loaded. Its previous contents stay in use."},
+	{name: "certificate_expiry_timestamp_seconds", kind: gauge, labels: []string{"variable"},
+		help: "When the certificate in use expires; for a file of authorities, the last of them."},
+
 	{name: "node_info", kind: gauge, labels: []string{"node_id", "cluster", "zone", "version", "go_version"},
 		help: "Always 1; the labels identify the node."},
 }

@@ -56,6 +56,7 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	s.disk()
 	s.links()
 	s.admission()
+	s.security()
 	if data := c.cluster.Load(); data != nil {
 		records, bytes := data.Held()
 		s.emit("replica_records", float64(records))

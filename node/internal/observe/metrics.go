@@ -55,6 +55,8 @@ type Options struct {
 	// Admission and Buffers report what clients wait for. They may be nil.
 	Admission func() []admission.Stats
 	Buffers   func() (bytes int64, waiting int)
+	// Security may be nil.
+	Security func() console.Security
 	// BackupInterval is zero without scheduled snapshots.
 	BackupInterval time.Duration
 	// Spans may be nil.

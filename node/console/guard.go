@@ -1,0 +1,173 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+
+	"kai/node/internal/secure"
+)
+
+// guard admits requests to the routes. It checks, in this order, the transport, the token, the route's role and the
+// size of the body, so that nothing of a body is read for a caller who may not send it.
+type guard struct {
+	mux    *http.ServeMux
+	routes map[string]route // by pattern
+
+	// digests holds the admin tokens, of which there are admins, and then the read tokens.
+	digests  []secure.Digest
+	admins   int
+	throttle secure.Throttle
+
+	audit    *audit
+	refusals *refusalLog
+}
+
+// newGuard serves those routes of table that source supports and whose role is valid.
+func newGuard(table []route, o Options) *guard {
+	g := &guard{mux: http.NewServeMux(), routes: map[string]route{}}
+	if o.Access != nil {
+		g.admins = len(o.Access.AdminTokens)
+		for _, token := range slices.Concat(o.Access.AdminTokens, o.Access.ReadTokens) {
+			g.digests = append(g.digests, secure.DigestOf([]byte(token)))
+		}
+	}
+	log := o.Logger
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	g.audit = &audit{log: log, isToken: func(text string) bool { return g.position(text) >= 0 }}
+	g.refusals = &refusalLog{log: log}
+	for _, r := range table {
+		if h := r.handler(o.Source); h != nil && r.hasValidRole() {
+			g.routes[r.pattern()] = r
+			g.mux.Handle(r.pattern(), h)
+		}
+	}
+	return g
+}
+
+var (
+	errNoToken = errors.New("this node requires a token: set KAI_ADMIN_TOKEN or KAI_ADMIN_READ_TOKEN for the kai " +
+		"command, or send the header Authorization: Bearer TOKEN")
+	errWrongToken = errors.New("this node does not accept the token: use one from its KAI_ADMIN_TOKEN or " +
+		"KAI_ADMIN_READ_TOKEN; a node reads them when it starts")
+	errNeedsTLS = errors.New("this admin port requires TLS: use an https:// address, or set KAI_ADMIN_TLS_CA_FILE " +
+		"for the kai command")
+)
+
+func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	route, conn := g.match(r), connOf(r)
+	if conn.lacksTLS() && route.path != "/livez" && route.path != "/readyz" { // probes need not follow a change to TLS
+		g.turnAway(w, r, route, http.StatusBadRequest, errNeedsTLS)
+		return
+	}
+	if route.role == roleOpen {
+		g.serveOpen(w, r, route, conn)
+		return
+	}
+	who, err := g.authenticate(r)
+	if err != nil {
+		challenge := `Bearer realm="kai"`
+		if errors.Is(err, errWrongToken) {
+			challenge += `, error="invalid_token"`
+		}
+		w.Header().Set("WWW-Authenticate", challenge)
+		g.turnAway(w, r, route, http.StatusUnauthorized, err)
+		return
+	}
+	denial := who.authorize(route, r)
+	if denial != nil && who.role == anonymous { // any web page can cause these, so they are not audited one by one
+		g.turnAway(w, r, route, http.StatusForbidden, denial)
+		return
+	}
+	conn.admit()
+	r = withCaller(r, who)
+	if route.isAudited() {
+		reply := &recorder{ResponseWriter: w}
+		defer g.audit.record(r, route, who, reply)
+		w = reply
+	}
+	if denial != nil {
+		refuseUnread(w, r, http.StatusForbidden, denial)
+	} else if limitBody(w, r, route) {
+		g.mux.ServeHTTP(w, r)
+	}
+}
+
+// match returns the route that will serve r. Unknown paths and methods need a token like any read.
+func (g *guard) match(r *http.Request) route {
+	_, pattern := g.mux.Handler(r)
+	found, ok := g.routes[pattern]
+	if !ok || found.path == "/" && !isPageFile(r.URL.Path) {
+		return route{method: http.MethodGet, path: "(unknown)", role: roleRead}
+	}
+	return found
+}
+
+// serveOpen never reads a body. Only /readyz looks at the token, to decide whether to give reasons.
+func (g *guard) serveOpen(w http.ResponseWriter, r *http.Request, route route, conn *conn) {
+	if r.ContentLength > maxBody {
+		g.turnAway(w, r, route, http.StatusRequestEntityTooLarge, errTooLarge(maxBody))
+		return
+	}
+	skipBody(w, r)
+	if route.path == "/readyz" && (!conn.lacksTLS() || len(g.digests) == 0) {
+		if who, err := g.authenticate(r); err == nil {
+			r = withCaller(r, who)
+		} else if errors.Is(err, errWrongToken) {
+			g.refusals.note(r.RemoteAddr, route.pattern(), err)
+		}
+	}
+	g.mux.ServeHTTP(w, r)
+}
+
+// turnAway refuses a caller who has shown no token.
+func (g *guard) turnAway(w http.ResponseWriter, r *http.Request, route route, code int, err error) {
+	g.refusals.note(r.RemoteAddr, route.pattern(), err)
+	refuseUnread(w, r, code, err)
+}
+
+// authenticate identifies the caller. A request without a token guesses nothing, and is therefore not throttled.
+func (g *guard) authenticate(r *http.Request) (caller, error) {
+	if len(g.digests) == 0 {
+		return caller{role: anonymous}, nil
+	}
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if token = strings.TrimSpace(token); !strings.EqualFold(scheme, "Bearer") || token == "" {
+		return caller{}, errNoToken
+	}
+	source := secure.Source(r.RemoteAddr)
+	if err := g.throttle.Wait(r.Context(), source); err != nil {
+		return caller{}, err
+	}
+	switch i := g.position(token); {
+	case i < 0:
+		g.throttle.Fail(source)
+		return caller{}, errWrongToken
+	case i < g.admins:
+		return caller{role: roleAdmin, token: fmt.Sprintf("KAI_ADMIN_TOKEN[%d]", i+1)}, nil
+	default:
+		name := fmt.Sprintf("KAI_ADMIN_READ_TOKEN[%d]", i-g.admins+1)
+		return caller{role: roleRead, token: name, readOnlyNode: g.admins == 0}, nil
+	}
+}
+
+// position returns the index of token in digests, or -1, in constant time.
+func (g *guard) position(token string) int { return secure.DigestOf([]byte(token)).Index(g.digests) }
+
+type callerKey struct{}
+
+func withCaller(r *http.Request, who caller) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), callerKey{}, who))
+}
+
+// callerOf returns false for a stranger on an open route.
+func callerOf(r *http.Request) (caller, bool) {
+	who, ok := r.Context().Value(callerKey{}).(caller)
+	return who, ok
+}
