@@ -19,7 +19,7 @@ var allowedImports = map[string]string{
 	"node/clock": "", "node/console": "secure", "node/rawio": "", "node/record": "", "node/ring": "",
 	"node/message":    "record ring",
 	"node/membership": "mutant ring",
-	"node/memcache":   "caller mutant rawio record",
+	"node/memcache":   "caller mutant rawio record secure users",
 	"node/store":      "mutant rawio record ring",
 	"node/flight":     "caller clock message record ring",
 	"node/peer":       "clock message rawio record ring",

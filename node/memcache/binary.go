@@ -19,6 +19,8 @@ const (
 	// noVivify is the expiry with which incr and decr decline to create a counter.
 	noVivify = math.MaxUint32
 
+	opcodeSASLAuth = 0x21
+
 	lineBadFrame = "CLIENT_ERROR malformed binary request\r\n"
 )
 
@@ -33,6 +35,8 @@ const (
 	actionStat
 	actionFlush
 	actionQuit
+	actionMechanisms
+	actionLogin
 )
 
 // binaryCommand describes an opcode.
@@ -67,6 +71,9 @@ var binaryCommands = func() (table [256]binaryCommand) {
 		{0x0a, 0x0a, binaryCommand{action: actionNoop}},
 		{0x0b, 0x0b, binaryCommand{action: actionVersion}},
 		{0x10, 0x10, binaryCommand{action: actionStat}},
+		{0x20, 0x20, binaryCommand{action: actionMechanisms}},
+		{opcodeSASLAuth, opcodeSASLAuth, binaryCommand{action: actionLogin, hasValue: true}},
+		{0x22, 0x22, binaryCommand{action: actionLogin, hasValue: true}},
 	} {
 		quiet := c.binaryCommand
 		quiet.quiet = true
@@ -84,7 +91,7 @@ func (b *binaryCommand) fits(extras, key, value int) bool {
 	case b.action == actionStat:
 		return true
 	}
-	return key > 0 == (b.action == actionOperation)
+	return key > 0 == (b.action == actionOperation || b.action == actionLogin)
 }
 
 // binaryRequest is what the reply to a request repeats.
@@ -113,13 +120,16 @@ func (c *conn) nextBinary(have []byte) bool {
 		return c.closeBinary(statusUnknownCommand)
 	case body > maxBinaryBody || key > record.MaxKey:
 		return c.closeBinary(statusInvalid)
-	case command.action == actionUnknown:
+	case c.stranger && (c.access.lacksTLS || !precedesLogin(c.request.opcode)):
+		c.turnAway()
+		return false
+	case command.action == actionUnknown, command.action >= actionMechanisms && c.server.opt.Security.Users == nil:
 		c.r, c.swallow = c.r+headerBytes, uint64(body)
 		c.unsupported(lineError)
 		return true
-	case !command.fits(extras, key, value):
+	case !command.fits(extras, key, value), command.action == actionLogin && value > maxToken:
 		return c.closeBinary(statusInvalid)
-	case value > c.server.opt.MaxValueBytes:
+	case value > c.server.opt.MaxValueBytes && command.action != actionLogin:
 		c.r, c.swallow = c.r+headerBytes, uint64(body)
 		c.counts[storeTooLarge]++
 		c.say(lineTooLarge, false)
@@ -136,7 +146,7 @@ func (c *conn) nextBinary(have []byte) bool {
 	c.r, c.need = c.r+total, 0
 	keyAt := headerBytes + extras
 	if command.action != actionOperation {
-		c.binaryOther(command, have[headerBytes:keyAt], have[keyAt:total])
+		c.binaryOther(command, have[headerBytes:keyAt], have[keyAt:keyAt+key], have[keyAt+key:total])
 		return true
 	}
 	op := record.Op{Kind: command.kind, Key: have[keyAt : keyAt+key]}
@@ -205,8 +215,12 @@ func (c *conn) binaryOp(op *record.Op, quiet bool, extras []byte, cas record.Ver
 }
 
 // binaryOther answers the requests that are not operations on a key, through the text commands that do the same.
-func (c *conn) binaryOther(command *binaryCommand, extras, key []byte) {
+func (c *conn) binaryOther(command *binaryCommand, extras, key, value []byte) {
 	switch command.action {
+	case actionMechanisms:
+		c.entries = append(c.entries, entry{request: c.request, text: "PLAIN"})
+	case actionLogin:
+		c.saslLogin(key, value)
 	case actionNoop:
 		c.say(lineOK, false)
 	case actionVersion:

@@ -19,6 +19,7 @@ const (
 	statusNotStored      binaryStatus = 0x05
 	statusNotNumeric     binaryStatus = 0x06
 	statusForbidden      binaryStatus = 0x20
+	statusAuthContinue   binaryStatus = 0x21
 	statusUnknownCommand binaryStatus = 0x81
 	// statusInternal is a failure that may have had an effect. statusTemporary is one that had none.
 	statusInternal  binaryStatus = 0x84
@@ -55,7 +56,9 @@ func (c *conn) binaryEntry(line string) entry {
 		e.status, e.text = statusUnknownCommand, statusUnknownCommand.message()
 	case line == lineTooLarge:
 		e.status, e.text = statusTooLarge, statusTooLarge.message()
-	case line == lineNoFlush:
+	case line == lineAuthFailed || line == lineUnauthenticated:
+		e.status, e.text = statusForbidden, "Auth failure."
+	case line == lineNoFlush || line == lineTLSRequired || strings.HasPrefix(line, "CLIENT_ERROR access denied"):
 		e.status = statusForbidden
 	case strings.HasPrefix(line, "CLIENT_ERROR"):
 		e.status = statusInvalid

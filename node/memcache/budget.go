@@ -115,7 +115,7 @@ func (c *conn) fitBuffer() bool {
 	case c.hold.contended() && pending == 0:
 		pool.move(c.work, c.base[:])
 		c.hold.exchange(nil)
-	case next == nil:
+	case next == nil || c.stranger:
 	case pending == len(c.in):
 		if !next.tryAcquire() && !c.awaitSlot(next) {
 			return false
@@ -165,6 +165,9 @@ func (c *conn) awaitSlot(class *bufferClass) bool {
 // abandoned reports that the client has closed its connection, though it expects replies. It has probably timed out,
 // and may have written newer values since, which a request that waited long must not overwrite.
 func (c *conn) abandoned() bool {
+	if c.tls != nil {
+		return !c.usesNoreply && c.tls.ended()
+	}
 	source := rawio.NewSource(c.nc) // the sweep looks at c.source
 	return !c.usesNoreply && source != nil && source.Over()
 }

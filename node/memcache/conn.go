@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"kai/node/internal/caller"
+	"kai/node/internal/users"
 	"kai/node/rawio"
 	"kai/node/record"
 )
@@ -20,14 +21,19 @@ type conn struct {
 	client  net.Addr      // see Options.Client; may be nil
 	source  *rawio.Source // nil when nc has no file descriptor (net.Pipe)
 	try     *rawio.Writer // like source
+	tls     *tlsLayer     // nil for plaintext; nc stays the bare socket
 	trust   trust
 	session Session
 	totals  *shard
-	counts  [numCounters]uint64 // since the last add to totals
-	vec     [2][]byte           // for writev
-	bufs    net.Buffers         // vec, as writev consumes it
+	counts  [numBatched]uint64 // since the last add to totals
+	vec     [2][]byte          // for writev
+	bufs    net.Buffers        // vec, as writev consumes it
 
 	*work // nil while idle
+
+	access     *access     // nil without Options.Security
+	restricted *users.User // nil if the client may do everything
+	stranger   bool        // the client may only authenticate
 
 	// need is the length that the request at in[r] is known to have; 0 when not known.
 	need int
@@ -112,7 +118,20 @@ func (c *conn) flush() bool {
 
 func (c *conn) write(b []byte) bool {
 	n, err := 0, c.writeErr
-	if err == nil && c.try != nil {
+	switch {
+	case err != nil:
+	case c.tls != nil:
+		n, err = c.tls.send(b, nil)
+	default:
+		n, err = c.writeSocket(b)
+	}
+	c.counts[bytesWritten] += uint64(n)
+	c.addCounts()
+	return err == nil || c.survives(err)
+}
+
+func (c *conn) writeSocket(b []byte) (n int, err error) {
+	if c.try != nil {
 		n, err = c.try.TryWrite(b)
 	}
 	if err == nil && n < len(b) {
@@ -122,9 +141,7 @@ func (c *conn) write(b []byte) bool {
 		c.hold.resume()
 		n += more
 	}
-	c.counts[bytesWritten] += uint64(n)
-	c.addCounts()
-	return err == nil || c.survives(err)
+	return n, err
 }
 
 // writeWith writes the reply buffer and v behind it, without copying v.
@@ -132,7 +149,13 @@ func (c *conn) writeWith(v []byte) bool {
 	c.vec = [2][]byte{c.out, v}
 	c.bufs = c.vec[:]
 	n, err := int64(0), c.writeErr
-	if err == nil {
+	switch {
+	case err != nil:
+	case c.tls != nil:
+		var sent int
+		sent, err = c.tls.send(c.out, v)
+		n = int64(sent)
+	default:
 		c.hold.awaitClient()
 		n, err = c.bufs.WriteTo(c.nc)
 		c.hold.resume()
@@ -159,7 +182,13 @@ func (c *conn) close() {
 		c.releaseLongGet()
 	}
 	c.addCounts()
+	if c.tls != nil && c.writeErr == nil {
+		c.tls.closeWrite()
+	}
 	c.linger()
+	if c.access != nil {
+		c.unwatch()
+	}
 	c.nc.Close()
 	if c.session != nil {
 		c.session.Close()
@@ -172,6 +201,9 @@ func (c *conn) close() {
 // op appends an operation to the batch and its place in the order of replies. Every operation of every protocol
 // enters here, so this is where one is permitted or refused.
 func (c *conn) op(op record.Op, e entry) {
+	if c.restricted != nil && !c.permit(&op, &e) {
+		return
+	}
 	if needsUpgrade(&op) && !c.server.opt.Upgraded() {
 		c.say(lineNotUpgraded, false)
 		return

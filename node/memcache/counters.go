@@ -37,7 +37,14 @@ const (
 	outcomeUnavailable
 	outcomeUnknown
 	outcomeCorrupt
+	authCmds
+	authErrors
+	sslNewSessions
+	sslHandshakeErrors
 	numCounters
+
+	// numBatched counters are those that a connection collects in conn.counts. It adds to the others directly.
+	numBatched = authCmds
 )
 
 // counterNames are those of stats.
@@ -52,6 +59,8 @@ var counterNames = [numCounters]string{
 	storeTooLarge: "store_too_large", totalItems: "total_items", bytesRead: "bytes_read", bytesWritten: "bytes_written",
 	getErrors: "kai_get_errors", outcomeUnavailable: "kai_unavailable",
 	outcomeUnknown: "kai_outcome_unknown", outcomeCorrupt: "kai_corrupt",
+	authCmds: "auth_cmds", authErrors: "auth_errors",
+	sslNewSessions: "ssl_new_sessions", sslHandshakeErrors: "ssl_handshake_errors",
 }
 
 // shard holds the totals of some of the connections. A connection counts in plain integers and adds
@@ -143,7 +152,7 @@ func (c *conn) tally(kind record.OpKind, status record.Status) {
 	}
 }
 
-func hitOrMiss(n *[numCounters]uint64, status record.Status, hit, miss counter) {
+func hitOrMiss(n *[numBatched]uint64, status record.Status, hit, miss counter) {
 	switch status {
 	case record.NotFound:
 		n[miss]++

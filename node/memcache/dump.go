@@ -121,7 +121,15 @@ func (c *conn) dump(lister Lister, format func([]byte, *Item) []byte, limit uint
 	var lines uint64
 	flushed := time.Now()
 	err := lister.List(c.owner.ctx, func(items []Item) error {
+		if c.access != nil {
+			if c.renewLogin(); c.closing {
+				return errDumpDone
+			}
+		}
 		for i := range items {
+			if c.restricted != nil && !c.restricted.Covers(items[i].Key) {
+				continue
+			}
 			before := len(c.out)
 			if c.out = format(c.out, &items[i]); len(c.out) == before {
 				continue
@@ -138,6 +146,7 @@ func (c *conn) dump(lister Lister, format func([]byte, *Item) []byte, limit uint
 		return nil
 	})
 	switch {
+	case c.closing:
 	case err == nil || errors.Is(err, errDumpDone):
 		c.say(end, false)
 	case c.owner.ctx.Err() != nil:

@@ -39,8 +39,9 @@ type entry struct {
 	flagsFrom, flagsTo uint32
 
 	// A binary request without an operation is answered with status and text.
-	status  binaryStatus
-	request binaryRequest
+	status    binaryStatus
+	textIsKey bool
+	request   binaryRequest
 }
 
 // encode appends the replies of one group to the reply buffer, and writes it out whenever it has grown
@@ -150,6 +151,8 @@ func (c *conn) appendFixed(e *entry) {
 	switch {
 	case !c.binary:
 		c.out = append(c.out, e.text...)
+	case e.textIsKey:
+		c.appendFrame(e.request, e.status, e.text, "")
 	case !e.quiet:
 		c.appendFrame(e.request, e.status, "", e.text)
 	}

@@ -51,6 +51,9 @@ func claimSafeLen(entries []entry, ops []record.Op) int {
 // claim repeats each mg that could have won as a mutation, so that consensus picks one winner. The first result is
 // dropped, and later reads of the same key are repeated behind the claim to keep their order.
 func (c *conn) claim(entries []entry, ops []record.Op, results []record.Result) time.Duration {
+	if c.restricted != nil && c.restricted.ReadOnly {
+		return 0 // a stale value is served, and the win is left to a client that can replace it
+	}
 	var at []int
 	var again []record.Op
 	for i := range ops {

@@ -77,6 +77,8 @@ type Options struct {
 	// Client, if not nil, runs first on each connection's goroutine. It consumes a load balancer's header and returns
 	// the client's address. An error ends the connection, and is sent to it unless it is io.EOF.
 	Client func(net.Conn) (net.Addr, error)
+	// Security turns on TLS and authentication.
+	Security Security
 	// Version is what version and stats tell: the memcached that clients may take the server for. It must be three
 	// numbers with dots, of which the first is not 0: see DESIGN.md. "" means "1.6.27".
 	Version string
@@ -153,6 +155,7 @@ type Server struct {
 	lines    lineBudget
 	dumps    atomic.Int32 // listings under way
 	large    bufferBudget
+	guard    *guard // nil without Options.Security
 
 	mu     sync.Mutex
 	conns  map[*conn]struct{}
@@ -171,6 +174,9 @@ func NewServer(o Options) *Server {
 	s.buffers.max = max(maxLine, maxShortLine+o.MaxValueBytes+2)
 	s.large.init(&s.buffers, o.BufferBytes)
 	s.lines = lineBudget{shared: make(chan struct{}, sharedChunks), overdraft: make(chan struct{}, 1)}
+	if security := &s.opt.Security; security.enabled() {
+		s.guard = &guard{tls: security.tlsConfig(), admitWithin: admitWithin}
+	}
 	for k := range s.refusals {
 		s.refusals[k].log.Interval = time.Minute
 	}

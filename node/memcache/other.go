@@ -68,6 +68,9 @@ func (c *conn) flushAll(words [][]byte) {
 		return
 	}
 	c.counts[cmdFlush]++
+	if !c.mayChangeServer(quiet) {
+		return
+	}
 	if !c.server.opt.FlushAll {
 		c.say(lineNoFlush, quiet)
 		return

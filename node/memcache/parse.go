@@ -43,12 +43,18 @@ const (
 // anything to execute.
 func (c *conn) parse() bool {
 	c.gets = 0
+	if c.access != nil {
+		c.renewLogin()
+	}
 	for !c.closing && len(c.entries) < maxBatch && c.gets < c.getLimit() {
 		if c.get.active {
 			c.continueGet()
 		} else if !c.next() {
 			break
 		}
+	}
+	if c.access != nil && len(c.entries) > 0 {
+		c.enterCensus()
 	}
 	return len(c.entries) > 0
 }
@@ -70,9 +76,17 @@ func (c *conn) next() bool {
 	}
 	if !c.started {
 		c.started, c.binary = true, have[0] == magicRequest
+		if have[0] == handshakeRecord && c.tls == nil {
+			c.say(lineTLSOff, false)
+			c.closing = true
+			return false
+		}
 	}
 	if c.binary {
 		return c.nextBinary(have)
+	}
+	if c.stranger {
+		return c.nextFromStranger(have)
 	}
 	end := bytes.IndexByte(have[c.scanned:], '\n')
 	if end < 0 {

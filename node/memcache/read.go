@@ -12,7 +12,7 @@ import (
 // serve answers requests until the client ends the connection, an error does, or Serve drains.
 func (c *conn) serve() {
 	defer c.close()
-	if !c.identify() {
+	if !c.identify() || !c.negotiate() {
 		return
 	}
 	var err error
@@ -25,6 +25,8 @@ func (c *conn) serve() {
 	}
 	switch {
 	case !errors.Is(err, os.ErrDeadlineExceeded):
+	case c.stranger && c.access.expelled.Load():
+		c.answerExpelled()
 	case c.hold.evicted.Load():
 		if c.work != nil {
 			c.closeWith(causeClientStalled, lineEvicted)
@@ -74,7 +76,7 @@ func (c *conn) step() rawio.Then {
 		return rawio.End
 	}
 	space := c.space()
-	n, err := c.source.Receive(space)
+	n, err := c.receive(space)
 	if err == syscall.EAGAIN {
 		c.rest()
 		return rawio.Wait
@@ -84,11 +86,18 @@ func (c *conn) step() rawio.Then {
 		c.countStall(err)
 		return rawio.End
 	}
-	if !rawio.ShortIsAll || full || !c.trust.wait() {
+	if !rawio.ShortIsAll || full || c.tls != nil && c.tls.pending() || !c.trust.wait() {
 		return rawio.Again
 	}
 	c.rest()
 	return rawio.Wait
+}
+
+func (c *conn) receive(p []byte) (int, error) {
+	if c.tls != nil {
+		return c.tls.receive(p)
+	}
+	return c.source.Receive(p)
 }
 
 // errDone ends a connection that has no descriptor, and nothing to say.
@@ -125,9 +134,9 @@ func (c *conn) ready() bool {
 	return true
 }
 
-// rest gives the buffer back if nothing is in it.
+// rest gives the buffer back if no request is under way.
 func (c *conn) rest() {
-	if c.r == c.w {
+	if c.r == c.w && (c.tls == nil || !c.tls.records.partial()) {
 		c.putWork()
 	}
 }

@@ -30,6 +30,11 @@ const (
 	causeOverloaded
 	causeNotUpgraded
 	causeProxyHeader
+	causeTLSRequired
+	causeTLSHandshake
+	causeUnauthenticated
+	causeAuthFailed
+	causeAccessDenied
 	numCauses
 )
 
@@ -50,6 +55,12 @@ var causes = [numCauses]struct{ name, fix string }{
 	causeShuttingDown:       {"shutting_down", "send the unanswered commands to another node"},
 	causeOverloaded:         {"overloaded", "write more slowly, check the nodes' disks, or raise KAI_MEMORY_LIMIT"},
 	causeNotUpgraded:        {"not_upgraded", "finish the rolling upgrade, or remove the nodes of the earlier release"},
+
+	causeTLSRequired:     {"tls_required", "turn on TLS in the client, or set KAI_TLS_MODE=optional while it migrates"},
+	causeTLSHandshake:    {"tls_handshake", "check the certificates of the node and the client; the log has the error"},
+	causeUnauthenticated: {"unauthenticated", "give the client a user and password from KAI_AUTH_FILE"},
+	causeAuthFailed:      {"auth_failed", "check the client's user and password against KAI_AUTH_FILE"},
+	causeAccessDenied:    {"access_denied", "check the user's read-only and prefix rules in KAI_AUTH_FILE"},
 }
 
 // Refusals emits every cause of refusal in a fixed order, with its fix and the number of requests or connections
@@ -92,6 +103,16 @@ func causeOf(line string, noreply bool) (cause, bool) {
 		return causeLineTooLong, true
 	case lineNotUpgraded:
 		return causeNotUpgraded, true
+	case lineTLSRequired:
+		return causeTLSRequired, true
+	case lineTLSOff:
+		return causeTLSHandshake, true
+	case lineUnauthenticated, lineTokenTooLong, lineTokenFormat, lineTokenEnd:
+		return causeUnauthenticated, true
+	case lineAuthFailed:
+		return causeAuthFailed, true
+	case lineReadOnly, lineForeignKey, lineRestricted:
+		return causeAccessDenied, true
 	}
 	if strings.HasPrefix(line, "SERVER_ERROR") {
 		return causeNoreplyFailed, noreply

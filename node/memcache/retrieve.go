@@ -68,6 +68,12 @@ func (c *conn) startGet(rest []byte, size int, g getState) bool {
 		c.say(lineEnd, false)
 		return true
 	}
+	if c.restricted != nil {
+		if line := c.getDenial(rest, g.touch); line != "" {
+			c.say(line, false)
+			return true
+		}
+	}
 	g.active, g.keys = true, rest
 	c.get = g
 	begin := len(c.entries)

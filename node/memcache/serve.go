@@ -89,18 +89,22 @@ func (l *listening) start(nc net.Conn) {
 	s := l.server
 	c := newConn(s, nc)
 	s.mu.Lock()
-	refused := len(s.conns) >= s.opt.MaxConnections
+	refused := !s.makeRoom()
 	if !refused {
 		s.conns[c] = struct{}{}
 		c.owner = l
 		c.totals = &s.totals[s.serial%len(s.totals)]
 		s.serial++
+		if s.guard != nil {
+			c.watch(l.ctx)
+		}
 	}
 	s.mu.Unlock()
 	if refused {
 		s.totals[0].n[rejectedConnections].Add(1)
 		c.refused(causeTooManyConnections, tooMany, false)
-		// A fresh socket has room for one line; the deadline is for the one that has not.
+		// A fresh socket has room for one line; the deadline is for the one that has not. A TLS client gets it in
+		// plaintext too: a handshake must not run in the accept loop.
 		nc.SetWriteDeadline(time.Now().Add(time.Second))
 		nc.Write([]byte(tooMany))
 		nc.Close()

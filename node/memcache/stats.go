@@ -37,8 +37,10 @@ func (c *conn) stats(words [][]byte) {
 	case "sizes":
 		c.stat("sizes_status", "disabled")
 	case "reset":
-		c.server.reset()
-		c.say("RESET\r\n", false)
+		if c.mayChangeServer(false) {
+			c.server.reset()
+			c.say("RESET\r\n", false)
+		}
 		return
 	case "detail":
 		c.statsDetail(words[1:])
@@ -139,6 +141,9 @@ func (s *Server) own(emit func(name, value string)) {
 		before := s.refusals[k].resetAt.Load()
 		number("kai_refused_"+c.name, s.refusals[k].count.Load()-before)
 	}
+	s.Census(func(transport, auth string, open, _ int64) {
+		number("kai_connections_"+transport+"_auth_"+auth, uint64(open))
+	})
 	number("limit_maxbytes", math.MaxInt64) // bounded by the disk: a store refuses, it does not evict
 	number("accepting_conns", 1)
 	number("listen_disabled_num", 0)
@@ -162,7 +167,9 @@ func (s *Server) settings(emit func(name, value string)) {
 	emit("num_threads", strconv.Itoa(runtime.GOMAXPROCS(0)))
 	emit("cas_enabled", "yes")
 	emit("binding_protocol", "auto-negotiate")
-	emit("auth_enabled_sasl", "no")
+	emit("auth_enabled_sasl", yes[s.opt.Security.Users != nil])
+	emit("auth_enabled_ascii", yes[s.opt.Security.Users != nil])
+	emit("ssl_enabled", yes[s.opt.Security.Certificate != nil])
 	emit("item_size_max", strconv.Itoa(s.opt.MaxValueBytes))
 	emit("maxconns_fast", "yes")
 	emit("flush_enabled", yes[s.opt.FlushAll])

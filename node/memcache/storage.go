@@ -31,8 +31,16 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 		return true
 	}
 	op := record.Op{Kind: kind, Key: words[0]}
+	loginForm := c.access != nil && kind == record.Set && length <= maxToken
+	if loginForm && c.awaitsLogin() && c.mayBeLogin(size, int(length), words[1]) {
+		return c.textLogin(size, int(length))
+	}
 	var stored bool
-	if op.Value, stored, ok = c.dataBlock(size, length, c.storageArgs(&op, words), quiet); stored {
+	switch op.Value, stored, ok = c.dataBlock(size, length, c.storageArgs(&op, words), quiet); {
+	case !stored:
+	case loginForm && c.repeatsLogin(op.Value):
+		c.say(lineStored, quiet)
+	default:
 		c.op(op, entry{form: formStatus, noreply: quiet})
 	}
 	return ok

@@ -1,0 +1,194 @@
+package memcache
+
+import (
+	"bytes"
+	"math"
+
+	"kai/node/internal/secure"
+)
+
+const (
+	// maxToken bounds the data of a login: a credential, and in SASL a realm and a second identity.
+	maxToken = 2048
+	// maxStrangerRefusals is how many refused requests end a stranger's connection.
+	maxStrangerRefusals = 8
+
+	lineStored          = "STORED\r\n"
+	lineUnauthenticated = "CLIENT_ERROR unauthenticated\r\n"
+	lineAuthFailed      = "CLIENT_ERROR authentication failure\r\n"
+	lineTokenTooLong    = "CLIENT_ERROR auth token too long\r\n"
+	lineTokenFormat     = "CLIENT_ERROR bad authentication token format\r\n"
+	lineTokenEnd        = "CLIENT_ERROR bad command line termination\r\n"
+	lineLoginLate       = "CLIENT_ERROR unauthenticated: authenticate right after connecting\r\n"
+	lineRevoked         = "CLIENT_ERROR unauthenticated: the user or password has been removed\r\n"
+)
+
+// nextFromStranger is next for the text protocol before authentication. It needs no more than the base buffer.
+func (c *conn) nextFromStranger(have []byte) bool {
+	line, _, complete := bytes.Cut(have[:min(len(have), maxShortLine)], []byte("\n"))
+	if c.access.lacksTLS || !complete && len(have) >= maxShortLine {
+		c.turnAway()
+		return false
+	}
+	if !complete {
+		return false
+	}
+	size := len(line) + 1
+	verb, rest := word(bytes.TrimSuffix(line, []byte("\r")))
+	length, hasBlock := blockLength(verb, c.split(rest))
+	refusal := lineUnauthenticated
+	switch {
+	case string(verb) == "quit":
+		c.closing = true
+		return false
+	case string(verb) == "set" && hasBlock && length <= maxToken:
+		return c.textLogin(size, int(length))
+	case string(verb) == "set" && hasBlock:
+		refusal = lineTokenTooLong
+	}
+	if c.r += size; hasBlock {
+		c.swallow = length + 2
+	}
+	c.refuseLogin(refusal)
+	return true
+}
+
+// blockLength returns the length of the data block that follows a command, if it has one.
+func blockLength(verb []byte, words [][]byte) (length uint64, ok bool) {
+	at := 3
+	switch string(verb) {
+	case "ms":
+		at = 1
+	case "set", "add", "replace", "append", "prepend", "cas":
+	default:
+		return 0, false
+	}
+	if len(words) <= at {
+		return 0, false
+	}
+	return parseUint(words[at], maxLength)
+}
+
+// turnAway refuses a stranger's request and ends the connection.
+func (c *conn) turnAway() {
+	line := lineUnauthenticated
+	if c.access.lacksTLS {
+		line = lineTLSRequired
+	}
+	c.say(line, false)
+	c.closing = true
+}
+
+// refuseLogin refuses a login, or a request in its place. Only a stranger may try again: any other connection would
+// continue with rights that its client did not ask for.
+func (c *conn) refuseLogin(line string) {
+	c.say(line, false) // also with noreply, as in memcached
+	c.access.refusals++
+	c.closing = !c.stranger || c.access.refusals >= maxStrangerRefusals
+	c.stranger = true
+}
+
+// textLogin consumes a set whose line has size bytes and whose value is "USER PASSWORD" (protocol.txt,
+// "Authentication"). It reports false when it needs more input.
+func (c *conn) textLogin(size, length int) bool {
+	total := size + length + 2
+	if c.w-c.r < total {
+		c.need = total
+		return false
+	}
+	block := c.in[c.r+size : c.r+total]
+	c.r, c.need = c.r+total, 0
+	token, terminated := bytes.CutSuffix(block, []byte("\r\n"))
+	switch name, password, ok := bytes.Cut(token, []byte(" ")); {
+	case !terminated:
+		c.refuseLogin(lineTokenEnd)
+	case !ok:
+		c.refuseLogin(lineTokenFormat)
+	case c.logIn(password, name):
+		c.reply(lineStored)
+	}
+	return true
+}
+
+// awaitsLogin reports whether a set may still be a login although none is required: the connection has neither
+// authenticated nor used a key.
+func (c *conn) awaitsLogin() bool {
+	return c.server.opt.Security.Users != nil && c.access.login.User == nil && c.session == nil && len(c.ops) == 0
+}
+
+// mayBeLogin reports whether a set of a connection that awaitsLogin is one, or has to arrive in full before that is
+// known. A value that starts with a user's name is never stored, so that a wrong password is not stored either.
+// Flags that are no number mark a login: a server without users refuses that set instead of storing it.
+func (c *conn) mayBeLogin(size, length int, flags []byte) bool {
+	block := c.in[c.r+size : c.w]
+	if _, numeric := parseUint(flags, math.MaxUint64); !numeric || len(block) < length+2 {
+		return true
+	}
+	name, _, ok := bytes.Cut(block[:length], []byte(" "))
+	return ok && c.server.opt.Security.Users().Has(name)
+}
+
+// repeatsLogin reports whether the value of a set is the connection's own credential, which must not become data.
+func (c *conn) repeatsLogin(value []byte) bool {
+	return c.access.login.User != nil && c.access.login.Is(value)
+}
+
+// logIn checks a password for each of names and makes the connection that user's, or refuses the request. A source
+// that keeps failing waits before every verdict, because a prompt reply would give the verdict away.
+func (c *conn) logIn(password []byte, names ...[]byte) bool {
+	a, g := c.access, c.server.guard
+	source := secure.Source(c.clientAddr().String())
+	if g.throttle.Wait(a.ctx, source) != nil {
+		c.closing = true
+		return false
+	}
+	c.totals.n[authCmds].Add(1)
+	table := c.server.opt.Security.Users()
+	for _, name := range names {
+		login, ok := table.Check(name, password)
+		if !ok {
+			continue
+		}
+		if !c.admit() {
+			c.closing = true
+			return false
+		}
+		c.become(login, table)
+		a.countAs(&g.census[a.transport][1])
+		return true
+	}
+	c.totals.n[authErrors].Add(1)
+	g.throttle.Fail(source)
+	c.refuseLogin(lineAuthFailed)
+	return false
+}
+
+// precedesLogin reports whether a binary client may send an opcode before it has authenticated.
+func precedesLogin(opcode uint8) bool {
+	action := binaryCommands[opcode].action
+	return action == actionVersion || action == actionMechanisms || action == actionLogin
+}
+
+// saslLogin answers SASL_AUTH or SASL_STEP. The message of PLAIN is "IDENTITY NUL USER NUL PASSWORD" (RFC 4616). The
+// identity is ignored: clients fill it in different ways, and the connection gets the rights of USER in any case.
+func (c *conn) saslLogin(mechanism, message []byte) {
+	parts := bytes.SplitN(message, []byte{0}, 3)
+	switch {
+	case string(mechanism) != "PLAIN":
+		c.refuseLogin(lineAuthFailed)
+	case len(message) == 0 && c.request.opcode == opcodeSASLAuth: // the client sends its message as a step
+		c.replyStatus(statusAuthContinue)
+	case len(parts) != 3:
+		c.refuseLogin(lineAuthFailed)
+	case c.logIn(parts[2], withoutRealm(parts[1])...):
+		c.entries = append(c.entries, entry{request: c.request, text: "Authenticated"})
+	}
+}
+
+// withoutRealm returns name, and also its first part if it has the form USER@HOST, as Cyrus SASL may send it.
+func withoutRealm(name []byte) [][]byte {
+	if at := bytes.LastIndexByte(name, '@'); at > 0 {
+		return [][]byte{name, name[:at]}
+	}
+	return [][]byte{name}
+}

@@ -1,0 +1,94 @@
+package memcache
+
+import (
+	"kai/node/internal/users"
+	"kai/node/record"
+)
+
+const (
+	lineReadOnly   = "CLIENT_ERROR access denied: the user is read-only\r\n"
+	lineForeignKey = "CLIENT_ERROR access denied: the key is outside the user's prefixes\r\n"
+	lineRestricted = "CLIENT_ERROR access denied: the command needs a user without restrictions\r\n"
+)
+
+// become gives the connection the rights of a login.
+func (c *conn) become(login users.Login, table *users.Table) {
+	c.access.login, c.access.table, c.restricted = login, table, nil
+	if login.User.Restricted() {
+		c.restricted = login.User
+	}
+}
+
+// renewLogin applies a reloaded file of users between two batches. It ends the connection if its credential is gone.
+// New rules wait for the end of a retrieval, whose keys were all checked at its start.
+func (c *conn) renewLogin() {
+	a := c.access
+	if a.login.User == nil || c.closing {
+		return
+	}
+	table := c.server.opt.Security.Users()
+	if table == a.table {
+		return
+	}
+	if login, ok := table.Renew(a.login); !ok {
+		c.closeWith(causeUnauthenticated, lineRevoked)
+	} else if !c.get.active {
+		c.become(login, table)
+	}
+}
+
+// denial returns the line that refuses an operation to a restricted user, or "". The flags N and R of mg ask for a
+// write, although the operation starts as a read.
+func (c *conn) denial(key []byte, kind record.OpKind, mode record.Mode) string {
+	switch {
+	case c.restricted.ReadOnly && (kind != record.Get || mode&(record.Vivify|record.Recache) != 0):
+		return lineReadOnly
+	case !c.restricted.Covers(key):
+		return lineForeignKey
+	}
+	return ""
+}
+
+// permit reports whether a restricted user may run op, and refuses it otherwise.
+func (c *conn) permit(op *record.Op, e *entry) bool {
+	line := c.denial(op.Key, op.Kind, op.Mode)
+	if line == "" {
+		return true
+	}
+	c.say(line, e.noreply && e.form == formStatus) // quiet requests are told of failures
+	if e.form == formBinary && e.quiet && binaryCommands[e.request.opcode].withKey {
+		refusal := &c.entries[len(c.entries)-1] // see binaryReply for failures in a multi-get
+		refusal.text, refusal.textIsKey = string(op.Key), true
+	}
+	return false
+}
+
+// getDenial is denial for all keys of a retrieval, including the rest of a long line.
+func (c *conn) getDenial(keys []byte, touch bool) string {
+	kind, chunks := record.Get, [][]byte(nil)
+	if touch {
+		kind = record.GetAndTouch
+	}
+	if c.long != nil {
+		chunks = c.long.chunks
+	}
+	for {
+		for key, more := word(keys); len(key) > 0; key, more = word(more) {
+			if line := c.denial(key, kind, 0); line != "" {
+				return line
+			}
+		}
+		if len(chunks) == 0 {
+			return ""
+		}
+		keys, chunks = chunks[0], chunks[1:]
+	}
+}
+
+// mayChangeServer reports whether the user may run a command that affects all clients, and refuses it otherwise.
+func (c *conn) mayChangeServer(noreply bool) bool {
+	if c.restricted != nil {
+		c.say(lineRestricted, noreply)
+	}
+	return c.restricted == nil
+}
