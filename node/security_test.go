@@ -1,0 +1,60 @@
+package node
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+)
+
+// logOfStart returns what a node logs before it binds its ports, and why it stopped.
+func logOfStart(t *testing.T, environ map[string]string) (log, metrics string, err error) {
+	t.Helper()
+	environ["KAI_DATA_DIR"], environ["KAI_ADVERTISE"] = t.TempDir(), "127.0.0.1"
+	cfg, err := Load(environ)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out bytes.Buffer
+	err = Run(t.Context(), cfg, Options{Logger: slog.New(slog.NewTextHandler(&out, nil)), Identified: func(self Self) error {
+		families, err := self.Metrics.Gather()
+		for _, f := range families {
+			for _, m := range f.Metric {
+				if f.GetName() == "kai_port_unprotected" && m.GetGauge().GetValue() == 1 {
+					metrics += m.Label[0].GetValue() + " "
+				}
+			}
+		}
+		return errors.Join(err, errors.New("far enough"))
+	}})
+	return out.String(), metrics, err
+}
+
+func TestExposedPortsAreReportedOnce(t *testing.T) {
+	const warning = `level=WARN msg="a port listens beyond loopback without protection" port=`
+	if log, metrics, _ := logOfStart(t, map[string]string{}); strings.Contains(log, "loopback") || metrics != "" {
+		t.Errorf("with the defaults: %s%s", log, metrics)
+	}
+	log, metrics, _ := logOfStart(t, map[string]string{
+		"KAI_LISTEN": ":11211", "KAI_PEER_LISTEN": ":11212", "KAI_GOSSIP_LISTEN": ":11213", "KAI_ADMIN_LISTEN": ":11214",
+	})
+	for _, port := range []string{"client", "peer", "gossip", "admin"} {
+		if strings.Count(log, warning+port) != 1 || !strings.Contains(metrics, port) {
+			t.Errorf("%s: %s%s", port, log, metrics)
+		}
+	}
+	log, metrics, _ = logOfStart(t, map[string]string{"KAI_ADMIN_LISTEN": ":11214", "KAI_ADMIN_READ_TOKEN": "0123456789abcdef"})
+	if strings.Contains(log, warning) || metrics != "" || !strings.Contains(log, "tokens travel in plaintext") ||
+		!strings.Contains(log, "the admin port is read-only") {
+		t.Errorf("with a read token: %s%s", log, metrics)
+	}
+}
+
+func TestNodeDoesNotStartWithoutItsAdminCertificate(t *testing.T) {
+	missing := t.TempDir() + "/missing.pem"
+	_, _, err := logOfStart(t, map[string]string{"KAI_ADMIN_TLS_CERT_FILE": missing, "KAI_ADMIN_TLS_KEY_FILE": missing})
+	if !strings.Contains(err.Error(), "KAI_ADMIN_TLS_CERT_FILE: cannot open") {
+		t.Error(err)
+	}
+}
