@@ -59,11 +59,18 @@ func (m *Membership) discover(ctx context.Context) {
 		if ctx.Err() != nil || m.ends.Load() { // a seed may just have refused this node: it must not found a cluster of its own
 			return
 		}
-		stranger := errors.Is(unanswered, errOtherKey) || errors.Is(unanswered, errStranger)
-		if stranger && m.options.Expect == 1 && m.founding.Load() == nil { // with others it may found one: they have this name and key
+		// Nodes that all have the wrong key would form an empty cluster beside the real one, or take over its hibernation.
+		otherKey := errors.Is(unanswered, errOtherKey)
+		stranger := otherKey || errors.Is(unanswered, errStranger) && m.options.Expect == 1
+		if stranger && m.founding.Load() == nil {
+			m.search.Store(false)
 			waits, hidden = true, fmt.Errorf("%w; check that the port is the peer's KAI_GOSSIP_LISTEN and that "+
-				"KAI_CLUSTER and KAI_GOSSIP_KEY match. To bootstrap a separate cluster, remove that address from "+
-				"KAI_DISCOVERY", unanswered)
+				"KAI_CLUSTER, and KAI_CLUSTER_SECRET or KAI_GOSSIP_KEY, match. To bootstrap a separate cluster, "+
+				"remove that address from KAI_DISCOVERY", unanswered)
+		} else if otherKey {
+			m.throttle.do("other key", func() {
+				m.log.Error("cannot gossip with a discovered node; "+keyFix, "error", unanswered)
+			})
 		}
 		m.looked(last, err, unanswered, hidden)
 		round++
@@ -75,7 +82,7 @@ func (m *Membership) discover(ctx context.Context) {
 			if !m.search.Swap(true) {
 				if unanswered != nil && m.founding.Load() == nil {
 					m.log.Warn("discovered peers do not respond, so this node may bootstrap a separate cluster; "+
-						"check their addresses, KAI_CLUSTER and KAI_GOSSIP_KEY",
+						"check their addresses, KAI_CLUSTER, and KAI_CLUSTER_SECRET or KAI_GOSSIP_KEY",
 						"peers", last, "error", unanswered)
 				}
 				signal(m.nudge)
@@ -133,7 +140,8 @@ func (m *Membership) hidden(found []string) error {
 var errNobody = errors.New("KAI_DISCOVERY returned no addresses: the seed file is empty, or no instance matches")
 
 // errOtherKey is a node that has this one's KAI_CLUSTER, but not its key.
-var errOtherKey = errors.New("a node with the same KAI_CLUSTER has a different KAI_GOSSIP_KEY")
+var errOtherKey = errors.New("a node with the same KAI_CLUSTER has a different KAI_GOSSIP_KEY or " +
+	"KAI_CLUSTER_SECRET, or only one of the two nodes has one")
 
 // errStranger is somebody who takes the connection, and does not answer as a node of this cluster: one that has another KAI_CLUSTER does that, and so do a node's other ports.
 var errStranger = errors.New("the address accepts connections but does not respond as a node of this KAI_CLUSTER")
@@ -155,7 +163,7 @@ func (m *Membership) find(ctx context.Context) ([]string, error) {
 // joinAll joins what is not joined yet, and who is away. An error tells of one of the addresses that did not answer.
 func (m *Membership) joinAll(ctx context.Context, addrs []string) error {
 	var failures atomic.Uint64
-	var failed, there atomic.Pointer[error]
+	var failed, there, otherKey atomic.Pointer[error]
 	fail := func(err error) {
 		failures.Add(1)
 		failed.Store(&err)
@@ -184,12 +192,12 @@ func (m *Membership) joinAll(ctx context.Context, addrs []string) error {
 					return nil // a former address, not a seed
 				}
 				if text := err.Error(); !strings.Contains(text, ": dial ") { // memberlist hands on nothing but the text
-					who := errStranger
+					who, found := errStranger, &there
 					if strings.Contains(text, "crypt") {
-						who = errOtherKey
+						who, found = errOtherKey, &otherKey
 					}
 					err = fmt.Errorf("%w: %w", err, who)
-					there.Store(&err)
+					found.Store(&err)
 				}
 				fail(err)
 			}
@@ -198,7 +206,7 @@ func (m *Membership) joinAll(ctx context.Context, addrs []string) error {
 	}
 	_ = joins.Wait() // failures are collected above
 	m.stats.joinFailures.Add(failures.Load())
-	if err := cmp.Or(there.Load(), failed.Load()); err != nil {
+	if err := cmp.Or(otherKey.Load(), there.Load(), failed.Load()); err != nil {
 		return *err
 	}
 	return nil

@@ -1,12 +1,9 @@
 package membership
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"log"
-	"log/slog"
 	"net/netip"
 	"sync"
 	"time"
@@ -26,6 +23,7 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	c.Label = "kai/1/" + o.Cluster
 	if len(o.Keys) > 0 {
 		c.Keyring, _ = memberlist.NewKeyring(o.Keys, o.Keys[0]) // New has checked them
+		c.GossipVerifyIncoming, c.GossipVerifyOutgoing = !o.AcceptPlaintext, !o.SendPlaintext
 	}
 	c.Transport = o.Transport
 	if o.Sockets != nil {
@@ -49,33 +47,11 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	// A dead node's id may be taken over from a new address at once: ids are random, and boot
 	// counts tell processes apart.
 	c.DeadNodeReclaimTime = time.Nanosecond
-	c.Logger = log.New(&gossipLog{m.log}, "", 0)
+	c.Logger = log.New(m.newGossipLog(), "", 0)
 	d := delegate{m}
 	c.Delegate, c.Alive, c.Events, c.Conflict = d, d, d, d
 	return c
 }
-
-// gossipLog turns memberlist's log lines into slog records. Its errors are the weather of a
-// network, not a call for a person, so nothing here is above Warn.
-type gossipLog struct{ log *slog.Logger }
-
-func (g *gossipLog) Write(line []byte) (int, error) {
-	text := bytes.TrimSpace(line)
-	level := slog.LevelDebug
-	if bytes.HasPrefix(text, []byte("[")) {
-		if end := bytes.IndexByte(text, ']'); end > 0 {
-			if word := string(text[1:end]); word == "WARN" || word == "ERR" || word == "ERROR" {
-				level = slog.LevelWarn
-			}
-			text = bytes.TrimSpace(text[end+1:])
-		}
-	}
-	text = bytes.TrimPrefix(text, []byte("memberlist: "))
-	g.log.Log(context.Background(), level, "gossip", "detail", string(text))
-	return len(line), nil
-}
-
-var _ io.Writer = (*gossipLog)(nil)
 
 // post sends a message later; it may be lost.
 func (m *Membership) post(to memberlist.Node, msg message) {

@@ -71,7 +71,7 @@ type published struct {
 	next chan struct{}
 }
 
-type counters struct{ findFailures, joinFailures, refused, dropped atomic.Uint64 }
+type counters struct{ findFailures, joinFailures, refused, dropped, unauthenticated atomic.Uint64 }
 
 // Stats counts what went wrong since the process started.
 type Stats struct {
@@ -80,6 +80,8 @@ type Stats struct {
 	// Refused are nodes kept out, counted each time they come; Dropped are messages dropped
 	// because a queue was full.
 	Refused, Dropped uint64
+	// Unauthenticated counts gossip packets and streams that this node's keys did not accept.
+	Unauthenticated uint64
 }
 
 const (
@@ -145,6 +147,7 @@ func (m *Membership) Stats() Stats {
 	return Stats{
 		FindFailures: m.stats.findFailures.Load(), JoinFailures: m.stats.joinFailures.Load(),
 		Refused: m.stats.refused.Load(), Dropped: m.stats.dropped.Load(),
+		Unauthenticated: m.stats.unauthenticated.Load(),
 	}
 }
 
@@ -162,7 +165,7 @@ func (m *Membership) Run(ctx context.Context) error {
 	if m.ran.Swap(true) {
 		return errors.New("membership: Run was called twice")
 	}
-	list, err := memberlist.Create(m.gossipConfig())
+	list, err := m.createList()
 	if err != nil {
 		return fmt.Errorf("membership: cannot listen on %s (KAI_GOSSIP_LISTEN): %w; "+
 			"use an address that this machine has, or :PORT for all interfaces, with a port that is free for both TCP and UDP",

@@ -80,6 +80,9 @@ type Options struct {
 	// Keys encrypt gossip, each of 16, 24 or 32 bytes; none: it is not encrypted. The first one encrypts, all are understood. So a key is changed node
 	// by node: the new one is added behind the old one, then put in front of it, then left alone.
 	Keys [][]byte
+	// AcceptPlaintext and SendPlaintext let a running cluster adopt Keys: its nodes first set both, then only
+	// AcceptPlaintext, then neither.
+	AcceptPlaintext, SendPlaintext bool
 	// Bind is the gossip address, ip:port; port 0 takes a free one. Advertise is the ip:port
 	// others reach it by; empty if that is Bind (or, with 0.0.0.0, the private address).
 	Bind, Advertise string

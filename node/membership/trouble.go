@@ -39,7 +39,7 @@ func (m *Membership) looked(found []string, failed, unanswered, hidden error) {
 		t = &trouble{text: "peer discovery failed: " + failed.Error()}
 	case unanswered != nil:
 		t = &trouble{text: fmt.Sprintf("some discovered peers do not respond: %v; check their addresses, "+
-			"KAI_CLUSTER and KAI_GOSSIP_KEY", unanswered)}
+			"KAI_CLUSTER, and KAI_CLUSTER_SECRET or KAI_GOSSIP_KEY", unanswered)}
 	case m.options.Find != nil && m.members.alone(m.options.Self.ID, found):
 		t = &trouble{text: "KAI_DISCOVERY finds no other node"}
 	}

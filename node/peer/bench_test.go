@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"sync"
 	"testing"
@@ -20,10 +21,14 @@ func (c *caller) Done(*message.Call) { c.done <- struct{}{} }
 
 // benchmarkLink shares b.N calls among callers.
 func benchmarkLink(b *testing.B, callers int, q message.Request, hook bool) {
+	benchmarkLinkWith(b, nil, callers, q, hook)
+}
+
+func benchmarkLinkWith(b *testing.B, config *tls.Config, callers int, q message.Request, hook bool) {
 	st := newStore()
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
-	r := start(b, ClientOptions{}, ServerOptions{Handler: st}, false)
+	r := start(b, ClientOptions{TLS: config}, ServerOptions{Handler: st, TLS: config}, false)
 	if hook {
 		st.hold, st.release = r.server.Hold, r.server.Release
 	}

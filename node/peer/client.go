@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -31,6 +32,9 @@ type ClientOptions struct {
 	Identity func() Identity
 	// Admit may refuse the node that answers, as ServerOptions.Admit does one that calls; nil admits all.
 	Admit func(Identity) error
+
+	// TLS, if not nil, protects every connection and must verify the peer. There is no fallback to plaintext.
+	TLS *tls.Config
 
 	Dialer Dialer
 	Logger *slog.Logger
@@ -115,6 +119,7 @@ type Client struct {
 	bulk    *bulkLane            // nil without BulkBytes
 	healthy atomic.Bool
 	rtt     atomic.Int64
+	refusal atomic.Pointer[RefusedError] // of the last attempt to connect
 	retry   chan struct{}
 	count   counters
 	quiet   throttle
@@ -171,6 +176,9 @@ func (c *Client) Flush() {
 
 // Healthy reports that the peer was heard of lately: a hint for picking coordinators and hedging.
 func (c *Client) Healthy() bool { return c.healthy.Load() }
+
+// Refusal returns why the last attempt to connect was refused by either side, or nil if it was not.
+func (c *Client) Refusal() *RefusedError { return c.refusal.Load() }
 
 // Hedged counts that somebody has asked another node because this one was slow.
 func (c *Client) Hedged() { c.count.hedged.Add(1) }
@@ -255,17 +263,21 @@ func (c *Client) connect(ctx context.Context) error {
 		return judge(&mine, &mine)
 	}
 	dialing, cancel := context.WithTimeout(ctx, c.opts.DialTimeout)
-	conn, err := c.opts.Dialer.DialContext(dialing, "tcp", c.opts.Addr)
+	socket, err := c.opts.Dialer.DialContext(dialing, "tcp", c.opts.Addr)
 	cancel()
 	if err != nil {
 		return fmt.Errorf("peer: dial: %w", err)
 	}
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
 	defer stop()
+	conn, err := c.authenticate(socket)
 	in := &inbox{src: conn, maxFrame: maxHello, count: &c.count}
-	version, err := greet(conn, in, mine, c.opts.Node, c.opts.Admit, c.opts.speak, c.opts.HandshakeTimeout)
+	var version uint8
+	if err == nil {
+		version, err = greet(conn, in, mine, c.opts.Node, c.opts.Admit, c.opts.speak, c.opts.HandshakeTimeout)
+	}
 	if err != nil {
-		_ = conn.Close()
+		_ = socket.Close()
 		var no *RefusedError
 		if errors.As(err, &no) {
 			c.count.refusals.Add(1)
@@ -274,7 +286,9 @@ func (c *Client) connect(ctx context.Context) error {
 	}
 	in.src, in.maxFrame = rawio.NewReader(conn), c.frame
 	c.count.connects.Add(1)
-	c.opts.Logger.Info("peer link up", "node", c.opts.Node, "addr", c.opts.Addr, "protocol", version)
+	c.refusal.Store(nil)
+	c.opts.Logger.Info("peer link up",
+		"node", c.opts.Node, "addr", c.opts.Addr, "protocol", version, "tls", c.opts.TLS != nil)
 	if c.bulk != nil {
 		c.bulk.Retry()
 	}
@@ -290,10 +304,11 @@ func (c *Client) report(err error) {
 	if errors.As(err, &no) {
 		kind = no.Code.String()
 		switch no.Code {
-		case WrongCluster, SameNode, NoVersion:
+		case WrongCluster, SameNode, NoVersion, Unauthenticated:
 			level = slog.LevelError // only a person can put that right
 		}
 	}
+	c.refusal.Store(no)
 	c.quiet.of(kind).Do(func() {
 		c.opts.Logger.Log(context.Background(), level, "peer link down", "node", c.opts.Node, "addr", c.opts.Addr, "error", err)
 	})

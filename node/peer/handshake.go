@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -61,10 +62,15 @@ const (
 	NotAdmitted
 	// Full: too many connections.
 	Full
+	// Unauthenticated: a credential is missing or not accepted, or only one side uses TLS.
+	Unauthenticated
 	numCodes
 )
 
-var codeNames = [numCodes]string{"none", "not_founded", "wrong_cluster", "wrong_node", "same_node", "no_version", "not_admitted", "full"}
+var codeNames = [numCodes]string{
+	"none", "not_founded", "wrong_cluster", "wrong_node", "same_node", "no_version", "not_admitted", "full",
+	"unauthenticated",
+}
 
 func (c Code) String() string {
 	if c < numCodes {
@@ -216,7 +222,9 @@ func greet(conn net.Conn, in *inbox, mine Identity, expect ring.NodeID, admit fu
 		return 0, err
 	}
 	theirs, err := receive(in)
-	if err != nil {
+	if isAlert(err) {
+		return 0, refusedByTLS(err)
+	} else if err != nil {
 		return 0, err
 	}
 	no := judge(&mine, &theirs.id)
@@ -242,7 +250,9 @@ func welcome(conn net.Conn, in *inbox, identity func() Identity, admit func(Iden
 		return Identity{}, err
 	}
 	theirs, err := receive(in)
-	if err != nil {
+	if errors.Is(err, errNotKai) && bytes.HasPrefix(in.buf[in.r:in.w], tlsGreeting) {
+		return Identity{}, refuseInPlaintext(conn, lacksTLS)
+	} else if err != nil {
 		return Identity{}, err
 	}
 	mine := identity()

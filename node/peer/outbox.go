@@ -19,6 +19,11 @@ const (
 	keepBuffer = 1 << 20
 )
 
+// tryWriter writes what the kernel takes at once.
+type tryWriter interface {
+	TryWrite(p []byte) (int, error)
+}
+
 // outbox gathers frames for one connection and writes many with one call (flat combining: who finds
 // the connection idle writes for all, by itself, without a hand-over to another goroutine).
 //
@@ -26,7 +31,7 @@ const (
 // goroutine (run) writes, and meanwhile frames gather.
 type outbox struct {
 	conn    net.Conn
-	try     *rawio.Writer // nil: only the writer can write
+	try     tryWriter // nil: only the writer can write
 	timeout time.Duration
 	fail    func(error) // hears of the first failed write; must not block
 	count   *counters
@@ -56,7 +61,11 @@ type outbox struct {
 
 func (o *outbox) init(conn net.Conn, timeout time.Duration, count *counters, fail func(error)) {
 	o.conn, o.timeout, o.count, o.fail = conn, timeout, count, fail
-	o.try = rawio.NewWriter(conn)
+	if protected, ok := conn.(*tlsConn); ok {
+		o.try = protected
+	} else if raw := rawio.NewWriter(conn); raw != nil {
+		o.try = raw
+	}
 	o.wake = make(chan struct{}, 1)
 	o.room = make(chan struct{}, 1)
 	o.done = make(chan struct{})

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/secure"
 	"kai/node/message"
 	"kai/node/rawio"
 )
@@ -34,6 +36,10 @@ type ServerOptions struct {
 	// boot count. Nil admits all.
 	Admit  func(Identity) error
 	Logger *slog.Logger
+	// TLS, if not nil, authenticates every connection before its hello is read. It must require and verify client
+	// certificates. AcceptPlaintext also admits connections that do not start with TLS.
+	TLS             *tls.Config
+	AcceptPlaintext bool
 	// BatchEnd is called on a connection's goroutine after it handed a batch of requests to
 	// Handler: the place to flush what they sent to other nodes. It must not block.
 	BatchEnd func()
@@ -90,6 +96,9 @@ type Server struct {
 	count counters
 	quiet throttle
 
+	handshakes secure.Pending // only with TLS
+	failures   secure.Throttle
+
 	mu       sync.Mutex
 	open     int                        // connections, in handshake or later
 	sessions atomic.Pointer[[]*session] // copied on write under mu
@@ -104,6 +113,7 @@ type Server struct {
 func NewServer(o ServerOptions) *Server {
 	o = o.withDefaults()
 	s := &Server{opts: o, frame: message.MaxFrame(o.MaxValue)}
+	s.handshakes.Limit = maxHandshakes
 	s.sessions.Store(new([]*session))
 	return s
 }
@@ -198,9 +208,21 @@ func (s *Server) Stats() Stats {
 }
 
 // serve takes one connection from handshake to end.
-func (s *Server) serve(ctx context.Context, conn net.Conn) {
-	defer func() { _ = conn.Close() }()
-	s.mu.Lock()
+func (s *Server) serve(ctx context.Context, socket net.Conn) {
+	defer func() { _ = socket.Close() }()
+	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
+	release := func() {}
+	if s.opts.TLS != nil {
+		release = s.handshakes.Add(socket)
+	}
+	conn, err := s.authenticate(ctx, socket)
+	if err != nil {
+		if release(); stop() {
+			s.refused(Identity{}, socket, err)
+		}
+		return
+	}
+	s.mu.Lock() // only now, so that strangers cannot use up MaxConnections
 	s.open++
 	full := s.open > s.opts.MaxConnections
 	s.mu.Unlock()
@@ -210,9 +232,8 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) {
 		s.mu.Unlock()
 	}()
 	in := &inbox{src: conn, maxFrame: maxHello, count: &s.count}
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	id, err := welcome(conn, in, s.opts.Identity, s.admit(full), s.opts.speak, s.opts.HandshakeTimeout)
-	if !stop() {
+	if release(); !stop() {
 		return
 	}
 	if err != nil {
@@ -256,6 +277,9 @@ func (s *Server) refused(id Identity, conn net.Conn, err error) {
 		kind = no.Code.String()
 		if no.Code == WrongCluster || no.Code == SameNode || no.Code == NoVersion {
 			level = slog.LevelError // only a person can put that right
+		} else if no.Code == Unauthenticated {
+			level = slog.LevelWarn // anyone who reaches the port can cause it
+			s.count.unauthenticated.Add(1)
 		}
 	}
 	s.quiet.of(kind + string(id.Node)).Do(func() {

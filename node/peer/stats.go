@@ -8,7 +8,7 @@ import (
 type counters struct {
 	framesIn, framesOut, bytesIn, bytesOut, reads, writes atomic.Uint64
 	connects, refusals, timeouts, busy, late, failures    atomic.Uint64
-	hedged                                                atomic.Uint64
+	hedged, unauthenticated                               atomic.Uint64
 }
 
 // Stats is a snapshot of counters since the start; they are read one by one.
@@ -19,6 +19,8 @@ type Stats struct {
 	// Connects counts links made (client) or accepted (server); Refusals those that a handshake
 	// ended; Failures those that broke later.
 	Connects, Refusals, Failures uint64
+	// Unauthenticated counts the Refusals that are due to a missing or unaccepted credential (server only).
+	Unauthenticated uint64
 	// Timeouts counts calls without an answer in time, and requests too old to be handled.
 	Timeouts uint64
 	// Busy counts calls and requests turned away because a queue was full.
@@ -42,5 +44,6 @@ func (c *counters) snapshot() Stats {
 		Reads: c.reads.Load(), Writes: c.writes.Load(),
 		Connects: c.connects.Load(), Refusals: c.refusals.Load(), Failures: c.failures.Load(),
 		Timeouts: c.timeouts.Load(), Busy: c.busy.Load(), Late: c.late.Load(), Hedged: c.hedged.Load(),
+		Unauthenticated: c.unauthenticated.Load(),
 	}
 }
