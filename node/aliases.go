@@ -23,6 +23,8 @@ type (
 	Bytes = config.Bytes
 	// Durability selects when writes are synced to disk.
 	Durability = config.Durability
+	// ClusterTLSMode is a step in turning on protection between the nodes of a running cluster.
+	ClusterTLSMode = config.ClusterTLSMode
 	// LogLevel is the minimum level of log lines.
 	LogLevel = config.LogLevel
 	// LogFormat is the format of log lines.
@@ -39,6 +41,14 @@ const (
 	DurabilityInterval = config.DurabilityInterval
 	LogJSON            = config.LogJSON
 	LogText            = config.LogText
+)
+
+// Values of ClusterTLSMode.
+const (
+	ClusterTLSDefault = config.ClusterTLSDefault
+	ClusterTLSAccept  = config.ClusterTLSAccept
+	ClusterTLSSend    = config.ClusterTLSSend
+	ClusterTLSRequire = config.ClusterTLSRequire
 )
 
 // ErrNoAdvertise means that KAI_ADVERTISE is empty and cannot be derived.

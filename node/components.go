@@ -39,6 +39,7 @@ func (n *node) wireRequests() {
 	n.peers = peer.NewServer(peer.ServerOptions{
 		Handler: peerHandler{n}, Identity: n.peerIdentity, Admit: n.admitPeer, Logger: n.log,
 		BatchEnd: n.mesh.Flush, Sampled: n.tracer.Served, MaxValue: config.ValueLimit,
+		TLS: n.trust.Accept, AcceptPlaintext: n.trust.AcceptPlaintext,
 		Backlogged: n.store.Backlogged, MaxQueueBytes: int(n.budget.LinkQueue),
 		DrainTimeout: max(2*time.Second, cfg.RequestTimeout), // other nodes' clients wait for forwarded requests
 	})
@@ -80,7 +81,7 @@ func (n *node) wireOperations(started time.Time) {
 	})
 	sources := observe.Options{
 		Zone: cfg.Zone, Clients: n.clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
-		Links: n.mesh.Links, Status: n.admin.LocalStatus, Ready: n.admin.Ready,
+		Links: n.mesh.Links, Peers: n.peers.Stats, Status: n.admin.LocalStatus, Ready: n.admin.Ready,
 		Budget: n.budget, Admission: n.admission.Stats, Buffers: n.clients.Buffers,
 		Tracer: n.tracer, Spans: n.opts.Spans, Security: n.security, Logger: n.log,
 	}

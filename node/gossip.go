@@ -49,7 +49,7 @@ func (n *node) identify(ctx context.Context) (err error) {
 }
 
 func (n *node) newMembership() (*membership.Membership, error) {
-	cfg := n.cfg
+	cfg, keys := n.cfg, n.trust.Gossip
 	finder, err := discovery.Parse(cfg.Discovery)
 	if err != nil {
 		return nil, fmt.Errorf("KAI_DISCOVERY: %w", err)
@@ -68,9 +68,7 @@ func (n *node) newMembership() (*membership.Membership, error) {
 		Cluster: cfg.Cluster, Quorum: cfg.Quorum, Partitions: cfg.Partitions, VNodes: cfg.VNodes,
 		Store: datadir.FoundingStore(cfg.DataDir), Expect: cfg.BootstrapExpect,
 		Backup: archive.Tag(bucketOptions(cfg)), Logger: n.log,
-	}
-	for _, key := range cfg.GossipKey {
-		o.Keys = append(o.Keys, key.Bytes())
+		Keys: keys.Keys, AcceptPlaintext: keys.AcceptPlaintext, SendPlaintext: keys.SendPlaintext,
 	}
 	if n.bucket != nil {
 		o.Registry = archive.Registry{

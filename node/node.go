@@ -28,6 +28,7 @@ import (
 	"kai/node/internal/query"
 	"kai/node/internal/seal"
 	"kai/node/internal/secure"
+	"kai/node/internal/trust"
 	"kai/node/internal/upgrade"
 	"kai/node/membership"
 	"kai/node/memcache"
@@ -44,6 +45,7 @@ type node struct {
 	id     datadir.Identity
 	place  discovery.Place
 	budget limits.Budget
+	trust  trust.Credentials
 	files  secure.Watcher // certificates and users
 	access *console.Access
 
@@ -96,6 +98,9 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		return err
 	}
 	n.reportExposedPorts()
+	if err := n.loadTrust(); err != nil {
+		return err
+	}
 	if cfg.BackupURL != "" {
 		n.bucket = archive.NewBucket(bucketOptions(cfg))
 		defer n.bucket.Close()

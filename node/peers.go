@@ -4,6 +4,7 @@ import (
 	"kai/node/internal/config"
 	"kai/node/internal/drain"
 	"kai/node/internal/topology"
+	"kai/node/internal/trust"
 	"kai/node/message"
 	"kai/node/peer"
 	"kai/node/quorum"
@@ -36,12 +37,25 @@ func (h peerHandler) Send(call *message.Call) {
 	}
 }
 
+// loadTrust prepares the credentials of the peer and gossip ports.
+func (n *node) loadTrust() (err error) {
+	if n.trust, err = trust.Load(n.cfg); err != nil {
+		return err
+	}
+	n.files.Add(n.trust.Files...)
+	if mode := n.cfg.ClusterTLSMode; mode.Migrating() {
+		n.log.Warn("this node still accepts peers without a credential; once all nodes run in this mode, "+
+			"continue with the next KAI_CLUSTER_TLS_MODE (accept, send, require)", "mode", mode.String())
+	}
+	return nil
+}
+
 func (n *node) newPeerClient(info ring.NodeInfo) *peer.Client {
 	return peer.NewClient(peer.ClientOptions{
 		Addr: info.PeerAddr, Node: info.ID, Identity: n.peerIdentity, Admit: n.admitPeer, Logger: n.log,
 		BatchBegin: n.peers.Hold, BatchEnd: n.endBatch, Up: n.peerUp,
 		MaxValue: config.ValueLimit, DefaultTimeout: n.cfg.RequestTimeout,
-		BulkBytes: quorum.BulkBytes, MaxQueueBytes: int(n.budget.LinkQueue),
+		BulkBytes: quorum.BulkBytes, MaxQueueBytes: int(n.budget.LinkQueue), TLS: n.trust.Dial,
 	})
 }
 

@@ -128,7 +128,9 @@ func (m *Mesh) Links() []*peer.Client {
 func (m *Mesh) Status() (all []console.Link) {
 	for _, client := range m.Links() {
 		l := console.Link{Node: string(client.Node()), Addr: client.Addr(), Up: client.Healthy()}
-		if !l.Up {
+		if refusal := client.Refusal(); !l.Up && refusal != nil {
+			l.Detail = refusal.Error()
+		} else if !l.Up {
 			l.Detail = "no recent response"
 		}
 		all = append(all, l)

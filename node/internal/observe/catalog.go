@@ -210,6 +210,10 @@ var metrics = []metric{
 	{name: "disk_free_bytes", kind: gauge,
 		help: "Free space available to this process on the file system of the data directory."},
 
+	{name: "peer_handshakes_refused_total", kind: counter,
+		help: "Incoming peer connections that failed for a missing or unaccepted credential."},
+	{name: "gossip_refused_total", kind: counter,
+		help: "Gossip packets and streams that did not match this node's keys."},
 	{name: "peer_up", kind: gauge, labels: []string{"peer"}, help: "1 if the link to a node is up."},
 	{name: "peer_rtt_seconds", kind: gauge, labels: []string{"peer"},
 		help: "Moving average of the round-trip time to a node."},

@@ -209,6 +209,10 @@ func (s scrape) disk() {
 }
 
 func (s scrape) links() {
+	s.emit("gossip_refused_total", float64(s.o.Membership().Unauthenticated))
+	if s.o.Peers != nil {
+		s.emit("peer_handshakes_refused_total", float64(s.o.Peers().Unauthenticated))
+	}
 	for _, link := range s.o.Links() {
 		stats, peer := link.Stats(), string(link.Node())
 		s.emit("peer_up", oneIf(link.Healthy()), peer)

@@ -52,6 +52,8 @@ type Options struct {
 	Ready      func() (bool, []string)
 	Tracer     *Tracer
 	Budget     limits.Budget
+	// Peers reports on incoming links. It may be nil.
+	Peers func() peer.Stats
 	// Admission and Buffers report what clients wait for. They may be nil.
 	Admission func() []admission.Stats
 	Buffers   func() (bytes int64, waiting int)
