@@ -101,8 +101,7 @@ func printable(rng *rand.Rand, n int) []byte {
 }
 
 func (c *client) connect(ctx context.Context) error {
-	d := net.Dialer{Timeout: grace}
-	nc, err := d.DialContext(ctx, "tcp", c.target)
+	nc, err := dialTarget(ctx, c.target)
 	if err != nil {
 		return err
 	}

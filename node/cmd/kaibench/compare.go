@@ -115,9 +115,11 @@ func parsePlan(args []string, note io.Writer) (*plan, error) {
 	fs.DurationVar(&p.call, "syscall", 0, "slow every system call to at least this duration (Linux)")
 	fs.StringVar(&p.format, "o", "table", "table or json")
 	fs.BoolVar(&p.check, "check", false,
-		"exit with 1 if throughput is below 0.95 of an -earlier system or 0.97 of an -untraced one")
+		"exit with 1 if throughput is below 0.95 of an -earlier system or 0.97 of an -untraced one, "+
+			"if -peertls keeps less than 0.9, or if -tls keeps a smaller share than memcached-tls")
 	systems := fs.String("systems", strings.Join(systemNames(), ","),
-		"systems to measure; also etcd-3, and kai names with the suffix -earlier, -floor or -untraced")
+		"systems to measure; also etcd-3, memcached-tls, and kai names with the suffix -earlier, -floor, -untraced, "+
+			"-tls (client TLS) or -peertls (cluster secret)")
 	depths := fs.String("depths", "1,16", "pipeline depths of the closed loops")
 	rates := fs.String("rates", "", "rates of the open loops, requests per second; overrides -shares")
 	shares := fs.String("shares", "25,50",

@@ -229,7 +229,7 @@ func (c Check) String() string {
 	if !c.Passed {
 		word = "MISS"
 	}
-	s := fmt.Sprintf("%s  %-14s  %-8s  %s %.2f ± %.2f × that of %s",
+	s := fmt.Sprintf("%s  %-20s  %-8s  %s %.2f ± %.2f × that of %s",
 		word, c.System, c.Column, c.What, c.Got, c.Error, c.Base)
 	if c.Limit > 0 {
 		s += fmt.Sprintf(", must be ≥ %.2f", c.Limit)
@@ -253,6 +253,7 @@ func (r *report) check() {
 			hold(w, earlier, 0.95)
 			hold(w, untraced, 0.97)
 			hold(w, floor, 0)
+			r.checkTLS(w)
 		}
 	}
 }
@@ -260,7 +261,7 @@ func (r *report) check() {
 // verdict is the error that -check exits with.
 func (r *report) verdict() error {
 	if len(r.Checks) == 0 {
-		return errors.New("-check: nothing to compare; add an -earlier or -untraced variant to -systems")
+		return errors.New("-check: nothing to compare; add an -earlier, -untraced, -tls or -peertls variant to -systems")
 	}
 	missed := 0
 	for _, c := range r.Checks {

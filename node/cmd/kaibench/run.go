@@ -15,7 +15,8 @@ func runCommand(ctx context.Context, args []string, out, note io.Writer) error {
 	load, format := defaultLoad(), "table"
 	fs := flag.NewFlagSet("kaibench run", flag.ContinueOnError)
 	targets := fs.String("target", "127.0.0.1:11211",
-		"servers as host:port[,host:port...]; connections are spread evenly")
+		"servers as host:port[,host:port...]; "+
+			"connections are spread evenly; tls://host:port uses TLS without verification")
 	loadFlags(fs, &load)
 	fs.IntVar(&load.Depth, "depth", load.Depth, "pipeline depth of a closed loop")
 	fs.Float64Var(&load.Rate, "rate", 0, "total requests per second of an open loop; 0 selects a closed loop")

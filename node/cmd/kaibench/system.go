@@ -25,6 +25,7 @@ type system struct {
 	targets []string
 	admins  []string // of the nodes that have one
 	dir     string
+	tls     protection
 	claim   net.Listener // see reserve
 }
 
@@ -66,7 +67,7 @@ func (s *system) wake(ctx context.Context, d time.Duration) error {
 
 // stores reports whether the server at addr takes a write.
 func stores(addr string) bool {
-	nc, err := net.DialTimeout("tcp", addr, grace)
+	nc, err := dialTarget(context.Background(), addr)
 	if err != nil {
 		return false
 	}
@@ -100,13 +101,16 @@ func plain(name string) string {
 	if kai, ok := strings.CutSuffix(name, floor); ok {
 		return kai
 	}
+	if base := withoutTLS(name); base != name {
+		return base
+	}
 	return strings.TrimSuffix(strings.TrimSuffix(name, untraced), earlier)
 }
 
 // known reports whether there is a system of that name.
 func known(name string) bool {
-	return name == etcdName ||
-		slices.Contains(systemNames(), plain(name)) && (plain(name) != memcachedName || name == memcachedName)
+	return name == etcdName || withoutTLS(name) == memcachedName ||
+		slices.Contains(systemNames(), plain(name)) && plain(name) != memcachedName
 }
 
 // launch starts a system, with its data and logs in a directory of its own under dir, and waits
@@ -117,7 +121,10 @@ func launch(ctx context.Context, name, binary, dir string) (*system, error) {
 	if s.dir, err = os.MkdirTemp(dir, "kaibench-"+name+"-"); err != nil {
 		return s, err
 	}
-	if name == memcachedName {
+	if s.tls, err = s.protect(); err != nil {
+		return s, err
+	}
+	if withoutTLS(name) == memcachedName {
 		return s, s.memcached(ctx)
 	}
 	if name == etcdName {
@@ -183,11 +190,11 @@ func (s *system) memcached(ctx context.Context) error {
 	if os.Getuid() == 0 {
 		args = append(args, "-u", "root") // it refuses to run as root without being told
 	}
-	p, err := s.run(memcachedName, exec.Command("memcached", args...))
+	p, err := s.run(memcachedName, exec.Command("memcached", append(args, s.tls.memcachedArgs...)...))
 	if err != nil {
 		return err
 	}
-	s.targets = ports
+	s.targets = []string{s.tls.scheme + ports[0]}
 	return p.await(ctx, 10*time.Second, func() bool {
 		nc, err := net.Dial("tcp", ports[0])
 		if err == nil {
@@ -215,6 +222,7 @@ func (s *system) kai(ctx context.Context, binary, durability string) error {
 			"KAI_LISTEN="+own[0], "KAI_PEER_LISTEN="+own[1], "KAI_GOSSIP_LISTEN="+own[2], "KAI_ADMIN_LISTEN="+own[3],
 			"KAI_DATA_DIR="+filepath.Join(s.dir, name), "KAI_CLUSTER="+s.name, "KAI_DURABILITY="+durability,
 			"KAI_QUORUM=3:2:2", fmt.Sprintf("KAI_BOOTSTRAP_EXPECT=%d", s.nodes))
+		cmd.Env = append(cmd.Env, s.tls.kaiEnv...)
 		if strings.HasSuffix(s.name, untraced) {
 			cmd.Env = append(cmd.Env, "KAI_TRACE_SLOW=0", "OTEL_SDK_DISABLED=true")
 		}
@@ -224,7 +232,7 @@ func (s *system) kai(ctx context.Context, binary, durability string) error {
 		if _, err := s.run(name, cmd); err != nil {
 			return err
 		}
-		s.targets, s.admins = append(s.targets, own[0]), append(s.admins, own[3])
+		s.targets, s.admins = append(s.targets, s.tls.scheme+own[0]), append(s.admins, own[3])
 	}
 	for n, p := range s.procs {
 		url := "http://" + s.admins[n] + "/readyz"
@@ -263,7 +271,7 @@ func answers(ctx context.Context, url string) bool {
 
 // missing says why a system cannot be started on this machine; empty means that it can.
 func missing(name, binary string) string {
-	if name == memcachedName {
+	if withoutTLS(name) == memcachedName {
 		if _, err := exec.LookPath("memcached"); err != nil {
 			return "memcached is not installed, so ratios to it are omitted (apt-get install memcached)"
 		}
