@@ -10,6 +10,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -53,10 +54,23 @@ type client struct {
 	in *bufio.Reader
 }
 
+// greeting prepares a new connection, for example with TLS and a password.
+type greeting func(net.Conn) (net.Conn, error)
+
+// greetings holds a greeting for each address that needs one.
+var greetings sync.Map
+
 func dial(addr string) (*client, error) {
 	nc, err := net.DialTimeout("tcp", addr, patience)
 	if err != nil {
 		return nil, err
+	}
+	if greet, ok := greetings.Load(addr); ok {
+		socket := nc
+		if nc, err = greet.(greeting)(socket); err != nil {
+			socket.Close()
+			return nil, err
+		}
 	}
 	return &client{nc: nc, in: bufio.NewReader(nc)}, nil
 }
