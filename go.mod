@@ -2,6 +2,9 @@ module kai
 
 go 1.26.0
 
+// Some npm packages contain Go files.
+ignore node_modules
+
 require (
 	cloud.google.com/go/compute/metadata v0.9.0
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0

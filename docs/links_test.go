@@ -69,7 +69,8 @@ func resolves(tree fs.FS, from, target string) bool {
 // brokenLinks checks the links of every page, and the pages that source files cite.
 func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
 	t.Helper()
-	ignored := []string{".git", "bin", "data", "dist", "run", "vendor"}
+	ignored := []string{".git", "bin", "data", "dist", "run", "vendor", "node/console/ui/node_modules",
+		"node/console/ui/test-results"}
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
