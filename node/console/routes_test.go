@@ -46,12 +46,20 @@ var documented = []any{
 func TestHTTPReference(t *testing.T) {
 	var page strings.Builder
 	page.WriteString("# HTTP API\n\n" +
-		"The admin port (`KAI_ADMIN_LISTEN`) has no authentication. To keep web pages out, a POST needs the header\n" +
-		"`" + ActionHeader + ": 1` and must have no `Origin` or `Sec-Fetch-Site`; otherwise it gets 403.\n" +
-		"Parameters go in the query string. A refused request gets 400 or 409 and a `Refusal`.\n\n" +
-		"| Route | Description |\n|---|---|\n")
+		"The admin port (`KAI_ADMIN_LISTEN`) takes a token as `Authorization: Bearer TOKEN`. " +
+		"[Security](../security.md) describes\nthe set-up. Each route has a role:\n\n" +
+		"| Role | On a node with tokens | On a node without tokens |\n|---|---|---|\n" +
+		"| open | Anyone | Anyone |\n" +
+		"| read | `KAI_ADMIN_READ_TOKEN` or `KAI_ADMIN_TOKEN` | Anyone |\n" +
+		"| admin | `KAI_ADMIN_TOKEN` | Anyone; for a POST from a browser, as for keys |\n" +
+		"| keys | `KAI_ADMIN_TOKEN` | A caller on loopback, with a loopback `Host` and no forwarding header |\n\n" +
+		"A POST needs the header `" + ActionHeader + ": 1`, and from a browser the same origin. " +
+		"Parameters go in the query string.\nA refused request gets a `Refusal`: 401 without a valid token, " +
+		"403 without the right, 400 or 409 for its\nparameters, and 413 for a body over " +
+		fmt.Sprintf("%d KiB (%d MiB for a restore).\n\n", maxBody>>10, maxRecordsBody>>20) +
+		"| Route | Role | Description |\n|---|---|---|\n")
 	for _, r := range routes {
-		fmt.Fprintf(&page, "| `%s %s` | %s |\n", r.method, r.path, r.doc)
+		fmt.Fprintf(&page, "| `%s` | %s | %s |\n", r.pattern(), r.role, r.doc)
 	}
 	page.WriteString("\nA restore body is a sequence of records: key length (2 bytes) and record length (4 bytes),\n" +
 		"little-endian, then the key and the [encoded record](../formats.md). Prefer `kai backup restore`, which also\n" +

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"kai/backup"
@@ -27,7 +28,7 @@ func (c Controller) RecordDrill(ctx context.Context, named string, result DrillR
 	d := backup.Drill{At: time.Now().UTC(), Snapshot: cmp.Or(result.Snapshot, named), Records: result.Compared}
 	switch {
 	case failure != nil:
-		d.Error = failure.Error()
+		d.Error = withoutKeys(failure)
 	case result.Different > 0:
 		d.Error = fmt.Sprintf("%d of %d keys differ after the restore", result.Different, result.Compared)
 	}
@@ -35,6 +36,12 @@ func (c Controller) RecordDrill(ctx context.Context, named string, result DrillR
 		c.Progress.Notef("warning: kai status will not show this drill, because its result cannot be stored: %v", err)
 	}
 }
+
+var quotedKey = regexp.MustCompile(`\bkey "(?:[^"\\]|\\.)*"`)
+
+// withoutKeys returns the text of err without the keys that it quotes. A recorded result is not encrypted, and nodes
+// show it to callers who may not see keys.
+func withoutKeys(err error) string { return quotedKey.ReplaceAllString(err.Error(), "a key") }
 
 // isMistake reports whether a check failed because of its arguments, which says nothing about the backups.
 func (c Controller) isMistake(ctx context.Context, named string, failure error) bool {
