@@ -23,7 +23,7 @@ import (
 )
 
 // wireRequests creates the components that serve clients and peers. They refuse requests until the data path opens.
-func (n *node) wireRequests() {
+func (n *node) wireRequests(clientSecurity memcache.Security) {
 	cfg, self := n.cfg, n.id.Node
 	n.queries = query.New(query.Options{Self: self, View: n.membership.View, Peers: n.mesh.Peer})
 	n.tracer = observe.NewTracer(observe.TracerOptions{
@@ -51,7 +51,7 @@ func (n *node) wireRequests() {
 	}
 	n.clients = memcache.NewServer(memcache.Options{
 		Store: n.admission, Admin: memcacheAdmin{n}, Logger: n.log,
-		Lister: n.keys, Endpoints: endpoints.List, Client: client,
+		Lister: n.keys, Endpoints: endpoints.List, Client: client, Security: clientSecurity,
 		BufferBytes: n.budget.Requests, Starved: n.admission.Starved,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, n.log),
 		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder, Upgraded: n.upgrade.Done,

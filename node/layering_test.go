@@ -40,7 +40,7 @@ var allowedImports = map[string]string{
 	"node/internal/backupctl":  "archive backup cluster console continuous mutant progress record ring",
 	"node/internal/bootstrap":  "backup cluster flight message mutant placement record replica ring store",
 	"node/internal/cluster":    "message placement quorum ring",
-	"node/internal/config":     "datadir discovery memcache ring secure",
+	"node/internal/config":     "datadir discovery memcache ring secure users",
 	"node/internal/datactl":    "record",
 	"node/internal/datadir":    "discovery membership ring store",
 	"node/internal/departure":  "discovery",

@@ -97,6 +97,10 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	if err := n.protectAdminPort(); err != nil {
 		return err
 	}
+	clientSecurity, err := cfg.ClientSecurity(&n.files)
+	if err != nil {
+		return err
+	}
 	n.reportExposedPorts()
 	if err := n.loadTrust(); err != nil {
 		return err
@@ -114,7 +118,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	if err := n.identify(ctx); err != nil {
 		return errors.Join(err, n.closeUnusedStore())
 	}
-	n.wireRequests()
+	n.wireRequests(clientSecurity)
 	n.wireOperations(started)
 	if ctx.Err() != nil {
 		n.log.Info("node stopped")

@@ -11,6 +11,7 @@ import (
 
 	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/secure"
 	"kai/telemetry"
 )
 
@@ -141,6 +142,9 @@ func (a app) config() (node.Config, error) {
 	}
 	if len(all.Faults) > 0 {
 		return c, failed{exitUsage, all}
+	}
+	if _, err := c.ClientSecurity(new(secure.Watcher)); err != nil {
+		return c, failed{exitUsage, fmt.Errorf("configuration: %w", err)}
 	}
 	if c, err = c.ResolveAdvertise(a.interfaces); err != nil {
 		return c, failed{exitUsage, fmt.Errorf("configuration: %w", err)}

@@ -92,6 +92,9 @@ var clientMetrics = map[string]string{
 	"bytes_read":           "received_bytes_total",
 	"bytes_written":        "sent_bytes_total",
 	"store_too_large":      "oversized_values_total",
+	"auth_cmds":            "client_auth_attempts_total",
+	"auth_errors":          "client_auth_failures_total",
+	"ssl_handshake_errors": "client_tls_handshake_failures_total",
 }
 
 func (s scrape) clients() {
@@ -101,6 +104,7 @@ func (s scrape) clients() {
 			s.emit(name, float64(v))
 		}
 	})
+	s.clientCensus()
 	s.o.Clients.Refusals(func(cause, _ string, count uint64) { s.emit("refusals_total", float64(count), cause) })
 }
 

@@ -28,6 +28,7 @@ import (
 // Clients is the memcache server's statistics.
 type Clients interface {
 	Connections() int
+	Census(emit func(transport, auth string, open, total int64))
 	Counters(emit func(name string, v uint64))
 	Refusals(emit func(cause, fix string, count uint64))
 	Latencies(emit func(command, outcome string, buckets []uint64, sum float64))
