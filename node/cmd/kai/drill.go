@@ -2,9 +2,13 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
+	"path/filepath"
 	"strconv"
 	"time"
 
@@ -12,6 +16,7 @@ import (
 
 	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/adminclient"
 	"kai/node/internal/backupctl"
 	"kai/node/internal/progress"
 )
@@ -51,7 +56,8 @@ usage.`,
 	return cmd
 }
 
-// runOnLoopback runs a node on ports that the kernel assigns.
+// runOnLoopback runs a node on ports that the kernel assigns. It holds a decrypted copy of the data, so random
+// credentials keep the machine's other users out.
 func (a app) runOnLoopback(ctx context.Context, environ map[string]string, ready func(backupctl.Endpoints)) error {
 	listeners, err := node.ListenLoopback()
 	if err != nil {
@@ -59,11 +65,28 @@ func (a app) runOnLoopback(ctx context.Context, environ map[string]string, ready
 	}
 	defer listeners.Close()
 	maps.Copy(environ, listeners.Environ())
+	users, err := os.CreateTemp(filepath.Dir(environ["KAI_DATA_DIR"]), "kai-drill-users-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(users.Name())
+	password := rand.Text()
+	_, err = fmt.Fprintf(users, "drill:%s\n", password)
+	if err = errors.Join(err, users.Close()); err != nil {
+		return err
+	}
+	environ["KAI_AUTH_FILE"], environ["KAI_ADMIN_TOKEN"] = users.Name(), rand.Text()
 	config, err := node.Load(environ)
 	if err != nil {
 		return err
 	}
-	endpoints := backupctl.Endpoints{Clients: listeners.Clients.Addr().String(), Admin: listeners.Admin.Addr().String()}
+	admin, err := adminclient.New("", environ, true)
+	if err != nil {
+		return err
+	}
+	endpoints := backupctl.Endpoints{
+		Clients: config.Listen.String(), Login: "drill " + password, Admin: admin.Addr, AdminClient: admin,
+	}
 	return a.run(ctx, config, node.Options{
 		Logger: slog.New(slog.DiscardHandler), Version: a.version, Listeners: listeners,
 		Ready: func() { ready(endpoints) },

@@ -48,6 +48,21 @@ func newComparer(conn net.Conn) *comparer {
 	return &comparer{conn: conn, replies: bufio.NewReaderSize(conn, 64<<10), pending: map[string]record.Record{}}
 }
 
+// logIn authenticates with "USER PASSWORD".
+func (c *comparer) logIn(token string) error {
+	if err := c.conn.SetDeadline(time.Now().Add(compareTimeout)); err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintf(c.conn, "set auth x 0 %d\r\n%s\r\n", len(token), token); err != nil {
+		return err
+	}
+	line, err := c.replies.ReadString('\n')
+	if err == nil && line != "STORED\r\n" {
+		err = fmt.Errorf("the node refused the login: %s", strings.TrimSpace(line))
+	}
+	return err
+}
+
 func (c *comparer) add(item backup.Item) error {
 	var r record.Record
 	if err := record.Decode(item.Key, item.Value, &r); err != nil {

@@ -14,8 +14,14 @@ import (
 // scratchStartTimeout bounds the start of a drill's node.
 const scratchStartTimeout = 30 * time.Second
 
-// Endpoints are the addresses of a running node.
-type Endpoints struct{ Clients, Admin string }
+// Endpoints are the addresses of a running node, and its credentials.
+type Endpoints struct {
+	Clients, Admin string
+	// Login is "USER PASSWORD" for the client port.
+	Login string
+	// AdminClient has the admin port's token.
+	AdminClient console.Client
+}
 
 // DrillOptions are the options of Drill.
 type DrillOptions struct {
@@ -96,7 +102,7 @@ func withScratchNode(ctx context.Context, opts DrillOptions, use func(Endpoints)
 }
 
 func (c Controller) restoreAndCompare(ctx context.Context, m contents, node Endpoints) (DrillResult, error) {
-	c.Admin, c.Client = node.Admin, NewClientFactory() // the cluster's credentials are not the temporary node's
+	c.Admin, c.Client = node.Admin, ClientsLike(node.AdminClient) // the cluster's credentials are not the temporary node's
 	plan := &RestorePlan{manifest: m.Manifest, point: m.point}
 	plan.opts.Mode = console.RestoreMerge
 	began := time.Now()
@@ -115,6 +121,9 @@ func (c Controller) restoreAndCompare(ctx context.Context, m contents, node Endp
 	}
 	defer conn.Close()
 	compare := newComparer(conn)
+	if err := compare.logIn(node.Login); err != nil {
+		return result, err
+	}
 	if _, err = c.scanContents(ctx, "comparing", m, allPartitions, false, compare.add); err == nil {
 		err = compare.flush()
 	}
