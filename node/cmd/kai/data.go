@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"strconv"
 	"strings"
 	"time"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node"
 	"kai/node/internal/datactl"
 	"kai/node/internal/progress"
 )
@@ -26,9 +24,16 @@ type dataFlags struct {
 	base64  bool
 }
 
+const credentialsHelp = `
+
+To authenticate, set KAI_CLI_AUTH to USER:PASSWORD, or KAI_CLI_AUTH_FILE to a file with
+that line. KAI_CLI_TLS_CA_FILE, KAI_CLI_TLS_CERT_FILE and KAI_CLI_TLS_KEY_FILE configure TLS.`
+
 func newDataFlags(cmd *cobra.Command, timeout time.Duration) *dataFlags {
 	f := &dataFlags{}
-	cmd.Flags().StringVar(&f.server, "server", "", "host:port of a node or load balancer (default: KAI_LISTEN)")
+	cmd.Flags().StringVar(&f.server, "server", "",
+		"host:port or tls://host:port of a node or load balancer (default: KAI_LISTEN)")
+	cmd.Long += credentialsHelp
 	durationFlag(cmd, &f.timeout, "timeout", timeout, "maximum time to wait for a response")
 	return f
 }
@@ -40,33 +45,13 @@ func newKeyFlags(cmd *cobra.Command) *dataFlags {
 	return f
 }
 
-func (a app) server(f *dataFlags) (datactl.Server, error) {
-	if f.server != "" {
-		return datactl.Server{Addr: withMemcachePort(f.server), Timeout: f.timeout}, nil
-	}
-	c, err := node.Load(a.environ)
-	if err != nil {
-		return datactl.Server{}, failed{exitUsage, err}
-	}
-	return datactl.Server{Addr: c.Listen.Dial(), Timeout: f.timeout}, nil
-}
-
-// withMemcachePort completes a bare host or a bare port.
-func withMemcachePort(addr string) string {
-	if _, err := strconv.ParseUint(addr, 10, 16); err == nil {
-		return "127.0.0.1:" + addr
-	}
-	if _, _, err := net.SplitHostPort(addr); err != nil {
-		return net.JoinHostPort(strings.Trim(addr, "[]"), "11211")
-	}
-	return addr
-}
-
 // dataExit gives an error of package datactl its exit code.
 func dataExit(err error) error {
 	switch {
 	case err == nil, errors.As(err, new(failed)):
 		return err
+	case errors.Is(err, datactl.ErrDenied):
+		return failed{exitDenied, err}
 	case errors.Is(err, datactl.ErrUnreachable):
 		return failed{exitNotReady, fmt.Errorf("%w; check the address, and that the server is running", err)}
 	}

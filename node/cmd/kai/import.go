@@ -39,12 +39,17 @@ An import that was interrupted can be run again.`,
 	var opts datactl.ImportOptions
 	var out output
 	out.addTo(cmd)
-	from := cmd.Flags().String("from-memcached", "", "copy the memcached at this host:port instead of reading a file")
+	from := cmd.Flags().String("from-memcached", "",
+		"copy the memcached at this host:port or tls://host:port instead of reading a file")
+	fromAuth := cmd.Flags().String("from-auth-file", "", "file with the USER:PASSWORD line for --from-memcached")
 	cmd.Flags().BoolVar(&opts.Missing, "missing", false, "leave keys alone that already have a value")
 	cmd.Flags().BoolVar(&opts.DropExpiry, "drop-expiry", false, "store records without their expiry")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *from != "" && len(args) > 0 {
 			return errors.New("give either a file or --from-memcached")
+		}
+		if *from == "" && *fromAuth != "" {
+			return errors.New("--from-auth-file needs --from-memcached; the target uses KAI_CLI_AUTH_FILE")
 		}
 		target, err := a.server(f)
 		if err != nil {
@@ -53,7 +58,9 @@ An import that was interrupted can be run again.`,
 		in := &importInput{}
 		source := in.lines
 		if *from != "" {
-			in.memcached = datactl.Server{Addr: withMemcachePort(*from), Timeout: f.timeout}
+			if in.memcached, err = a.sourceServer(f, *from, *fromAuth); err != nil {
+				return err
+			}
 			if source = in.records; in.memcached.Addr == target.Addr {
 				return fmt.Errorf("%s is both source and target: name a Kai node with --server", target.Addr)
 			}

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -30,6 +31,10 @@ type Server struct {
 	Addr string
 	// Timeout bounds the wait for any progress on a connection, and the retries of one request.
 	Timeout time.Duration
+	// TLS is nil for plaintext. The server's name is the host of Addr.
+	TLS *tls.Config
+	// User, if not empty, authenticates with Password.
+	User, Password string
 }
 
 // ErrUnreachable means that no connection could be opened.
@@ -39,7 +44,11 @@ var ErrUnreachable = errors.New("no server answers")
 type ReplyError struct{ Line string }
 
 func (e *ReplyError) Error() string {
-	return fmt.Sprintf("the server replied %q", e.Line[:min(len(e.Line), 200)])
+	text := fmt.Sprintf("the server replied %q", e.Line[:min(len(e.Line), 200)])
+	if advice := denial(e.Line); advice != "" {
+		text += "; " + advice
+	}
+	return text
 }
 
 // temporary reports whether the same request may succeed later.
@@ -79,7 +88,23 @@ func (s Server) dial(ctx context.Context) (*conn, error) {
 	return c, c.connect(ctx)
 }
 
+// connect opens a connection and authenticates. A server without users is used without a login, so that one set of
+// credentials works throughout a migration.
 func (c *conn) connect(ctx context.Context) error {
+	err := c.open(ctx)
+	if err == nil && c.server.User != "" {
+		if err = c.logIn(); err == errNoUsers {
+			c.close() // an older memcached has taken the login's value for a command
+			err = c.open(ctx)
+		}
+	}
+	if err != nil {
+		c.close()
+	}
+	return err
+}
+
+func (c *conn) open(ctx context.Context) error {
 	nc, err := (&net.Dialer{Timeout: c.server.Timeout}).DialContext(ctx, "tcp", c.server.Addr)
 	if err != nil {
 		return fmt.Errorf("%w at %s: %w", ErrUnreachable, c.server.Addr, err)
@@ -87,6 +112,9 @@ func (c *conn) connect(ctx context.Context) error {
 	c.nc, c.release = nc, context.AfterFunc(ctx, func() { nc.Close() })
 	c.r.Reset(c)
 	c.w.Reset(c)
+	if c.server.TLS != nil {
+		return c.startTLS(ctx)
+	}
 	return nil
 }
 
@@ -105,7 +133,7 @@ func (c *conn) transfer(call func([]byte) (int, error), p []byte) (int, error) {
 	_ = c.nc.SetDeadline(time.Now().Add(c.server.Timeout)) // fails only if the call does too
 	n, err := call(p)
 	if err != nil {
-		err = &brokenError{c.server.Addr, err}
+		err = c.connectionError(err)
 	}
 	return n, err
 }

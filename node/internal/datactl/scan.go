@@ -46,7 +46,7 @@ func (s Server) list(ctx context.Context, prefix string, yield func(listed) erro
 			if bytes.HasPrefix(line, []byte("key=")) || string(line) == "END" {
 				return nil
 			}
-			if err = (&ReplyError{string(line)}); temporary(err) {
+			if err = (&ReplyError{string(line)}); temporary(err) || errors.Is(err, ErrDenied) {
 				return err
 			}
 		}
