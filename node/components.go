@@ -12,6 +12,7 @@ import (
 	"kai/node/internal/datadir"
 	"kai/node/internal/departure"
 	"kai/node/internal/drain"
+	"kai/node/internal/hotkeys"
 	"kai/node/internal/keyspace"
 	"kai/node/internal/limits"
 	"kai/node/internal/observe"
@@ -30,11 +31,12 @@ func (n *node) wireRequests(clientSecurity memcache.Security) {
 		Self: self, PeerAddr: cfg.PeerAddr(), Links: n.mesh.Links, Slow: cfg.TraceSlow, Ratio: cfg.TraceRatio,
 	})
 	n.seal = seal.New(seal.Options{Self: self, Meta: n.store, Logger: n.log})
+	n.sampler = hotkeys.New()
 	n.keys = keyspace.New(keyspace.Options{
 		AdmittedSession: func() memcache.Session { return n.admission.Session() },
 
 		Self: self, Gate: n.seal, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration, Logger: n.log,
-		Upgraded: n.upgrade.Done,
+		Upgraded: n.upgrade.Done, Sampler: n.sampler,
 	})
 	n.peers = peer.NewServer(peer.ServerOptions{
 		Handler: peerHandler{n}, Identity: n.peerIdentity, Admit: n.admitPeer, Logger: n.log,
@@ -79,6 +81,7 @@ func (n *node) wireOperations(started time.Time) {
 		Membership: n.membership, Store: n.store, DataBytes: n.dataBytes, Drain: n.drain, SealState: n.seal.State,
 		Links: n.mesh.Status, Refusals: n.clients.Refusals, OnReady: n.onReady, Logger: n.log,
 	})
+	n.backups = n.newBackupView()
 	sources := observe.Options{
 		Zone: cfg.Zone, Clients: n.clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
 		Links: n.mesh.Links, Peers: n.peers.Stats, Status: n.admin.LocalStatus, Ready: n.admin.Ready,
@@ -104,6 +107,7 @@ func (n *node) room() int64 { return n.disk.Usage().Room }
 func (n *node) consoleSource() admin.Source {
 	s := admin.Source{
 		Admin: n.admin, Drainer: n.drain, Sealer: n.seal, SelectiveRestorer: n.keys, Tracer: n.tracer,
+		KeyInspector: n.newInspector(), BackupManager: n.backups, NodeDrainer: drain.NewRemote(n.drain, n.queries),
 		MetricsHandler: n.metrics.Handler(), SecurityReporter: securityReporter(n.security),
 	}
 	for _, setting := range n.cfg.Settings() {

@@ -18,9 +18,11 @@ import (
 	"kai/node/internal/admin"
 	"kai/node/internal/admission"
 	"kai/node/internal/archive"
+	"kai/node/internal/backupview"
 	"kai/node/internal/datadir"
 	"kai/node/internal/departure"
 	"kai/node/internal/drain"
+	"kai/node/internal/hotkeys"
 	"kai/node/internal/keyspace"
 	"kai/node/internal/limits"
 	"kai/node/internal/mesh"
@@ -61,6 +63,8 @@ type node struct {
 	clients    *memcache.Server
 	admission  *admission.Controller
 	keys       *keyspace.Keyspace
+	sampler    *hotkeys.Sampler
+	backups    *backupview.View
 	seal       *seal.Seal
 	drain      *drain.Drainer
 	cloud      *departure.Watcher
@@ -150,12 +154,12 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 		console.New(console.Options{Listener: l.Admin, Source: n.consoleSource(), Access: n.access, Logger: n.log}).Run)
 	links := startStage("links", fail,
 		func(ctx context.Context) error { return n.mesh.Run(ctx, n.membership, n.newPeerClient) },
-		n.runDataPath, n.tracer.Run)
+		n.runDataPath, n.backups.Run, n.tracer.Run)
 	peers := startStage("peers", fail,
 		func(ctx context.Context) error { return n.peers.Serve(ctx, l.Peers) }, n.queries.Run)
 	clients := startStage("clients", fail,
 		func(ctx context.Context) error { return n.clients.Serve(ctx, l.Clients) },
-		n.admission.Run, n.keys.Run, n.admin.WatchReadiness)
+		n.admission.Run, n.keys.Run, n.sampler.Run, n.admin.WatchReadiness)
 	n.log.Info("node started", "version", n.opts.Version, "boot", n.id.Boot, "data_dir", n.cfg.DataDir,
 		"listen", l.Clients.Addr().String(), "peer_addr", n.cfg.PeerAddr(), "admin", l.Admin.Addr().String())
 

@@ -36,6 +36,16 @@ var routes = []route{
 	{"POST", "/api/drain", roleAdmin, needs(drainHandler),
 		"Starts a drain and returns `Drain`. `undo=true` cancels it, `shrink=true` allows fewer replicas, " +
 			"and `node=ID` makes any other node refuse."},
+	{"POST", "/api/nodes/drain", roleAdmin, needs(drainNodeHandler),
+		"As `POST /api/drain`, for any node of the cluster. Both `node` and `confirm` must be its full ID."},
+	{"GET", "/api/keys/inspect", roleKeys, needs(inspectKeyHandler),
+		"`KeyInspection`: the replicas of `key` or `key_base64`, and the version that each has."},
+	{"GET", "/api/keys/top", roleKeys, needs(topKeysHandler),
+		"`TopKeys`: a sample of the cluster's hottest and largest keys. `limit` is 1 to 100 (20)."},
+	{"GET", "/api/backups", roleRead, needs(backupsHandler),
+		"`Backups`: the snapshots in the bucket, the restorable windows, and the last verification and drill."},
+	{"POST", "/api/backups/snapshot", roleAdmin, needs(startSnapshotHandler),
+		"Starts a snapshot unless one is in progress, and returns `SnapshotStart`. `confirm` must be the cluster name."},
 	{"GET", "/api/recover", roleRead, query(Recoverer.Lost), "`Recovery`: the partitions that have lost their quorum."},
 	{"POST", "/api/recover", roleAdmin, needs(recoverHandler),
 		"Recovers those partitions and returns `Recovery`. `confirm` must be the cluster name."},
@@ -62,6 +72,9 @@ type FullSource interface {
 	SecurityReporter
 	Tracer
 	Operator
+	NodeDrainer
+	KeyInspector
+	BackupManager
 	Recoverer
 	Sealer
 	SelectiveRestorer

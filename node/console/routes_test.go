@@ -40,6 +40,7 @@ var documented = []any{
 	Request{},
 	Ring{}, Plan{}, Drain{},
 	Recovery{}, Sealing{}, Restoration{},
+	KeyInspection{}, TopKeys{}, Backups{}, SnapshotStart{},
 	Refusal{},
 }
 
@@ -73,6 +74,13 @@ func TestHTTPReference(t *testing.T) {
 	for i := 0; i < len(objects); i++ { // jsonType appends nested objects
 		var fields []string
 		for _, f := range reflect.VisibleFields(objects[i]) {
+			if f.Anonymous {
+				continue // its fields follow
+			}
+			if name, quoted := strings.CutSuffix(f.Tag.Get("json"), ",string"); quoted {
+				fields = append(fields, fmt.Sprintf("`%s` string", name))
+				continue
+			}
 			name, _, optional := strings.Cut(f.Tag.Get("json"), ",omit")
 			if optional {
 				name += "?"

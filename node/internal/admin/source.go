@@ -16,6 +16,9 @@ type Drainer interface {
 type Source struct {
 	*Admin
 	Drainer
+	console.KeyInspector
+	console.BackupManager
+	console.NodeDrainer
 	console.Sealer
 	console.SelectiveRestorer
 	console.Tracer

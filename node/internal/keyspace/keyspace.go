@@ -12,6 +12,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cluster"
+	"kai/node/internal/hotkeys"
 	"kai/node/memcache"
 	"kai/node/message"
 	"kai/node/ring"
@@ -35,6 +36,8 @@ type Options struct {
 	// AdmittedSession opens a session of this Keyspace behind admission control, which slows restores to the rate at
 	// which the cluster commits. The default is Session.
 	AdmittedSession func() memcache.Session
+	// Sampler, if not nil, observes the sessions that serve clients.
+	Sampler *hotkeys.Sampler
 	// Upgraded reports whether all nodes know eras. Until then, flush_all deletes key by key. The default is never.
 	Upgraded func() bool
 	// Tick is the interval of background work. The default is a second.

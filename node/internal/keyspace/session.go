@@ -5,6 +5,7 @@ import (
 
 	"kai/node/internal/caller"
 	"kai/node/internal/cluster"
+	"kai/node/internal/hotkeys"
 	"kai/node/memcache"
 	"kai/node/quorum"
 	"kai/node/record"
@@ -19,6 +20,8 @@ type session struct {
 	inner  memcache.Session
 	meter  quorum.Meter   // for inner; may be nil
 	caller *caller.Caller // for inner; nil unless the session serves a client
+
+	countdown hotkeys.Countdown
 }
 
 // SetMeter passes m to the coordinator session. It must precede the first Execute.
@@ -43,10 +46,16 @@ func (s *session) Execute(ops []record.Op, results []record.Result) time.Duratio
 			metered.SetMeter(s.meter)
 		}
 	}
+	var took time.Duration
 	if s.keys.opts.Gate.Closed() {
-		return s.executeReads(ops, results)
+		took = s.executeReads(ops, results)
+	} else {
+		took = s.inner.Execute(ops, results)
 	}
-	return s.inner.Execute(ops, results)
+	if sampler := s.keys.opts.Sampler; sampler != nil && s.caller != nil {
+		sampler.Observe(&s.countdown, ops, results)
+	}
+	return took
 }
 
 // executeReads refuses the mutations among ops. Once the cluster has ended it refuses reads too, because the next

@@ -1,0 +1,121 @@
+package console
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// KeyInspector is a Source that answers questions about keys. Its methods change no record. An error means that the
+// node cannot answer yet.
+type KeyInspector interface {
+	InspectKey(ctx context.Context, key []byte) (KeyInspection, error)
+	TopKeys(ctx context.Context, limit int) (TopKeys, error)
+}
+
+const (
+	// DefaultTopKeys and MaxTopKeys bound each list of TopKeys.
+	DefaultTopKeys = 20
+	MaxTopKeys     = 100
+
+	maxKeyBytes = 250
+)
+
+// NameKey returns both forms of a key. The display form is safe to print on a terminal: it has no control characters,
+// no invisible ones, and no space that could hide at either end.
+func NameKey(key []byte) KeyName {
+	var text strings.Builder
+	for at := 0; at < len(key); {
+		r, size := utf8.DecodeRune(key[at:])
+		outerSpace := r == ' ' && (at == 0 || at == len(key)-1)
+		switch {
+		case r == '\\':
+			text.WriteString(`\\`)
+		case r == utf8.RuneError || !strconv.IsPrint(r) || outerSpace:
+			for _, b := range key[at : at+size] {
+				fmt.Fprintf(&text, `\x%02x`, b)
+			}
+		default:
+			text.WriteRune(r)
+		}
+		at += size
+	}
+	return KeyName{Key: text.String(), KeyBase64: base64.StdEncoding.EncodeToString(key)}
+}
+
+func inspectKeyHandler(source KeyInspector) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		key, err := keyParameter(r.URL.RawQuery)
+		if err != nil {
+			refuse(w, http.StatusBadRequest, err)
+			return
+		}
+		result, err := source.InspectKey(r.Context(), key)
+		answerOrConflict(w, result, err)
+	}
+}
+
+// keyParameter returns the key that a query string names. Its errors do not repeat the key.
+func keyParameter(rawQuery string) (key []byte, err error) {
+	values, err := url.ParseQuery(rawQuery)
+	if err != nil {
+		return nil, errors.New("the query string is malformed: percent-encode the key")
+	}
+	if len(values["key"])+len(values["key_base64"]) != 1 {
+		return nil, errors.New("give exactly one of the parameters key and key_base64")
+	}
+	if key = []byte(values.Get("key")); values.Has("key_base64") {
+		// A plus sign that was not percent-encoded arrives as a space.
+		if key, err = base64.StdEncoding.DecodeString(strings.ReplaceAll(values.Get("key_base64"), " ", "+")); err != nil {
+			return nil, fmt.Errorf("key_base64 is not standard base64: %w", err)
+		}
+	}
+	if len(key) == 0 || len(key) > maxKeyBytes {
+		return nil, fmt.Errorf("the key has %d bytes, but must have 1 to %d", len(key), maxKeyBytes)
+	}
+	return key, nil
+}
+
+func topKeysHandler(source KeyInspector) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		limit := DefaultTopKeys
+		if s := r.URL.Query().Get("limit"); s != "" {
+			var err error
+			if limit, err = strconv.Atoi(s); err != nil || limit < 1 || limit > MaxTopKeys {
+				refuse(w, http.StatusBadRequest, fmt.Errorf("limit must be a number from 1 to %d", MaxTopKeys))
+				return
+			}
+		}
+		result, err := source.TopKeys(r.Context(), limit)
+		answerOrConflict(w, result, err)
+	}
+}
+
+// answerOrConflict answers with result, or refuses a valid request that the node cannot serve in its present state.
+func answerOrConflict(w http.ResponseWriter, result any, err error) {
+	if err != nil {
+		refuse(w, http.StatusConflict, err)
+		return
+	}
+	answer(w, http.StatusOK, result)
+}
+
+// InspectKey asks which version of a key each replica has.
+func (c Client) InspectKey(ctx context.Context, key []byte) (KeyInspection, error) {
+	var result KeyInspection
+	err := c.get(ctx, "/api/keys/inspect?key_base64="+url.QueryEscape(NameKey(key).KeyBase64), &result)
+	return result, err
+}
+
+// TopKeys asks for up to limit of the hottest keys, and as many of the largest.
+func (c Client) TopKeys(ctx context.Context, limit int) (TopKeys, error) {
+	var result TopKeys
+	err := c.get(ctx, "/api/keys/top?limit="+strconv.Itoa(limit), &result)
+	return result, err
+}
