@@ -82,6 +82,7 @@ func (n *node) wireOperations(started time.Time) {
 		Links: n.mesh.Status, Refusals: n.clients.Refusals, OnReady: n.onReady, Logger: n.log,
 	})
 	n.backups = n.newBackupView()
+	n.monitor = n.newMonitor(started)
 	sources := observe.Options{
 		Zone: cfg.Zone, Clients: n.clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
 		Links: n.mesh.Links, Peers: n.peers.Stats, Status: n.admin.LocalStatus, Ready: n.admin.Ready,
@@ -109,6 +110,7 @@ func (n *node) consoleSource() admin.Source {
 		Admin: n.admin, Drainer: n.drain, Sealer: n.seal, SelectiveRestorer: n.keys, Tracer: n.tracer,
 		KeyInspector: n.newInspector(), BackupManager: n.backups, NodeDrainer: drain.NewRemote(n.drain, n.queries),
 		MetricsHandler: n.metrics.Handler(), SecurityReporter: securityReporter(n.security),
+		Overview: n.monitor,
 	}
 	for _, setting := range n.cfg.Settings() {
 		s.Config = append(s.Config, console.Setting(setting))

@@ -222,6 +222,7 @@ func (n *node) openDataPath(d *dataPath) {
 		Founding: f, Table: d.table, Topology: d.topology, Voting: d.replica.Healthy,
 		Unreachable: d.coordinator.Unreachable, Backup: d.backupStatus,
 	})
+	n.attachMonitor(d)
 	n.log.Info("data path open",
 		"cluster_id", f.ClusterID, "quorum", f.Quorum.String(), "partitions", f.Partitions, "nodes", len(f.Nodes))
 }

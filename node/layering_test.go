@@ -45,6 +45,7 @@ var allowedImports = map[string]string{
 	"node/internal/datadir":    "discovery membership ring store",
 	"node/internal/departure":  "discovery",
 	"node/internal/drain":      "backup cluster console message mutant query ring",
+	"node/internal/health":     "cluster console memcache progress query ring",
 	"node/internal/keyspace":   "caller cluster console flight hotkeys memcache message mutant quorum record ring",
 	"node/internal/hotkeys":    "record",
 	"node/internal/inspect":    "cluster console hotkeys message query record ring",

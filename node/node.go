@@ -22,6 +22,7 @@ import (
 	"kai/node/internal/datadir"
 	"kai/node/internal/departure"
 	"kai/node/internal/drain"
+	"kai/node/internal/health"
 	"kai/node/internal/hotkeys"
 	"kai/node/internal/keyspace"
 	"kai/node/internal/limits"
@@ -69,6 +70,7 @@ type node struct {
 	drain      *drain.Drainer
 	cloud      *departure.Watcher
 	admin      *admin.Admin
+	monitor    *health.Monitor
 	metrics    *observe.Metrics
 	tracer     *observe.Tracer
 
@@ -159,7 +161,7 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 		func(ctx context.Context) error { return n.peers.Serve(ctx, l.Peers) }, n.queries.Run)
 	clients := startStage("clients", fail,
 		func(ctx context.Context) error { return n.clients.Serve(ctx, l.Clients) },
-		n.admission.Run, n.keys.Run, n.sampler.Run, n.admin.WatchReadiness)
+		n.admission.Run, n.keys.Run, n.sampler.Run, n.admin.WatchReadiness, n.monitor.Run)
 	n.log.Info("node started", "version", n.opts.Version, "boot", n.id.Boot, "data_dir", n.cfg.DataDir,
 		"listen", l.Clients.Addr().String(), "peer_addr", n.cfg.PeerAddr(), "admin", l.Admin.Addr().String())
 

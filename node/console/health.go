@@ -31,6 +31,8 @@ const (
 	CheckFailed = "failed"
 	// CheckSkipped: the check does not apply, or its facts are missing.
 	CheckSkipped = "skipped"
+	// CheckPending: a probe is running. Ask again in a second.
+	CheckPending = "pending"
 )
 
 // Health is the answering node's verdict on the cluster: what /api/health returns and `kai doctor` prints.
@@ -108,7 +110,7 @@ type NodeReport struct {
 	DataBytes     int64 `json:"data_bytes"`
 	DiskSizeBytes int64 `json:"disk_size_bytes"`
 	DiskFreeBytes int64 `json:"disk_free_bytes"`
-	// MemoryBytes is what the Go runtime holds, without mapped files. MemoryLimitBytes is the node's memory budget.
+	// MemoryBytes is resident memory without mapped files. MemoryLimitBytes is the node's memory budget.
 	MemoryBytes      int64 `json:"memory_bytes"`
 	MemoryLimitBytes int64 `json:"memory_limit_bytes"`
 	Connections      int   `json:"connections"`
@@ -159,6 +161,9 @@ const (
 	EventRecovery          = "recovery"
 	EventVerdict           = "verdict"
 )
+
+// MaxEvents is how many events a node keeps.
+const MaxEvents = 500
 
 // Events is what /api/events returns.
 type Events struct {

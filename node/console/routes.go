@@ -26,6 +26,14 @@ var routes = []route{
 		"[Metrics](metrics.md) in the Prometheus or OpenMetrics format."},
 	{"GET", "/api/session", roleRead, fixed(serveSession), "`Session`: the caller's role and what it may do."},
 	{"GET", "/api/status", roleRead, query(statusOf), "`Status`: the node's view of itself and the cluster."},
+	{"GET", "/api/health", roleRead, query(Overview.Health),
+		"`Health`: the verdict on the cluster and its findings, as in `kai doctor`. The status is 200 for every verdict."},
+	{"GET", "/api/nodes", roleRead, query(Overview.Nodes), "`Nodes`: the state, resources and request rate of every node."},
+	{"GET", "/api/history", roleRead, needs(historyHandler),
+		"`History`: the last hour's traffic of the cluster, or of `node=ID`. `since` (Unix seconds) omits older steps."},
+	{"GET", "/api/events", roleRead, needs(eventsHandler), "`Events`: recent changes. `limit` is 1 to 500 (100)."},
+	{"GET", "/api/ring/ownership", roleRead, query(Overview.Ownership),
+		"`Ownership`: the replicas and the state of every partition."},
 	{"GET", "/api/config", roleRead, query(Source.Settings), "A list of `Setting`, with secrets masked."},
 	{"GET", "/api/requests", roleRead, needs(requestsHandler),
 		"A list of `Request`. `class` is slow, failed, diverged, hinted or sampled; `limit` is 1 to 1000 (20)."},
@@ -71,6 +79,7 @@ type FullSource interface {
 	Source
 	SecurityReporter
 	Tracer
+	Overview
 	Operator
 	NodeDrainer
 	KeyInspector

@@ -38,6 +38,7 @@ func TestEveryRouteIsServedAndChangesAreGuarded(t *testing.T) {
 var documented = []any{
 	Readiness{}, Session{}, Status{}, Setting{},
 	Request{},
+	Health{}, Nodes{}, History{}, Events{}, Ownership{},
 	Ring{}, Plan{}, Drain{},
 	Recovery{}, Sealing{}, Restoration{},
 	KeyInspection{}, TopKeys{}, Backups{}, SnapshotStart{},

@@ -19,6 +19,7 @@ type Source struct {
 	console.KeyInspector
 	console.BackupManager
 	console.NodeDrainer
+	console.Overview
 	console.Sealer
 	console.SelectiveRestorer
 	console.Tracer

@@ -1,0 +1,33 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+
+	"gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
+)
+
+// Probe checks that the bucket can be written, read and listed, with one request each. Its write is conditional on an
+// object that every cluster's bucket has, so it changes nothing.
+func Probe(ctx context.Context, b *Bucket) error {
+	err := retry(ctx, func(ctx context.Context) error {
+		return b.WriteAll(ctx, conditionalKey, []byte("Nobody can write this a second time.\n"),
+			&blob.WriterOptions{IfNotExist: true})
+	})
+	if err != nil && gcerrors.Code(err) != gcerrors.FailedPrecondition {
+		return fmt.Errorf("cannot write: %w", err)
+	}
+	err = retry(ctx, func(ctx context.Context) error { _, err := b.ReadAll(ctx, conditionalKey); return err })
+	if err != nil {
+		return fmt.Errorf("cannot read: %w", err)
+	}
+	err = retry(ctx, func(ctx context.Context) error {
+		_, _, err := b.ListPage(ctx, blob.FirstPageToken, 1, &blob.ListOptions{Prefix: snapshotsDir, Delimiter: "/"})
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("cannot list: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,83 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"kai/backup"
+	"kai/node/console"
+	"kai/node/internal/health"
+	"kai/node/internal/limits"
+	"kai/node/store"
+)
+
+// newMonitor follows the creation of n.admin.
+func (n *node) newMonitor(started time.Time) *health.Monitor {
+	var settings []console.Setting
+	for _, s := range n.cfg.Settings() {
+		settings = append(settings, console.Setting(s))
+	}
+	fixed := health.Report{Settings: health.SharedSettings(settings), WantedConnections: n.cfg.MaxConnections}
+	fixed.MaxConnections = limits.MaxConnections(n.cfg.MaxConnections, slog.New(slog.DiscardHandler))
+	fixed.MemoryLimitBytes = n.budget.Limit
+	o := health.Options{
+		Self: n.id.Node, Started: started, Queries: n.queries, View: n.membership.View, Links: n.mesh.Status,
+		Policy: health.Policy{
+			BootstrapExpect: n.cfg.BootstrapExpect, ReplaceAfter: n.cfg.ReplaceAfter, BackupInterval: n.cfg.BackupInterval,
+		},
+		WasReady: n.admin.WasReady, SealState: n.seal.State, Hibernating: n.drain.Hibernating, Clients: n.clients,
+		Report: func() health.Report { return n.healthReport(fixed) },
+		Status: func() console.Status {
+			st := n.admin.LocalStatus()
+			st.Ready, st.Reasons = n.admin.Ready()
+			return st
+		},
+	}
+	if n.bucket != nil {
+		o.ProbeBucket = n.probeBucket
+	}
+	return health.New(o)
+}
+
+// healthReport adds the node's current state to r.
+func (n *node) healthReport(r health.Report) health.Report {
+	usage, stats := n.disk.Usage(), n.store.Stats()
+	r.Ready, r.Reasons = n.admin.Ready()
+	r.DataBytes, r.DiskSizeBytes, r.DiskFreeBytes = n.dataBytes(), int64(usage.Size), int64(usage.Free)
+	r.DiskFull, r.DiskHangs = stats.Full, stats.Waiting >= store.DiskHangs
+	if err := n.store.Failure(); err != nil {
+		r.DiskFailure = err.Error()
+	}
+	r.MemoryBytes, r.Connections = limits.Resident(), n.clients.Connections()
+	r.Security = n.security()
+	d := n.data.Load()
+	if d == nil {
+		_, r.Loading = n.membership.Founded()
+		return r
+	}
+	r.Voting, r.NoQuorum = d.replica.Healthy(), d.coordinator.Unreachable()
+	if b := d.backupStatus(); b != nil {
+		r.BackupError, r.BackupKeyID = b.LastError, b.Key
+	}
+	return r
+}
+
+func (n *node) probeBucket(ctx context.Context) error {
+	b, err := n.bucket.Get(ctx)
+	if err == nil {
+		err = backup.Probe(ctx, b)
+	}
+	if err != nil {
+		n.bucket.Reopen()
+	}
+	return err
+}
+
+func (n *node) attachMonitor(d *dataPath) {
+	c := health.Cluster{Quorum: d.founding.Quorum, Table: d.table, NewestSnapshot: func() (none time.Time) { return }}
+	if d.archiver != nil {
+		c.NewestSnapshot = d.archiver.Newest
+	}
+	n.monitor.Attach(c)
+}

@@ -1,0 +1,210 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"kai/node/console"
+)
+
+// checkCluster covers the states in which a cluster does not serve by design.
+func checkCluster(a *assessment) outcome {
+	loading := a.reportsWhere(func(r *Report) bool { return r.Loading })
+	if !a.open() && !slices.Contains(ids(loading), a.Status.NodeID) {
+		a.note("not_bootstrapped", console.SeverityCritical, "The cluster is not bootstrapped yet",
+			"Start KAI_BOOTSTRAP_EXPECT nodes with the same KAI_CLUSTER. If they run, check KAI_DISCOVERY and that "+
+				"the gossip port is open for TCP and UDP.", a.Status.Reasons...)
+		return outcome{}
+	}
+	severity := console.SeverityInfo // checkPartitions reports the replicas that are missing meanwhile
+	if !a.open() {
+		severity = console.SeverityCritical
+		if len(a.reportsWhere(func(r *Report) bool { return r.Ready && r.NoQuorum == 0 })) > 0 {
+			severity = console.SeverityError
+		}
+	}
+	a.flag(loading, problem{
+		id: "loading", severity: severity, one: "is loading a snapshot", many: "are loading a snapshot", cause: true,
+		fix: "Wait for the load to finish. If it makes no progress, check the nodes' logs and their bucket access.", detail: reasons,
+	})
+	a.closed("ended", "has ended: its seal is in the bucket",
+		"Stop these nodes. Nodes with empty data directories start the next generation from the bucket.",
+		func(r *Report) bool { return r.Seal == console.SealEnded })
+	a.closed("hibernating", "is hibernating",
+		"Start the stopped nodes again, or start empty ones. The cluster then resumes by itself.",
+		func(r *Report) bool { return r.Hibernating && r.Seal != console.SealEnded })
+	a.closed("sealed", "is sealed and refuses writes",
+		"Let `kai backup seal` finish, or resume writes with `kai backup seal --undo`.",
+		func(r *Report) bool {
+			return !r.Hibernating && (r.Seal == console.SealQuiet || r.Seal == console.SealSet)
+		})
+	return passed("bootstrapped with quorum %s", a.Status.Cluster.Quorum)
+}
+
+// closed reports the nodes that refuse writes on purpose. The cluster is unavailable if no other node takes them.
+func (a *assessment) closed(id, state, fix string, match func(*Report) bool) {
+	nodes := a.reportsWhere(match)
+	open := a.reportsWhere(func(r *Report) bool { return r.Seal == console.SealOpen && !r.Hibernating })
+	if len(nodes) > 0 && len(open) == 0 {
+		a.add(finding{cause: true, Finding: console.Finding{
+			ID: id, Severity: console.SeverityCritical, Summary: "The cluster " + state, Fix: fix, Nodes: ids(nodes),
+		}})
+		return
+	}
+	a.flag(nodes, problem{
+		id: id, severity: console.SeverityError, fix: fix, cause: true,
+		one: "refuses writes (" + id + ")", many: "refuse writes (" + id + ")",
+	})
+}
+
+func reasons(n *Node) string { return strings.Join(n.Report.Reasons, "; ") }
+
+// singleNode reports whether the cluster is one node by choice, and not what is left of a larger one.
+func (a *assessment) singleNode() bool {
+	holders := a.nodesWhere(func(n *Node) bool { return n.Alive || n.Partitions > 0 })
+	return len(holders) == 1 && a.BootstrapExpect <= 1 && a.Status.Recoveries.Partitions == 0
+}
+
+func checkPartitions(a *assessment) outcome {
+	if !a.open() {
+		return notOpen
+	}
+	total := a.Status.Cluster.Partitions
+	some := func(n int, one, many string) string {
+		if n == total && n > 1 {
+			return fmt.Sprintf("All %d partitions %s", n, many)
+		}
+		return fmt.Sprintf("%d of %s %s", n, count(total, "partition"), choose(n, one, many))
+	}
+	symptom := func(id, severity, summary, fix string) {
+		a.add(finding{symptom: true, Finding: console.Finding{ID: id, Severity: severity, Summary: summary, Fix: fix}})
+	}
+	if n := a.Status.Lost; n > 0 {
+		a.note("quorum_lost", console.SeverityCritical,
+			some(n, "has", "have")+" had no quorum for longer than KAI_REPLACE_AFTER",
+			"Restart the missing nodes on their disks if you can. If the disks are gone, run `kai recover`.")
+	}
+	if n := a.partitions[noQuorum]; n > a.Status.Lost {
+		symptom("no_quorum", console.SeverityCritical, some(n, "has", "have")+" no quorum",
+			"Reads and writes of their keys fail on this node. Bring their replicas back, and run `kai doctor` on "+
+				"another node to see whether only this one is cut off.")
+	}
+	if n := a.partitions[readOnly]; n > 0 {
+		symptom("no_write_quorum", console.SeverityCritical, some(n, "refuses", "refuse")+" writes",
+			"Too few of their replicas can store writes. Resolve the other findings.")
+	}
+	switch n, live := a.partitions[underReplicated], len(a.alive()); {
+	case a.singleNode():
+		severity := console.SeverityWarning
+		if a.Quorum.N == 1 {
+			severity = console.SeverityInfo
+		}
+		a.note("single_node", severity, "The cluster is a single node, so every key has one copy",
+			"This suits development. For redundancy, run at least three nodes with KAI_QUORUM=3:2:2.")
+	case n > 0:
+		fix := "Bring the missing replicas back, or wait for other nodes to take them over; `kai ring` shows the progress."
+		summary := some(n, "is", "are") + " under-replicated"
+		if live < a.Quorum.N {
+			fix = fmt.Sprintf("Run at least %d nodes, as KAI_QUORUM=%s requires. The cluster has %s.",
+				a.Quorum.N, a.Quorum, count(live, "live node"))
+		}
+		symptom("under_replicated", console.SeverityError, summary, fix)
+	}
+	if n := a.Status.Moving; n > 0 {
+		a.note("rebalancing", console.SeverityInfo, some(n, "is", "are")+" moving to other nodes",
+			"No action is needed. `kai ring` shows the progress.")
+	}
+	if a.singleNode() {
+		return passed("%s on one node", count(total, "partition"))
+	}
+	return passed("%s with %s each", count(total, "partition"), count(a.Quorum.N, "replica"))
+}
+
+func checkNodes(a *assessment) outcome {
+	if !a.open() {
+		return notOpen
+	}
+	a.checkAbsentNodes()
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.Silent == console.SilentTimeout }), problem{
+		id: "node_silent", severity: console.SeverityWarning, one: "did not report in time", detail: address,
+		fix: "Run `kai doctor` again. If it persists, check the CPU, memory and network of these nodes.",
+	})
+	a.flag(a.reportsWhere(func(r *Report) bool { return !r.Voting && !r.Loading && r.DiskFailure == "" }), problem{
+		id: "not_voting", severity: console.SeverityError, one: "does not vote", many: "do not vote", cause: true,
+		fix: "Follow the reason that the node gives, and see docs/disaster-recovery.md.", detail: reasons,
+	})
+	if a.partitions[noQuorum] == 0 { // otherwise all nodes are likely to say so
+		a.flag(a.nodesWhere(func(n *Node) bool { return n.Report != nil && n.Report.NoQuorum > 0 && n.Slot >= 0 }), problem{
+			id: "node_cut_off", severity: console.SeverityError, detail: reasons,
+			one: "reaches no quorum for some partitions", many: "reach no quorum for some partitions",
+			fix: "Check the network, and that the KAI_PEER_LISTEN port is open between all nodes.",
+		})
+	}
+	a.checkLinks()
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == console.NodeJoining && n.Report != nil }), problem{
+		id: "joining", severity: console.SeverityInfo, one: "is joining", many: "are joining", detail: reasons,
+	})
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.Draining }), problem{
+		id: "draining", severity: console.SeverityInfo, one: "is draining", many: "are draining",
+		detail: func(n *Node) string { return "holds " + count(n.Partitions, "partition") },
+	})
+	return passed("%s up", count(len(a.alive()), "node"))
+}
+
+// checkAbsentNodes reports nodes without a link. They harm the cluster only while they hold partitions.
+func (a *assessment) checkAbsentNodes() {
+	absent := func(silent string, left, holds bool) []*Node {
+		return a.nodesWhere(func(n *Node) bool {
+			return n.Silent == silent && (n.State == console.NodeLeft) == left && (n.Partitions > 0) == holds
+		})
+	}
+	takeover := fmt.Sprintf("After KAI_REPLACE_AFTER (%s), spare or new nodes take over the partitions that still "+
+		"have a quorum.", span(a.ReplaceAfter))
+	a.flag(absent(console.SilentDown, false, true), problem{
+		id: "node_down", severity: console.SeverityError, one: "is down", many: "are down", cause: true, detail: address,
+		fix: "Restart the failed nodes on their disks, or repair the network. " + takeover,
+	})
+	unreachable := problem{
+		id: "node_unreachable", severity: console.SeverityError, one: "is unreachable", many: "are unreachable",
+		cause: true, detail: address,
+		fix: "Check that the nodes run, and that their KAI_PEER_LISTEN port is open to this node.",
+	}
+	a.flag(absent(console.SilentUnreachable, false, true), unreachable)
+	a.flag(absent(console.SilentDown, true, true), problem{
+		id: "node_stopped", severity: console.SeverityWarning, cause: true, detail: address,
+		one: "was shut down and still holds partitions", many: "were shut down and still hold partitions",
+		fix: "Start the stopped nodes again. " + takeover,
+	})
+	unreachable.id, unreachable.severity, unreachable.cause = "spare_unreachable", console.SeverityWarning, false
+	unreachable.one, unreachable.many = "without partitions is unreachable", "without partitions are unreachable"
+	a.flag(absent(console.SilentUnreachable, false, false), unreachable)
+	a.flag(absent(console.SilentDown, false, false), problem{
+		id: "node_replaced", severity: console.SeverityInfo, detail: address,
+		one: "is down and holds no partitions", many: "are down and hold no partitions",
+	})
+}
+
+// checkLinks reports broken links between nodes that the answering node can both reach.
+func (a *assessment) checkLinks() {
+	reachable := map[string]bool{}
+	for _, n := range a.reporting {
+		reachable[n.ID] = true
+	}
+	broken := func(n *Node) string {
+		peers := slices.DeleteFunc(slices.Clone(n.Report.DownLinks), func(id string) bool { return !reachable[id] })
+		return strings.Join(peers, ", ")
+	}
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.Report != nil && broken(n) != "" }), problem{
+		id: "link_down", severity: console.SeverityWarning, one: "cannot reach some live nodes",
+		detail: func(n *Node) string { return "no link to " + broken(n) },
+		fix:    "Check the network, and that the KAI_PEER_LISTEN port is open between all nodes.",
+	})
+}
+
+func address(n *Node) string {
+	if n.PeerAddr == "" {
+		return "not seen since this node started"
+	}
+	return "peer address " + n.PeerAddr
+}

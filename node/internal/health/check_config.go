@@ -1,0 +1,221 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kai/node/console"
+)
+
+const (
+	notSet    = "not set"
+	backupKey = "KAI_BACKUP_KEY"
+	// expiryNotice is how long before a certificate expires the warning appears.
+	expiryNotice = 14 * 24 * time.Hour
+)
+
+var (
+	// sharedValues should have the same value on all nodes.
+	sharedValues = []string{
+		"KAI_BACKUP_URL", "KAI_BACKUP_INTERVAL", "KAI_BACKUP_CONTINUOUS",
+		"KAI_BACKUP_KEEP", "KAI_BACKUP_KEEP_HOURLY", "KAI_BACKUP_KEEP_DAILY", "KAI_BACKUP_KEEP_WEEKLY",
+		"KAI_BACKUP_ALLOW_UNAUTHENTICATED", "KAI_BACKUP_REQUIRE_SIGNED", "KAI_HIBERNATE",
+		"KAI_DURABILITY", "KAI_EXPIRATION", "KAI_FLUSH_ALL", "KAI_MAX_VALUE_BYTES", "KAI_PIPELINE_ORDER",
+		"KAI_REQUEST_TIMEOUT", "KAI_REPLACE_AFTER", "KAI_PURGE_AFTER",
+		"KAI_CLUSTER_TLS_MODE", "KAI_TLS_MODE", "KAI_TLS_CLIENT_CERT_MODE", "KAI_AUTH_MODE",
+	}
+	// sharedSwitches should be set on all nodes or on none. Their values never leave the node, not even as digests.
+	sharedSwitches = []string{
+		"KAI_GOSSIP_KEY", "KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN", "KAI_ADMIN_READ_TOKEN", "KAI_ADMIN_TLS_CERT_FILE",
+		"KAI_AUTH_FILE", "KAI_TLS_CERT_FILE", "KAI_TLS_CLIENT_CA_FILE",
+	}
+)
+
+// setting returns what is compared of a setting, or "" if the node does not report it.
+func (r *Report) setting(name string) string {
+	switch {
+	case name != backupKey:
+		return r.Settings[name]
+	case r.Loading || r.Bucket == nil:
+		return ""
+	}
+	return cmp.Or(r.BackupKeyID, notSet)
+}
+
+// SharedSettings returns the part of a node's settings that is compared with other nodes'.
+func SharedSettings(all []console.Setting) map[string]string {
+	shared := map[string]string{}
+	for _, s := range all {
+		switch isValue := slices.Contains(sharedValues, s.Name); {
+		case !isValue && !slices.Contains(sharedSwitches, s.Name):
+		case s.Value == "":
+			shared[s.Name] = notSet
+		case isValue:
+			shared[s.Name] = s.Value
+		default:
+			shared[s.Name] = "set"
+		}
+	}
+	return shared
+}
+
+func checkSettings(a *assessment) outcome {
+	if len(a.reporting) < 2 {
+		return skipped("fewer than two nodes have reported")
+	}
+	for _, name := range slices.Concat([]string{backupKey}, sharedValues, sharedSwitches) {
+		groups := groupBy(a.reporting, func(n *Node) string { return n.Report.setting(name) })
+		if len(groups) < 2 {
+			continue
+		}
+		severity := console.SeverityWarning
+		if name == backupKey || name == "KAI_BACKUP_URL" { // such a node takes no part in the snapshots
+			severity = console.SeverityError
+		}
+		a.disagreement(groups, console.Finding{
+			ID: "settings_differ", Severity: severity, Summary: name + " differs between nodes",
+			Fix: "Set the same " + name + " on every node, and restart the changed nodes one at a time.",
+		})
+	}
+	return passed("the shared settings agree on %s", count(len(a.reporting), "node"))
+}
+
+func checkVersions(a *assessment) outcome {
+	const upgrade = "Finish the rolling upgrade. Some features stay off until every node runs the new release."
+	groups := groupBy(a.alive(), func(n *Node) string { return n.Version })
+	if len(groups) > 1 {
+		a.disagreement(groups, console.Finding{
+			ID: "mixed_versions", Severity: console.SeverityWarning,
+			Summary: fmt.Sprintf("The nodes run %d different versions", len(groups)), Fix: upgrade,
+		})
+	}
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.Silent == console.SilentUnsupported }), problem{
+		id: "not_checked", severity: console.SeverityInfo,
+		one: "is up, but too old to report on itself", many: "are up, but too old to report on themselves",
+		fix: "Upgrade them to have their disks, clocks, settings, ports and bucket access checked.",
+	})
+	if len(groups) == 0 {
+		return noReports
+	}
+	return passed("every node runs %s", groups[0].value)
+}
+
+func checkZones(a *assessment) outcome {
+	alive := a.alive()
+	if !a.open() {
+		return notOpen
+	}
+	zones := groupBy(alive, func(n *Node) string { return n.Zone })
+	switch {
+	case a.singleNode():
+		return skipped("the cluster is a single node")
+	case len(zones) == 0:
+		a.note("no_zones", console.SeverityInfo, "No node has a zone, so replicas may share a failure domain",
+			"If the nodes are in several zones or racks, set KAI_ZONE on every node.")
+		return skipped("KAI_ZONE is not set")
+	}
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.Alive && n.Zone == "" }), problem{
+		id: "zone_missing", severity: console.SeverityWarning,
+		one: "has no zone, so all zones are ignored", many: "have no zone, so all zones are ignored",
+		fix: "Set KAI_ZONE on every node.",
+	})
+	var spread []string
+	for _, z := range zones {
+		spread = append(spread, z.value+": "+count(len(z.nodes), "node"))
+	}
+	if n := a.Status.SingleZoneQuorum; n > 0 {
+		a.note("single_zone_quorum", console.SeverityWarning,
+			"An outage of one zone would leave "+count(n, "partition")+" without a quorum",
+			"Run nodes in at least three zones.", spread...)
+	}
+	return passed("nodes are in %s", count(len(zones), "zone"))
+}
+
+func checkPorts(a *assessment) outcome {
+	if len(a.reporting) == 0 {
+		return noReports
+	}
+	unencrypted := false
+	for _, name := range []string{"client", "peer", "gossip", "admin"} {
+		port := func(r *Report) (p console.PortSecurity) {
+			if i := slices.IndexFunc(r.Security.Ports, func(p console.PortSecurity) bool { return p.Name == name }); i >= 0 {
+				p = r.Security.Ports[i]
+			}
+			return p
+		}
+		flag := func(id, severity, what string, match func(console.PortSecurity) bool) bool {
+			nodes := a.reportsWhere(func(r *Report) bool { return port(r).Exposed && match(port(r)) })
+			if len(nodes) > 0 {
+				a.flag(nodes, problem{
+					id: id, severity: severity, fix: sentence(port(nodes[0].Report).Fix),
+					one: "exposes its " + name + " port " + what, many: "expose their " + name + " port " + what,
+					detail: func(n *Node) string { return port(n.Report).Problem },
+				})
+			}
+			return len(nodes) > 0
+		}
+		flag("port_unprotected", console.SeverityWarning, "without authentication",
+			func(p console.PortSecurity) bool { return !p.Protected })
+		unencrypted = flag("port_unencrypted", console.SeverityInfo, "without encryption",
+			func(p console.PortSecurity) bool { return p.Protected && !p.Encrypted }) || unencrypted
+	}
+	if unencrypted {
+		return passed("every port needs credentials or listens on loopback")
+	}
+	return passed("every port is authenticated and encrypted, or listens on loopback")
+}
+
+// checkFiles covers the certificates and user lists that nodes reload.
+func checkFiles(a *assessment) outcome {
+	if len(a.reporting) == 0 {
+		return noReports
+	}
+	flag := func(p problem, describe func(console.ReloadedFile) string) {
+		p.detail = func(n *Node) string {
+			var lines []string
+			for _, f := range n.Report.Security.Files {
+				if text := describe(f); text != "" {
+					lines = append(lines, f.Setting+" "+text)
+				}
+			}
+			return strings.Join(lines, "; ")
+		}
+		a.flag(a.nodesWhere(func(n *Node) bool { return n.Report != nil && p.detail(n) != "" }), p)
+	}
+	now := a.Status.Now
+	const renew = "Renew the certificate. Nodes reload the file without a restart."
+	flag(problem{
+		id: "certificate_expired", severity: console.SeverityError, fix: renew,
+		one: "uses an expired certificate", many: "use expired certificates",
+	}, func(f console.ReloadedFile) string {
+		if f.Expires == nil || f.Expires.After(now) {
+			return ""
+		}
+		return "expired " + span(now.Sub(*f.Expires)) + " ago"
+	})
+	flag(problem{
+		id: "certificate_expiring", severity: console.SeverityWarning, fix: renew,
+		one: "uses a certificate that expires soon", many: "use certificates that expire soon",
+	}, func(f console.ReloadedFile) string {
+		if f.Expires == nil || !f.Expires.After(now) || f.Expires.Sub(now) > expiryNotice {
+			return ""
+		}
+		return "expires in " + span(f.Expires.Sub(now))
+	})
+	flag(problem{
+		id: "file_broken", severity: console.SeverityWarning, one: "cannot reload a certificate or user file",
+		fix: "Repair the file. The node uses the previous contents for now, but could not restart.",
+	}, func(f console.ReloadedFile) string {
+		if f.Error == "" {
+			return ""
+		}
+		return "is invalid: " + f.Error
+	})
+	if len(a.reportsWhere(func(r *Report) bool { return len(r.Security.Files) > 0 })) == 0 {
+		return skipped("no certificate or user file is configured")
+	}
+	return passed("all files load, and no certificate expires within %s", span(expiryNotice))
+}

@@ -1,0 +1,90 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"kai/node/console"
+)
+
+const (
+	// Clients are failing now if one in failingShare of the latest requests failed, and at least minFailing did.
+	failingShare, minFailing = 20, 10
+	// budgetShare is the error budget of the alerts: one request in a thousand.
+	budgetShare = 1000
+
+	recently = "in the last 5 minutes" // recentWindow
+)
+
+func checkRequests(a *assessment) outcome {
+	if len(a.reporting) == 0 {
+		return noReports
+	}
+	var sum Recent
+	for _, n := range a.reporting {
+		r := n.Report.Recent
+		sum.Requests, sum.Errors = sum.Requests+r.Requests, sum.Errors+r.Errors
+		sum.LatestRequests, sum.LatestErrors = sum.LatestRequests+r.LatestRequests, sum.LatestErrors+r.LatestErrors
+	}
+	f := console.Finding{
+		ID: "requests_failed", Severity: console.SeverityWarning,
+		Summary: fmt.Sprintf("%d of %s failed %s", sum.Errors, count(sum.Requests, "request"), recently),
+		Nodes:   ids(a.reportsWhere(func(r *Report) bool { return r.Recent.Errors > 0 })),
+		Fix:     "Run `kai trace failed` on these nodes to see which replicas did not answer.",
+	}
+	switch {
+	case sum.LatestErrors >= minFailing && sum.LatestErrors*failingShare >= sum.LatestRequests:
+		f.ID, f.Severity = "requests_failing", console.SeverityError
+		f.Summary = fmt.Sprintf("%d of the latest %d requests failed", sum.LatestErrors, sum.LatestRequests)
+	case sum.Errors*budgetShare <= sum.Requests:
+		return passed("%s", f.Summary)
+	}
+	a.add(finding{Finding: f})
+	return outcome{}
+}
+
+func checkRefusals(a *assessment) outcome {
+	if len(a.reporting) == 0 {
+		return noReports
+	}
+	totals, nodes := map[string]console.RefusalCount{}, map[string][]string{}
+	for _, n := range a.reporting {
+		for _, r := range n.Report.Recent.Refusals {
+			r.Count += totals[r.Cause].Count
+			totals[r.Cause], nodes[r.Cause] = r, append(nodes[r.Cause], n.ID)
+		}
+	}
+	for _, cause := range slices.Sorted(maps.Keys(totals)) {
+		r, severity := totals[cause], console.SeverityWarning
+		if cause == "shutting_down" { // part of every restart
+			severity = console.SeverityInfo
+		}
+		a.add(finding{Finding: console.Finding{
+			ID: "refusals", Severity: severity, Nodes: nodes[cause], Fix: sentence(r.Fix),
+			Summary: fmt.Sprintf("%s %s refused %s: %s",
+				count(r.Count, "request"), choose(r.Count, "was", "were"), recently, cause),
+		}})
+	}
+	if len(totals) > 0 {
+		return passed("only by nodes that were shutting down")
+	}
+	return passed("none %s", recently)
+}
+
+func checkTracing(a *assessment) outcome {
+	exporting := a.reportsWhere(func(r *Report) bool { return r.Tracing.Destination != "" })
+	switch {
+	case len(a.reporting) == 0:
+		return noReports
+	case len(exporting) == 0:
+		return skipped("no node exports traces")
+	}
+	if losing := a.reportsWhere(func(r *Report) bool { return r.Tracing.Problem != "" }); len(losing) > 0 {
+		a.flag(losing, problem{
+			id: "spans_dropped", severity: console.SeverityWarning, one: "is losing trace data", many: "are losing trace data",
+			fix: sentence(losing[0].Report.Tracing.Fix), detail: func(n *Node) string { return n.Report.Tracing.Problem },
+		})
+	}
+	return passed("no recent losses on %s", count(len(exporting), "exporting node"))
+}

@@ -1,0 +1,118 @@
+// Package health judges a cluster and supplies the console's overview: the verdict and its findings, the node list,
+// the last hour's traffic, recent events and partition ownership. See DESIGN.md.
+package health
+
+import (
+	"time"
+
+	"kai/node/console"
+	"kai/node/ring"
+)
+
+// Report is a node's answer to the health query. Releases exchange it, so fields may be added but never changed.
+type Report struct {
+	console.NodeReport
+	// Now is when the node began the report, and Took how long it worked on it. They give the skew of its clock.
+	Now  time.Time     `json:"now"`
+	Took time.Duration `json:"took_ns"`
+	// Loading: the node belongs to a cluster, but its data path is not open yet.
+	Loading     bool              `json:"loading,omitempty"`
+	Voting      bool              `json:"voting,omitempty"`
+	Seal        console.SealState `json:"seal,omitempty"`
+	Hibernating bool              `json:"hibernating,omitempty"`
+	// NoQuorum counts the partitions for which the node reaches no quorum.
+	NoQuorum int `json:"no_quorum,omitempty"`
+	// DownLinks lists the first few peers to which the node has no link although gossip reports them alive.
+	DownLinks []string `json:"down_links,omitempty"`
+
+	DiskFailure string `json:"disk_failure,omitempty"`
+	DiskFull    bool   `json:"disk_full,omitempty"`
+	DiskHangs   bool   `json:"disk_hangs,omitempty"`
+	// WantedConnections is KAI_MAX_CONNECTIONS. MaxConnections is lower if the limit of open files is.
+	WantedConnections int `json:"wanted_connections,omitempty"`
+
+	// Settings holds what should be the same on all nodes: see SharedSettings.
+	Settings    map[string]string   `json:"settings,omitempty"`
+	Security    console.Security    `json:"security"`
+	Tracing     console.TraceExport `json:"tracing"`
+	BackupError string              `json:"backup_error,omitempty"`
+	// BackupKeyID is the public ID of the key that the node encrypts with. Every snapshot carries it.
+	BackupKeyID string `json:"backup_key_id,omitempty"`
+	// Bucket is nil without KAI_BACKUP_URL.
+	Bucket *BucketAccess `json:"bucket,omitempty"`
+	Recent Recent        `json:"recent"`
+}
+
+// BucketAccess is the result of a node's last bucket probe.
+type BucketAccess struct {
+	// Pending: there is no recent result.
+	Pending bool   `json:"pending,omitempty"`
+	Error   string `json:"error,omitempty"`
+}
+
+// Recent counts what happened on a node within recentWindow.
+type Recent struct {
+	Requests uint64                 `json:"requests,omitempty"`
+	Errors   uint64                 `json:"errors,omitempty"`
+	Refusals []console.RefusalCount `json:"refusals,omitempty"`
+	// LatestRequests and LatestErrors cover the current sampling step and the one before it.
+	LatestRequests uint64 `json:"latest_requests,omitempty"`
+	LatestErrors   uint64 `json:"latest_errors,omitempty"`
+}
+
+// Node is what is known about one node.
+type Node struct {
+	console.Node
+	// Report is nil if Silent gives a reason.
+	Report *Report
+	Silent string
+	// The node's clock is ahead of the local one by Skew, give or take Uncertainty.
+	Skew, Uncertainty time.Duration
+}
+
+// Policy holds the local settings by which the facts are judged.
+type Policy struct {
+	BootstrapExpect int
+	ReplaceAfter    time.Duration
+	BackupInterval  time.Duration
+}
+
+// Facts is everything that a verdict depends on.
+type Facts struct {
+	Policy
+	// Status is the answering node's, with Ready and Reasons.
+	Status console.Status
+	// Nodes are sorted by ID.
+	Nodes  []Node
+	Quorum ring.Quorum
+	// Placement is the configuration of each partition. It is nil if the answering node cannot tell.
+	Placement []ring.Configuration
+}
+
+// serves reports whether the node's replicas count towards quorums. A node that is linked but gives no report does.
+func (n *Node) serves() (reads, writes bool) {
+	r := n.Report
+	if r == nil {
+		linked := n.Silent == console.SilentUnsupported || n.Silent == console.SilentTimeout
+		return linked, linked
+	}
+	frozen := r.Seal == console.SealSet || r.Seal == console.SealEnded || r.Hibernating
+	return r.Voting, r.Voting && !frozen && !r.DiskFull && !r.DiskHangs
+}
+
+// absence returns why a node without a link is silent.
+func absence(n console.Node) string {
+	if n.Alive {
+		return console.SilentUnreachable
+	}
+	return console.SilentDown
+}
+
+// linked returns the nodes that the answering node can reach, including itself.
+func linked(self string, links []console.Link) map[string]bool {
+	up := map[string]bool{self: true}
+	for _, l := range links {
+		up[l.Node] = l.Up
+	}
+	return up
+}

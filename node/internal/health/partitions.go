@@ -1,0 +1,114 @@
+package health
+
+import (
+	"encoding/binary"
+	"math"
+
+	"kai/node/console"
+	"kai/node/ring"
+)
+
+// partitionState orders the states of a partition from the best to the worst.
+type partitionState uint8
+
+const (
+	replicated partitionState = iota
+	moving
+	underReplicated
+	readOnly
+	noQuorum
+	numStates
+)
+
+// tally counts the partitions in each state.
+type tally [numStates]int
+
+// classify returns the state of each partition. It applies the coordinator's rule: a partition that moves needs a
+// quorum of its old members and one of its new members.
+func classify(f *Facts) []partitionState {
+	type ability struct{ reads, writes bool }
+	nodes := make(map[ring.NodeID]ability, len(f.Nodes))
+	for i := range f.Nodes {
+		reads, writes := f.Nodes[i].serves()
+		nodes[ring.NodeID(f.Nodes[i].ID)] = ability{reads, writes}
+	}
+	judge := func(members []ring.NodeID) partitionState {
+		readers, writers := 0, 0
+		for _, id := range members {
+			if a := nodes[id]; a.writes {
+				readers, writers = readers+1, writers+1
+			} else if a.reads {
+				readers++
+			}
+		}
+		switch q := f.Quorum.For(len(members)); {
+		case readers < q.R:
+			return noQuorum
+		case writers < q.W:
+			return readOnly
+		case writers < f.Quorum.N:
+			return underReplicated
+		}
+		return replicated
+	}
+	states := make([]partitionState, len(f.Placement))
+	for p, c := range f.Placement {
+		states[p] = judge(c.Members)
+		if len(c.Next) > 0 {
+			states[p] = max(states[p], moving)
+			if next := judge(c.Next); next >= readOnly {
+				states[p] = max(states[p], next)
+			}
+		}
+	}
+	return states
+}
+
+var stateLetters = [numStates]byte{
+	replicated: console.PartitionHealthy, moving: console.PartitionMoving,
+	underReplicated: console.PartitionUnderReplicated,
+	readOnly:        console.PartitionUnavailable, noQuorum: console.PartitionUnavailable,
+}
+
+func ownership(f *Facts) console.Ownership {
+	o := console.Ownership{
+		NodeID: f.Status.NodeID, Partitions: len(f.Placement),
+		Nodes: []string{}, Owners: []byte{}, Moves: []console.PartitionMove{},
+	}
+	indexes := map[ring.NodeID]int{}
+	index := func(id ring.NodeID) int {
+		i, ok := indexes[id]
+		if !ok {
+			i, indexes[id] = len(o.Nodes), len(o.Nodes)
+			o.Nodes = append(o.Nodes, string(id))
+		}
+		return i
+	}
+	for _, n := range f.Nodes {
+		index(ring.NodeID(n.ID))
+	}
+	for _, c := range f.Placement {
+		o.Replicas = max(o.Replicas, len(c.Members))
+	}
+	letters := make([]byte, len(f.Placement))
+	for p, state := range classify(f) {
+		c := f.Placement[p]
+		letters[p] = stateLetters[state]
+		for i := range o.Replicas {
+			owner := math.MaxUint16
+			if i < len(c.Members) {
+				owner = index(c.Members[i])
+			}
+			o.Owners = binary.LittleEndian.AppendUint16(o.Owners, uint16(owner))
+		}
+		if len(c.Next) > 0 {
+			move := console.PartitionMove{Partition: p}
+			for _, id := range c.Next {
+				move.To = append(move.To, index(id))
+			}
+			o.Moves = append(o.Moves, move)
+		}
+	}
+	o.States = string(letters)
+	return o
+}

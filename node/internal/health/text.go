@@ -1,0 +1,100 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"kai/node/console"
+)
+
+const (
+	maxDetails = 6
+	// maxText bounds one text, in bytes. Parts of it may come from other nodes or from a bucket.
+	maxText = 600
+)
+
+// Sanitize returns a copy of h in which every text is one bounded line of printable characters.
+func Sanitize(h console.Health) console.Health {
+	plainAll(&h.NodeID, &h.Cluster, &h.Verdict, &h.Cause, &h.NextStep)
+	h.Findings, h.Checks = slices.Clone(h.Findings), slices.Clone(h.Checks)
+	for i := range h.Findings {
+		f := &h.Findings[i]
+		plainAll(&f.ID, &f.Check, &f.Severity, &f.Summary, &f.Fix)
+		f.Details, f.Nodes = plainList(f.Details), plainList(f.Nodes)
+	}
+	for i := range h.Checks {
+		plainAll(&h.Checks[i].Name, &h.Checks[i].Result, &h.Checks[i].Detail)
+	}
+	return h
+}
+
+func plain(text string) string {
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, shorten(text, maxText))
+}
+
+func shorten(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit-len("…")], "") + "…"
+}
+
+func plainAll(texts ...*string) {
+	for _, t := range texts {
+		*t = plain(*t)
+	}
+}
+
+func plainList(texts []string) (out []string) {
+	for _, t := range texts {
+		out = append(out, plain(t))
+	}
+	return out
+}
+
+// count returns "1 node" or "2 nodes".
+func count[N int | uint64](n N, noun string) string {
+	return fmt.Sprintf("%d %s", n, choose(n, noun, noun+"s"))
+}
+
+func choose[N int | uint64](n N, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
+func lowerFirst(s string) string { return strings.ToLower(s[:1]) + s[1:] }
+
+// span formats a duration with no more precision than a reader needs.
+func span(d time.Duration) string {
+	switch d = max(d, 0); {
+	case d >= 48*time.Hour:
+		return fmt.Sprintf("%d days", d/(24*time.Hour))
+	case d >= 10*time.Minute:
+		return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
+	case d >= 10*time.Second:
+		return d.Round(time.Second).String()
+	case d >= time.Second:
+		return d.Round(100 * time.Millisecond).String()
+	}
+	return d.Round(time.Millisecond).String()
+}
+
+// sentence turns a lower-case hint of another component into a sentence.
+func sentence(hint string) string {
+	if hint == "" {
+		return ""
+	}
+	first, size := utf8.DecodeRuneInString(hint)
+	return string(unicode.ToUpper(first)) + strings.TrimSuffix(hint[size:], ".") + "."
+}
