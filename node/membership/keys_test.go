@@ -171,3 +171,19 @@ func TestStrangersCannotFloodTheLog(t *testing.T) {
 		}
 	})
 }
+
+func TestNodeWithAnotherKeyLeavesAHibernationAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 4)
+		defer w.close()
+		w.seeds = []string{nodeAddr(1), nodeAddr(2)}
+		// It stands for an old node that is back, but has no quorum to resume with yet.
+		w.start(1, nodeAddr(1), &disk{}, func(o *Options) { withKey(rightKey)(o); o.Expect = 3 })
+		r := &sleeping{register: register{founded: testFounding()}, hibernated: true}
+		n := w.start(2, nodeAddr(2), &disk{}, func(o *Options) { withKey(wrongKey)(o); o.Expect, o.Registry = 3, r })
+		time.Sleep(2 * time.Minute)
+		if ground, _ := r.Ground(t.Context()); !ground.Hibernated || n.cluster() != "" {
+			t.Errorf("it took the cluster over: %+v", ground)
+		}
+	})
+}
