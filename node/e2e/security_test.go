@@ -74,17 +74,13 @@ func (c *cluster) awaitWhole(token string) {
 	}
 }
 
-// serveWhile requires a node to serve every request while change runs. It alternates small and large values, which
-// take different connections between nodes.
-func serveWhile(t *testing.T, nodes []*node, change func()) (served int64) {
-	var total atomic.Int64
+// serveWhile requires the nodes to serve every request while change runs, and counts the requests in served. It mixes
+// small and large values, which take different connections between nodes.
+func serveWhile(t *testing.T, nodes []*node, served *atomic.Int64, change func()) {
 	var probes sync.WaitGroup
+	defer probes.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
-	defer func() {
-		cancel()
-		probes.Wait()
-		served = total.Load()
-	}()
+	defer cancel()
 	for _, n := range nodes {
 		probes.Go(func() {
 			cl, err := dial(n.client())
@@ -102,13 +98,12 @@ func serveWhile(t *testing.T, nodes []*node, change func()) (served int64) {
 					t.Errorf("node %s did not serve: set %q, get %q", n.name, stored.word+stored.why, read.word+read.why)
 					return
 				}
-				total.Add(2)
+				served.Add(2)
 				time.Sleep(10 * time.Millisecond)
 			}
 		})
 	}
 	change()
-	return 0
 }
 
 // logIn returns a greeting that starts TLS and authenticates as the user app.
@@ -145,10 +140,10 @@ func TestProtectRunningCluster(t *testing.T) {
 	}
 	roll := func(name string, settings ...string) {
 		t.Helper()
-		began, served := time.Now(), int64(0)
+		began, served := time.Now(), new(atomic.Int64)
 		for i, n := range c.nodes {
 			from := l.h.now()
-			served += serveWhile(t, slices.Concat(c.nodes[:i], c.nodes[i+1:]), func() {
+			serveWhile(t, slices.Concat(c.nodes[:i], c.nodes[i+1:]), served, func() {
 				if err := n.stop(); err != nil {
 					t.Fatal(err)
 				}
@@ -157,11 +152,11 @@ func TestProtectRunningCluster(t *testing.T) {
 					"KAI_AUTH_FILE=" + users})
 				c.mustStart(n)
 				c.awaitWhole(token)
-				l.advance(t, 50)
+				l.advance(t, enough)
 			})
 			l.h.fault(from, "node %s restarts for step %s", n.name, name)
 		}
-		t.Logf("step %s: %.1f s, %d probes served", name, time.Since(began).Seconds(), served)
+		t.Logf("step %s: %.1f s, %d probes served", name, time.Since(began).Seconds(), served.Load())
 	}
 	const secret = "KAI_CLUSTER_SECRET="
 	roll("accept", secret+old, "KAI_CLUSTER_TLS_MODE=accept", "KAI_TLS_MODE=optional", "KAI_AUTH_MODE=optional")
@@ -179,7 +174,8 @@ func TestProtectRunningCluster(t *testing.T) {
 	for _, n := range c.nodes {
 		var status console.Status
 		var settings json.RawMessage
-		if err := errors.Join(n.adminGet("/api/status", token, &status), n.adminGet("/api/config", token, &settings)); err != nil {
+		err := errors.Join(n.adminGet("/api/status", token, &status), n.adminGet("/api/config", token, &settings))
+		if err != nil {
 			t.Fatal(err)
 		}
 		for _, port := range status.Security.Ports {
@@ -196,8 +192,8 @@ func TestProtectRunningCluster(t *testing.T) {
 				t.Errorf("node %s shows a secret", n.name)
 			}
 		}
-		if strings.Contains(shown, "refused gossip") || strings.Contains(shown, `"msg":"node dead"`) {
-			t.Errorf("node %s lost gossip during a step", n.name)
+		if strings.Contains(shown, "refused gossip") || strings.Contains(shown, `"WARN","msg":"peer refused"`) {
+			t.Errorf("node %s refused another during a step", n.name)
 		}
 	}
 }
