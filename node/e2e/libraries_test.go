@@ -9,14 +9,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kai/node/internal/secure/securetest"
 )
 
 // TestClients runs the programs in ./clients against three nodes. Each gets the nodes' addresses as its arguments.
 func TestClients(t *testing.T) {
-	build := os.Getenv("KAI_E2E_CLIENTS")
-	if build == "" {
-		t.Skip("SKIPPED: make clients installs the client libraries and runs this test")
-	}
+	build := clientsBuild(t)
 	// The frameworks keep their default timeouts, which a disk sync on a busy machine can exceed.
 	c := start(t, 3, "KAI_EXPIRATION=true", "KAI_FLUSH_ALL=true", "KAI_DURABILITY=interval")
 	c.mustServe()
@@ -24,16 +23,6 @@ func TestClients(t *testing.T) {
 	var servers []string
 	for _, n := range c.nodes {
 		servers = append(servers, n.client())
-	}
-	run := func(name, success string, command ...string) {
-		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 2*slow)
-			defer cancel()
-			out, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput()
-			if t.Logf("\n%s", out); err != nil || !strings.Contains(string(out), success) {
-				t.Errorf("%s failed: %v", strings.Join(command, " "), err)
-			}
-		})
 	}
 	for _, program := range [][]string{
 		{"python", "/usr/bin/python3", "clients/python_libraries.py"},
@@ -47,9 +36,50 @@ func TestClients(t *testing.T) {
 		{"node", "node", filepath.Join(build, "node_libraries.js")},
 		{"go", filepath.Join(build, "gomemcache")},
 	} {
-		run(program[0], "ok ", append(program[1:], servers...)...)
+		runClient(t, program[0], "ok ", append(program[1:], servers...)...)
 	}
 	for _, protocol := range []string{"-a", "-b"} {
-		run("memccapable "+protocol, "All tests passed", "memccapable", "-h", c.nodes[0].ip, "-t", "10", protocol)
+		runClient(t, "memccapable "+protocol, "All tests passed", "memccapable", "-h", c.nodes[0].ip, "-t", "10", protocol)
 	}
+}
+
+// TestClientsWithCredentials runs real clients with TLS, if they have it, and with the text login or SASL.
+func TestClientsWithCredentials(t *testing.T) {
+	build := clientsBuild(t)
+	c := prepare(t, 1, "KAI_PARTITIONS=16", "KAI_DURABILITY=interval")
+	n, ca := c.nodes[0], securetest.NewCA(t)
+	cert, users := ca.Issue(t, n.ip), filepath.Join(t.TempDir(), "users")
+	replaceFile(t, users, "app:right\nprefix app app:\n")
+	startAlone(t, n, "KAI_AUTH_FILE="+users, "KAI_TLS_CERT_FILE="+cert.CertFile, "KAI_TLS_KEY_FILE="+cert.KeyFile,
+		"KAI_TLS_MODE=optional") // libmemcached, spymemcached and memjs have no TLS
+	for _, program := range [][]string{
+		{"python", "/usr/bin/python3", "clients/python_secure.py"},
+		{"ruby", "ruby", "clients/ruby_secure.rb"},
+		{"go", filepath.Join(build, "gomemcache-secure")},
+		{"php", "php", "-d", "zend.assertions=1", "clients/php_secure.php"},
+		{"java", "java", "-cp", build + ":/usr/share/java/spymemcached.jar", "SpymemcachedSasl"},
+		{"node", "node", filepath.Join(build, "node_secure.js")},
+	} {
+		runClient(t, program[0], "ok ", append(program[1:], n.client(), ca.CertFile)...)
+	}
+}
+
+func clientsBuild(t *testing.T) string {
+	build := os.Getenv("KAI_E2E_CLIENTS")
+	if build == "" {
+		t.Skip("SKIPPED: make clients installs the client libraries and runs this test")
+	}
+	return build
+}
+
+// runClient runs a program as a subtest, which passes if the program succeeds and prints success.
+func runClient(t *testing.T, name, success string, command ...string) {
+	t.Run(name, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*slow)
+		defer cancel()
+		out, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput()
+		if t.Logf("\n%s", out); err != nil || !strings.Contains(string(out), success) {
+			t.Errorf("%s failed: %v", strings.Join(command, " "), err)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"kai/node/record"
 )
@@ -84,7 +85,7 @@ func (t *Table) addEntry(line string) error {
 	case name[0] == '#':
 		return errors.New("is ambiguous: memcached reads it as a user whose name starts with #; " +
 			"put a space after # to make it a comment, or rename the user")
-	case isRuleName(name) || isRuleName(strings.TrimSpace(password)):
+	case strings.ContainsFunc(name, unicode.IsSpace) || isRuleName(name) || isRuleName(strings.TrimSpace(password)):
 		return errors.New("is ambiguous: it may be a rule, or a user with a password; " + forms)
 	case len(line) > MaxCredential:
 		return fmt.Errorf("is longer than %d bytes; use a shorter password", MaxCredential)

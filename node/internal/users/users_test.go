@@ -1,0 +1,87 @@
+package users
+
+import (
+	"strings"
+	"testing"
+)
+
+func mustParse(t *testing.T, text string) *Table {
+	t.Helper()
+	table, err := Parse([]byte(text))
+	if err != nil {
+		t.Fatalf("%q: %v", text, err)
+	}
+	return table
+}
+
+func TestPasswordsAreLiteral(t *testing.T) {
+	for _, password := range []string{"a:b", " a b ", "a # b", `"a"`, "a read-only", "prefix app a:", "p\xe4ss"} {
+		for _, form := range []string{"app:%", "app:%\n", "\ufeffapp:%\r\n", "# users: two\n\nb:c\rapp:%\r"} {
+			table := mustParse(t, strings.Replace(form, "%", password, 1))
+			if l, ok := table.Check([]byte("app"), []byte(password)); !ok || l.User.Restricted() {
+				t.Errorf("%q in %q: accepted %t", password, form, ok)
+			}
+			if _, ok := table.Check([]byte("app"), []byte(password[1:])); ok {
+				t.Errorf("a part of %q is accepted", password)
+			}
+		}
+	}
+	if _, ok := mustParse(t, "a:b c").Check([]byte("a b"), []byte("c")); ok {
+		t.Error("a part of the password is accepted in the name")
+	}
+}
+
+func TestRules(t *testing.T) {
+	table := mustParse(t, "prefix app a:\napp:1\napp:2\n\tprefix  app\t\"b *\\x00\" \nread-only app\nother:3\n")
+	for _, password := range []string{"1", "2"} {
+		l, ok := table.Check([]byte("app"), []byte(password))
+		if !ok || !l.User.ReadOnly {
+			t.Fatalf("password %s: %+v", password, l.User)
+		}
+		for key, want := range map[string]bool{"a:": true, "a:1": true, "b *\x00.": true, "a": false, "A:": false, "b": false} {
+			if l.User.Covers([]byte(key)) != want {
+				t.Errorf("%q is covered: %t", key, !want)
+			}
+		}
+	}
+	if table.byName["other"].Restricted() {
+		t.Error("a rule applies to another user")
+	}
+}
+
+func TestMistakesFailClosed(t *testing.T) {
+	for _, line := range []string{
+		"readonly app", "read-only", "read-only ap", "read-only app, other", "read-only app # note", "Read-Only app",
+		"read-only: app", "read-only:app", "app:read-only", "app read-only", "app", "prefix:app:a", "prefx app a:",
+		"prefix app", `prefix app ""`, "prefix app a: b:", "prefix app a:,b:", "prefix app a:*", `prefix app "a`,
+		"prefix app 'a'", "prefix a: app", "prefix app " + strings.Repeat("a", 251), "prefix\u00a0app\u00a0a:b",
+		"#old:hunter2", " new:hunter2", "new :hunter2", "new hunter2", "new:", ":hunter2",
+		"new:hunter2" + strings.Repeat("x", MaxCredential),
+	} {
+		_, err := Parse([]byte("app:hunter2\r\nother:hunter2\r\n" + line))
+		if err == nil || !strings.HasPrefix(err.Error(), "line 3 ") || strings.Contains(err.Error(), "hunter") {
+			t.Errorf("%.40q: %v", line, err)
+		}
+	}
+	for _, text := range []string{"", "\n# nobody\n", "\xff\xfea\x00:\x00b\x00"} {
+		if _, err := Parse([]byte(text)); err == nil {
+			t.Errorf("%q is accepted", text)
+		}
+	}
+}
+
+// FuzzParse checks that no other line can lift a user's restrictions.
+func FuzzParse(f *testing.F) {
+	for _, seed := range []string{"app:2", "prefix app \"b\\n\"", "# a: b\rc:d"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, more string) {
+		table, err := Parse([]byte("app:1\n" + more + "\nread-only app\nprefix app a"))
+		if err != nil {
+			return
+		}
+		if l, ok := table.Check([]byte("app"), []byte("1")); !ok || !l.User.ReadOnly || l.User.Covers(nil) {
+			t.Errorf("accepted %t: %+v", ok, l.User)
+		}
+	})
+}
