@@ -27,9 +27,7 @@ import (
 func (n *node) wireRequests(clientSecurity memcache.Security) {
 	cfg, self := n.cfg, n.id.Node
 	n.queries = query.New(query.Options{Self: self, View: n.membership.View, Peers: n.mesh.Peer})
-	n.tracer = observe.NewTracer(observe.TracerOptions{
-		Self: self, PeerAddr: cfg.PeerAddr(), Links: n.mesh.Links, Slow: cfg.TraceSlow, Ratio: cfg.TraceRatio,
-	})
+	n.tracer = n.newTracer()
 	n.seal = seal.New(seal.Options{Self: self, Meta: n.store, Logger: n.log})
 	n.sampler = hotkeys.New()
 	n.keys = keyspace.New(keyspace.Options{
@@ -109,6 +107,7 @@ func (n *node) consoleSource() admin.Source {
 	s := admin.Source{
 		Admin: n.admin, Drainer: n.drain, Sealer: n.seal, SelectiveRestorer: n.keys, Tracer: n.tracer,
 		KeyInspector: n.newInspector(), BackupManager: n.backups, NodeDrainer: drain.NewRemote(n.drain, n.queries),
+		ClusterTracer:  observe.NewRequestGatherer(n.tracer, n.queries, n.membership.View),
 		MetricsHandler: n.metrics.Handler(), SecurityReporter: securityReporter(n.security),
 		Overview: n.monitor,
 	}

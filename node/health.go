@@ -51,6 +51,7 @@ func (n *node) healthReport(r health.Report) health.Report {
 	}
 	r.MemoryBytes, r.Connections = limits.Resident(), n.clients.Connections()
 	r.Security = n.security()
+	r.Tracing = n.tracer.Export()
 	d := n.data.Load()
 	if d == nil {
 		_, r.Loading = n.membership.Founded()

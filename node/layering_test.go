@@ -14,7 +14,7 @@ const anything = "*"
 // allowedImports lists each package and the Kai packages that its non-test code may import, by their last path element.
 var allowedImports = map[string]string{
 	"backup": "", "backup/buckettest": "", "discovery": "", "discovery/cloudtest": "",
-	"telemetry": "", "telemetry/dashboards": "", "terraform": "", "docs": "",
+	"telemetry": "", "telemetry/example": "", "telemetry/dashboards": "", "terraform": "", "docs": "",
 
 	"node/clock": "", "node/console": "secure", "node/rawio": "", "node/record": "", "node/ring": "",
 	"node/message":    "record ring",
@@ -57,7 +57,7 @@ var allowedImports = map[string]string{
 	"node/internal/seal":       "cluster console mutant ring",
 	"node/internal/topology":   "cluster console message mutant placement record replica ring",
 	"node/internal/continuous": "archive backup cluster console message mutant record ring",
-	"node/internal/observe": "admission limits " +
+	"node/internal/observe": "admission query limits " +
 		"cluster console datadir flight membership memcache message peer placement quorum " +
 		"record repair replica ring store",
 

@@ -140,6 +140,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		err = l.bind(cfg.Listen.String(), cfg.PeerListen.String(), cfg.AdminListen.String())
 	}
 	if err != nil {
+		n.metrics.Freeze()
 		return errors.Join(err, n.closeUnusedStore())
 	}
 	return n.run(ctx, l)
@@ -199,6 +200,7 @@ func (n *node) stop(stages ...stopFunc) error {
 		for _, stop := range stages {
 			err = errors.Join(err, stop())
 		}
+		n.metrics.Freeze()
 		stopped <- errors.Join(err, n.store.Close())
 	}()
 	select {

@@ -15,6 +15,8 @@ type Options struct {
 	Version string
 	// Spans returns how many spans have ended, were exported, and failed to export.
 	Spans func() (ended, exported, failed uint64)
+	// Traces describes the exporter behind the global tracer provider.
+	Traces TraceExport
 	// Identified is called once, when the node knows its identity and before it serves. An error ends Run.
 	Identified func(Self) error
 	// Ready is called once, when the node first becomes ready.
@@ -29,7 +31,7 @@ type Self struct {
 	ID, Cluster, Zone string
 	// Place is the location that the cloud reported; zero if it was not asked.
 	Place discovery.Place
-	// Metrics are those of /metrics. They may be gathered until Run returns.
+	// Metrics are those of /metrics. Once Run has returned, they keep their last values.
 	Metrics prometheus.Gatherer
 	// SyncsAside is true if log syncs block no thread with KAI_DURABILITY=always.
 	SyncsAside bool

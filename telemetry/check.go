@@ -22,17 +22,26 @@ func (f Fault) Error() string {
 	return fmt.Sprintf("telemetry: %s=%q: %s; %s", f.Variable, f.Value, f.Problem, f.Fix)
 }
 
-// Check returns every fault of OpenTelemetry's variables, by name. The SDK goes on with its defaults where it
-// cannot read a value, and says so nowhere or too late; who set it would look for spans in vain.
+// Fatal reports whether the fault must stop the process, because ignoring the value would send data to the wrong
+// place or without its credentials. Any other fault deserves a warning, and Effective ignores its value.
+func (f Fault) Fatal() bool {
+	return strings.HasSuffix(f.Variable, "_ENDPOINT") || strings.HasSuffix(f.Variable, "_HEADERS")
+}
+
+// masked replaces a value that may hold a secret.
+const masked = "***"
+
+// Check returns every fault of OpenTelemetry's variables, sorted by name. The SDK would use its defaults in silence.
 //
-// With OTEL_SDK_DISABLED nothing is read, so nothing is wrong; the SDK's numbers and the exporters'
-// settings are looked at only where something is exported. Files of certificates are not.
+// With OTEL_SDK_DISABLED nothing is read, so nothing is wrong. The settings of a signal are checked only if it is
+// exported. Certificate files are not checked.
 func Check(getenv func(string) string) []Fault {
 	c := checker{getenv: getenv}
 	if isTrue(getenv("OTEL_SDK_DISABLED")) {
 		return nil
 	}
 	c.check("is neither true nor false", "set true or false", isBool, "OTEL_SDK_DISABLED")
+	c.list("OTEL_PROPAGATORS", "propagator", "set tracecontext, baggage or none")
 	traces, metrics := c.signal("TRACES"), c.signal("METRICS")
 	if traces {
 		c.sampler()
@@ -64,6 +73,9 @@ func (c *checker) get(name string) string {
 	if strings.HasPrefix(name, "OTEL_BSP_") || strings.HasPrefix(name, "OTEL_METRIC_") || strings.HasSuffix(name, "_LIMIT") {
 		return value
 	}
+	if isChoice(name) {
+		value = strings.ToLower(value)
+	}
 	return strings.TrimSpace(value)
 }
 
@@ -71,6 +83,9 @@ func (c *checker) get(name string) string {
 func (c *checker) check(problem, fix string, ok func(string) bool, variables ...string) {
 	for _, v := range variables {
 		if value := c.get(v); value != "" && !ok(value) {
+			if strings.Contains(value, "@") {
+				value = masked
+			}
 			c.faults = append(c.faults, Fault{v, value, problem, fix})
 		}
 	}
@@ -78,16 +93,21 @@ func (c *checker) check(problem, fix string, ok func(string) bool, variables ...
 
 // signal reports whether TRACES or METRICS are exported.
 func (c *checker) signal(signal string) bool {
-	how, fault := protocol(c.getenv, signal)
-	if fault != nil {
-		c.faults = append(c.faults, *fault)
-	}
-	return how != "" || fault != nil
+	c.list("OTEL_"+signal+"_EXPORTER", "exporter", "set otlp or none")
+	return targetOf(c.getenv, signal).protocol != ""
+}
+
+// list checks one of listChoices.
+func (c *checker) list(variable, what, fix string) {
+	c.check("is not a supported "+what, fix, func(list string) bool {
+		_, all := splitList(list, listChoices[variable])
+		return all
+	}, variable)
 }
 
 func (c *checker) sampler() {
 	const sampler, arg = "OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG"
-	switch strings.ToLower(c.get(sampler)) {
+	switch c.get(sampler) {
 	case "", "always_on", "always_off", "parentbased_always_on", "parentbased_always_off":
 	case "traceidratio", "parentbased_traceidratio":
 		c.check("is not a ratio", "set a number from 0 to 1", isShare, arg)
@@ -101,10 +121,11 @@ func (c *checker) sampler() {
 func (c *checker) exporter(prefix string) {
 	c.check("is not a collector URL", "set one with its scheme, such as http://collector:4318", isEndpoint, prefix+"ENDPOINT")
 	c.check("is not a number of milliseconds", "set a whole number above 0, without a unit", isCount, prefix+"TIMEOUT")
+	c.check("is not a supported protocol", "set http/protobuf or grpc", isProtocol, prefix+"PROTOCOL")
 	c.check("is not a supported compression", "set gzip or none", isCompression, prefix+"COMPRESSION")
 	c.check("is neither true nor false", "set true or false", isBool, prefix+"INSECURE")
 	if v := prefix + "HEADERS"; c.get(v) != "" && !areHeaders(c.get(v)) { // with tokens, as a rule
-		c.faults = append(c.faults, Fault{v, "***", "is not a list of headers", "set comma-separated name=value pairs with URL-encoded values"})
+		c.faults = append(c.faults, Fault{v, masked, "is not a list of headers", "set comma-separated name=value pairs with URL-encoded values"})
 	}
 }
 
@@ -118,6 +139,8 @@ func isShare(s string) bool {
 	f, err := strconv.ParseFloat(s, 64)
 	return err == nil && f >= 0 && f <= 1
 }
+
+func isProtocol(s string) bool { return s == protocolHTTP || s == protocolGRPC }
 
 func isCompression(s string) bool { return s == "gzip" || s == "none" }
 

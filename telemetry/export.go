@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
-	"strings"
 	"sync/atomic"
 
 	"go.opentelemetry.io/otel/exporters/otlp/otlpmetric/otlpmetricgrpc"
@@ -16,100 +15,63 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// Spans counts spans on their way out. What has ended and is neither exported nor failed waits in the SDK's queue, or was dropped because that was full.
+// Spans counts spans on their way out. A span that has ended and is neither exported nor failed is queued, or was
+// dropped: see Queue.
 type Spans struct{ Ended, Exported, Failed atomic.Uint64 }
 
-// protocol is how OpenTelemetry's variables want a signal, TRACES or METRICS, exported: http/protobuf or grpc; "": not at all.
-func protocol(getenv func(string) string, signal string) (string, *Fault) {
-	get := func(names ...string) (name, value string) {
-		for _, name := range names {
-			if value := strings.TrimSpace(getenv(name)); value != "" {
-				return name, value
-			}
-		}
-		return "", ""
-	}
-	switch name, value := get("OTEL_" + signal + "_EXPORTER"); value {
-	case "none":
-		return "", nil
-	case "prometheus": // it is there, at /metrics of the admin port
-		if signal == "METRICS" {
-			return "", nil
-		}
-		fallthrough
-	default:
-		return "", &Fault{name, value, "is not a supported exporter", "set otlp or none"}
-	case "", "otlp":
-	}
-	if _, endpoint := get("OTEL_EXPORTER_OTLP_"+signal+"_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"); endpoint == "" {
-		return "", nil // the default, a collector on this machine, would be asked for ever where there is none
-	}
-	switch name, value := get("OTEL_EXPORTER_OTLP_"+signal+"_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"); value {
-	case "", "http/protobuf":
-		return "http/protobuf", nil
-	case "grpc":
-		return value, nil
-	default:
-		return "", &Fault{name, value, "is not a supported protocol", "set http/protobuf or grpc"}
-	}
-}
-
-// newSpanExporter makes the exporter that OpenTelemetry's variables ask for; nil: none. It connects to nothing yet. The exporter itself reads the rest of the
-// OTEL_EXPORTER_OTLP_ variables from the process.
-func newSpanExporter(ctx context.Context, getenv func(string) string) (sdktrace.SpanExporter, error) {
-	how, fault := protocol(getenv, "TRACES")
+// newSpanExporter returns nil if t is nowhere. It does not connect. The exporter reads the OTEL_EXPORTER_OTLP_
+// variables from the process, but its default endpoint uses TLS, unlike the specification's.
+func newSpanExporter(ctx context.Context, t target) (sdktrace.SpanExporter, error) {
 	switch {
-	case fault != nil:
-		return nil, *fault
-	case how == "":
+	case t.protocol == "":
 		return nil, nil //nolint:nilnil // none is asked for
-	case how == "grpc":
+	case t.protocol == protocolGRPC && t.endpoint == "":
+		return otlptracegrpc.New(ctx, otlptracegrpc.WithInsecure())
+	case t.protocol == protocolGRPC:
 		return otlptracegrpc.New(ctx)
+	case t.endpoint == "":
+		return otlptracehttp.New(ctx, otlptracehttp.WithInsecure())
 	}
 	return otlptracehttp.New(ctx)
 }
 
 // newMetricExporter is newSpanExporter for metrics.
-func newMetricExporter(ctx context.Context, getenv func(string) string) (sdkmetric.Exporter, error) {
-	how, fault := protocol(getenv, "METRICS")
+func newMetricExporter(ctx context.Context, t target) (sdkmetric.Exporter, error) {
 	switch {
-	case fault != nil:
-		return nil, *fault
-	case how == "":
+	case t.protocol == "":
 		return nil, nil //nolint:nilnil // none is asked for
-	case how == "grpc":
+	case t.protocol == protocolGRPC && t.endpoint == "":
+		return otlpmetricgrpc.New(ctx, otlpmetricgrpc.WithInsecure())
+	case t.protocol == protocolGRPC:
 		return otlpmetricgrpc.New(ctx)
+	case t.endpoint == "":
+		return otlpmetrichttp.New(ctx, otlpmetrichttp.WithInsecure())
 	}
 	return otlpmetrichttp.New(ctx)
 }
 
-// counting counts what an exporter was given.
-type counting struct {
-	sdktrace.SpanExporter
-	spans *Spans
+// sampler applies the configured sampler to the spans that were not chosen beforehand.
+type sampler struct {
+	sdktrace.Sampler
+	chosen func(context.Context) bool
 }
 
-func (c counting) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
-	err := c.SpanExporter.ExportSpans(ctx, spans)
-	if err != nil {
-		c.spans.Failed.Add(uint64(len(spans)))
-	} else {
-		c.spans.Exported.Add(uint64(len(spans)))
+func newSampler(t Tracing, chosen func(context.Context) bool) sampler {
+	s := sampler{sdktrace.ParentBased(sdktrace.AlwaysSample()), chosen}
+	if t.Sampler != "" {
+		s.Sampler = sdktrace.TraceIDRatioBased(t.Ratio)
 	}
-	return err
-}
-
-// ended counts spans that end.
-type ended struct {
-	sdktrace.SpanProcessor
-	spans *Spans
-}
-
-func (e ended) OnEnd(s sdktrace.ReadOnlySpan) {
-	if s.SpanContext().IsSampled() {
-		e.spans.Ended.Add(1)
+	if t.ParentBased {
+		s.Sampler = sdktrace.ParentBased(s.Sampler)
 	}
-	e.SpanProcessor.OnEnd(s)
+	return s
+}
+
+func (s sampler) ShouldSample(p sdktrace.SamplingParameters) sdktrace.SamplingResult {
+	if s.chosen != nil && s.chosen(p.ParentContext) {
+		return sdktrace.SamplingResult{Decision: sdktrace.RecordAndSample}
+	}
+	return s.Sampler.ShouldSample(p)
 }
 
 // ids takes ids from who knows them, else from random numbers.
@@ -140,9 +102,9 @@ func (i ids) NewSpanID(ctx context.Context, within trace.TraceID) (s trace.SpanI
 	return s
 }
 
-// random fills b, of 8 or 16 bytes, with no part that is zero; not for secrets.
+// random fills b, of 8 or 16 bytes, with no part that is zero. The fixed bit is one that ratio samplers ignore.
 func random(b []byte) {
 	for ; len(b) >= 8; b = b[8:] {
-		binary.LittleEndian.PutUint64(b, rand.Uint64()|1) //nolint:gosec // names, not secrets
+		binary.BigEndian.PutUint64(b, rand.Uint64()|1) //nolint:gosec // names, not secrets
 	}
 }

@@ -1,7 +1,7 @@
 // Package telemetry starts and stops the OpenTelemetry SDK, and makes the logger of a process. It
 // imports nothing of Kai; everything else of Kai uses the OpenTelemetry API only.
 //
-// Spans and metrics go where OpenTelemetry's own variables say, over OTLP; without an endpoint nowhere.
+// Spans and metrics go where OpenTelemetry's own variables say, over OTLP; by default nowhere.
 package telemetry
 
 import (
@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel"
@@ -19,6 +20,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/time/rate"
 )
 
 // Options describes the process to the SDK.
@@ -30,13 +32,17 @@ type Options struct {
 	Attributes []attribute.KeyValue
 	// Metrics, if not nil, are exported by OTLP, as Prometheus would read them, exemplars included.
 	Metrics prometheus.Gatherer
-	// Getenv looks a variable of the environment up: OTEL_SDK_DISABLED and the OTLP endpoints. The SDK
-	// itself reads the rest (OTEL_TRACES_SAMPLER, OTEL_RESOURCE_ATTRIBUTES, …) from the process.
+	// Getenv looks up OpenTelemetry's variables. The SDK reads some of them from the process, so that should have the
+	// values of Effective.
 	Getenv func(string) string
 	// Logger hears of problems of the SDK.
 	Logger *slog.Logger
 	// IDs, if not nil, knows the ids of a span that is begun with that context; ok=false: any will do.
 	IDs func(context.Context) (t trace.TraceID, s trace.SpanID, ok bool)
+	// Chosen, if not nil, reports that spans begun with a context are to be exported whatever the sampler says.
+	Chosen func(context.Context) bool
+	// Queue, if not nil, is told of the spans that wait for export.
+	Queue *Queue
 	// Spans, if not nil, is where spans are counted.
 	Spans *Spans
 	// Processors see sampled spans, too. Without any, and without an endpoint, spans have ids but record nothing.
@@ -54,8 +60,12 @@ func Start(ctx context.Context, o Options) (shutdown func(context.Context) error
 	if o.Spans == nil {
 		o.Spans = new(Spans)
 	}
-	exporter, err := newSpanExporter(ctx, o.Getenv)
-	metrics, err2 := newMetricExporter(ctx, o.Getenv)
+	if o.Queue == nil {
+		o.Queue = new(Queue)
+	}
+	getenv := Effective(o.Getenv)
+	exporter, err := newSpanExporter(ctx, targetOf(getenv, "TRACES"))
+	metrics, err2 := newMetricExporter(ctx, targetOf(getenv, "METRICS"))
 	if err := errors.Join(err, err2); err != nil {
 		return nothing, err
 	}
@@ -63,9 +73,12 @@ func Start(ctx context.Context, o Options) (shutdown func(context.Context) error
 	if err != nil {
 		return nothing, err
 	}
-	settings := []sdktrace.TracerProviderOption{sdktrace.WithResource(res), sdktrace.WithIDGenerator(ids{o.IDs})}
+	settings := []sdktrace.TracerProviderOption{
+		sdktrace.WithResource(res), sdktrace.WithIDGenerator(ids{o.IDs}),
+		sdktrace.WithSampler(newSampler(TracingOf(getenv), o.Chosen)),
+	}
 	if exporter != nil {
-		settings = append(settings, sdktrace.WithSpanProcessor(ended{sdktrace.NewBatchSpanProcessor(counting{exporter, o.Spans}), o.Spans}))
+		settings = append(settings, sdktrace.WithSpanProcessor(o.Queue.processor(exporter, o.Spans, getenv)))
 	}
 	if len(o.Processors) == 0 && exporter == nil {
 		settings = append(settings, sdktrace.WithSampler(sdktrace.NeverSample()))
@@ -74,16 +87,21 @@ func Start(ctx context.Context, o Options) (shutdown func(context.Context) error
 		settings = append(settings, sdktrace.WithSpanProcessor(p))
 	}
 	provider := sdktrace.NewTracerProvider(settings...)
+	throttle := rate.Sometimes{First: 3, Interval: time.Minute}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
-		o.Logger.Warn("telemetry error; check the collector and the OTEL_ settings", "error", err)
+		throttle.Do(func() { o.Logger.Warn("telemetry error; check the collector and the OTEL_ settings", "error", err) })
 	}))
 	otel.SetTracerProvider(provider)
-	otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))
+	otel.SetTextMapPropagator(newPropagator(getenv))
 	stop := provider.Shutdown
 	if metrics != nil && o.Metrics != nil {
 		reader := sdkmetric.NewPeriodicReader(metrics, sdkmetric.WithProducer(newProducer(o.Metrics)))
 		meters := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader), sdkmetric.WithResource(res))
-		stop = func(ctx context.Context) error { return errors.Join(meters.Shutdown(ctx), provider.Shutdown(ctx)) }
+		stop = func(ctx context.Context) error { // concurrently, so that each has all of the time
+			done := make(chan error, 1)
+			go func() { done <- meters.Shutdown(ctx) }()
+			return errors.Join(provider.Shutdown(ctx), <-done)
+		}
 	}
 	var once sync.Once
 	return func(ctx context.Context) (err error) {
@@ -93,6 +111,17 @@ func Start(ctx context.Context, o Options) (shutdown func(context.Context) error
 		}
 		return nil
 	}, nil
+}
+
+func newPropagator(getenv func(string) string) propagation.TextMapPropagator {
+	var all []propagation.TextMapPropagator
+	if propagates(getenv, "tracecontext") {
+		all = append(all, propagation.TraceContext{})
+	}
+	if propagates(getenv, "baggage") {
+		all = append(all, propagation.Baggage{})
+	}
+	return propagation.NewCompositeTextMapPropagator(all...)
 }
 
 // describe makes the resource; what the environment says wins over o.

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Request is one request of a client that was kept, because it was slow, failed, found replicas that differ, or left one behind, or by chance: what /api/requests answers with.
+// Request is one recorded request: it was slow, failed, found replicas that differ, left one behind, or was sampled.
 type Request struct {
 	TraceID string    `json:"trace_id"`
 	Began   time.Time `json:"began"`
@@ -68,7 +68,8 @@ type RequestStep struct {
 
 // Tracer is a Source that knows of requests.
 type Tracer interface {
-	// Requests are at most limit of a class, the newest first; an error says that there is no such class, or that none are kept.
+	// Requests returns at most limit requests of a class, one for each batch: those of clients, newest first, and then
+	// internal ones. An error says that there is no such class, or that none are recorded.
 	Requests(class string, limit int) ([]Request, error)
 }
 

@@ -36,7 +36,11 @@ var routes = []route{
 		"`Ownership`: the replicas and the state of every partition."},
 	{"GET", "/api/config", roleRead, query(Source.Settings), "A list of `Setting`, with secrets masked."},
 	{"GET", "/api/requests", roleRead, needs(requestsHandler),
-		"A list of `Request`. `class` is slow, failed, diverged, hinted or sampled; `limit` is 1 to 1000 (20)."},
+		"A list of `Request`, one for each batch. `class` is slow, failed, diverged, hinted or sampled; " +
+			"`limit` is 1 to 1000 (20)."},
+	{"GET", "/api/requests/cluster", roleRead, needs(clusterRequestsHandler),
+		"`ClusterRequests`: the recorded batches of all nodes, or of `node`. `class` is a comma-separated list (all); " +
+			"`limit` is 1 to 200 (50)."},
 	{"GET", "/api/ring", roleRead, query(Operator.Ring), "`Ring`: ownership and rebalancing progress."},
 	{"GET", "/api/plan", roleRead, needs(planHandler),
 		"`Plan`: the moves that `without=NODE` or `with=COUNT` (with `zone` and `weight`) would cause."},
@@ -80,6 +84,7 @@ type FullSource interface {
 	SecurityReporter
 	Tracer
 	Overview
+	ClusterTracer
 	Operator
 	NodeDrainer
 	KeyInspector

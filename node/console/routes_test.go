@@ -37,8 +37,8 @@ func TestEveryRouteIsServedAndChangesAreGuarded(t *testing.T) {
 // documented lists the JSON objects that routes return. Nested objects are found by reflection.
 var documented = []any{
 	Readiness{}, Session{}, Status{}, Setting{},
-	Request{},
 	Health{}, Nodes{}, History{}, Events{}, Ownership{},
+	Request{}, ClusterRequests{},
 	Ring{}, Plan{}, Drain{},
 	Recovery{}, Sealing{}, Restoration{},
 	KeyInspection{}, TopKeys{}, Backups{}, SnapshotStart{},

@@ -5,8 +5,8 @@ package flight
 import (
 	"encoding/binary"
 	"encoding/hex"
-	"math/bits"
 	"math/rand/v2"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,7 +27,7 @@ const (
 	Failed
 	// Diverged found that replicas differ.
 	Diverged
-	// Sampled was chosen by chance; see Options.Ratio.
+	// Sampled was chosen before it began; see Recorder.Begin.
 	Sampled
 	// Hinted was written while a replica was known not to take it, so that it will be told later.
 	Hinted
@@ -62,7 +62,8 @@ type Context [message.TraceLen]byte
 // NewContext is one of a new trace; not for secrets.
 func NewContext() (c Context) {
 	for at := 0; at < 24; at += 8 {
-		binary.LittleEndian.PutUint64(c[at:], rand.Uint64()|1) //nolint:gosec // names, not secrets; none of its parts is zero
+		// No part is zero. The fixed bit is one that ratio samplers ignore.
+		binary.BigEndian.PutUint64(c[at:], rand.Uint64()|1) //nolint:gosec // names, not secrets
 	}
 	return c
 }
@@ -72,6 +73,15 @@ func (c *Context) Sampled() bool { return message.Sampled((*[message.TraceLen]by
 
 // Sample says that all nodes are to keep their part.
 func (c *Context) Sample() { c[24] |= 1 }
+
+// flagInternal is Kai's own bit among a Context's flags. Release 2f1a035 ignores it.
+const flagInternal = 0x80
+
+// MarkInternal says that no client sent the request.
+func (c *Context) MarkInternal() { c[24] |= flagInternal }
+
+// MarkedInternal reports whether MarkInternal was called.
+func (c *Context) MarkedInternal() bool { return c[24]&flagInternal != 0 }
 
 // Span is a name for a span; never 0, which is none. Not for secrets.
 func Span() uint64 { return rand.Uint64() | 1 } //nolint:gosec // names, not secrets
@@ -130,6 +140,14 @@ type Flight struct {
 	// Forwarded: this node ran it for another one, whose flight has the same trace.
 	Forwarded bool
 	Steps     []Step
+	// BatchID is equal for requests that were executed together, also on the nodes that they were forwarded to.
+	BatchID uint64
+	// Internal is true if no client sent the request.
+	Internal bool
+	// Parent is the application's span; zero if the request named none.
+	Parent [8]byte
+	// Peer is the other end of the client's connection, and Client what a load balancer reported. Either may be nil.
+	Peer, Client net.Addr
 }
 
 // Options of New.
@@ -138,16 +156,21 @@ type Options struct {
 	Slow time.Duration
 	// Ratio of all requests is kept by chance: from 0 for none to 1 for all.
 	Ratio float64
+	// Sampler, if not nil, decides head sampling without a rate limit. A Ratio above 0 thins what it samples.
+	Sampler *Sampler
+	// Steady applies without Ratio and Sampler. One read and one write of clients are sampled in each such interval,
+	// and up to Rate requests a second whose parent is sampled. With 0, none are.
+	Steady time.Duration
+	// IgnoreParents disregards the traces that applications name.
+	IgnoreParents bool
 	// Export, if not nil, hears of each flight that is kept, once, on the request's own goroutine: it must not block.
 	Export func(*Flight)
 	// ExportPart is Export for parts of requests that other nodes sampled.
 	ExportPart func(Part)
-	// Keep is how many of each class are remembered (256), Rate how many of each may come in a second (100).
+	// Keep is how many batches of each class are remembered (256), Rate how many flights of each class may come in a
+	// second (100). Internal requests have their own Rate, and a quarter of Keep.
 	Keep, Rate int
 }
-
-// partRate is how many parts may come in a second: a sampled mutation has two at each replica.
-const partRate = 1000
 
 // Recorder remembers flights. Its methods are safe for concurrent use; on a nil Recorder nothing is kept.
 type Recorder struct {
@@ -157,11 +180,25 @@ type Recorder struct {
 	salt    uint64
 	kept    [classes]atomic.Uint64
 	dropped [classes]atomic.Uint64
-	limits  [classes]limiter
-	parts   limiter
 
-	mu    sync.Mutex
-	rings [classes][]*Flight // the oldest is overwritten
+	steadyReads, steadyWrites pace
+
+	mu                sync.Mutex
+	serial            uint64
+	clients, internal origin
+}
+
+// origin separates internal requests from those of clients, so that a restore cannot crowd the clients' out.
+type origin struct {
+	limits    [classes]limiter
+	histories [classes]history // guarded by Recorder.mu
+}
+
+func (r *Recorder) origin(internal bool) *origin {
+	if internal {
+		return &r.internal
+	}
+	return &r.clients
 }
 
 // limiter lets so many through in each second, roughly: who comes as one ends may be counted in either.
@@ -192,6 +229,11 @@ func New(o Options) *Recorder {
 // in this second, which is counted. besides is what is known beside its duration and status: Diverged, Sampled, Hinted. It is to be asked once for
 // each request.
 func (r *Recorder) Classify(took time.Duration, s record.Status, besides Class) (c Class) {
+	return r.ClassifyFrom(false, took, s, besides)
+}
+
+// ClassifyFrom is Classify for a request that may be internal.
+func (r *Recorder) ClassifyFrom(internal bool, took time.Duration, s record.Status, besides Class) (c Class) {
 	if r == nil {
 		return 0
 	}
@@ -203,35 +245,22 @@ func (r *Recorder) Classify(took time.Duration, s record.Status, besides Class) 
 	case record.Unavailable, record.Unknown, record.Corrupt:
 		c |= Failed
 	}
-	if c &^= Sampled; c != 0 {
-		now := clock.Now() - r.bornAt
-		for i := range classes {
-			if c&(1<<i) != 0 && !r.limits[i].allow(now, r.o.Rate) {
-				r.dropped[i].Add(1)
-				c &^= 1 << i
-			}
+	if c == 0 || c&Sampled != 0 { // a sampled request is kept anyway, with all its classes
+		return c
+	}
+	now, limits := clock.Now()-r.bornAt, &r.origin(internal).limits
+	for i := range classes {
+		if c&(1<<i) != 0 && !limits[i].allow(now, r.o.Rate) {
+			r.dropped[i].Add(1)
+			c &^= 1 << i
 		}
 	}
-	return c | besides&Sampled // of those Sample has let through as many as there may be
+	return c
 }
 
-// Sample tells whether a request that began then is to be kept by chance, on all nodes that have a part in it: so it is to be asked
-// first, once for each.
-func (r *Recorder) Sample(began time.Duration) bool {
-	if r == nil || r.o.Ratio <= 0 || r.o.Ratio < 1 && rand.Float64() >= r.o.Ratio { //nolint:gosec // guards nothing
-		return false
-	}
-	i := bits.TrailingZeros8(uint8(Sampled))
-	if !r.limits[i].allow(began-r.bornAt, r.o.Rate) {
-		r.dropped[i].Add(1)
-		return false
-	}
-	return true
-}
-
-// AddPart exports a part of a request that another node sampled, unless there are too many.
+// AddPart exports a part of a request that another node sampled.
 func (r *Recorder) AddPart(p Part) {
-	if r != nil && r.o.ExportPart != nil && r.parts.allow(clock.Now()-r.bornAt, partRate) {
+	if r != nil && r.o.ExportPart != nil {
 		r.o.ExportPart(p)
 	}
 }
@@ -243,57 +272,6 @@ func (r *Recorder) Add(f *Flight, began time.Duration, hash uint64) {
 	r.remember(f)
 	if r.o.Export != nil {
 		r.o.Export(f)
-	}
-}
-
-func (r *Recorder) remember(f *Flight) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for i := range classes {
-		if f.Class&(1<<i) == 0 {
-			continue
-		}
-		n := r.kept[i].Add(1) - 1
-		if len(r.rings[i]) < r.o.Keep {
-			r.rings[i] = append(r.rings[i], f)
-		} else {
-			r.rings[i][n%uint64(r.o.Keep)] = f
-		}
-	}
-}
-
-// Recent returns at most limit flights of a class, the newest first.
-func (r *Recorder) Recent(c Class, limit int) (recent []*Flight) {
-	if r == nil {
-		return nil
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for i := range classes {
-		if c != 1<<i {
-			continue
-		}
-		n := int(r.kept[i].Load())
-		for k := range min(limit, len(r.rings[i])) {
-			recent = append(recent, r.rings[i][(n-1-k)%r.o.Keep])
-		}
-	}
-	return recent
-}
-
-// Each calls fn with the flights that are remembered, in no order, those of several classes more than once.
-func (r *Recorder) Each(fn func(*Flight)) {
-	if r == nil {
-		return
-	}
-	r.mu.Lock()
-	var all []*Flight
-	for i := range classes {
-		all = append(all, r.rings[i]...)
-	}
-	r.mu.Unlock()
-	for _, f := range all {
-		fn(f)
 	}
 }
 

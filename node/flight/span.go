@@ -31,6 +31,14 @@ func SpanIDs(ctx context.Context) (t trace.TraceID, s trace.SpanID, ok bool) {
 	return ids.trace, s, ids.span != 0
 }
 
+type chosenKey struct{}
+
+// Choose marks the spans that are made in the context as sampled already: they describe a recorded request.
+func Choose(ctx context.Context) context.Context { return context.WithValue(ctx, chosenKey{}, true) }
+
+// Chosen reports whether ctx comes from Choose. For telemetry.Options.
+func Chosen(ctx context.Context) bool { return ctx.Value(chosenKey{}) != nil }
+
 // Work begins a span of the node's own work, which no client waits for. If common is not empty, it begins a trace that all nodes have in
 // common who do a part of what has that name; else it is part of what ctx is in. end takes what came of it; who was told to stop has not failed.
 func Work(ctx context.Context, name, common string, links []trace.Link, of ...attribute.KeyValue) (inner context.Context, end func(error, ...attribute.KeyValue)) {

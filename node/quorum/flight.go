@@ -6,6 +6,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/caller"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -95,15 +96,6 @@ func (c *Coordinator) heard(rep *message.Reply) time.Duration {
 	return came(rep.Came)
 }
 
-// sample is the context of a request that began then, if it is to be kept by chance.
-func sample(fl *flight.Recorder, began time.Duration) (c flight.Context) {
-	if fl.Sample(began) {
-		c = flight.NewContext()
-		c.Sample()
-	}
-	return c
-}
-
 // sampled is the context of the first of batch that is sampled: what the round is part of, for other nodes.
 func sampled(batch []*mutation) (c flight.Context) {
 	for _, m := range batch {
@@ -122,58 +114,147 @@ func (r *round) note(m *mutation) {
 			if m.context == (flight.Context{}) {
 				m.context = flight.NewContext()
 			}
-			r.context = m.context // for the hint, which may come of it
+			if !r.context.Sampled() {
+				r.context = m.context // for the hint, which may come of it
+			}
 		}
 		if m.heard = 0; r.kind == message.Accept && r.won() { // which decides it
 			m.heard = r.heard
 		}
+		before := len(m.steps)
 		m.steps = r.answers.steps(m.steps, r.g, r.kind, r.g.all(), r.began, m.began)
+		if r.context.Sampled() && r.context != m.context {
+			disown(m.steps[before:])
+		}
 	}
 }
 
-// keepRead ends the flight of a get that took so long; diverged: it took a closer look, whose steps are s.closer.
-func (s *Session) keepRead(o *readOp, op *record.Op, res *record.Result, diverged bool, took time.Duration) {
-	fl := s.c.opts.Flights
-	var besides flight.Class
-	if diverged {
-		besides = flight.Diverged
+// disown clears the span IDs of steps that a request shares with another, whose trace has the replicas' spans.
+func disown(steps []flight.Step) {
+	for i := range steps {
+		steps[i].Span = 0
 	}
-	if o.context.Sampled() {
+}
+
+// SetCaller tells the session which client it serves. Without one, its requests are recorded as internal.
+func (s *Session) SetCaller(c *caller.Caller) { s.caller = c }
+
+// begin returns the context of op, which starts with the segment. It is zero for most requests.
+func (s *Session) begin(op *record.Op) flight.Context {
+	return s.c.opts.Flights.Begin(s.began, op, s.caller)
+}
+
+// batchID identifies the current Execute.
+func (s *Session) batchID() uint64 {
+	if s.batch == 0 {
+		s.batch = flight.NewBatchID()
+	}
+	return s.batch
+}
+
+// newFlight returns the flight of a request that has ended, or nil if it is not to be kept.
+func newFlight(
+	fl *flight.Recorder, c *flight.Context, op *record.Op, res *record.Result,
+	internal bool, besides flight.Class, took time.Duration,
+) *flight.Flight {
+	if c.Sampled() {
 		besides |= flight.Sampled
 	}
-	class := fl.Classify(took, res.Status, besides)
+	class := fl.ClassifyFrom(internal, took, res.Status, besides)
 	if class == 0 {
+		return nil
+	}
+	f := &flight.Flight{
+		Context: *c, Took: took, Op: op.Kind, Status: res.Status, Detail: res.Detail, Class: class, Internal: internal,
+	}
+	if f.Context == (flight.Context{}) {
+		f.Context = flight.NewContext()
+	}
+	return f
+}
+
+// add completes the flight of one of the session's operations and records it.
+func (s *Session) add(f *flight.Flight, op *record.Op, p ring.Partition, hash uint64) {
+	fl := s.c.opts.Flights
+	f.Partition, f.Batch, f.BatchID = p, len(s.slots), s.batchID()
+	if s.caller != nil {
+		f.Peer, f.Client = s.caller.Peer, s.caller.Client
+	}
+	if parent := fl.Parent(op, s.caller); parent != nil {
+		f.Parent = parent.Span
+	}
+	fl.Add(f, s.began, hash)
+}
+
+// keepRead ends the flight of a get that took so long. If it needed a closer look, those steps are in s.closer.
+func (s *Session) keepRead(sl *slot, op *record.Op, res *record.Result, took time.Duration) {
+	o, twin := sl.read, s.isTwin(sl)
+	context := &o.context
+	if twin { // it shares the read, but is a request of its own
+		own := s.begin(op)
+		context = &own
+	}
+	var besides flight.Class
+	if o.state == differs {
+		besides = flight.Diverged
+	}
+	f := newFlight(s.c.opts.Flights, context, op, res, s.caller == nil, besides, took)
+	if f == nil {
 		return
 	}
-	context := o.context // a late retry may still read that one
-	if context == (flight.Context{}) {
-		context = flight.NewContext()
-	}
-	f := &flight.Flight{Context: context, Took: took, Op: op.Kind, Partition: o.p, Status: res.Status, Detail: res.Detail, Class: class, Batch: len(s.slots)}
 	o.mu.Lock()
 	f.Steps = o.answers.steps(nil, o.g, message.Read, o.asked, s.began, s.began)
 	o.mu.Unlock()
 	f.Steps = append(f.Steps, s.closer...)
-	fl.Add(f, s.began, o.hash)
+	if twin {
+		disown(f.Steps)
+	}
+	s.add(f, op, o.p, o.hash)
 }
 
-// keep ends the flight of a mutation that took so long; batch 0: another node asked for it.
-func (m *mutation) keep(fl *flight.Recorder, p ring.Partition, res *record.Result, batch int, took time.Duration) {
+// isTwin reports whether sl's get shares the read of an earlier one.
+func (s *Session) isTwin(sl *slot) bool {
+	return sl.twin > 0 && sl.read != nil && s.slots[sl.twin-1].read == sl.read
+}
+
+// keepMutation ends the flight of a mutation of the session that took so long.
+func (s *Session) keepMutation(fw *forward, op *record.Op, took time.Duration) {
+	if f := fw.m.flight(s.c.opts.Flights, s.caller == nil, took); f != nil {
+		s.add(f, op, fw.p, fw.m.hash)
+	}
+}
+
+// keepUntried records an operation that failed before any replica was asked.
+func (s *Session) keepUntried(op *record.Op, res *record.Result) {
+	context := s.begin(op)
+	if f := newFlight(s.c.opts.Flights, &context, op, res, s.caller == nil, 0, s.ended-s.began); f != nil {
+		hash := ring.Hash(op.Key)
+		p, _ := s.c.group(hash)
+		s.add(f, op, p, hash)
+	}
+}
+
+// keep ends the flight of a mutation that another node sent here.
+func (fw *forwarded) keep() {
+	m, fl := &fw.m, fw.c.opts.Flights
+	// Release 2f1a035 marks nothing, but most of its internal requests can be recognized.
+	internal := m.context.MarkedInternal() || record.Internal(m.op.Key) ||
+		m.op.Kind == record.Restore || m.op.Kind == record.Bury
+	if f := m.flight(fl, internal, came(m.heard)-m.began); f != nil {
+		f.Partition, f.Forwarded, f.BatchID = fw.p, true, m.context.BatchID()
+		fl.Add(f, m.began, m.hash)
+	}
+}
+
+// flight is newFlight for a decided mutation.
+func (m *mutation) flight(fl *flight.Recorder, internal bool, took time.Duration) *flight.Flight {
 	var besides flight.Class
-	if m.context.Sampled() {
-		besides = flight.Sampled
-	}
 	if m.hinted {
-		besides |= flight.Hinted
+		besides = flight.Hinted
 	}
-	class := fl.Classify(took, res.Status, besides)
-	if class == 0 {
-		return
+	f := newFlight(fl, &m.context, &m.op, &m.res, internal, besides, took)
+	if f != nil {
+		f.Steps = slices.Clone(m.steps)
 	}
-	f := &flight.Flight{Context: m.context, Took: took, Op: m.op.Kind, Partition: p, Status: res.Status, Detail: res.Detail, Class: class, Batch: batch, Forwarded: batch == 0}
-	if f.Context == (flight.Context{}) {
-		f.Context = flight.NewContext()
-	}
-	f.Steps = slices.Clone(m.steps)
-	fl.Add(f, m.began, m.hash)
+	return f
 }

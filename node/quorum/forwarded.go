@@ -53,7 +53,7 @@ type forwarded struct {
 // mutated implements the lane's callback: nobody else has m any more.
 func (f *forwarded) mutated(m *mutation) {
 	if f.c.opts.Flights != nil {
-		m.keep(f.c.opts.Flights, f.p, &m.res, 0, came(m.heard)-m.began)
+		f.keep()
 	}
 	call := f.c.call()
 	call.Index, call.Reply = f.index, message.Reply{Status: message.OK, Result: m.res}

@@ -28,7 +28,8 @@ func (s *Session) ask(o *readOp, i int, digest bool) {
 	r := o.g.members[i].replica
 	var m *manyRead
 	for _, have := range s.many {
-		if have.replica == r && len(have.asks) < message.MaxItems {
+		// A message carries one context, and every sampled read needs its replica's span.
+		if have.replica == r && len(have.asks) < message.MaxItems && !(o.context.Sampled() && have.context.Sampled()) {
 			m = have
 		}
 	}
@@ -37,7 +38,7 @@ func (s *Session) ask(o *readOp, i int, digest bool) {
 		m.replica = r
 		s.many = append(s.many, m)
 	}
-	if o.context.Sampled() && !m.context.Sampled() { // the first one that is
+	if o.context.Sampled() {
 		m.context = o.answers.tell(i, &o.context)
 	}
 	m.items = message.AppendItem(m.items, message.Item{Epoch: o.g.conf.Epoch, Digest: digest, Key: o.key})

@@ -37,7 +37,7 @@ type readOp struct {
 	have    bool
 	value   []byte // the encoded record
 	answers answers
-	context flight.Context // zero unless it is sampled
+	context flight.Context // zero unless it is sampled or part of an application's trace
 	refs    atomic.Int32
 	state   readState
 	corrupt mask
@@ -63,10 +63,10 @@ func newReadOp(c *Coordinator) *readOp { return &readOp{c: c} }
 
 // start chooses as many replicas as may be enough. The session asks them: this node's own with
 // readHere, the others together with what its other reads want of them.
-func (o *readOp) start(p ring.Partition, g *Group, key []byte, hash uint64, timeout time.Duration, s *Session) {
+func (o *readOp) start(p ring.Partition, g *Group, op *record.Op, hash uint64, timeout time.Duration, s *Session) {
 	o.pending, o.wake = &s.pending, s.wake
 	o.p, o.g, o.hash, o.timeout, o.era = p, g, hash, timeout, s.era
-	o.key = append(o.key[:0], key...) // a late retry may outlive Execute, and with it the caller's key
+	o.key = append(o.key[:0], op.Key...) // a late retry may outlive Execute, and with it the caller's key
 	o.asked, o.ok, o.bad, o.corrupt = 0, 0, 0, 0
 	o.equal, o.have, o.stale, o.valued, o.state = true, false, false, -1, reading
 	o.ballot = record.Ballot{}
@@ -75,7 +75,7 @@ func (o *readOp) start(p ring.Partition, g *Group, key []byte, hash uint64, time
 	o.meter, o.size, o.large = s.meter, 0, s.large
 	o.refs.Store(1)
 	o.answers.reset(o.c.opts.Flights, len(g.members))
-	o.context = sample(o.c.opts.Flights, s.began)
+	o.context = s.begin(op)
 	near := s.near(g)
 	for !g.reads(o.asked) || !g.writes(o.asked) { // nobody else knows of o yet: no lock
 		i, digest := o.book(near)
@@ -298,16 +298,17 @@ func (o *readOp) drop() {
 // that hangs, by itself. The segment has not ended before.
 func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
 	var others sync.WaitGroup
-	last := -1
+	last, batch := -1, s.batchID()
 	for i, sl := range s.slots {
-		if sl.read == nil || !sl.read.state.closer() || sl.twin > 0 && s.slots[sl.twin-1].read == sl.read {
+		if sl.read == nil || !sl.read.state.closer() || s.isTwin(&sl) {
 			continue
 		}
 		if k := last; k >= 0 {
 			others.Go(func() {
 				x := s.c.Session()
 				defer x.Close()
-				x.began, x.slots = s.began, s.slots
+				x.began, x.slots, x.caller, x.batch = s.began, s.slots, s.caller, batch
+				x.spans = uint32(flight.Span()) // apart from those of s
 				x.look(&ops[k], &s.slots[k], &results[k])
 			})
 		}
@@ -315,12 +316,15 @@ func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
 	}
 	s.look(&ops[last], &s.slots[last], &results[last])
 	others.Wait()
+	s.ended = clock.Now()
 	for i, sl := range s.slots {
-		if sl.twin > 0 && sl.read != nil && sl.read.state.closer() && s.slots[sl.twin-1].read == sl.read {
+		if s.isTwin(&sl) && sl.read.state.closer() {
 			results[i] = results[sl.twin-1]
+			if results[i].Detail != DetailNoMemory {
+				s.keepRead(&sl, &ops[i], &results[i], s.ended-s.began)
+			}
 		}
 	}
-	s.ended = clock.Now()
 }
 
 // look decides one get.
@@ -336,7 +340,7 @@ func (s *Session) look(op *record.Op, sl *slot, res *record.Result) {
 	} else {
 		*res = s.readSlow(op, sl.hash, clock.Time(s.began+timeout), o.context)
 	}
-	s.keepRead(o, op, res, o.state == differs, clock.Now()-s.began)
+	s.keepRead(sl, op, res, clock.Now()-s.began)
 	s.closer = s.closer[:0]
 	if !o.afford(len(res.Value)) {
 		*res = o.noMemory()
@@ -387,7 +391,7 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		}
 		// Who coordinates may hang: the next one is asked soon, then with more patience.
 		patient := min(timeout, c.opts.Timeout>>max(4-try, 2))
-		if res, ok := s.identity(op, hash, time.Now().Add(patient), &tried); ok {
+		if res, ok := s.identity(op, hash, time.Now().Add(patient), &tried, context); ok {
 			res.Value = slices.Clone(res.Value)
 			return res
 		}

@@ -9,6 +9,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/caller"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -34,6 +35,10 @@ type Session struct {
 	now      uint32        // when the segment's gets were asked, for expiry
 	meter    Meter         // may be nil
 	large    bool          // the first of the last gets returned BulkBytes or more
+
+	caller *caller.Caller // nil if the session does Kai's own work
+	batch  uint64         // see batchID; 0 until it is needed
+	spans  uint32         // counts forwarded mutations
 }
 
 // slot says what decides an operation of the segment: a read or a mutation.
@@ -82,14 +87,14 @@ func (s *Session) recycle() {
 func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duration {
 	s.recycle()
 	began := clock.Now()
-	s.ended = began
+	s.ended, s.batch = began, 0
 	if len(ops) == 0 { // the caller will rest: keep nothing alive meanwhile
 		clear(s.slots[:cap(s.slots)])
 	}
 	for len(ops) > 0 {
 		n := s.segment(ops)
 		s.run(ops[:n], results[:n])
-		if s.ended-began > s.c.opts.Timeout/2 && failBehind(results, n) {
+		if s.ended-began > s.c.opts.Timeout/2 && s.failBehind(ops, results, n) {
 			break
 		}
 		ops, results = ops[n:], results[n:]
@@ -104,12 +109,13 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 // inlined, to keep the stack of every connection small.
 //
 //go:noinline
-func failBehind(results []record.Result, n int) bool {
+func (s *Session) failBehind(ops []record.Op, results []record.Result, n int) bool {
 	if !slices.ContainsFunc(results[:n], undecided) {
 		return false
 	}
 	for i := n; i < len(results); i++ {
 		results[i] = record.Result{Status: record.Unavailable, Detail: whyBehind}
+		s.keepUntried(&ops[i], &results[i])
 	}
 	return true
 }
@@ -187,7 +193,7 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 		case c.pulse.stale(s.began):
 			s.nobody(&results[i], whyHung)
 		default:
-			sl.mut = s.mutate(p, g, op, sl.hash, deadline, len(ops) == 1, 0)
+			sl.mut = s.mutate(p, g, op, sl.hash, deadline, len(ops) == 1, 0, s.begin(op))
 		}
 	}
 	firstRead, gets := len(s.reads), 0
@@ -210,7 +216,7 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 		}
 		sl.read = c.reads.Get().(*readOp)
 		s.reads = append(s.reads, sl.read)
-		sl.read.start(p, g, op.Key, sl.hash, c.opts.Timeout, s)
+		sl.read.start(p, g, op, sl.hash, c.opts.Timeout, s)
 	}
 	c.counters.Gets.Add(uint64(gets))
 	if gets > 0 {
@@ -311,14 +317,16 @@ func (s *Session) collect(op *record.Op, sl *slot, res *record.Result, took time
 			enc = nil
 		}
 		*res = s.c.result(op, enc, s.now, s.era)
-		s.keepRead(sl.read, op, res, false, took)
+		s.keepRead(sl, op, res, took)
 	case sl.read != nil && sl.read.state == unaffordable:
 		*res = sl.read.noMemory()
 	case sl.mut != nil:
 		*res = sl.mut.m.res
-		sl.mut.m.keep(s.c.opts.Flights, sl.mut.p, res, len(s.slots), took)
+		s.keepMutation(sl.mut, op, took)
+	case sl.read == nil:
+		s.keepUntried(op, res)
 	default:
-		return sl.read == nil
+		return false
 	}
 	return true
 }
@@ -338,13 +346,15 @@ type forward struct {
 }
 
 // mutate starts a mutation at the favoured coordinator of its partition outside tried.
-func (s *Session) mutate(p ring.Partition, g *Group, op *record.Op, hash uint64, deadline time.Time, alone bool, tried mask) *forward {
+func (s *Session) mutate(
+	p ring.Partition, g *Group, op *record.Op, hash uint64, deadline time.Time, alone bool, tried mask,
+	context flight.Context,
+) *forward {
 	s.c.counters.Mutations.Add(1)
 	f := s.c.forwards.Get().(*forward)
 	s.muts = append(s.muts, f)
 	f.m = mutation{op: *op, hash: hash, deadline: deadline, attempts: f.m.attempts[:0], value: f.m.value[:0], done: f,
-		began: s.began, steps: f.m.steps[:0]}
-	f.m.context = sample(s.c.opts.Flights, s.began)
+		began: s.began, context: context, steps: f.m.steps[:0]}
 	f.s, f.p, f.g, f.tried, f.moved = s, p, g, tried, false
 	f.dispatch(alone)
 	return f
@@ -384,7 +394,11 @@ func (f *forward) dispatch(inline bool) bool {
 		if f.tried != 1<<i { // not the first one
 			f.sent = clock.Now()
 		}
-		f.span = flight.Span()
+		if f.s.caller == nil {
+			f.m.context.MarkInternal()
+		}
+		f.s.spans++
+		f.span = flight.SpanIn(f.s.batchID(), f.s.spans)
 		call.Trace = f.m.context.From(f.span)
 	}
 	r := f.g.members[i].replica
@@ -467,12 +481,15 @@ func (s *Session) again(muts []*forward, deadline time.Time) {
 }
 
 // identity has the favoured coordinator outside tried read by a round of its own, and notes that in tried: who does not answer may hang.
-func (s *Session) identity(op *record.Op, hash uint64, deadline time.Time, tried *mask) (record.Result, bool) {
+func (s *Session) identity(
+	op *record.Op, hash uint64, deadline time.Time, tried *mask, context flight.Context,
+) (record.Result, bool) {
 	p, g := s.c.group(hash)
 	s.pending.Store(1)
 	get := *op
-	f := s.mutate(p, g, &get, hash, deadline, true, *tried)
+	f := s.mutate(p, g, &get, hash, deadline, true, *tried, context)
 	s.wait(deadline, nil, s.muts[len(s.muts)-1:])
+	s.closer = append(s.closer, f.m.steps[:min(len(f.m.steps), max(0, MaxSteps-len(s.closer)))]...)
 	f.m.op = record.Op{} // as in Execute: s may be a session of its own
 	if *tried = f.tried; f.g.all()&^f.tried == 0 {
 		*tried = 0

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/flight"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -435,7 +436,7 @@ func TestRefusalThatNobodyIsToldOf(t *testing.T) {
 		p, g := c.group(hash)
 		s.pending.Store(1)
 		deadline := time.Now().Add(timeout)
-		f := s.mutate(p, g, &op, hash, deadline, true, 0)
+		f := s.mutate(p, g, &op, hash, deadline, true, 0, flight.Context{})
 		<-s.wake
 		s.wait(deadline, nil, s.muts)
 		r.want("set", f.m.res, record.Stored, "")

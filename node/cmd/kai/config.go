@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"runtime"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -33,7 +34,7 @@ If a setting is invalid, list all variables, report the errors and exit with cod
 			return err
 		}
 		defer func() { // after the table, where they stay visible
-			for _, warning := range c.Warnings() {
+			for _, warning := range slices.Concat(c.Warnings(), otelWarnings(a.environ)) {
 				_, _ = fmt.Fprintln(a.stderr, "warning:", warning)
 			}
 		}()

@@ -95,10 +95,11 @@ func TestExitCodes(t *testing.T) {
 // TestAllFaultsTogether has faults of Kai's variables and of OpenTelemetry's, or of only the latter.
 func TestAllFaultsTogether(t *testing.T) {
 	for _, command := range []string{"config", "node"} {
-		environ := map[string]string{"OTEL_SDK_DISABLED": "false", "KAI_QUORUM": "3:1:1", "OTEL_TRACES_EXPORTER": "zipkin", "OTEL_METRICS_EXPORTER": "statsd"}
+		environ := map[string]string{"OTEL_SDK_DISABLED": "false", "KAI_QUORUM": "3:1:1",
+			"OTEL_EXPORTER_OTLP_ENDPOINT": "collector", "OTEL_EXPORTER_OTLP_HEADERS": "token"}
 		for _, faults := range []string{"3 invalid settings", "2 invalid settings"} {
 			code, errs := refused(t, environ, command)
-			for _, part := range []string{faults, "OTEL_TRACES_EXPORTER=\"zipkin\": is not a supported exporter; set otlp or none\n", "statsd"} {
+			for _, part := range []string{faults, "ENDPOINT=\"collector\": is not a collector URL", "HEADERS=\"***\""} {
 				if code != exitUsage || !strings.Contains(errs+"\n", part) {
 					t.Errorf("%s: %d %q, want %q", command, code, errs, part)
 				}

@@ -62,7 +62,11 @@ through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for that.`,
 func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
 	signal.Ignore(syscall.SIGPIPE) // else the end of whatever reads the log (a pager, a shipper) ends the node at the next line
 	logger := telemetry.NewLogger(a.stderr, telemetry.LogOptions{Text: c.LogFormat == node.LogText, Level: c.LogLevel})
+	for _, w := range otelWarnings(a.environ) {
+		logger.Warn("check this setting", "variable", w.Variable, "value", w.Value, "problem", w.Problem, "fix", w.Fix)
+	}
 	var spans telemetry.Spans
+	var queue telemetry.Queue
 	shutdown := func(context.Context) error { return nil }
 	following, unfollow := context.WithCancel(ctx)
 	var followers sync.WaitGroup
@@ -79,7 +83,7 @@ func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
 		}
 		shutdown, err = telemetry.Start(ctx, telemetry.Options{
 			IDs: flight.SpanIDs, Spans: &spans, Service: "kai", Version: a.version, Attributes: describe(self), Metrics: self.Metrics,
-			Logger: logger, Getenv: getenv,
+			Logger: logger, Getenv: getenv, Chosen: flight.Chosen, Queue: &queue,
 		})
 		return err
 	}
@@ -88,6 +92,7 @@ func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
 		ready = func() { _, _ = fmt.Fprint(a.stdout, howToTry(c)) }
 	}
 	err := a.run(ctx, c, node.Options{Logger: logger, Version: a.version, Ready: ready, Identified: identified,
+		Traces: traceExport(a.environ, &queue),
 		Spans: func() (ended, exported, failed uint64) {
 			return spans.Ended.Load(), spans.Exported.Load(), spans.Failed.Load()
 		}})

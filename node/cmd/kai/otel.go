@@ -5,7 +5,10 @@ import (
 	"os"
 	"strings"
 
+	"kai/node"
+	"kai/node/flight"
 	"kai/node/internal/config"
+	"kai/telemetry"
 )
 
 // maxHeadersFile bounds a file of OTLP headers.
@@ -43,21 +46,48 @@ func otelEnviron(environ map[string]string) (vars map[string]string, faults []co
 	return vars, faults
 }
 
-// exportOTel applies otelEnviron to the process, because the OpenTelemetry SDK reads its settings from there.
-// It returns a lookup function for the same variables.
+// otelWarnings lists the values that are ignored.
+func otelWarnings(environ map[string]string) (warnings []config.Fault) {
+	vars, _ := otelEnviron(environ)
+	for _, f := range telemetry.Check(func(name string) string { return vars[name] }) {
+		if !f.Fatal() {
+			f.Problem += " and is ignored"
+			warnings = append(warnings, config.Fault(f))
+		}
+	}
+	return warnings
+}
+
+// traceExport tells a node what OpenTelemetry's variables say about traces.
+func traceExport(environ map[string]string, queue *telemetry.Queue) node.TraceExport {
+	vars, _ := otelEnviron(environ)
+	t := telemetry.TracingOf(func(name string) string { return vars[name] })
+	if t.Destination == "" || t.Off && !t.ParentBased {
+		return node.TraceExport{Disabled: true, IgnoreParents: t.IgnoreParents}
+	}
+	e := node.TraceExport{Destination: t.Destination, SampledOnly: t.Off, IgnoreParents: t.IgnoreParents, Queue: queue}
+	if t.Sampler != "" {
+		e.Sampler = &flight.Sampler{Ratio: t.Ratio, ParentBased: t.ParentBased}
+	}
+	return e
+}
+
+// exportOTel applies otelEnviron and telemetry.Effective to the process, because the OpenTelemetry SDK reads its
+// settings from there. It returns a lookup function for the same variables.
 func exportOTel(environ map[string]string) (getenv func(string) string, err error) {
 	vars, faults := otelEnviron(environ)
 	if len(faults) > 0 {
 		return nil, &config.Error{Faults: faults}
 	}
-	for name, value := range vars {
-		if value != environ[name] {
+	getenv = telemetry.Effective(func(name string) string { return vars[name] })
+	for name := range vars {
+		if value := getenv(name); value != environ[name] {
 			if err := os.Setenv(name, value); err != nil {
 				return nil, err
 			}
 		}
 	}
-	return func(name string) string { return vars[name] }, nil
+	return getenv, nil
 }
 
 func readPrefix(path string, limit int64) ([]byte, error) {

@@ -140,7 +140,9 @@ func (a app) config() (node.Config, error) {
 	otel, faults := otelEnviron(a.environ)
 	all.Faults = append(all.Faults, faults...)
 	for _, f := range telemetry.Check(func(name string) string { return otel[name] }) {
-		all.Faults = append(all.Faults, node.Fault(f))
+		if f.Fatal() {
+			all.Faults = append(all.Faults, node.Fault(f))
+		}
 	}
 	if len(all.Faults) > 0 {
 		return c, failed{exitUsage, all}

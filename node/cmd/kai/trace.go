@@ -22,17 +22,18 @@ func (a app) traceCommand() *cobra.Command {
 		Short: "Show recorded requests with each replica's response and timing",
 		Long: `Show the newest requests that a node has recorded. Each message to a replica has a line
 with its timing, its response, and the time spent in the replica's queue and store.
-Commands in one batch are answered together, so a request may have waited for others.
+Commands in one batch are answered together; the one that waited longest is shown.
+Internal requests, which no client sent, are listed last.
 
   slow      took KAI_TRACE_SLOW or longer
   failed    was unavailable, had an unknown outcome, or found a corrupt record
   diverged  a get whose replicas differed; those that were behind are marked stale
   hinted    a write that a replica missed and will receive by hinted handoff
-  sampled   chosen at random, at the rate KAI_TRACE_RATIO
+  sampled   an ordinary request; see OTEL_TRACES_SAMPLER and KAI_TRACE_RATIO
 
 A node records its own clients' requests and those forwarded to it; a forwarded request
-has the same trace ID on both nodes. It keeps the newest 256 of each class, at most 100
-per second. Keys are not shown.`,
+has the same trace ID on both nodes. It keeps the newest 256 batches of each class.
+Keys are not shown.`,
 		Example: `  kai trace slow
   kai trace failed -n 3 --admin 10.0.0.5:11214
   kai trace diverged -o json`,
@@ -72,6 +73,10 @@ per second. Keys are not shown.`,
 			if i > 0 {
 				p.line("")
 			}
+			if r.Internal && (i == 0 || !all[i-1].Internal) {
+				p.line("Internal requests (placement, flush, restore or listing); no client waited for these:")
+				p.line("")
+			}
 			p.request(r)
 		}
 		return nil
@@ -100,6 +105,9 @@ func (p printer) request(r console.Request) {
 		p.line("  " + r.Detail)
 	}
 	p.line(fmt.Sprintf("  trace %s, partition %d, key #%s", r.TraceID, r.Partition, r.KeyHash))
+	if r.BatchRecorded > 1 {
+		p.line(fmt.Sprintf("  %d more of this batch were recorded", r.BatchRecorded-1))
+	}
 	rows := [][]string{{"  MESSAGE", "NODE", "ADDRESS", "0" + strings.Repeat(" ", traceColumns-1-len(took(r.Took))) + took(r.Took), "ANSWER", "QUEUE", "STORE"}}
 	for _, s := range r.Steps {
 		message := s.Message

@@ -23,6 +23,7 @@ type Source struct {
 	console.Sealer
 	console.SelectiveRestorer
 	console.Tracer
+	console.ClusterTracer
 	console.SecurityReporter
 	MetricsHandler http.Handler
 	Config         []console.Setting

@@ -50,7 +50,7 @@ type Config struct {
 
 	TraceSlow time.Duration `env:"KAI_TRACE_SLOW" envDefault:"100ms" means:"Requests that take at least this long are recorded for kai trace slow; 0 disables all request recording" want:"0, or a duration from 100us to 1m"`
 
-	TraceRatio float64 `env:"KAI_TRACE_RATIO" envDefault:"0" means:"Fraction of requests to record and export in addition to slow, failed, diverged and hinted ones" want:"a number from 0 to 1, or a percentage"`
+	TraceRatio float64 `env:"KAI_TRACE_RATIO" envDefault:"0" means:"Fraction of requests to record and export in addition to slow, failed, diverged and hinted ones; if unset, OTEL_TRACES_SAMPLER decides, or 4 a second are sampled" want:"a number from 0 to 1, or a percentage"`
 
 	RequestTimeout time.Duration `env:"KAI_REQUEST_TIMEOUT" envDefault:"2s" means:"Time limit for one client request" want:"a duration from 10ms to 1m"`
 

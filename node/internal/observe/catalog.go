@@ -94,11 +94,10 @@ var metrics = []metric{
 		help: "Requests recorded for kai trace, by class: slow, failed, diverged, sampled, hinted."},
 	{name: "spans_ended_total", kind: counter, help: "Spans created for OTLP export."},
 	{name: "spans_exported_total", kind: counter, help: "Spans accepted by a collector."},
-	{name: "spans_failed_total", kind: counter,
-		help: "Spans whose export failed. Ended spans that are neither exported nor failed are queued or were " +
-			"dropped."},
+	{name: "spans_failed_total", kind: counter, help: "Spans that a collector refused or did not receive."},
+	{name: "spans_dropped_total", kind: counter, help: "Spans that were dropped because the exporter's queue was full."},
 	{name: "requests_not_exported_total", kind: counter,
-		help: "Recorded requests that were not exported because the queue was full."},
+		help: "Recorded requests, and replicas' parts of them, that were not exported because the queue was full."},
 	{name: "requests_not_kept_total", kind: counter, labels: []string{"class"},
 		help: "Requests not recorded because their class exceeded its rate limit."},
 

@@ -2,16 +2,12 @@ package observe
 
 import (
 	"cmp"
-	"encoding/hex"
-	"maps"
 	"runtime"
-	"slices"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"kai/node/console"
-	"kai/node/flight"
 	"kai/node/memcache"
 	"kai/node/ring"
 	"kai/node/store"
@@ -109,7 +105,6 @@ func (s scrape) clients() {
 }
 
 func (s scrape) latencies() {
-	all := exemplars(s.o.Tracer.recorder)
 	s.o.Clients.Latencies(func(command, outcome string, buckets []uint64, sum float64) {
 		upTo, count := map[float64]uint64{}, uint64(0)
 		for b, n := range buckets {
@@ -118,8 +113,8 @@ func (s scrape) latencies() {
 			}
 		}
 		m := prometheus.MustNewConstHistogram(s.descs["command_duration_seconds"], count, sum, upTo, command, outcome)
-		if e := all[[2]string{command, outcome}]; len(e) > 0 {
-			if with, err := prometheus.NewMetricWithExemplars(m, slices.Collect(maps.Values(e))...); err == nil {
+		if e := s.o.Tracer.exemplars.of(command, outcome); len(e) > 0 {
+			if with, err := prometheus.NewMetricWithExemplars(m, e...); err == nil {
 				m = with
 			}
 		}
@@ -127,33 +122,14 @@ func (s scrape) latencies() {
 	})
 }
 
-// exemplars returns the newest recorded client request for each command, outcome and latency bucket.
-func exemplars(recorder *flight.Recorder) map[[2]string]map[int]prometheus.Exemplar {
-	all := map[[2]string]map[int]prometheus.Exemplar{}
-	recorder.Each(func(f *flight.Flight) {
-		if f.Forwarded {
-			return
-		}
-		series := [2]string{f.Op.String(), memcache.OutcomeOf(f.Status)}
-		if all[series] == nil {
-			all[series] = map[int]prometheus.Exemplar{}
-		}
-		took := f.Took.Seconds()
-		bucket, _ := slices.BinarySearch(memcache.LatencyBounds[:], took)
-		if at := f.Began.Add(f.Took); at.After(all[series][bucket].Timestamp) {
-			labels := prometheus.Labels{"trace_id": f.Trace(), "span_id": hex.EncodeToString(f.Context[16:24])}
-			all[series][bucket] = prometheus.Exemplar{Value: took, Timestamp: at, Labels: labels}
-		}
-	})
-	return all
-}
-
 func (s scrape) traces() {
 	s.o.Tracer.recorder.Counts(func(class string, kept, dropped uint64) {
 		s.emit("requests_kept_total", float64(kept), class)
 		s.emit("requests_not_kept_total", float64(dropped), class)
 	})
-	s.emit("requests_not_exported_total", float64(s.o.Tracer.dropped.Load()))
+	export := s.o.Tracer.Export()
+	s.emit("requests_not_exported_total", float64(export.RequestsDropped))
+	s.emit("spans_dropped_total", float64(export.SpansDropped))
 	if s.o.Spans != nil {
 		ended, exported, failed := s.o.Spans()
 		s.emit("spans_ended_total", float64(ended))

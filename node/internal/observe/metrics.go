@@ -85,11 +85,13 @@ type Metrics struct {
 	o        Options
 	cluster  atomic.Pointer[Cluster]
 	registry *prometheus.Registry
+	exported finalGatherer
 }
 
 // NewMetrics registers Kai's metrics and those of the Go runtime and the process.
 func NewMetrics(o Options) *Metrics {
 	m := &Metrics{o: o, registry: prometheus.NewRegistry()}
+	m.exported.live = m.registry
 	m.registry.MustRegister(
 		newCollector(m), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
@@ -99,7 +101,7 @@ func NewMetrics(o Options) *Metrics {
 func (m *Metrics) Attach(c Cluster) { m.cluster.Store(&c) }
 
 // Gatherer returns the metrics for export.
-func (m *Metrics) Gatherer() prometheus.Gatherer { return m.registry }
+func (m *Metrics) Gatherer() prometheus.Gatherer { return &m.exported }
 
 // Handler serves /metrics.
 func (m *Metrics) Handler() http.Handler {

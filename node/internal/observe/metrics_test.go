@@ -5,15 +5,10 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"time"
 
-	"kai/node/clock"
-	"kai/node/flight"
 	"kai/node/internal/reference"
-	"kai/node/memcache"
 	"kai/node/placement"
 	"kai/node/quorum"
-	"kai/node/record"
 	"kai/node/repair"
 	"kai/node/replica"
 	"kai/node/store"
@@ -67,30 +62,6 @@ func TestFailuresAreLogged(t *testing.T) {
 	for _, want := range []string{"not_applied=7 outcome_unknown=2\n", "refused=5\n", "turned_away=3\n"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
-		}
-	}
-}
-
-// The newest kept request of each bucket is its exemplar; what was run for another node is that node's.
-func TestExemplars(t *testing.T) {
-	recorder := flight.New(flight.Options{Slow: time.Millisecond})
-	add := func(took time.Duration, s record.Status, forwarded bool) string {
-		f := &flight.Flight{Context: flight.NewContext(), Took: took, Op: record.Get, Status: s, Class: flight.Slow | flight.Diverged, Forwarded: forwarded}
-		recorder.Add(f, clock.Now(), 1)
-		return f.Trace()
-	}
-	add(3*time.Millisecond, record.NotFound, false)
-	newer, other, found := add(4*time.Millisecond, record.NotFound, false), add(30*time.Millisecond, record.NotFound, false), add(2*time.Second, record.Found, false)
-	add(time.Minute, record.Found, true)
-	got := map[string]bool{}
-	for of, buckets := range exemplars(recorder) {
-		for bucket, e := range buckets {
-			got[fmt.Sprint(of, memcache.LatencyBounds[bucket], e.Labels["trace_id"], e.Value)] = true
-		}
-	}
-	for _, want := range []string{"[get miss] 0.005" + newer + "0.004", "[get miss] 0.05" + other + "0.03", "[get ok] 2" + found + "2"} {
-		if !got[want] || len(got) != 3 {
-			t.Errorf("%s is not among %v", want, got)
 		}
 	}
 }

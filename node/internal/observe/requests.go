@@ -1,6 +1,9 @@
 package observe
 
 import (
+	"cmp"
+	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 
@@ -11,19 +14,29 @@ import (
 	"kai/node/ring"
 )
 
-// Requests implements console.Tracer.
+var (
+	errUnknownClass = errors.New("class must be slow, failed, diverged, hinted or sampled")
+	errNotRecording = errors.New("this node records no requests because KAI_TRACE_SLOW is 0; set it to a duration")
+)
+
+// Requests implements console.Tracer. A batch is represented by the request that waited longest. Internal requests
+// follow those of clients.
 func (t *Tracer) Requests(class string, limit int) ([]console.Request, error) {
 	c, ok := flight.ClassOf(class)
 	if !ok {
-		return nil, errors.New("class must be slow, failed, diverged, hinted or sampled")
+		return nil, errUnknownClass
 	}
 	if t.recorder == nil {
-		return nil, errors.New("this node records no requests because KAI_TRACE_SLOW is 0; set it to a duration")
+		return nil, errNotRecording
 	}
+	batches := t.recorder.Batches(c, false, limit)
+	batches = append(batches, t.recorder.Batches(c, true, limit-len(batches))...)
 	addrs := t.addrs()
 	var all []console.Request
-	for _, f := range t.recorder.Recent(c, limit) {
-		all = append(all, request(f, addrs))
+	for _, b := range batches {
+		r := request(b.Examples[0], addrs)
+		r.Node, r.BatchRecorded = string(t.o.Self), b.Recorded
+		all = append(all, r)
 	}
 	return all, nil
 }
@@ -33,7 +46,16 @@ func request(f *flight.Flight, addrs map[ring.NodeID]string) console.Request {
 		TraceID: f.Trace(), Began: f.Began.UTC(), Took: f.Took.Seconds(), Command: f.Op.String(),
 		Outcome: f.Status.String(), Detail: f.Detail,
 		Classes: f.Class.Names(), Partition: int(f.Partition), KeyHash: fmt.Sprintf("%016x", f.Key),
-		Batch: f.Batch, Forwarded: f.Forwarded, Steps: []console.RequestStep{},
+		Batch: f.Batch, Forwarded: f.Forwarded, Steps: make([]console.RequestStep, 0, len(f.Steps)),
+		Internal: f.Internal, BatchID: spanID(f.BatchID >> 24)[:10],
+	}
+	if addr := cmp.Or(f.Client, f.Peer); addr != nil {
+		r.Client = addr.String()
+	}
+	if f.Forwarded {
+		r.ParentSpanID = hex.EncodeToString(f.Context[16:24])
+	} else if f.Parent != [8]byte{} {
+		r.ParentSpanID = hex.EncodeToString(f.Parent[:])
 	}
 	var newest record.Ballot
 	reportsState := func(st flight.Step) bool {
@@ -52,6 +74,9 @@ func request(f *flight.Flight, addrs map[ring.NodeID]string) console.Request {
 			at := st.At.Seconds()
 			step.Answered, step.Status, step.Stale = &at, st.Status.String(), reportsState(st) && st.Ballot.Less(newest)
 		}
+		if st.Span != 0 {
+			step.SpanID = spanID(st.Span)
+		}
 		if !st.Ballot.IsZero() {
 			step.Ballot = fmt.Sprintf("%d.%016x", st.Ballot.Epoch, uint64(st.Ballot.Stamp))
 		}
@@ -59,3 +84,6 @@ func request(f *flight.Flight, addrs map[ring.NodeID]string) console.Request {
 	}
 	return r
 }
+
+// spanID formats an ID as trace backends show it.
+func spanID(id uint64) string { return hex.EncodeToString(binary.LittleEndian.AppendUint64(nil, id)) }

@@ -2,8 +2,14 @@ package observe
 
 import (
 	"context"
-	"sync/atomic"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
 	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
 
 	"kai/node/flight"
 	"kai/node/message"
@@ -11,46 +17,137 @@ import (
 	"kai/node/ring"
 )
 
-// exportQueueLength bounds the recorded requests that wait for export. Each has at most quorum.MaxSteps steps and
-// holds no key or value.
-const exportQueueLength = 1024
+const (
+	// steadyInterval paces the default sample of ordinary requests: one read and one write in each.
+	steadyInterval = 500 * time.Millisecond
+	// flushTimeout bounds how long a stopping node turns its last requests into spans.
+	flushTimeout = time.Second
+)
+
+// Export describes the process's trace exporter. With the zero value, the default sample goes to the global tracer
+// provider.
+type Export struct {
+	// Disabled means that no spans are exported. Requests are still recorded for the console.
+	Disabled bool
+	// Destination names the collector in the log. It must hold no credentials.
+	Destination string
+	// Sampler is nil unless OTEL_TRACES_SAMPLER is set.
+	Sampler *flight.Sampler
+	// SampledOnly leaves out requests that are recorded only for their outcome, such as slow ones.
+	SampledOnly bool
+	// IgnoreParents disregards the traceparent of client requests.
+	IgnoreParents bool
+	// Queue may be nil.
+	Queue SpanQueue
+}
+
+// SpanQueue is the exporter's queue; see telemetry.Queue.
+type SpanQueue interface {
+	Wait(context.Context) error
+	Watch(span trace.SpanID, accepted func())
+	Dropped() uint64
+}
 
 // TracerOptions configures a Tracer.
 type TracerOptions struct {
-	Self     ring.NodeID
-	PeerAddr string
-	Links    func() []*peer.Client
+	Self                          ring.NodeID
+	Cluster, ClientAddr, PeerAddr string
+	Links                         func() []*peer.Client
 	// Slow is the latency from which a request is recorded. Zero turns all recording off.
 	Slow time.Duration
-	// Ratio is the fraction of ordinary requests to record.
-	Ratio float64
+	// Ratio is the fraction of ordinary requests to record. It applies, even if 0, only with RatioIsSet.
+	Ratio      float64
+	RatioIsSet bool
+	Export     Export
+	// Spans may be nil.
+	Spans  func() (ended, exported, failed uint64)
+	Logger *slog.Logger
 }
 
 // Tracer owns the flight recorder and turns recorded requests into spans, off the request path.
 type Tracer struct {
-	o        TracerOptions
-	recorder *flight.Recorder
-	queue    chan recorded
-	dropped  atomic.Uint64
-}
+	o         TracerOptions
+	sampling  flight.Options
+	recorder  *flight.Recorder
+	queue     exportQueue
+	exemplars exemplarTable
+	losses    losses
 
-// recorded is either a request of this node or its part in another node's request.
-type recorded struct {
-	flight *flight.Flight
-	part   *flight.Part
+	// These belong to the goroutine that makes spans.
+	server   []attribute.KeyValue
+	peers    map[ring.NodeID]string
+	peersAge time.Time
 }
 
 // NewTracer returns a Tracer; it exports nothing until Run.
 func NewTracer(o TracerOptions) *Tracer {
-	t := &Tracer{o: o, queue: make(chan recorded, exportQueueLength)}
-	if o.Slow > 0 {
-		t.recorder = flight.New(flight.Options{
-			Slow: o.Slow, Ratio: o.Ratio,
-			Export:     func(f *flight.Flight) { t.enqueue(recorded{flight: f}) },
-			ExportPart: func(p flight.Part) { t.enqueue(recorded{part: &p}) },
-		})
+	t := &Tracer{o: o, sampling: o.sampling(), server: addressAttributes(nil, "server", o.ClientAddr)}
+	t.queue.ready = make(chan struct{}, 1)
+	if o.Slow <= 0 {
+		return t
 	}
+	recording := t.sampling
+	if !o.Export.Disabled {
+		recording.ExportPart = func(p flight.Part) { t.queue.push(recorded{part: &p}) }
+		recording.Export = func(f *flight.Flight) {
+			if f.Sampled() || !o.Export.SampledOnly {
+				t.queue.push(recorded{flight: f})
+			}
+		}
+	}
+	t.recorder = flight.New(recording)
 	return t
+}
+
+// sampling combines KAI_TRACE_RATIO with the sampler. A sampler costs too much to apply without an exporter.
+func (o TracerOptions) sampling() flight.Options {
+	s := flight.Options{Slow: o.Slow, Ratio: o.Ratio, IgnoreParents: o.Export.IgnoreParents}
+	switch {
+	case o.RatioIsSet && o.Ratio == 0:
+	case o.Export.Sampler != nil && !o.Export.Disabled:
+		s.Sampler = o.Export.Sampler
+	case o.Ratio == 0:
+		s.Steady = steadyInterval
+	}
+	return s
+}
+
+// traced says in words which requests are recorded.
+func (t *Tracer) traced() string {
+	s := t.sampling
+	if s.Slow <= 0 {
+		return "no requests, because KAI_TRACE_SLOW is 0"
+	}
+	var parts []string
+	if s.Sampler != nil {
+		switch ratio := s.Sampler.Ratio; {
+		case ratio >= 1:
+			parts = append(parts, "every request")
+		case ratio > 0:
+			parts = append(parts, fmt.Sprintf("%.4g%% of traces", 100*ratio))
+		default:
+			parts = append(parts, "no ordinary requests")
+		}
+		if s.Sampler.ParentBased {
+			parts[0] += " unless a traceparent says otherwise"
+		}
+		if parts[0] += " (OTEL_TRACES_SAMPLER)"; s.Ratio > 0 && s.Ratio < 1 {
+			parts[0] += fmt.Sprintf(", thinned to %.4g%% (KAI_TRACE_RATIO)", 100*s.Ratio)
+		}
+	} else if s.Ratio > 0 {
+		parts = append(parts, fmt.Sprintf("%.4g%% of requests, up to 100 a second (KAI_TRACE_RATIO)", 100*s.Ratio))
+	} else if s.Steady > 0 {
+		parts = append(parts, fmt.Sprintf("%d ordinary requests a second", 2*time.Second/s.Steady))
+	} else {
+		parts = append(parts, "no ordinary requests (KAI_TRACE_RATIO is 0)")
+	}
+	if s.Sampler == nil && (s.Ratio > 0 || s.Steady > 0) && !s.IgnoreParents {
+		parts = append(parts, "requests with a sampled traceparent")
+	}
+	if !t.o.Export.SampledOnly || t.o.Export.Disabled {
+		parts = append(parts, fmt.Sprintf("slow (%v), failed, diverged and hinted requests", s.Slow))
+	}
+	return strings.Join(parts, "; ")
 }
 
 // Recorder returns the flight recorder, or nil if recording is off.
@@ -58,25 +155,49 @@ func (t *Tracer) Recorder() *flight.Recorder { return t.recorder }
 
 // Run passes spans to the global tracer provider until ctx ends.
 func (t *Tracer) Run(ctx context.Context) error {
-	for {
+	destination := t.o.Export.Destination
+	if destination == "" {
+		destination = "the console and kai trace only"
+	}
+	t.o.Logger.Info("tracing", "traced", t.traced(), "destination", destination)
+	if t.o.Export.Disabled {
+		return nil
+	}
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watching, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopWatching() // after the flush, which may lose requests too
+	watcher.Go(func() { t.logLosses(watching) })
+
+	flushing, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	context.AfterFunc(ctx, func() { time.AfterFunc(flushTimeout, cancel) })
+	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
-			return nil
-		case r := <-t.queue:
-			if r.part != nil {
-				t.partSpan(ctx, r.part)
-			} else {
-				t.spans(ctx, r.flight)
-			}
+		case <-t.queue.ready:
 		}
+		t.exportQueued(flushing)
 	}
+	t.exportQueued(flushing)
+	return nil
 }
 
-func (t *Tracer) enqueue(r recorded) {
-	select {
-	case t.queue <- r:
-	default:
-		t.dropped.Add(1)
+// exportQueued waits for the exporter instead of losing single spans there, so that a drop costs whole requests.
+func (t *Tracer) exportQueued(ctx context.Context) {
+	chosen := flight.Choose(ctx)
+	all := t.queue.take()
+	for i, r := range all {
+		switch queue := t.o.Export.Queue; {
+		case ctx.Err() != nil || queue != nil && queue.Wait(ctx) != nil:
+			t.queue.dropped.Add(1)
+		case r.part != nil:
+			t.partSpan(chosen, r.part)
+		default:
+			t.spans(chosen, r.flight)
+		}
+		all[i] = recorded{}
+		t.queue.release(r)
 	}
 }
 

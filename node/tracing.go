@@ -1,0 +1,19 @@
+package node
+
+import "kai/node/internal/observe"
+
+type (
+	// TraceExport describes the process's trace exporter.
+	TraceExport = observe.Export
+	// SpanQueue is the trace exporter's queue.
+	SpanQueue = observe.SpanQueue
+)
+
+func (n *node) newTracer() *observe.Tracer {
+	cfg := n.cfg
+	return observe.NewTracer(observe.TracerOptions{
+		Self: n.id.Node, Cluster: cfg.Cluster, ClientAddr: cfg.ClientAddr(), PeerAddr: cfg.PeerAddr(),
+		Links: n.mesh.Links, Slow: cfg.TraceSlow, Ratio: cfg.TraceRatio, RatioIsSet: cfg.TraceRatioIsSet(),
+		Export: n.opts.Traces, Spans: n.opts.Spans, Logger: n.log,
+	})
+}
