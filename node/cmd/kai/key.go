@@ -87,7 +87,9 @@ func printInspection(p printer, k console.KeyInspection) {
 	}
 	p.facts([][2]string{{"key", k.Key}, {"partition", partition}, {"coordinator", k.Coordinator}})
 	p.line("")
-	rows := [][]string{{"NODE", "ZONE", "ADDRESS", "STATE", "VERSION", "WRITTEN", "BYTES", "FLAGS", "EXPIRES", "CAS", "BALLOT"}}
+	rows := [][]string{
+		{"NODE", "ZONE", "ADDRESS", "STATE", "VERSION", "WRITTEN", "BYTES", "FLAGS", "EXPIRES", "CAS", "BALLOT"},
+	}
 	for _, r := range k.Replicas {
 		node, rank := r.Node, "-"
 		if r.Role != console.ReplicaMember {
@@ -183,6 +185,6 @@ func printTopKeys(p printer, top console.TopKeys) {
 			progress.Size(int64(l.Bytes)), l.Seen.Format(time.RFC3339), strconv.Itoa(l.Partition), l.Key,
 		})
 	}
-	section("Largest keys", "no value was sampled", rows)
+	section("Largest keys", "the sample has no key that still holds a value", rows)
 	p.line("\n" + strings.ReplaceAll(top.Note, ". ", ".\n"))
 }

@@ -129,8 +129,9 @@ type replicaHead struct {
 
 func (r *replicaHead) readable() bool { return r.err == nil && !r.Corrupt }
 
-// locate asks the replicas of up to batchKeys keys for their heads, with one query for each node.
-func (in *Inspector) locate(ctx context.Context, c *Cluster, keys [][]byte) []location {
+// locate asks the replicas of up to batchKeys keys for their heads, with one query for each node. If only is not
+// nil, the nodes that it lacks count as unreachable without being asked.
+func (in *Inspector) locate(ctx context.Context, c *Cluster, keys [][]byte, only []ring.NodeID) []location {
 	type place struct{ key, replica int }
 	all, places := make([]location, len(keys)), map[ring.NodeID][]place{}
 	for i, key := range keys {
@@ -139,7 +140,7 @@ func (in *Inspector) locate(ctx context.Context, c *Cluster, keys [][]byte) []lo
 		for j, node := range slices.Concat(l.conf.Members, l.conf.Next) {
 			if j < len(l.conf.Members) || !slices.Contains(l.conf.Members, node) {
 				places[node] = append(places[node], place{i, len(l.replicas)})
-				l.replicas = append(l.replicas, replicaHead{node: node})
+				l.replicas = append(l.replicas, replicaHead{node: node, err: query.ErrUnreachable})
 			}
 		}
 		all[i] = l
@@ -151,7 +152,9 @@ func (in *Inspector) locate(ctx context.Context, c *Cluster, keys [][]byte) []lo
 		}
 		return q
 	}
-	nodes := slices.Collect(maps.Keys(places))
+	nodes := slices.DeleteFunc(slices.Collect(maps.Keys(places)), func(node ring.NodeID) bool {
+		return only != nil && !slices.Contains(only, node)
+	})
 	for _, a := range query.AskEach[headsAnswer](ctx, in.o.Queries, nodes, topicHeads, question) {
 		if a.Err == nil && len(a.Value.Heads) != len(places[a.Node]) {
 			a.Err = errors.New("the node sent a malformed answer")

@@ -67,7 +67,7 @@ func (in *Inspector) InspectKey(ctx context.Context, key []byte) (console.KeyIns
 	if c == nil {
 		return console.KeyInspection{}, errNoDataPath
 	}
-	l := in.locate(ctx, c, [][]byte{key})[0]
+	l := in.locate(ctx, c, [][]byte{key}, nil)[0]
 	in.readOldReplicas(ctx, &l)
 	result := console.KeyInspection{
 		KeyName: console.NameKey(key), NodeID: string(in.o.Self), Partition: int(l.partition), Epoch: l.conf.Epoch,

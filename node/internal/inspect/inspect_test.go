@@ -28,6 +28,7 @@ type fakeNode struct {
 	damaged   string
 	era       uint32
 	old, down bool
+	hung      bool
 	fullReads atomic.Int32
 }
 
@@ -54,6 +55,8 @@ func (n *fakeNode) Heads(_ ring.Partition, after []byte, visit func(key, head []
 
 func (n *fakeNode) Send(call *message.Call) {
 	switch {
+	case n.hung:
+		return
 	case n.down:
 		call.Reply.Status = message.Unreachable
 	case call.Kind == message.Query && n.old:
@@ -208,7 +211,7 @@ func (n *fakeNode) clientReads(key string, size, count int) {
 func TestTopKeysMergesNodesAndDropsWhatIsGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster()
-		f.c.down = true
+		f.c.hung = true
 		f.a.clientReads("spread", 0, 5000)
 		f.b.clientReads("spread", 0, 5000)
 		f.a.clientReads("local", 0, 5000)
@@ -220,7 +223,11 @@ func TestTopKeysMergesNodesAndDropsWhatIsGone(t *testing.T) {
 			f.b.clientReads(key, 20_000, 1)
 			f.put(key, value(2, size))
 		}
+		began := time.Now()
 		top, err := f.d.TopKeys(t.Context(), 2)
+		if took := time.Since(began); took != query.DefaultTimeout {
+			t.Errorf("a hung node cost %s, want one timeout", took)
+		}
 		if err != nil || !top.Sampled || top.Nodes != 3 || len(top.Missing) != 1 || top.Missing[0].Node != "c" {
 			t.Fatalf("%+v, %v", top, err)
 		}

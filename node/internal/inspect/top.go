@@ -10,6 +10,7 @@ import (
 	"kai/node/console"
 	"kai/node/internal/hotkeys"
 	"kai/node/internal/query"
+	"kai/node/ring"
 )
 
 const (
@@ -57,6 +58,7 @@ func (in *Inspector) TopKeys(ctx context.Context, limit int) (console.TopKeys, e
 	}
 	var hot []hotkeys.Hot
 	var large []hotkeys.Large
+	sizes := sizeCheck{in: in, cluster: c}
 	// Spare keys make up for those that a node ranks lower than the cluster does, and for deleted ones.
 	question := sampleQuestion{Limit: max(2*limit, batchKeys)}
 	for _, a := range query.AskAll[hotkeys.Report](ctx, in.o.Queries, topicSample, question) {
@@ -65,6 +67,7 @@ func (in *Inspector) TopKeys(ctx context.Context, limit int) (console.TopKeys, e
 			continue
 		}
 		top.Nodes++
+		sizes.nodes = append(sizes.nodes, a.Node)
 		top.RequestsPerSecond += a.Value.Rate
 		top.SampleEvery = max(top.SampleEvery, a.Value.Stride)
 		hot, large = append(hot, a.Value.Hot...), append(large, a.Value.Large...)
@@ -78,7 +81,7 @@ func (in *Inspector) TopKeys(ctx context.Context, limit int) (console.TopKeys, e
 			})
 		}
 	}
-	for _, l := range in.largest(ctx, c, hotkeys.Largest(large, len(large)), limit) {
+	for _, l := range sizes.largest(ctx, hotkeys.Largest(large, len(large)), limit) {
 		top.Largest = append(top.Largest, console.LargeKey{
 			KeyName: console.NameKey(l.Key), Partition: int(c.partitionOf(l.Key)), Bytes: l.Bytes, Seen: l.Seen.UTC(),
 		})
@@ -86,15 +89,22 @@ func (in *Inspector) TopKeys(ctx context.Context, limit int) (console.TopKeys, e
 	return top, nil
 }
 
+// sizeCheck compares sampled sizes with the replicas.
+type sizeCheck struct {
+	in      *Inspector
+	cluster *Cluster
+	nodes   []ring.NodeID // that have just answered; waiting for others would use up checkBudget
+}
+
 // largest checks the candidates, largest first, until no further one can be among the first limit.
-func (in *Inspector) largest(ctx context.Context, c *Cluster, candidates []hotkeys.Large, limit int) []hotkeys.Large {
+func (s sizeCheck) largest(ctx context.Context, candidates []hotkeys.Large, limit int) []hotkeys.Large {
 	var found []hotkeys.Large
 	began := time.Now()
 	for batch := range slices.Chunk(candidates, batchKeys) {
 		if len(found) == limit && found[limit-1].Bytes >= batch[0].Bytes || time.Since(began) > checkBudget {
 			break
 		}
-		found = hotkeys.Largest(append(found, in.check(ctx, c, batch)...), limit)
+		found = hotkeys.Largest(append(found, s.check(ctx, batch)...), limit)
 	}
 	return found
 }
@@ -102,13 +112,13 @@ func (in *Inspector) largest(ctx context.Context, c *Cluster, candidates []hotke
 // check returns the candidates that still have a value, with their current sizes. It tells all nodes about those that
 // have changed, because a node does not see what clients do through the others. If no replica answers, a candidate
 // stays as it is.
-func (in *Inspector) check(ctx context.Context, c *Cluster, candidates []hotkeys.Large) (live []hotkeys.Large) {
+func (s sizeCheck) check(ctx context.Context, candidates []hotkeys.Large) (live []hotkeys.Large) {
 	keys := make([][]byte, len(candidates))
 	for i, candidate := range candidates {
 		keys[i] = candidate.Key
 	}
 	var changed []hotkeys.Large
-	for i, l := range in.locate(ctx, c, keys) {
+	for i, l := range s.in.locate(ctx, s.cluster, keys, s.nodes) {
 		candidate := candidates[i]
 		if newest := l.newest(); newest != nil {
 			if candidate.Bytes = newest.Bytes; !l.isLive(newest, time.Now()) {
@@ -123,7 +133,8 @@ func (in *Inspector) check(ctx context.Context, c *Cluster, candidates []hotkeys
 		}
 	}
 	if len(changed) > 0 { // a node that misses this is corrected the next time
-		query.AskAll[struct{}](ctx, in.o.Queries, topicCorrect, correction{changed})
+		query.AskEach[struct{}](ctx, s.in.o.Queries, s.nodes, topicCorrect,
+			func(ring.NodeID) any { return correction{changed} })
 	}
 	return live
 }
