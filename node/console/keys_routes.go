@@ -72,7 +72,8 @@ func keyParameter(rawQuery string) (key []byte, err error) {
 	}
 	if key = []byte(values.Get("key")); values.Has("key_base64") {
 		// A plus sign that was not percent-encoded arrives as a space.
-		if key, err = base64.StdEncoding.DecodeString(strings.ReplaceAll(values.Get("key_base64"), " ", "+")); err != nil {
+		encoded := strings.ReplaceAll(values.Get("key_base64"), " ", "+")
+		if key, err = base64.StdEncoding.DecodeString(encoded); err != nil {
 			return nil, fmt.Errorf("key_base64 is not standard base64: %w", err)
 		}
 	}

@@ -57,7 +57,8 @@ var routes = []route{
 	{"GET", "/api/backups", roleRead, needs(backupsHandler),
 		"`Backups`: the snapshots in the bucket, the restorable windows, and the last verification and drill."},
 	{"POST", "/api/backups/snapshot", roleAdmin, needs(startSnapshotHandler),
-		"Starts a snapshot unless one is in progress, and returns `SnapshotStart`. `confirm` must be the cluster name."},
+		"Starts a snapshot unless one is in progress, and returns `SnapshotStart`. " +
+			"`confirm` must be the cluster name."},
 	{"GET", "/api/recover", roleRead, query(Recoverer.Lost), "`Recovery`: the partitions that have lost their quorum."},
 	{"POST", "/api/recover", roleAdmin, needs(recoverHandler),
 		"Recovers those partitions and returns `Recovery`. `confirm` must be the cluster name."},

@@ -137,7 +137,8 @@ func TestKeyInspectionOfReleasedReplicas(t *testing.T) {
 		t.Errorf("%+v and %+v", own.Version, old.Version)
 	}
 	c.awaitReplicas(upgraded, "unwritten", console.KeyAgreed, "absent", "absent", "absent")
-	if top, err := (console.Client{Addr: upgraded.admin()}).TopKeys(t.Context(), 1); err != nil || len(top.Missing) != 2 {
+	top, err := console.Client{Addr: upgraded.admin()}.TopKeys(t.Context(), 1)
+	if err != nil || len(top.Missing) != 2 {
 		t.Errorf("%+v, %v", top, err)
 	}
 }

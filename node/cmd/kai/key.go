@@ -30,7 +30,8 @@ and need the admin role. To read, write or list keys, see kai get, set and keys.
 
 func (a app) keyInspectCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "inspect KEY", Short: "Show where a key lives and which version each replica has", Args: cobra.ExactArgs(1),
+		Use: "inspect KEY", Short: "Show where a key lives and which version each replica has",
+		Args: cobra.ExactArgs(1),
 		Long: `Show a key's partition and replicas, and the version that each replica holds.
 The command repairs nothing, changes nothing and does not print the value.
 

@@ -97,7 +97,8 @@ func TestOneSnapshotAtATime(t *testing.T) {
 			t.Fatalf("%+v, %v; listed: %+v", first, err, s)
 		}
 		time.Sleep(time.Minute)
-		if again, err := f.StartSnapshot(t.Context(), "kai"); err != nil || again.Started || again.Snapshot != first.Snapshot {
+		again, err := f.StartSnapshot(t.Context(), "kai")
+		if err != nil || again.Started || again.Snapshot != first.Snapshot {
 			t.Errorf("a second request: %+v, %v", again, err)
 		}
 		f.change(func() { f.lastError = "snapshot " + first.Snapshot + ": access denied" })
@@ -106,7 +107,8 @@ func TestOneSnapshotAtATime(t *testing.T) {
 		}
 		time.Sleep(archive.Patience)
 		later, err := f.StartSnapshot(t.Context(), "kai")
-		if s := f.Backups(t.Context()).Snapshots; err != nil || !later.Started || s[0].State != console.SnapshotExpired {
+		s := f.Backups(t.Context()).Snapshots
+		if err != nil || !later.Started || s[0].State != console.SnapshotExpired {
 			t.Errorf("after it has expired: %+v, %v; listed: %+v", later, err, s)
 		}
 	})
@@ -138,7 +140,8 @@ func TestUnreachableBucketKeepsTheListingAndRevealsNoCredentials(t *testing.T) {
 func TestNodeWithoutABucket(t *testing.T) {
 	v := New(Options{Status: func() console.Status { return console.Status{} }})
 	_, err := v.StartSnapshot(t.Context(), "kai")
-	if b := v.Backups(t.Context()); b.State != console.BucketNone || b.Snapshots == nil || !errors.Is(err, errNoBucket) {
+	b := v.Backups(t.Context())
+	if b.State != console.BucketNone || b.Snapshots == nil || !errors.Is(err, errNoBucket) {
 		t.Errorf("%+v, %v", b, err)
 	}
 }

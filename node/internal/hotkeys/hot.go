@@ -101,7 +101,8 @@ func (t *hotTable) fade(elapsed time.Duration) {
 	t.total, t.seconds = f*t.total, f*(t.seconds+elapsed.Seconds())
 	for i := range t.counts {
 		c := &t.counts[i]
-		if c.rank, c.reads, c.writes, c.samples = f*c.rank, f*c.reads, f*c.writes, f*c.samples; c.samples < forgetBelow {
+		c.rank, c.reads, c.writes, c.samples = f*c.rank, f*c.reads, f*c.writes, f*c.samples
+		if c.samples < forgetBelow {
 			*c = hotCount{}
 		}
 	}

@@ -89,7 +89,8 @@ func newFakeCluster() *fakeCluster {
 	for _, id := range []ring.NodeID{"a", "b", "c", "d"} {
 		view.Nodes = append(view.Nodes, ring.NodeInfo{Node: ring.Node{ID: id, Zone: "zone-" + string(id)}, Alive: true})
 		n := &fakeNode{records: map[string]record.Record{}}
-		c := &Cluster{Partitions: 1, Replica: n, Configuration: func(ring.Partition) ring.Configuration { return f.conf }}
+		c := &Cluster{Partitions: 1, Replica: n}
+		c.Configuration = func(ring.Partition) ring.Configuration { return f.conf }
 		n.Inspector = New(Options{
 			Self: id, View: func() *ring.View { return view }, Peers: peers, Sampler: hotkeys.New(),
 			Queries: query.New(query.Options{Self: id, View: func() *ring.View { return view }, Peers: peers}),
@@ -142,7 +143,8 @@ func TestInspectKey(t *testing.T) {
 			"agreed absent deleted0* deleted0*", 0},
 		{"never written", func(f *fakeCluster) { clear(f.a.records); clear(f.b.records); clear(f.c.records) },
 			"agreed absent* absent* absent*", 0},
-		{"written back", func(f *fakeCluster) { f.a.records["k"] = changed(func(r *record.Record) { r.Ballot.Stamp++ }) },
+		{"written back",
+			func(f *fakeCluster) { f.a.records["k"] = changed(func(r *record.Record) { r.Ballot.Stamp++ }) },
 			"agreed present50* present50* present50*", 0},
 		{"expired", func(f *fakeCluster) { f.put("k", changed(func(r *record.Record) { r.Expiry = 1 })) },
 			"agreed expired50* expired50* expired50*", 0},
@@ -158,7 +160,8 @@ func TestInspectKey(t *testing.T) {
 		{"moving", func(f *fakeCluster) { f.conf.Next = []ring.NodeID{"b", "d", "c"} },
 			"diverged leaving:present50* present50* present50* joining:absent!", 0},
 		{"one old build", func(f *fakeCluster) { f.a.old = true }, "agreed present50* present50* present50*", 0},
-		{"old builds", func(f *fakeCluster) { f.a.old, f.b.old, f.c.old, f.c.records["k"] = true, true, true, value(4, 40) },
+		{"old builds",
+			func(f *fakeCluster) { f.a.old, f.b.old, f.c.old, f.c.records["k"] = true, true, true, value(4, 40) },
 			"diverged present50* present50* present40!", 2},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
