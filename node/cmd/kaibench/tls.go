@@ -42,6 +42,8 @@ func dialTarget(ctx context.Context, target string) (net.Conn, error) {
 	d := &net.Dialer{Timeout: grace}
 	if addr, ok := strings.CutPrefix(target, tlsScheme); ok {
 		config := &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true} //nolint:gosec // see above
+		// memcached 1.6.18 stalls on pipelined sets that span records, so a batch must not be split into small ones.
+		config.DynamicRecordSizingDisabled = true
 		return (&tls.Dialer{NetDialer: d, Config: config}).DialContext(ctx, "tcp", addr)
 	}
 	return d.DialContext(ctx, "tcp", target)
