@@ -34,6 +34,7 @@ type plan struct {
 	call    time.Duration // what a system call is made to take; 0: what it does
 	format  string
 	check   bool
+	otlp    bool // see measureExporting
 }
 
 // Cell is one measurement.
@@ -79,7 +80,11 @@ func compareCommand(ctx context.Context, args []string, out, note io.Writer) err
 		}
 		r.Machine += fmt.Sprintf(", system calls made to take %v", took.Round(10*time.Nanosecond))
 	}
-	if err := p.measure(ctx, r, note); err != nil {
+	measure := p.measure
+	if p.otlp {
+		measure = p.measureExporting
+	}
+	if err := measure(ctx, r, note); err != nil {
 		return err
 	}
 	r.sum()
@@ -113,6 +118,7 @@ func parsePlan(args []string, note io.Writer) (*plan, error) {
 		"settling time after a paused system resumes; with -stop=false, after all systems start")
 	fs.BoolVar(&p.stop, "stop", true, "pause idle systems with SIGSTOP; use false for many short rounds")
 	fs.DurationVar(&p.call, "syscall", 0, "slow every system call to at least this duration (Linux)")
+	fs.BoolVar(&p.otlp, "otlp", false, "export traces and metrics to a loopback collector, except from -untraced systems")
 	fs.StringVar(&p.format, "o", "table", "table or json")
 	fs.BoolVar(&p.check, "check", false,
 		"exit with 1 if throughput is below 0.95 of an -earlier system or 0.97 of an -untraced one, "+
