@@ -17,7 +17,8 @@ func logOfStart(t *testing.T, environ map[string]string) (log, metrics string, e
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	err = Run(t.Context(), cfg, Options{Logger: slog.New(slog.NewTextHandler(&out, nil)), Identified: func(self Self) error {
+	logger := slog.New(slog.NewTextHandler(&out, nil))
+	err = Run(t.Context(), cfg, Options{Logger: logger, Identified: func(self Self) error {
 		families, err := self.Metrics.Gather()
 		for _, f := range families {
 			for _, m := range f.Metric {
@@ -44,7 +45,9 @@ func TestExposedPortsAreReportedOnce(t *testing.T) {
 			t.Errorf("%s: %s%s", port, log, metrics)
 		}
 	}
-	log, metrics, _ = logOfStart(t, map[string]string{"KAI_ADMIN_LISTEN": ":11214", "KAI_ADMIN_READ_TOKEN": "0123456789abcdef"})
+	log, metrics, _ = logOfStart(t, map[string]string{
+		"KAI_ADMIN_LISTEN": ":11214", "KAI_ADMIN_READ_TOKEN": "0123456789abcdef",
+	})
 	if strings.Contains(log, warning) || metrics != "" || !strings.Contains(log, "tokens travel in plaintext") ||
 		!strings.Contains(log, "the admin port is read-only") {
 		t.Errorf("with a read token: %s%s", log, metrics)

@@ -412,7 +412,8 @@ func TestSmallFormsStillCarryParameters(t *testing.T) {
 	} {
 		source := &operator{}
 		o, lines := logged(t, source, slog.LevelInfo)
-		w := reply(newGuard(routes, o), request("POST", "/api/drain", adminToken, strings.NewReader(body), "Content-Type", kind))
+		r := request("POST", "/api/drain", adminToken, strings.NewReader(body), "Content-Type", kind)
+		w := reply(newGuard(routes, o), r)
 		if got := lines(); w.Code != http.StatusOK || !source.shrink || got[0]["parameters"] != "shrink=true" {
 			t.Errorf("%s: %d %s, %v", kind, w.Code, w.Body, got)
 		}

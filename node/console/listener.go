@@ -6,17 +6,14 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 
 	"kai/node/internal/secure"
 )
 
-// maxConnections bounds the memory and file descriptors of the admin port.
-const maxConnections = 256
-
-var errCrowded = errors.New("too many connections are open; closed the oldest from the address that has the most")
+// maxStrangers bounds the connections on which no request has passed authentication, and maxAdmitted the others.
+const maxStrangers, maxAdmitted = 128, 256
 
 // listener bounds the open connections and adds TLS. At the limit it closes an old connection instead of refusing the
 // new one, so that callers who hold connections open cannot starve health checks.
@@ -25,12 +22,12 @@ type listener struct {
 	tls      *tls.Config // nil without TLS
 	refusals *refusalLog
 
-	mu   sync.Mutex
-	open []*conn // oldest first
+	strangers, admitted secure.Pending
 }
 
 func newListener(o Options, refusals *refusalLog) *listener {
 	l := &listener{Listener: o.Listener, refusals: refusals}
+	l.strangers.Limit, l.admitted.Limit = maxStrangers, maxAdmitted
 	if o.Access != nil && o.Access.Certificate != nil {
 		l.tls = &tls.Config{
 			MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"},
@@ -45,40 +42,8 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: socket, listener: l, source: secure.Source(socket.RemoteAddr().String())}
-	if evicted := l.add(c); evicted != nil {
-		_ = evicted.Conn.Close() // the bare socket, because closing TLS may block
-		l.refusals.note(evicted.RemoteAddr().String(), "connect", errCrowded)
-	}
-	return c, nil
-}
-
-// add returns the connection that must make room for c, if any: the oldest of the source that has the most. Admitted
-// connections are spared unless they leave less than a quarter of the limit to new callers.
-func (l *listener) add(c *conn) (evicted *conn) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.open) >= maxConnections {
-		candidates := slices.DeleteFunc(slices.Clone(l.open), func(c *conn) bool { return c.admitted.Load() })
-		if len(candidates) < maxConnections/4 {
-			candidates = l.open
-		}
-		held := map[string]int{}
-		for _, c := range candidates {
-			held[c.source]++
-		}
-		evicted = slices.MaxFunc(candidates, func(a, b *conn) int { return held[a.source] - held[b.source] })
-		l.remove(evicted)
-	}
-	l.open = append(l.open, c)
-	return evicted
-}
-
-// remove needs mu.
-func (l *listener) remove(c *conn) {
-	if i := slices.Index(l.open, c); i >= 0 {
-		l.open = slices.Delete(l.open, i, i+1)
-	}
+	// Pending closes the bare socket, because closing TLS may block.
+	return &conn{Conn: socket, listener: l, isStranger: true, release: l.strangers.Add(socket)}, nil
 }
 
 // conn is a connection to the admin port. On a port with TLS, its first Read decides between TLS and plaintext, and
@@ -86,8 +51,10 @@ func (l *listener) remove(c *conn) {
 type conn struct {
 	net.Conn
 	listener *listener
-	source   string
-	admitted atomic.Bool
+
+	mu         sync.Mutex
+	release    func() // frees the connection's place in the listener
+	isStranger bool
 
 	started   sync.Once
 	startErr  error
@@ -136,9 +103,10 @@ func (c *conn) CloseWrite() error {
 
 func (c *conn) Close() error {
 	err := c.stream().Close()
-	c.listener.mu.Lock()
-	defer c.listener.mu.Unlock()
-	c.listener.remove(c)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.release()
+	c.isStranger = false // a request that is still running must not take a new place
 	return err
 }
 
@@ -147,8 +115,14 @@ func (c *conn) lacksTLS() bool { return c != nil && c.listener.tls != nil && c.e
 
 // admit notes that a request on c has passed authentication. c may be nil.
 func (c *conn) admit() {
-	if c != nil {
-		c.admitted.Store(true)
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.isStranger {
+		c.release()
+		c.isStranger, c.release = false, c.listener.admitted.Add(c.Conn)
 	}
 }
 

@@ -54,7 +54,8 @@ func dial(t *testing.T, addr, first string) net.Conn {
 // exchange sends the head of a request and returns the reply.
 func exchange(t *testing.T, c net.Conn, line, token, more string) (int, string) {
 	t.Helper()
-	_, _ = fmt.Fprintf(c, "%s HTTP/1.1\r\nHost: kai\r\nKai-Action: 1\r\nAuthorization: Bearer %s\r\n%s\r\n", line, token, more)
+	_, _ = fmt.Fprintf(c, "%s HTTP/1.1\r\nHost: kai\r\nKai-Action: 1\r\nAuthorization: Bearer %s\r\n%s\r\n",
+		line, token, more)
 	res, err := http.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil {
 		t.Fatalf("%s: %v", line, err)
@@ -105,7 +106,7 @@ func TestStalledConnectionsStarveNobody(t *testing.T) {
 	scraper := connect()
 	exchange(t, scraper, "GET /metrics", readToken, "")
 	first := dial(t, addr, halfAHandshake)
-	for range maxConnections {
+	for range maxStrangers {
 		dial(t, addr, halfAHandshake)
 	}
 	if code, _ := exchange(t, connect(), "GET /readyz", "", ""); code != http.StatusOK {
@@ -119,18 +120,17 @@ func TestStalledConnectionsStarveNobody(t *testing.T) {
 	}
 }
 
-func TestTheSourceWithMostConnectionsMakesRoom(t *testing.T) {
-	for _, admitted := range []bool{false, true} {
-		var l listener
-		l.add(&conn{source: "load balancer"})
-		for i := range 3 * maxConnections {
-			c := &conn{source: "crowd"}
-			c.admitted.Store(admitted)
-			if evicted := l.add(c); (evicted != nil) != (i+1 >= maxConnections) || evicted != nil && evicted.source != "crowd" {
-				t.Fatalf("connection %d evicted %+v", i, evicted)
-			}
-		}
+func TestAuthenticatedConnectionsAreBounded(t *testing.T) {
+	addr := protected(t, nil, time.Hour)
+	var open []net.Conn
+	for i := range maxAdmitted + 1 {
+		open = append(open, dial(t, addr, ""))
+		exchange(t, open[i], "GET /metrics", readToken, "")
 	}
+	if _, err := io.ReadAll(open[0]); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Error("the oldest connection is still open")
+	}
+	exchange(t, open[1], "GET /metrics", readToken, "")
 }
 
 // The body is never sent, so a server that waited for it would not answer.

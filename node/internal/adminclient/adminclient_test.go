@@ -97,8 +97,10 @@ func TestWhichCertificatesAreTrusted(t *testing.T) {
 	forged := otherCA.Issue(t, "kai.internal", "127.0.0.1")
 	expired := ca.IssueUntil(t, time.Now().Add(-time.Hour), "127.0.0.1")
 	yesterday := time.Now().AddDate(0, 0, -1)
-	if err := errors.Join(os.Chtimes(own.CertFile, yesterday, yesterday), os.Chtimes(own.KeyFile, yesterday, yesterday)); err != nil {
-		t.Fatal(err)
+	for _, file := range []string{own.CertFile, own.KeyFile} {
+		if err := os.Chtimes(file, yesterday, yesterday); err != nil {
+			t.Fatal(err)
+		}
 	}
 	on := func(cert, key, ca string) environ {
 		return environ{"KAI_ADMIN_TLS_CERT_FILE": cert, "KAI_ADMIN_TLS_KEY_FILE": key, "KAI_ADMIN_TLS_CA_FILE": ca}
@@ -140,7 +142,8 @@ func TestWhichCertificatesAreTrusted(t *testing.T) {
 		}
 		client.Addr = addr
 		_, err = client.Status(t.Context())
-		if (err == nil) != (c.fix == "") || err != nil && (!errors.Is(err, console.ErrTLS) || !strings.Contains(err.Error(), c.fix)) {
+		if (err == nil) != (c.fix == "") ||
+			err != nil && (!errors.Is(err, console.ErrTLS) || !strings.Contains(err.Error(), c.fix)) {
 			t.Errorf("%s: %v, want %q", name, err, c.fix)
 		}
 	}

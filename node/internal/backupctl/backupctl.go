@@ -6,7 +6,6 @@ package backupctl
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"kai/backup"
@@ -44,13 +43,6 @@ func ClientsLike(client console.Client) ClientFactory {
 		other.Addr = addr
 		return other
 	}
-}
-
-// NewClientFactory returns a factory for nodes without tokens and TLS. Its clients share connections and use no proxy.
-func NewClientFactory() ClientFactory {
-	// Idle connections are dropped early: a POST is not retried if the node closes its connection at that moment.
-	shared := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: senders, IdleConnTimeout: 2 * time.Second}}
-	return ClientsLike(console.Client{HTTP: shared})
 }
 
 // pollInterval is the time between two checks while a workflow waits for the nodes.

@@ -57,7 +57,8 @@ func newFixture(t *testing.T, key []byte) *fixture {
 	server := httptest.NewServer(f)
 	t.Cleanup(server.Close)
 	f.ctl = Controller{
-		Bucket: f.bucket, Admin: server.Listener.Addr().String(), Client: NewClientFactory(), Timeout: time.Minute,
+		Bucket: f.bucket, Admin: server.Listener.Addr().String(), Timeout: time.Minute,
+		Client: ClientsLike(console.Client{}),
 	}
 	return f
 }

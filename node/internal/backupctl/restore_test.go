@@ -114,7 +114,7 @@ func TestSender(t *testing.T) {
 	defer server.Close()
 	const small, large = 3000, 20
 	send := func() (console.Restoration, error) {
-		s, r := newSender(t.Context(), NewClientFactory()(server.Listener.Addr().String()), merge), value
+		s, r := newSender(t.Context(), console.Client{Addr: server.Listener.Addr().String()}, merge), value
 		for i := range small + large {
 			if i == small {
 				r.Value = make([]byte, sendBytes/2)

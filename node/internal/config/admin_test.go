@@ -24,7 +24,8 @@ func TestTokenForms(t *testing.T) {
 		}
 		encoded, _ := json.Marshal(c)
 		hidden := struct{ c Config }{c}
-		if shown := fmt.Sprintf("%v %+v %#v %+v %v %s", c, c, c, hidden, c.Settings(), encoded); strings.Contains(shown, "s3cret") {
+		shown := fmt.Sprintf("%v %+v %#v %+v %v %s", c, c, c, hidden, c.Settings(), encoded)
+		if strings.Contains(shown, "s3cret") {
 			t.Errorf("the token is shown: %s", shown)
 		}
 	}
