@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/adminclient"
 )
 
 const (
@@ -198,6 +200,16 @@ func (r *scaleRun) snapshots(ctx context.Context, name string, keys int) error {
 	return nil
 }
 
+// adminClient reaches the first node with the credentials among the plan's settings.
+func (r *scaleRun) adminClient() (console.Client, error) {
+	environ := map[string]string{}
+	for _, setting := range r.cluster.plan.env {
+		name, value, _ := strings.Cut(setting, "=")
+		environ[name] = value
+	}
+	return adminclient.New(r.cluster.admins[0], environ, false)
+}
+
 // rebalance adds a fourth node and then drains the first, both under light load.
 func (r *scaleRun) rebalance(ctx context.Context, name string, keys, value int) error {
 	if !r.wants("join") {
@@ -205,10 +217,13 @@ func (r *scaleRun) rebalance(ctx context.Context, name string, keys, value int) 
 	}
 	light := r.load(keys, value)
 	light.Conns, light.Rate = 2*scaleNodes, lightRate
-	first := console.Client{Addr: r.cluster.admins[0]}
+	first, err := r.adminClient()
+	if err != nil {
+		return err
+	}
 	joiner := r.cluster.ports[4*scaleNodes+3]
 	dataBytes := float64(keys) * float64(keyLen+value)
-	err := r.move(ctx, name+" join", light, dataBytes, r.cluster.addNode, func(ring console.Ring) (int, bool) {
+	err = r.move(ctx, name+" join", light, dataBytes, r.cluster.addNode, func(ring console.Ring) (int, bool) {
 		i := slices.IndexFunc(ring.Nodes, func(n console.RingNode) bool { return n.AdminAddr == joiner })
 		if i < 0 {
 			return 0, false
@@ -235,7 +250,10 @@ func (r *scaleRun) move(
 	ctx context.Context, name string, light Load, dataBytes float64,
 	begin func() error, progress func(console.Ring) (partitions int, done bool),
 ) error {
-	admin := console.Client{Addr: r.cluster.admins[0]}
+	admin, err := r.adminClient()
+	if err != nil {
+		return err
+	}
 	ring, err := admin.Ring(ctx)
 	if err != nil {
 		return err
