@@ -59,7 +59,10 @@ func expressions(t *testing.T) map[string]string {
 		var board struct {
 			Panels []struct {
 				Title   string
-				Targets []struct{ RefID, Expr string }
+				Targets []struct {
+					RefID, Expr string
+					Datasource  struct{ Type string }
+				}
 			}
 		}
 		if err := json.Unmarshal([]byte(read(t, file)), &board); err != nil {
@@ -67,7 +70,9 @@ func expressions(t *testing.T) map[string]string {
 		}
 		for _, p := range board.Panels {
 			for _, q := range p.Targets {
-				all[file+", "+p.Title+", "+q.RefID] = q.Expr
+				if q.Datasource.Type != "jaeger" { // make jaeger runs those
+					all[file+", "+p.Title+", "+q.RefID] = q.Expr
+				}
 			}
 		}
 	}
@@ -153,7 +158,8 @@ func TestPromtool(t *testing.T) {
 	if err := os.WriteFile(file, []byte(rules.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, args := range [][]string{{"check", "rules", file}, {"check", "rules", "alerts/kai.rules.yml"}, {"test", "rules", "alerts/kai.test.yml"}} {
+	for _, args := range [][]string{{"check", "rules", file}, {"check", "rules", "alerts/kai.rules.yml"}, {"test", "rules", "alerts/kai.test.yml"},
+		{"test", "rules", "alerts/security.test.yml"}} {
 		if out, err := exec.Command(tool, args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 		}
