@@ -308,6 +308,73 @@ groups:
           runbook: >-
             Search the node's log for "telemetry". Check OTEL_EXPORTER_OTLP_ENDPOINT, its protocol and the collector's
             log. Clients and kai trace are not affected.
+      - alert: KaiSpansDropped
+        expr: rate(kai_spans_dropped_total[5m]) > 0 or rate(kai_requests_not_exported_total[5m]) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.instance }} is dropping traces because its export queue is full'
+          runbook: >-
+            The node produces spans faster than the backend accepts them, so traces are missing or incomplete. Sample
+            fewer requests with OTEL_TRACES_SAMPLER, or give the backend more capacity. Clients are not affected.
+
+  - name: kai-security
+    rules:
+      - alert: KaiClientAuthenticationFails
+        expr: sum by (job) (rate(kai_client_auth_failures_total[5m])) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.job }}: clients keep failing to authenticate'
+          runbook: >-
+            A client has an outdated password, or someone is guessing. The nodes' logs name the source addresses. After
+            a password change, check that every node has the same KAI_AUTH_FILE.
+      - alert: KaiClientHandshakesFail
+        expr: sum by (job) (rate(kai_client_tls_handshake_failures_total[5m])) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.job }}: TLS handshakes with clients keep failing'
+          runbook: >-
+            The nodes' logs give the reason. Check that clients trust the authority of KAI_TLS_CERT_FILE, that it names
+            the host they connect to, and that their own certificates are valid.
+      - alert: KaiClusterCredentialRefused
+        expr: rate(kai_peer_handshakes_refused_total[5m]) > 0 or rate(kai_gossip_refused_total[5m]) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.instance }} keeps refusing peer connections or gossip'
+          runbook: >-
+            The node's log names the sender. If it belongs to this cluster, compare KAI_CLUSTER_SECRET, the certificates
+            and KAI_CLUSTER_TLS_MODE on both; a step of a rotation may have been skipped. Otherwise block it from the
+            peer and gossip ports.
+      - alert: KaiFileReloadFails
+        expr: kai_file_reload_failing == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.instance }} cannot load {{ $labels.variable }}'
+          runbook: >-
+            The node uses the file's previous contents, and would not start again. Its log has the error. Repair the
+            file; the node reloads it without a restart.
+      - alert: KaiCertificateExpiresSoon
+        expr: min by (job, variable) (kai_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.job }}: {{ $labels.variable }} expires within 14 days'
+          runbook: >-
+            Renew the certificate and replace the file on every node; no restart is needed. If your certificates are
+            issued for less than a month, lower the thresholds of this alert and KaiCertificateExpires.
+      - alert: KaiCertificateExpires
+        expr: min by (job, variable) (kai_certificate_expiry_timestamp_seconds) - time() < 2 * 86400
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.job }}: {{ $labels.variable }} expires within two days or has expired'
+          runbook: >-
+            New connections fail once it has expired. Replace the file on every node now; no restart is needed. If it
+            was renewed already, check KaiFileReloadFails.
 
   - name: kai-backups
     rules:

@@ -364,3 +364,29 @@ tests:
                 Clients that use noreply or ignore errors do not notice that these requests had no effect. kai status
                 shows the counts by cause, and the node's log names the setting or client change that fixes each.
       - {eval_time: 30m, alertname: KaiRequestsRefused, exp_alerts: []}
+  - name: either export queue overflows for long; a single burst does not alert
+    interval: 1m
+    input_series:
+      - {series: 'kai_spans_dropped_total{job="kai",instance="a"}', values: '0+3x30 90x30'}
+      - {series: 'kai_requests_not_exported_total{job="kai",instance="b"}', values: '0+3x30 90x30'}
+      - {series: 'kai_spans_dropped_total{job="kai",instance="c"}', values: '0x5 9x55'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: KaiSpansDropped, exp_alerts: []}
+      - eval_time: 21m
+        alertname: KaiSpansDropped
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kai, instance: a}
+            exp_annotations:
+              summary: 'a is dropping traces because its export queue is full'
+              runbook: >-
+                The node produces spans faster than the backend accepts them, so traces are missing or incomplete.
+                Sample fewer requests with OTEL_TRACES_SAMPLER, or give the backend more capacity. Clients are not
+                affected.
+          - exp_labels: {severity: ticket, job: kai, instance: b}
+            exp_annotations:
+              summary: 'b is dropping traces because its export queue is full'
+              runbook: >-
+                The node produces spans faster than the backend accepts them, so traces are missing or incomplete.
+                Sample fewer requests with OTEL_TRACES_SAMPLER, or give the backend more capacity. Clients are not
+                affected.
+      - {eval_time: 40m, alertname: KaiSpansDropped, exp_alerts: []}

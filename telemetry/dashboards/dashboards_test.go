@@ -11,7 +11,7 @@ func TestAll(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"overview", "quorum", "node", "background", "memcache", "traces"} {
+	for _, name := range []string{"overview", "quorum", "node", "background", "memcache", "traces", "security"} {
 		var board struct {
 			UID    string
 			Panels []any

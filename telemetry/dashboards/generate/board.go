@@ -44,6 +44,7 @@ func (b board) build(uid string) (dashboard.Dashboard, error) {
 		d.WithPanel(placed{p.builder(), uint32(i + 1), layout.place(p.size())})
 	}
 	built, err := d.Build()
+	built.SchemaVersion = 39 // nothing newer is used, and Grafana 11 does not know the SDK's version
 	for i := range built.Links {
 		built.Links[i].Placement = nil // the SDK's default hides links in a menu
 	}

@@ -26,13 +26,11 @@ func (s search) size() (width, height uint32) { return s.width, 7 }
 
 // showTrace reopens the traces dashboard with the clicked trace, and keeps the other variables.
 const showTrace = "/d/kai-traces?var-trace_id=${__value.raw}&${__url_time_range}&${datasource:queryparam}" +
-	"&${job:queryparam}&${instance:queryparam}&${traces:queryparam}&${service:queryparam}&${tags:queryparam}" +
+	"&${job:queryparam}&${instance:queryparam}&${traces:queryparam}&${service:queryparam}" +
 	"&${replica:queryparam}&${slow_call:queryparam}"
 
 func (s search) builder() cog.Builder[dashboard.Panel] {
-	fields := variants.UnknownDataquery{
-		"queryType": "search", "service": "$service", "tags": s.tags + " $tags", "limit": 50,
-	}
+	fields := variants.UnknownDataquery{"queryType": "search", "service": "$service", "tags": s.tags, "limit": 50}
 	if s.minDuration != "" {
 		fields["minDuration"] = s.minDuration
 	}

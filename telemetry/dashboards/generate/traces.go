@@ -7,9 +7,8 @@ var traces = board{
 	about: "Slow, failed and diverged requests, and the replica behind them.",
 	variables: []variable{
 		dashboard.NewDatasourceVariableBuilder("traces").Label("Jaeger").Type("jaeger"),
-		textBox("service", "Service", "kai", "The nodes' OTEL_SERVICE_NAME."),
-		textBox("tags", "Tags", "", "Narrows every search, for example kai.cluster=prod kai.zone=a. "+
-			"Cluster and Node apply only to the graphs."),
+		textBox("service", "Service", "kai",
+			"The nodes' OTEL_SERVICE_NAME. It filters the lists, and Cluster and Node filter the graphs."),
 		labelValues("replica", "Replica", `label_values(kai_node_info{job=~"$job"}, node_id)`),
 		textBox("slow_call", "Slow call", "50ms", "The duration from which a call to the replica is listed as slow."),
 		textBox("trace_id", "Trace ID", "", "The trace to show."),
@@ -45,6 +44,7 @@ var traces = board{
 			about: "failed: the backend was unreachable or refused them. dropped: the export queue was full.",
 			queries: []query{
 				{rate("kai_spans_failed_total", "instance"), "{{instance}} failed"},
+				{rate("kai_spans_dropped_total", "instance"), "{{instance}} dropped"},
 			}},
 		graph{title: "Requests without a trace", unit: "ops",
 			about: "Requests that exceeded the rate limit of their class, or found the export queue full.",
