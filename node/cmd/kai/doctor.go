@@ -103,6 +103,20 @@ func askHealth(ctx context.Context, client console.Client, timeout time.Duration
 	return health.AssessStatus(status, settings), err
 }
 
+// verdictFact returns the line of kai status for the verdict. It returns none if the node gives no verdict.
+func (p printer) verdictFact(ctx context.Context, client console.Client) [][2]string {
+	h, err := client.Health(ctx)
+	if err != nil || h.Verdict == "" {
+		return nil
+	}
+	h = health.Sanitize(h)
+	line := p.verdict(h.Verdict) + ": " + h.Cause
+	if h.NextStep != "" {
+		line += " (run kai doctor)"
+	}
+	return [][2]string{{"health", line}}
+}
+
 func verdictError(h console.Health, strict bool) error {
 	warnings := 0
 	for _, f := range h.Findings {
@@ -138,7 +152,7 @@ func (p printer) health(h console.Health) {
 			p.wrap("", indent+2, nodes)
 		}
 		if f.Fix != "" {
-			p.wrap("", indent, "Fix: "+f.Fix)
+			p.wrap(strings.Repeat(" ", indent)+"Fix:", indent+len("Fix: "), f.Fix)
 		}
 	}
 	p.line("")

@@ -82,6 +82,17 @@ clocks  passed  within 1ms
 	}
 }
 
+func TestStatusShowsTheVerdict(t *testing.T) {
+	addr := serveJSON(t, map[string]func() any{
+		"/api/status": func() any { return console.Status{NodeID: "a"} },
+		"/api/health": func() any { return console.Health{Verdict: console.Degraded, Cause: "A\x1b disk", NextStep: "x"} },
+	})
+	code, out, _ := command(t, nil, nil, "status", "--admin", addr)
+	if code != exitOK || !strings.Contains(out, "DEGRADED: A  disk (run kai doctor)") {
+		t.Errorf("got %d:\n%s", code, out)
+	}
+}
+
 func TestDoctorWaitsForTheBucketProbe(t *testing.T) {
 	var asked atomic.Int32
 	addr := serveJSON(t, map[string]func() any{"/api/health": func() any {

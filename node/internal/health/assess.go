@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"kai/node/console"
 )
@@ -124,10 +125,19 @@ func (a *assessment) verdict() (verdict, cause, nextStep string) {
 		cause, nextStep = a.describeHealthy()
 		return console.Healthy, cause, nextStep
 	}
-	if i := slices.IndexFunc(a.findings, func(f finding) bool { return f.cause }); i >= 0 && worst.symptom {
-		return verdict, worst.Summary + " because " + lowerFirst(a.findings[i].Summary), a.findings[i].Fix
+	cause, nextStep = worst.Summary, worst.Fix
+	var because []string
+	for _, f := range a.findings {
+		if worst.symptom && f.cause {
+			if because = append(because, lowerFirst(f.Summary)); len(because) == 1 {
+				nextStep = f.Fix
+			}
+		}
 	}
-	return verdict, worst.Summary, worst.Fix
+	if len(because) > 0 {
+		cause += " because " + strings.Join(because, " and ")
+	}
+	return verdict, cause, nextStep
 }
 
 func (a *assessment) describeHealthy() (cause, nextStep string) {

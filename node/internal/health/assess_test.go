@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/config"
 	"kai/node/ring"
 )
 
@@ -112,6 +113,11 @@ func TestVerdict(t *testing.T) {
 		{"quorum lost for some partitions", 6, func(f *Facts) { silence(f, console.SilentDown, console.NodeDead, 1, 2) },
 			unavailable, "4 of 12 partitions have no quorum because 2 nodes are down", "Restart",
 			"no_quorum:critical under_replicated:error node_down:error"},
+		{"two causes", 3, func(f *Facts) {
+			silence(f, console.SilentDown, console.NodeDead, 1)
+			silence(f, console.SilentUnreachable, console.NodeAlive, 2)
+		}, unavailable, "because 1 node is down and 1 node is unreachable", "Restart",
+			"no_quorum:critical node_down:error node_unreachable:error"},
 		{"quorum lost for good", 3,
 			func(f *Facts) { silence(f, console.SilentDown, console.NodeDead, 1, 2); f.Status.Lost = 12 },
 			unavailable, "longer than KAI_REPLACE_AFTER", "kai recover", "quorum_lost:critical node_down:error"},
@@ -361,5 +367,14 @@ func TestOwnership(t *testing.T) {
 	f.Placement = consecutive(256, 65536)
 	if text, _ := json.Marshal(ownership(f)); len(text) > 600<<10 {
 		t.Errorf("65536 partitions take %d bytes", len(text))
+	}
+}
+
+func TestComparedSettingsExist(t *testing.T) {
+	all := config.Config{}.Settings()
+	for _, name := range slices.Concat(sharedValues, sharedSwitches) {
+		if !slices.ContainsFunc(all, func(s config.Setting) bool { return s.Name == name }) {
+			t.Errorf("%s is not a setting", name)
+		}
 	}
 }

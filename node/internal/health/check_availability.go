@@ -26,7 +26,8 @@ func checkCluster(a *assessment) outcome {
 	}
 	a.flag(loading, problem{
 		id: "loading", severity: severity, one: "is loading a snapshot", many: "are loading a snapshot", cause: true,
-		fix: "Wait for the load to finish. If it makes no progress, check the nodes' logs and their bucket access.", detail: reasons,
+		fix:    "Wait for the load to finish. If it makes no progress, check the nodes' logs and their bucket access.",
+		detail: reasons,
 	})
 	a.closed("ended", "has ended: its seal is in the bucket",
 		"Stop these nodes. Nodes with empty data directories start the next generation from the bucket.",
@@ -87,7 +88,7 @@ func checkPartitions(a *assessment) outcome {
 	}
 	if n := a.partitions[noQuorum]; n > a.Status.Lost {
 		symptom("no_quorum", console.SeverityCritical, some(n, "has", "have")+" no quorum",
-			"Reads and writes of their keys fail on this node. Bring their replicas back, and run `kai doctor` on "+
+			"Bring their replicas back; until then, reads and writes of their keys fail. Run `kai doctor` on "+
 				"another node to see whether only this one is cut off.")
 	}
 	if n := a.partitions[readOnly]; n > 0 {
@@ -130,7 +131,8 @@ func checkNodes(a *assessment) outcome {
 		id: "node_silent", severity: console.SeverityWarning, one: "did not report in time", detail: address,
 		fix: "Run `kai doctor` again. If it persists, check the CPU, memory and network of these nodes.",
 	})
-	a.flag(a.reportsWhere(func(r *Report) bool { return !r.Voting && !r.Loading && r.DiskFailure == "" }), problem{
+	abstains := func(r *Report) bool { return !r.Voting && !r.Loading && !r.Hibernating && r.DiskFailure == "" }
+	a.flag(a.reportsWhere(abstains), problem{
 		id: "not_voting", severity: console.SeverityError, one: "does not vote", many: "do not vote", cause: true,
 		fix: "Follow the reason that the node gives, and see docs/disaster-recovery.md.", detail: reasons,
 	})
@@ -167,8 +169,9 @@ func (a *assessment) checkAbsentNodes() {
 	})
 	unreachable := problem{
 		id: "node_unreachable", severity: console.SeverityError, one: "is unreachable", many: "are unreachable",
-		cause: true, detail: address,
-		fix: "Check that the nodes run, and that their KAI_PEER_LISTEN port is open to this node.",
+		cause: true, detail: a.linkDetail,
+		fix: "Check that the nodes run, that their KAI_PEER_LISTEN port is open to this node, and that they have the " +
+			"same cluster secret or authority, if any.",
 	}
 	a.flag(absent(console.SilentUnreachable, false, true), unreachable)
 	a.flag(absent(console.SilentDown, true, true), problem{
@@ -200,6 +203,16 @@ func (a *assessment) checkLinks() {
 		detail: func(n *Node) string { return "no link to " + broken(n) },
 		fix:    "Check the network, and that the KAI_PEER_LISTEN port is open between all nodes.",
 	})
+}
+
+// linkDetail adds to a node's address why the link to it is down, such as a refused handshake.
+func (a *assessment) linkDetail(n *Node) string {
+	for _, l := range a.Status.Links {
+		if l.Node == n.ID && l.Detail != "" {
+			return address(n) + ", " + l.Detail
+		}
+	}
+	return address(n)
 }
 
 func address(n *Node) string {

@@ -37,6 +37,8 @@ func checkRequests(a *assessment) outcome {
 	case sum.LatestErrors >= minFailing && sum.LatestErrors*failingShare >= sum.LatestRequests:
 		f.ID, f.Severity = "requests_failing", console.SeverityError
 		f.Summary = fmt.Sprintf("%d of the latest %d requests failed", sum.LatestErrors, sum.LatestRequests)
+	case sum.Requests == 0:
+		return skipped("there were none " + recently)
 	case sum.Errors*budgetShare <= sum.Requests:
 		return passed("%s", f.Summary)
 	}

@@ -97,7 +97,7 @@ func (m *Monitor) Attach(c Cluster) { m.cluster.Store(&c) }
 // Run samples traffic and records events until ctx ends, and returns nil.
 func (m *Monitor) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
-	for _, run := range []func(context.Context){m.sampler.run, m.prober.run, m.watch, m.observeVerdict} {
+	for _, run := range []func(context.Context){m.sampler.run, m.prober.run, m.watch, m.observe} {
 		tasks.Go(func() { run(ctx) })
 	}
 	tasks.Wait()

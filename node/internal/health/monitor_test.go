@@ -236,6 +236,19 @@ func TestHistoryMergesHistogramsAndShowsGaps(t *testing.T) {
 	})
 }
 
+func TestObserversKeepTheTrafficOfAFailedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 5, true)
+		f.nodes[4].fast.Add(100)
+		time.Sleep(2 * step)
+		f.nodes[4].down.Store(true)
+		h, _ := f.nodes[0].History("", f.nodes[0].o.Started.Unix())
+		if len(h.Reads) != 1 || *h.Reads[0] != 10 {
+			t.Errorf("got %+v", h)
+		}
+	})
+}
+
 func TestRefusalsExpireAndSamplesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFleet(t, 3, false).nodes[0]

@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -172,14 +173,16 @@ var verdictSeverities = map[string]string{
 	console.Unavailable: console.SeverityCritical,
 }
 
-// observeVerdict records changes of the verdict while this node is an observer, until ctx ends.
-func (m *Monitor) observeVerdict(ctx context.Context) {
+// observe works while this node is an observer, until ctx ends. It records changes of the verdict, and collects the
+// nodes' samples, which would otherwise be lost with a node that fails while no console is open.
+func (m *Monitor) observe(ctx context.Context) {
 	last := ""
 	for cluster.Sleep(ctx, observeInterval+lifetime(len(m.o.View().Nodes))) {
 		if m.cluster.Load() == nil || !slices.Contains(m.observers(), m.o.Self) {
 			last = ""
 			continue
 		}
+		_, _ = m.History("", math.MaxInt64) // fails only for a single node
 		if h := Assess(m.gather(ctx, false)); h.Verdict != last && ctx.Err() == nil {
 			last = h.Verdict
 			m.record(event{Subject: "verdict", State: h.Verdict, Event: console.Event{

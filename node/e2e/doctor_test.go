@@ -1,0 +1,140 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"kai/node/console"
+)
+
+const doctorToken = "a-read-token-for-doctor"
+
+// awaitDoctor waits until kai doctor, asking n with the read token, exits with code and has all the findings.
+func (c *cluster) awaitDoctor(n *node, code int, verdict string, findings ...string) (h console.Health) {
+	c.t.Helper()
+	eventually(c.t, slow, fmt.Sprint("kai doctor says ", verdict, findings), func() error {
+		cmd := exec.Command(os.Getenv("KAI_E2E_BIN"), "doctor", "--admin", n.admin(), "-o", "json")
+		cmd.Env = append(foreign(os.Environ()), "KAI_ADMIN_READ_TOKEN="+doctorToken)
+		out, runErr := cmd.Output()
+		h = console.Health{}
+		if err := json.Unmarshal(out, &h); err != nil {
+			return fmt.Errorf("%v: %q", runErr, out)
+		}
+		missing := slices.ContainsFunc(findings, func(id string) bool { return findingOf(h, id).ID == "" })
+		if missing || h.Verdict != verdict || cmd.ProcessState.ExitCode() != code {
+			return fmt.Errorf("exit code %d: %s", cmd.ProcessState.ExitCode(), out)
+		}
+		return nil
+	})
+	return h
+}
+
+func findingOf(h console.Health, id string) console.Finding {
+	if i := slices.IndexFunc(h.Findings, func(f console.Finding) bool { return f.ID == id }); i >= 0 {
+		return h.Findings[i]
+	}
+	return console.Finding{}
+}
+
+func (n *node) overview(path string, into any) error {
+	req, err := http.NewRequest(http.MethodGet, "http://"+n.admin()+path, nil)
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Authorization", "Bearer "+doctorToken)
+	res, err := (&http.Client{Timeout: slow, Transport: &http.Transport{DisableKeepAlives: true}}).Do(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	return json.NewDecoder(res.Body).Decode(into)
+}
+
+func TestDoctor(t *testing.T) {
+	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_ADMIN_READ_TOKEN="+doctorToken)
+	for _, n := range c.nodes {
+		n.env = append(slices.Clone(n.env), "KAI_BACKUP_URL=file://"+filepath.Join(c.dir, "bucket"))
+	}
+	c.found().mustServe()
+	a, b, other := c.nodes[0], c.nodes[1], c.nodes[2]
+	c.awaitDoctor(a, 0, console.Healthy)
+	eventually(t, slow, "the overview has all nodes and their traffic", func() error {
+		var nodes console.Nodes
+		var history console.History
+		var owners console.Ownership
+		for path, into := range map[string]any{"/api/nodes": &nodes, "/api/history": &history, "/api/ring/ownership": &owners} {
+			if err := a.overview(path, into); err != nil {
+				return err
+			}
+		}
+		writes := 0.0
+		for _, rate := range history.Writes {
+			if rate != nil {
+				writes += *rate * float64(history.StepSeconds)
+			}
+		}
+		silent := slices.ContainsFunc(nodes.Nodes, func(n console.NodeDetail) bool {
+			return n.Report == nil || n.Report.DiskSizeBytes == 0 || n.Report.MemoryBytes == 0
+		})
+		if len(nodes.Nodes) != 3 || silent || writes < 3*64-0.5 || owners.States != strings.Repeat(".", 16) {
+			return fmt.Errorf("nodes %+v, %v writes, partitions %q", nodes, writes, owners.States)
+		}
+		return nil
+	})
+
+	other.kill()
+	c.awaitDoctor(a, 1, console.Degraded, "under_replicated", "node_down")
+	c.awaitEvent(a, console.EventNodeFailed)
+	b.kill()
+	c.awaitDoctor(a, 3, console.Unavailable, "no_quorum")
+
+	notADirectory := filepath.Join(other.log, "bucket")
+	for n, setting := range map[*node]string{b: "KAI_EXPIRATION=true", other: "KAI_BACKUP_URL=file://" + notADirectory} {
+		if err := n.start(setting); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.mustBeReady()
+	eventually(t, slow, "doctor names the node that cannot use its bucket, and both settings", func() error {
+		h := c.awaitDoctor(a, 1, console.Degraded, "bucket_access", "settings_differ")
+		if text := fmt.Sprint(h); len(findingOf(h, "bucket_access").Nodes) != 1 || strings.Contains(text, doctorToken) ||
+			!strings.Contains(text, "KAI_EXPIRATION differs") || !strings.Contains(text, "KAI_BACKUP_URL differs") {
+			return fmt.Errorf("got %s", text)
+		}
+		return nil
+	})
+	c.awaitEvent(other, console.EventNodeFailed) // which it did not witness
+}
+
+func (c *cluster) awaitEvent(n *node, kind string) {
+	c.t.Helper()
+	eventually(c.t, slow, "node "+n.name+" has an event "+kind, func() error {
+		var got console.Events
+		err := n.overview("/api/events", &got)
+		if err == nil && !slices.ContainsFunc(got.Events, func(e console.Event) bool { return e.Kind == kind }) {
+			err = fmt.Errorf("got %+v", got)
+		}
+		return err
+	})
+}
+
+func TestDoctorDuringAnUpgrade(t *testing.T) {
+	c := prepare(t, 3, "KAI_PARTITIONS=16")
+	old := c.nodes[2]
+	old.bin = older(t, releasedBuild)
+	c.found()
+	for _, n := range []*node{c.nodes[0], old} {
+		c.awaitDoctor(n, 0, console.Healthy, "not_checked")
+	}
+	c.nodes[0].kill()
+	c.awaitDoctor(old, 1, console.Degraded)
+	c.nodes[1].kill()
+	c.awaitDoctor(old, 3, console.Unavailable, "no_quorum")
+}
