@@ -157,12 +157,12 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 		console.New(console.Options{Listener: l.Admin, Source: n.consoleSource(), Access: n.access, Logger: n.log}).Run)
 	links := startStage("links", fail,
 		func(ctx context.Context) error { return n.mesh.Run(ctx, n.membership, n.newPeerClient) },
-		n.runDataPath, n.backups.Run, n.tracer.Run)
+		n.runDataPath, n.backups.Run, n.tracer.Run, n.monitor.Run)
 	peers := startStage("peers", fail,
 		func(ctx context.Context) error { return n.peers.Serve(ctx, l.Peers) }, n.queries.Run)
 	clients := startStage("clients", fail,
 		func(ctx context.Context) error { return n.clients.Serve(ctx, l.Clients) },
-		n.admission.Run, n.keys.Run, n.sampler.Run, n.admin.WatchReadiness, n.monitor.Run)
+		n.admission.Run, n.keys.Run, n.sampler.Run, n.admin.WatchReadiness)
 	n.log.Info("node started", "version", n.opts.Version, "boot", n.id.Boot, "data_dir", n.cfg.DataDir,
 		"listen", l.Clients.Addr().String(), "peer_addr", n.cfg.PeerAddr(), "admin", l.Admin.Addr().String())
 

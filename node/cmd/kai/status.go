@@ -42,13 +42,14 @@ the node responds; use "kai healthcheck" to test readiness.`,
 		if o.format == formatJSON {
 			return printJSON(a.stdout, status)
 		}
-		a.printStatus(status)
+		a.printStatus(status, a.printer().verdictFact(ctx, client)...)
 		return nil
 	}
 	return cmd
 }
 
-func (a app) printStatus(s console.Status) {
+// printStatus prints the facts in first before those of s.
+func (a app) printStatus(s console.Status, first ...[2]string) {
 	p, now := a.printer(), s.Now // this machine's clock may be wrong
 	if now.IsZero() {            // a node of an earlier build
 		now = time.Now()
@@ -89,7 +90,7 @@ func (a app) printStatus(s console.Status) {
 		facts = append(facts, [2]string{"refused", p.bad(fmt.Sprintf("%d × %s", r.Count, r.Cause)) + ": " + r.Fix})
 	}
 	facts = append(facts, p.security(s.Security, now)...)
-	p.facts(facts)
+	p.facts(append(first, facts...))
 	rows := [][]string{{"NODE", "STATE", "ZONE", "SLOT", "PARTITIONS", "FAVOURED", "PEER ADDRESS", "LINK", "VERSION", "BOOT"}}
 	for _, n := range s.Nodes {
 		rows = append(rows, []string{n.ID, p.state(console.RingNode{State: stateOf(n)}, now), orDash(n.Zone), slot(n.Slot), fmt.Sprint(n.Partitions), fmt.Sprint(n.Favoured),
