@@ -121,7 +121,8 @@ func TestUnreachableBucketKeepsTheListingAndRevealsNoCredentials(t *testing.T) {
 		}
 		before := f.Backups(t.Context())
 		f.change(func() {
-			f.broken = fmt.Errorf("bucket %s: Get %q: refused", secretURL, "https://user:secret@host/x?token=secret")
+			f.broken = fmt.Errorf("bucket %s: %sGet %q: refused",
+				secretURL, strings.Repeat("failed: ", 50), "https://user:secret@host/x?token=secret")
 			f.lastError = f.broken.Error()
 		})
 		time.Sleep(minAge)

@@ -70,10 +70,17 @@ func publicURL(raw string) string {
 // urlPattern matches a URL in an error, without the punctuation that follows it.
 var urlPattern = regexp.MustCompile(`\b(s3|gs|https?)://[^\s"]*[^\s":;,]`)
 
+// keptText is how much of each end of a long text is kept. The cause of a driver's error comes last.
+const keptText = 145
+
 // clean prepares a text from the bucket or its driver for any reader: it is one bounded line without credentials.
 func (v *View) clean(text string) string {
 	if v.o.URL != "" {
 		text = strings.ReplaceAll(text, v.o.URL, publicURL(v.o.URL))
 	}
-	return archive.OneLine(urlPattern.ReplaceAllStringFunc(text, publicURL))
+	text = urlPattern.ReplaceAllStringFunc(text, publicURL)
+	if len(text) > 2*keptText {
+		text = strings.ToValidUTF8(text[:keptText]+"…"+text[len(text)-keptText:], "")
+	}
+	return archive.OneLine(text)
 }
