@@ -48,8 +48,9 @@ func TestGCP(t *testing.T) {
 		contains(t, p.value(t, module+template, "disk.device_name"), "data")
 		contains(t, p.value(t, module+template, "metadata.user-data"),
 			"--registries=europe-west3-docker.pkg.dev", "ExecStop=-", "ExecStartPre=/bin/bash /etc/kai/prepare",
-			"KAI_HIBERNATE=true\n", "KAI_BACKUP_CONTINUOUS=5s\n")
+			"KAI_HIBERNATE=true\n", "KAI_BACKUP_CONTINUOUS=5s\n", "secret KAI_CLUSTER_SECRET", "secret KAI_ADMIN_TOKEN")
 	}
+	t.Run("prepare", func(t *testing.T) { checkPrepare(t, p.value(t, "module.at_zero."+template, "metadata.user-data")) })
 	if got := p.value(t, "module.at_zero."+group, "target_size"); got != "0" {
 		t.Errorf("a cluster of size 0 has target size %s", got)
 	}

@@ -20,11 +20,7 @@ func checkUserData(t *testing.T, p plan) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the startup script needs Linux")
 	}
-	kai := filepath.Join(t.TempDir(), "kai")
-	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags=-s -w", "-o", kai, "../node/cmd/kai")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	kai := buildKai(t)
 	script := func(disk, group string) string {
 		address := fmt.Sprintf("module.user_data[%q].aws_launch_template.node[%q]", disk, group)
 		text, err := base64.StdEncoding.DecodeString(p.value(t, address, "user_data"))
@@ -42,13 +38,15 @@ func checkUserData(t *testing.T, p plan) {
 	}
 	main := script("volume", "main")
 
-	_, called, err := run(t, main, map[string]string{"aws": `case "$*" in *get-secret-value*) exit 254;; esac`})
-	if err == nil || strings.Contains(called, "enable --now kai") {
-		t.Errorf("the node starts although its keys cannot be read: %v\n%s", err, called)
+	for _, reply := range []string{"exit 254", "echo", "echo None"} {
+		_, called, err := run(t, main, map[string]string{"aws": `case "$*" in *get-secret-value*) ` + reply + `;; esac`})
+		if err == nil || strings.Contains(called, "enable --now kai") {
+			t.Errorf("the node starts although reading its secrets does %q: %v\n%s", reply, err, called)
+		}
+		contains(t, reported(t, called), "check secrets")
 	}
-	contains(t, reported(t, called), "check secrets")
 
-	_, called, err = run(t, main, map[string]string{"docker": `[ "$1" = login ] && cat >/dev/null`})
+	_, called, err := run(t, main, map[string]string{"docker": `[ "$1" = login ] && cat >/dev/null`})
 	check(t, err)
 	contains(t, reported(t, called), "cannot pull 123456789012.dkr", "not ready within join_timeout")
 	contains(t, called, "--lifecycle-action-result ABANDON")
@@ -95,12 +93,15 @@ func singleNode(t *testing.T, kai string, n int) (admin string) {
 // standIns are commands that write what they are called with into $CALLS. %s is where the script's files are.
 var standIns = map[string]string{
 	"docker":     `[ "$1" = exec ] && exit 0; [ "$1" = login ] && cat >/dev/null; exit 0`,
-	"aws":        `case "$*" in *get-secret-value*) echo 00112233445566778899aabbccddeeff;; *get-login-password*) echo password;; esac`,
+	"aws":        `case "$*" in *get-secret-value*) ` + secretStore + `;; *get-login-password*) echo password;; esac`,
 	"dnf":        `exit 0`,
 	"systemctl":  `exit 0`,
 	"curl":       `case "$*" in *api/token*) echo token;; *instance-id*) echo i-0123456789abcdef0;; esac`,
 	"blkid":      `[ "$1" = -s ] && echo 11111111-2222-3333-4444-555555555555 && exit 0; exit 2`,
 	"mkfs.xfs":   `exit 0`,
+	"mkfs.ext4":  `exit 0`,
+	"iptables":   `exit 0`,
+	"install":    `for last; do :; done; mkdir -p "$last"`,
 	"mount":      `exit 0`,
 	"mountpoint": `exit 1`,
 	"chown":      `exit 0`,
@@ -111,7 +112,7 @@ var standIns = map[string]string{
 func run(t *testing.T, script string, others map[string]string) (root, called string, err error) {
 	t.Helper()
 	root = t.TempDir()
-	for _, dir := range []string{"bin", "etc/systemd/system", "var/lib", "dev/disk/by-id", "proc"} {
+	for _, dir := range []string{"bin", "etc/systemd/system", "etc/kai", "var/lib", "dev/disk/by-id", "proc"} {
 		if err := os.MkdirAll(filepath.Join(root, dir), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -131,7 +132,7 @@ func run(t *testing.T, script string, others map[string]string) (root, called st
 		}
 	}
 	// Paths of the machine become those of the test's own; in what the script writes, too.
-	script = regexp.MustCompile(`(/etc/|/var/lib/kai|/dev/sdf|/dev/disk)`).ReplaceAllString(script, root+"$1")
+	script = regexp.MustCompile(`(/etc/|/var/lib/kai|/mnt/|/dev/sdf|/dev/disk)`).ReplaceAllString(script, root+"$1")
 	cmd := exec.CommandContext(t.Context(), "bash", "-c", script)
 	cmd.Env = []string{"PATH=" + filepath.Join(root, "bin") + ":/usr/local/bin:/usr/bin:/bin"}
 	out, err := cmd.CombinedOutput()
@@ -173,31 +174,17 @@ func start(t *testing.T, kai, ring, script, group, drain string) {
 			t.Errorf("%s: the service lacks %q:\n%s", group, want, unit)
 		}
 	}
-	file := filepath.Join(root, "etc/kai/kai.env")
-	settings, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%s: the file of settings, which has keys, is %v, %v", group, info.Mode(), err)
-	}
+	settings, out := checkSecrets(t, kai, root, "etc/kai/kai.env", called)
 	for _, want := range []string{
 		"\nKAI_DRAIN_TIMEOUT=" + drain + "\n", "\nKAI_HIBERNATE=true\n", "\nKAI_BACKUP_CONTINUOUS=5s\n",
 		"\nKAI_BOOTSTRAP_EXPECT=6\n", // founders of both groups
 	} {
-		if !strings.Contains(string(settings), want) {
+		if !strings.Contains(settings, want) {
 			t.Errorf("%s: no %q in\n%s", group, want, settings)
 		}
 	}
-	config := exec.CommandContext(t.Context(), kai, "config")
-	config.Env = append(strings.Split(strings.TrimSpace(string(settings)), "\n"), "KAI_ADVERTISE=127.0.0.1",
-		"AWS_EC2_METADATA_DISABLED=true")
-	out, err := config.CombinedOutput()
-	if err != nil {
-		t.Errorf("%s: kai does not take these settings: %v\n%s", group, err, out)
-	}
 	for _, want := range []string{"s3://snapshots-of-test?region=eu-central-1&prefix=shop/", "aws:tag=kai-cluster=shop"} {
-		if !bytes.Contains(out, []byte(want)) {
+		if !strings.Contains(out, want) {
 			t.Errorf("%s: kai config does not show %s:\n%s", group, want, out)
 		}
 	}

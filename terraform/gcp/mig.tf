@@ -156,6 +156,7 @@ resource "google_compute_region_instance_group_manager" "node" {
     google_compute_firewall.deny,
     google_compute_firewall.nodes,
     google_project_iam_member.peers,
+    google_secret_manager_secret_iam_member.secrets,
     google_storage_bucket_iam_member.snapshots,
   ]
 }

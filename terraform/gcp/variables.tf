@@ -160,12 +160,17 @@ variable "backup" {
 }
 
 variable "secrets" {
-  description = "Secret Manager secrets (projects/P/secrets/S) for KAI_GOSSIP_KEY and KAI_BACKUP_KEY. Instances read them at startup; the values never enter the state or metadata."
+  description = "Secret Manager secrets (projects/P/secrets/S) for KAI_CLUSTER_SECRET, KAI_ADMIN_TOKEN, KAI_ADMIN_READ_TOKEN, KAI_BACKUP_KEY, KAI_GOSSIP_KEY, and the contents of KAI_AUTH_FILE, KAI_TLS_CERT_FILE, KAI_TLS_KEY_FILE and KAI_TLS_CLIENT_CA_FILE. Instances read them at startup; the values never enter the state or metadata."
   type        = map(string)
   default     = {}
   validation {
-    condition     = alltrue([for k, v in var.secrets : contains(["KAI_GOSSIP_KEY", "KAI_BACKUP_KEY"], k) && can(regex("^projects/[^/]+/secrets/[^/]+$", v))])
-    error_message = "secrets accepts only KAI_GOSSIP_KEY and KAI_BACKUP_KEY, each in the form projects/P/secrets/S."
+    condition = alltrue([
+      for k, v in var.secrets : can(regex("^projects/[^/]+/secrets/[^/]+$", v)) && contains([
+        "KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN", "KAI_ADMIN_READ_TOKEN", "KAI_BACKUP_KEY", "KAI_GOSSIP_KEY",
+        "KAI_AUTH_FILE", "KAI_TLS_CERT_FILE", "KAI_TLS_KEY_FILE", "KAI_TLS_CLIENT_CA_FILE",
+      ], k)
+    ])
+    error_message = "secrets accepts only KAI_CLUSTER_SECRET, KAI_ADMIN_TOKEN, KAI_ADMIN_READ_TOKEN, KAI_BACKUP_KEY, KAI_GOSSIP_KEY, and the contents of KAI_AUTH_FILE, KAI_TLS_CERT_FILE, KAI_TLS_KEY_FILE and KAI_TLS_CLIENT_CA_FILE, each in the form projects/P/secrets/S."
   }
 }
 
@@ -181,6 +186,10 @@ variable "settings" {
     condition = length(setintersection(keys(var.settings), ["KAI_CLUSTER", "KAI_DISCOVERY", "KAI_BOOTSTRAP_EXPECT", "KAI_QUORUM", "KAI_ZONE", "KAI_DRAIN_TIMEOUT",
     "KAI_BACKUP_URL", "KAI_BACKUP_INTERVAL", "KAI_BACKUP_KEEP", "KAI_BACKUP_KEY", "KAI_GOSSIP_KEY", "KAI_LISTEN", "KAI_PEER_LISTEN", "KAI_GOSSIP_LISTEN", "KAI_ADMIN_LISTEN", "KAI_DATA_DIR"])) == 0
     error_message = "settings must not override the cluster name, discovery, bootstrap size, quorum, zone, drain timeout, ports, data directory or backups. Use the module's variables, and put keys in secrets."
+  }
+  validation {
+    condition     = length(setintersection(keys(var.settings), ["KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN", "KAI_ADMIN_READ_TOKEN"])) == 0
+    error_message = "settings are readable in the state and in instance metadata. Put the cluster secret and the admin tokens in secrets."
   }
 }
 

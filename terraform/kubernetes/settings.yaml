@@ -1,5 +1,5 @@
 # Settings of all nodes: see docs/reference/configuration.md.
-# Keys (KAI_GOSSIP_KEY, KAI_BACKUP_KEY) belong in an optional Secret named kai.
+# The cluster secret, the admin tokens and KAI_BACKUP_KEY belong in the Secret named kai: see README.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

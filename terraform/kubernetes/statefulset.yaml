@@ -57,6 +57,11 @@ spec:
             - configMapRef: { name: kai }
             - secretRef: { name: kai, optional: true }
           env:
+            # Required, so that a pod never starts unprotected. README.md shows how to create the Secret.
+            - name: KAI_CLUSTER_SECRET
+              valueFrom: { secretKeyRef: { name: kai, key: KAI_CLUSTER_SECRET } }
+            - name: KAI_ADMIN_TOKEN
+              valueFrom: { secretKeyRef: { name: kai, key: KAI_ADMIN_TOKEN } }
             - name: KAI_ADVERTISE
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             # Pods have this label where the control plane copies it from their machine (1.35 and later); elsewhere it is empty, and replicas spread over pods only.

@@ -289,7 +289,7 @@ run "secrets_are_fetched_not_written" {
     secrets = { KAI_GOSSIP_KEY = "arn:aws:secretsmanager:eu-central-1:123456789012:secret:shop/gossip-a1b2c3" }
   }
   assert {
-    condition     = strcontains(base64decode(aws_launch_template.node["main"].user_data), "get-secret-value --region eu-central-1 --secret-id 'arn:aws:secretsmanager:eu-central-1:123456789012:secret:shop/gossip-a1b2c3'")
+    condition     = strcontains(base64decode(aws_launch_template.node["main"].user_data), "secret KAI_GOSSIP_KEY 'arn:aws:secretsmanager:eu-central-1:123456789012:secret:shop/gossip-a1b2c3'")
     error_message = "the instance asks Secrets Manager"
   }
 }

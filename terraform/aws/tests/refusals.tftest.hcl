@@ -157,6 +157,14 @@ run "secret_that_is_none" {
   expect_failures = [var.secrets]
 }
 
+run "token_in_settings" {
+  command = plan
+  variables {
+    settings = { KAI_ADMIN_TOKEN = "readable-in-user-data" }
+  }
+  expect_failures = [var.settings]
+}
+
 run "small_disk" {
   command = plan
   variables {

@@ -39,7 +39,8 @@ func TestJobsFitTheCluster(t *testing.T) {
 		if labels.SelectorFromSet(m.set.Spec.Selector.MatchLabels).Matches(labels.Set(pod.Labels)) {
 			t.Errorf("%s: the services would select this pod", c.Name)
 		}
-		if pod.Spec.ServiceAccountName != m.account.Name || c.EnvFrom[0].ConfigMapRef.Name != m.config.Name {
+		if pod.Spec.ServiceAccountName != m.account.Name || c.EnvFrom[0].ConfigMapRef.Name != m.config.Name ||
+			c.EnvFrom[1].SecretRef.Name != "kai" {
 			t.Errorf("%s does not have the nodes' identity and settings", c.Name)
 		}
 	}
@@ -70,12 +71,14 @@ func TestJobCommands(t *testing.T) {
 		"KAI_LISTEN=" + ip + ":11211", "KAI_PEER_LISTEN=" + ip + ":11212",
 		"KAI_GOSSIP_LISTEN=" + ip + ":11213", "KAI_ADMIN_LISTEN=" + ip + ":11214",
 	}
+	secrets := secret(t, kai)
+	node.Env = append(node.Env, secrets...)
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = node.Wait() }) // the test's context has killed it
 
-	env := []string{bucket, "KAI_ADVERTISE=" + ip}
+	env := append(secrets, bucket, "KAI_ADVERTISE="+ip)
 	for name, value := range load(t).config.Data {
 		env = append(env, name+"="+value)
 	}

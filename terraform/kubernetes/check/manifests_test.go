@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -157,6 +158,26 @@ func buildKai(t *testing.T) string {
 	return kai
 }
 
+// secret returns the variables of the Secret that the README creates.
+func secret(t *testing.T, kai string) (env []string) {
+	t.Helper()
+	readme, err := os.ReadFile("../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range regexp.MustCompile(`--from-literal (\w+)="\$\(kai keygen\)"`).FindAllSubmatch(readme, -1) {
+		key, err := exec.CommandContext(t.Context(), kai, "keygen").Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		env = append(env, string(m[1])+"="+strings.TrimSpace(string(key)))
+	}
+	if len(env) != 3 {
+		t.Fatalf("the README creates %d keys, want the cluster secret and both tokens", len(env))
+	}
+	return env
+}
+
 // TestSettings has kai take the settings, as a pod gets them.
 func TestSettings(t *testing.T) {
 	m := load(t)
@@ -168,7 +189,14 @@ func TestSettings(t *testing.T) {
 	for k, v := range m.config.Data {
 		config.Env = append(config.Env, k+"="+v)
 	}
+	var required []string
 	for _, e := range m.set.Spec.Template.Spec.Containers[0].Env {
+		if s := e.ValueFrom.SecretKeyRef; s != nil {
+			if s.Name == "kai" && s.Key == e.Name && s.Optional == nil {
+				required = append(required, e.Name)
+			}
+			continue
+		}
 		switch e.ValueFrom.FieldRef.FieldPath {
 		case "status.podIP":
 			config.Env = append(config.Env, e.Name+"=10.0.0.1")
@@ -178,6 +206,10 @@ func TestSettings(t *testing.T) {
 			t.Errorf("%s comes from %s", e.Name, e.ValueFrom.FieldRef.FieldPath)
 		}
 	}
+	if want := []string{"KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN"}; !slices.Equal(required, want) {
+		t.Errorf("pods require %q from the Secret, want %q", required, want)
+	}
+	config.Env = append(config.Env, secret(t, config.Path)...)
 	out, err := config.CombinedOutput()
 	if err != nil {
 		t.Fatalf("kai does not take these settings: %v\n%s", err, out)

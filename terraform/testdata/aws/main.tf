@@ -4,10 +4,14 @@ locals {
   image   = "123456789012.dkr.ecr.eu-west-1.amazonaws.com/kai:v1" # not in the cluster's region
   secret  = "arn:aws:secretsmanager:eu-central-1:123456789012:secret"
   subnets = ["subnet-a", "subnet-b", "subnet-c"]
+  secrets = {
+    for name in ["KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN", "KAI_ADMIN_READ_TOKEN"] : name => "${local.secret}:${name}"
+  }
 }
 
 module "minimal" {
   source       = "../../aws/examples/minimal"
+  secrets      = local.secrets
   image        = local.image
   vpc_id       = "vpc-1"
   subnet_ids   = local.subnets
@@ -16,6 +20,7 @@ module "minimal" {
 
 module "complete" {
   source                = "../../aws/examples/complete"
+  secrets               = local.secrets
   image                 = local.image
   ecr_repository_arn    = "arn:aws:ecr:eu-west-1:123456789012:repository/kai"
   gossip_key_secret_arn = "${local.secret}:gossip-a1b2c3"
@@ -27,6 +32,7 @@ module "complete" {
 
 module "spot_mixed" {
   source                    = "../../aws/examples/spot-mixed"
+  secrets                   = local.secrets
   image                     = "registry.example/kai:v1"
   vpc_id                    = "vpc-1"
   on_demand_subnet_ids      = ["subnet-a", "subnet-b"]
@@ -72,7 +78,7 @@ module "user_data" {
   spot         = { subnet_ids = ["subnet-c"], size = { min = 1, max = 3, desired = 2 } }
   client_cidrs = ["10.0.0.0/16"]
   backup       = { bucket = "snapshots-of-test" }
-  secrets      = { KAI_GOSSIP_KEY = "${local.secret}:gossip-a1b2c3" }
+  secrets      = merge(local.secrets, { KAI_AUTH_FILE = "${local.secret}:KAI_AUTH_FILE" })
   settings     = { KAI_EXPIRATION = "true" }
   join_timeout = 300
   data_volume  = each.value

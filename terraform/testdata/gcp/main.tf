@@ -10,10 +10,14 @@ locals {
   project    = "a-project-id-of-30-characters0"
   image      = "europe-west3-docker.pkg.dev/${local.project}/images/kai:v1"
   subnetwork = "projects/${local.project}/regions/europe-west3/subnetworks/default"
+  secrets = {
+    for name in ["KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN", "KAI_ADMIN_READ_TOKEN"] : name => "projects/${local.project}/secrets/${name}"
+  }
 }
 
 module "minimal" {
   source     = "../../gcp/examples/minimal"
+  secrets    = local.secrets
   project    = local.project
   image      = local.image
   subnetwork = local.subnetwork
@@ -21,6 +25,7 @@ module "minimal" {
 
 module "spot_mixed" {
   source     = "../../gcp/examples/spot-mixed"
+  secrets    = local.secrets
   project    = local.project
   image      = local.image
   subnetwork = local.subnetwork
@@ -28,10 +33,10 @@ module "spot_mixed" {
 
 module "complete" {
   source            = "../../gcp/examples/complete"
+  secrets           = local.secrets
   project           = local.project
   image             = local.image
   repository        = "images"
-  gossip_key_secret = "projects/${local.project}/secrets/gossip"
   backup_key_secret = "projects/${local.project}/secrets/backup"
 }
 
@@ -64,4 +69,6 @@ module "at_zero" {
   image        = "registry.example/kai:v1"
   client_cidrs = ["10.0.0.0/8"]
   size         = 0
+  backup       = { bucket = "snapshots-of-test" }
+  secrets      = merge(local.secrets, { KAI_AUTH_FILE = "projects/${local.project}/secrets/KAI_AUTH_FILE" })
 }

@@ -1,4 +1,4 @@
-# All options: a dedicated VPC, five nodes in three zones, TLS for clients, encrypted gossip and snapshots, alarms, a name.
+# All options: a dedicated VPC, five nodes in three zones, TLS for clients, encrypted snapshots, alarms, a name.
 
 terraform {
   required_version = ">= 1.9"
@@ -26,9 +26,21 @@ variable "ecr_repository_arn" {
   type        = string
 }
 
+variable "secrets" {
+  description = "ARNs of Secrets Manager secrets that each hold the output of kai keygen. For a cluster that already runs without them, see Protection in ../../README.md first."
+  type        = object({ KAI_CLUSTER_SECRET = string, KAI_ADMIN_TOKEN = string, KAI_ADMIN_READ_TOKEN = string })
+}
+
+variable "settings" {
+  description = "Additional KAI_ and OTEL_ variables."
+  type        = map(string)
+  default     = {}
+}
+
 variable "gossip_key_secret_arn" {
-  description = "Secrets Manager secret that holds KAI_GOSSIP_KEY."
+  description = "Secret that holds KAI_GOSSIP_KEY, for a cluster that already uses one. The cluster secret also encrypts gossip."
   type        = string
+  default     = null
 }
 
 variable "backup_key_secret_arn" {
@@ -160,6 +172,10 @@ resource "aws_sns_topic_subscription" "alarms" {
   endpoint  = var.alarm_email
 }
 
+locals {
+  secrets = merge(var.secrets, { KAI_BACKUP_KEY = var.backup_key_secret_arn }, { for s in var.gossip_key_secret_arn[*] : "KAI_GOSSIP_KEY" => s })
+}
+
 module "kai" {
   source = "../.."
 
@@ -176,7 +192,8 @@ module "kai" {
   tls_certificate_arn         = var.certificate_arn
   dns                         = var.dns
   data_volume                 = { size = 200, iops = 6000, throughput = 250 }
-  secrets                     = { KAI_GOSSIP_KEY = var.gossip_key_secret_arn, KAI_BACKUP_KEY = var.backup_key_secret_arn }
+  secrets                     = local.secrets
+  settings                    = var.settings
   backup                      = { interval = "30m", keep = 48 }
   s3_endpoint_route_table_ids = [for z in sort(local.zones) : aws_route_table.private[z].id]
   scale_out_cpu               = 60

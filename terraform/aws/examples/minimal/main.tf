@@ -30,11 +30,24 @@ variable "client_cidrs" {
   type        = list(string)
 }
 
+variable "secrets" {
+  description = "ARNs of Secrets Manager secrets that each hold the output of kai keygen. For a cluster that already runs without them, see Protection in ../../README.md first."
+  type        = object({ KAI_CLUSTER_SECRET = string, KAI_ADMIN_TOKEN = string, KAI_ADMIN_READ_TOKEN = string })
+}
+
+variable "settings" {
+  description = "Additional KAI_ and OTEL_ variables."
+  type        = map(string)
+  default     = {}
+}
+
 module "kai" {
   source = "../.."
 
   name         = "kai"
   image        = var.image
+  secrets      = var.secrets
+  settings     = var.settings
   vpc_id       = var.vpc_id
   subnet_ids   = var.subnet_ids
   client_cidrs = var.client_cidrs

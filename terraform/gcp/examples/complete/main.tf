@@ -1,4 +1,4 @@
-# All options: a dedicated network with Cloud NAT, five nodes in three zones, encrypted gossip and snapshots.
+# All options: a dedicated network with Cloud NAT, five nodes in three zones, encrypted snapshots.
 
 terraform {
   required_version = ">= 1.9"
@@ -31,9 +31,21 @@ variable "repository" {
   type        = string
 }
 
+variable "secrets" {
+  description = "Secret Manager secrets (projects/P/secrets/S) that each hold the output of kai keygen. For a cluster that already runs without them, see Protection in ../../README.md first."
+  type        = object({ KAI_CLUSTER_SECRET = string, KAI_ADMIN_TOKEN = string, KAI_ADMIN_READ_TOKEN = string })
+}
+
+variable "settings" {
+  description = "Additional KAI_ and OTEL_ variables."
+  type        = map(string)
+  default     = {}
+}
+
 variable "gossip_key_secret" {
-  description = "Secret that holds KAI_GOSSIP_KEY: projects/P/secrets/S."
+  description = "Secret that holds KAI_GOSSIP_KEY, for a cluster that already uses one. The cluster secret also encrypts gossip."
   type        = string
+  default     = null
 }
 
 variable "backup_key_secret" {
@@ -76,6 +88,10 @@ resource "google_compute_router_nat" "kai" {
   source_subnetwork_ip_ranges_to_nat = "ALL_SUBNETWORKS_ALL_IP_RANGES"
 }
 
+locals {
+  secrets = merge(var.secrets, { KAI_BACKUP_KEY = var.backup_key_secret }, { for s in var.gossip_key_secret[*] : "KAI_GOSSIP_KEY" => s })
+}
+
 module "kai" {
   source = "../.."
 
@@ -92,7 +108,8 @@ module "kai" {
   client_cidrs      = [local.cidr]
   admin_cidrs       = [local.cidr]
   data_disk         = { size = 200 }
-  secrets           = { KAI_GOSSIP_KEY = var.gossip_key_secret, KAI_BACKUP_KEY = var.backup_key_secret }
+  secrets           = local.secrets
+  settings          = var.settings
   backup            = { interval = "30m", keep = 48 }
 }
 

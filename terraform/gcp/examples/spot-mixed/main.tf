@@ -25,6 +25,17 @@ variable "subnetwork" {
   type        = string
 }
 
+variable "secrets" {
+  description = "Secret Manager secrets (projects/P/secrets/S) that each hold the output of kai keygen. For a cluster that already runs without them, see Protection in ../../README.md first."
+  type        = object({ KAI_CLUSTER_SECRET = string, KAI_ADMIN_TOKEN = string, KAI_ADMIN_READ_TOKEN = string })
+}
+
+variable "settings" {
+  description = "Additional KAI_ and OTEL_ variables."
+  type        = map(string)
+  default     = {}
+}
+
 module "kai" {
   source = "../.."
 
@@ -37,6 +48,8 @@ module "kai" {
   network      = "default"
   subnetwork   = var.subnetwork
   image        = var.image
+  secrets      = var.secrets
+  settings     = var.settings
   client_cidrs = ["10.0.0.0/8"]
 
   # Grants read access to the repository that the image names. Null for an image outside Artifact Registry.
