@@ -19,6 +19,7 @@ import (
 const (
 	podsOfKai         = "app.kubernetes.io/name=kai"
 	defaultPartitions = 1024
+	podToken          = "KAI_ADMIN_TOKEN=token-of-the-test-pods"
 )
 
 // kubernetes is the manifests of terraform/kubernetes, in the cluster that KUBECONFIG names.
@@ -39,6 +40,8 @@ func TestKubernetes(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.edit("settings.yaml", "KAI_REPLACE_AFTER: 15m", "KAI_REPLACE_AFTER: 20s")
+	k.run("kubectl", "create", "secret", "generic", "kai", "--from-literal", podToken,
+		"--from-literal", "KAI_CLUSTER_SECRET="+strings.TrimSpace(k.run("openssl", "rand", "-base64", "32")))
 	k.apply("image", "kai:dev=kai-try:1")
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -140,7 +143,7 @@ func (k *kubernetes) pods() (nodes []*node) {
 	}
 	for _, p := range list.Items {
 		if p.Status.PodIP != "" && p.Metadata.DeletionTimestamp == nil {
-			nodes = append(nodes, &node{name: p.Metadata.Name, ip: p.Status.PodIP})
+			nodes = append(nodes, &node{name: p.Metadata.Name, ip: p.Status.PodIP, env: []string{podToken}})
 		}
 	}
 	return nodes

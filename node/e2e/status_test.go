@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -40,6 +41,11 @@ func (n *node) status() (s status, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.admin()+"/api/status", nil)
 	if err != nil {
 		return s, err
+	}
+	for _, setting := range n.env {
+		if token, ok := strings.CutPrefix(setting, "KAI_ADMIN_TOKEN="); ok {
+			req.Header.Set("Authorization", "Bearer "+token)
+		}
 	}
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
