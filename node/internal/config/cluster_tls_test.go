@@ -48,7 +48,7 @@ func TestClusterTLSRefusals(t *testing.T) {
 		environ env
 		want    string
 	}{
-		{env{secret: randomSecret(31)}, "is too short: it holds 31 bytes, and needs at least 32; use the output of kai keygen"},
+		{env{secret: randomSecret(31)}, "holds 31 bytes, and needs at least 32; use the output of kai keygen"},
 		{env{secret: good + ","}, "too short"},
 		{env{secret: "correct horse battery staple, and then some more words"}, "kai keygen"},
 		{env{secret: encode(make([]byte, 32))}, "not random"},

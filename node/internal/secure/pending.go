@@ -22,7 +22,7 @@ type waiter struct {
 	source string
 }
 
-// Add gives conn a place, and may close another connection for it. release frees the place and may be called repeatedly.
+// Add gives conn a place, and may close another connection for it. release frees the place; further calls do nothing.
 func (p *Pending) Add(conn net.Conn) (release func()) {
 	w := &waiter{conn, Source(conn.RemoteAddr().String())}
 	p.mu.Lock()
