@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/caller"
 	"kai/node/record"
 	"kai/node/repair"
 )
@@ -172,10 +173,11 @@ func TestCostOfFlights(t *testing.T) {
 				r := steady(t)
 				for _, nd := range r.nodes {
 					if nd.opts.Flights = nil; with == 1 {
-						nd.opts.Flights = flight.New(flight.Options{Slow: time.Second})
+						nd.opts.Flights = flight.New(flight.Options{Slow: time.Second, Steady: time.Second / 2})
 					}
 				}
 				s, ops, res := r.nodes[kind.at].Session(), make([]record.Op, n), make([]record.Result, n)
+				s.SetCaller(&caller.Caller{})
 				for i := range ops {
 					ops[i] = kind.op()
 					ops[i].Key = fmt.Append(nil, "key", i)

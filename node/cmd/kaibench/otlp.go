@@ -30,6 +30,6 @@ func (p *plan) measureExporting(ctx context.Context, r *report, note io.Writer) 
 	if traceBytes.Load() == 0 {
 		return errors.New("-otlp: the collector received no spans; check -systems and the OTEL_ variables")
 	}
-	r.Notes = append(r.Notes, fmt.Sprintf("the collector received %.1f MB of spans", float64(traceBytes.Load())/1e6))
+	fmt.Fprintf(note, "the collector received %.1f MB of spans\n", float64(traceBytes.Load())/1e6)
 	return nil
 }

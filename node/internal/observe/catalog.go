@@ -98,6 +98,8 @@ var metrics = []metric{
 	{name: "spans_dropped_total", kind: counter, help: "Spans that were dropped because the exporter's queue was full."},
 	{name: "requests_not_exported_total", kind: counter,
 		help: "Recorded requests, and replicas' parts of them, that were not exported because the queue was full."},
+	{name: "requests_export_limited_total", kind: counter,
+		help: "Slow, diverged and hinted requests that were recorded but exceeded the default rate of export."},
 	{name: "requests_not_kept_total", kind: counter, labels: []string{"class"},
 		help: "Requests not recorded because their class exceeded its rate limit."},
 

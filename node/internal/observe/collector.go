@@ -129,6 +129,7 @@ func (s scrape) traces() {
 	})
 	export := s.o.Tracer.Export()
 	s.emit("requests_not_exported_total", float64(export.RequestsDropped))
+	s.emit("requests_export_limited_total", float64(s.o.Tracer.limited.Load()))
 	s.emit("spans_dropped_total", float64(export.SpansDropped))
 	if s.o.Spans != nil {
 		ended, exported, failed := s.o.Spans()

@@ -3,6 +3,7 @@ package observe
 import (
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -37,8 +38,9 @@ func TestCostOfSpans(t *testing.T) {
 	n := newTestTracer(0)
 	recorder := flight.New(flight.Options{Slow: time.Second, Ratio: 1, Rate: 1 << 30})
 	const limit, count, ms = 300 * time.Microsecond, 10_000, time.Millisecond
+	client := &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 50000}
 	keep := func() {
-		f := &flight.Flight{Context: flight.NewContext(), Took: 2 * ms, Op: record.Get, Partition: 7, Status: record.Found, Class: flight.Sampled, Batch: 1, Steps: []flight.Step{
+		f := &flight.Flight{Context: flight.NewContext(), Took: 2 * ms, Op: record.Get, Partition: 7, Status: record.Found, Class: flight.Sampled, Batch: 1, Peer: client, Steps: []flight.Step{
 			{Node: "a", Kind: message.Read, Span: flight.Span(), Answer: flight.Answer{At: ms, Status: message.OK, Ballot: record.Ballot{Epoch: 1, Stamp: 9}}},
 			{Node: "b", Kind: message.Read, Span: flight.Span(), Answer: flight.Answer{At: ms, Status: message.OK, Ballot: record.Ballot{Epoch: 1, Stamp: 9}, Digest: true}},
 			{Node: "c", Kind: message.Read, Span: flight.Span()},

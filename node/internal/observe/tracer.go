@@ -6,10 +6,12 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/time/rate"
 
 	"kai/node/flight"
 	"kai/node/message"
@@ -20,6 +22,9 @@ import (
 const (
 	// steadyInterval paces the default sample of ordinary requests: one read and one write in each.
 	steadyInterval = 500 * time.Millisecond
+	// routineRate and routineBurst bound the default export of each routine class, in requests a second. Spans of all
+	// that the recorder keeps would cost a saturated cluster several percent of its throughput.
+	routineRate, routineBurst = 10, 100
 	// flushTimeout bounds how long a stopping node turns its last requests into spans.
 	flushTimeout = time.Second
 )
@@ -72,6 +77,8 @@ type Tracer struct {
 	queue     exportQueue
 	exemplars exemplarTable
 	losses    losses
+	routine   map[flight.Class]*rate.Limiter // nil unless the default sample applies
+	limited   atomic.Uint64
 
 	// These belong to the goroutine that makes spans.
 	server   []attribute.KeyValue
@@ -86,17 +93,42 @@ func NewTracer(o TracerOptions) *Tracer {
 	if o.Slow <= 0 {
 		return t
 	}
+	if t.sampling.Steady > 0 {
+		t.routine = map[flight.Class]*rate.Limiter{}
+		for _, class := range []flight.Class{flight.Slow, flight.Diverged, flight.Hinted} {
+			t.routine[class] = rate.NewLimiter(routineRate, routineBurst)
+		}
+	}
 	recording := t.sampling
 	if !o.Export.Disabled {
 		recording.ExportPart = func(p flight.Part) { t.queue.push(recorded{part: &p}) }
 		recording.Export = func(f *flight.Flight) {
-			if f.Sampled() || !o.Export.SampledOnly {
+			if t.exports(f) {
 				t.queue.push(recorded{flight: f})
 			}
 		}
 	}
 	t.recorder = flight.New(recording)
 	return t
+}
+
+// exports decides whether a recorded request becomes spans.
+func (t *Tracer) exports(f *flight.Flight) bool {
+	switch {
+	case f.Class&flight.Sampled != 0:
+		return true
+	case t.o.Export.SampledOnly:
+		return false
+	case t.routine == nil || f.Class&flight.Failed != 0:
+		return true
+	}
+	for class, limiter := range t.routine {
+		if f.Class&class != 0 && limiter.Allow() {
+			return true
+		}
+	}
+	t.limited.Add(1)
+	return false
 }
 
 // sampling combines KAI_TRACE_RATIO with the sampler. A sampler costs too much to apply without an exporter.

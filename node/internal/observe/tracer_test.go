@@ -63,6 +63,29 @@ func TestSettingsSayWhatIsTraced(t *testing.T) {
 	}
 }
 
+func TestRoutineClassesAreLimitedOnlyByDefault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			o     TracerOptions
+			class flight.Class
+			want  int
+		}{
+			{TracerOptions{}, flight.Diverged, routineBurst},
+			{TracerOptions{}, flight.Slow | flight.Failed, 300},
+			{TracerOptions{}, flight.Slow | flight.Sampled, 300},
+			{TracerOptions{RatioIsSet: true}, flight.Slow, 300},
+		} {
+			tracer := tracerWith(c.o)
+			for range 300 {
+				tracer.recorder.Add(newFlight(c.class), clock.Now(), 0)
+			}
+			if got, limited := len(tracer.queue.take()), int(tracer.limited.Load()); got != c.want || got+limited != 300 {
+				t.Errorf("%v: %d exported and %d limited, want %d exported", c.class.Names(), got, limited, c.want)
+			}
+		}
+	})
+}
+
 func TestDropsAreCountedLoggedAndReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
