@@ -91,8 +91,10 @@ func TestTextLogin(t *testing.T) {
 		"unstorable form":         {"set auth x 0 7\r\ncart pw\r\n", lineStored},
 		"a set after it is a set": {appLogin + setLine("a", "app x") + "get a\r\n",
 			lineStored + lineStored + "VALUE a 0 5\r\napp x\r\nEND\r\n"},
-		"blocks are not commands": {fmt.Sprintf("add a 0 0 %[1]d\r\n%[2]s\r\nms a %[1]d\r\n%[2]s\r\n", len(appLogin), appLogin),
-			lineUnauthenticated + lineUnauthenticated},
+		"blocks are not commands": {
+			fmt.Sprintf("add a 0 0 %[1]d\r\n%[2]s\r\nms a %[1]d\r\n%[2]s\r\n", len(appLogin), appLogin),
+			lineUnauthenticated + lineUnauthenticated,
+		},
 		"large value":   {setLine("a", strings.Repeat("x", 1<<20)) + appLogin, lineTokenTooLong + lineStored},
 		"long line":     {"get " + strings.Repeat("a ", 2000) + "\r\n" + appLogin, lineUnauthenticated},
 		"many refusals": {strings.Repeat("get a\r\n", 100), strings.Repeat(lineUnauthenticated, maxStrangerRefusals)},

@@ -84,7 +84,11 @@ func (c *conn) refused(k cause, line string, noreply bool) {
 	r := &c.server.refusals[k]
 	total := r.count.Add(1)
 	r.log.Do(func() {
-		c.server.opt.Logger.Warn("client request refused", "cause", causes[k].name, "fix", causes[k].fix,
+		log := c.server.opt.Logger
+		if c.access != nil && c.access.login.User != nil {
+			log = log.With("user", c.access.login.User.Name)
+		}
+		log.Warn("client request refused", "cause", causes[k].name, "fix", causes[k].fix,
 			"refusal", strings.TrimSpace(line), "noreply", noreply, "client", c.clientAddr().String(),
 			"total", total)
 	})

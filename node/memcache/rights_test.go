@@ -65,7 +65,8 @@ func TestRestrictionsInBinary(t *testing.T) {
 		if command.action != actionOperation {
 			continue
 		}
-		for message, allowed := range map[string]bool{"\x00reader\x00ro": command.kind == record.Get, "\x00cart\x00pw": false} {
+		logins := map[string]bool{"\x00reader\x00ro": command.kind == record.Get, "\x00cart\x00pw": false}
+		for message, allowed := range logins {
 			request := frame{opcode: byte(opcode), key: "a", extras: string(make([]byte, command.extras))}
 			s, store := spied(t)
 			got := parseFrames(t, playGuarded(s, requests(plain(message), request, frame{opcode: opNoop}), 1<<20))
@@ -114,7 +115,8 @@ func TestRestrictionsOfWholeCommands(t *testing.T) {
 func TestReadOnlyUserNeverWins(t *testing.T) {
 	s := NewServer(guarded(t, newModel()))
 	asUser(t, s, "cart pw", setLine("cart:1", "1")+"md cart:1 I\r\n")
-	if got := asUser(t, s, "reader ro", "mg cart:1\r\n") + asUser(t, s, "cart pw", "mg cart:1\r\n"); got != "HD X\r\nHD X W\r\n" {
+	got := asUser(t, s, "reader ro", "mg cart:1\r\n") + asUser(t, s, "cart pw", "mg cart:1\r\n")
+	if got != "HD X\r\nHD X W\r\n" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -132,7 +134,8 @@ func TestListingsObeyPrefixes(t *testing.T) {
 	})
 	s := NewServer(o)
 	for _, command := range []string{"lru_crawler metadump all", "lru_crawler mgdump all", "stats cachedump 1 2"} {
-		if got := asUser(t, s, "cart pw", command+"\r\n"); strings.Contains(got, "hidden") || strings.Count(got, "cart") != 2 {
+		got := asUser(t, s, "cart pw", command+"\r\n")
+		if strings.Contains(got, "hidden") || strings.Count(got, "cart") != 2 {
 			t.Errorf("%s: %q", command, got)
 		}
 		if got := asUser(t, s, "reader ro", command+"\r\n"); !strings.Contains(got, "hidden") {

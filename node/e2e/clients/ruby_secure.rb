@@ -19,7 +19,7 @@ raise 'wrong values' unless values.all? { |key, value| client.get(key) == value 
 
 # A refused key must not disturb a multi-get. In Dalli 3.0, get_multi works only without TLS.
 plaintext = Dalli::Client.new(server, username: 'app', password: 'right', socket_timeout: 10)
-raise 'wrong multi-get' unless plaintext.get_multi(['other'] + values.keys).compact == values
+raise 'wrong multi-get' unless plaintext.get_multi(['other'] + values.keys).except('other') == values
 
 [[client, 'other'], [stranger, 'app:wrong']].each do |who, key|
   who.set(key, 'forbidden')

@@ -38,7 +38,8 @@ func TestRules(t *testing.T) {
 		if !ok || !l.User.ReadOnly {
 			t.Fatalf("password %s: %+v", password, l.User)
 		}
-		for key, want := range map[string]bool{"a:": true, "a:1": true, "b *\x00.": true, "a": false, "A:": false, "b": false} {
+		covered := map[string]bool{"a:": true, "a:1": true, "b *\x00.": true, "a": false, "A:": false, "b": false}
+		for key, want := range covered {
 			if l.User.Covers([]byte(key)) != want {
 				t.Errorf("%q is covered: %t", key, !want)
 			}
