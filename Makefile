@@ -122,7 +122,7 @@ check-full: ## Run the slow checks that .ci/run leaves out
 	@.ci/full
 
 ##@ Measure
-.PHONY: bench bench-peers bench-released bench-scale bench-tls floor cost study
+.PHONY: bench bench-peers bench-released bench-telemetry bench-scale bench-tls floor cost study
 
 bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
