@@ -84,7 +84,7 @@ func TestAdminCommandsAuthenticate(t *testing.T) {
 	expectExit(t, 1, "requires TLS", nil, "status --admin "+a.admin())
 	expectExit(t, 1, "KAI_ADMIN_TLS_CA_FILE", nil, "status"+at)
 	expectExit(t, denied, "does not accept the token", remote("KAI_ADMIN_TOKEN="+rand.Text()), "status"+at)
-	for _, command := range []string{"status", "ring", "trace slow", "recover", "drain --undo", "backup create"} {
+	for _, command := range []string{"status", "ring", "trace slow", "doctor", "drain --undo", "backup create"} {
 		expectExit(t, denied, "requires a token", remote(), command+at)
 	}
 	for _, command := range []string{"status", "ring", "ring plan --with 1", "trace slow", "recover"} {
@@ -97,7 +97,10 @@ func TestAdminCommandsAuthenticate(t *testing.T) {
 	expectExit(t, 0, "", a.ownEnvironment(), "backup create")
 	expectExit(t, 0, "all records match", a.ownEnvironment(), "backup drill")
 	expectExit(t, 0, "", a.ownEnvironment(), "delete greeting")
-	for _, command := range []string{"drain --undo", "backup restore --missing", "backup seal --confirm e2e"} {
+	expectExit(t, 0, "greeting", operator, "key inspect greeting"+at)
+	for _, command := range []string{
+		"key inspect greeting", "key top", "drain --undo", "backup restore --missing", "backup seal --confirm e2e",
+	} {
 		expectExit(t, denied, "the read token does not allow this", reader, command+at)
 	}
 	expectExit(t, 0, "", operator, "backup restore --missing"+at)

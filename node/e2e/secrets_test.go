@@ -115,6 +115,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	}
 	for _, path := range []string{
 		"/readyz", "/metrics", "/api/session", "/api/status", "/api/config", "/api/ring", "/api/requests?class=sampled",
+		"/api/requests/cluster", "/api/health", "/api/nodes", "/api/events", "/api/keys/top", "/api/keys/inspect?key=auth",
 		"/debug/pprof/cmdline", "/debug/pprof/goroutine?debug=2", "/debug/pprof/heap?debug=1",
 	} {
 		status, body := fetchAdmin(t, admin, path)
