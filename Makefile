@@ -61,7 +61,7 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 	rm -rf bin run
 
 ##@ Test
-.PHONY: test race lint compat sim fuzz servers e2e clients soak containers kubernetes infra packages check-full
+.PHONY: test race lint compat sim fuzz servers e2e jaeger clients soak containers kubernetes infra packages check-full
 
 test: ## Run go vet and the unit tests, including the simulator's mutants
 	go vet -tags mutants ./...
@@ -94,6 +94,12 @@ servers: ## Build the S3 and GCS test servers; tests that need them are otherwis
 
 e2e: ## Run end-to-end tests; some need root (E2E=pattern SUITE=all|core|extended JOBS=4 ROUNDS=1)
 	@.dev/e2e '$(E2E)'
+
+jaeger: ## Test traces, exemplars and the dashboards' queries against a real Jaeger and Prometheus
+	@mkdir -p bin
+	go build -C telemetry/jaeger -ldflags "-s -w" -o "$(CURDIR)/bin/jaeger" \
+	  github.com/jaegertracing/jaeger/cmd/all-in-one
+	@.dev/e2e '^TestJaeger'
 
 clients: ## Run real client libraries and frameworks against three nodes (Debian; installs them as root)
 	@.dev/clients

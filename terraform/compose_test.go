@@ -182,7 +182,8 @@ func TestComposeConfig(t *testing.T) {
 			t.Errorf("without the profile, a node has %s=%s", name, value)
 		}
 	}
-	full := resolve("COMPOSE_PROFILES=monitoring", "KAI_CLUSTER_SECRET=s", "KAI_ADMIN_TOKEN=a", "KAI_ADMIN_READ_TOKEN=r")
+	full := resolve("COMPOSE_PROFILES=monitoring",
+		"KAI_CLUSTER_SECRET=s", "KAI_ADMIN_TOKEN=a", "KAI_ADMIN_READ_TOKEN=r")
 	if len(plain) != 3 || len(full) != 6 {
 		t.Errorf("%d services without the profile and %d with it", len(plain), len(full))
 	}

@@ -1,0 +1,244 @@
+//go:build linux
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+)
+
+// startExporting starts three nodes that export to Jaeger with the default sampling: b by gRPC, the others by HTTP.
+func startExporting(t *testing.T, j jaeger, env ...string) *cluster {
+	t.Helper()
+	c := prepare(t, 3, append(env, "KAI_PARTITIONS=64", "OTEL_BSP_SCHEDULE_DELAY=100")...)
+	for _, n := range c.nodes {
+		export := []string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=" + j.otlpHTTP() + "/v1/traces"}
+		if n.name == "b" {
+			export = []string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=" + j.otlpGRPC(), "OTEL_EXPORTER_OTLP_PROTOCOL=grpc"}
+		}
+		n.env = slices.Concat(n.env, export)
+	}
+	return c.found()
+}
+
+// below sends mg, or ms with a value, as part of an application's trace, and returns the first line of the reply.
+func (c *client) below(t *testing.T, traceID, spanID, key, value string) string {
+	t.Helper()
+	request := fmt.Sprintf("mg %s P00-%s-%s-01\r\n", key, traceID, spanID)
+	if value != "" {
+		request = fmt.Sprintf("ms %s %d P00-%s-%s-01\r\n%s\r\n", key, len(value), traceID, spanID, value)
+	}
+	_ = c.nc.SetDeadline(time.Now().Add(slow))
+	if _, err := c.nc.Write([]byte(request)); err != nil {
+		t.Fatal(err)
+	}
+	line, err := c.line()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return line
+}
+
+// inNewTrace is below with a random trace ID, so that the test knows which trace a search has to find.
+func (c *client) inNewTrace(t *testing.T, key, value string) (traceID, reply string) {
+	t.Helper()
+	traceID = fmt.Sprintf("%016x%016x", rand.Uint64()|1<<63, rand.Uint64())
+	return traceID, c.below(t, traceID, "00000000000000a1", key, value)
+}
+
+// setMany writes numbered keys in one pipeline.
+func (c *client) setMany(t *testing.T, prefix string, keys int) {
+	t.Helper()
+	var pipeline []byte
+	for i := range keys {
+		pipeline = fmt.Appendf(pipeline, "set %s%d 0 0 1\r\nv\r\n", prefix, i)
+	}
+	_ = c.nc.SetDeadline(time.Now().Add(slow))
+	_, err := c.nc.Write(pipeline)
+	for i := 0; i < keys && err == nil; i++ {
+		_, err = c.line()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestJaeger(t *testing.T) {
+	j := startJaeger(t)
+	c := startExporting(t, j)
+	a := c.client(0)
+
+	t.Run("one trace has spans of three nodes", func(t *testing.T) {
+		eventually(t, slow, "a set is traced on all nodes", func() error {
+			a.do(command{verb: "set", key: "plain", value: "v"})
+			found, err := j.search(url.Values{"service": {"kai"}, "operation": {"set"}})
+			for _, tr := range found {
+				if err = tr.spansNodes("set", 3); err == nil {
+					t.Logf("trace %s has %d spans", tr.TraceID, len(tr.Spans))
+					return nil
+				}
+			}
+			return fmt.Errorf("none of %d traces: %v", len(found), err)
+		})
+	})
+
+	t.Run("an application's span is the root", func(t *testing.T) {
+		exporter, err := otlptracehttp.New(t.Context(), otlptracehttp.WithEndpointURL(j.otlpHTTP()+"/v1/traces"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		application := sdktrace.NewTracerProvider(sdktrace.WithSyncer(exporter))
+		defer application.Shutdown(context.Background())
+		var sent []string
+		eventually(t, slow, "the application's trace continues on all nodes", func() (err error) {
+			_, span := application.Tracer("shop").Start(t.Context(), "checkout")
+			id := span.SpanContext().TraceID().String()
+			a.below(t, id, span.SpanContext().SpanID().String(), "cart", "v")
+			span.End()
+			sent = append(sent, id) // a write may finish without the third replica
+			for _, id := range sent {
+				var tr jaegerTrace
+				if tr, err = j.trace(id); err == nil {
+					if err = tr.spansNodes("checkout", 3); err == nil {
+						break
+					}
+				}
+			}
+			return err
+		})
+	})
+
+	t.Run("exemplars lead to traces", func(t *testing.T) {
+		board := grafanaBoards(t)["traces"]
+		view := board.query(t, "Trace $trace_id")
+		eventually(t, slow, "Jaeger has the trace of every exemplar", func() error {
+			metrics, err := fetch("http://"+c.nodes[0].admin()+"/metrics", "application/openmetrics-text")
+			exemplars := regexp.MustCompile(`trace_id="(\w+)"`).FindAllStringSubmatch(metrics, -1)
+			if err != nil || len(exemplars) == 0 {
+				return fmt.Errorf("no exemplars (%v)", err)
+			}
+			for _, e := range exemplars {
+				if _, err := j.trace(board.expand(view.Query, map[string]string{"trace_id": e[1]})); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	})
+}
+
+// Every search of the traces dashboard finds a request that was provoked for it, and not an ordinary one.
+func TestJaegerDashboard(t *testing.T) {
+	const hang = 300 * time.Millisecond
+	j := startJaeger(t)
+	c := startExporting(t, j, "KAI_REQUEST_TIMEOUT=2s")
+	c.awaitLinks()
+	a, hanging, down := c.client(0), c.nodes[1], c.nodes[2]
+	ids := map[*node]string{}
+	for _, n := range c.nodes {
+		ids[n] = c.mustOwn(n).ID
+	}
+
+	board, tested := grafanaBoards(t)["traces"], map[string]bool{}
+	lists := func(title string, chosen map[string]string, ids []string) (bool, error) {
+		found, err := j.search(board.searchParameters(board.query(t, title), chosen))
+		return slices.ContainsFunc(found, func(tr jaegerTrace) bool { return slices.Contains(ids, tr.TraceID) }), err
+	}
+	var ordinary string
+	// finds repeats provoke until the search lists one of the traces that it has returned.
+	finds := func(title string, replica *node, provoke func() []string) {
+		t.Helper()
+		tested[title] = true
+		chosen, provoked := map[string]string{"replica": ids[replica]}, []string(nil)
+		var last time.Time
+		eventually(t, slow, title, func() error {
+			if found, err := lists(title, chosen, provoked); found || err != nil {
+				return err
+			}
+			if time.Since(last) > 3*time.Second { // the spans need time to arrive
+				provoked = append(provoked, provoke()...)
+				last = time.Now()
+			}
+			return fmt.Errorf("none of %d provoked traces is listed", len(provoked))
+		})
+		t.Logf("%s: found among %d provoked traces", title, len(provoked))
+		if found, err := lists(title, chosen, []string{ordinary}); err != nil || found && title != "Recent requests" {
+			t.Errorf("%s lists an ordinary request (%v)", title, err)
+		}
+	}
+	// answered returns the trace of a request if its reply starts with want.
+	answered := func(want, key, value string) []string {
+		if id, reply := a.inNewTrace(t, key, value); strings.HasPrefix(reply, want) {
+			return []string{id}
+		}
+		return nil
+	}
+
+	eventually(t, slow, "a fast read", func() error {
+		began := time.Now()
+		if id := answered("EN", "absent", ""); id != nil && time.Since(began) < 40*time.Millisecond {
+			ordinary = id[0]
+			return nil
+		}
+		return errors.New("the read failed or was slow")
+	})
+	finds("Recent requests", nil, func() []string { return []string{ordinary} })
+
+	down.kill()
+	c.awaitLinks()
+	finds("Failed calls to $replica", down, func() []string { return answered("HD", "missed", "v") })
+
+	// With one node down, every quorum waits for the other.
+	slowRead := func() []string {
+		hanging.pause()
+		resumed := make(chan struct{})
+		time.AfterFunc(hang, func() { hanging.resume(); close(resumed) })
+		defer func() { <-resumed }()
+		return answered("EN", "absent", "")
+	}
+	finds("Slow requests", nil, slowRead)
+	finds("Slow calls to $replica", hanging, slowRead)
+	finds("Failed requests", nil, func() []string {
+		hanging.pause()
+		defer hanging.resume()
+		return answered("SERVER_ERROR", "absent", "")
+	})
+
+	// The restarted node reads what it missed. The reads race with hints, which is why there are many keys.
+	var stale []string
+	staleReads := func() (traces []string) {
+		const keys = 2000
+		down.kill()
+		c.awaitLinks()
+		a.setMany(t, "missed-", keys)
+		if err := errors.Join(down.start(), down.awaitReady(slow)); err != nil {
+			t.Fatal(err)
+		}
+		back := c.client(2)
+		for i := keys - 1; i >= 0; i -= 20 {
+			id, _ := back.inNewTrace(t, fmt.Sprint("missed-", i), "")
+			traces = append(traces, id)
+		}
+		stale = append(stale, traces...)
+		return traces
+	}
+	finds("Diverged reads", nil, staleReads)
+	finds("Stale answers from $replica", down, func() []string { return stale })
+
+	for _, p := range board.Panels {
+		if p.Targets[0].QueryType == "search" && !tested[p.Title] {
+			t.Errorf("the search %q is not tested", p.Title)
+		}
+	}
+}
