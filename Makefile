@@ -127,6 +127,27 @@ packages: ## Install from the .deb, the archive and a git clone, and serve a req
 check-full: ## Run the slow checks that .ci/run leaves out
 	@.ci/full
 
+##@ Console (needs Node.js 18.18 or later and npm; the tests also need Linux and Chromium)
+.PHONY: console console-lint console-test screenshot
+
+UI       := node/console/ui
+UI_TOOLS := $(UI)/node_modules/.package-lock.json
+
+$(UI_TOOLS): $(UI)/package.json $(UI)/package-lock.json
+	cd $(UI) && npm ci
+
+console: $(UI_TOOLS) ## Format node/console/ui and bundle it into node/console/page
+	cd $(UI) && npm run --silent build
+
+console-lint: $(UI_TOOLS) ## Check the console's format, types and lint, and that its bundle is current
+	cd $(UI) && npm run --silent lint
+
+console-test: build $(UI_TOOLS) ## Test the console in Chromium against real clusters (BROWSER_TEST=pattern)
+	cd $(UI) && npm test --silent -- --grep '$(or $(BROWSER_TEST),.)'
+
+screenshot: build $(UI_TOOLS) ## Take docs/console.png from a cluster under load (LOAD_SECONDS=300)
+	cd $(UI) && npm run --silent screenshot
+
 ##@ Measure
 .PHONY: bench bench-peers bench-released bench-telemetry bench-scale bench-tls floor cost study
 

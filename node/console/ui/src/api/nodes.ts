@@ -1,0 +1,28 @@
+import type { NodeDetail } from "./types";
+import type { Tone } from "../components/tone";
+
+export interface NodeState {
+  label: string;
+  tone: Tone;
+}
+
+/** Combines what gossip says about a node with whether it answers. */
+export function stateOf({ state, alive, silent, report }: NodeDetail): NodeState {
+  if (state === "left") return { label: "Left", tone: "neutral" };
+  if (!alive) return { label: "Down", tone: "bad" };
+  if (silent === "unreachable") return { label: "Unreachable", tone: "bad" };
+  if (silent === "timeout") return { label: "Not responding", tone: "warn" };
+  if (state === "full") return { label: "Disk full", tone: "bad" };
+  if (state === "draining") return { label: "Draining", tone: "info" };
+  if (state === "joining") return { label: "Joining", tone: "info" };
+  if (report?.ready === false) return { label: "Not ready", tone: "warn" };
+  return { label: "Up", tone: "good" };
+}
+
+/** Returns the used fraction of a node's disk, or -1 if it is unknown. */
+export const diskUse = ({ report }: NodeDetail) =>
+  report?.disk_size_bytes ? 1 - report.disk_free_bytes / report.disk_size_bytes : -1;
+
+/** Returns the used fraction of a node's memory budget, or -1 if it is unknown. */
+export const memoryUse = ({ report }: NodeDetail) =>
+  report?.memory_limit_bytes ? report.memory_bytes / report.memory_limit_bytes : -1;
