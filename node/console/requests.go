@@ -34,7 +34,7 @@ type Request struct {
 	Client string `json:"client,omitempty"`
 	// Internal is true if no client sent it: it belongs to placement, a flush, a restore or a listing.
 	Internal bool `json:"internal,omitempty"`
-	// BatchID is equal, on all nodes, for requests that were executed together.
+	// BatchID is equal, on all nodes, for requests that were sent together.
 	BatchID string `json:"batch_id,omitempty"`
 	// BatchRecorded is how many requests of the batch Node recorded, including this one.
 	BatchRecorded int `json:"batch_recorded,omitempty"`

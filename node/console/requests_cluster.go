@@ -65,19 +65,20 @@ type ClusterRequests struct {
 	Truncated bool `json:"truncated,omitempty"`
 }
 
-// RequestBatch is a group of requests that were executed together, such as the keys of one get. A single request is a
+// RequestBatch is a group of requests that were sent together, such as the keys of one get. A single request is a
 // batch of one.
 type RequestBatch struct {
 	ID    string    `json:"id"`
 	Node  string    `json:"node"`
 	Began time.Time `json:"began"`
 	Took  float64   `json:"took_seconds"`
-	// Size is the number of requests in the batch, and Recorded how many of them Node recorded.
+	// Size is the number of requests known to be in the batch, and Recorded how many of them Node recorded.
 	Size     int `json:"size"`
 	Recorded int `json:"recorded"`
 	// Classes are those of all Requests.
 	Classes []string `json:"classes"`
-	// Requests holds up to three examples, starting with the one that waited longest for its replicas.
+	// Requests holds up to three examples, starting with the most telling: the one with the most classes that waited
+	// longest for its replicas.
 	Requests []Request `json:"requests"`
 }
 

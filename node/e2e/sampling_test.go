@@ -149,7 +149,8 @@ func TestDefaultTracing(t *testing.T) {
 			remotes++
 		}
 	}
-	if len(nodes) != 3 || remotes < 2 || len(all.Batches) >= 7+sampled("get") {
+	// The first set, the long get, and two commands of each example.
+	if len(nodes) != 3 || remotes < 2 || len(all.Batches) > 8 {
 		t.Errorf("%d batches of %d nodes, %d forwarded: %s", len(all.Batches), len(nodes), remotes, body)
 	}
 

@@ -25,7 +25,7 @@ func (c *Context) BatchID() uint64 { return binary.LittleEndian.Uint64(c[16:]) &
 // MaxExamples is how many flights of one batch are remembered in each class.
 const MaxExamples = 3
 
-// Batch is what a Recorder remembers of the flights that were executed together.
+// Batch is what a Recorder remembers of the flights that were sent together.
 type Batch struct {
 	// Examples are its most telling flights, in that order: see offer. There is at least one.
 	Examples []*Flight

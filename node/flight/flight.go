@@ -140,7 +140,7 @@ type Flight struct {
 	// Forwarded: this node ran it for another one, whose flight has the same trace.
 	Forwarded bool
 	Steps     []Step
-	// BatchID is equal for requests that were executed together, also on the nodes that they were forwarded to.
+	// BatchID is equal for requests that were sent together, also on the nodes that they were forwarded to.
 	BatchID uint64
 	// Internal is true if no client sent the request.
 	Internal bool

@@ -77,6 +77,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 func (c *conn) answer(n int) bool {
 	c.w += n
 	c.counts[bytesRead] += uint64(n)
+	c.caller.Reads++
 	for !c.late.Load() && c.parse() {
 		if !c.execute() {
 			return false

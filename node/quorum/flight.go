@@ -144,8 +144,11 @@ func (s *Session) begin(op *record.Op) flight.Context {
 	return s.c.opts.Flights.Begin(s.began, op, s.caller)
 }
 
-// batchID identifies the current Execute.
+// batchID identifies what the client sent together, or the current Execute of an internal session.
 func (s *Session) batchID() uint64 {
+	if s.caller != nil && s.batchOf != s.caller.Reads {
+		s.batch, s.batchOf = 0, s.caller.Reads
+	}
 	if s.batch == 0 {
 		s.batch = flight.NewBatchID()
 	}

@@ -307,7 +307,7 @@ func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
 			others.Go(func() {
 				x := s.c.Session()
 				defer x.Close()
-				x.began, x.slots, x.caller, x.batch = s.began, s.slots, s.caller, batch
+				x.began, x.slots, x.caller, x.batch, x.batchOf = s.began, s.slots, s.caller, batch, s.batchOf
 				x.spans = uint32(flight.Span()) // apart from those of s
 				x.look(&ops[k], &s.slots[k], &results[k])
 			})

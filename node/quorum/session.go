@@ -36,9 +36,10 @@ type Session struct {
 	meter    Meter         // may be nil
 	large    bool          // the first of the last gets returned BulkBytes or more
 
-	caller *caller.Caller // nil if the session does Kai's own work
-	batch  uint64         // see batchID; 0 until it is needed
-	spans  uint32         // counts forwarded mutations
+	caller  *caller.Caller // nil if the session does Kai's own work
+	batch   uint64         // see batchID; 0 until it is needed
+	batchOf uint32         // the caller's Reads when batch was chosen
+	spans   uint32         // counts forwarded mutations
 }
 
 // slot says what decides an operation of the segment: a read or a mutation.
@@ -87,7 +88,10 @@ func (s *Session) recycle() {
 func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duration {
 	s.recycle()
 	began := clock.Now()
-	s.ended, s.batch = began, 0
+	s.ended = began
+	if s.caller == nil {
+		s.batch = 0
+	}
 	if len(ops) == 0 { // the caller will rest: keep nothing alive meanwhile
 		clear(s.slots[:cap(s.slots)])
 	}

@@ -103,3 +103,22 @@ func TestEveryRequestOfABatchHasItsOwnFlight(t *testing.T) {
 		})
 	}
 }
+
+// A long get takes several Executes, but its keys arrived together.
+func TestABatchIsWhatArrivedInOneRead(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t, 3, majority)
+		flights := r.recordAll(flight.Options{Sampler: &flight.Sampler{Ratio: 1}})[0]
+		s, client := r.nodes[0].Session(), &caller.Caller{}
+		defer s.Close()
+		s.SetCaller(client)
+		batchAt := func(reads uint32) uint64 {
+			client.Reads = reads
+			s.Execute([]record.Op{get()}, make([]record.Result, 1))
+			return (<-flights).BatchID
+		}
+		if first, second, next := batchAt(1), batchAt(1), batchAt(2); first != second || next == first {
+			t.Errorf("the batches are %x, %x and %x", first, second, next)
+		}
+	})
+}
