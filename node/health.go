@@ -24,7 +24,8 @@ func (n *node) newMonitor(started time.Time) *health.Monitor {
 	o := health.Options{
 		Self: n.id.Node, Started: started, Queries: n.queries, View: n.membership.View, Links: n.mesh.Status,
 		Policy: health.Policy{
-			BootstrapExpect: n.cfg.BootstrapExpect, ReplaceAfter: n.cfg.ReplaceAfter, BackupInterval: n.cfg.BackupInterval,
+			BootstrapExpect: n.cfg.BootstrapExpect, ReplaceAfter: n.cfg.ReplaceAfter,
+			BackupInterval: n.cfg.BackupInterval,
 		},
 		WasReady: n.admin.WasReady, SealState: n.seal.State, Hibernating: n.drain.Hibernating, Clients: n.clients,
 		Report: func() health.Report { return n.healthReport(fixed) },

@@ -69,7 +69,8 @@ func TestDoctor(t *testing.T) {
 		var nodes console.Nodes
 		var history console.History
 		var owners console.Ownership
-		for path, into := range map[string]any{"/api/nodes": &nodes, "/api/history": &history, "/api/ring/ownership": &owners} {
+		routes := map[string]any{"/api/nodes": &nodes, "/api/history": &history, "/api/ring/ownership": &owners}
+		for path, into := range routes {
 			if err := a.overview(path, into); err != nil {
 				return err
 			}
@@ -96,7 +97,8 @@ func TestDoctor(t *testing.T) {
 	c.awaitDoctor(a, 3, console.Unavailable, "no_quorum")
 
 	notADirectory := filepath.Join(other.log, "bucket")
-	for n, setting := range map[*node]string{b: "KAI_EXPIRATION=true", other: "KAI_BACKUP_URL=file://" + notADirectory} {
+	changed := map[*node]string{b: "KAI_EXPIRATION=true", other: "KAI_BACKUP_URL=file://" + notADirectory}
+	for n, setting := range changed {
 		if err := n.start(setting); err != nil {
 			t.Fatal(err)
 		}
@@ -104,7 +106,8 @@ func TestDoctor(t *testing.T) {
 	c.mustBeReady()
 	eventually(t, slow, "doctor names the node that cannot use its bucket, and both settings", func() error {
 		h := c.awaitDoctor(a, 1, console.Degraded, "bucket_access", "settings_differ")
-		if text := fmt.Sprint(h); len(findingOf(h, "bucket_access").Nodes) != 1 || strings.Contains(text, doctorToken) ||
+		if text := fmt.Sprint(h); len(findingOf(h, "bucket_access").Nodes) != 1 ||
+			strings.Contains(text, doctorToken) ||
 			!strings.Contains(text, "KAI_EXPIRATION differs") || !strings.Contains(text, "KAI_BACKUP_URL differs") {
 			return fmt.Errorf("got %s", text)
 		}

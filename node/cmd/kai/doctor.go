@@ -130,7 +130,7 @@ func verdictError(h console.Health, strict bool) error {
 	case h.Verdict != console.Healthy:
 		return failed{exitFailure, errors.New("the cluster is " + h.Verdict)}
 	case strict && warnings > 0:
-		return failed{exitFailure, errors.New("the cluster is healthy, but has " + number(warnings, "warning", "warnings"))}
+		return failed{exitFailure, errors.New("the cluster has " + number(warnings, "warning", "warnings"))}
 	}
 	return nil
 }

@@ -57,11 +57,13 @@ func TestDoctorPrintsFindingsAsPlainText(t *testing.T) {
 	addr := serveHealth(t, console.Health{
 		NodeID: "a", Cluster: "kai", Verdict: console.Degraded, Cause: "A disk is full", NextStep: "Add nodes.",
 		Findings: []console.Finding{{
-			Check: "disks", Severity: console.SeverityError, Summary: "6 nodes have\x1b[2J full\ndisks", Fix: "Add nodes.",
+			Check: "disks", Severity: console.SeverityError, Summary: "6 nodes have\x1b[2J full\ndisks",
+			Fix:     "Add nodes.",
 			Details: []string{"6 nodes: 0 B free"}, Nodes: []string{"n1", "n2", "n3", "n4", "n5", "n6"},
 		}},
 		Checks: []console.Check{
-			{Name: "disks", Result: console.CheckFailed}, {Name: "clocks", Result: console.CheckPassed, Detail: "within 1ms"},
+			{Name: "disks", Result: console.CheckFailed},
+			{Name: "clocks", Result: console.CheckPassed, Detail: "within 1ms"},
 		},
 	})
 	const want = `DEGRADED     A disk is full.
@@ -85,7 +87,10 @@ clocks  passed  within 1ms
 func TestStatusShowsTheVerdict(t *testing.T) {
 	addr := serveJSON(t, map[string]func() any{
 		"/api/status": func() any { return console.Status{NodeID: "a"} },
-		"/api/health": func() any { return console.Health{Verdict: console.Degraded, Cause: "A\x1b disk", NextStep: "x"} },
+		"/api/health": func() any {
+			return console.Health{Verdict: console.Degraded, Cause: "A\x1b disk",
+				NextStep: "x"}
+		},
 	})
 	code, out, _ := command(t, nil, nil, "status", "--admin", addr)
 	if code != exitOK || !strings.Contains(out, "DEGRADED: A  disk (run kai doctor)") {
@@ -112,13 +117,15 @@ func TestDoctorJudgesAnEarlierReleaseByItsStatus(t *testing.T) {
 		"/api/status": func() any {
 			return console.Status{
 				NodeID: "a", Ready: true, Cluster: console.Cluster{ID: "id", Quorum: "3:2:2", Partitions: 8},
-				Nodes: []console.Node{{ID: "a", Alive: true, Partitions: 8}, {ID: "b", Alive: true, Partitions: 8}, {ID: "c", Partitions: 8}},
+				Nodes: []console.Node{{ID: "a", Alive: true, Partitions: 8}, {ID: "b", Alive: true, Partitions: 8},
+					{ID: "c", Partitions: 8}},
 				Links: []console.Link{{Node: "b", Up: true}}, UnderReplicated: console.UnderReplicated{Partitions: 8},
 			}
 		},
 	})
 	code, out, _ := command(t, nil, nil, "doctor", "--admin", addr)
-	if code != exitFailure || !strings.Contains(out, "under-replicated because 1 node is down") || !strings.Contains(out, "too old") {
+	if code != exitFailure || !strings.Contains(out, "under-replicated because 1 node is down") ||
+		!strings.Contains(out, "too old") {
 		t.Errorf("got %d:\n%s", code, out)
 	}
 }

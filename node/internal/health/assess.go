@@ -169,7 +169,8 @@ func (a *assessment) open() bool { return a.Status.Cluster.ID != "" }
 func (a *assessment) add(f finding) {
 	f.Check = cmp.Or(f.Check, a.check)
 	if len(f.Details) > maxDetails {
-		f.Details = append(f.Details[:maxDetails-1:maxDetails-1], fmt.Sprintf("and %d more", len(f.Details)-maxDetails+1))
+		f.Details = append(f.Details[:maxDetails-1:maxDetails-1],
+			fmt.Sprintf("and %d more", len(f.Details)-maxDetails+1))
 	}
 	a.findings = append(a.findings, f)
 }

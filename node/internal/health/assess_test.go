@@ -23,7 +23,8 @@ func nodeID(i int) ring.NodeID { return ring.NodeID(fmt.Sprintf("n%d", i)) }
 func goodReport() *Report {
 	return &Report{
 		NodeReport: console.NodeReport{
-			Ready: true, DiskSizeBytes: 100 << 30, DiskFreeBytes: 50 << 30, MemoryLimitBytes: 1 << 30, MaxConnections: 100,
+			Ready: true, DiskSizeBytes: 100 << 30, DiskFreeBytes: 50 << 30, MemoryLimitBytes: 1 << 30,
+			MaxConnections: 100,
 		},
 		Voting: true, Seal: console.SealOpen, WantedConnections: 100, Bucket: &BucketAccess{},
 		Settings: map[string]string{"KAI_EXPIRATION": "false", "KAI_BACKUP_URL": "s3://a"},
@@ -110,7 +111,10 @@ func TestVerdict(t *testing.T) {
 			func(f *Facts) { silence(f, console.SilentUnreachable, console.NodeAlive, 1, 2) },
 			unavailable, "All 12 partitions have no quorum because 2 nodes are unreachable", "Check that the nodes run",
 			"no_quorum:critical node_unreachable:error"},
-		{"quorum lost for some partitions", 6, func(f *Facts) { silence(f, console.SilentDown, console.NodeDead, 1, 2) },
+		{"quorum lost for some partitions", 6, func(f *Facts) {
+			silence(f, console.SilentDown, console.NodeDead, 1,
+				2)
+		},
 			unavailable, "4 of 12 partitions have no quorum because 2 nodes are down", "Restart",
 			"no_quorum:critical under_replicated:error node_down:error"},
 		{"two causes", 3, func(f *Facts) {
@@ -122,7 +126,8 @@ func TestVerdict(t *testing.T) {
 			func(f *Facts) { silence(f, console.SilentDown, console.NodeDead, 1, 2); f.Status.Lost = 12 },
 			unavailable, "longer than KAI_REPLACE_AFTER", "kai recover", "quorum_lost:critical node_down:error"},
 		{"a move needs a quorum of its new members", 6, func(f *Facts) {
-			f.Placement = []ring.Configuration{{Members: []ring.NodeID{"n0", "n1", "n2"}, Next: []ring.NodeID{"n0", "n4", "n5"}}}
+			f.Placement = []ring.Configuration{{Members: []ring.NodeID{"n0", "n1", "n2"},
+				Next: []ring.NodeID{"n0", "n4", "n5"}}}
 			silence(f, console.SilentDown, console.NodeDead, 4, 5)
 		}, unavailable, "1 of 12 partitions has no quorum", "Restart", "no_quorum:critical node_down:error"},
 		{"not bootstrapped", 2, func(f *Facts) {
@@ -146,7 +151,8 @@ func TestVerdict(t *testing.T) {
 		{"hibernating", 3, func(f *Facts) {
 			f.Nodes[0].Report.Hibernating = true
 			silence(f, console.SilentDown, console.NodeLeft, 1, 2)
-		}, unavailable, "The cluster is hibernating", "resumes", "hibernating:critical no_quorum:critical node_stopped:warning"},
+		}, unavailable, "The cluster is hibernating", "resumes",
+			"hibernating:critical no_quorum:critical node_stopped:warning"},
 		{"one full disk", 3, func(f *Facts) { f.Nodes[1].Report.DiskFull = true },
 			degraded, "because 1 node has a full disk", "Enlarge", "under_replicated:error disk_full:error"},
 		{"two full disks", 3, func(f *Facts) { f.Nodes[1].Report.DiskFull, f.Nodes[2].Report.DiskFull = true, true },
@@ -165,7 +171,8 @@ func TestVerdict(t *testing.T) {
 			silence(f, console.SilentDown, console.NodeLeft, 3)
 		}, healthy, "Every partition", "", ""},
 		{"stopped for a restart", 3, func(f *Facts) { silence(f, console.SilentDown, console.NodeLeft, 2) },
-			degraded, "because 1 node was shut down", "Start the stopped", "under_replicated:error node_stopped:warning"},
+			degraded, "because 1 node was shut down", "Start the stopped",
+			"under_replicated:error node_stopped:warning"},
 		{"crashed and replaced", 4, func(f *Facts) {
 			f.Placement, f.Nodes[3].Partitions = consecutive(3, 12), 0
 			silence(f, console.SilentDown, console.NodeDead, 3)
@@ -231,36 +238,44 @@ func TestFindings(t *testing.T) {
 		finding, nodes, shows string
 	}{
 		{skew(3*time.Second, time.Millisecond), "clock_skew:warning", "n1", "n1: 3s ahead (±1ms)"},
-		{skew(-time.Minute, time.Millisecond), "clock_skew:error", "n1", "1m0s behind"},
+		{skew(-time.Minute, time.Millisecond), "clock_skew:error", "n1", "1m behind"},
 		{skew(1400*time.Millisecond, 700*time.Millisecond), "", "", ""},
 		{func(f *Facts, _ *Report) { f.Nodes[1].Zone = "" }, "zone_missing:warning", "n1", "KAI_ZONE"},
 		{func(f *Facts, _ *Report) { f.Status.SingleZoneQuorum = 4 }, "single_zone_quorum:warning", "", "4 partitions"},
 		{func(_ *Facts, r *Report) { r.DiskFreeBytes = 10 << 30 }, "disk_low:warning", "n1", "10 GiB of 100 GiB free"},
 		{func(f *Facts, _ *Report) { f.Nodes[1].Version = "v3" }, "mixed_versions:warning", "n1", "2 nodes: v2"},
-		{func(_ *Facts, r *Report) { r.Settings["KAI_EXPIRATION"] = "true" }, "settings_differ:warning", "n1", "n1: true"},
+		{func(_ *Facts, r *Report) { r.Settings["KAI_EXPIRATION"] = "true" }, "settings_differ:warning", "n1",
+			"n1: true"},
 		{func(_ *Facts, r *Report) { delete(r.Settings, "KAI_EXPIRATION") }, "", "", ""},
-		{func(_ *Facts, r *Report) { r.Settings["KAI_BACKUP_URL"] = "s3://b" }, "settings_differ:error", "n1", "s3://b"},
+		{func(_ *Facts, r *Report) { r.Settings["KAI_BACKUP_URL"] = "s3://b" }, "settings_differ:error", "n1",
+			"s3://b"},
 		{func(_ *Facts, r *Report) { r.BackupKeyID = "abcd" }, "settings_differ:error", "n1", "KAI_BACKUP_KEY differs"},
 		{func(_ *Facts, r *Report) { r.Bucket.Error = "denied" }, "bucket_access:error", "n1", "n1: denied"},
 		{func(_ *Facts, r *Report) { r.BackupError = "slow" }, "backup_errors:warning", "n1", "n1: slow"},
 		{func(f *Facts, _ *Report) { f.Status.Backup = nil }, "no_backups:warning", "", "KAI_BACKUP_URL"},
 		{func(f *Facts, _ *Report) { f.Status.Backup.Newest = nil }, "no_snapshot:warning", "", "Wait for the first"},
-		{func(f *Facts, r *Report) { f.Status.Backup.Newest, r.UptimeSeconds = nil, 86400 }, "no_snapshot:error", "", "create"},
-		{func(f *Facts, _ *Report) { f.Status.Backup.Newest = ago(4 * time.Hour) }, "backup_stale:error", "", "4h0m old"},
+		{func(f *Facts, r *Report) { f.Status.Backup.Newest, r.UptimeSeconds = nil, 86400 }, "no_snapshot:error", "",
+			"create"},
+		{func(f *Facts, _ *Report) { f.Status.Backup.Newest = ago(4 * time.Hour) }, "backup_stale:error", "", "4h old"},
 		{func(f *Facts, _ *Report) { f.Status.Backup.Newest, f.BackupInterval = ago(4*time.Hour), 0 }, "", "", ""},
-		{func(f *Facts, _ *Report) { f.Status.Backup.RecoveryPoint = ago(2 * time.Minute) }, "recovery_point_stale:error", "", "2m0s"},
+		{func(f *Facts, _ *Report) { f.Status.Backup.RecoveryPoint = ago(2 * time.Minute) },
+			"recovery_point_stale:error", "", "2m behind"},
 		{func(f *Facts, _ *Report) { f.Status.Backup.Drill = nil }, "no_drill:info", "", "kai backup drill"},
-		{func(f *Facts, _ *Report) { f.Status.Backup.Drill.OK = false }, "drill_failed:error", "", "1h0m ago"},
-		{func(f *Facts, _ *Report) { f.Status.Backup.Drill.At = *ago(240 * time.Hour) }, "drill_stale:warning", "", "10 days"},
+		{func(f *Facts, _ *Report) { f.Status.Backup.Drill.OK = false }, "drill_failed:error", "", "1h ago"},
+		{func(f *Facts, _ *Report) { f.Status.Backup.Drill.At = *ago(240 * time.Hour) }, "drill_stale:warning", "",
+			"10 days"},
 		{func(_ *Facts, r *Report) {
 			r.Recent.Refusals = []console.RefusalCount{{Cause: "too_large", Count: 7, Fix: "store less"}}
 		}, "refusals:warning", "n1", "Store less."},
-		{func(f *Facts, _ *Report) { f.Status.Refusals = []console.RefusalCount{{Cause: "old", Count: 7}} }, "", "", ""},
-		{func(_ *Facts, r *Report) { r.Recent = Recent{Requests: 1000, Errors: 2} }, "requests_failed:warning", "n1", "2 of 1000"},
-		{port(console.PortSecurity{Exposed: true}), "port_unprotected:warning", "n1", "admin port without authentication"},
+		{func(f *Facts, _ *Report) { f.Status.Refusals = []console.RefusalCount{{Cause: "old", Count: 7}} }, "", "",
+			""},
+		{func(_ *Facts, r *Report) { r.Recent = Recent{Requests: 1000, Errors: 2} }, "requests_failed:warning", "n1",
+			"2 of 1000"},
+		{port(console.PortSecurity{Exposed: true}), "port_unprotected:warning", "n1",
+			"admin port without authentication"},
 		{port(console.PortSecurity{Exposed: true, Protected: true}), "port_unencrypted:info", "n1", "Set a token."},
 		{port(console.PortSecurity{}), "", "", ""},
-		{file(console.ReloadedFile{Expires: ago(time.Hour)}), "certificate_expired:error", "n1", "expired 1h0m ago"},
+		{file(console.ReloadedFile{Expires: ago(time.Hour)}), "certificate_expired:error", "n1", "expired 1h ago"},
 		{file(console.ReloadedFile{Expires: ago(-72 * time.Hour)}), "certificate_expiring:warning", "n1", "in 3 days"},
 		{file(console.ReloadedFile{Expires: ago(-720 * time.Hour)}), "", "", ""},
 		{file(console.ReloadedFile{Setting: "KAI_AUTH_FILE", Error: "line 2"}), "file_broken:warning", "n1", "line 2"},
@@ -295,7 +310,8 @@ func TestOneProblemOnManyNodesIsOneFinding(t *testing.T) {
 	}
 	h := Assess(*f)
 	text, _ := json.Marshal(h)
-	if len(h.Findings) != 1 || len(h.Findings[0].Nodes) != 256 || len(h.Findings[0].Details) != maxDetails || len(text) > 8<<10 {
+	if len(h.Findings) != 1 || len(h.Findings[0].Nodes) != 256 || len(h.Findings[0].Details) != maxDetails ||
+		len(text) > 8<<10 {
 		t.Errorf("%d findings in %d bytes", len(h.Findings), len(text))
 	}
 }
@@ -305,7 +321,8 @@ func TestTextFromOtherNodesStaysText(t *testing.T) {
 	f := flawless(3)
 	f.Nodes[1].ID, f.Nodes[2].Version, f.Nodes[1].Report.Bucket.Error = hostile, hostile, hostile
 	f.Nodes[2].Report.Recent.Refusals = []console.RefusalCount{{Cause: hostile, Fix: hostile, Count: 1}}
-	if text := fmt.Sprint(Assess(*f)); strings.ContainsAny(text, "\x1b\r\n\u009b\u202e") || !strings.Contains(text, "a [2J") {
+	if text := fmt.Sprint(Assess(*f)); strings.ContainsAny(text, "\x1b\r\n\u009b\u202e") ||
+		!strings.Contains(text, "a [2J") {
 		t.Errorf("got %q", text)
 	}
 }
@@ -331,13 +348,13 @@ func TestStatusOfAnEarlierRelease(t *testing.T) {
 		st.Links = []console.Link{{Node: "n1", Up: linkUp}, {Node: "n2", Up: linkUp}}
 		return st
 	}
-	oneDown := status(true)
+	oneDown, cutOff := status(true), status(false, "no quorum in reach for 12 of 12 partitions")
 	oneDown.Links[0].Up = false
 	for want, st := range map[string]console.Status{
 		"healthy not_checked:info":                                               status(true),
 		"degraded node_unreachable:error not_checked:info":                       oneDown,
 		"unavailable not_ready:critical not_checked:info":                        status(true, "this node is sealed"),
-		"unavailable no_quorum:critical node_unreachable:error not_checked:info": status(false, "no quorum in reach for 12 of 12 partitions"),
+		"unavailable no_quorum:critical node_unreachable:error not_checked:info": cutOff,
 	} {
 		h := AssessStatus(st, nil)
 		if got := h.Verdict + " " + summarize(h); got != want {

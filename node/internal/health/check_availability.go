@@ -104,7 +104,8 @@ func checkPartitions(a *assessment) outcome {
 		a.note("single_node", severity, "The cluster is a single node, so every key has one copy",
 			"This suits development. For redundancy, run at least three nodes with KAI_QUORUM=3:2:2.")
 	case n > 0:
-		fix := "Bring the missing replicas back, or wait for other nodes to take them over; `kai ring` shows the progress."
+		fix := "Bring the missing replicas back, or wait for other nodes to take them over; " +
+			"`kai ring` shows the progress."
 		summary := some(n, "is", "are") + " under-replicated"
 		if live < a.Quorum.N {
 			fix = fmt.Sprintf("Run at least %d nodes, as KAI_QUORUM=%s requires. The cluster has %s.",
@@ -137,7 +138,8 @@ func checkNodes(a *assessment) outcome {
 		fix: "Follow the reason that the node gives, and see docs/disaster-recovery.md.", detail: reasons,
 	})
 	if a.partitions[noQuorum] == 0 { // otherwise all nodes are likely to say so
-		a.flag(a.nodesWhere(func(n *Node) bool { return n.Report != nil && n.Report.NoQuorum > 0 && n.Slot >= 0 }), problem{
+		cutOff := func(n *Node) bool { return n.Report != nil && n.Report.NoQuorum > 0 && n.Slot >= 0 }
+		a.flag(a.nodesWhere(cutOff), problem{
 			id: "node_cut_off", severity: console.SeverityError, detail: reasons,
 			one: "reaches no quorum for some partitions", many: "reach no quorum for some partitions",
 			fix: "Check the network, and that the KAI_PEER_LISTEN port is open between all nodes.",
@@ -164,8 +166,9 @@ func (a *assessment) checkAbsentNodes() {
 	takeover := fmt.Sprintf("After KAI_REPLACE_AFTER (%s), spare or new nodes take over the partitions that still "+
 		"have a quorum.", span(a.ReplaceAfter))
 	a.flag(absent(console.SilentDown, false, true), problem{
-		id: "node_down", severity: console.SeverityError, one: "is down", many: "are down", cause: true, detail: address,
-		fix: "Restart the failed nodes on their disks, or repair the network. " + takeover,
+		id: "node_down", severity: console.SeverityError, one: "is down", many: "are down", cause: true,
+		detail: address,
+		fix:    "Restart the failed nodes on their disks, or repair the network. " + takeover,
 	})
 	unreachable := problem{
 		id: "node_unreachable", severity: console.SeverityError, one: "is unreachable", many: "are unreachable",

@@ -48,7 +48,8 @@ func checkBackups(a *assessment) outcome {
 	}
 	failing := a.reportsWhere(func(r *Report) bool { return r.BackupError != "" })
 	a.flag(failing, problem{
-		id: "backup_errors", severity: console.SeverityWarning, one: "reports a backup error", many: "report backup errors",
+		id: "backup_errors", severity: console.SeverityWarning, one: "reports a backup error",
+		many:   "report backup errors",
 		detail: func(n *Node) string { return n.Report.BackupError },
 		fix:    "Remove the cause that the error names. The nodes retry by themselves.",
 	})

@@ -140,11 +140,13 @@ func checkPorts(a *assessment) outcome {
 	}
 	unencrypted := false
 	for _, name := range []string{"client", "peer", "gossip", "admin"} {
-		port := func(r *Report) (p console.PortSecurity) {
-			if i := slices.IndexFunc(r.Security.Ports, func(p console.PortSecurity) bool { return p.Name == name }); i >= 0 {
-				p = r.Security.Ports[i]
+		port := func(r *Report) console.PortSecurity {
+			for _, p := range r.Security.Ports {
+				if p.Name == name {
+					return p
+				}
 			}
-			return p
+			return console.PortSecurity{}
 		}
 		flag := func(id, severity, what string, match func(console.PortSecurity) bool) bool {
 			nodes := a.reportsWhere(func(r *Report) bool { return port(r).Exposed && match(port(r)) })

@@ -95,7 +95,7 @@ func checkClocks(a *assessment) outcome {
 		p.severity = console.SeverityError
 	}
 	a.flag(a.nodesWhere(func(n *Node) bool {
-		return n.Report != nil && (n.Skew-median).Abs() >= max(warnSkew/2, min(n.Uncertainty, atLeast/2))
+		return n.Report != nil && (n.Skew-median).Abs()-n.Uncertainty >= warnSkew/2
 	}), p)
 	return outcome{}
 }

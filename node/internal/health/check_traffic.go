@@ -84,8 +84,10 @@ func checkTracing(a *assessment) outcome {
 	}
 	if losing := a.reportsWhere(func(r *Report) bool { return r.Tracing.Problem != "" }); len(losing) > 0 {
 		a.flag(losing, problem{
-			id: "spans_dropped", severity: console.SeverityWarning, one: "is losing trace data", many: "are losing trace data",
-			fix: sentence(losing[0].Report.Tracing.Fix), detail: func(n *Node) string { return n.Report.Tracing.Problem },
+			id: "spans_dropped", severity: console.SeverityWarning, one: "is losing trace data",
+			many:   "are losing trace data",
+			fix:    sentence(losing[0].Report.Tracing.Fix),
+			detail: func(n *Node) string { return n.Report.Tracing.Problem },
 		})
 	}
 	return passed("no recent losses on %s", count(len(exporting), "exporting node"))

@@ -84,7 +84,8 @@ func (m *Monitor) pullEvents() (answered bool) {
 	others := slices.DeleteFunc(m.observers(), func(id ring.NodeID) bool { return id == m.o.Self })
 	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 	defer cancel()
-	for _, a := range query.AskEach[[]event](ctx, m.o.Queries, others, eventsTopic, func(ring.NodeID) any { return nil }) {
+	question := func(ring.NodeID) any { return struct{}{} }
+	for _, a := range query.AskEach[[]event](ctx, m.o.Queries, others, eventsTopic, question) {
 		m.events.merge(a.Value...)
 		answered = answered || a.Err == nil
 	}

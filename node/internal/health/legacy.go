@@ -44,7 +44,8 @@ func AssessStatus(st console.Status, settings []console.Setting) console.Health 
 	a := newAssessment(&f, partitions)
 	own := func(check, id, severity, summary, fix string, details ...string) {
 		a.add(finding{Finding: console.Finding{
-			Check: check, ID: id, Severity: severity, Summary: summary, Fix: fix, Details: details, Nodes: []string{st.NodeID},
+			Check: check, ID: id, Severity: severity, Summary: summary, Fix: fix, Details: details,
+			Nodes: []string{st.NodeID},
 		}})
 	}
 	if a.open() && !st.Ready && partitions[noQuorum] == 0 {

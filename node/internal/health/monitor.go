@@ -87,7 +87,9 @@ func New(o Options) *Monitor {
 	query.Handle(o.Queries, historyTopic, func(_ context.Context, q historyQuestion) ([]sample, error) {
 		return m.sampler.after(q.Since), nil
 	})
-	query.Handle(o.Queries, eventsTopic, func(context.Context, struct{}) ([]event, error) { return m.events.all(), nil })
+	query.Handle(o.Queries, eventsTopic, func(context.Context, struct{}) ([]event, error) {
+		return m.events.all(), nil
+	})
 	return m
 }
 
@@ -127,7 +129,7 @@ func (m *Monitor) report(q reportQuestion) Report {
 	return r
 }
 
-// gather asks every node with a working link for its report. Links notice a failure within a second, long before gossip.
+// gather asks every node with a working link for its report. Links notice a failure long before gossip does.
 func (m *Monitor) gather(ctx context.Context, probe bool) Facts {
 	asked := []ring.NodeID{m.o.Self}
 	for _, l := range m.o.Links() {

@@ -37,6 +37,7 @@ type member struct {
 	fleet   *fleet
 	service *query.Service
 	stop    context.CancelFunc
+	tamper  func(answer *message.Call) // set before any query
 
 	down, hung, old atomic.Bool
 	fast, slow      atomic.Uint64 // gets of under 50 µs, and failed sets of 100 to 200 ms
@@ -60,6 +61,9 @@ func (m *member) Send(call *message.Call) {
 	m.fleet.queries.Add(1)
 	done := call.Completion
 	call.Completion = cluster.Completion(func(c *message.Call) {
+		if m.tamper != nil {
+			m.tamper(c)
+		}
 		m.fleet.answer.Add(int64(len(c.Reply.Items)))
 		done.Done(c)
 	})
@@ -117,7 +121,8 @@ func newFleet(t *testing.T, size int, run bool) *fleet {
 			Self: self, View: f.View, Peers: func(id ring.NodeID) quorum.Replica { return members[id] },
 		})
 		m.Monitor = New(Options{
-			Self: self, Started: time.Now(), Policy: base.Policy, Queries: m.service, View: f.View, Links: links, Clients: m,
+			Self: self, Started: time.Now(), Policy: base.Policy, Queries: m.service, View: f.View, Links: links,
+			Clients:  m,
 			WasReady: func() bool { return true }, Hibernating: func() bool { return false },
 			SealState: func() console.SealState { return console.SealOpen },
 			Report:    func() Report { return *goodReport() },
@@ -183,6 +188,23 @@ func TestConsolesShareOneSurveyAndAHungNodeCostsOneTimeout(t *testing.T) {
 	})
 }
 
+func TestSkewIsMeasuredAndASlowAnswerIsNoSkew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 4, false)
+		f.nodes[1].tamper = func(*message.Call) { time.Sleep(1400 * time.Millisecond) }
+		f.nodes[2].tamper = func(answer *message.Call) {
+			var r Report
+			_ = json.Unmarshal(answer.Reply.Items, &r)
+			r.Now = r.Now.Add(4 * time.Second)
+			answer.Reply.Items, _ = json.Marshal(r)
+		}
+		h := f.nodes[0].Health()
+		if summarize(h) != "clock_skew:warning" || fmt.Sprint(h.Findings[0].Details) != "[n2: 4s ahead (±0s)]" {
+			t.Errorf("got %+v", h.Findings)
+		}
+	})
+}
+
 func TestConcurrentCallersShareOneFetch(t *testing.T) {
 	var c cached[int64]
 	var fetches atomic.Int64
@@ -222,12 +244,14 @@ func TestHistoryMergesHistogramsAndShowsGaps(t *testing.T) {
 
 		f.nodes[1].down.Store(true)
 		time.Sleep(step)
-		if got, want := show("", since+stepSeconds), `[[980,0],[20,0],[20,0],[3,0],[0.026,null],[150,null],[3,2],["n1"]]`; got != want {
+		want = `[[980,0],[20,0],[20,0],[3,0],[0.026,null],[150,null],[3,2],["n1"]]`
+		if got := show("", since+stepSeconds); got != want {
 			t.Errorf("with a silent node: got %s, want %s", got, want)
 		}
 		f.nodes[1].down.Store(false)
 		time.Sleep(step)
-		if got := show("", since+stepSeconds); !strings.HasSuffix(got, `[3,3,3],null]`) || !strings.HasPrefix(got, "[[980,0,0],[20,0,0]") {
+		if got := show("", since+stepSeconds); !strings.HasSuffix(got, `[3,3,3],null]`) ||
+			!strings.HasPrefix(got, "[[980,0,0],[20,0,0]") {
 			t.Errorf("after it is back: got %s", got)
 		}
 		if _, err := f.nodes[0].History("other", 0); err == nil {
@@ -346,7 +370,7 @@ func kinds(events []console.Event) string {
 func TestEventsAppearOnceOnEveryNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 5, true)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute + 1700*time.Millisecond) // between ticks, and just after the observers'
 		f.nodes[0].stop()
 		f.nodes[0].down.Store(true)
 		f.gossip(0, func(n *ring.NodeInfo) { n.Alive = false })
@@ -356,7 +380,8 @@ func TestEventsAppearOnceOnEveryNode(t *testing.T) {
 		time.Sleep(time.Minute)
 		const want = "verdict::info node_failed:n0:error verdict::error node_started:n0:info verdict::info"
 		for _, m := range f.nodes[1:] {
-			events := slices.DeleteFunc(m.Events(100).Events, func(e console.Event) bool { return e.Kind == console.EventNodeJoined })
+			events := slices.DeleteFunc(m.Events(100).Events,
+				func(e console.Event) bool { return e.Kind == console.EventNodeJoined })
 			if got := kinds(events); got != want {
 				t.Errorf("%s has %s", m.o.Self, got)
 			}
@@ -374,7 +399,8 @@ func TestWatcherNamesEachChange(t *testing.T) {
 			want   string
 		}{
 			{func() {}, ""},
-			{func() { o.nodes = append(o.nodes, ring.NodeInfo{Node: ring.Node{ID: "b"}, Alive: true}) }, "node_joined:b:info"},
+			{func() { o.nodes = append(o.nodes, ring.NodeInfo{Node: ring.Node{ID: "b"}, Alive: true}) },
+				"node_joined:b:info"},
 			{func() { o.nodes[1].Draining, o.moving = true, true }, "drain_started:b:info rebalance_started::info"},
 			{func() { o.moving = false }, ""},
 			{func() { o.moving = true }, ""},
@@ -401,7 +427,8 @@ func TestWatcherNamesEachChange(t *testing.T) {
 func TestEventLogKeepsFlapsAndFitsOneAnswer(t *testing.T) {
 	var log eventLog
 	report := func(witness, state string, second int) event {
-		return event{Event: console.Event{At: now.Add(time.Duration(second) * time.Second)}, Subject: "s", State: state, Witness: witness}
+		return event{Event: console.Event{At: now.Add(time.Duration(second) * time.Second)}, Subject: "s", State: state,
+			Witness: witness}
 	}
 	log.merge(report("a", "down", 0), report("a", "up", 1), report("a", "down", 4))
 	log.merge(report("b", "down", 2), report("b", "up", 3), report("b", "down", 40))
@@ -413,7 +440,8 @@ func TestEventLogKeepsFlapsAndFitsOneAnswer(t *testing.T) {
 	id := strings.Repeat("n", 32)
 	var many []event
 	for i := range 2 * maxEvents {
-		e := nodeEvent(ring.NodeInfo{Node: ring.Node{ID: ring.NodeID(id)}}, console.EventDrainCancelled, "warning", "life", fmt.Sprint(i), "")
+		e := nodeEvent(ring.NodeInfo{Node: ring.Node{ID: ring.NodeID(id)}}, console.EventDrainCancelled, "warning",
+			"life", fmt.Sprint(i), "")
 		e.Witness, e.Text, e.At = id, strings.Repeat("x", maxEventText), time.Now()
 		many = append(many, e)
 	}

@@ -39,14 +39,16 @@ type sample struct {
 func (s *sample) requests() uint64 { return s.Reads + s.Writes }
 
 func (s *sample) add(o *sample) {
-	s.Reads, s.Writes, s.Errors, s.Refusals = s.Reads+o.Reads, s.Writes+o.Writes, s.Errors+o.Errors, s.Refusals+o.Refusals
+	s.Reads, s.Writes = s.Reads+o.Reads, s.Writes+o.Writes
+	s.Errors, s.Refusals = s.Errors+o.Errors, s.Refusals+o.Refusals
 	for i, n := range o.Latency {
 		s.Latency[i] += n
 	}
 }
 
 func (s *sample) subtract(o *sample) {
-	s.Reads, s.Writes, s.Errors, s.Refusals = s.Reads-o.Reads, s.Writes-o.Writes, s.Errors-o.Errors, s.Refusals-o.Refusals
+	s.Reads, s.Writes = s.Reads-o.Reads, s.Writes-o.Writes
+	s.Errors, s.Refusals = s.Errors-o.Errors, s.Refusals-o.Refusals
 	for i, n := range o.Latency {
 		s.Latency[i] -= n
 	}

@@ -73,7 +73,13 @@ func choose[N int | uint64](n N, one, many string) string {
 	return many
 }
 
-func lowerFirst(s string) string { return strings.ToLower(s[:1]) + s[1:] }
+// lowerFirst makes a summary fit into a sentence. It leaves the name of a setting as it is.
+func lowerFirst(s string) string {
+	if strings.HasPrefix(s, "KAI_") {
+		return s
+	}
+	return strings.ToLower(s[:1]) + s[1:]
+}
 
 // span formats a duration with no more precision than a reader needs.
 func span(d time.Duration) string {
@@ -81,13 +87,15 @@ func span(d time.Duration) string {
 	case d >= 48*time.Hour:
 		return fmt.Sprintf("%d days", d/(24*time.Hour))
 	case d >= 10*time.Minute:
-		return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
+		d = d.Round(time.Minute)
 	case d >= 10*time.Second:
-		return d.Round(time.Second).String()
+		d = d.Round(time.Second)
 	case d >= time.Second:
-		return d.Round(100 * time.Millisecond).String()
+		d = d.Round(100 * time.Millisecond)
+	default:
+		d = d.Round(time.Millisecond)
 	}
-	return d.Round(time.Millisecond).String()
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }
 
 // sentence turns a lower-case hint of another component into a sentence.

@@ -82,7 +82,8 @@ var sealTexts = map[string]string{
 func (w *watcher) observe(o observation) {
 	emit := func(kind, severity, subject, state, text string) {
 		if w.started {
-			w.record(event{Event: console.Event{Kind: kind, Severity: severity, Text: text}, Subject: subject, State: state})
+			shown := console.Event{Kind: kind, Severity: severity, Text: text}
+			w.record(event{Event: shown, Subject: subject, State: state})
 		}
 	}
 	w.observeNodes(o.nodes)
@@ -101,7 +102,8 @@ func (w *watcher) observe(o observation) {
 			"Partitions were recovered from a loss of quorum")
 	}
 	if cut := o.snapshot.UTC().Format(time.RFC3339); o.snapshot.After(w.snapshot) {
-		emit(console.EventSnapshot, console.SeverityInfo, "snapshot "+cut, "complete", "The snapshot of "+cut+" is complete")
+		emit(console.EventSnapshot, console.SeverityInfo, "snapshot "+cut, "complete",
+			"The snapshot of "+cut+" is complete")
 		w.snapshot = o.snapshot
 	}
 	if o.seal != w.seal {
@@ -127,7 +129,8 @@ func (w *watcher) observeNodes(nodes []ring.NodeInfo) {
 		case !n.Alive && old.Alive && n.Left:
 			w.record(nodeEvent(n, console.EventNodeLeft, console.SeverityInfo, "life", "left", "shut down"))
 		case !n.Alive && old.Alive:
-			w.record(nodeEvent(n, console.EventNodeFailed, console.SeverityError, "life", "failed", "stopped responding"))
+			w.record(nodeEvent(n, console.EventNodeFailed, console.SeverityError, "life", "failed",
+				"stopped responding"))
 		}
 		drain := fmt.Sprint("drain ", n.Process)
 		switch {
@@ -150,9 +153,9 @@ func arrival(n ring.NodeInfo, isNew bool) event {
 }
 
 func nodeEvent(n ring.NodeInfo, kind, severity, aspect, state, what string) event {
-	id := string(n.ID)
+	id, text := string(n.ID), "The node at "+n.PeerAddr+" "+what
 	return event{
-		Event:   console.Event{Kind: kind, Severity: severity, Node: id, Text: "The node at " + n.PeerAddr + " " + what},
+		Event:   console.Event{Kind: kind, Severity: severity, Node: id, Text: text},
 		Subject: id + " " + aspect, State: state,
 	}
 }

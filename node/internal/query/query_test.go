@@ -47,9 +47,11 @@ func pair() (a, b *Service) {
 		view.Nodes = append(view.Nodes, ring.NodeInfo{Node: ring.Node{ID: id}, Alive: id != "dead"})
 	}
 	b = New(Options{Self: "b"})
-	links := map[ring.NodeID]link{"b": {to: b}, "cut": {refusal: message.Unreachable}, "old": {refusal: message.Unsupported}}
+	links := map[ring.NodeID]link{"b": {to: b}, "cut": {refusal: message.Unreachable},
+		"old": {refusal: message.Unsupported}}
 	a = New(Options{
-		Self: "a", View: func() *ring.View { return view }, Peers: func(id ring.NodeID) quorum.Replica { return links[id] },
+		Self: "a", View: func() *ring.View { return view },
+		Peers: func(id ring.NodeID) quorum.Replica { return links[id] },
 	})
 	return a, b
 }
@@ -93,7 +95,8 @@ func TestErrorsAndSizeLimits(t *testing.T) {
 		{"repeat", MaxAnswer, "the limit is 262144"},
 		{"repeat", strings.Repeat("x", MaxQuestion), "the limit is 16384"},
 	} {
-		if _, err := Ask[string](t.Context(), a, "b", c.topic, c.question); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := Ask[string](t.Context(), a, "b", c.topic, c.question); err == nil ||
+			!strings.Contains(err.Error(), c.want) {
 			t.Errorf("got %v, want %q", err, c.want)
 		}
 	}
@@ -110,7 +113,8 @@ func TestHungTopicIsBoundedAndDelaysNoOther(t *testing.T) {
 		Handle(b, "well", func(context.Context, any) (int, error) { return 1, nil })
 		for range MaxRunning {
 			start := time.Now()
-			if _, err := Ask[any](t.Context(), a, "b", "hung", nil); err != ErrTimeout || time.Since(start) != DefaultTimeout {
+			if _, err := Ask[any](t.Context(), a, "b", "hung", nil); err != ErrTimeout ||
+				time.Since(start) != DefaultTimeout {
 				t.Fatalf("got %v after %s", err, time.Since(start))
 			}
 		}
