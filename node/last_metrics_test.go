@@ -11,7 +11,8 @@ import (
 func TestMetricsAreFinalAfterRun(t *testing.T) {
 	addrs := bindAddrs(t, 4)
 	cfg, err := Load(map[string]string{"KAI_DATA_DIR": t.TempDir(), "KAI_PARTITIONS": "64",
-		"KAI_LISTEN": addrs[0], "KAI_GOSSIP_LISTEN": addrs[1], "KAI_PEER_LISTEN": addrs[2], "KAI_ADMIN_LISTEN": addrs[3]})
+		"KAI_LISTEN": addrs[0], "KAI_GOSSIP_LISTEN": addrs[1],
+		"KAI_PEER_LISTEN": addrs[2], "KAI_ADMIN_LISTEN": addrs[3]})
 	if err != nil {
 		t.Fatal(err)
 	}

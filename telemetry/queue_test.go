@@ -47,7 +47,8 @@ func TestRefusedSpansAreNotReportedAsAccepted(t *testing.T) {
 	to.Start()
 	var spans Spans
 	var queue Queue
-	shutdown := startIn(t, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": to.URL}, Options{Spans: &spans, Queue: &queue})
+	shutdown := startIn(t, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": to.URL},
+		Options{Spans: &spans, Queue: &queue})
 	_, span := otel.Tracer("test").Start(t.Context(), "work")
 	queue.Watch(span.SpanContext().SpanID(), func() { t.Error("the span was reported as accepted") })
 	span.End()

@@ -36,8 +36,9 @@ func TestTracingOf(t *testing.T) {
 
 		"TRACES_SAMPLER=parentbased_always_off": {
 			Destination: to, Sampler: "parentbased_always_off", Off: true, ParentBased: true},
-		"EXPORTER_OTLP_TRACES_ENDPOINT=https://me:secret@d:1/secret?key=secret":    {Destination: "https://d:1"},
-		"EXPORTER_OTLP_ENDPOINT= TRACES_EXPORTER=otlp EXPORTER_OTLP_PROTOCOL=GRPC": {Destination: "http://localhost:4317"},
+		"EXPORTER_OTLP_TRACES_ENDPOINT=https://me:secret@d:1/secret?key=secret": {Destination: "https://d:1"},
+		"EXPORTER_OTLP_ENDPOINT= TRACES_EXPORTER=otlp EXPORTER_OTLP_PROTOCOL=GRPC": {
+			Destination: "http://localhost:4317"},
 	} {
 		if got := TracingOf(variables(words)); got != want {
 			t.Errorf("%s: got %+v, want %+v", words, got, want)

@@ -89,7 +89,9 @@ func Start(ctx context.Context, o Options) (shutdown func(context.Context) error
 	provider := sdktrace.NewTracerProvider(settings...)
 	throttle := rate.Sometimes{First: 3, Interval: time.Minute}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
-		throttle.Do(func() { o.Logger.Warn("telemetry error; check the collector and the OTEL_ settings", "error", err) })
+		throttle.Do(func() {
+			o.Logger.Warn("telemetry error; check the collector and the OTEL_ settings", "error", err)
+		})
 	}))
 	otel.SetTracerProvider(provider)
 	otel.SetTextMapPropagator(newPropagator(getenv))

@@ -40,8 +40,8 @@ var routes = []route{
 		"A list of `Request`, one for each batch. `class` is slow, failed, diverged, hinted or sampled; " +
 			"`limit` is 1 to 1000 (20)."},
 	{"GET", "/api/requests/cluster", roleRead, needs(clusterRequestsHandler),
-		"`ClusterRequests`: the recorded batches of all nodes, or of `node`. `class` is a comma-separated list (all); " +
-			"`limit` is 1 to 200 (50)."},
+		"`ClusterRequests`: the recorded batches of all nodes, or of `node`. `class` is a comma-separated list " +
+			"(all); `limit` is 1 to 200 (50)."},
 	{"GET", "/api/ring", roleRead, query(Operator.Ring), "`Ring`: ownership and rebalancing progress."},
 	{"GET", "/api/plan", roleRead, needs(planHandler),
 		"`Plan`: the moves that `without=NODE` or `with=COUNT` (with `zone` and `weight`) would cause."},

@@ -43,7 +43,8 @@ func (b *Batch) offer(f *Flight) {
 	}
 	b.Examples = append(b.Examples, f)
 	slices.SortStableFunc(b.Examples, func(x, y *Flight) int {
-		return cmp.Or(bits.OnesCount8(uint8(y.Class))-bits.OnesCount8(uint8(x.Class)), cmp.Compare(y.waited(), x.waited()))
+		byClasses := bits.OnesCount8(uint8(y.Class)) - bits.OnesCount8(uint8(x.Class))
+		return cmp.Or(byClasses, cmp.Compare(y.waited(), x.waited()))
 	})
 	b.Examples = slices.Delete(b.Examples, min(len(b.Examples), MaxExamples), len(b.Examples))
 }

@@ -118,7 +118,8 @@ func parsePlan(args []string, note io.Writer) (*plan, error) {
 		"settling time after a paused system resumes; with -stop=false, after all systems start")
 	fs.BoolVar(&p.stop, "stop", true, "pause idle systems with SIGSTOP; use false for many short rounds")
 	fs.DurationVar(&p.call, "syscall", 0, "slow every system call to at least this duration (Linux)")
-	fs.BoolVar(&p.otlp, "otlp", false, "export traces and metrics to a loopback collector, except from -untraced systems")
+	fs.BoolVar(&p.otlp, "otlp", false,
+		"export traces and metrics to a loopback collector, except from -untraced systems")
 	fs.StringVar(&p.format, "o", "table", "table or json")
 	fs.BoolVar(&p.check, "check", false,
 		"exit with 1 if throughput is below 0.95 of an -earlier system or 0.97 of an -untraced one, "+

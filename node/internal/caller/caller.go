@@ -8,8 +8,8 @@ import "net"
 type Caller struct {
 	// Peer is the other end of the socket. Client is the address that a load balancer reported, or nil.
 	Peer, Client net.Addr
-	// Reads counts the reads from the socket. Operations that arrived in one are a batch to the client, even if they are
-	// executed in several steps, as the keys of a long get are.
+	// Reads counts the reads from the socket. Operations that arrived in one are a batch to the client, even if they
+	// are executed in several steps, as the keys of a long get are.
 	Reads uint32
 
 	parents []keyedParent

@@ -39,7 +39,8 @@ func (r recorded) bytes() int64 {
 	if r.part != nil {
 		return int64(unsafe.Sizeof(r) + unsafe.Sizeof(*r.part))
 	}
-	return int64(unsafe.Sizeof(r) + unsafe.Sizeof(*r.flight) + uintptr(cap(r.flight.Steps))*unsafe.Sizeof(flight.Step{}))
+	steps := uintptr(cap(r.flight.Steps)) * unsafe.Sizeof(flight.Step{})
+	return int64(unsafe.Sizeof(r) + unsafe.Sizeof(*r.flight) + steps)
 }
 
 // exportQueue passes recorded requests from the request path, which never waits, to one consumer.

@@ -53,7 +53,8 @@ func TestSettingsSayWhatIsTraced(t *testing.T) {
 		{TracerOptions{Export: all, RatioIsSet: true}, "no ordinary requests (KAI_TRACE_RATIO is 0)" + tail},
 		{TracerOptions{Export: all, RatioIsSet: true, Ratio: 0.1},
 			"every request (OTEL_TRACES_SAMPLER), thinned to 10% (KAI_TRACE_RATIO)" + tail},
-		{TracerOptions{RatioIsSet: true, Ratio: 1}, "100% of requests, up to 100 a second (KAI_TRACE_RATIO)" + parents + tail},
+		{TracerOptions{RatioIsSet: true, Ratio: 1},
+			"100% of requests, up to 100 a second (KAI_TRACE_RATIO)" + parents + tail},
 		{TracerOptions{Export: Export{Sampler: &flight.Sampler{ParentBased: true}, SampledOnly: true}},
 			"no ordinary requests unless a traceparent says otherwise (OTEL_TRACES_SAMPLER)"},
 	} {
@@ -79,7 +80,8 @@ func TestRoutineClassesAreLimitedOnlyByDefault(t *testing.T) {
 			for range 300 {
 				tracer.recorder.Add(newFlight(c.class), clock.Now(), 0)
 			}
-			if got, limited := len(tracer.queue.take()), int(tracer.limited.Load()); got != c.want || got+limited != 300 {
+			got, limited := len(tracer.queue.take()), int(tracer.limited.Load())
+			if got != c.want || got+limited != 300 {
 				t.Errorf("%v: %d exported and %d limited, want %d exported", c.class.Names(), got, limited, c.want)
 			}
 		}
@@ -160,7 +162,8 @@ func TestSpansFollowTheDatabaseConventions(t *testing.T) {
 		3: "name=internal.add kind=internal kai.internal=true db.operation.batch.size= error.type= server.address=",
 	} {
 		s := all[i]
-		got := map[string]string{"name": s.Name(), "kind": s.SpanKind().String(), "parent": s.Parent().SpanID().String()}
+		got := map[string]string{"name": s.Name(), "kind": s.SpanKind().String(),
+			"parent": s.Parent().SpanID().String()}
 		for _, a := range s.Attributes() {
 			got[string(a.Key)] = a.Value.String()
 		}
