@@ -61,12 +61,16 @@ func (m *Membership) discover(ctx context.Context) {
 		}
 		// Nodes that all have the wrong key would form an empty cluster beside the real one, or take over its hibernation.
 		otherKey := errors.Is(unanswered, errOtherKey)
-		stranger := otherKey || errors.Is(unanswered, errStranger) && m.options.Expect == 1
+		stranger := otherKey && m.has(ruleOtherKey) || errors.Is(unanswered, errStranger) && m.options.Expect == 1
 		if stranger && m.founding.Load() == nil {
 			m.search.Store(false)
+			separate := "remove that address from KAI_DISCOVERY"
+			if m.options.Expect > 1 { // discovery by tag or DNS name cannot leave out one address
+				separate = "give it a KAI_CLUSTER of its own, or " + separate
+			}
 			waits, hidden = true, fmt.Errorf("%w; check that the port is the peer's KAI_GOSSIP_LISTEN and that "+
-				"KAI_CLUSTER, and KAI_CLUSTER_SECRET or KAI_GOSSIP_KEY, match. To bootstrap a separate cluster, "+
-				"remove that address from KAI_DISCOVERY", unanswered)
+				"KAI_CLUSTER, and KAI_CLUSTER_SECRET or KAI_GOSSIP_KEY, match. To bootstrap a separate cluster, %s",
+				unanswered, separate)
 		} else if otherKey {
 			m.throttle.do("other key", func() {
 				m.log.Error("cannot gossip with a discovered node; "+keyFix, "error", unanswered)

@@ -42,6 +42,7 @@ const (
 	ruleWithdraw                   // a copy that has not voted stops
 	ruleSupersede                  // a later process that may have voted replaces the earlier one on every peer
 	ruleConfirm                    // a process outranks a used copy only if no peer has admitted that copy
+	ruleOtherKey                   // no bootstrap or takeover while a discovered node of this name has another key
 )
 
 func (m *Membership) has(r rule) bool { return !mutant.Disables(m.options.without, r) }

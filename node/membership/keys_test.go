@@ -2,7 +2,9 @@ package membership
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -24,28 +26,76 @@ func withKey(key string) func(*Options) {
 
 const rightKey, wrongKey = "the cluster's key, of 32 bytes..", "some other key of just 32 bytes."
 
+// besideCluster bootstraps a cluster of two nodes, and then lets two empty nodes discover it and each other.
+func besideCluster(w *world, change func(*Options)) (member *node, empty []*node) {
+	w.seeds = []string{nodeAddr(1), nodeAddr(2), nodeAddr(3), nodeAddr(4)}
+	start := func(i int, change func(*Options)) *node {
+		return w.start(i, nodeAddr(i), &disk{}, func(o *Options) { change(o); o.Expect = 2 })
+	}
+	a, b := start(1, withKey(rightKey)), start(2, withKey(rightKey))
+	w.eventually(time.Minute, "a cluster", one(a, b))
+	empty = []*node{start(3, change), start(4, change)}
+	time.Sleep(2 * time.Minute)
+	return a, empty
+}
+
 // Replacements that share a wrong secret are numerous enough to bootstrap, but must not.
-func TestNodesWithAnotherKeyBootstrapNothingTogether(t *testing.T) {
+func replacementsWithKey(key string) func(*world) error {
+	return func(w *world) error {
+		if _, empty := besideCluster(w, withKey(key)); empty[0].cluster() != "" || empty[1].cluster() != "" {
+			return errors.New("the replacements bootstrapped an empty cluster")
+		}
+		return nil
+	}
+}
+
+func hibernationWithAnotherKey(w *world) error {
+	w.seeds = []string{nodeAddr(1), nodeAddr(2)}
+	// It stands for an old node that is back, but has no quorum to resume with yet.
+	w.start(1, nodeAddr(1), &disk{}, func(o *Options) { withKey(rightKey)(o); o.Expect = 3 })
+	r := &sleeping{register: register{founded: testFounding()}, hibernated: true}
+	n := w.start(2, nodeAddr(2), &disk{}, func(o *Options) { withKey(wrongKey)(o); o.Expect, o.Registry = 3, r })
+	time.Sleep(2 * time.Minute)
+	if ground, _ := r.Ground(context.Background()); !ground.Hibernated || n.cluster() != "" {
+		return fmt.Errorf("it took the cluster over: %+v", ground)
+	}
+	return nil
+}
+
+func TestNodesWithAnotherKeySayWhyTheyWait(t *testing.T) {
 	for _, key := range []string{"", wrongKey} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, 2)
 			defer w.close()
-			w.seeds = []string{nodeAddr(1), nodeAddr(2), nodeAddr(3), nodeAddr(4)}
-			start := func(i int, key string) *node {
-				return w.start(i, nodeAddr(i), &disk{}, func(o *Options) { withKey(key)(o); o.Expect = 2 })
-			}
-			a, b := start(1, rightKey), start(2, rightKey)
-			w.eventually(time.Minute, "a cluster", one(a, b))
-			strangers := []*node{start(3, key), start(4, key)}
-			time.Sleep(2 * time.Minute)
-			for _, n := range strangers {
-				if n.cluster() != "" || !strings.Contains(n.Trouble(), "KAI_CLUSTER_SECRET") ||
-					!n.logs.has("level=ERROR", "KAI_CLUSTER_SECRET") {
-					t.Errorf("key %q: bootstrapped %q, trouble %q", key, n.cluster(), n.Trouble())
+			a, empty := besideCluster(w, withKey(key))
+			for _, n := range empty {
+				for _, want := range []string{"failed to join", "KAI_CLUSTER_SECRET", "a KAI_CLUSTER of its own"} {
+					if !strings.Contains(n.Trouble(), want) || !n.logs.has("level=ERROR", want) {
+						t.Errorf("key %q: no %q in the log or in %q", key, want, n.Trouble())
+					}
 				}
 			}
 			if len(a.View().Nodes) != 2 || a.Stats().Unauthenticated == 0 || !a.logs.has("level=WARN", "refused gossip") {
 				t.Errorf("key %q: the cluster sees %d nodes, %+v", key, len(a.View().Nodes), a.Stats())
+			}
+		})
+	}
+}
+
+func TestAnotherKeyPreventsNoBootstrapUnlessDiscoveredUnderTheSameName(t *testing.T) {
+	for name, change := range map[string]func(*Options){
+		"own name": func(o *Options) { o.Cluster = "separate" },
+		// The older cluster still contacts these nodes.
+		"own seeds": func(o *Options) {
+			o.Find = func(context.Context) ([]string, error) { return []string{nodeAddr(3), nodeAddr(4)}, nil }
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, 2)
+			defer w.close()
+			a, empty := besideCluster(w, func(o *Options) { withKey(wrongKey)(o); change(o) })
+			if id := empty[0].cluster(); id == "" || id != empty[1].cluster() || id == a.cluster() {
+				t.Errorf("%s: no separate cluster: %s", name, empty[0].Trouble())
 			}
 		})
 	}
@@ -168,22 +218,6 @@ func TestStrangersCannotFloodTheLog(t *testing.T) {
 		}
 		if lines := strings.Count(out.String(), "\n"); lines != 31 || m.Stats().Unauthenticated != 1000 {
 			t.Errorf("%d lines, %+v", lines, m.Stats())
-		}
-	})
-}
-
-func TestNodeWithAnotherKeyLeavesAHibernationAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 4)
-		defer w.close()
-		w.seeds = []string{nodeAddr(1), nodeAddr(2)}
-		// It stands for an old node that is back, but has no quorum to resume with yet.
-		w.start(1, nodeAddr(1), &disk{}, func(o *Options) { withKey(rightKey)(o); o.Expect = 3 })
-		r := &sleeping{register: register{founded: testFounding()}, hibernated: true}
-		n := w.start(2, nodeAddr(2), &disk{}, func(o *Options) { withKey(wrongKey)(o); o.Expect, o.Registry = 3, r })
-		time.Sleep(2 * time.Minute)
-		if ground, _ := r.Ground(t.Context()); !ground.Hibernated || n.cluster() != "" {
-			t.Errorf("it took the cluster over: %+v", ground)
 		}
 	})
 }

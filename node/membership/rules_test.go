@@ -9,8 +9,8 @@ import (
 	"kai/node/internal/mutant"
 )
 
-// copyScenarios lists for each rule a scenario that returns an error if the rule is broken.
-var copyScenarios = map[string]struct {
+// ruleScenarios lists for each rule a scenario that returns an error if the rule is broken.
+var ruleScenarios = map[string]struct {
 	rule rule
 	run  func(*world) error
 }{
@@ -18,6 +18,10 @@ var copyScenarios = map[string]struct {
 	"withdraw":  {ruleWithdraw, copyBesideTheOriginal},
 	"supersede": {ruleSupersede, copyAdmittedByOnePeer},
 	"confirm":   {ruleConfirm, admittedCopyRestarts},
+
+	"bootstrap with another key": {ruleOtherKey, replacementsWithKey(wrongKey)},
+	"bootstrap without a key":    {ruleOtherKey, replacementsWithKey("")},
+	"takeover with another key":  {ruleOtherKey, hibernationWithAnotherKey},
 }
 
 func runScenario(t *testing.T, without rule, run func(*world) error) (err error) {
@@ -30,8 +34,8 @@ func runScenario(t *testing.T, without rule, run func(*world) error) (err error)
 	return err
 }
 
-func TestCopyRulesAndMutants(t *testing.T) {
-	for name, s := range copyScenarios {
+func TestRulesAndMutants(t *testing.T) {
+	for name, s := range ruleScenarios {
 		t.Run(name, func(t *testing.T) {
 			if err := runScenario(t, 0, s.run); err != nil {
 				t.Error(err)
