@@ -12,6 +12,8 @@ data:
   # As many as the StatefulSet has at first. It counts only once: leave it alone when you scale.
   KAI_BOOTSTRAP_EXPECT: "3"
   KAI_QUORUM: "3:2:2"
+  # Makes an empty cluster secret an error. A cluster that runs without one needs accept and send first: see README.md.
+  KAI_CLUSTER_TLS_MODE: require
   # A pod that stops comes back with its volume, so it hands nothing over. Before you scale in, drain: see README.
   KAI_DRAIN_TIMEOUT: 0s
   # A volume that comes back elsewhere takes its time.

@@ -209,6 +209,12 @@ func TestSettings(t *testing.T) {
 	if want := []string{"KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN"}; !slices.Equal(required, want) {
 		t.Errorf("pods require %q from the Secret, want %q", required, want)
 	}
+	// The README's command stores empty values if kai is not installed.
+	empty := exec.CommandContext(t.Context(), config.Path, "config")
+	empty.Env = append(slices.Clone(config.Env), "KAI_CLUSTER_SECRET=", "KAI_ADMIN_TOKEN=")
+	if out, err := empty.CombinedOutput(); err == nil || !strings.Contains(string(out), "needs a credential") {
+		t.Errorf("a pod would start with an empty cluster secret: %v", err)
+	}
 	config.Env = append(config.Env, secret(t, config.Path)...)
 	out, err := config.CombinedOutput()
 	if err != nil {
