@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"time"
 
 	"kai/backup"
@@ -19,6 +20,9 @@ func (n *node) newMonitor(started time.Time) *health.Monitor {
 		settings = append(settings, console.Setting(s))
 	}
 	fixed := health.Report{Settings: health.SharedSettings(settings), WantedConnections: n.cfg.MaxConnections}
+	if ids := n.trust.SecretIDs; len(ids) > 0 { // shows a mistyped secret before any node depends on it
+		fixed.Settings["KAI_CLUSTER_SECRET"] = "ID " + strings.Join(ids, ",")
+	}
 	fixed.MaxConnections = limits.MaxConnections(n.cfg.MaxConnections, slog.New(slog.DiscardHandler))
 	fixed.MemoryLimitBytes = n.budget.Limit
 	o := health.Options{

@@ -243,6 +243,21 @@ func TestNodesWithoutTheSecretStayOut(t *testing.T) {
 	c.mustServe()
 }
 
+// TestDoctorFindsAMistypedSecret covers the first step of turning protection on, in which no link uses the secret.
+func TestDoctorFindsAMistypedSecret(t *testing.T) {
+	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_CLUSTER_TLS_MODE=accept", "KAI_CLUSTER_SECRET="+keygen(t))
+	odd := c.nodes[2]
+	odd.env = append(slices.Clone(odd.env), "KAI_CLUSTER_SECRET="+keygen(t))
+	c.found().awaitWhole("")
+	eventually(t, slow, "kai doctor names the node", func() error {
+		f := findingOf(c.awaitDoctor(c.nodes[0], 0, console.Healthy, "settings_differ"), "settings_differ")
+		if f.Summary != "KAI_CLUSTER_SECRET differs between nodes" || len(f.Nodes) != 1 || len(f.Details) != 2 {
+			return fmt.Errorf("%+v", f)
+		}
+		return nil
+	})
+}
+
 // TestOwnAuthority runs a cluster on an operator's certificates, one of which expires and is renewed in place.
 func TestOwnAuthority(t *testing.T) {
 	ca := securetest.NewCA(t)

@@ -28,6 +28,7 @@ var (
 		"KAI_CLUSTER_TLS_MODE", "KAI_TLS_MODE", "KAI_TLS_CLIENT_CERT_MODE", "KAI_AUTH_MODE",
 	}
 	// sharedSwitches should be set on all nodes or on none. Their values never leave the node, not even as digests.
+	// The node replaces "set" with the public IDs of its cluster secrets.
 	sharedSwitches = []string{
 		"KAI_GOSSIP_KEY", "KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN", "KAI_ADMIN_READ_TOKEN", "KAI_ADMIN_TLS_CERT_FILE",
 		"KAI_AUTH_FILE", "KAI_TLS_CERT_FILE", "KAI_TLS_CLIENT_CA_FILE",

@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/hex"
 	"time"
 )
 
@@ -32,6 +33,9 @@ func deriveAuthority(secret []byte) (authority, error) {
 	}
 	return authority{ed25519.NewKeyFromSeed(seed)}, nil
 }
+
+// id is the start of the authority's public key. It reveals no more of the secret than a node's certificate does.
+func (a authority) id() string { return hex.EncodeToString(a.key.Public().(ed25519.PublicKey)[:4]) }
 
 // issue creates a certificate for a new key. The key lives only in this process, and the certificate never expires.
 func (a authority) issue() (*tls.Certificate, error) {

@@ -10,6 +10,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kai/node/internal/config"
@@ -23,6 +24,8 @@ type Credentials struct {
 	// AcceptPlaintext admits plaintext links beside TLS.
 	AcceptPlaintext bool
 	Gossip          Gossip
+	// SecretIDs are the sorted public IDs of the cluster secrets.
+	SecretIDs []string
 	// Files must be polled, so that renewed certificates take effect.
 	Files []secure.Reloadable
 }
@@ -45,8 +48,9 @@ func Load(cfg config.Config) (c Credentials, err error) {
 		if err != nil {
 			return c, fmt.Errorf("KAI_CLUSTER_SECRET: %w", err)
 		}
-		v.derived = append(v.derived, a)
+		v.derived, c.SecretIDs = append(v.derived, a), append(c.SecretIDs, a.id())
 	}
+	slices.Sort(c.SecretIDs)
 	if cfg.ClusterTLSCAFile != "" {
 		v.roots, err = secure.WatchCertPool(secure.File{Variable: "KAI_CLUSTER_TLS_CA_FILE", Path: cfg.ClusterTLSCAFile})
 		if err != nil {
@@ -56,7 +60,7 @@ func Load(cfg config.Config) (c Credentials, err error) {
 	}
 	var own func() *tls.Certificate
 	if cfg.ClusterTLSCertFile != "" {
-		pair, err := v.watchOwn(cfg)
+		pair, err := watchOwn(cfg, v)
 		if err != nil {
 			return c, err
 		}
@@ -150,26 +154,4 @@ func (v verifier) verifyIssued(chain []*x509.Certificate) error {
 		return fmt.Errorf("lacks the name %s of KAI_CLUSTER_TLS_NAME; issue it with that DNS name", v.name)
 	}
 	return nil
-}
-
-// watchOwn loads the node's certificate. A certificate that the node would refuse from a peer is an error at start-up.
-func (v verifier) watchOwn(cfg config.Config) (*secure.Watched[tls.Certificate], error) {
-	pair, err := secure.WatchKeyPair(
-		secure.File{Variable: "KAI_CLUSTER_TLS_CERT_FILE", Path: cfg.ClusterTLSCertFile},
-		secure.File{Variable: "KAI_CLUSTER_TLS_KEY_FILE", Path: cfg.ClusterTLSKeyFile})
-	if err != nil {
-		return nil, err
-	}
-	var chain []*x509.Certificate
-	for _, der := range pair.Get().Certificate {
-		c, err := x509.ParseCertificate(der)
-		if err != nil {
-			return nil, fmt.Errorf("KAI_CLUSTER_TLS_CERT_FILE: %w", err)
-		}
-		chain = append(chain, c)
-	}
-	if err := v.verifyIssued(chain); err != nil {
-		return nil, fmt.Errorf("KAI_CLUSTER_TLS_CERT_FILE: the certificate %w", err)
-	}
-	return pair, nil
 }

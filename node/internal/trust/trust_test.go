@@ -256,10 +256,74 @@ func TestCertificatesReload(t *testing.T) {
 	}
 	newCA.CopyTo(t, oldCA.Certificate)
 	newCA.Issue(t, "node").CopyTo(t, files)
-	for _, f := range slices.Repeat(node.Files, 2) {
-		f.Poll()
+	if _, err := reload(node); err != nil || !understands(t, node, renewed) || !understands(t, renewed, node) {
+		t.Errorf("the new files are not in use: %v", err)
 	}
-	if !understands(t, node, renewed) || !understands(t, renewed, node) {
-		t.Error("the new files are not in use")
+}
+
+// reload polls until changes take effect. It returns how often a state changed, and the errors that remain.
+func reload(c Credentials) (changes int, err error) {
+	for _, f := range slices.Repeat(c.Files, 4) {
+		if f.Poll() {
+			changes++
+		}
+	}
+	for _, f := range c.Files {
+		err = errors.Join(err, f.State().Err)
+	}
+	return changes, err
+}
+
+func TestWrongRenewalKeepsThePreviousCertificate(t *testing.T) {
+	ca := securetest.NewCA(t)
+	shared := []env{gossipKey(newSecret()), trusts(ca), {"KAI_CLUSTER_TLS_NAME": "kai.internal"}}
+	files, later := ca.Issue(t, "kai.internal"), time.Now().AddDate(0, 6, 0)
+	node := load(t, append(shared, presents(files))...)
+	peer := load(t, append(shared, presents(ca.Issue(t, "kai.internal")))...)
+	for want, wrong := range map[string]securetest.Certificate{
+		"does not verify against": securetest.NewCA(t).IssueUntil(t, later, "kai.internal"),
+		"lacks the name":          ca.IssueUntil(t, later, "web.internal"),
+		"expired at":              ca.IssueUntil(t, time.Now().Add(-time.Hour), "kai.internal"),
+	} {
+		wrong.CopyTo(t, files)
+		if changes, err := reload(node); changes != 1 || err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%d reports of %v, want one of %q", changes, err, want)
+		}
+		if !understands(t, node, peer) || !node.Files[1].State().Expires.Equal(files.TLS.Leaf.NotAfter) {
+			t.Errorf("%s: the previous certificate is not in use", want)
+		}
+	}
+	ca.IssueUntil(t, later, "kai.internal").CopyTo(t, files)
+	if _, err := reload(node); err != nil || node.Files[1].State().Expires.Unix() != later.Unix() {
+		t.Errorf("the right renewal is not in use: %v", err)
+	}
+}
+
+func TestAuthorityAndCertificateChangeInEitherOrder(t *testing.T) {
+	for _, order := range [][2]string{{"authority", "certificate"}, {"certificate", "authority"}} {
+		oldCA, newCA, key := securetest.NewCA(t), securetest.NewCA(t), gossipKey(newSecret())
+		files := oldCA.Issue(t, "node")
+		node := load(t, key, trusts(oldCA), presents(files))
+		replace := map[string]func(){
+			"authority":   func() { newCA.CopyTo(t, oldCA.Certificate) },
+			"certificate": func() { newCA.Issue(t, "node").CopyTo(t, files) },
+		}
+		replace[order[0]]()
+		if _, err := reload(node); err == nil || !strings.Contains(err.Error(), "does not verify against") {
+			t.Errorf("with only the new %s: %v", order[0], err)
+		}
+		replace[order[1]]()
+		renewed := load(t, key, trusts(newCA), presents(newCA.Issue(t, "node")))
+		if _, err := reload(node); err != nil || !understands(t, node, renewed) {
+			t.Errorf("the new %s is not in use: %v", order[1], err)
+		}
+	}
+}
+
+func TestSecretIDsIgnoreTheOrder(t *testing.T) {
+	old, next := newSecret(), newSecret()
+	ids := func(list ...string) string { return strings.Join(load(t, secret(list...)).SecretIDs, ",") }
+	if ids(old, next) != ids(next, old) || ids(old, next) == ids(old, newSecret()) {
+		t.Errorf("IDs %s and %s", ids(old, next), ids(next, old))
 	}
 }
