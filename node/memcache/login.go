@@ -12,6 +12,8 @@ const (
 	maxToken = 2048
 	// maxStrangerRefusals is how many refused requests end a stranger's connection.
 	maxStrangerRefusals = 8
+	// loginKey is the key that clients conventionally use in a text login.
+	loginKey = "auth"
 
 	lineStored          = "STORED\r\n"
 	lineUnauthenticated = "CLIENT_ERROR unauthenticated\r\n"
@@ -110,22 +112,39 @@ func (c *conn) textLogin(size, length int) bool {
 	return true
 }
 
-// awaitsLogin reports whether a set may still be a login although none is required: the connection has neither
-// authenticated nor used a key.
-func (c *conn) awaitsLogin() bool {
-	return c.server.opt.Security.Users != nil && c.access.login.User == nil && c.session == nil && len(c.ops) == 0
+// isFresh reports whether the connection has neither authenticated nor used a key.
+func (c *conn) isFresh() bool {
+	return c.access.login.User == nil && c.session == nil && len(c.ops) == 0
 }
 
-// mayBeLogin reports whether a set of a connection that awaitsLogin is one, or has to arrive in full before that is
-// known. A value that starts with a user's name is never stored, so that a wrong password is not stored either.
-// Flags that are no number mark a login: a server without users refuses that set instead of storing it.
-func (c *conn) mayBeLogin(size, length int, flags []byte) bool {
-	block := c.in[c.r+size : c.w]
-	if _, numeric := parseUint(flags, math.MaxUint64); !numeric || len(block) < length+2 {
+// mayBeLogin reports whether a set can be a login although the connection needs none.
+func (c *conn) mayBeLogin(key []byte) bool {
+	return c.server.opt.Security.Users != nil && (c.isFresh() || string(key) == loginKey)
+}
+
+// isLogin decides whether a set that mayBeLogin is one. A login mistaken for data stores a password, and data mistaken
+// for a login loses a write, so a value that is no valid credential needs more evidence than its first word.
+func (c *conn) isLogin(key, flags, value []byte, quiet bool) bool {
+	if _, numeric := parseUint(flags, math.MaxUint64); !numeric { // no server would store it
 		return true
 	}
-	name, _, ok := bytes.Cut(block[:length], []byte(" "))
-	return ok && c.server.opt.Security.Users().Has(name)
+	name, password, ok := bytes.Cut(value, []byte(" "))
+	table := c.server.opt.Security.Users()
+	switch {
+	case !ok:
+		return false
+	case string(key) == loginKey && !quiet:
+		return c.isFresh() || table.Has(name)
+	case !table.Has(name):
+		return false
+	}
+	// The client can find out whether the value was stored, so this is throttled like a login.
+	throttle, source := &c.server.guard.throttle, secure.Source(c.clientAddr().String())
+	_ = throttle.Wait(c.access.ctx, source) // a shutdown must not drop the write
+	if _, ok = table.Check(name, password); !ok {
+		throttle.Fail(source)
+	}
+	return ok
 }
 
 // repeatsLogin reports whether the value of a set is the connection's own credential, which must not become data.

@@ -203,6 +203,63 @@ func TestOptionalLoginIsNeverStored(t *testing.T) {
 	}
 }
 
+func TestOptionalLoginKeepsOrdinaryWrites(t *testing.T) {
+	o := guarded(t, newModel())
+	o.Security.AuthOptional = true
+	for _, c := range []struct{ in, want string }{
+		{setLine("a", "app data") + "mg a v\r\n", lineStored + "VA 8\r\napp data\r\n"},
+		{"set b 0 0 8 noreply\r\napp data\r\nmg b v\r\n", "VA 8\r\napp data\r\n"},
+		{setLine("c", "cart pw") + "get a\r\n", lineStored + lineForeignKey},
+		{"mg c\r\n", "EN\r\n"},
+		{"set auth 0 0 8 noreply\r\napp data\r\nmg auth v\r\n", "VA 8\r\napp data\r\n"},
+		{login("word") + "mg auth v\r\n", lineStored + "VA 4\r\nword\r\n"},
+	} {
+		for _, cut := range []int{1, 1 << 20} {
+			if got := playGuarded(NewServer(o), c.in, cut); got != c.want {
+				t.Errorf("%q, in reads of %d: got %q, want %q", c.in, cut, got, c.want)
+			}
+		}
+	}
+}
+
+func TestLateAndMistakenLoginsAreNotStored(t *testing.T) {
+	for name, c := range map[string]struct{ in, want string }{
+		"unknown user":    {login("ap s3cret: #x") + "mn\r\n", lineAuthFailed},
+		"after a key":     {"mg a\r\n" + login("cart pw") + "mg a\r\n", "EN\r\n" + lineStored + lineForeignKey},
+		"as another user": {appLogin + login("cart pw") + "mg a\r\n", lineStored + lineStored + lineForeignKey},
+		"failed switch":   {appLogin + login("cart no") + "mn\r\n", lineStored + lineAuthFailed},
+		"unstorable form": {strings.Repeat("set auth x 0 7\r\ncart pw\r\n", 2), lineStored + lineStored},
+		"earlier rights":  {"mg b N30\r\n" + login("reader ro") + "md b\r\n", "HD W\r\n" + lineStored + lineReadOnly},
+	} {
+		for _, cut := range []int{1, 1 << 20} {
+			o := guarded(t, newModel())
+			o.Security.AuthOptional = true
+			s := NewServer(o)
+			if got := playGuarded(s, c.in, cut) + playGuarded(s, "mg auth v\r\n", cut); got != c.want+"EN\r\n" {
+				t.Errorf("%s, in reads of %d: got %q, want %q and a miss", name, cut, got, c.want)
+			}
+		}
+	}
+}
+
+// Whether a first value was stored tells its client whether it is a credential.
+func TestValuesThatResembleLoginsAreThrottled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := guarded(t, newModel())
+		o.Security.AuthOptional = true
+		s := NewServer(o)
+		for value, delayed := range map[string]bool{"some text": false, "app guess": true} {
+			began := time.Now()
+			for range 2 * secure.FreeFailures {
+				playGuarded(s, setLine("a", value), 100)
+			}
+			if took := time.Since(began); took > 0 != delayed {
+				t.Errorf("%q waited %s", value, took)
+			}
+		}
+	})
+}
+
 func TestReloadedUsersApplyToOpenConnections(t *testing.T) {
 	file, o := newUserFile(t, "app:old\nother:pw\n"), permissive(newModel())
 	o.Security.Users = file.Load

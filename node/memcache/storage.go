@@ -32,8 +32,16 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 	}
 	op := record.Op{Kind: kind, Key: words[0]}
 	loginForm := c.access != nil && kind == record.Set && length <= maxToken
-	if loginForm && c.awaitsLogin() && c.mayBeLogin(size, int(length), words[1]) {
-		return c.textLogin(size, int(length))
+	if loginForm && c.mayBeLogin(op.Key) {
+		switch block := c.in[c.r+size : c.w]; {
+		case len(c.ops) > 0: // they run with the rights that admitted them
+			return false
+		case len(block) < int(length)+2:
+			c.need = size + int(length) + 2
+			return false
+		case c.isLogin(op.Key, words[1], block[:length], quiet):
+			return c.textLogin(size, int(length))
+		}
 	}
 	var stored bool
 	switch op.Value, stored, ok = c.dataBlock(size, length, c.storageArgs(&op, words), quiet); {
