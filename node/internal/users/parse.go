@@ -20,6 +20,8 @@ const (
 	forms = `write "USER:PASSWORD", "read-only USER" or "prefix USER PREFIX"`
 )
 
+var errAmbiguous = errors.New("is ambiguous: it may be a rule, or a user with a password; " + forms)
+
 // Parse reads memcached's user:password lines, and Kai's rules and comments:
 //
 //	app:secret
@@ -40,11 +42,13 @@ func Parse(text []byte) (*Table, error) {
 		for i, line := range lines {
 			var err error
 			switch {
-			case isComment(line) || isEntry(line) == rules:
-			case rules:
-				err = t.addRule(line)
-			default:
+			case isComment(line):
+			case isEntry(line) && !rules:
 				err = t.addEntry(line)
+			case !isEntry(line) && rules:
+				err = t.addRule(line)
+			case rules && t.resemblesRule(line):
+				err = errAmbiguous
 			}
 			if err != nil {
 				return nil, fmt.Errorf("line %d %w", i+1, err)
@@ -85,8 +89,8 @@ func (t *Table) addEntry(line string) error {
 	case name[0] == '#':
 		return errors.New("is ambiguous: memcached reads it as a user whose name starts with #; " +
 			"put a space after # to make it a comment, or rename the user")
-	case strings.ContainsFunc(name, unicode.IsSpace) || isRuleName(name) || isRuleName(strings.TrimSpace(password)):
-		return errors.New("is ambiguous: it may be a rule, or a user with a password; " + forms)
+	case strings.ContainsFunc(name, unicode.IsSpace) || isRuleName(strings.TrimSpace(password)):
+		return errAmbiguous
 	case len(line) > MaxCredential:
 		return fmt.Errorf("is longer than %d bytes; use a shorter password", MaxCredential)
 	}
@@ -103,6 +107,18 @@ func (t *Table) addEntry(line string) error {
 
 func isRuleName(word string) bool {
 	return slices.Contains([]string{ruleReadOnly, "readonly", "read_only", rulePrefix}, strings.ToLower(word))
+}
+
+// resemblesRule reports whether an entry is probably a rule with a colon. A user may be called readonly, unless the
+// password looks like the rest of a rule.
+func (t *Table) resemblesRule(entry string) bool {
+	name, password, _ := strings.Cut(entry, ":")
+	if name = strings.ToLower(name); name == ruleReadOnly || name == rulePrefix {
+		return true
+	}
+	words := strings.FieldsFunc(password, func(r rune) bool { return r == ':' || r == ',' })
+	return isRuleName(name) && (strings.ContainsAny(password, blank) ||
+		slices.ContainsFunc(words, func(word string) bool { return t.byName[word] != nil }))
 }
 
 func (t *Table) addRule(line string) error {

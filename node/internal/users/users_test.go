@@ -50,12 +50,19 @@ func TestRules(t *testing.T) {
 	}
 }
 
+func TestUserNamedReadonly(t *testing.T) {
+	if _, ok := mustParse(t, "app:1\nreadonly:app2\n").Check([]byte("readonly"), []byte("app2")); !ok {
+		t.Error("the user is not accepted")
+	}
+}
+
 func TestMistakesFailClosed(t *testing.T) {
 	for _, line := range []string{
 		"readonly app", "read-only", "read-only ap", "read-only app, other", "read-only app # note", "Read-Only app",
 		"read-only: app", "read-only:app", "app:read-only", "app read-only", "app", "prefix:app:a", "prefx app a:",
 		"prefix app", `prefix app ""`, "prefix app a: b:", "prefix app a:,b:", "prefix app a:*", `prefix app "a`,
 		"prefix app 'a'", "prefix a: app", "prefix app " + strings.Repeat("a", 251), "prefix\u00a0app\u00a0a:b",
+		"readonly:app", "READ_ONLY:ap,other", "readonly: ap", "read-only:ap", "app:readonly",
 		"#old:hunter2", " new:hunter2", "new :hunter2", "new hunter2", "new:", ":hunter2",
 		"new:hunter2" + strings.Repeat("x", MaxCredential),
 	} {
