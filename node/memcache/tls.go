@@ -17,6 +17,7 @@ const (
 	// handshakeRecord is the first byte of a TLS connection.
 	handshakeRecord = 0x16
 	// maxHandshakeBytes bounds what a client may send during its handshake, and so the memory that a stranger takes.
+	// It also bounds later input that yields no data, because crypto/tls collects handshake messages at any time.
 	maxHandshakeBytes = 32 << 10
 	// maxRecord is the most plaintext that one TLS record holds.
 	maxRecord = 16 << 10
@@ -75,7 +76,8 @@ func (c *conn) negotiate() bool {
 		c.closing = !c.access.expelled.Load() // linger, so that the client reads the alert
 		return false
 	}
-	layer.established, c.tls, c.access.transport = true, layer, transportTLS
+	layer.established, layer.handshakeLeft = true, maxHandshakeBytes
+	c.tls, c.access.transport = layer, transportTLS
 	state := layer.tls.ConnectionState()
 	if len(state.PeerCertificates) > 0 {
 		c.access.transport = transportMutualTLS
@@ -94,7 +96,7 @@ type tlsLayer struct {
 	tls *tls.Conn
 
 	established   bool
-	handshakeLeft int
+	handshakeLeft int // of maxHandshakeBytes
 	records       recordTracker
 
 	emptied   bool // the last read of the socket was short
@@ -118,17 +120,17 @@ func (l *tlsLayer) Read(p []byte) (n int, err error) {
 	switch {
 	case l.established && l.emptied && l.satisfied:
 		return 0, wouldBlock{}
+	case l.handshakeLeft <= 0:
+		return 0, errHandshakeTooLong
 	case l.established:
 		if n, err = l.c.source.Receive(p); err == syscall.EAGAIN {
 			return 0, wouldBlock{}
 		}
 		l.emptied = n < len(p)
-	case l.handshakeLeft == 0:
-		return 0, errHandshakeTooLong
 	default:
 		n, err = l.Conn.Read(p[:min(len(p), l.handshakeLeft)])
-		l.handshakeLeft -= n
 	}
+	l.handshakeLeft -= n
 	l.records.advance(p[:n])
 	return n, err
 }
@@ -142,6 +144,9 @@ func (l *tlsLayer) receive(p []byte) (n int, err error) {
 	for n < len(p) && l.err == nil {
 		l.satisfied = n > 0
 		m, err := l.tls.Read(p[n:])
+		if m > 0 {
+			l.handshakeLeft = maxHandshakeBytes
+		}
 		if n += m; errors.Is(err, wouldBlock{}) {
 			break
 		}
