@@ -215,7 +215,7 @@ func checkFiles(a *assessment) outcome {
 		if f.Error == "" {
 			return ""
 		}
-		return "is invalid: " + f.Error
+		return "is invalid: " + strings.TrimPrefix(f.Error, f.Setting+": ")
 	})
 	if len(a.reportsWhere(func(r *Report) bool { return len(r.Security.Files) > 0 })) == 0 {
 		return skipped("no certificate or user file is configured")
