@@ -97,16 +97,3 @@ func hostOf(addr string) string {
 	}
 	return strings.Trim(addr, "[]")
 }
-
-// roundTripper is a function, so that printing a client cannot show the token.
-type roundTripper func(*http.Request) (*http.Response, error)
-
-func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
-
-func withToken(next http.RoundTripper, token string) http.RoundTripper {
-	return roundTripper(func(r *http.Request) (*http.Response, error) {
-		r = r.Clone(r.Context())
-		r.Header.Set("Authorization", "Bearer "+token)
-		return next.RoundTrip(r)
-	})
-}

@@ -2,6 +2,7 @@ package adminclient
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/config"
 	"kai/node/internal/secure/securetest"
 )
 
@@ -69,7 +71,7 @@ func TestTokenComesFromTheEnvironment(t *testing.T) {
 
 func TestRedirectsAreNotFollowed(t *testing.T) {
 	addr := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/api/status" {
+		if r.URL.Path == "/elsewhere" {
 			t.Error("the redirect was followed")
 		}
 		http.Redirect(w, r, "/elsewhere", http.StatusTemporaryRedirect)
@@ -118,6 +120,7 @@ func TestWhichCertificatesAreTrusted(t *testing.T) {
 		"own node with a broken key":   {&sibling, on(own.CertFile, forged.KeyFile, ""), ownNode, ""},
 		"own node with expired files":  {&sibling, on(expired.CertFile, expired.KeyFile, ""), ownNode, ""},
 		"other node with a broken key": {&forged, on(own.CertFile, forged.KeyFile, ca.CertFile), otherNode, "_CA_FILE"},
+		"shared certificate, no key":   {&own, on(own.CertFile, own.KeyFile+".absent", ""), otherNode, ""},
 		"node with the same name":      {&sibling, on(own.CertFile, own.KeyFile, ca.CertFile), otherNode, ""},
 		"another service of the CA":    {&unrelated, on(own.CertFile, own.KeyFile, ca.CertFile), otherNode, "_NAME"},
 		"address in the certificate":   {&byIP, on("", "", ca.CertFile), flag, ""},
@@ -145,6 +148,38 @@ func TestWhichCertificatesAreTrusted(t *testing.T) {
 		if (err == nil) != (c.fix == "") ||
 			err != nil && (!errors.Is(err, console.ErrTLS) || !strings.Contains(err.Error(), c.fix)) {
 			t.Errorf("%s: %v, want %q", name, err, c.fix)
+		}
+	}
+}
+
+// KAI_ADMIN_LISTEN can name another machine. The test opens no connection.
+func TestOnlyThisMachineIsExemptFromVerification(t *testing.T) {
+	own, forged := securetest.NewCA(t).Issue(t, "kai"), securetest.NewCA(t).Issue(t, "kai")
+	cfg := config.Config{AdminTLSCertFile: own.CertFile, AdminTLSKeyFile: own.KeyFile + ".absent"}
+	for addr, exempt := range map[string]bool{
+		"127.0.0.2:11214": true, "localhost:11214": true, "[::1]:11214": true, "198.51.100.7:11214": false,
+	} {
+		trust, err := newTrust(cfg, addr, true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := trust.verify(addr, []*x509.Certificate{forged.TLS.Leaf}); (err == nil) != exempt {
+			t.Errorf("%s: %v", addr, err)
+		}
+	}
+}
+
+func TestTokenIsNotSentInPlaintextToAPortThatRequiresTLS(t *testing.T) {
+	addr := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "" {
+			t.Errorf("%s received the token", r.URL.Path)
+		}
+		http.Error(w, `{"error": "this admin port requires TLS"}`, http.StatusBadRequest)
+	}, nil)
+	client, _ := New(addr, environ{"KAI_ADMIN_TOKEN": adminToken}, true)
+	for range 2 {
+		if _, err := client.Status(t.Context()); !strings.Contains(fmt.Sprint(err), "requires TLS") {
+			t.Error(err)
 		}
 	}
 }

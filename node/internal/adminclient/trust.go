@@ -46,17 +46,14 @@ func newTrust(cfg config.Config, firstAddr string, isOwn bool) (*trust, error) {
 	if cfg.AdminTLSCertFile == "" {
 		return t, nil
 	}
-	pair, err := cfg.WatchAdminCertificate()
-	if err == nil {
-		t.own = pair.Get().Leaf
-	}
-	if t.own != nil {
+	if t.own = readLeaf(cfg.AdminTLSCertFile); t.own != nil { // the command's user may not be allowed to read the key
 		t.acceptNames(t.own.DNSNames...)
 	}
 	// A node keeps its previous certificate while the files are broken, expired or new. Its health check must not fail
 	// then, and kai status must be able to report it.
-	broken := t.own == nil || time.Now().After(t.own.NotAfter)
-	if isOwn && (broken || isNew(cfg.AdminTLSCertFile) || isNew(cfg.AdminTLSKeyFile)) {
+	pair, err := cfg.WatchAdminCertificate()
+	broken := err != nil || time.Now().After(pair.State().Expires)
+	if isOwn && (broken || isNew(cfg.AdminTLSCertFile) || isNew(cfg.AdminTLSKeyFile)) && isThisMachine(firstAddr) {
 		t.unverifiable = firstAddr
 	}
 	return t, nil
@@ -69,6 +66,30 @@ func (t *trust) acceptNames(names ...string) {
 			t.names = append(t.names, name)
 		}
 	}
+}
+
+// readLeaf returns the first certificate of a PEM file, or nil.
+func readLeaf(path string) *x509.Certificate {
+	leaf, err := secure.WatchLeaf(secure.File{Path: path})
+	if err != nil {
+		return nil
+	}
+	return *leaf.Get()
+}
+
+// isThisMachine reports whether a connection to addr stays on this machine. KAI_ADMIN_LISTEN can also point a command
+// to another one.
+func isThisMachine(addr string) bool {
+	host := hostOf(addr)
+	ip := net.ParseIP(host)
+	if host == "localhost" || ip.IsLoopback() {
+		return true
+	}
+	own, _ := net.InterfaceAddrs() // without the list, the node is verified
+	return slices.ContainsFunc(own, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.IP.Equal(ip)
+	})
 }
 
 func isNew(path string) bool {

@@ -31,6 +31,17 @@ func parseKeyPair(contents [][]byte) (tls.Certificate, time.Time, error) {
 	return pair, chain[0].NotAfter, nil
 }
 
+// WatchLeaf loads the first certificate of a PEM chain, without its key.
+func WatchLeaf(cert File) (*Watched[*x509.Certificate], error) {
+	return Watch(func(contents [][]byte) (*x509.Certificate, time.Time, error) {
+		chain, err := parseCertificates(contents[0])
+		if err != nil {
+			return nil, time.Time{}, err
+		}
+		return chain[0], chain[0].NotAfter, nil
+	}, cert)
+}
+
 // WatchCertPool loads the PEM certificates of one or more authorities. The pool expires with the last of them.
 func WatchCertPool(ca File) (*Watched[*x509.CertPool], error) {
 	return Watch(func(contents [][]byte) (pool *x509.CertPool, expires time.Time, err error) {
