@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/base64"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -48,7 +47,7 @@ type auditCount struct{ requests, bytes int64 }
 // record logs a finished request. A restore sends thousands: its first is logged at once, and the successful ones that
 // follow in one line for each summaryInterval.
 func (a *audit) record(r *http.Request, route route, who caller, reply *recorder) {
-	e := auditEntry{action: route.pattern(), parameters: a.parameters(r), who: who, status: reply.status}
+	e := auditEntry{action: route.pattern(), parameters: a.parameters(r, route), who: who, status: reply.status}
 	e.remote, _, _ = net.SplitHostPort(r.RemoteAddr)
 	if !route.takesRecords() {
 		a.write(r.Context(), e)
@@ -121,17 +120,22 @@ func (a *audit) write(ctx context.Context, e auditEntry, more ...slog.Attr) {
 
 // parameters lists the request's parameters as name=value. A token that was sent as one is masked. Keys are never
 // logged, so a key appears as the start of its SHA-256 hash.
-func (a *audit) parameters(r *http.Request) string {
+func (a *audit) parameters(r *http.Request, route route) string {
 	values := r.Form // includes the body's parameters, if the handler has read them
 	if values == nil {
 		values = r.URL.Query()
 	}
 	var all []string
+	if key, err := keyParameter(r.URL.RawQuery); err == nil {
+		all = append(all, fmt.Sprintf("key_sha256=%.8x", sha256.Sum256(key)))
+	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
+		// An unknown parameter can be a key under a wrong name, or the rest of one whose & was not encoded.
+		if name == "key" || name == "key_base64" || route.role == roleKeys && name != "limit" {
+			continue
+		}
 		for _, value := range values[name] {
-			if name == "key" || name == "key_base64" {
-				all = append(all, fmt.Sprintf("key_sha256=%.8x", sha256.Sum256(keyOf(name, value))))
-			} else if strings.Contains(strings.ToLower(name), "token") {
+			if strings.Contains(strings.ToLower(name), "token") {
 				all = append(all, a.text(name)+"=(secret)")
 			} else if value != "" {
 				all = append(all, a.text(name)+"="+a.text(value))
@@ -139,17 +143,6 @@ func (a *audit) parameters(r *http.Request) string {
 		}
 	}
 	return truncate(strings.Join(all, " "), maxParameters)
-}
-
-func keyOf(name, value string) []byte {
-	if name == "key_base64" {
-		for _, encoding := range []*base64.Encoding{base64.RawStdEncoding, base64.RawURLEncoding} {
-			if key, err := encoding.DecodeString(strings.TrimRight(value, "=")); err == nil {
-				return key
-			}
-		}
-	}
-	return []byte(value)
 }
 
 // text quotes s if it could be mistaken for more than one name or value.

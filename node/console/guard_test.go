@@ -313,7 +313,7 @@ func TestChangesAndKeyReadsAreAudited(t *testing.T) {
 	g.audit.flush()
 	for query, want := range map[string]string{
 		"undo=true&node=a+b%0Aadmin%3D1&shrink=":   `node="a b\nadmin=1" undo=true`,
-		"key=abc&key_base64=YWJj":                  "key_sha256=ba7816bf8f01cfea key_sha256=ba7816bf8f01cfea",
+		"key=abc":                                  "key_sha256=ba7816bf8f01cfea",
 		"confirm=" + readToken + "&api_token=1234": "api_token=(secret) confirm=(secret)",
 		"node=" + strings.Repeat("x", 5000):        "node=" + strings.Repeat("x", maxParameter) + "...",
 	} {
@@ -321,6 +321,22 @@ func TestChangesAndKeyReadsAreAudited(t *testing.T) {
 		if got := lines(); len(got) != 1 || got[0]["parameters"] != want || got[0]["outcome"] != "denied" ||
 			got[0]["token"] != "KAI_ADMIN_READ_TOKEN[1]" {
 			t.Errorf("%.50s: %v", query, got)
+		}
+	}
+}
+
+func TestAuditHasTheHashOfTheInspectedKeyAndNoPartOfIt(t *testing.T) {
+	o, lines := logged(t, nil, slog.LevelInfo)
+	g := newGuard(stubbed(), o)
+	for query, want := range map[string]string{
+		"key_base64=YStiPj8+":  "key_sha256=0254d39aad541584", // a+b>?>
+		"key=abc&user=private": "key_sha256=ba7816bf8f01cfea",
+		"name=private":         "",
+		"limit=10":             "limit=10",
+	} {
+		reply(g, request("GET", keysRoute.path+"?"+query, adminToken, nil))
+		if got := lines(); len(got) != 1 || got[0]["parameters"] != want {
+			t.Errorf("%s: %v", query, got)
 		}
 	}
 }
