@@ -43,7 +43,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	// Pending closes the bare socket, because closing TLS may block.
-	return &conn{Conn: socket, listener: l, isStranger: true, release: l.strangers.Add(socket)}, nil
+	return &conn{Conn: socket, listener: l, release: l.strangers.Add(socket)}, nil
 }
 
 // conn is a connection to the admin port. On a port with TLS, its first Read decides between TLS and plaintext, and
@@ -52,9 +52,9 @@ type conn struct {
 	net.Conn
 	listener *listener
 
-	mu         sync.Mutex
-	release    func() // frees the connection's place in the listener
-	isStranger bool
+	mu      sync.Mutex
+	release func() // frees the connection's place in the listener
+	closed  bool
 
 	started   sync.Once
 	startErr  error
@@ -106,23 +106,24 @@ func (c *conn) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.release()
-	c.isStranger = false // a request that is still running must not take a new place
+	c.closed = true // a request that is still running must not take a new place
 	return err
 }
 
 // lacksTLS reports plaintext on a port with TLS. c may be nil.
 func (c *conn) lacksTLS() bool { return c != nil && c.listener.tls != nil && c.encrypted.Load() == nil }
 
-// admit notes that a request on c has passed authentication. c may be nil.
+// admit notes that a request on c has passed authentication. c becomes the newest of the admitted connections, so that
+// forgotten idle ones do not displace one that is in use. c may be nil.
 func (c *conn) admit() {
 	if c == nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.isStranger {
+	if !c.closed {
 		c.release()
-		c.isStranger, c.release = false, c.listener.admitted.Add(c.Conn)
+		c.release = c.listener.admitted.Add(c.Conn)
 	}
 }
 

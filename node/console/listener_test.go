@@ -126,11 +126,12 @@ func TestAuthenticatedConnectionsAreBounded(t *testing.T) {
 	for i := range maxAdmitted + 1 {
 		open = append(open, dial(t, addr, ""))
 		exchange(t, open[i], "GET /metrics", readToken, "")
+		exchange(t, open[0], "GET /metrics", readToken, "") // the oldest stays in use, like a restore's
 	}
-	if _, err := io.ReadAll(open[0]); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Error("the oldest connection is still open")
+	if _, err := io.ReadAll(open[1]); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Error("the least recently used connection is still open")
 	}
-	exchange(t, open[1], "GET /metrics", readToken, "")
+	exchange(t, open[2], "GET /metrics", readToken, "")
 }
 
 // The body is never sent, so a server that waited for it would not answer.
