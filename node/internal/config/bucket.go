@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -67,10 +68,32 @@ func (l *loader) bucketURL(raw string) string {
 	if cause, _ := syntaxHint(value); err != nil || cause != "" || u.Scheme != "s3" && u.Scheme != "gs" {
 		return value
 	}
+	if removeCredentials(u) {
+		value = u.String()
+		l.warnings = append(l.warnings, Fault{"KAI_BACKUP_URL", value, "contains credentials, which are ignored",
+			"remove them, and use the provider's variables, such as AWS_ACCESS_KEY_ID"})
+	}
 	if dir := strings.Trim(u.Path, "/"); dir != "" && !u.Query().Has("prefix") {
 		dir = strings.ReplaceAll(url.QueryEscape(dir), "%2F", "/")
 		u.Path, u.RawQuery = "", strings.TrimPrefix(u.RawQuery+"&prefix="+dir+"/", "&")
 		return u.String()
 	}
 	return value
+}
+
+// removeCredentials removes user:password@ from a bucket's URL and from its endpoint, and reports whether there was
+// any. The drivers do not use them, and the URL appears in logs, status and settings. The exception is the endpoint of
+// an anonymous bucket, which receives them as basic authentication.
+func removeCredentials(u *url.URL) (found bool) {
+	found, u.User = u.User != nil, nil
+	query := u.Query()
+	anonymous, _ := strconv.ParseBool(query.Get("anonymous"))
+	endpoint, err := url.Parse(query.Get("endpoint"))
+	if err != nil || endpoint.User == nil || anonymous {
+		return found
+	}
+	endpoint.User = nil
+	query.Set("endpoint", endpoint.String())
+	u.RawQuery = strings.NewReplacer("%2F", "/", "%3A", ":").Replace(query.Encode())
+	return true
 }

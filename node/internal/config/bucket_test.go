@@ -1,0 +1,27 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// Settings, status and logs show the bucket's URL to callers who may only read.
+func TestBucketURLLosesItsCredentials(t *testing.T) {
+	for given, want := range map[string]string{
+		"s3://id:s3cret@b?region=r":                             "s3://b?region=r",
+		"gs://s3cret@b/dir":                                     "gs://b?prefix=dir/",
+		"s3://b?endpoint=http://id:s3cret@minio:9000&prefix=a/": "s3://b?endpoint=http://minio:9000&prefix=a/",
+		"s3://b?endpoint=http%3A%2F%2Fid%3As3cret%40minio":      "s3://b?endpoint=http://minio",
+	} {
+		c := load(t, "KAI_BACKUP_URL", given)
+		if c.BackupURL != want || len(c.Warnings()) != 1 || strings.Contains(fmt.Sprint(c.Warnings()), "s3cret") {
+			t.Errorf("%s became %s, with the warnings %v", given, c.BackupURL, c.Warnings())
+		}
+	}
+	for _, given := range []string{"s3://b?prefix=a@b/", "s3://b?anonymous=true&endpoint=https://id:basic@proxy"} {
+		if c := load(t, "KAI_BACKUP_URL", given); c.BackupURL != given || len(c.Warnings()) > 0 {
+			t.Errorf("%s became %s, with the warnings %v", given, c.BackupURL, c.Warnings())
+		}
+	}
+}
