@@ -76,6 +76,7 @@ func (a app) runOnLoopback(ctx context.Context, environ map[string]string, ready
 		return err
 	}
 	environ["KAI_AUTH_FILE"], environ["KAI_ADMIN_TOKEN"] = users.Name(), rand.Text()
+	environ["KAI_CLUSTER_SECRET"] = newSecret() // the peer port serves records too
 	config, err := node.Load(environ)
 	if err != nil {
 		return err

@@ -19,12 +19,16 @@ separate secret for each of them, and give all nodes of a cluster the same ones.
 		Example: `  (umask 077; kai keygen > cluster.secret)
   KAI_CLUSTER_SECRET_FILE=cluster.secret kai`,
 		RunE: func(*cobra.Command, []string) error {
-			secret := make([]byte, config.ClusterSecretBytes)
-			_, _ = rand.Read(secret) // never fails
-			if _, err := fmt.Fprintln(a.stdout, base64.StdEncoding.EncodeToString(secret)); err != nil {
+			if _, err := fmt.Fprintln(a.stdout, newSecret()); err != nil {
 				return failed{exitFailure, fmt.Errorf("cannot write the secret: %w", err)}
 			}
 			return nil
 		},
 	}
+}
+
+func newSecret() string {
+	secret := make([]byte, config.ClusterSecretBytes)
+	_, _ = rand.Read(secret) // never fails
+	return base64.StdEncoding.EncodeToString(secret)
 }
