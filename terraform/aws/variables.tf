@@ -128,7 +128,7 @@ variable "client_cidrs" {
   }
   validation {
     condition     = !contains(var.client_cidrs, "0.0.0.0/0")
-    error_message = "client_cidrs must not include 0.0.0.0/0, because clients are not authenticated."
+    error_message = "client_cidrs must not include 0.0.0.0/0, because clients are not authenticated by default."
   }
   validation {
     condition     = length(var.client_cidrs) + length(var.client_security_group_ids) > 0
@@ -143,7 +143,7 @@ variable "client_security_group_ids" {
 }
 
 variable "admin_cidrs" {
-  description = "Networks that may reach the unauthenticated admin port, 11214. List only operators and Prometheus."
+  description = "Networks that may reach the admin port, 11214. List only operators and Prometheus."
   type        = list(string)
   default     = []
   validation {

@@ -106,12 +106,12 @@ variable "client_cidrs" {
   type        = list(string)
   validation {
     condition     = length(var.client_cidrs) > 0 && alltrue([for c in var.client_cidrs : can(cidrnetmask(c)) && c != "0.0.0.0/0"])
-    error_message = "client_cidrs must list at least one IPv4 network such as 10.0.0.0/16. It must not include 0.0.0.0/0, because clients are not authenticated."
+    error_message = "client_cidrs must list at least one IPv4 network such as 10.0.0.0/16. It must not include 0.0.0.0/0, because clients are not authenticated by default."
   }
 }
 
 variable "admin_cidrs" {
-  description = "Networks that may reach the unauthenticated admin port, 11214. List only operators and Prometheus."
+  description = "Networks that may reach the admin port, 11214. List only operators and Prometheus."
   type        = list(string)
   default     = []
   validation {
