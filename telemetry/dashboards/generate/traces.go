@@ -47,9 +47,10 @@ var traces = board{
 				{rate("kai_spans_dropped_total", "instance"), "{{instance}} dropped"},
 			}},
 		graph{title: "Requests without a trace", unit: "ops",
-			about: "Requests that exceeded the rate limit of their class, or found the export queue full.",
+			about: "Requests that exceeded a rate limit for recording or export, or found the export queue full.",
 			queries: []query{
 				{rate("kai_requests_not_kept_total", "class"), "{{class}}, rate limit"},
+				{rate("kai_requests_export_limited_total", ""), "export rate limit"},
 				{rate("kai_requests_not_exported_total", ""), "queue full"},
 			}},
 	},
