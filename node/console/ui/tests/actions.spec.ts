@@ -1,6 +1,6 @@
 import { expect } from "@playwright/test";
 import { audit } from "./support/audit";
-import { fact, region, rows, signIn, test } from "./support/fixtures";
+import { fact, region, rows, signIn, test, visit } from "./support/fixtures";
 import { fill } from "./support/memcache";
 import { withServer } from "./support/server";
 
@@ -36,7 +36,7 @@ test("a snapshot starts only after confirmation, and appears with its verify and
 });
 
 test("a drain shows its plan, waits for confirmation, and can be stopped", async ({ page, startCluster }) => {
-  const cluster = await startCluster({ tokens: true, size: 4 });
+  const cluster = await startCluster({ tokens: true, size: 4, env: { KAI_TRACE_SLOW: "100us" } });
   const { id } = cluster.node(3);
   const drained = async () => (await cluster.get("status", cluster.node(3))).draining ?? false;
   await fill(cluster.node(0), 200, 100);
@@ -55,6 +55,12 @@ test("a drain shows its plan, waits for confirmation, and can be stopped", async
   await page.getByRole("dialog").getByRole("button", { name: "Stop draining" }).click();
   await expect(fact(page, "State")).toHaveText("Up");
   expect(await drained()).toBe(false);
+
+  await test.step("the requests that moved the partitions are listed apart", async () => {
+    await visit(page, "Requests");
+    await expect(rows(page, "Internal requests")).not.toHaveCount(0);
+    await expect(rows(page, "Client requests").filter({ hasNotText: "set" })).toHaveCount(0);
+  });
 });
 
 test("a drain that would leave too few nodes cannot be confirmed", async ({ page, shared }) => {

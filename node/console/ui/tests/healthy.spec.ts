@@ -46,22 +46,27 @@ test("the nodes page lists every node, and leads to its details", async ({ page,
 });
 
 test("requests come from all nodes, by batch, with a waterfall", async ({ page, shared }) => {
-  await signIn(page, shared, "requests?class=sampled");
+  await signIn(page, shared, "requests");
   const batches = rows(page, "Client requests");
   const batchOf = (node: number, size: number) =>
     batches
       .filter({ hasText: short(shared.node(node).id) })
       .filter({ has: page.getByRole("cell", { name: String(size), exact: true }) })
       .first();
-  await send(shared.node(1), "get a b c d e f g\r\n");
-  await send(shared.node(2), set("single", "value"));
-  await expect(batchOf(1, 7)).toContainText("get");
-  await expect(batchOf(2, 1)).toContainText("stored");
-  await expect(region(page, "Client requests")).not.toContainText("internal");
+  const soon = { timeout: 5000 };
+  // Nodes limit how much they record, so the requests are repeated until all have been seen.
+  await expect(async () => {
+    await send(shared.node(1), "get a b c d e f g\r\n");
+    await send(shared.node(2), set("single", "value"));
+    await expect(batchOf(1, 7)).toContainText("get", soon);
+    await expect(batchOf(2, 1)).toContainText("stored", soon);
+  }).toPass();
 
   await batchOf(2, 1).getByRole("button").click();
   const steps = page.getByRole("table", { name: "Waterfall of set" }).locator("tbody tr");
-  await expect(steps.filter({ hasText: "accept" })).toHaveCount(3);
+  for (const node of [0, 1, 2]) {
+    await expect(steps.filter({ hasText: `accept${short(shared.node(node).id)}` })).not.toHaveCount(0);
+  }
   await audit(page, "requests");
 
   await page.getByRole("button", { name: "Failed" }).click();

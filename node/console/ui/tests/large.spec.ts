@@ -8,6 +8,8 @@ test("256 nodes can be paged, sorted, filtered and picked from the ring", async 
   await pretendLarge(page, shared);
   await signIn(page, shared);
   await expect(fact(page, "Nodes up")).toHaveText("255 of 256");
+  await expect(region(page, "Errors").getByRole("img")).toHaveAccessibleName(/latest 0\/s, peak 1.25k\/s/);
+  await audit(page, "overview-256");
   await visit(page, "Nodes and ring");
 
   const table = rows(page, "Nodes");

@@ -23,6 +23,12 @@ export function Navigation({ current, session, status }: { current: string; sess
           <br />
           Kai {status.version}
           <br />
+          {/* A link cannot carry the token. */}
+          {session.role === "anonymous" && (
+            <>
+              <a href="metrics">Metrics</a> · <a href="api/status">Status</a> ·{" "}
+            </>
+          )}
           <a href="licenses.txt">Licences</a>
         </p>
       )}

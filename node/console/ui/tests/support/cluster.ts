@@ -67,8 +67,8 @@ export class Cluster {
     await expect.poll(async () => (await this.get("health")).verdict).toBe("healthy");
   }
 
-  /** Starts one more node, and waits until it is ready. */
-  async add(): Promise<KaiNode> {
+  /** Starts one more node, and waits until it passes the probe. */
+  async add(probe: "readyz" | "livez" = "readyz"): Promise<KaiNode> {
     const index = this.#nodes.length;
     const host = `${this.#network}.${index + 1}`;
     const log = join(this.#dir, `${index}.log`);
@@ -88,9 +88,9 @@ export class Cluster {
     this.#nodes.push(node);
     const readiness = async () => {
       if (!running(node)) throw new Error(`node ${index} has stopped:\n${readFileSync(log, "utf8")}`);
-      return fetch(`${node.url}readyz`).then((response) => response.text(), String);
+      return fetch(`${node.url}${probe}`).then((response) => response.text(), String);
     };
-    await expect.poll(readiness, { intervals: [200] }).toMatch(/^ready/);
+    await expect.poll(readiness, { intervals: [200] }).toMatch(/^(ready|ok)/);
     node.id = (await this.get("status", node)).node_id;
     return node;
   }

@@ -1,6 +1,7 @@
+// Answers that a test cannot get from a real cluster in reasonable time.
 import type { Page } from "@playwright/test";
 import type { Queries } from "../../src/api/client";
-import type { NodeDetail, Ownership } from "../../src/api/types";
+import type { History, NodeDetail, Ownership, Snapshot } from "../../src/api/types";
 import type { Cluster } from "./cluster";
 
 export const size = 256;
@@ -57,13 +58,73 @@ function ownership(): Omit<Ownership, "node_id"> {
   return { partitions, nodes: ids, replicas: 3, owners: owners.toString("base64"), states, moves: [] };
 }
 
-/** Replaces a real cluster's answers about its nodes by those of a cluster of 256. */
-export async function pretendLarge(page: Page, cluster: Cluster): Promise<void> {
-  const replace = async <P extends "status" | "nodes" | "ring/ownership">(path: P, fields: Partial<Queries[P]>) => {
-    const json = { ...(await cluster.get(path)), ...fields };
-    await page.route(`**/api/${path}`, (route) => route.fulfill({ json }));
+/** A full hour with a gap, and a burst of errors. */
+function history(): Partial<History> {
+  const steps = Array.from({ length: 360 }, (_, i) => i);
+  const series = (value: (i: number) => number) => steps.map((i) => (i > 100 && i < 106 ? null : value(i)));
+  const wave = (mean: number) => series((i) => mean * (1 + Math.sin(i / 30) / 5));
+  return {
+    times: steps.map((i) => 1_800_000_000 + 10 * i),
+    reporting: steps.map(() => size - 1),
+    reads: wave(5e6),
+    writes: wave(1e6),
+    errors: series((i) => (i === 300 ? 1250 : 0)),
+    refusals: series(() => 0),
+    p50_ms: wave(0.4),
+    p99_ms: wave(3),
+    p999_ms: wave(9),
   };
-  await replace("status", { nodes });
-  await replace("nodes", { nodes });
-  await replace("ring/ownership", ownership());
+}
+
+type Replaceable = "status" | "nodes" | "ring/ownership" | "history" | "backups";
+
+/** Answers a route with the cluster's present answer, in which some fields are replaced. */
+async function replace<P extends Replaceable>(page: Page, cluster: Cluster, path: P, fields: Partial<Queries[P]>) {
+  const json = { ...(await cluster.get(path)), ...fields };
+  await page.route(`**/api/${path}`, (route) => route.fulfill({ json }));
+}
+
+/** Makes a cluster appear to have 256 nodes. */
+export async function pretendLarge(page: Page, cluster: Cluster): Promise<void> {
+  await replace(page, cluster, "status", { nodes });
+  await replace(page, cluster, "nodes", { nodes });
+  await replace(page, cluster, "ring/ownership", ownership());
+  await replace(page, cluster, "history", history());
+}
+
+/** Makes a cluster appear to have a day of snapshots, of which the last ones failed. */
+export async function pretendBackupTrouble(page: Page, cluster: Cluster): Promise<void> {
+  const hoursAgo = (hours: number) => new Date(Date.now() - hours * 3600_000).toISOString();
+  const snapshot = (hours: number, fields?: Partial<Snapshot>): Snapshot => ({
+    id: `snapshot-${hours}`,
+    state: "complete",
+    kind: "scheduled",
+    cluster: "this",
+    cut: hoursAgo(hours),
+    completed: hoursAgo(hours - 0.05),
+    partitions: 64,
+    partitions_done: 64,
+    records: 12_000_000,
+    records_exact: true,
+    bytes: 9 * GiB,
+    uploaded: GiB / 4,
+    ...fields,
+  });
+  await replace(page, cluster, "backups", {
+    state: "unreachable",
+    error: "access denied",
+    cluster: "this",
+    listed: hoursAgo(0.1),
+    snapshots: [
+      ...Array.from({ length: 20 }, (_, i) => snapshot(23 - i)),
+      snapshot(3, { state: "expired", partitions_done: 60 }),
+      snapshot(2, { state: "unreadable", error: "the manifest is damaged" }),
+      snapshot(1, { state: "in_progress", partitions_done: 16 }),
+    ],
+    windows: [
+      { from: hoursAgo(23), until: hoursAgo(12) },
+      { from: hoursAgo(11), until: hoursAgo(3) },
+    ],
+    drill: { at: hoursAgo(5), ok: false, records: 0, error: "2 records differ" },
+  });
 }

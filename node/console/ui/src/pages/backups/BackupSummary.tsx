@@ -7,6 +7,7 @@ export function BackupSummary({ backups, now }: { backups: Backups; now: string 
   const { next, interval_seconds, continuous_seconds, recovery_point, windows } = backups;
   const points = restorePoints(backups);
   const newest = points.at(-1);
+  const recoverable = recovery_point ?? newest;
   const oldest = Math.min(...[...points, ...(windows ?? []).map(({ from }) => from)].map(Date.parse));
   return (
     <Figures
@@ -24,7 +25,7 @@ export function BackupSummary({ backups, now }: { backups: Backups; now: string 
         },
         {
           label: "Recovery point",
-          value: recovery_point ? ago(recovery_point, now) : continuous_seconds > 0 ? "None yet" : "Newest snapshot",
+          value: recoverable ? ago(recoverable, now) : "None",
           note: continuous_seconds > 0 ? `Uploads every ${duration(continuous_seconds)}` : "Continuous backup is off",
         },
         {

@@ -1,8 +1,7 @@
 import type { Backups } from "../../api/types";
 import { Card } from "../../components/Card";
-import { Icon } from "../../components/Icon";
 import { dateTime, duration, plural } from "../../lib/format";
-import { stateOf } from "./snapshots";
+import { SnapshotMark } from "./SnapshotMark";
 
 /** Round lengths of the time axis, in minutes. Each is divisible into four round steps. */
 const spans = [4, 20, 60, 120, 240, 480, 720, ...[1, 2, 4, 8, 16, 28, 60, 120, 240, 360].map((days) => days * 1440)];
@@ -19,18 +18,11 @@ export function Timeline({ backups, now }: { backups: Backups; now: string }) {
 
   return (
     <Card title="Timeline">
-      <div class="timeline" role="img" aria-label={`${summary} in the last ${duration(60 * span)}, as listed below.`}>
+      <div class="timeline" role="img" aria-label={`${summary} in the last ${duration(60 * span)}.`}>
         <span>Snapshots</span>
         <div class="lane">
           {snapshots.map((snapshot) => (
-            <span
-              key={snapshot.id}
-              class={`mark ${stateOf(snapshot).tone}`}
-              style={{ left: fromLeft(snapshot.cut) }}
-              title={`${stateOf(snapshot).label}, ${dateTime(snapshot.cut)}`}
-            >
-              <Icon name={stateOf(snapshot).tone} />
-            </span>
+            <SnapshotMark key={snapshot.id} snapshot={snapshot} left={fromLeft(snapshot.cut)} />
           ))}
         </div>
         <span>Continuous</span>

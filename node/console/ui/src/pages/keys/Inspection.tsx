@@ -43,7 +43,7 @@ const columns = (coordinator: string): Column<KeyReplica>[] => [
 
 export function Inspection({ params }: { params: Params }) {
   return (
-    <Loaded from={usePoll("keys/inspect", 10, params)}>
+    <Loaded from={usePoll("keys/inspect", 30, params)}>
       {({ key, partition, epoch, moving, agreement, summary, coordinator, replicas }) => (
         <>
           <div>

@@ -17,7 +17,7 @@ export function ClusterFacts({ status }: { status: Status }) {
           Name: cluster.name,
           ID: cluster.id && <span class="mono">{cluster.id}</span>,
           Bootstrap: capitalize(cluster.founding),
-          Generation: cluster.generation,
+          Generation: cluster.generation > 0 && cluster.generation,
           Quorum: n && r && w && `${cluster.quorum} (replicas : read quorum : write quorum)`,
           Partitions: `${count(cluster.partitions)}, with ${count(cluster.vnodes)} ring positions per node`,
           "Too few replicas": partitions(under.partitions, under.reason ? `(${under.reason})` : ""),

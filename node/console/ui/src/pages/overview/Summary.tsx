@@ -51,9 +51,10 @@ function traffic(history?: History): Figure[] {
   ];
 }
 
-function backup({ backup, now }: Status): Figure {
+function backup({ backup, now, ready }: Status): Figure {
   const label = "Newest snapshot";
-  if (!backup) return { label, value: "None", note: "Backups are off" };
+  // A node that is still starting reports no backup, even if it has a bucket.
+  if (!backup) return ready ? { label, value: "None", note: "Backups are off" } : { label, value: none };
   return {
     label,
     value: backup.newest ? ago(backup.newest, now) : "None yet",

@@ -52,7 +52,7 @@ export function RequestLists({ kind, node }: { kind: string; node: string }) {
                 label="Internal requests"
                 batches={lists.internal ?? []}
                 {...shared}
-                empty={<p class="muted">None has been recorded.</p>}
+                empty={<p class="muted">No such request has been recorded.</p>}
               />
             </Card>
           </>

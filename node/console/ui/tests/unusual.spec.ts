@@ -1,0 +1,60 @@
+import { expect } from "@playwright/test";
+import { audit } from "./support/audit";
+import { Cluster } from "./support/cluster";
+import { fact, region, rows, signIn, test, verdict, visit } from "./support/fixtures";
+import { pretendBackupTrouble } from "./support/synthetic";
+
+test("every page explains itself before the cluster has bootstrapped", async ({ page, tolerate }) => {
+  const cluster = new Cluster({ bucket: true });
+  try {
+    await cluster.add("livez");
+    await page.goto(cluster.node(0).url);
+    await expect(verdict(page)).toHaveText("Unavailable");
+    await expect(region(page, "Verdict")).toContainText(/bootstrap/i);
+    await audit(page, "overview-waiting");
+    tolerate(/status of 4\d\d .*api\/keys/);
+    for (const [path, text] of [
+      ["nodes", "No partitions yet"],
+      [`nodes/${cluster.node(0).id}`, "Not ready"],
+      ["nodes/unknown", "does not know this node"],
+      ["requests", "No such request has been recorded"],
+      ["keys?key=a", "has not joined a cluster"],
+      ["backups", "Reading the bucket"],
+      ["nowhere", "no such page"],
+    ] as const) {
+      await page.goto(`${cluster.node(0).url}#/${path}`);
+      await expect(page.getByRole("main")).toContainText(text);
+      await expect(page.locator(".loading")).toHaveCount(0);
+    }
+  } finally {
+    await page.close();
+    await cluster.stop();
+  }
+});
+
+test("backups in trouble say so, and an unreachable bucket is not shown as good", async ({ page, shared }) => {
+  await pretendBackupTrouble(page, shared);
+  await signIn(page, shared);
+  await visit(page, "Backups");
+  await expect(page.getByRole("alert")).toContainText(/Access denied.*last read/);
+  await expect(fact(page, "Last drill")).toContainText(/Failed.*2 records differ/);
+  await expect(rows(page, "Snapshots")).toContainText([
+    /In progress.*16 of 64/,
+    "Unreadable",
+    "damaged",
+    "Never completed",
+  ]);
+  await expect(page.getByRole("main").locator(".good")).toHaveCount(0);
+  await audit(page, "backups-trouble");
+});
+
+test("a refused action stays in its dialog with the reason", async ({ page, shared, tolerate }) => {
+  tolerate(/status of 409/);
+  await page.route("**/api/backups/snapshot?*", (route) =>
+    route.fulfill({ status: 409, json: { error: "the cluster is <i>sealed</i>" } }),
+  );
+  await signIn(page, shared, "backups");
+  await page.getByRole("button", { name: "Take a snapshot" }).click();
+  await page.getByRole("button", { name: "Start snapshot" }).click();
+  await expect(page.getByRole("dialog").getByRole("alert")).toHaveText("The cluster is <i>sealed</i>.");
+});
