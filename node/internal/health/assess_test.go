@@ -70,6 +70,12 @@ func silence(f *Facts, why, state string, nodes ...int) {
 	}
 }
 
+func lostInGossip(f *Facts, nodes ...int) {
+	for _, i := range nodes {
+		f.Nodes[i].State, f.Nodes[i].Alive = console.NodeDead, false
+	}
+}
+
 func each(f *Facts, change func(*Report)) {
 	for _, n := range f.Nodes {
 		change(n.Report)
@@ -125,6 +131,15 @@ func TestVerdict(t *testing.T) {
 		{"quorum lost for good", 3,
 			func(f *Facts) { silence(f, console.SilentDown, console.NodeDead, 1, 2); f.Status.Lost = 12 },
 			unavailable, "longer than KAI_REPLACE_AFTER", "kai recover", "quorum_lost:critical node_down:error"},
+		{"gossip lost a node whose link works", 3, func(f *Facts) { lostInGossip(f, 2) },
+			healthy, "Every partition", "Review 1 warning", "gossip_down:warning"},
+		{"gossip lost a quorum whose links work", 3, func(f *Facts) { lostInGossip(f, 1, 2); f.Status.Lost = 12 },
+			healthy, "Every partition", "Review 1 warning", "gossip_down:warning"},
+		{"write quorum lost for good", 3, func(f *Facts) {
+			silence(f, console.SilentDown, console.NodeDead, 2)
+			f.Quorum, f.Status.Lost = ring.Quorum{N: 3, R: 1, W: 3}, 12
+		}, unavailable, "longer than KAI_REPLACE_AFTER", "kai recover",
+			"quorum_lost:critical no_write_quorum:critical node_down:error"},
 		{"a move needs a quorum of its new members", 6, func(f *Facts) {
 			f.Placement = []ring.Configuration{{Members: []ring.NodeID{"n0", "n1", "n2"},
 				Next: []ring.NodeID{"n0", "n4", "n5"}}}
@@ -199,6 +214,20 @@ func TestVerdict(t *testing.T) {
 			}
 			checkConsistent(t, h)
 		})
+	}
+}
+
+// To a node that was restarted with a wrong secret, all others are down. Recovering there would split the cluster.
+func TestNodeThatIsCutOffSaysWhy(t *testing.T) {
+	const why = "a node with the same KAI_CLUSTER has a different KAI_GOSSIP_KEY"
+	for _, lost := range []int{0, 12} {
+		f := flawless(3)
+		silence(f, console.SilentDown, console.NodeDead, 1, 2)
+		f.Status.Lost, f.Status.Reasons = lost, []string{"no quorum in reach for 12 of 12 partitions", why}
+		got := Assess(*f).Findings[0]
+		if !slices.Equal(got.Details, []string{why}) || !strings.Contains(got.Fix, "on another node") {
+			t.Errorf("%s has the details %q and the fix %q", got.ID, got.Details, got.Fix)
+		}
 	}
 }
 

@@ -78,18 +78,27 @@ func checkPartitions(a *assessment) outcome {
 		}
 		return fmt.Sprintf("%d of %s %s", n, count(total, "partition"), choose(n, one, many))
 	}
-	symptom := func(id, severity, summary, fix string) {
-		a.add(finding{symptom: true, Finding: console.Finding{ID: id, Severity: severity, Summary: summary, Fix: fix}})
+	symptom := func(id, severity, summary, fix string, details ...string) {
+		a.add(finding{symptom: true, Finding: console.Finding{
+			ID: id, Severity: severity, Summary: summary, Fix: fix, Details: details,
+		}})
 	}
-	if n := a.Status.Lost; n > 0 {
+	const askAnother = "Run `kai doctor` on another node to see whether only this one is cut off."
+	// The node's other reasons may show that it is the one at fault, for example with a wrong secret.
+	ownReasons := slices.DeleteFunc(slices.Clone(a.Status.Reasons), func(reason string) bool {
+		return strings.HasPrefix(reason, "no quorum in reach")
+	})
+	// Status.Lost goes by gossip alone. A partition whose replicas answer over their links is not lost.
+	lost := min(a.Status.Lost, a.partitions[noQuorum]+a.partitions[readOnly])
+	if lost > 0 {
 		a.note("quorum_lost", console.SeverityCritical,
-			some(n, "has", "have")+" had no quorum for longer than KAI_REPLACE_AFTER",
-			"Restart the missing nodes on their disks if you can. If the disks are gone, run `kai recover`.")
+			some(lost, "has", "have")+" had no quorum for longer than KAI_REPLACE_AFTER",
+			askAnother+" If not, restart the missing nodes on their disks. If the disks are gone, run `kai recover`.",
+			ownReasons...)
 	}
-	if n := a.partitions[noQuorum]; n > a.Status.Lost {
+	if n := a.partitions[noQuorum]; n > lost {
 		symptom("no_quorum", console.SeverityCritical, some(n, "has", "have")+" no quorum",
-			"Bring their replicas back; until then, reads and writes of their keys fail. Run `kai doctor` on "+
-				"another node to see whether only this one is cut off.")
+			"Bring their replicas back; until then, reads and writes of their keys fail. "+askAnother, ownReasons...)
 	}
 	if n := a.partitions[readOnly]; n > 0 {
 		symptom("no_write_quorum", console.SeverityCritical, some(n, "refuses", "refuse")+" writes",
@@ -146,6 +155,13 @@ func checkNodes(a *assessment) outcome {
 		})
 	}
 	a.checkLinks()
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == console.NodeDead && n.Report != nil }), problem{
+		id: "gossip_down", severity: console.SeverityWarning, detail: address,
+		one: "answers, but gossip reports it dead", many: "answer, but gossip reports them dead",
+		fix: "Check that the KAI_GOSSIP_LISTEN port is open between all nodes for TCP and UDP, and that they have the " +
+			"same cluster secret or gossip key. After KAI_REPLACE_AFTER, such nodes lose their partitions to any " +
+			"spare ones.",
+	})
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == console.NodeJoining && n.Report != nil }), problem{
 		id: "joining", severity: console.SeverityInfo, one: "is joining", many: "are joining", detail: reasons,
 	})
