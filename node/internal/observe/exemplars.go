@@ -20,7 +20,7 @@ const exemplarEvery = time.Second
 // series is a command and an outcome.
 type series = [2]string
 
-// exemplarTable holds a recent exported request for each latency bucket.
+// exemplarTable holds a recent request for each latency bucket: an exported one, if spans are exported.
 type exemplarTable struct {
 	mu      sync.Mutex
 	current map[series]map[int]prometheus.Exemplar

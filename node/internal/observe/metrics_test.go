@@ -18,7 +18,7 @@ func TestMetricsReference(t *testing.T) {
 	var page strings.Builder
 	page.WriteString("# Metrics\n\n" +
 		"`GET /metrics` on the admin port serves these metrics, plus `go_*` and `process_*`. In the OpenMetrics format,\n" +
-		"each bucket of `kai_command_duration_seconds` has the newest recorded request as its exemplar. The Stats\n" +
+		"each bucket of `kai_command_duration_seconds` has a recently recorded request as its exemplar. The Stats\n" +
 		"column names the same number in the memcache `stats` command. See also [monitoring](../monitoring.md).\n\n" +
 		"| Metric | Type | Labels | Stats | Meaning |\n|---|---|---|---|---|\n")
 	for _, m := range metrics {

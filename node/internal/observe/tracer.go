@@ -100,7 +100,9 @@ func NewTracer(o TracerOptions) *Tracer {
 		}
 	}
 	recording := t.sampling
-	if !o.Export.Disabled {
+	if o.Export.Disabled {
+		recording.Export = func(f *flight.Flight) { t.exemplars.offer(f, nil) }
+	} else {
 		recording.ExportPart = func(p flight.Part) { t.queue.push(recorded{part: &p}) }
 		recording.Export = func(f *flight.Flight) {
 			if t.exports(f) {

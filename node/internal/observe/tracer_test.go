@@ -122,6 +122,14 @@ func TestDropsAreCountedLoggedAndReported(t *testing.T) {
 	})
 }
 
+func TestExemplarsWithoutAnExporterNameRecordedRequests(t *testing.T) {
+	tracer, f := tracerWith(TracerOptions{Export: Export{Disabled: true}}), newFlight(flight.Slow)
+	tracer.recorder.Add(f, clock.Now(), 0)
+	if got := tracer.exemplars.of("get", "ok"); len(got) != 1 || got[0].Labels["trace_id"] != f.Trace() {
+		t.Errorf("got %v, want %s", got, f.Trace())
+	}
+}
+
 func TestExemplarsNameAcceptedClientRequests(t *testing.T) {
 	recordSpans(t)
 	queue := &heldQueue{}
