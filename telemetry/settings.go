@@ -3,6 +3,7 @@ package telemetry
 import (
 	"cmp"
 	"net/url"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,17 @@ func Effective(getenv func(string) string) func(string) string {
 			return ""
 		}
 		return value
+	}
+}
+
+// orProcess takes the variables of the sampler and the batch processor from the process if getenv lacks them, as the
+// SDK would.
+func orProcess(getenv func(string) string) func(string) string {
+	return func(name string) string {
+		if strings.HasPrefix(name, "OTEL_TRACES_SAMPLER") || strings.HasPrefix(name, "OTEL_BSP_") {
+			return cmp.Or(getenv(name), os.Getenv(name))
+		}
+		return getenv(name)
 	}
 }
 

@@ -108,3 +108,15 @@ func TestSlowMetricsDoNotDelayTheLastSpans(t *testing.T) {
 		t.Errorf("%d exports, %v", to.traces.Load(), err)
 	}
 }
+
+// For release 2f1a035, Getenv had to know only the endpoints, and the SDK read the sampler from the process.
+func TestSamplerOfTheProcessAppliesIfGetenvHasNone(t *testing.T) {
+	to := newCollector(t, nil)
+	to.Start()
+	t.Setenv("OTEL_TRACES_SAMPLER", "always_off")
+	shutdown := startIn(t, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": to.URL}, Options{})
+	endSpan(t.Context())
+	if err := shutdown(t.Context()); err != nil || to.traces.Load() != 0 {
+		t.Errorf("%d exports, %v", to.traces.Load(), err)
+	}
+}

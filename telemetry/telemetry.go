@@ -63,7 +63,7 @@ func Start(ctx context.Context, o Options) (shutdown func(context.Context) error
 	if o.Queue == nil {
 		o.Queue = new(Queue)
 	}
-	getenv := Effective(o.Getenv)
+	getenv := Effective(orProcess(o.Getenv))
 	exporter, err := newSpanExporter(ctx, targetOf(getenv, "TRACES"))
 	metrics, err2 := newMetricExporter(ctx, targetOf(getenv, "METRICS"))
 	if err := errors.Join(err, err2); err != nil {
