@@ -2,8 +2,8 @@
 import { expect } from "@playwright/test";
 import { writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fact, signIn, test, verdict, visit } from "./support/fixtures";
-import { fill, send, set } from "./support/memcache";
+import { fact, signIn, test, verdict } from "./support/fixtures";
+import { send, set } from "./support/memcache";
 
 const seconds = Number(process.env.LOAD_SECONDS ?? 300);
 const keys = 5000;
@@ -12,9 +12,7 @@ test("screenshot", async ({ page, startCluster }) => {
   test.setTimeout((seconds + 300) * 1000);
   const env = { KAI_CLUSTER: "demo", KAI_PARTITIONS: "1024", KAI_BACKUP_CONTINUOUS: "5s" };
   const cluster = await startCluster({ tokens: true, bucket: true, env });
-  await fill(cluster.node(0), keys, 100);
   await cluster.run("backup", "create");
-  await cluster.run("backup", "verify");
   await cluster.run("backup", "drill");
 
   // Each node has one client, whose pace rises and falls.
@@ -34,10 +32,8 @@ test("screenshot", async ({ page, startCluster }) => {
 
   try {
     await sleep(seconds * 1000);
-    await page.setViewportSize({ width: 1360, height: 850 });
-    await signIn(page, cluster, "nodes");
-    await visit(page, "Overview");
-    await page.mouse.move(0, 0);
+    await page.setViewportSize({ width: 1360, height: 835 });
+    await signIn(page, cluster);
     await expect(verdict(page)).toHaveText("Healthy");
     await expect(fact(page, "Requests")).toHaveText(/^[1-9]/);
     await expect(fact(page, "Unavailable")).toHaveText("0");

@@ -108,9 +108,10 @@ export class Cluster {
     return (await response.json()) as Queries[P];
   }
 
-  /** Runs a command of bin/kai with the cluster's settings. */
+  /** Runs a command of bin/kai with the cluster's settings, against its first node. */
   async run(...args: string[]): Promise<void> {
-    await promisify(execFile)(kai, args, { env: { ...this.#env, TMPDIR: this.#dir } });
+    const env = { ...this.#env, KAI_ADMIN_LISTEN: `${this.node(0).host}:${ports.admin}`, TMPDIR: this.#dir };
+    await promisify(execFile)(kai, args, { env });
   }
 
   async kill(node: KaiNode): Promise<void> {

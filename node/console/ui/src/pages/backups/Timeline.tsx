@@ -14,7 +14,7 @@ export function Timeline({ backups, now }: { backups: Backups; now: string }) {
   const span = spans.find((minutes) => minutes >= oldest) ?? Math.ceil(oldest / 5760) * 5760;
   const fromRight = (time: string) => `${(100 * age(time)) / span}%`;
   const fromLeft = (time: string) => `${100 - (100 * age(time)) / span}%`;
-  const summary = `${plural(snapshots.length, "snapshot")} and ${plural(windows.length, "period")} of continuous backup`;
+  const summary = `${plural(snapshots.length, "snapshot")} and ${plural(windows.length, "continuous period")}`;
 
   return (
     <Card title="Timeline">

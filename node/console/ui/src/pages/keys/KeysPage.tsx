@@ -16,7 +16,7 @@ export function KeysPage({ session, status }: PageProps) {
       ) : (
         <div class="card">
           <Empty title="This page needs the admin role">
-            It shows where a key lives and which keys are the hottest and the largest, and key names can be sensitive.{" "}
+            It shows the names of keys, which can be sensitive.{" "}
             {session.keys_refusal && <Prose text={session.keys_refusal} />}
           </Empty>
         </div>

@@ -34,6 +34,7 @@ export function OwnershipMap({ ownership, nodes }: { ownership: Ownership; nodes
   const [headline, ...lines] = selected
     ? [shortID(selected.id), selected.state.label, plural(selected.partitions.length, "partition")]
     : [count(ownership.partitions), "partitions", `on ${plural(owners.length, "node")}`];
+  const summary = `${plural(ownership.partitions, "partition")} on ${plural(owners.length, "node")}`;
   const inState = (...tones: string[]) => owners.filter((owner) => tones.includes(owner.state.tone)).length;
   const exceptions = [
     { style: "arc-bad", label: "Down or failing", amount: inState("bad", "warn", "neutral") },
@@ -45,7 +46,7 @@ export function OwnershipMap({ ownership, nodes }: { ownership: Ownership; nodes
       <svg
         viewBox="-170 -170 340 340"
         role="img"
-        aria-label={`${plural(ownership.partitions, "partition")} on ${plural(owners.length, "node")}. The legend and the table of nodes have the figures.`}
+        aria-label={`${summary}. The legend and the table of nodes have the figures.`}
       >
         <pattern id="hatch" width="6" height="6" patternUnits="userSpaceOnUse" patternTransform="rotate(45)">
           <rect width="6" height="6" />

@@ -5,7 +5,8 @@ import { bytes, count, duration, plural } from "../../lib/format";
 
 export function Rebalancing({ ring }: { ring: Ring }) {
   const { transfer, cluster } = ring;
-  const pending = Math.min(cluster.partitions, transfer.moving + transfer.planned);
+  const { moving, planned } = transfer;
+  const pending = Math.min(cluster.partitions, moving + planned);
   if (pending === 0) return <p class="muted">No partition is moving.</p>;
 
   const placed = cluster.partitions - pending;
@@ -23,7 +24,7 @@ export function Rebalancing({ ring }: { ring: Ring }) {
       </div>
       <Facts
         facts={{
-          Partitions: `${count(transfer.moving)} moving, ${count(transfer.planned)} waiting (${transfer.at_once} at a time)`,
+          Partitions: `${count(moving)} moving, ${count(planned)} waiting (${transfer.at_once} at a time)`,
           Remaining: `${plural(transfer.left_replicas, "replica")}, about ${bytes(transfer.left_bytes)}`,
           Rate: `${bytes(transfer.bytes_per_second)}/s`,
           "Time left":
