@@ -277,8 +277,10 @@ func TestAbandonedUnderTLS(t *testing.T) {
 	io.WriteString(nc, "get a\r\n")
 	<-a.entered
 	io.WriteString(nc, "get b\r\n")
-	if abandoned() || abandoned() {
-		t.Error("a client that sends more counts as gone")
+	for range 2 { // the second check finds the input already read ahead
+		if abandoned() {
+			t.Error("a client that sends more counts as gone")
+		}
 	}
 	a.ask <- nil
 	<-a.entered // the input that was read ahead is not lost
