@@ -21,7 +21,7 @@ const (
 // The caller closes the bucket.
 func OpenBucket(ctx context.Context, c Config, url string, create bool) (*backup.Bucket, error) {
 	if err := config.CheckBucketURL(url); err != nil {
-		return nil, fmt.Errorf("%s %w", url, err)
+		return nil, fmt.Errorf("%s %w", config.MaskBucketURL(url), err)
 	}
 	c.BackupURL = url
 	return archive.Open(ctx, bucketOptions(c), create)

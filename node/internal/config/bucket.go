@@ -14,6 +14,8 @@ import (
 var (
 	bucketSchemes = []string{"file", "gs", "s3"}
 	localPath     = regexp.MustCompile(`^(/|\.\.?/|~|\$\{?HOME\b)`)
+	afterScheme   = regexp.MustCompile(`(?i)://|%3A%2F%2F`)
+	upToLastAt    = regexp.MustCompile(`(?s)^[^/].*(@|%40)`)
 )
 
 // CheckBucketURL validates a bucket URL in canonical form without opening it. The empty URL is valid. An error's
@@ -43,10 +45,10 @@ func BucketURL(text string, environ map[string]string) (string, error) {
 	l := newLoader(environ)
 	canonical := l.bucketURL(text)
 	if len(l.faults) > 0 {
-		return "", fmt.Errorf("bucket %q: %s; %s", text, l.faults[0].Problem, l.faults[0].Fix)
+		return "", fmt.Errorf("bucket %q: %s; %s", MaskBucketURL(text), l.faults[0].Problem, l.faults[0].Fix)
 	}
 	if err := CheckBucketURL(canonical); err != nil {
-		return "", fmt.Errorf("bucket %q %w", text, err)
+		return "", fmt.Errorf("bucket %q %w", MaskBucketURL(text), err)
 	}
 	return canonical, nil
 }
@@ -68,10 +70,13 @@ func (l *loader) bucketURL(raw string) string {
 	if cause, _ := syntaxHint(value); err != nil || cause != "" || u.Scheme != "s3" && u.Scheme != "gs" {
 		return value
 	}
+	if strings.Contains(u.Host, ":") && strings.Contains(u.Path, "@") {
+		return value // a password with a slash, which must not become a prefix
+	}
 	if removeCredentials(u) {
 		value = u.String()
-		l.warnings = append(l.warnings, Fault{"KAI_BACKUP_URL", value, "contains credentials, which are ignored",
-			"remove them, and use the provider's variables, such as AWS_ACCESS_KEY_ID"})
+		l.warn("KAI_BACKUP_URL", "contains credentials, which are ignored",
+			"remove them, and use the provider's variables, such as AWS_ACCESS_KEY_ID")
 	}
 	if dir := strings.Trim(u.Path, "/"); dir != "" && !u.Query().Has("prefix") {
 		dir = strings.ReplaceAll(url.QueryEscape(dir), "%2F", "/")
@@ -96,4 +101,18 @@ func removeCredentials(u *url.URL) (found bool) {
 	query.Set("endpoint", endpoint.String())
 	u.RawQuery = strings.NewReplacer("%2F", "/", "%3A", ":").Replace(query.Encode())
 	return true
+}
+
+// MaskBucketURL hides user:password@ in a bucket's URL and in its endpoint, for a message. It does not parse the text,
+// which may be invalid precisely because of the password.
+func MaskBucketURL(text string) string {
+	if localPath.MatchString(Clean(text)) {
+		return text
+	}
+	var out strings.Builder
+	separators := append(afterScheme.FindAllString(text, -1), "")
+	for i, part := range afterScheme.Split(text, -1) {
+		out.WriteString(upToLastAt.ReplaceAllString(part, masked+"$1") + separators[i])
+	}
+	return out.String()
 }

@@ -25,3 +25,26 @@ func TestBucketURLLosesItsCredentials(t *testing.T) {
 		}
 	}
 }
+
+func TestInvalidBucketURLIsReportedWithoutItsCredentials(t *testing.T) {
+	for given, want := range map[string]string{
+		"s3://id:s3cret@b?prefix=a":                          "s3://(secret)@b?prefix=a",
+		"s3://id:s3cret/s3cret@b":                            "s3://(secret)@b",
+		"s3://id:/s3cret@b":                                  "s3://(secret)@b",
+		"https://id:s3cret@s3cret@host/b":                    "https://(secret)@host/b",
+		"id:s3cret@b":                                        "(secret)@b",
+		"s3://id:s3cret@b # comment":                         "s3://(secret)@b # comment",
+		"s3://s3cret@b?prefix=a&endpoint=http://id:s3cret@h": "s3://(secret)@b?prefix=a&endpoint=http://(secret)@h",
+		"s4://b?endpoint=http%3A%2F%2Fid%3As3cret%40h":       "s4://b?endpoint=http%3A%2F%2F(secret)%40h",
+		"file:///home/a@b/%":                                 "file:///home/a@b/%",
+	} {
+		want = strings.ReplaceAll(want, "(secret)", masked)
+		_, ofVariable := Load(map[string]string{"KAI_BACKUP_URL": given})
+		_, ofFlag := BucketURL(given, nil)
+		for _, err := range []error{ofVariable, ofFlag} {
+			if text := fmt.Sprint(err); !strings.Contains(text, want) || strings.Contains(text, "s3cret") {
+				t.Errorf("%s: %s, want %s", given, text, want)
+			}
+		}
+	}
+}

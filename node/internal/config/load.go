@@ -121,6 +121,9 @@ func (l *loader) display(variable string) string {
 		mayBeToken(variable, l.values[variable]) {
 		return masked
 	}
+	if variable == "KAI_BACKUP_URL" {
+		return MaskBucketURL(l.environ[variable])
+	}
 	return cmp.Or(l.environ[variable], field.Tag.Get("envDefault"))
 }
 
