@@ -1,9 +1,10 @@
+//go:build linux
+
 package e2e
 
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -43,20 +44,6 @@ func findingOf(h console.Health, id string) console.Finding {
 	return console.Finding{}
 }
 
-func (n *node) overview(path string, into any) error {
-	req, err := http.NewRequest(http.MethodGet, "http://"+n.admin()+path, nil)
-	if err != nil {
-		return err
-	}
-	req.Header.Set("Authorization", "Bearer "+doctorToken)
-	res, err := (&http.Client{Timeout: slow, Transport: &http.Transport{DisableKeepAlives: true}}).Do(req)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	return json.NewDecoder(res.Body).Decode(into)
-}
-
 func TestDoctor(t *testing.T) {
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_ADMIN_READ_TOKEN="+doctorToken)
 	for _, n := range c.nodes {
@@ -71,7 +58,7 @@ func TestDoctor(t *testing.T) {
 		var owners console.Ownership
 		routes := map[string]any{"/api/nodes": &nodes, "/api/history": &history, "/api/ring/ownership": &owners}
 		for path, into := range routes {
-			if err := a.overview(path, into); err != nil {
+			if err := a.adminGet(path, doctorToken, into); err != nil {
 				return err
 			}
 		}
@@ -120,7 +107,7 @@ func (c *cluster) awaitEvent(n *node, kind string) {
 	c.t.Helper()
 	eventually(c.t, slow, "node "+n.name+" has an event "+kind, func() error {
 		var got console.Events
-		err := n.overview("/api/events", &got)
+		err := n.adminGet("/api/events", doctorToken, &got)
 		if err == nil && !slices.ContainsFunc(got.Events, func(e console.Event) bool { return e.Kind == kind }) {
 			err = fmt.Errorf("got %+v", got)
 		}

@@ -5,37 +5,14 @@ package e2e
 import (
 	"bufio"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"kai/node/console"
 )
-
-// callAdmin sends a request to the admin port, and decodes a successful answer.
-func (n *node) callAdmin(method, path string, into any) error {
-	req, err := http.NewRequest(method, "http://"+n.admin()+path, nil)
-	if err != nil {
-		return err
-	}
-	req.Header.Set(console.ActionHeader, "1")
-	res, err := (&http.Client{Timeout: time.Minute}).Do(req)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		body, _ := io.ReadAll(res.Body)
-		return fmt.Errorf("%s: %s", res.Status, body)
-	}
-	return json.NewDecoder(res.Body).Decode(into)
-}
 
 // awaitReplicas waits until n reports the agreement, and these states of the replicas on c.nodes.
 func (c *cluster) awaitReplicas(n *node, key, agreement string, states ...string) (k console.KeyInspection) {

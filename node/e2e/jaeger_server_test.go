@@ -4,10 +4,7 @@ package e2e
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -61,25 +58,6 @@ func runServer(t *testing.T, cmd *exec.Cmd, ready string) {
 		}
 	})
 	eventually(t, slow, ready+" answers", func() error { return askJSON(ready, nil) })
-}
-
-// askJSON decodes the answer to a GET request, unless answer is nil.
-func askJSON(url string, answer any) error {
-	res, err := (&http.Client{Timeout: slow}).Get(url)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	switch {
-	case err != nil:
-		return err
-	case res.StatusCode != http.StatusOK:
-		return fmt.Errorf("GET %s: %s: %s", url, res.Status, body)
-	case answer == nil:
-		return nil
-	}
-	return json.Unmarshal(body, answer)
 }
 
 type jaegerTags []struct {
