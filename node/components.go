@@ -85,7 +85,7 @@ func (n *node) wireOperations(started time.Time) {
 		Zone: cfg.Zone, Clients: n.clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
 		Links: n.mesh.Links, Peers: n.peers.Stats, Status: n.admin.LocalStatus, Ready: n.admin.Ready,
 		Budget: n.budget, Admission: n.admission.Stats, Buffers: n.clients.Buffers,
-		Tracer: n.tracer, Spans: n.opts.Spans, Security: n.security, Logger: n.log,
+		Tracer: n.tracer, Spans: n.opts.Spans, Security: n.security, WrongTokens: n.wrongTokens.Load, Logger: n.log,
 	}
 	if n.bucket != nil {
 		sources.BackupInterval = cfg.BackupInterval

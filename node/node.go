@@ -52,6 +52,8 @@ type node struct {
 	files  secure.Watcher // certificates and users
 	access *console.Access
 
+	wrongTokens atomic.Uint64 // on the admin port
+
 	store      *store.Store
 	disk       *datadir.Disk
 	fence      *replica.Fence

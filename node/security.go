@@ -7,6 +7,7 @@ import (
 // protectAdminPort loads the admin port's credentials.
 func (n *node) protectAdminPort() error {
 	n.access = &console.Access{AdminTokens: n.cfg.AdminToken.Reveal(), ReadTokens: n.cfg.AdminReadToken.Reveal()}
+	n.access.OnWrongToken = func() { n.wrongTokens.Add(1) }
 	if n.cfg.AdminReadToken.IsSet() && !n.cfg.AdminToken.IsSet() {
 		n.log.Warn("the admin port is read-only, so drain, recover, seal and restore will be refused",
 			"fix", "set KAI_ADMIN_TOKEN as well as KAI_ADMIN_READ_TOKEN")

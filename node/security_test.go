@@ -3,7 +3,9 @@ package node
 import (
 	"bytes"
 	"errors"
+	"io"
 	"log/slog"
+	"net/http"
 	"strings"
 	"testing"
 )
@@ -59,5 +61,25 @@ func TestNodeDoesNotStartWithoutItsAdminCertificate(t *testing.T) {
 	_, _, err := logOfStart(t, map[string]string{"KAI_ADMIN_TLS_CERT_FILE": missing, "KAI_ADMIN_TLS_KEY_FILE": missing})
 	if !strings.Contains(err.Error(), "KAI_ADMIN_TLS_CERT_FILE: cannot open") {
 		t.Error(err)
+	}
+}
+
+func TestWrongAdminTokensAreCounted(t *testing.T) {
+	t.Parallel()
+	const token = "0123456789abcdef"
+	addrs, _ := runNodes(t, 1, func(int) map[string]string { return map[string]string{"KAI_ADMIN_TOKEN": token} })
+	var last []byte
+	for _, sent := range []string{"", "wrong", token, "wrong again", token} {
+		req, _ := http.NewRequest(http.MethodGet, "http://"+addrs[3]+"/metrics", nil)
+		req.Header.Set("Authorization", "Bearer "+sent)
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		last, _ = io.ReadAll(res.Body)
+		res.Body.Close()
+	}
+	if want := "\nkai_admin_auth_failures_total 2\n"; !bytes.Contains(last, []byte(want)) {
+		t.Errorf("the metrics lack %q", want)
 	}
 }

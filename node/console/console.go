@@ -41,6 +41,8 @@ type Access struct {
 	AdminTokens, ReadTokens []string
 	// Certificate, if set, turns on TLS. It is called for every handshake.
 	Certificate func() *tls.Certificate
+	// OnWrongToken, if set, is called for each request with a token that is not accepted.
+	OnWrongToken func()
 }
 
 // Server answers on the admin port.

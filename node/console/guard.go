@@ -23,6 +23,8 @@ type guard struct {
 	admins   int
 	throttle secure.Throttle
 
+	onWrongToken func() // may be nil
+
 	audit    *audit
 	refusals *refusalLog
 }
@@ -31,7 +33,7 @@ type guard struct {
 func newGuard(table []route, o Options) *guard {
 	g := &guard{mux: http.NewServeMux(), routes: map[string]route{}}
 	if o.Access != nil {
-		g.admins = len(o.Access.AdminTokens)
+		g.admins, g.onWrongToken = len(o.Access.AdminTokens), o.Access.OnWrongToken
 		for _, token := range slices.Concat(o.Access.AdminTokens, o.Access.ReadTokens) {
 			g.digests = append(g.digests, secure.DigestOf([]byte(token)))
 		}
@@ -148,6 +150,9 @@ func (g *guard) authenticate(r *http.Request) (caller, error) {
 	switch i := g.position(token); {
 	case i < 0:
 		g.throttle.Fail(source)
+		if g.onWrongToken != nil {
+			g.onWrongToken()
+		}
 		return caller{}, errWrongToken
 	case i < g.admins:
 		return caller{role: roleAdmin, token: fmt.Sprintf("KAI_ADMIN_TOKEN[%d]", i+1)}, nil

@@ -320,15 +320,17 @@ groups:
 
   - name: kai-security
     rules:
-      - alert: KaiClientAuthenticationFails
-        expr: sum by (job) (rate(kai_client_auth_failures_total[5m])) > 0
+      - alert: KaiAuthenticationFails
+        expr: >-
+          sum by (job) (rate(kai_client_auth_failures_total[5m])) > 0
+          or sum by (job) (rate(kai_admin_auth_failures_total[5m])) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.job }}: clients keep failing to authenticate'
+          summary: '{{ $labels.job }}: callers keep sending a wrong password or token'
           runbook: >-
-            A client has an outdated password, or someone is guessing. The nodes' logs name the source addresses. After
-            a password change, check that every node has the same KAI_AUTH_FILE.
+            A caller has an outdated credential, or someone is guessing. The nodes' logs name the port and the source.
+            After a rotation, check that every node has the same KAI_AUTH_FILE and the same admin and read tokens.
       - alert: KaiClientHandshakesFail
         expr: sum by (job) (rate(kai_client_tls_handshake_failures_total[5m])) > 0
         for: 10m

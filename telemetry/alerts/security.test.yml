@@ -6,19 +6,25 @@ tests:
     interval: 1m
     input_series:
       - {series: 'kai_client_auth_failures_total{job="kai",instance="a"}', values: '0+3x30 90x30'}
+      - {series: 'kai_admin_auth_failures_total{job="tokens",instance="c"}', values: '0+3x30 90x30'}
       - {series: 'kai_client_auth_failures_total{job="burst",instance="b"}', values: '0x5 9x55'}
     alert_rule_test:
-      - {eval_time: 9m, alertname: KaiClientAuthenticationFails, exp_alerts: []}
+      - {eval_time: 9m, alertname: KaiAuthenticationFails, exp_alerts: []}
       - eval_time: 18m
-        alertname: KaiClientAuthenticationFails
+        alertname: KaiAuthenticationFails
         exp_alerts:
           - exp_labels: {severity: ticket, job: kai}
             exp_annotations:
-              summary: 'kai: clients keep failing to authenticate'
-              runbook: >-
-                A client has an outdated password, or someone is guessing. The nodes' logs name the source addresses.
-                After a password change, check that every node has the same KAI_AUTH_FILE.
-      - {eval_time: 40m, alertname: KaiClientAuthenticationFails, exp_alerts: []}
+              summary: 'kai: callers keep sending a wrong password or token'
+              runbook: &credentials >-
+                A caller has an outdated credential, or someone is guessing. The nodes' logs name the port and the
+                source. After a rotation, check that every node has the same KAI_AUTH_FILE and the same admin and read
+                tokens.
+          - exp_labels: {severity: ticket, job: tokens}
+            exp_annotations:
+              summary: 'tokens: callers keep sending a wrong password or token'
+              runbook: *credentials
+      - {eval_time: 40m, alertname: KaiAuthenticationFails, exp_alerts: []}
   - name: lasting handshake failures alert; a single burst does not
     interval: 1m
     input_series:

@@ -279,6 +279,8 @@ var metrics = []metric{
 		help: "Memory for the keys that changed and are not in the bucket yet."},
 	{name: "backup_interval_seconds", kind: gauge, help: "KAI_BACKUP_INTERVAL. Absent without scheduled snapshots."},
 
+	{name: "admin_auth_failures_total", kind: counter,
+		help: "Requests to the admin port with a wrong token. Requests without a token are not counted."},
 	{name: "port_unprotected", kind: gauge, labels: []string{"port"},
 		help: "1 if the client, peer, gossip or admin port listens beyond loopback and needs no credential."},
 	{name: "file_reload_failing", kind: gauge, labels: []string{"variable"},

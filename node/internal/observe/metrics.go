@@ -58,8 +58,9 @@ type Options struct {
 	// Admission and Buffers report what clients wait for. They may be nil.
 	Admission func() []admission.Stats
 	Buffers   func() (bytes int64, waiting int)
-	// Security may be nil.
-	Security func() console.Security
+	// Security and WrongTokens, which counts those sent to the admin port, may be nil.
+	Security    func() console.Security
+	WrongTokens func() uint64
 	// BackupInterval is zero without scheduled snapshots.
 	BackupInterval time.Duration
 	// Spans may be nil.

@@ -1,7 +1,10 @@
 package observe
 
-// security emits the protection of the ports and the state of reloaded files.
+// security emits the protection of the ports, the wrong tokens, and the state of reloaded files.
 func (s scrape) security() {
+	if s.o.WrongTokens != nil {
+		s.emit("admin_auth_failures_total", float64(s.o.WrongTokens()))
+	}
 	if s.o.Security == nil {
 		return
 	}
