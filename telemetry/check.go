@@ -125,7 +125,8 @@ func (c *checker) exporter(prefix string) {
 	c.check("is not a supported compression", "set gzip or none", isCompression, prefix+"COMPRESSION")
 	c.check("is neither true nor false", "set true or false", isBool, prefix+"INSECURE")
 	if v := prefix + "HEADERS"; c.get(v) != "" && !areHeaders(c.get(v)) { // with tokens, as a rule
-		c.faults = append(c.faults, Fault{v, masked, "is not a list of headers", "set comma-separated name=value pairs with URL-encoded values"})
+		c.faults = append(c.faults, Fault{v, masked, "is not a list of headers",
+			"set comma-separated name=value pairs with URL-encoded values"})
 	}
 }
 

@@ -158,8 +158,10 @@ func TestPromtool(t *testing.T) {
 	if err := os.WriteFile(file, []byte(rules.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, args := range [][]string{{"check", "rules", file}, {"check", "rules", "alerts/kai.rules.yml"}, {"test", "rules", "alerts/kai.test.yml"},
-		{"test", "rules", "alerts/security.test.yml"}} {
+	for _, args := range [][]string{
+		{"check", "rules", file}, {"check", "rules", "alerts/kai.rules.yml"},
+		{"test", "rules", "alerts/kai.test.yml"}, {"test", "rules", "alerts/security.test.yml"},
+	} {
 		if out, err := exec.Command(tool, args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 		}

@@ -40,11 +40,12 @@ func TestCostOfSpans(t *testing.T) {
 	const limit, count, ms = 300 * time.Microsecond, 10_000, time.Millisecond
 	client := &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 50000}
 	keep := func() {
-		f := &flight.Flight{Context: flight.NewContext(), Took: 2 * ms, Op: record.Get, Partition: 7, Status: record.Found, Class: flight.Sampled, Batch: 1, Peer: client, Steps: []flight.Step{
-			{Node: "a", Kind: message.Read, Span: flight.Span(), Answer: flight.Answer{At: ms, Status: message.OK, Ballot: record.Ballot{Epoch: 1, Stamp: 9}}},
-			{Node: "b", Kind: message.Read, Span: flight.Span(), Answer: flight.Answer{At: ms, Status: message.OK, Ballot: record.Ballot{Epoch: 1, Stamp: 9}, Digest: true}},
-			{Node: "c", Kind: message.Read, Span: flight.Span()},
-		}}
+		f := &flight.Flight{Context: flight.NewContext(), Took: 2 * ms, Op: record.Get, Partition: 7,
+			Status: record.Found, Class: flight.Sampled, Batch: 1, Peer: client, Steps: []flight.Step{
+				{Node: "a", Kind: message.Read, Span: flight.Span(), Answer: flight.Answer{At: ms, Status: message.OK, Ballot: record.Ballot{Epoch: 1, Stamp: 9}}},
+				{Node: "b", Kind: message.Read, Span: flight.Span(), Answer: flight.Answer{At: ms, Status: message.OK, Ballot: record.Ballot{Epoch: 1, Stamp: 9}, Digest: true}},
+				{Node: "c", Kind: message.Read, Span: flight.Span()},
+			}}
 		recorder.Add(f, clock.Now(), 1)
 		n.spans(t.Context(), f)
 	}
