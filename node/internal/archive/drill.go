@@ -2,11 +2,10 @@ package archive
 
 import (
 	"context"
-	"strings"
-	"unicode"
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/oneline"
 )
 
 // maxDrillText bounds the texts of a drill's result, which any writer of the bucket can set.
@@ -27,16 +26,9 @@ func (a *Archiver) observeDrill(ctx context.Context, b *backup.Bucket) {
 // DescribeDrill converts the result of a drill for the admin API.
 func DescribeDrill(d *backup.Drill) *console.Drill {
 	return &console.Drill{
-		At: d.At, OK: d.Error == "", Snapshot: OneLine(d.Snapshot), Records: d.Records, Error: OneLine(d.Error),
+		At: d.At, OK: d.Error == "", Records: d.Records,
+		Snapshot: oneline.Of(d.Snapshot, maxDrillText), Error: oneline.Of(d.Error, maxDrillText),
 	}
-}
-
-// OneLine makes a text from the bucket short and printable.
-func OneLine(text string) string {
-	if len(text) > maxDrillText {
-		text = strings.ToValidUTF8(text[:maxDrillText], "") + "…"
-	}
-	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
 }
 
 func (a *Archiver) measureDrill(emit func(name string, v uint64)) {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/archive"
 	"kai/node/internal/backupctl"
+	"kai/node/internal/oneline"
 )
 
 var states = map[string]string{
@@ -82,5 +82,5 @@ func (v *View) clean(text string) string {
 	if len(text) > 2*keptText {
 		text = strings.ToValidUTF8(text[:keptText]+"…"+text[len(text)-keptText:], "")
 	}
-	return archive.OneLine(text)
+	return oneline.Of(text, 2*keptText+len("…"))
 }

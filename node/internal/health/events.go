@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/oneline"
 	"kai/node/internal/query"
 	"kai/node/ring"
 )
@@ -62,7 +63,7 @@ func (l *eventLog) merge(more ...event) {
 
 // record adds an event that this node has just noticed.
 func (m *Monitor) record(e event) {
-	e.At, e.Witness, e.Text = time.Now().UTC(), string(m.o.Self), shorten(plain(e.Text), maxEventText)
+	e.At, e.Witness, e.Text = time.Now().UTC(), string(m.o.Self), oneline.Of(e.Text, maxEventText)
 	m.events.merge(e)
 }
 

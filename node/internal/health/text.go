@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"kai/node/console"
+	"kai/node/internal/oneline"
 )
 
 const (
@@ -32,21 +33,7 @@ func Sanitize(h console.Health) console.Health {
 	return h
 }
 
-func plain(text string) string {
-	return strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
-			return ' '
-		}
-		return r
-	}, shorten(text, maxText))
-}
-
-func shorten(text string, limit int) string {
-	if len(text) <= limit {
-		return text
-	}
-	return strings.ToValidUTF8(text[:limit-len("…")], "") + "…"
-}
+func plain(text string) string { return oneline.Of(text, maxText) }
 
 func plainAll(texts ...*string) {
 	for _, t := range texts {
