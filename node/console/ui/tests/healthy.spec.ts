@@ -53,20 +53,20 @@ test("requests come from all nodes, by batch, with a waterfall", async ({ page, 
       .filter({ hasText: short(shared.node(node).id) })
       .filter({ has: page.getByRole("cell", { name: String(size), exact: true }) })
       .first();
-  const soon = { timeout: 5000 };
-  // Nodes limit how much they record, so the requests are repeated until all have been seen.
+  const soon = { timeout: 15_000 };
+  const steps = page.getByRole("table", { name: "Waterfall of set" }).locator("tbody tr");
+  // Each node limits how much it records, so a request may lack its coordinator's part, or be missing altogether.
   await expect(async () => {
     await send(shared.node(1), "get a b c d e f g\r\n");
     await send(shared.node(2), set("single", "value"));
+    await page.reload(); // an open batch pauses the lists
     await expect(batchOf(1, 7)).toContainText("get", soon);
     await expect(batchOf(2, 1)).toContainText("stored", soon);
+    await batchOf(2, 1).getByRole("button").click(soon);
+    for (const node of [0, 1, 2]) {
+      await expect(steps.filter({ hasText: `accept${short(shared.node(node).id)}` })).not.toHaveCount(0, soon);
+    }
   }).toPass();
-
-  await batchOf(2, 1).getByRole("button").click();
-  const steps = page.getByRole("table", { name: "Waterfall of set" }).locator("tbody tr");
-  for (const node of [0, 1, 2]) {
-    await expect(steps.filter({ hasText: `accept${short(shared.node(node).id)}` })).not.toHaveCount(0);
-  }
   await audit(page, "requests");
 
   await page.getByRole("button", { name: "Failed" }).click();
