@@ -90,7 +90,7 @@ func TestPageRefersOnlyToItsOwnFiles(t *testing.T) {
 	}
 }
 
-func TestPageShipsItsLicences(t *testing.T) {
+func TestPageShipsItsLicenses(t *testing.T) {
 	notices := getPage("/licenses.txt", http.Header{}).Body.String()
 	for _, want := range []string{"== preact ==", "== uplot ==", "Permission is hereby granted"} {
 		if !strings.Contains(notices, want) {

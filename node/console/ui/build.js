@@ -19,7 +19,7 @@ async function readAll(dir) {
 }
 
 /**
- * Returns the licence of each package that contributed to the bundle.
+ * Returns the license of each package that contributed to the bundle.
  * @param {string[]} inputs
  */
 async function licenses(inputs) {

@@ -1,8 +1,10 @@
 import { expect } from "@playwright/test";
+import type { KeyInspection } from "../src/api/types";
 import { audit } from "./support/audit";
 import { Cluster } from "./support/cluster";
 import { fact, region, rows, signIn, test, verdict, visit } from "./support/fixtures";
-import { pretendBackupTrouble } from "./support/synthetic";
+import { send, set } from "./support/memcache";
+import { pretendBackupTrouble, pretendGossipBlocked } from "./support/synthetic";
 
 test("every page explains itself before the cluster has bootstrapped", async ({ page, tolerate }) => {
   const cluster = new Cluster({ bucket: true });
@@ -46,6 +48,37 @@ test("backups in trouble say so, and an unreachable bucket is not shown as good"
   ]);
   await expect(page.getByRole("main").locator(".good")).toHaveCount(0);
   await audit(page, "backups-trouble");
+});
+
+test("a node that answers is not called down because gossip has lost it", async ({ page, shared }) => {
+  await pretendGossipBlocked(page, shared);
+  await signIn(page, shared);
+  await expect(fact(page, "Nodes up")).toHaveText("3 of 3");
+  await visit(page, "Nodes and ring");
+  await expect(rows(page, "Nodes")).toContainText(["No gossip", "No gossip", "Up"]);
+});
+
+test("the inspector marks replicas that are behind or damaged, and keeps their versions in view", async ({
+  page,
+  shared,
+}) => {
+  const detail = "the record failed its checksum: check the node's disk";
+  const faults = [
+    { newest: true, behind: false },
+    { newest: false, behind: true },
+    { newest: false, state: "corrupt", detail },
+  ];
+  await send(shared.node(0), set("inspected", "value"));
+  await page.route("**/api/keys/inspect?*", async (route) => {
+    const real = (await (await route.fetch()).json()) as KeyInspection;
+    const replicas = real.replicas?.map((replica, i) => ({ ...replica, ...faults[i] }));
+    await route.fulfill({ json: { ...real, agreement: "diverged", replicas } });
+  });
+  await signIn(page, shared, "keys?key=inspected");
+  await expect(rows(page, "Replicas")).toContainText(["Newest", "Behind", "Damaged"]);
+  await expect(region(page, "Inspect a key")).toContainText("The record failed its checksum");
+  await expect(page.getByRole("columnheader", { name: "Expires" })).toBeInViewport({ ratio: 0.9 });
+  await page.unrouteAll({ behavior: "wait" });
 });
 
 test("a refused action stays in its dialog with the reason", async ({ page, shared, tolerate }) => {

@@ -9,7 +9,7 @@ export interface NodeState {
 /** Combines what gossip says about a node with whether it answers. */
 export function stateOf({ state, alive, silent, report }: NodeDetail): NodeState {
   if (state === "left") return { label: "Left", tone: "neutral" };
-  if (!alive) return { label: "Down", tone: "bad" };
+  if (!alive) return report ? { label: "No gossip", tone: "warn" } : { label: "Down", tone: "bad" };
   if (silent === "unreachable") return { label: "Unreachable", tone: "bad" };
   if (silent === "timeout") return { label: "Not responding", tone: "warn" };
   if (state === "full") return { label: "Disk full", tone: "bad" };

@@ -1,7 +1,7 @@
 import uPlot from "uplot";
 import { clock } from "../lib/format";
 
-/** How the lines of a chart are drawn, in order. The dashes tell them apart without colour. */
+/** How the lines of a chart are drawn, in order. The dashes tell them apart without color. */
 export const lineStyles = [
   { color: "--series-1", dash: [] },
   { color: "--series-2", dash: [6, 3] },

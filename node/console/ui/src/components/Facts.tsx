@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 
-/** Labelled values. A fact that is empty, false or undefined is left out. */
+/** Labeled values. A fact that is empty, false or undefined is left out. */
 export function Facts({ facts }: { facts: Record<string, ComponentChildren> }) {
   return (
     <dl class="facts">

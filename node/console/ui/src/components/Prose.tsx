@@ -1,6 +1,6 @@
 import { capitalize } from "../lib/format";
 
-const code = /(`[^`]+`|"kai [^"]+"|\b(?:KAI|OTEL)_[A-Z_]+\b)/;
+const code = /(`[^`]+`|"kai [^"]+"|\bkai status\b|\b(?:KAI|OTEL)_[A-Z_]+\b(?:=\S*\w)?)/;
 
 /** A message of the node as a sentence, with its commands and variables set as code. */
 export function Prose({ text }: { text: string }) {

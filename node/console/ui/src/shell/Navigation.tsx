@@ -29,7 +29,7 @@ export function Navigation({ current, session, status }: { current: string; sess
               <a href="metrics">Metrics</a> · <a href="api/status">Status</a> ·{" "}
             </>
           )}
-          <a href="licenses.txt">Licences</a>
+          <a href="licenses.txt">Licenses</a>
         </p>
       )}
     </nav>

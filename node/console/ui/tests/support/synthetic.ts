@@ -92,6 +92,15 @@ export async function pretendLarge(page: Page, cluster: Cluster): Promise<void> 
   await replace(page, cluster, "history", history());
 }
 
+/** Makes every node but the first appear dead in gossip, although it answers over its peer link. */
+export async function pretendGossipBlocked(page: Page, cluster: Cluster): Promise<void> {
+  const dead = { state: "dead", alive: false, report: node(0).report, silent: undefined };
+  const all = (await cluster.get("nodes")).nodes ?? [];
+  await replace(page, cluster, "nodes", {
+    nodes: all.map((n) => (n.id === cluster.node(0).id ? n : { ...n, ...dead })),
+  });
+}
+
 /** Makes a cluster appear to have a day of snapshots, of which the last ones failed. */
 export async function pretendBackupTrouble(page: Page, cluster: Cluster): Promise<void> {
   const hoursAgo = (hours: number) => new Date(Date.now() - hours * 3600_000).toISOString();

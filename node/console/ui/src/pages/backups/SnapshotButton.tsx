@@ -27,7 +27,7 @@ export function SnapshotButton({ session, cluster, url, onStart }: Props) {
             serving clients, and the upload slows down if latency rises.
           </p>
           <p>
-            The snapshot counts towards <code>KAI_BACKUP_KEEP</code>, so the oldest one may be pruned.
+            The snapshot counts toward <code>KAI_BACKUP_KEEP</code>, so the oldest one may be pruned.
           </p>
         </Confirm>
       )}

@@ -32,7 +32,7 @@ const columns = (coordinator: string): Column<KeyReplica>[] => [
   },
   { title: "Zone", cell: ({ zone }) => zone || none },
   { title: "Version", cell: comparison },
-  { title: "State", cell: ({ state, detail }) => capitalize(state) + (detail ? `: ${detail}` : "") },
+  { title: "State", cell: ({ state }) => capitalize(state) },
   version("Ballot", ({ ballot }) => ballot),
   version("CAS", ({ cas }) => cas),
   version("Size", (v) => bytes(v.bytes)),
@@ -63,6 +63,14 @@ export function Inspection({ params }: { params: Params }) {
             empty={null}
             columns={columns(coordinator)}
           />
+          {replicas?.map(
+            ({ node, detail }) =>
+              detail && (
+                <p key={node} class="muted">
+                  <NodeLink id={node} />: <Prose text={detail} />
+                </p>
+              ),
+          )}
         </>
       )}
     </Loaded>

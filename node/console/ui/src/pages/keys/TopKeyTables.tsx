@@ -19,8 +19,6 @@ const keyColumn = {
   ),
 } as const;
 
-const empty = <Empty title="No key has been sampled">Keys appear here while clients use them.</Empty>;
-
 export function TopKeyTables({ now }: { now: string }) {
   return (
     <Loaded from={usePoll("keys/top", 10, { limit: "50" })}>
@@ -34,7 +32,7 @@ export function TopKeyTables({ now }: { now: string }) {
                 rows={hottest ?? []}
                 rowKey={(key) => key.key_base64}
                 pageSize={10}
-                empty={empty}
+                empty={<Empty title="No key is hot">A key appears here once it has been sampled repeatedly.</Empty>}
                 columns={[
                   keyColumn,
                   {
@@ -63,7 +61,7 @@ export function TopKeyTables({ now }: { now: string }) {
                 rows={largest ?? []}
                 rowKey={(key) => key.key_base64}
                 pageSize={10}
-                empty={empty}
+                empty={<Empty title="No value has been sampled">Keys appear here while clients use them.</Empty>}
                 columns={[
                   keyColumn,
                   { title: "Value size", kind: "number", cell: (key) => bytes(key.bytes), sort: (key) => key.bytes },

@@ -16,7 +16,7 @@ export function NodesPage({ status }: PageProps) {
     <Page title="Nodes and ring">
       <Loaded from={nodes}>{(data) => <NodeTable nodes={data.nodes ?? []} serving={status.node_id} />}</Loaded>
       <div class="columns">
-        <Card title="Ownership" hint="Each node's share of the replicas in its zone">
+        <Card title="Ownership" hint="Each arc is a node's share of its ring's replicas">
           <Loaded from={ownership}>
             {(data) => (
               <Loaded from={nodes}>{(all) => <OwnershipMap ownership={data} nodes={all.nodes ?? []} />}</Loaded>

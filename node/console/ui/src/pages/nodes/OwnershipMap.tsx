@@ -75,7 +75,7 @@ export function OwnershipMap({ ownership, nodes }: { ownership: Ownership; nodes
         ))}
       </svg>
       <div class="key">
-        <h3>Zones, from the outside in</h3>
+        <h3>{rings.length > 1 ? "Zones, from the outside in" : "Nodes, on the inner ring"}</h3>
         <ul>
           {rings.map((ring, i) => (
             <li key={ring.name}>

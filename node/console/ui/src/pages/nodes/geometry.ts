@@ -18,7 +18,7 @@ export function sector(inner: number, outer: number, from: number, to: number): 
 
 const maxSlices = 512;
 
-/** Returns one path that marks partitions on a ring. Neighbours share a slice when there are too many to see. */
+/** Returns one path that marks partitions on a ring. Neighbors share a slice when there are too many to see. */
 export function marks(inner: number, outer: number, partitions: number[], total: number): string {
   const slices = Math.min(total, maxSlices);
   const marked = new Set(partitions.map((partition) => Math.floor((partition * slices) / total)));

@@ -27,6 +27,6 @@ export function zoneRings(held: Map<string, number[]>, nodes: NodeDetail[]): Zon
     })
     .sort((a, b) => naturally(a.zone, b.zone) || naturally(a.id, b.id));
   const zones = groupBy(owners, (owner) => owner.zone || "No zone");
-  const groups: [string, Owner[]][] = zones.size > maxRings ? [[`${zones.size} zones`, owners]] : [...zones];
+  const groups: [string, Owner[]][] = zones.size > maxRings ? [[`All ${zones.size} zones`, owners]] : [...zones];
   return groups.map(([name, owners]) => ({ name, owners, replicas: sum(owners, (owner) => owner.partitions.length) }));
 }

@@ -10,7 +10,7 @@ function nodes(list?: Nodes): Figure {
   const label = "Nodes up";
   const all = list?.nodes?.filter((node) => node.state !== "left");
   if (!all) return { label, value: none };
-  const down = all.filter((node) => !node.alive).length;
+  const down = all.filter(({ alive, report }) => !alive && !report).length;
   const silent = all.filter(({ alive, silent }) => alive && silent && silent !== "unsupported").length;
   const notes = [down > 0 && `${down} down`, silent > 0 && `${silent} not responding`].filter(Boolean);
   return {

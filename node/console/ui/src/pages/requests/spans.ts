@@ -12,7 +12,7 @@ export interface Span {
 
 /**
  * Lists a request's steps, each followed by those of the node that it was forwarded to. Clocks of different nodes are
- * not compared: the remote part is centred in the step that waited for it.
+ * not compared: the remote part is centered in the step that waited for it.
  */
 export function spansOf(request: Request, offset = 0, depth = 0): Span[] {
   return (request.steps ?? []).flatMap((step) => {
