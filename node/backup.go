@@ -42,7 +42,8 @@ func (n *node) wireArchiver(d *dataPath) {
 	})
 	d.archiver = archive.New(archive.Options{
 		Self: n.id.Node, Founding: d.founding, Configuration: d.table.Configuration, Logger: n.log,
-		Bucket: n.bucket.Get, Reopen: n.bucket.Reopen, URL: cfg.BackupURL, Tag: archive.Tag(bucketOptions(cfg)),
+		Bucket: n.bucket.Get, Reopen: n.bucket.Reopen, URL: cfg.PublicBackupURL(),
+		Tag:      archive.Tag(bucketOptions(cfg)),
 		Interval: cfg.BackupInterval, Keep: cfg.BackupKeep, ScrubPeriod: cfg.BackupScrubPeriod,
 		Retention: backup.Retention{Hourly: cfg.BackupKeepHourly, Daily: cfg.BackupKeepDaily, Weekly: cfg.BackupKeepWeekly},
 		Horizon:   d.horizon, Pacer: pacer, DataBytes: n.dataBytes,

@@ -103,6 +103,16 @@ func removeCredentials(u *url.URL) (found bool) {
 	return true
 }
 
+// PublicBackupURL is BackupURL for logs, status and settings: without the credentials that an endpoint may have kept.
+func (c Config) PublicBackupURL() string {
+	if u, err := url.Parse(c.BackupURL); err == nil {
+		if endpoint, err := url.Parse(u.Query().Get("endpoint")); err == nil && endpoint.User != nil {
+			return MaskBucketURL(c.BackupURL)
+		}
+	}
+	return c.BackupURL
+}
+
 // MaskBucketURL hides user:password@ in a bucket's URL and in its endpoint, for a message. It does not parse the text,
 // which may be invalid precisely because of the password.
 func MaskBucketURL(text string) string {

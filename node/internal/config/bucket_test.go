@@ -22,6 +22,8 @@ func TestBucketURLLosesItsCredentials(t *testing.T) {
 	for _, given := range []string{"s3://b?prefix=a@b/", "s3://b?anonymous=true&endpoint=https://id:basic@proxy"} {
 		if c := load(t, "KAI_BACKUP_URL", given); c.BackupURL != given || len(c.Warnings()) > 0 {
 			t.Errorf("%s became %s, with the warnings %v", given, c.BackupURL, c.Warnings())
+		} else if shown := fmt.Sprint(c.Settings()); !strings.Contains(shown, strings.Replace(given, "id:basic", masked, 1)) {
+			t.Errorf("%s is shown as in %s", given, shown)
 		}
 	}
 }

@@ -29,6 +29,7 @@ type Setting struct {
 // Settings lists every variable, in the order of Config. Secrets are masked.
 func (c Config) Settings() []Setting {
 	var all []Setting
+	c.BackupURL = c.PublicBackupURL()
 	value := reflect.ValueOf(c)
 	for _, field := range fields {
 		name := field.Tag.Get("env")

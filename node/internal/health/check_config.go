@@ -132,7 +132,7 @@ func checkZones(a *assessment) outcome {
 			"An outage of one zone would leave "+count(n, "partition")+" without a quorum",
 			"Run nodes in at least three zones.", spread...)
 	}
-	return passed("nodes are in %s", count(len(zones), "zone"))
+	return passed("the nodes that are up are in %s", count(len(zones), "zone"))
 }
 
 func checkPorts(a *assessment) outcome {

@@ -74,7 +74,7 @@ func (m *Monitor) observation(c *Cluster) observation {
 var sealTexts = map[string]string{
 	string(console.SealOpen):  "Writes resumed",
 	string(console.SealQuiet): "Writes stopped for a seal",
-	string(console.SealSet):   "The cluster was sealed",
+	string(console.SealSet):   "Replicas were sealed",
 	string(console.SealEnded): "The cluster ended: its seal is in the bucket",
 	"hibernating":             "The cluster began to hibernate",
 }

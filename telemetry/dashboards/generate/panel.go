@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/grafana/grafana-foundation-sdk/go/cog"
-	"github.com/grafana/grafana-foundation-sdk/go/cog/variants"
 	"github.com/grafana/grafana-foundation-sdk/go/common"
 	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
 	"github.com/grafana/grafana-foundation-sdk/go/prometheus"
@@ -22,7 +21,7 @@ type panel interface {
 // query is a PromQL expression and the legend of its series.
 type query struct{ expr, legend string }
 
-func (q query) builder(index int) cog.Builder[variants.Dataquery] {
+func (q query) builder(index int) *prometheus.DataqueryBuilder {
 	return prometheus.NewDataqueryBuilder().RefId(string(rune('A' + index))).Datasource(metricsSource).
 		Expr(q.expr).LegendFormat(q.legend).EditorMode(prometheus.QueryEditorModeCode).Range().
 		Exemplar(strings.Contains(q.expr, latencies))
@@ -57,7 +56,7 @@ func (g graph) builder() cog.Builder[dashboard.Panel] {
 	return b
 }
 
-// number shows the latest value of a query.
+// number shows the current value of a query. A range query would keep showing the last value of nodes that are gone.
 type number struct {
 	title, about, unit string
 	yellow, red        float64 // the values from which the number has these colors; zero for never
@@ -77,5 +76,5 @@ func (n number) builder() cog.Builder[dashboard.Panel] {
 	return stat.NewPanelBuilder().Title(n.title).Description(n.about).Datasource(metricsSource).Unit(n.unit).Min(0).
 		Thresholds(dashboard.NewThresholdsConfigBuilder().Mode(dashboard.ThresholdsModeAbsolute).Steps(steps)).
 		ReduceOptions(common.NewReduceDataOptionsBuilder().Calcs([]string{"lastNotNull"})).
-		Orientation(common.VizOrientationAuto).WithTarget(n.query.builder(0))
+		Orientation(common.VizOrientationAuto).WithTarget(n.query.builder(0).Instant())
 }

@@ -23,6 +23,8 @@ var security = board{title: "Security", about: "Credentials, certificates and re
 		{rate("kai_client_auth_failures_total", ""), "failures"},
 		{rate("kai_client_tls_handshake_failures_total", ""), "failed TLS handshakes"},
 	}},
+	graph{title: "Wrong admin tokens", unit: "ops",
+		queries: []query{{rate("kai_admin_auth_failures_total", "instance"), "{{instance}}"}}},
 	graph{title: "Refused cluster traffic", unit: "ops",
 		about: "Peer connections and gossip without an accepted secret or certificate.",
 		queries: []query{
