@@ -165,9 +165,11 @@ bench-released: ## Compare Kai with the released build; fails below 0.95 of its 
 	  -systems kai-1-always,kai-1-always-earlier,kai-3-always,kai-3-always-earlier \
 	  -rounds 24 -anew 8 -duration 300ms -warmup 50ms -stop=false -wake 4s -shares 0"
 
-bench-tls: ## Measure the share of throughput that peer TLS and client TLS cost, beside memcached (about 4 minutes)
+bench-tls: ## Measure the share of throughput that peer TLS and client TLS cost, beside memcached (about 6 minutes)
+	$(MAKE) bench BENCH="compare -keys 50000 -rounds 60 -anew 12 -duration 400ms -warmup 50ms -stop=false -shares 0 \
+	  -systems kai-3-always,kai-3-always-peertls"
 	$(MAKE) bench BENCH="compare -keys 50000 -rounds 18 -anew 6 -duration 500ms -warmup 50ms -stop=false -shares 0 \
-	  -systems memcached,memcached-tls,kai-1-always,kai-1-always-tls,kai-3-always,kai-3-always-tls,kai-3-always-peertls"
+	  -systems memcached,memcached-tls,kai-1-always,kai-1-always-tls,kai-3-always,kai-3-always-tls"
 
 bench-telemetry: ## Compare default telemetry, exported over OTLP, with none; fails below 0.97 (about 4 minutes)
 	$(MAKE) bench BENCH="compare -check -otlp -keys 50000 \
