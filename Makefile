@@ -52,7 +52,7 @@ observe: ## Run Prometheus with Kai's alerts against the local cluster (OBSERVE_
 
 docs: ## Regenerate docs/reference
 	UPDATE_DOCS=1 go test -count=1 -run Reference \
-	  ./node/internal/config ./node/internal/observe ./node/console ./node/cmd/kai
+	  ./node/internal/host/config ./node/internal/ops/observe ./node/console ./node/cmd/kai
 
 dashboards: ## Regenerate the Grafana dashboards in telemetry/dashboards
 	go run -C telemetry/dashboards/generate .

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/admin"
+	"kai/node/internal/ops/admin"
 )
 
 func (n *node) newAdmin(started time.Time) *admin.Admin {

@@ -1,8 +1,8 @@
 package node
 
 import (
-	"kai/node/internal/admission"
-	"kai/node/internal/limits"
+	"kai/node/internal/data/admission"
+	"kai/node/internal/host/limits"
 	"kai/node/quorum"
 )
 

@@ -3,7 +3,7 @@ package node
 import (
 	"net/netip"
 
-	"kai/node/internal/config"
+	"kai/node/internal/host/config"
 )
 
 type (

@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"kai/backup"
-	"kai/node/internal/archive"
-	"kai/node/internal/config"
-	"kai/node/internal/upgrade"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/data/upgrade"
+	"kai/node/internal/host/config"
 	"kai/node/ring"
 )
 

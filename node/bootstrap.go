@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"kai/node/internal/archive"
-	"kai/node/internal/bootstrap"
-	"kai/node/internal/cluster"
-	"kai/node/internal/datadir"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/host/datadir"
 	"kai/node/ring"
 )
 

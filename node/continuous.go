@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/continuous"
-	"kai/node/internal/limits"
-	"kai/node/internal/upgrade"
+	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/data/upgrade"
+	"kai/node/internal/host/limits"
 	"kai/node/replica"
 	"kai/node/ring"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"kai/node/internal/archive"
-	"kai/node/internal/drain"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/lifecycle/drain"
 	"kai/node/store"
 )
 

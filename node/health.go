@@ -8,8 +8,8 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/internal/health"
-	"kai/node/internal/limits"
+	"kai/node/internal/host/limits"
+	"kai/node/internal/ops/health"
 	"kai/node/store"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/datadir"
+	"kai/node/internal/host/datadir"
 	"kai/node/internal/testwait"
 	"kai/node/membership"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"kai/backup"
-	"kai/node/internal/backupview"
-	"kai/node/internal/inspect"
+	"kai/node/internal/bucket/backupview"
+	"kai/node/internal/ops/inspect"
 )
 
 func (n *node) newInspector() *inspect.Inspector {

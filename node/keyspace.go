@@ -3,9 +3,9 @@ package node
 import (
 	"context"
 
-	"kai/node/internal/backupctl"
-	"kai/node/internal/cluster"
-	"kai/node/internal/keyspace"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/data/keyspace"
 	"kai/node/memcache"
 	"kai/node/record"
 	"kai/node/ring"

@@ -29,41 +29,41 @@ var allowedImports = map[string]string{
 	"node/repair":     "flight message mutant record ring",
 
 	"node/internal/caller": "", "node/internal/oneline": "",
-	"node/internal/limits": "", "node/internal/mutant": "", "node/internal/packaging": "",
-	"node/internal/progress": "", "node/internal/reference": "", "node/internal/testwait": "",
-	"node/internal/secure": "", "node/internal/secure/securetest": "",
-	"node/internal/users":      "record secure",
-	"node/internal/proxy":      "secure",
-	"node/internal/admin":      "cluster console memcache query ring store topology",
-	"node/internal/admission":  "caller memcache quorum record",
-	"node/internal/archive":    "backup console flight membership message mutant oneline placement record replica ring",
-	"node/internal/backupctl":  "archive backup cluster console continuous mutant progress record ring",
-	"node/internal/bootstrap":  "backup cluster flight message mutant placement rebuild record replica ring store",
-	"node/internal/cluster":    "message placement quorum ring",
-	"node/internal/config":     "datadir discovery memcache ring secure users",
-	"node/internal/datactl":    "record",
-	"node/internal/datadir":    "discovery membership ring store",
-	"node/internal/departure":  "discovery",
-	"node/internal/drain":      "backup cluster console message mutant query ring",
-	"node/internal/health":     "cluster console memcache oneline progress query ring",
-	"node/internal/keyspace":   "caller cluster console flight hotkeys memcache message mutant quorum record ring",
-	"node/internal/hotkeys":    "record",
-	"node/internal/inspect":    "cluster console hotkeys message query record ring",
-	"node/internal/backupview": "archive backup backupctl console oneline",
-	"node/internal/mesh":       "cluster console message peer quorum ring",
-	"node/internal/query":      "cluster message ring",
-	"node/internal/trust":      "config secure",
-	"node/internal/upgrade":    "cluster ring",
-	"node/internal/rebuild":    "backup message mutant record ring",
-	"node/internal/resume":     "archive cluster membership mutant ring",
-	"node/internal/seal":       "cluster console mutant ring",
-	"node/internal/topology":   "cluster console message mutant placement record replica ring",
-	"node/internal/continuous": "archive backup cluster console message mutant rebuild record ring",
-	"node/internal/observe": "admission query limits " +
+	"node/internal/host/limits": "", "node/internal/mutant": "", "node/internal/packaging": "",
+	"node/internal/cli/progress": "", "node/internal/reference": "", "node/internal/testwait": "",
+	"node/internal/security/secure": "", "node/internal/security/secure/securetest": "",
+	"node/internal/security/users":      "record secure",
+	"node/internal/security/proxy":      "secure",
+	"node/internal/ops/admin":           "cluster console memcache query ring store topology",
+	"node/internal/data/admission":      "caller memcache quorum record",
+	"node/internal/bucket/archive":      "backup console flight membership message mutant oneline placement record replica ring",
+	"node/internal/cli/backupctl":       "archive backup cluster console continuous mutant progress record ring",
+	"node/internal/bucket/bootstrap":    "backup cluster flight message mutant placement rebuild record replica ring store",
+	"node/internal/data/cluster":        "message placement quorum ring",
+	"node/internal/host/config":         "datadir discovery memcache ring secure users",
+	"node/internal/cli/datactl":         "record",
+	"node/internal/host/datadir":        "discovery membership ring store",
+	"node/internal/lifecycle/departure": "discovery",
+	"node/internal/lifecycle/drain":     "backup cluster console message mutant query ring",
+	"node/internal/ops/health":          "cluster console memcache oneline progress query ring",
+	"node/internal/data/keyspace":       "caller cluster console flight hotkeys memcache message mutant quorum record ring",
+	"node/internal/ops/hotkeys":         "record",
+	"node/internal/ops/inspect":         "cluster console hotkeys message query record ring",
+	"node/internal/bucket/backupview":   "archive backup backupctl console oneline",
+	"node/internal/data/mesh":           "cluster console message peer quorum ring",
+	"node/internal/ops/query":           "cluster message ring",
+	"node/internal/security/trust":      "config secure",
+	"node/internal/data/upgrade":        "cluster ring",
+	"node/internal/bucket/rebuild":      "backup message mutant record ring",
+	"node/internal/lifecycle/resume":    "archive cluster membership mutant ring",
+	"node/internal/lifecycle/seal":      "cluster console mutant ring",
+	"node/internal/data/topology":       "cluster console message mutant placement record replica ring",
+	"node/internal/bucket/continuous":   "archive backup cluster console message mutant rebuild record ring",
+	"node/internal/ops/observe": "admission query limits " +
 		"cluster console datadir flight membership memcache message peer placement quorum " +
 		"record repair replica ring store",
 
-	"node/internal/adminclient": "config console secure",
+	"node/internal/cli/adminclient": "config console secure",
 
 	"node":              anything,
 	"node/nodetest":     anything,
@@ -91,7 +91,7 @@ func TestImportsPointDownward(t *testing.T) {
 		}
 		allowed := strings.Fields(list)
 		for _, imported := range fields[1:] {
-			if imported == "github.com/caarlos0/env/v11" && name != "node/internal/config" {
+			if imported == "github.com/caarlos0/env/v11" && name != "node/internal/host/config" {
 				t.Errorf("%s parses the environment; only package config may", name)
 			}
 			base := path.Base(imported)

@@ -1,7 +1,7 @@
 package node
 
 import (
-	"kai/node/internal/observe"
+	"kai/node/internal/ops/observe"
 	"kai/node/repair"
 )
 

@@ -1,10 +1,10 @@
 package node
 
 import (
-	"kai/node/internal/config"
-	"kai/node/internal/drain"
-	"kai/node/internal/topology"
-	"kai/node/internal/trust"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/host/config"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/security/trust"
 	"kai/node/message"
 	"kai/node/peer"
 	"kai/node/quorum"

@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"kai/node/internal/health"
+	"kai/node/internal/ops/health"
 	"kai/node/repair"
 )
 

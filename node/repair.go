@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/cluster"
+	"kai/node/internal/data/cluster"
 	"kai/node/repair"
 	"kai/node/ring"
 )

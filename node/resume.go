@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 
-	"kai/node/internal/archive"
-	"kai/node/internal/datadir"
-	"kai/node/internal/resume"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/host/datadir"
+	"kai/node/internal/lifecycle/resume"
 	"kai/node/placement"
 )
 

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"kai/node/internal/bootstrap"
-	"kai/node/internal/cluster"
-	"kai/node/internal/datadir"
-	"kai/node/internal/topology"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/host/datadir"
 	"kai/node/placement"
 	"kai/node/ring"
 )

@@ -1,6 +1,6 @@
 package node
 
-import "kai/node/internal/observe"
+import "kai/node/internal/ops/observe"
 
 type (
 	// TraceExport describes the process's trace exporter.

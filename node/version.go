@@ -2,7 +2,7 @@ package node
 
 import (
 	"kai/node/console"
-	"kai/node/internal/upgrade"
+	"kai/node/internal/data/upgrade"
 )
 
 // watchVersion sets the cluster version and keeps it current.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/internal/secure"
+	"kai/node/internal/security/secure"
 )
 
 // guard admits requests to the routes. It checks, in this order, the transport, the token, the route's role and the

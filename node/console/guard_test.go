@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/secure"
+	"kai/node/internal/security/secure"
 )
 
 const (

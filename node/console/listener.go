@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kai/node/internal/secure"
+	"kai/node/internal/security/secure"
 )
 
 // maxStrangers bounds the connections on which no request has passed authentication, and maxAdmitted the others.

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/proxy"
-	"kai/node/internal/secure/securetest"
+	"kai/node/internal/security/proxy"
+	"kai/node/internal/security/secure/securetest"
 )
 
 // protected runs a server with both tokens until the test ends. headerWait replaces headerTimeout.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/proxy"
-	"kai/node/internal/secure/securetest"
+	"kai/node/internal/security/proxy"
+	"kai/node/internal/security/secure/securetest"
 )
 
 const (

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/adminclient"
-	"kai/node/internal/secure/securetest"
+	"kai/node/internal/cli/adminclient"
+	"kai/node/internal/security/secure/securetest"
 )
 
 // runWith runs a command with env as its only KAI_ variables.

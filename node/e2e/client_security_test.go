@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/secure/securetest"
+	"kai/node/internal/security/secure/securetest"
 )
 
 // replaceFile changes a file in one step, as an operator should.

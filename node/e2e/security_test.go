@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/secure/securetest"
+	"kai/node/internal/security/secure/securetest"
 )
 
 func keygen(t *testing.T) string {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"kai/node/internal/secure"
+	"kai/node/internal/security/secure"
 )
 
 // memberlist buffers a whole stream, up to 20 MiB, before it authenticates any of it, and serves any number at once.

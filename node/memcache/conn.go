@@ -7,7 +7,7 @@ import (
 	"syscall"
 
 	"kai/node/internal/caller"
-	"kai/node/internal/users"
+	"kai/node/internal/security/users"
 	"kai/node/rawio"
 	"kai/node/record"
 )

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"math"
 
-	"kai/node/internal/secure"
+	"kai/node/internal/security/secure"
 )
 
 const (

@@ -16,8 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/secure"
-	"kai/node/internal/users"
+	"kai/node/internal/security/secure"
+	"kai/node/internal/security/users"
 )
 
 const (

@@ -1,7 +1,7 @@
 package memcache
 
 import (
-	"kai/node/internal/users"
+	"kai/node/internal/security/users"
 	"kai/node/record"
 )
 

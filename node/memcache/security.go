@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/secure"
-	"kai/node/internal/users"
+	"kai/node/internal/security/secure"
+	"kai/node/internal/security/users"
 )
 
 // Security configures TLS and authentication. The zero value turns both off. The functions return the current contents

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"kai/node/internal/secure"
+	"kai/node/internal/security/secure"
 )
 
 const (

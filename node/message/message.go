@@ -69,7 +69,7 @@ const (
 	// Gather asks a member of Partition to take over what the members of Configuration hold that it does not: OK when
 	// that is done, Busy until then.
 	Gather
-	// Changes is a request of continuous backup. Package node/internal/continuous defines its Items.
+	// Changes is a request of continuous backup. Package node/internal/bucket/continuous defines its Items.
 	Changes
 	// List asks a replica for the next page of Partition's client values behind Key. Items of the reply describes
 	// them, by AppendListed. Result.Value is the key to continue behind, or empty at the end of the partition.
@@ -82,9 +82,9 @@ const (
 	// Fetch asks a replica for the records of keys of Partition (AppendKey). Items of the reply are the records of the
 	// first keys, at least one (AppendFetched).
 	Fetch
-	// Query is an operator's question to a node. Key is its topic, and Items are JSON. See node/internal/query.
+	// Query is an operator's question to a node. Key is its topic, and Items are JSON. See node/internal/ops/query.
 	Query
-	// FlushState exchanges what two nodes know about flush_all. Package node/internal/keyspace defines its Items.
+	// FlushState exchanges what two nodes know about flush_all. Package node/internal/data/keyspace defines its Items.
 	FlushState
 	numKinds
 )

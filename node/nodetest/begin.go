@@ -6,8 +6,8 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/internal/bootstrap"
-	"kai/node/internal/cluster"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/cluster"
 	"kai/node/record"
 	"kai/node/ring"
 )

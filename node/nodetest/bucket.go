@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/archive"
-	"kai/node/internal/bootstrap"
-	"kai/node/internal/cluster"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/ring"
 )

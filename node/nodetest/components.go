@@ -3,11 +3,11 @@ package nodetest
 import (
 	"time"
 
-	"kai/node/internal/cluster"
-	"kai/node/internal/drain"
-	"kai/node/internal/keyspace"
-	"kai/node/internal/seal"
-	"kai/node/internal/topology"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/data/keyspace"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/seal"
 	"kai/node/memcache"
 	"kai/node/message"
 	"kai/node/placement"

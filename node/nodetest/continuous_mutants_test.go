@@ -5,7 +5,7 @@ package nodetest
 import (
 	"testing"
 
-	"kai/node/internal/continuous"
+	"kai/node/internal/bucket/continuous"
 )
 
 func TestContinuousBackupMutants(t *testing.T) {

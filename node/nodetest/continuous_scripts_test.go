@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/cluster"
-	"kai/node/internal/continuous"
+	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

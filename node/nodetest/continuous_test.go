@@ -17,8 +17,8 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/internal/cluster"
-	"kai/node/internal/continuous"
+	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/data/cluster"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"

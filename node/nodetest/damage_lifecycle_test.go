@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bootstrap"
+	"kai/node/internal/bucket/bootstrap"
 )
 
 // withLostPartitions starts a generation that lacks some partitions. undo puts their pack back.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/archive"
-	"kai/node/internal/bootstrap"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
 	"kai/node/record"
 	"kai/node/ring"
 )

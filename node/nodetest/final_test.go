@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/cluster"
-	"kai/node/internal/drain"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/repair"

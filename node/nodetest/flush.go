@@ -8,9 +8,9 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/internal/archive"
-	"kai/node/internal/cluster"
-	"kai/node/internal/keyspace"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/data/keyspace"
 	"kai/node/record"
 	"kai/node/ring"
 )

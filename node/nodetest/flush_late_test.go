@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/keyspace"
+	"kai/node/internal/data/keyspace"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/internal/keyspace"
+	"kai/node/internal/data/keyspace"
 	"kai/node/internal/mutant"
 	"kai/node/memcache"
 	"kai/node/quorum"

@@ -14,11 +14,11 @@ import (
 	"gocloud.dev/blob"
 
 	"kai/backup"
-	"kai/node/internal/archive"
-	"kai/node/internal/bootstrap"
-	"kai/node/internal/cluster"
-	"kai/node/internal/drain"
-	"kai/node/internal/resume"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/resume"
 	gossip "kai/node/membership"
 	"kai/node/ring"
 )

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/archive"
-	"kai/node/internal/drain"
-	"kai/node/internal/seal"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/seal"
 )
 
 const (

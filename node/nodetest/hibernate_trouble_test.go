@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/cluster"
-	"kai/node/internal/drain"
-	"kai/node/internal/resume"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/resume"
 )
 
 // holdLoads blocks the load of some nodes until release is called.

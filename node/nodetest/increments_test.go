@@ -12,7 +12,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/internal/archive"
+	"kai/node/internal/bucket/archive"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"

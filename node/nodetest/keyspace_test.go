@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/keyspace"
+	"kai/node/internal/data/keyspace"
 	"kai/node/memcache"
 	"kai/node/record"
 )

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/drain"
-	"kai/node/internal/topology"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle/drain"
 	"kai/node/placement"
 	"kai/node/quorum"
 	"kai/node/repair"

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/cluster"
-	"kai/node/internal/topology"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/data/topology"
 	"kai/node/placement"
 	"kai/node/quorum"
 	"kai/node/ring"

@@ -12,8 +12,8 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"kai/node/console"
+	"kai/node/internal/data/topology"
 	"kai/node/internal/testwait"
-	"kai/node/internal/topology"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/record"

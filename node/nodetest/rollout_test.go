@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/cluster"
-	"kai/node/internal/drain"
-	"kai/node/internal/topology"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle/drain"
 	"kai/node/placement"
 	"kai/node/record"
 	"kai/node/ring"

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/drain"
-	"kai/node/internal/topology"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle/drain"
 	"kai/node/placement"
 	"kai/node/record"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/seal"
+	"kai/node/internal/lifecycle/seal"
 )
 
 // playSeal seals two of three nodes; the third was away and stays open. After the snapshot is recorded as the seal,

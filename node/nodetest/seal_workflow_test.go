@@ -14,10 +14,10 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/internal/archive"
-	"kai/node/internal/backupctl"
-	"kai/node/internal/cluster"
-	"kai/node/internal/seal"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle/seal"
 	"kai/node/ring"
 )
 

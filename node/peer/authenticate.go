@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"kai/node/internal/secure"
+	"kai/node/internal/security/secure"
 )
 
 // maxHandshakes is how many connections a server with TLS lets wait for authentication.

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/secure"
+	"kai/node/internal/security/secure"
 	"kai/node/message"
 	"kai/node/rawio"
 )

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/secure/securetest"
+	"kai/node/internal/security/secure/securetest"
 	"kai/node/internal/testwait"
 	"kai/node/message"
 	"kai/node/record"

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kai/node/internal/limits"
+	"kai/node/internal/host/limits"
 	"kai/node/internal/mutant"
 	"kai/node/record"
 )

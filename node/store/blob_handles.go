@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kai/node/internal/limits"
+	"kai/node/internal/host/limits"
 	"kai/node/record"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"kai/node/internal/limits"
+	"kai/node/internal/host/limits"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"kai/node/internal/limits"
+	"kai/node/internal/host/limits"
 )
 
 const (

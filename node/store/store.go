@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/limits"
+	"kai/node/internal/host/limits"
 	"kai/node/record"
 	"kai/node/ring"
 )

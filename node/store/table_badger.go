@@ -22,7 +22,7 @@ import (
 	"github.com/dgraph-io/badger/v4/y"
 	"golang.org/x/time/rate"
 
-	"kai/node/internal/limits"
+	"kai/node/internal/host/limits"
 	"kai/node/record"
 )
 

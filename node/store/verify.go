@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/internal/limits"
+	"kai/node/internal/host/limits"
 	"kai/node/record"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node/console"
-	"kai/node/internal/adminclient"
+	"kai/node/internal/cli/adminclient"
 )
 
 // ask holds the flags of the commands that ask a node.

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node"
-	"kai/node/internal/backupctl"
-	"kai/node/internal/config"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/cli/progress"
+	"kai/node/internal/host/config"
 )
 
 func (a app) backupCommand() *cobra.Command {

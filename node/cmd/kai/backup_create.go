@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node/internal/backupctl"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/cli/progress"
 )
 
 func (a app) backupCreateCommand() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/backup"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/progress"
 )
 
 // shownKey is a key's use, and whether the bucket can do without it.

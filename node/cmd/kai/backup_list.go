@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/backup"
-	"kai/node/internal/backupctl"
-	"kai/node/internal/continuous"
-	"kai/node/internal/progress"
+	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/cli/progress"
 )
 
 const recordsHelp = `Record counts are keys that hold a value, including expired ones that were not yet

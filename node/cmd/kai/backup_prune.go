@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/backup"
-	"kai/node/internal/backupctl"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/cli/progress"
 )
 
 // shownPrune is what prune removed, or would remove in a dry run.

@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/backup"
-	"kai/node/internal/backupctl"
-	"kai/node/internal/config"
-	"kai/node/internal/datadir"
-	"kai/node/internal/rebuild"
+	"kai/node/internal/bucket/rebuild"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/host/config"
+	"kai/node/internal/host/datadir"
 	"kai/node/record"
 	"kai/node/store"
 )

@@ -21,7 +21,7 @@ import (
 	"kai/backup"
 	"kai/node"
 	"kai/node/console"
-	"kai/node/internal/backupctl"
+	"kai/node/internal/cli/backupctl"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -11,7 +11,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
-	"kai/node/internal/backupctl"
+	"kai/node/internal/cli/backupctl"
 )
 
 // shownVerify is the JSON output of verify.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node/internal/datactl"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/datactl"
+	"kai/node/internal/cli/progress"
 )
 
 // dataFlags are the flags of the commands that use a node's memcache port.

@@ -14,9 +14,9 @@ import (
 	"strings"
 
 	"kai/node"
-	"kai/node/internal/datactl"
-	"kai/node/internal/secure"
-	"kai/node/internal/users"
+	"kai/node/internal/cli/datactl"
+	"kai/node/internal/security/secure"
+	"kai/node/internal/security/users"
 )
 
 // tlsScheme selects TLS in a server's address.

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node/console"
-	"kai/node/internal/health"
+	"kai/node/internal/ops/health"
 )
 
 const doctorHelp = `Ask one node to check its whole cluster. Print the verdict (healthy, degraded or

@@ -16,9 +16,9 @@ import (
 
 	"kai/node"
 	"kai/node/console"
-	"kai/node/internal/adminclient"
-	"kai/node/internal/backupctl"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/adminclient"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/cli/progress"
 )
 
 func (a app) backupDrillCommand() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"kai/node/internal/config"
+	"kai/node/internal/host/config"
 )
 
 // durationFlag adds a duration flag that accepts what settings accept, such as 1d.

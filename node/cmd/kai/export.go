@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node/internal/datactl"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/datactl"
+	"kai/node/internal/cli/progress"
 	"kai/node/record"
 )
 

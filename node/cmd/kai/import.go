@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"kai/node/internal/datactl"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/datactl"
+	"kai/node/internal/cli/progress"
 )
 
 // maxRejectedLines is how many rejected records are described; the rest are only counted.

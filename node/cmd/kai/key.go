@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node/console"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/progress"
 )
 
 // keyTimeout leaves a node the time to wait for replicas that do not answer.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node/internal/config"
+	"kai/node/internal/host/config"
 )
 
 func (a app) keygenCommand() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kai/node"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/progress"
 )
 
 // version of the build; the Makefile and the Dockerfile set it.

@@ -16,7 +16,7 @@ import (
 	"kai/node"
 	"kai/node/console"
 	"kai/node/flight"
-	"kai/node/internal/limits"
+	"kai/node/internal/host/limits"
 	"kai/telemetry"
 )
 

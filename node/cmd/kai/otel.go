@@ -7,7 +7,7 @@ import (
 
 	"kai/node"
 	"kai/node/flight"
-	"kai/node/internal/config"
+	"kai/node/internal/host/config"
 	"kai/telemetry"
 )
 

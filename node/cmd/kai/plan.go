@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node/console"
-	"kai/node/internal/progress"
+	"kai/node/internal/cli/progress"
 )
 
 func (a app) planCommand() *cobra.Command {

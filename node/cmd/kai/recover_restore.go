@@ -8,8 +8,8 @@ import (
 
 	"kai/node"
 	"kai/node/console"
-	"kai/node/internal/backupctl"
-	"kai/node/internal/continuous"
+	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/cli/backupctl"
 )
 
 // recoveryRestore is the restore that follows a recovery when the cluster has continuous backup.

@@ -13,9 +13,9 @@ import (
 
 	"kai/node/console"
 	"kai/node/flight"
-	"kai/node/internal/backupctl"
-	"kai/node/internal/config"
-	"kai/node/internal/continuous"
+	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/host/config"
 )
 
 const restoreHelp = `Restore a snapshot, by default the newest, into a running cluster of any size.

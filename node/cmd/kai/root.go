@@ -11,7 +11,7 @@ import (
 
 	"kai/node"
 	"kai/node/console"
-	"kai/node/internal/secure"
+	"kai/node/internal/security/secure"
 	"kai/telemetry"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/node/internal/backupctl"
+	"kai/node/internal/cli/backupctl"
 )
 
 const sealHelp = `Permanently end this generation of a cluster. The nodes stop accepting writes and

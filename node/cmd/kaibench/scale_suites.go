@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/adminclient"
+	"kai/node/internal/cli/adminclient"
 )
 
 const (

@@ -1,0 +1,161 @@
+package backupview
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kai/backup"
+	"kai/node/console"
+	"kai/node/internal/bucket/archive"
+)
+
+const secretURL = "s3://user:secret@bucket?prefix=kai/&endpoint=https://user:secret@host"
+
+// fixture is a view of a directory that nobody uploads to, in virtual time.
+type fixture struct {
+	*View
+	opens atomic.Int32
+
+	mu        sync.Mutex
+	delay     time.Duration
+	broken    error
+	lastError string
+}
+
+func (f *fixture) change(change func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change()
+}
+
+func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		bucket := archive.NewBucket(archive.BucketOptions{URL: "file://" + dir})
+		f := &fixture{}
+		f.View = New(Options{
+			URL: secretURL, Interval: time.Hour, Poll: func() {},
+			Status: func() (st console.Status) {
+				f.change(func() { st.Backup = &console.Backup{LastError: f.lastError} })
+				st.Now, st.Cluster = time.Now(), console.Cluster{ID: "c", Name: "kai", Generation: 1, Partitions: 4}
+				return st
+			},
+			Bucket: func(ctx context.Context) (_ *backup.Bucket, err error) {
+				var delay time.Duration
+				f.change(func() { delay, err = f.delay, f.broken })
+				f.opens.Add(1)
+				if time.Sleep(delay); err != nil {
+					return nil, err
+				}
+				return bucket.Get(ctx)
+			},
+		})
+		go f.Run(t.Context())
+		test(t, f)
+	})
+}
+
+func TestViewersShareOneReadOfASlowBucket(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.delay = 5 * requestWait
+		var viewers sync.WaitGroup
+		for range 20 {
+			viewers.Go(func() {
+				if b := f.Backups(t.Context()); b.State != console.BucketLoading {
+					t.Errorf("during the first read: %+v", b)
+				}
+			})
+		}
+		viewers.Wait()
+		time.Sleep(2 * f.delay)
+		b := f.Backups(t.Context())
+		if next := time.Now().Truncate(time.Hour).Add(time.Hour); b.State != console.BucketOK || !b.Next.Equal(next) {
+			t.Errorf("after it: %+v", b)
+		}
+		if time.Sleep(time.Hour); f.opens.Load() != 1 {
+			t.Errorf("the bucket was read %d times", f.opens.Load())
+		}
+	})
+}
+
+func TestOneSnapshotAtATime(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		if _, err := f.StartSnapshot(t.Context(), "other"); err == nil || len(f.Backups(t.Context()).Snapshots) > 0 {
+			t.Fatalf("with the name of another cluster: %v", err)
+		}
+		first, err := f.StartSnapshot(t.Context(), "kai")
+		if s := f.Backups(t.Context()).Snapshots; err != nil || !first.Started || len(s) != 1 ||
+			s[0].ID != first.Snapshot || s[0].State != console.SnapshotInProgress || s[0].Kind != "manual" {
+			t.Fatalf("%+v, %v; listed: %+v", first, err, s)
+		}
+		time.Sleep(time.Minute)
+		again, err := f.StartSnapshot(t.Context(), "kai")
+		if err != nil || again.Started || again.Snapshot != first.Snapshot {
+			t.Errorf("a second request: %+v, %v", again, err)
+		}
+		f.change(func() { f.lastError = "snapshot " + first.Snapshot + ": access denied" })
+		if s := f.Backups(t.Context()).Snapshots; len(s) != 1 || !strings.Contains(s[0].Error, "access denied") {
+			t.Errorf("while it fails: %+v", s)
+		}
+		time.Sleep(archive.Patience)
+		later, err := f.StartSnapshot(t.Context(), "kai")
+		s := f.Backups(t.Context()).Snapshots
+		if err != nil || !later.Started || s[0].State != console.SnapshotExpired {
+			t.Errorf("after it has expired: %+v, %v; listed: %+v", later, err, s)
+		}
+	})
+}
+
+func TestUnreachableBucketKeepsTheListingAndRevealsNoCredentials(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		if _, err := f.StartSnapshot(t.Context(), "kai"); err != nil {
+			t.Fatal(err)
+		}
+		before := f.Backups(t.Context())
+		f.change(func() {
+			f.broken = fmt.Errorf("bucket %s: %sGet %q: refused",
+				secretURL, strings.Repeat("failed: ", 50), "https://user:secret@host/x?token=secret")
+			f.lastError = f.broken.Error()
+		})
+		time.Sleep(minAge)
+		b := f.Backups(t.Context())
+		if b.State != console.BucketUnreachable || len(b.Snapshots) != 1 || !b.Listed.Equal(before.Listed) ||
+			b.URL != "s3://bucket/kai/" || !strings.Contains(b.Error, "refused") {
+			t.Errorf("%+v", b)
+		}
+		_, err := f.StartSnapshot(t.Context(), "kai")
+		if text, _ := json.Marshal(b); err == nil || strings.Contains(string(text)+err.Error(), "secret") {
+			t.Errorf("%s, %v", text, err)
+		}
+	})
+}
+
+func TestNodeWithoutABucket(t *testing.T) {
+	v := New(Options{Status: func() console.Status { return console.Status{} }})
+	_, err := v.StartSnapshot(t.Context(), "kai")
+	b := v.Backups(t.Context())
+	if b.State != console.BucketNone || b.Snapshots == nil || !errors.Is(err, errNoBucket) {
+		t.Errorf("%+v, %v", b, err)
+	}
+}
+
+func TestKinds(t *testing.T) {
+	final := "final-20261225T210000Z-0123abcd"
+	for name, want := range map[string]string{
+		"20261225T210000Z-0123abcd": "scheduled", "repair-20261225T210000Z-0123abcd-1": "repair",
+		"sealed-2-20261225T210000Z": "seal", final: "shutdown", "final-release": "manual",
+		archive.Hibernations{}.SnapshotName(final, 3, 1): "hibernation",
+	} {
+		if got := kindOf(name); got != want {
+			t.Errorf("%s is %s, want %s", name, got, want)
+		}
+	}
+}

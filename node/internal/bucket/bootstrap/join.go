@@ -1,0 +1,91 @@
+package bootstrap
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/mutant"
+	"kai/node/message"
+	"kai/node/ring"
+)
+
+// joinedMeta names the epoch of the move that brought a withheld partition to this node. An initial member has none.
+func joinedMeta(p int) string { return fmt.Sprint(withheldMeta, "/", p) }
+
+// Join implements placement.Options.JoinUnloaded. If nothing has been acknowledged in p, a new member of the joint
+// configuration c withholds it from then on, and loads it from the bucket like an initial member.
+func (q *Quarantine) Join(ctx context.Context, p ring.Partition, c ring.Configuration) (unloaded bool, err error) {
+	confirm := func() (bool, error) {
+		epochs, err := q.Refresh(ctx)
+		return epochs[int(p)] == c.Epoch || err == nil && mutant.Disables(q.load.Without, RuleJoinUnloaded), err
+	}
+	if slices.Contains(c.Members, q.o.Self) {
+		return confirm()
+	}
+	if mutant.Disables(q.load.Without, RuleMoveWithheld) {
+		return true, nil
+	}
+	if err := q.changing.Acquire(ctx, 1); err != nil {
+		return false, err
+	}
+	defer q.changing.Release(1)
+	defer q.joins.Add(1)
+	withheld, _, _ := q.state()
+	at, listed := slices.BinarySearch(withheld, int(p))
+	if !listed || !q.o.Replica.Seedable(p) {
+		q.o.Replica.Withhold(p, 0) // first, so that this node acknowledges nothing that the answer overlooks
+		if unloaded, err = confirm(); unloaded {
+			err = cluster.PutMeta(ctx, q.load.Meta, joinedMeta(int(p)), binary.BigEndian.AppendUint32(nil, c.Epoch))
+		}
+		if err != nil || !unloaded {
+			if !listed {
+				q.o.Replica.Release(p)
+			}
+			return false, err
+		}
+		if q.o.Replica.Withhold(p, c.Epoch); !listed {
+			withheld = slices.Insert(slices.Clone(withheld), at, int(p))
+			q.mu.Lock()
+			q.withheld, q.published = withheld, false
+			q.mu.Unlock()
+		}
+	}
+	return true, q.publish(ctx, withheld, withheld)
+}
+
+// Follows reports whether p's members still follow the given epoch, so that no later one has chosen anything.
+func (q *Quarantine) Follows(p ring.Partition, epoch uint32) bool {
+	conf := q.o.Table.Configuration(p)
+	for _, ids := range [][]ring.NodeID{conf.Members, conf.Next} {
+		answers := q.ask(ids, message.Request{Kind: message.Eras, Partition: p, Epoch: epoch})
+		if len(ids) > 0 && countTrue(answers) <= len(ids)-q.o.Founding.Quorum.For(len(ids)).W {
+			return false
+		}
+	}
+	return conf.Epoch == epoch
+}
+
+// ask sends a request to each node. The channel's capacity is the number of answers, which tell whether it succeeded.
+func (q *Quarantine) ask(ids []ring.NodeID, request message.Request) <-chan bool {
+	answers := make(chan bool, len(ids))
+	request.Timeout = probeTimeout
+	done := cluster.Completion(func(call *message.Call) { answers <- call.Reply.Status == message.OK })
+	for _, id := range ids {
+		peer := q.o.Peers(id)
+		peer.Send(&message.Call{Request: request, Completion: done})
+		peer.Flush()
+	}
+	return answers
+}
+
+func countTrue(answers <-chan bool) (count int) {
+	for range cap(answers) {
+		if <-answers {
+			count++
+		}
+	}
+	return count
+}

@@ -1,0 +1,246 @@
+package bootstrap
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"go.opentelemetry.io/otel/attribute"
+	"gocloud.dev/gcerrors"
+	"golang.org/x/sync/semaphore"
+
+	"kai/backup"
+	"kai/node/flight"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/mutant"
+	"kai/node/message"
+	"kai/node/placement"
+	"kai/node/ring"
+	"kai/node/store"
+)
+
+const (
+	// loadedMeta names the stored marker of a finished initial load.
+	loadedMeta = "begun"
+	// logEvery is the number of one-second progress updates per log line.
+	logEvery = 5
+)
+
+// Replica is the local replica. *replica.Replica implements it.
+type Replica interface {
+	Learn(*message.Call)
+	Healthy() bool
+}
+
+// Options configures Load.
+type Options struct {
+	Self     ring.NodeID
+	Founding ring.Founding
+	Table    cluster.Table
+	Replica  Replica
+	Meta     cluster.Meta
+	// Snapshots is nil if no bucket is configured.
+	Snapshots Snapshots
+	Logger    *slog.Logger
+
+	// The remaining fields are optional.
+
+	// Build starts a bulk load; see store.Store.Build. Without it every record is written through Replica.
+	Build func() (*store.Build, error)
+	// Staged reports whether the clock fence covers a timestamp; see replica.Fence.Staged. Build requires it.
+	Staged func(ticks uint64) bool
+	// CacheBytes is the size of the record cache, whose memory a bulk load uses for sorting.
+	CacheBytes int64
+	// Resumed reports whether the cluster continues a hibernated one, whose delayed flush it then inherits.
+	Resumed func(context.Context) (bool, error)
+	// Quarantine makes the load rebuild damaged partitions and go on without lost ones. Otherwise damage fails it.
+	Quarantine *Quarantine
+	// Progress receives the state of the load, as a phrase that follows "this node".
+	Progress func(string)
+	// Initial is each partition's first configuration. The default is placement.Configurations(Founding).
+	Initial []ring.Configuration
+	// Retry is the pause after a failed attempt. The default is 10 seconds.
+	Retry time.Duration
+	// Wall is the wall clock. The default is time.Now.
+	Wall func() time.Time
+	// Without turns safety rules off. It has no effect without the build tag "mutants".
+	Without Rule
+}
+
+// Loaded reports whether self has finished its initial load or needs none. Until then the node must not gossip its
+// slot: the planner waits for every node with a slot, and a loading node cannot answer.
+func Loaded(meta cluster.Meta, f ring.Founding, self ring.NodeID) (bool, error) {
+	if f.Snapshot == "" || !slices.ContainsFunc(f.Nodes, func(n ring.Node) bool { return n.ID == self }) {
+		return true, nil
+	}
+	marker, err := meta.Meta(loadedMeta)
+	if err == nil && len(marker) == 0 {
+		marker, err = meta.Meta(withheldMeta)
+	}
+	return len(marker) > 0, err
+}
+
+// Load loads this node's partitions from the snapshot that the cluster starts from, if there is one. It retries until
+// it succeeds or ctx ends. The node may serve peers only after Load has returned nil.
+//
+// All initial members store identical records at identical ballots, as if they had accepted them in the first epoch.
+// A member that finishes late catches up like any replica that missed writes.
+func Load(ctx context.Context, o Options) error {
+	if err := restoreWithheld(o); err != nil {
+		return err
+	}
+	if !o.Replica.Healthy() {
+		return nil // the node does not vote
+	}
+	if loaded, err := Loaded(o.Meta, o.Founding, o.Self); err != nil || loaded {
+		return err
+	}
+	if mutant.Disables(o.Without, RuleLoadBeforeVote) {
+		o.Without = 0
+		go func() { _ = Load(ctx, o) }()
+		return nil
+	}
+	for f := o.Founding; ; {
+		a := newAttempt(o)
+		traced, end := flight.Work(ctx, "bootstrap", "bootstrap "+f.ClusterID, nil,
+			attribute.String("kai.snapshot", f.Snapshot), attribute.String("kai.node.id", string(o.Self)))
+		err := a.run(traced)
+		end(err, attribute.Int64("kai.records", a.records.Load()), attribute.Int64("kai.bytes", a.bytes.Load()))
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err == nil:
+			o.Quarantine.withhold(a.lost, a.cause)
+			return storeWithheld(ctx, o, a.lost)
+		case errors.Is(err, backup.ErrDamaged) || gcerrors.Code(err) == gcerrors.NotFound:
+			err = fmt.Errorf("%w; to use another snapshot, stop all nodes, run "+
+				"kai backup seal --lost SNAPSHOT --confirm %s, and start nodes with empty disks", err, f.Name)
+		}
+		a.Progress(fmt.Sprintf("cannot load snapshot %s: %v", f.Snapshot, err))
+		o.Logger.Error("cannot load the initial snapshot; this node does not vote and will retry",
+			"snapshot", f.Snapshot, "error", err)
+		if !cluster.Sleep(ctx, a.Retry) {
+			return ctx.Err()
+		}
+	}
+}
+
+// attempt is one pass over the snapshot. Repeating it is harmless.
+type attempt struct {
+	Options
+	inFlight       *semaphore.Weighted // bytes that are not durable yet
+	writes         sync.WaitGroup
+	records, bytes atomic.Int64
+	writeErr       atomic.Pointer[error]
+	resumed        bool
+	inherited      inheritance
+
+	plain  Snapshots   // without rebuilding
+	damage *rebuilding // nil without a Quarantine
+	// lost lists this node's partitions that a successful run has left out, and cause is one of the reasons.
+	lost  []int
+	cause error
+}
+
+func newAttempt(o Options) *attempt {
+	o.Retry = cmp.Or(o.Retry, 10*time.Second)
+	if o.Initial == nil {
+		o.Initial = placement.Configurations(o.Founding)
+	}
+	if o.Wall == nil {
+		o.Wall = time.Now
+	}
+	if o.Progress == nil {
+		o.Progress = func(string) {}
+	}
+	a := &attempt{Options: o, plain: o.Snapshots, inFlight: semaphore.NewWeighted(maxInFlightBytes)}
+	if o.Quarantine != nil {
+		a.damage = &rebuilding{Snapshots: o.Snapshots, q: o.Quarantine, without: o.Without, lost: map[int]error{}}
+		a.Snapshots = a.damage
+	}
+	return a
+}
+
+func (a *attempt) run(ctx context.Context) error {
+	if a.Snapshots == nil {
+		return errors.New("no bucket is configured; set KAI_BACKUP_URL, and KAI_BACKUP_KEY if it is encrypted")
+	}
+	m, release, err := a.Snapshots.Open(ctx, a.Founding.Snapshot, "founder-"+string(a.Self))
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := a.prepare(ctx, m); err != nil {
+		return err
+	}
+	if err := a.storeFlush(ctx); err != nil {
+		return err
+	}
+	wanted, total := make([]bool, m.Partitions), int64(0)
+	for p, entry := range m.Entries {
+		from, end := overlap(p, m.Partitions, len(a.Initial))
+		if slices.ContainsFunc(a.Initial[from:end], func(c ring.Configuration) bool { return c.Has(a.Self) }) {
+			wanted[p] = true
+			total += entry.Bytes
+		}
+	}
+	started := time.Now()
+	var reporter sync.WaitGroup
+	defer reporter.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	reporting, stopReporting := context.WithCancel(ctx)
+	defer stopReporting()
+	reporter.Go(func() { a.reportProgress(reporting, started, total) })
+	remaining, err := a.bulkLoad(ctx, m, wanted)
+	if err != nil {
+		return err
+	}
+	if err := a.learnAll(ctx, m, remaining); err != nil {
+		return err
+	}
+	stopReporting()
+	reporter.Wait()
+	if err := a.awaitRepair(ctx, m, wanted); err != nil {
+		return err
+	}
+	a.lost, a.cause = a.lostPartitions(m)
+	a.Logger.Info("snapshot loaded", "snapshot", a.Founding.Snapshot, "records", a.records.Load(),
+		"bytes", a.bytes.Load(), "took", time.Since(started).Round(time.Millisecond).String())
+	return nil
+}
+
+// prepare finds out what admit needs to know.
+func (a *attempt) prepare(ctx context.Context, m *backup.Manifest) (err error) {
+	if a.Resumed != nil {
+		if a.resumed, err = a.Resumed(ctx); err != nil {
+			return err
+		}
+	}
+	return a.inherit(ctx, m)
+}
+
+func (a *attempt) reportProgress(ctx context.Context, started time.Time, total int64) {
+	for tick := 0; tick == 0 || cluster.Sleep(ctx, time.Second); tick++ {
+		name, records, bytes := a.Founding.Snapshot, a.records.Load(), a.bytes.Load()
+		a.Progress(fmt.Sprintf("is loading snapshot %s: %d records, %s", name, records, humanize.IBytes(uint64(bytes))))
+		if tick > 0 && tick%logEvery == 0 {
+			a.Logger.Info("loading snapshot", "snapshot", name, "records", records, "bytes", bytes,
+				"of_at_most", total, "bytes_per_second", int64(float64(bytes)/time.Since(started).Seconds()))
+		}
+	}
+}
+
+// overlap maps partition p, out of oldCount, to the range that holds its keys out of newCount. Both counts are powers
+// of two.
+func overlap(p, oldCount, newCount int) (from, end int) {
+	from = p * newCount / oldCount
+	return from, from + max(newCount/oldCount, 1)
+}

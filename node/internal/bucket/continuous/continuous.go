@@ -1,0 +1,251 @@
+// Package continuous implements continuous backup. A Log uploads the chosen states of the keys that changed, with a
+// watermark for each partition. A Point combines those objects with a snapshot. DESIGN.md has the safety argument.
+package continuous
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"kai/backup"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/mutant"
+	"kai/node/ring"
+)
+
+const (
+	// Heartbeat is the time between the objects of an idle node, and between its audits.
+	Heartbeat = 5 * time.Minute
+	// takeoverIntervals is how long a partition must stall before the next member uploads it.
+	takeoverIntervals = 6
+)
+
+// Rule names a safety rule that the simulator can turn off.
+type Rule uint16
+
+const (
+	// RuleChosen uploads only states that a write quorum holds.
+	RuleChosen Rule = 1 << iota
+	// RuleQuorum advances a watermark only with the journals of N-W+1 members.
+	RuleQuorum
+	// RuleBallot uploads a state that is at least as new as the journal entry.
+	RuleBallot
+	// RuleGap scans a member whose journal started too late.
+	RuleGap
+	// RuleEpoch counts only members that follow the uploader's epoch.
+	RuleEpoch
+	// RuleUploadFirst releases journal entries only after the upload has succeeded.
+	RuleUploadFirst
+	// RuleTombstones keeps tombstones until the log has passed them.
+	RuleTombstones
+	// RuleChain makes a reader accept a watermark only if it continues the earlier ones.
+	RuleChain
+)
+
+// Coordinator reads chosen states. *quorum.Coordinator implements it.
+type Coordinator interface {
+	ChosenStates(p ring.Partition, keys [][]byte, buffer []byte) (states [][]byte, _ []byte)
+	ChosenState(key []byte) (enc []byte, ok bool)
+	Renew(key []byte) bool
+}
+
+// Options configure a Log. Functions must be safe for concurrent use.
+type Options struct {
+	Self       ring.NodeID
+	Cluster    string
+	Partitions int
+	Quorum     ring.Quorum
+	// Origin names the snapshot that the cluster was bootstrapped from, if any.
+	Origin string
+
+	Interval time.Duration
+	// Timeout bounds a poll of another node.
+	Timeout time.Duration
+	// Skew bounds the difference between clocks. Margin also includes the time from a proposal to its acknowledgement.
+	Skew, Margin time.Duration
+
+	Journal       *Journal
+	Coordinator   Coordinator
+	Configuration func(ring.Partition) ring.Configuration
+	Voting        func() bool
+	// Scan lists the local records of a partition in key order. It may omit their values.
+	Scan  func(p ring.Partition, after []byte, fn func(key, head []byte) error) error
+	Peers cluster.Peers
+	// Nodes returns the nodes to tell about new watermarks.
+	Nodes func() []ring.NodeID
+
+	Bucket func(context.Context) (*backup.Bucket, error)
+	// Newest returns the cut of the cluster's newest usable snapshot, or the zero time.
+	Newest func() time.Time
+	// Enabled reports whether the cluster is upgraded and has not ended.
+	Enabled func() bool
+	Logger  *slog.Logger
+
+	// The remaining fields are optional.
+
+	Wall      func() time.Time
+	Heartbeat time.Duration
+	// ObjectBytes is the size, before compression, at which a round starts another object. MaxValueBytes limits the
+	// number of concurrent reads, so that their values take about as much memory.
+	ObjectBytes, MaxValueBytes int
+	// Without has no effect without the build tag "mutants".
+	Without Rule
+}
+
+// Log is one node's part in continuous backup. Its methods are safe for concurrent use.
+type Log struct {
+	o        Options
+	scans    chan struct{}
+	warning  rate.Sometimes
+	origin   atomic.Int64 // cut of Options.Origin, once it is known
+	counters struct{ objects, bytes, records, scans, failures atomic.Uint64 }
+
+	mu       sync.Mutex
+	marks    []mark
+	advanced []time.Time // when each mark last did
+	changed  bool        // some node has uploaded records since this one's last round
+	problem  string
+
+	// Only the goroutine of Run, or a round under its lock, uses the rest.
+	uploaded      time.Time          // when the last watermarks were uploaded
+	objectTime    time.Time          // of the last object
+	written       []backup.LogObject // since the newest snapshot
+	audited       time.Time
+	originChecked bool
+	lost          map[ring.Partition]bool // to be uploaded again from the newest snapshot on
+}
+
+// New returns a Log. It starts nothing.
+func New(o Options) *Log {
+	if o.Wall == nil {
+		o.Wall = time.Now
+	}
+	o.Heartbeat, o.ObjectBytes = cmp.Or(o.Heartbeat, Heartbeat), cmp.Or(o.ObjectBytes, ObjectBytes)
+	return &Log{
+		o: o, scans: make(chan struct{}, maxScans), warning: rate.Sometimes{Interval: time.Minute},
+		marks: make([]mark, o.Partitions), advanced: slices.Repeat([]time.Time{time.Now()}, o.Partitions),
+		audited: time.Now(), lost: map[ring.Partition]bool{},
+	}
+}
+
+func (l *Log) without(rule Rule) bool { return mutant.Disables(l.o.Without, rule) }
+
+// Begin starts the journal of the partitions that the node holds. It is called after the initial load and before
+// the replica serves. fresh means that the node has never served before, so that its journal has no gap.
+// A nil Log does nothing.
+func (l *Log) Begin(fresh bool) {
+	if l == nil {
+		return
+	}
+	for p := range ring.Partition(l.o.Partitions) {
+		if slices.Contains(l.o.Configuration(p).Members, l.o.Self) {
+			head, _ := l.o.Journal.read(p, 0, 0, l.o.Wall())
+			l.o.Journal.release(receipt{Partition: p, Recording: head.Recording, Whole: fresh})
+		}
+	}
+}
+
+// Run uploads once per interval until ctx ends. Failures are reported and never stop the node: Run returns nil.
+func (l *Log) Run(ctx context.Context) error {
+	for began := time.Now(); cluster.Sleep(ctx, l.o.Interval-time.Since(began)); {
+		if began = time.Now(); l.o.Enabled() {
+			l.report(ctx, l.step(ctx))
+		}
+	}
+	return nil
+}
+
+func (l *Log) step(ctx context.Context) error {
+	if err := l.findOrigin(ctx); err != nil {
+		return err
+	}
+	base := l.base()
+	if base.IsZero() {
+		return nil // nothing could be restored yet
+	}
+	audit := l.audit(ctx, base)
+	return errors.Join(l.newRound(base).run(ctx, l.duties()), audit)
+}
+
+// findOrigin makes the snapshot that the cluster was bootstrapped from the base, unless the cluster has one of its
+// own. After that, tombstones may have been purged and the start of the log pruned.
+func (l *Log) findOrigin(ctx context.Context) error {
+	if l.originChecked = l.originChecked || l.o.Origin == "" || !l.base().IsZero(); l.originChecked {
+		return nil
+	}
+	b, err := l.o.Bucket(ctx)
+	if err != nil {
+		return err
+	}
+	_, own, err := backup.Begun(ctx, b, l.o.Cluster, map[string]bool{})
+	if err != nil || own != nil {
+		l.originChecked = err == nil
+		return err
+	}
+	m, err := backup.Open(ctx, b, l.o.Origin)
+	if err == nil {
+		l.origin.Store(m.Cut.UnixNano())
+	}
+	return err
+}
+
+// base returns the cut of the snapshot that the log extends, or the zero time.
+func (l *Log) base() time.Time {
+	newest := l.o.Newest()
+	if !newest.IsZero() {
+		l.origin.Store(0) // it may be pruned now
+	} else if origin := l.origin.Load(); origin != 0 {
+		return time.Unix(0, origin)
+	}
+	return newest
+}
+
+// duties returns the partitions that this node uploads: those of which it is the first healthy member, and those
+// on which the members before it have stalled. Two nodes that upload the same partition do no harm.
+func (l *Log) duties() (duties []ring.Partition) {
+	l.mu.Lock()
+	advanced := slices.Clone(l.advanced)
+	l.mu.Unlock()
+	for p := range ring.Partition(l.o.Partitions) {
+		members := l.o.Configuration(p).Members
+		place := slices.Index(members, l.o.Self)
+		if place < 0 || !l.o.Voting() {
+			l.o.Journal.forget(p)
+			delete(l.lost, p)
+			continue
+		}
+		var wait time.Duration
+		for _, id := range members[:place] {
+			if l.o.Peers(id).Healthy() {
+				wait += takeoverIntervals * l.o.Interval
+			}
+		}
+		if l.lost[p] || time.Since(advanced[p]) >= wait {
+			duties = append(duties, p)
+		}
+	}
+	return duties
+}
+
+func (l *Log) mark(p ring.Partition) mark {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.marks[p]
+}
+
+func (l *Log) learn(receipts []receipt) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	for _, r := range receipts {
+		l.marks[r.Partition], l.advanced[r.Partition] = l.marks[r.Partition].newest(r.Mark), now
+		l.changed = l.changed || r.Changed
+	}
+}

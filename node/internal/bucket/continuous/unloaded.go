@@ -1,0 +1,77 @@
+package continuous
+
+import (
+	"context"
+
+	"kai/backup"
+	"kai/node/internal/bucket/rebuild"
+	"kai/node/record"
+)
+
+// rebuildingBase returns a copy of p that reads its base as the cluster has loaded it: the snapshot that the cluster
+// started from is rebuilt where it is damaged, also for the partitions that a snapshot of its own refers to it for.
+// It adds the partitions that cannot be rebuilt exactly to inexact.
+func (p *Point) rebuildingBase(inexact map[int]bool) *Point {
+	q := *p
+	q.ReadBase = func(
+		ctx context.Context, want func(int) bool, partial bool, sink backup.Sink,
+	) (backup.Restored, error) {
+		inherited := func(i int) bool { // a base that only Target.ReadBase can read has no entries
+			return i < len(p.Base.Entries) && (p.Base.Cluster != p.Cluster || p.Base.Entries[i].Unavailable != "")
+		}
+		done, err := p.ReadBase(ctx, func(i int) bool { return want(i) && !inherited(i) }, partial, sink)
+		if err != nil {
+			return done, err
+		}
+		var o rebuild.Options
+		for i := range p.Base.Partitions {
+			if want(i) && inherited(i) {
+				o.Partitions = append(o.Partitions, i)
+			}
+		}
+		o.Accepted = o.Partitions
+		asLoaded := func(ctx context.Context, i int, items []backup.Item) error {
+			for _, it := range items {
+				if p.Base.Cluster == p.Cluster { // apply does this for the base of another cluster
+					record.ResetEra(it.Key, it.Value)
+					record.Reballot(it.Key, it.Value, record.Ballot{Epoch: 1, Stamp: record.PeekBallot(it.Value).Stamp})
+				}
+			}
+			return sink(ctx, i, items)
+		}
+		result, err := rebuild.Read(ctx, p.bucket, p.Base, o, asLoaded)
+		for _, i := range result.Salvaged {
+			inexact[i] = true
+		}
+		return done, err
+	}
+	return &q
+}
+
+// unavailable implements backup.Options.Unavailable. A partition that cannot be rebuilt stays unavailable, unless the
+// log shows that clients have written to it: an operator has then accepted its loss.
+func (s *foldSource) unavailable(ctx context.Context, partition int) (origin string, unavailable bool, err error) {
+	if _, err := s.records(ctx, partition); err != nil || !s.inexact[partition] {
+		return "", false, err
+	}
+	flush, err := s.point.latestFlush(ctx, false)
+	base := s.point.Base
+	if err != nil || flush.Era != 0 && record.Precedes(record.NewStamp(record.Ticks(base.Cut), 0), flush.Era) {
+		return "", false, err // nothing of the base is left to be missed
+	}
+	logged, written := *s.point, false
+	logged.ReadBase = func(context.Context, func(int) bool, bool, backup.Sink) (none backup.Restored, _ error) {
+		return none, nil
+	}
+	_, err = logged.Read(ctx, func(i int) bool { return i == partition }, false,
+		func(_ context.Context, _ int, items []backup.Item) error {
+			for _, it := range items {
+				written = written || !record.Internal(it.Key)
+			}
+			return nil
+		})
+	if origin = base.Snapshot; base.Cluster == s.point.Cluster {
+		origin = base.Entries[partition].Unavailable
+	}
+	return origin, err == nil && !written, err
+}

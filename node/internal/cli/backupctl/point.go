@@ -1,0 +1,288 @@
+package backupctl
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kai/backup"
+	"kai/node/internal/bucket/continuous"
+	"kai/node/ring"
+)
+
+// maxIdle is the longest time without a log object that idle nodes explain.
+const maxIdle = 2 * continuous.Heartbeat
+
+// foldedPrefix starts the name of a snapshot that includes the whole log of a lost cluster.
+const foldedPrefix = "recovered-"
+
+// contents is what a restore reads: a snapshot, and optionally the log that follows it.
+type contents struct {
+	*backup.Manifest
+	point *continuous.Point
+}
+
+// PointInfo describes the part of the log that a command has read.
+type PointInfo struct {
+	// Time is the requested one; zero for the latest.
+	Time time.Time `json:"time,omitzero"`
+	// Complete is a time such that every write acknowledged before it is included.
+	Complete time.Time `json:"complete_until"`
+	Objects  int       `json:"objects"`
+	Records  int64     `json:"records"`
+	Gap      string    `json:"gap,omitempty"`
+	Faults   []string  `json:"faults,omitempty"`
+}
+
+func describePoint(p *continuous.Point) *PointInfo {
+	if p == nil {
+		return nil
+	}
+	info := &PointInfo{Time: p.Time, Complete: p.Complete}
+	if info.Objects, info.Records = p.Size(); p.Gap != nil {
+		info.Gap = p.Gap.Error()
+	}
+	for _, f := range p.Faults {
+		info.Faults = append(info.Faults, f.Err.Error())
+	}
+	return info
+}
+
+// ifLogged drops a point that adds nothing to its snapshot.
+func ifLogged(p *continuous.Point) contents {
+	if objects, _ := p.Size(); objects == 0 {
+		return contents{Manifest: p.Base}
+	}
+	return contents{p.Base, p}
+}
+
+func (c Controller) openPoint(
+	ctx context.Context, base *backup.Manifest, cluster string, t time.Time,
+) (*continuous.Point, error) {
+	task := c.Progress.Start("reading the log", "objects")
+	defer task.Finish()
+	return continuous.Open(ctx, c.Bucket, continuous.Target{Base: base, Cluster: cluster, Time: t},
+		func(done, total int) { task.Update(int64(done), int64(total)) })
+}
+
+// findPoint opens the state at t, or the latest one if t is zero. It starts from the named snapshot, if any.
+func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time) (*continuous.Point, error) {
+	m, err := c.Find(ctx, snapshot)
+	switch {
+	case err != nil:
+		return nil, err
+	case snapshot != "" && !t.IsZero() && m.Completed.After(t):
+		return nil, usagef("snapshot %s was completed at %s, after --time: name an earlier one, or none",
+			snapshot, continuous.FormatTime(m.Completed))
+	case snapshot != "":
+		writer, err := c.writerAfter(ctx, m, t)
+		if err != nil {
+			return nil, err
+		}
+		return c.openPoint(ctx, m, writer, t)
+	}
+	all, err := backup.List(ctx, c.Bucket)
+	if err != nil {
+		return nil, err
+	}
+	generations, err := c.generationsOf(ctx, m.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range slices.Backward(generations) {
+		if base := g.baseAt(all, t); base != nil {
+			return c.openPoint(ctx, base, g.cluster, t)
+		}
+	}
+	return nil, usagef("no snapshot was complete at %s: see kai backup list for the restorable window",
+		continuous.FormatTime(t))
+}
+
+// writerAfter returns the cluster whose log extends m at t. That is the next generation if m's own has ended with m
+// and has logged nothing that m lacks.
+func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.Time) (string, error) {
+	all, err := c.generationsOf(ctx, m.Cluster)
+	i := slices.IndexFunc(all, func(g generation) bool { return g.cluster == m.Cluster })
+	if err != nil || i+1 == len(all) || all[i+1].origin != m.Snapshot || !t.IsZero() && all[i+1].began.After(t) {
+		return m.Cluster, err
+	}
+	seal, err := backup.SealOf(ctx, c.Bucket, all[i].name, all[i].number)
+	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, foldedPrefix) {
+		return m.Cluster, err
+	}
+	return all[i+1].cluster, nil
+}
+
+// findLatest returns the named snapshot alone, or else the latest point, which must have no gap.
+func (c Controller) findLatest(ctx context.Context, snapshot string) (contents, error) {
+	logged, err := backup.HasLog(ctx, c.Bucket)
+	if err != nil {
+		return contents{}, err
+	}
+	if snapshot != "" || !logged {
+		m, err := c.Find(ctx, snapshot)
+		return contents{Manifest: m}, err
+	}
+	p, err := c.findPoint(ctx, "", time.Time{})
+	if err != nil {
+		return contents{}, err
+	}
+	return ifLogged(p), p.Gap
+}
+
+// generation is a cluster that has held a name.
+type generation struct {
+	name            string
+	number          uint32
+	cluster, origin string
+	began           time.Time
+}
+
+// generationsOf returns all generations of a cluster's name, oldest first.
+func (c Controller) generationsOf(ctx context.Context, cluster string) ([]generation, error) {
+	registered, err := backup.Registrations(ctx, c.Bucket)
+	if err != nil {
+		return nil, err
+	}
+	own := slices.IndexFunc(registered, func(f backup.Founded) bool { return f.Cluster == cluster })
+	if own < 0 {
+		return []generation{{cluster: cluster}}, nil
+	}
+	var all []generation
+	for _, f := range registered {
+		if f.Name == registered[own].Name {
+			var founding ring.Founding
+			if err := json.Unmarshal(f.Founding, &founding); err != nil {
+				return nil, fmt.Errorf("cannot read the registration of cluster %s: %w", f.Cluster, err)
+			}
+			all = append(all, generation{f.Name, f.Generation, f.Cluster, founding.Snapshot, f.At})
+		}
+	}
+	return all, nil
+}
+
+// baseAt returns the snapshot that the generation's log extends at t, or nil. A snapshot may hold any write from
+// before its completion, so its cut does not decide.
+func (g generation) baseAt(all []backup.Summary, t time.Time) (base *backup.Manifest) {
+	for _, s := range all {
+		own := s.Cluster == g.cluster
+		if !s.Complete() || !own && s.Snapshot != g.origin {
+			continue
+		}
+		if (own || base == nil) && (t.IsZero() || !s.Manifest.Completed.After(t) && (own || !g.began.After(t))) {
+			base = s.Manifest
+		}
+	}
+	return base
+}
+
+// checkReachable refuses a point that lacks changes which the user expects.
+func (c Controller) checkReachable(p *continuous.Point, partial bool) error {
+	end := continuous.FormatTime(p.End)
+	switch objects, _ := p.Size(); {
+	case p.Gap != nil && !partial:
+		return fmt.Errorf("%w; use --time %s or earlier, or --partial to restore what is there", p.Gap, end)
+	case p.Gap != nil:
+		c.Progress.Notef("warning: %v", p.Gap)
+	case !p.Time.After(p.End):
+	case objects == 0:
+		return usagef("the bucket has no continuous backup after snapshot %s (cut %s): restore that snapshot "+
+			"without --time, and set KAI_BACKUP_CONTINUOUS for the future", p.Base.Snapshot, end)
+	case p.Time.Sub(p.End) > maxIdle:
+		return usagef("the log ends at %s, before --time: use that time or latest; see kai backup list", end)
+	}
+	return nil
+}
+
+// verifyLog checks the part of the log that extends m: up to the next snapshot, or to its end. It returns nil if
+// there is none.
+func (c Controller) verifyLog(ctx context.Context, m *backup.Manifest, named, readData bool) (*PointInfo, error) {
+	if logged, err := backup.HasLog(ctx, c.Bucket); err != nil || !logged {
+		return nil, err
+	}
+	p, next, err := c.logAfter(ctx, m, named)
+	if err != nil || ifLogged(p).point == nil {
+		return nil, err
+	}
+	if readData {
+		if err := c.readLog(ctx, p); err != nil {
+			return nil, err
+		}
+	}
+	if !next.IsZero() && !p.Resumes.Before(next) {
+		p.Gap = nil // the log was started anew from the next snapshot
+	}
+	return describePoint(p), nil
+}
+
+func (c Controller) logAfter(
+	ctx context.Context, m *backup.Manifest, named bool,
+) (p *continuous.Point, next time.Time, err error) {
+	if !named {
+		p, err = c.findPoint(ctx, "", next)
+		return p, next, err
+	}
+	all, err := backup.List(ctx, c.Bucket)
+	if err != nil {
+		return nil, next, err
+	}
+	for _, s := range slices.Backward(all) {
+		if s.Complete() && s.Cluster == m.Cluster && s.Cut.After(m.Cut) {
+			next = s.Cut
+		}
+	}
+	if p, err = c.openPoint(ctx, m, m.Cluster, next); err == nil && !p.End.After(m.Cut) && len(p.Faults) == 0 {
+		p, err = &continuous.Point{Target: p.Target}, nil // this part of the log was pruned, or never written
+	}
+	return p, next, err
+}
+
+// finalPoint reads the whole log that extends m. It refuses a gap unless partial is set: the missing objects can
+// often be restored, but not once the generation is sealed.
+func (c Controller) finalPoint(
+	ctx context.Context, m *backup.Manifest, cluster string, partial bool,
+) (*continuous.Point, error) {
+	p, err := c.openPoint(ctx, m, cluster, time.Time{})
+	if err == nil {
+		err = c.readLog(ctx, p)
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("cannot read the log: %w; to give up the changes after snapshot %s, name it",
+			err, m.Snapshot)
+	case p.Gap != nil && !partial:
+		return nil, fmt.Errorf("%w; restore the objects from the bucket's old versions, or add --partial to give "+
+			"up the writes and deletions in the gap", p.Gap)
+	case p.Gap != nil:
+		c.Progress.Notef("warning: %v; later changes are recovered only in part", p.Gap)
+	}
+	return p, nil
+}
+
+// foldLog returns a snapshot of a point, which is its base, with that count, if the log adds nothing to it.
+func (c Controller) foldLog(ctx context.Context, p *continuous.Point, count Count) (*backup.Manifest, Count, error) {
+	m := p.Base
+	if _, records := p.Size(); records == 0 {
+		return m, count, nil
+	}
+	name := foldedPrefix + timestamp()
+	task := c.Progress.Start("applying the log", "partitions")
+	folded, err := p.Fold(ctx, name, func(done, total int) { task.Update(int64(done), int64(total)) })
+	task.Finish()
+	if err != nil {
+		c.abandon(ctx, name)
+		return nil, count, fmt.Errorf("cannot apply the log to snapshot %s: %w", m.Snapshot, err)
+	}
+	count, err = c.checkLoadable(ctx, folded)
+	return folded, count, err
+}
+
+// readLog reads every record of a point's log, so that its gap and its faults include all damage.
+func (c Controller) readLog(ctx context.Context, p *continuous.Point) error {
+	task := c.Progress.Start("verifying the log", "objects")
+	defer task.Finish()
+	return p.Verify(ctx, func(done, total int) { task.Update(int64(done), int64(total)) })
+}

@@ -1,0 +1,188 @@
+package backupctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"kai/backup"
+	"kai/node/console"
+	"kai/node/internal/bucket/continuous"
+	"kai/node/ring"
+)
+
+// RestoreOptions are the options of PlanRestore. Mode is required.
+type RestoreOptions struct {
+	console.RestoreOptions
+	// Snapshot defaults to the newest.
+	Snapshot string
+	// Time, if not nil, adds the log up to then; the zero time means all of it. It also selects the default snapshot.
+	Time *time.Time
+	// Key, Prefix and Partition each narrow the selection if set.
+	Key, Prefix string
+	Partition   *int
+	// Partial skips damaged partitions instead of stopping.
+	Partial bool
+	// Older allows a merge that may resurrect deleted keys.
+	Older bool
+}
+
+// RestorePlan is a restore that has passed its safety checks. It keeps its snapshot pinned until Close.
+type RestorePlan struct {
+	opts     RestoreOptions
+	manifest *backup.Manifest
+	point    *continuous.Point // nil to restore only the snapshot
+	only     []bool            // see Only
+	unpin    func()
+}
+
+// Close releases the snapshot.
+func (p *RestorePlan) Close() { p.unpin() }
+
+func (p *RestorePlan) wantsPartition(partition int) bool {
+	o := p.opts
+	return (o.Partition == nil || partition == *o.Partition) && p.onlyOverlaps(partition) &&
+		(o.Key == "" || partition == int(ring.PartitionOf(ring.Hash([]byte(o.Key)), p.manifest.Partitions)))
+}
+
+func (p *RestorePlan) wantsKey(key []byte) bool {
+	return (p.opts.Key == "" || string(key) == p.opts.Key) && strings.HasPrefix(string(key), p.opts.Prefix) &&
+		p.onlyHasKey(key)
+}
+
+// PlanRestore selects a snapshot and checks that restoring it cannot resurrect deleted keys, unless opts asks for
+// that. It changes nothing in the cluster.
+func (c Controller) PlanRestore(ctx context.Context, opts RestoreOptions) (*RestorePlan, error) {
+	from, err := c.findContents(ctx, opts)
+	if err != nil {
+		return nil, err
+	}
+	m := from.Manifest
+	if opts.Partition != nil && *opts.Partition >= m.Partitions {
+		return nil, usagef("--partition must be below %d, the snapshot's number of partitions", m.Partitions)
+	}
+	st, err := c.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if st.Cluster.ID == "" && len(st.Reasons) > 0 { // after a total loss, the reasons name the next step
+		return nil, fmt.Errorf("node %s has no cluster to restore into: %s", st.NodeID, strings.Join(st.Reasons, "; "))
+	}
+	if err := c.checkSupported(ctx, st, opts.RestoreOptions); err != nil {
+		return nil, err
+	}
+	keepDeleted := opts.Mode == console.RestoreMerge && !opts.Older
+	plan := &RestorePlan{opts: opts, manifest: m, point: from.point, unpin: func() {}}
+	// Pin before checking that m is the newest: nodes learn of a newer snapshot before they read the pins.
+	if !opts.DryRun {
+		if plan.unpin, err = c.pin(ctx, m, "restore", keepDeleted && m.Cluster == st.Cluster.ID); err != nil {
+			return nil, err
+		}
+	}
+	if keepDeleted && !c.extendsOrigin(ctx, st, from) {
+		if err := c.checkTombstonesKept(ctx, st, m); err != nil {
+			plan.Close()
+			return nil, err
+		}
+	}
+	return plan, nil
+}
+
+// extendsOrigin reports whether from is the snapshot that the cluster began with and its log, and the cluster has no
+// snapshot of its own. It has then purged nothing. The node's word is not enough: it also reports no snapshot just
+// after a start, and while the newest is damaged.
+func (c Controller) extendsOrigin(ctx context.Context, st console.Status, from contents) bool {
+	if from.point == nil || from.point.Cluster != st.Cluster.ID || from.Cluster == st.Cluster.ID ||
+		st.Backup == nil || st.Backup.Newest != nil {
+		return false
+	}
+	all, err := backup.List(ctx, c.Bucket)
+	return err == nil && newest(all, st.Cluster.ID).Snapshot == ""
+}
+
+func (c Controller) findContents(ctx context.Context, opts RestoreOptions) (contents, error) {
+	if opts.Time == nil {
+		m, err := c.Find(ctx, opts.Snapshot)
+		return contents{Manifest: m}, err
+	}
+	point, err := c.findPoint(ctx, opts.Snapshot, *opts.Time)
+	if err != nil {
+		return contents{}, err
+	}
+	return contents{point.Base, point}, c.checkReachable(point, opts.Partial)
+}
+
+// checkSupported sends an empty request, so that a node without the route gets a clear error.
+func (c Controller) checkSupported(ctx context.Context, st console.Status, opts console.RestoreOptions) error {
+	if !opts.DryRun && opts.Mode != console.RestoreMissing {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	_, err := c.Client(c.Admin).RestoreWith(ctx, nil, opts)
+	if err == nil || errors.Is(err, console.ErrRefused) || errors.Is(err, console.ErrUnreachable) {
+		return err
+	}
+	return fmt.Errorf("node %s does not support --dry-run or --missing, and nothing was written: upgrade it, "+
+		"or name an upgraded node with --admin", st.NodeID)
+}
+
+// pin keeps m from being pruned and later tombstones from being purged. Read-only credentials cannot pin, which is
+// an error only if the tombstones are needed: the packs of a pruned snapshot stay for the grace period anyway.
+func (c Controller) pin(ctx context.Context, m *backup.Manifest, owner string, needTombstones bool) (func(), error) {
+	unpin, err := backup.Pin(ctx, c.Bucket, m, owner)
+	switch {
+	case !errors.Is(err, backup.ErrDenied):
+		return unpin, err
+	case needTombstones:
+		return nil, fmt.Errorf("cannot pin the snapshot, so deleted keys may reappear: %w; use credentials that can "+
+			"write to the bucket, or accept the risk with --older", err)
+	}
+	return func() {}, nil
+}
+
+// checkTombstonesKept fails unless the cluster still has a tombstone for every key that it deleted after m.
+func (c Controller) checkTombstonesKept(ctx context.Context, st console.Status, m *backup.Manifest) error {
+	refuse := func(format string, args ...any) error {
+		return usagef("%s, so keys deleted since may reappear: rerun with --older to accept that, --missing to "+
+			"restore all deleted keys, or --overwrite to replace newer values too", fmt.Sprintf(format, args...))
+	}
+	if m.Cluster != st.Cluster.ID {
+		if ancestor, err := c.isAncestor(ctx, m.Cluster, st.Cluster); !ancestor {
+			return err
+		}
+		return refuse("%s belongs to an earlier generation of this cluster", m.Snapshot)
+	}
+	all, err := backup.List(ctx, c.Bucket)
+	if err != nil {
+		return err
+	}
+	switch latest := newest(all, m.Cluster); {
+	case latest.Err != nil && latest.Cluster == "":
+		return refuse("unreadable snapshot %s may be newer than %s", latest.Snapshot, m.Snapshot)
+	case latest.Snapshot != m.Snapshot:
+		return refuse("snapshot %s is newer than %s", latest.Snapshot, m.Snapshot)
+	case st.Backup == nil:
+		return refuse("the nodes have no KAI_BACKUP_URL and purge tombstones regardless of snapshots")
+	case st.Backup.Newest != nil && st.Backup.Newest.After(m.Cut): // a stale copy of the bucket, or a removed snapshot
+		return refuse("the nodes know a snapshot from %s that is newer than %s",
+			st.Backup.Newest.Format(time.RFC3339), m.Snapshot)
+	}
+	return nil
+}
+
+// isAncestor reports whether current inherited its data from the cluster with that ID.
+func (c Controller) isAncestor(ctx context.Context, id string, current console.Cluster) (bool, error) {
+	for g := current.Generation; g > 1; g-- {
+		seal, err := backup.SealOf(ctx, c.Bucket, current.Name, g-1)
+		if err != nil || seal == nil || seal.Snapshot == "" {
+			return false, err
+		}
+		if seal.Cluster == id {
+			return true, nil
+		}
+	}
+	return false, nil
+}

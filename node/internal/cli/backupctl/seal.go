@@ -1,0 +1,297 @@
+package backupctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"kai/backup"
+	"kai/node/console"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/mutant"
+)
+
+// SealOptions are the options of Seal.
+type SealOptions struct {
+	// Confirm must be the cluster's name.
+	Confirm string
+	// Wait bounds the total wait for moves and for the final snapshot. Reading it back does not count.
+	Wait time.Duration
+}
+
+// SealResult describes a generation that has ended, and the snapshot that the next one starts from.
+type SealResult struct {
+	Cluster    string    `json:"cluster"`
+	Generation uint32    `json:"generation"`
+	Snapshot   string    `json:"snapshot"`
+	Cut        time.Time `json:"cut"`
+	Count
+	Lost bool `json:"lost"`
+	// Gap describes a gap in the log that SealLostOptions.Partial has accepted. The snapshot has only some of the
+	// changes after Cut.
+	Gap string `json:"gap,omitempty"`
+}
+
+// sealPhase is a step of sealing a running cluster:
+//
+//	prepare → freeze → snapshot → read back → confirm → commit
+//	   ↑________|         ↑__________|
+//	 a move began       damage: upload everything, once
+//
+// A failure before commit reopens the nodes. Commit is irreversible.
+type sealPhase int
+
+const (
+	phasePrepare sealPhase = iota
+	phaseFreeze
+	phaseSnapshot
+	phaseReadBack
+	phaseConfirm
+	phaseCommit
+)
+
+// sealer is the state of one Seal.
+type sealer struct {
+	Controller
+	generation *backup.Founded
+	deadline   time.Time
+	nodes      nodeSet
+	frozen     bool        // some nodes may be refusing writes
+	since      []time.Time // when each node was sealed
+	full       bool        // the snapshot must not reuse earlier packs
+	manifest   *backup.Manifest
+	count      Count
+	unpin      func()
+}
+
+// Seal ends a running cluster with a final snapshot that holds every acknowledged write and has been read back.
+func (c Controller) Seal(ctx context.Context, opts SealOptions) (SealResult, error) {
+	st, err := c.status(ctx)
+	if err != nil {
+		return SealResult{}, err
+	}
+	g, err := c.confirmGeneration(ctx, st.Cluster.Name, opts.Confirm)
+	if err != nil {
+		return SealResult{}, err
+	}
+	if g.Cluster != st.Cluster.ID {
+		return SealResult{}, fmt.Errorf("the node belongs to cluster %q, but generation %d in the bucket is cluster "+
+			"%q: check --admin and --url", st.Cluster.ID, g.Generation, g.Cluster)
+	}
+	if !c.Bucket.Key.Writes(c.nodesKey(st)) {
+		c.Bucket = withoutKey(c.Bucket)
+	}
+	s := &sealer{Controller: c, generation: g, deadline: time.Now().Add(opts.Wait), unpin: func() {}}
+	defer func() { s.unpin() }()
+	steps := [...]func(context.Context) (sealPhase, error){
+		phasePrepare: s.prepare, phaseFreeze: s.freeze, phaseSnapshot: s.snapshot,
+		phaseReadBack: s.readBack, phaseConfirm: s.confirm,
+	}
+	for phase := phasePrepare; phase != phaseCommit; {
+		if phase, err = steps[phase](ctx); err != nil {
+			return SealResult{}, s.rollBack(ctx, err)
+		}
+	}
+	return s.commit(ctx)
+}
+
+// prepare waits until no partition is moving, and checks that every live node can be reached. Sealed nodes could
+// not finish a move, and a moving partition cannot be snapshotted.
+func (s *sealer) prepare(ctx context.Context) (next sealPhase, err error) {
+	task := s.Progress.Start("waiting for moves", "partitions")
+	defer task.Finish()
+	st, err := s.status(ctx)
+	for total := 0; err == nil && st.Moving > 0; st, err = s.status(ctx) {
+		total = max(total, st.Moving)
+		task.Update(int64(total-st.Moving), int64(total))
+		if time.Now().After(s.deadline) {
+			return next, fmt.Errorf("%d partitions are still moving: try again later, or raise --wait", st.Moving)
+		}
+		if !cluster.Sleep(ctx, pollInterval) {
+			return next, ctx.Err()
+		}
+	}
+	if err != nil {
+		return next, err
+	}
+	s.nodes = s.nodesOf(st)
+	if err := s.nodes.checkQuorum(st.Cluster.Quorum); err != nil {
+		return next, err
+	}
+	_, err = s.nodes.states(ctx)
+	return phaseFreeze, err
+}
+
+// freeze stops client writes, lets the replicas converge, and then has them refuse all proposals.
+func (s *sealer) freeze(ctx context.Context) (next sealPhase, err error) {
+	s.frozen = true
+	if err := s.nodes.enter(ctx, console.SealQuiet); err != nil {
+		return next, err
+	}
+	if err := s.nodes.settle(ctx); err != nil {
+		return next, err
+	}
+	if err := s.nodes.enter(ctx, console.SealSet); err != nil {
+		return next, err
+	}
+	st, err := s.status(ctx)
+	if err != nil {
+		return next, err
+	}
+	if st.Moving > 0 {
+		return phasePrepare, s.reopen(ctx)
+	}
+	s.since, err = s.nodes.sealedSince(ctx)
+	return phaseSnapshot, err
+}
+
+// snapshot has the nodes take the final snapshot. They read the packs that they reuse and replace damaged ones.
+func (s *sealer) snapshot(ctx context.Context) (next sealPhase, err error) {
+	st, err := s.status(ctx) // for the nodes' current time
+	if err != nil {
+		return next, err
+	}
+	begin := s.newBegin(st, fmt.Sprintf("sealed-%d-%s", s.generation.Generation, timestamp()))
+	begin.ReadBack, begin.Urgent, begin.Full = true, true, s.full
+	if s.full {
+		begin.Snapshot += "-full"
+	}
+	if err := s.announce(ctx, begin, archive.Patience); err != nil {
+		return next, err
+	}
+	if s.manifest, err = s.awaitSnapshot(ctx, begin, time.Until(s.deadline)); err != nil {
+		s.abandon(ctx, begin.Snapshot)
+		return next, err
+	}
+	if s.manifest.Cluster != begin.Cluster || s.manifest.Key != begin.Key {
+		return next, fmt.Errorf("snapshot %s has another cluster or key than requested: check who else writes to "+
+			"the bucket", begin.Snapshot)
+	}
+	unpin, err := s.pin(ctx, s.manifest, "seal", false)
+	if err != nil {
+		return next, err
+	}
+	s.unpin()
+	s.unpin = unpin
+	return phaseReadBack, nil
+}
+
+// readBack reads the whole snapshot. It does not rely on the nodes' checks, which older builds lack.
+func (s *sealer) readBack(ctx context.Context) (next sealPhase, err error) {
+	began := time.Now()
+	s.count, err = s.verifyFinal(ctx)
+	s.deadline = s.deadline.Add(time.Since(began))
+	var damaged *DamagedError
+	switch {
+	case !errors.As(err, &damaged):
+		return phaseConfirm, err
+	case s.full:
+		return next, fmt.Errorf("%w, although it was just uploaded: check the bucket's storage", err)
+	}
+	s.Progress.Notef("warning: %v; uploading all data again", err)
+	s.full = true
+	return phaseSnapshot, nil
+}
+
+func (s *sealer) verifyFinal(ctx context.Context) (Count, error) {
+	if mutant.Disables(s.Without, RuleReadBack) {
+		return countOf(s.manifest), nil
+	}
+	if s.lacksKey(s.manifest) {
+		return s.verifyChecksums(ctx, s.manifest)
+	}
+	v, err := s.verify(ctx, s.manifest, true)
+	if err == nil && len(v.Faults) > 0 {
+		err = &DamagedError{v.Snapshot, v.Faults}
+	}
+	return v.Count, err
+}
+
+// confirm checks that every node has stayed sealed. It comes last because the earlier phases can take hours.
+func (s *sealer) confirm(ctx context.Context) (sealPhase, error) {
+	since, err := s.nodes.sealedSince(ctx)
+	if err == nil && !slices.EqualFunc(s.since, since, time.Time.Equal) {
+		err = errors.New("a node was restarted or reopened, so the snapshot may lack writes: try again")
+	}
+	return phaseCommit, err
+}
+
+// commit writes the seal. If that fails the nodes stay sealed, because the write may have succeeded.
+func (s *sealer) commit(ctx context.Context) (SealResult, error) {
+	result, err := s.writeSeal(ctx, s.generation, s.manifest, s.count, false)
+	if err != nil {
+		return result, err
+	}
+	if err := s.nodes.enter(ctx, console.SealEnded); err != nil {
+		s.Progress.Notef("warning: some nodes will learn of the seal from the bucket: %v", err)
+	}
+	return result, nil
+}
+
+func (s *sealer) rollBack(ctx context.Context, cause error) error {
+	if !s.frozen {
+		return cause
+	}
+	if err := s.reopen(ctx); err != nil {
+		return errors.Join(cause, err)
+	}
+	return fmt.Errorf("the cluster was not sealed and accepts writes again: %w", cause)
+}
+
+func (s *sealer) reopen(ctx context.Context) error {
+	s.frozen = false
+	return s.nodes.reopen(context.WithoutCancel(ctx)) // an interrupt must not leave the nodes sealed
+}
+
+// confirmGeneration returns the current generation of a cluster if it has not ended and confirm is its name.
+func (c Controller) confirmGeneration(ctx context.Context, name, confirm string) (*backup.Founded, error) {
+	g, seal, err := backup.Generations(ctx, c.Bucket, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case g == nil:
+		return nil, fmt.Errorf("cluster %q is not registered in the bucket: use its nodes' KAI_BACKUP_URL", name)
+	case seal != nil:
+		return nil, fmt.Errorf("generation %d of cluster %q has already ended, with snapshot %q: start empty nodes "+
+			"to bootstrap the next one", g.Generation, name, seal.Snapshot)
+	case confirm != name:
+		return nil, usagef("this permanently ends generation %d of cluster %q (%s, bootstrapped %s): rerun with "+
+			"--confirm %s", g.Generation, name, g.Cluster, g.At.Format(time.RFC3339), name)
+	}
+	return g, nil
+}
+
+func (c Controller) writeSeal(
+	ctx context.Context, g *backup.Founded, m *backup.Manifest, count Count, lost bool,
+) (SealResult, error) {
+	seal, err := backup.Seal(ctx, c.Bucket, g.Name, backup.Sealed{
+		Generation: g.Generation, Cluster: g.Cluster, Snapshot: m.Snapshot, At: time.Now().UTC(), Lost: lost,
+	})
+	switch {
+	case err != nil:
+		return SealResult{}, fmt.Errorf("the seal may or may not have been written: %w; run the command again", err)
+	case seal.Snapshot != m.Snapshot:
+		return SealResult{}, fmt.Errorf("another command sealed the cluster first, with snapshot %s", seal.Snapshot)
+	}
+	return SealResult{g.Cluster, g.Generation, m.Snapshot, m.Cut, count, lost, ""}, nil
+}
+
+// UnsealResult is the result of Unseal.
+type UnsealResult struct {
+	Opened int `json:"opened"`
+	// Down lists the admin addresses of nodes that may still be sealed when they return.
+	Down []string `json:"down"`
+}
+
+// Unseal reopens the nodes after an interrupted Seal. It needs no bucket: each node checks for the seal itself.
+func (c Controller) Unseal(ctx context.Context) (UnsealResult, error) {
+	st, err := c.status(ctx)
+	if err != nil {
+		return UnsealResult{}, err
+	}
+	nodes := c.nodesOf(st)
+	return UnsealResult{len(nodes.live), nodes.down}, nodes.reopen(ctx)
+}

@@ -1,0 +1,178 @@
+package backupctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"kai/backup"
+	"kai/node/internal/bucket/archive"
+	"kai/node/record"
+)
+
+// Verification is the result of Verify.
+type Verification struct {
+	Info
+	ReadData bool           `json:"read_data"`
+	Faults   []backup.Fault `json:"-"`
+	// Unrestorable lists the partitions that cannot be read in full, if ReadData is set. It can be empty despite
+	// faults, because a shared pack also holds bytes that this snapshot does not use.
+	Unrestorable []int `json:"unrestorable_partitions,omitempty"`
+	// Reported means that the damage is recorded in the bucket, so that nodes stop reusing those packs.
+	Reported bool `json:"damage_reported,omitempty"`
+	// Log describes the continuous backup that follows the snapshot, if there is one.
+	Log *PointInfo `json:"log,omitempty"`
+}
+
+// Verify checks a snapshot's tables and pack sizes, and the watermarks of the log that follows it. With readData
+// it reads every byte. Damage is a result, not an error.
+func (c Controller) Verify(ctx context.Context, name string, readData bool) (Verification, error) {
+	m, err := c.Find(ctx, name)
+	if err != nil {
+		return Verification{}, err
+	}
+	v, err := c.verify(ctx, m, readData)
+	if err == nil {
+		v.Log, err = c.verifyLog(ctx, m, name != "", readData)
+	}
+	return v, err
+}
+
+func (c Controller) verify(ctx context.Context, m *backup.Manifest, readData bool) (v Verification, err error) {
+	v = Verification{Info: Describe(m), ReadData: readData}
+	task := c.Progress.Start("verifying", "packs")
+	v.Faults, err = backup.Verify(ctx, c.Bucket, m, readData, func(n, of int) { task.Update(int64(n), int64(of)) })
+	task.Finish()
+	if err != nil {
+		return v, err
+	}
+	v.Reported = c.reportDamage(ctx, v.Faults)
+	switch {
+	case !readData:
+	case len(v.Faults) > 0:
+		v.Unrestorable, err = c.unrestorable(ctx, m, v.Faults)
+	case !v.Exact:
+		v.Count, err = c.readRecords(ctx, m, allPartitions)
+	}
+	return v, err
+}
+
+func (c Controller) reportDamage(ctx context.Context, faults []backup.Fault) (reported bool) {
+	if len(faults) == 0 {
+		return false
+	}
+	err := backup.ReportDamage(ctx, c.Bucket, faults)
+	if err != nil {
+		c.Progress.Notef("warning: cannot record the damage in the bucket: %v", err)
+	}
+	return err == nil
+}
+
+func (c Controller) unrestorable(ctx context.Context, m *backup.Manifest, faults []backup.Fault) ([]int, error) {
+	suspect := map[int]bool{}
+	for _, f := range faults {
+		suspect[f.Partition] = true
+	}
+	var damaged *DamagedError
+	if _, err := c.readRecords(ctx, m, func(p int) bool { return suspect[p] }); !errors.As(err, &damaged) {
+		return nil, err
+	}
+	var partitions []int
+	for _, f := range damaged.Faults {
+		partitions = append(partitions, f.Partition)
+	}
+	return partitions, nil
+}
+
+// readRecords reads and counts records the way a bootstrapping node loads them. Damage is a *DamagedError.
+func (c Controller) readRecords(ctx context.Context, m *backup.Manifest, want func(int) bool) (Count, error) {
+	count := Count{Exact: true}
+	read, err := c.scan(ctx, "reading", m, want, true, func(item backup.Item) error {
+		if err := record.Check(item.Key, item.Value); err != nil {
+			return err
+		}
+		if archive.IsUserRecord(item.Key, item.Value) {
+			count.Records++
+		}
+		return nil
+	})
+	if err != nil {
+		return count, err
+	}
+	return count, readError(m.Snapshot, read.Faults)
+}
+
+// readError tells damage from a bucket that is merely failing, which is no reason to give up a snapshot.
+func readError(snapshot string, faults []backup.Fault) error {
+	for _, f := range faults {
+		if !isDamage(f.Err) {
+			return fmt.Errorf("cannot read snapshot %s: %w; check the bucket and try again", snapshot, f.Err)
+		}
+	}
+	if len(faults) > 0 {
+		return &DamagedError{snapshot, faults}
+	}
+	return nil
+}
+
+func isDamage(err error) bool {
+	return notFound(err) || errors.Is(err, backup.ErrDamaged) || errors.Is(err, backup.ErrKey)
+}
+
+// verifyChecksums reads back a snapshot that this machine cannot decrypt. Damage is a *DamagedError.
+func (c Controller) verifyChecksums(ctx context.Context, m *backup.Manifest) (Count, error) {
+	c.Progress.Notef("warning: snapshot %s is encrypted with key %s, which is not this environment's KAI_BACKUP_KEY; "+
+		"only its checksums are verified, and the next generation needs that key", m.Snapshot, m.Key)
+	task := c.Progress.Start("verifying", "packs")
+	faults, err := backup.VerifyChecksums(ctx, c.Bucket, m, func(n, of int) { task.Update(int64(n), int64(of)) })
+	task.Finish()
+	if err == nil && len(faults) > 0 {
+		c.reportDamage(ctx, faults)
+		err = &DamagedError{m.Snapshot, faults}
+	}
+	return countOf(m), err
+}
+
+func (c Controller) lacksKey(m *backup.Manifest) bool { return m.Key != "" && c.Bucket.Key == nil }
+
+func allPartitions(int) bool { return true }
+
+// scan visits the values and tombstones of the wanted partitions, one at a time, and shows progress. With partial
+// it skips damaged partitions and lists them in the result.
+func (c Controller) scan(
+	ctx context.Context, title string, m *backup.Manifest, want func(int) bool, partial bool,
+	visit func(backup.Item) error,
+) (backup.Restored, error) {
+	return c.scanContents(ctx, title, contents{Manifest: m}, want, partial, visit)
+}
+
+func (c Controller) scanContents(
+	ctx context.Context, title string, m contents, want func(int) bool, partial bool, visit func(backup.Item) error,
+) (backup.Restored, error) {
+	var done, total int64
+	for _, e := range m.Entries {
+		if want(e.Partition) {
+			total += e.Records
+		}
+	}
+	task := c.Progress.Start(title, "entries")
+	defer task.Finish()
+	task.Update(0, total)
+	sink := func(_ context.Context, _ int, items []backup.Item) error {
+		for _, item := range items {
+			if record.Internal(item.Key) {
+				continue
+			}
+			if err := visit(item); err != nil {
+				return err
+			}
+		}
+		done += int64(len(items))
+		task.Update(done, max(done, total)) // the log may add keys
+		return nil
+	}
+	if m.point != nil {
+		return m.point.Read(ctx, want, partial, sink)
+	}
+	return backup.Restore(ctx, c.Bucket, m.Manifest, want, partial, sink)
+}

@@ -1,0 +1,216 @@
+package keyspace
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"kai/node/internal/data/cluster"
+	"kai/node/memcache"
+	"kai/node/message"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+const (
+	// flushTimeout bounds a whole flush_all.
+	flushTimeout = 5 * time.Minute
+	// flushTries is how often a partition is tried, one second apart: nodes restart and partitions move.
+	flushTries = 10
+	// flushPage and flushPageTime bound one scan, in keys to delete and in time.
+	flushPage     = 4096
+	flushPageTime = time.Second
+	// flushBatch is how many keys are deleted concurrently.
+	flushBatch = 128
+)
+
+var (
+	errInFlight = errors.New("a deletion has an unknown outcome and may still be applied")
+	errPageFull = errors.New("page is full")
+)
+
+// flush deletes every key now, two partitions per node at a time.
+func (k *Keyspace) flush(ctx context.Context) error {
+	c, err := k.writable()
+	if err != nil {
+		return err
+	}
+	nodes := map[ring.NodeID]bool{k.opts.Self: true}
+	for p := range c.Partitions {
+		for _, id := range c.Table.Configuration(ring.Partition(p)).Members {
+			nodes[id] = true
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(2 * len(nodes))
+	for p := range c.Partitions {
+		group.Go(func() error { return k.flushPartition(ctx, c, ring.Partition(p)) })
+	}
+	if err := group.Wait(); err != nil {
+		return fmt.Errorf("flush_all incomplete: %w", err)
+	}
+	return nil
+}
+
+// flushPartition asks each member of p to delete the keys it holds, and succeeds if a read quorum did. Members are
+// asked in turn because the first leaves little work for the others.
+func (k *Keyspace) flushPartition(ctx context.Context, c *Cluster, p ring.Partition) error {
+	for try := 1; ; try++ {
+		conf := c.Table.Configuration(p)
+		flushed := 0
+		for _, id := range conf.Members {
+			if k.flushMember(ctx, c, id, p, conf.Epoch) {
+				flushed++
+			}
+		}
+		switch {
+		case ctx.Err() != nil: // even with a quorum: another member may still be deleting
+			return ctx.Err()
+		case flushed >= c.readQuorum(conf):
+			return nil
+		case try == flushTries:
+			return fmt.Errorf("too few replicas of partition %d responded: check kai status, then try again", p)
+		}
+		cluster.Sleep(ctx, time.Second)
+	}
+}
+
+// flushMember asks a member of p to delete the keys it holds, and reports whether it did.
+//
+// A member that runs out of time replies Busy with a cursor in Result.Value, and resumes from the next request's
+// Key. Builds without cursors ignore that value and never return one.
+func (k *Keyspace) flushMember(ctx context.Context, c *Cluster, id ring.NodeID, p ring.Partition, epoch uint32) bool {
+	type reply struct {
+		status message.Status
+		cursor []byte
+	}
+	replies := make(chan reply, 1)
+	done := cluster.Completion(func(call *message.Call) {
+		replies <- reply{call.Reply.Status, slices.Clone(call.Reply.Result.Value)}
+	})
+	var last reply
+	for ctx.Err() == nil {
+		call := &message.Call{Completion: done, Request: message.Request{
+			Kind: message.Flush, Partition: p, Epoch: epoch, Key: last.cursor, Timeout: inFlightLimit,
+		}}
+		if id == k.opts.Self {
+			k.serveFlush(ctx, c, call)
+		} else {
+			peer := c.Peers(id)
+			peer.Send(call)
+			peer.Flush()
+		}
+		select {
+		case last = <-replies:
+		case <-ctx.Done():
+			return false
+		}
+		if last.status == message.TimedOut {
+			cluster.Sleep(ctx, inFlightLimit) // the member, or a request that it sent, may still delete
+		}
+		if last.status != message.Busy || len(last.cursor) == 0 {
+			return last.status == message.OK
+		}
+	}
+	return false
+}
+
+// serveFlush answers a Flush request. Its work counts only if this node was a writable member of the partition at
+// the request's epoch throughout: otherwise records may have moved away before they were scanned.
+func (k *Keyspace) serveFlush(ctx context.Context, c *Cluster, call *message.Call) {
+	defer call.Completion.Done(call)
+	ctx, cancel := context.WithTimeout(ctx, call.Timeout*3/4)
+	defer cancel()
+	p := call.Partition
+	member := func() bool {
+		return int(p) < c.Partitions && c.Peers(k.opts.Self).Healthy() && !k.opts.Gate.Closed() &&
+			c.Table.Configuration(p).Epoch == call.Epoch
+	}
+	call.Reply = message.Reply{Status: message.NotReplica}
+	if !member() {
+		return
+	}
+	cursor, err := k.deleteAfter(ctx, c, p, call.Key)
+	resumable := errors.Is(err, context.DeadlineExceeded) && !slices.Equal(cursor, call.Key)
+	switch {
+	case err != nil && !resumable:
+		k.opts.Logger.Warn("flush_all failed on a partition", "partition", p, "error", err)
+		call.Reply.Status = message.Busy
+		if errors.Is(err, errInFlight) {
+			call.Reply.Status = message.TimedOut
+		}
+	case !member():
+	case resumable:
+		call.Reply.Status, call.Reply.Result.Value = message.Busy, cursor
+	default:
+		call.Reply.Status = message.OK
+	}
+}
+
+// deleteAfter deletes the local keys of p that follow cursor. On an error it returns the key that it has reached.
+func (k *Keyspace) deleteAfter(ctx context.Context, c *Cluster, p ring.Partition, cursor []byte) ([]byte, error) {
+	s := k.Session()
+	defer s.Close()
+	for ctx.Err() == nil {
+		deletes, next, err := scanPage(c, p, cursor)
+		if err != nil {
+			return cursor, err
+		}
+		for batch := range slices.Chunk(deletes, flushBatch) {
+			if err := deleteBatch(ctx, s, batch); err != nil {
+				return cursor, err
+			}
+			cursor = batch[len(batch)-1].Key
+		}
+		if next == nil {
+			return cursor, nil
+		}
+		cursor = next
+	}
+	return cursor, ctx.Err()
+}
+
+// scanPage returns deletions for the next page of p, and the cursor after that page: nil if it was the last.
+func scanPage(c *Cluster, p ring.Partition, after []byte) (deletes []record.Op, next []byte, err error) {
+	began := time.Now()
+	err = c.Scan(p, after, func(key, enc []byte) error {
+		// A record that is corrupt here is found by another replica's scan.
+		var r record.Record
+		if record.Decode(key, enc, &r) == nil && r.Kind == record.Value && !record.Internal(key) {
+			deletes = append(deletes, record.Op{Kind: record.Delete, Key: slices.Clone(key)})
+		}
+		if len(deletes) == flushPage || time.Since(began) >= flushPageTime {
+			next = slices.Clone(key)
+			return errPageFull
+		}
+		return nil
+	})
+	if errors.Is(err, errPageFull) {
+		err = nil
+	}
+	return deletes, next, err
+}
+
+func deleteBatch(ctx context.Context, s memcache.Session, deletes []record.Op) (err error) {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	results := make([]record.Result, len(deletes))
+	s.Execute(deletes, results)
+	for _, result := range results {
+		switch result.Status {
+		case record.Deleted, record.NotFound, record.NotStored:
+		case record.Unknown:
+			return fmt.Errorf("%w: %s", errInFlight, result.Detail)
+		default:
+			err = fmt.Errorf("a deletion failed with status %s: %s", result.Status, result.Detail)
+		}
+	}
+	return err
+}

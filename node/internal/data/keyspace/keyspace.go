@@ -1,0 +1,234 @@
+// Package keyspace is a node's one entry point for key operations: client sessions, mutations forwarded by peers,
+// flush_all, listings and restores. All writes pass the same gate, so a node that is being sealed starts none.
+package keyspace
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kai/node/console"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/hotkeys"
+	"kai/node/memcache"
+	"kai/node/message"
+	"kai/node/ring"
+)
+
+// Gate decides whether the node accepts writes.
+type Gate interface {
+	// Closed reports whether writes are refused. It is called for every batch and must be cheap.
+	Closed() bool
+	// State says why the gate is closed.
+	State() console.SealState
+}
+
+// Options are the dependencies that exist before the cluster does. Gate is required.
+type Options struct {
+	Self ring.NodeID
+	Gate Gate
+	// MaxValueBytes and Expiration limit restored records as they limit client writes.
+	MaxValueBytes int
+	Expiration    bool
+	// AdmittedSession opens a session of this Keyspace behind admission control, which slows restores to the rate at
+	// which the cluster commits. The default is Session.
+	AdmittedSession func() memcache.Session
+	// Sampler, if not nil, observes the sessions that serve clients.
+	Sampler *hotkeys.Sampler
+	// Upgraded reports whether all nodes know eras. Until then, flush_all deletes key by key. The default is never.
+	Upgraded func() bool
+	// TimedEras reports whether all nodes know timed eras and exchange their flush states. The default is never.
+	TimedEras func() bool
+	// FlushAll says that clients may send flush_all. Requests then wait for the flush state if it may be out of date,
+	// as they always do once the cluster has been flushed.
+	FlushAll bool
+	// Tick is the interval of background work. The default is a second.
+	Tick time.Duration
+	// Wall decides which records have expired and when a delayed flush is due. The default is time.Now.
+	Wall   func() time.Time
+	Logger *slog.Logger
+	// Without has no effect without the build tag "mutants".
+	Without Rule
+}
+
+// Rule names a safety rule that the simulator can turn off.
+type Rule uint16
+
+const (
+	// RuleLatestFlush runs a delayed flush_all only if no node has received a later one.
+	RuleLatestFlush Rule = 1 << iota
+	// RuleKeepLive keeps a restore of missing keys from replacing a live value, even an older one.
+	RuleKeepLive
+	// RuleEveryPartition acknowledges a flush_all only when a write quorum of every partition is in its era.
+	RuleEveryPartition
+	// RuleOwnClock has each node measure the delay of a flush_all by its own clock.
+	RuleOwnClock
+	// RuleListQuorum lists a partition from a quorum of its replicas.
+	RuleListQuorum
+	// RuleListAgreed lists a key without a get only if that quorum agrees on it.
+	RuleListAgreed
+	// RuleTimedEra limits a flush to the values that were written before it, however late it takes effect.
+	RuleTimedEra
+	// RuleAnnounce marks the register before a flush is written to it.
+	RuleAnnounce
+	// RuleConfirmState has a node learn of a flush that is due before it serves requests.
+	RuleConfirmState
+	// RuleBucketEra has a recovery enter the era that the bucket knows.
+	RuleBucketEra
+	// RuleEraLimit ignores the era of a node that has not heard of the latest recovery.
+	RuleEraLimit
+)
+
+// Cluster holds the dependencies that exist once the cluster is bootstrapped.
+type Cluster struct {
+	Partitions int
+	Quorum     ring.Quorum
+	// Session and Forwarded are the coordinator's methods of the same names.
+	Session   func() memcache.Session
+	Forwarded func(*message.Call)
+	Table     interface {
+		Configuration(ring.Partition) ring.Configuration
+	}
+	Peers cluster.Peers
+	// Scan visits, in key order, the local records of a partition whose keys are greater than after.
+	Scan func(p ring.Partition, after []byte, visit func(key, enc []byte) error) error
+	// Eras may be nil, and flush_all then deletes key by key. Otherwise the fields below it are required, except
+	// Held.
+	Eras Eras
+	Meta cluster.Meta
+	// LimitEra calls the methods of that name of the replica and the coordinator.
+	LimitEra func(uint32)
+	// Horizon is the method of the replica's fence.
+	Horizon func() time.Time
+	// Nodes returns the live nodes that have a slot.
+	Nodes func() []ring.NodeID
+	// Heads and Held are the replica's methods of the same names.
+	Heads func(p ring.Partition, after []byte, visit func(key, head []byte, omitted int) error) error
+	Held  func() (records, bytes uint64)
+
+	probes func() []uint32 // see findProbes
+}
+
+// Keyspace implements memcache.Store and console.Restorer. It is safe for concurrent use.
+type Keyspace struct {
+	opts     Options
+	cluster  atomic.Pointer[Cluster]
+	schedule flushSchedule
+	flushes  flushTracker
+}
+
+var (
+	_ memcache.Store            = (*Keyspace)(nil)
+	_ memcache.Lister           = (*Keyspace)(nil)
+	_ console.Restorer          = (*Keyspace)(nil)
+	_ console.SelectiveRestorer = (*Keyspace)(nil)
+)
+
+// New returns a Keyspace that refuses every operation until Attach is called. It starts nothing.
+func New(opts Options) *Keyspace {
+	if opts.Wall == nil {
+		opts.Wall = time.Now
+	}
+	if opts.Logger == nil {
+		opts.Logger = slog.New(slog.DiscardHandler)
+	}
+	if opts.Upgraded == nil {
+		opts.Upgraded = func() bool { return false }
+	}
+	if opts.TimedEras == nil {
+		opts.TimedEras = func() bool { return false }
+	}
+	if opts.Tick == 0 {
+		opts.Tick = time.Second
+	}
+	k := &Keyspace{opts: opts, schedule: newFlushSchedule()}
+	k.flushes.wakeRegister, k.flushes.wakePeers = make(chan struct{}, 1), make(chan struct{}, 1)
+	k.flushes.trusted.Store(math.MaxInt64)
+	return k
+}
+
+// Attach starts serving c, including on sessions that are already open.
+func (k *Keyspace) Attach(c Cluster) {
+	c.probes = sync.OnceValue(func() []uint32 { return findProbes(c.Partitions) })
+	if c.Eras != nil {
+		k.loadState(&c)
+	}
+	k.cluster.Store(&c)
+	k.flushes.wake()
+}
+
+// Run executes delayed flushes and reclaims flushed values until ctx ends. It always returns nil.
+func (k *Keyspace) Run(ctx context.Context) error {
+	var tasks sync.WaitGroup
+	tasks.Go(func() { k.watchRegister(ctx) })
+	tasks.Go(func() { k.watchPeers(ctx) })
+	tasks.Go(func() { k.reclaimFlushed(ctx) })
+	k.runSchedule(ctx)
+	tasks.Wait()
+	return nil
+}
+
+// Send answers a peer's Mutate, Flush or FlushState request. It does not block.
+func (k *Keyspace) Send(call *message.Call) {
+	switch c := k.cluster.Load(); {
+	case c != nil && c.Eras != nil && call.Kind == message.FlushState:
+		k.answerExchange(c, call)
+	case c == nil || k.opts.Gate.Closed() || call.Kind == message.FlushState:
+		call.Reply.Status = message.NotVoting
+		call.Completion.Done(call)
+	case call.Kind == message.Flush:
+		go k.serveFlush(context.Background(), c, call.Keep()) // bounded by the request's timeout
+	case !k.trustsState():
+		go k.confirmAndForward(c, call.Keep()) // bounded by the calls that a link admits
+	default:
+		c.Forwarded(call)
+	}
+}
+
+// confirmAndForward runs a forwarded mutation once the flush state is confirmed, if its sender still waits.
+func (k *Keyspace) confirmAndForward(c *Cluster, call *message.Call) {
+	began := time.Now()
+	err := k.confirmState(c, ring.PartitionOf(ring.Hash(call.Key), c.Partitions))
+	if call.Timeout -= time.Since(began); err == nil && call.Timeout > 0 && !k.opts.Gate.Closed() {
+		c.Forwarded(call)
+		return
+	}
+	call.Reply = message.Reply{Status: message.NotVoting}
+	call.Completion.Done(call)
+}
+
+var (
+	errStopping = errors.New("this node is stopping")
+	errSealing  = errors.New("this cluster is being sealed")
+	errEnded    = errors.New("this cluster has ended")
+)
+
+// refusal explains a closed gate.
+func (k *Keyspace) refusal() error {
+	switch k.opts.Gate.State() {
+	case console.SealEnded:
+		return errEnded
+	case console.SealOpen: // frozen for the final snapshot of a shutdown
+		return errStopping
+	}
+	return errSealing
+}
+
+// writable returns the cluster, or the reason why writes are refused.
+func (k *Keyspace) writable() (*Cluster, error) {
+	c := k.cluster.Load()
+	switch {
+	case c == nil:
+		return nil, cluster.ErrNotBootstrapped
+	case k.opts.Gate.Closed():
+		return nil, k.refusal()
+	}
+	return c, nil
+}
+
+// readQuorum is the number of members of conf that together hold every acknowledged write.
+func (c *Cluster) readQuorum(conf ring.Configuration) int { return c.Quorum.For(len(conf.Members)).R }

@@ -1,0 +1,49 @@
+package config
+
+import (
+	"crypto/x509"
+	"time"
+
+	"kai/node/internal/security/secure"
+	"kai/node/internal/security/users"
+	"kai/node/memcache"
+)
+
+// ClientSecurity reads the client port's certificates and users. They follow their files while files runs.
+func (c Config) ClientSecurity(files *secure.Watcher) (memcache.Security, error) {
+	s := memcache.Security{
+		TLSOptional: c.TLSMode.Optional(), ClientCertOptional: c.TLSClientCertMode.Optional(),
+		AuthOptional: c.AuthMode.Optional(),
+	}
+	if c.TLSCertFile != "" {
+		pair, err := secure.WatchKeyPair(secure.File{Variable: "KAI_TLS_CERT_FILE", Path: c.TLSCertFile},
+			secure.File{Variable: "KAI_TLS_KEY_FILE", Path: c.TLSKeyFile})
+		if err != nil {
+			return s, err
+		}
+		files.Add(pair)
+		s.Certificate = pair.Get
+	}
+	if c.TLSClientCAFile != "" {
+		pool, err := secure.WatchCertPool(secure.File{Variable: "KAI_TLS_CLIENT_CA_FILE", Path: c.TLSClientCAFile})
+		if err != nil {
+			return s, err
+		}
+		files.Add(pool)
+		s.ClientCAs = func() *x509.CertPool { return *pool.Get() }
+	}
+	if c.AuthFile != "" {
+		table, err := secure.Watch(parseUsers, secure.File{Variable: "KAI_AUTH_FILE", Path: c.AuthFile})
+		if err != nil {
+			return s, err
+		}
+		files.Add(table)
+		s.Users = func() *users.Table { return *table.Get() }
+	}
+	return s, nil
+}
+
+func parseUsers(contents [][]byte) (*users.Table, time.Time, error) {
+	table, err := users.Parse(contents[0])
+	return table, time.Time{}, err
+}

@@ -1,0 +1,176 @@
+// Package drain takes a node out of service without losing data. It hands partitions over, at an operator's request
+// or when the node stops, and takes a final snapshot or hibernates if the stop ends a quorum.
+// See DESIGN.md.
+package drain
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kai/node/console"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/mutant"
+	"kai/node/ring"
+)
+
+// Drainer is the state machine. It is safe for concurrent use.
+type Drainer struct {
+	o       Options
+	cluster atomic.Pointer[Cluster]
+
+	// These are written under mu, or by Stop once SetDrain is refused.
+	state    atomic.Uint32
+	draining atomic.Bool  // gossip says that this node should hold nothing
+	shrinks  atomic.Bool  // even if partitions are left with fewer than N replicas
+	frozenAt atomic.Int64 // in Unix nanoseconds; zero while the replica accepts writes
+
+	// hung is what WatchDisk has last announced. abandoned is set, under mu, once that has lasted for ReplaceAfter.
+	hung, abandoned atomic.Bool
+
+	// backedUp is set while a peer's final snapshot is known to hold every write of the cluster.
+	backedUp atomic.Bool
+
+	// suspensions carries the hibernation that a survey asks this node to join. completed is the one that the bucket
+	// last showed as complete and undecided, or 0.
+	suspensions chan uint32
+	completed   atomic.Uint32
+
+	mu sync.Mutex
+	// Until when each peer wants unthrottled handovers, and until when any wants unthrottled snapshot reads.
+	urgentUntil  map[ring.NodeID]time.Time
+	pressedUntil map[ring.NodeID]time.Time
+	readingUntil time.Time
+	// undisturbed has an entry for each frozen peer, which is true if no link has come up since it froze.
+	undisturbed map[ring.NodeID]bool
+}
+
+// New returns a Drainer in state Serving.
+func New(o Options) *Drainer {
+	o.Timing = o.Timing.withDefaults()
+	if o.Wall == nil {
+		o.Wall = time.Now
+	}
+	if o.Notice == nil {
+		o.Notice = func() (by, heldUntil time.Time, noticed bool) { return }
+	}
+	return &Drainer{
+		o: o, urgentUntil: map[ring.NodeID]time.Time{}, pressedUntil: map[ring.NodeID]time.Time{},
+		undisturbed: map[ring.NodeID]bool{}, suspensions: make(chan uint32, 1),
+	}
+}
+
+// Attach connects the Drainer to the cluster. Call it once, when the data path opens.
+func (d *Drainer) Attach(c Cluster) { d.cluster.Store(&c) }
+
+// Draining reports whether this node has asked to hold no partitions.
+func (d *Drainer) Draining() bool { return d.draining.Load() }
+
+// Shrinks reports whether this node leaves even if partitions keep fewer than N replicas.
+func (d *Drainer) Shrinks() bool { return d.shrinks.Load() }
+
+// Stopping reports whether Stop has been called.
+func (d *Drainer) Stopping() bool { return d.State() >= Waiting }
+
+// PeerUp reports that a link to a peer was established, so a lost quorum may accept writes again.
+func (d *Drainer) PeerUp() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.backedUp.Store(false)
+	for id := range d.undisturbed {
+		d.undisturbed[id] = false
+	}
+}
+
+func (d *Drainer) has(r Rule) bool { return !mutant.Disables(d.o.Without, r) }
+
+// Drain implements console.Operator.
+func (d *Drainer) Drain() console.Drain {
+	status := console.Drain{NodeID: string(d.o.Self), Asked: d.Draining()}
+	if c := d.cluster.Load(); c != nil {
+		if status.Partitions = cluster.Held(c.Table, d.o.Self); status.Partitions > 0 {
+			status.Reason = cmp.Or(d.cannotLeave(c, d.Shrinks()), d.noSpace(c))
+		}
+	}
+	return status
+}
+
+// SetDrain implements console.Operator. A drain does not survive a restart.
+func (d *Drainer) SetDrain(on, shrink bool) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c, next := d.cluster.Load(), Serving
+	switch {
+	case d.Stopping():
+		return errors.New("this node is stopping")
+	case c == nil:
+		return cluster.ErrNotBootstrapped
+	case on:
+		if why := d.cannotLeave(c, shrink); why != "" {
+			if d.cannotLeave(c, true) == "" {
+				why += "; add a node, or run kai drain --shrink to continue with fewer replicas"
+			}
+			return errors.New("cannot hand over this node's partitions: " + why)
+		}
+		next = Draining
+	case !c.Voting():
+		return errors.New("cannot cancel the drain: this node does not vote; see kai status")
+	}
+	d.enter(next)
+	d.shrinks.Store(on && (shrink || d.count(isReceiver) < c.Quorum.N))
+	if d.draining.Swap(on) != on {
+		d.announce()
+		d.o.Logger.Info("drain request changed", "asked", on, "partitions", cluster.Held(c.Table, d.o.Self))
+	}
+	return nil
+}
+
+// count counts the other live nodes that have a slot and match.
+func (d *Drainer) count(match func(ring.NodeInfo) bool) (count int) {
+	for _, info := range d.o.View().Nodes {
+		if info.ID != d.o.Self && info.Alive && info.Slot >= 0 && match(info) {
+			count++
+		}
+	}
+	return count
+}
+
+func isReceiver(info ring.NodeInfo) bool { return !info.Draining && !info.Hung }
+
+// cannotDrain explains why the partitions cannot keep N replicas without this node. It is empty if they can.
+func (d *Drainer) cannotDrain(c *Cluster) string {
+	if others := d.count(isReceiver); others < c.Quorum.N {
+		return fmt.Sprintf("%d other nodes for %d replicas", others, c.Quorum.N)
+	}
+	if !c.Voting() {
+		return "this node does not vote"
+	}
+	return ""
+}
+
+// cannotLeave is cannotDrain for a node that will not return. With shrink, one receiver is enough. One of two nodes
+// may always leave, because the other can continue alone but not with an absent member.
+func (d *Drainer) cannotLeave(c *Cluster, shrink bool) string {
+	if others := d.count(isReceiver); (shrink && others > 0 || others == 1 && inPairs(c.Table)) && c.Voting() {
+		return ""
+	}
+	return d.cannotDrain(c)
+}
+
+// noSpace explains why there are enough receivers but too few that can store more.
+func (d *Drainer) noSpace(c *Cluster) string {
+	full := d.count(func(info ring.NodeInfo) bool { return isReceiver(info) && info.Full })
+	if others := d.count(isReceiver); others >= c.Quorum.N && others-full < c.Quorum.N {
+		return fmt.Sprintf("the disks of %d of %d other nodes are full or unresponsive", full, others)
+	}
+	return ""
+}
+
+// inPairs reports whether no partition has more than two members.
+func inPairs(t cluster.Table) bool {
+	return !slices.ContainsFunc(cluster.Configurations(t), func(c ring.Configuration) bool { return len(c.Members) > 2 })
+}

@@ -1,0 +1,317 @@
+package drain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+
+	"kai/node/internal/data/cluster"
+	"kai/node/ring"
+)
+
+// listedPartitions bounds the partition numbers in one log line.
+const listedPartitions = 64
+
+var (
+	errNoBucket   = errors.New("no bucket is configured; set KAI_BACKUP_URL")
+	errNoTimeout  = errors.New("KAI_DRAIN_TIMEOUT is 0, which leaves no time for a final snapshot")
+	errDeadline   = errors.New("the final snapshot did not finish in time; check the bucket, or raise KAI_DRAIN_TIMEOUT")
+	errUnreadable = errors.New("too few replicas are running for a final snapshot")
+	errQuorumBack = errors.New("the quorum no longer depends on this node")
+)
+
+// cannotSnapshot explains why no final snapshot can be taken now.
+func (s *stop) cannotSnapshot() error {
+	switch {
+	case s.c.Backup == nil:
+		return errNoBucket
+	case s.o.Timeout == 0:
+		return errNoTimeout
+	case s.risk.unreadable > 0:
+		return fmt.Errorf("%w of %d partitions; start the other nodes", errUnreadable, s.risk.unreadable)
+	}
+	return nil
+}
+
+// wantsSnapshot reports whether a final snapshot is both needed and possible.
+func (s *stop) wantsSnapshot() bool {
+	return len(s.risk.critical) > 0 && !s.covered() && s.cannotSnapshot() == nil
+}
+
+// covered reports whether the cluster has acknowledged no write since another node's final snapshot.
+// That is not enough if this stop can still turn it into a hibernation.
+func (s *stop) covered() bool {
+	return s.hibernated() || s.backedUp.Load() && s.risk.writable == 0 && !s.wantsHibernation()
+}
+
+// snapshotDue reports whether the final snapshot should no longer wait for load balancers or new nodes.
+func (s *stop) snapshotDue() bool {
+	return s.wantsSnapshot() &&
+		(passed(s.halfway(s.timeout())) || s.risk.anyPeer(uploading, finished) || s.Hibernating())
+}
+
+// anySilent reports whether a node is alive in gossip but absent from the survey.
+func (s *stop) anySilent() bool {
+	return s.count(func(info ring.NodeInfo) bool { return s.risk.answers[info.ID].stance == absent }) > 0
+}
+
+// quorumBack reports whether a frozen node's partitions have a quorum without it after all.
+func (s *stop) quorumBack() bool { return len(s.risk.critical) == 0 && s.c.Voting() }
+
+// check runs state Checking. The node has published its stance before it asks, so of two nodes that stop together at
+// least one sees the other.
+func (s *stop) check(ctx context.Context) State {
+	s.refresh(ctx)
+	s.checkHibernation(ctx)
+	s.awaitAbsentPeers(ctx)
+	err := s.cannotSnapshot()
+	switch {
+	case ctx.Err() != nil:
+		return Stopped
+	case !s.wantsSnapshot() && !s.delayOver():
+		return Delaying
+	case !s.hibernated() && len(s.risk.critical) == 0:
+		return Stopped
+	case s.covered():
+		s.reportCovered()
+		return Stopped
+	case err == nil:
+		err = s.freeze(ctx)
+	}
+	if err != nil {
+		s.giveUp(ctx, err)
+		return Stopped
+	}
+	return Snapshotting
+}
+
+// awaitAbsentPeers repeats the survey for a while if a missing answer would decide the outcome.
+func (s *stop) awaitAbsentPeers(ctx context.Context) {
+	// In a rolling restart, a peer can be ready before this node has a link to it or has heard of its return.
+	until := s.clamp(time.Now().Add(2 * s.o.Timing.Settle))
+	if s.o.Timeout > 0 {
+		until = earliest(until, time.Now().Add(time.Until(s.deadline())/4))
+	}
+	for len(s.risk.critical) > 0 && (s.anySilent() || s.risk.anyPeer(absent) && s.risk.anyPeer(staying)) {
+		if s.hibernated() || passed(until) || !s.tick(ctx) {
+			break
+		}
+	}
+	// A lost survey must not cost the snapshot.
+	for since := time.Now(); len(s.risk.critical) > 0 && !s.covered() && errors.Is(s.cannotSnapshot(), errUnreadable); {
+		patience := s.o.Timing.Settle
+		if s.anySilent() {
+			patience = s.o.Timing.Confirm
+		}
+		if time.Since(since) >= patience || passed(s.deadline()) || !s.tick(ctx) {
+			break
+		}
+	}
+}
+
+func (s *stop) freeze(ctx context.Context) error {
+	s.o.Logger.Warn("this stop ends a quorum: refusing writes and taking a final snapshot",
+		"partitions", len(s.risk.critical), "timeout", remaining(s.deadline()))
+	if s.has(RuleFreeze) {
+		grace := min(s.o.RequestTimeout, time.Until(s.deadline())) / 10
+		err := s.supervise(ctx, func(ctx context.Context) error { return s.c.Backup.Freeze(ctx, grace) })
+		if err != nil {
+			return err
+		}
+	}
+	s.frozenAt.Store(s.o.Wall().UnixNano())
+	return nil
+}
+
+// snapshot runs state Snapshotting.
+func (s *stop) snapshot(ctx context.Context) State {
+	hibernation, err := s.suspendCluster(ctx)
+	if err == nil {
+		err = s.quiesce(ctx)
+	}
+	name, turn, complete := s.snapshotName(), s.turns(), s.risk.writable == 0
+	switch {
+	case err != nil:
+	case hibernation != 0:
+		name, err = s.hibernate(ctx, hibernation, name, turn)
+	default:
+		err = s.supervise(ctx, func(ctx context.Context) error { return s.upload(ctx, name, turn) })
+	}
+	if err != nil {
+		s.giveUp(ctx, err)
+		return Stopped
+	}
+	s.result.Snapshot, s.complete = name, complete && s.risk.writable == 0
+	s.o.Logger.Info("final snapshot complete", "snapshot", name, "after", s.elapsed())
+	if s.result.Hibernated = s.hibernated(); s.result.Hibernated {
+		s.o.Logger.Info("cluster hibernated: start any number of nodes, empty or with these disks, to resume it",
+			"snapshot", name, "hibernation", hibernation)
+		if hibernation != 0 {
+			s.readBackRest(ctx, hibernation, name, turn)
+		}
+	}
+	return Lingering
+}
+
+// quiesce waits until no write can be acknowledged with the vote of a node that takes no final snapshot of its own.
+// Such a node accepts writes until it is gone, and a write that it accepted can reach a quorum one request timeout
+// later. An absent peer may only have missed a survey, so the wait is skipped only if all peers are frozen.
+func (s *stop) quiesce(ctx context.Context) error {
+	var quiet streak
+	for s.refresh(ctx); s.has(RuleQuiesce) && s.risk.anyPeer(absent, staying, leaving, exiting, oldDraining); {
+		wait := min(s.o.RequestTimeout, time.Until(s.deadline())/2)
+		if s.quorumBack() || quiet.lasts(!s.risk.anyPeer(exiting), wait) {
+			break
+		}
+		if passed(s.deadline()) || !s.tick(ctx) {
+			return fmt.Errorf("%w: another stopping node still accepts writes", errDeadline)
+		}
+	}
+	if s.quorumBack() {
+		return errQuorumBack
+	}
+	return nil
+}
+
+// upload retries until the snapshot is complete or ctx ends, and then returns the last error.
+func (s *stop) upload(ctx context.Context, name string, turn func(int) time.Duration) error {
+	return s.retry(ctx, "final snapshot failed; retrying", func() error { return s.c.Backup.Final(ctx, name, turn) })
+}
+
+// retry calls attempt until it succeeds or ctx ends, and then returns the last error.
+func (s *stop) retry(ctx context.Context, warning string, attempt func() error) error {
+	pause := backoff.ExponentialBackOff{
+		InitialInterval: s.o.Timing.Survey, Multiplier: 2, MaxInterval: progressInterval,
+	}
+	for {
+		err := attempt()
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		s.o.Logger.Warn(warning, "error", err)
+		if !cluster.Sleep(ctx, pause.NextBackOff()) {
+			return err
+		}
+	}
+}
+
+// supervise runs work while it keeps surveying. It cancels work at the deadline, or when a snapshot has become
+// unnecessary or impossible.
+func (s *stop) supervise(ctx context.Context, work func(context.Context) error) error {
+	working, cancel := context.WithDeadline(ctx, s.deadline())
+	defer cancel()
+	done := background(func() error { return work(working) })
+	var unreadable, needless streak
+	var cause error
+	for cause == nil && len(done) == 0 && s.tick(ctx) {
+		switch {
+		case needless.lasts(s.quorumBack(), s.o.Timing.Settle):
+			cause = errQuorumBack
+		case passed(s.deadline()):
+			cause = errDeadline
+		case unreadable.lasts(s.risk.unreadable > 0 && !s.held(), s.o.Timing.Confirm):
+			cause = s.cannotSnapshot()
+		default:
+			s.progress.Do(func() {
+				s.o.Logger.Info("taking the final snapshot", "gives_up_after", remaining(s.deadline()))
+			})
+		}
+	}
+	cancel()
+	select {
+	case err := <-done:
+		if err == nil || cause == nil {
+			return err
+		}
+		return fmt.Errorf("%w: %w", cause, err)
+	case <-time.After(s.o.Timing.Settle):
+		return errors.Join(cause, ctx.Err())
+	}
+}
+
+// snapshotName derives the name from every replica that no longer accepts writes. Nodes with the same survey result
+// share a snapshot, and a snapshot of that name cannot have begun before the last of those replicas froze.
+func (s *stop) snapshotName() string {
+	var newest int64
+	var closed []byte
+	for _, id := range slices.Sorted(maps.Keys(replicasOf(cluster.Configurations(s.c.Table)))) {
+		if a := s.risk.answers[id]; !a.stance.writable() {
+			newest, closed = max(newest, a.frozenAt), fmt.Appendf(closed, "%s %d\n", id, a.frozenAt)
+		}
+	}
+	at := time.Unix(0, max(newest, s.frozenAt.Load())).UTC()
+	return fmt.Sprintf("final-%s-%08x", at.Format("20060102T150405Z"), uint32(ring.Hash(closed)))
+}
+
+// turns divides the partitions among the uploading nodes, preferring members, which read locally. Every node steps
+// in for the others, so each can complete the snapshot alone.
+func (s *stop) turns() func(int) time.Duration {
+	answers := s.risk.answers
+	idle := func(id ring.NodeID) bool { return answers[id].stance != uploading }
+	uploaders := slices.DeleteFunc(slices.Sorted(maps.Keys(answers)), idle)
+	return func(p int) time.Duration {
+		ids := slices.DeleteFunc(slices.Clone(s.c.Table.Configuration(ring.Partition(p)).Members), idle)
+		if len(ids) == 0 {
+			ids = uploaders
+		}
+		if len(ids) == 0 || ids[p%len(ids)] == s.o.Self {
+			return 0
+		}
+		return s.o.Timing.StepIn
+	}
+}
+
+// linger runs state Lingering.
+func (s *stop) linger(ctx context.Context) State {
+	var unneeded streak // one lost survey must not end the wait
+	for s.refresh(ctx); s.has(RuleLinger); {
+		needed := s.risk.anyPeer(leaving, exiting, uploading)
+		settled := unneeded.lasts(!needed, s.o.Timing.Settle) || !needed && !s.risk.anyPeer(absent)
+		if (settled || passed(s.deadline())) && s.delayOver() || !s.tick(ctx) {
+			break
+		}
+		if needed {
+			s.progress.Do(func() { s.o.Logger.Info("waiting for other stopping nodes to finish their final snapshot") })
+		}
+	}
+	return Stopped
+}
+
+func (s *stop) reportCovered() {
+	if s.result.Hibernated = s.hibernated(); s.result.Hibernated {
+		s.o.Logger.Info("the cluster has hibernated: the bucket holds every acknowledged write")
+	} else {
+		s.o.Logger.Info("another node's final snapshot holds every acknowledged write")
+	}
+}
+
+// giveUp reports which writes exist only on the nodes' disks, unless other nodes have saved them meanwhile.
+func (s *stop) giveUp(ctx context.Context, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	if errors.Is(err, errQuorumBack) {
+		s.o.Logger.Info("final snapshot cancelled", "reason", errQuorumBack.Error())
+		return
+	}
+	// The deadline may have passed, so this read uses a part of the time that is reserved for the exit.
+	if s.checkHibernationUntil(ctx, time.Now().Add(s.o.Timing.Exit/3)); s.covered() {
+		s.reportCovered()
+		return
+	}
+	missing := "all writes (no snapshot is known)"
+	if b := s.c.Backup; b != nil && !b.Newest().IsZero() {
+		missing = "writes since " + b.Newest().UTC().Format(time.RFC3339)
+	}
+	critical := s.risk.critical
+	s.result.Err = err
+	s.o.Logger.Error("stopping without a final snapshot: acknowledged writes are not backed up; "+
+		"keep the data directories and restart the nodes on them",
+		"not_backed_up", missing, "partitions", len(critical), "of", s.c.Table.Snapshot().Len(),
+		"first_partitions", critical[:min(len(critical), listedPartitions)], "error", err)
+}

@@ -1,0 +1,201 @@
+package drain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"kai/backup"
+	"kai/node/internal/data/cluster"
+	"kai/node/ring"
+)
+
+// Hibernating reports whether the node is suspended for a hibernation, complete or not.
+func (d *Drainer) Hibernating() bool { return d.suspension() != 0 }
+
+func (d *Drainer) suspension() (number uint32) {
+	if c := d.cluster.Load(); c != nil && c.Gate != nil {
+		number, _ = c.Gate.Suspended()
+	}
+	return number
+}
+
+// hibernated reports whether the node is suspended for a hibernation that was complete when it last looked.
+func (d *Drainer) hibernated() bool {
+	number := d.suspension()
+	return number != 0 && number == d.completed.Load()
+}
+
+// join asks Run to suspend the node. It does not block; surveys repeat the request.
+func (d *Drainer) join(hibernation uint32) {
+	if hibernation != 0 && d.o.Hibernate {
+		select {
+		case d.suspensions <- hibernation:
+		default:
+		}
+	}
+}
+
+// current reads the hibernation state from the bucket.
+func (d *Drainer) current(ctx context.Context, c *Cluster) (h backup.Hibernation, sealed bool, err error) {
+	if h, sealed, err = c.Hibernations.Current(ctx); err != nil {
+		return h, sealed, fmt.Errorf("cannot read the hibernation state from the bucket: %w", err)
+	}
+	if h.Snapshot == "" {
+		d.completed.Store(0)
+	} else {
+		d.completed.Store(h.Number)
+	}
+	return h, sealed, nil
+}
+
+// blocks reports whether no partition has a quorum without the matching nodes. Reads need a write quorum too.
+func blocks(c *Cluster, match func(ring.NodeID) bool) bool {
+	open := func(ids []ring.NodeID) bool {
+		return len(ids) > 0 && len(ids)-countNodes(ids, match) >= c.Quorum.For(len(ids)).W
+	}
+	return !slices.ContainsFunc(cluster.Configurations(c.Table), func(conf ring.Configuration) bool {
+		return open(conf.Members) || open(conf.Next)
+	})
+}
+
+// wantsHibernation reports whether this stop ends all service, and is the last that can take a complete snapshot.
+// So one node of a pair leaves the hibernation to the other, and can be restarted without one.
+func (s *stop) wantsHibernation() bool {
+	answers := s.risk.answers
+	if !answers[s.o.Self].hibernates || len(s.risk.critical) == 0 || s.risk.unreadable > 0 {
+		return false
+	}
+	for id, stance := range s.risk.peers {
+		if stance != absent && !answers[id].hibernates {
+			return false
+		}
+	}
+	stays := func(id ring.NodeID) bool { return answers[id].stance == staying }
+	served := func(conf ring.Configuration) bool { return hasQuorum(s.c.Quorum, conf.Members, stays) }
+	return !s.has(RuleLastQuorum) ||
+		!slices.ContainsFunc(cluster.Configurations(s.c.Table), served) && !blocks(s.c, stays)
+}
+
+// awaitLoads lets a cluster that is still resuming finish, so that it can hibernate again.
+func (s *stop) awaitLoads(ctx context.Context) {
+	loading := func() bool {
+		c := s.cluster.Load()
+		if c == nil {
+			return s.o.Loading != nil && s.o.Loading()
+		}
+		return slices.ContainsFunc(s.o.View().Nodes, func(n ring.NodeInfo) bool {
+			return n.Alive && n.Slot < 0 && cluster.Held(c.Table, n.ID) > 0 // initial members get slots once loaded
+		})
+	}
+	for s.o.Hibernate && loading() && !passed(s.halfway(s.timeout())) && cluster.Sleep(ctx, s.o.Timing.Survey) {
+		s.progress.Do(func() {
+			s.o.Logger.Info("waiting for the cluster to load its snapshot, so that it can hibernate again")
+		})
+	}
+}
+
+// checkHibernation finds out whether other nodes have completed the hibernation for which this one is suspended.
+func (s *stop) checkHibernation(ctx context.Context) {
+	s.checkHibernationUntil(ctx, earliest(s.deadline(), time.Now().Add(s.o.Timing.Confirm)))
+}
+
+func (s *stop) checkHibernationUntil(ctx context.Context, until time.Time) {
+	if !s.Hibernating() || s.c.Hibernations == nil {
+		return
+	}
+	ctx, cancel := context.WithDeadline(ctx, until)
+	defer cancel()
+	_, _, _ = s.current(ctx, s.c) // after an error the last result counts
+}
+
+// suspendCluster has enough replicas suspended to block every quorum, and returns the number of the hibernation. It
+// returns 0 if the stop takes an ordinary final snapshot instead.
+func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
+	if !s.wantsHibernation() {
+		return 0, nil
+	}
+	found := make(chan uint32, 1)
+	err := s.supervise(ctx, func(ctx context.Context) error {
+		return s.retry(ctx, "cannot begin the hibernation; retrying", func() error {
+			h, _, err := s.current(ctx, s.c)
+			if err == nil {
+				found <- h.Number
+			}
+			return err
+		})
+	})
+	if err != nil {
+		return 0, err
+	}
+	s.hibernation = <-found
+	s.o.Logger.Warn("no quorum remains after this stop: hibernating", "hibernation", s.hibernation)
+	joined := map[ring.NodeID]bool{} // a promise holds even if its node no longer answers
+	until := earliest(time.Now().Add(s.o.Timing.Confirm), time.Now().Add(time.Until(s.deadline())/2))
+	for s.refresh(ctx); s.has(RuleFence); {
+		for id, a := range s.risk.answers {
+			joined[id] = joined[id] || a.joined == s.hibernation
+		}
+		if joined[s.o.Self] && blocks(s.c, func(id ring.NodeID) bool { return joined[id] }) {
+			break
+		}
+		if s.quorumBack() {
+			return 0, errQuorumBack
+		}
+		if passed(until) || !s.tick(ctx) {
+			s.hibernation = 0
+			s.o.Logger.Warn("cannot hibernate, because too few nodes have stopped serving; " +
+				"taking a final snapshot, from which only kai backup seal --lost resumes")
+			break
+		}
+	}
+	return s.hibernation, nil
+}
+
+// hibernate takes a snapshot, has it verified and recorded, and returns the name of the snapshot that counts.
+func (s *stop) hibernate(
+	ctx context.Context, number uint32, final string, turn func(int) time.Duration,
+) (string, error) {
+	recorded := make(chan string, 1)
+	err := s.supervise(ctx, func(ctx context.Context) error {
+		attempt, name := 1, ""
+		return s.retry(ctx, "hibernation failed; retrying", func() error {
+			h, _, err := s.current(ctx, s.c)
+			if err != nil {
+				return err
+			}
+			if h.Number != number || h.Snapshot == "" {
+				name = s.c.Hibernations.SnapshotName(final, number, attempt)
+				if err := s.c.Backup.FinalIncrement(ctx, name, turn); err != nil {
+					return err
+				}
+				// A repair is recorded without another read-back, so that damage cannot use up the time.
+				if attempt == 1 && s.readBackBriefly(ctx, name, turn) {
+					attempt++
+					return fmt.Errorf("snapshot %s is %w", name, backup.ErrDamaged)
+				}
+				err := s.c.Hibernations.Complete(ctx, number, name)
+				if errors.Is(err, backup.ErrDamaged) {
+					attempt++
+				}
+				if err != nil {
+					return err
+				}
+				if h, _, err = s.current(ctx, s.c); err != nil {
+					return err
+				}
+			}
+			if h.Number == number { // otherwise enough old nodes have returned and resumed
+				name = h.Snapshot
+			}
+			recorded <- name
+			return nil
+		})
+	})
+	if err != nil {
+		return "", err
+	}
+	return <-recorded, nil
+}

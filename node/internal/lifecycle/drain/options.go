@@ -1,0 +1,169 @@
+package drain
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"kai/backup"
+	"kai/node/internal/data/cluster"
+	"kai/node/ring"
+)
+
+// Options configures a Drainer.
+type Options struct {
+	Self ring.NodeID
+	View func() *ring.View
+	// SetDraining gossips whether this node should hold no partitions. It must not block.
+	SetDraining func(bool)
+	// Timeout, ShutdownDelay and RequestTimeout are KAI_DRAIN_TIMEOUT, KAI_SHUTDOWN_DELAY and KAI_REQUEST_TIMEOUT.
+	Timeout, ShutdownDelay, RequestTimeout time.Duration
+	// WasReady reports whether the node has ever been ready. If not, or if it is nil, there is no shutdown delay.
+	WasReady func() bool
+	// Notice reports whether the cloud will terminate this instance, its deadline, and how long a lifecycle hook can
+	// postpone the termination. Either time may be zero. Notice may be nil.
+	Notice func() (by, heldUntil time.Time, noticed bool)
+	// Hibernate is KAI_HIBERNATE. ReplaceAfter is KAI_REPLACE_AFTER: how long a hibernating node waits for the other
+	// old nodes before it resumes from the bucket instead, and how long a hung disk keeps its partitions.
+	Hibernate    bool
+	ReplaceAfter time.Duration
+	// Loading reports whether the node, before Attach, is loading the cluster's initial snapshot. It may be nil.
+	Loading func() bool
+	Timing  Timing
+	// Wall names final snapshots. It defaults to time.Now.
+	Wall   func() time.Time
+	Logger *slog.Logger
+	// Without has no effect without the build tag "mutants".
+	Without Rule
+}
+
+// Cluster is what a Drainer needs once the cluster exists.
+type Cluster struct {
+	Quorum ring.Quorum
+	Table  cluster.Table
+	Peers  cluster.Peers
+	// Voting reports whether the local replica takes part in quorums.
+	Voting   func() bool
+	Topology Topology
+	// Backup is nil if there is no bucket.
+	Backup *Backup
+	// Gate may be nil if Backup is. Hibernations is nil if there is no bucket.
+	Gate         Gate
+	Hibernations Hibernations
+}
+
+// Gate suspends the local replica for a hibernation. *seal.Seal implements it.
+type Gate interface {
+	Suspend(ctx context.Context, number uint32, grace time.Duration) error
+	Resume(ctx context.Context, number uint32) error
+	Suspended() (number uint32, durable bool)
+	Ended() bool
+}
+
+// Hibernations is the bucket's record of this generation's hibernations. archive.Hibernations implements it.
+type Hibernations interface {
+	// Current returns the undecided hibernation, and whether the generation is sealed.
+	Current(context.Context) (h backup.Hibernation, sealed bool, err error)
+	// Complete verifies the snapshot and records it. The error is backup.ErrDamaged if another snapshot is needed.
+	Complete(ctx context.Context, number uint32, snapshot string) error
+	// Wake and TakeOver claim a hibernation for the old disks and for empty nodes. Current tells who won.
+	Wake(ctx context.Context, number uint32) error
+	TakeOver(context.Context) error
+	// SnapshotName returns a name that only nodes use which have suspended the cluster for this hibernation.
+	SnapshotName(final string, number uint32, attempt int) string
+}
+
+// Topology is this node's part in partition moves.
+type Topology interface {
+	// HasSlot reports whether partitions can move to this node.
+	HasSlot() bool
+	// Doubt asks all peers again for their configurations. Informed reports whether all have answered since.
+	Doubt()
+	Informed() bool
+}
+
+// Backup is how a stopping node reaches the bucket.
+type Backup struct {
+	// Freeze makes the node refuse all writes until it exits. See seal.Seal.Freeze.
+	Freeze func(ctx context.Context, grace time.Duration) error
+	// Final begins or joins the named snapshot, reading through a repair.Merger, and returns nil once it is complete.
+	// turn is how long the snapshot must stall before this node uploads a partition.
+	Final func(ctx context.Context, name string, turn func(partition int) time.Duration) error
+	// FinalIncrement is Final without reading back the packs that the snapshot reuses. Hibernations use it.
+	FinalIncrement func(ctx context.Context, name string, turn func(partition int) time.Duration) error
+	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, beginning with this node's turn, and
+	// reports whether any is damaged or missing. It may be nil.
+	ReadBack func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
+	// Leave withdraws from scheduled snapshots and waits until this node's uploads are published.
+	Leave func(context.Context)
+	// Newest returns the cut of the newest complete snapshot, or zero.
+	Newest func() time.Time
+}
+
+// Timing overrides the intervals of a stop. Zero fields take their defaults.
+type Timing struct {
+	// Tick is the polling interval (50 ms).
+	Tick time.Duration
+	// Survey is the pause between two surveys of the peers (250 ms). SurveyTimeout bounds one survey (2 s).
+	Survey, SurveyTimeout time.Duration
+	// Settle is how long an observation must hold before the node acts on it (1 s). For example, a node that holds
+	// nothing may still be the target of a move that began before its peers heard of the drain.
+	Settle time.Duration
+	// Confirm bounds the wait for peers that do not answer (10 s).
+	Confirm time.Duration
+	// Shrink is how long before the end of a handover the node stops waiting for replacements (1 min).
+	Shrink time.Duration
+	// StepIn is how long a final snapshot stalls before a node uploads another node's share (3 s).
+	StepIn time.Duration
+	// Exit is the time left for the process to exit before the cloud's deadline (5 s).
+	Exit time.Duration
+	// Poll is the pause between two reads of the bucket by a node that waits to resume (3 s).
+	Poll time.Duration
+}
+
+func (t Timing) withDefaults() Timing {
+	return Timing{
+		Tick:          cmp.Or(t.Tick, 50*time.Millisecond),
+		Survey:        cmp.Or(t.Survey, 250*time.Millisecond),
+		SurveyTimeout: cmp.Or(t.SurveyTimeout, 2*time.Second),
+		Settle:        cmp.Or(t.Settle, time.Second),
+		Confirm:       cmp.Or(t.Confirm, 10*time.Second),
+		Shrink:        cmp.Or(t.Shrink, time.Minute),
+		StepIn:        cmp.Or(t.StepIn, 3*time.Second),
+		Exit:          cmp.Or(t.Exit, 5*time.Second),
+		Poll:          cmp.Or(t.Poll, 3*time.Second),
+	}
+}
+
+// Rule names a safety rule that the simulator can turn off.
+type Rule uint16
+
+const (
+	// RuleHandOver keeps a draining node running until it holds nothing.
+	RuleHandOver Rule = 1 << iota
+	// RuleHold extends the drain timeout under a lifecycle hook while a quorum depends on the node.
+	RuleHold
+	// RuleUrgent lifts the throttle for partitions whose quorum would end at a hard deadline.
+	RuleUrgent
+	// RuleSurvey counts peers that are stopping as gone.
+	RuleSurvey
+	// RuleFreeze stops writes before the final snapshot.
+	RuleFreeze
+	// RuleQuiesce delays the final snapshot until exiting peers are gone and writes in flight have ended.
+	RuleQuiesce
+	// RuleLinger keeps the replica readable until the other stopping nodes have their final snapshots.
+	RuleLinger
+	// RuleFence begins a hibernation's snapshot only when the suspended replicas block every quorum.
+	RuleFence
+	// RuleDecide resumes a suspended node only after the bucket has decided for the old disks.
+	RuleDecide
+	// RuleLastQuorum hibernates only if the stop leaves no partition with a quorum.
+	RuleLastQuorum
+	// RuleWakeQuorum lets the old disks claim a complete hibernation only if they can serve every partition.
+	RuleWakeQuorum
+	// RuleRescue hands a partition over if the stop would end its quorum, even with fewer than N other nodes.
+	RuleRescue
+	// RuleHung gives up the partitions of a disk that has hung for ReplaceAfter.
+	RuleHung
+)

@@ -1,0 +1,95 @@
+package drain
+
+import (
+	"slices"
+
+	"kai/node/internal/data/cluster"
+	"kai/node/ring"
+)
+
+// risk is what one survey means for the partitions.
+type risk struct {
+	answers map[ring.NodeID]answer
+	// peers are the stances of the other nodes that hold a partition.
+	peers map[ring.NodeID]stance
+	// critical are this node's partitions that have no quorum among the nodes that stay.
+	critical []ring.Partition
+	// unreadable counts the partitions of which too few replicas answer to include every acknowledged write.
+	unreadable int
+	// writable counts the partitions that may still acknowledge a write.
+	writable int
+}
+
+func (d *Drainer) assess(c *Cluster, answers map[ring.NodeID]answer) risk {
+	answers = d.withoutHung(answers)
+	r := risk{answers: answers, peers: map[ring.NodeID]stance{}}
+	all := cluster.Configurations(c.Table)
+	for id := range replicasOf(all) {
+		if id != d.o.Self {
+			r.peers[id] = answers[id].stance
+		}
+	}
+	present := func(id ring.NodeID) bool { return answers[id].stance != absent }
+	writable := func(id ring.NodeID) bool { return answers[id].stance.writable() }
+	stays := func(id ring.NodeID) bool {
+		return id != d.o.Self && (answers[id].stance == staying || !d.has(RuleSurvey) && present(id))
+	}
+	critical := func(ids []ring.NodeID) bool {
+		return present(d.o.Self) && slices.Contains(ids, d.o.Self) && !hasQuorum(c.Quorum, ids, stays)
+	}
+	unreadable := func(ids []ring.NodeID) bool {
+		q := c.Quorum.For(len(ids))
+		return len(ids) > 0 && countNodes(ids, present) <= q.N-q.W
+	}
+	for p, conf := range all {
+		if critical(conf.Members) || critical(conf.Next) {
+			r.critical = append(r.critical, ring.Partition(p))
+		}
+		if unreadable(conf.Members) || unreadable(conf.Next) {
+			r.unreadable++
+		}
+		if countNodes(conf.Members, writable) >= c.Quorum.For(len(conf.Members)).W {
+			r.writable++
+		}
+	}
+	return r
+}
+
+// anyPeer reports whether another node that holds a partition has one of the stances.
+func (r risk) anyPeer(stances ...stance) bool {
+	for _, s := range r.peers {
+		if slices.Contains(stances, s) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasQuorum reports whether the matching members can both read and write.
+func hasQuorum(quorum ring.Quorum, members []ring.NodeID, match func(ring.NodeID) bool) bool {
+	q := quorum.For(len(members))
+	return countNodes(members, match) >= max(q.R, q.W)
+}
+
+func countNodes(ids []ring.NodeID, match func(ring.NodeID) bool) (count int) {
+	for _, id := range ids {
+		if match(id) {
+			count++
+		}
+	}
+	return count
+}
+
+// replicasOf returns the nodes that are a current or incoming replica of any partition.
+func replicasOf(all []ring.Configuration) map[ring.NodeID]bool {
+	ids := map[ring.NodeID]bool{}
+	for _, c := range all {
+		for _, id := range c.Members {
+			ids[id] = true
+		}
+		for _, id := range c.Next {
+			ids[id] = true
+		}
+	}
+	return ids
+}

@@ -1,0 +1,213 @@
+package drain
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"time"
+
+	"kai/node/internal/data/cluster"
+	"kai/node/message"
+	"kai/node/ring"
+)
+
+// A survey is a message.Report with a key. Builds without surveys ignore the key and send an ordinary report.
+//
+//	request key: surveyTag, flags (1 byte), hibernation to join or 0 (4), sender's node ID
+//	reply items: surveyTag, stance (1 byte), time of the freeze (8), may hibernate (1), hibernation joined (4)
+const (
+	surveyTag    = "kai:stop"
+	surveyHeader = len(surveyTag) + 5
+)
+
+// Flags of a survey request.
+const (
+	flagUrgent   = 1 << iota // the sender is handing over under a hard deadline, and a quorum depends on it
+	flagReading              // the sender is reading replicas for a final snapshot
+	flagBackedUp             // the sender's final snapshot is complete, and no partition could take writes during it
+	flagFrozen               // the sender accepts no writes
+	flagDeadline             // the sender is handing over under a hard deadline
+)
+
+// stance is what a node tells its peers about its stop. The values are sent on the wire.
+type stance uint8
+
+const (
+	absent    stance = iota // does not answer, or does not vote
+	staying                 // is not stopping
+	leaving                 // is stopping and has yet to check the quorums
+	exiting                 // still accepts writes, but is about to exit or freeze
+	uploading               // is frozen and is taking a final snapshot
+	finished                // is frozen and needs nothing more from its peers
+
+	// oldDraining is never sent. It stands for a draining node of a build without final snapshots.
+	oldDraining stance = 255
+)
+
+func (s stance) writable() bool { return s != absent && s != uploading && s != finished }
+
+type answer struct {
+	stance   stance
+	frozenAt int64
+	// hibernates is true if the node may join a hibernation. joined is the one for which it is durably suspended.
+	hibernates bool
+	joined     uint32
+}
+
+// stopping reports whether the node answers and is on its way out.
+func (a answer) stopping() bool { return a.stance != absent && a.stance != staying }
+
+func (d *Drainer) ownAnswer() answer {
+	state := d.State()
+	a := answer{stance: states[state].stance, frozenAt: d.frozenAt.Load()}
+	c := d.cluster.Load()
+	switch {
+	case c == nil || !c.Voting():
+		return answer{}
+	case state == Stopped && a.frozenAt != 0:
+		a.stance = finished
+	}
+	if a.hibernates = d.o.Hibernate && c.Hibernations != nil; a.hibernates {
+		if number, durable := c.Gate.Suspended(); durable {
+			a.joined = number
+		}
+	}
+	return a
+}
+
+// IsSurvey reports whether a peer's request is for Answer.
+func IsSurvey(call *message.Call) bool {
+	return call.Kind == message.Report && len(call.Key) > surveyHeader && bytes.HasPrefix(call.Key, []byte(surveyTag))
+}
+
+// Answer completes a call for which IsSurvey is true. It does not block.
+func (d *Drainer) Answer(call *message.Call) {
+	flags, sender := call.Key[len(surveyTag)], ring.NodeID(call.Key[surveyHeader:])
+	d.note(sender, flags)
+	d.join(binary.LittleEndian.Uint32(call.Key[len(surveyTag)+1:]))
+	a := d.ownAnswer()
+	items := binary.LittleEndian.AppendUint64(append([]byte(surveyTag), byte(a.stance)), uint64(a.frozenAt))
+	if items = append(items, 0); a.hibernates {
+		items[len(items)-1] = 1
+	}
+	call.Reply = message.Reply{Status: message.OK, Items: binary.LittleEndian.AppendUint32(items, a.joined)}
+	call.Completion.Done(call)
+}
+
+// note records the flags of a survey. Requests for speed expire unless the next survey renews them.
+func (d *Drainer) note(sender ring.NodeID, flags byte) {
+	now := time.Now()
+	until := now.Add(2 * (d.o.Timing.Survey + d.o.Timing.SurveyTimeout))
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	outdated := func(id ring.NodeID, t time.Time) bool { return id == sender || t.Before(now) }
+	maps.DeleteFunc(d.urgentUntil, outdated)
+	maps.DeleteFunc(d.pressedUntil, outdated)
+	if flags&flagDeadline != 0 {
+		d.pressedUntil[sender] = until
+	}
+	if flags&flagUrgent != 0 {
+		d.urgentUntil[sender] = until
+	}
+	if flags&flagReading != 0 {
+		d.readingUntil = until
+	}
+	if _, known := d.undisturbed[sender]; flags&flagFrozen == 0 {
+		delete(d.undisturbed, sender)
+	} else if !known {
+		d.undisturbed[sender] = true
+	}
+	if flags&flagBackedUp != 0 && d.undisturbed[sender] {
+		d.backedUp.Store(true)
+	}
+}
+
+// Unthrottled reports whether transfers of p must bypass the pacer, on the sending and on the receiving node. That is
+// so while p's quorum depends on a node with a hard deadline, and during a final snapshot.
+func (d *Drainer) Unthrottled(p ring.Partition) bool {
+	c := d.cluster.Load()
+	if c == nil || !d.has(RuleUrgent) || int(p) >= c.Table.Snapshot().Len() {
+		return false
+	}
+	now, members, view := time.Now(), c.Table.Configuration(p).Members, d.o.View()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	urgent := func(id ring.NodeID) bool { return now.Before(d.urgentUntil[id]) }
+	stays := func(id ring.NodeID) bool {
+		info, _ := view.Find(id)
+		return info.Alive && !info.Draining && !urgent(id)
+	}
+	return now.Before(d.readingUntil) || slices.ContainsFunc(members, urgent) && !hasQuorum(c.Quorum, members, stays)
+}
+
+// HasDeadline reports whether a node is handing over its partitions under a hard deadline.
+func (d *Drainer) HasDeadline(id ring.NodeID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Now().Before(d.pressedUntil[id])
+}
+
+// survey asks every live node and every replica for its stance, and to join a hibernation unless that is 0. The
+// result includes this node.
+func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte, hibernation uint32) map[ring.NodeID]answer {
+	d.note(d.o.Self, flags)
+	d.join(hibernation)
+	draining := map[ring.NodeID]bool{} // has an entry for each node to ask
+	for id := range replicasOf(cluster.Configurations(c.Table)) {
+		draining[id] = false
+	}
+	for _, info := range d.o.View().Nodes {
+		if info.Alive && info.Slot >= 0 {
+			draining[info.ID] = info.Draining
+		}
+	}
+	delete(draining, d.o.Self)
+
+	type result struct {
+		id ring.NodeID
+		answer
+	}
+	results := make(chan result, len(draining))
+	key := append(binary.LittleEndian.AppendUint32(append([]byte(surveyTag), flags), hibernation), d.o.Self...)
+	for _, id := range slices.Sorted(maps.Keys(draining)) {
+		peer := c.Peers(id)
+		peer.Send(&message.Call{
+			Request: message.Request{Kind: message.Report, Key: key, Timeout: d.o.Timing.SurveyTimeout},
+			Completion: cluster.Completion(func(call *message.Call) {
+				results <- result{id, parseAnswer(&call.Reply, draining[id])}
+			}),
+		})
+		peer.Flush()
+	}
+	answers := map[ring.NodeID]answer{d.o.Self: d.ownAnswer()}
+	ctx, cancel := context.WithTimeout(ctx, d.o.Timing.SurveyTimeout)
+	defer cancel()
+	for range len(draining) {
+		select {
+		case r := <-results:
+			answers[r.id] = r.answer
+		case <-ctx.Done():
+			return answers
+		}
+	}
+	return answers
+}
+
+// parseAnswer decodes a reply. For a build without surveys, the gossiped drain flag stands in for the stance.
+func parseAnswer(reply *message.Reply, draining bool) answer {
+	body, tagged := bytes.CutPrefix(reply.Items, []byte(surveyTag))
+	switch {
+	case reply.Status != message.OK && reply.Status != message.Unsupported:
+		return answer{}
+	case tagged && len(body) >= 14:
+		return answer{
+			stance: stance(body[0]), frozenAt: int64(binary.LittleEndian.Uint64(body[1:])),
+			hibernates: body[9] != 0, joined: binary.LittleEndian.Uint32(body[10:]),
+		}
+	case draining:
+		return answer{stance: oldDraining}
+	}
+	return answer{stance: staying}
+}

@@ -1,0 +1,266 @@
+// Package resume decides when a provisional cluster may serve: it loads the hibernated cluster's snapshot first, and is
+// registered in the bucket afterwards. See DESIGN.md.
+package resume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/mutant"
+	"kai/node/membership"
+	"kai/node/ring"
+)
+
+// Rule names a safety rule that the simulator can turn off.
+type Rule uint8
+
+const (
+	// RuleLoadFirst leaves the bucket unchanged until a quorum of every partition has loaded the snapshot.
+	RuleLoadFirst Rule = 1 << iota
+	// RuleWin lets a cluster serve only if it has won the registration.
+	RuleWin
+	// RuleGiveUp abandons a cluster that has lost too many nodes.
+	RuleGiveUp
+	// RuleAskFirst reads the bucket before giving up, because the cluster may have been registered meanwhile.
+	RuleAskFirst
+	// RuleWithdraw keeps a cluster from being registered by a node that is stopping, or with that node in its quorum.
+	RuleWithdraw
+	// RuleOutwait keeps a stopping node that has loaded until no peer's registration can still count on it.
+	RuleOutwait
+	// RuleAble counts no node whose disk hangs or has failed, although its process is alive.
+	RuleAble
+)
+
+// ErrStopped means that the node is stopping and may exit at once, because no registered cluster depends on it.
+var ErrStopped = errors.New("the node was stopped before the resumed cluster was registered")
+
+// Registry is the bucket's record of generations. archive.Registry implements it.
+type Registry interface {
+	Standing(context.Context, ring.Founding) (archive.Standing, error)
+	Succeed(context.Context, ring.Founding) error
+	Claim(context.Context, ring.Founding) (ring.Founding, error)
+}
+
+// Membership is this node's part in gossip. *membership.Membership implements it.
+type Membership interface {
+	View() *ring.View
+	SetSlot(uint16)
+	SetDraining(bool)
+	Confirm(context.Context) error
+}
+
+// Options configures Run.
+type Options struct {
+	Self     ring.NodeID
+	Founding ring.Founding
+	// Initial is each partition's first configuration.
+	Initial    []ring.Configuration
+	Registry   Registry
+	Membership Membership
+	// Load loads this node's share of the snapshot.
+	Load func(context.Context) error
+	// Voting reports whether the local replica is intact.
+	Voting func() bool
+	// Stopping reports whether the node has begun an orderly stop.
+	Stopping func() bool
+	// Progress receives the state after the load, as a phrase that follows "this node".
+	Progress func(string)
+	Logger   *slog.Logger
+
+	// Poll is the interval at which the bucket is read. The default is 5 seconds.
+	Poll time.Duration
+	// Patience is how long some partition may lack a quorum of nodes that could serve, and how long a stopping
+	// node waits for a registration that is under way. The default is 30 seconds.
+	Patience time.Duration
+	// Without turns safety rules off. It has no effect without the build tag "mutants".
+	Without Rule
+}
+
+// lookEvery is the interval at which the gossip view is examined.
+const lookEvery = 50 * time.Millisecond
+
+// Run loads the snapshot of a provisional cluster, and returns nil once this node may serve. If the cluster never
+// will, the error is membership.ErrAbandoned. It is ErrStopped if the node stops first. Load has
+// returned when Run does.
+func Run(ctx context.Context, o Options) error {
+	o.Poll, o.Patience = cmp.Or(o.Poll, 5*time.Second), cmp.Or(o.Patience, 30*time.Second)
+	ctx, cancel := context.WithCancel(ctx)
+	var loadErr error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		loadErr = o.Load(ctx)
+	}()
+	defer func() { cancel(); <-done }()
+
+	a := &attempt{Options: o, viableAt: time.Now()}
+	for registered := false; !registered; {
+		if !cluster.Sleep(ctx, lookEvery) {
+			return ctx.Err()
+		}
+		err := a.withdraw()
+		select {
+		case <-done:
+			if err == nil {
+				err = cmp.Or(loadErr, a.announce())
+			}
+		default:
+		}
+		if err == nil {
+			registered, err = a.step(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := o.Membership.Confirm(ctx); err != nil {
+		return err
+	}
+	<-done
+	return loadErr
+}
+
+// attempt is the state of one Run.
+type attempt struct {
+	Options
+	loaded    bool      // on this node
+	withdrawn time.Time // when it told its peers that it is stopping
+
+	view *ring.View
+	// viable and complete are true if, in view, a quorum of every partition could serve, and has also loaded.
+	viable, complete bool
+	viableAt         time.Time
+
+	polled time.Time
+	failed bool // the last bucket request
+}
+
+func (a *attempt) has(r Rule) bool { return !mutant.Disables(a.Without, r) }
+
+func (a *attempt) stopping() bool { return a.Stopping() && a.has(RuleWithdraw) }
+
+// withdraw takes a stopping node out of the resume. A registration would oblige it to upload a full snapshot before it
+// exits, whereas the hibernation is still intact. It returns ErrStopped if no peer can have counted on this node.
+func (a *attempt) withdraw() error {
+	if !a.stopping() || !a.withdrawn.IsZero() {
+		return nil
+	}
+	// A node that has restarted after its load gossips its slot from the start.
+	announced := func(n ring.NodeInfo) bool { return n.ID == a.Self && n.Slot >= 0 }
+	if !a.loaded && !slices.ContainsFunc(a.Membership.View().Nodes, announced) || !a.has(RuleOutwait) {
+		return ErrStopped
+	}
+	a.withdrawn = time.Now()
+	a.Membership.SetDraining(true)
+	return nil
+}
+
+// announce gossips this node's slot, which tells the other nodes that it has loaded.
+func (a *attempt) announce() error {
+	if a.loaded {
+		return nil
+	}
+	if !a.Voting() {
+		return fmt.Errorf("%w: this node's copy of the snapshot may be incomplete", membership.ErrAbandoned)
+	}
+	a.loaded = true
+	a.Membership.SetSlot(uint16(slices.IndexFunc(a.Founding.Nodes, func(n ring.Node) bool { return n.ID == a.Self })))
+	a.Progress("has loaded the snapshot and is waiting for the other nodes to load it")
+	return nil
+}
+
+// look examines the current view.
+func (a *attempt) look() {
+	if v := a.Membership.View(); v != a.view {
+		able, loaded := map[ring.NodeID]bool{}, map[ring.NodeID]bool{}
+		for _, n := range v.Nodes {
+			able[n.ID] = n.Alive && (!n.Hung && !n.Draining || !a.has(RuleAble))
+			loaded[n.ID] = able[n.ID] && n.Slot >= 0
+		}
+		a.view, a.viable, a.complete = v, a.quorums(able), a.quorums(loaded)
+	}
+	if a.viable {
+		a.viableAt = time.Now()
+	}
+}
+
+// quorums reports whether the nodes form a quorum of every partition.
+func (a *attempt) quorums(nodes map[ring.NodeID]bool) bool {
+	return !slices.ContainsFunc(a.Initial, func(c ring.Configuration) bool {
+		q, count := a.Founding.Quorum.For(len(c.Members)), 0
+		for _, id := range c.Members {
+			if nodes[id] {
+				count++
+			}
+		}
+		return count < max(q.R, q.W)
+	})
+}
+
+// mayRegister reports whether the cluster could serve at once.
+func (a *attempt) mayRegister() bool {
+	a.look()
+	return a.loaded && a.complete && !a.stopping() || !a.has(RuleLoadFirst)
+}
+
+// step consults the bucket if that is due. A failure of the bucket is logged and retried, and is no error.
+func (a *attempt) step(ctx context.Context) (registered bool, err error) {
+	ready := a.mayRegister()
+	hopeless := time.Since(a.viableAt) >= a.Patience && a.has(RuleGiveUp)
+	hopeless = hopeless || !a.withdrawn.IsZero() && time.Since(a.withdrawn) >= a.Patience
+	if urgent := (ready || hopeless) && !a.failed; !urgent && time.Since(a.polled) < a.Poll {
+		return false, nil
+	}
+	if !hopeless || a.has(RuleAskFirst) {
+		registered, err = a.consult(ctx)
+	}
+	a.polled, a.failed = time.Now(), err != nil
+	switch {
+	case registered || errors.Is(err, membership.ErrAbandoned):
+		return registered, err
+	case ctx.Err() != nil:
+		return false, ctx.Err()
+	case err != nil:
+		a.Logger.Warn("cannot register the resumed cluster in the bucket; retrying", "error", err)
+		if a.loaded {
+			a.Progress("has loaded the snapshot but cannot register the cluster in the bucket: " + err.Error())
+		}
+	case hopeless && !a.withdrawn.IsZero():
+		return false, ErrStopped
+	case hopeless:
+		if a.look(); !a.viable {
+			return false, fmt.Errorf("%w: too many of its nodes have been unreachable or unable to serve for %s",
+				membership.ErrAbandoned, a.Patience)
+		}
+	}
+	return false, nil
+}
+
+// consult reads the cluster's standing, and takes the next step toward its registration if it could serve.
+func (a *attempt) consult(ctx context.Context) (registered bool, err error) {
+	// Shorter than Patience, so that a claim does not arrive after the nodes on which it counted have given up.
+	ctx, cancel := context.WithTimeout(ctx, a.Patience*2/3)
+	defer cancel()
+	standing, err := a.Registry.Standing(ctx, a.Founding)
+	switch {
+	case err != nil:
+		return false, err
+	case standing == archive.Registered:
+		return true, nil
+	case standing == archive.Overtaken && a.has(RuleWin):
+		return false, fmt.Errorf("%w: other nodes were first, or an operator has sealed it", membership.ErrAbandoned)
+	case !a.mayRegister():
+		return false, nil
+	case standing == archive.Hibernating:
+		return false, a.Registry.Succeed(ctx, a.Founding)
+	}
+	chosen, err := a.Registry.Claim(ctx, a.Founding)
+	return err == nil && (chosen.ClusterID == a.Founding.ClusterID || !a.has(RuleWin)), err
+}

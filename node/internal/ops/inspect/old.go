@@ -1,0 +1,81 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/query"
+	"kai/node/message"
+	"kai/node/ring"
+)
+
+// oldTimeout bounds all reads from replicas of release 2f1a035, one of which may bring a value.
+const oldTimeout = 5 * time.Second
+
+// readOldReplicas fills in the replicas that answer no queries, by ordinary reads, which make no promise. A ballot
+// identifies a state, so a value is transferred only if no other replica has described that ballot.
+func (in *Inspector) readOldReplicas(ctx context.Context, l *location) {
+	ctx, cancel := context.WithTimeout(ctx, oldTimeout)
+	defer cancel()
+	var old []*replicaHead
+	var reading sync.WaitGroup
+	for i := range l.replicas {
+		if r := &l.replicas[i]; errors.Is(r.err, query.ErrUnsupported) {
+			old = append(old, r)
+			reading.Go(func() { r.head, r.err = in.read(ctx, l, r.node, true) })
+		}
+	}
+	reading.Wait()
+	for _, r := range old {
+		if !r.readable() || r.Ballot.IsZero() {
+			continue
+		}
+		described := slices.IndexFunc(l.replicas, func(o replicaHead) bool {
+			return o.readable() && o.Ballot == r.Ballot && o.Version != 0
+		})
+		if described < 0 {
+			r.head, r.err = in.read(ctx, l, r.node, false)
+			continue
+		}
+		r.head = l.replicas[described].head
+		r.Detail = ""
+	}
+}
+
+// read asks one replica for a record, or with digest for its ballot.
+func (in *Inspector) read(ctx context.Context, l *location, node ring.NodeID, digest bool) (head, error) {
+	answers := make(chan replicaHead, 1)
+	peer := in.o.Peers(node)
+	peer.Send(&message.Call{
+		Request: message.Request{
+			Kind: message.Read, Digest: digest, Bulk: !digest, Partition: l.partition, Epoch: l.conf.Epoch,
+			Key: l.key, Hash: ring.Hash(l.key), Timeout: oldTimeout,
+		},
+		Completion: cluster.Completion(func(call *message.Call) {
+			var a replicaHead
+			switch reply := &call.Reply; {
+			case reply.Status == message.Corrupt:
+				a.head = corruptHead
+			case reply.Status != message.OK:
+				a.err = fmt.Errorf("the node runs an earlier release, and a read failed (%s)", reply.Status)
+			case len(reply.Record) > 0:
+				a.head = headOf(reply.Record, 0)
+			default:
+				a.Ballot = reply.Ballot
+			}
+			answers <- a
+		}),
+	})
+	peer.Flush()
+	select {
+	case a := <-answers:
+		return a.head, a.err
+	case <-ctx.Done():
+		return head{}, query.ErrTimeout
+	}
+}

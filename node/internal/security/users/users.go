@@ -1,0 +1,81 @@
+// Package users holds the users of the client port: who may authenticate, and what each may do.
+package users
+
+import (
+	"bytes"
+	"slices"
+
+	"kai/node/internal/security/secure"
+)
+
+// MaxCredential bounds a user's name, one separator and a password.
+const MaxCredential = 1024
+
+// User is one name of the file. It does not change once it is parsed.
+type User struct {
+	Name     string
+	ReadOnly bool
+
+	prefixes  [][]byte // empty means all keys
+	passwords []secure.Digest
+}
+
+// Restricted reports whether there is a key that u may not write.
+func (u *User) Restricted() bool { return u.ReadOnly || len(u.prefixes) > 0 }
+
+// Covers reports whether u may use key.
+func (u *User) Covers(key []byte) bool {
+	for _, prefix := range u.prefixes {
+		if bytes.HasPrefix(key, prefix) {
+			return true
+		}
+	}
+	return len(u.prefixes) == 0
+}
+
+// Table is the contents of one version of the file.
+type Table struct {
+	byName map[string]*User
+	// logins holds a digest for every password of every user. Checking all of them takes the same time whether or
+	// not a user exists.
+	logins []secure.Digest
+	owners []*User // of logins
+}
+
+// Login is an accepted credential. It is valid for as long as the file has that user with that password.
+type Login struct {
+	User   *User
+	digest secure.Digest
+	size   int // of the password
+}
+
+// Is reports whether text is l's name, a space and its password. It is fast for any other text.
+func (l *Login) Is(text []byte) bool {
+	name := l.User.Name
+	return len(text) == len(name)+1+l.size && string(text[:len(name)]) == name && text[len(name)] == ' ' &&
+		secure.DigestOf(text).Equal(l.digest)
+}
+
+// digestOf binds a password to its user. A name has no space, so the text is unambiguous.
+func digestOf(name, password []byte) secure.Digest {
+	return secure.DigestOf(slices.Concat(name, []byte(" "), password))
+}
+
+// Check verifies a credential in a time that depends on neither the passwords nor the names in the table.
+func (t *Table) Check(name, password []byte) (Login, bool) {
+	digest := digestOf(name, password)
+	i := digest.Index(t.logins)
+	if i < 0 || t.owners[i].Name != string(name) {
+		return Login{}, false
+	}
+	return Login{t.owners[i], digest, len(password)}, true
+}
+
+// Renew returns l with the user's current rules, or false if the user or the password has been removed.
+func (t *Table) Renew(l Login) (Login, bool) {
+	l.User = t.byName[l.User.Name]
+	return l, l.User != nil && l.digest.Index(l.User.passwords) >= 0
+}
+
+// Has reports whether a user exists. Unlike Check, it does not hide that from its caller's client.
+func (t *Table) Has(name []byte) bool { return t.byName[string(name)] != nil }
