@@ -1,3 +1,5 @@
+// Package console implements the admin port: its server with access control and an audit log, its client, and the web
+// page. The server gets its answers from a Source, and is not on the data path.
 package console
 
 import (
@@ -22,6 +24,11 @@ type Source interface {
 	Settings() []Setting
 	// Metrics answers requests for /metrics, in the format they ask for.
 	Metrics() http.Handler
+}
+
+// SecurityReporter is a Source that fills Status.Security.
+type SecurityReporter interface {
+	Security() Security
 }
 
 // Options configures a Server. Listener, Source and Logger are required.

@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 )
 
 // KeyInspector is a Source that answers questions about keys. Its methods change no record. An error means that the
@@ -19,35 +18,7 @@ type KeyInspector interface {
 	TopKeys(ctx context.Context, limit int) (TopKeys, error)
 }
 
-const (
-	// DefaultTopKeys and MaxTopKeys bound each list of TopKeys.
-	DefaultTopKeys = 20
-	MaxTopKeys     = 100
-
-	maxKeyBytes = 250
-)
-
-// NameKey returns both forms of a key. The display form is safe to print on a terminal: it has no control characters,
-// no invisible ones, and no space that could hide at either end.
-func NameKey(key []byte) KeyName {
-	var text strings.Builder
-	for at := 0; at < len(key); {
-		r, size := utf8.DecodeRune(key[at:])
-		outerSpace := r == ' ' && (at == 0 || at == len(key)-1)
-		switch {
-		case r == '\\':
-			text.WriteString(`\\`)
-		case r == utf8.RuneError || !strconv.IsPrint(r) || outerSpace:
-			for _, b := range key[at : at+size] {
-				fmt.Fprintf(&text, `\x%02x`, b)
-			}
-		default:
-			text.WriteRune(r)
-		}
-		at += size
-	}
-	return KeyName{Key: text.String(), KeyBase64: base64.StdEncoding.EncodeToString(key)}
-}
+const maxKeyBytes = 250
 
 func inspectKeyHandler(source KeyInspector) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {

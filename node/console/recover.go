@@ -18,51 +18,6 @@ type Recoverer interface {
 	Recover() (Recovery, error)
 }
 
-// Recovery is the partitions that have lost their quorum.
-type Recovery struct {
-	NodeID  string `json:"node_id"`
-	Cluster string `json:"cluster"`
-	// Refused says why this node recovers nothing now.
-	Refused    string          `json:"refused,omitempty"`
-	Partitions []LostPartition `json:"partitions"`
-	// Restart: this node did not vote, because it may have forgotten writes, and votes again once it is restarted.
-	Restart bool `json:"restart,omitempty"`
-	// Pending counts the partitions that have no quorum now, but regain it if the Awaited nodes return.
-	Pending int `json:"pending,omitempty"`
-	// Awaited lists the nodes that delay a recovery, because they have been down for less than KAI_REPLACE_AFTER.
-	Awaited []AwaitedNode `json:"awaited,omitempty"`
-}
-
-// AwaitedNode is a node that is down and may still return.
-type AwaitedNode struct {
-	ID       string `json:"id"`
-	PeerAddr string `json:"peer_addr,omitempty"`
-	// SecondsLeft is the time until the node counts as permanently lost.
-	SecondsLeft int `json:"seconds_left"`
-}
-
-// LostPartition is a partition without a quorum for good.
-type LostPartition struct {
-	Partition  int    `json:"partition"`
-	Epoch      uint32 `json:"epoch"`
-	Generation int    `json:"generation"`
-	// Members and Next are those of its configuration.
-	Members []string `json:"members"`
-	Next    []string `json:"next,omitempty"`
-	// Survivors hold it and are alive; Gone have been dead for long enough; Awaited are away, but not for long.
-	Survivors []string `json:"survivors,omitempty"`
-	Gone      []string `json:"gone,omitempty"`
-	Awaited   []string `json:"awaited,omitempty"`
-	// New is who holds it, once it is recovered.
-	New []string `json:"new,omitempty"`
-	// Loss says what may be lost, in words.
-	Loss string `json:"loss"`
-	// Refused says why it is not recovered now.
-	Refused string `json:"refused,omitempty"`
-	// Recovered: it was, just now; Epoch and Generation are the new ones.
-	Recovered bool `json:"recovered,omitempty"`
-}
-
 func recoverHandler(rec Recoverer) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if lost := rec.Lost(); r.FormValue("confirm") != lost.Cluster || lost.Cluster == "" {

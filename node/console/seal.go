@@ -7,20 +7,6 @@ import (
 	"time"
 )
 
-// SealState is a node's stage in sealing its cluster. Every state but SealEnded can be undone.
-type SealState string
-
-const (
-	// SealOpen is normal operation.
-	SealOpen SealState = "open"
-	// SealQuiet refuses new writes and lets those in flight finish. It does not survive a restart.
-	SealQuiet SealState = "quiet"
-	// SealSet freezes the node's records for the final snapshot.
-	SealSet SealState = "sealed"
-	// SealEnded means that the seal is in the bucket and the next generation may be serving.
-	SealEnded SealState = "ended"
-)
-
 // Sealer is a Source that can be sealed. It adds routes that are guarded like those of an Operator:
 //
 //	POST /api/seal?cluster=ID&state=STATE   Sealing, once the node is in that state
@@ -30,14 +16,6 @@ type Sealer interface {
 	Seal(ctx context.Context, cluster string, state SealState) (Sealing, error)
 	// Settle repairs the node's replicas until they match those of its peers.
 	Settle(ctx context.Context, cluster string) (Sealing, error)
-}
-
-// Sealing is a node's seal state.
-type Sealing struct {
-	NodeID string    `json:"node_id"`
-	State  SealState `json:"state"`
-	// Since is when this process entered the state. If it is unchanged, the state was not left in between.
-	Since time.Time `json:"since"`
 }
 
 func sealHandler(s Sealer) http.HandlerFunc {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/backup"
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -83,7 +83,7 @@ type Archiver struct {
 	leave    sync.Once
 	workers  sync.WaitGroup
 	warnings [problemKinds]rate.Sometimes
-	drill    atomic.Pointer[console.Drill]
+	drill    atomic.Pointer[api.Drill]
 
 	originCompleted atomic.Pointer[time.Time] // of the initial snapshot, once it was needed
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 )
 
 // problem identifies an activity whose last failure is reported until it succeeds. Status shows the first one.
@@ -68,11 +68,11 @@ func (a *Archiver) Newest() time.Time {
 }
 
 // Status describes the node's backups. It returns nil for a nil Archiver, which stands for a node without a bucket.
-func (a *Archiver) Status() *console.Backup {
+func (a *Archiver) Status() *api.Backup {
 	if a == nil {
 		return nil
 	}
-	s := &console.Backup{URL: a.o.URL, Failures: a.counters.failures.Load(), Drill: a.drill.Load(), Key: a.WriteKey()}
+	s := &api.Backup{URL: a.o.URL, Failures: a.counters.failures.Load(), Drill: a.drill.Load(), Key: a.WriteKey()}
 	if newest := a.Newest().UTC().Truncate(time.Second); !newest.IsZero() {
 		s.Newest = &newest
 	}

@@ -15,9 +15,9 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
-	"kai/node/console"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/ops/api"
 )
 
 const (
@@ -38,7 +38,7 @@ type Options struct {
 	URL      string
 	Interval time.Duration
 	// Status is the node's own status. It must not block.
-	Status func() console.Status
+	Status func() api.Status
 	// Bucket and Poll are called only once Status reports backups. Poll makes the node look for new snapshots.
 	Bucket archive.Opener
 	Poll   func()
@@ -62,11 +62,11 @@ type View struct {
 // listing is one complete reading of the bucket. It is never modified.
 type listing struct {
 	at        time.Time
-	snapshots []console.Snapshot
+	snapshots []api.Snapshot
 	omitted   int
-	windows   []console.RestoreWindow
-	verify    *console.Verify
-	drill     *console.Drill
+	windows   []api.RestoreWindow
+	verify    *api.Verify
+	drill     *api.Drill
 }
 
 // New returns a View. The caller runs it.
@@ -119,7 +119,7 @@ func (v *View) read(ctx context.Context) (l listing, err error) {
 	l = v.describe(infos)
 	// An unreadable result is left out, so that it does not hide the snapshots. The archiver reports it for a drill.
 	if verified, _ := backup.LastVerified(ctx, b); verified != nil {
-		l.verify = &console.Verify{
+		l.verify = &api.Verify{
 			At: verified.At, OK: verified.Error == "", Snapshot: v.clean(verified.Snapshot),
 			ReadData: verified.ReadData, Records: verified.Records, Error: v.clean(verified.Error),
 		}
@@ -131,7 +131,7 @@ func (v *View) read(ctx context.Context) (l listing, err error) {
 	return l, ctx.Err()
 }
 
-func recoveryPoint(b *console.Backup) time.Time {
+func recoveryPoint(b *api.Backup) time.Time {
 	if b.RecoveryPoint == nil {
 		return time.Time{}
 	}
@@ -165,7 +165,7 @@ var (
 )
 
 // unavailable explains why the node cannot use a bucket, or returns nil.
-func (v *View) unavailable(st console.Status) error {
+func (v *View) unavailable(st api.Status) error {
 	switch {
 	case v.o.URL == "":
 		return errNoBucket
@@ -176,27 +176,27 @@ func (v *View) unavailable(st console.Status) error {
 }
 
 // Backups implements console.BackupManager.
-func (v *View) Backups(ctx context.Context) console.Backups {
+func (v *View) Backups(ctx context.Context) api.Backups {
 	st := v.o.Status()
-	b := console.Backups{
-		NodeID: st.NodeID, State: console.BucketLoading, URL: publicURL(v.o.URL), Cluster: st.Cluster.ID,
-		Snapshots: []console.Snapshot{}, Windows: []console.RestoreWindow{},
+	b := api.Backups{
+		NodeID: st.NodeID, State: api.BucketLoading, URL: publicURL(v.o.URL), Cluster: st.Cluster.ID,
+		Snapshots: []api.Snapshot{}, Windows: []api.RestoreWindow{},
 	}
 	if err := v.unavailable(st); err != nil {
 		if b.Error = err.Error(); errors.Is(err, errNoBucket) {
-			b.State = console.BucketNone
+			b.State = api.BucketNone
 		}
 		return b
 	}
 	l, err := v.current(ctx)
 	switch {
 	case err != nil:
-		b.State = console.BucketUnreachable
+		b.State = api.BucketUnreachable
 		b.Error = v.clean(err.Error()) + "; check KAI_BACKUP_URL, and the node's credentials and network"
 	case l.at.IsZero():
 		b.Error = "the node is reading the bucket"
 	default:
-		b.State = console.BucketOK
+		b.State = api.BucketOK
 	}
 	b.Listed, b.Omitted, b.Verify, b.Drill = l.at, l.omitted, l.verify, l.drill
 	b.Snapshots, b.Windows = append(b.Snapshots, l.snapshots...), append(b.Windows, l.windows...)
@@ -206,7 +206,7 @@ func (v *View) Backups(ctx context.Context) console.Backups {
 		b.Next = archive.Slot(st.Now, v.o.Interval).Add(v.o.Interval)
 	}
 	for i := range b.Snapshots {
-		if s := &b.Snapshots[i]; s.State == console.SnapshotInProgress && strings.Contains(st.Backup.LastError, s.ID) {
+		if s := &b.Snapshots[i]; s.State == api.SnapshotInProgress && strings.Contains(st.Backup.LastError, s.ID) {
 			s.Error = b.LastError
 		}
 	}
@@ -214,13 +214,13 @@ func (v *View) Backups(ctx context.Context) console.Backups {
 }
 
 // StartSnapshot implements console.BackupManager.
-func (v *View) StartSnapshot(ctx context.Context, confirm string) (console.SnapshotStart, error) {
+func (v *View) StartSnapshot(ctx context.Context, confirm string) (api.SnapshotStart, error) {
 	st := v.o.Status()
 	if err := v.unavailable(st); err != nil {
-		return console.SnapshotStart{}, err
+		return api.SnapshotStart{}, err
 	}
 	if confirm != st.Cluster.Name {
-		return console.SnapshotStart{}, fmt.Errorf("confirm must be this cluster's name, %q", st.Cluster.Name)
+		return api.SnapshotStart{}, fmt.Errorf("confirm must be this cluster's name, %q", st.Cluster.Name)
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -236,7 +236,7 @@ func (v *View) StartSnapshot(ctx context.Context, confirm string) (console.Snaps
 	return result, nil
 }
 
-func (v *View) start(ctx context.Context) (result console.SnapshotStart, err error) {
+func (v *View) start(ctx context.Context) (result api.SnapshotStart, err error) {
 	select {
 	case v.starting <- struct{}{}:
 		defer func() { <-v.starting }()

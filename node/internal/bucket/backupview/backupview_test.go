@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/console"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/ops/api"
 )
 
 const secretURL = "s3://user:secret@bucket?prefix=kai/&endpoint=https://user:secret@host"
@@ -43,9 +43,9 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 		f := &fixture{}
 		f.View = New(Options{
 			URL: secretURL, Interval: time.Hour, Poll: func() {},
-			Status: func() (st console.Status) {
-				f.change(func() { st.Backup = &console.Backup{LastError: f.lastError} })
-				st.Now, st.Cluster = time.Now(), console.Cluster{ID: "c", Name: "kai", Generation: 1, Partitions: 4}
+			Status: func() (st api.Status) {
+				f.change(func() { st.Backup = &api.Backup{LastError: f.lastError} })
+				st.Now, st.Cluster = time.Now(), api.Cluster{ID: "c", Name: "kai", Generation: 1, Partitions: 4}
 				return st
 			},
 			Bucket: func(ctx context.Context) (_ *backup.Bucket, err error) {
@@ -69,7 +69,7 @@ func TestViewersShareOneReadOfASlowBucket(t *testing.T) {
 		var viewers sync.WaitGroup
 		for range 20 {
 			viewers.Go(func() {
-				if b := f.Backups(t.Context()); b.State != console.BucketLoading {
+				if b := f.Backups(t.Context()); b.State != api.BucketLoading {
 					t.Errorf("during the first read: %+v", b)
 				}
 			})
@@ -77,7 +77,7 @@ func TestViewersShareOneReadOfASlowBucket(t *testing.T) {
 		viewers.Wait()
 		time.Sleep(2 * f.delay)
 		b := f.Backups(t.Context())
-		if next := time.Now().Truncate(time.Hour).Add(time.Hour); b.State != console.BucketOK || !b.Next.Equal(next) {
+		if next := time.Now().Truncate(time.Hour).Add(time.Hour); b.State != api.BucketOK || !b.Next.Equal(next) {
 			t.Errorf("after it: %+v", b)
 		}
 		if time.Sleep(time.Hour); f.opens.Load() != 1 {
@@ -93,7 +93,7 @@ func TestOneSnapshotAtATime(t *testing.T) {
 		}
 		first, err := f.StartSnapshot(t.Context(), "kai")
 		if s := f.Backups(t.Context()).Snapshots; err != nil || !first.Started || len(s) != 1 ||
-			s[0].ID != first.Snapshot || s[0].State != console.SnapshotInProgress || s[0].Kind != "manual" {
+			s[0].ID != first.Snapshot || s[0].State != api.SnapshotInProgress || s[0].Kind != "manual" {
 			t.Fatalf("%+v, %v; listed: %+v", first, err, s)
 		}
 		time.Sleep(time.Minute)
@@ -108,7 +108,7 @@ func TestOneSnapshotAtATime(t *testing.T) {
 		time.Sleep(archive.Patience)
 		later, err := f.StartSnapshot(t.Context(), "kai")
 		s := f.Backups(t.Context()).Snapshots
-		if err != nil || !later.Started || s[0].State != console.SnapshotExpired {
+		if err != nil || !later.Started || s[0].State != api.SnapshotExpired {
 			t.Errorf("after it has expired: %+v, %v; listed: %+v", later, err, s)
 		}
 	})
@@ -127,7 +127,7 @@ func TestUnreachableBucketKeepsTheListingAndRevealsNoCredentials(t *testing.T) {
 		})
 		time.Sleep(minAge)
 		b := f.Backups(t.Context())
-		if b.State != console.BucketUnreachable || len(b.Snapshots) != 1 || !b.Listed.Equal(before.Listed) ||
+		if b.State != api.BucketUnreachable || len(b.Snapshots) != 1 || !b.Listed.Equal(before.Listed) ||
 			b.URL != "s3://bucket/kai/" || !strings.Contains(b.Error, "refused") {
 			t.Errorf("%+v", b)
 		}
@@ -139,10 +139,10 @@ func TestUnreachableBucketKeepsTheListingAndRevealsNoCredentials(t *testing.T) {
 }
 
 func TestNodeWithoutABucket(t *testing.T) {
-	v := New(Options{Status: func() console.Status { return console.Status{} }})
+	v := New(Options{Status: func() api.Status { return api.Status{} }})
 	_, err := v.StartSnapshot(t.Context(), "kai")
 	b := v.Backups(t.Context())
-	if b.State != console.BucketNone || b.Snapshots == nil || !errors.Is(err, errNoBucket) {
+	if b.State != api.BucketNone || b.Snapshots == nil || !errors.Is(err, errNoBucket) {
 		t.Errorf("%+v, %v", b, err)
 	}
 }

@@ -6,16 +6,16 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/oneline"
+	"kai/node/internal/ops/api"
 )
 
 var states = map[string]string{
-	backupctl.StateComplete:   console.SnapshotComplete,
-	backupctl.StateInProgress: console.SnapshotInProgress,
-	backupctl.StateExpired:    console.SnapshotExpired,
-	backupctl.StateUnreadable: console.SnapshotUnreadable,
+	backupctl.StateComplete:   api.SnapshotComplete,
+	backupctl.StateInProgress: api.SnapshotInProgress,
+	backupctl.StateExpired:    api.SnapshotExpired,
+	backupctl.StateUnreadable: api.SnapshotUnreadable,
 }
 
 // kinds recognizes the names that Kai gives to snapshots. Any other was chosen by an operator.
@@ -42,7 +42,7 @@ func kindOf(snapshot string) string {
 func (v *View) describe(infos []backupctl.Info) listing {
 	l := listing{at: time.Now().UTC(), omitted: max(0, len(infos)-maxSnapshots)}
 	for _, s := range infos[l.omitted:] {
-		l.snapshots = append(l.snapshots, console.Snapshot{
+		l.snapshots = append(l.snapshots, api.Snapshot{
 			ID: v.clean(s.Snapshot), State: states[s.State], Kind: kindOf(s.Snapshot), Cluster: v.clean(s.Cluster),
 			Cut: s.Cut, Completed: s.Completed, Partitions: s.Partitions, PartitionsDone: s.Done,
 			Records: s.Records, RecordsExact: s.Exact, Bytes: s.Bytes, Uploaded: s.Uploaded, Error: v.clean(s.Error),
@@ -50,7 +50,7 @@ func (v *View) describe(infos []backupctl.Info) listing {
 	}
 	windows := backupctl.Windows(infos)
 	for _, w := range windows[max(0, len(windows)-maxSnapshots):] {
-		l.windows = append(l.windows, console.RestoreWindow{From: w.From.UTC(), Until: w.Until.UTC()})
+		l.windows = append(l.windows, api.RestoreWindow{From: w.From.UTC(), Until: w.Until.UTC()})
 	}
 	return l
 }

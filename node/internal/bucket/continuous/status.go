@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 )
 
 // report records the outcome of a round. It counts every failure and logs one a minute.
@@ -59,7 +59,7 @@ func (l *Log) LimitPurge(age time.Duration) time.Duration {
 }
 
 // Describe adds to a node's backup status, unless l is nil.
-func (l *Log) Describe(s *console.Backup) *console.Backup {
+func (l *Log) Describe(s *api.Backup) *api.Backup {
 	if l == nil {
 		return s
 	}

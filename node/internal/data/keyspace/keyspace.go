@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/memcache"
 	"kai/node/message"
@@ -24,7 +24,7 @@ type Gate interface {
 	// Closed reports whether writes are refused. It is called for every batch and must be cheap.
 	Closed() bool
 	// State says why the gate is closed.
-	State() console.SealState
+	State() api.SealState
 }
 
 // Options are the dependencies that exist before the cluster does. Gate is required.
@@ -122,10 +122,8 @@ type Keyspace struct {
 }
 
 var (
-	_ memcache.Store            = (*Keyspace)(nil)
-	_ memcache.Lister           = (*Keyspace)(nil)
-	_ console.Restorer          = (*Keyspace)(nil)
-	_ console.SelectiveRestorer = (*Keyspace)(nil)
+	_ memcache.Store  = (*Keyspace)(nil)
+	_ memcache.Lister = (*Keyspace)(nil)
 )
 
 // New returns a Keyspace that refuses every operation until Attach is called. It starts nothing.
@@ -210,9 +208,9 @@ var (
 // refusal explains a closed gate.
 func (k *Keyspace) refusal() error {
 	switch k.opts.Gate.State() {
-	case console.SealEnded:
+	case api.SealEnded:
 		return errEnded
-	case console.SealOpen: // frozen for the final snapshot of a shutdown
+	case api.SealOpen: // frozen for the final snapshot of a shutdown
 		return errStopping
 	}
 	return errSealing

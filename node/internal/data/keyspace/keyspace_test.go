@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/api"
 	"kai/node/memcache"
 	"kai/node/message"
 	"kai/node/quorum"
@@ -24,7 +24,7 @@ type fake struct {
 	a, b *Keyspace
 
 	closed    bool
-	state     console.SealState
+	state     api.SealState
 	scanDelay time.Duration                         // per record
 	unknown   func(record.Op) bool                  // the operation is applied, but its reply is lost
 	intercept func(ring.NodeID, *message.Call) bool // the reply was filled in
@@ -57,9 +57,9 @@ func (f *fake) newNode(id ring.NodeID) *Keyspace {
 	return k
 }
 
-func (f *fake) Closed() bool             { return f.closed }
-func (f *fake) State() console.SealState { return f.state }
-func (f *fake) Close()                   {}
+func (f *fake) Closed() bool         { return f.closed }
+func (f *fake) State() api.SealState { return f.state }
+func (f *fake) Close()               {}
 
 func (f *fake) Configuration(ring.Partition) ring.Configuration {
 	return ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b"}}
@@ -175,9 +175,9 @@ func oneRecord(key string, r record.Record) recordReader {
 }
 
 func TestGateStopsEveryWriter(t *testing.T) {
-	for state, why := range map[console.SealState]error{
-		console.SealOpen: errStopping, console.SealQuiet: errSealing, console.SealSet: errSealing,
-		console.SealEnded: errEnded,
+	for state, why := range map[api.SealState]error{
+		api.SealOpen: errStopping, api.SealQuiet: errSealing, api.SealSet: errSealing,
+		api.SealEnded: errEnded,
 	} {
 		withFake(t, func(t *testing.T, f *fake) {
 			f.set("k")
@@ -187,7 +187,7 @@ func TestGateStopsEveryWriter(t *testing.T) {
 			if results[0].Detail != why.Error() || (results[1].Status == record.Found) == (why == errEnded) {
 				t.Errorf("%s: delete and get: %+v", state, results)
 			}
-			if state == console.SealEnded && !strings.Contains(results[1].Detail, "has ended") {
+			if state == api.SealEnded && !strings.Contains(results[1].Detail, "has ended") {
 				t.Errorf("get on an ended cluster: %+v", results[1])
 			}
 			if _, err := f.a.Restore(t.Context(), true, oneRecord("k", oldValue)); err != why {

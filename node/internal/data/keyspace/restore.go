@@ -12,9 +12,9 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 
-	"kai/node/console"
 	"kai/node/flight"
 	"kai/node/internal/mutant"
+	"kai/node/internal/ops/api"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -37,24 +37,24 @@ type recordReader = func() (key, enc []byte, err error)
 func (k *Keyspace) MaxRecord() int { return k.opts.MaxValueBytes + record.Overhead }
 
 // Restore implements console.Restorer.
-func (k *Keyspace) Restore(ctx context.Context, overwrite bool, next recordReader) (console.Restoration, error) {
-	opts := console.RestoreOptions{Mode: console.RestoreMerge}
+func (k *Keyspace) Restore(ctx context.Context, overwrite bool, next recordReader) (api.Restoration, error) {
+	opts := api.RestoreOptions{Mode: api.RestoreMerge}
 	if overwrite {
-		opts.Mode = console.RestoreOverwrite
+		opts.Mode = api.RestoreOverwrite
 	}
 	return k.RestoreWith(ctx, opts, next)
 }
 
 // RestoreWith implements console.SelectiveRestorer. Each record is written by an ordinary consensus round.
 func (k *Keyspace) RestoreWith(
-	ctx context.Context, opts console.RestoreOptions, next recordReader,
-) (console.Restoration, error) {
+	ctx context.Context, opts api.RestoreOptions, next recordReader,
+) (api.Restoration, error) {
 	c, err := k.writable()
 	if err != nil {
-		return console.Restoration{}, err
+		return api.Restoration{}, err
 	}
 	ctx, finish := flight.Work(ctx, "restore", "", nil, attribute.String("kai.node.id", string(k.opts.Self)),
-		attribute.Bool("kai.overwrite", opts.Mode == console.RestoreOverwrite))
+		attribute.Bool("kai.overwrite", opts.Mode == api.RestoreOverwrite))
 	open := k.Session
 	if k.opts.AdmittedSession != nil {
 		open = k.opts.AdmittedSession
@@ -79,8 +79,8 @@ func (k *Keyspace) RestoreWith(
 // restore is one restore request.
 type restore struct {
 	retrier
-	mode       console.RestoreMode
-	counts     console.Restoration
+	mode       api.RestoreMode
+	counts     api.Restoration
 	partitions int
 }
 
@@ -95,7 +95,7 @@ func (r *restore) run(ctx context.Context, next recordReader) error {
 			return err
 		}
 	}
-	if r.mode == console.RestoreMerge {
+	if r.mode == api.RestoreMerge {
 		return nil // a merge that arrives late loses against any later write
 	}
 	return r.awaitInFlight(ctx)
@@ -121,7 +121,7 @@ func (r *restore) readBatch(next recordReader) (ops []record.Op, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if op.Kind == record.Bury && r.mode == console.RestoreMissing {
+		if op.Kind == record.Bury && r.mode == api.RestoreMissing {
 			r.counts.Dead++ // this mode never deletes
 			continue
 		}
@@ -143,7 +143,7 @@ func (r *restore) operation(key, enc []byte) (op record.Op, err error) {
 	opts := &r.keys.opts
 	op = record.Op{Kind: record.Bury, Key: key, Delta: uint64(rec.Version)}
 	live := rec.Live(uint32(opts.Wall().Unix()))
-	if r.mode == console.RestoreOverwrite && (live || rec.Kind == record.Tombstone) {
+	if r.mode == api.RestoreOverwrite && (live || rec.Kind == record.Tombstone) {
 		op.Delta = math.MaxUint64 // newer than any version
 	}
 	switch {
@@ -157,7 +157,7 @@ func (r *restore) operation(key, enc []byte) (op record.Op, err error) {
 		return op, fmt.Errorf("key %q has a stale or win mark: upgrade all nodes first", key)
 	}
 	op.Kind, op.Value, op.Flags, op.Expiry, op.Marks = record.Restore, rec.Value, rec.Flags, rec.Expiry, rec.Marks
-	if r.mode == console.RestoreMissing && !mutant.Disables(opts.Without, RuleKeepLive) {
+	if r.mode == api.RestoreMissing && !mutant.Disables(opts.Without, RuleKeepLive) {
 		op.Kind, op.Delta = record.Add, 0
 	}
 	return op, nil

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 	"kai/node/memcache"
 	"kai/node/record"
 	"kai/node/ring"
@@ -37,7 +37,7 @@ func TestRestoreSendsSortedBoundedBatchesThroughAdmission(t *testing.T) {
 			s, left, rec := &batchRecorder{}, records, oldValue
 			f.a.opts.AdmittedSession, f.a.opts.MaxValueBytes = func() memcache.Session { return s }, size
 			rec.Value = make([]byte, size)
-			got, err := f.a.RestoreWith(t.Context(), console.RestoreOptions{Mode: console.RestoreMerge},
+			got, err := f.a.RestoreWith(t.Context(), api.RestoreOptions{Mode: api.RestoreMerge},
 				func() (key, enc []byte, err error) {
 					if left--; left < 0 {
 						return nil, nil, io.EOF

@@ -13,12 +13,12 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 	"kai/node/message"
 	"kai/node/record"
 )
 
-var modes = [...]console.RestoreMode{console.RestoreMerge, console.RestoreMissing, console.RestoreOverwrite}
+var modes = [...]api.RestoreMode{api.RestoreMerge, api.RestoreMissing, api.RestoreOverwrite}
 
 func tombstone(v record.Version) record.Record {
 	return record.Record{Version: v, Kind: record.Tombstone}
@@ -48,15 +48,15 @@ func TestRestoreModesAndDryRun(t *testing.T) {
 				for _, kind := range c.history {
 					do(f, kind, "k")
 				}
-				want := console.Restoration{Newer: 1}
+				want := api.Restoration{Newer: 1}
 				if !c.snapshot.Live(2) {
-					want = console.Restoration{Dead: 1}
+					want = api.Restoration{Dead: 1}
 				} else if c.want[i] == "old" {
-					want = console.Restoration{Restored: 1}
+					want = api.Restoration{Restored: 1}
 				}
 				before := f.copyRecords()
 				for _, dry := range []bool{true, false} {
-					opts := console.RestoreOptions{Mode: mode, DryRun: dry}
+					opts := api.RestoreOptions{Mode: mode, DryRun: dry}
 					got, err := f.a.RestoreWith(t.Context(), opts, oneRecord("k", c.snapshot))
 					if got != want || err != nil {
 						t.Errorf("%s, %+v: got %+v, %v; want %+v", name, opts, got, err, want)
@@ -76,7 +76,7 @@ func TestRestoreModesAndDryRun(t *testing.T) {
 func TestDryRunNeedsAReadQuorum(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		f.replyFromB(message.Unreachable)
-		opts := console.RestoreOptions{Mode: console.RestoreMerge, DryRun: true}
+		opts := api.RestoreOptions{Mode: api.RestoreMerge, DryRun: true}
 		if got, err := f.a.RestoreWith(t.Context(), opts, oneRecord("k", oldValue)); err == nil {
 			t.Errorf("predicted %+v from one replica", got)
 		}
@@ -88,8 +88,8 @@ func TestRestoreCountsRetriedWrites(t *testing.T) {
 		withFake(t, func(t *testing.T, f *fake) {
 			f.set("live")
 			f.loseFirstReply()
-			for key, want := range map[string]console.Restoration{"absent": {Restored: 1}, "live": {Newer: 1}} {
-				got, err := f.a.RestoreWith(t.Context(), console.RestoreOptions{Mode: mode}, oneRecord(key, oldValue))
+			for key, want := range map[string]api.Restoration{"absent": {Restored: 1}, "live": {Newer: 1}} {
+				got, err := f.a.RestoreWith(t.Context(), api.RestoreOptions{Mode: mode}, oneRecord(key, oldValue))
 				if got != want || err != nil {
 					t.Errorf("%s, %s key: got %+v, %v; want %+v", mode, key, got, err, want)
 				}
@@ -104,7 +104,7 @@ func TestRestoreWaitsForWritesInFlight(t *testing.T) {
 			f.loseFirstReply()
 			ctx, cancel := context.WithTimeout(t.Context(), inFlightLimit-time.Second)
 			defer cancel()
-			_, err := f.a.RestoreWith(ctx, console.RestoreOptions{Mode: mode}, oneRecord("k", oldValue))
+			_, err := f.a.RestoreWith(ctx, api.RestoreOptions{Mode: mode}, oneRecord("k", oldValue))
 			if err == nil {
 				t.Errorf("%s: succeeded while the first attempt could still be applied", mode)
 			}
@@ -116,7 +116,7 @@ func TestGateStopsARunningRestore(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		next := oneRecord("k", oldValue)
 		_, err := f.a.Restore(t.Context(), false, func() ([]byte, []byte, error) {
-			f.closed, f.state = true, console.SealQuiet
+			f.closed, f.state = true, api.SealQuiet
 			return next()
 		})
 		if err != errSealing || f.get("k") != "" {

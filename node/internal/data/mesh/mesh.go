@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/api"
 	"kai/node/peer"
 	"kai/node/ring"
 )
@@ -125,9 +125,9 @@ func (m *Mesh) Links() []*peer.Client {
 }
 
 // Status describes the links for the operator.
-func (m *Mesh) Status() (all []console.Link) {
+func (m *Mesh) Status() (all []api.Link) {
 	for _, client := range m.Links() {
-		l := console.Link{Node: string(client.Node()), Addr: client.Addr(), Up: client.Healthy()}
+		l := api.Link{Node: string(client.Node()), Addr: client.Addr(), Up: client.Healthy()}
 		if refusal := client.Refusal(); !l.Up && refusal != nil {
 			l.Detail = refusal.Error()
 		} else if !l.Up {

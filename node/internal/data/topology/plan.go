@@ -7,15 +7,15 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 
 // Plan runs the planner on a hypothetical set of nodes and changes nothing. It queries every live peer.
-func (t *Topology) Plan(q console.PlanQuery) (console.Plan, error) {
+func (t *Topology) Plan(q api.PlanQuery) (api.Plan, error) {
 	if !t.HasSlot() {
-		return console.Plan{}, errNoSlot
+		return api.Plan{}, errNoSlot
 	}
 	now, seen, current := time.Now(), t.seen(), cluster.Configurations(t.o.Table)
 	view := seen.Look(now)
@@ -23,11 +23,11 @@ func (t *Topology) Plan(q console.PlanQuery) (console.Plan, error) {
 	known := t.knownNodes(held)
 	removed, err := resolveNodes(known, q.Without)
 	if err != nil {
-		return console.Plan{}, err
+		return api.Plan{}, err
 	}
 	added, err := hypotheticalNodes(q, view)
 	if err != nil {
-		return console.Plan{}, err
+		return api.Plan{}, err
 	}
 	nodes, required := seen.Able(now, view, current)
 	nodes = slices.DeleteFunc(nodes, func(w ring.Weighted) bool { return slices.Contains(removed, w.ID) })
@@ -40,7 +40,7 @@ func (t *Topology) Plan(q console.PlanQuery) (console.Plan, error) {
 			required = 1 // one of two nodes may always drain
 		}
 	}
-	p := console.Plan{NodeID: string(t.o.Self), AtOnce: t.o.Moves}
+	p := api.Plan{NodeID: string(t.o.Self), AtOnce: t.o.Moves}
 	if len(nodes) < max(required, 1) {
 		p.Impossible = fmt.Sprintf("%d nodes would be left for %d replicas: "+
 			"a draining or dead node keeps its partitions until a replacement joins", len(nodes), replicas)
@@ -54,30 +54,30 @@ func (t *Topology) Plan(q console.PlanQuery) (console.Plan, error) {
 	return p, nil
 }
 
-func planNodes(known []ring.NodeInfo, removed []ring.NodeID, added []ring.Weighted, f *forecast) []console.PlanNode {
+func planNodes(known []ring.NodeInfo, removed []ring.NodeID, added []ring.Weighted, f *forecast) []api.PlanNode {
 	lists := f.lists
 	if lists == nil {
 		lists = membersOf(f.current)
 	}
 	before, coordinatedBefore := holdings(membersOf(f.current))
 	after, coordinatedAfter := holdings(lists)
-	row := func(w ring.Weighted, addr, fate string) console.PlanNode {
-		return console.PlanNode{
+	row := func(w ring.Weighted, addr, fate string) api.PlanNode {
+		return api.PlanNode{
 			ID: string(w.ID), Addr: addr, Zone: w.Zone, Weight: weight(w.Weight), Fate: fate,
 			Before: before[w.ID], After: after[w.ID], In: f.in[w.ID], Out: f.out[w.ID],
 			FavouredBefore: coordinatedBefore[w.ID], FavouredAfter: coordinatedAfter[w.ID],
 		}
 	}
-	rows := []console.PlanNode{}
+	rows := []api.PlanNode{}
 	for _, n := range known {
-		fate := console.PlanStays
+		fate := api.PlanStays
 		if slices.Contains(removed, n.ID) || n.Draining || !n.Alive && f.lists != nil && after[n.ID] == 0 {
-			fate = console.PlanLeaves
+			fate = api.PlanLeaves
 		}
 		rows = append(rows, row(ring.Weighted{Node: n.Node, Weight: n.Weight}, n.PeerAddr, fate))
 	}
 	for _, w := range added {
-		rows = append(rows, row(w, "", console.PlanComes))
+		rows = append(rows, row(w, "", api.PlanComes))
 	}
 	return rows
 }
@@ -106,7 +106,7 @@ func resolveNodes(nodes []ring.NodeInfo, names []string) ([]ring.NodeID, error) 
 }
 
 // hypotheticalNodes returns the nodes that q adds: in the named zones in turn, or else in the smallest zone.
-func hypotheticalNodes(q console.PlanQuery, view *ring.View) ([]ring.Weighted, error) {
+func hypotheticalNodes(q api.PlanQuery, view *ring.View) ([]ring.Weighted, error) {
 	w := ring.WeightOne
 	if q.Weight != 0 {
 		if w = ring.Weight(math.Round(q.Weight * float64(ring.WeightOne))); w < ring.MinWeight || w > ring.MaxWeight {

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
+	"kai/node/internal/ops/api"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/ring"
@@ -65,8 +65,8 @@ func (l *lostPartition) atRisk() string {
 	return "acknowledged writes and deletions that no survivor has"
 }
 
-func (l *lostPartition) row() console.LostPartition {
-	return console.LostPartition{
+func (l *lostPartition) row() api.LostPartition {
+	return api.LostPartition{
 		Partition: int(l.p), Epoch: l.c.Epoch, Generation: int(placement.Generation(l.c.Epoch)),
 		Members: idStrings(l.c.Members), Next: idStrings(l.c.Next), New: idStrings(l.next),
 		Survivors: idStrings(l.loss.Survivors), Gone: idStrings(l.loss.Gone), Awaited: idStrings(l.loss.Awaited),
@@ -133,12 +133,12 @@ func (t *Topology) assignOrphans(current []ring.Configuration, lost []lostPartit
 	}
 }
 
-func (t *Topology) emptyRecovery() console.Recovery {
-	return console.Recovery{NodeID: string(t.o.Self), Cluster: t.o.Founding.Name, Partitions: []console.LostPartition{}}
+func (t *Topology) emptyRecovery() api.Recovery {
+	return api.Recovery{NodeID: string(t.o.Self), Cluster: t.o.Founding.Name, Partitions: []api.LostPartition{}}
 }
 
 // planRecovery returns the lost partitions, and a report with one row for each.
-func (t *Topology) planRecovery() ([]lostPartition, console.Recovery) {
+func (t *Topology) planRecovery() ([]lostPartition, api.Recovery) {
 	r, current := t.emptyRecovery(), cluster.Configurations(t.o.Table)
 	// In this order, a partition that becomes lost meanwhile is counted twice instead of not at all.
 	r.Pending, r.Awaited = t.pending(current)
@@ -152,7 +152,7 @@ func (t *Topology) planRecovery() ([]lostPartition, console.Recovery) {
 
 // pending counts the partitions that have no quorum but are not lost yet. It also lists the nodes for which those
 // partitions, or lost ones, are waiting.
-func (t *Topology) pending(current []ring.Configuration) (count int, nodes []console.AwaitedNode) {
+func (t *Topology) pending(current []ring.Configuration) (count int, nodes []api.AwaitedNode) {
 	if !t.HasSlot() {
 		return 0, nil
 	}
@@ -174,7 +174,7 @@ func (t *Topology) pending(current []ring.Configuration) (count int, nodes []con
 	for _, id := range slices.Sorted(maps.Keys(awaited)) {
 		info, _ := t.o.Membership.View().Find(id)
 		left := t.o.ReplaceAfter - time.Since(t.seen().LastSeen(id))
-		nodes = append(nodes, console.AwaitedNode{
+		nodes = append(nodes, api.AwaitedNode{
 			ID: string(id), PeerAddr: cmp.Or(info.PeerAddr, t.seen().Forgotten(id).PeerAddr),
 			SecondsLeft: max(1, int(math.Ceil(left.Seconds()))),
 		})
@@ -183,7 +183,7 @@ func (t *Topology) pending(current []ring.Configuration) (count int, nodes []con
 }
 
 // Lost reports what Recover would do, and changes nothing.
-func (t *Topology) Lost() console.Recovery {
+func (t *Topology) Lost() api.Recovery {
 	_, r := t.planRecovery()
 	if err := t.checkCanRecover(); err != nil {
 		r.Refused = err.Error()
@@ -208,20 +208,20 @@ func (t *Topology) checkCanRecover() error {
 
 // Recover starts a new generation of each lost partition on its survivors. On a node that does not vote because of an
 // unclean shutdown, it only restores the vote for the next start.
-func (t *Topology) Recover(ctx context.Context) (console.Recovery, error) {
+func (t *Topology) Recover(ctx context.Context) (api.Recovery, error) {
 	if err := t.recovering.Acquire(ctx, 1); err != nil {
-		return console.Recovery{}, err
+		return api.Recovery{}, err
 	}
 	defer t.recovering.Release(1)
 	if t.o.Store.Amnesia() {
 		return t.acceptDataLoss()
 	}
 	if err := t.checkCanRecover(); err != nil {
-		return console.Recovery{}, err
+		return api.Recovery{}, err
 	}
 	slot, err := StoredSlot(t.o.Store, t.o.Founding, t.o.Self)
 	if err != nil {
-		return console.Recovery{}, err
+		return api.Recovery{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
@@ -229,7 +229,7 @@ func (t *Topology) Recover(ctx context.Context) (console.Recovery, error) {
 	recoverable := func(l lostPartition) bool { return l.refusal() == "" }
 	if t.o.BeforeRecovery != nil && slices.ContainsFunc(lost, recoverable) {
 		if err := t.o.BeforeRecovery(ctx); err != nil {
-			return console.Recovery{}, fmt.Errorf("nothing was recovered: %w", err)
+			return api.Recovery{}, fmt.Errorf("nothing was recovered: %w", err)
 		}
 	}
 	var group errgroup.Group
@@ -250,7 +250,7 @@ func (t *Topology) Recover(ctx context.Context) (console.Recovery, error) {
 	return r, nil
 }
 
-func (t *Topology) recoverPartition(ctx context.Context, slot uint16, l lostPartition) console.LostPartition {
+func (t *Topology) recoverPartition(ctx context.Context, slot uint16, l lostPartition) api.LostPartition {
 	row := l.row()
 	c, err := t.mover.Recover(ctx, l.p, l.c, slot, l.loss.Survivors, l.next)
 	if err != nil {
@@ -266,16 +266,16 @@ func (t *Topology) recoverPartition(ctx context.Context, slot uint16, l lostPart
 
 // acceptDataLoss lets this node vote after its next start. It cannot vote at once, because the configurations that it
 // learned without a vote are not on its disk.
-func (t *Topology) acceptDataLoss() (console.Recovery, error) {
+func (t *Topology) acceptDataLoss() (api.Recovery, error) {
 	if !t.Informed() {
-		return console.Recovery{}, errNotInformed
+		return api.Recovery{}, errNotInformed
 	}
 	if t.peersHaveQuorums() {
 		err := errors.New("the other nodes serve all partitions, and this node must not rejoin them: " + DataLossHint)
-		return console.Recovery{}, err
+		return api.Recovery{}, err
 	}
 	if err := t.o.Store.Forgive(); err != nil {
-		return console.Recovery{}, err
+		return api.Recovery{}, err
 	}
 	// Otherwise peers that restart first would replace this node, and lose the writes that only it has.
 	t.o.Membership.SetDraining(false)

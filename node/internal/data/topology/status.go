@@ -6,14 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/api"
 	"kai/node/placement"
 	"kai/node/ring"
 )
 
 // FillStatus sets Nodes, UnderReplicated, Lost, Moving and Recoveries. It does not block.
-func (t *Topology) FillStatus(st *console.Status) {
+func (t *Topology) FillStatus(st *api.Status) {
 	current := cluster.Configurations(t.o.Table)
 	held, coordinated := holdings(membersOf(current))
 	st.Nodes = NodeRows(t.knownNodes(held))
@@ -31,10 +31,10 @@ func (t *Topology) FillStatus(st *console.Status) {
 }
 
 // NodeRows returns status rows without partition counts. It needs no bootstrapped cluster.
-func NodeRows(nodes []ring.NodeInfo) []console.Node {
-	var rows []console.Node
+func NodeRows(nodes []ring.NodeInfo) []api.Node {
+	var rows []api.Node
 	for _, n := range nodes {
-		rows = append(rows, console.Node{
+		rows = append(rows, api.Node{
 			ID: string(n.ID), Slot: n.Slot, Zone: n.Zone, Version: n.Version, Boot: n.Boot,
 			State: NodeState(n), Alive: n.Alive, Draining: n.Alive && n.Draining,
 			PeerAddr: n.PeerAddr, GossipAddr: n.GossipAddr, AdminAddr: n.AdminAddr,
@@ -47,20 +47,20 @@ func NodeRows(nodes []ring.NodeInfo) []console.Node {
 func NodeState(info ring.NodeInfo) string {
 	switch {
 	case !info.Alive && info.Left:
-		return console.NodeLeft
+		return api.NodeLeft
 	case !info.Alive:
-		return console.NodeDead
+		return api.NodeDead
 	case info.Slot < 0:
-		return console.NodeJoining
+		return api.NodeJoining
 	case info.Draining:
-		return console.NodeDraining
+		return api.NodeDraining
 	case info.Full || info.Hung:
-		return console.NodeFull
+		return api.NodeFull
 	}
-	return console.NodeAlive
+	return api.NodeAlive
 }
 
-func (t *Topology) underReplicated(current []ring.Configuration) (u console.UnderReplicated) {
+func (t *Topology) underReplicated(current []ring.Configuration) (u api.UnderReplicated) {
 	alive, q := map[ring.NodeID]bool{}, t.o.Founding.Quorum
 	for _, n := range t.o.Membership.View().Nodes {
 		if n.Slot >= 0 && n.Alive && !n.Hung {
@@ -83,10 +83,10 @@ func (t *Topology) underReplicated(current []ring.Configuration) (u console.Unde
 }
 
 // Ring reports each node's share of the partitions; the caller sets Cluster. It blocks like Transfer.
-func (t *Topology) Ring() console.Ring {
+func (t *Topology) Ring() api.Ring {
 	f := t.forecast()
-	r := console.Ring{
-		NodeID: string(t.o.Self), Nodes: []console.RingNode{}, Transfer: t.transfer(f),
+	r := api.Ring{
+		NodeID: string(t.o.Self), Nodes: []api.RingNode{}, Transfer: t.transfer(f),
 		UnderReplicated: t.underReplicated(f.current), Lost: len(t.lost(f.current)), Recoveries: recoveries(f.current),
 	}
 	shares := placement.Shares(f.nodes, len(f.current), t.o.Founding.Quorum.N)
@@ -100,7 +100,7 @@ func (t *Topology) Ring() console.Ring {
 	}
 	held, coordinated := holdings(membersOf(f.current))
 	for _, n := range t.knownNodes(held) {
-		row := console.RingNode{
+		row := api.RingNode{
 			ID: string(n.ID), PeerAddr: n.PeerAddr, AdminAddr: n.AdminAddr, Zone: n.Zone, Slot: n.Slot,
 			Weight: weight(n.Weight), State: NodeState(n),
 			Partitions: held[n.ID], Favoured: coordinated[n.ID], In: f.in[n.ID], Out: f.out[n.ID],
@@ -135,7 +135,7 @@ func (t *Topology) knownNodes(held map[ring.NodeID]int) []ring.NodeInfo {
 }
 
 // recoveries counts the recovered partitions and finds their highest generation.
-func recoveries(current []ring.Configuration) (r console.Recoveries) {
+func recoveries(current []ring.Configuration) (r api.Recoveries) {
 	for _, c := range current {
 		if g := int(placement.Generation(c.Epoch)); g > 0 {
 			r.Partitions++

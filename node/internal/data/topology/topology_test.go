@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/quorum"
@@ -203,7 +203,7 @@ func TestStatusListsWhoMatters(t *testing.T) {
 		}
 		check := func(want ...string) {
 			t.Helper()
-			var st console.Status
+			var st api.Status
 			var got []string
 			top.FillStatus(&st)
 			for _, row := range st.Nodes {

@@ -21,9 +21,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
+	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 
@@ -31,25 +31,25 @@ import (
 const metaName = "sealed"
 
 // states is the transition table.
-var states = map[console.SealState]struct {
-	next    []console.SealState
+var states = map[api.SealState]struct {
+	next    []api.SealState
 	durable bool
 	level   slog.Level
 	message string
 }{
-	console.SealOpen: {
-		next:  []console.SealState{console.SealQuiet, console.SealSet, console.SealEnded},
+	api.SealOpen: {
+		next:  []api.SealState{api.SealQuiet, api.SealSet, api.SealEnded},
 		level: slog.LevelInfo, message: "node accepts writes again",
 	},
-	console.SealQuiet: {
-		next:  []console.SealState{console.SealOpen, console.SealSet, console.SealEnded},
+	api.SealQuiet: {
+		next:  []api.SealState{api.SealOpen, api.SealSet, api.SealEnded},
 		level: slog.LevelWarn, message: "node refuses client writes for a seal; to cancel, run kai backup seal --undo",
 	},
-	console.SealSet: {
-		next: []console.SealState{console.SealOpen, console.SealQuiet, console.SealEnded}, durable: true,
+	api.SealSet: {
+		next: []api.SealState{api.SealOpen, api.SealQuiet, api.SealEnded}, durable: true,
 		level: slog.LevelWarn, message: "node is sealed and accepts no writes; to cancel, run kai backup seal --undo",
 	},
-	console.SealEnded: {
+	api.SealEnded: {
 		durable: true,
 		level:   slog.LevelWarn,
 		message: "this cluster has ended: its seal is in the bucket and this node no longer serves; " +
@@ -109,7 +109,7 @@ type Cluster struct {
 type Seal struct {
 	o       Options
 	closed  atomic.Bool
-	current atomic.Pointer[console.Sealing]
+	current atomic.Pointer[api.Sealing]
 	cluster atomic.Pointer[Cluster]
 	// suspended is the hibernation that the node waits for, or 0. promised is the same once it is durable.
 	suspended, promised atomic.Uint32
@@ -127,7 +127,7 @@ func New(o Options) *Seal {
 		o.Wall = time.Now
 	}
 	s := &Seal{o: o, lock: make(chan struct{}, 1)}
-	s.publish(console.SealOpen)
+	s.publish(api.SealOpen)
 	return s
 }
 
@@ -141,7 +141,7 @@ func (s *Seal) Attach(c Cluster) error {
 		if err := s.restoreSuspension(c.Replica, number); err != nil {
 			return fmt.Errorf("cannot restore hibernation %d: %w", number, err)
 		}
-	} else if state := console.SealState(stored); state != "" && !mutant.Disables(s.o.Without, RuleRestore) {
+	} else if state := api.SealState(stored); state != "" && !mutant.Disables(s.o.Without, RuleRestore) {
 		if !states[state].durable {
 			return fmt.Errorf("unknown seal state %q in the data directory; run the version that wrote it", state)
 		}
@@ -159,13 +159,13 @@ func (s *Seal) Attach(c Cluster) error {
 func (s *Seal) Closed() bool { return s.closed.Load() }
 
 // State returns the current state.
-func (s *Seal) State() console.SealState { return s.current.Load().State }
+func (s *Seal) State() api.SealState { return s.current.Load().State }
 
 // Ended reports whether the state is ended.
-func (s *Seal) Ended() bool { return s.State() == console.SealEnded }
+func (s *Seal) Ended() bool { return s.State() == api.SealEnded }
 
 // End enters the state ended. The caller has found the cluster's seal in the bucket.
-func (s *Seal) End(ctx context.Context) error { return s.transition(ctx, console.SealEnded) }
+func (s *Seal) End(ctx context.Context) error { return s.transition(ctx, api.SealEnded) }
 
 // Freeze stops all writes on a node that is about to exit. It closes the gate, gives admitted writes the grace period
 // to finish, and seals the replica. When it returns nil, everything that the replica accepted is durable.
@@ -194,14 +194,14 @@ func (s *Seal) locked(ctx context.Context, do func(*Cluster) error) error {
 	}
 }
 
-func (s *Seal) transition(ctx context.Context, to console.SealState) error {
+func (s *Seal) transition(ctx context.Context, to api.SealState) error {
 	return s.locked(ctx, func(c *Cluster) error {
 		switch from := s.State(); {
 		case from == to && !s.interrupted:
 			return nil
 		case from != to && !slices.Contains(states[from].next, to):
 			return errEnded(c)
-		case to != console.SealEnded && s.suspended.Load() != 0:
+		case to != api.SealEnded && s.suspended.Load() != 0:
 			return errors.New("this node is hibernating: wait until the cluster has resumed")
 		}
 		err := s.apply(ctx, c.Replica, to)
@@ -216,7 +216,7 @@ func (s *Seal) transition(ctx context.Context, to console.SealState) error {
 }
 
 // apply changes the node's behavior and its disk in the order that invariants 1 and 2 require.
-func (s *Seal) apply(ctx context.Context, r Replica, state console.SealState) error {
+func (s *Seal) apply(ctx context.Context, r Replica, state api.SealState) error {
 	if states[state].durable {
 		// A stored suspension makes the node ask the bucket anyway. Keeping it leaves the disk usable for a recovery.
 		if err := s.enforce(r, state); err != nil || s.promised.Load() != 0 {
@@ -231,14 +231,14 @@ func (s *Seal) apply(ctx context.Context, r Replica, state console.SealState) er
 	return s.enforce(r, state)
 }
 
-func (s *Seal) enforce(r Replica, state console.SealState) error {
+func (s *Seal) enforce(r Replica, state api.SealState) error {
 	suspended := s.suspended.Load() != 0
-	s.closed.Store(s.frozen || suspended || state != console.SealOpen)
+	s.closed.Store(s.frozen || suspended || state != api.SealOpen)
 	r.RefuseReads(suspended && !mutant.Disables(s.o.Without, RuleRefuseReads))
 	switch {
-	case state == console.SealEnded:
+	case state == api.SealEnded:
 		r.SetVoting(false)
-	case (s.frozen || suspended || state == console.SealSet) && !mutant.Disables(s.o.Without, RuleReplica):
+	case (s.frozen || suspended || state == api.SealSet) && !mutant.Disables(s.o.Without, RuleReplica):
 		return r.Seal()
 	default:
 		r.Unseal()
@@ -246,8 +246,8 @@ func (s *Seal) enforce(r Replica, state console.SealState) error {
 	return nil
 }
 
-func (s *Seal) publish(state console.SealState) {
-	s.current.Store(&console.Sealing{NodeID: string(s.o.Self), State: state, Since: s.o.Wall().UTC()})
+func (s *Seal) publish(state api.SealState) {
+	s.current.Store(&api.Sealing{NodeID: string(s.o.Self), State: state, Since: s.o.Wall().UTC()})
 }
 
 func errEnded(c *Cluster) error {

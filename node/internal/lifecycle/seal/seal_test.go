@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 
@@ -52,16 +52,16 @@ func (m *machine) boot(t *testing.T) *Seal {
 	return s
 }
 
-func (m *machine) expect(t *testing.T, s *Seal, want console.SealState) {
+func (m *machine) expect(t *testing.T, s *Seal, want api.SealState) {
 	t.Helper()
-	if s.State() != want || s.Closed() != (want != console.SealOpen) || m.retired != (want == console.SealEnded) ||
-		!m.retired && m.sealed != (want == console.SealSet) {
+	if s.State() != want || s.Closed() != (want != api.SealOpen) || m.retired != (want == api.SealEnded) ||
+		!m.retired && m.sealed != (want == api.SealSet) {
 		t.Errorf("want %s: state %s, closed %v, sealed %v, retired %v", want, s.State(), s.Closed(), m.sealed, m.retired)
 	}
 }
 
 // request asks for a state and expects an error that contains refusal, or none if that is empty.
-func request(t *testing.T, s *Seal, state console.SealState, refusal string) {
+func request(t *testing.T, s *Seal, state api.SealState, refusal string) {
 	t.Helper()
 	_, err := s.Seal(t.Context(), "c", state)
 	if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
@@ -72,18 +72,18 @@ func request(t *testing.T, s *Seal, state console.SealState, refusal string) {
 func TestEveryTransitionAndRestart(t *testing.T) {
 	for from := range states {
 		for to := range states {
-			m := &machine{ended: from == console.SealEnded}
+			m := &machine{ended: from == api.SealEnded}
 			s := m.boot(t)
 			request(t, s, from, "")
-			m.ended = to == console.SealEnded
+			m.ended = to == api.SealEnded
 			want, refusal := to, ""
-			if from == console.SealEnded && to != from {
+			if from == api.SealEnded && to != from {
 				want, refusal = from, "has ended"
 			}
 			request(t, s, to, refusal)
 			m.expect(t, s, want)
-			if want == console.SealQuiet {
-				want = console.SealOpen
+			if want == api.SealQuiet {
+				want = api.SealOpen
 			}
 			m.expect(t, m.boot(t), want)
 		}
@@ -96,48 +96,48 @@ func TestRefusals(t *testing.T) {
 	}
 	m := &machine{}
 	s := m.boot(t)
-	if _, err := s.Seal(t.Context(), "other", console.SealSet); err == nil {
+	if _, err := s.Seal(t.Context(), "other", api.SealSet); err == nil {
 		t.Error("sealed on behalf of another cluster")
 	}
 	m.loading = true
-	request(t, s, console.SealSet, "not bootstrapped")
+	request(t, s, api.SealSet, "not bootstrapped")
 	m.loading = false
 	request(t, s, "shut", "must be open")
-	request(t, s, console.SealEnded, "no seal")
-	request(t, s, console.SealSet, "")
+	request(t, s, api.SealEnded, "no seal")
+	request(t, s, api.SealSet, "")
 	m.ended = true
-	request(t, s, console.SealOpen, "has ended")
-	request(t, s, console.SealQuiet, "has ended")
-	m.expect(t, s, console.SealSet)
+	request(t, s, api.SealOpen, "has ended")
+	request(t, s, api.SealQuiet, "has ended")
+	m.expect(t, s, api.SealSet)
 }
 
 func TestDiskFailure(t *testing.T) {
 	full := errors.New("disk full")
 	m := &machine{diskErr: full}
 	s := m.boot(t)
-	request(t, s, console.SealSet, "disk full")
+	request(t, s, api.SealSet, "disk full")
 	m.diskErr = nil
-	request(t, s, console.SealOpen, "") // undoes the half-applied seal
-	m.expect(t, s, console.SealOpen)
+	request(t, s, api.SealOpen, "") // undoes the half-applied seal
+	m.expect(t, s, api.SealOpen)
 
-	request(t, s, console.SealSet, "")
+	request(t, s, api.SealSet, "")
 	m.diskErr = full
-	request(t, s, console.SealOpen, "disk full")
-	m.expect(t, s, console.SealSet)
+	request(t, s, api.SealOpen, "disk full")
+	m.expect(t, s, api.SealSet)
 }
 
 func TestFreezeOutlastsUndoButNotRestart(t *testing.T) {
 	m := &machine{}
 	s := m.boot(t)
-	request(t, s, console.SealQuiet, "")
+	request(t, s, api.SealQuiet, "")
 	if err := s.Freeze(t.Context(), 0); err != nil {
 		t.Fatal(err)
 	}
-	request(t, s, console.SealOpen, "")
+	request(t, s, api.SealOpen, "")
 	if !s.Closed() || !m.sealed {
 		t.Error("an undo reopened a frozen node")
 	}
-	m.expect(t, m.boot(t), console.SealOpen)
+	m.expect(t, m.boot(t), api.SealOpen)
 }
 
 func TestSettleWaitsForReplicas(t *testing.T) {
@@ -147,7 +147,7 @@ func TestSettleWaitsForReplicas(t *testing.T) {
 		if _, err := s.Settle(t.Context(), "c"); err == nil {
 			t.Error("an open node settled")
 		}
-		request(t, s, console.SealQuiet, "")
+		request(t, s, api.SealQuiet, "")
 		m.diverged.Store(3)
 		time.AfterFunc(time.Minute, func() { m.diverged.Store(0) })
 		short, cancel := context.WithTimeout(t.Context(), 10*time.Second)

@@ -9,19 +9,17 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"golang.org/x/sync/errgroup"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
+	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 
 // settleConcurrency is how many partitions Settle compares at once.
 const settleConcurrency = 8
 
-var _ console.Sealer = (*Seal)(nil)
-
 // Seal implements console.Sealer.
-func (s *Seal) Seal(ctx context.Context, clusterID string, state console.SealState) (console.Sealing, error) {
+func (s *Seal) Seal(ctx context.Context, clusterID string, state api.SealState) (api.Sealing, error) {
 	c, err := s.memberOf(clusterID)
 	if err == nil && state != "" {
 		if err = s.permit(ctx, c, state); err == nil {
@@ -32,15 +30,15 @@ func (s *Seal) Seal(ctx context.Context, clusterID string, state console.SealSta
 }
 
 // permit checks an operator's request against the bucket.
-func (s *Seal) permit(ctx context.Context, c *Cluster, state console.SealState) error {
+func (s *Seal) permit(ctx context.Context, c *Cluster, state api.SealState) error {
 	if c.Ended == nil {
 		return errors.New("this node has no bucket: set KAI_BACKUP_URL")
 	}
 	if _, ok := states[state]; !ok {
 		return fmt.Errorf("unknown state %q: must be open, quiet, sealed or ended", state)
 	}
-	reopens := state == console.SealOpen || state == console.SealQuiet && s.State() == console.SealSet
-	if !reopens && state != console.SealEnded || mutant.Disables(s.o.Without, RuleAskBucket) {
+	reopens := state == api.SealOpen || state == api.SealQuiet && s.State() == api.SealSet
+	if !reopens && state != api.SealEnded || mutant.Disables(s.o.Without, RuleAskBucket) {
 		return nil
 	}
 	switch ended, err := c.Ended(ctx); {
@@ -55,13 +53,13 @@ func (s *Seal) permit(ctx context.Context, c *Cluster, state console.SealState) 
 }
 
 // Settle implements console.Sealer.
-func (s *Seal) Settle(ctx context.Context, clusterID string) (console.Sealing, error) {
+func (s *Seal) Settle(ctx context.Context, clusterID string) (api.Sealing, error) {
 	now := *s.current.Load()
 	c, err := s.memberOf(clusterID)
 	if err != nil {
 		return now, err
 	}
-	if now.State != console.SealQuiet {
+	if now.State != api.SealQuiet {
 		return now, fmt.Errorf("this node is %s, not quiet", now.State)
 	}
 	group, ctx := errgroup.WithContext(ctx)

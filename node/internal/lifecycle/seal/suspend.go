@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
+	"kai/node/internal/ops/api"
 )
 
 // suspensionFormat is stored in place of a seal state, so that a build without hibernation refuses to start.
@@ -24,7 +24,7 @@ func (s *Seal) restoreSuspension(r Replica, number uint32) error {
 	}
 	s.suspended.Store(number)
 	s.promised.Store(number)
-	return s.enforce(r, console.SealOpen)
+	return s.enforce(r, api.SealOpen)
 }
 
 // Suspended returns the hibernation for which the node is suspended, or 0, and whether that would survive a crash.
@@ -40,14 +40,14 @@ func (s *Seal) Suspend(ctx context.Context, number uint32, grace time.Duration) 
 		switch {
 		case number <= max(s.resumed, s.promised.Load()) || number < s.suspended.Load():
 			return nil
-		case s.State() != console.SealOpen:
+		case s.State() != api.SealOpen:
 			return fmt.Errorf("this node is %s by kai backup seal", s.State())
 		}
 		if !s.closed.Swap(true) {
 			cluster.Sleep(ctx, grace)
 		}
 		s.suspended.Store(number)
-		if err := s.enforce(c.Replica, console.SealOpen); err != nil {
+		if err := s.enforce(c.Replica, api.SealOpen); err != nil {
 			return err
 		}
 		if err := cluster.PutMeta(ctx, s.o.Meta, metaName, fmt.Appendf(nil, suspensionFormat, number)); err != nil {
@@ -61,7 +61,7 @@ func (s *Seal) Suspend(ctx context.Context, number uint32, grace time.Duration) 
 // Resume ends the suspension for a hibernation. The caller has read in the bucket that the old disks resume from it.
 func (s *Seal) Resume(ctx context.Context, number uint32) error {
 	return s.locked(ctx, func(c *Cluster) error {
-		if s.suspended.Load() != number || s.State() != console.SealOpen {
+		if s.suspended.Load() != number || s.State() != api.SealOpen {
 			return nil
 		}
 		if err := cluster.PutMeta(ctx, s.o.Meta, metaName, nil); err != nil {
@@ -70,6 +70,6 @@ func (s *Seal) Resume(ctx context.Context, number uint32) error {
 		s.resumed = number
 		s.promised.Store(0)
 		s.suspended.Store(0)
-		return s.enforce(c.Replica, console.SealOpen)
+		return s.enforce(c.Replica, api.SealOpen)
 	})
 }

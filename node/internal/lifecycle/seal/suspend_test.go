@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 )
 
 func TestSuspension(t *testing.T) {
@@ -29,7 +29,7 @@ func TestSuspension(t *testing.T) {
 	s = m.boot(t)
 	expect(s.Resume(ctx, 1), 2)
 	expect(s.Suspend(ctx, 1, 0), 2)
-	request(t, s, console.SealQuiet, "hibernating")
+	request(t, s, api.SealQuiet, "hibernating")
 	expect(s.Resume(ctx, 2), 0)
 	expect(s.Suspend(ctx, 2, 0), 0) // a late request
 	s = m.boot(t)

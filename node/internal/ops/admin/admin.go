@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/topology"
+	"kai/node/internal/ops/api"
 	"kai/node/ring"
 	"kai/node/store"
 )
@@ -44,12 +44,12 @@ type Topology interface {
 	Reachable() bool
 	AwaitReplicas(ctx context.Context, served bool, census topology.Census)
 	Lacking() string
-	FillStatus(*console.Status)
-	Transfer() console.Transfer
-	Ring() console.Ring
-	Plan(console.PlanQuery) (console.Plan, error)
-	Lost() console.Recovery
-	Recover(context.Context) (console.Recovery, error)
+	FillStatus(*api.Status)
+	Transfer() api.Transfer
+	Ring() api.Ring
+	Plan(api.PlanQuery) (api.Plan, error)
+	Lost() api.Recovery
+	Recover(context.Context) (api.Recovery, error)
 }
 
 // Options lists what exists from start-up. No function may wait for the disk: operators ask most when it hangs.
@@ -58,7 +58,7 @@ type Options struct {
 	Version, PeerAddr string
 	Started           time.Time
 	// Configured describes the cluster until it is bootstrapped, which takes Expect nodes.
-	Configured console.Cluster
+	Configured api.Cluster
 	Expect     int
 	Durability string
 	CacheBytes int64
@@ -67,8 +67,8 @@ type Options struct {
 	Store      Store
 	DataBytes  func() int64
 	Drain      Drain
-	SealState  func() console.SealState
-	Links      func() []console.Link
+	SealState  func() api.SealState
+	Links      func() []api.Link
 	Refusals   func(emit func(cause, fix string, count uint64))
 	// OnReady is called once, when the node first becomes ready. It may be nil.
 	OnReady func()
@@ -86,9 +86,9 @@ type Cluster struct {
 	// Unloaded describes partitions that could not be loaded from the initial snapshot, if any. It may be nil.
 	Unloaded func() string
 	// Backup returns nil without a bucket.
-	Backup func() *console.Backup
+	Backup func() *api.Backup
 	// Version describes the cluster version. It may be nil.
-	Version func() *console.ClusterVersion
+	Version func() *api.ClusterVersion
 }
 
 type attachment struct {
@@ -118,8 +118,8 @@ func (a *Admin) Attach(c Cluster) {
 func (a *Admin) SetLoading(progress string) { a.loading.Store(&progress) }
 
 // Ring implements console.Operator.
-func (a *Admin) Ring() console.Ring {
-	r := console.Ring{NodeID: string(a.o.Self), Nodes: []console.RingNode{}}
+func (a *Admin) Ring() api.Ring {
+	r := api.Ring{NodeID: string(a.o.Self), Nodes: []api.RingNode{}}
 	c := a.cluster.Load()
 	if c != nil {
 		r = c.Topology.Ring()
@@ -129,28 +129,28 @@ func (a *Admin) Ring() console.Ring {
 }
 
 // Plan implements console.Operator.
-func (a *Admin) Plan(q console.PlanQuery) (console.Plan, error) {
+func (a *Admin) Plan(q api.PlanQuery) (api.Plan, error) {
 	if c := a.cluster.Load(); c != nil {
 		return c.Topology.Plan(q)
 	}
-	return console.Plan{}, cluster.ErrNotBootstrapped
+	return api.Plan{}, cluster.ErrNotBootstrapped
 }
 
 // Lost implements console.Recoverer.
-func (a *Admin) Lost() console.Recovery {
+func (a *Admin) Lost() api.Recovery {
 	if c := a.cluster.Load(); c != nil {
 		return c.Topology.Lost()
 	}
-	return console.Recovery{
+	return api.Recovery{
 		NodeID: string(a.o.Self), Cluster: a.o.Configured.Name, Refused: cluster.ErrNotBootstrapped.Error(),
-		Partitions: []console.LostPartition{},
+		Partitions: []api.LostPartition{},
 	}
 }
 
 // Recover implements console.Recoverer. A recovery continues if its caller disconnects.
-func (a *Admin) Recover() (console.Recovery, error) {
+func (a *Admin) Recover() (api.Recovery, error) {
 	if c := a.cluster.Load(); c != nil {
 		return c.Topology.Recover(context.Background())
 	}
-	return console.Recovery{}, cluster.ErrNotBootstrapped
+	return api.Recovery{}, cluster.ErrNotBootstrapped
 }

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 	"kai/node/placement"
 	"kai/node/ring"
 	"kai/node/store"
@@ -18,7 +18,7 @@ import (
 type fake struct {
 	Topology
 	view    ring.View
-	links   []console.Link
+	links   []api.Link
 	meta    map[string][]byte
 	missing func() int // partitions without a quorum, of 64
 	lacking string
@@ -59,8 +59,8 @@ func (f *fake) run(t *testing.T, d time.Duration, watch func(*Admin, context.Con
 	synctest.Test(t, func(t *testing.T) {
 		a := New(Options{
 			Membership: f, Store: f, Drain: f, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
-			SealState: func() console.SealState { return console.SealOpen },
-			Links:     func() []console.Link { return f.links },
+			SealState: func() api.SealState { return api.SealOpen },
+			Links:     func() []api.Link { return f.links },
 		})
 		a.Attach(Cluster{
 			Founding: founding, Table: table, Topology: f, Voting: func() bool { return true }, Unreachable: f.missing,
@@ -85,7 +85,7 @@ func (f *fake) wantLogged(t *testing.T, counts map[string]int) {
 }
 
 func TestReadinessAcrossRestarts(t *testing.T) {
-	f := &fake{links: []console.Link{{Node: "2", Up: false}}}
+	f := &fake{links: []api.Link{{Node: "2", Up: false}}}
 	for _, start := range []struct {
 		name      string
 		missing   int

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/topology"
+	"kai/node/internal/ops/api"
 	"kai/node/store"
 )
 
@@ -80,12 +80,12 @@ func (a *Admin) localObstacles(c *attachment) (reasons []string) {
 			waiting.Round(time.Second)))
 	}
 	switch a.o.SealState() {
-	case console.SealQuiet, console.SealSet:
+	case api.SealQuiet, api.SealSet:
 		reasons = append(reasons, "this node is sealed and refuses writes")
-	case console.SealEnded:
+	case api.SealEnded:
 		reasons = append(reasons, "this node's cluster has ended: its seal is in the bucket")
 	}
-	if a.o.Drain.Hibernating() && a.o.SealState() == console.SealOpen {
+	if a.o.Drain.Hibernating() && a.o.SealState() == api.SealOpen {
 		reasons = append(reasons, "the cluster is hibernating; it resumes when enough old nodes or any empty node starts")
 	}
 	hasSlot := c.Topology.HasSlot()

@@ -4,11 +4,12 @@ import (
 	"net/http"
 
 	"kai/node/console"
+	"kai/node/internal/ops/api"
 )
 
 // Drainer is the operator's control over a drain.
 type Drainer interface {
-	Drain() console.Drain
+	Drain() api.Drain
 	SetDrain(on, shrink bool) error
 }
 
@@ -26,7 +27,7 @@ type Source struct {
 	console.ClusterTracer
 	console.SecurityReporter
 	MetricsHandler http.Handler
-	Config         []console.Setting
+	Config         []api.Setting
 }
 
 var _ console.FullSource = Source{}
@@ -35,4 +36,4 @@ var _ console.FullSource = Source{}
 func (s Source) Metrics() http.Handler { return s.MetricsHandler }
 
 // Settings implements console.Source.
-func (s Source) Settings() []console.Setting { return s.Config }
+func (s Source) Settings() []api.Setting { return s.Config }

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/topology"
+	"kai/node/internal/ops/api"
 	"kai/node/store"
 )
 
 // Status implements console.Source. While partitions move, it asks the other nodes for their progress.
-func (a *Admin) Status() console.Status {
+func (a *Admin) Status() api.Status {
 	st := a.LocalStatus()
 	if c := a.cluster.Load(); c != nil {
 		st.Transfer = c.Topology.Transfer()
@@ -19,15 +19,15 @@ func (a *Admin) Status() console.Status {
 }
 
 // LocalStatus is Status without the transfer progress. It never blocks.
-func (a *Admin) LocalStatus() console.Status {
+func (a *Admin) LocalStatus() api.Status {
 	c := a.cluster.Load()
-	st := console.Status{
+	st := api.Status{
 		NodeID: string(a.o.Self), Version: a.o.Version, Started: a.o.Started, Now: time.Now().UTC(),
 		Cluster: a.describeCluster(c), Draining: a.o.Drain.Draining(), Store: a.storeStatus(), Links: a.o.Links(),
 	}
 	a.o.Refusals(func(cause, fix string, count uint64) {
 		if count > 0 {
-			st.Refusals = append(st.Refusals, console.RefusalCount{Cause: cause, Count: count, Fix: fix})
+			st.Refusals = append(st.Refusals, api.RefusalCount{Cause: cause, Count: count, Fix: fix})
 		}
 	})
 	if c == nil {
@@ -46,14 +46,14 @@ func (a *Admin) LocalStatus() console.Status {
 // bootstrapped is the value of Cluster.Founding that scripts wait for.
 const bootstrapped = "founded"
 
-func (a *Admin) describeCluster(c *attachment) console.Cluster {
+func (a *Admin) describeCluster(c *attachment) api.Cluster {
 	if c == nil {
 		configured := a.o.Configured
 		configured.Founding = a.bootstrapProgress()
 		return configured
 	}
 	f := c.Founding
-	return console.Cluster{
+	return api.Cluster{
 		ID: f.ClusterID, Name: f.Name, Generation: f.Generation, Founding: bootstrapped,
 		Quorum: f.Quorum.String(), Partitions: f.Partitions, VNodes: f.VNodes,
 	}
@@ -75,9 +75,9 @@ func (a *Admin) bootstrapProgress() string {
 	return "bootstrapping: all expected nodes are present"
 }
 
-func (a *Admin) storeStatus() console.Store {
+func (a *Admin) storeStatus() api.Store {
 	s := a.o.Store.Stats()
-	st := console.Store{
+	st := api.Store{
 		Durability: a.o.Durability, CacheBytes: a.o.CacheBytes, DiskBytes: a.o.DataBytes(),
 		CacheHits: uint64(s.Hits), CacheMisses: uint64(s.Misses),
 	}

@@ -5,23 +5,23 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 )
 
 // checkCluster covers the states in which a cluster does not serve by design.
 func checkCluster(a *assessment) outcome {
 	loading := a.reportsWhere(func(r *Report) bool { return r.Loading })
 	if !a.open() && !slices.Contains(ids(loading), a.Status.NodeID) {
-		a.note("not_bootstrapped", console.SeverityCritical, "The cluster is not bootstrapped yet",
+		a.note("not_bootstrapped", api.SeverityCritical, "The cluster is not bootstrapped yet",
 			"Start KAI_BOOTSTRAP_EXPECT nodes with the same KAI_CLUSTER. If they run, check KAI_DISCOVERY and that "+
 				"the gossip port is open for TCP and UDP.", a.Status.Reasons...)
 		return outcome{}
 	}
-	severity := console.SeverityInfo // checkPartitions reports the replicas that are missing meanwhile
+	severity := api.SeverityInfo // checkPartitions reports the replicas that are missing meanwhile
 	if !a.open() {
-		severity = console.SeverityCritical
+		severity = api.SeverityCritical
 		if len(a.reportsWhere(func(r *Report) bool { return r.Ready && r.NoQuorum == 0 })) > 0 {
-			severity = console.SeverityError
+			severity = api.SeverityError
 		}
 	}
 	a.flag(loading, problem{
@@ -31,14 +31,14 @@ func checkCluster(a *assessment) outcome {
 	})
 	a.closed("ended", "has ended: its seal is in the bucket",
 		"Stop these nodes. Nodes with empty data directories start the next generation from the bucket.",
-		func(r *Report) bool { return r.Seal == console.SealEnded })
+		func(r *Report) bool { return r.Seal == api.SealEnded })
 	a.closed("hibernating", "is hibernating",
 		"Start the stopped nodes again, or start empty ones. The cluster then resumes by itself.",
-		func(r *Report) bool { return r.Hibernating && r.Seal != console.SealEnded })
+		func(r *Report) bool { return r.Hibernating && r.Seal != api.SealEnded })
 	a.closed("sealed", "is sealed and refuses writes",
 		"Let `kai backup seal` finish, or resume writes with `kai backup seal --undo`.",
 		func(r *Report) bool {
-			return !r.Hibernating && (r.Seal == console.SealQuiet || r.Seal == console.SealSet)
+			return !r.Hibernating && (r.Seal == api.SealQuiet || r.Seal == api.SealSet)
 		})
 	return passed("bootstrapped with quorum %s", a.Status.Cluster.Quorum)
 }
@@ -46,15 +46,15 @@ func checkCluster(a *assessment) outcome {
 // closed reports the nodes that refuse writes on purpose. The cluster is unavailable if no other node takes them.
 func (a *assessment) closed(id, state, fix string, match func(*Report) bool) {
 	nodes := a.reportsWhere(match)
-	open := a.reportsWhere(func(r *Report) bool { return r.Seal == console.SealOpen && !r.Hibernating })
+	open := a.reportsWhere(func(r *Report) bool { return r.Seal == api.SealOpen && !r.Hibernating })
 	if len(nodes) > 0 && len(open) == 0 {
-		a.add(finding{cause: true, Finding: console.Finding{
-			ID: id, Severity: console.SeverityCritical, Summary: "The cluster " + state, Fix: fix, Nodes: ids(nodes),
+		a.add(finding{cause: true, Finding: api.Finding{
+			ID: id, Severity: api.SeverityCritical, Summary: "The cluster " + state, Fix: fix, Nodes: ids(nodes),
 		}})
 		return
 	}
 	a.flag(nodes, problem{
-		id: id, severity: console.SeverityError, fix: fix, cause: true,
+		id: id, severity: api.SeverityError, fix: fix, cause: true,
 		one: "refuses writes (" + id + ")", many: "refuse writes (" + id + ")",
 	})
 }
@@ -80,7 +80,7 @@ func checkPartitions(a *assessment) outcome {
 		return fmt.Sprintf("%d of %s %s", n, count(total, "partition"), choose(n, one, many))
 	}
 	symptom := func(id, severity, summary, fix string, details ...string) {
-		a.add(finding{symptom: true, Finding: console.Finding{
+		a.add(finding{symptom: true, Finding: api.Finding{
 			ID: id, Severity: severity, Summary: summary, Fix: fix, Details: details,
 		}})
 	}
@@ -92,24 +92,24 @@ func checkPartitions(a *assessment) outcome {
 	// Status.Lost goes by gossip alone. A partition whose replicas answer over their links is not lost.
 	lost := min(a.Status.Lost, a.partitions[noQuorum]+a.partitions[readOnly])
 	if lost > 0 {
-		a.note("quorum_lost", console.SeverityCritical,
+		a.note("quorum_lost", api.SeverityCritical,
 			some(lost, "has", "have")+" had no quorum for longer than KAI_REPLACE_AFTER",
 			askAnother+" If not, restart the missing nodes on their disks. If the disks are gone, run `kai recover`.",
 			ownReasons...)
 	}
 	if n := a.partitions[noQuorum]; n > lost {
-		symptom("no_quorum", console.SeverityCritical, some(n, "has", "have")+" no quorum",
+		symptom("no_quorum", api.SeverityCritical, some(n, "has", "have")+" no quorum",
 			"Bring their replicas back; until then, reads and writes of their keys fail. "+askAnother, ownReasons...)
 	}
 	if n := a.partitions[readOnly]; n > 0 {
-		symptom("no_write_quorum", console.SeverityCritical, some(n, "refuses", "refuse")+" writes",
+		symptom("no_write_quorum", api.SeverityCritical, some(n, "refuses", "refuse")+" writes",
 			"Too few of their replicas can store writes. Resolve the other findings.")
 	}
 	switch n, live := a.partitions[underReplicated], len(a.alive()); {
 	case a.singleNode():
-		severity := console.SeverityWarning
+		severity := api.SeverityWarning
 		if a.Quorum.N == 1 {
-			severity = console.SeverityInfo
+			severity = api.SeverityInfo
 		}
 		a.note("single_node", severity, "The cluster is a single node, so every key has one copy",
 			"This suits development. For redundancy, run at least three nodes with KAI_QUORUM=3:2:2.")
@@ -121,10 +121,10 @@ func checkPartitions(a *assessment) outcome {
 			fix = fmt.Sprintf("Run at least %d nodes, as KAI_QUORUM=%s requires. The cluster has %s.",
 				a.Quorum.N, a.Quorum, count(live, "live node"))
 		}
-		symptom("under_replicated", console.SeverityError, summary, fix)
+		symptom("under_replicated", api.SeverityError, summary, fix)
 	}
 	if n := a.Status.Moving; n > 0 {
-		a.note("rebalancing", console.SeverityInfo, some(n, "is", "are")+" moving to other nodes",
+		a.note("rebalancing", api.SeverityInfo, some(n, "is", "are")+" moving to other nodes",
 			"No action is needed. `kai ring` shows the progress.")
 	}
 	if a.singleNode() {
@@ -138,36 +138,36 @@ func checkNodes(a *assessment) outcome {
 		return notOpen
 	}
 	a.checkAbsentNodes()
-	a.flag(a.nodesWhere(func(n *Node) bool { return n.Silent == console.SilentTimeout }), problem{
-		id: "node_silent", severity: console.SeverityWarning, one: "did not report in time", detail: address,
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.Silent == api.SilentTimeout }), problem{
+		id: "node_silent", severity: api.SeverityWarning, one: "did not report in time", detail: address,
 		fix: "Run `kai doctor` again. If it persists, check the CPU, memory and network of these nodes.",
 	})
 	abstains := func(r *Report) bool { return !r.Voting && !r.Loading && !r.Hibernating && r.DiskFailure == "" }
 	a.flag(a.reportsWhere(abstains), problem{
-		id: "not_voting", severity: console.SeverityError, one: "does not vote", many: "do not vote", cause: true,
+		id: "not_voting", severity: api.SeverityError, one: "does not vote", many: "do not vote", cause: true,
 		fix: "Follow the reason that the node gives, and see docs/disaster-recovery.md.", detail: reasons,
 	})
 	if a.partitions[noQuorum] == 0 { // otherwise all nodes are likely to say so
 		cutOff := func(n *Node) bool { return n.Report != nil && n.Report.NoQuorum > 0 && n.Slot >= 0 }
 		a.flag(a.nodesWhere(cutOff), problem{
-			id: "node_cut_off", severity: console.SeverityError, detail: reasons,
+			id: "node_cut_off", severity: api.SeverityError, detail: reasons,
 			one: "reaches no quorum for some partitions", many: "reach no quorum for some partitions",
 			fix: "Check the network, and that the KAI_PEER_LISTEN port is open between all nodes.",
 		})
 	}
 	a.checkLinks()
-	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == console.NodeDead && n.Report != nil }), problem{
-		id: "gossip_down", severity: console.SeverityWarning, detail: address,
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == api.NodeDead && n.Report != nil }), problem{
+		id: "gossip_down", severity: api.SeverityWarning, detail: address,
 		one: "answers, but gossip reports it dead", many: "answer, but gossip reports them dead",
 		fix: "Check that the KAI_GOSSIP_LISTEN port is open between all nodes for TCP and UDP, and that they have the " +
 			"same cluster secret or gossip key. After KAI_REPLACE_AFTER, such nodes lose their partitions to any " +
 			"spare ones.",
 	})
-	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == console.NodeJoining && n.Report != nil }), problem{
-		id: "joining", severity: console.SeverityInfo, one: "is joining", many: "are joining", detail: reasons,
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == api.NodeJoining && n.Report != nil }), problem{
+		id: "joining", severity: api.SeverityInfo, one: "is joining", many: "are joining", detail: reasons,
 	})
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.Draining }), problem{
-		id: "draining", severity: console.SeverityInfo, one: "is draining", many: "are draining",
+		id: "draining", severity: api.SeverityInfo, one: "is draining", many: "are draining",
 		detail: func(n *Node) string { return "holds " + count(n.Partitions, "partition") },
 	})
 	return passed("%s up", count(len(a.alive()), "node"))
@@ -177,33 +177,33 @@ func checkNodes(a *assessment) outcome {
 func (a *assessment) checkAbsentNodes() {
 	absent := func(silent string, left, holds bool) []*Node {
 		return a.nodesWhere(func(n *Node) bool {
-			return n.Silent == silent && (n.State == console.NodeLeft) == left && (n.Partitions > 0) == holds
+			return n.Silent == silent && (n.State == api.NodeLeft) == left && (n.Partitions > 0) == holds
 		})
 	}
 	takeover := fmt.Sprintf("After KAI_REPLACE_AFTER (%s), spare or new nodes take over the partitions that still "+
 		"have a quorum.", span(a.ReplaceAfter))
-	a.flag(absent(console.SilentDown, false, true), problem{
-		id: "node_down", severity: console.SeverityError, one: "is down", many: "are down", cause: true,
+	a.flag(absent(api.SilentDown, false, true), problem{
+		id: "node_down", severity: api.SeverityError, one: "is down", many: "are down", cause: true,
 		detail: address,
 		fix:    "Restart the failed nodes on their disks, or repair the network. " + takeover,
 	})
 	unreachable := problem{
-		id: "node_unreachable", severity: console.SeverityError, one: "is unreachable", many: "are unreachable",
+		id: "node_unreachable", severity: api.SeverityError, one: "is unreachable", many: "are unreachable",
 		cause: true, detail: a.linkDetail,
 		fix: "Check that the nodes run, that their KAI_PEER_LISTEN port is open to this node, and that they have the " +
 			"same cluster secret or authority, if any.",
 	}
-	a.flag(absent(console.SilentUnreachable, false, true), unreachable)
-	a.flag(absent(console.SilentDown, true, true), problem{
-		id: "node_stopped", severity: console.SeverityWarning, cause: true, detail: address,
+	a.flag(absent(api.SilentUnreachable, false, true), unreachable)
+	a.flag(absent(api.SilentDown, true, true), problem{
+		id: "node_stopped", severity: api.SeverityWarning, cause: true, detail: address,
 		one: "was shut down and still holds partitions", many: "were shut down and still hold partitions",
 		fix: "Start the stopped nodes again. " + takeover,
 	})
-	unreachable.id, unreachable.severity, unreachable.cause = "spare_unreachable", console.SeverityWarning, false
+	unreachable.id, unreachable.severity, unreachable.cause = "spare_unreachable", api.SeverityWarning, false
 	unreachable.one, unreachable.many = "without partitions is unreachable", "without partitions are unreachable"
-	a.flag(absent(console.SilentUnreachable, false, false), unreachable)
-	a.flag(absent(console.SilentDown, false, false), problem{
-		id: "node_replaced", severity: console.SeverityInfo, detail: address,
+	a.flag(absent(api.SilentUnreachable, false, false), unreachable)
+	a.flag(absent(api.SilentDown, false, false), problem{
+		id: "node_replaced", severity: api.SeverityInfo, detail: address,
 		one: "is down and holds no partitions", many: "are down and hold no partitions",
 	})
 }
@@ -219,7 +219,7 @@ func (a *assessment) checkLinks() {
 		return strings.Join(peers, ", ")
 	}
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.Report != nil && broken(n) != "" }), problem{
-		id: "link_down", severity: console.SeverityWarning, one: "cannot reach some live nodes",
+		id: "link_down", severity: api.SeverityWarning, one: "cannot reach some live nodes",
 		detail: func(n *Node) string { return "no link to " + broken(n) },
 		fix:    "Check the network, and that the KAI_PEER_LISTEN port is open between all nodes.",
 	})

@@ -3,7 +3,7 @@ package health
 import (
 	"time"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 )
 
 // The limits follow the alerts KaiBackupTooOld, KaiBackupMissing, KaiRecoveryPointTooOld and KaiDrillOverdue.
@@ -18,7 +18,7 @@ var noBucket = skipped("KAI_BACKUP_URL is not set")
 
 func checkBucket(a *assessment) outcome {
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.Bucket != nil && r.Bucket.Error != "" }), problem{
-		id: "bucket_access", severity: console.SeverityError, one: "cannot use the backup bucket",
+		id: "bucket_access", severity: api.SeverityError, one: "cannot use the backup bucket",
 		detail: func(n *Node) string { return n.Report.Bucket.Error },
 		fix: "Check KAI_BACKUP_URL, that the bucket exists and is reachable, and that the nodes' credentials may " +
 			"list, read and write it.",
@@ -31,7 +31,7 @@ func checkBucket(a *assessment) outcome {
 	case len(having) == 0:
 		return noBucket
 	case len(pending) > 0:
-		return outcome{console.CheckPending, "waiting for the bucket to answer " + count(len(pending), "node")}
+		return outcome{api.CheckPending, "waiting for the bucket to answer " + count(len(pending), "node")}
 	}
 	return passed("%s can list, read and write it", count(len(having), "node"))
 }
@@ -42,23 +42,23 @@ func checkBackups(a *assessment) outcome {
 		return notOpen
 	}
 	if b == nil {
-		a.note("no_backups", console.SeverityWarning, "Backups are off",
+		a.note("no_backups", api.SeverityWarning, "Backups are off",
 			"Set KAI_BACKUP_URL on every node. Replicas do not protect against deletions or the loss of all disks.")
 		return outcome{}
 	}
 	failing := a.reportsWhere(func(r *Report) bool { return r.BackupError != "" })
 	a.flag(failing, problem{
-		id: "backup_errors", severity: console.SeverityWarning, one: "reports a backup error",
+		id: "backup_errors", severity: api.SeverityWarning, one: "reports a backup error",
 		many:   "report backup errors",
 		detail: func(n *Node) string { return n.Report.BackupError },
 		fix:    "Remove the cause that the error names. The nodes retry by themselves.",
 	})
 	const create = "Resolve any bucket or backup error, then run `kai backup create`."
 	if b.Newest == nil {
-		severity, fix := console.SeverityWarning, create
+		severity, fix := api.SeverityWarning, create
 		switch scheduled := a.BackupInterval > 0; {
 		case scheduled && a.longestUptime() > firstSnapshotWithin:
-			severity = console.SeverityError
+			severity = api.SeverityError
 		case scheduled && b.LastError == "" && len(failing) == 0:
 			fix = "Wait for the first scheduled snapshot, or run `kai backup create`."
 		}
@@ -67,7 +67,7 @@ func checkBackups(a *assessment) outcome {
 	}
 	age := now.Sub(*b.Newest)
 	if a.BackupInterval > 0 && age > staleIntervals*a.BackupInterval {
-		a.note("backup_stale", console.SeverityError,
+		a.note("backup_stale", api.SeverityError,
 			"The newest snapshot is "+span(age)+" old, but KAI_BACKUP_INTERVAL is "+span(a.BackupInterval), create)
 	}
 	if b.RecoveryPoint == nil {
@@ -75,7 +75,7 @@ func checkBackups(a *assessment) outcome {
 	}
 	lag := now.Sub(*b.RecoveryPoint)
 	if lag > recoveryPointSlack+staleIntervals*time.Duration(b.ContinuousSeconds*float64(time.Second)) {
-		a.note("recovery_point_stale", console.SeverityError, "Continuous backup is "+span(lag)+" behind",
+		a.note("recovery_point_stale", api.SeverityError, "Continuous backup is "+span(lag)+" behind",
 			"Resolve any bucket or backup error. Every partition needs a quorum, and every node the same "+
 				"KAI_BACKUP_CONTINUOUS.")
 	}
@@ -98,17 +98,17 @@ func checkDrill(a *assessment) outcome {
 	case b == nil:
 		return noBucket
 	case b.Drill == nil:
-		a.note("no_drill", console.SeverityInfo, "No restore drill is recorded", fix)
+		a.note("no_drill", api.SeverityInfo, "No restore drill is recorded", fix)
 		return skipped("none is recorded")
 	}
 	d := a.Status.Backup.Drill
 	age := a.Status.Now.Sub(d.At)
 	switch {
 	case !d.OK:
-		a.note("drill_failed", console.SeverityError, "The last restore drill failed "+span(age)+" ago",
+		a.note("drill_failed", api.SeverityError, "The last restore drill failed "+span(age)+" ago",
 			"Run `kai backup verify --read-data`, take a new snapshot, and repeat `kai backup drill`.", d.Error)
 	case age > staleDrill:
-		a.note("drill_stale", console.SeverityWarning, "The last restore drill was "+span(age)+" ago", fix)
+		a.note("drill_stale", api.SeverityWarning, "The last restore drill was "+span(age)+" ago", fix)
 	}
 	return passed("passed %s ago", span(age))
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/cli/progress"
+	"kai/node/internal/ops/api"
 )
 
 const (
@@ -34,24 +34,24 @@ func checkDisks(a *assessment) outcome {
 		return progress.Size(n.Report.DiskFreeBytes) + " of " + progress.Size(n.Report.DiskSizeBytes) + " free"
 	}
 	full := func(n *Node) bool {
-		return n.Report != nil && n.Report.DiskFull || n.Report == nil && n.State == console.NodeFull
+		return n.Report != nil && n.Report.DiskFull || n.Report == nil && n.State == api.NodeFull
 	}
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.DiskFailure != "" }), problem{
-		id: "disk_failed", severity: console.SeverityError, one: "has a failed disk", many: "have failed disks",
+		id: "disk_failed", severity: api.SeverityError, one: "has a failed disk", many: "have failed disks",
 		cause: true, detail: func(n *Node) string { return n.Report.DiskFailure },
 		fix: "Repair the disk and restart the node, or replace the node with one that has an empty disk.",
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.DiskHangs }), problem{
-		id: "disk_hangs", severity: console.SeverityError, cause: true,
+		id: "disk_hangs", severity: api.SeverityError, cause: true,
 		one: "has a disk that does not respond", many: "have disks that do not respond",
 		fix: "Check the volume and the kernel log. If the disk does not recover, replace the node.",
 	})
 	a.flag(a.nodesWhere(full), problem{
-		id: "disk_full", severity: console.SeverityError, one: "has a full disk", many: "have full disks",
+		id: "disk_full", severity: api.SeverityError, one: "has a full disk", many: "have full disks",
 		cause: true, detail: free, fix: "Enlarge the disks, add nodes, or delete keys.",
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return !r.DiskFull && freeShare(r) < lowDisk }), problem{
-		id: "disk_low", severity: console.SeverityWarning, detail: free,
+		id: "disk_low", severity: api.SeverityWarning, detail: free,
 		one: "has less than 15% of its disk free", many: "have less than 15% of their disks free",
 		fix: "Enlarge the disks or add nodes. A full node refuses writes.",
 	})
@@ -82,7 +82,7 @@ func checkClocks(a *assessment) outcome {
 	slices.Sort(skews)
 	median := skews[len(skews)/2]
 	p := problem{
-		id: "clock_skew", severity: console.SeverityWarning,
+		id: "clock_skew", severity: api.SeverityWarning,
 		one: "has a clock that differs from the others", many: "have clocks that differ from the others",
 		fix: "Synchronize the clocks with NTP. Expiry and snapshots depend on them, and at 10s a node stops being a " +
 			"dependable replica.",
@@ -95,7 +95,7 @@ func checkClocks(a *assessment) outcome {
 		},
 	}
 	if atLeast >= maxSkew {
-		p.severity = console.SeverityError
+		p.severity = api.SeverityError
 	}
 	a.flag(a.nodesWhere(func(n *Node) bool {
 		return n.Report != nil && (n.Skew-median).Abs()-n.Uncertainty >= warnSkew/2
@@ -111,17 +111,17 @@ func checkLimits(a *assessment) outcome {
 	const moreFiles = "Raise the limit (`ulimit -Hn`, LimitNOFILE=), use fewer client connections, or add nodes. " +
 		"A larger KAI_MEMORY_LIMIT makes for fewer table files."
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.ShortOfFiles }), problem{
-		id: "files_exhausted", severity: console.SeverityError, cause: true, detail: files, fix: moreFiles,
+		id: "files_exhausted", severity: api.SeverityError, cause: true, detail: files, fix: moreFiles,
 		one: "has run out of file descriptors", many: "have run out of file descriptors",
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool {
 		return !r.ShortOfFiles && float64(r.OpenFiles) > manyFiles*float64(r.FileLimit)
 	}), problem{
-		id: "files_low", severity: console.SeverityWarning, detail: files, fix: moreFiles,
+		id: "files_low", severity: api.SeverityWarning, detail: files, fix: moreFiles,
 		one: "is close to its limit of open files", many: "are close to their limit of open files",
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.MaxConnections < r.WantedConnections }), problem{
-		id: "open_files", severity: console.SeverityWarning,
+		id: "open_files", severity: api.SeverityWarning,
 		one: "has too low a limit of open files", many: "have too low a limit of open files",
 		fix: "Raise the limit (`ulimit -Hn`, LimitNOFILE=), or lower KAI_MAX_CONNECTIONS.",
 		detail: func(n *Node) string {
@@ -129,13 +129,13 @@ func checkLimits(a *assessment) outcome {
 		},
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return 10*r.Connections > 9*r.MaxConnections }), problem{
-		id: "connections", severity: console.SeverityWarning,
+		id: "connections", severity: api.SeverityWarning,
 		one: "is close to its connection limit", many: "are close to their connection limit",
 		fix:    "Raise KAI_MAX_CONNECTIONS, or use smaller connection pools.",
 		detail: func(n *Node) string { return fmt.Sprintf("%d of %d", n.Report.Connections, n.Report.MaxConnections) },
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.MemoryBytes > r.MemoryLimitBytes }), problem{
-		id: "memory", severity: console.SeverityWarning,
+		id: "memory", severity: api.SeverityWarning,
 		one: "exceeds its memory limit", many: "exceed their memory limit",
 		fix: "Raise KAI_MEMORY_LIMIT, and unset KAI_CACHE_BYTES and GOMEMLIMIT, which override it.",
 		detail: func(n *Node) string {

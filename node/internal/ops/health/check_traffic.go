@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 )
 
 const (
@@ -27,15 +27,15 @@ func checkRequests(a *assessment) outcome {
 		sum.Requests, sum.Errors = sum.Requests+r.Requests, sum.Errors+r.Errors
 		sum.LatestRequests, sum.LatestErrors = sum.LatestRequests+r.LatestRequests, sum.LatestErrors+r.LatestErrors
 	}
-	f := console.Finding{
-		ID: "requests_failed", Severity: console.SeverityWarning,
+	f := api.Finding{
+		ID: "requests_failed", Severity: api.SeverityWarning,
 		Summary: fmt.Sprintf("%d of %s failed %s", sum.Errors, count(sum.Requests, "request"), recently),
 		Nodes:   ids(a.reportsWhere(func(r *Report) bool { return r.Recent.Errors > 0 })),
 		Fix:     "Run `kai trace failed` on these nodes to see which replicas did not answer.",
 	}
 	switch {
 	case sum.LatestErrors >= minFailing && sum.LatestErrors*failingShare >= sum.LatestRequests:
-		f.ID, f.Severity = "requests_failing", console.SeverityError
+		f.ID, f.Severity = "requests_failing", api.SeverityError
 		f.Summary = fmt.Sprintf("%d of the latest %d requests failed", sum.LatestErrors, sum.LatestRequests)
 	case sum.Requests == 0:
 		return skipped("there were none " + recently)
@@ -50,7 +50,7 @@ func checkRefusals(a *assessment) outcome {
 	if len(a.reporting) == 0 {
 		return noReports
 	}
-	totals, nodes := map[string]console.RefusalCount{}, map[string][]string{}
+	totals, nodes := map[string]api.RefusalCount{}, map[string][]string{}
 	for _, n := range a.reporting {
 		for _, r := range n.Report.Recent.Refusals {
 			r.Count += totals[r.Cause].Count
@@ -58,11 +58,11 @@ func checkRefusals(a *assessment) outcome {
 		}
 	}
 	for _, cause := range slices.Sorted(maps.Keys(totals)) {
-		r, severity := totals[cause], console.SeverityWarning
+		r, severity := totals[cause], api.SeverityWarning
 		if cause == "shutting_down" { // part of every restart
-			severity = console.SeverityInfo
+			severity = api.SeverityInfo
 		}
-		a.add(finding{Finding: console.Finding{
+		a.add(finding{Finding: api.Finding{
 			ID: "refusals", Severity: severity, Nodes: nodes[cause], Fix: sentence(r.Fix),
 			Summary: fmt.Sprintf("%s %s refused %s: %s",
 				count(r.Count, "request"), choose(r.Count, "was", "were"), recently, cause),
@@ -84,7 +84,7 @@ func checkTracing(a *assessment) outcome {
 	}
 	if losing := a.reportsWhere(func(r *Report) bool { return r.Tracing.Problem != "" }); len(losing) > 0 {
 		a.flag(losing, problem{
-			id: "spans_dropped", severity: console.SeverityWarning, one: "is losing trace data",
+			id: "spans_dropped", severity: api.SeverityWarning, one: "is losing trace data",
 			many:   "are losing trace data",
 			fix:    sentence(losing[0].Report.Tracing.Fix),
 			detail: func(n *Node) string { return n.Report.Tracing.Problem },

@@ -1,6 +1,6 @@
 package health
 
-import "kai/node/console"
+import "kai/node/internal/ops/api"
 
 // Unloaded describes partitions that could not be loaded from the cluster's initial snapshot.
 type Unloaded struct {
@@ -23,13 +23,13 @@ func (a *assessment) flagUnloaded() {
 		}
 	}
 	if worst.Unavailable > 0 {
-		a.note("partitions_not_loaded", console.SeverityCritical,
+		a.note("partitions_not_loaded", api.SeverityCritical,
 			count(worst.Unavailable, "partition")+" could not be loaded from the initial snapshot",
 			worst.Fix, worst.Problem)
 		return
 	}
 	a.flag(nodes, problem{
-		id: "partitions_not_loaded", severity: console.SeverityError, fix: worst.Fix,
+		id: "partitions_not_loaded", severity: api.SeverityError, fix: worst.Fix,
 		one: "has not loaded all of its partitions", many: "have not loaded all of their partitions",
 		detail: func(n *Node) string { return n.Report.Unloaded.Problem },
 	})

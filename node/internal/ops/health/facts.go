@@ -5,21 +5,21 @@ package health
 import (
 	"time"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 
 // Report is a node's answer to the health query. Releases exchange it, so fields may be added but never changed.
 type Report struct {
-	console.NodeReport
+	api.NodeReport
 	// Now is when the node began the report, and Took how long it worked on it. They give the skew of its clock.
 	Now  time.Time     `json:"now"`
 	Took time.Duration `json:"took_ns"`
 	// Loading: the node belongs to a cluster, but its data path is not open yet.
-	Loading     bool              `json:"loading,omitempty"`
-	Voting      bool              `json:"voting,omitempty"`
-	Seal        console.SealState `json:"seal,omitempty"`
-	Hibernating bool              `json:"hibernating,omitempty"`
+	Loading     bool          `json:"loading,omitempty"`
+	Voting      bool          `json:"voting,omitempty"`
+	Seal        api.SealState `json:"seal,omitempty"`
+	Hibernating bool          `json:"hibernating,omitempty"`
 	// NoQuorum counts the partitions for which the node reaches no quorum.
 	NoQuorum int `json:"no_quorum,omitempty"`
 	// Unloaded is nil unless partitions of the initial snapshot could not be loaded.
@@ -40,10 +40,10 @@ type Report struct {
 	Purging *Purging `json:"purging,omitempty"`
 
 	// Settings holds what should be the same on all nodes: see SharedSettings.
-	Settings    map[string]string   `json:"settings,omitempty"`
-	Security    console.Security    `json:"security"`
-	Tracing     console.TraceExport `json:"tracing"`
-	BackupError string              `json:"backup_error,omitempty"`
+	Settings    map[string]string `json:"settings,omitempty"`
+	Security    api.Security      `json:"security"`
+	Tracing     api.TraceExport   `json:"tracing"`
+	BackupError string            `json:"backup_error,omitempty"`
 	// BackupKeyID is the public ID of the key that the node encrypts with. Every snapshot carries it.
 	BackupKeyID string `json:"backup_key_id,omitempty"`
 	// Bucket is nil without KAI_BACKUP_URL.
@@ -60,9 +60,9 @@ type BucketAccess struct {
 
 // Recent counts what happened on a node within recentWindow.
 type Recent struct {
-	Requests uint64                 `json:"requests,omitempty"`
-	Errors   uint64                 `json:"errors,omitempty"`
-	Refusals []console.RefusalCount `json:"refusals,omitempty"`
+	Requests uint64             `json:"requests,omitempty"`
+	Errors   uint64             `json:"errors,omitempty"`
+	Refusals []api.RefusalCount `json:"refusals,omitempty"`
 	// LatestRequests and LatestErrors cover the current sampling step and the one before it.
 	LatestRequests uint64 `json:"latest_requests,omitempty"`
 	LatestErrors   uint64 `json:"latest_errors,omitempty"`
@@ -70,7 +70,7 @@ type Recent struct {
 
 // Node is what is known about one node.
 type Node struct {
-	console.Node
+	api.Node
 	// Report is nil if Silent gives a reason.
 	Report *Report
 	Silent string
@@ -89,7 +89,7 @@ type Policy struct {
 type Facts struct {
 	Policy
 	// Status is the answering node's, with Ready and Reasons.
-	Status console.Status
+	Status api.Status
 	// Nodes are sorted by ID.
 	Nodes  []Node
 	Quorum ring.Quorum
@@ -101,23 +101,23 @@ type Facts struct {
 func (n *Node) serves() (reads, writes bool) {
 	r := n.Report
 	if r == nil {
-		linked := n.Silent == console.SilentUnsupported || n.Silent == console.SilentTimeout
+		linked := n.Silent == api.SilentUnsupported || n.Silent == api.SilentTimeout
 		return linked, linked
 	}
-	frozen := r.Seal == console.SealSet || r.Seal == console.SealEnded || r.Hibernating
+	frozen := r.Seal == api.SealSet || r.Seal == api.SealEnded || r.Hibernating
 	return r.Voting, r.Voting && !frozen && !r.DiskFull && !r.DiskHangs
 }
 
 // absence returns why a node without a link is silent.
-func absence(n console.Node) string {
+func absence(n api.Node) string {
 	if n.Alive {
-		return console.SilentUnreachable
+		return api.SilentUnreachable
 	}
-	return console.SilentDown
+	return api.SilentDown
 }
 
 // linked returns the nodes that the answering node can reach, including itself.
-func linked(self string, links []console.Link) map[string]bool {
+func linked(self string, links []api.Link) map[string]bool {
 	up := map[string]bool{self: true}
 	for _, l := range links {
 		up[l.Node] = l.Up

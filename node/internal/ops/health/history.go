@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/query"
 	"kai/node/memcache"
 	"kai/node/ring"
@@ -46,10 +46,10 @@ func newSeries() *series {
 }
 
 // History implements console.Overview.
-func (m *Monitor) History(node string, since int64) (console.History, error) {
+func (m *Monitor) History(node string, since int64) (api.History, error) {
 	s, err := m.seriesOf(node)
 	if err != nil {
-		return console.History{}, err
+		return api.History{}, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,8 +119,8 @@ func (m *Monitor) refresh(s *series, only string, end int64) {
 	s.end, s.fetched = end, time.Now()
 }
 
-func (s *series) render(since int64) console.History {
-	h := console.History{StepSeconds: int(stepSeconds), Times: []int64{}, Reporting: []int{}, Silent: s.silent}
+func (s *series) render(since int64) api.History {
+	h := api.History{StepSeconds: int(stepSeconds), Times: []int64{}, Reporting: []int{}, Silent: s.silent}
 	columns := []*[]*float64{&h.Reads, &h.Writes, &h.Errors, &h.Refusals, &h.P50, &h.P99, &h.P999}
 	for _, c := range columns {
 		*c = []*float64{}

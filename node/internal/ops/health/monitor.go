@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )
@@ -27,11 +27,11 @@ type Options struct {
 	Policy  Policy
 	Queries *query.Service
 	View    func() *ring.View
-	Links   func() []console.Link
+	Links   func() []api.Link
 	// Status includes Ready and Reasons.
-	Status      func() console.Status
+	Status      func() api.Status
 	WasReady    func() bool
-	SealState   func() console.SealState
+	SealState   func() api.SealState
 	Hibernating func() bool
 	// Report describes the local node. The Monitor adds what the other options tell.
 	Report  func() Report
@@ -66,8 +66,8 @@ type Monitor struct {
 // survey is the result of asking all nodes once.
 type survey struct {
 	facts     Facts
-	health    func() console.Health
-	ownership func() console.Ownership
+	health    func() api.Health
+	ownership func() api.Ownership
 }
 
 type reportQuestion struct {
@@ -154,7 +154,7 @@ func (m *Monitor) gather(ctx context.Context, probe bool) Facts {
 	}
 	up := linked(f.Status.NodeID, f.Status.Links)
 	for _, row := range f.Status.Nodes {
-		n := Node{Node: row, Silent: console.SilentTimeout}
+		n := Node{Node: row, Silent: api.SilentTimeout}
 		switch a := answers[row.ID]; {
 		case a != nil && a.Err == nil:
 			n.Report, n.Silent = &a.Value, ""
@@ -163,7 +163,7 @@ func (m *Monitor) gather(ctx context.Context, probe bool) Facts {
 		case !up[row.ID] || a != nil && errors.Is(a.Err, query.ErrUnreachable):
 			n.Silent = absence(row)
 		case a != nil && errors.Is(a.Err, query.ErrUnsupported):
-			n.Silent = console.SilentUnsupported
+			n.Silent = api.SilentUnsupported
 		}
 		f.Nodes = append(f.Nodes, n)
 	}
@@ -176,24 +176,24 @@ func lifetime(nodes int) time.Duration { return time.Second + time.Duration(node
 func (m *Monitor) survey() *survey {
 	return m.current.get(lifetime(len(m.o.View().Nodes)), func() *survey {
 		s := &survey{facts: m.gather(context.Background(), true)}
-		s.health = sync.OnceValue(func() console.Health { return Assess(s.facts) })
-		s.ownership = sync.OnceValue(func() console.Ownership { return ownership(&s.facts) })
+		s.health = sync.OnceValue(func() api.Health { return Assess(s.facts) })
+		s.ownership = sync.OnceValue(func() api.Ownership { return ownership(&s.facts) })
 		return s
 	})
 }
 
 // Health implements console.Overview.
-func (m *Monitor) Health() console.Health { return m.survey().health() }
+func (m *Monitor) Health() api.Health { return m.survey().health() }
 
 // Ownership implements console.Overview.
-func (m *Monitor) Ownership() console.Ownership { return m.survey().ownership() }
+func (m *Monitor) Ownership() api.Ownership { return m.survey().ownership() }
 
 // Nodes implements console.Overview.
-func (m *Monitor) Nodes() console.Nodes {
+func (m *Monitor) Nodes() api.Nodes {
 	f := &m.survey().facts
-	out := console.Nodes{NodeID: f.Status.NodeID, At: f.Status.Now, Nodes: []console.NodeDetail{}}
+	out := api.Nodes{NodeID: f.Status.NodeID, At: f.Status.Now, Nodes: []api.NodeDetail{}}
 	for _, n := range f.Nodes {
-		detail := console.NodeDetail{Node: n.Node, Silent: n.Silent}
+		detail := api.NodeDetail{Node: n.Node, Silent: n.Silent}
 		if n.Report != nil {
 			detail.Report = &n.Report.NodeReport
 		}

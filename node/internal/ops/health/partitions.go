@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 
@@ -65,15 +65,15 @@ func classify(f *Facts) []partitionState {
 }
 
 var stateLetters = [numStates]byte{
-	replicated: console.PartitionHealthy, moving: console.PartitionMoving,
-	underReplicated: console.PartitionUnderReplicated,
-	readOnly:        console.PartitionUnavailable, noQuorum: console.PartitionUnavailable,
+	replicated: api.PartitionHealthy, moving: api.PartitionMoving,
+	underReplicated: api.PartitionUnderReplicated,
+	readOnly:        api.PartitionUnavailable, noQuorum: api.PartitionUnavailable,
 }
 
-func ownership(f *Facts) console.Ownership {
-	o := console.Ownership{
+func ownership(f *Facts) api.Ownership {
+	o := api.Ownership{
 		NodeID: f.Status.NodeID, Partitions: len(f.Placement),
-		Nodes: []string{}, Owners: []byte{}, Moves: []console.PartitionMove{},
+		Nodes: []string{}, Owners: []byte{}, Moves: []api.PartitionMove{},
 	}
 	indexes := map[ring.NodeID]int{}
 	index := func(id ring.NodeID) int {
@@ -102,7 +102,7 @@ func ownership(f *Facts) console.Ownership {
 			o.Owners = binary.LittleEndian.AppendUint16(o.Owners, uint16(owner))
 		}
 		if len(c.Next) > 0 {
-			move := console.PartitionMove{Partition: p}
+			move := api.PartitionMove{Partition: p}
 			for _, id := range c.Next {
 				move.To = append(move.To, index(id))
 			}

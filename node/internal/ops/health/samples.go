@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/console"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/api"
 	"kai/node/memcache"
 )
 
@@ -57,7 +57,7 @@ func (s *sample) subtract(o *sample) {
 // totals are the counters since the node started.
 type totals struct {
 	sample
-	causes []console.RefusalCount // in a fixed order
+	causes []api.RefusalCount // in a fixed order
 }
 
 // sampler keeps the last hour of a node's traffic. It only reads counters that exist anyway.
@@ -93,7 +93,7 @@ func (s *sampler) read() (t totals) {
 	})
 	s.clients.Refusals(func(cause, fix string, n uint64) {
 		t.Refusals += n
-		t.causes = append(t.causes, console.RefusalCount{Cause: cause, Fix: fix, Count: n})
+		t.causes = append(t.causes, api.RefusalCount{Cause: cause, Fix: fix, Count: n})
 	})
 	return t
 }

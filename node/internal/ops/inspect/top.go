@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
@@ -18,7 +18,7 @@ const (
 	topicCorrect = "keys.correct"
 
 	// reportKeys of each kind fit in query.MaxAnswer.
-	reportKeys = 2 * console.MaxTopKeys
+	reportKeys = 2 * api.MaxTopKeys
 	// minSamples keeps out keys that were sampled once, which says nothing about their rate.
 	minSamples = 1.5
 	// checkBudget is the time after which no further batch of large keys is checked against the replicas.
@@ -47,14 +47,14 @@ func (in *Inspector) answerCorrect(_ context.Context, q correction) (struct{}, e
 }
 
 // TopKeys implements console.KeyInspector.
-func (in *Inspector) TopKeys(ctx context.Context, limit int) (console.TopKeys, error) {
+func (in *Inspector) TopKeys(ctx context.Context, limit int) (api.TopKeys, error) {
 	c := in.o.Cluster()
 	if c == nil {
-		return console.TopKeys{}, errNoDataPath
+		return api.TopKeys{}, errNoDataPath
 	}
-	top := console.TopKeys{
+	top := api.TopKeys{
 		Sampled: true, Note: note, WindowSeconds: hotkeys.Window.Seconds(),
-		Missing: []console.MissingNode{}, Hottest: []console.HotKey{}, Largest: []console.LargeKey{},
+		Missing: []api.MissingNode{}, Hottest: []api.HotKey{}, Largest: []api.LargeKey{},
 	}
 	var hot []hotkeys.Hot
 	var large []hotkeys.Large
@@ -63,7 +63,7 @@ func (in *Inspector) TopKeys(ctx context.Context, limit int) (console.TopKeys, e
 	question := sampleQuestion{Limit: max(2*limit, batchKeys)}
 	for _, a := range query.AskAll[hotkeys.Report](ctx, in.o.Queries, topicSample, question) {
 		if a.Err != nil {
-			top.Missing = append(top.Missing, console.MissingNode{Node: string(a.Node), Reason: a.Err.Error()})
+			top.Missing = append(top.Missing, api.MissingNode{Node: string(a.Node), Reason: a.Err.Error()})
 			continue
 		}
 		top.Nodes++
@@ -74,16 +74,16 @@ func (in *Inspector) TopKeys(ctx context.Context, limit int) (console.TopKeys, e
 	}
 	for _, h := range hotkeys.Hottest(hot, len(hot)) {
 		if h.Samples >= minSamples && len(top.Hottest) < limit {
-			top.Hottest = append(top.Hottest, console.HotKey{
-				KeyName: console.NameKey(h.Key), Partition: int(c.partitionOf(h.Key)),
+			top.Hottest = append(top.Hottest, api.HotKey{
+				KeyName: api.NameKey(h.Key), Partition: int(c.partitionOf(h.Key)),
 				ReadsPerSecond: h.Reads, WritesPerSecond: h.Writes, Samples: int(math.Round(h.Samples)),
 				Share: min(1, (h.Reads+h.Writes)/top.RequestsPerSecond),
 			})
 		}
 	}
 	for _, l := range sizes.largest(ctx, hotkeys.Largest(large, len(large)), limit) {
-		top.Largest = append(top.Largest, console.LargeKey{
-			KeyName: console.NameKey(l.Key), Partition: int(c.partitionOf(l.Key)), Bytes: l.Bytes, Seen: l.Seen.UTC(),
+		top.Largest = append(top.Largest, api.LargeKey{
+			KeyName: api.NameKey(l.Key), Partition: int(c.partitionOf(l.Key)), Bytes: l.Bytes, Seen: l.Seen.UTC(),
 		})
 	}
 	return top, nil

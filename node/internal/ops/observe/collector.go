@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 	"kai/node/memcache"
 	"kai/node/ring"
 	"kai/node/store"
@@ -141,15 +141,15 @@ func (s scrape) traces() {
 
 func (s scrape) status() {
 	st := s.o.Status()
-	states := map[string]int{console.NodeAlive: 0, console.NodeDraining: 0, console.NodeLeft: 0, console.NodeDead: 0}
+	states := map[string]int{api.NodeAlive: 0, api.NodeDraining: 0, api.NodeLeft: 0, api.NodeDead: 0}
 	for _, node := range st.Nodes {
 		switch {
 		case !node.Alive:
 			states[node.State]++
 		case node.Draining:
-			states[console.NodeDraining]++
+			states[api.NodeDraining]++
 		default:
-			states[console.NodeAlive]++
+			states[api.NodeAlive]++
 		}
 	}
 	for state, count := range states {

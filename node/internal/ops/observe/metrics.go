@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"kai/node/console"
 	"kai/node/internal/data/admission"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/host/limits"
+	"kai/node/internal/ops/api"
 	"kai/node/membership"
 	"kai/node/peer"
 	"kai/node/placement"
@@ -49,7 +49,7 @@ type Options struct {
 	Usage      func() datadir.Usage
 	Membership func() membership.Stats
 	Links      func() []*peer.Client
-	Status     func() console.Status
+	Status     func() api.Status
 	Ready      func() (bool, []string)
 	Tracer     *Tracer
 	Budget     limits.Budget
@@ -59,7 +59,7 @@ type Options struct {
 	Admission func() []admission.Stats
 	Buffers   func() (bytes int64, waiting int)
 	// Security and WrongTokens, which counts those sent to the admin port, may be nil.
-	Security    func() console.Security
+	Security    func() api.Security
 	WrongTokens func() uint64
 	// BackupInterval is zero without scheduled snapshots.
 	BackupInterval time.Duration

@@ -14,8 +14,8 @@ import (
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
 
-	"kai/node/console"
 	"kai/node/flight"
+	"kai/node/internal/ops/api"
 	"kai/node/message"
 )
 
@@ -103,7 +103,7 @@ func (t *Tracer) spans(ctx context.Context, f *flight.Flight) {
 }
 
 // requestAttributes follow OpenTelemetry's conventions for databases where those have a name.
-func (t *Tracer) requestAttributes(f *flight.Flight, r *console.Request) []attribute.KeyValue {
+func (t *Tracer) requestAttributes(f *flight.Flight, r *api.Request) []attribute.KeyValue {
 	all := append(make([]attribute.KeyValue, 0, 28),
 		attribute.String("db.system.name", "kai"),
 		attribute.String("db.namespace", t.o.Cluster),
@@ -176,7 +176,7 @@ func phaseOf(k message.Kind) string {
 	}
 }
 
-func stepSpan(ctx context.Context, tracer trace.Tracer, f *flight.Flight, i int, r console.RequestStep) {
+func stepSpan(ctx context.Context, tracer trace.Tracer, f *flight.Flight, i int, r api.RequestStep) {
 	st := &f.Steps[i]
 	_, span := tracer.Start(ctx, r.Message,
 		trace.WithSpanKind(trace.SpanKindClient), trace.WithTimestamp(f.Began.Add(st.Sent)))

@@ -8,9 +8,9 @@ import (
 	"time"
 	"unsafe"
 
-	"kai/node/console"
 	"kai/node/flight"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/ops/api"
 )
 
 const (
@@ -91,11 +91,11 @@ type losses struct {
 }
 
 // Export reports what is traced and what was lost on the way to the collector.
-func (t *Tracer) Export() console.TraceExport {
+func (t *Tracer) Export() api.TraceExport {
 	l := &t.losses
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e := console.TraceExport{
+	e := api.TraceExport{
 		Destination: t.o.Export.Destination, Traced: t.traced(), RequestsDropped: t.queue.dropped.Load(),
 	}
 	if t.o.Spans != nil {
@@ -122,7 +122,7 @@ func (t *Tracer) Export() console.TraceExport {
 
 // logLosses warns of new losses, at most once in lossLogEvery, until ctx ends.
 func (t *Tracer) logLosses(ctx context.Context) {
-	var logged console.TraceExport
+	var logged api.TraceExport
 	var loggedAt time.Time
 	for running := true; running; {
 		running = cluster.Sleep(ctx, lossCheckEvery)

@@ -1,6 +1,13 @@
-package console
+package api
 
-import "time"
+import (
+	"encoding/base64"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
 
 // KeyName is a key, which may hold any bytes.
 type KeyName struct {
@@ -133,4 +140,32 @@ type LargeKey struct {
 	Bytes     int `json:"bytes"`
 	// Seen is when a client last read or wrote the value.
 	Seen time.Time `json:"seen"`
+}
+
+// DefaultTopKeys and MaxTopKeys bound each list of TopKeys.
+const (
+	DefaultTopKeys = 20
+	MaxTopKeys     = 100
+)
+
+// NameKey returns both forms of a key. The display form is safe to print on a terminal: it has no control characters,
+// no invisible ones, and no space that could hide at either end.
+func NameKey(key []byte) KeyName {
+	var text strings.Builder
+	for at := 0; at < len(key); {
+		r, size := utf8.DecodeRune(key[at:])
+		outerSpace := r == ' ' && (at == 0 || at == len(key)-1)
+		switch {
+		case r == '\\':
+			text.WriteString(`\\`)
+		case r == utf8.RuneError || !strconv.IsPrint(r) || outerSpace:
+			for _, b := range key[at : at+size] {
+				fmt.Fprintf(&text, `\x%02x`, b)
+			}
+		default:
+			text.WriteRune(r)
+		}
+		at += size
+	}
+	return KeyName{Key: text.String(), KeyBase64: base64.StdEncoding.EncodeToString(key)}
 }

@@ -1,6 +1,6 @@
-// Package console is the operator's side of a node, off the data path: health, status, settings,
-// metrics, and a page that shows them. It imports nothing of Kai; the assembly meets its Source.
-package console
+// Package api declares the objects that the admin port serves as JSON. The parts of a node fill them in, and package
+// console serves them and aliases the released ones. Fields are added, never renamed or removed.
+package api
 
 import "time"
 

@@ -1,4 +1,4 @@
-package console
+package api
 
 import "time"
 
@@ -35,9 +35,4 @@ type ReloadedFile struct {
 	Error string `json:"error,omitempty"`
 	// Expires is the end of the validity of the certificate in use.
 	Expires *time.Time `json:"expires,omitempty"`
-}
-
-// SecurityReporter is a Source that fills Status.Security.
-type SecurityReporter interface {
-	Security() Security
 }

@@ -1,4 +1,4 @@
-package console
+package api
 
 import "time"
 
@@ -95,4 +95,13 @@ type SnapshotStart struct {
 	Snapshot string `json:"snapshot"`
 	// Started is false if Snapshot was already in progress, in which case no other one was started.
 	Started bool `json:"started"`
+}
+
+// Drill is the result of the last "kai backup drill" that could write to the bucket.
+type Drill struct {
+	At       time.Time `json:"at"`
+	OK       bool      `json:"ok"`
+	Snapshot string    `json:"snapshot,omitempty"`
+	Records  int64     `json:"records"`
+	Error    string    `json:"error,omitempty"`
 }
