@@ -9,11 +9,12 @@ import (
 	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/host/limits"
+	"kai/node/internal/member"
 	"kai/node/internal/ops/health"
 	"kai/node/store"
 )
 
-// newMonitor follows the creation of n.admin.
+// newMonitor follows the creation of n.Admin.
 func (n *node) newMonitor(started time.Time) *health.Monitor {
 	var settings []console.Setting
 	for _, s := range n.cfg.Settings() {
@@ -26,16 +27,16 @@ func (n *node) newMonitor(started time.Time) *health.Monitor {
 	fixed.MaxConnections = limits.MaxConnections(n.cfg.MaxConnections, slog.New(slog.DiscardHandler))
 	fixed.MemoryLimitBytes = n.budget.Limit
 	o := health.Options{
-		Self: n.id.Node, Started: started, Queries: n.queries, View: n.membership.View, Links: n.mesh.Status,
+		Self: n.id.Node, Started: started, Queries: n.Queries, View: n.membership.View, Links: n.Mesh.Status,
 		Policy: health.Policy{
 			BootstrapExpect: n.cfg.BootstrapExpect, ReplaceAfter: n.cfg.ReplaceAfter,
 			BackupInterval: n.cfg.BackupInterval,
 		},
-		WasReady: n.admin.WasReady, SealState: n.seal.State, Hibernating: n.drain.Hibernating, Clients: n.clients,
+		WasReady: n.Admin.WasReady, SealState: n.Seal.State, Hibernating: n.Drain.Hibernating, Clients: n.Clients,
 		Report: func() health.Report { return n.healthReport(fixed) },
 		Status: func() console.Status {
-			st := n.admin.LocalStatus()
-			st.Ready, st.Reasons = n.admin.Ready()
+			st := n.Admin.LocalStatus()
+			st.Ready, st.Reasons = n.Admin.Ready()
 			return st
 		},
 	}
@@ -48,28 +49,28 @@ func (n *node) newMonitor(started time.Time) *health.Monitor {
 // healthReport adds the node's current state to r.
 func (n *node) healthReport(r health.Report) health.Report {
 	usage, stats := n.disk.Usage(), n.store.Stats()
-	r.Ready, r.Reasons = n.admin.Ready()
-	r.DataBytes, r.DiskSizeBytes, r.DiskFreeBytes = n.dataBytes(), int64(usage.Size), int64(usage.Free)
+	r.Ready, r.Reasons = n.Admin.Ready()
+	r.DataBytes, r.DiskSizeBytes, r.DiskFreeBytes = usage.Data, int64(usage.Size), int64(usage.Free)
 	r.DiskFull, r.DiskHangs = stats.Full, stats.Waiting >= store.DiskHangs
 	if err := n.store.Failure(); err != nil {
 		r.DiskFailure = err.Error()
 	}
-	r.MemoryBytes, r.Connections = limits.Resident(), n.clients.Connections()
+	r.MemoryBytes, r.Connections = limits.Resident(), n.Clients.Connections()
 	r.OpenFiles, r.FileLimit, r.ShortOfFiles = limits.OpenFiles(), limits.FileLimit(), stats.ShortOfFiles
 	r.Security = n.security()
 	r.Tracing = n.tracer.Export()
-	d := n.data.Load()
+	d := n.Data()
 	if d == nil {
 		_, r.Loading = n.membership.Founded()
 		return r
 	}
-	r.Voting, r.NoQuorum = d.replica.Healthy(), d.coordinator.Unreachable()
-	r.Purging = n.purgingReport(d)
-	if q := d.quarantine(); q.Problem() != "" {
+	r.Voting, r.NoQuorum = d.Replica.Healthy(), d.Coordinator.Unreachable()
+	r.Purging = n.PurgingReport(d)
+	if q := d.Quarantine; q.Problem() != "" {
 		r.Unloaded = &health.Unloaded{Problem: q.Problem(), Fix: q.Fix()}
 		_, r.Unloaded.Unavailable = q.Counts()
 	}
-	if b := d.backupStatus(); b != nil {
+	if b := d.BackupStatus(); b != nil {
 		r.BackupError, r.BackupKeyID = b.LastError, b.Key
 	}
 	return r
@@ -86,10 +87,10 @@ func (n *node) probeBucket(ctx context.Context) error {
 	return err
 }
 
-func (n *node) attachMonitor(d *dataPath) {
-	c := health.Cluster{Quorum: d.founding.Quorum, Table: d.table, NewestSnapshot: func() (none time.Time) { return }}
-	if d.archiver != nil {
-		c.NewestSnapshot = d.archiver.Newest
+func (n *node) attachMonitor(d *member.DataPath) {
+	c := health.Cluster{Quorum: d.Founding.Quorum, Table: d.Table, NewestSnapshot: func() (none time.Time) { return }}
+	if d.Archiver != nil {
+		c.NewestSnapshot = d.Archiver.Newest
 	}
 	n.monitor.Attach(c)
 }

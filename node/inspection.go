@@ -10,14 +10,14 @@ import (
 
 func (n *node) newInspector() *inspect.Inspector {
 	return inspect.New(inspect.Options{
-		Self: n.id.Node, View: n.membership.View, Queries: n.queries, Peers: n.mesh.Peer, Sampler: n.sampler,
+		Self: n.id.Node, View: n.membership.View, Queries: n.Queries, Peers: n.Mesh.Peer, Sampler: n.Sampler,
 		Cluster: func() *inspect.Cluster {
-			d := n.data.Load()
+			d := n.Data()
 			if d == nil {
 				return nil
 			}
 			return &inspect.Cluster{
-				Partitions: d.founding.Partitions, Configuration: d.table.Configuration, Replica: d.replica,
+				Partitions: d.Founding.Partitions, Configuration: d.Table.Configuration, Replica: d.Replica,
 			}
 		},
 	})
@@ -25,8 +25,8 @@ func (n *node) newInspector() *inspect.Inspector {
 
 func (n *node) newBackupView() *backupview.View {
 	return backupview.New(backupview.Options{
-		URL: n.cfg.BackupURL, Interval: n.cfg.BackupInterval, Status: n.admin.LocalStatus,
-		Bucket: func(ctx context.Context) (*backup.Bucket, error) { return n.data.Load().archiver.Bucket(ctx) },
-		Poll:   func() { n.data.Load().archiver.PollSoon() },
+		URL: n.cfg.BackupURL, Interval: n.cfg.BackupInterval, Status: n.Admin.LocalStatus,
+		Bucket: func(ctx context.Context) (*backup.Bucket, error) { return n.Data().Archiver.Bucket(ctx) },
+		Poll:   func() { n.Data().Archiver.PollSoon() },
 	})
 }

@@ -65,13 +65,14 @@ var allowedImports = map[string]string{
 
 	"node/internal/cli/adminclient": "config console secure",
 
-	"node":              anything,
-	"node/nodetest":     anything,
-	"node/e2e":          anything,
-	"node/cmd/kai":      anything + " telemetry",
-	"node/cmd/kaibench": anything,
-	"node/cmd/kaistudy": anything,
-	"node/cmd/kaifloor": "rawio ring",
+	"node":                 anything,
+	"node/internal/member": anything,
+	"node/nodetest":        anything,
+	"node/e2e":             anything,
+	"node/cmd/kai":         anything + " telemetry",
+	"node/cmd/kaibench":    anything,
+	"node/cmd/kaistudy":    anything,
+	"node/cmd/kaifloor":    "rawio ring",
 }
 
 func TestImportsPointDownward(t *testing.T) {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"kai/node/internal/member"
 	"kai/node/internal/ops/observe"
 	"kai/node/repair"
 )
@@ -8,9 +9,9 @@ import (
 func (n *node) newMetrics() *observe.Metrics {
 	cfg := n.cfg
 	sources := observe.Options{
-		Zone: cfg.Zone, Clients: n.clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
-		Links: n.mesh.Links, Peers: n.peers.Stats, Status: n.admin.LocalStatus, Ready: n.admin.Ready,
-		Budget: n.budget, Admission: n.admission.Stats, Buffers: n.clients.Buffers,
+		Zone: cfg.Zone, Clients: n.Clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
+		Links: n.Mesh.Links, Peers: n.Peers.Stats, Status: n.Admin.LocalStatus, Ready: n.Admin.Ready,
+		Budget: n.budget, Admission: n.Admission.Stats, Buffers: n.Clients.Buffers,
 		Tracer: n.tracer, Spans: n.opts.Spans, Security: n.security, WrongTokens: n.wrongTokens.Load, Logger: n.log,
 	}
 	if n.bucket != nil {
@@ -19,11 +20,11 @@ func (n *node) newMetrics() *observe.Metrics {
 	return observe.NewMetrics(sources)
 }
 
-func (n *node) attachMetrics(d *dataPath) {
+func (n *node) attachMetrics(d *member.DataPath) {
 	n.metrics.Attach(observe.Cluster{
-		Coordinator: d.coordinator.Counters(), Replica: d.replica.Counters(), Repair: d.repairer.Counters(),
-		Transfers: d.topology.Counters(), Hints: d.hints, Unreachable: d.coordinator.Unreachable,
-		Held: d.replica.Held, Backup: d.measureBackup,
-		Purging: func() repair.Backlog { return n.purgeBacklog(d) },
+		Coordinator: d.Coordinator.Counters(), Replica: d.Replica.Counters(), Repair: d.Repairer.Counters(),
+		Transfers: d.Topology.Counters(), Hints: d.Hints, Unreachable: d.Coordinator.Unreachable,
+		Held: d.Replica.Held, Backup: d.MeasureBackup,
+		Purging: func() repair.Backlog { return n.PurgeBacklog(d) },
 	})
 }

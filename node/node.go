@@ -1,47 +1,37 @@
-// Package node wires the components of one Kai node together, starts them and stops them. See DESIGN.md.
+// Package node runs one Kai node: a cluster member with its data directory, sockets and telemetry. See DESIGN.md.
 package node
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"kai/discovery"
 	"kai/node/console"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/backupview"
-	"kai/node/internal/data/admission"
-	"kai/node/internal/data/keyspace"
-	"kai/node/internal/data/mesh"
-	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/host/limits"
 	"kai/node/internal/lifecycle/departure"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/internal/lifecycle/seal"
-	"kai/node/internal/ops/admin"
+	"kai/node/internal/member"
 	"kai/node/internal/ops/health"
-	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/ops/observe"
-	"kai/node/internal/ops/query"
 	"kai/node/internal/security/secure"
 	"kai/node/internal/security/trust"
 	"kai/node/membership"
 	"kai/node/memcache"
-	"kai/node/peer"
-	"kai/node/replica"
 	"kai/node/store"
 )
 
-// node holds the components that exist from start-up. Each of them owns its state.
+// node is a member of a cluster with what its process adds: files, sockets, credentials and telemetry.
 type node struct {
+	*member.Member
+
 	cfg    Config
 	opts   Options
 	log    *slog.Logger
@@ -56,31 +46,14 @@ type node struct {
 
 	store      *store.Store
 	disk       *datadir.Disk
-	fence      *replica.Fence
 	bucket     *archive.Bucket // nil without KAI_BACKUP_URL
 	membership *membership.Membership
-	upgrade    *upgrade.Tracker
-	mesh       *mesh.Mesh
-	peers      *peer.Server
-	queries    *query.Service
-	clients    *memcache.Server
-	admission  *admission.Controller
-	keys       *keyspace.Keyspace
-	sampler    *hotkeys.Sampler
-	backups    *backupview.View
-	seal       *seal.Seal
-	drain      *drain.Drainer
 	cloud      *departure.Watcher
-	admin      *admin.Admin
+	backups    *backupview.View
 	monitor    *health.Monitor
 	metrics    *observe.Metrics
 	tracer     *observe.Tracer
-
-	data atomic.Pointer[dataPath] // nil until the cluster is bootstrapped
 }
-
-// stopTimeout is how long components may take to stop, in addition to the request timeout.
-const stopTimeout = time.Minute
 
 // ErrSuperseded means that empty nodes resumed the cluster from its hibernation before this node could. Run has set the
 // node's data aside, so the next Run on the same directory joins them as an empty node. It also
@@ -102,7 +75,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		return err
 	}
 	started := time.Now()
-	n := &node{cfg: cfg, opts: opts, log: opts.Logger, mesh: mesh.New(), upgrade: new(upgrade.Tracker)}
+	n := &node{Member: member.New(), cfg: cfg, opts: opts, log: opts.Logger}
 	if err := n.protectAdminPort(); err != nil {
 		return err
 	}
@@ -115,7 +88,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		return err
 	}
 	if cfg.BackupURL != "" {
-		n.bucket = archive.NewBucket(bucketOptions(cfg))
+		n.bucket = archive.NewBucket(member.BucketOptions(cfg))
 		defer n.bucket.Close()
 	}
 	if err := datadir.FinishDiscard(cfg.DataDir); err != nil {
@@ -130,8 +103,9 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	if err := n.identify(ctx); err != nil {
 		return errors.Join(err, n.closeUnusedStore())
 	}
-	n.wireRequests(clientSecurity)
-	n.wireOperations(started)
+	if err := n.assemble(clientSecurity, started); err != nil {
+		return errors.Join(err, n.closeUnusedStore())
+	}
 	if ctx.Err() != nil {
 		n.log.Info("node stopped")
 		return n.closeUnusedStore()
@@ -152,40 +126,52 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	return n.run(ctx, l.guarded(n.log))
 }
 
-// run starts the stages from the bottom up, and stops them from the top down: each outlives those that use it.
+// assemble builds the member, and around it the components that report on it.
+func (n *node) assemble(clientSecurity memcache.Security, started time.Time) (err error) {
+	n.cloud, n.tracer = departure.New(n.cfg.Discovery, n.log), n.newTracer()
+	parts := member.Options{
+		Config: n.cfg, Budget: n.budget, Identity: n.id, Version: n.opts.Version, Logger: n.log,
+		Store: n.store, Usage: n.disk.Usage, Links: member.Links{Trust: n.trust}, Wall: time.Now, Cloud: n.cloud,
+		ClientSecurity: clientSecurity, Flights: n.tracer.Recorder(), Served: n.tracer.Served,
+		Ready: n.opts.Ready, FreeSetAside: n.freeSetAside,
+		Stats:  func(emit func(name, value string)) { n.metrics.Stats(emit) },
+		Opened: func(d *member.DataPath) { n.attachMetrics(d); n.attachMonitor(d) },
+	}
+	if n.bucket != nil {
+		parts.Bucket = n.bucket
+	}
+	if n.membership, err = n.newMembership(parts); err != nil {
+		return err
+	}
+	parts.Membership = n.membership
+	if err := n.Assemble(parts); err != nil {
+		return err
+	}
+	n.backups, n.monitor, n.metrics = n.newBackupView(), n.newMonitor(started), n.newMetrics()
+	return nil
+}
+
 func (n *node) run(ctx context.Context, l Listeners) error {
-	failed, fail := context.WithCancel(context.Background())
-	defer fail()
-	disk := startStage("store", fail, n.runStore, n.disk.Run)
-	gossip := startStage("gossip", fail,
-		func(ctx context.Context) error { return n.id.RunMembership(ctx, n.membership, n.log) },
-		func(ctx context.Context) error { return n.files.Run(ctx, n.log) },
-		n.newConsole(l.Admin).Run)
-	links := startStage("links", fail,
-		func(ctx context.Context) error { return n.mesh.Run(ctx, n.membership, n.newPeerClient) },
-		n.runDataPath, n.backups.Run, n.tracer.Run, n.monitor.Run)
-	peers := startStage("peers", fail,
-		func(ctx context.Context) error { return n.peers.Serve(ctx, l.Peers) }, n.queries.Run)
-	clients := startStage("clients", fail,
-		func(ctx context.Context) error { return n.clients.Serve(ctx, l.Clients) },
-		n.admission.Run, n.keys.Run, n.sampler.Run, n.admin.WatchReadiness)
+	gossip := func(ctx context.Context) error { return n.id.RunMembership(ctx, n.membership, n.log) }
+	host := member.Host{
+		Clients: l.Clients, Peers: l.Peers, Stopped: n.metrics.Freeze,
+		Disk: []member.Task{{Name: "disk usage", Run: n.disk.Run}},
+		Gossip: []member.Task{
+			{Name: "membership", Run: gossip},
+			{Name: "credentials", Run: func(ctx context.Context) error { return n.files.Run(ctx, n.log) }},
+			{Name: "console", Run: n.newConsole(l.Admin).Run},
+		},
+		Background: []member.Task{
+			{Name: "backup listing", Run: n.backups.Run}, {Name: "tracer", Run: n.tracer.Run},
+			{Name: "monitor", Run: n.monitor.Run}, {Name: "failure log", Run: n.metrics.LogFailures},
+		},
+	}
 	n.log.Info("node started", "version", n.opts.Version, "boot", n.id.Boot, "data_dir", n.cfg.DataDir,
 		"listen", l.Clients.Addr().String(), "peer_addr", n.cfg.PeerAddr(), "admin", l.Admin.Addr().String())
-
 	watch, stopWatching := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup
 	watcher.Go(func() { n.cloud.Run(watch) })
-	select {
-	case <-ctx.Done():
-	case <-n.cloud.Noticed():
-	case <-failed.Done():
-	}
-	if failed.Err() == nil {
-		// A failure ends the drain: a node that a copy has superseded must not keep voting. Stop logs its own errors.
-		n.drain.Stop(failed, ctx.Done())
-		n.log.Info("node is stopping")
-	}
-	err := n.stop(clients, peers, links, gossip, disk)
+	err := n.Member.Run(ctx, host)
 	stopWatching()
 	watcher.Wait()
 	n.cloud.Complete(context.Background())
@@ -199,52 +185,4 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 		n.log.Info("node stopped")
 	}
 	return err
-}
-
-// stop ends the stages in order. The wait is bounded because peers do not replace a node while its process runs.
-func (n *node) stop(stages ...stopFunc) error {
-	stopped := make(chan error, 1)
-	go func() {
-		var err error
-		for _, stop := range stages {
-			err = errors.Join(err, stop())
-		}
-		n.metrics.Freeze()
-		stopped <- errors.Join(err, n.store.Close())
-	}()
-	select {
-	case err := <-stopped:
-		return err
-	case <-time.After(n.cfg.RequestTimeout + stopTimeout):
-		return errors.New("parts of the node did not stop in time; check whether its disk hangs")
-	}
-}
-
-type (
-	// task runs until ctx ends. It may return nil earlier.
-	task = func(ctx context.Context) error
-	// stopFunc ends a stage and waits for it.
-	stopFunc func() error
-)
-
-// startStage starts tasks that stop together. It calls ended when one of them fails or the stage is stopped.
-func startStage(name string, ended func(), tasks ...task) stopFunc {
-	ctx, cancel := context.WithCancel(context.Background())
-	group, ctx := startAll(ctx, tasks)
-	context.AfterFunc(ctx, ended)
-	return func() error {
-		cancel()
-		if err := group.Wait(); err != nil && !errors.Is(err, context.Canceled) {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		return nil
-	}
-}
-
-func startAll(ctx context.Context, tasks []task) (*errgroup.Group, context.Context) {
-	group, ctx := errgroup.WithContext(ctx)
-	for _, run := range tasks {
-		group.Go(func() error { return run(ctx) })
-	}
-	return group, ctx
 }

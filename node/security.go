@@ -2,6 +2,7 @@ package node
 
 import (
 	"kai/node/console"
+	"kai/node/internal/security/trust"
 )
 
 // protectAdminPort loads the admin port's credentials.
@@ -21,6 +22,19 @@ func (n *node) protectAdminPort() error {
 	}
 	n.files.Add(pair)
 	n.access.Certificate = pair.Get
+	return nil
+}
+
+// loadTrust prepares the credentials of the peer and gossip ports.
+func (n *node) loadTrust() (err error) {
+	if n.trust, err = trust.Load(n.cfg); err != nil {
+		return err
+	}
+	n.files.Add(n.trust.Files...)
+	if mode := n.cfg.ClusterTLSMode; mode.Migrating() {
+		n.log.Warn("this node still accepts peers without a credential; once all nodes run in this mode, "+
+			"continue with the next KAI_CLUSTER_TLS_MODE (accept, send, require)", "mode", mode.String())
+	}
 	return nil
 }
 

@@ -13,7 +13,7 @@ func (n *node) newTracer() *observe.Tracer {
 	cfg := n.cfg
 	return observe.NewTracer(observe.TracerOptions{
 		Self: n.id.Node, Cluster: cfg.Cluster, ClientAddr: cfg.ClientAddr(), PeerAddr: cfg.PeerAddr(),
-		Links: n.mesh.Links, Slow: cfg.TraceSlow, Ratio: cfg.TraceRatio, RatioIsSet: cfg.TraceRatioIsSet(),
+		Links: n.Mesh.Links, Slow: cfg.TraceSlow, Ratio: cfg.TraceRatio, RatioIsSet: cfg.TraceRatioIsSet(),
 		Export: n.opts.Traces, Spans: n.opts.Spans, Logger: n.log,
 	})
 }

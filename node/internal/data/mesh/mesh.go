@@ -14,6 +14,7 @@ import (
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/api"
 	"kai/node/peer"
+	"kai/node/quorum"
 	"kai/node/ring"
 )
 
@@ -28,6 +29,7 @@ type Membership interface {
 type Mesh struct {
 	links   atomic.Pointer[map[ring.NodeID]link] // replaced, never modified
 	local   atomic.Pointer[Local]                // nil until Attach
+	fixed   map[ring.NodeID]quorum.Replica       // see Fix
 	routing sync.Mutex                           // held while routes are computed and installed
 }
 
@@ -42,6 +44,9 @@ func New() *Mesh {
 	m.links.Store(&map[ring.NodeID]link{})
 	return m
 }
+
+// Fix gives a mesh that never runs its links. Call it before Attach.
+func (m *Mesh) Fix(links map[ring.NodeID]quorum.Replica) { m.fixed = links }
 
 // Run follows the views until ctx ends. newClient returns an unstarted client for a node.
 func (m *Mesh) Run(ctx context.Context, members Membership, newClient func(ring.NodeInfo) *peer.Client) error {

@@ -61,6 +61,9 @@ func (m *Mesh) Peer(id ring.NodeID) quorum.Replica {
 	if l, ok := (*m.links.Load())[id]; ok {
 		return l.Client
 	}
+	if l, ok := m.fixed[id]; ok {
+		return l
+	}
 	return unknownNode{}
 }
 

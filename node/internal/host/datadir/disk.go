@@ -24,7 +24,6 @@ type Usage struct {
 // Store is the part of *store.Store that Disk observes.
 type Store interface {
 	Room() (int64, error)
-	Stats() store.Stats
 }
 
 // Disk samples disk usage in the background, so that status requests do not block on a slow or stalled disk.

@@ -23,7 +23,9 @@ func TestWatchSpaceAnnouncesEachChangeOnce(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		var announced []bool
-		err := NewDisk(t.TempDir(), fullUntil(time.Now().Add(10*time.Second))).WatchSpace(ctx, SpaceOptions{
+		s := fullUntil(time.Now().Add(10 * time.Second))
+		err := WatchSpace(ctx, SpaceOptions{
+			Usage: NewDisk(t.TempDir(), s).Usage, Stats: s.Stats,
 			Moves: 8, Held: func() int { return 0 }, Logger: slog.New(slog.DiscardHandler),
 			SetFull: func(full bool) { announced = append(announced, full) },
 		})

@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"time"
+
+	"kai/node/store"
 )
 
 // stallLimit is how long the disk may be unresponsive before the node declines partitions. It exceeds the delays of a
@@ -12,18 +14,20 @@ const stallLimit = 30 * time.Second
 
 // SpaceOptions configures WatchSpace. All fields are required.
 type SpaceOptions struct {
+	Usage   func() Usage
+	Stats   func() store.Stats
 	Moves   int        // maximum number of concurrent partition moves
 	Held    func() int // number of partitions on this node
 	SetFull func(bool) // announces whether the node declines new partitions
 	Logger  *slog.Logger
 }
 
-// WatchSpace announces a full or stalled disk until ctx ends, and returns nil. Unlike Run it does no I/O, so it
-// keeps working while the disk is stalled.
-func (d *Disk) WatchSpace(ctx context.Context, o SpaceOptions) error {
+// WatchSpace announces a full or stalled disk until ctx ends, and returns nil. It does no I/O, so it keeps
+// working while the disk is stalled.
+func WatchSpace(ctx context.Context, o SpaceOptions) error {
 	var s space
 	check := func() {
-		usage, stats := d.Usage(), d.store.Stats()
+		usage, stats := o.Usage(), o.Stats()
 		if stats.Full {
 			usage.Room = min(usage.Room, 0)
 		}

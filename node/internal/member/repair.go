@@ -1,4 +1,4 @@
-package node
+package member
 
 import (
 	"context"
@@ -18,44 +18,46 @@ const (
 	pauseThreshold  = 2 * time.Second // a beat this late means that the process was paused
 )
 
-func (n *node) wireRepair(d *dataPath) {
+func (m *Member) wireRepair(d *DataPath) {
 	o := repair.Options{
-		Self: n.id.Node, Partitions: d.founding.Partitions, Configuration: d.table.Configuration,
-		Chosen: d.coordinator.Chosen, Rewrite: d.coordinator.Rewrite, Local: d.replica, Drop: d.replica.Drop,
-		Hints: d.hints, Timeout: repairTimeout, Pause: repairInterval, Rest: repairRestRatio, Logger: n.log,
-		Peer:     func(id ring.NodeID) repair.Replica { return n.mesh.Peer(id) },
-		PurgeAge: func() time.Duration { return n.cfg.PurgeAfter },
+		Self: m.self, Partitions: d.Founding.Partitions, Configuration: d.Table.Configuration,
+		Chosen: d.Coordinator.Chosen, Rewrite: d.Coordinator.Rewrite, Local: d.Replica, Drop: d.Replica.Drop,
+		Hints: d.Hints, Timeout: repairTimeout, Pause: repairInterval, Rest: repairRestRatio, Logger: m.log,
+		Peer:     func(id ring.NodeID) repair.Replica { return m.Mesh.Peer(id) },
+		PurgeAge: func() time.Duration { return m.cfg.PurgeAfter },
 		Full: func() bool {
 			isFull := func(i ring.NodeInfo) bool { return i.Alive && i.Full }
-			return slices.ContainsFunc(n.membership.View().Nodes, isFull)
+			return slices.ContainsFunc(m.membership.View().Nodes, isFull)
 		},
 	}
 	if d.horizon != nil {
 		o.PurgeAge = func() time.Duration {
-			if n.seal.Closed() { // as it is until a resume; a pass begins when the age turns positive
+			if m.Seal.Closed() { // as it is until a resume; a pass begins when the age turns positive
 				return -1
 			}
 			return d.purgeAge()
 		}
 	}
-	if err := d.replica.ResumeArrivals(n.store.Runs()); err != nil {
-		n.log.Warn("purging waits for the next snapshot; check the disk", "error", err)
+	if err := d.Replica.ResumeArrivals(m.store.Runs()); err != nil {
+		m.log.Warn("purging waits for the next snapshot; check the disk", "error", err)
 	}
-	d.repairer = repair.New(o)
-	d.tasks = append(d.tasks, d.repairer.Run, d.repairer.HandOff, d.watchPauses)
+	d.Repairer = repair.New(tuned(m, o))
+	d.add("repair", d.Repairer.Run)
+	d.add("handoff", d.Repairer.HandOff)
+	d.add("pauses", d.watchPauses)
 }
 
 // watchPauses tells the coordinator that the process is running, and starts a repair pass after a pause. It uses the
 // wall clock because the monotonic one stops while a machine is suspended.
-func (d *dataPath) watchPauses(ctx context.Context) error {
+func (d *DataPath) watchPauses(ctx context.Context) error {
 	for {
 		before := time.Now().Round(0)
-		d.coordinator.Beat()
+		d.Coordinator.Beat()
 		if !cluster.Sleep(ctx, beatInterval) {
 			return nil
 		}
 		if time.Since(before) > beatInterval+pauseThreshold {
-			d.repairer.Wake()
+			d.Repairer.Wake()
 		}
 	}
 }

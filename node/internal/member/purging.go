@@ -1,4 +1,4 @@
-package node
+package member
 
 import (
 	"time"
@@ -9,28 +9,28 @@ import (
 
 // purgeAllowance is how long a dead record may wait before its partition is overdue. It may take twice the purge age,
 // an hour of rest, and two snapshots after the next; the second hour is for passes and uploads.
-func (n *node) purgeAllowance() time.Duration {
-	allowance := 2*n.cfg.PurgeAfter + 2*time.Hour
-	if n.bucket != nil {
-		allowance += 3 * n.cfg.BackupInterval
+func (m *Member) purgeAllowance() time.Duration {
+	allowance := 2*m.cfg.PurgeAfter + 2*time.Hour
+	if m.bucket != nil {
+		allowance += 3 * m.cfg.BackupInterval
 	}
 	return allowance
 }
 
-// purgeBacklog is empty if purging is turned off, or the node is sealed.
-func (n *node) purgeBacklog(d *dataPath) repair.Backlog {
-	if n.cfg.PurgeAfter == 0 || n.seal.Closed() {
+// PurgeBacklog is empty if purging is turned off, or the node is sealed.
+func (m *Member) PurgeBacklog(d *DataPath) repair.Backlog {
+	if m.cfg.PurgeAfter == 0 || m.Seal.Closed() {
 		return repair.Backlog{}
 	}
-	return d.repairer.Backlog(n.purgeAllowance())
+	return d.Repairer.Backlog(m.purgeAllowance())
 }
 
-// purgingReport returns nil if purging is turned off.
-func (n *node) purgingReport(d *dataPath) *health.Purging {
-	if n.cfg.PurgeAfter == 0 {
+// PurgingReport returns nil if purging is turned off.
+func (m *Member) PurgingReport(d *DataPath) *health.Purging {
+	if m.cfg.PurgeAfter == 0 {
 		return nil
 	}
-	b := n.purgeBacklog(d)
+	b := m.PurgeBacklog(d)
 	report := &health.Purging{Lag: b.Lag, Overdue: b.Overdue, Cause: string(b.Obstacle)}
 	if b.Obstacle != repair.NoSnapshot && b.Obstacle != repair.OldSnapshot {
 		return report
@@ -40,7 +40,7 @@ func (n *node) purgingReport(d *dataPath) *health.Purging {
 		return report
 	}
 	switch age := d.horizon.PurgeAge(); {
-	case d.continuous.LimitPurge(age) != age:
+	case d.Continuous.LimitPurge(age) != age:
 		report.Cause = health.PurgeHeldByLog
 	case d.horizon.Pinned():
 		report.Cause = health.PurgeHeldByRestore

@@ -1,0 +1,33 @@
+package node
+
+import (
+	"net"
+
+	"kai/node/console"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/ops/admin"
+	"kai/node/internal/ops/observe"
+	"kai/node/internal/security/proxy"
+)
+
+func (n *node) newConsole(l net.Listener) *console.Server {
+	o := console.Options{Listener: l, Source: n.consoleSource(), Access: n.access, Logger: n.log}
+	if trusted := n.cfg.ProxyProtocolFrom.Prefixes(); len(trusted) > 0 {
+		o.Balancers = proxy.Trusted(trusted)
+	}
+	return console.New(o)
+}
+
+func (n *node) consoleSource() admin.Source {
+	s := admin.Source{
+		Admin: n.Admin, Drainer: n.Drain, Sealer: n.Seal, SelectiveRestorer: n.Keys, Tracer: n.tracer,
+		KeyInspector: n.newInspector(), BackupManager: n.backups, NodeDrainer: drain.NewRemote(n.Drain, n.Queries),
+		ClusterTracer:  observe.NewRequestGatherer(n.tracer, n.Queries, n.membership.View),
+		MetricsHandler: n.metrics.Handler(), SecurityReporter: securityReporter(n.security),
+		Overview: n.monitor,
+	}
+	for _, setting := range n.cfg.Settings() {
+		s.Config = append(s.Config, console.Setting(setting))
+	}
+	return s
+}

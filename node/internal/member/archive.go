@@ -1,0 +1,42 @@
+package member
+
+import (
+	"kai/backup"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/data/upgrade"
+	"kai/node/internal/host/config"
+	"kai/node/ring"
+)
+
+// BucketOptions describes the bucket of a node with the settings c.
+func BucketOptions(c config.Config) archive.BucketOptions {
+	return archive.BucketOptions{
+		URL: c.BackupURL, Key: c.BackupKey.Bytes(), OtherKeys: c.BackupKey.Others(),
+		UploadRate: int64(c.BackupUploadRate), DownloadRate: int64(c.BackupDownloadRate),
+		AllowUnauthenticated: c.BackupAllowUnauthenticated, RequireSigned: c.BackupRequireSigned,
+	}
+}
+
+func (m *Member) wireArchiver(d *DataPath) {
+	cfg, served := m.cfg, d.Replica.Counters()
+	pacer := archive.NewPacer(cfg.LatencyBudget, d.Coordinator.Tail(), func() uint64 {
+		return served.Reads.Load() + served.Prepares.Load() + served.Accepts.Load()
+	})
+	d.Archiver = archive.New(tuned(m, archive.Options{
+		Self: m.self, Founding: d.Founding, Configuration: d.Table.Configuration, Logger: m.log,
+		Bucket: m.bucket.Get, Reopen: m.bucket.Reopen, URL: cfg.PublicBackupURL(),
+		Tag:      archive.Tag(BucketOptions(cfg)),
+		Interval: cfg.BackupInterval, Keep: cfg.BackupKeep, ScrubPeriod: cfg.BackupScrubPeriod,
+		Retention: backup.Retention{
+			Hourly: cfg.BackupKeepHourly, Daily: cfg.BackupKeepDaily, Weekly: cfg.BackupKeepWeekly,
+		},
+		Horizon: d.horizon, Wall: m.o.Wall, Pacer: pacer, DataBytes: m.dataBytes,
+		Quiet: m.Seal.Closed, Ended: m.Seal.Ended, End: m.Seal.End, Upgraded: m.upgrade.Reached(upgrade.V2),
+		Source: archive.Source{Replica: d.Repairer, Quorum: d.Founding.Quorum},
+		Merger: func() archive.Merger { return d.Repairer.Merger(d.Founding.Quorum) },
+		Eras:   m.Keys, Quarantine: d.Quarantine,
+		Members: func() []ring.NodeInfo { return m.membership.View().Nodes },
+	}))
+	d.add("archiver", d.Archiver.Run)
+	d.add("archive pacer", pacer.Run)
+}

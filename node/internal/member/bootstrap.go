@@ -1,0 +1,52 @@
+package member
+
+import (
+	"context"
+	"time"
+
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/cluster"
+)
+
+// wireQuarantine needs a bucket, and follows wireReplication.
+func (m *Member) wireQuarantine(d *DataPath) {
+	d.Quarantine = bootstrap.NewQuarantine(tuned(m, bootstrap.QuarantineOptions{
+		Self: m.self, Founding: d.Founding, Table: d.Table, Replica: d.Replica, Peers: m.Mesh.Peer,
+		Bucket: m.bucket.Get, Logger: m.log,
+	}))
+	d.add("quarantine", d.Quarantine.Run)
+	if m.o.FreeSetAside != nil {
+		d.add("set-aside data", m.freeSetAside)
+	}
+}
+
+// loadSnapshot seeds the replica from the snapshot that the cluster starts from, if there is one.
+func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
+	f := d.Founding
+	return bootstrap.Load(ctx, tuned(m, bootstrap.Options{
+		Self: m.self, Founding: f, Initial: d.initial, Table: d.Table, Replica: d.Replica,
+		Meta: m.store, Snapshots: d.snapshots,
+		Build: m.store.Build, Staged: m.Fence.Staged, CacheBytes: int64(m.cfg.CacheBytes),
+		Quarantine: d.Quarantine, Progress: m.Admin.SetLoading, Wall: m.o.Wall, Logger: m.log,
+		Resumed: func(ctx context.Context) (bool, error) { return archive.Resumed(ctx, m.bucket.Get, f) },
+	}))
+}
+
+// freeSetAside makes room for this node's partitions once it has a slot. It cannot wait until the node is ready, which
+// may take those partitions. The data stays while the cluster may have partitions that it could not load.
+func (m *Member) freeSetAside(ctx context.Context) error {
+	d, needed := m.data.Load(), true
+	lacksPartitions := func() bool {
+		_, err := d.Quarantine.Refresh(ctx)
+		needed = err != nil || d.Quarantine.Problem() != ""
+		return needed
+	}
+	for pause := 100 * time.Millisecond; needed && cluster.Sleep(ctx, pause); {
+		if d.Topology.HasSlot() {
+			needed, pause = false, 30*time.Second
+			m.o.FreeSetAside(lacksPartitions)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,68 @@
+package member
+
+import (
+	"time"
+
+	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/data/upgrade"
+	"kai/node/internal/host/limits"
+	"kai/node/internal/ops/api"
+	"kai/node/replica"
+	"kai/node/ring"
+)
+
+// background divides the memory for background work.
+func (m *Member) background() limits.BackgroundShares {
+	return m.o.Budget.DivideBackground(m.cfg.BackupContinuous != 0)
+}
+
+// newJournal returns nil without continuous backup.
+func (m *Member) newJournal(partitions int) *continuous.Journal {
+	if m.cfg.BackupContinuous == 0 {
+		return nil
+	}
+	return continuous.NewJournal(partitions, min(continuous.JournalBytes, m.background().Journal))
+}
+
+// wireContinuous follows wireArchiver.
+func (m *Member) wireContinuous(d *DataPath) {
+	if d.journal == nil {
+		return
+	}
+	f, objectBytes := d.Founding, min(continuous.ObjectBytes, m.background().LogObject)
+	upgraded := m.upgrade.Reached(upgrade.V2)
+	d.Continuous = continuous.New(tuned(m, continuous.Options{
+		Self: m.self, Cluster: f.ClusterID, Partitions: f.Partitions, Quorum: f.Quorum, Origin: f.Snapshot,
+		Interval: m.cfg.BackupContinuous, Timeout: max(time.Second, m.cfg.RequestTimeout),
+		Skew: replica.MaxLead, Margin: replica.MaxLead + 2*m.cfg.RequestTimeout,
+		MaxValueBytes: int(m.cfg.MaxValueBytes), ObjectBytes: int(objectBytes),
+		Journal: d.journal, Coordinator: d.Coordinator, Configuration: d.Table.Configuration,
+		Voting: d.Replica.Healthy, Peers: m.Mesh.Peer, Bucket: d.Archiver.Bucket, Newest: d.Archiver.Newest,
+		Logger: m.log, Wall: m.o.Wall,
+		Enabled: func() bool { return upgraded() && !m.Seal.Ended() },
+		Scan: func(p ring.Partition, after []byte, fn func(key, head []byte) error) error {
+			return m.store.ScanHeads(p, after, func(key, head []byte, _ int) error { return fn(key, head) })
+		},
+		Nodes: func() (alive []ring.NodeID) {
+			for _, info := range m.membership.View().Nodes {
+				if info.Alive {
+					alive = append(alive, info.ID)
+				}
+			}
+			return alive
+		},
+	}))
+	d.add("continuous backup", d.Continuous.Run)
+}
+
+// purgeAge is the purge age of a node with a bucket.
+func (d *DataPath) purgeAge() time.Duration { return d.Continuous.LimitPurge(d.horizon.PurgeAge()) }
+
+// BackupStatus returns nil without a bucket.
+func (d *DataPath) BackupStatus() *api.Backup { return d.Continuous.Describe(d.Archiver.Status()) }
+
+// MeasureBackup emits the statistics of snapshots and of continuous backup.
+func (d *DataPath) MeasureBackup(emit func(name string, v uint64)) {
+	d.Archiver.Measure(emit)
+	d.Continuous.Measure(emit)
+}

@@ -1,0 +1,171 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/data/mesh"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle/seal"
+	"kai/node/placement"
+	"kai/node/quorum"
+	"kai/node/repair"
+	"kai/node/replica"
+	"kai/node/ring"
+	"kai/node/store"
+)
+
+// promiseSlots is the size of a partition's promise table: 16 KiB with its leaf sums, allocated on first use.
+const promiseSlots = 1024
+
+// DataPath holds the components that exist once the cluster is bootstrapped.
+type DataPath struct {
+	Founding    ring.Founding
+	Table       *placement.Table
+	Replica     *replica.Replica
+	Coordinator *quorum.Coordinator
+	Hints       *repair.Hints
+	Repairer    *repair.Repairer
+	Topology    *topology.Topology
+
+	// These are nil without a bucket. A nil Quarantine withholds nothing.
+	Archiver   *archive.Archiver
+	Quarantine *bootstrap.Quarantine
+	horizon    *archive.Horizon
+	snapshots  bootstrap.Snapshots
+
+	// These are nil without continuous backup.
+	Continuous *continuous.Log
+	journal    *continuous.Journal
+
+	initial   []ring.Configuration // each partition's first configuration
+	settleEra func(context.Context) error
+	tasks     []Task // started when the data path opens
+}
+
+// Seed is what a data path starts from. Only Options.Tune sees it.
+type Seed struct {
+	// Initial is each partition's first configuration.
+	Initial []ring.Configuration
+	// Snapshots is nil without a bucket.
+	Snapshots bootstrap.Snapshots
+}
+
+func (d *DataPath) add(name string, run func(context.Context) error) {
+	d.tasks = append(d.tasks, Task{name, run})
+}
+
+// RunDataPath waits for the cluster to be bootstrapped, then builds, opens and runs the data path. Run calls it.
+func (m *Member) RunDataPath(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-m.membership.WhenFounded():
+	}
+	d, err := m.buildDataPath()
+	if err != nil {
+		return err
+	}
+	if err := m.loadAndRegister(ctx, d); err != nil || ctx.Err() != nil {
+		return err
+	}
+	m.openDataPath(d)
+	group, _ := m.startAll(ctx, d.tasks...)
+	return group.Wait()
+}
+
+func (m *Member) buildDataPath() (*DataPath, error) {
+	f, _ := m.membership.Founded()
+	d, seed := &DataPath{Founding: f}, Seed{Initial: placement.Configurations(f)}
+	if m.bucket != nil {
+		d.horizon = archive.NewHorizon(tuned(m, archive.HorizonOptions{PurgeAfter: m.cfg.PurgeAfter, Wall: m.o.Wall}))
+		seed.Snapshots = bootstrap.FromBucket(m.bucket.Get, m.bucket.Reopen, f.ClusterID)
+	}
+	seed = tuned(m, seed)
+	d.initial, d.snapshots = seed.Initial, seed.Snapshots
+	if err := m.wireReplication(d); err != nil {
+		return nil, err
+	}
+	if err := m.watchVersion(d); err != nil {
+		return nil, err
+	}
+	m.wireRepair(d)
+	m.wireFlushSettlement(d)
+	sealable := seal.Cluster{
+		Founding: f, Replica: d.Replica, Level: d.Repairer.Level, Loading: func() bool { return m.data.Load() == nil },
+	}
+	if m.bucket != nil {
+		m.wireQuarantine(d)
+		m.wireArchiver(d)
+		m.wireContinuous(d)
+		sealable.Ended = func(ctx context.Context) (bool, error) { return archive.Ended(ctx, m.bucket.Get, f) }
+	}
+	m.wireTopology(d)
+	return d, errors.Join(m.checkVote(d), m.Seal.Attach(tuned(m, sealable)))
+}
+
+// wireReplication creates the table, the replica and the coordinator from what the disk holds.
+func (m *Member) wireReplication(d *DataPath) error {
+	confs, err := topology.LoadConfigurations(m.store, d.initial)
+	if err != nil {
+		return err
+	}
+	slot, err := topology.StoredSlot(m.store, d.Founding, m.self)
+	if err != nil {
+		return err
+	}
+	d.Table, err = placement.New(d.Founding, confs, func(p ring.Partition, c ring.Configuration) {
+		m.Mesh.Adopted(p, c)
+		d.Topology.Wake(p)
+	})
+	if err != nil {
+		return err
+	}
+	o := replica.Options{
+		Self: m.self, Storage: m.store, Journal: m.store, Fence: m.Fence, Configurations: d.Table,
+		Partitions: d.Founding.Partitions, PromiseSlots: promiseSlots, Wall: m.o.Wall, Logger: m.log,
+		Refused: notWritten, NoRoom: func(err error) bool { return errors.Is(err, store.ErrFull) },
+		EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
+		ChangeIndexBytes:    int(min(m.background().ChangeIndex, 128<<20)),
+	}
+	if d.horizon != nil {
+		o.PurgeAge = d.purgeAge
+	}
+	if d.journal = m.newJournal(d.Founding.Partitions); d.journal != nil {
+		o.Stored = d.journal.Record
+	}
+	d.Replica = replica.New(tuned(m, o))
+	d.Hints = repair.NewHints(repair.MaxHints, repair.MaxHintBytes)
+	d.Coordinator = quorum.New(tuned(m, quorum.Options{
+		Slot: slot, Stamps: m.Fence, Wall: m.o.Wall, Timeout: m.cfg.RequestTimeout, MaxValue: int(m.cfg.MaxValueBytes),
+		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,
+		Backlogged: m.store.Backlogged,
+		Adopt:      func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },
+	}))
+	return d.Replica.LoadPulled(m.store.Meta)
+}
+
+// openDataPath attaches d to the other components: routes before requests, and readiness last.
+func (m *Member) openDataPath(d *DataPath) {
+	f := d.Founding
+	d.Continuous.Begin(m.o.Identity.Boot == 1)
+	m.Mesh.Attach(mesh.Local{
+		Self: m.self, Quorum: f.Quorum, Table: d.Table, Replica: d.Replica, Router: d.Coordinator,
+	})
+	m.attachDrain(d)
+	m.attachKeyspace(d)
+	m.data.Store(d)
+	if m.store.Failure() != nil { // runStore may have missed d
+		d.Replica.SetVoting(false)
+	}
+	if m.o.Opened != nil {
+		m.o.Opened(d)
+	}
+	m.attachAdmin(d)
+	m.log.Info("data path open",
+		"cluster_id", f.ClusterID, "quorum", f.Quorum.String(), "partitions", f.Partitions, "nodes", len(f.Nodes))
+}

@@ -1,0 +1,65 @@
+package member
+
+import (
+	"context"
+	"time"
+
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/store"
+)
+
+func (m *Member) newDrainer() *drain.Drainer {
+	cfg := m.cfg
+	return drain.New(tuned(m, drain.Options{
+		Self: m.self, View: m.membership.View, SetDraining: m.setDraining, Notice: m.o.Cloud.Notice,
+		Timeout: cfg.DrainTimeout, ShutdownDelay: cfg.ShutdownDelay, RequestTimeout: cfg.RequestTimeout,
+		Hibernate: cfg.Hibernate, ReplaceAfter: cfg.ReplaceAfter,
+		Loading:  func() bool { _, founded := m.membership.Founded(); return founded },
+		WasReady: func() bool { return m.Admin.WasReady() }, Wall: m.o.Wall, Logger: m.log,
+	}))
+}
+
+// setDraining never withdraws the drain of a failed disk. A hang may end in a failure before the Drainer is attached.
+func (m *Member) setDraining(on bool) {
+	if m.membership.SetDraining(on); !on && m.store.Failure() != nil {
+		m.membership.SetDraining(true)
+	}
+}
+
+func (m *Member) attachDrain(d *DataPath) {
+	f := d.Founding
+	drainable := drain.Cluster{
+		Quorum: f.Quorum, Table: d.Table, Peers: m.Mesh.Peer, Voting: d.Replica.Healthy, Topology: d.Topology,
+		Gate: m.Seal,
+	}
+	if a := d.Archiver; a != nil {
+		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
+		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
+		drainable.Hibernations = archive.Hibernations{Bucket: m.bucket.Get, Founding: f, Room: m.room}
+	}
+	m.Drain.Attach(tuned(m, drainable))
+	d.add("drain", m.Drain.Run)
+	d.add("hung disk", m.watchDisk)
+}
+
+func (m *Member) watchDisk(ctx context.Context) error {
+	m.Drain.WatchDisk(ctx, tuned(m, drain.Disk{
+		Waiting: func() time.Duration { return m.store.Stats().Waiting },
+		Limit:   store.DiskHangs, SetHung: m.membership.SetHung,
+	}))
+	return nil
+}
+
+// watchDiskDuringLoad announces a disk that hangs before the data path opens, until stop is called.
+func (m *Member) watchDiskDuringLoad(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	group, _ := m.startAll(ctx, Task{"hung disk", m.watchDisk}, Task{"disk probe", func(ctx context.Context) error {
+		drain.ProbeDisk(ctx, m.store)
+		return nil
+	}})
+	return func() {
+		cancel()
+		_ = group.Wait() // neither task fails
+	}
+}

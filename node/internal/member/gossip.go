@@ -1,0 +1,54 @@
+package member
+
+import (
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/data/upgrade"
+	"kai/node/membership"
+	"kai/node/ring"
+)
+
+// MembershipOptions returns the options of the Membership that completes o, apart from its network, its discovery and
+// the store of its bootstrap state.
+func (o Options) MembershipOptions() membership.Options {
+	cfg, id, keys := o.Config, o.Identity, o.Links.Trust.Gossip
+	options := membership.Options{
+		Self: ring.NodeInfo{
+			Node: ring.Node{ID: id.Node, Zone: cfg.Zone}, PeerAddr: cfg.PeerAddr(), AdminAddr: cfg.AdminAddr(),
+			Version: o.Version, Boot: id.Boot, Process: id.Process, Weight: cfg.Weight, ClientAddr: cfg.ClientAddr(),
+			MaxClusterVersion: uint8(upgrade.Latest), HoldClusterVersion: uint8(cfg.HoldClusterVersion),
+		},
+		Cluster: cfg.Cluster, Quorum: cfg.Quorum, Partitions: cfg.Partitions, VNodes: cfg.VNodes,
+		Expect: cfg.BootstrapExpect, Backup: archive.Tag(BucketOptions(cfg)), Logger: o.Logger,
+		Keys: keys.Keys, AcceptPlaintext: keys.AcceptPlaintext, SendPlaintext: keys.SendPlaintext,
+	}
+	if o.Bucket != nil {
+		options.Registry = o.registry()
+	}
+	return options
+}
+
+func (o Options) registry() archive.Registry {
+	r := archive.Registry{
+		Bucket: o.Bucket.Get, Name: o.Config.Cluster, Reopen: o.Bucket.Reopen, Replicas: o.Config.Quorum.N,
+		Room: func() int64 { return o.Usage().Room },
+	}
+	if o.Tune != nil {
+		o.Tune(&r)
+	}
+	return r
+}
+
+// announceSlot gossips the slot from the first message on, but not before the initial snapshot is loaded: planning
+// waits for every node that has a slot. Errors recur, and are reported, when the data path opens.
+func (m *Member) announceSlot() {
+	f, ok := m.membership.Founded()
+	if !ok {
+		return
+	}
+	loaded, _ := bootstrap.Loaded(m.store, f, m.self)
+	if slot, err := topology.StoredSlot(m.store, f, m.self); err == nil && loaded && slot != topology.NoSlot {
+		m.membership.SetSlot(slot)
+	}
+}

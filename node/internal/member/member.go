@@ -1,0 +1,163 @@
+// Package member assembles one member of a cluster from a store, links, membership, a clock and a bucket. node.Run and
+// the simulators all run it, so what they test is what is deployed. See node/DESIGN.md.
+package member
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"kai/backup"
+	"kai/node/flight"
+	"kai/node/internal/data/admission"
+	"kai/node/internal/data/keyspace"
+	"kai/node/internal/data/mesh"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/data/upgrade"
+	"kai/node/internal/host/config"
+	"kai/node/internal/host/datadir"
+	"kai/node/internal/host/limits"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/seal"
+	"kai/node/internal/ops/admin"
+	"kai/node/internal/ops/hotkeys"
+	"kai/node/internal/ops/query"
+	"kai/node/internal/security/trust"
+	"kai/node/memcache"
+	"kai/node/message"
+	"kai/node/peer"
+	"kai/node/quorum"
+	"kai/node/replica"
+	"kai/node/ring"
+)
+
+// Options are the parts that a member is built from.
+type Options struct {
+	Config   config.Config
+	Budget   limits.Budget
+	Identity datadir.Identity
+	// Version of the build, for status and gossip.
+	Version string
+	Logger  *slog.Logger
+
+	Store Store
+	// Usage returns the latest sample of the disk's usage. It must not block.
+	Usage      func() datadir.Usage
+	Links      Links
+	Membership Membership
+	// Wall is the wall clock. Intervals and deadlines use the monotonic clock.
+	Wall func() time.Time
+	// Bucket is nil without KAI_BACKUP_URL.
+	Bucket Bucket
+	Cloud  Cloud
+
+	// The remaining fields are optional.
+
+	ClientSecurity memcache.Security
+	// Stats answers the memcache command of that name.
+	Stats func(emit func(name, value string))
+	// Flights records the requests that the member coordinates, and Served its part in those of other nodes.
+	Flights *flight.Recorder
+	Served  func(call *message.Call, took time.Duration)
+	// Opened is called when the data path has opened, before the member can be ready.
+	Opened func(*DataPath)
+	// Ready is called once, when the member first becomes ready.
+	Ready func()
+	// FreeSetAside may delete the data of an earlier generation to make room, unless that data is still needed.
+	FreeSetAside func(needed func() bool)
+	// Tune receives a pointer to the options of each component before it is built, and to each Task before it starts.
+	// The simulators use it to change intervals and to turn safety rules off.
+	Tune func(options any)
+}
+
+// Links describe how a member reaches other nodes.
+type Links struct {
+	// Dialer is nil for TCP.
+	Dialer peer.Dialer
+	Trust  trust.Credentials
+	// Fixed, if not nil, replaces the links that the member dials. Their other end passes requests to Member.Send.
+	Fixed map[ring.NodeID]quorum.Replica
+}
+
+// Membership is the gossip layer. *membership.Membership implements it.
+type Membership interface {
+	mesh.Membership
+	topology.Membership
+	admin.Membership
+	upgrade.Membership
+	WhenFounded() <-chan struct{}
+	Provisional() bool
+	Confirm(context.Context) error
+	SetFull(bool)
+	SetHung(bool)
+	Boot() uint64
+	Admit(id ring.NodeID, boot, process uint64) error
+}
+
+// Bucket is the member's handle of its bucket. *archive.Bucket implements it.
+type Bucket interface {
+	Get(context.Context) (*backup.Bucket, error)
+	Reopen()
+}
+
+// Cloud announces the termination of the machine. *departure.Watcher implements it.
+type Cloud interface {
+	Noticed() <-chan struct{}
+	Notice() (by, heldUntil time.Time, noticed bool)
+}
+
+// Member holds the components that exist from start-up. Each of them owns its state.
+type Member struct {
+	Mesh      *mesh.Mesh
+	Fence     *replica.Fence
+	Peers     *peer.Server
+	Queries   *query.Service
+	Clients   *memcache.Server
+	Admission *admission.Controller
+	Keys      *keyspace.Keyspace
+	Sampler   *hotkeys.Sampler
+	Seal      *seal.Seal
+	Drain     *drain.Drainer
+	Admin     *admin.Admin
+
+	o          Options
+	self       ring.NodeID
+	cfg        config.Config
+	log        *slog.Logger
+	store      Store
+	membership Membership
+	bucket     Bucket
+	started    time.Time
+	upgrade    upgrade.Tracker
+	data       atomic.Pointer[DataPath]
+}
+
+// New returns a member without parts. It exists before its store does, because the store calls it; see StoreOptions.
+func New() *Member { return &Member{Mesh: mesh.New(), started: time.Now()} }
+
+// Assemble builds the components. They refuse requests until the data path opens. Call it once, before the store runs.
+func (m *Member) Assemble(o Options) error {
+	m.o, m.self, m.cfg, m.log = o, o.Identity.Node, o.Config, o.Logger
+	m.store, m.membership, m.bucket = o.Store, o.Membership, o.Bucket
+	if err := m.openFence(); err != nil {
+		return err
+	}
+	m.announceSlot()
+	m.Mesh.Fix(o.Links.Fixed)
+	m.wireRequests()
+	m.Drain = m.newDrainer()
+	m.Admin = m.newAdmin()
+	return nil
+}
+
+// Data returns the data path, or nil until it is open.
+func (m *Member) Data() *DataPath { return m.data.Load() }
+
+// tuned passes a component's options through Options.Tune.
+func tuned[T any](m *Member, options T) T {
+	if m.o.Tune != nil {
+		m.o.Tune(&options)
+	}
+	return options
+}

@@ -1,0 +1,87 @@
+package member
+
+import (
+	"context"
+	"net"
+	"strconv"
+	"time"
+
+	"kai/node/internal/data/admission"
+	"kai/node/internal/data/keyspace"
+	"kai/node/internal/data/upgrade"
+	"kai/node/internal/host/config"
+	"kai/node/internal/host/limits"
+	"kai/node/internal/lifecycle/seal"
+	"kai/node/internal/ops/admin"
+	"kai/node/internal/ops/hotkeys"
+	"kai/node/internal/ops/query"
+	"kai/node/internal/security/proxy"
+	"kai/node/memcache"
+	"kai/node/peer"
+	"kai/node/quorum"
+)
+
+// wireRequests creates the components that serve clients and peers. They refuse requests until the data path opens.
+func (m *Member) wireRequests() {
+	cfg, self := m.cfg, m.self
+	m.Queries = query.New(query.Options{Self: self, View: m.membership.View, Peers: m.Mesh.Peer})
+	m.Seal = seal.New(tuned(m, seal.Options{Self: self, Meta: m.store, Wall: m.o.Wall, Logger: m.log}))
+	m.Sampler = hotkeys.New()
+	m.Keys = keyspace.New(tuned(m, keyspace.Options{
+		AdmittedSession: func() memcache.Session { return m.Admission.Session() },
+
+		Self: self, Gate: m.Seal, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration, Logger: m.log,
+		Upgraded: m.upgrade.Reached(upgrade.V2), TimedEras: m.upgrade.Reached(upgrade.V3), FlushAll: cfg.FlushAll,
+		Sampler: m.Sampler, Wall: m.o.Wall,
+	}))
+	m.Peers = peer.NewServer(tuned(m, peer.ServerOptions{
+		Handler: m, Identity: m.peerIdentity, Admit: m.admitPeer, Logger: m.log,
+		BatchEnd: m.Mesh.Flush, Sampled: m.o.Served, MaxValue: config.ValueLimit,
+		TLS: m.o.Links.Trust.Accept, AcceptPlaintext: m.o.Links.Trust.AcceptPlaintext,
+		Backlogged: m.store.Backlogged, MaxQueueBytes: int(m.o.Budget.LinkQueue),
+		DrainTimeout: max(2*time.Second, cfg.RequestTimeout), // other nodes' clients wait for forwarded requests
+	}))
+	m.Admission = m.newAdmission()
+	endpoints := &admin.Endpoints{View: m.membership.View, Port: strconv.Itoa(int(cfg.Listen.Port()))}
+	endpoints.Share(m.Queries)
+	var client func(net.Conn) (net.Addr, error)
+	if trusted := cfg.ProxyProtocolFrom.Prefixes(); len(trusted) > 0 {
+		client = proxy.Trusted(trusted).Client
+	}
+	m.Clients = memcache.NewServer(tuned(m, memcache.Options{
+		Store: m.Admission, Admin: memcacheAdmin{m}, Logger: m.log,
+		Lister: m.Keys, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
+		BufferBytes: m.o.Budget.Requests, Starved: m.Admission.Starved,
+		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
+		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
+		Upgraded:       m.upgrade.Reached(upgrade.V2),
+		RequestTimeout: cfg.RequestTimeout, DrainTimeout: cfg.RequestTimeout + 3*time.Second,
+	}))
+}
+
+// newAdmission puts admission control in front of the keyspace.
+func (m *Member) newAdmission() *admission.Controller {
+	return admission.New(tuned(m, admission.Options{
+		Store: m.Keys, WindowBytes: m.o.Budget.Window(), ReplyBytes: m.o.Budget.Replies,
+		RequestTimeout: m.cfg.RequestTimeout,
+		Pressure: func(key []byte) quorum.Pressure {
+			if d := m.data.Load(); d != nil {
+				return d.Coordinator.Pressure(key)
+			}
+			return quorum.NoQuorum
+		},
+	}))
+}
+
+// memcacheAdmin implements memcache.Admin.
+type memcacheAdmin struct{ m *Member }
+
+func (a memcacheAdmin) Stats(emit func(name, value string)) {
+	if a.m.o.Stats != nil {
+		a.m.o.Stats(emit)
+	}
+}
+
+func (a memcacheAdmin) FlushAll(ctx context.Context, delay time.Duration) error {
+	return a.m.Keys.FlushAll(ctx, delay)
+}

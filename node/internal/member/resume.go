@@ -1,0 +1,31 @@
+package member
+
+import (
+	"context"
+	"errors"
+
+	"kai/node/internal/lifecycle/resume"
+)
+
+// loadAndRegister loads the initial snapshot. It registers a provisional cluster afterwards.
+func (m *Member) loadAndRegister(ctx context.Context, d *DataPath) error {
+	defer m.watchDiskDuringLoad(ctx)()
+	if !m.membership.Provisional() {
+		return m.loadSnapshot(ctx, d)
+	}
+	if m.bucket == nil {
+		return errors.New("this node was resuming a hibernated cluster and cannot continue without its bucket; " +
+			"set KAI_BACKUP_URL")
+	}
+	err := resume.Run(ctx, tuned(m, resume.Options{
+		Self: m.self, Founding: d.Founding, Initial: d.initial,
+		Registry: m.o.registry(), Membership: m.membership, Voting: d.Replica.Healthy, Stopping: m.Drain.Stopping,
+		Load:     func(ctx context.Context) error { return m.loadSnapshot(ctx, d) },
+		Progress: m.Admin.SetLoading, Logger: m.log,
+	}))
+	if errors.Is(err, resume.ErrStopped) {
+		m.log.Info("stopping before the resumed cluster is registered; the hibernation needs no new snapshot")
+		return context.Canceled // this ends the drain, and the node stops cleanly
+	}
+	return err
+}

@@ -1,0 +1,92 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"kai/node/internal/data/topology"
+	"kai/node/internal/data/upgrade"
+	"kai/node/internal/host/config"
+	"kai/node/internal/host/limits"
+	"kai/node/internal/ops/admin"
+	"kai/node/record"
+	"kai/node/replica"
+	"kai/node/store"
+)
+
+// Store holds the member's records. *store.Store implements it.
+type Store interface {
+	replica.Storage
+	replica.Scanner
+	replica.HeadScanner
+	replica.Purger
+	topology.Store
+	admin.Store
+	Backlogged() bool
+	Build() (*store.Build, error)
+	Runs() (previous, current uint64)
+	Run(context.Context) error
+	Failed() <-chan struct{}
+	Close() error
+}
+
+// StoreOptions returns the options of this member's store, apart from where its files are.
+func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Options {
+	overlay, headroom, queue := budget.Store()
+	return store.Options{
+		Interval:   cfg.Durability == config.DurabilityInterval,
+		CacheBytes: budget.Cache, TableMemoryBytes: budget.Table,
+		OverlayBytes: overlay, HeadroomBytes: headroom, QueueBytes: queue,
+		// A replica must hold what any node accepts, whatever its own KAI_MAX_VALUE_BYTES is.
+		MaxRecordBytes: config.ValueLimit + record.Overhead,
+		SegmentBytes:   max(16<<20, 2*(int64(cfg.MaxValueBytes)+record.Overhead)),
+		MarkAfter:      100 * time.Millisecond,
+		BatchBegin:     func() { m.Peers.Hold() },
+		BatchEnd:       m.endBatch,
+		Blobs:          m.upgrade.Reached(upgrade.V2),
+		Alone:          func() bool { return m.Mesh.Len() == 0 },
+	}
+}
+
+func (m *Member) openFence() (err error) {
+	if m.Fence, err = replica.OpenFence(m.store, m.o.Wall); err != nil {
+		return err
+	}
+	if until := record.NewStamp(m.Fence.Boot(), 0).Time(); until.Sub(m.o.Wall()) > replica.MaxLead {
+		m.log.Warn("this node's clock was ahead, so it refuses writes from nodes with correct clocks for now; "+
+			"to avoid the wait, replace it with an empty node", "until", until)
+	}
+	return nil
+}
+
+// runStore runs the store. If the disk fails, the node loses its vote but keeps forwarding and reporting.
+func (m *Member) runStore(ctx context.Context) error {
+	result := make(chan error, 1)
+	go func() { result <- m.store.Run(ctx) }()
+	select {
+	case <-ctx.Done():
+	case <-m.store.Failed(): // Run itself returns only when all pending I/O has completed
+		if limits.OutOfFiles(m.store.Failure()) {
+			return <-result // the disk is sound, so the node exits and is restarted on it
+		}
+		m.log.Error("the disk failed and this node no longer votes; repair the disk, then restart the node",
+			"error", m.store.Failure())
+		if d := m.data.Load(); d != nil {
+			d.Replica.SetVoting(false)
+		}
+		m.membership.SetDraining(true) // other nodes take over its partitions
+		<-ctx.Done()
+	}
+	return <-result
+}
+
+func (m *Member) dataBytes() int64 { return m.o.Usage().Data }
+
+func (m *Member) room() int64 { return m.o.Usage().Room }
+
+// notWritten reports whether a store error guarantees that nothing was written.
+func notWritten(err error) bool {
+	return errors.Is(err, store.ErrBusy) || errors.Is(err, store.ErrFull) ||
+		errors.Is(err, store.ErrTooLarge) || errors.Is(err, store.ErrClosed)
+}
