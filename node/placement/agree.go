@@ -10,67 +10,78 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// renewsAtOnce bounds the keys that are decided anew side by side.
+// renewsAtOnce bounds the keys that are rewritten concurrently.
 const renewsAtOnce = 16
 
-// agree has all keys of p decided anew, by rounds of the joint configuration c, of which those that it was pulled from, a write quorum of the old members, do not hold
-// the state that this node holds. A state that all of them have accepted is chosen, and every later round has met it. One that fewer have is not; yet with
-// the copy that came by the transfer it would look so at the next configuration, while a round that was promised not to meet it
-// may still come to a member that stays. The state written anew is above both.
+// agree rewrites, in the joint configuration c, every key of p on which this node and the nodes in from differ. Those
+// nodes are the write quorum of old members from which p was pulled.
+//
+// A state that all of them have accepted is chosen, so every later round sees it. A state that only some have accepted
+// may not be chosen. The transfer's copy could still make it look chosen in the next configuration, while a round that
+// was prepared without seeing it can still be accepted by a member that stays. Readers would then see first one state
+// and then the other. The rewritten state has a higher ballot than both, which settles the key.
 func (m *Mover) agree(ctx context.Context, p ring.Partition, c ring.Configuration, from []ring.NodeID) error {
 	if m.o.Renew == nil {
 		return nil
 	}
-	var leaves message.LeafSet
-	for try := range 2 { // as pullRest does: most that differ do so for the moment of a write
-		own, _, err := m.sums(ctx, p, c, m.o.Self)
-		if err != nil {
-			return err
-		}
-		var asking errgroup.Group
-		all := make([][message.Leaves]uint64, len(from))
-		for i, id := range from {
-			asking.Go(func() (err error) {
-				all[i], _, err = m.sums(ctx, p, c, id)
-				return err
-			})
-		}
-		if err := asking.Wait(); err != nil {
-			return err
-		}
-		var now message.LeafSet
-		for _, theirs := range all {
-			for leaf := range theirs {
-				if own[leaf] != theirs[leaf] && (try == 0 || leaves.Has(leaf)) {
-					now.Add(leaf)
-				}
-			}
-		}
-		if leaves = now; leaves == (message.LeafSet{}) {
-			return nil
-		}
-		if try == 0 {
-			time.Sleep(lookAgain)
-		}
+	leaves, _, err := m.differing(ctx, p, c, from, message.Leaves)
+	if err != nil || len(leaves) == 0 {
+		return err
 	}
-	own, err := m.ballots(ctx, p, c, m.o.Self, leaves)
+	own, err := m.ballots(ctx, p, m.source(ctx, p, c, m.o.Self).Pages(replicas.Leaves(leaves)))
 	if err != nil {
 		return err
 	}
 	doubtful := map[string]bool{}
 	for _, id := range from {
-		theirs, err := m.ballots(ctx, p, c, id, leaves)
+		theirs, err := m.ballots(ctx, p, m.source(ctx, p, c, id).Pages(replicas.Leaves(leaves)))
 		if err != nil {
 			return err
 		}
 		noteDiffering(doubtful, own, theirs)
 	}
 	return m.renewAll(ctx, p, doubtful)
+}
+
+// lookAgain is how long a write that has reached one replica needs to reach the others.
+const lookAgain = 5 * time.Millisecond
+
+// differing returns the leaves of p in which any of the nodes differs from this one, and the latest of their purge
+// fences. Most differences are writes in flight, so if at most few leaves differ, it compares again and keeps those
+// that differ both times.
+func (m *Mover) differing(
+	ctx context.Context, p ring.Partition, c ring.Configuration, ids []ring.NodeID, few int,
+) (leaves []int, fence record.Ballot, err error) {
+	for again := false; ; again = true {
+		own, _, err := m.source(ctx, p, c, m.o.Self).Sums(ctx, nil)
+		if err != nil {
+			return nil, fence, err
+		}
+		var asking errgroup.Group
+		theirs, fences := make([][]uint64, len(ids)), make([]record.Ballot, len(ids))
+		for i, id := range ids {
+			asking.Go(func() (err error) {
+				theirs[i], fences[i], err = m.source(ctx, p, c, id).Sums(ctx, nil)
+				return err
+			})
+		}
+		if err := asking.Wait(); err != nil {
+			return nil, fence, err
+		}
+		leaves = slices.DeleteFunc(replicas.Differing(own, theirs...), func(leaf int) bool {
+			return again && !slices.Contains(leaves, leaf)
+		})
+		if again || len(leaves) == 0 || len(leaves) > few {
+			return leaves, latestFence(fences...), nil
+		}
+		time.Sleep(lookAgain)
+	}
 }
 
 // noteDiffering adds the keys that two replicas do not hold at the same ballot.
@@ -112,38 +123,20 @@ func (m *Mover) renewAll(ctx context.Context, p ring.Partition, keys map[string]
 	return ctx.Err()
 }
 
-// ballots are those of the records that a node holds in some leaves of p.
-func (m *Mover) ballots(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, leaves message.LeafSet) (map[string]record.Ballot, error) {
-	return m.listBallots(ctx, p, c, id, leaves, false)
-}
-
-// listBallots is ballots, for all records or only for the cluster's registers.
-func (m *Mover) listBallots(
-	ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, leaves message.LeafSet, registers bool,
-) (map[string]record.Ballot, error) {
+// ballots returns the ballot of each record in the pages of p.
+func (m *Mover) ballots(ctx context.Context, p ring.Partition, pages *replicas.Pager) (map[string]record.Ballot, error) {
 	all := map[string]record.Ballot{}
-	for after := []byte(nil); ; {
-		reply := m.request(ctx, c, id, message.Request{Kind: message.Transfer, Partition: p, Epoch: c.Epoch, Key: after, Items: leaves[:], Digest: registers})
-		rows, more, ok := message.OpenPage(reply.Items)
-		if reply.Status != message.OK || !ok {
-			return nil, fmt.Errorf("cannot read partition %d from %s: %s", p, id, reply.Status)
+	for pages.More() {
+		page, err := pages.Next(ctx)
+		if err != nil {
+			return nil, err
 		}
-		last := []byte(nil)
-		for len(rows) > 0 {
-			key, enc, rest, ok := message.NextRow(rows)
-			if !ok {
-				return nil, fmt.Errorf("cannot read partition %d from %s: corrupt record", p, id)
-			}
-			all[string(key)] = record.PeekBallot(enc)
-			rows, last = rest, key
+		for _, row := range page.Rows {
+			all[string(row.Key)] = record.PeekBallot(row.Record)
 		}
-		switch {
-		case !more:
-			return all, nil
-		case len(last) == 0:
-			return nil, fmt.Errorf("cannot read partition %d from %s: empty page", p, id)
+		if pages.More() {
+			m.pacer(p).Spend(ctx, page.Bytes)
 		}
-		m.pacer(p).Spend(ctx, len(reply.Items))
-		after = last
 	}
+	return all, nil
 }

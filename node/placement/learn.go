@@ -2,6 +2,7 @@ package placement
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -80,11 +81,11 @@ func Differing(call *message.Call, partitions int, configuration func(ring.Parti
 	call.Reply = message.Reply{Status: message.OK, Items: differ}
 }
 
-// learnFrom adopts what a node knows of newer configurations, and tells whether that is all. Words of
-// new configurations get lost, and a node that was away, or is new, was told nothing.
-func (m *Mover) learnFrom(id ring.NodeID) (all bool, err error) {
+// learnFrom adopts the newer configurations that a node knows, and reports whether it had none. Announcements may be
+// lost, and a node that was down or is new has received none.
+func (m *Mover) learnFrom(ctx context.Context, id ring.NodeID) (all bool, err error) {
 	q := message.Request{Kind: message.Digests, Items: AppendDigests(nil, m.o.Partitions, m.o.Configuration)}
-	reply := m.send(id, q)
+	reply := m.send(ctx, id, q)
 	if reply.Status == message.Unsupported {
 		return false, errOlder
 	}
@@ -98,7 +99,7 @@ func (m *Mover) learnFrom(id ring.NodeID) (all bool, err error) {
 		for len(differ) >= 2 && int(binary.LittleEndian.Uint16(differ)) == end {
 			differ, end = differ[2:], end+1
 		}
-		told, err := m.learnRange(id, first*groupSize, min(end*groupSize, m.o.Partitions))
+		told, err := m.learnRange(ctx, id, first*groupSize, min(end*groupSize, m.o.Partitions))
 		if err != nil {
 			return false, err
 		}
@@ -108,11 +109,11 @@ func (m *Mover) learnFrom(id ring.NodeID) (all bool, err error) {
 }
 
 // learnRange is learnFrom for the partitions from first up to end.
-func (m *Mover) learnRange(id ring.NodeID, first, end int) (all bool, err error) {
+func (m *Mover) learnRange(ctx context.Context, id ring.NodeID, first, end int) (all bool, err error) {
 	all = true
 	for ; first < end; first += askedAtOnce {
 		epochs := appendEpochs(nil, first, min(first+askedAtOnce, end), m.o.Configuration)
-		reply := m.send(id, message.Request{Kind: message.Configurations, Partition: ring.Partition(first), Items: epochs})
+		reply := m.send(ctx, id, message.Request{Kind: message.Configurations, Partition: ring.Partition(first), Items: epochs})
 		if reply.Status != message.OK {
 			return false, fmt.Errorf("cannot get configurations from node %s: %s", id, reply.Status)
 		}
@@ -140,16 +141,19 @@ func (m *Mover) adoptAll(newer []byte) error {
 	return nil
 }
 
-// Learn asks one node for newer configurations, one after the other with each call, and adopts them; it remembers who has told all it
-// knows. Run does so by itself. It blocks until that node has answered or Options.Timeout is over, without being run, too.
-func (m *Mover) Learn() {
+// Learn asks one node for newer configurations and adopts them. Each call asks the next node, and remembers whether it
+// had nothing new. It blocks until the node answers or Options.Timeout passes. Run does this by itself, but Learn also
+// works without Run.
+func (m *Mover) Learn() { m.learnOnce(context.Background()) }
+
+func (m *Mover) learnOnce(ctx context.Context) {
 	if m.o.Everybody == nil {
 		return
 	}
 	everybody := m.o.Everybody()
 	m.mu.Lock()
 	m.next++
-	// Whom it has not heard of first.
+	// Nodes that have not answered yet come first.
 	var ask ring.NodeID
 	for i := range everybody {
 		id := everybody[(m.next+i)%len(everybody)]
@@ -169,7 +173,7 @@ func (m *Mover) Learn() {
 	if ask == "" {
 		return
 	}
-	all, err := m.learnFrom(ask)
+	all, err := m.learnFrom(ctx, ask)
 	m.mu.Lock()
 	if errors.Is(err, errOlder) {
 		m.older[ask] = true

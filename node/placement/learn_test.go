@@ -170,7 +170,7 @@ func TestLearnAsksOnlyWhereEpochsDiffer(t *testing.T) {
 			Adopt: func(p ring.Partition, c ring.Configuration) { own.Adopt(p, c) },
 			Peer:  func(ring.NodeID) Replica { return other },
 		})
-		all, err := m.learnFrom("b")
+		all, err := m.learnFrom(t.Context(), "b")
 		if err != nil || all != c.all {
 			t.Errorf("%s: all %v, %v", c.name, all, err)
 		}
@@ -182,7 +182,7 @@ func TestLearnAsksOnlyWhereEpochsDiffer(t *testing.T) {
 		if other.asked.Load() != c.asked || other.bytes.Load() > c.most {
 			t.Errorf("%s: %d partitions asked for, want %d; %d bytes, at most %d", c.name, other.asked.Load(), c.asked, other.bytes.Load(), c.most)
 		}
-		if all, err := m.learnFrom("b"); err != nil || !all {
+		if all, err := m.learnFrom(t.Context(), "b"); err != nil || !all {
 			t.Errorf("%s: the second time: %v, %v", c.name, all, err)
 		}
 	}

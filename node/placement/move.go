@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -51,11 +52,11 @@ func (m *Mover) finish(ctx context.Context, p ring.Partition, c ring.Configurati
 		}
 		for retry := newBackOff(m.o.Tick); ; {
 			asked := time.Now()
-			status := m.ask(p, c, id)
+			status := m.ask(ctx, p, c, id)
 			if status == message.OK {
 				break
 			}
-			// Behind: it was told the configuration just now.
+			// WrongEpoch: the node was behind, and has just been sent the configuration.
 			if status != message.Busy && status != message.WrongEpoch || m.o.Configuration(p).Epoch != c.Epoch {
 				return fmt.Errorf("node %s has not pulled partition %d: %s", id, p, status)
 			}
@@ -76,46 +77,48 @@ func (m *Mover) finish(ctx context.Context, p ring.Partition, c ring.Configurati
 	return err
 }
 
-// needsPull reports whether id, one of the new members, must pull before the joint configuration c may end. At any time at most n-W members
-// lack a write that counted. One that was a member already may stay without what it lacks if that is still so with the new members. It is not when
-// three replicas of 4:1:4 become four, or when there are fewer: of three two may have a write, and after a recovery even of two one.
+// needsPull reports whether id, one of the new members, must pull before the joint configuration c may end. At most N-W
+// members may lack an acknowledged write. A member that stays need not pull if that bound still holds among the new
+// members. It does not when three replicas of 4:1:4 become four, or when the partition shrinks: only two of three may
+// hold a write, and after a recovery only one of two.
 func (m *Mover) needsPull(c ring.Configuration, id ring.NodeID) bool {
 	return needsPull(c, id, m.o.Quorum) && (m.has(RuleStayers) || !slices.Contains(c.Members, id))
 }
 
 func needsPull(c ring.Configuration, id ring.NodeID, q ring.Quorum) bool {
-	before, after := q.For(len(c.Members)), q.For(len(c.Next))
-	return !slices.Contains(c.Members, id) || after.N < before.N || before.N-before.W > after.N-after.W
+	before, after := len(c.Members), len(c.Next)
+	return !slices.Contains(c.Members, id) || after < before || replicas.Cover.Size(q, before) > replicas.Cover.Size(q, after)
 }
 
-// ask asks a new member whether it has pulled; one that is behind is told the configuration. Digest makes the member
-// hold its answer until it has pulled, for a short time. Release 2f1a035 ignores that, and is polled.
-func (m *Mover) ask(p ring.Partition, c ring.Configuration, id ring.NodeID) message.Status {
+// ask asks a new member whether it has pulled, and sends it the configuration if it is behind. Digest makes the member
+// hold its answer until it has pulled, for a short time. Release 0.1.0 ignores that, and is polled.
+func (m *Mover) ask(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID) message.Status {
 	q := message.Request{Kind: message.Pulled, Digest: true, Partition: p, Epoch: c.Epoch}
-	reply := m.send(id, q)
+	reply := m.send(ctx, id, q)
 	if reply.Status == message.WrongEpoch {
 		if reply.Configuration.Epoch > c.Epoch {
 			m.o.Adopt(p, reply.Configuration)
-		} else if m.configure(p, c, id) {
-			return m.send(id, q).Status
+		} else if m.configure(ctx, p, c, id) {
+			return m.send(ctx, id, q).Status
 		}
 	}
 	return reply.Status
 }
 
-// advance has c decided as the successor of the configuration before it, and tells everybody concerned
-// what was decided.
+// advance proposes c as the successor of the configuration before it, and announces what was decided.
 func (m *Mover) advance(ctx context.Context, p ring.Partition, c ring.Configuration) error {
 	chosen, err := m.decide(ctx, p, c)
-	if err == nil && len(chosen.Next) > 0 && (m.inVain(chosen) || !m.decidable(chosen) || !m.there(p, chosen)) {
-		// It may be an attempt of long ago, of whose outcome nobody heard, or this decision took long: those that it brings may be gone since. Who followed it could
-		// decide nothing more, not even to take it back. As long as nobody does, the old members can.
+	announcing := context.WithoutCancel(ctx) // a node that stops still passes on what has been decided
+	if err == nil && len(chosen.Next) > 0 && (m.inVain(chosen) || !m.decidable(chosen) || !m.there(announcing, p, chosen)) {
+		// The decision may be an old one whose outcome was never announced, or may have been slow, and its new members
+		// may be gone. A node that adopted it could decide nothing more, not even to undo it. Until one does, the old
+		// members can.
 		chosen, err = m.decide(ctx, p, ring.Configuration{Epoch: chosen.Epoch + 1, Members: chosen.Members})
 	}
 	if err != nil {
 		return err
 	}
-	if err := m.passOn(p, chosen); err != nil {
+	if err := m.passOn(announcing, p, chosen); err != nil {
 		return err
 	}
 	m.o.Logger.DebugContext(ctx, "partition moves", "partition", p, "epoch", chosen.Epoch, "members", chosen.Members, "next", chosen.Next)
@@ -124,18 +127,16 @@ func (m *Mover) advance(ctx context.Context, p ring.Partition, c ring.Configurat
 	return nil
 }
 
-// passOn has the members of c follow it, if this node is none: it may leave as soon as it holds nothing, and those who had not heard could decide nothing without it.
-func (m *Mover) passOn(p ring.Partition, c ring.Configuration) error {
+// passOn has a write quorum of c's members adopt it, if this node is not one of them. This node may leave as soon as it
+// holds nothing, and members that still followed the joint configuration could decide nothing without it.
+func (m *Mover) passOn(ctx context.Context, p ring.Partition, c ring.Configuration) error {
 	if len(c.Next) > 0 || slices.Contains(c.Members, m.o.Self) {
 		return nil
 	}
-	need := m.o.Quorum.For(len(c.Members)).W
-	w := &answer{done: make(chan message.Reply, len(c.Members))}
-	for _, id := range c.Members {
-		m.post(id, message.Request{Kind: message.Configure, Partition: p, Epoch: c.Epoch, Configuration: c}, w)
-	}
-	for range c.Members {
-		if reply := <-w.done; reply.Status == message.OK {
+	need, q := replicas.Write.Size(m.o.Quorum, len(c.Members)), configureRequest(p, c)
+	q.Timeout = m.o.Timeout
+	for _, reply := range replicas.AskEach(ctx, m.o.Peer, c.Members, q) {
+		if reply.Status == message.OK {
 			need--
 		}
 		if need == 0 {
@@ -157,36 +158,19 @@ func (m *Mover) decide(ctx context.Context, p ring.Partition, c ring.Configurati
 	return DecodeConfiguration(value)
 }
 
-// tell has a node adopt c; who misses it learns it from whoever asks him by a newer epoch.
+func configureRequest(p ring.Partition, c ring.Configuration) message.Request {
+	return message.Request{Kind: message.Configure, Partition: p, Epoch: c.Epoch, Configuration: c}
+}
+
+// tell sends c to a node without waiting. A node that misses it learns it with the next request of a newer epoch.
 func (m *Mover) tell(p ring.Partition, c ring.Configuration, id ring.NodeID) {
-	m.post(id, message.Request{Kind: message.Configure, Partition: p, Epoch: c.Epoch, Configuration: c}, nobody{})
-}
-
-// post sends a request without waiting for the reply.
-func (m *Mover) post(id ring.NodeID, q message.Request, done message.Completion) {
+	q := configureRequest(p, c)
 	q.Timeout = m.o.Timeout
-	r := m.o.Peer(id)
-	r.Send(&message.Call{Request: q, Completion: done})
-	r.Flush()
+	replicas.Tell(m.o.Peer(id), q)
 }
 
-// send asks a node and waits; the reply's slices are copies.
-func (m *Mover) send(id ring.NodeID, q message.Request) message.Reply {
-	w := &answer{done: make(chan message.Reply, 1)}
-	m.post(id, q, w)
-	return <-w.done
+// send asks a node and returns a copy of its reply.
+func (m *Mover) send(ctx context.Context, id ring.NodeID, q message.Request) message.Reply {
+	q.Timeout = replicas.Patience(m.o.Timeout, id == m.o.Self)
+	return replicas.Ask(ctx, m.o.Peer(id), q)
 }
-
-type answer struct{ done chan message.Reply }
-
-// Done implements message.Completion.
-func (a *answer) Done(call *message.Call) {
-	reply := call.Reply
-	reply.Record, reply.Items = slices.Clone(reply.Record), slices.Clone(reply.Items)
-	a.done <- reply
-}
-
-type nobody struct{}
-
-// Done implements message.Completion.
-func (nobody) Done(*message.Call) {}

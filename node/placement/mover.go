@@ -15,6 +15,7 @@ import (
 
 	"kai/node/flight"
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -248,7 +249,7 @@ const (
 // learn keeps the configurations up to date until ctx ends.
 func (m *Mover) learn(ctx context.Context) {
 	for {
-		m.Learn()
+		m.learnOnce(ctx)
 		pause := learnEvery
 		if m.o.Everybody != nil && m.curious() {
 			pause = min(m.o.Tick/4, learnAll/time.Duration(len(m.o.Everybody())+1))
@@ -392,14 +393,8 @@ func (m *Mover) isCritical(c ring.Configuration) bool {
 	if m.o.Gone == nil || !m.has(RuleCritical) || !slices.ContainsFunc(c.Members, m.o.Gone) {
 		return false
 	}
-	staying := 0
-	for _, id := range c.Members {
-		if !m.o.Gone(id) && m.o.Peer(id).Healthy() {
-			staying++
-		}
-	}
-	q := m.o.Quorum.For(len(c.Members))
-	return staying < max(q.R, q.W)
+	staying := func(id ring.NodeID) bool { return !m.o.Gone(id) && m.healthy(id) }
+	return !replicas.ReadWrite.Met(m.o.Quorum, c.Members, staying)
 }
 
 func (m *Mover) unthrottled(p ring.Partition) bool {

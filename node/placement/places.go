@@ -1,38 +1,29 @@
 package placement
 
 import (
+	"context"
 	"slices"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
 
-// decidable reports whether the members of a partition can decide anything now, by this node's hints.
+func (m *Mover) healthy(id ring.NodeID) bool { return m.o.Peer(id).Healthy() }
+
+// decidable reports whether enough of a partition's members look healthy to decide anything.
 func (m *Mover) decidable(c ring.Configuration) bool {
-	for _, ids := range [][]ring.NodeID{c.Members, c.Next} {
-		q, healthy := m.o.Quorum.For(len(ids)), 0
-		for _, id := range ids {
-			if m.o.Peer(id).Healthy() {
-				healthy++
-			}
-		}
-		if len(ids) > 0 && healthy < max(q.R, q.W) {
-			return false
-		}
-	}
-	return true
+	return replicas.ReadWrite.MetJointly(m.o.Quorum, c, m.healthy)
 }
 
-// there has those that c brings the partition follow it before any old member does, and reports whether enough of them have. This node's hints may be half a second old, and who leaves
-// goes once it has heard for a while of nothing that comes to it; but a node that follows c stays until it has handed over. All are asked first: one that follows may tell the old members.
-func (m *Mover) there(p ring.Partition, c ring.Configuration) bool {
-	q, staying := m.o.Quorum.For(len(c.Next)), 0
-	for _, id := range c.Next {
-		if slices.Contains(c.Members, id) && m.o.Peer(id).Healthy() {
-			staying++
-		}
-	}
-	if staying >= max(q.R, q.W) {
+// there has the incoming members adopt c before any old member does, and reports whether enough of them have. Health
+// hints may be half a second old, and a leaving node exits once no partition has moved to it for a while, but a node
+// that has adopted c stays until it has handed over. All are probed before any is sent c, because one that adopts it
+// may pass it on to the old members.
+func (m *Mover) there(ctx context.Context, p ring.Partition, c ring.Configuration) bool {
+	need := replicas.ReadWrite.Size(m.o.Quorum, len(c.Next))
+	staying := func(id ring.NodeID) bool { return slices.Contains(c.Members, id) && m.healthy(id) }
+	if replicas.Count(c.Next, staying) >= need {
 		return true // none of the incoming members is needed, so all members can store c at the same time
 	}
 	for _, ask := range []message.Request{{Kind: message.Pulled}, {Kind: message.Configure, Configuration: c}} {
@@ -42,11 +33,11 @@ func (m *Mover) there(p ring.Partition, c ring.Configuration) bool {
 			if slices.Contains(c.Members, id) {
 				continue
 			}
-			switch status := m.send(id, ask).Status; {
+			switch status := m.send(ctx, id, ask).Status; {
 			case status == message.Unreachable, status == message.TimedOut, status == message.NotVoting, ask.Kind == message.Configure && status != message.OK:
 				left--
 			}
-			if left < max(q.R, q.W) {
+			if left < need {
 				return false
 			}
 		}

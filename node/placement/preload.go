@@ -8,20 +8,27 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// preload has this node, which is new in the joint configuration c, learn what a snapshot holds of p, so that only what has changed since must
-// come from the old members. It reports whether something is there now, for pulls to begin from. What cannot be loaded is pulled.
+// preload loads p from a snapshot into this node, which is new in the joint configuration c, so that the old members
+// need to send only what has changed since. It reports whether the node now holds records that a pull can start from.
+// Whatever cannot be loaded is pulled.
 //
-// A snapshot's records are states that a member had accepted, as those of a transfer are: what makes it safe to learn those makes it
-// safe to learn these. But a snapshot may be of a time before a record died, and the members may have forgotten it since. They do so only once it
-// is dead in a complete snapshot, all of them confirm it, and at a stable configuration; so once one of them has followed to c, whatever they have forgotten or
-// will forget before c ends is dead, or missing, in the newest complete snapshot. RULE: it is chosen only then.
+// A snapshot's records, like those of a transfer, are states that a member has accepted, so they are safe to store for
+// the same reason. Two rules cover the cases in which the snapshot's age matters.
 //
-// Nor may it bring back what a recovery gave up: reads of the new generation may have found it missing. RULE: records of an earlier generation are left out.
+// RuleLookLate: the snapshot is chosen only after an old member has adopted c. An earlier snapshot could hold a value
+// that has since been deleted and whose tombstone has been purged, and loading it would resurrect the value. Members
+// purge a record only if it is dead in a complete snapshot, and only if all of them confirm it in a stable
+// configuration. So once one member has adopted c, every record that they have purged, or will purge before c ends, is
+// dead or absent in the newest complete snapshot.
+//
+// RuleGeneration: records of an earlier generation are skipped. A recovery may have lost them, and reads in the new
+// generation may already have reported them as missing.
 func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configuration) bool {
 	if m.o.Preload == nil || slices.Contains(c.Members, m.o.Self) {
 		return false
@@ -31,7 +38,7 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 	m.loaded[p] = c.Epoch
 	m.mu.Unlock()
 	if tried {
-		return true // pulls compare, whatever came of it
+		return true // the pull compares leaves, whatever was loaded
 	}
 	var purged record.Ballot
 	if m.has(RuleLookLate) {
@@ -44,21 +51,21 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 	some := false
 	w := m.newWriter(message.Accept, p, c.Epoch)
 	write := func() error {
-		rows, _, _ := message.OpenPage(page)
-		if len(rows) == 0 {
-			return nil
+		loaded, _, err := replicas.ParsePage(page)
+		if len(loaded.Rows) == 0 {
+			return err
 		}
 		if m.o.Configuration(p).Epoch != c.Epoch {
 			return errMovedOn
 		}
-		m.pacer(p).Spend(ctx, len(rows))
+		m.pacer(p).Spend(ctx, loaded.Bytes)
 		if err := w.reserve(ctx); err != nil {
 			return err
 		}
-		_, records, err := w.write(rows)
-		some = some || records > 0
-		m.counters.LoadedRecords.Add(uint64(records))
-		m.counters.LoadedBytes.Add(uint64(len(rows)))
+		err = w.write(loaded)
+		some = true
+		m.counters.LoadedRecords.Add(uint64(len(loaded.Rows)))
+		m.counters.LoadedBytes.Add(uint64(loaded.Bytes))
 		page = message.BeginPage(nil) // the writer keeps the last one
 		return err
 	}
@@ -91,10 +98,11 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 
 var errMovedOn = errors.New("the partition's configuration has changed")
 
-// followed reports whether an old member of c follows it, after telling it, and its purge fence: all have confirmed whatever any of them has forgotten.
+// followed sends c to the old members until one has adopted it, and returns that member's purge fence. One fence is
+// enough, because every member has confirmed whatever any of them has purged.
 func (m *Mover) followed(ctx context.Context, p ring.Partition, c ring.Configuration) (purged record.Ballot, ok bool) {
 	for _, id := range m.sources(c.Members) {
-		if _, purged, err := m.sums(ctx, p, c, id); err == nil {
+		if _, purged, err := m.source(ctx, p, c, id).Sums(ctx, nil); err == nil {
 			return purged, true
 		}
 	}

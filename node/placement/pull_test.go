@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -105,11 +106,11 @@ func TestPageIsStoredLater(t *testing.T) {
 		m := NewMover(Options{Self: "a", Partitions: 1, Local: self, Timeout: time.Second, Logger: slog.New(slog.DiscardHandler)})
 		key := []byte("key")
 		page, _ := message.AppendRow(message.BeginPage(nil), key, record.Append(nil, key, &record.Record{Kind: record.Value, Version: 1, CAS: 1}))
-		rows, _, _ := message.OpenPage(page)
+		rows, _, _ := replicas.ParsePage(page)
 		for refused, stored := range map[int32]bool{0: true, 5: true, 1 << 20: false} {
 			self.busy.Store(refused)
-			if last, records, err := m.store(message.Accept, 0, 1, rows); (err == nil) != stored || string(last) != "key" || records != 1 {
-				t.Errorf("refused %d times: %q, %d, %v", refused, last, records, err)
+			if err := m.store(message.Accept, 0, 1, rows); (err == nil) != stored {
+				t.Errorf("refused %d times: %v", refused, err)
 			}
 		}
 	})

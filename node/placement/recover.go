@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -37,21 +38,9 @@ type Loss struct {
 	Acknowledged bool
 }
 
-// Lost looks whether a partition has lost its quorum for good. gone tells who will never come back, alive who is there.
+// Lost reports whether a partition has permanently lost its quorum. gone identifies the nodes that will never return.
 func Lost(c ring.Configuration, q ring.Quorum, gone, alive func(ring.NodeID) bool) (l Loss, lost bool) {
-	for _, ids := range [][]ring.NodeID{c.Members, c.Next} {
-		if len(ids) == 0 {
-			continue
-		}
-		left, quorum := 0, q.For(len(ids))
-		for _, id := range ids {
-			if alive(id) || !gone(id) {
-				left++
-			}
-		}
-		lost = lost || left < max(quorum.R, quorum.W)
-	}
-	if !lost {
+	if replicas.ReadWrite.MetJointly(q, c, func(id ring.NodeID) bool { return alive(id) || !gone(id) }) {
 		return Loss{}, false
 	}
 	for _, id := range holders(c) {
@@ -64,14 +53,8 @@ func Lost(c ring.Configuration, q ring.Quorum, gone, alive func(ring.NodeID) boo
 			l.Awaited = append(l.Awaited, id)
 		}
 	}
-	// All that counted is at a write quorum of the old members, unless the move has ended unheard.
-	dead := 0
-	for _, id := range c.Members {
-		if !alive(id) {
-			dead++
-		}
-	}
-	l.Acknowledged = dead >= q.For(len(c.Members)).W || len(c.Next) > 0
+	// A write quorum of the old members holds every acknowledged write, unless the move has ended unannounced.
+	l.Acknowledged = !replicas.Cover.Met(q, c.Members, alive) || len(c.Next) > 0
 	return l, true
 }
 
@@ -129,16 +112,19 @@ func mustGather(q ring.Quorum, survivors, next []ring.NodeID) bool {
 			return true
 		}
 	}
-	return len(survivors) > 0 && q.For(len(next)).R < len(next)
+	return len(survivors) > 0 && replicas.Read.Size(q, len(next)) < len(next)
 }
 
-// haveGathered has a node take over what the survivors hold, and waits for it.
+// haveGathered has a node merge the records of the survivors, and waits until it has.
 func (m *Mover) haveGathered(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, survivors []ring.NodeID) error {
 	for _, other := range survivors {
-		m.tell(p, c, other) // one epoch, or they do not talk
+		m.tell(p, c, other) // replicas answer only requests of their own epoch
 	}
+	from := ring.Configuration{Epoch: c.Epoch, Members: survivors}
+	q := message.Request{Kind: message.Gather, Partition: p, Epoch: c.Epoch, Configuration: from, Timeout: m.o.Timeout}
+	peers := replicas.Route(m.o.Self, m.AnswerGather, m.o.Peer)
 	for retry := newBackOff(m.o.Tick); ; {
-		switch status := m.askToGather(p, c, id, survivors); status {
+		switch status := replicas.Ask(ctx, peers(id), q).Status; status {
 		case message.OK:
 			return nil
 		case message.Busy:
@@ -151,16 +137,6 @@ func (m *Mover) haveGathered(ctx context.Context, p ring.Partition, c ring.Confi
 		case <-time.After(retry.NextBackOff()):
 		}
 	}
-}
-
-func (m *Mover) askToGather(p ring.Partition, c ring.Configuration, id ring.NodeID, survivors []ring.NodeID) message.Status {
-	q := message.Request{Kind: message.Gather, Partition: p, Epoch: c.Epoch, Configuration: ring.Configuration{Epoch: c.Epoch, Members: survivors}}
-	if id != m.o.Self {
-		return m.send(id, q).Status
-	}
-	w := &answer{done: make(chan message.Reply, 1)}
-	m.AnswerGather(&message.Call{Request: q, Completion: w})
-	return (<-w.done).Status
 }
 
 // gathering is a gathering of a partition, under way or done.
@@ -225,38 +201,21 @@ func (m *Mover) gather(ctx context.Context, p ring.Partition, g *gathering) {
 	})
 }
 
-// gatherFrom takes all records of p that another member holds.
+// gatherFrom merges all records of p that another member holds.
 func (m *Mover) gatherFrom(ctx context.Context, p ring.Partition, epoch uint32, id ring.NodeID) error {
-	var leaves message.LeafSet
-	for leaf := range message.Leaves {
-		leaves.Add(leaf)
-	}
-	for after := []byte(nil); ; {
-		if err := ctx.Err(); err != nil {
+	source := replicas.Source{Node: id, Partition: p, Epoch: epoch, Ask: m.send}
+	for pages := source.Pages(replicas.AllLeaves()); pages.More(); {
+		page, err := pages.Next(ctx)
+		if err != nil {
 			return err
 		}
-		reply := m.send(id, message.Request{Kind: message.Transfer, Partition: p, Epoch: epoch, Key: after, Items: leaves[:]})
-		if reply.Status != message.OK {
-			return fmt.Errorf("cannot read partition %d from %s: %s", p, id, reply.Status)
+		if err := m.store(message.Gather, p, epoch, page); err != nil {
+			return fmt.Errorf("cannot merge partition %d from %s: %w", p, id, err)
 		}
-		rows, more, ok := message.OpenPage(reply.Items)
-		if !ok {
-			return fmt.Errorf("cannot read partition %d from %s: malformed page", p, id)
-		}
-		last, records, err := m.store(message.Gather, p, epoch, rows)
-		if err != nil {
-			return fmt.Errorf("cannot read partition %d from %s: %w", p, id, err)
-		}
-		m.counters.Records.Add(uint64(records))
-		m.counters.Bytes.Add(uint64(len(rows)))
-		switch {
-		case !more:
-			return nil
-		case len(last) == 0:
-			return fmt.Errorf("cannot read partition %d from %s: empty page", p, id)
-		}
-		after = last
+		m.counters.Records.Add(uint64(len(page.Rows)))
+		m.counters.Bytes.Add(uint64(page.Bytes))
 	}
+	return nil
 }
 
 // tellAll tells c to its members, to others, and to everybody who is to be told.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/message"
+	"kai/node/internal/replicas"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -14,42 +14,38 @@ import (
 // are still in the bucket, so only the cluster's registers move, and a new member withholds the partition in turn.
 // It returns false if the partition turns out to be served, and so needs an ordinary pull.
 func (m *Mover) pullRegisters(ctx context.Context, p ring.Partition, c ring.Configuration) (bool, error) {
-	var all message.LeafSet
-	for leaf := range message.Leaves {
-		all.Add(leaf)
-	}
-	q := m.o.Quorum.For(len(c.Members))
+	need := replicas.ReadWrite.Size(m.o.Quorum, len(c.Members))
 	var held []map[string]record.Ballot
 	var fence record.Ballot
 	var failed error
 	for _, id := range m.sources(c.Members) {
-		if len(held) == max(q.R, q.W) {
+		if len(held) == need {
 			break
 		}
 		var f record.Ballot
 		var theirs map[string]record.Ballot
 		var err error
 		if !slices.Contains(c.Members, m.o.Self) {
-			f, err = m.pullPages(ctx, p, c, id, all[:], true)
+			f, err = m.pullPages(ctx, p, c, id, m.source(ctx, p, c, id).Registers())
 		}
 		if err == nil {
-			theirs, err = m.listBallots(ctx, p, c, id, all, true)
+			theirs, err = m.ballots(ctx, p, m.source(ctx, p, c, id).Registers())
 		}
 		if err != nil {
 			failed = err
 			continue
 		}
-		fence = record.Ballot{Epoch: max(fence.Epoch, f.Epoch), Stamp: max(fence.Stamp, f.Stamp)}
+		fence = latestFence(fence, f)
 		held = append(held, theirs)
 	}
-	if need := max(q.R, q.W) - len(held); need > 0 {
+	if need -= len(held); need > 0 {
 		return true, fmt.Errorf("%d more old members of partition %d must answer: %w", need, p, failed)
 	}
 	// A write quorum follows c by now, so any later write reaches a write quorum of the new members too.
 	if unloaded, err := m.o.JoinUnloaded(ctx, p, c); err != nil || !unloaded {
 		return err != nil, err
 	}
-	own, err := m.listBallots(ctx, p, c, m.o.Self, all, true)
+	own, err := m.ballots(ctx, p, m.source(ctx, p, c, m.o.Self).Registers())
 	if err != nil {
 		return true, err
 	}
@@ -60,5 +56,5 @@ func (m *Mover) pullRegisters(ctx context.Context, p ring.Partition, c ring.Conf
 	if err := m.renewAll(ctx, p, doubtful); err != nil {
 		return true, err
 	}
-	return true, m.mark(p, c.Epoch, fence)
+	return true, m.mark(ctx, p, c.Epoch, fence)
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -71,27 +72,19 @@ func (w *writer) reserve(ctx context.Context) error {
 	return nil
 }
 
-// write stages a page's rows, which it keeps, and waits for the page before. It returns their number and last key.
-func (w *writer) write(page []byte) (last []byte, records int, err error) {
-	b := &batch{reserved: w.reserved}
-	for rest := page; len(rest) > 0; {
-		var r row
-		var ok bool
-		if r.key, r.enc, rest, ok = message.NextRow(rest); !ok {
-			return nil, 0, errors.New("corrupt record")
-		}
-		b.rows, last = append(b.rows, r), r.key
-	}
-	if len(page) >= message.BulkPageBytes/2 {
-		w.window.lastPage.Store(int64(len(page)))
+// write stages a page, which it keeps, and waits for the page before.
+func (w *writer) write(page replicas.Page) error {
+	b := &batch{rows: page.Rows, reserved: w.reserved}
+	if page.Bytes >= message.BulkPageBytes/2 {
+		w.window.lastPage.Store(int64(page.Bytes))
 	}
 	// Snapshots are ordered by leaf. The table takes sorted rows faster.
-	slices.SortFunc(b.rows, func(x, y row) int { return bytes.Compare(x.key, y.key) })
+	slices.SortFunc(b.rows, func(x, y replicas.Row) int { return bytes.Compare(x.Key, y.Key) })
 	w.stage(b)
 	w.reserved = 0
-	err = w.flush()
+	err := w.flush()
 	w.staged = b
-	return slices.Clone(last), len(b.rows), err
+	return err
 }
 
 func (w *writer) stage(b *batch) {
@@ -100,7 +93,7 @@ func (w *writer) stage(b *batch) {
 	var call message.Call
 	for _, r := range b.rows {
 		call = message.Call{Request: w.request, Completion: b}
-		call.Hash, call.Key, call.Request.Record = ring.Hash(r.key), r.key, r.enc
+		call.Hash, call.Key, call.Request.Record = ring.Hash(r.Key), r.Key, r.Record
 		w.m.o.Local.Learn(&call)
 	}
 }
@@ -127,17 +120,14 @@ func (w *writer) flush() error {
 }
 
 // store writes one page and waits until it is durable.
-func (m *Mover) store(kind message.Kind, p ring.Partition, epoch uint32, page []byte) ([]byte, int, error) {
+func (m *Mover) store(kind message.Kind, p ring.Partition, epoch uint32, page replicas.Page) error {
 	w := m.newWriter(kind, p, epoch)
-	last, records, err := w.write(page)
-	return last, records, errors.Join(err, w.flush())
+	return errors.Join(w.write(page), w.flush())
 }
-
-type row struct{ key, enc []byte }
 
 // batch is a page on its way to the disk.
 type batch struct {
-	rows     []row
+	rows     []replicas.Row
 	reserved int64
 	wait     sync.WaitGroup
 	mu       sync.Mutex

@@ -1,11 +1,9 @@
 package repair
 
 import (
-	"encoding/binary"
-	"slices"
-	"sync"
-	"sync/atomic"
+	"context"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -14,70 +12,36 @@ import (
 // its answer: of 1,024 partitions nearly all are alike, and a round trip for each of them was nearly all that a pass cost.
 const together = 64
 
-// alike tells, for each of parts, which other members hold what this node does. It is a first look: a member that does not know
-// without its disk, or that is written to at this moment, is not among them. It returns when all have answered.
-func (r *Repairer) alike(parts []ring.Partition) [][]ring.NodeID {
-	type question struct {
+// alike returns, for each of parts, the other members that hold the same records as this node. It is only a first
+// check, which omits a member that would have to read its disk or that has a write in flight.
+func (r *Repairer) alike(ctx context.Context, parts []ring.Partition) [][]ring.NodeID {
+	type answer struct {
 		part int // index in parts
 		id   ring.NodeID
-		same same
+		same bool
 	}
-	var asked []*question
-	var peers []ring.NodeID
-	var wait sync.WaitGroup
+	var calls replicas.Calls[answer]
 	for i, p := range parts {
 		c := r.o.Configuration(p)
-		own := r.send(r.o.Self, message.Request{Kind: message.Sums, Digest: true, Partition: p, Epoch: c.Epoch})
+		q := message.Request{Kind: message.Sums, Digest: true, Partition: p, Epoch: c.Epoch, Timeout: r.o.Timeout}
+		own := r.send(ctx, r.o.Self, q)
 		if own.Status != message.OK {
 			continue
 		}
-		items := root(sumsIn(own.Items))
+		q.Items = replicas.Root(replicas.ParseSums(own.Items))
 		for _, id := range c.Members {
-			if id == r.o.Self || !r.o.Peer(id).Healthy() {
-				continue
+			if id != r.o.Self && r.o.Peer(id).Healthy() {
+				calls.Queue(r.o.Peer(id), q, func(reply *message.Reply) answer {
+					return answer{i, id, reply.Status == message.OK && len(reply.Items) == 0}
+				})
 			}
-			if !slices.Contains(peers, id) {
-				peers = append(peers, id)
-			}
-			q := &question{part: i, id: id, same: same{wait: &wait}}
-			asked = append(asked, q)
-			wait.Add(1)
-			r.o.Peer(id).Send(&message.Call{Completion: &q.same, Request: message.Request{Kind: message.Sums, Digest: true, Partition: p, Epoch: c.Epoch,
-				Items: items, Timeout: r.o.Timeout}})
 		}
 	}
-	for _, id := range peers {
-		r.o.Peer(id).Flush()
-	}
-	wait.Wait()
 	all := make([][]ring.NodeID, len(parts))
-	for _, q := range asked {
-		if q.same.yes.Load() {
-			all[q.part] = append(all[q.part], q.id)
+	for a := range calls.Results(ctx) {
+		if a.same {
+			all[a.part] = append(all[a.part], a.id)
 		}
 	}
 	return all
-}
-
-// same hears whether a member's root is that it was asked about.
-type same struct {
-	yes  atomic.Bool
-	wait *sync.WaitGroup
-}
-
-// Done implements message.Completion.
-func (s *same) Done(call *message.Call) {
-	s.yes.Store(call.Reply.Status == message.OK && len(call.Reply.Items) == 0)
-	s.wait.Done()
-}
-
-// root is the items of a Sums to who may hold what sums stand for.
-func root(sums []uint64) []byte { return binary.LittleEndian.AppendUint64(nil, message.Root(sums)) }
-
-// sumsIn reads the answer to a Sums.
-func sumsIn(items []byte) (sums []uint64) {
-	for ; len(items) >= 8; items = items[8:] {
-		sums = append(sums, binary.LittleEndian.Uint64(items))
-	}
-	return sums
 }

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -34,7 +35,7 @@ func (m *member) Send(call *message.Call) {
 		if !call.Digest {
 			m.closer++
 		}
-		if own := root(sums); len(items) != 8 || string(items) != string(own) {
+		if own := replicas.Root(sums); len(items) != 8 || string(items) != string(own) {
 			for _, s := range sums {
 				reply.Items = append(reply.Items, byte(s), 0, 0, 0, 0, 0, 0, 0)
 			}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"kai/node/flight"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -19,25 +20,17 @@ type historian interface {
 	EarlierSums(p ring.Partition, leaf int) []uint64
 }
 
-// source is one replica of a partition.
-type source struct {
-	r     *Repairer
-	id    ring.NodeID
-	p     ring.Partition
-	epoch uint32
-}
-
 // changes returns the changes of each leaf that the replica's index can answer for. A failure, such as that of a
 // peer of an earlier release, only makes it return fewer leaves.
-func (s source) changes(ctx context.Context, questions []message.Question) map[int][]message.Change {
+func (f *fetcher) changes(ctx context.Context, questions []message.Question) map[int][]message.Change {
 	byLeaf := map[int][]message.Change{}
 	for len(questions) > 0 && ctx.Err() == nil {
 		var items []byte
 		for _, q := range questions {
 			items = message.AppendQuestion(items, q)
 		}
-		reply := s.r.send(s.id, message.Request{
-			Kind: message.History, Partition: s.p, Epoch: s.epoch, Items: items, Trace: flight.Of(ctx),
+		reply := f.Ask(ctx, f.Node, message.Request{
+			Kind: message.History, Partition: f.Partition, Epoch: f.Epoch, Items: items, Trace: flight.Of(ctx),
 		})
 		if reply.Status != message.OK || len(reply.Items) == 0 {
 			break
@@ -57,7 +50,7 @@ func (s source) changes(ctx context.Context, questions []message.Question) map[i
 
 // fetcher reads the records of listed keys from a replica, a page at a time.
 type fetcher struct {
-	source
+	replicas.Source
 	keys [][]byte // not yet read
 	page []byte   // the records of the first keys
 }
@@ -72,18 +65,18 @@ func (f *fetcher) next(ctx context.Context) (key, enc []byte, err error) {
 		for i, room := 0, true; room && i < len(f.keys); i++ {
 			items, room = message.AppendKey(items, f.keys[i])
 		}
-		reply := f.r.send(f.id, message.Request{
-			Kind: message.Fetch, Bulk: true, Partition: f.p, Epoch: f.epoch, Items: items, Trace: flight.Of(ctx),
+		reply := f.Ask(ctx, f.Node, message.Request{
+			Kind: message.Fetch, Bulk: true, Partition: f.Partition, Epoch: f.Epoch, Items: items, Trace: flight.Of(ctx),
 		})
 		if reply.Status != message.OK {
-			return nil, nil, fmt.Errorf("cannot read records of node %s: %s", f.id, reply.Status)
+			return nil, nil, fmt.Errorf("cannot read records of node %s: %s", f.Node, reply.Status)
 		}
 		f.page = reply.Items
 	}
 	var ok bool
 	key, f.keys = f.keys[0], f.keys[1:]
 	if enc, f.page, ok = message.NextFetched(f.page, key); !ok {
-		return nil, nil, fmt.Errorf("cannot read records of node %s: %w", f.id, record.ErrCorrupt)
+		return nil, nil, fmt.Errorf("cannot read records of node %s: %w", f.Node, record.ErrCorrupt)
 	}
 	return key, enc, nil
 }
@@ -101,7 +94,7 @@ func (r *Repairer) takeChanges(
 	for i, leaf := range leaves {
 		questions[i] = message.Question{Leaf: leaf, Sums: local.EarlierSums(p, leaf)}
 	}
-	f := fetcher{source: source{r, id, p, c.Epoch}}
+	f := fetcher{Source: r.source(id, p, c.Epoch)}
 	byLeaf := f.changes(ctx, questions)
 	for _, leaf := range leaves {
 		changes, known := byLeaf[leaf]
@@ -112,7 +105,7 @@ func (r *Repairer) takeChanges(
 			f.keys = append(f.keys, change.Key)
 		}
 	}
-	offers := r.newOffers(p, c)
+	offers := r.newOffers(ctx, p, c)
 	for len(f.keys) > 0 && err == nil && !offers.failed() {
 		var key, enc []byte
 		if key, enc, err = f.next(ctx); enc != nil {
@@ -133,7 +126,7 @@ func (r *Repairer) OwnChanges(
 	ctx context.Context, p ring.Partition, since []message.Question,
 	yield func(c message.Change, enc []byte) error, pause func() error,
 ) (unknown []int, err error) {
-	f := &fetcher{source: source{r, r.o.Self, p, r.o.Configuration(p).Epoch}}
+	f := &fetcher{Source: r.source(r.o.Self, p, r.o.Configuration(p).Epoch)}
 	byLeaf, previous := f.changes(ctx, since), map[string]message.Change{}
 	for _, q := range since {
 		changes, known := byLeaf[q.Leaf]
@@ -172,7 +165,7 @@ func (m *Merger) Changes(
 	}
 	fetchers, answers := make([]*fetcher, len(m.replicas)), make([]map[int][]message.Change, len(m.replicas))
 	for i, replica := range m.replicas {
-		fetchers[i] = &fetcher{source: source{m.r, replica.id, p, m.epoch}}
+		fetchers[i] = &fetcher{Source: m.r.source(replica.id, p, m.epoch)}
 		answers[i] = fetchers[i].changes(ctx, slices.DeleteFunc(slices.Clone(since), func(q message.Question) bool {
 			return explained[state{q.Leaf, replica.sums[q.Leaf]}]
 		}))
@@ -216,7 +209,7 @@ func mergeFetched(
 			}
 			_, enc, err := f.next(ctx)
 			if err != nil {
-				return f.id, err
+				return f.Node, err
 			}
 			if enc != nil && (newest == nil || record.PeekBallot(newest).Less(record.PeekBallot(enc))) {
 				newest = enc

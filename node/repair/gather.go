@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -17,9 +18,9 @@ import (
 // ErrMoves: while a partition moves, its transfer is at work there.
 var ErrMoves = errors.New("the partition is moving")
 
-// Gather has this node's replica take over what other members of p hold newer, so many that it then holds all that was
-// acknowledged before the call, and returns the sums of its leaves after that: N−W others, since a write that none of those and
-// this one holds was not acknowledged. It is for snapshots: beside passes, and not at their pace.
+// Gather copies newer records from N-W other members of p, and then returns the local replica's sums. Together with this
+// node they include a member of every write quorum, so the local replica then holds every write that was acknowledged
+// before the call. It is for snapshots: it runs alongside the passes, and is not paced.
 func (r *Repairer) Gather(ctx context.Context, p ring.Partition, quorum ring.Quorum) (sums []uint64, err error) {
 	c := r.o.Configuration(p)
 	switch {
@@ -31,8 +32,7 @@ func (r *Repairer) Gather(ctx context.Context, p ring.Partition, quorum ring.Quo
 	if sums, err = r.own(ctx, p, c); err != nil {
 		return nil, err
 	}
-	q := quorum.For(len(c.Members))
-	missing := q.N - q.W
+	missing := replicas.Cover.Size(quorum, len(c.Members)) - 1
 	for _, id := range c.Members {
 		if missing == 0 {
 			break
@@ -50,7 +50,7 @@ func (r *Repairer) Gather(ctx context.Context, p ring.Partition, quorum ring.Quo
 		cause := cmp.Or(errors.Join(err, ctx.Err()), errors.New("their links are down"))
 		return nil, fmt.Errorf("too few other members answer: %d more are needed (%w)", missing, cause)
 	}
-	return r.sums(p, c, r.o.Self, nil)
+	return r.sums(ctx, p, c, r.o.Self, nil)
 }
 
 // Level has this node's replica take over what any other member of p that answers holds newer, and tells how many leaves differed before that:
@@ -84,42 +84,30 @@ func (r *Repairer) Level(ctx context.Context, p ring.Partition) (diverged int, e
 
 var errBehind = errors.New("past the end of the page")
 
-// level reports whether another replica holds what this one does, whose sums are own. A dead record that only one of them has does not count if it may be forgotten: who was away, or
-// busy, when the others forgot it keeps it until it looks for such itself, and that may be after the next snapshot.
+// level reports whether another replica holds the same records as the local one, whose sums are own. A dead record that
+// only one of them holds is ignored if it may be purged. A replica that was down or busy during a purge keeps the
+// record until its own next purge, which may follow the next snapshot.
 func (r *Repairer) level(ctx context.Context, p ring.Partition, c ring.Configuration, own []uint64, id ring.NodeID) (alike bool, err error) {
-	theirs, err := r.sums(p, c, id, own)
+	theirs, err := r.sums(ctx, p, c, id, own)
 	if err != nil {
 		return false, err
 	}
-	var leaves message.LeafSet
-	for leaf := range theirs {
-		if own[leaf] != theirs[leaf] {
-			leaves.Add(leaf)
+	differing := replicas.Differing(own, theirs)
+	leaves := replicas.Leaves(differing)
+	for pages := r.source(id, p, c.Epoch).Pages(leaves); len(differing) > 0 && pages.More(); {
+		after := pages.After()
+		page, err := pages.Next(ctx)
+		if err != nil {
+			return false, err
 		}
-	}
-	var after []byte
-	for more := leaves != (message.LeafSet{}); more; {
-		if ctx.Err() != nil {
-			return false, ctx.Err()
-		}
-		reply := r.send(id, message.Request{Kind: message.Transfer, Partition: p, Epoch: c.Epoch, Key: after, Items: leaves[:]})
-		rows, further, ok := message.OpenPage(reply.Items)
-		if reply.Status != message.OK || !ok {
-			return false, fmt.Errorf("cannot read records of node %s: %s", id, reply.Status)
-		}
-		others := map[string][]byte{} // records of this page that this replica has not been seen to have
-		var last []byte
-		for len(rows) > 0 {
-			key, enc, rest, ok := message.NextRow(rows)
-			if !ok {
-				return false, fmt.Errorf("cannot read records of node %s: corrupt record", id)
-			}
-			others[string(key)], rows, last = enc, rest, key
+		others := map[string][]byte{} // the page's records that have not been found locally
+		for _, row := range page.Rows {
+			others[string(row.Key)] = row.Record
 		}
 		alone := func(enc []byte) (differs bool) { return !r.purgedHere(p, enc, message.Reply{}) }
 		differs := false
-		_, err := r.o.Local.Page(p, c.Epoch, after, &leaves, math.MaxInt, func(_ uint64, key, enc []byte) error {
-			if further && bytes.Compare(key, last) > 0 {
+		_, err = r.o.Local.Page(p, c.Epoch, after, leaves, math.MaxInt, func(_ uint64, key, enc []byte) error {
+			if pages.More() && bytes.Compare(key, pages.After()) > 0 {
 				return errBehind
 			}
 			if other, there := others[string(key)]; there {
@@ -136,26 +124,22 @@ func (r *Repairer) level(ctx context.Context, p ring.Partition, c ring.Configura
 		for _, enc := range others {
 			differs = differs || alone(enc)
 		}
-		if differs || further && len(last) == 0 {
+		if differs {
 			return false, nil
 		}
-		after, more = last, further
 	}
 	return true, nil
 }
 
-// Own calls yield with the records of some leaves that this node's replica holds, as they are encoded. What is written meanwhile
-// may be among them or not. The slices are yield's during the call only, and it must block for moments only; pause may for longer: it is called every
-// MiB, when nothing is held. Own stops at the first error of either, and returns it.
+// Own calls yield with the local replica's encoded records in some leaves. Concurrent writes may or may not be included.
+// yield must not keep its slices, and may block only briefly. pause may block for longer: it is called after each MiB,
+// while nothing is held. Own stops at the first error of either, and returns it.
 func (r *Repairer) Own(ctx context.Context, p ring.Partition, leaves []int, yield func(hash uint64, key, enc []byte) error, pause func() error) error {
 	c := r.o.Configuration(p)
-	var set message.LeafSet
-	for _, l := range leaves {
-		set.Add(l)
-	}
+	set := replicas.Leaves(leaves)
 	var after []byte
 	for ctx.Err() == nil {
-		last, err := r.o.Local.Page(p, c.Epoch, after, &set, ownPage, yield)
+		last, err := r.o.Local.Page(p, c.Epoch, after, set, ownPage, yield)
 		if err != nil {
 			return fmt.Errorf("cannot read local records: %w", err)
 		}

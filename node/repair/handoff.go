@@ -90,8 +90,9 @@ func (r *Repairer) due(id ring.NodeID, batch []hint) (due []hint) {
 	return due
 }
 
-// tell sends hints to a peer and waits until it has looked at them. false: it takes no more now. So it is when it took none of these: one whose disk is
-// full would read all that it has missed from here, again and again. The next time begins behind them, since it may be they alone that it does not take.
+// tell sends hints to a peer, waits until it has processed them, and reports whether it takes more. A peer that took
+// none of them does not: with a full disk it would read everything it has missed, again and again. The next attempt
+// starts after these hints, in case it refuses only them.
 func (r *Repairer) tell(ctx context.Context, id ring.NodeID, batch []hint) bool {
 	var links []trace.Link
 	for _, x := range batch {
@@ -104,7 +105,7 @@ func (r *Repairer) tell(ctx context.Context, id ring.NodeID, batch []hint) bool 
 	for _, x := range batch {
 		items = message.AppendItem(items, message.Item{Epoch: r.o.Configuration(x.p).Epoch, Key: []byte(x.key)})
 	}
-	reply := r.send(id, message.Request{Kind: message.Hints, Key: []byte(r.o.Self), Items: items, Trace: flight.Of(ctx)})
+	reply := r.send(ctx, id, message.Request{Kind: message.Hints, Key: []byte(r.o.Self), Items: items, Trace: flight.Of(ctx)})
 	rest, taken, left := reply.Items, 0, 0
 	for _, x := range batch {
 		s := reply.Status
@@ -121,7 +122,7 @@ func (r *Repairer) tell(ctx context.Context, id ring.NodeID, batch []hint) bool 
 			taken++
 			r.o.Hints.counters.HandedOff.Add(1)
 		case message.Corrupt, message.Invalid, message.NotReplica:
-			r.o.Hints.counters.Forgotten.Add(1) // another time it would be the same
+			r.o.Hints.counters.Forgotten.Add(1) // a retry would fail in the same way
 		default:
 			r.o.Hints.putBack(id, x)
 			left++

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -40,7 +41,7 @@ func (r *Repairer) Merger(quorum ring.Quorum) *Merger { return &Merger{r: r, quo
 func (m *Merger) Sums(ctx context.Context, p ring.Partition) ([]uint64, error) {
 	m.replicas = nil
 	c := m.r.o.Configuration(p)
-	replicas, err := m.ask(ctx, p, c, c.Members)
+	found, err := m.ask(ctx, p, c, c.Members)
 	if err == nil && len(c.Next) > 0 {
 		// The old members hold every write of this epoch. The new ones confirm that no later epoch has taken any.
 		_, err = m.ask(ctx, p, c, c.Next)
@@ -48,18 +49,18 @@ func (m *Merger) Sums(ctx context.Context, p ring.Partition) ([]uint64, error) {
 	if err != nil {
 		return nil, err
 	}
-	if q := m.quorum.For(len(c.Members)); len(replicas) > q.N-q.W+1 { // one can be spared
+	if len(found) > replicas.Cover.Size(m.quorum, len(c.Members)) { // one can be spared
 		failed, _ := m.r.unreadable.Load(p)
-		replicas = slices.DeleteFunc(replicas, func(r replicaSums) bool { return r.id == failed })
+		found = slices.DeleteFunc(found, func(r replicaSums) bool { return r.id == failed })
 	}
 	if mutant.Disables(m.r.o.Without, RuleMerge) {
-		replicas = replicas[:1]
+		found = found[:1]
 	}
-	m.partition, m.epoch, m.replicas = p, c.Epoch, replicas
+	m.partition, m.epoch, m.replicas = p, c.Epoch, found
 	sums := make([]uint64, message.Leaves)
-	for leaf, first := range replicas[0].sums {
+	for leaf, first := range found[0].sums {
 		sums[leaf] = first
-		for _, other := range replicas[1:] {
+		for _, other := range found[1:] {
 			if sum := other.sums[leaf]; sum != first {
 				both := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, sums[leaf]), sum)
 				sums[leaf] = ring.Hash(both) | 1 // zero means empty
@@ -80,7 +81,7 @@ func (m *Merger) summed(ctx context.Context, p ring.Partition) (err error) {
 // ask returns the sums of the nodes that answer, the local replica first.
 func (m *Merger) ask(
 	ctx context.Context, p ring.Partition, c ring.Configuration, ids []ring.NodeID,
-) (replicas []replicaSums, failed error) {
+) (found []replicaSums, failed error) {
 	for _, id := range ids {
 		if err := ctx.Err(); err != nil {
 			return nil, err
@@ -89,20 +90,20 @@ func (m *Merger) ask(
 			failed = errors.Join(failed, fmt.Errorf("node %s is unavailable", id))
 			continue
 		}
-		sums, err := m.r.sums(p, c, id, nil)
+		sums, err := m.r.sums(ctx, p, c, id, nil)
 		if err != nil {
 			failed = errors.Join(failed, err)
 			continue
 		}
-		replicas = append(replicas, replicaSums{id, sums})
-		if last := len(replicas) - 1; id == m.r.o.Self {
-			replicas[0], replicas[last] = replicas[last], replicas[0]
+		found = append(found, replicaSums{id, sums})
+		if last := len(found) - 1; id == m.r.o.Self {
+			found[0], found[last] = found[last], found[0]
 		}
 	}
-	if q := m.quorum.For(len(ids)); len(replicas) <= q.N-q.W {
-		return nil, fmt.Errorf("%d of %d replicas answer, but %d are needed: %w", len(replicas), q.N, q.N-q.W+1, failed)
+	if need := replicas.Cover.Size(m.quorum, len(ids)); len(found) < need {
+		return nil, fmt.Errorf("%d of %d replicas answer, but %d are needed: %w", len(found), len(ids), need, failed)
 	}
-	return replicas, nil
+	return found, nil
 }
 
 // Records is Own for the merged replicas: it yields the state with the highest ballot for each key of the leaves.
@@ -116,13 +117,11 @@ func (m *Merger) Records(
 	}
 	cursors := make([]cursor, len(m.replicas))
 	for i, replica := range m.replicas {
-		c := &cursors[i]
-		c.id = replica.id
-		for _, leaf := range leaves {
-			if i == 0 || replica.sums[leaf] != m.replicas[0].sums[leaf] {
-				c.leaves.Add(leaf)
-				c.more = true
-			}
+		wanted := slices.DeleteFunc(slices.Clone(leaves), func(leaf int) bool {
+			return i > 0 && replica.sums[leaf] == m.replicas[0].sums[leaf]
+		})
+		if cursors[i].id = replica.id; len(wanted) > 0 {
+			cursors[i].pages = m.r.source(replica.id, p, m.epoch).Pages(replicas.Leaves(wanted))
 		}
 	}
 	var key []byte // the last one yielded
@@ -131,9 +130,9 @@ func (m *Merger) Records(
 		for i := range cursors {
 			c := &cursors[i]
 			if bytes.Equal(c.key, key) {
-				if err := m.advance(ctx, c); err != nil {
+				if err := c.advance(ctx); err != nil {
 					m.r.unreadable.Store(p, c.id)
-					return fmt.Errorf("cannot read records of node %s: %w", c.id, err)
+					return err
 				}
 			}
 			if c.key != nil && (next == nil || c.before(next)) {
@@ -159,10 +158,9 @@ func (m *Merger) Records(
 // cursor iterates over one replica's records in key order.
 type cursor struct {
 	id       ring.NodeID
-	leaves   message.LeafSet
-	key, enc []byte // nil before the first record and after the last
-	rows     []byte // the rest of the page
-	more     bool   // another page follows
+	pages    *replicas.Pager // nil if no leaf is read from this replica
+	key, enc []byte          // nil before the first record and after the last
+	rows     []replicas.Row  // the rest of the page
 }
 
 // before orders by key, and the states of one key from newest to oldest.
@@ -171,28 +169,16 @@ func (c *cursor) before(o *cursor) bool {
 	return order < 0 || order == 0 && record.PeekBallot(o.enc).Less(record.PeekBallot(c.enc))
 }
 
-func (m *Merger) advance(ctx context.Context, c *cursor) error {
-	var ok bool
-	if len(c.rows) == 0 && c.more {
-		if err := ctx.Err(); err != nil {
+func (c *cursor) advance(ctx context.Context) error {
+	if len(c.rows) == 0 && c.pages != nil && c.pages.More() {
+		page, err := c.pages.Next(ctx)
+		if err != nil {
 			return err
 		}
-		reply := m.r.send(c.id, message.Request{
-			Kind: message.Transfer, Partition: m.partition, Epoch: m.epoch, Key: c.key, Items: c.leaves[:],
-		})
-		if reply.Status != message.OK {
-			return errors.New(reply.Status.String())
-		}
-		if c.rows, c.more, ok = message.OpenPage(reply.Items); !ok || c.more && len(c.rows) == 0 {
-			return errors.New("malformed page")
-		}
+		c.rows = page.Rows
 	}
-	if len(c.rows) == 0 {
-		c.key, c.enc = nil, nil
-		return nil
-	}
-	if c.key, c.enc, c.rows, ok = message.NextRow(c.rows); !ok {
-		return record.ErrCorrupt
+	if c.key, c.enc = nil, nil; len(c.rows) > 0 {
+		c.key, c.enc, c.rows = c.rows[0].Key, c.rows[0].Record, c.rows[1:]
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -19,8 +20,8 @@ const (
 	maxOffers = 16
 )
 
-// Pull answers a Hints: it reads the keys from the peer that sent it, and takes over what is newer there
-// than here, by the rules of every comparison. It returns at once; call is answered later.
+// Pull answers a Hints request. It reads the keys from the sender and stores the newer records, by the same rules as a
+// comparison. It returns at once and completes call later.
 func (r *Repairer) Pull(call *message.Call) {
 	if r.pulls.Add(1) > maxPulls {
 		r.pulls.Add(-1)
@@ -30,7 +31,7 @@ func (r *Repairer) Pull(call *message.Call) {
 	}
 	call = call.Keep()
 	go func() {
-		answers, ok := r.pull(ring.NodeID(call.Key), call.Request.Items, time.Now().Add(call.Timeout))
+		answers, ok := r.pull(context.Background(), ring.NodeID(call.Key), call.Request.Items, time.Now().Add(call.Timeout))
 		r.pulls.Add(-1)
 		call.Reply = message.Reply{Status: message.OK, Items: answers}
 		if !ok {
@@ -48,8 +49,8 @@ type pulled struct {
 	status message.Status
 }
 
-// pull returns an answer for each item; ok=false: they make no sense.
-func (r *Repairer) pull(from ring.NodeID, items []byte, until time.Time) (answers []byte, ok bool) {
+// pull returns an answer for each item, or false if the items are malformed.
+func (r *Repairer) pull(ctx context.Context, from ring.NodeID, items []byte, until time.Time) (answers []byte, ok bool) {
 	var keys []*pulled
 	var asked []byte
 	for len(items) > 0 {
@@ -58,7 +59,7 @@ func (r *Repairer) pull(from ring.NodeID, items []byte, until time.Time) (answer
 			return nil, false
 		}
 		x := &pulled{p: ring.PartitionOf(ring.Hash(it.Key), r.o.Partitions), key: it.Key}
-		// By the epoch that this node knows: the peer answers only if it knows the same.
+		// The peer answers only if it follows the same epoch as this node.
 		x.c = r.o.Configuration(x.p)
 		asked = message.AppendItem(asked, message.Item{Epoch: x.c.Epoch, Key: x.key})
 		keys, items = append(keys, x), rest
@@ -66,7 +67,7 @@ func (r *Repairer) pull(from ring.NodeID, items []byte, until time.Time) (answer
 	if len(keys) == 0 || from == r.o.Self {
 		return nil, false
 	}
-	reply := r.send(from, message.Request{Kind: message.ReadMany, Items: asked})
+	reply := r.send(ctx, from, message.Request{Kind: message.ReadMany, Items: asked})
 	var group errgroup.Group
 	group.SetLimit(maxOffers)
 	rest := reply.Items
@@ -78,7 +79,7 @@ func (r *Repairer) pull(from ring.NodeID, items []byte, until time.Time) (answer
 			}
 		}
 		group.Go(func() error {
-			x.status = r.pullOne(from, x, a, until)
+			x.status = r.pullOne(ctx, from, x, a, until)
 			return nil
 		})
 	}
@@ -89,19 +90,19 @@ func (r *Repairer) pull(from ring.NodeID, items []byte, until time.Time) (answer
 	return answers, true
 }
 
-// pullOne takes over what a peer answered about a key, or has to say if it is asked for that key alone.
-func (r *Repairer) pullOne(from ring.NodeID, x *pulled, a message.Answer, until time.Time) message.Status {
+// pullOne stores the peer's record of one key. It reads the key separately if the batch had no room for it.
+func (r *Repairer) pullOne(ctx context.Context, from ring.NodeID, x *pulled, a message.Answer, until time.Time) message.Status {
 	if !time.Now().Before(until) || len(x.c.Next) > 0 {
 		return message.Busy
 	}
 	enc, status := a.Record, a.Status
-	if status == message.Busy { // too large to be one of many
-		reply := r.send(from, message.Request{
+	if status == message.Busy { // too large for a batch
+		reply := r.send(ctx, from, message.Request{
 			Kind: message.Read, Bulk: true, Partition: x.p, Epoch: x.c.Epoch, Hash: ring.Hash(x.key), Key: x.key,
 		})
 		enc, status = reply.Record, reply.Status
 	}
-	if status == message.NotReplica { // any more; others are
+	if status == message.NotReplica { // the partition has moved away from the peer
 		var ok bool
 		if enc, ok = r.o.Chosen(x.key); ok {
 			status = message.OK
@@ -115,7 +116,7 @@ func (r *Repairer) pullOne(from ring.NodeID, x *pulled, a message.Answer, until 
 	case record.Check(x.key, enc) != nil:
 		return message.Corrupt
 	}
-	if err := r.offer(x.p, x.c, x.key, enc); err != nil && !errors.Is(err, errOpen) { // a pass finds that
+	if err := r.offer(ctx, x.p, x.c, x.key, enc); err != nil && !errors.Is(err, errOpen) { // the next pass retries an undecided key
 		return message.Busy
 	}
 	return message.OK

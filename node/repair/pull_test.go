@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -47,6 +48,11 @@ func (s *scripted) took() (keys []string) {
 func encoded(key string) []byte {
 	return record.Append(nil, []byte(key), &record.Record{Ballot: record.Ballot{Epoch: 1, Stamp: 7}, Kind: record.Value, Value: []byte("v")})
 }
+
+// answer receives a copy of each reply.
+type answer chan message.Reply
+
+func (a answer) Done(call *message.Call) { a <- replicas.Copy(&call.Reply) }
 
 // hintsFor is a Hints of those keys from node "b", and when it is answered.
 func hintsFor(keys ...string) (*message.Call, answer) {

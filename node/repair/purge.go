@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -17,9 +18,9 @@ const purgeAtOnce = 512
 
 var errSealed = errors.New("tombstones not confirmed: a member is sealed or does not vote")
 
-// purge has the partition's members forget records that have been dead for long: those that all members hold, in the same
-// state, or do not hold. One member that was not asked could bring an older state back. Only a partition
-// whose members are all there is purged; the first member does, and a later one what it is left with. The sums of p must be known here.
+// purge removes the records of p that have been dead for long enough and that every member either holds in the same
+// state or does not hold. A member that was not asked could bring an older state back, so all must be available. The
+// first member purges, and the others later purge what they are left with. The local sums of p must be known.
 func (r *Repairer) purge(ctx context.Context, p ring.Partition, c ring.Configuration, diverged int) error {
 	if r.o.PurgeAge == nil {
 		return nil
@@ -53,7 +54,7 @@ func (r *Repairer) purge(ctx context.Context, p ring.Partition, c ring.Configura
 		}
 		s.add(dead, began.Add(-age))
 		if len(dead.Items) > 0 {
-			if err := r.purgeItems(p, c, dead, &s); err != nil {
+			if err := r.purgeItems(ctx, p, c, dead, &s); err != nil {
 				first := st.retry.IsZero()
 				if st.postpone(age, Failing); first && errors.Is(err, errSealed) {
 					st.retry = time.Now() // members resume moments apart, and the wake may be short
@@ -68,7 +69,7 @@ func (r *Repairer) purge(ctx context.Context, p ring.Partition, c ring.Configura
 			if now <= 0 || ctx.Err() != nil { // the snapshot may have been lost
 				return nil
 			}
-			age = max(age, now) // it grows while pages go by: what has died since a snapshot's cut must never be old enough
+			age = max(age, now) // a record that died after the snapshot's cut must never become old enough
 		}
 	}
 	st.swept(s, age, full)
@@ -83,9 +84,9 @@ func (r *Repairer) rest(ctx context.Context, worked time.Duration) {
 	r.rested += time.Since(began)
 }
 
-// purgeItems asks all members to confirm dead records, and then to forget those that all did. It notes in s
-// those that are left.
-func (r *Repairer) purgeItems(p ring.Partition, c ring.Configuration, dead message.Dead, s *sweep) error {
+// purgeItems asks all members to confirm dead records, and then to purge those that all confirmed. It notes the others
+// in s.
+func (r *Repairer) purgeItems(ctx context.Context, p ring.Partition, c ring.Configuration, dead message.Dead, s *sweep) error {
 	items := dead.Items
 	q := message.Request{Kind: message.Purge, Digest: true, Partition: p, Epoch: c.Epoch, Ballot: dead.Fence, Items: items}
 	count := 0
@@ -101,7 +102,7 @@ func (r *Repairer) purgeItems(p ring.Partition, c ring.Configuration, dead messa
 	if mutant.Disables(r.o.Without, RulePurgeAll) {
 		need = need/2 + 1
 	}
-	for _, reply := range r.askAll(c.Members, q) {
+	for _, reply := range r.askAll(ctx, c.Members, q) {
 		if reply.Status != message.OK || len(reply.Items) != count {
 			if need == len(c.Members) && reply.Status == message.NotVoting {
 				return errSealed
@@ -131,7 +132,7 @@ func (r *Repairer) purgeItems(p ring.Partition, c ring.Configuration, dead messa
 		return nil
 	}
 	q.Digest, q.Items = false, confirmed
-	for i, reply := range r.askAll(c.Members, q) {
+	for i, reply := range r.askAll(ctx, c.Members, q) {
 		if reply.Status != message.OK || slices.Contains(reply.Items, 0) {
 			s.incomplete = true
 		}
@@ -142,19 +143,12 @@ func (r *Repairer) purgeItems(p ring.Partition, c ring.Configuration, dead messa
 	return nil
 }
 
-// askAll asks nodes side by side, and waits for all of them.
-func (r *Repairer) askAll(ids []ring.NodeID, q message.Request) []message.Reply {
+// askAll returns the nodes' replies in the order of ids. A node that has not answered when ctx ends counts as TimedOut.
+func (r *Repairer) askAll(ctx context.Context, ids []ring.NodeID, q message.Request) []message.Reply {
 	q.Timeout = r.o.Timeout
-	waits := make([]answer, len(ids))
-	for i, id := range ids {
-		waits[i] = make(chan message.Reply, 1)
-		peer := r.o.Peer(id)
-		peer.Send(&message.Call{Request: q, Completion: waits[i]})
-		peer.Flush()
-	}
-	replies := make([]message.Reply, len(ids))
-	for i, w := range waits {
-		replies[i] = <-w
+	replies := slices.Repeat([]message.Reply{{Status: message.TimedOut}}, len(ids))
+	for id, reply := range replicas.AskEach(ctx, r.o.Peer, ids, q) {
+		replies[slices.Index(ids, id)] = reply
 	}
 	return replies
 }

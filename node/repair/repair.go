@@ -6,7 +6,6 @@ package repair
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -179,8 +179,8 @@ func (r *Repairer) Pass(ctx context.Context) (diverged int64) {
 	return diverged
 }
 
-// learn has the own replica find its sums of all partitions, once: it has to look at its disk for those that an earlier life
-// wrote. The others do the same when all have started together, and until then each would have to be asked for each partition by itself.
+// learn has the local replica compute its sums of all partitions, once. It must scan those that were written before a
+// restart. Peers that started at the same time do the same, and until then each partition would need its own request.
 func (r *Repairer) learn(ctx context.Context) {
 	if r.learnt {
 		return
@@ -195,7 +195,7 @@ func (r *Repairer) learn(ctx context.Context) {
 			return
 		}
 		began := time.Now()
-		_, _ = r.sums(p, c, r.o.Self, nil) // an error comes again when they are needed
+		_, _ = r.sums(ctx, p, c, r.o.Self, nil) // an error recurs when the sums are needed
 		owed = r.pace(ctx, owed+time.Since(began), leastRest)
 	}
 	r.learnt = true
@@ -217,13 +217,14 @@ func (r *Repairer) stays(c ring.Configuration) bool {
 	return len(c.Next) == 0 && slices.Contains(c.Members, r.o.Self)
 }
 
-// compareAll asks about all of parts at once, and looks closer at those that are not alike everywhere. It rests Rest times as long as it works.
+// compareAll compares the roots of all parts at once, and then the leaves of those that differ. It rests Rest times as
+// long as it works.
 func (r *Repairer) compareAll(ctx context.Context, parts []ring.Partition) (diverged int64) {
 	if len(parts) == 0 {
 		return 0
 	}
 	began := time.Now()
-	alike := r.alike(parts)
+	alike := r.alike(ctx, parts)
 	owed := time.Since(began) // time that it has not rested for
 	for i, p := range parts {
 		if ctx.Err() != nil {
@@ -312,19 +313,15 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// compare takes over what another replica has newer than what own, the sums of this one, stand for, and tells how many leaves differed.
+// compare copies the records that another replica holds in a newer state, and returns how many of its leaves differed
+// from own, the local replica's sums.
 func (r *Repairer) compare(ctx context.Context, p ring.Partition, c ring.Configuration, own []uint64, id ring.NodeID) (diverged int, err error) {
 	r.counters.Compared.Add(1)
-	theirs, err := r.sums(p, c, id, own)
+	theirs, err := r.sums(ctx, p, c, id, own)
 	if err != nil {
 		return 0, err
 	}
-	var leaves []int
-	for leaf := range theirs {
-		if own[leaf] != theirs[leaf] {
-			leaves = append(leaves, leaf)
-		}
-	}
+	leaves := replicas.Differing(own, theirs)
 	if diverged = len(leaves); diverged == 0 {
 		return 0, nil
 	}
@@ -335,38 +332,18 @@ func (r *Repairer) compare(ctx context.Context, p ring.Partition, c ring.Configu
 	return diverged, err
 }
 
-// sums asks a replica for its sums; nil if they are the same as own.
-func (r *Repairer) sums(p ring.Partition, c ring.Configuration, id ring.NodeID, own []uint64) (sums []uint64, err error) {
-	q := message.Request{Kind: message.Sums, Partition: p, Epoch: c.Epoch}
-	if own != nil {
-		q.Items = root(own)
-	}
-	reply := r.send(id, q)
-	if reply.Status == message.Corrupt {
-		return nil, fmt.Errorf("cannot read sums of node %s: %w", id, record.ErrCorrupt)
-	}
-	same := own != nil && len(reply.Items) == 0
-	if reply.Status != message.OK || !same && len(reply.Items) != 8*message.Leaves {
-		return nil, fmt.Errorf("cannot read sums of node %s: %s, %d bytes", id, reply.Status, len(reply.Items))
-	}
-	return sumsIn(reply.Items), nil
+// sums returns a replica's sums, or nil if they equal own.
+func (r *Repairer) sums(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, own []uint64) ([]uint64, error) {
+	sums, _, err := r.source(id, p, c.Epoch).Sums(ctx, own)
+	return sums, err
 }
 
-// send asks a node and waits; the reply's slices are copies.
-func (r *Repairer) send(id ring.NodeID, q message.Request) message.Reply {
-	q.Timeout = r.o.Timeout
-	w := answer(make(chan message.Reply, 1))
-	peer := r.o.Peer(id)
-	peer.Send(&message.Call{Request: q, Completion: w})
-	peer.Flush()
-	return <-w
+func (r *Repairer) source(id ring.NodeID, p ring.Partition, epoch uint32) replicas.Source {
+	return replicas.Source{Node: id, Partition: p, Epoch: epoch, Ask: r.send}
 }
 
-type answer chan message.Reply
-
-// Done implements message.Completion.
-func (a answer) Done(call *message.Call) {
-	reply := call.Reply
-	reply.Record, reply.Items = slices.Clone(reply.Record), slices.Clone(reply.Items)
-	a <- reply
+// send asks a node and returns a copy of its reply.
+func (r *Repairer) send(ctx context.Context, id ring.NodeID, q message.Request) message.Reply {
+	q.Timeout = replicas.Patience(r.o.Timeout, id == r.o.Self)
+	return replicas.Ask(ctx, r.o.Peer(id), q)
 }

@@ -10,13 +10,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/node/flight"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// take takes over what another replica holds newer in leaves, through the change indexes where they reach and by a
-// scan elsewhere. It is errOpen if this replica may lack some in the end.
+// take copies the newer records of another replica in the differing leaves. It uses the change indexes where they reach
+// back far enough, and a scan elsewhere. It returns errOpen if this replica may still lack some.
 func (r *Repairer) take(
 	ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, differing []int,
 ) error {
@@ -24,33 +25,24 @@ func (r *Repairer) take(
 	if len(unknown) == 0 || open != nil && !errors.Is(open, errOpen) {
 		return open
 	}
-	var leaves message.LeafSet
-	for _, leaf := range unknown {
-		leaves.Add(leaf)
-	}
-	var after []byte
-	for ctx.Err() == nil {
-		reply := r.send(id, message.Request{Kind: message.Transfer, Partition: p, Epoch: c.Epoch, Key: after, Items: leaves[:], Trace: flight.Of(ctx)})
-		rows, more, ok := message.OpenPage(reply.Items)
-		if reply.Status != message.OK || !ok {
-			return fmt.Errorf("cannot read records of node %s: %s", id, reply.Status)
-		}
-		last, undecided, err := r.offerAll(p, c, rows)
+	source := r.source(id, p, c.Epoch)
+	source.Trace = flight.Of(ctx)
+	for pages := source.Pages(replicas.Leaves(unknown)); pages.More(); {
+		page, err := pages.Next(ctx)
 		if err != nil {
-			return fmt.Errorf("cannot read records of node %s: %w", id, err)
+			return err
 		}
-		if undecided {
+		offers := r.newOffers(ctx, p, c)
+		for _, row := range page.Rows {
+			offers.add(row.Key, row.Record)
+		}
+		if undecided, err := offers.wait(); err != nil {
+			return fmt.Errorf("cannot store records of node %s: %w", id, err)
+		} else if undecided {
 			open = errOpen
 		}
-		if !more {
-			return open
-		}
-		if len(last) == 0 {
-			return fmt.Errorf("cannot read records of node %s: empty page", id)
-		}
-		after = last
 	}
-	return ctx.Err()
+	return open
 }
 
 // offersAtOnce bounds the records that are offered together: they share commits then. One after the other, each
@@ -60,22 +52,6 @@ const offersAtOnce = 32
 // errOpen: this node's replica has refused a state that another one holds, and could not find out what was chosen. The next pass meets it again.
 var errOpen = errors.New("some records are not decided yet")
 
-// offerAll offers the records of a page, and returns the last key. open: some are not decided yet.
-func (r *Repairer) offerAll(p ring.Partition, c ring.Configuration, rows []byte) (last []byte, open bool, err error) {
-	offers := r.newOffers(p, c)
-	for len(rows) > 0 && !offers.failed() {
-		key, enc, rest, ok := message.NextRow(rows)
-		if !ok {
-			err = errors.New("corrupt record")
-			break
-		}
-		rows, last = rest, key
-		offers.add(key, enc)
-	}
-	open, failed := offers.wait()
-	return last, open, errors.Join(err, failed)
-}
-
 // offers are records of one partition that are being offered to this node's replica.
 type offers struct {
 	offer     func(key, enc []byte) error
@@ -84,8 +60,8 @@ type offers struct {
 	undecided atomic.Bool
 }
 
-func (r *Repairer) newOffers(p ring.Partition, c ring.Configuration) *offers {
-	o := &offers{offer: func(key, enc []byte) error { return r.offer(p, c, key, enc) }}
+func (r *Repairer) newOffers(ctx context.Context, p ring.Partition, c ring.Configuration) *offers {
+	o := &offers{offer: func(key, enc []byte) error { return r.offer(ctx, p, c, key, enc) }}
 	o.group, o.ctx = errgroup.WithContext(context.Background())
 	o.group.SetLimit(offersAtOnce)
 	return o
@@ -93,7 +69,11 @@ func (r *Repairer) newOffers(p ring.Partition, c ring.Configuration) *offers {
 
 func (o *offers) failed() bool { return o.ctx.Err() != nil }
 
+// add offers a record, unless an earlier offer has failed.
 func (o *offers) add(key, enc []byte) {
+	if o.failed() {
+		return
+	}
 	o.group.Go(func() error {
 		if err := o.offer(key, enc); !errors.Is(err, errOpen) {
 			return err
@@ -109,26 +89,29 @@ func (o *offers) wait() (open bool, err error) {
 	return o.undecided.Load(), err
 }
 
-// offer has this node's replica accept a record of another, if it is newer. It is an accept like any
-// other and obeys promises: a state that few accepted must not come to a quorum beside a round that
-// was promised not to meet it.
-func (r *Repairer) offer(p ring.Partition, c ring.Configuration, key, enc []byte) error {
+// offer has the local replica accept another replica's record if it is newer. It is an ordinary accept and obeys
+// promises: a state that only a minority accepted must not reach a quorum while a round that was prepared without
+// seeing it can still succeed.
+func (r *Repairer) offer(ctx context.Context, p ring.Partition, c ring.Configuration, key, enc []byte) error {
 	q := message.Request{Kind: message.Read, Digest: true, Partition: p, Epoch: c.Epoch, Hash: ring.Hash(key), Key: key}
-	have := r.send(r.o.Self, q)
+	have := r.send(ctx, r.o.Self, q)
 	if have.Status == message.OK && !have.Ballot.Less(record.PeekBallot(enc)) {
 		return nil
 	}
+	if have.Status == message.TimedOut { // purgedHere would take the key for absent
+		return fmt.Errorf("local replica: %s", have.Status)
+	}
 	q.Kind, q.Digest, q.Record, q.Copied = message.Accept, false, enc, true
-	switch reply := r.send(r.o.Self, q); reply.Status {
+	switch reply := r.send(ctx, r.o.Self, q); reply.Status {
 	case message.OK:
 		r.counters.Taken.Add(1)
-	case message.Nack, message.ClockReject: // who accepted it had clocks that were ahead
+	case message.Nack, message.ClockReject: // the replicas that accepted it had fast clocks
 		if r.purgedHere(p, enc, have) {
-			return nil // who still holds it will purge it, too
+			return nil // the replica that still holds it will purge it too
 		}
-		r.reconcile(q)
+		r.reconcile(ctx, q)
 		q.Kind, q.Digest, q.Record = message.Read, true, nil
-		if now := r.send(r.o.Self, q); now.Status != message.OK || now.Ballot.Less(record.PeekBallot(enc)) {
+		if now := r.send(ctx, r.o.Self, q); now.Status != message.OK || now.Ballot.Less(record.PeekBallot(enc)) {
 			return errOpen
 		}
 	case message.NotVoting:
@@ -148,18 +131,18 @@ func (r *Repairer) purgedHere(p ring.Partition, enc []byte, have message.Reply) 
 	return dead && have.Ballot.IsZero() && !r.o.Local.PurgeFence(p).Less(record.PeekBallot(enc))
 }
 
-// reconcile deals with a record that this node's replica must not accept: promised to a later round, or to nobody that
-// is left, since a restarted node takes every promise it may have given for given; or too far ahead of its clock; or perhaps purged.
-func (r *Repairer) reconcile(q message.Request) {
+// reconcile handles a record that the local replica must not accept. The key may be promised to a later round, which
+// need not exist, because a restarted node assumes every promise that it may have made. Or the record is too far ahead
+// of the clock, or may have been purged.
+func (r *Repairer) reconcile(ctx context.Context, q message.Request) {
 	r.counters.Reconciled.Add(1)
-	// What is chosen may come all the same: the round that was promised has met it, or will.
+	// A chosen state is safe to store despite a promise, because the promised round has seen it or will see it.
 	var ok bool
 	if q.Record, ok = r.o.Chosen(q.Key); !ok {
 		return
 	}
-	w := answer(make(chan message.Reply, 1))
-	r.o.Local.Learn(&message.Call{Request: q, Completion: w})
-	if reply := <-w; reply.Status == message.Nack {
-		r.o.Rewrite(q.Key) // below the purge fence: it comes at a ballot above
+	q.Timeout = replicas.Patience(r.o.Timeout, true)
+	if replicas.Ask(ctx, replicas.Handler(r.o.Local.Learn), q).Status == message.Nack {
+		r.o.Rewrite(q.Key) // the state is below the purge fence, so it needs a higher ballot
 	}
 }
