@@ -31,7 +31,7 @@ func (r *Repairer) alike(ctx context.Context, parts []ring.Partition) [][]ring.N
 		q.Items = replicas.Root(replicas.ParseSums(own.Items))
 		for _, id := range c.Members {
 			if id != r.o.Self && r.o.Peer(id).Healthy() {
-				calls.Queue(r.o.Peer(id), q, func(reply *message.Reply) answer {
+				calls.Queue(id, r.o.Peer(id), q, func(reply *message.Reply) answer {
 					return answer{i, id, reply.Status == message.OK && len(reply.Items) == 0}
 				})
 			}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/node/message"
+	"kai/node/ring"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 // Calls is a set of requests that are under way together. Each yields exactly one result. The zero value is ready for
 // use by one goroutine, which may abandon it at any time.
 type Calls[T any] struct {
-	unflushed []Sender
+	unflushed map[ring.NodeID]Sender
 	awaited   int
 	arrived   chan struct{} // capacity 1
 
@@ -32,17 +33,24 @@ type Calls[T any] struct {
 // reply with the status TimedOut if none comes within q.Timeout. It runs once, on any goroutine, and must neither block
 // nor keep the reply's slices.
 func (c *Calls[T]) Send(to Sender, q message.Request, read func(*message.Reply) T) {
-	c.Queue(to, q, read)
-	c.flush()
+	c.start(to, q, read)
+	to.Flush()
 }
 
-// Queue is Send for many small requests: a link may hold them until the next Send or Results, and write them together.
-func (c *Calls[T]) Queue(to Sender, q message.Request, read func(*message.Reply) T) {
+// Queue is Send for many small requests. The link to node id may hold them until Results, and write them together.
+func (c *Calls[T]) Queue(id ring.NodeID, to Sender, q message.Request, read func(*message.Reply) T) {
+	if c.unflushed == nil {
+		c.unflushed = map[ring.NodeID]Sender{}
+	}
+	c.unflushed[id] = to
+	c.start(to, q, read)
+}
+
+func (c *Calls[T]) start(to Sender, q message.Request, read func(*message.Reply) T) {
 	if c.arrived == nil {
 		c.arrived = make(chan struct{}, 1)
 	}
 	c.awaited++
-	c.unflushed = append(c.unflushed, to)
 	p := &pending[T]{calls: c, read: read}
 	to.Send(&message.Call{Request: q, Completion: p})
 	c.mu.Lock()
@@ -54,19 +62,15 @@ func (c *Calls[T]) Queue(to Sender, q message.Request, read func(*message.Reply)
 	}
 }
 
-func (c *Calls[T]) flush() {
-	for _, to := range c.unflushed {
-		to.Flush()
-	}
-	c.unflushed = c.unflushed[:0]
-}
-
 // Results yields the results in the order of arrival, including those of requests that the loop's body starts. If ctx
 // ends, it stops after the results that have already arrived.
 func (c *Calls[T]) Results(ctx context.Context) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for c.awaited > 0 {
-			c.flush()
+			for id, to := range c.unflushed {
+				to.Flush()
+				delete(c.unflushed, id)
+			}
 			if result, ok := c.take(); ok {
 				if !yield(result) {
 					return

@@ -93,7 +93,7 @@ type link struct {
 func (l *link) Send(call *message.Call) { l.held = append(l.held, call.Keep()) }
 
 func (l *link) Flush() {
-	l.writes += min(len(l.held), 1)
+	l.writes++
 	for _, call := range l.held {
 		call.Reply.Status = message.OK
 		call.Completion.Done(call)
@@ -105,7 +105,7 @@ func TestQueuedRequestsShareAWrite(t *testing.T) {
 	var calls Calls[int]
 	l := &link{}
 	for i := range 3 {
-		calls.Queue(l, second, func(*message.Reply) int { return i })
+		calls.Queue("b", l, second, func(*message.Reply) int { return i })
 	}
 	if got := slices.Collect(calls.Results(t.Context())); !slices.Equal(got, []int{0, 1, 2}) || l.writes != 1 {
 		t.Errorf("results %v in %d writes", got, l.writes)
