@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/cli/progress"
 	"kai/node/internal/host/config"
@@ -132,11 +133,11 @@ func (a app) printResult(f *backupFlags, result any, text func(printer)) error {
 func recordCount(n int64) string { return number(int(n), "record", "records") }
 
 // countQualifier marks a count that is only an upper bound.
-func countQualifier(c backupctl.Count) string {
+func countQualifier(c catalog.Count) string {
 	if c.Exact {
 		return ""
 	}
 	return "at most "
 }
 
-func snapshotRecords(c backupctl.Count) string { return countQualifier(c) + recordCount(c.Records) }
+func snapshotRecords(c catalog.Count) string { return countQualifier(c) + recordCount(c.Records) }

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/backup"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/cli/progress"
 )
 
@@ -36,21 +36,21 @@ func (a app) backupListCommand() *cobra.Command {
 	return cmd
 }
 
-func printSnapshots(p printer, all []backupctl.Info) {
+func printSnapshots(p printer, all []catalog.Info) {
 	rows := [][]string{{"SNAPSHOT", "CLUSTER", "STATE", "AGE", "RECORDS", "SIZE", "UPLOADED", "PACKS"}}
 	for _, s := range all {
 		age, figures := "-", []string{"-", "-", "-", "-"}
 		if !s.Cut.IsZero() {
 			age = time.Since(s.Cut).Round(time.Second).String()
 		}
-		if s.State == backupctl.StateComplete {
+		if s.State == catalog.StateComplete {
 			figures = []string{fmt.Sprint(countQualifier(s.Count), s.Records),
 				progress.Size(s.Bytes), progress.Size(s.Uploaded), fmt.Sprint(s.Packs)}
 		}
 		rows = append(rows, append([]string{s.Snapshot, s.Cluster[:min(len(s.Cluster), 8)], s.State, age}, figures...))
 	}
 	p.table(rows)
-	for _, w := range backupctl.Windows(all) {
+	for _, w := range catalog.Windows(all) {
 		p.line(fmt.Sprintf("restorable with --time from %s to %s (%s ago)",
 			continuous.FormatTime(w.From.Add(time.Millisecond)), continuous.FormatTime(w.Until),
 			time.Since(w.Until).Round(time.Second)))
@@ -73,7 +73,7 @@ func (a app) backupShowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		s := backupctl.Describe(m)
+		s := catalog.Describe(m)
 		return a.printResult(f, s, func(p printer) {
 			p.facts([][2]string{
 				{"snapshot", s.Snapshot},

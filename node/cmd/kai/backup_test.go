@@ -21,7 +21,7 @@ import (
 	"kai/backup"
 	"kai/node"
 	"kai/node/console"
-	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -241,7 +241,7 @@ func TestBackupPrintsJSON(t *testing.T) {
 			t.Errorf("%v: %v in %q", args, err, out)
 		}
 	}
-	var listed []backupctl.Info
+	var listed []catalog.Info
 	if ask(exitOK, &listed, "list"); len(listed) != 2 || listed[1].Snapshot != "two" || listed[1].Records != 4 || listed[1].Parent != "one" {
 		t.Errorf("%+v", listed)
 	}

@@ -18,6 +18,7 @@ import (
 	"kai/node/console"
 	"kai/node/internal/cli/adminclient"
 	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/cli/datactl"
 	"kai/node/internal/cli/progress"
 )
 
@@ -86,7 +87,8 @@ func (a app) runOnLoopback(ctx context.Context, environ map[string]string, ready
 		return err
 	}
 	endpoints := backupctl.Endpoints{
-		Clients: config.Listen.String(), Login: "drill " + password, Admin: admin.Addr, AdminClient: admin,
+		Clients: datactl.Server{Addr: config.Listen.String(), Timeout: time.Minute, User: "drill", Password: password},
+		Admin:   admin.Addr, AdminClient: admin,
 	}
 	return a.run(ctx, config, node.Options{
 		Logger: slog.New(slog.DiscardHandler), Version: a.version, Listeners: listeners,

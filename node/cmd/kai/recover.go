@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,7 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kai/backup"
+	"kai/node"
 	"kai/node/console"
+	"kai/node/internal/cli/backupctl"
 )
 
 func (a app) recoverCommand() *cobra.Command {
@@ -54,12 +58,12 @@ they have.`,
 		if err != nil {
 			return err
 		}
-		var restore *recoveryRestore
+		var restore *backupctl.RecoveryRestore
 		if confirm != "" && !noRestore {
-			if restore, err = a.planRecoveryRestore(cmd.Context(), client, q); err != nil {
+			if restore, err = a.planRecoveryRestore(cmd.Context(), q); err != nil {
 				return err
 			}
-			defer restore.close()
+			defer restore.Close()
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), q.timeout)
 		defer cancel()
@@ -69,20 +73,45 @@ they have.`,
 		}
 		r, err := ask(ctx)
 		if err != nil {
-			return unanswered(restore.withHint(err))
+			return unanswered(restore.WithHint(err))
 		}
 		if o.format != formatJSON {
 			a.printer().recovery(r, confirm != "")
 		}
-		restored, restoreErr := restore.run(cmd.Context(), r)
+		restored, restoreErr := restore.Run(cmd.Context(), r)
 		if o.format == formatJSON {
 			err = printJSON(a.stdout, shownRecovery{r, restored})
 		} else if restored != nil {
 			printRestore(a.printer(), *restored, console.RestoreMerge, false)
 		}
-		return cmp.Or(err, restoreErr, recovered(r, confirm != ""))
+		return cmp.Or(err, backupExit(restoreErr), recovered(r, confirm != ""))
 	}
 	return cmd
+}
+
+// shownRecovery is the JSON output of recover.
+type shownRecovery struct {
+	console.Recovery
+	Restore *backupctl.RestoreResult `json:"restore,omitempty"`
+}
+
+func (a app) planRecoveryRestore(ctx context.Context, q ask) (*backupctl.RecoveryRestore, error) {
+	ctl, err := a.backupController(&backupFlags{ask: q})
+	if err != nil {
+		return nil, err
+	}
+	restore, err := ctl.PlanRecovery(ctx, func() (*backup.Bucket, error) {
+		config, err := node.Load(a.environ)
+		if err != nil || config.BackupURL == "" {
+			return nil, cmp.Or(err, errors.New("no bucket is configured"))
+		}
+		return node.OpenBucket(ctx, config, config.BackupURL, false)
+	})
+	if err != nil {
+		return nil, failed{exitFailure, fmt.Errorf("nothing was recovered, because the continuous backup cannot be "+
+			"read: %w; set KAI_BACKUP_URL and KAI_BACKUP_KEY as on the nodes, or pass --no-restore", err)}
+	}
+	return restore, nil
 }
 
 // recovered is nil if no lost partition is left.
@@ -159,11 +188,7 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 		p.line(p.bad("blocked: " + r.Refused))
 		return
 	}
-	var names []string
-	for id := range gone {
-		names = append(names, id)
-	}
-	slices.Sort(names)
+	names := slices.Sorted(maps.Keys(gone))
 	p.line("If their disks are readable, restart these nodes and no data is lost: " + join(names, short) + " (kai ring has their addresses)")
 	p.line("If they are running, they cannot reach node " + short(r.NodeID) + ": repair the network and do not recover")
 	p.line("If they will never return:  kai recover --confirm " + r.Cluster)

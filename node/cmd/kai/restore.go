@@ -173,3 +173,10 @@ func (a app) traced(ctx context.Context) context.Context {
 	}
 	return trace.ContextWithRemoteSpanContext(ctx, flight.NewContext().Remote())
 }
+
+// pointLine says up to when a restore or a check is complete.
+func pointLine(info *backupctl.PointInfo) string {
+	return fmt.Sprintf("every write acknowledged before %s (%s ago); %s in %s",
+		continuous.FormatTime(info.Complete), time.Since(info.Complete).Round(time.Second),
+		number(int(info.Records), "change", "changes"), number(info.Objects, "log object", "log objects"))
+}

@@ -16,7 +16,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/ops/api"
 )
 
@@ -48,8 +48,8 @@ type Options struct {
 type View struct {
 	o        Options
 	wake     chan struct{}
-	starting chan struct{}      // held while a snapshot is requested
-	timeline backupctl.Timeline // only Run uses it
+	starting chan struct{}    // held while a snapshot is requested
+	timeline catalog.Timeline // only Run uses it
 
 	mu      sync.Mutex
 	listing listing
@@ -252,7 +252,11 @@ func (v *View) start(ctx context.Context) (result api.SnapshotStart, err error) 
 	if result.Snapshot, err = backup.Pending(ctx, b, st.Cluster.ID, st.Now); err != nil || result.Snapshot != "" {
 		return result, err
 	}
-	result.Snapshot, err = backupctl.Controller{Bucket: b}.Request(ctx, st)
+	if err := catalog.CheckTakesSnapshots(ctx, b, st); err != nil {
+		return result, err
+	}
+	result.Snapshot = catalog.ManualName()
+	err = catalog.Announce(ctx, b, catalog.NewBegin(b, st, result.Snapshot), archive.Patience)
 	if gcerrors.Code(err) == gcerrors.FailedPrecondition { // another request took the name in the same second
 		return result, nil
 	}

@@ -6,16 +6,16 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/oneline"
 	"kai/node/internal/ops/api"
 )
 
 var states = map[string]string{
-	backupctl.StateComplete:   api.SnapshotComplete,
-	backupctl.StateInProgress: api.SnapshotInProgress,
-	backupctl.StateExpired:    api.SnapshotExpired,
-	backupctl.StateUnreadable: api.SnapshotUnreadable,
+	catalog.StateComplete:   api.SnapshotComplete,
+	catalog.StateInProgress: api.SnapshotInProgress,
+	catalog.StateExpired:    api.SnapshotExpired,
+	catalog.StateUnreadable: api.SnapshotUnreadable,
 }
 
 // kinds recognizes the names that Kai gives to snapshots. Any other was chosen by an operator.
@@ -39,7 +39,7 @@ func kindOf(snapshot string) string {
 	return "manual"
 }
 
-func (v *View) describe(infos []backupctl.Info) listing {
+func (v *View) describe(infos []catalog.Info) listing {
 	l := listing{at: time.Now().UTC(), omitted: max(0, len(infos)-maxSnapshots)}
 	for _, s := range infos[l.omitted:] {
 		l.snapshots = append(l.snapshots, api.Snapshot{
@@ -48,7 +48,7 @@ func (v *View) describe(infos []backupctl.Info) listing {
 			Records: s.Records, RecordsExact: s.Exact, Bytes: s.Bytes, Uploaded: s.Uploaded, Error: v.clean(s.Error),
 		})
 	}
-	windows := backupctl.Windows(infos)
+	windows := catalog.Windows(infos)
 	for _, w := range windows[max(0, len(windows)-maxSnapshots):] {
 		l.windows = append(l.windows, api.RestoreWindow{From: w.From.UTC(), Until: w.Until.UTC()})
 	}

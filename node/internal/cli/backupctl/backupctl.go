@@ -57,12 +57,3 @@ func (c Controller) status(ctx context.Context) (console.Status, error) {
 	}
 	return st, nil
 }
-
-// withoutKey returns a view of b that neither encrypts nor decrypts.
-func withoutKey(b *backup.Bucket) *backup.Bucket {
-	keyless := *b
-	keyless.Key = nil
-	return &keyless
-}
-
-func timestamp() string { return time.Now().UTC().Format("20060102T150405Z") }

@@ -13,99 +13,16 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
+	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/bucket/continuous"
 )
-
-// Count is the number of user records in a snapshot.
-type Count struct {
-	Records int64 `json:"records"`
-	// Exact is false if Records is an upper bound: older builds also counted tombstones and internal records.
-	Exact bool `json:"records_exact"`
-}
-
-func countOf(m *backup.Manifest) Count {
-	n, exact := m.UserRecords()
-	return Count{n, exact}
-}
-
-// Values of Info.State.
-const (
-	StateComplete   = "complete"
-	StateInProgress = "under way"
-	StateExpired    = "given up"
-	StateUnreadable = "unreadable"
-)
-
-// Info describes a snapshot.
-type Info struct {
-	Snapshot   string    `json:"snapshot"`
-	State      string    `json:"state"`
-	Cut        time.Time `json:"cut"`
-	Completed  time.Time `json:"completed,omitzero"`
-	Cluster    string    `json:"cluster"`
-	Partitions int       `json:"partitions"`
-	Done       int       `json:"partitions_done"`
-	Count
-	Bytes     int64  `json:"bytes"`    // before compression
-	Uploaded  int64  `json:"uploaded"` // compressed bytes that earlier snapshots did not have
-	Packs     int    `json:"packs"`
-	PackBytes int64  `json:"pack_bytes"`
-	Parent    string `json:"parent,omitempty"`
-	Error     string `json:"error,omitempty"`
-	// RestorableFrom and RestorableUntil bound the times to which the log extends this snapshot. Only List sets them.
-	RestorableFrom  time.Time `json:"restorable_from,omitzero"`
-	RestorableUntil time.Time `json:"restorable_until,omitzero"`
-}
-
-func newInfo(b backup.Begin, state string) Info {
-	return Info{
-		Snapshot: b.Snapshot, State: state, Cut: b.Cut, Cluster: b.Cluster, Partitions: b.Partitions, Parent: b.Parent,
-	}
-}
-
-// Describe summarizes a complete snapshot.
-func Describe(m *backup.Manifest) Info {
-	info := newInfo(m.Begin, StateComplete)
-	info.Done, info.Count, info.Completed = m.Partitions, countOf(m), m.Completed
-	seen := map[backup.PackID]bool{}
-	for _, e := range m.Entries {
-		info.Bytes += e.Bytes
-		info.Uploaded += e.Uploaded
-		for _, pack := range e.Packs {
-			if !seen[pack.ID] {
-				seen[pack.ID] = true
-				info.Packs++
-				info.PackBytes += pack.Size
-			}
-		}
-	}
-	return info
-}
 
 // List describes all snapshots, oldest first.
-func (c Controller) List(ctx context.Context) ([]Info, error) {
-	all, err := backup.List(ctx, c.Bucket)
-	if err != nil {
-		return nil, err
-	}
-	infos := make([]Info, len(all))
-	for i, s := range all {
-		infos[i] = infoOf(s)
-	}
-	return infos, c.addWindows(ctx, infos)
-}
-
-func infoOf(s backup.Summary) Info {
-	switch {
-	case s.Err != nil:
-		info := newInfo(s.Begin, StateUnreadable)
-		info.Error = s.Err.Error()
-		return info
-	case s.Complete():
-		return Describe(s.Manifest)
-	case time.Now().After(s.Expires):
-		return newInfo(s.Begin, StateExpired)
-	}
-	return newInfo(s.Begin, StateInProgress)
+func (c Controller) List(ctx context.Context) ([]catalog.Info, error) {
+	return catalog.List(ctx, c.Bucket, func() *continuous.Point {
+		latest, _ := c.findPoint(ctx, "", time.Time{}) // fails without the key, or with several clusters
+		return latest
+	})
 }
 
 // Find opens the named snapshot, or the newest complete one if name is empty.

@@ -9,8 +9,8 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
-	"kai/node/console"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/data/cluster"
 )
 
@@ -25,78 +25,31 @@ type CreateOptions struct {
 }
 
 // Create asks the nodes for a snapshot and waits until it is complete.
-func (c Controller) Create(ctx context.Context, opts CreateOptions) (Info, error) {
+func (c Controller) Create(ctx context.Context, opts CreateOptions) (catalog.Info, error) {
 	st, err := c.status(ctx)
 	if err != nil {
-		return Info{}, err
+		return catalog.Info{}, err
 	}
-	if err := c.checkTakesSnapshots(ctx, st); err != nil {
-		return Info{}, err
+	if err := catalog.CheckTakesSnapshots(ctx, c.Bucket, st); err != nil {
+		return catalog.Info{}, err
 	}
 	if opts.URL != st.Backup.URL {
 		c.Progress.Notef("warning: node %s uses %s, not %s; unless these are the same bucket, no node will take "+
 			"this snapshot", st.NodeID, st.Backup.URL, opts.URL)
 	}
-	begin := c.newBegin(st, cmp.Or(opts.Name, manualName()))
-	err = c.announce(ctx, begin, archive.Patience)
+	begin := catalog.NewBegin(c.Bucket, st, cmp.Or(opts.Name, catalog.ManualName()))
+	err = catalog.Announce(ctx, c.Bucket, begin, archive.Patience)
 	if gcerrors.Code(err) == gcerrors.FailedPrecondition {
 		err = fmt.Errorf("snapshot %q already exists: choose another --name", begin.Snapshot)
 	}
 	if err != nil {
-		return Info{}, err
+		return catalog.Info{}, err
 	}
 	m, err := c.awaitSnapshot(ctx, begin, opts.Wait)
 	if err != nil {
-		return Info{}, fmt.Errorf("%w; the nodes continue the snapshot in the background", err)
+		return catalog.Info{}, fmt.Errorf("%w; the nodes continue the snapshot in the background", err)
 	}
-	return Describe(m), nil
-}
-
-// Request is Create without the wait, for a node that has its own status. It returns the snapshot's name.
-func (c Controller) Request(ctx context.Context, st console.Status) (string, error) {
-	if err := c.checkTakesSnapshots(ctx, st); err != nil {
-		return "", err
-	}
-	begin := c.newBegin(st, manualName())
-	return begin.Snapshot, c.announce(ctx, begin, archive.Patience)
-}
-
-func manualName() string { return "manual-" + timestamp() }
-
-func (c Controller) checkTakesSnapshots(ctx context.Context, st console.Status) error {
-	switch {
-	case st.Cluster.ID == "":
-		return fmt.Errorf("%w: %s", cluster.ErrNotBootstrapped, st.Cluster.Founding)
-	case st.Backup == nil:
-		return fmt.Errorf("node %s takes no snapshots: it was started without KAI_BACKUP_URL", st.NodeID)
-	}
-	seal, err := backup.SealOf(ctx, c.Bucket, st.Cluster.Name, st.Cluster.Generation)
-	if err == nil && seal != nil && seal.Cluster == st.Cluster.ID {
-		return fmt.Errorf("generation %d of cluster %q has ended, with snapshot %s: its nodes take no more snapshots",
-			seal.Generation, st.Cluster.Name, seal.Snapshot)
-	}
-	return err
-}
-
-// newBegin describes a snapshot with the nodes' clock and key, which may differ from this machine's. For old nodes
-// that report neither, it falls back to this machine's.
-func (c Controller) newBegin(st console.Status, name string) backup.Begin {
-	return backup.Begin{
-		Cluster: st.Cluster.ID, Snapshot: name, Partitions: st.Cluster.Partitions, Leaves: archive.Leaves,
-		Cut: st.Now, Key: c.nodesKey(st),
-	}
-}
-
-func (c Controller) nodesKey(st console.Status) string {
-	if st.Now.IsZero() || st.Backup == nil {
-		return c.Bucket.Key.ID()
-	}
-	return st.Backup.Key
-}
-
-// announce requests a snapshot with exactly the key that begin names, even if that is none.
-func (c Controller) announce(ctx context.Context, begin backup.Begin, patience time.Duration) error {
-	return backup.Announce(ctx, withoutKey(c.Bucket), &begin, patience)
+	return catalog.Describe(m), nil
 }
 
 // abandon withdraws the request for a snapshot unless it is complete. It also runs after an interrupt.

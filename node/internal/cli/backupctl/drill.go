@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"time"
 
+	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/cli/datactl"
+	"kai/node/record"
 )
 
 // scratchStartTimeout bounds the start of a drill's node.
@@ -16,9 +18,8 @@ const scratchStartTimeout = 30 * time.Second
 
 // Endpoints are the addresses of a running node, and its credentials.
 type Endpoints struct {
-	Clients, Admin string
-	// Login is "USER PASSWORD" for the client port.
-	Login string
+	Clients datactl.Server
+	Admin   string
 	// AdminClient has the admin port's token.
 	AdminClient console.Client
 }
@@ -115,17 +116,15 @@ func (c Controller) restoreAndCompare(ctx context.Context, m contents, node Endp
 		Bytes: restored.bytes, RestoreSeconds: time.Since(began).Seconds(),
 	}
 	began = time.Now()
-	conn, err := (&net.Dialer{Timeout: compareTimeout}).DialContext(ctx, "tcp", node.Clients)
+	reader, err := node.Clients.Reader(ctx)
 	if err != nil {
 		return result, err
 	}
-	defer conn.Close()
-	compare := newComparer(conn)
-	if err := compare.logIn(node.Login); err != nil {
-		return result, err
-	}
-	if _, err = c.scanContents(ctx, "comparing", m, allPartitions, false, compare.add); err == nil {
-		err = compare.flush()
+	defer reader.Close()
+	compare := comparer{node: reader, pending: map[string]record.Record{}}
+	add := func(item backup.Item) error { return compare.add(ctx, item) }
+	if _, err = c.scanContents(ctx, "comparing", m, allPartitions, false, add); err == nil {
+		err = compare.flush(ctx)
 	}
 	result.Comparison, result.CompareSeconds = compare.result, time.Since(began).Seconds()
 	return result, err

@@ -2,19 +2,15 @@ package backupctl
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/ring"
 )
-
-// maxIdle is the longest time without a log object that idle nodes explain.
-const maxIdle = 2 * continuous.Heartbeat
 
 // foldedPrefix starts the name of a snapshot that includes the whole log of a lost cluster.
 const foldedPrefix = "recovered-"
@@ -88,13 +84,13 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 	if err != nil {
 		return nil, err
 	}
-	generations, err := c.generationsOf(ctx, m.Cluster)
+	generations, _, err := catalog.Generations(ctx, c.Bucket, m.Cluster)
 	if err != nil {
 		return nil, err
 	}
 	for _, g := range slices.Backward(generations) {
-		if base := g.baseAt(all, t); base != nil {
-			return c.openPoint(ctx, base, g.cluster, t)
+		if base := g.BaseAt(all, t); base != nil {
+			return c.openPoint(ctx, base, g.Cluster, t)
 		}
 	}
 	return nil, usagef("no snapshot was complete at %s: see kai backup list for the restorable window",
@@ -104,16 +100,15 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 // writerAfter returns the cluster whose log extends m at t. That is the next generation if m's own has ended with m
 // and has logged nothing that m lacks.
 func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.Time) (string, error) {
-	all, err := c.generationsOf(ctx, m.Cluster)
-	i := slices.IndexFunc(all, func(g generation) bool { return g.cluster == m.Cluster })
-	if err != nil || i+1 == len(all) || all[i+1].origin != m.Snapshot || !t.IsZero() && all[i+1].began.After(t) {
+	all, i, err := catalog.Generations(ctx, c.Bucket, m.Cluster)
+	if err != nil || i+1 == len(all) || all[i+1].Origin != m.Snapshot || !t.IsZero() && all[i+1].At.After(t) {
 		return m.Cluster, err
 	}
-	seal, err := backup.SealOf(ctx, c.Bucket, all[i].name, all[i].number)
+	seal, err := backup.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation)
 	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, foldedPrefix) {
 		return m.Cluster, err
 	}
-	return all[i+1].cluster, nil
+	return all[i+1].Cluster, nil
 }
 
 // findLatest returns the named snapshot alone, or else the latest point, which must have no gap.
@@ -133,52 +128,6 @@ func (c Controller) findLatest(ctx context.Context, snapshot string) (contents, 
 	return ifLogged(p), p.Gap
 }
 
-// generation is a cluster that has held a name.
-type generation struct {
-	name            string
-	number          uint32
-	cluster, origin string
-	began           time.Time
-}
-
-// generationsOf returns all generations of a cluster's name, oldest first.
-func (c Controller) generationsOf(ctx context.Context, cluster string) ([]generation, error) {
-	registered, err := backup.Registrations(ctx, c.Bucket)
-	if err != nil {
-		return nil, err
-	}
-	own := slices.IndexFunc(registered, func(f backup.Founded) bool { return f.Cluster == cluster })
-	if own < 0 {
-		return []generation{{cluster: cluster}}, nil
-	}
-	var all []generation
-	for _, f := range registered {
-		if f.Name == registered[own].Name {
-			var founding ring.Founding
-			if err := json.Unmarshal(f.Founding, &founding); err != nil {
-				return nil, fmt.Errorf("cannot read the registration of cluster %s: %w", f.Cluster, err)
-			}
-			all = append(all, generation{f.Name, f.Generation, f.Cluster, founding.Snapshot, f.At})
-		}
-	}
-	return all, nil
-}
-
-// baseAt returns the snapshot that the generation's log extends at t, or nil. A snapshot may hold any write from
-// before its completion, so its cut does not decide.
-func (g generation) baseAt(all []backup.Summary, t time.Time) (base *backup.Manifest) {
-	for _, s := range all {
-		own := s.Cluster == g.cluster
-		if !s.Complete() || !own && s.Snapshot != g.origin {
-			continue
-		}
-		if (own || base == nil) && (t.IsZero() || !s.Manifest.Completed.After(t) && (own || !g.began.After(t))) {
-			base = s.Manifest
-		}
-	}
-	return base
-}
-
 // checkReachable refuses a point that lacks changes which the user expects.
 func (c Controller) checkReachable(p *continuous.Point, partial bool) error {
 	end := continuous.FormatTime(p.End)
@@ -191,7 +140,7 @@ func (c Controller) checkReachable(p *continuous.Point, partial bool) error {
 	case objects == 0:
 		return usagef("the bucket has no continuous backup after snapshot %s (cut %s): restore that snapshot "+
 			"without --time, and set KAI_BACKUP_CONTINUOUS for the future", p.Base.Snapshot, end)
-	case p.Time.Sub(p.End) > maxIdle:
+	case p.Time.Sub(p.End) > catalog.MaxIdle:
 		return usagef("the log ends at %s, before --time: use that time or latest; see kai backup list", end)
 	}
 	return nil
@@ -263,12 +212,14 @@ func (c Controller) finalPoint(
 }
 
 // foldLog returns a snapshot of a point, which is its base, with that count, if the log adds nothing to it.
-func (c Controller) foldLog(ctx context.Context, p *continuous.Point, count Count) (*backup.Manifest, Count, error) {
+func (c Controller) foldLog(
+	ctx context.Context, p *continuous.Point, count catalog.Count,
+) (*backup.Manifest, catalog.Count, error) {
 	m := p.Base
 	if _, records := p.Size(); records == 0 {
 		return m, count, nil
 	}
-	name := foldedPrefix + timestamp()
+	name := foldedPrefix + catalog.Timestamp()
 	task := c.Progress.Start("applying the log", "partitions")
 	folded, err := p.Fold(ctx, name, func(done, total int) { task.Update(int64(done), int64(total)) })
 	task.Finish()

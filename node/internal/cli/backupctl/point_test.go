@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -66,8 +67,9 @@ func TestRestoreToTime(t *testing.T) {
 		t.Errorf("with a prefix, while the nodes are idle: %+v, %v", r, err)
 	}
 	infos, err := f.ctl.List(t.Context())
-	want := Window{m.Completed, m.Completed.Add(3 * time.Second)}
-	if w := Windows(infos); err != nil || len(w) != 1 || !w[0].From.Equal(want.From) || !w[0].Until.Equal(want.Until) {
+	want := catalog.Window{From: m.Completed, Until: m.Completed.Add(3 * time.Second)}
+	w := catalog.Windows(infos)
+	if err != nil || len(w) != 1 || !w[0].From.Equal(want.From) || !w[0].Until.Equal(want.Until) {
 		t.Errorf("windows %v, %v; want %v", w, err, want)
 	}
 	for after, text := range map[time.Duration]string{-time.Second: "no snapshot was complete", time.Hour: "log ends at"} {
@@ -131,7 +133,7 @@ func TestSealLostIncludesLog(t *testing.T) {
 	f := newFixture(t, bytes.Repeat([]byte{1}, backup.KeySize))
 	m, _ := f.logged("one")
 	keyless := f.ctl
-	keyless.Bucket = withoutKey(f.bucket)
+	keyless.Bucket = catalog.WithoutKey(f.bucket)
 	if _, err := keyless.SealLost(t.Context(), lost); !errors.Is(err, backup.ErrKey) || f.sealed() {
 		t.Errorf("without the key: %v", err)
 	}

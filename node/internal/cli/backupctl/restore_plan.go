@@ -34,7 +34,7 @@ type RestorePlan struct {
 	opts     RestoreOptions
 	manifest *backup.Manifest
 	point    *continuous.Point // nil to restore only the snapshot
-	only     []bool            // see Only
+	only     []bool            // by partition of the cluster; nil for all
 	unpin    func()
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"kai/node/console"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/cli/progress"
 	"kai/node/record"
 )
@@ -67,8 +68,8 @@ func TestSelectionThatMatchesNothing(t *testing.T) {
 }
 
 func TestCountsAreUserRecords(t *testing.T) {
-	exact := Count{2, true}
-	for legacy, listed := range map[bool]Count{false: exact, true: {4, false}} {
+	exact := catalog.Count{Records: 2, Exact: true}
+	for legacy, listed := range map[bool]catalog.Count{false: exact, true: {Records: 4}} {
 		f := newFixture(t, nil)
 		f.legacy = legacy
 		f.take("one")

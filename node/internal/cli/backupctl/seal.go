@@ -10,6 +10,7 @@ import (
 	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
 )
@@ -28,7 +29,7 @@ type SealResult struct {
 	Generation uint32    `json:"generation"`
 	Snapshot   string    `json:"snapshot"`
 	Cut        time.Time `json:"cut"`
-	Count
+	catalog.Count
 	Lost bool `json:"lost"`
 	// Gap describes a gap in the log that SealLostOptions.Partial has accepted. The snapshot has only some of the
 	// changes after Cut.
@@ -63,7 +64,7 @@ type sealer struct {
 	since      []time.Time // when each node was sealed
 	full       bool        // the snapshot must not reuse earlier packs
 	manifest   *backup.Manifest
-	count      Count
+	count      catalog.Count
 	unpin      func()
 }
 
@@ -81,8 +82,8 @@ func (c Controller) Seal(ctx context.Context, opts SealOptions) (SealResult, err
 		return SealResult{}, fmt.Errorf("the node belongs to cluster %q, but generation %d in the bucket is cluster "+
 			"%q: check --admin and --url", st.Cluster.ID, g.Generation, g.Cluster)
 	}
-	if !c.Bucket.Key.Writes(c.nodesKey(st)) {
-		c.Bucket = withoutKey(c.Bucket)
+	if !c.Bucket.Key.Writes(catalog.NodesKey(c.Bucket, st)) {
+		c.Bucket = catalog.WithoutKey(c.Bucket)
 	}
 	s := &sealer{Controller: c, generation: g, deadline: time.Now().Add(opts.Wait), unpin: func() {}}
 	defer func() { s.unpin() }()
@@ -154,12 +155,12 @@ func (s *sealer) snapshot(ctx context.Context) (next sealPhase, err error) {
 	if err != nil {
 		return next, err
 	}
-	begin := s.newBegin(st, fmt.Sprintf("sealed-%d-%s", s.generation.Generation, timestamp()))
+	begin := catalog.NewBegin(s.Bucket, st, fmt.Sprintf("sealed-%d-%s", s.generation.Generation, catalog.Timestamp()))
 	begin.ReadBack, begin.Urgent, begin.Full = true, true, s.full
 	if s.full {
 		begin.Snapshot += "-full"
 	}
-	if err := s.announce(ctx, begin, archive.Patience); err != nil {
+	if err := catalog.Announce(ctx, s.Bucket, begin, archive.Patience); err != nil {
 		return next, err
 	}
 	if s.manifest, err = s.awaitSnapshot(ctx, begin, time.Until(s.deadline)); err != nil {
@@ -196,9 +197,9 @@ func (s *sealer) readBack(ctx context.Context) (next sealPhase, err error) {
 	return phaseSnapshot, nil
 }
 
-func (s *sealer) verifyFinal(ctx context.Context) (Count, error) {
+func (s *sealer) verifyFinal(ctx context.Context) (catalog.Count, error) {
 	if mutant.Disables(s.Without, RuleReadBack) {
-		return countOf(s.manifest), nil
+		return catalog.CountOf(s.manifest), nil
 	}
 	if s.lacksKey(s.manifest) {
 		return s.verifyChecksums(ctx, s.manifest)
@@ -265,7 +266,7 @@ func (c Controller) confirmGeneration(ctx context.Context, name, confirm string)
 }
 
 func (c Controller) writeSeal(
-	ctx context.Context, g *backup.Founded, m *backup.Manifest, count Count, lost bool,
+	ctx context.Context, g *backup.Founded, m *backup.Manifest, count catalog.Count, lost bool,
 ) (SealResult, error) {
 	seal, err := backup.Seal(ctx, c.Bucket, g.Name, backup.Sealed{
 		Generation: g.Generation, Cluster: g.Cluster, Snapshot: m.Snapshot, At: time.Now().UTC(), Lost: lost,

@@ -2,7 +2,6 @@ package backupctl
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,9 +9,9 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
-	"kai/node/ring"
 )
 
 const (
@@ -46,9 +45,9 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 	if err != nil {
 		return none, err
 	}
-	var founding ring.Founding
-	if err := json.Unmarshal(g.Founding, &founding); err != nil {
-		return none, fmt.Errorf("cannot read the registration of cluster %s: %w", g.Cluster, err)
+	founding, err := catalog.FoundingOf(g)
+	if err != nil {
+		return none, err
 	}
 	all, err := backup.List(ctx, c.Bucket)
 	if err != nil {
@@ -138,17 +137,16 @@ func (c Controller) chooseRecoveryPoint(
 
 // checkLoadable reads every record of m. It tolerates damage in bytes that m does not use, because no live data is
 // left to repair it from.
-func (c Controller) checkLoadable(ctx context.Context, m *backup.Manifest) (count Count, err error) {
+func (c Controller) checkLoadable(ctx context.Context, m *backup.Manifest) (count catalog.Count, err error) {
 	if mutant.Disables(c.Without, RuleReadBack) {
-		return countOf(m), nil
+		return catalog.CountOf(m), nil
 	}
 	if c.lacksKey(m) {
 		count, err = c.verifyChecksums(ctx, m)
 	} else {
 		count, err = c.readRecords(ctx, m, func(p int) bool { return m.Entries[p].Unavailable == "" })
 	}
-	var damaged *DamagedError
-	if errors.As(err, &damaged) {
+	if errors.As(err, new(*DamagedError)) {
 		err = fmt.Errorf("%w: name an older snapshot from kai backup list, or start a cluster under another "+
 			"KAI_CLUSTER and run kai backup restore --partial", err)
 	}
@@ -164,8 +162,8 @@ func (c Controller) checkLost(ctx context.Context, probe backup.Begin, keys []st
 		return err
 	}
 	for i, key := range keys {
-		probe.Snapshot, probe.Key = fmt.Sprintf("lost-%s-%d", timestamp(), i+1), key
-		if err := c.announce(ctx, probe, wait+maxClockLead); err != nil {
+		probe.Snapshot, probe.Key = fmt.Sprintf("lost-%s-%d", catalog.Timestamp(), i+1), key
+		if err := catalog.Announce(ctx, c.Bucket, probe, wait+maxClockLead); err != nil {
 			return err
 		}
 		defer c.abandon(ctx, probe.Snapshot)

@@ -9,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/cli/progress"
 )
 
@@ -19,7 +20,8 @@ func TestSealRepairsADamagedParent(t *testing.T) {
 	f.damagePacks(false)
 	f.takeRequestedSnapshots()
 	result, err := f.ctl.Seal(t.Context(), SealOptions{Confirm: "kai", Wait: time.Minute})
-	if state, _ := f.observed(); err != nil || state != console.SealEnded || result.Count != (Count{2, true}) {
+	want := catalog.Count{Records: 2, Exact: true}
+	if state, _ := f.observed(); err != nil || state != console.SealEnded || result.Count != want {
 		t.Fatalf("%+v, %v; the node is %s", result, err, state)
 	}
 	if v, err := f.ctl.Verify(t.Context(), result.Snapshot, true); err != nil || len(v.Faults) > 0 {
@@ -34,7 +36,7 @@ func TestSealReadsBackTheFinalSnapshot(t *testing.T) {
 			t.Parallel()
 			f := newFixture(t, make([]byte, backup.KeySize))
 			if !hasKey {
-				f.ctl.Bucket = withoutKey(f.bucket)
+				f.ctl.Bucket = catalog.WithoutKey(f.bucket)
 			}
 			f.takeRequestedSnapshots()
 			s := &sealer{
@@ -83,7 +85,7 @@ func TestSealLostRefusesADamagedSnapshot(t *testing.T) {
 	f := newFixture(t, make([]byte, backup.KeySize))
 	f.take("one")
 	f.damagePacks(false)
-	for _, f.ctl.Bucket = range []*backup.Bucket{f.bucket, withoutKey(f.bucket)} {
+	for _, f.ctl.Bucket = range []*backup.Bucket{f.bucket, catalog.WithoutKey(f.bucket)} {
 		if _, err := f.ctl.SealLost(t.Context(), lost); !errors.As(err, new(*DamagedError)) || f.sealed() {
 			t.Errorf("got %v, want a DamagedError and no seal", err)
 		}
@@ -118,7 +120,7 @@ func TestSealLostNoticesANewerSnapshot(t *testing.T) {
 	for _, named := range []string{"", "one"} {
 		f := newFixture(t, make([]byte, backup.KeySize))
 		f.take("one")
-		f.ctl.Bucket = withoutKey(f.bucket) // so that the read-back starts with a note
+		f.ctl.Bucket = catalog.WithoutKey(f.bucket) // so that the read-back starts with a note
 		f.ctl.Progress = progress.New(onWrite(func() { f.take("two") }))
 		opts := lost
 		opts.Snapshot = named

@@ -7,12 +7,13 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/record"
 )
 
 // Verification is the result of Verify.
 type Verification struct {
-	Info
+	catalog.Info
 	ReadData bool           `json:"read_data"`
 	Faults   []backup.Fault `json:"-"`
 	// Unrestorable lists the partitions that cannot be read in full, if ReadData is set. It can be empty despite
@@ -39,7 +40,7 @@ func (c Controller) Verify(ctx context.Context, name string, readData bool) (Ver
 }
 
 func (c Controller) verify(ctx context.Context, m *backup.Manifest, readData bool) (v Verification, err error) {
-	v = Verification{Info: Describe(m), ReadData: readData}
+	v = Verification{Info: catalog.Describe(m), ReadData: readData}
 	task := c.Progress.Start("verifying", "packs")
 	v.Faults, err = backup.Verify(ctx, c.Bucket, m, readData, func(n, of int) { task.Update(int64(n), int64(of)) })
 	task.Finish()
@@ -85,8 +86,8 @@ func (c Controller) unrestorable(ctx context.Context, m *backup.Manifest, faults
 }
 
 // readRecords reads and counts records the way a bootstrapping node loads them. Damage is a *DamagedError.
-func (c Controller) readRecords(ctx context.Context, m *backup.Manifest, want func(int) bool) (Count, error) {
-	count := Count{Exact: true}
+func (c Controller) readRecords(ctx context.Context, m *backup.Manifest, want func(int) bool) (catalog.Count, error) {
+	count := catalog.Count{Exact: true}
 	read, err := c.scan(ctx, "reading", m, want, true, func(item backup.Item) error {
 		if err := record.Check(item.Key, item.Value); err != nil {
 			return err
@@ -120,7 +121,7 @@ func isDamage(err error) bool {
 }
 
 // verifyChecksums reads back a snapshot that this machine cannot decrypt. Damage is a *DamagedError.
-func (c Controller) verifyChecksums(ctx context.Context, m *backup.Manifest) (Count, error) {
+func (c Controller) verifyChecksums(ctx context.Context, m *backup.Manifest) (catalog.Count, error) {
 	c.Progress.Notef("warning: snapshot %s is encrypted with key %s, which is not this environment's KAI_BACKUP_KEY; "+
 		"only its checksums are verified, and the next generation needs that key", m.Snapshot, m.Key)
 	task := c.Progress.Start("verifying", "packs")
@@ -130,7 +131,7 @@ func (c Controller) verifyChecksums(ctx context.Context, m *backup.Manifest) (Co
 		c.reportDamage(ctx, faults)
 		err = &DamagedError{m.Snapshot, faults}
 	}
-	return countOf(m), err
+	return catalog.CountOf(m), err
 }
 
 func (c Controller) lacksKey(m *backup.Manifest) bool { return m.Key != "" && c.Bucket.Key == nil }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"net/url"
 	"strconv"
 	"strings"
@@ -18,6 +19,8 @@ type listed struct {
 	key     []byte
 	expires int64
 	cas     string
+	// anyVersion means that the key does not come from a listing, so expires and cas are unknown.
+	anyVersion bool
 }
 
 // Keys calls yield with each live key that starts with prefix, in no particular order. Keys that are written or
@@ -109,12 +112,7 @@ func (s Server) Records(ctx context.Context, prefix string, yield func(Record) e
 	defer c.close()
 	f := fetcher{conn: c, yield: yield, plain: map[string]listed{}}
 	err = s.list(ctx, prefix, func(l listed) error {
-		if needsBase64(l.key) {
-			f.single = append(f.single, l)
-		} else {
-			f.plain[string(l.key)] = l
-		}
-		if len(f.plain)+len(f.single) < fetchKeys {
+		if f.add(l); len(f.plain)+len(f.single) < fetchKeys {
 			return nil
 		}
 		return c.retry(ctx, f.fetch)
@@ -125,12 +123,41 @@ func (s Server) Records(ctx context.Context, prefix string, yield func(Record) e
 	return c.retry(ctx, f.fetch)
 }
 
+// Reader reads given keys over one connection.
+type Reader struct{ conn *conn }
+
+// Reader connects to the server. The connection ends with ctx, or with Close.
+func (s Server) Reader(ctx context.Context) (Reader, error) {
+	c, err := s.dial(ctx)
+	return Reader{c}, err
+}
+
+// Close ends the connection.
+func (r Reader) Close() { r.conn.close() }
+
+// Get calls yield with the record of each key that has one. Record.Expires is not reliable.
+func (r Reader) Get(ctx context.Context, keys iter.Seq[string], yield func(Record) error) error {
+	f := fetcher{conn: r.conn, yield: yield, plain: map[string]listed{}}
+	for key := range keys {
+		f.add(listed{key: []byte(key), anyVersion: true})
+	}
+	return r.conn.retry(ctx, f.fetch)
+}
+
 // fetcher reads the values of listed keys. A key leaves it once yielded, so that a retry repeats none.
 type fetcher struct {
 	conn   *conn
 	yield  func(Record) error
 	plain  map[string]listed
 	single []listed // keys that need a meta command
+}
+
+func (f *fetcher) add(l listed) {
+	if needsBase64(l.key) {
+		f.single = append(f.single, l)
+	} else {
+		f.plain[string(l.key)] = l
+	}
 }
 
 func (f *fetcher) fetch() error {
@@ -172,7 +199,7 @@ func (f *fetcher) fetchPlain() error {
 		if err != nil || !asked {
 			return &ReplyError{string(line)}
 		}
-		rewritten := l.cas != string(words[4])
+		rewritten := !l.anyVersion && l.cas != string(words[4])
 		value, err := f.conn.block(line, words[3])
 		if err != nil {
 			return err

@@ -1,4 +1,4 @@
-package backupctl
+package catalog
 
 import (
 	"cmp"
@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"gocloud.dev/gcerrors"
 
 	"kai/backup"
 )
@@ -108,7 +110,7 @@ func (t *Timeline) read(ctx context.Context, b *backup.Bucket, id string) (s kno
 	}
 	delete(t.complete, id)
 	summary := backup.Summarize(ctx, b, id)
-	if notFound(summary.Err) {
+	if gcerrors.Code(summary.Err) == gcerrors.NotFound {
 		return s, nil
 	}
 	switch s.Info = infoOf(summary); s.State {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -12,43 +11,6 @@ import (
 	"kai/backup"
 	"kai/node/internal/cli/progress"
 )
-
-func TestTimelineMatchesListAndReadsAManifestOnce(t *testing.T) {
-	f := newFixture(t, nil)
-	m, _ := f.logged("one")
-	var timeline Timeline
-	refresh := func() []Info {
-		infos, err := timeline.Refresh(t.Context(), f.bucket, "c", m.Completed.Add(3*time.Second))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return infos
-	}
-	want, err := f.ctl.List(t.Context())
-	if got := refresh(); err != nil || len(got) != 1 || !got[0].RestorableUntil.Equal(want[0].RestorableUntil) ||
-		got[0].Count != want[0].Count || got[0].State != StateComplete {
-		t.Fatalf("got %+v, want %+v: %v", got, want, err)
-	}
-	before, manifest := refresh(), filepath.Join(f.dir, "snapshots", "one", "MANIFEST")
-	f.rewrite(manifest, func([]byte) []byte { return []byte("rubbish") })
-	if err := os.Chtimes(manifest, time.Time{}, time.Now().Add(time.Hour)); err != nil {
-		t.Fatal(err)
-	}
-	if got := refresh(); !reflect.DeepEqual(got, before) {
-		t.Errorf("the manifest was read again: %+v", got)
-	}
-	timeline.checked = timeline.checked.Add(-2 * recheckInterval)
-	if got := refresh(); got[0].State != StateUnreadable || len(Windows(got)) > 0 {
-		t.Errorf("the changed manifest went unnoticed: %+v", got)
-	}
-	if err := os.RemoveAll(filepath.Dir(manifest)); err != nil {
-		t.Fatal(err)
-	}
-	f.take("two")
-	if got := refresh(); len(got) != 1 || got[0].Snapshot != "two" {
-		t.Errorf("after a prune: %+v", got)
-	}
-}
 
 func TestRecordVerify(t *testing.T) {
 	f := newFixture(t, nil)

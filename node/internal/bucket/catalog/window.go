@@ -1,4 +1,4 @@
-package backupctl
+package catalog
 
 import (
 	"context"
@@ -6,30 +6,14 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/continuous"
 )
+
+// MaxIdle is the longest time without a log object that idle nodes explain.
+const MaxIdle = 2 * continuous.Heartbeat
 
 // Window is a period to which the data can be restored.
 type Window struct{ From, Until time.Time }
-
-// addWindows sets the restorable periods of infos. It follows the watermarks only for the latest point, and otherwise
-// judges by the names of the objects, because a day's log has tens of thousands.
-func (c Controller) addWindows(ctx context.Context, infos []Info) error {
-	logs, err := listLogs(ctx, c.Bucket, infos)
-	if err != nil {
-		return err
-	}
-	var end logEnd
-	if logged, err := backup.HasLog(ctx, c.Bucket); err != nil {
-		return err
-	} else if logged {
-		// This fails if the key is missing or the bucket has several clusters. The names of the objects must do then.
-		if latest, _ := c.findPoint(ctx, "", time.Time{}); latest != nil {
-			end = logEnd{base: latest.Base.Snapshot, cluster: latest.Cluster, at: latest.End}
-		}
-	}
-	setWindows(infos, logs, end)
-	return ctx.Err()
-}
 
 // listLogs returns, by cluster, the periods since its oldest complete snapshot in which its log has no long pause.
 func listLogs(ctx context.Context, b *backup.Bucket, infos []Info) (map[string][]Window, error) {
@@ -44,7 +28,7 @@ func listLogs(ctx context.Context, b *backup.Bucket, infos []Info) (map[string][
 		}
 		var periods []Window
 		for _, o := range objects {
-			if last := len(periods) - 1; last >= 0 && o.Time.Sub(periods[last].Until) <= maxIdle {
+			if last := len(periods) - 1; last >= 0 && o.Time.Sub(periods[last].Until) <= MaxIdle {
 				periods[last].Until = o.Time
 			} else {
 				periods = append(periods, Window{o.Time, o.Time})
@@ -68,7 +52,7 @@ func setWindows(infos []Info, logs map[string][]Window, end logEnd) {
 		}
 		until := s.Cut
 		for _, period := range logs[s.Cluster] {
-			if period.Until.After(until) && period.From.Sub(until) <= maxIdle {
+			if period.Until.After(until) && period.From.Sub(until) <= MaxIdle {
 				until = period.Until
 			}
 		}
