@@ -40,6 +40,8 @@ func (t trivial) Execute(ops []record.Op, results []record.Result) time.Duration
 // sink is a net.Conn that takes everything.
 type sink struct{ net.Conn }
 
+func (sink) RemoteAddr() net.Addr { return nil }
+
 func (sink) Write(b []byte) (int, error) { return len(b), nil }
 
 // loop makes a connection that can be fed without a network.

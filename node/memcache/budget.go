@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/session"
 	"kai/node/rawio"
 	"kai/node/record"
 )
@@ -180,11 +181,8 @@ func (c *conn) gaveUp() bool {
 }
 
 func (c *conn) openSession() {
-	c.session = c.server.opt.Store.Session()
-	c.introduce()
-	if s, ok := c.session.(interface{ SetAbandoned(func() bool) }); ok {
-		s.SetAbandoned(c.abandoned)
-	}
+	c.caller.Peer, c.caller.Client = c.nc.RemoteAddr(), c.client
+	c.session = c.server.opt.Open(session.Client{Caller: &c.caller, Abandoned: c.abandoned})
 }
 
 // evictStalled closes the connections whose clients have left a large request incomplete, or a reply unread, for too
@@ -206,10 +204,10 @@ func (l *listening) evictStalled() {
 // admitted returns a group's results without those that the Session deferred, and counts those that it refused.
 func (c *conn) admitted(results []record.Result) []record.Result {
 	n := len(results)
-	for ; n > 1 && results[n-1].Status == record.Unavailable && results[n-1].Detail == DetailDeferred; n-- {
+	for ; n > 1 && results[n-1].Cause == record.Deferred; n-- {
 		results[n-1] = record.Result{}
 	}
-	for i := n - 1; i >= 0 && results[i].Status == record.Unavailable && results[i].Detail == DetailOverloaded; i-- {
+	for i := n - 1; i >= 0 && results[i].Cause == record.Overloaded; i-- {
 		c.refused(causeOverloaded, lineOverloaded, false)
 	}
 	return results[:n]

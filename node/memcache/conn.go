@@ -8,6 +8,7 @@ import (
 
 	"kai/node/internal/caller"
 	"kai/node/internal/security/users"
+	"kai/node/internal/session"
 	"kai/node/rawio"
 	"kai/node/record"
 )
@@ -23,7 +24,7 @@ type conn struct {
 	try     *rawio.Writer // like source
 	tls     *tlsLayer     // nil for plaintext; nc stays the bare socket
 	trust   trust
-	session Session
+	session session.Session
 	totals  *shard
 	counts  [numBatched]uint64 // since the last add to totals
 	vec     [2][]byte          // for writev
@@ -90,17 +91,17 @@ func (c *conn) answer(n int) bool {
 	if !c.flush() || c.closing {
 		return false
 	}
-	c.letGo()
+	c.releaseValues()
 	return true
 }
 
 // keptEach is about what the Store keeps of an operation beside its value.
 const keptEach = 1 << 10
 
-// letGo has the Store release what it keeps for the connection before that waits, if it is much: an idle client must not pin it.
-func (c *conn) letGo() {
+// releaseValues frees the session's last results if they are large, so that an idle client does not pin them.
+func (c *conn) releaseValues() {
 	if c.held >= direct {
-		c.session.Execute(nil, nil)
+		c.session.Release()
 	}
 	c.held = 0
 }

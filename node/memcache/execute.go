@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/session"
 	"kai/node/record"
 )
 
@@ -101,9 +102,9 @@ func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result,
 	var took time.Duration
 	switch {
 	case afterTimeout && !noreply:
-		notApplied(results, detailBehind)
+		session.Fail(results, detailBehind)
 	case c.gaveUp():
-		notApplied(results, DetailOverloaded)
+		session.Refuse(results, record.Overloaded)
 	default:
 		if c.session == nil {
 			c.openSession()
@@ -125,13 +126,6 @@ func anyNoreply(entries []entry) bool {
 	return false
 }
 
-// notApplied refuses a whole group.
-func notApplied(results []record.Result, detail string) {
-	for i := range results {
-		results[i] = record.Result{Status: record.Unavailable, Detail: detail}
-	}
-}
-
 // retryNoreply repeats the group's noreply commands that were definitely not applied, as their client would if it
 // knew, and returns how long that took. An unknown outcome is never retried: the command could be applied twice.
 // Once retries have run out, the connection makes single attempts until one succeeds, so that a lasting condition
@@ -145,7 +139,7 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 				at, again = append(at, i), append(again, ops[i])
 			}
 		}
-		untried := len(at) > 0 && results[at[0]].Detail == DetailOverloaded // waiting is no reason to drop a command
+		untried := len(at) > 0 && results[at[0]].Cause == record.Overloaded // waiting is no reason to drop a command
 		if len(at) == 0 || !untried && (c.retriesSpent || took >= retryFor) || c.late.Load() {
 			c.retriesSpent = len(at) > 0
 			return took

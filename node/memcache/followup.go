@@ -126,7 +126,7 @@ func (c *conn) executeAgain(ops []record.Op, group []record.Result) (results []r
 	for i := range results {
 		size += len(results[i].Value)
 	}
-	c.held = max(c.held, size) // for letGo: these values may not appear in any reply
+	c.held = max(c.held, size) // for releaseValues: these values may not appear in any reply
 	return results, took
 }
 

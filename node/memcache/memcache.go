@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/session"
 	"kai/node/record"
 )
 
@@ -65,9 +66,11 @@ type Admin interface {
 	FlushAll(ctx context.Context, delay time.Duration) error
 }
 
-// Options configures a Server. Store is required; every other field has a usable zero value.
+// Options configures a Server. Store or Open is required; every other field has a usable zero value.
 type Options struct {
 	Store Store
+	// Open takes the place of Store in a Kai node. Other programs leave it nil.
+	Open session.Opener
 	// Admin may be nil: no further statistics, and flush_all fails.
 	Admin Admin
 	// Lister may be nil: keys cannot be dumped.
@@ -115,6 +118,9 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
+	if o.Open == nil {
+		o.Open = adapt(o.Store)
+	}
 	if o.Version == "" {
 		o.Version = "1.6.27"
 	}

@@ -17,11 +17,3 @@ func (c *conn) noteParent(key, flags []byte) {
 		}
 	}
 }
-
-// introduce tells a new session whom it serves.
-func (c *conn) introduce() {
-	if s, ok := c.session.(caller.Session); ok {
-		c.caller.Peer, c.caller.Client = c.nc.RemoteAddr(), c.client
-		s.SetCaller(&c.caller)
-	}
-}

@@ -46,7 +46,7 @@ func (i *incarnation) buildComponents() {
 	}
 	attached := keyspace.Cluster{
 		Partitions: i.c.Partitions, Quorum: i.c.Quorum, Table: i.table, Peers: i.peer, Scan: i.volume.Scan,
-		Session: func() memcache.Session { return i.coordinator.Session() }, Forwarded: i.coordinator.Forwarded,
+		Open: i.coordinator.Open, Forwarded: i.coordinator.Forwarded,
 	}
 	i.withEras(&keys, &attached)
 	i.keys = keyspace.New(keys)

@@ -9,7 +9,6 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/data/keyspace"
-	"kai/node/memcache"
 	"kai/node/record"
 )
 
@@ -20,7 +19,7 @@ func operatorKeys(inc *incarnation, without keyspace.Rule) *keyspace.Keyspace {
 	})
 	k.Attach(keyspace.Cluster{
 		Partitions: inc.c.Partitions, Quorum: inc.c.Quorum, Table: inc.table, Peers: inc.peer, Scan: inc.volume.Scan,
-		Session: func() memcache.Session { return inc.coordinator.Session() },
+		Open: inc.coordinator.Open,
 	})
 	go func() { must(k.Run(inc.ctx)) }()
 	return k
@@ -99,7 +98,9 @@ func playRestoreMissing(seed uint64, without keyspace.Rule) error {
 		return key, record.Append(nil, key, &saved), nil
 	}
 	inc := c.nodes[0].current()
-	_, err := operatorKeys(inc, without).RestoreWith(inc.ctx, console.RestoreOptions{Mode: console.RestoreMissing}, next)
+	k := operatorKeys(inc, without)
+	to := keyspace.Restorer{Keys: k, Open: k.Open}
+	_, err := to.RestoreWith(inc.ctx, console.RestoreOptions{Mode: console.RestoreMissing}, next)
 	must(err)
 	clients.Wait()
 	for k := 1; k < keys; k += 2 {

@@ -90,7 +90,7 @@ func TestMeterBoundsValues(t *testing.T) {
 			for _, res := range results {
 				if res.Status == record.Found && len(res.Value) == size {
 					found++
-				} else if res.Status != record.Unavailable || res.Detail != DetailNoMemory || res.Number < size {
+				} else if res.Cause != record.NoMemory || res.Detail != DetailNoMemory || res.Number < size {
 					t.Errorf("%s: %d, %q, %d", name, res.Status, res.Detail, res.Number)
 				}
 			}

@@ -207,10 +207,7 @@ type ignore struct{}
 
 func (ignore) Done(*message.Call) {}
 
-const (
-	minHedge = time.Millisecond
-	detailNF = "the cluster is not bootstrapped yet"
-)
+const minHedge = time.Millisecond
 
 // hedgeAfter is how long a read waits before it asks one more replica: well above what reads take.
 func (c *Coordinator) hedgeAfter() time.Duration {

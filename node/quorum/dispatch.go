@@ -59,7 +59,7 @@ func (f *forward) dispatch(inline bool) bool {
 	}
 	left := time.Until(f.m.deadline)
 	if left <= 0 { // this process did not run for a while, and the other node would take it for new
-		f.m.decide(record.Result{Status: record.Unavailable, Detail: whyDeadline})
+		f.m.decide(record.Result{Status: record.Unavailable, Detail: failedDeadline.String()})
 		return false
 	}
 	c.counters.Forwarded.Add(1)
@@ -148,7 +148,7 @@ func (s *Session) again(muts []*forward, deadline time.Time) {
 		}
 		f.refused.Store(false)
 		if late {
-			f.m.decide(record.Result{Status: record.Unavailable, Detail: whyDeadline})
+			f.m.decide(record.Result{Status: record.Unavailable, Detail: failedDeadline.String()})
 			continue
 		}
 		f.m.decided = false

@@ -5,8 +5,6 @@ import (
 	"kai/node/record"
 )
 
-const whyFlushed = "flush_all ran while the write was under way"
-
 // Era is the latest era that this node knows of; see record.Flushed. Every operation runs in one era.
 func (c *Coordinator) Era() uint32 { return min(max(c.era.Load(), c.localEra()), c.eraLimit.Load()) }
 

@@ -267,11 +267,11 @@ func (m *mutation) decide(res record.Result) {
 	m.done.mutated(m)
 }
 
-// give answers m as undecided: unknown when a proposal may have been accepted somewhere.
-func (c *Coordinator) give(m *mutation, why string) {
+// give gives up on m. Its outcome is unknown if a replica may have accepted one of its proposals.
+func (c *Coordinator) give(m *mutation, why failure) {
 	if len(m.attempts) > 0 && c.has(RuleUnknown) {
-		m.decide(record.Result{Status: record.Unknown, Detail: why})
+		m.decide(record.Result{Status: record.Unknown, Detail: why.String()})
 		return
 	}
-	m.decide(record.Result{Status: record.Unavailable, Detail: why})
+	m.decide(record.Result{Status: record.Unavailable, Detail: why.String()})
 }

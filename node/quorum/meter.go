@@ -49,8 +49,14 @@ func (o *readOp) fetchLarge(i, estimate int) {
 	}
 }
 
-func (o *readOp) noMemory() record.Result {
-	return record.Result{Status: record.Unavailable, Detail: DetailNoMemory, Number: uint64(o.size)}
+// noMemory fills res for a read whose value the Meter refused. It is not inlined, to keep every connection's stack
+// small.
+//
+//go:noinline
+func (o *readOp) noMemory(res *record.Result) {
+	*res = record.Result{
+		Status: record.Unavailable, Cause: record.NoMemory, Detail: DetailNoMemory, Number: uint64(o.size),
+	}
 }
 
 // closer reports whether the read needs more than its first replies.

@@ -17,20 +17,9 @@ const (
 	lineageAge = 10
 )
 
-const (
-	whyDeadline = "no quorum of replicas answered in time"
-	whyStamp    = "cannot persist clock upper bound"
-	whyLineage  = "too many later writes to determine the outcome"
-	whyClock    = "this node's clock is too far from the other nodes' clocks"
-	whyCorrupt  = "the stored state failed its checksum on too many replicas"
-	whyFull     = "the disks of too many replicas are full"
-	whyBehind   = "earlier pipelined request timed out"
-	whyHung     = "this node was paused and the request may be stale; retry"
-)
-
 // decide runs CASPaxos rounds until every mutation of the batch is decided.
 func (c *Coordinator) decide(l *lane, batch []*mutation) {
-	why := whyDeadline
+	why := failedDeadline
 	useSticky := true
 	for try := 0; ; try++ {
 		if batch = c.undecided(batch, why); len(batch) == 0 {
@@ -43,16 +32,18 @@ func (c *Coordinator) decide(l *lane, batch []*mutation) {
 				c.leap(l.p, try)
 			}
 		}
-		// One group a round: prepare and accept must not straddle epochs. If the partition has moved away from this node meanwhile, it goes on from outside.
+		// A round uses one group, because its prepare and accept must not straddle epochs. If the partition has moved
+		// away meanwhile, this node continues to coordinate without being a replica.
 		_, g := c.group(l.hash)
 		t := c.try(l, g, batch, useSticky)
-		if t.why != "" {
+		if t.why != 0 {
 			why = t.why
 		}
-		if t.why == whyClock || t.why == whyStamp && len(g.members) > 1 { // for longer than anybody waits, and perhaps nowhere else
+		// These failures outlast the request timeout, but another coordinator may not have them.
+		if t.why == failedClock || t.why == failedStamp && len(g.members) > 1 {
 			batch = refuse(batch, t.why)
 		}
-		if why == whyFull { // for longer than anybody waits
+		if why == failedFull { // outlasts the request timeout, whoever coordinates
 			for _, m := range batch {
 				if m != nil {
 					c.give(m, why)
@@ -67,8 +58,9 @@ func (c *Coordinator) decide(l *lane, batch []*mutation) {
 	}
 }
 
-// refuse answers those that were never proposed as if this node had not taken them: another coordinator is asked.
-func refuse(batch []*mutation, why string) []*mutation {
+// refuse hands back the mutations that were never proposed, so that their sessions ask another coordinator. It returns
+// the others.
+func refuse(batch []*mutation, why failure) []*mutation {
 	keep := batch[:0]
 	for _, m := range batch {
 		switch {
@@ -76,14 +68,14 @@ func refuse(batch []*mutation, why string) []*mutation {
 		case len(m.attempts) > 0 || m.rewrite:
 			keep = append(keep, m)
 		default:
-			m.decide(record.Result{Detail: why})
+			m.decide(record.Result{Detail: why.String()})
 		}
 	}
 	return keep
 }
 
-// undecided drops what is decided or past its deadline.
-func (c *Coordinator) undecided(batch []*mutation, why string) []*mutation {
+// undecided fails the mutations that are past their deadline, and returns those that are still pending.
+func (c *Coordinator) undecided(batch []*mutation, why failure) []*mutation {
 	now := time.Now()
 	keep := batch[:0]
 	for _, m := range batch {
@@ -91,8 +83,8 @@ func (c *Coordinator) undecided(batch []*mutation, why string) []*mutation {
 		case m == nil:
 		case now.Before(m.deadline):
 			keep = append(keep, m)
-		case why == whyCorrupt && len(m.attempts) == 0:
-			m.decide(record.Result{Status: record.Corrupt, Detail: why})
+		case why == failedCorrupt && len(m.attempts) == 0:
+			m.decide(record.Result{Status: record.Corrupt, Detail: why.String()})
 		default:
 			c.give(m, why)
 		}
@@ -106,17 +98,25 @@ func (c *Coordinator) backoff(l *lane, try int) {
 	time.Sleep(minBackoff/2 + time.Duration((l.seed>>33)%uint64(top)))
 }
 
-// maxLeap is how far ahead of the clock leaps may bring the hybrid time: as far as a fence is reserved, and far less than what replicas refuse.
+// maxLeap bounds how far a leap puts the hybrid time ahead of the wall clock. It is as far as the fence is reserved
+// ahead, and far less than the skew at which replicas reject a ballot.
 const maxLeap = 2 * time.Second
 
-// leap moves the hybrid time on by more than that of others has moved while this try waited. A rival that writes the key all the time has the next ballot promised along with each
-// write, by its clock; where this node's is a millisecond behind, all that it proposed would come too late, for as long as the rival goes on.
+// leap advances the hybrid time by about the pause before this try, after the previous try was outbid.
+//
+// It prevents starvation. A rival that writes the key continuously has its next ballot promised with each write, and
+// takes that ballot from its own clock. If this node's clock is even a millisecond behind, each of its ballots would
+// be too low by the time it arrives, for as long as the rival keeps writing.
+//
+// It is safe because consensus needs ballots to be unique and increasing, not to match a clock: a leap has the same
+// effect as observing a peer's ballot. maxLeap keeps repeated leaps from adding up to a skew that replicas reject.
 func (c *Coordinator) leap(p ring.Partition, try int) {
 	stamp, ok := c.opts.Stamps.TryNext(p, c.ownSlot())
 	if !ok {
 		return
 	}
-	// No further than that, but as far: a hybrid time that the clock does not move gives the next ballot to whoever writes most.
+	// Leap up to the limit rather than not at all. While the hybrid time is ahead of the clock, only writes advance it,
+	// so the coordinator that writes most would win every ballot.
 	to := min(record.Ticks(stamp.Time().Add(minBackoff<<min(try, 5))), record.Ticks(c.opts.Wall().Add(maxLeap)))
 	c.opts.Stamps.Observe(p, record.NewStamp(to, 0))
 }
@@ -133,8 +133,8 @@ func (c *Coordinator) roundTimeout(batch []*mutation) time.Duration {
 }
 
 type tried struct {
-	again bool   // ask again at once, without the sticky state
-	why   string // what stood in the way
+	again bool // ask again at once, without the sticky state
+	why   failure
 }
 
 // try is one CASPaxos round for the batch: learn the state, apply, propose.
@@ -149,14 +149,14 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 		agreed = !c.has(RuleStickyNegative)
 	} else {
 		c.missedWide(l.p, g)
-		var why string
-		if b, agreed, why = c.prepare(l, g, batch); why != "" {
+		var why failure
+		if b, agreed, why = c.prepare(l, g, batch); why != 0 {
 			return tried{why: why}
 		}
 	}
 	id, err := c.opts.Stamps.Next(l.p, c.ownSlot())
 	if err != nil {
-		return tried{why: whyStamp}
+		return tried{why: failedStamp}
 	}
 	f := c.apply(l, batch, id)
 	if c.has(RuleOwnToken) {
@@ -182,11 +182,11 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 }
 
 // prepare asks for promises and fills l.state with the newest accepted state of a read quorum.
-// agreed: a write quorum reported it.
-func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ballot, agreed bool, why string) {
+// agreed means that a write quorum reported that state.
+func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ballot, agreed bool, why failure) {
 	stamp, err := c.opts.Stamps.Next(l.p, c.ownSlot())
 	if err != nil {
-		return b, false, whyStamp
+		return b, false, failedStamp
 	}
 	b = record.Ballot{Epoch: g.conf.Epoch, Stamp: stamp}
 	l.era = c.Era()
@@ -205,20 +205,20 @@ func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ba
 	if !r.won() || r.outdated != 0 {
 		switch {
 		case r.clockRejected != 0 || !g.reads(g.all()&^r.beyond):
-			return b, false, whyClock
+			return b, false, failedClock
 		case g.damaged(r.corrupt):
-			return b, false, whyCorrupt
+			return b, false, failedCorrupt
 		}
-		return b, false, whyDeadline
+		return b, false, failedDeadline
 	}
 	l.state = record.Record{}
 	if len(r.state) > 0 {
 		l.was = append(l.was[:0], r.state...)
 		if record.Decode(l.key, l.was, &l.state) != nil {
-			return b, false, whyCorrupt
+			return b, false, failedCorrupt
 		}
 	}
-	return b, g.writes(r.atMax), ""
+	return b, g.writes(r.atMax), 0
 }
 
 // fold is what a batch makes of a state.
@@ -315,7 +315,7 @@ func (f *fold) answer(batch []*mutation) {
 func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b record.Ballot, id record.Version) tried {
 	stamp, err := c.opts.Stamps.Next(l.p, c.ownSlot())
 	if err != nil {
-		return tried{why: whyStamp}
+		return tried{why: failedStamp}
 	}
 	next := record.Ballot{Epoch: g.conf.Epoch, Stamp: stamp}
 	l.next.Ballot = b
@@ -333,12 +333,12 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 		return tried{}
 	}
 	c.refusedWide(l.p, g, b)
-	why := ""
+	var why failure
 	switch {
 	case !g.writes(g.all() &^ r.full):
-		why = whyFull
+		why = failedFull
 	case r.clockRejected != 0 && r.harmless():
-		why = whyClock
+		why = failedClock
 	}
 	if r.harmless() || r.void(l.key, b, id) {
 		return tried{why: why}

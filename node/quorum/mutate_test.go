@@ -286,7 +286,7 @@ func TestNoTimeOnDisk(t *testing.T) {
 		for _, nd := range r.nodes {
 			nd.stamps.fail.Store(true)
 		}
-		if res := r.do(0, set("v")); res.Status != record.Unavailable || res.Detail != whyStamp {
+		if res := r.do(0, set("v")); res.Status != record.Unavailable || res.Detail != failedStamp.String() {
 			t.Errorf("%+v", res)
 		}
 		for _, nd := range r.nodes {
@@ -329,7 +329,7 @@ func TestFullDisks(t *testing.T) {
 				r.nodes[0].wires[2].answer(c.last, message.Accept)
 				began := time.Now()
 				res := r.do(0, set("new"))
-				if res.Status != c.status || c.status != record.Stored && res.Detail != whyFull {
+				if res.Status != c.status || c.status != record.Stored && res.Detail != failedFull.String() {
 					t.Errorf("%d disks full, first %v: status %d, %q", len(c.full), first, res.Status, res.Detail)
 				}
 				if took := time.Since(began); took > 100*time.Millisecond {

@@ -294,8 +294,8 @@ func (o *readOp) drop() {
 	}
 }
 
-// lookCloser decides the gets that the first answers of their replicas did not, side by side: one after the other, each would wait for the disks, or for a replica
-// that hangs, by itself. The segment has not ended before.
+// lookCloser decides the gets that the first replies left open, and ends the segment. They run concurrently, because
+// each may have to wait for a disk or for a hung replica.
 func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
 	var others sync.WaitGroup
 	last, batch := -1, s.batchID()
@@ -320,7 +320,7 @@ func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
 	for i, sl := range s.slots {
 		if s.isTwin(&sl) && sl.read.state.closer() {
 			results[i] = results[sl.twin-1]
-			if results[i].Detail != DetailNoMemory {
+			if results[i].Cause != record.NoMemory {
 				s.keepRead(&sl, &ops[i], &results[i], s.ended-s.began)
 			}
 		}
@@ -336,22 +336,22 @@ func (s *Session) look(op *record.Op, sl *slot, res *record.Result) {
 		s.c.counters.UnreconciledGets.Add(1)
 	}
 	if o.state == failed && o.g.damaged(o.corrupt) {
-		*res = undecidedRead(whyCorrupt)
+		*res = undecidedRead(failedCorrupt)
 	} else {
 		*res = s.readSlow(op, sl.hash, clock.Time(s.began+timeout), o.context)
 	}
 	s.keepRead(sl, op, res, clock.Now()-s.began)
 	s.closer = s.closer[:0]
 	if !o.afford(len(res.Value)) {
-		*res = o.noMemory()
+		o.noMemory(res)
 	}
 }
 
-// readSlow reads a key whose replicas differ, or of which too few could answer: it takes the newest state of a read quorum, has it
-// accepted by a write quorum at its own ballot, and answers. When somebody proposes meanwhile, a
-// round of the favoured coordinator decides.
+// readSlow reads a key whose replicas differ, or of whose replicas too few answered. It takes the newest state of a
+// read quorum and returns it once a write quorum has accepted it at its original ballot, so that no later read can
+// return an older state. If a concurrent proposal prevents that, a round of the favoured coordinator decides.
 func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, context flight.Context) record.Result {
-	c, why := s.c, whyDeadline
+	c, why := s.c, failedDeadline
 	var buf []byte
 	var tried mask
 	for try := 0; ; try++ {
@@ -369,7 +369,7 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		s.closer = r.answers.steps(s.closer, g, r.kind, g.all(), r.began, s.began)
 		won := r.won()
 		if !won && g.damaged(r.corrupt) {
-			why = whyCorrupt
+			why = failedCorrupt
 		}
 		settled := won && (g.writes(r.atMax) || !c.has(RuleWriteBack))
 		buf = append(buf[:0], r.state...)
@@ -389,20 +389,21 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		if settled {
 			return c.result(op, buf, now, req.Era)
 		}
-		// Who coordinates may hang: the next one is asked soon, then with more patience.
-		patient := min(timeout, c.opts.Timeout>>max(4-try, 2))
-		if res, ok := s.identity(op, hash, time.Now().Add(patient), &tried, context); ok {
+		// A coordinator may be hung, so the first ones get little time and later ones more.
+		wait := min(timeout, c.opts.Timeout>>max(4-try, 2))
+		if res, ok := s.readByRound(op, hash, time.Now().Add(wait), &tried, context); ok {
 			res.Value = slices.Clone(res.Value)
 			return res
 		}
 	}
 }
 
-func undecidedRead(why string) record.Result {
-	if why == whyCorrupt {
-		return record.Result{Status: record.Corrupt, Detail: why}
+func undecidedRead(why failure) record.Result {
+	status := record.Unavailable
+	if why == failedCorrupt {
+		status = record.Corrupt
 	}
-	return record.Result{Status: record.Unavailable, Detail: why}
+	return record.Result{Status: status, Detail: why.String()}
 }
 
 // now is the time that records expire by.

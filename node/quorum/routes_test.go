@@ -215,7 +215,7 @@ func TestUnfounded(t *testing.T) {
 	res := make([]record.Result, 2)
 	s.Execute([]record.Op{get(), set("v")}, res)
 	for _, r := range res {
-		if r.Status != record.Unavailable || r.Detail != detailNF {
+		if r.Status != record.Unavailable || r.Detail != whyNotBootstrapped {
 			t.Errorf("%+v", r)
 		}
 	}

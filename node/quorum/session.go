@@ -9,6 +9,7 @@ import (
 	"kai/node/clock"
 	"kai/node/flight"
 	"kai/node/internal/caller"
+	"kai/node/internal/session"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -55,7 +56,20 @@ func (c *Coordinator) Session() *Session {
 	return s
 }
 
-// Close ends the session; values of the last Execute are not valid any more.
+// Open opens a session for the layers of a Kai node. Other programs use Session.
+func (c *Coordinator) Open(client session.Client) session.Session {
+	s := c.Session()
+	s.caller, s.meter = client.Caller, client.Meter
+	return s
+}
+
+// Release frees the values of the last Execute, so that an idle session keeps nothing alive.
+func (s *Session) Release() {
+	s.recycle()
+	clear(s.slots[:cap(s.slots)])
+}
+
+// Close ends the session. The values of the last Execute become invalid.
 func (s *Session) Close() { s.recycle() }
 
 func (s *Session) recycle() {
@@ -82,16 +96,18 @@ func (s *Session) recycle() {
 // key take effect in the order of ops. Result.Value stays valid until the next Execute; the ops'
 // slices must stay valid until Execute returns. It returns how long it took.
 //
-// Those behind a segment that has waited in vain for most of the timeout are not tried: all of a batch together keep to it, more or less.
+// Once the batch has spent half of the timeout and an operation has failed, the later segments are not tried, so that
+// the whole batch roughly keeps to one timeout. An empty batch has the effect of Release.
 func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duration {
+	if len(ops) == 0 {
+		s.Release()
+		return 0
+	}
 	s.recycle()
 	began := clock.Now()
 	s.ended = began
 	if s.caller == nil {
 		s.batch = 0
-	}
-	if len(ops) == 0 { // the caller will rest: keep nothing alive meanwhile
-		clear(s.slots[:cap(s.slots)])
 	}
 	for len(ops) > 0 {
 		n := s.segment(ops)
@@ -101,7 +117,7 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 		}
 		ops, results = ops[n:], results[n:]
 	}
-	for _, f := range s.muts { // what the caller owns must not stay alive with a session that rests, nor in the pool
+	for _, f := range s.muts { // neither an idle session nor the pool may keep the caller's memory alive
 		f.m.op = record.Op{}
 	}
 	return s.ended - began
@@ -191,9 +207,9 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 		}
 		switch p, g := c.group(sl.hash); {
 		case g == nil:
-			s.nobody(&results[i], detailNF)
+			s.failUnsent(&results[i], whyNotBootstrapped)
 		case c.pulse.stale(s.began):
-			s.nobody(&results[i], whyHung)
+			s.failUnsent(&results[i], whyHung)
 		default:
 			sl.mut = s.mutate(p, g, op, sl.hash, deadline, len(ops) == 1, 0, s.begin(op))
 		}
@@ -207,7 +223,7 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 		}
 		p, g := c.group(sl.hash)
 		if g == nil {
-			s.nobody(&results[i], detailNF)
+			s.failUnsent(&results[i], whyNotBootstrapped)
 			continue
 		}
 		gets++
@@ -251,8 +267,8 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 	}
 }
 
-// nobody decides an operation that nobody is asked to do.
-func (s *Session) nobody(res *record.Result, why string) {
+// failUnsent fails an operation of the segment that is sent to no replica.
+func (s *Session) failUnsent(res *record.Result, why string) {
 	*res = record.Result{Status: record.Unavailable, Detail: why}
 	s.pending.Add(-1)
 }
@@ -321,7 +337,7 @@ func (s *Session) collect(op *record.Op, sl *slot, res *record.Result, took time
 		*res = s.c.result(op, enc, s.now, s.era)
 		s.keepRead(sl, op, res, took)
 	case sl.read != nil && sl.read.state == unaffordable:
-		*res = sl.read.noMemory()
+		sl.read.noMemory(res)
 	case sl.mut != nil:
 		*res = sl.mut.m.res
 		s.keepMutation(sl.mut, op, took)
@@ -333,8 +349,10 @@ func (s *Session) collect(op *record.Op, sl *slot, res *record.Result, took time
 	return true
 }
 
-// identity has the favoured coordinator outside tried read by a round of its own, and notes that in tried: who does not answer may hang.
-func (s *Session) identity(
+// readByRound reads a key with a consensus round that changes nothing. It asks the favoured coordinator that is not in
+// tried and adds it to tried, because a coordinator that does not answer may be hung. Once all have been tried, it
+// starts over.
+func (s *Session) readByRound(
 	op *record.Op, hash uint64, deadline time.Time, tried *mask, context flight.Context,
 ) (record.Result, bool) {
 	p, g := s.c.group(hash)

@@ -98,17 +98,17 @@ func (r *localRead) Done(call *message.Call) {
 	r.done, r.status, r.ballot, r.record = true, call.Reply.Status, call.Reply.Ballot, call.Reply.Record
 }
 
-// fromSticky fills l.state if what this coordinator knows makes a Prepare needless, and returns the ballot to propose with:
-// the local replica still holds, in memory, the state this coordinator wrote last; or else see fromWide. Only if patient, it
-// may wait for the disk.
-func (c *Coordinator) fromSticky(l *lane, g *Group, patient bool) (record.Ballot, bool) {
+// fromSticky reports whether the Prepare can be skipped. If so, it fills l.state and returns the ballot to propose
+// with. That is the case if the local replica still holds, in memory, the state that this coordinator wrote last, or
+// under the conditions of fromWide. It waits for the disk only if mayBlock is set.
+func (c *Coordinator) fromSticky(l *lane, g *Group, mayBlock bool) (record.Ballot, bool) {
 	acc, next, ok := c.sticky.take(l.hash)
 	if g.self < 0 {
 		return record.Ballot{}, false
 	}
 	w := c.wideOf(l.p, g)
 	if !ok || next.Epoch != g.conf.Epoch || w != nil && next.Less(w.ballot) { // a promise given since is above it
-		return c.fromWide(l, g, w, patient)
+		return c.fromWide(l, g, w, mayBlock)
 	}
 	if !c.readLocal(l, g, false) || l.local.ballot != acc || len(l.local.record) == 0 {
 		return record.Ballot{}, false
@@ -117,9 +117,9 @@ func (c *Coordinator) fromSticky(l *lane, g *Group, patient bool) (record.Ballot
 	return next, true
 }
 
-// readLocal asks the local replica for what it has of l's key; patient: also on the disk. l.local is that, if true, until
-// the next read of l.
-func (c *Coordinator) readLocal(l *lane, g *Group, patient bool) bool {
+// readLocal reads l's key from the local replica into l.local, which stays valid until the next read of l. It reports
+// whether that succeeded. It reads from the disk only if mayBlock is set.
+func (c *Coordinator) readLocal(l *lane, g *Group, mayBlock bool) bool {
 	r, call := &l.local, c.call()
 	defer c.recycle(call)
 	r.done = false
@@ -132,7 +132,7 @@ func (c *Coordinator) readLocal(l *lane, g *Group, patient bool) bool {
 	if !r.done {
 		return false
 	}
-	if patient && r.status == message.Busy {
+	if mayBlock && r.status == message.Busy {
 		w := diskRead{make(chan localRead, 1)}
 		call.Completion, call.InMemory = w, false
 		local.Send(call)

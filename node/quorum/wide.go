@@ -79,13 +79,13 @@ func (w *wide) use(hash uint64) bool {
 	return word.Or(m)&m == 0
 }
 
-// fromWide fills l.state with the local replica's state if the wide promise says that a quorum would tell the same, and returns
-// the ballot to propose with.
-func (c *Coordinator) fromWide(l *lane, g *Group, w *wide, patient bool) (record.Ballot, bool) {
+// fromWide fills l.state from the local replica if the wide promise guarantees that a quorum would report the same
+// state, and returns the ballot to propose with.
+func (c *Coordinator) fromWide(l *lane, g *Group, w *wide, mayBlock bool) (record.Ballot, bool) {
 	if w == nil || !w.clean.Has(message.Leaf(l.hash)) && c.has(RuleWideSums) {
 		return record.Ballot{}, false
 	}
-	if !c.readLocal(l, g, patient) || !l.local.ballot.Less(w.ballot) || !w.use(l.hash) && c.has(RuleWideOnce) {
+	if !c.readLocal(l, g, mayBlock) || !l.local.ballot.Less(w.ballot) || !w.use(l.hash) && c.has(RuleWideOnce) {
 		return record.Ballot{}, false
 	}
 	l.state = record.Record{}

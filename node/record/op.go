@@ -115,6 +115,8 @@ type Result struct {
 	Status Status
 	// Marks are those that the operation found, and Won or Created.
 	Marks Marks
+	// Cause is 0, or classifies an Unavailable result.
+	Cause Cause
 	Flags uint32
 	// Expiry is the one that a read, Incr or Decr with Describe found.
 	Expiry uint32

@@ -22,16 +22,6 @@ type keyedParent struct {
 	Parent
 }
 
-// Session is a session that wants to know its Caller. SetCaller must precede the first operation.
-type Session interface{ SetCaller(*Caller) }
-
-// Pass gives c to session, if that is a Session.
-func Pass(c *Caller, session any) {
-	if s, ok := session.(Session); ok {
-		s.SetCaller(c)
-	}
-}
-
 // SetParent makes p the parent of the operation whose key is this very slice, until Reset.
 func (c *Caller) SetParent(key []byte, p Parent) {
 	c.parents = append(c.parents, keyedParent{&key[0], p})

@@ -6,7 +6,6 @@ import (
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/keyspace"
-	"kai/node/memcache"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -32,7 +31,7 @@ func (m *Member) attachKeyspace(d *DataPath) {
 	f := d.Founding
 	m.Keys.Attach(tuned(m, keyspace.Cluster{
 		Partitions: f.Partitions, Quorum: f.Quorum, Table: d.Table, Peers: m.Mesh.Peer, Scan: m.store.Scan,
-		Session: func() memcache.Session { return d.Coordinator.Session() }, Forwarded: d.Coordinator.Forwarded,
+		Open: d.Coordinator.Open, Forwarded: d.Coordinator.Forwarded,
 		Eras: d.Coordinator, Meta: m.store, Heads: d.Replica.Heads, Held: d.Replica.Held, Horizon: m.Fence.Horizon,
 		LimitEra: func(era uint32) { d.Replica.LimitEra(era); d.Coordinator.LimitEra(era) },
 		Nodes:    func() []ring.NodeID { return cluster.LiveMembers(m.membership.View()) },

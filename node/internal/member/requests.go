@@ -28,8 +28,6 @@ func (m *Member) wireRequests() {
 	m.Seal = seal.New(tuned(m, seal.Options{Self: self, Meta: m.store, Wall: m.o.Wall, Logger: m.log}))
 	m.Sampler = hotkeys.New()
 	m.Keys = keyspace.New(tuned(m, keyspace.Options{
-		AdmittedSession: func() memcache.Session { return m.Admission.Session() },
-
 		Self: self, Gate: m.Seal, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration, Logger: m.log,
 		Upgraded: m.upgrade.Reached(upgrade.V2), TimedEras: m.upgrade.Reached(upgrade.V3), FlushAll: cfg.FlushAll,
 		Sampler: m.Sampler, Wall: m.o.Wall,
@@ -49,7 +47,7 @@ func (m *Member) wireRequests() {
 		client = proxy.Trusted(trusted).Client
 	}
 	m.Clients = memcache.NewServer(tuned(m, memcache.Options{
-		Store: m.Admission, Admin: memcacheAdmin{m}, Logger: m.log,
+		Open: m.Admission.Open, Admin: memcacheAdmin{m}, Logger: m.log,
 		Lister: m.Keys, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
 		BufferBytes: m.o.Budget.Requests, Starved: m.Admission.Starved,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
@@ -62,7 +60,7 @@ func (m *Member) wireRequests() {
 // newAdmission puts admission control in front of the keyspace.
 func (m *Member) newAdmission() *admission.Controller {
 	return admission.New(tuned(m, admission.Options{
-		Store: m.Keys, WindowBytes: m.o.Budget.Window(), ReplyBytes: m.o.Budget.Replies,
+		Open: m.Keys.Open, WindowBytes: m.o.Budget.Window(), ReplyBytes: m.o.Budget.Replies,
 		RequestTimeout: m.cfg.RequestTimeout,
 		Pressure: func(key []byte) quorum.Pressure {
 			if d := m.data.Load(); d != nil {
@@ -71,6 +69,11 @@ func (m *Member) newAdmission() *admission.Controller {
 			return quorum.NoQuorum
 		},
 	}))
+}
+
+// Restorer returns what restores records through admission control.
+func (m *Member) Restorer() keyspace.Restorer {
+	return keyspace.Restorer{Keys: m.Keys, Open: m.Admission.Open}
 }
 
 // memcacheAdmin implements memcache.Admin.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/memcache"
+	"kai/node/internal/session"
 	"kai/node/quorum"
 )
 
@@ -16,15 +16,15 @@ const defaultMaxWait = 30 * time.Second
 
 // Options configures a Controller.
 type Options struct {
-	// Store executes what is admitted. Its sessions may implement SetMeter(quorum.Meter).
-	Store memcache.Store
+	// Open opens the sessions that execute what is admitted.
+	Open session.Opener
 	// Pressure reports whether the replicas of a key are ready for bulk writes. It must not block.
 	Pressure func(key []byte) quorum.Pressure
 	// WindowBytes bounds the bulk writes in flight, and likewise the bulk reads.
 	WindowBytes int64
 	// ReplyBytes bounds the large values that wait to be written to clients.
 	ReplyBytes int64
-	// RequestTimeout is the Store's. Admitted requests should take a small part of it.
+	// RequestTimeout is the coordinator's. Admitted requests should take a small part of it.
 	RequestTimeout time.Duration
 	// MaxWait is how long a request waits before it is refused; 0 means 30 s.
 	MaxWait time.Duration
@@ -44,7 +44,7 @@ const (
 // causeNames appear in metric labels and must not change.
 var causeNames = [numCauses]string{"writes", "reads", "replies", "backlog"}
 
-// Controller admits the requests of one node's clients. It implements memcache.Store and is safe for concurrent use.
+// Controller admits the requests of one node's clients. It is safe for concurrent use.
 type Controller struct {
 	opts                   Options
 	writes, reads, replies window

@@ -13,7 +13,7 @@ const (
 	sessionBytes = 4 << 20
 )
 
-// meter implements quorum.Meter for one session. Outside the Store's Execute, its fields belong to the session.
+// meter implements quorum.Meter for one session. Outside the inner Execute, its fields belong to the session.
 type meter struct {
 	replies *window
 

@@ -4,8 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/caller"
-	"kai/node/memcache"
+	"kai/node/internal/session"
 	"kai/node/quorum"
 	"kai/node/record"
 )
@@ -24,19 +23,18 @@ const (
 	maxPause = 50 * time.Millisecond
 )
 
-// Session implements memcache.Store.
-func (c *Controller) Session() memcache.Session {
-	s := &session{c: c, inner: c.opts.Store.Session(), meter: meter{replies: &c.replies}}
-	if metered, ok := s.inner.(interface{ SetMeter(quorum.Meter) }); ok {
-		metered.SetMeter(&s.meter)
-	}
+// Open is a session.Opener whose sessions wait for admission. It replaces the client's Meter with its own.
+func (c *Controller) Open(client session.Client) session.Session {
+	s := &admitted{c: c, meter: meter{replies: &c.replies}, abandoned: client.Abandoned}
+	client.Meter = &s.meter
+	s.inner = c.opts.Open(client)
 	return s
 }
 
-// session admits the groups of one connection.
-type session struct {
+// admitted is the session of one connection.
+type admitted struct {
 	c     *Controller
-	inner memcache.Session
+	inner session.Session
 	meter meter
 	flows [numCauses]flow
 	// abandoned reports that the client has given up; it may be nil.
@@ -47,11 +45,11 @@ type session struct {
 	writtenAt  time.Time // when written last reached lightBytes
 }
 
-// Execute implements memcache.Session. The time that it returns includes the wait for admission. A small group from a
+// Execute implements session.Session. The time that it returns includes the wait for admission. A small group from a
 // light connection passes without a lock or a look at the clock.
-func (s *session) Execute(ops []record.Op, results []record.Result) time.Duration {
+func (s *admitted) Execute(ops []record.Op, results []record.Result) time.Duration {
 	if s.meter.held > 0 {
-		s.dropValues()
+		s.Release() // a connection holds nothing while it waits
 	}
 	var writeBytes, gets int64
 	for i := range ops {
@@ -83,26 +81,20 @@ func (s *session) Execute(ops []record.Op, results []record.Result) time.Duratio
 	return took
 }
 
-// SetAbandoned is called by the memcache server before the first Execute.
-func (s *session) SetAbandoned(abandoned func() bool) { s.abandoned = abandoned }
-
-// SetCaller implements caller.Session.
-func (s *session) SetCaller(c *caller.Caller) { caller.Pass(c, s.inner) }
-
-// Close implements memcache.Session.
-func (s *session) Close() {
+// Close implements session.Session.
+func (s *admitted) Close() {
 	s.inner.Close()
 	s.meter.keep(0)
 }
 
-// dropValues ends the life of the last results, so that a connection holds nothing while it waits.
-func (s *session) dropValues() {
-	s.inner.Execute(nil, nil)
+// Release implements session.Session.
+func (s *admitted) Release() {
+	s.inner.Release()
 	s.meter.keep(0)
 }
 
 // heavy counts a small group, and reports whether the connection writes so fast that it should heed a backlog now.
-func (s *session) heavy(bytes int64) bool {
+func (s *admitted) heavy(bytes int64) bool {
 	if s.written += bytes; s.written < lightBytes {
 		return false
 	}
@@ -112,7 +104,7 @@ func (s *session) heavy(bytes int64) bool {
 }
 
 // admit executes a group once its replicas are ready and bytes of k's window are free. bytes may be 0.
-func (s *session) admit(k cause, bytes int64, ops []record.Op, results []record.Result) time.Duration {
+func (s *admitted) admit(k cause, bytes int64, ops []record.Op, results []record.Result) time.Duration {
 	c, arrived := s.c, time.Now()
 	deadline, w := arrived.Add(c.opts.MaxWait), c.window(k)
 	for pause, holding, waitedFor := minPause, false, k; ; {
@@ -147,7 +139,7 @@ func (s *session) admit(k cause, bytes int64, ops []record.Op, results []record.
 }
 
 // pressure returns Backlogged if a bulk write should wait, otherwise NoQuorum if any operation lacks a quorum.
-func (s *session) pressure(k cause, ops []record.Op) quorum.Pressure {
+func (s *admitted) pressure(k cause, ops []record.Op) quorum.Pressure {
 	worst := quorum.Ready
 	for i := range ops {
 		switch p := s.c.opts.Pressure(ops[i].Key); {
@@ -161,38 +153,30 @@ func (s *session) pressure(k cause, ops []record.Op) quorum.Pressure {
 }
 
 // refuse answers a group that was never executed, and returns how long it waited.
-func (s *session) refuse(k cause, results []record.Result, arrived time.Time) time.Duration {
+func (s *admitted) refuse(k cause, results []record.Result, arrived time.Time) time.Duration {
 	s.c.tallies[k].refused.Add(int64(len(results)))
-	fill(results, memcache.DetailOverloaded)
+	session.Refuse(results, record.Overloaded)
 	return time.Since(arrived)
 }
 
 // deferRest defers a group of gets from the first one whose value was refused. If that is the very first, it waits for
 // memory and executes that get alone, so that the connection always advances.
-func (s *session) deferRest(ops []record.Op, results []record.Result) time.Duration {
+func (s *admitted) deferRest(ops []record.Op, results []record.Result) time.Duration {
 	s.meter.refused = false
-	first := slices.IndexFunc(results, func(r record.Result) bool {
-		return r.Status == record.Unavailable && r.Detail == quorum.DetailNoMemory
-	})
+	first := slices.IndexFunc(results, func(r record.Result) bool { return r.Cause == record.NoMemory })
 	if first != 0 {
 		if first > 0 {
-			fill(results[first:], memcache.DetailDeferred)
+			session.Refuse(results[first:], record.Deferred)
 		}
 		return 0
 	}
 	bytes, arrived := int64(results[0].Number), time.Now()
-	fill(results, memcache.DetailDeferred)
-	s.dropValues()
+	session.Refuse(results, record.Deferred)
+	s.Release()
 	if !s.c.acquire(causeReplies, &s.flows[causeReplies], bytes, arrived.Add(s.c.opts.MaxWait)) {
 		return s.refuse(causeReplies, results, arrived)
 	}
 	s.meter.reserved, s.meter.force = bytes, true
 	results[0] = record.Result{}
 	return time.Since(arrived) + s.inner.Execute(ops[:1], results[:1])
-}
-
-func fill(results []record.Result, detail string) {
-	for i := range results {
-		results[i] = record.Result{Status: record.Unavailable, Detail: detail}
-	}
 }

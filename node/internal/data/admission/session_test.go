@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/memcache"
+	"kai/node/internal/session"
 	"kai/node/quorum"
 	"kai/node/record"
 )
@@ -39,9 +39,11 @@ type clusterSession struct {
 	meter quorum.Meter
 }
 
-func (c *cluster) Session() memcache.Session      { return &clusterSession{cluster: c} }
-func (s *clusterSession) SetMeter(m quorum.Meter) { s.meter = m }
-func (s *clusterSession) Close()                  {}
+func (c *cluster) Open(client session.Client) session.Session {
+	return &clusterSession{cluster: c, meter: client.Meter}
+}
+func (s *clusterSession) Release() {}
+func (s *clusterSession) Close()   {}
 
 func (s *clusterSession) Execute(ops []record.Op, results []record.Result) time.Duration {
 	var bytes int64
@@ -51,7 +53,7 @@ func (s *clusterSession) Execute(ops []record.Op, results []record.Result) time.
 		} else if size, _ := strconv.Atoi(string(op.Key)); size < 4<<10 || s.meter.Charge(size) {
 			results[i] = record.Result{Status: record.Found, Value: zeros[:size]}
 		} else {
-			results[i] = record.Result{Status: record.Unavailable, Detail: quorum.DetailNoMemory, Number: uint64(size)}
+			results[i] = record.Result{Status: record.Unavailable, Cause: record.NoMemory, Number: uint64(size)}
 		}
 	}
 	s.executed.Add(int64(len(ops)))
@@ -80,7 +82,7 @@ func (c *cluster) commit(bytes int64) (time.Duration, record.Status) {
 
 func (c *cluster) controller() *Controller {
 	return New(Options{
-		Store: c, WindowBytes: 4 << 20, ReplyBytes: 8 << 20, RequestTimeout: timeout,
+		Open: c.Open, WindowBytes: 4 << 20, ReplyBytes: 8 << 20, RequestTimeout: timeout,
 		Pressure: func([]byte) quorum.Pressure { return quorum.Pressure(c.pressure.Load()) },
 	})
 }
@@ -99,17 +101,19 @@ func gets(sizes ...int) (ops []record.Op) {
 	return ops
 }
 
-func execute(s memcache.Session, ops []record.Op) ([]record.Result, time.Duration) {
+func execute(s session.Session, ops []record.Op) ([]record.Result, time.Duration) {
 	results := make([]record.Result, len(ops))
 	return results, s.Execute(ops, results)
 }
 
 // load repeats a group on each of several connections for some time. It returns the groups stored and failed.
-func load(store memcache.Store, connections int, ops []record.Op, d time.Duration) (stored, failed int64) {
+func load(store interface {
+	Open(session.Client) session.Session
+}, connections int, ops []record.Op, d time.Duration) (stored, failed int64) {
 	var all sync.WaitGroup
 	for range connections {
 		all.Go(func() {
-			s := store.Session()
+			s := store.Open(session.Client{})
 			defer s.Close()
 			for end := time.Now().Add(d); time.Now().Before(end); {
 				if results, _ := execute(s, ops); results[0].Status == record.Stored {
@@ -170,7 +174,7 @@ func TestBulkWritersDoNotStarveOthers(t *testing.T) {
 		gate := (&cluster{rate: 10 * mb}).controller()
 		var bulk sync.WaitGroup
 		bulk.Go(func() { load(gate, 32, sets(1, mb), time.Minute) }) // the queue is 3 s long
-		s := gate.Session()
+		s := gate.Open(session.Client{})
 		for _, ops := range [][]record.Op{gets(100), sets(1, 100), sets(1, 50_000), sets(64, 100)} {
 			time.Sleep(5 * time.Second)
 			if _, took := execute(s, ops); took > 400*time.Millisecond {
@@ -204,7 +208,7 @@ func TestBacklogHoldsBulkWritesOnly(t *testing.T) {
 		time.AfterFunc(stall, func() { store.pressure.Store(uint32(quorum.Ready)) })
 		var all sync.WaitGroup
 		all.Go(func() {
-			results, took := execute(gate.Session(), sets(1, mb))
+			results, took := execute(gate.Open(session.Client{}), sets(1, mb))
 			if results[0].Status != record.Stored || took < stall {
 				t.Errorf("a large write: %+v after %v", results[0], took)
 			}
@@ -214,7 +218,7 @@ func TestBacklogHoldsBulkWritesOnly(t *testing.T) {
 				t.Errorf("a fast writer of small values stored %d, and %d failed", stored, failed)
 			}
 		})
-		light := gate.Session()
+		light := gate.Open(session.Client{})
 		for range 500 {
 			time.Sleep(10 * time.Millisecond)
 			if _, took := execute(light, append(sets(1, 100), gets(100_000)...)); took > 10*time.Millisecond {
@@ -234,9 +238,9 @@ func TestLastingOverloadIsRefusedUnapplied(t *testing.T) {
 		gate := store.controller()
 		refused := func(after time.Duration) {
 			t.Helper()
-			results, took := execute(gate.Session(), sets(2, mb))
+			results, took := execute(gate.Open(session.Client{}), sets(2, mb))
 			for _, r := range results {
-				if r.Status != record.Unavailable || r.Detail != memcache.DetailOverloaded || took != after {
+				if r.Status != record.Unavailable || r.Cause != record.Overloaded || took != after {
 					t.Errorf("%+v after %v", r, took)
 				}
 			}
@@ -262,8 +266,7 @@ func TestAbandonedWriteIsNotAppliedLate(t *testing.T) {
 			timer := time.AfterFunc(stall, func() { store.pressure.Store(uint32(quorum.Ready)) })
 			defer timer.Stop()
 			gate := store.controller()
-			s := gate.Session().(*session)
-			s.SetAbandoned(func() bool { return true })
+			s := gate.Open(session.Client{Abandoned: func() bool { return true }})
 			results, _ := execute(s, sets(1, mb))
 			if applied := store.executed.Load() > 0; results[0].Status != want || applied != (want == record.Stored) {
 				t.Errorf("after a stall of %v: %+v, applied=%v", stall, results[0], applied)
@@ -300,7 +303,7 @@ func outcomes(results []record.Result) (text string) {
 		switch {
 		case r.Status != record.Unavailable:
 			text += "+"
-		case r.Detail == memcache.DetailDeferred:
+		case r.Cause == record.Deferred:
 			text += "d"
 		default:
 			text += "!"
@@ -311,7 +314,7 @@ func outcomes(results []record.Result) (text string) {
 
 func TestLargeRepliesAreDeferred(t *testing.T) {
 	gate := (&cluster{}).controller()
-	s := gate.Session()
+	s := gate.Open(session.Client{})
 	for _, c := range []struct {
 		ops  []record.Op
 		want string
@@ -324,18 +327,18 @@ func TestLargeRepliesAreDeferred(t *testing.T) {
 			t.Errorf("got %s, want %s", outcomes(results), c.want)
 		}
 	}
-	s.Execute(nil, nil)
+	s.Release()
 	wantIdle(t, gate)
 }
 
 func TestRepliesShareOneBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := (&cluster{}).controller()
-		slow := []memcache.Session{gate.Session(), gate.Session()}
+		slow := []session.Session{gate.Open(session.Client{}), gate.Open(session.Client{})}
 		for _, s := range slow {
 			execute(s, gets(4*mb)) // and the client does not read it
 		}
-		s := gate.Session()
+		s := gate.Open(session.Client{})
 		if results, took := execute(s, gets(100, 20_000)); outcomes(results) != "++" || took > 0 {
 			t.Errorf("small values: %s after %v", outcomes(results), took)
 		}
@@ -359,7 +362,7 @@ func TestRepliesShareOneBudget(t *testing.T) {
 
 func TestSmallGroupsTakeNoLockAndAllocateNothing(t *testing.T) {
 	gate := (&cluster{}).controller()
-	s, ops := gate.Session(), append(sets(2, 100), gets(100, 100)...)
+	s, ops := gate.Open(session.Client{}), append(sets(2, 100), gets(100, 100)...)
 	results := make([]record.Result, len(ops))
 	for _, k := range []cause{causeWrites, causeReads, causeReplies} {
 		gate.window(k).mu.Lock() // a group that took one would hang

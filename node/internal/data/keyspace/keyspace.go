@@ -14,7 +14,7 @@ import (
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/hotkeys"
-	"kai/node/memcache"
+	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -34,9 +34,6 @@ type Options struct {
 	// MaxValueBytes and Expiration limit restored records as they limit client writes.
 	MaxValueBytes int
 	Expiration    bool
-	// AdmittedSession opens a session of this Keyspace behind admission control, which slows restores to the rate at
-	// which the cluster commits. The default is Session.
-	AdmittedSession func() memcache.Session
 	// Sampler, if not nil, observes the sessions that serve clients.
 	Sampler *hotkeys.Sampler
 	// Upgraded reports whether all nodes know eras. Until then, flush_all deletes key by key. The default is never.
@@ -87,8 +84,8 @@ const (
 type Cluster struct {
 	Partitions int
 	Quorum     ring.Quorum
-	// Session and Forwarded are the coordinator's methods of the same names.
-	Session   func() memcache.Session
+	// Open and Forwarded are the coordinator's methods of the same names.
+	Open      session.Opener
 	Forwarded func(*message.Call)
 	Table     interface {
 		Configuration(ring.Partition) ring.Configuration
@@ -113,18 +110,13 @@ type Cluster struct {
 	probes func() []uint32 // see findProbes
 }
 
-// Keyspace implements memcache.Store and console.Restorer. It is safe for concurrent use.
+// Keyspace implements memcache.Lister. It is safe for concurrent use.
 type Keyspace struct {
 	opts     Options
 	cluster  atomic.Pointer[Cluster]
 	schedule flushSchedule
 	flushes  flushTracker
 }
-
-var (
-	_ memcache.Store  = (*Keyspace)(nil)
-	_ memcache.Lister = (*Keyspace)(nil)
-)
 
 // New returns a Keyspace that refuses every operation until Attach is called. It starts nothing.
 func New(opts Options) *Keyspace {

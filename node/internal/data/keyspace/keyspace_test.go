@@ -12,7 +12,7 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/api"
-	"kai/node/memcache"
+	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/quorum"
 	"kai/node/record"
@@ -47,8 +47,8 @@ func (f *fake) newNode(id ring.NodeID) *Keyspace {
 	k := New(Options{Self: id, Gate: f, MaxValueBytes: 100})
 	k.Attach(Cluster{
 		Partitions: 1, Quorum: ring.Quorum{N: 2, R: 2, W: 2}, Table: f, Scan: f.scan,
-		Session: func() memcache.Session { return f },
-		Peers:   func(id ring.NodeID) quorum.Replica { return fakePeer{f, id} },
+		Open:  func(session.Client) session.Session { return f },
+		Peers: func(id ring.NodeID) quorum.Replica { return fakePeer{f, id} },
 		Forwarded: func(call *message.Call) {
 			call.Reply.Status = message.OK
 			call.Completion.Done(call)
@@ -59,7 +59,10 @@ func (f *fake) newNode(id ring.NodeID) *Keyspace {
 
 func (f *fake) Closed() bool         { return f.closed }
 func (f *fake) State() api.SealState { return f.state }
+func (f *fake) Release()             {}
 func (f *fake) Close()               {}
+
+func (k *Keyspace) restorer() Restorer { return Restorer{Keys: k, Open: k.Open} }
 
 func (f *fake) Configuration(ring.Partition) ring.Configuration {
 	return ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b"}}
@@ -114,7 +117,7 @@ func (f *fake) scan(_ ring.Partition, after []byte, visit func(key, enc []byte) 
 func (f *fake) set(key string)        { do(f, record.Set, key) }
 func (f *fake) get(key string) string { return string(do(f, record.Get, key).Value) }
 
-func do(s memcache.Session, kind record.OpKind, key string) record.Result {
+func do(s session.Session, kind record.OpKind, key string) record.Result {
 	var results [1]record.Result
 	s.Execute([]record.Op{{Kind: kind, Key: []byte(key), Value: []byte("new")}}, results[:])
 	return results[0]
@@ -190,7 +193,7 @@ func TestGateStopsEveryWriter(t *testing.T) {
 			if state == api.SealEnded && !strings.Contains(results[1].Detail, "has ended") {
 				t.Errorf("get on an ended cluster: %+v", results[1])
 			}
-			if _, err := f.a.Restore(t.Context(), true, oneRecord("k", oldValue)); err != why {
+			if _, err := f.a.restorer().Restore(t.Context(), true, oneRecord("k", oldValue)); err != why {
 				t.Errorf("%s: restore: %v", state, err)
 			}
 			if f.a.FlushAll(t.Context(), 0) == nil || f.a.FlushAll(t.Context(), time.Hour) == nil {

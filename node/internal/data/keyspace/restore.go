@@ -15,6 +15,7 @@ import (
 	"kai/node/flight"
 	"kai/node/internal/mutant"
 	"kai/node/internal/ops/api"
+	"kai/node/internal/session"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -33,33 +34,38 @@ var errNotRestored = errors.New("restore incomplete; the cause was reported to t
 // recordReader returns the next record of a restore request, or io.EOF.
 type recordReader = func() (key, enc []byte, err error)
 
+// Restorer implements console.SelectiveRestorer.
+type Restorer struct {
+	Keys *Keyspace
+	// Open opens the sessions that write the records. A node passes that of admission control, which slows restores to
+	// the rate at which the cluster commits.
+	Open session.Opener
+}
+
 // MaxRecord implements console.Restorer.
-func (k *Keyspace) MaxRecord() int { return k.opts.MaxValueBytes + record.Overhead }
+func (to Restorer) MaxRecord() int { return to.Keys.opts.MaxValueBytes + record.Overhead }
 
 // Restore implements console.Restorer.
-func (k *Keyspace) Restore(ctx context.Context, overwrite bool, next recordReader) (api.Restoration, error) {
+func (to Restorer) Restore(ctx context.Context, overwrite bool, next recordReader) (api.Restoration, error) {
 	opts := api.RestoreOptions{Mode: api.RestoreMerge}
 	if overwrite {
 		opts.Mode = api.RestoreOverwrite
 	}
-	return k.RestoreWith(ctx, opts, next)
+	return to.RestoreWith(ctx, opts, next)
 }
 
 // RestoreWith implements console.SelectiveRestorer. Each record is written by an ordinary consensus round.
-func (k *Keyspace) RestoreWith(
+func (to Restorer) RestoreWith(
 	ctx context.Context, opts api.RestoreOptions, next recordReader,
 ) (api.Restoration, error) {
+	k := to.Keys
 	c, err := k.writable()
 	if err != nil {
 		return api.Restoration{}, err
 	}
 	ctx, finish := flight.Work(ctx, "restore", "", nil, attribute.String("kai.node.id", string(k.opts.Self)),
 		attribute.Bool("kai.overwrite", opts.Mode == api.RestoreOverwrite))
-	open := k.Session
-	if k.opts.AdmittedSession != nil {
-		open = k.opts.AdmittedSession
-	}
-	s := open()
+	s := to.Open(session.Client{})
 	defer s.Close()
 	r := restore{
 		retrier: retrier{keys: k, execute: s.Execute, tries: restoreTries}, mode: opts.Mode, partitions: c.Partitions,

@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"kai/node/internal/ops/api"
-	"kai/node/memcache"
+	"kai/node/internal/session"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
 // batchRecorder is a session that stores everything.
 type batchRecorder struct {
-	memcache.Session
+	session.Session
 	batches [][]record.Op
 }
 
@@ -35,9 +35,10 @@ func TestRestoreSendsSortedBoundedBatchesThroughAdmission(t *testing.T) {
 	for size, records := range map[int]int{100: 1200, 10_000: 250, 1_000_000: 5} {
 		withFake(t, func(t *testing.T, f *fake) {
 			s, left, rec := &batchRecorder{}, records, oldValue
-			f.a.opts.AdmittedSession, f.a.opts.MaxValueBytes = func() memcache.Session { return s }, size
+			f.a.opts.MaxValueBytes = size
+			to := Restorer{Keys: f.a, Open: func(session.Client) session.Session { return s }}
 			rec.Value = make([]byte, size)
-			got, err := f.a.RestoreWith(t.Context(), api.RestoreOptions{Mode: api.RestoreMerge},
+			got, err := to.RestoreWith(t.Context(), api.RestoreOptions{Mode: api.RestoreMerge},
 				func() (key, enc []byte, err error) {
 					if left--; left < 0 {
 						return nil, nil, io.EOF

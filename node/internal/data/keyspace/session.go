@@ -3,48 +3,37 @@ package keyspace
 import (
 	"time"
 
-	"kai/node/internal/caller"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/hotkeys"
-	"kai/node/memcache"
-	"kai/node/quorum"
+	"kai/node/internal/session"
 	"kai/node/record"
 )
 
-// Session implements memcache.Store.
-func (k *Keyspace) Session() memcache.Session { return &session{keys: k} }
+// Open is a session.Opener whose sessions pass the write gate.
+func (k *Keyspace) Open(client session.Client) session.Session {
+	return &gated{keys: k, client: client}
+}
 
-// session puts the write gate in front of a coordinator session, which it opens on first use after Attach.
-type session struct {
-	keys   *Keyspace
-	inner  memcache.Session
-	meter  quorum.Meter   // for inner; may be nil
-	caller *caller.Caller // for inner; nil unless the session serves a client
+// Session opens a session for Kai's own work.
+func (k *Keyspace) Session() session.Session { return k.Open(session.Client{}) }
 
+// gated puts the write gate in front of a coordinator session, which it opens on first use after Attach.
+type gated struct {
+	keys      *Keyspace
+	client    session.Client
+	inner     session.Session
 	countdown hotkeys.Countdown
 }
 
-// SetMeter passes m to the coordinator session. It must precede the first Execute.
-func (s *session) SetMeter(m quorum.Meter) { s.meter = m }
-
-// SetCaller implements caller.Session.
-func (s *session) SetCaller(c *caller.Caller) { s.caller = c }
-
-// Execute implements memcache.Session.
-func (s *session) Execute(ops []record.Op, results []record.Result) time.Duration {
+// Execute implements session.Session.
+func (s *gated) Execute(ops []record.Op, results []record.Result) time.Duration {
 	if s.inner == nil {
 		c := s.keys.cluster.Load()
 		if c == nil {
-			for i := range results {
-				results[i] = unavailable(cluster.ErrNotBootstrapped)
-			}
+			session.Fail(results, cluster.ErrNotBootstrapped.Error())
 			return 0
 		}
-		s.inner = c.Session()
-		caller.Pass(s.caller, s.inner)
-		if metered, ok := s.inner.(interface{ SetMeter(quorum.Meter) }); ok {
-			metered.SetMeter(s.meter)
-		}
+		s.inner = c.Open(s.client)
 	}
 	if !s.keys.trustsState() && !s.confirm(ops, results) {
 		return 0
@@ -55,7 +44,7 @@ func (s *session) Execute(ops []record.Op, results []record.Result) time.Duratio
 	} else {
 		took = s.inner.Execute(ops, results)
 	}
-	if sampler := s.keys.opts.Sampler; sampler != nil && s.caller != nil {
+	if sampler := s.keys.opts.Sampler; sampler != nil && s.client.Caller != nil {
 		sampler.Observe(&s.countdown, ops, results)
 	}
 	return took
@@ -63,21 +52,18 @@ func (s *session) Execute(ops []record.Op, results []record.Result) time.Duratio
 
 // confirm confirms the flush state, or refuses ops and returns false. It is separate from Execute to keep that frame
 // small, because every connection has a stack.
-func (s *session) confirm(ops []record.Op, results []record.Result) bool {
-	if len(ops) == 0 {
-		return true
-	}
+func (s *gated) confirm(ops []record.Op, results []record.Result) bool {
 	c := s.keys.cluster.Load()
 	err := s.keys.confirmState(c, c.partitionsOf(ops)...)
-	for i := 0; err != nil && i < len(results); i++ {
-		results[i] = unavailable(err)
+	if err != nil {
+		session.Fail(results, err.Error())
 	}
 	return err == nil
 }
 
 // executeReads refuses the mutations among ops. Once the cluster has ended it refuses reads too, because the next
 // generation may already hold newer values.
-func (s *session) executeReads(ops []record.Op, results []record.Result) time.Duration {
+func (s *gated) executeReads(ops []record.Op, results []record.Result) time.Duration {
 	why := s.keys.refusal()
 	var reads []record.Op
 	var indexes []int
@@ -96,8 +82,15 @@ func (s *session) executeReads(ops []record.Op, results []record.Result) time.Du
 	return took
 }
 
-// Close implements memcache.Session.
-func (s *session) Close() {
+// Release implements session.Session.
+func (s *gated) Release() {
+	if s.inner != nil {
+		s.inner.Release()
+	}
+}
+
+// Close implements session.Session.
+func (s *gated) Close() {
 	if s.inner != nil {
 		s.inner.Close()
 	}

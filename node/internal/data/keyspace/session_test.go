@@ -6,14 +6,14 @@ import (
 
 	"kai/node/internal/caller"
 	"kai/node/internal/ops/hotkeys"
+	"kai/node/internal/session"
 	"kai/node/record"
 )
 
 func TestOnlyClientSessionsAreSampled(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		f.a.opts.Sampler = hotkeys.New()
-		client, internal := f.a.Session(), f.a.Session()
-		caller.Pass(new(caller.Caller), client)
+		client, internal := f.a.Open(session.Client{Caller: new(caller.Caller)}), f.a.Session()
 		results := make([]record.Result, 1000)
 		client.Execute(slices.Repeat([]record.Op{{Key: []byte("client")}}, len(results)), results)
 		internal.Execute(slices.Repeat([]record.Op{{Key: []byte("probe")}}, len(results)), results)

@@ -1,0 +1,21 @@
+package record
+
+// Cause says why an operation is Unavailable, in the cases that the caller of a session must act on. A Cause arises on
+// the client's own node and is never sent to a peer.
+type Cause uint8
+
+const (
+	// Deferred asks for the operation to be executed again once the replies before it are written.
+	Deferred Cause = iota + 1
+	// Overloaded refuses an operation that waited in vain for admission.
+	Overloaded
+	// NoMemory refuses a get whose value the session may not hold. Result.Number estimates the value's size.
+	NoMemory
+)
+
+var causeDetails = [...]string{
+	Deferred: "deferred", Overloaded: "overloaded; retry later", NoMemory: "no memory for the value",
+}
+
+// Result returns the Unavailable result of c, with the text that clients see.
+func (c Cause) Result() Result { return Result{Status: Unavailable, Cause: c, Detail: causeDetails[c]} }
