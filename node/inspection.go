@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"kai/backup"
-	"kai/node/internal/bucket/backupview"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/ops/inspect"
 )
 
@@ -23,8 +23,8 @@ func (n *node) newInspector() *inspect.Inspector {
 	})
 }
 
-func (n *node) newBackupView() *backupview.View {
-	return backupview.New(backupview.Options{
+func (n *node) newBackupView() *catalog.View {
+	return catalog.NewView(catalog.ViewOptions{
 		URL: n.cfg.BackupURL, Interval: n.cfg.BackupInterval, Status: n.Admin.LocalStatus,
 		Bucket: func(ctx context.Context) (*backup.Bucket, error) { return n.Data().Archiver.Bucket(ctx) },
 		Poll:   func() { n.Data().Archiver.PollSoon() },

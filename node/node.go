@@ -13,7 +13,7 @@ import (
 	"kai/discovery"
 	"kai/node/console"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/backupview"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/host/limits"
 	"kai/node/internal/lifecycle/departure"
@@ -49,7 +49,7 @@ type node struct {
 	bucket     *archive.Bucket // nil without KAI_BACKUP_URL
 	membership *membership.Membership
 	cloud      *departure.Watcher
-	backups    *backupview.View
+	backups    *catalog.View
 	monitor    *health.Monitor
 	metrics    *observe.Metrics
 	tracer     *observe.Tracer

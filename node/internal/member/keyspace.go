@@ -3,7 +3,7 @@ package member
 import (
 	"context"
 
-	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/keyspace"
 	"kai/node/record"
@@ -14,7 +14,7 @@ import (
 func (m *Member) wireFlushSettlement(d *DataPath) {
 	backedUp := func(context.Context) (none record.Cutoff, err error) { return none, nil }
 	if m.bucket != nil {
-		finder := backupctl.NewFlushFinder(m.bucket.Get, d.Founding.ClusterID, m.log)
+		finder := catalog.NewFlushFinder(m.bucket.Get, d.Founding.ClusterID, m.log)
 		backedUp = finder.Latest
 		d.add("flush finder", finder.Run)
 	}

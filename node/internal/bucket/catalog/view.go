@@ -1,8 +1,4 @@
-// Package backupview shows a node's bucket to the console, and starts snapshots for it.
-//
-// The bucket is read only while somebody asks, by one goroutine, so the cost does not grow with the number of viewers.
-// A request waits briefly for a refresh and otherwise gets the previous listing.
-package backupview
+package catalog
 
 import (
 	"context"
@@ -16,7 +12,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/ops/api"
 )
 
@@ -32,8 +27,8 @@ const (
 	maxSnapshots   = 500
 )
 
-// Options configure a View. All functions are required.
-type Options struct {
+// ViewOptions configure a View. All functions are required.
+type ViewOptions struct {
 	// URL is empty for a node without a bucket.
 	URL      string
 	Interval time.Duration
@@ -44,12 +39,16 @@ type Options struct {
 	Poll   func()
 }
 
-// View implements console.BackupManager. It is safe for concurrent use.
+// View shows a node's bucket to the console, and starts snapshots for it. It implements console.BackupManager and is
+// safe for concurrent use.
+//
+// The bucket is read only while somebody asks, by one goroutine, so the cost does not grow with the number of viewers.
+// A request waits briefly for a refresh and otherwise gets the previous listing.
 type View struct {
-	o        Options
+	o        ViewOptions
 	wake     chan struct{}
-	starting chan struct{}    // held while a snapshot is requested
-	timeline catalog.Timeline // only Run uses it
+	starting chan struct{} // held while a snapshot is requested
+	timeline Timeline      // only Run uses it
 
 	mu      sync.Mutex
 	listing listing
@@ -69,8 +68,8 @@ type listing struct {
 	drill     *api.Drill
 }
 
-// New returns a View. The caller runs it.
-func New(o Options) *View {
+// NewView returns a View. The caller runs it.
+func NewView(o ViewOptions) *View {
 	return &View{o: o, wake: make(chan struct{}, 1), starting: make(chan struct{}, 1)}
 }
 
@@ -252,11 +251,11 @@ func (v *View) start(ctx context.Context) (result api.SnapshotStart, err error) 
 	if result.Snapshot, err = backup.Pending(ctx, b, st.Cluster.ID, st.Now); err != nil || result.Snapshot != "" {
 		return result, err
 	}
-	if err := catalog.CheckTakesSnapshots(ctx, b, st); err != nil {
+	if err := CheckTakesSnapshots(ctx, b, st); err != nil {
 		return result, err
 	}
-	result.Snapshot = catalog.ManualName()
-	err = catalog.Announce(ctx, b, catalog.NewBegin(b, st, result.Snapshot), archive.Patience)
+	result.Snapshot = ManualName()
+	err = Announce(ctx, b, NewBegin(b, st, result.Snapshot), archive.Patience)
 	if gcerrors.Code(err) == gcerrors.FailedPrecondition { // another request took the name in the same second
 		return result, nil
 	}

@@ -1,4 +1,4 @@
-package backupview
+package catalog
 
 import (
 	"net/url"
@@ -6,16 +6,15 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/oneline"
 	"kai/node/internal/ops/api"
 )
 
 var states = map[string]string{
-	catalog.StateComplete:   api.SnapshotComplete,
-	catalog.StateInProgress: api.SnapshotInProgress,
-	catalog.StateExpired:    api.SnapshotExpired,
-	catalog.StateUnreadable: api.SnapshotUnreadable,
+	StateComplete:   api.SnapshotComplete,
+	StateInProgress: api.SnapshotInProgress,
+	StateExpired:    api.SnapshotExpired,
+	StateUnreadable: api.SnapshotUnreadable,
 }
 
 // kinds recognizes the names that Kai gives to snapshots. Any other was chosen by an operator.
@@ -39,7 +38,7 @@ func kindOf(snapshot string) string {
 	return "manual"
 }
 
-func (v *View) describe(infos []catalog.Info) listing {
+func (v *View) describe(infos []Info) listing {
 	l := listing{at: time.Now().UTC(), omitted: max(0, len(infos)-maxSnapshots)}
 	for _, s := range infos[l.omitted:] {
 		l.snapshots = append(l.snapshots, api.Snapshot{
@@ -48,7 +47,7 @@ func (v *View) describe(infos []catalog.Info) listing {
 			Records: s.Records, RecordsExact: s.Exact, Bytes: s.Bytes, Uploaded: s.Uploaded, Error: v.clean(s.Error),
 		})
 	}
-	windows := catalog.Windows(infos)
+	windows := Windows(infos)
 	for _, w := range windows[max(0, len(windows)-maxSnapshots):] {
 		l.windows = append(l.windows, api.RestoreWindow{From: w.From.UTC(), Until: w.Until.UTC()})
 	}

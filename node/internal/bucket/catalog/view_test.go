@@ -1,4 +1,4 @@
-package backupview
+package catalog
 
 import (
 	"context"
@@ -41,7 +41,7 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		bucket := archive.NewBucket(archive.BucketOptions{URL: "file://" + dir})
 		f := &fixture{}
-		f.View = New(Options{
+		f.View = NewView(ViewOptions{
 			URL: secretURL, Interval: time.Hour, Poll: func() {},
 			Status: func() (st api.Status) {
 				f.change(func() { st.Backup = &api.Backup{LastError: f.lastError} })
@@ -139,7 +139,7 @@ func TestUnreachableBucketKeepsTheListingAndRevealsNoCredentials(t *testing.T) {
 }
 
 func TestNodeWithoutABucket(t *testing.T) {
-	v := New(Options{Status: func() api.Status { return api.Status{} }})
+	v := NewView(ViewOptions{Status: func() api.Status { return api.Status{} }})
 	_, err := v.StartSnapshot(t.Context(), "kai")
 	b := v.Backups(t.Context())
 	if b.State != api.BucketNone || b.Snapshots == nil || !errors.Is(err, errNoBucket) {
