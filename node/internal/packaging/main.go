@@ -145,7 +145,7 @@ func (r release) artifacts(goos, arch, binaryPath string) ([]file, error) {
 	if goos != "linux" {
 		return []file{archive}, nil
 	}
-	deb, err := r.deb(arch, binary, license, others)
+	deb, err := r.deb(arch, binaryPath)
 	return []file{archive, deb}, err
 }
 

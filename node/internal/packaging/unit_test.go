@@ -1,6 +1,7 @@
 package main
 
 import (
+	_ "embed"
 	"errors"
 	"os"
 	"os/exec"
@@ -10,6 +11,9 @@ import (
 	"strings"
 	"testing"
 )
+
+//go:embed debian/kai.service
+var unit []byte
 
 // unitValues returns the words of all assignments to a directive in the unit.
 func unitValues(directive string) (words []string) {
