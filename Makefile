@@ -8,6 +8,8 @@ export GOFLAGS
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 GOBUILD  = go build -buildvcs=false -ldflags "-s -w -buildid= -X main.version=$(VERSION)"
+# go test, with a report of skipped tests and a record of the results for CI. make test and make lint run go vet.
+GOTEST   = bin/testrun watch go test -json -vet=off
 # The released commit. node/e2e/upgrade_test.go names it too.
 RELEASED := d30f2ac
 
@@ -16,6 +18,7 @@ PORT        ?= 11211
 NODES       ?= 3
 # Packages tested at once: one more than the cores, because the cluster tests mostly wait.
 TEST_JOBS   ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
+RACE        ?= ./...
 FUZZTIME    ?= 10s
 SEEDS       ?= 1000
 RECORDS     ?= 1000000
@@ -23,7 +26,6 @@ BENCH       ?= compare -kai bin/kai
 DURABILITY  ?= always
 IMAGE       ?= kai:dev
 GO_IMAGE    ?= golang:1.26
-STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.1
 
 .DEFAULT_GOAL := help
 .PHONY: help
@@ -61,28 +63,37 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 	rm -rf bin run
 
 ##@ Test
-.PHONY: test race lint compat sim fuzz servers e2e jaeger clients soak containers kubernetes infra packages check-full
+.PHONY: test race lint compat sim fleet fuzz servers e2e jaeger clients soak containers kubernetes infra packages
+.PHONY: check-full
+
+test race compat sim fleet e2e jaeger clients kubernetes infra packages cost: bin/testrun
+bin/testrun: $(wildcard .ci/testrun/*)
+	go build -C .ci/testrun -buildvcs=false -o "$(CURDIR)/$@" . && touch $@
 
 test: ## Run go vet and the unit tests, including the simulator's mutants
 	go vet -tags mutants ./...
-	go test -tags mutants -p $(TEST_JOBS) -timeout 20m ./...
-	go test ./node/internal/mutant
-	go test -C telemetry/dashboards/generate .
+	$(GOTEST) ./node/internal/mutant
+	cd .ci/testrun && ../../$(GOTEST) .
+	cd telemetry/dashboards/generate && ../../../$(GOTEST) .
+	$(GOTEST) -tags mutants -p $(TEST_JOBS) -timeout 20m ./...
 
-race: ## Run the unit tests with the race detector (needs a C compiler)
-	CGO_ENABLED=1 go test -race -vet=off -p $(TEST_JOBS) -timeout 45m ./...
+race: ## Run the unit tests with the race detector (needs a C compiler; RACE=./...)
+	CGO_ENABLED=1 $(GOTEST) -race -p $(TEST_JOBS) -timeout 45m $(RACE)
 
-lint: ## Run gofmt, go vet, staticcheck and shellcheck
-	@.dev/lint $(STATICCHECK)
+lint: ## Run gofmt, go vet, staticcheck and shellcheck; on new files also errcheck and the line length
+	@.dev/lint
 
 compat: build ## Check that programs written against the released build still work (Linux)
 	@.dev/build-commit $(RELEASED) >/dev/null
-	go test -C .ci/compat .
+	cd .ci/compat && ../../$(GOTEST) .
 	go run -C .ci/compat . -commit $(RELEASED) -released "$(CURDIR)/bin/kai-$(RELEASED)" \
 	  -source "$(CURDIR)" -kai "$(CURDIR)/bin/kai"
 
 sim: ## Check simulated histories for linearizability (SEEDS=1000)
-	SEEDS=$(SEEDS) go test ./node/nodetest -run 'TestSim' -v -count=1 -timeout 0
+	SEEDS=$(SEEDS) $(GOTEST) -tags mutants ./node/nodetest -run 'TestSim' -v -count=1 -timeout 0
+
+fleet: ## Simulate an autoscaling group of whole nodes under faults (SEEDS=1000; SEED is the first seed)
+	SEEDS=$(SEEDS) $(GOTEST) -tags mutants ./node/internal/fleet -run '^TestFleet$$' -count=1 -v -timeout 0
 
 fuzz: ## Run every fuzz target (FUZZTIME=10s each)
 	@.dev/fuzz $(FUZZTIME)
@@ -115,26 +126,29 @@ kubernetes: ## Test the manifests and IMAGE on a temporary Kubernetes cluster (n
 	@mkdir -p bin
 	go test -c -o bin/e2e.test ./node/e2e
 	cd node/e2e && IMAGE=$(IMAGE) KAI_E2E=1 KAI_E2E_BIN=/kai KAI_E2E_KUBERNETES=1 \
-	  ../../.dev/kubernetes ../../bin/e2e.test -test.run '^TestKubernetes$$' -test.v -test.timeout 30m
+	  ../../bin/testrun watch go tool test2json -t -p kai/node/e2e \
+	  ../../.dev/kubernetes ../../bin/e2e.test -test.run '^TestKubernetes$$' -test.v=test2json -test.timeout 30m
 
 infra: ## Check the Terraform modules and Kubernetes manifests
-	KAI_INFRA=1 terraform/with-tools go test ./terraform -v -count=1 -parallel 6 -timeout 30m
-	go test -C terraform/kubernetes/check -v -count=1 ./...
+	KAI_INFRA=1 terraform/with-tools $(GOTEST) ./terraform -v -count=1 -parallel 6 -timeout 30m
+	cd terraform/kubernetes/check && ../../../$(GOTEST) -v -count=1 ./...
 
 packages: ## Install from the .deb, the archive and a git clone, and serve a request from each (Linux)
-	KAI_PACKAGES=1 go test ./node/internal/packaging -v -count=1 -timeout 30m
+	KAI_PACKAGES=1 $(GOTEST) ./node/internal/packaging -v -count=1 -timeout 30m
 
 check-full: ## Run the slow checks that .ci/run leaves out
 	@.ci/full
 
 ##@ Console (needs Node.js 18.18 or later and npm; the tests also need Linux and Chromium)
-.PHONY: console console-lint console-test screenshot
+.PHONY: console-tools console console-lint console-test screenshot
 
 UI       := node/console/ui
 UI_TOOLS := $(UI)/node_modules/.package-lock.json
 
 $(UI_TOOLS): $(UI)/package.json $(UI)/package-lock.json
 	cd $(UI) && npm ci
+
+console-tools: $(UI_TOOLS)
 
 console: $(UI_TOOLS) ## Format node/console/ui and bundle it into node/console/page
 	cd $(UI) && npm run --silent build
@@ -186,7 +200,7 @@ floor: ## Compare Kai with the cost of its messages and syncs alone (17 minutes;
 	  -systems memcached,kai-1-$(DURABILITY),kai-1-$(DURABILITY)-floor,kai-3-$(DURABILITY),kai-3-$(DURABILITY)-floor"
 
 cost: ## Check the per-request cost of telemetry (needs an idle machine)
-	KAI_COST=1 go test -run TestCost -v -count=1 -p 1 \
+	KAI_COST=1 $(GOTEST) -run TestCost -v -count=1 -p 1 \
 	  $(sort $(dir $(shell grep -rl --include='*_test.go' KAI_COST ./node)))
 
 study: ## Measure scaling to 1,000 nodes and update node/study.csv and node/study.svg (30 minutes)

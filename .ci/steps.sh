@@ -1,8 +1,14 @@
 # Functions shared by .ci/run and .ci/full.
 # shellcheck shell=bash
 
-# need COMMAND:PACKAGE...: installs the Debian package of each missing command. Without root or apt-get it only warns,
-# and the tests that need the command are skipped.
+# The same flags as in the Makefile, so that every step shares one build cache.
+GOFLAGS="$(go env GOFLAGS) -trimpath"
+CI_RESULTS=$(mktemp -d) # bin/testrun records every test's result here
+export CGO_ENABLED=0 GOFLAGS CI_RESULTS
+lane=
+trap '[[ -z $lane ]] || kill -- "-$lane"; rm -rf "$CI_RESULTS"' EXIT
+
+# need COMMAND:PACKAGE...: installs the Debian package of each missing command, which takes root and apt-get.
 need() {
   local pair log missing=()
   for pair; do
@@ -10,8 +16,8 @@ need() {
   done
   ((${#missing[@]})) || return 0
   if [[ $(id -u) != 0 ]] || ! command -v apt-get >/dev/null; then
-    echo "SKIPPED: checks that need ${missing[*]}; install these packages to run them" >&2
-    return 0
+    echo "these Debian packages are missing; install them, or run this as root on Debian: ${missing[*]}" >&2
+    return 1
   fi
   echo "installing ${missing[*]}"
   apt-get update -qq || true # a failure matters only if the installation fails too
@@ -21,22 +27,39 @@ need() {
   }
 }
 
-results=() failures=0
-
-# step COMMAND...: runs a command and records its result and time. A failure does not stop later steps.
+# step COMMAND...: runs a command and records its result and times. A failure does not stop later steps.
 step() {
-  local start=$SECONDS status=ok line title=$*
+  local start=$SECONDS status=ok title=$* times=$CI_RESULTS/times.$BASHPID TIMEFORMAT='%0R %0U %0S' wall user system
   echo "=== $title"
-  "$@" || { status=FAIL failures=$((failures + 1)); }
-  printf -v line '%-4s %5d s  %s' "$status" $((SECONDS - start)) "${title:0:80}"
-  echo "=== $line"
-  results+=("$line")
+  # The subshell keeps the CPU time of a background lane out of this step's.
+  (time "$@" 2>&3 3>&-) 3>&2 2>"$times" || status=FAIL
+  read -r wall user system < <(tail -n 1 "$times") || true
+  printf '%-4s %6d %6d %6d  %s\n' "$status" "$start" "$wall" $((user + system)) "${title:0:80}" >>"$CI_RESULTS/steps"
+  echo "=== $status after $wall s: $title"
+}
+
+# background COMMAND...: starts a lane of steps beside the following ones. Its output appears at finish_background.
+background() {
+  set -m # gives the lane a process group, which the trap can stop
+  "$@" </dev/null >"$CI_RESULTS/lane.log" 2>&1 &
+  lane=$!
+  set +m
+}
+
+finish_background() {
+  local status=0
+  echo "=== waiting for the background steps"
+  wait "$lane" || status=$?
+  lane=
+  cat "$CI_RESULTS/lane.log"
+  ((status == 0)) || step false "the background steps ended with status $status"
 }
 
 # summary: prints every step, and fails if any step failed.
 summary() {
   printf '\n=== Summary (%d min %d s)\n' $((SECONDS / 60)) $((SECONDS % 60))
-  printf '%s\n' "${results[@]}"
-  echo "steps: $((${#results[@]} - failures)) passed, $failures failed"
-  ((failures == 0))
+  sort -s -n -k2,2 "$CI_RESULTS/steps" | awk '
+    BEGIN { print "      start   wall    CPU  (seconds)" }
+    { print; cpu += $4; failed += $1 != "ok" }
+    END { printf "%25d  in total\nsteps: %d passed, %d failed\n", cpu, NR - failed, failed; exit failed > 0 }'
 }

@@ -1,0 +1,3 @@
+module kai/ci/testrun
+
+go 1.26.0
