@@ -71,5 +71,5 @@ func (r *round) void(key []byte, b record.Ballot, id record.Version) bool {
 		return false
 	}
 	g, rest := r.g, ^r.outdated
-	return (rest&g.old).count() < g.quorum.W && (g.new == 0 || (rest&g.new).count() < g.next.W)
+	return (rest&g.old).count() < g.quorum.write && (g.new == 0 || (rest&g.new).count() < g.next.write)
 }

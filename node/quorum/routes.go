@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"slices"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -35,11 +36,18 @@ type Reader interface {
 // Group is the replicas of one partition under one configuration. Immutable.
 type Group struct {
 	conf     ring.Configuration
-	quorum   ring.Quorum // of Members
-	next     ring.Quorum // of Next, while joint
+	quorum   sizes // of Members
+	next     sizes // of Next, while joint
 	members  []member
 	old, new mask // which members are in conf.Members, and in conf.Next
 	self     int  // index in members, or -1
+}
+
+// sizes are the quorums of one list of members.
+type sizes struct{ read, write int }
+
+func sizesOf(q ring.Quorum, members []ring.NodeID) sizes {
+	return sizes{replicas.Read.Size(q, len(members)), replicas.Write.Size(q, len(members))}
 }
 
 type member struct {
@@ -56,12 +64,12 @@ func (m mask) count() int     { return bits.OnesCount32(uint32(m)) }
 
 // reads reports whether the set is a read quorum: of the old and, while joint, of the new members.
 func (g *Group) reads(m mask) bool {
-	return (m&g.old).count() >= g.quorum.R && (g.new == 0 || (m&g.new).count() >= g.next.R)
+	return (m&g.old).count() >= g.quorum.read && (g.new == 0 || (m&g.new).count() >= g.next.read)
 }
 
 // writes reports whether the set is a write quorum.
 func (g *Group) writes(m mask) bool {
-	return (m&g.old).count() >= g.quorum.W && (g.new == 0 || (m&g.new).count() >= g.next.W)
+	return (m&g.old).count() >= g.quorum.write && (g.new == 0 || (m&g.new).count() >= g.next.write)
 }
 
 // damaged reports whether so many members hold damage that the others cannot be a read quorum, were they all there.
@@ -148,7 +156,7 @@ func (r *Routes) With(p ring.Partition, conf ring.Configuration, replica func(ri
 }
 
 func newGroup(conf ring.Configuration, q ring.Quorum, self ring.NodeID, link func(ring.NodeID) Replica) *Group {
-	g := &Group{conf: conf, quorum: q.For(len(conf.Members)), self: -1}
+	g := &Group{conf: conf, quorum: sizesOf(q, conf.Members), self: -1}
 	add := func(id ring.NodeID) mask {
 		for i, m := range g.members {
 			if m.id == id {
@@ -167,7 +175,7 @@ func newGroup(conf ring.Configuration, q ring.Quorum, self ring.NodeID, link fun
 		g.old |= add(id)
 	}
 	if len(conf.Next) > 0 {
-		g.next = q.For(len(conf.Next))
+		g.next = sizesOf(q, conf.Next)
 		for _, id := range conf.Next {
 			g.new |= add(id)
 		}

@@ -192,7 +192,7 @@ func TestRoutesWith(t *testing.T) {
 		r = next
 	}
 	for p := range ring.Partition(partitions) {
-		if g := r.group(p); !g.conf.Equal(confs[p]) || g.self < 0 || g.quorum != majority {
+		if g := r.group(p); !g.conf.Equal(confs[p]) || g.self < 0 || g.quorum != (sizes{2, 2}) {
 			t.Errorf("partition %d: %+v", p, g)
 		}
 	}

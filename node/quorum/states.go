@@ -1,10 +1,11 @@
 package quorum
 
 import (
+	"context"
 	"slices"
-	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -35,26 +36,31 @@ func (c *Coordinator) ChosenStates(p ring.Partition, keys [][]byte, buffer []byt
 	}
 	self := mask(1) << g.self
 	holders := slices.Repeat([]mask{self}, len(states))
-	replies := make(copiedReplies, len(g.members))
+	type answers struct {
+		from  mask
+		items []byte // nil after a failure
+	}
+	var calls replicas.Calls[answers]
+	q := message.Request{Kind: message.ReadMany, Items: items, Timeout: c.opts.Timeout / 4}
 	asked := self
 	for !g.writes(asked) {
 		i := g.pick(asked, 0, uint64(p))
 		asked |= 1 << i
-		g.members[i].replica.Send(&message.Call{
-			Request:    message.Request{Kind: message.ReadMany, Items: items, Timeout: c.opts.Timeout / 4},
-			Completion: replies, Index: i,
+		calls.Send(g.members[i].replica, q, func(reply *message.Reply) answers {
+			if reply.Status != message.OK {
+				return answers{}
+			}
+			return answers{1 << i, slices.Clone(reply.Items)}
 		})
-		g.members[i].replica.Flush()
 	}
-	for range asked.count() - 1 {
-		reply := <-replies
-		for k, rest := 0, reply.Reply.Items; k < len(states) && reply.Reply.Status == message.OK; k++ {
+	for reply := range calls.Results(context.Background()) {
+		for k, rest := 0, reply.items; k < len(states); k++ {
 			a, next, ok := message.NextAnswer(rest)
 			if !ok {
 				break
 			}
 			if rest = next; a.Status == message.OK && a.Ballot == record.PeekBallot(states[k]) {
-				holders[k] |= 1 << reply.Index
+				holders[k] |= reply.from
 			}
 		}
 	}
@@ -74,26 +80,10 @@ func (c *Coordinator) appendLocal(dst []byte, p ring.Partition, g *Group, key []
 			return enc
 		}
 	}
-	replies := make(copiedReplies, 1)
-	local.replica.Send(&message.Call{Completion: replies, Request: message.Request{
-		Kind: message.Read, Partition: p, Epoch: g.conf.Epoch, Hash: hash, Key: key,
-	}})
-	select {
-	case reply := <-replies:
-		return append(dst, reply.Reply.Record...)
-	case <-time.After(c.opts.Timeout / 4): // the disk hangs
-		return dst
-	}
-}
-
-// copiedReplies needs room for every reply.
-type copiedReplies chan *message.Call
-
-// Done implements message.Completion.
-func (r copiedReplies) Done(call *message.Call) {
-	r <- &message.Call{Index: call.Index, Reply: message.Reply{
-		Status: call.Reply.Status, Record: slices.Clone(call.Reply.Record), Items: slices.Clone(call.Reply.Items),
-	}}
+	reply := replicas.Ask(context.Background(), local.replica, message.Request{
+		Kind: message.Read, Partition: p, Epoch: g.conf.Epoch, Hash: hash, Key: key, Timeout: c.opts.Timeout / 4,
+	})
+	return append(dst, reply.Record...)
 }
 
 // ChosenState makes one attempt to read the chosen state of key, which is empty if the key was never written. Like a

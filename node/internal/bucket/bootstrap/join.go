@@ -8,6 +8,7 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -60,32 +61,11 @@ func (q *Quarantine) Join(ctx context.Context, p ring.Partition, c ring.Configur
 func (q *Quarantine) Follows(p ring.Partition, epoch uint32) bool {
 	conf := q.o.Table.Configuration(p)
 	for _, ids := range [][]ring.NodeID{conf.Members, conf.Next} {
-		answers := q.ask(ids, message.Request{Kind: message.Eras, Partition: p, Epoch: epoch})
-		if len(ids) > 0 && countTrue(answers) <= len(ids)-q.o.Founding.Quorum.For(len(ids)).W {
+		request := message.Request{Kind: message.Eras, Partition: p, Epoch: epoch, Timeout: probeTimeout}
+		following := replicas.Succeeded(replicas.AskEach(context.Background(), q.o.Peers, ids, request))
+		if !replicas.Cover.Met(q.o.Founding.Quorum, ids, following.Has) {
 			return false
 		}
 	}
 	return conf.Epoch == epoch
-}
-
-// ask sends a request to each node. The channel's capacity is the number of answers, which tell whether it succeeded.
-func (q *Quarantine) ask(ids []ring.NodeID, request message.Request) <-chan bool {
-	answers := make(chan bool, len(ids))
-	request.Timeout = probeTimeout
-	done := cluster.Completion(func(call *message.Call) { answers <- call.Reply.Status == message.OK })
-	for _, id := range ids {
-		peer := q.o.Peers(id)
-		peer.Send(&message.Call{Request: request, Completion: done})
-		peer.Flush()
-	}
-	return answers
-}
-
-func countTrue(answers <-chan bool) (count int) {
-	for range cap(answers) {
-		if <-answers {
-			count++
-		}
-	}
-	return count
 }

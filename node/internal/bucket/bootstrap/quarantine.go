@@ -19,6 +19,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -190,13 +191,11 @@ func (q *Quarantine) Refresh(ctx context.Context) (epochs map[int]uint32, err er
 	epochs = map[int]uint32{}
 	for p := 0; p < f.Partitions && len(lists) > 0; p++ {
 		conf := q.o.Table.Configuration(ring.Partition(p))
-		members, serving := conf.Members, 0
-		for _, id := range members {
-			if _, listed := slices.BinarySearch(lists[string(id)], p); !listed {
-				serving++
-			}
+		serves := func(id ring.NodeID) bool {
+			_, listed := slices.BinarySearch(lists[string(id)], p)
+			return !listed
 		}
-		if serving < f.Quorum.For(len(members)).W {
+		if !replicas.Write.Met(f.Quorum, conf.Members, serves) {
 			epochs[p] = conf.Epoch
 		}
 	}
@@ -378,7 +377,12 @@ func (r *retrier) release(ctx context.Context, withheld, remaining []int) error 
 // a replica that has missed writes: it has promised nothing, holds no stale record, and repair supplies the rest.
 func (r *retrier) notServedByPeers(partitions []int) (others []int) {
 	f := r.o.Founding
-	answers, needed := make([]<-chan bool, len(partitions)), make([]int, len(partitions))
+	type probe struct {
+		index  int
+		served bool
+	}
+	var calls replicas.Calls[probe]
+	missing := slices.Repeat([]int{1}, len(partitions))
 	for i, number := range partitions {
 		p := ring.Partition(number)
 		conf, key := r.o.Table.Configuration(p), probeKey(p, f.Partitions)
@@ -386,15 +390,26 @@ func (r *retrier) notServedByPeers(partitions []int) (others []int) {
 		if len(conf.Next) > 0 || r.Unavailable(p) && !anyPeer {
 			continue
 		}
-		if needed[i] = f.Quorum.For(len(conf.Members)).W; anyPeer {
-			needed[i] = 1
+		if !anyPeer {
+			missing[i] = replicas.Write.Size(f.Quorum, len(conf.Members))
 		}
-		answers[i] = r.ask(conf.Members, message.Request{ // this node refuses
+		request := message.Request{
 			Kind: message.Read, Partition: p, Epoch: conf.Epoch, Key: key, Hash: ring.Hash(key), Digest: true,
-		})
+			Timeout: probeTimeout,
+		}
+		for _, id := range conf.Members { // this node refuses
+			calls.Send(r.o.Peers(id), request, func(reply *message.Reply) probe {
+				return probe{i, reply.Status == message.OK}
+			})
+		}
+	}
+	for result := range calls.Results(context.Background()) {
+		if result.served {
+			missing[result.index]--
+		}
 	}
 	for i, p := range partitions {
-		if answers[i] == nil || countTrue(answers[i]) < needed[i] {
+		if missing[i] > 0 {
 			others = append(others, p)
 		}
 	}

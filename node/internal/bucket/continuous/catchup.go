@@ -91,7 +91,7 @@ func (c *catchUp) keepUp(ctx context.Context, base time.Time, progressed bool) {
 		}
 		for _, id := range c.o.Nodes() {
 			if progressed && id != c.o.Self {
-				c.send(id, message.Request{Items: encode([]byte{opConfirm}, receipts)}, c.o.Timeout)
+				c.sendReceipts(id, receipts)
 			}
 		}
 	}

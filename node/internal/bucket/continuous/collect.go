@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -51,16 +52,12 @@ func (r *round) ask(ctx context.Context, id ring.NodeID, q message.Request, time
 	if r.silent[id] || !r.o.Peers(id).Healthy() {
 		return nil, false
 	}
-	q.Bulk = true
-	select {
-	case reply := <-r.send(id, q, timeout):
-		r.silent[id] = reply.Status == message.TimedOut
-		return reply.Items, reply.Status == message.OK
-	case <-time.After(2 * timeout): // the local disk hangs
-		r.silent[id] = true
-	case <-ctx.Done():
+	if q.Kind, q.Bulk, q.Timeout = message.Changes, true, timeout; id == r.o.Self {
+		q.Timeout *= 2 // a slow local disk may be the only one
 	}
-	return nil, false
+	reply := replicas.Ask(ctx, r.peer(id), q)
+	r.silent[id] = reply.Status == message.TimedOut && ctx.Err() == nil
+	return reply.Items, reply.Status == message.OK
 }
 
 // poll reads a node's journals of some of the duties to their end.
@@ -139,7 +136,7 @@ func (r *round) cover(ctx context.Context, d *duty, all []*duty) error {
 		if r.without(RuleQuorum) {
 			return found, 1
 		}
-		return found, len(ids) - r.o.Quorum.For(len(ids)).W + 1
+		return found, replicas.Cover.Size(r.o.Quorum, len(ids))
 	}
 	// During a move, the new members must confirm that they have not gone on alone.
 	if found, need := answered(d.conf.Next); len(d.conf.Next) > 0 && len(found) < need && !r.without(RuleEpoch) {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -89,9 +90,7 @@ func TestMalformedRequestsAreRefused(t *testing.T) {
 		"scan of no partition":    {Partition: 2, Items: encode([]byte{opScan}, int64(1))},
 	} {
 		for _, to := range []*Log{l, nil} {
-			reply := make(replies, 1)
-			to.Serve(&message.Call{Request: q, Completion: reply})
-			if status := (<-reply).Status; status != message.Invalid {
+			if status := replicas.Ask(t.Context(), replicas.Handler(to.Serve), q).Status; status != message.Invalid {
 				t.Errorf("%s: %s", name, status)
 			}
 		}

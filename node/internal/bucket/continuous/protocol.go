@@ -2,9 +2,8 @@ package continuous
 
 import (
 	"encoding/binary"
-	"slices"
-	"time"
 
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -105,25 +104,13 @@ func nextPage(body []byte) (head pageHead, entries, rest []byte, ok bool) {
 	return head, body[n:][:head.Length], body[n+int(head.Length):], true
 }
 
-// replies receives a copy of each reply.
-type replies chan message.Reply
-
-// Done implements message.Completion.
-func (r replies) Done(call *message.Call) {
-	r <- message.Reply{Status: call.Reply.Status, Items: slices.Clone(call.Reply.Items)}
+// peer returns the sender of Changes requests for a node, which may be this one.
+func (l *Log) peer(id ring.NodeID) replicas.Sender {
+	return replicas.Route(l.o.Self, l.Serve, l.o.Peers)(id)
 }
 
-// send starts a request to a node, which may be this one.
-func (l *Log) send(to ring.NodeID, q message.Request, timeout time.Duration) replies {
-	q.Kind, q.Timeout = message.Changes, timeout
-	reply := make(replies, 1)
-	call := &message.Call{Request: q, Completion: reply}
-	if to == l.o.Self {
-		l.Serve(call)
-		return reply
-	}
-	peer := l.o.Peers(to)
-	peer.Send(call)
-	peer.Flush()
-	return reply
+// sendReceipts sends receipts to a node without waiting for the reply.
+func (l *Log) sendReceipts(to ring.NodeID, receipts []receipt) {
+	items := encode([]byte{opConfirm}, receipts)
+	replicas.Tell(l.peer(to), message.Request{Kind: message.Changes, Items: items, Timeout: l.o.Timeout})
 }

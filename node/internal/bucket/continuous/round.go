@@ -10,7 +10,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
-	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -180,7 +179,7 @@ func (r *round) confirm(done []*duty) {
 					receipts[i].Recording, receipts[i].End, receipts[i].Whole = m.Recording, m.End, m.scanned
 				}
 			}
-			r.send(id, message.Request{Items: encode([]byte{opConfirm}, receipts)}, r.o.Timeout)
+			r.sendReceipts(id, receipts)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -198,15 +199,9 @@ func (k *Keyspace) LearnEra(p ring.Partition) error {
 		return errors.New("the node is still starting")
 	}
 	conf := c.Table.Configuration(p)
-	replies := make(chan message.Reply, len(conf.Members))
-	for _, id := range conf.Members {
-		c.ask(id, message.Request{
-			Kind: message.Eras, Partition: p, Epoch: conf.Epoch, Era: c.era(), Timeout: eraTimeout,
-		}, replies)
-	}
-	needed := len(conf.Members) - c.Quorum.For(len(conf.Members)).W + 1
-	for range conf.Members {
-		reply := <-replies
+	request := message.Request{Kind: message.Eras, Partition: p, Epoch: conf.Epoch, Era: c.era(), Timeout: eraTimeout}
+	needed := replicas.Cover.Size(c.Quorum, len(conf.Members))
+	for _, reply := range replicas.AskEach(context.Background(), c.Peers, conf.Members, request) {
 		if c.Eras.EnterEra(reply.LaterEra); reply.LaterEra > c.era() { // beyond the limit, which an exchange may raise
 			if k.confirm(c, eraTimeout, p); reply.LaterEra > c.era() {
 				continue

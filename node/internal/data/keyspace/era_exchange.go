@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -133,28 +134,6 @@ func (a *answers) counts(id ring.NodeID) bool {
 	return a.status[id] == message.OK || a.status[id] == message.Unsupported
 }
 
-// cover reports whether the answers include a write quorum of conf, or without write, a member of each write quorum.
-func (a *answers) cover(q ring.Quorum, conf ring.Configuration, write bool) bool {
-	for _, members := range [][]ring.NodeID{conf.Members, conf.Next} {
-		if len(members) == 0 {
-			continue
-		}
-		needed := q.For(len(members)).W
-		if !write {
-			needed = len(members) - needed + 1
-		}
-		for _, id := range members {
-			if a.counts(id) {
-				needed--
-			}
-		}
-		if needed > 0 {
-			return false
-		}
-	}
-	return true
-}
-
 // exchange sends this node's state to nodes, which may include itself, and merges their answers until enough accepts
 // them. It reports false if all have answered or timed out before that.
 func (k *Keyspace) exchange(
@@ -165,29 +144,14 @@ func (k *Keyspace) exchange(
 	k.flushes.mu.Unlock()
 	note.store = store
 	request := message.Request{Kind: message.FlushState, Items: note.encode(), Timeout: timeout}
-	type answer struct {
-		from ring.NodeID
-		message.Reply
-	}
+	peers := replicas.Route(k.opts.Self, func(call *message.Call) { k.offerState(c, store, call) }, c.Peers)
 	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
-	replies := make(chan answer, len(nodes))
-	for _, id := range nodes {
-		call := await(request, func(reply message.Reply) { replies <- answer{id, reply} })
-		if id == k.opts.Self {
-			k.offerState(c, store, call)
-			continue
-		}
-		peer := c.Peers(id)
-		peer.Send(call)
-		peer.Flush()
-	}
 	a := &answers{status: map[ring.NodeID]message.Status{}}
-	for range nodes {
-		reply := <-replies
-		a.status[reply.from] = reply.Status
+	for from, reply := range replicas.AskEach(context.Background(), peers, nodes, request) {
+		a.status[from] = reply.Status
 		if theirs, ok := parseStateNote(reply.Items); ok {
 			a.horizons = append(a.horizons, theirs.horizon)
-			if reply.from != k.opts.Self {
+			if from != k.opts.Self {
 				k.takeNote(c, theirs)
 			}
 		}
@@ -218,7 +182,7 @@ func (k *Keyspace) broadcast(ctx context.Context, c *Cluster, store bool) (*answ
 	return retryBriefly(ctx, func() (*answers, error) {
 		confs, members := c.configurations()
 		a, ok := k.exchange(c, append(members, c.Nodes()...), store, eraTimeout, func(a *answers) bool {
-			for len(confs) > 0 && a.cover(c.Quorum, confs[0], true) {
+			for len(confs) > 0 && replicas.Write.MetJointly(c.Quorum, confs[0], a.counts) {
 				confs = confs[1:]
 			}
 			return len(confs) == 0
@@ -241,7 +205,9 @@ func (k *Keyspace) confirm(c *Cluster, timeout time.Duration, partitions ...ring
 	}
 	began := k.opts.Wall().Round(0)
 	_, ok := k.exchange(c, members, false, timeout, func(a *answers) bool {
-		return slices.ContainsFunc(confs, func(conf ring.Configuration) bool { return a.cover(c.Quorum, conf, false) })
+		return slices.ContainsFunc(confs, func(conf ring.Configuration) bool {
+			return replicas.Cover.MetJointly(c.Quorum, conf, a.counts)
+		})
 	})
 	k.update(c, func(s *flushState) {
 		if !ok {

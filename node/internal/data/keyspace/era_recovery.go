@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -29,7 +30,9 @@ func (k *Keyspace) SettleEra(backedUp record.Cutoff) error {
 	}
 	// Without a quorum of any partition, the survivors may have missed the cancellation of a delayed flush.
 	confs, _ := c.configurations()
-	current := slices.ContainsFunc(confs, func(conf ring.Configuration) bool { return heard.cover(c.Quorum, conf, false) })
+	current := slices.ContainsFunc(confs, func(conf ring.Configuration) bool {
+		return replicas.Cover.MetJointly(c.Quorum, conf, heard.counts)
+	})
 	// A counted era removes every earlier write, so it must not be entered if the cluster may have served without it.
 	recovered := slices.ContainsFunc(confs, func(conf ring.Configuration) bool { return ring.Generation(conf.Epoch) > 0 })
 	usable := record.TimedEra(backedUp.Era) || !current && !recovered

@@ -8,6 +8,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -204,12 +205,10 @@ func (c *Cluster) glance(turn int) (hint record.Cutoff, ok bool) {
 	if !c.Peers(id).Healthy() {
 		return hint, false
 	}
-	replies := make(chan message.Reply, 1)
-	c.ask(id, message.Request{
+	reply := replicas.Ask(context.Background(), c.Peers(id), message.Request{
 		Kind: message.Read, Partition: p, Epoch: conf.Epoch, Era: c.era(), Hash: hash, Key: flushRegister,
 		Timeout: eraTimeout,
-	}, replies)
-	reply := <-replies
+	})
 	c.Eras.EnterEra(reply.LaterEra)
 	var r record.Record
 	if len(reply.Record) > 0 {

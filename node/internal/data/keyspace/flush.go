@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/memcache"
 	"kai/node/message"
 	"kai/node/record"
@@ -72,7 +73,7 @@ func (k *Keyspace) flushPartition(ctx context.Context, c *Cluster, p ring.Partit
 		switch {
 		case ctx.Err() != nil: // even with a quorum: another member may still be deleting
 			return ctx.Err()
-		case flushed >= c.readQuorum(conf):
+		case flushed >= replicas.Read.Size(c.Quorum, len(conf.Members)):
 			return nil
 		case try == flushTries:
 			return fmt.Errorf("too few replicas of partition %d responded: check kai status, then try again", p)
@@ -86,39 +87,17 @@ func (k *Keyspace) flushPartition(ctx context.Context, c *Cluster, p ring.Partit
 // A member that runs out of time replies Busy with a cursor in Result.Value, and resumes from the next request's
 // Key. Builds without cursors ignore that value and never return one.
 func (k *Keyspace) flushMember(ctx context.Context, c *Cluster, id ring.NodeID, p ring.Partition, epoch uint32) bool {
-	type reply struct {
-		status message.Status
-		cursor []byte
-	}
-	replies := make(chan reply, 1)
-	done := cluster.Completion(func(call *message.Call) {
-		replies <- reply{call.Reply.Status, slices.Clone(call.Reply.Result.Value)}
-	})
-	var last reply
-	for ctx.Err() == nil {
-		call := &message.Call{Completion: done, Request: message.Request{
-			Kind: message.Flush, Partition: p, Epoch: epoch, Key: last.cursor, Timeout: inFlightLimit,
-		}}
-		if id == k.opts.Self {
-			k.serveFlush(ctx, c, call)
-		} else {
-			peer := c.Peers(id)
-			peer.Send(call)
-			peer.Flush()
-		}
-		select {
-		case last = <-replies:
-		case <-ctx.Done():
-			return false
-		}
-		if last.status == message.TimedOut {
+	peers := replicas.Route(k.opts.Self, func(call *message.Call) { k.serveFlush(ctx, c, call) }, c.Peers)
+	request := message.Request{Kind: message.Flush, Partition: p, Epoch: epoch, Timeout: inFlightLimit}
+	for {
+		reply := replicas.Ask(ctx, peers(id), request)
+		if reply.Status == message.TimedOut {
 			cluster.Sleep(ctx, inFlightLimit) // the member, or a request that it sent, may still delete
 		}
-		if last.status != message.Busy || len(last.cursor) == 0 {
-			return last.status == message.OK
+		if request.Key = reply.Result.Value; reply.Status != message.Busy || len(request.Key) == 0 {
+			return reply.Status == message.OK
 		}
 	}
-	return false
 }
 
 // serveFlush answers a Flush request. Its work counts only if this node was a writable member of the partition at

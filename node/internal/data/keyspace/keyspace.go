@@ -219,6 +219,3 @@ func (k *Keyspace) writable() (*Cluster, error) {
 	}
 	return c, nil
 }
-
-// readQuorum is the number of members of conf that together hold every acknowledged write.
-func (c *Cluster) readQuorum(conf ring.Configuration) int { return c.Quorum.For(len(conf.Members)).R }

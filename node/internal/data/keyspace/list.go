@@ -13,6 +13,7 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/memcache"
 	"kai/node/message"
 	"kai/node/record"
@@ -175,8 +176,7 @@ func (l *lister) askQuorum(p ring.Partition, after []byte) (pages []message.Repl
 	if len(conf.Next) > 0 && (!l.probe(p) || c.Table.Configuration(p).Epoch != conf.Epoch) {
 		return nil, errors.New("the partition is moving and cannot be read: check kai status, then try again")
 	}
-	quorum := c.Quorum.For(len(conf.Members))
-	needed := max(quorum.R, quorum.W)
+	needed := replicas.ReadWrite.Size(c.Quorum, len(conf.Members))
 	if mutant.Disables(l.keys.opts.Without, RuleListQuorum) {
 		needed = 1
 	}
@@ -185,16 +185,17 @@ func (l *lister) askQuorum(p ring.Partition, after []byte) (pages []message.Repl
 	request := message.Request{
 		Kind: message.List, Partition: p, Epoch: conf.Epoch, Era: c.era(), Key: after, Timeout: listTimeout, Bulk: true,
 	}
-	replies := make(chan message.Reply, len(members))
+	var calls replicas.Calls[message.Reply]
 	for _, id := range members[:needed] {
-		c.ask(id, request, replies)
+		calls.Send(c.Peers(id), request, replicas.Copy)
 	}
-	for spare := members[needed:]; len(pages) < needed; {
-		switch reply := <-replies; {
+	spare := members[needed:]
+	for reply := range calls.Results(context.Background()) {
+		switch {
 		case reply.Status == message.OK:
 			pages = append(pages, reply)
 		case len(spare) > 0:
-			c.ask(spare[0], request, replies)
+			calls.Send(c.Peers(spare[0]), request, replicas.Copy)
 			spare = spare[1:]
 		case reply.Status == message.Unsupported:
 			return nil, errNotUpgraded
@@ -214,26 +215,6 @@ func (l *lister) rank(id ring.NodeID) int {
 		return 1
 	}
 	return 0
-}
-
-// ask sends a request to a node and a copy of its reply to replies, which must have room for it. The reply comes within
-// the request's timeout, even from a local disk that hangs.
-func (c *Cluster) ask(id ring.NodeID, request message.Request, replies chan<- message.Reply) {
-	peer := c.Peers(id)
-	peer.Send(await(request, func(reply message.Reply) { replies <- reply }))
-	peer.Flush()
-}
-
-// await returns a call that passes a copy of its reply to done, or TimedOut if there is none in time.
-func await(request message.Request, done func(message.Reply)) *message.Call {
-	late := time.AfterFunc(request.Timeout, func() { done(message.Reply{Status: message.TimedOut}) })
-	return &message.Call{Request: request, Completion: cluster.Completion(func(call *message.Call) {
-		if reply := call.Reply; late.Stop() {
-			reply.Record, reply.Items = slices.Clone(reply.Record), slices.Clone(reply.Items)
-			reply.Result.Value = slices.Clone(reply.Result.Value)
-			done(reply)
-		}
-	})}
 }
 
 // Count implements memcache.Lister. It extrapolates from this node's share of the partitions.

@@ -1,12 +1,12 @@
 package keyspace
 
 import (
+	"context"
 	"math"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/message"
-	"kai/node/quorum"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -30,14 +30,13 @@ type prediction struct {
 
 func (p predictor) execute(ops []record.Op, results []record.Result) time.Duration {
 	began := time.Now()
-	answers := make(chan prediction, len(ops)*ring.MaxReplicas) // late answers must not block
-	needed, sent := p.ask(ops, answers)
+	var calls replicas.Calls[prediction]
+	needed := p.ask(ops, &calls)
 	for i := range results {
 		results[i] = record.Result{Status: record.Unavailable, Detail: "too few replicas responded"}
 	}
-	newest := make([]prediction, len(ops))
-	for undecided := len(ops); undecided > 0 && sent > 0; sent-- {
-		answer := <-answers
+	newest, undecided := make([]prediction, len(ops)), len(ops)
+	for answer := range calls.Results(context.Background()) {
 		i := answer.index
 		if answer.status == record.NoStatus {
 			continue
@@ -47,37 +46,32 @@ func (p predictor) execute(ops []record.Op, results []record.Result) time.Durati
 		}
 		if needed[i]--; needed[i] == 0 {
 			results[i] = record.Result{Status: newest[i].status}
-			undecided--
+			if undecided--; undecided == 0 {
+				break
+			}
 		}
 	}
 	return time.Since(began)
 }
 
-// ask reads each key from all its replicas. It returns each key's read quorum and the number of requests.
-func (p predictor) ask(ops []record.Op, answers chan<- prediction) (needed []int, sent int) {
-	peers := map[ring.NodeID]quorum.Replica{}
+// ask reads each key from all its replicas, and returns each key's read quorum.
+func (p predictor) ask(ops []record.Op, calls *replicas.Calls[prediction]) (needed []int) {
 	for i, op := range ops {
 		hash := ring.Hash(op.Key)
 		partition := ring.PartitionOf(hash, p.cluster.Partitions)
 		conf := p.cluster.Table.Configuration(partition)
-		needed, sent = append(needed, p.cluster.readQuorum(conf)), sent+len(conf.Members)
-		done := cluster.Completion(func(call *message.Call) {
-			answers <- prediction{i, call.Reply.Ballot, p.outcome(op, &call.Reply)}
-		})
+		needed = append(needed, replicas.Read.Size(p.cluster.Quorum, len(conf.Members)))
+		request := message.Request{
+			Kind: message.Read, Partition: partition, Epoch: conf.Epoch, Hash: hash, Key: op.Key,
+			Timeout: predictTimeout,
+		}
 		for _, id := range conf.Members {
-			if peers[id] == nil {
-				peers[id] = p.cluster.Peers(id)
-			}
-			peers[id].Send(&message.Call{Completion: done, Request: message.Request{
-				Kind: message.Read, Partition: partition, Epoch: conf.Epoch, Hash: hash, Key: op.Key,
-				Timeout: predictTimeout,
-			}})
+			calls.Queue(id, p.cluster.Peers(id), request, func(reply *message.Reply) prediction {
+				return prediction{i, reply.Ballot, p.outcome(op, reply)}
+			})
 		}
 	}
-	for _, peer := range peers {
-		peer.Flush()
-	}
-	return needed, sent
+	return needed
 }
 
 func (p predictor) outcome(op record.Op, reply *message.Reply) record.Status {

@@ -15,6 +15,7 @@ import (
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
 	"kai/node/internal/ops/api"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/ring"
@@ -292,29 +293,16 @@ func (t *Topology) peersHaveQuorums() bool {
 	probe := message.Request{
 		Kind: message.ReadMany, Items: message.AppendItem(nil, message.Item{Key: []byte("key")}), Timeout: t.o.Timeout,
 	}
-	answers := map[ring.NodeID]chan bool{}
+	var others []ring.NodeID
 	for _, c := range current {
 		for _, id := range slices.Concat(c.Members, c.Next) {
-			if id == t.o.Self || answers[id] != nil {
-				continue
-			}
-			answer, peer := make(chan bool, 1), t.o.Peers(id)
-			answers[id] = answer
-			done := cluster.Completion(func(call *message.Call) { answer <- call.Reply.Status == message.OK })
-			peer.Send(&message.Call{Request: probe, Completion: done})
-			peer.Flush()
-		}
-	}
-	votes := map[ring.NodeID]bool{}
-	for id, answer := range answers {
-		votes[id] = <-answer
-	}
-	for _, c := range current {
-		for _, ids := range [][]ring.NodeID{c.Members, c.Next} {
-			if q := t.o.Founding.Quorum.For(len(ids)); len(ids) > 0 && countIn(ids, votes) < max(q.R, q.W) {
-				return false
+			if id != t.o.Self && !slices.Contains(others, id) {
+				others = append(others, id)
 			}
 		}
 	}
-	return true
+	voters := replicas.Succeeded(replicas.AskEach(context.Background(), t.o.Peers, others, probe))
+	return !slices.ContainsFunc(current, func(c ring.Configuration) bool {
+		return !replicas.ReadWrite.MetJointly(t.o.Founding.Quorum, c, voters.Has)
+	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/api"
+	"kai/node/internal/replicas"
 	"kai/node/placement"
 	"kai/node/ring"
 )
@@ -61,14 +62,14 @@ func NodeState(info ring.NodeInfo) string {
 }
 
 func (t *Topology) underReplicated(current []ring.Configuration) (u api.UnderReplicated) {
-	alive, q := map[ring.NodeID]bool{}, t.o.Founding.Quorum
+	alive, q := replicas.Set{}, t.o.Founding.Quorum
 	for _, n := range t.o.Membership.View().Nodes {
 		if n.Slot >= 0 && n.Alive && !n.Hung {
 			alive[n.ID] = true
 		}
 	}
 	for _, c := range current {
-		if countIn(c.Members, alive) < q.N {
+		if replicas.Count(c.Members, alive.Has) < q.N {
 			u.Partitions++
 		}
 	}
@@ -167,13 +168,4 @@ func holdings(lists [][]ring.NodeID) (held, coordinated map[ring.NodeID]int) {
 		}
 	}
 	return held, coordinated
-}
-
-func countIn(ids []ring.NodeID, set map[ring.NodeID]bool) (count int) {
-	for _, id := range ids {
-		if set[id] {
-			count++
-		}
-	}
-	return count
 }

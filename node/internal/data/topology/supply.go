@@ -8,6 +8,7 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 
@@ -119,12 +120,12 @@ func (t *Topology) shortfall(staying, leaving map[ring.NodeID]bool) string {
 
 // lacksReplica reports whether fewer than n members stay although one of takers could become a member, or whether the
 // partition is moving to a node that does not stay. Incoming members do not count, because they are still copying.
-func lacksReplica(c ring.Configuration, n int, staying, leaving map[ring.NodeID]bool, takers []ring.NodeID) bool {
-	if countIn(c.Members, leaving) == len(c.Members) {
+func lacksReplica(c ring.Configuration, n int, staying, leaving replicas.Set, takers []ring.NodeID) bool {
+	if replicas.Count(c.Members, leaving.Has) == len(c.Members) {
 		// A rollout has no member left to stop, and none of them is ready. The clients need their successors.
 		return false
 	}
 	outside := func(id ring.NodeID) bool { return !slices.Contains(c.Members, id) }
-	return countIn(c.Members, staying) < n && slices.ContainsFunc(takers, outside) ||
+	return replicas.Count(c.Members, staying.Has) < n && slices.ContainsFunc(takers, outside) ||
 		slices.ContainsFunc(c.Next, func(id ring.NodeID) bool { return outside(id) && !staying[id] })
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/replica"
@@ -28,10 +29,7 @@ func LoadConfigurations(meta cluster.Meta, initial []ring.Configuration) ([]ring
 
 // Adopt passes c to the local replica, which makes it durable before the table changes. It does not wait.
 func Adopt(local placement.Replica, p ring.Partition, c ring.Configuration) {
-	local.Send(&message.Call{
-		Request:    message.Request{Kind: message.Configure, Partition: p, Configuration: c},
-		Completion: cluster.Completion(func(*message.Call) {}),
-	})
+	replicas.Tell(local, message.Request{Kind: message.Configure, Partition: p, Configuration: c})
 }
 
 // SoleReplica reports whether no partition has a current or incoming replica other than self.

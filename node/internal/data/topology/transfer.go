@@ -8,8 +8,10 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/api"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/placement"
+	"kai/node/ring"
 )
 
 const (
@@ -125,37 +127,18 @@ func (t *Topology) localReport() report {
 // clusterReport sums the reports of all live nodes, and counts the nodes that did not answer.
 func (t *Topology) clusterReport() (sum report, silent int) {
 	sum = t.localReport()
-	nodes := t.o.Membership.View().Nodes
-	answers := make(chan *report, len(nodes))
-	done := cluster.Completion(func(call *message.Call) {
-		if r, ok := parseReport(call.Reply.Items); ok && call.Reply.Status == message.OK {
-			answers <- &r
-		} else {
-			answers <- nil
+	var others []ring.NodeID
+	for _, n := range t.o.Membership.View().Nodes {
+		if n.ID != t.o.Self && n.Alive {
+			others = append(others, n.ID)
 		}
-	})
-	asked := 0
-	for _, n := range nodes {
-		if n.ID == t.o.Self || !n.Alive {
-			continue
-		}
-		asked++
-		peer := t.o.Peers(n.ID)
-		request := message.Request{Kind: message.Report, Timeout: reportTimeout}
-		peer.Send(&message.Call{Request: request, Completion: done})
-		peer.Flush()
 	}
-	deadline := time.After(2 * reportTimeout) // in case a link overruns its timeout
-	silent = asked
-	for range asked {
-		select {
-		case r := <-answers:
-			if r != nil {
-				sum.add(*r)
-				silent--
-			}
-		case <-deadline:
-			return sum, silent
+	request := message.Request{Kind: message.Report, Timeout: reportTimeout}
+	for _, reply := range replicas.AskEach(context.Background(), t.o.Peers, others, request) {
+		if r, ok := parseReport(reply.Items); ok && reply.Status == message.OK {
+			sum.add(r)
+		} else {
+			silent++
 		}
 	}
 	return sum, silent

@@ -9,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 
@@ -53,11 +54,9 @@ func (d *Drainer) current(ctx context.Context, c *Cluster) (h backup.Hibernation
 
 // blocks reports whether no partition has a quorum without the matching nodes. Reads need a write quorum too.
 func blocks(c *Cluster, match func(ring.NodeID) bool) bool {
-	open := func(ids []ring.NodeID) bool {
-		return len(ids) > 0 && len(ids)-countNodes(ids, match) >= c.Quorum.For(len(ids)).W
-	}
+	others := func(id ring.NodeID) bool { return !match(id) }
 	return !slices.ContainsFunc(cluster.Configurations(c.Table), func(conf ring.Configuration) bool {
-		return open(conf.Members) || open(conf.Next)
+		return replicas.Write.Met(c.Quorum, conf.Members, others) || replicas.Write.Met(c.Quorum, conf.Next, others)
 	})
 }
 
@@ -74,7 +73,7 @@ func (s *stop) wantsHibernation() bool {
 		}
 	}
 	stays := func(id ring.NodeID) bool { return answers[id].stance == staying }
-	served := func(conf ring.Configuration) bool { return hasQuorum(s.c.Quorum, conf.Members, stays) }
+	served := func(conf ring.Configuration) bool { return replicas.ReadWrite.Met(s.c.Quorum, conf.Members, stays) }
 	return !s.has(RuleLastQuorum) ||
 		!slices.ContainsFunc(cluster.Configurations(s.c.Table), served) && !blocks(s.c, stays)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 
@@ -62,11 +63,10 @@ func (s *stop) canRescue() bool {
 	spares := slices.DeleteFunc(s.spares(), func(id ring.NodeID) bool { return !stays(id) })
 	return slices.ContainsFunc(s.risk.critical, func(p ring.Partition) bool {
 		members := s.c.Table.Configuration(p).Members
-		q := s.c.Quorum.For(len(members))
-		outside := countNodes(spares, func(id ring.NodeID) bool { return !slices.Contains(members, id) })
+		need := replicas.ReadWrite.Size(s.c.Quorum, len(members))
+		outside := replicas.Count(spares, func(id ring.NodeID) bool { return !slices.Contains(members, id) })
 		// The members decide the move, so they must still have their quorum.
-		return outside > 0 && countNodes(members, stays)+outside >= max(q.R, q.W) &&
-			hasQuorum(s.c.Quorum, members, present)
+		return outside > 0 && replicas.Count(members, stays)+outside >= need && replicas.Count(members, present) >= need
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 
@@ -176,9 +177,8 @@ func (s *sleeper) poll(ctx context.Context) error {
 
 // serves reports whether the matching nodes form a quorum of every partition.
 func (s *sleeper) serves(match func(ring.NodeID) bool) bool {
-	lacks := func(ids []ring.NodeID) bool { return len(ids) > 0 && !hasQuorum(s.c.Quorum, ids, match) }
 	return !slices.ContainsFunc(cluster.Configurations(s.c.Table), func(conf ring.Configuration) bool {
-		return lacks(conf.Members) || lacks(conf.Next)
+		return !replicas.ReadWrite.MetJointly(s.c.Quorum, conf, match)
 	})
 }
 

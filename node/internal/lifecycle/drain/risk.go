@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 
@@ -35,20 +36,16 @@ func (d *Drainer) assess(c *Cluster, answers map[ring.NodeID]answer) risk {
 		return id != d.o.Self && (answers[id].stance == staying || !d.has(RuleSurvey) && present(id))
 	}
 	critical := func(ids []ring.NodeID) bool {
-		return present(d.o.Self) && slices.Contains(ids, d.o.Self) && !hasQuorum(c.Quorum, ids, stays)
-	}
-	unreadable := func(ids []ring.NodeID) bool {
-		q := c.Quorum.For(len(ids))
-		return len(ids) > 0 && countNodes(ids, present) <= q.N-q.W
+		return present(d.o.Self) && slices.Contains(ids, d.o.Self) && !replicas.ReadWrite.Met(c.Quorum, ids, stays)
 	}
 	for p, conf := range all {
 		if critical(conf.Members) || critical(conf.Next) {
 			r.critical = append(r.critical, ring.Partition(p))
 		}
-		if unreadable(conf.Members) || unreadable(conf.Next) {
+		if !replicas.Cover.MetJointly(c.Quorum, conf, present) {
 			r.unreadable++
 		}
-		if countNodes(conf.Members, writable) >= c.Quorum.For(len(conf.Members)).W {
+		if replicas.Write.Met(c.Quorum, conf.Members, writable) {
 			r.writable++
 		}
 	}
@@ -63,21 +60,6 @@ func (r risk) anyPeer(stances ...stance) bool {
 		}
 	}
 	return false
-}
-
-// hasQuorum reports whether the matching members can both read and write.
-func hasQuorum(quorum ring.Quorum, members []ring.NodeID, match func(ring.NodeID) bool) bool {
-	q := quorum.For(len(members))
-	return countNodes(members, match) >= max(q.R, q.W)
-}
-
-func countNodes(ids []ring.NodeID, match func(ring.NodeID) bool) (count int) {
-	for _, id := range ids {
-		if match(id) {
-			count++
-		}
-	}
-	return count
 }
 
 // replicasOf returns the nodes that are a current or incoming replica of any partition.

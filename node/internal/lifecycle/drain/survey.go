@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -139,7 +140,8 @@ func (d *Drainer) Unthrottled(p ring.Partition) bool {
 		info, _ := view.Find(id)
 		return info.Alive && !info.Draining && !urgent(id)
 	}
-	return now.Before(d.readingUntil) || slices.ContainsFunc(members, urgent) && !hasQuorum(c.Quorum, members, stays)
+	return now.Before(d.readingUntil) ||
+		slices.ContainsFunc(members, urgent) && !replicas.ReadWrite.Met(c.Quorum, members, stays)
 }
 
 // HasDeadline reports whether a node is handing over its partitions under a hard deadline.
@@ -165,32 +167,12 @@ func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte, hibernatio
 	}
 	delete(draining, d.o.Self)
 
-	type result struct {
-		id ring.NodeID
-		answer
-	}
-	results := make(chan result, len(draining))
 	key := append(binary.LittleEndian.AppendUint32(append([]byte(surveyTag), flags), hibernation), d.o.Self...)
-	for _, id := range slices.Sorted(maps.Keys(draining)) {
-		peer := c.Peers(id)
-		peer.Send(&message.Call{
-			Request: message.Request{Kind: message.Report, Key: key, Timeout: d.o.Timing.SurveyTimeout},
-			Completion: cluster.Completion(func(call *message.Call) {
-				results <- result{id, parseAnswer(&call.Reply, draining[id])}
-			}),
-		})
-		peer.Flush()
-	}
+	request := message.Request{Kind: message.Report, Key: key, Timeout: d.o.Timing.SurveyTimeout}
+	replies := replicas.AskEach(ctx, c.Peers, slices.Sorted(maps.Keys(draining)), request)
 	answers := map[ring.NodeID]answer{d.o.Self: d.ownAnswer()}
-	ctx, cancel := context.WithTimeout(ctx, d.o.Timing.SurveyTimeout)
-	defer cancel()
-	for range len(draining) {
-		select {
-		case r := <-results:
-			answers[r.id] = r.answer
-		case <-ctx.Done():
-			return answers
-		}
+	for id, reply := range replies {
+		answers[id] = parseAnswer(&reply, draining[id])
 	}
 	return answers
 }

@@ -14,6 +14,7 @@ import (
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
+	"kai/node/internal/replicas"
 	"kai/node/membership"
 	"kai/node/ring"
 )
@@ -192,15 +193,9 @@ func (a *attempt) look() {
 }
 
 // quorums reports whether the nodes form a quorum of every partition.
-func (a *attempt) quorums(nodes map[ring.NodeID]bool) bool {
+func (a *attempt) quorums(nodes replicas.Set) bool {
 	return !slices.ContainsFunc(a.Initial, func(c ring.Configuration) bool {
-		q, count := a.Founding.Quorum.For(len(c.Members)), 0
-		for _, id := range c.Members {
-			if nodes[id] {
-				count++
-			}
-		}
-		return count < max(q.R, q.W)
+		return !replicas.ReadWrite.Met(a.Founding.Quorum, c.Members, nodes.Has)
 	})
 }
 

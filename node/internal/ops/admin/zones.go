@@ -2,9 +2,11 @@ package admin
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 
@@ -39,17 +41,8 @@ func (a *Admin) singleZoneQuorums(c *attachment) (count int) {
 // dependsOnOneZone reports whether several members share a zone and the rest cannot form a quorum. A quorum that
 // needs every member is not reported if they are in different zones, since no placement could improve on that.
 func dependsOnOneZone(members []ring.NodeID, zones map[ring.NodeID]string, quorum ring.Quorum) bool {
-	q := quorum.For(len(members))
-	for _, id := range members {
-		sharing := 0
-		for _, other := range members {
-			if zones[id] != "" && zones[other] == zones[id] {
-				sharing++
-			}
-		}
-		if sharing > 1 && len(members)-sharing < max(q.R, q.W) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(members, func(id ring.NodeID) bool {
+		outside := func(other ring.NodeID) bool { return zones[id] == "" || zones[other] != zones[id] }
+		return replicas.Count(members, outside) < len(members)-1 && !replicas.ReadWrite.Met(quorum, members, outside)
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"kai/node/internal/ops/api"
+	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 
@@ -26,27 +27,19 @@ type tally [numStates]int
 // classify returns the state of each partition. It applies the coordinator's rule: a partition that moves needs a
 // quorum of its old members and one of its new members.
 func classify(f *Facts) []partitionState {
-	type ability struct{ reads, writes bool }
-	nodes := make(map[ring.NodeID]ability, len(f.Nodes))
+	readers, writers := replicas.Set{}, replicas.Set{}
 	for i := range f.Nodes {
+		id := ring.NodeID(f.Nodes[i].ID)
 		reads, writes := f.Nodes[i].serves()
-		nodes[ring.NodeID(f.Nodes[i].ID)] = ability{reads, writes}
+		readers[id], writers[id] = reads || writes, writes
 	}
 	judge := func(members []ring.NodeID) partitionState {
-		readers, writers := 0, 0
-		for _, id := range members {
-			if a := nodes[id]; a.writes {
-				readers, writers = readers+1, writers+1
-			} else if a.reads {
-				readers++
-			}
-		}
-		switch q := f.Quorum.For(len(members)); {
-		case readers < q.R:
+		switch {
+		case !replicas.Read.Met(f.Quorum, members, readers.Has):
 			return noQuorum
-		case writers < q.W:
+		case !replicas.Write.Met(f.Quorum, members, writers.Has):
 			return readOnly
-		case writers < f.Quorum.N:
+		case replicas.Count(members, writers.Has) < f.Quorum.N:
 			return underReplicated
 		}
 		return replicated

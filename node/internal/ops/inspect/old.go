@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/query"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -49,33 +49,19 @@ func (in *Inspector) readOldReplicas(ctx context.Context, l *location) {
 
 // read asks one replica for a record, or with digest for its ballot.
 func (in *Inspector) read(ctx context.Context, l *location, node ring.NodeID, digest bool) (head, error) {
-	answers := make(chan replicaHead, 1)
-	peer := in.o.Peers(node)
-	peer.Send(&message.Call{
-		Request: message.Request{
-			Kind: message.Read, Digest: digest, Bulk: !digest, Partition: l.partition, Epoch: l.conf.Epoch,
-			Key: l.key, Hash: ring.Hash(l.key), Timeout: oldTimeout,
-		},
-		Completion: cluster.Completion(func(call *message.Call) {
-			var a replicaHead
-			switch reply := &call.Reply; {
-			case reply.Status == message.Corrupt:
-				a.head = corruptHead
-			case reply.Status != message.OK:
-				a.err = fmt.Errorf("the node runs an earlier release, and a read failed (%s)", reply.Status)
-			case len(reply.Record) > 0:
-				a.head = headOf(reply.Record, 0)
-			default:
-				a.Ballot = reply.Ballot
-			}
-			answers <- a
-		}),
+	reply := replicas.Ask(ctx, in.o.Peers(node), message.Request{
+		Kind: message.Read, Digest: digest, Bulk: !digest, Partition: l.partition, Epoch: l.conf.Epoch,
+		Key: l.key, Hash: ring.Hash(l.key), Timeout: oldTimeout,
 	})
-	peer.Flush()
-	select {
-	case a := <-answers:
-		return a.head, a.err
-	case <-ctx.Done():
+	switch {
+	case reply.Status == message.Corrupt:
+		return corruptHead, nil
+	case reply.Status == message.TimedOut:
 		return head{}, query.ErrTimeout
+	case reply.Status != message.OK:
+		return head{}, fmt.Errorf("the node runs an earlier release, and a read failed (%s)", reply.Status)
+	case len(reply.Record) > 0:
+		return headOf(reply.Record, 0), nil
 	}
+	return head{Ballot: reply.Ballot}, nil
 }

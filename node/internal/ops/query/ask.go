@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -98,26 +98,10 @@ func (s *Service) exchange(ctx context.Context, node ring.NodeID, topic string, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	replies := make(chan message.Reply, 1)
-	call := &message.Call{
-		Request: message.Request{Kind: message.Query, Bulk: true, Key: []byte(topic), Items: items, Timeout: timeout},
-		Completion: cluster.Completion(func(c *message.Call) {
-			replies <- message.Reply{Status: c.Reply.Status, Items: slices.Clone(c.Reply.Items)}
-		}),
-	}
-	if node == s.o.Self {
-		s.Serve(call)
-	} else {
-		peer := s.o.Peers(node)
-		peer.Send(call)
-		peer.Flush()
-	}
-	select {
-	case reply := <-replies:
-		return reply.Items, errorOf(&reply)
-	case <-ctx.Done():
-		return nil, ErrTimeout
-	}
+	reply := replicas.Ask(ctx, replicas.Route(s.o.Self, s.Serve, s.o.Peers)(node), message.Request{
+		Kind: message.Query, Bulk: true, Key: []byte(topic), Items: items, Timeout: timeout,
+	})
+	return reply.Items, errorOf(&reply)
 }
 
 func errorOf(reply *message.Reply) error {
