@@ -66,8 +66,8 @@ func resolves(tree fs.FS, from, target string) bool {
 	return slices.Contains(anchors(string(page)), u.Fragment)
 }
 
-// brokenLinks checks the links of every page, and the pages that source files cite.
-func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
+// walk visits every page, and every source file that may cite one.
+func walk(t *testing.T, tree fs.FS, visit func(name, text string)) {
 	t.Helper()
 	ignored := []string{".git", "bin", "data", "dist", "run", "vendor", "node/console/ui/node_modules",
 		"node/console/ui/test-results"}
@@ -82,20 +82,28 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
 			return nil
 		}
 		text, err := fs.ReadFile(tree, name)
-		from, targets := ".", citation.FindAllString(string(text), -1)
+		visit(name, string(text))
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// brokenLinks checks the links of every page, and the pages that source files cite.
+func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
+	t.Helper()
+	walk(t, tree, func(name, text string) {
+		from, targets := ".", citation.FindAllString(text, -1)
 		if path.Ext(name) == ".md" {
-			from, targets = name, links(string(text))
+			from, targets = name, links(text)
 		}
 		for _, target := range targets {
 			if !resolves(tree, from, target) {
 				broken = append(broken, name+": "+target)
 			}
 		}
-		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	return broken
 }
 

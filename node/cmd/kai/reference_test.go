@@ -35,5 +35,7 @@ func TestCLIReference(t *testing.T) {
 	reference.Check(t, "../../../docs/reference/cli.md", "# Command line\n\n"+
 		"Results go to stdout; progress and errors go to stderr. `NO_COLOR` turns colors off.\n"+
 		"`kai completion SHELL` prints a completion script.\n\n"+
+		"The [glossary](../glossary.md#commands-with-key-in-their-names) tells `kai key`, `kai keys`,\n"+
+		"`kai keygen` and `kai backup keys` apart.\n\n"+
 		"| Command | Purpose |\n|---|---|\n"+index.String()+details.String())
 }

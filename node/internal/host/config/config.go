@@ -109,7 +109,7 @@ type Config struct {
 	MemoryLimit Bytes `env:"KAI_MEMORY_LIMIT" envDefault:"0" means:"Memory for the whole node, divided among cache, write buffer, compaction and requests; 0 means the cgroup's limit, or three quarters of the machine's memory" want:"0, or a size from 128MiB to 16TiB, such as 2GiB; at least 512MiB for production"`
 
 	// CacheBytes follows the memory budget unless CacheIsSet.
-	CacheBytes Bytes `env:"KAI_CACHE_BYTES" envDefault:"256MiB" means:"Memory for the record cache; 0 disables it. If unset, 256MiB applies only at a memory limit of 1GiB: the cache takes a quarter of KAI_MEMORY_LIMIT, or less below 1GiB, and the node logs its size at start-up" want:"0, or a size up to 1TiB, such as 256MiB"`
+	CacheBytes Bytes `env:"KAI_CACHE_BYTES" envDefault:"256MiB" means:"Memory for the record cache; 0 disables it. If unset, the cache takes a quarter of KAI_MEMORY_LIMIT (256MiB at 1GiB), or less below 1GiB, and the node logs its size at start-up" want:"0, or a size up to 1TiB, such as 256MiB"`
 
 	BackupURL string `env:"KAI_BACKUP_URL" means:"Bucket for snapshots, the same on all nodes; empty disables backups" want:"s3://BUCKET?region=REGION&prefix=DIR/, gs://BUCKET?prefix=DIR/ or file:///PATH"`
 
