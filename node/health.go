@@ -11,7 +11,6 @@ import (
 	"kai/node/internal/host/limits"
 	"kai/node/internal/member"
 	"kai/node/internal/ops/health"
-	"kai/node/store"
 )
 
 // newMonitor follows the creation of n.Admin.
@@ -32,13 +31,8 @@ func (n *node) newMonitor(started time.Time) *health.Monitor {
 			BootstrapExpect: n.cfg.BootstrapExpect, ReplaceAfter: n.cfg.ReplaceAfter,
 			BackupInterval: n.cfg.BackupInterval,
 		},
-		WasReady: n.Admin.WasReady, SealState: n.Seal.State, Hibernating: n.Drain.Hibernating, Clients: n.Clients,
+		Lifecycle: n.Lifecycle, Status: n.Admin.LocalStatus, Clients: n.Clients,
 		Report: func() health.Report { return n.healthReport(fixed) },
-		Status: func() console.Status {
-			st := n.Admin.LocalStatus()
-			st.Ready, st.Reasons = n.Admin.Ready()
-			return st
-		},
 	}
 	if n.bucket != nil {
 		o.ProbeBucket = n.probeBucket
@@ -46,25 +40,18 @@ func (n *node) newMonitor(started time.Time) *health.Monitor {
 	return health.New(o)
 }
 
-// healthReport adds the node's current state to r.
+// healthReport adds the node's resources to r. The monitor adds the lifecycle.
 func (n *node) healthReport(r health.Report) health.Report {
 	usage, stats := n.disk.Usage(), n.store.Stats()
-	r.Ready, r.Reasons = n.Admin.Ready()
 	r.DataBytes, r.DiskSizeBytes, r.DiskFreeBytes = usage.Data, int64(usage.Size), int64(usage.Free)
-	r.DiskFull, r.DiskHangs = stats.Full, stats.Waiting >= store.DiskHangs
-	if err := n.store.Failure(); err != nil {
-		r.DiskFailure = err.Error()
-	}
 	r.MemoryBytes, r.Connections = limits.Resident(), n.Clients.Connections()
 	r.OpenFiles, r.FileLimit, r.ShortOfFiles = limits.OpenFiles(), limits.FileLimit(), stats.ShortOfFiles
 	r.Security = n.security()
 	r.Tracing = n.tracer.Export()
 	d := n.Data()
 	if d == nil {
-		_, r.Loading = n.membership.Founded()
 		return r
 	}
-	r.Voting, r.NoQuorum = d.Replica.Healthy(), d.Coordinator.Unreachable()
 	r.Purging = n.PurgingReport(d)
 	if q := d.Quarantine; q.Problem() != "" {
 		r.Unloaded = &health.Unloaded{Problem: q.Problem(), Fix: q.Fix()}

@@ -36,9 +36,9 @@ var allowedImports = map[string]string{
 	"node/internal/security/secure": "", "node/internal/security/secure/securetest": "",
 	"node/internal/security/users":      "record secure",
 	"node/internal/security/proxy":      "secure",
-	"node/internal/ops/admin":           "api cluster console memcache query replicas ring store topology",
+	"node/internal/ops/admin":           "lifecycle api cluster console memcache query replicas ring store topology",
 	"node/internal/data/admission":      "caller memcache quorum record",
-	"node/internal/bucket/archive":      "backup api flight membership message mutant oneline placement record replica ring",
+	"node/internal/bucket/archive":      "hibernation backup api flight membership message mutant oneline placement record replica ring",
 	"node/internal/cli/backupctl":       "api archive backup cluster console continuous mutant progress record ring",
 	"node/internal/bucket/bootstrap":    "backup cluster flight message mutant placement rebuild record replica replicas ring store",
 	"node/internal/data/cluster":        "message placement quorum ring",
@@ -47,8 +47,8 @@ var allowedImports = map[string]string{
 	"node/internal/host/datadir":        "discovery membership ring store",
 	"node/internal/lifecycle/departure": "discovery",
 	"node/internal/lifecycle/drain":     "backup cluster api message mutant query replicas ring",
-	"node/internal/ops/health":          "cluster api memcache oneline progress query replicas ring",
-	"node/internal/data/keyspace":       "caller cluster api flight hotkeys memcache message mutant quorum record replicas ring",
+	"node/internal/ops/health":          "lifecycle cluster api memcache oneline progress query replicas ring",
+	"node/internal/data/keyspace":       "lifecycle caller cluster api flight hotkeys memcache message mutant quorum record replicas ring",
 	"node/internal/ops/hotkeys":         "record",
 	"node/internal/ops/inspect":         "cluster api hotkeys message query record replicas ring",
 	"node/internal/bucket/backupview":   "archive backup backupctl api oneline",
@@ -58,12 +58,15 @@ var allowedImports = map[string]string{
 	"node/internal/data/upgrade":        "cluster ring",
 	"node/internal/bucket/rebuild":      "backup message mutant record ring",
 	"node/internal/lifecycle/resume":    "archive cluster membership mutant replicas ring",
-	"node/internal/lifecycle/seal":      "cluster api mutant ring",
+	"node/internal/lifecycle/seal":      "lifecycle cluster api mutant ring",
 	"node/internal/data/topology":       "cluster api message mutant placement record replica replicas ring",
 	"node/internal/bucket/continuous":   "archive backup cluster api message mutant rebuild record replicas ring",
 	"node/internal/ops/observe": "admission query limits " +
 		"cluster api datadir flight membership memcache message peer placement quorum " +
 		"record repair replica ring store",
+
+	"node/internal/lifecycle":             "api cluster ring store topology",
+	"node/internal/lifecycle/hibernation": "backup mutant ring",
 
 	"node/internal/cli/adminclient": "config console secure",
 

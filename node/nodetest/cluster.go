@@ -10,6 +10,7 @@ import (
 
 	"kai/node/internal/data/keyspace"
 	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/message"
@@ -157,6 +158,7 @@ type incarnation struct {
 	pacer       *placement.Pacer
 	topology    *topology.Topology
 	seal        *seal.Seal
+	lifecycle   *lifecycle.Machine
 	drain       *drain.Drainer
 	keys        *keyspace.Keyspace
 	repairer    *repair.Repairer

@@ -6,6 +6,7 @@ import (
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/keyspace"
 	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/memcache"
@@ -42,7 +43,7 @@ func (i *incarnation) buildComponents() {
 	i.buildSeal()
 	i.buildDrain()
 	keys := keyspace.Options{
-		Self: i.id, Gate: i.seal, MaxValueBytes: 1 << 20, Expiration: true, Wall: i.wall, Logger: i.c.logs,
+		Self: i.id, Gate: i.lifecycle, MaxValueBytes: 1 << 20, Expiration: true, Wall: i.wall, Logger: i.c.logs,
 	}
 	attached := keyspace.Cluster{
 		Partitions: i.c.Partitions, Quorum: i.c.Quorum, Table: i.table, Peers: i.peer, Scan: i.volume.Scan,
@@ -86,7 +87,8 @@ func (i *incarnation) runTopology() {
 }
 
 func (i *incarnation) buildSeal() {
-	o := seal.Options{Self: i.id, Meta: i.volume, Wall: i.wall, Logger: i.c.logs}
+	i.lifecycle = lifecycle.New(lifecycle.Options{Logger: i.c.logs})
+	o := seal.Options{Self: i.id, Meta: i.volume, Wall: i.wall, Lifecycle: i.lifecycle}
 	attached := seal.Cluster{Founding: i.c.founding, Replica: i.replica, Level: i.repairer.Level}
 	if i.c.hooks.seal != nil {
 		i.c.hooks.seal(i, &o, &attached)
@@ -100,7 +102,7 @@ func (i *incarnation) buildDrain() {
 	o := drain.Options{
 		Self: i.id, View: gossip.View, SetDraining: gossip.SetDraining, Wall: i.wall, Logger: c.logs,
 		Timeout: settleWithin, RequestTimeout: c.Timeout,
-		ShutdownDelay: gossipWithin, WasReady: func() bool { return true },
+		ShutdownDelay: gossipWithin, WasReady: func() bool { return true }, SetStopping: i.lifecycle.SetStopping,
 		Timing: drain.Timing{
 			Tick: 5*time.Millisecond + time.Duration(i.index), SurveyTimeout: c.Timeout / 2,
 			Settle: gossipWithin, Shrink: time.Second,

@@ -23,6 +23,7 @@ import (
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"
@@ -139,7 +140,7 @@ func (g *generation) wireHibernation(inc *incarnation, o *drain.Options, c *drai
 	a := archive.New(archive.Options{
 		Self: inc.id, Founding: g.f, Bucket: bucket, Logger: inc.c.logs, Configuration: inc.table.Configuration,
 		Merger:  func() archive.Merger { return inc.repairer.Merger(g.f.Quorum) },
-		Members: func() []ring.NodeInfo { return inc.view().Nodes }, Quiet: inc.seal.Closed, Ended: inc.seal.Ended,
+		Members: func() []ring.NodeInfo { return inc.view().Nodes }, Quiet: inc.lifecycle.Closed, Ended: inc.seal.Ended,
 		Upgraded: func() bool { return true }, Eras: lateEras{inc}, Quarantine: g.of(inc).quarantine,
 		Without: w.archive,
 	})
@@ -153,7 +154,7 @@ func (g *generation) wireHibernation(inc *incarnation, o *drain.Options, c *drai
 	if !w.noReadBack {
 		c.Backup.ReadBack = a.ReadBack
 	}
-	c.Hibernations, c.Gate = archive.Hibernations{Bucket: bucket, Founding: g.f}, inc.seal
+	c.Hibernations, c.Gate = hibernation.Record{Bucket: bucket, Founding: g.f}, inc.seal
 }
 
 // open loads the initial snapshot and starts the background work.
@@ -270,7 +271,7 @@ func (g *generation) hibernate() (*backup.Manifest, error) {
 		})
 	}
 	stops.Wait()
-	h, _, err := archive.Hibernations{Bucket: opener(g.w.bucket), Founding: g.f}.Current(context.Background())
+	h, _, err := hibernation.Record{Bucket: opener(g.w.bucket), Founding: g.f}.Current(context.Background())
 	if err != nil || h.Snapshot == "" {
 		return nil, errors.Join(err, errors.New("the cluster did not hibernate"))
 	}

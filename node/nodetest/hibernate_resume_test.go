@@ -14,10 +14,10 @@ import (
 	"gocloud.dev/blob"
 
 	"kai/backup"
-	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/lifecycle/resume"
 	gossip "kai/node/membership"
 	"kai/node/ring"
@@ -101,7 +101,7 @@ func (c *candidate) server() (inc *incarnation) {
 	return inc
 }
 
-func newResumeWorld(seed uint64, flaky int, rules resume.Rule, registry archive.Rule) *resumeWorld {
+func newResumeWorld(seed uint64, flaky int, rules resume.Rule, registry hibernation.Rule) *resumeWorld {
 	w := &resumeWorld{rules: rules}
 	w.sleepyWorld = newSleepyWorld(seed, 3, hibernationFaults{flaky: flaky}, hibernationRules{archive: registry})
 	time.Sleep(500 * time.Millisecond)
@@ -391,14 +391,14 @@ func TestResume(t *testing.T) {
 		play     func(*resumeWorld) error
 		flaky    int
 		resume   resume.Rule
-		registry archive.Rule
+		registry hibernation.Rule
 	}
 	scenarios := map[string]scenario{
 		"old disks return during the load": {
 			play: func(w *resumeWorld) error { return w.oldDisksReturn(false) }, resume: resume.RuleLoadFirst,
 		},
 		"a second hibernation during the load": {
-			play: func(w *resumeWorld) error { return w.oldDisksReturn(true) }, registry: archive.RuleSameSnapshot,
+			play: func(w *resumeWorld) error { return w.oldDisksReturn(true) }, registry: hibernation.RuleSameSnapshot,
 		},
 		"cut off once registered": {play: (*resumeWorld).cutOffOnceRegistered, resume: resume.RuleAskFirst},
 		"older release":           {play: (*resumeWorld).olderRival, resume: resume.RuleWin},
@@ -412,7 +412,7 @@ func TestResume(t *testing.T) {
 		},
 	}
 	for name, s := range scenarios {
-		play := func(rules resume.Rule, registry archive.Rule) func(uint64) error {
+		play := func(rules resume.Rule, registry hibernation.Rule) func(uint64) error {
 			return func(seed uint64) error {
 				w := newResumeWorld(seed, s.flaky, rules, registry)
 				defer w.close()

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/bucket/archive"
 	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/lifecycle/seal"
 )
 
@@ -19,8 +19,8 @@ const (
 	newNodes = "empty nodes"
 )
 
-// hibernation stops a cluster while clients use every node, and then starts old and empty nodes.
-type hibernation struct {
+// hibernationCase stops a cluster while clients use every node, and then starts old and empty nodes.
+type hibernationCase struct {
 	nodes int
 	stops []int // when each node is told to stop, in milliseconds; further nodes keep running
 	// back is when each old node restarts, and empty when the empty nodes start, after the last exit.
@@ -32,7 +32,7 @@ type hibernation struct {
 	without hibernationRules
 }
 
-func (s hibernation) play(seed uint64) error {
+func (s hibernationCase) play(seed uint64) error {
 	w := newSleepyWorld(seed, cmp.Or(s.nodes, 3), s.hibernationFaults, s.without)
 	defer w.close()
 	time.Sleep(500 * time.Millisecond)
@@ -100,7 +100,7 @@ func TestHibernation(t *testing.T) {
 		rules  = hibernationRules
 	)
 	// Each scenario also runs without the rule that it names.
-	for name, s := range map[string]hibernation{
+	for name, s := range map[string]hibernationCase{
 		"single node":        {nodes: 1, stops: []int{0}, winner: newNodes},
 		"pair in turn":       {nodes: 2, stops: []int{0, 4000}, winner: newNodes},
 		"six during moves":   {nodes: 6, stops: []int{0, 40, 80, 120, 160, 200}, winner: newNodes},
@@ -112,7 +112,7 @@ func TestHibernation(t *testing.T) {
 		},
 		"old disks win a close race": {
 			stops: together, back: []int{500, 500}, winner: oldDisks,
-			hibernationFaults: faults{slowNew: true}, without: rules{archive: archive.RuleTakeOver},
+			hibernationFaults: faults{slowNew: true}, without: rules{archive: hibernation.RuleTakeOver},
 		},
 		"too few old disks": {
 			stops: together, back: []int{0}, empty: 2000, winner: newNodes, without: rules{drain: drain.RuleWakeQuorum},
@@ -129,7 +129,7 @@ func TestHibernation(t *testing.T) {
 		},
 		"packs vanish": {
 			stops: together, winner: newNodes,
-			hibernationFaults: faults{losesPack: true}, without: rules{archive: archive.RuleVerify},
+			hibernationFaults: faults{losesPack: true}, without: rules{archive: hibernation.RuleVerify},
 		},
 	} {
 		if s.without != (rules{}) {
@@ -150,7 +150,7 @@ func TestHibernationCrashes(t *testing.T) {
 			for round := range uint64(envInt("SEEDS", 1)) {
 				seed := 100*round + i
 				r := rng{seed: mix(seed, 3232)}
-				s := hibernation{stops: [][]int{together, inTurn}[r.intn(2)], hibernationFaults: faults}
+				s := hibernationCase{stops: [][]int{together, inTurn}[r.intn(2)], hibernationFaults: faults}
 				switch step := steps[i/4]; {
 				case step == "resume":
 					s.back, s.empty = together, 4000

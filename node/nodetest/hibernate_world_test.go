@@ -18,6 +18,7 @@ import (
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/record"
 	"kai/node/ring"
@@ -27,7 +28,7 @@ import (
 type hibernationRules struct {
 	drain   drain.Rule
 	seal    seal.Rule
-	archive archive.Rule
+	archive hibernation.Rule
 }
 
 // hibernationFaults is what goes wrong in a sleepyWorld.
@@ -110,7 +111,7 @@ func (w *sleepyWorld) wire(inc *incarnation, o *drain.Options, c *drain.Cluster)
 	a := archive.New(archive.Options{
 		Self: inc.id, Founding: f, Bucket: bucket, Logger: inc.c.logs, Configuration: inc.table.Configuration,
 		Merger:  func() archive.Merger { return inc.repairer.Merger(f.Quorum) },
-		Members: func() []ring.NodeInfo { return inc.view().Nodes }, Quiet: inc.seal.Closed, Ended: inc.seal.Ended,
+		Members: func() []ring.NodeInfo { return inc.view().Nodes }, Quiet: inc.lifecycle.Closed, Ended: inc.seal.Ended,
 		Upgraded: func() bool { return true },
 	})
 	stoppingTiming(o)
@@ -120,7 +121,7 @@ func (w *sleepyWorld) wire(inc *incarnation, o *drain.Options, c *drain.Cluster)
 	c.Backup = &drain.Backup{
 		Freeze: inc.seal.Freeze, Final: a.Final, FinalIncrement: a.FinalIncrement, Leave: a.Leave, Newest: a.Newest,
 	}
-	c.Hibernations = archive.Hibernations{Bucket: bucket, Founding: f, Without: w.without.archive}
+	c.Hibernations = hibernation.Record{Bucket: bucket, Founding: f, Without: w.without.archive}
 	c.Gate = tappedGate{inc.seal, func(step string) error {
 		if w.refuses && inc.index == inc.c.Nodes-1 {
 			return errFull
@@ -326,7 +327,7 @@ func (w *sleepyWorld) serving(patience time.Duration) *incarnation {
 			return next.nodes[0].current()
 		}
 		for _, n := range w.old.nodes {
-			if inc := n.current(); w.lastRead.Load() > since.UnixNano() && inc.alive() && !inc.seal.Closed() {
+			if inc := n.current(); w.lastRead.Load() > since.UnixNano() && inc.alive() && !inc.lifecycle.Closed() {
 				return inc
 			}
 		}

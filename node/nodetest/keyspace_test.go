@@ -15,7 +15,7 @@ import (
 // operatorKeys returns a running Keyspace on a node's coordinator and links, with some rules turned off.
 func operatorKeys(inc *incarnation, without keyspace.Rule) *keyspace.Keyspace {
 	k := keyspace.New(keyspace.Options{
-		Self: inc.id, Gate: inc.seal, MaxValueBytes: 1 << 20, Wall: inc.wall, Without: without,
+		Self: inc.id, Gate: inc.lifecycle, MaxValueBytes: 1 << 20, Wall: inc.wall, Without: without,
 	})
 	k.Attach(keyspace.Cluster{
 		Partitions: inc.c.Partitions, Quorum: inc.c.Quorum, Table: inc.table, Peers: inc.peer, Scan: inc.volume.Scan,

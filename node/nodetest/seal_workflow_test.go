@@ -73,7 +73,7 @@ func (a *archivedCluster) runArchiver(inc *incarnation, scrubPeriod time.Duratio
 		Source: archive.Source{Replica: inc.repairer, Quorum: a.Quorum}, Configuration: inc.table.Configuration,
 		Members: func() []ring.NodeInfo { return inc.view().Nodes },
 		Horizon: archive.NewHorizon(archive.HorizonOptions{}), Pacer: unpaced{}, DataBytes: func() int64 { return 0 },
-		Quiet: inc.seal.Closed, Ended: inc.seal.Ended, End: inc.seal.End,
+		Quiet: inc.lifecycle.Closed, Ended: inc.seal.Ended, End: inc.seal.End,
 	}).Run(inc.ctx))
 }
 
@@ -194,7 +194,7 @@ func (s sealOverDamage) play(seed uint64) error {
 		return fmt.Errorf("unexpected outcome: sealed %t, error %v", keys != nil, sealErr)
 	}
 	for _, n := range a.nodes {
-		if n.current().seal.Closed() {
+		if n.current().lifecycle.Closed() {
 			return fmt.Errorf("node %s refuses writes after a failed seal", n.id)
 		}
 	}

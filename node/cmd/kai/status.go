@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,6 +68,12 @@ func (a app) printStatus(s console.Status, first ...[2]string) {
 		{"cluster", fmt.Sprintf("%s, %s, id %s", c.Name, c.Founding, orDash(c.ID))},
 		{"quorum", fmt.Sprintf("%s (N:R:W), %d partitions, %d vnodes per node", c.Quorum, c.Partitions, c.VNodes)},
 		{"under-replicated", p.underReplicated(s.UnderReplicated)},
+	}
+	if state := s.Lifecycle.State; state != "" { // earlier releases report none
+		if s.Lifecycle.Reason != "" {
+			state += ": " + s.Lifecycle.Reason
+		}
+		facts = slices.Insert(facts, 1, [2]string{"state", state})
 	}
 	if s.ClusterVersion != nil {
 		facts = append(facts, [2]string{"cluster version", clusterVersion(*s.ClusterVersion)})

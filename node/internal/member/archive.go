@@ -31,7 +31,7 @@ func (m *Member) wireArchiver(d *DataPath) {
 			Hourly: cfg.BackupKeepHourly, Daily: cfg.BackupKeepDaily, Weekly: cfg.BackupKeepWeekly,
 		},
 		Horizon: d.horizon, Wall: m.o.Wall, Pacer: pacer, DataBytes: m.dataBytes,
-		Quiet: m.Seal.Closed, Ended: m.Seal.Ended, End: m.Seal.End, Upgraded: m.upgrade.Reached(upgrade.V2),
+		Quiet: m.Lifecycle.Closed, Ended: m.Seal.Ended, End: m.Seal.End, Upgraded: m.upgrade.Reached(upgrade.V2),
 		Source: archive.Source{Replica: d.Repairer, Quorum: d.Founding.Quorum},
 		Merger: func() archive.Merger { return d.Repairer.Merger(d.Founding.Quorum) },
 		Eras:   m.Keys, Quarantine: d.Quarantine,

@@ -28,7 +28,7 @@ func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
 		Self: m.self, Founding: f, Initial: d.initial, Table: d.Table, Replica: d.Replica,
 		Meta: m.store, Snapshots: d.snapshots,
 		Build: m.store.Build, Staged: m.Fence.Staged, CacheBytes: int64(m.cfg.CacheBytes),
-		Quarantine: d.Quarantine, Progress: m.Admin.SetLoading, Wall: m.o.Wall, Logger: m.log,
+		Quarantine: d.Quarantine, Progress: m.Lifecycle.SetLoading, Wall: m.o.Wall, Logger: m.log,
 		Resumed: func(ctx context.Context) (bool, error) { return archive.Resumed(ctx, m.bucket.Get, f) },
 	}))
 }

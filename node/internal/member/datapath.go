@@ -166,6 +166,7 @@ func (m *Member) openDataPath(d *DataPath) {
 		m.o.Opened(d)
 	}
 	m.attachAdmin(d)
+	m.attachLifecycle(d)
 	m.log.Info("data path open",
 		"cluster_id", f.ClusterID, "quorum", f.Quorum.String(), "partitions", f.Partitions, "nodes", len(f.Nodes))
 }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"kai/node/internal/bucket/archive"
 	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/store"
 )
 
@@ -16,7 +16,7 @@ func (m *Member) newDrainer() *drain.Drainer {
 		Timeout: cfg.DrainTimeout, ShutdownDelay: cfg.ShutdownDelay, RequestTimeout: cfg.RequestTimeout,
 		Hibernate: cfg.Hibernate, ReplaceAfter: cfg.ReplaceAfter,
 		Loading:  func() bool { _, founded := m.membership.Founded(); return founded },
-		WasReady: func() bool { return m.Admin.WasReady() }, Wall: m.o.Wall, Logger: m.log,
+		WasReady: m.Lifecycle.WasReady, SetStopping: m.Lifecycle.SetStopping, Wall: m.o.Wall, Logger: m.log,
 	}))
 }
 
@@ -36,7 +36,7 @@ func (m *Member) attachDrain(d *DataPath) {
 	if a := d.Archiver; a != nil {
 		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
 		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
-		drainable.Hibernations = archive.Hibernations{Bucket: m.bucket.Get, Founding: f, Room: m.room}
+		drainable.Hibernations = hibernation.Record{Bucket: m.bucket.Get, Founding: f, Room: m.room}
 	}
 	m.Drain.Attach(tuned(m, drainable))
 	d.add("drain", m.Drain.Run)

@@ -18,6 +18,7 @@ import (
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/host/limits"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/ops/admin"
@@ -84,7 +85,7 @@ type Links struct {
 type Membership interface {
 	mesh.Membership
 	topology.Membership
-	admin.Membership
+	lifecycle.Membership
 	upgrade.Membership
 	WhenFounded() <-chan struct{}
 	Provisional() bool
@@ -117,6 +118,7 @@ type Member struct {
 	Admission *admission.Controller
 	Keys      *keyspace.Keyspace
 	Sampler   *hotkeys.Sampler
+	Lifecycle *lifecycle.Machine
 	Seal      *seal.Seal
 	Drain     *drain.Drainer
 	Admin     *admin.Admin
@@ -139,7 +141,8 @@ func New() *Member { return &Member{Mesh: mesh.New(), started: time.Now()} }
 // Assemble builds the components. They refuse requests until the data path opens. Call it once, before the store runs.
 func (m *Member) Assemble(o Options) error {
 	m.o, m.self, m.cfg, m.log = o, o.Identity.Node, o.Config, o.Logger
-	m.store, m.membership, m.bucket = o.Store, o.Membership, o.Bucket
+	m.store, m.bucket, m.Lifecycle = o.Store, o.Bucket, m.newLifecycle()
+	m.membership = reportingMembership{o.Membership, m.Lifecycle}
 	if err := m.openFence(); err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ func (m *Member) purgeAllowance() time.Duration {
 
 // PurgeBacklog is empty if purging is turned off, or the node is sealed.
 func (m *Member) PurgeBacklog(d *DataPath) repair.Backlog {
-	if m.cfg.PurgeAfter == 0 || m.Seal.Closed() {
+	if m.cfg.PurgeAfter == 0 || m.Lifecycle.Closed() {
 		return repair.Backlog{}
 	}
 	return d.Repairer.Backlog(m.purgeAllowance())

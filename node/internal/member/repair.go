@@ -32,7 +32,7 @@ func (m *Member) wireRepair(d *DataPath) {
 	}
 	if d.horizon != nil {
 		o.PurgeAge = func() time.Duration {
-			if m.Seal.Closed() { // as it is until a resume; a pass begins when the age turns positive
+			if m.Lifecycle.Closed() { // as it is until a resume; a pass begins when the age turns positive
 				return -1
 			}
 			return d.purgeAge()

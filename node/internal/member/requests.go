@@ -25,12 +25,12 @@ import (
 func (m *Member) wireRequests() {
 	cfg, self := m.cfg, m.self
 	m.Queries = query.New(query.Options{Self: self, View: m.membership.View, Peers: m.Mesh.Peer})
-	m.Seal = seal.New(tuned(m, seal.Options{Self: self, Meta: m.store, Wall: m.o.Wall, Logger: m.log}))
+	m.Seal = seal.New(tuned(m, seal.Options{Self: self, Meta: m.store, Lifecycle: m.Lifecycle, Wall: m.o.Wall}))
 	m.Sampler = hotkeys.New()
 	m.Keys = keyspace.New(tuned(m, keyspace.Options{
-		Self: self, Gate: m.Seal, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration, Logger: m.log,
+		Self: self, Gate: m.Lifecycle, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration,
 		Upgraded: m.upgrade.Reached(upgrade.V2), TimedEras: m.upgrade.Reached(upgrade.V3), FlushAll: cfg.FlushAll,
-		Sampler: m.Sampler, Wall: m.o.Wall,
+		Sampler: m.Sampler, Wall: m.o.Wall, Logger: m.log,
 	}))
 	m.Peers = peer.NewServer(tuned(m, peer.ServerOptions{
 		Handler: m, Identity: m.peerIdentity, Admit: m.admitPeer, Logger: m.log,

@@ -21,7 +21,7 @@ func (m *Member) loadAndRegister(ctx context.Context, d *DataPath) error {
 		Self: m.self, Founding: d.Founding, Initial: d.initial,
 		Registry: m.o.registry(), Membership: m.membership, Voting: d.Replica.Healthy, Stopping: m.Drain.Stopping,
 		Load:     func(ctx context.Context) error { return m.loadSnapshot(ctx, d) },
-		Progress: m.Admin.SetLoading, Logger: m.log,
+		Progress: m.Lifecycle.SetLoading, Logger: m.log,
 	}))
 	if errors.Is(err, resume.ErrStopped) {
 		m.log.Info("stopping before the resumed cluster is registered; the hibernation needs no new snapshot")

@@ -46,7 +46,7 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 	clients := m.startStage("clients", fail,
 		Task{"clients", func(ctx context.Context) error { return m.Clients.Serve(ctx, h.Clients) }},
 		Task{"admission", m.Admission.Run}, Task{"keyspace", m.Keys.Run}, Task{"sampler", m.Sampler.Run},
-		Task{"readiness", m.Admin.WatchReadiness})
+		Task{"readiness", m.Lifecycle.Run})
 	select {
 	case <-ctx.Done():
 	case <-m.o.Cloud.Noticed():
@@ -55,7 +55,8 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 	if failed.Err() == nil {
 		// A failure ends the drain: a node that a copy has superseded must not keep voting. Stop logs its own errors.
 		m.Drain.Stop(failed, ctx.Done())
-		m.log.Info("node is stopping")
+	} else {
+		m.Lifecycle.SetStopping("a part of the node has ended")
 	}
 	return m.stop(h, clients, peers, links, gossip, disk)
 }

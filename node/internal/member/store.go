@@ -9,7 +9,7 @@ import (
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/limits"
-	"kai/node/internal/ops/admin"
+	"kai/node/internal/lifecycle"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/store"
@@ -22,7 +22,7 @@ type Store interface {
 	replica.HeadScanner
 	replica.Purger
 	topology.Store
-	admin.Store
+	lifecycle.Store
 	Backlogged() bool
 	Build() (*store.Build, error)
 	Runs() (previous, current uint64)

@@ -12,6 +12,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/ring"
 )
 
@@ -44,7 +45,7 @@ func TestNodesOfAPrunedGenerationDoNotServe(t *testing.T) {
 		if ended, err := Ended(ctx, open, founding(2)); err != nil || !ended {
 			t.Errorf("an old node does not learn that its generation has ended: %v", err)
 		}
-		disk := Hibernations{Bucket: open, Founding: founding(2)}
+		disk := hibernation.Record{Bucket: open, Founding: founding(2)}
 		if err := disk.Wake(ctx, 1); err != nil { // nothing is left to refuse the claim
 			t.Fatal(err)
 		}

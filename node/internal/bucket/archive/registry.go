@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/membership"
 	"kai/node/ring"
 )
@@ -20,7 +21,7 @@ type Registry struct {
 	// Room returns the free bytes of this node's disk, and Replicas is N. Both are optional.
 	Room     func() int64
 	Replicas int
-	Without  Rule
+	Without  hibernation.Rule
 }
 
 // Ground returns the newest generation of the name.
@@ -34,7 +35,7 @@ func (r Registry) Ground(ctx context.Context) (membership.Ground, error) {
 		return g, err
 	}
 	b = b.Unlimited()
-	g.MinNodes = minNodes(ctx, b, g.Snapshot, r.Room, r.Replicas)
+	g.MinNodes = hibernation.MinNodes(ctx, b, g.Snapshot, r.Room, r.Replicas)
 	// To name another snapshot, an operator needs a generation that is not sealed. So if the sealed one's snapshot is
 	// damaged, the next generation is registered before its load.
 	g.Provisional = g.Hibernated || !errors.Is(backup.CheckResumable(ctx, b, g.Snapshot), backup.ErrDamaged)
@@ -72,13 +73,17 @@ func (r Registry) newest(ctx context.Context) (g membership.Ground, err error) {
 	}, nil
 }
 
+func (r Registry) hibernations(f ring.Founding) hibernation.Record {
+	return hibernation.Record{Bucket: r.Bucket, Founding: f, Without: r.Without}
+}
+
 // TakeOver implements membership.Resumer.
 func (r Registry) TakeOver(ctx context.Context) error {
 	g, err := r.newest(ctx)
 	if err != nil || !g.Hibernated {
 		return err
 	}
-	if err := (Hibernations{Bucket: r.Bucket, Founding: *g.Founded, Without: r.Without}).TakeOver(ctx); err != nil {
+	if err := r.hibernations(*g.Founded).TakeOver(ctx); err != nil {
 		return r.failed(err)
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
@@ -33,7 +34,8 @@ func (r Registry) Standing(ctx context.Context, f ring.Founding) (Standing, erro
 	case g.Generation < f.Generation-1: // the loaded data may be the last copy, so it is not given up
 		return 0, fmt.Errorf("the bucket has no record of generation %d of cluster %q, which this node is resuming; "+
 			"check KAI_BACKUP_URL, or restore the bucket's clusters/ directory", f.Generation-1, f.Name)
-	case g.Generation >= f.Generation, g.Snapshot != f.Snapshot && !mutant.Disables(r.Without, RuleSameSnapshot):
+	case g.Generation >= f.Generation,
+		g.Snapshot != f.Snapshot && !mutant.Disables(r.Without, hibernation.RuleSameSnapshot):
 		return Overtaken, nil
 	case g.Hibernated:
 		return Hibernating, nil
@@ -50,17 +52,7 @@ func (r Registry) Succeed(ctx context.Context, f ring.Founding) error {
 	if err != nil || !g.Hibernated {
 		return err
 	}
-	h := Hibernations{Bucket: r.Bucket, Founding: *g.Founded, Without: r.Without}
-	b, generation, err := h.open(ctx)
-	if err != nil {
-		return err
-	}
-	current, err := generation.Hibernation(ctx, b)
-	loaded := current.Snapshot == f.Snapshot || current.Snapshot != "" && mutant.Disables(r.Without, RuleSameSnapshot)
-	if err == nil && loaded {
-		err = h.end(ctx, b, generation, current)
-	}
-	if err != nil {
+	if err := r.hibernations(*g.Founded).Succeed(ctx, f.Snapshot); err != nil {
 		return r.failed(err)
 	}
 	return nil

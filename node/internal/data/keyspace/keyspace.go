@@ -4,7 +4,6 @@ package keyspace
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"math"
 	"sync"
@@ -12,19 +11,18 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/ring"
 )
 
-// Gate decides whether the node accepts writes.
+// Gate decides whether the node accepts writes. *lifecycle.Machine implements it.
 type Gate interface {
-	// Closed reports whether writes are refused. It is called for every batch and must be cheap.
+	// Refusal returns why writes are refused, or nil. It is called for every batch and must be cheap.
+	Refusal() error
+	// Closed reports whether there is a Refusal.
 	Closed() bool
-	// State says why the gate is closed.
-	State() api.SealState
 }
 
 // Options are the dependencies that exist before the cluster does. Gate is required.
@@ -191,31 +189,14 @@ func (k *Keyspace) confirmAndForward(c *Cluster, call *message.Call) {
 	call.Completion.Done(call)
 }
 
-var (
-	errStopping = errors.New("this node is stopping")
-	errSealing  = errors.New("this cluster is being sealed")
-	errEnded    = errors.New("this cluster has ended")
-)
-
-// refusal explains a closed gate.
-func (k *Keyspace) refusal() error {
-	switch k.opts.Gate.State() {
-	case api.SealEnded:
-		return errEnded
-	case api.SealOpen: // frozen for the final snapshot of a shutdown
-		return errStopping
-	}
-	return errSealing
-}
-
 // writable returns the cluster, or the reason why writes are refused.
 func (k *Keyspace) writable() (*Cluster, error) {
 	c := k.cluster.Load()
-	switch {
-	case c == nil:
+	if c == nil {
 		return nil, cluster.ErrNotBootstrapped
-	case k.opts.Gate.Closed():
-		return nil, k.refusal()
+	}
+	if why := k.opts.Gate.Refusal(); why != nil {
+		return nil, why
 	}
 	return c, nil
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/quorum"
@@ -23,8 +23,7 @@ import (
 type fake struct {
 	a, b *Keyspace
 
-	closed    bool
-	state     api.SealState
+	refused   error
 	scanDelay time.Duration                         // per record
 	unknown   func(record.Op) bool                  // the operation is applied, but its reply is lost
 	intercept func(ring.NodeID, *message.Call) bool // the reply was filled in
@@ -57,10 +56,10 @@ func (f *fake) newNode(id ring.NodeID) *Keyspace {
 	return k
 }
 
-func (f *fake) Closed() bool         { return f.closed }
-func (f *fake) State() api.SealState { return f.state }
-func (f *fake) Release()             {}
-func (f *fake) Close()               {}
+func (f *fake) Closed() bool   { return f.refused != nil }
+func (f *fake) Refusal() error { return f.refused }
+func (f *fake) Release()       {}
+func (f *fake) Close()         {}
 
 func (k *Keyspace) restorer() Restorer { return Restorer{Keys: k, Open: k.Open} }
 
@@ -178,19 +177,19 @@ func oneRecord(key string, r record.Record) recordReader {
 }
 
 func TestGateStopsEveryWriter(t *testing.T) {
-	for state, why := range map[api.SealState]error{
-		api.SealOpen: errStopping, api.SealQuiet: errSealing, api.SealSet: errSealing,
-		api.SealEnded: errEnded,
+	for state, why := range map[string]error{
+		"stopping": lifecycle.ErrStopping, "hibernating": lifecycle.ErrHibernating,
+		"sealed": lifecycle.ErrSealing, "ended": lifecycle.ErrEnded,
 	} {
 		withFake(t, func(t *testing.T, f *fake) {
 			f.set("k")
-			f.closed, f.state = true, state
+			f.refused = why
 			results := make([]record.Result, 2)
 			f.a.Session().Execute([]record.Op{{Kind: record.Delete, Key: []byte("k")}, {Key: []byte("k")}}, results)
-			if results[0].Detail != why.Error() || (results[1].Status == record.Found) == (why == errEnded) {
+			if results[0].Detail != why.Error() || (results[1].Status == record.Found) == (state == "ended") {
 				t.Errorf("%s: delete and get: %+v", state, results)
 			}
-			if state == api.SealEnded && !strings.Contains(results[1].Detail, "has ended") {
+			if state == "ended" && !strings.Contains(results[1].Detail, "has ended") {
 				t.Errorf("get on an ended cluster: %+v", results[1])
 			}
 			if _, err := f.a.restorer().Restore(t.Context(), true, oneRecord("k", oldValue)); err != why {

@@ -12,6 +12,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/memcache"
@@ -70,8 +71,8 @@ type listPage struct {
 
 func (l *lister) retryPage(ctx context.Context, p ring.Partition, after []byte) (listPage, error) {
 	return backoff.Retry(ctx, func() (listPage, error) {
-		if l.keys.opts.Gate.Closed() && l.keys.refusal() == errEnded {
-			return listPage{}, backoff.Permanent(errEnded)
+		if l.keys.opts.Gate.Refusal() == lifecycle.ErrEnded {
+			return listPage{}, backoff.Permanent(lifecycle.ErrEnded)
 		}
 		if !l.keys.trustsState() {
 			if err := l.keys.confirmState(l.cluster, p); err != nil {

@@ -13,6 +13,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 	"kai/node/message"
 	"kai/node/record"
@@ -116,10 +117,10 @@ func TestGateStopsARunningRestore(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		next := oneRecord("k", oldValue)
 		_, err := f.a.restorer().Restore(t.Context(), false, func() ([]byte, []byte, error) {
-			f.closed, f.state = true, api.SealQuiet
+			f.refused = lifecycle.ErrSealing
 			return next()
 		})
-		if err != errSealing || f.get("k") != "" {
+		if err != lifecycle.ErrSealing || f.get("k") != "" {
 			t.Errorf("got %v, and the key holds %q", err, f.get("k"))
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/session"
 	"kai/node/record"
@@ -39,8 +40,8 @@ func (s *gated) Execute(ops []record.Op, results []record.Result) time.Duration 
 		return 0
 	}
 	var took time.Duration
-	if s.keys.opts.Gate.Closed() {
-		took = s.executeReads(ops, results)
+	if why := s.keys.opts.Gate.Refusal(); why != nil {
+		took = s.executeReads(ops, results, why)
 	} else {
 		took = s.inner.Execute(ops, results)
 	}
@@ -63,12 +64,11 @@ func (s *gated) confirm(ops []record.Op, results []record.Result) bool {
 
 // executeReads refuses the mutations among ops. Once the cluster has ended it refuses reads too, because the next
 // generation may already hold newer values.
-func (s *gated) executeReads(ops []record.Op, results []record.Result) time.Duration {
-	why := s.keys.refusal()
+func (s *gated) executeReads(ops []record.Op, results []record.Result, why error) time.Duration {
 	var reads []record.Op
 	var indexes []int
 	for i := range ops {
-		if ops[i].Mutates() || why == errEnded {
+		if ops[i].Mutates() || why == lifecycle.ErrEnded {
 			results[i] = unavailable(why)
 			continue
 		}

@@ -18,7 +18,7 @@ import (
 	"kai/node/ring"
 )
 
-// Drainer is the state machine. It is safe for concurrent use.
+// Drainer carries out drains and stops. It is safe for concurrent use.
 type Drainer struct {
 	o       Options
 	cluster atomic.Pointer[Cluster]
@@ -49,7 +49,7 @@ type Drainer struct {
 	undisturbed map[ring.NodeID]bool
 }
 
-// New returns a Drainer in state Serving.
+// New returns a Drainer in state Running.
 func New(o Options) *Drainer {
 	o.Timing = o.Timing.withDefaults()
 	if o.Wall == nil {
@@ -103,7 +103,7 @@ func (d *Drainer) Drain() api.Drain {
 func (d *Drainer) SetDrain(on, shrink bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	c, next := d.cluster.Load(), Serving
+	c := d.cluster.Load()
 	switch {
 	case d.Stopping():
 		return errors.New("this node is stopping")
@@ -116,15 +116,12 @@ func (d *Drainer) SetDrain(on, shrink bool) error {
 			}
 			return errors.New("cannot hand over this node's partitions: " + why)
 		}
-		next = Draining
 	case !c.Voting():
 		return errors.New("cannot cancel the drain: this node does not vote; see kai status")
 	}
-	d.enter(next)
 	d.shrinks.Store(on && (shrink || d.count(isReceiver) < c.Quorum.N))
 	if d.draining.Swap(on) != on {
 		d.announce()
-		d.o.Logger.Info("drain request changed", "asked", on, "partitions", cluster.Held(c.Table, d.o.Self))
 	}
 	return nil
 }

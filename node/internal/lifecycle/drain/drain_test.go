@@ -196,10 +196,10 @@ func TestSetDrain(t *testing.T) {
 		if err := a.SetDrain(true, false); err == nil || !strings.Contains(err.Error(), "--shrink") || a.Draining() {
 			t.Errorf("with too few nodes: %v", err)
 		}
-		if err := a.SetDrain(true, true); err != nil || a.State() != Draining || !a.Shrinks() || !a.Drain().Asked {
+		if err := a.SetDrain(true, true); err != nil || !a.Draining() || !a.Shrinks() || !a.Drain().Asked {
 			t.Errorf("with shrink: %v, state %s", err, a.State())
 		}
-		if err := a.SetDrain(false, false); err != nil || a.State() != Serving || a.Shrinks() || a.Draining() {
+		if err := a.SetDrain(false, false); err != nil || a.State() != Running || a.Shrinks() || a.Draining() {
 			t.Errorf("undo: %v, state %s", err, a.State())
 		}
 		w.stop("a")
@@ -222,7 +222,7 @@ func TestNoUndoWithoutAVote(t *testing.T) {
 }
 
 func TestStopBeforeBootstrap(t *testing.T) {
-	d := New(Options{Timeout: time.Hour})
+	d := New(Options{SetStopping: func(string) {}, Timeout: time.Hour})
 	if r := d.Stop(t.Context(), nil); r != (Result{}) || d.State() != Stopped {
 		t.Errorf("result %+v, state %s", r, d.State())
 	}

@@ -17,6 +17,8 @@ type Options struct {
 	View func() *ring.View
 	// SetDraining gossips whether this node should hold no partitions. It must not block.
 	SetDraining func(bool)
+	// SetStopping reports each step of a stop to the lifecycle.
+	SetStopping func(step string)
 	// Timeout, ShutdownDelay and RequestTimeout are KAI_DRAIN_TIMEOUT, KAI_SHUTDOWN_DELAY and KAI_REQUEST_TIMEOUT.
 	Timeout, ShutdownDelay, RequestTimeout time.Duration
 	// WasReady reports whether the node has ever been ready. If not, or if it is nil, there is no shutdown delay.
@@ -61,7 +63,7 @@ type Gate interface {
 	Ended() bool
 }
 
-// Hibernations is the bucket's record of this generation's hibernations. archive.Hibernations implements it.
+// Hibernations is the bucket's record of this generation's hibernations. hibernation.Record implements it.
 type Hibernations interface {
 	// Current returns the undecided hibernation, and whether the generation is sealed.
 	Current(context.Context) (h backup.Hibernation, sealed bool, err error)

@@ -5,15 +5,13 @@ import (
 	"slices"
 )
 
-// State is a state of the drain state machine.
+// State is a step of a stop. The lifecycle reports it as the reason of its state Stopping.
 type State uint8
 
 // The states from Waiting on belong to a node that is stopping.
 const (
-	// Serving is normal operation.
-	Serving State = iota
-	// Draining hands partitions over at an operator's request. The node keeps running.
-	Draining
+	// Running is a node that is not stopping. It may be draining at an operator's request.
+	Running State = iota
 	// Waiting serves out the shutdown delay and watches for nodes that could take the partitions.
 	Waiting
 	// HandingOver waits for the partitions to move away.
@@ -32,30 +30,30 @@ const (
 
 // states is the transition table.
 var states = [...]struct {
-	name   string
+	doing  string
 	stance stance // what peers are told
 	next   []State
 }{
-	Serving:      {"serving", staying, []State{Draining, Waiting}},
-	Draining:     {"draining", staying, []State{Serving, Waiting}},
-	Waiting:      {"waiting", leaving, []State{HandingOver, Checking, Stopped}},
-	HandingOver:  {"handing over", leaving, []State{Delaying, Checking}},
-	Delaying:     {"delaying", leaving, []State{Checking}},
-	Checking:     {"checking", exiting, []State{HandingOver, Delaying, Snapshotting, Stopped}},
-	Snapshotting: {"snapshotting", uploading, []State{Lingering, Stopped}},
-	Lingering:    {"lingering", finished, []State{Stopped}},
-	Stopped:      {"stopped", exiting, nil},
+	Running:      {"running", staying, []State{Waiting}},
+	Waiting:      {"waiting for nodes that can take its partitions", leaving, []State{HandingOver, Checking, Stopped}},
+	HandingOver:  {"handing over its partitions", leaving, []State{Delaying, Checking}},
+	Delaying:     {"waiting for load balancers to notice", leaving, []State{Checking}},
+	Checking:     {"checking whether a quorum depends on it", exiting, []State{HandingOver, Delaying, Snapshotting, Stopped}},
+	Snapshotting: {"taking the final snapshot", uploading, []State{Lingering, Stopped}},
+	Lingering:    {"serving the final snapshots of other nodes", finished, []State{Stopped}},
+	Stopped:      {"exiting", exiting, nil},
 }
 
-func (s State) String() string { return states[s].name }
+func (s State) String() string { return states[s].doing }
 
 // State returns the current state.
 func (d *Drainer) State() State { return State(d.state.Load()) }
 
-// enter makes a transition. The caller holds d.mu.
+// enter begins a step of the stop. The caller holds d.mu.
 func (d *Drainer) enter(to State) {
 	if from := d.State(); from != to && !slices.Contains(states[from].next, to) {
-		panic(fmt.Sprintf("drain: no transition from %s to %s", from, to))
+		panic(fmt.Sprintf("drain: no transition from %q to %q", from, to))
 	}
 	d.state.Store(uint32(to))
+	d.o.SetStopping(to.String())
 }

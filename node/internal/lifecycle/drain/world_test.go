@@ -48,7 +48,8 @@ func newWorld(t *testing.T, size int, tune func(*Options, *Cluster)) *world {
 		n := &fakeNode{signal: make(chan struct{})}
 		o := Options{
 			Self: id, View: w.view, SetDraining: func(bool) {}, Timeout: drainTimeout, RequestTimeout: time.Second,
-			WasReady: func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
+			SetStopping: func(string) {},
+			WasReady:    func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
 		}
 		c := Cluster{
 			Quorum: q, Table: w.table, Peers: func(id ring.NodeID) quorum.Replica { return w.node(id) },

@@ -1,4 +1,4 @@
-// Package seal holds a node's seal state and the write gate that follows from it.
+// Package seal holds a node's seal state, and enforces it on the replica and on the lifecycle's write gate.
 //
 // A cluster generation ends in three steps. Quiet nodes refuse client writes, so that replicas can converge. Sealed
 // nodes refuse all proposals, so that a snapshot begun afterwards holds every acknowledged write. Once the bucket
@@ -16,12 +16,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/mutant"
 	"kai/node/internal/ops/api"
 	"kai/node/ring"
@@ -34,27 +34,11 @@ const metaName = "sealed"
 var states = map[api.SealState]struct {
 	next    []api.SealState
 	durable bool
-	level   slog.Level
-	message string
 }{
-	api.SealOpen: {
-		next:  []api.SealState{api.SealQuiet, api.SealSet, api.SealEnded},
-		level: slog.LevelInfo, message: "node accepts writes again",
-	},
-	api.SealQuiet: {
-		next:  []api.SealState{api.SealOpen, api.SealSet, api.SealEnded},
-		level: slog.LevelWarn, message: "node refuses client writes for a seal; to cancel, run kai backup seal --undo",
-	},
-	api.SealSet: {
-		next: []api.SealState{api.SealOpen, api.SealQuiet, api.SealEnded}, durable: true,
-		level: slog.LevelWarn, message: "node is sealed and accepts no writes; to cancel, run kai backup seal --undo",
-	},
-	api.SealEnded: {
-		durable: true,
-		level:   slog.LevelWarn,
-		message: "this cluster has ended: its seal is in the bucket and this node no longer serves; " +
-			"to join the next generation, stop the node and empty its data directory (automatic after a hibernation)",
-	},
+	api.SealOpen:  {next: []api.SealState{api.SealQuiet, api.SealSet, api.SealEnded}},
+	api.SealQuiet: {next: []api.SealState{api.SealOpen, api.SealSet, api.SealEnded}},
+	api.SealSet:   {next: []api.SealState{api.SealOpen, api.SealQuiet, api.SealEnded}, durable: true},
+	api.SealEnded: {durable: true},
 }
 
 // Rule names a safety rule that the simulator can turn off.
@@ -75,11 +59,11 @@ const (
 
 // Options configures a Seal.
 type Options struct {
-	Self ring.NodeID
-	Meta cluster.Meta
+	Self      ring.NodeID
+	Meta      cluster.Meta
+	Lifecycle *lifecycle.Machine
 	// Wall defaults to time.Now.
-	Wall   func() time.Time
-	Logger *slog.Logger
+	Wall func() time.Time
 	// Without has no effect without the build tag "mutants".
 	Without Rule
 }
@@ -105,10 +89,9 @@ type Cluster struct {
 	Loading func() bool
 }
 
-// Seal is the state machine. It implements console.Sealer and is safe for concurrent use.
+// Seal changes the seal state in a safe order. It implements console.Sealer and is safe for concurrent use.
 type Seal struct {
 	o       Options
-	closed  atomic.Bool
 	current atomic.Pointer[api.Sealing]
 	cluster atomic.Pointer[Cluster]
 	// suspended is the hibernation that the node waits for, or 0. promised is the same once it is durable.
@@ -154,10 +137,6 @@ func (s *Seal) Attach(c Cluster) error {
 	return nil
 }
 
-// Closed reports whether client writes must be refused. It is one atomic load. After Freeze it is true even in
-// state open.
-func (s *Seal) Closed() bool { return s.closed.Load() }
-
 // State returns the current state.
 func (s *Seal) State() api.SealState { return s.current.Load().State }
 
@@ -172,7 +151,7 @@ func (s *Seal) End(ctx context.Context) error { return s.transition(ctx, api.Sea
 func (s *Seal) Freeze(ctx context.Context, grace time.Duration) error {
 	return s.locked(ctx, func(c *Cluster) error {
 		s.frozen = true
-		s.closed.Store(true)
+		s.o.Lifecycle.Freeze()
 		if !cluster.Sleep(ctx, grace) {
 			return ctx.Err()
 		}
@@ -209,8 +188,6 @@ func (s *Seal) transition(ctx context.Context, to api.SealState) error {
 			return fmt.Errorf("cannot enter seal state %s: %w", to, err)
 		}
 		s.publish(to)
-		s.o.Logger.Log(ctx, states[to].level, states[to].message,
-			"cluster_id", c.Founding.ClusterID, "generation", c.Founding.Generation)
 		return nil
 	})
 }
@@ -231,9 +208,10 @@ func (s *Seal) apply(ctx context.Context, r Replica, state api.SealState) error 
 	return s.enforce(r, state)
 }
 
+// enforce sets the write gate first, so that no new write is admitted while the replica is being sealed.
 func (s *Seal) enforce(r Replica, state api.SealState) error {
 	suspended := s.suspended.Load() != 0
-	s.closed.Store(s.frozen || suspended || state != api.SealOpen)
+	s.o.Lifecycle.SetSeal(state, suspended)
 	r.RefuseReads(suspended && !mutant.Disables(s.o.Without, RuleRefuseReads))
 	switch {
 	case state == api.SealEnded:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
@@ -40,7 +41,12 @@ func (m *machine) PutMeta(_ string, value []byte, done interface{ Committed(erro
 func (m *machine) boot(t *testing.T) *Seal {
 	t.Helper()
 	m.sealed, m.retired = false, false
-	s := New(Options{Self: "a", Meta: m, Logger: slog.New(slog.DiscardHandler)})
+	life := lifecycle.New(lifecycle.Options{Logger: slog.New(slog.DiscardHandler), OnTransition: func(c lifecycle.Transition) {
+		if !c.Legal() {
+			t.Errorf("illegal transition %+v", c)
+		}
+	}})
+	s := New(Options{Self: "a", Meta: m, Lifecycle: life})
 	if err := s.Attach(Cluster{
 		Founding: ring.Founding{ClusterID: "c", Partitions: 16}, Replica: m,
 		Loading: func() bool { return m.loading },
@@ -54,9 +60,9 @@ func (m *machine) boot(t *testing.T) *Seal {
 
 func (m *machine) expect(t *testing.T, s *Seal, want api.SealState) {
 	t.Helper()
-	if s.State() != want || s.Closed() != (want != api.SealOpen) || m.retired != (want == api.SealEnded) ||
+	if s.State() != want || s.o.Lifecycle.Closed() != (want != api.SealOpen) || m.retired != (want == api.SealEnded) ||
 		!m.retired && m.sealed != (want == api.SealSet) {
-		t.Errorf("want %s: state %s, closed %v, sealed %v, retired %v", want, s.State(), s.Closed(), m.sealed, m.retired)
+		t.Errorf("want %s: state %s, closed %v, sealed %v, retired %v", want, s.State(), s.o.Lifecycle.Closed(), m.sealed, m.retired)
 	}
 }
 
@@ -134,7 +140,7 @@ func TestFreezeOutlastsUndoButNotRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	request(t, s, api.SealOpen, "")
-	if !s.Closed() || !m.sealed {
+	if !s.o.Lifecycle.Closed() || !m.sealed {
 		t.Error("an undo reopened a frozen node")
 	}
 	m.expect(t, m.boot(t), api.SealOpen)

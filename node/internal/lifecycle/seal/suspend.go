@@ -43,7 +43,8 @@ func (s *Seal) Suspend(ctx context.Context, number uint32, grace time.Duration) 
 		case s.State() != api.SealOpen:
 			return fmt.Errorf("this node is %s by kai backup seal", s.State())
 		}
-		if !s.closed.Swap(true) {
+		admitted := !s.o.Lifecycle.Closed()
+		if s.o.Lifecycle.SetSeal(api.SealOpen, true); admitted {
 			cluster.Sleep(ctx, grace)
 		}
 		s.suspended.Store(number)

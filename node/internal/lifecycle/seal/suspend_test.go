@@ -14,8 +14,8 @@ func TestSuspension(t *testing.T) {
 		t.Helper()
 		on := want != 0
 		got, durable := s.Suspended()
-		if err != nil || got != want || durable != on || s.Closed() != on || m.sealed != on {
-			t.Fatalf("suspended for %d (durable %t, closed %t), want %d: %v", got, durable, s.Closed(), want, err)
+		if err != nil || got != want || durable != on || s.o.Lifecycle.Closed() != on || m.sealed != on {
+			t.Fatalf("suspended for %d (durable %t, closed %t), want %d: %v", got, durable, s.o.Lifecycle.Closed(), want, err)
 		}
 	}
 	m.diskErr = errors.New("disk full")
@@ -36,7 +36,7 @@ func TestSuspension(t *testing.T) {
 	expect(nil, 0)
 
 	expect(s.Suspend(ctx, 3, 0), 3)
-	if err := errors.Join(s.End(ctx), s.Resume(ctx, 3)); err != nil || !s.Ended() || !s.Closed() {
+	if err := errors.Join(s.End(ctx), s.Resume(ctx, 3)); err != nil || !s.Ended() || !s.o.Lifecycle.Closed() {
 		t.Errorf("a node resumed after its generation ended: %v", err)
 	}
 	s = m.boot(t)

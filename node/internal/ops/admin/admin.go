@@ -1,4 +1,4 @@
-// Package admin decides whether a node is ready, and answers the operator's queries from the other components.
+// Package admin answers the operator's queries from the other components.
 package admin
 
 import (
@@ -8,42 +8,14 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 	"kai/node/ring"
 	"kai/node/store"
 )
 
-// Membership is what gossip knows.
-type Membership interface {
-	View() *ring.View
-	Founded() (ring.Founding, bool)
-	// Trouble explains why the node finds no peers, if that is known.
-	Trouble() string
-}
-
-// Store is the part of the store that status and readiness need.
-type Store interface {
-	cluster.Meta
-	Stats() store.Stats
-	Failure() error
-	Amnesia() bool
-}
-
-// Drain is the state of the drain component.
-type Drain interface {
-	Draining() bool
-	Stopping() bool
-	Hibernating() bool
-	Census(context.Context) (staying, leaving map[ring.NodeID]bool)
-}
-
 // Topology reports and repairs partition placement. *topology.Topology implements it.
 type Topology interface {
-	HasSlot() bool
-	Reachable() bool
-	AwaitReplicas(ctx context.Context, served bool, census topology.Census)
-	Lacking() string
 	FillStatus(*api.Status)
 	Transfer() api.Transfer
 	Ring() api.Ring
@@ -54,25 +26,23 @@ type Topology interface {
 
 // Options lists what exists from start-up. No function may wait for the disk: operators ask most when it hangs.
 type Options struct {
-	Self              ring.NodeID
-	Version, PeerAddr string
-	Started           time.Time
-	// Configured describes the cluster until it is bootstrapped, which takes Expect nodes.
+	Self    ring.NodeID
+	Version string
+	Started time.Time
+	// Configured describes the cluster until it is bootstrapped.
 	Configured api.Cluster
-	Expect     int
 	Durability string
 	CacheBytes int64
 
-	Membership Membership
-	Store      Store
+	Lifecycle  *lifecycle.Machine
+	View       func() *ring.View
+	StoreStats func() store.Stats
 	DataBytes  func() int64
-	Drain      Drain
-	SealState  func() api.SealState
-	Links      func() []api.Link
-	Refusals   func(emit func(cause, fix string, count uint64))
-	// OnReady is called once, when the node first becomes ready. It may be nil.
-	OnReady func()
-	Logger  *slog.Logger
+	// Draining reports whether an operator or a stop has asked for a drain.
+	Draining func() bool
+	Links    func() []api.Link
+	Refusals func(emit func(cause, fix string, count uint64))
+	Logger   *slog.Logger
 }
 
 // Cluster lists what exists once the data path is open.
@@ -80,42 +50,26 @@ type Cluster struct {
 	Founding ring.Founding
 	Table    cluster.Table
 	Topology Topology
-	Voting   func() bool
-	// Unreachable counts the partitions for which the node reaches no quorum.
-	Unreachable func() int
-	// Unloaded describes partitions that could not be loaded from the initial snapshot, if any. It may be nil.
-	Unloaded func() string
 	// Backup returns nil without a bucket.
 	Backup func() *api.Backup
 	// Version describes the cluster version. It may be nil.
 	Version func() *api.ClusterVersion
 }
 
-type attachment struct {
-	Cluster
-	at          time.Time
-	readyBefore bool // the node was ready in an earlier run
-}
-
 // Admin is safe for concurrent use.
 type Admin struct {
-	o        Options
-	cluster  atomic.Pointer[attachment]
-	loading  atomic.Pointer[string]
-	wasReady atomic.Bool
+	o       Options
+	cluster atomic.Pointer[Cluster]
 }
 
-// New returns an Admin that reports the node as not ready until Attach.
+// New returns an Admin that describes the configured cluster until Attach.
 func New(o Options) *Admin { return &Admin{o: o} }
 
 // Attach marks the data path as open.
-func (a *Admin) Attach(c Cluster) {
-	mark, _ := a.o.Store.Meta(readyMark) // without the mark, the stricter rule for new nodes applies
-	a.cluster.Store(&attachment{Cluster: c, at: time.Now(), readyBefore: len(mark) > 0})
-}
+func (a *Admin) Attach(c Cluster) { a.cluster.Store(&c) }
 
-// SetLoading reports the progress of loading the cluster's initial snapshot. It is shown until Attach.
-func (a *Admin) SetLoading(progress string) { a.loading.Store(&progress) }
+// Ready implements console.Source.
+func (a *Admin) Ready() (ready bool, reasons []string) { return a.o.Lifecycle.Ready() }
 
 // Ring implements console.Operator.
 func (a *Admin) Ring() api.Ring {

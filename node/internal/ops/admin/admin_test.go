@@ -8,146 +8,39 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/ops/api"
 	"kai/node/placement"
 	"kai/node/ring"
-	"kai/node/store"
 )
 
-// fake is a node's surroundings. Its stored values survive a restart.
-type fake struct {
-	Topology
-	view    ring.View
-	links   []api.Link
-	meta    map[string][]byte
-	missing func() int // partitions without a quorum, of 64
-	lacking string
-	waiting time.Duration
-	log     strings.Builder
-}
-
-func (f *fake) View() *ring.View                 { return &f.view }
-func (f *fake) Founded() (ring.Founding, bool)   { return ring.Founding{}, true }
-func (f *fake) Trouble() string                  { return "" }
-func (f *fake) Stats() store.Stats               { return store.Stats{Waiting: f.waiting} }
-func (f *fake) Failure() error                   { return nil }
-func (f *fake) Amnesia() bool                    { return false }
-func (f *fake) Hibernating() bool                { return false }
-func (f *fake) Draining() bool                   { return false }
-func (f *fake) Stopping() bool                   { return false }
-func (f *fake) HasSlot() bool                    { return true }
-func (f *fake) Meta(name string) ([]byte, error) { return f.meta[name], nil }
-
-func (f *fake) Lacking() string { return f.lacking }
-
-func (f *fake) Census(context.Context) (staying, leaving map[ring.NodeID]bool) { return nil, nil }
-
-func (f *fake) PutMeta(name string, value []byte, done interface{ Committed(error) }) {
-	f.meta = map[string][]byte{name: value}
-	done.Committed(nil)
-}
-
-// run starts an Admin and lets watch run for d of virtual time.
-func (f *fake) run(t *testing.T, d time.Duration, watch func(*Admin, context.Context) error) (ready bool) {
+func TestQuorumInOneZoneIsLogged(t *testing.T) {
 	founding := ring.Founding{
-		Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 64, VNodes: 8, Nodes: []ring.Node{{ID: "1"}, {ID: "2"}, {ID: "3"}},
+		Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 64, VNodes: 8,
+		Nodes: []ring.Node{{ID: "1"}, {ID: "2"}, {ID: "3"}},
 	}
 	table, err := placement.New(founding, placement.Configurations(founding), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	synctest.Test(t, func(t *testing.T) {
-		a := New(Options{
-			Membership: f, Store: f, Drain: f, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
-			SealState: func() api.SealState { return api.SealOpen },
-			Links:     func() []api.Link { return f.links },
-		})
-		a.Attach(Cluster{
-			Founding: founding, Table: table, Topology: f, Voting: func() bool { return true }, Unreachable: f.missing,
-		})
-		ctx, cancel := context.WithTimeout(t.Context(), d)
-		defer cancel()
-		if err := watch(a, ctx); err != nil {
-			t.Fatal(err)
-		}
-		ready, _ = a.Ready()
-	})
-	return ready
-}
-
-func (f *fake) wantLogged(t *testing.T, counts map[string]int) {
-	t.Helper()
-	for text, want := range counts {
-		if got := strings.Count(f.log.String(), text); got != want {
-			t.Errorf("%q logged %d times, want %d:\n%s", text, got, want, &f.log)
-		}
-	}
-}
-
-func TestReadinessAcrossRestarts(t *testing.T) {
-	f := &fake{links: []api.Link{{Node: "2", Up: false}}}
-	for _, start := range []struct {
-		name      string
-		missing   int
-		peerAlive bool
-		uptime    time.Duration
-		ready     bool
-	}{
-		{"a new node needs every partition", 16, false, time.Minute, false},
-		{"it stays new after a restart", 16, false, time.Minute, false},
-		{"it reaches every partition", 0, false, time.Second, true},
-		{"restarted, links still coming up", 16, false, time.Second, false},
-		{"restarted, the other replicas are dead", 16, false, time.Minute, true},
-		{"restarted, a live peer is unreachable", 16, true, time.Minute, false},
-		{"restarted, most partitions are missing", 33, false, time.Minute, false},
-	} {
-		f.missing = func() int { return start.missing }
-		f.view.Nodes = []ring.NodeInfo{{Node: ring.Node{ID: "2"}, PeerAddr: "peer:1", Alive: start.peerAlive}}
-		if got := f.run(t, start.uptime, (*Admin).WatchReadiness); got != start.ready {
-			t.Errorf("%s: ready is %t", start.name, got)
-		}
-	}
-}
-
-func TestMissingReplicasAndAHungDiskAreNotReady(t *testing.T) {
-	for reason, f := range map[string]*fake{
-		"partitions lack replicas": {lacking: "partitions lack replicas"},
-		"has not responded for 5s": {waiting: store.DiskHangs},
-	} {
-		f.missing = func() int { return 0 }
-		if f.run(t, 90*time.Second, (*Admin).WatchReadiness) || len(f.meta) > 0 {
-			t.Errorf("%s: the node is ready, or is marked as having been ready", reason)
-		}
-		f.wantLogged(t, map[string]int{reason: 1})
-	}
-}
-
-func TestLostReadinessIsLoggedAtOnceAndEachMinute(t *testing.T) {
-	seconds := 0
-	f := &fake{missing: func() int {
-		if seconds++; seconds > 5 && seconds < 155 {
-			return 64
-		}
-		return 0
-	}}
-	f.run(t, 10*time.Minute, (*Admin).WatchReadiness)
-	f.wantLogged(t, map[string]int{
-		"node is ready": 2, "no longer ready": 1, "still not ready": 2, "no quorum in reach for 64 of 64": 3,
-	})
-
-	f = &fake{missing: func() int { return 64 }}
-	f.run(t, 150*time.Second, (*Admin).WatchReadiness)
-	f.wantLogged(t, map[string]int{"node is ready": 0, "still not ready": 2})
-}
-
-func TestQuorumInOneZoneIsLogged(t *testing.T) {
 	for zones, want := range map[string]int{"a,b,c": 0, ",,": 0, "a,,": 0, "a,a,b": 2, "a,a,a": 2} {
-		f := &fake{missing: func() int { return 0 }}
+		var view ring.View
 		for i, zone := range strings.Split(zones, ",") {
-			f.view.Nodes = append(f.view.Nodes, ring.NodeInfo{Node: ring.Node{ID: ring.NodeID(rune('1' + i)), Zone: zone}})
+			view.Nodes = append(view.Nodes, ring.NodeInfo{Node: ring.Node{ID: founding.Nodes[i].ID, Zone: zone}})
 		}
-		f.run(t, 150*time.Second, (*Admin).WatchZones)
-		f.wantLogged(t, map[string]int{"quorum depends on a single zone": want, "partitions=64": want})
+		var log strings.Builder
+		synctest.Test(t, func(t *testing.T) {
+			a := New(Options{View: func() *ring.View { return &view }, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			a.Attach(Cluster{Founding: founding, Table: table})
+			ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
+			defer cancel()
+			if err := a.WatchZones(ctx); err != nil {
+				t.Fatal(err)
+			}
+		})
+		for _, text := range []string{"quorum depends on a single zone", "partitions=64"} {
+			if got := strings.Count(log.String(), text); got != want {
+				t.Errorf("zones %s: %q logged %d times, want %d:\n%s", zones, text, got, want, &log)
+			}
+		}
 	}
 }
 

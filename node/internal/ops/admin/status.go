@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
-	"kai/node/store"
 )
 
 // Status implements console.Source. While partitions move, it asks the other nodes for their progress.
@@ -20,10 +20,11 @@ func (a *Admin) Status() api.Status {
 
 // LocalStatus is Status without the transfer progress. It never blocks.
 func (a *Admin) LocalStatus() api.Status {
-	c := a.cluster.Load()
+	life, c := a.o.Lifecycle.Status(), a.cluster.Load()
 	st := api.Status{
 		NodeID: string(a.o.Self), Version: a.o.Version, Started: a.o.Started, Now: time.Now().UTC(),
-		Cluster: a.describeCluster(c), Draining: a.o.Drain.Draining(), Store: a.storeStatus(), Links: a.o.Links(),
+		Lifecycle: life.Lifecycle, Ready: life.Ready, Reasons: life.Reasons,
+		Cluster: a.describeCluster(c), Draining: a.o.Draining(), Store: a.storeStatus(life), Links: a.o.Links(),
 	}
 	a.o.Refusals(func(cause, fix string, count uint64) {
 		if count > 0 {
@@ -31,7 +32,7 @@ func (a *Admin) LocalStatus() api.Status {
 		}
 	})
 	if c == nil {
-		st.Nodes = topology.NodeRows(a.o.Membership.View().Nodes)
+		st.Nodes = topology.NodeRows(a.o.View().Nodes)
 		return st
 	}
 	c.Topology.FillStatus(&st)
@@ -43,51 +44,32 @@ func (a *Admin) LocalStatus() api.Status {
 	return st
 }
 
-// bootstrapped is the value of Cluster.Founding that scripts wait for.
-const bootstrapped = "founded"
-
-func (a *Admin) describeCluster(c *attachment) api.Cluster {
+func (a *Admin) describeCluster(c *Cluster) api.Cluster {
 	if c == nil {
 		configured := a.o.Configured
-		configured.Founding = a.bootstrapProgress()
+		configured.Founding = a.o.Lifecycle.Bootstrap()
 		return configured
 	}
 	f := c.Founding
 	return api.Cluster{
-		ID: f.ClusterID, Name: f.Name, Generation: f.Generation, Founding: bootstrapped,
+		ID: f.ClusterID, Name: f.Name, Generation: f.Generation, Founding: lifecycle.Bootstrapped,
 		Quorum: f.Quorum.String(), Partitions: f.Partitions, VNodes: f.VNodes,
 	}
 }
 
-func (a *Admin) bootstrapProgress() string {
-	if progress := a.loading.Load(); progress != nil {
-		return bootstrapped + "; this node " + *progress
-	}
-	alive := 0
-	for _, node := range a.o.Membership.View().Nodes {
-		if node.Alive {
-			alive++
-		}
-	}
-	if alive < a.o.Expect {
-		return fmt.Sprintf("waiting for %d nodes, %d are here", a.o.Expect, alive)
-	}
-	return "bootstrapping: all expected nodes are present"
-}
-
-func (a *Admin) storeStatus() api.Store {
-	s := a.o.Store.Stats()
+func (a *Admin) storeStatus(life lifecycle.Status) api.Store {
+	s := a.o.StoreStats()
 	st := api.Store{
 		Durability: a.o.Durability, CacheBytes: a.o.CacheBytes, DiskBytes: a.o.DataBytes(),
 		CacheHits: uint64(s.Hits), CacheMisses: uint64(s.Misses),
 	}
-	switch err := a.o.Store.Failure(); {
-	case err != nil:
-		st.Fault = err.Error()
-	case s.Waiting >= store.DiskHangs:
+	switch {
+	case life.DiskFailure != nil:
+		st.Fault = life.DiskFailure.Error()
+	case life.DiskHang > 0:
 		st.Fault = fmt.Sprintf("the disk has not answered for %s: writes wait, and the other replicas continue",
-			s.Waiting.Round(time.Second))
-	case s.Full:
+			life.DiskHang)
+	case life.DiskFull:
 		st.Fault = "the disk is nearly full: writes are refused until there is space"
 	}
 	return st

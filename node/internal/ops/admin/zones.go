@@ -25,9 +25,9 @@ func (a *Admin) WatchZones(ctx context.Context) error {
 	return nil
 }
 
-func (a *Admin) singleZoneQuorums(c *attachment) (count int) {
+func (a *Admin) singleZoneQuorums(c *Cluster) (count int) {
 	zones := map[ring.NodeID]string{}
-	for _, info := range a.o.Membership.View().Nodes {
+	for _, info := range a.o.View().Nodes {
 		zones[info.ID] = info.Zone
 	}
 	for _, conf := range cluster.Configurations(c.Table) {

@@ -103,9 +103,10 @@ type NodeDetail struct {
 
 // NodeReport is a node's account of itself. A size of 0 is unknown.
 type NodeReport struct {
-	UptimeSeconds float64  `json:"uptime_seconds"`
-	Ready         bool     `json:"ready"`
-	Reasons       []string `json:"reasons,omitempty"`
+	UptimeSeconds float64   `json:"uptime_seconds"`
+	Ready         bool      `json:"ready"`
+	Reasons       []string  `json:"reasons,omitempty"`
+	Lifecycle     Lifecycle `json:"lifecycle,omitzero"`
 	// DataBytes is what Kai stores. DiskSizeBytes and DiskFreeBytes describe the file system that holds it.
 	DataBytes     int64 `json:"data_bytes"`
 	DiskSizeBytes int64 `json:"disk_size_bytes"`

@@ -16,6 +16,8 @@ type Status struct {
 	// Ready and Reasons are as in /readyz; the server fills them.
 	Ready   bool     `json:"ready"`
 	Reasons []string `json:"reasons,omitempty"`
+	// Lifecycle is left out by nodes of earlier releases.
+	Lifecycle Lifecycle `json:"lifecycle,omitzero"`
 	// Draining: the node hands over all it holds.
 	Draining bool    `json:"draining,omitempty"`
 	Cluster  Cluster `json:"cluster"`
@@ -44,6 +46,14 @@ type Status struct {
 	Security *Security `json:"security,omitempty"`
 	// ClusterVersion is nil before the cluster is bootstrapped. Nodes of earlier releases leave it out.
 	ClusterVersion *ClusterVersion `json:"cluster_version,omitempty"`
+}
+
+// Lifecycle says what a node is doing, and why.
+type Lifecycle struct {
+	// State is joining, resuming, serving, draining, stopping, hibernating or sealed.
+	State string `json:"state"`
+	// Reason is for people, and its wording may change. It is empty for a serving node.
+	Reason string `json:"reason,omitempty"`
 }
 
 // ClusterVersion says which formats and operations the cluster uses.

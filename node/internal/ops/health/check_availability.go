@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 )
 
@@ -31,23 +32,21 @@ func checkCluster(a *assessment) outcome {
 	})
 	a.closed("ended", "has ended: its seal is in the bucket",
 		"Stop these nodes. Nodes with empty data directories start the next generation from the bucket.",
-		func(r *Report) bool { return r.Seal == api.SealEnded })
+		func(n *Node) bool { return n.is(lifecycle.Sealed) && n.Report.Seal == api.SealEnded })
 	a.closed("hibernating", "is hibernating",
 		"Start the stopped nodes again, or start empty ones. The cluster then resumes by itself.",
-		func(r *Report) bool { return r.Hibernating && r.Seal != api.SealEnded })
+		func(n *Node) bool { return n.is(lifecycle.Hibernating) })
 	a.closed("sealed", "is sealed and refuses writes",
 		"Let `kai backup seal` finish, or resume writes with `kai backup seal --undo`.",
-		func(r *Report) bool {
-			return !r.Hibernating && (r.Seal == api.SealQuiet || r.Seal == api.SealSet)
-		})
+		func(n *Node) bool { return n.is(lifecycle.Sealed) && n.Report.Seal != api.SealEnded })
 	return passed("bootstrapped with quorum %s", a.Status.Cluster.Quorum)
 }
 
 // closed reports the nodes that refuse writes on purpose. The cluster is unavailable if no other node takes them.
-func (a *assessment) closed(id, state, fix string, match func(*Report) bool) {
-	nodes := a.reportsWhere(match)
-	open := a.reportsWhere(func(r *Report) bool { return r.Seal == api.SealOpen && !r.Hibernating })
-	if len(nodes) > 0 && len(open) == 0 {
+func (a *assessment) closed(id, state, fix string, match func(*Node) bool) {
+	nodes := a.nodesWhere(match)
+	open := func(n *Node) bool { return !n.is(lifecycle.Sealed) && !n.is(lifecycle.Hibernating) }
+	if len(nodes) > 0 && !slices.ContainsFunc(a.reporting, open) {
 		a.add(finding{cause: true, Finding: api.Finding{
 			ID: id, Severity: api.SeverityCritical, Summary: "The cluster " + state, Fix: fix, Nodes: ids(nodes),
 		}})
@@ -163,14 +162,23 @@ func checkNodes(a *assessment) outcome {
 			"same cluster secret or gossip key. After KAI_REPLACE_AFTER, such nodes lose their partitions to any " +
 			"spare ones.",
 	})
-	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == api.NodeJoining && n.Report != nil }), problem{
-		id: "joining", severity: api.SeverityInfo, one: "is joining", many: "are joining", detail: reasons,
-	})
+	a.flagState(lifecycle.Joining, reasons)
+	a.flagState(lifecycle.Resuming, reasons)
+	a.flagState(lifecycle.Stopping, func(n *Node) string { return n.lifecycle().Reason })
+	// Gossip shows a drain also for a node that is stopping or gives no report.
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.Draining }), problem{
 		id: "draining", severity: api.SeverityInfo, one: "is draining", many: "are draining",
 		detail: func(n *Node) string { return "holds " + count(n.Partitions, "partition") },
 	})
 	return passed("%s up", count(len(a.alive()), "node"))
+}
+
+// flagState notes the nodes in a state that passes by itself. checkCluster reports those that load a snapshot.
+func (a *assessment) flagState(state lifecycle.State, detail func(*Node) string) {
+	name := string(state)
+	a.flag(a.nodesWhere(func(n *Node) bool { return n.is(state) && !n.Report.Loading }), problem{
+		id: name, severity: api.SeverityInfo, one: "is " + name, many: "are " + name, detail: detail,
+	})
 }
 
 // checkAbsentNodes reports nodes without a link. They harm the cluster only while they hold partitions.

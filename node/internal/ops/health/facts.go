@@ -5,6 +5,7 @@ package health
 import (
 	"time"
 
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
@@ -49,6 +50,15 @@ type Report struct {
 	// Bucket is nil without KAI_BACKUP_URL.
 	Bucket *BucketAccess `json:"bucket,omitempty"`
 	Recent Recent        `json:"recent"`
+}
+
+// setLifecycle fills in the node's state and conditions. Release 0.2.0 reads Seal and Hibernating instead of the state.
+func (r *Report) setLifecycle(s lifecycle.Status) {
+	r.Lifecycle, r.Ready, r.Reasons = s.Lifecycle, s.Ready, s.Reasons
+	r.Loading, r.Voting, r.Seal, r.Hibernating, r.NoQuorum = s.Loading, s.Voting, s.Seal, s.Suspended, s.NoQuorum
+	if r.DiskFull, r.DiskHangs = s.DiskFull, s.DiskHang > 0; s.DiskFailure != nil {
+		r.DiskFailure = s.DiskFailure.Error()
+	}
 }
 
 // BucketAccess is the result of a node's last bucket probe.
@@ -97,6 +107,11 @@ type Facts struct {
 	Placement []ring.Configuration
 }
 
+// is reports whether the node has reported that it is in the state.
+func (n *Node) is(state lifecycle.State) bool {
+	return n.Report != nil && n.lifecycle().State == string(state)
+}
+
 // serves reports whether the node's replicas count towards quorums. A node that is linked but gives no report does.
 func (n *Node) serves() (reads, writes bool) {
 	r := n.Report
@@ -104,7 +119,7 @@ func (n *Node) serves() (reads, writes bool) {
 		linked := n.Silent == api.SilentUnsupported || n.Silent == api.SilentTimeout
 		return linked, linked
 	}
-	frozen := r.Seal == api.SealSet || r.Seal == api.SealEnded || r.Hibernating
+	frozen := n.is(lifecycle.Hibernating) || n.is(lifecycle.Sealed) && r.Seal != api.SealQuiet
 	return r.Voting, r.Voting && !frozen && !r.DiskFull && !r.DiskHangs
 }
 

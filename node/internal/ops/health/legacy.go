@@ -2,12 +2,30 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 )
+
+// lifecycle returns the state of a node that has a Report. Release 0.2.0 reports only the facts behind it.
+func (n *Node) lifecycle() api.Lifecycle {
+	r := n.Report
+	if r.Lifecycle.State != "" {
+		return r.Lifecycle
+	}
+	f := lifecycle.Facts{
+		Open: !r.Loading, Joined: !r.Loading && n.State != api.NodeJoining, Draining: n.Draining,
+		Resumed: r.Loading, Progress: "is loading a snapshot", Seal: r.Seal, Suspended: r.Hibernating,
+	}
+	if slices.Contains(r.Reasons, lifecycle.ErrStopping.Error()) {
+		f.Stop = "its release does not report the step"
+	}
+	return f.Describe()
+}
 
 // AssessStatus judges a cluster by the status and settings of a node that has no /api/health, such as one of release
 // 2f1a035. Checks that need the nodes' reports are skipped.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
@@ -20,6 +21,13 @@ const (
 	maxDownLinks = 4
 )
 
+// Lifecycle is the local node's state. *lifecycle.Machine implements it.
+type Lifecycle interface {
+	Status() lifecycle.Status
+	Facts() lifecycle.Facts
+	WasReady() bool
+}
+
 // Options lists the sources of a Monitor. No function but ProbeBucket may wait for the disk or the network.
 type Options struct {
 	Self    ring.NodeID
@@ -29,10 +37,8 @@ type Options struct {
 	View    func() *ring.View
 	Links   func() []api.Link
 	// Status includes Ready and Reasons.
-	Status      func() api.Status
-	WasReady    func() bool
-	SealState   func() api.SealState
-	Hibernating func() bool
+	Status    func() api.Status
+	Lifecycle Lifecycle
 	// Report describes the local node. The Monitor adds what the other options tell.
 	Report  func() Report
 	Clients Clients
@@ -116,7 +122,7 @@ func (m *Monitor) report(q reportQuestion) Report {
 	}
 	r := m.o.Report()
 	r.Now, r.UptimeSeconds, r.Bucket = now, now.Sub(m.o.Started).Round(time.Second).Seconds(), bucket
-	r.Seal, r.Hibernating = m.o.SealState(), m.o.Hibernating()
+	r.setLifecycle(m.o.Lifecycle.Status())
 	r.Recent, r.RequestsPerSecond = m.sampler.recent()
 	r.Reasons, r.BackupError, r.DiskFailure = plainList(r.Reasons), plain(r.BackupError), plain(r.DiskFailure)
 	up := m.linked()
@@ -195,7 +201,8 @@ func (m *Monitor) Nodes() api.Nodes {
 	for _, n := range f.Nodes {
 		detail := api.NodeDetail{Node: n.Node, Silent: n.Silent}
 		if n.Report != nil {
-			detail.Report = &n.Report.NodeReport
+			detail.Report = new(n.Report.NodeReport)
+			detail.Report.Lifecycle = n.lifecycle()
 		}
 		out.Nodes = append(out.Nodes, detail)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/query"
 	"kai/node/memcache"
@@ -122,9 +123,8 @@ func newFleet(t *testing.T, size int, run bool) *fleet {
 		})
 		m.Monitor = New(Options{
 			Self: self, Started: time.Now(), Policy: base.Policy, Queries: m.service, View: f.View, Links: links,
-			Clients:  m,
-			WasReady: func() bool { return true }, Hibernating: func() bool { return false },
-			SealState: func() api.SealState { return api.SealOpen },
+			Clients:   m,
+			Lifecycle: serving{},
 			Report:    func() Report { return *goodReport() },
 			Status: func() api.Status {
 				st := base.Status
@@ -159,7 +159,7 @@ func newFleet(t *testing.T, size int, run bool) *fleet {
 	return f
 }
 
-func size(v any) int {
+func encodedSize(v any) int {
 	text, _ := json.Marshal(v)
 	return len(text)
 }
@@ -321,7 +321,7 @@ func TestAnswerSizesWith256Nodes(t *testing.T) {
 			{"events", func() any { return m.Events(maxEvents) }, 1 << 10, 1 << 10},
 		} {
 			f.answer.Store(0)
-			response, onLinks := size(c.get()), int(f.answer.Load())
+			response, onLinks := encodedSize(c.get()), int(f.answer.Load())
 			t.Logf("%s: %d bytes, and %d on the links", c.name, response, onLinks)
 			if response > c.response || onLinks > c.onLinks {
 				t.Errorf("%s exceeds %d bytes, or %d on the links", c.name, c.response, c.onLinks)
@@ -445,7 +445,20 @@ func TestEventLogKeepsFlapsAndFitsOneAnswer(t *testing.T) {
 		e.Witness, e.Text, e.At = id, strings.Repeat("x", maxEventText), time.Now()
 		many = append(many, e)
 	}
-	if log.merge(many...); len(log.all()) != maxEvents || size(log.all()) > query.MaxAnswer {
-		t.Errorf("%d events in %d bytes", len(log.all()), size(log.all()))
+	if log.merge(many...); len(log.all()) != maxEvents || encodedSize(log.all()) > query.MaxAnswer {
+		t.Errorf("%d events in %d bytes", len(log.all()), encodedSize(log.all()))
 	}
+}
+
+// serving is the lifecycle of a node without a problem.
+type serving struct{}
+
+func (serving) WasReady() bool { return true }
+
+func (serving) Facts() lifecycle.Facts {
+	return lifecycle.Facts{Open: true, Joined: true, Seal: api.SealOpen}
+}
+
+func (s serving) Status() lifecycle.Status {
+	return lifecycle.Status{Facts: s.Facts(), Lifecycle: s.Facts().Describe(), Ready: true, Voting: true}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
@@ -39,7 +40,7 @@ type observation struct {
 	moving     bool
 	generation uint32    // the highest of any partition; a recovery raises it
 	snapshot   time.Time // the cut of the newest one
-	seal       string    // a api.SealState, or "hibernating"
+	seal       string    // an api.SealState, or "hibernating"
 }
 
 // watch records events until ctx ends. It starts once the node has been ready: before that, the node is still learning
@@ -50,7 +51,7 @@ func (m *Monitor) watch(ctx context.Context) {
 		m.record(arrival(self, self.Boot <= 1))
 	}
 	for cluster.Sleep(ctx, watchInterval) {
-		if c := m.cluster.Load(); c != nil && m.o.WasReady() {
+		if c := m.cluster.Load(); c != nil && m.o.Lifecycle.WasReady() {
 			w.observe(m.observation(c))
 			inherited = inherited || m.pullEvents() // so that events outlast a rolling restart
 		}
@@ -58,9 +59,10 @@ func (m *Monitor) watch(ctx context.Context) {
 }
 
 func (m *Monitor) observation(c *Cluster) observation {
-	o := observation{nodes: m.o.View().Nodes, snapshot: c.NewestSnapshot(), seal: string(m.o.SealState())}
-	if m.o.Hibernating() {
-		o.seal = "hibernating"
+	life := m.o.Lifecycle.Facts()
+	o := observation{nodes: m.o.View().Nodes, snapshot: c.NewestSnapshot(), seal: string(life.Seal)}
+	if state, _ := life.State(); state == lifecycle.Hibernating {
+		o.seal = string(state)
 	}
 	table := c.Table.Snapshot()
 	for p := range table.Len() {
@@ -72,11 +74,11 @@ func (m *Monitor) observation(c *Cluster) observation {
 }
 
 var sealTexts = map[string]string{
-	string(api.SealOpen):  "Writes resumed",
-	string(api.SealQuiet): "Writes stopped for a seal",
-	string(api.SealSet):   "Replicas were sealed",
-	string(api.SealEnded): "The cluster ended: its seal is in the bucket",
-	"hibernating":         "The cluster began to hibernate",
+	string(api.SealOpen):          "Writes resumed",
+	string(api.SealQuiet):         "Writes stopped for a seal",
+	string(api.SealSet):           "Replicas were sealed",
+	string(api.SealEnded):         "The cluster ended: its seal is in the bucket",
+	string(lifecycle.Hibernating): "The cluster began to hibernate",
 }
 
 func (w *watcher) observe(o observation) {

@@ -6,15 +6,25 @@ export interface NodeState {
   tone: Tone;
 }
 
-/** Combines what gossip says about a node with whether it answers. */
+/** The lifecycle states other than serving. */
+const lifecycle: Record<string, NodeState> = {
+  joining: { label: "Joining", tone: "info" },
+  resuming: { label: "Resuming", tone: "info" },
+  draining: { label: "Draining", tone: "info" },
+  stopping: { label: "Stopping", tone: "info" },
+  hibernating: { label: "Hibernating", tone: "warn" },
+  sealed: { label: "Sealed", tone: "warn" },
+};
+
+/** Combines a node's own state with whether it answers. Gossip stands in for a node that reports no state. */
 export function stateOf({ state, alive, silent, report }: NodeDetail): NodeState {
   if (state === "left") return { label: "Left", tone: "neutral" };
   if (!alive) return report ? { label: "No gossip", tone: "warn" } : { label: "Down", tone: "bad" };
   if (silent === "unreachable") return { label: "Unreachable", tone: "bad" };
   if (silent === "timeout") return { label: "Not responding", tone: "warn" };
   if (state === "full") return { label: "Disk full", tone: "bad" };
-  if (state === "draining") return { label: "Draining", tone: "info" };
-  if (state === "joining") return { label: "Joining", tone: "info" };
+  const current = lifecycle[report?.lifecycle?.state ?? state];
+  if (current) return current;
   if (report?.ready === false) return { label: "Not ready", tone: "warn" };
   return { label: "Up", tone: "good" };
 }

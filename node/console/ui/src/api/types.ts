@@ -15,6 +15,7 @@ export interface Status {
   now: string;
   ready: boolean;
   reasons?: string[];
+  lifecycle?: Lifecycle;
   draining?: boolean;
   cluster: Cluster;
   nodes: Node[] | null;
@@ -177,6 +178,11 @@ export interface SnapshotStart {
 
 export interface Refusal {
   error: string;
+}
+
+export interface Lifecycle {
+  state: string;
+  reason?: string;
 }
 
 export interface Cluster {
@@ -462,6 +468,7 @@ export interface NodeReport {
   uptime_seconds: number;
   ready: boolean;
   reasons?: string[];
+  lifecycle?: Lifecycle;
   data_bytes: number;
   disk_size_bytes: number;
   disk_free_bytes: number;

@@ -1,4 +1,6 @@
-package archive
+// Package hibernation reads and writes the bucket's record of hibernations, which decides whether the old disks or
+// empty nodes resume a cluster. See ../drain/DESIGN.md.
+package hibernation
 
 import (
 	"context"
@@ -12,25 +14,28 @@ import (
 	"kai/node/ring"
 )
 
+// Rule names a safety rule that the simulator can turn off.
+type Rule uint8
+
 const (
 	// RuleVerify verifies a hibernation's snapshot before it is recorded.
-	RuleVerify Rule = 2 << iota
+	RuleVerify Rule = 1 << iota
 	// RuleTakeOver seals a hibernated generation only if empty nodes have won the conditional write.
 	RuleTakeOver
 	// RuleSameSnapshot lets a provisional cluster succeed only the hibernation whose snapshot it has loaded.
 	RuleSameSnapshot
 )
 
-// Hibernations is the bucket's record of one generation's hibernations. It implements drain.Hibernations.
-type Hibernations struct {
-	Bucket   Opener
+// Record is the bucket's record of one generation's hibernations. It implements drain.Hibernations.
+type Record struct {
+	Bucket   func(context.Context) (*backup.Bucket, error)
 	Founding ring.Founding
 	// Room returns the free bytes of this node's disk. If it is set, TakeOver requires room for the whole snapshot.
 	Room    func() int64
 	Without Rule
 }
 
-func (h Hibernations) open(ctx context.Context) (*backup.Bucket, backup.Generation, error) {
+func (h Record) open(ctx context.Context) (*backup.Bucket, backup.Generation, error) {
 	g := backup.Generation{Name: h.Founding.Name, Number: h.Founding.Generation, Cluster: h.Founding.ClusterID}
 	b, err := h.Bucket(ctx)
 	if err != nil {
@@ -40,7 +45,7 @@ func (h Hibernations) open(ctx context.Context) (*backup.Bucket, backup.Generati
 }
 
 // Current returns the undecided hibernation, and whether the generation is sealed.
-func (h Hibernations) Current(ctx context.Context) (current backup.Hibernation, sealed bool, err error) {
+func (h Record) Current(ctx context.Context) (current backup.Hibernation, sealed bool, err error) {
 	b, g, err := h.open(ctx)
 	if err != nil {
 		return current, false, err
@@ -57,7 +62,7 @@ func (h Hibernations) Current(ctx context.Context) (current backup.Hibernation, 
 }
 
 // SnapshotName returns the name of a hibernation's snapshot, given that of an ordinary final snapshot.
-func (Hibernations) SnapshotName(final string, number uint32, attempt int) string {
+func (Record) SnapshotName(final string, number uint32, attempt int) string {
 	return fmt.Sprintf("%s-h%d-%d", final, number, attempt)
 }
 
@@ -65,7 +70,7 @@ func (Hibernations) SnapshotName(final string, number uint32, attempt int) strin
 //
 // New packs were read back as they were uploaded. This checks the manifest, and that every pack is present and not
 // marked as damaged. Reading older packs is left to the scrub, so that the work depends on recent changes only.
-func (h Hibernations) Complete(ctx context.Context, number uint32, snapshot string) error {
+func (h Record) Complete(ctx context.Context, number uint32, snapshot string) error {
 	b, g, err := h.open(ctx)
 	if err != nil {
 		return err
@@ -79,7 +84,7 @@ func (h Hibernations) Complete(ctx context.Context, number uint32, snapshot stri
 }
 
 // Wake claims a hibernation for the generation's own nodes. Current tells whether they won.
-func (h Hibernations) Wake(ctx context.Context, number uint32) error {
+func (h Record) Wake(ctx context.Context, number uint32) error {
 	b, g, err := h.open(ctx)
 	if err != nil {
 		return err
@@ -89,7 +94,7 @@ func (h Hibernations) Wake(ctx context.Context, number uint32) error {
 
 // TakeOver claims a complete hibernation for empty nodes, and seals the generation if they win. It finishes a takeover
 // that another node began. It claims nothing unless this node could load the snapshot.
-func (h Hibernations) TakeOver(ctx context.Context) error {
+func (h Record) TakeOver(ctx context.Context) error {
 	b, g, err := h.open(ctx)
 	if err != nil {
 		return err
@@ -102,7 +107,7 @@ func (h Hibernations) TakeOver(ctx context.Context) error {
 		if err := backup.CheckResumable(ctx, b, before.Snapshot); err != nil {
 			return err
 		}
-		if minNodes(ctx, b, before.Snapshot, h.Room, h.Founding.Quorum.N) > 1 {
+		if MinNodes(ctx, b, before.Snapshot, h.Room, h.Founding.Quorum.N) > 1 {
 			return errors.New("this node has no room to load the snapshot beside its old data: " +
 				"start the other old nodes, or empty ones")
 		}
@@ -110,9 +115,23 @@ func (h Hibernations) TakeOver(ctx context.Context) error {
 	return h.end(ctx, b, g, before)
 }
 
+// Succeed is TakeOver for a provisional cluster that has loaded snapshot. It claims no hibernation with another one.
+func (h Record) Succeed(ctx context.Context, snapshot string) error {
+	b, g, err := h.open(ctx)
+	if err != nil {
+		return err
+	}
+	current, err := g.Hibernation(ctx, b)
+	loaded := current.Snapshot == snapshot || current.Snapshot != "" && mutant.Disables(h.Without, RuleSameSnapshot)
+	if err != nil || !loaded {
+		return err
+	}
+	return h.end(ctx, b, g, current)
+}
+
 // ReadAll reads all data of the current hibernation's snapshot. It skips the partitions that the snapshot records as
 // unavailable, because the cluster does not serve those from its disks either.
-func (h Hibernations) ReadAll(ctx context.Context) error {
+func (h Record) ReadAll(ctx context.Context) error {
 	b, g, err := h.open(ctx)
 	if err != nil {
 		return err
@@ -137,7 +156,7 @@ func (h Hibernations) ReadAll(ctx context.Context) error {
 }
 
 // end claims a complete hibernation for empty nodes, and seals the generation if they have won.
-func (h Hibernations) end(ctx context.Context, b *backup.Bucket, g backup.Generation, before backup.Hibernation) error {
+func (h Record) end(ctx context.Context, b *backup.Bucket, g backup.Generation, before backup.Hibernation) error {
 	if !before.TakenOver {
 		if err := g.TakeOver(ctx, b, before.Number); err != nil {
 			return err
@@ -156,9 +175,9 @@ func (h Hibernations) end(ctx context.Context, b *backup.Bucket, g backup.Genera
 	return err
 }
 
-// minNodes returns how many nodes with this one's free space it takes to hold a snapshot. It returns 1 if that is
+// MinNodes returns how many nodes with this one's free space it takes to hold a snapshot. It returns 1 if that is
 // unknown: taking over or loading an unreadable snapshot reports the reason.
-func minNodes(ctx context.Context, b *backup.Bucket, snapshot string, room func() int64, replicas int) int {
+func MinNodes(ctx context.Context, b *backup.Bucket, snapshot string, room func() int64, replicas int) int {
 	if room == nil {
 		return 1
 	}

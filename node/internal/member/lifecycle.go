@@ -1,0 +1,37 @@
+package member
+
+import (
+	"context"
+
+	"kai/node/internal/lifecycle"
+)
+
+// newLifecycle precedes the other components, which report to it. Tests observe its transitions by tuning OnTransition.
+func (m *Member) newLifecycle() *lifecycle.Machine {
+	return lifecycle.New(tuned(m, lifecycle.Options{
+		PeerAddr: m.cfg.PeerAddr(), Expect: m.cfg.BootstrapExpect, Membership: m.o.Membership, Store: m.o.Store,
+		Links: m.Mesh.Status, OnReady: m.o.Ready, Logger: m.log,
+	}))
+}
+
+func (m *Member) attachLifecycle(d *DataPath) {
+	m.Lifecycle.Attach(lifecycle.Cluster{
+		Partitions: d.Founding.Partitions, Topology: d.Topology, Voting: d.Replica.Healthy,
+		Unreachable: d.Coordinator.Unreachable, Unloaded: d.Quarantine.Reason,
+	})
+	d.add("supply", func(ctx context.Context) error {
+		d.Topology.AwaitReplicas(ctx, m.Lifecycle.ReadyBefore(), m.Drain.Census)
+		return nil
+	})
+}
+
+// reportingMembership reports a drain to the lifecycle, whichever component announces it.
+type reportingMembership struct {
+	Membership
+	life *lifecycle.Machine
+}
+
+func (r reportingMembership) SetDraining(on bool) {
+	r.Membership.SetDraining(on)
+	r.life.SetDraining(on)
+}
