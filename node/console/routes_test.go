@@ -64,7 +64,7 @@ func TestHTTPReference(t *testing.T) {
 		fmt.Fprintf(&page, "| `%s` | %s | %s |\n", r.pattern(), r.role, r.doc)
 	}
 	page.WriteString("\nA restore body is a sequence of records: key length (2 bytes) and record length (4 bytes),\n" +
-		"little-endian, then the key and the [encoded record](../formats.md). Prefer `kai backup restore`, which also\n" +
+		"little-endian, then the key and the [encoded record](formats.md). Prefer `kai backup restore`, which also\n" +
 		"checks that the snapshot cannot bring back deleted keys.\n\n" +
 		"## JSON objects\n\nFields may be added but are never renamed. `?` marks a field that is omitted when empty.\n\n" +
 		"| Object | Fields |\n|---|---|\n")
