@@ -148,24 +148,21 @@ func getRange(ctx context.Context, b *Bucket, key string, offset, length int64) 
 	return content, nil
 }
 
+// stat reads the attributes of an object.
+func stat(ctx context.Context, b *Bucket, key string) (attributes *blob.Attributes, err error) {
+	err = retry(ctx, func(ctx context.Context) (err error) {
+		attributes, err = b.Attributes(ctx, key)
+		return err
+	})
+	return attributes, err
+}
+
 // tooShort is ErrDamaged if an object ends before end, and so another try would not help; else err.
 func tooShort(ctx context.Context, b *Bucket, key string, end int64, err error) error {
 	if a, failed := b.Attributes(ctx, key); failed == nil && a.Size < end {
 		return fmt.Errorf("%w: it has %d bytes, not %d: %w", ErrDamaged, a.Size, end, err)
 	}
 	return err
-}
-
-// document reads and decodes one of the JSON objects.
-func document(ctx context.Context, b *Bucket, key string, v any) error {
-	content, err := get(ctx, b, key)
-	if err != nil {
-		return err
-	}
-	if err := unseal(content, v); err != nil {
-		return fmt.Errorf("backup: %s: %w", key, err)
-	}
-	return nil
 }
 
 // list calls f with the names below dir, and with the "directories" there if delimited.

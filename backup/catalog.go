@@ -38,11 +38,7 @@ func (c *Catalog) Refresh(ctx context.Context, b *Bucket) error {
 		c.byName = map[string]Listed{}
 	}
 	found := map[string]Listed{}
-	err := list(ctx, b, snapshotsDir, true, func(o *blob.ListObject) (err error) {
-		if !o.IsDir {
-			return nil
-		}
-		id := snapshotOf(o.Key)
+	err := eachSnapshot(ctx, b, func(id string) (err error) {
 		s := c.byName[id]
 		if s.State == Absent || s.State == InProgress {
 			if s, err = inspect(ctx, b, id); err != nil {
@@ -101,7 +97,7 @@ func IsComplete(ctx context.Context, b *Bucket, id string) (bool, error) {
 }
 
 func exists(ctx context.Context, b *Bucket, key string) (bool, error) {
-	err := retry(ctx, func(ctx context.Context) error { _, err := b.Attributes(ctx, key); return err })
+	_, err := stat(ctx, b, key)
 	if err != nil && !missing(err) {
 		return false, fmt.Errorf("backup: stat %s: %w", key, err)
 	}
@@ -110,11 +106,8 @@ func exists(ctx context.Context, b *Bucket, key string) (bool, error) {
 
 // Acknowledge shows whoever waits for a snapshot that node is running, by writing a part without partitions.
 func Acknowledge(ctx context.Context, b *Bucket, id, node string) error {
-	content, err := seal(Part{Format: Format, Snapshot: id, Node: node})
-	if err != nil {
-		return err
-	}
-	return put(ctx, b.Unlimited(), partsDir(id)+node+"-0", content, false) // other parts are numbered from 1
+	empty := Part{Format: Format, Snapshot: id, Node: node}
+	return putDocument(ctx, b.Unlimited(), partsDir(id)+node+"-0", empty, false) // other parts are numbered from 1
 }
 
 // Abandon removes a snapshot that is not complete. It never deletes a manifest, so a snapshot that is completed

@@ -22,21 +22,10 @@ type Drill struct {
 // RecordDrill replaces the result of the last drill.
 func RecordDrill(ctx context.Context, b *Bucket, d Drill) error {
 	d.Format = Format
-	content, err := seal(d)
-	if err != nil {
-		return err
-	}
-	return put(ctx, b, drillKey, content, false)
+	return putDocument(ctx, b, drillKey, d, false)
 }
 
 // LastDrill returns the result of the last drill, or nil if there is none.
 func LastDrill(ctx context.Context, b *Bucket) (*Drill, error) {
-	var d Drill
-	switch err := document(ctx, b, drillKey, &d); {
-	case missing(err):
-		return nil, nil
-	case err != nil:
-		return nil, err
-	}
-	return &d, nil
+	return optionalDocument[Drill](ctx, b, drillKey)
 }

@@ -76,15 +76,7 @@ func Generations(ctx context.Context, b *Bucket, name string) (*Founded, *Sealed
 
 // SealOf returns the seal of a generation, or nil.
 func SealOf(ctx context.Context, b *Bucket, name string, generation uint32) (*Sealed, error) {
-	var s Sealed
-	err := document(ctx, b, generationKey(name, generation, "SEALED"), &s)
-	switch {
-	case missing(err):
-		return nil, nil
-	case err != nil:
-		return nil, err
-	}
-	return &s, nil
+	return optionalDocument[Sealed](ctx, b, generationKey(name, generation, "SEALED"))
 }
 
 // beginnings are the snapshots that generations begin with which are not sealed yet, or not founded: by the newest seal of each name. A founder may need its
@@ -186,13 +178,9 @@ func (r registry) heirs(ctx context.Context, b *Bucket, has map[string]bool, los
 	return heir, nil
 }
 
-// Found registers f, and returns which cluster its generation is: f, or one that was sooner.
+// Found registers f, and returns the cluster that holds its generation: f, or one that registered first.
 func Found(ctx context.Context, b *Bucket, f Founded) (*Founded, error) {
 	f.Format = Format
-	content, err := seal(f)
-	if err != nil {
-		return nil, err
-	}
 	key := generationKey(f.Name, f.Generation, "FOUNDED")
 	var there Founded
 	if err := document(ctx, b, key, &there); !missing(err) {
@@ -201,14 +189,7 @@ func Found(ctx context.Context, b *Bucket, f Founded) (*Founded, error) {
 	if err := conditional(ctx, b); err != nil {
 		return nil, err
 	}
-	err = put(ctx, b, key, content, true)
-	if err == nil {
-		return &f, nil
-	}
-	if gcerrors.Code(err) != gcerrors.FailedPrecondition {
-		return nil, err
-	}
-	return &there, document(ctx, b, key, &there)
+	return decideDocument(ctx, b, key, f)
 }
 
 // conditionalKey is an object that conditional writes, if there is none.
@@ -232,21 +213,8 @@ func conditional(ctx context.Context, b *Bucket) error {
 		"to agree on one cluster: use a server that supports them")
 }
 
-// Seal ends the generation of a cluster's name that s names, and returns how it ended: so, or as somebody else was sooner to say.
+// Seal ends the generation of a cluster's name that s names. It returns the seal that counts: s, or an earlier one.
 func Seal(ctx context.Context, b *Bucket, name string, s Sealed) (*Sealed, error) {
 	s.Format = Format
-	content, err := seal(s)
-	if err != nil {
-		return nil, err
-	}
-	key := generationKey(name, s.Generation, "SEALED")
-	err = put(ctx, b, key, content, true)
-	if err == nil {
-		return &s, nil
-	}
-	if gcerrors.Code(err) != gcerrors.FailedPrecondition {
-		return nil, err
-	}
-	var there Sealed
-	return &there, document(ctx, b, key, &there)
+	return decideDocument(ctx, b, generationKey(name, s.Generation, "SEALED"), s)
 }

@@ -111,10 +111,7 @@ func (g Generation) TakeOver(ctx context.Context, b *Bucket, number uint32) erro
 
 // putFirst writes a document unless the object exists.
 func putFirst(ctx context.Context, b *Bucket, key string, v any) error {
-	content, err := seal(v)
-	if err == nil {
-		err = put(ctx, b, key, content, true)
-	}
+	err := putDocument(ctx, b, key, v, true)
 	if gcerrors.Code(err) == gcerrors.FailedPrecondition {
 		return nil
 	}

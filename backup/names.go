@@ -8,12 +8,20 @@ import (
 	"gocloud.dev/blob"
 )
 
+// eachSnapshot calls f with the ID of every snapshot, in the order of their names.
+func eachSnapshot(ctx context.Context, b *Bucket, f func(id string) error) error {
+	return list(ctx, b, snapshotsDir, true, func(o *blob.ListObject) error {
+		if !o.IsDir {
+			return nil
+		}
+		return f(snapshotOf(o.Key))
+	})
+}
+
 // Names returns the IDs of all snapshots without reading any of them.
 func Names(ctx context.Context, b *Bucket) (ids []string, err error) {
-	err = list(ctx, b, snapshotsDir, true, func(o *blob.ListObject) error {
-		if o.IsDir {
-			ids = append(ids, snapshotOf(o.Key))
-		}
+	err = eachSnapshot(ctx, b, func(id string) error {
+		ids = append(ids, id)
 		return nil
 	})
 	return ids, err
@@ -37,14 +45,10 @@ func Summarize(ctx context.Context, b *Bucket, id string) Summary {
 
 // ManifestTime returns when a snapshot's manifest was last written, or the zero time if it has none.
 func ManifestTime(ctx context.Context, b *Bucket, id string) (written time.Time, err error) {
-	err = retry(ctx, func(ctx context.Context) error {
-		attributes, err := b.Attributes(ctx, manifestKey(id))
-		if err == nil {
-			written = attributes.ModTime
-		}
-		return err
-	})
-	if err != nil && !missing(err) {
+	switch attributes, err := stat(ctx, b, manifestKey(id)); {
+	case err == nil:
+		return attributes.ModTime, nil
+	case !missing(err):
 		return written, fmt.Errorf("backup: stat %s: %w", manifestKey(id), err)
 	}
 	return written, nil

@@ -25,11 +25,8 @@ func (s Summary) Complete() bool { return s.Manifest != nil }
 
 // List returns the snapshots of a bucket, the oldest first (by their cut, and without one by their names). What cannot be read is listed with its error.
 func List(ctx context.Context, b *Bucket) (all []Summary, err error) {
-	err = list(ctx, b, snapshotsDir, true, func(o *blob.ListObject) error {
-		if !o.IsDir {
-			return nil
-		}
-		all = append(all, Summarize(ctx, b, snapshotOf(o.Key)))
+	err = eachSnapshot(ctx, b, func(id string) error {
+		all = append(all, Summarize(ctx, b, id))
 		return ctx.Err()
 	})
 	byCut(all)
@@ -45,11 +42,7 @@ func byCut(all []Summary) {
 // outlines is List by what snapshots began with: manifests name every pack, and a bucket may keep hundreds. Those that are complete have one without entries, be
 // it damaged or not.
 func outlines(ctx context.Context, b *Bucket) (all []Summary, err error) {
-	err = list(ctx, b, snapshotsDir, true, func(o *blob.ListObject) error {
-		if !o.IsDir {
-			return nil
-		}
-		id := snapshotOf(o.Key)
+	err = eachSnapshot(ctx, b, func(id string) error {
 		complete, err := IsComplete(ctx, b, id)
 		if err != nil {
 			return err
@@ -78,9 +71,8 @@ func outlines(ctx context.Context, b *Bucket) (all []Summary, err error) {
 // Begun returns the snapshots of a cluster that are under way: begun, neither complete nor expired; and its newest that is complete, among those
 // that known did not have yet, or nil. It puts into known whatever need not be looked at again.
 func Begun(ctx context.Context, b *Bucket, cluster string, known map[string]bool) (begun []string, newest *Manifest, err error) {
-	err = list(ctx, b, snapshotsDir, true, func(o *blob.ListObject) error {
-		id := snapshotOf(o.Key)
-		if !o.IsDir || known[id] {
+	err = eachSnapshot(ctx, b, func(id string) error {
+		if known[id] {
 			return nil
 		}
 		m, err := Open(ctx, b, id)
@@ -99,7 +91,7 @@ func Begun(ctx context.Context, b *Bucket, cluster string, known map[string]bool
 		}
 		var begin Begin
 		if err := document(ctx, b, beginKey(id), &begin); err != nil {
-			if missing(err) || errors.Is(err, ErrDamaged) {
+			if IsDamage(err) {
 				return nil // being removed; or damaged
 			}
 			return err
@@ -137,19 +129,12 @@ func Announce(ctx context.Context, bucket *Bucket, b *Begin, patience time.Durat
 		if _, err := Open(ctx, bucket, s.Snapshot); err == nil {
 			b.Parent = s.Snapshot
 			break
-		} else if !missing(err) && !errors.Is(err, ErrDamaged) {
+		} else if !IsDamage(err) {
 			return err
 		}
 	}
 	key := beginKey(b.Snapshot)
-	write := func(first bool) error {
-		content, err := seal(b)
-		if err != nil {
-			return err
-		}
-		return put(ctx, bucket, key, content, first)
-	}
-	if err := write(true); err != nil {
+	if err := putDocument(ctx, bucket, key, b, true); err != nil {
 		return err
 	}
 	cut, err := cutOf(ctx, bucket, b.Snapshot)
@@ -157,14 +142,15 @@ func Announce(ctx context.Context, bucket *Bucket, b *Begin, patience time.Durat
 		return nil // that it is begun is what counts
 	}
 	b.Cut = cut
-	return write(false)
+	return putDocument(ctx, bucket, key, b, false)
 }
 
-// cutOf is the cut of a snapshot that is begun. If the clock of who began it was ahead, and that is not set right yet, it is when the bucket had BEGIN: whatever is deleted until the
-// cut is forgotten, and would be alive in the snapshot.
+// cutOf returns the cut of a snapshot that has begun. If its author's clock was ahead and the cut is not corrected yet,
+// it returns the time at which the bucket received BEGIN. Tombstones are purged up to the cut, so a cut in the future
+// would lose the deletions of keys that are alive in the snapshot.
 func cutOf(ctx context.Context, b *Bucket, snapshot string) (cut time.Time, err error) {
-	var there *blob.Attributes // first: they change when the cut is set right
-	if err := retry(ctx, func(ctx context.Context) (err error) { there, err = b.Attributes(ctx, beginKey(snapshot)); return err }); err != nil {
+	there, err := stat(ctx, b, beginKey(snapshot)) // first, because correcting the cut changes it
+	if err != nil {
 		return cut, fmt.Errorf("backup: stat %s: %w", beginKey(snapshot), err)
 	}
 	var begin Begin
@@ -206,9 +192,8 @@ func Parts(ctx context.Context, b *Bucket, id string) (n int, err error) {
 // that it has looked at come in.
 func Greet(ctx context.Context, b *Bucket, cluster, node string, known map[string]bool) error {
 	b = &Bucket{Bucket: b.Bucket} // what limits uploads may be behind for minutes
-	return list(ctx, b, snapshotsDir, true, func(o *blob.ListObject) error {
-		id := snapshotOf(o.Key)
-		if !o.IsDir || known[id] {
+	return eachSnapshot(ctx, b, func(id string) error {
+		if known[id] {
 			return nil
 		}
 		var begin Begin
@@ -216,7 +201,7 @@ func Greet(ctx context.Context, b *Bucket, cluster, node string, known map[strin
 		if err == nil && begin.Cluster == cluster && time.Now().Before(begin.Expires) {
 			err = Acknowledge(ctx, b, id, node)
 		}
-		if err != nil && !missing(err) && !errors.Is(err, ErrDamaged) {
+		if err != nil && !IsDamage(err) {
 			return err
 		}
 		known[id] = true

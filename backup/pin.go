@@ -30,11 +30,8 @@ type pin struct {
 func Pin(ctx context.Context, b *Bucket, m *Manifest, who string) (release func(), err error) {
 	key := pinsDir + who + "-" + strconv.FormatInt(time.Now().UnixNano(), 36)
 	write := func(ctx context.Context) error {
-		content, err := seal(pin{Format: Format, Snapshot: m.Snapshot, Cut: m.Cut, Expires: time.Now().UTC().Add(pinLife)})
-		if err != nil {
-			return err
-		}
-		return put(ctx, b, key, content, false)
+		p := pin{Format: Format, Snapshot: m.Snapshot, Cut: m.Cut, Expires: time.Now().UTC().Add(pinLife)}
+		return putDocument(ctx, b, key, p, false)
 	}
 	if err := write(ctx); err != nil {
 		return nil, err

@@ -276,7 +276,7 @@ func drop(ctx context.Context, b *Bucket, key string) error {
 // sweep deletes packs that were condemned a grace ago and that still nothing names, and condemns others.
 func sweep(ctx context.Context, b *Bucket, o PruneOptions, now time.Time, named map[string]bool, done *Pruned) error {
 	var before condemned
-	if err := document(ctx, b, condemnedKey, &before); err != nil && !missing(err) && !errors.Is(err, ErrDamaged) {
+	if err := document(ctx, b, condemnedKey, &before); err != nil && !IsDamage(err) {
 		return err
 	}
 	after := condemned{Format: Format, Since: map[string]time.Time{}}
@@ -320,9 +320,5 @@ func sweep(ctx context.Context, b *Bucket, o PruneOptions, now time.Time, named 
 	if len(before.Since) == 0 && len(after.Since) == 0 {
 		return nil
 	}
-	content, err := seal(after)
-	if err != nil {
-		return err
-	}
-	return put(ctx, b, condemnedKey, content, false)
+	return putDocument(ctx, b, condemnedKey, after, false)
 }

@@ -217,12 +217,8 @@ func (r *readBack) publish(ctx context.Context) error {
 	defer cancel()
 	note := readNote{Format: Format, At: time.Now().UTC(), Packs: r.fresh}
 	r.fresh = nil
-	content, err := seal(note)
-	if err != nil {
-		return err
-	}
 	name := r.o.Node + "-" + strconv.FormatInt(note.At.UnixNano(), 36) + "-" + strconv.Itoa(r.done.Read)
-	return put(ctx, r.bucket, notesDir(r.manifest.Snapshot)+name, content, false)
+	return putDocument(ctx, r.bucket, notesDir(r.manifest.Snapshot)+name, note, false)
 }
 
 // outlast returns a context that ends noteTimeout after ctx.

@@ -20,7 +20,7 @@ type succession struct {
 // superseded reports whether one of the newer snapshots, given newest first, replaces id.
 func (s *succession) superseded(ctx context.Context, id string, newer []string) (bool, error) {
 	old, err := Open(ctx, s.bucket, id)
-	if missing(err) || errors.Is(err, ErrDamaged) {
+	if IsDamage(err) {
 		return true, nil // nothing can be restored from it
 	}
 	if err != nil {

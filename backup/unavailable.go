@@ -32,11 +32,8 @@ func salvageDir(snapshot string) string { return snapshotsDir + snapshot + "/sal
 // RecordUnavailable replaces the list of partitions that a node has not loaded. The node must remove a partition from
 // it before it serves that partition.
 func RecordUnavailable(ctx context.Context, b *Bucket, snapshot, cluster, node string, partitions []int) error {
-	content, err := seal(partitionList{Format, partitions})
-	if err != nil {
-		return err
-	}
-	return put(ctx, b.Unlimited(), unavailableDir(snapshot, cluster)+node, content, false)
+	key := unavailableDir(snapshot, cluster) + node
+	return putDocument(ctx, b.Unlimited(), key, partitionList{Format, partitions}, false)
 }
 
 // RecordedUnavailable returns the lists of RecordUnavailable by node. It leaves out damaged ones.

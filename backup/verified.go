@@ -23,21 +23,10 @@ type Verified struct {
 // RecordVerified replaces the result of the last verification.
 func RecordVerified(ctx context.Context, b *Bucket, v Verified) error {
 	v.Format = Format
-	content, err := seal(v)
-	if err != nil {
-		return err
-	}
-	return put(ctx, b, verifiedKey, content, false)
+	return putDocument(ctx, b, verifiedKey, v, false)
 }
 
 // LastVerified returns the result of the last verification, or nil if there is none.
 func LastVerified(ctx context.Context, b *Bucket) (*Verified, error) {
-	var v Verified
-	switch err := document(ctx, b, verifiedKey, &v); {
-	case missing(err):
-		return nil, nil
-	case err != nil:
-		return nil, err
-	}
-	return &v, nil
+	return optionalDocument[Verified](ctx, b, verifiedKey)
 }

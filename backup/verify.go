@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -89,11 +90,7 @@ func Verify(ctx context.Context, b *Bucket, m *Manifest, data bool, progress fun
 			packs[pack.ID], sizes[pack.ID] = append(packs[pack.ID], p), pack.Size
 		}
 	}
-	ids := make([]PackID, 0, len(packs))
-	for id := range packs {
-		ids = append(ids, id)
-	}
-	slices.SortFunc(ids, func(a, b PackID) int { return slices.Compare(a[:], b[:]) })
+	ids := slices.SortedFunc(maps.Keys(packs), func(a, b PackID) int { return slices.Compare(a[:], b[:]) })
 	var lock sync.Mutex // of faults, records and done
 	records, done := make([]int64, len(m.Entries)), 0
 	fault := func(id PackID, p int, err error) {
@@ -134,16 +131,11 @@ func Verify(ctx context.Context, b *Bucket, m *Manifest, data bool, progress fun
 	look := func(ctx context.Context, id PackID) error {
 		size, ok := there[id]
 		if !ok { // its error says more than that it was not listed
-			err := retry(ctx, func(ctx context.Context) error {
-				a, err := b.Attributes(ctx, packKey(id))
-				if err == nil {
-					size = a.Size
-				}
-				return err
-			})
+			attributes, err := stat(ctx, b, packKey(id))
 			if err != nil {
 				return err
 			}
+			size = attributes.Size
 		}
 		if size != sizes[id] {
 			return fmt.Errorf("%w: %d bytes instead of %d", ErrDamaged, size, sizes[id])

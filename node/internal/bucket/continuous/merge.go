@@ -106,7 +106,7 @@ func (p *Point) logsEra(ctx context.Context, era uint32, due time.Time) (bool, e
 				}
 				return nil
 			})
-		if isDamage(err) {
+		if backup.IsDamage(err) {
 			return nil // reading the records reports it
 		}
 		return err
@@ -193,7 +193,7 @@ func (p *Point) load(ctx context.Context, changes overlay, partial bool, done *b
 			})
 		mu.Lock()
 		defer mu.Unlock()
-		if done.Fetched += fetched; partial && isDamage(err) {
+		if done.Fetched += fetched; partial && backup.IsDamage(err) {
 			done.Faults, err = append(done.Faults, backup.Fault{Object: o.Name, Partition: -1, Err: err}), nil
 		}
 		return err

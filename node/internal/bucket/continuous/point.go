@@ -3,12 +3,10 @@ package continuous
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"gocloud.dev/gcerrors"
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
@@ -104,15 +102,11 @@ func (p *Point) start() time.Time { return p.Base.Cut.Add(-p.Overlap) }
 // before reports whether t is not later than the target.
 func (p *Point) before(t time.Time) bool { return p.Time.IsZero() || !t.After(p.Time) }
 
-func isDamage(err error) bool {
-	return errors.Is(err, backup.ErrDamaged) || gcerrors.Code(err) == gcerrors.NotFound
-}
-
 func (p *Point) readHeaders(ctx context.Context, listed []backup.LogObject, progress Progress) error {
 	objects, faults := make([]object, len(listed)), make([]error, len(listed))
 	err := each(ctx, len(listed), progress, func(ctx context.Context, i int) (err error) {
 		objects[i].LogObject = listed[i]
-		if objects[i].header, err = backup.ReadLogHeader(ctx, p.bucket, listed[i]); isDamage(err) {
+		if objects[i].header, err = backup.ReadLogHeader(ctx, p.bucket, listed[i]); backup.IsDamage(err) {
 			faults[i], err = err, nil
 		}
 		return err
@@ -240,7 +234,7 @@ func (p *Point) Verify(ctx context.Context, progress Progress) error {
 		}
 		_, err := backup.ReadLog(ctx, p.bucket, o.LogObject, o.header, func(backup.LogFrame) bool { return true },
 			func(_ time.Time, key, enc []byte) error { return checkRecord(o.Name, key, enc) })
-		if isDamage(err) {
+		if backup.IsDamage(err) {
 			faults[i], err = err, nil
 		}
 		return err

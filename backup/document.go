@@ -1,0 +1,53 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+
+	"gocloud.dev/gcerrors"
+)
+
+// document reads and decodes one of the JSON objects.
+func document(ctx context.Context, b *Bucket, key string, v any) error {
+	content, err := get(ctx, b, key)
+	if err != nil {
+		return err
+	}
+	if err := unseal(content, v); err != nil {
+		return fmt.Errorf("backup: %s: %w", key, err)
+	}
+	return nil
+}
+
+// optionalDocument is document for an object that need not exist. It returns nil if there is none.
+func optionalDocument[T any](ctx context.Context, b *Bucket, key string) (*T, error) {
+	var v T
+	switch err := document(ctx, b, key, &v); {
+	case missing(err):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	return &v, nil
+}
+
+// putDocument encodes and writes one of the JSON objects. See put for fresh.
+func putDocument(ctx context.Context, b *Bucket, key string, v any, fresh bool) error {
+	content, err := seal(v)
+	if err != nil {
+		return err
+	}
+	return put(ctx, b, key, content, fresh)
+}
+
+// decideDocument writes v unless the object exists, and returns the document that was written first.
+func decideDocument[T any](ctx context.Context, b *Bucket, key string, v T) (*T, error) {
+	switch err := putDocument(ctx, b, key, v, true); {
+	case err == nil:
+		return &v, nil
+	case gcerrors.Code(err) != gcerrors.FailedPrecondition:
+		return nil, err
+	}
+	var first T
+	return &first, document(ctx, b, key, &first)
+}
