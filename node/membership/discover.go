@@ -72,9 +72,9 @@ func (m *Membership) discover(ctx context.Context) {
 				"KAI_CLUSTER, and KAI_CLUSTER_SECRET or KAI_GOSSIP_KEY, match. To bootstrap a separate cluster, %s",
 				unanswered, separate)
 		} else if otherKey {
-			m.throttle.do("other key", func() {
+			if m.throttle.Allow("other key", sayEvery) {
 				m.log.Error("cannot gossip with a discovered node; "+keyFix, "error", unanswered)
-			})
+			}
 		}
 		m.looked(last, err, unanswered, hidden)
 		round++

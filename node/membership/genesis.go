@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/lograte"
 	"kai/node/ring"
 )
 
@@ -44,7 +45,7 @@ type genesis struct {
 	// quietUntil keeps a proposer that yielded from proposing again at once.
 	quietUntil time.Time
 	now        time.Time // of the last call
-	throttle   logThrottle
+	throttle   lograte.Limiter
 	trouble    *trouble // the last that a person should hear of
 }
 

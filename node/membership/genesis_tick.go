@@ -218,7 +218,7 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 // matches reports that p would found a cluster with the same settings.
 func (g *genesis) matches(p peer) bool { return p.Settings == g.settings && p.Expect == g.expect }
 
-// say logs, but the same thing not more than once in sayEvery.
+// say logs a message, at most once in sayEvery for each kind.
 func (g *genesis) say(what string, level slog.Level, text string, args ...any) {
 	if level >= slog.LevelWarn {
 		full := text
@@ -227,5 +227,7 @@ func (g *genesis) say(what string, level slog.Level, text string, args ...any) {
 		}
 		g.trouble = &trouble{full, g.now}
 	}
-	g.throttle.do(what, func() { g.log.Log(context.Background(), level, text, args...) })
+	if g.throttle.Allow(what, sayEvery) {
+		g.log.Log(context.Background(), level, text, args...)
+	}
 }

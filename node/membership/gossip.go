@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"log"
 	"net/netip"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"golang.org/x/time/rate"
 
 	"kai/node/ring"
 )
@@ -84,27 +82,10 @@ func (m *Membership) sendAll(ctx context.Context) {
 	}
 }
 
-// complain logs about a node, about each not more often than sayEvery.
+// complain records why a node is refused, and logs that at most once in sayEvery for each node.
 func (m *Membership) complain(id ring.NodeID, addr string, err error) {
 	m.refusal.Store(&trouble{fmt.Sprintf("node %s at %s is refused: %v", id, addr, err), time.Now()})
-	m.throttle.do(string(id)+addr, func() { m.log.Error("node refused", "peer", id, "addr", addr, "error", err) })
-}
-
-// logThrottle runs a log call at most once in sayEvery for each key. The zero value is ready for use.
-type logThrottle struct {
-	mu   sync.Mutex
-	keys map[string]*rate.Sometimes
-}
-
-func (t *logThrottle) do(key string, write func()) {
-	const maxKeys = 1024
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.keys == nil || len(t.keys) >= maxKeys {
-		t.keys = map[string]*rate.Sometimes{}
+	if m.throttle.Allow(string(id)+addr, sayEvery) {
+		m.log.Error("node refused", "peer", id, "addr", addr, "error", err)
 	}
-	if t.keys[key] == nil {
-		t.keys[key] = &rate.Sometimes{Interval: sayEvery}
-	}
-	t.keys[key].Do(write)
 }

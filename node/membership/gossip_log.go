@@ -53,8 +53,8 @@ func isKeyFailure(detail string) bool {
 // unauthenticated counts a refused packet or stream, and logs one in sayEvery.
 func (m *Membership) unauthenticated(detail string) {
 	m.stats.unauthenticated.Add(1)
-	m.throttle.do("unauthenticated", func() {
+	if m.throttle.Allow("unauthenticated", sayEvery) {
 		m.log.Warn("refused gossip that does not match this node's keys; if the sender is a node, "+keyFix,
 			"detail", detail)
-	})
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"github.com/hashicorp/memberlist"
 
+	"kai/node/internal/lograte"
 	"kai/node/ring"
 )
 
@@ -59,7 +60,7 @@ type Membership struct {
 	search atomic.Bool   // every seed has been asked
 	stats  counters
 
-	throttle      logThrottle
+	throttle      lograte.Limiter
 	claimRetry    *backoff.ExponentialBackOff // used by one claim at a time
 	leaving       atomic.Bool
 	standing      atomic.Int32 // unlinked, linked or withdrawn

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"kai/node/internal/lograte"
 	"kai/node/message"
 	"kai/node/rawio"
 	"kai/node/ring"
@@ -122,7 +123,7 @@ type Client struct {
 	refusal atomic.Pointer[RefusedError] // of the last attempt to connect
 	retry   chan struct{}
 	count   counters
-	quiet   throttle
+	quiet   lograte.Limiter
 }
 
 // NewClient returns a client that answers Unreachable until Run has connected it.
@@ -309,9 +310,9 @@ func (c *Client) report(err error) {
 		}
 	}
 	c.refusal.Store(no)
-	c.quiet.of(kind).Do(func() {
+	if c.quiet.Allow(kind, time.Minute) {
 		c.opts.Logger.Log(context.Background(), level, "peer link down", "node", c.opts.Node, "addr", c.opts.Addr, "error", err)
-	})
+	}
 }
 
 // observe folds one round trip into the average.

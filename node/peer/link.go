@@ -234,10 +234,10 @@ func (l *link) reply(h message.Head, frame []byte, now int64) {
 	call := &l.answer
 	if err := message.DecodeReply(h, message.Body(frame), s.asked(), &call.Reply); err != nil {
 		// The peer did something and tells it in words this build does not know.
-		l.c.quiet.of("reply").Do(func() {
+		if l.c.quiet.Allow("reply", time.Minute) {
 			l.c.opts.Logger.Error("cannot decode a peer's reply; check that the nodes run compatible versions",
 				"node", l.c.opts.Node, "error", err)
-		})
+		}
 		call.Reply = message.Reply{Status: message.TimedOut}
 	}
 	call.Reply.Came = time.Duration(now)

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/lograte"
 	"kai/node/internal/security/secure"
 	"kai/node/message"
 	"kai/node/rawio"
@@ -94,7 +95,7 @@ type Server struct {
 	opts  ServerOptions
 	frame int // largest, in bytes
 	count counters
-	quiet throttle
+	quiet lograte.Limiter
 
 	handshakes secure.Pending // only with TLS
 	failures   secure.Throttle
@@ -139,9 +140,9 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("peer: accept: %w", err)
 		default: // out of descriptors, or the connection is gone already
-			s.quiet.of("accept").Do(func() {
+			if s.quiet.Allow("accept", time.Minute) {
 				s.opts.Logger.Error("cannot accept a peer connection; check the open file limit", "error", err)
-			})
+			}
 			pause := time.NewTimer(50 * time.Millisecond)
 			select {
 			case <-ctx.Done():
@@ -282,7 +283,7 @@ func (s *Server) refused(id Identity, conn net.Conn, err error) {
 			s.count.unauthenticated.Add(1)
 		}
 	}
-	s.quiet.of(kind + string(id.Node)).Do(func() {
+	if s.quiet.Allow(kind+string(id.Node), time.Minute) {
 		s.opts.Logger.Log(context.Background(), level, "peer refused", "node", id.Node, "addr", conn.RemoteAddr().String(), "error", err)
-	})
+	}
 }

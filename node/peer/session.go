@@ -155,10 +155,10 @@ func (x *session) request(h message.Head, frame []byte, start, now time.Duration
 	}
 	call := &x.call
 	if err := message.DecodeRequest(h, message.Body(frame), &call.Request); err != nil {
-		x.s.quiet.of("request").Do(func() {
+		if x.s.quiet.Allow("request", time.Minute) {
 			x.s.opts.Logger.Error("cannot decode a peer's request; check that the nodes run compatible versions",
 				"error", err)
-		})
+		}
 		x.local = append(x.local, c)
 		x.refuse(h.ID, message.Invalid)
 		return nil

@@ -2,10 +2,7 @@ package peer
 
 import (
 	"errors"
-	"sync"
 	"time"
-
-	"golang.org/x/time/rate"
 
 	"kai/node/clock"
 	"kai/node/message"
@@ -103,24 +100,4 @@ func (l *link) sweep(late []uint64, now int64) ([]uint64, bool) {
 		l.fail(errLeft)
 	}
 	return late, !idle
-}
-
-// throttle lets one line of each kind through a minute.
-type throttle struct {
-	mu    sync.Mutex
-	kinds map[string]*rate.Sometimes
-}
-
-const maxKinds = 256
-
-func (t *throttle) of(kind string) *rate.Sometimes {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.kinds[kind] == nil {
-		if t.kinds == nil || len(t.kinds) >= maxKinds {
-			t.kinds = map[string]*rate.Sometimes{}
-		}
-		t.kinds[kind] = &rate.Sometimes{Interval: time.Minute}
-	}
-	return t.kinds[kind]
 }

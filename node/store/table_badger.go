@@ -20,9 +20,9 @@ import (
 	"github.com/dgraph-io/badger/v4/options"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
-	"golang.org/x/time/rate"
 
 	"kai/node/internal/host/limits"
+	"kai/node/internal/lograte"
 	"kai/node/record"
 )
 
@@ -108,7 +108,7 @@ func openBadger(dir string, o Options) (*BadgerTable, error) {
 		return nil, err
 	}
 	refused, step := make(chan error, 1), new(atomic.Pointer[func()])
-	bo := badgerOptions(dir, &o).WithLogger(badgerLogger{o.Logger, refused, step, new(sync.Map)})
+	bo := badgerOptions(dir, &o).WithLogger(badgerLogger{o.Logger, refused, step, new(lograte.Limiter)})
 	if err := checkFiles(dir, bo, func(*table.Table) error { return nil }); err != nil {
 		return nil, err
 	}
@@ -423,21 +423,15 @@ type badgerLogger struct {
 	log     *slog.Logger
 	refused chan error              // see database; nil: nobody's
 	step    *atomic.Pointer[func()] // likewise
-	said    *sync.Map               // a *rate.Sometimes for each format; nil disables throttling
+	said    *lograte.Limiter        // by format; nil disables throttling
 }
 
-// complainEvery is how often the log has the same complaint. A compaction that fails Badger tries again twenty times a second, for ever: on a file system that has become read-only, say, under a node that
-// goes on without a vote.
-const complainEvery = time.Minute
-
+// complain logs each kind of message at most once a minute. Badger retries a failing compaction twenty times a second
+// without end, for example on a file system that has become read-only.
 func (l badgerLogger) complain(level slog.Level, message, format string, a []any) {
-	write := func() { l.log.Log(context.Background(), level, message, text(format, a)) }
-	if l.said == nil {
-		write()
-		return
+	if l.said == nil || l.said.Allow(format, time.Minute) {
+		l.log.Log(context.Background(), level, message, text(format, a))
 	}
-	throttle, _ := l.said.LoadOrStore(format, &rate.Sometimes{Interval: complainEvery})
-	throttle.(*rate.Sometimes).Do(write)
 }
 
 func (l badgerLogger) Errorf(format string, a ...any) {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -257,7 +258,7 @@ func TestFailedCompactionsInTheLog(t *testing.T) {
 	if err := table.Close(); err != nil {
 		t.Fatal(err)
 	}
-	var log bytes.Buffer
+	var log sharedLog
 	opts.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	table = openedBadger(t, opts)
 	dir := filepath.Join(opts.Dir, "table")
@@ -265,12 +266,7 @@ func TestFailedCompactionsInTheLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	logger := table.current.Load().Opts().Logger.(badgerLogger)
-	testwait.Until(t, "a compaction fails", func() (failed bool) {
-		for range logger.said.Range {
-			failed = true
-		}
-		return failed
-	})
+	testwait.Until(t, "a compaction fails", func() bool { return strings.Contains(log.String(), "msg=badger_") })
 	for range 100 { // as Badger's retries do
 		logger.Warningf("compaction failed again")
 	}
@@ -286,4 +282,22 @@ func TestFailedCompactionsInTheLog(t *testing.T) {
 	if strings.Contains(log.String(), strings.Trim(fmt.Sprint([]byte("secret")), "[]")) {
 		t.Errorf("a key is in the log: %.1000s", log.String())
 	}
+}
+
+// sharedLog is a log that a test can read while it is written.
+type sharedLog struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *sharedLog) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(line)
+}
+
+func (l *sharedLog) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
 }
