@@ -57,23 +57,17 @@ const maxAnswer = 64 << 20
 
 // Status asks for the node's Status.
 func (c Client) Status(ctx context.Context) (Status, error) {
-	var s Status
-	err := c.get(ctx, "/api/status", &s)
-	return s, err
+	return getJSON[Status](ctx, c, "/api/status")
 }
 
 // Ready asks whether the node may take traffic. A node that answers "not ready" is no error.
 func (c Client) Ready(ctx context.Context) (Readiness, error) {
-	var r Readiness
-	err := c.get(ctx, "/readyz", &r)
-	return r, err
+	return getJSON[Readiness](ctx, c, "/readyz")
 }
 
 // Ring asks who holds how much.
 func (c Client) Ring(ctx context.Context) (Ring, error) {
-	var r Ring
-	err := c.get(ctx, "/api/ring", &r)
-	return r, err
+	return getJSON[Ring](ctx, c, "/api/ring")
 }
 
 // Plan asks what would move. Refusals are errors.
@@ -85,54 +79,46 @@ func (c Client) Plan(ctx context.Context, q PlanQuery) (Plan, error) {
 	if q.Weight != 0 {
 		values.Set("weight", strconv.FormatFloat(q.Weight, 'f', -1, 64))
 	}
-	var p Plan
-	err := c.get(ctx, "/api/plan?"+values.Encode(), &p)
-	return p, err
+	return getJSON[Plan](ctx, c, "/api/plan?"+values.Encode())
 }
 
 // Drain asks how far the node is with handing over.
 func (c Client) Drain(ctx context.Context) (Drain, error) {
-	var d Drain
-	err := c.get(ctx, "/api/drain", &d)
-	return d, err
+	return getJSON[Drain](ctx, c, "/api/drain")
 }
 
 // SetDrain has the node hand over all it holds, or take partitions again. It is refused if the node there is not
 // the named one; "" is any. shrink: see Operator.
 func (c Client) SetDrain(ctx context.Context, node string, on, shrink bool) (Drain, error) {
-	var d Drain
-	err := c.ask(ctx, http.MethodPost, "/api/drain?"+url.Values{"node": {node}, "undo": {strconv.FormatBool(!on)}, "shrink": {strconv.FormatBool(shrink)}}.Encode(), &d)
-	return d, err
+	query := url.Values{"node": {node}, "undo": {strconv.FormatBool(!on)}, "shrink": {strconv.FormatBool(shrink)}}
+	return postJSON[Drain](ctx, c, "/api/drain?"+query.Encode(), nil)
 }
 
 // Lost asks which partitions have lost their quorum.
 func (c Client) Lost(ctx context.Context) (Recovery, error) {
-	var r Recovery
-	err := c.get(ctx, "/api/recover", &r)
-	return r, err
+	return getJSON[Recovery](ctx, c, "/api/recover")
 }
 
 // Recover has the node recover them; confirm is the cluster's name.
 func (c Client) Recover(ctx context.Context, confirm string) (Recovery, error) {
-	var r Recovery
-	err := c.ask(ctx, http.MethodPost, "/api/recover?"+url.Values{"confirm": {confirm}}.Encode(), &r)
-	return r, err
+	return postJSON[Recovery](ctx, c, "/api/recover?"+url.Values{"confirm": {confirm}}.Encode(), nil)
 }
 
 // Restore has the node take records, as AppendRecord wrote them, over newer ones if they are to be overwritten.
 func (c Client) Restore(ctx context.Context, records []byte, overwrite bool) (Restoration, error) {
-	var r Restoration
-	err := c.send(ctx, http.MethodPost, "/api/restore?overwrite="+strconv.FormatBool(overwrite), bytes.NewReader(records), &r)
-	return r, err
+	path := "/api/restore?overwrite=" + strconv.FormatBool(overwrite)
+	return postJSON[Restoration](ctx, c, path, bytes.NewReader(records))
 }
 
 // get fills into from the JSON at path. Errors wrap ErrUnreachable if there was no answer at all.
-func (c Client) get(ctx context.Context, path string, into any) error {
-	return c.ask(ctx, http.MethodGet, path, into)
+func getJSON[T any](ctx context.Context, c Client, path string) (reply T, err error) {
+	err = c.send(ctx, http.MethodGet, path, nil, &reply)
+	return reply, err
 }
 
-func (c Client) ask(ctx context.Context, method, path string, into any) error {
-	return c.send(ctx, method, path, nil, into)
+func postJSON[T any](ctx context.Context, c Client, path string, body io.Reader) (reply T, err error) {
+	err = c.send(ctx, http.MethodPost, path, body, &reply)
+	return reply, err
 }
 
 func (c Client) send(ctx context.Context, method, path string, body io.Reader, into any) error {

@@ -80,14 +80,10 @@ func answerOrConflict(w http.ResponseWriter, result any, err error) {
 
 // InspectKey asks which version of a key each replica has.
 func (c Client) InspectKey(ctx context.Context, key []byte) (KeyInspection, error) {
-	var result KeyInspection
-	err := c.get(ctx, "/api/keys/inspect?key_base64="+url.QueryEscape(NameKey(key).KeyBase64), &result)
-	return result, err
+	return getJSON[KeyInspection](ctx, c, "/api/keys/inspect?key_base64="+url.QueryEscape(NameKey(key).KeyBase64))
 }
 
 // TopKeys asks for up to limit of the hottest keys, and as many of the largest.
 func (c Client) TopKeys(ctx context.Context, limit int) (TopKeys, error) {
-	var result TopKeys
-	err := c.get(ctx, "/api/keys/top?limit="+strconv.Itoa(limit), &result)
-	return result, err
+	return getJSON[TopKeys](ctx, c, "/api/keys/top?limit="+strconv.Itoa(limit))
 }

@@ -57,14 +57,10 @@ func eventsHandler(o Overview) http.HandlerFunc {
 
 // Health asks for the node's verdict on its cluster.
 func (c Client) Health(ctx context.Context) (Health, error) {
-	var h Health
-	err := c.get(ctx, "/api/health", &h)
-	return h, err
+	return getJSON[Health](ctx, c, "/api/health")
 }
 
 // Settings asks for the node's settings.
 func (c Client) Settings(ctx context.Context) ([]Setting, error) {
-	var s []Setting
-	err := c.get(ctx, "/api/config", &s)
-	return s, err
+	return getJSON[[]Setting](ctx, c, "/api/config")
 }

@@ -39,7 +39,6 @@ func requestsHandler(source Tracer) http.HandlerFunc {
 
 // Requests asks for the newest requests of a class. Refusals are errors.
 func (c Client) Requests(ctx context.Context, class string, limit int) ([]Request, error) {
-	var all []Request
-	err := c.get(ctx, "/api/requests?"+url.Values{"class": {class}, "limit": {strconv.Itoa(limit)}}.Encode(), &all)
-	return all, err
+	query := url.Values{"class": {class}, "limit": {strconv.Itoa(limit)}}
+	return getJSON[[]Request](ctx, c, "/api/requests?"+query.Encode())
 }

@@ -48,7 +48,7 @@ func AppendRecord(b, key, enc []byte) []byte {
 }
 
 // RestoreWith sends records encoded by AppendRecord. A node that does not support the options writes nothing.
-func (c Client) RestoreWith(ctx context.Context, records []byte, o RestoreOptions) (r Restoration, err error) {
+func (c Client) RestoreWith(ctx context.Context, records []byte, o RestoreOptions) (Restoration, error) {
 	var path string
 	switch {
 	case o.DryRun:
@@ -58,8 +58,7 @@ func (c Client) RestoreWith(ctx context.Context, records []byte, o RestoreOption
 	default:
 		return c.Restore(ctx, records, o.Mode == RestoreOverwrite)
 	}
-	err = c.send(ctx, http.MethodPost, path, bytes.NewReader(records), &r)
-	return r, err
+	return postJSON[Restoration](ctx, c, path, bytes.NewReader(records))
 }
 
 const (

@@ -49,15 +49,11 @@ func settleHandler(s Sealer) http.HandlerFunc {
 
 // Settle waits until the replicas of a quiet node match those of its peers.
 func (c Client) Settle(ctx context.Context, cluster string) (Sealing, error) {
-	var s Sealing
-	err := c.ask(ctx, http.MethodPost, "/api/settle?"+url.Values{"cluster": {cluster}}.Encode(), &s)
-	return s, err
+	return postJSON[Sealing](ctx, c, "/api/settle?"+url.Values{"cluster": {cluster}}.Encode(), nil)
 }
 
 // Seal moves the node to state. Nodes of other clusters refuse.
 func (c Client) Seal(ctx context.Context, cluster string, state SealState) (Sealing, error) {
-	var s Sealing
 	query := url.Values{"cluster": {cluster}, "state": {string(state)}}
-	err := c.ask(ctx, http.MethodPost, "/api/seal?"+query.Encode(), &s)
-	return s, err
+	return postJSON[Sealing](ctx, c, "/api/seal?"+query.Encode(), nil)
 }

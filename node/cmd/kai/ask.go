@@ -38,6 +38,28 @@ func (a app) client(q ask) (console.Client, error) {
 	return client, nil
 }
 
+// askAndPrint sends one request to a node, and prints the reply as JSON or with show.
+func askAndPrint[T any](
+	ctx context.Context, a app, q ask, o output, show func(printer, T),
+	get func(context.Context, console.Client) (T, error),
+) error {
+	client, err := a.client(q)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, q.timeout)
+	defer cancel()
+	result, err := get(ctx, client)
+	switch {
+	case err != nil:
+		return unanswered(err)
+	case o.format == formatJSON:
+		return printJSON(a.stdout, result)
+	}
+	show(a.printer(), result)
+	return nil
+}
+
 // unanswered gives an error of a client its exit code and, if there was no answer, what to do.
 func unanswered(err error) error {
 	if errors.Is(err, console.ErrUnreachable) {

@@ -108,14 +108,12 @@ func (a app) backupController(f *backupFlags) (backupctl.Controller, error) {
 
 // backupExit gives a workflow's error its exit code.
 func backupExit(err error) error {
-	var usage *backupctl.UsageError
-	var status *backupctl.StatusError
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &usage):
+	case errors.As(err, new(*backupctl.UsageError)):
 		return failed{exitUsage, err}
-	case errors.As(err, &status):
+	case errors.As(err, new(*backupctl.StatusError)):
 		return unanswered(err)
 	}
 	return failed{exitFailure, err}

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/backup"
-	"kai/node/internal/cli/progress"
 )
 
 // shownKey is a key's use, and whether the bucket can do without it.
@@ -28,16 +27,9 @@ Run this with the same KAI_BACKUP_KEY as the nodes.`,
 	}
 	f := newBackupFlags(cmd)
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
-		var task *progress.Task
-		uses, err := backup.KeyUsage(ctx, r.Bucket, func(done, of int) {
-			if task == nil {
-				task = r.Progress.Start("checking the log", "objects")
-			}
-			task.Update(int64(done), int64(of))
-		})
-		if task != nil {
-			task.Finish()
-		}
+		task := r.Progress.Start("checking the log", "objects")
+		uses, err := backup.KeyUsage(ctx, r.Bucket, func(done, of int) { task.Update(int64(done), int64(of)) })
+		task.Finish()
 		if err != nil {
 			return err
 		}

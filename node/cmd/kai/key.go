@@ -60,27 +60,6 @@ Unprintable bytes of a key are shown as \xNN. Give such a key with --base64.`,
 	return cmd
 }
 
-func askAndPrint[T any](
-	ctx context.Context, a app, q ask, o output, show func(printer, T),
-	get func(context.Context, console.Client) (T, error),
-) error {
-	client, err := a.client(q)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, q.timeout)
-	defer cancel()
-	result, err := get(ctx, client)
-	switch {
-	case err != nil:
-		return unanswered(err)
-	case o.format == formatJSON:
-		return printJSON(a.stdout, result)
-	}
-	show(a.printer(), result)
-	return nil
-}
-
 func printInspection(p printer, k console.KeyInspection) {
 	partition := fmt.Sprintf("%d, epoch %d", k.Partition, k.Epoch)
 	if k.Moving {

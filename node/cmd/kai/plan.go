@@ -41,21 +41,11 @@ func (a app) planCommand() *cobra.Command {
 		if query.With == 0 && (len(query.Zones) > 0 || query.Weight != 0) {
 			return failed{exitUsage, errors.New("--zone and --weight describe added nodes and require --with")}
 		}
-		client, err := a.client(q)
-		if err != nil {
-			return err
+		if asJSON {
+			o.format = formatJSON
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), q.timeout)
-		defer cancel()
-		plan, err := client.Plan(ctx, query)
-		if err != nil {
-			return unanswered(err)
-		}
-		if asJSON || o.format == formatJSON {
-			return printJSON(a.stdout, plan)
-		}
-		a.printer().plan(plan)
-		return nil
+		return askAndPrint(cmd.Context(), a, q, o, printer.plan,
+			func(ctx context.Context, c console.Client) (console.Plan, error) { return c.Plan(ctx, query) })
 	}
 	return cmd
 }

@@ -52,36 +52,28 @@ Keys are not shown.`,
 		if limit < 1 || limit > console.MaxRequests {
 			return failed{exitUsage, fmt.Errorf("--number must be from 1 to %d", console.MaxRequests)}
 		}
-		client, err := a.client(q)
-		if err != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), q.timeout)
-		defer cancel()
-		all, err := client.Requests(ctx, args[0], limit)
-		if err != nil {
-			return unanswered(err)
-		}
-		if o.format == formatJSON {
-			return printJSON(a.stdout, all)
-		}
-		p := a.printer()
-		if len(all) == 0 {
-			p.line("none since the node was started")
-		}
-		for i, r := range all {
-			if i > 0 {
-				p.line("")
-			}
-			if r.Internal && (i == 0 || !all[i-1].Internal) {
-				p.line("Internal requests (placement, flush, restore or listing); no client waited for these:")
-				p.line("")
-			}
-			p.request(r)
-		}
-		return nil
+		return askAndPrint(cmd.Context(), a, q, o, printer.requests,
+			func(ctx context.Context, c console.Client) ([]console.Request, error) {
+				return c.Requests(ctx, args[0], limit)
+			})
 	}
 	return cmd
+}
+
+func (p printer) requests(all []console.Request) {
+	if len(all) == 0 {
+		p.line("none since the node was started")
+	}
+	for i, r := range all {
+		if i > 0 {
+			p.line("")
+		}
+		if r.Internal && (i == 0 || !all[i-1].Internal) {
+			p.line("Internal requests (placement, flush, restore or listing); no client waited for these:")
+			p.line("")
+		}
+		p.request(r)
+	}
 }
 
 // classes are what requests are kept for.

@@ -11,20 +11,12 @@ import (
 	"kai/backup"
 )
 
-// recordTimeout bounds the attempt to record a drill, whose failure may be that of the bucket.
+// recordTimeout bounds the attempt to record a check, whose failure may be that of the bucket.
 const recordTimeout = 30 * time.Second
 
 // RecordDrill stores the outcome of Drill in the bucket, where the nodes find it for their status and metrics.
 // named is the snapshot that the user asked for. A drill that was interrupted or invalid is not recorded.
 func (c Controller) RecordDrill(ctx context.Context, named string, result DrillResult, failure error) {
-	if ctx.Err() != nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
-	defer cancel()
-	if c.isMistake(ctx, named, failure) {
-		return
-	}
 	d := backup.Drill{At: time.Now().UTC(), Snapshot: cmp.Or(result.Snapshot, named), Records: result.Compared}
 	switch {
 	case failure != nil:
@@ -32,8 +24,28 @@ func (c Controller) RecordDrill(ctx context.Context, named string, result DrillR
 	case result.Different > 0:
 		d.Error = fmt.Sprintf("%d of %d keys differ after the restore", result.Different, result.Compared)
 	}
-	if err := backup.RecordDrill(ctx, c.Bucket.Unlimited(), d); err != nil {
+	err := c.record(ctx, named, failure, func(ctx context.Context) error {
+		return backup.RecordDrill(ctx, c.Bucket.Unlimited(), d)
+	})
+	if err != nil {
 		c.Progress.Notef("warning: kai status will not show this drill, because its result cannot be stored: %v", err)
+	}
+}
+
+// RecordVerify stores the outcome of Verify in the bucket, where the nodes find it for the console. named is the
+// snapshot that the user asked for, and failure the error of Verify or the damage that it found.
+func (c Controller) RecordVerify(ctx context.Context, named string, readData bool, result Verification, failure error) {
+	v := backup.Verified{
+		At: time.Now().UTC(), Snapshot: cmp.Or(result.Snapshot, named), ReadData: readData, Records: result.Records,
+	}
+	if failure != nil {
+		v.Error = failure.Error()
+	}
+	err := c.record(ctx, named, failure, func(ctx context.Context) error {
+		return backup.RecordVerified(ctx, c.Bucket.Unlimited(), v)
+	})
+	if err != nil {
+		c.Progress.Notef("warning: the console will not show this check, because its result cannot be stored: %v", err)
 	}
 }
 
@@ -43,14 +55,18 @@ var quotedKey = regexp.MustCompile(`\bkey "(?:[^"\\]|\\.)*"`)
 // show it to callers who may not see keys.
 func withoutKeys(err error) string { return quotedKey.ReplaceAllString(err.Error(), "a key") }
 
-// isMistake reports whether a check failed because of its arguments, which says nothing about the backups.
-func (c Controller) isMistake(ctx context.Context, named string, failure error) bool {
-	switch {
-	case errors.As(failure, new(*UsageError)):
-		return true
-	case failure == nil || named == "":
-		return false
+// record calls store unless the check was interrupted or failed because of its arguments, which says nothing about the
+// backups.
+func (c Controller) record(ctx context.Context, named string, failure error, store func(context.Context) error) error {
+	if ctx.Err() != nil || errors.As(failure, new(*UsageError)) {
+		return nil
 	}
-	found, err := backup.IsComplete(ctx, c.Bucket, named)
-	return err == nil && !found
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	if failure != nil && named != "" {
+		if found, err := backup.IsComplete(ctx, c.Bucket, named); err == nil && !found {
+			return nil
+		}
+	}
+	return store(ctx)
 }

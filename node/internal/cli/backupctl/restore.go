@@ -55,7 +55,7 @@ func (c Controller) Restore(ctx context.Context, plan *RestorePlan) (RestoreResu
 }
 
 func withRestoreHint(err error) error {
-	if errors.Is(err, backup.ErrDamaged) || notFound(err) {
+	if backup.IsDamage(err) {
 		return fmt.Errorf("%w; rerun with --partial to skip damaged partitions", err)
 	}
 	return err

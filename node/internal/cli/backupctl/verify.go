@@ -106,7 +106,7 @@ func (c Controller) readRecords(ctx context.Context, m *backup.Manifest, want fu
 // readError tells damage from a bucket that is merely failing, which is no reason to give up a snapshot.
 func readError(snapshot string, faults []backup.Fault) error {
 	for _, f := range faults {
-		if !isDamage(f.Err) {
+		if !backup.IsDamage(f.Err) && !errors.Is(f.Err, backup.ErrKey) {
 			return fmt.Errorf("cannot read snapshot %s: %w; check the bucket and try again", snapshot, f.Err)
 		}
 	}
@@ -114,10 +114,6 @@ func readError(snapshot string, faults []backup.Fault) error {
 		return &DamagedError{snapshot, faults}
 	}
 	return nil
-}
-
-func isDamage(err error) bool {
-	return notFound(err) || errors.Is(err, backup.ErrDamaged) || errors.Is(err, backup.ErrKey)
 }
 
 // verifyChecksums reads back a snapshot that this machine cannot decrypt. Damage is a *DamagedError.
