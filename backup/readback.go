@@ -53,7 +53,7 @@ type ReadBackResult struct {
 // It skips packs that any node has already read back for m. The result is valid even with an error.
 func ReadBack(ctx context.Context, b *Bucket, m *Manifest, o ReadBackOptions) (ReadBackResult, error) {
 	r := &readBack{bucket: b, manifest: m, o: o, known: map[string]bool{}, intact: map[uint64]time.Time{}}
-	r.polls.Interval = time.Second
+	r.polls.Interval, r.polling = time.Second, make(chan struct{}, 1)
 	own, others, err := r.plan(ctx)
 	for _, share := range [][]Pack{own, others} {
 		if err == nil {
@@ -75,6 +75,7 @@ type readBack struct {
 	manifest *Manifest
 	o        ReadBackOptions
 	polls    rate.Sometimes
+	polling  chan struct{}   // full during a poll; waiting for the mutex of polls would stop a simulation's time
 	known    map[string]bool // notes that were read
 
 	mu      sync.Mutex
@@ -182,7 +183,9 @@ func (r *readBack) readNotes(ctx context.Context, snapshot string, at map[uint64
 
 // check reads one pack. A pack that the bucket does not deliver stays unread, and does not hold up the others.
 func (r *readBack) check(ctx context.Context, p Pack) error {
+	r.polling <- struct{}{}
 	r.polls.Do(func() { r.readNotes(ctx, r.manifest.Snapshot, r.intact) })
+	<-r.polling
 	r.mu.Lock()
 	done := !r.intact[p.ID.prefix()].IsZero()
 	r.mu.Unlock()
