@@ -18,16 +18,18 @@ var allowedImports = map[string]string{
 
 	"node/clock": "", "node/console": "api secure", "node/rawio": "", "node/record": "", "node/ring": "",
 	"node/message":    "record ring",
-	"node/memcache":   "caller mutant rawio record secure users",
-	"node/membership": "mutant ring secure",
-	"node/store":      "limits mutant rawio record ring",
+	"node/memcache":   "caller mutant rawio record secure session users",
+	"node/membership": "lograte mutant ring secure",
+	"node/store":      "limits lograte mutant rawio record ring",
 	"node/flight":     "caller clock message record ring",
-	"node/peer":       "clock message rawio record ring secure",
+	"node/peer":       "clock lograte message rawio record ring secure",
 	"node/replica":    "clock message mutant record ring",
-	"node/quorum":     "caller clock flight message mutant record replicas ring",
+	"node/quorum":     "caller clock flight message mutant record replicas ring session",
 	"node/placement":  "flight message mutant record replicas ring",
 	"node/repair":     "flight message mutant record replicas ring",
 
+	"node/internal/lograte":  "",
+	"node/internal/session":  "caller record",
 	"node/internal/replicas": "message record ring",
 
 	"node/internal/caller": "", "node/internal/oneline": "", "node/internal/ops/api": "",
@@ -37,9 +39,9 @@ var allowedImports = map[string]string{
 	"node/internal/security/users":      "record secure",
 	"node/internal/security/proxy":      "secure",
 	"node/internal/ops/admin":           "lifecycle api cluster console memcache query replicas ring store topology",
-	"node/internal/data/admission":      "caller memcache quorum record",
+	"node/internal/data/admission":      "quorum record session",
 	"node/internal/bucket/archive":      "hibernation backup api flight membership message mutant oneline placement record replica ring",
-	"node/internal/cli/backupctl":       "api archive backup cluster console continuous mutant progress record ring",
+	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl mutant progress record ring",
 	"node/internal/bucket/bootstrap":    "backup cluster flight message mutant placement rebuild record replica replicas ring store",
 	"node/internal/data/cluster":        "message placement quorum ring",
 	"node/internal/host/config":         "datadir discovery memcache ring secure users",
@@ -47,11 +49,11 @@ var allowedImports = map[string]string{
 	"node/internal/host/datadir":        "discovery membership ring store",
 	"node/internal/lifecycle/departure": "discovery",
 	"node/internal/lifecycle/drain":     "backup cluster api message mutant query replicas ring",
-	"node/internal/ops/health":          "lifecycle cluster api memcache oneline progress query replicas ring",
-	"node/internal/data/keyspace":       "lifecycle caller cluster api flight hotkeys memcache message mutant quorum record replicas ring",
+	"node/internal/ops/health":          "api cluster lifecycle memcache oneline query replicas ring",
+	"node/internal/data/keyspace":       "api cluster flight hotkeys lifecycle memcache message mutant quorum record replicas ring session",
 	"node/internal/ops/hotkeys":         "record",
 	"node/internal/ops/inspect":         "cluster api hotkeys message query record replicas ring",
-	"node/internal/bucket/backupview":   "archive backup backupctl api oneline",
+	"node/internal/bucket/catalog":      "api archive backup cluster continuous oneline record ring",
 	"node/internal/data/mesh":           "cluster api message peer quorum ring",
 	"node/internal/ops/query":           "cluster message replicas ring",
 	"node/internal/security/trust":      "config secure",
@@ -80,6 +82,13 @@ var allowedImports = map[string]string{
 	"node/cmd/kaifloor":    "rawio ring",
 }
 
+// cliDir holds the packages that run on an operator's machine.
+const cliDir = "node/internal/cli/"
+
+func isCommand(name string) bool {
+	return strings.HasPrefix(name, cliDir) || strings.HasPrefix(name, "node/cmd/")
+}
+
 func TestImportsPointDownward(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(),
 		"go", "list", "-e", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "kai/...").Output()
@@ -102,6 +111,9 @@ func TestImportsPointDownward(t *testing.T) {
 			}
 			base := path.Base(imported)
 			ok := slices.Contains(allowed, base) || slices.Contains(allowed, anything) && !slices.Contains(restricted, base)
+			if strings.HasPrefix(imported, "kai/"+cliDir) && !isCommand(name) {
+				t.Errorf("%s imports %s, which is only for commands: move what a node needs out of it", name, imported)
+			}
 			if strings.HasPrefix(imported, "kai/") && !ok {
 				t.Errorf("%s imports %s, but may import only %q", name, imported, allowed)
 			}

@@ -11,7 +11,7 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/replicas"
-	"kai/node/memcache"
+	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -176,7 +176,7 @@ func scanPage(c *Cluster, p ring.Partition, after []byte) (deletes []record.Op, 
 	return deletes, next, err
 }
 
-func deleteBatch(ctx context.Context, s memcache.Session, deletes []record.Op) (err error) {
+func deleteBatch(ctx context.Context, s session.Session, deletes []record.Op) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
+	"kai/node/internal/session"
 	"kai/node/memcache"
 	"kai/node/message"
 	"kai/node/record"
@@ -60,7 +61,7 @@ func (k *Keyspace) List(ctx context.Context, visit func([]memcache.Item) error) 
 type lister struct {
 	keys    *Keyspace
 	cluster *Cluster
-	session memcache.Session
+	session session.Session
 }
 
 // listPage is a range of a partition's keys that ends with cursor, or with the partition if that is nil.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/memcache"
+	"kai/node/internal/session"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -100,7 +100,7 @@ func (r *reclaimer) pass(ctx context.Context, ownOnly bool) {
 }
 
 // partition reclaims the flushed values of p that this node holds, and returns their number.
-func (r *reclaimer) partition(ctx context.Context, s memcache.Session, p ring.Partition) (values int, err error) {
+func (r *reclaimer) partition(ctx context.Context, s session.Session, p ring.Partition) (values int, err error) {
 	paced := func(work func() error) error {
 		began := time.Now()
 		if err := work(); err != nil {

@@ -32,7 +32,7 @@ func checkDisks(a *assessment) outcome {
 		if n.Report == nil {
 			return ""
 		}
-		return size(n.Report.DiskFreeBytes) + " of " + size(n.Report.DiskSizeBytes) + " free"
+		return formatBytes(n.Report.DiskFreeBytes) + " of " + formatBytes(n.Report.DiskSizeBytes) + " free"
 	}
 	full := func(n *Node) bool {
 		return n.Report != nil && n.Report.DiskFull || n.Report == nil && n.State == api.NodeFull
@@ -140,10 +140,10 @@ func checkLimits(a *assessment) outcome {
 		one: "exceeds its memory limit", many: "exceed their memory limit",
 		fix: "Raise KAI_MEMORY_LIMIT, and unset KAI_CACHE_BYTES and GOMEMLIMIT, which override it.",
 		detail: func(n *Node) string {
-			return size(n.Report.MemoryBytes) + " of " + size(n.Report.MemoryLimitBytes)
+			return formatBytes(n.Report.MemoryBytes) + " of " + formatBytes(n.Report.MemoryLimitBytes)
 		},
 	})
 	return passed("memory, connections and open files are within their limits")
 }
 
-func size(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
+func formatBytes(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
