@@ -41,7 +41,7 @@ var allowedImports = map[string]string{
 	"node/internal/ops/admin":           "lifecycle api cluster console memcache query replicas ring store topology",
 	"node/internal/data/admission":      "quorum record session",
 	"node/internal/bucket/archive":      "hibernation backup api flight membership message mutant oneline placement record replica ring",
-	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl mutant progress record ring",
+	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl mutant progress record replicas ring",
 	"node/internal/bucket/bootstrap":    "backup cluster flight message mutant placement rebuild record replica replicas ring store",
 	"node/internal/data/cluster":        "message placement quorum ring",
 	"node/internal/host/config":         "datadir discovery memcache ring secure users",

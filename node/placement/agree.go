@@ -124,7 +124,9 @@ func (m *Mover) renewAll(ctx context.Context, p ring.Partition, keys map[string]
 }
 
 // ballots returns the ballot of each record in the pages of p.
-func (m *Mover) ballots(ctx context.Context, p ring.Partition, pages *replicas.Pager) (map[string]record.Ballot, error) {
+func (m *Mover) ballots(
+	ctx context.Context, p ring.Partition, pages *replicas.Pager,
+) (map[string]record.Ballot, error) {
 	all := map[string]record.Ballot{}
 	for pages.More() {
 		page, err := pages.Next(ctx)

@@ -44,7 +44,7 @@ func (m *Mover) Undo(ctx context.Context, p ring.Partition) error {
 	return err
 }
 
-// finish ends the move of p, once all its new members have pulled it.
+// finish ends the move of p once all its new members have pulled it.
 func (m *Mover) finish(ctx context.Context, p ring.Partition, c ring.Configuration) error {
 	for _, id := range c.Next {
 		if !m.has(RulePulled) || !m.needsPull(c, id) {
@@ -87,7 +87,8 @@ func (m *Mover) needsPull(c ring.Configuration, id ring.NodeID) bool {
 
 func needsPull(c ring.Configuration, id ring.NodeID, q ring.Quorum) bool {
 	before, after := len(c.Members), len(c.Next)
-	return !slices.Contains(c.Members, id) || after < before || replicas.Cover.Size(q, before) > replicas.Cover.Size(q, after)
+	return !slices.Contains(c.Members, id) || after < before ||
+		replicas.Cover.Size(q, before) > replicas.Cover.Size(q, after)
 }
 
 // ask asks a new member whether it has pulled, and sends it the configuration if it is behind. Digest makes the member

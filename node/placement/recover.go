@@ -43,7 +43,7 @@ func Lost(c ring.Configuration, q ring.Quorum, gone, alive func(ring.NodeID) boo
 	if replicas.ReadWrite.MetJointly(q, c, func(id ring.NodeID) bool { return alive(id) || !gone(id) }) {
 		return Loss{}, false
 	}
-	for _, id := range holders(c) {
+	for _, id := range replicas.Nodes(c) {
 		switch {
 		case alive(id):
 			l.Survivors = append(l.Survivors, id)
@@ -56,17 +56,6 @@ func Lost(c ring.Configuration, q ring.Quorum, gone, alive func(ring.NodeID) boo
 	// A write quorum of the old members holds every acknowledged write, unless the move has ended unannounced.
 	l.Acknowledged = !replicas.Cover.Met(q, c.Members, alive) || len(c.Next) > 0
 	return l, true
-}
-
-// holders are those that hold a partition, in whatever part.
-func holders(c ring.Configuration) []ring.NodeID {
-	ids := slices.Clone(c.Members)
-	for _, id := range c.Next {
-		if !slices.Contains(ids, id) {
-			ids = append(ids, id)
-		}
-	}
-	return ids
 }
 
 // ErrNotRecovered says that a partition is as it was.
@@ -105,7 +94,7 @@ func (m *Mover) Recover(ctx context.Context, p ring.Partition, c ring.Configurat
 	return recovered, nil
 }
 
-// mustGather reports whether some read quorum of next may miss what a survivor holds.
+// mustGather reports whether some read quorum of next could miss a survivor's records.
 func mustGather(q ring.Quorum, survivors, next []ring.NodeID) bool {
 	for _, id := range survivors {
 		if !slices.Contains(next, id) {

@@ -18,8 +18,8 @@ import (
 // ErrMoves: while a partition moves, its transfer is at work there.
 var ErrMoves = errors.New("the partition is moving")
 
-// Gather copies newer records from N-W other members of p, and then returns the local replica's sums. Together with this
-// node they include a member of every write quorum, so the local replica then holds every write that was acknowledged
+// Gather copies newer records from N-W other members of p, and then returns the local replica's sums. With this node
+// they include a member of every write quorum, so the local replica then holds every write that was acknowledged
 // before the call. It is for snapshots: it runs alongside the passes, and is not paced.
 func (r *Repairer) Gather(ctx context.Context, p ring.Partition, quorum ring.Quorum) (sums []uint64, err error) {
 	c := r.o.Configuration(p)
@@ -131,7 +131,7 @@ func (r *Repairer) level(ctx context.Context, p ring.Partition, c ring.Configura
 	return true, nil
 }
 
-// Own calls yield with the local replica's encoded records in some leaves. Concurrent writes may or may not be included.
+// Own calls yield with the local replica's encoded records in some leaves. Concurrent writes may be left out.
 // yield must not keep its slices, and may block only briefly. pause may block for longer: it is called after each MiB,
 // while nothing is held. Own stops at the first error of either, and returns it.
 func (r *Repairer) Own(ctx context.Context, p ring.Partition, leaves []int, yield func(hash uint64, key, enc []byte) error, pause func() error) error {

@@ -116,7 +116,7 @@ func (r *Repairer) pullOne(ctx context.Context, from ring.NodeID, x *pulled, a m
 	case record.Check(x.key, enc) != nil:
 		return message.Corrupt
 	}
-	if err := r.offer(ctx, x.p, x.c, x.key, enc); err != nil && !errors.Is(err, errOpen) { // the next pass retries an undecided key
+	if err := r.offer(ctx, x.p, x.c, x.key, enc); err != nil && !errors.Is(err, errOpen) { // a pass retries open keys
 		return message.Busy
 	}
 	return message.OK

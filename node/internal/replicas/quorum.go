@@ -53,6 +53,21 @@ func Count(ids []ring.NodeID, match func(ring.NodeID) bool) (count int) {
 	return count
 }
 
+// Nodes returns the members and next members of the configurations, each once, in the order of first appearance.
+func Nodes(all ...ring.Configuration) (ids []ring.NodeID) {
+	seen := Set{}
+	for _, c := range all {
+		for _, list := range [...][]ring.NodeID{c.Members, c.Next} {
+			for _, id := range list {
+				if !seen[id] {
+					seen[id], ids = true, append(ids, id)
+				}
+			}
+		}
+	}
+	return ids
+}
+
 // Set holds the nodes whose value is true.
 type Set map[ring.NodeID]bool
 

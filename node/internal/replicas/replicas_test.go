@@ -157,7 +157,12 @@ func TestJointQuorumNeedsBothSides(t *testing.T) {
 	q := ring.Quorum{N: 3, R: 2, W: 2}
 	stable := ring.Configuration{Members: []ring.NodeID{"a", "b", "c"}}
 	joint := ring.Configuration{Members: stable.Members, Next: []ring.NodeID{"b", "c", "d"}}
-	for nodes, want := range map[string][2]bool{"ab": {true, false}, "cd": {}, "bc": {true, true}, "abd": {true, true}} {
+	if got := Nodes(joint, stable); !slices.Equal(got, []ring.NodeID{"a", "b", "c", "d"}) {
+		t.Errorf("the nodes are %v", got)
+	}
+	for nodes, want := range map[string][2]bool{
+		"ab": {true, false}, "cd": {}, "bc": {true, true}, "abd": {true, true},
+	} {
 		set := Set{}
 		for _, id := range nodes {
 			set[ring.NodeID(id)] = true
@@ -195,7 +200,8 @@ func TestPagerContinuesAfterTheLastKey(t *testing.T) {
 	var got []string
 	for pages.More() {
 		page, err := pages.Next(t.Context())
-		got = append(got, fmt.Sprintf("%s:%d:%d:%t", asked[len(asked)-1].Key, len(page.Rows), page.Fence.Epoch, err == nil))
+		after := asked[len(asked)-1].Key
+		got = append(got, fmt.Sprintf("%s:%d:%d:%t", after, len(page.Rows), page.Fence.Epoch, err == nil))
 	}
 	if want := []string{":2:7:true", "b:0:0:false", "b:1:7:true", "c:0:7:true"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/replicas"
+	"kai/node/ring"
 )
 
 // settleTimeout is longer than the node's own limit, so that the node's more specific error arrives first.
@@ -40,7 +42,8 @@ func (s nodeSet) checkQuorum(quorum string) error {
 	if _, err := fmt.Sscanf(quorum, "%d:%d:%d", &n, &r, &w); err != nil {
 		return fmt.Errorf("cannot parse the cluster's quorum %q: %w", quorum, err)
 	}
-	if down := len(s.down); down > n-w || down >= w {
+	q, down := ring.Quorum{N: n, R: r, W: w}, len(s.down)
+	if n-down < max(replicas.Write.Size(q, n), replicas.Cover.Size(q, n)) {
 		return fmt.Errorf("too many nodes are down (%d): start them, or wait until they are replaced", down)
 	}
 	return nil

@@ -164,17 +164,10 @@ func (k *Keyspace) exchange(
 
 // configurations returns the configuration of every partition, and all their members.
 func (c *Cluster) configurations() (confs []ring.Configuration, members []ring.NodeID) {
-	seen := map[ring.NodeID]bool{}
 	for p := range ring.Partition(c.Partitions) {
-		conf := c.Table.Configuration(p)
-		confs = append(confs, conf)
-		for _, id := range slices.Concat(conf.Members, conf.Next) {
-			if !seen[id] {
-				seen[id], members = true, append(members, id)
-			}
-		}
+		confs = append(confs, c.Table.Configuration(p))
 	}
-	return confs, members
+	return confs, replicas.Nodes(confs...)
 }
 
 // broadcast exchanges states with all nodes, and succeeds once a write quorum of every partition has answered.
@@ -198,13 +191,11 @@ func (k *Keyspace) broadcast(ctx context.Context, c *Cluster, store bool) (*answ
 // and a delayed flush that was due before the exchange began has not been cancelled: confirm runs it.
 func (k *Keyspace) confirm(c *Cluster, timeout time.Duration, partitions ...ring.Partition) bool {
 	var confs []ring.Configuration
-	var members []ring.NodeID
 	for _, p := range partitions {
-		conf := c.Table.Configuration(p)
-		confs, members = append(confs, conf), slices.Concat(members, conf.Members, conf.Next)
+		confs = append(confs, c.Table.Configuration(p))
 	}
 	began := k.opts.Wall().Round(0)
-	_, ok := k.exchange(c, members, false, timeout, func(a *answers) bool {
+	_, ok := k.exchange(c, replicas.Nodes(confs...), false, timeout, func(a *answers) bool {
 		return slices.ContainsFunc(confs, func(conf ring.Configuration) bool {
 			return replicas.Cover.MetJointly(c.Quorum, conf, a.counts)
 		})

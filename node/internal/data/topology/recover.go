@@ -293,14 +293,7 @@ func (t *Topology) peersHaveQuorums() bool {
 	probe := message.Request{
 		Kind: message.ReadMany, Items: message.AppendItem(nil, message.Item{Key: []byte("key")}), Timeout: t.o.Timeout,
 	}
-	var others []ring.NodeID
-	for _, c := range current {
-		for _, id := range slices.Concat(c.Members, c.Next) {
-			if id != t.o.Self && !slices.Contains(others, id) {
-				others = append(others, id)
-			}
-		}
-	}
+	others := slices.DeleteFunc(replicas.Nodes(current...), func(id ring.NodeID) bool { return id == t.o.Self })
 	voters := replicas.Succeeded(replicas.AskEach(context.Background(), t.o.Peers, others, probe))
 	return !slices.ContainsFunc(current, func(c ring.Configuration) bool {
 		return !replicas.ReadWrite.MetJointly(t.o.Founding.Quorum, c, voters.Has)

@@ -11,6 +11,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 
@@ -239,7 +240,7 @@ func (s *stop) supervise(ctx context.Context, work func(context.Context) error) 
 func (s *stop) snapshotName() string {
 	var newest int64
 	var closed []byte
-	for _, id := range slices.Sorted(maps.Keys(replicasOf(cluster.Configurations(s.c.Table)))) {
+	for _, id := range slices.Sorted(slices.Values(replicas.Nodes(cluster.Configurations(s.c.Table)...))) {
 		if a := s.risk.answers[id]; !a.stance.writable() {
 			newest, closed = max(newest, a.frozenAt), fmt.Appendf(closed, "%s %d\n", id, a.frozenAt)
 		}

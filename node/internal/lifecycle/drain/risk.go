@@ -25,7 +25,7 @@ func (d *Drainer) assess(c *Cluster, answers map[ring.NodeID]answer) risk {
 	answers = d.withoutHung(answers)
 	r := risk{answers: answers, peers: map[ring.NodeID]stance{}}
 	all := cluster.Configurations(c.Table)
-	for id := range replicasOf(all) {
+	for _, id := range replicas.Nodes(all...) {
 		if id != d.o.Self {
 			r.peers[id] = answers[id].stance
 		}
@@ -60,18 +60,4 @@ func (r risk) anyPeer(stances ...stance) bool {
 		}
 	}
 	return false
-}
-
-// replicasOf returns the nodes that are a current or incoming replica of any partition.
-func replicasOf(all []ring.Configuration) map[ring.NodeID]bool {
-	ids := map[ring.NodeID]bool{}
-	for _, c := range all {
-		for _, id := range c.Members {
-			ids[id] = true
-		}
-		for _, id := range c.Next {
-			ids[id] = true
-		}
-	}
-	return ids
 }

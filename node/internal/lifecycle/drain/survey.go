@@ -157,7 +157,7 @@ func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte, hibernatio
 	d.note(d.o.Self, flags)
 	d.join(hibernation)
 	draining := map[ring.NodeID]bool{} // has an entry for each node to ask
-	for id := range replicasOf(cluster.Configurations(c.Table)) {
+	for _, id := range replicas.Nodes(cluster.Configurations(c.Table)...) {
 		draining[id] = false
 	}
 	for _, info := range d.o.View().Nodes {
