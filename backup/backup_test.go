@@ -5,12 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,12 +50,18 @@ func newHeld(n int, size int) *held {
 	return h
 }
 
-func hashOf(s ...string) uint64 {
-	h := fnv.New64a()
-	for _, s := range s {
-		fmt.Fprintf(h, "%d %s", len(s), s)
+// hashOf is FNV-1a over each string and its length. It avoids hash/fnv, because the race detector checks every byte
+// that is read from a slice, and none that is read from a string.
+func hashOf(all ...string) uint64 {
+	h := uint64(14695981039346656037)
+	for _, s := range all {
+		for _, part := range [...]string{strconv.Itoa(len(s)), " ", s} {
+			for i := range len(part) {
+				h = (h ^ uint64(part[i])) * 1099511628211
+			}
+		}
 	}
-	return h.Sum64()
+	return h
 }
 
 func (h *held) set(key, value string) {

@@ -68,14 +68,14 @@ func newPacker(b *Bucket, giveWay func(context.Context, int), tag string) (*pack
 	return w, nil
 }
 
-// buffer returns an empty one, of those that were used before.
+// buffer returns an empty buffer for a frame, reusing an earlier one if it can.
 func (w *packer) buffer() []byte {
 	if n := len(w.spare); n > 0 {
 		b := w.spare[n-1]
 		w.spare = w.spare[:n-1]
 		return b[:0]
 	}
-	return make([]byte, 0, frameSize)
+	return (*frameBuffers.Get().(*[]byte))[:0]
 }
 
 // add compresses raw, which is the packer's from then on, into a frame. ref is filled in, at the latest by flush.
@@ -162,7 +162,7 @@ func (w *packer) begin(ctx context.Context) error {
 	return nil
 }
 
-// close gives up what was not flushed, and ends what the packer holds.
+// close discards what was not flushed, and releases the packer's buffers.
 func (w *packer) close() {
 	_ = w.written() // nothing is on its way any more, or somebody has heard of another error
 	for _, b := range [][]byte{w.buf, w.free} {
@@ -170,7 +170,14 @@ func (w *packer) close() {
 			packs.Put(&b)
 		}
 	}
+	for _, b := range w.spare {
+		frameBuffers.Put(&b)
+	}
+	w.spare = nil
 }
+
+// frameBuffers passes buffers from one packer to the next. Allocating them anew would dominate a small snapshot.
+var frameBuffers = sync.Pool{New: func() any { b := make([]byte, 0, frameSize); return &b }}
 
 // packs are buffers for packs.
 var packs = sync.Pool{New: func() any { b := make([]byte, 0, packSize+frameSize); return &b }}
