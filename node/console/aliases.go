@@ -7,7 +7,6 @@ type (
 	// The status of a node.
 	Status          = api.Status
 	RefusalCount    = api.RefusalCount
-	ClusterVersion  = api.ClusterVersion
 	Backup          = api.Backup
 	Cluster         = api.Cluster
 	Node            = api.Node

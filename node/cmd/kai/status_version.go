@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"strings"
 
-	"kai/node/console"
+	"kai/node/internal/ops/api"
 )
 
 // clusterVersion states the cluster version and what keeps it from rising.
-func clusterVersion(v console.ClusterVersion) string {
+func clusterVersion(v api.ClusterVersion) string {
 	parts := []string{fmt.Sprint(v.Current)}
 	if v.Current < v.Supported {
 		parts[0] += fmt.Sprintf(" (this node supports %d)", v.Supported)

@@ -35,7 +35,7 @@ var states = [...]struct {
 	next   []State
 }{
 	Running:      {"running", staying, []State{Waiting}},
-	Waiting:      {"waiting for nodes that can take its partitions", leaving, []State{HandingOver, Checking, Stopped}},
+	Waiting:      {"deciding whether to hand over its partitions", leaving, []State{HandingOver, Checking, Stopped}},
 	HandingOver:  {"handing over its partitions", leaving, []State{Delaying, Checking}},
 	Delaying:     {"waiting for load balancers to notice", leaving, []State{Checking}},
 	Checking:     {"checking whether a quorum depends on it", exiting, []State{HandingOver, Delaying, Snapshotting, Stopped}},

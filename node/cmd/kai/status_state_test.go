@@ -1,0 +1,22 @@
+package main
+
+import (
+	"bytes"
+	"regexp"
+	"testing"
+
+	"kai/node/internal/ops/api"
+)
+
+func TestStatusShowsTheStateIfTheNodeReportsOne(t *testing.T) {
+	line := regexp.MustCompile(`(?m)^state +(.*)$`)
+	for want, reported := range map[string]api.Lifecycle{
+		"": {}, "serving": {State: "serving"}, "stopping: exiting": {State: "stopping", Reason: "exiting"},
+	} {
+		var out bytes.Buffer
+		app{stdout: &out}.printStatus(api.Status{Lifecycle: reported})
+		if got := line.FindStringSubmatch(out.String()); (got == nil) != (want == "") || got != nil && got[1] != want {
+			t.Errorf("want the state %q in:\n%s", want, &out)
+		}
+	}
+}
