@@ -9,7 +9,8 @@ import (
 
 // Outside sessions name a cause by its released text, and clients see that text for a cause that a node names.
 func TestCausesKeepTheirReleasedText(t *testing.T) {
-	for text, cause := range map[string]record.Cause{DetailDeferred: record.Deferred, DetailOverloaded: record.Overloaded} {
+	released := map[string]record.Cause{DetailDeferred: record.Deferred, DetailOverloaded: record.Overloaded}
+	for text, cause := range released {
 		m := newModel()
 		m.fail = func(*record.Op) (record.Result, bool) {
 			return record.Result{Status: record.Unavailable, Detail: text}, true

@@ -49,7 +49,8 @@ type Info struct {
 	PackBytes int64  `json:"pack_bytes"`
 	Parent    string `json:"parent,omitempty"`
 	Error     string `json:"error,omitempty"`
-	// RestorableFrom and RestorableUntil bound the times to which the log extends this snapshot. Only listings set them.
+	// RestorableFrom and RestorableUntil bound the times to which the log extends this snapshot. Describe
+	// leaves them zero.
 	RestorableFrom  time.Time `json:"restorable_from,omitzero"`
 	RestorableUntil time.Time `json:"restorable_until,omitzero"`
 }
