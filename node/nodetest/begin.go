@@ -6,29 +6,11 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/internal/bucket/bootstrap"
-	"kai/node/internal/data/cluster"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
 const initialValue = "begins"
-
-// loadAndOpen runs the initial load, and then lets peers and clients reach the node.
-func (c *Cluster) loadAndOpen(inc *incarnation) {
-	o := bootstrap.Options{
-		Self: inc.id, Founding: c.founding, Initial: c.first, Table: inc.table, Replica: inc.replica, Meta: inc.volume,
-		Snapshots: snapshotReader{inc}, Retry: retryPause, Wall: inc.wall, Logger: c.logs,
-	}
-	if c.Mutant&BeginsEarly != 0 {
-		o.Without = bootstrap.RuleLoadBeforeVote
-	}
-	for bootstrap.Load(inc.ctx, o) != nil && cluster.Sleep(inc.ctx, retryPause) {
-	}
-	if inc.loading.CompareAndSwap(inc, nil) { // fails after a crash
-		c.open(inc)
-	}
-}
 
 // initialSnapshot is the snapshot of an earlier cluster, with a later epoch and twice as many partitions.
 func (c *Cluster) initialSnapshot() *snapshot {

@@ -9,7 +9,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/ring"
@@ -19,7 +18,8 @@ import (
 type bucket struct {
 	mu       sync.Mutex
 	complete []*snapshot // the newest last
-	opened   sync.Map    // *backup.Manifest to *snapshot
+	horizons []*archive.Horizon
+	opened   sync.Map // *backup.Manifest to *snapshot
 }
 
 type snapshot struct {
@@ -33,6 +33,31 @@ type item struct{ key, enc []byte }
 const snapshotMargin = 20 * time.Millisecond
 
 var errNoSnapshot = errors.New("the snapshot cannot be read")
+
+// bucketHandle is a member.Bucket.
+type bucketHandle func(context.Context) (*backup.Bucket, error)
+
+func (h bucketHandle) Get(ctx context.Context) (*backup.Bucket, error) { return h(ctx) }
+func (bucketHandle) Reopen()                                           {}
+
+// add completes a snapshot. Every node sees it at once, as if its archiver had just polled the bucket.
+func (b *bucket) add(s *snapshot) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.complete = append(b.complete, s)
+	for _, h := range b.horizons {
+		h.Observe(s.cut, time.Time{})
+	}
+}
+
+// watch keeps a node's purge horizon at the newest snapshot.
+func (b *bucket) watch(h *archive.Horizon) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.horizons = append(b.horizons, h); len(b.complete) > 0 {
+		h.Observe(b.complete[len(b.complete)-1].cut, time.Time{})
+	}
+}
 
 // newest returns the newest complete snapshot, or nil.
 func (b *bucket) newest() *snapshot {
@@ -74,9 +99,7 @@ func (c *Cluster) snapshots(stop <-chan struct{}) {
 			}
 		}
 		if len(left) == 0 {
-			c.bucket.mu.Lock()
-			c.bucket.complete = append(c.bucket.complete, s)
-			c.bucket.mu.Unlock()
+			c.bucket.add(s)
 		}
 	}
 }
@@ -93,44 +116,18 @@ func (c *Cluster) upload(r *rng, p ring.Partition) (rows []item, err error) {
 func (i *incarnation) upload(p ring.Partition) (rows []item, err error) {
 	ctx, cancel := context.WithTimeout(i.ctx, time.Second)
 	defer cancel()
-	source := archive.WithoutFlushed(archive.Source{Replica: i.repairer, Quorum: i.c.Quorum}, i.eras())
-	if _, err := source.Sums(ctx, int(p)); err != nil {
+	if _, err := i.source.Sums(ctx, int(p)); err != nil {
 		return nil, err
 	}
 	all := make([]int, message.Leaves)
 	for i := range all {
 		all[i] = i
 	}
-	err = source.Records(ctx, int(p), all, func(r backup.Record) error {
+	err = i.source.Records(ctx, int(p), all, func(r backup.Record) error {
 		rows = append(rows, item{slices.Clone(r.Key), slices.Clone(r.Value)})
 		return nil
 	}, func() error { return nil })
 	return rows, err
-}
-
-// newHorizon returns the node's purge age, computed by a real archive.Horizon that sees each snapshot at once.
-func (i *incarnation) newHorizon() func() time.Duration {
-	o := archive.HorizonOptions{PurgeAfter: i.c.PurgeAge, Margin: snapshotMargin + 2*i.c.Skew, Wall: i.wall}
-	if i.c.Mutant&PurgesBeforeSnapshot != 0 {
-		o.Without = archive.PurgesBeforeSnapshot
-	}
-	horizon := archive.NewHorizon(o)
-	return func() time.Duration {
-		if s := i.c.bucket.newest(); s != nil {
-			horizon.Observe(s.cut, time.Time{})
-		}
-		return horizon.PurgeAge()
-	}
-}
-
-func (i *incarnation) newPreloader() *bootstrap.Preloader {
-	o := bootstrap.PreloadOptions{
-		Snapshots: snapshotReader{i}, ClockMargin: snapshotMargin, Cooldown: retryPause, Logger: i.c.logs,
-	}
-	if i.c.Mutant&(PurgesBeforeSnapshot|LoadsOldSnapshot) != 0 {
-		o.Without = bootstrap.RulePurgeFence // it is the second defense against an early purge
-	}
-	return bootstrap.NewPreloader(o)
 }
 
 // snapshotReader is a node's bootstrap.Snapshots. Reads are slow and sometimes fail midway.

@@ -143,11 +143,11 @@ func TestClusterGrowsAfterClockWasSetBack(t *testing.T) {
 					c.crash(0)
 					c.start(0)
 				}
-				if err := c.nodes[0].current().mover.Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(2)}); err != nil {
+				if err := c.nodes[0].current().Topology.Mover().Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(2)}); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(10 * time.Second)
-				if now := c.nodes[1].current().table.Configuration(0); len(now.Members) != 3 || len(now.Next) > 0 {
+				if now := c.nodes[1].current().Table.Configuration(0); len(now.Members) != 3 || len(now.Next) > 0 {
 					t.Fatalf("ten seconds after the move began: %+v", now)
 				}
 				for k := range 10 {

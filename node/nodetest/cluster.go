@@ -2,21 +2,16 @@ package nodetest
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"log/slog"
+	"os"
 	"sync/atomic"
 	"time"
 
 	"kai/node/internal/data/keyspace"
-	"kai/node/internal/data/topology"
-	"kai/node/internal/lifecycle"
-	"kai/node/internal/lifecycle/drain"
-	"kai/node/internal/lifecycle/seal"
-	"kai/node/message"
+	"kai/node/internal/data/upgrade"
 	"kai/node/placement"
 	"kai/node/quorum"
-	"kai/node/record"
 	"kai/node/repair"
 	"kai/node/replica"
 	"kai/node/ring"
@@ -83,22 +78,38 @@ type Config struct {
 	Disks         Disks
 	RealStore     bool // the real store on a simulated disk, in place of the plain volume
 	Mixed         bool // each life of a node is of one of three builds: some speak only earlier versions of the protocol
-	// FlushTick, if not zero, has flush_all start eras, and is the interval of the keyspace's background work.
+	// FlushTick, if not zero, allows flush_all, and is the interval of the keyspace's background work.
 	FlushTick time.Duration
-	// CountedEras starts the cluster at version 2.
+	// CountedEras holds the cluster at version 2.
 	CountedEras bool
 
 	withoutKeys  keyspace.Rule
-	hooks        *hooks // a pointer, so that Config stays comparable
-	transferRate int64  // in bytes per second; 0 for no limit
-	staleBucket  bool   // new members find only the oldest snapshot
+	adjustments  *adjustment     // see adjust
+	hold         upgrade.Version // KAI_HOLD_CLUSTER_VERSION
+	transferRate int64           // in bytes per second; 0 for no limit
+	staleBucket  bool            // new members find only the oldest snapshot
+	archives     bool            // archivers poll the bucket
+	origin
 }
+
+// origin is a cluster's place among the generations in a bucket. The zero value is the first generation.
+type origin struct {
+	clusterID   string
+	generation  uint32
+	begunFrom   string // the snapshot that the founders load
+	provisional bool   // the cluster is registered after that load
+	awaitsLoad  bool   // nodes start one at a time, each when the previous one has loaded
+}
+
+// clusterName is KAI_CLUSTER.
+const clusterName = "kai"
 
 // Cluster is a simulated cluster. Make and use it inside a synctest bubble.
 type Cluster struct {
 	Config
 	seed     uint64
 	founding ring.Founding
+	founded  chan struct{} // closed
 	net      *network
 	nodes    []*node
 	index    map[ring.NodeID]int
@@ -113,9 +124,6 @@ type Cluster struct {
 	begun   time.Time
 	joined  atomic.Uint64 // how often a node has, after the founding
 	drained atomic.Uint64 // how often a node has left with nothing
-	// countedEras keeps the cluster below version 3, and backedUp is the flush register that a recovery finds in the bucket.
-	countedEras atomic.Bool
-	backedUp    atomic.Pointer[record.Cutoff]
 }
 
 // node is one place for a process: its disk and clock, and the process that runs now.
@@ -132,58 +140,33 @@ type node struct {
 	down   atomic.Int64 // when the process ended, since begun; 0 while it runs
 	gossip gossiped
 	now    atomic.Pointer[incarnation]
-	// loading is a life that loads what the cluster begins with, and is not there for others yet.
+	// loading is an incarnation whose data path is not open yet. Only peers reach it.
 	loading atomic.Pointer[incarnation]
 }
 
 func (n *node) current() *incarnation { return n.now.Load() }
 
-// today is how far synctest's clock, which starts in 2000, is behind.
-const today = 27 * 365 * 24 * time.Hour
+// today is when a simulation begins. The clock of synctest starts in 2000, before the epoch of records' timestamps.
+var today = time.Date(2026, 12, 25, 0, 0, 0, 0, time.UTC)
 
-func (n *node) wall() time.Time { return time.Now().Add(today + time.Duration(n.skew.Load())) }
-
-// incarnation is one life of a process.
-type incarnation struct {
-	*node
-	life        int
-	born        time.Duration // since the cluster began
-	volume      medium
-	table       *placement.Table
-	fence       *replica.Fence
-	replica     *replica.Replica
-	coordinator *quorum.Coordinator
-	links       []*link // by node
-	mover       *placement.Mover
-	pacer       *placement.Pacer
-	topology    *topology.Topology
-	seal        *seal.Seal
-	lifecycle   *lifecycle.Machine
-	drain       *drain.Drainer
-	keys        *keyspace.Keyspace
-	repairer    *repair.Repairer
-	hints       *repair.Hints
-	changes     func(*message.Call) // serves continuous backup, in the tests that run it
-	ctx         context.Context     // ends with this life
-	die         context.CancelFunc
-	died        <-chan struct{}
-	protocol    uint8 // newest version that it speaks
-}
-
-func (i *incarnation) alive() bool {
-	select {
-	case <-i.died:
-		return false
-	default:
-		return true
-	}
-}
+func (n *node) wall() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) }
 
 func nodeID(i int) ring.NodeID { return ring.NodeID(fmt.Sprintf("%016x", i+1)) }
 
-// NewCluster starts all nodes, founded.
+// NewCluster starts the nodes of a bootstrapped cluster.
 func NewCluster(cfg Config) *Cluster {
+	c := newCluster(cfg)
+	c.startAll()
+	return c
+}
+
+// newCluster returns a cluster whose nodes have not started.
+func newCluster(cfg Config) *Cluster {
+	time.Sleep(time.Until(today)) // not an offset in wall, because the bucket reads the system clock
 	c := &Cluster{Config: cfg, seed: cfg.Seed, begun: time.Now(), net: newNetwork(cfg.Seed, cfg.Faults), logs: slog.New(slog.DiscardHandler)}
+	if os.Getenv("LOG") != "" {
+		c.logs = slog.New(slog.NewTextHandler(os.Stderr, nil))
+	}
 	r := rng{seed: mix(cfg.Seed, 31)}
 	if c.Tick == 0 {
 		c.Tick = moverTick
@@ -191,12 +174,15 @@ func NewCluster(cfg Config) *Cluster {
 	if c.Founders == 0 {
 		c.Founders = cfg.Nodes
 	}
-	c.hooks = cmp.Or(c.hooks, &hooks{})
-	c.founding = ring.Founding{Partitions: c.Partitions, VNodes: 16, Quorum: c.Quorum}
+	c.founding = ring.Founding{
+		Name: clusterName, ClusterID: cmp.Or(c.clusterID, "simulated"), Generation: max(c.generation, 1),
+		Snapshot: c.begunFrom, Partitions: c.Partitions, VNodes: 16, Quorum: c.Quorum,
+	}
+	c.founded = make(chan struct{})
+	close(c.founded)
 	if c.Begins > 0 {
 		c.founding.Snapshot = "initial"
 	}
-	c.countedEras.Store(cfg.CountedEras)
 	for i := range c.Nodes {
 		if i < c.Founders || c.ReplaceAfter == 0 { // only nodes that join later claim a slot
 			c.founding.Nodes = append(c.founding.Nodes, ring.Node{ID: nodeID(i)})
@@ -245,6 +231,12 @@ func NewCluster(cfg Config) *Cluster {
 		}
 		c.nodes = append(c.nodes, nd)
 	}
+	c.count()
+	return c
+}
+
+// startAll starts all nodes but those that join later.
+func (c *Cluster) startAll() {
 	for i, n := range c.nodes {
 		if c.ReplaceAfter > 0 && i >= c.Founders {
 			n.out.Store(true)
@@ -252,165 +244,6 @@ func NewCluster(cfg Config) *Cluster {
 		}
 		c.start(i)
 	}
-	return c
-}
-
-// start begins a new life of node i on what its disk holds.
-func (c *Cluster) start(i int) {
-	nd := c.nodes[i]
-	nd.boots++
-	mood := newMood(c.Disks, mix(c.seed, 71, uint64(i), uint64(nd.boots)), c.begun)
-	inc := &incarnation{node: nd, life: nd.boots, born: time.Since(c.begun), volume: &volume{d: nd.disk, mood: mood, ordered: c.LongSyncs, forgets: c.Mutant&ForgetsExpired != 0}}
-	inc.ctx, inc.die = context.WithCancel(context.Background())
-	inc.died = inc.ctx.Done()
-	inc.protocol = message.Newest
-	if r := (rng{seed: mix(c.seed, 93, uint64(i), uint64(nd.boots))}); c.Mixed && r.chance(50) {
-		inc.protocol = message.Oldest
-	} else if c.Mixed && r.chance(50) {
-		inc.protocol = message.Moving
-	}
-	if c.RealStore {
-		v, err := nd.real.open(mood)
-		if err != nil {
-			panic(err)
-		}
-		inc.volume = v
-	}
-	if c.Mutant&LostFence != 0 {
-		nd.disk.mu.Lock()
-		delete(nd.disk.meta, "fence")
-		nd.disk.mu.Unlock()
-	}
-	fence, err := replica.OpenFence(inc.volume, nd.wall)
-	inc.fence = fence
-	if err != nil {
-		panic(err)
-	}
-	inc.table = c.openTable(inc)
-	var horizon func() time.Duration
-	purgeAge := func() time.Duration { return c.PurgeAge }
-	if c.Snapshots {
-		horizon = inc.newHorizon()
-		if adjust, plain := c.hooks.purgeAge, horizon; adjust != nil {
-			horizon = func() time.Duration { return adjust(inc, plain()) }
-		}
-		purgeAge = horizon
-	}
-	voter := replica.Options{
-		PurgeAge: horizon,
-		Self:     nd.id, Storage: inc.volume, Journal: inc.volume, Fence: fence,
-		Configurations: inc.table, EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
-		Partitions: c.Partitions, PromiseSlots: 256, ChangeIndexBytes: 1, // the least: some 18 writes a leaf
-		Refused: func(err error) bool { return err == errBusy || err == errFull }, NoRoom: func(err error) bool { return err == errFull },
-		Wall: nd.wall, Logger: c.logs, Without: c.WithoutVote,
-	}
-	if c.hooks.replica != nil {
-		c.hooks.replica(inc, &voter)
-	}
-	inc.replica = replica.New(voter)
-	if c.WideAfter == 0 {
-		c.WideAfter = -1
-	}
-	inc.hints = repair.NewHints(simHints, repair.MaxHintBytes)
-	slot, err := topology.StoredSlot(inc.volume, c.founding, nd.id)
-	must(err)
-	inc.coordinator = quorum.New(quorum.Options{
-		Slot: slot, Stamps: fence, Wall: nd.wall, Timeout: c.Timeout, MaxValue: 1 << 20,
-		StickyKeys: 64, WideAfter: c.WideAfter, Seed: mix(c.seed, 91, uint64(i), uint64(nd.boots)), Without: c.Without,
-		Adopt: inc.adopt, Hinter: inc.hinter(), LocalEra: inc.replica.Era,
-	})
-	for k := range c.Nodes {
-		inc.links = append(inc.links, newLink(c, inc, k))
-	}
-	inc.coordinator.SetRoutes(quorum.NewRoutes(inc.configurations(), c.Quorum, nd.id, inc.peer))
-	if err := inc.replica.LoadPulled(inc.volume.Meta); err != nil {
-		panic(err)
-	}
-	inc.repairer = repair.New(repair.Options{
-		Self: nd.id, Partitions: c.Partitions, Configuration: inc.table.Configuration,
-		Peer:   func(id ring.NodeID) repair.Replica { return inc.peer(id) },
-		Chosen: inc.coordinator.Chosen, Rewrite: inc.coordinator.Rewrite, Local: inc.replica, Drop: inc.replica.Drop, PurgeAge: purgeAge, Without: c.WithoutRepair,
-		Hints: inc.hints, Timeout: c.Timeout / 10, Pause: cmp.Or(c.RepairPause, moverTick/3), Rest: 1, Logger: c.logs,
-	})
-	inc.buildComponents()
-	if c.Begins > 0 {
-		nd.loading.Store(inc)
-		go c.loadAndOpen(inc)
-		return
-	}
-	c.open(inc)
-}
-
-// open has others see a life of a node.
-func (c *Cluster) open(inc *incarnation) {
-	nd := inc.node
-	if c.hooks.open != nil {
-		c.hooks.open(inc)
-	}
-	nd.now.Store(inc)
-	nd.down.Store(0)
-	nd.say(0, func(w *word) { w.life, w.alive, w.draining = inc.life, true, false })
-	if len(c.nodes) == c.Nodes {
-		c.count()
-	}
-	if c.Repairing {
-		go func() { _ = inc.repairer.Run(inc.ctx) }()     // nil: it ends with ctx
-		go func() { _ = inc.repairer.HandOff(inc.ctx) }() // the same
-	}
-	if c.Moving {
-		go inc.runTopology()
-	}
-	if c.FlushTick > 0 {
-		go func() { must(inc.keys.Run(inc.ctx)) }()
-	}
-	if inc.pacer != nil {
-		go func() { _ = inc.pacer.Run(inc.ctx) }()
-	}
-}
-
-// simHints is so few that some are dropped.
-const simHints = 4
-
-// hinter is who hears of missed writes.
-func (i *incarnation) hinter() quorum.Hinter {
-	if !i.c.Repairing {
-		return nil
-	}
-	return i.hints
-}
-
-// crash ends the current life of node i: what was not synced is gone.
-func (c *Cluster) crash(i int) {
-	inc := c.nodes[i].current()
-	if l := c.nodes[i].loading.Swap(nil); l != nil && l != inc {
-		l.end() // nobody knew of it
-		return
-	}
-	if inc == nil || !inc.alive() {
-		return
-	}
-	inc.down.Store(int64(time.Since(c.begun)) + 1)
-	inc.end()
-	inc.say(50*time.Millisecond, func(w *word) { w.alive = false })
-	c.count()
-	if mix(c.seed, 17, uint64(i), uint64(inc.life))%4 == 0 {
-		return // the machine is gone: nobody tells the others
-	}
-	for _, n := range c.nodes {
-		if other := n.current(); other != nil && other.alive() {
-			time.AfterFunc(time.Millisecond+time.Duration(n.index), other.links[i].reset)
-		}
-	}
-}
-
-// end ends this life.
-func (i *incarnation) end() {
-	i.die()
-	i.volume.abort()
-	if i.c.RealStore {
-		i.real.crash()
-	}
-	i.replica.SetVoting(false)
 }
 
 // wipe empties the disk of a crashed node.

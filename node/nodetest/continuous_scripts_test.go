@@ -81,14 +81,14 @@ func (r *logRun) objects() []backup.LogObject {
 
 // lateAccept has proposals reach node 2 first, and complete their quorum at node 1 when the uploader cannot see it.
 func (r *logRun) lateAccept() {
-	stamp, proposed := record.NewStamp(record.Ticks(exactNow()), 9), exactNow()
+	stamp, proposed := record.NewStamp(record.Ticks(time.Now()), 9), time.Now()
 	accept := func(node int, key []byte) bool {
 		enc := record.Append(nil, key, &record.Record{
 			Kind: record.Value, Value: []byte("late"), Version: stamp, CAS: stamp,
 			Ballot: record.Ballot{Epoch: 1, Stamp: stamp},
 		})
 		done := make(chan message.Status, 1)
-		r.node(node).replica.Send(&message.Call{
+		r.node(node).Replica.Send(&message.Call{
 			Request:    message.Request{Kind: message.Accept, Epoch: 1, Hash: ring.Hash(key), Key: key, Record: enc},
 			Completion: cluster.Completion(func(call *message.Call) { done <- call.Reply.Status }),
 		})
@@ -109,7 +109,7 @@ func (r *logRun) lateAccept() {
 	}
 	for k, w := range writes {
 		if accept(1, fmt.Append(nil, "key", k)) {
-			w.ret, w.acknowledged = exactNow(), true
+			w.ret, w.acknowledged = time.Now(), true
 		}
 	}
 	time.Sleep(40 * logInterval)
@@ -158,7 +158,7 @@ func (r *logRun) purgeInOutage() {
 			r.snapshot(&random)
 		}
 		for i := range r.c.nodes { // any member may be the one that purges
-			purged += r.node(i).repairer.Counters().Purged.Load()
+			purged += r.node(i).Repairer.Counters().Purged.Load()
 		}
 		return purged
 	}
@@ -167,7 +167,7 @@ func (r *logRun) purgeInOutage() {
 	r.catchUp(new(time.Time))
 	time.Sleep(2 * logHeartbeat)
 	point, values := r.restore(r.c.bucket.complete[0], time.Time{})
-	r.check("after the outage", values, point.Complete, exactNow())
+	r.check("after the outage", values, point.Complete, time.Now())
 	if purge() == 0 {
 		r.fail("the tombstones are not purged after the outage")
 	}
@@ -183,7 +183,7 @@ func (r *logRun) longCatchUp() {
 	}
 	scans := func() (sum uint64) {
 		for i := range r.c.nodes {
-			r.log(r.node(i)).Measure(func(name string, v uint64) {
+			r.node(i).Continuous.Measure(func(name string, v uint64) {
 				if name == "backup_log_scans" {
 					sum += v
 				}
@@ -210,7 +210,7 @@ func (r *logRun) lostObject() {
 	for _, o := range lost {
 		must(r.bucket.Delete(r.node(0).ctx, o.Name))
 	}
-	base, deleted := r.c.bucket.newest(), exactNow()
+	base, deleted := r.c.bucket.newest(), time.Now()
 	if point, _ := r.restore(base, time.Time{}); point.Gap == nil {
 		r.fail("the gap is not detected")
 	}
@@ -219,7 +219,7 @@ func (r *logRun) lostObject() {
 	if point.Gap != nil || point.Complete.Before(deleted) {
 		r.fail("the gap is not closed: %v", point.Gap)
 	}
-	r.check("after the audit", values, point.Complete, exactNow())
+	r.check("after the audit", values, point.Complete, time.Now())
 }
 
 // idle counts the objects of an idle cluster and of one with a small write in every interval.
@@ -230,7 +230,7 @@ func (r *logRun) idle() {
 	if n := len(r.objects()) - before; n > heartbeats {
 		r.fail("%d objects in %d heartbeats", n, heartbeats)
 	}
-	if age := exactNow().Sub(r.log(r.node(1)).RecoveryPoint()); age > 3*logInterval {
+	if age := time.Since(r.node(1).Continuous.RecoveryPoint()); age > 3*logInterval {
 		r.fail("the recovery point of an idle cluster is %v old", age)
 	}
 	before, began := len(r.objects()), time.Now()

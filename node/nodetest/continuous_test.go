@@ -17,8 +17,10 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/member"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"
@@ -27,7 +29,7 @@ import (
 const (
 	logInterval  = 15 * time.Millisecond
 	logHeartbeat = 200 * time.Millisecond
-	logCluster   = "sim"
+	logCluster   = "simulated"
 )
 
 // logScenario is a cluster with continuous backup. Clients set and delete keys.
@@ -84,15 +86,13 @@ type logWrite struct {
 
 var farFuture = time.Unix(math.MaxInt32*4, 0)
 
-func exactNow() time.Time { return time.Now().Add(today) }
-
 // logRun is one history of a logScenario.
 type logRun struct {
 	logScenario
 	c      *Cluster
 	bucket *backup.Bucket
 	down   atomic.Uint32 // a bit for each node that cannot reach the bucket
-	logs   sync.Map      // *incarnation to *continuous.Log
+	logs   sync.Map      // the *incarnation of every life
 
 	mu        sync.Mutex
 	writes    map[string][]*logWrite
@@ -110,81 +110,56 @@ func (r *logRun) fail(format string, args ...any) {
 	}
 }
 
-func (r *logRun) log(inc *incarnation) *continuous.Log {
-	l, _ := r.logs.Load(inc)
-	log, _ := l.(*continuous.Log)
-	return log
-}
-
 func (r *logRun) margin() time.Duration { return 2*r.config.Timeout + snapshotMargin }
 
-func (r *logRun) hooks() *hooks {
-	var journals sync.Map
-	return &hooks{
-		replica: func(inc *incarnation, o *replica.Options) {
-			journal := continuous.NewJournal(r.config.Partitions, r.journalBytes)
-			journals.Store(inc, journal)
-			o.Stored = func(p ring.Partition, key []byte, b record.Ballot) {
-				journal.Record(p, key, b)
-				r.mu.Lock()
-				defer r.mu.Unlock()
-				state := fmt.Sprint(key, b)
-				if r.holders[state] == nil {
-					r.holders[state] = map[ring.NodeID]bool{}
-				}
-				r.holders[state][inc.id] = true
-			}
-		},
-		purgeAge: func(inc *incarnation, age time.Duration) time.Duration {
-			if log := r.log(inc); log != nil {
-				return log.LimitPurge(age)
-			}
-			return -1
-		},
-		open: func(inc *incarnation) {
-			journal, _ := journals.Load(inc)
-			log := continuous.New(r.options(inc, journal.(*continuous.Journal)))
-			log.Begin(inc.life == 1)
-			r.logs.Store(inc, log)
-			inc.changes = log.Serve
-			go func() { must(log.Run(inc.ctx)) }()
-		},
-	}
-}
-
-func (r *logRun) options(inc *incarnation, journal *continuous.Journal) continuous.Options {
-	c := inc.c
-	return continuous.Options{
-		Self: inc.id, Cluster: logCluster, Partitions: c.Partitions, Quorum: c.Quorum, Without: r.without,
-		Interval: logInterval + time.Duration(inc.index)*time.Millisecond, Timeout: c.Timeout / 4,
-		Heartbeat: logHeartbeat, Skew: snapshotMargin, Margin: r.margin(), ObjectBytes: r.objectBytes,
-		Journal: journal, Coordinator: inc.coordinator, Configuration: inc.table.Configuration,
-		Voting: inc.replica.Healthy, Peers: inc.peer, Wall: inc.wall, Logger: c.logs,
-		Scan: func(p ring.Partition, after []byte, visit func(key, head []byte) error) error {
-			cluster.Sleep(inc.ctx, r.scanTime)
-			return inc.volume.Scan(p, after, visit)
-		},
-		Enabled: func() bool { return true },
-		Nodes: func() (all []ring.NodeID) {
-			for i := range c.Nodes {
-				all = append(all, nodeID(i))
-			}
-			return all
-		},
-		Newest: func() (cut time.Time) {
-			if s := c.bucket.newest(); s != nil {
-				cut = s.cut
-			}
-			return cut
-		},
-		Bucket: func(ctx context.Context) (*backup.Bucket, error) {
-			random := rng{seed: mix(c.seed, 2121, uint64(inc.index), uint64(time.Since(c.begun)))}
+// configure turns continuous backup on. The log goes to a real bucket, and extends the modelled snapshots.
+func (r *logRun) configure(cfg *Config) {
+	adjust(cfg, func(inc *incarnation, o *member.Options) {
+		r.logs.Store(inc, true)
+		o.Config.BackupContinuous = logInterval + time.Duration(inc.index)*time.Millisecond
+		o.Budget.Background = 4 * r.journalBytes // the journal gets a quarter
+		o.Bucket = bucketHandle(func(ctx context.Context) (*backup.Bucket, error) {
+			random := rng{seed: mix(inc.c.seed, 2121, uint64(inc.index), uint64(time.Since(inc.c.begun)))}
 			cluster.Sleep(ctx, random.between(0, 5*time.Millisecond))
 			if ctx.Err() != nil || r.down.Load()>>inc.index&1 != 0 || r.outages && random.chance(5) {
 				return nil, errors.New("the bucket is down")
 			}
 			return r.bucket, nil
-		},
+		})
+	})
+	adjust(cfg, func(_ *incarnation, o *bootstrap.PreloadOptions) { o.MemoryBytes = budget.Background })
+	adjust(cfg, r.recordHolders)
+	adjust(cfg, r.tuneLog)
+}
+
+// recordHolders notes which replicas store each state.
+func (r *logRun) recordHolders(inc *incarnation, o *replica.Options) {
+	journal := o.Stored
+	o.Stored = func(p ring.Partition, key []byte, b record.Ballot) {
+		journal(p, key, b)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		state := fmt.Sprint(key, b)
+		if r.holders[state] == nil {
+			r.holders[state] = map[ring.NodeID]bool{}
+		}
+		r.holders[state][inc.id] = true
+	}
+}
+
+func (r *logRun) tuneLog(inc *incarnation, o *continuous.Options) {
+	o.Timeout, o.Heartbeat, o.Skew, o.Margin = inc.c.Timeout/4, logHeartbeat, snapshotMargin, r.margin()
+	o.ObjectBytes, o.Without = r.objectBytes, r.without
+	scan := o.Scan
+	o.Scan = func(p ring.Partition, after []byte, visit func(key, head []byte) error) error {
+		cluster.Sleep(inc.ctx, r.scanTime)
+		return scan(p, after, visit)
+	}
+	o.Newest = func() (cut time.Time) {
+		if s := inc.c.bucket.newest(); s != nil {
+			cut = s.cut
+		}
+		return cut
 	}
 }
 
@@ -201,11 +176,9 @@ func (r *logRun) snapshot(random *rng) {
 		}
 	}
 	r.mu.Lock()
-	r.completed[s] = exactNow()
+	r.completed[s] = time.Now()
 	r.mu.Unlock()
-	c.bucket.mu.Lock()
-	defer c.bucket.mu.Unlock()
-	c.bucket.complete = append(c.bucket.complete, s)
+	c.bucket.add(s)
 }
 
 // writeAny has many keys, so that a later write seldom hides a lost one, and a few that clients compete for.
@@ -224,7 +197,7 @@ func (r *logRun) write(inc *incarnation, key, value string) {
 	if value == "" {
 		op.Kind = record.Delete
 	}
-	w := &logWrite{value: string(op.Value), call: exactNow(), ret: farFuture}
+	w := &logWrite{value: string(op.Value), call: time.Now(), ret: farFuture}
 	r.mu.Lock()
 	r.writes[key] = append(r.writes[key], w)
 	r.mu.Unlock()
@@ -241,7 +214,7 @@ func (r *logRun) write(inc *incarnation, key, value string) {
 		defer r.mu.Unlock()
 		switch status {
 		case record.Stored, record.Deleted:
-			w.ret, w.acknowledged = exactNow(), true
+			w.ret, w.acknowledged = time.Now(), true
 		case record.Unavailable, record.NotFound:
 			w.call = farFuture // it has no effect
 		}
@@ -293,7 +266,7 @@ func (r *logRun) check(what string, values map[string]string, complete, until ti
 			})
 		}
 		if !possible(&logWrite{}) && !slices.ContainsFunc(writes, possible) && r.fault == "" {
-			r.fault = fmt.Sprintf("%s: %s is %q, complete until %v", what, key, values[key], complete.Sub(r.c.begun.Add(today)))
+			r.fault = fmt.Sprintf("%s: %s is %q, complete until %v", what, key, values[key], complete.Sub(r.c.begun))
 		}
 	}
 }
@@ -302,13 +275,13 @@ func (r *logRun) check(what string, values map[string]string, complete, until ti
 func (r *logRun) checkReported(checked *time.Time) {
 	reported := *checked
 	for _, n := range r.c.nodes {
-		if inc := n.current(); inc != nil && inc.alive() && r.log(inc).RecoveryPoint().After(reported) {
-			reported = r.log(inc).RecoveryPoint()
+		if inc := n.current(); inc != nil && inc.alive() && inc.Continuous.RecoveryPoint().After(reported) {
+			reported = inc.Continuous.RecoveryPoint()
 		}
 	}
 	if reported.After(*checked) {
 		_, values := r.restore(r.c.bucket.newest(), time.Time{})
-		r.check("reported recovery point", values, reported, exactNow())
+		r.check("reported recovery point", values, reported, time.Now())
 		*checked = reported
 	}
 }
@@ -342,25 +315,25 @@ func (r *logRun) checkTimes(random *rng) {
 	snapshots := r.c.bucket.complete
 	for range 4 {
 		base := snapshots[random.intn(1+random.intn(len(snapshots)))]
-		at := r.completed[base].Add(random.between(0, exactNow().Sub(r.completed[base])))
+		at := r.completed[base].Add(random.between(0, time.Since(r.completed[base])))
 		point, values := r.restore(base, at)
 		r.check("point in time", values, point.Complete, at)
 	}
 	point, values := r.restore(snapshots[0], time.Time{})
-	r.check("latest point", values, point.Complete, exactNow())
+	r.check("latest point", values, point.Complete, time.Now())
 	if len(objects) > 0 {
 		must(r.bucket.Delete(ctx, objects[random.intn(len(objects))].Name))
 		point, values = r.restore(snapshots[0], time.Time{})
-		r.check("lost object", values, point.Complete, exactNow())
+		r.check("lost object", values, point.Complete, time.Now())
 	}
 }
 
 // catchUp waits until every node reports a recovery point after the last write.
 func (r *logRun) catchUp(checked *time.Time) {
-	ended := exactNow()
-	behind := func(n *node) bool { return r.log(n.current()).RecoveryPoint().Before(ended) }
+	ended := time.Now()
+	behind := func(n *node) bool { return n.current().Continuous.RecoveryPoint().Before(ended) }
 	for slices.ContainsFunc(r.c.nodes, behind) {
-		if time.Sleep(logInterval); exactNow().Sub(ended) > 20*time.Second {
+		if time.Sleep(logInterval); time.Since(ended) > 20*time.Second {
 			r.fail("the recovery point does not catch up")
 			return
 		}
@@ -373,7 +346,8 @@ func (s logScenario) start(seed uint64) *logRun {
 		logScenario: s, bucket: &backup.Bucket{Bucket: memblob.OpenBucket(nil)}, writes: map[string][]*logWrite{},
 		holders: map[string]map[ring.NodeID]bool{}, completed: map[*snapshot]time.Time{}, counts: map[string]uint64{},
 	}
-	r.config.Seed, r.config.hooks = seed, r.hooks()
+	r.config.Seed = seed
+	r.configure(&r.config)
 	r.c = NewCluster(r.config)
 	for random := (rng{seed: mix(seed, 2222)}); r.c.bucket.newest() == nil; {
 		r.snapshot(&random)
@@ -382,12 +356,12 @@ func (s logScenario) start(seed uint64) *logRun {
 }
 
 func (r *logRun) stop() {
-	r.logs.Range(func(_, log any) bool {
-		log.(*continuous.Log).Measure(func(name string, v uint64) { r.counts[name] += v })
+	r.logs.Range(func(inc, _ any) bool {
+		inc.(*incarnation).Continuous.Measure(func(name string, v uint64) { r.counts[name] += v })
 		return true
 	})
 	for _, n := range r.c.nodes {
-		r.counts["epochs"] += uint64(n.current().table.Configuration(0).Epoch - 1)
+		r.counts["epochs"] += uint64(n.current().Table.Configuration(0).Epoch - 1)
 		r.c.crash(n.index)
 	}
 	time.Sleep(time.Minute) // for timers and retries to end

@@ -119,8 +119,8 @@ func TestPruneKeepsWhatUnavailablePartitionsNeed(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		origin := w.manifest(g.f.Snapshot)
-		_, err = backup.Seal(ctx, w.bucket, g.f.Name, backup.Sealed{
+		origin := w.manifest(g.founding.Snapshot)
+		_, err = backup.Seal(ctx, w.bucket, g.founding.Name, backup.Sealed{
 			Generation: 1, Cluster: origin.Cluster, Snapshot: origin.Snapshot, Hibernated: true,
 		})
 		must(err)

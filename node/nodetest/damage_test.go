@@ -277,7 +277,7 @@ func TestDamageDuringTheLoad(t *testing.T) {
 				}
 			}
 			g := w.start(m.Snapshot, 8)
-			last := g.of(g.nodes[2].current()).quarantine
+			last := g.nodes[2].current().Quarantine
 			for since := time.Now(); last.Problem() != "" && time.Since(since) < 10*time.Second; {
 				time.Sleep(time.Millisecond)
 			}

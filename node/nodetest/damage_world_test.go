@@ -24,8 +24,8 @@ import (
 	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/hibernation"
+	"kai/node/internal/member"
 	"kai/node/record"
-	"kai/node/replica"
 	"kai/node/ring"
 )
 
@@ -56,15 +56,7 @@ type damageWorld struct {
 type generation struct {
 	*Cluster
 	w     *damageWorld
-	f     ring.Founding
-	parts sync.Map // *incarnation to *backupParts
 	taken int
-}
-
-type backupParts struct {
-	journal    *continuous.Journal
-	quarantine *bootstrap.Quarantine
-	archiver   *archive.Archiver
 }
 
 func newDamageWorld(seed uint64) *damageWorld {
@@ -88,47 +80,52 @@ func (w *damageWorld) start(snapshot string, partitions int) *generation {
 	cfg.Founders = 3
 	cfg.Partitions, cfg.FlushTick, cfg.Tick = partitions, 500*time.Millisecond, 200*time.Millisecond
 	cfg.Repairing, cfg.PurgeAge, cfg.RepairPause = !w.noRepair, 2*time.Second, 400*time.Millisecond
-	g.f = ring.Founding{
-		Name: archivedName, ClusterID: fmt.Sprint("cluster", number), Generation: uint32(number), Snapshot: snapshot,
-		Partitions: partitions, Quorum: cfg.Quorum, VNodes: 16,
-		Nodes: []ring.Node{{ID: nodeID(0)}, {ID: nodeID(1)}, {ID: nodeID(2)}},
+	cfg.origin = origin{
+		clusterID: fmt.Sprint("cluster", number), generation: uint32(number), begunFrom: snapshot, awaitsLoad: true,
 	}
-	cfg.hooks = &hooks{
-		replica: func(inc *incarnation, o *replica.Options) {
-			parts := &backupParts{journal: continuous.NewJournal(partitions, continuous.JournalBytes)}
-			g.parts.Store(inc, parts)
-			o.Stored = parts.journal.Record
-		},
-		topology: func(inc *incarnation, o *topology.Options) {
-			q := bootstrap.NewQuarantine(bootstrap.QuarantineOptions{
-				Self: inc.id, Founding: g.f, Table: inc.table, Replica: inc.replica, Peers: inc.peer,
-				Bucket: opener(w.bucket), Logger: inc.c.logs, Poll: 500 * time.Millisecond,
-			})
-			g.of(inc).quarantine, o.JoinUnloaded = q, q.Join
-			o.Unavailable = func(p ring.Partition) bool { return q.Unavailable(p) || q != nil && w.staleHint }
-		},
-		drain: g.wireHibernation,
-		open:  g.open,
-	}
+	w.configure(&cfg)
 	g.Cluster = NewCluster(cfg)
 	w.made = append(w.made, g)
 	return g
 }
 
-func (g *generation) of(inc *incarnation) *backupParts {
-	parts, _ := g.parts.Load(inc)
-	return parts.(*backupParts)
+// configure gives a generation the bucket, continuous backup and hibernation.
+func (w *damageWorld) configure(cfg *Config) {
+	hibernating(cfg, time.Minute, time.Hour)
+	purgeWithoutSnapshots(cfg)
+	adjust(cfg, func(inc *incarnation, o *member.Options) {
+		o.Bucket, o.Config.BackupContinuous = bucketHandle(opener(w.bucket)), 150*time.Millisecond+time.Duration(inc.index)
+		if w.beforeLoad != nil {
+			w.beforeLoad(inc.index)
+		}
+	})
+	adjust(cfg, func(inc *incarnation, o *archive.Options) { o.Bucket, o.Without = w.slowBucket(inc), w.archive })
+	adjust(cfg, func(inc *incarnation, o *drain.Cluster) {
+		h := o.Hibernations.(hibernation.Record)
+		h.Bucket = w.slowBucket(inc)
+		if o.Hibernations = h; w.noReadBack {
+			o.Backup.ReadBack = nil
+		}
+	})
+	adjust(cfg, func(_ *incarnation, o *bootstrap.Options) { o.Without = w.load })
+	adjust(cfg, func(_ *incarnation, o *bootstrap.QuarantineOptions) { o.Poll = 500 * time.Millisecond })
+	adjust(cfg, func(_ *incarnation, o *topology.Options) {
+		unavailable, stale := o.Unavailable, w.staleHint && o.Founding.Snapshot != ""
+		o.Unavailable = func(p ring.Partition) bool { return stale || unavailable(p) }
+	})
+	adjust(cfg, func(inc *incarnation, o *continuous.Options) {
+		o.Timeout, o.Skew, o.Margin = inc.c.Timeout/4, snapshotMargin, 2*inc.c.Timeout
+		enabled := o.Enabled
+		o.Bucket, o.Enabled = opener(w.bucket), func() bool { return enabled() && !w.unlogged.Load() }
+		if began := inc.wall(); o.Origin == "" { // the first generation logs before its first snapshot
+			o.Newest = func() time.Time { return began }
+		}
+	})
 }
 
-// lateEras reads the eras of a keyspace that does not exist yet when the archiver is built.
-type lateEras struct{ inc *incarnation }
-
-func (e lateEras) LearnEra(p ring.Partition) error { return e.inc.keys.LearnEra(p) }
-func (e lateEras) Era() uint32                     { return e.inc.keys.Era() }
-
-func (g *generation) wireHibernation(inc *incarnation, o *drain.Options, c *drain.Cluster) {
-	w := g.w
-	bucket := opener(tapped(w.bucket.Bucket, func(call bucketCall) error {
+// slowBucket is the bucket as a node sees it that takes a snapshot or hibernates.
+func (w *damageWorld) slowBucket(inc *incarnation) archive.Opener {
+	return opener(tapped(w.bucket.Bucket, func(call bucketCall) error {
 		if !call.write && strings.HasSuffix(call.key, ".kp") {
 			time.Sleep(w.packDelay)
 		}
@@ -137,57 +134,6 @@ func (g *generation) wireHibernation(inc *incarnation, o *drain.Options, c *drai
 		}
 		return inc.ctx.Err()
 	}))
-	a := archive.New(archive.Options{
-		Self: inc.id, Founding: g.f, Bucket: bucket, Logger: inc.c.logs, Configuration: inc.table.Configuration,
-		Merger:  func() archive.Merger { return inc.repairer.Merger(g.f.Quorum) },
-		Members: func() []ring.NodeInfo { return inc.view().Nodes }, Quiet: inc.lifecycle.Closed, Ended: inc.seal.Ended,
-		Upgraded: func() bool { return true }, Eras: lateEras{inc}, Quarantine: g.of(inc).quarantine,
-		Without: w.archive,
-	})
-	g.of(inc).archiver = a
-	stoppingTiming(o)
-	o.Timing.Confirm, o.Timing.Poll = 2*time.Second, 300*time.Millisecond
-	o.Hibernate, o.ReplaceAfter, o.Timeout, o.ShutdownDelay = true, time.Hour, time.Minute, 0
-	c.Backup = &drain.Backup{
-		Freeze: inc.seal.Freeze, Final: a.Final, FinalIncrement: a.FinalIncrement, Leave: a.Leave, Newest: a.Newest,
-	}
-	if !w.noReadBack {
-		c.Backup.ReadBack = a.ReadBack
-	}
-	c.Hibernations, c.Gate = hibernation.Record{Bucket: bucket, Founding: g.f}, inc.seal
-}
-
-// open loads the initial snapshot and starts the background work.
-func (g *generation) open(inc *incarnation) {
-	w, c, parts := g.w, inc.c, g.of(inc)
-	if w.beforeLoad != nil {
-		w.beforeLoad(inc.index)
-	}
-	ctx, cancel := context.WithTimeout(inc.ctx, time.Minute)
-	defer cancel()
-	must(bootstrap.Load(ctx, bootstrap.Options{
-		Self: inc.id, Founding: g.f, Initial: c.first, Table: inc.table, Replica: inc.replica, Meta: inc.volume,
-		Snapshots:  bootstrap.FromBucket(opener(w.bucket), func() {}, g.f.ClusterID),
-		Quarantine: parts.quarantine, Wall: inc.wall, Logger: c.logs, Without: w.load,
-	}))
-	go func() { must(parts.quarantine.Run(inc.ctx)) }()
-	go func() { _ = inc.drain.Run(inc.ctx) }()
-	began := time.Now()
-	if g.f.Snapshot != "" {
-		began = w.manifest(g.f.Snapshot).Cut
-	}
-	log := continuous.New(continuous.Options{
-		Self: inc.id, Cluster: g.f.ClusterID, Partitions: c.Partitions, Quorum: c.Quorum,
-		Interval: 150*time.Millisecond + time.Duration(inc.index), Timeout: c.Timeout / 4,
-		Skew: snapshotMargin, Margin: 2 * c.Timeout, Journal: parts.journal, Coordinator: inc.coordinator,
-		Configuration: inc.table.Configuration, Voting: inc.replica.Healthy, Scan: inc.volume.Scan, Peers: inc.peer,
-		Bucket: opener(w.bucket), Logger: c.logs, Enabled: func() bool { return !w.unlogged.Load() },
-		Nodes:  func() []ring.NodeID { return []ring.NodeID{nodeID(0), nodeID(1), nodeID(2)} },
-		Newest: func() time.Time { return began },
-	})
-	log.Begin(inc.life == 1)
-	inc.changes = log.Serve
-	go func() { must(log.Run(inc.ctx)) }()
 }
 
 // do repeats an operation through the live nodes until it has a definite result, but at most tries times.
@@ -231,7 +177,7 @@ func (g *generation) partitionOf(key string) int {
 }
 
 func (g *generation) flush() {
-	for try := 0; g.nodes[0].current().keys.FlushAll(context.Background(), 0) != nil; try++ {
+	for try := 0; g.nodes[0].current().Keys.FlushAll(context.Background(), 0) != nil; try++ {
 		if try > 100 {
 			panic("cannot flush")
 		}
@@ -245,10 +191,10 @@ func (g *generation) flush() {
 func (g *generation) snapshot() *backup.Manifest {
 	g.taken++
 	time.Sleep(time.Second) // for the log, and for a later cut
-	name := fmt.Sprint(g.f.ClusterID, "-", g.taken)
+	name := fmt.Sprint(g.founding.ClusterID, "-", g.taken)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	must(g.of(g.nodes[0].current()).archiver.FinalIncrement(ctx, name, func(int) time.Duration { return 0 }))
+	must(g.nodes[0].current().Archiver.FinalIncrement(ctx, name, atOnce))
 	return g.w.manifest(name)
 }
 
@@ -266,12 +212,12 @@ func (g *generation) hibernate() (*backup.Manifest, error) {
 		stops.Go(func() {
 			i := g.index[id]
 			inc := g.nodes[i].current()
-			failures[i] = inc.drain.Stop(inc.ctx, nil).Err
+			failures[i] = inc.Drain.Stop(inc.ctx, nil).Err
 			g.crash(i)
 		})
 	}
 	stops.Wait()
-	h, _, err := hibernation.Record{Bucket: opener(g.w.bucket), Founding: g.f}.Current(context.Background())
+	h, _, err := hibernation.Record{Bucket: opener(g.w.bucket), Founding: g.founding}.Current(context.Background())
 	if err != nil || h.Snapshot == "" {
 		return nil, errors.Join(err, errors.New("the cluster did not hibernate"))
 	}
@@ -290,8 +236,8 @@ func (g *generation) replaceAll() error {
 		for since := time.Now(); slices.ContainsFunc(g.alive(), unknown) && time.Since(since) < time.Minute; {
 			time.Sleep(100 * time.Millisecond)
 		}
-		old.drain.Stop(old.ctx, nil)
-		if held := cluster.Held(old.table, old.id); held > 0 {
+		old.Drain.Stop(old.ctx, nil)
+		if held := cluster.Held(old.Table, old.id); held > 0 {
 			return fmt.Errorf("node %d has stopped with %d partitions", i, held)
 		}
 		g.crash(i)
@@ -307,22 +253,22 @@ func (g *generation) lose() (string, error) {
 	for i := range g.nodes {
 		g.crash(i)
 	}
-	target := continuous.Target{Base: g.w.manifest(g.f.Snapshot), Cluster: g.f.ClusterID}
+	target := continuous.Target{Base: g.w.manifest(g.founding.Snapshot), Cluster: g.founding.ClusterID}
 	point, err := continuous.Open(ctx, g.w.bucket, target, nil)
 	if must(err); point.End.Before(written.Add(-time.Second)) {
 		return "", fmt.Errorf("the log ends %v before the last write", written.Sub(point.End))
 	}
-	founding, err := json.Marshal(g.f)
+	founding, err := json.Marshal(g.founding)
 	must(err)
 	_, err = backup.Found(ctx, g.w.bucket, backup.Founded{
-		Name: g.f.Name, Generation: g.f.Generation, Cluster: g.f.ClusterID, Founding: founding,
+		Name: g.founding.Name, Generation: g.founding.Generation, Cluster: g.founding.ClusterID, Founding: founding,
 	})
 	must(err)
 	ctl := backupctl.Controller{Bucket: g.w.bucket}
-	if _, err := ctl.SealLost(ctx, backupctl.SealLostOptions{Cluster: g.f.Name, Confirm: g.f.Name}); err != nil {
+	if _, err := ctl.SealLost(ctx, backupctl.SealLostOptions{Cluster: g.founding.Name, Confirm: g.founding.Name}); err != nil {
 		return "", err
 	}
-	seal, err := backup.SealOf(ctx, g.w.bucket, g.f.Name, g.f.Generation)
+	seal, err := backup.SealOf(ctx, g.w.bucket, g.founding.Name, g.founding.Generation)
 	must(err)
 	return seal.Snapshot, nil
 }

@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"kai/node/record"
 	"kai/node/ring"
+	"kai/node/store"
 )
 
 // disk is what survives a crash: what was synced.
@@ -24,9 +26,8 @@ func newDisk(latency func() time.Duration) *disk {
 	return &disk{records: map[string][]byte{}, of: map[string]ring.Partition{}, meta: map[string][]byte{}, latency: latency}
 }
 
-// volume is one incarnation's open store on a disk: writes become durable in order, a sync later. It
-// is the plainest thing that meets replica.Storage and Journal; seeds that want more run the real
-// store on a simulated disk.
+// volume is the simplest member.Store: writes become durable in order, one sync later. Config.RealStore replaces it by
+// the real store on a simulated disk.
 type volume struct {
 	d    *disk
 	mood *mood
@@ -39,6 +40,10 @@ type volume struct {
 	closed  bool
 	failed  bool
 	forgets bool // the mutant ForgetsExpired
+
+	previous, run uint64 // see Runs
+	syncBegan     time.Time
+	failure       chan struct{} // closed when a write has failed
 }
 
 type staged struct {
@@ -51,7 +56,6 @@ type staged struct {
 }
 
 var (
-	errBusy   = errors.New("nodetest: queue full")
 	errClosed = errors.New("nodetest: crashed")
 	errFailed = errors.New("nodetest: disk failed")
 )
@@ -119,6 +123,39 @@ func (v *volume) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) e
 	return nil
 }
 
+// ScanHeads implements replica.HeadScanner.
+func (v *volume) ScanHeads(p ring.Partition, after []byte, fn func(key, head []byte, omitted int) error) error {
+	return v.Scan(p, after, func(key, enc []byte) error { return fn(key, enc, 0) })
+}
+
+func (v *volume) Runs() (previous, current uint64) { return v.previous, v.run }
+func (v *volume) Failed() <-chan struct{}          { return v.failure }
+func (*volume) Amnesia() bool                      { return false }
+func (*volume) Forgive() error                     { return nil }
+func (*volume) Backlogged() bool                   { return false }
+func (*volume) Build() (*store.Build, error)       { return nil, nil }
+func (*volume) Run(context.Context) error          { return nil }
+func (*volume) Close() error                       { return nil }
+
+func (v *volume) Failure() error {
+	select {
+	case <-v.failure:
+		return errFailed
+	default:
+		return nil
+	}
+}
+
+// Stats reports only how long the current sync has taken.
+func (v *volume) Stats() (s store.Stats) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.syncing {
+		s.Waiting = time.Since(v.syncBegan)
+	}
+	return s
+}
+
 func (v *volume) Put(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
 	v.stage(staged{name: string(key), p: p, data: append([]byte(nil), enc...), done: done})
 }
@@ -150,6 +187,7 @@ func (v *volume) stage(s staged) {
 		return
 	}
 	if v.failed {
+		v.noticeFailure()
 		v.mu.Unlock()
 		s.done.Committed(errFailed)
 		return
@@ -163,7 +201,7 @@ func (v *volume) stage(s staged) {
 
 // begin begins a sync. v.mu is held.
 func (v *volume) begin() {
-	v.syncing = true
+	v.syncing, v.syncBegan = true, time.Now()
 	if v.ordered {
 		v.flying, v.queue = v.queue, nil
 	}
@@ -182,6 +220,7 @@ func (v *volume) sync() {
 	}
 	var err, lost = error(nil), []staged(nil)
 	if v.failed { // some of it was written, all the same
+		v.noticeFailure()
 		half := len(batch) / 2
 		err, lost, batch = errFailed, append(batch[half:len(batch):len(batch)], v.queue...), batch[:half]
 		v.queue = nil
@@ -216,6 +255,13 @@ func (v *volume) fail() {
 	v.mu.Lock()
 	v.failed = true
 	v.mu.Unlock()
+}
+
+// noticeFailure is called, with v.mu held, when a write fails.
+func (v *volume) noticeFailure() {
+	if v.Failure() == nil {
+		close(v.failure)
+	}
 }
 
 // abort ends the incarnation's access. Its callbacks hear an error, so that its goroutines end;

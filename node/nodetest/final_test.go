@@ -2,14 +2,22 @@ package nodetest
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"path"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"gocloud.dev/blob/memblob"
+
+	"kai/backup"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/member"
 	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/repair"
@@ -57,101 +65,40 @@ func (l *ledger) check(has func(key string) bool) error {
 	return nil
 }
 
-// finals is a bucket of final snapshots. As in a real one, the first upload of a partition counts, and the snapshot
-// that began last is the newest.
+// finals is a bucket for final snapshots, in which uploads take time.
 type finals struct {
-	mu     sync.Mutex
-	byName map[string]*finalSnapshot
-	newest *finalSnapshot // of the complete ones
+	*backup.Bucket
+	begun atomic.Bool // a node has begun a snapshot
 }
 
-type finalSnapshot struct {
-	cut        time.Time
-	partitions sync.Map
-	keys       sync.Map
-}
+// uploadTime is how long the upload of one pack takes.
+const uploadTime = 400 * time.Millisecond
 
-// uploadTime is how long the upload of one partition takes.
-const uploadTime = 100 * time.Millisecond
-
-func (f *finals) backup(inc *incarnation) *drain.Backup {
-	return &drain.Backup{
-		Freeze: inc.seal.Freeze, Leave: func(context.Context) {}, Newest: func() time.Time { return time.Time{} },
-		Final: func(ctx context.Context, name string, turn func(int) time.Duration) error {
-			return f.take(ctx, inc, name, turn)
-		},
-	}
-}
-
-func (f *finals) take(ctx context.Context, inc *incarnation, name string, turn func(int) time.Duration) error {
-	f.mu.Lock()
-	if f.byName == nil {
-		f.byName = map[string]*finalSnapshot{}
-	}
-	if f.byName[name] == nil {
-		f.byName[name] = &finalSnapshot{cut: time.Now()}
-	}
-	s := f.byName[name]
-	f.mu.Unlock()
-	for missing := true; missing; {
-		missing = false
-		for p := range inc.c.Partitions {
-			if _, ok := s.partitions.Load(p); !ok && (time.Since(s.cut) < turn(p) || s.upload(ctx, inc, p) != nil) {
-				missing = true
+// newFinals returns a bucket, and gives it to the nodes of cfg.
+func newFinals(cfg *Config) *finals {
+	f := &finals{Bucket: &backup.Bucket{Bucket: memblob.OpenBucket(nil)}}
+	adjust(cfg, func(inc *incarnation, o *member.Options) {
+		o.Bucket = bucketHandle(opener(tapped(f.Bucket.Bucket, func(call bucketCall) error {
+			if call.done && path.Base(call.key) == "BEGIN" {
+				f.begun.Store(true)
+			} else if call.write && !call.done && strings.HasPrefix(call.key, "packs/") {
+				cluster.Sleep(inc.ctx, uploadTime)
 			}
-		}
-		if !cluster.Sleep(ctx, retryPause) {
-			return ctx.Err()
-		}
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.newest == nil || s.cut.After(f.newest.cut) {
-		f.newest = s
-	}
-	return nil
+			return inc.ctx.Err()
+		})))
+	})
+	return f
 }
 
-func (s *finalSnapshot) upload(ctx context.Context, inc *incarnation, p int) error {
-	merger := inc.repairer.Merger(inc.c.Quorum)
-	sums, err := merger.Sums(ctx, ring.Partition(p))
-	if err != nil {
-		return err
+// holds returns an error unless the newest complete snapshot has every acknowledged write.
+func (f *finals) holds(c *Cluster, writes *ledger) error {
+	_, m, err := backup.Begun(context.Background(), f.Bucket, c.founding.ClusterID, map[string]bool{})
+	if must(err); m == nil {
+		return errors.New("no snapshot is complete")
 	}
-	var leaves []int
-	for leaf, sum := range sums {
-		if sum != 0 {
-			leaves = append(leaves, leaf)
-		}
-	}
-	var keys []string
-	collect := func(_ uint64, key, _ []byte) error { keys = append(keys, string(key)); return nil }
-	if err := merger.Records(ctx, ring.Partition(p), leaves, collect, ctx.Err); err != nil {
-		return err
-	}
-	time.Sleep(uploadTime)
-	if _, late := s.partitions.LoadOrStore(p, true); !late {
-		for _, key := range keys {
-			s.keys.Store(key, true)
-		}
-	}
-	return nil
-}
-
-func (f *finals) begun() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return len(f.byName) > 0
-}
-
-// has reports whether the newest complete snapshot holds key.
-func (f *finals) has(key string) (ok bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.newest != nil {
-		_, ok = f.newest.keys.Load(key)
-	}
-	return ok
+	keys, err := keysOf(f.Bucket, m.Snapshot)
+	must(err)
+	return writes.check(func(key string) bool { return keys[key] })
 }
 
 // checkRule plays a scenario for several seeds. It must pass for all of them, or, if broken, fail for at least one.
@@ -209,17 +156,17 @@ type shutdown struct {
 }
 
 func (s shutdown) play(seed uint64) error {
-	var bucket finals
 	var writes ledger
 	cfg := stoppingConfig(seed, s.nodes)
 	cfg.WithoutRepair = s.merge
-	cfg.hooks = &hooks{drain: func(inc *incarnation, o *drain.Options, c *drain.Cluster) {
+	bucket := newFinals(&cfg)
+	adjust(&cfg, func(_ *incarnation, o *drain.Options) {
 		stoppingTiming(o)
-		o.Timeout, o.ShutdownDelay, o.Without, c.Backup = 15*time.Second, 0, s.without, bucket.backup(inc)
+		o.Timeout, o.ShutdownDelay, o.Without = 15*time.Second, 0, s.without
 		if s.late {
 			o.Without |= drain.RuleRescue // as if the others had no room; otherwise the first node needs no snapshot
 		}
-	}}
+	})
 	c := NewCluster(cfg)
 	for _, n := range c.nodes {
 		go writes.write(n.current())
@@ -234,12 +181,12 @@ func (s shutdown) play(seed uint64) error {
 	for i, at := range s.at {
 		wait := time.Duration(at)*time.Millisecond + r.between(0, 5*time.Millisecond)
 		stops.Go(func() {
-			for s.late && i > 0 && !bucket.begun() && c.nodes[0].current().alive() {
+			for s.late && i > 0 && !bucket.begun.Load() && c.nodes[0].current().alive() {
 				time.Sleep(retryPause)
 			}
 			time.Sleep(wait)
 			inc := c.nodes[i].current()
-			inc.drain.Stop(inc.ctx, nil)
+			inc.Drain.Stop(inc.ctx, nil)
 			time.Sleep(s.exit)
 			c.crash(i)
 		})
@@ -247,7 +194,7 @@ func (s shutdown) play(seed uint64) error {
 	stops.Wait()
 	time.Sleep(cfg.Timeout)
 	c.end()
-	return writes.check(bucket.has)
+	return bucket.holds(c, &writes)
 }
 
 func TestFinalSnapshot(t *testing.T) {

@@ -8,6 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gocloud.dev/blob/memblob"
+
+	"kai/backup"
 	"kai/node/internal/data/keyspace"
 	"kai/node/record"
 	"kai/node/ring"
@@ -19,7 +22,7 @@ import (
 // registerMembers returns the nodes that hold the flush register, its coordinator first, and the other nodes.
 func (c *Cluster) registerMembers() (members, others []int) {
 	p := ring.PartitionOf(ring.Hash(record.CutoffKey()), c.Partitions)
-	for _, id := range c.nodes[0].current().table.Configuration(p).Members {
+	for _, id := range c.nodes[0].current().Table.Configuration(p).Members {
 		members = append(members, c.index[id])
 	}
 	for i := range c.nodes {
@@ -72,7 +75,7 @@ func (c *Cluster) interruptFlush(i int, delay time.Duration, messages int, fault
 	limit := c.net.messages() + messages
 	go func() {
 		defer close(done)
-		_ = inc.keys.FlushAll(inc.ctx, delay) // the outcome is unknown to its client
+		_ = inc.Keys.FlushAll(inc.ctx, delay) // the outcome is unknown to its client
 	}()
 	for c.net.messages() < limit {
 		select {
@@ -100,9 +103,8 @@ func atEveryMessage(seed uint64, step int, play func(messages int) (interrupted 
 // playDyingFlusher has the register's coordinator lose power during a flush_all, and return a minute later.
 func playDyingFlusher(seed uint64, without keyspace.Rule, counted bool, delay time.Duration) error {
 	return atEveryMessage(seed, 3, func(messages int) (bool, error) {
-		c := eraCluster(seed, without, nil)
+		c := eraCluster(seed, without, func(cfg *Config) { cfg.CountedEras = counted })
 		defer c.end()
-		c.countedEras.Store(counted)
 		members, _ := c.registerMembers()
 		victim, other := members[0], members[1]
 		old := c.fill(other, "old", 3)
@@ -213,17 +215,26 @@ func playMissedCancellation(seed uint64, without keyspace.Rule) error {
 }
 
 // missedFlush returns three nodes of which the survivor has missed a flush_all, and the other two are lost.
-func missedFlush(seed uint64, without keyspace.Rule, delay time.Duration) (c *Cluster, old []string, known record.Cutoff) {
+// If bucket is not nil, it has a snapshot from after the flush.
+func missedFlush(
+	seed uint64, without keyspace.Rule, delay time.Duration, bucket *backup.Bucket,
+) (c *Cluster, old []string, known record.Cutoff) {
 	c = eraCluster(seed, without, func(cfg *Config) {
 		*cfg = replaceable(1)
 		cfg.Seed, cfg.Nodes, cfg.FlushTick, cfg.withoutKeys = seed, 3, time.Second, without
+		if bucket != nil {
+			useBucket(cfg, bucket)
+		}
 	})
 	old = c.fill(0, "old", 5)
 	time.Sleep(time.Second)
 	c.crash(survivor)
 	time.Sleep(time.Second)
 	c.flushAll(0, delay)
-	known = record.Cutoff{Era: c.nodes[0].current().keys.Era(), Sequence: 1}
+	known = record.Cutoff{Era: c.nodes[0].current().Keys.Era(), Sequence: 1}
+	if inc := c.nodes[0].current(); bucket != nil {
+		must(inc.Archiver.Final(inc.ctx, "flushed", atOnce))
+	}
 	c.crash(0)
 	c.crash(1)
 	c.start(survivor)
@@ -235,7 +246,7 @@ const survivor = 2
 
 func (c *Cluster) recoverOnSurvivor() {
 	inc := c.nodes[survivor].current()
-	r, err := inc.topology.Recover(inc.ctx)
+	r, err := inc.Topology.Recover(inc.ctx)
 	if must(err); len(r.Partitions) != 1 || !r.Partitions[0].Recovered {
 		panic(fmt.Sprintf("not recovered: %+v", r))
 	}
@@ -243,9 +254,8 @@ func (c *Cluster) recoverOnSurvivor() {
 
 // playRecoveryWithBucket recovers on a node that has missed a flush which the bucket knows.
 func playRecoveryWithBucket(seed uint64, without keyspace.Rule) error {
-	c, old, known := missedFlush(seed, without, 0)
+	c, old, known := missedFlush(seed, without, 0, &backup.Bucket{Bucket: memblob.OpenBucket(nil)})
 	defer c.end()
-	c.backedUp.Store(&known)
 	c.recoverOnSurvivor()
 	gone := c.expect(survivor, old, false)
 	later := c.store(survivor, c.keysWithout("later", 5, nil))
@@ -262,7 +272,7 @@ func playRecoveryWithBucket(seed uint64, without keyspace.Rule) error {
 // playReturnAfterRecovery starts the lost nodes again, which alone know of a flush. A delayed one falls due after the
 // recovery, and they run it before they hear of that.
 func playReturnAfterRecovery(seed uint64, without keyspace.Rule, delay time.Duration) error {
-	c, old, _ := missedFlush(seed, without, delay)
+	c, old, _ := missedFlush(seed, without, delay, nil)
 	defer c.end()
 	c.recoverOnSurvivor()
 	later := c.store(survivor, c.keysWithout("later", 5, nil))
@@ -315,9 +325,8 @@ func TestLateFlush(t *testing.T) {
 // Below cluster version 3 an era has no time, so a delayed flush that could not run on time must not run at all.
 func TestOverdueCountedFlushIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, fiveNodes)
+		c := eraCluster(1, 0, func(cfg *Config) { fiveNodes(cfg); cfg.CountedEras = true })
 		defer c.end()
-		c.countedEras.Store(true)
 		members, others := c.registerMembers()
 		c.flushAll(others[0], 10*time.Second)
 		c.crash(members[0])
@@ -336,14 +345,17 @@ func TestOverdueCountedFlushIsDropped(t *testing.T) {
 // A flush that was scheduled below cluster version 3 runs on time after the upgrade, also without the register.
 func TestDelayedFlushAcrossTheUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, fiveNodes)
+		c := eraCluster(1, 0, func(cfg *Config) { fiveNodes(cfg); cfg.CountedEras = true })
 		defer c.end()
-		c.countedEras.Store(true)
 		members, others := c.registerMembers()
 		c.flushAll(0, 0)
 		keys := c.store(0, c.keysWithout("key", 5, members[:2]))
 		c.flushAll(0, 20*time.Second)
-		c.countedEras.Store(false)
+		c.CountedEras = false
+		for i := range c.nodes { // a rolling restart without the hold
+			c.crash(i)
+			c.start(i)
+		}
 		time.Sleep(10 * time.Second)
 		c.crash(members[0])
 		c.crash(members[1])
@@ -367,7 +379,7 @@ func TestBurstOfFlushesStaysNearTheClock(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if era, limit := c.nodes[0].current().keys.Era(), c.nodes[0].wall().Add(30*time.Second); era > record.EraAfter(limit) {
+		if era, limit := c.nodes[0].current().Keys.Era(), c.nodes[0].wall().Add(30*time.Second); era > record.EraAfter(limit) {
 			t.Errorf("the era is %v beyond the limit", time.Duration(era-record.EraAfter(limit))*record.EraUnit)
 		}
 	})
@@ -395,16 +407,18 @@ func TestFlushThroughAWrongClock(t *testing.T) {
 // An earlier recovery has missed a flush at cluster version 2, and the bucket still has that flush.
 func TestRecoveryIgnoresAStaleCountedEra(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, func(cfg *Config) { *cfg = replaceable(1); cfg.Nodes, cfg.FlushTick = 3, time.Second })
+		c := eraCluster(1, 0, func(cfg *Config) {
+			*cfg = replaceable(1)
+			cfg.Nodes, cfg.FlushTick, cfg.CountedEras = 3, time.Second, true
+		})
 		defer c.end()
-		c.countedEras.Store(true)
 		time.Sleep(time.Second)
 		c.crash(0)
 		c.crash(1)
 		time.Sleep(c.ReplaceAfter + time.Second)
 		c.recoverOnSurvivor()
 		keys := c.fill(survivor, "key", 5)
-		must(c.nodes[survivor].current().keys.SettleEra(record.Cutoff{Era: 1}))
+		must(c.nodes[survivor].current().Keys.SettleEra(record.Cutoff{Era: 1}))
 		if err := c.expect(survivor, keys, true); err != nil {
 			t.Error(err)
 		}

@@ -103,7 +103,7 @@ func eraCluster(seed uint64, without keyspace.Rule, change func(*Config)) *Clust
 
 func (c *Cluster) flushAll(i int, delay time.Duration) {
 	inc := c.nodes[i].current()
-	must(inc.keys.FlushAll(inc.ctx, delay))
+	must(inc.Keys.FlushAll(inc.ctx, delay))
 }
 
 func (c *Cluster) fill(i int, prefix string, count int) []string {
@@ -176,7 +176,7 @@ func playReplacedEra(seed uint64, without keyspace.Rule) error {
 }
 
 func (c *Cluster) list(i int) (keys []string, err error) {
-	err = c.nodes[i].current().keys.List(context.Background(), func(items []memcache.Item) error {
+	err = c.nodes[i].current().Keys.List(context.Background(), func(items []memcache.Item) error {
 		for _, item := range items {
 			keys = append(keys, string(item.Key))
 		}
@@ -225,22 +225,22 @@ func playListing(seed uint64, without keyspace.Rule) error {
 
 // playSealedFlush has a node that is not sealed enter an era after the others were sealed and a snapshot was taken.
 func playSealedFlush(seed uint64, without replica.Rule) error {
-	c := eraCluster(seed, 0, func(cfg *Config) { cfg.Partitions, cfg.WithoutVote = 1, without })
+	c := eraCluster(seed, 0, func(cfg *Config) { cfg.Partitions, cfg.WithoutVote, cfg.Snapshots = 1, without, true })
 	defer c.end()
 	key, late := []byte(c.fill(0, "key", 1)[0]), c.nodes[0].current()
 	for _, n := range c.nodes[1:] {
-		must(n.current().replica.Seal())
+		must(n.current().Replica.Seal())
 	}
 	if rows, err := c.nodes[1].current().upload(0); err != nil || len(rows) != 1 {
 		panic(fmt.Sprintf("the snapshot has %d records: %v", len(rows), err))
 	}
-	late.coordinator.EnterEra(1)
+	late.Coordinator.EnterEra(1)
 	s, result := late.session(), make([]record.Result, 1)
 	defer s.Close()
 	if s.Execute([]record.Op{{Kind: record.Get, Key: key}}, result); result[0].Status == record.NotFound {
 		return errors.New("a flush took effect that the last snapshot lacks")
 	}
-	return late.keys.LearnEra(0)
+	return late.Keys.LearnEra(0)
 }
 
 // playRestartInEra restarts the only survivor of the quorum that has read a key as flushed.
@@ -249,7 +249,7 @@ func playRestartInEra(seed uint64, without replica.Rule) error {
 	defer c.end()
 	keys := c.fill(0, "key", 3)
 	c.crash(2)
-	c.nodes[0].current().coordinator.EnterEra(1)
+	c.nodes[0].current().Coordinator.EnterEra(1)
 	flushed := c.expect(0, keys, false)
 	c.crash(0)
 	c.crash(1)
@@ -287,7 +287,7 @@ func TestFlushAndListingRules(t *testing.T) {
 // values counts the client values on a node's disk, flushed or not.
 func (i *incarnation) values() (count int) {
 	for p := range i.c.first {
-		must(i.replica.Heads(ring.Partition(p), nil, func(key, head []byte, _ int) error {
+		must(i.Replica.Heads(ring.Partition(p), nil, func(key, head []byte, _ int) error {
 			if record.Holds(key, head) > 0 {
 				count++
 			}
@@ -329,7 +329,7 @@ func TestFlushSurvivesRecovery(t *testing.T) {
 		defer c.end()
 		c.join(3)
 		time.Sleep(time.Second)
-		members := c.nodes[0].current().table.Configuration(0).Members
+		members := c.nodes[0].current().Table.Configuration(0).Members
 		outsider := slices.IndexFunc(c.nodes, func(n *node) bool { return !slices.Contains(members, n.id) })
 		survivor := c.index[members[2]]
 		keys := c.fill(outsider, "key", 10)
@@ -339,8 +339,8 @@ func TestFlushSurvivesRecovery(t *testing.T) {
 		c.crash(c.index[members[0]])
 		c.crash(c.index[members[1]])
 		c.start(survivor)
-		if inc := c.nodes[survivor].current(); inc.replica.Era() != 0 || inc.values() != len(keys) {
-			t.Fatalf("the survivor is in era %d with %d values", inc.replica.Era(), inc.values())
+		if inc := c.nodes[survivor].current(); inc.Replica.Era() != 0 || inc.values() != len(keys) {
+			t.Fatalf("the survivor is in era %d with %d values", inc.Replica.Era(), inc.values())
 		}
 		time.Sleep(2 * c.ReplaceAfter)
 		c.recover(t, survivor)
@@ -358,7 +358,7 @@ func TestFlushSurvivesRecovery(t *testing.T) {
 // The uploader of a snapshot has missed the flush, and nothing is reclaimed yet.
 func TestSnapshotOmitsFlushedValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, func(cfg *Config) { cfg.Partitions, cfg.FlushTick = 1, time.Hour })
+		c := eraCluster(1, 0, func(cfg *Config) { cfg.Partitions, cfg.FlushTick, cfg.Snapshots = 1, time.Hour, true })
 		defer c.end()
 		c.fill(0, "flushed", 10)
 		time.Sleep(time.Second)

@@ -21,13 +21,12 @@ func checkRecoveryRepeatsNoDelayedFlush(t *testing.T, counted bool) {
 	synctest.Test(t, func(t *testing.T) {
 		c := eraCluster(1, 0, func(cfg *Config) {
 			*cfg = replaceable(1)
-			cfg.Nodes, cfg.Founders, cfg.FlushTick = 4, 3, 100*time.Millisecond
+			cfg.Nodes, cfg.Founders, cfg.FlushTick, cfg.CountedEras = 4, 3, 100*time.Millisecond, counted
 		})
 		defer c.end()
-		c.countedEras.Store(counted)
 		c.join(3)
 		time.Sleep(time.Second)
-		members := c.nodes[0].current().table.Configuration(0).Members
+		members := c.nodes[0].current().Table.Configuration(0).Members
 		outsider := slices.IndexFunc(c.nodes, func(n *node) bool { return !slices.Contains(members, n.id) })
 		survivor := c.index[members[2]]
 		c.flushAll(outsider, 2*time.Second)
@@ -38,14 +37,14 @@ func checkRecoveryRepeatsNoDelayedFlush(t *testing.T, counted bool) {
 		c.crash(c.index[members[1]])
 		c.start(survivor)
 		time.Sleep(2 * c.ReplaceAfter)
-		flushed := c.nodes[outsider].current().keys.Era()
+		flushed := c.nodes[outsider].current().Keys.Era()
 		if flushed == 0 {
 			t.Fatal("the flush did not run")
 		}
 		c.recover(t, survivor)
 		keys := c.fill(survivor, "key", 10)
 		time.Sleep(30 * time.Second)
-		if era := c.nodes[outsider].current().keys.Era(); era != flushed {
+		if era := c.nodes[outsider].current().Keys.Era(); era != flushed {
 			t.Errorf("era %d after the recovery, want %d", era, flushed)
 		}
 		if err := c.expect(survivor, keys, true); err != nil {

@@ -1,9 +1,11 @@
 package nodetest
 
 import (
+	"context"
 	"sync"
 	"time"
 
+	"kai/node/internal/data/upgrade"
 	"kai/node/ring"
 )
 
@@ -20,6 +22,20 @@ type word struct {
 	alive, draining bool
 	left, hung      int // the life that stopped cleanly, and the one whose disk hangs
 	slot            int // -1: none yet
+	// These are the highest cluster version of its build, its hold, and the version that it has reached.
+	supports, hold, version upgrade.Version
+}
+
+// info describes a node by this word. A node that has not been heard from has no address.
+func (w word) info(n *node) ring.NodeInfo {
+	info := ring.NodeInfo{
+		Node: ring.Node{ID: n.id}, ClusterID: n.c.founding.ClusterID, Alive: w.alive, Draining: w.draining, Slot: w.slot,
+		MaxClusterVersion: uint8(w.supports), HoldClusterVersion: uint8(w.hold), ClusterVersion: uint8(w.version),
+	}
+	if w.life > 0 {
+		info.PeerAddr, info.Left, info.Hung = string(n.id), !w.alive && w.left == w.life, w.hung == w.life
+	}
+	return info
 }
 
 // forgetAfter is how long the dead are remembered, but founders.
@@ -62,7 +78,7 @@ func (i *incarnation) heard(n *node) (w word, ok bool) {
 
 // view is the picture that this life has of all nodes. Now and then it holds one for dead that is not.
 func (i *incarnation) view() *ring.View {
-	v := &ring.View{Self: i.id}
+	v := &ring.View{Self: i.id, Nodes: make([]ring.NodeInfo, 0, len(i.c.nodes))}
 	now := time.Since(i.c.begun)
 	for _, n := range i.c.nodes {
 		w, ok := i.heard(n)
@@ -76,13 +92,10 @@ func (i *incarnation) view() *ring.View {
 		if n != i.node && mix(i.c.seed, 38, uint64(i.index), uint64(n.index), uint64(now/(40*time.Millisecond)))%100 < 3 {
 			w.alive = false
 		}
-		hung := ok && w.hung == w.life
-		v.Nodes = append(v.Nodes, ring.NodeInfo{
-			Node: ring.Node{ID: n.id}, Alive: w.alive, Draining: w.draining, Slot: w.slot,
-			Left: ok && !w.alive && w.left == w.life, Hung: hung,
-		})
+		info := w.info(n)
+		v.Nodes = append(v.Nodes, info)
 		state := uint64(w.slot+1) << 2
-		if hung {
+		if info.Hung {
 			state |= 1 << 32
 		}
 		if w.alive {
@@ -99,8 +112,22 @@ func (i *incarnation) view() *ring.View {
 // gossipWithin is longer than any delay of the simulated gossip.
 const gossipWithin = 200 * time.Millisecond
 
-// membership is the gossip layer as the components see it.
+// membership is an incarnation's member.Membership. Its cluster is bootstrapped from the start.
 type membership struct{ *incarnation }
+
+func (m membership) Founded() (ring.Founding, bool)        { return m.c.founding, true }
+func (m membership) WhenFounded() <-chan struct{}          { return m.c.founded }
+func (m membership) Provisional() bool                     { return m.c.provisional }
+func (m membership) Boot() uint64                          { return uint64(m.life) }
+func (membership) Confirm(context.Context) error           { return nil }
+func (membership) Admit(ring.NodeID, uint64, uint64) error { return nil }
+func (membership) Changed() <-chan struct{}                { return nil }
+func (membership) Trouble() string                         { return "" }
+func (membership) SetFull(bool)                            {}
+
+func (m membership) SetClusterVersion(v uint8) {
+	m.announce(func(w *word) { w.version = upgrade.Version(v) })
+}
 
 func (m membership) SetSlot(slot uint16) { m.announce(func(w *word) { w.slot = int(slot) }) }
 func (m membership) SetDraining(on bool) { m.announce(func(w *word) { w.draining = on }) }
@@ -129,13 +156,13 @@ func (m membership) View() *ring.View {
 	if m.c.ReplaceAfter > 0 {
 		return m.view()
 	}
-	v := &ring.View{Self: m.id, Serial: uint64(time.Since(m.c.begun))}
+	v := &ring.View{Self: m.id, Serial: uint64(time.Since(m.c.begun)), Nodes: make([]ring.NodeInfo, 0, len(m.c.nodes))}
 	for _, n := range m.c.nodes {
-		info := ring.NodeInfo{Node: ring.Node{ID: n.id}, Slot: n.index}
+		w := word{life: 1, slot: n.index, supports: upgrade.Latest}
 		if inc := n.current(); inc != nil {
-			info.Alive, info.Draining = inc.alive(), inc.drain.Draining()
+			w.alive, w.draining, w.supports, w.hold = inc.alive(), inc.Drain.Draining(), inc.supports(), inc.hold
 		}
-		v.Nodes = append(v.Nodes, info)
+		v.Nodes = append(v.Nodes, w.info(n))
 	}
 	return v
 }

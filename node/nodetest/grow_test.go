@@ -28,12 +28,12 @@ func TestGrowthToMoreThanMajorities(t *testing.T) {
 		c.set(t, 0, "key", "new")
 		cut(false)
 		time.Sleep(time.Second)
-		if err := c.nodes[0].current().mover.Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(2), nodeID(3)}); err != nil {
+		if err := c.nodes[0].current().Topology.Mover().Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(2), nodeID(3)}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
 		for i, n := range c.nodes { // by what it holds itself, since a read that finds nothing certain asks others
-			if conf := n.current().table.Configuration(0); len(conf.Members) != 4 || len(conf.Next) > 0 {
+			if conf := n.current().Table.Configuration(0); len(conf.Members) != 4 || len(conf.Next) > 0 {
 				t.Errorf("node %d: %+v", i, conf)
 			}
 			r := c.tell(i, message.Request{Kind: message.Read, Epoch: 3, Key: key})

@@ -18,12 +18,12 @@ func TestMovesEndThoughADiskHangs(t *testing.T) {
 		time.Sleep(time.Second)
 		c.nodes[0].hangs.Store(true)
 		time.Sleep(time.Second)
-		if err := c.nodes[1].current().mover.Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(3)}); err != nil {
+		if err := c.nodes[1].current().Topology.Mover().Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(3)}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
 		for _, i := range []int{1, 3} {
-			if conf := c.nodes[i].current().table.Configuration(0); conf.Epoch != 3 || !conf.Has(nodeID(3)) {
+			if conf := c.nodes[i].current().Table.Configuration(0); conf.Epoch != 3 || !conf.Has(nodeID(3)) {
 				t.Errorf("node %d: %+v", i, conf)
 			}
 			c.want(t, i, "key", "value")

@@ -25,11 +25,11 @@ func TestHeldIsWhatTheDiskHas(t *testing.T) {
 			if life == nil || !life.alive() || life.moves() {
 				continue // what is on its way here is counted when it has come
 			}
-			passes := &life.repairer.Counters().Passes // of its own; the second from now begins after all of the above
+			passes := &life.Repairer.Counters().Passes // of its own; the second from now begins after all of the above
 			for last := passes.Load() + 2; passes.Load() < last; {
 				time.Sleep(time.Second)
 			}
-			gotRecords, gotBytes := life.replica.Held()
+			gotRecords, gotBytes := life.Replica.Held()
 			wantRecords, wantBytes := n.disk.holds()
 			if gotRecords != wantRecords || gotBytes != wantBytes {
 				t.Errorf("seed %d, node %d: %d records of %d bytes, want %d of %d", c.Seed, n.index, gotRecords, gotBytes, wantRecords, wantBytes)
@@ -52,7 +52,7 @@ func TestHeldIsWhatTheDiskHas(t *testing.T) {
 // moves reports whether a partition moves to or from this node.
 func (i *incarnation) moves() bool {
 	for p := range i.c.Partitions {
-		if c := i.table.Configuration(ring.Partition(p)); c.Has(i.id) && len(c.Next) > 0 {
+		if c := i.Table.Configuration(ring.Partition(p)); c.Has(i.id) && len(c.Next) > 0 {
 			return true
 		}
 	}

@@ -14,11 +14,13 @@ import (
 	"gocloud.dev/blob"
 
 	"kai/backup"
+	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/lifecycle/resume"
+	"kai/node/internal/member"
 	gossip "kai/node/membership"
 	"kai/node/ring"
 )
@@ -32,10 +34,9 @@ type resumeWorld struct {
 	candidates []*candidate
 }
 
-// candidate is a provisional cluster. Its nodes run the real load and the real registration.
+// candidate is a provisional cluster.
 type candidate struct {
 	*Cluster
-	founding ring.Founding
 	founders []*founder
 	atStep   stepFunc // may be nil
 }
@@ -49,26 +50,30 @@ func (c *candidate) reach(ctx context.Context, node int, step string) {
 	}
 }
 
-// founder is a node of a candidate, and its gossip.
+// founder is a node of a candidate, and its gossip, which a scenario controls exactly.
 type founder struct {
-	of    *candidate
-	index int
-	die   context.CancelFunc
+	membership
+	of *candidate
 
-	dead, loaded, cutOff, serves atomic.Bool
-	stopping, draining, hung     atomic.Bool
-	slowGossip                   atomic.Bool // it does not hear that other nodes have loaded
+	loaded, cutOff, draining, hung atomic.Bool
+	slowGossip                     atomic.Bool // it does not hear that other nodes have loaded
 }
 
-func (f *founder) SetSlot(uint16)                { f.loaded.Store(true) }
-func (f *founder) SetDraining(on bool)           { f.draining.Store(on) }
-func (f *founder) Confirm(context.Context) error { return nil }
+func (f *founder) SetSlot(uint16)      { f.loaded.Store(true) }
+func (f *founder) SetDraining(on bool) { f.draining.Store(on) }
+func (f *founder) dead() bool          { return !f.alive() }
+
+// served reports whether the node's data path has opened.
+func (f *founder) served() bool { return f.current() != nil }
+
+// stop sends SIGTERM.
+func (f *founder) stop() { go f.Drain.Stop(f.ctx, nil) }
 
 func (f *founder) View() *ring.View {
-	v := &ring.View{}
+	v := &ring.View{Self: f.id}
 	for _, other := range f.of.founders {
 		info := ring.NodeInfo{Node: ring.Node{ID: nodeID(other.index)}, Slot: -1}
-		info.Alive = other == f || !other.dead.Load() && !other.cutOff.Load() && !f.cutOff.Load()
+		info.Alive = other == f || !other.dead() && !other.cutOff.Load() && !f.cutOff.Load()
 		info.Draining, info.Hung = other.draining.Load(), other.hung.Load()
 		if other.loaded.Load() && (other == f || !f.slowGossip.Load()) {
 			info.Slot = other.index
@@ -81,8 +86,6 @@ func (f *founder) View() *ring.View {
 // kill destroys nodes with their disks.
 func (c *candidate) kill(nodes ...int) {
 	for _, i := range nodes {
-		c.founders[i].dead.Store(true)
-		c.founders[i].die()
 		c.crash(i)
 	}
 }
@@ -91,7 +94,7 @@ func (c *candidate) kill(nodes ...int) {
 func (c *candidate) server() (inc *incarnation) {
 	count := 0
 	for i, f := range c.founders {
-		if f.serves.Load() && !f.dead.Load() {
+		if f.served() && !f.dead() {
 			count, inc = count+1, c.nodes[i].current()
 		}
 	}
@@ -130,53 +133,50 @@ func (w *resumeWorld) propose(nodes int, before stepFunc) *candidate {
 	}
 	cfg := stoppingConfig(w.old.seed+10+uint64(len(w.candidates)), nodes)
 	cfg.Moving = false
-	c := &candidate{Cluster: NewCluster(cfg), atStep: before}
-	c.founding = named(c.Cluster.founding)
-	c.founding.ClusterID = fmt.Sprint("candidate", len(w.candidates))
-	c.founding.Generation, c.founding.Snapshot = g.Generation+1, g.Snapshot
-	w.candidates = append(w.candidates, c)
-	lives := make([]context.Context, nodes)
-	for i := range nodes {
-		f := &founder{of: c, index: i}
-		lives[i], f.die = context.WithCancel(w.ctx)
+	cfg.origin = origin{
+		clusterID: fmt.Sprint("candidate", len(w.candidates)), generation: g.Generation + 1, begunFrom: g.Snapshot,
+		provisional: true,
+	}
+	c, started := &candidate{atStep: before}, make(chan struct{})
+	defer close(started)
+	adjust(&cfg, func(inc *incarnation, o *member.Options) {
+		f := &founder{membership: membership{inc}, of: c}
 		c.founders = append(c.founders, f)
-	}
-	for i, f := range c.founders {
-		w.tasks.Go(func() { w.runFounder(lives[i], f) })
-	}
+		o.Membership, o.Bucket = f, w.bucketOf(f)
+	})
+	adjust(&cfg, func(_ *incarnation, t *member.Task) {
+		if run := t.Run; t.Name == "data path" { // a step may look at, or destroy, any node
+			t.Run = func(ctx context.Context) error { <-started; return run(ctx) }
+		}
+	})
+	adjust(&cfg, func(_ *incarnation, o *archive.Registry) { o.Without = w.without.archive })
+	adjust(&cfg, func(_ *incarnation, o *bootstrap.Options) { o.Retry = 100 * time.Millisecond })
+	adjust(&cfg, func(inc *incarnation, o *resume.Options) {
+		load := o.Load
+		o.Poll, o.Patience, o.Without = 300*time.Millisecond, resumePatience, w.rules
+		o.Load = func(ctx context.Context) error {
+			c.reach(ctx, inc.index, "load")
+			return load(ctx)
+		}
+	})
+	c.Cluster = NewCluster(cfg)
+	w.candidates = append(w.candidates, c)
 	return c
 }
 
-func (w *resumeWorld) runFounder(ctx context.Context, f *founder) {
-	c, inc := f.of, f.of.nodes[f.index].current()
-	b := tapped(w.shared, func(call bucketCall) error {
+// bucketOf returns a founder's handle of the bucket, whose writes are steps.
+func (w *resumeWorld) bucketOf(f *founder) bucketHandle {
+	return bucketHandle(opener(tapped(w.shared, func(call bucketCall) error {
 		switch object := path.Base(call.key); {
 		case f.cutOff.Load():
 			return errBucketFault
 		case call.done:
-			c.reach(ctx, f.index, "after "+object)
+			f.of.reach(f.ctx, f.index, "after "+object)
 		case call.write:
-			c.reach(ctx, f.index, "before "+object)
+			f.of.reach(f.ctx, f.index, "before "+object)
 		}
-		return w.tap(ctx, call, nil)
-	})
-	err := resume.Run(ctx, resume.Options{
-		Self: inc.id, Founding: c.founding, Initial: c.first, Registry: w.registry(b), Membership: f,
-		Voting: inc.replica.Healthy, Stopping: f.stopping.Load, Progress: func(string) {}, Logger: c.logs,
-		Poll: 300 * time.Millisecond, Patience: resumePatience, Without: w.rules,
-		Load: func(ctx context.Context) error {
-			c.reach(ctx, f.index, "load")
-			return bootstrap.Load(ctx, bootstrap.Options{
-				Self: inc.id, Founding: c.founding, Initial: c.first, Table: inc.table, Replica: inc.replica,
-				Meta: inc.volume, Snapshots: bootstrap.FromBucket(opener(b), func() {}, c.founding.ClusterID),
-				Retry: 100 * time.Millisecond, Wall: inc.wall, Logger: c.logs,
-			})
-		},
-	})
-	f.serves.Store(err == nil)
-	if errors.Is(err, gossip.ErrAbandoned) || errors.Is(err, resume.ErrStopped) {
-		c.kill(f.index)
-	}
+		return w.tap(f.ctx, call, nil)
+	})))
 }
 
 // await polls a condition in virtual time.
@@ -204,8 +204,8 @@ func (w *resumeWorld) resumedBy(c *candidate) error {
 func (w *resumeWorld) onlyServer(winner *candidate) error {
 	for _, c := range w.candidates {
 		for _, f := range c.founders {
-			err := await("a loser gives up", func() bool { return c == winner || f.dead.Load() || f.serves.Load() })
-			if c != winner && f.serves.Load() {
+			err := await("a loser gives up", func() bool { return c == winner || f.dead() || f.served() })
+			if c != winner && f.served() {
 				return fmt.Errorf("%s serves although it has lost", c.founding.ClusterID)
 			} else if err != nil {
 				return err
@@ -291,7 +291,10 @@ func (w *resumeWorld) oldDisksReturn(again bool) error {
 	w.stop(0, together...)
 	stalled.Store(false)
 	if err := w.onlyServer(nil); err != nil {
-		return errors.Join(err, w.verify(c.nodes[0].current()))
+		if inc := c.server(); inc != nil {
+			err = errors.Join(err, w.verify(inc))
+		}
+		return err
 	}
 	return w.resumedBy(w.propose(3, nil))
 }
@@ -321,7 +324,7 @@ func (w *resumeWorld) olderRival() error {
 	if err := await("the provisional cluster has loaded", reached); err != nil {
 		return err
 	}
-	f := named(w.old.founding)
+	f := w.old.founding
 	f.ClusterID, f.Generation, f.Snapshot = "older", 2, w.ground().Snapshot
 	_, err := w.registry(&backup.Bucket{Bucket: w.shared}).Claim(w.ctx, f)
 	release()
@@ -335,7 +338,7 @@ func (w *resumeWorld) operatorSeals() error {
 	if err := await("the provisional cluster has loaded", reached); err != nil {
 		return err
 	}
-	old := named(w.old.founding)
+	old := w.old.founding
 	_, err := backup.Seal(w.ctx, &backup.Bucket{Bucket: w.shared}, old.Name,
 		backup.Sealed{Generation: old.Generation, Cluster: old.ClusterID, Snapshot: "older", Lost: true})
 	release()

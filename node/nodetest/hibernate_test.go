@@ -60,6 +60,9 @@ func (s hibernationCase) play(seed uint64) error {
 		w.supervise(i, after(at))
 	}
 	if w.serving(20*time.Second) == nil {
+		if err := w.failure.Load(); err != nil {
+			return *err
+		}
 		return errors.New("no generation has resumed")
 	}
 	time.Sleep(2500 * time.Millisecond) // the loser's chance to serve

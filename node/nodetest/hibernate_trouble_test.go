@@ -37,11 +37,11 @@ func (w *resumeWorld) stoppedDuringTheLoad(slow, stopped []int) error {
 	})
 	time.Sleep(2 * time.Second)
 	for _, i := range stopped {
-		c.founders[i].stopping.Store(true)
+		c.founders[i].stop()
 	}
 	time.Sleep(200 * time.Millisecond)
 	release()
-	runs := func(i int) bool { return !c.founders[i].dead.Load() }
+	runs := func(i int) bool { return c.founders[i].alive() }
 	err := await("the stopped nodes exit", func() bool {
 		return w.recorded("RESUMED") || !slices.ContainsFunc(stopped, runs)
 	})
@@ -63,7 +63,7 @@ func (w *resumeWorld) stoppedWhileCountedOn() error {
 		case step == "load" && node == 0:
 			c.founders[0].slowGossip.Store(true)
 		case step == "before FOUNDED" && !claims.Swap(true):
-			c.founders[0].stopping.Store(true)
+			c.founders[0].stop()
 			cluster.Sleep(ctx, resumePatience/3)
 		}
 	})
@@ -78,7 +78,7 @@ func (w *resumeWorld) disksFail(hang bool) error {
 		f.hung.Store(hang)
 		f.draining.Store(!hang)
 	}
-	if err := await("the sound node gives up", c.founders[0].dead.Load); err != nil {
+	if err := await("the sound node gives up", c.founders[0].dead); err != nil {
 		return err
 	}
 	return w.resumedBy(w.propose(3, nil))
@@ -171,14 +171,10 @@ func TestLoneOldNodeResumesBesideUnavailablePartitions(t *testing.T) {
 		if !slices.ContainsFunc(m.Entries, func(e backup.Entry) bool { return e.Unavailable != "" }) {
 			return errors.New("the hibernation has no unavailable partition")
 		}
-		wire := g.hooks.drain
-		g.hooks.drain = func(inc *incarnation, o *drain.Options, c *drain.Cluster) {
-			wire(inc, o, c)
-			o.ReplaceAfter = 2 * time.Second
-		}
+		adjust(&g.Config, func(_ *incarnation, o *drain.Options) { o.ReplaceAfter = 2 * time.Second })
 		g.Cluster.start(0)
 		time.Sleep(10 * time.Second)
-		sealed, err := backup.SealOf(context.Background(), w.bucket, g.f.Name, g.f.Generation)
+		sealed, err := backup.SealOf(context.Background(), w.bucket, g.founding.Name, g.founding.Generation)
 		if err != nil || sealed == nil || sealed.Snapshot != m.Snapshot {
 			return fmt.Errorf("the old node has not taken over: %+v, %v", sealed, err)
 		}

@@ -15,13 +15,13 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/lifecycle/seal"
+	"kai/node/internal/member"
 	"kai/node/record"
-	"kai/node/ring"
+	"kai/node/store"
 )
 
 // hibernationRules are the rules that a hibernation scenario turns off.
@@ -58,7 +58,6 @@ type sleepyWorld struct {
 	requests          atomic.Uint64
 	lastRead          atomic.Int64 // when the last get began that an old node answered
 	sealedAt          atomic.Int64
-	superseded        sync.Map // by node index
 	failure           atomic.Pointer[error]
 }
 
@@ -68,13 +67,11 @@ func newSleepyWorld(seed uint64, nodes int, faults hibernationFaults, without hi
 	w := &sleepyWorld{hibernationFaults: faults, without: without, shared: memblob.OpenBucket(nil)}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	cfg := stoppingConfig(seed, nodes)
-	cfg.hooks = &hooks{
-		seal:  func(_ *incarnation, o *seal.Options, _ *seal.Cluster) { o.Without = without.seal },
-		drain: w.wire,
-	}
-	w.old = NewCluster(cfg)
-	_, err := w.registry(&backup.Bucket{Bucket: w.shared}).Claim(w.ctx, named(w.old.founding))
+	w.configure(&cfg)
+	w.old = newCluster(cfg)
+	_, err := w.registry(&backup.Bucket{Bucket: w.shared}).Claim(w.ctx, w.old.founding)
 	must(err)
+	w.old.startAll()
 	for _, n := range w.old.nodes {
 		w.run(n.current())
 	}
@@ -90,45 +87,45 @@ func (w *sleepyWorld) close() {
 	w.old.end()
 }
 
-func opener(b *backup.Bucket) archive.Opener {
-	return func(context.Context) (*backup.Bucket, error) { return b, nil }
-}
-
 func (w *sleepyWorld) registry(b *backup.Bucket) archive.Registry {
-	return archive.Registry{Bucket: opener(b), Name: archivedName, Without: w.without.archive}
+	return archive.Registry{Bucket: opener(b), Name: clusterName, Without: w.without.archive}
 }
 
-// wire gives an old node a real archiver on its own handle of the bucket.
-func (w *sleepyWorld) wire(inc *incarnation, o *drain.Options, c *drain.Cluster) {
-	crash := func() { w.old.crash(inc.index) }
-	bucket := opener(tapped(w.shared, func(call bucketCall) error {
-		if w.blind.Load() {
-			return errBucketFault
-		}
-		return w.tap(inc.ctx, call, crash)
-	}))
-	f := named(inc.c.founding)
-	a := archive.New(archive.Options{
-		Self: inc.id, Founding: f, Bucket: bucket, Logger: inc.c.logs, Configuration: inc.table.Configuration,
-		Merger:  func() archive.Merger { return inc.repairer.Merger(f.Quorum) },
-		Members: func() []ring.NodeInfo { return inc.view().Nodes }, Quiet: inc.lifecycle.Closed, Ended: inc.seal.Ended,
-		Upgraded: func() bool { return true },
+// hibernating sets KAI_HIBERNATE and KAI_DRAIN_TIMEOUT. A lone old node waits for the others for patience.
+func hibernating(cfg *Config, timeout, patience time.Duration) {
+	adjust(cfg, func(_ *incarnation, o *member.Options) {
+		o.Config.Hibernate, o.Config.DrainTimeout, o.Config.ShutdownDelay = true, timeout, 0
 	})
-	stoppingTiming(o)
-	o.Timing.Confirm, o.Timing.Poll = 2*time.Second, 300*time.Millisecond
-	o.Hibernate, o.ReplaceAfter, o.Without = true, 8*time.Second, w.without.drain
-	o.Timeout, o.ShutdownDelay = 20*time.Second, 0
-	c.Backup = &drain.Backup{
-		Freeze: inc.seal.Freeze, Final: a.Final, FinalIncrement: a.FinalIncrement, Leave: a.Leave, Newest: a.Newest,
-	}
-	c.Hibernations = hibernation.Record{Bucket: bucket, Founding: f, Without: w.without.archive}
-	c.Gate = tappedGate{inc.seal, func(step string) error {
-		if w.refuses && inc.index == inc.c.Nodes-1 {
-			return errFull
-		}
-		w.reach(step, crash)
-		return inc.ctx.Err()
-	}}
+	adjust(cfg, func(_ *incarnation, o *drain.Options) {
+		stoppingTiming(o)
+		o.Timing.Confirm, o.Timing.Poll, o.ReplaceAfter = 2*time.Second, 300*time.Millisecond, patience
+	})
+}
+
+// configure gives each old node its own handle of the bucket, and lets it crash at each durable step.
+func (w *sleepyWorld) configure(cfg *Config) {
+	hibernating(cfg, 20*time.Second, 8*time.Second)
+	adjust(cfg, func(inc *incarnation, o *member.Options) {
+		o.Bucket = bucketHandle(opener(tapped(w.shared, func(call bucketCall) error {
+			if w.blind.Load() {
+				return errBucketFault
+			}
+			return w.tap(inc.ctx, call, func() { w.old.crash(inc.index) })
+		})))
+	})
+	adjust(cfg, func(_ *incarnation, o *seal.Options) { o.Without = w.without.seal })
+	adjust(cfg, func(_ *incarnation, o *drain.Options) { o.Without = w.without.drain })
+	adjust(cfg, func(inc *incarnation, o *drain.Cluster) {
+		h := o.Hibernations.(hibernation.Record)
+		h.Without = w.without.archive
+		o.Hibernations, o.Gate = h, tappedGate{inc.Seal, func(step string) error {
+			if w.refuses && inc.index == inc.c.Nodes-1 {
+				return store.ErrFull
+			}
+			w.reach(step, func() { w.old.crash(inc.index) })
+			return inc.ctx.Err()
+		}}
+	})
 }
 
 // tappedGate makes steps of a node's suspension and resumption.
@@ -191,14 +188,8 @@ func (w *sleepyWorld) tap(ctx context.Context, call bucketCall, crash func()) er
 	return ctx.Err()
 }
 
-// run starts an old node's resume logic and its clients.
+// run starts an old node's clients.
 func (w *sleepyWorld) run(inc *incarnation) {
-	go func() {
-		if errors.Is(inc.drain.Run(inc.ctx), drain.ErrSuperseded) {
-			w.superseded.Store(inc.index, true)
-			w.old.crash(inc.index)
-		}
-	}()
 	go func() {
 		for k := 0; cluster.Sleep(inc.ctx, 100*time.Millisecond+time.Duration(inc.index)); k++ {
 			go w.writes.put(inc, fmt.Sprintf("key-%d-%d-%d", inc.index, inc.life, k), 1)
@@ -226,7 +217,7 @@ func (w *sleepyWorld) stop(first int, at ...int) {
 		stops.Go(func() {
 			time.Sleep(time.Duration(offset)*time.Millisecond + time.Duration(i))
 			inc := w.old.nodes[first+i].current()
-			inc.drain.Stop(inc.ctx, nil)
+			inc.Drain.Stop(inc.ctx, nil)
 			time.Sleep(50 * time.Millisecond)
 			w.old.crash(inc.index)
 		})
@@ -243,7 +234,7 @@ func (w *sleepyWorld) restart(i int) {
 func (w *sleepyWorld) supervise(i int, delay time.Duration) {
 	w.tasks.Go(func() {
 		for ; cluster.Sleep(w.ctx, delay); delay = 300 * time.Millisecond {
-			if _, lost := w.superseded.Load(i); lost {
+			if w.old.nodes[i].current().superseded.Load() {
 				return
 			}
 			if !w.old.nodes[i].current().alive() {
@@ -257,7 +248,7 @@ func (w *sleepyWorld) supervise(i int, delay time.Duration) {
 // it never defers to old nodes. It is restarted after a crash.
 func (w *sleepyWorld) launch(nodes int, delay time.Duration) {
 	w.tasks.Go(func() {
-		for ; w.next.Load() == nil && cluster.Sleep(w.ctx, delay); delay = 300 * time.Millisecond {
+		for ; w.next.Load() == nil && w.failure.Load() == nil && cluster.Sleep(w.ctx, delay); delay = 300 * time.Millisecond {
 			life, crash := context.WithCancel(w.ctx)
 			_ = w.bootstrapNext(life, nodes, tapped(w.shared, func(call bucketCall) error {
 				for w.slowNew && call.write && path.Base(call.key) == "RESUMED" && !w.exists(call.key) &&
@@ -281,20 +272,15 @@ func (w *sleepyWorld) bootstrapNext(ctx context.Context, nodes int, b *backup.Bu
 	}
 	cfg := stoppingConfig(w.old.seed+1, nodes)
 	cfg.Moving = false
+	cfg.origin = origin{clusterID: "next", generation: g.Generation + 1, begunFrom: g.Snapshot}
+	useBucket(&cfg, &backup.Bucket{Bucket: w.shared})
 	next := NewCluster(cfg)
-	f := next.founding
-	f.Snapshot = g.Snapshot
-	loading, cancel := context.WithTimeout(w.ctx, 5*time.Second)
-	defer cancel()
-	for _, n := range next.nodes {
-		inc := n.current()
-		if err := bootstrap.Load(loading, bootstrap.Options{
-			Self: inc.id, Founding: f, Initial: next.first, Table: inc.table, Replica: inc.replica, Meta: inc.volume,
-			Snapshots: bootstrap.FromBucket(opener(&backup.Bucket{Bucket: w.shared}), func() {}, "next"),
-			Wall:      inc.wall, Logger: next.logs,
-		}); err != nil {
-			err = fmt.Errorf("the next generation cannot load snapshot %s: %w", f.Snapshot, err)
+	for began := time.Now(); len(next.alive()) < nodes; time.Sleep(retryPause) {
+		if time.Since(began) > 5*time.Second {
+			err := fmt.Errorf("the next generation cannot load snapshot %s", g.Snapshot)
 			w.failure.Store(&err)
+			next.end()
+			return nil
 		}
 	}
 	w.next.Store(next)
@@ -317,7 +303,7 @@ func (w *sleepyWorld) exists(key string) bool {
 
 // recorded reports whether the bucket has the given object of the first hibernation.
 func (w *sleepyWorld) recorded(object string) bool {
-	return w.exists("clusters/" + archivedName + "/00000001/hibernations/00000001/" + object)
+	return w.exists("clusters/" + clusterName + "/00000001/hibernations/00000001/" + object)
 }
 
 // serving waits for a generation to answer a get, and returns one of its nodes, or nil.
@@ -327,7 +313,7 @@ func (w *sleepyWorld) serving(patience time.Duration) *incarnation {
 			return next.nodes[0].current()
 		}
 		for _, n := range w.old.nodes {
-			if inc := n.current(); w.lastRead.Load() > since.UnixNano() && inc.alive() && !inc.lifecycle.Closed() {
+			if inc := n.current(); w.lastRead.Load() > since.UnixNano() && inc.alive() && !inc.Lifecycle.Closed() {
 				return inc
 			}
 		}
@@ -337,9 +323,6 @@ func (w *sleepyWorld) serving(patience time.Duration) *incarnation {
 
 // verify checks that only one generation has served at a time, and that inc finds every acknowledged write.
 func (w *sleepyWorld) verify(inc *incarnation) error {
-	if err := w.failure.Load(); err != nil {
-		return *err
-	}
 	if sealed := w.sealedAt.Load(); sealed != 0 && w.lastRead.Load() > sealed {
 		return errors.New("an old node answered a get after empty nodes had taken over")
 	}

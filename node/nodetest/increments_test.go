@@ -33,11 +33,11 @@ func newIncrements(seed uint64, configure func(*Config)) *increments {
 	c := Config{
 		Seed: seed, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 2, Timeout: 400 * time.Millisecond,
 	}
+	store := &backup.Bucket{Bucket: memblob.OpenBucket(nil)}
+	useBucket(&c, store)
+	purgeWithoutSnapshots(&c)
 	configure(&c)
-	return &increments{
-		Cluster: NewCluster(c),
-		r:       rng{seed: seed}, store: &backup.Bucket{Bucket: memblob.OpenBucket(nil)}, values: map[string][]string{},
-	}
+	return &increments{Cluster: NewCluster(c), r: rng{seed: seed}, store: store, values: map[string][]string{}}
 }
 
 // write sets or deletes n random keys through a node.
@@ -85,20 +85,15 @@ func (w *increments) snapshot(node int, final bool) (*backup.Manifest, error) {
 	inc, name := w.nodes[node].current(), fmt.Sprint("after-", w.writes)
 	ctx, cancel := context.WithTimeout(inc.ctx, time.Minute)
 	defer cancel()
-	upgraded, now := func() bool { return true }, func(int) time.Duration { return 0 }
 	var err error
 	if final {
-		err = archive.New(archive.Options{
-			Self: inc.id, Founding: named(w.founding), Bucket: opener(w.store), Logger: w.logs, Upgraded: upgraded,
-			Merger:  func() archive.Merger { return inc.repairer.Merger(w.Quorum) },
-			Members: func() []ring.NodeInfo { return nil }, Ended: inc.seal.Ended,
-		}).FinalIncrement(ctx, name, now)
+		err = inc.Archiver.FinalIncrement(ctx, name, atOnce)
 	} else {
 		_, err = backup.New(backup.Options{
-			Bucket: w.store, Cluster: named(w.founding).ClusterID, Node: string(inc.id), Partitions: w.Partitions,
-			Leaves: archive.Leaves, Source: archive.Source{Replica: inc.repairer, Quorum: w.Quorum}, Layered: upgraded,
+			Bucket: w.store, Cluster: w.founding.ClusterID, Node: string(inc.id), Partitions: w.Partitions,
+			Leaves: archive.Leaves, Source: inc.source, Layered: func() bool { return true },
 			IsUserRecord: archive.IsUserRecord, Patience: time.Hour, Look: time.Second, Logger: w.logs,
-		}).Take(ctx, name, now)
+		}).Take(ctx, name, atOnce)
 	}
 	must(err)
 	m, err := backup.Open(ctx, w.store, name)
@@ -147,8 +142,8 @@ func TestIncrementalSnapshots(t *testing.T) {
 				case 3:
 					time.Sleep(time.Minute)
 					for _, n := range w.nodes {
-						n.current().repairer.Pass(n.current().ctx)
-						purged += n.current().repairer.Counters().Purged.Load()
+						n.current().Repairer.Pass(n.current().ctx)
+						purged += n.current().Repairer.Counters().Purged.Load()
 					}
 				}
 				if _, err := w.snapshot((node+w.r.intn(2))%3, w.r.chance(50)); err != nil {
@@ -183,12 +178,10 @@ func TestChangesAreFoundWithoutScans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var scanned atomic.Int64
 		w := newIncrements(1, func(c *Config) {
-			c.hooks = &hooks{replica: func(_ *incarnation, o *replica.Options) {
-				o.Storage = countedVolume{o.Storage, &scanned}
-			}}
+			adjust(c, func(_ *incarnation, o *replica.Options) { o.Storage = countedVolume{o.Storage, &scanned} })
 		})
 		defer w.end()
-		w.nodes[0].current().repairer.Pass(t.Context()) // replicas scan once after they start
+		w.nodes[0].current().Repairer.Pass(t.Context()) // replicas scan once after they start
 		w.write(0, 600)
 		_, err := w.snapshot(0, false)
 		if err != nil || scanned.Swap(0) == 0 {
@@ -203,7 +196,7 @@ func TestChangesAreFoundWithoutScans(t *testing.T) {
 				t.Fatalf("round %d: format %d, %v", round, m.Format, err)
 			}
 			inc := w.nodes[behind].current()
-			if diverged := inc.repairer.Pass(inc.ctx); final && diverged == 0 || inc.repairer.Pass(inc.ctx) != 0 {
+			if diverged := inc.Repairer.Pass(inc.ctx); final && diverged == 0 || inc.Repairer.Pass(inc.ctx) != 0 {
 				t.Errorf("round %d: %d leaves differed, or some still do", round, diverged)
 			}
 			if n := scanned.Load(); n > 0 {

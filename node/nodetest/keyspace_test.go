@@ -9,26 +9,15 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/data/keyspace"
+	"kai/node/internal/data/upgrade"
 	"kai/node/record"
 )
 
-// operatorKeys returns a running Keyspace on a node's coordinator and links, with some rules turned off.
-func operatorKeys(inc *incarnation, without keyspace.Rule) *keyspace.Keyspace {
-	k := keyspace.New(keyspace.Options{
-		Self: inc.id, Gate: inc.lifecycle, MaxValueBytes: 1 << 20, Wall: inc.wall, Without: without,
-	})
-	k.Attach(keyspace.Cluster{
-		Partitions: inc.c.Partitions, Quorum: inc.c.Quorum, Table: inc.table, Peers: inc.peer, Scan: inc.volume.Scan,
-		Open: inc.coordinator.Open,
-	})
-	go func() { must(k.Run(inc.ctx)) }()
-	return k
-}
-
-// staticCluster has a lossy network and no background work, so that long waits are cheap.
-func staticCluster(seed uint64) *Cluster {
+// staticCluster has a lossy network and little background work, so that long waits are cheap. It is held at version 1,
+// where flush_all deletes key by key.
+func staticCluster(seed uint64, without keyspace.Rule) *Cluster {
 	cfg := stoppingConfig(seed, 3)
-	cfg.Moving, cfg.ReplaceAfter = false, 0
+	cfg.Moving, cfg.ReplaceAfter, cfg.FlushTick, cfg.hold, cfg.withoutKeys = false, 0, time.Second, upgrade.V1, without
 	return NewCluster(cfg)
 }
 
@@ -50,12 +39,12 @@ func valueSize(inc *incarnation, key string) int {
 
 // playReplacedFlush postpones one node's delayed flush_all through another node.
 func playReplacedFlush(seed uint64, without keyspace.Rule) error {
-	c := staticCluster(seed)
+	c := staticCluster(seed, without)
 	defer c.end()
 	var writes ledger
 	first, second, client := c.nodes[0].current(), c.nodes[1].current(), c.nodes[2].current()
-	must(operatorKeys(first, without).FlushAll(first.ctx, time.Minute))
-	must(operatorKeys(second, without).FlushAll(second.ctx, 10*time.Minute))
+	must(first.Keys.FlushAll(first.ctx, time.Minute))
+	must(second.Keys.FlushAll(second.ctx, 10*time.Minute))
 	for k := range 20 {
 		writes.put(client, fmt.Sprint("key", k), 1)
 	}
@@ -76,7 +65,7 @@ func playReplacedFlush(seed uint64, without keyspace.Rule) error {
 // its records are newer than any in this one.
 func playRestoreMissing(seed uint64, without keyspace.Rule) error {
 	const keys = 40
-	c := staticCluster(seed)
+	c := staticCluster(seed, without)
 	defer c.end()
 	var writes ledger
 	var clients sync.WaitGroup
@@ -98,9 +87,7 @@ func playRestoreMissing(seed uint64, without keyspace.Rule) error {
 		return key, record.Append(nil, key, &saved), nil
 	}
 	inc := c.nodes[0].current()
-	k := operatorKeys(inc, without)
-	to := keyspace.Restorer{Keys: k, Open: k.Open}
-	_, err := to.RestoreWith(inc.ctx, console.RestoreOptions{Mode: console.RestoreMissing}, next)
+	_, err := inc.Restorer().RestoreWith(inc.ctx, console.RestoreOptions{Mode: console.RestoreMissing}, next)
 	must(err)
 	clients.Wait()
 	for k := 1; k < keys; k += 2 {

@@ -139,7 +139,7 @@ func (c *Cluster) agree(confs []ring.Configuration) bool {
 			continue
 		}
 		for p := range confs {
-			if inc.table.Configuration(ring.Partition(p)).Epoch != confs[p].Epoch {
+			if inc.Table.Configuration(ring.Partition(p)).Epoch != confs[p].Epoch {
 				return false
 			}
 		}
@@ -155,7 +155,7 @@ func (c *Cluster) unsettled() (s string) {
 			s += fmt.Sprintf("\npartition %d: %+v, wanted at %v", p, confs[p], list)
 		}
 		for _, n := range c.nodes {
-			if own := n.current().table.Configuration(ring.Partition(p)); n.current().alive() && own.Epoch != confs[p].Epoch {
+			if own := n.current().Table.Configuration(ring.Partition(p)); n.current().alive() && own.Epoch != confs[p].Epoch {
 				s += fmt.Sprintf("\npartition %d: epoch %d, node %d has %+v", p, confs[p].Epoch, n.index, own)
 			}
 		}

@@ -31,7 +31,7 @@ func TestLateDeathIsInASnapshot(t *testing.T) {
 		done := make(chan message.Status, 1)
 		call := &message.Call{Completion: completion(func(call *message.Call) { done <- call.Reply.Status })}
 		call.Request = message.Request{Kind: message.Accept, Epoch: 1, Key: key, Hash: ring.Hash(key), Record: record.Append(nil, key, &rec)}
-		go last.replica.Learn(call)
+		go last.Replica.Learn(call)
 		if s := <-done; s != message.OK {
 			t.Fatal(s)
 		}
@@ -39,12 +39,12 @@ func TestLateDeathIsInASnapshot(t *testing.T) {
 
 		first := c.nodes[0].current()
 		s := &snapshot{cut: first.wall(), rows: make([][]item, 1)}
-		if _, err := first.repairer.Gather(t.Context(), 0, c.Quorum); err != nil {
+		if _, err := first.Repairer.Gather(t.Context(), 0, c.Quorum); err != nil {
 			t.Fatal(err)
 		}
 		var held record.Record
 		leaf := []int{message.Leaf(ring.Hash(key))}
-		if err := first.repairer.Own(t.Context(), 0, leaf, func(_ uint64, k, enc []byte) error {
+		if err := first.Repairer.Own(t.Context(), 0, leaf, func(_ uint64, k, enc []byte) error {
 			if string(k) == string(key) {
 				return record.Decode(key, append([]byte(nil), enc...), &held)
 			}
@@ -52,14 +52,12 @@ func TestLateDeathIsInASnapshot(t *testing.T) {
 		}, func() error { return nil }); err != nil {
 			t.Fatal(err)
 		}
-		c.bucket.mu.Lock()
-		c.bucket.complete = append(c.bucket.complete, s)
-		c.bucket.mu.Unlock()
+		c.bucket.add(s)
 
 		for range 10 {
 			time.Sleep(time.Minute)
 			for _, n := range c.nodes {
-				n.current().repairer.Pass(t.Context())
+				n.current().Repairer.Pass(t.Context())
 			}
 		}
 		if r := c.ask(t, 0, record.Op{Kind: record.Get, Key: key}); r.Status != record.NotFound {
@@ -70,13 +68,11 @@ func TestLateDeathIsInASnapshot(t *testing.T) {
 			t.Errorf("the newest snapshot brings back what was deleted: %+v", r)
 		}
 		// The next one has the deletion.
-		c.bucket.mu.Lock()
-		c.bucket.complete = append(c.bucket.complete, &snapshot{cut: first.wall(), rows: make([][]item, 1)})
-		c.bucket.mu.Unlock()
+		c.bucket.add(&snapshot{cut: first.wall(), rows: make([][]item, 1)})
 		for range 10 {
 			time.Sleep(time.Minute)
 			for _, n := range c.nodes {
-				n.current().repairer.Pass(t.Context())
+				n.current().Repairer.Pass(t.Context())
 			}
 		}
 		if n := len(c.nodes[0].disk.records); n != 0 {

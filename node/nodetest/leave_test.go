@@ -23,7 +23,7 @@ func TestWhoLeavesKnowsWhatMovesToIt(t *testing.T) {
 		defer c.end()
 		time.Sleep(5 * time.Second)
 		leaver := c.nodes[2].current()
-		if !leaver.mover.Informed() {
+		if !leaver.Topology.Mover().Informed() {
 			t.Fatal("the others have not told what they know")
 		}
 		cut := func(on bool) {
@@ -35,17 +35,17 @@ func TestWhoLeavesKnowsWhatMovesToIt(t *testing.T) {
 		cut(true)
 		joint := ring.Configuration{Epoch: 2, Members: []ring.NodeID{nodeID(0), nodeID(1)}, Next: []ring.NodeID{nodeID(0), nodeID(1), nodeID(2)}}
 		c.nodes[1].current().adopt(0, joint)
-		leaver.mover.Doubt()
+		leaver.Topology.Mover().Doubt()
 		for range 100 {
-			if time.Sleep(10 * time.Millisecond); leaver.mover.Informed() {
+			if time.Sleep(10 * time.Millisecond); leaver.Topology.Mover().Informed() {
 				t.Fatal("nobody can have answered")
 			}
 		}
 		cut(false)
-		for !leaver.mover.Informed() {
+		for !leaver.Topology.Mover().Informed() {
 			time.Sleep(time.Millisecond)
 		}
-		if conf := leaver.table.Configuration(0); !conf.Has(leaver.id) && conf.Epoch < 3 {
+		if conf := leaver.Table.Configuration(0); !conf.Has(leaver.id) && conf.Epoch < 3 {
 			t.Errorf("it knows only %+v", conf)
 		}
 	})
@@ -115,5 +115,5 @@ func toNAndBack(t *testing.T, q ring.Quorum, seed uint64) {
 // requestDrain runs kai drain. It retries, because gossip may briefly show too few live nodes.
 func requestDrain(t *testing.T, inc *incarnation, shrink bool) {
 	t.Helper()
-	testwait.Until(t, "the node accepts the drain", func() bool { return inc.drain.SetDrain(true, shrink) == nil })
+	testwait.Until(t, "the node accepts the drain", func() bool { return inc.Drain.SetDrain(true, shrink) == nil })
 }

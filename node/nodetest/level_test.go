@@ -23,7 +23,7 @@ func TestLevelThoughOneHasNotForgotten(t *testing.T) {
 			t.Fatalf("%+v", r)
 		}
 		time.Sleep(time.Minute)
-		dead, err := c.nodes[0].current().replica.Dead(0, nil, time.Second, 10)
+		dead, err := c.nodes[0].current().Replica.Dead(0, nil, time.Second, 10)
 		if err != nil || dead.Count != 1 {
 			t.Fatalf("%+v %v", dead, err)
 		}
@@ -32,7 +32,7 @@ func TestLevelThoughOneHasNotForgotten(t *testing.T) {
 			done := make(chan message.Reply, 1)
 			call := &message.Call{Completion: completion(func(call *message.Call) { done <- call.Reply })}
 			call.Request = message.Request{Kind: message.Purge, Digest: confirm, Epoch: 1, Ballot: dead.Fence, Items: dead.Items}
-			c.nodes[i].current().replica.Send(call)
+			c.nodes[i].current().Replica.Send(call)
 			if r := <-done; r.Status != message.OK || len(r.Items) != 1 || r.Items[0] != 1 {
 				t.Fatalf("node %d, confirm %v: %s %v", i, confirm, r.Status, r.Items)
 			}
@@ -43,7 +43,7 @@ func TestLevelThoughOneHasNotForgotten(t *testing.T) {
 		ask(0, false)
 		ask(1, false)
 		for i, n := range c.nodes {
-			if leaves, err := n.current().repairer.Level(t.Context(), 0); leaves != 0 || err != nil {
+			if leaves, err := n.current().Repairer.Level(t.Context(), 0); leaves != 0 || err != nil {
 				t.Errorf("node %d: %d leaves differ, %v", i, leaves, err)
 			}
 		}
@@ -52,7 +52,7 @@ func TestLevelThoughOneHasNotForgotten(t *testing.T) {
 		c.set(t, 0, "missed", "value")
 		c.start(2)
 		time.Sleep(time.Second)
-		late := c.nodes[2].current().repairer
+		late := c.nodes[2].current().Repairer
 		if leaves, err := late.Level(t.Context(), 0); leaves == 0 || err != nil {
 			t.Errorf("a node that has missed a write: %d leaves differ, %v", leaves, err)
 		}

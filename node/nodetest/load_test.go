@@ -19,9 +19,7 @@ func (c *Cluster) snapshot(t *testing.T) {
 		rows, err := c.upload(&r, 0)
 		if err == nil {
 			s.rows[0] = rows
-			c.bucket.mu.Lock()
-			c.bucket.complete = append(c.bucket.complete, s)
-			c.bucket.mu.Unlock()
+			c.bucket.add(s)
 			return
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -44,10 +42,10 @@ func TestLoadWhileMembersForget(t *testing.T) {
 			if r := c.ask(t, 0, record.Op{Kind: record.Delete, Key: []byte("dies")}); r.Status != record.Deleted {
 				t.Fatalf("not deleted: %+v", r)
 			}
-			now := c.nodes[0].current().table.Configuration(0)
+			now := c.nodes[0].current().Table.Configuration(0)
 			joint := ring.Configuration{Epoch: now.Epoch + 1, Members: now.Members, Next: []ring.NodeID{nodeID(0), nodeID(1), nodeID(3)}}
 			key := placement.DecisionKey(0, joint.Epoch, 1)
-			if _, err := c.nodes[0].current().coordinator.Decide(t.Context(), key, placement.AppendConfiguration(nil, joint)); err != nil {
+			if _, err := c.nodes[0].current().Coordinator.Decide(t.Context(), key, placement.AppendConfiguration(nil, joint)); err != nil {
 				t.Fatal(err)
 			}
 			c.nodes[3].current().adopt(0, joint)
@@ -56,13 +54,13 @@ func TestLoadWhileMembersForget(t *testing.T) {
 				c.snapshot(t)
 			}
 			time.Sleep(time.Second)
-			if purged := c.nodes[0].current().repairer.Counters().Purged.Load(); purged > 0 != (without != 0) {
+			if purged := c.nodes[0].current().Repairer.Counters().Purged.Load(); purged > 0 != (without != 0) {
 				t.Errorf("without rules %d: %d forgotten", without, purged)
 			}
 			c.crash(0) // the new member will be in every quorum
 			time.Sleep(10 * time.Second)
-			after := c.nodes[1].current().table.Configuration(0)
-			if len(after.Next) > 0 || !after.Has(nodeID(3)) || c.nodes[3].current().mover.Counters().LoadedRecords.Load() == 0 {
+			after := c.nodes[1].current().Table.Configuration(0)
+			if len(after.Next) > 0 || !after.Has(nodeID(3)) || c.nodes[3].current().Topology.Mover().Counters().LoadedRecords.Load() == 0 {
 				t.Fatalf("not moved, or nothing loaded: %+v", after)
 			}
 			c.want(t, 1, "stays", "here")
@@ -93,11 +91,11 @@ func TestLoadAfterRecovery(t *testing.T) {
 			c.recover(t, 3)
 			time.Sleep(time.Second)
 			c.want(t, 4, "key", "old")
-			if err := c.nodes[2].current().mover.Move(t.Context(), 0, []ring.NodeID{nodeID(2), nodeID(3), nodeID(4)}); err != nil {
+			if err := c.nodes[2].current().Topology.Mover().Move(t.Context(), 0, []ring.NodeID{nodeID(2), nodeID(3), nodeID(4)}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(3 * time.Second)
-			if now := c.nodes[2].current().table.Configuration(0); len(now.Members) != 3 || len(now.Next) > 0 {
+			if now := c.nodes[2].current().Table.Configuration(0); len(now.Members) != 3 || len(now.Next) > 0 {
 				t.Fatalf("after the move: %+v", now)
 			}
 			c.crash(2)
@@ -133,13 +131,13 @@ func TestLoadWithoutTheNewest(t *testing.T) {
 		c.bucket.mu.Lock()
 		c.bucket.complete = c.bucket.complete[:1]
 		c.bucket.mu.Unlock()
-		if err := c.nodes[0].current().mover.Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(3)}); err != nil {
+		if err := c.nodes[0].current().Topology.Mover().Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(3)}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
 		c.crash(0) // the new member will be in every quorum
 		time.Sleep(time.Second)
-		if after := c.nodes[1].current().table.Configuration(0); len(after.Next) > 0 || !after.Has(nodeID(3)) {
+		if after := c.nodes[1].current().Table.Configuration(0); len(after.Next) > 0 || !after.Has(nodeID(3)) {
 			t.Fatalf("not moved: %+v", after)
 		}
 		c.want(t, 1, "stays", "here")

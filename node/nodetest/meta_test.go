@@ -2,7 +2,6 @@ package nodetest
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"math"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"kai/node/internal/member"
 	"kai/node/memcache"
 	"kai/node/quorum"
 )
@@ -23,6 +23,7 @@ import (
 // metaRun has clients send meta commands through the real protocol server of any node, and keeps a history per key.
 type metaRun struct {
 	cluster *Cluster
+	ports   *clientPorts
 	start   time.Time
 
 	mu        sync.Mutex
@@ -67,36 +68,23 @@ func (cl *metaClient) choose() metaCommand {
 }
 
 // exchange pipelines commands to inc. A command that was not applied gets the code SERVER_ERROR.
-func exchange(inc *incarnation, timeout time.Duration, commands []metaCommand) []metaReply {
-	ctx, stop := context.WithCancel(context.Background())
-	ln := make(pipeListener)
-	server := memcache.NewServer(memcache.Options{
-		Store: sessionStore(inc.session), Expiration: true, RequestTimeout: timeout, Order: memcache.OrderKey,
-	})
-	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(ctx, ln) })
-	near, far := net.Pipe()
-	ln <- far
+func (m *metaRun) exchange(inc *incarnation, commands []metaCommand) []metaReply {
 	var pipeline strings.Builder
 	for _, c := range commands {
 		pipeline.WriteString(c.String())
 	}
-	_, _ = io.WriteString(near, pipeline.String())
-	replies, lines := make([]metaReply, len(commands)), bufio.NewScanner(near)
-	for i := range replies {
-		if reply := readMetaReply(lines); inc.alive() { // a dead process sends nothing
-			replies[i] = reply
+	replies := make([]metaReply, len(commands))
+	m.ports.connect(inc, func(conn net.Conn) {
+		_, _ = io.WriteString(conn, pipeline.String())
+		lines := bufio.NewScanner(conn)
+		for i := range replies {
+			if reply := readMetaReply(lines); inc.alive() { // a dead process sends nothing
+				replies[i] = reply
+			}
 		}
-	}
-	near.Close()
-	stop()
-	serving.Wait()
+	})
 	return replies
 }
-
-type sessionStore func() memcache.Session
-
-func (s sessionStore) Session() memcache.Session { return s() }
 
 func readMetaReply(lines *bufio.Scanner) (reply metaReply) {
 	if !lines.Scan() || strings.Contains(lines.Text(), "outcome unknown") {
@@ -130,7 +118,7 @@ func (cl *metaClient) work() {
 			commands = append(commands, cl.choose())
 		}
 		call := time.Since(m.start)
-		for i, reply := range exchange(inc, m.cluster.Timeout, commands) {
+		for i, reply := range m.exchange(inc, commands) {
 			cl.record(commands[i], reply, call)
 		}
 	}
@@ -169,7 +157,8 @@ func playMeta(t *testing.T, without quorum.Rule, seed uint64) (wins int, illegal
 		s.Config.RealStore, s.Config.Skew = seed%8 == 2, 50*time.Millisecond
 	}
 	s.Config.Seed, s.Config.Without = seed, without
-	m := &metaRun{histories: map[string][]porcupine.Operation{}}
+	adjust(&s.Config, func(_ *incarnation, o *member.Options) { o.Config.PipelineOrder = memcache.OrderKey })
+	m := &metaRun{ports: openClientPorts(&s.Config), histories: map[string][]porcupine.Operation{}}
 	synctest.Test(t, func(*testing.T) {
 		m.cluster, m.start = NewCluster(s.Config), time.Now()
 		stop := make(chan struct{})

@@ -15,7 +15,7 @@ import (
 func (c *Cluster) tell(i int, q message.Request) message.Reply {
 	done := make(chan message.Reply, 1)
 	q.Hash = ring.Hash(q.Key)
-	c.nodes[i].current().replica.Send(&message.Call{Request: q, Completion: completion(func(call *message.Call) {
+	c.nodes[i].current().Replica.Send(&message.Call{Request: q, Completion: completion(func(call *message.Call) {
 		r := call.Reply
 		r.Record = append([]byte(nil), r.Record...)
 		done <- r
@@ -50,7 +50,7 @@ func TestMinorityAmongMoves(t *testing.T) {
 			t.Fatal(r.Status)
 		}
 		// 2. The partition begins to move from 0, 1, 2 to 0, 1, 3.
-		if err := c.nodes[0].current().mover.Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(3)}); err != nil {
+		if err := c.nodes[0].current().Topology.Mover().Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(3)}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
@@ -66,9 +66,9 @@ func TestMinorityAmongMoves(t *testing.T) {
 		// 4. Node 3 pulls. Node 1 is cut off; the others end the move.
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go func() { _ = c.nodes[3].current().mover.Run(ctx) }()
+		go func() { _ = c.nodes[3].current().Topology.Mover().Run(ctx) }()
 		time.Sleep(2 * time.Second)
-		if !c.nodes[3].current().replica.Pulled(0, 2) {
+		if !c.nodes[3].current().Replica.Pulled(0, 2) {
 			t.Fatal("not pulled")
 		}
 		cut := func(node int, on bool) {
@@ -78,10 +78,10 @@ func TestMinorityAmongMoves(t *testing.T) {
 			}
 		}
 		cut(1, true)
-		go func() { _ = c.nodes[0].current().mover.Run(ctx) }()
+		go func() { _ = c.nodes[0].current().Topology.Mover().Run(ctx) }()
 		time.Sleep(3 * time.Second)
 		for i, epoch := range []uint32{3, 2, 3, 3} {
-			if now := c.nodes[i].current().table.Configuration(0).Epoch; now != epoch {
+			if now := c.nodes[i].current().Table.Configuration(0).Epoch; now != epoch {
 				t.Fatalf("node %d is at epoch %d", i, now)
 			}
 		}
@@ -98,7 +98,7 @@ func TestMinorityAmongMoves(t *testing.T) {
 		cut(1, false)
 		cut(3, true)
 		time.Sleep(3 * time.Second)
-		c.nodes[1].current().adopt(0, c.nodes[0].current().table.Configuration(0)) // its mover would learn it
+		c.nodes[1].current().adopt(0, c.nodes[0].current().Table.Configuration(0)) // its mover would learn it
 		time.Sleep(time.Second)
 		if now := read(); now != was {
 			t.Errorf("read %q, then %q, though nobody has written since (the late accept: %s)", was, now, r.Status)

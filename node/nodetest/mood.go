@@ -1,7 +1,6 @@
 package nodetest
 
 import (
-	"errors"
 	"sync"
 	"time"
 
@@ -64,8 +63,6 @@ func (m *mood) fetch(key []byte, look func()) {
 	m.mu.Unlock()
 }
 
-var errFull = errors.New("nodetest: disk full")
-
 // refusal is why the disk takes nothing now, or nil. Small named values may use the reserve.
 func (m *mood) refusal(meta bool) error {
 	if m.Busy == 0 {
@@ -76,11 +73,11 @@ func (m *mood) refusal(meta bool) error {
 	case x%100 >= uint64(m.Busy):
 		return nil
 	case x/100%3 != 0:
-		return errBusy
+		return store.ErrBusy
 	case meta:
 		return nil
 	}
-	return errFull
+	return store.ErrFull
 }
 
 // slowTable takes its time to answer. The records of one life of a store are read through it.

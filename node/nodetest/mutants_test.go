@@ -115,15 +115,11 @@ func TestMutants(t *testing.T) {
 		}), seeds: 3000},
 		{Scenario: with(base("slots are chosen from gossip"), func(s *Scenario) {
 			scaling(s)
-			s.Config.hooks = &hooks{topology: func(_ *incarnation, o *topology.Options) {
-				o.Without = topology.RuleSlotRegister
-			}}
+			adjust(&s.Config, func(_ *incarnation, o *topology.Options) { o.Without = topology.RuleSlotRegister })
 		}), seeds: 1000, fault: "slot "},
 		{Scenario: with(base("nodes leave without a handover"), func(s *Scenario) {
 			scaling(s)
-			s.Config.hooks = &hooks{drain: func(_ *incarnation, o *drain.Options, _ *drain.Cluster) {
-				o.Without = drain.RuleHandOver
-			}}
+			adjust(&s.Config, func(_ *incarnation, o *drain.Options) { o.Without = drain.RuleHandOver })
 		}), seeds: 1000, fault: "partition "},
 	}
 	if raceEnabled {

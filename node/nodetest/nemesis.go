@@ -76,7 +76,7 @@ func (c *Cluster) pickNode(r *rng) int {
 	// By whoever is first of those that run: there is no table above all.
 	for _, n := range c.nodes {
 		if inc := n.current(); inc != nil && inc.alive() {
-			conf := inc.table.Configuration(p)
+			conf := inc.Table.Configuration(p)
 			members := slices.Concat(conf.Members, conf.Next)
 			return c.index[members[r.intn(len(members))]]
 		}
@@ -201,9 +201,9 @@ func (c *Cluster) move(r *rng, resizes bool) {
 		}
 		go func() { // it fails when nobody can decide
 			if undo {
-				_ = inc.mover.Undo(inc.ctx, p)
+				_ = inc.Topology.Mover().Undo(inc.ctx, p)
 			} else {
-				_ = inc.mover.Move(inc.ctx, p, next)
+				_ = inc.Topology.Mover().Move(inc.ctx, p, next)
 			}
 		}()
 	}

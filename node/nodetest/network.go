@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -270,7 +271,7 @@ func (n *network) checkUsedUp() {
 
 // deliver hands a request frame to the node at the end of l.
 func (c *Cluster) deliver(l *link, frame []byte) bool {
-	inc := c.nodes[l.to].current()
+	inc := cmp.Or(c.nodes[l.to].loading.Load(), c.nodes[l.to].current())
 	if inc == nil || !inc.alive() {
 		return false
 	}
@@ -296,7 +297,7 @@ func (c *Cluster) deliver(l *link, frame []byte) bool {
 		}
 	})
 	once := call.Kind == message.Mutate || call.Kind == message.Flush // a link never repeats these
-	inc.serve(call)
+	inc.Send(call)
 	useUp(call)
 	return !once && !refused.Load()
 }

@@ -2,7 +2,6 @@ package nodetest
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -13,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/session"
 	"kai/node/memcache"
 	"kai/node/record"
 )
@@ -22,6 +22,7 @@ import (
 // one is a violation if the order of the two commands is promised and the earlier one had a definite outcome.
 type orderRun struct {
 	cluster *Cluster
+	ports   *clientPorts
 	options memcache.Options
 	writes  []orderedWrite // write i creates the key "k<i>"
 	decided atomic.Int64   // about how many of them have an outcome
@@ -55,17 +56,14 @@ func (o *orderRun) promised(i, j int) bool {
 	return false
 }
 
-// outcomeTap is a Store that records the outcomes of one session's writes.
+// outcomeTap is a session that records the outcomes of its writes.
 type outcomeTap struct {
-	run     *orderRun
-	session memcache.Session
+	session.Session
+	run *orderRun
 }
 
-func (t outcomeTap) Session() memcache.Session { return t }
-func (t outcomeTap) Close()                    { t.session.Close() }
-
 func (t outcomeTap) Execute(ops []record.Op, results []record.Result) time.Duration {
-	took := t.session.Execute(ops, results)
+	took := t.Session.Execute(ops, results)
 	t.run.mu.Lock()
 	defer t.run.mu.Unlock()
 	for i := range ops {
@@ -77,33 +75,11 @@ func (t outcomeTap) Execute(ops []record.Op, results []record.Result) time.Durat
 	return took
 }
 
-// pipeListener accepts the connections that are sent to it.
-type pipeListener chan net.Conn
-
-func (l pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
-func (l pipeListener) Close() error   { close(l); return nil }
-
-func (l pipeListener) Accept() (net.Conn, error) {
-	if nc, ok := <-l; ok {
-		return nc, nil
-	}
-	return nil, net.ErrClosed
-}
-
-// connect runs use on a client connection to inc.
-func (o *orderRun) connect(inc *incarnation, use func(net.Conn)) {
-	options := o.options
-	options.Store, options.RequestTimeout = outcomeTap{o, inc.session()}, o.cluster.Timeout
-	ctx, stop := context.WithCancel(context.Background())
-	ln := make(pipeListener)
-	var server sync.WaitGroup
-	server.Go(func() { _ = memcache.NewServer(options).Serve(ctx, ln) })
-	near, far := net.Pipe()
-	ln <- far
-	use(near)
-	near.Close()
-	stop()
-	server.Wait()
+// tuneServer applies the run's order and rules to a node's server, and taps its sessions.
+func (o *orderRun) tuneServer(_ *incarnation, server *memcache.Options) {
+	open := server.Open
+	server.Order, server.Without = o.options.Order, o.options.Without
+	server.Open = func(client session.Client) session.Session { return outcomeTap{open(client), o} }
 }
 
 func (o *orderRun) write(nc net.Conn) {
@@ -152,6 +128,8 @@ func (o *orderRun) run(seed uint64) {
 	if seed%2 == 0 {
 		cfg.Faults, cfg.LongSyncs, trouble = Faults{Slow: 3}, true, Trouble{}
 	}
+	adjust(&cfg, o.tuneServer)
+	o.ports = openClientPorts(&cfg)
 	c := NewCluster(cfg)
 	o.cluster = c
 	stop := make(chan struct{})
@@ -164,12 +142,12 @@ func (o *orderRun) run(seed uint64) {
 			for r := (rng{seed: mix(seed, 102, uint64(i))}); !done.Load(); time.Sleep(5 * time.Millisecond) {
 				if inc := n.current(); inc.alive() {
 					more := func() bool { return inc.alive() && !done.Load() }
-					o.connect(inc, func(nc net.Conn) { o.read(nc, &r, more) })
+					o.ports.connect(inc, func(nc net.Conn) { o.read(nc, &r, more) })
 				}
 			}
 		})
 	}
-	o.connect(c.nodes[0].current(), o.write)
+	o.ports.connect(c.nodes[0].current(), o.write)
 	done.Store(true)
 	close(stop)
 	others.Wait()

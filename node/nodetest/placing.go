@@ -7,40 +7,16 @@ import (
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/topology"
 	"kai/node/placement"
-	"kai/node/quorum"
 	"kai/node/ring"
 )
 
 // moverTick is how often movers look for something to do, if the scenario does not say.
 const moverTick = 7 * time.Millisecond
 
-// openTable opens the configurations on a node's disk, and has its coordinator and mover hear of new ones
-// as those of a whole node do.
-func (c *Cluster) openTable(inc *incarnation) *placement.Table {
-	confs, err := topology.LoadConfigurations(inc.volume, c.first)
-	must(err)
-	t, err := placement.New(c.founding, confs, func(p ring.Partition, conf ring.Configuration) {
-		inc.coordinator.SetRoutes(inc.coordinator.Routes().With(p, conf, inc.peer))
-		inc.topology.Wake(p)
-	})
-	if err != nil {
-		panic(err)
-	}
-	return t
-}
-
-func (i *incarnation) configurations() []ring.Configuration { return cluster.Configurations(i.table) }
-
-// peer is the way to a node.
-func (i *incarnation) peer(id ring.NodeID) quorum.Replica {
-	if id == i.id {
-		return i.replica
-	}
-	return i.links[i.c.index[id]]
-}
+func (i *incarnation) configurations() []ring.Configuration { return cluster.Configurations(i.Table) }
 
 func (i *incarnation) adopt(p ring.Partition, conf ring.Configuration) {
-	topology.Adopt(i.replica, p, conf)
+	topology.Adopt(i.Replica, p, conf)
 }
 
 // tuneMover disables planning from gossip in scenarios where the nemesis or the test chooses the moves.

@@ -11,9 +11,9 @@ import (
 func TestPurgeMutants(t *testing.T) {
 	for name, mutate := range map[string]func(*Config){
 		"replicas confirm late arrivals": func(c *Config) {
-			c.hooks.replica = func(_ *incarnation, o *replica.Options) { o.PurgeAge = nil }
+			adjust(c, func(_ *incarnation, o *replica.Options) { o.PurgeAge = nil })
 		},
-		"late arrivals are lost in a crash": func(c *Config) { c.hooks.replica = forgetArrivals },
+		"late arrivals are lost in a crash": func(c *Config) { adjust(c, forgetArrivals) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			if !lateDeletion(t, mutate) {

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/member"
 	"kai/node/internal/testwait"
 	"kai/node/message"
 	"kai/node/record"
@@ -21,23 +23,15 @@ type graveyard struct {
 	t *testing.T
 }
 
-// newGraveyard starts three nodes. adjust, if not nil, changes the configuration first.
-func newGraveyard(t *testing.T, adjust func(*Config)) graveyard {
+// newGraveyard starts three nodes. change, if not nil, changes the configuration first.
+func newGraveyard(t *testing.T, change func(*Config)) graveyard {
 	config := Config{
 		Seed: 1, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, WideAfter: 2,
 		PurgeAge: time.Second, Snapshots: true, Repairing: true, RepairPause: 3 * time.Second,
-		hooks: &hooks{
-			open: func(i *incarnation) { must(i.replica.ResumeArrivals(uint64(i.life-1), uint64(i.life))) },
-			purgeAge: func(_ *incarnation, age time.Duration) time.Duration {
-				if age > 0 {
-					age += replica.MaxLead + time.Second
-				}
-				return age
-			},
-		},
 	}
-	if adjust != nil {
-		adjust(&config)
+	adjust(&config, func(_ *incarnation, o *archive.HorizonOptions) { o.Margin = 0 })
+	if change != nil {
+		change(&config)
 	}
 	return graveyard{NewCluster(config), t}
 }
@@ -54,9 +48,7 @@ func (g graveyard) beginSnapshot() (complete func()) {
 		return err == nil
 	})
 	return func() {
-		g.bucket.mu.Lock()
-		defer g.bucket.mu.Unlock()
-		g.bucket.complete = append(g.bucket.complete, s)
+		g.bucket.add(s)
 	}
 }
 
@@ -110,10 +102,10 @@ func (g graveyard) restart(i int) {
 // writeForMinutes has a client write every second, and takes a snapshot every minute. It reports whether a deletion was
 // ever purged before a snapshot had it, and how many records of the first minute are left in the end.
 func writeForMinutes(
-	t *testing.T, adjust func(*Config), deletes bool, trouble func(g graveyard, second int),
+	t *testing.T, change func(*Config), deletes bool, trouble func(g graveyard, second int),
 ) (resurrects bool, left int) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGraveyard(t, adjust)
+		g := newGraveyard(t, change)
 		defer g.end()
 		key := func(n int) string { return fmt.Sprintf("%d:%02d", n/60, n%60) }
 		var complete func()
@@ -182,12 +174,12 @@ func TestShortWakesPurge(t *testing.T) {
 		time.Sleep(time.Hour)
 		for i := range g.nodes {
 			g.start(i)
-			must(g.nodes[i].current().replica.Seal()) // until the cluster has resumed
+			must(g.nodes[i].current().Replica.Seal()) // until the cluster has resumed
 		}
 		g.beginSnapshot()() // the schedule begins one at once
 		time.Sleep(2 * time.Second)
 		for _, n := range g.nodes {
-			n.current().replica.Unseal()
+			n.current().Replica.Unseal()
 		}
 		time.Sleep(10 * time.Second)
 		if n := g.stored("session"); n > 0 {
@@ -198,9 +190,9 @@ func TestShortWakesPurge(t *testing.T) {
 
 // lateDeletion has a tombstone reach node 2 alone, a snapshot miss it, and repair spread it afterwards. Then all nodes
 // crash. It reports whether the tombstone is purged before the next snapshot.
-func lateDeletion(t *testing.T, adjust func(*Config)) (resurrects bool) {
+func lateDeletion(t *testing.T, change func(*Config)) (resurrects bool) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGraveyard(t, adjust)
+		g := newGraveyard(t, change)
 		defer g.end()
 		key := []byte("dies")
 		g.set(t, 0, "dies", "alive")
@@ -213,7 +205,7 @@ func lateDeletion(t *testing.T, adjust func(*Config)) (resurrects bool) {
 			Kind: record.Tombstone, Version: stamp, CAS: stamp, Ballot: record.Ballot{Epoch: 1, Stamp: stamp},
 		}
 		done := make(chan message.Status, 1)
-		go last.replica.Learn(&message.Call{
+		go last.Replica.Learn(&message.Call{
 			Completion: completion(func(call *message.Call) { done <- call.Reply.Status }),
 			Request: message.Request{
 				Kind: message.Accept, Epoch: 1, Key: key, Hash: ring.Hash(key),
@@ -265,8 +257,8 @@ func TestLateDeletionOutlivesRestarts(t *testing.T) {
 // A release that records no arrivals has run in between, so the store names no previous run.
 func TestLateDeletionOutlivesADowngrade(t *testing.T) {
 	if lateDeletion(t, func(c *Config) {
-		c.hooks.replica = forgetArrivals
-		c.hooks.open = func(i *incarnation) { must(i.replica.ResumeArrivals(0, uint64(i.life))) }
+		adjust(c, forgetArrivals)
+		adjust(c, func(_ *incarnation, o *member.Options) { o.Store.(*volume).previous = 0 })
 	}) {
 		t.Error("the newest snapshot brings back what was deleted")
 	}

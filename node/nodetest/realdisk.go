@@ -1,22 +1,18 @@
 package nodetest
 
 import (
-	"context"
 	"math/rand/v2"
 	"sync"
 	"time"
 
-	"kai/node/replica"
+	"kai/node/internal/member"
 	"kai/node/ring"
 	"kai/node/store"
 )
 
 // medium is what one incarnation writes to.
 type medium interface {
-	replica.Storage
-	replica.Scanner
-	replica.Purger
-	replica.Journal
+	member.Store
 	fail()
 	abort()
 }
@@ -45,19 +41,16 @@ func (d *realDisk) wipe() {
 // crash loses what was not synced, but for a random part that reached the disk all the same.
 func (d *realDisk) crash() { d.disk, d.table = d.disk.Crash(d.rng), d.table.Crash(d.rng) }
 
-// open starts the store on what the disk holds.
-func (d *realDisk) open(m *mood) (*realVolume, error) {
-	s, err := store.Open(store.Options{
-		Disk: d.disk, Table: &slowTable{d.table, m}, MaxRecordBytes: 4 << 10, CacheBytes: 64 << 10, OverlayBytes: 32 << 10,
-		QueueBytes: 64 << 10, SegmentBytes: 16 << 10, MemTableBytes: 16 << 10, MemTables: 1, ReserveBytes: -1,
-		Blobs: func() bool { return true }, BlobBytes: 64, Without: d.without,
-	})
+// open opens the store on what the disk holds, with a member's options at a size that a history fills.
+func (d *realDisk) open(o store.Options, m *mood) (*realVolume, error) {
+	o.Disk, o.Table, o.Without = d.disk, &slowTable{d.table, m}, d.without
+	o.MaxRecordBytes, o.CacheBytes, o.OverlayBytes, o.HeadroomBytes, o.QueueBytes = 4<<10, 64<<10, 32<<10, 0, 64<<10
+	o.SegmentBytes, o.MemTableBytes, o.MemTables, o.ReserveBytes, o.BlobBytes = 16<<10, 16<<10, 1, -1, 64
+	s, err := store.Open(o)
 	if err != nil {
 		return nil, err
 	}
-	v := &realVolume{Store: s, disk: d.disk, mood: m, waiting: map[*heard]struct{}{}}
-	go func() { _ = s.Run(context.Background()) }()
-	return v, nil
+	return &realVolume{Store: s, disk: d.disk, mood: m, waiting: map[*heard]struct{}{}}, nil
 }
 
 // realVolume is one incarnation's store. An aborted store never answers, so that the volume does,
@@ -127,6 +120,9 @@ func (v *realVolume) PutMeta(name string, value []byte, done interface{ Committe
 	}
 	done.Committed(errClosed)
 }
+
+// Close does nothing, because every life ends in a crash.
+func (*realVolume) Close() error { return nil }
 
 func (v *realVolume) fail() { v.disk.SetFaults(store.MemDiskFaults{Write: errFailed, Sync: errFailed}) }
 

@@ -51,13 +51,13 @@ func (c *Cluster) set(t *testing.T, i int, key, value string) {
 }
 
 // lost reports whether kai recover on node i lists any partition.
-func (c *Cluster) lost(i int) bool { return len(c.nodes[i].current().topology.Lost().Partitions) > 0 }
+func (c *Cluster) lost(i int) bool { return len(c.nodes[i].current().Topology.Lost().Partitions) > 0 }
 
 // recover runs kai recover --confirm on node i, expects it to recover every partition, and returns the configuration
 // that it gave to the first.
 func (c *Cluster) recover(t *testing.T, i int) (first ring.Configuration) {
 	t.Helper()
-	top := c.nodes[i].current().topology
+	top := c.nodes[i].current().Topology
 	testwait.Until(t, "the node has heard from its peers", top.Informed)
 	r, err := top.Recover(t.Context())
 	failed := slices.ContainsFunc(r.Partitions, func(p console.LostPartition) bool { return !p.Recovered })
@@ -110,11 +110,11 @@ func TestRecover(t *testing.T) {
 		c.want(t, 4, "late", "by two")
 		c.set(t, 4, "key1", "new")
 		// It grows.
-		if err := c.nodes[0].current().mover.Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(3), nodeID(4)}); err != nil {
+		if err := c.nodes[0].current().Topology.Mover().Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(3), nodeID(4)}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(3 * time.Second)
-		if now := c.nodes[0].current().table.Configuration(0); len(now.Members) != 3 || len(now.Next) > 0 || placement.Generation(now.Epoch) != 1 {
+		if now := c.nodes[0].current().Table.Configuration(0); len(now.Members) != 3 || len(now.Next) > 0 || placement.Generation(now.Epoch) != 1 {
 			t.Fatalf("after the move: %+v", now)
 		}
 		c.crash(0)
@@ -126,7 +126,7 @@ func TestRecover(t *testing.T) {
 		c.start(2)
 		for _, i := range []int{1, 2} {
 			inc := c.nodes[i].current()
-			if got := inc.table.Configuration(0); got.Epoch != 1 {
+			if got := inc.Table.Configuration(0); got.Epoch != 1 {
 				t.Fatalf("node %d knows %+v though nobody told it", i, got)
 			}
 		}
@@ -147,7 +147,7 @@ func (c *Cluster) read(i int, key string, epoch uint32) message.Status {
 	done := make(chan message.Status, 1)
 	call := &message.Call{Completion: completion(func(call *message.Call) { done <- call.Reply.Status })}
 	call.Request = message.Request{Kind: message.Read, Epoch: epoch, Key: []byte(key), Hash: ring.Hash([]byte(key))}
-	c.nodes[i].current().replica.Send(call)
+	c.nodes[i].current().Replica.Send(call)
 	return <-done
 }
 
@@ -220,7 +220,7 @@ func (c *Cluster) learn(t *testing.T, i int, key, value string) {
 	done := make(chan message.Status, 1)
 	call := &message.Call{Completion: completion(func(call *message.Call) { done <- call.Reply.Status })}
 	call.Request = message.Request{Kind: message.Accept, Epoch: 1, Key: []byte(key), Hash: ring.Hash([]byte(key)), Record: record.Append(nil, []byte(key), &rec)}
-	go inc.replica.Learn(call)
+	go inc.Replica.Learn(call)
 	if s := <-done; s != message.OK {
 		t.Fatalf("node %d does not learn %s: %s", i, key, s)
 	}
@@ -248,7 +248,7 @@ func TestRivalRecoveries(t *testing.T) {
 		c.set(t, 3, "key", "value")
 		time.Sleep(time.Second)
 		for _, i := range []int{3, 4} {
-			if got := c.nodes[i].current().table.Configuration(0); got.Epoch != max(a.Epoch, b.Epoch) {
+			if got := c.nodes[i].current().Table.Configuration(0); got.Epoch != max(a.Epoch, b.Epoch) {
 				t.Errorf("node %d goes by %+v", i, got)
 			}
 			c.want(t, i, "key", "value")
@@ -262,11 +262,11 @@ func TestRecoverRefusesWhatHasMovedOn(t *testing.T) {
 		c := NewCluster(Config{Seed: 5, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		inc := c.nodes[0].current()
-		old := inc.table.Configuration(0)
+		old := inc.Table.Configuration(0)
 		inc.adopt(0, ring.Configuration{Epoch: 3, Members: old.Members})
 		time.Sleep(time.Second)
-		got, err := inc.mover.Recover(t.Context(), 0, old, 0, []ring.NodeID{nodeID(0)}, []ring.NodeID{nodeID(0)})
-		if !errors.Is(err, placement.ErrNotRecovered) || got.Epoch != 3 || inc.table.Configuration(0).Epoch != 3 {
+		got, err := inc.Topology.Mover().Recover(t.Context(), 0, old, 0, []ring.NodeID{nodeID(0)}, []ring.NodeID{nodeID(0)})
+		if !errors.Is(err, placement.ErrNotRecovered) || got.Epoch != 3 || inc.Table.Configuration(0).Epoch != 3 {
 			t.Errorf("%+v, %v", got, err)
 		}
 	})
@@ -297,7 +297,7 @@ func TestRecoverWaitsForReplaceAfter(t *testing.T) {
 	for _, without := range intactAndWithout(topology.RuleRecoveryDelay) {
 		synctest.Test(t, func(t *testing.T) {
 			cfg := replaceable(1)
-			cfg.hooks = &hooks{topology: func(_ *incarnation, o *topology.Options) { o.Without = without }}
+			adjust(&cfg, func(_ *incarnation, o *topology.Options) { o.Without = without })
 			c := NewCluster(cfg)
 			defer c.end()
 			time.Sleep(time.Second)
@@ -308,7 +308,7 @@ func TestRecoverWaitsForReplaceAfter(t *testing.T) {
 			c.crash(2)
 			c.start(0)
 			time.Sleep(5 * time.Second)
-			r, err := c.nodes[0].current().topology.Recover(t.Context())
+			r, err := c.nodes[0].current().Topology.Recover(t.Context())
 			if err != nil || without == 0 && (r.Pending != 1 || len(r.Awaited) != 2) {
 				t.Errorf("%+v, %v", r, err)
 			}
@@ -361,7 +361,7 @@ func TestCoordinatorsRebalanceWithoutTransfers(t *testing.T) {
 			t.Errorf("history: %s", verdict)
 		}
 		for _, n := range c.nodes[:3] {
-			if pulled := n.current().topology.Counters().Pulled.Load(); pulled > 0 {
+			if pulled := n.current().Topology.Counters().Pulled.Load(); pulled > 0 {
 				t.Errorf("node %d copied %d partitions", n.index, pulled)
 			}
 		}
@@ -373,7 +373,7 @@ func (c *Cluster) awaitEvenCoordinators(t *testing.T) {
 	t.Helper()
 	var r console.Ring
 	testwait.Until(t, "all moves have ended", func() bool {
-		r = c.nodes[0].current().topology.Ring()
+		r = c.nodes[0].current().Topology.Ring()
 		return r.UnderReplicated.Partitions+r.Transfer.Moving+r.Transfer.Planned == 0
 	})
 	for _, n := range r.Nodes {

@@ -48,7 +48,7 @@ func TestRepairConverges(t *testing.T) {
 		if missed < 20 {
 			t.Fatalf("the node that was down has missed %d records only", missed)
 		}
-		r := c.nodes[2].current().repairer
+		r := c.nodes[2].current().Repairer
 		if n := r.Pass(t.Context()); n == 0 {
 			t.Error("no difference found")
 		}
@@ -104,7 +104,7 @@ func TestRepairEndsAMinority(t *testing.T) {
 		reconciled := false
 		for range 3 {
 			for _, n := range c.nodes {
-				r := n.current().repairer
+				r := n.current().Repairer
 				r.Pass(t.Context())
 				reconciled = reconciled || r.Counters().Reconciled.Load() > 0
 			}
@@ -113,7 +113,7 @@ func TestRepairEndsAMinority(t *testing.T) {
 			t.Error("no promise was in the way")
 		}
 		for i, n := range c.nodes {
-			if diverged := n.current().repairer.Pass(t.Context()); diverged != 0 {
+			if diverged := n.current().Repairer.Pass(t.Context()); diverged != 0 {
 				t.Errorf("node %d: %d leaves differ", i, diverged)
 			}
 		}
@@ -135,7 +135,7 @@ func TestLoneNodePurges(t *testing.T) {
 			}
 		}
 		for range 10 {
-			c.nodes[0].current().repairer.Pass(t.Context())
+			c.nodes[0].current().Repairer.Pass(t.Context())
 			time.Sleep(time.Minute)
 		}
 		if n := len(c.nodes[0].disk.records); n != 10 {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,9 +28,6 @@ type rolloutRules struct {
 type rollout struct {
 	*Cluster
 	writes ledger
-	// served marks the nodes that have been ready, and hungAt when each disk began to hang.
-	served [8]atomic.Bool
-	hungAt [8]atomic.Pointer[time.Time]
 }
 
 // newRollout starts the founders, writes keys and adjusts the configuration with tune, which may be nil.
@@ -39,20 +35,12 @@ func newRollout(seed uint64, founders int, without rolloutRules, tune func(*Conf
 	r, cfg := &rollout{}, stoppingConfig(seed, 8)
 	cfg.Founders, cfg.transferRate, cfg.WithoutMoving = founders, 32<<10, without.placement
 	cfg.Timeout = 2 * time.Second // a page waits for its sender's pacer
-	cfg.hooks = &hooks{
-		drain: func(_ *incarnation, o *drain.Options, _ *drain.Cluster) {
-			stoppingTiming(o)
-			o.ShutdownDelay, o.ReplaceAfter, o.Without = 0, cfg.ReplaceAfter, without.drain
-		},
-		topology: func(_ *incarnation, o *topology.Options) { o.Without = without.topology },
-		open: func(inc *incarnation) {
-			go inc.topology.AwaitReplicas(inc.ctx, r.served[inc.index].Load(), inc.drain.Census)
-			go inc.drain.WatchDisk(inc.ctx, drain.Disk{
-				Waiting: func() time.Duration { return r.waiting(inc.index) },
-				Limit:   time.Second, SetHung: membership{inc}.SetHung,
-			})
-		},
-	}
+	adjust(&cfg, func(_ *incarnation, o *drain.Options) {
+		stoppingTiming(o)
+		o.ShutdownDelay, o.Without = 0, without.drain
+	})
+	adjust(&cfg, func(_ *incarnation, o *topology.Options) { o.Without = without.topology })
+	adjust(&cfg, func(_ *incarnation, o *drain.Disk) { o.Limit = time.Second })
 	if tune != nil {
 		tune(&cfg)
 	}
@@ -64,18 +52,7 @@ func newRollout(seed uint64, founders int, without rolloutRules, tune func(*Conf
 	return r
 }
 
-func (r *rollout) waiting(i int) time.Duration {
-	if since := r.hungAt[i].Load(); since != nil {
-		return time.Since(*since)
-	}
-	return 0
-}
-
-func (r *rollout) hang(i int) {
-	now := time.Now()
-	r.nodes[i].hangs.Store(true)
-	r.hungAt[i].Store(&now)
-}
+func (r *rollout) hang(i int) { r.nodes[i].hangs.Store(true) }
 
 // end also waits for the writes of hung disks.
 func (r *rollout) end() {
@@ -86,28 +63,31 @@ func (r *rollout) end() {
 // terminate sends SIGTERM and waits for the exit.
 func (r *rollout) terminate(i int) drain.Result {
 	inc := r.nodes[i].current()
-	result := inc.drain.Stop(inc.ctx, nil)
+	result := inc.Drain.Stop(inc.ctx, nil)
 	membership{inc}.announce(func(w *word) { w.left = inc.life })
 	r.crash(i)
 	return result
 }
 
-// ready waits until a node's readiness no longer depends on replicas.
+// ready waits until a node is ready, as a group does that polls /readyz.
 func (r *rollout) ready(i int, within time.Duration) error {
-	top := r.nodes[i].current().topology
-	if !r.until(within, func() bool { return top.HasSlot() && top.Lacking() == "" }) {
-		return fmt.Errorf("node %d is not ready: %s", i, top.Lacking())
+	var ready bool
+	var reasons []string
+	if !r.until(within, func() bool { ready, reasons = r.nodes[i].current().Lifecycle.Ready(); return ready }) {
+		return fmt.Errorf("node %d is not ready: %q", i, reasons)
 	}
-	r.served[i].Store(true)
 	return nil
 }
 
 func (r *rollout) until(within time.Duration, done func() bool) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	for !done() && cluster.Sleep(ctx, 5*time.Millisecond) {
+	for !done() {
+		if !cluster.Sleep(ctx, 5*time.Millisecond) {
+			return false
+		}
 	}
-	return done()
+	return true
 }
 
 // held counts the partitions of which a node is a member, by the newest configurations.
@@ -175,11 +155,9 @@ func TestRolloutGatedByReadiness(t *testing.T) {
 func TestReplacementOfAStoppingNodeIsNotReady(t *testing.T) {
 	checkRollout(t, func(seed uint64, without rolloutRules) error {
 		r := newRollout(seed, 3, without, func(c *Config) {
-			base := c.hooks.drain
-			c.hooks.drain = func(inc *incarnation, o *drain.Options, d *drain.Cluster) {
-				base(inc, o, d)
+			adjust(c, func(_ *incarnation, o *drain.Options) {
 				o.Timeout, o.ShutdownDelay = 0, 2*time.Second // gossip never shows a drain
-			}
+			})
 		})
 		defer r.end()
 		var stopping sync.WaitGroup
@@ -294,11 +272,8 @@ func TestRollingRestartMovesNothing(t *testing.T) {
 	for _, nodes := range []int{3, 5} {
 		checkRule(t, fmt.Sprint(nodes, " nodes"), false, func(seed uint64) error {
 			r := newRollout(seed, nodes, rolloutRules{}, func(c *Config) {
-				base := c.hooks.drain
-				c.hooks.drain = func(inc *incarnation, o *drain.Options, d *drain.Cluster) {
-					if base(inc, o, d); nodes > 3 {
-						o.Timeout = 0
-					}
+				if nodes > 3 {
+					adjust(c, func(_ *incarnation, o *drain.Options) { o.Timeout = 0 })
 				}
 			})
 			defer r.end()
@@ -338,7 +313,7 @@ func TestStopHandsOverTheLastQuorum(t *testing.T) {
 				go r.writes.write(r.nodes[2].current())
 				lose(r)
 				r.join(3)
-				if !r.until(settleWithin, r.nodes[3].current().topology.HasSlot) {
+				if !r.until(settleWithin, r.nodes[3].current().Topology.HasSlot) {
 					return errors.New("the spare has no slot")
 				}
 				time.Sleep(gossipWithin)

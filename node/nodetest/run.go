@@ -76,7 +76,7 @@ func (s Scenario) Run(seed uint64) Outcome {
 			c.crash(n.index) // it has never come so far
 			continue
 		}
-		q := n.current().coordinator.Counters()
+		q := n.current().Coordinator.Counters()
 		out.Counters["sticky"] += q.StickyRounds.Load()
 		out.Counters["wides"] += q.Wides.Load()
 		out.Counters["wide_rounds"] += q.WideRounds.Load()
@@ -85,15 +85,15 @@ func (s Scenario) Run(seed uint64) Outcome {
 		out.Counters["hedges"] += q.Hedges.Load()
 		out.Counters["retries"] += q.Retries.Load()
 		out.Counters["folded"] += q.Folded.Load()
-		out.Counters["wrong_epochs"] += n.current().replica.Counters().WrongEpochs.Load()
-		out.Counters["purged"] += n.current().repairer.Counters().Purged.Load()
-		out.Counters["loaded"] += n.current().mover.Counters().LoadedRecords.Load()
-		hints := n.current().hints.Counters()
+		out.Counters["wrong_epochs"] += n.current().Replica.Counters().WrongEpochs.Load()
+		out.Counters["purged"] += n.current().Repairer.Counters().Purged.Load()
+		out.Counters["loaded"] += n.current().Topology.Mover().Counters().LoadedRecords.Load()
+		hints := n.current().Hints.Counters()
 		out.Counters["hints"] += hints.Added.Load()
 		out.Counters["hints_dropped"] += hints.Dropped.Load()
 		out.Counters["handed_off"] += hints.HandedOff.Load()
 		for p := range c.Partitions {
-			out.Counters["epochs"] = max(out.Counters["epochs"], uint64(n.current().table.Configuration(ring.Partition(p)).Epoch))
+			out.Counters["epochs"] = max(out.Counters["epochs"], uint64(n.current().Table.Configuration(ring.Partition(p)).Epoch))
 		}
 		c.crash(n.index)
 	}

@@ -43,7 +43,7 @@ func (c *Cluster) scale(stop <-chan struct{}) {
 			killed = true
 			c.nodes[i].out.Store(true)
 			c.crash(i)
-		case !inc.drain.Stopping() && (!c.Shrinks || inc.drain.SetDrain(true, true) == nil):
+		case !inc.Drain.Stopping() && (!c.Shrinks || inc.Drain.SetDrain(true, true) == nil):
 			leaving.Go(func() {
 				if c.drain(inc) && back {
 					time.Sleep(rest)
@@ -72,7 +72,7 @@ func (c *Cluster) least() int {
 // staying counts the nodes that run, or will again, and are not to leave.
 func (c *Cluster) staying() (count int) {
 	for _, n := range c.nodes {
-		if inc := n.current(); inc != nil && !n.out.Load() && !inc.drain.Stopping() {
+		if inc := n.current(); inc != nil && !n.out.Load() && !inc.Drain.Stopping() {
 			count++
 		}
 	}
@@ -83,7 +83,7 @@ func (c *Cluster) staying() (count int) {
 // handover is restarted on its disk.
 func (c *Cluster) drain(inc *incarnation) bool {
 	start := time.Now()
-	result := inc.drain.Stop(inc.ctx, nil)
+	result := inc.Drain.Stop(inc.ctx, nil)
 	if !inc.alive() || !result.Drained && time.Since(start) >= settleWithin {
 		return false // a stuck drain stays as it is, for misplaced to report
 	}

@@ -28,24 +28,22 @@ func (s scaleIn) play(seed uint64) error {
 	cfg.Timeout, cfg.Tick, cfg.Faults = 5*time.Second, 100*time.Millisecond, Faults{Duplicate: 3}
 	var heldUntil time.Time
 	if s.hook {
-		heldUntil = time.Now().Add(3 * time.Minute)
+		heldUntil = today.Add(3 * time.Minute)
 	}
-	cfg.hooks = &hooks{
-		drain: func(_ *incarnation, o *drain.Options, _ *drain.Cluster) {
-			o.Timeout, o.Without, o.Timing.Tick = 6*time.Second, s.without, 10*o.Timing.Tick
-			o.Timing.Settle = time.Second
-			o.Notice = func() (time.Time, time.Time, bool) { return time.Time{}, heldUntil, true }
-		},
-		topology: func(inc *incarnation, o *topology.Options) {
-			if s.throttleSender {
-				o.Unthrottled = nil
-				o.Tune = func(m *placement.Options) { inc.tuneMover(m); m.Unthrottled = inc.unthrottled }
-			}
-			if s.throttleReceiver {
-				o.Tune = func(m *placement.Options) { inc.tuneMover(m); m.Unthrottled = nil }
-			}
-		},
-	}
+	adjust(&cfg, func(_ *incarnation, o *drain.Options) {
+		o.Timeout, o.Without, o.Timing.Tick = 6*time.Second, s.without, 10*o.Timing.Tick
+		o.Timing.Settle = time.Second
+		o.Notice = func() (time.Time, time.Time, bool) { return time.Time{}, heldUntil, true }
+	})
+	adjust(&cfg, func(inc *incarnation, o *topology.Options) {
+		if unthrottled := o.Unthrottled; s.throttleSender {
+			o.Unthrottled = nil
+			o.Tune = func(m *placement.Options) { inc.tuneMover(m); m.Unthrottled = unthrottled }
+		}
+		if s.throttleReceiver {
+			o.Tune = func(m *placement.Options) { inc.tuneMover(m); m.Unthrottled = nil }
+		}
+	})
 	c := NewCluster(cfg)
 	defer c.end()
 	var writes ledger
@@ -55,7 +53,7 @@ func (s scaleIn) play(seed uint64) error {
 	var stops sync.WaitGroup
 	for _, n := range c.nodes[3:] {
 		stops.Go(func() {
-			n.current().drain.Stop(n.current().ctx, nil)
+			n.current().Drain.Stop(n.current().ctx, nil)
 			c.crash(n.index)
 		})
 	}

@@ -2,10 +2,10 @@ package nodetest
 
 import (
 	"context"
-	"sync/atomic"
 	"testing"
 	"time"
 
+	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/lifecycle/seal"
 )
@@ -13,20 +13,17 @@ import (
 // playSeal seals two of three nodes; the third was away and stays open. After the snapshot is recorded as the seal,
 // one sealed node restarts and the other is asked to reopen. No later write may be acknowledged through any node.
 func playSeal(seed uint64, without seal.Rule) error {
-	var bucket finals
 	var writes ledger
-	var ended atomic.Bool
 	cfg := stoppingConfig(seed, 3)
-	cfg.hooks = &hooks{seal: func(_ *incarnation, o *seal.Options, c *seal.Cluster) {
-		o.Without, c.Ended = without, func(context.Context) (bool, error) { return ended.Load(), nil }
-	}}
+	bucket := newFinals(&cfg)
+	adjust(&cfg, func(_ *incarnation, o *seal.Options) { o.Without = without })
 	c := NewCluster(cfg)
 	defer c.end()
 	for _, n := range c.nodes {
 		go writes.write(n.current())
 	}
 	request := func(i int, state console.SealState) error {
-		_, err := c.nodes[i].current().seal.Seal(context.Background(), c.founding.ClusterID, state)
+		_, err := c.nodes[i].current().Seal.Seal(context.Background(), c.founding.ClusterID, state)
 		return err
 	}
 	for _, state := range []console.SealState{console.SealQuiet, console.SealSet} {
@@ -35,15 +32,17 @@ func playSeal(seed uint64, without seal.Rule) error {
 		must(request(1, state))
 	}
 	time.Sleep(cfg.Timeout)
-	must(bucket.take(context.Background(), c.nodes[0].current(), "sealed", func(int) time.Duration { return 0 }))
-	ended.Store(true)
+	must(c.nodes[0].current().Archiver.Final(context.Background(), "sealed", atOnce))
+	_, err := backup.Seal(context.Background(), bucket.Bucket, clusterName,
+		backup.Sealed{Generation: 1, Cluster: c.founding.ClusterID, Snapshot: "sealed"})
+	must(err)
 
 	c.crash(0)
 	c.start(0)
 	go writes.write(c.nodes[0].current())
 	_ = request(1, console.SealOpen) // judged by its effect
 	time.Sleep(2 * time.Second)
-	return writes.check(bucket.has)
+	return bucket.holds(c, &writes)
 }
 
 func TestSealedSnapshotHoldsEveryWrite(t *testing.T) {

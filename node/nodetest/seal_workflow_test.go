@@ -17,7 +17,6 @@ import (
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/lifecycle/seal"
 	"kai/node/ring"
 )
 
@@ -30,24 +29,17 @@ type archivedCluster struct {
 	writes ledger
 }
 
-const (
-	archivedName = "kai"
-	archivePoll  = 200 * time.Millisecond
-)
-
-func named(f ring.Founding) ring.Founding {
-	f.Name, f.ClusterID, f.Generation = archivedName, "simulated", 1
-	return f
-}
+const archivePoll = 200 * time.Millisecond
 
 // newArchivedCluster returns a cluster that has one snapshot, while clients write through every node.
 func newArchivedCluster(seed uint64, scrubPeriod time.Duration) *archivedCluster {
 	a := &archivedCluster{store: &backup.Bucket{Bucket: memblob.OpenBucket(nil)}}
 	cfg := stoppingConfig(seed, 3)
-	cfg.hooks = &hooks{seal: func(_ *incarnation, _ *seal.Options, c *seal.Cluster) {
-		c.Founding = named(c.Founding)
-		c.Ended = func(ctx context.Context) (bool, error) { return archive.Ended(ctx, a.openStore, c.Founding) }
-	}}
+	cfg.archives = true
+	useBucket(&cfg, a.store)
+	adjust(&cfg, func(inc *incarnation, o *archive.Options) {
+		o.Poll, o.ScrubPeriod = archivePoll+time.Duration(inc.index), scrubPeriod
+	})
 	a.Cluster = NewCluster(cfg)
 	a.ctl = backupctl.Controller{
 		// The download limit makes reads take time, so damageFinals acts between a manifest's read and its packs'.
@@ -55,7 +47,6 @@ func newArchivedCluster(seed uint64, scrubPeriod time.Duration) *archivedCluster
 		Admin:  string(nodeID(0)), Client: a.adminClient, Timeout: time.Minute,
 	}
 	for _, n := range a.nodes {
-		go a.runArchiver(n.current(), scrubPeriod)
 		go a.writes.write(n.current())
 	}
 	time.Sleep(500 * time.Millisecond)
@@ -64,28 +55,10 @@ func newArchivedCluster(seed uint64, scrubPeriod time.Duration) *archivedCluster
 	return a
 }
 
-func (a *archivedCluster) openStore(context.Context) (*backup.Bucket, error) { return a.store, nil }
-
-func (a *archivedCluster) runArchiver(inc *incarnation, scrubPeriod time.Duration) {
-	must(archive.New(archive.Options{
-		Self: inc.id, Founding: named(a.founding), Bucket: a.openStore, Keep: 24, Logger: a.logs,
-		Poll: archivePoll + time.Duration(inc.index), ScrubPeriod: scrubPeriod,
-		Source: archive.Source{Replica: inc.repairer, Quorum: a.Quorum}, Configuration: inc.table.Configuration,
-		Members: func() []ring.NodeInfo { return inc.view().Nodes },
-		Horizon: archive.NewHorizon(archive.HorizonOptions{}), Pacer: unpaced{}, DataBytes: func() int64 { return 0 },
-		Quiet: inc.lifecycle.Closed, Ended: inc.seal.Ended, End: inc.seal.End,
-	}).Run(inc.ctx))
-}
-
-type unpaced struct{}
-
-func (unpaced) SetRates(int64, int64)      {}
-func (unpaced) Spend(context.Context, int) {}
-
 // adminClient returns a client that calls a node's handler directly. A node's admin address is its ID.
 func (a *archivedCluster) adminClient(addr string) console.Client {
 	inc := a.nodes[a.index[ring.NodeID(addr)]].current()
-	return console.Client{Addr: "localhost", HTTP: &http.Client{Transport: adminPort{inc.seal, a.Cluster}}}
+	return console.Client{Addr: "localhost", HTTP: &http.Client{Transport: adminPort{inc.Seal, a.Cluster}}}
 }
 
 // adminPort is a node's console.Source, and the transport to it.
@@ -105,7 +78,7 @@ func (adminPort) Settings() []console.Setting { return nil }
 func (adminPort) Metrics() http.Handler       { return http.NotFoundHandler() }
 
 func (p adminPort) Status() console.Status {
-	f := named(p.c.founding)
+	f := p.c.founding
 	st := console.Status{Now: time.Now(), Backup: &console.Backup{}, Cluster: console.Cluster{
 		ID: f.ClusterID, Name: f.Name, Generation: f.Generation, Partitions: f.Partitions, Quorum: f.Quorum.String(),
 	}}
@@ -133,7 +106,7 @@ func (a *archivedCluster) damageFinals(ctx context.Context, count int) {
 	var catalog backup.Catalog
 	for done := map[string]bool{}; len(done) < count && cluster.Sleep(ctx, 10*time.Millisecond); {
 		must(catalog.Refresh(context.Background(), a.store))
-		for _, s := range catalog.Select(named(a.founding).ClusterID, backup.Complete) {
+		for _, s := range catalog.Select(a.founding.ClusterID, backup.Complete) {
 			if strings.HasPrefix(s.Snapshot, "sealed-") && !done[s.Snapshot] {
 				done[s.Snapshot] = true
 				a.damage(s.Snapshot)
@@ -144,21 +117,11 @@ func (a *archivedCluster) damageFinals(ctx context.Context, count int) {
 
 // inherited returns the keys that the next generation would load, or nil if there is no seal.
 func (a *archivedCluster) inherited(ctx context.Context) (map[string]bool, error) {
-	sealed, err := backup.SealOf(ctx, a.store, archivedName, 1)
+	sealed, err := backup.SealOf(ctx, a.store, clusterName, 1)
 	if must(err); sealed == nil {
 		return nil, nil
 	}
-	m, err := backup.Open(ctx, a.store, sealed.Snapshot)
-	must(err)
-	keys := map[string]bool{}
-	collect := func(_ context.Context, _ int, items []backup.Item) error {
-		for _, it := range items {
-			keys[string(it.Key)] = true
-		}
-		return nil
-	}
-	_, err = backup.Restore(ctx, a.store, m, func(int) bool { return true }, false, collect)
-	return keys, err
+	return keysOf(a.store, sealed.Snapshot)
 }
 
 // sealOverDamage runs "kai backup seal" while the newest snapshot has a damaged pack.
@@ -180,9 +143,9 @@ func (s sealOverDamage) play(seed uint64) error {
 	var sealErr error
 	if s.lost {
 		a.end()
-		_, sealErr = a.ctl.SealLost(ctx, backupctl.SealLostOptions{Cluster: archivedName, Confirm: archivedName})
+		_, sealErr = a.ctl.SealLost(ctx, backupctl.SealLostOptions{Cluster: clusterName, Confirm: clusterName})
 	} else {
-		_, sealErr = a.ctl.Seal(ctx, backupctl.SealOptions{Confirm: archivedName, Wait: time.Minute})
+		_, sealErr = a.ctl.Seal(ctx, backupctl.SealOptions{Confirm: clusterName, Wait: time.Minute})
 	}
 	time.Sleep(a.Timeout)
 	switch keys, err := a.inherited(ctx); {
@@ -194,7 +157,7 @@ func (s sealOverDamage) play(seed uint64) error {
 		return fmt.Errorf("unexpected outcome: sealed %t, error %v", keys != nil, sealErr)
 	}
 	for _, n := range a.nodes {
-		if n.current().lifecycle.Closed() {
+		if n.current().Lifecycle.Closed() {
 			return fmt.Errorf("node %s refuses writes after a failed seal", n.id)
 		}
 	}

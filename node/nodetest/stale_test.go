@@ -22,7 +22,7 @@ func decidedInVain(t *testing.T, ago time.Duration) {
 		defer c.end()
 		c.set(t, 0, "key", "value")
 		joint := ring.Configuration{Epoch: 2, Members: c.first[0].Members, Next: []ring.NodeID{nodeID(0), nodeID(3), nodeID(4)}}
-		if _, err := c.nodes[0].current().coordinator.Decide(t.Context(), placement.DecisionKey(0, 2, 1), placement.AppendConfiguration(nil, joint)); err != nil {
+		if _, err := c.nodes[0].current().Coordinator.Decide(t.Context(), placement.DecisionKey(0, 2, 1), placement.AppendConfiguration(nil, joint)); err != nil {
 			t.Fatal(err)
 		}
 		c.crash(3)
@@ -30,12 +30,12 @@ func decidedInVain(t *testing.T, ago time.Duration) {
 		time.Sleep(ago)
 		next := []ring.NodeID{nodeID(0), nodeID(1), nodeID(5)}
 		for range 2 { // the first finds the old decision
-			if err := c.nodes[0].current().mover.Move(t.Context(), 0, next); err != nil {
+			if err := c.nodes[0].current().Topology.Mover().Move(t.Context(), 0, next); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)
 		}
-		if now := c.nodes[1].current().table.Configuration(0); len(now.Next) > 0 || !now.Has(nodeID(5)) {
+		if now := c.nodes[1].current().Table.Configuration(0); len(now.Next) > 0 || !now.Has(nodeID(5)) {
 			t.Errorf("not moved: %+v", now)
 		}
 		c.want(t, 2, "key", "value")

@@ -4,12 +4,18 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"sync"
+	"time"
 
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/driver"
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/member"
+	"kai/node/repair"
+	"kai/node/replica"
 )
 
 // bucketCall is one request to a bucket. A write is seen twice: before it takes effect, and before it is answered.
@@ -22,6 +28,45 @@ type bucketCall struct {
 // tapped returns one process's handle on a shared bucket. tap may delay a request, or fail it with an error.
 func tapped(shared *blob.Bucket, tap func(bucketCall) error) *backup.Bucket {
 	return &backup.Bucket{Bucket: blob.NewBucket(&tapDriver{shared: shared, tap: tap})}
+}
+
+func opener(b *backup.Bucket) archive.Opener {
+	return func(context.Context) (*backup.Bucket, error) { return b, nil }
+}
+
+// useBucket gives every node of a cluster the bucket b.
+func useBucket(cfg *Config, b *backup.Bucket) {
+	adjust(cfg, func(_ *incarnation, o *member.Options) { o.Bucket = bucketHandle(opener(b)) })
+}
+
+// purgeWithoutSnapshots lets nodes with a bucket purge like nodes without one. A scenario that takes its snapshots by
+// hand then still has tombstones disappear between them.
+func purgeWithoutSnapshots(cfg *Config) {
+	adjust(cfg, func(_ *incarnation, o *replica.Options) { o.PurgeAge = nil })
+	adjust(cfg, func(inc *incarnation, o *repair.Options) {
+		o.PurgeAge = func() time.Duration { return inc.c.PurgeAge }
+	})
+}
+
+// atOnce is the turn of a node that uploads every partition of a snapshot.
+func atOnce(int) time.Duration { return 0 }
+
+// keysOf returns the keys in a snapshot.
+func keysOf(b *backup.Bucket, snapshot string) (map[string]bool, error) {
+	ctx, keys := context.Background(), map[string]bool{}
+	m, err := backup.Open(ctx, b, snapshot)
+	must(err)
+	var mu sync.Mutex
+	collect := func(_ context.Context, _ int, items []backup.Item) error {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, it := range items {
+			keys[string(it.Key)] = true
+		}
+		return nil
+	}
+	_, err = backup.Restore(ctx, b, m, func(int) bool { return true }, false, collect)
+	return keys, err
 }
 
 type tapDriver struct {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/memcache"
+	"kai/node/internal/session"
 	"kai/node/record"
 )
 
@@ -52,7 +52,7 @@ type client struct {
 	r     rng
 	load  Load
 	inc   *incarnation
-	sess  memcache.Session
+	sess  session.Session
 	seen  map[string]record.Version // tokens by key
 	count int
 }
@@ -100,7 +100,7 @@ func (cl *client) execute(n int) {
 			ops[i].Value = append(ops[i].Value, filler...)
 		}
 		if ins[i].until > 0 {
-			ops[i].Expiry = uint32(cl.h.start.Add(today + ins[i].until).Unix())
+			ops[i].Expiry = uint32(cl.h.start.Add(ins[i].until).Unix())
 		}
 		if ins[i].expired {
 			ops[i].Expiry = 1 // second of 1970
@@ -109,7 +109,7 @@ func (cl *client) execute(n int) {
 	results := make([]record.Result, n)
 	call := time.Since(cl.h.start)
 	done := make(chan struct{})
-	go func(s memcache.Session, results []record.Result) {
+	go func(s session.Session, results []record.Result) {
 		s.Execute(ops, results)
 		close(done)
 	}(cl.sess, results)

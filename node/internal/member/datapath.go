@@ -53,6 +53,8 @@ type Seed struct {
 	Initial []ring.Configuration
 	// Snapshots is nil without a bucket.
 	Snapshots bootstrap.Snapshots
+	// Hints is how many missed writes the node remembers.
+	Hints int
 }
 
 func (d *DataPath) add(name string, run func(context.Context) error) {
@@ -80,13 +82,13 @@ func (m *Member) RunDataPath(ctx context.Context) error {
 
 func (m *Member) buildDataPath() (*DataPath, error) {
 	f, _ := m.membership.Founded()
-	d, seed := &DataPath{Founding: f}, Seed{Initial: placement.Configurations(f)}
+	d, seed := &DataPath{Founding: f}, Seed{Initial: placement.Configurations(f), Hints: repair.MaxHints}
 	if m.bucket != nil {
 		d.horizon = archive.NewHorizon(tuned(m, archive.HorizonOptions{PurgeAfter: m.cfg.PurgeAfter, Wall: m.o.Wall}))
 		seed.Snapshots = bootstrap.FromBucket(m.bucket.Get, m.bucket.Reopen, f.ClusterID)
 	}
 	seed = tuned(m, seed)
-	d.initial, d.snapshots = seed.Initial, seed.Snapshots
+	d.initial, d.snapshots, d.Hints = seed.Initial, seed.Snapshots, repair.NewHints(seed.Hints, repair.MaxHintBytes)
 	if err := m.wireReplication(d); err != nil {
 		return nil, err
 	}
@@ -139,7 +141,6 @@ func (m *Member) wireReplication(d *DataPath) error {
 		o.Stored = d.journal.Record
 	}
 	d.Replica = replica.New(tuned(m, o))
-	d.Hints = repair.NewHints(repair.MaxHints, repair.MaxHintBytes)
 	d.Coordinator = quorum.New(tuned(m, quorum.Options{
 		Slot: slot, Stamps: m.Fence, Wall: m.o.Wall, Timeout: m.cfg.RequestTimeout, MaxValue: int(m.cfg.MaxValueBytes),
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,

@@ -110,7 +110,7 @@ func (m *Mesh) retired(v *ring.View, id ring.NodeID) bool {
 }
 
 // Len returns the number of links.
-func (m *Mesh) Len() int { return len(*m.links.Load()) }
+func (m *Mesh) Len() int { return len(*m.links.Load()) + len(m.fixed) }
 
 // Flush sends what all links have buffered.
 func (m *Mesh) Flush() {

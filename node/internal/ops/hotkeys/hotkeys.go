@@ -39,17 +39,28 @@ type Sampler struct {
 	mu      sync.Mutex
 	samples int // since the last tick or change of the stride
 	faded   time.Time
-	hot     hotTable
-	large   largeTable
+	*tables // nil until the first use; see lock
+}
+
+type tables struct {
+	hot   hotTable
+	large largeTable
 }
 
 // New returns an empty Sampler. The caller runs it.
 func New() *Sampler {
 	s := &Sampler{faded: time.Now()}
-	s.large.began = s.faded
 	s.stride.Store(minStride)
 	s.floor.Store(LargeBytes)
 	return s
+}
+
+// lock locks s.mu, and allocates the tables on first use. A simulation starts thousands of nodes that never use them.
+func (s *Sampler) lock() {
+	if s.mu.Lock(); s.tables == nil {
+		s.tables = new(tables)
+		s.large.began = s.faded
+	}
 }
 
 // Run ages the samples until ctx ends. It always returns nil.
@@ -62,7 +73,7 @@ func (s *Sampler) Run(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 		}
-		s.mu.Lock()
+		s.lock()
 		s.age()
 		if stride := s.stride.Load(); s.samples < maxSamples/4 && stride > minStride {
 			s.stride.Store(stride / 2)
@@ -110,7 +121,7 @@ func (s *Sampler) Observe(c *Countdown, ops []record.Op, results []record.Result
 	floor := int(s.floor.Load())
 	for i := range ops {
 		if len(ops[i].Value) >= floor || len(results[i].Value) >= floor {
-			s.mu.Lock()
+			s.lock()
 			s.noteSize(&ops[i], &results[i])
 			s.mu.Unlock()
 		}
@@ -121,7 +132,7 @@ func (s *Sampler) sample(op *record.Op, result *record.Result, weight int64) {
 	if record.Internal(op.Key) {
 		return
 	}
-	s.mu.Lock()
+	s.lock()
 	defer s.mu.Unlock()
 	s.hot.add(op.Key, op.Mutates(), float64(weight))
 	s.noteSize(op, result)
@@ -157,7 +168,7 @@ type Report struct {
 
 // Report returns up to limit of the hottest keys, and as many of the largest.
 func (s *Sampler) Report(limit int) Report {
-	s.mu.Lock()
+	s.lock()
 	s.age()
 	r := Report{Rate: s.hot.rate(s.hot.total), Stride: int(s.stride.Load()), Hot: s.hot.all(), Large: s.large.all()}
 	s.mu.Unlock()
@@ -167,7 +178,7 @@ func (s *Sampler) Report(limit int) Report {
 
 // Correct replaces the size of each key, unless it was used after Seen. A size of 0 removes the key.
 func (s *Sampler) Correct(sizes []Large) {
-	s.mu.Lock()
+	s.lock()
 	defer s.mu.Unlock()
 	for _, size := range sizes {
 		s.large.correct(size)

@@ -1,0 +1,154 @@
+package nodetest
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/data/keyspace"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/member"
+	"kai/node/placement"
+	"kai/node/quorum"
+	"kai/node/repair"
+	"kai/node/replica"
+)
+
+const (
+	// retryPause replaces the components' retry intervals, which are longer than a whole history.
+	retryPause = 10 * time.Millisecond
+	// simHints is so few that some hints are dropped.
+	simHints = 4
+)
+
+// adjustment is a test's change of some options. Adjustments form a list, so that Config stays comparable.
+type adjustment struct {
+	earlier *adjustment
+	change  func(inc *incarnation, options any)
+}
+
+// adjust has every incarnation pass its options of type T to change, after the simulator's own settings and earlier
+// adjustments. T is member.Options, or any type that member.Options.Tune receives.
+func adjust[T any](cfg *Config, change func(*incarnation, *T)) {
+	cfg.adjustments = &adjustment{cfg.adjustments, func(inc *incarnation, options any) {
+		if o, ok := options.(*T); ok {
+			change(inc, o)
+		}
+	}}
+}
+
+func (a *adjustment) apply(inc *incarnation, options any) {
+	if a != nil {
+		a.earlier.apply(inc, options)
+		a.change(inc, options)
+	}
+}
+
+// tune is the incarnation's member.Options.Tune. It shrinks intervals and tables to the scale of a history, and turns
+// off the rules that the Config names.
+func (i *incarnation) tune(options any) {
+	c := i.c
+	offset := time.Duration(i.index) * time.Microsecond // keeps the nodes' timers from coinciding
+	switch o := options.(type) {
+	case *member.Task:
+		i.tuneTask(o)
+	case *member.Seed:
+		o.Initial, o.Hints = c.first, simHints
+		if c.Snapshots || c.Begins > 0 {
+			o.Snapshots = snapshotReader{i}
+		}
+	case *replica.Options:
+		o.PromiseSlots, o.ChangeIndexBytes, o.Without = 256, 1, c.WithoutVote // the index keeps 18 writes a leaf
+	case *quorum.Options:
+		o.StickyKeys, o.WideAfter, o.Without = 64, cmp.Or(c.WideAfter, -1), c.Without
+		if o.Seed = mix(c.seed, 91, uint64(i.index), uint64(i.life)); !c.Repairing {
+			o.Hinter = nil
+		}
+	case *repair.Options:
+		o.Timeout, o.Pause, o.Rest, o.Without = c.Timeout/10, cmp.Or(c.RepairPause, moverTick/3), 1, c.WithoutRepair
+	case *placement.PacerOptions:
+		o.Least = c.transferRate
+	case *topology.Options:
+		o.Tick, o.Timeout, o.SlotRetry, o.Tune = c.Tick+offset, c.Timeout/2, retryPause, i.tuneMover
+		if o.Connected = nil; c.transferRate == 0 { // simulated links have no connections
+			o.Pacer = nil
+		}
+	case *keyspace.Options:
+		o.Tick, o.Without = cmp.Or(c.FlushTick, time.Second)+offset, c.withoutKeys
+	case *drain.Options:
+		o.Timing.Tick, o.Timing.SurveyTimeout = 5*time.Millisecond+time.Duration(i.index), c.Timeout/2
+		o.Timing.Settle, o.Timing.Shrink = gossipWithin, time.Second
+	default:
+		i.tuneBucket(options)
+	}
+	c.adjustments.apply(i, options)
+}
+
+// tuneBucket is the part of tune for the components that use the bucket.
+func (i *incarnation) tuneBucket(options any) {
+	c := i.c
+	switch o := options.(type) {
+	case *archive.HorizonOptions:
+		if o.Margin = snapshotMargin + 2*c.Skew; c.Mutant&PurgesBeforeSnapshot != 0 {
+			o.Without = archive.PurgesBeforeSnapshot
+		}
+	case *archive.Options:
+		i.source = archive.WithoutFlushed(o.Source, o.Eras)
+		c.bucket.watch(o.Horizon)
+	case *bootstrap.PreloadOptions:
+		o.ClockMargin, o.Cooldown, o.SkipFor = snapshotMargin, retryPause, 0
+		if c.Mutant&(PurgesBeforeSnapshot|LoadsOldSnapshot) != 0 {
+			o.Without = bootstrap.RulePurgeFence // it is the second defense against an early purge
+		}
+	case *bootstrap.Options:
+		if o.Retry = retryPause; c.Begins > 0 {
+			o.Resumed = nil // the modelled bucket has no registry
+		}
+		if c.Mutant&BeginsEarly != 0 {
+			o.Without = bootstrap.RuleLoadBeforeVote
+		}
+	}
+}
+
+// runs reports whether the cluster's nodes run a task. A scenario leaves off what it does not test, which keeps its
+// histories cheap and lets it perform the task's steps itself.
+func (c *Cluster) runs(task string) bool {
+	switch task {
+	case "links", "peers", "clients", "queries", "sampler", "zones", "disk space", "archive pacer":
+		return false // they need sockets, or watch what is not simulated
+	case "repair", "handoff":
+		return c.Repairing
+	case "topology":
+		return c.Moving
+	case "transfer pacer":
+		return c.transferRate > 0
+	case "keyspace":
+		return c.FlushTick > 0
+	case "archiver":
+		return c.archives
+	case "cluster version":
+		return c.ReplaceAfter > 0 || c.Mixed // otherwise gossip is exact, and the version is final from the start
+	case "readiness", "supply", "hung disk", "disk probe":
+		return c.ReplaceAfter > 0 && c.Moving
+	}
+	return true
+}
+
+func (i *incarnation) tuneTask(t *member.Task) {
+	switch run := t.Run; {
+	case !i.c.runs(t.Name):
+		t.Run = nil
+	case t.Name == "data path": // a crash fails this task, which ends the member without a drain
+		t.Run = func(context.Context) error { return cmp.Or(run(i.ctx), i.ctx.Err()) }
+	case t.Name == "topology": // a real node exits and is restarted if its disk refuses to store the slot
+		t.Run = func(ctx context.Context) error {
+			for run(ctx) != nil && cluster.Sleep(ctx, retryPause) {
+			}
+			return nil
+		}
+	}
+}
