@@ -1,0 +1,129 @@
+package fleet
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"kai/node/internal/host/datadir"
+	"kai/node/membership"
+	"kai/node/ring"
+	"kai/node/store"
+)
+
+var errDisk = errors.New("input/output error")
+
+// disk is a machine's data directory.
+type disk struct {
+	mu       sync.Mutex
+	random   dice
+	log      *store.MemDisk
+	table    *store.MemTable
+	identity datadir.Identity
+	founding membership.FoundingState
+	hangs    int
+	answers  chan struct{} // closed when the last hang ends
+	failed   bool
+}
+
+func newDisk(random dice) *disk {
+	d := &disk{random: random}
+	d.empty()
+	return d
+}
+
+// empty makes the next start that of a new node.
+func (d *disk) empty() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.log, d.table = store.NewMemDisk(store.MemDiskOptions{SyncLatency: d.sync}), store.NewMemTable()
+	d.identity = datadir.Identity{Node: ring.NodeID(fmt.Sprintf("%016x", d.random.Uint64()))}
+	d.founding = membership.FoundingState{}
+}
+
+// open counts a start.
+func (d *disk) open() (datadir.Identity, *store.MemDisk, *store.MemTable) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.identity.Boot, d.identity.Process = d.identity.Boot+1, 1|d.random.Uint64()
+	if d.failed {
+		d.log.SetFaults(store.MemDiskFaults{Write: errDisk, Sync: errDisk})
+	}
+	return d.identity, d.log, d.table
+}
+
+// crash loses a random part of what was not synced. The process that had the disk open can no longer use it.
+func (d *disk) crash() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.log, d.table = d.log.Crash(d.random.Rand), d.table.Crash(d.random.Rand)
+}
+
+// sync waits for the end of a hang, and returns how long the sync takes after that.
+func (d *disk) sync() time.Duration {
+	d.mu.Lock()
+	answers, latency := d.answers, d.random.between(300*time.Microsecond, 3*time.Millisecond)
+	d.mu.Unlock()
+	if answers != nil {
+		<-answers
+	}
+	return latency
+}
+
+// hang blocks all syncs until heal is called.
+func (d *disk) hang() (heal func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.hangs++; d.hangs == 1 {
+		d.answers = make(chan struct{})
+	}
+	return func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if d.hangs--; d.hangs == 0 {
+			close(d.answers)
+			d.answers = nil
+		}
+	}
+}
+
+// fail refuses all writes from now on.
+func (d *disk) fail() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.failed = true
+	d.log.SetFaults(store.MemDiskFaults{Write: errDisk, Sync: errDisk})
+}
+
+// state returns the node that lives on the disk, and whether the disk works.
+func (d *disk) state() (id ring.NodeID, sound bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.identity.Node, !d.failed && d.hangs == 0
+}
+
+// foundingFile is one process's membership.FoundingStore.
+type foundingFile struct {
+	disk    *disk
+	process *process
+}
+
+func (f foundingFile) Load() (membership.FoundingState, error) {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	return f.disk.founding, nil
+}
+
+func (f foundingFile) Save(s membership.FoundingState) error {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	if !f.process.alive() || f.disk.failed {
+		return errDisk
+	}
+	if s.Vote != nil {
+		s.Vote = new(*s.Vote)
+	}
+	f.disk.founding = s
+	return nil
+}

@@ -1,0 +1,312 @@
+package fleet
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// An episode ends with the group at its desired size. It sets beyond if it has exceeded what Kai promises to survive
+// without an operator.
+type episode struct {
+	*fleet
+	stormy, beyond bool
+}
+
+var episodes = map[string]struct {
+	weight int
+	play   func(*episode) error
+}{
+	"terminate first":   {3, (*episode).terminateFirst},
+	"launch first":      {2, (*episode).launchFirst},
+	"restart in place":  {2, (*episode).restartInPlace},
+	"resize":            {3, (*episode).resize},
+	"lose one":          {2, (*episode).loseOne},
+	"reclaim":           {3, (*episode).reclaimSeveral},
+	"scale to zero":     {6, (*episode).scaleToZero},
+	"disaster":          {2, (*episode).disaster},
+	"bad disk":          {2, (*episode).badDisk},
+	"interrupted flush": {3, (*episode).interruptFlush},
+	"sessions":          {1, (*episode).sessions},
+}
+
+func (f *fleet) playEpisode(plan Episode) error {
+	f.sleep(f.random.between(5*time.Second, 30*time.Second))
+	f.note("episode: "+plan.Name, "stormy", plan.Stormy)
+	e := &episode{fleet: f, stormy: plan.Stormy}
+	if e.stormy {
+		f.storm()
+	}
+	err := episodes[plan.Name].play(e)
+	if err == nil {
+		err = f.awaitHealthy()
+	}
+	if errors.Is(err, errQuorumLost) && e.beyond {
+		f.launch(f.size-len(f.all()), 10*time.Second)
+		if err = f.recover(); err == nil {
+			err = f.awaitHealthy()
+		}
+	}
+	return err
+}
+
+// grace is ample, or sometimes as short as a container runtime's default.
+func (e *episode) grace() time.Duration { return pick(e.random, e.ample(), e.ample(), 10*time.Second) }
+
+// upgrade makes the machines that start from now on run the current release.
+func (e *episode) upgrade() { e.oldImage = false }
+
+// terminateFirst replaces machines in turn, and trusts /readyz of each new one.
+func (e *episode) terminateFirst() error {
+	e.upgrade()
+	for _, m := range e.random.some(e.all(), 2+e.random.IntN(3)) {
+		m.terminate(e.grace())
+		if err := e.awaitReady(e.launch(1, 20*time.Second)...); err != nil {
+			return err
+		}
+	}
+	return e.maybeLoseOne()
+}
+
+func (e *episode) launchFirst() error {
+	e.upgrade()
+	for _, m := range e.random.some(e.all(), 2+e.random.IntN(3)) {
+		if err := e.awaitReady(e.launch(1, 20*time.Second)...); err != nil {
+			return err
+		}
+		m.terminate(e.grace())
+	}
+	return nil
+}
+
+func (e *episode) restartInPlace() error {
+	e.upgrade()
+	for _, m := range e.all() {
+		m.shutDown(e.grace())
+		m.old.Store(false)
+		m.restart(e.random.between(0, 10*time.Second))
+		if err := e.awaitReady(m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resize grows the group, or stops several machines at once.
+func (e *episode) resize() error {
+	if e.size < 6 && (e.size == e.Replicas || e.random.chance(30)) {
+		more := 1 + e.random.IntN(2)
+		e.size += more
+		if err := e.awaitReady(e.launch(more, 20*time.Second)...); err != nil || e.random.chance(30) {
+			return err
+		}
+		e.sleep(e.random.between(0, 20*time.Second))
+	}
+	fewer := 1 + e.random.IntN(e.size-e.Replicas)
+	e.size, e.beyond = e.size-fewer, e.stormy && fewer > 1
+	e.together(e.random.some(e.all(), fewer), 3*time.Second, func(m *machine) { m.terminate(e.ample()) })()
+	return nil
+}
+
+func (e *episode) loseOne() error {
+	pick(e.random, e.all()...).lose()
+	if err := e.awaitReady(e.launch(1, 40*time.Second)...); err != nil {
+		return err
+	}
+	return e.maybeLoseOne()
+}
+
+// maybeLoseOne tests the promise that a group whose new machines are ready survives the loss of any one.
+func (e *episode) maybeLoseOne() error {
+	if !e.random.chance(50) {
+		return nil
+	}
+	pick(e.random, e.all()...).lose()
+	return e.awaitReady(e.launch(1, 10*time.Second)...)
+}
+
+// reclaimSeveral ends several spot instances. Their replacements start before or after they are gone.
+func (e *episode) reclaimSeveral() error {
+	machines := e.random.some(e.all(), 2+e.random.IntN(e.size-1))
+	notice := pick(e.random, 30*time.Second, 2*time.Minute, 2*time.Minute)
+	e.beyond = e.stormy || !e.Hibernate || notice < time.Minute
+	reclaimed := e.together(machines, 5*time.Second, func(m *machine) { m.reclaim(notice) })
+	if e.random.chance(40) {
+		reclaimed()
+	}
+	e.upgrade()
+	replacements := e.launch(len(machines), pick(e.random, 10*time.Second, time.Minute))
+	reclaimed()
+	return e.awaitReady(replacements...)
+}
+
+// disaster destroys a quorum or more without warning.
+func (e *episode) disaster() error {
+	e.beyond = true
+	if !e.stormy {
+		e.sleep(e.random.between(0, time.Minute))
+	}
+	machines := e.random.some(e.all(), pick(e.random, majority(e.Replicas), e.size))
+	e.together(machines, pick(e.random, 0, 5*time.Second), (*machine).lose)()
+	e.upgrade()
+	e.launch(len(machines), 30*time.Second)
+	return nil
+}
+
+// badDisk hangs or breaks a disk for good. The group replaces the machine when its health check fails.
+func (e *episode) badDisk() error {
+	m := pick(e.random, e.all()...)
+	if e.random.chance(50) {
+		e.note("disk hangs for good", "machine", m)
+		defer m.disk.hang()()
+	} else {
+		e.note("disk fails", "machine", m)
+		m.disk.fail()
+	}
+	err := e.await("its health check fails", func() string {
+		if m.ready.Load() {
+			return m.name + " is ready"
+		}
+		return ""
+	})
+	if err == nil {
+		e.sleep(10 * time.Second) // a group waits for several failed checks
+		err = e.awaitReady(e.launch(1, 10*time.Second)...)
+	}
+	m.terminate(e.grace())
+	if err != nil {
+		return err
+	}
+	return e.maybeLoseOne()
+}
+
+// interruptFlush takes machines away for minutes at a random point of a flush.
+func (e *episode) interruptFlush() error {
+	c, d := e.newClient(e.random.fork()), e.random
+	delay := pick(d, 0, 0, 10*time.Second)
+	victims := d.some(e.all(), pick(d, 1, 1, 2))
+	c.connect(pick(d, append(e.all(), victims[0], victims[0])...))
+	e.tasks.Go(func() {
+		defer c.disconnect()
+		c.flush(delay)
+	})
+	e.sleep(d.between(0, pick(d, delay, 0)+15*time.Millisecond))
+	e.note("machines are cut off during a flush", "machines", victims)
+	heal := []func(){e.split(victims)}
+	if d.chance(60) {
+		e.sleep(d.between(0, 5*time.Millisecond))
+		for _, m := range victims {
+			heal = append(heal, m.losePower())
+		}
+	}
+	e.sleep(d.between(80*time.Second, 2*time.Minute))
+	for _, h := range heal {
+		h()
+	}
+	e.sleep(15 * time.Second)
+	return nil
+}
+
+// sessions writes keys that expire, and requires the nodes to purge them while the writes go on.
+func (e *episode) sessions() error {
+	const pause, lasts, backlog = 250 * time.Millisecond, 7 * time.Minute, 5 * time.Minute
+	if e.BackupInterval > time.Minute { // a record is purged only after a snapshot
+		return nil
+	}
+	if err := e.awaitHealthy(); err != nil {
+		return err
+	}
+	before := e.records()
+	stop := e.startClient(pause, (*client).openSession)
+	defer stop()
+	e.sleep(lasts)
+	rate := float64(e.sessionKeys.Swap(0)) / lasts.Seconds()
+	if grown := e.records() - before; grown > rate*backlog.Seconds()+allKeys {
+		return fmt.Errorf("after %s of %.1f expiring writes a second, each replica holds %.0f more records",
+			lasts, rate, grown)
+	}
+	return nil
+}
+
+// records returns the mean number of records in one copy of the data.
+func (f *fleet) records() (total float64) {
+	for _, m := range f.all() {
+		if p := m.running(); p != nil && p.Data() != nil {
+			total += float64(p.storedRecords())
+		}
+	}
+	return total / float64(f.Replicas)
+}
+
+// scaleToZero stops every machine and starts the group again, on new disks, old ones or both.
+func (e *episode) scaleToZero() error {
+	d, machines := e.random, e.all()
+	grace, repaired := pick(d, e.ample(), e.ample(), e.ample(), 10*time.Second), func() {}
+	e.beyond = e.stormy || !e.Hibernate || grace < e.ample()
+	if !e.beyond && d.chance(30) {
+		e.damagePack() // the hibernation must repair it
+	}
+	if d.chance(20) {
+		c := e.newClient(d.fork())
+		c.connect(pick(d, machines...))
+		c.flush(d.between(20*time.Second, time.Minute).Round(time.Second)) // it falls due while no node runs
+		c.disconnect()
+	}
+	e.together(machines, pick(d, time.Second, 5*time.Second), func(m *machine) { m.shutDown(grace) })()
+	kept := pick(d, 0, 0, 0, len(machines), d.IntN(len(machines)))
+	for _, m := range d.some(machines, len(machines))[kept:] {
+		m.destroy()
+	}
+	if !e.beyond && kept == 0 && d.chance(30) {
+		repaired = e.damagePack()
+	}
+	e.sleep(d.between(0, pick(d, 5*time.Second, 2*time.Minute, 3*time.Hour)))
+	e.upgrade()
+	stagger := pick(d, 2*time.Second, 25*time.Second, 25*time.Second, 2*time.Minute)
+	if e.stormy {
+		e.storm()
+	}
+	for _, m := range machines[:kept] {
+		m.old.Store(false)
+		m.restart(d.between(0, stagger))
+	}
+	fresh := e.launch(len(machines)-kept, stagger)
+	if kept == 0 && stagger < time.Minute && d.chance(30) {
+		e.loseDuringResume(fresh)
+	}
+	return e.finishResume(repaired)
+}
+
+// loseDuringResume destroys one of the machines at a random time, or as soon as it is ready.
+func (e *episode) loseDuringResume(machines []*machine) {
+	victim, wait := pick(e.random, machines...), pick(e.random, e.random.between(0, 30*time.Second), time.Minute)
+	for began := e.now(); e.now()-began < wait && e.sleep(100*time.Millisecond); {
+		if first := slices.IndexFunc(machines, func(m *machine) bool { return m.ready.Load() }); first >= 0 {
+			victim = machines[first]
+			break
+		}
+	}
+	victim.lose()
+	e.launch(1, 10*time.Second)
+}
+
+// finishResume waits for the machines. An operator puts a damaged pack back only once the other partitions serve.
+func (e *episode) finishResume(repair func()) error {
+	if err := e.awaitReady(e.all()...); err != nil {
+		return err
+	}
+	repair()
+	return e.maybeLoseOne()
+}
+
+// damagePack changes one byte of a pack in the bucket.
+func (e *episode) damagePack() (repair func()) {
+	packs := e.bucket.Keys("packs/")
+	if len(packs) == 0 {
+		return func() {}
+	}
+	pack := pick(e.random, packs...)
+	e.note("pack is damaged", "pack", pack)
+	return e.bucket.Damage(pack, e.random.Float64())
+}

@@ -1,0 +1,83 @@
+package fleet
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func setting(t *testing.T, name string, otherwise uint64) uint64 {
+	t.Helper()
+	text := os.Getenv(name)
+	if text == "" {
+		return otherwise
+	}
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		t.Fatalf("%s=%q: use a whole number", name, text)
+	}
+	return n
+}
+
+func simulate(t *testing.T, run func() Result) (r Result) {
+	synctest.Test(t, func(*testing.T) { r = run() })
+	return r
+}
+
+// report fails the test with the violation and the actions that led to it. It saves the nodes' logs in $SHOW.
+func report(t *testing.T, plan Plan, r Result) {
+	t.Helper()
+	var actions []string
+	for line := range strings.Lines(r.Log) {
+		if fields := strings.Fields(line); len(fields) > 1 && fields[1] == "fleet" {
+			actions = append(actions, line)
+		}
+	}
+	t.Errorf("%v\nplan: %+v\n%s", r.Err, plan, strings.Join(actions[max(0, len(actions)-40):], ""))
+	if dir := os.Getenv("SHOW"); dir != "" {
+		text := fmt.Appendf(nil, "%v\nplan: %+v\n%s", r.Err, plan, r.Log)
+		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("fleet-%d.log", plan.Seed)), text, 0o600); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// TestFleet plays SEEDS plans, starting with SEED.
+func TestFleet(t *testing.T) {
+	first, seeds := setting(t, "SEED", 1), setting(t, "SEEDS", 4)
+	var mu sync.Mutex
+	var elapsed time.Duration
+	events := map[string]int{}
+	t.Cleanup(func() {
+		t.Logf("%d seeds, %s of virtual time", seeds, elapsed.Round(time.Minute))
+		for _, event := range slices.Sorted(maps.Keys(events)) {
+			t.Logf("%8d %s", events[event], event)
+		}
+	})
+	for seed := first; seed < first+seeds; seed++ {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			plan := NewPlan(seed)
+			r := simulate(t, func() Result { return Run(plan) })
+			if r.Err != nil {
+				report(t, plan, r)
+			} else if r.Events["writes acknowledged"] == 0 {
+				t.Error("no write was acknowledged")
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			elapsed += r.Elapsed
+			for event, n := range r.Events {
+				events[event] += n
+			}
+		})
+	}
+}
