@@ -6,11 +6,14 @@ import (
 	"net/http"
 	"time"
 
+	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/fleet/history"
 	"kai/node/internal/ops/api"
 )
+
+var errRestore = errors.New("the restore after a recovery failed")
 
 // recover follows docs/disaster-recovery.md after the loss of a quorum, with the workflows behind the commands.
 func (f *fleet) recover() error {
@@ -24,30 +27,24 @@ func (f *fleet) recover() error {
 		Client: backupctl.ClientsLike(console.Client{HTTP: &http.Client{Transport: transport}}),
 	}
 	var err error
-	var restore func() error
-	for attempt := 0; len(f.lostPartitions()) > 0 || restore != nil; attempt++ {
+	for attempt := 0; len(f.lostPartitions()) > 0; attempt++ {
 		if attempt == 20 || attempt > 0 && !f.sleep(15*time.Second) {
 			return fmt.Errorf("the documented recovery does not work: partitions %v, last error: %w",
 				f.lostPartitions(), err)
 		}
-		switch survivor := f.survivor(); {
-		case restore != nil:
-		case survivor == nil:
+		if survivor := f.survivor(); survivor != nil {
+			f.note("kai recover", "machine", survivor)
+			operator.Admin = at(survivor.ip, adminPort)
+			err = f.recoverPartitions(operator)
+		} else {
 			f.note("kai backup seal --lost")
 			_, err = operator.SealLost(f.ctx, backupctl.SealLostOptions{
 				Cluster: clusterName, Confirm: clusterName, Wait: backupctl.DefaultLostWait,
 			})
-		default:
-			f.note("kai recover", "machine", survivor)
-			operator.Admin = at(survivor.ip, adminPort)
-			restore, err = f.recoverPartitions(operator)
 		}
-		if restore != nil {
-			if err = restore(); err == nil {
-				restore = nil
-			}
-		}
-		if err != nil {
+		if errors.Is(err, errRestore) {
+			return err
+		} else if err != nil {
 			f.log.Warn("the command failed", "error", err)
 		}
 	}
@@ -68,35 +65,43 @@ func (f *fleet) survivor() *machine {
 	return nil
 }
 
-// recoverPartitions runs kai recover, and returns the restore that must follow it.
-func (f *fleet) recoverPartitions(operator backupctl.Controller) (restore func() error, err error) {
-	node := operator.Client(operator.Admin)
-	status, err := node.Status(f.ctx)
+// recoverPartitions runs kai recover. Without continuous backup, it then restores the newest snapshot.
+func (f *fleet) recoverPartitions(operator backupctl.Controller) error {
+	restore, err := operator.PlanRecovery(f.ctx, func() (*backup.Bucket, error) {
+		return f.openBucket(f.ctx, new(bucketFaults)), nil
+	})
 	if err != nil {
-		return nil, err
-	}
-	plan, err := operator.PlanRecovery(f.ctx, status)
-	if err != nil {
-		return nil, err
-	}
-	var recovered []int
-	var result api.Recovery
-	result, err = node.Recover(f.ctx, clusterName)
-	for _, p := range result.Partitions {
-		if p.Recovered {
-			recovered = append(recovered, p.Partition)
-		}
-	}
-	if len(recovered) == 0 {
-		plan.Close()
-		return nil, errors.Join(err, fmt.Errorf("nothing was recovered: %+v", result))
-	}
-	plan.Only(recovered, f.Partitions)
-	return func() error {
-		_, err := operator.Restore(f.ctx, plan)
-		if err == nil {
-			plan.Close()
-		}
 		return err
-	}, nil
+	}
+	defer restore.Close()
+	newest, err := operator.Find(f.ctx, "")
+	if err != nil {
+		return err
+	}
+	result, err := operator.Client(operator.Admin).Recover(f.ctx, clusterName)
+	if err != nil {
+		return err
+	}
+	f.log.Info("recovered", "result", result)
+	_, err = restore.Run(f.ctx, result)
+	for _, p := range result.Partitions {
+		if p.Recovered && f.BackupContinuous == 0 {
+			err = errors.Join(err, f.restorePartition(operator, newest.Snapshot, p.Partition))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", errRestore, err)
+	}
+	return nil
+}
+
+func (f *fleet) restorePartition(operator backupctl.Controller, snapshot string, partition int) error {
+	o := backupctl.RestoreOptions{Snapshot: snapshot, Partition: &partition, Older: true}
+	o.Mode = api.RestoreMerge
+	plan, err := operator.PlanRestore(f.ctx, o)
+	if err == nil {
+		defer plan.Close()
+		_, err = operator.Restore(f.ctx, plan)
+	}
+	return err
 }

@@ -16,6 +16,7 @@ import (
 	"kai/node/internal/member"
 	"kai/node/internal/ops/admin"
 	"kai/node/membership"
+	"kai/node/quorum"
 	"kai/node/ring"
 	"kai/node/store"
 )
@@ -86,7 +87,7 @@ func (p *process) run(stop context.Context) error {
 		return errors.Join(err, parts.Store.Close())
 	}
 	source := admin.Source{
-		Admin: p.Admin, Drainer: p.Drain, Sealer: p.Seal, SelectiveRestorer: p.Keys,
+		Admin: p.Admin, Drainer: p.Drain, Sealer: p.Seal, SelectiveRestorer: p.Restorer(),
 		MetricsHandler: http.NotFoundHandler(),
 	}
 	adminPort := console.New(console.Options{Listener: p.host.Listen(adminPort), Source: source, Logger: parts.Logger})
@@ -166,6 +167,9 @@ func (p *process) storedRecords() (records int) {
 }
 
 func (f *fleet) tune(options any) {
+	if o, ok := options.(*quorum.Options); ok {
+		o.StickyKeys = 256 // the default takes megabytes
+	}
 	if f.Tune != nil {
 		f.Tune(options)
 	}
