@@ -111,7 +111,8 @@ type Options struct {
 	// Timing may be zero.
 	Timing Timing
 
-	without rule
+	without  rule
+	slowdown time.Duration // multiplies the intervals of gossip, unless it is 0
 }
 
 // Timing holds intervals; a zero field takes the default given with it.

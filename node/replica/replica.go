@@ -90,6 +90,8 @@ const (
 	RuleSealEra
 	// RuleReachSum: the change index answers only if it reaches back to the state that it was asked about.
 	RuleReachSum
+	// RuleLateRecords: a late arrival delays only the purge of records like it, not that of its whole partition.
+	RuleLateRecords
 )
 
 // Replica answers the register's messages for one node. Safe for concurrent use.

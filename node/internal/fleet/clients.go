@@ -119,7 +119,7 @@ func (c *client) work() {
 
 // openSession stores a new key that soon expires.
 func (c *client) openSession() {
-	if c.set(fmt.Sprint("session", c.fleet.serial.Add(1)), 10*time.Second) {
+	if c.set(fmt.Sprint("session", c.fleet.serial.Add(1)), max(10*time.Second, c.fleet.PurgeAfter/3)) {
 		c.fleet.sessionKeys.Add(1)
 	}
 }

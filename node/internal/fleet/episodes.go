@@ -3,8 +3,9 @@ package fleet
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
+
+	"kai/node/internal/data/upgrade"
 )
 
 // An episode ends with the group at its desired size. It sets beyond if it has exceeded what Kai promises to survive
@@ -61,9 +62,14 @@ func (e *episode) upgrade() { e.oldImage = false }
 func (e *episode) terminateFirst() error {
 	e.upgrade()
 	for _, m := range e.random.some(e.all(), 2+e.random.IntN(3)) {
-		m.terminate(e.grace())
+		grace, mixed := e.grace(), e.clusterVersion() < upgrade.Latest
+		m.terminate(grace)
+		stopped := e.now()
 		if err := e.awaitReady(e.launch(1, 20*time.Second)...); err != nil {
 			return err
+		}
+		if took := e.now() - stopped; took > time.Minute && grace == e.ample() && !e.stormy && !mixed {
+			return fmt.Errorf("replacing %s took %s, although it had stopped in order", m, took.Round(time.Second))
 		}
 	}
 	return e.maybeLoseOne()
@@ -147,11 +153,32 @@ func (e *episode) disaster() error {
 	if !e.stormy {
 		e.sleep(e.random.between(0, time.Minute))
 	}
-	machines := e.random.some(e.all(), pick(e.random, majority(e.Replicas), e.size))
+	all := e.random.some(e.all(), e.size)
+	machines := all[:pick(e.random, majority(e.Replicas), e.size)]
+	if survivor := all[len(all)-1]; len(machines) < len(all) && e.random.chance(50) {
+		defer e.fallBehind(survivor, machines[0])()
+	}
 	e.together(machines, pick(e.random, 0, 5*time.Second), (*machine).lose)()
 	e.upgrade()
 	e.launch(len(machines), 30*time.Second)
 	return nil
+}
+
+// fallBehind keeps a machine from seeing a flush and the writes around it, until heal is called.
+func (e *episode) fallBehind(m, other *machine) (heal func()) {
+	e.note("machine falls behind", "machine", m)
+	heal = m.losePower()
+	e.sleep(5 * time.Second)
+	e.flushThrough(other, 0)
+	e.sleep(e.random.between(time.Second, 25*time.Second))
+	return heal
+}
+
+func (e *episode) flushThrough(m *machine, delay time.Duration) {
+	c := e.newClient(e.random.fork())
+	defer c.disconnect()
+	c.connect(m)
+	c.flush(delay)
 }
 
 // badDisk hangs or breaks a disk for good. The group replaces the machine when its health check fails.
@@ -232,81 +259,9 @@ func (e *episode) sessions() error {
 // records returns the mean number of records in one copy of the data.
 func (f *fleet) records() (total float64) {
 	for _, m := range f.all() {
-		if p := m.running(); p != nil && p.Data() != nil {
+		if p := m.running(); p.opened() {
 			total += float64(p.storedRecords())
 		}
 	}
 	return total / float64(f.Replicas)
-}
-
-// scaleToZero stops every machine and starts the group again, on new disks, old ones or both.
-func (e *episode) scaleToZero() error {
-	d, machines := e.random, e.all()
-	grace, repaired := pick(d, e.ample(), e.ample(), e.ample(), 10*time.Second), func() {}
-	e.beyond = e.stormy || !e.Hibernate || grace < e.ample()
-	if !e.beyond && d.chance(30) {
-		e.damagePack() // the hibernation must repair it
-	}
-	if d.chance(20) {
-		c := e.newClient(d.fork())
-		c.connect(pick(d, machines...))
-		c.flush(d.between(20*time.Second, time.Minute).Round(time.Second)) // it falls due while no node runs
-		c.disconnect()
-	}
-	e.together(machines, pick(d, time.Second, 5*time.Second), func(m *machine) { m.shutDown(grace) })()
-	kept := pick(d, 0, 0, 0, len(machines), d.IntN(len(machines)))
-	for _, m := range d.some(machines, len(machines))[kept:] {
-		m.destroy()
-	}
-	if !e.beyond && kept == 0 && d.chance(30) {
-		repaired = e.damagePack()
-	}
-	e.sleep(d.between(0, pick(d, 5*time.Second, 2*time.Minute, 3*time.Hour)))
-	e.upgrade()
-	stagger := pick(d, 2*time.Second, 25*time.Second, 25*time.Second, 2*time.Minute)
-	if e.stormy {
-		e.storm()
-	}
-	for _, m := range machines[:kept] {
-		m.old.Store(false)
-		m.restart(d.between(0, stagger))
-	}
-	fresh := e.launch(len(machines)-kept, stagger)
-	if kept == 0 && stagger < time.Minute && d.chance(30) {
-		e.loseDuringResume(fresh)
-	}
-	return e.finishResume(repaired)
-}
-
-// loseDuringResume destroys one of the machines at a random time, or as soon as it is ready.
-func (e *episode) loseDuringResume(machines []*machine) {
-	victim, wait := pick(e.random, machines...), pick(e.random, e.random.between(0, 30*time.Second), time.Minute)
-	for began := e.now(); e.now()-began < wait && e.sleep(100*time.Millisecond); {
-		if first := slices.IndexFunc(machines, func(m *machine) bool { return m.ready.Load() }); first >= 0 {
-			victim = machines[first]
-			break
-		}
-	}
-	victim.lose()
-	e.launch(1, 10*time.Second)
-}
-
-// finishResume waits for the machines. An operator puts a damaged pack back only once the other partitions serve.
-func (e *episode) finishResume(repair func()) error {
-	if err := e.awaitReady(e.all()...); err != nil {
-		return err
-	}
-	repair()
-	return e.maybeLoseOne()
-}
-
-// damagePack changes one byte of a pack in the bucket.
-func (e *episode) damagePack() (repair func()) {
-	packs := e.bucket.Keys("packs/")
-	if len(packs) == 0 {
-		return func() {}
-	}
-	pack := pick(e.random, packs...)
-	e.note("pack is damaged", "pack", pack)
-	return e.bucket.Damage(pack, e.random.Float64())
 }

@@ -86,7 +86,7 @@ func play(plan Plan, story func(*fleet) error) Result {
 	f.ctx, f.fail = context.WithCancelCause(context.Background())
 	f.history.Skew, f.log = plan.Skew, f.journal.logger(f.ctx, f.began, "fleet")
 	f.clientHost = f.outside(2)
-	f.refereeBucket.bucket = &backup.Bucket{Bucket: f.bucket.Open(func(context.Context) error { return nil })}
+	f.refereeBucket.bucket = &backup.Bucket{Bucket: f.bucket.Open(func(context.Context, string) error { return nil })}
 	f.tasks.Go(f.checkHealth)
 	f.startClients()
 	err := f.bootstrap()

@@ -58,7 +58,7 @@ func (f *fleet) recover() error {
 func (f *fleet) survivor() *machine {
 	founding, _ := f.newest()
 	for _, m := range f.random.some(f.all(), f.launched) {
-		if p := m.running(); p != nil && p.Data() != nil && p.Data().Founding.ClusterID == founding.ClusterID {
+		if p := m.running(); p.opened() && p.Data().Founding.ClusterID == founding.ClusterID {
 			return m
 		}
 	}

@@ -3,6 +3,7 @@ package fleet
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"net/http"
 	"sync"
@@ -13,8 +14,10 @@ import (
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/host/limits"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/member"
 	"kai/node/internal/ops/admin"
+	"kai/node/internal/ops/api"
 	"kai/node/membership"
 	"kai/node/quorum"
 	"kai/node/ring"
@@ -42,6 +45,9 @@ type process struct {
 }
 
 func (p *process) alive() bool { return p.life.Err() == nil }
+
+// opened reports whether p is a process whose data path is open.
+func (p *process) opened() bool { return p != nil && p.Data() != nil }
 
 // end cuts the process off from the network, the bucket and the disk. Its goroutines then stop unobserved.
 func (p *process) end(silently bool) {
@@ -88,7 +94,7 @@ func (p *process) run(stop context.Context) error {
 	}
 	source := admin.Source{
 		Admin: p.Admin, Drainer: p.Drain, Sealer: p.Seal, SelectiveRestorer: p.Restorer(),
-		MetricsHandler: http.NotFoundHandler(),
+		SecurityReporter: unprotected{}, MetricsHandler: http.NotFoundHandler(),
 	}
 	adminPort := console.New(console.Options{Listener: p.host.Listen(adminPort), Source: source, Logger: parts.Logger})
 	f.mu.Lock()
@@ -167,13 +173,25 @@ func (p *process) storedRecords() (records int) {
 }
 
 func (f *fleet) tune(options any) {
-	if o, ok := options.(*quorum.Options); ok {
+	switch o := options.(type) {
+	case *quorum.Options:
 		o.StickyKeys = 256 // the default takes megabytes
+	case *lifecycle.Options:
+		o.OnTransition = func(t lifecycle.Transition) {
+			if f.count("state " + string(t.To)); !t.Legal() {
+				f.fail(fmt.Errorf("a node went from %s to %s", t.From, t.To))
+			}
+		}
 	}
 	if f.Tune != nil {
 		f.Tune(options)
 	}
 }
+
+// unprotected implements console.SecurityReporter.
+type unprotected struct{}
+
+func (unprotected) Security() (none api.Security) { return none }
 
 // openBucket implements member.Bucket.
 type openBucket struct{ bucket *backup.Bucket }

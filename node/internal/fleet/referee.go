@@ -71,14 +71,14 @@ func (f *fleet) unhealthy() string {
 	machines, running, old := f.all(), map[ring.NodeID]bool{}, false
 	for _, m := range machines {
 		p := m.running()
-		if p == nil || p.Data() == nil || !m.ready.Load() {
+		if !p.opened() || !m.ready.Load() {
 			return m.name + " is not ready: " + m.reasons()
 		}
 		running[p.id], old = true, old || m.old.Load()
 	}
 	founding, configurations := f.newest()
 	for _, m := range machines {
-		if p := m.running(); p == nil || p.Data() == nil || p.Data().Founding.ClusterID != founding.ClusterID {
+		if p := m.running(); !p.opened() || p.Data().Founding.ClusterID != founding.ClusterID {
 			return m.name + " is not in the newest generation"
 		}
 	}
@@ -187,7 +187,7 @@ func (f *fleet) clusterVersion() upgrade.Version {
 	for _, m := range f.all() {
 		if p := m.running(); m.old.Load() {
 			lowest = min(lowest, upgrade.V2)
-		} else if p != nil && p.Data() != nil {
+		} else if p.opened() {
 			lowest = min(lowest, upgrade.Version(p.Admin.LocalStatus().ClusterVersion.Current))
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -91,7 +92,7 @@ func (m *machine) losePower() (heal func()) {
 }
 
 // bucketFaults count the faults that are under way.
-type bucketFaults struct{ down, flaky, silent atomic.Int32 }
+type bucketFaults struct{ down, flaky, silent, slowPacks atomic.Int32 }
 
 func during(fault *atomic.Int32) (heal func()) {
 	fault.Add(1)
@@ -102,9 +103,12 @@ var errBucket = errors.New("503 service unavailable")
 
 // openBucket returns a handle that works until life ends, and suffers the bucket's faults as well as its own.
 func (f *fleet) openBucket(life context.Context, own *bucketFaults) *backup.Bucket {
-	return &backup.Bucket{Bucket: f.bucket.Open(func(ctx context.Context) error {
+	return &backup.Bucket{Bucket: f.bucket.Open(func(ctx context.Context, key string) error {
 		cluster.Sleep(ctx, 10*time.Millisecond+rand.N(20*time.Millisecond))
-		for own.silent.Load() > 0 && life.Err() == nil && cluster.Sleep(ctx, time.Second) {
+		stalls := func() bool {
+			return own.silent.Load() > 0 || f.outages.slowPacks.Load() > 0 && strings.HasPrefix(key, "packs/")
+		}
+		for stalls() && life.Err() == nil && cluster.Sleep(ctx, time.Second) {
 		}
 		switch {
 		case ctx.Err() != nil:

@@ -2,6 +2,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -74,6 +75,8 @@ type Options struct {
 	Membership Membership
 	Meta       cluster.Meta
 	Logger     *slog.Logger
+	// Poll is the pause between two decisions. The default is 100 ms.
+	Poll time.Duration
 }
 
 // Watch sets the version from the disk and the current view, and returns the task that keeps it current.
@@ -102,7 +105,7 @@ func (w *watcher) run(ctx context.Context) error {
 		if v != w.stored && cluster.PutMeta(ctx, w.Meta, metaName, []byte{byte(v - 1)}) == nil {
 			w.stored = v // otherwise the next turn tries again
 		}
-		if !cluster.Sleep(ctx, pollInterval) {
+		if !cluster.Sleep(ctx, cmp.Or(w.Poll, pollInterval)) {
 			return nil
 		}
 		w.set(w.decide(v))

@@ -76,27 +76,30 @@ func (b *Bucket) Damage(key string, fraction float64) (restore func()) {
 	return func() { replace(func([]byte) []byte { return intact }) }
 }
 
-// Open returns a handle. Each request and each reply first passes through carry, which may delay it or fail it. A
-// request whose reply fails has taken effect.
-func (b *Bucket) Open(carry func(context.Context) error) *blob.Bucket {
+// Carrier takes each request for a key to the bucket, and then its reply back. It may delay or fail either. A request
+// whose reply fails has taken effect.
+type Carrier func(ctx context.Context, key string) error
+
+// Open returns a handle.
+func (b *Bucket) Open(carry Carrier) *blob.Bucket {
 	return blob.NewBucket(&handle{b: b, carry: carry})
 }
 
 type handle struct {
 	driver.Bucket // for the methods that Kai does not use
 	b             *Bucket
-	carry         func(context.Context) error
+	carry         Carrier
 }
 
 // do runs one request.
-func (h *handle) do(ctx context.Context, request func() error) error {
-	if err := h.carry(ctx); err != nil {
+func (h *handle) do(ctx context.Context, key string, request func() error) error {
+	if err := h.carry(ctx, key); err != nil {
 		return err
 	}
 	h.b.mu.Lock()
 	result := request()
 	h.b.mu.Unlock()
-	if err := h.carry(ctx); err != nil {
+	if err := h.carry(ctx, key); err != nil {
 		return err
 	}
 	return result
@@ -104,7 +107,7 @@ func (h *handle) do(ctx context.Context, request func() error) error {
 
 // with runs a request on an object that exists.
 func (h *handle) with(ctx context.Context, key string, request func(at int, o object)) error {
-	return h.do(ctx, func() error {
+	return h.do(ctx, key, func() error {
 		at, found := h.b.find(key)
 		if !found {
 			return errNotFound
@@ -142,7 +145,7 @@ func (h *handle) ListPaged(ctx context.Context, options *driver.ListOptions) (*d
 	if size == 0 {
 		size = 1000
 	}
-	return page, h.do(ctx, func() error {
+	return page, h.do(ctx, options.Prefix, func() error {
 		start, _ := h.b.find(max(options.Prefix, last))
 		for _, o := range h.b.objects[start:] {
 			rest, listed := strings.CutPrefix(o.key, options.Prefix)
@@ -191,7 +194,7 @@ func (*reader) As(any) bool                            { return false }
 
 func (h *handle) NewTypedWriter(ctx context.Context, key, _ string, o *driver.WriterOptions) (driver.Writer, error) {
 	return &writer{commit: func(data []byte) error {
-		return h.do(ctx, func() error {
+		return h.do(ctx, key, func() error {
 			at, found := h.b.find(key)
 			if found && o.IfNotExist {
 				return errExists

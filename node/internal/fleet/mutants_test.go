@@ -1,0 +1,94 @@
+//go:build mutants
+
+package fleet
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/keyspace"
+	"kai/node/internal/data/topology"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/resume"
+	"kai/node/membership"
+	"kai/node/placement"
+	"kai/node/replica"
+)
+
+// tune applies change to the options of type T.
+func tune[T any](change func(*T)) func(any) {
+	return func(options any) {
+		if o, ok := options.(*T); ok {
+			change(o)
+		}
+	}
+}
+
+func withoutKeyspace(rules keyspace.Rule) func(any) {
+	return tune(func(o *keyspace.Options) { o.Without = rules })
+}
+
+// Each mutant brings back a fault that a release has had. symptom is part of the violation that it must cause, during
+// or after one of the episodes.
+var mutants = []struct {
+	name     string
+	tune     func(any)
+	symptom  string
+	episodes []string
+	seed     uint64 // is known to show it
+}{
+	{"writes hold purging back", tune(func(o *replica.Options) { o.Without = replica.RuleLateRecords }),
+		"more records", []string{"sessions"}, 1},
+	{"a new node is ready at once", tune(func(o *topology.Options) { o.Without = topology.RuleSupply }),
+		errQuorumLost.Error(), []string{"terminate first", "lose one"}, 1},
+	{"a member that has left is awaited", tune(func(o *topology.Options) {
+		o.Tune = func(o *placement.Options) { o.Without = placement.RuleReplace }
+	}), "although it had stopped in order", []string{"terminate first"}, 1},
+	{"a stop ends a quorum", tune(func(o *drain.Options) { o.Without = drain.RuleRescue }),
+		errQuorumLost.Error(), []string{"reclaim", "resize", "terminate first"}, 1},
+	{"a hung disk keeps its partitions", tune(func(o *drain.Options) { o.Without = drain.RuleHung }),
+		"until the machines are ready", []string{"bad disk"}, 1},
+	{"the first node resumes alone", tune((*membership.Options).SkipGathering),
+		errQuorumLost.Error(), []string{"scale to zero"}, 1},
+	{"a resume registers before it loads", tune(func(o *resume.Options) { o.Without = resume.RuleLoadFirst }),
+		errQuorumLost.Error(), []string{"scale to zero"}, 1},
+	{"a hibernation reads nothing back", tune(func(o *drain.Cluster) { o.Backup.ReadBack = nil }),
+		"until the", []string{"scale to zero"}, 1},
+	{"a damaged pack fails the load", tune(func(o *bootstrap.Options) { o.Quarantine = nil }),
+		"cannot load", []string{"scale to zero"}, 1},
+	{"a late flush removes new writes", withoutKeyspace(keyspace.RuleTimedEra | keyspace.RuleAnnounce),
+		"not linearizable", []string{"interrupted flush"}, 1},
+	{"a node serves before it knows of a flush", withoutKeyspace(keyspace.RuleConfirmState),
+		"not linearizable", []string{"interrupted flush", "scale to zero"}, 1},
+	{"a recovery ignores the bucket's era", withoutKeyspace(keyspace.RuleBucketEra),
+		"not linearizable", []string{"disaster"}, 1},
+}
+
+// TestFleetFindsFaults searches the ordinary random plans for each mutant's fault. To save time it starts at a seed
+// that is known to show it, and passes over plans without a suitable episode. With SEED it starts there.
+func TestFleetFindsFaults(t *testing.T) {
+	for _, m := range mutants {
+		t.Run(m.name, func(t *testing.T) {
+			t.Parallel()
+			first, played := setting(t, "SEED", m.seed), 0
+			for seed := first; seed < first+setting(t, "SEEDS", 3000); seed++ {
+				plan := NewPlan(seed)
+				if !slices.ContainsFunc(plan.Episodes, func(e Episode) bool { return slices.Contains(m.episodes, e.Name) }) {
+					continue
+				}
+				plan.Tune, played = m.tune, played+1
+				r := simulate(t, func() Result { return Run(plan) })
+				if r.Err != nil && strings.Contains(r.Err.Error(), m.symptom) {
+					t.Logf("seed %d shows it, after %d plans: %.300v", seed, played, r.Err)
+					return
+				} else if r.Err != nil && os.Getenv("SEED") != "" {
+					t.Logf("seed %d fails otherwise: %.300v", seed, r.Err)
+				}
+			}
+			t.Error("no plan shows the fault")
+		})
+	}
+}
