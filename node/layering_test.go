@@ -72,14 +72,16 @@ var allowedImports = map[string]string{
 
 	"node/internal/cli/adminclient": "config console secure",
 
-	"node":                 anything,
-	"node/internal/member": anything,
-	"node/nodetest":        anything,
-	"node/e2e":             anything,
-	"node/cmd/kai":         anything + " telemetry",
-	"node/cmd/kaibench":    anything,
-	"node/cmd/kaistudy":    anything,
-	"node/cmd/kaifloor":    "rawio ring",
+	"node":                        anything,
+	"node/internal/member":        anything,
+	"node/nodetest":               anything,
+	"node/internal/fleet":         anything + " history simbucket simnet",
+	"node/internal/fleet/history": "", "node/internal/fleet/simbucket": "", "node/internal/fleet/simnet": "",
+	"node/e2e":          anything,
+	"node/cmd/kai":      anything + " telemetry",
+	"node/cmd/kaibench": anything,
+	"node/cmd/kaistudy": anything,
+	"node/cmd/kaifloor": "rawio ring",
 }
 
 // cliDir holds the packages that run on an operator's machine.
@@ -95,7 +97,7 @@ func TestImportsPointDownward(t *testing.T) {
 	if err != nil || len(out) == 0 {
 		t.Fatalf("go list printed %q: %v", out, err)
 	}
-	restricted := []string{"telemetry", "nodetest", "e2e", "testwait", "reference", "securetest"}
+	restricted := []string{"telemetry", "nodetest", "e2e", "testwait", "reference", "securetest", "fleet"}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Fields(line)
 		name := strings.TrimPrefix(fields[0], "kai/")
