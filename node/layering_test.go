@@ -88,7 +88,8 @@ var allowedImports = map[string]string{
 const cliDir = "node/internal/cli/"
 
 func isCommand(name string) bool {
-	return strings.HasPrefix(name, cliDir) || strings.HasPrefix(name, "node/cmd/")
+	return strings.HasPrefix(name, cliDir) || strings.HasPrefix(name, "node/cmd/") ||
+		name == "node/internal/fleet" // it plays the operator
 }
 
 func TestImportsPointDownward(t *testing.T) {

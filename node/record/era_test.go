@@ -76,3 +76,30 @@ func TestCutoffFormat(t *testing.T) {
 		t.Errorf("a token parsed as %+v", got)
 	}
 }
+
+// After a recovery, a survivor may reclaim a flushed value before the restore brings the write that had replaced it.
+func TestReclaimingHidesNoLaterWriteFromARestore(t *testing.T) {
+	const older, flushed, written, reclaimed, now = 4, 5, 7, 9, 11
+	key := []byte("k")
+	restores := func(r Record, v Version) bool {
+		_, changed := (&Op{Kind: Restore, Value: []byte("new"), Delta: uint64(v)}).Apply(&r, now, 0, 10)
+		return changed
+	}
+	for _, keepFrom := range []Version{0, reclaimed} {
+		value := Record{Kind: Value, Version: flushed, CAS: flushed}
+		r := value
+		r.Flush(key, 1)
+		r.Succeed(reclaimed, keepFrom, nil)
+		if !restores(r, written) || restores(r, flushed) || restores(r, older) {
+			t.Errorf("%+v must yield to version %d and to no earlier one", r, written)
+		}
+		for _, token := range []Version{0, flushed} {
+			r = value
+			(&Op{Kind: Delete, Token: token}).Apply(&r, reclaimed, 0, 10)
+			r.Succeed(reclaimed, keepFrom, nil)
+			if restores(r, written) {
+				t.Errorf("a restore undid a later delete with token %d", token)
+			}
+		}
+	}
+}

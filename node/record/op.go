@@ -173,7 +173,7 @@ func (op *Op) mutate(r *Record, live bool, id Version, maxValue int) (Result, bo
 		}
 	case op.Kind == Set || op.Kind == Add && !live:
 	case live:
-		return op.modify(r, token, maxValue)
+		return op.modify(r, id, maxValue)
 	case op.Kind == Replace || op.Kind == AppendTo || op.Kind == Prepend:
 		return Result{Status: NotStored}, false
 	default:
@@ -184,7 +184,8 @@ func (op *Op) mutate(r *Record, live bool, id Version, maxValue int) (Result, bo
 }
 
 // modify runs a conditional operation on a live record.
-func (op *Op) modify(r *Record, token Version, maxValue int) (Result, bool) {
+func (op *Op) modify(r *Record, id Version, maxValue int) (Result, bool) {
+	token := cmp.Or(op.Token, id)
 	if op.Kind == Incr || op.Kind == Decr {
 		return op.count(r, token)
 	}
@@ -220,7 +221,7 @@ func (op *Op) modify(r *Record, token Version, maxValue int) (Result, bool) {
 		if op.Mode&(Invalidate|Empty) != 0 {
 			op.retire(r, token)
 		} else {
-			r.bury(token)
+			r.bury(id)
 		}
 		res = Result{Status: Deleted}
 	case Touch, GetAndTouch:
@@ -245,10 +246,22 @@ func (r *Record) bury(token Version) {
 	r.Kind, r.Value, r.Flags, r.Expiry, r.CAS, r.Marks = Tombstone, nil, 0, 0, token, 0
 }
 
-// outdated reports whether r, which a round with this id may have changed already, lacks the mutation v and is older than it. A record that is not
-// there lacks it, whatever its floor: a deletion that came later would not have been forgotten yet (see purgeAge in node).
+// outdated reports whether r lacks the mutation v and is older than it. The round with this id may have changed r
+// already. An absent record lacks v whatever its floor, because a later deletion would not have been purged yet.
 func (r *Record) outdated(v, id Version) bool {
-	return r.CAS != id && (r.Version == 0 || v > r.Version && r.Lineage(v) == NotFolded)
+	return r.CAS != id && (r.Version == 0 || v > r.lastWrite() && r.Lineage(v) == NotFolded)
+}
+
+// lastWrite is the version of the last mutation that a client made. The tombstone of a flushed value, which alone keeps
+// the value's cas token, may be written long after the flush: even after a recovery has lost a later write of the key.
+func (r *Record) lastWrite() Version {
+	switch {
+	case r.Kind != Tombstone || r.CAS == r.Version:
+		return r.Version
+	case r.Recent.Len() > 0:
+		return max(r.Floor, r.Recent.At(0))
+	}
+	return r.Floor
 }
 
 // read describes a live record. It reports the expiry only on request, because an older node could not decode it.

@@ -25,7 +25,7 @@ func (e *episode) scaleToZero() error {
 	if !e.beyond && kept == 0 && d.chance(30) {
 		repaired = e.damagePack()
 	}
-	e.sleep(d.between(0, pick(d, 5*time.Second, 2*time.Minute, 3*time.Hour)))
+	e.sleep(d.between(0, pick(d, 5*time.Second, 2*time.Minute, 20*time.Minute)))
 	e.upgrade()
 	stagger := pick(d, 2*time.Second, 25*time.Second, 25*time.Second, 2*time.Minute)
 	if e.stormy {
