@@ -18,7 +18,7 @@ test("every page explains itself before the cluster has bootstrapped", async ({ 
     for (const [path, text] of [
       ["nodes", "No partitions yet"],
       [`nodes/${cluster.node(0).id}`, "Not ready"],
-      [`nodes/${cluster.node(0).id}`, "waiting for the cluster to be bootstrapped"],
+      [`nodes/${cluster.node(0).id}`, "Waiting for the cluster to be bootstrapped"],
       ["nodes/unknown", "does not know this node"],
       ["requests", "No such request has been recorded"],
       ["keys?key=a", "has not joined a cluster"],
