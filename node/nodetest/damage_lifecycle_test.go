@@ -56,9 +56,9 @@ func TestUnavailablePartitionMoves(t *testing.T) {
 			return g.whole()
 		}
 	}
-	checkRule(t, "new members load it", false, inWorld(nil, replaced(false)))
-	checkRule(t, "new members hibernate", false, inWorld(nil, replaced(true)))
-	checkRule(t, "mutant served", true,
+	checkCostly(t, "new members load it", false, inWorld(nil, replaced(false)))
+	checkCostly(t, "new members hibernate", false, inWorld(nil, replaced(true)))
+	checkCostly(t, "mutant served", true,
 		inWorld(func(w *damageWorld) { w.load = bootstrap.RuleMoveWithheld }, replaced(false)))
 
 	staleHint := func(w *damageWorld) error {
@@ -73,8 +73,8 @@ func TestUnavailablePartitionMoves(t *testing.T) {
 		g.change(50)
 		return errors.Join(g.replaceAll(), g.whole())
 	}
-	checkRule(t, "stale hint", false, inWorld(nil, staleHint))
-	checkRule(t, "mutant stale hint", true,
+	checkCostly(t, "stale hint", false, inWorld(nil, staleHint))
+	checkCostly(t, "mutant stale hint", true,
 		inWorld(func(w *damageWorld) { w.load = bootstrap.RuleJoinUnloaded }, staleHint))
 }
 
@@ -113,7 +113,7 @@ func TestClusterLostWithUnavailablePartition(t *testing.T) {
 
 // TestPruneKeepsWhatUnavailablePartitionsNeed prunes by hand, which the nodes cannot postpone.
 func TestPruneKeepsWhatUnavailablePartitionsNeed(t *testing.T) {
-	checkRule(t, "keep one", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "keep one", false, inWorld(nil, func(w *damageWorld) error {
 		ctx := context.Background()
 		g, _, _, err := withLostPartitions(w, 0)
 		if err != nil {

@@ -45,15 +45,15 @@ func TestHibernationRepairsDamagedPacks(t *testing.T) {
 		}
 		return w.start(m.Snapshot, 8).whole()
 	}
-	checkRule(t, "before the record", false, inWorld(nil, scenario))
-	checkRule(t, "after the record", false,
+	checkCostly(t, "before the record", false, inWorld(nil, scenario))
+	checkCostly(t, "after the record", false,
 		inWorld(func(w *damageWorld) { w.packDelay = 600 * time.Millisecond }, scenario))
-	checkRule(t, "mutant", true, inWorld(func(w *damageWorld) { w.noReadBack = true }, scenario))
+	checkCostly(t, "mutant", true, inWorld(func(w *damageWorld) { w.noReadBack = true }, scenario))
 }
 
 // TestHibernationWithoutOneNode expects no error from a node that is stuck while the others hibernate the cluster.
 func TestHibernationWithoutOneNode(t *testing.T) {
-	checkRule(t, "hung upload", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "hung upload", false, inWorld(nil, func(w *damageWorld) error {
 		g := w.start("", 8)
 		g.change(20)
 		w.hangs = true
@@ -123,7 +123,7 @@ func TestResumeRebuildsDamagedPartitions(t *testing.T) {
 			return resume(w, m, 4<<(w.seed%3), dataPacks(parent, older))
 		}))
 	}
-	checkRule(t, "tables", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "tables", false, inWorld(nil, func(w *damageWorld) error {
 		g := w.start("", 8)
 		g.change(100)
 		g.snapshot()
@@ -135,7 +135,7 @@ func TestResumeRebuildsDamagedPartitions(t *testing.T) {
 		}
 		return resume(w, m, 8, []backup.PackID{m.Entries[0].Table.Pack})
 	}))
-	checkRule(t, "first snapshot after a resume", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "first snapshot after a resume", false, inWorld(nil, func(w *damageWorld) error {
 		g := w.start("", 4)
 		g.change(150)
 		m, err := g.hibernate()
@@ -210,16 +210,16 @@ func TestLostPartitionIsUnavailable(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		return errors.Join(g.whole(), g.sameReplicas())
 	}
-	checkRule(t, "real", false, inWorld(nil, scenario))
+	checkCostly(t, "real", false, inWorld(nil, scenario))
 	for name, rule := range map[string]bootstrap.Rule{
 		"unproven": bootstrap.RuleProve, "served": bootstrap.RuleWithhold, "forgotten": bootstrap.RuleStayWithheld,
 	} {
-		checkRule(t, "mutant "+name, true, inWorld(func(w *damageWorld) { w.load = rule }, scenario))
+		checkCostly(t, "mutant "+name, true, inWorld(func(w *damageWorld) { w.load = rule }, scenario))
 	}
-	checkRule(t, "mutant stored as empty", true,
+	checkCostly(t, "mutant stored as empty", true,
 		inWorld(func(w *damageWorld) { w.archive = archive.RuleMarkUnavailable }, scenario))
 
-	checkRule(t, "salvaged", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "salvaged", false, inWorld(nil, func(w *damageWorld) error {
 		m, pack, err := loseTail(w)
 		if err != nil {
 			return err
@@ -246,7 +246,7 @@ func TestLostPartitionIsUnavailable(t *testing.T) {
 		return g.sameReplicas()
 	}))
 
-	checkRule(t, "flushed meanwhile", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "flushed meanwhile", false, inWorld(nil, func(w *damageWorld) error {
 		m, pack, err := loseTail(w)
 		if err != nil {
 			return err
@@ -288,7 +288,7 @@ func TestDamageDuringTheLoad(t *testing.T) {
 			return err
 		}
 	}
-	checkRule(t, "a quorum has the partition", false, inWorld(nil, after(2)))
-	checkRule(t, "one node has it", false, inWorld(nil, after(1)))
-	checkRule(t, "mutant", true, inWorld(func(w *damageWorld) { w.load = bootstrap.RuleWholeQuorum }, after(1)))
+	checkCostly(t, "a quorum has the partition", false, inWorld(nil, after(2)))
+	checkCostly(t, "one node has it", false, inWorld(nil, after(1)))
+	checkCostly(t, "mutant", true, inWorld(func(w *damageWorld) { w.load = bootstrap.RuleWholeQuorum }, after(1)))
 }

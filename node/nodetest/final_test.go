@@ -103,11 +103,28 @@ func (f *finals) holds(c *Cluster, writes *ledger) error {
 
 // checkRule plays a scenario for several seeds. It must pass for all of them, or, if broken, fail for at least one.
 func checkRule(t *testing.T, name string, broken bool, scenario func(seed uint64) error) {
+	checkSeeds(t, name, broken, 3, scenario)
+}
+
+// checkCostly is checkRule for a long scenario in which the seed selects no variant.
+func checkCostly(t *testing.T, name string, broken bool, scenario func(seed uint64) error) {
+	checkSeeds(t, name, broken, costlySeeds(3), scenario)
+}
+
+// costlySeeds returns many with LARGE, and 1 otherwise.
+func costlySeeds(many int) int {
+	if os.Getenv("LARGE") == "" {
+		return 1
+	}
+	return many
+}
+
+func checkSeeds(t *testing.T, name string, broken bool, count int, scenario func(seed uint64) error) {
 	if broken && !mutant.Enabled {
 		return
 	}
 	t.Run(name, func(t *testing.T) {
-		seeds := envInt("SEEDS", 3)
+		seeds := envInt("SEEDS", count)
 		switch {
 		case broken:
 			seeds = 5

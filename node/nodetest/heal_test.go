@@ -17,7 +17,7 @@ import (
 // Nodes that were cut off for ten minutes, under load, hold what the others hold within a minute of healing.
 func TestTenMinutePartitionHeals(t *testing.T) {
 	for name, lonely := range map[string][]int{"one alone": {3}, "two and two": {2, 3}} {
-		for seed := range uint64(5) {
+		for seed := range uint64(costlySeeds(5)) {
 			t.Run(fmt.Sprintf("%s, seed %d", name, seed), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { tenMinutes(t, lonely, seed) })
 			})

@@ -385,8 +385,8 @@ func playLoneOldNode(seed uint64, without drain.Rule) error {
 }
 
 func TestLoneOldNodeReadsBeforeItTakesOver(t *testing.T) {
-	checkRule(t, "rule", false, func(seed uint64) error { return playLoneOldNode(seed, 0) })
-	checkRule(t, "mutant", true, func(seed uint64) error { return playLoneOldNode(seed, drain.RuleReadFirst) })
+	checkCostly(t, "rule", false, func(seed uint64) error { return playLoneOldNode(seed, 0) })
+	checkCostly(t, "mutant", true, func(seed uint64) error { return playLoneOldNode(seed, drain.RuleReadFirst) })
 }
 
 func TestResume(t *testing.T) {
@@ -422,9 +422,9 @@ func TestResume(t *testing.T) {
 				return s.play(w)
 			}
 		}
-		checkRule(t, name, false, play(0, 0))
+		checkCostly(t, name, false, play(0, 0))
 		if s.resume != 0 || s.registry != 0 {
-			checkRule(t, name+" mutant", true, play(s.resume, s.registry))
+			checkCostly(t, name+" mutant", true, play(s.resume, s.registry))
 		}
 	}
 }

@@ -136,10 +136,10 @@ func TestHibernation(t *testing.T) {
 		},
 	} {
 		if s.without != (rules{}) {
-			checkRule(t, name+" mutant", true, s.play)
+			checkCostly(t, name+" mutant", true, s.play)
 		}
 		s.without = rules{}
-		checkRule(t, name, false, s.play)
+		checkCostly(t, name, false, s.play)
 	}
 }
 
@@ -193,9 +193,9 @@ func playRestarts(seed uint64, nodes int, without drain.Rule) error {
 
 func TestRestartsDoNotHibernate(t *testing.T) {
 	for _, nodes := range []int{2, 3, 5} {
-		checkRule(t, fmt.Sprint(nodes, " nodes"), false, func(seed uint64) error {
+		checkCostly(t, fmt.Sprint(nodes, " nodes"), false, func(seed uint64) error {
 			return playRestarts(seed, nodes, 0)
 		})
 	}
-	checkRule(t, "mutant", true, func(seed uint64) error { return playRestarts(seed, 2, drain.RuleLastQuorum) })
+	checkCostly(t, "mutant", true, func(seed uint64) error { return playRestarts(seed, 2, drain.RuleLastQuorum) })
 }

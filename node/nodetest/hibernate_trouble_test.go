@@ -106,8 +106,8 @@ func TestResumeWithNodesThatCannotServe(t *testing.T) {
 				return s.play(w)
 			}
 		}
-		checkRule(t, name, false, play(0))
-		checkRule(t, name+" mutant", true, play(s.rule))
+		checkCostly(t, name, false, play(0))
+		checkCostly(t, name+" mutant", true, play(s.rule))
 	}
 }
 
@@ -149,16 +149,16 @@ func TestLoneOldNodeLeavesDamageToOthers(t *testing.T) {
 		}
 	}
 	emptyNodes := func(w *resumeWorld) error { return w.resumedBy(w.propose(3, nil)) }
-	checkRule(t, "empty nodes resume", false, play(0, emptyNodes))
-	checkRule(t, "mutant", true, play(drain.RuleLeaveDamage, emptyNodes))
-	checkRule(t, "it resumes once the packs are back", false, play(0, func(w *resumeWorld) error {
+	checkCostly(t, "empty nodes resume", false, play(0, emptyNodes))
+	checkCostly(t, "mutant", true, play(drain.RuleLeaveDamage, emptyNodes))
+	checkCostly(t, "it resumes once the packs are back", false, play(0, func(w *resumeWorld) error {
 		return await("the old node takes over", func() bool { return w.ground().TakenOver })
 	}))
 }
 
 // TestLoneOldNodeResumesBesideUnavailablePartitions hibernates a cluster that could not load some partitions.
 func TestLoneOldNodeResumesBesideUnavailablePartitions(t *testing.T) {
-	checkRule(t, "real", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "real", false, inWorld(nil, func(w *damageWorld) error {
 		m, pack, err := loseTail(w)
 		if err != nil {
 			return err

@@ -22,12 +22,12 @@ func TestMutants(t *testing.T) {
 	mutants := []struct {
 		Scenario
 		seeds int // enough to be caught with room to spare
-		first uint64
+		first uint64 // a seed that catches it; the search goes on from there if the histories have changed
 		fault string // if set, an Outcome.Fault with this text also catches the mutant
 	}{
 		{Scenario: with(base("no write-back on reads"), func(s *Scenario) {
 			s.Config.Without = quorum.RuleWriteBack
-		}), seeds: 3000},
+		}), first: 25, seeds: 3000},
 		{Scenario: with(base("no dedupe on retry"), func(s *Scenario) {
 			s.Config.Without = quorum.RuleDedupe
 		}), seeds: 3000},
@@ -36,26 +36,26 @@ func TestMutants(t *testing.T) {
 			s.Config.Faults = Faults{Drop: 5, Slow: 20, Doubt: 50}
 			s.Load = Load{Clients: 5, Ops: 8, Keys: 2, Conditional: true}
 			s.Trouble = Trouble{Partitions: true}
-		}), first: 105185, seeds: 60000}, // about 1 in 20,000; a known seed is 105191
+		}), first: 105191, seeds: 60000}, // about 1 in 20,000
 		{Scenario: with(base("negative answer from the sticky state"), func(s *Scenario) {
 			s.Config.Without = quorum.RuleStickyNegative
-		}), first: 1800, seeds: 20000},
+		}), first: 1804, seeds: 20000},
 		{Scenario: with(base("no prepare, ballots by the clock"), func(s *Scenario) {
 			s.Config.Without, s.Config.Skew = quorum.RulePrepare, 50*time.Millisecond
 		}), seeds: 3000},
 		{Scenario: with(base("unknown called not applied"), func(s *Scenario) {
 			s.Config.Without = quorum.RuleUnknown
-		}), seeds: 3000},
+		}), first: 47, seeds: 3000},
 		{Scenario: with(base("promises lost at a quick restart"), func(s *Scenario) {
 			s.Config.Mutant = LostFence
 			s.Config.Faults = Faults{Slow: 10, Doubt: 50}
 			s.Load = Load{Clients: 4, Ops: 8, Keys: 2}
 			s.Trouble = Trouble{Quick: true, Victim: true}
-		}), first: 4900, seeds: 20000}, // about 1 in 1,000; a known seed is 4939
+		}), first: 4939, seeds: 20000}, // about 1 in 1,000
 		{Scenario: with(base("gossiped views decide who owns a partition"), func(s *Scenario) {
 			moving(s)
 			s.Config.WithoutMoving = placement.RuleDecide
-		}), first: 300, seeds: 3000},
+		}), first: 339, seeds: 3000},
 		{Scenario: with(base("moved in one step"), func(s *Scenario) {
 			moving(s)
 			s.Config.WithoutMoving = placement.RuleJoint
@@ -63,52 +63,52 @@ func TestMutants(t *testing.T) {
 		{Scenario: with(base("joint quorum closed before the transfer ended"), func(s *Scenario) {
 			moving(s)
 			s.Config.WithoutMoving = placement.RulePulled
-		}), seeds: 6000},
+		}), first: 13, seeds: 6000},
 		{Scenario: with(base("members that stay lack what few are asked for then"), func(s *Scenario) {
 			resizing(s)
 			s.Config.WithoutMoving = placement.RuleStayers
-		}), first: 458, seeds: 6000},
+		}), first: 460, seeds: 6000},
 		{Scenario: with(base("zombies: dead records purged when a quorum has them"), func(s *Scenario) {
 			purging(s)
 			s.Config.WithoutRepair = repair.RulePurgeAll
-		}), seeds: 6000},
+		}), first: 1, seeds: 6000},
 		{Scenario: with(base("dead records purged without a fence"), func(s *Scenario) {
 			purging(s)
 			s.Config.WithoutVote = replica.RulePurgeFence
-		}), first: 1025, seeds: 60000},
+		}), first: 1049, seeds: 60000},
 		{Scenario: with(base("each disk forgets what has expired"), func(s *Scenario) {
 			purging(s)
 			s.Config.Mutant, s.Config.PurgeAge = ForgetsExpired, 0
-		}), seeds: 6000},
+		}), first: 2, seeds: 6000},
 		{Scenario: with(base("new members keep what they had"), func(s *Scenario) {
 			moving(s)
 			purging(s)
 			s.Trouble.Moves = true
 			s.Config.WithoutVote = replica.RuleClean
-		}), first: 1625, seeds: 12000}, // about 1 in 1,000
+		}), first: 1740, seeds: 12000}, // about 1 in 1,000
 		{Scenario: with(base("a promise of a partition used where replicas differ"), func(s *Scenario) {
 			widely(s)
 			s.Config.Without = quorum.RuleWideSums
-		}), seeds: 20000},
+		}), first: 10, seeds: 20000},
 		{Scenario: with(base("a promise of a partition used twice for a key"), func(s *Scenario) {
 			widely(s)
 			s.Config.Without = quorum.RuleWideOnce
-		}), first: 465, seeds: 20000},
+		}), first: 474, seeds: 20000},
 		{Scenario: with(base("what is dead is forgotten before a snapshot has it so"), func(s *Scenario) {
 			loading(s)
 			s.Config.Mutant = PurgesBeforeSnapshot
-		}), seeds: 20000},
+		}), first: 112, seeds: 20000},
 		{Scenario: with(base("new members load an old snapshot"), func(s *Scenario) {
 			loading(s)
 			s.Config.Mutant = LoadsOldSnapshot
-		}), first: 175, seeds: 20000},
+		}), first: 240, seeds: 20000},
 		{Scenario: with(base("founders vote before they have loaded"), func(s *Scenario) {
 			beginning(s)
 			s.Config.Mutant = BeginsEarly
 		}), seeds: 3000},
 		{Scenario: with(base("a wiped disk that goes on voting"), func(s *Scenario) {
 			s.Config.Mutant, s.Trouble.Wipes = WipedVoter, true
-		}), seeds: 6000},
+		}), first: 3, seeds: 6000},
 		{Scenario: with(base("snapshots are restored whatever is there"), func(s *Scenario) {
 			restoring(s)
 			s.Load.Blindly = true
@@ -120,7 +120,7 @@ func TestMutants(t *testing.T) {
 		{Scenario: with(base("nodes leave without a handover"), func(s *Scenario) {
 			scaling(s)
 			adjust(&s.Config, func(_ *incarnation, o *drain.Options) { o.Without = drain.RuleHandOver })
-		}), seeds: 1000, fault: "partition "},
+		}), first: 5, seeds: 1000, fault: "partition "},
 	}
 	if raceEnabled {
 		t.Skip("TestSim runs the same code with the race detector; searching for seeds with it takes minutes")
