@@ -105,6 +105,8 @@ func hibernating(cfg *Config, timeout, patience time.Duration) {
 // configure gives each old node its own handle of the bucket, and lets it crash at each durable step.
 func (w *sleepyWorld) configure(cfg *Config) {
 	hibernating(cfg, 20*time.Second, 8*time.Second)
+	cfg.archives = true
+	adjust(cfg, func(inc *incarnation, o *archive.Options) { o.Poll = time.Second + time.Duration(inc.index) })
 	adjust(cfg, func(inc *incarnation, o *member.Options) {
 		o.Bucket = bucketHandle(opener(tapped(w.shared, func(call bucketCall) error {
 			if w.blind.Load() {

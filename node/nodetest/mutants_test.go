@@ -21,7 +21,7 @@ import (
 func TestMutants(t *testing.T) {
 	mutants := []struct {
 		Scenario
-		seeds int // enough to be caught with room to spare
+		seeds int    // enough to be caught with room to spare
 		first uint64 // a seed that catches it; the search goes on from there if the histories have changed
 		fault string // if set, an Outcome.Fault with this text also catches the mutant
 	}{

@@ -3,6 +3,7 @@ package nodetest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"sync"
 	"time"
@@ -102,14 +103,17 @@ func (d *tapDriver) ListPaged(ctx context.Context, o *driver.ListOptions) (*driv
 	if err := d.tap(bucketCall{key: o.Prefix}); err != nil {
 		return nil, err
 	}
-	all, _, err := d.shared.ListPage(ctx, blob.FirstPageToken, 1<<20,
-		&blob.ListOptions{Prefix: o.Prefix, Delimiter: o.Delimiter})
 	page := &driver.ListPage{}
-	for _, o := range all {
+	for all := d.shared.List(&blob.ListOptions{Prefix: o.Prefix, Delimiter: o.Delimiter}); ; {
+		next, err := all.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			return page, nil
+		} else if err != nil {
+			return nil, err
+		}
 		page.Objects = append(page.Objects,
-			&driver.ListObject{Key: o.Key, ModTime: o.ModTime, Size: o.Size, IsDir: o.IsDir})
+			&driver.ListObject{Key: next.Key, ModTime: next.ModTime, Size: next.Size, IsDir: next.IsDir})
 	}
-	return page, err
 }
 
 func (d *tapDriver) NewRangeReader(
