@@ -81,13 +81,17 @@ func (l Load) dial(ctx context.Context) ([]*client, error) {
 	clients := l.clients()
 	for _, c := range clients {
 		if err := c.connect(ctx); err != nil {
-			for _, c := range clients {
-				c.close()
-			}
+			closeAll(clients)
 			return nil, err
 		}
 	}
 	return clients, nil
+}
+
+func closeAll(clients []*client) {
+	for _, c := range clients {
+		c.close()
+	}
 }
 
 // printable makes n random bytes of text, which no storage engine can compress away for free.

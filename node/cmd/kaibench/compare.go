@@ -1,8 +1,8 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
@@ -88,17 +88,10 @@ func compareCommand(ctx context.Context, args []string, out, note io.Writer) err
 		return err
 	}
 	r.sum()
-	if p.format == "json" {
-		enc := json.NewEncoder(out)
-		enc.SetIndent("", "  ")
-		err = enc.Encode(r)
-	} else {
-		r.table(out)
+	if err := show(out, p.format, r); err != nil || !p.check {
+		return err
 	}
-	if err == nil && p.check {
-		err = r.verdict()
-	}
-	return err
+	return r.verdict()
 }
 
 func parsePlan(args []string, note io.Writer) (*plan, error) {
@@ -184,16 +177,16 @@ func numbers(name, list string) (out []float64, err error) {
 // machine whose speed drifts bends the figures of all alike; those whose turn it is not are stopped (SIGSTOP), if p.stop.
 func (p *plan) measure(ctx context.Context, r *report, note io.Writer) error {
 	var all []*system
-	closeAll := func() {
+	stopAll := func() {
 		for _, s := range all {
 			s.close()
 		}
 		all = nil
 	}
-	defer func() { closeAll() }()
+	defer stopAll()
 	for round := range p.rounds {
 		if len(all) == 0 || p.anew > 0 && round%p.anew == 0 {
-			closeAll()
+			stopAll()
 			for _, name := range p.systems {
 				s, err := p.start(ctx, name, note)
 				all = append(all, s)
@@ -271,11 +264,7 @@ func (p *plan) fill(ctx context.Context, s *system) error {
 	if err != nil {
 		return err
 	}
-	defer func() {
-		for _, c := range clients {
-			c.close()
-		}
-	}()
+	defer closeAll(clients)
 	return l.preload(ctx, clients)
 }
 
@@ -298,16 +287,7 @@ func (p *plan) column(ctx context.Context, r *report, all []*system, cell Cell, 
 			run = l.runEtcd
 		}
 		res, err := run(ctx)
-		if err == nil {
-			err = s.alive()
-		}
-		if err == nil {
-			err = res.fault()
-		}
-		if err == nil {
-			err = res.refusals()
-		}
-		if err != nil {
+		if err := cmp.Or(err, s.alive(), res.fault(), res.refusals()); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 		took := time.Since(begun)

@@ -18,7 +18,7 @@ func (s *system) etcd(ctx context.Context, binary string) error {
 	if err != nil {
 		return err
 	}
-	s.nodes, s.targets = 3, addrs[:3]
+	s.targets = addrs[:3]
 	var members []string
 	for n, peer := range addrs[3:] {
 		members = append(members, fmt.Sprintf("etcd-%c=http://%s", 'a'+n, peer))
@@ -31,16 +31,11 @@ func (s *system) etcd(ctx context.Context, binary string) error {
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", strings.Join(members, ","), "--logger", "zap", "--log-level", "error")
 		cmd.Env = []string{} // ETCD_ variables would change what is measured
-		if _, err := s.run(name, cmd); err != nil {
+		if err := s.run(name, cmd); err != nil {
 			return err
 		}
 	}
-	for n, p := range s.procs {
-		if err := p.await(ctx, time.Minute, func() bool { return etcdStores(ctx, s.targets[n]) }); err != nil {
-			return err
-		}
-	}
-	return nil
+	return s.await(ctx, time.Minute, s.targets, etcdStores)
 }
 
 // etcdStores reports whether the member at addr accepts a write.

@@ -123,7 +123,7 @@ func TestRefusals(t *testing.T) {
 		if err := r.refusals(); (err != nil) != want || want && !strings.Contains(err.Error(), "it hung") {
 			t.Errorf("%q refused: %v", of, err)
 		}
-		if stores(f.addr) == want {
+		if stores(t.Context(), f.addr) == want {
 			t.Errorf("%q refused: stores() = %v", of, !want)
 		}
 	}

@@ -3,8 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // window is the time of a run: from base on, measured between begin and end.
@@ -74,17 +77,11 @@ func (c *client) again(deadline time.Time) bool {
 
 // preload stores every key once, each connection its share, and verifies that it was stored.
 func (l Load) preload(ctx context.Context, clients []*client) error {
-	errs := make(chan error, len(clients))
+	var storing errgroup.Group
 	for i, c := range clients {
-		go func() { errs <- c.storeAll(ctx, i, len(clients)) }()
+		storing.Go(func() error { return c.storeAll(ctx, i, len(clients)) })
 	}
-	var first error
-	for range clients {
-		if err := <-errs; err != nil && first == nil {
-			first = err
-		}
-	}
-	return first
+	return storing.Wait()
 }
 
 // storeAll stores the keys from, from+step, … A refused key is tried again: a cluster that has just
@@ -97,8 +94,7 @@ func (c *client) storeAll(ctx context.Context, from, step int) error {
 	}
 	for try := 0; len(todo) > 0; try++ {
 		again = again[:0]
-		for at := 0; at < len(todo); at += batch {
-			part := todo[at:min(at+batch, len(todo))]
+		for part := range slices.Chunk(todo, batch) {
 			c.nc.SetDeadline(time.Now().Add(2 * grace))
 			for _, q := range part {
 				c.add(q)

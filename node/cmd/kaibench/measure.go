@@ -101,9 +101,7 @@ func merge(l Load, clients []*client, cpu time.Duration) Result {
 			sum.outcomes[o] += n
 		}
 		sum.lost.Add(c.tally.lost.Load())
-		if c.tally.first != nil {
-			sum.note(c.tally.first)
-		}
+		sum.note(c.tally.first)
 	}
 	o := &sum.outcomes
 	served := o[hit] + o[miss] + o[stored]

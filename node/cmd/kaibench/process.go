@@ -20,29 +20,24 @@ type process struct {
 	err  error // of Wait; read it after done
 }
 
-// start runs a command with its output in a file under dir. Stop it with stop.
-func start(name, dir string, cmd *exec.Cmd) (*process, error) {
-	p := &process{name: name, cmd: cmd, log: filepath.Join(dir, name+".log"), done: make(chan struct{})}
+// run starts one of the system's processes, with its output in a file of the system's directory.
+func (s *system) run(name string, cmd *exec.Cmd) error {
+	p := &process{name: name, cmd: cmd, log: filepath.Join(s.dir, name+".log"), done: make(chan struct{})}
 	out, err := os.Create(p.log)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer out.Close()
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = out, out, childAttributes()
 	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start %s: %w", name, err)
+		return fmt.Errorf("start %s: %w", name, err)
 	}
 	go func() {
 		p.err = cmd.Wait()
 		close(p.done)
 	}()
-	return p, nil
-}
-
-// stop ends the process at once, also one that is stopped: nobody needs what it has stored.
-func (p *process) stop() {
-	_ = p.cmd.Process.Kill()
-	<-p.done
+	s.procs = append(s.procs, p)
+	return nil
 }
 
 // await polls ready until it says yes. It fails when the process ends, ctx ends, or the time is up;

@@ -38,15 +38,9 @@ type Row struct {
 	Errors       uint64  `json:"errors"`
 }
 
-// sum makes Rows and Checks of Cells.
+// sum derives Rows and Checks from Cells.
 func (r *report) sum() {
-	var columns []string
-	for _, c := range r.Cells {
-		if !slices.Contains(columns, c.column()) {
-			columns = append(columns, c.column())
-		}
-	}
-	for _, col := range columns {
+	for _, col := range r.distinct((*Cell).column) {
 		for _, sys := range r.systems() {
 			r.Rows = append(r.Rows, r.row(col, sys))
 		}
@@ -131,8 +125,8 @@ func (r *report) row(column, system string) Row {
 	}
 	row := Row{
 		Column: column, System: system,
-		OpsPerSecond: med(func(c *Cell) float64 { return c.Result.OpsPerSecond }),
-		Ratio:        ratio(func(c *Cell) float64 { return c.Result.OpsPerSecond }),
+		OpsPerSecond: med(throughput),
+		Ratio:        ratio(throughput),
 		Get:          latency(func(c *Cell) Latency { return c.Result.Get }),
 		GetP99Ratio:  ratio(func(c *Cell) float64 { return c.Result.Get.P99 }),
 		Set:          latency(func(c *Cell) Latency { return c.Result.Set }),
@@ -155,15 +149,19 @@ func median(v []float64) float64 {
 	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2
 }
 
-// systems are those that were measured.
-func (r *report) systems() (all []string) {
+// distinct returns the different values of f over the cells, in the order in which they were first measured.
+func (r *report) distinct(f func(*Cell) string) (all []string) {
 	for _, c := range r.Cells {
-		if !slices.Contains(all, c.System) {
-			all = append(all, c.System)
+		if value := f(&c); !slices.Contains(all, value) {
+			all = append(all, value)
 		}
 	}
 	return all
 }
+
+func (r *report) systems() []string { return r.distinct(func(c *Cell) string { return c.System }) }
+
+func throughput(c *Cell) float64 { return c.Result.OpsPerSecond }
 
 // slowest is the least median throughput of all systems in a closed loop.
 func (r *report) slowest(depth int) float64 {
@@ -239,22 +237,23 @@ func (c Check) String() string {
 
 // check compares each system with its variants. Open loops are left out because their throughput is fixed.
 func (r *report) check() {
-	ops := func(c *Cell) float64 { return c.Result.OpsPerSecond }
-	hold := func(w Row, variant string, limit float64) {
-		if v := r.ratios(w.Column, w.System, w.System+variant, ops); len(v) > 0 {
-			r.Checks = append(r.Checks, Check{
-				System: w.System, Base: w.System + variant, Column: w.Column, What: "throughput",
-				Got: median(v), Error: uncertainty(v, r.Anew), Limit: limit, Passed: median(v) >= limit,
-			})
-		}
-	}
 	for _, w := range r.Rows {
 		if strings.HasPrefix(w.Column, "depth") {
-			hold(w, earlier, 0.95)
-			hold(w, untraced, 0.97)
-			hold(w, floor, 0)
+			r.hold(w, w.System+earlier, 0.95)
+			r.hold(w, w.System+untraced, 0.97)
+			r.hold(w, w.System+floor, 0)
 			r.checkTLS(w)
 		}
+	}
+}
+
+// hold adds a check that a row's throughput is at least limit times that of the system base, if that was measured.
+func (r *report) hold(w Row, base string, limit float64) {
+	if v := r.ratios(w.Column, w.System, base, throughput); len(v) > 0 {
+		r.Checks = append(r.Checks, Check{
+			System: w.System, Base: base, Column: w.Column, What: "throughput",
+			Got: median(v), Error: uncertainty(v, r.Anew), Limit: limit, Passed: median(v) >= limit,
+		})
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -36,16 +37,18 @@ func runCommand(ctx context.Context, args []string, out, note io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if format == "json" {
-		enc := json.NewEncoder(out)
-		enc.SetIndent("", "  ")
-		if err := enc.Encode(res); err != nil {
-			return err
-		}
-	} else {
-		res.table(out)
+	return cmp.Or(show(out, format, &res), res.fault())
+}
+
+// show writes a result as a table or as JSON.
+func show(out io.Writer, format string, result interface{ table(io.Writer) }) error {
+	if format == "table" {
+		result.table(out)
+		return nil
 	}
-	return res.fault()
+	enc := json.NewEncoder(out)
+	enc.SetIndent("", "  ")
+	return enc.Encode(result)
 }
 
 // loadFlags registers the flags that run and compare share.
@@ -119,13 +122,8 @@ func (l Load) Run(ctx context.Context) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	closeAll := func() {
-		for _, c := range clients {
-			c.close()
-		}
-	}
-	defer closeAll()
-	defer context.AfterFunc(ctx, closeAll)()
+	defer closeAll(clients)
+	defer context.AfterFunc(ctx, func() { closeAll(clients) })()
 	if l.Preload {
 		if err := l.preload(ctx, clients); err != nil {
 			return Result{}, fmt.Errorf("preload: %w", err)

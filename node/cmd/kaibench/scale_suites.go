@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -49,10 +50,7 @@ func (r *scaleRun) recordErrors(name string, count uint64, first string) {
 // store writes count keys from first on.
 func (r *scaleRun) store(ctx context.Context, first, count, value int) (Result, error) {
 	result, err := r.load(count, value).bulk(ctx, count, func(i int) int { return first + i })
-	if err == nil {
-		err = r.cluster.alive()
-	}
-	return result, err
+	return result, cmp.Or(err, r.cluster.alive())
 }
 
 // values loads large values of three sizes in turn, beside a light reader of small ones.
@@ -217,13 +215,13 @@ func (r *scaleRun) rebalance(ctx context.Context, name string, keys, value int) 
 	}
 	light := r.load(keys, value)
 	light.Conns, light.Rate = 2*scaleNodes, lightRate
-	first, err := r.adminClient()
+	admin, err := r.adminClient()
 	if err != nil {
 		return err
 	}
-	joiner := r.cluster.ports[4*scaleNodes+3]
+	joiner := r.cluster.ports[nodePorts*scaleNodes+3]
 	dataBytes := float64(keys) * float64(keyLen+value)
-	err = r.move(ctx, name+" join", light, dataBytes, r.cluster.addNode, func(ring console.Ring) (int, bool) {
+	err = r.move(ctx, admin, name+" join", light, dataBytes, r.cluster.addNode, func(ring console.Ring) (int, bool) {
 		i := slices.IndexFunc(ring.Nodes, func(n console.RingNode) bool { return n.AdminAddr == joiner })
 		if i < 0 {
 			return 0, false
@@ -235,10 +233,10 @@ func (r *scaleRun) rebalance(ctx context.Context, name string, keys, value int) 
 		return err
 	}
 	drain := func() error {
-		_, err := first.SetDrain(ctx, "", true, false)
+		_, err := admin.SetDrain(ctx, "", true, false)
 		return err
 	}
-	return r.move(ctx, name+" drain", light, dataBytes, drain, func(ring console.Ring) (int, bool) {
+	return r.move(ctx, admin, name+" drain", light, dataBytes, drain, func(ring console.Ring) (int, bool) {
 		n := ring.Nodes[slices.IndexFunc(ring.Nodes, func(n console.RingNode) bool { return n.ID == ring.NodeID })]
 		return -n.Partitions, n.Partitions == 0
 	})
@@ -247,13 +245,9 @@ func (r *scaleRun) rebalance(ctx context.Context, name string, keys, value int) 
 // move calls begin and watches the ring until progress reports the end, or for moveLimit. Progress counts partitions,
 // so the rate is in users' bytes whether they came from peers or from the bucket.
 func (r *scaleRun) move(
-	ctx context.Context, name string, light Load, dataBytes float64,
+	ctx context.Context, admin console.Client, name string, light Load, dataBytes float64,
 	begin func() error, progress func(console.Ring) (partitions int, done bool),
 ) error {
-	admin, err := r.adminClient()
-	if err != nil {
-		return err
-	}
 	ring, err := admin.Ring(ctx)
 	if err != nil {
 		return err

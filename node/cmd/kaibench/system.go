@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -20,11 +21,11 @@ const memcachedName = "memcached"
 // system is one thing under test: memcached, etcd, or Kai with one or three nodes.
 type system struct {
 	name    string
-	nodes   int
 	procs   []*process
 	targets []string
 	admins  []string // of the nodes that have one
 	dir     string
+	keep    bool // close leaves dir in place
 	tls     protection
 	claim   net.Listener // see reserve
 }
@@ -36,26 +37,33 @@ func (s *system) signal(sig os.Signal) {
 	}
 }
 
-// wake has a stopped system go on, and waits until it is what it was before, at least d: its nodes were away for
-// each other, too, and refuse writes for a while, not knowing how long these have waited.
+// await waits up to limit for each process in turn, until ready accepts that process's entry in addrs.
+func (s *system) await(ctx context.Context, limit time.Duration, addrs []string, ready probe) error {
+	for n, addr := range addrs {
+		if err := s.procs[n].await(ctx, limit, func() bool { return ready(ctx, addr) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// probe tests the server at addr once.
+type probe func(ctx context.Context, addr string) bool
+
+// wake resumes a paused system, and waits for at least d and until every node accepts writes. Nodes refuse writes for
+// a while after a pause, because they have lost contact and cannot tell how long a write has waited.
 func (s *system) wake(ctx context.Context, d time.Duration) error {
 	s.signal(sigContinue)
 	begun := time.Now()
-	for n, p := range s.procs {
-		if n < len(s.admins) {
-			if err := p.await(ctx, 30*time.Second, func() bool { return answers(ctx, "http://"+s.admins[n]+"/readyz") }); err != nil {
-				return err
-			}
-		}
+	if err := s.await(ctx, 30*time.Second, s.admins, isReady); err != nil {
+		return err
 	}
-	for n, p := range s.procs {
-		writable := func() bool { return stores(s.targets[n]) }
-		if s.name == etcdName {
-			writable = func() bool { return etcdStores(ctx, s.targets[n]) }
-		}
-		if err := p.await(ctx, 30*time.Second, writable); err != nil {
-			return err
-		}
+	writable := stores
+	if s.name == etcdName {
+		writable = etcdStores
+	}
+	if err := s.await(ctx, 30*time.Second, s.targets, writable); err != nil {
+		return err
 	}
 	select {
 	case <-ctx.Done():
@@ -66,8 +74,8 @@ func (s *system) wake(ctx context.Context, d time.Duration) error {
 }
 
 // stores reports whether the server at addr takes a write.
-func stores(addr string) bool {
-	nc, err := dialTarget(context.Background(), addr)
+func stores(ctx context.Context, addr string) bool {
+	nc, err := dialTarget(ctx, addr)
 	if err != nil {
 		return false
 	}
@@ -116,7 +124,7 @@ func known(name string) bool {
 // launch starts a system, with its data and logs in a directory of its own under dir, and waits
 // until it serves. Close it also after an error.
 func launch(ctx context.Context, name, binary, dir string) (*system, error) {
-	s := &system{name: name, nodes: 1}
+	s := &system{name: name}
 	var err error
 	if s.dir, err = os.MkdirTemp(dir, "kaibench-"+name+"-"); err != nil {
 		return s, err
@@ -130,24 +138,19 @@ func launch(ctx context.Context, name, binary, dir string) (*system, error) {
 	if name == etcdName {
 		return s, s.etcd(ctx, binary)
 	}
-	if strings.HasPrefix(name, "kai-3") {
-		s.nodes = 3
-	}
-	return s, s.kai(ctx, binary, plain(name)[strings.LastIndexByte(plain(name), '-')+1:])
+	return s, s.kai(ctx, binary)
 }
 
-// close stops the system and removes its files. It may be called on nil.
+// close kills the system's processes, even paused ones, and removes its files.
 func (s *system) close() {
-	if s == nil {
-		return
-	}
 	for _, p := range s.procs {
-		p.stop()
+		_ = p.cmd.Process.Kill() // it may have ended already
+		<-p.done
 	}
 	if s.claim != nil {
 		s.claim.Close()
 	}
-	if s.dir != "" {
+	if s.dir != "" && !s.keep {
 		os.RemoveAll(s.dir)
 	}
 }
@@ -172,14 +175,6 @@ func (s *system) alive() error {
 	return nil
 }
 
-func (s *system) run(name string, cmd *exec.Cmd) (*process, error) {
-	p, err := start(name, s.dir, cmd)
-	if err == nil {
-		s.procs = append(s.procs, p)
-	}
-	return p, err
-}
-
 func (s *system) memcached(ctx context.Context) error {
 	ports, err := s.reserve(1)
 	if err != nil {
@@ -190,12 +185,11 @@ func (s *system) memcached(ctx context.Context) error {
 	if os.Getuid() == 0 {
 		args = append(args, "-u", "root") // it refuses to run as root without being told
 	}
-	p, err := s.run(memcachedName, exec.Command("memcached", append(args, s.tls.memcachedArgs...)...))
-	if err != nil {
+	if err := s.run(memcachedName, exec.Command("memcached", append(args, s.tls.memcachedArgs...)...)); err != nil {
 		return err
 	}
 	s.targets = []string{s.tls.scheme + ports[0]}
-	return p.await(ctx, 10*time.Second, func() bool {
+	return s.procs[0].await(ctx, 10*time.Second, func() bool {
 		nc, err := net.Dial("tcp", ports[0])
 		if err == nil {
 			nc.Close()
@@ -204,60 +198,67 @@ func (s *system) memcached(ctx context.Context) error {
 	})
 }
 
-// kai starts s.nodes nodes; each gets four ports: clients, peers, gossip, admin.
-func (s *system) kai(ctx context.Context, binary, durability string) error {
-	ports, err := s.reserve(4 * s.nodes)
+// kai starts the nodes that the system's name describes: kai-NODES-DURABILITY, and perhaps a suffix.
+func (s *system) kai(ctx context.Context, binary string) error {
+	parts := strings.Split(s.name, "-")
+	nodes, _ := strconv.Atoi(parts[1]) // known has accepted the name
+	ports, err := s.reserve(nodePorts * nodes)
 	if err != nil {
 		return err
 	}
+	env := append(bootstrapEnv(ports, nodes), "KAI_CLUSTER="+s.name, "KAI_DURABILITY="+parts[2], "KAI_QUORUM=3:2:2")
+	env = append(env, s.tls.kaiEnv...)
+	if strings.HasSuffix(s.name, untraced) {
+		env = append(env, "KAI_TRACE_SLOW=0", "OTEL_SDK_DISABLED=true")
+	}
+	for n := range nodes {
+		if err := s.runNode(fmt.Sprintf("%s-%c", s.name, 'a'+n), exec.Command(binary, "node"), ports, env); err != nil {
+			return err
+		}
+	}
+	return s.await(ctx, 30*time.Second, s.admins, isReady)
+}
+
+// nodePorts is the number of a Kai node's addresses: for clients, peers, gossip and admin, in that order.
+const nodePorts = 4
+
+// bootstrapEnv returns the settings with which the first nodes of ports find each other and bootstrap a cluster.
+func bootstrapEnv(ports []string, nodes int) []string {
+	env := []string{fmt.Sprint("KAI_BOOTSTRAP_EXPECT=", nodes)}
+	if nodes == 1 {
+		return env
+	}
 	var seeds []string
-	for n := range s.nodes {
-		seeds = append(seeds, ports[4*n+2])
+	for n := range nodes {
+		seeds = append(seeds, ports[nodePorts*n+2])
 	}
-	for n := range s.nodes {
-		own := ports[4*n : 4*n+4]
-		name := fmt.Sprintf("%s-%c", s.name, 'a'+n)
-		cmd := exec.Command(binary, "node")
-		cmd.Env = append(withoutKai(os.Environ()),
-			"KAI_LISTEN="+own[0], "KAI_PEER_LISTEN="+own[1], "KAI_GOSSIP_LISTEN="+own[2], "KAI_ADMIN_LISTEN="+own[3],
-			"KAI_DATA_DIR="+filepath.Join(s.dir, name), "KAI_CLUSTER="+s.name, "KAI_DURABILITY="+durability,
-			"KAI_QUORUM=3:2:2", fmt.Sprintf("KAI_BOOTSTRAP_EXPECT=%d", s.nodes))
-		cmd.Env = append(cmd.Env, s.tls.kaiEnv...)
-		if strings.HasSuffix(s.name, untraced) {
-			cmd.Env = append(cmd.Env, "KAI_TRACE_SLOW=0", "OTEL_SDK_DISABLED=true")
-		}
-		if s.nodes > 1 {
-			cmd.Env = append(cmd.Env, "KAI_DISCOVERY=static:"+strings.Join(seeds, ","))
-		}
-		if _, err := s.run(name, cmd); err != nil {
-			return err
-		}
-		s.targets, s.admins = append(s.targets, s.tls.scheme+own[0]), append(s.admins, own[3])
+	return append(env, "KAI_DISCOVERY=static:"+strings.Join(seeds, ","))
+}
+
+// runNode starts the system's next Kai node on its share of ports, without waiting for it. env overrides its settings.
+func (s *system) runNode(name string, cmd *exec.Cmd, ports, env []string) error {
+	own := ports[nodePorts*len(s.procs):]
+	cmd.Env = slices.Concat(baseEnv(), []string{
+		"KAI_LISTEN=" + own[0], "KAI_PEER_LISTEN=" + own[1], "KAI_GOSSIP_LISTEN=" + own[2],
+		"KAI_ADMIN_LISTEN=" + own[3], "KAI_DATA_DIR=" + filepath.Join(s.dir, name),
+	}, env)
+	if err := s.run(name, cmd); err != nil {
+		return err
 	}
-	for n, p := range s.procs {
-		url := "http://" + s.admins[n] + "/readyz"
-		if err := p.await(ctx, 30*time.Second, func() bool { return answers(ctx, url) }); err != nil {
-			return err
-		}
-	}
+	s.targets, s.admins = append(s.targets, s.tls.scheme+own[0]), append(s.admins, own[3])
 	return nil
 }
 
-// withoutKai drops KAI_ settings of the caller's environment: the load decides, not the shell.
-func withoutKai(env []string) (kept []string) {
-	for _, e := range env {
-		if !strings.HasPrefix(e, "KAI_") {
-			kept = append(kept, e)
-		}
-	}
-	return kept
+// baseEnv is this process's environment without KAI_ settings, which would change what is measured.
+func baseEnv() []string {
+	return slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "KAI_") })
 }
 
-// answers reports whether a GET of url is answered with 200.
-func answers(ctx context.Context, url string) bool {
+// isReady reports whether /readyz of an admin port returns 200.
+func isReady(ctx context.Context, admin string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+"/readyz", nil)
 	if err != nil {
 		return false
 	}

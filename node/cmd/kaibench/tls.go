@@ -89,20 +89,13 @@ func writeSelfSigned(certFile, keyFile string) error {
 // checkTLS compares a system that uses TLS with itself in plaintext. With client TLS, Kai must keep as large a share
 // of its throughput as memcached does.
 func (r *report) checkTLS(w Row) {
-	ops := func(c *Cell) float64 { return c.Result.OpsPerSecond }
-	base := withoutTLS(w.System)
-	v := r.ratios(w.Column, w.System, base, ops)
-	if base == w.System || len(v) == 0 {
-		return
+	switch base := withoutTLS(w.System); {
+	case base == w.System:
+	case strings.HasSuffix(w.System, peerTLS):
+		r.hold(w, base, peerTLSShare)
+	case base == memcachedName:
+		r.hold(w, base, 0)
+	default:
+		r.hold(w, base, r.ratio(w.Column, memcachedName+clientTLS, memcachedName, throughput))
 	}
-	var limit float64
-	if strings.HasSuffix(w.System, peerTLS) {
-		limit = peerTLSShare
-	} else if base != memcachedName {
-		limit = r.ratio(w.Column, memcachedName+clientTLS, memcachedName, ops)
-	}
-	r.Checks = append(r.Checks, Check{
-		System: w.System, Base: base, Column: w.Column, What: "throughput",
-		Got: median(v), Error: uncertainty(v, r.Anew), Limit: limit, Passed: median(v) >= limit,
-	})
 }
