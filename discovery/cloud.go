@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,7 +16,17 @@ import (
 	"github.com/cenkalti/backoff/v5"
 )
 
-// settings are the name=value of a specification, separated by commas; %XX stands for bytes that would end one.
+// firstCloud returns the first aws: or gce: source of a specification, or empty strings if it has none.
+func firstCloud(spec string) (scheme, rest string) {
+	for _, one := range split(spec) {
+		if scheme, rest, _ = strings.Cut(one, ":"); scheme == "aws" || scheme == "gce" {
+			return scheme, rest
+		}
+	}
+	return "", ""
+}
+
+// settings parses a source's comma-separated name=value pairs. Values may contain %XX escapes.
 func settings(rest string, known ...string) (map[string]string, error) {
 	set := map[string]string{}
 	for one := range strings.SplitSeq(rest, ",") {
@@ -29,12 +40,7 @@ func settings(rest string, known ...string) (map[string]string, error) {
 			return nil, fmt.Errorf("%q is not name=value", one)
 		case set[name] != "":
 			return nil, fmt.Errorf("%q is given twice", name)
-		}
-		good := false
-		for _, k := range known {
-			good = good || k == name
-		}
-		if !good {
+		case !slices.Contains(known, name):
 			return nil, fmt.Errorf("unknown %q (valid options: %s)", name, strings.Join(known, ", "))
 		}
 		set[name] = decoded

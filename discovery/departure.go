@@ -28,25 +28,21 @@ type Departure struct {
 // LookEvery is how often the metadata service is asked for notices.
 const LookEvery = 5 * time.Second
 
-// AwaitDeparture returns the first notice that this machine is to end, or the next one that says more than known, if that is not nil: what a group ends, and waits for, may be taken
-// back meanwhile. Notices are, of EC2, that spot capacity is taken back, or that its autoscaling group ends it; of Compute Engine that it is preempted. It asks the metadata service of
-// the first cloud that a specification names; without one it only waits. An error of that service goes to report, once until it answers again. It blocks until there is a notice, or
-// until ctx ends: then it returns nil.
+// AwaitDeparture returns the first notice that this machine will be terminated: a spot interruption or an Auto Scaling
+// termination on EC2, or a preemption on Compute Engine. If known is not nil, it waits for a notice that adds to it,
+// because spot capacity may be reclaimed while a group waits for the machine. It polls the metadata service of the
+// first cloud in spec, if any, and passes the first error of each outage to report. It returns nil when ctx ends.
 func AwaitDeparture(ctx context.Context, spec string, known *Departure, report func(error)) *Departure {
 	look := func(context.Context) (*Departure, error) { return nil, nil }
-	for _, one := range split(spec) {
-		scheme, rest, _ := strings.Cut(one, ":")
-		if scheme == "aws" {
-			e := &ec2{}
-			if f, err := parseAWS(rest); err == nil {
-				e = f.(*ec2)
-			}
-			look = e.departure
-			break
-		} else if scheme == "gce" {
-			look = preempted
-			break
+	switch scheme, rest := firstCloud(spec); scheme {
+	case "aws":
+		e := &ec2{}
+		if f, err := parseAWS(rest); err == nil {
+			e = f.(*ec2)
 		}
+		look = e.departure
+	case "gce":
+		look = preempted
 	}
 	failed := false
 	tick := time.NewTicker(LookEvery)

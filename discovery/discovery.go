@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -93,12 +94,10 @@ func (m many) Peers(ctx context.Context) ([]Peer, error) {
 	asked.Wait()
 	var peers []Peer
 	seen := map[string]bool{}
-	for _, some := range found {
-		for _, p := range some {
-			if !seen[p.Addr] {
-				seen[p.Addr] = true
-				peers = append(peers, p)
-			}
+	for _, p := range slices.Concat(found...) {
+		if !seen[p.Addr] {
+			seen[p.Addr] = true
+			peers = append(peers, p)
 		}
 	}
 	return peers, errors.Join(errs...)

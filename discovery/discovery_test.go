@@ -141,7 +141,7 @@ func TestASilentSourceLeavesTimeToOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		kai := names{target{"kai", 1}, lookup{zone{hosts: map[string][]string{"kai": {"10.0.0.1"}}}, LookupTimeout}}
+		kai := lookup{zone{hosts: map[string][]string{"kai": {"10.0.0.1"}}}, LookupTimeout}.finder(target{"kai", 1})
 		if found, err := (many{silent{}, kai}).Peers(ctx); len(found) != 1 || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%v, %v", found, err)
 		}

@@ -36,26 +36,22 @@ func (p Place) Region() string {
 
 var awsRegion = regexp.MustCompile(`^[a-z]{2}(-[a-z]+)+-[0-9]+`)
 
-// Here asks the metadata service of the first cloud that a specification names (aws: by IMDSv2, gce:) where this machine is. Endpoints are as the SDKs
-// take them: AWS_EC2_METADATA_SERVICE_ENDPOINT, GCE_METADATA_HOST. Without a cloud it does no I/O. It blocks until there is an answer, until it has been tried
-// often enough, or until ctx ends.
+// Here asks the metadata service of the first cloud in a specification (aws: with IMDSv2, or gce:) where this machine
+// is. Like the SDKs, it respects AWS_EC2_METADATA_SERVICE_ENDPOINT and GCE_METADATA_HOST. Without a cloud it does no
+// I/O. It blocks until it has an answer, its retries are used up, or ctx ends.
 func Here(ctx context.Context, spec string) (p Place, err error) {
-	for _, one := range split(spec) {
-		switch scheme, _, _ := strings.Cut(one, ":"); scheme {
-		case "aws":
-			err = page(ctx, func(ctx context.Context) error { return inEC2(ctx, &p) })
-		case "gce":
-			err = page(ctx, func(ctx context.Context) error { return inGCE(ctx, &p) })
-		default:
-			continue
-		}
-		if err != nil {
-			return Place{}, fmt.Errorf("discovery: %s: cannot get this machine's zone from the metadata service: %w",
-				one, err)
-		}
-		return p, nil
+	scheme, rest := firstCloud(spec)
+	switch scheme {
+	case "aws":
+		err = page(ctx, func(ctx context.Context) error { return inEC2(ctx, &p) })
+	case "gce":
+		err = page(ctx, func(ctx context.Context) error { return inGCE(ctx, &p) })
 	}
-	return Place{}, nil
+	if err != nil {
+		return Place{}, fmt.Errorf("discovery: %s:%s: cannot get this machine's zone from the metadata service: %w",
+			scheme, rest, err)
+	}
+	return p, nil
 }
 
 func inEC2(ctx context.Context, p *Place) error {

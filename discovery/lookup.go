@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -70,9 +71,10 @@ func (l lookup) all(ctx context.Context, targets []target) ([]Peer, error) {
 		})
 	}
 	_ = lookups.Wait() // every error is in errs
-	var peers []Peer
-	for _, f := range found {
-		peers = append(peers, f...)
-	}
-	return peers, errors.Join(errs...)
+	return slices.Concat(found...), errors.Join(errs...)
+}
+
+// finder returns a finder that looks targets up on each call.
+func (l lookup) finder(targets ...target) Finder {
+	return finderFunc(func(ctx context.Context) ([]Peer, error) { return l.all(ctx, targets) })
 }

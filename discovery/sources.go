@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// static is a list given once.
-type static struct {
-	targets []target
-	lookup  lookup
-}
+// finderFunc adapts a function to Finder.
+type finderFunc func(context.Context) ([]Peer, error)
 
+func (f finderFunc) Peers(ctx context.Context) ([]Peer, error) { return f(ctx) }
+
+// parseStatic returns a finder for a fixed list of hosts.
 func parseStatic(list string, l lookup) (Finder, error) {
 	targets, err := parseTargets(list)
 	if err != nil {
@@ -20,40 +20,22 @@ func parseStatic(list string, l lookup) (Finder, error) {
 	if len(targets) == 0 {
 		return nil, errors.New("lists no address; use static:host:port,host:port")
 	}
-	return static{targets, l}, nil
+	return l.finder(targets...), nil
 }
 
-func (s static) Peers(ctx context.Context) ([]Peer, error) { return s.lookup.all(ctx, s.targets) }
-
-// names is every address of one name (A and AAAA), such as a headless service.
-type names struct {
-	target target
-	lookup lookup
-}
-
-func (n names) Peers(ctx context.Context) ([]Peer, error) {
-	return n.lookup.host(ctx, n.target.host, n.target.port)
-}
-
-// service is every target of one SRV name.
-type service struct {
-	name   string
-	lookup lookup
-}
-
-func (s service) Peers(ctx context.Context) ([]Peer, error) { return s.lookup.service(ctx, s.name) }
-
+// parseDNS returns a finder for the targets of an SRV name, or for the A and AAAA records of another name, such as a
+// headless service.
 func parseDNS(rest string, l lookup) (Finder, error) {
 	rest = strings.Trim(rest, quotes+",")
 	if strings.HasPrefix(rest, "_") {
 		if strings.Contains(rest, ":") {
 			return nil, errors.New("SRV records include the port; use dns:_service._tcp.name without one")
 		}
-		return service{rest, l}, nil
+		return finderFunc(func(ctx context.Context) ([]Peer, error) { return l.service(ctx, rest) }), nil
 	}
 	host, port, err := hostPort(rest)
 	if err != nil {
 		return nil, err
 	}
-	return names{target{host, port}, l}, nil
+	return l.finder(target{host, port}), nil
 }
