@@ -15,18 +15,14 @@ type BackupManager interface {
 	StartSnapshot(ctx context.Context, confirm string) (SnapshotStart, error)
 }
 
-func backupsHandler(source BackupManager) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) { answer(w, http.StatusOK, source.Backups(r.Context())) }
+func serveBackups(m BackupManager, r *http.Request) (Backups, error) {
+	return m.Backups(r.Context()), nil
 }
 
-func startSnapshotHandler(source BackupManager) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		confirm := r.FormValue("confirm")
-		if confirm == "" {
-			refuse(w, http.StatusBadRequest, errors.New("to start a snapshot, set confirm to the cluster's name"))
-			return
-		}
-		result, err := source.StartSnapshot(r.Context(), confirm)
-		answerOrConflict(w, result, err)
+func serveStartSnapshot(m BackupManager, r *http.Request) (SnapshotStart, error) {
+	confirm := r.FormValue("confirm")
+	if confirm == "" {
+		return SnapshotStart{}, badRequest(errors.New("to start a snapshot, set confirm to the cluster's name"))
 	}
+	return m.StartSnapshot(r.Context(), confirm)
 }

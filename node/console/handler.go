@@ -1,9 +1,12 @@
 package console
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
 
 	"go.opentelemetry.io/otel/propagation"
@@ -57,6 +60,46 @@ func readyz(w http.ResponseWriter, r *http.Request, source Source) {
 		answers[0] = "not ready"
 	}
 	text(w, code, strings.Join(append(answers, reasons...), "\n")+"\n")
+}
+
+// statusError is an error with the HTTP status that reports it.
+type statusError struct {
+	error
+	code int
+}
+
+// withStatus makes a route report err with code. It returns nil if err is nil.
+func withStatus(code int, err error) error {
+	if err == nil {
+		return nil
+	}
+	return statusError{err, code}
+}
+
+func badRequest(err error) error { return withStatus(http.StatusBadRequest, err) }
+
+// jsonHandler answers with the result of serve. An error without a status gets 409: the request is valid, but the node
+// cannot serve it in its present state.
+func jsonHandler[S, T any](source S, serve func(S, *http.Request) (T, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		result, err := serve(source, r)
+		if e, ok := errors.AsType[statusError](err); ok {
+			refuse(w, e.code, err)
+		} else if err != nil {
+			refuse(w, http.StatusConflict, err)
+		} else {
+			answer(w, http.StatusOK, result)
+		}
+	}
+}
+
+// parseLimit parses the optional parameter limit, which must be from 1 to most.
+func parseLimit(value string, fallback, most int) (int, error) {
+	limit, err := strconv.Atoi(cmp.Or(value, strconv.Itoa(fallback)))
+	if err != nil || limit < 1 || limit > most {
+		return 0, badRequest(fmt.Errorf("limit must be a number from 1 to %d", most))
+	}
+	return limit, nil
 }
 
 func text(w http.ResponseWriter, code int, body string) {

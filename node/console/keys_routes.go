@@ -20,16 +20,12 @@ type KeyInspector interface {
 
 const maxKeyBytes = 250
 
-func inspectKeyHandler(source KeyInspector) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		key, err := keyParameter(r.URL.RawQuery)
-		if err != nil {
-			refuse(w, http.StatusBadRequest, err)
-			return
-		}
-		result, err := source.InspectKey(r.Context(), key)
-		answerOrConflict(w, result, err)
+func serveInspectKey(source KeyInspector, r *http.Request) (KeyInspection, error) {
+	key, err := keyParameter(r.URL.RawQuery)
+	if err != nil {
+		return KeyInspection{}, badRequest(err)
 	}
+	return source.InspectKey(r.Context(), key)
 }
 
 // keyParameter returns the key that a query string names. Its errors do not repeat the key.
@@ -54,28 +50,12 @@ func keyParameter(rawQuery string) (key []byte, err error) {
 	return key, nil
 }
 
-func topKeysHandler(source KeyInspector) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		limit := DefaultTopKeys
-		if s := r.URL.Query().Get("limit"); s != "" {
-			var err error
-			if limit, err = strconv.Atoi(s); err != nil || limit < 1 || limit > MaxTopKeys {
-				refuse(w, http.StatusBadRequest, fmt.Errorf("limit must be a number from 1 to %d", MaxTopKeys))
-				return
-			}
-		}
-		result, err := source.TopKeys(r.Context(), limit)
-		answerOrConflict(w, result, err)
-	}
-}
-
-// answerOrConflict answers with result, or refuses a valid request that the node cannot serve in its present state.
-func answerOrConflict(w http.ResponseWriter, result any, err error) {
+func serveTopKeys(source KeyInspector, r *http.Request) (TopKeys, error) {
+	limit, err := parseLimit(r.URL.Query().Get("limit"), DefaultTopKeys, MaxTopKeys)
 	if err != nil {
-		refuse(w, http.StatusConflict, err)
-		return
+		return TopKeys{}, err
 	}
-	answer(w, http.StatusOK, result)
+	return source.TopKeys(r.Context(), limit)
 }
 
 // InspectKey asks which version of a key each replica has.

@@ -43,7 +43,8 @@ func (l *callLog) DrainNode(_ context.Context, node string, on, shrink bool) (Dr
 
 func TestKeyAndDrainParameters(t *testing.T) {
 	var l callLog
-	inspect, top, drain := inspectKeyHandler(&l), topKeysHandler(&l), drainNodeHandler(&l)
+	inspect, top := jsonHandler[KeyInspector](&l, serveInspectKey), jsonHandler[KeyInspector](&l, serveTopKeys)
+	drain := jsonHandler[NodeDrainer](&l, serveDrainNode)
 	for _, tc := range []struct {
 		handler     http.HandlerFunc
 		query, want string // an empty want stands for a refusal

@@ -14,21 +14,17 @@ type NodeDrainer interface {
 	DrainNode(ctx context.Context, node string, on, shrink bool) (Drain, error)
 }
 
-func drainNodeHandler(source NodeDrainer) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		node := r.FormValue("node")
-		undo, undoErr := switchParameter(r, "undo")
-		shrink, shrinkErr := switchParameter(r, "shrink")
-		switch err := errors.Join(undoErr, shrinkErr); {
-		case node == "" || r.FormValue("confirm") != node:
-			refuse(w, http.StatusBadRequest, errors.New("set both node and confirm to the full ID of the node"))
-		case err != nil: // a misspelled undo must not start a drain
-			refuse(w, http.StatusBadRequest, err)
-		default:
-			result, err := source.DrainNode(r.Context(), node, !undo, shrink)
-			answerOrConflict(w, result, err)
-		}
+func serveDrainNode(source NodeDrainer, r *http.Request) (Drain, error) {
+	node := r.FormValue("node")
+	if node == "" || r.FormValue("confirm") != node {
+		return Drain{}, badRequest(errors.New("set both node and confirm to the full ID of the node"))
 	}
+	undo, undoErr := switchParameter(r, "undo")
+	shrink, shrinkErr := switchParameter(r, "shrink")
+	if err := errors.Join(undoErr, shrinkErr); err != nil { // a misspelled undo must not start a drain
+		return Drain{}, badRequest(err)
+	}
+	return source.DrainNode(r.Context(), node, !undo, shrink)
 }
 
 // switchParameter returns an optional boolean parameter. The form is already parsed.

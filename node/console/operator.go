@@ -25,32 +25,24 @@ type Operator interface {
 	SetDrain(on, shrink bool) error
 }
 
-func planHandler(op Operator) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		q, err := planQuery(r)
-		if err == nil {
-			var p Plan
-			if p, err = op.Plan(q); err == nil {
-				answer(w, http.StatusOK, p)
-				return
-			}
-		}
-		refuse(w, http.StatusBadRequest, err)
+func servePlan(op Operator, r *http.Request) (Plan, error) {
+	q, err := planQuery(r)
+	if err != nil {
+		return Plan{}, badRequest(err)
 	}
+	plan, err := op.Plan(q)
+	return plan, badRequest(err)
 }
 
-func drainHandler(op Operator) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if want := r.FormValue("node"); want != "" && want != op.Drain().NodeID {
-			refuse(w, http.StatusConflict, errors.New("this is node "+op.Drain().NodeID+", not "+want+": run kai drain on that node's machine, or make its KAI_ADMIN_LISTEN reachable from here"))
-			return
-		}
-		if err := op.SetDrain(r.FormValue("undo") != "true", r.FormValue("shrink") == "true"); err != nil {
-			refuse(w, http.StatusConflict, err)
-			return
-		}
-		answer(w, http.StatusOK, op.Drain())
+func serveDrain(op Operator, r *http.Request) (Drain, error) {
+	if want := r.FormValue("node"); want != "" && want != op.Drain().NodeID {
+		return Drain{}, errors.New("this is node " + op.Drain().NodeID + ", not " + want +
+			": run kai drain on that node's machine, or make its KAI_ADMIN_LISTEN reachable from here")
 	}
+	if err := op.SetDrain(r.FormValue("undo") != "true", r.FormValue("shrink") == "true"); err != nil {
+		return Drain{}, err
+	}
+	return op.Drain(), nil
 }
 
 // Refusal is what a request that was refused is answered with.

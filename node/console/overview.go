@@ -1,9 +1,9 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"strconv"
 )
@@ -22,37 +22,21 @@ type Overview interface {
 
 const defaultEvents = 100
 
-func historyHandler(o Overview) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		var since int64
-		if s := r.URL.Query().Get("since"); s != "" {
-			var err error
-			if since, err = strconv.ParseInt(s, 10, 64); err != nil {
-				refuse(w, http.StatusBadRequest, errors.New("since must be a time in Unix seconds"))
-				return
-			}
-		}
-		h, err := o.History(r.URL.Query().Get("node"), since)
-		if err != nil {
-			refuse(w, http.StatusNotFound, err)
-			return
-		}
-		answer(w, http.StatusOK, h)
+func serveHistory(o Overview, r *http.Request) (History, error) {
+	since, err := strconv.ParseInt(cmp.Or(r.URL.Query().Get("since"), "0"), 10, 64)
+	if err != nil {
+		return History{}, badRequest(errors.New("since must be a time in Unix seconds"))
 	}
+	history, err := o.History(r.URL.Query().Get("node"), since)
+	return history, withStatus(http.StatusNotFound, err)
 }
 
-func eventsHandler(o Overview) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		limit := defaultEvents
-		if s := r.URL.Query().Get("limit"); s != "" {
-			var err error
-			if limit, err = strconv.Atoi(s); err != nil || limit < 1 || limit > MaxEvents {
-				refuse(w, http.StatusBadRequest, fmt.Errorf("limit must be a number from 1 to %d", MaxEvents))
-				return
-			}
-		}
-		answer(w, http.StatusOK, o.Events(limit))
+func serveEvents(o Overview, r *http.Request) (Events, error) {
+	limit, err := parseLimit(r.URL.Query().Get("limit"), defaultEvents, MaxEvents)
+	if err != nil {
+		return Events{}, err
 	}
+	return o.Events(limit), nil
 }
 
 // Health asks for the node's verdict on its cluster.

@@ -22,7 +22,8 @@ func (echoOverview) History(node string, since int64) (History, error) {
 func (echoOverview) Events(limit int) Events { return Events{NodeID: fmt.Sprint("limit ", limit)} }
 
 func TestOverviewParameters(t *testing.T) {
-	history, events := historyHandler(echoOverview{}), eventsHandler(echoOverview{})
+	history := jsonHandler[Overview](echoOverview{}, serveHistory)
+	events := jsonHandler[Overview](echoOverview{}, serveEvents)
 	for _, c := range []struct {
 		handler http.HandlerFunc
 		query   string

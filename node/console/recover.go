@@ -18,17 +18,9 @@ type Recoverer interface {
 	Recover() (Recovery, error)
 }
 
-func recoverHandler(rec Recoverer) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if lost := rec.Lost(); r.FormValue("confirm") != lost.Cluster || lost.Cluster == "" {
-			refuse(w, http.StatusConflict, errors.New("not confirmed: this is cluster "+lost.Cluster))
-			return
-		}
-		done, err := rec.Recover()
-		if err != nil {
-			refuse(w, http.StatusConflict, err)
-			return
-		}
-		answer(w, http.StatusOK, done)
+func serveRecover(rec Recoverer, r *http.Request) (Recovery, error) {
+	if lost := rec.Lost(); r.FormValue("confirm") != lost.Cluster || lost.Cluster == "" {
+		return Recovery{}, errors.New("not confirmed: this is cluster " + lost.Cluster)
 	}
+	return rec.Recover()
 }

@@ -15,26 +15,16 @@ type Tracer interface {
 	Requests(class string, limit int) ([]Request, error)
 }
 
-func requestsHandler(source Tracer) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		limit := 20
-		if text := r.FormValue("limit"); text != "" {
-			var err error
-			if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > MaxRequests {
-				refuse(w, http.StatusBadRequest, fmt.Errorf("limit is not a number from 1 to %d", MaxRequests))
-				return
-			}
-		}
-		all, err := source.Requests(r.FormValue("class"), limit)
-		if err != nil {
-			refuse(w, http.StatusBadRequest, err)
-			return
-		}
-		if all == nil {
-			all = []Request{}
-		}
-		answer(w, http.StatusOK, all)
+func serveRequests(source Tracer, r *http.Request) ([]Request, error) {
+	limit, err := parseLimit(r.FormValue("limit"), 20, MaxRequests)
+	if err != nil { // this route's wording differs from that of the others
+		return nil, badRequest(fmt.Errorf("limit is not a number from 1 to %d", MaxRequests))
 	}
+	all, err := source.Requests(r.FormValue("class"), limit)
+	if all == nil {
+		all = []Request{}
+	}
+	return all, badRequest(err)
 }
 
 // Requests asks for the newest requests of a class. Refusals are errors.

@@ -2,10 +2,8 @@ package console
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -20,24 +18,15 @@ type ClusterTracer interface {
 	ClusterRequests(context.Context, RequestFilter) (ClusterRequests, error)
 }
 
-func clusterRequestsHandler(source ClusterTracer) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		filter := RequestFilter{Node: r.FormValue("node"), Limit: defaultBatches}
-		if classes := r.FormValue("class"); classes != "" {
-			filter.Classes = slices.Compact(slices.Sorted(strings.SplitSeq(classes, ",")))
-		}
-		if text := r.FormValue("limit"); text != "" {
-			var err error
-			if filter.Limit, err = strconv.Atoi(text); err != nil || filter.Limit < 1 || filter.Limit > maxBatches {
-				refuse(w, http.StatusBadRequest, fmt.Errorf("limit must be a number from 1 to %d", maxBatches))
-				return
-			}
-		}
-		all, err := source.ClusterRequests(r.Context(), filter)
-		if err != nil {
-			refuse(w, http.StatusBadRequest, err)
-			return
-		}
-		answer(w, http.StatusOK, all)
+func serveClusterRequests(source ClusterTracer, r *http.Request) (ClusterRequests, error) {
+	limit, err := parseLimit(r.FormValue("limit"), defaultBatches, maxBatches)
+	if err != nil {
+		return ClusterRequests{}, err
 	}
+	filter := RequestFilter{Node: r.FormValue("node"), Limit: limit}
+	if classes := r.FormValue("class"); classes != "" {
+		filter.Classes = slices.Compact(slices.Sorted(strings.SplitSeq(classes, ",")))
+	}
+	all, err := source.ClusterRequests(r.Context(), filter)
+	return all, badRequest(err)
 }

@@ -30,40 +30,40 @@ var routes = []route{
 		"`Health`: the verdict on the cluster and its findings, as in `kai doctor`. Every verdict gets 200."},
 	{"GET", "/api/nodes", roleRead, query(Overview.Nodes),
 		"`Nodes`: the state, resources and request rate of every node."},
-	{"GET", "/api/history", roleRead, needs(historyHandler),
+	{"GET", "/api/history", roleRead, call(serveHistory),
 		"`History`: the last hour's traffic of the cluster, or of `node=ID`. `since` (Unix time) omits older steps."},
-	{"GET", "/api/events", roleRead, needs(eventsHandler), "`Events`: recent changes. `limit` is 1 to 500 (100)."},
+	{"GET", "/api/events", roleRead, call(serveEvents), "`Events`: recent changes. `limit` is 1 to 500 (100)."},
 	{"GET", "/api/ring/ownership", roleRead, query(Overview.Ownership),
 		"`Ownership`: the replicas and the state of every partition."},
 	{"GET", "/api/config", roleRead, query(Source.Settings), "A list of `Setting`, with secrets masked."},
-	{"GET", "/api/requests", roleRead, needs(requestsHandler),
+	{"GET", "/api/requests", roleRead, call(serveRequests),
 		"A list of `Request`, one for each batch. `class` is slow, failed, diverged, hinted or sampled; " +
 			"`limit` is 1 to 1000 (20)."},
-	{"GET", "/api/requests/cluster", roleRead, needs(clusterRequestsHandler),
+	{"GET", "/api/requests/cluster", roleRead, call(serveClusterRequests),
 		"`ClusterRequests`: the recorded batches of all nodes, or of `node`. `class` is a comma-separated list " +
 			"(all); `limit` is 1 to 200 (50)."},
 	{"GET", "/api/ring", roleRead, query(Operator.Ring), "`Ring`: ownership and rebalancing progress."},
-	{"GET", "/api/plan", roleRead, needs(planHandler),
+	{"GET", "/api/plan", roleRead, call(servePlan),
 		"`Plan`: the moves that `without=NODE` or `with=COUNT` (with `zone` and `weight`) would cause."},
 	{"GET", "/api/drain", roleRead, query(Operator.Drain), "`Drain`: the progress of a drain."},
-	{"POST", "/api/drain", roleAdmin, needs(drainHandler),
+	{"POST", "/api/drain", roleAdmin, call(serveDrain),
 		"Starts a drain and returns `Drain`. `undo=true` cancels it, `shrink=true` allows fewer replicas, " +
 			"and `node=ID` makes any other node refuse."},
-	{"POST", "/api/nodes/drain", roleAdmin, needs(drainNodeHandler),
+	{"POST", "/api/nodes/drain", roleAdmin, call(serveDrainNode),
 		"As `POST /api/drain`, for any node of the cluster. Both `node` and `confirm` must be its full ID."},
-	{"GET", "/api/keys/inspect", roleKeys, needs(inspectKeyHandler),
+	{"GET", "/api/keys/inspect", roleKeys, call(serveInspectKey),
 		"`KeyInspection`: the replicas of `key` or `key_base64`, and the version that each has."},
-	{"GET", "/api/keys/top", roleKeys, needs(topKeysHandler),
+	{"GET", "/api/keys/top", roleKeys, call(serveTopKeys),
 		"`TopKeys`: a sample of the cluster's hottest and largest keys. `limit` is 1 to 100 (20)."},
-	{"GET", "/api/backups", roleRead, needs(backupsHandler),
+	{"GET", "/api/backups", roleRead, call(serveBackups),
 		"`Backups`: the snapshots in the bucket, the restorable windows, and the last verification and drill."},
-	{"POST", "/api/backups/snapshot", roleAdmin, needs(startSnapshotHandler),
+	{"POST", "/api/backups/snapshot", roleAdmin, call(serveStartSnapshot),
 		"Starts a snapshot unless one is in progress, and returns `SnapshotStart`. " +
 			"`confirm` must be the cluster name."},
 	{"GET", "/api/recover", roleRead, query(Recoverer.Lost), "`Recovery`: the partitions that have lost their quorum."},
-	{"POST", "/api/recover", roleAdmin, needs(recoverHandler),
+	{"POST", "/api/recover", roleAdmin, call(serveRecover),
 		"Recovers those partitions and returns `Recovery`. `confirm` must be the cluster name."},
-	{"POST", "/api/seal", roleAdmin, needs(sealHandler),
+	{"POST", "/api/seal", roleAdmin, call(serveSeal),
 		"Sets `state` (open, quiet, sealed or ended) and returns `Sealing`. `cluster` must be the cluster ID."},
 	{"POST", "/api/settle", roleAdmin, needs(settleHandler),
 		"Returns `Sealing` once a quiet node's replicas match its peers'. `cluster` must be the cluster ID."},
@@ -117,9 +117,12 @@ func needs[S any](handler func(S) http.HandlerFunc) func(Source) http.HandlerFun
 	}
 }
 
-// query is for routes that return the result of get as JSON.
+// call is for routes that return the result of serve as JSON, or its error as a Refusal.
+func call[S, T any](serve func(S, *http.Request) (T, error)) func(Source) http.HandlerFunc {
+	return needs(func(s S) http.HandlerFunc { return jsonHandler(s, serve) })
+}
+
+// query is for routes that take no parameters and cannot fail.
 func query[S, T any](get func(S) T) func(Source) http.HandlerFunc {
-	return needs(func(s S) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, get(s)) }
-	})
+	return call(func(s S, _ *http.Request) (T, error) { return get(s), nil })
 }

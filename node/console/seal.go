@@ -18,15 +18,8 @@ type Sealer interface {
 	Settle(ctx context.Context, cluster string) (Sealing, error)
 }
 
-func sealHandler(s Sealer) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		done, err := s.Seal(r.Context(), r.URL.Query().Get("cluster"), SealState(r.URL.Query().Get("state")))
-		if err != nil {
-			refuse(w, http.StatusConflict, err)
-			return
-		}
-		answer(w, http.StatusOK, done)
-	}
+func serveSeal(s Sealer, r *http.Request) (Sealing, error) {
+	return s.Seal(r.Context(), r.URL.Query().Get("cluster"), SealState(r.URL.Query().Get("state")))
 }
 
 // settleTimeout bounds one Settle request, which can be repeated.
