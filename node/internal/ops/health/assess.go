@@ -13,28 +13,39 @@ import (
 // verdict's cause. A check adds findings to the assessment and returns the outcome that applies if none is a warning
 // or worse.
 var checks = []struct {
-	name string
-	run  func(*assessment) outcome
+	name  string
+	needs evidence // without it, the check is skipped
+	run   func(*assessment) outcome
 }{
-	{"cluster", checkCluster},
-	{"partitions", checkPartitions},
-	{"nodes", checkNodes},
-	{"disks", checkDisks},
-	{"purging", checkPurging},
-	{"requests", checkRequests},
-	{"refusals", checkRefusals},
-	{"bucket", checkBucket},
-	{"backups", checkBackups},
-	{"drill", checkDrill},
-	{"clocks", checkClocks},
-	{"zones", checkZones},
-	{"versions", checkVersions},
-	{"settings", checkSettings},
-	{"ports", checkPorts},
-	{"certificates", checkFiles},
-	{"limits", checkLimits},
-	{"tracing", checkTracing},
+	{"cluster", nothing, checkCluster},
+	{"partitions", nothing, checkPartitions},
+	{"nodes", openCluster, checkNodes},
+	{"disks", nothing, checkDisks},
+	{"purging", nothing, checkPurging},
+	{"requests", oneReport, checkRequests},
+	{"refusals", oneReport, checkRefusals},
+	{"bucket", oneReport, checkBucket},
+	{"backups", openCluster, checkBackups},
+	{"drill", openCluster, checkDrill},
+	{"clocks", twoReports, checkClocks},
+	{"zones", openCluster, checkZones},
+	{"versions", nothing, checkVersions},
+	{"settings", twoReports, checkSettings},
+	{"ports", oneReport, checkPorts},
+	{"certificates", oneReport, checkFiles},
+	{"limits", oneReport, checkLimits},
+	{"tracing", oneReport, checkTracing},
 }
+
+// evidence is what a check needs in order to run.
+type evidence uint8
+
+const (
+	nothing evidence = iota
+	openCluster
+	oneReport
+	twoReports
+)
 
 type outcome struct{ result, detail string }
 
@@ -93,7 +104,17 @@ func (a *assessment) conclude() api.Health {
 	}
 	for _, c := range checks {
 		a.check = c.name
-		o := c.run(a)
+		var o outcome
+		switch {
+		case c.needs == openCluster && !a.open():
+			o = notOpen
+		case c.needs == oneReport && len(a.reporting) == 0:
+			o = noReports
+		case c.needs == twoReports && len(a.reporting) < 2:
+			o = skipped("fewer than two nodes have reported")
+		default:
+			o = c.run(a)
+		}
 		if slices.ContainsFunc(a.findings, func(f finding) bool {
 			return f.Check == c.name && f.Severity != api.SeverityInfo
 		}) {

@@ -133,9 +133,6 @@ func checkPartitions(a *assessment) outcome {
 }
 
 func checkNodes(a *assessment) outcome {
-	if !a.open() {
-		return notOpen
-	}
 	a.checkAbsentNodes()
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.Silent == api.SilentTimeout }), problem{
 		id: "node_silent", severity: api.SeverityWarning, one: "did not report in time", detail: address,

@@ -26,8 +26,6 @@ func checkBucket(a *assessment) outcome {
 	having := a.reportsWhere(func(r *Report) bool { return r.Bucket != nil })
 	pending := a.reportsWhere(func(r *Report) bool { return r.Bucket != nil && r.Bucket.Pending })
 	switch {
-	case len(a.reporting) == 0:
-		return noReports
 	case len(having) == 0:
 		return noBucket
 	case len(pending) > 0:
@@ -38,9 +36,6 @@ func checkBucket(a *assessment) outcome {
 
 func checkBackups(a *assessment) outcome {
 	b, now := a.Status.Backup, a.Status.Now
-	if !a.open() {
-		return notOpen
-	}
 	if b == nil {
 		a.note("no_backups", api.SeverityWarning, "Backups are off",
 			"Set KAI_BACKUP_URL on every node. Replicas do not protect against deletions or the loss of all disks.")
@@ -93,8 +88,6 @@ func (a *assessment) longestUptime() time.Duration {
 func checkDrill(a *assessment) outcome {
 	const fix = "Run `kai backup drill` regularly to prove that the snapshots restore."
 	switch b := a.Status.Backup; {
-	case !a.open():
-		return notOpen
 	case b == nil:
 		return noBucket
 	case b.Drill == nil:

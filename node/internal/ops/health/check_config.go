@@ -64,9 +64,6 @@ func SharedSettings(all []api.Setting) map[string]string {
 }
 
 func checkSettings(a *assessment) outcome {
-	if len(a.reporting) < 2 {
-		return skipped("fewer than two nodes have reported")
-	}
 	for _, name := range slices.Concat([]string{backupKey}, sharedValues, sharedSwitches) {
 		groups := groupBy(a.reporting, func(n *Node) string { return n.Report.setting(name) })
 		if len(groups) < 2 {
@@ -105,11 +102,7 @@ func checkVersions(a *assessment) outcome {
 }
 
 func checkZones(a *assessment) outcome {
-	alive := a.alive()
-	if !a.open() {
-		return notOpen
-	}
-	zones := groupBy(alive, func(n *Node) string { return n.Zone })
+	zones := groupBy(a.alive(), func(n *Node) string { return n.Zone })
 	switch {
 	case a.singleNode():
 		return skipped("the cluster is a single node")
@@ -136,9 +129,6 @@ func checkZones(a *assessment) outcome {
 }
 
 func checkPorts(a *assessment) outcome {
-	if len(a.reporting) == 0 {
-		return noReports
-	}
 	unencrypted := false
 	for _, name := range []string{"client", "peer", "gossip", "admin"} {
 		port := func(r *Report) api.PortSecurity {
@@ -173,9 +163,6 @@ func checkPorts(a *assessment) outcome {
 
 // checkFiles covers the certificates and user lists that nodes reload.
 func checkFiles(a *assessment) outcome {
-	if len(a.reporting) == 0 {
-		return noReports
-	}
 	flag := func(p problem, describe func(api.ReloadedFile) string) {
 		p.detail = func(n *Node) string {
 			var lines []string

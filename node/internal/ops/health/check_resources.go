@@ -68,9 +68,6 @@ func checkDisks(a *assessment) outcome {
 
 // checkClocks reports only skew that the round trips of the queries cannot explain.
 func checkClocks(a *assessment) outcome {
-	if len(a.reporting) < 2 {
-		return skipped("fewer than two nodes have reported")
-	}
 	var skews, earliest, latest []time.Duration
 	for _, n := range a.reporting {
 		skews = append(skews, n.Skew)
@@ -105,9 +102,6 @@ func checkClocks(a *assessment) outcome {
 }
 
 func checkLimits(a *assessment) outcome {
-	if len(a.reporting) == 0 {
-		return noReports
-	}
 	files := func(n *Node) string { return fmt.Sprintf("%d of %d", n.Report.OpenFiles, n.Report.FileLimit) }
 	const moreFiles = "Raise the limit (`ulimit -Hn`, LimitNOFILE=), use fewer client connections, or add nodes. " +
 		"A larger KAI_MEMORY_LIMIT makes for fewer table files."

@@ -18,9 +18,6 @@ const (
 )
 
 func checkRequests(a *assessment) outcome {
-	if len(a.reporting) == 0 {
-		return noReports
-	}
 	var sum Recent
 	for _, n := range a.reporting {
 		r := n.Report.Recent
@@ -47,9 +44,6 @@ func checkRequests(a *assessment) outcome {
 }
 
 func checkRefusals(a *assessment) outcome {
-	if len(a.reporting) == 0 {
-		return noReports
-	}
 	totals, nodes := map[string]api.RefusalCount{}, map[string][]string{}
 	for _, n := range a.reporting {
 		for _, r := range n.Report.Recent.Refusals {
@@ -76,10 +70,7 @@ func checkRefusals(a *assessment) outcome {
 
 func checkTracing(a *assessment) outcome {
 	exporting := a.reportsWhere(func(r *Report) bool { return r.Tracing.Destination != "" })
-	switch {
-	case len(a.reporting) == 0:
-		return noReports
-	case len(exporting) == 0:
+	if len(exporting) == 0 {
 		return skipped("no node exports traces")
 	}
 	if losing := a.reportsWhere(func(r *Report) bool { return r.Tracing.Problem != "" }); len(losing) > 0 {
