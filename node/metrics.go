@@ -12,7 +12,7 @@ func (n *node) newMetrics() *observe.Metrics {
 		Zone: cfg.Zone, Clients: n.Clients, Store: n.store, Usage: n.disk.Usage, Membership: n.membership.Stats,
 		Links: n.Mesh.Links, Peers: n.Peers.Stats, Status: n.Admin.LocalStatus, Ready: n.Admin.Ready,
 		Budget: n.budget, Admission: n.Admission.Stats, Buffers: n.Clients.Buffers,
-		Tracer: n.tracer, Spans: n.opts.Spans, Security: n.security, WrongTokens: n.wrongTokens.Load, Logger: n.log,
+		Tracer: n.tracer, Security: n.security, WrongTokens: n.wrongTokens.Load, Logger: n.log,
 	}
 	if n.bucket != nil {
 		sources.BackupInterval = cfg.BackupInterval

@@ -6,24 +6,18 @@ func (s scrape) admission() {
 		s.emit("memory_limit_bytes", float64(b.Limit))
 		b.Shares(func(name string, bytes int64) { s.emit("memory_budget_bytes", float64(bytes), name) })
 	}
-	if s.o.Admission != nil {
-		for _, a := range s.o.Admission() {
-			s.emit("admission_waiting", float64(a.Waiting), a.Cause)
-			s.emit("admission_wait_seconds_total", a.Waited.Seconds(), a.Cause)
-			s.emit("admission_refused_total", float64(a.Refused), a.Cause)
-			if a.Limit > 0 {
-				s.emit("admission_bytes", float64(a.Bytes), a.Cause)
-				s.emit("admission_limit_bytes", float64(a.Limit), a.Cause)
-			}
+	for _, a := range s.o.Admission() {
+		s.emit("admission_waiting", float64(a.Waiting), a.Cause)
+		s.emit("admission_wait_seconds_total", a.Waited.Seconds(), a.Cause)
+		s.emit("admission_refused_total", float64(a.Refused), a.Cause)
+		if a.Limit > 0 {
+			s.emit("admission_bytes", float64(a.Bytes), a.Cause)
+			s.emit("admission_limit_bytes", float64(a.Limit), a.Cause)
 		}
 	}
-	if s.o.Buffers != nil {
-		bytes, waiting := s.o.Buffers()
-		s.emit("admission_waiting", float64(waiting), "requests")
-		s.emit("admission_bytes", float64(bytes), "requests")
-		s.emit("admission_limit_bytes", float64(s.o.Budget.Requests), "requests")
-	}
-	if store, ok := s.o.Store.(interface{ Backlogged() bool }); ok {
-		s.emit("store_backlogged", oneIf(store.Backlogged()))
-	}
+	bytes, waiting := s.o.Buffers()
+	s.emit("admission_waiting", float64(waiting), "requests")
+	s.emit("admission_bytes", float64(bytes), "requests")
+	s.emit("admission_limit_bytes", float64(s.o.Budget.Requests), "requests")
+	s.emit("store_backlogged", oneIf(s.o.Store.Backlogged()))
 }

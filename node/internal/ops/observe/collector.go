@@ -100,7 +100,11 @@ func (s scrape) clients() {
 			s.emit(name, float64(v))
 		}
 	})
-	s.clientCensus()
+	// The census shows when all clients have moved to TLS and passwords.
+	s.o.Clients.Census(func(transport, auth string, open, total int64) {
+		s.emit("client_connections", float64(open), transport, auth)
+		s.emit("client_connections_total", float64(total), transport, auth)
+	})
 	s.o.Clients.Refusals(func(cause, _ string, count uint64) { s.emit("refusals_total", float64(count), cause) })
 }
 
@@ -131,8 +135,8 @@ func (s scrape) traces() {
 	s.emit("requests_not_exported_total", float64(export.RequestsDropped))
 	s.emit("requests_export_limited_total", float64(s.o.Tracer.limited.Load()))
 	s.emit("spans_dropped_total", float64(export.SpansDropped))
-	if s.o.Spans != nil {
-		ended, exported, failed := s.o.Spans()
+	if spans := s.o.Tracer.o.Spans; spans != nil {
+		ended, exported, failed := spans()
 		s.emit("spans_ended_total", float64(ended))
 		s.emit("spans_exported_total", float64(exported))
 		s.emit("spans_failed_total", float64(failed))
@@ -192,9 +196,7 @@ func (s scrape) disk() {
 
 func (s scrape) links() {
 	s.emit("gossip_refused_total", float64(s.o.Membership().Unauthenticated))
-	if s.o.Peers != nil {
-		s.emit("peer_handshakes_refused_total", float64(s.o.Peers().Unauthenticated))
-	}
+	s.emit("peer_handshakes_refused_total", float64(s.o.Peers().Unauthenticated))
 	for _, link := range s.o.Links() {
 		stats, peer := link.Stats(), string(link.Node())
 		s.emit("peer_up", oneIf(link.Healthy()), peer)

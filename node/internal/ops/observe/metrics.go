@@ -38,10 +38,11 @@ type Clients interface {
 type Store interface {
 	Stats() store.Stats
 	Failure() error
+	Backlogged() bool
 	Levels() []store.Level
 }
 
-// Options lists the sources that exist from start-up. None may wait for the disk or the network.
+// Options lists the sources that exist from start-up. All are required, and none may wait for the disk or the network.
 type Options struct {
 	Zone       string
 	Clients    Clients
@@ -53,19 +54,16 @@ type Options struct {
 	Ready      func() (bool, []string)
 	Tracer     *Tracer
 	Budget     limits.Budget
-	// Peers reports on incoming links. It may be nil.
+	// Peers reports on incoming links.
 	Peers func() peer.Stats
-	// Admission and Buffers report what clients wait for. They may be nil.
-	Admission func() []admission.Stats
-	Buffers   func() (bytes int64, waiting int)
-	// Security and WrongTokens, which counts those sent to the admin port, may be nil.
+	// Admission and Buffers report what clients wait for.
+	Admission   func() []admission.Stats
+	Buffers     func() (bytes int64, waiting int)
 	Security    func() api.Security
-	WrongTokens func() uint64
+	WrongTokens func() uint64 // sent to the admin port
 	// BackupInterval is zero without scheduled snapshots.
 	BackupInterval time.Duration
-	// Spans may be nil.
-	Spans  func() (ended, exported, failed uint64)
-	Logger *slog.Logger
+	Logger         *slog.Logger
 }
 
 // Cluster lists the sources that exist once the cluster is bootstrapped.

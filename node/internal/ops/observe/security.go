@@ -2,12 +2,7 @@ package observe
 
 // security emits the protection of the ports, the wrong tokens, and the state of reloaded files.
 func (s scrape) security() {
-	if s.o.WrongTokens != nil {
-		s.emit("admin_auth_failures_total", float64(s.o.WrongTokens()))
-	}
-	if s.o.Security == nil {
-		return
-	}
+	s.emit("admin_auth_failures_total", float64(s.o.WrongTokens()))
 	state := s.o.Security()
 	for _, p := range state.Ports {
 		s.emit("port_unprotected", oneIf(p.Exposed && !p.Protected), p.Name)
