@@ -98,15 +98,9 @@ func (l *loader) checkAdmin(c *Config) {
 			"make a second token with kai keygen")
 	}
 	const cert, key = adminCertVariable, adminKeyVariable
-	for variable, path := range map[string]*string{
-		cert: &c.AdminTLSCertFile, key: &c.AdminTLSKeyFile, "KAI_ADMIN_TLS_CA_FILE": &c.AdminTLSCAFile,
-	} {
-		if strings.Contains(*path, "-----") {
-			l.faults = append(l.faults, Fault{variable, masked, "holds PEM text", "use the path of a PEM file"})
-		} else if *path != "" {
-			*path = l.path(variable, l.environ[variable], "", exists)
-		}
-	}
+	l.pemPath(cert, &c.AdminTLSCertFile)
+	l.pemPath(key, &c.AdminTLSKeyFile)
+	l.pemPath("KAI_ADMIN_TLS_CA_FILE", &c.AdminTLSCAFile)
 	if c.AdminTLSName != "" && !isHostName(c.AdminTLSName) {
 		l.reject("KAI_ADMIN_TLS_NAME", "is not a DNS name")
 	}

@@ -3,7 +3,6 @@ package config
 import (
 	"bytes"
 	"fmt"
-	"strings"
 )
 
 // ClusterSecretBytes is the size of the shortest KAI_CLUSTER_SECRET.
@@ -54,15 +53,9 @@ func (l *loader) checkClusterTLS(c *Config) {
 			l.rejectWith(secret, problem, "use the output of kai keygen")
 		}
 	}
-	for variable, path := range map[string]*string{
-		cert: &c.ClusterTLSCertFile, key: &c.ClusterTLSKeyFile, ca: &c.ClusterTLSCAFile,
-	} {
-		if strings.Contains(*path, "-----") {
-			l.faults = append(l.faults, Fault{variable, masked, "holds PEM text", "use the path of a PEM file"})
-		} else if *path != "" {
-			*path = l.path(variable, l.environ[variable], "", exists)
-		}
-	}
+	l.pemPath(cert, &c.ClusterTLSCertFile)
+	l.pemPath(key, &c.ClusterTLSKeyFile)
+	l.pemPath(ca, &c.ClusterTLSCAFile)
 	// A secret that did not load has its own fault, and must not be reported as missing too.
 	hasSecret := l.values[secret] != "" || l.values[secret+"_FILE"] != ""
 	needs := func(variable, other string) {

@@ -38,6 +38,15 @@ func (l *loader) path(variable, literal, fallback string, inUse func(string) boo
 	return intended
 }
 
+// pemPath resolves the path of a PEM file in place. It rejects, without showing it, PEM text that was set instead.
+func (l *loader) pemPath(variable string, path *string) {
+	if strings.Contains(*path, "-----") {
+		l.faults = append(l.faults, Fault{variable, masked, "holds PEM text", "use the path of a PEM file"})
+	} else if *path != "" {
+		*path = l.path(variable, l.environ[variable], "", exists)
+	}
+}
+
 // expand replaces a leading ~ or ~user, and references to variables that are set.
 func (l *loader) expand(path string) (string, error) {
 	path = variableRef.ReplaceAllStringFunc(path, func(ref string) string {
