@@ -108,7 +108,9 @@ func (w *damageWorld) configure(cfg *Config) {
 		}
 	})
 	adjust(cfg, func(_ *incarnation, o *bootstrap.Options) { o.Without = w.load })
-	adjust(cfg, func(_ *incarnation, o *bootstrap.QuarantineOptions) { o.Poll = 500 * time.Millisecond })
+	adjust(cfg, func(_ *incarnation, o *bootstrap.QuarantineOptions) {
+		o.Poll, o.Grace = 500*time.Millisecond, 500*time.Millisecond // each try reads the whole log
+	})
 	adjust(cfg, func(_ *incarnation, o *topology.Options) {
 		unavailable, stale := o.Unavailable, w.staleHint && o.Founding.Snapshot != ""
 		o.Unavailable = func(p ring.Partition) bool { return stale || unavailable(p) }
