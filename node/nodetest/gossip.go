@@ -54,7 +54,8 @@ func (n *node) say(delay time.Duration, change func(*word)) {
 	n.gossip.words = append(n.gossip.words, w)
 }
 
-// heard is the last word that this life has heard of a node.
+// heard returns the latest word of a node that has reached this incarnation. A node that joins gossip receives its
+// peers' current state, so it never hears a word that was replaced everywhere before it started.
 func (i *incarnation) heard(n *node) (w word, ok bool) {
 	n.gossip.mu.Lock()
 	defer n.gossip.mu.Unlock()
@@ -71,12 +72,14 @@ func (i *incarnation) heard(n *node) (w word, ok bool) {
 		}
 		if max(w.at, i.born)+r.between(0, most) <= now {
 			return w, true
+		} else if w.at+gossipWithin < i.born {
+			break
 		}
 	}
 	return word{}, false
 }
 
-// view is the picture that this life has of all nodes. Now and then it holds one for dead that is not.
+// view is what this incarnation has heard of all nodes. Now and then it takes a live node for dead.
 func (i *incarnation) view() *ring.View {
 	v := &ring.View{Self: i.id, Nodes: make([]ring.NodeInfo, 0, len(i.c.nodes))}
 	now := time.Since(i.c.begun)
@@ -158,7 +161,7 @@ func (m membership) View() *ring.View {
 	}
 	v := &ring.View{Self: m.id, Serial: uint64(time.Since(m.c.begun)), Nodes: make([]ring.NodeInfo, 0, len(m.c.nodes))}
 	for _, n := range m.c.nodes {
-		w := word{life: 1, slot: n.index, supports: upgrade.Latest}
+		w := word{life: 1, alive: n.down.Load() == 0, slot: n.index, supports: upgrade.Latest}
 		if inc := n.current(); inc != nil {
 			w.alive, w.draining, w.supports, w.hold = inc.alive(), inc.Drain.Draining(), inc.supports(), inc.hold
 		}

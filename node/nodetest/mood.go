@@ -63,7 +63,7 @@ func (m *mood) fetch(key []byte, look func()) {
 	m.mu.Unlock()
 }
 
-// refusal is why the disk takes nothing now, or nil. Small named values may use the reserve.
+// refusal returns the error with which the disk refuses a write now, or nil. Named values may use the reserve.
 func (m *mood) refusal(meta bool) error {
 	if m.Busy == 0 {
 		return nil

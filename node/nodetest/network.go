@@ -269,7 +269,7 @@ func (n *network) checkUsedUp() {
 	}
 }
 
-// deliver hands a request frame to the node at the end of l.
+// deliver passes a request frame to the member at the end of l, and reports whether the network may repeat it.
 func (c *Cluster) deliver(l *link, frame []byte) bool {
 	inc := cmp.Or(c.nodes[l.to].loading.Load(), c.nodes[l.to].current())
 	if inc == nil || !inc.alive() {

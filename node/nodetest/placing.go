@@ -53,7 +53,7 @@ func (c *Cluster) gone(id ring.NodeID) bool {
 // alive lists the nodes whose process runs, by id; not to be changed.
 func (c *Cluster) alive() []ring.NodeID { return *c.living.Load() }
 
-// count finds out who is alive, after a start or a crash.
+// count updates the list of live nodes after a start or a crash.
 func (c *Cluster) count() {
 	var ids []ring.NodeID
 	for _, n := range c.nodes {
