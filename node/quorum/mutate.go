@@ -273,9 +273,6 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 		l.next = l.state
 		return f
 	}
-	if flushed && l.next.Kind == record.Tombstone {
-		l.next.CAS = id
-	}
 	if !record.Internal(l.key) {
 		l.next.Era = l.era
 	}
