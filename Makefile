@@ -73,7 +73,7 @@ bin/testrun: $(wildcard .ci/testrun/*)
 test: ## Run go vet and the unit tests, including the simulator's mutants
 	go vet -tags mutants ./...
 	$(GOTEST) ./node/internal/mutant
-	cd .ci/testrun && ../../$(GOTEST) .
+	cd .ci/testrun && ../../$(GOTEST) -count=1 .
 	cd telemetry/dashboards/generate && ../../../$(GOTEST) .
 	$(GOTEST) -tags mutants -p $(TEST_JOBS) -timeout 20m ./...
 
