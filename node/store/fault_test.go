@@ -665,6 +665,11 @@ func TestFlushRefused(t *testing.T) {
 		<-ran
 	}
 	_ = s.Close()
+	// Badger retries the flush forever. With the directory moved away, it cannot add a file while the test cleans up.
+	table := filepath.Join(opts.Dir, "table")
+	if err := os.Rename(table, table+".refused"); err != nil {
+		t.Error(err)
+	}
 }
 
 // with interval durability, a failed sync loses acknowledged writes without a restart of the machine: the kernel takes
