@@ -19,45 +19,58 @@ import (
 type ask struct {
 	admin   string
 	timeout time.Duration
-	// keepAlive reuses connections. It has no flag.
-	keepAlive bool
 }
 
-func (q *ask) addTo(cmd *cobra.Command, timeout time.Duration) {
+func newAsk(cmd *cobra.Command, timeout time.Duration) *ask {
+	q := &ask{}
 	cmd.Flags().StringVar(&q.admin, "admin", "",
 		"host:port or https:// URL of the node's admin listener (default: KAI_ADMIN_LISTEN)")
 	durationFlag(cmd, &q.timeout, "timeout", timeout, "maximum time to wait for a response")
+	return q
 }
 
-// client asks the node of the environment, unless --admin names one. The credentials come from the environment.
-func (a app) client(q ask) (console.Client, error) {
-	client, err := adminclient.New(q.admin, a.environ, q.keepAlive)
+// client returns a client for the node of the environment, unless --admin names one. The credentials come from the
+// environment. keepAlive reuses connections.
+func (a app) client(q *ask, keepAlive bool) (console.Client, error) {
+	client, err := adminclient.New(q.admin, a.environ, keepAlive)
 	if err != nil {
 		return client, failed{exitUsage, err}
 	}
 	return client, nil
 }
 
+// withClient returns a cobra RunE function that calls run with the client of q.
+func (a app) withClient(q *ask, run func(context.Context, console.Client) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, _ []string) error {
+		client, err := a.client(q, false)
+		if err != nil {
+			return err
+		}
+		return run(cmd.Context(), client)
+	}
+}
+
+// within makes one request with a timeout.
+func within[T any](ctx context.Context, timeout time.Duration, request func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return request(ctx)
+}
+
 // askAndPrint sends one request to a node, and prints the reply as JSON or with show.
 func askAndPrint[T any](
-	ctx context.Context, a app, q ask, o output, show func(printer, T),
+	ctx context.Context, a app, q *ask, o *output, show func(printer, T),
 	get func(context.Context, console.Client) (T, error),
 ) error {
-	client, err := a.client(q)
+	client, err := a.client(q, false)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, q.timeout)
-	defer cancel()
-	result, err := get(ctx, client)
-	switch {
-	case err != nil:
+	result, err := within(ctx, q.timeout, func(ctx context.Context) (T, error) { return get(ctx, client) })
+	if err != nil {
 		return unanswered(err)
-	case o.format == formatJSON:
-		return printJSON(a.stdout, result)
 	}
-	show(a.printer(), result)
-	return nil
+	return a.printResult(o, result, func(p printer) { show(p, result) })
 }
 
 // unanswered gives an error of a client its exit code and, if there was no answer, what to do.
@@ -69,7 +82,6 @@ func unanswered(err error) error {
 }
 
 func (a app) healthcheckCommand() *cobra.Command {
-	var q ask
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "healthcheck",
@@ -81,35 +93,29 @@ reasons and exit with 3. Use it as a container's HEALTHCHECK, or to wait in a sc
   kai healthcheck --admin 10.0.0.5:11214`,
 		Args: cobra.NoArgs,
 	}
-	q.addTo(cmd, 2*time.Second)
+	q := newAsk(cmd, 2*time.Second)
 	durationFlag(cmd, &wait, "wait", 0, "retry for up to this long until the node is ready")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		client, err := a.client(q)
-		if err != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), wait)
+	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
+		waiting, cancel := context.WithTimeout(ctx, wait)
 		defer cancel()
 		for {
-			err := isReady(cmd.Context(), client, q.timeout)
+			err := isReady(ctx, client, q.timeout)
 			if err == nil {
 				return nil
 			}
 			select {
-			case <-ctx.Done():
+			case <-waiting.Done():
 				return err
 			case <-time.After(200 * time.Millisecond):
 			}
 		}
-	}
+	})
 	return cmd
 }
 
-// isReady asks once.
+// isReady makes one readiness request.
 func isReady(ctx context.Context, client console.Client, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	r, err := client.Ready(ctx)
+	r, err := within(ctx, timeout, client.Ready)
 	if err != nil {
 		return unanswered(err)
 	}

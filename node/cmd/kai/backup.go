@@ -37,14 +37,13 @@ Exit codes: 0 success; 1 failure or damage; 2 invalid usage; 3 node unreachable.
 type backupFlags struct {
 	url                  string
 	allowUnauthenticated bool
-	ask                  ask
-	output               output
+	ask                  *ask
+	output               *output
 }
 
 func newBackupFlags(cmd *cobra.Command) *backupFlags {
-	f := &backupFlags{}
+	f := &backupFlags{ask: &ask{}, output: newOutput(cmd)}
 	cmd.Flags().StringVar(&f.url, "url", "", "bucket URL (default: KAI_BACKUP_URL)")
-	f.output.addTo(cmd)
 	return f
 }
 
@@ -83,7 +82,7 @@ func (a app) withBucket(
 			return failed{exitUsage,
 				errors.New("no bucket: set KAI_BACKUP_URL or --url, for example --url file:///var/backups/kai")}
 		}
-		if r.Controller, err = a.backupController(f); err != nil {
+		if r.Controller, err = a.backupController(f.ask); err != nil {
 			return err
 		}
 		if r.Bucket, err = node.OpenBucket(cmd.Context(), r.config, r.url, false); err != nil {
@@ -98,10 +97,10 @@ func (a app) withBucket(
 }
 
 // backupController returns a controller without a bucket.
-func (a app) backupController(f *backupFlags) (backupctl.Controller, error) {
-	client, err := a.client(ask{admin: f.ask.admin, keepAlive: true})
+func (a app) backupController(q *ask) (backupctl.Controller, error) {
+	client, err := a.client(q, true)
 	return backupctl.Controller{
-		Admin: client.Addr, Client: backupctl.ClientsLike(client), Timeout: f.ask.timeout,
+		Admin: client.Addr, Client: backupctl.ClientsLike(client), Timeout: q.timeout,
 		Progress: progress.New(a.stderr),
 	}, err
 }
@@ -117,15 +116,6 @@ func backupExit(err error) error {
 		return unanswered(err)
 	}
 	return failed{exitFailure, err}
-}
-
-// printResult prints result as JSON, or calls text.
-func (a app) printResult(f *backupFlags, result any, text func(printer)) error {
-	if f.output.format == formatJSON {
-		return printJSON(a.stdout, result)
-	}
-	text(a.printer())
-	return nil
 }
 
 func recordCount(n int64) string { return number(int(n), "record", "records") }

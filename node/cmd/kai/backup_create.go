@@ -22,7 +22,7 @@ Ctrl-C stops the wait, not the snapshot.`,
 		Example: "  kai backup create --name before-upgrade",
 	}
 	f := newBackupFlags(cmd)
-	f.ask.addTo(cmd, 5*time.Second)
+	f.ask = newAsk(cmd, 5*time.Second)
 	var opts backupctl.CreateOptions
 	cmd.Flags().StringVar(&opts.Name, "name", "", "snapshot name (default: manual-TIMESTAMP)")
 	durationFlag(cmd, &opts.Wait, "wait", time.Hour, "maximum time to wait for the snapshot")
@@ -32,7 +32,7 @@ Ctrl-C stops the wait, not the snapshot.`,
 		if err != nil {
 			return err
 		}
-		return a.printResult(f, s, func(p printer) {
+		return a.printResult(f.output, s, func(p printer) {
 			p.line(fmt.Sprintf("snapshot %s is complete: %s, %s, %s uploaded",
 				s.Snapshot, snapshotRecords(s.Count), progress.Size(s.Bytes), progress.Size(s.Uploaded)))
 		})

@@ -28,7 +28,7 @@ Run this with the same KAI_BACKUP_KEY as the nodes.`,
 	f := newBackupFlags(cmd)
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
 		task := r.Progress.Start("checking the log", "objects")
-		uses, err := backup.KeyUsage(ctx, r.Bucket, func(done, of int) { task.Update(int64(done), int64(of)) })
+		uses, err := backup.KeyUsage(ctx, r.Bucket, task.Step)
 		task.Finish()
 		if err != nil {
 			return err
@@ -37,7 +37,7 @@ Run this with the same KAI_BACKUP_KEY as the nodes.`,
 		for i, u := range uses {
 			keys[i] = judgeKey(u, u.ID == r.Bucket.Key.ID())
 		}
-		return a.printResult(f, keys, func(p printer) { printKeys(p, keys) })
+		return a.printResult(f.output, keys, func(p printer) { printKeys(p, keys) })
 	})
 	return cmd
 }

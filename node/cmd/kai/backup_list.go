@@ -31,7 +31,7 @@ func (a app) backupListCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.printResult(f, all, func(p printer) { printSnapshots(p, all) })
+		return a.printResult(f.output, all, func(p printer) { printSnapshots(p, all) })
 	})
 	return cmd
 }
@@ -74,7 +74,7 @@ func (a app) backupShowCommand() *cobra.Command {
 			return err
 		}
 		s := catalog.Describe(m)
-		return a.printResult(f, s, func(p printer) {
+		return a.printResult(f.output, s, func(p printer) {
 			p.facts([][2]string{
 				{"snapshot", s.Snapshot},
 				{"cluster", s.Cluster},

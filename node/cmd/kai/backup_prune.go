@@ -50,18 +50,15 @@ Nodes prune automatically. Pruning is safe while snapshots and restores are runn
 	durationFlag(cmd, &opts.Grace, "grace", 24*time.Hour, "grace period for unused packs")
 	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "show what would be removed, without removing it")
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
-		if !cmd.Flags().Changed("keep") {
-			opts.Keep = r.config.BackupKeep
+		byDefault := func(flag string, target *int, setting int) {
+			if !cmd.Flags().Changed(flag) {
+				*target = setting
+			}
 		}
-		if !cmd.Flags().Changed("keep-hourly") {
-			opts.Retention.Hourly = r.config.BackupKeepHourly
-		}
-		if !cmd.Flags().Changed("keep-daily") {
-			opts.Retention.Daily = r.config.BackupKeepDaily
-		}
-		if !cmd.Flags().Changed("keep-weekly") {
-			opts.Retention.Weekly = r.config.BackupKeepWeekly
-		}
+		byDefault("keep", &opts.Keep, r.config.BackupKeep)
+		byDefault("keep-hourly", &opts.Retention.Hourly, r.config.BackupKeepHourly)
+		byDefault("keep-daily", &opts.Retention.Daily, r.config.BackupKeepDaily)
+		byDefault("keep-weekly", &opts.Retention.Weekly, r.config.BackupKeepWeekly)
 		if age := opts.Retention; min(age.Hourly, age.Daily, age.Weekly) < 0 {
 			return &backupctl.UsageError{Reason: "--keep-hourly, --keep-daily and --keep-weekly must not be negative"}
 		}
@@ -77,7 +74,7 @@ Nodes prune automatically. Pruning is safe while snapshots and restores are runn
 			Condemned: done.Condemned, Held: done.Held, DryRun: opts.DryRun,
 			LogObjects: done.Objects, LogBytes: done.ObjectBytes,
 		}
-		return a.printResult(f, shown, shown.print)
+		return a.printResult(f.output, shown, shown.print)
 	})
 	return cmd
 }

@@ -63,7 +63,7 @@ Running nodes act within seconds. The exit code is 1 while partitions remain una
 		if err != nil {
 			return err
 		}
-		if err := a.printResult(f, shown, shown.print); err != nil {
+		if err := a.printResult(f.output, shown, shown.print); err != nil {
 			return err
 		}
 		if len(shown.Lost) > 0 && !shown.Accepted {

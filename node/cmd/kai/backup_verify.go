@@ -51,7 +51,7 @@ With write access, the result is stored in the bucket, and the console shows it.
 		for _, fault := range v.Faults {
 			shown.Faults = append(shown.Faults, shownFault{fault.Object, fault.Partition, fault.Err.Error()})
 		}
-		err = a.printResult(f, shown, func(p printer) {
+		err = a.printResult(f.output, shown, func(p printer) {
 			printVerification(p, v)
 			printLogVerification(p, v.Log)
 		})

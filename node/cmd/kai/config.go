@@ -11,7 +11,6 @@ import (
 )
 
 func (a app) configCommand() *cobra.Command {
-	var o output
 	cmd := &cobra.Command{
 		Use:   "config",
 		Short: "Validate and show the effective settings",
@@ -22,12 +21,12 @@ If a setting is invalid, list all variables, report the errors and exit with cod
   KAI_QUORUM=5:3:3 kai config -o json | jq '.[] | select(.source == "env")'`,
 		Args: cobra.NoArgs,
 	}
-	o.addTo(cmd)
+	o := newOutput(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		c, err := a.config()
 		if err != nil {
-			if o.format == formatTable { // the error for an unknown variable refers to this list
-				a.settings([]string{"VARIABLE", "DEFAULT", "MEANING"},
+			if !o.isJSON() { // the error for an unknown variable refers to this list
+				a.printer().settings([]string{"VARIABLE", "DEFAULT", "MEANING"},
 					func(s node.Setting) []string { return []string{s.Name, orDash(s.Default), s.Meaning} }, node.Config{})
 				a.printer().line("")
 			}
@@ -38,23 +37,21 @@ If a setting is invalid, list all variables, report the errors and exit with cod
 				_, _ = fmt.Fprintln(a.stderr, "warning:", warning)
 			}
 		}()
-		if o.format == formatJSON {
-			return printJSON(a.stdout, c.Settings())
-		}
-		a.settings([]string{"VARIABLE", "VALUE", "SOURCE", "MEANING"},
-			func(s node.Setting) []string { return []string{s.Name, orDash(s.Value), s.Source, s.Meaning} }, c)
-		return nil
+		return a.printResult(o, c.Settings(), func(p printer) {
+			p.settings([]string{"VARIABLE", "VALUE", "SOURCE", "MEANING"},
+				func(s node.Setting) []string { return []string{s.Name, orDash(s.Value), s.Source, s.Meaning} }, c)
+		})
 	}
 	return cmd
 }
 
 // settings prints a row for each setting of c.
-func (a app) settings(titles []string, row func(node.Setting) []string, c node.Config) {
+func (p printer) settings(titles []string, row func(node.Setting) []string, c node.Config) {
 	rows := [][]string{titles}
 	for _, s := range c.Settings() {
 		rows = append(rows, row(s))
 	}
-	a.printer().table(rows)
+	p.table(rows)
 }
 
 func (a app) versionLine() string {

@@ -94,10 +94,9 @@ expiry, as kai export does. Exit with 1 if the key has no value.`,
 		Example: "  kai get greeting\n  kai get logo > logo.png",
 	}
 	f := newKeyFlags(cmd)
-	var out output
-	out.addTo(cmd)
+	out := newOutput(cmd)
 	cmd.RunE = a.withKey(f, func(cmd *cobra.Command, s datactl.Server, key []byte, _ []string) error {
-		if out.format == formatJSON {
+		if out.isJSON() {
 			r, err := s.Get(cmd.Context(), key)
 			if err != nil {
 				return err

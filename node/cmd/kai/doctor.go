@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,33 +34,22 @@ const (
 )
 
 func (a app) doctorCommand() *cobra.Command {
-	var q ask
-	var o output
 	cmd := &cobra.Command{
 		Use: "doctor", Short: "Check the cluster and say how to fix its problems", Long: doctorHelp, Args: cobra.NoArgs,
 		Example: `  kai doctor
   kai doctor --admin 10.0.0.5:11214 --strict
   kai doctor -o json | jq -r '.findings[].summary'`,
 	}
-	q.addTo(cmd, 10*time.Second)
-	o.addTo(cmd)
+	q := newAsk(cmd, 10*time.Second)
+	o := newOutput(cmd)
 	strict := cmd.Flags().Bool("strict", false, "exit with 1 if there is a warning")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		client, err := a.client(q)
-		if err != nil {
-			return err
-		}
-		h, err := a.diagnose(cmd.Context(), client, q.timeout)
+	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
+		h, err := a.diagnose(ctx, client, q.timeout)
 		if err != nil {
 			return unanswered(err)
 		}
-		if o.format != formatJSON {
-			a.printer().health(h)
-		} else if err := printJSON(a.stdout, h); err != nil {
-			return err
-		}
-		return verdictError(h, *strict)
-	}
+		return cmp.Or(a.printResult(o, h, func(p printer) { p.health(h) }), verdictError(h, *strict))
+	})
 	return cmd
 }
 

@@ -14,7 +14,6 @@ import (
 )
 
 func (a app) drainCommand() *cobra.Command {
-	var q ask
 	var name string
 	var undo, detach, shrink bool
 	cmd := &cobra.Command{
@@ -35,25 +34,21 @@ listener must be reachable from here.`,
   kai drain --admin 10.0.0.5:11214 --undo`,
 		Args: cobra.NoArgs,
 	}
-	q.addTo(cmd, 5*time.Second)
+	q := newAsk(cmd, 5*time.Second)
 	cmd.Flags().StringVar(&name, "node", "", "node to drain: an ID prefix, or its peer or admin address (default: the node at --admin)")
 	cmd.Flags().BoolVar(&undo, "undo", false, "cancel the drain")
 	cmd.Flags().BoolVar(&shrink, "shrink", false, "allow partitions to have fewer replicas if too few nodes remain")
 	cmd.Flags().BoolVar(&detach, "no-wait", false, "start the drain and return at once")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		client, err := a.client(q)
-		if err != nil {
-			return err
-		}
+	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
 		d := draining{a: a, client: client, timeout: q.timeout, patience: drainPatience}
-		if err := d.ask(cmd.Context(), name, !undo, shrink); err != nil {
+		if err := d.ask(ctx, name, !undo, shrink); err != nil {
 			return err
 		}
 		if undo || detach {
 			return nil
 		}
-		return d.wait(cmd.Context())
-	}
+		return d.wait(ctx)
+	})
 	return cmd
 }
 
@@ -132,9 +127,7 @@ func (d *draining) follow(ctx context.Context) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for lastReply, total := time.Now(), 0; ; {
-		request, cancel := context.WithTimeout(ctx, d.timeout)
-		got, err := d.client.Drain(request)
-		cancel()
+		got, err := within(ctx, d.timeout, d.client.Drain)
 		switch {
 		case err != nil && (ctx.Err() != nil || errors.Is(err, console.ErrDenied) || time.Since(lastReply) >= d.patience):
 			return err
@@ -151,7 +144,7 @@ func (d *draining) follow(ctx context.Context) error {
 				note("waiting for nodes that can take the partitions: " + got.Reason)
 			}
 			lastReply, total = time.Now(), max(total, got.Partitions)
-			task.Update(int64(total-got.Partitions), int64(total))
+			task.Step(total-got.Partitions, total)
 		}
 		select {
 		case <-ctx.Done():

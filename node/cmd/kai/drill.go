@@ -47,7 +47,7 @@ usage.`,
 		if err != nil {
 			return err
 		}
-		err = a.printResult(f, result, func(p printer) { printDrill(p, result) })
+		err = a.printResult(f.output, result, func(p printer) { printDrill(p, result) })
 		if result.Different > 0 {
 			return fmt.Errorf("snapshot %s: %s after the restore",
 				result.Snapshot, number(int(result.Different), "key differs", "keys differ"))
@@ -88,7 +88,7 @@ func (a app) runOnLoopback(ctx context.Context, environ map[string]string, ready
 	}
 	endpoints := backupctl.Endpoints{
 		Clients: datactl.Server{Addr: config.Listen.String(), Timeout: time.Minute, User: "drill", Password: password},
-		Admin:   admin.Addr, AdminClient: admin,
+		Admin:   admin,
 	}
 	return a.run(ctx, config, node.Options{
 		Logger: slog.New(slog.DiscardHandler), Version: a.version, Listeners: listeners,

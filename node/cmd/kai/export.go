@@ -28,7 +28,7 @@ had meanwhile. With --snapshot, the records come from the bucket and no node is 
   kai export --prefix user: | gzip > users.jsonl.gz
   kai export --snapshot latest --url s3://backups all.jsonl`,
 	}
-	f, bucket := newDataFlags(cmd, time.Minute), &backupFlags{}
+	f, bucket := newDataFlags(cmd, time.Minute), &backupFlags{ask: &ask{}}
 	prefix := cmd.Flags().String("prefix", "", "export only keys that start with this text")
 	snapshot := cmd.Flags().String("snapshot", "", `read this snapshot, or the newest with "latest"`)
 	cmd.Flags().StringVar(&bucket.url, "url", "", "bucket URL for --snapshot (default: KAI_BACKUP_URL)")

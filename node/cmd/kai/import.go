@@ -37,8 +37,7 @@ An import that was interrupted can be run again.`,
 	}
 	f := newDataFlags(cmd, time.Minute)
 	var opts datactl.ImportOptions
-	var out output
-	out.addTo(cmd)
+	out := newOutput(cmd)
 	from := cmd.Flags().String("from-memcached", "",
 		"copy the memcached at this host:port or tls://host:port instead of reading a file")
 	fromAuth := cmd.Flags().String("from-auth-file", "", "file with the USER:PASSWORD line for --from-memcached")
@@ -70,7 +69,7 @@ An import that was interrupted can be run again.`,
 			defer in.file.Close()
 		}
 		counts, err := a.runImport(cmd.Context(), target, source, in.estimate, opts)
-		if out.format == formatJSON {
+		if out.isJSON() {
 			err = errors.Join(err, printJSON(a.stdout, counts))
 		} else if err == nil || counts != (datactl.Imported{}) {
 			a.printer().line(fmt.Sprintf("stored %s; skipped %d existing and %d expired; rejected %d",

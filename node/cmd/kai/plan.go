@@ -13,9 +13,6 @@ import (
 )
 
 func (a app) planCommand() *cobra.Command {
-	var q ask
-	var o output
-	var asJSON bool
 	var query console.PlanQuery
 	cmd := &cobra.Command{
 		Use:   "plan",
@@ -27,9 +24,9 @@ func (a app) planCommand() *cobra.Command {
   kai ring plan --without 10.0.0.5:11212 --with 2 --zone eu-1a --zone eu-1b`,
 		Args: cobra.NoArgs,
 	}
-	q.addTo(cmd, 10*time.Second)
-	o.addTo(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "the same as -o json")
+	q := newAsk(cmd, 10*time.Second)
+	o := newOutput(cmd)
+	o.addShortcut(cmd)
 	cmd.Flags().StringArrayVar(&query.Without, "without", nil, "node to remove: an ID prefix or an address (repeatable)")
 	cmd.Flags().IntVar(&query.With, "with", 0, "number of nodes to add")
 	cmd.Flags().StringArrayVar(&query.Zones, "zone", nil, "zone of the added nodes, round-robin if repeated (default: the smallest zone)")
@@ -40,9 +37,6 @@ func (a app) planCommand() *cobra.Command {
 		}
 		if query.With == 0 && (len(query.Zones) > 0 || query.Weight != 0) {
 			return failed{exitUsage, errors.New("--zone and --weight describe added nodes and require --with")}
-		}
-		if asJSON {
-			o.format = formatJSON
 		}
 		return askAndPrint(cmd.Context(), a, q, o, printer.plan,
 			func(ctx context.Context, c console.Client) (console.Plan, error) { return c.Plan(ctx, query) })

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,8 +19,6 @@ import (
 )
 
 func (a app) recoverCommand() *cobra.Command {
-	var q ask
-	var o output
 	var confirm string
 	var noRestore bool
 	cmd := &cobra.Command{
@@ -49,43 +46,38 @@ they have.`,
   kai recover --confirm kai`,
 		Args: cobra.NoArgs,
 	}
-	q.addTo(cmd, 30*time.Second)
-	o.addTo(cmd)
+	q := newAsk(cmd, 30*time.Second)
+	o := newOutput(cmd)
 	cmd.Flags().StringVar(&confirm, "confirm", "", "cluster name (KAI_CLUSTER): recover and accept the data loss")
 	cmd.Flags().BoolVar(&noRestore, "no-restore", false, "do not restore the partitions from the continuous backup")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		client, err := a.client(q)
-		if err != nil {
-			return err
-		}
+	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
 		var restore *backupctl.RecoveryRestore
+		var err error
 		if confirm != "" && !noRestore {
-			if restore, err = a.planRecoveryRestore(cmd.Context(), q); err != nil {
+			if restore, err = a.planRecoveryRestore(ctx, q); err != nil {
 				return err
 			}
 			defer restore.Close()
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), q.timeout)
-		defer cancel()
 		ask := client.Lost
 		if confirm != "" {
 			ask = func(ctx context.Context) (console.Recovery, error) { return client.Recover(ctx, confirm) }
 		}
-		r, err := ask(ctx)
+		r, err := within(ctx, q.timeout, ask)
 		if err != nil {
 			return unanswered(restore.WithHint(err))
 		}
-		if o.format != formatJSON {
+		if !o.isJSON() {
 			a.printer().recovery(r, confirm != "")
 		}
-		restored, restoreErr := restore.Run(cmd.Context(), r)
-		if o.format == formatJSON {
+		restored, restoreErr := restore.Run(ctx, r)
+		if o.isJSON() {
 			err = printJSON(a.stdout, shownRecovery{r, restored})
 		} else if restored != nil {
 			printRestore(a.printer(), *restored, console.RestoreMerge, false)
 		}
 		return cmp.Or(err, backupExit(restoreErr), recovered(r, confirm != ""))
-	}
+	})
 	return cmd
 }
 
@@ -95,8 +87,8 @@ type shownRecovery struct {
 	Restore *backupctl.RestoreResult `json:"restore,omitempty"`
 }
 
-func (a app) planRecoveryRestore(ctx context.Context, q ask) (*backupctl.RecoveryRestore, error) {
-	ctl, err := a.backupController(&backupFlags{ask: q})
+func (a app) planRecoveryRestore(ctx context.Context, q *ask) (*backupctl.RecoveryRestore, error) {
+	ctl, err := a.backupController(q)
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +148,7 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 		ids = append(ids, slices.Concat(g.Members, g.Next, g.New)...)
 	}
 	short := shorten(ids)
-	gone := map[string]bool{}
+	var gone []string
 	for i, g := range groups {
 		if i > 0 {
 			p.line("")
@@ -176,9 +168,7 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 			facts = append(facts, [2]string{"would resume", fmt.Sprintf("in generation %d at %s", g.Generation+1, join(g.New, short))})
 		}
 		p.facts(facts)
-		for _, id := range g.Gone {
-			gone[id] = true
-		}
+		gone = append(gone, g.Gone...)
 	}
 	if confirmed {
 		return
@@ -188,7 +178,7 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 		p.line(p.bad("blocked: " + r.Refused))
 		return
 	}
-	names := slices.Sorted(maps.Keys(gone))
+	names := slices.Compact(slices.Sorted(slices.Values(gone)))
 	p.line("If their disks are readable, restart these nodes and no data is lost: " + join(names, short) + " (kai ring has their addresses)")
 	p.line("If they are running, they cannot reach node " + short(r.NodeID) + ": repair the network and do not recover")
 	p.line("If they will never return:  kai recover --confirm " + r.Cluster)
@@ -209,22 +199,17 @@ func (p printer) pending(r console.Recovery) {
 	}
 }
 
-// holders lists nodes and how each is.
+// holders lists nodes with their states.
 func (p printer) holders(ids []string, l console.LostPartition, short func(string) string) string {
-	var all []string
-	for _, id := range ids {
-		text := short(id)
+	return join(ids, func(id string) string {
 		switch {
 		case slices.Contains(l.Survivors, id):
-			text += " " + p.good("alive")
+			return short(id) + " " + p.good("alive")
 		case slices.Contains(l.Gone, id):
-			text += " " + p.bad("gone")
-		default:
-			text += " away"
+			return short(id) + " " + p.bad("gone")
 		}
-		all = append(all, text)
-	}
-	return strings.Join(all, ", ")
+		return short(id) + " away"
+	})
 }
 
 func join(ids []string, short func(string) string) string {

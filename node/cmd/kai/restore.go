@@ -50,7 +50,7 @@ func (a app) backupRestoreCommand() *cobra.Command {
   kai backup restore before-upgrade --key user:17 --overwrite`,
 	}
 	f := newBackupFlags(cmd)
-	f.ask.addTo(cmd, 5*time.Second)
+	f.ask = newAsk(cmd, 5*time.Second)
 	f.addAllowUnauthenticated(cmd)
 	var opts backupctl.RestoreOptions
 	flags := cmd.Flags()
@@ -84,7 +84,8 @@ func (a app) backupRestoreCommand() *cobra.Command {
 		}
 		defer plan.Close()
 		result, err := r.Restore(ctx, plan)
-		return cmp.Or(err, a.printResult(f, result, func(p printer) { printRestore(p, result, opts.Mode, err == nil) }))
+		show := func(p printer) { printRestore(p, result, opts.Mode, err == nil) }
+		return cmp.Or(err, a.printResult(f.output, result, show))
 	})
 	return cmd
 }

@@ -17,9 +17,7 @@ import (
 )
 
 func (a app) ringCommand() *cobra.Command {
-	var q ask
-	var o output
-	var watch, asJSON bool
+	var watch bool
 	cmd := &cobra.Command{
 		Use:   "ring",
 		Short: "Show partition ownership and rebalancing progress",
@@ -34,29 +32,20 @@ node is the preferred write coordinator.`,
   kai ring plan --with 3`,
 		Args: cobra.NoArgs,
 	}
-	q.addTo(cmd, 5*time.Second)
-	o.addTo(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "the same as -o json")
+	q := newAsk(cmd, 5*time.Second)
+	o := newOutput(cmd)
+	o.addShortcut(cmd)
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second until Ctrl-C")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		client, err := a.client(q)
-		if err != nil {
-			return err
-		}
-		w := ringWatch{a: a, client: client, timeout: q.timeout, json: asJSON || o.format == formatJSON}
+	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
 		if watch {
-			return w.run(cmd.Context())
+			return ringWatch{a: a, client: client, timeout: q.timeout, json: o.isJSON()}.run(ctx)
 		}
-		r, err := w.ask(cmd.Context())
+		r, err := within(ctx, q.timeout, client.Ring)
 		if err != nil {
 			return unanswered(err)
 		}
-		if w.json {
-			return printJSON(a.stdout, r)
-		}
-		a.printer().ring(r, time.Now())
-		return nil
-	}
+		return a.printResult(o, r, func(p printer) { p.ring(r, time.Now()) })
+	})
 	cmd.AddCommand(a.planCommand())
 	return cmd
 }
@@ -69,22 +58,16 @@ type ringWatch struct {
 	json    bool
 }
 
-func (w ringWatch) ask(ctx context.Context) (console.Ring, error) {
-	ctx, cancel := context.WithTimeout(ctx, w.timeout)
-	defer cancel()
-	return w.client.Ring(ctx)
-}
-
-// run shows the ring until ctx ends. A node that answered once may fail to for a while.
+// run shows the ring until ctx ends. Only a failure of the first request is fatal.
 func (w ringWatch) run(ctx context.Context) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for first := true; ; first = false {
-		r, err := w.ask(ctx)
-		if err != nil && (first || ctx.Err() != nil) {
-			if ctx.Err() != nil {
-				return nil
-			}
+		r, err := within(ctx, w.timeout, w.client.Ring)
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return nil
+		case err != nil && first:
 			return unanswered(err)
 		}
 		w.show(r, err, first)
@@ -164,7 +147,7 @@ func (p printer) ring(r console.Ring, now time.Time) {
 	}
 	short := shorten(ids)
 	rows := [][]string{{"NODE", "STATE", "ZONE", "SLOT", "WEIGHT", "PARTITIONS", "SHARE", "", "FAVOURED", "IN", "OUT", "PEER ADDRESS"}}
-	held, replicas := 0, 0
+	held := 0
 	for _, n := range r.Nodes {
 		share, drawn := "      –", ""
 		if n.Share > 0 || n.State == console.NodeAlive && r.Mean > 0 {
@@ -177,12 +160,11 @@ func (p printer) ring(r console.Ring, now time.Time) {
 		rows = append(rows, []string{name, p.state(n, now), orDash(n.Zone), fmt.Sprintf("%4s", slot(n.Slot)), fmt.Sprintf("%6s", trim(n.Weight)),
 			fmt.Sprintf("%10d", n.Partitions), drawn, share, fmt.Sprintf("%8d", n.Favoured), count(n.In), count(n.Out), orDash(n.PeerAddr)})
 		held += n.Partitions
-		replicas++
 	}
 	p.table(rows)
 	p.line("")
 	c := r.Cluster
-	facts := [][2]string{{"partitions", fmt.Sprintf("%d, quorum %s, %d replicas on %s", c.Partitions, c.Quorum, held, number(replicas, "node", "nodes"))}}
+	facts := [][2]string{{"partitions", fmt.Sprintf("%d, quorum %s, %d replicas on %s", c.Partitions, c.Quorum, held, number(len(r.Nodes), "node", "nodes"))}}
 	if r.Mean > 0 {
 		facts[0][1] += fmt.Sprintf("; a node of weight 1 should hold %.1f", r.Mean)
 	}

@@ -157,7 +157,10 @@ func (a app) config() (node.Config, error) {
 }
 
 // output is the -o flag.
-type output struct{ format string }
+type output struct {
+	format   string
+	shortcut bool // --json
+}
 
 const (
 	formatTable = "table"
@@ -174,10 +177,26 @@ func (o *output) Set(s string) error {
 	return nil
 }
 
-// addTo makes -o a flag of cmd.
-func (o *output) addTo(cmd *cobra.Command) {
-	o.format = formatTable
+// newOutput adds -o to cmd.
+func newOutput(cmd *cobra.Command) *output {
+	o := &output{format: formatTable}
 	cmd.Flags().VarP(o, "output", "o", "table or json")
-	// The error says that the flag is unknown, and it was made one line above.
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{formatTable, formatJSON}, cobra.ShellCompDirectiveNoFileComp))
+	formats := cobra.FixedCompletions([]string{formatTable, formatJSON}, cobra.ShellCompDirectiveNoFileComp)
+	_ = cmd.RegisterFlagCompletionFunc("output", formats) // fails only for an unknown flag
+	return o
+}
+
+func (o *output) addShortcut(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&o.shortcut, "json", false, "the same as -o json")
+}
+
+func (o *output) isJSON() bool { return o.shortcut || o.format == formatJSON }
+
+// printResult prints result as JSON, or calls text.
+func (a app) printResult(o *output, result any, text func(printer)) error {
+	if o.isJSON() {
+		return printJSON(a.stdout, result)
+	}
+	text(a.printer())
+	return nil
 }

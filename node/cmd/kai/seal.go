@@ -34,7 +34,7 @@ func (a app) backupSealCommand() *cobra.Command {
   kai backup seal --lost --confirm kai`,
 	}
 	f := newBackupFlags(cmd)
-	f.ask.addTo(cmd, 10*time.Second)
+	f.ask = newAsk(cmd, 10*time.Second)
 	f.addAllowUnauthenticated(cmd)
 	confirm := cmd.Flags().String("confirm", "", "name of the cluster to end (KAI_CLUSTER)")
 	lost := cmd.Flags().Bool("lost", false, "seal with an existing snapshot because all nodes are lost")
@@ -55,7 +55,7 @@ func (a app) backupSealCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.printResult(f, result, func(p printer) { printSeal(p, result) })
+		return a.printResult(f.output, result, func(p printer) { printSeal(p, result) })
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -83,7 +83,7 @@ func printSeal(p printer, r backupctl.SealResult) {
 }
 
 func (a app) unseal(ctx context.Context, f *backupFlags) error {
-	ctl, err := a.backupController(f)
+	ctl, err := a.backupController(f.ask)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (a app) unseal(ctx context.Context, f *backupFlags) error {
 	if err != nil {
 		return backupExit(err)
 	}
-	return a.printResult(f, result, func(p printer) {
+	return a.printResult(f.output, result, func(p printer) {
 		p.line(number(result.Opened, "node accepts writes", "nodes accept writes"))
 		if len(result.Down) > 0 {
 			p.line(p.bad("repeat this command when these nodes are back: " + strings.Join(result.Down, ", ")))

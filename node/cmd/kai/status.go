@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,8 +15,6 @@ import (
 )
 
 func (a app) statusCommand() *cobra.Command {
-	var q ask
-	var o output
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the cluster as a node sees it",
@@ -27,25 +26,17 @@ the node responds; use "kai healthcheck" to test readiness.`,
   kai status -o json | jq '.nodes[] | select(.alive | not) | .id'`,
 		Args: cobra.NoArgs,
 	}
-	q.addTo(cmd, 5*time.Second)
-	o.addTo(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		client, err := a.client(q)
-		if err != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), q.timeout)
+	q := newAsk(cmd, 5*time.Second)
+	o := newOutput(cmd)
+	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, q.timeout)
 		defer cancel()
 		status, err := client.Status(ctx)
 		if err != nil {
 			return unanswered(err)
 		}
-		if o.format == formatJSON {
-			return printJSON(a.stdout, status)
-		}
-		a.printStatus(status, a.printer().verdictFact(ctx, client)...)
-		return nil
-	}
+		return a.printResult(o, status, func(p printer) { a.printStatus(status, p.verdictFact(ctx, client)...) })
+	})
 	return cmd
 }
 
@@ -92,9 +83,9 @@ func (a app) printStatus(s console.Status, first ...[2]string) {
 		if s.Backup.ContinuousSeconds > 0 {
 			facts = append(facts, [2]string{"recovery point", p.recoveryPoint(*s.Backup, now)})
 		}
-	}
-	if s.Backup != nil && s.Backup.Drill != nil {
-		facts = append(facts, [2]string{"last drill", p.lastDrill(*s.Backup.Drill, now)})
+		if s.Backup.Drill != nil {
+			facts = append(facts, [2]string{"last drill", p.lastDrill(*s.Backup.Drill, now)})
+		}
 	}
 	for _, r := range s.Refusals {
 		facts = append(facts, [2]string{"refused", p.bad(fmt.Sprintf("%d × %s", r.Count, r.Cause)) + ": " + r.Fix})
@@ -222,9 +213,4 @@ func slot(n int) string {
 	return fmt.Sprint(n)
 }
 
-func orDash(s string) string {
-	if s == "" {
-		return "–"
-	}
-	return s
-}
+func orDash(s string) string { return cmp.Or(s, "–") }

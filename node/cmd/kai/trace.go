@@ -14,8 +14,6 @@ import (
 )
 
 func (a app) traceCommand() *cobra.Command {
-	var q ask
-	var o output
 	var limit int
 	cmd := &cobra.Command{
 		Use:   "trace slow|failed|diverged|hinted|sampled",
@@ -45,8 +43,8 @@ Keys are not shown.`,
 			return nil
 		},
 	}
-	q.addTo(cmd, 5*time.Second)
-	o.addTo(cmd)
+	q := newAsk(cmd, 5*time.Second)
+	o := newOutput(cmd)
 	cmd.Flags().IntVarP(&limit, "number", "n", 5, "maximum number of requests to show")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if limit < 1 || limit > console.MaxRequests {

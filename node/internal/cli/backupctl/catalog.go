@@ -92,6 +92,12 @@ func newest(all []backup.Summary, cluster string) backup.Summary {
 	return found
 }
 
+// newestOf is newest for the bucket's current snapshots.
+func (c Controller) newestOf(ctx context.Context, cluster string) (backup.Summary, error) {
+	all, err := backup.List(ctx, c.Bucket)
+	return newest(all, cluster), err
+}
+
 // newestUnreadable refuses to fall back to an older snapshot silently.
 func newestUnreadable(s backup.Summary) error {
 	return fmt.Errorf("the newest snapshot, %s, cannot be read: %w; if it is lost, name an older one from "+

@@ -75,7 +75,7 @@ func (c Controller) awaitSnapshot(ctx context.Context, b backup.Begin, wait time
 		}
 		// An unreadable part is no reason to give up: the nodes upload its partitions again.
 		if done, err := backup.Progress(ctx, c.Bucket, b.Snapshot); err == nil {
-			task.Update(int64(done), int64(b.Partitions))
+			task.Step(done, b.Partitions)
 		}
 		if !cluster.Sleep(ctx, min(pollInterval, time.Until(deadline))) {
 			return nil, fmt.Errorf("stopped waiting for snapshot %s: %w", b.Snapshot, ctx.Err())

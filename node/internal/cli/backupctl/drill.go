@@ -19,9 +19,7 @@ const scratchStartTimeout = 30 * time.Second
 // Endpoints are the addresses of a running node, and its credentials.
 type Endpoints struct {
 	Clients datactl.Server
-	Admin   string
-	// AdminClient has the admin port's token.
-	AdminClient console.Client
+	Admin   console.Client
 }
 
 // DrillOptions are the options of Drill.
@@ -103,8 +101,9 @@ func withScratchNode(ctx context.Context, opts DrillOptions, use func(Endpoints)
 }
 
 func (c Controller) restoreAndCompare(ctx context.Context, m contents, node Endpoints) (DrillResult, error) {
-	c.Admin, c.Client = node.Admin, ClientsLike(node.AdminClient) // the cluster's credentials are not the temporary node's
-	plan := &RestorePlan{manifest: m.Manifest, point: m.point}
+	// The cluster's credentials are not the temporary node's.
+	c.Admin, c.Client = node.Admin.Addr, ClientsLike(node.Admin)
+	plan := &RestorePlan{contents: m}
 	plan.opts.Mode = console.RestoreMerge
 	began := time.Now()
 	restored, err := c.transfer(ctx, plan)
@@ -123,7 +122,7 @@ func (c Controller) restoreAndCompare(ctx context.Context, m contents, node Endp
 	defer reader.Close()
 	compare := comparer{node: reader, pending: map[string]record.Record{}}
 	add := func(item backup.Item) error { return compare.add(ctx, item) }
-	if _, err = c.scanContents(ctx, "comparing", m, allPartitions, false, add); err == nil {
+	if _, err = c.scan(ctx, "comparing", m, allPartitions, false, add); err == nil {
 		err = compare.flush(ctx)
 	}
 	result.Comparison, result.CompareSeconds = compare.result, time.Since(began).Seconds()

@@ -25,7 +25,7 @@ func (c Controller) Export(
 	}
 	defer unpin()
 	now := uint32(time.Now().Unix())
-	_, err = c.scan(ctx, "exporting", m, allPartitions, false, func(it backup.Item) error {
+	_, err = c.scan(ctx, "exporting", contents{Manifest: m}, allPartitions, false, func(it backup.Item) error {
 		if !bytes.HasPrefix(it.Key, []byte(prefix)) {
 			return nil
 		}

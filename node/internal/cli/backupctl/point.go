@@ -60,8 +60,7 @@ func (c Controller) openPoint(
 ) (*continuous.Point, error) {
 	task := c.Progress.Start("reading the log", "objects")
 	defer task.Finish()
-	return continuous.Open(ctx, c.Bucket, continuous.Target{Base: base, Cluster: cluster, Time: t},
-		func(done, total int) { task.Update(int64(done), int64(total)) })
+	return continuous.Open(ctx, c.Bucket, continuous.Target{Base: base, Cluster: cluster, Time: t}, task.Step)
 }
 
 // findPoint opens the state at t, or the latest one if t is zero. It starts from the named snapshot, if any.
@@ -221,7 +220,7 @@ func (c Controller) foldLog(
 	}
 	name := foldedPrefix + catalog.Timestamp()
 	task := c.Progress.Start("applying the log", "partitions")
-	folded, err := p.Fold(ctx, name, func(done, total int) { task.Update(int64(done), int64(total)) })
+	folded, err := p.Fold(ctx, name, task.Step)
 	task.Finish()
 	if err != nil {
 		c.abandon(ctx, name)
@@ -235,5 +234,5 @@ func (c Controller) foldLog(
 func (c Controller) readLog(ctx context.Context, p *continuous.Point) error {
 	task := c.Progress.Start("verifying the log", "objects")
 	defer task.Finish()
-	return p.Verify(ctx, func(done, total int) { task.Update(int64(done), int64(total)) })
+	return p.Verify(ctx, task.Step)
 }

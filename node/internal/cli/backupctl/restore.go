@@ -68,7 +68,7 @@ func (c Controller) noMatch(p *RestorePlan) error {
 	if looksLikePattern(cmp.Or(p.opts.Key, p.opts.Prefix)) {
 		hint = ": --key and --prefix are literal text, not patterns (--prefix user: selects user:17)"
 	}
-	where := "snapshot " + p.manifest.Snapshot
+	where := "snapshot " + p.Snapshot
 	if p.point != nil {
 		where = "the backup at that time"
 	}
@@ -94,14 +94,13 @@ func looksLikePattern(text string) bool {
 
 // transfer sends the selected records to the node.
 func (c Controller) transfer(ctx context.Context, plan *RestorePlan) (RestoreResult, error) {
-	result := RestoreResult{Snapshot: plan.manifest.Snapshot, DryRun: plan.opts.DryRun, Faults: []string{}}
+	result := RestoreResult{Snapshot: plan.Snapshot, DryRun: plan.opts.DryRun, Faults: []string{}}
 	title := "restoring"
 	if plan.opts.DryRun {
 		title = "checking"
 	}
 	to := newSender(ctx, c.Client(c.Admin), plan.opts.RestoreOptions)
-	from := contents{plan.manifest, plan.point}
-	read, err := c.scanContents(ctx, title, from, plan.wantsPartition, plan.opts.Partial, func(it backup.Item) error {
+	read, err := c.scan(ctx, title, plan.contents, plan.wantsPartition, plan.opts.Partial, func(it backup.Item) error {
 		switch {
 		case !plan.wantsKey(it.Key):
 			return nil

@@ -9,7 +9,6 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/internal/bucket/continuous"
 	"kai/node/ring"
 )
 
@@ -31,11 +30,10 @@ type RestoreOptions struct {
 
 // RestorePlan is a restore that has passed its safety checks. It keeps its snapshot pinned until Close.
 type RestorePlan struct {
-	opts     RestoreOptions
-	manifest *backup.Manifest
-	point    *continuous.Point // nil to restore only the snapshot
-	only     []bool            // by partition of the cluster; nil for all
-	unpin    func()
+	contents
+	opts  RestoreOptions
+	only  []bool // by partition of the cluster; nil for all
+	unpin func()
 }
 
 // Close releases the snapshot.
@@ -44,7 +42,7 @@ func (p *RestorePlan) Close() { p.unpin() }
 func (p *RestorePlan) wantsPartition(partition int) bool {
 	o := p.opts
 	return (o.Partition == nil || partition == *o.Partition) && p.onlyOverlaps(partition) &&
-		(o.Key == "" || partition == int(ring.PartitionOf(ring.Hash([]byte(o.Key)), p.manifest.Partitions)))
+		(o.Key == "" || partition == int(ring.PartitionOf(ring.Hash([]byte(o.Key)), p.Partitions)))
 }
 
 func (p *RestorePlan) wantsKey(key []byte) bool {
@@ -74,7 +72,7 @@ func (c Controller) PlanRestore(ctx context.Context, opts RestoreOptions) (*Rest
 		return nil, err
 	}
 	keepDeleted := opts.Mode == console.RestoreMerge && !opts.Older
-	plan := &RestorePlan{opts: opts, manifest: m, point: from.point, unpin: func() {}}
+	plan := &RestorePlan{contents: from, opts: opts, unpin: func() {}}
 	// Pin before checking that m is the newest: nodes learn of a newer snapshot before they read the pins.
 	if !opts.DryRun {
 		if plan.unpin, err = c.pin(ctx, m, "restore", keepDeleted && m.Cluster == st.Cluster.ID); err != nil {
@@ -98,8 +96,8 @@ func (c Controller) extendsOrigin(ctx context.Context, st console.Status, from c
 		st.Backup == nil || st.Backup.Newest != nil {
 		return false
 	}
-	all, err := backup.List(ctx, c.Bucket)
-	return err == nil && newest(all, st.Cluster.ID).Snapshot == ""
+	own, err := c.newestOf(ctx, st.Cluster.ID)
+	return err == nil && own.Snapshot == ""
 }
 
 func (c Controller) findContents(ctx context.Context, opts RestoreOptions) (contents, error) {
@@ -155,11 +153,9 @@ func (c Controller) checkTombstonesKept(ctx context.Context, st console.Status, 
 		}
 		return refuse("%s belongs to an earlier generation of this cluster", m.Snapshot)
 	}
-	all, err := backup.List(ctx, c.Bucket)
-	if err != nil {
+	switch latest, err := c.newestOf(ctx, m.Cluster); {
+	case err != nil:
 		return err
-	}
-	switch latest := newest(all, m.Cluster); {
 	case latest.Err != nil && latest.Cluster == "":
 		return refuse("unreadable snapshot %s may be newer than %s", latest.Snapshot, m.Snapshot)
 	case latest.Snapshot != m.Snapshot:

@@ -65,7 +65,7 @@ func (c Controller) planLatest(ctx context.Context, cluster string) (*RestorePla
 	if point.Gap != nil {
 		c.Progress.Notef("warning: %v", point.Gap)
 	}
-	plan := &RestorePlan{manifest: base, point: point}
+	plan := &RestorePlan{contents: contents{base, point}}
 	plan.opts.Mode, plan.opts.Partial = console.RestoreMerge, true
 	plan.unpin, err = c.pin(ctx, base, "recover", false)
 	return plan, err
@@ -90,7 +90,7 @@ func (r *RecoveryRestore) WithHint(err error) error {
 
 // command repeats the restore by hand.
 func (r *RecoveryRestore) command() string {
-	return "kai backup restore " + r.plan.manifest.Snapshot + " --time latest --older --partial"
+	return "kai backup restore " + r.plan.Snapshot + " --time latest --older --partial"
 }
 
 // Run restores the partitions that were recovered. It returns nil if there is nothing to do.
@@ -119,6 +119,6 @@ func (p *RestorePlan) onlyHasKey(key []byte) bool {
 
 // onlyOverlaps reports whether a partition of the snapshot may have keys of the recovered partitions.
 func (p *RestorePlan) onlyOverlaps(partition int) bool {
-	n, of := len(p.only), p.manifest.Partitions
+	n, of := len(p.only), p.Partitions
 	return p.only == nil || slices.Contains(p.only[partition*n/of:((partition+1)*n-1)/of+1], true)
 }

@@ -107,7 +107,7 @@ func (s *sealer) prepare(ctx context.Context) (next sealPhase, err error) {
 	st, err := s.status(ctx)
 	for total := 0; err == nil && st.Moving > 0; st, err = s.status(ctx) {
 		total = max(total, st.Moving)
-		task.Update(int64(total-st.Moving), int64(total))
+		task.Step(total-st.Moving, total)
 		if time.Now().After(s.deadline) {
 			return next, fmt.Errorf("%d partitions are still moving: try again later, or raise --wait", st.Moving)
 		}

@@ -49,11 +49,10 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 	if err != nil {
 		return none, err
 	}
-	all, err := backup.List(ctx, c.Bucket)
+	latest, err := c.newestOf(ctx, g.Cluster)
 	if err != nil {
 		return none, err
 	}
-	latest := newest(all, g.Cluster)
 	m, err := c.chooseRecoveryPoint(ctx, opts.Snapshot, latest, founding.Snapshot)
 	if err != nil {
 		return none, err
@@ -105,8 +104,7 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 
 // checkStillNewest fails if the cluster has completed another snapshot, as its last nodes do when they stop.
 func (c Controller) checkStillNewest(ctx context.Context, id string, before backup.Summary) error {
-	all, err := backup.List(ctx, c.Bucket)
-	switch now := newest(all, id); {
+	switch now, err := c.newestOf(ctx, id); {
 	case err != nil:
 		return err
 	case now.Err != nil:

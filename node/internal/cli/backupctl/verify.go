@@ -42,7 +42,7 @@ func (c Controller) Verify(ctx context.Context, name string, readData bool) (Ver
 func (c Controller) verify(ctx context.Context, m *backup.Manifest, readData bool) (v Verification, err error) {
 	v = Verification{Info: catalog.Describe(m), ReadData: readData}
 	task := c.Progress.Start("verifying", "packs")
-	v.Faults, err = backup.Verify(ctx, c.Bucket, m, readData, func(n, of int) { task.Update(int64(n), int64(of)) })
+	v.Faults, err = backup.Verify(ctx, c.Bucket, m, readData, task.Step)
 	task.Finish()
 	if err != nil {
 		return v, err
@@ -88,7 +88,7 @@ func (c Controller) unrestorable(ctx context.Context, m *backup.Manifest, faults
 // readRecords reads and counts records the way a bootstrapping node loads them. Damage is a *DamagedError.
 func (c Controller) readRecords(ctx context.Context, m *backup.Manifest, want func(int) bool) (catalog.Count, error) {
 	count := catalog.Count{Exact: true}
-	read, err := c.scan(ctx, "reading", m, want, true, func(item backup.Item) error {
+	read, err := c.scan(ctx, "reading", contents{Manifest: m}, want, true, func(item backup.Item) error {
 		if err := record.Check(item.Key, item.Value); err != nil {
 			return err
 		}
@@ -121,7 +121,7 @@ func (c Controller) verifyChecksums(ctx context.Context, m *backup.Manifest) (ca
 	c.Progress.Notef("warning: snapshot %s is encrypted with key %s, which is not this environment's KAI_BACKUP_KEY; "+
 		"only its checksums are verified, and the next generation needs that key", m.Snapshot, m.Key)
 	task := c.Progress.Start("verifying", "packs")
-	faults, err := backup.VerifyChecksums(ctx, c.Bucket, m, func(n, of int) { task.Update(int64(n), int64(of)) })
+	faults, err := backup.VerifyChecksums(ctx, c.Bucket, m, task.Step)
 	task.Finish()
 	if err == nil && len(faults) > 0 {
 		c.reportDamage(ctx, faults)
@@ -137,13 +137,6 @@ func allPartitions(int) bool { return true }
 // scan visits the values and tombstones of the wanted partitions, one at a time, and shows progress. With partial
 // it skips damaged partitions and lists them in the result.
 func (c Controller) scan(
-	ctx context.Context, title string, m *backup.Manifest, want func(int) bool, partial bool,
-	visit func(backup.Item) error,
-) (backup.Restored, error) {
-	return c.scanContents(ctx, title, contents{Manifest: m}, want, partial, visit)
-}
-
-func (c Controller) scanContents(
 	ctx context.Context, title string, m contents, want func(int) bool, partial bool, visit func(backup.Item) error,
 ) (backup.Restored, error) {
 	var done, total int64

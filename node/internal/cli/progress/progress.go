@@ -62,6 +62,9 @@ func (t *Task) Update(done, total int64) {
 	t.report(min(max(done, 0), total), total)
 }
 
+// Step is Update with the signature of a progress callback.
+func (t *Task) Step(done, total int) { t.Update(int64(done), int64(total)) }
+
 // Count reports that done units of an unknown total are complete.
 func (t *Task) Count(done int64) { t.report(done, unknownTotal) }
 
