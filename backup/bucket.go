@@ -192,6 +192,15 @@ func list(ctx context.Context, b *Bucket, dir string, delimited bool, f func(o *
 	}
 }
 
+// listKeys returns the names of all objects below dir.
+func listKeys(ctx context.Context, b *Bucket, dir string) (keys []string, err error) {
+	err = list(ctx, b, dir, false, func(o *blob.ListObject) error {
+		keys = append(keys, o.Key)
+		return nil
+	})
+	return keys, err
+}
+
 // missing tells whether err means that there is no such object.
 func missing(err error) bool { return gcerrors.Code(err) == gcerrors.NotFound }
 

@@ -228,7 +228,7 @@ func (u *update) download(ctx context.Context, leaves []int) (map[string]compare
 		if u.charge(ctx, r.size/scrubDiscount); !r.removed && !r.superseded {
 			old[string(r.Key)] = compared{fingerprintOf(r.Value), int32(r.leaf), int32(r.size), u.isUser(r.Key, r.Value)}
 		}
-	}, ctx.Err)
+	}, ctx.Err, nil)
 	return old, err
 }
 

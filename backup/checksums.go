@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"crypto/sha256"
-	"fmt"
 	"sync"
 )
 
@@ -30,7 +29,7 @@ func VerifyChecksums(ctx context.Context, b *Bucket, m *Manifest, progress func(
 			return err
 		}
 		if err == nil && sha256.Sum256(content) != id {
-			err = fmt.Errorf("%w: its checksum does not match its name", ErrDamaged)
+			err = errPackChecksum
 		}
 		mu.Lock()
 		defer mu.Unlock()

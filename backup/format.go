@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -45,11 +44,13 @@ func (id PackID) String() string { return hex.EncodeToString(id[:]) }
 func (id PackID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
-func (id *PackID) UnmarshalText(text []byte) error {
-	if hex.DecodedLen(len(text)) != len(id) {
-		return fmt.Errorf("backup: %q is not a valid pack ID", text)
+func (id *PackID) UnmarshalText(text []byte) error { return decodeHex(id[:], text, "pack ID") }
+
+func decodeHex(dst, text []byte, what string) error {
+	if hex.DecodedLen(len(text)) != len(dst) {
+		return fmt.Errorf("backup: %q is not a valid %s", text, what)
 	}
-	_, err := hex.Decode(id[:], text)
+	_, err := hex.Decode(dst, text)
 	return err
 }
 
@@ -78,13 +79,7 @@ func sumOf(b []byte) Sum {
 func (s Sum) MarshalText() ([]byte, error) { return []byte(hex.EncodeToString(s[:])), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
-func (s *Sum) UnmarshalText(text []byte) error {
-	if hex.DecodedLen(len(text)) != len(s) {
-		return fmt.Errorf("backup: %q is not a valid checksum", text)
-	}
-	_, err := hex.Decode(s[:], text)
-	return err
-}
+func (s *Sum) UnmarshalText(text []byte) error { return decodeHex(s[:], text, "checksum") }
 
 // Begin is the content of snapshots/<id>/BEGIN: what all who take part in a snapshot go by.
 type Begin struct {
@@ -259,19 +254,4 @@ type Record struct {
 	Key, Value []byte // Value as its owner encodes it, version, expiry and deletion included
 	Leaf       int
 	Sum        uint64 // its share of its leaf's sum; sums are added
-}
-
-func appendRecord(b []byte, r Record) []byte {
-	b = binary.AppendUvarint(b, uint64(len(r.Key)))
-	b = append(b, r.Key...)
-	b = binary.AppendUvarint(b, uint64(len(r.Value)))
-	return append(b, r.Value...)
-}
-
-// nextRecord reads what appendRecord wrote.
-func nextRecord(b []byte) (key, value, rest []byte, ok bool) {
-	c := &cursor{b: b}
-	key = c.bytes(c.count(1))
-	value = c.bytes(c.count(1))
-	return key, value, c.b, !c.bad
 }

@@ -192,16 +192,21 @@ func Found(ctx context.Context, b *Bucket, f Founded) (*Founded, error) {
 	return decideDocument(ctx, b, key, f)
 }
 
-// conditionalKey is an object that conditional writes, if there is none.
+// conditionalKey names the object that tests conditional writes.
 const conditionalKey = "conditional"
 
-// conditional fails if the bucket writes what must be the first of its name where there is one. Some servers that speak S3 do, since they do not know If-None-Match: two halves of
-// a cluster would both be told that they have founded it.
+func writeConditional(ctx context.Context, b *Bucket) error {
+	content := []byte("Nobody can write this a second time.\n")
+	return retry(ctx, func(ctx context.Context) error {
+		return b.WriteAll(ctx, conditionalKey, content, &blob.WriterOptions{IfNotExist: true})
+	})
+}
+
+// conditional fails if the bucket lets a conditional write replace an existing object. Some S3-compatible servers do,
+// because they ignore If-None-Match. Both halves of a split cluster could then register the same generation.
 func conditional(ctx context.Context, b *Bucket) error {
 	for range 2 {
-		err := retry(ctx, func(ctx context.Context) error {
-			return b.WriteAll(ctx, conditionalKey, []byte("Nobody can write this a second time.\n"), &blob.WriterOptions{IfNotExist: true})
-		})
+		err := writeConditional(ctx, b)
 		if gcerrors.Code(err) == gcerrors.FailedPrecondition {
 			return nil
 		}

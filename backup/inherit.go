@@ -134,7 +134,6 @@ func (t *taking) inheritLeaves(
 		b.keep(e, old, h)
 		return nil
 	}
-	moved := map[int]int{} // frames, by their number in old
 	for i, l := range old.leaves {
 		thin := slices.ContainsFunc(l.pieces, func(p piece) bool { return gone[p.frame] })
 		switch {
@@ -144,22 +143,14 @@ func (t *taking) inheritLeaves(
 			changed = append(changed, i)
 			continue
 		}
-		l.pieces = slices.Clone(l.pieces)
-		for k := range l.pieces {
-			number, ok := moved[l.pieces[k].frame]
-			if !ok {
-				number = len(b.table.frames)
-				moved[l.pieces[k].frame] = number
-				b.table.frames = append(b.table.frames, old.frames[l.pieces[k].frame])
-			}
-			l.pieces[k].frame = number
-		}
 		l.sum = sums[i]
 		b.table.leaves[i] = l
 		if b.others != nil {
 			b.others[i] = h.others[i]
 		}
 	}
+	b.table.frames = old.frames
+	b.table.compact()
 	for _, id := range b.table.packs() {
 		b.entry.Packs = append(b.entry.Packs, e.pack(id))
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -73,12 +74,8 @@ func (b *Bucket) WithKey(id string) *Bucket {
 // missingKey is the error for an object that is encrypted with a key outside the ring.
 func (k *Key) missingKey(what, id string) error {
 	if k == nil || k.next == nil {
-		own := k.ID()
-		if own == "" {
-			own = "none"
-		}
 		return fmt.Errorf("%w: %s is encrypted with key %s, but the configured key is %s: add that key to "+
-			"KAI_BACKUP_KEY", ErrKey, what, id, own)
+			"KAI_BACKUP_KEY", ErrKey, what, id, cmp.Or(k.ID(), "none"))
 	}
 	return fmt.Errorf("%w: %s is encrypted with key %s, but the configured keys are %v: add that key to "+
 		"KAI_BACKUP_KEY", ErrKey, what, id, k.IDs())

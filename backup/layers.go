@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sort"
 )
 
 // maxLayers bounds the layers of a partition, and with that the requests of a restore.
@@ -130,7 +131,7 @@ func (u *update) finish(ctx context.Context, from int) error {
 	for i := range t.leaves {
 		l := &t.leaves[i]
 		layer := func(n int) int { // the first piece in layer n or above
-			return len(l.pieces) - countFunc(l.pieces, func(p piece) bool { return t.frames[p.frame].layer >= n })
+			return sort.Search(len(l.pieces), func(k int) bool { return t.frames[l.pieces[k].frame].layer >= n })
 		}
 		first := layer(u.b.layer)
 		if u.inherited[i] == 0 {
@@ -146,20 +147,11 @@ func (u *update) finish(ctx context.Context, from int) error {
 		} else {
 			u.hold(r.leaf, r.Key, r.Value, r.removed)
 		}
-	}, func() error { return u.spill(ctx, u.b) })
+	}, func() error { return u.spill(ctx, u.b) }, nil)
 	if err != nil {
 		return err
 	}
 	return u.endPartition(ctx, u.b)
-}
-
-func countFunc[T any](s []T, f func(T) bool) (n int) {
-	for _, v := range s {
-		if f(v) {
-			n++
-		}
-	}
-	return n
 }
 
 // dropUnusedFrames removes the parent's frames that no leaf refers to.

@@ -151,12 +151,7 @@ func Registrations(ctx context.Context, b *Bucket) ([]Founded, error) {
 	return slices.DeleteFunc(all, func(f Founded) bool { return f.Format == 0 }), err
 }
 
-func registrationKeys(ctx context.Context, b *Bucket) (keys []string, err error) {
-	err = list(ctx, b, clustersDir, false, func(o *blob.ListObject) error {
-		if path.Base(o.Key) == "FOUNDED" {
-			keys = append(keys, o.Key)
-		}
-		return nil
-	})
-	return keys, err
+func registrationKeys(ctx context.Context, b *Bucket) ([]string, error) {
+	keys, err := listKeys(ctx, b, clustersDir)
+	return slices.DeleteFunc(keys, func(key string) bool { return path.Base(key) != "FOUNDED" }), err
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/binary"
 	"fmt"
 
 	"golang.org/x/crypto/chacha20poly1305"
@@ -13,11 +14,17 @@ var objectMagic = []byte("KaO1")
 
 // AppendRecord appends a record in the encoding that frames and sealed objects share.
 func AppendRecord(dst, key, value []byte) []byte {
-	return appendRecord(dst, Record{Key: key, Value: value})
+	dst = append(binary.AppendUvarint(dst, uint64(len(key))), key...)
+	return append(binary.AppendUvarint(dst, uint64(len(value))), value...)
 }
 
 // NextRecord decodes the first record of b. The results alias b.
-func NextRecord(b []byte) (key, value, rest []byte, ok bool) { return nextRecord(b) }
+func NextRecord(b []byte) (key, value, rest []byte, ok bool) {
+	c := &cursor{b: b}
+	key = c.bytes(c.count(1))
+	value = c.bytes(c.count(1))
+	return key, value, c.b, !c.bad
+}
 
 // SealObject compresses raw for storage as the object called name. With a key, it also encrypts it and binds it to
 // that name, so the object needs no separate signature.

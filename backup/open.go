@@ -23,24 +23,21 @@ type Summary struct {
 // Complete tells whether it can be restored from.
 func (s Summary) Complete() bool { return s.Manifest != nil }
 
-// List returns the snapshots of a bucket, the oldest first (by their cut, and without one by their names). What cannot be read is listed with its error.
+// List returns the snapshots of a bucket, oldest first: by cut, then by name. An unreadable one is listed with its
+// error.
 func List(ctx context.Context, b *Bucket) (all []Summary, err error) {
 	err = eachSnapshot(ctx, b, func(id string) error {
 		all = append(all, Summarize(ctx, b, id))
 		return ctx.Err()
 	})
-	byCut(all)
+	slices.SortStableFunc(all, Summary.compare)
 	return all, err
 }
 
-func byCut(all []Summary) {
-	slices.SortStableFunc(all, func(a, b Summary) int {
-		return a.compare(b.Begin)
-	})
-}
+func (s Summary) compare(o Summary) int { return s.Begin.compare(o.Begin) }
 
-// outlines is List by what snapshots began with: manifests name every pack, and a bucket may keep hundreds. Those that are complete have one without entries, be
-// it damaged or not.
+// outlines is List from the BEGIN objects, because manifests name every pack and a bucket may keep hundreds. A complete
+// snapshot gets a manifest without entries, even if its own is damaged.
 func outlines(ctx context.Context, b *Bucket) (all []Summary, err error) {
 	err = eachSnapshot(ctx, b, func(id string) error {
 		complete, err := IsComplete(ctx, b, id)
@@ -64,7 +61,7 @@ func outlines(ctx context.Context, b *Bucket) (all []Summary, err error) {
 		all = append(all, s)
 		return ctx.Err()
 	})
-	byCut(all)
+	slices.SortStableFunc(all, Summary.compare)
 	return all, err
 }
 
@@ -182,10 +179,10 @@ func Progress(ctx context.Context, b *Bucket, id string) (done int, err error) {
 	return len(there), err
 }
 
-// Parts returns how many parts a snapshot under way has: each is a sign of a node.
+// Parts returns how many parts a snapshot in progress has. Each shows that a node is running.
 func Parts(ctx context.Context, b *Bucket, id string) (n int, err error) {
-	err = list(ctx, b, partsDir(id), false, func(*blob.ListObject) error { n++; return nil })
-	return n, err
+	keys, err := listKeys(ctx, b, partsDir(id))
+	return len(keys), err
 }
 
 // Greet tells whoever waits for a snapshot of cluster that node is there, though it does not come to that yet: by a part without partitions. Snapshots in known are passed over, and those

@@ -106,7 +106,7 @@ type place struct{ leaf, offset, length int32 }
 
 func (g *gathering) add(r Record) {
 	offset := len(g.raw)
-	g.raw = appendRecord(g.raw, r)
+	g.raw = AppendRecord(g.raw, r.Key, r.Value)
 	g.records = append(g.records, place{int32(r.Leaf), int32(offset), int32(len(g.raw) - offset)})
 }
 

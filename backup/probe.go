@@ -11,10 +11,7 @@ import (
 // Probe checks that the bucket can be written, read and listed, with one request each. Its write is conditional on an
 // object that every cluster's bucket has, so it changes nothing.
 func Probe(ctx context.Context, b *Bucket) error {
-	err := retry(ctx, func(ctx context.Context) error {
-		return b.WriteAll(ctx, conditionalKey, []byte("Nobody can write this a second time.\n"),
-			&blob.WriterOptions{IfNotExist: true})
-	})
+	err := writeConditional(ctx, b)
 	if err != nil && gcerrors.Code(err) != gcerrors.FailedPrecondition {
 		return fmt.Errorf("cannot write: %w", err)
 	}

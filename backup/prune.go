@@ -236,14 +236,10 @@ func clusterOf(has map[string]bool, id string) (string, error) {
 	return found[0], nil
 }
 
-// remove deletes a snapshot, its manifest last: as long as that is there it is complete, whatever else is gone, since the packs are. Without it, but with
-// BEGIN, it would be one that is under way, which nodes go on with.
+// remove deletes a snapshot, its manifest last. While the manifest exists the snapshot is complete, because its packs
+// stay. With BEGIN but no manifest, it would appear to be in progress, and nodes would continue it.
 func remove(ctx context.Context, b *Bucket, id string) error {
-	var keys []string
-	err := list(ctx, b, snapshotsDir+id+"/", false, func(o *blob.ListObject) error {
-		keys = append(keys, o.Key)
-		return nil
-	})
+	keys, err := listKeys(ctx, b, snapshotsDir+id+"/")
 	if err != nil {
 		return err
 	}

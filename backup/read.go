@@ -49,14 +49,8 @@ func (e packError) Unwrap() error { return e.error }
 
 // read visits the rows of a table, newest layer first, and calls endFrame after each frame. A frame is checked before
 // its rows are visited. Keys in newer count as superseded; read adds those of all but the oldest layer of each leaf.
+// If skip is not nil, read continues after a damaged frame, and calls skip for each of its leaves.
 func (t *table) read(
-	ctx context.Context, b *Bucket, newer keySet, visit func(row), endFrame func() error,
-) (fetched int64, err error) {
-	return t.readAround(ctx, b, newer, visit, endFrame, nil)
-}
-
-// readAround is read. If skip is not nil, it continues after a damaged frame, and calls skip for each of its leaves.
-func (t *table) readAround(
 	ctx context.Context, b *Bucket, newer keySet, visit func(row), endFrame func() error,
 	skip func(leaf int, err error),
 ) (fetched int64, err error) {
@@ -84,7 +78,7 @@ func (t *table) readAround(
 		for _, p := range inFrame[number] {
 			for rest := raw[p.offset : p.offset+p.length]; len(rest) > 0; {
 				r, ok := row{leaf: p.leaf, size: len(rest)}, false
-				if r.Key, r.Value, rest, ok = nextRecord(rest); !ok {
+				if r.Key, r.Value, rest, ok = NextRecord(rest); !ok {
 					return packError{f.Pack,
 						fmt.Errorf("%w record in the frame at %d of pack %s", ErrDamaged, f.Offset, f.Pack)}
 				}

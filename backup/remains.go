@@ -61,7 +61,7 @@ func ReadRemains(
 	}
 	var refused error
 	var records int64
-	_, err = t.readAround(ctx, b, keySet{}, func(row row) {
+	_, err = t.read(ctx, b, keySet{}, func(row row) {
 		if !row.removed && !row.superseded && refused == nil {
 			records++
 			refused = visit(row.Item, !r.Outlines[row.leaf].Damaged)

@@ -121,7 +121,7 @@ func (e Entry) restore(ctx context.Context, b *Bucket, leaves int, sink Sink) (n
 		}
 		items, n.refused = nil, err != nil
 		return err
-	})
+	}, nil)
 	if fetched += e.tableBytes(); err != nil {
 		return n, fetched, err
 	}

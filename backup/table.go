@@ -245,33 +245,43 @@ func decodeTable1(b []byte, leaves int) (*table, error) {
 	return t.check(c, leaves)
 }
 
-// check ends a decoding: all was there and nothing else, and pieces lie in their frames. Frames that no leaf needs any more are left out.
+// check ends decoding. It verifies that the input was consumed exactly and that each piece lies within its frame.
 func (t *table) check(c *cursor, leaves int) (*table, error) {
 	if c.bad || len(c.b) > 0 || len(t.leaves) != leaves {
 		return nil, fmt.Errorf("%w table", ErrDamaged)
 	}
-	numbers := make([]int, len(t.frames)) // new ones, from 1
-	var used []frame
-	for i := range t.leaves {
-		l := &t.leaves[i]
-		l.pieces = slices.Clone(l.pieces) // they may be base's
+	for _, l := range t.leaves {
 		layer := 0
-		for k := range l.pieces {
-			p := &l.pieces[k]
+		for _, p := range l.pieces {
 			f := t.frames[p.frame]
 			if p.offset < 0 || int64(p.offset)+int64(p.length) > f.Raw || f.layer < layer {
 				return nil, fmt.Errorf("%w table", ErrDamaged)
 			}
 			layer = f.layer
+		}
+	}
+	t.compact()
+	return t, nil
+}
+
+// compact drops the frames that no leaf refers to, and orders the rest by their first use. It copies the frames and
+// the pieces, which t may share with another table.
+func (t *table) compact() {
+	numbers := make([]int, len(t.frames)) // new ones, from 1
+	var used []frame
+	for i := range t.leaves {
+		l := &t.leaves[i]
+		l.pieces = slices.Clone(l.pieces)
+		for k := range l.pieces {
+			p := &l.pieces[k]
 			if numbers[p.frame] == 0 {
-				used = append(used, f)
+				used = append(used, t.frames[p.frame])
 				numbers[p.frame] = len(used)
 			}
 			p.frame = numbers[p.frame] - 1
 		}
 	}
 	t.frames = used
-	return t, nil
 }
 
 // Limits of a leaf, and of the number of a layer.

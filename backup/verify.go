@@ -33,15 +33,14 @@ func unread(err error) bool {
 	return err != nil && !missing(err) && !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrKey)
 }
 
-// Lost are the packs that m names and the bucket has no more: it cannot be restored as a whole, nor could any snapshot that took something over from them.
+// Lost returns the packs of m that the bucket no longer has. Neither m nor a snapshot that reuses them can be restored
+// in full.
 func Lost(ctx context.Context, b *Bucket, m *Manifest) (map[PackID]bool, error) {
 	there, err := packSizes(ctx, b, m)
 	lost := map[PackID]bool{}
-	for _, e := range m.Entries {
-		for _, p := range e.Packs {
-			if _, ok := there[p.ID]; !ok {
-				lost[p.ID] = true
-			}
+	for id := range m.Packs() {
+		if _, ok := there[id]; !ok {
+			lost[id] = true
 		}
 	}
 	return lost, err
@@ -220,7 +219,7 @@ func (t *table) count(b *Bucket, id PackID, content []byte, last *lastFrame) (n 
 				continue
 			}
 			for rest := raw[p.offset : p.offset+p.length]; len(rest) > 0; n++ {
-				if _, _, rest, ok = nextRecord(rest); !ok {
+				if _, _, rest, ok = NextRecord(rest); !ok {
 					return n, fmt.Errorf("%w record in the frame at %d", ErrDamaged, t.frames[p.frame].Offset)
 				}
 			}
