@@ -83,10 +83,7 @@ func (r Registry) TakeOver(ctx context.Context) error {
 	if err != nil || !g.Hibernated {
 		return err
 	}
-	if err := r.hibernations(*g.Founded).TakeOver(ctx); err != nil {
-		return r.failed(err)
-	}
-	return nil
+	return r.failed(r.hibernations(*g.Founded).TakeOver(ctx))
 }
 
 // Claim registers f unless its generation is taken, and returns the cluster that holds it.
@@ -109,8 +106,9 @@ func (r Registry) Claim(ctx context.Context, f ring.Founding) (chosen ring.Found
 	return decodeFounding(holder)
 }
 
+// failed reopens the bucket if err is not nil, and returns err.
 func (r Registry) failed(err error) error {
-	if r.Reopen != nil {
+	if err != nil && r.Reopen != nil {
 		r.Reopen()
 	}
 	return err

@@ -52,8 +52,5 @@ func (r Registry) Succeed(ctx context.Context, f ring.Founding) error {
 	if err != nil || !g.Hibernated {
 		return err
 	}
-	if err := r.hibernations(*g.Founded).Succeed(ctx, f.Snapshot); err != nil {
-		return r.failed(err)
-	}
-	return nil
+	return r.failed(r.hibernations(*g.Founded).Succeed(ctx, f.Snapshot))
 }

@@ -65,17 +65,13 @@ func newInfo(b backup.Begin, state string) Info {
 func Describe(m *backup.Manifest) Info {
 	info := newInfo(m.Begin, StateComplete)
 	info.Done, info.Count, info.Completed = m.Partitions, CountOf(m), m.Completed
-	seen := map[backup.PackID]bool{}
 	for _, e := range m.Entries {
 		info.Bytes += e.Bytes
 		info.Uploaded += e.Uploaded
-		for _, pack := range e.Packs {
-			if !seen[pack.ID] {
-				seen[pack.ID] = true
-				info.Packs++
-				info.PackBytes += pack.Size
-			}
-		}
+	}
+	for _, size := range m.Packs() {
+		info.Packs++
+		info.PackBytes += size
 	}
 	return info
 }

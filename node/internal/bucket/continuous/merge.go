@@ -96,16 +96,15 @@ func (p *Point) logsEra(ctx context.Context, era uint32, due time.Time) (bool, e
 	errFound := errors.New("found")
 	err := each(ctx, len(p.objects), nil, func(ctx context.Context, i int) error {
 		o := p.objects[i]
-		if o.header == nil || o.Time.Before(due.Add(-p.Overlap)) {
+		if o.Time.Before(due.Add(-p.Overlap)) {
 			return nil
 		}
-		_, err := backup.ReadLog(ctx, p.bucket, o.LogObject, o.header, func(backup.LogFrame) bool { return true },
-			func(_ time.Time, key, enc []byte) error {
-				if record.Check(key, enc) == nil && record.PeekEra(enc) == era && p.before(writtenAt(enc)) {
-					return errFound
-				}
-				return nil
-			})
+		err := p.readAll(ctx, o, func(key, enc []byte) error {
+			if record.Check(key, enc) == nil && record.PeekEra(enc) == era && p.before(writtenAt(enc)) {
+				return errFound
+			}
+			return nil
+		})
 		if backup.IsDamage(err) {
 			return nil // reading the records reports it
 		}

@@ -103,20 +103,43 @@ func (p *Point) start() time.Time { return p.Base.Cut.Add(-p.Overlap) }
 func (p *Point) before(t time.Time) bool { return p.Time.IsZero() || !t.After(p.Time) }
 
 func (p *Point) readHeaders(ctx context.Context, listed []backup.LogObject, progress Progress) error {
-	objects, faults := make([]object, len(listed)), make([]error, len(listed))
-	err := each(ctx, len(listed), progress, func(ctx context.Context, i int) (err error) {
-		objects[i].LogObject = listed[i]
-		if objects[i].header, err = backup.ReadLogHeader(ctx, p.bucket, listed[i]); backup.IsDamage(err) {
+	known := len(p.objects)
+	for _, o := range listed {
+		p.objects = append(p.objects, object{LogObject: o})
+	}
+	return p.check(ctx, p.objects[known:], progress, func(ctx context.Context, o *object) (err error) {
+		o.header, err = backup.ReadLogHeader(ctx, p.bucket, o.LogObject)
+		return err
+	})
+}
+
+// check calls read for each object. An object that turns out to be damaged becomes unreadable and is added to Faults.
+func (p *Point) check(
+	ctx context.Context, objects []object, progress Progress, read func(context.Context, *object) error,
+) error {
+	faults := make([]error, len(objects))
+	err := each(ctx, len(objects), progress, func(ctx context.Context, i int) (err error) {
+		if err = read(ctx, &objects[i]); backup.IsDamage(err) {
 			faults[i], err = err, nil
 		}
 		return err
 	})
 	for i, fault := range faults {
 		if fault != nil {
-			p.Faults = append(p.Faults, backup.Fault{Object: listed[i].Name, Partition: -1, Err: fault})
+			objects[i].header = nil
+			p.Faults = append(p.Faults, backup.Fault{Object: objects[i].Name, Partition: -1, Err: fault})
 		}
 	}
-	p.objects = append(p.objects, objects...)
+	return err
+}
+
+// readAll visits every record of an object, unless its header is unreadable.
+func (p *Point) readAll(ctx context.Context, o object, visit func(key, enc []byte) error) error {
+	if o.header == nil {
+		return nil
+	}
+	_, err := backup.ReadLog(ctx, p.bucket, o.LogObject, o.header, func(backup.LogFrame) bool { return true },
+		func(_ time.Time, key, enc []byte) error { return visit(key, enc) })
 	return err
 }
 
@@ -226,25 +249,9 @@ func (p *Point) Size() (objects int, records int64) {
 
 // Verify reads every record of the log objects and adds the damaged objects to Faults.
 func (p *Point) Verify(ctx context.Context, progress Progress) error {
-	faults := make([]error, len(p.objects))
-	err := each(ctx, len(p.objects), progress, func(ctx context.Context, i int) error {
-		o := p.objects[i]
-		if o.header == nil {
-			return nil
-		}
-		_, err := backup.ReadLog(ctx, p.bucket, o.LogObject, o.header, func(backup.LogFrame) bool { return true },
-			func(_ time.Time, key, enc []byte) error { return checkRecord(o.Name, key, enc) })
-		if backup.IsDamage(err) {
-			faults[i], err = err, nil
-		}
-		return err
+	err := p.check(ctx, p.objects, progress, func(ctx context.Context, o *object) error {
+		return p.readAll(ctx, *o, func(key, enc []byte) error { return checkRecord(o.Name, key, enc) })
 	})
-	for i, fault := range faults {
-		if fault != nil {
-			p.objects[i].header = nil
-			p.Faults = append(p.Faults, backup.Fault{Object: p.objects[i].Name, Partition: -1, Err: fault})
-		}
-	}
 	p.follow()
 	return err
 }

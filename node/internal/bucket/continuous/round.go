@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -166,11 +165,9 @@ func (r *round) watermarks(done []*duty) (all []backup.Watermark) {
 
 // confirm sends the receipts. If one is lost, the next round uploads the same keys again.
 func (r *round) confirm(done []*duty) {
-	nodes := map[ring.NodeID]bool{r.o.Self: true}
-	for _, id := range r.o.Nodes() {
-		nodes[id] = true
-	}
-	for _, id := range slices.Sorted(maps.Keys(nodes)) {
+	nodes := append([]ring.NodeID{r.o.Self}, r.o.Nodes()...)
+	slices.Sort(nodes)
+	for _, id := range slices.Compact(nodes) {
 		for chunk := range slices.Chunk(done, maxReceipts) {
 			receipts := make([]receipt, len(chunk))
 			for i, d := range chunk {
