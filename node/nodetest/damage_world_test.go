@@ -94,7 +94,8 @@ func (w *damageWorld) configure(cfg *Config) {
 	hibernating(cfg, time.Minute, time.Hour)
 	purgeWithoutSnapshots(cfg)
 	adjust(cfg, func(inc *incarnation, o *member.Options) {
-		o.Bucket, o.Config.BackupContinuous = bucketHandle(opener(w.bucket)), 150*time.Millisecond+time.Duration(inc.index)
+		o.Bucket = bucketHandle(opener(w.bucket))
+		o.Config.BackupContinuous = 150*time.Millisecond + time.Duration(inc.index)
 		if w.beforeLoad != nil {
 			w.beforeLoad(inc.index)
 		}
@@ -267,7 +268,7 @@ func (g *generation) lose() (string, error) {
 	})
 	must(err)
 	ctl := backupctl.Controller{Bucket: g.w.bucket}
-	if _, err := ctl.SealLost(ctx, backupctl.SealLostOptions{Cluster: g.founding.Name, Confirm: g.founding.Name}); err != nil {
+	if _, err := ctl.SealLost(ctx, backupctl.SealLostOptions{Cluster: clusterName, Confirm: clusterName}); err != nil {
 		return "", err
 	}
 	seal, err := backup.SealOf(ctx, g.w.bucket, g.founding.Name, g.founding.Generation)

@@ -250,7 +250,8 @@ func (w *sleepyWorld) supervise(i int, delay time.Duration) {
 // it never defers to old nodes. It is restarted after a crash.
 func (w *sleepyWorld) launch(nodes int, delay time.Duration) {
 	w.tasks.Go(func() {
-		for ; w.next.Load() == nil && w.failure.Load() == nil && cluster.Sleep(w.ctx, delay); delay = 300 * time.Millisecond {
+		pending := func() bool { return w.next.Load() == nil && w.failure.Load() == nil }
+		for ; pending() && cluster.Sleep(w.ctx, delay); delay = 300 * time.Millisecond {
 			life, crash := context.WithCancel(w.ctx)
 			_ = w.bootstrapNext(life, nodes, tapped(w.shared, func(call bucketCall) error {
 				for w.slowNew && call.write && path.Base(call.key) == "RESUMED" && !w.exists(call.key) &&

@@ -31,6 +31,7 @@ type incarnation struct {
 	born     time.Duration // since the cluster began
 	protocol uint8         // newest version that it speaks
 	hold     upgrade.Version
+	adjusted *adjustment // those of the Config when it started
 	volume   medium
 	links    []*link       // by node
 	source   backup.Source // what its archiver uploads; nil without a bucket
@@ -65,7 +66,7 @@ func (c *Cluster) start(i int) {
 	o.Opened = func(d *member.DataPath) { inc.open(d); close(opened) }
 	inc.volume = inc.openVolume(o.Config)
 	o.Store = inc.volume
-	c.adjustments.apply(inc, &o)
+	inc.adjusted.apply(inc, &o)
 	inc.say(0, func(w *word) {
 		w.life, w.alive, w.draining, w.version = inc.life, true, false, 0
 		w.supports, w.hold = inc.supports(), inc.hold
@@ -88,7 +89,8 @@ func (n *node) newIncarnation() *incarnation {
 	c := n.c
 	n.boots++
 	inc := &incarnation{
-		node: n, Member: member.New(), life: n.boots, born: time.Since(c.begun), protocol: message.Newest, hold: c.hold,
+		node: n, Member: member.New(), life: n.boots, born: time.Since(c.begun),
+		protocol: message.Newest, hold: c.hold, adjusted: c.adjustments,
 	}
 	inc.ctx, inc.die = context.WithCancel(context.Background())
 	inc.died = inc.ctx.Done()

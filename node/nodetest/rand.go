@@ -1,7 +1,6 @@
-// Package nodetest runs whole clusters in one process, under testing/synctest: the real coordinator,
-// replica, codec and store over a simulated network, clock and disk. Tests only. Every random choice
-// is a pure function of the seed and of what is decided (a link and the number of its message, say),
-// so that a history does not depend on how goroutines happen to be scheduled.
+// Package nodetest runs whole clusters in one process, under testing/synctest: real members over a simulated network,
+// clock and disk. It is for tests only. Every random choice is a pure function of the seed and of its subject, such as
+// a link and the number of a message, so that a history does not depend on how goroutines are scheduled.
 package nodetest
 
 import "time"

@@ -85,7 +85,7 @@ func (i *incarnation) tune(options any) {
 	default:
 		i.tuneBucket(options)
 	}
-	c.adjustments.apply(i, options)
+	i.adjusted.apply(i, options)
 }
 
 // tuneBucket is the part of tune for the components that use the bucket.
