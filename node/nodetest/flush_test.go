@@ -69,7 +69,7 @@ func TestFlushMutants(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			s := with(with(base(m.name), flushing), m.change)
 			s.Config.CountedEras = true // at version 3, the exchange of flush states hides most violations of these rules
-			sum := playMany(t, s, m.first, 20000, func(s *tally) bool { return len(s.illegal) > 0 })
+			sum := search(t, s, m.first, 20000, func(s *tally) bool { return len(s.illegal) > 0 })
 			if t.Logf("illegal seeds %v after %d histories", sum.illegal, sum.histories); len(sum.illegal) == 0 {
 				t.Error("the mutant survived")
 			}

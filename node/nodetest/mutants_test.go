@@ -133,9 +133,7 @@ func TestMutants(t *testing.T) {
 			caught := func(s *tally) bool {
 				return len(s.illegal) > 0 || m.fault != "" && strings.Contains(strings.Join(s.faults, "\n"), m.fault)
 			}
-			sum := playMany(t, m.Scenario, m.first, m.seeds, func(s *tally) bool {
-				return caught(s) && os.Getenv("RATE") == ""
-			})
+			sum := search(t, m.Scenario, m.first, m.seeds, caught)
 			t.Logf("illegal seeds %v, faults %.40q, after %d histories", sum.illegal, sum.faults, sum.histories)
 			if !caught(&sum) {
 				t.Errorf("not caught in %d histories", sum.histories)

@@ -368,6 +368,20 @@ func playMany(t *testing.T, s Scenario, first uint64, n int, stop func(*tally) b
 	return sum
 }
 
+// search plays up to n seeds from first on, until a mutant is caught. It repeats the first seed, which is known to
+// catch it, because a history does not always replay on several processors. With RATE it plays all seeds.
+func search(t *testing.T, s Scenario, first uint64, n int, caught func(*tally) bool) tally {
+	if os.Getenv("RATE") != "" {
+		return playMany(t, s, first, n, func(*tally) bool { return false })
+	}
+	for range 4 {
+		if sum := playMany(t, s, first, 1, caught); caught(&sum) {
+			return sum
+		}
+	}
+	return playMany(t, s, first+1, n, caught)
+}
+
 // show leaves a picture of an illegal history for whoever asked for one.
 func show(t *testing.T, s Scenario, seed uint64, out Outcome) {
 	dir := os.Getenv("SHOW")
