@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
@@ -56,12 +57,13 @@ func (f *fleet) launch(n int, stagger time.Duration) (machines []*machine) {
 // awaitReady waits until the machines pass the health check.
 func (f *fleet) awaitReady(machines ...*machine) error {
 	return f.await("the machines are ready", func() string {
+		var unready []string
 		for _, m := range machines {
 			if !m.ready.Load() {
-				return m.name + " is not: " + m.reasons()
+				unready = append(unready, m.name+" is not: "+m.reasons())
 			}
 		}
-		return ""
+		return strings.Join(unready, ", and ")
 	})
 }
 

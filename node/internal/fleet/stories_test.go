@@ -36,9 +36,10 @@ func (e *episode) setAll(m *machine) {
 }
 
 func TestRecoveryOnASurvivorThatMissedAFlush(t *testing.T) {
-	tell(t, nil, func(e *episode) error {
+	tell(t, func(p *Plan) { p.BackupInterval = time.Minute }, func(e *episode) error {
 		m := e.all()
 		e.setAll(m[0])
+		e.sleep(2 * time.Minute)
 		wake := e.fallBehind(m[2], m[0])
 		e.setAll(m[0])
 		e.sleep(15 * time.Second)
