@@ -2,7 +2,7 @@
 //
 // A Server accepts connections; each connection is one goroutine that reads what is there, parses
 // every complete request of it into one batch, executes the batch in the configured Order, and answers
-// with one write. DESIGN.md walks through the loop; docs/clients.md lists the differences from memcached.
+// with one write. DESIGN.md walks through the loop; docs/reference/protocol.md lists the differences from memcached.
 package memcache
 
 import (

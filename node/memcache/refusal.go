@@ -43,7 +43,7 @@ var causes = [numCauses]struct{ name, fix string }{
 	causeExpiryDisabled: {"expiry_disabled", "set KAI_EXPIRATION=true on every node, or send an expiry of 0"},
 	causeTooLarge:       {"too_large", "raise KAI_MAX_VALUE_BYTES on every node, or store smaller values"},
 	causeFlushDisabled:  {"flush_disabled", "set KAI_FLUSH_ALL=true to let clients delete all records"},
-	causeUnsupported:    {"unsupported_command", "use the commands listed in docs/clients.md"},
+	causeUnsupported:    {"unsupported_command", "use the commands listed in docs/reference/protocol.md"},
 	causeMalformed:      {"malformed", "check the client's arguments; a key has at most 250 bytes and no spaces"},
 	causeNoreplyFailed:  {"noreply_failed", "turn noreply off in the client so that it sees errors and can retry"},
 	causeLineTooLong:    {"line_too_long", "send fewer keys in one get, and end every command with a newline"},

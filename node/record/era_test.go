@@ -93,6 +93,10 @@ func TestReclaimingHidesNoLaterWriteFromARestore(t *testing.T) {
 		if !restores(r, written) || restores(r, flushed) || restores(r, older) {
 			t.Errorf("%+v must yield to version %d and to no earlier one", r, written)
 		}
+		touched := Record{Kind: Value, Version: reclaimed, CAS: flushed}
+		if touched.Flush(key, 1); restores(touched, written) {
+			t.Error("a restore replaced a flushed value that was newer, but not reclaimed yet")
+		}
 		for _, token := range []Version{0, flushed} {
 			r = value
 			(&Op{Kind: Delete, Token: token}).Apply(&r, reclaimed, 0, 10)

@@ -252,8 +252,9 @@ func (r *Record) outdated(v, id Version) bool {
 	return r.CAS != id && (r.Version == 0 || v > r.lastWrite() && r.Lineage(v) == NotFolded)
 }
 
-// lastWrite is the version of the last mutation that a client made. The tombstone of a flushed value, which alone keeps
-// the value's cas token, may be written long after the flush: even after a recovery has lost a later write of the key.
+// lastWrite is the version of the last mutation that a client made. The tombstone of a flushed value may be written
+// long after the flush, even after a recovery has lost a later write of the key. Only such a tombstone has a cas token
+// other than its version.
 func (r *Record) lastWrite() Version {
 	switch {
 	case r.Kind != Tombstone || r.CAS == r.Version:

@@ -351,7 +351,7 @@ func (t *BadgerTable) Scan(from, to []byte, fn func(key, value []byte) error) er
 	defer it.Close()
 	var value []byte
 	move := func() { it.Seek(from) }
-	for {
+	for !t.closed.Load() { // Close waits only briefly, and whoever asked may have given up
 		key, value2, err := t.next(txn, it, move, to, value[:0])
 		if key == nil || err != nil {
 			return err
@@ -361,6 +361,7 @@ func (t *BadgerTable) Scan(from, to []byte, fn func(key, value []byte) error) er
 		}
 		value, move = value2, it.Next
 	}
+	return ErrClosed
 }
 
 // next moves the iterator and returns the row it comes to; no key: the end. The caller's function

@@ -10,7 +10,8 @@ func (e *episode) scaleToZero() error {
 	d, machines := e.random, e.all()
 	grace, repaired := pick(d, e.ample(), e.ample(), e.ample(), 10*time.Second), func() {}
 	e.beyond = e.stormy || !e.Hibernate || grace < e.ample()
-	if !e.beyond && d.chance(30) {
+	if !e.beyond && d.chance(40) {
+		e.sleep(min(e.BackupInterval, d.between(0, 2*time.Minute)))
 		e.damagePack() // the hibernation must repair it
 	}
 	if d.chance(20) {

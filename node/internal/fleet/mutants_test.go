@@ -31,44 +31,52 @@ func withoutKeyspace(rules keyspace.Rule) func(any) {
 	return tune(func(o *keyspace.Options) { o.Without = rules })
 }
 
-// Each mutant brings back a fault that a release has had. symptom is part of the violation that it must cause, during
-// or after one of the episodes.
+// beginsWith selects the plans that begin with one of the episodes.
+func beginsWith(episodes ...string) func(Plan) bool {
+	return func(p Plan) bool { return slices.Contains(episodes, p.Episodes[0].Name) }
+}
+
+// hibernates selects the plans that begin with a hibernation that is certain to succeed.
+func hibernates(p Plan) bool { return p.Hibernate && p.Episodes[0] == Episode{Name: "scale to zero"} }
+
+// Each mutant brings back a fault that a release has had. symptom is part of the violation that it must cause in
+// a plan that suits it.
 var mutants = []struct {
-	name     string
-	tune     func(any)
-	symptom  string
-	episodes []string
-	seed     uint64 // is known to show it
+	name    string
+	tune    func(any)
+	symptom string
+	suits   func(Plan) bool
+	seed    uint64 // is known to show it
 }{
 	{"writes hold purging back", tune(func(o *replica.Options) { o.Without = replica.RuleLateRecords }),
-		"more records", []string{"sessions"}, 1},
+		"more records", beginsWith("sessions"), 1},
 	{"a new node is ready at once", tune(func(o *topology.Options) { o.Without = topology.RuleSupply }),
-		errQuorumLost.Error(), []string{"terminate first", "lose one"}, 1},
+		errQuorumLost.Error(), beginsWith("terminate first", "lose one"), 1},
 	{"a member that has left is awaited", tune(func(o *topology.Options) {
 		o.Tune = func(o *placement.Options) { o.Without = placement.RuleReplace }
-	}), "although it had stopped in order", []string{"terminate first"}, 1},
+	}), "although it had stopped in order", beginsWith("terminate first"), 1},
 	{"a stop ends a quorum", tune(func(o *drain.Options) { o.Without = drain.RuleRescue }),
-		errQuorumLost.Error(), []string{"reclaim", "resize", "terminate first"}, 1},
+		errQuorumLost.Error(), beginsWith("reclaim", "resize", "terminate first"), 1},
 	{"a hung disk keeps its partitions", tune(func(o *drain.Options) { o.Without = drain.RuleHung }),
-		"until the machines are ready", []string{"bad disk"}, 1},
+		"until the machines are ready", beginsWith("bad disk"), 1},
 	{"the first node resumes alone", tune((*membership.Options).SkipGathering),
-		errQuorumLost.Error(), []string{"scale to zero"}, 1},
+		errQuorumLost.Error(), hibernates, 1},
 	{"a resume registers before it loads", tune(func(o *resume.Options) { o.Without = resume.RuleLoadFirst }),
-		errQuorumLost.Error(), []string{"scale to zero"}, 1},
+		errQuorumLost.Error(), hibernates, 1},
 	{"a hibernation reads nothing back", tune(func(o *drain.Cluster) { o.Backup.ReadBack = nil }),
-		"until the", []string{"scale to zero"}, 1},
+		"until the", func(p Plan) bool { return hibernates(p) && p.BackupContinuous == 0 }, 1},
 	{"a damaged pack fails the load", tune(func(o *bootstrap.Options) { o.Quarantine = nil }),
-		"cannot load", []string{"scale to zero"}, 1},
+		"cannot load", hibernates, 1},
 	{"a late flush removes new writes", withoutKeyspace(keyspace.RuleTimedEra | keyspace.RuleAnnounce),
-		"not linearizable", []string{"interrupted flush"}, 1},
+		"not linearizable", beginsWith("interrupted flush"), 1},
 	{"a node serves before it knows of a flush", withoutKeyspace(keyspace.RuleConfirmState),
-		"not linearizable", []string{"interrupted flush", "scale to zero"}, 1},
+		"not linearizable", beginsWith("interrupted flush", "scale to zero"), 1},
 	{"a recovery ignores the bucket's era", withoutKeyspace(keyspace.RuleBucketEra),
-		"not linearizable", []string{"disaster"}, 1},
+		"not linearizable", beginsWith("disaster"), 1},
 }
 
 // TestFleetFindsFaults searches the ordinary random plans for each mutant's fault. To save time it starts at a seed
-// that is known to show it, and passes over plans without a suitable episode. With SEED it starts there.
+// that is known to show it, and passes over plans that do not suit it. With SEED it starts there.
 func TestFleetFindsFaults(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
@@ -76,7 +84,7 @@ func TestFleetFindsFaults(t *testing.T) {
 			first, played := setting(t, "SEED", m.seed), 0
 			for seed := first; seed < first+setting(t, "SEEDS", 3000); seed++ {
 				plan := NewPlan(seed)
-				if !slices.ContainsFunc(plan.Episodes, func(e Episode) bool { return slices.Contains(m.episodes, e.Name) }) {
+				if !m.suits(plan) {
 					continue
 				}
 				plan.Tune, played = m.tune, played+1

@@ -67,7 +67,7 @@ type Cluster struct {
 	readyBefore bool // the node was ready in an earlier run
 }
 
-// Machine is the lifecycle of one node. It is safe for concurrent use, and its readers never wait for a report.
+// Machine is the lifecycle of one node. It is safe for concurrent use. The state and the write gate take no lock.
 type Machine struct {
 	o        Options
 	current  atomic.Pointer[position]

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// grace lets a link report its own timeout first.
+	// grace keeps the client's timer from racing with a reply that arrives exactly at the deadline.
 	grace = time.Millisecond
 	// defaultTimeout applies to a request without a timeout.
 	defaultTimeout = time.Minute
