@@ -52,7 +52,7 @@ func readyz(w http.ResponseWriter, r *http.Request, source Source) {
 		code = http.StatusServiceUnavailable
 	}
 	if strings.Contains(r.Header.Get("Accept"), "application/json") {
-		answer(w, code, Readiness{ready, reasons})
+		answer(w, code, Readiness{Ready: ready, Reasons: reasons})
 		return
 	}
 	answers := []string{"ready"}
