@@ -32,7 +32,7 @@ func simulate(t *testing.T, run func() Result) (r Result) {
 	return r
 }
 
-// report fails the test with the violation and the actions that led to it. It saves the nodes' logs in $SHOW.
+// report fails the test with the violation and the actions that led to it.
 func report(t *testing.T, plan Plan, r Result) {
 	t.Helper()
 	var actions []string
@@ -42,6 +42,11 @@ func report(t *testing.T, plan Plan, r Result) {
 		}
 	}
 	t.Errorf("%v\nplan: %+v\n%s", r.Err, plan, strings.Join(actions[max(0, len(actions)-40):], ""))
+	save(t, plan, r)
+}
+
+// save writes the nodes' logs to the directory $SHOW, if that is set.
+func save(t *testing.T, plan Plan, r Result) {
 	if dir := os.Getenv("SHOW"); dir != "" {
 		text := fmt.Appendf(nil, "%v\nplan: %+v\n%s", r.Err, plan, r.Log)
 		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("fleet-%d.log", plan.Seed)), text, 0o600); err != nil {

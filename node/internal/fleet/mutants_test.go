@@ -3,7 +3,6 @@
 package fleet
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -92,7 +91,8 @@ func TestFleetFindsFaults(t *testing.T) {
 				if r.Err != nil && strings.Contains(r.Err.Error(), m.symptom) {
 					t.Logf("seed %d shows it, after %d plans: %.300v", seed, played, r.Err)
 					return
-				} else if r.Err != nil && os.Getenv("SEED") != "" {
+				} else if r.Err != nil {
+					save(t, plan, r)
 					t.Logf("seed %d fails otherwise: %.300v", seed, r.Err)
 				}
 			}

@@ -76,7 +76,8 @@ func (p Plan) environment(ip, zone string) map[string]string {
 		"KAI_LISTEN": at(ip, clientPort), "KAI_PEER_LISTEN": at(ip, peerPort), "KAI_GOSSIP_LISTEN": at(ip, gossipPort),
 		"KAI_ADMIN_LISTEN": at(ip, adminPort), "KAI_ADVERTISE": ip, "KAI_ZONE": zone,
 		"KAI_DISCOVERY": at(ip, gossipPort), // the group answers in its place
-		"KAI_CLUSTER":   clusterName, "KAI_BOOTSTRAP_EXPECT": p.Replicas, "KAI_PARTITIONS": p.Partitions, "KAI_VNODES": 16,
+		"KAI_CLUSTER":   clusterName, "KAI_BOOTSTRAP_EXPECT": p.Replicas,
+		"KAI_PARTITIONS": p.Partitions, "KAI_VNODES": 16,
 		"KAI_QUORUM":     fmt.Sprintf("%d:%d:%[2]d", p.Replicas, majority(p.Replicas)),
 		"KAI_EXPIRATION": true, "KAI_FLUSH_ALL": true, "KAI_MAX_VALUE_BYTES": 4096,
 		"KAI_HIBERNATE": p.Hibernate, "KAI_REPLACE_AFTER": p.ReplaceAfter, "KAI_PURGE_AFTER": p.PurgeAfter,

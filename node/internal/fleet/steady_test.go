@@ -76,7 +76,8 @@ func TestSteadyLoad(t *testing.T) {
 			}
 			objects, stored, read := f.bucket.Usage()
 			sample := [...]float64{
-				f.records(), float64(objects), float64(stored), float64(read - readBefore), float64(runtime.NumGoroutine()),
+				f.records(), float64(objects), float64(stored), float64(read - readBefore),
+				float64(runtime.NumGoroutine()),
 			}
 			for i, value := range sample {
 				samples[i] = append(samples[i], value)

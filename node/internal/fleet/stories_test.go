@@ -1,8 +1,14 @@
 package fleet
 
 import (
+	"context"
 	"testing"
 	"time"
+
+	"kai/backup"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/record"
+	"kai/node/ring"
 )
 
 // These tests retell, step by step, what random plans have found.
@@ -51,4 +57,39 @@ func TestRecoveryOnASurvivorThatMissedAFlush(t *testing.T) {
 		time.AfterFunc(25*time.Second, during(&e.outages.slowPacks)) // the survivor reclaims before the restore
 		return e.recover()
 	})
+}
+
+func TestDelayedFlushOutlivesTheDamageOfItsRegister(t *testing.T) {
+	tell(t, func(p *Plan) { p.BackupContinuous, p.Partitions = 0, 16 }, func(e *episode) error {
+		e.setAll(e.all()[0])
+		e.flushThrough(e.all()[0], time.Minute)
+		e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+		b := e.refereeBucket.bucket
+		m, err := backupctl.Controller{Bucket: b}.Find(e.ctx, "")
+		if err != nil {
+			return err
+		}
+		home := int(ring.PartitionOf(ring.Hash(record.CutoffKey()), e.Partitions))
+		repair := e.damagePartition(m, home)
+		e.sleep(2 * time.Minute)
+		if err := e.awaitReady(e.launch(3, time.Second)...); err != nil {
+			return err
+		}
+		e.sleep(time.Minute)
+		repair()
+		return nil
+	})
+}
+
+// damagePartition changes a byte of the packs that makes one partition unreadable.
+func (e *episode) damagePartition(m *backup.Manifest, partition int) (repair func()) {
+	only := func(p int) bool { return p == partition }
+	discard := func(context.Context, int, []backup.Item) error { return nil }
+	for {
+		repair = e.bucket.Damage(pick(e.random, e.bucket.Keys("packs/")...), e.random.Float64())
+		if _, err := backup.Restore(e.ctx, e.refereeBucket.bucket, m, only, false, discard); err != nil {
+			return repair
+		}
+		repair()
+	}
 }

@@ -4,8 +4,12 @@ import (
 	"context"
 	"time"
 
+	"kai/backup"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/hibernation"
+	"kai/node/record"
 	"kai/node/store"
 )
 
@@ -36,11 +40,21 @@ func (m *Member) attachDrain(d *DataPath) {
 	if a := d.Archiver; a != nil {
 		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
 		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
-		drainable.Hibernations = hibernation.Record{Bucket: m.bucket.Get, Founding: f, Room: m.room}
+		drainable.Hibernations = hibernation.Record{
+			Bucket: m.bucket.Get, Founding: f, Room: m.room, Prepare: m.preserveFlush,
+		}
 	}
 	m.Drain.Attach(tuned(m, drainable))
 	d.add("drain", m.Drain.Run)
 	d.add("hung disk", m.watchDisk)
+}
+
+// preserveFlush spares a hibernation the download of a partition unless a delayed flush is pending.
+func (m *Member) preserveFlush(ctx context.Context, b *backup.Bucket, snapshot string) error {
+	if state, err := m.store.Meta(cluster.FlushMeta); err == nil && record.ParseCutoff(state).Delay == 0 {
+		return nil
+	}
+	return bootstrap.CopyRegister(ctx, b, snapshot)
 }
 
 func (m *Member) watchDisk(ctx context.Context) error {

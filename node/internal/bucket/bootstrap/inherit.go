@@ -3,6 +3,9 @@ package bootstrap
 import (
 	"bytes"
 	"context"
+	"time"
+
+	"gocloud.dev/gcerrors"
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
@@ -26,17 +29,70 @@ func (a *attempt) inherit(ctx context.Context, m *backup.Manifest) error {
 	if !a.resumed {
 		return nil
 	}
-	key := record.CutoffKey()
-	home := func(p int) bool { return p == int(ring.PartitionOf(ring.Hash(key), m.Partitions)) }
-	return a.Snapshots.Read(ctx, m, home, func(_ context.Context, _ int, items []backup.Item) error {
+	enc, err := readRegister(ctx, a.Snapshots, m)
+	if err == nil && a.damage != nil && a.damage.lost[registerPartition(m)] != nil {
+		enc, err = a.readRegisterCopy(ctx, m)
+	}
+	var r record.Record
+	if err == nil && record.Decode(record.CutoffKey(), enc, &r) == nil {
+		a.inherited.flush = pendingFlush(record.ParseCutoff(r.Value))
+	}
+	return err
+}
+
+func registerPartition(m *backup.Manifest) int {
+	return int(ring.PartitionOf(ring.Hash(record.CutoffKey()), m.Partitions))
+}
+
+// readRegister returns the encoded flush register of a snapshot, or nil.
+func readRegister(ctx context.Context, from Snapshots, m *backup.Manifest) (enc []byte, err error) {
+	key, home := record.CutoffKey(), registerPartition(m)
+	keep := func(_ context.Context, _ int, items []backup.Item) error {
 		for _, item := range items {
-			var r record.Record
-			if bytes.Equal(item.Key, key) && record.Decode(key, item.Value, &r) == nil {
-				a.inherited.flush = pendingFlush(record.ParseCutoff(r.Value))
+			if bytes.Equal(item.Key, key) {
+				enc = item.Value
 			}
 		}
 		return nil
-	})
+	}
+	err = from.Read(ctx, m, func(p int) bool { return p == home }, keep)
+	return enc, err
+}
+
+// copyTimeout bounds one request for the register's copy. The callers retry.
+const copyTimeout = 10 * time.Second
+
+func registerCopyKey(m *backup.Manifest) string { return "snapshots/" + m.Snapshot + "/FLUSH" }
+
+// CopyRegister stores a hibernation's flush register beside its snapshot. A pending flush concerns every partition, so
+// it must outlive damage to the one that holds the register.
+func CopyRegister(ctx context.Context, b *backup.Bucket, snapshot string) error {
+	m, err := backup.Open(ctx, b, snapshot)
+	if err != nil || m.Entries[registerPartition(m)].Unavailable != "" {
+		return err
+	}
+	open := func(context.Context) (*backup.Bucket, error) { return b, nil }
+	enc, err := readRegister(ctx, FromBucket(open, nil, m.Cluster), m)
+	if err != nil || enc == nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	defer cancel()
+	return b.WriteAll(ctx, registerCopyKey(m), enc, nil)
+}
+
+func (a *attempt) readRegisterCopy(ctx context.Context, m *backup.Manifest) ([]byte, error) {
+	b, err := a.Quarantine.o.Bucket(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	defer cancel()
+	enc, err := b.ReadAll(ctx, registerCopyKey(m))
+	if gcerrors.Code(err) == gcerrors.NotFound {
+		return nil, nil
+	}
+	return enc, err
 }
 
 // storeFlush gives this node the pending flush even if it does not hold the register, so that it does not serve before

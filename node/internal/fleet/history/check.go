@@ -112,7 +112,7 @@ func (h *History) Check() error {
 
 // until drops the reads that began after t.
 func until(ops []Op, t time.Duration) []Op {
-	return slices.DeleteFunc(slices.Clone(ops), func(op Op) bool { return op.Call > t && (op.Kind == Hit || op.Kind == Miss) })
+	return slices.DeleteFunc(slices.Clone(ops), func(op Op) bool { return op.Call > t && op.reads() })
 }
 
 func (h *History) legal(ops []Op) bool {
@@ -182,7 +182,7 @@ func (h *History) undone(call, done time.Duration) bool {
 // survivorsOf returns the results of the writes that no write before the recovery point had certainly replaced.
 func (h *History) survivorsOf(r Recovery, ops []Op, values map[string]*value) *survivors {
 	writes := slices.DeleteFunc(slices.Clone(ops), func(op Op) bool {
-		return op.Kind == Hit || op.Kind == Miss || op.Call > r.At
+		return op.reads() || op.Call > r.At
 	})
 	latest := time.Duration(-1) // the start of the last write that must survive
 	for _, w := range writes {

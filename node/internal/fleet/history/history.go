@@ -92,6 +92,8 @@ func (h *History) AddRecovery(r Recovery) {
 	h.recoveries = append(h.recoveries, r)
 }
 
+func (op Op) reads() bool { return op.Kind == Hit || op.Kind == Miss }
+
 func (op Op) String() string {
 	names := [...]string{"set", "hit", "miss", "deleted", "flush", "recovery"}
 	text := fmt.Sprintf("%s .. %s %s %s %s", moment(op.Call), moment(op.Return), op.Via, names[op.Kind], op.Value)
@@ -112,14 +114,16 @@ func moment(t time.Duration) string {
 func (h *History) describe(ops []Op) string {
 	var lines []string
 	for i, op := range ops {
-		same := func(j int) bool { return j >= 0 && j < len(ops) && ops[j].Kind == op.Kind && ops[j].Value == op.Value }
-		if op.Kind != Hit && op.Kind != Miss || !same(i-1) || !same(i+1) {
+		same := func(j int) bool {
+			return j >= 0 && j < len(ops) && ops[j].Kind == op.Kind && ops[j].Value == op.Value
+		}
+		if !op.reads() || !same(i-1) || !same(i+1) {
 			lines = append(lines, op.String())
 		}
 	}
 	lines = slices.Clone(lines[max(0, len(lines)-14):])
 	for _, f := range h.flushes {
-		lines = append(lines, fmt.Sprintf("flush_all %.0f: %s .. %s", f.Delay.Seconds(), moment(f.Call), moment(f.Return)))
+		lines = append(lines, fmt.Sprintf("%s .. %s flush_all %s", moment(f.Call), moment(f.Return), f.Delay))
 	}
 	for _, r := range h.recoveries {
 		lines = append(lines, fmt.Sprintf("recovery at %s to %s", moment(r.At), moment(r.Point)))

@@ -17,7 +17,8 @@ func expiring(op Op, ttl time.Duration) Op { op.TTL = ttl * s; return op }
 
 func TestCheck(t *testing.T) {
 	a, b := at(1, Set, "a"), at(20, Set, "b")
-	interrupted, delayed := []Flush{{Call: 10 * s, Return: Never}}, []Flush{{Delay: 30 * s, Call: 10 * s, Return: 11 * s}}
+	interrupted := []Flush{{Call: 10 * s, Return: Never}}
+	delayed := []Flush{{Delay: 30 * s, Call: 10 * s, Return: 11 * s}}
 	before, after := []Recovery{{Point: 10 * s, At: 30 * s}}, []Recovery{{Point: 25 * s, At: 30 * s}}
 	for name, c := range map[string]struct {
 		legal      bool

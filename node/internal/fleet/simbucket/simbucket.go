@@ -35,7 +35,9 @@ type object struct {
 }
 
 func (b *Bucket) find(key string) (int, bool) {
-	return slices.BinarySearchFunc(b.objects, key, func(o object, key string) int { return strings.Compare(o.key, key) })
+	return slices.BinarySearchFunc(b.objects, key, func(o object, key string) int {
+		return strings.Compare(o.key, key)
+	})
 }
 
 // Usage returns the number and size of the objects, and how many bytes have been read so far.
@@ -58,7 +60,8 @@ func (b *Bucket) Keys(prefix string) (keys []string) {
 	return keys
 }
 
-// Damage flips a byte at a fraction of an object's length. restore puts the old version back if the object still exists.
+// Damage flips a byte at a fraction of an object's length. restore puts the old version back, if the object still
+// exists.
 func (b *Bucket) Damage(key string, fraction float64) (restore func()) {
 	var intact []byte
 	replace := func(change func([]byte) []byte) {

@@ -31,7 +31,9 @@ type Record struct {
 	Bucket   func(context.Context) (*backup.Bucket, error)
 	Founding ring.Founding
 	// Room returns the free bytes of this node's disk. If it is set, TakeOver requires room for the whole snapshot.
-	Room    func() int64
+	Room func() int64
+	// Prepare, if not nil, stores what a resume needs besides the snapshot, before that is recorded.
+	Prepare func(ctx context.Context, b *backup.Bucket, snapshot string) error
 	Without Rule
 }
 
@@ -78,6 +80,11 @@ func (h Record) Complete(ctx context.Context, number uint32, snapshot string) er
 	if !mutant.Disables(h.Without, RuleVerify) {
 		if err := backup.CheckResumable(ctx, b, snapshot); err != nil {
 			return fmt.Errorf("cannot verify snapshot %s: %w", snapshot, err)
+		}
+	}
+	if h.Prepare != nil {
+		if err := h.Prepare(ctx, b, snapshot); err != nil {
+			return err
 		}
 	}
 	return g.Hibernate(ctx, b, number, snapshot)
