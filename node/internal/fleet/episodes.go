@@ -24,6 +24,7 @@ var episodes = map[string]struct {
 	"restart in place":  {2, (*episode).restartInPlace},
 	"resize":            {3, (*episode).resize},
 	"lose one":          {2, (*episode).loseOne},
+	"stop too early":    {2, (*episode).stopTooEarly},
 	"reclaim":           {3, (*episode).reclaimSeveral},
 	"scale to zero":     {6, (*episode).scaleToZero},
 	"disaster":          {2, (*episode).disaster},
@@ -121,6 +122,18 @@ func (e *episode) loseOne() error {
 		return err
 	}
 	return e.maybeLoseOne()
+}
+
+// stopTooEarly stops a second machine in order, without waiting for the replacement of a lost one to be ready.
+func (e *episode) stopTooEarly() error {
+	machines := e.random.some(e.all(), 2)
+	e.beyond = e.stormy || e.clusterVersion() < upgrade.Latest
+	machines[0].lose()
+	e.launch(1, time.Second)
+	e.sleep(e.random.between(10*time.Second, 25*time.Second))
+	machines[1].terminate(e.ample())
+	e.launch(1, 10*time.Second)
+	return nil
 }
 
 // maybeLoseOne tests the promise that a group whose new machines are ready survives the loss of any one.

@@ -40,7 +40,7 @@ func (e *episode) scaleToZero() error {
 		m.restart(d.between(0, stagger))
 	}
 	fresh := e.launch(len(machines)-kept, stagger)
-	if kept == 0 && stagger < time.Minute && d.chance(30) {
+	if kept == 0 && stagger < time.Minute && d.chance(50) {
 		e.loseDuringResume(fresh)
 	}
 	return e.finishResume(repaired)

@@ -55,7 +55,7 @@ var mutants = []struct {
 		o.Tune = func(o *placement.Options) { o.Without = placement.RuleReplace }
 	}), "although it had stopped in order", beginsWith("terminate first"), 1},
 	{"a stop ends a quorum", tune(func(o *drain.Options) { o.Without = drain.RuleRescue }),
-		errQuorumLost.Error(), beginsWith("reclaim", "resize", "terminate first"), 1},
+		errQuorumLost.Error(), beginsWith("stop too early"), 1},
 	{"a hung disk keeps its partitions", tune(func(o *drain.Options) { o.Without = drain.RuleHung }),
 		"until the machines are ready", beginsWith("bad disk"), 1},
 	{"the first node resumes alone", tune((*membership.Options).SkipGathering),
