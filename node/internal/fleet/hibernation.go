@@ -14,7 +14,8 @@ func (e *episode) scaleToZero() error {
 		e.sleep(min(e.BackupInterval, d.between(0, 2*time.Minute)))
 		e.damagePack() // the hibernation must repair it
 	}
-	if d.chance(20) {
+	flushes := d.chance(20)
+	if flushes {
 		// The flush falls due while no node runs.
 		e.flushThrough(pick(d, machines...), d.between(20*time.Second, time.Minute).Round(time.Second))
 	}
@@ -40,10 +41,26 @@ func (e *episode) scaleToZero() error {
 		m.restart(d.between(0, stagger))
 	}
 	fresh := e.launch(len(machines)-kept, stagger)
+	for i, m := range e.all() {
+		if flushes {
+			e.tasks.Go(func() { e.readEarly(m, newDice(e.Seed, uint64(100+i))) })
+		}
+	}
 	if kept == 0 && stagger < time.Minute && d.chance(50) {
 		e.loseDuringResume(fresh)
 	}
 	return e.finishResume(repaired)
+}
+
+// readEarly reads through a starting machine as soon as it answers, which is when it knows least.
+func (f *fleet) readEarly(m *machine, random dice) {
+	c := f.newClient(random)
+	defer c.disconnect()
+	for !m.ready.Load() && !m.stopping.Load() && f.sleep(100*time.Millisecond) {
+		if c.connect(m); !f.paused.Load() && c.get(keyNames(0, allKeys)...) == nil {
+			return
+		}
+	}
 }
 
 // loseWhileLoading starts machines whose download is slow, and destroys them all before it has ended.

@@ -48,30 +48,30 @@ var mutants = []struct {
 	seed    uint64 // is known to show it
 }{
 	{"writes hold purging back", tune(func(o *replica.Options) { o.Without = replica.RuleLateRecords }),
-		"more records", beginsWith("sessions"), 1},
+		"more records", beginsWith("sessions"), 132},
 	{"a new node is ready at once", tune(func(o *topology.Options) { o.Without = topology.RuleSupply }),
-		errQuorumLost.Error(), beginsWith("terminate first", "lose one"), 1},
+		errQuorumLost.Error(), beginsWith("terminate first", "lose one"), 18},
 	{"a member that has left is awaited", tune(func(o *topology.Options) {
 		o.Tune = func(o *placement.Options) { o.Without = placement.RuleReplace }
-	}), "although it had stopped in order", beginsWith("terminate first"), 1},
+	}), "although it had stopped in order", beginsWith("terminate first"), 15},
 	{"a stop ends a quorum", tune(func(o *drain.Options) { o.Without = drain.RuleRescue }),
-		errQuorumLost.Error(), beginsWith("stop too early"), 1},
+		errQuorumLost.Error(), beginsWith("stop too early"), 24},
 	{"a hung disk keeps its partitions", tune(func(o *drain.Options) { o.Without = drain.RuleHung }),
-		"until the machines are ready", beginsWith("bad disk"), 1},
+		"until the machines are ready", beginsWith("bad disk"), 59},
 	{"the first node resumes alone", tune((*membership.Options).SkipGathering),
-		errQuorumLost.Error(), hibernates, 1},
+		errQuorumLost.Error(), hibernates, 269},
 	{"a resume registers before it loads", tune(func(o *resume.Options) { o.Without = resume.RuleLoadFirst }),
-		errQuorumLost.Error(), hibernates, 1},
+		errQuorumLost.Error(), hibernates, 45},
 	{"a hibernation reads nothing back", tune(func(o *drain.Cluster) { o.Backup.ReadBack = nil }),
-		"until the", func(p Plan) bool { return hibernates(p) && p.BackupContinuous == 0 }, 1},
+		"until the", func(p Plan) bool { return hibernates(p) && p.BackupContinuous == 0 }, 147},
 	{"a damaged pack fails the load", tune(func(o *bootstrap.Options) { o.Quarantine = nil }),
-		"cannot load", hibernates, 1},
+		"cannot load", hibernates, 34},
 	{"a late flush removes new writes", withoutKeyspace(keyspace.RuleTimedEra | keyspace.RuleAnnounce),
-		"not linearizable", beginsWith("interrupted flush"), 1},
+		"not linearizable", beginsWith("interrupted flush"), 49},
 	{"a node serves before it knows of a flush", withoutKeyspace(keyspace.RuleConfirmState),
-		"not linearizable", beginsWith("interrupted flush", "scale to zero"), 1},
+		"not linearizable", hibernates, 412},
 	{"a recovery ignores the bucket's era", withoutKeyspace(keyspace.RuleBucketEra),
-		"not linearizable", beginsWith("disaster"), 1},
+		"not linearizable", beginsWith("disaster"), 48},
 }
 
 // TestFleetFindsFaults searches the ordinary random plans for each mutant's fault. To save time it starts at a seed
