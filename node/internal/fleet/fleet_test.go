@@ -45,9 +45,9 @@ func report(t *testing.T, plan Plan, r Result) {
 	save(t, plan, r)
 }
 
-// save writes the nodes' logs to the directory $SHOW, if that is set.
+// save writes the logs of a failed run to the directory $SHOW, if that is set.
 func save(t *testing.T, plan Plan, r Result) {
-	if dir := os.Getenv("SHOW"); dir != "" {
+	if dir := os.Getenv("SHOW"); dir != "" && r.Err != nil {
 		text := fmt.Appendf(nil, "%v\nplan: %+v\n%s", r.Err, plan, r.Log)
 		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("fleet-%d.log", plan.Seed)), text, 0o600); err != nil {
 			t.Error(err)

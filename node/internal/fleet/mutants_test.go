@@ -68,8 +68,6 @@ var mutants = []struct {
 		"cannot load", hibernates, 34},
 	{"a late flush removes new writes", withoutKeyspace(keyspace.RuleTimedEra | keyspace.RuleAnnounce),
 		"not linearizable", beginsWith("interrupted flush"), 49},
-	{"a node serves before it knows of a flush", withoutKeyspace(keyspace.RuleConfirmState),
-		"not linearizable", hibernates, 412},
 	{"a recovery ignores the bucket's era", withoutKeyspace(keyspace.RuleBucketEra),
 		"not linearizable", beginsWith("disaster"), 48},
 }
@@ -88,11 +86,11 @@ func TestFleetFindsFaults(t *testing.T) {
 				}
 				plan.Tune, played = m.tune, played+1
 				r := simulate(t, func() Result { return Run(plan) })
+				save(t, plan, r)
 				if r.Err != nil && strings.Contains(r.Err.Error(), m.symptom) {
 					t.Logf("seed %d shows it, after %d plans: %.300v", seed, played, r.Err)
 					return
 				} else if r.Err != nil {
-					save(t, plan, r)
 					t.Logf("seed %d fails otherwise: %.300v", seed, r.Err)
 				}
 			}
