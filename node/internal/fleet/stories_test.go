@@ -2,6 +2,8 @@ package fleet
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -92,4 +94,28 @@ func (e *episode) damagePartition(m *backup.Manifest, partition int) (repair fun
 		}
 		repair()
 	}
+}
+
+// A node whose write gate is closed cannot run a flush. Its reads may still complete, also just after a resume.
+func TestClosedNodeServesNothingThatIsDueToBeFlushed(t *testing.T) {
+	tell(t, func(p *Plan) { p.Hibernate = false }, func(e *episode) error {
+		machines := e.all()
+		e.setAll(machines[0])
+		e.flushThrough(machines[0], 10*time.Second)
+		time.AfterFunc(30*time.Second, during(&e.outages.down)) // the final snapshot waits
+		stopped := e.together(machines, 0, func(m *machine) { m.shutDown(e.ample()) })
+		e.sleep(20 * time.Second)
+		c := e.newClient(e.random.fork())
+		defer c.disconnect()
+		c.connect(machines[0])
+		err := c.get(keyNames(0, allKeys)...)
+		stopped()
+		for _, m := range machines {
+			m.restart(0)
+		}
+		if !strings.Contains(fmt.Sprint(err), "this node is stopping") {
+			return fmt.Errorf("the read was not refused with the node's state: %v", err)
+		}
+		return nil
+	})
 }

@@ -216,7 +216,7 @@ func (k *Keyspace) confirm(c *Cluster, timeout time.Duration, partitions ...ring
 // trustsState reports whether requests may run without confirmState. It is called for every batch.
 func (k *Keyspace) trustsState() bool {
 	until := k.flushes.trusted.Load()
-	return until == math.MaxInt64 || k.opts.Wall().UnixNano() < until || k.opts.Gate.Closed()
+	return until == math.MaxInt64 || k.opts.Wall().UnixNano() < until
 }
 
 // confirmState precedes requests to partitions if the node has just started, has been out of touch, or knows of a flush
@@ -232,6 +232,9 @@ func (k *Keyspace) confirmState(c *Cluster, partitions ...ring.Partition) error 
 	for range 2 { // the first exchange may reveal another flush that is due
 		if overdue() && !k.confirm(c, eraTimeout, partitions...) && overdue() {
 			return errFlushDue
+		}
+		if why := k.opts.Gate.Refusal(); why != nil && overdue() {
+			return why // the flush cannot run, and a read could still succeed
 		}
 	}
 	k.update(c, func(*flushState) {}) // the era may have arrived with a request
