@@ -37,6 +37,7 @@ func (f *fleet) recover() error {
 			operator.Admin = at(survivor.ip, adminPort)
 			err = f.recoverPartitions(operator)
 		} else {
+			f.replaceSlotless()
 			f.note("kai backup seal --lost")
 			_, err = operator.SealLost(f.ctx, backupctl.SealLostOptions{
 				Cluster: clusterName, Confirm: clusterName, Wait: backupctl.DefaultLostWait,
@@ -54,15 +55,26 @@ func (f *fleet) recover() error {
 	return nil
 }
 
-// survivor returns a machine whose node belongs to the registered generation, or nil.
+// survivor returns a machine whose node has a slot in the newest generation, or nil.
 func (f *fleet) survivor() *machine {
 	founding, _ := f.newest()
 	for _, m := range f.random.some(f.all(), f.launched) {
-		if p := m.running(); p.opened() && p.Data().Founding.ClusterID == founding.ClusterID {
+		if p := m.running(); p.opened() && p.Data().Founding.ClusterID == founding.ClusterID &&
+			p.Data().Topology.HasSlot() {
 			return m
 		}
 	}
 	return nil
+}
+
+// replaceSlotless replaces the nodes that joined the lost cluster too late to get a slot.
+func (f *fleet) replaceSlotless() {
+	for _, m := range f.all() {
+		if p := m.running(); p.opened() && !p.Data().Topology.HasSlot() {
+			m.terminate(f.ample())
+			f.launch(1, time.Second)
+		}
+	}
 }
 
 // recoverPartitions runs kai recover. Without continuous backup, it then restores the newest snapshot.

@@ -32,7 +32,8 @@ const DataLossHint = "its machine stopped uncleanly with KAI_DURABILITY=interval
 	"Otherwise run kai recover --confirm NAME on every affected node, and only then restart them"
 
 var (
-	errNoSlot      = errors.New("this node has no slot yet; use another node")
+	errNoSlot = errors.New("this node has no slot yet; use another node. If no running node has one, none of them " +
+		"holds data: stop them, empty their data directories, and run kai backup seal --lost")
 	errNotInformed = errors.New("not all live nodes have sent their partition configurations yet; retry shortly")
 )
 
