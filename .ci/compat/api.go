@@ -68,7 +68,20 @@ func adoptAliases(all []*types.Package) {
 	}
 }
 
+// followMoves treats the types of an internal package that has moved as if it were still at its old path. Other
+// modules can use such a type, but cannot name it.
+func followMoves(old, cur []*types.Package) {
+	for _, t := range declaredTypes(cur) {
+		for _, p := range old {
+			if internal(p) && internal(t.Pkg()) && p.Name() == t.Pkg().Name() && p.Path() != t.Pkg().Path() {
+				*t = *types.NewTypeName(t.Pos(), p, t.Name(), t.Type())
+			}
+		}
+	}
+}
+
 func compareAPI(old, cur []*types.Package) result {
+	followMoves(old, cur)
 	module := func(all []*types.Package) *apidiff.Module {
 		adoptAliases(all)
 		m := &apidiff.Module{Path: "kai"}

@@ -100,6 +100,17 @@ type Source interface{ Get() }`,
 		edit{"= 1", "= 2", "Limit: value changed"})
 }
 
+func TestInternalPackageMayMove(t *testing.T) {
+	module := func(dir string) string {
+		return "-- a.go\npackage kai\nimport \"kai/" + dir + "\"\ntype Config struct{ Mode config.Mode }\n" +
+			"-- " + dir + "/a.go\npackage config\ntype Mode int\ntype Other int"
+	}
+	old := load(t, module("internal/config"))
+	checkEdits(t, module("internal/host/config"),
+		func(text string) result { return compareAPI(old, load(t, text)) },
+		edit{"config.Mode", "config.Other", "Config.Mode: changed"})
+}
+
 func TestJSONTypes(t *testing.T) {
 	const console = `-- console/a.go
 package console

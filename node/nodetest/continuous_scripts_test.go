@@ -95,12 +95,16 @@ func (r *logRun) lateAccept() {
 		return <-done == message.OK
 	}
 	var writes []*logWrite
+	onMinority := map[int]bool{}
 	for k := range 48 {
 		key, w := fmt.Sprint("key", k), &logWrite{value: "late", call: proposed, ret: farFuture}
 		r.writes[key], writes = []*logWrite{w}, append(writes, w)
-		if !accept(2, []byte(key)) {
-			r.fail("the proposal of %s was refused", key)
+		if accept(2, []byte(key)) { // a round of the uploader may have promised a higher ballot meanwhile
+			onMinority[k] = true
 		}
+	}
+	if len(onMinority) == 0 {
+		r.fail("every proposal was refused")
 	}
 	r.catchUp(new(time.Time))
 	for _, other := range []int{0, 2} {
@@ -108,7 +112,7 @@ func (r *logRun) lateAccept() {
 		r.c.net.setCut(1, other, true)
 	}
 	for k, w := range writes {
-		if accept(1, fmt.Append(nil, "key", k)) {
+		if onMinority[k] && accept(1, fmt.Append(nil, "key", k)) {
 			w.ret, w.acknowledged = time.Now(), true
 		}
 	}

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"testing"
 )
 
@@ -25,21 +26,21 @@ func TestCloseWaitsForReaders(t *testing.T) {
 	}
 	closed, seen := make(chan error, 1), 0
 	err = table.Scan([]byte("r"), []byte("s"), func(_, value []byte) error {
-		if seen++; seen == 1 {
-			go func() { closed <- table.Close() }()
+		seen++
+		go func() { closed <- table.Close() }()
+		for !table.closed.Load() {
+			runtime.Gosched()
 		}
-		if seen == 1000 {
-			select {
-			case <-closed:
+		for range 1000 {
+			if runtime.Gosched(); len(closed) > 0 {
 				t.Error("closed under a scan")
-				return errors.New("enough")
-			default:
+				break
 			}
 		}
 		return nil
 	})
-	if err != nil || seen != len(rows) {
-		t.Errorf("%d rows, %v", seen, err)
+	if !errors.Is(err, ErrClosed) || seen != 1 { // a long scan would outlast the wait
+		t.Errorf("the scan did not end at once: %d rows, %v", seen, err)
 	}
 	if err := <-closed; err != nil {
 		t.Error(err)

@@ -205,22 +205,6 @@ func TestBadgerClosesWithoutItsDisk(t *testing.T) {
 	}
 }
 
-func TestClosingEndsAScan(t *testing.T) {
-	table, _ := newBadger(t)
-	if err := table.Apply([]Row{{Key: []byte("ra"), Value: []byte("1")}, {Key: []byte("rb"), Value: []byte("2")}}); err != nil {
-		t.Fatal(err)
-	}
-	rows := 0
-	err := table.Scan([]byte("r"), []byte("s"), func(_, _ []byte) error {
-		rows++
-		table.closed.Store(true) // as Close does before it waits for readers
-		return nil
-	})
-	if rows != 1 || !errors.Is(err, ErrClosed) {
-		t.Errorf("the scan read %d rows and returned %v", rows, err)
-	}
-}
-
 // large values in pieces that are overwritten while a scan runs.
 func TestScanWhilePiecesAreWritten(t *testing.T) {
 	opts := small(Options{Dir: t.TempDir()})
