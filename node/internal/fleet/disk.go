@@ -25,10 +25,12 @@ type disk struct {
 	hangs    int
 	answers  chan struct{} // closed when the last hang ends
 	failed   bool
+	syncs    int
+	alarms   map[int]func() // by the number of a sync
 }
 
 func newDisk(random dice) *disk {
-	d := &disk{random: random}
+	d := &disk{random: random, alarms: map[int]func(){}}
 	d.empty()
 	return d
 }
@@ -64,11 +66,23 @@ func (d *disk) crash() {
 func (d *disk) sync() time.Duration {
 	d.mu.Lock()
 	answers, latency := d.answers, d.random.between(300*time.Microsecond, 3*time.Millisecond)
+	d.syncs++
+	alarm := d.alarms[d.syncs]
 	d.mu.Unlock()
+	if alarm != nil {
+		alarm()
+	}
 	if answers != nil {
 		<-answers
 	}
 	return latency
+}
+
+// atSync calls alarm when the nth sync from now begins.
+func (d *disk) atSync(n int, alarm func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.alarms[d.syncs+n] = alarm
 }
 
 // hang blocks all syncs until heal is called.

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -231,11 +232,17 @@ func (e *episode) interruptFlush() error {
 		defer c.disconnect()
 		c.flush(delay)
 	})
-	e.sleep(d.between(0, pick(d, delay, 0)+15*time.Millisecond))
+	if delay > 0 {
+		e.sleep(d.between(0, pick(d, delay, 0)+15*time.Millisecond))
+	} else { // while a step of the flush is on one disk, and its messages are under way
+		synced, reached := context.WithTimeout(e.ctx, time.Second)
+		victims[0].disk.atSync(1+d.IntN(4), reached)
+		<-synced.Done()
+	}
 	e.note("machines are cut off during a flush", "machines", victims)
 	heal := []func(){e.split(victims)}
 	if d.chance(60) {
-		e.sleep(d.between(0, 5*time.Millisecond))
+		e.sleep(d.between(2*time.Millisecond, 8*time.Millisecond))
 		for _, m := range victims {
 			heal = append(heal, m.losePower())
 		}

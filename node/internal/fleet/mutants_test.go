@@ -3,6 +3,7 @@
 package fleet
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -67,31 +68,37 @@ var mutants = []struct {
 	{"a damaged pack fails the load", tune(func(o *bootstrap.Options) { o.Quarantine = nil }),
 		"cannot load", hibernates, 34},
 	{"a late flush removes new writes", withoutKeyspace(keyspace.RuleTimedEra | keyspace.RuleAnnounce),
-		"not linearizable", beginsWith("interrupted flush"), 49},
+		"not linearizable", func(p Plan) bool { return !p.Mixed && p.Episodes[0] == Episode{Name: "interrupted flush"} }, 2359},
 	{"a recovery ignores the bucket's era", withoutKeyspace(keyspace.RuleBucketEra),
 		"not linearizable", beginsWith("disaster"), 48},
 }
 
-// TestFleetFindsFaults searches the ordinary random plans for each mutant's fault. To save time it starts at a seed
-// that is known to show it, and passes over plans that do not suit it. With SEED it starts there.
+// TestFleetFindsFaults searches the ordinary random plans for each mutant's fault, from SEED on. To save time it passes
+// over plans that do not suit the mutant, and plays only their first episode. Without SEED it first tries the known
+// seed, several times because a run does not replay exactly.
 func TestFleetFindsFaults(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
-			first, played := setting(t, "SEED", m.seed), 0
-			for seed := first; seed < first+setting(t, "SEEDS", 3000); seed++ {
+			shows := func(seed uint64) bool {
 				plan := NewPlan(seed)
 				if !m.suits(plan) {
-					continue
+					return false
 				}
-				plan.Tune, played = m.tune, played+1
+				plan.Tune, plan.Episodes = m.tune, plan.Episodes[:1]
 				r := simulate(t, func() Result { return Run(plan) })
 				save(t, plan, r)
-				if r.Err != nil && strings.Contains(r.Err.Error(), m.symptom) {
-					t.Logf("seed %d shows it, after %d plans: %.300v", seed, played, r.Err)
+				t.Logf("seed %d: %.200v", seed, r.Err)
+				return r.Err != nil && strings.Contains(r.Err.Error(), m.symptom)
+			}
+			for try := 0; try < 10 && os.Getenv("SEED") == ""; try++ {
+				if shows(m.seed) {
 					return
-				} else if r.Err != nil {
-					t.Logf("seed %d fails otherwise: %.300v", seed, r.Err)
+				}
+			}
+			for first, n := setting(t, "SEED", 1), uint64(0); n < setting(t, "SEEDS", 10_000); n++ {
+				if shows(first + n) {
+					return
 				}
 			}
 			t.Error("no plan shows the fault")
