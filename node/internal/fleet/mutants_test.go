@@ -4,9 +4,9 @@ package fleet
 
 import (
 	"os"
-	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/data/keyspace"
@@ -31,9 +31,9 @@ func withoutKeyspace(rules keyspace.Rule) func(any) {
 	return tune(func(o *keyspace.Options) { o.Without = rules })
 }
 
-// beginsWith selects the plans that begin with one of the episodes.
-func beginsWith(episodes ...string) func(Plan) bool {
-	return func(p Plan) bool { return slices.Contains(episodes, p.Episodes[0].Name) }
+// beginsWith selects the plans that begin with an episode.
+func beginsWith(episode string) func(Plan) bool {
+	return func(p Plan) bool { return p.Episodes[0].Name == episode }
 }
 
 // hibernates selects the plans that begin with a hibernation that is certain to succeed.
@@ -51,7 +51,8 @@ var mutants = []struct {
 	{"writes hold purging back", tune(func(o *replica.Options) { o.Without = replica.RuleLateRecords }),
 		"more records", beginsWith("sessions"), 132},
 	{"a new node is ready at once", tune(func(o *topology.Options) { o.Without = topology.RuleSupply }),
-		errQuorumLost.Error(), beginsWith("terminate first", "lose one"), 18},
+		errQuorumLost.Error(),
+		func(p Plan) bool { return p.ReplaceAfter > time.Minute && beginsWith("lose one")(p) }, 276},
 	{"a member that has left is awaited", tune(func(o *topology.Options) {
 		o.Tune = func(o *placement.Options) { o.Without = placement.RuleReplace }
 	}), "although it had stopped in order", beginsWith("terminate first"), 15},
@@ -68,7 +69,8 @@ var mutants = []struct {
 	{"a damaged pack fails the load", tune(func(o *bootstrap.Options) { o.Quarantine = nil }),
 		"cannot load", hibernates, 34},
 	{"a late flush removes new writes", withoutKeyspace(keyspace.RuleTimedEra | keyspace.RuleAnnounce),
-		"not linearizable", func(p Plan) bool { return !p.Mixed && p.Episodes[0] == Episode{Name: "interrupted flush"} }, 2359},
+		"not linearizable",
+		func(p Plan) bool { return !p.Mixed && p.Episodes[0] == Episode{Name: "interrupted flush"} }, 2359},
 	{"a recovery ignores the bucket's era", withoutKeyspace(keyspace.RuleBucketEra),
 		"not linearizable", beginsWith("disaster"), 48},
 }
