@@ -92,13 +92,14 @@ func (c *cluster) scenario(ctx context.Context, optional map[string]bool) error 
 		}
 	}
 
-	// Some metrics exist only after a snapshot, or while a peer is missing writes.
+	// Some metrics exist only once the node has seen a snapshot or a drill, or while a peer is missing writes.
 	c.kill(2)
-	err := await(ctx, "/metrics has kai_peer_hints and kai_backup_age_seconds", func() bool {
+	err := await(ctx, "/metrics shows hints, the snapshot and the drill", func() bool {
 		_, _ = c.memcache(sets()) // writes may fail until the node is known to be down
 		_, body, _ := request(ctx, c.addr(0, 11214), "GET /metrics", "")
 		b.metrics.addMetrics(string(body))
-		return b.metrics["kai_peer_hints"] != "" && b.metrics["kai_backup_age_seconds"] != ""
+		return b.metrics["kai_peer_hints"] != "" && b.metrics["kai_backup_age_seconds"] != "" &&
+			b.metrics["kai_backup_drill_success"] != ""
 	})
 	if err != nil {
 		return err
