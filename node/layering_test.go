@@ -24,11 +24,12 @@ var allowedImports = map[string]string{
 	"node/flight":     "caller clock message record ring",
 	"node/peer":       "clock lograte message rawio record ring secure",
 	"node/replica":    "clock message mutant record ring",
-	"node/quorum":     "caller clock flight message mutant record replicas ring session",
+	"node/quorum":     "caller clock flight message mutant pace record replicas ring session",
 	"node/placement":  "flight message mutant record replicas ring",
 	"node/repair":     "flight message mutant record replicas ring",
 
 	"node/internal/lograte":  "",
+	"node/internal/pace":     "ring",
 	"node/internal/session":  "caller record",
 	"node/internal/replicas": "message record ring",
 

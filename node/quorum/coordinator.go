@@ -10,6 +10,7 @@ import (
 
 	"kai/node/flight"
 	"kai/node/internal/mutant"
+	"kai/node/internal/pace"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -87,6 +88,8 @@ type Options struct {
 	Backlogged func() bool
 	// Flights, if not nil, keeps what became of requests that were slow, failed, or found replicas that differ.
 	Flights *flight.Recorder
+	// Pace, if not nil, is where the coordinator keeps the speed of the replicas, for a Kai node to share.
+	Pace *pace.Table
 	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
 	Without Rule
 }
@@ -126,10 +129,21 @@ type Counters struct {
 	Retries, Seals, Folded atomic.Uint64
 	// Wides counts the promises asked for of whole partitions, WideRounds the rounds that they saved a Prepare.
 	Wides, WideRounds atomic.Uint64
+	// Takeovers counts mutations that were sent to a further coordinator because the first was slow or gone.
+	// HedgesDenied counts the hedges and takeovers that the budget put off.
+	Takeovers, HedgesDenied atomic.Uint64
+	// FailedFast counts operations that were refused at once because their quorum was known to be down.
+	FailedFast atomic.Uint64
+	// OrderedBatches and OrderedMutations count what was written in connection order in two round trips. OutOfOrder
+	// counts those mutations whose outcome became unknown because their keys were not held to the end.
+	OrderedBatches, OrderedMutations, OutOfOrder atomic.Uint64
 }
 
 // New makes a coordinator without routes: until SetRoutes everything is unavailable.
 func New(opts Options) *Coordinator {
+	if opts.Pace == nil {
+		opts.Pace = new(pace.Table)
+	}
 	c := &Coordinator{opts: opts}
 	c.SetSlot(opts.Slot)
 	c.LimitEra(math.MaxUint32)

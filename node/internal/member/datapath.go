@@ -11,6 +11,7 @@ import (
 	"kai/node/internal/data/mesh"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle/seal"
+	"kai/node/internal/pace"
 	"kai/node/placement"
 	"kai/node/quorum"
 	"kai/node/repair"
@@ -28,6 +29,7 @@ type DataPath struct {
 	Table       *placement.Table
 	Replica     *replica.Replica
 	Coordinator *quorum.Coordinator
+	Pace        *pace.Table
 	Hints       *repair.Hints
 	Repairer    *repair.Repairer
 	Topology    *topology.Topology
@@ -141,11 +143,12 @@ func (m *Member) wireReplication(d *DataPath) error {
 		o.Stored = d.journal.Record
 	}
 	d.Replica = replica.New(tuned(m, o))
+	d.Pace = new(pace.Table)
 	d.Coordinator = quorum.New(tuned(m, quorum.Options{
 		Slot: slot, Stamps: m.Fence, Wall: m.o.Wall, Timeout: m.cfg.RequestTimeout, MaxValue: int(m.cfg.MaxValueBytes),
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,
-		Backlogged: m.store.Backlogged,
-		Adopt:      func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },
+		Backlogged: m.store.Backlogged, Pace: d.Pace,
+		Adopt: func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },
 	}))
 	return d.Replica.LoadPulled(m.store.Meta)
 }
