@@ -28,6 +28,7 @@ var allowedImports = map[string]string{
 	"node/placement":  "flight message mutant record replicas ring",
 	"node/repair":     "flight message mutant record replicas ring",
 
+	"node/internal/cgroup":   "",
 	"node/internal/lograte":  "",
 	"node/internal/pace":     "ring",
 	"node/internal/session":  "caller record",
