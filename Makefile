@@ -163,7 +163,7 @@ screenshot: build $(UI_TOOLS) ## Take docs/console.png from a cluster under load
 	cd $(UI) && npm run --silent screenshot
 
 ##@ Measure
-.PHONY: bench bench-peers bench-released bench-telemetry bench-scale bench-tls floor cost study
+.PHONY: bench bench-peers bench-released bench-telemetry bench-scale bench-tls bench-faults floor cost study
 
 bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
@@ -193,6 +193,9 @@ bench-telemetry: ## Compare default telemetry, exported over OTLP, with none; fa
 bench-scale: ## Measure large values, ten million records and rebalancing beside the released build (SCALE=-h)
 	@.dev/build-commit $(RELEASED) >/dev/null
 	$(MAKE) bench BENCH="scale -earlier bin/kai-$(RELEASED) $(SCALE)"
+
+bench-faults: ## Measure Kai and etcd with one sick node, and quiet sets (about 5 minutes; Linux; FAULTS=-h)
+	$(MAKE) bench BENCH="faults $(FAULTS)"
 
 floor: ## Compare Kai with the cost of its messages and syncs alone (17 minutes; Linux; DURABILITY=always)
 	$(GOBUILD) -o bin/kaifloor ./node/cmd/kaifloor

@@ -242,8 +242,8 @@ func (p *plan) binary(name string) string {
 // start starts a system and stores all keys. Close it also after an error.
 func (p *plan) start(ctx context.Context, name string, note io.Writer) (*system, error) {
 	begun := time.Now()
-	s, err := launch(ctx, name, p.binary(name), p.dir)
-	if err != nil {
+	s := &system{name: name}
+	if err := s.launch(ctx, p.binary(name), p.dir); err != nil {
 		return s, err
 	}
 	if err := p.fill(ctx, s); err != nil {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -26,9 +27,13 @@ func (s *system) etcd(ctx context.Context, binary string) error {
 	for n, member := range members {
 		name, peer, _ := strings.Cut(member, "=")
 		client := "http://" + s.targets[n]
+		listen, err := s.behindProxy(addrs[3+n])
+		if err != nil {
+			return err
+		}
 		cmd := exec.Command(binary, "--name", name, "--data-dir", filepath.Join(s.dir, name),
 			"--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+			"--listen-peer-urls", "http://"+listen, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", strings.Join(members, ","), "--logger", "zap", "--log-level", "error")
 		cmd.Env = []string{} // ETCD_ variables would change what is measured
 		if err := s.run(name, cmd); err != nil {
@@ -49,6 +54,26 @@ func etcdStores(ctx context.Context, addr string) bool {
 	defer cancel()
 	message := appendField(nil, fieldKey, []byte(keyPrefix+"awake"))
 	return conn.Invoke(ctx, methodPut, &message, new([]byte)) == nil
+}
+
+// etcdLeader returns the index of the member that reports itself as the leader.
+func etcdLeader(ctx context.Context, addrs []string) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, grace)
+	defer cancel()
+	for n, addr := range addrs {
+		conn, err := dialEtcd(addr)
+		if err != nil {
+			return 0, err
+		}
+		var status []byte
+		if err := errors.Join(conn.Invoke(ctx, methodStatus, new([]byte), &status), conn.Close()); err != nil {
+			return 0, err
+		}
+		if id := varintField(status, fieldLeader); id != 0 && id == varintField(field(status, fieldHeader), fieldMember) {
+			return n, nil
+		}
+	}
+	return 0, errors.New("etcd has no leader")
 }
 
 func etcdVersion(binary string) string {

@@ -13,13 +13,17 @@ import (
 
 // The part of etcd's gRPC API that the load needs. Encoding these fields directly avoids a dependency on etcd.
 const (
-	methodRange = "/etcdserverpb.KV/Range" // linearizable unless the request sets serializable
-	methodPut   = "/etcdserverpb.KV/Put"
+	methodRange  = "/etcdserverpb.KV/Range" // linearizable unless the request sets serializable
+	methodPut    = "/etcdserverpb.KV/Put"
+	methodStatus = "/etcdserverpb.Maintenance/Status"
 
 	fieldKey      = 1 // of RangeRequest, PutRequest and KeyValue
 	fieldPutValue = 2 // of PutRequest
 	fieldKVs      = 2 // of RangeResponse
 	fieldValue    = 5 // of KeyValue
+	fieldHeader   = 1 // of StatusResponse
+	fieldLeader   = 4 // of StatusResponse
+	fieldMember   = 2 // of ResponseHeader
 )
 
 // rawCodec passes encoded messages, as *[]byte, through gRPC.
@@ -38,14 +42,25 @@ func appendField(message []byte, number protowire.Number, value []byte) []byte {
 
 // field returns the first length-delimited field with that number, or nil.
 func field(message []byte, want protowire.Number) []byte {
+	value, _ := protowire.ConsumeBytes(seek(message, want, protowire.BytesType))
+	return value
+}
+
+// varintField returns the first integer field with that number, or 0.
+func varintField(message []byte, want protowire.Number) uint64 {
+	value, _ := protowire.ConsumeVarint(seek(message, want, protowire.VarintType))
+	return value
+}
+
+// seek returns the message from the value of the first such field on, or nil.
+func seek(message []byte, want protowire.Number, wantKind protowire.Type) []byte {
 	for {
 		number, kind, size := protowire.ConsumeField(message)
 		if size < 0 {
 			return nil
 		}
-		if number == want && kind == protowire.BytesType {
-			value, _ := protowire.ConsumeBytes(message[protowire.SizeTag(number):])
-			return value
+		if number == want && kind == wantKind {
+			return message[protowire.SizeTag(number):]
 		}
 		message = message[size:]
 	}

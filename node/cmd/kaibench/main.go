@@ -3,6 +3,7 @@
 //	kaibench run       one load against one system
 //	kaibench compare   Kai, memcached and etcd, in one interleaved run
 //	kaibench scale     large values, many records, snapshots and rebalancing
+//	kaibench faults    latency and errors while one of three nodes is sick, and the rate of quiet sets
 //
 // It shares its machine with the servers it measures, so it is built to be cheap: whatever the
 // generator burns is missing on the other side. A request is copied together from parts made once,
@@ -42,6 +43,11 @@ Start several systems and compare them in interleaved rounds:
 Measure large values, many records, snapshots and rebalancing on three nodes:
   kaibench scale -kai bin/kai -earlier old/kai
 
+Measure latency and errors while one of three nodes is sick, and the rate of quiet sets:
+  kaibench faults -kai bin/kai
+  kaibench faults -systems kai-3-always -rows healthy,paused -delays 0 -quiet=false
+  kaibench faults -rows none                               only the quiet sets
+
 "kaibench COMMAND -h" lists a command's flags.
 Exit codes: 0 success, 1 failure (or a missed threshold with -check), 2 invalid usage.
 `
@@ -68,6 +74,8 @@ func command(ctx context.Context, args []string, out, note io.Writer) int {
 		err = compareCommand(ctx, args[1:], out, note)
 	case "scale":
 		err = scaleCommand(ctx, args[1:], out, note)
+	case "faults":
+		err = faultsCommand(ctx, args[1:], out, note)
 	case "help", "-h", "-help", "--help":
 		fmt.Fprint(out, usage)
 	default:

@@ -20,6 +20,7 @@ const (
 // tally is what one connection counted.
 type tally struct {
 	get, set *hdrhistogram.Histogram
+	failed   *hdrhistogram.Histogram // nil until a request fails
 	outcomes [numOutcomes]uint64
 	lost     atomic.Uint64 // could not be sent: the connection was gone
 	first    error         // first fault seen, to have something to show
@@ -42,13 +43,19 @@ func (t *tally) note(err error) {
 // counts only when it was due within the window; faults count from the first request on.
 func (c *client) count(w window, q request, o outcome) {
 	t := &c.tally
-	switch o {
-	case hit, miss, stored:
-		if q.due < w.begin || q.due >= w.end {
-			return
-		}
+	served, measured := o == hit || o == miss || o == stored, q.due >= w.begin && q.due < w.end
+	if served && !measured {
+		return
+	}
+	if measured {
 		h := t.get
-		if q.set {
+		switch {
+		case !served:
+			if t.failed == nil {
+				t.failed = hdrhistogram.New(shortest, longest, digits)
+			}
+			h = t.failed
+		case q.set:
 			h = t.set
 		}
 		_ = h.RecordValue(min(max(int64(c.readAt-q.due), shortest), longest)) // cannot fail within bounds
@@ -89,12 +96,16 @@ type Result struct {
 	LoaderCPU float64 `json:"loader_cpu_us"`
 
 	gets *hdrhistogram.Histogram
+	all  Latency // of gets, sets and failed requests together
 }
 
 // merge sums up what all connections counted. cpu is the generator's own during the run.
 func merge(l Load, clients []*client, cpu time.Duration) Result {
-	sum := newTally()
+	sum, all := newTally(), hdrhistogram.New(shortest, longest, digits)
 	for _, c := range clients {
+		if c.tally.failed != nil {
+			all.Merge(c.tally.failed)
+		}
 		sum.get.Merge(c.tally.get)
 		sum.set.Merge(c.tally.set)
 		for o, n := range c.tally.outcomes {
@@ -103,10 +114,12 @@ func merge(l Load, clients []*client, cpu time.Duration) Result {
 		sum.lost.Add(c.tally.lost.Load())
 		sum.note(c.tally.first)
 	}
+	all.Merge(sum.get)
+	all.Merge(sum.set)
 	o := &sum.outcomes
 	served := o[hit] + o[miss] + o[stored]
 	r := Result{
-		Load: l, Get: summarize(sum.get), Set: summarize(sum.set), gets: sum.get,
+		Load: l, Get: summarize(sum.get), Set: summarize(sum.set), gets: sum.get, all: summarize(all),
 		OpsPerSecond: float64(served) / l.Duration.Seconds(),
 		Hits:         o[hit], Misses: o[miss], Refused: o[refused], Wrong: o[wrong], Broken: o[broken] + sum.lost.Load(),
 	}

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -51,28 +49,6 @@ func (s *system) watchMemory() (stop func() int64) {
 		close(done)
 		return <-result
 	}
-}
-
-// memoryCgroup creates a cgroup (v1 or v2) with a memory limit and returns its directory.
-func memoryCgroup(name string, limit uint64) (string, error) {
-	parent, file := "/sys/fs/cgroup", "memory.max"
-	own, _ := os.ReadFile("/proc/self/cgroup")
-	for line := range strings.Lines(string(own)) {
-		if _, group, ok := strings.Cut(strings.TrimSpace(line), ":memory:"); ok {
-			parent, file = "/sys/fs/cgroup/memory", "memory.limit_in_bytes"
-			if _, err := os.Stat(parent + group); err == nil { // a container sees its own group as the root
-				parent += group
-			}
-		}
-	}
-	dir := filepath.Join(parent, name)
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		return "", err
-	}
-	if err := os.WriteFile(filepath.Join(dir, file), strconv.AppendUint(nil, limit, 10), 0); err != nil {
-		return "", errors.Join(err, os.Remove(dir))
-	}
-	return dir, nil
 }
 
 // sequentialRate measures the bytes per second at which dir's disk writes and syncs one file of the given size.

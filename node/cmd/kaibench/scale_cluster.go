@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"time"
+
+	"kai/node/internal/cgroup"
 )
 
 // scaleNodes is the size of a cluster before a node joins.
@@ -19,7 +21,7 @@ type scaleCluster struct {
 	plan    scalePlan
 	binary  string
 	ports   []string // nodePorts for each node
-	cgroups []string
+	cgroups []cgroup.Group
 }
 
 // startScaleCluster returns a cluster that must be closed, also after an error.
@@ -60,12 +62,12 @@ func (c *scaleCluster) addNode() error {
 	name := fmt.Sprintf("node-%c", 'a'+len(c.procs))
 	cmd := exec.Command(c.binary, "node")
 	if c.plan.memory > 0 {
-		group, err := memoryCgroup(filepath.Base(c.dir)+"-"+name, c.plan.memory)
+		group, err := cgroup.LimitMemory(filepath.Base(c.dir)+"-"+name, c.plan.memory)
 		if err != nil {
 			return fmt.Errorf("-memory needs root and a cgroup memory controller: %w", err)
 		}
 		c.cgroups = append(c.cgroups, group)
-		cmd = exec.Command("sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$1" node`, group, c.binary)
+		cmd = exec.Command("sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$1" node`, string(group), c.binary)
 	}
 	return c.runNode(name, cmd, c.ports, append(bootstrapEnv(c.ports, scaleNodes), c.settings()...))
 }
@@ -73,7 +75,7 @@ func (c *scaleCluster) addNode() error {
 func (c *scaleCluster) close() {
 	c.system.close()
 	for _, group := range c.cgroups {
-		os.Remove(group)
+		_ = group.Remove() // its processes have ended
 	}
 }
 

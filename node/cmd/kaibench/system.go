@@ -28,6 +28,9 @@ type system struct {
 	keep    bool // close leaves dir in place
 	tls     protection
 	claim   net.Listener // see reserve
+
+	roundTrip time.Duration // added between its nodes, by proxies
+	proxies   []*delayProxy
 }
 
 // signal sends sig to all processes of the system.
@@ -123,22 +126,20 @@ func known(name string) bool {
 
 // launch starts a system, with its data and logs in a directory of its own under dir, and waits
 // until it serves. Close it also after an error.
-func launch(ctx context.Context, name, binary, dir string) (*system, error) {
-	s := &system{name: name}
-	var err error
-	if s.dir, err = os.MkdirTemp(dir, "kaibench-"+name+"-"); err != nil {
-		return s, err
+func (s *system) launch(ctx context.Context, binary, dir string) (err error) {
+	if s.dir, err = os.MkdirTemp(dir, "kaibench-"+s.name+"-"); err != nil {
+		return err
 	}
 	if s.tls, err = s.protect(); err != nil {
-		return s, err
+		return err
 	}
-	if withoutTLS(name) == memcachedName {
-		return s, s.memcached(ctx)
+	if withoutTLS(s.name) == memcachedName {
+		return s.memcached(ctx)
 	}
-	if name == etcdName {
-		return s, s.etcd(ctx, binary)
+	if s.name == etcdName {
+		return s.etcd(ctx, binary)
 	}
-	return s, s.kai(ctx, binary)
+	return s.kai(ctx, binary)
 }
 
 // close kills the system's processes, even paused ones, and removes its files.
@@ -146,6 +147,9 @@ func (s *system) close() {
 	for _, p := range s.procs {
 		_ = p.cmd.Process.Kill() // it may have ended already
 		<-p.done
+	}
+	for _, p := range s.proxies {
+		p.close()
 	}
 	if s.claim != nil {
 		s.claim.Close()
@@ -238,8 +242,13 @@ func bootstrapEnv(ports []string, nodes int) []string {
 // runNode starts the system's next Kai node on its share of ports, without waiting for it. env overrides its settings.
 func (s *system) runNode(name string, cmd *exec.Cmd, ports, env []string) error {
 	own := ports[nodePorts*len(s.procs):]
+	peer, err := s.behindProxy(own[1])
+	if err != nil {
+		return err
+	}
+	host, _, _ := net.SplitHostPort(own[1])
 	cmd.Env = slices.Concat(baseEnv(), []string{
-		"KAI_LISTEN=" + own[0], "KAI_PEER_LISTEN=" + own[1], "KAI_GOSSIP_LISTEN=" + own[2],
+		"KAI_LISTEN=" + own[0], "KAI_PEER_LISTEN=" + peer, "KAI_GOSSIP_LISTEN=" + own[2], "KAI_ADVERTISE=" + host,
 		"KAI_ADMIN_LISTEN=" + own[3], "KAI_DATA_DIR=" + filepath.Join(s.dir, name),
 	}, env)
 	if err := s.run(name, cmd); err != nil {
