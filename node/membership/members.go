@@ -24,8 +24,8 @@ type members struct {
 	away map[string]time.Time
 	// departed has the nodes that left and are not in known.
 	departed map[ring.NodeID]departure
-	// hung is what this node gossips about its own disk.
-	hung atomic.Bool
+	// hung and slow are what this node gossips about its own disk and speed.
+	hung, slow atomic.Bool
 	// dirty has room for one: "something changed".
 	dirty chan struct{}
 }
@@ -70,7 +70,7 @@ func (s *members) seen(node *memberlist.Node, m meta, now time.Time) {
 			Node: ring.Node{ID: id, Zone: m.Zone}, PeerAddr: m.PeerAddr, GossipAddr: node.Address(), AdminAddr: m.AdminAddr,
 			Version: m.Version, ClusterID: m.ClusterID, Boot: m.Boot, Process: m.Process, Alive: true, Slot: m.Slot,
 			Backup: m.Backup, Draining: m.Draining, Full: m.Full, IgnoresFull: m.IgnoresFull, Weight: m.Weight,
-			Extended: m.Extended, Upgraded: m.Upgraded, ClientAddr: m.ClientAddr, Hung: m.Hung,
+			Extended: m.Extended, Upgraded: m.Upgraded, ClientAddr: m.ClientAddr, Hung: m.Hung, Slow: m.Slow,
 			MaxClusterVersion: m.Versions.max, HoldClusterVersion: m.Versions.hold, ClusterVersion: m.Versions.current,
 		},
 		settings: m.Settings, expect: m.Expect, since: since,

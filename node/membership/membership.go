@@ -400,7 +400,7 @@ func (m *Membership) ownMeta() []byte {
 	told.Upgraded = told.Versions.current >= 2
 	told.Extended = told.Upgraded || told.Versions.hold != 1
 	told.Linked = m.standing.Load() == linked && m.has(ruleSupersede)
-	told.Hung = m.members.hung.Load()
+	told.Hung, told.Slow = m.members.hung.Load(), m.members.slow.Load()
 	return appendMeta(nil, told)
 }
 

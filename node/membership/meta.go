@@ -33,6 +33,7 @@ type meta struct {
 	Extended    bool // see ring.NodeInfo
 	Upgraded    bool // see ring.NodeInfo
 	Hung        bool // see ring.NodeInfo
+	Slow        bool // see ring.NodeInfo
 	Versions    clusterVersions
 }
 
@@ -50,6 +51,7 @@ const (
 	flagExtended = 32
 	flagUpgraded = 64
 	flagHung     = 128
+	flagSlow     = 256
 	maxText      = 255 // bytes of a text in meta
 )
 
@@ -57,10 +59,10 @@ var errMeta = errors.New("gossiped node data is malformed")
 
 // appendMeta encodes: version byte; N, R, W a byte each; then uvarints boot, partitions, vnodes,
 // expect; then texts, each with its length before it; then uvarints: one more than the slot, flags (1:
-// draining, 2: full, 4: not IgnoresFull, 8: leaving, 16: linked, 32: extended, 64: upgraded, 128: hung), the
-// process, and the weight; then the backup tag and the client address as texts; then the supported, held and current
-// cluster version, a byte each. Empty fields at the end are omitted, so a later build that appends fields must first
-// write them.
+// draining, 2: full, 4: not IgnoresFull, 8: leaving, 16: linked, 32: extended, 64: upgraded, 128: hung,
+// 256: slow), the process, and the weight; then the backup tag and the client address as texts; then the supported,
+// held and current cluster version, a byte each. Empty fields at the end are omitted, so a later build that appends
+// fields must first write them.
 func appendMeta(b []byte, m meta) []byte {
 	b = append(b, metaVersion, byte(m.Settings.Quorum.N), byte(m.Settings.Quorum.R), byte(m.Settings.Quorum.W))
 	for _, n := range []uint64{m.Boot, uint64(m.Settings.Partitions), uint64(m.Settings.VNodes), uint64(m.Expect)} {
@@ -88,6 +90,9 @@ func appendMeta(b []byte, m meta) []byte {
 	}
 	if m.Hung {
 		flags |= flagHung
+	}
+	if m.Slow {
+		flags |= flagSlow
 	}
 	if m.Full {
 		flags |= flagFull
@@ -155,6 +160,7 @@ func parseMeta(b []byte) (meta, error) {
 		m.Slot, m.Draining, m.Full, m.IgnoresFull = int(slot)-1, flags&flagDraining != 0, flags&flagFull != 0, flags&flagHeeds == 0
 		m.Leaving, m.Linked = flags&flagLeaving != 0, flags&flagLinked != 0
 		m.Extended, m.Upgraded, m.Hung = flags&flagExtended != 0, flags&flagUpgraded != 0, flags&flagHung != 0
+		m.Slow = flags&flagSlow != 0
 		b = b[size:]
 	}
 	if len(b) > 0 { // nor of a process

@@ -127,6 +127,7 @@ func (membership) Admit(ring.NodeID, uint64, uint64) error { return nil }
 func (membership) Changed() <-chan struct{}                { return nil }
 func (membership) Trouble() string                         { return "" }
 func (membership) SetFull(bool)                            {}
+func (membership) SetSlow(bool)                            {}
 
 func (m membership) SetClusterVersion(v uint8) {
 	m.announce(func(w *word) { w.version = upgrade.Version(v) })

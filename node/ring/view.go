@@ -51,6 +51,8 @@ type NodeInfo struct {
 	IgnoresFull bool
 	// Hung reports that the node's disk has stopped responding. Release d30f2ac neither sends nor reads it.
 	Hung bool
+	// Slow reports that the node's peers keep avoiding it. Releases up to d30f2ac neither send nor read it.
+	Slow bool
 	// Left reports that a node that is not alive announced its shutdown.
 	Left bool
 	// Backup is an opaque tag for the node's backup format and key. Earlier releases send none.
