@@ -52,7 +52,7 @@ func (n *node) healthReport(r health.Report) health.Report {
 	if d == nil {
 		return r
 	}
-	r.Purging = n.PurgingReport(d)
+	r.Purging, r.Suspects = n.PurgingReport(d), d.Slow.Suspects()
 	if q := d.Quarantine; q.Problem() != "" {
 		r.Unloaded = &health.Unloaded{Problem: q.Problem(), Fix: q.Fix()}
 		_, r.Unloaded.Unavailable = q.Counts()

@@ -13,6 +13,7 @@ func (n *node) newMetrics() *observe.Metrics {
 		Links: n.Mesh.Links, Peers: n.Peers.Stats, Status: n.Admin.LocalStatus, Ready: n.Admin.Ready,
 		Budget: n.budget, Admission: n.Admission.Stats, Buffers: n.Clients.Buffers,
 		Tracer: n.tracer, Security: n.security, WrongTokens: n.wrongTokens.Load, Logger: n.log,
+		CrossZoneBytes: n.Mesh.CrossZoneBytes,
 	}
 	if n.bucket != nil {
 		sources.BackupInterval = cfg.BackupInterval
@@ -24,7 +25,7 @@ func (n *node) attachMetrics(d *member.DataPath) {
 	n.metrics.Attach(observe.Cluster{
 		Coordinator: d.Coordinator.Counters(), Replica: d.Replica.Counters(), Repair: d.Repairer.Counters(),
 		Transfers: d.Topology.Counters(), Hints: d.Hints, Unreachable: d.Coordinator.Unreachable,
-		Held: d.Replica.Held, Backup: d.MeasureBackup,
+		Held: d.Replica.Held, Backup: d.MeasureBackup, Slow: d.Slow.Slow, Avoided: d.Slow.Avoided,
 		Purging: func() repair.Backlog { return n.PurgeBacklog(d) },
 	})
 }

@@ -103,6 +103,15 @@ groups:
           summary: '{{ $labels.instance }} has not been ready for 15 minutes'
           runbook: >-
             GET /readyz on its admin port lists the reasons and their fixes.
+      - alert: KaiNodeSlow
+        expr: avg_over_time(kai_slow[10m]) > 0.5
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.instance }} is slow, and the other nodes avoid it'
+          runbook: >-
+            Run kai doctor, and check the node's CPU, disk and network. If it stays slow, drain and replace it. Until
+            then, the failure of another replica makes requests wait for this one.
       - alert: KaiPartitionsUnreachable
         expr: max by (job) (kai_unreachable_partitions) > 0
         for: 1m

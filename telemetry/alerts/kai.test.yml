@@ -437,3 +437,20 @@ tests:
               runbook: >-
                 The disk is sound, and writes resume once there are descriptors. Raise the limit of open files with
                 prlimit, or in the service's configuration with a restart.
+  - name: one node stays slow; another is slow for two minutes
+    interval: 1m
+    input_series:
+      - {series: 'kai_slow{job="kai",instance="a"}', values: '0x10 1x20 0x20'}
+      - {series: 'kai_slow{job="kai",instance="b"}', values: '0x15 1 1 0x33'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: KaiNodeSlow, exp_alerts: []}
+      - eval_time: 25m
+        alertname: KaiNodeSlow
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: kai, instance: a}
+            exp_annotations:
+              summary: 'a is slow, and the other nodes avoid it'
+              runbook: >-
+                Run kai doctor, and check the node's CPU, disk and network. If it stays slow, drain and replace it.
+                Until then, the failure of another replica makes requests wait for this one.
+      - {eval_time: 45m, alertname: KaiNodeSlow, exp_alerts: []}

@@ -62,6 +62,8 @@ type Cluster struct {
 	Unreachable func() int
 	// Unloaded describes partitions that could not be loaded from the initial snapshot, if any.
 	Unloaded func() string
+	// Suffering reports whether the node is slow and its own clients suffer, and since when. It may be nil.
+	Suffering func() (since time.Time, suffering bool)
 
 	attached    time.Time
 	readyBefore bool // the node was ready in an earlier run
@@ -69,12 +71,12 @@ type Cluster struct {
 
 // Machine is the lifecycle of one node. It is safe for concurrent use. The state and the write gate take no lock.
 type Machine struct {
-	o        Options
-	current  atomic.Pointer[position]
-	cluster  atomic.Pointer[Cluster]
-	wasReady atomic.Bool
-	changed  chan struct{} // wakes Run
-	mu       sync.Mutex    // orders the reports
+	o          Options
+	current    atomic.Pointer[position]
+	cluster    atomic.Pointer[Cluster]
+	firstReady atomic.Pointer[time.Time] // nil until the node has been ready
+	changed    chan struct{}             // wakes Run
+	mu         sync.Mutex                // orders the reports
 }
 
 // position is the facts and the write gate that follows from them. It is replaced, never modified.

@@ -135,6 +135,9 @@ func (m *Machine) localObstacles(s *Status, c *Cluster) (reasons []string) {
 		reasons = append(reasons,
 			fmt.Sprintf("this node's disk has not responded for %s; check the device", s.DiskHang))
 	}
+	if m.shedsClients(s, c) {
+		reasons = append(reasons, slowReason)
+	}
 	switch state, _ := s.State(); {
 	case s.Seal == api.SealEnded:
 		reasons = append(reasons, "this node's cluster has ended: its seal is in the bucket")

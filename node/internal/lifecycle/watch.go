@@ -16,7 +16,7 @@ const (
 )
 
 // WasReady reports whether the node has been ready since it started.
-func (m *Machine) WasReady() bool { return m.wasReady.Load() }
+func (m *Machine) WasReady() bool { return m.firstReady.Load() != nil }
 
 // ReadyBefore reports whether the node was ready in an earlier run. Call it after Attach.
 func (m *Machine) ReadyBefore() bool { return m.cluster.Load().readyBefore }
@@ -27,7 +27,8 @@ func (m *Machine) Run(ctx context.Context) error {
 	last := loggedReadiness{at: time.Now()}
 	for {
 		s := m.Status()
-		if last = m.logReadiness(s, last); s.Ready && !m.wasReady.Swap(true) {
+		if last = m.logReadiness(s, last); s.Ready && !m.WasReady() {
+			m.firstReady.Store(new(time.Now()))
 			// If this write fails, the next start merely waits for all quorums.
 			m.o.Store.PutMeta(readyMark, []byte{1}, cluster.CommitFunc(func(error) {}))
 			if m.o.OnReady != nil {

@@ -9,6 +9,7 @@ import (
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/data/mesh"
+	"kai/node/internal/data/slow"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/pace"
@@ -30,6 +31,7 @@ type DataPath struct {
 	Replica     *replica.Replica
 	Coordinator *quorum.Coordinator
 	Pace        *pace.Table
+	Slow        *slow.Detector
 	Hints       *repair.Hints
 	Repairer    *repair.Repairer
 	Topology    *topology.Topology
@@ -98,6 +100,7 @@ func (m *Member) buildDataPath() (*DataPath, error) {
 		return nil, err
 	}
 	m.wireRepair(d)
+	m.wireSlow(d)
 	m.wireFlushSettlement(d)
 	sealable := seal.Cluster{
 		Founding: f, Replica: d.Replica, Level: d.Repairer.Level, Loading: func() bool { return m.data.Load() == nil },

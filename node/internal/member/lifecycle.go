@@ -17,7 +17,7 @@ func (m *Member) newLifecycle() *lifecycle.Machine {
 func (m *Member) attachLifecycle(d *DataPath) {
 	m.Lifecycle.Attach(lifecycle.Cluster{
 		Partitions: d.Founding.Partitions, Topology: d.Topology, Voting: d.Replica.Healthy,
-		Unreachable: d.Coordinator.Unreachable, Unloaded: d.Quarantine.Reason,
+		Unreachable: d.Coordinator.Unreachable, Unloaded: d.Quarantine.Reason, Suffering: d.Slow.Suffering,
 	})
 	d.add("supply", func(ctx context.Context) error {
 		d.Topology.AwaitReplicas(ctx, m.Lifecycle.ReadyBefore(), m.Drain.Census)

@@ -92,6 +92,7 @@ type Membership interface {
 	Confirm(context.Context) error
 	SetFull(bool)
 	SetHung(bool)
+	SetSlow(bool)
 	Boot() uint64
 	Admit(id ring.NodeID, boot, process uint64) error
 }

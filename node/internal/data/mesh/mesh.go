@@ -31,6 +31,7 @@ type Mesh struct {
 	local   atomic.Pointer[Local]                // nil until Attach
 	fixed   map[ring.NodeID]quorum.Replica       // see Fix
 	routing sync.Mutex                           // held while routes are computed and installed
+	zones   zoneMeter
 }
 
 type link struct {
@@ -55,7 +56,11 @@ func (m *Mesh) Run(ctx context.Context, members Membership, newClient func(ring.
 	start := func(info ring.NodeInfo) link {
 		ctx, stop := context.WithCancel(ctx)
 		l := link{newClient(info), stop}
-		running.Go(func() { _ = l.Run(ctx) }) // returns nil when ctx ends
+		m.zones.add(l.Client)
+		running.Go(func() {
+			_ = l.Run(ctx) // returns nil when ctx ends
+			m.zones.remove(l.Client)
+		})
 		return l
 	}
 	for {
@@ -72,6 +77,7 @@ func (m *Mesh) Run(ctx context.Context, members Membership, newClient func(ring.
 
 // follow starts a link for each new or readdressed node of v, and stops those of retired nodes.
 func (m *Mesh) follow(v *ring.View, start func(ring.NodeInfo) link) {
+	m.zones.setRemote(cluster.Remote(v))
 	changed, next := false, make(map[ring.NodeID]link, len(v.Nodes))
 	for id, l := range *m.links.Load() {
 		if m.retired(v, id) {

@@ -152,6 +152,7 @@ func checkNodes(a *assessment) outcome {
 		})
 	}
 	a.checkLinks()
+	a.flagSlow()
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == api.NodeDead && n.Report != nil }), problem{
 		id: "gossip_down", severity: api.SeverityWarning, detail: address,
 		one: "answers, but gossip reports it dead", many: "answer, but gossip reports them dead",

@@ -27,6 +27,8 @@ type Report struct {
 	Unloaded *Unloaded `json:"unloaded,omitempty"`
 	// DownLinks lists the first few peers to which the node has no link although gossip reports them alive.
 	DownLinks []string `json:"down_links,omitempty"`
+	// Suspects lists the peers that the node has avoided for most of the last seconds.
+	Suspects []string `json:"suspects,omitempty"`
 
 	DiskFailure string `json:"disk_failure,omitempty"`
 	DiskFull    bool   `json:"disk_full,omitempty"`
@@ -84,6 +86,8 @@ type Node struct {
 	// Report is nil if Silent gives a reason.
 	Report *Report
 	Silent string
+	// Slow is set if the node counts as slow, which gossip tells even if it gives no report.
+	Slow bool
 	// The node's clock is ahead of the local one by Skew, give or take Uncertainty.
 	Skew, Uncertainty time.Duration
 }

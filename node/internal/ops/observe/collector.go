@@ -57,6 +57,10 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 		records, bytes := data.Held()
 		s.emit("replica_records", float64(records))
 		s.emit("replica_record_bytes", float64(bytes))
+		s.emit("slow", oneIf(data.Slow()))
+		for _, link := range c.o.Links() {
+			s.emit("peer_avoided_ratio", data.Avoided(link.Node()), string(link.Node()))
+		}
 		data.Hints.Each(func(peer ring.NodeID, keys int) { s.emit("peer_hints", float64(keys), string(peer)) })
 	}
 	if c.o.BackupInterval > 0 {
@@ -197,6 +201,9 @@ func (s scrape) disk() {
 func (s scrape) links() {
 	s.emit("gossip_refused_total", float64(s.o.Membership().Unauthenticated))
 	s.emit("peer_handshakes_refused_total", float64(s.o.Peers().Unauthenticated))
+	sent, received := s.o.CrossZoneBytes()
+	s.emit("cross_zone_bytes_total", float64(sent), "sent")
+	s.emit("cross_zone_bytes_total", float64(received), "received")
 	for _, link := range s.o.Links() {
 		stats, peer := link.Stats(), string(link.Node())
 		s.emit("peer_up", oneIf(link.Healthy()), peer)

@@ -22,6 +22,7 @@ import (
 	"kai/node/quorum"
 	"kai/node/repair"
 	"kai/node/replica"
+	"kai/node/ring"
 	"kai/node/store"
 )
 
@@ -56,6 +57,8 @@ type Options struct {
 	Budget     limits.Budget
 	// Peers reports on incoming links.
 	Peers func() peer.Stats
+	// CrossZoneBytes counts the traffic of outgoing links to other zones.
+	CrossZoneBytes func() (sent, received uint64)
 	// Admission and Buffers report what clients wait for.
 	Admission   func() []admission.Stats
 	Buffers     func() (bytes int64, waiting int)
@@ -76,6 +79,9 @@ type Cluster struct {
 	Unreachable func() int
 	Held        func() (records, bytes uint64)
 	Purging     func() repair.Backlog
+	// Slow reports whether this node counts as slow, and Avoided for what share of the time it avoids a peer.
+	Slow    func() bool
+	Avoided func(ring.NodeID) float64
 	// Backup emits the backup stats, if there is a bucket.
 	Backup func(emit func(name string, v uint64))
 }

@@ -1,0 +1,39 @@
+package lifecycle
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A node is slow from its start until minute 15. Rollouts must see it ready at first, and again from time to time.
+func TestASlowNodeIsUnreadyWithPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, started := &fake{}, time.Now()
+		m := f.machine(nil)
+		m.Attach(Cluster{
+			Partitions: 64, Topology: f, Voting: func() bool { return true }, Unreachable: func() int { return 0 },
+			Unloaded:  func() string { return "" },
+			Suffering: func() (time.Time, bool) { return started, time.Since(started) < 15*time.Minute },
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() { _ = m.Run(ctx) }() // returns nil
+		var changes []time.Duration
+		for wasReady := true; time.Since(started) < time.Hour; time.Sleep(time.Second) {
+			s := m.Status()
+			if s.Ready != wasReady {
+				wasReady, changes = s.Ready, append(changes, time.Since(started))
+			}
+			if s.Ready == slices.Contains(s.Reasons, slowReason) || s.Lifecycle.State != string(Serving) {
+				t.Fatalf("after %s: %+v", time.Since(started), s)
+			}
+		}
+		if got := fmt.Sprint(changes); got != "[30s 10m30s 11m0s 15m0s]" {
+			t.Errorf("readiness changed at %s", got)
+		}
+	})
+}
