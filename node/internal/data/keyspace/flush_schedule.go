@@ -55,6 +55,9 @@ func (s *flushSchedule) locked(ctx context.Context, f func() error) error {
 // FlushAll removes every key, now or after delay, and cancels any delayed flush that is pending in the cluster.
 // Each removal is linearizable, but together they are not atomic.
 func (k *Keyspace) FlushAll(ctx context.Context, delay time.Duration) error {
+	if delay <= 0 {
+		defer k.barrier.raise(k.opts.RequestTimeout)()
+	}
 	if c := k.cluster.Load(); k.usesEras(c) {
 		return k.flushByEra(ctx, c, delay)
 	}

@@ -41,6 +41,8 @@ type Options struct {
 	// FlushAll says that clients may send flush_all. Requests then wait for the flush state if it may be out of date,
 	// as they always do once the cluster has been flushed.
 	FlushAll bool
+	// RequestTimeout bounds how long a flush_all holds back the writes of clients. The default is two seconds.
+	RequestTimeout time.Duration
 	// Tick is the interval of background work. The default is a second.
 	Tick time.Duration
 	// Wall decides which records have expired and when a delayed flush is due. The default is time.Now.
@@ -114,6 +116,7 @@ type Keyspace struct {
 	cluster  atomic.Pointer[Cluster]
 	schedule flushSchedule
 	flushes  flushTracker
+	barrier  flushBarrier
 }
 
 // New returns a Keyspace that refuses every operation until Attach is called. It starts nothing.
@@ -129,6 +132,9 @@ func New(opts Options) *Keyspace {
 	}
 	if opts.TimedEras == nil {
 		opts.TimedEras = func() bool { return false }
+	}
+	if opts.RequestTimeout == 0 {
+		opts.RequestTimeout = 2 * time.Second
 	}
 	if opts.Tick == 0 {
 		opts.Tick = time.Second

@@ -36,14 +36,17 @@ func (s *gated) Execute(ops []record.Op, results []record.Result) time.Duration 
 		}
 		s.inner = c.Open(s.client)
 	}
-	if !s.keys.trustsState() && !s.confirm(ops, results) {
-		return 0
-	}
 	var took time.Duration
+	if s.keys.barrier.running.Load() != nil && s.client.Caller != nil { // a flush's own writes have no Caller
+		took = s.keys.barrier.await(ops)
+	}
+	if !s.keys.trustsState() && !s.confirm(ops, results) {
+		return took
+	}
 	if why := s.keys.opts.Gate.Refusal(); why != nil {
-		took = s.executeReads(ops, results, why)
+		took += s.executeReads(ops, results, why)
 	} else {
-		took = s.inner.Execute(ops, results)
+		took += s.inner.Execute(ops, results)
 	}
 	if sampler := s.keys.opts.Sampler; sampler != nil && s.client.Caller != nil {
 		sampler.Observe(&s.countdown, ops, results)
