@@ -19,8 +19,12 @@ const (
 
 // bufferBudget bounds the grown read buffers of a server. Each size has its own slots, and a connection waits only for
 // a larger size than it holds. The largest size therefore never waits, and half-read requests cannot deadlock.
+//
+// With a spool, a request that is still arriving takes a slot only if one is free beyond the reserve, and otherwise
+// goes to the spool. Only complete requests wait, and the reserve moves at the pace of the Store, not of any client.
 type bufferBudget struct {
 	classes    []*bufferClass // by size; empty without a bound
+	blocked    atomic.Int32   // waiters that are incomplete, because the spool could not take them
 	evictAfter time.Duration
 }
 
@@ -28,16 +32,20 @@ type bufferBudget struct {
 type bufferClass struct {
 	size    int
 	slots   chan struct{} // one element for each buffer in use
+	reserve int           // slots that tryAcquire leaves free
 	waiting atomic.Int32
 }
 
-func (b *bufferBudget) init(p *bufferPool, bytes int64) {
+func (b *bufferBudget) init(p *bufferPool, bytes int64, spooled bool) {
 	b.evictAfter = evictAfter
 	for size := p.next(baseBuffer); size > 0 && bytes > 0; size = p.next(size) {
 		b.classes = append(b.classes, &bufferClass{size: size})
 	}
 	for _, class := range b.classes {
 		class.slots = make(chan struct{}, max(1, bytes/int64(len(b.classes)*class.size)))
+		if spooled {
+			class.reserve = (cap(class.slots) + 3) / 4
+		}
 	}
 }
 
@@ -54,14 +62,20 @@ func (b *bufferBudget) above(size int) *bufferClass {
 func (k *bufferClass) tryAcquire() bool {
 	select {
 	case k.slots <- struct{}{}:
-		return true
 	default:
 		return false
 	}
+	if cap(k.slots)-len(k.slots) < k.reserve { // checked afterwards, so that two connections cannot both pass
+		<-k.slots
+		return false
+	}
+	return true
 }
 
-// Buffers returns the bytes of grown read buffers under Options.BufferBytes, and how many connections wait for one.
+// Buffers returns the bytes of grown read buffers under Options.BufferBytes, and how many connections wait for one or
+// for the memory of a long line.
 func (s *Server) Buffers() (bytes int64, waiting int) {
+	waiting = int(s.lines.waiting.Load())
 	for _, class := range s.large.classes {
 		bytes += int64(len(class.slots) * class.size)
 		waiting += int(class.waiting.Load())
@@ -73,10 +87,13 @@ func (s *Server) Buffers() (bytes int64, waiting int) {
 type hold struct {
 	class *bufferClass // whose slot the read buffer takes; nil for the base buffer
 	// since is when the connection began to wait for its client in the middle of a large request or a reply, by
-	// monotonic; 0 while it does not.
+	// monotonic; 0 while it does not. It is negated for a request that left the reserve alone: see awaitRequest.
 	since   atomic.Int64
 	evicted atomic.Bool
 	overdue bool // the next request has waited for its buffer for longer than the request timeout
+	waited  bool // the slot came from awaitSlot, so it may be a reserved one
+	// deferReply keeps flush from writing, and so from waiting for the client; see answerSpooled.
+	deferReply bool
 }
 
 var processStart = time.Now()
@@ -87,6 +104,16 @@ func monotonic() int64 { return int64(time.Since(processStart)) | 1 }
 func (h *hold) awaitClient() {
 	if h.since.Load() == 0 {
 		h.since.Store(monotonic())
+	}
+}
+
+// awaitRequest is awaitClient for the rest of a request. Unless that may hold a reserved slot, it is in nobody's way
+// while the spool has room.
+func (h *hold) awaitRequest() {
+	if h.waited {
+		h.awaitClient()
+	} else if h.since.Load() == 0 {
+		h.since.Store(-monotonic())
 	}
 }
 
@@ -102,62 +129,77 @@ func (h *hold) exchange(class *bufferClass) {
 		<-h.class.slots
 		h.resume()
 	}
-	h.class = class
+	h.class, h.waited = class, false
 }
 
 // contended reports that another connection waits for the slot.
 func (h *hold) contended() bool { return h.class != nil && h.class.waiting.Load() > 0 }
 
-// fitBuffer grows or shrinks the read buffer within the budget. The connection reads nothing while it waits for a
-// slot, which slows its client down. It reports false if the server stopped meanwhile.
+// fitBuffer grows or shrinks the read buffer within the budget, or empties it into the spool. The connection reads
+// nothing while it waits for a slot, which slows its client down. If it reports false, the connection has been told
+// why it ends.
 func (c *conn) fitBuffer() bool {
 	pool, pending := &c.server.buffers, c.w-c.r
 	switch next := c.server.large.above(len(c.in)); {
+	case c.spooling():
+		if pending == len(c.in) && !c.divert() && !c.unspool(1, false) {
+			return false
+		}
 	case c.hold.contended() && pending == 0:
-		pool.move(c.work, c.base[:])
-		c.hold.exchange(nil)
+		c.shrink()
 	case next == nil || c.stranger:
 	case pending == len(c.in):
-		if !next.tryAcquire() && !c.awaitSlot(next) {
+		if next.tryAcquire() {
+			c.hold.exchange(next)
+		} else if c.divert() {
+			break
+		} else if !c.awaitSlot(next, false) {
 			return false
 		}
 		pool.grow(c.work)
-		c.hold.exchange(next)
 	case len(c.in) == baseBuffer && c.w == baseBuffer && c.need > 0 && next.tryAcquire():
 		// A pipeline of values has filled the buffer. A larger one lets more of them share a round trip and a sync.
 		pool.grow(c.work)
 		c.hold.exchange(next)
 	}
-	if c.hold.class != nil {
-		c.hold.awaitClient()
+	if c.hold.class != nil || c.spooling() {
+		c.hold.awaitRequest()
 	}
 	return true
 }
 
-// space returns where the next read goes. While others wait for the buffer it ends with the current request, so that
-// the buffer becomes empty and can be passed on.
+// space returns where the next read goes. It ends with the current request if that is spooled, or while others wait
+// for the buffer, so that the buffer becomes empty and can be passed on.
 func (c *conn) space() []byte {
-	if end := c.r + c.need; c.hold.contended() && end > c.w && end < len(c.in) {
+	if end := c.r + c.need; end > c.w && end < len(c.in) && (c.hold.contended() || c.spooling()) {
 		return c.in[c.w:end]
 	}
 	return c.in[c.w:]
 }
 
-// awaitSlot fails only at shutdown: slots go in order of arrival, and evictStalled keeps them moving.
-func (c *conn) awaitSlot(class *bufferClass) bool {
+// awaitSlot exchanges the connection's slot for one of class. It fails only at shutdown, and then tells the client:
+// slots go in order of arrival, and evictStalled keeps them moving.
+func (c *conn) awaitSlot(class *bufferClass, complete bool) bool {
 	c.hold.resume()
 	class.waiting.Add(1)
 	defer class.waiting.Add(-1)
+	if !complete {
+		c.server.large.blocked.Add(1)
+		defer c.server.large.blocked.Add(-1)
+	}
 	began, stopping := time.Now(), c.owner.ctx.Done()
 	var drained <-chan time.Time
 	for {
 		select {
 		case class.slots <- struct{}{}:
+			c.hold.exchange(class)
+			c.hold.waited = true
 			c.hold.overdue = c.hold.overdue || time.Since(began) > c.server.opt.RequestTimeout
 			return true
 		case <-stopping:
 			stopping, drained = nil, time.After(c.server.opt.DrainTimeout)
 		case <-drained:
+			c.closeWith(causeShuttingDown, lineShuttingDown)
 			return false
 		}
 	}
@@ -186,15 +228,19 @@ func (c *conn) openSession() {
 }
 
 // evictStalled closes the connections whose clients have left a large request incomplete, or a reply unread, for too
-// long, if other requests are waiting for memory.
+// long, if other requests are waiting for memory that this could free.
 func (l *listening) evictStalled() {
 	s := l.server
 	if _, waiting := s.Buffers(); waiting == 0 && (s.opt.Starved == nil || !s.opt.Starved()) {
 		return
 	}
-	now := monotonic()
+	now, blocked := monotonic(), s.large.blocked.Load() > 0
 	l.each(func(c *conn) {
-		if since := c.hold.since.Load(); since != 0 && now-since >= int64(s.large.evictAfter) {
+		since := c.hold.since.Load()
+		if since < 0 && blocked {
+			since = -since
+		}
+		if since > 0 && now-since >= int64(s.large.evictAfter) {
 			c.hold.evicted.Store(true)
 			c.nc.SetDeadline(time.Unix(1, 0))
 		}

@@ -25,8 +25,9 @@ const (
 // server's pool when bytes arrive, and goes back when the connection waits with nothing pending.
 type work struct {
 	base    [baseBuffer]byte
-	in      []byte // base, or a grown buffer
-	r, w    int    // in[r:w] is read but not consumed
+	in      []byte  // base, or a grown buffer
+	r, w    int     // in[r:w] is read but not consumed
+	upload  spooled // the beginning of the request at in[r], if it is in the spool; conn.need excludes it
 	out     []byte
 	entries []entry
 	// ops and results grow with the batches that are seen, to maxBatch.
@@ -95,24 +96,23 @@ func (p *bufferPool) room(w *work) bool {
 
 // grow moves what is pending to the next larger buffer. It fails when in has reached its limit.
 func (p *bufferPool) grow(w *work) bool {
-	size := baseBuffer
-	for class := range p.grown {
-		from := size
-		if size = p.next(size); size == 0 {
-			return false
-		}
-		if from < len(w.in) {
-			continue
-		}
-		b, _ := p.grown[class].Get().(*[]byte)
-		if b == nil {
-			m := make([]byte, size)
-			b = &m
-		}
-		p.move(w, *b)
-		return true
+	size := p.next(len(w.in))
+	if size > 0 {
+		p.move(w, p.take(size))
 	}
-	return false
+	return size > 0
+}
+
+// take returns a grown buffer of a size that next has returned.
+func (p *bufferPool) take(size int) []byte {
+	class := 0
+	for s := p.next(baseBuffer); s < size; s = p.next(s) {
+		class++
+	}
+	if b, _ := p.grown[class].Get().(*[]byte); b != nil {
+		return *b
+	}
+	return make([]byte, size)
 }
 
 // move replaces the read buffer by to, which takes what is pending.

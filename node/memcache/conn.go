@@ -108,7 +108,7 @@ func (c *conn) releaseValues() {
 
 // flush writes the reply buffer. It reports false when the client is gone.
 func (c *conn) flush() bool {
-	if len(c.out) == 0 {
+	if len(c.out) == 0 || c.hold.deferReply {
 		c.addCounts()
 		return true
 	}

@@ -91,6 +91,11 @@ type Options struct {
 	MaxConnections int
 	// BufferBytes bounds the read buffers that connections hold for large requests; 0 means no bound.
 	BufferBytes int64
+	// SpoolDir is a directory for the requests that are still arriving when no read buffer is free, so that slow
+	// clients delay nobody else. SpoolBytes returns how large their file may grow now, and must not block. Unless both
+	// are set, such requests wait for a buffer.
+	SpoolDir   string
+	SpoolBytes func() int64
 	// Starved reports that requests are waiting for memory that the Store holds for unwritten replies. It may be nil.
 	Starved func() bool
 	// Expiration allows an exptime other than 0 (KAI_EXPIRATION).
@@ -161,6 +166,7 @@ type Server struct {
 	lines    lineBudget
 	dumps    atomic.Int32 // listings under way
 	large    bufferBudget
+	spool    spool
 	guard    *guard // nil without Options.Security
 
 	mu     sync.Mutex
@@ -178,7 +184,8 @@ func NewServer(o Options) *Server {
 		conns:   make(map[*conn]struct{}),
 	}
 	s.buffers.max = max(maxLine, maxShortLine+o.MaxValueBytes+2)
-	s.large.init(&s.buffers, o.BufferBytes)
+	s.spool.init(&o)
+	s.large.init(&s.buffers, o.BufferBytes, s.spool.enabled())
 	s.lines = lineBudget{shared: make(chan struct{}, sharedChunks), overdraft: make(chan struct{}, 1)}
 	if security := &s.opt.Security; security.enabled() {
 		s.guard = &guard{tls: security.tlsConfig(), admitWithin: admitWithin}

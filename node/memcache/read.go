@@ -82,8 +82,15 @@ func (c *conn) step() rawio.Then {
 		return rawio.Wait
 	}
 	full := n == len(space)
-	if err != nil || !c.answer(n) {
+	if err != nil {
 		c.countStall(err)
+		return rawio.End
+	}
+	if c.spooling() {
+		if !c.answerSpooled(n) {
+			return rawio.End
+		}
+	} else if !c.answer(n) {
 		return rawio.End
 	}
 	if !rawio.ShortIsAll || full || c.tls != nil && c.tls.pending() || !c.trust.wait() {
@@ -109,7 +116,11 @@ func (c *conn) read() error {
 		return errDone
 	}
 	n, err := c.nc.Read(c.space())
-	if n > 0 && !c.answer(n) {
+	answer := c.answer
+	if c.spooling() {
+		answer = c.answerSpooled
+	}
+	if n > 0 && !answer(n) {
 		return errDone
 	}
 	return err
@@ -123,7 +134,6 @@ func (c *conn) ready() bool {
 	}
 	if c.need > 0 || c.w == len(c.in) || c.hold.class != nil {
 		if !c.fitBuffer() {
-			c.closeWith(causeShuttingDown, lineShuttingDown)
 			return false
 		}
 	}
@@ -136,13 +146,14 @@ func (c *conn) ready() bool {
 
 // rest gives the buffer back if no request is under way.
 func (c *conn) rest() {
-	if c.r == c.w && (c.tls == nil || !c.tls.records.partial()) {
+	if c.r == c.w && !c.spooling() && (c.tls == nil || !c.tls.records.partial()) {
 		c.putWork()
 	}
 }
 
 func (c *conn) putWork() {
 	c.hold.exchange(nil)
+	c.server.spool.truncate(&c.upload, 0)
 	c.server.buffers.put(c.work)
 	c.work = nil
 }

@@ -101,7 +101,7 @@ func (c *conn) continueGet() {
 		next, _ := word(more)
 		g.keys, g.active = more, len(next) > 0
 		if !g.active && c.long != nil {
-			g.keys = c.long.nextChunk()
+			g.keys = c.nextChunk()
 			g.active = g.keys != nil
 		}
 		c.op(record.Op{Kind: kind, Key: key, Expiry: g.expiry}, entry{form: form, last: !g.active})

@@ -65,23 +65,19 @@ func (c *conn) permit(op *record.Op, e *entry) bool {
 
 // getDenial is denial for all keys of a retrieval, including the rest of a long line.
 func (c *conn) getDenial(keys []byte, touch bool) string {
-	kind, chunks := record.Get, [][]byte(nil)
+	kind := record.Get
 	if touch {
 		kind = record.GetAndTouch
 	}
-	if c.long != nil {
-		chunks = c.long.chunks
-	}
-	for {
+	for i := 0; ; i++ {
 		for key, more := word(keys); len(key) > 0; key, more = word(more) {
 			if line := c.denial(key, kind, 0); line != "" {
 				return line
 			}
 		}
-		if len(chunks) == 0 {
+		if keys = c.chunkAt(i); keys == nil {
 			return ""
 		}
-		keys, chunks = chunks[0], chunks[1:]
 	}
 }
 

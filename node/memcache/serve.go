@@ -47,6 +47,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		<-closed // the port is free when Serve returns
 	}
 	l.drain()
+	s.spool.trim()
 	return err
 }
 

@@ -60,6 +60,7 @@ func (l *listening) sweep(ctx context.Context) {
 			return
 		case <-ticker.C:
 			l.evictStalled()
+			l.server.spool.trim()
 			l.server.expelOverdue()
 			l.each(func(c *conn) {
 				if rawio.ShortIsAll && c.trust.overdue() && c.source.Over() {

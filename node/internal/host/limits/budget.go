@@ -97,6 +97,10 @@ func (b Budget) Window() int64 {
 	return min(headroom/8, b.LinkQueue/2)
 }
 
+// SpoolBytes bounds the file for requests that are still arriving when Budget.Requests is in use. room is what the
+// store may still write. The upper bound holds a value of the default size limit for each of 4,096 connections.
+func SpoolBytes(room int64) int64 { return min(room/4, 4<<30) }
+
 // BackgroundShares are the parts of Budget.Background.
 type BackgroundShares struct {
 	ChangeIndex, Preload int64
