@@ -30,7 +30,7 @@ func (m *Member) wireRequests() {
 	m.Keys = keyspace.New(tuned(m, keyspace.Options{
 		Self: self, Gate: m.Lifecycle, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration,
 		Upgraded: m.upgrade.Reached(upgrade.V2), TimedEras: m.upgrade.Reached(upgrade.V3), FlushAll: cfg.FlushAll,
-		Sampler: m.Sampler, Wall: m.o.Wall, Logger: m.log,
+		RequestTimeout: cfg.RequestTimeout, Sampler: m.Sampler, Wall: m.o.Wall, Logger: m.log,
 	}))
 	m.Peers = peer.NewServer(tuned(m, peer.ServerOptions{
 		Handler: m, Identity: m.peerIdentity, Admit: m.admitPeer, Logger: m.log,
@@ -50,6 +50,7 @@ func (m *Member) wireRequests() {
 		Open: m.Admission.Open, Admin: memcacheAdmin{m}, Logger: m.log,
 		Lister: m.Keys, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
 		BufferBytes: m.o.Budget.Requests, Starved: m.Admission.Starved,
+		SpoolDir: cfg.DataDir, SpoolBytes: func() int64 { return limits.SpoolBytes(m.o.Usage().Room) },
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
 		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
 		Upgraded:       m.upgrade.Reached(upgrade.V2),
