@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"net/netip"
 	"sync"
 	"time"
 )
@@ -140,23 +139,4 @@ func measureRoundTrip(ctx context.Context, roundTrip time.Duration) (time.Durati
 		times = append(times, float64(time.Since(begun)))
 	}
 	return time.Duration(median(times)), nil
-}
-
-// behindProxy starts a proxy on addr, where the peers expect a server, and returns the address on which that server
-// must listen instead: the same port of the next loopback address. Without a round trip to add, it returns addr.
-func (s *system) behindProxy(addr string) (string, error) {
-	if s.roundTrip == 0 {
-		return addr, nil
-	}
-	public, err := netip.ParseAddrPort(addr)
-	if err != nil {
-		return "", err
-	}
-	hidden := netip.AddrPortFrom(public.Addr().Next(), public.Port()).String()
-	p, err := startDelayProxy(addr, hidden, s.roundTrip)
-	if err != nil {
-		return "", err
-	}
-	s.proxies = append(s.proxies, p)
-	return hidden, nil
 }

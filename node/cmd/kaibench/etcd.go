@@ -20,6 +20,9 @@ func (s *system) etcd(ctx context.Context, binary string) error {
 		return err
 	}
 	s.targets = addrs[:3]
+	if err := s.delayPeers(ctx, addrs[3:]); err != nil {
+		return err
+	}
 	var members []string
 	for n, peer := range addrs[3:] {
 		members = append(members, fmt.Sprintf("etcd-%c=http://%s", 'a'+n, peer))
@@ -27,13 +30,9 @@ func (s *system) etcd(ctx context.Context, binary string) error {
 	for n, member := range members {
 		name, peer, _ := strings.Cut(member, "=")
 		client := "http://" + s.targets[n]
-		listen, err := s.behindProxy(addrs[3+n])
-		if err != nil {
-			return err
-		}
 		cmd := exec.Command(binary, "--name", name, "--data-dir", filepath.Join(s.dir, name),
 			"--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", "http://"+listen, "--initial-advertise-peer-urls", peer,
+			"--listen-peer-urls", "http://"+s.peerListen(addrs[3+n]), "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", strings.Join(members, ","), "--logger", "zap", "--log-level", "error")
 		cmd.Env = []string{} // ETCD_ variables would change what is measured
 		if err := s.run(name, cmd); err != nil {

@@ -58,7 +58,7 @@ func faultsCommand(ctx context.Context, args []string, out, note io.Writer) erro
 func parseFaultPlan(args []string, note io.Writer) (*faultPlan, error) {
 	p := &faultPlan{plan: plan{load: defaultLoad()}}
 	l := &p.load
-	l.Targets, l.Conns, l.Gets, l.Keys, l.Duration = []string{"-"}, 64, 80, 10_000, 8*time.Second
+	l.Targets, l.Conns, l.Gets, l.Keys, l.Duration = []string{"-"}, 64, 80, 5000, 8*time.Second
 	var names []string
 	for _, f := range faults {
 		names = append(names, f.name)
@@ -223,9 +223,11 @@ func (p *faultPlan) measureFault(ctx context.Context, s *system, f fault) (cell 
 		}
 		close(injected)
 	}()
+	begun, cpu := time.Now(), s.proxyCPU()
 	res, err := run(&l, ctx)
 	stop()
 	others := &system{procs: slices.Delete(slices.Clone(s.procs), sick, sick+1)}
 	cell = faultCell{system: s.name, delay: s.roundTrip, fault: f, result: res}
+	cell.proxyLoad = float64(s.proxyCPU()-cpu) / float64(time.Since(begun))
 	return cell, cmp.Or(err, <-injected, others.alive(), res.fault())
 }

@@ -23,14 +23,16 @@ type faultCell struct {
 	delay  time.Duration
 	fault  fault
 	result Result
+
+	proxyLoad float64 // in cores
 }
 
 // String is the cell's progress line.
 func (c faultCell) String() string {
 	all := c.result.all
-	line := fmt.Sprintf("%-20s %-8s %-7s  p50 %6s  p99 %6s  max %6s ms  generator %3.0f µs CPU/op  %d errors",
+	line := fmt.Sprintf("%-20s %-8s %-7s  p50 %6s  p99 %6s  max %6s ms  proxy %2.0f%% CPU  %d errors",
 		c.system, networkName(c.delay), c.fault.name, milliseconds(all.P50), milliseconds(all.P99),
-		milliseconds(all.Max), c.result.LoaderCPU, c.result.Errors())
+		milliseconds(all.Max), 100*c.proxyLoad, c.result.Errors())
 	if c.result.FirstFault != "" {
 		line += ", such as " + c.result.FirstFault
 	}

@@ -76,6 +76,8 @@ func command(ctx context.Context, args []string, out, note io.Writer) int {
 		err = scaleCommand(ctx, args[1:], out, note)
 	case "faults":
 		err = faultsCommand(ctx, args[1:], out, note)
+	case "delay":
+		err = delayCommand(ctx, args[1:], out, note)
 	case "help", "-h", "-help", "--help":
 		fmt.Fprint(out, usage)
 	default:

@@ -22,22 +22,35 @@ type process struct {
 
 // run starts one of the system's processes, with its output in a file of the system's directory.
 func (s *system) run(name string, cmd *exec.Cmd) error {
-	p := &process{name: name, cmd: cmd, log: filepath.Join(s.dir, name+".log"), done: make(chan struct{})}
+	p, err := startProcess(name, cmd, s.dir)
+	if err == nil {
+		s.procs = append(s.procs, p)
+	}
+	return err
+}
+
+func startProcess(name string, cmd *exec.Cmd, dir string) (*process, error) {
+	p := &process{name: name, cmd: cmd, log: filepath.Join(dir, name+".log"), done: make(chan struct{})}
 	out, err := os.Create(p.log)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer out.Close()
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = out, out, childAttributes()
 	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("start %s: %w", name, err)
+		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
 	go func() {
 		p.err = cmd.Wait()
 		close(p.done)
 	}()
-	s.procs = append(s.procs, p)
-	return nil
+	return p, nil
+}
+
+// kill ends the process, even a paused one, and waits for it.
+func (p *process) kill() {
+	_ = p.cmd.Process.Kill() // it may have ended already
+	<-p.done
 }
 
 // await polls ready until it says yes. It fails when the process ends, ctx ends, or the time is up;

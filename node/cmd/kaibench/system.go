@@ -29,8 +29,8 @@ type system struct {
 	tls     protection
 	claim   net.Listener // see reserve
 
-	roundTrip time.Duration // added between its nodes, by proxies
-	proxies   []*delayProxy
+	roundTrip time.Duration // added between its nodes, by proxy
+	proxy     *process
 }
 
 // signal sends sig to all processes of the system.
@@ -145,11 +145,10 @@ func (s *system) launch(ctx context.Context, binary, dir string) (err error) {
 // close kills the system's processes, even paused ones, and removes its files.
 func (s *system) close() {
 	for _, p := range s.procs {
-		_ = p.cmd.Process.Kill() // it may have ended already
-		<-p.done
+		p.kill()
 	}
-	for _, p := range s.proxies {
-		p.close()
+	if s.proxy != nil {
+		s.proxy.kill()
 	}
 	if s.claim != nil {
 		s.claim.Close()
@@ -210,6 +209,13 @@ func (s *system) kai(ctx context.Context, binary string) error {
 	if err != nil {
 		return err
 	}
+	var peers []string
+	for own := range slices.Chunk(ports, nodePorts) {
+		peers = append(peers, own[1])
+	}
+	if err := s.delayPeers(ctx, peers); err != nil {
+		return err
+	}
 	env := append(bootstrapEnv(ports, nodes), "KAI_CLUSTER="+s.name, "KAI_DURABILITY="+parts[2], "KAI_QUORUM=3:2:2")
 	env = append(env, s.tls.kaiEnv...)
 	if strings.HasSuffix(s.name, untraced) {
@@ -242,10 +248,7 @@ func bootstrapEnv(ports []string, nodes int) []string {
 // runNode starts the system's next Kai node on its share of ports, without waiting for it. env overrides its settings.
 func (s *system) runNode(name string, cmd *exec.Cmd, ports, env []string) error {
 	own := ports[nodePorts*len(s.procs):]
-	peer, err := s.behindProxy(own[1])
-	if err != nil {
-		return err
-	}
+	peer := s.peerListen(own[1])
 	host, _, _ := net.SplitHostPort(own[1])
 	cmd.Env = slices.Concat(baseEnv(), []string{
 		"KAI_LISTEN=" + own[0], "KAI_PEER_LISTEN=" + peer, "KAI_GOSSIP_LISTEN=" + own[2], "KAI_ADVERTISE=" + host,
