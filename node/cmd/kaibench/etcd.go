@@ -68,7 +68,8 @@ func etcdLeader(ctx context.Context, addrs []string) (int, error) {
 		if err := errors.Join(conn.Invoke(ctx, methodStatus, new([]byte), &status), conn.Close()); err != nil {
 			return 0, err
 		}
-		if id := varintField(status, fieldLeader); id != 0 && id == varintField(field(status, fieldHeader), fieldMember) {
+		leader := varintField(status, fieldLeader)
+		if leader != 0 && leader == varintField(field(status, fieldHeader), fieldMember) {
 			return n, nil
 		}
 	}
