@@ -107,10 +107,10 @@ func measureRoundTrip(ctx context.Context, roundTrip time.Duration) (time.Durati
 	if err != nil {
 		return 0, err
 	}
-	defer echo.Close()
+	defer func() { _ = echo.Close() }()
 	go func() {
 		if nc, err := echo.Accept(); err == nil {
-			defer nc.Close()
+			defer func() { _ = nc.Close() }()
 			for b := make([]byte, 1); err == nil; {
 				if _, err = nc.Read(b); err == nil {
 					_, err = nc.Write(b)
@@ -127,7 +127,7 @@ func measureRoundTrip(ctx context.Context, roundTrip time.Duration) (time.Durati
 	if err != nil {
 		return 0, err
 	}
-	defer nc.Close()
+	defer func() { _ = nc.Close() }()
 	var times []float64
 	for b, first := []byte{0}, time.Now(); len(times) < 3 || time.Since(first) < 200*time.Millisecond; {
 		begun := time.Now()

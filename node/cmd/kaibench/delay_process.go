@@ -34,7 +34,7 @@ func delayCommand(ctx context.Context, args []string, out, note io.Writer) error
 		}
 		defer p.close()
 	}
-	fmt.Fprintln(out, delayReady)
+	_, _ = fmt.Fprintln(out, delayReady)
 	<-ctx.Done()
 	return nil
 }

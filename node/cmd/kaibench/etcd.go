@@ -48,7 +48,7 @@ func etcdStores(ctx context.Context, addr string) bool {
 	if err != nil {
 		return false
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
 	message := appendField(nil, fieldKey, []byte(keyPrefix+"awake"))

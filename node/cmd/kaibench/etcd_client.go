@@ -87,7 +87,7 @@ func (l Load) withEtcd(use func([]*etcdClient) error) error {
 		if err != nil {
 			return err
 		}
-		defer conn.Close()
+		defer func() { _ = conn.Close() }()
 		conn.Connect()
 		all = append(all, &etcdClient{client: c, conn: conn})
 	}

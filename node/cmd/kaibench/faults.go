@@ -37,7 +37,7 @@ func faultsCommand(ctx context.Context, args []string, out, note io.Writer) erro
 		command: shellJoin(append([]string{"kaibench", "faults"}, args...)), machine: machine(p.dir), plan: p,
 	}
 	for _, why := range p.dropUnavailable() {
-		fmt.Fprintln(note, "SKIPPED:", why)
+		_, _ = fmt.Fprintln(note, "SKIPPED:", why)
 		r.notes = append(r.notes, "Skipped: "+why+".")
 	}
 	if len(p.systems) == 0 {
@@ -143,7 +143,7 @@ func (p *faultPlan) measureNetwork(ctx context.Context, r *faultReport, delay ti
 		}
 		text := fmt.Sprintf("With %s, peer links pass through a proxy whose median round trip is %s ms when idle.",
 			networkName(delay), milliseconds(float64(got.Microseconds())))
-		fmt.Fprintln(note, text)
+		_, _ = fmt.Fprintln(note, text)
 		r.notes = append(r.notes, text)
 	}
 	for _, name := range p.systems {
@@ -152,7 +152,7 @@ func (p *faultPlan) measureNetwork(ctx context.Context, r *faultReport, delay ti
 				cell, err := p.measureFault(ctx, s, f)
 				if err == nil {
 					r.cells = append(r.cells, cell)
-					fmt.Fprintln(note, cell)
+					_, _ = fmt.Fprintln(note, cell)
 				}
 				return err
 			})
@@ -171,7 +171,7 @@ func (p *faultPlan) measureNetwork(ctx context.Context, r *faultReport, delay ti
 				}
 				cell.system, cell.delay = name, delay
 				r.quiet = append(r.quiet, cell)
-				fmt.Fprintln(note, cell)
+				_, _ = fmt.Fprintln(note, cell)
 			}
 			return nil
 		})

@@ -186,7 +186,7 @@ func converse(ctx context.Context, target string, talk func(net.Conn, *bufio.Rea
 	if err != nil {
 		return err
 	}
-	defer nc.Close()
+	defer func() { _ = nc.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = nc.Close() })()
 	err = talk(nc, bufio.NewReaderSize(nc, 64<<10))
 	return cmp.Or(ctx.Err(), err)

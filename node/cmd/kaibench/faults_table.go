@@ -60,24 +60,26 @@ func (r *faultReport) slowdown(c faultCell) *float64 {
 
 // print writes the report as Markdown.
 func (r *faultReport) print(out io.Writer) {
-	row := func(cells ...string) { fmt.Fprintf(out, "| %s |\n", strings.Join(cells, " | ")) }
-	fmt.Fprintf(out, "\n`%s`\n\n%s\n", r.command, r.machine)
+	printf := func(format string, args ...any) { _, _ = fmt.Fprintf(out, format, args...) }
+	row := func(cells ...string) { printf("| %s |\n", strings.Join(cells, " | ")) }
+	printf("\n`%s`\n\n%s\n", r.command, r.machine)
 	for _, note := range r.notes {
-		fmt.Fprintf(out, "\n%s\n", note)
+		printf("\n%s\n", note)
 	}
 	if l := r.plan.load; len(r.cells) > 0 {
-		fmt.Fprintf(out, "\n%.0f requests a second with %d%% sets, on %d connections to two of three nodes, for %v.\n"+
+		printf("\n%.0f requests a second with %d%% sets, on %d connections to two of three nodes, for %v.\n"+
 			"Each row has a new cluster, and its fault begins after %v.\n"+
-			"Latency counts from when a request was due, and includes failed requests.\n",
-			l.Rate, 100-l.Gets, l.Conns, l.Duration, l.Duration/8)
+			"Latency counts from when a request was due, and includes failed requests.\n"+
+			"A request fails if it has no reply %v after the end of the row.\n",
+			l.Rate, 100-l.Gets, l.Conns, l.Duration, l.Duration/8, grace)
 		if slices.Contains(r.plan.systems, etcdName) {
 			role := "the leader"
 			if r.plan.follower {
 				role = "a follower"
 			}
-			fmt.Fprintf(out, "In etcd the third node is %s. Every Kai node coordinates a third of the keys.\n", role)
+			printf("In etcd the third node is %s. Every Kai node coordinates a third of the keys.\n", role)
 		}
-		fmt.Fprint(out, "\n| Between nodes | System | The third node | p99, ms | p99 ÷ healthy p99 | Maximum, ms "+
+		printf("\n| Between nodes | System | The third node | p99, ms | p99 ÷ healthy p99 | Maximum, ms " +
 			"| Errors |\n|---|---|---|--:|--:|--:|--:|\n")
 	}
 	for _, c := range r.cells {
@@ -85,7 +87,7 @@ func (r *faultReport) print(out io.Writer) {
 			milliseconds(c.result.all.Max), fmt.Sprint(c.result.Errors()))
 	}
 	if len(r.quiet) > 0 {
-		fmt.Fprintf(out, "\nPipelines of %d sets and a no-op on one connection; medians of %d alternating rounds.\n\n"+
+		printf("\nPipelines of %d sets and a no-op on one connection; medians of %d alternating rounds.\n\n"+
 			"| Between nodes | System | Protocol | Quiet sets/s | Sets/s with replies | Ratio |\n"+
 			"|---|---|---|--:|--:|--:|\n", pipelineSets, r.plan.rounds)
 	}

@@ -15,7 +15,7 @@ func TestDelayProxyKeepsBytesAndClose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer ln.Close()
+	defer func() { _ = ln.Close() }()
 	sent := printable(rand.New(rand.NewPCG(1, 1)), 2*delayChunks*delayChunkSize)
 	go func() {
 		if nc, err := ln.Accept(); err == nil {
@@ -32,7 +32,7 @@ func TestDelayProxyKeepsBytesAndClose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer nc.Close()
+	defer func() { _ = nc.Close() }()
 	if got, err := io.ReadAll(nc); err != nil || !bytes.Equal(got, sent) {
 		t.Errorf("received %d of %d bytes, or other bytes: %v", len(got), len(sent), err)
 	}
