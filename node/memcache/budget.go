@@ -224,7 +224,9 @@ func (c *conn) gaveUp() bool {
 
 func (c *conn) openSession() {
 	c.caller.Peer, c.caller.Client = c.nc.RemoteAddr(), c.client
-	c.session = c.server.opt.Open(session.Client{Caller: &c.caller, Abandoned: c.abandoned})
+	c.session = c.server.opt.Open(session.Client{
+		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.inOrder },
+	})
 }
 
 // evictStalled closes the connections whose clients have left a large request incomplete, or a reply unread, for too

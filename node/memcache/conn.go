@@ -55,6 +55,7 @@ type conn struct {
 	binary           bool          // the first byte was that of a binary request
 	request          binaryRequest // the binary request that is being parsed
 	followsUp        bool          // the client has sent a command that may need followUp
+	inOrder          bool          // the group that is being executed is an ordered one
 	usesNoreply      bool          // the client has sent a noreply operation
 	retriesSpent     bool          // see retryNoreply
 	writeErr         error         // of the first write that failed; nothing is written after it

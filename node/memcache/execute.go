@@ -46,7 +46,10 @@ func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
 			c.get.failed = !e.last
 			entries, ops = entries[1:], ops[1:]
 		default:
-			n := c.server.groupLen(entries, ops)
+			n := c.server.orderedLen(entries, ops)
+			if c.inOrder = n > 0; n == 0 {
+				n = c.server.groupLen(entries, ops)
+			}
 			if c.followsUp {
 				n = claimSafeLen(entries[:n], ops[:n])
 			}
@@ -110,6 +113,10 @@ func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result,
 			c.openSession()
 		}
 		took = c.session.Execute(ops, results)
+	}
+	if c.inOrder {
+		n := triedInOrder(results)
+		entries, ops, results, c.inOrder = entries[:n], ops[:n], results[:n], false
 	}
 	if noreply {
 		took += c.retryNoreply(entries, ops, results)

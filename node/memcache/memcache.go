@@ -107,6 +107,8 @@ type Options struct {
 	Upgraded func() bool
 	// Order selects which pipelined commands may run concurrently (KAI_PIPELINE_ORDER).
 	Order Order
+	// OrderedGroups reports whether the sessions of Open obey session.Client.InOrder. Other programs leave it nil.
+	OrderedGroups func() bool
 	// RequestTimeout is the Store's request timeout; 0 means 2 s. Once commands of a batch have spent half of it
 	// failing, the later ones that ask for a reply are not tried.
 	RequestTimeout time.Duration

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kai/node/internal/mutant"
+	"kai/node/internal/session"
 	"kai/node/record"
 )
 
@@ -80,6 +81,41 @@ func (s *Server) groupLen(entries []entry, ops []record.Op) int {
 			break
 		}
 	}
+	return n
+}
+
+// orderedLen returns how many leading mutations the Store should apply in order, or 0. That is faster than passing
+// them one by one, which is the alternative for all commands that it takes.
+func (s *Server) orderedLen(entries []entry, ops []record.Op) int {
+	strict := s.opt.Order == OrderStrict
+	if len(entries) < session.MinOrdered || s.opt.Order == OrderKey || !strict && !entries[0].noreply {
+		return 0
+	}
+	n := 0
+	// A retrieval with a touch is left out, because its values are not metered.
+	for n < len(entries) && entries[n].form != formText && (strict || entries[n].noreply) &&
+		ops[n].Mutates() && ops[n].Kind != record.GetAndTouch {
+		n++
+	}
+	if n < session.MinOrdered || s.opt.OrderedGroups == nil || !s.opt.OrderedGroups() {
+		return 0
+	}
+	return n
+}
+
+// triedInOrder defers the results of an ordered group that follow its first Unavailable one, and returns the number of
+// the others. That one can then be retried before they run.
+//
+//go:noinline
+func triedInOrder(results []record.Result) int {
+	n := slices.IndexFunc(results, func(r record.Result) bool { return r.Status == record.Unavailable })
+	if n < 0 {
+		return len(results)
+	}
+	if results[n].Cause != record.Deferred {
+		n++
+	}
+	session.Refuse(results[n:], record.Deferred)
 	return n
 }
 

@@ -27,6 +27,7 @@ const (
 	hasItems
 	hasEra
 	hasOpExtension
+	isHold       // a fact
 	requestFlags = 1<<iota - 1
 )
 
@@ -40,14 +41,18 @@ const (
 	replyItems
 	replyEra
 	replyResultExtension
-	replyFlags = 1<<iota - 1
+	replyHeld     // a fact
+	replyRecorded // a fact
+	replyFlags    = 1<<iota - 1
 )
 
 // itemsFit reports whether the kind has items if q has, and the other way round.
 func (q *Request) itemsFit() bool {
 	switch q.Kind {
-	case History, Fetch, ReadMany, Configurations, Digests, Changes, Purge, Hints, Query, FlushState:
+	case History, Fetch, ReadMany, Configurations, Digests, Changes, Purge, Hints, Query, FlushState, Receipts:
 		return len(q.Items) > 0
+	case Accept, Mutate:
+		return len(q.Items) <= maxNote
 	case Transfer:
 		return len(q.Items) == 0 || len(q.Items) == len(LeafSet{})
 	case Sums:
@@ -57,7 +62,9 @@ func (q *Request) itemsFit() bool {
 }
 
 // hasKey reports a kind whose Key must not be empty.
-func (k Kind) hasKey() bool { return k <= Mutate || k == Hints || k == Query }
+func (k Kind) hasKey() bool {
+	return k <= Mutate || k == Hints || k == Query || k == Receipts || k == Release
+}
 
 // Check refuses a request that the wire cannot carry, or that the other side would refuse to
 // understand. Whoever appends requests of others calls it first.
@@ -140,6 +147,9 @@ func (q *Request) flags() (f uint16) {
 	if q.Digest {
 		f |= isDigest
 	}
+	if q.Hold {
+		f |= isHold
+	}
 	if !q.Ballot.IsZero() {
 		f |= hasBallot
 	}
@@ -183,7 +193,7 @@ func DecodeRequest(h Head, body []byte, q *Request) error {
 		return fmt.Errorf("%w: version %d, flags %#x", ErrInvalid, h.Version, h.Flags)
 	}
 	c := cursor{b: body}
-	*q = Request{Kind: Kind(h.Type), Digest: h.Flags&isDigest != 0}
+	*q = Request{Kind: Kind(h.Type), Digest: h.Flags&isDigest != 0, Hold: h.Flags&isHold != 0}
 	q.Partition = ring.Partition(c.u32())
 	q.Epoch = c.u32()
 	q.Timeout = time.Duration(c.u32()) * time.Millisecond
@@ -290,6 +300,12 @@ func (r *Reply) flags() (f uint16) {
 	if r.LaterEra != 0 {
 		f |= replyEra
 	}
+	if r.Held {
+		f |= replyHeld
+	}
+	if r.Recorded {
+		f |= replyRecorded
+	}
 	return f
 }
 
@@ -309,7 +325,7 @@ func DecodeReply(h Head, body, key []byte, r *Reply) error {
 		return fmt.Errorf("%w: version %d, type %d, flags %#x", ErrInvalid, h.Version, h.Type, h.Flags)
 	}
 	c := cursor{b: body}
-	*r = Reply{Status: Status(c.u8())}
+	*r = Reply{Status: Status(c.u8()), Held: h.Flags&replyHeld != 0, Recorded: h.Flags&replyRecorded != 0}
 	r.Timing = Timing{Queue: c.u32(), Store: c.u32()}
 	if h.Flags&replyBallot != 0 {
 		r.Ballot = c.ballot()

@@ -57,7 +57,7 @@ func randConfiguration(r *rand.Rand) (c ring.Configuration) {
 
 func randRequest(r *rand.Rand) *Request {
 	q := &Request{
-		Kind: Kind(1 + r.IntN(int(numKinds)-1)), Digest: r.IntN(2) == 0,
+		Kind: Kind(1 + r.IntN(int(numKinds)-1)), Digest: r.IntN(2) == 0, Hold: r.IntN(2) == 0,
 		Partition: ring.Partition(r.Uint32()), Epoch: r.Uint32(),
 		Key: randBytes(r, 1, record.MaxInternalKey), Ballot: randBallot(r), Next: randBallot(r),
 		Configuration: randConfiguration(r),
@@ -82,7 +82,8 @@ func randRequest(r *rand.Rand) *Request {
 	if q.Kind == Sums && r.IntN(2) == 0 {
 		q.Items = make([]byte, 8)
 	}
-	if q.Kind == Configurations || q.Kind == Digests || q.Kind == Changes || q.Kind == Query || q.Kind == FlushState {
+	if q.Kind == Configurations || q.Kind == Digests || q.Kind == Changes || q.Kind == Query || q.Kind == FlushState ||
+		q.Kind == Receipts || q.Kind == Accept || q.Kind == Mutate {
 		q.Items = randBytes(r, 4, 64)
 	}
 	if q.Kind == ReadMany || q.Kind == Hints || q.Kind == History || q.Kind == Fetch {
@@ -111,6 +112,7 @@ func randAnswer(r *rand.Rand) Answer {
 
 func randReply(r *rand.Rand, key []byte) *Reply {
 	p := &Reply{Status: Status(1 + r.IntN(int(numStatus)-1)), Ballot: randBallot(r), Configuration: randConfiguration(r),
+		Held: r.IntN(2) == 0, Recorded: r.IntN(2) == 0,
 		Timing: Timing{r.Uint32(), r.Uint32()}}
 	if r.IntN(2) == 0 {
 		p.Record = randRecord(r, key)

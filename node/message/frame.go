@@ -44,10 +44,14 @@ const (
 	// maxFixed is above everything but record and value: head, key, trace, ballots, a joint
 	// configuration of ring.MaxReplicas twice, the fixed parts of Op or Result, Detail.
 	maxFixed = 2048
+	// maxNote is above the note of a proposal with as many receipts as mutations can share a round.
+	maxNote = 32 << 10
 )
 
 // MaxFrame is the largest frame, in bytes, of messages whose values have at most maxValue bytes.
-func MaxFrame(maxValue int) int { return max(maxValue+record.Overhead, maxAnswers+maxItems) + maxFixed }
+func MaxFrame(maxValue int) int {
+	return max(maxValue+record.Overhead+maxNote, maxAnswers+maxItems) + maxFixed
+}
 
 var (
 	// ErrDamaged reports bytes that are not a frame: the stream they came from cannot be trusted

@@ -86,12 +86,16 @@ const (
 	Query
 	// FlushState exchanges what two nodes know about flush_all. Package node/internal/data/keyspace defines its Items.
 	FlushState
+	// Receipts asks for the notes that a replica has of proposals for Key. Package node/internal/receipt defines its Items.
+	Receipts
+	// Release ends the hold on Key at Ballot without a write.
+	Release
 	numKinds
 )
 
 var kindNames = [numKinds]string{"none", "read", "prepare", "accept", "mutate", "configure", "flush", "read_many", "transfer", "pulled", "configurations",
 	"sums", "purge", "prepare_all", "hints", "report", "reply", "digests", "gather", "changes", "list", "eras",
-	"history", "fetch", "query", "flush_state"}
+	"history", "fetch", "query", "flush_state", "receipts", "release"}
 
 func (k Kind) String() string {
 	if k < numKinds {
@@ -111,17 +115,17 @@ const (
 	Gathering uint8 = 3
 	// Extended has every request that release 2f1a035 lacks.
 	Extended uint8 = 4
-	// timedEras adds FlushState.
-	timedEras uint8 = 5
+	// unattended adds FlushState, tickets, notes and holds.
+	unattended uint8 = 5
 	// Newest is the highest version that this build speaks.
-	Newest = timedEras
+	Newest = unattended
 )
 
 // Since is the oldest version of the protocol in which a node understands the request.
 func (q *Request) Since() uint8 {
 	switch {
-	case q.Kind == FlushState:
-		return timedEras
+	case q.Kind >= FlushState || q.Hold || len(q.Items) > 0 && (q.Kind == Accept || q.Kind == Mutate):
+		return unattended
 	case q.Era != 0 || q.Kind > Gather || q.Kind == Mutate && q.Op.Extended():
 		return Extended
 	case q.Kind == Flush || q.Kind == Gather || q.Kind == Sums && q.Digest:
@@ -143,6 +147,8 @@ func Sampled(trace *[TraceLen]byte) bool { return trace[TraceLen-1]&1 != 0 }
 type Request struct {
 	Kind   Kind
 	Digest bool
+	// Hold asks a Prepare to keep others away from the key, for Timeout if they wait. On an Accept it marks the holder.
+	Hold bool
 	// InMemory asks a Read to be answered before Send returns: as Busy, if that takes the disk. It is
 	// for the local replica, and not sent.
 	InMemory bool
@@ -167,7 +173,7 @@ type Request struct {
 	Next record.Ballot
 	// Record is the encoded record of an Accept.
 	Record []byte
-	// Items of a ReadMany, by AppendItem.
+	// Items of a ReadMany, by AppendItem. A Mutate may have a ticket here, and an Accept a note: see node/internal/receipt.
 	Items []byte
 	// Op of a Mutate; Op.Key equals Key.
 	Op record.Op
@@ -188,7 +194,8 @@ const (
 	OK Status = 1 + iota
 	// Nack: a higher ballot was promised or accepted; Ballot is that ballot.
 	Nack
-	// ClockReject: the ballot is too far ahead of the replica's clock.
+	// ClockReject: the ballot is too far ahead of the replica's clock, or a Mutate's ticket is of a time for which the
+	// coordinator cannot answer.
 	ClockReject
 	// WrongEpoch: the replica goes by Configuration. If that is older than the sender's, the
 	// sender may Configure the replica and try again.
@@ -245,6 +252,10 @@ const noRoom = 1
 // whoever answered: nobody else writes to them.
 type Reply struct {
 	Status Status
+	// Held tells the holder of a key that its hold lasted until this Accept or Release.
+	Held bool
+	// Recorded says that a receipt of a Mutate's Result is part of the key's chosen history.
+	Recorded bool
 	// LaterEra is the replica's era if that is later than the request's, and otherwise 0.
 	LaterEra uint32
 	Ballot   record.Ballot

@@ -180,6 +180,7 @@ func (i *incarnation) read(h *history, key string) string {
 				Output: output{status: st, value: string(res[0].Value), token: res[0].CAS}, Call: int64(call), Return: int64(ret)})
 			return ""
 		}
+		time.Sleep(i.c.Timeout / 4) // a read fails at once while its links are wrongly held for dead
 	}
 	return fmt.Sprintf("node %s cannot read %s: %s", i.id, key, res[0].Detail)
 }

@@ -22,7 +22,7 @@ const (
 
 // Pressure is a hint for admission control. Writers wait for a single replica with a backlog for one request timeout,
 // which keeps it in step through a short stall. After that they wait only if the others are no write quorum, and the
-// replica catches up by hints and repair.
+// replica catches up by hints and repair. They do not wait for one that is already lagging.
 func (c *Coordinator) Pressure(key []byte) Pressure {
 	_, g := c.group(ring.Hash(key))
 	if g == nil {
@@ -44,7 +44,7 @@ func (c *Coordinator) Pressure(key []byte) Pressure {
 		if backlog == 0 {
 			ready |= 1 << i
 		}
-		recent = recent || backlog > 0 && backlog < c.opts.Timeout
+		recent = recent || backlog > 0 && backlog < c.opts.Timeout && !m.pace.Avoided(clock.Now(), 0)
 	}
 	switch {
 	case !g.writes(healthy):

@@ -90,8 +90,12 @@ type Options struct {
 	Flights *flight.Recorder
 	// Pace, if not nil, is where the coordinator keeps the speed of the replicas, for a Kai node to share.
 	Pace *pace.Table
+	// Upgraded reports whether every node knows takeovers and ordered batches. The default is never.
+	Upgraded func() bool
 	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
 	Without Rule
+	// Off is Without for the rules of takeovers and ordered batches. Other programs leave it zero.
+	Off mutant.Rule
 }
 
 // Coordinator runs operations for the sessions of one node and for forwarded mutations. Safe for
@@ -113,7 +117,10 @@ type Coordinator struct {
 	// forwardeds is a pool of *forwarded.
 	forwardeds sync.Pool
 	calls      sync.Pool // of *message.Call, to ask and to answer with
-	latency    atomic.Int64
+	roster     roster
+	self       atomic.Pointer[pace.Node] // nil before the first routes
+	budget     pace.Budget
+	heardStamp atomic.Uint64 // the last version that another coordinator reported
 	tail       tail
 	backlog    localBacklog
 	counters   Counters
@@ -144,11 +151,14 @@ func New(opts Options) *Coordinator {
 	if opts.Pace == nil {
 		opts.Pace = new(pace.Table)
 	}
+	if opts.Upgraded == nil {
+		opts.Upgraded = func() bool { return false }
+	}
 	c := &Coordinator{opts: opts}
 	c.SetSlot(opts.Slot)
 	c.LimitEra(math.MaxUint32)
 	c.routes.Store(&Routes{})
-	c.rounds.New = func() any { return newRound(c) }
+	c.rounds.New = func() any { return allocateRound(c) }
 	c.reads.New = func() any { return newReadOp(c) }
 	c.manies.New = func() any { return &manyRead{c: c} }
 	c.forwards.New = func() any { return new(forward) }
@@ -162,6 +172,8 @@ func New(opts Options) *Coordinator {
 // SetRoutes replaces the routes. Rounds under way end with those they began with.
 func (c *Coordinator) SetRoutes(r *Routes) {
 	c.wides.grow(r.len)
+	c.roster.bind(r, c.opts.Pace)
+	c.self.Store(c.opts.Pace.Node(r.self))
 	c.routes.Store(r)
 }
 
@@ -225,7 +237,7 @@ const minHedge = time.Millisecond
 
 // hedgeAfter is how long a read waits before it asks one more replica: well above what reads take.
 func (c *Coordinator) hedgeAfter() time.Duration {
-	d := time.Duration(c.latency.Load()) * 4
+	d := c.opts.Pace.Reads.Usual() * 4
 	return min(max(d, minHedge), c.opts.Timeout/4)
 }
 
@@ -235,11 +247,7 @@ const observeEvery = 4 * time.Millisecond
 
 // observeLatency keeps a moving average of read latencies, and counts them for Tail.
 func (c *Coordinator) observeLatency(d time.Duration) {
-	old := c.latency.Load()
-	if old == 0 {
-		old = int64(d)
-	}
-	c.latency.Store(old + (int64(d)-old)/16)
+	c.opts.Pace.Reads.Observe(d)
 	c.tail.counts[tailStep(d)].Add(1)
 }
 

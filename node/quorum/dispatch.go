@@ -2,161 +2,335 @@ package quorum
 
 import (
 	"cmp"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/mutant"
+	"kai/node/internal/receipt"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// forward is a mutation of this session: decided here, or by a coordinator that is a replica.
+// forward is a mutation of this session on its way through the coordinators of its partition. Only the session's
+// goroutine sends it anywhere. Answers arrive on any goroutine.
 type forward struct {
-	s     *Session
-	m     mutation
-	sent  time.Duration
-	span  uint64
-	p     ring.Partition
-	g     *Group
-	tried mask
-	moved bool // a member of g goes by a newer configuration, without it
-	// refused: nobody has it, and nothing was done. Whoever sets it lets go of the forward.
-	refused atomic.Bool
+	s *Session
+	// m belongs to a lane while local is set. Once the forward has finished, it has the result.
+	m mutation
+	p ring.Partition
+	// stalled asks the session to try another coordinator.
+	stalled atomic.Bool
+	items   [receipt.TicketLen]byte
+
+	mu     sync.Mutex
+	g      *Group
+	tried  mask // members of g that need not be asked
+	moved  bool // a member of g follows a newer configuration
+	ticket receipt.Ticket
+	plain  bool // a coordinator could not use the ticket, so there will be none
+	legs   []*leg
+	first  leg // backs legs[0]
+	open   int // legs without an answer
+	local  bool
+	// doubt says that a leg has ended with an unknown outcome.
+	doubt    bool
+	finished bool
+	// last is a final answer that waits for the local leg, or else has the Detail of the last failure.
+	last record.Result
 }
 
-// mutate starts a mutation at the favoured coordinator of its partition outside tried.
-func (s *Session) mutate(
-	p ring.Partition, g *Group, op *record.Op, hash uint64, deadline time.Time, alone bool, tried mask,
-	context flight.Context,
+// leg is the mutation at one coordinator.
+type leg struct {
+	f    *forward
+	to   *member
+	sent time.Duration
+	span uint64
+	// open says that it has no answer yet, and cleared that it has ended without any effect.
+	open, cleared bool
+	noted         bool // the flight has its step
+	outrun        bool // see pace.Node.Outrun
+}
+
+// newForward returns a mutation that the session keeps until the next Execute.
+func (s *Session) newForward(
+	p ring.Partition, op *record.Op, hash uint64, deadline time.Time, context flight.Context,
 ) *forward {
-	s.c.counters.Mutations.Add(1)
 	f := s.c.forwards.Get().(*forward)
 	s.muts = append(s.muts, f)
-	f.m = mutation{op: *op, hash: hash, deadline: deadline, attempts: f.m.attempts[:0], value: f.m.value[:0], done: f,
-		began: s.began, context: context, steps: f.m.steps[:0]}
-	f.s, f.p, f.g, f.tried, f.moved = s, p, g, tried, false
-	f.dispatch(alone)
+	f.m = mutation{
+		op: *op, hash: hash, deadline: deadline, attempts: f.m.attempts[:0], value: f.m.value[:0], done: f,
+		began: s.began, context: context, steps: f.m.steps[:0],
+	}
+	f.s, f.p, f.legs = s, p, f.legs[:0]
+	f.stalled.Store(false)
 	return f
 }
 
-// dispatch sends the mutation to the next coordinator in line; false when none is left.
-func (f *forward) dispatch(inline bool) bool {
-	i := f.g.favoured(f.tried)
-	if i < 0 {
-		f.m.decide(record.Result{Status: record.Unavailable, Detail: cmp.Or(f.m.res.Detail, "no replica of the partition can be reached")})
-		return false
-	}
-	f.tried |= 1 << i
+// start sends the mutation to the favoured coordinator of g outside tried.
+func (f *forward) start(g *Group, tried mask, now time.Duration, inline bool) {
+	f.s.c.counters.Mutations.Add(1)
+	f.g, f.tried, f.ticket, f.last = g, tried, receipt.Ticket{}, record.Result{}
+	f.moved, f.plain, f.doubt, f.finished = false, false, false, false
+	f.advance(now, inline)
+}
+
+// untouched reports that no coordinator has the mutation, and none has left a proposal of it. f.mu is held.
+func (f *forward) untouched() bool { return f.open == 0 && !f.doubt }
+
+// repeatable reports whether a further coordinator may get the mutation even so. f.mu is held.
+func (f *forward) repeatable() bool { return f.ticket.ID != 0 || !f.m.op.Mutates() }
+
+// advance sends the mutation to the next coordinator, or finishes it if there is none and no answer is due. It returns
+// true if it should be called again in a moment, when the partition's new members are known. With inline, the session
+// has nothing else to do meanwhile.
+func (f *forward) advance(now time.Duration, inline bool) (again bool) {
 	c := f.s.c
-	if i == f.g.self {
-		c.submit(f.p, &f.m, inline, f.s)
-		if inline {
-			f.s.flush()
-		}
-		return true
-	}
-	left := time.Until(f.m.deadline)
-	if left <= 0 { // this process did not run for a while, and the other node would take it for new
-		f.m.decide(record.Result{Status: record.Unavailable, Detail: failedDeadline.String()})
+	f.mu.Lock()
+	if f.finished || f.local {
+		f.mu.Unlock()
 		return false
+	}
+	if len(f.legs) > 0 {
+		f.follow()
+	}
+	late := !clock.Time(now).Before(f.m.deadline)
+	possible, i := !late && (f.untouched() || f.repeatable()), -1
+	if possible {
+		i = f.g.favoured(f.tried|c.downFor(f.g, &f.m.op), now, uint8(f.p))
+	}
+	if i < 0 {
+		if again = f.open == 0 && possible && f.moved; again || f.open > 0 {
+			f.mu.Unlock()
+		} else {
+			f.finish(f.failure(late))
+		}
+		return again
+	}
+	l := f.addLeg(i, now)
+	if i != f.g.self {
+		f.mu.Unlock()
+		f.send(l, inline)
+		return false
+	}
+	f.local, f.m.decided, f.m.ticket = true, false, f.ticket
+	f.mu.Unlock()
+	c.submit(f.p, &f.m, inline, f.s)
+	if inline {
+		f.s.flush()
+	}
+	return false
+}
+
+// follow changes to the partition's newest group. f.mu is held.
+func (f *forward) follow() {
+	_, g := f.s.c.group(f.m.hash)
+	if g.conf.Epoch <= f.g.conf.Epoch {
+		return
+	}
+	f.g, f.tried, f.moved = g, 0, false
+	for _, l := range f.legs {
+		if !l.cleared && f.s.c.opts.Off.Has(mutant.OncePerNode) {
+			f.tried |= g.named(l.to.id)
+		}
+	}
+}
+
+// addLeg books member i as the next coordinator, and prepares the ticket for it. f.mu is held.
+func (f *forward) addLeg(i int, now time.Duration) *leg {
+	c := f.s.c
+	switch {
+	case f.untouched() && i != f.g.self && !f.plain && isClientWrite(&f.m.op) && c.opts.Upgraded():
+		f.ticket = c.newTicket()
+	case f.untouched():
+		f.ticket = receipt.Ticket{}
+	case f.ticket.ID != 0:
+		f.ticket.Takeover = true
+		c.counters.Takeovers.Add(1)
+	}
+	l := &f.first
+	if len(f.legs) > 0 {
+		l = new(leg)
+		if previous := f.legs[len(f.legs)-1]; previous.open {
+			previous.note(flight.Answer{})
+		}
+	}
+	*l = leg{f: f, to: &f.g.members[i], sent: now, open: true}
+	f.legs, f.tried, f.open = append(f.legs, l), f.tried|1<<i, f.open+1
+	if i != f.g.self && c.opts.Flights != nil {
+		f.s.spans++
+		l.span = flight.SpanIn(f.s.batchID(), f.s.spans)
+	}
+	return l
+}
+
+// send forwards the mutation on l.
+func (f *forward) send(l *leg, flush bool) {
+	c, call := f.s.c, f.s.c.call()
+	defer c.recycle(call)
+	left := time.Until(f.m.deadline)
+	if left <= 0 { // this process did not run for a while, and the other node would take the mutation for new
+		call.Reply = message.Reply{Status: message.Unreachable}
+		l.Done(call)
+		return
 	}
 	c.counters.Forwarded.Add(1)
-	call := c.call()
-	call.Completion, call.Index = f, i
-	call.Request = message.Request{Kind: message.Mutate, Partition: f.p, Epoch: f.g.conf.Epoch, Hash: f.m.hash,
-		Key: f.m.op.Key, Op: f.m.op, Timeout: max(left, time.Millisecond)}
+	call.Completion = l
+	call.Request = message.Request{
+		Kind: message.Mutate, Partition: f.p, Epoch: f.g.conf.Epoch, Hash: f.m.hash, Key: f.m.op.Key, Op: f.m.op,
+		Items: f.ticket.Append(f.items[:0]), Timeout: max(left, time.Millisecond),
+	}
 	if c.opts.Flights != nil {
 		if f.m.context == (flight.Context{}) {
 			f.m.context = flight.NewContext()
 		}
-		f.sent = f.m.began
-		if f.tried != 1<<i { // not the first one
-			f.sent = clock.Now()
-		}
 		if f.s.caller == nil {
 			f.m.context.MarkInternal()
 		}
-		f.s.spans++
-		f.span = flight.SpanIn(f.s.batchID(), f.s.spans)
-		call.Trace = f.m.context.From(f.span)
+		call.Trace = f.m.context.From(l.span)
 	}
-	r := f.g.members[i].replica
+	r := l.to.replica
 	r.Send(call)
-	c.recycle(call)
-	if inline {
+	if flush {
 		r.Flush()
 	} else {
 		f.s.touch(r, false)
 	}
-	return true
 }
 
-// Done takes the answer of another coordinator. Once decided, f may be in use again.
-func (f *forward) Done(call *message.Call) {
-	rep := &call.Reply
-	if c := f.s.c; c.opts.Flights != nil && len(f.m.steps) < MaxSteps {
-		f.m.steps = append(f.m.steps, flight.Step{Node: f.g.members[call.Index].id, Kind: message.Mutate, Sent: f.sent - f.m.began, Span: f.span,
-			Answer: flight.Answer{At: max(came(rep.Came)-f.m.began, 1), Timing: rep.Timing, Status: rep.Status}})
+// note adds the leg to the mutation's flight, once. f.mu is held.
+func (l *leg) note(answer flight.Answer) {
+	if f := l.f; l.span != 0 && !l.noted && !f.local && len(f.m.steps) < MaxSteps {
+		l.noted = true
+		f.m.steps = append(f.m.steps,
+			flight.Step{Node: l.to.id, Kind: message.Mutate, Sent: l.sent - f.m.began, Span: l.span, Answer: answer})
 	}
-	switch {
-	case rep.Status == message.OK && rep.Result.Status != record.NoStatus:
-		f.m.decide(rep.Result)
-	case rep.Status.Refused():
-		if rep.Configuration.Epoch > f.g.conf.Epoch {
-			f.moved = true
-			f.s.c.learn(f.p, f.g, rep.Configuration)
+}
+
+// Done takes the answer of another coordinator.
+func (l *leg) Done(call *message.Call) {
+	f, rep := l.f, &call.Reply
+	f.mu.Lock()
+	if f.finished {
+		if l.outrun {
+			l.to.pace.Answered(came(rep.Came))
 		}
-		f.m.decide(record.Result{Detail: rep.Result.Detail}) // nothing was done: see again
-	default:
-		f.m.decide(record.Result{Status: record.Unknown, Detail: "the coordinator did not answer"})
-	}
-}
-
-// mutated implements the lane's callback. What was refused is still pending: see again.
-func (f *forward) mutated(*mutation) {
-	s := f.s // f may be in use again as soon as the session knows
-	if f.m.res.Status == record.NoStatus {
-		f.refused.Store(true)
-	} else if s.pending.Add(-1) != 0 {
+		f.mu.Unlock()
 		return
 	}
-	s.rouse()
+	c, res := f.s.c, rep.Result
+	if l.span != 0 {
+		l.note(flight.Answer{At: max(came(rep.Came)-f.m.began, 1), Timing: rep.Timing, Status: rep.Status})
+	}
+	if rep.Ballot.Stamp != 0 {
+		c.heardStamp.Store(uint64(rep.Ballot.Stamp))
+	}
+	p, g, newer := f.p, f.g, false
+	switch {
+	case rep.Status == message.OK && res.Status != record.NoStatus:
+	case !rep.Status.Refused():
+		res = record.Result{Status: record.Unknown, Detail: "the coordinator did not answer"}
+	default:
+		res = record.Result{Detail: res.Detail}
+		newer = rep.Configuration.Epoch > g.conf.Epoch
+		f.moved = f.moved || newer
+		unusable := rep.Status == message.ClockReject || rep.Status == message.Unsupported
+		if unusable && f.ticket.ID != 0 && f.open == 1 && !f.doubt {
+			f.plain, f.tried = true, f.tried&^g.named(l.to.id)
+		}
+	}
+	f.end(l, res, rep.Recorded)
+	if newer {
+		c.learn(p, g, rep.Configuration)
+	}
+}
+
+// mutated takes the answer of the local lane.
+func (f *forward) mutated(m *mutation) {
+	f.mu.Lock()
+	f.local = false
+	f.end(f.legs[len(f.legs)-1], m.res, m.recorded)
+}
+
+// end takes the outcome of a leg, which has no status if the coordinator refused. f.mu is held, and is unlocked.
+func (f *forward) end(l *leg, res record.Result, recorded bool) {
+	off := f.s.c.opts.Off
+	l.open = false
+	f.open--
+	// An answer that changed nothing is final only if nobody else can still apply the mutation.
+	answered := res.Status != record.NoStatus && !undecided(res) && res.Status != record.Corrupt
+	final := res.Status != record.NoStatus && res.Status != record.Unknown && f.untouched() ||
+		answered && (recorded || !f.m.op.Mutates() || !off.Has(mutant.RecordedAnswer))
+	switch {
+	case f.last.Status != record.NoStatus: // another leg's answer has been waiting for the local one
+		res, final = f.last, true
+	case final && f.local:
+		f.last = res
+		f.last.Value = slices.Clone(res.Value)
+	case final:
+		f.outrun(l)
+	case res.Status == record.Unknown:
+		f.doubt, f.last.Detail = off.Has(mutant.KeepDoubt), res.Detail
+	default:
+		l.cleared, f.last.Detail = true, cmp.Or(res.Detail, f.last.Detail)
+		if answered { // it works, so it may get the mutation again
+			f.tried &^= f.g.named(l.to.id)
+		}
+	}
+	switch s := f.s; {
+	case final && !f.local:
+		f.finish(res)
+	case f.open == 0 || l == f.legs[len(f.legs)-1]:
+		f.stalled.Store(true)
+		f.mu.Unlock()
+		s.rouse()
+	default:
+		f.mu.Unlock()
+	}
+}
+
+// outrun charges the coordinators that got the mutation before the winner, and have not answered. f.mu is held.
+func (f *forward) outrun(winner *leg) {
+	for _, l := range f.legs[:slices.Index(f.legs, winner)] {
+		l.outrun = l.open && l.to.pace.Outrun(clock.Now())
+	}
+}
+
+// failure is the result of a mutation that no coordinator has decided. f.mu is held.
+func (f *forward) failure(late bool) record.Result {
+	res := record.Result{Status: record.Unavailable, Detail: f.last.Detail}
+	switch {
+	case f.doubt:
+		res.Status = record.Unknown
+	case late:
+		res.Detail = failedDeadline.String()
+	case f.s.c.quorumDown(f.g, &f.m.op):
+		f.s.c.counters.FailedFast.Add(1)
+		res.Detail = failedDown.String()
+	case res.Detail == "":
+		res.Detail = "no replica of the partition can be reached"
+	}
+	return res
+}
+
+// finish gives the mutation back to its session, which may reuse it at once. f.mu is held, and is unlocked.
+func (f *forward) finish(res record.Result) {
+	s := f.s
+	f.finished, f.last = true, record.Result{}
+	f.m.keep(res)
+	f.mu.Unlock()
+	if s.pending.Add(-1) == 0 {
+		s.rouse()
+	}
 }
 
 func (s *Session) rouse() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
-	}
-}
-
-// again has those mutations that were refused tried by the next coordinators in line. It does not wait for the others of the segment, which may take until the deadline.
-func (s *Session) again(muts []*forward, deadline time.Time) {
-	late, early := !time.Now().Before(deadline), false
-	for _, f := range muts {
-		if !f.refused.Load() {
-			continue
-		}
-		if _, g := s.c.group(f.m.hash); g.conf.Epoch > f.g.conf.Epoch {
-			f.g, f.tried, f.moved = g, 0, false
-		}
-		if !late && f.moved && f.g.favoured(f.tried) < 0 { // the new members are known in a moment
-			early = true
-			continue
-		}
-		f.refused.Store(false)
-		if late {
-			f.m.decide(record.Result{Status: record.Unavailable, Detail: failedDeadline.String()})
-			continue
-		}
-		f.m.decided = false
-		f.dispatch(s.pending.Load() == 1)
-	}
-	s.flush()
-	if early {
-		time.Sleep(minBackoff)
-		s.rouse()
 	}
 }

@@ -30,9 +30,10 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 		return false
 	}
 	b, ok := c.fromSticky(l, g, false)
-	if !ok {
+	if !ok || c.needsNotes(l, m) {
 		return false
 	}
+	m.traced = record.NotFolded
 	id, ok := c.opts.Stamps.TryNext(l.p, c.ownSlot())
 	if !ok {
 		return false
@@ -65,16 +66,16 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	r.express = express{l: l, m: m, b: b, next: record.Ballot{Epoch: g.conf.Epoch, Stamp: stamp}, id: id, res: f.res[0], sending: true}
 	r.refs++ // the guard's
 	r.guard.Reset(timeout)
-	r.proposeAll(timeout, s)
+	r.proposeAll(c.writeNote(l, g, l.batch, f, id), timeout, s)
 	return true
 }
 
 // proposeAll asks every member to accept, and finishes if all is decided by then.
-func (r *round) proposeAll(timeout time.Duration, s *Session) {
+func (r *round) proposeAll(note []byte, timeout time.Duration, s *Session) {
 	g, x := r.g, &r.express
 	call := r.c.call()
 	call.Request = message.Request{Kind: message.Accept, Partition: r.p, Epoch: g.conf.Epoch, Hash: x.l.hash,
-		Era: r.era, Key: x.l.key, Record: x.l.enc, Next: x.next, Timeout: timeout, Came: r.began}
+		Era: r.era, Key: x.l.key, Record: x.l.enc, Items: note, Next: x.next, Timeout: timeout, Came: r.began}
 	for i, m := range g.members {
 		if i != g.self {
 			r.ask(call, i)

@@ -6,6 +6,7 @@ const (
 	whyLineage         = "too many later writes to determine the outcome"
 	whyFlushed         = "flush_all ran while the write was under way"
 	whyBehind          = "earlier pipelined request timed out"
+	whyOrder           = "this node or a replica stalled during a pipeline, so the write may be out of order"
 	whyHung            = "this node was paused and the request may be stale; retry"
 )
 
@@ -19,6 +20,7 @@ const (
 	failedClock
 	failedCorrupt
 	failedFull
+	failedDown
 )
 
 var failureDetails = [...]string{
@@ -27,6 +29,7 @@ var failureDetails = [...]string{
 	failedClock:    "this node's clock is too far from the other nodes' clocks",
 	failedCorrupt:  "the stored state failed its checksum on too many replicas",
 	failedFull:     "the disks of too many replicas are full",
+	failedDown:     "the key's quorum is down; see kai doctor",
 }
 
 func (f failure) String() string { return failureDetails[f] }

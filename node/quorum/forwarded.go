@@ -3,6 +3,7 @@ package quorum
 import (
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/receipt"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -12,6 +13,7 @@ import (
 func (c *Coordinator) Forwarded(call *message.Call) {
 	call.Reply = message.Reply{Status: message.OK}
 	p, g := c.group(call.Hash)
+	ticket, valid := receipt.ParseTicket(call.Request.Items)
 	switch {
 	case g == nil:
 		call.Reply.Status = message.NotReplica
@@ -19,7 +21,7 @@ func (c *Coordinator) Forwarded(call *message.Call) {
 		call.Reply.Status, call.Reply.Configuration = message.NotReplica, g.conf
 	case !g.members[g.self].replica.Healthy():
 		call.Reply.Status = message.NotVoting
-	case !call.Op.Kind.Valid() || p != call.Partition:
+	case !valid || !call.Op.Kind.Valid() || p != call.Partition:
 		call.Reply.Status = message.Invalid
 	case c.pulse.stale(came(call.Request.Came)):
 		call.Reply.Status = message.Busy
@@ -33,7 +35,7 @@ func (c *Coordinator) Forwarded(call *message.Call) {
 		deadline := clock.Time(began + timeout - timeout/16)
 		f.done, f.index, f.p = call.Completion, call.Index, call.Partition
 		f.m = mutation{op: op, hash: call.Hash, deadline: deadline, attempts: f.m.attempts[:0], value: f.m.value[:0], done: f,
-			began: began, context: flight.Context(call.Trace), steps: f.m.steps[:0]}
+			began: began, context: flight.Context(call.Trace), steps: f.m.steps[:0], ticket: ticket}
 		c.submit(p, &f.m, false, nil)
 		return
 	}
@@ -57,8 +59,17 @@ func (f *forwarded) mutated(m *mutation) {
 	}
 	call := f.c.call()
 	call.Index, call.Reply = f.index, message.Reply{Status: message.OK, Result: m.res}
-	if m.res.Status == record.NoStatus { // see refuse
+	if m.ticket.ID != 0 { // an older node would not understand these
+		call.Recorded, call.Reply.Ballot.Stamp = m.recorded, m.version
+	}
+	switch {
+	case m.res.Status == record.NoStatus && m.unclear:
+		call.Reply.Status = message.ClockReject
+	case m.res.Status == record.NoStatus: // see refuse
 		call.Reply.Status = message.Busy
+	}
+	if m.version.Ticks()%8 == 1 && m.heard != 0 { // a node without clients must know the usual latency too
+		f.c.opts.Pace.Writes.Observe(m.heard - m.began)
 	}
 	f.done.Done(call)
 	f.c.recycle(call)

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/mutant"
+	"kai/node/internal/receipt"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -23,6 +25,13 @@ type mutation struct {
 	done     mutated
 	decided  bool
 	rewrite  bool // the state is written even if nothing changes
+	// Of a mutation that other coordinators may have too:
+	ticket   receipt.Ticket
+	traced   record.Folded  // whether the current round's state contains it through one of them
+	found    *attempt       // and if so, how
+	recorded bool           // the result has a receipt in the chosen history
+	unclear  bool           // it was refused because of its ticket
+	version  record.Version // of the last round that considered it
 	// Of its flight:
 	began   time.Duration
 	heard   time.Duration // when the reply came that decided it; 0: it was decided otherwise
@@ -54,6 +63,7 @@ type lane struct {
 	was     []byte          // backs state after a Prepare
 	recent  record.Versions // backs next.Recent
 	enc     []byte          // next, encoded
+	note    []byte          // see writeNote
 	key     []byte
 	// What follows only saves allocations.
 	local localRead
@@ -130,6 +140,15 @@ func (l *lanes) init() {
 // submit hands m to the lane of its key; m.done hears of it. With inline, a lane that has to be
 // opened runs on this goroutine until m is decided. from, if any, flushes the links afterwards. The first mutation of a lane has its key.
 func (c *Coordinator) submit(p ring.Partition, m *mutation, inline bool, from *Session) {
+	if c.roster.anyDown.Load() && len(m.attempts) == 0 && !m.rewrite {
+		if _, g := c.group(m.hash); c.quorumDown(g, &m.op) {
+			m.decide(record.Result{Detail: failedDown.String()})
+			return
+		}
+	}
+	if m.ticket.ID != 0 && c.opts.Off.Has(mutant.AfterTicket) {
+		c.opts.Stamps.Observe(p, m.ticket.After) // if that fails, apply refuses m
+	}
 	s := c.lanes.shard(m.hash)
 	s.mu.Lock()
 	if l := s.find(m.hash, m.op.Key); l != nil {
@@ -241,6 +260,15 @@ func foldable(waiting []*mutation) int {
 	return n
 }
 
+// readState takes the newest state that a round of prepares has found.
+func (l *lane) readState(r *round) error {
+	if l.state = (record.Record{}); len(r.state) == 0 {
+		return nil
+	}
+	l.was = append(l.was[:0], r.state...)
+	return record.Decode(l.key, l.was, &l.state)
+}
+
 func (l *lane) recycle() {
 	if cap(l.enc) > keepBuffer {
 		l.enc = nil
@@ -260,11 +288,16 @@ func (l *lane) recycle() {
 
 // decide answers m. It is called once; m is not the caller's any more afterwards.
 func (m *mutation) decide(res record.Result) {
+	m.keep(res)
+	m.decided = true
+	m.done.mutated(m)
+}
+
+// keep copies a result into m.
+func (m *mutation) keep(res record.Result) {
 	m.value = append(m.value[:0], res.Value...)
 	m.res = res
 	m.res.Value = m.value
-	m.decided = true
-	m.done.mutated(m)
 }
 
 // give gives up on m. Its outcome is unknown if a replica may have accepted one of its proposals.

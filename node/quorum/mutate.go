@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -35,6 +36,9 @@ func (c *Coordinator) decide(l *lane, batch []*mutation) {
 		// A round uses one group, because its prepare and accept must not straddle epochs. If the partition has moved
 		// away meanwhile, this node continues to coordinate without being a replica.
 		_, g := c.group(l.hash)
+		if batch = c.failFast(g, batch); len(batch) == 0 {
+			return
+		}
 		t := c.try(l, g, batch, useSticky)
 		if t.why != 0 {
 			why = t.why
@@ -69,6 +73,22 @@ func refuse(batch []*mutation, why failure) []*mutation {
 			keep = append(keep, m)
 		default:
 			m.decide(record.Result{Detail: why.String()})
+		}
+	}
+	return keep
+}
+
+// failFast ends the mutations whose quorum is known to be down, and returns the others.
+func (c *Coordinator) failFast(g *Group, batch []*mutation) []*mutation {
+	keep := batch[:0]
+	for _, m := range batch {
+		switch {
+		case m.rewrite || !c.quorumDown(g, &m.op):
+			keep = append(keep, m)
+		case len(m.attempts) > 0:
+			c.give(m, failedDown)
+		default: // another coordinator may reach more replicas
+			m.decide(record.Result{Detail: failedDown.String()})
 		}
 	}
 	return keep
@@ -154,6 +174,7 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 			return tried{why: why}
 		}
 	}
+	c.traceTickets(l, g, batch)
 	id, err := c.opts.Stamps.Next(l.p, c.ownSlot())
 	if err != nil {
 		return tried{why: failedStamp}
@@ -211,12 +232,8 @@ func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ba
 		}
 		return b, false, failedDeadline
 	}
-	l.state = record.Record{}
-	if len(r.state) > 0 {
-		l.was = append(l.was[:0], r.state...)
-		if record.Decode(l.key, l.was, &l.state) != nil {
-			return b, false, failedCorrupt
-		}
+	if l.readState(r) != nil {
+		return b, false, failedCorrupt
 	}
 	return b, g.writes(r.atMax), 0
 }
@@ -242,23 +259,15 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 	l.next = l.state
 	flushed := l.next.Flush(l.key, l.era)
 	for i, m := range batch {
-		if len(m.attempts) > 0 && c.has(RuleDedupe) {
-			a, folded := m.lookup(&l.state)
-			if folded == record.IsFolded {
-				f.res[i] = a.res
-				if a.era < l.era && !record.Internal(l.key) && c.has(RuleFlushedAttempt) {
-					// It is flushed now. It may have been seen before that, or have begun after the flush.
-					f.res[i] = record.Result{Status: record.Unknown, Detail: whyFlushed}
-				}
-				continue
-			}
-			if folded == record.MaybeFolded {
-				f.res[i] = record.Result{Status: record.Unknown, Detail: whyLineage}
+		m.recorded, m.unclear, m.version = false, false, id
+		if (len(m.attempts) > 0 || m.ticket.ID != 0) && c.has(RuleDedupe) {
+			var known bool
+			if f.res[i], known = c.earlier(l, m); known {
 				continue
 			}
 			// An own proposal lies on a minority, perhaps. Whatever is answered now must be written
 			// at this higher ballot first, or that proposal could be adopted later.
-			f.seal = f.seal || c.has(RuleSeal)
+			f.seal = f.seal || len(m.attempts) > 0 && c.has(RuleSeal)
 		}
 		var wrote bool
 		f.seal = f.seal || m.rewrite
@@ -266,7 +275,9 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 		if !c.has(RuleOneWinner) && f.res[i].Marks&record.Won != 0 {
 			l.next.Marks &^= record.Claimed
 		}
-		f.did[i] = wrote
+		// Even a takeover that changes nothing leaves a version, or an earlier coordinator could still apply it.
+		wrote = wrote || m.ticket.Takeover && c.opts.Off.Has(mutant.RecordTakeover)
+		f.did[i], m.recorded = wrote, wrote || m.ticket.Takeover
 		f.wrote = f.wrote || wrote || flushed && m.op.Mutates() // any mutation reclaims a flushed value
 	}
 	if !f.wrote {
@@ -281,6 +292,25 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 	return f
 }
 
+// earlier returns the answer to a mutation that must not be applied in this round, because l.state contains it or may.
+func (c *Coordinator) earlier(l *lane, m *mutation) (res record.Result, known bool) {
+	a, folded := m.lookup(&l.state)
+	switch {
+	case folded == record.IsFolded && a.era < l.era && !record.Internal(l.key) && c.has(RuleFlushedAttempt):
+		// It is flushed now. It may have been seen before that, or have begun after the flush.
+		return record.Result{Status: record.Unknown, Detail: whyFlushed}, true
+	case folded == record.IsFolded:
+		m.recorded = true
+		return a.res, true
+	case folded == record.NotFolded && (m.version > m.ticket.After || !c.opts.Off.Has(mutant.AfterTicket)):
+		return res, false
+	case len(m.attempts) > 0:
+		return record.Result{Status: record.Unknown, Detail: whyLineage}, true
+	}
+	m.unclear = true
+	return record.Result{Detail: whyLineage}, true
+}
+
 // lookup tells whether one of m's proposals is part of the state, and which.
 func (m *mutation) lookup(s *record.Record) (attempt, record.Folded) {
 	maybe := record.NotFolded
@@ -291,6 +321,12 @@ func (m *mutation) lookup(s *record.Record) (attempt, record.Folded) {
 		case record.MaybeFolded:
 			maybe = record.MaybeFolded
 		}
+	}
+	switch {
+	case m.traced == record.IsFolded:
+		return *m.found, record.IsFolded
+	case m.ticket.ID != 0: // the notes cover its own attempts too, and reach further back than the lineage
+		return attempt{}, m.traced
 	}
 	return attempt{}, maybe
 }
@@ -318,6 +354,7 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	l.next.Ballot = b
 	l.enc = record.Append(l.enc[:0], l.key, &l.next)
 	req := message.Request{Kind: message.Accept, Era: l.era, Hash: l.hash, Key: l.key, Record: l.enc, Next: next}
+	req.Items = c.writeNote(l, g, batch, f, id)
 	r := c.round(l.p, g, &req, writeQuorum, c.roundTimeout(batch), sampled(batch))
 	defer r.release()
 	l.outbid = r.nacked != 0
@@ -340,11 +377,17 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	if r.harmless() || r.void(l.key, b, id) {
 		return tried{why: why}
 	}
+	f.remember(batch, id, l.era)
+	return tried{why: why}
+}
+
+// remember adds a proposal that may have been accepted to the attempts of the mutations in it.
+func (f *fold) remember(batch []*mutation, id record.Version, era uint32) {
 	for i, m := range batch {
 		if f.did[i] {
-			m.attempts = append(m.attempts, attempt{id, l.era, f.res[i]})
-			m.attempts[len(m.attempts)-1].res.Value = append([]byte(nil), f.res[i].Value...)
+			res := f.res[i]
+			res.Value = slices.Clone(res.Value)
+			m.attempts = append(m.attempts, attempt{id, era, res})
 		}
 	}
-	return tried{why: why}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/clock"
 	"kai/node/flight"
 	"kai/node/message"
 	"kai/node/record"
@@ -446,7 +447,8 @@ func TestNothingIsForwardedAfterItsDeadline(t *testing.T) {
 		defer s.Close()
 		p, g := c.group(hash)
 		s.pending.Store(1)
-		f := s.mutate(p, g, &op, hash, time.Now().Add(-time.Second), true, 0, flight.Context{})
+		f := s.newForward(p, &op, hash, time.Now().Add(-time.Second), flight.Context{})
+		f.start(g, 0, clock.Now(), true)
 		<-s.wake
 		r.want("set", f.m.res, record.Unavailable, "")
 		if n := r.heard(3, message.Mutate); n != 0 {

@@ -17,8 +17,10 @@ type pulse struct {
 // hung is how long a process has not run for what came meanwhile not to be taken; and how long after that it may still come.
 const hung = 2 * time.Second
 
-// Beat says that this process runs. Who calls it goes on with that, several times in 2 s.
+// Beat says that this process runs. Who calls it goes on with that, several times in 2 s. A replica that is unhealthy
+// at two beats in a row counts as down, and requests that would need it fail at once.
 func (c *Coordinator) Beat() {
+	c.roster.look()
 	now := int64(clock.Now())
 	if beat := c.pulse.beat.Load(); beat != 0 && now-beat > int64(hung) {
 		c.pulse.late.Store(now + int64(hung))

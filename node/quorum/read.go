@@ -47,6 +47,9 @@ type readOp struct {
 	meter Meter // the session's; may be nil
 	size  int   // of the largest record that meter was asked for
 	large bool  // the value is expected to be large
+
+	hedged bool
+	outrun mask // see pace.Node.Outrun
 }
 
 type readState uint8
@@ -71,14 +74,19 @@ func (o *readOp) start(p ring.Partition, g *Group, op *record.Op, hash uint64, t
 	o.equal, o.have, o.stale, o.valued, o.state = true, false, false, -1, reading
 	o.ballot = record.Ballot{}
 	o.value = o.value[:0]
-	o.here = false
+	o.here, o.hedged = false, false
 	o.meter, o.size, o.large = s.meter, 0, s.large
 	o.refs.Store(1)
 	o.answers.reset(o.c.opts.Flights, len(g.members))
 	o.context = s.begin(op)
+	if o.c.quorumDown(g, op) { // the others are still asked, because they may know a newer configuration
+		o.bad = o.c.downFor(g, op)
+		o.asked = o.bad
+		o.settle()
+	}
 	near := s.near(g)
-	for !g.reads(o.asked) || !g.writes(o.asked) { // nobody else knows of o yet: no lock
-		i, digest := o.book(near)
+	for !bothQuorums(g, o.asked&^o.bad) { // nobody else knows of o yet: no lock
+		i, digest := o.book(near, s.began)
 		if i < 0 {
 			break
 		}
@@ -91,8 +99,8 @@ func (o *readOp) start(p ring.Partition, g *Group, op *record.Op, hash uint64, t
 }
 
 // book chooses the next member to ask, rather one in near; -1 when none is left. o.mu is held.
-func (o *readOp) book(near mask) (i int, digest bool) {
-	i = o.g.pick(o.asked, near, o.hash>>8)
+func (o *readOp) book(near mask, now time.Duration) (i int, digest bool) {
+	i = o.g.pick(o.asked, near, o.hash>>8, now)
 	if i < 0 {
 		return i, false
 	}
@@ -113,7 +121,7 @@ func (o *readOp) next(more bool) (i int, digest bool) {
 	if o.state != reading || !more && o.g.reads(hopeful) && o.g.writes(hopeful) {
 		return -1, false
 	}
-	return o.book(0)
+	return o.book(0, clock.Now())
 }
 
 // readHere asks this node's own replica, if start chose it. now is the time, for flights; a batch of such reads takes microseconds.
@@ -174,6 +182,9 @@ func (o *readOp) answered(
 	i int, digest bool, s message.Status, b record.Ballot, enc []byte, era uint32, t message.Timing, now time.Duration,
 ) {
 	o.mu.Lock()
+	if o.outrun.has(i) {
+		o.outrun = o.g.answered(o.outrun, 1<<i, clock.Now())
+	}
 	if o.state == reading && !o.afford(len(enc)) {
 		o.finish(unaffordable)
 	}
@@ -227,6 +238,9 @@ func (o *readOp) settle() {
 		o.finish(differs)
 	case o.g.reads(o.ok) && o.g.writes(o.ok) && (o.have || o.ballot.IsZero()):
 		// All report one ballot, and they are a write quorum: that state is chosen.
+		if o.hedged {
+			o.outrun = o.g.outrun(o.asked&^(o.ok|o.bad), clock.Now())
+		}
 		o.finish(agreed)
 	case o.asked == o.g.all() && o.ok|o.bad == o.asked:
 		// Among configurations a round goes between: it tells and learns them, and tries again.
@@ -252,7 +266,7 @@ func (o *readOp) finish(s readState) {
 
 // hedge asks one more replica, for the value if that is what is missing. Where all have been asked, it may be that those who have answered cannot decide: some go by
 // another configuration, or none was asked for the value. The one that has not answered may be gone, so the session looks closer.
-func (o *readOp) hedge() {
+func (o *readOp) hedge(now time.Duration) {
 	o.mu.Lock()
 	if !o.have {
 		o.valued = -1
@@ -261,7 +275,13 @@ func (o *readOp) hedge() {
 	if o.state == reading && o.asked == o.g.all() && (o.stale || o.g.reads(o.ok) && o.g.writes(o.ok)) {
 		o.finish(differs)
 	}
+	allowed := o.state == reading && o.asked != o.g.all() &&
+		(slow == 0 || o.c.mayHedge(&o.g.members[slow.first()], now, 1+o.size/hedgeBytes))
+	o.hedged = o.hedged || allowed
 	o.mu.Unlock()
+	if !allowed {
+		return
+	}
 	if i, digest := o.next(true); i >= 0 {
 		o.c.counters.Hedges.Add(1)
 		for k := range o.g.members {
@@ -289,7 +309,9 @@ func (o *readOp) drop() {
 		if cap(o.value) > keepBuffer {
 			o.value = nil
 		}
-		o.meter = nil
+		if o.meter = nil; o.outrun != 0 {
+			o.outrun = o.g.answered(o.outrun, o.outrun, clock.Now())
+		}
 		o.c.reads.Put(o)
 	}
 }
@@ -335,9 +357,13 @@ func (s *Session) look(op *record.Op, sl *slot, res *record.Result) {
 	} else {
 		s.c.counters.UnreconciledGets.Add(1)
 	}
-	if o.state == failed && o.g.damaged(o.corrupt) {
+	switch {
+	case o.state == failed && o.g.damaged(o.corrupt):
 		*res = undecidedRead(failedCorrupt)
-	} else {
+	case !o.stale && s.c.quorumDown(o.g, op):
+		s.c.counters.FailedFast.Add(1)
+		*res = undecidedRead(failedDown)
+	default:
 		*res = s.readSlow(op, sl.hash, clock.Time(s.began+timeout), o.context)
 	}
 	s.keepRead(sl, op, res, clock.Now()-s.began)
@@ -363,6 +389,9 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 			time.Sleep(min(minBackoff<<min(try, 5), left))
 		}
 		p, g := c.group(hash)
+		if try > 1 && c.quorumDown(g, op) {
+			return undecidedRead(failedDown)
+		}
 		timeout, now := min(left, c.opts.Timeout/4), c.now()
 		req := message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: op.Key}
 		r := c.round(p, g, &req, readQuorum, timeout, context)

@@ -53,9 +53,17 @@ type round struct {
 	// whose answer came when nobody waited any more.
 	key   []byte
 	acked mask
+
+	outrun mask // see pace.Node.Outrun
+	judged bool // outrun has been set
+
+	// Of an ordered batch:
+	hold    record.Ballot // of the holds that the round places; key is set too
+	holders mask          // unless 0, only these count, and only if they still held the key
+	wanted  mask          // whose answers it waits for even when it has enough
 }
 
-func newRound(c *Coordinator) *round {
+func allocateRound(c *Coordinator) *round {
 	r := &round{c: c, wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour)}
 	r.timer.Stop()
 	r.guard = time.AfterFunc(time.Hour, r.expired)
@@ -65,10 +73,25 @@ func newRound(c *Coordinator) *round {
 
 func readQuorum(g *Group, m mask) bool  { return g.reads(m) }
 func writeQuorum(g *Group, m mask) bool { return g.writes(m) }
+func bothQuorums(g *Group, m mask) bool { return g.reads(m) && g.writes(m) }
 
 // round sends req to all members of g and returns when the positive answers are enough, when they
 // cannot become enough, or at the timeout; if enough is nil, when all have answered. The caller calls release when it has read the results.
 func (c *Coordinator) round(p ring.Partition, g *Group, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration, context flight.Context) *round {
+	r := c.newRound(p, g, req, enough, timeout, context)
+	r.send(req, nil)
+	// The fraction keeps rounds that began together from ending at one instant: a simulation could not
+	// repeat whose turn is first.
+	r.await(r.began + timeout + time.Duration(req.Hash%1000))
+	r.close()
+	return r
+}
+
+// newRound returns a round that has asked nobody yet, and completes req for it.
+func (c *Coordinator) newRound(
+	p ring.Partition, g *Group, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration,
+	context flight.Context,
+) *round {
 	r := c.rounds.Get().(*round)
 	r.reset(p, g, enough, req.Kind, clock.Now(), timeout)
 	r.context, r.era = context, req.Era
@@ -76,7 +99,12 @@ func (c *Coordinator) round(p ring.Partition, g *Group, req *message.Request, en
 		r.keep(req.Key)
 	}
 	req.Partition, req.Epoch, req.Timeout, req.Came = p, g.conf.Epoch, timeout, r.began
-	call := c.call()
+	return r
+}
+
+// send asks all members. s, if not nil, flushes the links later.
+func (r *round) send(req *message.Request, s *Session) {
+	g, call := r.g, r.c.call()
 	call.Request = *req
 	// The network first, so that the peers work while this node does.
 	for i := range g.members {
@@ -85,18 +113,16 @@ func (c *Coordinator) round(p ring.Partition, g *Group, req *message.Request, en
 		}
 	}
 	for i, m := range g.members {
-		if i != g.self {
+		if s != nil {
+			s.touch(m.replica, i == g.self)
+		} else if i != g.self {
 			m.replica.Flush()
 		}
 	}
 	if g.self >= 0 {
 		r.ask(call, g.self)
 	}
-	c.recycle(call)
-	// The fraction keeps rounds that began together from ending at one instant: a simulation could not
-	// repeat whose turn is first.
-	r.wait(timeout + time.Duration(req.Hash%1000))
-	return r
+	r.c.recycle(call)
 }
 
 // ask sends member i the request of call.
@@ -123,6 +149,7 @@ func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool
 	r.max, r.atMax = record.Ballot{}, 0
 	r.outdated, r.outdatedAt, r.outdatedBy = 0, record.Ballot{}, math.MaxUint32
 	r.key, r.acked = r.key[:0], 0
+	r.judged, r.hold, r.holders, r.wanted = false, record.Ballot{}, 0, 0
 	if cap(r.state) > keepBuffer {
 		r.state = nil
 	}
@@ -132,20 +159,42 @@ func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool
 // keepBuffer is the largest buffer worth keeping in a pool.
 const keepBuffer = 64 << 10
 
-func (r *round) wait(timeout time.Duration) {
+// await blocks until the round is decided or the time has come, and reports whether it is won. Later replies still
+// count, until close.
+func (r *round) await(until time.Duration) bool {
 	r.mu.Lock()
-	decided := r.decided()
-	if !decided {
-		r.timer.Reset(timeout)
-		r.hurry()
+	defer r.mu.Unlock()
+	if r.decided() {
+		return r.enough != nil && r.won()
 	}
-	r.mu.Unlock()
-	if !decided {
+	r.timer.Reset(until - clock.Now())
+	r.hurry()
+	for expired := false; !expired && !r.decided(); {
+		r.mu.Unlock()
 		select {
 		case <-r.wake:
 		case <-r.timer.C:
+			expired = true
+		}
+		r.mu.Lock()
+	}
+	return r.enough != nil && r.won()
+}
+
+// awaitPrompt is await for the members that are not known to be slow, once the round is won.
+func (r *round) awaitPrompt(now, until time.Duration) {
+	r.mu.Lock()
+	for i := range r.g.members {
+		if !r.answered().has(i) && r.g.members[i].trouble(now, 0) == 0 {
+			r.wanted |= 1 << i
 		}
 	}
+	r.mu.Unlock()
+	r.await(until)
+}
+
+// close makes the results final.
+func (r *round) close() {
 	r.mu.Lock()
 	r.waiting = false
 	r.timer.Stop()
@@ -158,7 +207,11 @@ const patience = 4
 
 // hurry has a round end sooner that is not decided, and that a refusal may have spoiled. Who has promised what no ballot of here will reach refuses the next one, too. r.mu is held.
 func (r *round) hurry() {
-	if r.nacked == 0 || r.enough == nil || !r.enough(r.g, r.ok|r.nacked&^r.beyond) {
+	spoiled := r.nacked &^ r.beyond
+	if !r.hold.IsZero() { // giving up is cheap, and the batch's other keys are held meanwhile
+		spoiled = r.nacked | r.refused
+	}
+	if spoiled == 0 || r.enough == nil || r.wanted|r.holders != 0 || !r.enough(r.g, r.ok|spoiled) {
 		return
 	}
 	took := clock.Now() - r.began
@@ -177,7 +230,7 @@ func (r *round) decided() bool {
 		return r.ok|bad == r.g.all()
 	}
 	if r.enough(r.g, r.ok) {
-		return true
+		return r.wanted&^(r.ok|bad) == 0
 	}
 	if r.enough(r.g, r.g.all()&^bad) {
 		return false
@@ -193,6 +246,9 @@ func (r *round) Done(call *message.Call) {
 	var conf ring.Configuration
 	if r.waiting {
 		r.take(call)
+		if !r.judged && r.enough != nil && r.won() {
+			r.judged, r.outrun = true, r.g.outrun(r.g.all()&^r.answered(), came(call.Reply.Came))
+		}
 		if call.Reply.Status == message.WrongEpoch {
 			conf = call.Reply.Configuration
 			learn, configure = conf.Epoch > r.g.conf.Epoch, conf.Epoch < r.g.conf.Epoch
@@ -212,6 +268,15 @@ func (r *round) Done(call *message.Call) {
 	p, g, i := r.p, r.g, call.Index
 	if call.Reply.Status == message.OK {
 		r.acked |= 1 << i
+	}
+	if r.outrun.has(i) {
+		r.outrun = g.answered(r.outrun, 1<<i, came(call.Reply.Came))
+	}
+	// A hold that is confirmed late counts for nothing, and the batch may have released the key already.
+	if s := call.Reply.Status; !r.hold.IsZero() && (s == message.TimedOut || s == message.OK && !r.waiting) {
+		r.mu.Unlock()
+		r.c.release(p, g, 1<<i, r.key, r.hold, nil)
+		r.mu.Lock()
 	}
 	if finish {
 		r.mu.Unlock()
@@ -235,6 +300,10 @@ func (r *round) take(call *message.Call) {
 	}
 	r.answers.say(call.Index, r.heard, false, rep.Status, rep.Ballot, rep.Timing)
 	if r.takeOutdated(bit, rep) {
+		return
+	}
+	if rep.Status == message.OK && r.holders != 0 && !(rep.Held && r.holders&bit != 0) {
+		r.failed |= bit
 		return
 	}
 	switch rep.Status {
@@ -271,6 +340,9 @@ func (r *round) take(call *message.Call) {
 	}
 }
 
+// answered is the members whose answers were taken.
+func (r *round) answered() mask { return r.ok | r.refused | r.nacked | r.failed | r.corrupt }
+
 // won reports that enough positive answers came.
 func (r *round) won() bool { return r.enough(r.g, r.ok) }
 
@@ -289,7 +361,7 @@ func (r *round) drop() {
 	last := r.refs == 0
 	r.mu.Unlock()
 	if last {
-		if len(r.key) > 0 && r.acked != r.g.all() {
+		if len(r.key) > 0 && r.kind == message.Accept && r.acked != r.g.all() {
 			r.missed()
 		}
 		r.c.rounds.Put(r)

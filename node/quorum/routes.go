@@ -4,7 +4,9 @@ import (
 	"encoding/binary"
 	"math/bits"
 	"slices"
+	"time"
 
+	"kai/node/internal/pace"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -54,13 +56,20 @@ type member struct {
 	id      ring.NodeID
 	replica Replica
 	reader  Reader // replica, if it can
+	pace    *pace.Node
 }
+
+// unbound is the speed of a member until a coordinator has taken its routes.
+var unbound = new(pace.Node)
 
 // mask is a set of members of a group, by index.
 type mask uint32
 
 func (m mask) has(i int) bool { return m&(1<<i) != 0 }
 func (m mask) count() int     { return bits.OnesCount32(uint32(m)) }
+
+// first is the lowest member of a set that is not empty.
+func (m mask) first() int { return bits.TrailingZeros32(uint32(m)) }
 
 // reads reports whether the set is a read quorum: of the old and, while joint, of the new members.
 func (g *Group) reads(m mask) bool {
@@ -86,6 +95,10 @@ type Routes struct {
 	len    int
 	quorum ring.Quorum
 	self   ring.NodeID
+
+	// For the roster: the groups that it has yet to bind, whether those are all, and whether it has.
+	fresh        []*Group
+	whole, bound bool
 }
 
 const routesPageSize = 256
@@ -95,7 +108,8 @@ type routesPage [routesPageSize]*Group
 // NewRoutes resolves the configurations, by partition, of a cluster with quorum q. replica is asked
 // once a node.
 func NewRoutes(confs []ring.Configuration, q ring.Quorum, self ring.NodeID, replica func(ring.NodeID) Replica) *Routes {
-	r := &Routes{make([]*routesPage, (len(confs)+routesPageSize-1)/routesPageSize), len(confs), q, self}
+	pages := make([]*routesPage, (len(confs)+routesPageSize-1)/routesPageSize)
+	r := &Routes{pages: pages, len: len(confs), quorum: q, self: self, whole: true}
 	for i := range r.pages {
 		r.pages[i] = new(routesPage)
 	}
@@ -118,7 +132,7 @@ func NewRoutes(confs []ring.Configuration, q ring.Quorum, self ring.NodeID, repl
 		g := shared[string(key)]
 		if g == nil || !g.conf.Equal(conf) {
 			g = newGroup(conf, q, self, link)
-			shared[string(key)] = g
+			shared[string(key)], r.fresh = g, append(r.fresh, g)
 		}
 		r.pages[p/routesPageSize][p%routesPageSize] = g
 	}
@@ -144,12 +158,16 @@ func (r *Routes) With(p ring.Partition, conf ring.Configuration, replica func(ri
 			break
 		}
 	}
+	next := *r
+	if r.bound {
+		next.fresh, next.whole, next.bound = nil, false, false
+	}
 	if g == nil {
 		g = newGroup(conf, r.quorum, r.self, replica)
+		next.fresh = append(slices.Clip(next.fresh), g)
 	}
 	changed := *old
 	changed[p%routesPageSize] = g
-	next := *r
 	next.pages = slices.Clone(r.pages)
 	next.pages[p/routesPageSize] = &changed
 	return &next
@@ -166,7 +184,7 @@ func newGroup(conf ring.Configuration, q ring.Quorum, self ring.NodeID, link fun
 		if id == self {
 			g.self = len(g.members)
 		}
-		m := member{id: id, replica: link(id)}
+		m := member{id: id, replica: link(id), pace: unbound}
 		m.reader, _ = m.replica.(Reader)
 		g.members = append(g.members, m)
 		return 1 << (len(g.members) - 1)
@@ -193,48 +211,103 @@ func (g *Group) with(r Replica) mask {
 	return 0
 }
 
-// pick chooses the best member outside asked: this node itself, then healthy ones, those in near first,
-// beginning at a place that spreads the load. -1 when none is left.
-func (g *Group) pick(asked, near mask, spread uint64) int {
-	if g.self >= 0 && !asked.has(g.self) && g.members[g.self].replica.Healthy() {
-		return g.self
+// named is the member with that ID, if there is one.
+func (g *Group) named(id ring.NodeID) mask {
+	if i := slices.IndexFunc(g.members, func(m member) bool { return m.id == id }); i >= 0 {
+		return 1 << i
 	}
-	n := len(g.members)
-	healthy, second := -1, -1
-	for k := range n {
-		i := (int(spread%uint64(n)) + k) % n
-		switch {
-		case asked.has(i):
-		case !g.members[i].replica.Healthy():
-			if second < 0 {
-				second = i
-			}
-		case near.has(i):
-			return i
-		case healthy < 0:
-			healthy = i
-		}
-	}
-	if healthy >= 0 {
-		return healthy
-	}
-	return second
+	return 0
 }
 
-// favoured picks the coordinator of mutations outside tried: the first healthy member in preference
-// order, else the first at all. A hint, not a lease: two coordinators are safe, only slower.
-func (g *Group) favoured(tried mask) int {
-	second := -1
-	for i, m := range g.members {
+// outrun reports that the silent members have been outrun, and returns those whose answers must be passed to answered.
+func (g *Group) outrun(silent mask, now time.Duration) (tracked mask) {
+	for ; silent != 0; silent &= silent - 1 {
+		if g.members[silent.first()].pace.Outrun(now) {
+			tracked |= 1 << silent.first()
+		}
+	}
+	return tracked
+}
+
+// answered ends the tracked calls of some members, and returns the rest.
+func (g *Group) answered(tracked, from mask, now time.Duration) mask {
+	for m := tracked & from; m != 0; m &= m - 1 {
+		g.members[m.first()].pace.Answered(now)
+	}
+	return tracked &^ from
+}
+
+// Reasons to pass over a member. Of two members, the one with the lower sum is preferred.
+const (
+	costMessage = 1 << iota // the segment has no other message for it
+	costZone
+	costNetwork
+	costLagging
+	costHandedOver
+	costUnhealthy
+)
+
+// trouble is why m should not get a request now, or 0. spread is as for pace.Node.Avoided.
+func (m *member) trouble(now time.Duration, spread uint8) int {
+	switch {
+	case !m.replica.Healthy():
+		return costUnhealthy
+	case m.pace.Avoided(now, spread):
+		return costLagging
+	}
+	return 0
+}
+
+// pick chooses the best member to read from outside asked, or -1. Among equals it begins at a place that spreads the
+// load. near is the members that the segment uses anyway.
+func (g *Group) pick(asked, near mask, spread uint64, now time.Duration) int {
+	if g.self >= 0 && !asked.has(g.self) && g.members[g.self].trouble(now, uint8(spread>>8)) == 0 {
+		return g.self
+	}
+	n, best, least := len(g.members), -1, 0
+	for k, first := 0, int(spread%uint64(n)); k < n; k++ {
+		i := first + k
+		if i >= n {
+			i -= n
+		}
+		if asked.has(i) {
+			continue
+		}
+		cost := g.members[i].trouble(now, uint8(spread>>8))
+		if i != g.self {
+			cost += costNetwork
+		}
+		if g.members[i].pace.Remote.Load() {
+			cost += costZone
+		}
+		if !near.has(i) {
+			cost += costMessage
+		}
+		if best < 0 || cost < least {
+			best, least = i, cost
+		}
+	}
+	return best
+}
+
+// favoured picks the coordinator of mutations outside tried, or -1: the first of the members with the least trouble.
+// It is a hint, not a lease: two coordinators are safe, only slower.
+func (g *Group) favoured(tried mask, now time.Duration, spread uint8) int {
+	best, least := -1, 0
+	for i := range g.members {
 		if tried.has(i) {
 			continue
 		}
-		if m.replica.Healthy() {
+		cost := g.members[i].trouble(now, spread)
+		if g.members[i].pace.HandedOver.Load() {
+			cost += costHandedOver
+		}
+		if cost == 0 {
 			return i
 		}
-		if second < 0 {
-			second = i
+		if best < 0 || cost < least {
+			best, least = i, cost
 		}
 	}
-	return second
+	return best
 }

@@ -123,7 +123,7 @@ func TestPick(t *testing.T) {
 		{"the near is sick", "z", []ring.NodeID{"b"}, 0, members(1), 0, 0},
 		{"the near is sick, and all that is left", "z", []ring.NodeID{"b"}, members(0, 2), members(1), 0, 1},
 	} {
-		if got := groupOf(conf, majority, c.self, c.sick...).pick(c.asked, c.near, c.hash); got != c.want {
+		if got := groupOf(conf, majority, c.self, c.sick...).pick(c.asked, c.near, c.hash, 1); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
@@ -144,7 +144,7 @@ func TestFavoured(t *testing.T) {
 		{"all sick, one tried", ids[:3], members(0), 1},
 		{"all tried", nil, members(0, 1, 2), -1},
 	} {
-		if got := groupOf(conf, majority, "z", c.sick...).favoured(c.tried); got != c.want {
+		if got := groupOf(conf, majority, "z", c.sick...).favoured(c.tried, 1, 0); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}

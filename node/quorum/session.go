@@ -17,23 +17,26 @@ import (
 // Session runs the operations of one client connection, one batch at a time. It belongs to one
 // goroutine.
 type Session struct {
-	c        *Coordinator
-	pending  atomic.Int32  // operations of the segment that are not decided
-	wake     chan struct{} // capacity 1: pending reached 0, or a mutation was refused; perhaps long ago
-	timer    *time.Timer
-	reads    []*readOp  // values of the last Execute, alive until the next
-	muts     []*forward // of the last Execute, like reads
-	slots    []slot     // by operation of the segment
-	touched  []Replica  // links to flush
-	many     []*manyRead
-	began    time.Duration // of the segment, by clock.Now, like the next two
-	ended    time.Duration // of the segment before, when all of it was decided
-	closer   []flight.Step // of the get that is looked at more closely
-	observed time.Duration // when the gets began whose latency was observed last
-	era      uint32        // of the segment's gets
-	now      uint32        // when the segment's gets were asked, for expiry
-	meter    Meter         // may be nil
-	large    bool          // the first of the last gets returned BulkBytes or more
+	c             *Coordinator
+	pending       atomic.Int32  // operations of the segment that are not decided
+	wake          chan struct{} // capacity 1: pending reached 0, or a mutation was refused; perhaps long ago
+	timer         *time.Timer
+	reads         []*readOp  // values of the last Execute, alive until the next
+	muts          []*forward // of the last Execute, like reads
+	slots         []slot     // by operation of the segment
+	touched       []Replica  // links to flush
+	many          []*manyRead
+	began         time.Duration // of the segment, by clock.Now, like the next two
+	ended         time.Duration // of the segment before, when all of it was decided
+	closer        []flight.Step // of the get that is looked at more closely
+	observed      time.Duration // when the gets began whose latency was observed last
+	observedWrite time.Duration // the same for mutations
+	era           uint32        // of the segment's gets
+	now           uint32        // when the segment's gets were asked, for expiry
+	meter         Meter         // may be nil
+	inOrder       func() bool   // see session.Client; may be nil
+	ordering      ordering
+	large         bool // the first of the last gets returned BulkBytes or more
 
 	caller  *caller.Caller // nil if the session does Kai's own work
 	batch   uint64         // see batchID; 0 until it is needed
@@ -59,7 +62,7 @@ func (c *Coordinator) Session() *Session {
 // Open opens a session for the layers of a Kai node. Other programs use Session.
 func (c *Coordinator) Open(client session.Client) session.Session {
 	s := c.Session()
-	s.caller, s.meter = client.Caller, client.Meter
+	s.caller, s.meter, s.inOrder = client.Caller, client.Meter, client.InOrder
 	return s
 }
 
@@ -83,7 +86,7 @@ func (s *Session) recycle() {
 	s.reads = s.reads[:0]
 	for i, f := range s.muts {
 		s.muts[i] = nil
-		if cap(f.m.value) <= keepBuffer {
+		if cap(f.m.value) <= keepBuffer && len(f.legs) <= 1 { // with more legs, one may still answer
 			f.s = nil
 			s.c.forwards.Put(f)
 		}
@@ -108,6 +111,10 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 	s.ended = began
 	if s.caller == nil {
 		s.batch = 0
+	}
+	if s.inOrder != nil && s.inOrder() {
+		s.executeInOrder(ops, results)
+		ops = nil
 	}
 	for len(ops) > 0 {
 		n := s.segment(ops)
@@ -211,7 +218,8 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 		case c.pulse.stale(s.began):
 			s.failUnsent(&results[i], whyHung)
 		default:
-			sl.mut = s.mutate(p, g, op, sl.hash, deadline, len(ops) == 1, 0, s.begin(op))
+			sl.mut = s.newForward(p, op, sl.hash, deadline, s.begin(op))
+			sl.mut.start(g, 0, s.began, len(ops) == 1)
 		}
 	}
 	firstRead, gets := len(s.reads), 0
@@ -254,9 +262,13 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 	}
 	s.ended = clock.Now()
 	took := s.ended - s.began
-	if gets == len(ops) && s.began-s.observed >= observeEvery {
+	switch {
+	case gets == len(ops) && s.began-s.observed >= observeEvery:
 		s.observed = s.began
 		c.observeLatency(took)
+	case len(s.muts) > firstMut && s.began-s.observedWrite >= observeEvery:
+		s.observedWrite = s.began
+		c.opts.Pace.Writes.Observe(took)
 	}
 	closer := false
 	for i := range ops {
@@ -292,40 +304,6 @@ func (s *Session) readHere(reads []*readOp, now time.Duration) {
 	}
 }
 
-// wait blocks until the segment is decided, asking more replicas when reads take long, and other coordinators when mutations are refused.
-func (s *Session) wait(deadline time.Time, reads []*readOp, muts []*forward) {
-	hedge := s.c.hedgeAfter()
-	s.timer.Reset(hedge)
-	defer s.timer.Stop()
-	for {
-		select {
-		case <-s.wake:
-		case <-s.timer.C:
-			hedge *= 2
-			s.timer.Reset(s.late(deadline, reads, hedge))
-		}
-		// After the timer, too: who finds the channel full does not know whether its token was taken before.
-		if s.pending.Load() == 0 {
-			return
-		}
-		s.again(muts, deadline)
-	}
-}
-
-// late has more replicas asked, or gives the reads up, and returns the time until it is to be called again; hedge, if the deadline is far.
-func (s *Session) late(deadline time.Time, reads []*readOp, hedge time.Duration) time.Duration {
-	if time.Now().Before(deadline) {
-		for _, o := range reads {
-			o.hedge()
-		}
-		return min(hedge, max(time.Until(deadline), time.Millisecond))
-	}
-	for _, o := range reads {
-		o.expire()
-	}
-	return s.c.opts.Timeout // mutations decide themselves at their deadline; only their answer is awaited
-}
-
 // collect fills the result of one operation, if it is decided; took is what the segment has taken.
 func (s *Session) collect(op *record.Op, sl *slot, res *record.Result, took time.Duration) (decided bool) {
 	switch {
@@ -357,8 +335,8 @@ func (s *Session) readByRound(
 ) (record.Result, bool) {
 	p, g := s.c.group(hash)
 	s.pending.Store(1)
-	get := *op
-	f := s.mutate(p, g, &get, hash, deadline, true, *tried, context)
+	f := s.newForward(p, op, hash, deadline, context)
+	f.start(g, *tried, clock.Now(), true)
 	s.wait(deadline, nil, s.muts[len(s.muts)-1:])
 	s.closer = append(s.closer, f.m.steps[:min(len(f.m.steps), max(0, MaxSteps-len(s.closer)))]...)
 	f.m.op = record.Op{} // as in Execute: s may be a session of its own

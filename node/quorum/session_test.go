@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/clock"
 	"kai/node/flight"
 	"kai/node/message"
 	"kai/node/record"
@@ -436,7 +437,8 @@ func TestRefusalThatNobodyIsToldOf(t *testing.T) {
 		p, g := c.group(hash)
 		s.pending.Store(1)
 		deadline := time.Now().Add(timeout)
-		f := s.mutate(p, g, &op, hash, deadline, true, 0, flight.Context{})
+		f := s.newForward(p, &op, hash, deadline, flight.Context{})
+		f.start(g, 0, clock.Now(), true)
 		<-s.wake
 		s.wait(deadline, nil, s.muts)
 		r.want("set", f.m.res, record.Stored, "")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"kai/node/clock"
 	"kai/node/flight"
 	"kai/node/internal/replicas"
 	"kai/node/message"
@@ -44,7 +45,7 @@ func (c *Coordinator) ChosenStates(p ring.Partition, keys [][]byte, buffer []byt
 	q := message.Request{Kind: message.ReadMany, Items: items, Timeout: c.opts.Timeout / 4}
 	asked := self
 	for !g.writes(asked) {
-		i := g.pick(asked, 0, uint64(p))
+		i := g.pick(asked, 0, uint64(p), clock.Now())
 		asked |= 1 << i
 		calls.Send(g.members[i].replica, q, func(reply *message.Reply) answers {
 			if reply.Status != message.OK {

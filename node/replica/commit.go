@@ -26,6 +26,8 @@ type commit struct {
 	term   uint64 // the key's part of that sum before the write
 	// undone: the store did not take the write, and none was staged on top of it.
 	undone bool
+	// held says that the write ends a hold.
+	held bool
 	// before and after are what the key held, and holds.
 	before, after uint32
 	start         time.Duration
@@ -75,6 +77,10 @@ func (c *commit) finish() {
 	}
 	waiting := st.ended(c.hash)
 	st.mu.Unlock()
+	if c.held {
+		r.endHold(c.hash, c.ballot, writing)
+		call.Held = err == nil
+	}
 	c.done, c.err = nil, nil
 	r.commits.Put(c)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
+	"kai/node/ring"
 )
 
 // encode returns the stored form of the fence. The era is part of it, and a timed era or a limit adds a byte,
@@ -90,9 +91,12 @@ func (r *Replica) enterEra(call *message.Call, patient bool) bool {
 		r.aside(call)
 		return false
 	}
+	r.holds.changing.Add(1)
+	r.drainHolds(func(ring.Partition) bool { return true })
 	err := r.opts.Fence.raiseEra(call.Era, func() bool {
 		return r.sealed.Load() && !mutant.Disables(r.opts.Without, RuleSealEra)
 	})
+	r.holds.changing.Add(-1)
 	call.Reply = message.Reply{Status: message.NotVoting}
 	switch {
 	case err == nil, errors.Is(err, errSealed) && call.Kind == message.Eras:

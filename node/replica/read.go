@@ -8,6 +8,9 @@ import (
 
 // read answers with the durable state; it neither waits for nor looks at staged writes.
 func (r *Replica) read(call *message.Call, patient bool) {
+	if r.readAwaitsHold(call, call.Hash) {
+		return
+	}
 	s := r.opts.Storage
 	if call.Digest {
 		if b, _, known := s.PeekBallot(call.Partition, call.Hash, call.Key); known {
@@ -47,8 +50,8 @@ func (r *Replica) ReadNow(dst []byte, p ring.Partition, epoch uint32, hash uint6
 	if s = r.serve(p, epoch, len(key)); s != message.OK {
 		return s, b, dst, true
 	}
-	if r.noReads.Load() {
-		return s, b, dst, false // Send refuses it
+	if r.noReads.Load() || r.isHeld(hash) {
+		return s, b, dst, false // Send refuses it, or waits
 	}
 	enc, found, known, err := r.opts.Storage.Peek(dst, p, hash, key)
 	if err != nil || !known {
@@ -107,8 +110,12 @@ func (r *Replica) readMany(call *message.Call, patient bool) {
 			return
 		}
 		rest = next
+		hash := ring.Hash(it.Key)
+		if r.readAwaitsHold(call, hash) {
+			return
+		}
 		var known bool
-		if answers, known = r.answer(answers, &it, patient); !known {
+		if answers, known = r.answer(answers, &it, hash, patient); !known {
 			r.aside(call)
 			return
 		}
@@ -121,10 +128,9 @@ func (r *Replica) readMany(call *message.Call, patient bool) {
 
 // answer appends the answer to one item; known=false: that takes the disk, and this goroutine is not
 // patient.
-func (r *Replica) answer(dst []byte, it *message.Item, patient bool) (answers []byte, known bool) {
+func (r *Replica) answer(dst []byte, it *message.Item, hash uint64, patient bool) (answers []byte, known bool) {
 	at := len(dst)
 	dst = message.BeginAnswer(dst)
-	hash := ring.Hash(it.Key)
 	p := ring.PartitionOf(hash, len(r.parts))
 	if s := r.serve(p, it.Epoch, len(it.Key)); s != message.OK {
 		return message.EndAnswer(dst, at, s, record.Ballot{}), true

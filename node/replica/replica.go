@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/mutant"
+	"kai/node/internal/receipt"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -72,6 +74,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
 	Without Rule
+	// Off is Without for the rules of holds. Other programs leave it zero.
+	Off mutant.Rule
 }
 
 // Rule names a safety rule that the simulator can switch off, to show that it would notice.
@@ -97,6 +101,8 @@ const (
 // Replica answers the register's messages for one node. Safe for concurrent use.
 type Replica struct {
 	stripes   [stripes]stripe // first, for its cache lines
+	notes     receipt.Log
+	holds     holds
 	opts      Options
 	parts     []part
 	voting    atomic.Bool
@@ -126,6 +132,8 @@ type part struct {
 	// serves is the epoch of the partition's configuration if this node is a replica by it, or 0 for "look closer". Written
 	// under confMu.
 	serves atomic.Uint32
+	// changing keeps new holds away while the next configuration is adopted.
+	changing atomic.Bool
 	// withheld: see Withhold.
 	withheld atomic.Bool
 	// mortals changes when a record is written, or met by the scan for the sums, that is dead, or that expires.
@@ -195,6 +203,14 @@ func (r *Replica) Send(call *message.Call) { r.send(call, false) }
 
 // send is Send; patient says that this goroutine may wait for the disk.
 func (r *Replica) send(call *message.Call, patient bool) {
+	switch {
+	case call.Kind == message.Receipts: // notes are facts, whatever the state of this replica
+		call.Reply = message.Reply{Status: message.OK, Items: r.notes.Answer(call.Hash, call.Request.Items)}
+		call.Completion.Done(call)
+		return
+	case call.Kind == message.Accept && !patient: // even if it is refused, another replica may accept it
+		r.notes.Add(call.Hash, call.Request.Items)
+	}
 	if call.Era > r.Era() && !r.enterEra(call, patient) {
 		return
 	}
@@ -218,6 +234,9 @@ func (r *Replica) send(call *message.Call, patient bool) {
 	case message.Accept:
 		r.counters.Accepts.Add(once)
 		r.accept(call, patient)
+	case message.Release:
+		call.Held = r.endHold(call.Hash, call.Request.Ballot, placed)
+		call.Completion.Done(call)
 	case message.Configure:
 		r.configure(call)
 	case message.Transfer:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -65,6 +66,10 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 	}
 	st := r.stripe(call.Hash)
 	st.mu.Lock()
+	if h := r.holds.of(call.Hash); h != nil && !call.Hold && r.opts.Off.Has(mutant.HoldWrites) {
+		r.awaitHold(st, h, call)
+		return
+	}
 	if p := st.pending(call.Hash); p != nil {
 		r.park(st, p, call)
 		return
@@ -101,7 +106,11 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 	} else if enc = r.unborn(enc, call.Partition, call.Key); enc != nil {
 		call.Reply.Record, call.Room = enc, enc
 	}
-	r.promise(call.Partition, call.Hash, call.Request.Ballot)
+	if call.Hold && !r.placeHold(call) {
+		call.Reply = message.Reply{Status: message.Busy}
+	} else {
+		r.promise(call.Partition, call.Hash, call.Request.Ballot)
+	}
 	r.tellEra(call)
 	st.mu.Unlock()
 	r.whenCovered(call, call.Request.Ballot)
@@ -138,12 +147,25 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 		call.Completion.Done(call)
 		return
 	}
+	h := r.holds.of(call.Hash)
+	holder := h != nil && call.Hold && h.ballot == b
+	// By top, because a duplicate of an earlier state may bring a promise that the holder would not keep.
+	if h != nil && !holder && !top.Less(h.ballot) && r.opts.Off.Has(mutant.HoldWrites) {
+		r.awaitHold(st, h, call)
+		return
+	}
 	promised := r.promised(call.Partition, call.Hash, call.Epoch)
 	acc, readable, known := r.accepted(st, call, patient)
 	if !known {
 		st.mu.Unlock()
 		r.aside(call)
 		return
+	}
+	if holder {
+		defer r.endHold(call.Hash, b, placed) // unless its write is staged
+		if readable {                         // what has been promised since concerns other keys
+			promised = r.PurgeFence(call.Partition)
+		}
 	}
 	switch {
 	case r.outdated(call):
@@ -160,6 +182,7 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 		if !r.opts.Fence.Staged(top.Stamp.Ticks()) {
 			call.Reply.Status = message.Busy
 		}
+		call.Held = holder
 		st.mu.Unlock()
 		r.whenCovered(call, top)
 		return
@@ -257,6 +280,10 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	c.key, c.ballot, c.term = append(c.key[:0], call.Key...), b, message.Term(call.Hash, acc.ballot)
 	c.change, c.lost, c.undone = message.Term(call.Hash, b)-c.term, !readable, false
 	c.before, c.after = acc.holds, now.holds
+	h := r.holds.of(call.Hash)
+	if c.held = h != nil && call.Hold && h.ballot == b; c.held && r.opts.Off.Has(mutant.HoldUntilDurable) {
+		h.state = writing
+	}
 	l := &r.leaves(c.p)[message.Leaf(c.hash)]
 	l.writes++
 	l.touched = true
@@ -312,6 +339,19 @@ func (r *Replica) configure(call *message.Call) {
 		return
 	}
 	call = call.Keep()
+	r.parts[p].changing.Store(true)
+	if r.holds.count.Load() == 0 {
+		r.storeConfiguration(call, p, conf)
+		return
+	}
+	go func() {
+		r.drainHolds(func(held ring.Partition) bool { return held == p })
+		r.storeConfiguration(call, p, conf)
+	}()
+}
+
+// storeConfiguration continues a configure.
+func (r *Replica) storeConfiguration(call *message.Call, p ring.Partition, conf ring.Configuration) {
 	r.noteMember(p, conf)
 	fresh := r.newcomer(conf)
 	if fresh {
@@ -341,6 +381,7 @@ func (r *Replica) follow(call *message.Call, p ring.Partition, conf ring.Configu
 	if gated {
 		delete(r.cleans.running, p)
 	}
+	r.parts[p].changing.Store(false)
 	delete(r.adopting, p)
 	r.confMu.Unlock()
 	call.Completion.Done(call)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -65,6 +66,8 @@ func (r *Replica) whenAll(call *message.Call, b record.Ballot) {
 		st := &r.stripes[i]
 		st.mu.Lock()
 		sum, known := t[i].sum, t[i].known && t[i].writes == 0
+		// The promise does not bind a holder.
+		known = known && !(r.holds.inStripe(i) && r.opts.Off.Has(mutant.HoldLeaves))
 		st.mu.Unlock()
 		items = message.SetPromised(items, i, sum, known)
 	}

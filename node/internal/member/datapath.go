@@ -11,6 +11,7 @@ import (
 	"kai/node/internal/data/mesh"
 	"kai/node/internal/data/slow"
 	"kai/node/internal/data/topology"
+	"kai/node/internal/data/upgrade"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/pace"
 	"kai/node/placement"
@@ -150,7 +151,7 @@ func (m *Member) wireReplication(d *DataPath) error {
 	d.Coordinator = quorum.New(tuned(m, quorum.Options{
 		Slot: slot, Stamps: m.Fence, Wall: m.o.Wall, Timeout: m.cfg.RequestTimeout, MaxValue: int(m.cfg.MaxValueBytes),
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,
-		Backlogged: m.store.Backlogged, Pace: d.Pace,
+		Backlogged: m.store.Backlogged, Pace: d.Pace, Upgraded: m.upgrade.Reached(upgrade.V3),
 		Adopt: func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },
 	}))
 	return d.Replica.LoadPulled(m.store.Meta)

@@ -53,7 +53,7 @@ func (m *Member) wireRequests() {
 		SpoolDir: cfg.DataDir, SpoolBytes: func() int64 { return limits.SpoolBytes(m.o.Usage().Room) },
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
 		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
-		Upgraded:       m.upgrade.Reached(upgrade.V2),
+		Upgraded: m.upgrade.Reached(upgrade.V2), OrderedGroups: m.upgrade.Reached(upgrade.V3),
 		RequestTimeout: cfg.RequestTimeout, DrainTimeout: cfg.RequestTimeout + 3*time.Second,
 	}))
 }

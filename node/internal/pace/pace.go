@@ -75,6 +75,8 @@ type Node struct {
 	Remote atomic.Bool
 	// HandedOver says that the node has given up its coordinator role, because it has been slow for a while.
 	HandedOver atomic.Bool
+	// Down says that the node has been unreachable for a while.
+	Down atomic.Bool
 
 	table   *Table
 	owed    atomic.Int64 // since when a call that others have outrun is unanswered; 0: none is tracked

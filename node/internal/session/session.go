@@ -35,9 +35,17 @@ type Client struct {
 	Caller *caller.Caller
 	// Abandoned reports that the client has given up on its request. Only Execute may call it. It may be nil.
 	Abandoned func() bool
+	// InOrder reports that the group is mutations that must take effect in the order of ops. The session may then
+	// defer all but the first. No mutation after an Unavailable one has any effect, so that one can be retried in its
+	// place. Only Execute may call it. It may be nil.
+	InOrder func() bool
 	// Meter is charged for the large values of gets; see quorum.Meter. It may be nil.
 	Meter interface{ Charge(bytes int) bool }
 }
+
+// MinOrdered is the shortest group for which InOrder pays. Fewer mutations are as fast one at a time, and then hold no
+// key that others may want.
+const MinOrdered = 4
 
 // Refuse answers a group that was not executed with a cause. Like Fail it is not inlined, which keeps a Result out of
 // the frames that stay on every connection's stack.

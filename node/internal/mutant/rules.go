@@ -1,0 +1,43 @@
+package mutant
+
+// Rule names a rule of packages quorum and replica. It is defined here because those packages are public, and could
+// never remove a name again.
+type Rule uint32
+
+// Rules of takeover.
+const (
+	// FindTicket makes a coordinator look for a mutation's ticket in the key's history before it proposes it.
+	FindTicket Rule = 1 << iota
+	// WholeHistory treats a version whose note is missing as one that may contain the mutation.
+	WholeHistory
+	// AfterTicket gives a mutation only versions above its ticket's time.
+	AfterTicket
+	// RecordTakeover makes a takeover write a version even if it changes nothing.
+	RecordTakeover
+	// RecordedAnswer ignores an answer that left no receipt while another coordinator may have the mutation.
+	RecordedAnswer
+	// KeepDoubt never reports "not applied" after a coordinator has failed to answer.
+	KeepDoubt
+	// OncePerNode sends a mutation to no node that may already have proposed it, also after a move.
+	OncePerNode
+
+	// HoldReads makes reads wait for a hold.
+	HoldReads
+	// HoldWrites makes the prepares and accepts of others wait for a hold.
+	HoldWrites
+	// HoldUntilDurable keeps a hold until its write can be read.
+	HoldUntilDurable
+	// HoldPrefix ends an ordered batch before the first key that could not be held.
+	HoldPrefix
+	// CountHeld counts only the replicas that held the key from before the batch's first write until their own.
+	CountHeld
+	// ReportOrder gives a mutation whose order is not certain an unknown outcome.
+	ReportOrder
+	// HoldLeaves leaves held keys out of a promise for a whole partition.
+	HoldLeaves
+	// AwaitHolds makes a change of epoch or era wait for the holds that it would break.
+	AwaitHolds
+)
+
+// Has reports whether rule is in force, given the rules that are turned off.
+func (off Rule) Has(rule Rule) bool { return !Disables(off, rule) }

@@ -1,0 +1,362 @@
+package quorum
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+	"time"
+
+	"kai/node/clock"
+	"kai/node/internal/mutant"
+	"kai/node/internal/session"
+	"kai/node/message"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+const (
+	// maxOrdered and maxOrderedBytes bound a batch, and with it the time for which its keys are held.
+	maxOrdered      = 128
+	maxOrderedBytes = 1 << 20
+	// maxSingles bounds the mutations that run one at a time after batches have failed repeatedly.
+	maxSingles = 32
+	// holdShare is the part of the request timeout for which others wait for a hold.
+	holdShare = 8
+	// orderedShare is the part of the request timeout after which Execute defers the rest of an ordered group.
+	orderedShare = 20
+	// noSlot is the slot of a node that has not claimed one, and must not propose.
+	noSlot = ^uint16(0)
+)
+
+// ordering is what a session has learned from its batches. Contended keys make them shorter and rarer, so that
+// failed attempts cost a bounded share of the work.
+type ordering struct {
+	halvings uint8 // of maxOrdered
+	singles  uint8 // mutations to run alone before the next batch
+	backoff  uint8 // what singles was set to last
+}
+
+func (o *ordering) learn(tried, done int) {
+	if done == tried {
+		o.halvings, o.backoff = max(o.halvings, 1)-1, 0
+		return
+	}
+	if maxOrdered>>o.halvings > session.MinOrdered {
+		o.halvings++
+	}
+	if o.singles = 1; done < session.MinOrdered { // the next mutation is the one that could not be held
+		o.backoff = min(2*o.backoff+1, maxSingles)
+		o.singles = o.backoff
+	}
+}
+
+// executeInOrder is Execute for a group of mutations that take effect in order; see session.Client.InOrder.
+//
+//go:noinline
+func (s *Session) executeInOrder(ops []record.Op, results []record.Result) {
+	began := s.ended
+	for len(ops) > 0 {
+		n := 0
+		if o := &s.ordering; o.singles > 0 {
+			o.singles--
+		} else if len(ops) >= session.MinOrdered && s.c.mayHold() {
+			n = s.runBatch(ops[:min(len(ops), maxOrdered>>o.halvings)], results)
+		}
+		if n == 0 {
+			n = s.segment(ops[:1])
+			s.run(ops[:1], results[:1])
+		}
+		if results[n-1].Status == record.Unavailable || s.ended-began > s.c.opts.Timeout/orderedShare {
+			session.Refuse(results[n:], record.Deferred)
+			return
+		}
+		ops, results = ops[n:], results[n:]
+	}
+}
+
+// mayHold reports whether this node may hold keys. A node that is known to be slow does not make others wait for it.
+func (c *Coordinator) mayHold() bool {
+	self := c.self.Load()
+	return c.ownSlot() != noSlot && c.opts.Upgraded() && !c.pulse.stale(clock.Now()) &&
+		(self == nil || !self.HandedOver.Load())
+}
+
+// batch is mutations that take effect at one instant: all keys are held, and then all are written. See "Ordered
+// batches" in DESIGN.md.
+type batch struct {
+	s        *Session
+	era      uint32
+	deadline time.Time
+	keys     []heldKey // in the order of their first mutations
+	members  []batchMember
+	decided  sync.WaitGroup
+}
+
+// batchMember is one mutation of a batch.
+type batchMember struct {
+	*forward
+	key int // in keys
+}
+
+// heldKey is the work of a batch on one key.
+type heldKey struct {
+	*lane   // not in the table of lanes: only its memory is used. Its batch is the key's mutations.
+	g       *Group
+	first   int // the index of its first mutation
+	ballot  record.Ballot
+	version record.Version
+	round   *round // the current one, or nil
+	holders mask   // the members that confirmed the hold in time
+	agreed  bool   // a write quorum has the state
+	fold    fold
+	// inOrder says that a quorum of holders finished the key. effect says that its mutations cannot be run again.
+	inOrder, effect bool
+}
+
+var batches = sync.Pool{New: func() any { return new(batch) }}
+
+// runBatch decides a prefix of ops, which may be empty, and returns its length.
+func (s *Session) runBatch(ops []record.Op, results []record.Result) int {
+	c, b := s.c, batches.Get().(*batch)
+	s.began = s.ended
+	b.s, b.era, b.deadline = s, c.Era(), clock.Time(s.began+c.opts.Timeout)
+	planned, life := b.plan(ops), c.opts.Timeout/holdShare
+	n := b.hold(life)
+	// After a pause the holds may be about to end. Nothing has been proposed yet, so giving up costs nothing.
+	if n = b.apply(n); clock.Now()-s.began > life/2 {
+		n = 0
+	}
+	b.write(n)
+	n = b.settle(n)
+	s.ended = clock.Now()
+	s.slots = slices.Grow(s.slots[:0], n)[:n] // flights report their number
+	for i, m := range b.members[:n] {
+		if results[i] = m.m.res; !b.keys[m.key].inOrder && c.opts.Off.Has(mutant.ReportOrder) {
+			c.counters.OutOfOrder.Add(1)
+			m.m.res = record.Result{Status: record.Unknown, Detail: whyOrder}
+			results[i] = m.m.res
+		}
+		s.keepMutation(m.forward, &ops[i], s.ended-s.began)
+	}
+	if s.ordering.learn(max(planned, 1), n); n > 0 {
+		c.counters.OrderedBatches.Add(1)
+		c.counters.OrderedMutations.Add(uint64(n))
+		c.counters.Mutations.Add(uint64(n))
+	}
+	b.recycle()
+	return n
+}
+
+// plan sorts a prefix of ops by key, and returns its length.
+func (b *batch) plan(ops []record.Op) int {
+	s, c, size := b.s, b.s.c, 0
+	for i := range ops {
+		op, hash := &ops[i], ring.Hash(ops[i].Key)
+		p, g := c.group(hash)
+		if size += len(op.Value); g == nil || c.quorumDown(g, op) || i > 0 && size > maxOrderedBytes {
+			break
+		}
+		at := 0
+		for ; at < len(b.keys) && (b.keys[at].hash != hash || !bytes.Equal(b.keys[at].key, op.Key)); at++ {
+		}
+		if at == len(b.keys) {
+			l := c.lanes.free.Get().(*lane)
+			l.key, l.hash, l.p, l.era, l.batch = append(l.key[:0], op.Key...), hash, p, b.era, l.batch[:0]
+			b.keys = append(b.keys, heldKey{lane: l, g: g, first: i})
+		}
+		f, k := s.newForward(p, op, hash, b.deadline, s.begin(op)), &b.keys[at]
+		f.m.done = b
+		shared := append(k.batch, &f.m)
+		if foldable(shared) < len(shared) {
+			break
+		}
+		k.batch, b.members = shared, append(b.members, batchMember{f, at})
+	}
+	return len(b.members)
+}
+
+// hold asks for all holds at once, and returns how many mutations precede the first key that is not held.
+func (b *batch) hold(life time.Duration) int {
+	c, began := b.s.c, clock.Now()
+	for i := range b.keys {
+		k := &b.keys[i]
+		stamp, err := c.opts.Stamps.Next(k.p, c.ownSlot())
+		if err != nil {
+			break
+		}
+		k.ballot = record.Ballot{Epoch: k.g.conf.Epoch, Stamp: stamp}
+		b.ask(k, &message.Request{Kind: message.Prepare, Hold: true, Ballot: k.ballot}, bothQuorums, life)
+	}
+	b.s.flush()
+	held := 0
+	for ; held < len(b.keys) && b.keys[held].round != nil; held++ {
+		won := b.keys[held].round.await(began + life/2)
+		if !won && c.opts.Off.Has(mutant.HoldPrefix) {
+			break
+		}
+	}
+	// Only holders count later, so with just a quorum of them the loss of one would leave the order in doubt.
+	now := clock.Now()
+	for i := range b.keys[:held] {
+		b.keys[i].round.awaitPrompt(now, now+min(max(now-began, c.opts.Pace.Tolerance()), life/8))
+	}
+	n := len(b.members)
+	for i := range b.keys {
+		k := &b.keys[i]
+		if k.round == nil {
+			n = min(n, k.first)
+			continue
+		}
+		k.round.close()
+		k.holders = k.round.ok
+		if i >= held || k.round.outdated != 0 || k.readState(k.round) != nil {
+			n = min(n, k.first)
+		}
+		k.agreed = k.g.writes(k.round.atMax)
+		k.endRound()
+	}
+	return n
+}
+
+// apply computes the new states from the first n mutations, and returns for how many of them that was possible.
+func (b *batch) apply(n int) int {
+	c := b.s.c
+	for i := 0; i < len(b.keys) && b.keys[i].first < n; i++ {
+		var err error
+		if b.keys[i].version, err = c.opts.Stamps.Next(b.keys[i].p, c.ownSlot()); err != nil {
+			n = b.keys[i].first
+		}
+	}
+	b.cut(n)
+	for i := 0; i < len(b.keys) && b.keys[i].first < n; i++ {
+		k := &b.keys[i]
+		k.fold = c.apply(k.lane, k.batch, k.version)
+		k.fold.supersede(k.version, k.ballot.Stamp)
+	}
+	return n
+}
+
+// cut drops the mutations from n on.
+func (b *batch) cut(n int) {
+	for _, m := range b.members[n:] {
+		k := &b.keys[m.key]
+		k.batch = k.batch[:len(k.batch)-1]
+	}
+	b.members = b.members[:n]
+}
+
+// write proposes the keys of the first n mutations, releases all others, and waits for the outcomes.
+func (b *batch) write(n int) {
+	c := b.s.c
+	timeout := time.Until(b.deadline) - c.opts.Timeout/4 // the rest is for settle
+	for i := range b.keys {
+		switch k := &b.keys[i]; {
+		case k.first >= n:
+			c.release(k.p, k.g, k.holders, k.key, k.ballot, b.s)
+		case !k.fold.wrote && k.agreed: // the answers stand if the state was held until now
+			b.ask(k, &message.Request{Kind: message.Release, Ballot: k.ballot}, writeQuorum, timeout)
+		default:
+			k.next.Ballot = k.ballot
+			k.enc = record.Append(k.enc[:0], k.key, &k.next)
+			note := c.writeNote(k.lane, k.g, k.batch, k.fold, k.version)
+			b.ask(k, &message.Request{Kind: message.Accept, Hold: true, Record: k.enc, Items: note}, writeQuorum, timeout)
+		}
+	}
+	b.s.flush()
+	until := clock.Now() + timeout
+	for i := 0; i < len(b.keys) && b.keys[i].first < n; i++ {
+		k := &b.keys[i]
+		k.round.await(until)
+		k.round.close()
+		k.inOrder = k.round.won()
+		if k.effect = k.inOrder || k.fold.wrote && !k.round.harmless(); k.effect && !k.inOrder {
+			k.fold.remember(k.batch, k.version, b.era)
+		}
+		k.endRound()
+	}
+}
+
+// settle decides the first n mutations, but for a suffix that has had no effect and can still run in order. It returns
+// how many that leaves. Those whose order is lost are finished by ordinary rounds, so that they are not dropped.
+func (b *batch) settle(n int) int {
+	for n > 0 && !b.keys[b.members[n-1].key].effect {
+		n--
+	}
+	b.decided.Add(n)
+	for _, m := range b.members[:n] {
+		if !b.keys[m.key].inOrder {
+			b.s.c.submit(m.p, &m.m, false, b.s)
+		}
+	}
+	b.s.flush()
+	for i := range b.keys {
+		if k := &b.keys[i]; k.inOrder {
+			k.fold.answer(k.batch)
+		}
+	}
+	b.decided.Wait()
+	return n
+}
+
+// mutated implements the lane's callback.
+func (b *batch) mutated(m *mutation) {
+	if m.res.Status == record.NoStatus {
+		m.res.Status = record.Unavailable
+	}
+	b.decided.Done()
+}
+
+// ask starts a round for k. The session's next flush sends it.
+func (b *batch) ask(k *heldKey, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration) {
+	req.Era, req.Hash, req.Key = b.era, k.hash, k.key
+	req.Bulk = req.Kind == message.Prepare && len(k.batch[0].op.Value) >= BulkBytes // as in prepare
+	k.round = b.s.c.newRound(k.p, k.g, req, enough, timeout, sampled(k.batch))
+	switch {
+	case req.Kind == message.Prepare:
+		k.round.hold, k.round.key = k.ballot, append(k.round.key, k.key...)
+	case b.s.c.opts.Off.Has(mutant.CountHeld):
+		k.round.holders = k.holders
+	}
+	k.round.send(req, b.s)
+}
+
+func (k *heldKey) endRound() {
+	for _, m := range k.batch {
+		k.round.note(m)
+	}
+	k.round.release()
+	k.round = nil
+}
+
+func (b *batch) recycle() {
+	for _, k := range b.keys {
+		clear(k.batch[:cap(k.batch)])
+		k.lane.recycle()
+		b.s.c.lanes.free.Put(k.lane)
+	}
+	clear(b.keys)
+	clear(b.members[:cap(b.members)])
+	b.s, b.keys, b.members = nil, b.keys[:0], b.members[:0]
+	batches.Put(b)
+}
+
+// release ends a hold at the given members without waiting for them. s, if not nil, flushes the links.
+func (c *Coordinator) release(p ring.Partition, g *Group, members mask, key []byte, b record.Ballot, s *Session) {
+	call := c.call()
+	defer c.recycle(call)
+	for i, m := range g.members {
+		if !members.has(i) {
+			continue
+		}
+		call.Completion = ignore{}
+		call.Request = message.Request{
+			Kind: message.Release, Partition: p, Epoch: g.conf.Epoch, Hash: ring.Hash(key), Key: key, Ballot: b,
+			Timeout: c.opts.Timeout,
+		}
+		if m.replica.Send(call); s != nil {
+			s.touch(m.replica, i == g.self)
+		} else {
+			m.replica.Flush()
+		}
+	}
+}
