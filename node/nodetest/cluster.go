@@ -10,6 +10,7 @@ import (
 
 	"kai/node/internal/data/keyspace"
 	"kai/node/internal/data/upgrade"
+	"kai/node/internal/mutant"
 	"kai/node/placement"
 	"kai/node/quorum"
 	"kai/node/repair"
@@ -84,6 +85,7 @@ type Config struct {
 	CountedEras bool
 
 	withoutKeys  keyspace.Rule
+	off          mutant.Rule
 	adjustments  *adjustment     // see adjust
 	hold         upgrade.Version // KAI_HOLD_CLUSTER_VERSION
 	transferRate int64           // in bytes per second; 0 for no limit

@@ -28,6 +28,8 @@ type input struct {
 	until, from, to time.Duration
 	// client and turn: what one client asks of a key in one batch takes effect in its order. 0: nobody asked.
 	client, turn int
+	// ordered says that the history is judged by acrossKeys.
+	ordered bool
 }
 
 type output struct {
@@ -248,6 +250,9 @@ func judge(h []porcupine.Operation, limit time.Duration) porcupine.CheckResult {
 	seen, model := observe(h), model
 	if seen.lapsing {
 		model = lapsing
+	}
+	if slices.ContainsFunc(h, func(o porcupine.Operation) bool { return o.Input.(input).ordered }) {
+		model = acrossKeys
 	}
 	var rest []porcupine.Operation
 	for _, o := range h {

@@ -22,6 +22,7 @@ type Trouble struct {
 	Resizes    bool // and to more or fewer of them
 	Epochs     bool // configurations that move on, with the same members
 	Scales     bool // nodes leave, and others join
+	Sick       bool // the last node has one fault after the other, and no clients
 	Near       bool // mostly where the clients' keys are: in a large cluster most nodes hold none
 }
 
@@ -43,6 +44,7 @@ func (c *Cluster) nemesis(t Trouble, stop <-chan struct{}) {
 	add(t.Jumps, func(r *rng) {
 		c.nodes[r.intn(len(c.nodes))].skew.Store(int64(r.between(-c.Skew, c.Skew+1)))
 	})
+	add(t.Sick, c.sicken)
 	add(t.Epochs, c.advance)
 	add(t.Moves, func(r *rng) { c.move(r, t.Resizes) })
 	if len(faults) == 0 {

@@ -67,7 +67,7 @@ func (t outcomeTap) Execute(ops []record.Op, results []record.Result) time.Durat
 	t.run.mu.Lock()
 	defer t.run.mu.Unlock()
 	for i := range ops {
-		if ops[i].Mutates() {
+		if ops[i].Mutates() && results[i].Cause != record.Deferred {
 			t.run.outcomes[string(ops[i].Key)] = results[i].Status
 		}
 	}
@@ -161,8 +161,9 @@ func (o *orderRun) run(seed uint64) {
 func playOrder(t *testing.T, options memcache.Options, seed uint64) (checked int, violations []observation) {
 	o := &orderRun{options: options, outcomes: map[string]record.Status{}}
 	r := rng{seed: mix(seed, 101)}
+	quiet := []int{40, 40, 90}[seed%3] // long runs of noreply become ordered batches
 	for range 24 {
-		o.writes = append(o.writes, orderedWrite{[]string{"set", "add"}[r.intn(2)], r.chance(40)})
+		o.writes = append(o.writes, orderedWrite{[]string{"set", "add"}[r.intn(2)], r.chance(quiet)})
 	}
 	synctest.Test(t, func(*testing.T) { o.run(seed) })
 	for i, w := range o.writes {

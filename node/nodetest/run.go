@@ -17,6 +17,8 @@ type Scenario struct {
 	Config  Config
 	Load    Load
 	Trouble Trouble
+	// Faultless makes every operation that fails a Fault.
+	Faultless bool
 	// End, if not nil, looks at the cluster when clients and trouble have ended.
 	End func(*Cluster)
 }
@@ -54,6 +56,9 @@ func (s Scenario) Run(seed uint64) Outcome {
 	for i := range s.Load.Clients {
 		clients.Go(func() {
 			cl := &client{c: c, h: h, id: i, r: rng{seed: mix(seed, 77, uint64(i))}, load: s.Load, seen: map[string]record.Version{}}
+			if s.Trouble.Sick {
+				cl.avoids = 1
+			}
 			cl.run()
 		})
 	}
@@ -69,6 +74,8 @@ func (s Scenario) Run(seed uint64) Outcome {
 	fault := ""
 	if s.Trouble.Scales {
 		fault = c.settled(h, s.Load.Keys)
+	} else if s.Faultless {
+		fault = h.failure
 	}
 	out := Outcome{Fault: fault, History: h.sorted(), Unknown: h.unknown, Denied: h.denied, Messages: c.net.messages(), Counters: map[string]uint64{}}
 	for _, n := range c.nodes {
@@ -83,6 +90,9 @@ func (s Scenario) Run(seed uint64) Outcome {
 		out.Counters["seals"] += q.Seals.Load()
 		out.Counters["write_backs"] += q.WriteBacks.Load()
 		out.Counters["hedges"] += q.Hedges.Load()
+		out.Counters["takeovers"] += q.Takeovers.Load()
+		out.Counters["ordered"] += q.OrderedMutations.Load()
+		out.Counters["out_of_order"] += q.OutOfOrder.Load()
 		out.Counters["retries"] += q.Retries.Load()
 		out.Counters["folded"] += q.Folded.Load()
 		out.Counters["wrong_epochs"] += n.current().Replica.Counters().WrongEpochs.Load()

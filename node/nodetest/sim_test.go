@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -402,7 +403,7 @@ func show(t *testing.T, s Scenario, seed uint64, out Outcome) {
 // scenarios by a part of their name; SHOW names a folder for pictures of illegal histories.
 func TestSim(t *testing.T) {
 	var chosen []Scenario
-	for _, s := range append(scenarios(), flushScenarios()...) {
+	for _, s := range slices.Concat(scenarios(), flushScenarios(), orderedScenarios()) {
 		if strings.Contains(s.Name, os.Getenv("ONLY")) {
 			chosen = append(chosen, s)
 		}

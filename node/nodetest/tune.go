@@ -63,8 +63,9 @@ func (i *incarnation) tune(options any) {
 		}
 	case *replica.Options:
 		o.PromiseSlots, o.ChangeIndexBytes, o.Without = 256, 1, c.WithoutVote // the index keeps 18 writes a leaf
+		o.Off = c.off
 	case *quorum.Options:
-		o.StickyKeys, o.WideAfter, o.Without = 64, cmp.Or(c.WideAfter, -1), c.Without
+		o.StickyKeys, o.WideAfter, o.Without, o.Off = 64, cmp.Or(c.WideAfter, -1), c.Without, c.off
 		if o.Seed = mix(c.seed, 91, uint64(i.index), uint64(i.life)); !c.Repairing {
 			o.Hinter = nil
 		}

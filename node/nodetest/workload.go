@@ -30,6 +30,8 @@ type Load struct {
 	Lapsing      bool          // some of what is stored or touched expires with the next second, while clients look
 	Touching     bool          // touch and gat, too; some with a time that has passed
 	Large        bool          // some values are too large to go with others
+	Counters     bool          // every key is a counter
+	Ordered      bool          // groups of mutations take effect in order: see chooseOrdered
 	Gap          time.Duration // longest rest between two batches; 0: 12 ms
 }
 
@@ -39,36 +41,53 @@ type history struct {
 	start   time.Time
 	ops     []porcupine.Operation
 	unknown int
-	flushes int // acknowledged
-	denied  int // definitely not applied
+	flushes int    // acknowledged
+	denied  int    // definitely not applied
+	failure string // the first operation that failed
 }
 
 // client runs one client against nodes at random, as through a load balancer: a connection stays
 // with its node until that dies.
 type client struct {
-	c     *Cluster
-	h     *history
-	id    int
-	r     rng
-	load  Load
-	inc   *incarnation
-	sess  session.Session
-	seen  map[string]record.Version // tokens by key
-	count int
+	c       *Cluster
+	h       *history
+	id      int
+	r       rng
+	load    Load
+	inc     *incarnation
+	sess    session.Session
+	seen    map[string]record.Version // tokens by key
+	count   int
+	avoids  int  // how many of the last nodes it never connects to
+	inOrder bool // see session.Client
 }
 
 func (cl *client) run() {
 	time.Sleep(time.Duration(cl.id)*137*time.Microsecond + 1)
-	for cl.count < cl.load.Ops {
-		time.Sleep(cl.r.between(0, cmp.Or(cl.load.Gap, 12*time.Millisecond)))
+	ops, gap := cl.load.Ops, cmp.Or(cl.load.Gap, 12*time.Millisecond)
+	if cl.load.Ordered && cl.id >= writers {
+		ops, gap = 2*ops, gap/8
+	}
+	for cl.count < ops {
+		time.Sleep(cl.r.between(0, gap))
 		if !cl.connect() {
+			continue
+		}
+		if cl.load.Ordered {
+			for ins := cl.chooseOrdered(); len(ins) > 0 && cl.inc.alive(); {
+				ins = cl.execute(ins)
+			}
 			continue
 		}
 		n := 1
 		if cl.load.Batch && cl.r.chance(30) {
 			n = 2 + cl.r.intn(3)
 		}
-		cl.execute(n)
+		ins := make([]input, n)
+		for i := range ins {
+			ins[i] = cl.choose()
+		}
+		cl.execute(ins)
 	}
 }
 
@@ -76,19 +95,19 @@ func (cl *client) connect() bool {
 	if cl.sess != nil && cl.inc.alive() && !cl.r.chance(15) {
 		return true
 	}
-	inc := cl.c.nodes[cl.r.intn(len(cl.c.nodes))].current()
+	inc := cl.c.nodes[cl.r.intn(len(cl.c.nodes)-cl.avoids)].current()
 	if inc == nil || !inc.alive() {
 		return false
 	}
-	cl.inc, cl.sess = inc, inc.session()
+	cl.inc, cl.sess = inc, inc.Admission.Open(session.Client{InOrder: func() bool { return cl.inOrder }})
 	return true
 }
 
-func (cl *client) execute(n int) {
-	ins := make([]input, n)
+// execute runs operations, and returns those that were deferred.
+func (cl *client) execute(ins []input) (deferred []input) {
+	n := len(ins)
 	ops := make([]record.Op, n)
 	for i := range n {
-		ins[i] = cl.choose()
 		ops[i] = record.Op{Kind: ins[i].kind, Key: []byte(ins[i].key), Value: []byte(ins[i].arg), CAS: ins[i].token, Delta: ins[i].delta}
 		if cl.load.Blindly && (ins[i].kind == record.Restore || ins[i].kind == record.Bury) {
 			ops[i].Delta = newest
@@ -124,6 +143,12 @@ func (cl *client) execute(n int) {
 	cl.h.mu.Lock()
 	defer cl.h.mu.Unlock()
 	for i, res := range results {
+		if res.Cause == record.Deferred && cl.inOrder {
+			return ins[i:]
+		}
+		if res.Detail != "" && cl.h.failure == "" {
+			cl.h.failure = fmt.Sprintf("%v %s after %v: %v, %s", ins[i].kind, ins[i].key, ret-call, res.Status, res.Detail)
+		}
 		ins[i].from, ins[i].to = call, ret
 		out := output{status: res.Status, value: strings.ReplaceAll(string(res.Value), filler, ""), token: res.CAS, number: res.Number}
 		out.unknown = lost || res.Status == record.Unknown
@@ -148,6 +173,7 @@ func (cl *client) execute(n int) {
 		}
 		cl.h.ops = append(cl.h.ops, op)
 	}
+	return nil
 }
 
 // filler makes a value too large to go with others; the model does not know of it.
@@ -166,7 +192,7 @@ func (cl *client) choose() input {
 		in.kind, in.expired = pick(record.Touch, record.GetAndTouch, record.GetAndTouch), cl.r.chance(15)
 		return in
 	}
-	if k%3 == 2 { // a counter
+	if k%3 == 2 || cl.load.Counters { // a counter
 		in.delta = uint64(1 + cl.r.intn(9))
 		in.arg = strconv.Itoa(cl.id*1_000_000 + cl.count*1000)
 		in.kind = pick(record.Get, record.Get, record.Incr, record.Incr, record.Incr, record.Decr, record.Add, record.Set)

@@ -1,0 +1,157 @@
+package nodetest
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"kai/node/internal/mutant"
+)
+
+// inOrder is clients that send groups of mutations in connection order, and others that read their keys.
+func inOrder(s *Scenario) {
+	s.Config.Faults = Faults{Drop: 1, Duplicate: 3, Slow: 4, Doubt: 10}
+	s.Load = Load{Clients: 5, Ops: 12, Keys: orderedKeys, Ordered: true}
+	s.Trouble = Trouble{Partitions: true, Crashes: true, Pauses: true}
+}
+
+// orderedScenarios are part of TestSim.
+func orderedScenarios() (all []Scenario) {
+	for _, variant := range []struct {
+		name   string
+		change func(*Scenario)
+	}{
+		{"cuts, pauses and restarts", func(*Scenario) {}},
+		{"the real store, quick restarts", func(s *Scenario) { s.Config.RealStore, s.Trouble = true, Trouble{Quick: true} }},
+		{"long syncs, cold and busy disks", func(s *Scenario) {
+			s.Config.LongSyncs, s.Config.Disks = true, Disks{Cold: 40, Busy: 5}
+		}},
+		{"skewed and jumping clocks", func(s *Scenario) { s.Config.Skew, s.Trouble.Jumps = 200*time.Millisecond, true }},
+		{"promises of whole partitions", func(s *Scenario) { s.Config.WideAfter = 1 }},
+		{"partitions move", func(s *Scenario) { s.Config.Nodes, s.Config.Moving, s.Trouble.Moves = 5, true, true }},
+		{"flush_all", func(s *Scenario) { s.Config.FlushTick, s.Load.Flushes = 150*time.Millisecond, 1 }},
+		{"repair and purge", func(s *Scenario) {
+			s.Config.Repairing, s.Config.PurgeAge, s.Load.Conditional = true, time.Millisecond, true
+		}},
+		{"mixed builds", func(s *Scenario) { s.Config.Mixed, s.Trouble.Quick = true, true }},
+	} {
+		all = append(all, with(with(base("ordered batches, "+variant.name), inOrder), variant.change))
+	}
+	return all
+}
+
+// faultless is a scenario without faults, in which no operation may fail.
+func faultless(name string) Scenario {
+	s := base(name)
+	s.Config.Faults, s.Config.Timeout, s.Trouble, s.Faultless = Faults{}, 2*time.Second, Trouble{}, true
+	return s
+}
+
+// oneSick is a calm cluster but for its last node, which has no clients.
+func oneSick(s *Scenario) {
+	s.Trouble.Sick, s.Config.Partitions = true, 3
+	s.Load = Load{Clients: 4, Ops: 40, Keys: 6, Batch: true, Touching: true, Gap: 30 * time.Millisecond}
+}
+
+// changing is ordered batches in a calm cluster whose epochs and eras move on.
+func changing(s *Scenario) {
+	s.Load = Load{Clients: 3, Ops: 24, Keys: orderedKeys, Ordered: true}
+	s.Trouble.Epochs = true
+}
+
+func TestSimOneSickNodeFailsNothing(t *testing.T) {
+	for _, s := range []Scenario{
+		with(faultless("three nodes"), oneSick),
+		with(faultless("five nodes"), func(s *Scenario) { oneSick(s); s.Config.Nodes, s.Config.Partitions = 5, 5 }),
+		with(faultless("one counter"), func(s *Scenario) {
+			oneSick(s)
+			s.Load.Keys, s.Load.Counters, s.Load.Gap, s.Load.Touching = 1, true, 4*time.Millisecond, false
+			s.Config.Partitions, s.Trouble.Epochs = 1, true // which reverses the order of the members
+		}),
+	} {
+		t.Run(s.Name, func(t *testing.T) {
+			sum := playMany(t, s, uint64(envInt("SEED", 0)), max(envInt("SEEDS", 0)/30, 20), func(*tally) bool { return false })
+			t.Logf("%d operations, %d takeovers", sum.operations, sum.counters["takeovers"])
+			if len(sum.illegal)+len(sum.undecided)+len(sum.faults) > 0 || sum.counters["takeovers"] == 0 {
+				t.Errorf("illegal seeds %v, undecided %v, faults %q", sum.illegal, sum.undecided, sum.faults)
+			}
+		})
+	}
+}
+
+func TestSimOrderedBatchesFailNothing(t *testing.T) {
+	for _, s := range []Scenario{
+		with(faultless("epochs move on"), changing),
+		with(faultless("flush_all"), func(s *Scenario) {
+			changing(s)
+			s.Config.FlushTick, s.Load.Flushes, s.Trouble.Epochs = 150*time.Millisecond, 2, false
+		}),
+		with(faultless("promises of whole partitions"), func(s *Scenario) {
+			changing(s)
+			s.Config.WideAfter, s.Trouble.Epochs = 1, false
+		}),
+	} {
+		t.Run(s.Name, func(t *testing.T) {
+			sum := playMany(t, s, uint64(envInt("SEED", 0)), max(envInt("SEEDS", 0)/30, 20), func(*tally) bool { return false })
+			t.Logf("%d mutations in batches", sum.counters["ordered"])
+			if len(sum.illegal)+len(sum.undecided)+len(sum.faults) > 0 || sum.counters["ordered"] == 0 {
+				t.Errorf("illegal seeds %v, undecided %v, faults %q", sum.illegal, sum.undecided, sum.faults)
+			}
+		})
+	}
+}
+
+func TestMutantsOfTakeoversAndBatches(t *testing.T) {
+	if !mutant.Enabled || raceEnabled {
+		t.Skip("needs the build tag mutants, and takes minutes with the race detector")
+	}
+	lossy, batches := base(""), with(base(""), inOrder)
+	conditional := with(lossy, func(s *Scenario) { s.Load.Conditional = true })
+	for _, m := range []struct {
+		name     string
+		off      mutant.Rule
+		scenario Scenario
+		first    uint64
+	}{
+		{"tickets are not looked for", mutant.FindTicket, lossy, 0},
+		{"a missing note counts as an empty one", mutant.WholeHistory, with(lossy, func(s *Scenario) {
+			s.Config.Faults.Drop, s.Trouble.Quick = 15, true
+		}), 0},
+		{"versions may precede the ticket", mutant.AfterTicket, with(lossy, func(s *Scenario) {
+			s.Config.Skew, s.Trouble.Jumps = 200*time.Millisecond, true
+		}), 0},
+		{"a takeover that changes nothing leaves no version", mutant.RecordTakeover, conditional, 0},
+		{"a negative answer counts during a takeover", mutant.RecordedAnswer, conditional, 0},
+		{"a silent coordinator is forgotten", mutant.KeepDoubt, lossy, 0},
+		{"a coordinator gets a mutation twice", mutant.OncePerNode, with(lossy, func(s *Scenario) {
+			s.Trouble = Trouble{Epochs: true}
+		}), 0},
+		{"reads ignore holds", mutant.HoldReads, batches, 0},
+		{"writes ignore holds", mutant.HoldWrites, batches, 0},
+		{"a hold ends before its write is durable", mutant.HoldUntilDurable, with(batches, func(s *Scenario) {
+			s.Config.LongSyncs = true
+		}), 0},
+		{"a batch includes keys that are not held", mutant.HoldPrefix, batches, 0},
+		{"replicas count that lost their hold", mutant.CountHeld, batches, 0},
+		{"a write out of order is acknowledged", mutant.ReportOrder, batches, 0},
+		{"a promise of a partition covers held keys", mutant.HoldLeaves, with(batches, func(s *Scenario) {
+			s.Config.WideAfter = 1
+		}), 0},
+		{"epochs change under holds", mutant.AwaitHolds, with(faultless(""), changing), 0},
+	} {
+		if !strings.Contains(m.name, os.Getenv("ONLY")) {
+			continue
+		}
+		t.Run(m.name, func(t *testing.T) {
+			m.scenario.Config.off = m.off
+			caught := func(s *tally) bool { return len(s.illegal)+len(s.faults) > 0 }
+			sum := search(t, m.scenario, m.first, envInt("SEEDS", 20000), caught)
+			t.Logf("illegal seeds %v, faults %.60s, after %d histories", sum.illegal, fmt.Sprint(sum.faults), sum.histories)
+			if !caught(&sum) {
+				t.Error("the mutant survived")
+			}
+		})
+	}
+}
