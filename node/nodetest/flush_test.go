@@ -82,7 +82,7 @@ func TestFlushFailsNoWrite(t *testing.T) {
 	s := with(base("healthy"), flushing)
 	s.Config.Faults, s.Trouble = Faults{}, Trouble{}
 	s.Load.Ops, s.Load.Gap = 60, 4*time.Millisecond
-	for seed := range uint64(10) {
+	for seed := range uint64(max(envInt("SEEDS", 0)/30, 10)) {
 		out, verdict := play(t, s, seed)
 		if verdict != porcupine.Ok || out.Unknown+out.Denied > 0 || out.Counters["flushes"] != 4 {
 			t.Errorf("seed %d: %v, %d unknown, %d denied, %d flushes",

@@ -86,7 +86,8 @@ func TestSimOrderedBatchesFailNothing(t *testing.T) {
 		with(faultless("epochs move on"), changing),
 		with(faultless("flush_all"), func(s *Scenario) {
 			changing(s)
-			s.Config.FlushTick, s.Load.Flushes, s.Trouble.Epochs = 150*time.Millisecond, 2, false
+			s.Config.FlushTick, s.Load.Flushes, s.Trouble.Epochs = 150*time.Millisecond, 1, false
+			s.Load.Ops = 12 // a flush makes a history much harder to judge
 		}),
 		with(faultless("promises of whole partitions"), func(s *Scenario) {
 			changing(s)

@@ -1,6 +1,8 @@
 package quorum
 
 import (
+	"math"
+
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -63,13 +65,35 @@ func (r *round) takeOutdated(bit mask, rep *message.Reply) bool {
 	return true
 }
 
-// void reports that nobody will ever see the proposal of version id at b. Every write quorum has a replica that had
-// entered a later era before it held the proposal, and those eras remove it. During a move this must hold for both
-// sets of members, since either may remain. Internal records are never flushed.
-func (r *round) void(key []byte, b record.Ballot, id record.Version) bool {
-	if record.Internal(key) || !r.outdatedAt.Less(b) || !record.Precedes(id, r.outdatedBy) {
-		return false
+// anyEra is the era of an attempt that no flush can have preceded, because replicas that every write quorum needs were
+// still in its era after the mutation began. If it is found flushed, it took effect just before the flush.
+const anyEra = math.MaxUint32
+
+// attemptEra returns the era of the lane's next proposal as an attempt.
+func (l *lane) attemptEra() uint32 {
+	if l.prepared {
+		return anyEra
 	}
-	g, rest := r.g, ^r.outdated
-	return (rest&g.old).count() < g.quorum.write && (g.new == 0 || (rest&g.new).count() < g.next.write)
+	return l.era
+}
+
+// attemptEra is lane.attemptEra once the replies to the proposal are known. The local replica was in its era when the
+// proposal was made.
+func (r *round) attemptEra(l *lane) uint32 {
+	if !l.prepared && r.g.blocks(r.ok|r.nacked|1<<r.g.self) {
+		return anyEra
+	}
+	return l.attemptEra()
+}
+
+// blocks reports whether every write quorum has a member in the set. During a move this must hold for both sets of
+// members, since either may remain.
+func (g *Group) blocks(m mask) bool {
+	return (^m&g.old).count() < g.quorum.write && (g.new == 0 || (^m&g.new).count() < g.next.write)
+}
+
+// void reports that nobody will ever see the proposal of version id at b. Every write quorum has a replica that had
+// entered a later era before it held the proposal, and those eras remove it. Internal records are never flushed.
+func (r *round) void(key []byte, b record.Ballot, id record.Version) bool {
+	return !record.Internal(key) && r.outdatedAt.Less(b) && record.Precedes(id, r.outdatedBy) && r.g.blocks(r.outdated)
 }

@@ -33,7 +33,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	if !ok || c.needsNotes(l, m) {
 		return false
 	}
-	m.traced = record.NotFolded
+	m.traced, l.prepared = nil, false
 	id, ok := c.opts.Stamps.TryNext(l.p, c.ownSlot())
 	if !ok {
 		return false
@@ -127,7 +127,7 @@ func (r *round) arrive() {
 	c.refusedWide(l.p, r.g, x.b)
 	if !r.harmless() && !r.void(l.key, x.b, x.id) && l.did[0] {
 		x.res.Value = slices.Clone(x.res.Value)
-		m.attempts = append(m.attempts, attempt{x.id, r.era, x.res})
+		m.attempts = append(m.attempts, attempt{x.id, r.attemptEra(l), x.res})
 	}
 	c.counters.Retries.Add(1)
 	c.requeue(l, m)

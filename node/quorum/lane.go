@@ -27,8 +27,7 @@ type mutation struct {
 	rewrite  bool // the state is written even if nothing changes
 	// Of a mutation that other coordinators may have too:
 	ticket   receipt.Ticket
-	traced   record.Folded  // whether the current round's state contains it through one of them
-	found    *attempt       // and if so, how
+	traced   *traced        // of the current round's state; nil if its lineage suffices
 	recorded bool           // the result has a receipt in the chosen history
 	unclear  bool           // it was refused because of its ticket
 	version  record.Version // of the last round that considered it
@@ -42,7 +41,7 @@ type mutation struct {
 
 type attempt struct {
 	id  record.Version
-	era uint32
+	era uint32 // or anyEra
 	res record.Result
 }
 
@@ -52,19 +51,20 @@ type mutated interface{ mutated(*mutation) }
 // lane is the mutations of one key at this coordinator: one round at a time, and those who wait
 // share the next one. Concurrent rounds of one coordinator would only outbid each other.
 type lane struct {
-	hash    uint64
-	p       ring.Partition
-	waiting []*mutation
-	seed    uint64
-	era     uint32 // of the current round
-	outbid  bool   // by the last round: a replica had promised more to somebody else
-	state   record.Record
-	next    record.Record
-	was     []byte          // backs state after a Prepare
-	recent  record.Versions // backs next.Recent
-	enc     []byte          // next, encoded
-	note    []byte          // see writeNote
-	key     []byte
+	hash     uint64
+	p        ring.Partition
+	waiting  []*mutation
+	seed     uint64
+	era      uint32 // of the current round
+	outbid   bool   // by the last round: a replica had promised more to somebody else
+	prepared bool   // the current round began with a prepare
+	state    record.Record
+	next     record.Record
+	was      []byte          // backs state after a Prepare
+	recent   record.Versions // backs next.Recent
+	enc      []byte          // next, encoded
+	note     []byte          // see writeNote
+	key      []byte
 	// What follows only saves allocations.
 	local localRead
 	batch []*mutation

@@ -163,7 +163,7 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 	if useSticky {
 		b, isSticky = c.fromSticky(l, g, true)
 	}
-	if isSticky {
+	if l.prepared = !isSticky; isSticky {
 		c.counters.StickyRounds.Add(1)
 		l.era = max(c.Era(), c.recordEra(l.state.Era))
 		agreed = !c.has(RuleStickyNegative)
@@ -174,7 +174,7 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 			return tried{why: why}
 		}
 	}
-	c.traceTickets(l, g, batch)
+	c.trace(l, g, batch)
 	id, err := c.opts.Stamps.Next(l.p, c.ownSlot())
 	if err != nil {
 		return tried{why: failedStamp}
@@ -295,9 +295,15 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 // earlier returns the answer to a mutation that must not be applied in this round, because l.state contains it or may.
 func (c *Coordinator) earlier(l *lane, m *mutation) (res record.Result, known bool) {
 	a, folded := m.lookup(&l.state)
+	if m.traced != nil {
+		a, folded = m.traced.attempt, m.traced.folded
+	}
 	switch {
 	case folded == record.IsFolded && a.era < l.era && !record.Internal(l.key) && c.has(RuleFlushedAttempt):
 		// It is flushed now. It may have been seen before that, or have begun after the flush.
+		if len(m.attempts) == 0 { // the coordinator that proposed it may know
+			return record.Result{Detail: whyFlushed}, true
+		}
 		return record.Result{Status: record.Unknown, Detail: whyFlushed}, true
 	case folded == record.IsFolded:
 		m.recorded = true
@@ -321,12 +327,6 @@ func (m *mutation) lookup(s *record.Record) (attempt, record.Folded) {
 		case record.MaybeFolded:
 			maybe = record.MaybeFolded
 		}
-	}
-	switch {
-	case m.traced == record.IsFolded:
-		return *m.found, record.IsFolded
-	case m.ticket.ID != 0: // the notes cover its own attempts too, and reach further back than the lineage
-		return attempt{}, m.traced
 	}
 	return attempt{}, maybe
 }
@@ -377,7 +377,7 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	if r.harmless() || r.void(l.key, b, id) {
 		return tried{why: why}
 	}
-	f.remember(batch, id, l.era)
+	f.remember(batch, id, r.attemptEra(l))
 	return tried{why: why}
 }
 

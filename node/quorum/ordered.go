@@ -162,6 +162,7 @@ func (b *batch) plan(ops []record.Op) int {
 		if at == len(b.keys) {
 			l := c.lanes.free.Get().(*lane)
 			l.key, l.hash, l.p, l.era, l.batch = append(l.key[:0], op.Key...), hash, p, b.era, l.batch[:0]
+			l.prepared = true
 			b.keys = append(b.keys, heldKey{lane: l, g: g, first: i})
 		}
 		f, k := s.newForward(p, op, hash, b.deadline, s.begin(op)), &b.keys[at]
@@ -270,7 +271,7 @@ func (b *batch) write(n int) {
 		k.round.close()
 		k.inOrder = k.round.won()
 		if k.effect = k.inOrder || k.fold.wrote && !k.round.harmless(); k.effect && !k.inOrder {
-			k.fold.remember(k.batch, k.version, b.era)
+			k.fold.remember(k.batch, k.version, anyEra)
 		}
 		k.endRound()
 	}

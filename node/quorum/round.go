@@ -34,6 +34,7 @@ type round struct {
 	clockRejected                        mask
 	beyond                               mask // of nacked: who promised what this node's stamps will not reach
 	full                                 mask // of refused: whose disk is full
+	otherEpoch                           mask // of refused: who follows another configuration
 
 	era        uint32
 	outdated   mask          // of refused: who is in a later era
@@ -149,7 +150,7 @@ func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool
 	r.max, r.atMax = record.Ballot{}, 0
 	r.outdated, r.outdatedAt, r.outdatedBy = 0, record.Ballot{}, math.MaxUint32
 	r.key, r.acked = r.key[:0], 0
-	r.judged, r.hold, r.holders, r.wanted = false, record.Ballot{}, 0, 0
+	r.otherEpoch, r.judged, r.hold, r.holders, r.wanted = 0, false, record.Ballot{}, 0, 0
 	if cap(r.state) > keepBuffer {
 		r.state = nil
 	}
@@ -207,9 +208,12 @@ const patience = 4
 
 // hurry has a round end sooner that is not decided, and that a refusal may have spoiled. Who has promised what no ballot of here will reach refuses the next one, too. r.mu is held.
 func (r *round) hurry() {
-	spoiled := r.nacked &^ r.beyond
-	if !r.hold.IsZero() { // giving up is cheap, and the batch's other keys are held meanwhile
+	spoiled := r.nacked&^r.beyond | r.otherEpoch
+	switch {
+	case !r.hold.IsZero(): // giving up is cheap, and the batch's other keys are held meanwhile
 		spoiled = r.nacked | r.refused
+	case r.kind != message.Accept: // see takeOutdated
+		spoiled |= r.outdated
 	}
 	if spoiled == 0 || r.enough == nil || r.wanted|r.holders != 0 || !r.enough(r.g, r.ok|spoiled) {
 		return
@@ -334,6 +338,8 @@ func (r *round) take(call *message.Call) {
 		switch {
 		case rep.Status == message.ClockReject:
 			r.clockRejected |= bit
+		case rep.Status == message.WrongEpoch:
+			r.otherEpoch |= bit
 		case rep.NoRoom():
 			r.full |= bit
 		}

@@ -71,39 +71,75 @@ func (c *Coordinator) mayHedge(slow *member, now time.Duration, cost int) bool {
 	return false
 }
 
-// traceTickets finds out which of the batch's mutations other coordinators have made part of l.state.
-func (c *Coordinator) traceTickets(l *lane, g *Group, batch []*mutation) {
+// trace finds out from the replicas' notes which mutations of the batch l.state contains, where its lineage cannot
+// tell: they may have come through another coordinator, or lie too far back.
+func (c *Coordinator) trace(l *lane, g *Group, batch []*mutation) {
 	var open []*mutation
 	var tickets []receipt.Ticket
 	for _, m := range batch {
-		if m.traced = record.NotFolded; c.needsNotes(l, m) {
-			open, tickets = append(open, m), append(tickets, m.ticket)
+		if m.traced = nil; c.needsNotes(l, m) {
+			open, tickets = append(open, m), append(tickets, m.searchTicket())
+			m.traced = &traced{folded: record.MaybeFolded}
 		}
 	}
 	if len(open) == 0 {
 		return
 	}
 	history := receipt.History{}
-	resolve := func(m *mutation) bool {
-		var found receipt.Receipt
-		found, m.traced = history.Find(&l.state, m.ticket)
-		m.found = &attempt{found.Version, found.Era, found.Result}
-		if m.traced == record.MaybeFolded && !c.opts.Off.Has(mutant.WholeHistory) {
-			m.traced = record.NotFolded
-		}
-		return m.traced != record.MaybeFolded
-	}
 	c.gatherNotes(l, g, receipt.Query(tickets), c.roundTimeout(batch), func(answer []byte) bool {
 		history.Add(answer)
-		open = slices.DeleteFunc(open, resolve)
+		open = slices.DeleteFunc(open, func(m *mutation) bool {
+			*m.traced = m.search(history, &l.state, c.ownSlot())
+			if m.traced.folded == record.MaybeFolded && !c.opts.Off.Has(mutant.WholeHistory) {
+				m.traced.folded = record.NotFolded
+			}
+			return m.traced.folded != record.MaybeFolded
+		})
 		return len(open) == 0
 	})
-	open = slices.DeleteFunc(open, resolve) // in case nobody answered
 }
 
-// needsNotes reports whether l.state may contain m through another coordinator.
+// traced is what the notes say about a mutation.
+type traced struct {
+	attempt
+	folded record.Folded
+}
+
+// needsNotes reports whether the lineage of l.state leaves open if it contains m.
 func (c *Coordinator) needsNotes(l *lane, m *mutation) bool {
-	return m.ticket.ID != 0 && !m.ticket.OnlyBy(&l.state, c.ownSlot()) && c.opts.Off.Has(mutant.FindTicket)
+	if m.ticket.ID == 0 && len(m.attempts) == 0 {
+		return false
+	}
+	_, folded := m.lookup(&l.state)
+	if m.ticket.ID == 0 {
+		return folded == record.MaybeFolded && c.opts.Upgraded()
+	}
+	return folded != record.IsFolded && !m.ticket.OnlyBy(&l.state, c.ownSlot()) && c.opts.Off.Has(mutant.FindTicket)
+}
+
+// searchTicket is m's ticket, or else one that reaches back to its first attempt.
+func (m *mutation) searchTicket() receipt.Ticket {
+	if m.ticket.ID == 0 {
+		return receipt.Ticket{After: m.attempts[0].id - 1}
+	}
+	return m.ticket
+}
+
+// search follows the history of state until it meets m. For the versions of this node, which has slot, m's attempts
+// count instead of the receipts: they leave out a proposal that a flush has made void.
+func (m *mutation) search(history receipt.History, state *record.Record, slot uint16) traced {
+	for step := range history.Walk(state, m.searchTicket().After) {
+		if i := slices.IndexFunc(m.attempts, func(a attempt) bool { return a.id == step.Version }); i >= 0 {
+			return traced{m.attempts[i], record.IsFolded}
+		}
+		if step.Missing() {
+			return traced{folded: record.MaybeFolded}
+		}
+		if res, era, ok := step.Receipt(m.ticket.ID, state.Value); ok && step.Version.Slot() != slot {
+			return traced{attempt{step.Version, era, res}, record.IsFolded}
+		}
+	}
+	return traced{folded: record.NotFolded}
 }
 
 // gatherNotes passes the members' answers to a query to enough, until that returns true. The local replica usually
@@ -152,7 +188,7 @@ func (c *Coordinator) writeNote(l *lane, g *Group, batch []*mutation, f fold, id
 	if !f.wrote || len(g.members) == 1 || record.Internal(l.key) {
 		return nil
 	}
-	l.note = receipt.BeginNote(l.note[:0], id, &l.state, l.era)
+	l.note = receipt.BeginNote(l.note[:0], id, &l.state, l.attemptEra())
 	head := len(l.note)
 	for i, m := range batch {
 		if f.did[i] && m.ticket.ID != 0 {

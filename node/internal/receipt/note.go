@@ -3,6 +3,7 @@ package receipt
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"iter"
 
 	"kai/node/record"
 )
@@ -108,34 +109,45 @@ func (h History) Add(answer []byte) {
 	}
 }
 
-// Receipt says what became of a mutation.
-type Receipt struct {
+// Step is one version in the history of a state.
+type Step struct {
 	Version record.Version
-	Era     uint32
-	// Result has the status Unknown if it was a large value that has since been replaced.
-	Result record.Result
+	note    note
 }
 
-// Find follows the history of state back to t.After, and reports whether it contains the mutation. The answer is
-// MaybeFolded if a note on the way is missing.
-func (h History) Find(state *record.Record, t Ticket) (Receipt, record.Folded) {
-	version, newest := state.Version, Newest(state)
-	for steps := 0; newest > t.After; steps++ {
-		n := note(h[version])
-		if n == nil || steps > len(h) {
-			return Receipt{}, record.MaybeFolded
-		}
-		for id, receipt := range n.receipts {
-			if id != t.ID {
-				continue
+// Walk yields the history of state from its last version back, until all the rest is at most after. It ends early with
+// a step whose note is missing.
+func (h History) Walk(state *record.Record, after record.Stamp) iter.Seq[Step] {
+	return func(yield func(Step) bool) {
+		version, newest := state.Version, Newest(state)
+		for steps := 0; newest > after; steps++ {
+			n := note(h[version])
+			if steps > len(h) { // a damaged note has made a cycle
+				n = nil
 			}
-			res, ok := result(receipt, state.Value)
-			if !ok {
-				res = record.Result{Status: record.Unknown, Detail: "the value was replaced before it could be returned"}
+			if !yield(Step{version, n}) || n == nil {
+				return
 			}
-			return Receipt{version, n.era(), res}, record.IsFolded
+			version, newest = n.parent(), n.before()
 		}
-		version, newest = n.parent(), n.before()
 	}
-	return Receipt{}, record.NotFolded
+}
+
+// Missing reports that nothing is known about this version and those before it.
+func (s Step) Missing() bool { return s.note == nil }
+
+// Receipt returns the result of the mutation with the given ticket ID and the era of its note, if this version contains
+// it. current is the key's value now. The status is Unknown if the result was a large value that has been replaced.
+func (s Step) Receipt(id uint64, current []byte) (res record.Result, era uint32, found bool) {
+	for other, receipt := range s.note.receipts {
+		if other != id {
+			continue
+		}
+		res, ok := result(receipt, current)
+		if !ok {
+			res = record.Result{Status: record.Unknown, Detail: "the value was replaced before it could be returned"}
+		}
+		return res, s.note.era(), true
+	}
+	return res, 0, false
 }
