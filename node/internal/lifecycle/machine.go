@@ -62,8 +62,8 @@ type Cluster struct {
 	Unreachable func() int
 	// Unloaded describes partitions that could not be loaded from the initial snapshot, if any.
 	Unloaded func() string
-	// Suffering reports whether the node is slow and its own clients suffer, and since when. It may be nil.
-	Suffering func() (since time.Time, suffering bool)
+	// Suffering reports whether the node is slow and its own clients suffer. It may be nil.
+	Suffering func() bool
 
 	attached    time.Time
 	readyBefore bool // the node was ready in an earlier run

@@ -136,7 +136,7 @@ func (m *Machine) localObstacles(s *Status, c *Cluster) (reasons []string) {
 			fmt.Sprintf("this node's disk has not responded for %s; check the device", s.DiskHang))
 	}
 	if m.shedsClients(s, c) {
-		reasons = append(reasons, slowReason)
+		reasons = append(reasons, SlowReason)
 	}
 	switch state, _ := s.State(); {
 	case s.Seal == api.SealEnded:

@@ -86,10 +86,15 @@ func (d *Detector) newSuspects() map[ring.NodeID]*observed {
 // it can start a clock. The pauses vary, so that they do not fall into step with a periodic stall.
 func (d *Detector) complain(ctx context.Context, id ring.NodeID, o *observed) {
 	random := rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE([]byte(d.o.Self))), 0))
+	answered := false
 	for c := (complaint{From: d.o.Self}); d.renew(o, &c); {
 		sent := time.Now()
-		answer, err := query.Ask[receipt](ctx, d.o.Queries, id, topic, c)
-		c.Delay += (time.Since(sent) - c.Delay) / 8
+		answer, err := query.Probe[receipt](ctx, d.o.Queries, id, topic, c)
+		took := time.Since(sent)
+		c.Delay += (took - c.Delay) / 8
+		if err == nil && (!answered || took < c.Distance) {
+			c.Distance, answered = took, true
+		}
 		pause := complaintInterval
 		if answer.Declined || errors.Is(err, query.ErrUnsupported) {
 			pause = declinedInterval

@@ -93,7 +93,7 @@ func (d *Detector) step(now time.Time) (suspects map[ring.NodeID]*observed, slow
 		d.clients = meter{}
 	}
 	d.own.update(now, d.clients.mean(), d.slow)
-	return d.newSuspects(), d.own.slow, active
+	return d.newSuspects(), d.own.slow.holds, active
 }
 
 // follow adopts a view, and logs the changes of the verdict.
@@ -145,9 +145,9 @@ func (d *Detector) Slow() bool {
 	return d.slow[d.o.Self]
 }
 
-// Suffering reports whether this node counts as slow and its own clients suffer, and since when they do.
-func (d *Detector) Suffering() (since time.Time, suffering bool) {
+// Suffering reports whether this node counts as slow and its own clients suffer.
+func (d *Detector) Suffering() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.own.suffering, d.slow[d.o.Self] && !d.own.suffering.IsZero()
+	return d.slow[d.o.Self] && d.own.suffering.holds
 }

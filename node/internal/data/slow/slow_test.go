@@ -39,6 +39,8 @@ type node struct {
 	stalls atomic.Bool
 	// latency is that of its clients, or 0 without clients.
 	latency, received atomic.Int64
+	// distance is the round trip to it, and transfers what its bulk connection adds.
+	distance, transfers atomic.Int64
 }
 
 func (n *node) Send(call *message.Call) {
@@ -46,6 +48,9 @@ func (n *node) Send(call *message.Call) {
 	var wait time.Duration
 	if n.stalls.Load() {
 		wait = 200*time.Millisecond - clock.Now()%(500*time.Millisecond)
+	}
+	if wait += time.Duration(n.distance.Load()); call.Bulk {
+		wait += time.Duration(n.transfers.Load() * (n.received.Load() % 3))
 	}
 	held := *call
 	time.AfterFunc(wait, func() { n.queries.Serve(&held) })
@@ -143,7 +148,7 @@ func (w *world) expect(wait time.Duration, slow, suffering string) {
 				handedOver += string(peer.ID)
 			}
 		}
-		_, suffers := n.Suffering()
+		suffers := n.Suffering()
 		if handedOver != slow || n.Slow() != strings.Contains(slow, string(id)) ||
 			suffers != strings.Contains(suffering, string(id)) {
 			w.t.Fatalf("node %s: handed over %q, slow %t, suffering %t; want %q slow and %q suffering",
@@ -240,32 +245,69 @@ func TestBriefLagsChangeNothing(t *testing.T) {
 func TestWhoseClientsSuffer(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
-		stalls      bool
-		own, others time.Duration
-		suffering   string
+		stalls                           bool
+		own, others, distance, transfers time.Duration
+		suffering, withoutClients        string
 	}{
-		"a starved process sees nothing": {true, ms, ms, "c"},
-		"its requests take long":         {false, 50 * ms, ms, "c"},
-		"the others have no clients":     {false, 50 * ms, 0, "c"},
-		"slower, but below the floor":    {false, 8 * ms, ms, ""},
-		"the others do no better":        {true, 80 * ms, 50 * ms, ""},
+		"a starved process sees nothing": {stalls: true, own: ms, others: ms, suffering: "c", withoutClients: "c"},
+		"starved, and the others idle":   {stalls: true, own: ms, suffering: "c", withoutClients: "c"},
+		"its requests take long":         {own: 50 * ms, others: ms, suffering: "c"},
+		"the others have no clients":     {own: 50 * ms},
+		"slower, but below the floor":    {own: 8 * ms, others: ms},
+		"the others do no better":        {stalls: true, own: 80 * ms, others: 50 * ms},
+		"transfers delay no client":      {own: ms, others: ms, transfers: 100 * ms},
+		"distant, with fast clients":     {own: ms, others: ms, distance: 30 * ms},
+		"distant, with all the clients":  {own: 30 * ms, distance: 30 * ms},
+		"distant, with slow clients": {
+			own: 30 * ms, others: ms, distance: 30 * ms, suffering: "c", withoutClients: "c",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			play(t, 3, func(w *world) {
 				slow := w.nodes["c"]
 				slow.stalls.Store(c.stalls)
 				slow.latency.Store(int64(c.own))
+				slow.distance.Store(int64(c.distance))
+				slow.transfers.Store(int64(c.transfers))
 				w.nodes["a"].latency.Store(int64(c.others))
 				w.nodes["b"].latency.Store(int64(c.others))
 				end := w.lag("ab", "c")
 				w.expect(25*time.Second, "c", c.suffering)
 				slow.latency.Store(0) // the load balancer takes its clients away
-				w.hold(time.Minute, "c", c.suffering)
+				w.hold(minHold, "c", c.suffering)
+				if c.suffering != c.withoutClients {
+					time.Sleep(20 * time.Second)
+				}
+				w.hold(time.Minute, "c", c.withoutClients)
 				end()
 				w.expect(30*time.Second, "", "")
 			})
 		})
 	}
+}
+
+// A node whose clients suffer whenever it has some must not enter and leave the load balancer all the time.
+func TestRelapsesLengthenTheSuffering(t *testing.T) {
+	play(t, 3, func(w *world) {
+		w.nodes["a"].latency.Store(int64(time.Millisecond))
+		w.nodes["b"].latency.Store(int64(time.Millisecond))
+		w.lag("ab", "c")
+		returns, was := 0, false
+		for range 1200 {
+			suffers := w.nodes["c"].Suffering()
+			if w.nodes["c"].latency.Store(0); !suffers {
+				w.nodes["c"].latency.Store(int64(50 * time.Millisecond))
+			}
+			if was && !suffers {
+				returns++
+			}
+			was = suffers
+			time.Sleep(time.Second)
+		}
+		if returns < 3 || returns > 8 {
+			t.Errorf("the node returned %d times in 20 minutes", returns)
+		}
+	})
 }
 
 func TestTheVerdictNeedsHealthyPeers(t *testing.T) {
@@ -289,7 +331,7 @@ func TestRelapsesLengthenTheVerdict(t *testing.T) {
 		now = now.Add(pause * time.Second)
 		v.complaints = map[ring.NodeID]received{"a": {at: now}, "b": {at: now}}
 		began := now
-		for v.update(now, 0, nil); v.slow; v.update(now, 0, nil) {
+		for v.update(now, 0, nil); v.slow.holds; v.update(now, 0, nil) {
 			now = now.Add(time.Second)
 		}
 		holds = append(holds, now.Sub(began)-complaintValid)

@@ -12,7 +12,7 @@ const (
 	// A node is slow while minJudges peers have complained within complaintValid. It keeps at most maxJudges.
 	minJudges, maxJudges = 2, 8
 	complaintValid       = 5 * time.Second
-	// The verdict outlasts the complaints by minHold. A relapse within maxHold doubles that time, up to maxHold.
+	// A conclusion outlasts its evidence by minHold. A relapse within maxHold doubles that time, up to maxHold.
 	minHold, maxHold = 10 * time.Second, 5 * time.Minute
 	// Clients suffer if for sufferAfter they wait longer than sufferFloor, and sufferFactor times as long as those of
 	// minJudges peers.
@@ -24,6 +24,8 @@ type complaint struct {
 	From ring.NodeID `json:"from"`
 	// Delay is the mean round trip of the sender's earlier complaints.
 	Delay time.Duration `json:"delay_ns"`
+	// Distance is the shortest of those round trips. The rest of Delay was spent waiting.
+	Distance time.Duration `json:"distance_ns"`
 	// Clients is the mean latency of the sender's own clients, or 0 if it has none.
 	Clients time.Duration `json:"clients_ns"`
 }
@@ -49,15 +51,30 @@ func (d *Detector) receive(_ context.Context, c complaint) (receipt, error) {
 	return receipt{}, nil
 }
 
+// conclusion is a condition that outlasts its evidence.
+type conclusion struct {
+	holds bool
+	hold  time.Duration
+	until time.Time // when it ends, or last ended
+}
+
+func (c *conclusion) update(now time.Time, evident bool) {
+	if evident {
+		if now.Sub(c.until) > maxHold {
+			c.hold = minHold
+		} else if !c.holds {
+			c.hold = min(2*c.hold, maxHold)
+		}
+		c.until = now.Add(c.hold)
+	}
+	c.holds = now.Before(c.until)
+}
+
 // verdict is what a node concludes about itself from the complaints of its peers.
 type verdict struct {
-	complaints map[ring.NodeID]received
-	slow       bool
-	hold       time.Duration
-	until      time.Time // the end of the current or the last verdict
-	// The clients have waited too long ever since delayed. After sufferAfter, suffering is set until the verdict ends:
-	// a load balancer then removes the clients, and with them some of the evidence.
-	delayed, suffering time.Time
+	complaints      map[ring.NodeID]received
+	slow, suffering conclusion
+	delayed         time.Time // the clients have waited too long ever since
 }
 
 // update applies the current complaints. clients is the mean latency of this node's clients. Slow peers are no judges,
@@ -69,26 +86,27 @@ func (v *verdict) update(now time.Time, clients time.Duration, slowPeers map[rin
 			delete(v.complaints, id)
 			continue
 		}
-		if judges++; max(clients, c.Delay) > max(sufferFloor, sufferFactor*c.Clients) {
+		if judges++; v.wait(clients, c.complaint) > max(sufferFloor, sufferFactor*c.Clients) {
 			faster++
 		}
 	}
-	if judges >= minJudges {
-		if now.Sub(v.until) > maxHold {
-			v.hold = minHold
-		} else if !v.slow {
-			v.hold = min(2*v.hold, maxHold)
-		}
-		v.until = now.Add(v.hold)
-	}
-	switch v.slow = now.Before(v.until); {
-	case !v.slow:
-		v.delayed, v.suffering = time.Time{}, time.Time{}
-	case faster < minJudges:
+	v.slow.update(now, judges >= minJudges)
+	if faster < minJudges {
 		v.delayed = time.Time{}
-	case v.delayed.IsZero():
+	} else if v.delayed.IsZero() {
 		v.delayed = now
-	case v.suffering.IsZero() && now.Sub(v.delayed) >= sufferAfter:
-		v.suffering = now
+	}
+	v.suffering.update(now, faster >= minJudges && (v.suffering.holds || now.Sub(v.delayed) >= sufferAfter))
+}
+
+// wait estimates how long this node's clients wait, for comparison with those of one judge.
+func (v *verdict) wait(clients time.Duration, c complaint) time.Duration {
+	switch queued := c.Delay - c.Distance; {
+	case c.Clients == 0: // nothing shows that the same requests would be faster there
+		return queued
+	case clients == 0 && v.suffering.holds: // a load balancer has removed the clients
+		return c.Delay
+	default:
+		return max(clients, queued)
 	}
 }

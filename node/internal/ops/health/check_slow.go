@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 )
 
@@ -31,7 +32,7 @@ func (a *assessment) slowDetail(n *Node) string {
 	if len(judges) == 0 {
 		detail = address(n) + "; no longer avoided, so it returns within 5 minutes"
 	}
-	if n.Report != nil && !n.Report.Ready {
+	if n.Report != nil && slices.Contains(n.Report.Reasons, lifecycle.SlowReason) {
 		detail += "; it fails /readyz"
 	}
 	return detail

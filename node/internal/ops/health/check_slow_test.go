@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 )
 
@@ -15,7 +16,11 @@ func TestASlowNodeIsNamed(t *testing.T) {
 		},
 		"avoided by n1; it fails /readyz": func(f *Facts) {
 			f.Nodes[0].Report.Suspects, f.Nodes[1].Report.Suspects = []string{"n2"}, []string{"n5"}
-			f.Nodes[5].Report.Ready = false
+			f.Nodes[5].Report.Ready, f.Nodes[5].Report.Reasons = false, []string{lifecycle.SlowReason}
+		},
+		"avoided by n1": func(f *Facts) {
+			f.Nodes[1].Report.Suspects = []string{"n5"}
+			f.Nodes[5].Report.Ready, f.Nodes[5].Report.Reasons = false, []string{"this node's disk has not responded"}
 		},
 		"no longer avoided, so it returns within 5 minutes": func(*Facts) {},
 	} {

@@ -38,7 +38,14 @@ type Answer[A any] struct {
 
 // Ask sends a question to one node, which may be the local one, and waits for the answer.
 func Ask[A any](ctx context.Context, s *Service, node ring.NodeID, topic string, question any) (A, error) {
-	a := ask[A](ctx, s, node, topic, question)
+	a := ask[A](ctx, s, node, topic, question, true)
+	return a.Value, a.Err
+}
+
+// Probe is Ask on the connection that client requests take, so that transfers do not lengthen its round trip. The
+// question and the answer must be small.
+func Probe[A any](ctx context.Context, s *Service, node ring.NodeID, topic string, question any) (A, error) {
+	a := ask[A](ctx, s, node, topic, question, false)
 	return a.Value, a.Err
 }
 
@@ -62,16 +69,16 @@ func AskEach[A any](
 	var asking sync.WaitGroup
 	for i, node := range nodes {
 		q := question(node)
-		asking.Go(func() { answers[i] = ask[A](ctx, s, node, topic, q) })
+		asking.Go(func() { answers[i] = ask[A](ctx, s, node, topic, q, true) })
 	}
 	asking.Wait()
 	return answers
 }
 
-func ask[A any](ctx context.Context, s *Service, node ring.NodeID, topic string, question any) Answer[A] {
+func ask[A any](ctx context.Context, s *Service, node ring.NodeID, topic string, question any, bulk bool) Answer[A] {
 	a := Answer[A]{Node: node, Sent: time.Now()}
 	var answer []byte
-	answer, a.Err = s.exchange(ctx, node, topic, question)
+	answer, a.Err = s.exchange(ctx, node, topic, question, bulk)
 	a.Received = time.Now()
 	if a.Err == nil {
 		if err := json.Unmarshal(answer, &a.Value); err != nil {
@@ -81,7 +88,9 @@ func ask[A any](ctx context.Context, s *Service, node ring.NodeID, topic string,
 	return a
 }
 
-func (s *Service) exchange(ctx context.Context, node ring.NodeID, topic string, question any) ([]byte, error) {
+func (s *Service) exchange(
+	ctx context.Context, node ring.NodeID, topic string, question any, bulk bool,
+) ([]byte, error) {
 	items, err := json.Marshal(question)
 	if err != nil {
 		return nil, err
@@ -99,7 +108,7 @@ func (s *Service) exchange(ctx context.Context, node ring.NodeID, topic string, 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reply := replicas.Ask(ctx, replicas.Route(s.o.Self, s.Serve, s.o.Peers)(node), message.Request{
-		Kind: message.Query, Bulk: true, Key: []byte(topic), Items: items, Timeout: timeout,
+		Kind: message.Query, Bulk: bulk, Key: []byte(topic), Items: items, Timeout: timeout,
 	})
 	return reply.Items, errorOf(&reply)
 }

@@ -1,8 +1,8 @@
 // Package query carries operators' questions from node to node over the peer links: a topic, JSON in and JSON out.
 //
-// Queries are bounded in size, time and concurrency. They are answered off the link's goroutine and use the link's bulk
-// connection, so they do not delay client traffic. They are never retried. A node answers as soon as it knows its
-// cluster, even while it loads a snapshot, so a handler must not assume that the data path is open.
+// Queries are bounded in size, time and concurrency. They are answered off the link's goroutine and, except for Probe,
+// use its bulk connection, so they do not delay client traffic. They are never retried. A node answers as soon as it
+// knows its cluster, even while it loads a snapshot, so a handler must not assume that the data path is open.
 package query
 
 import (
