@@ -15,6 +15,8 @@ const (
 
 	lineOverloaded = "SERVER_ERROR unavailable (not applied): " + DetailOverloaded + "\r\n"
 	lineEvicted    = "CLIENT_ERROR request incomplete after 10 s while other clients needed its memory\r\n"
+
+	lineUploadStalled = "CLIENT_ERROR request incomplete after 150 s without data; check the network\r\n"
 )
 
 // bufferBudget bounds the grown read buffers of a server. Each size has its own slots, and a connection waits only for
@@ -22,6 +24,7 @@ const (
 //
 // With a spool, a request that is still arriving takes a slot only if one is free beyond the reserve, and otherwise
 // goes to the spool. Only complete requests wait, and the reserve moves at the pace of the Store, not of any client.
+// A size with one slot has no reserve, because all of its requests would then pass through the spool.
 type bufferBudget struct {
 	classes    []*bufferClass // by size; empty without a bound
 	blocked    atomic.Int32   // waiters that are incomplete, because the spool could not take them
@@ -43,7 +46,7 @@ func (b *bufferBudget) init(p *bufferPool, bytes int64, spooled bool) {
 	}
 	for _, class := range b.classes {
 		class.slots = make(chan struct{}, max(1, bytes/int64(len(b.classes)*class.size)))
-		if spooled {
+		if spooled && cap(class.slots) > 1 {
 			class.reserve = (cap(class.slots) + 3) / 4
 		}
 	}
@@ -88,7 +91,9 @@ type hold struct {
 	class *bufferClass // whose slot the read buffer takes; nil for the base buffer
 	// since is when the connection began to wait for its client in the middle of a large request or a reply, by
 	// monotonic; 0 while it does not. It is negated for a request that left the reserve alone: see awaitRequest.
-	since   atomic.Int64
+	since atomic.Int64
+	// heard is when an incomplete large request last made progress, by monotonic; 0 without one.
+	heard   atomic.Int64
 	evicted atomic.Bool
 	overdue bool // the next request has waited for its buffer for longer than the request timeout
 	waited  bool // the slot came from awaitSlot, so it may be a reserved one
@@ -107,10 +112,10 @@ func (h *hold) awaitClient() {
 	}
 }
 
-// awaitRequest is awaitClient for the rest of a request. Unless that may hold a reserved slot, it is in nobody's way
-// while the spool has room.
+// awaitRequest is awaitClient for the rest of a request. Unless that may hold a reserved slot, or holds the only one
+// of its size, it is in nobody's way while the spool has room.
 func (h *hold) awaitRequest() {
-	if h.waited {
+	if h.waited || h.class != nil && cap(h.class.slots) == 1 {
 		h.awaitClient()
 	} else if h.since.Load() == 0 {
 		h.since.Store(-monotonic())
@@ -120,6 +125,7 @@ func (h *hold) awaitRequest() {
 func (h *hold) resume() {
 	if h.since.Load() != 0 {
 		h.since.Store(0)
+		h.heard.Store(0)
 	}
 }
 
@@ -164,6 +170,11 @@ func (c *conn) fitBuffer() bool {
 	}
 	if c.hold.class != nil || c.spooling() {
 		c.hold.awaitRequest()
+		if c.spooling() || c.r < c.w {
+			c.hold.heard.Store(monotonic())
+		} else {
+			c.hold.heard.Store(0)
+		}
 	}
 	return true
 }
@@ -247,6 +258,14 @@ func (l *listening) evictStalled() {
 			c.nc.SetDeadline(time.Unix(1, 0))
 		}
 	})
+}
+
+// endSilentUpload closes the connection if its client has sent nothing of an incomplete large request for goneAfter,
+// even if nobody waits: the request holds memory or disk space.
+func (c *conn) endSilentUpload(now int64) {
+	if heard := c.hold.heard.Load(); heard != 0 && now-heard >= int64(goneAfter) && !c.stalled.Swap(true) {
+		_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is closed
+	}
 }
 
 // admitted returns a group's results without those that the Session deferred, and counts those that it refused.

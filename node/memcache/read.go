@@ -32,8 +32,12 @@ func (c *conn) serve() {
 			c.closeWith(causeClientStalled, lineEvicted)
 		}
 	case c.stalled.Load():
+		line := lineUploadStalled
+		if c.long != nil {
+			line = lineGetStalled
+		}
 		if c.ready() { // the reply needs a buffer
-			c.closeWith(causeClientStalled, lineGetStalled)
+			c.closeWith(causeClientStalled, line)
 		}
 	default: // drained
 		c.last()

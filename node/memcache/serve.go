@@ -39,6 +39,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	sweeping, stopSweep := context.WithCancel(ctx)
 	defer stopSweep()
 	l.wg.Go(func() { l.sweep(sweeping) })
+	l.wg.Go(func() { s.spool.keepTrimmed(sweeping) })
 	err := l.accept(ctx, ln)
 	stopSweep()
 	if stop() {

@@ -60,9 +60,10 @@ func (l *listening) sweep(ctx context.Context) {
 			return
 		case <-ticker.C:
 			l.evictStalled()
-			l.server.spool.trim()
 			l.server.expelOverdue()
+			now := monotonic()
 			l.each(func(c *conn) {
+				c.endSilentUpload(now)
 				if rawio.ShortIsAll && c.trust.overdue() && c.source.Over() {
 					c.nc.SetReadDeadline(time.Unix(1, 0))
 				}

@@ -16,12 +16,20 @@ import (
 	"kai/node/record"
 )
 
-// withSpool adds a spool of the given size to o. The default budget has one buffer of each size, so that every large
-// request passes through the spool.
+// withSpool adds a spool of the given size to o. The default budget has one buffer of each size.
 func withSpool(t *testing.T, o Options, bytes int64) Options {
 	o.BufferBytes = max(o.BufferBytes, 1)
 	o.SpoolDir, o.SpoolBytes = t.TempDir(), func() int64 { return bytes }
 	return o
+}
+
+// spoolingServer reserves even the only buffer of a size, so that every request of that size passes through the spool.
+func spoolingServer(o Options) *Server {
+	s := NewServer(o)
+	for _, class := range s.large.classes {
+		class.reserve = max(class.reserve, 1)
+	}
+	return s
 }
 
 // noise returns letters in which a misplaced block shows.
@@ -84,7 +92,7 @@ func TestStalledSendersDelayOnlyThemselves(t *testing.T) {
 				if secure {
 					config = withTLS(t, &o)
 				}
-				s := NewServer(o)
+				s := spoolingServer(o)
 				s.lines.shared = make(chan struct{}, 4)
 				addr := serveWith(t, s, nil)
 				var finish []func()
@@ -131,7 +139,7 @@ func spoolClosed(s *Server) bool {
 func spoolUsed(s *Server) int {
 	s.spool.mu.Lock()
 	defer s.spool.mu.Unlock()
-	return (int(s.spool.blocks) - len(s.spool.free)) * spoolBlock
+	return s.spool.used() * spoolBlock
 }
 
 // The replies are the same wherever reads end, and whenever the spool turns out to be full or broken.
@@ -146,7 +154,7 @@ func TestSpooledPipeline(t *testing.T) {
 			if bytes < 0 {
 				o.SpoolDir, o.SpoolBytes = filepath.Join(o.SpoolDir, "missing"), func() int64 { return 1 << 30 }
 			}
-			s := NewServer(o)
+			s := spoolingServer(o)
 			if bytes == 1<<30 {
 				s.lines.shared = make(chan struct{}, 1)
 			}
@@ -171,7 +179,7 @@ func TestUnreadRepliesKeepNoReservedBuffer(t *testing.T) {
 				executed <- struct{}{}
 			}
 		}}
-		s := NewServer(withSpool(t, Options{Store: store}, 1<<30))
+		s := spoolingServer(withSpool(t, Options{Store: store}, 1<<30))
 		client, server := net.Pipe() // it takes no reply
 		c := newConn(s, server)
 		c.owner = &listening{ctx: t.Context()}
@@ -186,7 +194,7 @@ func TestUnreadRepliesKeepNoReservedBuffer(t *testing.T) {
 }
 
 func TestSenderIsEvictedOnlyFromAFullSpool(t *testing.T) {
-	s := NewServer(withSpool(t, Options{Store: newModel(), Starved: func() bool { return true }}, 3*spoolBlock))
+	s := spoolingServer(withSpool(t, Options{Store: newModel(), Starved: func() bool { return true }}, 3*spoolBlock))
 	s.large.evictAfter = 0
 	addr := serveWith(t, s, nil)
 	slow, set := dialBounded(t, addr, nil), setOf("a", 60_000)
@@ -214,7 +222,7 @@ func TestSenderIsEvictedOnlyFromAFullSpool(t *testing.T) {
 func TestUnreadableSpoolGivesNoWrongReply(t *testing.T) {
 	get := "get" + strings.Repeat(" "+longKey[1:], 500) + "\r\n"
 	for request, want := range map[string]string{setOf("a", 5*spoolBlock-50): lineSpoolFailed, get: ""} {
-		s := NewServer(withSpool(t, Options{Store: newModel()}, 1<<30))
+		s := spoolingServer(withSpool(t, Options{Store: newModel()}, 1<<30))
 		s.lines.shared = make(chan struct{}, 1)
 		file, err := os.OpenFile(filepath.Join(t.TempDir(), "spool"), os.O_CREATE|os.O_WRONLY, 0o600)
 		if err != nil {
@@ -232,7 +240,7 @@ func TestSpooledGetIsCheckedWhole(t *testing.T) {
 	store, own := newSpy(), strings.Repeat(" cart:1", 10_000)
 	o := withSpool(t, guarded(t, newModel()), 1<<30)
 	o.Store = store
-	s := NewServer(o)
+	s := spoolingServer(o)
 	s.lines.shared = make(chan struct{})
 	defer s.spool.trim()
 	for _, keys := range []string{own + " foreign" + own, own + " foreign"} {
@@ -244,7 +252,7 @@ func TestSpooledGetIsCheckedWhole(t *testing.T) {
 
 // The refusal must not stay in the batch, which returns to the pool while the connection waits.
 func TestDivertedGetIsRefusedAtOnce(t *testing.T) {
-	_, addr := start(t, withSpool(t, Options{Store: newModel()}, 1<<30))
+	addr := serveWith(t, spoolingServer(withSpool(t, Options{Store: newModel()}, 1<<30)), nil)
 	nc := dialBounded(t, addr, nil)
 	mustSend(t, nc, "get "+strings.Repeat("k", baseBuffer-len("get ")))
 	expect(t, nc, lineBadFormat)
