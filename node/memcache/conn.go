@@ -61,7 +61,7 @@ type conn struct {
 	writeErr         error         // of the first write that failed; nothing is written after it
 	// late: nobody waits for answers any more, and nothing more is to be asked of the Store; set by drain.
 	late atomic.Bool
-	// stalled means that a long line missed its deadline; see newLongGet.
+	// stalled means that a request missed its deadline; see newLongGet and endSilentUpload.
 	stalled atomic.Bool
 	hold    hold
 	caller  caller.Caller

@@ -50,12 +50,20 @@ func (m *Member) wireRequests() {
 		Open: m.Admission.Open, Admin: memcacheAdmin{m}, Logger: m.log,
 		Lister: m.Keys, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
 		BufferBytes: m.o.Budget.Requests, Starved: m.Admission.Starved,
-		SpoolDir: cfg.DataDir, SpoolBytes: func() int64 { return limits.SpoolBytes(m.o.Usage().Room) },
+		SpoolDir: cfg.DataDir, SpoolBytes: m.spoolBytes,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
 		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
 		Upgraded: m.upgrade.Reached(upgrade.V2), OrderedGroups: m.upgrade.Reached(upgrade.V3),
 		RequestTimeout: cfg.RequestTimeout, DrainTimeout: cfg.RequestTimeout + 3*time.Second,
 	}))
+}
+
+// spoolBytes is 0 while the disk hangs, because a write to it would block its client.
+func (m *Member) spoolBytes() int64 {
+	if m.Drain.DiskHangs() {
+		return 0
+	}
+	return limits.SpoolBytes(m.o.Usage().Room)
 }
 
 // newAdmission puts admission control in front of the keyspace.

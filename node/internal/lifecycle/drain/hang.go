@@ -67,3 +67,6 @@ func (d *Drainer) announce() {
 		d.o.SetDraining(true)
 	}
 }
+
+// DiskHangs reports whether WatchDisk last found the disk hung.
+func (d *Drainer) DiskHangs() bool { return d.hung.Load() }
