@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/session"
 	"kai/node/record"
 )
 
@@ -203,4 +204,80 @@ func TestDrainFinishesNoreplyPipeline(t *testing.T) {
 	expect(t, nc, "2400\r\n")
 	eof(t, nc)
 	<-done
+}
+
+// orderedRecorder is a recorder that obeys session.Client.InOrder, and shows such groups in brackets.
+type orderedRecorder struct {
+	*recorder
+	inOrder func() bool
+}
+
+func (orderedRecorder) Release() {}
+
+func (r orderedRecorder) Execute(ops []record.Op, results []record.Result) time.Duration {
+	if !r.inOrder() {
+		return r.recorder.Execute(ops, results)
+	}
+	first, n := len(r.groups), 0
+	for n < len(ops) && (n == 0 || results[n-1].Status != record.Unavailable) {
+		r.recorder.Execute(ops[n:n+1], results[n:n+1])
+		n++
+	}
+	session.Refuse(results[n:], record.Deferred)
+	r.groups = append(r.groups[:first], "["+strings.Join(r.groups[first:], "")+"]")
+	return 0
+}
+
+func orderedServer(r *recorder, order Order, upgraded bool) *Server {
+	return NewServer(Options{
+		Order: order, OrderedGroups: func() bool { return upgraded },
+		Open: func(client session.Client) session.Session {
+			return orderedRecorder{r, client.InOrder}
+		},
+	})
+}
+
+func TestOrderedGroups(t *testing.T) {
+	const quiet = "delete a noreply;incr b 1 noreply;ms c 1 q;1;set a 0 0 1 noreply;1"
+	for _, c := range []struct {
+		lines    string
+		order    Order
+		upgraded bool
+		want     string
+	}{
+		{quiet + ";set d 0 0 1;1;get e", OrderBatch, true, "[abca] de"},
+		{quiet + ";set d 0 0 1;1;get e", OrderStrict, true, "[abcad] e"},
+		{quiet, OrderKey, true, "abc a"},
+		{quiet, OrderBatch, false, "a b c a"},
+		{quiet + ";mn;" + quiet, OrderBatch, true, "[abca] [abca]"},
+		{"delete a noreply;delete b noreply;delete c noreply;get d", OrderBatch, true, "a b c d"},
+		{"delete a;delete b;delete c;delete d", OrderBatch, true, "abcd"},
+		{"gat 0 a b c d", OrderStrict, true, "a b c d"},
+	} {
+		r := newRecorder(0)
+		pipeline(orderedServer(r, c.order, c.upgraded), c.lines)
+		if got := strings.Join(r.groups, " "); got != c.want {
+			t.Errorf("%s, %s: groups %q, want %q", c.lines, c.order, got, c.want)
+		}
+	}
+}
+
+func TestNoreplyIsRetriedInItsPlaceInAnOrderedGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, failures := newRecorder(0), 2
+		r.fail = func(op *record.Op) (record.Result, bool) {
+			if string(op.Key) == "c" {
+				failures--
+			}
+			return record.Result{Status: record.Unavailable}, string(op.Key) == "c" && failures >= 0
+		}
+		var lines string
+		for _, key := range "abcdefg" {
+			lines += "delete " + string(key) + " noreply;"
+		}
+		pipeline(orderedServer(r, OrderBatch, true), lines+"version")
+		if got, want := strings.Join(r.groups, " "), "[abc] c c [defg]"; got != want {
+			t.Errorf("groups %q, want %q", got, want)
+		}
+	})
 }

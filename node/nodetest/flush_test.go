@@ -47,7 +47,7 @@ func flushScenarios() (all []Scenario) {
 	} {
 		all = append(all, with(s, flushing))
 	}
-	return all
+	return append(all, with(base("flush_all, takeovers"), flushedTakeovers))
 }
 
 func TestFlushMutants(t *testing.T) {

@@ -17,6 +17,8 @@ import (
 type Faults struct {
 	Drop, Duplicate, Slow int
 	Doubt                 int
+	// Stall is of the steps of a coordinator: see stalling.
+	Stall int
 }
 
 // network carries encoded frames between nodes: delayed, reordered, lost, doubled, cut off.

@@ -1,6 +1,27 @@
 package nodetest
 
-import "time"
+import (
+	"time"
+
+	"kai/node/quorum"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// stalling makes a coordinator stop between the steps of a round now and then, while its replica keeps answering.
+type stalling struct {
+	quorum.Stamps
+	inc *incarnation
+}
+
+func (s stalling) Next(p ring.Partition, slot uint16) (record.Stamp, error) {
+	c := s.inc.c
+	r := rng{seed: mix(c.seed, 95, uint64(s.inc.index), uint64(p), uint64(time.Since(c.begun)))}
+	if r.chance(c.Faults.Stall) {
+		time.Sleep(r.between(time.Millisecond, c.Timeout/5))
+	}
+	return s.Stamps.Next(p, slot)
+}
 
 // sicken gives the last node one fault for a while. The other nodes and the links between them stay healthy.
 func (c *Cluster) sicken(r *rng) {

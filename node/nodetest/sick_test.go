@@ -4,10 +4,15 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kai/node/internal/mutant"
+	"kai/node/quorum"
+	"kai/node/record"
+	"kai/node/ring"
 )
 
 // inOrder is clients that send groups of mutations in connection order, and others that read their keys.
@@ -30,6 +35,7 @@ func orderedScenarios() (all []Scenario) {
 		}},
 		{"skewed and jumping clocks", func(s *Scenario) { s.Config.Skew, s.Trouble.Jumps = 200*time.Millisecond, true }},
 		{"promises of whole partitions", func(s *Scenario) { s.Config.WideAfter = 1 }},
+		{"coordinators stall", func(s *Scenario) { s.Config.Faults.Stall = 5 }},
 		{"partitions move", func(s *Scenario) { s.Config.Nodes, s.Config.Moving, s.Trouble.Moves = 5, true, true }},
 		{"flush_all", func(s *Scenario) { s.Config.FlushTick, s.Load.Flushes = 150*time.Millisecond, 1 }},
 		{"repair and purge", func(s *Scenario) {
@@ -40,6 +46,14 @@ func orderedScenarios() (all []Scenario) {
 		all = append(all, with(with(base("ordered batches, "+variant.name), inOrder), variant.change))
 	}
 	return all
+}
+
+// flushedTakeovers is many flushes, between which writes mostly need a prepare and a takeover.
+func flushedTakeovers(s *Scenario) {
+	s.Config.FlushTick = 150 * time.Millisecond
+	s.Config.Faults = Faults{Slow: 10, Stall: 30}
+	s.Load = Load{Clients: 4, Ops: 16, Keys: 8, Flushes: 6, Gap: 2 * time.Millisecond}
+	s.Trouble = Trouble{}
 }
 
 // faultless is a scenario without faults, in which no operation may fail.
@@ -99,6 +113,75 @@ func TestSimOrderedBatchesFailNothing(t *testing.T) {
 			t.Logf("%d mutations in batches", sum.counters["ordered"])
 			if len(sum.illegal)+len(sum.undecided)+len(sum.faults) > 0 || sum.counters["ordered"] == 0 {
 				t.Errorf("illegal seeds %v, undecided %v, faults %q", sum.illegal, sum.undecided, sum.faults)
+			}
+		})
+	}
+}
+
+// scriptedStamps calls step before the nth stamp that a round waits for.
+type scriptedStamps struct {
+	quorum.Stamps
+	n    *atomic.Int32
+	step func(n int32)
+}
+
+func (s scriptedStamps) Next(p ring.Partition, slot uint16) (record.Stamp, error) {
+	s.step(s.n.Add(1))
+	return s.Stamps.Next(p, slot)
+}
+
+// playFlushedTakeover has a flush reach two replicas between the prepare and the accept of node 0, which then stalls.
+// Node 1 takes over and meets that proposal. It returns the size of the value in the end, which should be 2.
+func playFlushedTakeover(off mutant.Rule) int {
+	var c *Cluster
+	var stamps atomic.Int32
+	stamps.Store(-1 << 30) // until the cluster has settled
+	cut := func(node, peer int, on bool) { c.net.setCut(node, peer, on); c.net.setCut(peer, node, on) }
+	written := make(chan struct{})
+	step := func(n int32) {
+		switch n {
+		case 2: // the version
+			cut(0, 1, true)
+			cut(0, 2, true)
+			c.flushAll(2, 0)
+			cut(0, 1, false)
+			cut(0, 2, false)
+		case 4: // the next prepare
+			cut(1, 2, true)
+			<-written
+		}
+	}
+	c = eraCluster(1, 0, func(cfg *Config) {
+		cfg.off, cfg.Partitions, cfg.Timeout, cfg.FlushTick = off, 1, 20*time.Second, time.Minute
+		adjust(cfg, func(inc *incarnation, o *quorum.Options) {
+			if o.Pace.Writes.Observe(time.Second); inc.index == 0 { // nobody takes over before the flush has ended
+				o.Stamps = scriptedStamps{o.Stamps, &stamps, step}
+			}
+			if inc.index == 2 {
+				o.Pace.Node(nodeID(0)).HandedOver.Store(true) // so that the flush does not pass through node 0
+			}
+		})
+	})
+	defer c.end()
+	time.Sleep(time.Second)
+	stamps.Store(0)
+	var writes ledger
+	writes.put(c.nodes[1].current(), "key", 1)
+	cut(1, 2, false)
+	writes.put(c.nodes[2].current(), "key", 2)
+	close(written)
+	time.Sleep(c.Timeout)
+	if len(writes.keys) != 2 {
+		panic("a write failed")
+	}
+	return valueSize(c.nodes[2].current(), "key")
+}
+
+func TestAFlushedProposalIsNotRepeated(t *testing.T) {
+	for _, off := range intactAndWithout(mutant.KeepPrepared) {
+		synctest.Test(t, func(t *testing.T) {
+			if size := playFlushedTakeover(off); size == 2 != (off == 0) {
+				t.Errorf("without the rules %b, the value has %d bytes", off, size)
 			}
 		})
 	}

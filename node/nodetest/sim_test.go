@@ -133,6 +133,7 @@ func scenarios() []Scenario {
 			s.Load.Touching, s.Load.Ops = true, 16
 			s.Config.Skew, s.Trouble.Jumps, s.Trouble.Quick = time.Minute, true, true
 		}),
+		with(base("coordinators stall"), func(s *Scenario) { s.Config.Faults.Stall = 20 }),
 		with(base("quick restarts"), func(s *Scenario) {
 			s.Trouble = Trouble{Quick: true}
 			s.Config.Faults.Slow = 25

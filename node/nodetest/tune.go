@@ -66,6 +66,9 @@ func (i *incarnation) tune(options any) {
 		o.Off = c.off
 	case *quorum.Options:
 		o.StickyKeys, o.WideAfter, o.Without, o.Off = 64, cmp.Or(c.WideAfter, -1), c.Without, c.off
+		if c.Faults.Stall > 0 {
+			o.Stamps = stalling{o.Stamps, i}
+		}
 		if o.Seed = mix(c.seed, 91, uint64(i.index), uint64(i.life)); !c.Repairing {
 			o.Hinter = nil
 		}

@@ -32,11 +32,13 @@ type forward struct {
 	tried  mask // members of g that need not be asked
 	moved  bool // a member of g follows a newer configuration
 	ticket receipt.Ticket
-	plain  bool // a coordinator could not use the ticket, so there will be none
-	legs   []*leg
-	first  leg // backs legs[0]
-	open   int // legs without an answer
-	local  bool
+	// unclear is the members that could not use the ticket. Once nobody has the mutation, they get it plain, without one.
+	unclear mask
+	plain   bool
+	legs    []*leg
+	first   leg // backs legs[0]
+	open    int // legs without an answer
+	local   bool
 	// doubt says that a leg has ended with an unknown outcome.
 	doubt    bool
 	finished bool
@@ -74,7 +76,7 @@ func (s *Session) newForward(
 // start sends the mutation to the favoured coordinator of g outside tried.
 func (f *forward) start(g *Group, tried mask, now time.Duration, inline bool) {
 	f.s.c.counters.Mutations.Add(1)
-	f.g, f.tried, f.ticket, f.last = g, tried, receipt.Ticket{}, record.Result{}
+	f.g, f.tried, f.unclear, f.ticket, f.last = g, tried, 0, receipt.Ticket{}, record.Result{}
 	f.moved, f.plain, f.doubt, f.finished = false, false, false, false
 	f.advance(now, inline)
 }
@@ -97,6 +99,9 @@ func (f *forward) advance(now time.Duration, inline bool) (again bool) {
 	}
 	if len(f.legs) > 0 {
 		f.follow()
+	}
+	if f.untouched() {
+		f.tried, f.unclear = f.tried&^f.unclear, 0
 	}
 	late := !clock.Time(now).Before(f.m.deadline)
 	possible, i := !late && (f.untouched() || f.repeatable()), -1
@@ -132,7 +137,7 @@ func (f *forward) follow() {
 	if g.conf.Epoch <= f.g.conf.Epoch {
 		return
 	}
-	f.g, f.tried, f.moved = g, 0, false
+	f.g, f.tried, f.unclear, f.moved = g, 0, 0, false
 	for _, l := range f.legs {
 		if !l.cleared && f.s.c.opts.Off.Has(mutant.OncePerNode) {
 			f.tried |= g.named(l.to.id)
@@ -238,10 +243,7 @@ func (l *leg) Done(call *message.Call) {
 		res = record.Result{Detail: res.Detail}
 		newer = rep.Configuration.Epoch > g.conf.Epoch
 		f.moved = f.moved || newer
-		unusable := rep.Status == message.ClockReject || rep.Status == message.Unsupported
-		if unusable && f.ticket.ID != 0 && f.open == 1 && !f.doubt {
-			f.plain, f.tried = true, f.tried&^g.named(l.to.id)
-		}
+		f.refusedTicket(l, rep.Status == message.ClockReject || rep.Status == message.Unsupported)
 	}
 	f.end(l, res, rep.Recorded)
 	if newer {
@@ -252,8 +254,17 @@ func (l *leg) Done(call *message.Call) {
 // mutated takes the answer of the local lane.
 func (f *forward) mutated(m *mutation) {
 	f.mu.Lock()
+	l := f.legs[len(f.legs)-1]
 	f.local = false
-	f.end(f.legs[len(f.legs)-1], m.res, m.recorded)
+	f.refusedTicket(l, m.unclear && m.res.Status == record.NoStatus)
+	f.end(l, m.res, m.recorded)
+}
+
+// refusedTicket notes whether a leg was refused because of its ticket. f.mu is held.
+func (f *forward) refusedTicket(l *leg, refused bool) {
+	if refused && f.ticket.ID != 0 {
+		f.plain, f.unclear = true, f.unclear|f.g.named(l.to.id)
+	}
 }
 
 // end takes the outcome of a leg, which has no status if the coordinator refused. f.mu is held, and is unlocked.

@@ -374,7 +374,8 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	case r.clockRejected != 0 && r.harmless():
 		why = failedClock
 	}
-	if r.harmless() || r.void(l.key, b, id) {
+	// The note of a prepared proposal lets other coordinators report it as applied, even if a flush has removed it.
+	if r.harmless() || !(l.prepared && c.opts.Off.Has(mutant.KeepPrepared)) && r.void(l.key, b, id) {
 		return tried{why: why}
 	}
 	f.remember(batch, id, r.attemptEra(l))

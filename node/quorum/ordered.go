@@ -181,7 +181,7 @@ func (b *batch) hold(life time.Duration) int {
 	c, began := b.s.c, clock.Now()
 	for i := range b.keys {
 		k := &b.keys[i]
-		stamp, err := c.opts.Stamps.Next(k.p, c.ownSlot())
+		stamp, err := b.stampFor(i)
 		if err != nil {
 			break
 		}
@@ -196,7 +196,8 @@ func (b *batch) hold(life time.Duration) int {
 			break
 		}
 	}
-	// Only holders count later, so with just a quorum of them the loss of one would leave the order in doubt.
+	// Only holders count later, so with just a quorum of them the loss of one would leave the order in doubt. The
+	// batch therefore waits for every member that is well, and ends at a key that one of them has contested.
 	now := clock.Now()
 	for i := range b.keys[:held] {
 		b.keys[i].round.awaitPrompt(now, now+min(max(now-began, c.opts.Pace.Tolerance()), life/8))
@@ -210,13 +211,26 @@ func (b *batch) hold(life time.Duration) int {
 		}
 		k.round.close()
 		k.holders = k.round.ok
-		if i >= held || k.round.outdated != 0 || k.readState(k.round) != nil {
+		contested := (k.round.nacked&^k.round.beyond | k.round.busy | k.round.otherEpoch) & k.round.wanted
+		if i >= held || contested != 0 && c.opts.Off.Has(mutant.HoldPrefix) || k.round.outdated != 0 ||
+			k.readState(k.round) != nil {
 			n = min(n, k.first)
 		}
 		k.agreed = k.g.writes(k.round.atMax)
 		k.endRound()
 	}
 	return n
+}
+
+// stampFor returns the stamp of key i's ballot. The keys of a partition have one ballot, because they may share the
+// replicas' promises and would otherwise outbid each other.
+func (b *batch) stampFor(i int) (record.Stamp, error) {
+	for k := range i {
+		if b.keys[k].p == b.keys[i].p {
+			return b.keys[k].ballot.Stamp, nil
+		}
+	}
+	return b.s.c.opts.Stamps.Next(b.keys[i].p, b.s.c.ownSlot())
 }
 
 // apply computes the new states from the first n mutations, and returns for how many of them that was possible.
@@ -283,20 +297,33 @@ func (b *batch) settle(n int) int {
 	for n > 0 && !b.keys[b.members[n-1].key].effect {
 		n--
 	}
-	b.decided.Add(n)
+	for i := range b.keys {
+		if k := &b.keys[i]; k.inOrder {
+			b.decided.Add(len(k.batch))
+			k.fold.answer(k.batch)
+		}
+	}
+	for b.submitRest(n) && time.Until(b.deadline) > maxBackoff {
+		time.Sleep(maxBackoff)
+	}
+	return n
+}
+
+// submitRest runs those of the first n mutations that are not applied yet, and reports whether one still is not. The
+// client cannot retry it, because it is told that the outcome is unknown.
+func (b *batch) submitRest(n int) (failed bool) {
+	unapplied := func(m batchMember) bool {
+		return m.m.res.Status == record.NoStatus || m.m.res.Status == record.Unavailable
+	}
 	for _, m := range b.members[:n] {
-		if !b.keys[m.key].inOrder {
+		if unapplied(m) {
+			b.decided.Add(1)
 			b.s.c.submit(m.p, &m.m, false, b.s)
 		}
 	}
 	b.s.flush()
-	for i := range b.keys {
-		if k := &b.keys[i]; k.inOrder {
-			k.fold.answer(k.batch)
-		}
-	}
 	b.decided.Wait()
-	return n
+	return slices.ContainsFunc(b.members[:n], unapplied)
 }
 
 // mutated implements the lane's callback.

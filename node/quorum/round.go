@@ -34,6 +34,7 @@ type round struct {
 	clockRejected                        mask
 	beyond                               mask // of nacked: who promised what this node's stamps will not reach
 	full                                 mask // of refused: whose disk is full
+	busy                                 mask // of refused: who may take it in a moment
 	otherEpoch                           mask // of refused: who follows another configuration
 
 	era        uint32
@@ -150,7 +151,8 @@ func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool
 	r.max, r.atMax = record.Ballot{}, 0
 	r.outdated, r.outdatedAt, r.outdatedBy = 0, record.Ballot{}, math.MaxUint32
 	r.key, r.acked = r.key[:0], 0
-	r.otherEpoch, r.judged, r.hold, r.holders, r.wanted = 0, false, record.Ballot{}, 0, 0
+	r.busy, r.otherEpoch = 0, 0
+	r.judged, r.hold, r.holders, r.wanted = false, record.Ballot{}, 0, 0
 	if cap(r.state) > keepBuffer {
 		r.state = nil
 	}
@@ -182,14 +184,10 @@ func (r *round) await(until time.Duration) bool {
 	return r.enough != nil && r.won()
 }
 
-// awaitPrompt is await for the members that are not known to be slow, once the round is won.
+// awaitPrompt is await for all members that keep up right now, once the round is won.
 func (r *round) awaitPrompt(now, until time.Duration) {
 	r.mu.Lock()
-	for i := range r.g.members {
-		if !r.answered().has(i) && r.g.members[i].trouble(now, 0) == 0 {
-			r.wanted |= 1 << i
-		}
-	}
+	r.wanted = r.g.prompt(now)
 	r.mu.Unlock()
 	r.await(until)
 }
@@ -342,6 +340,8 @@ func (r *round) take(call *message.Call) {
 			r.otherEpoch |= bit
 		case rep.NoRoom():
 			r.full |= bit
+		case rep.Status == message.Busy:
+			r.busy |= bit
 		}
 	}
 }

@@ -258,6 +258,16 @@ func (m *member) trouble(now time.Duration, spread uint8) int {
 	return 0
 }
 
+// prompt is the members that are healthy and keep up right now.
+func (g *Group) prompt(now time.Duration) (prompt mask) {
+	for i := range g.members {
+		if m := &g.members[i]; m.replica.Healthy() && !m.pace.Overdue(now) {
+			prompt |= 1 << i
+		}
+	}
+	return prompt
+}
+
 // pick chooses the best member to read from outside asked, or -1. Among equals it begins at a place that spreads the
 // load. near is the members that the segment uses anyway.
 func (g *Group) pick(asked, near mask, spread uint64, now time.Duration) int {

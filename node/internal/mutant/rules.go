@@ -20,6 +20,10 @@ const (
 	KeepDoubt
 	// OncePerNode sends a mutation to no node that may already have proposed it, also after a move.
 	OncePerNode
+	// KeepPrepared keeps a proposal that a flush has made void as an attempt, if its note lets others report it.
+	KeepPrepared
+
+	// The rest are rules of ordered batches.
 
 	// HoldReads makes reads wait for a hold.
 	HoldReads

@@ -20,7 +20,8 @@ const (
 	minTolerance = 3 * time.Millisecond
 	// toleranceFactor is how many usual write latencies a node may lag behind the others.
 	toleranceFactor = 4
-	// penaltyFactor is how many times its lag a node is avoided for. Its traffic returns over the same time again.
+	// penaltyFactor is how many times its lag beyond the tolerance a node is avoided for. Its traffic returns over the
+	// same time again.
 	penaltyFactor = 4
 	// maxPenalty bounds both periods.
 	maxPenalty = 2 * time.Second
@@ -92,8 +93,8 @@ func (n *Node) Outrun(since time.Duration) bool {
 
 // Answered ends the call that Outrun tracks.
 func (n *Node) Answered(now time.Duration) {
-	lag := now - time.Duration(n.owed.Load())
-	if penalty := min(penaltyFactor*lag, maxPenalty); lag > n.table.Tolerance() && int64(now+penalty) > n.until.Load() {
+	excess := now - time.Duration(n.owed.Load()) - n.table.Tolerance()
+	if penalty := min(penaltyFactor*excess, maxPenalty); penalty > 0 && int64(now+penalty) > n.until.Load() {
 		n.penalty.Store(int64(penalty))
 		n.until.Store(int64(now + penalty))
 	}
@@ -122,7 +123,7 @@ func (l *Latency) Usual() time.Duration { return time.Duration(l.mean.Load()) }
 func (l *Latency) Observe(d time.Duration) {
 	old := l.Usual()
 	if old == 0 {
-		old = d
+		old = max(d, time.Microsecond)
 	}
 	l.mean.Store(int64(old + (min(d, 8*old+time.Millisecond)-old)/16))
 }
