@@ -237,6 +237,7 @@ func (l *leg) Done(call *message.Call) {
 	p, g, newer := f.p, f.g, false
 	switch {
 	case rep.Status == message.OK && res.Status != record.NoStatus:
+		l.to.pace.Decided.Store(int64(came(rep.Came)))
 	case !rep.Status.Refused():
 		res = record.Result{Status: record.Unknown, Detail: "the coordinator did not answer"}
 	default:

@@ -19,6 +19,8 @@ const (
 	// A coordinator gets this much more time for each operation and byte of the segment before it is taken over.
 	timePerOperation = 50 * time.Microsecond
 	timePerByte      = 20 * time.Nanosecond
+	// busyFactor is how many times as long a coordinator gets while it decides other mutations.
+	busyFactor = 4
 	// hedgeBytes is how much of a value costs as much of the budget as a hedged read.
 	hedgeBytes = 4 << 10
 	// never is a wait that outlasts every deadline.
@@ -49,10 +51,12 @@ func (f *forward) hedge(now, patience time.Duration) time.Duration {
 	// A takeover needs more round trips than a first attempt, so it gets more time.
 	last, allowed := f.legs[len(f.legs)-1], patience<<(2*min(f.open-1, 4))
 	f.mu.Unlock()
+	// A coordinator that keeps deciding other mutations is probably just busy, as all are when a bulk load begins.
+	progress := min(time.Duration(last.to.pace.Decided.Load()), last.sent+(busyFactor-1)*allowed)
 	waited := now - last.sent
-	switch {
-	case waited < allowed:
-		return allowed - waited
+	switch due := max(last.sent, progress) + allowed; {
+	case now < due:
+		return due - now
 	case f.s.c.mayHedge(last.to, now, 1+len(f.m.op.Value)/hedgeBytes):
 		f.advance(now, false)
 		return max(4*allowed, waited/2)

@@ -78,6 +78,8 @@ type Node struct {
 	HandedOver atomic.Bool
 	// Down says that the node has been unreachable for a while.
 	Down atomic.Bool
+	// Decided is when the node last reported the result of a forwarded mutation.
+	Decided atomic.Int64
 
 	table   *Table
 	owed    atomic.Int64 // since when a call that others have outrun is unanswered; 0: none is tracked
