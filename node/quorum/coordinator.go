@@ -108,6 +108,7 @@ type Coordinator struct {
 	eraLimit atomic.Uint32 // see LimitEra
 	routes   atomic.Pointer[Routes]
 	pulse    pulse
+	roster   roster
 	sticky   sticky
 	wides    wides
 	rounds   sync.Pool // of *round
@@ -116,8 +117,7 @@ type Coordinator struct {
 	forwards sync.Pool // of *forward
 	// forwardeds is a pool of *forwarded.
 	forwardeds sync.Pool
-	calls      sync.Pool // of *message.Call, to ask and to answer with
-	roster     roster
+	calls      sync.Pool                 // of *message.Call, to ask and to answer with
 	self       atomic.Pointer[pace.Node] // nil before the first routes
 	budget     pace.Budget
 	heardStamp atomic.Uint64 // the last version that another coordinator reported

@@ -231,13 +231,11 @@ func (l *leg) Done(call *message.Call) {
 	if l.span != 0 {
 		l.note(flight.Answer{At: max(came(rep.Came)-f.m.began, 1), Timing: rep.Timing, Status: rep.Status})
 	}
-	if rep.Ballot.Stamp != 0 {
-		c.heardStamp.Store(uint64(rep.Ballot.Stamp))
-	}
+	c.hear(rep.Ballot.Stamp)
 	p, g, newer := f.p, f.g, false
 	switch {
 	case rep.Status == message.OK && res.Status != record.NoStatus:
-		l.to.pace.Decided.Store(int64(came(rep.Came)))
+		l.to.pace.Decide(came(rep.Came))
 	case !rep.Status.Refused():
 		res = record.Result{Status: record.Unknown, Detail: "the coordinator did not answer"}
 	default:

@@ -40,6 +40,15 @@ func (c *Coordinator) newTicket() receipt.Ticket {
 	return receipt.Ticket{ID: rand.Uint64() | 1, After: max(now, record.Stamp(c.heardStamp.Load()))}
 }
 
+// hear notes a version that another coordinator has reported, or 0. It skips small steps, which would have all
+// processors write to one place.
+func (c *Coordinator) hear(version record.Version) {
+	const step = uint64(time.Millisecond / record.Unit)
+	if version != 0 && version.Ticks()/step != record.Stamp(c.heardStamp.Load()).Ticks()/step {
+		c.heardStamp.Store(uint64(version))
+	}
+}
+
 // hedge sends the mutation to a further coordinator if the last one has had it for too long, and the budget allows.
 // It returns the time until it should be called again.
 func (f *forward) hedge(now, patience time.Duration) time.Duration {
@@ -52,7 +61,7 @@ func (f *forward) hedge(now, patience time.Duration) time.Duration {
 	last, allowed := f.legs[len(f.legs)-1], patience<<(2*min(f.open-1, 4))
 	f.mu.Unlock()
 	// A coordinator that keeps deciding other mutations is probably just busy, as all are when a bulk load begins.
-	progress := min(time.Duration(last.to.pace.Decided.Load()), last.sent+(busyFactor-1)*allowed)
+	progress := min(last.to.pace.Decided(), last.sent+(busyFactor-1)*allowed)
 	waited := now - last.sent
 	switch due := max(last.sent, progress) + allowed; {
 	case now < due:

@@ -23,6 +23,8 @@ const (
 	// penaltyFactor is how many times its lag beyond the tolerance a node is avoided for. Its traffic returns over the
 	// same time again.
 	penaltyFactor = 4
+	// resolution is how often a Node is written at most. Every request reads it, on every processor.
+	resolution = time.Millisecond
 	// maxPenalty bounds both periods.
 	maxPenalty = 2 * time.Second
 )
@@ -78,19 +80,34 @@ type Node struct {
 	HandedOver atomic.Bool
 	// Down says that the node has been unreachable for a while.
 	Down atomic.Bool
-	// Decided is when the node last reported the result of a forwarded mutation.
-	Decided atomic.Int64
 
 	table   *Table
 	owed    atomic.Int64 // since when a call that others have outrun is unanswered; 0: none is tracked
 	until   atomic.Int64 // the end of the time in which the node gets no traffic
 	penalty atomic.Int64 // the length of the ramp that follows
+	tracked atomic.Int64 // when a call was last tracked
+	decided atomic.Int64
 }
+
+// Decide notes that the node has reported the result of a forwarded mutation.
+func (n *Node) Decide(now time.Duration) {
+	if now-n.Decided() >= resolution {
+		n.decided.Store(int64(now))
+	}
+}
+
+// Decided returns about when it last did.
+func (n *Node) Decided() time.Duration { return time.Duration(n.decided.Load()) }
 
 // Outrun reports that other nodes made a call to this one unnecessary at the given time. One such call is tracked at a
 // time. If Outrun returns true it is this one, and the caller must call Answered when it ends in any way.
 func (n *Node) Outrun(since time.Duration) bool {
-	return n.owed.Load() == 0 && n.owed.CompareAndSwap(0, int64(since))
+	due := n.owed.Load() == 0 && since-time.Duration(n.tracked.Load()) >= resolution
+	if !due || !n.owed.CompareAndSwap(0, int64(since)) {
+		return false
+	}
+	n.tracked.Store(int64(since))
+	return true
 }
 
 // Answered ends the call that Outrun tracks.
