@@ -104,6 +104,13 @@ func (n *network) setCut(from, to int, on bool) {
 	n.mu.Unlock()
 }
 
+// carries reports whether messages pass between two nodes in both directions now.
+func (n *network) carries(a, b int) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return !n.cut[[2]int{a, b}] && !n.cut[[2]int{b, a}] && max(time.Until(n.held[a]), time.Until(n.held[b])) <= 0
+}
+
 func (n *network) hold(node int, d time.Duration) {
 	n.mu.Lock()
 	n.held[node] = time.Now().Add(d)
@@ -158,7 +165,8 @@ func (l *link) Healthy() bool {
 	if len(l.pending) == 0 {
 		return true
 	}
-	return l.lastSeen.IsZero() || time.Since(l.lastSeen) < 150*time.Millisecond
+	return l.lastSeen.IsZero() || time.Since(l.lastSeen) < 150*time.Millisecond ||
+		l.c.nodes[l.to].down.Load() == 0 && l.c.net.carries(l.from.index, l.to) // a lost call silences no heartbeats
 }
 
 // Send encodes the request and starts its timeout.

@@ -340,7 +340,7 @@ func (s *Session) readByRound(
 	s.wait(deadline, nil, s.muts[len(s.muts)-1:])
 	s.closer = append(s.closer, f.m.steps[:min(len(f.m.steps), max(0, MaxSteps-len(s.closer)))]...)
 	f.m.op = record.Op{} // as in Execute: s may be a session of its own
-	if *tried = f.tried; f.g.all()&^f.tried == 0 {
+	if *tried = f.tried; f.tried|s.c.downFor(f.g, op) == f.g.all() {
 		*tried = 0
 	}
 	res := f.m.res

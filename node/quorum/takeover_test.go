@@ -286,3 +286,20 @@ func TestAMutationWhoseTicketAllRefuseIsSentWithout(t *testing.T) {
 		r.want("set", r.do(3, set("v")), record.Stored, "")
 	})
 }
+
+// The coordinators that a get has tried for its round are tried again once only those that are down remain.
+func TestAGetRetriesItsRoundBesideANodeThatIsDown(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUpgradedRig(t)
+		r.nodes[0].wires[2].answer(message.Unreachable)
+		r.do(0, set("v"))
+		r.nodes[3].wires[0].answer(message.Unreachable)
+		r.nodes[3].wires[0].sick.Store(true)
+		r.nodes[3].Beat()
+		r.nodes[3].Beat()
+		r.nodes[3].wires[2].answer(message.Nack, message.Accept, message.Mutate) // no write-back
+		r.nodes[3].wires[1].answer(message.Busy, message.Mutate)
+		time.AfterFunc(timeout/4, r.nodes[3].wires[1].heal)
+		r.want("get", r.do(3, get()), record.Found, "v")
+	})
+}
