@@ -112,6 +112,9 @@ func (c *client) work() {
 		_ = c.get(keyNames(first, first+8)...)
 	case roll < 60:
 		c.write(history.Op{Kind: history.Deleted, Key: key})
+	case roll < 64:
+		first := d.IntN(pick(d, hotKeys, allKeys-6))
+		c.setQuietly(keyNames(first, first+6))
 	default:
 		c.set(key, pick(d, 0, 0, 0, 10*time.Second, 90*time.Second))
 	}
@@ -225,6 +228,28 @@ func (c *client) write(op history.Op) bool {
 	}
 	f.history.Add(op)
 	return err == nil
+}
+
+// setQuietly sends a pipeline that becomes an ordered batch. A failure does not say which set it belongs to.
+func (c *client) setQuietly(keys []string) {
+	f, command := c.fleet, ""
+	var ops []history.Op
+	for _, key := range keys {
+		value := fmt.Sprint("v", f.serial.Add(1))
+		ops = append(ops, history.Op{Kind: history.Set, Key: key, Value: value, Call: f.now(), Via: c.name()})
+		command += fmt.Sprintf("ms %s %d q\r\n%s\r\n", key, len(value), value)
+	}
+	reply, err := c.ask(command + "mn")
+	if err == nil && reply != "MN" {
+		c.unexpected(command, reply)
+	}
+	for _, op := range ops {
+		if op.Return = history.Never; err == nil {
+			op.Return = f.now()
+			f.count("writes acknowledged")
+		}
+		f.history.Add(op)
+	}
 }
 
 // flush sends flush_all, unless an earlier one may still be pending: it would cancel that one.
