@@ -59,9 +59,9 @@ func TestFlushMutants(t *testing.T) {
 		first  uint64
 		change func(*Scenario)
 	}{
-		{"replies of a later era count", 497, func(s *Scenario) { s.Config.Without = quorum.RuleLaterEra }},
-		{"flushed proposals count as applied", 737, func(s *Scenario) { s.Config.Without = quorum.RuleFlushedAttempt }},
-		{"proposals of an earlier era are accepted", 1291, func(s *Scenario) {
+		{"replies of a later era count", 743, func(s *Scenario) { s.Config.Without = quorum.RuleLaterEra }},
+		{"flushed proposals count as applied", 1790, func(s *Scenario) { s.Config.Without = quorum.RuleFlushedAttempt }},
+		{"proposals of an earlier era are accepted", 1315, func(s *Scenario) {
 			s.Config.WithoutVote = replica.RuleRefuseOldEra
 		}},
 		{"partitions are not probed", 8, func(s *Scenario) { s.Config.withoutKeys = keyspace.RuleEveryPartition }},

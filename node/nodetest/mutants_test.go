@@ -27,7 +27,7 @@ func TestMutants(t *testing.T) {
 	}{
 		{Scenario: with(base("no write-back on reads"), func(s *Scenario) {
 			s.Config.Without = quorum.RuleWriteBack
-		}), first: 25, seeds: 3000},
+		}), first: 131, seeds: 3000},
 		{Scenario: with(base("no dedupe on retry"), func(s *Scenario) {
 			s.Config.Without = quorum.RuleDedupe
 		}), seeds: 3000},
@@ -36,26 +36,26 @@ func TestMutants(t *testing.T) {
 			s.Config.Faults = Faults{Drop: 5, Slow: 20, Doubt: 50}
 			s.Load = Load{Clients: 5, Ops: 8, Keys: 2, Conditional: true}
 			s.Trouble = Trouble{Partitions: true}
-		}), first: 105191, seeds: 60000}, // about 1 in 20,000
+		}), first: 119925, seeds: 60000}, // about 1 in 20,000
 		{Scenario: with(base("negative answer from the sticky state"), func(s *Scenario) {
 			s.Config.Without = quorum.RuleStickyNegative
-		}), first: 1804, seeds: 20000},
+		}), first: 1819, seeds: 20000},
 		{Scenario: with(base("no prepare, ballots by the clock"), func(s *Scenario) {
 			s.Config.Without, s.Config.Skew = quorum.RulePrepare, 50*time.Millisecond
-		}), seeds: 3000},
+		}), first: 16, seeds: 3000},
 		{Scenario: with(base("unknown called not applied"), func(s *Scenario) {
 			s.Config.Without = quorum.RuleUnknown
-		}), first: 47, seeds: 3000},
+		}), first: 53, seeds: 3000},
 		{Scenario: with(base("promises lost at a quick restart"), func(s *Scenario) {
 			s.Config.Mutant = LostFence
 			s.Config.Faults = Faults{Slow: 10, Doubt: 50}
 			s.Load = Load{Clients: 4, Ops: 8, Keys: 2}
 			s.Trouble = Trouble{Quick: true, Victim: true}
-		}), first: 4939, seeds: 20000}, // about 1 in 1,000
+		}), first: 5480, seeds: 20000}, // about 1 in 1,000
 		{Scenario: with(base("gossiped views decide who owns a partition"), func(s *Scenario) {
 			moving(s)
 			s.Config.WithoutMoving = placement.RuleDecide
-		}), first: 339, seeds: 3000},
+		}), first: 840, seeds: 3000},
 		{Scenario: with(base("moved in one step"), func(s *Scenario) {
 			moving(s)
 			s.Config.WithoutMoving = placement.RuleJoint
@@ -63,37 +63,37 @@ func TestMutants(t *testing.T) {
 		{Scenario: with(base("joint quorum closed before the transfer ended"), func(s *Scenario) {
 			moving(s)
 			s.Config.WithoutMoving = placement.RulePulled
-		}), first: 13, seeds: 6000},
+		}), first: 25, seeds: 6000},
 		{Scenario: with(base("members that stay lack what few are asked for then"), func(s *Scenario) {
 			resizing(s)
 			s.Config.WithoutMoving = placement.RuleStayers
-		}), first: 460, seeds: 6000},
+		}), first: 493, seeds: 6000},
 		{Scenario: with(base("zombies: dead records purged when a quorum has them"), func(s *Scenario) {
 			purging(s)
 			s.Config.WithoutRepair = repair.RulePurgeAll
-		}), first: 1, seeds: 6000},
+		}), first: 30, seeds: 6000},
 		{Scenario: with(base("dead records purged without a fence"), func(s *Scenario) {
 			purging(s)
 			s.Config.WithoutVote = replica.RulePurgeFence
-		}), first: 1049, seeds: 60000},
+		}), first: 1054, seeds: 60000},
 		{Scenario: with(base("each disk forgets what has expired"), func(s *Scenario) {
 			purging(s)
 			s.Config.Mutant, s.Config.PurgeAge = ForgetsExpired, 0
-		}), first: 2, seeds: 6000},
+		}), first: 3, seeds: 6000},
 		{Scenario: with(base("new members keep what they had"), func(s *Scenario) {
 			moving(s)
 			purging(s)
 			s.Trouble.Moves = true
 			s.Config.WithoutVote = replica.RuleClean
-		}), first: 1740, seeds: 12000}, // about 1 in 1,000
+		}), first: 1921, seeds: 12000}, // about 1 in 1,000
 		{Scenario: with(base("a promise of a partition used where replicas differ"), func(s *Scenario) {
 			widely(s)
 			s.Config.Without = quorum.RuleWideSums
-		}), first: 10, seeds: 20000},
+		}), first: 225, seeds: 20000},
 		{Scenario: with(base("a promise of a partition used twice for a key"), func(s *Scenario) {
 			widely(s)
 			s.Config.Without = quorum.RuleWideOnce
-		}), first: 474, seeds: 20000},
+		}), first: 1023, seeds: 20000},
 		{Scenario: with(base("what is dead is forgotten before a snapshot has it so"), func(s *Scenario) {
 			loading(s)
 			s.Config.Mutant = PurgesBeforeSnapshot
@@ -101,14 +101,14 @@ func TestMutants(t *testing.T) {
 		{Scenario: with(base("new members load an old snapshot"), func(s *Scenario) {
 			loading(s)
 			s.Config.Mutant = LoadsOldSnapshot
-		}), first: 240, seeds: 20000},
+		}), first: 622, seeds: 20000},
 		{Scenario: with(base("founders vote before they have loaded"), func(s *Scenario) {
 			beginning(s)
 			s.Config.Mutant = BeginsEarly
 		}), seeds: 3000},
 		{Scenario: with(base("a wiped disk that goes on voting"), func(s *Scenario) {
 			s.Config.Mutant, s.Trouble.Wipes = WipedVoter, true
-		}), first: 3, seeds: 6000},
+		}), first: 7, seeds: 6000},
 		{Scenario: with(base("snapshots are restored whatever is there"), func(s *Scenario) {
 			restoring(s)
 			s.Load.Blindly = true

@@ -199,31 +199,31 @@ func TestMutantsOfTakeoversAndBatches(t *testing.T) {
 		scenario Scenario
 		first    uint64
 	}{
-		{"tickets are not looked for", mutant.FindTicket, lossy, 0},
+		{"tickets are not looked for", mutant.FindTicket, lossy, 1},
 		{"a missing note counts as an empty one", mutant.WholeHistory, with(lossy, func(s *Scenario) {
 			s.Config.Faults.Drop, s.Trouble.Quick = 15, true
-		}), 0},
+		}), 3},
 		{"versions may precede the ticket", mutant.AfterTicket, with(lossy, func(s *Scenario) {
 			s.Config.Skew, s.Trouble.Jumps = 200*time.Millisecond, true
-		}), 0},
+		}), 4},
 		{"a takeover that changes nothing leaves no version", mutant.RecordTakeover, conditional, 0},
-		{"a negative answer counts during a takeover", mutant.RecordedAnswer, conditional, 0},
-		{"a silent coordinator is forgotten", mutant.KeepDoubt, lossy, 0},
+		{"a negative answer counts during a takeover", mutant.RecordedAnswer, conditional, 7},
+		{"a silent coordinator is forgotten", mutant.KeepDoubt, lossy, 3},
 		{"a coordinator gets a mutation twice", mutant.OncePerNode, with(lossy, func(s *Scenario) {
 			s.Trouble = Trouble{Epochs: true}
-		}), 0},
-		{"reads ignore holds", mutant.HoldReads, batches, 0},
-		{"writes ignore holds", mutant.HoldWrites, batches, 0},
+		}), 119},
+		{"reads ignore holds", mutant.HoldReads, batches, 15},
+		{"writes ignore holds", mutant.HoldWrites, batches, 4},
 		{"a hold ends before its write is durable", mutant.HoldUntilDurable, with(batches, func(s *Scenario) {
 			s.Config.LongSyncs = true
-		}), 0},
+		}), 72},
 		{"a batch includes keys that are not held", mutant.HoldPrefix, batches, 0},
-		{"replicas count that lost their hold", mutant.CountHeld, batches, 0},
-		{"a write out of order is acknowledged", mutant.ReportOrder, batches, 0},
+		{"replicas count that lost their hold", mutant.CountHeld, batches, 1348},
+		{"a write out of order is acknowledged", mutant.ReportOrder, batches, 11},
 		{"a promise of a partition covers held keys", mutant.HoldLeaves, with(batches, func(s *Scenario) {
 			s.Config.WideAfter = 1
-		}), 0},
-		{"epochs change under holds", mutant.AwaitHolds, with(faultless(""), changing), 0},
+		}), 533},
+		{"epochs change under holds", mutant.AwaitHolds, with(faultless(""), changing), 2},
 	} {
 		if !strings.Contains(m.name, os.Getenv("ONLY")) {
 			continue
