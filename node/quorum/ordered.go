@@ -200,7 +200,7 @@ func (b *batch) hold(life time.Duration) int {
 	// batch therefore waits for every member that is well, and ends at a key that one of them has contested.
 	now := clock.Now()
 	for i := range b.keys[:held] {
-		b.keys[i].round.awaitPrompt(now, now+min(max(now-began, c.opts.Pace.Tolerance()), life/8))
+		b.keys[i].round.awaitPrompt(now, life/4)
 	}
 	n := len(b.members)
 	for i := range b.keys {

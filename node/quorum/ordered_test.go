@@ -170,3 +170,27 @@ func TestAWriteThatLostItsPlaceIsNotDropped(t *testing.T) {
 		r.want("get", r.do(0, record.Op{Kind: record.Get, Key: []byte("key1")}), record.Found, "v")
 	})
 }
+
+// With only a quorum of holders, the loss of one would leave the order in doubt.
+func TestABatchWaitsForAMemberThatIsBrieflyLate(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUpgradedRig(t)
+		r.nodes[3].wires[2].answer(far, message.Prepare)
+		r.nodes[3].wires[0].answer(message.TimedOut, message.Accept)
+		r.wantAll(r.inOrder(3, sets(20)), record.Stored)
+	})
+}
+
+func TestBatchesWaitForAPausedMemberOnlyOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUpgradedRig(t)
+		r.nodes[3].wires[2].answer(keep)
+		for _, want := range []time.Duration{timeout / holdShare / 4, 0} {
+			began := time.Now()
+			r.wantAll(r.inOrder(3, sets(20)), record.Stored)
+			if took := time.Since(began); took != want {
+				t.Errorf("took %v, want %v", took, want)
+			}
+		}
+	})
+}

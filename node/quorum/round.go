@@ -184,12 +184,13 @@ func (r *round) await(until time.Duration) bool {
 	return r.enough != nil && r.won()
 }
 
-// awaitPrompt is await for all members that keep up right now, once the round is won.
-func (r *round) awaitPrompt(now, until time.Duration) {
+// awaitPrompt is await for all members that are not known to be sick, once the round is won. A member counts as sick
+// once it has lagged for the given time.
+func (r *round) awaitPrompt(now, lag time.Duration) {
 	r.mu.Lock()
-	r.wanted = r.g.prompt(now)
+	r.wanted = r.g.prompt(now, lag)
 	r.mu.Unlock()
-	r.await(until)
+	r.await(now + lag)
 }
 
 // close makes the results final.

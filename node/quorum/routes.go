@@ -258,10 +258,10 @@ func (m *member) trouble(now time.Duration, spread uint8) int {
 	return 0
 }
 
-// prompt is the members that are healthy and keep up right now.
-func (g *Group) prompt(now time.Duration) (prompt mask) {
+// prompt is the members that are not known to be sick: unhealthy, slow for a while, or lagging by lag now.
+func (g *Group) prompt(now, lag time.Duration) (prompt mask) {
 	for i := range g.members {
-		if m := &g.members[i]; m.replica.Healthy() && !m.pace.Overdue(now) {
+		if m := &g.members[i]; m.replica.Healthy() && !m.pace.HandedOver.Load() && m.pace.Lag(now) < lag {
 			prompt |= 1 << i
 		}
 	}

@@ -39,8 +39,10 @@ type hold struct {
 	state  holdState
 	// wanted says that somebody waits for the hold to end, and contended that a writer does.
 	wanted, contended bool
-	since, life       time.Duration // since is by clock.Now, and restarts when the key begins to yield
-	waiting           []*message.Call
+	since             time.Duration // by clock.Now
+	// age counts ticks, not time: after a pause of this process, the holder's write may be waiting to be read.
+	age, life time.Duration
+	waiting   []*message.Call
 }
 
 type holdState uint8
@@ -91,7 +93,7 @@ func (t *holds) inStripe(i int) bool {
 func (t *holds) end(h *hold) (waiting []*message.Call) {
 	waiting = h.waiting
 	if h.contended {
-		*h = hold{hash: h.hash, state: yielding, since: clock.Now()}
+		*h = hold{hash: h.hash, state: yielding}
 		return waiting
 	}
 	all := &t.byStripe[h.hash%stripes]
@@ -202,15 +204,16 @@ func (r *Replica) watchHolds() {
 
 // tickHolds ends the holds whose holders have been silent for too long.
 func (r *Replica) tickHolds() {
-	t, now := &r.holds, clock.Now()
+	t := &r.holds
 	t.ticking.Store(false)
 	var waiting []*message.Call
 	for i := range stripes {
 		r.stripes[i].mu.Lock()
 		for k := len(t.byStripe[i]) - 1; k >= 0; k-- {
-			switch h := &t.byStripe[i][k]; {
-			case h.state == yielding && now-h.since >= yieldFor,
-				h.state == placed && now-h.since >= h.life && (h.wanted || now-h.since >= unwantedLives*h.life):
+			h := &t.byStripe[i][k]
+			switch h.age += holdTick; {
+			case h.state == yielding && h.age > yieldFor,
+				h.state == placed && h.age > h.life && (h.wanted || h.age > unwantedLives*h.life):
 				waiting = append(waiting, t.end(h)...)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"kai/node/message"
 	"kai/node/record"
+	"kai/node/ring"
 )
 
 const holdLife = 100 * time.Millisecond
@@ -98,5 +99,17 @@ func TestWaitingForHoldsIsBounded(t *testing.T) {
 		if waiting != maxHoldWaiting>>20-1 {
 			t.Errorf("%d MiB wait", waiting)
 		}
+	})
+}
+
+// After a pause of the replica, the holder's write may be waiting in its connection.
+func TestAReplicasOwnPauseEndsNoHold(t *testing.T) {
+	holding(t, func(t *testing.T, r *rig) {
+		read := r.read()
+		r.stripe(ring.Hash(key)).mu.Lock()
+		r.holds.of(ring.Hash(key)).since -= 2 * holdLife // as if no tick had run for that long
+		r.stripe(ring.Hash(key)).mu.Unlock()
+		pass(holdTick)
+		r.waits("read", read)
 	})
 }

@@ -120,10 +120,18 @@ func (n *Node) Answered(now time.Duration) {
 	n.owed.Store(0)
 }
 
+// Lag returns for how long the tracked call has been unanswered, or 0.
+func (n *Node) Lag(now time.Duration) time.Duration {
+	if owed := n.owed.Load(); owed != 0 {
+		return now - time.Duration(owed)
+	}
+	return 0
+}
+
 // Overdue reports whether the node lags beyond the tolerance right now.
 func (n *Node) Overdue(now time.Duration) bool {
-	owed := time.Duration(n.owed.Load())
-	return owed != 0 && now-owed > minTolerance && now-owed > n.table.Tolerance()
+	lag := n.Lag(now)
+	return lag > minTolerance && lag > n.table.Tolerance()
 }
 
 // Avoided reports whether a request should go to another node if it can. spread identifies a key or a partition:
