@@ -29,11 +29,15 @@ func orderedScenarios() (all []Scenario) {
 		change func(*Scenario)
 	}{
 		{"cuts, pauses and restarts", func(*Scenario) {}},
-		{"the real store, quick restarts", func(s *Scenario) { s.Config.RealStore, s.Trouble = true, Trouble{Quick: true} }},
+		{"the real store, quick restarts", func(s *Scenario) {
+			s.Config.RealStore, s.Trouble = true, Trouble{Quick: true}
+		}},
 		{"long syncs, cold and busy disks", func(s *Scenario) {
 			s.Config.LongSyncs, s.Config.Disks = true, Disks{Cold: 40, Busy: 5}
 		}},
-		{"skewed and jumping clocks", func(s *Scenario) { s.Config.Skew, s.Trouble.Jumps = 200*time.Millisecond, true }},
+		{"skewed and jumping clocks", func(s *Scenario) {
+			s.Config.Skew, s.Trouble.Jumps = 200*time.Millisecond, true
+		}},
 		{"promises of whole partitions", func(s *Scenario) { s.Config.WideAfter = 1 }},
 		{"coordinators stall", func(s *Scenario) { s.Config.Faults.Stall = 5 }},
 		{"partitions move", func(s *Scenario) { s.Config.Nodes, s.Config.Moving, s.Trouble.Moves = 5, true, true }},
@@ -86,7 +90,8 @@ func TestSimOneSickNodeFailsNothing(t *testing.T) {
 		}),
 	} {
 		t.Run(s.Name, func(t *testing.T) {
-			sum := playMany(t, s, uint64(envInt("SEED", 0)), max(envInt("SEEDS", 0)/30, 20), func(*tally) bool { return false })
+			seeds := max(envInt("SEEDS", 0)/30, 20)
+			sum := playMany(t, s, uint64(envInt("SEED", 0)), seeds, func(*tally) bool { return false })
 			t.Logf("%d operations, %d takeovers", sum.operations, sum.counters["takeovers"])
 			if len(sum.illegal)+len(sum.undecided)+len(sum.faults) > 0 || sum.counters["takeovers"] == 0 {
 				t.Errorf("illegal seeds %v, undecided %v, faults %q", sum.illegal, sum.undecided, sum.faults)
@@ -109,7 +114,8 @@ func TestSimOrderedBatchesFailNothing(t *testing.T) {
 		}),
 	} {
 		t.Run(s.Name, func(t *testing.T) {
-			sum := playMany(t, s, uint64(envInt("SEED", 0)), max(envInt("SEEDS", 0)/30, 20), func(*tally) bool { return false })
+			seeds := max(envInt("SEEDS", 0)/30, 20)
+			sum := playMany(t, s, uint64(envInt("SEED", 0)), seeds, func(*tally) bool { return false })
 			t.Logf("%d mutations in batches", sum.counters["ordered"])
 			if len(sum.illegal)+len(sum.undecided)+len(sum.faults) > 0 || sum.counters["ordered"] == 0 {
 				t.Errorf("illegal seeds %v, undecided %v, faults %q", sum.illegal, sum.undecided, sum.faults)
@@ -232,7 +238,8 @@ func TestMutantsOfTakeoversAndBatches(t *testing.T) {
 			m.scenario.Config.off = m.off
 			caught := func(s *tally) bool { return len(s.illegal)+len(s.faults) > 0 }
 			sum := search(t, m.scenario, m.first, envInt("SEEDS", 20000), caught)
-			t.Logf("illegal seeds %v, faults %.60s, after %d histories", sum.illegal, fmt.Sprint(sum.faults), sum.histories)
+			t.Logf("illegal seeds %v, faults %.60s, after %d histories",
+				sum.illegal, fmt.Sprint(sum.faults), sum.histories)
 			if !caught(&sum) {
 				t.Error("the mutant survived")
 			}

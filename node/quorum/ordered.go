@@ -274,7 +274,8 @@ func (b *batch) write(n int) {
 			k.next.Ballot = k.ballot
 			k.enc = record.Append(k.enc[:0], k.key, &k.next)
 			note := c.writeNote(k.lane, k.g, k.batch, k.fold, k.version)
-			b.ask(k, &message.Request{Kind: message.Accept, Hold: true, Record: k.enc, Items: note}, writeQuorum, timeout)
+			accept := message.Request{Kind: message.Accept, Hold: true, Record: k.enc, Items: note}
+			b.ask(k, &accept, writeQuorum, timeout)
 		}
 	}
 	b.s.flush()

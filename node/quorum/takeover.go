@@ -162,7 +162,9 @@ func (c *Coordinator) gatherNotes(
 ) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	q := message.Request{Kind: message.Receipts, Partition: l.p, Hash: l.hash, Key: l.key, Items: query, Timeout: timeout}
+	q := message.Request{
+		Kind: message.Receipts, Partition: l.p, Hash: l.hash, Key: l.key, Items: query, Timeout: timeout,
+	}
 	type answer struct {
 		from  mask // 0 after a failure
 		notes []byte

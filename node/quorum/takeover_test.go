@@ -107,7 +107,8 @@ func TestATakeoverOfAMissDoesNotBlockARestore(t *testing.T) {
 		r := newUpgradedRig(t)
 		r.nodes[3].wires[0].answer(keep)
 		r.want("incr", r.do(3, incr()), record.NotFound, "")
-		r.want("restore", r.do(1, record.Op{Kind: record.Restore, Key: key, Value: []byte("v"), Delta: 1}), record.Stored, "")
+		restore := record.Op{Kind: record.Restore, Key: key, Value: []byte("v"), Delta: 1}
+		r.want("restore", r.do(1, restore), record.Stored, "")
 	})
 }
 

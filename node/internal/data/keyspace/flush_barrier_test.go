@@ -62,7 +62,9 @@ func TestLongFlushDelaysWritesOnlyAtItsStart(t *testing.T) {
 		if took := timed(client, record.Set, "k"); took > 0 || len(done) > 0 {
 			t.Errorf("the second write waited for %s; flush finished: %v", took, len(done) > 0)
 		}
-		<-done
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
 	})
 }
 
@@ -73,6 +75,8 @@ func TestDelayedFlushDelaysNoWrite(t *testing.T) {
 		if took := timed(client, record.Set, "k"); took > 0 || len(done) > 0 {
 			t.Errorf("the write waited for %s; flush finished: %v", took, len(done) > 0)
 		}
-		<-done
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
 	})
 }
