@@ -20,6 +20,10 @@ type Answer struct {
 	Ballot record.Ballot
 	// Record is the encoded state, unverified: who takes it checks it against the key.
 	Record []byte
+	// Summed says that Sum is that of the key's leaf. For a digest it takes the place of Ballot. A replica sends one
+	// only if the ReadMany has Digest set.
+	Summed bool
+	Sum    uint64
 }
 
 const (
@@ -60,7 +64,23 @@ func NextItem(b []byte) (it Item, rest []byte, ok bool) {
 // that of the first one, at dst[0].
 func AppendAnswer(dst []byte, a Answer) []byte {
 	at := len(dst)
-	return EndAnswer(append(BeginAnswer(dst), a.Record...), at, a.Status, a.Ballot)
+	dst = EndAnswer(append(BeginAnswer(dst), a.Record...), at, a.Status, a.Ballot)
+	if a.Summed {
+		dst = AddSum(dst, at, a.Sum)
+	}
+	return dst
+}
+
+// hasSum in an answer's status says that a sum (8) follows its record.
+const hasSum = 0x80
+
+// AddSum adds a sum to the last answer, which begins at dst[at], if that is OK.
+func AddSum(dst []byte, at int, sum uint64) []byte {
+	if Status(dst[at]) != OK {
+		return dst
+	}
+	dst[at] |= hasSum
+	return binary.LittleEndian.AppendUint64(dst, sum)
 }
 
 const answerHead = 1 + 12 + 4
@@ -88,9 +108,15 @@ func EndAnswer(dst []byte, at int, s Status, b record.Ballot) []byte {
 // NextAnswer reads the first answer of b. It aliases b.
 func NextAnswer(b []byte) (a Answer, rest []byte, ok bool) {
 	c := cursor{b: b}
-	if a.Status = Status(c.u8()); a.Status == OK {
+	if a.Status = Status(c.u8()); a.Status == OK|hasSum {
+		a.Status, a.Summed = OK, true
+	}
+	if a.Status == OK {
 		a.Ballot = c.ballot()
 		a.Record = c.long()
+	}
+	if a.Summed {
+		a.Sum = c.u64()
 	}
 	return a, c.b, !c.bad && a.Status != 0 && a.Status < numStatus
 }

@@ -30,7 +30,7 @@ const (
 	// Flush asks a member of Partition to delete, by mutations, every live record that it holds of it (flush_all).
 	Flush
 	// ReadMany is a Read of several keys, whatever their partitions: see Items. The partition, epoch
-	// and key of the request itself mean nothing.
+	// and key of the request itself mean nothing. With Digest, answers may have sums: see Answer.
 	ReadMany
 	// Transfer asks a replica for a page of Partition's records: those behind Key, from the first on if
 	// that is empty. Items of the reply is a page. With Items, a LeafSet, only records of those leaves are

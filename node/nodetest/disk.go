@@ -239,6 +239,7 @@ func (v *volume) sync() {
 	}
 	v.d.mu.Unlock()
 	v.mu.Unlock()
+	v.mood.report()
 	for _, s := range append(batch, lost...) {
 		s.done.Committed(err)
 	}

@@ -12,6 +12,7 @@ import (
 type Disks struct {
 	Cold int // of looks into memory: it does not know the key, and the disk takes its time
 	Busy int // of the time: what is written is refused, for a third of it because the disk is full
+	Late int // of the syncs of the plain volume: their writes can be read for a while before they are reported
 }
 
 // mood is one life of a node's disk. What it does is a function of the seed, the time and the key, so that it does not depend on whose turn is first.
@@ -61,6 +62,13 @@ func (m *mood) fetch(key []byte, look func()) {
 	m.mu.Lock()
 	m.read[string(key)] = time.Now()
 	m.mu.Unlock()
+}
+
+// report waits between a sync and its callbacks.
+func (m *mood) report() {
+	if r := (rng{seed: mix(m.seed, 4, uint64(time.Since(m.begun)))}); r.chance(m.Late) {
+		time.Sleep(r.between(0, 30*time.Millisecond))
+	}
 }
 
 // refusal returns the error with which the disk refuses a write now, or nil. Named values may use the reserve.

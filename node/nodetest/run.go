@@ -93,6 +93,7 @@ func (s Scenario) Run(seed uint64) Outcome {
 		out.Counters["takeovers"] += q.Takeovers.Load()
 		out.Counters["ordered"] += q.OrderedMutations.Load()
 		out.Counters["out_of_order"] += q.OutOfOrder.Load()
+		out.Counters["summed"] += q.SummedDigests.Load()
 		out.Counters["retries"] += q.Retries.Load()
 		out.Counters["folded"] += q.Folded.Load()
 		out.Counters["wrong_epochs"] += n.current().Replica.Counters().WrongEpochs.Load()

@@ -194,17 +194,9 @@ func TestAFlushedProposalIsNotRepeated(t *testing.T) {
 }
 
 func TestMutantsOfTakeoversAndBatches(t *testing.T) {
-	if !mutant.Enabled || raceEnabled {
-		t.Skip("needs the build tag mutants, and takes minutes with the race detector")
-	}
 	lossy, batches := base(""), with(base(""), inOrder)
 	conditional := with(lossy, func(s *Scenario) { s.Load.Conditional = true })
-	for _, m := range []struct {
-		name     string
-		off      mutant.Rule
-		scenario Scenario
-		first    uint64
-	}{
+	catchMutants(t, []ruleMutant{
 		{"tickets are not looked for", mutant.FindTicket, lossy, 1},
 		{"a missing note counts as an empty one", mutant.WholeHistory, with(lossy, func(s *Scenario) {
 			s.Config.Faults.Drop, s.Trouble.Quick = 15, true
@@ -230,7 +222,22 @@ func TestMutantsOfTakeoversAndBatches(t *testing.T) {
 			s.Config.WideAfter = 1
 		}), 533},
 		{"epochs change under holds", mutant.AwaitHolds, with(faultless(""), changing), 2},
-	} {
+	})
+}
+
+// ruleMutant is a scenario that should go wrong without a rule, and the seed at which the search begins.
+type ruleMutant struct {
+	name     string
+	off      mutant.Rule
+	scenario Scenario
+	first    uint64
+}
+
+func catchMutants(t *testing.T, mutants []ruleMutant) {
+	if !mutant.Enabled || raceEnabled {
+		t.Skip("needs the build tag mutants, and takes minutes with the race detector")
+	}
+	for _, m := range mutants {
 		if !strings.Contains(m.name, os.Getenv("ONLY")) {
 			continue
 		}

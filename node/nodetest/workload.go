@@ -30,6 +30,7 @@ type Load struct {
 	Lapsing      bool          // some of what is stored or touched expires with the next second, while clients look
 	Touching     bool          // touch and gat, too; some with a time that has passed
 	Large        bool          // some values are too large to go with others
+	Gets         int           // the percentage of operations that are gets, beside the usual ones
 	Counters     bool          // every key is a counter
 	Ordered      bool          // groups of mutations take effect in order: see chooseOrdered
 	Gap          time.Duration // longest rest between two batches; 0: 12 ms
@@ -185,6 +186,9 @@ func (cl *client) choose() input {
 	k := cl.r.intn(cl.load.Keys)
 	in := input{key: fmt.Sprintf("key%d", k), arg: fmt.Sprintf("%d.%d,", cl.id, cl.count), client: cl.id, turn: cl.count}
 	pick := func(kinds ...record.OpKind) record.OpKind { return kinds[cl.r.intn(len(kinds))] }
+	if cl.load.Gets > 0 && cl.r.chance(cl.load.Gets) {
+		return in
+	}
 	if cl.load.Lapsing && cl.r.chance(60) {
 		in.until = time.Now().Truncate(time.Second).Add(time.Second).Sub(cl.h.start)
 	}

@@ -139,6 +139,8 @@ type Counters struct {
 	// Takeovers counts mutations that were sent to a further coordinator because the first was slow or gone.
 	// HedgesDenied counts the hedges and takeovers that the budget put off.
 	Takeovers, HedgesDenied atomic.Uint64
+	// SummedDigests counts the digests that a leaf's sum took the place of, each of which spared a disk read.
+	SummedDigests atomic.Uint64
 	// FailedFast counts operations that were refused at once because their quorum was known to be down.
 	FailedFast atomic.Uint64
 	// OrderedBatches and OrderedMutations count what was written in connection order in two round trips. OutOfOrder

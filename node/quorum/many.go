@@ -78,7 +78,7 @@ func (m *manyRead) send() {
 	if m.context.Sampled() {
 		call.Trace = m.context
 	}
-	call.Bulk = m.large
+	call.Bulk, call.Digest = m.large, c.opts.Upgraded()
 	call.Completion = m
 	m.replica.Send(call)
 	c.recycle(call)
@@ -115,6 +115,11 @@ func (m *manyRead) Done(call *message.Call) {
 		}
 		if len(a.Record) > 0 && record.Check(x.o.key, a.Record) != nil {
 			a = message.Answer{Status: message.Corrupt}
+		}
+		if a.Summed {
+			if x.o.takeSum(x.member, x.digest, a.Sum, call.LaterEra, call.Reply.Timing, now); x.digest {
+				continue
+			}
 		}
 		x.o.answered(x.member, x.digest, a.Status, a.Ballot, a.Record, call.LaterEra, call.Reply.Timing, now)
 	}

@@ -48,6 +48,7 @@ type readOp struct {
 	size  int   // of the largest record that meter was asked for
 	large bool  // the value is expected to be large
 
+	sums   leafSums
 	hedged bool
 	outrun mask // see pace.Node.Outrun
 }
@@ -74,7 +75,7 @@ func (o *readOp) start(p ring.Partition, g *Group, op *record.Op, hash uint64, t
 	o.equal, o.have, o.stale, o.valued, o.state = true, false, false, -1, reading
 	o.ballot = record.Ballot{}
 	o.value = o.value[:0]
-	o.here, o.hedged = false, false
+	o.here, o.hedged, o.sums.pending, o.sums.told = false, false, 0, 0
 	o.meter, o.size, o.large = s.meter, 0, s.large
 	o.refs.Store(1)
 	o.answers.reset(o.c.opts.Flights, len(g.members))
@@ -182,9 +183,6 @@ func (o *readOp) answered(
 	i int, digest bool, s message.Status, b record.Ballot, enc []byte, era uint32, t message.Timing, now time.Duration,
 ) {
 	o.mu.Lock()
-	if o.outrun.has(i) {
-		o.outrun = o.g.answered(o.outrun, 1<<i, clock.Now())
-	}
 	if o.state == reading && !o.afford(len(enc)) {
 		o.finish(unaffordable)
 	}
@@ -194,10 +192,30 @@ func (o *readOp) answered(
 		if o.c.outdated(o.era, era, enc) {
 			o.equal = false // the session reads again, in the later era
 		}
+	}
+	o.proceed(i)
+}
+
+// proceed does what follows from the answer of member i, and drops its reference. o.mu is held, and is unlocked.
+func (o *readOp) proceed(i int) {
+	if o.outrun.has(i) {
+		o.outrun = o.g.answered(o.outrun, 1<<i, clock.Now())
+	}
+	var again mask
+	if o.state == reading {
+		again = o.compareSums()
 		o.settle()
+	}
+	if o.state != reading {
+		again = 0
 	}
 	retry := o.state == reading && o.bad.has(i)
 	o.mu.Unlock()
+	for ; again != 0; again &= again - 1 {
+		o.refs.Add(1)
+		o.send(again.first(), true)
+		o.g.members[again.first()].replica.Flush()
+	}
 	if retry {
 		if more, digest := o.next(false); more >= 0 {
 			o.send(more, digest)
@@ -224,7 +242,7 @@ func (o *readOp) take(i int, digest bool, s message.Status, b record.Ballot, enc
 	}
 	o.ok |= bit
 	if !digest {
-		o.have = true
+		o.have, o.sums.valueOf = true, i
 		if len(enc) == 0 || len(o.value) == 0 || &enc[0] != &o.value[0] {
 			o.value = append(o.value[:0], enc...)
 		}
@@ -239,12 +257,12 @@ func (o *readOp) settle() {
 	case o.g.reads(o.ok) && o.g.writes(o.ok) && (o.have || o.ballot.IsZero()):
 		// All report one ballot, and they are a write quorum: that state is chosen.
 		if o.hedged {
-			o.outrun = o.g.outrun(o.asked&^(o.ok|o.bad), clock.Now())
+			o.outrun = o.g.outrun(o.asked&^(o.ok|o.sums.pending|o.bad), clock.Now())
 		}
 		o.finish(agreed)
-	case o.asked == o.g.all() && o.ok|o.bad == o.asked:
+	case o.asked == o.g.all() && o.ok|o.sums.pending|o.bad == o.asked:
 		// Among configurations a round goes between: it tells and learns them, and tries again.
-		if o.g.reads(o.ok) || o.stale {
+		if o.g.reads(o.ok|o.sums.pending) || o.stale {
 			o.finish(differs)
 		} else {
 			o.finish(failed)
@@ -271,8 +289,8 @@ func (o *readOp) hedge(now time.Duration) {
 	if !o.have {
 		o.valued = -1
 	}
-	slow := o.asked &^ (o.ok | o.bad)
-	if o.state == reading && o.asked == o.g.all() && (o.stale || o.g.reads(o.ok) && o.g.writes(o.ok)) {
+	slow := o.asked &^ (o.ok | o.sums.pending | o.bad)
+	if o.state == reading && o.asked == o.g.all() && (o.stale || bothQuorums(o.g, o.ok|o.sums.pending)) {
 		o.finish(differs)
 	}
 	allowed := o.state == reading && o.asked != o.g.all() &&

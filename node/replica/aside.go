@@ -3,6 +3,7 @@ package replica
 import (
 	"runtime"
 	"sync"
+	"sync/atomic"
 
 	"kai/node/message"
 )
@@ -20,7 +21,8 @@ type diskQueue struct {
 	mu      sync.Mutex
 	workers int
 	queue   []*message.Call
-	bytes   int // of queue
+	bytes   int          // of queue
+	helpers atomic.Int32 // see answerCold
 }
 
 // brought is how many bytes a copy of call takes.
@@ -66,11 +68,6 @@ func growStack() {
 func (r *Replica) readDisk(call *message.Call) {
 	growStack()
 	for call != nil {
-		if call.Kind == message.Prepare || call.Kind == message.Accept {
-			// Into memory first, so that the stripe's lock is not held while the disk works. Whatever
-			// goes wrong here does so again where it is answered.
-			_, _, _ = r.opts.Storage.Get(nil, call.Partition, call.Hash, call.Key)
-		}
 		r.send(call, true)
 		call = r.disk.next()
 	}

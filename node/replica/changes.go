@@ -106,7 +106,7 @@ func (r *Replica) fetch(call *message.Call, patient bool) {
 		}
 		var found bool
 		var err error
-		if enc, found, err = r.opts.Storage.Get(enc[:0], call.Partition, hash, key); err != nil {
+		if enc, found, _, err = r.load(call.Partition, hash, key, enc[:0], true); err != nil {
 			r.refuse(call, err)
 			call.Completion.Done(call)
 			return

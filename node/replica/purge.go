@@ -166,7 +166,7 @@ func (r *Replica) purgeItems(call *message.Call, f record.Ballot) {
 func (r *Replica) purgeOne(call *message.Call, w *purging, key []byte, b, fence record.Ballot, snapshot coverage) byte {
 	p, hash := call.Partition, ring.Hash(key)
 	// Into memory first, so that the stripe's lock is not held while the disk works.
-	enc, _, _ := r.opts.Storage.Get(nil, p, hash, key)
+	enc, _, _, _ := r.load(p, hash, key, nil, true)
 	st := r.stripe(hash)
 	st.mu.Lock()
 	if s := r.serve(p, call.Epoch, len(key)); s != message.OK || st.pending(hash) != nil {

@@ -97,66 +97,6 @@ func (r *Replica) warmItems(items []byte) {
 	}
 }
 
-// readMany answers each item as read would.
-func (r *Replica) readMany(call *message.Call, patient bool) {
-	r.warmItems(call.Request.Items)
-	answers := call.Room[:0]
-	reads := uint64(0)
-	for rest := call.Request.Items; len(rest) > 0; reads++ {
-		it, next, ok := message.NextItem(rest)
-		if !ok {
-			call.Reply.Status = message.Invalid
-			call.Completion.Done(call)
-			return
-		}
-		rest = next
-		hash := ring.Hash(it.Key)
-		if r.readAwaitsHold(call, hash) {
-			return
-		}
-		var known bool
-		if answers, known = r.answer(answers, &it, hash, patient); !known {
-			r.aside(call)
-			return
-		}
-	}
-	r.counters.Reads.Add(reads)
-	r.tellEra(call)
-	call.Reply.Items, call.Room = answers, answers
-	call.Completion.Done(call)
-}
-
-// answer appends the answer to one item; known=false: that takes the disk, and this goroutine is not
-// patient.
-func (r *Replica) answer(dst []byte, it *message.Item, hash uint64, patient bool) (answers []byte, known bool) {
-	at := len(dst)
-	dst = message.BeginAnswer(dst)
-	p := ring.PartitionOf(hash, len(r.parts))
-	if s := r.serve(p, it.Epoch, len(it.Key)); s != message.OK {
-		return message.EndAnswer(dst, at, s, record.Ballot{}), true
-	}
-	if it.Digest {
-		if b, _, known := r.opts.Storage.PeekBallot(p, hash, it.Key); known {
-			return message.EndAnswer(dst, at, message.OK, b), true
-		}
-	}
-	// Peek and Get append, and answer what they appended.
-	enc, found, known, err := r.load(p, hash, it.Key, dst, patient)
-	switch {
-	case !known:
-		return dst[:at], false
-	case err != nil:
-		return message.EndAnswer(dst, at, r.fault(p, err), record.Ballot{}), true
-	case !found:
-		return message.EndAnswer(dst, at, message.OK, record.Ballot{}), true
-	}
-	b := record.PeekBallot(enc[len(dst):])
-	if it.Digest {
-		enc = enc[:len(dst)]
-	}
-	return message.EndAnswer(enc, at, message.OK, b), true
-}
-
 // load appends to dst what memory has, and the disk if patient; known=false: only the disk can tell.
 func (r *Replica) load(p ring.Partition, hash uint64, key, dst []byte, patient bool) (enc []byte, found, known bool, err error) {
 	enc, found, known, err = r.opts.Storage.Peek(dst, p, hash, key)
@@ -166,4 +106,13 @@ func (r *Replica) load(p ring.Partition, hash uint64, key, dst []byte, patient b
 	r.counters.DiskReads.Add(1)
 	enc, found, err = r.opts.Storage.Get(dst, p, hash, key)
 	return enc, found, true, err
+}
+
+// preload brings a key into memory, so that the stripe's lock is not held while the disk works. Whatever goes wrong
+// here does so again where the key is read.
+func (r *Replica) preload(p ring.Partition, hash uint64, key []byte) {
+	if _, _, known := r.opts.Storage.PeekBallot(p, hash, key); !known {
+		r.counters.DiskReads.Add(1)
+		_, _, _ = r.opts.Storage.Get(nil, p, hash, key)
+	}
 }

@@ -214,6 +214,9 @@ func (r *Replica) send(call *message.Call, patient bool) {
 	if call.Era > r.Era() && !r.enterEra(call, patient) {
 		return
 	}
+	if patient && (call.Kind == message.Prepare || call.Kind == message.Accept) {
+		r.preload(call.Partition, call.Hash, call.Key)
+	}
 	if !r.admit(call) {
 		call.Completion.Done(call)
 		return

@@ -357,9 +357,7 @@ func (r *Replica) learn(call *message.Call, serve func(p ring.Partition, epoch u
 	absent := r.neverWritten(call.Partition, call.Hash)
 	if !absent { // into memory first, so that the stripe's lock is not held while the disk works
 		st.mu.Unlock()
-		if _, _, known := r.opts.Storage.PeekBallot(call.Partition, call.Hash, call.Key); !known {
-			_, _, _ = r.opts.Storage.Get(nil, call.Partition, call.Hash, call.Key)
-		}
+		r.preload(call.Partition, call.Hash, call.Key)
 		st.mu.Lock()
 	}
 	if s := serve(call.Partition, call.Epoch, len(call.Key)); s != message.OK {

@@ -23,7 +23,7 @@ const (
 	// KeepPrepared keeps a proposal that a flush has made void as an attempt, if its note lets others report it.
 	KeepPrepared
 
-	// The rest are rules of ordered batches.
+	// Rules of ordered batches.
 
 	// HoldReads makes reads wait for a hold.
 	HoldReads
@@ -41,6 +41,17 @@ const (
 	HoldLeaves
 	// AwaitHolds makes a change of epoch or era wait for the holds that it would break.
 	AwaitHolds
+
+	// Rules of digests from leaf sums.
+
+	// SumKnown reports a leaf's sum only once it covers the records of earlier runs.
+	SumKnown
+	// SumSettled reports no sum while a write of the leaf is under way.
+	SumSettled
+	// SumOfValue reports a sum with a value only if the key has not changed since that was read.
+	SumOfValue
+	// SumEqual takes a sum for a digest only if the replica of the value had the same.
+	SumEqual
 )
 
 // Has reports whether rule is in force, given the rules that are turned off.

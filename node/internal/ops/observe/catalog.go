@@ -75,6 +75,8 @@ var metrics = []metric{
 		help: "Hedged reads and takeovers that were put off because their budget was spent."},
 	{name: "failed_fast_total", stat: "failed_fast", kind: counter,
 		help: "Requests refused at once, and not applied, because their quorum was known to be down."},
+	{name: "summed_digests_total", stat: "summed_digests", kind: counter,
+		help: "Replicas that confirmed a get by a leaf's sum instead of a disk read."},
 	{name: "ordered_batches_total", stat: "ordered_batches", kind: counter,
 		help: "Batches of mutations that were written together in connection order."},
 	{name: "ordered_mutations_total", stat: "ordered_mutations", kind: counter,
@@ -135,7 +137,7 @@ var metrics = []metric{
 	{name: "replica_corrupt_records_total", stat: "replica_corrupt_records", kind: counter,
 		help: "Requested records that failed their checksum."},
 	{name: "replica_disk_reads_total", stat: "replica_disk_reads", kind: counter,
-		help: "Requests that had to read the disk."},
+		help: "Keys that reads, writes and repair had to look up on disk."},
 
 	{name: "repair_compared_total", stat: "repair_compared", kind: counter,
 		help: "Comparisons of a partition with another replica."},

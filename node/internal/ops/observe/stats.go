@@ -62,6 +62,7 @@ func measureRequests(c *Cluster, failed failures, emit func(name string, v uint6
 	emit("takeovers", q.Takeovers.Load())
 	emit("hedges_denied", q.HedgesDenied.Load())
 	emit("failed_fast", q.FailedFast.Load())
+	emit("summed_digests", q.SummedDigests.Load())
 	emit("ordered_batches", q.OrderedBatches.Load())
 	emit("ordered_mutations", q.OrderedMutations.Load())
 	emit("out_of_order_mutations", q.OutOfOrder.Load())

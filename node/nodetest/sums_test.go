@@ -1,0 +1,47 @@
+package nodetest
+
+import (
+	"testing"
+	"time"
+
+	"kai/node/internal/mutant"
+)
+
+// summing is replicas that often lack a key in memory, and that differ for a while. Repair makes their sums known.
+func summing(s *Scenario) {
+	s.Config.Disks, s.Config.Repairing, s.Config.RepairPause = Disks{Cold: 50, Late: 30}, true, 150*time.Millisecond
+	s.Config.Faults = Faults{Drop: 8, Slow: 10}
+	s.Load = Load{Clients: 5, Ops: 24, Keys: 2, Batch: true, Gets: 50}
+}
+
+// sumScenarios are part of TestSim.
+func sumScenarios() []Scenario {
+	return []Scenario{
+		with(base("digests from sums"), summing),
+		with(base("digests from sums, quick restarts"), func(s *Scenario) { summing(s); s.Trouble.Quick = true }),
+		with(base("digests from sums, the real store"), func(s *Scenario) { summing(s); s.Config.RealStore = true }),
+		with(base("digests from sums, partitions move, purge"), func(s *Scenario) {
+			moving(s)
+			summing(s)
+			s.Config.PurgeAge, s.Load.Conditional = time.Millisecond, true
+		}),
+		with(base("digests from sums, flush_all"), func(s *Scenario) { summing(s); flushing(s) }),
+		with(base("digests from sums, 5:3:3"), func(s *Scenario) {
+			summing(s)
+			s.Config.Nodes, s.Config.Quorum.N, s.Config.Quorum.R, s.Config.Quorum.W = 6, 5, 3, 3
+		}),
+	}
+}
+
+func TestMutantsOfSums(t *testing.T) {
+	s := with(base(""), summing)
+	catchMutants(t, []ruleMutant{
+		{"sums are not compared", mutant.SumEqual, s, 0},
+		{"unknown sums count", mutant.SumKnown, with(s, func(s *Scenario) {
+			s.Config.Repairing, s.Config.Faults.Drop, s.Trouble = false, 15, Trouble{Quick: true}
+			s.Load.Keys, s.Load.Ops, s.Load.Gets = 6, 40, 70
+		}), 0},
+		{"a sum is reported during a write", mutant.SumSettled, s, 0},
+		{"a value gets the sum of a later state", mutant.SumOfValue, s, 0},
+	})
+}

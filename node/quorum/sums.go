@@ -1,0 +1,68 @@
+package quorum
+
+import (
+	"time"
+
+	"kai/node/internal/mutant"
+	"kai/node/message"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// summer is a local replica that can vouch for a ballot with its leaf's sum.
+type summer interface {
+	SumWith(p ring.Partition, hash uint64, key []byte, b record.Ballot) (sum uint64, ok bool)
+}
+
+// leafSums is what a read knows of the sums of its key's leaf. A replica that does not have the key in memory answers
+// a digest with its sum. If the replica of the value had the same sum, both held the same ballot, and the first one's
+// disk is spared.
+type leafSums struct {
+	pending mask // who has answered with a sum that is not compared yet
+	told    mask // whose sum is in of
+	of      [2 * ring.MaxReplicas]uint64
+	valueOf int // the member that the value came from
+}
+
+// takeSum notes the sum in an answer of member i, before answered takes a value or instead of it for a digest.
+func (o *readOp) takeSum(i int, digest bool, sum uint64, era uint32, t message.Timing, now time.Duration) {
+	o.mu.Lock()
+	o.sums.of[i], o.sums.told = sum, o.sums.told|1<<i
+	if !digest {
+		o.mu.Unlock()
+		return
+	}
+	if o.state == reading {
+		o.answers.say(i, now, true, message.OK, record.Ballot{}, t)
+		o.sums.pending |= 1 << i
+		if o.c.outdated(o.era, era, nil) {
+			o.equal = false
+		}
+	}
+	o.proceed(i)
+}
+
+// compareSums takes the pending sums as digests once the value is here. It returns the members whose sums differ,
+// which must be asked for their ballots. o.mu is held.
+func (o *readOp) compareSums() (differ mask) {
+	s := &o.sums
+	if s.pending == 0 || !o.have || !o.equal {
+		return 0
+	}
+	sum, known := s.of[s.valueOf], s.told.has(s.valueOf)
+	if local, ok := o.g.members[s.valueOf].replica.(summer); ok && !known {
+		sum, known = local.SumWith(o.p, o.hash, o.key, o.ballot)
+	}
+	for ; s.pending != 0; s.pending &= s.pending - 1 {
+		i := s.pending.first()
+		if !known || s.of[i] != sum && o.c.opts.Off.Has(mutant.SumEqual) {
+			differ |= 1 << i
+			continue
+		}
+		o.c.counters.SummedDigests.Add(1)
+		if o.ok |= 1 << i; i < len(o.answers) {
+			o.answers[i].Ballot = o.ballot
+		}
+	}
+	return differ
+}

@@ -1,0 +1,165 @@
+package replica
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"kai/node/internal/mutant"
+	"kai/node/message"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+const (
+	// maxHelpers bounds the goroutines that read further cold keys of messages, beside those of the disk queue.
+	maxHelpers = 64
+	// helpersEach bounds those of one message, and with them the large values that it has in memory at once.
+	helpersEach = 15
+	// enoughValues is how many bytes of values fill a reply. Later ones would be dropped from it, so they are not read.
+	enoughValues = 256 << 10
+)
+
+// readMany answers each item as read would.
+func (r *Replica) readMany(call *message.Call, patient bool) {
+	r.warmItems(call.Request.Items)
+	answers, reads := call.Room[:0], uint64(0)
+	var waiting []message.Item // from the first cold one on
+	for rest := call.Request.Items; len(rest) > 0; reads++ {
+		it, next, ok := message.NextItem(rest)
+		if rest = next; !ok {
+			call.Reply.Status = message.Invalid
+			call.Completion.Done(call)
+			return
+		}
+		hash, known := ring.Hash(it.Key), false
+		if r.readAwaitsHold(call, hash) {
+			return
+		}
+		if waiting == nil {
+			answers, known = r.answer(answers, &it, hash, call.Digest, false)
+		}
+		if !known && !patient {
+			r.aside(call)
+			return
+		} else if !known {
+			waiting = append(waiting, it)
+		}
+	}
+	if waiting != nil {
+		answers = r.answerCold(answers, waiting, call.Digest)
+	}
+	r.counters.Reads.Add(reads)
+	r.tellEra(call)
+	call.Reply.Items, call.Room = answers, answers
+	call.Completion.Done(call)
+}
+
+// answerCold appends the answers to items, and reads those that are not in memory concurrently.
+func (r *Replica) answerCold(dst []byte, items []message.Item, sums bool) []byte {
+	parts := make([][]byte, len(items))
+	var cold []int
+	var next, bytes atomic.Int64
+	answer := func(i int, patient bool) (known bool) {
+		if i > 0 && !items[i].Digest && bytes.Load() >= enoughValues {
+			parts[i] = message.AppendAnswer(nil, message.Answer{Status: message.Busy})
+			return true
+		}
+		parts[i], known = r.answer(nil, &items[i], ring.Hash(items[i].Key), sums, patient)
+		bytes.Add(int64(len(parts[i])))
+		return known
+	}
+	for i := range items {
+		if !answer(i, false) {
+			cold = append(cold, i)
+		}
+	}
+	work := func() {
+		for k := int(next.Add(1)); k <= len(cold); k = int(next.Add(1)) {
+			answer(cold[k-1], true)
+		}
+	}
+	var helpers sync.WaitGroup
+	for range min(len(cold)-1, helpersEach) {
+		if r.disk.helpers.Add(1) > maxHelpers {
+			r.disk.helpers.Add(-1)
+			break
+		}
+		helpers.Go(func() {
+			defer r.disk.helpers.Add(-1)
+			growStack()
+			work()
+		})
+	}
+	work()
+	helpers.Wait()
+	for _, part := range parts {
+		a, _, _ := message.NextAnswer(part)
+		dst = message.AppendAnswer(dst, a)
+	}
+	return dst
+}
+
+// answer appends the answer to one item; known=false: that takes the disk, and this goroutine is not patient. With
+// sums, a value comes with the sum of its leaf, and a digest that would take the disk is replaced by that sum.
+func (r *Replica) answer(dst []byte, it *message.Item, hash uint64, sums, patient bool) (answers []byte, known bool) {
+	at := len(dst)
+	dst = message.BeginAnswer(dst)
+	p := ring.PartitionOf(hash, len(r.parts))
+	if s := r.serve(p, it.Epoch, len(it.Key)); s != message.OK {
+		return message.EndAnswer(dst, at, s, record.Ballot{}), true
+	}
+	if it.Digest {
+		if b, _, known := r.opts.Storage.PeekBallot(p, hash, it.Key); known {
+			return message.EndAnswer(dst, at, message.OK, b), true
+		}
+		if sum, ok := r.sumFor(sums, p, hash, nil, record.Ballot{}); ok {
+			return message.AddSum(message.EndAnswer(dst, at, message.OK, record.Ballot{}), at, sum), true
+		}
+	}
+	// Peek and Get append, and answer what they appended.
+	enc, found, known, err := r.load(p, hash, it.Key, dst, patient)
+	switch {
+	case !known:
+		return dst[:at], false
+	case err != nil:
+		return message.EndAnswer(dst, at, r.fault(p, err), record.Ballot{}), true
+	}
+	var b record.Ballot
+	if found {
+		b = record.PeekBallot(enc[len(dst):])
+	}
+	if it.Digest || !found {
+		enc = dst
+	}
+	enc = message.EndAnswer(enc, at, message.OK, b)
+	if sum, ok := r.sumFor(sums && !it.Digest, p, hash, it.Key, b); ok {
+		enc = message.AddSum(enc, at, sum)
+	}
+	return enc, true
+}
+
+// SumWith returns the sum of a key's leaf at an instant at which this replica holds the key at ballot b. A replica
+// that reports the same sum holds it at that ballot too. It does not block, and fails if it cannot tell from memory.
+func (r *Replica) SumWith(p ring.Partition, hash uint64, key []byte, b record.Ballot) (sum uint64, ok bool) {
+	return r.sumFor(true, p, hash, key, b)
+}
+
+// sumFor is SumWith if wanted. Without a key, it returns the sum of whatever the leaf holds.
+func (r *Replica) sumFor(wanted bool, p ring.Partition, hash uint64, key []byte, b record.Ballot) (uint64, bool) {
+	if !wanted {
+		return 0, false
+	}
+	st, l, off := r.stripe(hash), &r.leaves(p)[message.Leaf(hash)], r.opts.Off
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	// A write can be read before it is added to the sum.
+	if !l.known && off.Has(mutant.SumKnown) || l.writes != 0 && off.Has(mutant.SumSettled) {
+		return 0, false
+	}
+	if key != nil && off.Has(mutant.SumOfValue) {
+		if now, _, known := r.opts.Storage.PeekBallot(p, hash, key); !known || now != b {
+			return 0, false
+		}
+	}
+	return l.sum, true
+}
