@@ -36,12 +36,12 @@ func sumScenarios() []Scenario {
 func TestMutantsOfSums(t *testing.T) {
 	s := with(base(""), summing)
 	catchMutants(t, []ruleMutant{
-		{"sums are not compared", mutant.SumEqual, s, 0},
+		{"sums are not compared", mutant.SumEqual, s, 9},
 		{"unknown sums count", mutant.SumKnown, with(s, func(s *Scenario) {
 			s.Config.Repairing, s.Config.Faults.Drop, s.Trouble = false, 15, Trouble{Quick: true}
 			s.Load.Keys, s.Load.Ops, s.Load.Gets = 6, 40, 70
-		}), 0},
-		{"a sum is reported during a write", mutant.SumSettled, s, 0},
-		{"a value gets the sum of a later state", mutant.SumOfValue, s, 0},
+		}), 1},
+		{"a sum is reported during a write", mutant.SumSettled, s, 369},
+		{"a value gets the sum of a later state", mutant.SumOfValue, s, 17},
 	})
 }
