@@ -15,7 +15,8 @@ import (
 // with every Mutate.)
 //
 // Body of a request: partition (4) epoch (4) timeout in ms (4) key (1+n)
-// [trace 25] [ballot 12] [next 12] [configuration] [op] [record (4+n)] [items (4+n)] [era 4] [op extension 23].
+// [trace 25] [ballot 12] [next 12] [configuration] [op] [record (4+n)] [items (4+n)] [era 4] [op extension 23]
+// [before: holds 4, sum 8].
 const (
 	hasTrace = 1 << iota
 	isDigest // a fact, not a field
@@ -27,7 +28,8 @@ const (
 	hasItems
 	hasEra
 	hasOpExtension
-	isHold       // a fact
+	isHold // a fact
+	hasBefore
 	requestFlags = 1<<iota - 1
 )
 
@@ -137,6 +139,9 @@ func AppendRequest(dst []byte, id uint64, q *Request) []byte {
 	if flags&hasOpExtension != 0 {
 		dst = appendOpExtension(dst, &q.Op)
 	}
+	if flags&hasBefore != 0 {
+		dst = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(dst, q.Before.Holds), q.Before.Sum)
+	}
 	return seal(dst, at)
 }
 
@@ -149,6 +154,9 @@ func (q *Request) flags() (f uint16) {
 	}
 	if q.Hold {
 		f |= isHold
+	}
+	if q.Before.Known {
+		f |= hasBefore
 	}
 	if !q.Ballot.IsZero() {
 		f |= hasBallot
@@ -227,6 +235,9 @@ func DecodeRequest(h Head, body []byte, q *Request) error {
 	}
 	if h.Flags&hasOpExtension != 0 && h.Flags&hasOp != 0 {
 		c.opExtension(&q.Op)
+	}
+	if h.Flags&hasBefore != 0 {
+		q.Before = Before{Known: true, Holds: c.u32(), Sum: c.u64()}
 	}
 	if err := c.end(); err != nil {
 		return err

@@ -82,6 +82,9 @@ func randRequest(r *rand.Rand) *Request {
 	if q.Kind == Sums && r.IntN(2) == 0 {
 		q.Items = make([]byte, 8)
 	}
+	if r.IntN(2) == 0 {
+		q.Before = Before{Known: true, Holds: r.Uint32(), Sum: r.Uint64()}
+	}
 	if q.Kind == Configurations || q.Kind == Digests || q.Kind == Changes || q.Kind == Query || q.Kind == FlushState ||
 		q.Kind == Receipts || q.Kind == Accept || q.Kind == Mutate {
 		q.Items = randBytes(r, 4, 64)

@@ -124,7 +124,8 @@ const (
 // Since is the oldest version of the protocol in which a node understands the request.
 func (q *Request) Since() uint8 {
 	switch {
-	case q.Kind >= FlushState || q.Hold || len(q.Items) > 0 && (q.Kind == Accept || q.Kind == Mutate):
+	case q.Kind >= FlushState || q.Hold || q.Before.Known ||
+		len(q.Items) > 0 && (q.Kind == Accept || q.Kind == Mutate):
 		return unattended
 	case q.Era != 0 || q.Kind > Gather || q.Kind == Mutate && q.Op.Extended():
 		return Extended
@@ -171,6 +172,8 @@ type Request struct {
 	Ballot record.Ballot
 	// Next is the ballot to promise along with an Accept; zero for none.
 	Next record.Ballot
+	// Before may describe the state that an Accept replaces, whose ballot is Ballot.
+	Before Before
 	// Record is the encoded record of an Accept.
 	Record []byte
 	// Items of a ReadMany, by AppendItem. A Mutate may have a ticket here, and an Accept a note: see node/internal/receipt.
@@ -184,6 +187,16 @@ type Request struct {
 	Trace   [TraceLen]byte
 	// Came is when a link read the request, or this node's coordinator made it, by clock.Now; 0: unknown. It is not sent.
 	Came time.Duration
+}
+
+// Before is what a replica must know about a state to replace it. A replica whose leaf has the same sum holds that state
+// too, and need not look it up.
+type Before struct {
+	Known bool
+	// Holds is the state's record.Holds.
+	Holds uint32
+	// Sum is that of the key's leaf at a replica that held the state.
+	Sum uint64
 }
 
 // Status of a reply: a closed set.

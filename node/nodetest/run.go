@@ -19,6 +19,8 @@ type Scenario struct {
 	Trouble Trouble
 	// Faultless makes every operation that fails a Fault.
 	Faultless bool
+	// ChecksSums makes it a Fault if a replica's sums do not match its records in the end. It needs the plain volume.
+	ChecksSums bool
 	// End, if not nil, looks at the cluster when clients and trouble have ended.
 	End func(*Cluster)
 }
@@ -76,6 +78,8 @@ func (s Scenario) Run(seed uint64) Outcome {
 		fault = c.settled(h, s.Load.Keys)
 	} else if s.Faultless {
 		fault = h.failure
+	} else if s.ChecksSums {
+		fault = c.wrongSum()
 	}
 	out := Outcome{Fault: fault, History: h.sorted(), Unknown: h.unknown, Denied: h.denied, Messages: c.net.messages(), Counters: map[string]uint64{}}
 	for _, n := range c.nodes {

@@ -14,10 +14,18 @@ func summing(s *Scenario) {
 	s.Load = Load{Clients: 5, Ops: 24, Keys: 2, Batch: true, Gets: 50}
 }
 
+// summingWidely adds writes without a prepare, which describe the state that they replace.
+func summingWidely(s *Scenario) {
+	summing(s)
+	s.Config.WideAfter, s.Config.Timeout, s.ChecksSums = 1, 200*time.Millisecond, true
+	s.Config.Faults, s.Load.Keys, s.Load.Gets = Faults{Drop: 5, Duplicate: 10, Slow: 5}, 12, 0
+}
+
 // sumScenarios are part of TestSim.
 func sumScenarios() []Scenario {
 	return []Scenario{
 		with(base("digests from sums"), summing),
+		with(base("digests from sums, promises of whole partitions"), summingWidely),
 		with(base("digests from sums, quick restarts"), func(s *Scenario) { summing(s); s.Trouble.Quick = true }),
 		with(base("digests from sums, the real store"), func(s *Scenario) { summing(s); s.Config.RealStore = true }),
 		with(base("digests from sums, partitions move, purge"), func(s *Scenario) {
@@ -43,5 +51,6 @@ func TestMutantsOfSums(t *testing.T) {
 		}), 1},
 		{"a sum is reported during a write", mutant.SumSettled, s, 369},
 		{"a value gets the sum of a later state", mutant.SumOfValue, s, 17},
+		{"an accept is believed whatever the sum", mutant.SumBefore, with(base(""), summingWidely), 20},
 	})
 }

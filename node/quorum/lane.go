@@ -58,6 +58,7 @@ type lane struct {
 	era      uint32 // of the current round
 	outbid   bool   // by the last round: a replica had promised more to somebody else
 	prepared bool   // the current round began with a prepare
+	wide     bool   // it uses a promise of the whole partition
 	state    record.Record
 	next     record.Record
 	was      []byte          // backs state after a Prepare

@@ -355,6 +355,9 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	l.enc = record.Append(l.enc[:0], l.key, &l.next)
 	req := message.Request{Kind: message.Accept, Era: l.era, Hash: l.hash, Key: l.key, Record: l.enc, Next: next}
 	req.Items = c.writeNote(l, g, batch, f, id)
+	if !l.prepared {
+		c.describeBefore(l, g, &req)
+	}
 	r := c.round(l.p, g, &req, writeQuorum, c.roundTimeout(batch), sampled(batch))
 	defer r.release()
 	l.outbid = r.nacked != 0

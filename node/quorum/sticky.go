@@ -103,7 +103,7 @@ func (r *localRead) Done(call *message.Call) {
 // under the conditions of fromWide. It waits for the disk only if mayBlock is set.
 func (c *Coordinator) fromSticky(l *lane, g *Group, mayBlock bool) (record.Ballot, bool) {
 	acc, next, ok := c.sticky.take(l.hash)
-	if g.self < 0 {
+	if l.wide = false; g.self < 0 {
 		return record.Ballot{}, false
 	}
 	w := c.wideOf(l.p, g)

@@ -14,6 +14,24 @@ type summer interface {
 	SumWith(p ring.Partition, hash uint64, key []byte, b record.Ballot) (sum uint64, ok bool)
 }
 
+// describeBefore tells the replicas which state the lane's proposal replaces, so that they need not look it up. That
+// pays for a proposal under a wide promise: no prepare or recent write has brought the key into their memory.
+func (c *Coordinator) describeBefore(l *lane, g *Group, req *message.Request) {
+	if !l.wide || len(g.members) == 1 || !c.opts.Upgraded() {
+		return
+	}
+	local, ok := g.members[g.self].replica.(summer)
+	if !ok {
+		return
+	}
+	if sum, ok := local.SumWith(l.p, l.hash, l.key, l.local.ballot); ok {
+		req.Ballot, req.Before = l.local.ballot, message.Before{Known: true, Sum: sum}
+		if len(l.local.record) > 0 {
+			req.Before.Holds = record.Holds(l.key, l.local.record)
+		}
+	}
+}
+
 // leafSums is what a read knows of the sums of its key's leaf. A replica that does not have the key in memory answers
 // a digest with its sum. If the replica of the value had the same sum, both held the same ballot, and the first one's
 // disk is spared.

@@ -112,6 +112,30 @@ func TestAnUncachedGetCostsOneLookup(t *testing.T) {
 	}
 }
 
+func TestAnUncachedSetCostsOneLookupUnderAWidePromise(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUpgradedRig(t)
+		ops := sets(12)
+		r.inOrder(0, ops)
+		r.restartCold()
+		c := r.nodes[0].Coordinator
+		for p := range ring.Partition(partitions) {
+			(*c.wides.parts.Load())[p].now.Store(c.widen(p, c.Routes().group(p)))
+		}
+		for _, op := range ops {
+			op.Value = []byte("longer")
+			r.want("set", r.do(3, op), record.Stored, "")
+		}
+		for i, want := range []uint64{12, 0, 0} {
+			_, held := r.nodes[i].replica.Held()
+			_, wantHeld := r.nodes[0].replica.Held()
+			if n := r.nodes[i].replica.Counters().DiskReads.Load(); n != want || held != wantHeld || held == 0 {
+				t.Errorf("node %d: %d lookups and %d bytes, want %d and %d", i, n, held, want, wantHeld)
+			}
+		}
+	})
+}
+
 func TestDifferentSumsHideNoWrite(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newUpgradedRig(t)

@@ -92,6 +92,7 @@ func (c *Coordinator) fromWide(l *lane, g *Group, w *wide, mayBlock bool) (recor
 	if len(l.local.record) > 0 {
 		record.View(l.local.record, &l.state)
 	}
+	l.wide = true
 	c.counters.WideRounds.Add(1)
 	return w.ballot, true
 }

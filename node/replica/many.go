@@ -149,17 +149,20 @@ func (r *Replica) sumFor(wanted bool, p ring.Partition, hash uint64, key []byte,
 	if !wanted {
 		return 0, false
 	}
-	st, l, off := r.stripe(hash), &r.leaves(p)[message.Leaf(hash)], r.opts.Off
+	st := r.stripe(hash)
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	// A write can be read before it is added to the sum.
-	if !l.known && off.Has(mutant.SumKnown) || l.writes != 0 && off.Has(mutant.SumSettled) {
-		return 0, false
+	sum, ok := r.leafSum(p, hash)
+	if ok && key != nil && r.opts.Off.Has(mutant.SumOfValue) {
+		now, _, known := r.opts.Storage.PeekBallot(p, hash, key)
+		ok = known && now == b
 	}
-	if key != nil && off.Has(mutant.SumOfValue) {
-		if now, _, known := r.opts.Storage.PeekBallot(p, hash, key); !known || now != b {
-			return 0, false
-		}
-	}
-	return l.sum, true
+	return sum, ok
+}
+
+// leafSum returns the sum of a key's leaf, if that stands for exactly what can be read now. A write is visible before
+// it is added. The stripe is locked.
+func (r *Replica) leafSum(p ring.Partition, hash uint64) (sum uint64, ok bool) {
+	l, off := &r.leaves(p)[message.Leaf(hash)], r.opts.Off
+	return l.sum, (l.known || !off.Has(mutant.SumKnown)) && (l.writes == 0 || !off.Has(mutant.SumSettled))
 }

@@ -246,8 +246,17 @@ func (r *Replica) accepted(st *stripe, call *message.Call, patient bool) (acc st
 	if p := st.pending(call.Hash); p != nil {
 		return p.newest, true, true
 	}
-	if acc.ballot, acc.holds, known = r.opts.Storage.PeekBallot(call.Partition, call.Hash, call.Key); known || !patient {
-		return acc, true, known
+	if acc.ballot, acc.holds, known = r.opts.Storage.PeekBallot(call.Partition, call.Hash, call.Key); known {
+		return acc, true, true
+	}
+	if call.Before.Known {
+		sum, ok := r.leafSum(call.Partition, call.Hash)
+		if ok && (sum == call.Before.Sum || !r.opts.Off.Has(mutant.SumBefore)) {
+			return state{call.Request.Ballot, call.Before.Holds}, true, true
+		}
+	}
+	if !patient {
+		return acc, true, false
 	}
 	enc, found, _, err := r.load(call.Partition, call.Hash, call.Key, nil, true)
 	if err != nil {

@@ -52,6 +52,8 @@ const (
 	SumOfValue
 	// SumEqual takes a sum for a digest only if the replica of the value had the same.
 	SumEqual
+	// SumBefore believes an accept about the state that it replaces only if the proposer's replica had the same sum.
+	SumBefore
 )
 
 // Has reports whether rule is in force, given the rules that are turned off.
