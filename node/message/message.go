@@ -34,7 +34,7 @@ const (
 	ReadMany
 	// Transfer asks a replica for a page of Partition's records: those behind Key, from the first on if
 	// that is empty. Items of the reply is a page. With Items, a LeafSet, only records of those leaves are
-	// asked for, of whatever configuration.
+	// asked for, of whatever configuration. Ballot and Next may hold a Delta.
 	// With Digest, the page holds only the cluster's registers, and a replica answers even if it withholds the
 	// partition.
 	Transfer
@@ -126,6 +126,8 @@ func (q *Request) Since() uint8 {
 	switch {
 	case q.Kind >= FlushState || q.Hold || q.Before.Known ||
 		len(q.Items) > 0 && (q.Kind == Accept || q.Kind == Mutate):
+		return unattended
+	case q.Kind == Transfer && !q.Ballot.IsZero(): // an older node would ignore the Delta
 		return unattended
 	case q.Era != 0 || q.Kind > Gather || q.Kind == Mutate && q.Op.Extended():
 		return Extended
