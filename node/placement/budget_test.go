@@ -36,6 +36,9 @@ func budgeted(t *testing.T, o PacerOptions, latency func(rate float64) time.Dura
 // workFunc spends pages that take perPage each for d, and returns its rate in MiB a second.
 type workFunc = func(p *Pacer, d, perPage time.Duration) float64
 
+// steep is a latency that exceeds the budget at any rate, because of the work.
+func steep(rate float64) time.Duration { return time.Duration(rate * rate * 1e6) }
+
 func TestPacerUsesTheLatencyBudget(t *testing.T) {
 	// From 0.2 ms when idle, latency reaches the budget at 20 MiB/s.
 	linear := func(rate float64) time.Duration { return time.Duration((0.2 + 0.49*rate) * 1e6) }
@@ -51,8 +54,9 @@ func TestPacerUsesTheLatencyBudget(t *testing.T) {
 		{"far above the idle latency", PacerOptions{Most: 64 << 20}, linear, 0, 15, 21},
 		{"work slower than the rate", PacerOptions{Most: 4 << 30}, linear, 8 * time.Millisecond, 15, 21},
 		{"within the budget", PacerOptions{Most: 64 << 20, Busy: 1 << 20}, constant(9 * time.Millisecond), 0, 62, 65},
-		{"never within it", PacerOptions{Most: 64 << 20}, constant(time.Second), 0, 3.9, 4.2},
-		{"a higher floor", PacerOptions{Most: 64 << 20, Least: 8 << 20}, constant(time.Second), 0, 7.9, 8.2},
+		{"slow for another reason", PacerOptions{Most: 64 << 20}, constant(time.Second), 0, 55, 65},
+		{"too much at any rate", PacerOptions{Most: 64 << 20}, steep, 0, 3.9, 5},
+		{"a higher floor", PacerOptions{Most: 64 << 20, Least: 8 << 20}, steep, 0, 7.9, 10},
 		{"a limit below the floor", PacerOptions{Most: 1 << 20}, constant(time.Second), 0, 0.9, 1.1},
 		{"no clients", PacerOptions{Most: 256 << 20}, nil, 0, 250, 258},
 		{"only writers", PacerOptions{Most: 256 << 20, Served: func() uint64 { return requests.Add(100) }}, nil, 0, 31, 33},
@@ -70,7 +74,7 @@ func TestPacerUsesTheLatencyBudget(t *testing.T) {
 
 func TestUnbudgetedWorkSharesOnlyTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, work := budgeted(t, PacerOptions{Most: 64 << 20}, func(float64) time.Duration { return time.Second })
+		p, work := budgeted(t, PacerOptions{Most: 64 << 20}, steep)
 		work(p, 5*time.Second, 0)
 		var yielding float64
 		var wg sync.WaitGroup

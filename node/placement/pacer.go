@@ -28,6 +28,8 @@ type Pacer struct {
 	ceiling      *Pacer // limits this pacer's work and unbudgeted work together to Most
 	charged      int64  // bytes since chargedSince
 	chargedSince time.Time
+	baseline     baseline
+	beforeProbe  float64 // the rate to return to
 }
 
 // PacerOptions of NewPacer.
@@ -36,7 +38,8 @@ type PacerOptions struct {
 	// not 0 and more than Least.
 	Most, Least, Busy int64
 	// Budget is the Latency that clients may have. The rate rises until it is reached, and is at least 4 MiB a
-	// second. Busy, Well and Strained apply only without a Budget: the rate then follows the idle latency.
+	// second. If Latency exceeds Budget at the lowest rate too, the rate rises until Latency is measurably higher than
+	// that. Busy, Well and Strained apply only without a Budget: the rate then follows the idle latency.
 	Budget time.Duration
 	// Clients are well while their latency is below Well times that of calm times, and strained above Strained times; 0: 1.5 and 2.
 	Well, Strained float64
@@ -80,6 +83,7 @@ func NewPacer(o PacerOptions) *Pacer {
 	p := &Pacer{o: o, rate: min(unknownRate, most), busy: now, ceiling: &Pacer{rate: most}, chargedSince: now}
 	if o.Budget > 0 {
 		p.rate, p.early, p.silent = min(budgetStart, most), true, unknownAfter
+		p.baseline = baseline{budget: o.Budget, recent: tally{since: now}}
 	}
 	return p
 }
@@ -173,7 +177,7 @@ func (p *Pacer) adapt(now time.Time, d time.Duration, ok bool, served uint64) {
 		p.silent, p.heard = 0, now
 	}
 	if p.o.Budget > 0 {
-		p.followBudget(now, d, ok)
+		p.followBudget(measurement{from: since, to: now, latency: d, ok: ok})
 		return
 	}
 	idle, resting := now.Sub(p.spent) > 2*paceEvery, now.Before(p.rest)

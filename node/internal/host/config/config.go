@@ -60,7 +60,7 @@ type Config struct {
 
 	TransferRate Bytes `env:"KAI_TRANSFER_RATE" envDefault:"64MiB" means:"Maximum bytes per second that a node sends and receives for partition transfers; see also KAI_LATENCY_BUDGET" want:"a rate from 1MiB to 1TiB"`
 
-	LatencyBudget time.Duration `env:"KAI_LATENCY_BUDGET" envDefault:"10ms" means:"99th percentile of get latency above which rebalancing and snapshots slow down; with 0 they slow down when it rises above its idle value" want:"0, or a duration from 100us to 1m"`
+	LatencyBudget time.Duration `env:"KAI_LATENCY_BUDGET" envDefault:"10ms" means:"99th percentile of get latency above which rebalancing and snapshots slow down, if that lowers it; with 0 they slow down when it rises above its idle value" want:"0, or a duration from 100us to 1m"`
 
 	// A mutation that is retried after its own effect was purged reports an unknown outcome.
 	PurgeAfter time.Duration `env:"KAI_PURGE_AFTER" envDefault:"10m" means:"Minimum age at which tombstones and expired records are purged, if all replicas are up; 0 disables purging" want:"a duration from 0 to 365d"`
