@@ -68,10 +68,10 @@ type Options struct {
 	// Everybody is the nodes that are told of new configurations beside those concerned, so that each
 	// can plan, and asked for those they know; nil for nobody.
 	Everybody func() []ring.NodeID
-	// Preload, if not nil, has take called with records that a snapshot of p holds, and returns when there are no more, or with the
-	// first error of take. The snapshot must be the newest that is complete at the time of the call, and dead records must be purged only
-	// once they are in one, as such, that is complete. Should that one be lost, an earlier one will do only if its cut is later than purged, p's purge fence at an old
-	// member. take's slices are the caller's again when it returns.
+	// ReadSnapshot supplies a new member with records, so that peers send only what has changed. It may be nil.
+	ReadSnapshot SnapshotReader
+	// Preload is ReadSnapshot without the cut, so peers send every leaf that has changed in full. It is used only if
+	// ReadSnapshot is nil.
 	Preload func(ctx context.Context, p ring.Partition, purged record.Ballot, take func(key, enc []byte) error) error
 	// Moves bounds the partitions that move at a time.
 	Moves int
@@ -140,7 +140,7 @@ type Mover struct {
 	joint   map[ring.Partition]time.Time     // that move, as seen last, and since when
 	woken   map[ring.Partition]bool          // to be looked at
 	wake    chan struct{}                    // room for one
-	loaded  map[ring.Partition]uint32        // by the epoch for which a snapshot was tried
+	loaded  map[ring.Partition]preloaded     // the last attempt to load a snapshot
 	heard   map[ring.NodeID]bool             // who has told all configurations it knows
 	older   map[ring.NodeID]bool             // who cannot tell, for its build is too old
 	next    int                              // to be asked for them
@@ -162,10 +162,13 @@ type Mover struct {
 
 // NewMover makes a mover; it starts nothing.
 func NewMover(o Options) *Mover {
+	if o.ReadSnapshot == nil && o.Preload != nil {
+		o.ReadSnapshot = withoutCut(o.Preload)
+	}
 	return &Mover{o: o, yielding: newWindow(), hurried: newWindow(), ended: map[ring.Partition]uint32{},
 		busy: map[ring.Partition]bool{}, pulls: map[ring.Partition]bool{}, undone: map[ring.Partition]bool{},
 		gathers: map[ring.Partition]*gathering{},
-		joint:   map[ring.Partition]time.Time{}, woken: map[ring.Partition]bool{}, wake: make(chan struct{}, 1), doubt: make(chan struct{}, 1), heard: map[ring.NodeID]bool{}, older: map[ring.NodeID]bool{}, loaded: map[ring.Partition]uint32{}}
+		joint:   map[ring.Partition]time.Time{}, woken: map[ring.Partition]bool{}, wake: make(chan struct{}, 1), doubt: make(chan struct{}, 1), heard: map[ring.NodeID]bool{}, older: map[ring.NodeID]bool{}, loaded: map[ring.Partition]preloaded{}}
 }
 
 // askPause is how long a node that has not pulled is left alone, at first.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 
@@ -14,9 +15,38 @@ import (
 	"kai/node/ring"
 )
 
+// SnapshotReader calls take with at most one state of each key in a snapshot of p, and with the snapshot's cut. It
+// stops at take's first error, and may reuse the slices once take returns.
+//
+// The snapshot must be the newest that is complete at the time of the call, and dead records must be purged only once a
+// complete snapshot holds them as dead. If that snapshot is lost, an earlier one will do only if its cut is later than
+// purged, which is p's purge fence at an old member.
+type SnapshotReader func(
+	ctx context.Context, p ring.Partition, purged record.Ballot, take func(cut time.Time, key, enc []byte) error,
+) error
+
+// withoutCut adapts Options.Preload.
+func withoutCut(
+	read func(context.Context, ring.Partition, record.Ballot, func(key, enc []byte) error) error,
+) SnapshotReader {
+	return func(
+		ctx context.Context, p ring.Partition, purged record.Ballot, take func(time.Time, []byte, []byte) error,
+	) error {
+		return read(ctx, p, purged, func(key, enc []byte) error { return take(time.Time{}, key, enc) })
+	}
+}
+
+// preloaded is the outcome of a preload, which is tried once for each epoch.
+type preloaded struct {
+	epoch uint32
+	delta message.Delta
+}
+
 // preload loads p from a snapshot into this node, which is new in the joint configuration c, so that the old members
-// need to send only what has changed since. It reports whether the node now holds records that a pull can start from.
-// Whatever cannot be loaded is pulled.
+// need to send only what has changed since. It reports whether the node now holds records that a pull can start from,
+// and which records it probably lacks. Whatever cannot be loaded is pulled.
+//
+// Dead records that the members may have purged are skipped. Their leaves would differ whatever the members sent.
 //
 // A snapshot's records, like those of a transfer, are states that a member has accepted, so they are safe to store for
 // the same reason. Two rules cover the cases in which the snapshot's age matters.
@@ -29,26 +59,29 @@ import (
 //
 // RuleGeneration: records of an earlier generation are skipped. A recovery may have lost them, and reads in the new
 // generation may already have reported them as missing.
-func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configuration) bool {
-	if m.o.Preload == nil || slices.Contains(c.Members, m.o.Self) {
-		return false
+func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configuration) (delta message.Delta, some bool) {
+	if m.o.ReadSnapshot == nil || slices.Contains(c.Members, m.o.Self) {
+		return delta, false
 	}
 	m.mu.Lock()
-	tried := m.loaded[p] == c.Epoch
-	m.loaded[p] = c.Epoch
+	last := m.loaded[p]
 	m.mu.Unlock()
-	if tried {
-		return true // the pull compares leaves, whatever was loaded
+	if last.epoch == c.Epoch {
+		return last.delta, true // the pull compares leaves, whatever was loaded
 	}
+	defer func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.loaded[p] = preloaded{c.Epoch, delta}
+	}()
 	var purged record.Ballot
 	if m.has(RuleLookLate) {
 		var followed bool
 		if purged, followed = m.followed(ctx, p, c); !followed {
-			return false
+			return delta, false
 		}
 	}
 	page := message.BeginPage(nil)
-	some := false
 	w := m.newWriter(message.Accept, p, c.Epoch)
 	write := func() error {
 		loaded, _, err := replicas.ParsePage(page)
@@ -70,7 +103,11 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 		return err
 	}
 	inner, end := flight.Work(ctx, "pull.snapshot", "", nil, attribute.Int("kai.partition", int(p)))
-	err := m.o.Preload(inner, p, purged, func(key, enc []byte) error {
+	err := m.o.ReadSnapshot(inner, p, purged, func(cut time.Time, key, enc []byte) error {
+		delta = message.Delta{Since: record.NewStamp(record.Ticks(cut), 0), Fence: purged}
+		if delta.Purgeable(enc) {
+			return nil
+		}
 		epoch := record.PeekBallot(enc).Epoch
 		if epoch > c.Epoch || Generation(epoch) != Generation(c.Epoch) && m.has(RuleGeneration) {
 			return nil
@@ -93,7 +130,34 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 	if err != nil && ctx.Err() == nil {
 		m.o.Logger.DebugContext(ctx, "snapshot preload is incomplete; pulling the rest from peers", "partition", p, "error", err)
 	}
-	return some
+	return delta, some
+}
+
+// cutMargin is how far before the cut a record that the snapshot lacks may be stamped, unless it reached the snapshot's
+// writer late: clocks differ by up to ten seconds, and a write takes up to five.
+const cutMargin = 15 * time.Second
+
+// pullDelta copies the records of p that node id probably holds beyond the snapshot. It only saves traffic: the caller
+// then copies every leaf that still differs, so neither clocks nor a failure here affect the result.
+//
+// The margin is requested only for leaves that differ without it, since it may hold many records that were loaded.
+func (m *Mover) pullDelta(
+	ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, delta message.Delta,
+) {
+	cut := delta.Since.Time()
+	for _, since := range []time.Time{cut, cut.Add(-cutMargin)} {
+		if delta.Since = record.NewStamp(record.Ticks(since), 0); delta.Since == 0 {
+			return
+		}
+		leaves, _, err := m.differing(ctx, p, c, []ring.NodeID{id}, message.Leaves)
+		if err != nil || len(leaves) == 0 {
+			return
+		}
+		pages := m.source(ctx, p, c, id).Delta(replicas.Leaves(leaves), delta)
+		if _, err := m.pullPages(ctx, p, c, id, pages); err != nil {
+			return // for example, the node's build is too old
+		}
+	}
 }
 
 var errMovedOn = errors.New("the partition's configuration has changed")

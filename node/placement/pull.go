@@ -18,8 +18,8 @@ const moveCost = 8 << 10
 
 // pull copies p from the old members of the joint configuration c, and marks it as pulled. It reads a read quorum, so
 // at least one source holds every write that was acknowledged before the move. The first source sends all its records,
-// unless a snapshot has supplied them, and the others send only the leaves that differ. An interrupted pull keeps what
-// it has stored, and starts again.
+// or what has changed since a snapshot, and the others send only the leaves that differ. An interrupted pull keeps
+// what it has stored, and starts again.
 //
 // A member that stays copies nothing, because that would bypass its promises. The keys on which it differs from the
 // others are rewritten instead (see agree), which brings them to a write quorum of the new members.
@@ -38,7 +38,7 @@ func (m *Mover) pull(ctx context.Context, p ring.Partition, c ring.Configuration
 	var from []ring.NodeID
 	var failed error
 	var fence record.Ballot
-	whole := m.preload(ctx, p, c)
+	delta, whole := m.preload(ctx, p, c)
 	for _, id := range m.sources(c.Members) {
 		if need == 0 {
 			break
@@ -49,6 +49,9 @@ func (m *Mover) pull(ctx context.Context, p ring.Partition, c ring.Configuration
 		case stays:
 			_, f, err = m.source(ctx, p, c, id).Sums(ctx, nil) // shows that the node follows c
 		case whole:
+			if len(from) == 0 {
+				m.pullDelta(ctx, p, c, id, delta)
+			}
 			f, err = m.pullRest(ctx, p, c, id)
 		default:
 			f, err = m.pullPages(ctx, p, c, id, m.source(ctx, p, c, id).Pages(nil))

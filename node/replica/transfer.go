@@ -156,6 +156,10 @@ const maxPooledPage = 2 << 20
 
 var pages = sync.Pool{New: func() any { return new([]byte) }}
 
+// maxDeltaScan is how many bytes are scanned for one page of a Delta. The next record then ends the page, selected or
+// not, because a page's last key is the position. So a request for few records of a large partition cannot time out.
+const maxDeltaScan = 16 * message.BulkPageBytes
+
 // fillPage appends the records that a Transfer asks for: with Digest, only the cluster's registers.
 // Pages of a partition that moves are larger.
 func (r *Replica) fillPage(page []byte, call *message.Call, leaves *message.LeafSet, moving bool) ([]byte, error) {
@@ -163,7 +167,14 @@ func (r *Replica) fillPage(page []byte, call *message.Call, leaves *message.Leaf
 	if moving {
 		appendRow = message.AppendBulkRow
 	}
-	err := r.scanLeaves(call.Partition, call.Key, leaves, func(key, enc []byte) error {
+	want, delta, scanned := inLeaves(leaves), call.Delta(), 0
+	if wanted := want; delta.Since != 0 {
+		want = func(key, head []byte) bool {
+			scanned += len(key) + len(head)
+			return (scanned > maxDeltaScan || delta.Has(head)) && (wanted == nil || wanted(key, head))
+		}
+	}
+	err := r.scanWhere(call.Partition, call.Key, want, func(key, enc []byte) error {
 		if call.Digest && !record.Internal(key) {
 			return nil
 		}
@@ -171,7 +182,8 @@ func (r *Replica) fillPage(page []byte, call *message.Call, leaves *message.Leaf
 		if page, ok = appendRow(page, key, enc); !ok {
 			return errPageFull
 		}
-		if len(enc) > message.BulkPageBytes/2 { // the next value is probably as large, and would be read in vain
+		// After a large value, the next is probably as large, and would be read in vain.
+		if len(enc) > message.BulkPageBytes/2 || scanned > maxDeltaScan {
 			page = message.EndPage(page)
 			return errPageFull
 		}
@@ -188,16 +200,23 @@ type selectiveScanner interface {
 	ScanWhere(p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error) error
 }
 
-// scanLeaves scans the records in leaves, or all records if leaves is nil. The storage is a Scanner.
-func (r *Replica) scanLeaves(
-	p ring.Partition, after []byte, leaves *message.LeafSet, fn func(key, enc []byte) error,
+// inLeaves returns a filter for scanWhere. Nil leaves stand for all.
+func inLeaves(leaves *message.LeafSet) func(key, head []byte) bool {
+	if leaves == nil {
+		return nil
+	}
+	return func(key, _ []byte) bool { return leaves.Has(message.Leaf(ring.Hash(key))) }
+}
+
+// scanWhere scans the records that want accepts, or all records if want is nil. The storage is a Scanner.
+func (r *Replica) scanWhere(
+	p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error,
 ) error {
-	want := func(key, _ []byte) bool { return leaves == nil || leaves.Has(message.Leaf(ring.Hash(key))) }
-	if s, ok := r.opts.Storage.(selectiveScanner); ok && leaves != nil {
+	if s, ok := r.opts.Storage.(selectiveScanner); ok && want != nil {
 		return s.ScanWhere(p, after, want, fn)
 	}
 	return r.opts.Storage.(Scanner).Scan(p, after, func(key, enc []byte) error {
-		if !want(key, enc) {
+		if want != nil && !want(key, enc) {
 			return nil
 		}
 		return fn(key, enc)
@@ -213,7 +232,7 @@ func (r *Replica) Page(p ring.Partition, epoch uint32, after []byte, leaves *mes
 		return nil, fmt.Errorf("replica: cannot read records of partition %d: %s", p, s)
 	}
 	size := 0
-	err = r.scanLeaves(p, after, leaves, func(key, enc []byte) error {
+	err = r.scanWhere(p, after, inLeaves(leaves), func(key, enc []byte) error {
 		if err := fn(ring.Hash(key), key, enc); err != nil {
 			return err
 		}

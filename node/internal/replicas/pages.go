@@ -56,6 +56,13 @@ func (s Source) Pages(leaves *message.LeafSet) *Pager {
 	return &Pager{source: s, request: q}
 }
 
+// Delta is Pages for the records that d selects. The pages may hold other records of those leaves too.
+func (s Source) Delta(leaves *message.LeafSet, d message.Delta) *Pager {
+	p := s.Pages(leaves)
+	p.request.SetDelta(d)
+	return p
+}
+
 // Registers returns a Pager for the cluster's own records, which a replica serves even if it withholds the partition.
 func (s Source) Registers() *Pager {
 	p := s.Pages(AllLeaves())

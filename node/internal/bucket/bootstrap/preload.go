@@ -71,9 +71,9 @@ func NewPreloader(o PreloadOptions) *Preloader {
 	return &Preloader{o: o, memory: semaphore.NewWeighted(o.MemoryBytes), listing: semaphore.NewWeighted(1)}
 }
 
-// Preload implements placement.Options.Preload.
+// Preload is a placement.SnapshotReader.
 func (l *Preloader) Preload(
-	ctx context.Context, p ring.Partition, purged record.Ballot, take func(key, enc []byte) error,
+	ctx context.Context, p ring.Partition, purged record.Ballot, take func(cut time.Time, key, enc []byte) error,
 ) error {
 	m, err := l.findNewest(ctx, p)
 	if err != nil || !worthLoading(m, p) {
@@ -108,7 +108,7 @@ func (l *Preloader) Preload(
 		stalled.Stop()
 		defer stalled.Reset(stallTimeout)
 		for _, item := range items {
-			if takeErr = take(item.Key, item.Value); takeErr != nil {
+			if takeErr = take(m.Cut, item.Key, item.Value); takeErr != nil {
 				return takeErr
 			}
 		}

@@ -25,7 +25,7 @@ func (n *testNode) preloader() *Preloader {
 
 func countPreloaded(t *testing.T, l *Preloader, purgedUntil time.Time) (count int, err error) {
 	purged := record.Ballot{Epoch: 1, Stamp: record.NewStamp(record.Ticks(purgedUntil), 1)}
-	err = l.Preload(t.Context(), 0, purged, func(_, _ []byte) error { count++; return nil })
+	err = l.Preload(t.Context(), 0, purged, func(time.Time, []byte, []byte) error { count++; return nil })
 	return count, err
 }
 
@@ -38,6 +38,20 @@ func TestPreloadSkipsSnapshotOlderThanPurge(t *testing.T) {
 		if count, err := countPreloaded(t, n.preloader(), purged); err != nil || count != want {
 			t.Errorf("purged until %v, cut %v: %d records, %v", purged, m.Cut, count, err)
 		}
+	}
+}
+
+func TestPreloadReportsTheCut(t *testing.T) {
+	n := nodeWithSnapshot(t)
+	m, err := backup.Open(t.Context(), n.bucket, "s")
+	check(t, err)
+	var got time.Time
+	check(t, n.preloader().Preload(t.Context(), 0, record.Ballot{}, func(cut time.Time, _, _ []byte) error {
+		got = cut
+		return nil
+	}))
+	if !got.Equal(m.Cut) {
+		t.Errorf("cut %v, want %v", got, m.Cut)
 	}
 }
 

@@ -49,10 +49,19 @@ func (t *Topology) serveTransfer(call *message.Call) {
 	pacer := t.pacer(call.Partition)
 	pacer.Spend(context.Background(), 0) // the pacer bounds this wait
 	t.o.Replica.Send(&message.Call{Request: call.Request, Completion: cluster.Completion(func(page *message.Call) {
-		pacer.Charge(len(page.Reply.Items))
+		pacer.Charge(pageCost(&call.Request, page.Reply.Items))
 		call.Reply = page.Reply
 		call.Completion.Done(call)
 	})})
+}
+
+// pageCost returns the bytes to charge for a page. A Delta scans much more than it sends, so each of its pages but the
+// last counts as a full one.
+func pageCost(q *message.Request, page []byte) int {
+	if _, more, _ := message.OpenPage(page); more && q.Delta().Since != 0 {
+		return max(len(page), message.BulkPageBytes)
+	}
+	return len(page)
 }
 
 // pacer returns the pacer for sending pages of p. A nil pacer never waits.

@@ -14,7 +14,6 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/placement"
-	"kai/node/record"
 	"kai/node/ring"
 )
 
@@ -86,8 +85,8 @@ type Options struct {
 	DataBytes func() int64
 	// Leaves reports whether this node gives up its replicas even if fewer than N nodes remain.
 	Leaves func() bool
-	// Preload seeds a new replica from a snapshot; see placement.Options.
-	Preload func(ctx context.Context, p ring.Partition, purged record.Ballot, take func(key, enc []byte) error) error
+	// Preload seeds a new replica from a snapshot. It may be nil.
+	Preload placement.SnapshotReader
 	// Pacer throttles transfers in both directions.
 	Pacer *placement.Pacer
 	// Unavailable and JoinUnloaded are those of placement.Options.
@@ -133,7 +132,7 @@ func New(o Options) *Topology {
 	t := &Topology{o: o, recovering: semaphore.NewWeighted(1)}
 	moves := placement.Options{
 		Self: o.Self, Partitions: o.Founding.Partitions, Quorum: o.Founding.Quorum,
-		Local: o.Replica, Decide: o.Coordinator.Decide, Renew: o.Coordinator.Renew, Preload: o.Preload,
+		Local: o.Replica, Decide: o.Coordinator.Decide, Renew: o.Coordinator.Renew, ReadSnapshot: o.Preload,
 		Unavailable: o.Unavailable, JoinUnloaded: o.JoinUnloaded,
 		Moves: o.Moves, Pacer: o.Pacer, Unthrottled: o.Unthrottled, Timeout: o.Timeout, Tick: o.Tick, Logger: o.Logger,
 

@@ -128,6 +128,16 @@ func TestTransfersArePacedUnlessExempt(t *testing.T) {
 	})
 }
 
+func TestDeltaIsChargedForItsScan(t *testing.T) {
+	var plain, delta message.Request
+	delta.SetDelta(message.Delta{Since: 1})
+	last, more := message.BeginPage(nil), message.EndPage(message.BeginPage(nil))
+	got := [3]int{pageCost(&plain, more), pageCost(&delta, last), pageCost(&delta, more)}
+	if want := [3]int{len(more), len(last), message.BulkPageBytes}; got != want {
+		t.Errorf("charged %v, want %v", got, want)
+	}
+}
+
 func TestRedundancyAndDeadlinesPrecedeTheBudget(t *testing.T) {
 	move := func(from, to string) ring.Configuration {
 		c := ring.Configuration{Epoch: 100}
