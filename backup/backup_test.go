@@ -141,6 +141,30 @@ func restored(t *testing.T, b *Bucket, m *Manifest) (got [testPartitions]map[str
 	if err != nil || done.Records != n || done.Partitions != testPartitions {
 		t.Fatalf("%+v, %v", done, err)
 	}
+	same(t, restoredByLayers(t, b, m), got)
+	return got
+}
+
+// restoredByLayers returns the first state that RestoreLayers reports of each key.
+func restoredByLayers(t *testing.T, b *Bucket, m *Manifest) (got [testPartitions]map[string]string) {
+	t.Helper()
+	for p := range got {
+		got[p] = map[string]string{}
+	}
+	seen := map[string]bool{}
+	sink := func(_ context.Context, p int, items []Item) error {
+		for _, it := range items {
+			id := fmt.Sprint(p, " ", string(it.Key))
+			if !seen[id] && it.Value != nil {
+				got[p][string(it.Key)] = string(it.Value)
+			}
+			seen[id] = true
+		}
+		return nil
+	}
+	if err := RestoreLayers(t.Context(), b, m, func(int) bool { return true }, sink); err != nil {
+		t.Fatal(err)
+	}
 	return got
 }
 

@@ -49,6 +49,7 @@ func (e packError) Unwrap() error { return e.error }
 
 // read visits the rows of a table, newest layer first, and calls endFrame after each frame. A frame is checked before
 // its rows are visited. Keys in newer count as superseded; read adds those of all but the oldest layer of each leaf.
+// If newer is nil, no row counts as superseded.
 // If skip is not nil, read continues after a damaged frame, and calls skip for each of its leaves.
 func (t *table) read(
 	ctx context.Context, b *Bucket, newer keySet, visit func(row), endFrame func() error,
@@ -85,7 +86,7 @@ func (t *table) read(
 				if r.size -= len(rest); f.layer > 0 && len(r.Key) == 0 {
 					r.Key, r.Value, r.removed = r.Value, nil, true
 				}
-				if r.superseded = newer.has(r.Key); !r.superseded && !p.oldest {
+				if r.superseded = newer.has(r.Key); !r.superseded && !p.oldest && newer != nil {
 					newer.add(r.Key)
 				}
 				visit(r)

@@ -30,6 +30,19 @@ type Restored struct {
 // out, and told in Faults: nothing of a damaged frame comes to sink. Bringing records back twice must do no harm in sink: what fails is
 // begun again, partition by partition.
 func Restore(ctx context.Context, b *Bucket, m *Manifest, want func(partition int) bool, partial bool, sink Sink) (done Restored, err error) {
+	return restoreEach(ctx, b, m, want, partial, false, sink)
+}
+
+// RestoreLayers is Restore for a sink that resolves layers itself. It passes on every stored state of a key, the newest
+// first, with a nil Value for a removal. Unlike Restore, it keeps no memory for each key of the upper layers.
+func RestoreLayers(ctx context.Context, b *Bucket, m *Manifest, want func(partition int) bool, sink Sink) error {
+	_, err := restoreEach(ctx, b, m, want, false, true, sink)
+	return err
+}
+
+func restoreEach(
+	ctx context.Context, b *Bucket, m *Manifest, want func(int) bool, partial, allLayers bool, sink Sink,
+) (done Restored, err error) {
 	if b, err = b.reader(m); err != nil {
 		return done, err
 	}
@@ -50,7 +63,7 @@ func Restore(ctx context.Context, b *Bucket, m *Manifest, want func(partition in
 	}
 	err = sideBySide(ctx, len(wanted), func(ctx context.Context, i int) error {
 		e := wanted[i]
-		n, fetched, err := e.restore(ctx, b, m.Leaves, inTurn)
+		n, fetched, err := e.restore(ctx, b, m.Leaves, allLayers, inTurn)
 		counting.Lock()
 		defer counting.Unlock()
 		done.Records, done.Fetched = done.Records+n.records, done.Fetched+fetched
@@ -100,7 +113,9 @@ type counted struct {
 	refused        bool // by sink
 }
 
-func (e Entry) restore(ctx context.Context, b *Bucket, leaves int, sink Sink) (n counted, fetched int64, err error) {
+func (e Entry) restore(
+	ctx context.Context, b *Bucket, leaves int, allLayers bool, sink Sink,
+) (n counted, fetched int64, err error) {
 	if e.Unavailable != "" {
 		return n, 0, e.errUnavailable()
 	}
@@ -108,9 +123,14 @@ func (e Entry) restore(ctx context.Context, b *Bucket, leaves int, sink Sink) (n
 	if err != nil {
 		return n, e.tableBytes(), err
 	}
+	newer, expected := keySet{}, e.Records
+	if allLayers {
+		records, stored := t.rows()
+		newer, expected = nil, e.Records+stored-records
+	}
 	var items []Item
-	fetched, err = t.read(ctx, b, keySet{}, func(r row) {
-		if !r.removed && !r.superseded {
+	fetched, err = t.read(ctx, b, newer, func(r row) {
+		if allLayers || !r.removed && !r.superseded {
 			items = append(items, r.Item)
 			n.records++
 			n.bytes += int64(len(r.Key) + len(r.Value))
@@ -125,8 +145,8 @@ func (e Entry) restore(ctx context.Context, b *Bucket, leaves int, sink Sink) (n
 	if fetched += e.tableBytes(); err != nil {
 		return n, fetched, err
 	}
-	if n.records != e.Records {
-		return n, fetched, fmt.Errorf("%w: %d records instead of %d", ErrDamaged, n.records, e.Records)
+	if n.records != expected {
+		return n, fetched, fmt.Errorf("%w: %d records instead of %d", ErrDamaged, n.records, expected)
 	}
 	return n, fetched, nil
 }

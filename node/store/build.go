@@ -50,6 +50,7 @@ type Build struct {
 type streamBlobs struct {
 	mu      sync.Mutex
 	writers []*blobWriter // one for each stream, until the table has their files
+	scratch []*Scratch    // closed by Discard, unless their users have
 }
 
 // Build begins to build a table. It is nil if that cannot be done: there are records already, or the table is of another kind. Until Finish has returned nobody else
@@ -153,6 +154,9 @@ func (s *Stream) write() error {
 
 // Discard gives up what was built.
 func (b *Build) Discard() {
+	for _, f := range b.scratch {
+		_ = f.Close()
+	}
 	if b.w != nil {
 		b.w.Cancel()
 	}

@@ -1,10 +1,7 @@
 package bootstrap
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"errors"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -28,40 +25,35 @@ const (
 // unit is a group of snapshot partitions that must be sorted together, because they map to the same new partitions.
 type unit struct {
 	partitions []int
-	bytes      int64
-}
-
-type row struct {
-	p        ring.Partition
-	key, enc []byte
+	memory     int64 // for sorting
+	large      bool  // it is not expected to fit into memory
 }
 
 // sortBudget bounds the memory for sorting. It stands in for the record cache, which is empty during the load.
 func sortBudget(cacheBytes int64) int64 { return min(max(cacheBytes, 64<<20), 256<<20) }
 
-// unitsOf groups the wanted partitions of m. It marks as remaining those whose unit exceeds budget.
-func unitsOf(m *backup.Manifest, wanted []bool, partitions int, budget int64) (units []unit, remaining []bool) {
-	remaining = make([]bool, m.Partitions)
+// sortBytesOf estimates the memory in which a partition is sorted without a scratch file.
+func sortBytesOf(e backup.Entry) int64 { return e.Bytes + e.Bytes/8 + e.Records*rowBytes }
+
+// unitsOf groups the wanted partitions of m, and assigns each unit its part of budget.
+func unitsOf(m *backup.Manifest, wanted []bool, partitions int, budget int64) (units []unit) {
 	count := min(m.Partitions, partitions)
 	for u := range count {
 		from, end := overlap(u, count, m.Partitions)
 		var x unit
 		for p := from; p < end; p++ {
 			if wanted[p] {
-				x.partitions, x.bytes = append(x.partitions, p), x.bytes+m.Entries[p].Bytes
+				x.partitions, x.memory = append(x.partitions, p), x.memory+sortBytesOf(m.Entries[p])
 			}
 		}
-		switch {
-		case len(x.partitions) == 0:
-		case x.bytes > budget:
-			for _, p := range x.partitions {
-				remaining[p] = true
-			}
-		default:
+		if x.large = x.memory > budget; x.large {
+			x.memory = budget / maxStreams
+		}
+		if len(x.partitions) > 0 {
 			units = append(units, x)
 		}
 	}
-	return units, remaining
+	return units
 }
 
 // bulkLoad writes records straight into sorted tables, bypassing the commit log. It returns the snapshot partitions
@@ -76,9 +68,8 @@ func (a *attempt) bulkLoad(ctx context.Context, m *backup.Manifest, wanted []boo
 	}
 	// The heap is nearly all buffers and no client is served, so frequent collection cheaply lowers the peak.
 	defer debug.SetGCPercent(debug.SetGCPercent(25))
-	budget := sortBudget(a.CacheBytes)
-	units, remaining := unitsOf(m, wanted, len(a.Initial), budget)
-	b := &bulk{attempt: a, manifest: m, build: build, memory: semaphore.NewWeighted(budget), remaining: remaining}
+	units, remaining := unitsOf(m, wanted, len(a.Initial), a.sortBytes), make([]bool, m.Partitions)
+	b := &bulk{attempt: a, manifest: m, build: build, memory: semaphore.NewWeighted(a.sortBytes), remaining: remaining}
 	group, ctx := errgroup.WithContext(ctx)
 	streams := max(1, min(runtime.GOMAXPROCS(0), maxStreams, len(units)))
 	for s := range streams {
@@ -105,21 +96,21 @@ type bulk struct {
 	remaining []bool // each element is written only by the reader of its unit
 }
 
-// download is a unit that is being read. A failed read delivers no rows.
+// download is a unit that is being read. A failed read delivers nil.
 type download struct {
-	rows     chan []row
+	rows     chan *sorter
 	reserved int64
 }
 
 func (b *bulk) startDownloads(ctx context.Context, group *errgroup.Group, units []unit, queue chan<- download) error {
 	defer close(queue)
 	for _, u := range units {
-		if err := b.memory.Acquire(ctx, u.bytes); err != nil {
+		if err := b.memory.Acquire(ctx, u.memory); err != nil {
 			return err
 		}
-		d := download{rows: make(chan []row, 1), reserved: u.bytes}
+		d := download{rows: make(chan *sorter, 1), reserved: u.memory}
 		group.Go(func() error {
-			rows, err := b.readSorted(ctx, u)
+			rows, err := b.read(ctx, u)
 			d.rows <- rows
 			return err
 		})
@@ -133,13 +124,18 @@ func (b *bulk) startDownloads(ctx context.Context, group *errgroup.Group, units 
 }
 
 func (b *bulk) writeStream(ctx context.Context, stream *store.Stream, queue <-chan download) error {
+	put := func(r row) error {
+		b.records.Add(1)
+		b.bytes.Add(int64(len(r.key) + len(r.enc)))
+		return stream.Put(r.p, r.key, r.enc)
+	}
 	for d := range queue {
-		for _, r := range <-d.rows {
-			if err := stream.Put(r.p, r.key, r.enc); err != nil {
+		if rows := <-d.rows; rows != nil {
+			err := rows.drain(ctx, put)
+			b.spilled.Add(rows.size)
+			if rows.close(); err != nil {
 				return err
 			}
-			b.records.Add(1)
-			b.bytes.Add(int64(len(r.key) + len(r.enc)))
 		}
 		if err := ctx.Err(); err != nil {
 			return err
@@ -156,37 +152,73 @@ func (b *bulk) eligible(enc []byte) bool {
 	return b.build.Fits(len(enc)) && b.Staged(stamp.Ticks()) && stamp.Time().Sub(b.Wall()) <= replica.MaxLead
 }
 
-// readSorted returns the eligible records of u in table order, and marks partitions with others as remaining.
-func (b *bulk) readSorted(ctx context.Context, u unit) (rows []row, err error) {
-	want := func(p int) bool { return slices.Contains(u.partitions, p) }
-	err = b.plain.Read(ctx, b.manifest, want, func(_ context.Context, source int, items []backup.Item) error {
+// read returns the eligible records of u, and marks partitions with others as remaining.
+func (b *bulk) read(ctx context.Context, u unit) (*sorter, error) {
+	read, rows := b.plain.Read, &sorter{limit: u.memory, create: b.newScratch}
+	layered := func(p int) bool { return b.manifest.Entries[p].Layers > 1 }
+	// Read would keep every key of the upper layers in memory.
+	if r, ok := b.plain.(layerReader); ok && u.large && slices.ContainsFunc(u.partitions, layered) {
+		read, rows.layered = r.ReadLayers, true
+	}
+	sink := func(_ context.Context, source int, items []backup.Item) error {
 		for _, item := range items {
-			switch p, _, enc, err := b.admit(item.Key, item.Value); {
-			case err != nil:
+			if err := b.add(rows, source, item); err != nil {
 				return err
-			case enc == nil:
-			case b.eligible(enc):
-				rows = append(rows, row{p, item.Key, enc})
-			default:
-				b.remaining[source] = true
 			}
 		}
 		return nil
-	})
+	}
+	var err error
+	for todo := u.partitions; len(todo) > 0 && err == nil; {
+		batch := b.batch(todo, u.memory)
+		err = read(ctx, b.manifest, func(p int) bool { return slices.Contains(batch, p) }, sink)
+		todo = todo[len(batch):]
+	}
+	if err == nil {
+		rows.sort()
+		return rows, nil
+	}
+	rows.close()
 	if b.damage != nil && backup.IsDamage(err) { // one pass over the log then rebuilds all damaged partitions
 		for _, p := range u.partitions {
 			b.remaining[p] = true
 		}
 		return nil, nil
 	}
-	if err != nil {
-		return nil, err
-	}
-	slices.SortFunc(rows, func(x, y row) int { return cmp.Or(cmp.Compare(x.p, y.p), bytes.Compare(x.key, y.key)) })
-	for i := 1; i < len(rows); i++ {
-		if bytes.Equal(rows[i].key, rows[i-1].key) {
-			return nil, errors.New("the snapshot contains a duplicate key")
+	return nil, err
+}
+
+// batch returns the first partitions, at least one, whose concurrent downloads cannot take more than memory.
+func (b *bulk) batch(partitions []int, memory int64) []int {
+	for i, p := range partitions {
+		if memory -= b.manifest.Entries[p].Bytes; memory < 0 {
+			return partitions[:max(i, 1)]
 		}
 	}
-	return rows, nil
+	return partitions
 }
+
+// add passes what this node stores for item to rows.
+func (b *bulk) add(rows *sorter, source int, item backup.Item) error {
+	if removal := rows.layered && item.Value == nil; !removal {
+		switch p, _, enc, err := b.admit(item.Key, item.Value); {
+		case err != nil:
+			return err
+		case enc == nil:
+		case b.eligible(enc):
+			return rows.add(p, item.Key, enc)
+		default:
+			b.remaining[source] = true
+		}
+	}
+	if !rows.layered {
+		return nil
+	}
+	// A state that is not stored must still hide the key's older states.
+	if p := ring.PartitionOf(ring.Hash(item.Key), len(b.Initial)); b.holds(p) {
+		return rows.add(p, item.Key, nil)
+	}
+	return nil
+}
+
+func (b *bulk) newScratch() (scratch, error) { return b.build.Scratch() }

@@ -46,6 +46,8 @@ type testNode struct {
 	replica *replica.Replica
 	bucket  *backup.Bucket
 	stop    func()
+
+	replicaOptions replica.Options
 }
 
 func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node) *testNode {
@@ -71,13 +73,14 @@ func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node)
 	t.Cleanup(stop)
 	table, err := placement.New(f, placement.Configurations(f), nil)
 	check(t, err)
-	r := replica.New(replica.Options{
+	options := replica.Options{
 		Self: "a", Storage: s, Journal: s, Fence: fence, Configurations: table, Partitions: partitions,
 		PromiseSlots: 1024, Wall: time.Now, Logger: discard,
 		Refused: func(err error) bool { return errors.Is(err, store.ErrBusy) },
 		NoRoom:  func(err error) bool { return errors.Is(err, store.ErrFull) },
-	})
-	return &testNode{store: s, replica: r, bucket: b, stop: stop, Options: Options{
+	}
+	r := replica.New(options)
+	return &testNode{store: s, replica: r, replicaOptions: options, bucket: b, stop: stop, Options: Options{
 		Self: "a", Founding: f, Table: table, Replica: r, Meta: s, Logger: discard,
 		Build: s.Build, Staged: fence.Staged,
 		Snapshots: FromBucket(func(context.Context) (*backup.Bucket, error) { return b, nil }, func() {}, testCluster),
@@ -123,7 +126,7 @@ func (n *testNode) snapshot(t testing.TB, clusterID, name string) int64 {
 	done, err := backup.New(backup.Options{
 		Bucket: n.bucket, Cluster: clusterID, Node: "a", Partitions: n.Founding.Partitions, Leaves: archive.Leaves,
 		Source:   archive.Source{Replica: repairer, Quorum: n.Founding.Quorum},
-		Patience: time.Hour, Look: 10 * time.Millisecond, Logger: discard,
+		Patience: time.Hour, Look: 10 * time.Millisecond, Logger: discard, Layered: func() bool { return true },
 	}).Take(t.Context(), name, func(int) time.Duration { return 0 })
 	check(t, err)
 	return done.Bytes

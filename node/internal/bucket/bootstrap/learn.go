@@ -32,12 +32,16 @@ func (a *attempt) admit(key, enc []byte) (p ring.Partition, hash uint64, stored 
 	}
 	hash = ring.Hash(key)
 	p = ring.PartitionOf(hash, len(a.Initial))
-	if !a.Initial[p].Has(a.Self) || !a.Table.Configuration(p).Has(a.Self) {
+	if !a.holds(p) {
 		return 0, 0, nil, nil
 	}
 	a.inherited.resetEra(key, enc)
 	record.Reballot(key, enc, record.Ballot{Epoch: a.Initial[p].Epoch, Stamp: record.PeekBallot(enc).Stamp})
 	return p, hash, enc, nil
+}
+
+func (a *attempt) holds(p ring.Partition) bool {
+	return a.Initial[p].Has(a.Self) && a.Table.Configuration(p).Has(a.Self)
 }
 
 // learnAll writes the wanted snapshot partitions through the replica, and waits until they are durable.

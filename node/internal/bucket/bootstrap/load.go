@@ -141,6 +141,8 @@ type attempt struct {
 	writeErr       atomic.Pointer[error]
 	resumed        bool
 	inherited      inheritance
+	sortBytes      int64        // memory for the bulk load's sorting
+	spilled        atomic.Int64 // bytes that the sorting has written to scratch files
 
 	plain  Snapshots   // without rebuilding
 	damage *rebuilding // nil without a Quarantine
@@ -161,6 +163,7 @@ func newAttempt(o Options) *attempt {
 		o.Progress = func(string) {}
 	}
 	a := &attempt{Options: o, plain: o.Snapshots, inFlight: semaphore.NewWeighted(maxInFlightBytes)}
+	a.sortBytes = sortBudget(o.CacheBytes)
 	if o.Quarantine != nil {
 		a.damage = &rebuilding{Snapshots: o.Snapshots, q: o.Quarantine, without: o.Without, lost: map[int]error{}}
 		a.Snapshots = a.damage
@@ -213,7 +216,8 @@ func (a *attempt) run(ctx context.Context) error {
 	}
 	a.lost, a.cause = a.lostPartitions(m)
 	a.Logger.Info("snapshot loaded", "snapshot", a.Founding.Snapshot, "records", a.records.Load(),
-		"bytes", a.bytes.Load(), "took", time.Since(started).Round(time.Millisecond).String())
+		"bytes", a.bytes.Load(), "spilled_bytes", a.spilled.Load(),
+		"took", time.Since(started).Round(time.Millisecond).String())
 	return nil
 }
 

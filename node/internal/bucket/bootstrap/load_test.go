@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"kai/backup"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/record"
@@ -34,20 +32,6 @@ func TestOverlap(t *testing.T) {
 					t.Fatalf("%d of %d: partition %d is not within %d to %d", now, of, p, from, end)
 				}
 			}
-		}
-	}
-}
-
-// A partition too large to sort in a small cache's memory is loaded record by record.
-func TestBuildFitsASmallCache(t *testing.T) {
-	m := &backup.Manifest{Begin: backup.Begin{Partitions: 4},
-		Entries: []backup.Entry{{Bytes: 100 << 20}, {Bytes: 20 << 20}, {Bytes: 20 << 20}, {Bytes: 0}}}
-	all := []bool{true, true, true, true}
-	for cache, want := range map[int64][]bool{
-		32 << 20: {true, false, false, false}, 256 << 20: {false, false, false, false},
-	} {
-		if _, left := unitsOf(m, all, 4, sortBudget(cache)); !slices.Equal(left, want) {
-			t.Errorf("with a cache of %d MiB, partitions left: %v", cache>>20, left)
 		}
 	}
 }
