@@ -4,3 +4,5 @@ package store
 
 // mapPages has none: the heap does.
 func mapPages(*arena, int64) []byte { return nil }
+
+func releasePages([]byte, int, int) {}

@@ -15,7 +15,7 @@ import (
 type cache struct {
 	index  *index[where] // the shard's: places in the cache are in units of 8 bytes, counted through all blocks
 	memory *arena
-	blocks [][]byte // allocated when first needed
+	blocks [][]byte // those in use, up to its capacity; allocated by newShards or when first needed
 	sizes  []int    // used bytes of each
 	block  int      // length of a block; 0: no cache
 	head   int      // block being filled

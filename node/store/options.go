@@ -43,6 +43,9 @@ type Options struct {
 	MaxRecordBytes int
 	// CacheBytes of memory for the record cache; 0: none. Its index comes on top (some 30 bytes a record).
 	CacheBytes int64
+	// IndexBytes of the table's indexes and filters are kept in memory, once the table has outgrown the page cache.
+	// What they take is deducted from CacheBytes, of which it should be a part; 0: none.
+	IndexBytes int64
 	// OverlayBytes bounds the log entries that are committed but not yet in the table; default
 	// 64 MiB. More memory, longer replay after a crash, fewer writes to the table when keys repeat.
 	// Commits wait while it and the headroom are full.
@@ -63,7 +66,7 @@ type Options struct {
 	ReserveBytes int64
 
 	// TableMemoryBytes sizes Badger's memtables and table builders, which live on the Go heap; default 256 MiB, at
-	// least MinTableMemoryBytes. Indexes and filters are mapped files, which the kernel can evict.
+	// least MinTableMemoryBytes.
 	TableMemoryBytes int64
 	// MemTableBytes and MemTables are Badger's; default 4 to 16 MiB, by TableMemoryBytes, and 2.
 	MemTableBytes int64
@@ -128,6 +131,9 @@ func (o *Options) fill() error {
 	def(&o.chunkBytes, int(min(1<<20, max(o.OverlayBytes/32, 4<<10))))
 	return nil
 }
+
+// cachedTableBytes is the size up to which the table is assumed to fit into the page cache.
+func (o *Options) cachedTableBytes() int64 { return o.TableMemoryBytes / 2 }
 
 // lastReserve is the free space below which purges, too, are refused.
 func (o *Options) lastReserve() int64 { return o.ReserveBytes / 4 * 3 }

@@ -42,6 +42,7 @@ func newShards(cacheBytes int64, memory *arena) []shard {
 		sh.twins = map[string]ref{}
 		sh.cache.init(&sh.index, memory, cacheBytes/numShards)
 	}
+	layOutCache(shards, memory)
 	return shards
 }
 

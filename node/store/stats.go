@@ -33,6 +33,9 @@ type Stats struct {
 	OverlayBytes, Segments int64
 	// BlobBytes are in blob files, BlobGarbage of them awaiting collection. The collector has copied BlobMoved.
 	BlobBytes, BlobGarbage, BlobMoved int64
+	// IndexBytes is the size of the table's indexes and filters. ResidentIndexBytes of them are kept in memory, and
+	// LockedIndexBytes of those are locked there.
+	IndexBytes, ResidentIndexBytes, LockedIndexBytes int64
 	// Full and Failed: why Put refuses, if it does.
 	Full, Failed bool
 	// ShortOfFiles is set while the table is not written because the process has too few file descriptors left.
@@ -43,6 +46,7 @@ type counts struct {
 	puts, refused, batches, syncs, logBytes, syncNanos atomic.Int64
 	applied, stalls, applyNanos                        atomic.Int64
 	damaged                                            atomic.Int64
+	indexBytes, residentIndexBytes, lockedIndexBytes   atomic.Int64
 	syncBuckets                                        [len(SyncBounds) + 1]atomic.Int64
 	purges, purged                                     atomic.Int64 // committed; no longer in the overlay
 	began                                              atomic.Int64 // since when a commit waits for the disk, by Store.age; 0: none does
@@ -112,6 +116,8 @@ func (s *Store) Stats() Stats {
 		Waiting: s.waiting(), Corrupt: c.damaged.Load(), Full: s.noSpace.Load(), Failed: s.failed() != nil,
 	}
 	st.BlobBytes, st.BlobGarbage = s.blobs.usage()
+	st.IndexBytes, st.ResidentIndexBytes = c.indexBytes.Load(), c.residentIndexBytes.Load()
+	st.LockedIndexBytes = c.lockedIndexBytes.Load()
 	st.ShortOfFiles = s.opts.fds.isShort()
 	st.BlobMoved = s.blobs.moved.Load()
 	for i := range c.syncBuckets {

@@ -54,6 +54,7 @@ type Store struct {
 	blobs  *blobs                       // reads and writes the table's records
 	owned  []interface{ Close() error } // what Close must close: only what Open opened
 	shards []shard
+	loan   cacheLoan
 	window window
 	chunks chunks
 
@@ -188,7 +189,7 @@ func (s *Store) open() error {
 	s.blobs = newBlobs(blobDisk, s.table, &s.opts)
 	s.owned = append([]interface{ Close() error }{s.blobs}, s.owned...)
 	s.chunks = chunks{arena: memory, size: s.opts.chunkBytes}
-	s.shards = newShards(s.opts.CacheBytes, memory)
+	s.shards, s.loan = newShards(s.opts.CacheBytes, memory), cacheLoan{memory: memory}
 	s.window = newWindow(s.opts)
 	s.tail.init(s)
 	return s.recover()
@@ -216,6 +217,7 @@ func (s *Store) Run(ctx context.Context) error {
 	keeper.Go(func() { s.collectLoop(stopKeep) })
 	s.verifying.Go(func() { s.verifyLoop(stopKeep) })
 	s.verifying.Go(func() { s.reclaimLoop(stopKeep) })
+	s.verifying.Go(func() { s.indexLoop(stopKeep) })
 	s.commitLoop(ctx.Done()) // returns with the tail closed and empty
 	close(impatient)
 	close(stopApply)

@@ -233,7 +233,7 @@ func (t *BadgerTable) Get(dst, key []byte) (value []byte, found bool, err error)
 	if t.closed.Load() {
 		return dst, false, ErrClosed
 	}
-	db.loadBlocks(key, t.opts.TableMemoryBytes/2)
+	db.loadBlocks(key, t.opts.cachedTableBytes())
 	view := db.view()
 	defer view.release()
 	txn := view.txn

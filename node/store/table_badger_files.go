@@ -41,16 +41,21 @@ func checkFiles(dir string, bo badger.Options, check func(*table.Table) error) e
 
 // tableFiles are the names of all table files in dir, by Badger's manifest.
 func tableFiles(dir string, bo badger.Options) (names []string, err error) {
-	f, err := os.Open(filepath.Join(dir, badger.ManifestFilename))
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	manifest, _, err := badger.ReplayManifestFile(f, bo.ExternalMagicVersion, bo)
+	manifest, err := readManifest(dir, bo)
 	for id := range manifest.Tables {
 		names = append(names, table.NewFilename(id, dir))
 	}
 	return names, err
+}
+
+func readManifest(dir string, bo badger.Options) (badger.Manifest, error) {
+	f, err := os.Open(filepath.Join(dir, badger.ManifestFilename))
+	if err != nil {
+		return badger.Manifest{}, err
+	}
+	defer f.Close()
+	manifest, _, err := badger.ReplayManifestFile(f, bo.ExternalMagicVersion, bo)
+	return manifest, err
 }
 
 // checkAfterCrash reads all table files if the last process ended in Badger. It comes before Badger opens, whose compactions begin at once.

@@ -36,7 +36,7 @@ func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Opt
 	overlay, headroom, queue := budget.Store()
 	return store.Options{
 		Interval:   cfg.Durability == config.DurabilityInterval,
-		CacheBytes: budget.Cache, TableMemoryBytes: budget.Table,
+		CacheBytes: budget.Cache, IndexBytes: budget.Index, TableMemoryBytes: budget.Table,
 		OverlayBytes: overlay, HeadroomBytes: headroom, QueueBytes: queue,
 		// A replica must hold what any node accepts, whatever its own KAI_MAX_VALUE_BYTES is.
 		MaxRecordBytes: config.ValueLimit + record.Overhead,

@@ -25,6 +25,8 @@ type Budget struct {
 
 	// Cache and WriteBuffer lie outside the Go heap. An eighth of Limit is left to the kernel for mapped files.
 	Cache, WriteBuffer int64
+	// Index is the part of Cache that the table's indexes and filters may take as they grow.
+	Index int64
 	// Heap is the Go heap's soft limit. It includes the cache's index and all that follows.
 	Heap int64
 	// Table is for Badger's memtables and compactions.
@@ -54,6 +56,7 @@ func newBudget(root string, asked, cache int64) Budget {
 	} else {
 		buffer = clamp(cache/2, 64<<20, 256<<20)
 	}
+	b.Index = b.Cache / 2
 	b.WriteBuffer = clamp(limit/8, 16<<20, buffer) / 8 * 11
 
 	b.Requests, b.Replies, b.Background = limit/16, limit/32, limit/16
@@ -125,6 +128,7 @@ func (b Budget) DivideBackground(continuous bool) BackgroundShares {
 // Shares emits the parts of the budget by name. cache, write_buffer and heap add up to seven eighths of the limit.
 func (b Budget) Shares(emit func(name string, bytes int64)) {
 	emit("cache", b.Cache)
+	emit("index", b.Index)
 	emit("write_buffer", b.WriteBuffer)
 	emit("heap", b.Heap)
 	emit("table", b.Table)

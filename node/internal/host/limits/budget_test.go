@@ -69,8 +69,8 @@ func TestSharesFitTheLimit(t *testing.T) {
 			t.Fatalf("does not fit: %+v", b)
 		}
 	}
-	if b := newBudget(root, 1<<30, DeriveCache); b.Cache != 256*mib {
-		t.Errorf("the cache in 1 GiB has %d MiB", b.Cache/mib)
+	if b := newBudget(root, 1<<30, DeriveCache); b.Cache != 256*mib || b.Index != 128*mib {
+		t.Errorf("the cache in 1 GiB has %d MiB, of which indexes may take %d", b.Cache/mib, b.Index/mib)
 	}
 }
 

@@ -56,8 +56,8 @@ var metrics = []metric{
 		help: "Limit of kai_admission_bytes. For writes and reads it shrinks when latency rises."},
 	{name: "memory_limit_bytes", kind: gauge, help: "KAI_MEMORY_LIMIT, or the limit derived in its place."},
 	{name: "memory_budget_bytes", kind: gauge, labels: []string{"part"},
-		help: "Parts of the memory budget: cache, write_buffer and heap; within the heap table, requests, replies, " +
-			"background and link_queue."},
+		help: "Parts of the memory budget: cache, write_buffer and heap; within the cache index; within the heap " +
+			"table, requests, replies, background and link_queue."},
 
 	{name: "gets_total", stat: "gets", kind: counter, help: "Keys read through this node as a coordinator."},
 	{name: "mutations_total", stat: "mutations", kind: counter, help: "Mutations that clients sent to this node."},
@@ -232,6 +232,12 @@ var metrics = []metric{
 		help: "Bytes of overwritten and deleted values in blob files."},
 	{name: "store_blob_moved_bytes_total", stat: "store_blob_moved_bytes", kind: counter,
 		help: "Bytes of live values copied to reclaim blob files."},
+	{name: "store_index_bytes", stat: "store_index_bytes", kind: gauge,
+		help: "Size of the table's indexes and filters."},
+	{name: "store_index_resident_bytes", stat: "store_index_resident_bytes", kind: gauge,
+		help: "Indexes and filters kept in memory at the record cache's expense; 0 while the table is small."},
+	{name: "store_index_locked_bytes", stat: "store_index_locked_bytes", kind: gauge,
+		help: "Resident indexes and filters that are locked in memory, as far as ulimit -l allows."},
 	{name: "store_level_bytes", kind: gauge, labels: []string{"level"},
 		help: "Size of a level of the table (Badger)."},
 	{name: "store_level_files", kind: gauge, labels: []string{"level"}, help: "Files in a level of the table."},

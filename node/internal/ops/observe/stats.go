@@ -132,5 +132,8 @@ func measureStore(s store.Stats, emit func(name string, v uint64)) {
 	emit("store_blob_bytes", uint64(s.BlobBytes))
 	emit("store_blob_garbage_bytes", uint64(s.BlobGarbage))
 	emit("store_blob_moved_bytes", uint64(s.BlobMoved))
+	emit("store_index_bytes", uint64(s.IndexBytes))
+	emit("store_index_resident_bytes", uint64(s.ResidentIndexBytes))
+	emit("store_index_locked_bytes", uint64(s.LockedIndexBytes))
 	emit("store_segments", uint64(s.Segments))
 }

@@ -1,0 +1,203 @@
+package store
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/table"
+	"github.com/dgraph-io/ristretto/v2/z"
+	"golang.org/x/sys/unix"
+
+	"kai/node/internal/lograte"
+)
+
+// maxResidentFiles keeps these mappings, blockLoader's and Badger's below Linux's default limit of 65,530.
+const maxResidentFiles = 12_000
+
+// indexKeeper keeps the indexes and filters of Badger's table files in memory. Badger reads them from its mappings of
+// the files, so they share their pages with the keeper's mappings. It is for one goroutine.
+type indexKeeper struct {
+	store *Store
+	table *BadgerTable
+	lock  func(pages []byte) bool
+
+	manifest fs.FileInfo  // that files is complete for, or nil
+	files    []*indexFile // upper levels first
+	warnings lograte.Limiter
+}
+
+// indexFile is a table file, of which the pages from start on hold the index and the filter.
+type indexFile struct {
+	name        string
+	level       uint8
+	start, size int64
+	pages       []byte // nil unless it is kept
+	locked      bool
+}
+
+func (f *indexFile) bytes() int64 { return f.size - f.start }
+
+// indexLoop runs an indexKeeper, for at most a tenth of the time.
+func (s *Store) indexLoop(stop <-chan struct{}) {
+	t, ok := s.table.(*BadgerTable)
+	if !ok {
+		return
+	}
+	k := &indexKeeper{store: s, table: t, lock: lockPages}
+	defer k.close()
+	for {
+		began := time.Now()
+		k.pass(stop)
+		select {
+		case <-time.After(max(minListInterval, 10*time.Since(began))):
+		case <-s.abort:
+			return
+		case <-stop:
+			return
+		}
+	}
+}
+
+// pass follows the changes of the table, and touches the indexes that are not locked.
+func (k *indexKeeper) pass(stop <-chan struct{}) {
+	k.list()
+	kept, keptBytes, all := k.choose()
+	for _, f := range k.files[kept:] {
+		f.unmap()
+	}
+	k.store.lendCache(keptBytes)
+	var resident, locked int64
+	for _, f := range k.files[:kept] {
+		select {
+		case <-stop:
+			return
+		default:
+		}
+		if f.pages == nil && f.mapIndex() != nil {
+			continue // it was compacted, or the next pass succeeds
+		}
+		if !f.locked {
+			touchPages(f.pages)
+			f.locked = k.lock(f.pages)
+		}
+		if resident += f.bytes(); f.locked {
+			locked += f.bytes()
+		}
+	}
+	c := &k.store.counts
+	c.indexBytes.Store(all)
+	c.residentIndexBytes.Store(resident)
+	c.lockedIndexBytes.Store(locked)
+}
+
+// choose returns how many of the first files are to be kept, the size of their indexes, and that of all indexes.
+func (k *indexKeeper) choose() (kept int, keptBytes, all int64) {
+	o, size := &k.store.opts, int64(0)
+	for i, f := range k.files {
+		if size, all = size+f.size, all+f.bytes(); all <= o.IndexBytes && i < maxResidentFiles {
+			kept, keptBytes = i+1, all
+		}
+	}
+	if size <= o.cachedTableBytes() {
+		return 0, 0, all
+	}
+	if o.IndexBytes > 0 && all > o.IndexBytes && k.warnings.Allow("share", 24*time.Hour) {
+		o.Logger.Warn("store_indexes_exceed_memory: some lookups will need several disk reads; "+
+			"raise KAI_MEMORY_LIMIT or KAI_CACHE_BYTES, or add nodes", "index_bytes", all, "share_bytes", o.IndexBytes)
+	}
+	return kept, keptBytes, all
+}
+
+// list updates files if the manifest has changed. It leaves errors to lookups and the daily check. Badger's own list
+// would fault in every index, with read-ahead and under a lock.
+func (k *indexKeeper) list() {
+	db := k.table.current.Load()
+	info, err := os.Stat(filepath.Join(db.dir, badger.ManifestFilename))
+	if old := k.manifest; err != nil ||
+		old != nil && os.SameFile(old, info) && old.Size() == info.Size() && old.ModTime().Equal(info.ModTime()) {
+		return
+	}
+	manifest, err := readManifest(db.dir, db.Opts())
+	if err != nil {
+		return
+	}
+	old := make(map[string]*indexFile, len(k.files))
+	for _, f := range k.files {
+		old[f.name] = f
+	}
+	k.manifest, k.files = info, nil
+	for id, t := range manifest.Tables {
+		name := table.NewFilename(id, db.dir)
+		f := old[name]
+		if delete(old, name); f == nil {
+			if f = (&indexFile{name: name}); f.findIndex() != nil {
+				k.manifest = nil
+				continue
+			}
+		}
+		f.level, k.files = t.Level, append(k.files, f)
+	}
+	for _, f := range old {
+		f.unmap()
+	}
+	slices.SortFunc(k.files, func(a, b *indexFile) int {
+		return cmp.Or(cmp.Compare(a.level, b.level), cmp.Compare(a.name, b.name))
+	})
+}
+
+func (k *indexKeeper) close() {
+	for _, f := range k.files {
+		f.unmap()
+	}
+}
+
+// findIndex reads the end of the file: the index, its length, a checksum and its length.
+func (f *indexFile) findIndex() error {
+	file, err := os.Open(f.name)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	f.size, f.start = info.Size(), info.Size()
+	for range 2 {
+		var length [4]byte
+		if _, err := file.ReadAt(length[:], f.start-4); err != nil {
+			return err
+		}
+		if f.start -= 4 + int64(binary.BigEndian.Uint32(length[:])); f.start < 0 {
+			return errors.New("invalid table footer")
+		}
+	}
+	f.start &^= int64(os.Getpagesize() - 1)
+	return nil
+}
+
+func (f *indexFile) mapIndex() error {
+	file, err := os.Open(f.name)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }()
+	if f.pages, err = unix.Mmap(int(file.Fd()), f.start, int(f.bytes()), unix.PROT_READ, unix.MAP_SHARED); err == nil {
+		_ = z.Madvise(f.pages, false) // no read-ahead
+	}
+	return err
+}
+
+func (f *indexFile) unmap() {
+	if f.pages != nil {
+		_ = unix.Munmap(f.pages)
+	}
+	f.pages, f.locked = nil, false
+}
