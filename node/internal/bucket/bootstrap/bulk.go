@@ -2,6 +2,7 @@ package bootstrap
 
 import (
 	"context"
+	"math"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -70,6 +71,7 @@ func (a *attempt) bulkLoad(ctx context.Context, m *backup.Manifest, wanted []boo
 	defer debug.SetGCPercent(debug.SetGCPercent(25))
 	units, remaining := unitsOf(m, wanted, len(a.Initial), a.sortBytes), make([]bool, m.Partitions)
 	b := &bulk{attempt: a, manifest: m, build: build, memory: semaphore.NewWeighted(a.sortBytes), remaining: remaining}
+	b.builtBefore = make([]uint64, m.Partitions)
 	group, ctx := errgroup.WithContext(ctx)
 	streams := max(1, min(runtime.GOMAXPROCS(0), maxStreams, len(units)))
 	for s := range streams {
@@ -83,8 +85,10 @@ func (a *attempt) bulkLoad(ctx context.Context, m *backup.Manifest, wanted []boo
 	}
 	if err != nil {
 		build.Discard()
+		return nil, err
 	}
-	return remaining, err
+	a.built = b
+	return remaining, nil
 }
 
 // bulk is the shared state of one bulk load.
@@ -94,6 +98,13 @@ type bulk struct {
 	build     *store.Build
 	memory    *semaphore.Weighted
 	remaining []bool // each element is written only by the reader of its unit
+	// builtBefore has, for each snapshot partition, the ticks below which all records that fit were built.
+	builtBefore []uint64
+}
+
+// has reports whether an admitted record of a snapshot partition has certainly been built.
+func (b *bulk) has(source int, enc []byte) bool {
+	return b.build.Fits(len(enc)) && record.PeekBallot(enc).Stamp.Ticks() < b.builtBefore[source]
 }
 
 // download is a unit that is being read. A failed read delivers nil.
@@ -168,6 +179,9 @@ func (b *bulk) read(ctx context.Context, u unit) (*sorter, error) {
 		}
 		return nil
 	}
+	for _, p := range u.partitions {
+		b.builtBefore[p] = math.MaxUint64
+	}
 	var err error
 	for todo := u.partitions; len(todo) > 0 && err == nil; {
 		batch := b.batch(todo, u.memory)
@@ -181,7 +195,7 @@ func (b *bulk) read(ctx context.Context, u unit) (*sorter, error) {
 	rows.close()
 	if b.damage != nil && backup.IsDamage(err) { // one pass over the log then rebuilds all damaged partitions
 		for _, p := range u.partitions {
-			b.remaining[p] = true
+			b.remaining[p], b.builtBefore[p] = true, 0
 		}
 		return nil, nil
 	}
@@ -208,7 +222,9 @@ func (b *bulk) add(rows *sorter, source int, item backup.Item) error {
 		case b.eligible(enc):
 			return rows.add(p, item.Key, enc)
 		default:
-			b.remaining[source] = true
+			if b.remaining[source] = true; b.build.Fits(len(enc)) {
+				b.builtBefore[source] = min(b.builtBefore[source], record.PeekBallot(enc).Stamp.Ticks())
+			}
 		}
 	}
 	if !rows.layered {

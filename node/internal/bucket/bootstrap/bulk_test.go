@@ -142,3 +142,27 @@ func TestBulkLoadStartsOverAfterAFailedDownload(t *testing.T) {
 		}
 	}
 }
+
+// One record is too large for a table without blob files, and one is from a clock that was ahead.
+func TestOnlyIneligibleRecordsLeaveTheBulkPath(t *testing.T) {
+	source := newNode(t, newBucket(t), 1)
+	source.fill(t, 3000, 104)
+	source.fill(t, 1, 600_000)
+	key, ahead := []byte("ahead"), record.NewStamp(record.Ticks(time.Now().Add(time.Hour)), 1)
+	a := newAttempt(source.Options)
+	check(t, a.learn(t.Context(), key, encode(key, []byte("value"), ahead)))
+	check(t, a.wait())
+	source.snapshot(t, testCluster, "s")
+
+	n := newNode(t, source.bucket, 1)
+	replica := &countedReplica{Replica: n.replica}
+	n.Replica = replica
+	a = newAttempt(n.Options)
+	check(t, a.run(t.Context()))
+	if learned := replica.learned.Load(); learned != 2 || a.records.Load() != 3002 {
+		t.Errorf("%d records, %d through the replica", a.records.Load(), learned)
+	}
+	if !maps.Equal(n.contents(t), source.contents(t)) {
+		t.Error("the records differ from the source's")
+	}
+}

@@ -141,6 +141,7 @@ type attempt struct {
 	writeErr       atomic.Pointer[error]
 	resumed        bool
 	inherited      inheritance
+	built          *bulk        // the bulk load, once it is durable
 	sortBytes      int64        // memory for the bulk load's sorting
 	spilled        atomic.Int64 // bytes that the sorting has written to scratch files
 
