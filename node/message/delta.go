@@ -17,9 +17,10 @@ func (q *Request) Delta() Delta { return Delta{Since: q.Ballot.Stamp, Fence: q.N
 // SetDelta narrows a Transfer.
 func (q *Request) SetDelta(d Delta) { q.Ballot, q.Next = record.Ballot{Stamp: d.Since}, d.Fence }
 
-// Has reports whether d selects a record, of which enc holds at least the header.
+// Has reports whether d selects a record, of which enc holds at least the header. A write's ballot may have been
+// promised long before it, so its version counts too.
 func (d Delta) Has(enc []byte) bool {
-	return record.PeekBallot(enc).Stamp >= d.Since || d.Purgeable(enc)
+	return max(record.PeekBallot(enc).Stamp, record.PeekVersion(enc)) >= d.Since || d.Purgeable(enc)
 }
 
 // Purgeable reports whether the members may have purged a record of the snapshot: it was dead at that time, and the

@@ -20,3 +20,11 @@ func TestDeltaIsSentOnlyToNodesThatKnowIt(t *testing.T) {
 		t.Errorf("it would be sent to a node of protocol %d", q.Since())
 	}
 }
+
+// A coordinator may write under a ballot that was promised long before.
+func TestDeltaHasALateWriteAtAnEarlyBallot(t *testing.T) {
+	enc := record.Append(nil, []byte("k"), &record.Record{Ballot: record.Ballot{Epoch: 1, Stamp: 5}, Version: 9})
+	if !(Delta{Since: 7}).Has(enc) || (Delta{Since: 10}).Has(enc) {
+		t.Error("the delta does not go by the record's version")
+	}
+}

@@ -97,7 +97,7 @@ func TestMutants(t *testing.T) {
 		{Scenario: with(base("what is dead is forgotten before a snapshot has it so"), func(s *Scenario) {
 			loading(s)
 			s.Config.Mutant = PurgesBeforeSnapshot
-		}), first: 112, seeds: 20000},
+		}), first: 116, seeds: 20000},
 		{Scenario: with(base("new members load an old snapshot"), func(s *Scenario) {
 			loading(s)
 			s.Config.Mutant = LoadsOldSnapshot

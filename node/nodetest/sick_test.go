@@ -22,6 +22,12 @@ func inOrder(s *Scenario) {
 	s.Trouble = Trouble{Partitions: true, Crashes: true, Pauses: true}
 }
 
+// rivalWriters is writers alone, whose batches often meet a promise of a whole partition.
+func rivalWriters(s *Scenario) {
+	s.Config.WideAfter, s.Config.Timeout = 1, 160*time.Millisecond
+	s.Config.Faults, s.Trouble, s.Load.Clients, s.Load.Ops = Faults{Slow: 4}, Trouble{}, writers, 80
+}
+
 // orderedScenarios are part of TestSim.
 func orderedScenarios() (all []Scenario) {
 	for _, variant := range []struct {
@@ -39,6 +45,7 @@ func orderedScenarios() (all []Scenario) {
 			s.Config.Skew, s.Trouble.Jumps = 200*time.Millisecond, true
 		}},
 		{"promises of whole partitions", func(s *Scenario) { s.Config.WideAfter = 1 }},
+		{"rival writers", rivalWriters},
 		{"coordinators stall", func(s *Scenario) { s.Config.Faults.Stall = 5 }},
 		{"partitions move", func(s *Scenario) { s.Config.Nodes, s.Config.Moving, s.Trouble.Moves = 5, true, true }},
 		{"flush_all", func(s *Scenario) { s.Config.FlushTick, s.Load.Flushes = 150*time.Millisecond, 1 }},
@@ -216,12 +223,10 @@ func TestMutantsOfTakeoversAndBatches(t *testing.T) {
 			s.Config.LongSyncs = true
 		}), 72},
 		{"a batch includes keys that are not held", mutant.HoldPrefix, batches, 0},
-		{"replicas count that lost their hold", mutant.CountHeld, batches, 1348},
-		{"a write out of order is acknowledged", mutant.ReportOrder, batches, 11},
-		{"a promise of a partition covers held keys", mutant.HoldLeaves, with(batches, func(s *Scenario) {
-			s.Config.WideAfter = 1
-		}), 533},
-		{"epochs change under holds", mutant.AwaitHolds, with(faultless(""), changing), 2},
+		{"replicas count that lost their hold", mutant.CountHeld, batches, 2685},
+		{"a write out of order is acknowledged", mutant.ReportOrder, batches, 48},
+		{"a promise of a partition covers held keys", mutant.HoldLeaves, with(batches, rivalWriters), 51},
+		{"epochs change under holds", mutant.AwaitHolds, with(faultless(""), changing), 17},
 	})
 }
 

@@ -68,7 +68,8 @@ func (b *baseline) observeIdle(m measurement) {
 		return
 	}
 	b.add(m.latency)
-	b.limit, b.mayRise = 0, slices.Sorted(slices.Values(b.samples))[len(b.samples)/4] > b.budget
+	b.limit = 0
+	b.mayRise = len(b.samples) >= probeSamples && slices.Sorted(slices.Values(b.samples))[len(b.samples)/4] > b.budget
 	b.estimate()
 }
 

@@ -130,6 +130,9 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 	if err != nil && ctx.Err() == nil {
 		m.o.Logger.DebugContext(ctx, "snapshot preload is incomplete; pulling the rest from peers", "partition", p, "error", err)
 	}
+	if err != nil { // what is missing is older than the cut
+		delta = message.Delta{}
+	}
 	return delta, some
 }
 

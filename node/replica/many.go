@@ -150,7 +150,9 @@ func (r *Replica) sumFor(wanted bool, p ring.Partition, hash uint64, key []byte,
 		return 0, false
 	}
 	st := r.stripe(hash)
-	st.mu.Lock()
+	if !st.mu.TryLock() { // its holder may be reading a large value from the disk
+		return 0, false
+	}
 	defer st.mu.Unlock()
 	sum, ok := r.leafSum(p, hash)
 	if ok && key != nil && r.opts.Off.Has(mutant.SumOfValue) {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"time"
 
@@ -47,7 +48,7 @@ func (f *indexFile) bytes() int64 { return f.size - f.start }
 // indexLoop runs an indexKeeper, for at most a tenth of the time.
 func (s *Store) indexLoop(stop <-chan struct{}) {
 	t, ok := s.table.(*BadgerTable)
-	if !ok {
+	if !ok || runtime.GOOS != "linux" { // elsewhere it could neither lock nor touch pages
 		return
 	}
 	k := &indexKeeper{store: s, table: t, lock: lockPages}

@@ -14,6 +14,7 @@ import (
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"
+	"kai/node/store"
 )
 
 // countedReplica counts the records that miss the bulk path.
@@ -164,5 +165,31 @@ func TestOnlyIneligibleRecordsLeaveTheBulkPath(t *testing.T) {
 	}
 	if !maps.Equal(n.contents(t), source.contents(t)) {
 		t.Error("the records differ from the source's")
+	}
+}
+
+// fullDisk fails the first read of a snapshot as a scratch file does that has filled the disk.
+type fullDisk struct {
+	Snapshots
+	failed *atomic.Bool
+}
+
+func (s fullDisk) Read(ctx context.Context, m *backup.Manifest, want func(int) bool, sink backup.Sink) error {
+	if !s.failed.Swap(true) {
+		return store.ErrFull
+	}
+	return s.Snapshots.Read(ctx, m, want, sink)
+}
+
+// Sorting needs space for superseded records too, which the ordinary write path does not.
+func TestALoadThatFillsTheDiskIsRepeatedWithoutSorting(t *testing.T) {
+	source := newNode(t, newBucket(t), 1)
+	source.fill(t, 300, 104)
+	source.snapshot(t, testCluster, "s")
+	n := newNode(t, source.bucket, 1)
+	replica := &countedReplica{Replica: n.replica}
+	n.Replica, n.Snapshots, n.Retry = replica, fullDisk{n.Snapshots, new(atomic.Bool)}, time.Millisecond
+	if err := Load(t.Context(), n.Options); err != nil || len(n.contents(t)) != 300 || replica.learned.Load() < 300 {
+		t.Errorf("%d records, %d through the replica, %v", len(n.contents(t)), replica.learned.Load(), err)
 	}
 }

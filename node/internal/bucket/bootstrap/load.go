@@ -119,6 +119,8 @@ func Load(ctx context.Context, o Options) error {
 		case err == nil:
 			o.Quarantine.withhold(a.lost, a.cause)
 			return storeWithheld(ctx, o, a.lost)
+		case errors.Is(err, store.ErrFull): // sorting takes space for superseded records too
+			o.Build = nil
 		case errors.Is(err, backup.ErrDamaged) || gcerrors.Code(err) == gcerrors.NotFound:
 			err = fmt.Errorf("%w; to use another snapshot, stop all nodes, run "+
 				"kai backup seal --lost SNAPSHOT --confirm %s, and start nodes with empty disks", err, f.Name)
