@@ -61,7 +61,9 @@ func (n *testNode) change(t *testing.T, want map[string]string, count, step int)
 		}
 		status := make(chan message.Status, 1)
 		n.replica.Learn(&message.Call{
-			Request:    message.Request{Kind: message.Accept, Partition: p, Epoch: 1, Hash: hash, Key: key, Record: enc},
+			Request: message.Request{
+				Kind: message.Accept, Partition: p, Epoch: 1, Hash: hash, Key: key, Record: enc,
+			},
 			Completion: cluster.Completion(func(call *message.Call) { status <- call.Reply.Status }),
 		})
 		if s := <-status; s != message.OK {
