@@ -40,7 +40,8 @@ const writers = 2
 // chooseOrdered returns the next operations of a client of a Load with Ordered.
 func (cl *client) chooseOrdered() (ins []input) {
 	n := 1
-	if cl.inOrder = cl.id < writers && cl.r.chance(60); cl.inOrder {
+	inOrder := cl.id < writers && cl.r.chance(60)
+	if cl.inOrder.Store(inOrder); inOrder {
 		n = session.MinOrdered + cl.r.intn(2)
 	}
 	for len(ins) < n {
@@ -48,7 +49,7 @@ func (cl *client) chooseOrdered() (ins []input) {
 		if in.ordered = true; cl.id >= writers {
 			in.kind, in.token = record.Get, 0
 		}
-		if !cl.inOrder || in.kind != record.Get {
+		if !inOrder || in.kind != record.Get {
 			ins = append(ins, in)
 		} else {
 			cl.count--

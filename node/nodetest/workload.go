@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -59,8 +60,8 @@ type client struct {
 	sess    session.Session
 	seen    map[string]record.Version // tokens by key
 	count   int
-	avoids  int  // how many of the last nodes it never connects to
-	inOrder bool // see session.Client
+	avoids  int         // how many of the last nodes it never connects to
+	inOrder atomic.Bool // see session.Client; the session of a crashed node may still read it
 }
 
 func (cl *client) run() {
@@ -100,7 +101,7 @@ func (cl *client) connect() bool {
 	if inc == nil || !inc.alive() {
 		return false
 	}
-	cl.inc, cl.sess = inc, inc.Admission.Open(session.Client{InOrder: func() bool { return cl.inOrder }})
+	cl.inc, cl.sess = inc, inc.Admission.Open(session.Client{InOrder: cl.inOrder.Load})
 	return true
 }
 
@@ -144,7 +145,7 @@ func (cl *client) execute(ins []input) (deferred []input) {
 	cl.h.mu.Lock()
 	defer cl.h.mu.Unlock()
 	for i, res := range results {
-		if res.Cause == record.Deferred && cl.inOrder {
+		if res.Cause == record.Deferred && cl.inOrder.Load() {
 			return ins[i:]
 		}
 		if res.Detail != "" && cl.h.failure == "" {
