@@ -78,16 +78,14 @@ func refuse(batch []*mutation, why failure) []*mutation {
 	return keep
 }
 
-// failFast ends the mutations whose quorum is known to be down, and returns the others.
+// failFast hands back the mutations whose quorum is known to be down, and returns the others. One that may have been
+// accepted somewhere goes on until its deadline, because its outcome can still become known.
 func (c *Coordinator) failFast(g *Group, batch []*mutation) []*mutation {
 	keep := batch[:0]
 	for _, m := range batch {
-		switch {
-		case m.rewrite || !c.quorumDown(g, &m.op):
+		if m.rewrite || len(m.attempts) > 0 || !c.quorumDown(g, &m.op) {
 			keep = append(keep, m)
-		case len(m.attempts) > 0:
-			c.give(m, failedDown)
-		default: // another coordinator may reach more replicas
+		} else { // another coordinator may reach more replicas
 			m.decide(record.Result{Detail: failedDown.String()})
 		}
 	}

@@ -304,3 +304,16 @@ func TestAGetRetriesItsRoundBesideANodeThatIsDown(t *testing.T) {
 		r.want("get", r.do(3, get()), record.Found, "v")
 	})
 }
+
+func TestAProposedWriteOutlastsAShortLossOfItsQuorum(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUpgradedRig(t)
+		r.do(0, set("1"))
+		r.each(0, []int{1, 2}, func(w *wire) { w.answer(message.Unreachable); w.sick.Store(true) })
+		time.AfterFunc(timeout/8, func() { r.nodes[0].Beat(); r.nodes[0].Beat() })
+		time.AfterFunc(timeout/2, func() { r.each(0, []int{1, 2}, func(w *wire) { w.heal(); w.sick.Store(false) }) })
+		if res := r.do(0, incr()); res.Number != 2 {
+			t.Errorf("incr: %+v", res)
+		}
+	})
+}
