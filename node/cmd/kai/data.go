@@ -27,7 +27,8 @@ type dataFlags struct {
 const credentialsHelp = `
 
 To authenticate, set KAI_CLI_AUTH to USER:PASSWORD, or KAI_CLI_AUTH_FILE to a file with
-that line. KAI_CLI_TLS_CA_FILE, KAI_CLI_TLS_CERT_FILE and KAI_CLI_TLS_KEY_FILE configure TLS.`
+that line. KAI_CLI_TLS_CA_FILE, KAI_CLI_TLS_NAME, KAI_CLI_TLS_CERT_FILE and
+KAI_CLI_TLS_KEY_FILE configure TLS.`
 
 func newDataFlags(cmd *cobra.Command, timeout time.Duration) *dataFlags {
 	f := &dataFlags{}

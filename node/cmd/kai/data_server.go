@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -39,9 +40,12 @@ func (a app) findServer(f *dataFlags) (s datactl.Server, err error) {
 	}
 	addr, useTLS := strings.CutPrefix(cmp.Or(f.server, c.Listen.Dial()), tlsScheme)
 	s = datactl.Server{Addr: withMemcachePort(addr), Timeout: f.timeout}
-	if useTLS || c.TLSCertFile != "" || c.CLITLSCAFile != "" || c.CLITLSCertFile != "" {
+	if useTLS || c.TLSCertFile != "" || c.CLITLSCAFile != "" || c.CLITLSCertFile != "" || c.CLITLSName != "" {
 		if s.TLS, err = clientTLS(c); err != nil {
 			return s, err
+		}
+		if c.CLITLSName != "" {
+			acceptName(s, c.CLITLSName)
 		}
 	}
 	switch auth := a.environ["KAI_CLI_AUTH"]; {
@@ -113,6 +117,26 @@ func clientTLS(c node.Config) (*tls.Config, error) {
 		config.Certificates = []tls.Certificate{*pair.Get()}
 	}
 	return config, nil
+}
+
+// acceptName makes s accept a certificate that has name in place of the host that is dialed.
+func acceptName(s datactl.Server, name string) {
+	host, _, _ := net.SplitHostPort(s.Addr)
+	s.TLS.InsecureSkipVerify = true // VerifyConnection replaces the check against a single name
+	s.TLS.VerifyConnection = func(state tls.ConnectionState) error {
+		leaf := state.PeerCertificates[0]
+		options := x509.VerifyOptions{DNSName: name, Roots: s.TLS.RootCAs, Intermediates: x509.NewCertPool()}
+		if leaf.VerifyHostname(host) == nil {
+			options.DNSName = host
+		}
+		for _, intermediate := range state.PeerCertificates[1:] {
+			options.Intermediates.AddCert(intermediate)
+		}
+		if _, err := leaf.Verify(options); err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
+		}
+		return nil
+	}
 }
 
 // trustOnly makes config accept exactly the first certificate of a file. A command reaches the local node by an

@@ -116,6 +116,34 @@ func TestDataCommandsWithCredentials(t *testing.T) {
 	}
 }
 
+func TestDataCommandsAcceptAServerName(t *testing.T) {
+	ca := securetest.NewCA(t)
+	serve := func(name string) string {
+		files := ca.Issue(t, name)
+		settings := map[string]string{"KAI_TLS_CERT_FILE": files.CertFile, "KAI_TLS_KEY_FILE": files.KeyFile}
+		return runDataNode(t, settings)["KAI_LISTEN"]
+	}
+	named, addressed := serve("kai.internal"), serve("127.0.0.1")
+	for _, c := range []struct {
+		server, name, authority string
+		code                    int
+		output                  string
+	}{
+		{named, "kai.internal", ca.CertFile, exitOK, ""},
+		{addressed, "kai.internal", ca.CertFile, exitOK, ""},
+		{named, "", ca.CertFile, exitFailure, "KAI_CLI_TLS_NAME"},
+		{named, "other.internal", ca.CertFile, exitFailure, "not other.internal"},
+		{named, "kai.internal", "", exitFailure, "unknown authority"},
+		{named, "tls://kai.internal", ca.CertFile, exitUsage, "not a DNS name"},
+	} {
+		environ := map[string]string{"KAI_CLI_TLS_NAME": c.name, "KAI_CLI_TLS_CA_FILE": c.authority}
+		code, _, errs := command(t, environ, nil, "set", "a", "b", "--server", c.server)
+		if code != c.code || !strings.Contains(errs, c.output) {
+			t.Errorf("%+v: exit %d: %s", c, code, errs)
+		}
+	}
+}
+
 func TestBrokenClientFilesAreConfigurationErrors(t *testing.T) {
 	environ := map[string]string{"KAI_AUTH_FILE": textFile(t, "app:hunter2\nreadonly app\n")}
 	for _, name := range []string{"node", "config"} {

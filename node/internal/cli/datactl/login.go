@@ -49,8 +49,8 @@ func (c *conn) startTLS(ctx context.Context) error {
 	defer cancel()
 	err := secured.HandshakeContext(ctx)
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return fmt.Errorf("cannot trust %s: %w; use a name from its certificate in --server, and set "+
-			"KAI_CLI_TLS_CA_FILE to its authority", c.server.Addr, err)
+		return fmt.Errorf("cannot trust %s: %w; set KAI_CLI_TLS_CA_FILE to its authority, and "+
+			"KAI_CLI_TLS_NAME to a name in its certificate", c.server.Addr, err)
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		return fmt.Errorf("%s answered without TLS: it has no certificate, or is at its connection limit", c.server.Addr)

@@ -71,6 +71,9 @@ func (l *loader) checkClients(c *Config) {
 			l.rejectWith(mode, "needs "+file, "set "+file+", or unset "+mode)
 		}
 	}
+	if c.CLITLSName != "" && !isHostName(c.CLITLSName) {
+		l.reject("KAI_CLI_TLS_NAME", "is not a DNS name")
+	}
 	if c.CLIAuth.set && c.CLIAuthFile != "" {
 		l.rejectWith("KAI_CLI_AUTH_FILE", "KAI_CLI_AUTH is also set", "set only one of them")
 	}

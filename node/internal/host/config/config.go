@@ -100,6 +100,8 @@ type Config struct {
 
 	CLITLSCAFile string `env:"KAI_CLI_TLS_CA_FILE" means:"Certificate authorities that those commands trust for client ports, instead of the system's; makes them use TLS" want:"the path of a PEM file"`
 
+	CLITLSName string `env:"KAI_CLI_TLS_NAME" means:"Name that those commands accept in the certificate of a client port, besides the host that they dial; makes them use TLS" want:"a DNS name, such as kai.internal"`
+
 	CLITLSCertFile string `env:"KAI_CLI_TLS_CERT_FILE" means:"Client certificate that those commands present; makes them use TLS" want:"the path of a PEM file"`
 
 	CLITLSKeyFile string `env:"KAI_CLI_TLS_KEY_FILE" means:"Private key of KAI_CLI_TLS_CERT_FILE" want:"the path of a PEM file"`

@@ -66,7 +66,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		"KAI_TLS_CERT_FILE": "/c", "KAI_TLS_KEY_FILE": "/k", "KAI_TLS_MODE": "optional", "KAI_TLS_CLIENT_CA_FILE": "/ca",
 		"KAI_TLS_CLIENT_CERT_MODE": "optional", "KAI_AUTH_FILE": "/u", "KAI_AUTH_MODE": "required", "KAI_CLI_AUTH": "a:b",
 		"KAI_CLI_AUTH_FILE": "", "KAI_CLI_TLS_CA_FILE": "/ca", "KAI_CLI_TLS_CERT_FILE": "/c", "KAI_CLI_TLS_KEY_FILE": "/k",
-		"KAI_PROXY_PROTOCOL_FROM": "10.0.0.0/16",
+		"KAI_CLI_TLS_NAME": "kai.internal", "KAI_PROXY_PROTOCOL_FROM": "10.0.0.0/16",
 	}
 	if names := variables(); len(names) != len(environ) {
 		t.Fatalf("%d variables, %d in this test: %v", len(names), len(environ), names)
