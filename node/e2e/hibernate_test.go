@@ -133,8 +133,12 @@ func TestHibernationOldDisks(t *testing.T) {
 		c.mustStart(n)
 		c.awaitLinks()
 	}
-	if c.anyLogged("hibernat") {
-		t.Fatal("a rolling restart triggered a hibernation")
+	for _, n := range old {
+		for line := range strings.Lines(n.logged()) {
+			if strings.Contains(line, "hibernat") {
+				t.Fatalf("node %s considered a hibernation during a rolling restart: %s", n.name, line)
+			}
+		}
 	}
 
 	c.hibernate(1)

@@ -85,7 +85,8 @@ func (s *stop) awaitLoads(ctx context.Context) {
 		if c == nil {
 			return s.o.Loading != nil && s.o.Loading()
 		}
-		return slices.ContainsFunc(s.o.View().Nodes, func(n ring.NodeInfo) bool {
+		// Without a snapshot to load, a missing slot only means that gossip has yet to deliver it.
+		return c.FromSnapshot && slices.ContainsFunc(s.o.View().Nodes, func(n ring.NodeInfo) bool {
 			return n.Alive && n.Slot < 0 && cluster.Held(c.Table, n.ID) > 0 // initial members get slots once loaded
 		})
 	}

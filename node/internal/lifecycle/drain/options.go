@@ -48,6 +48,8 @@ type Cluster struct {
 	// Voting reports whether the local replica takes part in quorums.
 	Voting   func() bool
 	Topology Topology
+	// FromSnapshot is true if the initial members load a snapshot before they announce their slots.
+	FromSnapshot bool
 	// Backup is nil if there is no bucket.
 	Backup *Backup
 	// Gate may be nil if Backup is. Hibernations is nil if there is no bucket.

@@ -1,0 +1,37 @@
+package drain
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kai/node/ring"
+)
+
+// A node can be ready before gossip has delivered the slots of its peers.
+func TestStopWaitsForSlotsOnlyIfThereIsASnapshotToLoad(t *testing.T) {
+	const gossipDelay = 5 * time.Second
+	for _, fromSnapshot := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			delivered := time.Now().Add(gossipDelay)
+			w := newWorld(t, 3, func(o *Options, c *Cluster) {
+				current := o.View
+				o.Hibernate, c.FromSnapshot = true, fromSnapshot
+				o.View = func() *ring.View {
+					v := current()
+					if time.Now().Before(delivered) {
+						v.Nodes[1].Slot = -1
+					}
+					return v
+				}
+			})
+			w.stop("a")
+			a := w.node("a")
+			waited, logged := a.took >= gossipDelay, strings.Contains(a.log.String(), "hibernat")
+			if waited != fromSnapshot || logged != fromSnapshot {
+				t.Errorf("FromSnapshot is %t, and the stop took %v:\n%s", fromSnapshot, a.took, &a.log)
+			}
+		})
+	}
+}
