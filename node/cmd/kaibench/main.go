@@ -40,8 +40,10 @@ Start several systems and compare them in interleaved rounds:
   kaibench compare -systems memcached,kai-3-always,etcd-3
   kaibench compare -systems kai-3-always,kai-3-always-earlier -earlier old/kai -check
 
-Measure large values, many records, snapshots and rebalancing on three nodes:
-  kaibench scale -kai bin/kai -earlier old/kai
+Measure loads, lookups, joins, drains and snapshots on three nodes, beside Redis and a file copy:
+  kaibench scale -kai bin/kai -earlier old/kai             500,000 and 5 million records in 512 MiB
+  kaibench scale -records 100000,1000000 -env KAI_CACHE_BYTES=16MiB
+  kaibench scale -suites values,moves -memory 1GiB         large values
 
 Measure latency and errors while one of three nodes is sick, and the rate of quiet sets:
   kaibench faults -kai bin/kai

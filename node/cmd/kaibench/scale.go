@@ -9,85 +9,128 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
+
+	"kai/node/internal/cgroup"
 )
 
 // scalePlan is what "kaibench scale" was asked to do.
 type scalePlan struct {
-	dir       string
-	records   int           // of 100 bytes
-	fraction  float64       // of the large-value loads
-	memory    uint64        // cgroup limit of each node; 0 for none
-	env       []string      // extra settings of each node
-	skip      []string      // phases
-	window    time.Duration // of a throughput measurement
-	moveLimit time.Duration
-	keep      bool
+	dir           string
+	binaries      [2]string     // by column; empty for a build that is left out
+	redis         string        // path of redis-server
+	suites        []string      // in the order in which they run
+	sizes         []int         // numbers of 100-byte records, ascending
+	fraction      float64       // of the large-value loads
+	memory        uint64        // of each node; 0 for no limit
+	confined      bool          // cgroups enforce memory
+	env           []string      // extra settings of each node
+	skip          []string      // phases
+	window        time.Duration // of a throughput measurement
+	moveLimit     time.Duration
+	snapshotFirst bool
+	keep          bool
 }
 
-// suites each run on a new cluster.
-var suites = map[string]func(*scaleRun, context.Context) error{
-	"values": (*scaleRun).values, "moves": (*scaleRun).moves, "records": (*scaleRun).smallRecords,
+// suites each run with one build, on new clusters.
+var suites = map[string]func(scalePlan, context.Context, reporter) error{
+	"values": func(p scalePlan, ctx context.Context, report reporter) error {
+		return p.onCluster(ctx, report, (*scaleRun).values)
+	},
+	"moves": func(p scalePlan, ctx context.Context, report reporter) error {
+		return p.onCluster(ctx, report, (*scaleRun).moves)
+	},
+	"records": scalePlan.smallRecords,
 }
 
-var optionalPhases = []string{"100kB", "1MB", "mixed", "snapshot", "join", "drain"}
+var optionalPhases = []string{"100kB", "1MB", "lookups", "mixed", "snapshot", "join", "drain", "redis", "copy"}
 
 // scaleCommand is "kaibench scale".
 func scaleCommand(ctx context.Context, args []string, out, note io.Writer) error {
-	var p scalePlan
+	p, err := parseScale(args, note)
+	if err != nil {
+		return err
+	}
+	memory := p.confine()
+	fmt.Fprintf(out, "%s\n%s\n%s\n", shellJoin(append([]string{"kaibench", "scale"}, args...)), machine(p.dir), memory)
+	table := &scaleTable{}
+	var failures error
+	if slices.Contains(p.suites, "records") {
+		failures = p.references(ctx, table.column(reference, note), out)
+	}
+	for _, name := range p.suites {
+		for build, binary := range p.binaries {
+			if binary == "" || ctx.Err() != nil {
+				continue
+			}
+			switch err := suites[name](p, ctx, table.column(build, note)); {
+			case err != nil && build == earlierBuild: // its failures are a result, not a fault of the run
+				fmt.Fprintf(out, "the earlier build, suite %s: %v\n", name, err)
+			case err != nil:
+				failures = errors.Join(failures, fmt.Errorf("suite %s: %w", name, err))
+			}
+		}
+	}
+	table.print(out)
+	fmt.Fprintf(out, "\n%s\n", memory)
+	return errors.Join(failures, ctx.Err())
+}
+
+func parseScale(args []string, note io.Writer) (p scalePlan, err error) {
 	fs := flag.NewFlagSet("kaibench scale", flag.ContinueOnError)
 	kai := fs.String("kai", "bin/kai", "path of the kai binary")
-	earlier := fs.String("earlier", "", "path of another build to compare with; it runs without -memory and -env")
-	names := fs.String("suites", "values,moves,records", "values: loads of 10 kB, 100 kB and 1 MB; "+
-		"moves: join and drain with 10 kB values; records: all phases with 100-byte values")
+	earlier := fs.String("earlier", "", "path of another build to compare with")
+	builds := fs.String("builds", "this,earlier", "builds to measure: this is -kai, and earlier is -earlier if set")
+	names := fs.String("suites", "records", "records: all phases with 100-byte values; "+
+		"values: loads of 10 kB, 100 kB and 1 MB; moves: join and drain with 10 kB values")
 	skip := fs.String("skip", "", "phases to leave out: "+strings.Join(optionalPhases, ","))
+	sizes := fs.String("records", "500000,5000000", "numbers of 100-byte records, ascending; each gets a new cluster")
+	memory := fs.String("memory", "512MiB", "limit of each node's cgroup (needs root); 0 for none")
+	fs.StringVar(&p.redis, "redis", "redis-server", "path of the Redis server")
 	fs.StringVar(&p.dir, "dir", os.TempDir(), "directory for temporary data, on the disk to measure")
-	fs.IntVar(&p.records, "records", 10_000_000, "number of 100-byte records")
 	fs.Float64Var(&p.fraction, "fraction", 1, "fraction of the large-value loads, which are 0.5, 0.8 and 0.8 GB")
-	fs.Func("memory", "run each node in a cgroup with this `limit`, such as 1GiB (needs root)", func(s string) (err error) {
-		p.memory, err = humanize.ParseBytes(s)
-		return err
-	})
 	fs.Func("env", "a `NAME=value` setting for each node; may be repeated", func(s string) error {
 		p.env = append(p.env, s)
 		return nil
 	})
 	fs.DurationVar(&p.window, "duration", 10*time.Second, "time of each throughput measurement")
-	fs.DurationVar(&p.moveLimit, "move-limit", 30*time.Second, "longest time for which a join or drain is observed")
+	fs.DurationVar(&p.moveLimit, "move-limit", 3*time.Minute, "longest time for which a join or drain is observed")
+	fs.BoolVar(&p.snapshotFirst, "snapshot-first", false,
+		"take the snapshots of 100-byte records before the moves, which then load from the bucket")
 	fs.BoolVar(&p.keep, "keep", false, "keep the nodes' logs and data")
 	if err := parse(fs, args, note); err != nil {
-		return err
+		return p, err
 	}
-	p.skip = strings.FieldsFunc(*skip, func(r rune) bool { return r == ',' })
-	if err := p.check(strings.Split(*names, ",")); err != nil {
-		return err
+	p.suites, p.skip = strings.Split(*names, ","), strings.FieldsFunc(*skip, func(r rune) bool { return r == ',' })
+	if p.memory, err = humanize.ParseBytes(*memory); err != nil {
+		return p, usagef("-memory %q: must be a size such as 512MiB, or 0", *memory)
 	}
-
-	table := &scaleTable{}
-	fmt.Fprintf(out, "%s\n%s\n", shellJoin(append([]string{"kaibench", "scale"}, args...)), machine(p.dir))
-	var failures error
-	for name := range strings.SplitSeq(*names, ",") {
-		failures = errors.Join(failures, p.runSuite(ctx, name, *kai, table.column(thisBuild, note)))
-		if *earlier != "" && ctx.Err() == nil {
-			other := p
-			other.memory, other.env = 0, nil
-			if err := other.runSuite(ctx, name, *earlier, table.column(earlierBuild, note)); err != nil {
-				fmt.Fprintln(note, "the earlier build:", err) // its failures are a result, not a fault of the run
-			}
+	for size := range strings.SplitSeq(*sizes, ",") {
+		n, err := strconv.Atoi(size)
+		if err != nil || n < 1000 || n > maxKeys || len(p.sizes) > 0 && n <= p.sizes[len(p.sizes)-1] {
+			return p, usagef("-records %q: must be ascending numbers from 1000 to %d", *sizes, maxKeys)
 		}
-		if ctx.Err() != nil {
-			break
+		p.sizes = append(p.sizes, n)
+	}
+	for build := range strings.SplitSeq(*builds, ",") {
+		switch build {
+		case "this":
+			p.binaries[thisBuild] = *kai
+		case "earlier":
+			p.binaries[earlierBuild] = *earlier
+		default:
+			return p, usagef("-builds %q: must be among this,earlier", build)
 		}
 	}
-	table.print(out)
-	return errors.Join(failures, ctx.Err())
+	return p, p.check()
 }
 
-func (p scalePlan) check(names []string) error {
-	for _, name := range names {
+func (p scalePlan) check() error {
+	for _, name := range p.suites {
 		if suites[name] == nil {
 			return usagef("-suites %q: must be among %s", name, strings.Join(slices.Sorted(maps.Keys(suites)), ","))
 		}
@@ -98,8 +141,8 @@ func (p scalePlan) check(names []string) error {
 		}
 	}
 	switch {
-	case p.records < 1000 || p.records > maxKeys:
-		return usagef("-records %d: must be from 1000 to %d", p.records, maxKeys)
+	case p.binaries == [2]string{}:
+		return usagef("-builds leaves nothing to measure; set -earlier or add this")
 	case !(p.fraction >= 0.01 && p.fraction <= 20):
 		return usagef("-fraction %v: must be from 0.01 to 20", p.fraction)
 	case p.window <= 0 || p.moveLimit <= 0:
@@ -108,12 +151,34 @@ func (p scalePlan) check(names []string) error {
 	return nil
 }
 
-func (p scalePlan) runSuite(ctx context.Context, name, binary string, report reporter) error {
-	c, err := startScaleCluster(ctx, p, binary)
+func (p scalePlan) wants(phase string) bool { return !slices.Contains(p.skip, phase) }
+
+// confine finds out whether cgroups can limit the nodes' memory, and returns a sentence that says what limits it.
+func (p *scalePlan) confine() string {
+	if p.memory == 0 {
+		return "The nodes have no memory limit."
+	}
+	group, err := cgroup.LimitMemory(fmt.Sprint("kaibench-", os.Getpid()), p.memory)
+	if err == nil {
+		err = group.Remove()
+	}
+	if p.confined = err == nil; p.confined {
+		return fmt.Sprintf("Each node runs in a cgroup of %s.", humanize.IBytes(p.memory))
+	}
+	return fmt.Sprintf("WARNING: cgroups are unavailable (%v); they need root and a memory controller.\n"+
+		"The nodes run with KAI_MEMORY_LIMIT=%s, but their page cache is unlimited, so times and rates are too good.",
+		err, humanize.IBytes(p.memory))
+}
+
+// onCluster runs phases on a new cluster of the reporter's build.
+func (p scalePlan) onCluster(
+	ctx context.Context, report reporter, phases func(*scaleRun, context.Context) error,
+) error {
+	c, err := startScaleCluster(ctx, p, p.binaries[report.build])
 	defer c.close()
 	r := &scaleRun{scalePlan: p, cluster: c, reporter: report}
 	if err == nil {
-		err = errors.Join(suites[name](r, ctx), c.alive())
+		err = errors.Join(phases(r, ctx), c.alive())
 	}
 	if err == nil && r.failed > 0 {
 		err = fmt.Errorf("%d requests failed", r.failed)
@@ -121,8 +186,5 @@ func (p scalePlan) runSuite(ctx context.Context, name, binary string, report rep
 	if p.keep {
 		report.notef("logs and data are in %s", c.dir)
 	}
-	if err != nil {
-		return fmt.Errorf("suite %s: %w", name, err)
-	}
-	return nil
+	return err
 }

@@ -22,6 +22,7 @@ type scaleCluster struct {
 	binary  string
 	ports   []string // nodePorts for each node
 	cgroups []cgroup.Group
+	drained int // nodes, from the first on
 }
 
 // startScaleCluster returns a cluster that must be closed, also after an error.
@@ -54,17 +55,21 @@ func (c *scaleCluster) bucket() string { return filepath.Join(c.dir, "bucket") }
 
 // settings are those of the nodes and of the commands that use their bucket.
 func (c *scaleCluster) settings() []string {
-	return append([]string{"KAI_BACKUP_URL=file://" + c.bucket(), "KAI_BACKUP_INTERVAL=0s"}, c.plan.env...)
+	settings := []string{"KAI_BACKUP_URL=file://" + c.bucket(), "KAI_BACKUP_INTERVAL=0s"}
+	if c.plan.memory > 0 && !c.plan.confined {
+		settings = append(settings, fmt.Sprint("KAI_MEMORY_LIMIT=", c.plan.memory))
+	}
+	return append(settings, c.plan.env...)
 }
 
 // addNode starts the next node without waiting for it.
 func (c *scaleCluster) addNode() error {
 	name := fmt.Sprintf("node-%c", 'a'+len(c.procs))
 	cmd := exec.Command(c.binary, "node")
-	if c.plan.memory > 0 {
+	if c.plan.confined {
 		group, err := cgroup.LimitMemory(filepath.Base(c.dir)+"-"+name, c.plan.memory)
 		if err != nil {
-			return fmt.Errorf("-memory needs root and a cgroup memory controller: %w", err)
+			return fmt.Errorf("create a cgroup: %w", err)
 		}
 		c.cgroups = append(c.cgroups, group)
 		cmd = exec.Command("sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$1" node`, string(group), c.binary)
@@ -79,15 +84,30 @@ func (c *scaleCluster) close() {
 	}
 }
 
-// snapshot takes a snapshot and returns its duration and by how many bytes the bucket grew.
-func (c *scaleCluster) snapshot(ctx context.Context, name string) (took time.Duration, grown int64, err error) {
-	before, began := dirSize(c.bucket()), time.Now()
-	cmd := exec.CommandContext(ctx, c.binary, "backup", "create", "--name", name, "--admin", c.admins[0])
+// snapshot takes a snapshot and returns its duration and by how many bytes the snapshots in the bucket grew.
+func (c *scaleCluster) snapshot(ctx context.Context, name string) (took time.Duration, grown float64, err error) {
+	size := func() int64 {
+		return dirSize(filepath.Join(c.bucket(), "packs")) + dirSize(filepath.Join(c.bucket(), "snapshots"))
+	}
+	before, began := size(), time.Now()
+	cmd := exec.CommandContext(ctx, c.binary, "backup", "create", "--name", name, "--admin", c.admins[c.drained])
 	cmd.Env = append(baseEnv(), c.settings()...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return 0, 0, fmt.Errorf("kai backup create: %w: %s", err, out)
 	}
-	return time.Since(began), dirSize(c.bucket()) - before, nil
+	return time.Since(began), float64(size() - before), nil
+}
+
+// awaitSnapshot waits until all nodes know a complete snapshot.
+func (c *scaleCluster) awaitSnapshot(ctx context.Context) error {
+	err := c.await(ctx, 2*time.Minute, c.targets, func(ctx context.Context, target string) bool {
+		_, err := stat(ctx, []string{target}, "kai_backup_age_seconds")
+		return err == nil
+	})
+	if err != nil {
+		return fmt.Errorf("wait for the first scheduled snapshot: %w", err)
+	}
+	return nil
 }
 
 func dirSize(dir string) (size int64) {
@@ -100,4 +120,15 @@ func dirSize(dir string) (size int64) {
 		return nil
 	})
 	return size
+}
+
+// settle waits until the nodes have nearly stopped writing, so that their backlog of compactions is counted.
+func (c *scaleCluster) settle(ctx context.Context) {
+	const step, quiet, limit = time.Second, 1 << 20, 30 * time.Second
+	for began := time.Now(); time.Since(began) < limit && ctx.Err() == nil; {
+		before := c.written()
+		if time.Sleep(step); c.written()-before < quiet {
+			return
+		}
+	}
 }

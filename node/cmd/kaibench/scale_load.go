@@ -17,11 +17,16 @@ const (
 
 // bulk stores the keys key(0) to key(count-1) once each, as fast as the targets allow. It does not retry.
 func (l Load) bulk(ctx context.Context, count int, key func(int) int) (Result, error) {
+	return l.each(ctx, count, bulkDepth, func(i int) request { return request{key: uint32(key(i)), set: true} })
+}
+
+// each sends the requests nth(0) to nth(count-1) once each, in pipelines of up to depth.
+func (l Load) each(ctx context.Context, count, depth int, nth func(int) request) (Result, error) {
 	clients, err := l.dial(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	depth := min(bulkDepth, (count+l.Conns-1)/l.Conns)
+	depth = min(depth, (count+l.Conns-1)/l.Conns)
 	w := newWindow(0, math.MaxInt64)
 	var next atomic.Int64
 	var wg sync.WaitGroup
@@ -33,7 +38,9 @@ func (l Load) bulk(ctx context.Context, count int, key func(int) int) (Result, e
 			for batch := []request(nil); ; batch = batch[:0] {
 				from := int(next.Add(int64(depth))) - depth
 				for i := from; i < min(from+depth, count); i++ {
-					batch = append(batch, request{key: uint32(key(i)), set: true, due: time.Since(w.base)})
+					q := nth(i)
+					q.due = time.Since(w.base)
+					batch = append(batch, q)
 				}
 				if len(batch) == 0 {
 					return

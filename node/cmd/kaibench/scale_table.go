@@ -13,16 +13,17 @@ import (
 const (
 	thisBuild = iota
 	earlierBuild
+	reference // Redis and the file copy
 )
 
-var buildNames = [...]string{"this build", "earlier"}
+var buildNames = [...]string{"this build", "earlier", "reference"}
 
 // scaleTable collects the figures of both builds, in the order in which they were first measured.
 type scaleTable struct{ rows []*scaleRow }
 
 type scaleRow struct {
 	name   string
-	values [2]*float64
+	values [len(buildNames)]*float64
 }
 
 // reporter records one build's figures and shows them as they arrive.
@@ -35,7 +36,8 @@ type reporter struct {
 func (t *scaleTable) column(build int, note io.Writer) reporter { return reporter{t, build, note} }
 
 func (r reporter) notef(format string, args ...any) {
-	fmt.Fprintf(r.note, "%s %s: %s\n", time.Now().Format(time.TimeOnly), buildNames[r.build], fmt.Sprintf(format, args...))
+	now := time.Now().Format(time.TimeOnly)
+	fmt.Fprintf(r.note, "%s %s: %s\n", now, buildNames[r.build], fmt.Sprintf(format, args...))
 }
 
 func (r reporter) record(name string, value float64) {
@@ -47,10 +49,52 @@ func (r reporter) record(name string, value float64) {
 	r.notef("%s: %s", name, figure(&value))
 }
 
+// ratio records the quotient of one of this column's figures and another of any column, if both were measured.
+func (r reporter) ratio(name, dividend, divisor string, column int) {
+	if x, y := r.table.value(dividend, r.build), r.table.value(divisor, column); x != nil && y != nil && *y != 0 {
+		r.record(name, *x / *y)
+	}
+}
+
+func (t *scaleTable) value(name string, column int) *float64 {
+	if i := slices.IndexFunc(t.rows, func(row *scaleRow) bool { return row.name == name }); i >= 0 {
+		return t.rows[i].values[column]
+	}
+	return nil
+}
+
+// progress notes state() every ten seconds until the returned function is called.
+func (r reporter) progress(state func() string) (stop func()) {
+	done, ticker := make(chan struct{}), time.NewTicker(10*time.Second)
+	go func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-ticker.C:
+				r.notef("%s", state())
+			}
+		}
+	}()
+	return func() {
+		ticker.Stop()
+		done <- struct{}{}
+	}
+}
+
 func (t *scaleTable) print(out io.Writer) {
+	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	for _, row := range t.rows {
+		if v := row.values[reference]; v != nil {
+			fmt.Fprintf(w, "%s\t%s\n", row.name, figure(v))
+		}
+	}
 	fmt.Fprintf(w, "\n\t%s\t%s\tratio\n", buildNames[thisBuild], buildNames[earlierBuild])
 	for _, row := range t.rows {
+		if row.values[reference] != nil {
+			continue
+		}
 		this, earlier := row.values[thisBuild], row.values[earlierBuild]
 		var ratio *float64
 		if this != nil && earlier != nil && *earlier != 0 {
@@ -66,7 +110,7 @@ func figure(v *float64) string {
 	switch {
 	case v == nil:
 		return "-"
-	case *v >= 100:
+	case *v >= 99.95:
 		return strconv.FormatFloat(*v, 'f', 0, 64)
 	}
 	return strconv.FormatFloat(*v, 'g', 3, 64)
