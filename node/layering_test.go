@@ -75,6 +75,7 @@ var allowedImports = map[string]string{
 	"node/internal/lifecycle/hibernation": "backup mutant ring",
 
 	"node/internal/cli/adminclient": "config console secure",
+	"node/internal/cli/demo":        "console",
 
 	"node":                        anything,
 	"node/internal/member":        anything,

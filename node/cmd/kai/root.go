@@ -114,6 +114,7 @@ func (a app) root() *cobra.Command {
 	root.AddCommand(a.doctorCommand())
 	root.AddCommand(a.getCommand(), a.setCommand(), a.deleteCommand(), a.keysCommand())
 	root.AddCommand(a.keyCommand())
+	root.AddCommand(a.demoCommand(), a.scaleInCommand())
 	root.AddCommand(a.exportCommand(), a.importCommand(), a.keygenCommand())
 	return root
 }

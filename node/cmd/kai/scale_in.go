@@ -1,0 +1,106 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// scaleInTimeout bounds one request to a pod.
+const scaleInTimeout = 5 * time.Second
+
+func (a app) scaleInCommand() *cobra.Command {
+	var replicas uint
+	cmd := &cobra.Command{
+		Use:   "scale-in SERVICE --replicas N",
+		Short: "Drain the pods that a smaller Kubernetes StatefulSet would lose",
+		Long: `Drain every pod whose ordinal is N or higher, and wait until they hold no partitions.
+The StatefulSet can then be scaled to N replicas. The command does not change it.
+
+Run the command in a pod. SERVICE is the DNS name of the nodes' headless Service, which
+must have a port named admin. The Helm chart runs it before each upgrade and rollback.
+
+If the command fails or is interrupted, the drains continue: run it again, or cancel
+each one with "kai drain --undo".`,
+		Example: "  kubectl exec kai-0 -- /kai scale-in kai-nodes --replicas 3",
+		Args:    cobra.ExactArgs(1),
+	}
+	cmd.Flags().UintVar(&replicas, "replicas", 0, "number of pods that stay")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if replicas == 0 {
+			return errors.New("set --replicas to the number of pods that stay; scaling to zero needs no drain")
+		}
+		// Without StrictErrors, a timeout for one search domain could pass for a Service without pods.
+		resolver := net.Resolver{PreferGo: true, StrictErrors: true}
+		_, pods, err := resolver.LookupSRV(cmd.Context(), "admin", "tcp", args[0])
+		var dns *net.DNSError
+		if errors.As(err, &dns) && dns.IsNotFound {
+			a.printer().line(fmt.Sprintf("DNS lists no pods for %s, so nothing was drained", args[0]))
+			return nil
+		}
+		if err != nil {
+			return failed{exitFailure, fmt.Errorf("cannot list the pods: %w", err)}
+		}
+		addrs, err := surplusPods(pods, replicas)
+		if err != nil {
+			return failed{exitUsage, err}
+		}
+		if err := a.drainPods(cmd.Context(), addrs); err != nil {
+			return err
+		}
+		a.printer().line(fmt.Sprintf("%s drained; the StatefulSet can be scaled to %d",
+			number(len(addrs), "pod", "pods"), replicas))
+		return nil
+	}
+	return cmd
+}
+
+// drainPods returns nil only if none of the nodes at these admin addresses holds a partition.
+func (a app) drainPods(ctx context.Context, addrs []string) error {
+	unsafe := func(addr string, err error) error {
+		return failed{exitFailure, fmt.Errorf("do not scale in yet: the pod at %s is not drained: %w", addr, err)}
+	}
+	// All drains begin together, so that no partition moves to a pod that is about to leave.
+	var drains []*draining
+	for _, addr := range addrs {
+		client, err := a.client(&ask{admin: addr}, false)
+		if err != nil {
+			return err
+		}
+		d := &draining{a: a, client: client, timeout: scaleInTimeout, patience: drainPatience}
+		if err := d.ask(ctx, "", true, false); err != nil {
+			return unsafe(addr, err)
+		}
+		drains = append(drains, d)
+	}
+	// The second pass finds a pod that has restarted, which cancels its drain, while the first waited for another.
+	for _, d := range slices.Concat(drains, drains) {
+		if err := d.follow(ctx); err != nil {
+			return unsafe(d.client.Addr, err)
+		}
+	}
+	return nil
+}
+
+// surplusPods returns the admin addresses of the pods whose ordinal is at least replicas.
+func surplusPods(pods []*net.SRV, replicas uint) (addrs []string, err error) {
+	for _, pod := range pods {
+		name, _, _ := strings.Cut(pod.Target, ".")
+		ordinal, err := strconv.ParseUint(name[strings.LastIndex(name, "-")+1:], 10, 31)
+		if err != nil {
+			return nil, fmt.Errorf("%s is no pod of a StatefulSet: name the nodes' headless Service", pod.Target)
+		}
+		if uint(ordinal) >= replicas {
+			addrs = append(addrs, net.JoinHostPort(strings.TrimSuffix(pod.Target, "."), strconv.Itoa(int(pod.Port))))
+		}
+	}
+	slices.Sort(addrs)
+	return addrs, nil
+}
