@@ -34,7 +34,7 @@ help:
 	  /^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Build and run
-.PHONY: build run up down observe docs dashboards clean
+.PHONY: build run up down observe docs dashboards manifests clean
 
 build: ## Build bin/kai
 	@mkdir -p bin
@@ -58,6 +58,9 @@ docs: ## Regenerate docs/reference
 
 dashboards: ## Regenerate the Grafana dashboards in telemetry/dashboards
 	go run -C telemetry/dashboards/generate .
+
+manifests: ## Regenerate terraform/kubernetes from the Helm chart
+	terraform/with-tools terraform/helm/generate
 
 clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 	rm -rf bin run
@@ -122,16 +125,18 @@ soak: ## Run the long end-to-end tests (RECORDS=1000000)
 containers: ## Test three containers of IMAGE through a kill, a restart and a network partition
 	@IMAGE=$(IMAGE) .dev/containers
 
-kubernetes: ## Test the manifests and IMAGE on a temporary Kubernetes cluster (needs root and Docker)
+kubernetes: ## Test the manifests, the Helm chart and IMAGE on temporary clusters (needs root and Docker)
 	@mkdir -p bin
 	go test -c -o bin/e2e.test ./node/e2e
-	cd node/e2e && IMAGE=$(IMAGE) KAI_E2E=1 KAI_E2E_BIN=/kai KAI_E2E_KUBERNETES=1 \
+	cd node/e2e && for test in TestKubernetes TestKubernetesHelm; do \
+	  IMAGE=$(IMAGE) KAI_E2E=1 KAI_E2E_BIN=/kai KAI_E2E_KUBERNETES=1 \
 	  ../../bin/testrun watch go tool test2json -t -p kai/node/e2e \
-	  ../../.dev/kubernetes ../../bin/e2e.test -test.run '^TestKubernetes$$' -test.v=test2json -test.timeout 30m
+	  ../../.dev/kubernetes ../../bin/e2e.test -test.run "^$$test\$$" -test.v=test2json -test.timeout 30m || exit; \
+	done
 
-infra: ## Check the Terraform modules and Kubernetes manifests
+infra: ## Check the Terraform modules, the Helm chart and the Kubernetes manifests
 	KAI_INFRA=1 terraform/with-tools $(GOTEST) ./terraform -v -count=1 -parallel 6 -timeout 30m
-	cd terraform/kubernetes/check && ../../../$(GOTEST) -v -count=1 ./...
+	cd terraform/kubernetes/check && ../../with-tools ../../../$(GOTEST) -v -count=1 ./...
 
 packages: ## Install from the .deb, the archive and a git clone, and serve a request from each (Linux)
 	KAI_PACKAGES=1 $(GOTEST) ./node/internal/packaging -v -count=1 -timeout 30m

@@ -22,10 +22,11 @@ const (
 	podToken          = "KAI_ADMIN_TOKEN=token-of-the-test-pods"
 )
 
-// kubernetes is the manifests of terraform/kubernetes, in the cluster that KUBECONFIG names.
+// kubernetes is an installation named kai in the cluster that KUBECONFIG names.
 type kubernetes struct {
-	t   *testing.T
-	dir string // a copy of the manifests, for settings of its own
+	t     *testing.T
+	dir   string // where commands run
+	token string // the variable with the admin token
 }
 
 // TestKubernetes does to a StatefulSet what terraform/kubernetes/README.md says, while clients work through its service: nothing acknowledged is lost, and in the end all is where it should be.
@@ -35,7 +36,7 @@ func TestKubernetes(t *testing.T) {
 		t.Skip("SKIPPED: make kubernetes runs this beside a Kubernetes of its own")
 	}
 	s := seed(t)
-	k := &kubernetes{t: t, dir: t.TempDir()}
+	k := &kubernetes{t: t, dir: t.TempDir(), token: podToken}
 	if err := os.CopyFS(k.dir, os.DirFS("../../terraform/kubernetes")); err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +79,7 @@ func TestKubernetes(t *testing.T) {
 	k.run("kubectl", "delete", "pods", "-l", podsOfKai)
 	before = k.restarted(before, "all pods are back at once, at other addresses", "kai-0", "kai-1", "kai-2", "kai-3")
 
-	k.run("kubectl", "exec", "kai-3", "--", "/kai", "drain")
+	k.run("kubectl", "exec", "kai-0", "--", "/kai", "scale-in", "kai-nodes", "--replicas", "3")
 	k.apply("replicas", "kai=3")
 	k.run("kubectl", "wait", "--for=delete", "pod/kai-3", "--timeout=3m")
 	k.run("kubectl", "delete", "pvc", "data-kai-3")
@@ -143,7 +144,7 @@ func (k *kubernetes) pods() (nodes []*node) {
 	}
 	for _, p := range list.Items {
 		if p.Status.PodIP != "" && p.Metadata.DeletionTimestamp == nil {
-			nodes = append(nodes, &node{name: p.Metadata.Name, ip: p.Status.PodIP, env: []string{podToken}})
+			nodes = append(nodes, &node{name: p.Metadata.Name, ip: p.Status.PodIP, env: []string{k.token}})
 		}
 	}
 	return nodes

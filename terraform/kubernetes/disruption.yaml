@@ -1,3 +1,4 @@
+# Generated from the Helm chart by make manifests. Edit only your own copy.
 # Drained machines and ./rollout stop one node at a time: two of three replicas are a quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -1,5 +1,5 @@
-# Clients of this namespace reach the memcache port, nodes each other, and the restore job and
-# Prometheus, from a namespace called monitoring, the admin port.
+# Generated from the Helm chart by make manifests. Edit only your own copy.
+# Clients reach the memcache port, nodes reach each other, and jobs and Prometheus reach the admin port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -26,6 +26,6 @@ spec:
         - podSelector:
             matchLabels: { app.kubernetes.io/name: kai-restore }
         - namespaceSelector:
-            matchLabels: { kubernetes.io/metadata.name: monitoring }
+            matchLabels: { kubernetes.io/metadata.name: "monitoring" }
       ports:
         - { protocol: TCP, port: 11214 }

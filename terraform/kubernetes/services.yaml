@@ -1,3 +1,4 @@
+# Generated from the Helm chart by make manifests. Edit only your own copy.
 # For clients: any node that is ready.
 apiVersion: v1
 kind: Service
@@ -9,7 +10,7 @@ spec:
   ports:
     - { name: memcache, port: 11211, targetPort: memcache }
 ---
-# For nodes: all, ready or not.
+# For nodes: all pods, ready or not, because they must find each other to bootstrap.
 apiVersion: v1
 kind: Service
 metadata:

@@ -31,7 +31,7 @@ type moment struct {
 }
 
 // rollout runs the script through the moments with stand-ins for kubectl and sleep, and returns its output.
-func rollout(t *testing.T, moments []moment) (string, error) {
+func rollout(t *testing.T, moments []moment, name ...string) (string, error) {
 	t.Helper()
 	dir := t.TempDir()
 	files := map[string]string{
@@ -40,8 +40,8 @@ func rollout(t *testing.T, moments []moment) (string, error) {
 		"kubectl": `#!/bin/sh
 			now=$(cat now)
 			case "$*" in
-			"-n shop get pods"*) cat "pods$now";;
-			"-n shop get statefulset"*) cat "set$now";;
+			"-n shop get pods --selector app.kubernetes.io/name=$NAME "*) cat "pods$now";;
+			"-n shop get statefulset $NAME "*) cat "set$now";;
 			"-n shop create --raw"*) echo "$5" >>"evicted$now"; cat "refusal$now"; test ! -s "refusal$now";;
 			*) exit 1;;
 			esac`,
@@ -62,8 +62,8 @@ func rollout(t *testing.T, moments []moment) (string, error) {
 		}
 	}
 	script, _ := filepath.Abs("../rollout")
-	cmd := exec.CommandContext(t.Context(), script, "-n", "shop")
-	cmd.Dir, cmd.Env = dir, []string{"PATH=" + dir + ":/usr/bin:/bin"}
+	cmd := exec.CommandContext(t.Context(), script, append(name, "-n", "shop")...)
+	cmd.Dir, cmd.Env = dir, []string{"PATH=" + dir + ":/usr/bin:/bin", "NAME=" + append(name, "kai")[0]}
 	out, err := cmd.CombinedOutput()
 	for i, m := range moments {
 		requests, _ := os.ReadFile(filepath.Join(dir, fmt.Sprint("evicted", i)))
@@ -103,5 +103,11 @@ func TestRolloutReportsWhatItCannotDo(t *testing.T) {
 		if out, err := rollout(t, []moment{m}); err == nil || !strings.Contains(out, want) {
 			t.Errorf("%+v: %v:\n%s", m, err, out)
 		}
+	}
+}
+
+func TestRolloutOfANamedCluster(t *testing.T) {
+	if out, err := rollout(t, []moment{{set: "OnDelete|2|2|1|1", pods: "new"}}, "sessions"); err != nil {
+		t.Errorf("%v:\n%s", err, out)
 	}
 }

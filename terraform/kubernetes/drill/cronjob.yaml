@@ -1,5 +1,6 @@
-# Restores the newest backup into a temporary node every week and compares every key. The result is stored in the
-# bucket, and the nodes show it in kai status and kai_backup_drill_success.
+# Generated from the Helm chart by make manifests. Edit only your own copy.
+# Restores the newest backup into a temporary node and compares every key. The result is stored in the bucket, and the
+# nodes show it in kai status and kai_backup_drill_success.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -13,6 +14,7 @@ spec:
     spec:
       backoffLimit: 1
       activeDeadlineSeconds: 43200
+      ttlSecondsAfterFinished: 86400 # frees the volume
       template:
         metadata:
           labels: { app.kubernetes.io/name: kai-drill }
@@ -25,24 +27,28 @@ spec:
             runAsUser: 65532
             runAsGroup: 65532
             fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: drill
-              image: kai:dev
               args: [backup, drill, --dir=/data]
-              envFrom:
-                - configMapRef: { name: kai }
-                - secretRef: { name: kai, optional: true }
-              env:
-                - name: KAI_ADVERTISE
-                  valueFrom: { fieldRef: { fieldPath: status.podIP } }
-              resources:
-                requests: { cpu: "1", memory: 2Gi }
-                limits: { memory: 4Gi }
+              image: "kai:dev"
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
                 capabilities: { drop: [ALL] }
+              envFrom:
+                - configMapRef: { name: kai }
+                - secretRef: { name: "kai", optional: true }
+              env:
+                - name: KAI_ADVERTISE
+                  valueFrom: { fieldRef: { fieldPath: status.podIP } }
+              resources:
+                limits:
+                  memory: 4Gi
+                requests:
+                  cpu: "1"
+                  memory: 2Gi
               volumeMounts:
                 - { name: data, mountPath: /data }
           volumes:
@@ -53,4 +59,3 @@ spec:
                     accessModes: [ReadWriteOnce]
                     resources:
                       requests: { storage: 50Gi }
-      ttlSecondsAfterFinished: 86400 # frees the volume

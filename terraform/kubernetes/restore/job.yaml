@@ -1,4 +1,5 @@
-# Restores from KAI_BACKUP_URL into the running cluster. As written it is a dry run: see README.md.
+# Generated from the Helm chart by make manifests. Edit only your own copy.
+# Restores from KAI_BACKUP_URL into the running cluster: see README.md.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -13,7 +14,7 @@ spec:
   ttlSecondsAfterFinished: 86400
   template:
     metadata:
-      # Not "kai": the services would send clients here. network.yaml admits this label to the admin port.
+      # With the nodes' label, the Services would send clients here. The NetworkPolicy admits this one.
       labels: { app.kubernetes.io/name: kai-restore }
     spec:
       restartPolicy: Never
@@ -23,26 +24,28 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: restore
-          image: kai:dev
           # Add a snapshot name or --time, and filters such as --prefix=user: and --missing.
           args:
             - backup
             - restore
             - --admin=kai-0.kai-nodes:11214
             - --dry-run
+          image: "kai:dev"
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
           envFrom:
             - configMapRef: { name: kai }
-            - secretRef: { name: kai, optional: true }
+            - secretRef: { name: "kai", optional: true }
           env:
             - name: KAI_ADVERTISE
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
           resources:
             requests: { cpu: 500m, memory: 1Gi }
             limits: { memory: 2Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }

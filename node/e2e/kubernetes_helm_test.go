@@ -1,0 +1,88 @@
+//go:build linux
+
+package e2e
+
+import (
+	"encoding/base64"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+// TestKubernetesHelm installs, scales, upgrades and rolls back the chart while clients keep one history.
+func TestKubernetesHelm(t *testing.T) {
+	wanted(t)
+	if os.Getenv("KAI_E2E_KUBERNETES") == "" {
+		t.Skip("SKIPPED: make kubernetes runs this beside a Kubernetes of its own")
+	}
+	k := &kubernetes{t: t, dir: "../../terraform/helm"}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("---- Kubernetes\n%s", k.tell())
+		}
+	})
+	upgrade := func(values string) []string {
+		return []string{"upgrade", "kai", ".", "--reset-then-reuse-values", "--set", values}
+	}
+	refused := func(values, want string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), "helm", upgrade(values)...)
+		cmd.Dir = k.dir
+		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
+			t.Fatalf("an upgrade with %s must fail with %q: %v\n%s", values, want, err, out)
+		}
+	}
+	rollout := func() { k.run("timeout", "5m", "../kubernetes/rollout", "kai") }
+	secret := func() string {
+		return k.run("kubectl", "get", "secret", "kai", "-o", "jsonpath={.data.KAI_ADMIN_TOKEN}")
+	}
+	// Without a drain, the partitions of the removed pods would lack replicas for KAI_REPLACE_AFTER.
+	scaledIn := func(what string) map[string]share {
+		k.run("kubectl", "wait", "--for=delete", "pod/kai-3", "pod/kai-4", "--timeout=3m")
+		return k.settle(what)
+	}
+
+	// Five pods need to share the four machines.
+	k.run("helm", "install", "kai", ".", "--set", "image=kai-try:1,onePodPerMachine=false",
+		"--set", "resources.requests.cpu=100m,resources.requests.memory=1Gi")
+	generated := secret()
+	token, err := base64.StdEncoding.DecodeString(generated)
+	if err != nil {
+		t.Fatal(err)
+	}
+	k.token = "KAI_ADMIN_TOKEN=" + string(token)
+	rollout()
+	k.settle("three pods have bootstrapped a cluster")
+	service := k.run("kubectl", "get", "service", "kai", "-o", "jsonpath={.spec.clusterIP}") + ":11211"
+	l := (&cluster{t: t, loads: new(atomic.Int64)}).loadAt(seed(t), service)
+
+	k.run("helm", upgrade("replicas=5")...)
+	k.settle("five pods have their shares")
+	k.run("helm", "rollback", "kai", "1")
+	scaledIn("a rollback has removed two pods")
+
+	k.run("helm", upgrade("replicas=5")...)
+	k.settle("the two pods are back")
+	k.run("helm", upgrade("replicas=3,image=kai-try:2")...)
+	before := scaledIn("an upgrade has removed two pods")
+	rollout()
+	k.restarted(before, "the new image is everywhere", "kai-0", "kai-1", "kai-2")
+
+	refused("quorum=3:1:3", "cannot change")
+	refused("backup.url=s3://unused,backup.restoreArgs={--dry-run}", "only with helm template")
+	k.run("helm", upgrade("replicas=4")...)
+	before = k.settle("a fourth pod has its share")
+	l.finish(t)
+
+	k.run("helm", upgrade("replicas=0")...)
+	k.run("kubectl", "wait", "--for=delete", "pods", "-l", podsOfKai, "--timeout=3m")
+	refused("replicas=3", "set replicas to 4 first")
+	k.run("helm", upgrade("replicas=4")...)
+	k.restarted(before, "the cluster is back from zero", "kai-0", "kai-1", "kai-2", "kai-3")
+	if secret() != generated {
+		t.Error("the generated keys have changed")
+	}
+	l.verifyThrough(t, k.pods())
+}

@@ -1,0 +1,108 @@
+{{- define "kai.name" -}}
+{{ .Values.nameOverride | default .Release.Name }}
+{{- end }}
+
+{{- define "kai.secret" -}}
+{{ .Values.secret.name | default (include "kai.name" .) }}
+{{- end }}
+
+{{- define "kai.image" -}}
+{{ required "set image, for example with --set image=registry.example/kai:v1" .Values.image | quote }}
+{{- end }}
+
+{{/* N of the quorum. */}}
+{{- define "kai.copies" -}}
+{{ .Values.quorum | splitList ":" | first }}
+{{- end }}
+
+{{/* The variables whose change needs a rollout, as YAML. */}}
+{{- define "kai.settings" -}}
+{{- $name := include "kai.name" . }}
+{{- $backup := .Values.backup }}
+{{- $all := dict "KAI_CLUSTER" $name "KAI_QUORUM" .Values.quorum }}
+{{- $_ := set $all "KAI_DISCOVERY" (printf "dns:%s-nodes:11213" $name) }}
+{{- /* A node that sized itself by the higher limit could be evicted. */}}
+{{- $_ = set $all "KAI_MEMORY_LIMIT" (printf "%sB" .Values.resources.requests.memory) }}
+{{- /* A pod that stops returns with its volume, so it hands nothing over. */}}
+{{- $_ = set $all "KAI_DRAIN_TIMEOUT" (ternary "100s" "0s" $backup.hibernate) }}
+{{- with $backup.url }}{{ $_ = set $all "KAI_BACKUP_URL" . }}{{ end }}
+{{- with $backup.continuous }}{{ $_ = set $all "KAI_BACKUP_CONTINUOUS" . }}{{ end }}
+{{- if $backup.hibernate }}{{ $_ = set $all "KAI_HIBERNATE" "true" }}{{ end }}
+{{- range $key, $value := .Values.settings }}
+{{- /* toString would write 1048576 as 1.048576e+06. */}}
+{{- $_ = set $all $key (ternary $value (toJson $value) (kindIs "string" $value)) }}
+{{- end }}
+{{- toYaml $all }}
+{{- end }}
+
+{{/* What the pods of nodes and jobs have in common. */}}
+{{- define "kai.pod" -}}
+serviceAccountName: {{ include "kai.name" . }}
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* What their containers have in common. */}}
+{{- define "kai.container" -}}
+image: {{ include "kai.image" . }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+envFrom:
+  - configMapRef: { name: {{ include "kai.name" . }} }
+  - secretRef: { name: {{ include "kai.secret" . | quote }}, optional: true }
+{{- end }}
+
+{{- define "kai.jobContainer" -}}
+{{ include "kai.container" . }}
+env:
+  - name: KAI_ADVERTISE
+    valueFrom: { fieldRef: { fieldPath: status.podIP } }
+{{- end }}
+
+{{/* Items of volumeMounts and volumes. Without subPath, Kubernetes updates the files and nodes reload them. */}}
+{{- define "kai.secretMounts" -}}
+{{- range $i, $secret := .Values.mountSecrets }}
+- { name: secret-{{ $i }}, mountPath: /etc/kai/{{ $secret }}, readOnly: true }
+{{- end }}
+{{- end }}
+
+{{- define "kai.secretVolumes" -}}
+{{- range $i, $secret := .Values.mountSecrets }}
+- { name: secret-{{ $i }}, secret: { secretName: {{ quote $secret }} } }
+{{- end }}
+{{- end }}
+
+{{- define "kai.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .Values.storage.className }}
+storageClassName: {{ quote . }}
+{{- end }}
+resources:
+  requests: { storage: {{ .Values.storage.size }} }
+{{- end }}
+
+{{/* How many pods the installed StatefulSet has, or had before it was scaled to zero. */}}
+{{- define "kai.replicasBeforeZero" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kai.name" .) }}
+{{- dig "spec" "replicas" 0 $set | default (dig "metadata" "annotations" "kai/replicas-before-zero" 0 $set) }}
+{{- end }}

@@ -1,0 +1,60 @@
+{{- /* Renders nothing. Refuses the mistakes that the schema cannot see, or cannot explain. */}}
+{{- $name := include "kai.name" . }}
+{{- $replicas := int .Values.replicas }}
+{{- $backup := .Values.backup }}
+
+{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,38}[a-z0-9])?$" $name) }}
+  {{- fail (printf "%q cannot name a Service: set nameOverride to at most 40 of a-z, 0-9 and -, %s" $name
+    "starting with a letter") }}
+{{- end }}
+{{- if and (gt $replicas 0) (lt $replicas (include "kai.copies" . | int)) }}
+  {{- fail (printf "%d replicas are too few for the quorum %s: raise replicas, or %s" $replicas .Values.quorum
+    "install a single node with quorum=1:1:1") }}
+{{- end }}
+{{- if and (not $backup.url) (or $backup.continuous $backup.hibernate $backup.drill.enabled $backup.restoreArgs) }}
+  {{- fail "continuous backup, hibernation, drills and restores need a bucket: set backup.url" }}
+{{- end }}
+{{- if and $backup.hibernate (lt (int .Values.terminationGracePeriodSeconds) 120) }}
+  {{- fail "backup.hibernate needs a terminationGracePeriodSeconds of at least 120" }}
+{{- end }}
+{{- if hasKey .Values.podLabels "app.kubernetes.io/name" }}
+  {{- fail "podLabels must not contain app.kubernetes.io/name, which selects the pods: use nameOverride" }}
+{{- end }}
+
+{{- $values := dict "KAI_QUORUM" "quorum" "KAI_BOOTSTRAP_EXPECT" "replicas" "KAI_BACKUP_URL" "backup.url"
+  "KAI_BACKUP_CONTINUOUS" "backup.continuous" "KAI_HIBERNATE" "backup.hibernate" }}
+{{- range $key, $_ := .Values.settings }}
+  {{- if hasKey $values $key }}
+    {{- fail (printf "settings.%s: set %s instead" $key (get $values $key)) }}
+  {{- else if regexMatch "^KAI_(.*LISTEN|DATA_DIR|DISCOVERY|ADVERTISE|ZONE)$" $key }}
+    {{- fail (printf "settings.%s: the chart sets this variable; remove it" $key) }}
+  {{- else if regexMatch "^(KAI_(.*_(SECRET|TOKEN|KEY)|CLI_AUTH)|AWS_SECRET_ACCESS_KEY|AWS_SESSION_TOKEN)$" $key }}
+    {{- fail (printf "settings.%s would be stored in a ConfigMap: add it to the Secret %s instead" $key
+      (include "kai.secret" $)) }}
+  {{- end }}
+{{- end }}
+
+{{- /* The remaining checks read the cluster, so helm template skips them. */}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace $name }}
+  {{- $defaults := dict "KAI_PARTITIONS" "1024" "KAI_VNODES" "128" }}
+  {{- $old := merge (dict) (.data | default dict) $defaults }}
+  {{- $new := merge (include "kai.settings" $ | fromYaml) $defaults }}
+  {{- range $key := list "KAI_CLUSTER" "KAI_QUORUM" "KAI_PARTITIONS" "KAI_VNODES" }}
+    {{- if and (get $old $key) (ne (get $old $key) (get $new $key)) }}
+      {{- fail (printf "%s is %s and cannot change to %s, because restarted nodes would not join: %s" $key
+        (get $old $key) (get $new $key) "keep the value, or restore a backup into a new release") }}
+    {{- end }}
+  {{- end }}
+  {{- if $backup.restoreArgs }}
+    {{- fail "backup.restoreArgs would repeat the restore at each upgrade: use it only with helm template" }}
+  {{- end }}
+  {{- $before := include "kai.replicasBeforeZero" $ | int }}
+  {{- $stopped := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name | dig "spec" "replicas" 1 | int | eq 0 }}
+  {{- if and $.Release.IsInstall (not $stopped) (lt $replicas $before) }}
+    {{- fail (printf "%d pods are running, and an installation drains none: set replicas to %d" $before $before) }}
+  {{- end }}
+  {{- if and $stopped (gt $replicas 0) (lt $replicas $before) (ne (get $old "KAI_HIBERNATE") "true") }}
+    {{- fail (printf "the data is on the volumes of %d pods: set replicas to %d first, and then scale in"
+      $before $before) }}
+  {{- end }}
+{{- end }}

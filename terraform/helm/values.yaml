@@ -1,0 +1,86 @@
+# Required, with a tag of its own for each build: registry.example/kai:v1
+image: ""
+# Names of Secrets with registry credentials.
+imagePullSecrets: []
+# The name of the cluster and of its objects. The default is the release's name.
+nameOverride: ""
+
+# The number of nodes: at least N of the quorum, or 0.
+replicas: 3
+# N:R:W. It cannot change after the installation.
+quorum: "3:2:2"
+# Runs a Job before each upgrade and rollback that drains the pods which it would remove.
+drainOnScaleIn: true
+
+secret:
+  # The Secret whose keys become variables of the nodes. The default is the name of the cluster.
+  name: ""
+  # Generates the cluster secret and both admin tokens at installation, unless the Secret exists.
+  # Set this to false with tools that render the chart without the cluster, such as Argo CD.
+  create: true
+# Names of further Secrets, such as certificates and users. Each is mounted at /etc/kai/NAME.
+mountSecrets: []
+
+# Further variables, except secrets and those that other values set.
+settings:
+  # Makes an empty cluster secret an error.
+  KAI_CLUSTER_TLS_MODE: require
+  # Leaves time for a volume to attach to another machine.
+  KAI_REPLACE_AFTER: 15m
+
+storage:
+  # Neither can change after the installation. An empty class selects the default class.
+  size: 50Gi
+  className: ""
+# The memory request is also the node's KAI_MEMORY_LIMIT.
+resources:
+  requests: { cpu: "1", memory: 2Gi }
+  limits: { memory: 4Gi }
+# Must be longer than KAI_DRAIN_TIMEOUT, which is 100s with hibernation and otherwise 0s.
+terminationGracePeriodSeconds: 120
+
+zones:
+  # Limits the pods to these zones. An empty list allows all.
+  names: []
+  # Leaves a pod Pending if it would spread the pods unevenly over the zones.
+  strict: false
+# Gives every pod its own worker node. Set this to false only for a trial.
+onePodPerMachine: true
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+# For example, the cloud's annotation for workload identity, which gives access to the bucket.
+serviceAccountAnnotations: {}
+
+backup:
+  # s3://BUCKET?region=REGION&prefix=DIR/ or gs://BUCKET?prefix=DIR/. Empty disables backups.
+  url: ""
+  # The time between uploads of changed records, such as 5s. Empty disables continuous backup.
+  continuous: ""
+  # Saves the cluster in the bucket when all pods stop, so that pods with empty volumes can resume it.
+  hibernate: false
+  # Restores the newest backup into a temporary volume of storage.size, and compares every key.
+  drill:
+    enabled: false
+    schedule: "17 3 * * 0" # in UTC
+  # Flags of kai backup restore. They produce a Job, and are accepted only by helm template.
+  restoreArgs: []
+
+serviceMonitor:
+  # Needs the Prometheus Operator, and KAI_ADMIN_READ_TOKEN in the Secret.
+  enabled: false
+  interval: 15s
+  # The labels by which your Prometheus selects ServiceMonitors.
+  labels: {}
+  # Used if the admin port serves HTTPS.
+  tlsConfig: {}
+
+networkPolicy:
+  enabled: true
+  # NetworkPolicy peers that may reach the memcache port. The default is every pod of the namespace.
+  clients:
+    - podSelector: {}
+  # The namespace whose pods may reach the admin port.
+  monitoringNamespace: monitoring
