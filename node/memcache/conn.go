@@ -65,6 +65,7 @@ type conn struct {
 	stalled atomic.Bool
 	hold    hold
 	caller  caller.Caller
+	profile profile // guarded by Server.mu
 }
 
 func newConn(s *Server, nc net.Conn) *conn {

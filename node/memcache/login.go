@@ -3,6 +3,7 @@ package memcache
 import (
 	"bytes"
 	"math"
+	"slices"
 
 	"kai/node/internal/security/secure"
 )
@@ -85,6 +86,10 @@ func (c *conn) turnAway() {
 // continue with rights that its client did not ask for.
 func (c *conn) refuseLogin(line string) {
 	c.say(line, false) // also with noreply, as in memcached
+	c.failLogin()
+}
+
+func (c *conn) failLogin() {
 	c.access.refusals++
 	c.closing = !c.stranger || c.access.refusals >= maxStrangerRefusals
 	c.stranger = true
@@ -173,6 +178,7 @@ func (c *conn) logIn(password []byte, names ...[]byte) bool {
 			return false
 		}
 		c.become(login, table)
+		c.publish()
 		a.countAs(&g.census[a.transport][1])
 		return true
 	}
@@ -194,7 +200,7 @@ func (c *conn) saslLogin(mechanism, message []byte) {
 	parts := bytes.SplitN(message, []byte{0}, 3)
 	switch {
 	case string(mechanism) != "PLAIN":
-		c.refuseLogin(lineAuthFailed)
+		c.refuseMechanism(string(mechanism))
 	case len(message) == 0 && c.request.opcode == opcodeSASLAuth: // the client sends its message as a step
 		c.replyStatus(statusAuthContinue)
 	case len(parts) != 3:
@@ -202,6 +208,22 @@ func (c *conn) saslLogin(mechanism, message []byte) {
 	case c.logIn(parts[2], withoutRealm(parts[1])...):
 		c.entries = append(c.entries, entry{request: c.request, text: "Authenticated"})
 	}
+}
+
+// otherMechanisms are the SASL mechanisms that the log may name. Any other text might be a misplaced password.
+var otherMechanisms = []string{
+	"ANONYMOUS", "CRAM-MD5", "DIGEST-MD5", "EXTERNAL", "GSS-SPNEGO", "GSSAPI", "LOGIN", "NTLM", "OAUTHBEARER",
+	"SCRAM-SHA-1", "SCRAM-SHA-256", "SCRAM-SHA-512", "SCRAM-SHA1", "SCRAM-SHA256", "SCRAM-SHA512", "plain",
+}
+
+// refuseMechanism gives the client the reply to a wrong password, as memcached does, and the log the real cause.
+func (c *conn) refuseMechanism(name string) {
+	if !slices.Contains(otherMechanisms, name) {
+		name = "(unknown)"
+	}
+	c.refused(causeSASLMechanism, "unsupported SASL mechanism "+name, false)
+	c.reply(lineAuthFailed)
+	c.failLogin()
 }
 
 // withoutRealm returns name, and also its first part if it has the form USER@HOST, as Cyrus SASL may send it.

@@ -339,3 +339,17 @@ func FuzzStranger(f *testing.F) {
 		})
 	})
 }
+
+func TestUnsupportedMechanismIsNamedInTheLog(t *testing.T) {
+	for mechanism, want := range map[string]string{"CRAM-MD5": "mechanism CRAM-MD5", "hunter2": "mechanism (unknown)"} {
+		var log bytes.Buffer
+		o := guarded(t, newModel())
+		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		s := NewServer(o)
+		playGuarded(s, string(requests(frame{opcode: opSASLAuth, key: mechanism})), 1<<20)
+		if got := log.String(); !strings.Contains(got, want) || !strings.Contains(got, "PLAIN") {
+			t.Errorf("%s: %s", mechanism, got)
+		}
+		wantRefusals(t, s, map[string]uint64{"sasl_mechanism": 1})
+	}
+}

@@ -15,6 +15,9 @@ func (c *conn) serve() {
 	if !c.identify() || !c.negotiate() {
 		return
 	}
+	if c.client != nil || c.tls != nil {
+		c.publish()
+	}
 	var err error
 	if c.source != nil {
 		err = c.source.Serve(c.step)

@@ -35,6 +35,7 @@ const (
 	causeUnauthenticated
 	causeAuthFailed
 	causeAccessDenied
+	causeSASLMechanism
 	numCauses
 )
 
@@ -61,6 +62,7 @@ var causes = [numCauses]struct{ name, fix string }{
 	causeUnauthenticated: {"unauthenticated", "give the client a user and password from KAI_AUTH_FILE"},
 	causeAuthFailed:      {"auth_failed", "check the client's user and password against KAI_AUTH_FILE"},
 	causeAccessDenied:    {"access_denied", "check the user's read-only and prefix rules in KAI_AUTH_FILE"},
+	causeSASLMechanism:   {"sasl_mechanism", "set the client's SASL mechanism to PLAIN"},
 }
 
 // Refusals emits every cause of refusal in a fixed order, with its fix and the number of requests or connections

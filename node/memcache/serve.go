@@ -97,6 +97,7 @@ func (l *listening) start(nc net.Conn) {
 		c.owner = l
 		c.totals = &s.totals[s.serial%len(s.totals)]
 		s.serial++
+		c.profile = profile{id: s.serial, opened: monotonic()}
 		if s.guard != nil {
 			c.watch(l.ctx)
 		}

@@ -28,12 +28,11 @@ func (c *conn) stats(words [][]byte) {
 	case "cachedump":
 		c.cachedump(words[1:])
 		return
-	case "slabs", "conns":
-		// Kai has no slabs, and shows no connections to clients: an empty list, as of an empty cache.
-		if what == "slabs" {
-			c.stat("active_slabs", "0")
-			c.stat("total_malloced", "0")
-		}
+	case "conns":
+		c.statsConns()
+	case "slabs": // Kai has none, like an empty cache
+		c.stat("active_slabs", "0")
+		c.stat("total_malloced", "0")
 	case "sizes":
 		c.stat("sizes_status", "disabled")
 	case "reset":
@@ -163,6 +162,7 @@ func (s *Server) settings(emit func(name, value string)) {
 	yes := map[bool]string{true: "yes", false: "no"}
 	emit("maxbytes", strconv.Itoa(math.MaxInt64))
 	emit("maxconns", strconv.Itoa(s.opt.MaxConnections))
+	emit("verbosity", "0")
 	emit("evictions", "off")
 	emit("num_threads", strconv.Itoa(runtime.GOMAXPROCS(0)))
 	emit("cas_enabled", "yes")

@@ -19,6 +19,8 @@ const (
 	// maxHandshakeBytes bounds what a client may send during its handshake, and so the memory that a stranger takes.
 	// It also bounds later input that yields no data, because crypto/tls collects handshake messages at any time.
 	maxHandshakeBytes = 32 << 10
+	// recordHeader is the size of a record's type, version and length.
+	recordHeader = 5
 	// maxRecord is the most plaintext that one TLS record holds.
 	maxRecord = 16 << 10
 	// sealedBytes is the ciphertext that is collected for one write: a full reply buffer fits.
@@ -35,10 +37,11 @@ func (s *Security) tlsConfig() *tls.Config {
 	if s.Certificate == nil {
 		return nil
 	}
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	shared := &tls.Config{}
+	shared.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		config := &tls.Config{
 			Certificates: []tls.Certificate{*s.Certificate()}, MinVersion: tls.VersionTLS12,
-			DynamicRecordSizingDisabled: true,
+			DynamicRecordSizingDisabled: true, WrapSession: hello.Conn.(*tlsLayer).ticket.wrapSession(shared),
 		}
 		if s.ClientCAs != nil {
 			config.ClientCAs, config.ClientAuth = s.ClientCAs(), tls.RequireAndVerifyClientCert
@@ -47,7 +50,8 @@ func (s *Security) tlsConfig() *tls.Config {
 			}
 		}
 		return config, nil
-	}}
+	}
+	return shared
 }
 
 // negotiate runs the handshake if the client starts one, and reports whether the connection is to be served.
@@ -98,6 +102,7 @@ type tlsLayer struct {
 	established   bool
 	handshakeLeft int // of maxHandshakeBytes
 	records       recordTracker
+	ticket        lateTicket
 
 	emptied   bool // the last read of the socket was short
 	satisfied bool // receive has something to return, so the socket need not be read again once it is emptied
@@ -196,10 +201,14 @@ func (l *tlsLayer) send(replies, value []byte) (n int, err error) {
 	return n, err
 }
 
-// Write takes one record.
-func (l *tlsLayer) Write(record []byte) (int, error) {
+// Write takes one record, or a flight of the handshake.
+func (l *tlsLayer) Write(p []byte) (int, error) {
+	record := l.ticket.arrange(p)
 	if l.sealed == nil {
-		return l.c.writeSocket(record)
+		if _, err := l.c.writeSocket(record); err != nil {
+			return 0, err
+		}
+		return len(p), nil
 	}
 	if len(*l.sealed)+len(record) > sealedBytes {
 		if err := l.writeSealed(); err != nil {
@@ -207,7 +216,7 @@ func (l *tlsLayer) Write(record []byte) (int, error) {
 		}
 	}
 	*l.sealed = append(*l.sealed, record...)
-	return len(record), nil
+	return len(p), nil
 }
 
 func (l *tlsLayer) writeSealed() error {
@@ -227,9 +236,9 @@ func (l *tlsLayer) closeWrite() {
 
 // recordTracker follows the record boundaries in a TLS stream, so that half a record counts as a request under way.
 type recordTracker struct {
-	header [5]byte // type, version and length
-	filled int     // bytes of header
-	left   int     // bytes of the record's body
+	header [recordHeader]byte
+	filled int // bytes of header
+	left   int // bytes of the record's body
 }
 
 func (r *recordTracker) advance(p []byte) {
