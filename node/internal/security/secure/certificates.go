@@ -2,6 +2,8 @@ package secure
 
 import (
 	"bytes"
+	"crypto/ecdsa"
+	"crypto/elliptic"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -27,6 +29,9 @@ func parseKeyPair(contents [][]byte) (tls.Certificate, time.Time, error) {
 	pair, err := tls.X509KeyPair(trimBOM(contents[0]), key)
 	if err != nil {
 		return pair, time.Time{}, fmt.Errorf("%w; use a PEM certificate chain, leaf first, and the leaf's key", err)
+	}
+	if public, ok := chain[0].PublicKey.(*ecdsa.PublicKey); ok && public.Curve == elliptic.P224() {
+		return pair, time.Time{}, errors.New("the key's curve, P-224, cannot be used in TLS; use P-256, Ed25519 or RSA")
 	}
 	return pair, chain[0].NotAfter, nil
 }
