@@ -48,3 +48,29 @@ func TestDrillResultIsReported(t *testing.T) {
 	}
 	reported("failed ", 0)
 }
+
+func TestDrillThatCannotStartRecordsNothing(t *testing.T) {
+	dir := t.TempDir()
+	bucket, key := "file://"+dir, "KAI_BACKUP_KEY="+keygen(t)
+	c := start(t, 1, append(withBucket(bucket), key, "KAI_BACKUP_INTERVAL=1h", "KAI_BACKUP_CONTINUOUS=100ms")...)
+	c.fill(0, "key", 10)
+	expectExit(t, 0, "complete", []string{key}, "backup create --url "+bucket+" --admin "+c.nodes[0].admin())
+	c.fill(0, "logged", 10)
+	if err := c.nodes[0].stop(); err != nil {
+		t.Fatal(err)
+	}
+	drill, empty := "backup drill --url "+bucket, t.TempDir()
+	expectExit(t, 1, "KAI_BACKUP_KEY", nil, drill)
+	expectExit(t, 1, "KAI_BACKUP_KEY", []string{"KAI_BACKUP_KEY=" + keygen(t)}, drill)
+	expectExit(t, 1, "--dir", []string{key}, drill+" --dir "+filepath.Join(empty, "missing"))
+	expectExit(t, 1, "no complete snapshot", nil, "backup drill --url file://"+empty)
+	for _, bucket := range []string{dir, empty} {
+		if recorded, err := os.ReadFile(filepath.Join(bucket, "drill")); err == nil {
+			t.Errorf("recorded: %s", recorded)
+		}
+	}
+	expectExit(t, 0, "all records match", []string{key}, drill)
+	if _, err := os.Stat(filepath.Join(dir, "drill")); err != nil {
+		t.Error(err)
+	}
+}

@@ -32,7 +32,8 @@ includes the continuous backup up to its latest point.
 
 A drill needs read access to the bucket and disk space for one copy of the data. It
 does not contact the cluster. With write access it stores its result in the bucket,
-where the nodes find it for kai status and their metrics.
+where the nodes find it for kai status and their metrics. A drill that cannot start,
+for lack of a snapshot, KAI_BACKUP_KEY or a writable --dir, stores nothing.
 
 Exit codes: 0 all records match; 1 the restore failed or records differ; 2 invalid
 usage.`,

@@ -50,24 +50,36 @@ type DrillResult struct {
 // Differences are a result, not an error.
 func (c Controller) Drill(ctx context.Context, opts DrillOptions) (DrillResult, error) {
 	m, err := c.findLatest(ctx, opts.Snapshot)
-	if err != nil {
+	if gap := m.Manifest != nil; err != nil && (gap || backup.IsDamage(err)) {
 		return DrillResult{}, err
+	} else if err != nil {
+		return DrillResult{}, notStarted{err}
 	}
 	unpin, err := c.pin(ctx, m.Manifest, "drill", false)
 	if err != nil {
-		return DrillResult{}, err
+		return DrillResult{}, notStarted{err}
 	}
 	defer unpin()
 	var result DrillResult
+	started := false
 	err = withScratchNode(ctx, opts, func(node Endpoints) (err error) {
+		started = true
 		result, err = c.restoreAndCompare(ctx, m, node)
 		return err
 	})
-	if err != nil {
-		return result, fmt.Errorf("drill of snapshot %s failed: %w", m.Snapshot, err)
+	switch {
+	case err == nil:
+		return result, nil
+	case !started || lacksKey(err):
+		return result, notStarted{fmt.Errorf("cannot start the drill of snapshot %s: %w", m.Snapshot, err)}
 	}
-	return result, nil
+	return result, fmt.Errorf("drill of snapshot %s failed: %w", m.Snapshot, err)
 }
+
+// notStarted is the error of a drill that has tested no backup.
+type notStarted struct{ error }
+
+func (e notStarted) Unwrap() error { return e.error }
 
 // withScratchNode calls use with an empty node that accepts any record, and then removes the node.
 func withScratchNode(ctx context.Context, opts DrillOptions, use func(Endpoints) error) (err error) {

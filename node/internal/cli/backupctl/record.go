@@ -15,7 +15,7 @@ import (
 const recordTimeout = 30 * time.Second
 
 // RecordDrill stores the outcome of Drill in the bucket, where the nodes find it for their status and metrics.
-// named is the snapshot that the user asked for. A drill that was interrupted or invalid is not recorded.
+// named is the snapshot that the user asked for. A drill that was interrupted or could not start is not recorded.
 func (c Controller) RecordDrill(ctx context.Context, named string, result DrillResult, failure error) {
 	d := backup.Drill{At: time.Now().UTC(), Snapshot: cmp.Or(result.Snapshot, named), Records: result.Compared}
 	switch {
@@ -55,10 +55,16 @@ var quotedKey = regexp.MustCompile(`\bkey "(?:[^"\\]|\\.)*"`)
 // show it to callers who may not see keys.
 func withoutKeys(err error) string { return quotedKey.ReplaceAllString(err.Error(), "a key") }
 
-// record calls store unless the check was interrupted or failed because of its arguments, which says nothing about the
-// backups.
+// lacksKey reports whether a command's KAI_BACKUP_KEY is not the one that the backup was written with.
+func lacksKey(err error) bool {
+	return errors.Is(err, backup.ErrKey) || errors.Is(err, backup.ErrUnauthenticated)
+}
+
+// record calls store unless the check was interrupted or failed because of its arguments or its environment, which
+// says nothing about the backups.
 func (c Controller) record(ctx context.Context, named string, failure error, store func(context.Context) error) error {
-	if ctx.Err() != nil || errors.As(failure, new(*UsageError)) {
+	if ctx.Err() != nil || errors.As(failure, new(*UsageError)) || errors.As(failure, new(notStarted)) ||
+		lacksKey(failure) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
