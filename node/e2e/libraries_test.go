@@ -16,7 +16,7 @@ import (
 // TestClients runs the programs in ./clients against three nodes. Each gets the nodes' addresses as its arguments.
 func TestClients(t *testing.T) {
 	build := clientsBuild(t)
-	// The frameworks keep their default timeouts, which a disk sync on a busy machine can exceed.
+	// Some libraries keep their default timeouts, which a disk sync on a busy machine can exceed.
 	c := start(t, 3, "KAI_EXPIRATION=true", "KAI_FLUSH_ALL=true", "KAI_DURABILITY=interval")
 	c.mustServe()
 	c.awaitUpgraded()
@@ -35,6 +35,7 @@ func TestClients(t *testing.T) {
 		{"java", "java", "-cp", build + ":/usr/share/java/spymemcached.jar", "Spymemcached"},
 		{"node", "node", filepath.Join(build, "node_libraries.js")},
 		{"go", filepath.Join(build, "gomemcache")},
+		{"go meta", filepath.Join(build, "gomemcache-meta")},
 	} {
 		runClient(t, program[0], "ok ", append(program[1:], servers...)...)
 	}

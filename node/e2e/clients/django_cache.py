@@ -1,4 +1,4 @@
-"""Runs Django's cache and cache-backed sessions with their default settings."""
+"""Runs Django's cache and cache-backed sessions with the settings of docs/clients.md."""
 
 import sys
 
@@ -8,11 +8,16 @@ from django.contrib.sessions.backends.cache import SessionStore
 from django.core.cache import caches
 
 BACKENDS = {"default": "PyMemcacheCache", "pylibmc": "PyLibMCCache"}
+OPTIONS = {"default": {"connect_timeout": 5, "timeout": 5}, "pylibmc": {}}
 
 settings.configure(
     SECRET_KEY="test",
     CACHES={
-        alias: {"BACKEND": f"django.core.cache.backends.memcached.{backend}", "LOCATION": sys.argv[1:]}
+        alias: {
+            "BACKEND": f"django.core.cache.backends.memcached.{backend}",
+            "LOCATION": sys.argv[1:],
+            "OPTIONS": OPTIONS[alias],
+        }
         for alias, backend in BACKENDS.items()
     },
 )

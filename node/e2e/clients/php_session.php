@@ -1,10 +1,11 @@
 <?php
 
-// Runs PHP sessions with the default settings of both handlers. Each request goes to another node.
+// Runs PHP sessions in both handlers, set up as in docs/clients.md. Each request goes to another node.
 
 declare(strict_types=1);
 
 set_error_handler(fn (int $level, string $message): never => throw new ErrorException($message));
+ini_set('memcached.sess_connect_timeout', '5000');
 ob_start(); // a session cannot start after output
 foreach (['memcached' => '', 'memcache' => 'tcp://'] as $handler => $scheme) {
     ini_set('session.save_handler', $handler);

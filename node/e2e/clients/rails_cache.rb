@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# Runs Rails' cache store with its default settings.
+# Runs Rails' cache store with the settings of docs/clients.md.
 
 require 'logger'
 require 'active_support'
@@ -10,7 +10,7 @@ def expect(got, want)
   raise "got #{got.inspect}, want #{want.inspect}" unless got == want
 end
 
-cache = ActiveSupport::Cache.lookup_store(:mem_cache_store, *ARGV)
+cache = ActiveSupport::Cache.lookup_store(:mem_cache_store, *ARGV, { socket_timeout: 5 })
 expect (1..2).map { |attempt| cache.fetch('rails/page 1') { { attempt: } } }, [{ attempt: 1 }] * 2
 expect cache.write('rails/page 1', :lost, unless_exist: true), false
 values = (1..20).to_h { |i| ["rails/#{i}", [i]] }
