@@ -47,6 +47,7 @@ func (n *node) healthReport(r health.Report) health.Report {
 	r.MemoryBytes, r.Connections = limits.Resident(), n.Clients.Connections()
 	r.OpenFiles, r.FileLimit, r.ShortOfFiles = limits.OpenFiles(), limits.FileLimit(), stats.ShortOfFiles
 	r.Security = n.security()
+	n.reportCredentials(&r)
 	r.Tracing = n.tracer.Export()
 	d := n.Data()
 	if d == nil {

@@ -14,6 +14,7 @@ import (
 	"kai/node/console"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/host/config"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/host/limits"
 	"kai/node/internal/lifecycle/departure"
@@ -39,8 +40,10 @@ type node struct {
 	place  discovery.Place
 	budget limits.Budget
 	trust  trust.Credentials
-	files  secure.Watcher // certificates and users
-	access *console.Access
+	files  secure.Watcher // certificates, tokens and users
+
+	credentials config.Credentials
+	access      *console.Access
 
 	wrongTokens atomic.Uint64 // on the admin port
 
@@ -76,10 +79,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	}
 	started := time.Now()
 	n := &node{Member: member.New(), cfg: cfg, opts: opts, log: opts.Logger}
-	if err := n.protectAdminPort(); err != nil {
-		return err
-	}
-	clientSecurity, err := cfg.ClientSecurity(&n.files)
+	clientSecurity, err := n.loadCredentials()
 	if err != nil {
 		return err
 	}

@@ -2,12 +2,32 @@ package node
 
 import (
 	"kai/node/console"
+	"kai/node/internal/ops/health"
 	"kai/node/internal/security/trust"
+	"kai/node/memcache"
 )
 
-// protectAdminPort loads the admin port's credentials.
+// loadCredentials reads the tokens and the files of the client port, and logs probable mistakes, also after a reload.
+func (n *node) loadCredentials() (clients memcache.Security, err error) {
+	if clients, err = n.cfg.ClientSecurity(&n.files); err != nil {
+		return clients, err
+	}
+	if n.credentials, err = n.cfg.Credentials(&n.files, clients.Users); err != nil {
+		return clients, err
+	}
+	warn := func() {
+		for _, w := range n.credentials.Warnings() {
+			n.log.Warn("check this setting", "variable", w.Variable, "problem", w.Problem, "fix", w.Fix)
+		}
+	}
+	warn()
+	n.files.OnReload = warn
+	return clients, n.protectAdminPort()
+}
+
+// protectAdminPort prepares the admin port's tokens and certificate.
 func (n *node) protectAdminPort() error {
-	n.access = &console.Access{AdminTokens: n.cfg.AdminToken.Reveal(), ReadTokens: n.cfg.AdminReadToken.Reveal()}
+	n.access = &console.Access{Tokens: n.credentials.Tokens}
 	n.access.OnWrongToken = func() { n.wrongTokens.Add(1) }
 	if n.cfg.AdminReadToken.IsSet() && !n.cfg.AdminToken.IsSet() {
 		n.log.Warn("the admin port is read-only, so drain, recover, seal and restore will be refused",
@@ -66,6 +86,15 @@ func (n *node) security() (s console.Security) {
 		s.Files = append(s.Files, file)
 	}
 	return s
+}
+
+// reportCredentials adds what kai doctor checks of the tokens and users.
+func (n *node) reportCredentials(r *health.Report) {
+	r.Digests = n.credentials.Digests()
+	for _, w := range n.credentials.Warnings() {
+		r.CredentialWarnings = append(r.CredentialWarnings,
+			health.CredentialWarning{Setting: w.Variable, Problem: w.Problem, Fix: w.Fix})
+	}
 }
 
 // securityReporter implements console.SecurityReporter.

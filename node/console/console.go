@@ -52,6 +52,8 @@ type Options struct {
 type Access struct {
 	// AdminTokens and ReadTokens are the accepted bearer tokens. With ReadTokens alone the port is read-only.
 	AdminTokens, ReadTokens []string
+	// Tokens, if set, replaces both lists. It is called for every request. A token in both lists is a read token.
+	Tokens func() (admin, read []string)
 	// Certificate, if set, turns on TLS. It is called for every handshake.
 	Certificate func() *tls.Certificate
 	// OnWrongToken, if set, is called for each request with a token that is not accepted.

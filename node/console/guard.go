@@ -18,12 +18,8 @@ type guard struct {
 	mux    *http.ServeMux
 	routes map[string]route // by pattern
 
-	// digests holds the admin tokens, of which there are admins, and then the read tokens.
-	digests  []secure.Digest
-	admins   int
+	access   Access
 	throttle secure.Throttle
-
-	onWrongToken func() // may be nil
 
 	audit    *audit
 	refusals *refusalLog
@@ -33,16 +29,16 @@ type guard struct {
 func newGuard(table []route, o Options) *guard {
 	g := &guard{mux: http.NewServeMux(), routes: map[string]route{}}
 	if o.Access != nil {
-		g.admins, g.onWrongToken = len(o.Access.AdminTokens), o.Access.OnWrongToken
-		for _, token := range slices.Concat(o.Access.AdminTokens, o.Access.ReadTokens) {
-			g.digests = append(g.digests, secure.DigestOf([]byte(token)))
-		}
+		g.access = *o.Access
 	}
 	log := o.Logger
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	g.audit = &audit{log: log, isToken: func(text string) bool { return g.position(text) >= 0 }}
+	g.audit = &audit{log: log, isToken: func(text string) bool {
+		_, ok := g.identify(text)
+		return ok
+	}}
 	g.refusals = &refusalLog{log: log}
 	for _, r := range table {
 		if h := r.handler(o.Source); h != nil && r.hasValidRole() {
@@ -57,7 +53,7 @@ var (
 	errNoToken = errors.New("this node requires a token: set KAI_ADMIN_TOKEN or KAI_ADMIN_READ_TOKEN for the kai " +
 		"command, or send the header Authorization: Bearer TOKEN")
 	errWrongToken = errors.New("this node does not accept the token: use one from its KAI_ADMIN_TOKEN or " +
-		"KAI_ADMIN_READ_TOKEN; a node reads them when it starts")
+		"KAI_ADMIN_READ_TOKEN; a node reloads a token file within seconds, and reads a variable when it starts")
 	errNeedsTLS = errors.New("this admin port requires TLS: use an https:// address, or set KAI_ADMIN_TLS_CA_FILE " +
 		"for the kai command")
 )
@@ -118,7 +114,7 @@ func (g *guard) serveOpen(w http.ResponseWriter, r *http.Request, route route, c
 		return
 	}
 	skipBody(w, r)
-	if route.path == "/readyz" && (!conn.lacksTLS() || len(g.digests) == 0) {
+	if route.path == "/readyz" && (!conn.lacksTLS() || !g.hasTokens()) {
 		if who, err := g.authenticate(r); err == nil {
 			r = withCaller(r, who)
 		} else if errors.Is(err, errWrongToken) {
@@ -136,7 +132,7 @@ func (g *guard) turnAway(w http.ResponseWriter, r *http.Request, route route, co
 
 // authenticate identifies the caller. A request without a token guesses nothing, and is therefore not throttled.
 func (g *guard) authenticate(r *http.Request) (caller, error) {
-	if len(g.digests) == 0 {
+	if !g.hasTokens() {
 		return caller{role: anonymous}, nil
 	}
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
@@ -147,23 +143,46 @@ func (g *guard) authenticate(r *http.Request) (caller, error) {
 	if err := g.throttle.Wait(r.Context(), source); err != nil {
 		return caller{}, err
 	}
-	switch i := g.position(token); {
-	case i < 0:
+	who, ok := g.identify(token)
+	if !ok {
 		g.throttle.Fail(source)
-		if g.onWrongToken != nil {
-			g.onWrongToken()
+		if g.access.OnWrongToken != nil {
+			g.access.OnWrongToken()
 		}
 		return caller{}, errWrongToken
-	case i < g.admins:
-		return caller{role: roleAdmin, token: fmt.Sprintf("KAI_ADMIN_TOKEN[%d]", i+1)}, nil
-	default:
-		name := fmt.Sprintf("KAI_ADMIN_READ_TOKEN[%d]", i-g.admins+1)
-		return caller{role: roleRead, token: name, readOnlyNode: g.admins == 0}, nil
 	}
+	return who, nil
 }
 
-// position returns the index of token in digests, or -1, in constant time.
-func (g *guard) position(token string) int { return secure.DigestOf([]byte(token)).Index(g.digests) }
+func (g *guard) tokens() (admin, read []string) {
+	if g.access.Tokens != nil {
+		return g.access.Tokens()
+	}
+	return g.access.AdminTokens, g.access.ReadTokens
+}
+
+func (g *guard) hasTokens() bool {
+	admin, read := g.tokens()
+	return len(admin)+len(read) > 0
+}
+
+// identify looks a token up in constant time. The last match counts, so a token in both lists may only read.
+func (g *guard) identify(token string) (who caller, ok bool) {
+	admin, read := g.tokens()
+	var digests []secure.Digest
+	for _, accepted := range slices.Concat(admin, read) {
+		digests = append(digests, secure.DigestOf([]byte(accepted)))
+	}
+	switch i := secure.DigestOf([]byte(token)).Index(digests); {
+	case i < 0:
+		return caller{}, false
+	case i < len(admin):
+		return caller{role: roleAdmin, token: fmt.Sprintf("KAI_ADMIN_TOKEN[%d]", i+1)}, true
+	default:
+		name := fmt.Sprintf("KAI_ADMIN_READ_TOKEN[%d]", i-len(admin)+1)
+		return caller{role: roleRead, token: name, readOnlyNode: len(admin) == 0}, true
+	}
+}
 
 type callerKey struct{}
 

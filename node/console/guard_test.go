@@ -76,6 +76,9 @@ func (u unreadable) Read([]byte) (int, error) {
 func TestEveryRouteRequiresItsRole(t *testing.T) {
 	const ok, missing, denied = http.StatusNoContent, http.StatusUnauthorized, http.StatusForbidden
 	readOnly := &Access{ReadTokens: []string{readToken}}
+	reloaded := &Access{AdminTokens: []string{adminToken}, Tokens: func() (admin, read []string) {
+		return []string{nextToken, readToken}, []string{readToken}
+	}}
 	for name, c := range map[string]struct {
 		access            *Access
 		token             string
@@ -89,6 +92,9 @@ func TestEveryRouteRequiresItsRole(t *testing.T) {
 		"second admin token":         {bothTokens, nextToken, ok, ok, ok},
 		"read-only node, no token":   {readOnly, "", missing, missing, missing},
 		"read-only node, read token": {readOnly, readToken, ok, denied, denied},
+		"reloaded token":             {reloaded, nextToken, ok, ok, ok},
+		"token before a reload":      {reloaded, adminToken, missing, missing, missing},
+		"token in both lists":        {reloaded, readToken, ok, denied, denied},
 		"node without tokens":        {nil, "", ok, ok, ok},
 		"token that is not needed":   {nil, wrongToken, ok, ok, ok},
 	} {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node"
+	"kai/node/internal/security/secure"
 )
 
 func (a app) configCommand() *cobra.Command {
@@ -32,8 +33,12 @@ If a setting is invalid, list all variables, report the errors and exit with cod
 			}
 			return err
 		}
+		suspect, err := credentialWarnings(c)
+		if err != nil {
+			return failed{exitUsage, fmt.Errorf("configuration: %w", err)}
+		}
 		defer func() { // after the table, where they stay visible
-			for _, warning := range slices.Concat(c.Warnings(), otelWarnings(a.environ)) {
+			for _, warning := range slices.Concat(c.Warnings(), suspect, otelWarnings(a.environ)) {
 				_, _ = fmt.Fprintln(a.stderr, "warning:", warning)
 			}
 		}()
@@ -43,6 +48,20 @@ If a setting is invalid, list all variables, report the errors and exit with cod
 		})
 	}
 	return cmd
+}
+
+// credentialWarnings returns what a node would log about its tokens and users.
+func credentialWarnings(c node.Config) ([]node.Fault, error) {
+	var files secure.Watcher
+	clients, err := c.ClientSecurity(&files)
+	if err != nil {
+		return nil, err
+	}
+	credentials, err := c.Credentials(&files, clients.Users)
+	if err != nil {
+		return nil, err
+	}
+	return credentials.Warnings(), nil
 }
 
 // settings prints a row for each setting of c.

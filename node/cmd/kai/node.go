@@ -30,6 +30,7 @@ func (a app) nodeCommand() *cobra.Command {
 		Short: "Run a node until SIGINT or SIGTERM (the default command)",
 		Long: `Run a node until SIGINT, SIGTERM or SIGHUP. A second signal exits at once, without
 draining or a final snapshot; acknowledged writes stay on disk. Logs go to stderr.
+No signal reloads: the node reads changed certificate, token and user files by itself.
 
 The node serves clients once its cluster is bootstrapped: at once if
 KAI_BOOTSTRAP_EXPECT is 1, otherwise when that many nodes have found each other

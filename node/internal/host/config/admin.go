@@ -28,6 +28,10 @@ func (t Tokens) Reveal() []string {
 // IsSet reports whether there is at least one token.
 func (t Tokens) IsSet() bool { return t.list != nil }
 
+func (t Tokens) overlaps(other Tokens) bool {
+	return slices.ContainsFunc(t.Reveal(), func(token string) bool { return slices.Contains(other.Reveal(), token) })
+}
+
 // UnmarshalText implements encoding.TextUnmarshaler. Its errors do not quote the text.
 func (t *Tokens) UnmarshalText(text []byte) error {
 	if t.list = nil; len(text) == 0 {
@@ -92,8 +96,7 @@ func (c Config) WatchAdminCertificate() (*secure.Watched[tls.Certificate], error
 
 // checkAdmin validates the admin port's credentials. The node reads the certificate files when it starts.
 func (l *loader) checkAdmin(c *Config) {
-	isAdmin := func(token string) bool { return slices.Contains(c.AdminToken.Reveal(), token) }
-	if slices.ContainsFunc(c.AdminReadToken.Reveal(), isAdmin) {
+	if c.AdminToken.overlaps(c.AdminReadToken) {
 		l.rejectWith("KAI_ADMIN_READ_TOKEN", "is also in KAI_ADMIN_TOKEN, so it would grant full access",
 			"make a second token with kai keygen")
 	}

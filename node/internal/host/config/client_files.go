@@ -33,7 +33,7 @@ func (c Config) ClientSecurity(files *secure.Watcher) (memcache.Security, error)
 		s.ClientCAs = func() *x509.CertPool { return *pool.Get() }
 	}
 	if c.AuthFile != "" {
-		table, err := secure.Watch(parseUsers, secure.File{Variable: "KAI_AUTH_FILE", Path: c.AuthFile})
+		table, err := secure.Watch(parseUsers, secure.File{Variable: authFile, Path: c.AuthFile})
 		if err != nil {
 			return s, err
 		}

@@ -16,8 +16,13 @@ func (r Requirement) Optional() bool { return r == optional }
 
 func (r Requirement) String() string { return string(r) }
 
-// UnmarshalText accepts required and optional.
-func (r *Requirement) UnmarshalText(text []byte) error { return oneOf(r, text, required, optional) }
+// UnmarshalText accepts required (or require, as in KAI_CLUSTER_TLS_MODE) and optional.
+func (r *Requirement) UnmarshalText(text []byte) error {
+	if strings.EqualFold(string(text), "require") {
+		text = []byte(required)
+	}
+	return oneOf(r, text, required, optional)
+}
 
 // Withheld records only whether a secret variable is set. The command that needs the value reads the environment,
 // because a password must not be normalized.

@@ -24,8 +24,11 @@ const (
 
 func (m ClusterTLSMode) String() string { return [...]string{"", "accept", "send", "require"}[m] }
 
-// UnmarshalText accepts accept, send and require.
+// UnmarshalText accepts accept, send and require (or required, as in KAI_TLS_MODE).
 func (m *ClusterTLSMode) UnmarshalText(text []byte) error {
+	if bytes.EqualFold(text, []byte(required)) {
+		text = []byte("require")
+	}
 	return oneOf(m, text, ClusterTLSDefault, ClusterTLSAccept, ClusterTLSSend, ClusterTLSRequire)
 }
 

@@ -169,11 +169,11 @@ type Config struct {
 
 	AdminToken Tokens `env:"KAI_ADMIN_TOKEN" means:"Bearer token for full access to the admin port; in a comma-separated list all are accepted and commands send the first" want:"at least 16 printable ASCII characters without spaces or commas, such as the output of kai keygen"`
 
-	AdminTokenFile string `env:"KAI_ADMIN_TOKEN_FILE" means:"File that contains KAI_ADMIN_TOKEN" want:"the path of a readable file with one token per line"`
+	AdminTokenFile string `env:"KAI_ADMIN_TOKEN_FILE" means:"File that contains KAI_ADMIN_TOKEN; reloaded when it changes" want:"the path of a readable file with one token per line"`
 
 	AdminReadToken Tokens `env:"KAI_ADMIN_READ_TOKEN" means:"Bearer token, or a comma-separated list, for status and metrics only; without KAI_ADMIN_TOKEN the admin port is read-only" want:"at least 16 printable ASCII characters without spaces or commas, such as the output of kai keygen"`
 
-	AdminReadTokenFile string `env:"KAI_ADMIN_READ_TOKEN_FILE" means:"File that contains KAI_ADMIN_READ_TOKEN" want:"the path of a readable file with one token per line"`
+	AdminReadTokenFile string `env:"KAI_ADMIN_READ_TOKEN_FILE" means:"File that contains KAI_ADMIN_READ_TOKEN; reloaded when it changes" want:"the path of a readable file with one token per line"`
 
 	AdminTLSCertFile string `env:"KAI_ADMIN_TLS_CERT_FILE" means:"Certificate chain with which the admin port serves HTTPS instead of HTTP; reloaded when it changes" want:"the path of a PEM file"`
 

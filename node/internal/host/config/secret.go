@@ -107,21 +107,28 @@ func (l *loader) readSecretFile(variable string) {
 	l.values[fileVariable], l.values[variable], l.sources[variable] = path, strings.Join(keys, ","), sourceFile
 }
 
-// readKeys returns the lines of a key file without comments. Errors omit the path, which may be a misplaced key.
-// Tokens may contain #, so in a file of tokens a comment starts a line or follows white space.
-func readKeys(path string, tokens bool) (keys []string, err error) {
-	const maxBytes = 4096
+const maxKeyFileBytes = 4096
+
+// readKeys reads and parses a key file. Errors omit the path, which may be a misplaced key.
+func readKeys(path string, tokens bool) ([]string, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("cannot open the file: %w", errors.Unwrap(err))
 	}
 	defer f.Close() //nolint:errcheck // read only
-	text, err := io.ReadAll(io.LimitReader(f, maxBytes+1))
-	switch {
-	case err != nil:
+	text, err := io.ReadAll(io.LimitReader(f, maxKeyFileBytes+1))
+	if err != nil {
 		return nil, fmt.Errorf("cannot read the file: %w", errors.Unwrap(err))
-	case len(text) > maxBytes:
-		return nil, fmt.Errorf("the file is larger than %d bytes", maxBytes)
+	}
+	return parseKeys(text, tokens)
+}
+
+// parseKeys returns the lines of a key file without comments. Tokens may contain #, so in a file of tokens a comment
+// starts a line or follows white space.
+func parseKeys(text []byte, tokens bool) (keys []string, err error) {
+	switch {
+	case len(text) > maxKeyFileBytes:
+		return nil, fmt.Errorf("the file is larger than %d bytes", maxKeyFileBytes)
 	case !utf8.Valid(text):
 		return nil, errors.New("the file is binary or UTF-16, not plain text")
 	}

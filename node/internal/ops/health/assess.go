@@ -32,6 +32,7 @@ var checks = []struct {
 	{"versions", nothing, checkVersions},
 	{"settings", twoReports, checkSettings},
 	{"ports", oneReport, checkPorts},
+	{"credentials", oneReport, checkCredentials},
 	{"certificates", oneReport, checkFiles},
 	{"limits", oneReport, checkLimits},
 	{"tracing", oneReport, checkTracing},

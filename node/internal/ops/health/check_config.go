@@ -11,6 +11,7 @@ import (
 )
 
 const (
+	isSet     = "set"
 	notSet    = "not set"
 	backupKey = "KAI_BACKUP_KEY"
 	// expiryNotice is how long before a certificate expires the warning appears.
@@ -27,8 +28,8 @@ var (
 		"KAI_REQUEST_TIMEOUT", "KAI_REPLACE_AFTER", "KAI_PURGE_AFTER",
 		"KAI_CLUSTER_TLS_MODE", "KAI_TLS_MODE", "KAI_TLS_CLIENT_CERT_MODE", "KAI_AUTH_MODE",
 	}
-	// sharedSwitches should be set on all nodes or on none. Their values never leave the node, not even as digests.
-	// The node replaces "set" with the public IDs of its cluster secrets.
+	// sharedSwitches should be set on all nodes or on none. The node replaces "set" with the public IDs of its
+	// cluster secrets. compareCredentials covers the contents of the users and tokens.
 	sharedSwitches = []string{
 		"KAI_GOSSIP_KEY", "KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN", "KAI_ADMIN_READ_TOKEN", "KAI_ADMIN_TLS_CERT_FILE",
 		"KAI_AUTH_FILE", "KAI_TLS_CERT_FILE", "KAI_TLS_CLIENT_CA_FILE",
@@ -57,7 +58,7 @@ func SharedSettings(all []api.Setting) map[string]string {
 		case isValue:
 			shared[s.Name] = s.Value
 		default:
-			shared[s.Name] = "set"
+			shared[s.Name] = isSet
 		}
 	}
 	return shared
@@ -78,7 +79,12 @@ func checkSettings(a *assessment) outcome {
 			Fix: "Set the same " + name + " on every node, and restart the changed nodes one at a time.",
 		})
 	}
-	return passed("the shared settings agree on %s", count(len(a.reporting), "node"))
+	agree := "the shared settings agree on " + count(len(a.reporting), "node")
+	if unknown := compareCredentials(a); unknown > 0 {
+		return passed("%s; the users and tokens of %s were not compared, which needs this release and a protected "+
+			"peer port", agree, count(unknown, "node"))
+	}
+	return passed("%s", agree)
 }
 
 func checkVersions(a *assessment) outcome {
@@ -161,7 +167,7 @@ func checkPorts(a *assessment) outcome {
 	return passed("every port is authenticated and encrypted, or listens on loopback")
 }
 
-// checkFiles covers the certificates and user lists that nodes reload.
+// checkFiles covers the certificates, tokens and user lists that nodes reload.
 func checkFiles(a *assessment) outcome {
 	flag := func(p problem, describe func(api.ReloadedFile) string) {
 		p.detail = func(n *Node) string {
@@ -196,7 +202,7 @@ func checkFiles(a *assessment) outcome {
 		return "expires in " + span(f.Expires.Sub(now))
 	})
 	flag(problem{
-		id: "file_broken", severity: api.SeverityWarning, one: "cannot reload a certificate or user file",
+		id: "file_broken", severity: api.SeverityWarning, one: "cannot reload a certificate, token or user file",
 		fix: "Repair the file. The node uses the previous contents for now, but could not restart.",
 	}, func(f api.ReloadedFile) string {
 		if f.Error == "" {
@@ -205,7 +211,7 @@ func checkFiles(a *assessment) outcome {
 		return "is invalid: " + strings.TrimPrefix(f.Error, f.Setting+": ")
 	})
 	if len(a.reportsWhere(func(r *Report) bool { return len(r.Security.Files) > 0 })) == 0 {
-		return skipped("no certificate or user file is configured")
+		return skipped("no certificate, token or user file is configured")
 	}
 	return passed("all files load, and no certificate expires within %s", span(expiryNotice))
 }

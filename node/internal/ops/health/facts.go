@@ -42,6 +42,11 @@ type Report struct {
 	// Purging is nil if the node does not purge.
 	Purging *Purging `json:"purging,omitempty"`
 
+	// Digests stand for the node's users and tokens, by variable. Only KeyedDigests leave the node.
+	Digests            map[string][]byte   `json:"-"`
+	KeyedDigests       map[string][]byte   `json:"keyed_digests,omitempty"`
+	CredentialWarnings []CredentialWarning `json:"credential_warnings,omitempty"`
+
 	// Settings holds what should be the same on all nodes: see SharedSettings.
 	Settings    map[string]string `json:"settings,omitempty"`
 	Security    api.Security      `json:"security"`

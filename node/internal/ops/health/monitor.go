@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -80,6 +81,8 @@ type survey struct {
 type reportQuestion struct {
 	// Probe asks for a recent test of the bucket.
 	Probe bool `json:"probe"`
+	// DigestKey is the key of Report.KeyedDigests. It is random, and is discarded after the survey.
+	DigestKey string `json:"digest_key,omitempty"`
 }
 
 // New returns a Monitor that answers other nodes' queries at once.
@@ -122,6 +125,7 @@ func (m *Monitor) report(q reportQuestion) Report {
 		bucket = m.prober.result(q.Probe)
 	}
 	r := m.o.Report()
+	r.keyDigests(q.DigestKey)
 	r.Now, r.UptimeSeconds, r.Bucket = now, now.Sub(m.o.Started).Round(time.Second).Seconds(), bucket
 	r.setLifecycle(m.o.Lifecycle.Status())
 	r.Recent, r.RequestsPerSecond = m.sampler.recent()
@@ -147,7 +151,8 @@ func (m *Monitor) gather(ctx context.Context, probe bool) Facts {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	answers := map[string]*query.Answer[Report]{}
-	question := func(ring.NodeID) any { return reportQuestion{Probe: probe} }
+	key := rand.Text()
+	question := func(ring.NodeID) any { return reportQuestion{Probe: probe, DigestKey: key} }
 	for _, a := range query.AskEach[Report](ctx, m.o.Queries, asked, reportTopic, question) {
 		answers[string(a.Node)] = &a
 	}

@@ -318,7 +318,7 @@ var metrics = []metric{
 	{name: "port_unprotected", kind: gauge, labels: []string{"port"},
 		help: "1 if the client, peer, gossip or admin port listens beyond loopback and needs no credential."},
 	{name: "file_reload_failing", kind: gauge, labels: []string{"variable"},
-		help: "1 while a certificate or user file cannot be loaded. Its previous contents stay in use."},
+		help: "1 while a certificate, token or user file cannot be loaded. Its previous contents stay in use."},
 	{name: "certificate_expiry_timestamp_seconds", kind: gauge, labels: []string{"variable"},
 		help: "When the certificate in use expires; for a file of authorities, the last of them."},
 

@@ -3,6 +3,8 @@ package secure
 import (
 	"crypto/sha256"
 	"crypto/subtle"
+	"fmt"
+	"slices"
 )
 
 // Digest stands for a password or token in comparisons. All digests have one length, so comparing them reveals
@@ -11,6 +13,11 @@ type Digest [sha256.Size]byte
 
 // DigestOf returns the digest of a secret.
 func DigestOf(secret []byte) Digest { return sha256.Sum256(secret) }
+
+// DigestOfSet returns a digest that depends on neither the order nor the repetition of its elements.
+func DigestOfSet(elements []string) Digest {
+	return DigestOf(fmt.Appendf(nil, "%+q", slices.Compact(slices.Sorted(slices.Values(elements)))))
+}
 
 // Equal compares in constant time.
 func (d Digest) Equal(other Digest) bool { return subtle.ConstantTimeCompare(d[:], other[:]) == 1 }

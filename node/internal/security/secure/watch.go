@@ -166,6 +166,9 @@ type Reloadable interface {
 
 // Watcher polls a node's watched files and logs what becomes of their changes. The zero value is ready for use.
 type Watcher struct {
+	// OnReload, if set, is called by Run after the contents of a file have been replaced.
+	OnReload func()
+
 	mu  sync.Mutex
 	all []Reloadable
 }
@@ -209,6 +212,9 @@ func (w *Watcher) Run(ctx context.Context, log *slog.Logger) error {
 				log.Error("cannot reload a file; its previous contents stay in use", "variable", s.Variable, "error", s.Err)
 			} else {
 				log.Info("reloaded a file", "variable", s.Variable, "path", s.Path)
+				if w.OnReload != nil {
+					w.OnReload()
+				}
 			}
 		}
 	}

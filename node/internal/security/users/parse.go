@@ -49,6 +49,8 @@ func Parse(text []byte) (*Table, error) {
 				err = t.addRule(line)
 			case rules && t.resemblesRule(line):
 				err = errAmbiguous
+			case rules:
+				t.review(i+1, line)
 			}
 			if err != nil {
 				return nil, fmt.Errorf("line %d %w", i+1, err)
@@ -58,6 +60,7 @@ func Parse(text []byte) (*Table, error) {
 	if len(t.logins) == 0 {
 		return nil, errors.New("the file has no user; add a USER:PASSWORD line")
 	}
+	t.digest = t.computeDigest()
 	return t, nil
 }
 

@@ -3,6 +3,7 @@ package users
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 
 	"kai/node/internal/security/secure"
@@ -40,6 +41,25 @@ type Table struct {
 	// not a user exists.
 	logins []secure.Digest
 	owners []*User // of logins
+
+	warnings []Warning
+	digest   secure.Digest
+}
+
+// Digest is the same for all files that grant the same rights to the same passwords. It allows offline guessing.
+func (t *Table) Digest() secure.Digest { return t.digest }
+
+func (t *Table) computeDigest() secure.Digest {
+	var facts []string
+	for i, u := range t.owners {
+		facts = append(facts, fmt.Sprintf("login %x %t", t.logins[i], u.ReadOnly))
+	}
+	for _, u := range t.byName {
+		for _, prefix := range u.prefixes {
+			facts = append(facts, fmt.Sprintf("prefix %s %s", u.Name, prefix))
+		}
+	}
+	return secure.DigestOfSet(facts)
 }
 
 // Login is an accepted credential. It is valid for as long as the file has that user with that password.
