@@ -30,6 +30,10 @@ func (a app) server(f *dataFlags) (datactl.Server, error) {
 	if err != nil {
 		return s, failed{exitUsage, err}
 	}
+	if users.Padded(s.Password) {
+		_, _ = fmt.Fprintln(a.stderr, "warning: the password in KAI_CLI_AUTH or KAI_CLI_AUTH_FILE starts or ends with "+
+			"white space; remove it, unless the node's KAI_AUTH_FILE has it too")
+	}
 	return s, nil
 }
 
