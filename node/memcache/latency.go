@@ -1,9 +1,11 @@
 package memcache
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/histogram"
 	"kai/node/record"
 )
 
@@ -12,11 +14,14 @@ var LatencyBounds = [numBounds]float64{50e-6, 100e-6, 200e-6, 500e-6, 1e-3, 2e-3
 
 const numBounds = 16
 
-var boundNanos = func() (n [numBounds]int64) {
-	for i, s := range LatencyBounds {
-		n[i] = int64(s * 1e9)
+// coarse maps the buckets in which operations are counted to those of LatencyBounds.
+var coarse = func() (to [histogram.Buckets]uint8) {
+	for _, seconds := range LatencyBounds {
+		for i := histogram.Index(time.Duration(math.Round(seconds*1e9))) + 1; i < len(to); i++ {
+			to[i]++
+		}
 	}
-	return n
+	return to
 }()
 
 // outcome sorts statuses by what they mean to who looks after a cluster.
@@ -61,16 +66,12 @@ func OutcomeOf(s record.Status) string { return outcomeNames[outcomeOf(s)] }
 type latencies [numKinds][numOutcomes]latency
 
 type latency struct {
-	buckets [numBounds + 1]atomic.Uint64
+	buckets [histogram.Buckets]atomic.Uint64
 	nanos   atomic.Uint64 // in all
 }
 
 func (l *latency) add(count uint64, each time.Duration) {
-	b := 0
-	for b < numBounds && int64(each) > boundNanos[b] {
-		b++
-	}
-	l.buckets[b].Add(count)
+	l.buckets[histogram.Index(each)].Add(count)
 	l.nanos.Add(count * uint64(max(each, 0)))
 }
 
@@ -106,9 +107,9 @@ func (s *Server) Latencies(emit func(command, outcome string, buckets []uint64, 
 			count, nanos := uint64(0), uint64(0)
 			for i := range s.totals {
 				cell := &s.totals[i].latencies[kind][o]
-				for b := range buckets {
+				for b := range cell.buckets {
 					n := cell.buckets[b].Load()
-					buckets[b] += n
+					buckets[coarse[b]] += n
 					count += n
 				}
 				nanos += cell.nanos.Load()
@@ -119,4 +120,19 @@ func (s *Server) Latencies(emit func(command, outcome string, buckets []uint64, 
 			}
 		}
 	}
+}
+
+// FineLatencies counts all the operations of Latencies in buckets that are narrow enough for percentiles.
+func (s *Server) FineLatencies() (counts histogram.Counts) {
+	for i := range s.totals {
+		for kind := range numKinds {
+			for o := range numOutcomes {
+				cell := &s.totals[i].latencies[kind][o]
+				for b := range counts {
+					counts[b] += cell.buckets[b].Load()
+				}
+			}
+		}
+	}
+	return counts
 }

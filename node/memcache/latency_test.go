@@ -1,9 +1,11 @@
 package memcache
 
 import (
+	"math"
 	"testing"
 	"time"
 
+	"kai/node/internal/histogram"
 	"kai/node/record"
 )
 
@@ -31,6 +33,22 @@ func TestLatencies(t *testing.T) {
 	}
 	if got["set unknown"][2] != 1 || got["get miss"][2] != 1 || sums["set unknown"] != 0.00015 {
 		t.Errorf("%v %v", got, sums)
+	}
+}
+
+func TestLatencyBucketsNest(t *testing.T) {
+	for i, seconds := range LatencyBounds {
+		s, bound := &Server{totals: make([]shard, 1)}, time.Duration(math.Round(seconds*1e9))
+		s.totals[0].latencies[record.Get][endOK].add(2, bound)
+		s.totals[0].latencies[record.Get][endOK].add(3, bound+1)
+		s.Latencies(func(_, outcome string, buckets []uint64, _ float64) {
+			if outcome == "ok" && (buckets[i] != 2 || buckets[i+1] != 3) {
+				t.Errorf("around %v: %v", bound, buckets)
+			}
+		})
+		if fine := s.FineLatencies(); fine[histogram.Index(bound)] != 2 || fine[histogram.Index(bound)+1] != 3 {
+			t.Errorf("around %v: %v", bound, fine)
+		}
 	}
 }
 
