@@ -41,7 +41,7 @@ func TestMetaOnlyAppendsToTheReleasedFormat(t *testing.T) {
 func TestMeta(t *testing.T) {
 	want := testMeta()
 	b := appendMeta(nil, want)
-	got, err := parseMeta(append(b, 0, 0, 0, 0, 0, 1, 2, 3)) // two empty texts, no versions, a later build's field
+	got, err := parseMeta(append(b, 0, 0, 0, 0, 0, 0, 1, 2, 3)) // empty texts, versions and name; a later build's field
 	if err != nil || got != want {
 		t.Fatalf("%+v, %v", got, err)
 	}

@@ -92,7 +92,16 @@ func (m *Membership) admit(id ring.NodeID, node *memberlist.Node, told meta) err
 // NotifyJoin, NotifyUpdate and NotifyLeave follow NotifyAlive, in order.
 func (d delegate) NotifyJoin(node *memberlist.Node) {
 	d.NotifyUpdate(node)
-	d.m.log.Info("node alive", "node", node.Name, "addr", node.Address())
+	d.m.log.Info("node alive", logged(node)...)
+}
+
+// logged returns the attributes that identify a node in the log.
+func logged(node *memberlist.Node) []any {
+	attrs := []any{"node", node.Name, "addr", node.Address()}
+	if told, _ := parseMeta(node.Meta); told.Name != "" {
+		attrs = append(attrs, "node_name", told.Name)
+	}
+	return attrs
 }
 
 // NotifyUpdate is a change of what a node tells of itself.
@@ -116,9 +125,9 @@ func (d delegate) NotifyLeave(node *memberlist.Node) {
 		return // this node stops, and says so itself
 	}
 	if last.Leaving {
-		d.m.log.Info("node left", "node", node.Name, "addr", node.Address())
+		d.m.log.Info("node left", logged(node)...)
 	} else {
-		d.m.log.Warn("node dead", "node", node.Name, "addr", node.Address())
+		d.m.log.Warn("node dead", logged(node)...)
 	}
 }
 

@@ -86,8 +86,7 @@ func (m *Membership) discover(ctx context.Context) {
 			if !m.search.Swap(true) {
 				if unanswered != nil && m.founding.Load() == nil {
 					m.log.Warn("discovered peers do not respond, so this node may bootstrap a separate cluster; "+
-						"check their addresses, KAI_CLUSTER, and KAI_CLUSTER_SECRET or KAI_GOSSIP_KEY",
-						"peers", last, "error", unanswered)
+						peerFix(unanswered), "peers", last, "error", unanswered)
 				}
 				signal(m.nudge)
 			}

@@ -72,6 +72,7 @@ func (s *members) seen(node *memberlist.Node, m meta, now time.Time) {
 			Backup: m.Backup, Draining: m.Draining, Full: m.Full, IgnoresFull: m.IgnoresFull, Weight: m.Weight,
 			Extended: m.Extended, Upgraded: m.Upgraded, ClientAddr: m.ClientAddr, Hung: m.Hung, Slow: m.Slow,
 			MaxClusterVersion: m.Versions.max, HoldClusterVersion: m.Versions.hold, ClusterVersion: m.Versions.current,
+			Name: m.Name,
 		},
 		settings: m.Settings, expect: m.Expect, since: since,
 		node: memberlist.Node{Name: node.Name, Addr: slices.Clone(node.Addr), Port: node.Port},

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/hashicorp/memberlist"
+
 	"kai/node/ring"
 )
 
@@ -35,6 +37,7 @@ type meta struct {
 	Hung        bool // see ring.NodeInfo
 	Slow        bool // see ring.NodeInfo
 	Versions    clusterVersions
+	Name        string
 }
 
 // clusterVersions holds the three cluster versions of ring.NodeInfo.
@@ -61,9 +64,10 @@ var errMeta = errors.New("gossiped node data is malformed")
 // expect; then texts, each with its length before it; then uvarints: one more than the slot, flags (1:
 // draining, 2: full, 4: not IgnoresFull, 8: leaving, 16: linked, 32: extended, 64: upgraded, 128: hung,
 // 256: slow), the process, and the weight; then the backup tag and the client address as texts; then the supported,
-// held and current cluster version, a byte each. Empty fields at the end are omitted, so a later build that appends
-// fields must first write them.
+// held and current cluster version, a byte each; then the name as a text, if there is room for it. Empty fields at the
+// end are omitted, so a later build that appends fields must first write them.
 func appendMeta(b []byte, m meta) []byte {
+	start := len(b)
 	b = append(b, metaVersion, byte(m.Settings.Quorum.N), byte(m.Settings.Quorum.R), byte(m.Settings.Quorum.W))
 	for _, n := range []uint64{m.Boot, uint64(m.Settings.Partitions), uint64(m.Settings.VNodes), uint64(m.Expect)} {
 		b = binary.AppendUvarint(b, n)
@@ -103,7 +107,7 @@ func appendMeta(b []byte, m meta) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(m.Slot+1)), flags)
 	b = binary.AppendUvarint(b, m.Process)
 	b = binary.AppendUvarint(b, uint64(m.Weight))
-	versioned := m.Versions != clusterVersions{}
+	versioned := m.Versions != clusterVersions{} || m.Name != ""
 	if m.Backup != "" || m.ClientAddr != "" || versioned {
 		b = append(append(b, byte(len(m.Backup))), m.Backup...)
 	}
@@ -112,6 +116,9 @@ func appendMeta(b []byte, m meta) []byte {
 	}
 	if versioned {
 		b = append(b, m.Versions.max, m.Versions.hold, m.Versions.current)
+	}
+	if m.Name != "" && len(b)-start+1+len(m.Name) <= memberlist.MetaMaxSize {
+		b = append(append(b, byte(len(m.Name))), m.Name...)
 	}
 	return b
 }
@@ -190,6 +197,9 @@ func parseMeta(b []byte) (meta, error) {
 	}
 	if len(b) >= 3 {
 		m.Versions = clusterVersions{max: b[0], hold: b[1], current: b[2]}
+		if b = b[3:]; len(b) > 0 && int(b[0]) < len(b) {
+			m.Name = CleanName(string(b[1:][:b[0]]))
+		}
 	}
 	if m.ClusterID != "" && !isHex(m.ClusterID, len(clusterIDOfFullLength)) {
 		return meta{}, errMeta

@@ -75,7 +75,7 @@ type Ground struct {
 
 // Options of a Membership. All fields without a word about zero are required.
 type Options struct {
-	// Self describes this node; ID, Zone, PeerAddr, AdminAddr, ClientAddr, Version, Boot, Weight and Process
+	// Self describes this node; ID, Name, Zone, PeerAddr, AdminAddr, ClientAddr, Version, Boot, Weight and Process
 	// (0 if there is none) are used.
 	Self ring.NodeInfo
 	// Backup is gossiped as NodeInfo.Backup: at most 51 bytes, and may be empty.
@@ -244,5 +244,6 @@ func (o *Options) meta(clusterID string, slot int, draining, full bool) meta {
 		PeerAddr: o.Self.PeerAddr, AdminAddr: o.Self.AdminAddr, Version: o.Self.Version, Slot: slot, Draining: draining,
 		Full: full, Process: o.Self.Process, Weight: o.Self.Weight, Backup: o.Backup, ClientAddr: o.Self.ClientAddr,
 		Versions: clusterVersions{max: o.Self.MaxClusterVersion, hold: o.Self.HoldClusterVersion},
+		Name:     CleanName(o.Self.Name),
 	}
 }

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -38,10 +39,17 @@ func (m *Membership) looked(found []string, failed, unanswered, hidden error) {
 	case failed != nil:
 		t = &trouble{text: "peer discovery failed: " + failed.Error()}
 	case unanswered != nil:
-		t = &trouble{text: fmt.Sprintf("some discovered peers do not respond: %v; check their addresses, "+
-			"KAI_CLUSTER, and KAI_CLUSTER_SECRET or KAI_GOSSIP_KEY", unanswered)}
+		t = &trouble{text: fmt.Sprintf("some discovered peers do not respond: %v; %s", unanswered, peerFix(unanswered))}
 	case m.options.Find != nil && m.members.alone(m.options.Self.ID, found):
 		t = &trouble{text: "KAI_DISCOVERY finds no other node"}
 	}
 	m.astray.Store(t)
+}
+
+// peerFix says what to check about a peer that did not answer. Credentials matter only once it accepts a connection.
+func peerFix(unanswered error) string {
+	if errors.Is(unanswered, errStranger) || errors.Is(unanswered, errOtherKey) {
+		return "check their addresses, KAI_CLUSTER, and KAI_CLUSTER_SECRET or KAI_GOSSIP_KEY"
+	}
+	return "check that they are running and that their gossip port can be reached"
 }

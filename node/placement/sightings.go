@@ -120,7 +120,7 @@ func (s *Sightings) Forgotten(id ring.NodeID) ring.NodeInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	was := s.met[id]
-	return ring.NodeInfo{Node: known.Node, Slot: -1, Weight: known.Weight, PeerAddr: was.PeerAddr, GossipAddr: was.GossipAddr, AdminAddr: was.AdminAddr, Version: was.Version, Boot: was.Boot, Left: was.Left}
+	return ring.NodeInfo{Node: known.Node, Name: was.Name, Slot: -1, Weight: known.Weight, PeerAddr: was.PeerAddr, GossipAddr: was.GossipAddr, AdminAddr: was.AdminAddr, Version: was.Version, Boot: was.Boot, Left: was.Left}
 }
 
 // unknownZone is no node's: that a zone is not known does not mean that there is none.

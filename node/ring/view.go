@@ -22,6 +22,8 @@ type Founding struct {
 // NodeInfo is what gossip tells of a node.
 type NodeInfo struct {
 	Node
+	// Name is that of the host, pod or instance. It need not be unique. Releases up to d30f2ac send none.
+	Name string
 	// PeerAddr, GossipAddr and AdminAddr are host:port, as others reach them.
 	PeerAddr   string
 	GossipAddr string
