@@ -112,7 +112,8 @@ func (d *Drainer) SetDrain(on, shrink bool) error {
 	case on:
 		if why := d.cannotLeave(c, shrink); why != "" {
 			if d.cannotLeave(c, true) == "" {
-				why += "; add a node, or run kai drain --shrink to continue with fewer replicas"
+				why += "; restart any nodes that are down, add a node, or run kai drain --shrink to continue with " +
+					"fewer replicas"
 			}
 			return errors.New("cannot hand over this node's partitions: " + why)
 		}
