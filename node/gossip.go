@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 
 	"kai/discovery"
@@ -11,13 +12,15 @@ import (
 	"kai/node/membership"
 )
 
-// identify loads the node's identity and zone from the data directory.
+// identify loads the node's identity and zone from the data directory, and chooses its name.
 func (n *node) identify(ctx context.Context) (err error) {
 	if n.id, err = datadir.OpenIdentity(n.cfg.DataDir); err != nil {
 		return err
 	}
-	n.log = n.log.With("self", string(n.id.Node))
+	n.log = slog.New(namingHandler{Handler: n.log.Handler(), names: &n.names}).With("self", string(n.id.Node))
 	n.cfg.Zone, n.place, err = n.id.ResolveZone(ctx, n.cfg.Zone, n.cfg.Discovery, n.log)
+	n.name = chooseName(n.opts.Hostname, n.place)
+	n.log = n.log.With("self_name", n.name)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -36,6 +39,7 @@ func (n *node) newMembership(parts member.Options) (*membership.Membership, erro
 	}
 	o := parts.MembershipOptions()
 	o.Bind, o.Sockets, o.Advertise = cfg.GossipListen.String(), n.opts.Listeners.Gossip, advertise.String()
+	o.Self.Name = n.name
 	o.Store = datadir.FoundingStore(cfg.DataDir)
 	if cfg.Discovery != "" {
 		o.Find = func(ctx context.Context) (addrs []string, err error) {

@@ -38,6 +38,8 @@ type node struct {
 	log    *slog.Logger
 	id     datadir.Identity
 	place  discovery.Place
+	name   string
+	names  nodeNames // of all nodes
 	budget limits.Budget
 	trust  trust.Credentials
 	files  secure.Watcher // certificates, tokens and users
@@ -112,7 +114,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	}
 	if opts.Identified != nil {
 		err = opts.Identified(Self{
-			ID: string(n.id.Node), Cluster: cfg.Cluster, Zone: n.cfg.Zone, Place: n.place,
+			ID: string(n.id.Node), Cluster: cfg.Cluster, Zone: n.cfg.Zone, Place: n.place, Name: n.name,
 			Metrics: n.metrics.Gatherer(), SyncsAside: n.store.SyncsAside(),
 		})
 	}
@@ -144,6 +146,7 @@ func (n *node) assemble(clientSecurity memcache.Security, started time.Time) (er
 		return err
 	}
 	parts.Membership = n.membership
+	n.names.view.Store(new(n.membership.View))
 	if err := n.Assemble(parts); err != nil {
 		return err
 	}

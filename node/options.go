@@ -13,6 +13,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Version of the build, for status and gossip.
 	Version string
+	// Hostname replaces the machine's host name as the node's name.
+	Hostname string
 	// Spans returns how many spans have ended, were exported, and failed to export.
 	Spans func() (ended, exported, failed uint64)
 	// Traces describes the exporter behind the global tracer provider.
@@ -29,6 +31,8 @@ type Options struct {
 type Self struct {
 	// ID is the same at every start on the same data directory.
 	ID, Cluster, Zone string
+	// Name is that of the host, pod or instance.
+	Name string
 	// Place is the location that the cloud reported; zero if it was not asked.
 	Place discovery.Place
 	// Metrics are those of /metrics. Once Run has returned, they keep their last values.

@@ -44,6 +44,11 @@ func (c Client) Health(ctx context.Context) (Health, error) {
 	return getJSON[Health](ctx, c, "/api/health")
 }
 
+// Nodes asks for the state of every node.
+func (c Client) Nodes(ctx context.Context) (Nodes, error) {
+	return getJSON[Nodes](ctx, c, "/api/nodes")
+}
+
 // Settings asks for the node's settings.
 func (c Client) Settings(ctx context.Context) ([]Setting, error) {
 	return getJSON[[]Setting](ctx, c, "/api/config")

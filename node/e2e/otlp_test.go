@@ -284,11 +284,11 @@ func TestTraces(t *testing.T) {
 	again = func() { a.do(command{verb: "get", key: "traced-0"}) }
 	find("a fast get", "get", "found", func(x tree) bool {
 		steps := x.phases["quorum.read"]
-		if len(steps) != 2 || len(x.phases) != 1 || x.root.text("db.system.name") != "kai" || x.root.text("kai.key_hash") == "" || x.root.resource["service.name"] != "kai" || x.root.resource["service.instance.id"] != x.root.node || x.root.resource["kai.zone"] != "z1" {
+		if len(steps) != 2 || len(x.phases) != 1 || x.root.text("db.system.name") != "kai" || x.root.text("kai.key_hash") == "" || x.root.text("kai.node.name") == "" || x.root.resource["service.name"] != "kai" || x.root.resource["service.instance.id"] != x.root.node || x.root.resource["kai.zone"] != "z1" {
 			return false
 		}
 		for _, s := range steps {
-			if s.text("kai.status") != "ok" || ids[s.text("kai.peer.id")] == "" || s.text("network.peer.address") == "" || s.text("kai.stale") != "" || s.EndTimeUnixNano < s.StartTimeUnixNano {
+			if s.text("kai.status") != "ok" || ids[s.text("kai.peer.id")] == "" || s.text("kai.peer.name") == "" || s.text("network.peer.address") == "" || s.text("kai.stale") != "" || s.EndTimeUnixNano < s.StartTimeUnixNano {
 				return false
 			}
 		}

@@ -127,7 +127,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.job }}: {{ $value }} partitions have permanently lost their quorum'
+          summary: '{{ $labels.job }}: {{ $value }} partitions have had no quorum for longer than KAI_REPLACE_AFTER'
           runbook: >-
             If the disks of the missing nodes are readable, restart those nodes, which loses no data. Otherwise run kai
             recover and read what may be lost before you confirm. Then run kai backup restore with the name of a

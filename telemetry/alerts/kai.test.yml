@@ -323,7 +323,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: lost}
             exp_annotations:
-              summary: 'lost: 1024 partitions have permanently lost their quorum'
+              summary: 'lost: 1024 partitions have had no quorum for longer than KAI_REPLACE_AFTER'
               runbook: >-
                 If the disks of the missing nodes are readable, restart those nodes, which loses no data. Otherwise run
                 kai recover and read what may be lost before you confirm. Then run kai backup restore with the name of a

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"kai/node/internal/data/cluster"
@@ -75,6 +74,7 @@ func planNodes(known []ring.NodeInfo, removed []ring.NodeID, added []ring.Weight
 			fate = api.PlanLeaves
 		}
 		rows = append(rows, row(ring.Weighted{Node: n.Node, Weight: n.Weight}, n.PeerAddr, fate))
+		rows[len(rows)-1].Name = n.Name
 	}
 	for _, w := range added {
 		rows = append(rows, row(w, "", api.PlanComes))
@@ -82,25 +82,15 @@ func planNodes(known []ring.NodeInfo, removed []ring.NodeID, added []ring.Weight
 	return rows
 }
 
-// resolveNodes finds nodes by ID prefix or address.
-func resolveNodes(nodes []ring.NodeInfo, names []string) ([]ring.NodeID, error) {
-	var ids []ring.NodeID
+// resolveNodes finds nodes by name, ID prefix or address.
+func resolveNodes(nodes []ring.NodeInfo, names []string) (ids []ring.NodeID, _ error) {
+	rows := NodeRows(nodes)
 	for _, name := range names {
-		var found []ring.NodeID
-		for _, info := range nodes {
-			isAddr := name == info.PeerAddr || name == info.AdminAddr || name == info.GossipAddr
-			if name != "" && (strings.HasPrefix(string(info.ID), name) || isAddr) {
-				found = append(found, info.ID)
-			}
+		n, err := api.FindNode(rows, name)
+		if err != nil {
+			return nil, err
 		}
-		switch len(found) {
-		case 1:
-			ids = append(ids, found[0])
-		case 0:
-			return nil, fmt.Errorf("no node matches %q: use an ID prefix or an address from kai ring", name)
-		default:
-			return nil, fmt.Errorf("%d nodes match %q: use a longer ID prefix", len(found), name)
-		}
+		ids = append(ids, ring.NodeID(n.ID))
 	}
 	return ids, nil
 }

@@ -36,7 +36,7 @@ func NodeRows(nodes []ring.NodeInfo) []api.Node {
 	var rows []api.Node
 	for _, n := range nodes {
 		rows = append(rows, api.Node{
-			ID: string(n.ID), Slot: n.Slot, Zone: n.Zone, Version: n.Version, Boot: n.Boot,
+			ID: string(n.ID), Name: n.Name, Slot: n.Slot, Zone: n.Zone, Version: n.Version, Boot: n.Boot,
 			State: NodeState(n), Alive: n.Alive, Draining: n.Alive && n.Draining,
 			PeerAddr: n.PeerAddr, GossipAddr: n.GossipAddr, AdminAddr: n.AdminAddr,
 		})
@@ -102,7 +102,7 @@ func (t *Topology) Ring() api.Ring {
 	held, coordinated := holdings(membersOf(f.current))
 	for _, n := range t.knownNodes(held) {
 		row := api.RingNode{
-			ID: string(n.ID), PeerAddr: n.PeerAddr, AdminAddr: n.AdminAddr, Zone: n.Zone, Slot: n.Slot,
+			ID: string(n.ID), Name: n.Name, PeerAddr: n.PeerAddr, AdminAddr: n.AdminAddr, Zone: n.Zone, Slot: n.Slot,
 			Weight: weight(n.Weight), State: NodeState(n),
 			Partitions: held[n.ID], Favoured: coordinated[n.ID], In: f.in[n.ID], Out: f.out[n.ID],
 		}

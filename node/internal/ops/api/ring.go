@@ -33,6 +33,7 @@ const (
 // RingNode is one node's part of the ring.
 type RingNode struct {
 	ID        string  `json:"id"`
+	Name      string  `json:"name,omitempty"`
 	PeerAddr  string  `json:"peer_addr"`
 	AdminAddr string  `json:"admin_addr"`
 	Zone      string  `json:"zone"`
@@ -55,7 +56,7 @@ type RingNode struct {
 
 // PlanQuery asks what would move, if.
 type PlanQuery struct {
-	// Without names nodes that are to be taken out: ids, beginnings of ids, or addresses of theirs.
+	// Without names nodes that are to be taken out, by name, ID prefix or address.
 	Without []string
 	// With is how many nodes are to be added, of weight Weight (1 if it is 0), in the Zones in turn. Without Zones each
 	// goes where the fewest nodes are.
@@ -92,6 +93,7 @@ const (
 // PlanNode is what a plan changes for one node.
 type PlanNode struct {
 	ID     string  `json:"id"`
+	Name   string  `json:"name,omitempty"`
 	Addr   string  `json:"addr"`
 	Zone   string  `json:"zone"`
 	Weight float64 `json:"weight"`

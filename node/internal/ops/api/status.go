@@ -108,7 +108,9 @@ type Cluster struct {
 
 // Node is one node of the cluster, as the answering node knows it.
 type Node struct {
-	ID   string `json:"id"`
+	ID string `json:"id"`
+	// Name is that of the host, pod or instance. It need not be unique, and nodes of earlier releases have none.
+	Name string `json:"name,omitempty"`
 	Slot int    `json:"slot"`
 	Zone string `json:"zone"`
 	// State is one of those of a RingNode; nodes of earlier builds leave it out.

@@ -74,6 +74,8 @@ type finding struct {
 	api.Finding
 	// A symptom is a lack of replicas. A cause takes replicas out of service.
 	symptom, cause bool
+	// ownFix marks a symptom whose fix is the next step, whatever its cause.
+	ownFix bool
 }
 
 // Assess judges the facts. It is a pure function.
@@ -152,7 +154,7 @@ func (a *assessment) verdict() (verdict, cause, nextStep string) {
 	var because []string
 	for _, f := range a.findings {
 		if worst.symptom && f.cause {
-			if because = append(because, lowerFirst(f.Summary)); len(because) == 1 {
+			if because = append(because, lowerFirst(f.Summary)); len(because) == 1 && !worst.ownFix {
 				nextStep = f.Fix
 			}
 		}
@@ -271,7 +273,7 @@ func groupBy(nodes []*Node, value func(*Node) string) (groups []group) {
 
 func (g group) names() string {
 	if len(g.nodes) == 1 {
-		return g.nodes[0].ID
+		return g.nodes[0].label()
 	}
 	return count(len(g.nodes), "node")
 }
@@ -290,6 +292,13 @@ func (a *assessment) disagreement(groups []group, f api.Finding) {
 func ids(nodes []*Node) (all []string) {
 	for _, n := range nodes {
 		all = append(all, n.ID)
+	}
+	return all
+}
+
+func labels(nodes []*Node) (all []string) {
+	for _, n := range nodes {
+		all = append(all, n.label())
 	}
 	return all
 }

@@ -15,7 +15,8 @@ func checkCluster(a *assessment) outcome {
 	if !a.open() && !slices.Contains(ids(loading), a.Status.NodeID) {
 		a.note("not_bootstrapped", api.SeverityCritical, "The cluster is not bootstrapped yet",
 			"Start KAI_BOOTSTRAP_EXPECT nodes with the same KAI_CLUSTER. If they run, check KAI_DISCOVERY and that "+
-				"the gossip port is open for TCP and UDP.", a.Status.Reasons...)
+				"the gossip port is open for TCP and UDP. `kai status` shows what else this node waits for.",
+			a.Status.Reasons...)
 		return outcome{}
 	}
 	severity := api.SeverityInfo // checkPartitions reports the replicas that are missing meanwhile
@@ -91,10 +92,12 @@ func checkPartitions(a *assessment) outcome {
 	// Status.Lost goes by gossip alone. A partition whose replicas answer over their links is not lost.
 	lost := min(a.Status.Lost, a.partitions[noQuorum]+a.partitions[readOnly])
 	if lost > 0 {
-		a.note("quorum_lost", api.SeverityCritical,
-			some(lost, "has", "have")+" had no quorum for longer than KAI_REPLACE_AFTER",
-			askAnother+" If not, restart the missing nodes on their disks. If the disks are gone, run `kai recover`.",
-			ownReasons...)
+		a.add(finding{symptom: true, ownFix: true, Finding: api.Finding{
+			ID: "quorum_lost", Severity: api.SeverityCritical, Details: ownReasons,
+			Summary: some(lost, "has", "have") + " had no quorum for longer than KAI_REPLACE_AFTER",
+			Fix: "Restart the missing nodes on their disks, which loses no data. If they are running, repair the " +
+				"network. " + askAnother + " Only if the disks are gone for good, run `kai recover`.",
+		}})
 	}
 	if n := a.partitions[noQuorum]; n > lost {
 		symptom("no_quorum", api.SeverityCritical, some(n, "has", "have")+" no quorum",
@@ -116,7 +119,8 @@ func checkPartitions(a *assessment) outcome {
 		fix := "Bring the missing replicas back, or wait for other nodes to take them over; " +
 			"`kai ring` shows the progress."
 		summary := some(n, "is", "are") + " under-replicated"
-		if live < a.Quorum.N {
+		down := a.nodesWhere(func(n *Node) bool { return !n.Alive && n.Partitions > 0 })
+		if live+len(down) < a.Quorum.N {
 			fix = fmt.Sprintf("Run at least %d nodes, as KAI_QUORUM=%s requires. The cluster has %s.",
 				a.Quorum.N, a.Quorum, count(live, "live node"))
 		}
@@ -216,12 +220,17 @@ func (a *assessment) checkAbsentNodes() {
 
 // checkLinks reports broken links between nodes that the answering node can both reach.
 func (a *assessment) checkLinks() {
-	reachable := map[string]bool{}
+	reachable := map[string]*Node{}
 	for _, n := range a.reporting {
-		reachable[n.ID] = true
+		reachable[n.ID] = n
 	}
 	broken := func(n *Node) string {
-		peers := slices.DeleteFunc(slices.Clone(n.Report.DownLinks), func(id string) bool { return !reachable[id] })
+		var peers []string
+		for _, id := range n.Report.DownLinks {
+			if peer := reachable[id]; peer != nil {
+				peers = append(peers, peer.label())
+			}
+		}
 		return strings.Join(peers, ", ")
 	}
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.Report != nil && broken(n) != "" }), problem{

@@ -24,7 +24,7 @@ func (a *assessment) flagSlow() {
 }
 
 func (a *assessment) slowDetail(n *Node) string {
-	judges := ids(a.reportsWhere(func(r *Report) bool { return slices.Contains(r.Suspects, n.ID) }))
+	judges := labels(a.reportsWhere(func(r *Report) bool { return slices.Contains(r.Suspects, n.ID) }))
 	if more := len(judges) - maxJudgesNamed; more > 0 {
 		judges = append(judges[:maxJudgesNamed], fmt.Sprintf("and %d more", more))
 	}

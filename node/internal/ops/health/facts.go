@@ -116,6 +116,9 @@ type Facts struct {
 	Placement []ring.Configuration
 }
 
+// label names the node in a text.
+func (n *Node) label() string { return api.Label(n.ID, n.Name) }
+
 // is reports whether the node has reported that it is in the state.
 func (n *Node) is(state lifecycle.State) bool {
 	return n.Report != nil && n.lifecycle().State == string(state)

@@ -10,7 +10,6 @@ import (
 
 	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/query"
-	"kai/node/memcache"
 	"kai/node/ring"
 )
 
@@ -23,6 +22,8 @@ const (
 
 type historyQuestion struct {
 	Since int64 `json:"since"`
+	// Fine asks for sample.Fine instead of sample.Latency. Release 0.2.0 ignores it.
+	Fine bool `json:"fine"`
 }
 
 // series merges the samples of one node or of all. It fetches each sample once, so a refresh costs little and a node's
@@ -99,7 +100,7 @@ func (m *Monitor) refresh(s *series, only string, end int64) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 	defer cancel()
-	question := func(id ring.NodeID) any { return historyQuestion{Since: max(start, s.cursors[id])} }
+	question := func(id ring.NodeID) any { return historyQuestion{Since: max(start, s.cursors[id]), Fine: true} }
 	for _, a := range query.AskEach[[]sample](ctx, m.o.Queries, asked, historyTopic, question) {
 		if a.Err != nil || len(a.Value) == 0 && s.cursors[a.Node] < end && s.cursors[a.Node] != 0 {
 			s.silent = append(s.silent, string(a.Node))
@@ -111,6 +112,7 @@ func (m *Monitor) refresh(s *series, only string, end int64) {
 			if s.steps[next.Time] == nil {
 				s.steps[next.Time] = new(mergedStep)
 			}
+			next.refine()
 			s.steps[next.Time].add(&next)
 			s.steps[next.Time].nodes++
 			s.cursors[a.Node] = next.Time
@@ -149,25 +151,11 @@ func rate(n uint64) *float64 {
 	return &perSecond
 }
 
-// percentile returns a latency in milliseconds, or nil without requests. Like Prometheus, it interpolates within a
-// bucket, and returns the highest bound for the bucket above it.
+// percentile returns a latency in milliseconds, or nil without requests.
 func (s *sample) percentile(share float64) *float64 {
-	var total uint64
-	for _, n := range s.Latency {
-		total += n
-	}
-	if total == 0 {
+	latency, ok := s.Fine.Percentile(share)
+	if !ok {
 		return nil
 	}
-	rank, seconds := share*float64(total), 0.0
-	for i, upper := range memcache.LatencyBounds {
-		n := float64(s.Latency[i])
-		if n >= rank {
-			seconds += (upper - seconds) * rank / n
-			break
-		}
-		rank, seconds = rank-n, upper
-	}
-	ms := math.Round(seconds*1e6) / 1e3
-	return &ms
+	return new(math.Round(latency.Seconds()*1e7) / 1e4)
 }

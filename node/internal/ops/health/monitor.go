@@ -95,7 +95,7 @@ func New(o Options) *Monitor {
 		return m.report(q), nil
 	})
 	query.Handle(o.Queries, historyTopic, func(_ context.Context, q historyQuestion) ([]sample, error) {
-		return m.sampler.after(q.Since), nil
+		return m.sampler.after(q), nil
 	})
 	query.Handle(o.Queries, eventsTopic, func(context.Context, struct{}) ([]event, error) {
 		return m.events.all(), nil
@@ -104,7 +104,10 @@ func New(o Options) *Monitor {
 }
 
 // Attach marks the data path as open.
-func (m *Monitor) Attach(c Cluster) { m.cluster.Store(&c) }
+func (m *Monitor) Attach(c Cluster) {
+	m.sampler.excuse()
+	m.cluster.Store(&c)
+}
 
 // Run samples traffic and records events until ctx ends, and returns nil.
 func (m *Monitor) Run(ctx context.Context) error {
@@ -128,6 +131,9 @@ func (m *Monitor) report(q reportQuestion) Report {
 	r.keyDigests(q.DigestKey)
 	r.Now, r.UptimeSeconds, r.Bucket = now, now.Sub(m.o.Started).Round(time.Second).Seconds(), bucket
 	r.setLifecycle(m.o.Lifecycle.Status())
+	if m.cluster.Load() == nil {
+		m.sampler.excuse()
+	}
 	r.Recent, r.RequestsPerSecond = m.sampler.recent()
 	r.Reasons, r.BackupError, r.DiskFailure = plainList(r.Reasons), plain(r.BackupError), plain(r.DiskFailure)
 	up := m.linked()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/histogram"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/query"
@@ -41,7 +42,7 @@ type member struct {
 	tamper  func(answer *message.Call) // set before any query
 
 	down, hung, old atomic.Bool
-	fast, slow      atomic.Uint64 // gets of under 50 µs, and failed sets of 100 to 200 ms
+	fast, slow      atomic.Uint64 // gets of 40 µs, and failed sets of 101 ms
 	refused         atomic.Uint64
 	probes          atomic.Int64
 	bucket          atomic.Pointer[func(context.Context) error]
@@ -52,6 +53,12 @@ func (m *member) Latencies(emit func(string, string, []uint64, float64)) {
 	fast[0], slow[11] = m.fast.Load(), m.slow.Load()
 	emit("get", "ok", fast[:], 0)
 	emit("set", "unknown", slow[:], 0)
+}
+
+func (m *member) FineLatencies() (counts histogram.Counts) {
+	counts[histogram.Index(40*time.Microsecond)] = m.fast.Load()
+	counts[histogram.Index(101*time.Millisecond)] = m.slow.Load()
+	return counts
 }
 
 func (m *member) Refusals(emit func(cause, fix string, count uint64)) {
@@ -233,18 +240,18 @@ func TestHistoryMergesHistogramsAndShowsGaps(t *testing.T) {
 			return string(text)
 		}
 		since := time.Now().Add(-2 * step).Unix()
-		// The mean of the nodes' medians would be 75 ms.
-		want := `[[null,980],[null,20],[null,20],[null,3],[null,0.026],[null,150],[0,3],null]`
+		// The mean of the nodes' medians would be 50 ms.
+		want := `[[null,980],[null,20],[null,20],[null,3],[null,0.0399],[null,107.2381],[0,3],null]`
 		if got := show("", since); got != want {
 			t.Errorf("the cluster: got %s, want %s", got, want)
 		}
-		if got, want := show("n1", since+stepSeconds), `[[0],[20],[20],[0],[150],[199],[1],null]`; got != want {
+		if got, want := show("n1", since+stepSeconds), `[[0],[20],[20],[0],[107.2381],[107.2381],[1],null]`; got != want {
 			t.Errorf("one node: got %s, want %s", got, want)
 		}
 
 		f.nodes[1].down.Store(true)
 		time.Sleep(step)
-		want = `[[980,0],[20,0],[20,0],[3,0],[0.026,null],[150,null],[3,2],["n1"]]`
+		want = `[[980,0],[20,0],[20,0],[3,0],[0.0399,null],[107.2381,null],[3,2],["n1"]]`
 		if got := show("", since+stepSeconds); got != want {
 			t.Errorf("with a silent node: got %s, want %s", got, want)
 		}
@@ -285,7 +292,7 @@ func TestRefusalsExpireAndSamplesAreBounded(t *testing.T) {
 			time.Sleep(recentWindow/2 + step)
 		}
 		time.Sleep(2 * time.Hour)
-		if n := len(m.sampler.after(0)); n != historySteps {
+		if n := len(m.sampler.after(historyQuestion{})); n != historySteps {
 			t.Errorf("%d samples", n)
 		}
 	})

@@ -2,11 +2,13 @@ package health
 
 import (
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/histogram"
 	"kai/node/internal/ops/api"
 	"kai/node/memcache"
 )
@@ -23,10 +25,11 @@ const (
 type Clients interface {
 	Refusals(emit func(cause, fix string, count uint64))
 	Latencies(emit func(command, outcome string, buckets []uint64, sum float64))
+	FineLatencies() histogram.Counts
 }
 
-// sample counts the client traffic of one step. It is part of the history query's answer. Its histogram has the buckets
-// of memcache.LatencyBounds, so other bounds would need another field.
+// sample counts the client traffic of one step. It is part of the history query's answer. Latency has the buckets of
+// memcache.LatencyBounds. Release 0.2.0 sends and reads only that, and not Fine.
 type sample struct {
 	Time     int64                                   `json:"t"` // the end of the step, in Unix seconds
 	Reads    uint64                                  `json:"r,omitzero"`
@@ -34,6 +37,21 @@ type sample struct {
 	Errors   uint64                                  `json:"e,omitzero"`
 	Refusals uint64                                  `json:"x,omitzero"`
 	Latency  [len(memcache.LatencyBounds) + 1]uint64 `json:"l,omitzero"`
+	Fine     histogram.Counts                        `json:"f,omitzero"`
+}
+
+// refine estimates Fine for a sample that lacks it.
+func (s *sample) refine() {
+	if s.Fine != (histogram.Counts{}) {
+		return
+	}
+	var from time.Duration
+	for i, seconds := range memcache.LatencyBounds {
+		to := time.Duration(math.Round(seconds * 1e9))
+		s.Fine.Spread(s.Latency[i], max(from, to/5), to)
+		from = to
+	}
+	s.Fine.Spread(s.Latency[len(memcache.LatencyBounds)], from, from+1)
 }
 
 func (s *sample) requests() uint64 { return s.Reads + s.Writes }
@@ -44,6 +62,9 @@ func (s *sample) add(o *sample) {
 	for i, n := range o.Latency {
 		s.Latency[i] += n
 	}
+	for i, n := range o.Fine {
+		s.Fine[i] += n
+	}
 }
 
 func (s *sample) subtract(o *sample) {
@@ -51,6 +72,9 @@ func (s *sample) subtract(o *sample) {
 	s.Errors, s.Refusals = s.Errors-o.Errors, s.Refusals-o.Refusals
 	for i, n := range o.Latency {
 		s.Latency[i] -= n
+	}
+	for i, n := range o.Fine {
+		s.Fine[i] -= n
 	}
 }
 
@@ -65,8 +89,10 @@ type sampler struct {
 	clients Clients
 
 	mu      sync.Mutex
-	samples []sample // ascending, at most historySteps
+	samples []*sample // ascending, at most historySteps
 	totals  []totals // at the ends of the last recentSteps steps; never empty
+	// early counts the requests and errors from before the node served a cluster.
+	early struct{ requests, errors uint64 }
 }
 
 func newSampler(clients Clients) *sampler {
@@ -76,6 +102,7 @@ func newSampler(clients Clients) *sampler {
 }
 
 func (s *sampler) read() (t totals) {
+	t.Fine = s.clients.FineLatencies()
 	s.clients.Latencies(func(command, outcome string, buckets []uint64, _ float64) {
 		var n uint64
 		for i, inBucket := range buckets {
@@ -118,22 +145,38 @@ func (s *sampler) take(end int64) {
 	next := now.sample
 	next.subtract(&s.totals[len(s.totals)-1].sample)
 	next.Time = end
-	s.samples = slices.DeleteFunc(s.samples, func(old sample) bool {
+	s.samples = slices.DeleteFunc(s.samples, func(old *sample) bool {
 		return old.Time >= end || old.Time <= end-int64(historySteps)*stepSeconds
 	})
-	s.samples = append(s.samples, next)
+	s.samples = append(s.samples, &next)
 	s.totals = append(slices.Delete(s.totals, 0, max(0, len(s.totals)-recentSteps+1)), now)
 }
 
-// after returns the samples that end after a Unix time.
-func (s *sampler) after(since int64) []sample {
+// after returns the samples that end after a Unix time, each with the one histogram that was asked for.
+func (s *sampler) after(q historyQuestion) []sample {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	first := len(s.samples)
-	for first > 0 && s.samples[first-1].Time > since {
+	for first > 0 && s.samples[first-1].Time > q.Since {
 		first--
 	}
-	return slices.Clone(s.samples[first:])
+	answer := make([]sample, len(s.samples)-first)
+	for i := range answer {
+		if answer[i] = *s.samples[first+i]; q.Fine {
+			clear(answer[i].Latency[:])
+		} else {
+			clear(answer[i].Fine[:])
+		}
+	}
+	return answer
+}
+
+// excuse keeps the requests so far out of recent. Before the bootstrap they all fail, and no replica is to blame.
+func (s *sampler) excuse() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.read()
+	s.early.requests, s.early.errors = now.requests(), now.Errors
 }
 
 // recent returns the counts up to this moment, and the request rate of the last step.
@@ -141,10 +184,11 @@ func (s *sampler) recent() (r Recent, perSecond float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, oldest, latest := s.read(), &s.totals[0], &s.totals[max(0, len(s.totals)-2)]
-	r = Recent{
-		Requests: now.requests() - oldest.requests(), Errors: now.Errors - oldest.Errors,
-		LatestRequests: now.requests() - latest.requests(), LatestErrors: now.Errors - latest.Errors,
+	since := func(t *totals) (requests, errors uint64) {
+		return now.requests() - max(t.requests(), s.early.requests), now.Errors - max(t.Errors, s.early.errors)
 	}
+	r.Requests, r.Errors = since(oldest)
+	r.LatestRequests, r.LatestErrors = since(latest)
 	for i, c := range now.causes {
 		if c.Count -= oldest.causes[i].Count; c.Count > 0 {
 			r.Refusals = append(r.Refusals, c)

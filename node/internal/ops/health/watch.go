@@ -156,6 +156,9 @@ func arrival(n ring.NodeInfo, isNew bool) event {
 
 func nodeEvent(n ring.NodeInfo, kind, severity, aspect, state, what string) event {
 	id, text := string(n.ID), "The node at "+n.PeerAddr+" "+what
+	if n.Name != "" {
+		text = "Node " + n.Name + " at " + n.PeerAddr + " " + what
+	}
 	return event{
 		Event:   api.Event{Kind: kind, Severity: severity, Node: id, Text: text},
 		Subject: id + " " + aspect, State: state,

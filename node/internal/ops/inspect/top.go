@@ -72,6 +72,12 @@ func (in *Inspector) TopKeys(ctx context.Context, limit int) (api.TopKeys, error
 		top.SampleEvery = max(top.SampleEvery, a.Value.Stride)
 		hot, large = append(hot, a.Value.Hot...), append(large, a.Value.Large...)
 	}
+	for _, n := range in.o.View().Nodes {
+		listed := slices.ContainsFunc(top.Missing, func(m api.MissingNode) bool { return m.Node == string(n.ID) })
+		if !n.Alive && !n.Left && !listed && !slices.Contains(sizes.nodes, n.ID) {
+			top.Missing = append(top.Missing, api.MissingNode{Node: string(n.ID), Reason: "the node is down"})
+		}
+	}
 	for _, h := range hotkeys.Hottest(hot, len(hot)) {
 		if h.Samples >= minSamples && len(top.Hottest) < limit {
 			top.Hottest = append(top.Hottest, api.HotKey{

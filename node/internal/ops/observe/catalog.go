@@ -196,7 +196,7 @@ var metrics = []metric{
 		help: "Known nodes, by state: alive, draining, left or dead."},
 	{name: "under_replicated_partitions", kind: gauge, help: "Partitions with fewer than N live replicas."},
 	{name: "lost_partitions", kind: gauge,
-		help: "Partitions that have permanently lost their quorum; see kai recover."},
+		help: "Partitions without a quorum for longer than KAI_REPLACE_AFTER; see kai doctor."},
 	{name: "single_zone_quorum_partitions", kind: gauge,
 		help: "Partitions that would lose their quorum in an outage of one zone. 0 if nodes have no zones."},
 	{name: "ready", kind: gauge, help: "1 if /readyz reports this node as ready."},

@@ -17,6 +17,7 @@ import (
 	"kai/node/flight"
 	"kai/node/internal/ops/api"
 	"kai/node/message"
+	"kai/node/ring"
 )
 
 // partSpan exports this replica's part in a request that another node coordinated.
@@ -24,13 +25,14 @@ func (t *Tracer) partSpan(ctx context.Context, p *flight.Part) {
 	ctx = trace.ContextWithRemoteSpanContext(ctx, p.Remote())
 	_, span := otel.Tracer("kai").Start(ctx, "replica."+p.Kind.String(),
 		trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(p.Began))
-	all := append(make([]attribute.KeyValue, 0, 9),
+	all := append(make([]attribute.KeyValue, 0, 10),
 		attribute.String("db.system.name", "kai"),
 		attribute.String("db.namespace", t.o.Cluster),
 		attribute.String("kai.node.id", string(t.o.Self)),
 		attribute.String("kai.status", p.Status.String()),
 		attribute.Float64("kai.queue_seconds", float64(p.Timing.Queue)/1e6),
 		attribute.Float64("kai.store_seconds", float64(p.Timing.Store)/1e6))
+	all = t.nameAttribute(all, "kai.node.name", t.o.Self)
 	if p.Kind != message.ReadMany && p.Kind != message.Hints { // these cover several partitions
 		all = append(all, attribute.Int("kai.partition", int(p.Partition)))
 	}
@@ -94,7 +96,7 @@ func (t *Tracer) spans(ctx context.Context, f *flight.Flight) {
 		}
 		inner, span := tracer.Start(ctx, phase, trace.WithTimestamp(at(from)))
 		for ; i < end; i++ {
-			stepSpan(flight.Named(inner, id, f.Steps[i].Span), tracer, f, i, r.Steps[i])
+			t.stepSpan(flight.Named(inner, id, f.Steps[i].Span), tracer, f, i, r.Steps[i])
 		}
 		span.End(trace.WithTimestamp(at(to)))
 	}
@@ -104,7 +106,7 @@ func (t *Tracer) spans(ctx context.Context, f *flight.Flight) {
 
 // requestAttributes follow OpenTelemetry's conventions for databases where those have a name.
 func (t *Tracer) requestAttributes(f *flight.Flight, r *api.Request) []attribute.KeyValue {
-	all := append(make([]attribute.KeyValue, 0, 28),
+	all := append(make([]attribute.KeyValue, 0, 29),
 		attribute.String("db.system.name", "kai"),
 		attribute.String("db.namespace", t.o.Cluster),
 		attribute.String("db.operation.name", r.Command),
@@ -117,6 +119,7 @@ func (t *Tracer) requestAttributes(f *flight.Flight, r *api.Request) []attribute
 		attribute.Int("kai.batch", f.Batch),
 		attribute.String("kai.batch.id", r.BatchID),
 		attribute.String("kai.node.id", string(t.o.Self)))
+	all = t.nameAttribute(all, "kai.node.name", t.o.Self)
 	labels := searchLabels(f)
 	all = append(all, labels[:]...)
 	if f.Batch > 1 {
@@ -148,6 +151,16 @@ func searchLabels(f *flight.Flight) [5]attribute.KeyValue {
 	}
 }
 
+// nameAttribute appends the name of a node that has one.
+func (t *Tracer) nameAttribute(to []attribute.KeyValue, key string, id ring.NodeID) []attribute.KeyValue {
+	if t.o.NameOf != nil {
+		if name := t.o.NameOf(id); name != "" {
+			return append(to, attribute.String(key, name))
+		}
+	}
+	return to
+}
+
 // addressAttributes appends PREFIX.address and PREFIX.port, if addr has a host and a port.
 func addressAttributes(to []attribute.KeyValue, prefix, addr string) []attribute.KeyValue {
 	if addr == "" {
@@ -176,17 +189,18 @@ func phaseOf(k message.Kind) string {
 	}
 }
 
-func stepSpan(ctx context.Context, tracer trace.Tracer, f *flight.Flight, i int, r api.RequestStep) {
+func (t *Tracer) stepSpan(ctx context.Context, tracer trace.Tracer, f *flight.Flight, i int, r api.RequestStep) {
 	st := &f.Steps[i]
 	_, span := tracer.Start(ctx, r.Message,
 		trace.WithSpanKind(trace.SpanKindClient), trace.WithTimestamp(f.Began.Add(st.Sent)))
-	all := make([]attribute.KeyValue, 0, 12) // set in one call, because the SDK copies on each
+	all := make([]attribute.KeyValue, 0, 13) // set in one call, because the SDK copies on each
 	all = append(all, attribute.String("kai.peer.id", r.Node),
 		attribute.String("kai.status", cmp.Or(r.Status, "none yet")),
 		attribute.Bool("kai.digest", r.Digest),
 		attribute.Bool("kai.stale", r.Stale),
 		attribute.Float64("kai.queue_seconds", r.Queue),
 		attribute.Float64("kai.store_seconds", r.Store))
+	all = t.nameAttribute(all, "kai.peer.name", st.Node)
 	if st.At != 0 { // time that the replica does not account for is attributed to the network
 		all = append(all, attribute.Float64("kai.network_seconds", max(0, (st.At-st.Sent).Seconds()-r.Queue-r.Store)))
 	}

@@ -58,6 +58,8 @@ type TracerOptions struct {
 	Self                          ring.NodeID
 	Cluster, ClientAddr, PeerAddr string
 	Links                         func() []*peer.Client
+	// NameOf returns a node's name, if it has one. It may be nil.
+	NameOf func(ring.NodeID) string
 	// Slow is the latency from which a request is recorded. Zero turns all recording off.
 	Slow time.Duration
 	// Ratio is the fraction of ordinary requests to record. It applies, even if 0, only with RatioIsSet.

@@ -197,6 +197,7 @@ export interface Cluster {
 
 export interface Node {
   id: string;
+  name?: string;
   slot: number;
   zone: string;
   state: string;
@@ -299,6 +300,7 @@ export interface Check {
 
 export interface NodeDetail {
   id: string;
+  name?: string;
   slot: number;
   zone: string;
   state: string;
@@ -325,6 +327,7 @@ export interface Event {
 
 export interface RingNode {
   id: string;
+  name?: string;
   peer_addr: string;
   admin_addr: string;
   zone: string;
@@ -347,6 +350,7 @@ export interface PartitionMove {
 
 export interface PlanNode {
   id: string;
+  name?: string;
   addr: string;
   zone: string;
   weight: number;
