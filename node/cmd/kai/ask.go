@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -66,19 +67,31 @@ func askAndPrint[T any](
 	if err != nil {
 		return err
 	}
+	a.showVerdict(ctx, client, q, o)
 	result, err := within(ctx, q.timeout, func(ctx context.Context) (T, error) { return get(ctx, client) })
 	if err != nil {
 		return unanswered(err)
 	}
-	return a.printResult(o, result, func(p printer) { show(p, result) })
+	return a.printResult(o, result, func(p printer) { show(p.named(askNames(ctx, client, q.timeout)), result) })
 }
 
 // unanswered gives an error of a client its exit code and, if there was no answer, what to do.
 func unanswered(err error) error {
+	if errors.Is(err, console.ErrUnreachable) && notHTTP(err) {
+		return failed{exitNotReady, fmt.Errorf("%w; the port accepted the connection but sent no HTTP response: check "+
+			"that it is the admin port (KAI_ADMIN_LISTEN, by default 11214) and not the client port, and that the "+
+			"node is running", err)}
+	}
 	if errors.Is(err, console.ErrUnreachable) {
 		return failed{exitNotReady, fmt.Errorf("%w; check that the node is running, or set its address with KAI_ADMIN_LISTEN or --admin", err)}
 	}
 	return failed{exitFailure, err}
+}
+
+// notHTTP reports whether a request failed as it does on a node's other ports.
+func notHTTP(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) ||
+		strings.Contains(err.Error(), "malformed HTTP") // net/http has no type for it
 }
 
 func (a app) healthcheckCommand() *cobra.Command {
@@ -105,6 +118,9 @@ reasons and exit with 3. Use it as a container's HEALTHCHECK, or to wait in a sc
 			}
 			select {
 			case <-waiting.Done():
+				if errors.Is(err, errNotReady) {
+					a.showVerdict(ctx, client, q, new(output))
+				}
 				return err
 			case <-time.After(200 * time.Millisecond):
 			}
@@ -113,6 +129,8 @@ reasons and exit with 3. Use it as a container's HEALTHCHECK, or to wait in a sc
 	return cmd
 }
 
+var errNotReady = errors.New("not ready")
+
 // isReady makes one readiness request.
 func isReady(ctx context.Context, client console.Client, timeout time.Duration) error {
 	r, err := within(ctx, timeout, client.Ready)
@@ -120,7 +138,7 @@ func isReady(ctx context.Context, client console.Client, timeout time.Duration) 
 		return unanswered(err)
 	}
 	if !r.Ready {
-		return failed{exitNotReady, fmt.Errorf("not ready: %s", strings.Join(r.Reasons, "; "))}
+		return failed{exitNotReady, fmt.Errorf("%w: %s", errNotReady, strings.Join(r.Reasons, "; "))}
 	}
 	return nil
 }

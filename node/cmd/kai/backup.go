@@ -21,7 +21,8 @@ func (a app) backupCommand() *cobra.Command {
 		Short: "Create, verify and restore snapshots",
 		Long: `Manage the snapshots in a bucket. Nodes with KAI_BACKUP_URL take one every
 KAI_BACKUP_INTERVAL. These commands run on any machine that can access the bucket;
-create, restore and seal also need the nodes' admin port.
+create, restore and seal also need the nodes' admin port. As a SNAPSHOT, "latest" is
+the same as none, unless a snapshot has that name.
 
 Exit codes: 0 success; 1 failure or damage; 2 invalid usage; 3 node unreachable.`,
 		Args: cobra.NoArgs,
@@ -91,6 +92,9 @@ func (a app) withBucket(
 		defer r.Bucket.Close()
 		if f.allowUnauthenticated {
 			r.Bucket.AllowUnauthenticated = true
+		}
+		if r.snapshot == "latest" && !r.Exists(cmd.Context(), r.snapshot) {
+			r.snapshot = ""
 		}
 		return backupExit(run(cmd.Context(), r))
 	}

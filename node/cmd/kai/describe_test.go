@@ -24,7 +24,7 @@ func TestDescribe(t *testing.T) {
 		self node.Self
 		want string
 	}{
-		{node.Self{ID: "n1", Cluster: "kai"}, "kai.cluster=kai service.instance.id=n1"},
+		{node.Self{ID: "n1", Cluster: "kai", Name: "h"}, "kai.cluster=kai kai.node.name=h service.instance.id=n1"},
 		{node.Self{ID: "n1", Cluster: "kai", Zone: "eu-central-1b", Place: discovery.Place{Instance: "i-7", Zone: "eu-central-1b", Cloud: "aws"}},
 			"cloud.availability_zone=eu-central-1b cloud.provider=aws cloud.region=eu-central-1 host.id=i-7 kai.cluster=kai kai.zone=eu-central-1b service.instance.id=n1"},
 	} {

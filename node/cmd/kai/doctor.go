@@ -20,6 +20,11 @@ const doctorHelp = `Ask one node to check its whole cluster. Print the verdict (
 unavailable), each finding with its fix, and the checks that passed. The console
 shows the same verdict. The read token is sufficient.
 
+--bundle also writes every node's status, settings, metrics, recent events and profiles
+to a gzipped tar archive, for a bug report. It holds addresses and names, but no secret,
+key or value. Nodes that cannot be reached are listed and left out, and profiles need
+the admin token. The exit code is then 0 if the archive was written, for any verdict.
+
 Exit codes:
   0  healthy; there may be warnings
   1  degraded, or healthy with warnings and --strict
@@ -38,17 +43,32 @@ func (a app) doctorCommand() *cobra.Command {
 		Use: "doctor", Short: "Check the cluster and say how to fix its problems", Long: doctorHelp, Args: cobra.NoArgs,
 		Example: `  kai doctor
   kai doctor --admin 10.0.0.5:11214 --strict
+  kai doctor --bundle kai-bundle.tar.gz
   kai doctor -o json | jq -r '.findings[].summary'`,
 	}
 	q := newAsk(cmd, 10*time.Second)
 	o := newOutput(cmd)
 	strict := cmd.Flags().Bool("strict", false, "exit with 1 if there is a warning")
+	archive := cmd.Flags().String("bundle", "", "write the diagnostics of all nodes to this new `file` (- for stdout)")
+	cmd.MarkFlagsMutuallyExclusive("bundle", "strict")
 	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
+		report := a
+		if *archive == "-" {
+			if a.terminal {
+				return failed{exitUsage, errors.New("--bundle - writes an archive: redirect stdout, or name a file")}
+			}
+			report.stdout = a.stderr
+		}
 		h, err := a.diagnose(ctx, client, q.timeout)
 		if err != nil {
 			return unanswered(err)
 		}
-		return cmp.Or(a.printResult(o, h, func(p printer) { p.health(h) }), verdictError(h, *strict))
+		names := askNames(ctx, client, q.timeout)
+		err = report.printResult(o, h, func(p printer) { p.named(names).health(h) })
+		if err != nil || *archive == "" {
+			return cmp.Or(err, verdictError(h, *strict))
+		}
+		return a.writeBundle(ctx, *archive, a.bundleOptions(client, q, h, names))
 	})
 	return cmd
 }
@@ -93,18 +113,15 @@ func askHealth(ctx context.Context, client console.Client, timeout time.Duration
 	return health.AssessStatus(status, settings), err
 }
 
-// verdictFact returns the line of kai status for the verdict. It returns none if the node gives no verdict.
-func (p printer) verdictFact(ctx context.Context, client console.Client) [][2]string {
-	h, err := client.Health(ctx)
-	if err != nil || h.Verdict == "" {
-		return nil
+// verdictFacts returns the lines of kai status for a verdict, if there is one.
+func (p printer) verdictFacts(h console.Health) (facts [][2]string) {
+	if h.Verdict != "" {
+		facts = append(facts, [2]string{"health", p.verdict(h.Verdict) + ": " + h.Cause})
 	}
-	h = health.Sanitize(h)
-	line := p.verdict(h.Verdict) + ": " + h.Cause
 	if h.NextStep != "" {
-		line += " (run kai doctor)"
+		facts = append(facts, [2]string{"next step", h.NextStep + " (kai doctor has the details)"})
 	}
-	return [][2]string{{"health", line}}
+	return facts
 }
 
 func verdictError(h console.Health, strict bool) error {
@@ -126,11 +143,8 @@ func verdictError(h console.Health, strict bool) error {
 }
 
 func (p printer) health(h console.Health) {
-	p.wrap(p.verdict(h.Verdict), len(console.Unavailable)+2, h.Cause+".")
-	if h.NextStep != "" {
-		p.wrap("Next step:", len(console.Unavailable)+2, h.NextStep)
-	}
-	p.wrap("", len(console.Unavailable)+2, fmt.Sprintf("(cluster %s, as seen by node %s)", h.Cluster, h.NodeID))
+	p.headline(h)
+	p.wrap("", headlineIndent, fmt.Sprintf("(cluster %s, as seen by node %s)", h.Cluster, p.label(h.NodeID)))
 	const indent = len(console.SeverityCritical) + 2
 	for _, f := range h.Findings {
 		p.line("")
@@ -138,7 +152,7 @@ func (p printer) health(h console.Health) {
 		for _, detail := range f.Details {
 			p.wrap("", indent+2, detail)
 		}
-		if nodes := unnamedNodes(f); nodes != "" {
+		if nodes := p.unnamedNodes(f); nodes != "" {
 			p.wrap("", indent+2, nodes)
 		}
 		if f.Fix != "" {
@@ -163,13 +177,13 @@ func (p printer) health(h console.Health) {
 }
 
 // unnamedNodes lists the first nodes of a finding, unless its details name them all.
-func unnamedNodes(f console.Finding) string {
+func (p printer) unnamedNodes(f console.Finding) string {
 	const most = 5
 	details := strings.Join(f.Details, " ")
 	if !slices.ContainsFunc(f.Nodes, func(id string) bool { return !strings.Contains(details, id) }) {
 		return ""
 	}
-	text := word(len(f.Nodes), "node ", "nodes ") + strings.Join(f.Nodes[:min(len(f.Nodes), most)], ", ")
+	text := word(len(f.Nodes), "node ", "nodes ") + join(f.Nodes[:min(len(f.Nodes), most)], p.label)
 	if len(f.Nodes) > most {
 		text += fmt.Sprintf(" and %d more (-o json lists all)", len(f.Nodes)-most)
 	}

@@ -93,7 +93,7 @@ func TestStatusShowsTheVerdict(t *testing.T) {
 		},
 	})
 	code, out, _ := command(t, nil, nil, "status", "--admin", addr)
-	if code != exitOK || !strings.Contains(out, "DEGRADED: A disk (run kai doctor)") {
+	if code != exitOK || !strings.Contains(out, "DEGRADED: A disk\nnext step         x (kai doctor") {
 		t.Errorf("got %d:\n%s", code, out)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/progress"
+	"kai/node/internal/ops/api"
 )
 
 func (a app) drainCommand() *cobra.Command {
@@ -30,16 +31,18 @@ The drain is refused if fewer nodes than replicas would remain, unless --shrink 
 The target is the node at --admin, or the cluster member named by --node, whose admin
 listener must be reachable from here.`,
 		Example: `  kai drain
+  kai drain --node kai-2
   kai drain --node 3fa2
   kai drain --admin 10.0.0.5:11214 --undo`,
 		Args: cobra.NoArgs,
 	}
 	q := newAsk(cmd, 5*time.Second)
-	cmd.Flags().StringVar(&name, "node", "", "node to drain: an ID prefix, or its peer or admin address (default: the node at --admin)")
+	cmd.Flags().StringVar(&name, "node", "", "node to drain: a name, an ID prefix or an address (default: the node at --admin)")
 	cmd.Flags().BoolVar(&undo, "undo", false, "cancel the drain")
 	cmd.Flags().BoolVar(&shrink, "shrink", false, "allow partitions to have fewer replicas if too few nodes remain")
 	cmd.Flags().BoolVar(&detach, "no-wait", false, "start the drain and return at once")
 	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
+		defer a.followVerdict(ctx, client, q, new(output))()
 		d := draining{a: a, client: client, timeout: q.timeout, patience: drainPatience}
 		if err := d.ask(ctx, name, !undo, shrink); err != nil {
 			return err
@@ -62,6 +65,7 @@ type draining struct {
 	timeout  time.Duration // of one question
 	patience time.Duration // without any answer
 	id       string
+	label    string // the ID and the name
 }
 
 // ask finds the node, and asks it for a drain, or to take partitions again.
@@ -73,9 +77,13 @@ func (d *draining) ask(ctx context.Context, name string, on, shrink bool) error 
 		if err != nil {
 			return unanswered(err)
 		}
-		n, err := findNode(status.Nodes, name)
+		n, err := api.FindNode(status.Nodes, name)
 		if err != nil {
 			return failed{exitFailure, err}
+		}
+		if n.State == console.NodeDead || n.State == console.NodeLeft {
+			return failed{exitNotReady, fmt.Errorf("node %s is down, and only a running node can drain: restart it, "+
+				"or let spare nodes take over its partitions after KAI_REPLACE_AFTER", label(n.ID, n.Name))}
 		}
 		d.id = n.ID
 		if n.ID != status.NodeID {
@@ -86,11 +94,11 @@ func (d *draining) ask(ctx context.Context, name string, on, shrink bool) error 
 	if err != nil {
 		return unanswered(err)
 	}
-	d.id = got.NodeID
+	d.id, d.label = got.NodeID, label(got.NodeID, askNames(ctx, d.client, d.timeout)[got.NodeID])
 	if on {
-		d.a.printer().line(fmt.Sprintf("node %s is draining %s", d.id, number(got.Partitions, "partition", "partitions")))
+		d.a.printer().line(fmt.Sprintf("node %s is draining %s", d.label, number(got.Partitions, "partition", "partitions")))
 	} else {
-		d.a.printer().line(fmt.Sprintf("node %s accepts partitions again; it holds %d", d.id, got.Partitions))
+		d.a.printer().line(fmt.Sprintf("node %s accepts partitions again; it holds %d", d.label, got.Partitions))
 	}
 	return nil
 }
@@ -101,11 +109,11 @@ func (d *draining) wait(ctx context.Context) error {
 	switch err := d.follow(ctx); {
 	case ctx.Err() != nil:
 		p.line(fmt.Sprintf(`the drain of node %s continues; cancel it with "kai drain --admin %s --undo"`,
-			d.id, strings.TrimPrefix(d.client.URL(), "http://")))
+			d.label, strings.TrimPrefix(d.client.URL(), "http://")))
 	case err != nil:
 		return unanswered(err)
 	default:
-		p.line(p.good(fmt.Sprintf("node %s holds no partitions and can be stopped", d.id)))
+		p.line(p.good(fmt.Sprintf("node %s holds no partitions and can be stopped", d.label)))
 	}
 	return nil
 }
@@ -136,7 +144,7 @@ func (d *draining) follow(ctx context.Context) error {
 		case got.NodeID != d.id:
 			return fmt.Errorf("a different node, %s, now responds at this address; check kai status", got.NodeID)
 		case !got.Asked:
-			return fmt.Errorf("node %s stopped draining: it restarted or the drain was canceled; rerun kai drain", d.id)
+			return fmt.Errorf("node %s stopped draining: it restarted or the drain was canceled; rerun kai drain", d.label)
 		case got.Partitions == 0:
 			return nil
 		default:
@@ -151,18 +159,4 @@ func (d *draining) follow(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
-}
-
-// findNode finds the node that is named by the beginning of its id or by an address.
-func findNode(nodes []console.Node, name string) (console.Node, error) {
-	var found []console.Node
-	for _, n := range nodes {
-		if strings.HasPrefix(n.ID, name) || name == n.PeerAddr || name == n.AdminAddr {
-			found = append(found, n)
-		}
-	}
-	if len(found) != 1 {
-		return console.Node{}, fmt.Errorf("%d nodes match %q: give a unique ID prefix or an address; kai ring lists them", len(found), name)
-	}
-	return found[0], nil
 }

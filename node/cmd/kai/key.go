@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -31,7 +32,12 @@ and need the admin role. To read, write or list keys, see kai get, set and keys.
 func (a app) keyInspectCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "inspect KEY", Short: "Show where a key lives and which version each replica has",
-		Args: cobra.ExactArgs(1),
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return errors.New("specify one KEY, as in: kai key inspect session:17")
+			}
+			return nil
+		},
 		Long: `Show a key's partition and replicas, and the version that each replica holds.
 The command repairs nothing, changes nothing and does not print the value.
 
@@ -63,13 +69,13 @@ func printInspection(p printer, k console.KeyInspection) {
 	if k.Moving {
 		partition += ", moving"
 	}
-	p.facts([][2]string{{"key", k.Key}, {"partition", partition}, {"coordinator", k.Coordinator}})
+	p.facts([][2]string{{"key", k.Key}, {"partition", partition}, {"coordinator", p.label(k.Coordinator)}})
 	p.line("")
 	rows := [][]string{
 		{"NODE", "ZONE", "ADDRESS", "STATE", "VERSION", "WRITTEN", "BYTES", "FLAGS", "EXPIRES", "CAS", "BALLOT"},
 	}
 	for _, r := range k.Replicas {
-		node, rank := r.Node, "-"
+		node, rank := p.label(r.Node), "-"
 		if r.Role != console.ReplicaMember {
 			node += " (" + r.Role + ")"
 		}
@@ -85,7 +91,7 @@ func printInspection(p printer, k console.KeyInspection) {
 	p.line("")
 	for _, r := range k.Replicas {
 		if r.Detail != "" {
-			p.line(r.Node + ": " + r.Detail)
+			p.line(p.label(r.Node) + ": " + r.Detail)
 		}
 	}
 	if k.Agreement == console.KeyAgreed {
@@ -138,7 +144,7 @@ func printTopKeys(p printer, top console.TopKeys) {
 	p.line(fmt.Sprintf("about %.0f requests/s on %s, sampling about 1 in %d",
 		top.RequestsPerSecond, number(top.Nodes, "node", "nodes"), top.SampleEvery))
 	for _, m := range top.Missing {
-		p.line(p.bad("node " + m.Node + " is not included: " + m.Reason))
+		p.line(p.bad("node " + p.label(m.Node) + " is not included: " + m.Reason))
 	}
 	section := func(title, empty string, rows [][]string) {
 		if p.line("\n" + title); len(rows) == 1 {

@@ -93,7 +93,7 @@ func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
 		ready = func() { _, _ = fmt.Fprint(a.stdout, howToTry(c)) }
 	}
 	err := a.run(ctx, c, node.Options{Logger: logger, Version: a.version, Ready: ready, Identified: identified,
-		Traces: traceExport(a.environ, &queue),
+		Traces: traceExport(a.environ, &queue), Hostname: a.environ["HOSTNAME"],
 		Spans: func() (ended, exported, failed uint64) {
 			return spans.Ended.Load(), spans.Exported.Load(), spans.Failed.Load()
 		}})
@@ -111,7 +111,7 @@ func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
 // describe says who a node is, by OpenTelemetry's names, as far as it is known.
 func describe(self node.Self) (all []attribute.KeyValue) {
 	for name, value := range map[string]string{
-		"service.instance.id": self.ID, "kai.cluster": self.Cluster, "kai.zone": self.Zone,
+		"service.instance.id": self.ID, "kai.cluster": self.Cluster, "kai.zone": self.Zone, "kai.node.name": self.Name,
 		"cloud.provider": self.Place.Cloud, "cloud.region": self.Place.Region(), "cloud.availability_zone": self.Place.Zone, "host.id": self.Place.Instance,
 	} {
 		if value != "" {

@@ -26,8 +26,7 @@ func (a app) planCommand() *cobra.Command {
 	}
 	q := newAsk(cmd, 10*time.Second)
 	o := newOutput(cmd)
-	o.addShortcut(cmd)
-	cmd.Flags().StringArrayVar(&query.Without, "without", nil, "node to remove: an ID prefix or an address (repeatable)")
+	cmd.Flags().StringArrayVar(&query.Without, "without", nil, "node to remove: a name, an ID prefix or an address (repeatable)")
 	cmd.Flags().IntVar(&query.With, "with", 0, "number of nodes to add")
 	cmd.Flags().StringArrayVar(&query.Zones, "zone", nil, "zone of the added nodes, round-robin if repeated (default: the smallest zone)")
 	cmd.Flags().Float64Var(&query.Weight, "weight", 0, "weight of the added nodes (default 1)")
@@ -54,7 +53,7 @@ func (p printer) plan(plan console.Plan) {
 		most = max(most, n.Before, n.After)
 	}
 	short := shorten(ids)
-	rows := [][]string{{"NODE", "", "ZONE", "WEIGHT", "BEFORE", "AFTER", "", "IN", "OUT", "FAVOURED", "PEER ADDRESS"}}
+	rows := [][]string{{"NODE", "NAME", "", "ZONE", "WEIGHT", "BEFORE", "AFTER", "", "IN", "OUT", "FAVOURED", "PEER ADDRESS"}}
 	for _, n := range plan.Nodes {
 		name, fate := short(n.ID), n.Fate
 		switch fate {
@@ -65,7 +64,7 @@ func (p printer) plan(plan console.Plan) {
 		case console.PlanStays:
 			fate = ""
 		}
-		rows = append(rows, []string{name, fate, orDash(n.Zone), fmt.Sprintf("%6s", trim(n.Weight)), fmt.Sprintf("%6d", n.Before), fmt.Sprintf("%5d", n.After),
+		rows = append(rows, []string{name, nameCell(n.Name), fate, orDash(n.Zone), fmt.Sprintf("%6s", trim(n.Weight)), fmt.Sprintf("%6d", n.Before), fmt.Sprintf("%5d", n.After),
 			bar(float64(n.After) / float64(most)), count(n.In), count(n.Out), fmt.Sprintf("%d → %d", n.FavouredBefore, n.FavouredAfter), orDash(n.Addr)})
 	}
 	p.table(rows)

@@ -11,10 +11,11 @@ import (
 type printer struct {
 	w      io.Writer
 	colour bool
+	names  nodeNames
 }
 
 func (a app) printer() printer {
-	return printer{a.stdout, a.terminal && a.environ["NO_COLOR"] == "" && a.environ["TERM"] != "dumb"}
+	return printer{w: a.stdout, colour: a.terminal && a.environ["NO_COLOR"] == "" && a.environ["TERM"] != "dumb"}
 }
 
 func (p printer) good(s string) string { return p.paint("\x1b[32m", s) }

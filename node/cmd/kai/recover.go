@@ -51,6 +51,7 @@ they have.`,
 	cmd.Flags().StringVar(&confirm, "confirm", "", "cluster name (KAI_CLUSTER): recover and accept the data loss")
 	cmd.Flags().BoolVar(&noRestore, "no-restore", false, "do not restore the partitions from the continuous backup")
 	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
+		a.showVerdict(ctx, client, q, o)
 		var restore *backupctl.RecoveryRestore
 		var err error
 		if confirm != "" && !noRestore {
@@ -59,7 +60,7 @@ they have.`,
 			}
 			defer restore.Close()
 		}
-		ask := client.Lost
+		names, ask := askNames(ctx, client, q.timeout), client.Lost
 		if confirm != "" {
 			ask = func(ctx context.Context) (console.Recovery, error) { return client.Recover(ctx, confirm) }
 		}
@@ -68,7 +69,7 @@ they have.`,
 			return unanswered(restore.WithHint(err))
 		}
 		if !o.isJSON() {
-			a.printer().recovery(r, confirm != "")
+			a.printer().named(names).recovery(r, confirm != "")
 		}
 		restored, restoreErr := restore.Run(ctx, r)
 		if o.isJSON() {
@@ -121,18 +122,19 @@ func recovered(r console.Recovery, confirmed bool) error {
 	case left == 0:
 		return nil
 	case !confirmed:
-		return failed{exitFailure, errors.New("nothing was recovered: rerun with --confirm " + r.Cluster)}
+		return failed{exitFailure, errors.New("nothing was recovered: restart the missing nodes or, only if their " +
+			"disks are gone, rerun with --confirm " + r.Cluster)}
 	}
 	return failed{exitFailure, fmt.Errorf("%s not recovered", number(left, "partition was", "partitions were"))}
 }
 
 func (p printer) recovery(r console.Recovery, confirmed bool) {
 	if r.Restart {
-		p.line("node " + r.NodeID + " will vote again after a restart; repeat this for every non-voting node before restarting any")
+		p.line("node " + p.label(r.NodeID) + " will vote again after a restart; repeat this for every non-voting node before restarting any")
 		return
 	}
 	if len(r.Partitions) == 0 && r.Refused != "" {
-		p.line("node " + r.NodeID + " cannot determine which partitions are lost: " + r.Refused)
+		p.line("node " + p.label(r.NodeID) + " cannot determine which partitions are lost: " + r.Refused)
 		return
 	}
 	p.pending(r)
@@ -147,7 +149,8 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 	for _, g := range groups {
 		ids = append(ids, slices.Concat(g.Members, g.Next, g.New)...)
 	}
-	short := shorten(ids)
+	prefix := shorten(ids)
+	short := func(id string) string { return label(prefix(id), p.names[id]) }
 	var gone []string
 	for i, g := range groups {
 		if i > 0 {
@@ -192,7 +195,7 @@ func (p printer) pending(r console.Recovery) {
 	}
 	for _, n := range r.Awaited {
 		wait := time.Duration(n.SecondsLeft) * time.Second
-		p.line(fmt.Sprintf("  %s %s counts as lost in %s (KAI_REPLACE_AFTER)", n.ID, n.PeerAddr, wait))
+		p.line(fmt.Sprintf("  %s %s counts as lost in %s (KAI_REPLACE_AFTER)", p.label(n.ID), n.PeerAddr, wait))
 	}
 	if len(r.Awaited) > 0 {
 		p.line("Restart them if their disks are intact. Otherwise wait, then run kai recover again.")

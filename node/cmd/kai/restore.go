@@ -83,6 +83,7 @@ func (a app) backupRestoreCommand() *cobra.Command {
 			return err
 		}
 		defer plan.Close()
+		defer a.followVerdict(ctx, r.Client(r.Admin), f.ask, f.output)()
 		result, err := r.Restore(ctx, plan)
 		show := func(p printer) { printRestore(p, result, opts.Mode, err == nil) }
 		return cmp.Or(err, a.printResult(f.output, result, show))

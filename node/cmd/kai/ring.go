@@ -34,9 +34,9 @@ node is the preferred write coordinator.`,
 	}
 	q := newAsk(cmd, 5*time.Second)
 	o := newOutput(cmd)
-	o.addShortcut(cmd)
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second until Ctrl-C")
 	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
+		a.showVerdict(ctx, client, q, o)
 		if watch {
 			return ringWatch{a: a, client: client, timeout: q.timeout, json: o.isJSON()}.run(ctx)
 		}
@@ -56,6 +56,7 @@ type ringWatch struct {
 	client  console.Client
 	timeout time.Duration
 	json    bool
+	verdict console.Health // shown on a terminal
 }
 
 // run shows the ring until ctx ends. Only a failure of the first request is fatal.
@@ -69,6 +70,9 @@ func (w ringWatch) run(ctx context.Context) error {
 			return nil
 		case err != nil && first:
 			return unanswered(err)
+		}
+		if err == nil && w.a.terminal && !w.json {
+			w.verdict = askVerdict(ctx, w.client, w.timeout)
 		}
 		w.show(r, err, first)
 		select {
@@ -92,12 +96,16 @@ func (w ringWatch) show(r console.Ring, err error, first bool) {
 		p.line(now.Format(time.TimeOnly) + "  moving: " + strings.Join(transferLines(r.Transfer), ", "))
 	default:
 		var b strings.Builder
-		screen := printer{&b, p.colour}
+		screen := printer{w: &b, colour: p.colour}
 		if err != nil {
 			screen.line(screen.bad(err.Error()))
 		} else {
 			screen.ring(r, now)
 			screen.line("")
+			if troubled(w.verdict) {
+				screen.headline(w.verdict)
+				screen.line("")
+			}
 			screen.line(now.Format(time.TimeOnly) + "  press Ctrl-C to exit")
 		}
 		text := b.String()
@@ -146,7 +154,7 @@ func (p printer) ring(r console.Ring, now time.Time) {
 		ids = append(ids, n.ID)
 	}
 	short := shorten(ids)
-	rows := [][]string{{"NODE", "STATE", "ZONE", "SLOT", "WEIGHT", "PARTITIONS", "SHARE", "", "FAVOURED", "IN", "OUT", "PEER ADDRESS"}}
+	rows := [][]string{{"NODE", "NAME", "STATE", "ZONE", "SLOT", "WEIGHT", "PARTITIONS", "SHARE", "", "FAVOURED", "IN", "OUT", "PEER ADDRESS"}}
 	held := 0
 	for _, n := range r.Nodes {
 		share, drawn := "      –", ""
@@ -157,7 +165,7 @@ func (p printer) ring(r console.Ring, now time.Time) {
 		if n.ID == r.NodeID {
 			name += "*"
 		}
-		rows = append(rows, []string{name, p.state(n, now), orDash(n.Zone), fmt.Sprintf("%4s", slot(n.Slot)), fmt.Sprintf("%6s", trim(n.Weight)),
+		rows = append(rows, []string{name, nameCell(n.Name), p.state(n, now), orDash(n.Zone), fmt.Sprintf("%4s", slot(n.Slot)), fmt.Sprintf("%6s", trim(n.Weight)),
 			fmt.Sprintf("%10d", n.Partitions), drawn, share, fmt.Sprintf("%8d", n.Favoured), count(n.In), count(n.Out), orDash(n.PeerAddr)})
 		held += n.Partitions
 	}
@@ -212,7 +220,7 @@ func (p printer) state(n console.RingNode, now time.Time) string {
 		if n.LastSeen != nil {
 			text += fmt.Sprintf(format, now.Sub(*n.LastSeen).Round(time.Second))
 			if n.ReplacedAt != nil && now.Before(*n.ReplacedAt) && n.Partitions > 0 {
-				text += ", replaced at " + n.ReplacedAt.Local().Format(time.TimeOnly)
+				text += ", replaceable in " + n.ReplacedAt.Sub(now).Round(time.Second).String()
 			}
 		}
 		if n.State == console.NodeLeft {

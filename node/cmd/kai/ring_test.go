@@ -97,7 +97,7 @@ func TestRing(t *testing.T) {
 	admin := c.serve(t)
 	code, out, errs := command(t, nil, nil, "ring", "--admin", admin)
 	for _, part := range []string{
-		"012345678*  alive", "01234567f   draining", "dead for 34s, replaced at", "100.0 %", "████████████████ ", "███▎░", "   2.5", " 12  10.0.0.1:2", " 96  10.0.0.2:2",
+		"012345678*  –     alive", "01234567f   –     draining", "dead for 34s, replaceable in", "100.0 %", "████████████████ ", "███▎░", "   2.5", " 12  10.0.0.1:2", " 96  10.0.0.2:2",
 		"8 partitions, 100 waiting (8 at once); 108 replicas to go, about 64 MiB", "3.0 MiB/s, 2.5 replicas/s (1 node did not report)", "about 42s",
 	} {
 		if code != exitOK || errs != "" || !strings.Contains(out, part) {
@@ -110,7 +110,7 @@ func TestRing(t *testing.T) {
 	c.ring.Lost, c.ring.Recoveries = 3, console.Recoveries{Generation: 2, Partitions: 7}
 	c.ring.Transfer = console.Transfer{}
 	_, out, _ = command(t, nil, nil, "ring", "--admin", admin)
-	for _, part := range []string{"moving            none", "3 partitions have permanently lost quorum: run kai recover", "2; 7 partitions were recovered"} {
+	for _, part := range []string{"moving            none", "3 partitions have had no quorum for longer than KAI_REPLACE_AFTER", "2; 7 partitions were recovered"} {
 		if !strings.Contains(out, part) {
 			t.Errorf("lacks %q:\n%s", part, out)
 		}
@@ -184,7 +184,7 @@ func TestRingWatchFits(t *testing.T) {
 	for i := range 40 {
 		r.Nodes = append(r.Nodes, console.RingNode{ID: fmt.Sprintf("%016x", i), State: console.NodeAlive})
 	}
-	printer{&b, true}.ring(r, time.Now())
+	printer{w: &b, colour: true}.ring(r, time.Now())
 	all := b.String()
 	for _, size := range [][2]int{{24, 200}, {24, 80}, {10, 80}, {60, 200}, {0, 0}} {
 		rows, columns := size[0], size[1]
@@ -207,7 +207,7 @@ func TestRingPlan(t *testing.T) {
 	}}}
 	admin := c.serve(t)
 	code, out, errs := command(t, nil, nil, "ring", "plan", "--admin", admin, "--without", "fed", "--with", "1", "--zone", "z1", "--weight", "2")
-	for _, part := range []string{"01234567", "   256    153", "fedcba98    leaves", "new node 1  new", "89 → 75", "170 partitions would move, at most 8 at once: 206 replicas to transfer, about 50 MiB; at the current rate about 10s"} {
+	for _, part := range []string{"01234567", "   256    153", "fedcba98    –     leaves", "new node 1  –     new", "89 → 75", "170 partitions would move, at most 8 at once: 206 replicas to transfer, about 50 MiB; at the current rate about 10s"} {
 		if code != exitOK || errs != "" || !strings.Contains(out, part) {
 			t.Errorf("%d %s, lacks %q:\n%s", code, errs, part, out)
 		}
@@ -245,7 +245,7 @@ func TestDrain(t *testing.T) {
 	if code, out, _ = command(t, nil, nil, "drain", "--admin", admin, "--undo"); code != exitOK || !strings.Contains(out, "accepts partitions again") || c.drain.Asked {
 		t.Error(code, out)
 	}
-	if code, _, errs = command(t, nil, nil, "drain", "--admin", admin, "--node", "9"); code != exitFailure || !strings.Contains(errs, `0 nodes match "9"`) {
+	if code, _, errs = command(t, nil, nil, "drain", "--admin", admin, "--node", "9"); code != exitFailure || !strings.Contains(errs, `no node matches "9"`) {
 		t.Error(code, errs)
 	}
 	c.cannot = errors.New("nobody can take what this node holds: 2 other nodes for 3 replicas")
@@ -283,7 +283,7 @@ func TestDrainIsPatient(t *testing.T) {
 	c.step = func(c *cluster) { c.drain.Partitions = 0 }
 	node, silent, asked := console.Handler(c), false, 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet {
+		if r.Method == http.MethodGet && r.URL.Path == "/api/drain" {
 			if asked++; asked == 1 || silent {
 				panic(http.ErrAbortHandler) // the connection ends without an answer
 			}
@@ -338,7 +338,7 @@ func TestRecover(t *testing.T) {
 			t.Errorf("%d %s, lacks %q:\n%s", code, errs, part, out)
 		}
 	}
-	if !strings.Contains(errs, "nothing was recovered: rerun with --confirm kai") || c.lost.Partitions[0].Recovered {
+	if !strings.Contains(errs, "restart the missing nodes or, only if their disks are gone, rerun with --confirm kai") || c.lost.Partitions[0].Recovered {
 		t.Error(errs)
 	}
 	if code, _, errs = command(t, nil, nil, "recover", "--admin", admin, "--confirm", "other"); code != exitFailure || !strings.Contains(errs, "not confirmed: this is cluster kai") || c.lost.Partitions[0].Recovered {

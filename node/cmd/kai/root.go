@@ -116,6 +116,7 @@ func (a app) root() *cobra.Command {
 	root.AddCommand(a.keyCommand())
 	root.AddCommand(a.demoCommand(), a.scaleInCommand())
 	root.AddCommand(a.exportCommand(), a.importCommand(), a.keygenCommand())
+	suggestCommands(root)
 	return root
 }
 
@@ -178,17 +179,14 @@ func (o *output) Set(s string) error {
 	return nil
 }
 
-// newOutput adds -o to cmd.
+// newOutput adds -o and --json to cmd.
 func newOutput(cmd *cobra.Command) *output {
 	o := &output{format: formatTable}
 	cmd.Flags().VarP(o, "output", "o", "table or json")
 	formats := cobra.FixedCompletions([]string{formatTable, formatJSON}, cobra.ShellCompDirectiveNoFileComp)
 	_ = cmd.RegisterFlagCompletionFunc("output", formats) // fails only for an unknown flag
-	return o
-}
-
-func (o *output) addShortcut(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&o.shortcut, "json", false, "the same as -o json")
+	return o
 }
 
 func (o *output) isJSON() bool { return o.shortcut || o.format == formatJSON }

@@ -50,6 +50,7 @@ func (a app) backupSealCommand() *cobra.Command {
 				Cluster: r.config.Cluster, Confirm: *confirm, Snapshot: r.snapshot, Wait: wait, Partial: *partial,
 			})
 		} else {
+			a.showVerdict(ctx, r.Client(r.Admin), f.ask, f.output)
 			result, err = r.Seal(ctx, backupctl.SealOptions{Confirm: *confirm, Wait: wait})
 		}
 		if err != nil {

@@ -35,15 +35,15 @@ the node responds; use "kai healthcheck" to test readiness.`,
 		if err != nil {
 			return unanswered(err)
 		}
-		return a.printResult(o, status, func(p printer) { a.printStatus(status, p.verdictFact(ctx, client)...) })
+		return a.printResult(o, status, func(p printer) { a.printStatus(status, p.verdictFacts(askVerdict(ctx, client, q.timeout))...) })
 	})
 	return cmd
 }
 
 // printStatus prints the facts in first before those of s.
 func (a app) printStatus(s console.Status, first ...[2]string) {
-	p, now := a.printer(), s.Now // this machine's clock may be wrong
-	if now.IsZero() {            // a node of an earlier build
+	p, now := a.printer().named(namesOf(s.Nodes)), s.Now // this machine's clock may be wrong
+	if now.IsZero() {                                    // a node of an earlier build
 		now = time.Now()
 	}
 	c := s.Cluster
@@ -55,7 +55,7 @@ func (a app) printStatus(s console.Status, first ...[2]string) {
 		readiness = p.bad("ready, but " + why)
 	}
 	facts := [][2]string{
-		{"node", fmt.Sprintf("%s, %s, version %s, up %s", s.NodeID, readiness, s.Version, now.Sub(s.Started).Round(time.Second))},
+		{"node", fmt.Sprintf("%s, %s, version %s, up %s", p.label(s.NodeID), readiness, s.Version, now.Sub(s.Started).Round(time.Second))},
 		{"cluster", fmt.Sprintf("%s, %s, id %s", c.Name, c.Founding, orDash(c.ID))},
 		{"quorum", fmt.Sprintf("%s (N:R:W), %d partitions, %d vnodes per node", c.Quorum, c.Partitions, c.VNodes)},
 		{"under-replicated", p.underReplicated(s.UnderReplicated)},
@@ -67,7 +67,7 @@ func (a app) printStatus(s console.Status, first ...[2]string) {
 		facts = slices.Insert(facts, 1, [2]string{"state", state})
 	}
 	if s.ClusterVersion != nil {
-		facts = append(facts, [2]string{"cluster version", clusterVersion(*s.ClusterVersion)})
+		facts = append(facts, [2]string{"cluster version", p.clusterVersion(*s.ClusterVersion)})
 	}
 	if with, without := zoned(s.Nodes); with > 0 && without > 0 {
 		facts = append(facts, [2]string{"zones", p.bad(fmt.Sprintf("ignored until every node has one: KAI_ZONE is missing on %d of %d", without, with+without))})
@@ -92,9 +92,9 @@ func (a app) printStatus(s console.Status, first ...[2]string) {
 	}
 	facts = append(facts, p.security(s.Security, now)...)
 	p.facts(append(first, facts...))
-	rows := [][]string{{"NODE", "STATE", "ZONE", "SLOT", "PARTITIONS", "FAVOURED", "PEER ADDRESS", "LINK", "VERSION", "BOOT"}}
+	rows := [][]string{{"NODE", "NAME", "STATE", "ZONE", "SLOT", "PARTITIONS", "FAVOURED", "PEER ADDRESS", "LINK", "VERSION", "BOOT"}}
 	for _, n := range s.Nodes {
-		rows = append(rows, []string{n.ID, p.state(console.RingNode{State: stateOf(n)}, now), orDash(n.Zone), slot(n.Slot), fmt.Sprint(n.Partitions), fmt.Sprint(n.Favoured),
+		rows = append(rows, []string{n.ID, nameCell(n.Name), p.state(console.RingNode{State: stateOf(n)}, now), orDash(n.Zone), slot(n.Slot), fmt.Sprint(n.Partitions), fmt.Sprint(n.Favoured),
 			orDash(n.PeerAddr), p.link(s, n.ID), orDash(n.Version), fmt.Sprint(n.Boot)})
 	}
 	p.line("")
@@ -135,10 +135,10 @@ func (p printer) underReplicated(u console.UnderReplicated) string {
 	return p.bad(fmt.Sprintf("%d partitions: %s", u.Partitions, u.Reason))
 }
 
-// generations tells of partitions without a quorum for good, and of those that were; nothing if there are none.
+// generations counts the partitions that have lost their quorum or were recovered. Advice is left to the verdict.
 func (p printer) generations(lost int, r console.Recoveries) (facts [][2]string) {
 	if lost > 0 {
-		facts = append(facts, [2]string{"lost", p.bad(number(lost, "partition has", "partitions have") + " permanently lost quorum: run kai recover")})
+		facts = append(facts, [2]string{"lost", p.bad(number(lost, "partition has", "partitions have") + " had no quorum for longer than KAI_REPLACE_AFTER")})
 	}
 	if r.Partitions > 0 {
 		facts = append(facts, [2]string{"generation", fmt.Sprintf("%d; %s recovered from quorum loss", r.Generation, number(r.Partitions, "partition was", "partitions were"))})

@@ -8,24 +8,24 @@ import (
 )
 
 // clusterVersion states the cluster version and what keeps it from rising.
-func clusterVersion(v api.ClusterVersion) string {
+func (p printer) clusterVersion(v api.ClusterVersion) string {
 	parts := []string{fmt.Sprint(v.Current)}
 	if v.Current < v.Supported {
 		parts[0] += fmt.Sprintf(" (this node supports %d)", v.Supported)
 	}
 	if len(v.HeldBy) > 0 {
-		parts = append(parts, "held by KAI_HOLD_CLUSTER_VERSION on "+someNodes(v.HeldBy))
+		parts = append(parts, "held by KAI_HOLD_CLUSTER_VERSION on "+p.someNodes(v.HeldBy))
 	}
 	if len(v.WaitingFor) > 0 {
-		parts = append(parts, "waiting for the upgrade or return of "+someNodes(v.WaitingFor))
+		parts = append(parts, "waiting for the upgrade or return of "+p.someNodes(v.WaitingFor))
 	}
 	return strings.Join(parts, "; ")
 }
 
-func someNodes(ids []string) string {
+func (p printer) someNodes(ids []string) string {
 	const shown = 3
 	if len(ids) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(ids[:shown], ", "), len(ids)-shown)
+		return fmt.Sprintf("%s and %d more", join(ids[:shown], p.label), len(ids)-shown)
 	}
-	return strings.Join(ids, ", ")
+	return join(ids, p.label)
 }

@@ -114,7 +114,7 @@ func (p printer) request(r console.Request) {
 				said = p.bad(s.Status + ", stale")
 			}
 		}
-		rows = append(rows, []string{"  " + message, s.Node, s.Addr, span(s, r.Took), said, queue, store})
+		rows = append(rows, []string{"  " + message, p.label(s.Node), s.Addr, span(s, r.Took), said, queue, store})
 	}
 	p.table(rows)
 	if len(r.Steps) >= quorum.MaxSteps {

@@ -68,7 +68,7 @@ func TestTrace(t *testing.T) {
 func TestTraceOfManyMessages(t *testing.T) {
 	for _, steps := range []int{3, quorum.MaxSteps} {
 		var b strings.Builder
-		printer{&b, false}.request(console.Request{Took: 2, Steps: make([]console.RequestStep, steps)})
+		printer{w: &b, colour: false}.request(console.Request{Took: 2, Steps: make([]console.RequestStep, steps)})
 		if cut := strings.Contains(b.String(), "not recorded"); cut != (steps == quorum.MaxSteps) {
 			t.Errorf("%d messages:\n%s", steps, &b)
 		}

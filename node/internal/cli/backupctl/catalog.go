@@ -37,6 +37,12 @@ func (c Controller) Find(ctx context.Context, name string) (*backup.Manifest, er
 	return m, err
 }
 
+// Exists reports false only if the bucket certainly has no complete snapshot of that name.
+func (c Controller) Exists(ctx context.Context, name string) bool {
+	_, err := backup.Open(ctx, c.Bucket, name)
+	return !notFound(err)
+}
+
 // findNewest refuses to choose between clusters: after a loss, the newest snapshot may be that of the empty
 // replacement. Generations of one name count as one cluster.
 func (c Controller) findNewest(ctx context.Context) (*backup.Manifest, error) {

@@ -4,14 +4,17 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
+	"kai/node/console"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/oneline"
 )
 
 // CreateOptions are the options of Create.
@@ -69,9 +72,8 @@ func (c Controller) awaitSnapshot(ctx context.Context, b backup.Begin, wait time
 			return m, err
 		}
 		if !time.Now().Before(deadline) {
-			return nil, fmt.Errorf("snapshot %s is not complete after %s: check kai status for backup errors, "+
-				"kai backup list for an earlier snapshot in progress, and that all nodes have the same "+
-				"KAI_BACKUP_URL and KAI_BACKUP_KEY", b.Snapshot, wait.Round(time.Second))
+			return nil, fmt.Errorf("snapshot %s is not complete after %s: %s",
+				b.Snapshot, wait.Round(time.Second), c.explainDelay(ctx))
 		}
 		// An unreadable part is no reason to give up: the nodes upload its partitions again.
 		if done, err := backup.Progress(ctx, c.Bucket, b.Snapshot); err == nil {
@@ -81,4 +83,17 @@ func (c Controller) awaitSnapshot(ctx context.Context, b backup.Begin, wait time
 			return nil, fmt.Errorf("stopped waiting for snapshot %s: %w", b.Snapshot, ctx.Err())
 		}
 	}
+}
+
+// explainDelay blames the backup's settings only if every partition has a quorum.
+func (c Controller) explainDelay(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	h, err := c.Client(c.Admin).Health(ctx)
+	noQuorum := func(f console.Finding) bool { return f.ID == "no_quorum" || f.ID == "quorum_lost" }
+	if err == nil && slices.ContainsFunc(h.Findings, noQuorum) {
+		return "the cluster is unavailable (" + oneline.Of(h.Cause, 300) + "), see kai doctor"
+	}
+	return "check kai status for backup errors, kai backup list for an earlier snapshot in progress, and that all " +
+		"nodes have the same KAI_BACKUP_URL and KAI_BACKUP_KEY"
 }
