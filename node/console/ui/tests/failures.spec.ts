@@ -24,7 +24,7 @@ test("the console follows a node going down, the loss of quorum, and the loss of
     await audit(page, "overview-degraded");
 
     await visit(page, "Nodes and ring");
-    await expect(rows(page, "Nodes").first()).toContainText(new RegExp(`${lost}.*Down`));
+    await expect(rows(page, "Nodes").first()).toContainText(new RegExp(`${lost} kai-2.*Down`));
     await expect(region(page, "Ownership")).toContainText("Down or failing 1 node");
     await expect(region(page, "Recent events")).toContainText(lost);
     await audit(page, "nodes-degraded");
@@ -44,6 +44,18 @@ test("the console follows a node going down, the loss of quorum, and the loss of
     await expect(fact(page, "Unavailable")).toHaveText("64");
     await expect(page).toHaveTitle(/^Unavailable/);
     await audit(page, "overview-unavailable");
+
+    await expect(region(page, "Verdict")).toContainText("2 nodes are down");
+    const { cause } = await cluster.get("health");
+    for (const name of ["Requests", "Backups", "Keys", "Nodes and ring"]) {
+      await visit(page, name);
+      await expect(region(page, "Verdict")).toContainText(cause);
+      await expect(region(page, "Verdict")).toContainText("Next step: Restart");
+      if (name === "Keys") await expect(page.getByRole("main")).toContainText(/No data from .*kai-1.*down/);
+    }
+    await expect(region(page, "Ownership")).toContainText("Down or failing 2 nodes");
+    await audit(page, "nodes-unavailable");
+    await visit(page, "Overview");
   });
 
   await test.step("the serving node is gone", async () => {

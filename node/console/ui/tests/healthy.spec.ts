@@ -36,7 +36,7 @@ test("the nodes page lists every node, and leads to its details", async ({ page,
   await audit(page, "nodes");
 
   await rows(page, "Nodes").getByRole("link").first().click();
-  await expect(page.getByRole("heading", { level: 1 })).toHaveText(`Node ${short(shared.node(0).id)}`);
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText(`Node ${short(shared.node(0).id)} (kai-0)`);
   await expect(rows(page, "Peer links")).toContainText(["Up", "Up"]);
   await expect(rows(page, "Ports").last()).toContainText("Credential required");
   await page.getByLabel("Filter settings").fill("KAI_ADMIN_TOKEN");

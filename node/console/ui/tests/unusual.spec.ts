@@ -82,6 +82,21 @@ test("the inspector marks replicas that are behind or damaged, and keeps their v
   await page.unrouteAll({ behavior: "wait" });
 });
 
+test("the inspector accepts a key as the console displays it", async ({ page, shared }) => {
+  await send(shared.node(0), set("\u202egnp.exe", "value") + set("App\\Model", "value"));
+  await signIn(page, shared, "keys");
+  for (const [typed, shown] of [
+    [String.raw`\xe2\x80\xaegnp.exe`, String.raw`\xe2\x80\xaegnp.exe`],
+    [String.raw`App\\Model`, String.raw`App\\Model`],
+    [String.raw`App\Model`, String.raw`App\\Model`],
+  ] as const) {
+    await page.getByRole("textbox", { name: "Key" }).fill(typed);
+    await page.keyboard.press("Enter");
+    await expect(region(page, "Inspect a key").getByRole("heading", { level: 3 })).toHaveText(shown);
+    await expect(rows(page, "Replicas").first()).toContainText("Present");
+  }
+});
+
 test("a refused action stays in its dialog with the reason", async ({ page, shared, tolerate }) => {
   tolerate(/status of 409/);
   await page.route("**/api/backups/snapshot?*", (route) =>

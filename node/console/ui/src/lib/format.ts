@@ -14,6 +14,10 @@ export const plural = (n: number, noun: string) => `${count(n)} ${noun}${n === 1
 export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 export const shortID = (id: string) => id.slice(0, 8);
 
+/** Leaves out the middle of a long name. Pods differ at the end of theirs, and hosts at the start. */
+export const shorten = (name: string, most: number) =>
+  name.length > most ? `${name.slice(0, most / 2)}…${name.slice(1 - most / 2)}` : name;
+
 export function percent(fraction: number): string {
   const value = 100 * fraction;
   return `${value > 0 && value < 10 ? Number(value.toPrecision(2)) : Math.round(value)}%`;
@@ -49,6 +53,9 @@ export const secondsBetween = (from: string, to: string) => (Date.parse(to) - Da
 
 /** Formats an age. `now` is the node's time, so that the browser's clock does not matter. */
 export const ago = (time: string, now: string) => `${duration(secondsBetween(time, now))} ago`;
+
+/** Formats an age in its largest unit, where there is little room. */
+export const roughlyAgo = (time: string, now: string) => `${ago(time, now).split(" ", 2).join(" ")} ago`;
 
 export const clock = (time: string | number) => timeOfDay.format(new Date(time));
 export const dateTime = (time: string | number) => `${day.format(new Date(time))}, ${clock(time)}`;

@@ -1,4 +1,5 @@
-import { useEffect, useRef } from "preact/hooks";
+import { useEffect, useMemo, useRef } from "preact/hooks";
+import { NodeNames } from "../api/names";
 import { usePoll } from "../api/poll";
 import type { Session } from "../api/types";
 import { Loaded } from "../components/Loaded";
@@ -6,6 +7,7 @@ import { Notice } from "../components/Notice";
 import { Prose } from "../components/Prose";
 import { Stale } from "../components/tone";
 import { verdictOf } from "../components/verdict";
+import { VerdictBanner } from "../components/VerdictBanner";
 import { clock } from "../lib/format";
 import { route } from "../lib/route";
 import { useStore } from "../lib/store";
@@ -20,6 +22,8 @@ export function Shell({ session }: { session: Session }) {
   const health = usePoll("health", 3);
   const stale = status.error !== undefined || status.outdated === true;
   const verdict = verdictOf(health, stale);
+  const troubled = verdict.health !== undefined && verdict.tone !== "good";
+  const names = useMemo(() => new Map(status.data?.nodes?.map(({ id, name }) => [id, name])), [status.data]);
 
   const title = pages.find(({ id }) => id === page)?.title ?? "Not found";
   const cluster = status.data?.cluster.name;
@@ -38,27 +42,30 @@ export function Shell({ session }: { session: Session }) {
   }, [page, item]);
 
   return (
-    <div class="shell">
-      <TopBar session={session} status={status.data} verdict={verdict} onSkip={() => main.current?.focus()} />
-      <Navigation current={page} session={session} status={status.data} />
-      <main ref={main} tabIndex={-1} class={stale ? "stale" : ""}>
-        {status.error && status.data && (
-          <Notice tone="bad">
-            <strong>
-              <Prose text={status.error} />
-            </strong>{" "}
-            Everything below is from {clock(status.at)} and may be out of date. The console keeps retrying; other nodes
-            serve the same console.
-          </Notice>
-        )}
-        <Stale.Provider value={stale && status.data !== undefined}>
-          <Loaded from={status}>
-            {(data) => (
-              <Content key={page + item} page={page} item={item} session={session} status={data} health={health} />
-            )}
-          </Loaded>
-        </Stale.Provider>
-      </main>
-    </div>
+    <NodeNames.Provider value={names}>
+      <div class="shell">
+        <TopBar session={session} status={status.data} verdict={verdict} onSkip={() => main.current?.focus()} />
+        <Navigation current={page} session={session} status={status.data} />
+        <main ref={main} tabIndex={-1} class={stale ? "stale" : ""}>
+          {status.error && status.data && (
+            <Notice tone="bad">
+              <strong>
+                <Prose text={status.error} />
+              </strong>{" "}
+              Everything below is from {clock(status.at)} and may be out of date. The console keeps retrying; other
+              nodes serve the same console.
+            </Notice>
+          )}
+          {troubled && page !== "overview" && <VerdictBanner health={health} />}
+          <Stale.Provider value={stale && status.data !== undefined}>
+            <Loaded from={status}>
+              {(data) => (
+                <Content key={page + item} page={page} item={item} session={session} status={data} health={health} />
+              )}
+            </Loaded>
+          </Stale.Provider>
+        </main>
+      </div>
+    </NodeNames.Provider>
   );
 }

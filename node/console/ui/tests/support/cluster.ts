@@ -80,6 +80,7 @@ export class Cluster {
       KAI_GOSSIP_LISTEN: `${host}:${ports.gossip}`,
       KAI_ADMIN_LISTEN: `${host}:${ports.admin}`,
       KAI_DATA_DIR: join(this.#dir, String(index)),
+      HOSTNAME: `kai-${index}`,
       KAI_ZONE: `zone-${"abc".charAt(index % 3)}`,
     };
     const child = spawn(kai, ["node"], { env, stdio: ["ignore", output, output] });

@@ -4,6 +4,7 @@ import { Card } from "../../components/Card";
 import { href, route } from "../../lib/route";
 import { useStore } from "../../lib/store";
 import { Inspection } from "./Inspection";
+import { keyParams } from "./typed";
 
 export function Inspector() {
   const { params } = useStore(route);
@@ -14,7 +15,7 @@ export function Inspector() {
     event.preventDefault();
     const wanted = input.current?.value ?? "";
     if (wanted === key) refreshAll();
-    else location.assign(href("keys", { key: wanted }));
+    else location.assign(href("keys", keyParams(wanted)));
   };
   return (
     <Card title="Inspect a key" hint="Where it lives, and which version each replica has. Values are never shown.">

@@ -1,9 +1,9 @@
 import { post } from "../../api/client";
+import { nodeLabel } from "../../api/names";
 import { refreshAll } from "../../api/poll";
 import type { NodeDetail, Session } from "../../api/types";
 import { ActionButton } from "../../components/ActionButton";
 import { Confirm } from "../../components/Confirm";
-import { shortID } from "../../lib/format";
 import { DrainDialog } from "./DrainDialog";
 
 export function DrainButton({ node, session }: { node: NodeDetail; session: Session }) {
@@ -19,7 +19,7 @@ export function DrainButton({ node, session }: { node: NodeDetail; session: Sess
       label="Stop draining…"
       dialog={(close) => (
         <Confirm
-          title={`Stop draining node ${shortID(node.id)}?`}
+          title={`Stop draining node ${nodeLabel(node.id, node.name)}?`}
           verb="Stop draining"
           action={() => request({ undo: "true" })}
           onClose={close}

@@ -1,3 +1,4 @@
+import { nodeLabel } from "../../api/names";
 import { usePoll } from "../../api/poll";
 import type { NodeDetail } from "../../api/types";
 import { Confirm } from "../../components/Confirm";
@@ -6,7 +7,7 @@ import { Loaded } from "../../components/Loaded";
 import { NodeLinks } from "../../components/NodeLinks";
 import { Notice } from "../../components/Notice";
 import { Prose } from "../../components/Prose";
-import { bytes, duration, plural, shortID } from "../../lib/format";
+import { bytes, duration, plural } from "../../lib/format";
 
 interface Props {
   node: NodeDetail;
@@ -20,7 +21,7 @@ export function DrainDialog({ node, action, onClose }: Props) {
   const possible = plan.data !== undefined && !plan.error && !plan.data.impossible;
   return (
     <Confirm
-      title={`Drain node ${shortID(node.id)}?`}
+      title={`Drain node ${nodeLabel(node.id, node.name)}?`}
       verb="Drain node"
       danger
       disabled={!possible}

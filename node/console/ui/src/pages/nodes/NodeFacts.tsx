@@ -10,6 +10,7 @@ export function NodeFacts({ node, serving }: { node: NodeDetail; serving: boolea
       <Facts
         facts={{
           ID: <span class="mono">{node.id}</span>,
+          Name: node.name,
           Zone: node.zone || "None",
           Version: node.version,
           "Peer address": node.peer_addr,

@@ -1,9 +1,9 @@
+import { nodeLabel } from "../../api/names";
 import { usePoll } from "../../api/poll";
 import { Empty } from "../../components/Empty";
 import { Findings } from "../../components/Findings";
 import { Loaded } from "../../components/Loaded";
 import { Page } from "../../components/Page";
-import { shortID } from "../../lib/format";
 import { href } from "../../lib/route";
 import type { PageProps } from "../../shell/props";
 import { DrainButton } from "./DrainButton";
@@ -17,7 +17,10 @@ export function NodePage({ id, session, status, health }: PageProps & { id: stri
   const nodes = usePoll("nodes", 3);
   const node = nodes.data?.nodes?.find((candidate) => candidate.id === id);
   return (
-    <Page title={`Node ${shortID(id)}`} actions={node?.alive && <DrainButton node={node} session={session} />}>
+    <Page
+      title={`Node ${nodeLabel(id, node?.name)}`}
+      actions={node?.alive && <DrainButton node={node} session={session} />}
+    >
       <Loaded from={nodes}>
         {() =>
           node ? (

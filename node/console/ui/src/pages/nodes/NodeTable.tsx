@@ -32,7 +32,9 @@ function usage(title: string, fraction: (node: NodeDetail) => number, text: (nod
 export function NodeTable({ nodes, serving }: { nodes: NodeDetail[]; serving: string }) {
   const filter = useStore(route).params.get("filter") ?? "";
   const rows = nodes
-    .filter((node) => matches(filter, node.id, node.peer_addr, node.zone, node.version, stateOf(node).label))
+    .filter((node) =>
+      matches(filter, node.id, node.name ?? "", node.peer_addr, node.zone, node.version, stateOf(node).label),
+    )
     .sort((a, b) => rank(a) - rank(b) || naturally(a.zone, b.zone) || naturally(a.peer_addr, b.peer_addr));
   const zones = unique(nodes.map((node) => node.zone).filter(Boolean)).length;
   const stored = sum(nodes, (node) => node.report?.data_bytes ?? 0);
@@ -47,11 +49,11 @@ export function NodeTable({ nodes, serving }: { nodes: NodeDetail[]; serving: st
         rows={rows}
         rowKey={(node) => node.id}
         pageSize={12}
-        empty={<Empty title="No node matches">Filter by ID, address, zone, version or state.</Empty>}
+        empty={<Empty title="No node matches">Filter by ID, name, address, zone, version or state.</Empty>}
         columns={[
           {
             title: "Node",
-            sort: (node) => node.id,
+            sort: (node) => `${node.name ?? ""} ${node.id}`,
             cell: (node) => (
               <>
                 <NodeLink id={node.id} /> {node.id === serving && <span class="tag">serving</span>}

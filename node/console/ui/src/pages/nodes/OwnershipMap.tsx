@@ -2,10 +2,10 @@ import { useMemo, useState } from "preact/hooks";
 import { countStates, partitionsByNode, partitionStates } from "../../api/ownership";
 import type { NodeDetail, Ownership } from "../../api/types";
 import { Empty } from "../../components/Empty";
-import { count, plural, shortID } from "../../lib/format";
+import { count, plural, shorten, shortID } from "../../lib/format";
 import { marks } from "./geometry";
 import { ZoneArcs } from "./ZoneArcs";
-import { zoneRings } from "./zones";
+import { type Owner, zoneRings } from "./zones";
 
 // Radii. The outermost ring shows partitions in key order, and the zones' rings fill the space inside it.
 const partitionRing = [158, 168] as const;
@@ -32,13 +32,18 @@ export function OwnershipMap({ ownership, nodes }: { ownership: Ownership; nodes
   const selected = owners.find((owner) => owner.id === selectedID);
   const width = Math.min(40, (zonesOuter - zonesInner) / rings.length);
   const [headline, ...lines] = selected
-    ? [shortID(selected.id), selected.state.label, plural(selected.partitions.length, "partition")]
+    ? [
+        shortID(selected.id),
+        selected.name && shorten(selected.name, 18),
+        selected.state.label,
+        plural(selected.partitions.length, "partition"),
+      ].filter(Boolean)
     : [count(ownership.partitions), "partitions", `on ${plural(owners.length, "node")}`];
   const summary = `${plural(ownership.partitions, "partition")} on ${plural(owners.length, "node")}`;
-  const inState = (...tones: string[]) => owners.filter((owner) => tones.includes(owner.state.tone)).length;
+  const inState = (look: Owner["look"]) => owners.filter((owner) => owner.look === look).length;
   const exceptions = [
-    { style: "arc-bad", label: "Down or failing", amount: inState("bad", "warn", "neutral") },
-    { style: "arc-info", label: "Draining or joining", amount: inState("info") },
+    { style: "arc-bad", label: "Down or failing", amount: inState("failing") },
+    { style: "arc-info", label: "Draining or joining", amount: inState("changing") },
   ].filter(({ amount }) => amount > 0);
 
   return (

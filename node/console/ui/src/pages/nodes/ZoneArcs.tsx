@@ -18,7 +18,7 @@ export function ZoneArcs({ ring, index, inner, outer, selected, onSelect }: Prop
   let end = 0;
   return (
     <g class={`zone-${index + 1}`}>
-      {ring.owners.map(({ id, partitions, state }) => {
+      {ring.owners.map(({ id, partitions, look }) => {
         const from = end;
         end += partitions.length / ring.replicas;
         const middle = (from + end) / 2;
@@ -27,7 +27,7 @@ export function ZoneArcs({ ring, index, inner, outer, selected, onSelect }: Prop
         return (
           <g
             key={id}
-            class={`arc ${state.tone} ${id === selected ? "selected" : ""}`}
+            class={`arc ${look} ${id === selected ? "selected" : ""}`}
             onPointerEnter={() => onSelect(id)}
             onPointerLeave={() => onSelect()}
             onClick={() => location.assign(href(`nodes/${id}`))}

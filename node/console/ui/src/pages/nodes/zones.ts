@@ -4,8 +4,11 @@ import { type NodeState, stateOf } from "../../api/nodes";
 
 export interface Owner {
   id: string;
+  name?: string;
   zone: string;
   state: NodeState;
+  /** How its arc is drawn. A node that answers is not failing just because the others are down. */
+  look: "failing" | "changing" | "up";
   partitions: number[];
 }
 
@@ -23,7 +26,10 @@ export function zoneRings(held: Map<string, number[]>, nodes: NodeDetail[]): Zon
   const owners = [...held]
     .map(([id, partitions]): Owner => {
       const node = known.get(id);
-      return { id, partitions, zone: node?.zone ?? "", state: node ? stateOf(node) : { label: "Down", tone: "bad" } };
+      const state: NodeState = node ? stateOf(node) : { label: "Down", tone: "bad" };
+      const failing = state.tone === "bad" || (!node?.report && node?.silent !== "unsupported");
+      const look = failing ? "failing" : state.tone === "info" ? "changing" : "up";
+      return { id, name: node?.name, partitions, zone: node?.zone ?? "", state, look };
     })
     .sort((a, b) => naturally(a.zone, b.zone) || naturally(a.id, b.id));
   const zones = groupBy(owners, (owner) => owner.zone || "No zone");

@@ -15,7 +15,7 @@ function item({ name, result, detail }: Check, findings: Finding[]) {
     <li key={name}>
       <span>{capitalize(name)}</span>
       <Badge tone={finding ? severityTone(finding.severity) : result === "passed" ? "good" : "neutral"}>
-        {capitalize(result)}
+        {capitalize(finding?.severity ?? result)}
       </Badge>
       <p class="muted">{text && <Prose text={text} />}</p>
     </li>

@@ -21,7 +21,7 @@ export function ClusterFacts({ status }: { status: Status }) {
           Quorum: n && r && w && `${cluster.quorum} (replicas : read quorum : write quorum)`,
           Partitions: `${count(cluster.partitions)}, with ${count(cluster.vnodes)} ring positions per node`,
           "Too few replicas": partitions(under.partitions, under.reason ? `(${under.reason})` : ""),
-          Lost: partitions(status.lost, "permanently without a quorum; run kai recover"),
+          Lost: partitions(status.lost, "without a quorum for longer than KAI_REPLACE_AFTER"),
           Recovered: partitions(recoveries.partitions, `after quorum loss (generation ${recoveries.generation})`),
           "Zone risk": partitions(status.single_zone_quorum, "would lose their quorum in an outage of one zone"),
           Rebalancing: transfer.moving + transfer.planned > 0 && (

@@ -3,12 +3,12 @@ import { Traffic } from "../../charts/Traffic";
 import { Findings } from "../../components/Findings";
 import { Loaded } from "../../components/Loaded";
 import { Page } from "../../components/Page";
+import { VerdictBanner } from "../../components/VerdictBanner";
 import type { PageProps } from "../../shell/props";
 import { Checks } from "./Checks";
 import { ClusterFacts } from "./ClusterFacts";
 import { Refusals } from "./Refusals";
 import { Summary } from "./Summary";
-import { VerdictBanner } from "./VerdictBanner";
 
 export function OverviewPage({ status, health }: PageProps) {
   const history = usePoll("history", 5);

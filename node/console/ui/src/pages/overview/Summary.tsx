@@ -4,7 +4,7 @@ import { type Polled, usePoll } from "../../api/poll";
 import type { History, Nodes, Ownership, Status } from "../../api/types";
 import { type Figure, Figures } from "../../components/Figures";
 import { Stale } from "../../components/tone";
-import { ago, count, latency, none, percent, perSecond } from "../../lib/format";
+import { ago, count, latency, none, percent, perSecond, roughlyAgo } from "../../lib/format";
 
 function nodes(list?: Nodes): Figure {
   const label = "Nodes up";
@@ -57,7 +57,7 @@ function backup({ backup, now, ready }: Status): Figure {
   if (!backup) return ready ? { label, value: "None", note: "Backups are off" } : { label, value: none };
   return {
     label,
-    value: backup.newest ? ago(backup.newest, now) : "None yet",
+    value: backup.newest ? roughlyAgo(backup.newest, now) : "None yet",
     note: backup.last_error
       ? "Backups are failing"
       : backup.recovery_point && `Recovery point ${ago(backup.recovery_point, now)}`,

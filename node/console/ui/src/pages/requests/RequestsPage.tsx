@@ -20,9 +20,9 @@ export function RequestsPage({ status }: PageProps) {
         <option value="">All nodes</option>
         {status.nodes
           ?.filter(({ id, alive }) => alive || id === node)
-          .map(({ id, peer_addr }) => (
+          .map(({ id, name, peer_addr }) => (
             <option key={id} value={id}>
-              {shortID(id)} ({peer_addr})
+              {shortID(id)} ({name ? `${name}, ${peer_addr}` : peer_addr})
             </option>
           ))}
       </select>

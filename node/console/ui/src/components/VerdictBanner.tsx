@@ -1,11 +1,11 @@
 import { useContext } from "preact/hooks";
-import type { Polled } from "../../api/poll";
-import type { Health } from "../../api/types";
-import { Icon } from "../../components/Icon";
-import { Prose } from "../../components/Prose";
-import { Stale } from "../../components/tone";
-import { verdictOf } from "../../components/verdict";
-import { clock } from "../../lib/format";
+import type { Polled } from "../api/poll";
+import type { Health } from "../api/types";
+import { Icon } from "./Icon";
+import { Prose } from "./Prose";
+import { Stale } from "./tone";
+import { verdictOf } from "./verdict";
+import { clock } from "../lib/format";
 
 export function VerdictBanner({ health }: { health: Polled<Health> }) {
   const { title, tone, health: current } = verdictOf(health, useContext(Stale));
