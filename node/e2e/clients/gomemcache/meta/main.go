@@ -37,7 +37,8 @@ func main() {
 func pipeline(writer, reader *memcache.Pipeline) {
 	const keys = 200
 	key := func(i int) string { return "meta-" + strconv.Itoa(i) }
-	value := func(i int) []byte { return bytes.Repeat([]byte("\x00\r\nEN\r\n"), i) }
+	// The library omits the length of an empty value, which memcached refuses too.
+	value := func(i int) []byte { return bytes.Repeat([]byte("\x00\r\nEN\r\n"), i+1) }
 	var sets []func() (memcache.MSetResponse, error)
 	for i := range keys {
 		sets = append(sets, writer.MSet(key(i), value(i), memcache.MSetOptions{TTL: 600}))
