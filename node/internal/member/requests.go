@@ -92,6 +92,7 @@ func (a memcacheAdmin) Stats(emit func(name, value string)) {
 	if a.m.o.Stats != nil {
 		a.m.o.Stats(emit)
 	}
+	emit("kai_latency_budget_us", strconv.FormatInt(a.m.cfg.LatencyBudget.Microseconds(), 10))
 }
 
 func (a memcacheAdmin) FlushAll(ctx context.Context, delay time.Duration) error {
