@@ -49,7 +49,7 @@ var allowedImports = map[string]string{
 	"node/internal/bucket/bootstrap":    "backup cluster flight message mutant placement rebuild record replica replicas ring store",
 	"node/internal/data/cluster":        "message placement quorum ring",
 	"node/internal/host/config":         "datadir discovery memcache ring secure users",
-	"node/internal/cli/datactl":         "record",
+	"node/internal/cli/datactl":         "oneline placement record",
 	"node/internal/host/datadir":        "discovery membership ring store",
 	"node/internal/lifecycle/departure": "discovery",
 	"node/internal/lifecycle/drain":     "backup cluster api message mutant query replicas ring",

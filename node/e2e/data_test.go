@@ -9,8 +9,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 )
@@ -62,6 +64,8 @@ func sampleRecords() string {
 		`{"key_base64":"YSBiCgD/","value":"odd key"}` + "\n"
 }
 
+var noQuorumAdvice = regexp.MustCompile(`restart (the|any) missing nodes, and see kai doctor\n$`)
+
 func TestDataCommands(t *testing.T) {
 	bucket := "file://" + t.TempDir()
 	c := start(t, 3, "KAI_PARTITIONS=16", "KAI_EXPIRATION=true", "KAI_BACKUP_URL="+bucket)
@@ -92,10 +96,28 @@ func TestDataCommands(t *testing.T) {
 	mustData(t, a, "", "import", file)
 	sameLines(t, "export after a second import", mustData(t, a, "", "export"), records)
 
-	c.nodes[1].kill()
-	if _, stderr, code := data(t, a, "", "export", file, "--timeout", "1s"); code != 1 {
-		t.Errorf("export without a quorum: exit code %d: %s", code, stderr)
+	mustData(t, a, "", "set", "temp:1", "v")
+	if got := mustData(t, b, "", "delete", "--prefix", "temp:", "--yes"); got != "deleted 1 key\n" {
+		t.Errorf("delete --prefix with a node down printed %q", got)
 	}
+	if got := strings.Count(mustData(t, a, "", "keys"), "\n"); got != strings.Count(records, "\n") {
+		t.Errorf("keys with a node down printed %d lines", got)
+	}
+
+	c.nodes[1].kill()
+	var commands sync.WaitGroup
+	for _, args := range [][]string{
+		{"get", "empty"}, {"set", "a", "b"}, {"delete", "a"}, {"keys"}, {"export", file},
+		{"delete", "--prefix", "user:", "--yes"}, {"import", file, "--timeout", "5s"},
+	} {
+		commands.Go(func() {
+			_, stderr, code := data(t, a, "", args...)
+			if code != 1 || !noQuorumAdvice.MatchString(stderr) || strings.Contains(stderr, "upgrade") {
+				t.Errorf("kai %v without a quorum: exit code %d: %s", args, code, stderr)
+			}
+		})
+	}
+	commands.Wait()
 	kept, _ := os.ReadFile(file)
 	sameLines(t, "the file after a failed export", string(kept), records)
 	sameLines(t, "export of a snapshot", mustData(t, "", "", "export", "--snapshot", "latest", "--url", bucket), records)

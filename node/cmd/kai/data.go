@@ -53,6 +53,8 @@ func dataExit(err error) error {
 		return err
 	case errors.Is(err, datactl.ErrDenied):
 		return failed{exitDenied, err}
+	case errors.Is(err, datactl.ErrNotReady):
+		return failed{exitNotReady, err}
 	case errors.Is(err, datactl.ErrUnreachable):
 		return failed{exitNotReady, fmt.Errorf("%w; check the address, and that the server is running", err)}
 	}
@@ -160,22 +162,6 @@ func (a app) setCommand() *cobra.Command {
 	return cmd
 }
 
-func (a app) deleteCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "delete KEY", Short: "Delete a key", Args: cobra.ExactArgs(1), Example: "  kai delete greeting",
-		Long: "Delete a key. A key without a value is noted on stderr and is no error, so the command can be repeated.",
-	}
-	cmd.RunE = a.withKey(newKeyFlags(cmd), func(cmd *cobra.Command, s datactl.Server, key []byte, _ []string) error {
-		err := s.Delete(cmd.Context(), key)
-		if errors.Is(err, datactl.ErrNotFound) {
-			progress.New(a.stderr).Notef("key %q had no value", key)
-			return nil
-		}
-		return err
-	})
-	return cmd
-}
-
 func (a app) keysCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "keys", Short: "List keys", Args: cobra.NoArgs,
@@ -196,12 +182,9 @@ also with --prefix. Keys that are written or deleted meanwhile may be missing.`,
 		task := a.progressBeside(true).Start("listing", "keys")
 		defer task.Finish()
 		err = s.Keys(cmd.Context(), *prefix, func(key []byte) error {
-			text := string(key)
-			switch {
-			case f.base64:
+			text := keyText(key)
+			if f.base64 {
 				text = base64.StdEncoding.EncodeToString(key)
-			case !printable(text) || text[0] == '"':
-				text = strconv.Quote(text)
 			}
 			count++
 			task.Count(count)
@@ -214,6 +197,14 @@ also with --prefix. Keys that are written or deleted meanwhile may be missing.`,
 		return dataExit(errors.Join(err, out.Flush()))
 	}
 	return cmd
+}
+
+// keyText returns a key as it is, or quoted if it is not printable or could be mistaken for a quoted one.
+func keyText(key []byte) string {
+	if text := string(key); printable(text) && text[0] != '"' {
+		return text
+	}
+	return strconv.Quote(string(key))
 }
 
 // progressBeside returns a reporter that stays silent if it would draw between lines of data on a terminal.

@@ -42,14 +42,14 @@ func (a app) findServer(f *dataFlags) (s datactl.Server, err error) {
 	if err != nil {
 		return s, err
 	}
-	addr, useTLS := strings.CutPrefix(cmp.Or(f.server, c.Listen.Dial()), tlsScheme)
-	s = datactl.Server{Addr: withMemcachePort(addr), Timeout: f.timeout}
-	if useTLS || c.TLSCertFile != "" || c.CLITLSCAFile != "" || c.CLITLSCertFile != "" || c.CLITLSName != "" {
-		if s.TLS, err = clientTLS(c); err != nil {
+	addr, useTLS, err := parseServer("--server", cmp.Or(f.server, c.Listen.Dial()))
+	if err != nil {
+		return s, err
+	}
+	s = datactl.Server{Addr: addr, Timeout: f.timeout}
+	if settings := targetTLS(c); useTLS || c.TLSCertFile != "" || settings.isSet() {
+		if s.TLS, err = settings.config(addr); err != nil {
 			return s, err
-		}
-		if c.CLITLSName != "" {
-			acceptName(s, c.CLITLSName)
 		}
 	}
 	switch auth := a.environ["KAI_CLI_AUTH"]; {
@@ -75,21 +75,14 @@ func (a app) dataConfig(f *dataFlags) (node.Config, error) {
 	return node.Load(environ)
 }
 
-// sourceServer returns the server from which kai import reads. It shares the target's TLS files, but not its password.
-func (a app) sourceServer(f *dataFlags, addr, authFile string) (s datactl.Server, err error) {
-	addr, useTLS := strings.CutPrefix(addr, tlsScheme)
-	s = datactl.Server{Addr: withMemcachePort(addr), Timeout: f.timeout}
-	c, err := a.dataConfig(f)
-	if err == nil && useTLS {
-		s.TLS, err = clientTLS(c)
+// parseServer parses the value of a flag that names a server.
+func parseServer(flag, value string) (addr string, useTLS bool, err error) {
+	addr, useTLS = strings.CutPrefix(value, tlsScheme)
+	if addr == "" || strings.ContainsAny(addr, "/@, ") { // the value is not repeated, because a URL may hold a password
+		return "", false, fmt.Errorf("%s takes one HOST:PORT or tls://HOST:PORT: the address of a memcache port, "+
+			"not a URL or the admin port", flag)
 	}
-	if err == nil && authFile != "" {
-		s.User, s.Password, err = readCredential("--from-auth-file", authFile)
-	}
-	if err != nil {
-		return s, failed{exitUsage, err}
-	}
-	return s, nil
+	return withMemcachePort(addr), useTLS, nil
 }
 
 // withMemcachePort completes a bare host or a bare port.
@@ -103,33 +96,55 @@ func withMemcachePort(addr string) string {
 	return addr
 }
 
-func clientTLS(c node.Config) (*tls.Config, error) {
+// tlsSettings configure TLS to one server.
+type tlsSettings struct {
+	authority, certificate, key secure.File
+	// name is accepted in the server's certificate, besides the host that is dialed.
+	name string
+}
+
+func targetTLS(c node.Config) tlsSettings {
+	return tlsSettings{
+		authority:   secure.File{Variable: "KAI_CLI_TLS_CA_FILE", Path: c.CLITLSCAFile},
+		certificate: secure.File{Variable: "KAI_CLI_TLS_CERT_FILE", Path: c.CLITLSCertFile},
+		key:         secure.File{Variable: "KAI_CLI_TLS_KEY_FILE", Path: c.CLITLSKeyFile},
+		name:        c.CLITLSName,
+	}
+}
+
+func (t tlsSettings) isSet() bool {
+	return t.authority.Path != "" || t.certificate.Path != "" || t.name != ""
+}
+
+func (t tlsSettings) config(addr string) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if c.CLITLSCAFile != "" {
-		pool, err := secure.WatchCertPool(secure.File{Variable: "KAI_CLI_TLS_CA_FILE", Path: c.CLITLSCAFile})
+	if t.authority.Path != "" {
+		pool, err := secure.WatchCertPool(t.authority)
 		if err != nil {
 			return nil, err
 		}
 		config.RootCAs = *pool.Get()
 	}
-	if c.CLITLSCertFile != "" {
-		pair, err := secure.WatchKeyPair(secure.File{Variable: "KAI_CLI_TLS_CERT_FILE", Path: c.CLITLSCertFile},
-			secure.File{Variable: "KAI_CLI_TLS_KEY_FILE", Path: c.CLITLSKeyFile})
+	if t.certificate.Path != "" {
+		pair, err := secure.WatchKeyPair(t.certificate, t.key)
 		if err != nil {
 			return nil, err
 		}
 		config.Certificates = []tls.Certificate{*pair.Get()}
 	}
+	if t.name != "" {
+		host, _, _ := net.SplitHostPort(addr)
+		acceptNames(config, host, t.name)
+	}
 	return config, nil
 }
 
-// acceptName makes s accept a certificate that has name in place of the host that is dialed.
-func acceptName(s datactl.Server, name string) {
-	host, _, _ := net.SplitHostPort(s.Addr)
-	s.TLS.InsecureSkipVerify = true // VerifyConnection replaces the check against a single name
-	s.TLS.VerifyConnection = func(state tls.ConnectionState) error {
+// acceptNames makes config accept a certificate that has either of two names.
+func acceptNames(config *tls.Config, host, name string) {
+	config.InsecureSkipVerify = true // VerifyConnection replaces the check against a single name
+	config.VerifyConnection = func(state tls.ConnectionState) error {
 		leaf := state.PeerCertificates[0]
-		options := x509.VerifyOptions{DNSName: name, Roots: s.TLS.RootCAs, Intermediates: x509.NewCertPool()}
+		options := x509.VerifyOptions{DNSName: name, Roots: config.RootCAs, Intermediates: x509.NewCertPool()}
 		if leaf.VerifyHostname(host) == nil {
 			options.DNSName = host
 		}

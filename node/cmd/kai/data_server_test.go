@@ -88,6 +88,7 @@ func TestDataCommandsWithCredentials(t *testing.T) {
 		{impostor, "get a", exitFailure, "not the one in KAI_TLS_CERT_FILE"},
 		{cart, "export" + on, exitOK, `{"key":"cart:1","value":"two"`},
 		{cart, "get a" + on, exitDenied, "prefixes"},
+		{env{"KAI_CLI_AUTH": ""}, "set a b" + on, exitDenied, "no credential was given"},
 		{env{"KAI_CLI_AUTH": ""}, "keys" + on, exitDenied, "KAI_CLI_AUTH"},
 		{env{"KAI_CLI_AUTH": ""}, "import " + records + on, exitDenied, "KAI_CLI_AUTH"},
 		{env{"KAI_CLI_AUTH": "app:hunter4"}, "delete a" + on, exitDenied, "authentication failure"},

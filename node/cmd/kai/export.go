@@ -1,12 +1,14 @@
 package main
 
 import (
+	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,12 +22,13 @@ func (a app) exportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export [FILE]", Short: "Write records as JSON Lines", Args: cobra.MaximumNArgs(1),
 		Long: `Write every record, with its flags and expiry, to FILE or to stdout. FILE is replaced
-only when the export is complete. kai import reads the format.
+only when the export is complete, and is compressed with gzip if its name ends in .gz.
+kai import reads the format.
 
 An export of a running cluster is not a snapshot: each record is a state that its key
 had meanwhile. With --snapshot, the records come from the bucket and no node is needed.`,
 		Example: `  kai export all.jsonl
-  kai export --prefix user: | gzip > users.jsonl.gz
+  kai export --prefix user: users.jsonl.gz
   kai export --snapshot latest --url s3://backups all.jsonl`,
 	}
 	f, bucket := newDataFlags(cmd, time.Minute), &backupFlags{ask: &ask{}}
@@ -43,7 +46,7 @@ had meanwhile. With --snapshot, the records come from the bucket and no node is 
 			file = args[0]
 		}
 		reporter := a.progressBeside(file == "-")
-		err := a.writeFile(file, func(out io.Writer) error {
+		err := a.writeFile(file, a.compressing(file, func(out io.Writer) error {
 			w := datactl.NewWriter(out)
 			write := func(r datactl.Record) error {
 				count++
@@ -59,7 +62,7 @@ had meanwhile. With --snapshot, the records come from the bucket and no node is 
 				return err
 			}
 			return w.Flush()
-		})
+		}))
 		if err != nil {
 			return dataExit(err)
 		}
@@ -79,12 +82,17 @@ func (a app) exportCluster(
 	if err != nil {
 		return "", err
 	}
+	if s, err = s.Greet(ctx); err != nil {
+		return "", err
+	}
+	shift := s.ShiftToFile()
+	a.noteShift(shift, s.Addr, "this machine")
 	task, count := reporter.Start("exporting", "records"), int64(0)
 	defer task.Finish()
 	return s.Addr, s.Records(ctx, prefix, func(r datactl.Record) error {
 		count++
 		task.Count(count)
-		return write(r)
+		return write(shift.Apply(r))
 	})
 }
 
@@ -103,6 +111,23 @@ func (a app) exportSnapshot(
 		return err
 	})(cmd, nil)
 	return "snapshot " + name, err
+}
+
+// compressing makes write compress its output if the name of the file asks for gzip.
+func (a app) compressing(path string, write func(io.Writer) error) func(io.Writer) error {
+	switch strings.ToLower(filepath.Ext(path)) {
+	case ".gz":
+		return func(out io.Writer) error {
+			zipped := gzip.NewWriter(out)
+			if err := write(zipped); err != nil {
+				return err // without its trailer, a reader sees that the stream is incomplete
+			}
+			return zipped.Close()
+		}
+	case ".zst", ".xz", ".bz2", ".zip", ".tgz":
+		progress.New(a.stderr).Notef("warning: %q will not be compressed; only a name that ends in .gz is", path)
+	}
+	return write
 }
 
 // writeFile calls write with stdout for "-", with a pipe or device itself, and otherwise with a temporary file that

@@ -21,54 +21,54 @@ const maxRejectedLines = 100
 
 func (a app) importCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "import [FILE]", Short: "Store records from JSON Lines or from a running memcached",
+		Use: "import [FILE]", Short: "Store records from a file or from a running memcached",
 		Args: cobra.MaximumNArgs(1),
 		Long: `Store the records of FILE or stdin, in the format that kai export writes:
 
   {"key":"greeting","value":"hello","flags":0,"expires":1798761600}
 
 key_base64 and value_base64 hold binary data; flags and expires (Unix seconds) are
-optional. Records replace existing values, and expired ones are skipped. A bad line is
-reported with its number, the others are still imported, and the exit code is 1.
-An import that was interrupted can be run again.`,
-		Example: `  kai import all.jsonl
-  gunzip -c users.jsonl.gz | kai import
+optional. The output of memcached-tool dump is read too, and either may be compressed
+with gzip. Nothing is stored from a file in another format.
+
+Records replace existing values, and expired ones are skipped. A bad line is reported
+with its number, the others are still imported, and the exit code is 1. An import that
+was interrupted can be run again.
+
+With --from-memcached, each record keeps the time that it has left by the source's clock.
+The --from flags configure the source, and the variables below the target.`,
+		Example: `  kai import all.jsonl.gz
+  memcached-tool cache1:11211 dump | kai import
   kai import --from-memcached cache1:11211 --missing`,
 	}
-	f := newDataFlags(cmd, time.Minute)
+	f, from := newDataFlags(cmd, time.Minute), newSourceFlags(cmd)
 	var opts datactl.ImportOptions
 	out := newOutput(cmd)
-	from := cmd.Flags().String("from-memcached", "",
-		"copy the memcached at this host:port or tls://host:port instead of reading a file")
-	fromAuth := cmd.Flags().String("from-auth-file", "", "file with the USER:PASSWORD line for --from-memcached")
 	cmd.Flags().BoolVar(&opts.Missing, "missing", false, "leave keys alone that already have a value")
 	cmd.Flags().BoolVar(&opts.DropExpiry, "drop-expiry", false, "store records without their expiry")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if *from != "" && len(args) > 0 {
-			return errors.New("give either a file or --from-memcached")
-		}
-		if *from == "" && *fromAuth != "" {
-			return errors.New("--from-auth-file needs --from-memcached; the target uses KAI_CLI_AUTH_FILE")
+		if err := from.check(args); err != nil {
+			return err
 		}
 		target, err := a.server(f)
 		if err != nil {
 			return err
 		}
-		in := &importInput{}
-		source := in.lines
-		if *from != "" {
-			if in.memcached, err = a.sourceServer(f, *from, *fromAuth); err != nil {
-				return err
+		var counts datactl.Imported
+		if from.addr != "" {
+			source, invalid := a.sourceServer(f, from, target)
+			if invalid != nil {
+				return failed{exitUsage, invalid}
 			}
-			if source = in.records; in.memcached.Addr == target.Addr {
-				return fmt.Errorf("%s is both source and target: name a Kai node with --server", target.Addr)
-			}
-		} else if in.file, in.size, err = a.openInput(cmd.Context(), args); err != nil {
-			return err
+			counts, err = a.importMemcached(cmd.Context(), source, target, opts)
 		} else {
+			in, invalid := a.openInput(cmd.Context(), args)
+			if invalid != nil {
+				return invalid
+			}
 			defer in.file.Close()
+			counts, err = a.importFile(cmd.Context(), in, target, opts)
 		}
-		counts, err := a.runImport(cmd.Context(), target, source, in.estimate, opts)
 		if out.isJSON() {
 			err = errors.Join(err, printJSON(a.stdout, counts))
 		} else if err == nil || counts != (datactl.Imported{}) {
@@ -82,6 +82,21 @@ An import that was interrupted can be run again.`,
 		return dataExit(err)
 	}
 	return cmd
+}
+
+func (a app) importFile(
+	ctx context.Context, in *importInput, target datactl.Server, opts datactl.ImportOptions,
+) (datactl.Imported, error) {
+	target, err := target.Greet(ctx)
+	if err != nil {
+		return datactl.Imported{}, err
+	}
+	counts, err := a.runImport(ctx, target, in.records, in.estimate, opts)
+	if in.format == datactl.Dump && counts.Expired > 0 {
+		progress.New(a.stderr).Notef("warning: skipped %s as expired, but a dump has the times of memcached's clock, "+
+			"which can be wrong; if that server still runs, use --from-memcached", recordCount(counts.Expired))
+	}
+	return counts, err
 }
 
 func (a app) runImport(
@@ -108,9 +123,9 @@ func (a app) runImport(
 	return target.Import(ctx, source, opts)
 }
 
-// importInput is a file or a memcached.
+// importInput is a file of records.
 type importInput struct {
-	memcached    datactl.Server
+	format       datactl.Format
 	file         io.ReadCloser
 	size         int64 // 0 if unknown
 	bytes, count atomic.Int64
@@ -122,15 +137,12 @@ func (in *importInput) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (in *importInput) lines(_ context.Context, yield func(int64, datactl.Record, error) error) error {
-	return datactl.ReadLines(in, func(line int64, r datactl.Record, bad error) error {
+func (in *importInput) records(_ context.Context, yield func(int64, datactl.Record, error) error) (err error) {
+	in.format, err = datactl.ReadFile(in, func(line int64, r datactl.Record, bad error) error {
 		in.count.Add(1)
 		return yield(line, r, bad)
 	})
-}
-
-func (in *importInput) records(ctx context.Context, yield func(int64, datactl.Record, error) error) error {
-	return in.memcached.Records(ctx, "", func(r datactl.Record) error { return yield(0, r, nil) })
+	return err
 }
 
 // estimate extrapolates the number of records from the part of the file read so far.
@@ -138,31 +150,42 @@ func (in *importInput) estimate() int64 {
 	return int64(float64(in.count.Load()) * float64(in.size) / float64(max(in.bytes.Load(), 1)))
 }
 
-func (a app) openInput(ctx context.Context, args []string) (_ io.ReadCloser, size int64, err error) {
+func (a app) openInput(ctx context.Context, args []string) (*importInput, error) {
 	if len(args) == 0 || args[0] == "-" {
 		stdin, err := a.input(ctx, "name a file, redirect one to stdin, or use --from-memcached")
-		return stdin, 0, err
+		return &importInput{file: stdin}, err
 	}
 	f, err := os.Open(args[0])
 	if err != nil {
-		return nil, 0, failed{exitUsage, err}
+		return nil, failed{exitUsage, err}
 	}
+	in := &importInput{file: f}
 	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-		size = info.Size()
+		in.size = info.Size()
 	}
-	return f, size, nil
+	return in, nil
 }
 
 // input returns stdin, whose reads fail once ctx ends. A terminal is refused with the given advice.
 func (a app) input(ctx context.Context, advice string) (io.ReadCloser, error) {
-	if f, ok := a.stdin.(*os.File); a.stdin == nil || ok && term.IsTerminal(int(f.Fd())) {
+	if a.stdin == nil || a.stdinIsTerminal() {
 		return nil, failed{exitUsage, errors.New("no input: " + advice)}
 	}
+	return interruptible(ctx, a.stdin), nil
+}
+
+func (a app) stdinIsTerminal() bool {
+	f, ok := a.stdin.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// interruptible returns a reader of from whose reads fail once ctx ends.
+func interruptible(ctx context.Context, from io.Reader) io.ReadCloser {
 	r, w := io.Pipe()
 	context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
 	go func() {
-		_, err := io.Copy(w, a.stdin)
+		_, err := io.Copy(w, from)
 		w.CloseWithError(err)
 	}()
-	return r, nil
+	return r
 }

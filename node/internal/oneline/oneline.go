@@ -1,4 +1,4 @@
-// Package oneline prepares text from other nodes or from a bucket for terminals and pages.
+// Package oneline prepares text from clients, other nodes or a bucket for terminals and pages.
 package oneline
 
 import (

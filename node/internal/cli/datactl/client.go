@@ -11,18 +11,22 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
+
+	"kai/node/internal/oneline"
 )
 
 // Record is a key with its value.
 type Record struct {
 	Key, Value []byte
 	Flags      uint32
-	// Expires is in Unix seconds; 0 means never.
+	// Expires is in Unix seconds; 0 means never. As in the protocol, up to 30 days count from the time of storing.
 	Expires int64
 }
 
@@ -35,20 +39,46 @@ type Server struct {
 	TLS *tls.Config
 	// User, if not empty, authenticates with Password.
 	User, Password string
+	// IsSource means that the flags of kai import --from-memcached configure the server, so errors name those.
+	IsSource bool
+	traits
 }
 
 // ErrUnreachable means that no connection could be opened.
 var ErrUnreachable = errors.New("no server answers")
 
+// ErrNotReady means that the node has no cluster yet.
+var ErrNotReady = errors.New("the node is not ready")
+
 // ReplyError is a reply that reports a failure or that the request does not allow.
 type ReplyError struct{ Line string }
 
+// serverAdvice matches the next step that ends some replies.
+var serverAdvice = regexp.MustCompile(`[:;] (check|see) kai .*`)
+
 func (e *ReplyError) Error() string {
-	text := fmt.Sprintf("the server replied %q", e.Line[:min(len(e.Line), 200)])
-	if advice := denial(e.Line); advice != "" {
-		text += "; " + advice
+	reply := fmt.Sprintf("the server replied %q", e.Line[:min(len(e.Line), 200)])
+	switch {
+	case e.Is(ErrNotReady):
+		return reply + "; start the cluster's other nodes, and see kai doctor"
+	case e.says("quorum", "too few replicas", "no replica of the partition", "the coordinator did not answer"):
+		return fmt.Sprintf("the cluster lacks a quorum (%s); restart the missing nodes, and see kai doctor",
+			oneline.Of(serverAdvice.ReplaceAllString(e.Line, ""), 200))
+	case strings.HasPrefix(e.Line, "HTTP/"):
+		return reply + "; this is an HTTP port, so use the node's memcache port (KAI_LISTEN)"
 	}
-	return text
+	return reply
+}
+
+// Is makes the reply of a node without a cluster match ErrNotReady.
+func (e *ReplyError) Is(target error) bool {
+	return target == ErrNotReady && e.says("not bootstrapped")
+}
+
+// says reports whether the reply is a failure of the server with one of the given details.
+func (e *ReplyError) says(details ...string) bool {
+	return strings.HasPrefix(e.Line, "SERVER_ERROR") &&
+		slices.ContainsFunc(details, func(detail string) bool { return strings.Contains(e.Line, detail) })
 }
 
 // temporary reports whether the same request may succeed later.
@@ -70,8 +100,13 @@ type brokenError struct {
 }
 
 func (e *brokenError) Error() string {
+	if errors.Is(e.err, os.ErrDeadlineExceeded) {
+		return e.addr + " did not answer in time; if it is a Kai node, restart any missing nodes, and see kai doctor"
+	}
 	return fmt.Sprintf("the connection to %s failed: %v", e.addr, e.err)
 }
+
+func (e *brokenError) Unwrap() error { return e.err }
 
 // conn is a connection that reconnects between the attempts of retry.
 type conn struct {
@@ -169,13 +204,17 @@ func (c *conn) retry(ctx context.Context, attempt func() error) error {
 	}
 }
 
-// line reads a line without its end. It is valid until the next read.
+// line reads a line without its end. It is valid until the next read. A refusal of access is an error.
 func (c *conn) line() ([]byte, error) {
 	line, err := c.r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
 		return nil, &ReplyError{string(line)}
 	}
-	return bytes.TrimRight(line, "\r\n"), err
+	line = bytes.TrimRight(line, "\r\n")
+	if reason, refused := bytes.CutPrefix(line, []byte("CLIENT_ERROR ")); refused && err == nil {
+		err = c.server.denial(string(reason))
+	}
+	return line, err
 }
 
 // ask sends a command and reads the first line of its reply.

@@ -53,7 +53,8 @@ func importText(t *testing.T, s Server, text string, o ImportOptions) (Imported,
 	o.Progress = func(int64) {}
 	o.Rejected = func(where string, _ error) { rejected = append(rejected, where) }
 	counts, err := s.Import(t.Context(), func(_ context.Context, yield func(int64, Record, error) error) error {
-		return ReadLines(strings.NewReader(text), yield)
+		_, err := ReadFile(strings.NewReader(text), yield)
+		return err
 	}, o)
 	return counts, rejected, err
 }

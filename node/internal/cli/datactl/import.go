@@ -7,7 +7,6 @@ import (
 	"hash/maphash"
 	"strings"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
@@ -64,6 +63,7 @@ type batch struct {
 
 type importer struct {
 	ImportOptions
+	target Server
 	memory *semaphore.Weighted
 	mu     sync.Mutex
 	counts Imported
@@ -72,13 +72,13 @@ type importer struct {
 // Import stores the records of source. Those of one key use one connection, so they take effect in order. A record
 // that is rejected does not stop the others. After an error, the counts say how far it got.
 func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imported, error) {
-	im := &importer{ImportOptions: o, memory: semaphore.NewWeighted(importMemory)}
+	im := &importer{ImportOptions: o, target: s, memory: semaphore.NewWeighted(importMemory)}
 	group, ctx := errgroup.WithContext(ctx)
 	var queues [importConns]chan batch
 	for i := range queues {
 		queue := make(chan batch, 2)
 		queues[i] = queue
-		group.Go(func() error { return im.send(ctx, s, queue) })
+		group.Go(func() error { return im.send(ctx, queue) })
 	}
 	group.Go(func() error { return im.distribute(ctx, source, queues) })
 	err := group.Wait()
@@ -106,7 +106,7 @@ func (im *importer) distribute(ctx context.Context, source Source, queues [impor
 		case bad != nil:
 			im.reject(item{r, line}, bad)
 			return ctx.Err()
-		case r.Expires != 0 && r.Expires <= time.Now().Unix():
+		case r.Expires >= longAgo && r.Expires <= im.target.now():
 			im.count(Imported{Expired: 1})
 			return ctx.Err()
 		case im.DropExpiry:
@@ -129,8 +129,8 @@ func (im *importer) distribute(ctx context.Context, source Source, queues [impor
 	return err
 }
 
-func (im *importer) send(ctx context.Context, s Server, queue <-chan batch) error {
-	c, err := s.dial(ctx)
+func (im *importer) send(ctx context.Context, queue <-chan batch) error {
+	c, err := im.target.dial(ctx)
 	if err != nil {
 		return err
 	}
@@ -169,7 +169,9 @@ func (im *importer) store(c *conn, b *batch) (failure error) {
 		var reply *ReplyError
 		switch {
 		case err != nil && !errors.As(err, &reply):
-			b.items = append(again, b.items[i:]...)
+			if b.items = append(again, b.items[i:]...); errors.Is(err, ErrDenied) {
+				return fmt.Errorf("%s: %w", it.where(), err)
+			}
 			return err
 		case temporary(err):
 			failure, repeated[string(it.Key)] = fmt.Errorf("%s: %w", it.where(), err), true

@@ -3,23 +3,26 @@ package datactl
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"regexp"
+	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"kai/node/internal/oneline"
 )
 
 const (
 	// maxLine holds the largest value in base64. Text that would take more is written in base64.
 	maxLine = MaxValue/3*4 + 4096
+	// firstExpiry is the start of 2000. An earlier time in a file is probably a duration.
+	firstExpiry = 946_684_800
 	// lastExpiry is the end of 2104. The memcache protocol takes later times for negative ones.
 	lastExpiry = 4_260_211_199
 )
@@ -30,11 +33,27 @@ type jsonRecord struct {
 	KeyBase64   *string `json:"key_base64,omitempty"`
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 *string `json:"value_base64,omitempty"`
-	Flags       uint32  `json:"flags,omitempty"`
-	Expires     int64   `json:"expires,omitempty"`
+	Flags       number  `json:"flags,omitempty"`
+	Expires     number  `json:"expires,omitempty"`
 }
 
-// Writer writes records as JSON Lines.
+// number is a JSON number, which may be in quotes. Any other value is read as NaN. It holds 53 bits exactly.
+type number float64
+
+func (n *number) UnmarshalJSON(text []byte) error {
+	if string(text) == "null" {
+		return nil
+	}
+	text = bytes.Trim(text, `"`)
+	f, err := strconv.ParseFloat(string(text), 64)
+	if err != nil || !json.Valid(text) { // ParseFloat also accepts Inf and hexadecimal
+		f = math.NaN()
+	}
+	*n = number(f)
+	return nil
+}
+
+// Writer writes records as JSON Lines that are safe to show on a terminal.
 type Writer struct {
 	*bufio.Writer
 	encoder *json.Encoder
@@ -43,14 +62,14 @@ type Writer struct {
 // NewWriter returns a Writer, which the caller must flush.
 func NewWriter(w io.Writer) Writer {
 	buffer := bufio.NewWriterSize(w, 256<<10)
-	encoder := json.NewEncoder(buffer)
+	encoder := json.NewEncoder(oneline.JSONWriter{To: buffer})
 	encoder.SetEscapeHTML(false)
 	return Writer{buffer, encoder}
 }
 
 // Record writes one line.
 func (w Writer) Record(r Record) error {
-	j := jsonRecord{Flags: r.Flags, Expires: r.Expires}
+	j := jsonRecord{Flags: number(r.Flags), Expires: number(r.Expires)}
 	j.Key, j.KeyBase64 = textOrBase64(r.Key)
 	j.Value, j.ValueBase64 = textOrBase64(r.Value)
 	return w.encoder.Encode(j)
@@ -58,28 +77,31 @@ func (w Writer) Record(r Record) error {
 
 func textOrBase64(b []byte) (text, encoded *string) {
 	control := func(r rune) bool { return r < ' ' && r != '\n' && r != '\r' && r != '\t' || r == 0x7f }
-	if len(b) <= MaxValue/2 && utf8.Valid(b) && !bytes.ContainsFunc(b, control) { // escapes at most double it
+	// Escapes at most double the text, or triple it if it has hidden characters.
+	fits := len(b) <= MaxValue/3 || len(b) <= MaxValue/2 && !bytes.ContainsFunc(b, oneline.Hidden)
+	if fits && utf8.Valid(b) && !bytes.ContainsFunc(b, control) {
 		return new(string(b)), nil
 	}
 	return nil, new(base64.StdEncoding.EncodeToString(b))
 }
 
-// ReadLines calls yield with each line that is not blank: with its number, and its record or what is wrong with it.
-// A byte order mark is skipped, and selects UTF-16 if it is that encoding's.
-func ReadLines(r io.Reader, yield func(line int64, r Record, bad error) error) error {
-	lines := bufio.NewScanner(transform.NewReader(r, unicode.BOMOverride(transform.Nop)))
+// readLines calls yield with each line that is not blank: with its number, and its record or what is wrong with it.
+// If the first is not in braces, the file has another format, in which a line that looks like a record may be none.
+func readLines(r io.Reader, yield func(line int64, r Record, bad error) error) error {
+	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, 256<<10), maxLine)
 	var number int64
+	recognized := false
 	for lines.Scan() {
 		number++
 		line := bytes.TrimSpace(bytes.TrimPrefix(lines.Bytes(), []byte("\ufeff"))) // files may have been concatenated
-		if number == 1 && bytes.HasPrefix(line, []byte("\x1f\x8b")) {
-			return errors.New("the input is compressed with gzip; use: gunzip -c FILE | kai import -")
-		}
 		if len(line) == 0 {
 			continue
 		}
 		record, bad := parseLine(line)
+		if recognized = recognized || line[0] == '{' && line[len(line)-1] == '}'; !recognized {
+			return cmp.Or(lines.Err(), unrecognized(fmt.Errorf("line %d: %w", number, bad)))
+		}
 		if err := yield(number, record, bad); err != nil {
 			return err
 		}
@@ -114,13 +136,19 @@ func parseLine(line []byte) (r Record, err error) {
 	if r.Value, err = decodeField("value", j.Value, j.ValueBase64); err != nil {
 		return r, err
 	}
-	r.Flags, r.Expires = j.Flags, j.Expires
+	flags, expires := float64(j.Flags), float64(j.Expires)
 	switch {
-	case j.Expires > lastExpiry:
-		return r, fmt.Errorf(`"expires" is %d, which is after 2104; give Unix time in seconds, not milliseconds`, j.Expires)
-	case j.Expires < 0 || j.Expires > 0 && j.Expires < time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).Unix():
-		return r, fmt.Errorf(`"expires" is %d; give a Unix time, not a duration, or 0 for never`, j.Expires)
+	case flags != math.Trunc(flags) || flags < 0 || flags > math.MaxUint32:
+		return r, errors.New(`"flags" must be a whole number from 0 to 4294967295`)
+	case math.IsNaN(expires):
+		return r, errors.New(`"expires" must be a number: Unix time in seconds`)
+	case expires > lastExpiry:
+		return r, fmt.Errorf(`"expires" is %.16g, which is after 2104; give Unix time in seconds, not milliseconds`,
+			expires)
+	case expires != 0 && expires < firstExpiry:
+		return r, fmt.Errorf(`"expires" is %.16g; give a Unix time, not a duration, or 0 for never`, expires)
 	}
+	r.Flags, r.Expires = uint32(flags), int64(math.Ceil(expires))
 	return r, CheckKey(r.Key)
 }
 
@@ -143,10 +171,6 @@ func hasLoneSurrogate(line []byte) bool {
 func explainJSON(err error) error {
 	var mistyped *json.UnmarshalTypeError
 	switch {
-	case errors.As(err, &mistyped) && mistyped.Field == "flags":
-		return errors.New(`"flags" must be a whole number from 0 to 4294967295`)
-	case errors.As(err, &mistyped) && mistyped.Field == "expires":
-		return errors.New(`"expires" must be a whole number: Unix time in seconds`)
 	case errors.As(err, &mistyped):
 		return fmt.Errorf("%q must be a string; quote it", mistyped.Field)
 	case strings.HasPrefix(err.Error(), "json: unknown field"):

@@ -3,6 +3,7 @@ package datactl
 import (
 	"bytes"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -12,7 +13,7 @@ import (
 // parse describes each line of input as "number: key=value flags expiry" or "number: error".
 func parse(t *testing.T, input string) (lines []string) {
 	t.Helper()
-	err := ReadLines(strings.NewReader(input), func(n int64, r Record, bad error) error {
+	_, err := ReadFile(strings.NewReader(input), func(n int64, r Record, bad error) error {
 		if bad != nil {
 			lines = append(lines, fmt.Sprintf("%d: %v", n, bad))
 		} else {
@@ -33,7 +34,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	for name, input := range map[string]string{
 		"clean": clean, "BOM": "\ufeff" + clean, "UTF-16": utf16, "no final newline": strings.TrimSpace(clean),
 		"CRLF": strings.ReplaceAll(clean, "\n", "\r\n"), "spaces": strings.ReplaceAll(clean, "\n", " \n\t"),
-		"concatenated": strings.Replace(clean, "\n\n", "\n\n\ufeff", 1),
+		"gzip": zipped(t, utf16), "concatenated": strings.Replace(clean, "\n\n", "\n\n\ufeff", 1),
 	} {
 		if got, want := fmt.Sprint(parse(t, input)), `[1: a=é😀\ud800 0 0 3: b=v 7 4000000000]`; got != want {
 			t.Errorf("%s: got %s, want %s", name, got, want)
@@ -56,13 +57,32 @@ func TestBadLinesAreNumberedAndSkipped(t *testing.T) {
 		`{"key":"a","value_base64":"*"}`:                  "not standard base64",
 		`{"key":"a","key_base64":"YQ==","value":"b"}`:     `either "key" or "key_base64"`,
 		`{"key":"a","value":"b","flags":-1}`:              "0 to 4294967295",
+		`{"key":"a","value":"b","flags":1.5}`:             "whole number",
+		`{"key":"a","value":"b","flags":"0x1p4"}`:         "whole number",
+		`{"key":"a","value":"b","flags":4294967296}`:      "0 to 4294967295",
+		`{"key":"a","value":"b","expires":""}`:            "must be a number",
+		`{"key":"a","value":"b","expires":-0.5}`:          "not a duration",
 		`{"key":"a","value":"b","expires":3600}`:          "not a duration",
 		`{"key":"a","value":"b","expires":1800000000000}`: "not milliseconds",
 		`{"key":"a","value":"b","expires":"2030-01-01"}`:  "Unix time",
 	} {
-		got := parse(t, "\n"+line+"\n"+`{"key":"next","value":""}`)
+		got := parse(t, `{"key":"first","value":""}`+"\n"+line+"\n"+`{"key":"next","value":""}`)[1:]
 		if len(got) != 2 || !strings.HasPrefix(got[0], "2: ") || !strings.Contains(got[0], want) || got[1] != "3: next= 0 0" {
 			t.Errorf("%s: got %q, want %q on line 2", line, got, want)
+		}
+	}
+}
+
+func TestNumbersAsProgramsWriteThem(t *testing.T) {
+	for numbers, want := range map[string]string{
+		`"flags":0.0,"expires":2051222400.0`:          "0 2051222400",
+		`"flags":"4294967295","expires":"2051222400"`: "4294967295 2051222400",
+		`"flags":1e1,"expires":2.0512224E+9`:          "10 2051222400",
+		`"flags":null,"expires":2051222399.25`:        "0 2051222400",
+		`"flags":7,"expires":null`:                    "7 0",
+	} {
+		if got := fmt.Sprint(parse(t, `{"key":"a","value":"b",`+numbers+"}")); got != "[1: a=b "+want+"]" {
+			t.Errorf("%s: got %s, want %s", numbers, got, want)
 		}
 	}
 }
@@ -71,6 +91,8 @@ func FuzzRoundTrip(f *testing.F) {
 	f.Add([]byte("key"), []byte("text <&> \u2028\r\n"), uint32(1))
 	f.Add([]byte("a b\n\x00"), []byte{0xff, 0xfe, 0}, uint32(1<<32-1))
 	f.Add([]byte("\ufeff"), []byte(`\ud800`), uint32(0))
+	f.Add([]byte("\u202e"), []byte("é\u009b\U000e0001"), uint32(0))
+	f.Add([]byte("k"), []byte("add a 0 0 1\r\nx\r\n"), uint32(0))
 	f.Add([]byte("empty"), []byte{}, uint32(0))
 	f.Fuzz(func(t *testing.T, key, value []byte, flags uint32) {
 		parse(t, string(value)) // any input is read without a panic
@@ -81,6 +103,9 @@ func FuzzRoundTrip(f *testing.F) {
 		w := NewWriter(&file)
 		if w.Record(Record{key, value, flags, lastExpiry}) != nil || w.Flush() != nil {
 			t.Fatal("cannot write")
+		}
+		if strings.ContainsFunc(strings.TrimSpace(file.String()), func(r rune) bool { return !strconv.IsGraphic(r) }) {
+			t.Errorf("%q is not safe on a terminal", &file)
 		}
 		want := fmt.Sprintf("1: %s=%s %d %d", key, value, flags, lastExpiry)
 		if got := parse(t, file.String()); len(got) != 1 || got[0] != want {

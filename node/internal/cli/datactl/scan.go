@@ -49,7 +49,7 @@ func (s Server) list(ctx context.Context, prefix string, yield func(listed) erro
 			if bytes.HasPrefix(line, []byte("key=")) || string(line) == "END" {
 				return nil
 			}
-			if err = (&ReplyError{string(line)}); temporary(err) || errors.Is(err, ErrDenied) {
+			if err = (&ReplyError{string(line)}); temporary(err) || !refusesCommand(line) {
 				return err
 			}
 		}
@@ -70,6 +70,12 @@ func (s Server) list(ctx context.Context, prefix string, yield func(listed) erro
 		return fmt.Errorf("cannot list the keys of %s: %w", s.Addr, cause(ctx, err))
 	}
 	return nil
+}
+
+// refusesCommand reports whether a reply means that the server does not know or allow the command.
+func refusesCommand(line []byte) bool {
+	return bytes.HasPrefix(line, []byte("ERROR")) || bytes.HasPrefix(line, []byte("CLIENT_ERROR")) ||
+		bytes.HasPrefix(line, []byte("BADCLASS"))
 }
 
 // cause prefers the reason for a cancellation to the failure that it produced.
@@ -103,7 +109,7 @@ func parseListed(line []byte) (l listed, err error) {
 }
 
 // Records calls yield with each live record whose key starts with prefix. Each is a state that its key had during the
-// call; together they are no snapshot. The record belongs to yield.
+// call; together they are no snapshot. Expiry times follow the server's clock. The record belongs to yield.
 func (s Server) Records(ctx context.Context, prefix string, yield func(Record) error) error {
 	c, err := s.dial(ctx)
 	if err != nil {

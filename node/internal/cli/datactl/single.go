@@ -18,6 +18,13 @@ var ErrNotFound = errors.New("key not found")
 // MaxValue is the largest value that any node can be configured to accept.
 const MaxValue = 64 << 20
 
+const (
+	// longestRelative is the largest expiry, in seconds, that the protocol counts from now.
+	longestRelative = 30 * 24 * 60 * 60
+	// longAgo is the earliest expiry that is a Unix time.
+	longAgo = longestRelative + 1
+)
+
 // CheckKey reports a key that no server accepts.
 func CheckKey(key []byte) error {
 	if len(key) == 0 || len(key) > record.MaxKey {
@@ -29,12 +36,11 @@ func CheckKey(key []byte) error {
 // Exptime returns the Record.Expires with which Set gives a value that time to live. Where the protocol allows it,
 // the result is relative, so that it does not depend on this machine's clock.
 func Exptime(ttl time.Duration) (int64, error) {
-	const longestRelative = 30 * 24 * time.Hour
 	at := time.Now().Add(ttl).Unix()
 	switch {
 	case ttl < 0 || at > lastExpiry:
 		return 0, errors.New("must not be negative or end after 2104")
-	case ttl <= longestRelative:
+	case ttl <= longestRelative*time.Second:
 		return int64((ttl + time.Second - 1) / time.Second), nil
 	}
 	return at, nil
@@ -53,24 +59,32 @@ func (s Server) once(ctx context.Context, request func(*conn) error) error {
 // Value returns the value of a key, or ErrNotFound. Where the key allows it, this is a classic get, which every
 // release understands and which never claims a stale value.
 func (s Server) Value(ctx context.Context, key []byte) (value []byte, err error) {
-	if needsBase64(key) {
-		r, err := s.Get(ctx, key)
-		return r.Value, err
-	}
 	err = s.once(ctx, func(c *conn) error {
-		line, err := c.ask("get %s", key)
-		switch words := bytes.Split(line, []byte(" ")); {
-		case err != nil:
-		case string(line) == "END":
-			err = ErrNotFound
-		case len(words) == 4 && string(words[0]) == "VALUE":
-			value, err = c.block(line, words[3])
-		default:
-			err = &ReplyError{string(line)}
-		}
+		value, err = c.value(key)
 		return err
 	})
 	return value, err
+}
+
+func (c *conn) value(key []byte) ([]byte, error) {
+	if needsBase64(key) {
+		r, err := c.metaGet(key, 0)
+		return r.Value, err
+	}
+	line, err := c.ask("get %s", key)
+	switch words := bytes.Split(line, []byte(" ")); {
+	case err != nil:
+		return nil, err
+	case string(line) == "END":
+		return nil, ErrNotFound
+	case len(words) == 4 && string(words[0]) == "VALUE":
+		value, err := c.block(line, words[3])
+		if err == nil {
+			_, err = c.line() // END
+		}
+		return value, err
+	}
+	return nil, &ReplyError{string(line)}
 }
 
 // Get returns the record of a key, or ErrNotFound.
@@ -97,21 +111,35 @@ func (s Server) Set(ctx context.Context, r Record) error {
 // Delete removes a key, or returns ErrNotFound.
 func (s Server) Delete(ctx context.Context, key []byte) error {
 	return s.once(ctx, func(c *conn) error {
-		command := "delete " + string(key)
-		if needsBase64(key) {
-			command = "md " + encode(key) + " b"
-		}
-		switch line, err := c.ask("%s", command); {
-		case err != nil:
+		c.writeDelete(key)
+		if err := c.w.Flush(); err != nil {
 			return err
-		case string(line) == "DELETED", string(line) == "HD":
-			return nil
-		case string(line) == "NOT_FOUND", bytes.HasPrefix(line, []byte("NF")):
-			return ErrNotFound
-		default:
-			return &ReplyError{string(line)}
 		}
+		return c.readDeleted()
 	})
+}
+
+// writeDelete buffers a deletion. A write error is reported by the next Flush.
+func (c *conn) writeDelete(key []byte) {
+	command := "delete " + string(key)
+	if needsBase64(key) {
+		command = "md " + encode(key) + " b"
+	}
+	_, _ = c.w.WriteString(command + "\r\n")
+}
+
+func (c *conn) readDeleted() error {
+	line, err := c.line()
+	if err != nil {
+		return err
+	}
+	switch word, _, _ := bytes.Cut(line, []byte(" ")); string(word) {
+	case "DELETED", "HD":
+		return nil
+	case "NOT_FOUND", "NF":
+		return ErrNotFound
+	}
+	return &ReplyError{string(line)}
 }
 
 // writeStore buffers a set, or an add. A write error is reported by the next Flush.
@@ -176,7 +204,7 @@ func (c *conn) metaGet(key []byte, listedExpiry int64) (Record, error) {
 		case bytes.HasPrefix(word, []byte("f")):
 			r.Flags = uint32(n)
 		case bytes.HasPrefix(word, []byte("t")) && n >= 0:
-			if r.Expires = time.Now().Unix() + n; max(r.Expires-listedExpiry, listedExpiry-r.Expires) <= 2 {
+			if r.Expires = c.server.now() + n; max(r.Expires-listedExpiry, listedExpiry-r.Expires) <= clockNoise {
 				r.Expires = listedExpiry
 			}
 		}

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"kai/node/internal/security/secure/securetest"
+)
+
+func TestTheSourceHasItsOwnTLSSettings(t *testing.T) {
+	ca, otherCA := securetest.NewCA(t), securetest.NewCA(t)
+	files, client, other := ca.Issue(t, "cache.internal"), ca.Issue(t, "app"), otherCA.Issue(t, "127.0.0.1")
+	source := runDataNode(t, map[string]string{
+		"KAI_TLS_CERT_FILE": files.CertFile, "KAI_TLS_KEY_FILE": files.KeyFile, "KAI_TLS_CLIENT_CA_FILE": ca.CertFile,
+	})["KAI_LISTEN"]
+	protected := runDataNode(t, map[string]string{"KAI_TLS_CERT_FILE": other.CertFile, "KAI_TLS_KEY_FILE": other.KeyFile})
+	open := runDataNode(t, nil)
+	trust := " --from-tls-ca-file " + ca.CertFile + " --from-tls-name cache.internal"
+	identify := " --from-tls-cert-file " + client.CertFile + " --from-tls-key-file " + client.KeyFile
+	for _, c := range []struct {
+		target map[string]string
+		from   string
+		code   int
+		output string
+	}{
+		{open, source + trust + identify, exitOK, "stored 0 records"},
+		{protected, "tls://" + source + trust + identify, exitOK, "stored 0 records"},
+		{open, source, exitDenied, "tls:// before the address in --from-memcached"},
+		{open, "tls://" + source, exitFailure, "--from-tls-ca-file"},
+		{open, source + trust, exitDenied, "--from-tls-cert-file"},
+		{open, source + " --from-tls-cert-file " + client.CertFile, exitUsage, "from-tls-key-file"},
+		{open, "http://" + source, exitUsage, "not a URL"},
+	} {
+		code, out, errs := command(t, c.target, nil, strings.Fields("import --from-memcached "+c.from)...)
+		if code != c.code || !strings.Contains(out+errs, c.output) {
+			t.Errorf("from %s: exit %d, want %d and %q:\n%s%s", c.from, code, c.code, c.output, out, errs)
+		}
+	}
+}
+
+func TestFilesInAndOut(t *testing.T) {
+	environ := runDataNode(t, map[string]string{"KAI_EXPIRATION": "true"})
+	archive := filepath.Join(t.TempDir(), "all.jsonl.gz")
+	dump := "add a 0 0 5\r\n\u009b\u202e\r\nadd brief 0 3600 0\r\n\r\nadd old 0 1000000000 0\r\n\r\n"
+	for _, c := range []struct {
+		args   string
+		code   int
+		output string
+	}{
+		{"import " + textFile(t, "Records\n"+`{"key":"b","value":""}`), exitFailure, "nothing was imported"},
+		{"import " + textFile(t, dump), exitOK, "warning: skipped 1 record as expired"},
+		{"export " + archive, exitOK, "exported 2 records"},
+		{"delete a", exitOK, ""},
+		{"import " + archive, exitOK, "stored 2 records"},
+		{"get a -o json", exitOK, `{"key":"a","value":"\u009b\u202e"}`},
+		{"get brief -o json", exitOK, `"expires":`},
+		{"get a --server http://" + environ["KAI_LISTEN"], exitUsage, "not a URL"},
+		{"get a --server " + environ["KAI_ADMIN_LISTEN"], exitFailure, "memcache port"},
+	} {
+		code, out, errs := command(t, environ, nil, strings.Fields(c.args)...)
+		if code != c.code || !strings.Contains(out+errs, c.output) {
+			t.Errorf("kai %s: exit %d, want %d and %q:\n%s%s", c.args, code, c.code, c.output, out, errs)
+		}
+	}
+	if written, err := os.ReadFile(archive); !strings.HasPrefix(string(written), "\x1f\x8b") {
+		t.Errorf("the export is not compressed: %q, %v", written, err)
+	}
+}
