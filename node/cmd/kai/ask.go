@@ -14,6 +14,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/adminclient"
+	"kai/node/internal/oneline"
 )
 
 // ask holds the flags of the commands that ask a node.
@@ -144,7 +145,7 @@ func isReady(ctx context.Context, client console.Client, timeout time.Duration) 
 }
 
 func printJSON(w io.Writer, v any) error {
-	e := json.NewEncoder(w)
+	e := json.NewEncoder(oneline.JSONWriter{To: w})
 	e.SetIndent("", "  ")
 	if err := e.Encode(v); err != nil {
 		return failed{exitFailure, err}
