@@ -15,7 +15,9 @@ func TestTheSourceHasItsOwnTLSSettings(t *testing.T) {
 	source := runDataNode(t, map[string]string{
 		"KAI_TLS_CERT_FILE": files.CertFile, "KAI_TLS_KEY_FILE": files.KeyFile, "KAI_TLS_CLIENT_CA_FILE": ca.CertFile,
 	})["KAI_LISTEN"]
-	protected := runDataNode(t, map[string]string{"KAI_TLS_CERT_FILE": other.CertFile, "KAI_TLS_KEY_FILE": other.KeyFile})
+	protected := runDataNode(t, map[string]string{
+		"KAI_TLS_CERT_FILE": other.CertFile, "KAI_TLS_KEY_FILE": other.KeyFile,
+	})
 	open := runDataNode(t, nil)
 	trust := " --from-tls-ca-file " + ca.CertFile + " --from-tls-name cache.internal"
 	identify := " --from-tls-cert-file " + client.CertFile + " --from-tls-key-file " + client.KeyFile

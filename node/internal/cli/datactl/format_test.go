@@ -27,7 +27,7 @@ func TestDumps(t *testing.T) {
 		"clean": dump, "BOM": "\ufeff" + dump, "gzip": zipped(t, dump),
 		"no last line end": strings.TrimSuffix(dump, "\r\n"),
 		"two gzip members": zipped(t, dump[:40]) + zipped(t, dump[40:]),
-		"with stderr":      dump + "Dumping memcache contents\n  Number of buckets: 1\nDumping bucket 1 - 3 total items\n",
+		"with stderr":      dump + "Dumping memcache contents\n  Number of buckets: 1\nDumping bucket 1\n",
 	} {
 		if got := fmt.Sprint(parse(t, input)); got != want {
 			t.Errorf("%s: got %q, want %q", name, got, want)
@@ -49,7 +49,8 @@ func TestADumpEndsAtItsDamage(t *testing.T) {
 		strings.Repeat("x", 100_000) + "\n\n": "expected",
 	} {
 		got := parse(t, good+rest)
-		if len(got) != 2 || got[0] != "1: a=x 0 0" || !strings.HasPrefix(got[1], "3: ") || !strings.Contains(got[1], want) {
+		if len(got) != 2 || got[0] != "1: a=x 0 0" || !strings.HasPrefix(got[1], "3: ") ||
+			!strings.Contains(got[1], want) {
 			t.Errorf("%.40q: got %q, want %q on line 3", rest, got, want)
 		}
 	}

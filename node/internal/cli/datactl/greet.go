@@ -115,8 +115,8 @@ func (s Server) diagnose(ctx context.Context, err error) error {
 	case s.TLS == nil && s.speaksTLS(ctx):
 		found = fmt.Errorf("%s requires TLS; put tls:// before the address in %s", s.Addr, s.settings().address)
 	case s.answers(ctx, binaryVersion+strings.Repeat("\x00", binaryHeader-len(binaryVersion))):
-		found = fmt.Errorf("%s speaks only the binary protocol, as memcached does with SASL (-S), and that protocol "+
-			"cannot list keys; read the keys that you know with a client library, and import them as JSON Lines", s.Addr)
+		found = fmt.Errorf("%s speaks only the binary protocol, as memcached does with SASL (-S), which cannot "+
+			"list keys; read the keys that you know with a client library, and import them as JSON Lines", s.Addr)
 	}
 	// A server that has just restarted may answer in every protocol.
 	if found == nil || s.answers(ctx, fmt.Sprintf("%-*s\r\n", binaryHeader, "version")) {

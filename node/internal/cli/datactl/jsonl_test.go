@@ -67,7 +67,8 @@ func TestBadLinesAreNumberedAndSkipped(t *testing.T) {
 		`{"key":"a","value":"b","expires":"2030-01-01"}`:  "Unix time",
 	} {
 		got := parse(t, `{"key":"first","value":""}`+"\n"+line+"\n"+`{"key":"next","value":""}`)[1:]
-		if len(got) != 2 || !strings.HasPrefix(got[0], "2: ") || !strings.Contains(got[0], want) || got[1] != "3: next= 0 0" {
+		if len(got) != 2 || !strings.HasPrefix(got[0], "2: ") || !strings.Contains(got[0], want) ||
+			got[1] != "3: next= 0 0" {
 			t.Errorf("%s: got %q, want %q on line 2", line, got, want)
 		}
 	}
