@@ -3,6 +3,7 @@ package placement
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -36,10 +37,17 @@ func withoutCut(
 	}
 }
 
-// preloaded is the outcome of a preload, which is tried once for each epoch.
+// preloaded is how far a pull has come. A preload is tried once for each epoch.
 type preloaded struct {
 	epoch uint32
+	whole bool // the node holds all of a snapshot or of an old member
 	delta message.Delta
+}
+
+func (m *Mover) noteLoaded(p ring.Partition, loaded preloaded) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.loaded[p] = loaded
 }
 
 // preload loads p from a snapshot into this node, which is new in the joint configuration c, so that the old members
@@ -59,21 +67,20 @@ type preloaded struct {
 //
 // RuleGeneration: records of an earlier generation are skipped. A recovery may have lost them, and reads in the new
 // generation may already have reported them as missing.
-func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configuration) (delta message.Delta, some bool) {
-	if m.o.ReadSnapshot == nil || slices.Contains(c.Members, m.o.Self) {
+func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configuration) (delta message.Delta, whole bool) {
+	if slices.Contains(c.Members, m.o.Self) {
 		return delta, false
 	}
 	m.mu.Lock()
 	last := m.loaded[p]
 	m.mu.Unlock()
 	if last.epoch == c.Epoch {
-		return last.delta, true // the pull compares leaves, whatever was loaded
+		return last.delta, last.whole
 	}
-	defer func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.loaded[p] = preloaded{c.Epoch, delta}
-	}()
+	if m.o.ReadSnapshot == nil {
+		return delta, false
+	}
+	defer func() { m.noteLoaded(p, preloaded{c.Epoch, whole, delta}) }()
 	var purged record.Ballot
 	if m.has(RuleLookLate) {
 		var followed bool
@@ -83,6 +90,7 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 	}
 	page := message.BeginPage(nil)
 	w := m.newWriter(message.Accept, p, c.Epoch)
+	defer w.close()
 	write := func() error {
 		loaded, _, err := replicas.ParsePage(page)
 		if len(loaded.Rows) == 0 {
@@ -96,7 +104,6 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 			return err
 		}
 		err = w.write(loaded)
-		some = true
 		m.counters.LoadedRecords.Add(uint64(len(loaded.Rows)))
 		m.counters.LoadedBytes.Add(uint64(loaded.Bytes))
 		page = message.BeginPage(nil) // the writer keeps the last one
@@ -104,7 +111,13 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 	}
 	inner, end := flight.Work(ctx, "pull.snapshot", "", nil, attribute.Int("kai.partition", int(p)))
 	err := m.o.ReadSnapshot(inner, p, purged, func(cut time.Time, key, enc []byte) error {
-		delta = message.Delta{Since: record.NewStamp(record.Ticks(cut), 0), Fence: purged}
+		if !whole {
+			whole, delta = true, message.Delta{Since: record.NewStamp(record.Ticks(cut), 0), Fence: purged}
+			w.useFiles(ctx, math.MaxInt)
+			if err := m.copyDelta(ctx, w, c, delta); err != nil {
+				return err
+			}
+		}
 		if delta.Purgeable(enc) {
 			return nil
 		}
@@ -125,41 +138,47 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 	if err == nil {
 		err = write()
 	}
-	err = errors.Join(err, w.flush())
-	end(err)
-	if err != nil && ctx.Err() == nil {
-		m.o.Logger.DebugContext(ctx, "snapshot preload is incomplete; pulling the rest from peers", "partition", p, "error", err)
+	if err == nil {
+		err = w.finish()
 	}
-	if err != nil { // what is missing is older than the cut
-		delta = message.Delta{}
+	if end(err); err == nil {
+		return delta, whole
 	}
-	return delta, some
+	if ctx.Err() == nil {
+		m.o.Logger.DebugContext(ctx, "snapshot preload failed; pulling from peers", "partition", p, "error", err)
+	}
+	return message.Delta{}, whole && w.files == nil // records that were learned one by one stay
+}
+
+// copyDelta copies the records that an old member has stamped since the snapshot's cut. They precede the snapshot's,
+// because base files keep the first record of a key.
+//
+// Like pullMargin it only saves traffic: the pull then copies every leaf that still differs, so neither clocks nor a
+// source that fails, for example because its build is too old, affect the result.
+func (m *Mover) copyDelta(ctx context.Context, w *writer, c ring.Configuration, delta message.Delta) error {
+	if delta.Since == 0 {
+		return nil
+	}
+	id := m.sources(c.Members)[0]
+	pages := m.source(ctx, w.request.Partition, c, id).Delta(replicas.AllLeaves(), delta)
+	_, _ = m.copyPages(ctx, w, id, pages, false)
+	return w.flush()
 }
 
 // cutMargin is how far before the cut a record that the snapshot lacks may be stamped, unless it reached the snapshot's
 // writer late: clocks differ by up to ten seconds, and a write takes up to five.
 const cutMargin = 15 * time.Second
 
-// pullDelta copies the records of p that node id probably holds beyond the snapshot. It only saves traffic: the caller
-// then copies every leaf that still differs, so neither clocks nor a failure here affect the result.
-//
-// The margin is requested only for leaves that differ without it, since it may hold many records that were loaded.
-func (m *Mover) pullDelta(
+// pullMargin copies the records that node id has stamped since shortly before the snapshot's cut. It asks only for the
+// leaves that still differ, since the margin may hold many records that were loaded.
+func (m *Mover) pullMargin(
 	ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, delta message.Delta,
 ) {
-	cut := delta.Since.Time()
-	for _, since := range []time.Time{cut, cut.Add(-cutMargin)} {
-		if delta.Since = record.NewStamp(record.Ticks(since), 0); delta.Since == 0 {
-			return
-		}
-		leaves, _, err := m.differing(ctx, p, c, []ring.NodeID{id}, message.Leaves)
-		if err != nil || len(leaves) == 0 {
-			return
-		}
-		pages := m.source(ctx, p, c, id).Delta(replicas.Leaves(leaves), delta)
-		if _, err := m.pullPages(ctx, p, c, id, pages); err != nil {
-			return // for example, the node's build is too old
-		}
+	if delta.Since = record.NewStamp(record.Ticks(delta.Since.Time().Add(-cutMargin)), 0); delta.Since == 0 {
+		return
+	}
+	if leaves, _, err := m.differing(ctx, p, c, []ring.NodeID{id}, message.Leaves); err == nil && len(leaves) > 0 {
+		_, _ = m.pullPages(ctx, p, c, id, m.source(ctx, p, c, id).Delta(replicas.Leaves(leaves), delta), false)
 	}
 }
 

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -18,8 +19,8 @@ const moveCost = 8 << 10
 
 // pull copies p from the old members of the joint configuration c, and marks it as pulled. It reads a read quorum, so
 // at least one source holds every write that was acknowledged before the move. The first source sends all its records,
-// or what has changed since a snapshot, and the others send only the leaves that differ. An interrupted pull keeps
-// what it has stored, and starts again.
+// or what has changed since a snapshot, and the others send only the leaves that differ. An interrupted copy starts
+// again; after a complete one, only differences are sent.
 //
 // A member that stays copies nothing, because that would bypass its promises. The keys on which it differs from the
 // others are rewritten instead (see agree), which brings them to a write quorum of the new members.
@@ -50,12 +51,14 @@ func (m *Mover) pull(ctx context.Context, p ring.Partition, c ring.Configuration
 			_, f, err = m.source(ctx, p, c, id).Sums(ctx, nil) // shows that the node follows c
 		case whole:
 			if len(from) == 0 {
-				m.pullDelta(ctx, p, c, id, delta)
+				m.pullMargin(ctx, p, c, id, delta)
 			}
 			f, err = m.pullRest(ctx, p, c, id)
 		default:
-			f, err = m.pullPages(ctx, p, c, id, m.source(ctx, p, c, id).Pages(nil))
-			whole = err == nil
+			f, err = m.pullPages(ctx, p, c, id, m.source(ctx, p, c, id).Pages(nil), true)
+			if whole = err == nil; whole {
+				m.noteLoaded(p, preloaded{epoch: c.Epoch, whole: true})
+			}
 		}
 		if err != nil {
 			failed = err
@@ -97,7 +100,7 @@ func (m *Mover) pullRest(ctx context.Context, p ring.Partition, c ring.Configura
 	if err != nil || len(leaves) == 0 {
 		return fence, err
 	}
-	f, err := m.pullPages(ctx, p, c, id, m.source(ctx, p, c, id).Pages(replicas.Leaves(leaves)))
+	f, err := m.pullPages(ctx, p, c, id, m.source(ctx, p, c, id).Pages(replicas.Leaves(leaves)), false)
 	return latestFence(fence, f), err
 }
 
@@ -172,28 +175,42 @@ func (m *Mover) mark(ctx context.Context, p ring.Partition, epoch uint32, fence 
 	}
 }
 
-// pullPages stores the pages of p that node id sends, and returns its purge fence.
+// pullPages stores the pages of p that node id sends, and returns its purge fence. whole says that they are all of p.
 func (m *Mover) pullPages(
-	ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, pages *replicas.Pager,
-) (fence record.Ballot, err error) {
+	ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, pages *replicas.Pager, whole bool,
+) (record.Ballot, error) {
 	w := m.newWriter(message.Accept, p, c.Epoch)
-	defer func() { _ = w.flush() }() // releases the memory after a failure
-	for {
+	defer w.close()
+	fence, err := m.copyPages(ctx, w, id, pages, whole)
+	if err == nil {
+		err = w.finish()
+	}
+	if err != nil {
+		return fence, fmt.Errorf("cannot transfer partition %d from %s: %w", p, id, err)
+	}
+	return fence, nil
+}
+
+// copyPages is pullPages for a writer that the caller finishes.
+func (m *Mover) copyPages(
+	ctx context.Context, w *writer, id ring.NodeID, pages *replicas.Pager, whole bool,
+) (fence record.Ballot, err error) {
+	for p := w.request.Partition; ; whole = false {
 		if err := w.reserve(ctx); err != nil {
-			return fence, fmt.Errorf("cannot transfer partition %d from %s: %w", p, id, err)
+			return fence, err
 		}
-		if m.o.Configuration(p).Epoch != c.Epoch {
-			return fence, fmt.Errorf("the configuration of partition %d has changed", p)
+		if m.o.Configuration(p).Epoch != w.request.Epoch {
+			return fence, errMovedOn
 		}
 		page, err := pages.Next(ctx)
 		if err != nil {
+			return fence, errors.Join(err, w.flush())
+		}
+		if whole {
+			w.useFiles(ctx, page.Bytes)
+		}
+		if err := w.write(page); err != nil {
 			return fence, err
-		}
-		if err = w.write(page); err == nil && !pages.More() {
-			err = w.flush()
-		}
-		if err != nil {
-			return fence, fmt.Errorf("cannot transfer partition %d from %s: %w", p, id, err)
 		}
 		if id != m.o.Self {
 			m.counters.Records.Add(uint64(len(page.Rows)))

@@ -26,7 +26,7 @@ func (m *Mover) pullRegisters(ctx context.Context, p ring.Partition, c ring.Conf
 		var theirs map[string]record.Ballot
 		var err error
 		if !slices.Contains(c.Members, m.o.Self) {
-			f, err = m.pullPages(ctx, p, c, id, m.source(ctx, p, c, id).Registers())
+			f, err = m.pullPages(ctx, p, c, id, m.source(ctx, p, c, id).Registers(), false)
 		}
 		if err == nil {
 			theirs, err = m.ballots(ctx, p, m.source(ctx, p, c, id).Registers())

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"kai/node/internal/basefile"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -34,13 +35,15 @@ type window struct {
 func newWindow() *window { return &window{free: semaphore.NewWeighted(windowBytes)} }
 
 // writer stores the pages of one partition in the local replica. Each page is staged as one sorted batch, and commits
-// while the next is fetched. The caller calls reserve before it fetches a page, and flush at the end.
+// while the next is fetched. The caller calls reserve before it fetches a page, finish after the last, and close in any case.
 type writer struct {
 	m        *Mover
 	request  message.Request // without a record
 	window   *window
 	reserved int64  // for the page that is being fetched
 	staged   *batch // may not be durable yet
+	// files takes the small records, unless it is nil. They are stored only by finish.
+	files basefile.Sink
 }
 
 // newWriter returns a writer for a transfer (Accept) or a Gather.
@@ -72,17 +75,64 @@ func (w *writer) reserve(ctx context.Context) error {
 	return nil
 }
 
-// write stages a page, which it keeps, and waits for the page before.
+// useFiles sends the small records of a whole partition, which has at least so many bytes, to base files if possible.
+func (w *writer) useFiles(ctx context.Context, bytes int) {
+	if r, ok := w.m.o.Local.(basefile.Receiver); ok {
+		w.files = r.Receive(ctx, w.request.Partition, w.request.Epoch, bytes)
+	}
+}
+
+// divert adds rows to the base files, and returns those that they do not take.
+func (w *writer) divert(rows []replicas.Row) ([]replicas.Row, error) {
+	if w.files == nil {
+		return rows, nil
+	}
+	rest := rows[:0]
+	for _, r := range rows {
+		if taken, err := w.files.Add(r.Key, r.Record); err != nil {
+			return nil, err
+		} else if !taken {
+			rest = append(rest, r)
+		}
+	}
+	return rest, nil
+}
+
+// finish makes all records durable. Like flush, it asks a busy replica again.
+func (w *writer) finish() error {
+	if err := w.flush(); err != nil || w.files == nil {
+		return err
+	}
+	for until, retry := time.Now().Add(w.m.o.Timeout), newBackOff(16*askPause); ; time.Sleep(retry.NextBackOff()) {
+		err := w.files.Attach()
+		if err == nil || !time.Now().Before(until) || w.m.o.Configuration(w.request.Partition).Epoch != w.request.Epoch {
+			return err
+		}
+	}
+}
+
+// close releases the writer's memory, and the files that finish has not attached.
+func (w *writer) close() {
+	if _ = w.flush(); w.files != nil {
+		w.files.Close()
+	}
+}
+
+// write stages a page, which it keeps and may change, and waits for the page before.
 func (w *writer) write(page replicas.Page) error {
-	b := &batch{rows: page.Rows, reserved: w.reserved}
 	if page.Bytes >= message.BulkPageBytes/2 {
 		w.window.lastPage.Store(int64(page.Bytes))
 	}
+	rows, err := w.divert(page.Rows)
+	if err != nil {
+		return err
+	}
+	b := &batch{rows: rows, reserved: w.reserved}
 	// Snapshots are ordered by leaf. The table takes sorted rows faster.
 	slices.SortFunc(b.rows, func(x, y replicas.Row) int { return bytes.Compare(x.Key, y.Key) })
 	w.stage(b)
 	w.reserved = 0
-	err := w.flush()
+	err = w.flush()
 	w.staged = b
 	return err
 }

@@ -73,7 +73,7 @@ func (c *slowCopy) run(t *testing.T, partitions int, backlogged func() bool) tim
 	var pulls sync.WaitGroup
 	for p := range ring.Partition(partitions) {
 		pulls.Go(func() {
-			if _, err := m.pullPages(t.Context(), p, joint, "b", m.source(t.Context(), p, joint, "b").Pages(nil)); err != nil {
+			if _, err := m.pullPages(t.Context(), p, joint, "b", m.source(t.Context(), p, joint, "b").Pages(nil), true); err != nil {
 				t.Error(err)
 			}
 		})

@@ -122,6 +122,9 @@ func (r *Replica) forget(p ring.Partition, after []byte, limit int) (last []byte
 	if !ok || !can {
 		return nil, false, nil
 	}
+	if err := r.detach(p); err != nil {
+		return after, true, err
+	}
 	type row struct {
 		key []byte
 		s   state

@@ -68,7 +68,7 @@ func (c *commit) finish() {
 	switch {
 	case err != nil:
 	case l.counted:
-		r.held.replace(c.before, c.after)
+		r.held.parts[c.p].replace(c.before, c.after)
 	case l.viewed:
 		r.held.since[message.Leaf(c.hash)].replace(c.before, c.after)
 	}

@@ -10,7 +10,7 @@ import (
 // held counts the records with values that this node holds. Like a leaf's sum it follows each write, by what the write takes the place of,
 // which is looked up anyway; and what an earlier life wrote is counted by the scan that finds the sum.
 type held struct {
-	tally
+	parts   []tally               // by partition
 	counted []atomic.Uint32       // by partition: leaves that are in it
 	since   [message.Leaves]tally // by leaf of the partition that is scanned: what was written since the scan's view; see leaf.viewed
 }
@@ -30,14 +30,31 @@ func (h *tally) replace(before, after uint32) {
 	}
 }
 
+// add notes records that have appeared together.
+func (h *tally) add(records, bytes int64) {
+	h.records.Add(records)
+	h.bytes.Add(bytes)
+}
+
+func newHeld(partitions int) held {
+	return held{parts: make([]tally, partitions), counted: make([]atomic.Uint32, partitions)}
+}
+
+// total returns what the counted leaves hold.
+func (h *held) total() (records, bytes int64) {
+	for p := range h.parts {
+		records, bytes = records+h.parts[p].records.Load(), bytes+h.parts[p].bytes.Load()
+	}
+	return records, bytes
+}
+
 // count adds what l, a leaf of p, holds, unless it is counted. Its stripe is locked.
 func (h *held) count(p ring.Partition, l *leaf, records, bytes int64) {
 	if l.counted {
 		return
 	}
 	l.counted = true
-	h.records.Add(records)
-	h.bytes.Add(bytes)
+	h.parts[p].add(records, bytes)
 	h.counted[p].Add(1)
 }
 
@@ -55,6 +72,7 @@ func (r *Replica) Held() (records, bytes uint64) {
 		return 0, 0
 	}
 	share := counted / all // 1 is exact
-	estimate := func(n *atomic.Int64) uint64 { return uint64(max(0, float64(n.Load())/share)) }
-	return estimate(&r.held.records), estimate(&r.held.bytes)
+	estimate := func(n int64) uint64 { return uint64(max(0, float64(n)/share)) }
+	n, size := r.held.total()
+	return estimate(n), estimate(size)
 }

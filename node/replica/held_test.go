@@ -93,8 +93,9 @@ func TestHeld(t *testing.T) {
 		if more, err = r.Drop(0); err != nil {
 			t.Fatal(err)
 		}
-		if records, bytes := r.disk.holds(); uint64(r.held.records.Load()) != records || uint64(r.held.bytes.Load()) != bytes {
-			t.Fatalf("%d records of %d bytes, want %d of %d", r.held.records.Load(), r.held.bytes.Load(), records, bytes)
+		n, size := r.held.total()
+		if records, bytes := r.disk.holds(); uint64(n) != records || uint64(size) != bytes {
+			t.Fatalf("%d records of %d bytes, want %d of %d", n, size, records, bytes)
 		}
 	}
 }

@@ -67,6 +67,8 @@ type Options struct {
 	PurgeAge func() time.Duration
 	// Stored, if not nil, hears of each record that has become durable, before it is acknowledged. It must not block.
 	Stored func(p ring.Partition, key []byte, b record.Ballot)
+	// Attached, if not nil, hears of records that were stored together, unseen by Stored. It must not block.
+	Attached func(p ring.Partition)
 	// ChangeIndexBytes is the memory for recent changes, which spare repair and snapshots a scan; 0 for none.
 	ChangeIndexBytes int
 	// Wall tells the time that ballots are held against.
@@ -74,7 +76,7 @@ type Options struct {
 	Logger *slog.Logger
 	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
 	Without Rule
-	// Off is Without for the rules of holds. Other programs leave it zero.
+	// Off is Without for the rules of holds, sums and base files. Other programs leave it zero.
 	Off mutant.Rule
 }
 
@@ -153,7 +155,7 @@ func New(opts Options) *Replica {
 		panic(fmt.Sprintf("replica: PromiseSlots is %d; it must be %d, %d or %d", n, message.Leaves, 2*message.Leaves, leafSlots*message.Leaves))
 	}
 	r := &Replica{opts: opts, parts: make([]part, opts.Partitions), adopting: map[ring.Partition]struct{}{},
-		transfers: newTransfers(opts.Partitions), purges: newPurges(opts.Partitions), cleans: newCleans(opts.Partitions), held: held{counted: make([]atomic.Uint32, opts.Partitions)}}
+		transfers: newTransfers(opts.Partitions), purges: newPurges(opts.Partitions), cleans: newCleans(opts.Partitions), held: newHeld(opts.Partitions)}
 	if opts.PurgeAge != nil {
 		for p := range r.parts { // nobody knows of an earlier life
 			r.purges.late[p].Store(opts.Wall().UnixNano())

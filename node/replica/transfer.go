@@ -31,6 +31,8 @@ type transfers struct {
 	pulled []atomic.Uint32
 	// joined has, by partition, the argument of Withhold.
 	joined []atomic.Uint32
+	// unattached has, by partition, the joint epoch in which files could not be attached.
+	unattached []atomic.Uint32
 	// settling is a lock that whoever waits for the disk may hold.
 	settling chan struct{}
 	mu       sync.Mutex
@@ -44,7 +46,7 @@ type transfers struct {
 
 func newTransfers(partitions int) transfers {
 	return transfers{settled: make([]atomic.Uint32, partitions), pulled: make([]atomic.Uint32, partitions),
-		joined:   make([]atomic.Uint32, partitions),
+		joined: make([]atomic.Uint32, partitions), unattached: make([]atomic.Uint32, partitions),
 		settling: make(chan struct{}, 1), waiting: map[ring.Partition]uint32{},
 		askers: map[ring.Partition]chan struct{}{}, written: make([]atomic.Pointer[writtenFilter], partitions)}
 }

@@ -74,6 +74,7 @@ func (s *Store) applySome(least int64) bool {
 	}
 	s.counts.applied.Add(int64(len(rows) - 1))
 	s.counts.applyNanos.Add(int64(time.Since(started)))
+	s.bases.noteRows(rows)
 	s.drop(chunks, bytes)
 	if s.blobs.on.Load() {
 		signal(s.collectWake)
@@ -142,7 +143,7 @@ func (s *Store) drop(chunks []*chunk, bytes int64) {
 		c.each(0, func(e entry, r ref) {
 			sh := s.shard(e.hash)
 			sh.mu.Lock()
-			sh.settle(&e, r)
+			sh.settle(&e, r, s.generations.of(e.p).Load())
 			sh.mu.Unlock()
 			if e.kind == kindPurge {
 				purges++

@@ -91,7 +91,9 @@ func (c *collector) stopped() bool {
 // flushOverlay has the applier take the entries that have waited long, or all of them if the disk is full.
 func (c *collector) flushOverlay() {
 	s := c.s
-	if bytes, _ := s.blobs.usage(); bytes == 0 {
+	if s.noSpace.Load() && s.bases.on.Load() {
+		signal(s.bases.wake) // less garbage is worth reclaiming now
+	} else if bytes, _ := s.blobs.usage(); bytes == 0 {
 		return
 	}
 	if since := time.Since(c.lastFlush); since >= collectIdle || since >= collectEvery && s.noSpace.Load() {

@@ -74,6 +74,9 @@ var (
 )
 
 func (s *Store) holdsRecords() bool {
+	if len(s.bases.Partitions()) > 0 {
+		return true
+	}
 	if s.table.Scan([]byte{spaceRecord}, []byte{spaceRecord + 1}, func(_, _ []byte) error { return errFound }) != nil {
 		return true // or an error: then all goes the long way, which tells it
 	}

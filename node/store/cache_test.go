@@ -29,11 +29,11 @@ func (c *alone) get(want *entry) (value []byte, found, known bool) {
 	if !ok {
 		return nil, false, false
 	}
-	return c.at(at, want)
+	return c.at(at, want, 0)
 }
 
 func (c *alone) put(e *entry, present bool) {
-	if !c.cache.put(e, present) {
+	if !c.cache.put(e, present, 0) {
 		c.index.drop(e.hash)
 	}
 }

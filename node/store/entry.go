@@ -19,7 +19,7 @@ const (
 	kindMark
 	// kindEnd closes a segment: the log goes on in the next.
 	kindEnd
-	// kindPurge removes the record of key. It has no value.
+	// kindPurge removes the record of key. Its value is empty, or a marker for the table (base.go).
 	kindPurge
 )
 

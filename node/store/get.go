@@ -28,12 +28,16 @@ func (s *Store) get(dst []byte, want *entry) (enc []byte, found bool, err error)
 		if tableKey == nil {
 			tableKey = want.tableKey(make([]byte, 0, recordPrefixLen+len(want.key)))
 		}
-		enc, found, err = s.blobs.get(dst, tableKey)
+		if want.kind == kindRecord {
+			enc, found, err = s.getBelow(dst, want.p, tableKey)
+		} else {
+			enc, found, err = s.blobs.get(dst, tableKey)
+		}
 		value := enc[len(dst):]
 		if err == nil && found && want.kind == kindRecord {
 			err = record.Check(want.key, value)
 		}
-		unchanged := s.keep(want, value, found, err == nil, l.seq)
+		unchanged := s.keep(want, value, found, err == nil, l)
 		if err == nil {
 			return enc, found, nil
 		}
@@ -47,18 +51,18 @@ func (s *Store) get(dst []byte, want *entry) (enc []byte, found bool, err error)
 }
 
 // keep puts what the table said of want's key into the cache, unless a write was made visible since
-// seq was read. It reports whether none was.
-func (s *Store) keep(want *entry, value []byte, found, good bool, seq uint64) bool {
+// the lookup l. It reports whether none was.
+func (s *Store) keep(want *entry, value []byte, found, good bool, l lookup) bool {
 	sh := s.shard(want.hash)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.seq != seq {
+	if sh.seq != l.seq {
 		return false
 	}
 	if good && want.kind == kindRecord {
 		e := *want
 		e.value = value
-		sh.keep(&e, found)
+		sh.keep(&e, found, l.generation)
 	}
 	return true
 }

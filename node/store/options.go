@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	"kai/node/internal/basefile"
 	"kai/node/record"
 )
 
@@ -15,7 +16,7 @@ import (
 type Options struct {
 	// Dir is the data directory. Needed unless both Disk and Table are given.
 	Dir string
-	// Disk holds the commit log and the blob files; default: Dir/log and Dir/blobs.
+	// Disk holds the commit log, the blob files and the base files; default: Dir/log, Dir/blobs and Dir/base.
 	// A given Disk is not closed by Close.
 	Disk Disk
 	// Table holds the records; default: Badger in Dir/table. A given Table is not closed by Close.
@@ -82,6 +83,8 @@ type Options struct {
 	Blobs func() bool
 	// BlobBytes is the length from which an encoded record is large; default 4 KiB.
 	BlobBytes int
+	// Bases says when incoming partitions go to base files. Other programs leave it zero.
+	Bases basefile.Policy
 	// Without turns safety rules off, for tests.
 	Without Rule
 
@@ -121,6 +124,8 @@ func (o *Options) fill() error {
 	def(&o.MemTableBytes, memTableBytes(o.TableMemoryBytes))
 	def(&o.MemTables, 2)
 	def(&o.BlobBytes, 4<<10)
+	def(&o.Bases.MinBytes, 32<<10)
+	def(&o.Bases.FileBytes, int(min(max(o.TableMemoryBytes/32, 1<<20), 8<<20)))
 	def(&o.VerifyEvery, 24*time.Hour)
 	// What may come after the guards shut: the overlay and the queue into memtables (each a log and,
 	// flushed, a table file), a compaction beside them, and the two segments being made. A third of

@@ -18,6 +18,7 @@ func (s *Store) recover() error {
 		return err
 	}
 	s.blobs.on.Store(st.blobs)
+	s.bases.on.Store(st.bases)
 	if err := s.blobs.open(); err != nil {
 		return fmt.Errorf("store: open blob files: %w", err)
 	}
@@ -34,6 +35,12 @@ func (s *Store) recover() error {
 	}
 	r := replay{s: s, applied: st.applied, end: st.applied, interval: st.Interval && !st.Clean}
 	if err := r.run(seqs, st); err != nil {
+		return err
+	}
+	if err := s.openBases(); err != nil {
+		return err
+	}
+	if err := s.reverifyBases(st); err != nil {
 		return err
 	}
 	s.previousRun, s.run = st.Run, rand.Uint64()|1

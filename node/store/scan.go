@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kai/node/internal/basefile"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -23,51 +24,168 @@ type visitor func(key, head []byte, rest *pointer) error
 
 // scan is Scan without reading blob files.
 func (s *Store) scan(p ring.Partition, after []byte, fn visitor) error {
-	// Overlay first, table second: what moves from the one to the other in between is seen twice,
-	// not missed. Which of the two is newer does not matter: both were current during the scan.
-	fresh, release := s.overlayOf(p, after)
-	defer release()
-	from := appendTableKey(nil, p, after)
+	return s.scanLayers(p, after, func(key, head []byte, rest *pointer, _ *basefile.File) error {
+		return fn(key, head, rest)
+	})
+}
+
+// layerVisitor is a visitor that also learns which base file a record is from, if any.
+type layerVisitor func(key, head []byte, rest *pointer, from *basefile.File) error
+
+// errBaseChanged restarts a scan that has not reported anything yet.
+var errBaseChanged = errors.New("store: the base files have changed")
+
+// scanLayers merges the overlay, the table and the base files.
+func (s *Store) scanLayers(p ring.Partition, after []byte, fn layerVisitor) error {
+	for {
+		files, err := s.bases.Acquire(p)
+		if err != nil {
+			return err
+		}
+		m := merge{s: s, p: p, after: after, files: files, fn: fn}
+		err = m.run()
+		if files.Release(); !errors.Is(err, errBaseChanged) {
+			return err
+		}
+	}
+}
+
+// tableRange returns the table keys of p's records behind after.
+func tableRange(p ring.Partition, after []byte) (from, to []byte) {
+	from = appendTableKey(nil, p, after)
 	if len(after) > 0 {
 		from = append(from, 0) // the least key behind it
 	}
-	to := appendTableKey(nil, p+1, nil)
 	if p+1 == 0 {
-		to = []byte{spaceRecord + 1}
+		return from, []byte{spaceRecord + 1}
 	}
-	var rest pointer
-	err := s.table.Scan(from, to, func(tableKey, enc []byte) (err error) {
-		key := tableKey[recordPrefixLen:]
-		for len(fresh) > 0 && bytes.Compare(fresh[0].Key, key) < 0 {
-			if err := fresh[0].tell(fn); err != nil {
-				return err
-			}
-			fresh = fresh[1:]
-		}
-		if len(fresh) > 0 && bytes.Equal(fresh[0].Key, key) {
-			newer := fresh[0]
-			if fresh = fresh[1:]; newer.Delete {
-				return nil
-			}
-			enc = newer.Value
-		}
-		if isPointer(enc) {
-			if rest, err = parsePointer(tableKey, enc); err != nil {
-				return s.scanFailed(p, key, err)
-			}
-			return fn(key, rest.head, &rest)
-		}
-		if err := record.Check(key, enc); err != nil {
-			return s.scanFailed(p, key, err)
-		}
-		return fn(key, enc, nil)
-	})
-	for _, row := range fresh {
-		if err == nil {
-			err = row.tell(fn)
-		}
+	return from, appendTableKey(nil, p+1, nil)
+}
+
+// merge is one attempt of a scan.
+type merge struct {
+	s     *Store
+	p     ring.Partition
+	after []byte
+	files *basefile.Set
+	fn    layerVisitor
+
+	fresh   []Row            // what is left of the overlay
+	base    *basefile.Cursor // nil until the table's view is fixed
+	rest    pointer
+	records int64 // read from any layer
+	litter  bool
+}
+
+func (m *merge) run() error {
+	s := m.s
+	// Overlay first, table second: what moves from the one to the other in between is seen twice,
+	// not missed. Which of the two is newer does not matter: both were current during the scan.
+	var release func()
+	m.fresh, release = s.overlayOf(m.p, m.after)
+	defer release()
+	from, to := tableRange(m.p, m.after)
+	err := s.table.Scan(from, to, m.tableRow)
+	if err == nil {
+		err = m.reach(nil)
+	}
+	if m.litter {
+		s.bases.noteLitter(m.p)
+	}
+	if err == nil && m.files != nil && len(m.after) == 0 {
+		s.bases.scanned(m.p, m.records)
+		signal(s.bases.wake)
 	}
 	return err
+}
+
+// tableRow reports the records up to a row of the table.
+func (m *merge) tableRow(tableKey, enc []byte) (err error) {
+	key := tableKey[recordPrefixLen:]
+	if err := m.reach(key); err != nil {
+		return err
+	}
+	if len(m.fresh) > 0 && bytes.Equal(m.fresh[0].Key, key) {
+		return nil // the next call reports the newer one
+	}
+	id, marked := parseMarker(tableKey, enc)
+	if marked && !m.files.Has(id) {
+		m.litter = true
+		return nil
+	}
+	if err := m.hide(key); err != nil || marked {
+		return err
+	}
+	if isPointer(enc) {
+		if m.rest, err = parsePointer(tableKey, enc); err != nil {
+			return m.s.scanFailed(m.p, key, err)
+		}
+		return m.fn(key, m.rest.head, &m.rest, nil)
+	}
+	if err := record.Check(key, enc); err != nil {
+		return m.s.scanFailed(m.p, key, err)
+	}
+	return m.fn(key, enc, nil, nil)
+}
+
+// reach reports the records of the overlay and the base files that precede limit, or all if that is nil.
+func (m *merge) reach(limit []byte) (err error) {
+	if m.base == nil {
+		if !m.s.stillBase(m.p, m.files) {
+			return errBaseChanged
+		}
+		if m.base, err = m.files.Seek(m.after); err != nil {
+			return m.baseFailed(err)
+		}
+	}
+	for len(m.fresh) > 0 && (limit == nil || bytes.Compare(m.fresh[0].Key, limit) < 0) {
+		row := m.fresh[0]
+		if err := m.reachBase(row.Key); err != nil {
+			return err
+		}
+		if err = m.hide(row.Key); err == nil && !row.Delete {
+			err = m.fn(row.Key, row.Value, nil, nil)
+		}
+		if m.fresh = m.fresh[1:]; err != nil {
+			return err
+		}
+	}
+	return m.reachBase(limit)
+}
+
+// reachBase reports the records of the base files that precede limit, or all if that is nil.
+func (m *merge) reachBase(limit []byte) error {
+	for {
+		key, enc, f := m.base.Record()
+		if f == nil || limit != nil && bytes.Compare(key, limit) >= 0 {
+			return nil
+		}
+		m.records++
+		if err := m.fn(key, enc, nil, f); err != nil {
+			return err
+		}
+		if err := m.base.Next(false); err != nil {
+			return m.baseFailed(err)
+		}
+	}
+}
+
+// hide skips the base files' record of a key that an upper layer has.
+func (m *merge) hide(key []byte) error {
+	m.records++
+	if next, _, f := m.base.Record(); f == nil || !bytes.Equal(next, key) {
+		return nil
+	}
+	return m.baseFailed(m.base.Next(true))
+}
+
+// baseFailed is the error for a block that a scan cannot read. Its keys are unknown.
+func (m *merge) baseFailed(err error) error {
+	if err == nil {
+		return nil
+	}
+	m.s.counts.corrupt(err)
+	return fmt.Errorf("store: scan partition %d: %w", m.p, err)
 }
 
 // scanFailed is the error for a record that a scan cannot read.
@@ -77,107 +195,4 @@ func (s *Store) scanFailed(p ring.Partition, key []byte, err error) error {
 		err = &record.Damaged{Key: slices.Clone(key), Err: err}
 	}
 	return fmt.Errorf("store: scan partition %d: %w", p, err)
-}
-
-// tell calls fn with a row of the overlay, unless it is a removal.
-func (r Row) tell(fn visitor) error {
-	if r.Delete {
-		return nil
-	}
-	return fn(r.Key, r.Value, nil)
-}
-
-// overlayOf returns the newest entries of p's records behind after in the overlay, in the order of keys,
-// purges among them. They alias chunks, and are good until release.
-func (s *Store) overlayOf(p ring.Partition, after []byte) (rows []Row, release func()) {
-	s.liveMu.Lock()
-	chunks := slices.Clone(s.live)
-	for _, c := range chunks {
-		c.hold()
-	}
-	s.liveMu.Unlock()
-	take := func(e entry, _ ref) {
-		if e.kind.ofRecord() && e.p == p && bytes.Compare(e.key, after) > 0 {
-			rows = append(rows, Row{Key: e.key, Value: e.value, Delete: e.kind == kindPurge})
-		}
-	}
-	for i, c := range chunks {
-		lag := 0
-		if i == len(chunks)-1 { // which grows
-			lag = directoryLag
-		}
-		d := c.directory(lag)
-		for _, off := range d.of(p) {
-			e, _ := entryAt(c.buf[uint32(off):])
-			take(e, 0)
-		}
-		c.each(d.upto, take)
-	}
-	return inOrder(rows), func() {
-		for _, c := range chunks {
-			c.release()
-		}
-	}
-}
-
-// inOrder returns the newest of each key's rows, in the order of keys; rows come in the order of the log.
-func inOrder(rows []Row) []Row {
-	// Sorting moves these, which are smaller than rows.
-	type place struct {
-		key []byte
-		at  int
-	}
-	places := make([]place, len(rows))
-	for i, r := range rows {
-		places[i] = place{r.Key, i}
-	}
-	slices.SortFunc(places, func(a, b place) int {
-		if c := bytes.Compare(a.key, b.key); c != 0 {
-			return c
-		}
-		return b.at - a.at // the newest comes first, and stays
-	})
-	sorted := make([]Row, 0, len(rows)+1) // collect adds one
-	for i, p := range places {
-		if i == 0 || !bytes.Equal(p.key, places[i-1].key) {
-			sorted = append(sorted, rows[p.at])
-		}
-	}
-	return sorted
-}
-
-// directory is the records and purges of a chunk by partition. Scans make it when first needed; who never scans never pays.
-type directory struct {
-	upto   int      // entries from this offset on are not in it
-	places []uint64 // partition in the high half, offset in the low, sorted
-}
-
-// directoryLag is how many bytes of entries the directory of a chunk that grows may lack: each scan looks at those.
-const directoryLag = 32 << 10
-
-// of is the places of p, in the order of the log.
-func (d *directory) of(p ring.Partition) []uint64 {
-	from, _ := slices.BinarySearch(d.places, uint64(p)<<32)
-	to, _ := slices.BinarySearch(d.places, (uint64(p)+1)<<32)
-	return d.places[from:to]
-}
-
-// directory lacks at most lag bytes of entries.
-func (c *chunk) directory(lag int) *directory {
-	d, end := c.dir.Load(), int(c.published.Load())
-	if d == nil {
-		d = &directory{}
-	}
-	if end-d.upto <= lag {
-		return d
-	}
-	next := &directory{upto: end, places: slices.Clone(d.places)}
-	c.each(d.upto, func(e entry, r ref) {
-		if r.offset() < end && e.kind.ofRecord() {
-			next.places = append(next.places, uint64(e.p)<<32|uint64(r.offset()))
-		}
-	})
-	slices.Sort(next.places)
-	c.dir.Store(next)
-	return next
 }

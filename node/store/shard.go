@@ -116,9 +116,9 @@ func (sh *shard) setDirty(w window, e *entry, r ref) {
 // settle takes e, whose ref is r and which is in the table by now, out of the overlay and, if it is a
 // record and the newest of its key, into the cache. Of a purged key nothing stays: who asks for one
 // has the table tell. The caller holds mu.
-func (sh *shard) settle(e *entry, r ref) {
+func (sh *shard) settle(e *entry, r ref, generation uint32) {
 	if at, ok := sh.index.get(e.hash); ok && at == where(r)|inOverlay {
-		if e.kind != kindRecord || !sh.cache.put(e, true) {
+		if e.kind != kindRecord || !sh.cache.put(e, true, generation) {
 			sh.index.drop(e.hash)
 		}
 	} else if len(sh.twins) > 0 {
@@ -130,12 +130,12 @@ func (sh *shard) settle(e *entry, r ref) {
 }
 
 // keep puts what the table says of e into the cache. The caller holds mu.
-func (sh *shard) keep(e *entry, present bool) {
+func (sh *shard) keep(e *entry, present bool, generation uint32) {
 	at, ok := sh.index.get(e.hash)
 	if ok && at&inOverlay != 0 {
 		return // another key's
 	}
-	if !sh.cache.put(e, present) && ok {
+	if !sh.cache.put(e, present, generation) && ok {
 		sh.index.drop(e.hash)
 	}
 }
@@ -159,6 +159,7 @@ func (sh *shard) forget() {
 // lookup is what memory knows of a key.
 type lookup struct {
 	found, known bool
+	generation   uint32
 	seq          uint64
 }
 
@@ -168,21 +169,24 @@ const copyLocked = 4 << 10
 
 // peek appends what memory has of want's key to dst.
 func (s *Store) peek(dst []byte, want *entry) ([]byte, lookup) {
-	sh := s.shard(want.hash)
+	sh, generation := s.shard(want.hash), s.generations.of(want.p).Load()
 	sh.mu.Lock()
 	at, ok := sh.index.get(want.hash)
 	if ok && at&inOverlay == 0 {
-		if value, present, known := sh.cache.at(at, want); known {
+		if value, present, known := sh.cache.at(at, want, generation); known {
 			dst = append(dst, value...)
-			l := lookup{present, true, sh.seq}
+			l := lookup{present, true, generation, sh.seq}
 			sh.hits++
 			sh.mu.Unlock()
 			return dst, l
 		}
 	}
 	if e, r := sh.newestAt(s.window, want, at, ok); r != noRef {
-		l := lookup{e.kind != kindPurge, true, sh.seq}
+		l := lookup{e.kind != kindPurge, true, generation, sh.seq}
 		sh.hits++
+		if !l.found {
+			e.value = nil // a marker
+		}
 		if len(e.value) <= copyLocked {
 			dst = append(dst, e.value...)
 			sh.mu.Unlock()
@@ -194,7 +198,7 @@ func (s *Store) peek(dst []byte, want *entry) ([]byte, lookup) {
 		c.release()
 		return dst, l
 	}
-	l := lookup{seq: sh.seq}
+	l := lookup{generation: generation, seq: sh.seq}
 	sh.misses++
 	sh.mu.Unlock()
 	return dst, l
@@ -216,7 +220,7 @@ func (s *Store) PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.
 	defer sh.mu.Unlock()
 	at, ok := sh.index.get(hash)
 	if ok && at&inOverlay == 0 {
-		if value, found, known := sh.cache.at(at, &want); found {
+		if value, found, known := sh.cache.at(at, &want, s.generations.of(p).Load()); found {
 			return record.PeekBallot(value), record.Holds(key, value), true
 		} else if known {
 			return record.Ballot{}, 0, true

@@ -31,6 +31,8 @@ type state struct {
 	applied position
 	// blobs: the table may point into blob files.
 	blobs bool
+	// bases: the table and the log may hold lists of base files, and markers.
+	bases bool
 }
 
 // storedState is the encoding of a state. Known is true in format 1, and the number of any later format. Release
@@ -38,10 +40,16 @@ type state struct {
 type storedState struct {
 	state
 	Known any `json:"known"`
+	// Blobs is set from format 3 on, if there may be blob files. Format 2 implies them.
+	Blobs bool `json:"blobs,omitempty"`
 }
 
-// blobFormat is the format of a table that may point into blob files.
-const blobFormat = 2
+const (
+	// blobFormat is the format of a table that may point into blob files.
+	blobFormat = 2
+	// baseFormat is the format of a table that may lie above base files.
+	baseFormat = 3
+)
 
 // appliedRow says that the table has the log up to pos. As the last row of what is applied, it
 // cannot be there before the rest.
@@ -50,8 +58,10 @@ func appliedRow(pos position) Row {
 }
 
 func (st state) row() Row {
-	stored := storedState{st, st.Known}
-	if st.blobs {
+	stored := storedState{state: st, Known: st.Known}
+	if st.bases {
+		stored.Known, stored.Blobs = baseFormat, st.blobs
+	} else if st.blobs {
 		stored.Known = blobFormat
 	}
 	text, err := json.Marshal(stored)
@@ -73,11 +83,12 @@ func readState(t Table) (st state, err error) {
 		}
 		st = stored.state
 		format, numbered := stored.Known.(float64)
-		if numbered && format != blobFormat {
+		if numbered && format != blobFormat && format != baseFormat {
 			return st, fmt.Errorf("store: the table has format %v, but this build reads 1 to %d; "+
-				"use the build that wrote it", format, blobFormat)
+				"use the build that wrote it", format, baseFormat)
 		}
-		st.Known, st.blobs = numbered || stored.Known == true, numbered
+		st.Known = numbered || stored.Known == true
+		st.blobs, st.bases = format == blobFormat || stored.Blobs, format == baseFormat
 	}
 	applied, err := readRow(t, appliedKey)
 	if err == nil && len(applied) == 16 {
@@ -129,7 +140,7 @@ func (s *Store) writeState(clean bool) error {
 	logging := !clean || len(s.live) > 0 // the disk may have been too full to apply all
 	s.liveMu.Unlock()
 	st := state{Known: true, Clean: clean, Logging: logging, Interval: s.opts.Interval, BootID: s.opts.BootID, Amnesia: s.amnesia.Load(), Verified: s.verified.Load()}
-	st.blobs, st.Run = s.blobs.on.Load(), s.run
+	st.blobs, st.bases, st.Run = s.blobs.on.Load(), s.bases.on.Load(), s.run
 	if err := s.table.Apply([]Row{st.row()}); err != nil {
 		return fmt.Errorf("store: write %s: %w", stateKey, err)
 	}

@@ -33,6 +33,9 @@ type Stats struct {
 	OverlayBytes, Segments int64
 	// BlobBytes are in blob files, BlobGarbage of them awaiting collection. The collector has copied BlobMoved.
 	BlobBytes, BlobGarbage, BlobMoved int64
+	// BaseBytes are in base files, BaseGarbage of them known to be superseded. BaseWritten were written to such files,
+	// and BaseDissolved copied from them to the table.
+	BaseBytes, BaseGarbage, BaseWritten, BaseDissolved int64
 	// IndexBytes is the size of the table's indexes and filters. ResidentIndexBytes of them are kept in memory, and
 	// LockedIndexBytes of those are locked there.
 	IndexBytes, ResidentIndexBytes, LockedIndexBytes int64
@@ -49,6 +52,7 @@ type counts struct {
 	indexBytes, residentIndexBytes, lockedIndexBytes   atomic.Int64
 	syncBuckets                                        [len(SyncBounds) + 1]atomic.Int64
 	purges, purged                                     atomic.Int64 // committed; no longer in the overlay
+	unmarked                                           atomic.Int64 // markers deleted from the table
 	began                                              atomic.Int64 // since when a commit waits for the disk, by Store.age; 0: none does
 }
 
@@ -116,6 +120,8 @@ func (s *Store) Stats() Stats {
 		Waiting: s.waiting(), Corrupt: c.damaged.Load(), Full: s.noSpace.Load(), Failed: s.failed() != nil,
 	}
 	st.BlobBytes, st.BlobGarbage = s.blobs.usage()
+	st.BaseBytes, st.BaseGarbage, st.BaseWritten = s.bases.Usage()
+	st.BaseDissolved = s.bases.dissolved.Load()
 	st.IndexBytes, st.ResidentIndexBytes = c.indexBytes.Load(), c.residentIndexBytes.Load()
 	st.LockedIndexBytes = c.lockedIndexBytes.Load()
 	st.ShortOfFiles = s.opts.fds.isShort()

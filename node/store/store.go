@@ -1,6 +1,6 @@
 // Package store keeps a node's records and its small durable facts on disk: a commit log that all
 // writers of the node share, an overlay of what is not yet in the table, a record cache, and below
-// them the table (Badger) and blob files. DESIGN.md says how they fit and why.
+// them the table (Badger), blob files and base files. DESIGN.md says how they fit and why.
 package store
 
 import (
@@ -51,12 +51,16 @@ type Store struct {
 	log    *slog.Logger
 	disk   Disk
 	table  Table
-	blobs  *blobs                       // reads and writes the table's records
+	blobs  *blobs // reads and writes the table's records
+	bases  *bases
 	owned  []interface{ Close() error } // what Close must close: only what Open opened
 	shards []shard
 	loan   cacheLoan
 	window window
 	chunks chunks
+
+	// generations invalidates the cache by partition: an entry counts only in the generation in which it was read.
+	generations *generations
 
 	tail tail // what Put appends to
 
@@ -187,9 +191,11 @@ func (s *Store) open() error {
 		blobDisk = newBlobDisk(s.opts.Dir)
 	}
 	s.blobs = newBlobs(blobDisk, s.table, &s.opts)
-	s.owned = append([]interface{ Close() error }{s.blobs}, s.owned...)
+	s.bases = s.newBases()
+	s.owned = append([]interface{ Close() error }{s.blobs, s.bases}, s.owned...)
 	s.chunks = chunks{arena: memory, size: s.opts.chunkBytes}
 	s.shards, s.loan = newShards(s.opts.CacheBytes, memory), cacheLoan{memory: memory}
+	s.generations = new(generations)
 	s.window = newWindow(s.opts)
 	s.tail.init(s)
 	return s.recover()
@@ -215,6 +221,7 @@ func (s *Store) Run(ctx context.Context) error {
 	keeper.Go(func() { s.keepLoop(stopKeep) })
 	keeper.Go(func() { s.answersLoop(stopKeep) })
 	keeper.Go(func() { s.collectLoop(stopKeep) })
+	keeper.Go(func() { s.dissolveLoop(stopKeep) })
 	s.verifying.Go(func() { s.verifyLoop(stopKeep) })
 	s.verifying.Go(func() { s.reclaimLoop(stopKeep) })
 	s.verifying.Go(func() { s.indexLoop(stopKeep) })

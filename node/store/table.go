@@ -54,7 +54,7 @@ func (e *entry) tableKey(dst []byte) []byte {
 
 // row is what a log entry brings to the table.
 func (e *entry) row() Row {
-	if e.kind == kindPurge {
+	if e.kind == kindPurge && len(e.value) == 0 {
 		return Row{Key: e.tableKey(nil), Delete: true}
 	}
 	return Row{Key: e.tableKey(nil), Value: e.value}

@@ -163,7 +163,7 @@ func TestLentCacheIsReleasedAndReturns(t *testing.T) {
 		before := cached()
 		for i := range count {
 			e := entryOf(i)
-			s.shard(e.hash).keep(e, true)
+			s.shard(e.hash).keep(e, true, 0)
 		}
 		most := c.stripes * stripe / 4000
 		if n := cached(); before > most || n > most || n < most-stripe/3000 {

@@ -55,12 +55,15 @@ func (s *Store) verifyLoop(stop <-chan struct{}) {
 	}
 }
 
-// verify checks the table, which is a verifier, and then the blob files.
+// verify checks the table, which is a verifier, and then the blob files and the base files that are open.
 func (s *Store) verify(pause func(took time.Duration) error) error {
 	if err := s.table.(verifier).Verify(pause); err != nil {
 		return err
 	}
-	return s.blobs.Verify(pause)
+	if err := s.blobs.Verify(pause); err != nil {
+		return err
+	}
+	return s.verifyBases(pause)
 }
 
 // untilVerify is the time until the next check. Restarts do not put it off, or who restarts daily would never be checked; but a start has other things to read.

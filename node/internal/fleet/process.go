@@ -137,6 +137,7 @@ func (p *process) parts() (member.Options, error) {
 	o := p.StoreOptions(cfg, budget)
 	o.Disk, o.Table, o.Logger = files, table, log
 	o.MaxRecordBytes, o.SegmentBytes, o.BlobBytes, o.ReserveBytes = 8<<10, 32<<10, 256, -1
+	o.Bases.MinBytes, o.Bases.FileBytes = 1, 1<<10
 	f.tune(&o)
 	p.store, err = store.Open(o)
 	p.id = identity.Node

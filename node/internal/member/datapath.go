@@ -144,7 +144,7 @@ func (m *Member) wireReplication(d *DataPath) error {
 		o.PurgeAge = d.purgeAge
 	}
 	if d.journal = m.newJournal(d.Founding.Partitions); d.journal != nil {
-		o.Stored = d.journal.Record
+		o.Stored, o.Attached = d.journal.Record, d.journal.Interrupt
 	}
 	d.Replica = replica.New(tuned(m, o))
 	d.Pace = new(pace.Table)

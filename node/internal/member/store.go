@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"kai/node/internal/basefile"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/config"
@@ -45,6 +46,7 @@ func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Opt
 		BatchBegin:     func() { m.Peers.Hold() },
 		BatchEnd:       m.endBatch,
 		Blobs:          m.upgrade.Reached(upgrade.V2),
+		Bases:          basefile.Policy{Allowed: m.upgrade.Reached(upgrade.V3)},
 		Alone:          func() bool { return m.Mesh.Len() == 0 },
 	}
 }

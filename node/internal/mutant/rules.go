@@ -1,8 +1,8 @@
 package mutant
 
-// Rule names a rule of packages quorum and replica. It is defined here because those packages are public, and could
-// never remove a name again.
-type Rule uint32
+// Rule names a rule of packages quorum, replica and store. It is defined here because those packages are public, and
+// could never remove a name again.
+type Rule uint64
 
 // Rules of takeover.
 const (
@@ -54,6 +54,35 @@ const (
 	SumEqual
 	// SumBefore believes an accept about the state that it replaces only if the proposer's replica had the same sum.
 	SumBefore
+
+	// Rules of base files.
+
+	// BaseSync makes a file durable before a list names it.
+	BaseSync
+	// BaseListFirst removes a file only once a list without it is durable.
+	BaseListFirst
+	// BaseMarker leaves a marker in the table when a key of a base file is purged.
+	BaseMarker
+	// BaseAfterPurges attaches files only once the partition's earlier purges are in the table.
+	BaseAfterPurges
+	// BaseCache invalidates what is cached of a partition when files are attached or detached.
+	BaseCache
+	// BaseCurrent repeats a read if the partition's files have changed while it read the table.
+	BaseCurrent
+	// BaseKeepNewer dissolves a record only if the table has no row for its key.
+	BaseKeepNewer
+	// BaseAttached dissolves a file only while it is attached.
+	BaseAttached
+	// BaseGate stops a partition's writes while files are attached.
+	BaseGate
+	// BaseHigherBallot replaces the records that were written during a pull if a file holds a newer state.
+	BaseHigherBallot
+	// BaseSums counts a key that is both in a file and above it only once in its leaf's sum.
+	BaseSums
+	// BasePromise raises the fence and the promises to the highest ballot of attached files.
+	BasePromise
+	// BaseLookup makes Learn look keys up once files are attached.
+	BaseLookup
 )
 
 // Has reports whether rule is in force, given the rules that are turned off.

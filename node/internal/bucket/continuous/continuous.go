@@ -217,7 +217,7 @@ func (l *Log) duties() (duties []ring.Partition) {
 		members := l.o.Configuration(p).Members
 		place := slices.Index(members, l.o.Self)
 		if place < 0 || !l.o.Voting() {
-			l.o.Journal.forget(p)
+			l.o.Journal.Interrupt(p)
 			delete(l.lost, p)
 			continue
 		}

@@ -73,8 +73,8 @@ func (j *Journal) stop(part *partJournal) {
 	part.id, part.whole, part.offset = 0, false, 0
 }
 
-// forget stops the recording of a partition that has moved away.
-func (j *Journal) forget(p ring.Partition) {
+// Interrupt stops the recording of a partition that has moved away, or that receives records unseen by Record.
+func (j *Journal) Interrupt(p ring.Partition) {
 	part := &j.parts[p]
 	part.mu.Lock()
 	defer part.mu.Unlock()

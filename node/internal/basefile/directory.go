@@ -1,0 +1,222 @@
+// Package basefile keeps the records of a partition that has moved to this node in immutable sorted files, in Badger's
+// table format. The store reads them below its table. See DESIGN.md.
+package basefile
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"kai/node/internal/mutant"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// Policy says when a store uses base files.
+type Policy struct {
+	// Allowed reports whether base files may be written; nil: no. The first one makes the directory unreadable for
+	// release d30f2ac, and Allowed is not asked again. It must not block.
+	Allowed func() bool
+	// MinBytes is the smallest partition that is worth a file; default 32 KiB.
+	MinBytes int
+	// FileBytes bounds the keys and records of one file; default 1 to 8 MiB, by the table's memory.
+	FileBytes int
+	// Off turns safety rules off, for tests.
+	Off mutant.Rule
+}
+
+// Options of a Directory. All are required.
+type Options struct {
+	// FileBytes bounds the keys and records of one file. Writers hold a few times as much in memory together.
+	FileBytes int
+	// RecordBytes is the length from which a record is too large for a base file.
+	RecordBytes int
+	// Admit returns an error if a file of so many bytes must not be written.
+	Admit func(bytes int64) error
+	// Busy is wrapped by errors that a shortage of descriptors causes. Closed is returned after Close.
+	Busy, Closed error
+	Logger       *slog.Logger
+}
+
+// Directory holds the current Set of each partition. Its owner keeps their lists durable. It is safe for concurrent use.
+type Directory struct {
+	disk Disk
+	o    Options
+
+	buffered atomic.Int64 // by all writers
+	written  atomic.Int64
+	building sync.Mutex // held while a file is encoded, which takes several times its size
+
+	mu     sync.RWMutex
+	sets   map[ring.Partition]*Set
+	closed bool
+}
+
+// New returns an empty Directory.
+func New(disk Disk, o Options) *Directory {
+	return &Directory{disk: disk, o: o, sets: map[ring.Partition]*Set{}}
+}
+
+// Open opens the files in the given results of Set.List, and removes all others. It precedes any other use of d.
+func (d *Directory) Open(lists map[ring.Partition][]byte) error {
+	var opening errgroup.Group
+	opening.SetLimit(8)
+	for p, list := range lists {
+		opening.Go(func() error { return d.openList(p, list) })
+	}
+	if err := opening.Wait(); err != nil {
+		return err
+	}
+	listed := map[string]bool{}
+	for _, f := range d.Files() {
+		listed[f.name] = true
+	}
+	names, err := d.disk.List()
+	for _, name := range names {
+		if strings.HasSuffix(name, suffix) && !listed[name] {
+			d.remove(name)
+		}
+	}
+	return err
+}
+
+func (d *Directory) openList(p ring.Partition, list []byte) (err error) {
+	files, ok := parseList(list)
+	if !ok {
+		return fmt.Errorf("%w: the list of partition %d's base files is damaged", record.ErrCorrupt, p)
+	}
+	for i, f := range files {
+		f.dir, f.name = d, fileName(p, f.id)
+		if err = f.open(); err != nil {
+			files = files[:i] // Close unmaps them
+			break
+		}
+	}
+	set := newSet(files)
+	d.Install(p, set)
+	set.Release()
+	return err
+}
+
+// create writes and opens a new file.
+func (d *Directory) create(p ring.Partition, f *File, data []byte) error {
+	if err := d.o.Admit(f.size); err != nil {
+		return err
+	}
+	f.dir, f.name = d, fileName(p, f.id)
+	err := d.disk.Write(f.name, data)
+	if err == nil {
+		d.written.Add(f.size)
+		err = f.open()
+	}
+	if err != nil {
+		_ = d.disk.Remove(f.name) // or the next start does
+		return fmt.Errorf("cannot write base file %s: %w", f.name, err)
+	}
+	return nil
+}
+
+func (d *Directory) remove(name string) {
+	if err := d.disk.Remove(name); err != nil {
+		d.o.Logger.Warn("store_base_not_removed: check the disk; the next start tries again", "error", err)
+	}
+}
+
+// Acquire returns the current Set of p.
+func (d *Directory) Acquire(p ring.Partition) (*Set, error) {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	if d.closed {
+		return nil, d.o.Closed
+	}
+	s := d.sets[p]
+	if s != nil {
+		s.refs.Add(1)
+	}
+	return s, nil
+}
+
+// IsCurrent reports whether s is the current Set of p.
+func (d *Directory) IsCurrent(p ring.Partition, s *Set) bool {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	return d.sets[p] == s
+}
+
+// Holds reports whether the current Set of p has the file with that ID. After Close, it may have any.
+func (d *Directory) Holds(p ring.Partition, id uint64) bool {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	return d.closed || d.sets[p].Has(id)
+}
+
+// Keep leaves the files of s on the disk after its release, because a durable list may name them.
+func (s *Set) Keep() {
+	for _, f := range s.Files() {
+		f.kept.Store(true)
+	}
+}
+
+// Install makes s, whose list is durable, the current Set of p. The files that it lacks are removed after their last
+// reader. The caller still releases s.
+func (d *Directory) Install(p ring.Partition, s *Set) {
+	s.Keep()
+	d.mu.Lock()
+	old := d.sets[p]
+	if d.closed {
+		old = nil
+	} else if delete(d.sets, p); s != nil {
+		s.refs.Add(1)
+		d.sets[p] = s
+	}
+	d.mu.Unlock()
+	for _, f := range old.Files() {
+		f.kept.Store(s.Has(f.id))
+	}
+	old.Release()
+}
+
+// Partitions returns those that have files, in ascending order.
+func (d *Directory) Partitions() []ring.Partition {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	return slices.Sorted(maps.Keys(d.sets))
+}
+
+// Files returns all current files. They are not held, so only ID, Index and Garbage may be called.
+func (d *Directory) Files() (files []*File) {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	for _, s := range d.sets {
+		for _, run := range s.runs {
+			files = append(files, run...)
+		}
+	}
+	return files
+}
+
+// Usage returns the bytes of the current files, how many of them are known to be superseded, and the bytes written.
+func (d *Directory) Usage() (bytes, garbage, written int64) {
+	for _, f := range d.Files() {
+		bytes, garbage = bytes+f.size, garbage+int64(f.Garbage()*float64(f.size))
+	}
+	return bytes, garbage, d.written.Load()
+}
+
+// Close unmaps the files once their readers have finished.
+func (d *Directory) Close() error {
+	d.mu.Lock()
+	sets := d.sets
+	d.sets, d.closed = nil, true
+	d.mu.Unlock()
+	for _, s := range sets {
+		s.Release()
+	}
+	return nil
+}

@@ -1,0 +1,124 @@
+package basefile
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+// Disk is a flat directory of files that are written once.
+type Disk interface {
+	// Write creates a file. Its content and name are durable on return.
+	Write(name string, data []byte) error
+	// ReadAt fills b.
+	ReadAt(name string, b []byte, off int64) error
+	// Map returns the bytes of a file from off to size. They may fault, and are valid until unmap is called.
+	Map(name string, off, size int64) (data []byte, unmap func(), err error)
+	// Remove deletes a file. After a crash it may be back.
+	Remove(name string) error
+	// List names all files.
+	List() ([]string, error)
+}
+
+// Path is a Disk in the file system. The directory is created with the first file. No file stays open, so the number
+// of files is not bounded by the limit on descriptors.
+type Path string
+
+func (d Path) of(name string) string { return filepath.Join(string(d), name) }
+
+// Write implements Disk.
+func (d Path) Write(name string, data []byte) error {
+	if _, err := os.Stat(string(d)); err != nil {
+		if err := os.Mkdir(string(d), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+	f, err := os.OpenFile(d.of(name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(data); err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	// The parent is synced each time, because another writer may have created the directory a moment ago.
+	return errors.Join(syncDir(string(d)), syncDir(filepath.Dir(string(d))))
+}
+
+func syncDir(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// open avoids package os, whose attempt to register the file with the poller costs more than a cached read.
+func (d Path) open(name string) (int, error) {
+	for {
+		fd, err := unix.Open(d.of(name), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		if !errors.Is(err, unix.EINTR) {
+			return fd, os.NewSyscallError("open", err)
+		}
+	}
+}
+
+// ReadAt implements Disk.
+func (d Path) ReadAt(name string, b []byte, off int64) error {
+	fd, err := d.open(name)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = unix.Close(fd) }()
+	for len(b) > 0 {
+		n, err := unix.Pread(fd, b, off)
+		switch {
+		case errors.Is(err, unix.EINTR):
+		case err != nil:
+			return os.NewSyscallError("pread", err)
+		case n == 0:
+			return io.ErrUnexpectedEOF
+		default:
+			b, off = b[n:], off+int64(n)
+		}
+	}
+	return nil
+}
+
+// Map implements Disk.
+func (d Path) Map(name string, off, size int64) ([]byte, func(), error) {
+	fd, err := d.open(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { _ = unix.Close(fd) }()
+	start := off &^ int64(os.Getpagesize()-1)
+	pages, err := unix.Mmap(fd, start, int(size-start), unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return nil, nil, os.NewSyscallError("mmap", err)
+	}
+	_ = unix.Madvise(pages, unix.MADV_RANDOM) // a fault must not read the data blocks around the index
+	_ = unix.Madvise(pages, unix.MADV_WILLNEED)
+	return pages[off-start:], func() { _ = unix.Munmap(pages) }, nil
+}
+
+// Remove implements Disk.
+func (d Path) Remove(name string) error { return os.Remove(d.of(name)) }
+
+// List implements Disk.
+func (d Path) List() (names []string, err error) {
+	entries, err := os.ReadDir(string(d))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names, err
+}

@@ -1,0 +1,379 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kai/node/internal/basefile"
+	"kai/node/internal/mutant"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// checkBaseRule runs a scenario, which must pass, and must fail without each rule.
+func checkBaseRule(t *testing.T, scenario func(t *testing.T, off mutant.Rule) error, rules ...mutant.Rule) {
+	synctest.Test(t, func(t *testing.T) {
+		if err := scenario(t, 0); err != nil {
+			t.Error(err)
+		}
+	})
+	for _, rule := range rules {
+		if !mutant.Enabled {
+			return
+		}
+		synctest.Test(t, func(t *testing.T) {
+			err := scenario(t, rule)
+			if t.Logf("without rule %#x: %v", rule, err); err == nil {
+				t.Errorf("the mutant without rule %#x survived", rule)
+			}
+		})
+	}
+}
+
+const basePartition = ring.Partition(3)
+
+func withBases(o Options, off mutant.Rule) Options {
+	o = small(o)
+	o.CacheBytes = 256 << 10
+	o.Bases = basefile.Policy{Allowed: func() bool { return true }, MinBytes: 1, FileBytes: 1 << 10, Off: off}
+	return o
+}
+
+// write puts n under key in basePartition, or purges the key if n is zero.
+func write(s *Store, key string, n uint64) error {
+	for ; ; time.Sleep(time.Millisecond) {
+		done, hash := make(outcome, 1), ring.Hash([]byte(key))
+		if n == 0 {
+			s.Purge(basePartition, hash, []byte(key), done)
+		} else {
+			s.Put(basePartition, hash, []byte(key), counted([]byte(key), n, 20), done)
+		}
+		select {
+		case err := <-done:
+			if !errors.Is(err, ErrBusy) {
+				return err
+			}
+		case <-s.abort:
+			return ErrClosed
+		}
+	}
+}
+
+func attach(s *Store, records map[string]uint64) error {
+	w := s.Receive(context.Background(), basePartition, 1)
+	if w == nil {
+		return errors.New("the store receives no files")
+	}
+	defer w.Close()
+	for key, n := range records {
+		if err := w.Add([]byte(key), counted([]byte(key), n, 20)); err != nil {
+			return err
+		}
+	}
+	files, err := w.Finish()
+	for err == nil {
+		if err = s.Attach(basePartition, files); !errors.Is(err, ErrBusy) {
+			break
+		}
+		time.Sleep(time.Millisecond)
+		err = nil
+	}
+	return err
+}
+
+func read(s *Store, key string) (uint64, error) {
+	enc, found, err := s.Get(nil, basePartition, ring.Hash([]byte(key)), []byte(key))
+	if !found {
+		return 0, err
+	}
+	return uint64(record.PeekBallot(enc).Stamp), err
+}
+
+func listed(s *Store) (map[string]uint64, error) {
+	all, last := map[string]uint64{}, ""
+	return all, s.Scan(basePartition, nil, func(key, enc []byte) error {
+		if string(key) <= last {
+			return fmt.Errorf("%s follows %s", key, last)
+		}
+		all[string(key)], last = uint64(record.PeekBallot(enc).Stamp), string(key)
+		return nil
+	})
+}
+
+const baseKeys = 40
+
+// holds checks that gets and a scan both find exactly want.
+func holds(s *Store, want map[string]uint64) error {
+	for i := range baseKeys {
+		if n, err := read(s, numberedKey(i)); err != nil || n != want[numberedKey(i)] {
+			return fmt.Errorf("%s holds %d, want %d: %v", numberedKey(i), n, want[numberedKey(i)], err)
+		}
+	}
+	if got, err := listed(s); err != nil || !maps.Equal(got, want) {
+		return fmt.Errorf("a scan finds %v, want %v: %v", got, want, err)
+	}
+	return nil
+}
+
+func allKeys(n uint64) map[string]uint64 {
+	all := map[string]uint64{}
+	for i := range baseKeys {
+		all[numberedKey(i)] = n
+	}
+	return all
+}
+
+// baseSimulation receives, overwrites, purges and drops one partition, and loses power at random times.
+type baseSimulation struct {
+	rng    *rand.Rand
+	disk   *MemDisk
+	table  *MemTable
+	outage *time.Timer
+	// model is what was acknowledged. pending is what the operation in progress makes of it. An interrupted drop may
+	// leave any part of model.
+	model, pending map[string]uint64
+	dropping       bool
+	n              uint64
+	dissolved      int64
+}
+
+func TestBaseFilesThroughCrashes(t *testing.T) {
+	checkBaseRule(t, func(_ *testing.T, off mutant.Rule) error {
+		var dissolved int64
+		for seed := range uint64(5) {
+			sim := &baseSimulation{rng: rand.New(rand.NewPCG(seed, 0)), table: NewMemTable(), model: map[string]uint64{}}
+			sim.disk = NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration { return 20 * time.Millisecond }})
+			sim.table.SetLatency(30 * time.Millisecond)
+			for life := range 25 {
+				if err := sim.live(off); err != nil {
+					return fmt.Errorf("seed %d, life %d: %w", seed, life, err)
+				}
+			}
+			dissolved += sim.dissolved
+		}
+		if dissolved == 0 {
+			return errors.New("no file was dissolved")
+		}
+		return nil
+	}, mutant.BaseSync, mutant.BaseListFirst, mutant.BaseMarker, mutant.BaseAfterPurges, mutant.BaseCache)
+}
+
+// live opens the store, checks what it has recovered, and works until the power fails.
+func (sim *baseSimulation) live(off mutant.Rule) error {
+	s, err := Open(withBases(Options{Disk: sim.disk, Table: sim.table}, off))
+	if err != nil {
+		return err
+	}
+	ran := make(chan error, 1)
+	go func() { ran <- s.Run(context.Background()) }()
+	defer func() {
+		s.Abort()
+		<-ran
+		sim.dissolved += s.Stats().BaseDissolved
+		_ = s.Close()
+	}()
+	if err := sim.recovered(s); err != nil {
+		return err
+	}
+	power, crashed := rand.New(rand.NewPCG(sim.rng.Uint64(), 0)), make(chan struct{})
+	sim.outage = time.AfterFunc(time.Duration(sim.rng.Int64N(int64(4*time.Second))), func() {
+		s.Abort()
+		sim.disk, sim.table = sim.disk.Crash(power), sim.table.Crash(power)
+		close(crashed)
+	})
+	defer sim.outage.Stop()
+	for {
+		if err = sim.step(s); err == nil {
+			sim.model, sim.dropping = sim.pending, false
+			err = holds(s, sim.model)
+		}
+		if s.aborted() {
+			<-crashed
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+func (sim *baseSimulation) recovered(s *Store) error {
+	got, err := listed(s)
+	if err != nil {
+		return err
+	}
+	for key, n := range got {
+		// A drop may uncover nothing that was purged or overwritten.
+		if sim.dropping && n != sim.model[key] {
+			return fmt.Errorf("%s holds %d after an interrupted drop, but held %d", key, n, sim.model[key])
+		}
+	}
+	if sim.dropping || sim.pending != nil && maps.Equal(got, sim.pending) {
+		sim.model = got
+	}
+	names, _ := sim.disk.List()
+	if n := strings.Count(strings.Join(names, " "), ".base"); n != len(s.bases.Files()) {
+		return fmt.Errorf("%d base files are on the disk, but %d are attached", n, len(s.bases.Files()))
+	}
+	return holds(s, sim.model)
+}
+
+func (sim *baseSimulation) step(s *Store) error {
+	sim.n++
+	sim.pending, sim.dropping = maps.Clone(sim.model), false
+	key := numberedKey(sim.rng.IntN(baseKeys))
+	switch n := sim.rng.IntN(200); {
+	case n < 40 && s.bases.IsCurrent(basePartition, nil):
+		records := allKeys(sim.n)
+		delete(records, key)
+		sim.pending = maps.Clone(records)
+		maps.Copy(sim.pending, sim.model)
+		return attach(s, records)
+	case n < 2:
+		sim.pending, sim.dropping = map[string]uint64{}, true
+		if sim.rng.IntN(2) == 0 && sim.outage.Stop() {
+			sim.outage.Reset(time.Duration(sim.rng.Int64N(int64(60 * time.Millisecond))))
+		}
+		return drop(s)
+	case n < 8:
+		s.flush()
+		time.Sleep(300 * time.Millisecond)
+		return nil
+	case n < 80:
+		delete(sim.pending, key)
+		return write(s, key, 0)
+	}
+	sim.pending[key] = sim.n
+	return write(s, key, sim.n)
+}
+
+// drop clears basePartition as a replica does.
+func drop(s *Store) error {
+	_, err := s.Detach(basePartition)
+	for ; errors.Is(err, ErrBusy); _, err = s.Detach(basePartition) {
+		time.Sleep(time.Millisecond)
+	}
+	if err != nil {
+		return err
+	}
+	left, err := listed(s)
+	for key := range left {
+		if err == nil {
+			err = write(s, key, 0)
+		}
+	}
+	return err
+}
+
+// hookedTable calls a function before or after calls of its table, once.
+type hookedTable struct {
+	*MemTable
+	beforeRead, afterScan chan func()
+}
+
+func newHookedTable() *hookedTable {
+	return &hookedTable{NewMemTable(), make(chan func(), 1), make(chan func(), 1)}
+}
+
+func runHook(hooks chan func()) {
+	select {
+	case hook := <-hooks:
+		hook()
+	default:
+	}
+}
+
+func (t *hookedTable) Get(dst, key []byte) ([]byte, bool, error) {
+	runHook(t.beforeRead)
+	return t.MemTable.Get(dst, key)
+}
+
+func (t *hookedTable) Scan(from, to []byte, fn func(key, value []byte) error) error {
+	runHook(t.beforeRead)
+	defer runHook(t.afterScan)
+	return t.MemTable.Scan(from, to, fn)
+}
+
+// settle waits until the overlay is in the table and the dissolver has finished.
+func settle(s *Store) {
+	s.flush()
+	time.Sleep(5 * time.Second)
+}
+
+// oneFile starts a store whose partition lies in one base file.
+func oneFile(t *testing.T, off mutant.Rule) (*Store, *hookedTable, func()) {
+	table := newHookedTable()
+	opts := withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table}, off)
+	opts.Bases.FileBytes, opts.CacheBytes = 1<<20, 0
+	s, stop := running(t, opts)
+	if err := attach(s, allKeys(1)); err != nil {
+		t.Fatal(err)
+	}
+	return s, table, stop
+}
+
+// dissolveOnly dissolves the only file of basePartition.
+func dissolveOnly(s *Store) error {
+	files, _ := s.bases.Acquire(basePartition)
+	defer files.Release()
+	return dissolver{s: s}.dissolve(basePartition, files, files.Files()[0])
+}
+
+// TestSlowReadOfDissolvedFile stalls a read while the file that it holds is dissolved, and a key's marker removed.
+func TestSlowReadOfDissolvedFile(t *testing.T) {
+	key := numberedKey(0)
+	for name, get := range map[string]func(*Store) (uint64, error){
+		"get":  func(s *Store) (uint64, error) { return read(s, key) },
+		"scan": func(s *Store) (uint64, error) { all, err := listed(s); return all[key], err },
+	} {
+		t.Run(name, func(t *testing.T) {
+			checkBaseRule(t, func(t *testing.T, off mutant.Rule) (err error) {
+				s, table, stop := oneFile(t, off)
+				defer stop()
+				err = write(s, key, 0)
+				settle(s)
+				table.beforeRead <- func() { err = errors.Join(err, dissolveOnly(s)); settle(s) }
+				if n, err2 := get(s); n != 0 || err2 != nil {
+					return fmt.Errorf("a purged key holds %d: %v", n, err2)
+				}
+				return err
+			}, mutant.BaseCurrent)
+		})
+	}
+}
+
+func TestWritesDuringDissolve(t *testing.T) {
+	checkBaseRule(t, func(t *testing.T, off mutant.Rule) (err error) {
+		s, table, stop := oneFile(t, off)
+		defer stop()
+		want := allKeys(1)
+		table.afterScan <- func() {
+			want[numberedKey(0)] = 2
+			delete(want, numberedKey(1))
+			err = errors.Join(write(s, numberedKey(0), 2), write(s, numberedKey(1), 0))
+			settle(s)
+		}
+		dissolved := dissolveOnly(s)
+		return errors.Join(dissolved, err, holds(s, want))
+	}, mutant.BaseKeepNewer)
+}
+
+func TestDropDuringDissolve(t *testing.T) {
+	checkBaseRule(t, func(t *testing.T, off mutant.Rule) (err error) {
+		s, table, stop := oneFile(t, off)
+		defer stop()
+		if err := write(s, numberedKey(0), 2); err != nil { // the scan's view is fixed at the table's first row
+			t.Fatal(err)
+		}
+		settle(s)
+		table.afterScan <- func() { err = drop(s) }
+		dissolved := dissolveOnly(s)
+		return errors.Join(dissolved, err, holds(s, map[string]uint64{}))
+	}, mutant.BaseAttached)
+}

@@ -1,0 +1,153 @@
+package store
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kai/node/record"
+)
+
+func baseFiles(t *testing.T, dir string) []string {
+	names, err := filepath.Glob(filepath.Join(dir, "base", "*.base"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return names
+}
+
+func TestBaseFilesOnDisk(t *testing.T) {
+	opts := withBases(Options{Dir: t.TempDir()}, 0)
+	s, stop := running(t, opts)
+	want := allKeys(1)
+	if err := errors.Join(attach(s, want), write(s, numberedKey(0), 0), write(s, numberedKey(1), 2)); err != nil {
+		t.Fatal(err)
+	}
+	delete(want, numberedKey(0))
+	want[numberedKey(1)] = 2
+	stop()
+
+	opts.Bases.Allowed = nil // the directory has the format now
+	s, _ = running(t, opts)
+	if err := holds(s, want); err != nil {
+		t.Fatal(err)
+	}
+	if text, _ := readRow(s.table, stateKey); !strings.Contains(string(text), `"known":3`) || s.blobs.on.Load() {
+		t.Errorf("the state is %s; want format 3 without blob files", text)
+	}
+	if b, err := s.Build(); b != nil || err != nil {
+		t.Errorf("a bulk load would lie above base files: %v", err)
+	}
+	before := s.Stats().Purges
+	if err := errors.Join(drop(s), holds(s, map[string]uint64{})); err != nil {
+		t.Fatal(err)
+	}
+	if purges := s.Stats().Purges - before; purges != 1 || len(baseFiles(t, opts.Dir)) > 0 {
+		t.Errorf("the drop purged %d keys, want 1, and left %v", purges, baseFiles(t, opts.Dir))
+	}
+}
+
+func TestBaseFilesNeedPermission(t *testing.T) {
+	opts := withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable()}, 0)
+	allowed := false
+	opts.Bases.Allowed, opts.Bases.MinBytes = func() bool { return allowed }, 100
+	s, _ := running(t, opts)
+	if s.Receive(t.Context(), basePartition, 100) != nil {
+		t.Error("files are received before they are allowed")
+	}
+	if allowed = true; s.Receive(t.Context(), basePartition, 99) != nil {
+		t.Error("files are received for a small partition")
+	}
+	if st, err := readState(s.table); err != nil || st.bases {
+		t.Errorf("the format has changed without a file: %v", err)
+	}
+}
+
+func TestDamagedBaseFileCondemnsTheStore(t *testing.T) {
+	for name, damage := range map[string]func(name string) error{
+		"removed": os.Remove,
+		"flipped": func(name string) error {
+			f, err := os.OpenFile(name, os.O_WRONLY, 0)
+			if err == nil {
+				_, err = f.WriteAt([]byte("damage"), 10)
+			}
+			return errors.Join(err, f.Close())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			opts := withBases(Options{Dir: t.TempDir()}, 0)
+			opts.VerifyEvery = 20 * time.Millisecond
+			s, stop := running(t, opts)
+			if err := attach(s, allKeys(1)); err != nil {
+				t.Fatal(err)
+			}
+			if err := damage(baseFiles(t, opts.Dir)[0]); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := listed(s); !errors.Is(err, record.ErrCorrupt) {
+				t.Errorf("a scan returns %v", err)
+			}
+			<-s.Failed()
+			stop()
+			if _, err := Open(opts); !errors.Is(err, ErrTableDamaged) || !strings.Contains(err.Error(), "base file") {
+				t.Errorf("the next start returns %v", err)
+			}
+		})
+	}
+}
+
+func TestBaseFilesLeaveTheReserve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := NewMemDisk(MemDiskOptions{Capacity: 400 << 10})
+		opts := withBases(Options{Disk: disk, Table: NewMemTable()}, 0)
+		opts.ReserveBytes = 256 << 10
+		s, _ := running(t, opts)
+		synctest.Wait()
+		before, _ := s.Room()
+		records := map[string]uint64{}
+		for i := range 2000 {
+			records[numberedKey(i)] = 1
+		}
+		if err := attach(s, records); !errors.Is(err, ErrFull) {
+			t.Fatalf("attaching more than fits returns %v", err)
+		}
+		if after, _ := s.Room(); after != before || s.Stats().BaseWritten > before {
+			t.Errorf("room went from %d to %d, and %d bytes were written", before, after, s.Stats().BaseWritten)
+		}
+	})
+}
+
+func TestSupersededBaseFileIsReclaimed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, table, _ := oneFile(t, 0)
+		want := allKeys(1)
+		change := func(from, to int) {
+			for i := from; i < to; i++ {
+				n := uint64(2 * (i % 2))
+				if want[numberedKey(i)] = n; n == 0 {
+					delete(want, numberedKey(i))
+				}
+				if err := write(s, numberedKey(i), n); err != nil {
+					t.Fatal(err)
+				}
+			}
+			settle(s)
+		}
+		change(0, baseKeys/2)
+		if st := s.Stats(); st.BaseDissolved > 0 || st.BaseGarbage < st.BaseBytes*2/5 {
+			t.Fatalf("with half of %d bytes superseded: %d are garbage, %d dissolved",
+				st.BaseBytes, st.BaseGarbage, st.BaseDissolved)
+		}
+		change(baseKeys/2, baseKeys-2)
+		rows := 0
+		from, to := tableRange(basePartition, nil)
+		err := table.Scan(from, to, func(_, _ []byte) error { rows++; return nil })
+		if err = errors.Join(err, holds(s, want)); err != nil || s.Stats().BaseBytes > 0 || rows != len(want) {
+			t.Errorf("%d bytes of files and %d rows are left for %d keys: %v", s.Stats().BaseBytes, rows, len(want), err)
+		}
+	})
+}

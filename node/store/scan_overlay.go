@@ -1,0 +1,103 @@
+package store
+
+import (
+	"bytes"
+	"slices"
+
+	"kai/node/ring"
+)
+
+// overlayOf returns the newest entries of p's records behind after in the overlay, in the order of keys,
+// purges among them. They alias chunks, and are good until release.
+func (s *Store) overlayOf(p ring.Partition, after []byte) (rows []Row, release func()) {
+	s.liveMu.Lock()
+	chunks := slices.Clone(s.live)
+	for _, c := range chunks {
+		c.hold()
+	}
+	s.liveMu.Unlock()
+	take := func(e entry, _ ref) {
+		if e.kind.ofRecord() && e.p == p && bytes.Compare(e.key, after) > 0 {
+			rows = append(rows, Row{Key: e.key, Value: e.value, Delete: e.kind == kindPurge})
+		}
+	}
+	for i, c := range chunks {
+		lag := 0
+		if i == len(chunks)-1 { // which grows
+			lag = directoryLag
+		}
+		d := c.directory(lag)
+		for _, off := range d.of(p) {
+			e, _ := entryAt(c.buf[uint32(off):])
+			take(e, 0)
+		}
+		c.each(d.upto, take)
+	}
+	return inOrder(rows), func() {
+		for _, c := range chunks {
+			c.release()
+		}
+	}
+}
+
+// inOrder returns the newest of each key's rows, in the order of keys; rows come in the order of the log.
+func inOrder(rows []Row) []Row {
+	// Sorting moves these, which are smaller than rows.
+	type place struct {
+		key []byte
+		at  int
+	}
+	places := make([]place, len(rows))
+	for i, r := range rows {
+		places[i] = place{r.Key, i}
+	}
+	slices.SortFunc(places, func(a, b place) int {
+		if c := bytes.Compare(a.key, b.key); c != 0 {
+			return c
+		}
+		return b.at - a.at // the newest comes first, and stays
+	})
+	sorted := make([]Row, 0, len(rows)+1) // collect adds one
+	for i, p := range places {
+		if i == 0 || !bytes.Equal(p.key, places[i-1].key) {
+			sorted = append(sorted, rows[p.at])
+		}
+	}
+	return sorted
+}
+
+// directory is the records and purges of a chunk by partition. Scans make it when first needed; who never scans never pays.
+type directory struct {
+	upto   int      // entries from this offset on are not in it
+	places []uint64 // partition in the high half, offset in the low, sorted
+}
+
+// directoryLag is how many bytes of entries the directory of a chunk that grows may lack: each scan looks at those.
+const directoryLag = 32 << 10
+
+// of is the places of p, in the order of the log.
+func (d *directory) of(p ring.Partition) []uint64 {
+	from, _ := slices.BinarySearch(d.places, uint64(p)<<32)
+	to, _ := slices.BinarySearch(d.places, (uint64(p)+1)<<32)
+	return d.places[from:to]
+}
+
+// directory lacks at most lag bytes of entries.
+func (c *chunk) directory(lag int) *directory {
+	d, end := c.dir.Load(), int(c.published.Load())
+	if d == nil {
+		d = &directory{}
+	}
+	if end-d.upto <= lag {
+		return d
+	}
+	next := &directory{upto: end, places: slices.Clone(d.places)}
+	c.each(d.upto, func(e entry, r ref) {
+		if r.offset() < end && e.kind.ofRecord() {
+			next.places = append(next.places, uint64(e.p)<<32|uint64(r.offset()))
+		}
+	})
+	slices.Sort(next.places)
+	c.dir.Store(next)
+	return next
+}
