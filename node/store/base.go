@@ -36,11 +36,14 @@ type bases struct {
 	littered map[ring.Partition]bool
 }
 
-// basePrefix and a partition's number name the value that lists its files.
-const basePrefix = "store/base/"
+const (
+	baseDir = "base"
+	// basePrefix and a partition's number name the value that lists its files.
+	basePrefix = "store/base/"
+)
 
 func (s *Store) newBases() *bases {
-	var disk basefile.Disk = basefile.Path(filepath.Join(s.opts.Dir, "base"))
+	var disk basefile.Disk = basefile.Path(filepath.Join(s.opts.Dir, baseDir))
 	if s.opts.Disk != nil {
 		disk = givenDisk{s.opts.Disk, s.opts.Bases.Off}
 	}

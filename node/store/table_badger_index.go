@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
+	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -22,7 +24,7 @@ import (
 // maxResidentFiles keeps these mappings, blockLoader's and Badger's below Linux's default limit of 65,530.
 const maxResidentFiles = 12_000
 
-// indexKeeper keeps the indexes and filters of Badger's table files in memory. Badger reads them from its mappings of
+// indexKeeper keeps the indexes and filters of table and base files in memory. Badger reads them from its mappings of
 // the files, so they share their pages with the keeper's mappings. It is for one goroutine.
 type indexKeeper struct {
 	store *Store
@@ -69,6 +71,7 @@ func (s *Store) indexLoop(stop <-chan struct{}) {
 // pass follows the changes of the table, and touches the indexes that are not locked.
 func (k *indexKeeper) pass(stop <-chan struct{}) {
 	k.list()
+	k.listBases()
 	kept, keptBytes, all := k.choose()
 	for _, f := range k.files[kept:] {
 		f.unmap()
@@ -130,10 +133,12 @@ func (k *indexKeeper) list() {
 		return
 	}
 	old := make(map[string]*indexFile, len(k.files))
-	for _, f := range k.files {
-		old[f.name] = f
-	}
-	k.manifest, k.files = info, nil
+	k.manifest, k.files = info, slices.DeleteFunc(k.files, func(f *indexFile) bool {
+		if f.level != baseLevel {
+			old[f.name] = f
+		}
+		return f.level != baseLevel
+	})
 	for id, t := range manifest.Tables {
 		name := table.NewFilename(id, db.dir)
 		f := old[name]
@@ -151,6 +156,27 @@ func (k *indexKeeper) list() {
 	slices.SortFunc(k.files, func(a, b *indexFile) int {
 		return cmp.Or(cmp.Compare(a.level, b.level), cmp.Compare(a.name, b.name))
 	})
+}
+
+// baseLevel sorts base files after the table's.
+const baseLevel = math.MaxUint8
+
+// listBases updates the base files at the end of files. Dropped ones must be unmapped, or their space stays in use.
+func (k *indexKeeper) listBases() {
+	current := map[string]*indexFile{}
+	for _, f := range k.store.bases.Files() {
+		name, start, size := f.Index()
+		name = filepath.Join(k.store.opts.Dir, baseDir, name)
+		current[name] = &indexFile{name: name, level: baseLevel, start: start &^ int64(os.Getpagesize()-1), size: size}
+	}
+	k.files = slices.DeleteFunc(k.files, func(f *indexFile) bool {
+		gone := f.level == baseLevel && current[f.name] == nil
+		if delete(current, f.name); gone {
+			f.unmap()
+		}
+		return gone
+	})
+	k.files = slices.AppendSeq(k.files, maps.Values(current))
 }
 
 func (k *indexKeeper) close() {

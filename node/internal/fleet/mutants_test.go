@@ -13,6 +13,7 @@ import (
 	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/resume"
+	"kai/node/internal/mutant"
 	"kai/node/membership"
 	"kai/node/placement"
 	"kai/node/replica"
@@ -31,6 +32,9 @@ func withoutKeyspace(rules keyspace.Rule) func(any) {
 	return tune(func(o *keyspace.Options) { o.Without = rules })
 }
 
+// movesFiles selects the plans that begin with a rollout in a cluster that uses base files.
+func movesFiles(p Plan) bool { return !p.Mixed && strings.HasSuffix(p.Episodes[0].Name, " first") }
+
 // beginsWith selects the plans that begin with an episode.
 func beginsWith(episode string) func(Plan) bool {
 	return func(p Plan) bool { return p.Episodes[0].Name == episode }
@@ -39,7 +43,8 @@ func beginsWith(episode string) func(Plan) bool {
 // hibernates selects the plans that begin with a hibernation that is certain to succeed.
 func hibernates(p Plan) bool { return p.Hibernate && p.Episodes[0] == Episode{Name: "scale to zero"} }
 
-// Each mutant brings back a fault that a release has had. symptom is part of the violation that it must cause in
+// Each mutant brings back a fault that a release has had, or turns off a rule of base files.
+// symptom is part of the violation that it must cause in
 // a plan that suits it.
 var mutants = []struct {
 	name    string
@@ -73,6 +78,8 @@ var mutants = []struct {
 		func(p Plan) bool { return !p.Mixed && p.Episodes[0] == Episode{Name: "interrupted flush"} }, 2359},
 	{"a recovery ignores the bucket's era", withoutKeyspace(keyspace.RuleBucketEra),
 		"not linearizable", beginsWith("disaster"), 48},
+	{"a key in a base file is summed twice", tune(func(o *replica.Options) { o.Off = mutant.BaseSums }),
+		"do not match", movesFiles, 1},
 }
 
 // TestFleetFindsFaults searches the ordinary random plans for each mutant's fault, from SEED on. To save time it passes

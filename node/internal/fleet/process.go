@@ -19,7 +19,10 @@ import (
 	"kai/node/internal/ops/admin"
 	"kai/node/internal/ops/api"
 	"kai/node/membership"
+	"kai/node/message"
 	"kai/node/quorum"
+	"kai/node/record"
+	"kai/node/replica"
 	"kai/node/ring"
 	"kai/node/store"
 )
@@ -173,10 +176,34 @@ func (p *process) storedRecords() (records int) {
 	return records
 }
 
+// wrongSums returns a partition in which a leaf's known sum is not that of its records, perhaps for a write under way.
+func (p *process) wrongSums() (ring.Partition, bool) {
+	for partition := range ring.Partition(p.machine.fleet.Partitions) {
+		var sums [message.Leaves]uint64
+		err := p.store.Scan(partition, nil, func(key, enc []byte) error {
+			sums[message.Leaf(ring.Hash(key))] += message.Term(ring.Hash(key), record.PeekBallot(enc))
+			return nil
+		})
+		for leaf, sum := range sums {
+			if known := p.Data().Replica.EarlierSums(partition, leaf); err != nil || known != nil && known[0] != sum {
+				return partition, true
+			}
+		}
+	}
+	return 0, false
+}
+
 func (f *fleet) tune(options any) {
 	switch o := options.(type) {
 	case *quorum.Options:
 		o.StickyKeys = 256 // the default takes megabytes
+	case *replica.Options:
+		attached := o.Attached
+		o.Attached = func(p ring.Partition) {
+			if f.count("partitions attached as files"); attached != nil {
+				attached(p)
+			}
+		}
 	case *lifecycle.Options:
 		o.OnTransition = func(t lifecycle.Transition) {
 			if f.count("state " + string(t.To)); !t.Legal() {
