@@ -232,9 +232,9 @@ func unseal(b []byte, v any) error {
 	if err := json.Unmarshal(body, &header); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if header.Format < 1 || header.Format > FormatLayered {
+	if header.Format < 1 || header.Format > formatTail {
 		return fmt.Errorf("backup: unsupported format %d (this version reads 1 to %d): "+
-			"use the version that wrote it, or a later one", header.Format, FormatLayered)
+			"use the version that wrote it, or a later one", header.Format, formatTail)
 	}
 	if err := json.Unmarshal(body, v); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)

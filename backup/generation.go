@@ -113,6 +113,10 @@ func (r registry) beginnings(ctx context.Context, b *Bucket) (map[string]string,
 		}
 		if claim.By != byDisks {
 			keys = append(keys, key)
+			later := strings.TrimSuffix(key, enteredName) + snapshotName
+			if slices.ContainsFunc(r, func(o *blob.ListObject) bool { return o.Key == later }) {
+				keys = append(keys, later)
+			}
 		}
 	}
 	all := map[string]string{}
@@ -220,6 +224,6 @@ func conditional(ctx context.Context, b *Bucket) error {
 
 // Seal ends the generation of a cluster's name that s names. It returns the seal that counts: s, or an earlier one.
 func Seal(ctx context.Context, b *Bucket, name string, s Sealed) (*Sealed, error) {
-	s.Format = Format
+	s.Format = formatNaming(s.Snapshot)
 	return decideDocument(ctx, b, generationKey(name, s.Generation, "SEALED"), s)
 }

@@ -115,7 +115,7 @@ func (g *storedGeneration) obsolete(
 	}
 	// A loss separates the snapshots before it from those after it; see Heirs. And as long as the generation could
 	// be loaded again, its registration keeps a delayed node of an earlier release from bootstrapping it a second time.
-	if end.Lost || start.Snapshot == "" || snapshots[start.Snapshot] {
+	if end.Lost || start.Snapshot == "" || snapshots[BaseOf(start.Snapshot)] {
 		return g.hibernations, nil
 	}
 	return append(slices.Clone(g.hibernations), g.founded), nil

@@ -11,9 +11,10 @@ import (
 	"gocloud.dev/gcerrors"
 )
 
-// The hibernations of a generation are numbered from 1. Each has up to two objects, both written conditionally:
+// The hibernations of a generation are numbered from 1. Each has up to three objects, written conditionally:
 //
-//	clusters/<name>/<generation>/hibernations/<number>/ENTERED   the snapshot that holds every acknowledged write
+//	clusters/<name>/<generation>/hibernations/<number>/ENTERED   the snapshot or Tail with every acknowledged write
+//	clusters/<name>/<generation>/hibernations/<number>/SNAPSHOT  a snapshot that has followed the Tail and replaces it
 //	clusters/<name>/<generation>/hibernations/<number>/RESUMED   who continues: the old disks or empty nodes
 //
 // The old disks may write RESUMED first, which cancels an attempt and voids a later ENTERED. The next number is used
@@ -21,6 +22,7 @@ import (
 const (
 	hibernationsDir = "hibernations/"
 	enteredName     = "ENTERED"
+	snapshotName    = "SNAPSHOT"
 	resumedName     = "RESUMED"
 
 	byDisks      = "disks"
@@ -44,7 +46,8 @@ type resumed struct {
 type Hibernation struct {
 	// Number is at least 1. The generation's nodes have resumed from all lower numbers.
 	Number uint32
-	// Snapshot holds every acknowledged write. It is empty unless the hibernation is complete.
+	// Snapshot holds every acknowledged write. It is empty unless the hibernation is complete. It may name a Tail,
+	// which a snapshot can replace later.
 	Snapshot string
 	// TakenOver is true if empty nodes have won the right to resume. The generation must never serve again.
 	TakenOver bool
@@ -88,14 +91,27 @@ func (g Generation) Hibernation(ctx context.Context, b *Bucket) (Hibernation, er
 		return Hibernation{}, fmt.Errorf("backup: cluster %s, not %s, has hibernated under the name %q: "+
 			"give each cluster its own bucket, prefix or KAI_CLUSTER", e.Cluster, g.Cluster, g.Name)
 	}
+	if IsTail(e.Snapshot) {
+		var later entered
+		if err := document(ctx, b, g.hibernationKey(newest, snapshotName), &later); err == nil {
+			e.Snapshot = later.Snapshot
+		} else if !IsDamage(err) {
+			return Hibernation{}, err
+		}
+	}
 	return Hibernation{Number: newest, Snapshot: e.Snapshot, TakenOver: r.By != ""}, nil
 }
 
 // Hibernate completes a hibernation, unless another node already has. Before the snapshot began, enough nodes to
-// block every quorum must have promised durably not to serve until Wake has succeeded for this number.
+// block every quorum must have promised durably not to serve until Wake has succeeded for this number. The first
+// snapshot replaces a Tail.
 func (g Generation) Hibernate(ctx context.Context, b *Bucket, number uint32, snapshot string) error {
-	e := entered{Format, g.Cluster, snapshot, time.Now().UTC()}
-	return putFirst(ctx, b, g.hibernationKey(number, enteredName), e)
+	e := entered{formatNaming(snapshot), g.Cluster, snapshot, time.Now().UTC()}
+	first, err := decideDocument(ctx, b, g.hibernationKey(number, enteredName), e)
+	if err != nil || IsTail(snapshot) || !IsTail(first.Snapshot) {
+		return err
+	}
+	return putFirst(ctx, b, g.hibernationKey(number, snapshotName), e)
 }
 
 // Wake claims a hibernation for the generation's own nodes. Hibernation tells whether the claim won.
@@ -119,8 +135,18 @@ func putFirst(ctx context.Context, b *Bucket, key string, v any) error {
 }
 
 // CheckResumable returns an error unless b's key opens the snapshot and all its packs are present. It reads no pack.
-// The error is ErrDamaged if the snapshot is at fault.
+// The error is ErrDamaged if the snapshot is at fault. For a Tail, it checks the base and the objects of the log.
 func CheckResumable(ctx context.Context, b *Bucket, snapshot string) error {
+	if IsTail(snapshot) {
+		t, err := OpenTail(ctx, b, snapshot)
+		if err == nil {
+			err = t.checkPresent(ctx, b)
+		}
+		if err != nil {
+			return err
+		}
+		snapshot = BaseOf(snapshot)
+	}
 	m, err := Open(ctx, b, snapshot)
 	if missing(err) {
 		return fmt.Errorf("snapshot %s is %w: its manifest is missing", snapshot, ErrDamaged)

@@ -67,6 +67,8 @@ type LogHeader struct {
 	// Parts names earlier objects that hold some of the records which the watermarks cover.
 	Parts  []string   `json:"parts,omitempty"`
 	Frames []LogFrame `json:"frames,omitempty"`
+	// Closes is the hibernation for which the cluster was suspended when the watermarks' records were read, or 0.
+	Closes uint32 `json:"closes,omitempty"`
 
 	length int64 // in the object, with its prefix
 }

@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"path"
 	"slices"
 	"time"
@@ -24,6 +26,10 @@ func (LogPruner) Prune(
 		if s.Recent {
 			recent[s.Cluster], isRecent[s.Snapshot] = append(recent[s.Cluster], s.Begin), true
 		}
+	}
+	needed, err := objectsOfTails(ctx, b, *cmp.Or(o.tails, new([]string)), isRecent)
+	if err != nil {
+		return 0, 0, err
 	}
 	var registered registrationFinder
 	var obsolete []LogObject
@@ -49,7 +55,7 @@ func (LogPruner) Prune(
 		}
 		last := before.UTC().Format(logHour)
 		return walkLog(ctx, b, cluster, func(hour string) bool { return hour <= last }, func(o LogObject) {
-			if o.Time.Before(before) {
+			if o.Time.Before(before) && !needed[o.Name] {
 				obsolete, bytes = append(obsolete, o), bytes+o.Size
 			}
 		})
@@ -60,6 +66,26 @@ func (LogPruner) Prune(
 		})
 	}
 	return len(obsolete), bytes, err
+}
+
+// objectsOfTails returns the objects of those tails whose base is kept.
+func objectsOfTails(ctx context.Context, b *Bucket, tails []string, kept map[string]bool) (map[string]bool, error) {
+	objects := map[string]bool{}
+	for _, name := range tails {
+		if !kept[BaseOf(name)] {
+			continue
+		}
+		t, err := OpenTail(ctx, b, name)
+		if err != nil {
+			return nil, fmt.Errorf("the log was not pruned, because the objects of %s are unknown: %w", name, err)
+		}
+		for _, l := range t.Logs {
+			for _, o := range l.Objects {
+				objects[o.Name] = true
+			}
+		}
+	}
+	return objects, nil
 }
 
 // registrationFinder reads registrations on demand, newest first, because only recent generations have a log.
@@ -107,7 +133,7 @@ func lifespanOf(ctx context.Context, b *Bucket, f *Founded) (span lifespan, err 
 	}
 	start, err := SealOf(ctx, b, f.Name, f.Generation-1)
 	if start != nil {
-		span.origin = start.Snapshot
+		span.origin = BaseOf(start.Snapshot)
 	}
 	return span, err
 }

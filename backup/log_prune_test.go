@@ -123,3 +123,75 @@ func TestRetentionSpansGenerations(t *testing.T) {
 		}
 	})
 }
+
+// tail records a hibernation from base and everything that the cluster has logged.
+func (l *lineage) tail(base string) string {
+	listed, err := ListLog(l.t.Context(), l.b, l.g.Cluster, time.Time{})
+	check(l.t, err)
+	logged := TailLog{Cluster: l.g.Cluster}
+	for _, o := range listed {
+		logged.Objects = append(logged.Objects, TailObject{Name: o.Name, Size: o.Size})
+	}
+	name, err := PutTail(l.t.Context(), l.b, base, "n1", Tail{Logs: []TailLog{logged}})
+	check(l.t, err)
+	check(l.t, l.g.Hibernate(l.t.Context(), l.b, 1, name))
+	return name
+}
+
+func TestPruneKeepsATailUntilNoGenerationStartsFromIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLineage(t)
+		l.hour("base")
+		l.hour("unrecorded") // the nodes were killed before they could replace the tail with it
+		name := l.tail("base")
+		for _, next := range []func(){func() {}, func() { l.succeed(name) }, func() { l.hour("own") }} {
+			next()
+			l.prune(PruneOptions{Keep: 1})
+			check(t, CheckResumable(t.Context(), l.b, name))
+		}
+		l.succeed("own")
+		l.prune(PruneOptions{Keep: 1})
+		l.expectLog("c1", 0)
+		if left := names(t, l.b, snapshotsDir+"base/"); len(left) > 0 {
+			t.Errorf("%v are left", left)
+		}
+	})
+}
+
+func TestSnapshotReplacesATail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLineage(t)
+		l.hour("base")
+		name := l.tail("base")
+		l.hour("final")
+		l.hour("later")
+		for _, c := range [][2]string{{"base/tails/other", name}, {"final", "final"}, {"later", "final"}} {
+			check(t, l.g.Hibernate(t.Context(), l.b, 1, c[0]))
+			if h, err := l.g.Hibernation(t.Context(), l.b); err != nil || h.Snapshot != c[1] {
+				t.Errorf("after recording %s, the hibernation is %+v: %v", c[0], h, err)
+			}
+		}
+		l.prune(PruneOptions{Keep: 1})
+		check(t, CheckResumable(t.Context(), l.b, "final"))
+		check(t, CheckResumable(t.Context(), l.b, name)) // empty nodes may have loaded it
+	})
+}
+
+// Release d30f2ac reads documents up to FormatLayered.
+func TestEarlierReleasesRefuseATail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLineage(t)
+		l.hour("base")
+		name, first := l.tail("base"), l.g
+		l.succeed(name)
+		for _, key := range []string{first.hibernationKey(1, enteredName), generationKey("kai", 1, "SEALED")} {
+			var d struct{ Format int }
+			if check(t, document(t.Context(), l.b, key, &d)); d.Format <= FormatLayered {
+				t.Errorf("%s has format %d", key, d.Format)
+			}
+		}
+		if _, err := Open(t.Context(), l.b, name); err == nil {
+			t.Error("the tail can be taken for a snapshot")
+		}
+	})
+}

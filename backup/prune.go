@@ -38,6 +38,9 @@ type PruneOptions struct {
 	Retention Retention
 	// Dependent, if not nil, prunes the objects that depend on snapshots.
 	Dependent Dependent
+
+	// tails are the names of the tails in use, which Prune passes to Dependent. The pointer keeps the type comparable.
+	tails *[]string
 }
 
 // Pruned is what Prune did.
@@ -186,6 +189,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	}
 	err = sweep(ctx, b, o, now, named, &done)
 	if err == nil && o.Dependent != nil {
+		o.tails = new(slices.DeleteFunc(slices.Collect(maps.Keys(inUse)), func(id string) bool { return !IsTail(id) }))
 		done.Objects, done.ObjectBytes, err = o.Dependent.Prune(ctx, b, o, done.Retained)
 	}
 	if err == nil && !o.DryRun {
@@ -212,7 +216,7 @@ func snapshotsInUse(ctx context.Context, b *Bucket, forget string) (map[string]b
 	}
 	for id, cluster := range first {
 		if cluster != forget {
-			inUse[id] = true
+			inUse[id], inUse[BaseOf(id)] = true, true
 		}
 	}
 	return inUse, registered, err

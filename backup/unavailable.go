@@ -121,7 +121,7 @@ func (t *taking) uploadUnavailable(ctx context.Context, p int) (done bool, err e
 // keepUnavailable adds to keep, a set of snapshots, those that hold their unavailable partitions.
 func keepUnavailable(ctx context.Context, b *Bucket, keep map[string]string) error {
 	for todo := slices.Collect(maps.Keys(keep)); len(todo) > 0; todo = todo[1:] {
-		m, err := Open(ctx, b, todo[0])
+		m, err := Open(ctx, b, BaseOf(todo[0]))
 		if IsDamage(err) {
 			continue
 		} else if err != nil {

@@ -47,7 +47,7 @@ var allowedImports = map[string]string{
 	"node/internal/data/admission":      "quorum record session",
 	"node/internal/bucket/archive":      "hibernation backup api flight membership message mutant oneline placement record replica ring",
 	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl mutant oneline progress record replicas ring",
-	"node/internal/bucket/bootstrap":    "backup cluster flight message mutant placement rebuild record replica replicas ring store",
+	"node/internal/bucket/bootstrap":    "backup cluster flight message mutant placement rebuild record replica replicas ring store tail",
 	"node/internal/data/cluster":        "message placement quorum ring",
 	"node/internal/host/config":         "datadir discovery memcache ring secure users",
 	"node/internal/cli/datactl":         "oneline placement record",
@@ -64,17 +64,18 @@ var allowedImports = map[string]string{
 	"node/internal/ops/query":           "cluster message replicas ring",
 	"node/internal/security/trust":      "config secure",
 	"node/internal/data/upgrade":        "cluster ring",
-	"node/internal/bucket/rebuild":      "backup message mutant record ring",
+	"node/internal/bucket/rebuild":      "backup message mutant record ring tail",
+	"node/internal/bucket/tail":         "backup mutant record ring",
 	"node/internal/lifecycle/resume":    "archive cluster membership mutant replicas ring",
 	"node/internal/lifecycle/seal":      "lifecycle cluster api mutant ring",
 	"node/internal/data/topology":       "cluster api message mutant placement record replica replicas ring",
-	"node/internal/bucket/continuous":   "archive backup cluster api message mutant rebuild record replicas ring",
+	"node/internal/bucket/continuous":   "archive backup cluster api message mutant rebuild record replicas ring tail",
 	"node/internal/ops/observe": "admission query limits " +
 		"cluster api datadir flight membership memcache message peer placement quorum " +
 		"record repair replica ring store",
 
 	"node/internal/lifecycle":             "api cluster ring store topology",
-	"node/internal/lifecycle/hibernation": "backup mutant ring",
+	"node/internal/lifecycle/hibernation": "backup mutant ring tail",
 
 	"node/internal/cli/bundle":      "console membership oneline",
 	"node/internal/cli/adminclient": "config console secure",

@@ -15,10 +15,8 @@ import (
 
 // These tests retell, step by step, what random plans have found.
 
-// tell plays a story on three machines. change may adjust the plan.
-func tell(t *testing.T, change func(*Plan), story func(*episode) error) {
-	t.Helper()
-	t.Parallel()
+// storyPlan returns the plan of a story on three machines. change may adjust it.
+func storyPlan(change func(*Plan)) Plan {
 	plan := Plan{
 		Seed: 1, Size: 3, Replicas: 3, Partitions: 4, Hibernate: true, Pace: time.Second,
 		ReplaceAfter: 30 * time.Second, DrainTimeout: time.Minute, PurgeAfter: 30 * time.Second,
@@ -27,6 +25,14 @@ func tell(t *testing.T, change func(*Plan), story func(*episode) error) {
 	if change != nil {
 		change(&plan)
 	}
+	return plan
+}
+
+// tell plays a story with storyPlan.
+func tell(t *testing.T, change func(*Plan), story func(*episode) error) {
+	t.Helper()
+	t.Parallel()
+	plan := storyPlan(change)
 	run := func(f *fleet) error { return story(&episode{fleet: f}) }
 	if r := simulate(t, func() Result { return play(plan, run) }); r.Err != nil {
 		report(t, plan, r)

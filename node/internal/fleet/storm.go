@@ -92,7 +92,7 @@ func (m *machine) losePower() (heal func()) {
 }
 
 // bucketFaults count the faults that are under way.
-type bucketFaults struct{ down, flaky, silent, slowPacks atomic.Int32 }
+type bucketFaults struct{ down, flaky, silent, slowPacks, noParts atomic.Int32 }
 
 func during(fault *atomic.Int32) (heal func()) {
 	fault.Add(1)
@@ -106,7 +106,8 @@ func (f *fleet) openBucket(life context.Context, own *bucketFaults) *backup.Buck
 	return &backup.Bucket{Bucket: f.bucket.Open(func(ctx context.Context, key string) error {
 		cluster.Sleep(ctx, 10*time.Millisecond+rand.N(20*time.Millisecond))
 		stalls := func() bool {
-			return own.silent.Load() > 0 || f.outages.slowPacks.Load() > 0 && strings.HasPrefix(key, "packs/")
+			return own.silent.Load() > 0 || f.outages.slowPacks.Load() > 0 && strings.HasPrefix(key, "packs/") ||
+				f.outages.noParts.Load() > 0 && strings.Contains(key, "/parts/")
 		}
 		for stalls() && life.Err() == nil && cluster.Sleep(ctx, time.Second) {
 		}

@@ -12,7 +12,7 @@ import (
 // wireQuarantine needs a bucket, and follows wireReplication.
 func (m *Member) wireQuarantine(d *DataPath) {
 	d.Quarantine = bootstrap.NewQuarantine(tuned(m, bootstrap.QuarantineOptions{
-		Self: m.self, Founding: d.Founding, Table: d.Table, Replica: d.Replica, Peers: m.Mesh.Peer,
+		Self: m.self, Founding: fromBase(d.Founding), Table: d.Table, Replica: d.Replica, Peers: m.Mesh.Peer,
 		Bucket: m.bucket.Get, Logger: m.log,
 	}))
 	d.add("quarantine", d.Quarantine.Run)
@@ -25,7 +25,7 @@ func (m *Member) wireQuarantine(d *DataPath) {
 func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
 	f := d.Founding
 	return bootstrap.Load(ctx, tuned(m, bootstrap.Options{
-		Self: m.self, Founding: f, Initial: d.initial, Table: d.Table, Replica: d.Replica,
+		Self: m.self, Founding: fromBase(f), Tail: m.originTail(f), Initial: d.initial, Table: d.Table, Replica: d.Replica,
 		Meta: m.store, Snapshots: d.snapshots,
 		Build: m.store.Build, Staged: m.Fence.Staged, CacheBytes: int64(m.cfg.CacheBytes),
 		Quarantine: d.Quarantine, Progress: m.Lifecycle.SetLoading, Wall: m.o.Wall, Logger: m.log,

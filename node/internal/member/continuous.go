@@ -1,11 +1,15 @@
 package member
 
 import (
+	"context"
+	"errors"
 	"time"
 
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/limits"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/ops/api"
 	"kai/node/replica"
 	"kai/node/ring"
@@ -38,7 +42,7 @@ func (m *Member) wireContinuous(d *DataPath) {
 		MaxValueBytes: int(m.cfg.MaxValueBytes), ObjectBytes: int(objectBytes),
 		Journal: d.journal, Coordinator: d.Coordinator, Configuration: d.Table.Configuration,
 		Voting: d.Replica.Healthy, Peers: m.Mesh.Peer, Bucket: d.Archiver.Bucket, Newest: d.Archiver.Newest,
-		Logger: m.log, Wall: m.o.Wall,
+		Get: m.store.Get, Logger: m.log, Wall: m.o.Wall,
 		Enabled: func() bool { return upgraded() && !m.Seal.Ended() },
 		Scan: func(p ring.Partition, after []byte, fn func(key, head []byte) error) error {
 			return m.store.ScanHeads(p, after, func(key, head []byte, _ int) error { return fn(key, head) })
@@ -53,6 +57,21 @@ func (m *Member) wireContinuous(d *DataPath) {
 		},
 	}))
 	d.add("continuous backup", d.Continuous.Run)
+}
+
+// closeLog implements drain.Backup.Tail.
+func (m *Member) closeLog(ctx context.Context, d *DataPath, h hibernation.Record, t drain.Tail) error {
+	if !m.upgrade.Reached(upgrade.V3)() {
+		return errors.ErrUnsupported
+	}
+	return d.Continuous.Close(ctx, continuous.Closing{
+		Number: t.Number, Suspended: t.Suspended, Own: t.Own, StepIn: t.StepIn, Base: d.Archiver.NewestName(),
+		Era: func(p ring.Partition) (uint32, error) {
+			err := m.Keys.LearnEra(p)
+			return m.Keys.Era(), err
+		},
+		Record: func(ctx context.Context, name string) error { return h.CompleteWithTail(ctx, t.Number, name) },
+	})
 }
 
 // purgeAge is the purge age of a node with a bucket.

@@ -40,8 +40,11 @@ func (m *Member) attachDrain(d *DataPath) {
 	if a := d.Archiver; a != nil {
 		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
 		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
-		drainable.Hibernations = hibernation.Record{
-			Bucket: m.bucket.Get, Founding: f, Room: m.room, Prepare: m.preserveFlush,
+		hibernations := hibernation.Record{Bucket: m.bucket.Get, Founding: f, Room: m.room, Prepare: m.preserveFlush}
+		if drainable.Hibernations = hibernations; d.Continuous != nil {
+			drainable.Backup.Tail = func(ctx context.Context, t drain.Tail) error {
+				return m.closeLog(ctx, d, hibernations, t)
+			}
 		}
 	}
 	m.Drain.Attach(tuned(m, drainable))

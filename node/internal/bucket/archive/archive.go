@@ -87,11 +87,12 @@ type Archiver struct {
 
 	originCompleted atomic.Pointer[time.Time] // of the initial snapshot, once it was needed
 
-	mu        sync.Mutex
-	jobs      map[string]*job // by snapshot name, or queueJob or pruneJob
-	problems  [problemKinds]string
-	newest    time.Time
-	nextPrune time.Time
+	mu         sync.Mutex
+	jobs       map[string]*job // by snapshot name, or queueJob or pruneJob
+	problems   [problemKinds]string
+	newest     time.Time
+	newestName string
+	nextPrune  time.Time
 
 	// Only the goroutine of Run uses the rest.
 	catalog      backup.Catalog

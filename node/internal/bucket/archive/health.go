@@ -64,7 +64,9 @@ func (a *Archiver) observe(ctx context.Context, b *backup.Bucket) error {
 		a.o.Logger.Info("the bucket holds a complete snapshot again", "snapshot", h.newest.Snapshot)
 	}
 	a.mu.Lock()
-	a.newest = usable
+	if a.newest, a.newestName = usable, h.newest.Snapshot; usable.IsZero() {
+		a.newestName = ""
+	}
 	a.mu.Unlock()
 	pinned, err := backup.Pinned(ctx, b)
 	if err == nil || horizon.IsZero() {

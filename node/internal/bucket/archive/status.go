@@ -67,6 +67,13 @@ func (a *Archiver) Newest() time.Time {
 	return a.newest
 }
 
+// NewestName returns the name of the snapshot whose cut Newest returns, or "".
+func (a *Archiver) NewestName() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.newestName
+}
+
 // Status describes the node's backups. It returns nil for a nil Archiver, which stands for a node without a bucket.
 func (a *Archiver) Status() *api.Backup {
 	if a == nil {

@@ -81,7 +81,7 @@ func (a *Archiver) originFlushed(ctx context.Context, p ring.Partition) (bool, e
 		if err != nil {
 			return false, err
 		}
-		origin, err := backup.Open(ctx, b, a.o.Founding.Snapshot)
+		origin, err := backup.Open(ctx, b, backup.BaseOf(a.o.Founding.Snapshot))
 		if backup.IsDamage(err) {
 			return false, nil
 		} else if err != nil {

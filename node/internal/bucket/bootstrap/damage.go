@@ -151,6 +151,9 @@ func (a *attempt) reload(ctx context.Context, partitions []int) (lost []int, cau
 	if err == nil {
 		err = a.prepare(ctx, m)
 	}
+	if err == nil {
+		err = a.storeTail(ctx, func(p int) bool { return slices.Contains(partitions, p) }) // it may have joined later
+	}
 	if err != nil {
 		return nil, nil, err
 	}

@@ -26,7 +26,8 @@ type inheritance struct {
 // operator chose passes none on: it may have been chosen to undo that very flush.
 func (a *attempt) inherit(ctx context.Context, m *backup.Manifest) error {
 	a.inherited = inheritance{expired: uint32(max(0, m.Cut.Add(-replica.MaxLead).Unix()))}
-	if !a.resumed {
+	var decided bool
+	if a.inherited.flush, decided = a.tailFlush(); decided || !a.resumed {
 		return nil
 	}
 	enc, err := readRegister(ctx, a.Snapshots, m)

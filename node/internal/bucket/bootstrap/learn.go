@@ -32,7 +32,7 @@ func (a *attempt) admit(key, enc []byte) (p ring.Partition, hash uint64, stored 
 	}
 	hash = ring.Hash(key)
 	p = ring.PartitionOf(hash, len(a.Initial))
-	if !a.holds(p) {
+	if !a.holds(p) || a.outdated(p, hash, key, enc) {
 		return 0, 0, nil, nil
 	}
 	a.inherited.resetEra(key, enc)
@@ -76,12 +76,17 @@ func (a *attempt) learn(ctx context.Context, key, enc []byte) error {
 
 // learnUnless is learn, but skips a record that is stored already.
 func (a *attempt) learnUnless(ctx context.Context, key, enc []byte, stored func(enc []byte) bool) error {
-	if err := a.writeErr.Load(); err != nil {
-		return *err
-	}
 	p, hash, enc, err := a.admit(key, enc)
 	if err != nil || enc == nil || stored(enc) {
 		return err
+	}
+	return a.write(ctx, p, hash, key, enc)
+}
+
+// write starts the write of an admitted record.
+func (a *attempt) write(ctx context.Context, p ring.Partition, hash uint64, key, enc []byte) error {
+	if err := a.writeErr.Load(); err != nil {
+		return *err
 	}
 	size := int64(len(key) + len(enc))
 	w := &write{

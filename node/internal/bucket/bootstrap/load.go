@@ -18,6 +18,7 @@ import (
 
 	"kai/backup"
 	"kai/node/flight"
+	"kai/node/internal/bucket/tail"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
 	"kai/node/message"
@@ -60,6 +61,8 @@ type Options struct {
 	CacheBytes int64
 	// Resumed reports whether the cluster continues a hibernated one, whose delayed flush it then inherits.
 	Resumed func(context.Context) (bool, error)
+	// Tail is nil unless the cluster starts from the snapshot and a tail of the log.
+	Tail *Origin
 	// Quarantine makes the load rebuild damaged partitions and go on without lost ones. Otherwise damage fails it.
 	Quarantine *Quarantine
 	// Progress receives the state of the load, as a phrase that follows "this node".
@@ -143,6 +146,7 @@ type attempt struct {
 	writeErr       atomic.Pointer[error]
 	resumed        bool
 	inherited      inheritance
+	tail           *tail.Tail
 	built          *bulk        // the bulk load, once it is durable
 	sortBytes      int64        // memory for the bulk load's sorting
 	spilled        atomic.Int64 // bytes that the sorting has written to scratch files
@@ -189,6 +193,9 @@ func (a *attempt) run(ctx context.Context) error {
 	if err := a.storeFlush(ctx); err != nil {
 		return err
 	}
+	if err := a.storeTail(ctx, func(int) bool { return true }); err != nil {
+		return err
+	}
 	wanted, total := make([]bool, m.Partitions), int64(0)
 	for p, entry := range m.Entries {
 		from, end := overlap(p, m.Partitions, len(a.Initial))
@@ -230,6 +237,9 @@ func (a *attempt) prepare(ctx context.Context, m *backup.Manifest) (err error) {
 		if a.resumed, err = a.Resumed(ctx); err != nil {
 			return err
 		}
+	}
+	if err := a.openTail(ctx); err != nil {
+		return err
 	}
 	return a.inherit(ctx, m)
 }

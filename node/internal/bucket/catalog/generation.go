@@ -14,7 +14,7 @@ import (
 // Generation is a cluster that has held a name.
 type Generation struct {
 	backup.Founded
-	// Origin is the snapshot that it began with, if any.
+	// Origin is the snapshot that it began with, if any. continuous.Open adds the tail that may follow it.
 	Origin string
 }
 
@@ -47,7 +47,7 @@ func Generations(ctx context.Context, b *backup.Bucket, cluster string) (all []G
 		if k == i {
 			own = len(all)
 		}
-		all = append(all, Generation{f, founding.Snapshot})
+		all = append(all, Generation{f, backup.BaseOf(founding.Snapshot)})
 	}
 	return all, own, nil
 }

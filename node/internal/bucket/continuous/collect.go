@@ -49,7 +49,7 @@ func (r *round) collect(ctx context.Context, duties []*duty) {
 
 // ask waits for a reply. A node that fails is not asked again in this round.
 func (r *round) ask(ctx context.Context, id ring.NodeID, q message.Request, timeout time.Duration) ([]byte, bool) {
-	if r.silent[id] || !r.o.Peers(id).Healthy() {
+	if r.silent[id] || !r.counts(id) || !r.o.Peers(id).Healthy() {
 		return nil, false
 	}
 	if q.Kind, q.Bulk, q.Timeout = message.Changes, true, timeout; id == r.o.Self {

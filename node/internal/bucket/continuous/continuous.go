@@ -47,6 +47,12 @@ const (
 	RuleTombstones
 	// RuleChain makes a reader accept a watermark only if it continues the earlier ones.
 	RuleChain
+	// RuleSuspended makes a closing round read only replicas that are suspended.
+	RuleSuspended
+	// RuleMerge makes a closing round take the newest state among N-W+1 members.
+	RuleMerge
+	// RuleClosed records a tail only when every partition has had a closing round.
+	RuleClosed
 )
 
 // Coordinator reads chosen states. *quorum.Coordinator implements it.
@@ -62,7 +68,7 @@ type Options struct {
 	Cluster    string
 	Partitions int
 	Quorum     ring.Quorum
-	// Origin names the snapshot that the cluster was bootstrapped from, if any.
+	// Origin names the snapshot or tail that the cluster was bootstrapped from, if any.
 	Origin string
 
 	Interval time.Duration
@@ -76,7 +82,9 @@ type Options struct {
 	Configuration func(ring.Partition) ring.Configuration
 	Voting        func() bool
 	// Scan lists the local records of a partition in key order. It may omit their values.
-	Scan  func(p ring.Partition, after []byte, fn func(key, head []byte) error) error
+	Scan func(p ring.Partition, after []byte, fn func(key, head []byte) error) error
+	// Get appends a local record to dst, like store.Store.Get.
+	Get   func(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found bool, err error)
 	Peers cluster.Peers
 	// Nodes returns the nodes to tell about new watermarks.
 	Nodes func() []ring.NodeID
@@ -103,9 +111,15 @@ type Options struct {
 type Log struct {
 	o        Options
 	scans    chan struct{}
+	reads    chan struct{}
 	warning  rate.Sometimes
 	origin   atomic.Int64 // cut of Options.Origin, once it is known
 	counters struct{ objects, bytes, records, scans, failures atomic.Uint64 }
+
+	// stop ends stopped, and with it Run. running is held by Run or Close.
+	stopped context.Context
+	stop    context.CancelFunc
+	running chan struct{}
 
 	mu       sync.Mutex
 	marks    []mark
@@ -113,7 +127,7 @@ type Log struct {
 	changed  bool        // some node has uploaded records since this one's last round
 	problem  string
 
-	// Only the goroutine of Run, or a round under its lock, uses the rest.
+	// Only the holder of running, or a round under its lock, uses the rest.
 	uploaded      time.Time          // when the last watermarks were uploaded
 	objectTime    time.Time          // of the last object
 	written       []backup.LogObject // since the newest snapshot
@@ -128,7 +142,9 @@ func New(o Options) *Log {
 		o.Wall = time.Now
 	}
 	o.Heartbeat, o.ObjectBytes = cmp.Or(o.Heartbeat, Heartbeat), cmp.Or(o.ObjectBytes, ObjectBytes)
+	stopped, stop := context.WithCancel(context.Background())
 	return &Log{
+		stopped: stopped, stop: stop, running: make(chan struct{}, 1), reads: make(chan struct{}, maxReads),
 		o: o, scans: make(chan struct{}, maxScans), warning: rate.Sometimes{Interval: time.Minute},
 		marks: make([]mark, o.Partitions), advanced: slices.Repeat([]time.Time{time.Now()}, o.Partitions),
 		audited: time.Now(), lost: map[ring.Partition]bool{},
@@ -152,8 +168,18 @@ func (l *Log) Begin(fresh bool) {
 	}
 }
 
-// Run uploads once per interval until ctx ends. Failures are reported and never stop the node: Run returns nil.
+// Run uploads once per interval until ctx ends or Close is called. Failures are reported and never stop the node: Run
+// returns nil.
 func (l *Log) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(l.stopped, cancel)()
+	select {
+	case l.running <- struct{}{}:
+		defer func() { <-l.running }()
+	case <-ctx.Done():
+		return nil
+	}
 	for began := time.Now(); cluster.Sleep(ctx, l.o.Interval-time.Since(began)); {
 		if began = time.Now(); l.o.Enabled() {
 			l.report(ctx, l.step(ctx))
@@ -189,7 +215,7 @@ func (l *Log) findOrigin(ctx context.Context) error {
 		l.originChecked = err == nil
 		return err
 	}
-	m, err := backup.Open(ctx, b, l.o.Origin)
+	m, err := backup.Open(ctx, b, backup.BaseOf(l.o.Origin))
 	if err == nil {
 		l.origin.Store(m.Cut.UnixNano())
 	}

@@ -33,10 +33,16 @@ func (l *Log) Serve(call *message.Call) {
 		case op == opDiscard:
 			call.Reply = l.answerDiscard(body)
 		case op == opScan && len(body) == 8 && l.exists(call.Partition):
-			if l.startScan(call, time.Unix(0, int64(binary.LittleEndian.Uint64(body)))) {
-				return
-			}
-			call.Reply.Status = message.Busy
+			since := time.Unix(0, int64(binary.LittleEndian.Uint64(body)))
+			answerLater(call, l.scans, func(q *message.Request) message.Reply {
+				return l.scanPage(q.Partition, q.Epoch, q.Key, since)
+			})
+			return
+		case op == opRead && l.exists(call.Partition):
+			answerLater(call, l.reads, func(q *message.Request) message.Reply {
+				return l.readPage(q.Partition, q.Epoch, q.Items[1:])
+			})
+			return
 		}
 	}
 	call.Completion.Done(call)
@@ -99,19 +105,21 @@ func (l *Log) answerDiscard(body []byte) message.Reply {
 	return message.Reply{Status: message.OK}
 }
 
-func (l *Log) startScan(call *message.Call, since time.Time) bool {
+// answerLater completes a call that reads the disk on a goroutine of its own, or at once if all slots are taken.
+func answerLater(call *message.Call, slots chan struct{}, answer func(*message.Request) message.Reply) {
 	select {
-	case l.scans <- struct{}{}:
+	case slots <- struct{}{}:
 	default:
-		return false
+		call.Reply.Status = message.Busy
+		call.Completion.Done(call)
+		return
 	}
 	call = call.Keep()
 	go func() {
-		call.Reply = l.scanPage(call.Partition, call.Epoch, call.Key, since)
-		<-l.scans
+		call.Reply = answer(&call.Request)
+		<-slots
 		call.Completion.Done(call)
 	}()
-	return true
 }
 
 // scanPage lists the records that were proposed since a time, in place of a journal that lacks them. The ballot alone

@@ -219,7 +219,7 @@ func (p *Point) apply(
 		}
 		return sink(ctx, partition, items)
 	}
-	read, err := p.ReadBase(ctx, func(i int) bool { return changes[i] != nil }, partial,
+	read, err := p.readStart(ctx, func(i int) bool { return changes[i] != nil }, partial,
 		func(ctx context.Context, partition int, items []backup.Item) error {
 			return counted(ctx, partition, slices.DeleteFunc(items, func(it backup.Item) bool {
 				logged, ok := changes[partition][string(it.Key)]

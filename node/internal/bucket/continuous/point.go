@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
+	"kai/node/internal/bucket/tail"
 	"kai/node/internal/mutant"
 )
 
@@ -56,6 +57,9 @@ type Point struct {
 	knownFlush *flushRegister
 	bucket     *backup.Bucket
 	objects    []object
+	// origin is the tail that Cluster has started from, if Base is its base. originName is its name, or else Base's.
+	origin     *tail.Tail
+	originName string
 }
 
 type object struct {
@@ -71,7 +75,10 @@ func Open(ctx context.Context, b *backup.Bucket, t Target, progress Progress) (*
 			return backup.Restore(ctx, b, t.Base, want, partial, s)
 		}
 	}
-	p := &Point{Target: t, bucket: b, Complete: t.Base.Cut, End: t.Base.Cut}
+	p := &Point{Target: t, bucket: b, Complete: t.Base.Cut, End: t.Base.Cut, originName: t.Base.Snapshot}
+	if err := p.openOrigin(ctx); err != nil {
+		return nil, err
+	}
 	listed, err := backup.ListLog(ctx, b, t.Cluster, p.start())
 	if err != nil {
 		return nil, err
@@ -90,6 +97,7 @@ func Open(ctx context.Context, b *backup.Bucket, t Target, progress Progress) (*
 		}
 		listed, ahead = listed[n:], 2*ahead
 	}
+	p.follow()
 	return p, nil
 }
 
@@ -208,6 +216,9 @@ func (p *Point) follow() {
 		}
 	}
 	p.End, p.Complete = slices.MinFunc(end, time.Time.Compare), slices.MinFunc(complete, time.Time.Compare)
+	if p.origin != nil {
+		p.End, p.Complete = later(p.End, p.origin.Cut), later(p.Complete, p.origin.Cut)
+	}
 	if !p.before(p.Complete) {
 		p.Complete = p.Time
 	}
@@ -237,6 +248,7 @@ func FormatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05
 
 // Size returns the number of log objects that the point reads, and of the records in them.
 func (p *Point) Size() (objects int, records int64) {
+	objects, records = p.origin.Size()
 	for _, o := range p.objects {
 		if o.header != nil {
 			for _, f := range o.header.Frames {
@@ -244,14 +256,18 @@ func (p *Point) Size() (objects int, records int64) {
 			}
 		}
 	}
-	return len(p.objects), records
+	return objects + len(p.objects), records
 }
 
-// Verify reads every record of the log objects and adds the damaged objects to Faults.
+// Verify reads every record of the log objects and adds the damaged objects to Faults. Damage in the tail that the
+// cluster has started from is an error.
 func (p *Point) Verify(ctx context.Context, progress Progress) error {
 	err := p.check(ctx, p.objects, progress, func(ctx context.Context, o *object) error {
 		return p.readAll(ctx, *o, func(key, enc []byte) error { return checkRecord(o.Name, key, enc) })
 	})
-	p.follow()
-	return err
+	if p.follow(); err != nil {
+		return err
+	}
+	all := func(int) bool { return true }
+	return p.origin.Read(ctx, p.Base.Partitions, all, func(context.Context, int, []backup.Item) error { return nil })
 }

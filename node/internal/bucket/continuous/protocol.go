@@ -19,6 +19,9 @@ const (
 	opConfirm
 	// opDiscard carries recordings to stop. Older builds refuse it, and keep them until they overflow.
 	opDiscard
+	// opRead carries entries of Request.Partition. The reply has a record without a key for each of the first few:
+	// the member's state if its ballot is above the entry's, and otherwise nothing. It needs cluster version 3.
+	opRead
 )
 
 const (

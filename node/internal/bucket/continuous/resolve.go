@@ -74,6 +74,9 @@ func (r *round) resolve(ctx context.Context, duties []*duty) {
 }
 
 func (r *round) read(ctx context.Context, b batch, buffer *[]byte) bool {
+	if r.closing != nil {
+		return r.readSuspended(ctx, b)
+	}
 	for len(b.keys) > 0 {
 		read := r.o.Wall()
 		var states [][]byte

@@ -27,11 +27,13 @@ type round struct {
 	began   time.Time
 	silent  map[ring.NodeID]bool // nodes that are not asked again
 	catchUp *catchUp             // nil for an ordinary round, which scans nothing
+	closing *Closing             // nil unless the cluster is suspended
 	pending int                  // bytes of the keys that wait to be read
 
 	adding chan struct{} // a lock for the rest, which is held during an upload
 	object backup.LogBuilder
 	parts  []string
+	failed error // the last upload of a closing round
 }
 
 // duty is one partition of a round.
@@ -195,7 +197,8 @@ func (r *round) add(ctx context.Context, p ring.Partition, read time.Time, keys,
 	return r.upload(ctx, backup.LogHeader{})
 }
 
-// upload retries until it succeeds or ctx ends. Meanwhile the changes wait in the members' journals.
+// upload retries until it succeeds or ctx ends. Meanwhile the changes wait in the members' journals. A closing round
+// has no time to wait, neither for another try nor for the rate limit.
 func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 	h.Partitions = r.o.Partitions
 	// Names must be unique, also if the clock is set back.
@@ -204,6 +207,9 @@ func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 		var o backup.LogObject
 		b, err := r.o.Bucket(ctx)
 		if err == nil {
+			if r.closing != nil {
+				b = b.Unlimited()
+			}
 			o, err = r.object.Put(ctx, b, r.o.Cluster, string(r.o.Self), r.objectTime, h)
 		}
 		if err == nil {
@@ -211,6 +217,10 @@ func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 			r.counters.objects.Add(1)
 			r.counters.bytes.Add(uint64(o.Size))
 			return nil
+		}
+		if r.closing != nil {
+			r.failed = err
+			return err
 		}
 		if r.without(RuleUploadFirst) {
 			return nil

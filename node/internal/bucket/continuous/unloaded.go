@@ -60,6 +60,7 @@ func (s *foldSource) unavailable(ctx context.Context, partition int) (origin str
 		return "", false, err // nothing of the base is left to be missed
 	}
 	logged, written := *s.point, false
+	logged.origin = nil
 	logged.ReadBase = func(context.Context, func(int) bool, bool, backup.Sink) (none backup.Restored, _ error) {
 		return none, nil
 	}
@@ -70,7 +71,7 @@ func (s *foldSource) unavailable(ctx context.Context, partition int) (origin str
 			}
 			return nil
 		})
-	if origin = base.Snapshot; base.Cluster == s.point.Cluster {
+	if origin = s.point.originName; base.Cluster == s.point.Cluster {
 		origin = base.Entries[partition].Unavailable
 	}
 	return origin, err == nil && !written, err

@@ -60,7 +60,7 @@ func TakenBy(
 				"use a data directory from before the resume", cluster, m.Snapshot, m.Cluster)
 		}
 		seen[m.Snapshot] = true
-		origin, err := backup.Open(ctx, b, m.Entries[partitions[i]].Unavailable)
+		origin, err := backup.Open(ctx, b, backup.BaseOf(m.Entries[partitions[i]].Unavailable))
 		if err != nil {
 			return nil, nil, err
 		}

@@ -6,14 +6,19 @@ import (
 	"slices"
 
 	"kai/backup"
+	"kai/node/internal/bucket/tail"
 	"kai/node/record"
 )
 
 // readInherited reads partitions that the snapshot's cluster never served, from the snapshot that it started from.
 func (r *reader) readInherited(ctx context.Context, name string, partitions []int) error {
 	m := r.manifest
-	origin, err := backup.Open(ctx, r.bucket, name)
-	if slices.Contains(r.o.heirs, name) {
+	origin, err := backup.Open(ctx, r.bucket, backup.BaseOf(name))
+	var logged *tail.Tail
+	if err == nil {
+		logged, err = tail.Open(ctx, r.bucket, name)
+	}
+	if slices.Contains(r.o.heirs, backup.BaseOf(name)) {
 		err = fmt.Errorf("snapshot %s is %w: it refers to itself", name, backup.ErrDamaged)
 	}
 	if backup.IsDamage(err) {
@@ -29,7 +34,16 @@ func (r *reader) readInherited(ctx context.Context, name string, partitions []in
 	// A partition of the origin may feed several of these, and is salvaged only if all of them are accepted.
 	refused := sources(slices.DeleteFunc(slices.Clone(partitions), r.accepted)...)
 	o.Accepted = slices.DeleteFunc(slices.Clone(o.Partitions), func(q int) bool { return slices.Contains(refused, q) })
-	done, err := Read(ctx, r.bucket, origin, o, func(ctx context.Context, _ int, items []backup.Item) error {
+	var done Result
+	base := func(ctx context.Context, want func(int) bool, sink backup.Sink) error {
+		some := o
+		some.Partitions = slices.DeleteFunc(slices.Clone(o.Partitions), func(q int) bool { return !want(q) })
+		read, err := Read(ctx, r.bucket, origin, some, sink)
+		done.Lost, done.Salvaged = append(done.Lost, read.Lost...), append(done.Salvaged, read.Salvaged...)
+		return err
+	}
+	wanted := func(q int) bool { return slices.Contains(o.Partitions, q) }
+	err = logged.Over(ctx, base, origin.Partitions, wanted, func(ctx context.Context, _ int, items []backup.Item) error {
 		for i, it := range items {
 			p := partitionOf(it.Key, m)
 			if record.Internal(it.Key) || !slices.Contains(partitions, p) { // the origin's registers are obsolete
@@ -41,6 +55,12 @@ func (r *reader) readInherited(ctx context.Context, name string, partitions []in
 		}
 		return nil
 	})
+	if logged != nil && backup.IsDamage(err) {
+		for _, p := range partitions {
+			r.giveUp(p, err)
+		}
+		return nil
+	}
 	for _, p := range partitions {
 		feeds := func(q int) bool { return slices.Contains(sources(p), q) }
 		lost := slices.IndexFunc(done.Lost, func(f backup.Fault) bool { return feeds(f.Partition) })

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/tail"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -146,6 +147,24 @@ func (r *reader) logHeader(ctx context.Context, o backup.LogObject) (*backup.Log
 	return h, err
 }
 
+// withTail applies a tail, which may be nil, to the source of partition p of its base.
+func withTail(base source, t *tail.Tail, p, partitions int) source {
+	read := func(ctx context.Context, _ func(int) bool, sink backup.Sink) error {
+		return base(ctx, func(key, enc []byte, _ rank) error { return sink(ctx, p, []backup.Item{{Key: key, Value: enc}}) })
+	}
+	only := func(q int) bool { return q == p }
+	return func(ctx context.Context, visit visitor) error {
+		return ignoreUnusable(t.Over(ctx, read, partitions, only, func(_ context.Context, _ int, all []backup.Item) error {
+			for _, it := range all {
+				if err := visit(it.Key, it.Value, ordinary); err != nil {
+					return err
+				}
+			}
+			return nil
+		}))
+	}
+}
+
 // addOrigin adds the snapshot that the cluster started from, as the cluster loaded it, to partitions without a base.
 func (r *reader) addOrigin(ctx context.Context, u *union) error {
 	registered, err := backup.Registrations(ctx, r.bucket)
@@ -154,14 +173,18 @@ func (r *reader) addOrigin(ctx context.Context, u *union) error {
 	if i < 0 || json.Unmarshal(registered[i].Founding, &founding) != nil || founding.Snapshot == "" {
 		return ignoreUnusable(err)
 	}
-	m, err := r.open(ctx, founding.Snapshot)
+	m, err := r.open(ctx, backup.BaseOf(founding.Snapshot))
 	if m == nil {
 		return err
+	}
+	logged, err := tail.Open(ctx, r.bucket, founding.Snapshot)
+	if err != nil {
+		return ignoreUnusable(err)
 	}
 	wanted := u.withoutBase()
 	var sources []source
 	for _, p := range overlapping(wanted, r.manifest.Partitions, m.Partitions) {
-		read := r.snapshotSource(m, p, nil)
+		read := withTail(r.snapshotSource(m, p, nil), logged, p, m.Partitions)
 		sources = append(sources, func(ctx context.Context, visit visitor) error {
 			return read(ctx, func(key, enc []byte, _ rank) error {
 				if record.Check(key, enc) != nil || record.Holds(key, enc) == 0 ||

@@ -30,6 +30,10 @@ func (c Controller) Find(ctx context.Context, name string) (*backup.Manifest, er
 	if name == "" {
 		return c.findNewest(ctx)
 	}
+	if backup.IsTail(name) {
+		return nil, usagef("%s is no snapshot, but snapshot %s and the log up to a hibernation: name none, "+
+			"and restore with --time latest", name, backup.BaseOf(name))
+	}
 	m, err := backup.Open(ctx, c.Bucket, name)
 	if notFound(err) {
 		return nil, fmt.Errorf("there is no complete snapshot %q: see kai backup list", name)

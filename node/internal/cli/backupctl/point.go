@@ -97,7 +97,7 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 }
 
 // writerAfter returns the cluster whose log extends m at t. That is the next generation if m's own has ended with m
-// and has logged nothing that m lacks.
+// and has logged nothing that m lacks, or with a tail of m. A later tail of m includes the earlier ones.
 func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.Time) (string, error) {
 	all, i, err := catalog.Generations(ctx, c.Bucket, m.Cluster)
 	if err != nil || i+1 == len(all) || all[i+1].Origin != m.Snapshot || !t.IsZero() && all[i+1].At.After(t) {
@@ -107,7 +107,12 @@ func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.
 	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, foldedPrefix) {
 		return m.Cluster, err
 	}
-	return all[i+1].Cluster, nil
+	for i++; i+1 < len(all) && all[i+1].Origin == m.Snapshot && (t.IsZero() || !all[i+1].At.After(t)); i++ {
+		if seal, err := backup.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation); seal == nil || seal.Lost {
+			return all[i].Cluster, err
+		}
+	}
+	return all[i].Cluster, nil
 }
 
 // findLatest returns the named snapshot alone, or else the latest point, which must have no gap.

@@ -53,7 +53,7 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 	if err != nil {
 		return none, err
 	}
-	m, err := c.chooseRecoveryPoint(ctx, opts.Snapshot, latest, founding.Snapshot)
+	m, err := c.chooseRecoveryPoint(ctx, opts.Snapshot, latest, backup.BaseOf(founding.Snapshot))
 	if err != nil {
 		return none, err
 	}

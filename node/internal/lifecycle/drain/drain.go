@@ -36,9 +36,10 @@ type Drainer struct {
 	backedUp atomic.Bool
 
 	// suspensions carries the hibernation that a survey asks this node to join. completed is the one that the bucket
-	// last showed as complete and undecided, or 0.
+	// last showed as complete and undecided, or 0. tailOnly is true if that one had no snapshot of its own yet.
 	suspensions chan uint32
 	completed   atomic.Uint32
+	tailOnly    atomic.Bool
 
 	mu sync.Mutex
 	// Until when each peer wants unthrottled handovers, and until when any wants unthrottled snapshot reads.

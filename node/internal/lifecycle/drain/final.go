@@ -10,6 +10,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"kai/backup"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/replicas"
 	"kai/node/ring"
@@ -45,9 +46,10 @@ func (s *stop) wantsSnapshot() bool {
 }
 
 // covered reports whether the cluster has acknowledged no write since another node's final snapshot.
-// That is not enough if this stop can still turn it into a hibernation.
+// That is not enough if this stop can still turn it into a hibernation, or give a hibernation its snapshot.
 func (s *stop) covered() bool {
-	return s.hibernated() || s.backedUp.Load() && s.risk.writable == 0 && !s.wantsHibernation()
+	saved := s.hibernated() || s.backedUp.Load() && s.risk.writable == 0
+	return s.hibernated() && !s.tailOnly.Load() || saved && !s.wantsHibernation()
 }
 
 // snapshotDue reports whether the final snapshot should no longer wait for load balancers or new nodes.
@@ -132,6 +134,9 @@ func (s *stop) freeze(ctx context.Context) error {
 // snapshot runs state Snapshotting.
 func (s *stop) snapshot(ctx context.Context) State {
 	hibernation, err := s.suspendCluster(ctx)
+	if err == nil && hibernation != 0 {
+		s.recordTail(ctx)
+	}
 	if err == nil {
 		err = s.quiesce(ctx)
 	}
@@ -146,6 +151,10 @@ func (s *stop) snapshot(ctx context.Context) State {
 	if err != nil {
 		s.giveUp(ctx, err)
 		return Stopped
+	}
+	if backup.IsTail(name) { // empty nodes have not waited for the snapshot
+		s.reportCovered()
+		return Lingering
 	}
 	s.result.Snapshot, s.complete = name, complete && s.risk.writable == 0
 	s.o.Logger.Info("final snapshot complete", "snapshot", name, "after", s.elapsed())
@@ -301,7 +310,10 @@ func (s *stop) giveUp(ctx context.Context, err error) {
 		return
 	}
 	// The deadline may have passed, so this read uses a part of the time that is reserved for the exit.
-	if s.checkHibernationUntil(ctx, time.Now().Add(s.o.Timing.Exit/3)); s.covered() {
+	if s.checkHibernationUntil(ctx, time.Now().Add(s.o.Timing.Exit/3)); s.covered() || s.hibernated() {
+		if s.hibernated() && s.tailOnly.Load() {
+			s.o.Logger.Warn("stopping without a final snapshot; the resume reads the log instead", "reason", err)
+		}
 		s.reportCovered()
 		return
 	}

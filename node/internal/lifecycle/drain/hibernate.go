@@ -44,7 +44,7 @@ func (d *Drainer) current(ctx context.Context, c *Cluster) (h backup.Hibernation
 	if h, sealed, err = c.Hibernations.Current(ctx); err != nil {
 		return h, sealed, fmt.Errorf("cannot read the hibernation state from the bucket: %w", err)
 	}
-	if h.Snapshot == "" {
+	if d.tailOnly.Store(backup.IsTail(h.Snapshot)); h.Snapshot == "" {
 		d.completed.Store(0)
 	} else {
 		d.completed.Store(h.Number)
@@ -130,15 +130,11 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	s.hibernation = <-found
+	s.hibernation, s.joined = <-found, map[ring.NodeID]bool{}
 	s.o.Logger.Warn("no quorum remains after this stop: hibernating", "hibernation", s.hibernation)
-	joined := map[ring.NodeID]bool{} // a promise holds even if its node no longer answers
 	until := earliest(time.Now().Add(s.o.Timing.Confirm), time.Now().Add(time.Until(s.deadline())/2))
 	for s.refresh(ctx); s.has(RuleFence); {
-		for id, a := range s.risk.answers {
-			joined[id] = joined[id] || a.joined == s.hibernation
-		}
-		if joined[s.o.Self] && blocks(s.c, func(id ring.NodeID) bool { return joined[id] }) {
+		if s.joined[s.o.Self] && blocks(s.c, func(id ring.NodeID) bool { return s.joined[id] }) {
 			break
 		}
 		if s.quorumBack() {
@@ -166,7 +162,7 @@ func (s *stop) hibernate(
 			if err != nil {
 				return err
 			}
-			if h.Number != number || h.Snapshot == "" {
+			if h.Number != number || h.Snapshot == "" || backup.IsTail(h.Snapshot) && !h.TakenOver {
 				name = s.c.Hibernations.SnapshotName(final, number, attempt)
 				if err := s.c.Backup.FinalIncrement(ctx, name, turn); err != nil {
 					return err

@@ -96,6 +96,9 @@ type Backup struct {
 	Final func(ctx context.Context, name string, turn func(partition int) time.Duration) error
 	// FinalIncrement is Final without reading back the packs that the snapshot reuses. Hibernations use it.
 	FinalIncrement func(ctx context.Context, name string, turn func(partition int) time.Duration) error
+	// Tail uploads what the continuous backup lacks, and records a hibernation that resumes from the log. The error is
+	// errors.ErrUnsupported if the cluster cannot use that. Tail may be nil.
+	Tail func(context.Context, Tail) error
 	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, beginning with this node's turn, and
 	// reports whether any is damaged or missing. It may be nil.
 	ReadBack func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
@@ -170,4 +173,6 @@ const (
 	RuleRescue
 	// RuleHung gives up the partitions of a disk that has hung for ReplaceAfter.
 	RuleHung
+	// RuleNoDelay skips the shutdown delay when all nodes stop and the cluster hibernates.
+	RuleNoDelay
 )

@@ -48,8 +48,10 @@ type stop struct {
 	rescuing    bool   // the handover is only for the partitions that would lose their quorum
 	complete    bool   // the final snapshot holds every write of the cluster
 	hibernation uint32 // the one that surveys ask peers to join, or 0
-	progress    rate.Sometimes
-	result      Result
+	// joined are the nodes that have suspended for it. A promise holds even if its node no longer answers.
+	joined   map[ring.NodeID]bool
+	progress rate.Sometimes
+	result   Result
 }
 
 // Stop returns when the process may exit. The rest of the node must keep running until then. signal is closed once
@@ -110,6 +112,11 @@ func (s *stop) refresh(ctx context.Context) {
 	}
 	s.risk, s.surveyed = s.assess(s.c, s.survey(ctx, s.c, flags, s.hibernation)), time.Now()
 	s.complete = s.complete && s.risk.writable == 0
+	for id, a := range s.risk.answers {
+		if s.hibernation != 0 && a.joined == s.hibernation {
+			s.joined[id] = true
+		}
+	}
 }
 
 // wait runs state Waiting.
@@ -130,7 +137,7 @@ func (s *stop) wait(ctx context.Context) State {
 			s.rescuing = !all
 			return HandingOver
 		}
-		if s.delayOver() || s.snapshotDue() || !s.tick(ctx) {
+		if s.delayOver() || s.snapshotDue() || s.lastToStop() || !s.tick(ctx) {
 			s.o.Logger.Info("stopping without a handover", "partitions", held, "reason", s.cannotDrain(s.c))
 			return Checking
 		}
@@ -150,6 +157,9 @@ func (s *stop) shouldHandOver(held int) bool {
 	}
 	if s.Shrinks() && s.cannotLeave(s.c, true) == "" {
 		return true // finish what the operator began
+	}
+	if s.lastToStop() {
+		return false // moves would only interrupt the journals from which the cluster hibernates
 	}
 	// Nodes that stop together decide alike, whichever of them announces its drain first.
 	companions := s.count(func(info ring.NodeInfo) bool { return info.Draining && s.risk.peers[info.ID] == leaving })
@@ -181,7 +191,7 @@ func (s *stop) handOver(ctx context.Context) State {
 			s.c.Topology.Doubt()
 		}
 		confirmed := asked && (s.c.Topology.Informed() || empty.lasts(true, s.o.Timing.Confirm))
-		alone := stranded.lasts(s.stranded(), s.o.Timing.Settle)
+		alone := stranded.lasts(s.stranded(), s.o.Timing.Settle) || s.stranded() && s.lastToStop()
 		s.rescuing = s.rescuing && !s.shouldHandOver(left)
 		done := rescued.lasts(s.rescuing && !s.canRescue(), s.o.Timing.Settle)
 		switch {
@@ -259,7 +269,7 @@ func (s *stop) reportHandover(left, total int) {
 
 // serveDelay runs state Delaying.
 func (s *stop) serveDelay(ctx context.Context) State {
-	for !s.delayOver() && !s.snapshotDue() && s.tick(ctx) {
+	for !s.delayOver() && !s.snapshotDue() && !s.lastToStop() && s.tick(ctx) {
 	}
 	return Checking
 }

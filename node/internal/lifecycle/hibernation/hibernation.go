@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/tail"
 	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
@@ -90,6 +91,15 @@ func (h Record) Complete(ctx context.Context, number uint32, snapshot string) er
 	return g.Hibernate(ctx, b, number, snapshot)
 }
 
+// CompleteWithTail records a tail, which its author has verified. A later Complete replaces it.
+func (h Record) CompleteWithTail(ctx context.Context, number uint32, name string) error {
+	b, g, err := h.open(ctx)
+	if err != nil {
+		return err
+	}
+	return g.Hibernate(ctx, b, number, name)
+}
+
 // Wake claims a hibernation for the generation's own nodes. Current tells whether they won.
 func (h Record) Wake(ctx context.Context, number uint32) error {
 	b, g, err := h.open(ctx)
@@ -153,13 +163,20 @@ func (h Record) ReadAll(ctx context.Context) error {
 	if b, err = h.Bucket(ctx); err != nil { // with its rate limit
 		return err
 	}
-	m, err := backup.Open(ctx, b, current.Snapshot)
-	if err == nil {
-		ignore := func(context.Context, int, []backup.Item) error { return nil }
-		stored := func(p int) bool { return m.Entries[p].Unavailable == "" }
-		_, err = backup.Restore(ctx, b, m, stored, false, ignore)
+	m, err := backup.Open(ctx, b, backup.BaseOf(current.Snapshot))
+	if err != nil {
+		return err
 	}
-	return err
+	ignore := func(context.Context, int, []backup.Item) error { return nil }
+	stored := func(p int) bool { return m.Entries[p].Unavailable == "" }
+	if _, err = backup.Restore(ctx, b, m, stored, false, ignore); err != nil {
+		return err
+	}
+	t, err := tail.Open(ctx, b, current.Snapshot)
+	if err != nil {
+		return err
+	}
+	return t.Read(ctx, m.Partitions, stored, ignore)
 }
 
 // end claims a complete hibernation for empty nodes, and seals the generation if they have won.
@@ -188,7 +205,7 @@ func MinNodes(ctx context.Context, b *backup.Bucket, snapshot string, room func(
 	if room == nil {
 		return 1
 	}
-	m, err := backup.Open(ctx, b, snapshot)
+	m, err := backup.Open(ctx, b, backup.BaseOf(snapshot))
 	if err != nil {
 		return 1
 	}

@@ -1,0 +1,298 @@
+package fleet
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"kai/backup"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/fleet/history"
+	"kai/node/internal/member"
+)
+
+// These stories kill a hibernating cluster before its snapshot is complete, so that it resumes from its log.
+
+var errNotResumable = errors.New("the cluster is not resumable")
+
+// hibernatedWith returns the snapshot or tail from which empty nodes would resume, or "".
+func (e *episode) hibernatedWith() string {
+	ground, err := archive.Registry{Bucket: e.refereeBucket.Get, Name: clusterName}.Ground(e.ctx)
+	if err != nil || !ground.Hibernated {
+		return ""
+	}
+	return ground.Snapshot
+}
+
+// signal sends SIGTERM to the machines.
+func (e *episode) signal(machines ...*machine) {
+	for _, m := range machines {
+		e.note("SIGTERM", "machine", m)
+		m.stopping.Store(true)
+		m.boot.Load().sigterm()
+	}
+}
+
+// killAll cuts the power of all machines at one moment.
+func (e *episode) killAll() {
+	e.note("SIGKILL of all")
+	e.together(e.all(), 0, func(m *machine) { m.awaitExit(0) })()
+}
+
+// stopWithin stops all machines, kills them as soon as the cluster is resumable, and returns from what.
+func (e *episode) stopWithin(limit time.Duration) (string, error) {
+	e.signal(e.all()...)
+	for began := e.now(); e.hibernatedWith() == "" && e.now()-began < limit && e.sleep(10*time.Millisecond); {
+	}
+	if e.killAll(); e.hibernatedWith() == "" {
+		return "", fmt.Errorf("%w %s after SIGTERM", errNotResumable, limit)
+	}
+	return e.hibernatedWith(), nil
+}
+
+// replaceAll starts new machines in place of all that exist, and reads every key through each.
+func (e *episode) replaceAll() error {
+	for _, m := range e.all() {
+		m.destroy()
+	}
+	if err := e.awaitReady(e.launch(e.size, time.Second)...); err != nil {
+		return err
+	}
+	c := e.newClient(e.random.fork())
+	defer c.disconnect()
+	return e.await("every key is read", func() string {
+		for _, m := range e.all() {
+			if c.connect(m); c.get(keyNames(0, allKeys)...) != nil {
+				return "a get through " + m.name + " fails"
+			}
+		}
+		return ""
+	})
+}
+
+// cycle hibernates within a limit and resumes on new machines. It fails unless the cluster has used its log, or not.
+func (e *episode) cycle(limit time.Duration, fromLog bool) error {
+	name, err := e.stopWithin(limit)
+	if err == nil {
+		err = e.replaceAll()
+	}
+	if err == nil && backup.IsTail(name) != fromLog {
+		err = fmt.Errorf("the cluster has resumed from %s", name)
+	}
+	return err
+}
+
+// change sets two thirds of the keys through a machine and deletes the others.
+func (e *episode) change(m *machine, first, end int) {
+	c := e.newClient(e.random.fork())
+	defer c.disconnect()
+	c.connect(m)
+	for _, key := range keyNames(first, end) {
+		if e.random.chance(33) {
+			c.write(history.Op{Kind: history.Deleted, Key: key})
+		} else {
+			c.set(key, 0)
+		}
+	}
+}
+
+// fillSnapshot writes every key and waits until a snapshot has them. It needs a short KAI_BACKUP_INTERVAL.
+func (e *episode) fillSnapshot() error {
+	e.setAll(e.all()[0])
+	written := time.Now()
+	return e.await("a snapshot has every key", func() string {
+		for _, m := range e.all() {
+			if !m.running().Data().Archiver.Newest().After(written) {
+				return m.name + " knows none"
+			}
+		}
+		return ""
+	})
+}
+
+func frequentSnapshots(p *Plan) { p.BackupInterval = 3 * time.Minute }
+
+// rareRounds leaves nearly all changes to the closing round.
+func rareRounds(p *Plan) { p.BackupContinuous = time.Minute }
+
+// withoutRepair also leaves replicas as they are until a round reads the keys on which they differ.
+func withoutRepair(p *Plan) {
+	rareRounds(p)
+	p.Tune = func(options any) {
+		if task, ok := options.(*member.Task); ok && task.Name == "repair" {
+			task.Run = nil
+		}
+	}
+}
+
+// tailStory is a story that mutants replay.
+type tailStory struct {
+	change func(*Plan)
+	play   func(*episode) error
+}
+
+var tailStories = map[string]tailStory{
+	"writes and deletions": {frequentSnapshots, func(e *episode) error {
+		if err := e.fillSnapshot(); err != nil {
+			return err
+		}
+		e.change(e.all()[0], 0, 60)
+		e.sleep(12 * time.Second)
+		e.change(e.all()[1], 30, 90)
+		return e.cycle(3*time.Second, true)
+	}},
+	"shutdown delay": {func(p *Plan) { p.ShutdownDelay, p.Size = 15*time.Second, 5 }, func(e *episode) error {
+		e.setAll(e.all()[0])
+		e.sleep(time.Minute) // the last machines receive their partitions
+		return e.cycle(3*time.Second, true)
+	}},
+	"flush": {frequentSnapshots, func(e *episode) error {
+		if err := e.fillSnapshot(); err != nil {
+			return err
+		}
+		e.change(e.all()[0], 0, 30)
+		e.flushThrough(e.all()[0], 0)
+		e.change(e.all()[1], 20, 40)
+		return e.cycle(3*time.Second, true)
+	}},
+	"delayed flush across two hibernations": {nil, func(e *episode) error {
+		e.setAll(e.all()[0])
+		e.flushThrough(e.all()[0], 2*time.Minute)
+		err := e.withoutSnapshots(func() error {
+			return errors.Join(e.cycle(3*time.Second, true), e.cycle(3*time.Second, true))
+		})
+		e.sleep(3 * time.Minute)
+		return err
+	}},
+	"generations without a snapshot": {nil, func(e *episode) error {
+		e.all()[0].terminate(e.ample()) // later epochs have higher ballots than the next generation's
+		if err := e.awaitReady(e.launch(1, time.Second)...); err != nil {
+			return err
+		}
+		if err := e.awaitHealthy(); err != nil {
+			return err
+		}
+		e.sleep(time.Minute)
+		return e.withoutSnapshots(func() (err error) {
+			for i := 0; i < 4 && err == nil; i++ {
+				if i == 2 {
+					e.flushThrough(e.all()[0], 0)
+				}
+				e.change(e.all()[0], 0, allKeys-20*i)
+				err = e.cycle(3*time.Second, true)
+			}
+			return err
+		})
+	}},
+	"a node that cannot upload": {rareRounds, func(e *episode) error {
+		e.setAll(e.all()[0])
+		defer during(&e.all()[2].outages.silent)()
+		return e.cycle(5*time.Second, true)
+	}},
+	"a replica that has missed writes": {withoutRepair, func(e *episode) error {
+		m := e.all()
+		e.setAll(m[0])
+		heal := m[2].losePower()
+		e.sleep(5 * time.Second)
+		e.change(m[0], 0, allKeys)
+		heal()
+		for p := m[2].running(); !p.opened() || !p.Mesh.Peer(m[0].running().id).Healthy(); p = m[2].running() {
+			if !e.sleep(10 * time.Millisecond) {
+				return e.ctx.Err()
+			}
+		}
+		return e.cycle(5*time.Second, true)
+	}},
+	"journals with a gap": {rareRounds, func(e *episode) error {
+		e.setAll(e.all()[0])
+		e.killAll()
+		for _, m := range e.all() {
+			m.restart(0)
+		}
+		if err := e.awaitReady(e.all()...); err != nil {
+			return err
+		}
+		return e.cycle(10*time.Second, false)
+	}},
+	"a damaged object": {nil, func(e *episode) error {
+		e.sleep(20 * time.Second)
+		before := e.bucket.Keys("log/")
+		e.setAll(e.all()[0])
+		e.sleep(20 * time.Second)
+		for _, key := range e.bucket.Keys("log/") {
+			if !slices.Contains(before, key) {
+				e.bucket.Damage(key, 0.01)
+			}
+		}
+		return e.cycle(10*time.Second, false)
+	}},
+	"disaster before the first snapshot": {frequentSnapshots, func(e *episode) error {
+		if err := e.fillSnapshot(); err != nil {
+			return err
+		}
+		e.change(e.all()[0], 0, 60)
+		err := e.withoutSnapshots(func() error {
+			err := e.cycle(3*time.Second, true)
+			e.change(e.all()[0], 40, 70)
+			e.sleep(20 * time.Second)
+			e.together(e.all(), 0, (*machine).lose)()
+			return err
+		})
+		if e.launch(e.size, time.Second); err != nil {
+			return err
+		}
+		return e.recover()
+	}},
+}
+
+// withoutSnapshots keeps snapshots from being completed during a part of a story.
+func (e *episode) withoutSnapshots(part func() error) error {
+	defer during(&e.outages.noParts)()
+	return part()
+}
+
+func TestHibernationFromTheLog(t *testing.T) {
+	t.Parallel()
+	for name, story := range tailStories {
+		t.Run(name, func(t *testing.T) { tell(t, story.change, story.play) })
+	}
+}
+
+// The machines are killed later and later after SIGTERM, until they have time to exit. A step is shorter than a request
+// to the bucket with STEP=15 (milliseconds).
+func TestKillAtEveryPointOfAHibernation(t *testing.T) {
+	step := time.Duration(setting(t, "STEP", 250)) * time.Millisecond
+	tell(t, nil, func(e *episode) error {
+		outcomes := map[string]int{}
+		for after := time.Duration(0); outcomes["snapshot"] == 0; after += step {
+			e.change(e.all()[0], 0, allKeys)
+			e.signal(e.all()...)
+			e.sleep(after)
+			e.killAll()
+			outcome, name := "snapshot", e.hibernatedWith()
+			switch {
+			case name == "":
+				outcome = "nothing"
+			case backup.IsTail(name):
+				outcome = "tail"
+			}
+			if outcomes[outcome]++; name == "" || outcomes[outcome]%3 == 2 {
+				for _, m := range e.all() {
+					m.restart(0)
+				}
+			} else if err := e.replaceAll(); err != nil {
+				return err
+			}
+			if err := e.awaitHealthy(); err != nil {
+				return fmt.Errorf("killed after %s with %s: %w", after, outcome, err)
+			}
+			e.sleep(25 * time.Second) // the journals' gaps close
+		}
+		if outcomes["nothing"] == 0 || outcomes["tail"] < 2 {
+			return fmt.Errorf("the kills have missed a phase: %v", outcomes)
+		}
+		return nil
+	})
+}

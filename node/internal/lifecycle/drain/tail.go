@@ -1,0 +1,84 @@
+package drain
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"time"
+
+	"kai/node/ring"
+)
+
+// tailAttempts bounds the tries to record the log's tail. A later one may find more nodes suspended.
+const tailAttempts = 3
+
+// Tail asks for the log's tail to be uploaded and recorded for a hibernation.
+type Tail struct {
+	Number uint32
+	// Suspended are the nodes that have joined the hibernation. They block every quorum.
+	Suspended map[ring.NodeID]bool
+	// Own reports whether a partition is this node's to upload. It uploads the others too if they stall for StepIn.
+	Own    func(partition int) bool
+	StepIn time.Duration
+}
+
+// lastToStop reports whether every node is stopping and the cluster will hibernate. Load balancers then have nowhere
+// to send clients, so the shutdown delay would only use up the time before the nodes are killed.
+func (s *stop) lastToStop() bool {
+	for _, a := range s.risk.answers {
+		if a.stance == staying {
+			return false
+		}
+	}
+	return s.has(RuleNoDelay) && s.wantsSnapshot() && s.wantsHibernation()
+}
+
+// recordTail makes the cluster resumable from its log, if that can be proven complete. It takes at most half of the
+// time that is left, because a snapshot is needed otherwise.
+func (s *stop) recordTail(ctx context.Context) {
+	if s.c.Backup.Tail == nil {
+		return
+	}
+	limit := time.Now().Add(min(time.Until(s.deadline()), s.o.Timeout) / 2)
+	var err error
+	for attempt := 0; attempt < tailAttempts && !s.hibernated(); attempt++ {
+		if attempt > 0 && !s.awaitSurvey(ctx) || passed(limit) {
+			break
+		}
+		turn := s.turns()
+		t := Tail{
+			Number: s.hibernation, Suspended: maps.Clone(s.joined), StepIn: s.o.Timing.Settle,
+			Own: func(p int) bool { return turn(p) == 0 },
+		}
+		err = s.supervise(ctx, func(ctx context.Context) error {
+			ctx, cancel := context.WithDeadline(ctx, limit)
+			defer cancel()
+			if err := s.c.Backup.Tail(ctx, t); err != nil {
+				return err
+			}
+			_, _, err := s.current(ctx, s.c)
+			return err
+		})
+		if err == nil || errors.Is(err, errQuorumBack) || errors.Is(err, errors.ErrUnsupported) {
+			break
+		}
+	}
+	switch {
+	case s.hibernated():
+		s.o.Logger.Info("the cluster is resumable: the bucket holds every acknowledged write; "+
+			"taking a snapshot to speed up the resume", "hibernation", s.hibernation, "after", s.elapsed())
+	case err != nil && ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported):
+		s.o.Logger.Warn("cannot hibernate from the continuous backup; the cluster is resumable only once its final "+
+			"snapshot is complete", "error", err)
+	}
+}
+
+// awaitSurvey returns after the next survey, or false when ctx has ended.
+func (s *stop) awaitSurvey(ctx context.Context) bool {
+	for last := s.surveyed; s.surveyed.Equal(last); {
+		if !s.tick(ctx) {
+			return false
+		}
+	}
+	return true
+}
