@@ -147,6 +147,40 @@ func TestLayersMatchTheSource(t *testing.T) {
 	}
 }
 
+func TestRestoreRemembersBoundedKeys(t *testing.T) {
+	_, b := newFaultBucket(1)
+	x, r := newIndexed(newHeld(2000, 40)), rand.New(rand.NewPCG(1, 1))
+	o := layered(b, x)
+	done := takeWith(t, o, "first")
+	for i := range 3 {
+		x.churn(r, 2100, 200)
+		done = takeWith(t, o, fmt.Sprint("s", i))
+	}
+	defer func(limit int64) { maxUpperKeys = limit }(maxUpperKeys)
+	maxUpperKeys = 15
+	same(t, restored(t, b, done.Manifest), x.clone())
+	for _, e := range done.Entries {
+		whole, err := e.open(t.Context(), b, done.Leaves)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var total int64
+		for _, part := range whole.split(maxUpperKeys) {
+			newer, leaves := keySet{}, map[int]bool{}
+			visit := func(r row) { leaves[r.leaf] = true }
+			if _, err := part.read(t.Context(), b, newer, visit, func() error { return nil }, nil); err != nil {
+				t.Fatal(err)
+			}
+			if total += int64(len(newer)); int64(len(newer)) > maxUpperKeys && len(leaves) > 1 {
+				t.Errorf("partition %d: %d keys are remembered at once", e.Partition, len(newer))
+			}
+		}
+		if total <= maxUpperKeys {
+			t.Errorf("partition %d has only %d keys in upper layers", e.Partition, total)
+		}
+	}
+}
+
 func TestLayersWaitForTheUpgrade(t *testing.T) {
 	_, b := newFaultBucket(1)
 	x := newIndexed(newHeld(1000, 30))

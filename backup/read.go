@@ -141,6 +141,34 @@ func (t *table) only(leaves []int) *table {
 	return part
 }
 
+// split divides a table into ranges of leaves, each a single leaf or with at most limit keys above its oldest layers.
+func (t *table) split(limit int64) (parts []*table) {
+	var leaves []int
+	var keys int64
+	for i, l := range t.leaves {
+		n := t.upperKeys(l)
+		if keys += n; keys > limit && keys > n {
+			parts, leaves, keys = append(parts, t.only(leaves)), nil, n
+		}
+		leaves = append(leaves, i)
+	}
+	return append(parts, t.only(leaves))
+}
+
+// minRowBytes is less than any of Kai's records takes.
+const minRowBytes = 32
+
+// upperKeys bounds the rows of a leaf above its oldest layer.
+func (t *table) upperKeys(l leaf) int64 {
+	var bytes int64
+	for _, p := range l.pieces {
+		if t.frames[p.frame].layer != t.frames[l.pieces[0].frame].layer {
+			bytes += int64(p.length)
+		}
+	}
+	return min(bytes, l.stale+min(l.records, bytes/minRowBytes)) // removals are shorter, but count as stale
+}
+
 // used returns how many raw bytes of each frame the leaves refer to.
 func (t *table) used() []int64 {
 	used := make([]int64, len(t.frames))

@@ -34,7 +34,7 @@ func Restore(ctx context.Context, b *Bucket, m *Manifest, want func(partition in
 }
 
 // RestoreLayers is Restore for a sink that resolves layers itself. It passes on every stored state of a key, the newest
-// first, with a nil Value for a removal. Unlike Restore, it keeps no memory for each key of the upper layers.
+// first, with a nil Value for a removal. Unlike Restore, it never reads a frame twice.
 func RestoreLayers(ctx context.Context, b *Bucket, m *Manifest, want func(partition int) bool, sink Sink) error {
 	_, err := restoreEach(ctx, b, m, want, false, true, sink)
 	return err
@@ -108,6 +108,10 @@ func sideBySide(ctx context.Context, n int, f func(ctx context.Context, i int) e
 	return context.Cause(ctx)
 }
 
+// maxUpperKeys bounds the keys that a reader remembers to resolve layers, and with that its memory (about 5 MiB).
+// Tests lower it.
+var maxUpperKeys int64 = 1 << 17
+
 type counted struct {
 	records, bytes int64
 	refused        bool // by sink
@@ -123,27 +127,36 @@ func (e Entry) restore(
 	if err != nil {
 		return n, e.tableBytes(), err
 	}
-	newer, expected := keySet{}, e.Records
+	parts, expected := t.split(maxUpperKeys), e.Records
 	if allLayers {
 		records, stored := t.rows()
-		newer, expected = nil, e.Records+stored-records
+		parts, expected = []*table{t}, e.Records+stored-records
 	}
 	var items []Item
-	fetched, err = t.read(ctx, b, newer, func(r row) {
+	visit := func(r row) {
 		if allLayers || !r.removed && !r.superseded {
 			items = append(items, r.Item)
 			n.records++
 			n.bytes += int64(len(r.Key) + len(r.Value))
 		}
-	}, func() (err error) {
+	}
+	endFrame := func() (err error) {
 		if len(items) > 0 {
 			err = sink(ctx, e.Partition, items)
 		}
 		items, n.refused = nil, err != nil
 		return err
-	}, nil)
-	if fetched += e.tableBytes(); err != nil {
-		return n, fetched, err
+	}
+	fetched = e.tableBytes()
+	for _, part := range parts {
+		var newer keySet
+		if !allLayers {
+			newer = keySet{}
+		}
+		size, err := part.read(ctx, b, newer, visit, endFrame, nil)
+		if fetched += size; err != nil {
+			return n, fetched, err
+		}
 	}
 	if n.records != expected {
 		return n, fetched, fmt.Errorf("%w: %d records instead of %d", ErrDamaged, n.records, expected)
