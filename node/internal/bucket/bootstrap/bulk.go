@@ -167,7 +167,7 @@ func (b *bulk) eligible(enc []byte) bool {
 func (b *bulk) read(ctx context.Context, u unit) (*sorter, error) {
 	read, rows := b.plain.Read, &sorter{limit: u.memory, create: b.newScratch}
 	layered := func(p int) bool { return b.manifest.Entries[p].Layers > 1 }
-	// Read would keep every key of the upper layers in memory.
+	// Read would download some frames several times to resolve the layers.
 	if r, ok := b.plain.(layerReader); ok && u.large && slices.ContainsFunc(u.partitions, layered) {
 		read, rows.layered = r.ReadLayers, true
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -14,8 +15,12 @@ import (
 	"kai/node/ring"
 )
 
-// maxInFlightBytes bounds the records that wait for the disk. A single larger record is written alone.
-const maxInFlightBytes = 32 << 20
+const (
+	// maxInFlightBytes bounds the records that wait for the disk. A single larger record is written alone.
+	maxInFlightBytes = 32 << 20
+	// writeBytes is what a write takes besides its record: the request, its call and the replica's state for it.
+	writeBytes = 1 << 10
+)
 
 // admit returns what this node stores for a record, or nil. It rewrites the ballot to the first epoch in place.
 func (a *attempt) admit(key, enc []byte) (p ring.Partition, hash uint64, stored []byte, err error) {
@@ -85,10 +90,9 @@ func (a *attempt) learnUnless(ctx context.Context, key, enc []byte, stored func(
 	}
 	size := int64(len(key) + len(enc))
 	w := &write{
-		attempt: a, ctx: ctx, reserved: min(size, maxInFlightBytes),
+		attempt: a, ctx: ctx, reserved: min(size+writeBytes, maxInFlightBytes),
 		request: message.Request{
-			Kind: message.Accept, Partition: p, Epoch: a.Table.Configuration(p).Epoch,
-			Hash: hash, Key: key, Record: enc,
+			Kind: message.Accept, Partition: p, Epoch: a.Table.Configuration(p).Epoch, Hash: hash,
 		},
 		retry: backoff.ExponentialBackOff{
 			InitialInterval: 5 * time.Millisecond, Multiplier: 2, MaxInterval: time.Second,
@@ -97,6 +101,9 @@ func (a *attempt) learnUnless(ctx context.Context, key, enc []byte, stored func(
 	if err := a.inFlight.Acquire(ctx, w.reserved); err != nil {
 		return err
 	}
+	// A copy, because a few small records could otherwise keep many frames of the snapshot in memory.
+	own := slices.Concat(key, enc)
+	w.request.Key, w.request.Record = own[:len(key):len(key)], own[len(key):]
 	a.records.Add(1)
 	a.bytes.Add(size)
 	a.writes.Add(1)
