@@ -1,8 +1,10 @@
 package continuous
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"kai/backup"
@@ -37,73 +39,128 @@ func (p *Point) Fold(ctx context.Context, name string, progress Progress) (*back
 	return done.Manifest, err
 }
 
-// foldSource is a point as a backup.Source. It holds a range of partitions in memory.
+// foldSource is a point as a backup.Source. It holds a range of partitions in memory. A partition that does not fit is
+// read again whenever its records are needed.
 type foldSource struct {
 	point    *Point
 	fail     func(error) // a snapshot would retry a partition for hours
 	progress Progress
-	held     map[int][]backup.Record
+	current  map[int]*foldPartition
 	inexact  map[int]bool // partitions of the base that could not be rebuilt
 }
 
-func (s *foldSource) records(ctx context.Context, partition int) ([]backup.Record, error) {
-	if records, ok := s.held[partition]; ok {
-		return records, nil
+// foldPartition is what one reading of a partition has left in memory.
+type foldPartition struct {
+	sums    []uint64
+	records []backup.Record
+	bytes   int64 // of records
+	dropped bool  // the records did not fit
+}
+
+func recordOf(it backup.Item) backup.Record {
+	hash := ring.Hash(it.Key)
+	return backup.Record{
+		Key: it.Key, Value: it.Value, Leaf: message.Leaf(hash), Sum: message.Term(hash, record.PeekBallot(it.Value)),
 	}
-	base := s.point.Base
-	var bytes int64
-	for _, e := range base.Entries {
-		bytes += e.Bytes
+}
+
+// add counts a record, and keeps it if there is room. It returns the room that is left.
+func (f *foldPartition) add(r backup.Record, room int64) int64 {
+	if f.sums[r.Leaf] += r.Sum; f.dropped {
+		return room
 	}
-	s.held = map[int][]backup.Record{}
+	size := int64(len(r.Key)+len(r.Value)) + heldBytes
+	if size > room {
+		f.records, f.dropped = nil, true
+		return room + f.bytes
+	}
+	own := slices.Concat(r.Key, r.Value) // the frame may be mostly records that are not needed
+	r.Key, r.Value = own[:len(r.Key)], own[len(r.Key):]
+	f.records, f.bytes = append(f.records, r), f.bytes+size
+	return room - size
+}
+
+// partition reads a range of partitions, unless the current range has the wanted one.
+func (s *foldSource) partition(ctx context.Context, wanted int) (*foldPartition, error) {
+	if f := s.current[wanted]; f != nil {
+		return f, nil
+	}
+	_, bytes := s.point.logSize()
+	for _, e := range s.point.Base.Entries {
+		bytes += e.Bytes + e.Records*heldBytes
+	}
+	s.current = map[int]*foldPartition{}
 	for i := range s.point.stride(bytes) {
-		s.held[partition+i] = nil
+		s.current[wanted+i] = &foldPartition{sums: make([]uint64, archive.Leaves)}
 	}
-	want := func(i int) bool { _, ok := s.held[i]; return ok }
+	room, want := s.point.MemoryBytes, func(i int) bool { return s.current[i] != nil }
 	_, err := s.point.Read(ctx, want, false, func(_ context.Context, i int, items []backup.Item) error {
 		for _, it := range items {
-			hash := ring.Hash(it.Key)
-			s.held[i] = append(s.held[i], backup.Record{
-				Key: it.Key, Value: it.Value, Leaf: message.Leaf(hash), Sum: message.Term(hash, record.PeekBallot(it.Value)),
-			})
+			room = s.current[i].add(recordOf(it), room)
 		}
 		return nil
 	})
 	if err != nil {
-		s.held = nil
+		s.current = nil
 		s.fail(err)
 	}
-	return s.held[partition], err
+	return s.current[wanted], err
 }
 
 // Sums implements backup.Source.
 func (s *foldSource) Sums(ctx context.Context, partition int) ([]uint64, error) {
-	records, err := s.records(ctx, partition)
-	sums := make([]uint64, archive.Leaves)
-	for _, r := range records {
-		sums[r.Leaf] += r.Sum
+	f, err := s.partition(ctx, partition)
+	if err != nil {
+		return nil, err
 	}
 	if s.progress != nil {
 		s.progress(partition+1, s.point.Base.Partitions)
 	}
-	return sums, err
+	return slices.Clone(f.sums), nil
 }
 
 // Records implements backup.Source.
 func (s *foldSource) Records(
 	ctx context.Context, partition int, leaves []int, yield func(backup.Record) error, pause func() error,
 ) error {
-	records, err := s.records(ctx, partition)
+	f, err := s.partition(ctx, partition)
+	if err != nil {
+		return err
+	}
 	var wanted message.LeafSet
 	for _, leaf := range leaves {
 		wanted.Add(leaf)
 	}
-	for i, size := 0, 0; i < len(records) && err == nil; i++ {
-		if r := records[i]; wanted.Has(r.Leaf) {
+	size := 0
+	visit := func(r backup.Record) (err error) {
+		if wanted.Has(r.Leaf) {
 			if err, size = yield(r), size+len(r.Key)+len(r.Value); err == nil && size >= 1<<20 {
 				err, size = pause(), 0
 			}
 		}
+		return err
+	}
+	if f.dropped {
+		return s.stream(ctx, partition, visit)
+	}
+	for i := 0; i < len(f.records) && err == nil; i++ {
+		err = visit(f.records[i])
 	}
 	return err
+}
+
+// stream visits the records of a partition as they arrive from the bucket.
+func (s *foldSource) stream(ctx context.Context, partition int, visit func(backup.Record) error) error {
+	var refused error
+	want := func(i int) bool { return i == partition }
+	_, err := s.point.Read(ctx, want, false, func(_ context.Context, _ int, items []backup.Item) error {
+		for i := 0; i < len(items) && refused == nil; i++ {
+			refused = visit(recordOf(items[i]))
+		}
+		return refused
+	})
+	if err != nil && refused == nil { // the snapshot retries its own failures
+		s.fail(err)
+	}
+	return cmp.Or(refused, err)
 }

@@ -13,8 +13,12 @@ import (
 	"kai/node/ring"
 )
 
-// memoryBytes bounds the log records that a reader holds. A larger log is read in several passes.
-const memoryBytes = 128 << 20
+const (
+	// memoryBytes bounds the log records that a reader holds. A larger log is read in several passes.
+	memoryBytes = 128 << 20
+	// heldBytes is what a record takes in memory besides its key and state.
+	heldBytes = 80
+)
 
 func checkRecord(object string, key, enc []byte) error {
 	if err := record.Check(key, enc); err != nil {
@@ -25,6 +29,11 @@ func checkRecord(object string, key, enc []byte) error {
 
 // overlay holds the newest logged state of each key, by partition of the base.
 type overlay map[int]map[string][]byte
+
+// keyClass is one of count equal parts of each partition's keys.
+type keyClass struct{ index, count uint64 }
+
+func (c keyClass) has(key []byte) bool { return c.count == 1 || ring.Hash(key)%c.count == c.index }
 
 // Read is backup.Restore for a point: it passes each key of the wanted partitions to sink once, in its state at the
 // target. The partitions are those of the base. Values that a flush_all had removed by then are left out.
@@ -120,15 +129,20 @@ func (p *Point) partitionOf(key []byte) int {
 	return int(ring.PartitionOf(ring.Hash(key), p.Base.Partitions))
 }
 
-// stride is the number of partitions of the base whose share of so many bytes fits into memory.
-func (p *Point) stride(bytes int64) int {
+// logSize returns the log's records, and the memory that they would take.
+func (p *Point) logSize() (records, bytes int64) {
 	for _, o := range p.objects {
 		if o.header != nil {
 			for _, f := range o.header.Frames {
-				bytes += f.Raw
+				records, bytes = records+f.Records, bytes+f.Raw+f.Records*heldBytes
 			}
 		}
 	}
+	return records, bytes
+}
+
+// stride is the number of partitions of the base whose share of so many bytes fits into memory, but at least one.
+func (p *Point) stride(bytes int64) int {
 	return max(1, p.Base.Partitions/int(1+bytes/p.MemoryBytes))
 }
 
@@ -136,29 +150,43 @@ func (p *Point) stride(bytes int64) int {
 func (p *Point) merge(
 	ctx context.Context, want func(int) bool, partial bool, keepEra uint32, sink backup.Sink,
 ) (done backup.Restored, err error) {
-	stride := p.stride(0)
+	records, bytes := p.logSize()
+	partitions := int64(p.Base.Partitions)
+	stride, classes := p.stride(bytes), uint64(1+min(bytes/partitions/p.MemoryBytes, records/partitions))
 	for first := 0; first < p.Base.Partitions; first += stride {
-		changes := overlay{}
-		for i := first; i < min(first+stride, p.Base.Partitions); i++ {
-			if want(i) {
-				changes[i] = map[string][]byte{}
+		for class := (keyClass{0, classes}); class.index < classes; class.index++ {
+			changes := overlay{}
+			for i := first; i < min(first+stride, p.Base.Partitions); i++ {
+				if want(i) {
+					changes[i] = map[string][]byte{}
+				}
 			}
-		}
-		if len(changes) == 0 {
-			continue
-		}
-		if err := p.load(ctx, changes, partial, &done); err != nil {
-			return done, err
-		}
-		if err := p.apply(ctx, changes, partial, keepEra, sink, &done); err != nil {
-			return done, err
+			if len(changes) == 0 {
+				break
+			}
+			if err := p.load(ctx, changes, class, partial, &done); err != nil {
+				return done, err
+			}
+			if err := p.apply(ctx, changes, class, partial, keepEra, sink, &done); err != nil {
+				return done, err
+			}
 		}
 	}
 	return done, nil
 }
 
-// load fills the partitions that changes has.
-func (p *Point) load(ctx context.Context, changes overlay, partial bool, done *backup.Restored) error {
+// addFaults adds those faults to done that an earlier pass has not found.
+func addFaults(done *backup.Restored, faults ...backup.Fault) {
+	for _, f := range faults {
+		same := func(known backup.Fault) bool { return known.Object == f.Object && known.Partition == f.Partition }
+		if !slices.ContainsFunc(done.Faults, same) {
+			done.Faults = append(done.Faults, f)
+		}
+	}
+}
+
+// load fills the partitions that changes has with the keys of a class.
+func (p *Point) load(ctx context.Context, changes overlay, class keyClass, partial bool, done *backup.Restored) error {
 	var mu sync.Mutex
 	return each(ctx, len(p.objects), nil, func(ctx context.Context, i int) error {
 		o := p.objects[i]
@@ -177,7 +205,7 @@ func (p *Point) load(ctx context.Context, changes overlay, partial bool, done *b
 		fetched, err := backup.ReadLog(ctx, p.bucket, o.LogObject, o.header, wanted,
 			func(read time.Time, key, enc []byte) error {
 				keys := changes[p.partitionOf(key)]
-				if keys == nil || read.Before(p.start()) {
+				if keys == nil || !class.has(key) || read.Before(p.start()) {
 					return nil
 				}
 				if err := checkRecord(o.Name, key, enc); err != nil || !p.before(o.Time) && !p.before(writtenAt(enc)) {
@@ -193,7 +221,8 @@ func (p *Point) load(ctx context.Context, changes overlay, partial bool, done *b
 		mu.Lock()
 		defer mu.Unlock()
 		if done.Fetched += fetched; partial && backup.IsDamage(err) {
-			done.Faults, err = append(done.Faults, backup.Fault{Object: o.Name, Partition: -1, Err: err}), nil
+			addFaults(done, backup.Fault{Object: o.Name, Partition: -1, Err: err})
+			return nil
 		}
 		return err
 	})
@@ -207,9 +236,10 @@ func writtenAt(enc []byte) time.Time {
 	return record.PeekBallot(enc).Stamp.Time()
 }
 
-// apply passes the base's records, and then the logged ones that replace them or are new.
+// apply passes the base's records of a class, and then the logged ones that replace them or are new.
 func (p *Point) apply(
-	ctx context.Context, changes overlay, partial bool, keepEra uint32, sink backup.Sink, done *backup.Restored,
+	ctx context.Context, changes overlay, class keyClass, partial bool, keepEra uint32, sink backup.Sink,
+	done *backup.Restored,
 ) error {
 	// The ballots of an earlier generation cannot be compared, but all of its states are older.
 	foreign := p.Base.Cluster != p.Cluster
@@ -222,6 +252,9 @@ func (p *Point) apply(
 	read, err := p.ReadBase(ctx, func(i int) bool { return changes[i] != nil }, partial,
 		func(ctx context.Context, partition int, items []backup.Item) error {
 			return counted(ctx, partition, slices.DeleteFunc(items, func(it backup.Item) bool {
+				if !class.has(it.Key) {
+					return true
+				}
 				logged, ok := changes[partition][string(it.Key)]
 				if foreign {
 					if !record.TimedEra(keepEra) || record.PeekEra(it.Value) != keepEra {
@@ -236,8 +269,10 @@ func (p *Point) apply(
 				return ok
 			}))
 		})
-	done.Partitions, done.Fetched = done.Partitions+read.Partitions, done.Fetched+read.Fetched
-	done.Faults = append(done.Faults, read.Faults...)
+	if done.Fetched += read.Fetched; class.index == 0 {
+		done.Partitions += read.Partitions
+	}
+	addFaults(done, read.Faults...)
 	for partition, keys := range changes {
 		if err != nil || len(keys) == 0 {
 			continue

@@ -237,13 +237,7 @@ func FormatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05
 
 // Size returns the number of log objects that the point reads, and of the records in them.
 func (p *Point) Size() (objects int, records int64) {
-	for _, o := range p.objects {
-		if o.header != nil {
-			for _, f := range o.header.Frames {
-				records += f.Records
-			}
-		}
-	}
+	records, _ = p.logSize()
 	return len(p.objects), records
 }
 

@@ -12,22 +12,20 @@ import (
 // started from is rebuilt where it is damaged, also for the partitions that a snapshot of its own refers to it for.
 // It adds the partitions that cannot be rebuilt exactly to inexact.
 func (p *Point) rebuildingBase(inexact map[int]bool) *Point {
-	q := *p
+	q, intact := *p, map[int]bool{}
 	q.ReadBase = func(
 		ctx context.Context, want func(int) bool, partial bool, sink backup.Sink,
 	) (backup.Restored, error) {
-		inherited := func(i int) bool { // a base that only Target.ReadBase can read has no entries
-			return i < len(p.Base.Entries) && (p.Base.Cluster != p.Cluster || p.Base.Entries[i].Unavailable != "")
+		var o rebuild.Options
+		rebuilt := map[int]bool{}
+		for i, e := range p.Base.Entries { // a base that only Target.ReadBase can read has none
+			if want(i) && (e.Unavailable != "" || p.Base.Cluster != p.Cluster && !p.largeAndIntact(ctx, i, intact)) {
+				o.Partitions, rebuilt[i] = append(o.Partitions, i), true
+			}
 		}
-		done, err := p.ReadBase(ctx, func(i int) bool { return want(i) && !inherited(i) }, partial, sink)
+		done, err := p.ReadBase(ctx, func(i int) bool { return want(i) && !rebuilt[i] }, partial, sink)
 		if err != nil {
 			return done, err
-		}
-		var o rebuild.Options
-		for i := range p.Base.Partitions {
-			if want(i) && inherited(i) {
-				o.Partitions = append(o.Partitions, i)
-			}
 		}
 		o.Accepted = o.Partitions
 		asLoaded := func(ctx context.Context, i int, items []backup.Item) error {
@@ -48,10 +46,22 @@ func (p *Point) rebuildingBase(inexact map[int]bool) *Point {
 	return &q
 }
 
+// largeAndIntact reports whether a partition of the base exceeds memory and can be read without a rebuild, which would
+// hold all of it. Finding that out takes a download, so known remembers the answers.
+func (p *Point) largeAndIntact(ctx context.Context, partition int, known map[int]bool) bool {
+	e := p.Base.Entries[partition]
+	if _, checked := known[partition]; !checked && e.Bytes+e.Records*heldBytes > p.MemoryBytes {
+		ignore := func(context.Context, int, []backup.Item) error { return nil }
+		_, err := p.ReadBase(ctx, func(i int) bool { return i == partition }, false, ignore)
+		known[partition] = err == nil
+	}
+	return known[partition]
+}
+
 // unavailable implements backup.Options.Unavailable. A partition that cannot be rebuilt stays unavailable, unless the
 // log shows that clients have written to it: an operator has then accepted its loss.
 func (s *foldSource) unavailable(ctx context.Context, partition int) (origin string, unavailable bool, err error) {
-	if _, err := s.records(ctx, partition); err != nil || !s.inexact[partition] {
+	if _, err := s.partition(ctx, partition); err != nil || !s.inexact[partition] {
 		return "", false, err
 	}
 	flush, err := s.point.latestFlush(ctx, false)
