@@ -73,7 +73,7 @@ type Options struct {
 	// the default.
 	StickyKeys int
 	// WideAfter is how many prepares of single keys of a partition make the coordinator ask for a promise of all
-	// of them; 0 for the default, negative for never.
+	// of them; 0 for the default, negative for never. A promise in force may be renewed sooner.
 	WideAfter int
 	// Seed of the jitter between tries.
 	Seed uint64

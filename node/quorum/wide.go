@@ -30,6 +30,9 @@ const (
 	wideBits = 1024
 	// wideAfter is how many prepares of single keys of a partition make a wide promise worth its price.
 	wideAfter = 32
+	// renewAfter replaces it while a promise is in force. A promise wears out as its slots are used: the eighth miss
+	// comes at about the 128th key, and the 32nd at the 256th, which is twice the share.
+	renewAfter = 8
 	// widePause is the least time between two attempts for one partition: each ends the shortcuts of
 	// all other coordinators of the partition.
 	widePause = time.Second
@@ -114,6 +117,9 @@ func (c *Coordinator) missedWide(p ring.Partition, g *Group) {
 	if after == 0 {
 		after = wideAfter
 	}
+	if c.wideOf(p, g) != nil {
+		after = min(after, renewAfter)
+	}
 	if part.cold.Add(1) < after || time.Duration(time.Now().UnixNano()-part.last.Load()) < min(widePause, c.opts.Timeout/2) {
 		return
 	}
@@ -126,6 +132,7 @@ func (c *Coordinator) missedWide(p ring.Partition, g *Group) {
 	go func() {
 		if w := c.widen(p, g); w != nil {
 			part.now.Store(w)
+			part.cold.Store(0) // misses during the attempt say nothing about the new promise
 		}
 		part.busy.Store(false)
 		c.wides.widening.Add(-1)

@@ -75,6 +75,23 @@ func TestColdKeysNeedNoPrepare(t *testing.T) {
 	})
 }
 
+// A prepare costs two more table lookups, so a tenth of the sets may need one.
+func TestWornPromiseIsRenewed(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t, 3, ring.Quorum{N: 3, R: 2, W: 2})
+		r.cold(0, "first", 2*partitions*wideAfter)
+		const batches, batch = 50, 10 * partitions
+		var prepares uint64
+		for i := range batches {
+			time.Sleep(widePause)
+			prepares += r.cold(0, fmt.Sprint("batch", i, "-"), batch)
+		}
+		if share := float64(prepares) / 3 / (batches * batch); share > 0.09 {
+			t.Errorf("%.1f%% of the sets needed a prepare", 100*share)
+		}
+	})
+}
+
 func (nd *node) mustHold(t *testing.T, i int, key string) {
 	nd.disk.mu.Lock()
 	defer nd.disk.mu.Unlock()
