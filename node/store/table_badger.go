@@ -195,9 +195,14 @@ func badgerOptions(dir string, o *Options) badger.Options {
 		WithNumMemtables(o.MemTables).
 		WithNumCompactors(2).
 		WithBaseTableSize(tableFileBytes(o.TableMemoryBytes)).
-		// Badger merges four or more tables of level 0 into one, in memory, while the next level is busy.
-		WithNumLevelZeroTables(3).
-		WithNumLevelZeroTablesStall(4).
+		// Each compaction of level 0 rewrites the next level, so more tables mean fewer writes. But while that level is
+		// busy, Badger merges four or more tables older than ten seconds into one, in memory. Starting at four, that
+		// takes a compaction that is ten seconds late. Starting at five, a moment would be enough.
+		WithNumLevelZeroTables(4).
+		WithNumLevelZeroTablesStall(5).
+		// A compaction rewrites up to this many bytes for each new one. With less, level 1 of a large table would
+		// outgrow the disk reserve, because the number of levels is fixed.
+		WithLevelSizeMultiplier(6).
 		WithBaseLevelSize(4 * o.MemTableBytes).
 		// Each new key is looked up first, and a false positive may read the disk.
 		WithBloomFalsePositive(0.001).
