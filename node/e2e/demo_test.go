@@ -92,7 +92,7 @@ func TestDemo(t *testing.T) {
 	}
 	_, script, _ := strings.Cut(guide, "another terminal:")
 	script, _, _ = strings.Cut(script, "Ctrl-C")
-	if out, err := shell(script); err != nil || !strings.Contains(out, "hello") {
+	if out, err := shell(script); err != nil || !strings.Contains(out, "hello") || !strings.Contains(out, "node-2") {
 		t.Fatalf("%v:\n%s\n%s", err, script, out)
 	}
 	d.await("node-3 has stopped")

@@ -48,7 +48,7 @@ func newNodes(dir string, command []string) ([]*node, error) {
 			"KAI_GOSSIP_LISTEN=" + n.gossip, "KAI_ADMIN_LISTEN=" + n.admin,
 			"KAI_DISCOVERY=static:" + strings.Join(addrs[:size], ","), fmt.Sprint("KAI_BOOTSTRAP_EXPECT=", size),
 			"KAI_CLUSTER=demo", "KAI_CLUSTER_SECRET=" + base64.StdEncoding.EncodeToString(secret),
-			"KAI_DATA_DIR=./" + n.name, fmt.Sprint("KAI_ZONE=zone-", i+1),
+			"HOSTNAME=" + n.name, "KAI_DATA_DIR=./" + n.name, fmt.Sprint("KAI_ZONE=zone-", i+1),
 			"KAI_BACKUP_URL=./bucket", "KAI_BACKUP_CONTINUOUS=5s",
 			"KAI_PARTITIONS=64", "KAI_MEMORY_LIMIT=512MiB", "KAI_EXPIRATION=true", "KAI_LOG_FORMAT=text",
 			"KAI_DRAIN_TIMEOUT=0s", // a final snapshot would only delay the cleanup
