@@ -64,7 +64,7 @@ func sampleRecords() string {
 		`{"key_base64":"YSBiCgD/","value":"odd key"}` + "\n"
 }
 
-var noQuorumAdvice = regexp.MustCompile(`restart (the|any) missing nodes, and see kai doctor\n$`)
+var noQuorumAdvice = regexp.MustCompile(`restart (the|any) missing nodes.*, and see kai doctor\n$`)
 
 func TestDataCommands(t *testing.T) {
 	bucket := "file://" + t.TempDir()

@@ -62,8 +62,8 @@ func (e *ReplyError) Error() string {
 	case e.Is(ErrNotReady):
 		return reply + "; start the cluster's other nodes, and see kai doctor"
 	case e.says("quorum", "too few replicas", "no replica of the partition", "the coordinator did not answer"):
-		return fmt.Sprintf("the cluster lacks a quorum (%s); restart the missing nodes, and see kai doctor",
-			oneline.Of(serverAdvice.ReplaceAllString(e.Line, ""), 200))
+		return fmt.Sprintf("the cluster lacks a quorum (%s); restart the missing nodes on their disks, "+
+			"and see kai doctor", oneline.Of(serverAdvice.ReplaceAllString(e.Line, ""), 200))
 	case strings.HasPrefix(e.Line, "HTTP/"):
 		return reply + "; this is an HTTP port, so use the node's memcache port (KAI_LISTEN)"
 	}
