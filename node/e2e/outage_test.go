@@ -54,7 +54,8 @@ func TestAdviceInAnOutage(t *testing.T) {
 		"doctor": "(host-c): peer address", "status": "host-c dead", "ring": "host-c dead", "ring plan": "host-c",
 		"drain --no-wait": "refused", "drain --node host-c": "(host-c) is down", "recover": "",
 		"key inspect k": "(host-c): the node is unreachable", "key top": "(host-c) is not included",
-		"trace failed": "", "backup create --wait 1s": "", "backup restore --dry-run --prefix none": "", "backup seal": "--confirm",
+		"trace failed": "", "backup create --wait 1s": "", "backup restore --dry-run --prefix none": "",
+		"backup seal": "--confirm",
 	}
 	c.nodes[2].kill()
 	expectAdvice(c.awaitDoctor(a, 1, console.Degraded, "node_down"), commands)

@@ -25,7 +25,7 @@ test("256 nodes can be paged, sorted, filtered and picked from the ring", async 
   await page.getByLabel("Filter nodes").fill("10.0.2.77");
   await expect(table).toHaveText([new RegExp(id(77))]);
 
-  const arc = page.locator(".arc.bad");
+  const arc = page.locator(".arc.failing");
   await arc.hover();
   await expect(region(page, "Ownership").getByRole("img")).toContainText(`${id(down)}Down192 partitions`);
   await arc.click();
