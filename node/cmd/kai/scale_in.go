@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +26,7 @@ func (a app) scaleInCommand() *cobra.Command {
 		Long: `Drain every pod whose ordinal is N or higher, and wait until they hold no partitions.
 The StatefulSet can then be scaled to N replicas. The command does not change it.
 
-Run the command in a pod. SERVICE is the DNS name of the nodes' headless Service, which
+Run the command in a pod of the nodes' namespace. SERVICE is their headless Service, which
 must have a port named admin. The Helm chart runs it before each upgrade and rollback.
 
 If the command fails or is interrupted, the drains continue: run it again, or cancel
@@ -37,12 +39,18 @@ each one with "kai drain --undo".`,
 		if replicas == 0 {
 			return errors.New("set --replicas to the number of pods that stay; scaling to zero needs no drain")
 		}
-		// Without StrictErrors, a timeout for one search domain could pass for a Service without pods.
-		resolver := net.Resolver{PreferGo: true, StrictErrors: true}
-		_, pods, err := resolver.LookupSRV(cmd.Context(), "admin", "tcp", args[0])
+		conf, err := os.ReadFile("/etc/resolv.conf")
+		if err != nil {
+			return failed{exitFailure, err}
+		}
+		service, err := absoluteService(args[0], string(conf))
+		if err != nil {
+			return failed{exitUsage, err}
+		}
+		_, pods, err := net.DefaultResolver.LookupSRV(cmd.Context(), "admin", "tcp", service)
 		var dns *net.DNSError
 		if errors.As(err, &dns) && dns.IsNotFound {
-			a.printer().line(fmt.Sprintf("DNS lists no pods for %s, so nothing was drained", args[0]))
+			a.printer().line(fmt.Sprintf("DNS lists no pods for %s, so nothing was drained", service))
 			return nil
 		}
 		if err != nil {
@@ -60,6 +68,19 @@ each one with "kai drain --undo".`,
 		return nil
 	}
 	return cmd
+}
+
+// namespaceDomain matches the first search domain of a pod, such as shop.svc.cluster.local.
+var namespaceDomain = regexp.MustCompile(`(?m)^search\s+([^.\s]+\.svc\.\S*[^.\s])`)
+
+// absoluteService returns the absolute DNS name of a Service in the pod's namespace. For a Service without pods, a
+// relative name would be tried in other domains too, whose servers may fail instead of denying it.
+func absoluteService(name, resolvConf string) (string, error) {
+	domain := namespaceDomain.FindStringSubmatch(resolvConf)
+	if domain == nil || strings.Contains(name, ".") {
+		return "", errors.New("run kai scale-in in a pod of the nodes' namespace, and name their Service without dots")
+	}
+	return name + "." + domain[1] + ".", nil
 }
 
 // drainPods returns nil only if none of the nodes at these admin addresses holds a partition.

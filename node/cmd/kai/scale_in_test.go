@@ -12,6 +12,18 @@ import (
 	"kai/node/console"
 )
 
+func TestAbsoluteService(t *testing.T) {
+	const pod = "nameserver 10.96.0.10\nsearch shop.svc.cluster.local svc.cluster.local cluster.local\n"
+	if got, err := absoluteService("kai-nodes", pod); err != nil || got != "kai-nodes.shop.svc.cluster.local." {
+		t.Errorf("got %q, %v", got, err)
+	}
+	for name, conf := range map[string]string{"kai-nodes": "search example.com\n", "kai-nodes.other": pod} {
+		if got, err := absoluteService(name, conf); err == nil {
+			t.Errorf("%s with %q gives %s, whose absence would pass for a Service without pods", name, conf, got)
+		}
+	}
+}
+
 func TestSurplusPods(t *testing.T) {
 	var pods []*net.SRV
 	for _, name := range []string{"kai-7-10", "kai-7-0", "kai-7-3", "kai-7-2"} {

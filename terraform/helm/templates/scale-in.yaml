@@ -23,7 +23,7 @@ spec:
           args:
             - scale-in
             - --replicas={{ .Values.replicas }}
-            - {{ $name }}-nodes.{{ .Release.Namespace }}.svc
+            - {{ $name }}-nodes
           {{- include "kai.jobContainer" . | nindent 10 }}
           resources:
             requests: { cpu: 10m, memory: 64Mi }
