@@ -90,7 +90,7 @@ type sampler struct {
 
 	mu      sync.Mutex
 	samples []*sample // ascending, at most historySteps
-	totals  []totals // at the ends of the last recentSteps steps; never empty
+	totals  []totals  // at the ends of the last recentSteps steps; never empty
 	// early counts the requests and errors from before the node served a cluster.
 	early struct{ requests, errors uint64 }
 }
