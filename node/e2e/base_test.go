@@ -10,12 +10,12 @@ import (
 // TestPartitionsMoveAsFiles moves partitions into and out of base files, through a kill -9, and then between a node
 // with base files and one of the released build.
 func TestPartitionsMoveAsFiles(t *testing.T) {
-	const partitions, limit = 4, 2 * slow
+	const partitions, limit = 8, 2 * slow
 	c := start(t, 3, fmt.Sprint("KAI_PARTITIONS=", partitions), "KAI_DRAIN_TIMEOUT="+limit.String())
 	c.awaitVersion(3, 0)
 	var keys []string
 	for i := range 4 {
-		keys = append(keys, c.fill(i%3, strings.Repeat(fmt.Sprint(i), 200), 200)...)
+		keys = append(keys, c.fill(i%3, strings.Repeat(fmt.Sprint(i), 200), 300)...)
 	}
 	join := func(bin string) *node {
 		n := c.add()
@@ -30,8 +30,8 @@ func TestPartitionsMoveAsFiles(t *testing.T) {
 	}
 	l := c.load(seed(t), c.nodes[:2]...)
 	receiver := join("")
-	if n := files(receiver); n != 3 {
-		t.Fatalf("the node that joined has %d base files, want one for each of its 3 partitions", n)
+	if own, err := receiver.own(); err != nil || own.Partitions == 0 || files(receiver) != own.Partitions {
+		t.Fatalf("the node that joined has %d base files for %d partitions: %v", files(receiver), own.Partitions, err)
 	}
 	receiver.kill()
 	c.mustStart(receiver)
