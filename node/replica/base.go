@@ -18,7 +18,7 @@ type baseStorage interface {
 	Scanner
 	Receive(ctx context.Context, p ring.Partition, bytes int) *basefile.Writer
 	Attach(p ring.Partition, files *basefile.Set) error
-	Detach(p ring.Partition) (bool, error)
+	Drop(p ring.Partition, after []byte) (last []byte, changed bool, err error)
 }
 
 // baseSink implements basefile.Sink. Attaching it equals calling Learn for each of its records.
@@ -226,15 +226,16 @@ func (in *baseSink) reconcile(files *basefile.Set) (*totals, error) {
 	return &visible, err
 }
 
-// detach forgets the base files of p, which is not served. Its sums and counts are unknown afterwards.
-func (r *Replica) detach(p ring.Partition) error {
+// dropInBulk forgets the base files of p, which is not served, and a batch of its other records behind after. It returns
+// the last key of that batch, if any. The sums and counts of p are unknown afterwards.
+func (r *Replica) dropInBulk(p ring.Partition, after []byte) ([]byte, error) {
 	storage, ok := r.opts.Storage.(baseStorage)
 	if !ok {
-		return nil
+		return nil, nil
 	}
-	had, err := storage.Detach(p)
-	if !had {
-		return err
+	last, changed, err := storage.Drop(p, after)
+	if !changed {
+		return last, err
 	}
 	r.eachLeaf(p, func(_ int, l *leaf) {
 		if l.counted {
@@ -244,7 +245,7 @@ func (r *Replica) detach(p ring.Partition) error {
 	})
 	r.held.parts[p].records.Store(0)
 	r.held.parts[p].bytes.Store(0)
-	return err
+	return last, err
 }
 
 // beginOnAllLeaves notes a write to each leaf of p. The caller ends them.

@@ -122,8 +122,10 @@ func (r *Replica) forget(p ring.Partition, after []byte, limit int) (last []byte
 	if !ok || !can {
 		return nil, false, nil
 	}
-	if err := r.detach(p); err != nil {
+	if last, err = r.dropInBulk(p, after); err != nil {
 		return after, true, err
+	} else if last != nil {
+		return last, true, nil
 	}
 	type row struct {
 		key []byte

@@ -158,19 +158,15 @@ func (s *Store) Attach(p ring.Partition, files *basefile.Set) error {
 	return nil
 }
 
-// Detach forgets the records of p that lie in base files, removes the files, and reports whether there were any. It
-// returns when that is durable. The other records of p stay.
-func (s *Store) Detach(p ring.Partition) (bool, error) {
+// detach forgets the records of p that lie in base files, removes the files, and reports whether there were any. It
+// returns when that is durable.
+func (s *Store) detach(p ring.Partition) (bool, error) {
 	if s.bases.IsCurrent(p, nil) {
 		return false, nil
 	}
 	s.bases.shrinking.Lock()
 	defer s.bases.shrinking.Unlock()
-	if err := s.installBase(p, nil); err != nil {
-		return true, err
-	}
-	s.invalidate(p)
-	return true, nil
+	return true, s.installBase(p, nil)
 }
 
 // installBase logs the list of p's files, and makes it current once that is durable.

@@ -255,12 +255,13 @@ func (sim *baseSimulation) step(s *Store) error {
 
 // drop clears basePartition as a replica does.
 func drop(s *Store) error {
-	_, err := s.Detach(basePartition)
-	for ; errors.Is(err, ErrBusy); _, err = s.Detach(basePartition) {
-		time.Sleep(time.Millisecond)
-	}
-	if err != nil {
-		return err
+	for after, more := []byte(nil), true; more; {
+		last, _, err := s.Drop(basePartition, after)
+		if errors.Is(err, ErrBusy) {
+			time.Sleep(time.Millisecond)
+		} else if after, more = last, last != nil; err != nil {
+			return err
+		}
 	}
 	left, err := listed(s)
 	for key := range left {

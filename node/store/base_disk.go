@@ -12,6 +12,9 @@ type givenDisk struct {
 	off mutant.Rule
 }
 
+// Prepare implements basefile.Disk.
+func (givenDisk) Prepare() error { return nil }
+
 // Write implements basefile.Disk. Only a rename makes a name durable.
 func (d givenDisk) Write(name string, data []byte) error {
 	f, err := d.Create("new-"+name, 0)

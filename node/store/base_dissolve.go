@@ -238,12 +238,7 @@ func (d dissolver) rewrite(rows []Row, size int64, wanted func(row Row, now []by
 			kept = append(kept, row)
 		}
 	}
-	if err := s.blobs.apply(kept); err != nil && !s.aborted() {
-		return s.fail("write to the table", err)
-	} else if err != nil {
-		return err
-	}
-	return nil
+	return s.applyDirectly(kept)
 }
 
 // removeMarkers deletes the markers of p whose files are gone.
@@ -273,7 +268,7 @@ func (d dissolver) removeMarkers(p ring.Partition) error {
 		if err := d.rewrite(rows, 0, func(row Row, now []byte, _ bool) bool { return stale(row.Key, now) }); err != nil {
 			return err
 		}
-		s.counts.unmarked.Add(int64(len(rows)))
+		s.counts.deleted.Add(int64(len(rows)))
 	}
 	return nil
 }

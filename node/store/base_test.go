@@ -46,8 +46,8 @@ func TestBaseFilesOnDisk(t *testing.T) {
 	if err := errors.Join(drop(s), holds(s, map[string]uint64{})); err != nil {
 		t.Fatal(err)
 	}
-	if purges := s.Stats().Purges - before; purges != 1 || len(baseFiles(t, opts.Dir)) > 0 {
-		t.Errorf("the drop purged %d keys, want 1, and left %v", purges, baseFiles(t, opts.Dir))
+	if purges := s.Stats().Purges - before; purges != 0 || len(baseFiles(t, opts.Dir)) > 0 {
+		t.Errorf("the drop logged %d purges, and left %v", purges, baseFiles(t, opts.Dir))
 	}
 }
 

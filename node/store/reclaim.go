@@ -41,7 +41,7 @@ func (s *Store) reclaimLoop(stop <-chan struct{}) {
 			return
 		}
 		rest = reclaimEvery
-		purged := s.counts.purged.Load() + s.counts.unmarked.Load()
+		purged := s.counts.purged.Load() + s.counts.deleted.Load()
 		step := reclaimStep * s.opts.MemTableBytes
 		if purged == reclaimed || !s.noSpace.Load() || s.failed() != nil || !s.roomFor(step) {
 			continue

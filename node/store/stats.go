@@ -52,7 +52,7 @@ type counts struct {
 	indexBytes, residentIndexBytes, lockedIndexBytes   atomic.Int64
 	syncBuckets                                        [len(SyncBounds) + 1]atomic.Int64
 	purges, purged                                     atomic.Int64 // committed; no longer in the overlay
-	unmarked                                           atomic.Int64 // markers deleted from the table
+	deleted                                            atomic.Int64 // rows, past the log
 	began                                              atomic.Int64 // since when a commit waits for the disk, by Store.age; 0: none does
 }
 

@@ -26,6 +26,8 @@ type Row struct {
 	Key, Value []byte
 	// Delete: the key is to be removed, if it is there. Value is nil.
 	Delete bool
+	// present spares a deletion the lookup: the table is known to have the key.
+	present bool
 }
 
 // Spaces are the first byte of a table's keys.

@@ -57,6 +57,9 @@ func (t *BadgerTable) Apply(rows []Row) error {
 }
 
 func (w *badgerWriter) row(r Row) error {
+	if r.present && !w.t.pieces {
+		return w.remove(r.Key)
+	}
 	if r.Delete {
 		return w.purge(r.Key)
 	}

@@ -73,6 +73,9 @@ func (r *scaleRun) rebalance(ctx context.Context, name string, keys, value int) 
 	if done, err := r.measureMove(ctx, admin, join, light); err != nil || !done || !r.wants("drain") {
 		return err
 	}
+	if err := r.awaitDrops(ctx, name, keys); err != nil {
+		return err
+	}
 	drain := move{size: name, kind: "drain", firstReceiver: 1}
 	drain.begin = func() error {
 		_, err := admin.SetDrain(ctx, "", true, false)
@@ -85,6 +88,23 @@ func (r *scaleRun) rebalance(ctx context.Context, name string, keys, value int) 
 	_, err = r.measureMove(ctx, admin, drain, light)
 	r.cluster.drained = 1
 	return err
+}
+
+// awaitDrops waits until the old nodes have cleared the partitions that they gave away. The drain brings these back, and
+// would be charged with that work.
+func (r *scaleRun) awaitDrops(ctx context.Context, name string, keys int) error {
+	for began := time.Now(); time.Since(began) < r.moveLimit; time.Sleep(time.Second) {
+		held, err := stat(ctx, r.cluster.targets, "curr_items")
+		if err != nil {
+			return err
+		}
+		if held <= 1.005*scaleNodes*float64(keys) {
+			r.cluster.settle(ctx)
+			return nil
+		}
+	}
+	r.notef("%s: the drain began before the old nodes had dropped what moved in the join", name)
+	return nil
 }
 
 // receipts are the counters of a move's receivers, in bytes.

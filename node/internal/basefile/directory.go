@@ -51,7 +51,7 @@ type Directory struct {
 
 	buffered atomic.Int64 // by all writers
 	written  atomic.Int64
-	building sync.Mutex // held while a file is encoded, which takes several times its size
+	prepared atomic.Bool
 
 	mu     sync.RWMutex
 	sets   map[ring.Partition]*Set
@@ -108,6 +108,12 @@ func (d *Directory) openList(p ring.Partition, list []byte) (err error) {
 func (d *Directory) create(p ring.Partition, f *File, data []byte) error {
 	if err := d.o.Admit(f.size); err != nil {
 		return err
+	}
+	if !d.prepared.Load() {
+		if err := d.disk.Prepare(); err != nil {
+			return fmt.Errorf("cannot create the directory of base files: %w", err)
+		}
+		d.prepared.Store(true)
 	}
 	f.dir, f.name = d, fileName(p, f.id)
 	err := d.disk.Write(f.name, data)

@@ -12,6 +12,8 @@ import (
 
 // Disk is a flat directory of files that are written once.
 type Disk interface {
+	// Prepare makes the directory exist durably. It precedes the first Write of a process.
+	Prepare() error
 	// Write creates a file. Its content and name are durable on return.
 	Write(name string, data []byte) error
 	// ReadAt fills b.
@@ -24,19 +26,13 @@ type Disk interface {
 	List() ([]string, error)
 }
 
-// Path is a Disk in the file system. The directory is created with the first file. No file stays open, so the number
-// of files is not bounded by the limit on descriptors.
+// Path is a Disk in the file system. No file stays open, so the limit on descriptors does not bound their number.
 type Path string
 
 func (d Path) of(name string) string { return filepath.Join(string(d), name) }
 
 // Write implements Disk.
 func (d Path) Write(name string, data []byte) error {
-	if _, err := os.Stat(string(d)); err != nil {
-		if err := os.Mkdir(string(d), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-			return err
-		}
-	}
 	f, err := os.OpenFile(d.of(name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -47,8 +43,15 @@ func (d Path) Write(name string, data []byte) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	// The parent is synced each time, because another writer may have created the directory a moment ago.
-	return errors.Join(syncDir(string(d)), syncDir(filepath.Dir(string(d))))
+	return syncDir(string(d))
+}
+
+// Prepare implements Disk.
+func (d Path) Prepare() error {
+	if err := os.Mkdir(string(d), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return syncDir(filepath.Dir(string(d)))
 }
 
 func syncDir(dir string) error {

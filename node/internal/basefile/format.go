@@ -5,14 +5,9 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"sort"
-
-	"github.com/dgraph-io/badger/v4/options"
-	"github.com/dgraph-io/badger/v4/table"
-	"github.com/dgraph-io/badger/v4/y"
 )
 
-// Badger's builder writes the files. They are decoded here because its reader keeps each file open and mapped, and
-// takes a damaged block for an empty one.
+// The files have Badger's table format, without compression. DESIGN.md says why Badger's code is not used.
 //
 //	file   blocks | index | length of index 4 | checksum | length of checksum 4
 //	block  entries | offset of each entry 4 | number of entries 4 | checksum | length of checksum 4
@@ -22,41 +17,11 @@ const (
 	entryHeaderLen = 4
 	versionLen     = 8
 	valueHeaderLen = 3
-	falsePositives = 0.001
+	// filterBits for each key make a filter report about one absent key in a thousand.
+	filterBits = 14
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// builder encodes one file.
-type builder struct {
-	table *table.Builder
-	key   []byte
-}
-
-// newBuilder returns a builder for about size bytes of keys and records.
-func newBuilder(size int) *builder {
-	return &builder{table: table.NewTableBuilder(table.Options{
-		TableSize: uint64(size/2 + blockBytes), // it allocates twice that at first
-		BlockSize: blockBytes, BloomFalsePositive: falsePositives, Compression: options.None,
-	})}
-}
-
-func (b *builder) add(key, enc []byte) {
-	b.key = binary.BigEndian.AppendUint64(append(b.key[:0], key...), ^uint64(1))
-	b.table.Add(b.key, y.ValueStruct{Value: enc}, 0)
-}
-
-// finish returns the file and the offset of its index, or nil if nothing was added.
-func (b *builder) finish() (data []byte, indexAt int) {
-	defer b.table.Close()
-	if b.table.Empty() {
-		return nil, 0
-	}
-	data = b.table.Finish()
-	rest, _, _ := cutLast(data)
-	blocks, _, _ := cutLast(rest)
-	return data, len(blocks)
-}
 
 // cutLast splits off a field that is followed by its length.
 func cutLast(b []byte) (before, field []byte, ok bool) {
@@ -68,14 +33,18 @@ func cutLast(b []byte) (before, field []byte, ok bool) {
 	return b[:start], b[start:end], true
 }
 
-// matches reports whether sum is Badger's checksum message for data: a CRC-32C in protobuf field 2, omitted if zero.
+// matches reports whether sum is the checksum of data.
 func matches(data, sum []byte) bool {
-	crc := crc32.Checksum(data, castagnoli)
-	if crc == 0 {
-		return len(sum) == 0
-	}
 	var want [1 + binary.MaxVarintLen32]byte
-	return bytes.Equal(sum, binary.AppendUvarint(append(want[:0], 2<<3), uint64(crc)))
+	return bytes.Equal(sum, appendChecksum(want[:0], data))
+}
+
+// appendChecksum appends Badger's checksum message for data: a CRC-32C in protobuf field 2, omitted if zero.
+func appendChecksum(dst, data []byte) []byte {
+	if crc := crc32.Checksum(data, castagnoli); crc != 0 {
+		return binary.AppendUvarint(append(dst, 2<<3), uint64(crc))
+	}
+	return dst
 }
 
 // parseIndex returns the verified index, given the end of a file from its start on.

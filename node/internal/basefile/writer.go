@@ -93,8 +93,7 @@ func (w *Writer) spill() error {
 		w.buf, w.spans = w.buf[:0], w.spans[:0]
 		return err
 	}
-	w.dir.building.Lock()
-	b := newBuilder(len(w.buf) + 24*len(spans))
+	b := newEncoder(len(spans), len(w.buf))
 	for _, s := range spans {
 		key, enc := w.key(s), w.buf[s.enc:s.end]
 		if b.add(key, enc); w.Written != nil {
@@ -102,7 +101,6 @@ func (w *Writer) spill() error {
 		}
 	}
 	data, indexAt := b.finish()
-	w.dir.building.Unlock()
 	f := &File{
 		id: rand.Uint64(), size: int64(len(data)), indexAt: int64(indexAt), last: bytes.Clone(w.key(spans[len(spans)-1])),
 	}

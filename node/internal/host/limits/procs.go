@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"os"
-	"path/filepath"
 	"runtime"
 	"syscall"
 	"time"
@@ -81,11 +80,19 @@ func majorFaults() int64 {
 
 // diskWaits counts the process's threads in uninterruptible sleep. It returns 0 without /proc.
 func diskWaits() (n int) {
-	all, _ := filepath.Glob("/proc/self/task/*/stat")
-	for _, name := range all {
-		if b, err := os.ReadFile(name); err == nil && bytes.Contains(b, []byte(") D ")) {
+	const tasks = "/proc/self/task/"
+	threads, _ := os.ReadDir(tasks)
+	var stat [64]byte // the ID, the name and the state come first
+	for _, thread := range threads {
+		// Package os would make twice as many system calls.
+		fd, err := syscall.Open(tasks+thread.Name()+"/stat", syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+		if err != nil {
+			continue
+		}
+		if size, err := syscall.Read(fd, stat[:]); err == nil && bytes.Contains(stat[:size], []byte(") D ")) {
 			n++
 		}
+		_ = syscall.Close(fd)
 	}
 	return n
 }

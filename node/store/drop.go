@@ -1,0 +1,64 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+
+	"kai/node/ring"
+)
+
+// dropAtOnce bounds the rows of one batch, for which the applier waits.
+const dropAtOnce = 8192
+
+// Drop durably forgets records of p without passing them through the log: its base files, and a batch of the table's
+// rows behind the key after. It returns the last of those keys, or nil if there are none, and whether anything may have
+// been forgotten. The caller writes nothing else to p meanwhile, and purges what a scan still finds in the end.
+func (s *Store) Drop(p ring.Partition, after []byte) (last []byte, changed bool, err error) {
+	defer func() {
+		if changed {
+			s.invalidate(p)
+		}
+	}()
+	// The files go first, because the table's rows hide older records in them.
+	if changed, err = s.detach(p); err != nil {
+		return nil, changed, err
+	}
+	var rows []Row
+	var size int64
+	from, to := tableRange(p, after)
+	err = s.table.Scan(from, to, func(key, _ []byte) error {
+		rows, size = append(rows, Row{Key: bytes.Clone(key), Delete: true, present: true}), size+int64(len(key))
+		if len(rows) == dropAtOnce {
+			return errEnough
+		}
+		return nil
+	})
+	if err != nil && !errors.Is(err, errEnough) || len(rows) == 0 {
+		return nil, changed, err
+	}
+	switch {
+	case s.failed() != nil:
+		return nil, changed, s.failed()
+	case s.scarce.Load() || !s.roomFor(size):
+		return nil, changed, ErrFull
+	case s.opts.fds.check() != nil:
+		return nil, changed, ErrBusy
+	}
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	if err := s.applyDirectly(rows); err != nil {
+		return nil, true, err
+	}
+	s.counts.deleted.Add(int64(len(rows)))
+	signal(s.collectWake)
+	return rows[len(rows)-1].Key[recordPrefixLen:], true, nil
+}
+
+// applyDirectly writes rows that are not in the log. The caller holds applyMu.
+func (s *Store) applyDirectly(rows []Row) error {
+	err := s.blobs.apply(rows)
+	if err != nil && !s.aborted() {
+		return s.fail("write to the table", err)
+	}
+	return err
+}
