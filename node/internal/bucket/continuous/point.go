@@ -249,14 +249,8 @@ func FormatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05
 // Size returns the number of log objects that the point reads, and of the records in them.
 func (p *Point) Size() (objects int, records int64) {
 	objects, records = p.origin.Size()
-	for _, o := range p.objects {
-		if o.header != nil {
-			for _, f := range o.header.Frames {
-				records += f.Records
-			}
-		}
-	}
-	return objects + len(p.objects), records
+	own, _ := p.logSize()
+	return objects + len(p.objects), records + own
 }
 
 // Verify reads every record of the log objects and adds the damaged objects to Faults. Damage in the tail that the
