@@ -42,13 +42,21 @@ func (n *node) newMembership(parts member.Options) (*membership.Membership, erro
 	o.Self.Name = n.name
 	o.Store = datadir.FoundingStore(cfg.DataDir)
 	if cfg.Discovery != "" {
-		o.Find = func(ctx context.Context) (addrs []string, err error) {
-			peers, err := finder.Peers(ctx)
-			for _, p := range peers {
-				addrs = append(addrs, p.Addr)
-			}
-			return addrs, err
-		}
+		o.Find = addresses(finder)
 	}
 	return membership.New(o)
+}
+
+// addresses adapts a finder. It returns nil for none.
+func addresses(finder discovery.Finder) func(context.Context) ([]string, error) {
+	if finder == nil {
+		return nil
+	}
+	return func(ctx context.Context) (addrs []string, err error) {
+		peers, err := finder.Peers(ctx)
+		for _, p := range peers {
+			addrs = append(addrs, p.Addr)
+		}
+		return addrs, err
+	}
 }

@@ -46,7 +46,7 @@ var allowedImports = map[string]string{
 	"node/internal/ops/admin":           "lifecycle api cluster console memcache query replicas ring store topology",
 	"node/internal/data/admission":      "quorum record session",
 	"node/internal/bucket/archive":      "hibernation backup api flight membership message mutant oneline placement record replica ring",
-	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl mutant oneline progress record replicas ring",
+	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl lost mutant oneline progress record replicas ring",
 	"node/internal/bucket/bootstrap":    "backup cluster flight message mutant placement rebuild record replica replicas ring store tail",
 	"node/internal/data/cluster":        "message placement quorum ring",
 	"node/internal/host/config":         "datadir discovery memcache ring secure users",
@@ -76,6 +76,9 @@ var allowedImports = map[string]string{
 
 	"node/internal/lifecycle":             "api cluster ring store topology",
 	"node/internal/lifecycle/hibernation": "backup mutant ring tail",
+
+	"node/internal/bucket/lost":        "archive backup catalog cluster continuous record",
+	"node/internal/lifecycle/recovery": "api backup cluster lost membership mutant ring",
 
 	"node/internal/cli/bundle":      "console membership oneline",
 	"node/internal/cli/adminclient": "config console secure",

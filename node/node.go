@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -142,6 +143,11 @@ func (n *node) assemble(clientSecurity memcache.Security, started time.Time) (er
 	if n.bucket != nil {
 		parts.Bucket = n.bucket
 	}
+	machines, err := discovery.Machines(n.cfg.Discovery)
+	if err != nil {
+		return fmt.Errorf("KAI_DISCOVERY: %w", err)
+	}
+	parts.Machines = addresses(machines)
 	if n.membership, err = n.newMembership(parts); err != nil {
 		return err
 	}

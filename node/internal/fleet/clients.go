@@ -34,6 +34,7 @@ type client struct {
 	via    *machine
 	conn   net.Conn
 	reader *bufio.Reader
+	sent   time.Duration // the last command
 }
 
 func (f *fleet) newClient(random dice) *client {
@@ -139,6 +140,7 @@ func (c *client) ask(command string) (string, error) {
 	if c.conn == nil {
 		return "", errRefused
 	}
+	c.sent = c.fleet.now()
 	_ = c.conn.SetDeadline(time.Now().Add(replyTimeout)) // neither can fail without the read failing too
 	_, _ = c.conn.Write([]byte(command + "\r\n"))
 	return c.line()
@@ -155,6 +157,7 @@ func (c *client) line() (string, error) {
 	case strings.Contains(line, "(outcome unknown)"):
 		err = errors.New(line)
 	default:
+		c.fleet.checkGeneration(c.via, c.sent)
 		return line, nil
 	}
 	c.disconnect()

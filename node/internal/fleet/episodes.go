@@ -41,15 +41,24 @@ func (f *fleet) playEpisode(plan Episode) error {
 	if e.stormy {
 		f.storm()
 	}
+	recoveries := f.generations.sealed.Load()
 	err := episodes[plan.Name].play(e)
 	if err == nil {
 		err = f.awaitHealthy()
 	}
 	if errors.Is(err, errQuorumLost) && e.beyond {
 		f.launch(f.size-len(f.all()), 10*time.Second)
-		if err = f.recover(); err == nil {
+		if f.AutoRecover > 0 {
+			err = f.awaitAutoRecovery(recoveries)
+		} else {
+			err = f.recover()
+		}
+		if err == nil {
 			err = f.awaitHealthy()
 		}
+	}
+	if err == nil && !e.beyond && f.generations.decisions.Load() > recoveries {
+		err = fmt.Errorf("%w, or the nodes have recovered without cause", errQuorumLost)
 	}
 	return err
 }

@@ -33,15 +33,16 @@ type Result struct {
 // fleet is the state of one run. Goroutines of a run never wait while they hold a lock: that would stop virtual time.
 type fleet struct {
 	Plan
-	ctx     context.Context // ends with the run, or at its first violation
-	fail    context.CancelCauseFunc
-	began   time.Time
-	random  dice
-	network *simnet.Network
-	bucket  simbucket.Bucket
-	history history.History
-	journal journal
-	log     *slog.Logger
+	ctx         context.Context // ends with the run, or at its first violation
+	fail        context.CancelCauseFunc
+	began       time.Time
+	random      dice
+	network     *simnet.Network
+	bucket      simbucket.Bucket
+	history     history.History
+	journal     journal
+	generations generations
+	log         *slog.Logger
 
 	clientHost    *simnet.Host
 	refereeBucket openBucket // without latency or faults
@@ -88,6 +89,9 @@ func play(plan Plan, story func(*fleet) error) Result {
 	f.clientHost = f.outside(2)
 	f.refereeBucket.bucket = &backup.Bucket{Bucket: f.bucket.Open(func(context.Context, string) error { return nil })}
 	f.tasks.Go(f.checkHealth)
+	if f.AutoRecover > 0 {
+		f.tasks.Go(f.followRecoveries)
+	}
 	f.startClients()
 	err := f.bootstrap()
 	if err == nil {

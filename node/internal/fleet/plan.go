@@ -17,6 +17,9 @@ type Plan struct {
 	Hibernate                                             bool
 	ReplaceAfter, DrainTimeout, ShutdownDelay, PurgeAfter time.Duration
 	BackupInterval, BackupContinuous                      time.Duration
+	AutoRecover                                           time.Duration
+	// Cloud makes discovery that of a cloud, which knows all running machines.
+	Cloud bool
 	// Skew bounds the difference between the machines' clocks.
 	Skew time.Duration
 	// Mixed starts with machines that support only cluster version 2. Later ones support the latest.
@@ -83,7 +86,7 @@ func (p Plan) environment(ip, zone string) map[string]string {
 		"KAI_HIBERNATE": p.Hibernate, "KAI_REPLACE_AFTER": p.ReplaceAfter, "KAI_PURGE_AFTER": p.PurgeAfter,
 		"KAI_DRAIN_TIMEOUT": p.DrainTimeout, "KAI_SHUTDOWN_DELAY": p.ShutdownDelay,
 		"KAI_BACKUP_URL": "s3://fleet", "KAI_BACKUP_INTERVAL": p.BackupInterval,
-		"KAI_BACKUP_CONTINUOUS": p.BackupContinuous,
+		"KAI_BACKUP_CONTINUOUS": p.BackupContinuous, "KAI_AUTO_RECOVER": p.AutoRecover,
 	}
 	text := map[string]string{}
 	for name, value := range env {

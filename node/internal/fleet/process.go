@@ -144,23 +144,22 @@ func (p *process) parts() (member.Options, error) {
 	f.tune(&o)
 	p.store, err = store.Open(o)
 	p.id = identity.Node
+	var machines func(context.Context) ([]string, error)
+	if f.Cloud {
+		machines = f.listMachines
+	}
 	return member.Options{
 		Config: cfg, Budget: budget, Identity: identity, Version: "fleet", Logger: log,
 		Store: p.store, Usage: func() datadir.Usage { return datadir.Usage{Room: math.MaxInt64} },
 		Links: member.Links{Dialer: p.host}, Wall: m.wall, Cloud: &m.notice,
-		Bucket: openBucket{f.openBucket(p.life, &m.outages)}, Tune: f.tune,
+		Bucket: openBucket{f.openBucket(p.life, &m.outages)}, Machines: machines, Tune: f.tune,
 	}, err
 }
 
 func (p *process) membershipOptions(parts member.Options) membership.Options {
 	m, o := p.machine, parts.MembershipOptions()
 	o.Transport, o.Advertise, o.Store = p.host.Gossip(gossipPort), at(m.ip, gossipPort), foundingFile{m.disk, p}
-	o.Find = func(context.Context) (addrs []string, err error) {
-		for _, other := range m.fleet.all() {
-			addrs = append(addrs, at(other.ip, gossipPort))
-		}
-		return addrs, nil
-	}
+	o.Find = m.fleet.listMachines
 	if m.old.Load() {
 		o.Self.MaxClusterVersion, o.Self.HoldClusterVersion = 2, 0
 	}

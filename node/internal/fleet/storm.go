@@ -92,7 +92,10 @@ func (m *machine) losePower() (heal func()) {
 }
 
 // bucketFaults count the faults that are under way.
-type bucketFaults struct{ down, flaky, silent, slowPacks, noParts atomic.Int32 }
+type bucketFaults struct {
+	down, flaky, silent, slowPacks, noParts atomic.Int32
+	felt                                    atomic.Int64 // when a request last stalled or failed
+}
 
 func during(fault *atomic.Int32) (heal func()) {
 	fault.Add(1)
@@ -110,11 +113,13 @@ func (f *fleet) openBucket(life context.Context, own *bucketFaults) *backup.Buck
 				f.outages.noParts.Load() > 0 && strings.Contains(key, "/parts/")
 		}
 		for stalls() && life.Err() == nil && cluster.Sleep(ctx, time.Second) {
+			own.felt.Store(int64(f.now()))
 		}
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case life.Err() != nil, f.outages.down.Load()+own.down.Load() > 0, f.outages.flaky.Load() > 0 && rand.N(6) == 0:
+			own.felt.Store(int64(f.now()))
 			return errBucket
 		}
 		return nil

@@ -45,6 +45,8 @@ type Options struct {
 	Membership Membership
 	Store      Store
 	Links      func() []api.Link
+	// LossAdvice says how a cluster that seems to be lost comes back, or returns nothing. It may be nil.
+	LossAdvice func() string
 	// OnReady is called once, when the node first becomes ready. It may be nil.
 	OnReady func()
 	// OnTransition is called for each transition, in order. It may read the Machine, but must not block or report to

@@ -20,6 +20,8 @@ type Status struct {
 	// Reasons say why the node is not Ready, or what it cannot do although it is.
 	Ready   bool
 	Reasons []string
+	// LossAdvice is the first reason if the cluster seems to be lost.
+	LossAdvice string
 	// Loading is set while the node belongs to a cluster, but its data path is not open.
 	Loading bool
 	Voting  bool
@@ -51,6 +53,11 @@ func (m *Machine) Status() Status {
 		s.Reasons = []string{m.Bootstrap()}
 		if _, s.Loading = m.o.Membership.Founded(); !s.Loading {
 			s.Reasons = m.appendGossipTrouble(s.Reasons)
+		}
+	}
+	if m.o.LossAdvice != nil && (!s.Ready || s.NoQuorum > 0) {
+		if s.LossAdvice = m.o.LossAdvice(); s.LossAdvice != "" {
+			s.Reasons = append([]string{s.LossAdvice}, s.Reasons...)
 		}
 	}
 	if s.Ready && !s.Joined {

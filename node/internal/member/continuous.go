@@ -78,10 +78,17 @@ func (m *Member) closeLog(ctx context.Context, d *DataPath, h hibernation.Record
 func (d *DataPath) purgeAge() time.Duration { return d.Continuous.LimitPurge(d.horizon.PurgeAge()) }
 
 // BackupStatus returns nil without a bucket.
-func (d *DataPath) BackupStatus() *api.Backup { return d.Continuous.Describe(d.Archiver.Status()) }
+func (d *DataPath) BackupStatus() *api.Backup {
+	status := d.Continuous.Describe(d.Archiver.Status())
+	if status != nil {
+		status.PossibleLoss = d.recoverer.Unacknowledged()
+	}
+	return status
+}
 
 // MeasureBackup emits the statistics of snapshots and of continuous backup.
 func (d *DataPath) MeasureBackup(emit func(name string, v uint64)) {
 	d.Archiver.Measure(emit)
 	d.Continuous.Measure(emit)
+	d.recoverer.Measure(emit)
 }

@@ -12,6 +12,7 @@ import (
 	"kai/node/internal/data/slow"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/data/upgrade"
+	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/pace"
 	"kai/node/placement"
@@ -41,6 +42,7 @@ type DataPath struct {
 	Archiver   *archive.Archiver
 	Quarantine *bootstrap.Quarantine
 	horizon    *archive.Horizon
+	recoverer  *recovery.Recoverer
 	snapshots  bootstrap.Snapshots
 
 	// These are nil without continuous backup.
@@ -74,6 +76,9 @@ func (m *Member) RunDataPath(ctx context.Context) error {
 	case <-m.membership.WhenFounded():
 	}
 	d, err := m.buildDataPath()
+	if err == nil {
+		err = m.lookForRecovery(ctx, d)
+	}
 	if err != nil {
 		return err
 	}
@@ -107,6 +112,7 @@ func (m *Member) buildDataPath() (*DataPath, error) {
 		Founding: f, Replica: d.Replica, Level: d.Repairer.Level, Loading: func() bool { return m.data.Load() == nil },
 	}
 	if m.bucket != nil {
+		d.recoverer = m.Recoverer
 		m.wireQuarantine(d)
 		m.wireArchiver(d)
 		m.wireContinuous(d)

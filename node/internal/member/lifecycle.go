@@ -10,7 +10,7 @@ import (
 func (m *Member) newLifecycle() *lifecycle.Machine {
 	return lifecycle.New(tuned(m, lifecycle.Options{
 		PeerAddr: m.cfg.PeerAddr(), Expect: m.cfg.BootstrapExpect, Membership: m.o.Membership, Store: m.o.Store,
-		Links: m.Mesh.Status, OnReady: m.o.Ready, Logger: m.log,
+		Links: m.Mesh.Status, LossAdvice: m.lossAdvice, OnReady: m.o.Ready, Logger: m.log,
 	}))
 }
 

@@ -20,6 +20,7 @@ import (
 	"kai/node/internal/host/limits"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/ops/admin"
 	"kai/node/internal/ops/hotkeys"
@@ -52,6 +53,8 @@ type Options struct {
 	// Bucket is nil without KAI_BACKUP_URL.
 	Bucket Bucket
 	Cloud  Cloud
+	// Machines lists the gossip addresses of the cloud's running machines. It is nil without cloud discovery.
+	Machines func(context.Context) ([]string, error)
 
 	// The remaining fields are optional.
 
@@ -123,6 +126,8 @@ type Member struct {
 	Seal      *seal.Seal
 	Drain     *drain.Drainer
 	Admin     *admin.Admin
+	// Recoverer is nil without a bucket.
+	Recoverer *recovery.Recoverer
 
 	o          Options
 	self       ring.NodeID
@@ -151,6 +156,7 @@ func (m *Member) Assemble(o Options) error {
 	m.Mesh.Fix(o.Links.Fixed)
 	m.wireRequests()
 	m.Drain = m.newDrainer()
+	m.Recoverer = m.newRecoverer()
 	m.Admin = m.newAdmin()
 	return nil
 }

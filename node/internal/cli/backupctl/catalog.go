@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/lost"
 )
 
 // List describes all snapshots, oldest first.
@@ -34,11 +34,7 @@ func (c Controller) Find(ctx context.Context, name string) (*backup.Manifest, er
 		return nil, usagef("%s is no snapshot, but snapshot %s and the log up to a hibernation: name none, "+
 			"and restore with --time latest", name, backup.BaseOf(name))
 	}
-	m, err := backup.Open(ctx, c.Bucket, name)
-	if notFound(err) {
-		return nil, fmt.Errorf("there is no complete snapshot %q: see kai backup list", name)
-	}
-	return m, err
+	return lost.Open(ctx, c.Bucket, name)
 }
 
 // Exists reports false only if the bucket certainly has no complete snapshot of that name.
@@ -72,46 +68,14 @@ func (c Controller) findNewest(ctx context.Context) (*backup.Manifest, error) {
 		return nil, usagef("the bucket holds snapshots of several clusters, so name one: the newest are %s",
 			strings.Join(slices.Sorted(maps.Values(candidates)), ", "))
 	}
-	switch s := newest(all, ""); {
+	switch s := lost.Newest(all, ""); {
 	case s.Err != nil:
-		return nil, newestUnreadable(s)
+		return nil, lost.NewestUnreadable(s)
 	case s.Manifest == nil:
 		return nil, errors.New("there is no complete snapshot in the bucket: take one with kai backup create")
 	default:
 		return s.Manifest, nil
 	}
-}
-
-// newest returns the newest snapshot of a cluster ("" for any) that was completed, even if it is unreadable now.
-// A snapshot whose cluster and time cannot be read takes precedence, because it may be the newest.
-func newest(all []backup.Summary, cluster string) backup.Summary {
-	var found, unidentified backup.Summary
-	for _, s := range all {
-		switch {
-		case !s.Complete() && (s.Err == nil || notFound(s.Err)): // in progress, or being removed
-		case s.Err != nil && s.Cluster == "":
-			unidentified = s
-		case cluster == "" || s.Cluster == cluster:
-			found = s
-		}
-	}
-	if unidentified.Err != nil {
-		unidentified.Key = found.Key // the best guess at the nodes' key
-		return unidentified
-	}
-	return found
-}
-
-// newestOf is newest for the bucket's current snapshots.
-func (c Controller) newestOf(ctx context.Context, cluster string) (backup.Summary, error) {
-	all, err := backup.List(ctx, c.Bucket)
-	return newest(all, cluster), err
-}
-
-// newestUnreadable refuses to fall back to an older snapshot silently.
-func newestUnreadable(s backup.Summary) error {
-	return fmt.Errorf("the newest snapshot, %s, cannot be read: %w; if it is lost, name an older one from "+
-		"kai backup list", s.Snapshot, s.Err)
 }
 
 func notFound(err error) bool { return gcerrors.Code(err) == gcerrors.NotFound }

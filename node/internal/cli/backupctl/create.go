@@ -55,15 +55,6 @@ func (c Controller) Create(ctx context.Context, opts CreateOptions) (catalog.Inf
 	return catalog.Describe(m), nil
 }
 
-// abandon withdraws the request for a snapshot unless it is complete. It also runs after an interrupt.
-func (c Controller) abandon(ctx context.Context, name string) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
-	defer cancel()
-	if err := backup.Abandon(ctx, c.Bucket, name); err != nil {
-		c.Progress.Notef("warning: incomplete snapshot %s stays listed until it expires: %v", name, err)
-	}
-}
-
 func (c Controller) awaitSnapshot(ctx context.Context, b backup.Begin, wait time.Duration) (*backup.Manifest, error) {
 	task := c.Progress.Start("uploading", "partitions")
 	defer task.Finish()

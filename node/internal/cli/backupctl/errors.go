@@ -3,7 +3,7 @@ package backupctl
 import (
 	"fmt"
 
-	"kai/backup"
+	"kai/node/internal/bucket/lost"
 )
 
 // UsageError means that the request is ambiguous or needs an explicit option. Nothing was changed.
@@ -21,16 +21,5 @@ func (e *StatusError) Error() string { return e.Err.Error() }
 // Unwrap returns the client's error.
 func (e *StatusError) Unwrap() error { return e.Err }
 
-// DamagedError means that a snapshot could not be read back. Faults is not empty.
-type DamagedError struct {
-	Snapshot string
-	Faults   []backup.Fault
-}
-
-func (e *DamagedError) Error() string {
-	more := ""
-	if len(e.Faults) > 1 {
-		more = fmt.Sprintf(", and %d more", len(e.Faults)-1)
-	}
-	return fmt.Sprintf("snapshot %s cannot be read in full (%s%s)", e.Snapshot, e.Faults[0], more)
-}
+// DamagedError means that a snapshot could not be read back.
+type DamagedError = lost.DamagedError

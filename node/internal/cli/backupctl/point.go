@@ -10,10 +10,8 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/lost"
 )
-
-// foldedPrefix starts the name of a snapshot that includes the whole log of a lost cluster.
-const foldedPrefix = "recovered-"
 
 // contents is what a restore reads: a snapshot, and optionally the log that follows it.
 type contents struct {
@@ -104,7 +102,7 @@ func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.
 		return m.Cluster, err
 	}
 	seal, err := backup.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation)
-	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, foldedPrefix) {
+	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, lost.FoldedPrefix) {
 		return m.Cluster, err
 	}
 	for i++; i+1 < len(all) && all[i+1].Origin == m.Snapshot && (t.IsZero() || !all[i+1].At.After(t)); i++ {
@@ -191,48 +189,6 @@ func (c Controller) logAfter(
 		p, err = &continuous.Point{Target: p.Target}, nil // this part of the log was pruned, or never written
 	}
 	return p, next, err
-}
-
-// finalPoint reads the whole log that extends m. It refuses a gap unless partial is set: the missing objects can
-// often be restored, but not once the generation is sealed.
-func (c Controller) finalPoint(
-	ctx context.Context, m *backup.Manifest, cluster string, partial bool,
-) (*continuous.Point, error) {
-	p, err := c.openPoint(ctx, m, cluster, time.Time{})
-	if err == nil {
-		err = c.readLog(ctx, p)
-	}
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("cannot read the log: %w; to give up the changes after snapshot %s, name it",
-			err, m.Snapshot)
-	case p.Gap != nil && !partial:
-		return nil, fmt.Errorf("%w; restore the objects from the bucket's old versions, or add --partial to give "+
-			"up the writes and deletions in the gap", p.Gap)
-	case p.Gap != nil:
-		c.Progress.Notef("warning: %v; later changes are recovered only in part", p.Gap)
-	}
-	return p, nil
-}
-
-// foldLog returns a snapshot of a point, which is its base, with that count, if the log adds nothing to it.
-func (c Controller) foldLog(
-	ctx context.Context, p *continuous.Point, count catalog.Count,
-) (*backup.Manifest, catalog.Count, error) {
-	m := p.Base
-	if _, records := p.Size(); records == 0 {
-		return m, count, nil
-	}
-	name := foldedPrefix + catalog.Timestamp()
-	task := c.Progress.Start("applying the log", "partitions")
-	folded, err := p.Fold(ctx, name, task.Step)
-	task.Finish()
-	if err != nil {
-		c.abandon(ctx, name)
-		return nil, count, fmt.Errorf("cannot apply the log to snapshot %s: %w", m.Snapshot, err)
-	}
-	count, err = c.checkLoadable(ctx, folded)
-	return folded, count, err
 }
 
 // readLog reads every record of a point's log, so that its gap and its faults include all damage.

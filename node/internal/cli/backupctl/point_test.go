@@ -134,10 +134,10 @@ func TestSealLostIncludesLog(t *testing.T) {
 	m, _ := f.logged("one")
 	keyless := f.ctl
 	keyless.Bucket = catalog.WithoutKey(f.bucket)
-	if _, err := keyless.SealLost(t.Context(), lost); !errors.Is(err, backup.ErrKey) || f.sealed() {
+	if _, err := keyless.SealLost(t.Context(), lostOptions); !errors.Is(err, backup.ErrKey) || f.sealed() {
 		t.Errorf("without the key: %v", err)
 	}
-	s, err := f.ctl.SealLost(t.Context(), lost)
+	s, err := f.ctl.SealLost(t.Context(), lostOptions)
 	if err != nil || s.Records != 5 || !s.Cut.Equal(m.Completed.Add(3*time.Second)) {
 		t.Errorf("%+v, %v", s, err)
 	}
@@ -171,7 +171,7 @@ func TestPruneKeepsLogOfRecentSnapshots(t *testing.T) {
 func TestGenerationWithoutSnapshot(t *testing.T) {
 	f, ctx := newFixture(t, nil), t.Context()
 	f.take("one")
-	origin, err := f.ctl.SealLost(ctx, lost)
+	origin, err := f.ctl.SealLost(ctx, lostOptions)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +194,7 @@ func TestGenerationWithoutSnapshot(t *testing.T) {
 	if err != nil || r.Records != 1 || r.Tombstones != 2 || !r.Log.Complete.Equal(now) {
 		t.Errorf("restore: %+v, %v", r, err)
 	}
-	if s, err := f.ctl.SealLost(ctx, lost); err != nil || s.Generation != 2 || s.Records != 1 || !s.Cut.Equal(now) {
+	if s, err := f.ctl.SealLost(ctx, lostOptions); err != nil || s.Generation != 2 || s.Records != 1 || !s.Cut.Equal(now) {
 		t.Errorf("seal: %+v, %v", s, err)
 	}
 }
@@ -258,11 +258,11 @@ func TestSealLostRefusesAGap(t *testing.T) {
 		if err := os.Rename(files[1], aside); err != nil {
 			t.Fatal(err)
 		}
-		_, err := f.ctl.SealLost(t.Context(), lost)
+		_, err := f.ctl.SealLost(t.Context(), lostOptions)
 		if err == nil || !strings.Contains(err.Error(), "--partial") || f.sealed() {
 			t.Fatalf("across a gap: %v", err)
 		}
-		opts, records, complete := lost, int64(4), time.Second
+		opts, records, complete := lostOptions, int64(4), time.Second
 		if opts.Partial = !repaired; repaired {
 			records, complete = 5, 3*time.Second
 			if err := os.Rename(aside, files[1]); err != nil {

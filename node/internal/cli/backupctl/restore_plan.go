@@ -9,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/bucket/lost"
 	"kai/node/ring"
 )
 
@@ -96,7 +97,7 @@ func (c Controller) extendsOrigin(ctx context.Context, st console.Status, from c
 		st.Backup == nil || st.Backup.Newest != nil {
 		return false
 	}
-	own, err := c.newestOf(ctx, st.Cluster.ID)
+	own, err := lost.NewestOf(ctx, c.Bucket, st.Cluster.ID)
 	return err == nil && own.Snapshot == ""
 }
 
@@ -153,7 +154,7 @@ func (c Controller) checkTombstonesKept(ctx context.Context, st console.Status, 
 		}
 		return refuse("%s belongs to an earlier generation of this cluster", m.Snapshot)
 	}
-	switch latest, err := c.newestOf(ctx, m.Cluster); {
+	switch latest, err := lost.NewestOf(ctx, c.Bucket, m.Cluster); {
 	case err != nil:
 		return err
 	case latest.Err != nil && latest.Cluster == "":

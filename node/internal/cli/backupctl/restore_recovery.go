@@ -11,6 +11,7 @@ import (
 	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/bucket/lost"
 	"kai/node/ring"
 )
 
@@ -51,8 +52,8 @@ func (c Controller) planLatest(ctx context.Context, cluster string) (*RestorePla
 	if err != nil {
 		return nil, err
 	}
-	if s := newest(all, cluster); s.Err != nil {
-		return nil, newestUnreadable(s)
+	if s := lost.Newest(all, cluster); s.Err != nil {
+		return nil, lost.NewestUnreadable(s)
 	}
 	base, err := catalog.LatestBase(ctx, c.Bucket, all, cluster)
 	if base == nil {

@@ -83,7 +83,7 @@ func TestCountsAreUserRecords(t *testing.T) {
 		if err != nil || r.Records != 2 || r.Tombstones != 1 || r.Expired != 0 {
 			t.Errorf("restore: %+v, %v", r, err)
 		}
-		if s, err := f.ctl.SealLost(t.Context(), lost); err != nil || s.Count != exact {
+		if s, err := f.ctl.SealLost(t.Context(), lostOptions); err != nil || s.Count != exact {
 			t.Errorf("seal: %+v, %v", s, err)
 		}
 	}

@@ -164,7 +164,7 @@ func (s *sealer) snapshot(ctx context.Context) (next sealPhase, err error) {
 		return next, err
 	}
 	if s.manifest, err = s.awaitSnapshot(ctx, begin, time.Until(s.deadline)); err != nil {
-		s.abandon(ctx, begin.Snapshot)
+		s.workflow().Abandon(ctx, begin.Snapshot)
 		return next, err
 	}
 	if s.manifest.Cluster != begin.Cluster || s.manifest.Key != begin.Key {
@@ -206,7 +206,7 @@ func (s *sealer) verifyFinal(ctx context.Context) (catalog.Count, error) {
 	}
 	v, err := s.verify(ctx, s.manifest, true)
 	if err == nil && len(v.Faults) > 0 {
-		err = &DamagedError{v.Snapshot, v.Faults}
+		err = &DamagedError{Snapshot: v.Snapshot, Faults: v.Faults}
 	}
 	return v.Count, err
 }

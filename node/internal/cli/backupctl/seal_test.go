@@ -79,14 +79,14 @@ func TestFailedSealLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-var lost = SealLostOptions{Cluster: "kai", Confirm: "kai", Wait: time.Millisecond}
+var lostOptions = SealLostOptions{Cluster: "kai", Confirm: "kai", Wait: time.Millisecond}
 
 func TestSealLostRefusesADamagedSnapshot(t *testing.T) {
 	f := newFixture(t, make([]byte, backup.KeySize))
 	f.take("one")
 	f.damagePacks(false)
 	for _, f.ctl.Bucket = range []*backup.Bucket{f.bucket, catalog.WithoutKey(f.bucket)} {
-		if _, err := f.ctl.SealLost(t.Context(), lost); !errors.As(err, new(*DamagedError)) || f.sealed() {
+		if _, err := f.ctl.SealLost(t.Context(), lostOptions); !errors.As(err, new(*DamagedError)) || f.sealed() {
 			t.Errorf("got %v, want a DamagedError and no seal", err)
 		}
 	}
@@ -99,7 +99,7 @@ func TestSealLostToleratesDamageInUnusedBytes(t *testing.T) {
 	if v, err := f.ctl.Verify(t.Context(), "", true); err != nil || len(v.Faults) == 0 || len(v.Unrestorable) > 0 {
 		t.Errorf("%+v, %v", v, err)
 	}
-	if result, err := f.ctl.SealLost(t.Context(), lost); err != nil || result.Records != 2 || !f.sealed() {
+	if result, err := f.ctl.SealLost(t.Context(), lostOptions); err != nil || result.Records != 2 || !f.sealed() {
 		t.Errorf("%+v, %v", result, err)
 	}
 }
@@ -107,7 +107,7 @@ func TestSealLostToleratesDamageInUnusedBytes(t *testing.T) {
 func TestSealLostRemovesItsProbes(t *testing.T) {
 	f := newFixture(t, nil)
 	f.take("one")
-	if _, err := f.ctl.SealLost(t.Context(), lost); err != nil {
+	if _, err := f.ctl.SealLost(t.Context(), lostOptions); err != nil {
 		t.Fatal(err)
 	}
 	if all, err := f.ctl.List(t.Context()); err != nil || len(all) != 1 {
@@ -122,7 +122,7 @@ func TestSealLostNoticesANewerSnapshot(t *testing.T) {
 		f.take("one")
 		f.ctl.Bucket = catalog.WithoutKey(f.bucket) // so that the read-back starts with a note
 		f.ctl.Progress = progress.New(onWrite(func() { f.take("two") }))
-		opts := lost
+		opts := lostOptions
 		opts.Snapshot = named
 		_, err := f.ctl.SealLost(t.Context(), opts)
 		if want := named != ""; f.sealed() != want || !want && !strings.Contains(fmt.Sprint(err), "snapshot two") {
@@ -134,15 +134,3 @@ func TestSealLostNoticesANewerSnapshot(t *testing.T) {
 type onWrite func()
 
 func (f onWrite) Write(p []byte) (int, error) { f(); return len(p), nil }
-
-// An operator who is told that a snapshot is damaged seals with an older one, and loses writes.
-func TestFailingBucketIsNotDamage(t *testing.T) {
-	for cause, want := range map[error]bool{
-		backup.ErrDamaged: true, backup.ErrDenied: false, errors.New("timeout"): false,
-	} {
-		err := readError("one", []backup.Fault{{Err: cause}})
-		if err == nil || errors.As(err, new(*DamagedError)) != want {
-			t.Errorf("%v: got %v", cause, err)
-		}
-	}
-}

@@ -3,10 +3,8 @@ package backupctl
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"kai/backup"
-	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/record"
 )
@@ -53,7 +51,7 @@ func (c Controller) verify(ctx context.Context, m *backup.Manifest, readData boo
 	case len(v.Faults) > 0:
 		v.Unrestorable, err = c.unrestorable(ctx, m, v.Faults)
 	case !v.Exact:
-		v.Count, err = c.readRecords(ctx, m, allPartitions)
+		v.Count, err = c.workflow().ReadRecords(ctx, m, allPartitions)
 	}
 	return v, err
 }
@@ -75,7 +73,8 @@ func (c Controller) unrestorable(ctx context.Context, m *backup.Manifest, faults
 		suspect[f.Partition] = true
 	}
 	var damaged *DamagedError
-	if _, err := c.readRecords(ctx, m, func(p int) bool { return suspect[p] }); !errors.As(err, &damaged) {
+	_, err := c.workflow().ReadRecords(ctx, m, func(p int) bool { return suspect[p] })
+	if !errors.As(err, &damaged) {
 		return nil, err
 	}
 	var partitions []int
@@ -83,37 +82,6 @@ func (c Controller) unrestorable(ctx context.Context, m *backup.Manifest, faults
 		partitions = append(partitions, f.Partition)
 	}
 	return partitions, nil
-}
-
-// readRecords reads and counts records the way a bootstrapping node loads them. Damage is a *DamagedError.
-func (c Controller) readRecords(ctx context.Context, m *backup.Manifest, want func(int) bool) (catalog.Count, error) {
-	count := catalog.Count{Exact: true}
-	read, err := c.scan(ctx, "reading", contents{Manifest: m}, want, true, func(item backup.Item) error {
-		if err := record.Check(item.Key, item.Value); err != nil {
-			return err
-		}
-		if archive.IsUserRecord(item.Key, item.Value) {
-			count.Records++
-		}
-		return nil
-	})
-	if err != nil {
-		return count, err
-	}
-	return count, readError(m.Snapshot, read.Faults)
-}
-
-// readError tells damage from a bucket that is merely failing, which is no reason to give up a snapshot.
-func readError(snapshot string, faults []backup.Fault) error {
-	for _, f := range faults {
-		if !backup.IsDamage(f.Err) && !errors.Is(f.Err, backup.ErrKey) {
-			return fmt.Errorf("cannot read snapshot %s: %w; check the bucket and try again", snapshot, f.Err)
-		}
-	}
-	if len(faults) > 0 {
-		return &DamagedError{snapshot, faults}
-	}
-	return nil
 }
 
 // verifyChecksums reads back a snapshot that this machine cannot decrypt. Damage is a *DamagedError.
@@ -125,7 +93,7 @@ func (c Controller) verifyChecksums(ctx context.Context, m *backup.Manifest) (ca
 	task.Finish()
 	if err == nil && len(faults) > 0 {
 		c.reportDamage(ctx, faults)
-		err = &DamagedError{m.Snapshot, faults}
+		err = &DamagedError{Snapshot: m.Snapshot, Faults: faults}
 	}
 	return catalog.CountOf(m), err
 }

@@ -115,6 +115,9 @@ func (t *Topology) lost(current []ring.Configuration) (all []lostPartition) {
 	return all
 }
 
+// LostCount returns the number of partitions that Lost would list.
+func (t *Topology) LostCount() int { return len(t.lost(cluster.Configurations(t.o.Table))) }
+
 // assignOrphans gives each partition without survivors to a single live node. A node may still have records from an
 // earlier membership, so two new members could disagree about the partition's contents.
 func (t *Topology) assignOrphans(current []ring.Configuration, lost []lostPartition) {

@@ -100,11 +100,11 @@ func (h *History) Check() error {
 	defer h.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(h.keys)) {
 		ops := h.keys[key]
-		if h.legal(ops) {
+		if h.legal(key, ops) {
 			continue
 		}
 		slices.SortStableFunc(ops, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
-		last := sort.Search(len(ops), func(i int) bool { return !h.legal(until(ops, ops[i].Call)) })
+		last := sort.Search(len(ops), func(i int) bool { return !h.legal(key, until(ops, ops[i].Call)) })
 		return fmt.Errorf("the history of %s is not linearizable:%s", key, h.describe(ops[:min(last+1, len(ops))]))
 	}
 	return nil
@@ -115,7 +115,7 @@ func until(ops []Op, t time.Duration) []Op {
 	return slices.DeleteFunc(slices.Clone(ops), func(op Op) bool { return op.Call > t && op.reads() })
 }
 
-func (h *History) legal(ops []Op) bool {
+func (h *History) legal(key string, ops []Op) bool {
 	ops = slices.Clone(ops)
 	for _, f := range h.flushes {
 		if f.Delay == 0 && f.Return != Never {
@@ -139,6 +139,9 @@ func (h *History) legal(ops []Op) bool {
 		steps = append(steps, step{Op: op})
 	}
 	for _, r := range h.recoveries {
+		if r.Spares != nil && r.Spares(key) {
+			continue
+		}
 		steps = append(steps, step{Op{Kind: rollback, Call: r.At, Return: r.At}, nil, h.survivorsOf(r, ops, values)})
 	}
 	operations := make([]porcupine.Operation, len(steps))

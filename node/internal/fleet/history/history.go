@@ -49,12 +49,14 @@ type Flush struct {
 	Unbounded bool
 }
 
-// Recovery is an operator's recovery from the loss of a quorum.
+// Recovery is a recovery from the loss of a quorum.
 type Recovery struct {
 	// Point is the recovery point. Writes that were acknowledged before it must survive.
 	Point time.Duration
 	// At is when it had ended. Clients send nothing during a recovery.
 	At time.Duration
+	// Spares selects the keys that must lose nothing. It may be nil.
+	Spares func(key string) bool
 }
 
 // History is safe for concurrent use.

@@ -58,6 +58,10 @@ func (l *loader) check(c *Config) {
 	} else if c.Hibernate && c.DrainTimeout == 0 {
 		l.warn("KAI_DRAIN_TIMEOUT", "leaves no time to hibernate", "raise it, or unset KAI_HIBERNATE")
 	}
+	if c.AutoRecover > 0 && c.BackupContinuous == 0 {
+		l.rejectWith("KAI_AUTO_RECOVER", "needs continuous backup",
+			"set KAI_BACKUP_CONTINUOUS, for example to 5s, or unset KAI_AUTO_RECOVER")
+	}
 	if c.BackupContinuous > 0 && (c.BackupURL == "" || c.BackupInterval == 0) {
 		l.rejectWith("KAI_BACKUP_CONTINUOUS", "needs scheduled snapshots",
 			"set KAI_BACKUP_URL and a KAI_BACKUP_INTERVAL above 0, or unset KAI_BACKUP_CONTINUOUS")
@@ -102,6 +106,7 @@ func (l *loader) checkRanges(c *Config) {
 	zeroOrBetween(l, "KAI_TRACE_SLOW", c.TraceSlow, 100*time.Microsecond, time.Minute)
 	zeroOrBetween(l, "KAI_BACKUP_INTERVAL", c.BackupInterval, time.Minute, year)
 	zeroOrBetween(l, "KAI_BACKUP_CONTINUOUS", c.BackupContinuous, 100*time.Millisecond, 5*time.Minute)
+	zeroOrBetween(l, "KAI_AUTO_RECOVER", c.AutoRecover, time.Second, year)
 	zeroOrBetween(l, "KAI_BACKUP_SCRUB_PERIOD", c.BackupScrubPeriod, time.Hour, year)
 	zeroOrBetween(l, "KAI_BACKUP_UPLOAD_RATE", c.BackupUploadRate, 64<<10, 1<<40)
 	zeroOrBetween(l, "KAI_BACKUP_DOWNLOAD_RATE", c.BackupDownloadRate, 64<<10, 1<<40)

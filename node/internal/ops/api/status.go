@@ -86,11 +86,20 @@ type Backup struct {
 	// write of the cluster that was acknowledged before it.
 	ContinuousSeconds float64    `json:"continuous_seconds,omitempty"`
 	RecoveryPoint     *time.Time `json:"recovery_point,omitempty"`
+	// PossibleLoss is nil unless an unattended recovery is waiting to be acknowledged.
+	PossibleLoss *PossibleLoss `json:"possible_loss,omitempty"`
 	// Drill is nil if no restore drill is recorded in the bucket.
 	Drill *Drill `json:"drill,omitempty"`
 	// Failures counts what went wrong since this node started, LastError is the last of it, empty once something went well.
 	Failures  uint64 `json:"failures"`
 	LastError string `json:"last_error,omitempty"`
+}
+
+// PossibleLoss spans the intervals in which unattended recoveries may have lost acknowledged writes.
+type PossibleLoss struct {
+	Recoveries int       `json:"recoveries"`
+	From       time.Time `json:"from"`
+	To         time.Time `json:"to"`
 }
 
 // Cluster is what all nodes of a cluster agree on since its founding.

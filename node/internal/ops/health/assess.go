@@ -162,6 +162,9 @@ func (a *assessment) verdict() (verdict, cause, nextStep string) {
 	if len(because) > 0 {
 		cause += " because " + strings.Join(because, " and ")
 	}
+	if r := a.ownReport(); worst.symptom && r.LossAdvice != "" {
+		cause += "; " + r.LossAdvice
+	}
 	return verdict, cause, nextStep
 }
 

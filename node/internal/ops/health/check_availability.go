@@ -11,6 +11,9 @@ import (
 
 // checkCluster covers the states in which a cluster does not serve by design.
 func checkCluster(a *assessment) outcome {
+	if a.flagLost() {
+		return outcome{}
+	}
 	loading := a.reportsWhere(func(r *Report) bool { return r.Loading })
 	if !a.open() && !slices.Contains(ids(loading), a.Status.NodeID) {
 		a.note("not_bootstrapped", api.SeverityCritical, "The cluster is not bootstrapped yet",

@@ -41,6 +41,7 @@ func checkBackups(a *assessment) outcome {
 			"Set KAI_BACKUP_URL on every node. Replicas do not protect against deletions or the loss of all disks.")
 		return outcome{}
 	}
+	a.flagPossibleLoss(b.PossibleLoss)
 	failing := a.reportsWhere(func(r *Report) bool { return r.BackupError != "" })
 	a.flag(failing, problem{
 		id: "backup_errors", severity: api.SeverityWarning, one: "reports a backup error",

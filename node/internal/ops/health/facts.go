@@ -23,6 +23,8 @@ type Report struct {
 	Hibernating bool          `json:"hibernating,omitempty"`
 	// NoQuorum counts the partitions for which the node reaches no quorum.
 	NoQuorum int `json:"no_quorum,omitempty"`
+	// LossAdvice says how the cluster comes back, if the node considers it lost.
+	LossAdvice string `json:"loss_advice,omitempty"`
 	// Unloaded is nil unless partitions of the initial snapshot could not be loaded.
 	Unloaded *Unloaded `json:"unloaded,omitempty"`
 	// DownLinks lists the first few peers to which the node has no link although gossip reports them alive.
@@ -61,7 +63,7 @@ type Report struct {
 
 // setLifecycle fills in the node's state and conditions. Release 0.2.0 reads Seal and Hibernating instead of the state.
 func (r *Report) setLifecycle(s lifecycle.Status) {
-	r.Lifecycle, r.Ready, r.Reasons = s.Lifecycle, s.Ready, s.Reasons
+	r.Lifecycle, r.Ready, r.Reasons, r.LossAdvice = s.Lifecycle, s.Ready, s.Reasons, s.LossAdvice
 	r.Loading, r.Voting, r.Seal, r.Hibernating, r.NoQuorum = s.Loading, s.Voting, s.Seal, s.Suspended, s.NoQuorum
 	if r.DiskFull, r.DiskHangs = s.DiskFull, s.DiskHang > 0; s.DiskFailure != nil {
 		r.DiskFailure = s.DiskFailure.Error()

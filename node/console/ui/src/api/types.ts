@@ -252,6 +252,7 @@ export interface Backup {
   newest?: string;
   continuous_seconds?: number;
   recovery_point?: string;
+  possible_loss?: PossibleLoss;
   drill?: Drill;
   failures: number;
   last_error?: string;
@@ -450,6 +451,12 @@ export interface Drill {
   snapshot?: string;
   records: number;
   error?: string;
+}
+
+export interface PossibleLoss {
+  recoveries: number;
+  from: string;
+  to: string;
 }
 
 export interface PortSecurity {

@@ -1,0 +1,219 @@
+// Package lost prepares the seal of a generation that cannot take a final snapshot: it finds the latest point in the
+// bucket, checks that no node is running, and folds the log into a snapshot. "kai backup seal --lost" and the nodes'
+// unattended recovery both run these steps.
+package lost
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"gocloud.dev/gcerrors"
+
+	"kai/backup"
+	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/bucket/continuous"
+)
+
+// FoldedPrefix starts the name of a snapshot that includes the whole log of a lost cluster.
+const FoldedPrefix = "recovered-"
+
+// Progress receives notes and the progress of long steps.
+type Progress interface {
+	Notef(format string, args ...any)
+	// Start begins a task that is counted in unit. The caller calls finish when it has ended.
+	Start(title, unit string) (step func(done, total int), finish func())
+}
+
+// Workflow holds what all steps need.
+type Workflow struct {
+	Bucket   *backup.Bucket
+	Progress Progress
+
+	// The remaining fields are optional.
+
+	// ReadBack replaces ReadRecords as the check that a snapshot can be loaded.
+	ReadBack func(context.Context, *backup.Manifest) (catalog.Count, error)
+	// Suffix ends the names of the snapshots, so that workflows which run at the same time do not share one.
+	Suffix string
+	// MemoryBytes bounds the records that are held at once.
+	MemoryBytes int64
+}
+
+// Plan is a pinned snapshot that has been read back, from which a lost generation can continue.
+type Plan struct {
+	Workflow
+	Base  *backup.Manifest
+	Count catalog.Count
+	// Era is the latest flush era that a surviving node knew, if any.
+	Era uint32
+
+	cluster    string
+	partitions int
+	latest     backup.Summary
+	unpin      func()
+}
+
+// Prepare reads back the named snapshot. The default is the generation's newest, or else the one that it was
+// bootstrapped from. The caller must close the plan.
+func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.Manifest) (*Plan, error) {
+	founding, err := catalog.FoundingOf(g)
+	if err != nil {
+		return nil, err
+	}
+	p := &Plan{Workflow: w, Base: named, cluster: g.Cluster, partitions: founding.Partitions}
+	if p.latest, err = NewestOf(ctx, w.Bucket, g.Cluster); err == nil && named == nil {
+		p.Base, err = p.chooseBase(ctx, backup.BaseOf(founding.Snapshot))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if p.unpin, err = backup.Pin(ctx, w.Bucket, p.Base, "seal"+w.Suffix); errors.Is(err, backup.ErrDenied) {
+		p.unpin = func() {}
+	} else if err != nil {
+		return nil, err
+	}
+	p.Count, err = w.readBack(ctx, p.Base)
+	if named == nil && p.Base.Cluster != g.Cluster && errors.As(err, new(*DamagedError)) {
+		w.Progress.Notef("warning: the cluster's initial snapshot %s is damaged; the next nodes will rebuild "+
+			"its partitions, or leave them unavailable", p.Base.Snapshot)
+		err = nil // as the lost nodes may have done, whose writes are in the log
+	}
+	if err != nil {
+		p.Close()
+		return nil, fmt.Errorf("the cluster was not sealed: %w", err)
+	}
+	return p, nil
+}
+
+// Close releases the snapshot.
+func (p *Plan) Close() { p.unpin() }
+
+func (p *Plan) chooseBase(ctx context.Context, initial string) (*backup.Manifest, error) {
+	switch {
+	case p.latest.Err != nil:
+		return nil, NewestUnreadable(p.latest)
+	case p.latest.Complete():
+		return p.latest.Manifest, nil
+	case initial != "":
+		return Open(ctx, p.Bucket, initial)
+	}
+	return nil, errors.New("the cluster has no complete snapshot: name one of another cluster, or start empty " +
+		"under another KAI_CLUSTER")
+}
+
+// ReadLog reads the whole log that extends the base. It refuses a gap unless partial is set: the missing objects can
+// often be restored, but not once the generation is sealed.
+func (p *Plan) ReadLog(ctx context.Context, partial bool) (*continuous.Point, error) {
+	if err := p.checkStillNewest(ctx); err != nil {
+		return nil, err
+	}
+	step, finish := p.Progress.Start("reading the log", "objects")
+	target := continuous.Target{Base: p.Base, Cluster: p.cluster, MemoryBytes: p.MemoryBytes}
+	point, err := continuous.Open(ctx, p.Bucket, target, step)
+	if finish(); err == nil {
+		step, finish = p.Progress.Start("verifying the log", "objects")
+		err = point.Verify(ctx, step)
+		finish()
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("the cluster was not sealed: cannot read the log: %w; to give up the changes after "+
+			"snapshot %s, name it", err, p.Base.Snapshot)
+	case point.Gap != nil && !partial:
+		return nil, fmt.Errorf("the cluster was not sealed: %w; restore the objects from the bucket's old versions, "+
+			"or add --partial to give up the writes and deletions in the gap", point.Gap)
+	case point.Gap != nil:
+		p.Progress.Notef("warning: %v; later changes are recovered only in part", point.Gap)
+	}
+	return point, nil
+}
+
+// checkStillNewest fails if the cluster has completed another snapshot, as its last nodes do when they stop.
+func (p *Plan) checkStillNewest(ctx context.Context) error {
+	switch now, err := NewestOf(ctx, p.Bucket, p.cluster); {
+	case err != nil:
+		return err
+	case now.Err != nil:
+		return NewestUnreadable(now)
+	case now.Snapshot != p.latest.Snapshot:
+		return fmt.Errorf("the cluster was not sealed: snapshot %s has become its newest in the meantime; make sure "+
+			"that all its nodes have stopped, then run the command again", now.Snapshot)
+	}
+	return nil
+}
+
+// Fold returns a snapshot of point that has been read back. That is the base if the log adds nothing to it.
+func (p *Plan) Fold(ctx context.Context, point *continuous.Point) (*backup.Manifest, catalog.Count, error) {
+	flushed, err := point.EnterEra(ctx, p.Era)
+	if err != nil {
+		return nil, p.Count, fmt.Errorf("the cluster was not sealed: %w", err)
+	}
+	if _, records := point.Size(); records == 0 && !flushed {
+		return p.Base, p.Count, nil
+	}
+	name := FoldedPrefix + catalog.Timestamp() + p.Suffix
+	step, finish := p.Progress.Start("applying the log", "partitions")
+	folded, err := point.Fold(ctx, name, step)
+	if finish(); err != nil {
+		p.Abandon(ctx, name)
+		return nil, p.Count, fmt.Errorf("the cluster was not sealed: cannot apply the log to snapshot %s: %w",
+			p.Base.Snapshot, err)
+	}
+	count, err := p.readBack(ctx, folded)
+	if err != nil {
+		err = fmt.Errorf("the cluster was not sealed: %w", err)
+	}
+	return folded, count, err
+}
+
+// Abandon removes an incomplete snapshot, also after ctx has ended.
+func (w Workflow) Abandon(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
+	defer cancel()
+	if err := backup.Abandon(ctx, w.Bucket, name); err != nil {
+		w.Progress.Notef("warning: incomplete snapshot %s stays listed until it expires: %v", name, err)
+	}
+}
+
+// Open opens a snapshot that must be complete.
+func Open(ctx context.Context, b *backup.Bucket, name string) (*backup.Manifest, error) {
+	m, err := backup.Open(ctx, b, name)
+	if gcerrors.Code(err) == gcerrors.NotFound {
+		return nil, fmt.Errorf("there is no complete snapshot %q: see kai backup list", name)
+	}
+	return m, err
+}
+
+// Newest returns the newest snapshot of a cluster ("" for any) that was completed, even if it is unreadable now.
+// A snapshot whose cluster and time cannot be read takes precedence, because it may be the newest.
+func Newest(all []backup.Summary, cluster string) backup.Summary {
+	var found, unidentified backup.Summary
+	for _, s := range all {
+		switch {
+		case !s.Complete() && (s.Err == nil || gcerrors.Code(s.Err) == gcerrors.NotFound): // in progress, or removed
+		case s.Err != nil && s.Cluster == "":
+			unidentified = s
+		case cluster == "" || s.Cluster == cluster:
+			found = s
+		}
+	}
+	if unidentified.Err != nil {
+		unidentified.Key = found.Key // the best guess at the nodes' key
+		return unidentified
+	}
+	return found
+}
+
+// NewestOf is Newest for the bucket's current snapshots.
+func NewestOf(ctx context.Context, b *backup.Bucket, cluster string) (backup.Summary, error) {
+	all, err := backup.List(ctx, b)
+	return Newest(all, cluster), err
+}
+
+// NewestUnreadable refuses to fall back to an older snapshot silently.
+func NewestUnreadable(s backup.Summary) error {
+	return fmt.Errorf("the newest snapshot, %s, cannot be read: %w; if it is lost, name an older one from "+
+		"kai backup list", s.Snapshot, s.Err)
+}

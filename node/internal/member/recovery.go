@@ -1,0 +1,98 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/data/upgrade"
+	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/recovery"
+	"kai/node/internal/ops/api"
+	"kai/node/replica"
+	"kai/node/ring"
+)
+
+// newRecoverer returns nil without a bucket.
+func (m *Member) newRecoverer() *recovery.Recoverer {
+	if m.bucket == nil {
+		return nil
+	}
+	o := recovery.Options{
+		Self: m.self, Name: m.cfg.Cluster, After: m.cfg.AutoRecover,
+		Bucket: m.bucket.Get, Ground: m.o.registry().Ground, Machines: m.o.Machines,
+		View: m.membership.View, Founded: m.membership.Founded, End: m.Seal.Abandon, Stopping: m.Drain.Stopping,
+		Node: func() recovery.Node {
+			if d := m.data.Load(); d != nil {
+				return survivor{m, d}
+			}
+			return nil
+		},
+		Wall: m.o.Wall, Logger: m.log, MemoryBytes: min(m.o.Budget.Limit/8, 128<<20),
+	}
+	if strings.HasPrefix(m.cfg.BackupURL, "file:") { // its polls cost nothing
+		o.Poll = 5 * time.Second
+	}
+	return recovery.New(tuned(m, o))
+}
+
+func (m *Member) runRecoverer(ctx context.Context) error {
+	if m.Recoverer == nil {
+		return nil
+	}
+	err := m.Recoverer.Run(ctx)
+	if errors.Is(err, recovery.ErrRecovered) {
+		return fmt.Errorf("%w: %w", drain.ErrSuperseded, err)
+	}
+	return err
+}
+
+// lookForRecovery precedes the opening of the data path.
+func (m *Member) lookForRecovery(ctx context.Context, d *DataPath) error {
+	if m.Recoverer == nil || m.membership.Provisional() {
+		return nil
+	}
+	return m.Recoverer.LookFirst(ctx, d.Founding)
+}
+
+// lossAdvice says how the cluster comes back if it seems to be lost.
+func (m *Member) lossAdvice() string {
+	if advice := m.Recoverer.Advice(); advice != "" {
+		return advice
+	}
+	if d := m.data.Load(); d != nil && !m.Lifecycle.Closed() && d.Topology.LostCount() > 0 {
+		return "a quorum is lost; if the missing nodes cannot be restarted on their disks, run kai recover"
+	}
+	return ""
+}
+
+// survivor implements recovery.Node.
+type survivor struct {
+	m *Member
+	d *DataPath
+}
+
+func (s survivor) Lost() api.Recovery { return s.d.Topology.Lost() }
+
+func (s survivor) Upgraded() bool { return s.m.upgrade.Reached(upgrade.V3)() }
+
+func (s survivor) Upload(ctx context.Context, point time.Time) (era uint32, err error) {
+	m, d := s.m, s.d
+	b, err := d.Archiver.Bucket(ctx)
+	if err != nil {
+		return 0, err
+	}
+	records, err := continuous.Remains{
+		Self: m.self, Cluster: d.Founding.ClusterID, Partitions: d.Founding.Partitions,
+		Holds: func(p ring.Partition) bool { return d.Table.Configuration(p).Has(m.self) }, Scan: m.store.Scan,
+		Point: point, Log: d.Continuous, Margin: replica.MaxLead + 2*m.cfg.RequestTimeout, Wall: m.o.Wall,
+		ObjectBytes: int(min(continuous.ObjectBytes, m.o.Budget.DivideBackground(true).LogObject)),
+	}.Upload(ctx, b.Unlimited())
+	if err == nil {
+		m.log.Info("uploaded this node's recent writes for the unattended recovery", "records", records)
+	}
+	return d.Coordinator.Era(), err
+}

@@ -1,0 +1,47 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"kai/node/internal/ops/api"
+)
+
+// ownReport returns the answering node's report, or an empty one.
+func (a *assessment) ownReport() *Report {
+	for _, n := range a.reporting {
+		if n.ID == a.Status.NodeID {
+			return n.Report
+		}
+	}
+	return new(Report)
+}
+
+// flagLost reports a lost cluster to a node that is no working part of it. For the others, the verdict adds the advice
+// to the partitions' finding.
+func (a *assessment) flagLost() bool {
+	r := a.ownReport()
+	if r.LossAdvice == "" || a.open() && r.Seal != api.SealEnded {
+		return false
+	}
+	fix := "If the old nodes are running, check KAI_DISCOVERY and the network. If their disks are intact, start them, " +
+		"which loses no data. Otherwise see docs/disaster-recovery.md."
+	if r.Seal == api.SealEnded {
+		fix = "Keep the nodes running. They join the next generation by themselves."
+	}
+	a.note("cluster_lost", api.SeverityCritical, strings.ToUpper(r.LossAdvice[:1])+r.LossAdvice[1:], fix,
+		r.Reasons[min(1, len(r.Reasons)):]...)
+	return true
+}
+
+func (a *assessment) flagPossibleLoss(l *api.PossibleLoss) {
+	if l == nil {
+		return
+	}
+	subject := choose(l.Recoveries, "An unattended recovery", fmt.Sprint(l.Recoveries, " unattended recoveries"))
+	a.note("possible_loss", api.SeverityError,
+		fmt.Sprintf("%s may have lost writes from %s to %s", subject,
+			l.From.Format(time.RFC3339), l.To.Format(time.RFC3339)),
+		"Check or repeat the application's writes of that interval, then run `kai backup acknowledge`.")
+}
