@@ -20,6 +20,7 @@ const scaleInTimeout = 5 * time.Second
 
 func (a app) scaleInCommand() *cobra.Command {
 	var replicas uint
+	var allowEmpty bool
 	cmd := &cobra.Command{
 		Use:   "scale-in SERVICE --replicas N",
 		Short: "Drain the pods that a smaller Kubernetes StatefulSet would lose",
@@ -35,6 +36,7 @@ each one with "kai drain --undo".`,
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().UintVar(&replicas, "replicas", 0, "number of pods that stay")
+	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "succeed if SERVICE has no pods, as after scaling to zero")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if replicas == 0 {
 			return errors.New("set --replicas to the number of pods that stay; scaling to zero needs no drain")
@@ -48,13 +50,8 @@ each one with "kai drain --undo".`,
 			return failed{exitUsage, err}
 		}
 		_, pods, err := net.DefaultResolver.LookupSRV(cmd.Context(), "admin", "tcp", service)
-		var dns *net.DNSError
-		if errors.As(err, &dns) && dns.IsNotFound {
-			a.printer().line(fmt.Sprintf("DNS lists no pods for %s, so nothing was drained", service))
-			return nil
-		}
 		if err != nil {
-			return failed{exitFailure, fmt.Errorf("cannot list the pods: %w", err)}
+			return a.withoutPods(service, err, allowEmpty)
 		}
 		addrs, err := surplusPods(pods, replicas)
 		if err != nil {
@@ -68,6 +65,21 @@ each one with "kai drain --undo".`,
 		return nil
 	}
 	return cmd
+}
+
+// withoutPods returns the command's result after a failed lookup. DNS gives the same answer for a Service without pods
+// as for a wrong name, after which a script must not go on to scale in.
+func (a app) withoutPods(service string, lookup error, allowEmpty bool) error {
+	if dns, ok := errors.AsType[*net.DNSError](lookup); !ok || !dns.IsNotFound {
+		return failed{exitFailure, fmt.Errorf("cannot list the pods: %w", lookup)}
+	}
+	none := fmt.Sprintf("DNS lists no pods for %s, so nothing was drained", service)
+	if !allowEmpty {
+		return failed{exitFailure, errors.New(none + ": name the nodes' headless Service, such as kai-nodes, " +
+			"or add --allow-empty if no pod is running")}
+	}
+	a.printer().line(none)
+	return nil
 }
 
 // namespaceDomain matches the first search domain of a pod, such as shop.svc.cluster.local.

@@ -24,6 +24,19 @@ func TestAbsoluteService(t *testing.T) {
 	}
 }
 
+func TestAnUnknownServiceIsNotDrained(t *testing.T) {
+	a, absent := app{stdout: io.Discard}, &net.DNSError{IsNotFound: true}
+	if err := a.withoutPods("kai", absent, false); err == nil || !strings.Contains(err.Error(), "headless Service") {
+		t.Errorf("a wrong name gives %v", err)
+	}
+	if err := a.withoutPods("kai-nodes", absent, true); err != nil {
+		t.Errorf("with --allow-empty: %v", err)
+	}
+	if a.withoutPods("kai-nodes", &net.DNSError{IsTimeout: true}, true) == nil {
+		t.Error("--allow-empty hides a failure of DNS")
+	}
+}
+
 func TestSurplusPods(t *testing.T) {
 	var pods []*net.SRV
 	for _, name := range []string{"kai-7-10", "kai-7-0", "kai-7-3", "kai-7-2"} {

@@ -22,6 +22,7 @@ spec:
         - name: scale-in
           args:
             - scale-in
+            - --allow-empty
             - --replicas={{ .Values.replicas }}
             - {{ $name }}-nodes
           {{- include "kai.jobContainer" . | nindent 10 }}

@@ -171,7 +171,7 @@ func TestOnlyNewSettingsOutdateThePods(t *testing.T) {
 func TestScaleInHook(t *testing.T) {
 	r := render(t, "--set=replicas=4")
 	pod := r.scaleIn.Spec.Template
-	want := []string{"scale-in", "--replicas=4", "sessions-nodes"}
+	want := []string{"scale-in", "--allow-empty", "--replicas=4", "sessions-nodes"}
 	if got := pod.Spec.Containers[0].Args; !slices.Equal(got, want) {
 		t.Errorf("the hook runs %q, want %q", got, want)
 	}
