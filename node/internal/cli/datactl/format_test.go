@@ -76,6 +76,17 @@ func TestNothingIsTakenFromOtherFormats(t *testing.T) {
 	}
 }
 
+func TestALeadingCommentCostsOnlyItsLine(t *testing.T) {
+	got := parse(t, "# users\n// all of them\n"+recordLine+"\n")
+	if len(got) != 3 || !strings.HasPrefix(got[0], "1: not a JSON object") || got[2] != "3: theme=dark 0 0" {
+		t.Errorf("got %q", got)
+	}
+	got = parse(t, "# users\nkey,value\n"+recordLine+"\n")
+	if len(got) != 2 || !strings.HasPrefix(got[1], "nothing was imported") {
+		t.Errorf("before another format: got %q", got)
+	}
+}
+
 func TestATruncatedGzipFileIsAnError(t *testing.T) {
 	for _, text := range []string{recordLine + "\n", "add a 0 0 1\r\nx\r\n"} {
 		whole := zipped(t, strings.Repeat(text, 1000))

@@ -87,6 +87,7 @@ func textOrBase64(b []byte) (text, encoded *string) {
 
 // readLines calls yield with each line that is not blank: with its number, and its record or what is wrong with it.
 // If the first is not in braces, the file has another format, in which a line that looks like a record may be none.
+// A comment is a bad line, but says nothing about the format.
 func readLines(r io.Reader, yield func(line int64, r Record, bad error) error) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, 256<<10), maxLine)
@@ -99,7 +100,8 @@ func readLines(r io.Reader, yield func(line int64, r Record, bad error) error) e
 			continue
 		}
 		record, bad := parseLine(line)
-		if recognized = recognized || line[0] == '{' && line[len(line)-1] == '}'; !recognized {
+		comment := line[0] == '#' || bytes.HasPrefix(line, []byte("//"))
+		if recognized = recognized || line[0] == '{' && line[len(line)-1] == '}'; !recognized && !comment {
 			return cmp.Or(lines.Err(), unrecognized(fmt.Errorf("line %d: %w", number, bad)))
 		}
 		if err := yield(number, record, bad); err != nil {

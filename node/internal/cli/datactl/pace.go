@@ -66,6 +66,7 @@ func (s Server) newPacer(ctx context.Context, prefix string) (*pacer, error) {
 		return nil
 	})
 	if err != nil {
+		c.close()
 		return nil, fmt.Errorf("prefix %q: %w", prefix, err)
 	}
 	return p, nil
