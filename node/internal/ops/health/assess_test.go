@@ -115,7 +115,7 @@ func TestVerdict(t *testing.T) {
 			degraded, "under-replicated", "Run at least 3 nodes", "under_replicated:error"},
 		{"quorum lost before gossip notices", 3,
 			func(f *Facts) { silence(f, api.SilentUnreachable, api.NodeAlive, 1, 2) },
-			unavailable, "All 12 partitions have no quorum because 2 nodes are unreachable", "Check that the nodes run",
+			unavailable, "All 12 partitions have no quorum because 2 nodes are unreachable", "Restart stopped nodes",
 			"no_quorum:critical node_unreachable:error"},
 		{"quorum lost for some partitions", 6, func(f *Facts) {
 			silence(f, api.SilentDown, api.NodeDead, 1,

@@ -200,8 +200,8 @@ func (a *assessment) checkAbsentNodes() {
 	unreachable := problem{
 		id: "node_unreachable", severity: api.SeverityError, one: "is unreachable", many: "are unreachable",
 		cause: true, detail: a.linkDetail,
-		fix: "Check that the nodes run, that their KAI_PEER_LISTEN port is open to this node, and that they have the " +
-			"same cluster secret or authority, if any.",
+		fix: "Restart stopped nodes on their disks. If they run, check that their KAI_PEER_LISTEN port is open to " +
+			"this node, and that they have the same cluster secret or authority, if any.",
 	}
 	a.flag(absent(api.SilentUnreachable, false, true), unreachable)
 	a.flag(absent(api.SilentDown, true, true), problem{
