@@ -27,7 +27,8 @@ Ctrl-C stops the wait, not the snapshot.`,
 	cmd.Flags().StringVar(&opts.Name, "name", "", "snapshot name (default: manual-TIMESTAMP)")
 	durationFlag(cmd, &opts.Wait, "wait", time.Hour, "maximum time to wait for the snapshot")
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
-		defer a.followVerdict(ctx, r.Client(r.Admin), f.ask, f.output)()
+		defer a.followVerdict(ctx, r.Client(r.Admin), f.ask, f.output,
+			"The command waits for the snapshot until --wait has passed.")()
 		opts.URL = r.url
 		s, err := r.Create(ctx, opts)
 		if err != nil {

@@ -42,7 +42,7 @@ listener must be reachable from here.`,
 	cmd.Flags().BoolVar(&shrink, "shrink", false, "allow partitions to have fewer replicas if too few nodes remain")
 	cmd.Flags().BoolVar(&detach, "no-wait", false, "start the drain and return at once")
 	cmd.RunE = a.withClient(q, func(ctx context.Context, client console.Client) error {
-		defer a.followVerdict(ctx, client, q, new(output))()
+		defer a.followVerdict(ctx, client, q, new(output), "")()
 		d := draining{a: a, client: client, timeout: q.timeout, patience: drainPatience}
 		if err := d.ask(ctx, name, !undo, shrink); err != nil {
 			return err

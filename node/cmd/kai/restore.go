@@ -83,7 +83,8 @@ func (a app) backupRestoreCommand() *cobra.Command {
 			return err
 		}
 		defer plan.Close()
-		defer a.followVerdict(ctx, r.Client(r.Admin), f.ask, f.output)()
+		defer a.followVerdict(ctx, r.Client(r.Admin), f.ask, f.output,
+			"Where a quorum is missing, the restore retries for about 30 seconds and then fails. It can be repeated.")()
 		result, err := r.Restore(ctx, plan)
 		show := func(p printer) { printRestore(p, result, opts.Mode, err == nil) }
 		return cmp.Or(err, a.printResult(f.output, result, show))

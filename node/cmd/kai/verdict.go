@@ -40,39 +40,44 @@ func (p printer) headline(h console.Health) {
 
 const headlineIndent = len(console.Unavailable) + 2
 
-// noteVerdict prints the headline on stderr in one write, in place of any progress bar.
-func (a app) noteVerdict(h console.Health) {
+// noteVerdict prints the headline on stderr in one write, in place of any progress bar. If the cluster is unavailable,
+// it adds what the command does meanwhile, unless that is empty.
+func (a app) noteVerdict(h console.Health, meanwhile string) {
 	var text strings.Builder
 	terminal := progress.IsTerminal(a.stderr)
 	if terminal {
 		text.WriteString("\r\x1b[K")
 	}
-	printer{w: &text, colour: terminal && a.printer().colour}.headline(h)
+	p := printer{w: &text, colour: terminal && a.printer().colour}
+	p.headline(h)
+	if h.Verdict == console.Unavailable && meanwhile != "" {
+		p.wrap("Meanwhile:", headlineIndent, meanwhile)
+	}
 	_, _ = fmt.Fprintln(a.stderr, text.String())
 }
 
-// showVerdict prints the verdict if the cluster is not healthy, and returns it. A command calls it once its arguments
-// are valid and it is going to contact the node. With JSON output it prints nothing, because scripts often merge both
-// streams.
-func (a app) showVerdict(ctx context.Context, client console.Client, q *ask, o *output) (h console.Health) {
-	if o.isJSON() {
-		return h
-	}
-	if h = askVerdict(ctx, client, q.timeout); troubled(h) {
-		a.noteVerdict(h)
-	}
-	return h
+// showVerdict prints the verdict if the cluster is not healthy. A command calls it once its arguments are valid and it
+// is going to contact the node. With JSON output it prints nothing, because scripts often merge both streams.
+func (a app) showVerdict(ctx context.Context, client console.Client, q *ask, o *output) {
+	a.followVerdict(ctx, client, q, o, "")()
 }
 
 // followVerdict is showVerdict for a command that waits. It prints the changes of the verdict until stop is called.
-func (a app) followVerdict(ctx context.Context, client console.Client, q *ask, o *output) (stop func()) {
-	first := a.showVerdict(ctx, client, q, o)
-	ctx, cancel := context.WithCancel(ctx)
-	var following sync.WaitGroup
-	if !o.isJSON() {
-		ask := func() console.Health { return askVerdict(ctx, client, q.timeout) }
-		following.Go(func() { watchVerdict(ctx, first, ask, a.noteVerdict) })
+func (a app) followVerdict(
+	ctx context.Context, client console.Client, q *ask, o *output, meanwhile string,
+) (stop func()) {
+	if o.isJSON() {
+		return func() {}
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	ask := func() console.Health { return askVerdict(ctx, client, q.timeout) }
+	note := func(h console.Health) { a.noteVerdict(h, meanwhile) }
+	first := ask()
+	if troubled(first) {
+		note(first)
+	}
+	var following sync.WaitGroup
+	following.Go(func() { watchVerdict(ctx, first, ask, note) })
 	return func() {
 		cancel()
 		following.Wait()

@@ -27,7 +27,8 @@ func TestCommandsBeginWithTheVerdict(t *testing.T) {
 			_, _, errs := command(t, environ, nil, append(strings.Fields(line), more...)...)
 			return errs
 		}
-		if got := stderr("--admin", down); !strings.HasPrefix(got, headline) {
+		got := stderr("--admin", down)
+		if !strings.HasPrefix(got, headline) || strings.Contains(got, "\nMeanwhile:") != (line == "backup create") {
 			t.Errorf("kai %s: %q", line, got)
 		}
 		if got := stderr("--admin", healthy) + stderr("--admin", down, "--json"); strings.Contains(got, "Next step") {
