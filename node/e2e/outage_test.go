@@ -32,7 +32,7 @@ func TestAdviceInAnOutage(t *testing.T) {
 	expectExit(t, 0, "snapshot", env, "backup show latest")
 	expectExit(t, 0, "restored", env, "backup restore latest")
 	expectExit(t, 0, "(host-b) accepts partitions", env, "drain --node host-b --undo")
-	expectExit(t, 0, "host-c  leaves", env, "ring plan --without host-c")
+	expectExit(t, 0, "leaves", env, "ring plan --without host-c")
 
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	expectAdvice := func(h console.Health, commands map[string]string) {
@@ -51,7 +51,7 @@ func TestAdviceInAnOutage(t *testing.T) {
 		}
 	}
 	commands := map[string]string{
-		"doctor": "(host-c): peer address", "status": "host-c dead", "ring": "host-c dead", "ring plan": "host-c",
+		"doctor": "(host-c): peer address", "status": " host-c", "ring": " host-c", "ring plan": "host-c",
 		"drain --no-wait": "refused", "drain --node host-c": "(host-c) is down", "recover": "",
 		"key inspect k": "(host-c): the node is unreachable", "key top": "(host-c) is not included",
 		"trace failed": "", "backup create --wait 1s": "", "backup restore --dry-run --prefix none": "",
@@ -63,6 +63,7 @@ func TestAdviceInAnOutage(t *testing.T) {
 	c.nodes[1].kill()
 	commands["healthcheck"], commands["recover"] = "not ready", "(host-b) gone"
 	commands["backup create --wait 1s"] = "the cluster is unavailable"
+	commands["backup restore --dry-run --prefix none"] = "retries for about 30 seconds"
 	expectAdvice(c.awaitDoctor(a, 3, console.Unavailable, "quorum_lost"), commands)
 	eventually(t, slow, "the log names the nodes", func() error {
 		for _, attribute := range []string{`"self_name":"host-a"`, `"node_name":"host-b"`} {

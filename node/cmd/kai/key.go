@@ -71,11 +71,11 @@ func printInspection(p printer, k console.KeyInspection) {
 	}
 	p.facts([][2]string{{"key", k.Key}, {"partition", partition}, {"coordinator", p.label(k.Coordinator)}})
 	p.line("")
-	rows := [][]string{
-		{"NODE", "ZONE", "ADDRESS", "STATE", "VERSION", "WRITTEN", "BYTES", "FLAGS", "EXPIRES", "CAS", "BALLOT"},
-	}
+	rows := [][]string{{
+		"NODE", "ZONE", "ADDRESS", "STATE", "VERSION", "WRITTEN", "BYTES", "FLAGS", "EXPIRES", "CAS", "BALLOT", "NAME",
+	}}
 	for _, r := range k.Replicas {
-		node, rank := p.label(r.Node), "-"
+		node, rank := r.Node, "-"
 		if r.Role != console.ReplicaMember {
 			node += " (" + r.Role + ")"
 		}
@@ -85,7 +85,8 @@ func printInspection(p printer, k console.KeyInspection) {
 			rank = "newest"
 		}
 		row := []string{node, cmp.Or(r.Zone, "-"), cmp.Or(r.Addr, "-"), r.State, rank}
-		rows = append(rows, append(row, versionCells(r.Version)...))
+		row = append(row, versionCells(r.Version)...)
+		rows = append(rows, append(row, nameCell(p.names[r.Node])))
 	}
 	p.table(rows)
 	p.line("")

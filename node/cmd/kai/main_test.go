@@ -173,7 +173,7 @@ func TestStatusAndHealthcheck(t *testing.T) {
 	code, out, _ = command(t, environ, nil, "status")
 	for _, part := range []string{"not ready: waiting", "64 partitions: 2 nodes, N is 3", "3.0 MiB on disk",
 		"4 × expiration_disabled: set KAI_EXPIRATION", "5 partitions would lose quorum",
-		"50.0 % hits", "aa    –     alive", "bb    –     dead", "cc    –     full", "10.0.0.2:2    down"} {
+		"50.0 % hits", "aa    alive", "bb    dead", "cc    full", "BOOT  NAME\n", "10.0.0.2:2    down"} {
 		if code != exitOK || !strings.Contains(out, part) {
 			t.Errorf("%d, lacks %q:\n%s", code, part, out)
 		}

@@ -41,5 +41,5 @@ func (p printer) label(id string) string { return label(id, p.names[id]) }
 
 func label(id, name string) string { return api.Label(id, membership.CleanName(name)) }
 
-// nameCell is a node's name in a column of its own.
+// nameCell is a node's name in a table. Its column is the last, because scripts select the others by position.
 func nameCell(name string) string { return orDash(membership.CleanName(name)) }

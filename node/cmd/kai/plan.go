@@ -53,7 +53,7 @@ func (p printer) plan(plan console.Plan) {
 		most = max(most, n.Before, n.After)
 	}
 	short := shorten(ids)
-	rows := [][]string{{"NODE", "NAME", "", "ZONE", "WEIGHT", "BEFORE", "AFTER", "", "IN", "OUT", "FAVOURED", "PEER ADDRESS"}}
+	rows := [][]string{{"NODE", "", "ZONE", "WEIGHT", "BEFORE", "AFTER", "", "IN", "OUT", "FAVOURED", "PEER ADDRESS", "NAME"}}
 	for _, n := range plan.Nodes {
 		name, fate := short(n.ID), n.Fate
 		switch fate {
@@ -64,8 +64,8 @@ func (p printer) plan(plan console.Plan) {
 		case console.PlanStays:
 			fate = ""
 		}
-		rows = append(rows, []string{name, nameCell(n.Name), fate, orDash(n.Zone), fmt.Sprintf("%6s", trim(n.Weight)), fmt.Sprintf("%6d", n.Before), fmt.Sprintf("%5d", n.After),
-			bar(float64(n.After) / float64(most)), count(n.In), count(n.Out), fmt.Sprintf("%d → %d", n.FavouredBefore, n.FavouredAfter), orDash(n.Addr)})
+		rows = append(rows, []string{name, fate, orDash(n.Zone), fmt.Sprintf("%6s", trim(n.Weight)), fmt.Sprintf("%6d", n.Before), fmt.Sprintf("%5d", n.After),
+			bar(float64(n.After) / float64(most)), count(n.In), count(n.Out), fmt.Sprintf("%d → %d", n.FavouredBefore, n.FavouredAfter), orDash(n.Addr), nameCell(n.Name)})
 	}
 	p.table(rows)
 	p.line("")

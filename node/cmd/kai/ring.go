@@ -154,7 +154,7 @@ func (p printer) ring(r console.Ring, now time.Time) {
 		ids = append(ids, n.ID)
 	}
 	short := shorten(ids)
-	rows := [][]string{{"NODE", "NAME", "STATE", "ZONE", "SLOT", "WEIGHT", "PARTITIONS", "SHARE", "", "FAVOURED", "IN", "OUT", "PEER ADDRESS"}}
+	rows := [][]string{{"NODE", "STATE", "ZONE", "SLOT", "WEIGHT", "PARTITIONS", "SHARE", "", "FAVOURED", "IN", "OUT", "PEER ADDRESS", "NAME"}}
 	held := 0
 	for _, n := range r.Nodes {
 		share, drawn := "      –", ""
@@ -165,8 +165,8 @@ func (p printer) ring(r console.Ring, now time.Time) {
 		if n.ID == r.NodeID {
 			name += "*"
 		}
-		rows = append(rows, []string{name, nameCell(n.Name), p.state(n, now), orDash(n.Zone), fmt.Sprintf("%4s", slot(n.Slot)), fmt.Sprintf("%6s", trim(n.Weight)),
-			fmt.Sprintf("%10d", n.Partitions), drawn, share, fmt.Sprintf("%8d", n.Favoured), count(n.In), count(n.Out), orDash(n.PeerAddr)})
+		rows = append(rows, []string{name, p.state(n, now), orDash(n.Zone), fmt.Sprintf("%4s", slot(n.Slot)), fmt.Sprintf("%6s", trim(n.Weight)),
+			fmt.Sprintf("%10d", n.Partitions), drawn, share, fmt.Sprintf("%8d", n.Favoured), count(n.In), count(n.Out), orDash(n.PeerAddr), nameCell(n.Name)})
 		held += n.Partitions
 	}
 	p.table(rows)

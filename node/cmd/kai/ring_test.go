@@ -84,7 +84,7 @@ func exampleRing() console.Ring {
 	return console.Ring{
 		NodeID: "0123456789abcdef", Mean: 192, Cluster: console.Cluster{ID: "c1", Name: "kai", Partitions: 256, Quorum: "3:2:2"},
 		Nodes: []console.RingNode{
-			{ID: "0123456789abcdef", Zone: "z1", Weight: 1, State: console.NodeAlive, Partitions: 192, Share: 1, Favoured: 90, Out: 12, PeerAddr: "10.0.0.1:2"},
+			{ID: "0123456789abcdef", Name: "kai-0", Zone: "z1", Weight: 1, State: console.NodeAlive, Partitions: 192, Share: 1, Favoured: 90, Out: 12, PeerAddr: "10.0.0.1:2"},
 			{ID: "01234567ffffffff", Zone: "z2", Slot: 1, Weight: 2.5, State: console.NodeDraining, Partitions: 96, Out: 96, PeerAddr: "10.0.0.2:2"},
 			{ID: "fedcba9876543210", Slot: 2, Weight: 1, State: console.NodeDead, Partitions: 40, Share: 0.2, LastSeen: &seen, ReplacedAt: &until},
 		},
@@ -97,7 +97,7 @@ func TestRing(t *testing.T) {
 	admin := c.serve(t)
 	code, out, errs := command(t, nil, nil, "ring", "--admin", admin)
 	for _, part := range []string{
-		"012345678*  –     alive", "01234567f   –     draining", "dead for 34s, replaceable in", "100.0 %", "████████████████ ", "███▎░", "   2.5", " 12  10.0.0.1:2", " 96  10.0.0.2:2",
+		"012345678*  alive", "01234567f   draining", "10.0.0.1:2    kai-0\n", "dead for 34s, replaceable in", "100.0 %", "████████████████ ", "███▎░", "   2.5", " 12  10.0.0.1:2", " 96  10.0.0.2:2",
 		"8 partitions, 100 waiting (8 at once); 108 replicas to go, about 64 MiB", "3.0 MiB/s, 2.5 replicas/s (1 node did not report)", "about 42s",
 	} {
 		if code != exitOK || errs != "" || !strings.Contains(out, part) {
@@ -148,7 +148,7 @@ func TestRingWatch(t *testing.T) {
 		if lines := strings.Count(text, "\n"); !terminal && (lines != 2 || strings.Contains(text, "\x1b")) {
 			t.Errorf("%d lines: %q", lines, text)
 		}
-		if terminal && (strings.Count(text, "\x1b[2J") != 1 || strings.Count(text, "\x1b[H") != 2 || !strings.Contains(text, "PEER ADDRESS\x1b[K\n")) {
+		if terminal && (strings.Count(text, "\x1b[2J") != 1 || strings.Count(text, "\x1b[H") != 2 || !strings.Contains(text, "NAME\x1b[K\n")) {
 			t.Errorf("%q", text)
 		}
 	}
@@ -207,7 +207,7 @@ func TestRingPlan(t *testing.T) {
 	}}}
 	admin := c.serve(t)
 	code, out, errs := command(t, nil, nil, "ring", "plan", "--admin", admin, "--without", "fed", "--with", "1", "--zone", "z1", "--weight", "2")
-	for _, part := range []string{"01234567", "   256    153", "fedcba98    –     leaves", "new node 1  –     new", "89 → 75", "170 partitions would move, at most 8 at once: 206 replicas to transfer, about 50 MiB; at the current rate about 10s"} {
+	for _, part := range []string{"01234567", "   256    153", "fedcba98    leaves", "new node 1  new", "PEER ADDRESS  NAME\n", "89 → 75", "170 partitions would move, at most 8 at once: 206 replicas to transfer, about 50 MiB; at the current rate about 10s"} {
 		if code != exitOK || errs != "" || !strings.Contains(out, part) {
 			t.Errorf("%d %s, lacks %q:\n%s", code, errs, part, out)
 		}

@@ -55,7 +55,7 @@ func (a app) printStatus(s console.Status, first ...[2]string) {
 		readiness = p.bad("ready, but " + why)
 	}
 	facts := [][2]string{
-		{"node", fmt.Sprintf("%s, %s, version %s, up %s", p.label(s.NodeID), readiness, s.Version, now.Sub(s.Started).Round(time.Second))},
+		{"node", fmt.Sprintf("%s, %s, version %s, up %s", s.NodeID, readiness, s.Version, now.Sub(s.Started).Round(time.Second))},
 		{"cluster", fmt.Sprintf("%s, %s, id %s", c.Name, c.Founding, orDash(c.ID))},
 		{"quorum", fmt.Sprintf("%s (N:R:W), %d partitions, %d vnodes per node", c.Quorum, c.Partitions, c.VNodes)},
 		{"under-replicated", p.underReplicated(s.UnderReplicated)},
@@ -92,10 +92,10 @@ func (a app) printStatus(s console.Status, first ...[2]string) {
 	}
 	facts = append(facts, p.security(s.Security, now)...)
 	p.facts(append(first, facts...))
-	rows := [][]string{{"NODE", "NAME", "STATE", "ZONE", "SLOT", "PARTITIONS", "FAVOURED", "PEER ADDRESS", "LINK", "VERSION", "BOOT"}}
+	rows := [][]string{{"NODE", "STATE", "ZONE", "SLOT", "PARTITIONS", "FAVOURED", "PEER ADDRESS", "LINK", "VERSION", "BOOT", "NAME"}}
 	for _, n := range s.Nodes {
-		rows = append(rows, []string{n.ID, nameCell(n.Name), p.state(console.RingNode{State: stateOf(n)}, now), orDash(n.Zone), slot(n.Slot), fmt.Sprint(n.Partitions), fmt.Sprint(n.Favoured),
-			orDash(n.PeerAddr), p.link(s, n.ID), orDash(n.Version), fmt.Sprint(n.Boot)})
+		rows = append(rows, []string{n.ID, p.state(console.RingNode{State: stateOf(n)}, now), orDash(n.Zone), slot(n.Slot), fmt.Sprint(n.Partitions), fmt.Sprint(n.Favoured),
+			orDash(n.PeerAddr), p.link(s, n.ID), orDash(n.Version), fmt.Sprint(n.Boot), nameCell(n.Name)})
 	}
 	p.line("")
 	p.table(rows)

@@ -98,7 +98,7 @@ func (p printer) request(r console.Request) {
 	if r.BatchRecorded > 1 {
 		p.line(fmt.Sprintf("  %d more of this batch were recorded", r.BatchRecorded-1))
 	}
-	rows := [][]string{{"  MESSAGE", "NODE", "ADDRESS", "0" + strings.Repeat(" ", traceColumns-1-len(took(r.Took))) + took(r.Took), "ANSWER", "QUEUE", "STORE"}}
+	rows := [][]string{{"  MESSAGE", "NODE", "ADDRESS", "0" + strings.Repeat(" ", traceColumns-1-len(took(r.Took))) + took(r.Took), "ANSWER", "QUEUE", "STORE", "NAME"}}
 	for _, s := range r.Steps {
 		message := s.Message
 		if s.Digest {
@@ -114,7 +114,7 @@ func (p printer) request(r console.Request) {
 				said = p.bad(s.Status + ", stale")
 			}
 		}
-		rows = append(rows, []string{"  " + message, p.label(s.Node), s.Addr, span(s, r.Took), said, queue, store})
+		rows = append(rows, []string{"  " + message, s.Node, s.Addr, span(s, r.Took), said, queue, store, nameCell(p.names[s.Node])})
 	}
 	p.table(rows)
 	if len(r.Steps) >= quorum.MaxSteps {
