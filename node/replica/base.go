@@ -80,7 +80,16 @@ func (in *baseSink) Add(key, enc []byte) (bool, error) {
 		record.PeekBallot(enc).IsZero() {
 		return false, nil // Learn stores it, or says what is wrong
 	}
-	return true, in.writer.Add(key, enc)
+	return true, in.failed(in.writer.Add(key, enc))
+}
+
+// failed returns err. Unless that is nil, the next attempt of the pull learns records one by one, which needs no file
+// and also replaces damaged records.
+func (in *baseSink) failed(err error) error {
+	if err != nil {
+		in.r.transfers.unattached[in.p].Store(in.epoch)
+	}
+	return err
 }
 
 // note accounts for a record in the files.
@@ -102,18 +111,17 @@ func (in *baseSink) Close() { in.writer.Close() }
 
 var errNotAttached = errors.New("replica: cannot attach files now")
 
-// Attach implements basefile.Sink. The partition is not served meanwhile. If it fails for good, the next attempt of the
-// pull learns records one by one, which also replaces damaged ones.
+// Attach implements basefile.Sink. The partition is not served meanwhile.
 func (in *baseSink) Attach() (err error) {
 	r, p := in.r, in.p
 	defer func() {
 		if err != nil && !errors.Is(err, errNotAttached) && !r.opts.Refused(err) {
-			r.transfers.unattached[p].Store(in.epoch)
+			err = in.failed(err)
 		}
 	}()
 	files, err := in.writer.Finish()
 	if err != nil || files == nil {
-		return err
+		return in.failed(err)
 	}
 	if !in.gate() {
 		return errNotAttached

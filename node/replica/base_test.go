@@ -195,3 +195,32 @@ func (sim *newcomerSimulation) check() error {
 	}
 	return nil
 }
+
+// droppingDisk is a cold disk on which a read outlasts the node's membership.
+type droppingDisk struct {
+	*disk
+	leave func()
+}
+
+func (d *droppingDisk) Get(dst []byte, _ ring.Partition, _ uint64, _ []byte) ([]byte, bool, error) {
+	d.leave()
+	return dst, false, nil
+}
+
+func TestSlowReadOfDroppedPartition(t *testing.T) {
+	d := &droppingDisk{disk: newDisk()}
+	d.cold = true
+	fence, err := OpenFence(d, time.Now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sim := &newcomerSimulation{epoch: 1, Replica: New(Options{
+		Self: self, Storage: d, Journal: d, Fence: fence, Partitions: 1, PromiseSlots: 256, Wall: time.Now,
+		Configurations:      &table{ring.Configuration{Epoch: 1, Members: []ring.NodeID{self}}},
+		EncodeConfiguration: func(ring.Configuration) []byte { return nil },
+	})}
+	d.leave = func() { sim.adopt() }
+	if s := sim.ask(sim.Send, message.Request{Kind: message.Read, Key: []byte("key")}); s != message.WrongEpoch {
+		t.Errorf("the read is answered with %s", s)
+	}
+}

@@ -124,6 +124,11 @@ func (r *Replica) answer(dst []byte, it *message.Item, hash uint64, sums, patien
 	case err != nil:
 		return message.EndAnswer(dst, at, r.fault(p, err), record.Ballot{}), true
 	}
+	if patient && !found { // the partition may have been dropped while the disk worked
+		if s := r.serve(p, it.Epoch, len(it.Key)); s != message.OK {
+			return message.EndAnswer(dst, at, s, record.Ballot{}), true
+		}
+	}
 	var b record.Ballot
 	if found {
 		b = record.PeekBallot(enc[len(dst):])

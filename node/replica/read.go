@@ -35,6 +35,7 @@ func (r *Replica) read(call *message.Call, patient bool) {
 		if !call.Digest {
 			call.Reply.Record = enc
 		}
+	case patient && !r.admit(call): // the partition may have been dropped while the disk worked
 	case call.Unborn: // this node's coordinator wants to know what it would start from
 		if enc = r.unborn(enc, call.Partition, call.Key); enc != nil {
 			call.Reply.Record, call.Room = enc, enc

@@ -65,6 +65,7 @@ func (s *Store) applySome(least int64) bool {
 	}
 	started := time.Now()
 	rows := s.collect(chunks, durable)
+	written := s.generations.copy() // the rows may be dropped as soon as they are in the table
 	if err := s.applyRows(rows); err != nil {
 		if !s.aborted() {
 			s.fail("write to the table", err)
@@ -75,7 +76,7 @@ func (s *Store) applySome(least int64) bool {
 	s.counts.applied.Add(int64(len(rows) - 1))
 	s.counts.applyNanos.Add(int64(time.Since(started)))
 	s.bases.noteRows(rows)
-	s.drop(chunks, bytes)
+	s.drop(chunks, bytes, written)
 	if s.blobs.on.Load() {
 		signal(s.collectWake)
 	}
@@ -137,13 +138,13 @@ func (c *chunk) each(off int, fn func(entry, ref)) {
 }
 
 // drop takes applied chunks out of the overlay; their newest entries move to the cache.
-func (s *Store) drop(chunks []*chunk, bytes int64) {
+func (s *Store) drop(chunks []*chunk, bytes int64, written *generations) {
 	var purges int64
 	for _, c := range chunks {
 		c.each(0, func(e entry, r ref) {
 			sh := s.shard(e.hash)
 			sh.mu.Lock()
-			sh.settle(&e, r, s.generations.of(e.p).Load())
+			sh.settle(&e, r, written.of(e.p).Load())
 			sh.mu.Unlock()
 			if e.kind == kindPurge {
 				purges++

@@ -32,12 +32,14 @@ type bases struct {
 	mu sync.Mutex
 	// unscanned has, by partition, how many more rows the table may take before its garbage is measured again.
 	unscanned map[ring.Partition]int64
-	// littered has the partitions that may hold markers of files that are gone.
+	// littered has the partitions that may hold markers that hide nothing.
 	littered map[ring.Partition]bool
 }
 
 const (
 	baseDir = "base"
+	// maxBaseFiles leaves most of Linux's 65,530 mappings to the table. Further partitions are put into that.
+	maxBaseFiles = 16_000
 	// basePrefix and a partition's number name the value that lists its files.
 	basePrefix = "store/base/"
 )
@@ -95,7 +97,7 @@ func (s *Store) openBases() error {
 func (s *Store) Receive(ctx context.Context, p ring.Partition, bytes int) *basefile.Writer {
 	policy := &s.opts.Bases
 	if !s.bases.on.Load() && (policy.Allowed == nil || !policy.Allowed()) || bytes < policy.MinBytes ||
-		!s.bases.IsCurrent(p, nil) {
+		!s.bases.IsCurrent(p, nil) || len(s.bases.Files()) >= maxBaseFiles {
 		return nil
 	}
 	for pause := time.Millisecond; s.admitBase(0) == nil && !s.aborted(); pause = min(2*pause, time.Second) {
@@ -209,7 +211,7 @@ func (s *Store) getBelow(dst []byte, p ring.Partition, tableKey []byte) (enc []b
 		}
 		enc, found, err = s.blobs.get(dst, tableKey)
 		id, marked := parseMarker(tableKey, enc[len(dst):])
-		if err == nil && marked && files.Has(id) {
+		if err == nil && marked && files.Has(id) { // no other file of these can hold the key
 			enc, found = enc[:len(dst)], false
 		} else if err == nil && (marked || !found) {
 			var f *basefile.File
@@ -245,7 +247,7 @@ func parseMarker(tableKey, value []byte) (file uint64, ok bool) {
 	return binary.LittleEndian.Uint64(value[5:]), true
 }
 
-// markerFor returns the marker that a purge of key needs, if any. It may read the disk.
+// markerFor returns the marker that a purge of key may need, if any. It rarely reads the disk.
 func (s *Store) markerFor(p ring.Partition, key []byte) ([]byte, error) {
 	if !s.bases.on.Load() || !s.opts.Bases.Off.Has(mutant.BaseMarker) {
 		return nil, nil
@@ -255,7 +257,7 @@ func (s *Store) markerFor(p ring.Partition, key []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer files.Release()
-	_, f, err := files.Get(nil, key)
+	f, err := files.Suspect(key)
 	if f == nil {
 		return nil, err
 	}

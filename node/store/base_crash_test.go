@@ -275,11 +275,11 @@ func drop(s *Store) error {
 // hookedTable calls a function before or after calls of its table, once.
 type hookedTable struct {
 	*MemTable
-	beforeRead, afterScan chan func()
+	beforeRead, afterScan, afterApply chan func()
 }
 
 func newHookedTable() *hookedTable {
-	return &hookedTable{NewMemTable(), make(chan func(), 1), make(chan func(), 1)}
+	return &hookedTable{NewMemTable(), make(chan func(), 1), make(chan func(), 1), make(chan func(), 1)}
 }
 
 func runHook(hooks chan func()) {
@@ -299,6 +299,11 @@ func (t *hookedTable) Scan(from, to []byte, fn func(key, value []byte) error) er
 	runHook(t.beforeRead)
 	defer runHook(t.afterScan)
 	return t.MemTable.Scan(from, to, fn)
+}
+
+func (t *hookedTable) Apply(rows []Row) error {
+	defer runHook(t.afterApply)
+	return t.MemTable.Apply(rows)
 }
 
 // settle waits until the overlay is in the table and the dissolver has finished.
@@ -377,4 +382,26 @@ func TestDropDuringDissolve(t *testing.T) {
 		dissolved := dissolveOnly(s)
 		return errors.Join(dissolved, err, holds(s, map[string]uint64{}))
 	}, mutant.BaseAttached)
+}
+
+// TestDropWhileTheApplierSettles drops rows that the applier has written, but not yet moved to the cache.
+func TestDropWhileTheApplierSettles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := newHookedTable()
+		s, _ := running(t, withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table}, 0))
+		if err := write(s, numberedKey(0), 1); err != nil {
+			t.Fatal(err)
+		}
+		table.afterApply <- func() {
+			s.applyMu.Unlock()
+			defer s.applyMu.Lock()
+			if last, _, err := s.Drop(basePartition, nil); last == nil || err != nil {
+				t.Errorf("nothing was dropped: %v", err)
+			}
+		}
+		settle(s)
+		if err := holds(s, map[string]uint64{}); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -62,7 +62,7 @@ func (b *bases) needsScan(p ring.Partition) bool {
 	return b.unscanned[p] == 0
 }
 
-// noteLitter has the dissolver remove the markers of p whose files are gone.
+// noteLitter has the dissolver remove the markers of p that hide nothing.
 func (b *bases) noteLitter(p ring.Partition) {
 	b.mu.Lock()
 	b.littered[p] = true
@@ -241,19 +241,30 @@ func (d dissolver) rewrite(rows []Row, size int64, wanted func(row Row, now []by
 	return s.applyDirectly(kept)
 }
 
-// removeMarkers deletes the markers of p whose files are gone.
+// removeMarkers deletes the markers of p that hide nothing: their file is gone, or never held the key.
 func (d dissolver) removeMarkers(p ring.Partition) error {
 	s := d.s
 	stale := func(key, value []byte) bool {
 		id, marked := parseMarker(key, value)
-		return marked && !s.bases.Holds(p, id)
+		if !marked {
+			return false
+		}
+		files, err := s.bases.Acquire(p) // after the marker was read, so that its file is not a newer one
+		defer files.Release()
+		if err != nil || !files.Has(id) {
+			return err == nil
+		}
+		_, f, err := files.Get(nil, key[recordPrefixLen:])
+		return f == nil && err == nil
 	}
 	from, to := tableRange(p, nil)
 	for more := true; more && !d.stopped(); {
 		var rows []Row
+		markers := map[string][]byte{}
 		err := s.table.Scan(from, to, func(key, value []byte) error {
 			if stale(key, value) {
 				rows = append(rows, Row{Key: bytes.Clone(key), Delete: true})
+				markers[string(key)] = bytes.Clone(value)
 			}
 			if len(rows) == markersAtOnce {
 				return errEnough
@@ -265,7 +276,8 @@ func (d dissolver) removeMarkers(p ring.Partition) error {
 		} else if err != nil {
 			return err
 		}
-		if err := d.rewrite(rows, 0, func(row Row, now []byte, _ bool) bool { return stale(row.Key, now) }); err != nil {
+		unchanged := func(row Row, now []byte, _ bool) bool { return bytes.Equal(now, markers[string(row.Key)]) }
+		if err := d.rewrite(rows, 0, unchanged); err != nil {
 			return err
 		}
 		s.counts.deleted.Add(int64(len(rows)))

@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -148,6 +149,29 @@ func TestSupersededBaseFileIsReclaimed(t *testing.T) {
 		err := table.Scan(from, to, func(_, _ []byte) error { rows++; return nil })
 		if err = errors.Join(err, holds(s, want)); err != nil || s.Stats().BaseBytes > 0 || rows != len(want) {
 			t.Errorf("%d bytes of files and %d rows are left for %d keys: %v", s.Stats().BaseBytes, rows, len(want), err)
+		}
+	})
+}
+
+func TestNeedlessMarkersAreRemoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, table, _ := oneFile(t, 0)
+		key := ""
+		for i := 0; key == ""; i++ {
+			if marker, _ := s.markerFor(basePartition, fmt.Append(nil, "key-1/", i)); marker != nil {
+				key = fmt.Sprint("key-1/", i) // the filter is wrong about it
+			}
+		}
+		if err := errors.Join(write(s, key, 1), write(s, key, 0)); err != nil {
+			t.Fatal(err)
+		}
+		settle(s)
+		if err := holds(s, allKeys(1)); err != nil {
+			t.Fatal(err)
+		}
+		settle(s)
+		if _, found, _ := table.Get(nil, appendTableKey(nil, basePartition, []byte(key))); found {
+			t.Error("the marker is still there after a scan")
 		}
 	})
 }

@@ -39,6 +39,14 @@ type generations [1024]atomic.Uint32
 
 func (g *generations) of(p ring.Partition) *atomic.Uint32 { return &g[int(p)%len(g)] }
 
+func (g *generations) copy() *generations {
+	c := new(generations)
+	for i := range g {
+		c[i].Store(g[i].Load())
+	}
+	return c
+}
+
 // invalidate makes the cache forget p, including what reads in progress will bring.
 func (s *Store) invalidate(p ring.Partition) {
 	if s.opts.Bases.Off.Has(mutant.BaseCache) {

@@ -125,7 +125,7 @@ func (o *Options) fill() error {
 	def(&o.MemTables, 2)
 	def(&o.BlobBytes, 4<<10)
 	def(&o.Bases.MinBytes, 32<<10)
-	def(&o.Bases.FileBytes, int(min(max(o.TableMemoryBytes/32, 1<<20), 8<<20)))
+	def(&o.Bases.FileBytes, int(min(max(o.TableMemoryBytes/32, 1<<20), 32<<20)))
 	def(&o.VerifyEvery, 24*time.Hour)
 	// What may come after the guards shut: the overlay and the queue into memtables (each a log and,
 	// flushed, a table file), a compaction beside them, and the two segments being made. A third of

@@ -8,7 +8,7 @@ import (
 // Purge stages the removal of key's record, as Put does a write: same log, same order, same durability,
 // same completion, same errors. Once it is committed the key is not found, until a later Put of it. It
 // takes little space and, when it comes to the table, gives back what the record took. A key that is
-// not there may be purged. key is copied. If the partition has base files, it may read one.
+// not there may be purged. key is copied.
 //
 // A full disk refuses it later than it does Put: it may use a part of the reserve.
 func (s *Store) Purge(p ring.Partition, hash uint64, key []byte, done interface{ Committed(error) }) {

@@ -109,9 +109,11 @@ func (m *merge) tableRow(tableKey, enc []byte) (err error) {
 		return nil // the next call reports the newer one
 	}
 	id, marked := parseMarker(tableKey, enc)
-	if marked && !m.files.Has(id) {
-		m.litter = true
-		return nil
+	if marked {
+		if next, _, f := m.base.Record(); f == nil || f.ID() != id || !bytes.Equal(next, key) {
+			m.litter = true
+			return nil
+		}
 	}
 	if err := m.hide(key); err != nil || marked {
 		return err

@@ -225,7 +225,7 @@ func TestWritersShareTheirMemory(t *testing.T) {
 		for _, w := range all {
 			must(t, w.Add([]byte(key), make([]byte, 1000)))
 		}
-		if n := d.buffered.Load(); n > buffersInMemory*fileBytes+writers*fileBytes/8 {
+		if n := d.buffered.Load(); n > buffersInMemory*fileBytes+writers*fileBytes/4 {
 			t.Fatalf("the writers hold %d bytes", n)
 		}
 	}

@@ -25,7 +25,7 @@ type Policy struct {
 	Allowed func() bool
 	// MinBytes is the smallest partition that is worth a file; default 32 KiB.
 	MinBytes int
-	// FileBytes bounds the keys and records of one file; default 1 to 8 MiB, by the table's memory.
+	// FileBytes bounds the keys and records of one file; default 1 to 32 MiB, by the table's memory.
 	FileBytes int
 	// Off turns safety rules off, for tests.
 	Off mutant.Rule

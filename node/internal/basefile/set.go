@@ -98,6 +98,30 @@ func (s *Set) find(r *reader, key []byte) ([]byte, *File, error) {
 	return nil, nil, nil
 }
 
+// Suspect returns the only file that may hold key, or nil if none does. Unless the filters of several files match, it
+// reads no block, and so is wrong about one absent key in a thousand.
+func (s *Set) Suspect(key []byte) (suspect *File, err error) {
+	if s == nil {
+		return nil, nil
+	}
+	for _, run := range s.runs {
+		rest, match := from(run, key), false
+		if len(rest) == 0 || bytes.Compare(rest[0].first, key) > 0 {
+			continue
+		}
+		if err := rest[0].guard(func() { match = rest[0].filter.MayContainKey(key) }); err != nil {
+			return nil, err
+		}
+		if match && suspect != nil {
+			_, suspect, err = s.Get(nil, key)
+			return suspect, err
+		} else if match {
+			suspect = rest[0]
+		}
+	}
+	return suspect, nil
+}
+
 // from returns the files of a run that hold keys from key on.
 func from(run []*File, key []byte) []*File {
 	return run[sort.Search(len(run), func(i int) bool { return bytes.Compare(run[i].last, key) >= 0 }):]

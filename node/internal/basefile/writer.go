@@ -13,7 +13,7 @@ const (
 	// maxRuns bounds the filters that a lookup consults. Input that overlaps more is merged, and so written twice.
 	maxRuns = 16
 	// buffersInMemory is how many full buffers all writers may hold together before they write smaller files.
-	buffersInMemory = 2
+	buffersInMemory = 4
 )
 
 // Sink takes the records of a partition that moves to this node. It is for one goroutine.
@@ -63,7 +63,7 @@ func (w *Writer) Add(key, enc []byte) error {
 	if len(w.buf)+n > cap(w.buf) {
 		// No writer waits for memory, because an urgent move must not queue behind a throttled one.
 		size := max(min(max(2*cap(w.buf), 64<<10), full), n)
-		scarce := w.dir.buffered.Load()+int64(size-cap(w.buf)) > int64(buffersInMemory*full) && cap(w.buf) >= full/8
+		scarce := w.dir.buffered.Load()+int64(size-cap(w.buf)) > int64(buffersInMemory*full) && cap(w.buf) >= full/4
 		if len(w.buf)+n > size || scarce {
 			if w.err = w.spill(); w.err != nil {
 				return w.err
