@@ -2,13 +2,11 @@ package backup
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +24,10 @@ const (
 	maxPack   = 1 << 31
 	maxRaw    = 1 << 30
 )
+
+// recordFrameSize bounds a snapshot's frames of records, unless one record is larger. A lookup of one key reads whole
+// frames. Each frame adds about 30 bytes to a table, which is a twentieth of a percent.
+const recordFrameSize = 64 << 10
 
 const (
 	packsDir     = "packs/"
@@ -230,51 +232,6 @@ func (b *Bucket) open(f Ref, frame []byte) (raw []byte, h header, err error) {
 		return nil, h, fmt.Errorf("%w frame at %d of pack %s: %d bytes instead of %d", ErrDamaged, f.Offset, f.Pack, len(raw), f.Raw)
 	}
 	return raw, h, nil
-}
-
-// fetchSize bounds how much is fetched at once.
-const fetchSize = 4 << 20
-
-// runs groups frames that come in one read each, since they lie close together: numbers of refs.
-func runs(refs []Ref) (all [][]int) {
-	order := make([]int, len(refs))
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortFunc(order, func(i, j int) int {
-		a, b := refs[i], refs[j]
-		return cmp.Or(slices.Compare(a.Pack[:], b.Pack[:]), cmp.Compare(a.Offset, b.Offset))
-	})
-	for len(order) > 0 {
-		first, k := refs[order[0]], 1
-		end := first.Offset + first.Length
-		for ; k < len(order); k++ {
-			f := refs[order[k]]
-			if f.Pack != first.Pack || f.Offset > end+fetchSize/16 || f.Offset+f.Length-first.Offset > fetchSize {
-				break
-			}
-			end = max(end, f.Offset+f.Length)
-		}
-		all = append(all, order[:k])
-		order = order[k:]
-	}
-	return all
-}
-
-// fetch reads a run of refs: the frames as they are stored, and how many bytes were read.
-func fetch(ctx context.Context, b *Bucket, refs []Ref, run []int) (frames [][]byte, n int64, err error) {
-	first, end := refs[run[0]], int64(0)
-	for _, i := range run {
-		end = max(end, refs[i].Offset+refs[i].Length)
-	}
-	content, err := getRange(ctx, b, packKey(first.Pack), first.Offset, end-first.Offset)
-	if err != nil {
-		return nil, 0, err
-	}
-	for _, i := range run {
-		frames = append(frames, content[refs[i].Offset-first.Offset:][:refs[i].Length])
-	}
-	return frames, int64(len(content)), nil
 }
 
 // snapshotOf takes the snapshot's id out of the name of a directory.

@@ -37,19 +37,28 @@ func (c *Catalog) Refresh(ctx context.Context, b *Bucket) error {
 	if c.byName == nil {
 		c.byName = map[string]Listed{}
 	}
-	found := map[string]Listed{}
-	err := eachSnapshot(ctx, b, func(id string) (err error) {
-		s := c.byName[id]
-		if s.State == Absent || s.State == InProgress {
-			if s, err = inspect(ctx, b, id); err != nil {
-				return err
-			}
+	ids, err := Names(ctx, b)
+	if err != nil {
+		return err
+	}
+	all := make([]Listed, len(ids))
+	err = inParallel(ctx, 2*readers, len(ids), func(ctx context.Context, i int) error {
+		if all[i] = c.byName[ids[i]]; all[i].State != Absent && all[i].State != InProgress {
+			return nil
 		}
-		c.byName[id], found[id] = s, s
-		return nil
+		s, err := inspect(ctx, b, ids[i])
+		if err == nil {
+			all[i] = s
+		}
+		return err
 	})
 	if err == nil {
-		c.byName = found
+		clear(c.byName)
+	}
+	for i, id := range ids {
+		if err == nil || all[i].State != Absent { // after a failure, keep what was read
+			c.byName[id] = all[i]
+		}
 	}
 	return err
 }

@@ -210,12 +210,8 @@ func (u *update) compare(ctx context.Context, leaves []int) error {
 
 // download reads the parent's records of leaves. If the download limit does not allow it, they are written whole.
 func (u *update) download(ctx context.Context, leaves []int) (map[string]compared, error) {
-	parent, size := u.b.table.only(leaves), int64(0)
-	for i, used := range parent.used() {
-		if used > 0 {
-			size += parent.frames[i].Length
-		}
-	}
+	parent := u.b.table.only(leaves)
+	size := lengthOf(parent.usedRefs())
 	if size > u.downloadable {
 		for _, l := range leaves {
 			u.forget(l)
@@ -223,6 +219,7 @@ func (u *update) download(ctx context.Context, leaves []int) (map[string]compare
 		return nil, nil
 	}
 	u.downloadable -= size
+	u.prepareRead(ctx, u.b.entry.Partition, parent)
 	old := map[string]compared{}
 	_, err := parent.read(ctx, u.o.Bucket, keySet{}, func(r row) {
 		if u.charge(ctx, r.size/scrubDiscount); !r.removed && !r.superseded {

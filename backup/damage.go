@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"path"
 	"strings"
 
@@ -22,10 +23,25 @@ func packOf(key string) (id PackID, ok bool) {
 	return id, err == nil
 }
 
-// checkPack reads a pack and compares it with its name. It needs no key.
+// checkPack reads a pack and compares it with its name. It needs no key, and does not hold the pack in memory.
 func checkPack(ctx context.Context, b *Bucket, id PackID) error {
-	content, err := get(ctx, b, packKey(id))
-	if err == nil && sha256.Sum256(content) != id {
+	hash := sha256.New()
+	var size int64
+	err := retryWithin(ctx, firstTimeout, func(ctx context.Context, progress func()) error {
+		r, err := b.NewReader(ctx, packKey(id), nil)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = r.Close() }()
+		progress()
+		hash.Reset()
+		size, err = io.Copy(hash, &progressReader{Reader: r, progress: progress})
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("backup: read %s: %w", packKey(id), err)
+	}
+	if err = b.Down.wait(ctx, size); err == nil && PackID(hash.Sum(nil)) != id {
 		return fmt.Errorf("backup: %s: %w", packKey(id), errPackChecksum)
 	}
 	return err

@@ -20,7 +20,7 @@ func goneFrames(frames []frame, used []int64) (gone []bool) {
 			bytes += used[i]
 		}
 	}
-	most := fewFrames + 2*int(bytes/frameSize)
+	most := fewFrames + 2*int(bytes/recordFrameSize)
 	if len(kept) <= most {
 		return gone
 	}
@@ -33,29 +33,6 @@ func goneFrames(frames []frame, used []int64) (gone []bool) {
 
 // fewFrames is how many a small partition may have.
 const fewFrames = 16
-
-// tablesAhead is for how many partitions tables are fetched at once: those of one node lie side by side.
-const tablesAhead = 64
-
-// old returns the tables of p in the parent; there is an entry.
-func (t *taking) old(ctx context.Context, p int) (opened, error) {
-	if _, ok := t.fetched[p]; !ok {
-		var entries []Entry
-		for next := p; next < t.o.Partitions && len(entries) < tablesAhead; next++ {
-			if e, ok := t.parent[next]; ok && (next == p || t.due(next)) {
-				entries = append(entries, e)
-			}
-		}
-		t.fetched = map[int]stored{}
-		for i, s := range fetchTables(ctx, t.o.Bucket, entries) {
-			t.fetched[entries[i].Partition] = s
-		}
-	}
-	s := t.fetched[p]
-	delete(t.fetched, p)
-	o, _, err := t.parent[p].decode(t.o.Bucket, s, t.o.Leaves)
-	return o, cmp.Or(ctx.Err(), err)
-}
 
 // inherit builds a partition from its parent and what has changed since. It returns the number of changed leaves.
 func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed int, err error) {
@@ -73,6 +50,7 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 	if !ok {
 		return whole()
 	}
+	t.current = e.Partition
 	tables, err := t.old(ctx, b.entry.Partition)
 	if err != nil {
 		t.o.Logger.Warn("cannot read a table of the previous snapshot; uploading the whole partition",

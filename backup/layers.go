@@ -141,6 +141,7 @@ func (u *update) finish(ctx context.Context, from int) error {
 			l.pieces = slices.Delete(l.pieces, at, first)
 		}
 	}
+	u.prepareRead(ctx, u.b.entry.Partition, merged)
 	_, err := merged.read(ctx, u.o.Bucket, u.written, func(r row) {
 		if l := &t.leaves[r.leaf]; r.superseded {
 			l.stale, l.staleBytes = l.stale-1, max(0, l.staleBytes-int64(r.size))

@@ -4,79 +4,11 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel"
-	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 )
-
-// covered returns the first usable entry that the parts hold for each partition. It reads each part once: there
-// may be a thousand after an hour, and a waiting node calls it every few seconds.
-func (t *taking) covered(ctx context.Context) (map[int]Entry, error) {
-	if t.there == nil {
-		t.there, t.known = map[int]Entry{}, map[string]bool{}
-	}
-	dir, listed := partsDir(t.begin.Snapshot), 0
-	err := list(ctx, t.o.Bucket, dir, false, func(o *blob.ListObject) error {
-		if listed++; t.known[o.Key] {
-			return nil
-		}
-		t.known[o.Key] = true
-		if n, ok := strings.CutPrefix(o.Key, dir+t.o.Node+"-"); ok {
-			if n, err := strconv.Atoi(n); err == nil {
-				t.parts = max(t.parts, n)
-			}
-		}
-		return t.readPart(ctx, o.Key)
-	})
-	if err != nil {
-		return nil, err
-	}
-	begun, err := exists(ctx, t.o.Bucket, beginKey(t.begin.Snapshot))
-	if err == nil && (!begun || listed < len(t.known)) {
-		err = ErrRemoved
-	}
-	return t.there, err
-}
-
-// readPart adds the entries of a part to t.there, unless it is damaged or forged.
-func (t *taking) readPart(ctx context.Context, key string) error {
-	var p Part
-	err := document(ctx, t.o.Bucket, key, &p)
-	if err == nil && len(p.Entries) > 0 && !t.accepts(key, &p) {
-		err = ErrUnauthenticated
-	}
-	if errors.Is(err, ErrDamaged) || errors.Is(err, ErrUnauthenticated) {
-		t.o.Logger.Warn("ignoring a snapshot part; its partitions are uploaded again", "part", key, "error", err)
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	for _, e := range p.Entries {
-		_, covered := t.there[e.Partition]
-		if covered || e.Partition < 0 || e.Partition >= t.o.Partitions ||
-			slices.ContainsFunc(e.Packs, func(p Pack) bool { return t.lost[p.ID] }) {
-			continue
-		}
-		t.there[e.Partition] = e
-		if !p.Cut.IsZero() && p.Cut.Before(t.cut) {
-			t.cut = p.Cut
-		}
-	}
-	return nil
-}
-
-func (t *taking) accepts(key string, p *Part) bool {
-	if t.o.Bucket.Key == nil || !t.strict && p.signature == (signature{}) {
-		return p.Snapshot == t.begin.Snapshot
-	}
-	return t.o.Bucket.Key.verifies(key, p.signature) && p.Cluster == t.o.Cluster
-}
 
 // complete writes the manifest, or reads the one that another node wrote first. If packs were lost since the
 // parts were written, it discards the affected entries instead and leaves t.done.Manifest nil.

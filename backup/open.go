@@ -7,9 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
-
-	"gocloud.dev/blob"
 )
 
 // Summary is one line of List.
@@ -26,12 +25,29 @@ func (s Summary) Complete() bool { return s.Manifest != nil }
 // List returns the snapshots of a bucket, oldest first: by cut, then by name. An unreadable one is listed with its
 // error.
 func List(ctx context.Context, b *Bucket) (all []Summary, err error) {
-	err = eachSnapshot(ctx, b, func(id string) error {
-		all = append(all, Summarize(ctx, b, id))
-		return ctx.Err()
+	return summarizeAll(ctx, b, 2*readers, func(ctx context.Context, id string) (Summary, error) {
+		return Summarize(ctx, b, id), ctx.Err()
 	})
+}
+
+// summarizeAll calls summarize for all snapshots, limit at a time, and sorts the results.
+func summarizeAll(
+	ctx context.Context, b *Bucket, limit int, summarize func(ctx context.Context, id string) (Summary, error),
+) ([]Summary, error) {
+	ids, err := Names(ctx, b)
+	if err != nil || len(ids) == 0 {
+		return nil, err
+	}
+	all := make([]Summary, len(ids))
+	err = inParallel(ctx, limit, len(ids), func(ctx context.Context, i int) (err error) {
+		all[i], err = summarize(ctx, ids[i])
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
 	slices.SortStableFunc(all, Summary.compare)
-	return all, err
+	return all, nil
 }
 
 func (s Summary) compare(o Summary) int { return s.Begin.compare(o.Begin) }
@@ -39,12 +55,11 @@ func (s Summary) compare(o Summary) int { return s.Begin.compare(o.Begin) }
 // outlines is List from the BEGIN objects, because manifests name every pack and a bucket may keep hundreds. A complete
 // snapshot gets a manifest without entries, even if its own is damaged.
 func outlines(ctx context.Context, b *Bucket) (all []Summary, err error) {
-	err = eachSnapshot(ctx, b, func(id string) error {
+	return summarizeAll(ctx, b, smallRequests, func(ctx context.Context, id string) (s Summary, err error) {
 		complete, err := IsComplete(ctx, b, id)
 		if err != nil {
-			return err
+			return s, err
 		}
-		var s Summary
 		s.Err = document(ctx, b, beginKey(id), &s.Begin)
 		if s.Err != nil && complete { // it may be that it is being removed
 			var m *Manifest
@@ -58,48 +73,44 @@ func outlines(ctx context.Context, b *Bucket) (all []Summary, err error) {
 		case complete:
 			s.Manifest = &Manifest{Begin: s.Begin}
 		}
-		all = append(all, s)
-		return ctx.Err()
+		return s, ctx.Err()
 	})
-	slices.SortStableFunc(all, Summary.compare)
-	return all, err
 }
 
 // Begun returns the snapshots of a cluster that are under way: begun, neither complete nor expired; and its newest that is complete, among those
 // that known did not have yet, or nil. It puts into known whatever need not be looked at again.
 func Begun(ctx context.Context, b *Bucket, cluster string, known map[string]bool) (begun []string, newest *Manifest, err error) {
-	err = eachSnapshot(ctx, b, func(id string) error {
-		if known[id] {
-			return nil
-		}
-		m, err := Open(ctx, b, id)
-		switch {
-		case err == nil:
-			known[id] = true
-			if m.Cluster == cluster && (newest == nil || m.Cut.After(newest.Cut)) {
-				newest = m
-			}
-			return nil
-		case errors.Is(err, ErrDamaged):
-			known[id] = true // verify tells of it
-			return nil
-		case !missing(err):
-			return err
-		}
+	ids, err := Names(ctx, b)
+	if err != nil {
+		return nil, nil, err
+	}
+	ids = slices.DeleteFunc(ids, func(id string) bool { return known[id] })
+	var mu sync.Mutex
+	err = inParallel(ctx, 2*readers, len(ids), func(ctx context.Context, i int) error {
+		id := ids[i]
 		var begin Begin
-		if err := document(ctx, b, beginKey(id), &begin); err != nil {
-			if IsDamage(err) {
+		m, err := Open(ctx, b, id)
+		if missing(err) {
+			if err = document(ctx, b, beginKey(id), &begin); IsDamage(err) {
 				return nil // being removed; or damaged
 			}
+		}
+		if err != nil && !errors.Is(err, ErrDamaged) { // verify reports a damaged manifest
 			return err
 		}
-		if time.Now().After(begin.Expires) || begin.Cluster != cluster {
-			known[id] = true
+		mu.Lock()
+		defer mu.Unlock()
+		if begin.Cluster == cluster && !time.Now().After(begin.Expires) {
+			begun = append(begun, id)
 			return nil
 		}
-		begun = append(begun, id)
+		known[id] = true
+		if m != nil && m.Cluster == cluster && (newest == nil || m.compare(newest.Begin) > 0) {
+			newest = m
+		}
 		return nil
 	})
+	slices.Sort(begun)
 	return begun, newest, err
 }
 
@@ -165,12 +176,19 @@ const maxAhead = 10 * time.Second
 
 // Progress returns how many partitions of a snapshot under way are uploaded.
 func Progress(ctx context.Context, b *Bucket, id string) (done int, err error) {
+	keys, err := listKeys(ctx, b, partsDir(id))
+	if err != nil {
+		return 0, err
+	}
+	var mu sync.Mutex
 	there := map[int]bool{}
-	err = list(ctx, b, partsDir(id), false, func(o *blob.ListObject) error {
+	err = inParallel(ctx, smallRequests, len(keys), func(ctx context.Context, i int) error {
 		var p Part
-		if err := document(ctx, b, o.Key, &p); err != nil {
+		if err := document(ctx, b, keys[i], &p); err != nil {
 			return err
 		}
+		mu.Lock()
+		defer mu.Unlock()
 		for _, e := range p.Entries {
 			there[e.Partition] = true
 		}
@@ -237,49 +255,8 @@ func Open(ctx context.Context, b *Bucket, snapshot string) (*Manifest, error) {
 	return &m, nil
 }
 
-// stored is what the bucket has of an entry's tables, bases first: frames, or why they cannot be read.
-type stored []struct {
-	frame []byte
-	err   error
-}
-
 // refs are those of all tables, bases first.
 func (e Entry) refs() []Ref { return append(slices.Clone(e.Bases), e.Table) }
-
-// fetchTables reads the tables of entries, in few requests.
-func fetchTables(ctx context.Context, b *Bucket, entries []Entry) []stored {
-	var refs []Ref
-	for _, e := range entries {
-		refs = append(refs, e.refs()...)
-	}
-	all := make(stored, len(refs))
-	together := runs(refs)
-	_ = sideBySide(ctx, len(together), func(ctx context.Context, r int) error {
-		run := together[r]
-		frames, _, err := fetch(ctx, b, refs, run)
-		for k, i := range run {
-			switch {
-			case err == nil:
-				all[i].frame = frames[k]
-			case len(run) == 1:
-				all[i].err = err
-			default: // not all of them may be lost
-				if one, _, err := fetch(ctx, b, refs, run[k:k+1]); err != nil {
-					all[i].err = err
-				} else {
-					all[i].frame = one[0]
-				}
-			}
-		}
-		return nil
-	})
-	each := make([]stored, len(entries))
-	for i, e := range entries {
-		n := len(e.Bases) + 1
-		each[i], all = all[:n], all[n:]
-	}
-	return each
-}
 
 // opened are an entry's tables: what the bases say, one after the other, and at last the table itself.
 type opened []struct {
@@ -330,9 +307,4 @@ func (e Entry) open(ctx context.Context, b *Bucket, leaves int) (*table, error) 
 }
 
 // tableBytes is how much open reads.
-func (e Entry) tableBytes() (n int64) {
-	for _, ref := range e.refs() {
-		n += ref.Length
-	}
-	return n
-}
+func (e Entry) tableBytes() int64 { return lengthOf(e.refs()) }

@@ -2,17 +2,19 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
 )
 
-// packer gathers frames into packs, in the order in which they come; it compresses some of them, and writes one pack, beside what else is done. Not
-// safe for concurrent use.
+// packer gathers frames into packs, in the order in which they come. It compresses frames and writes packs in the
+// background. It is not safe for concurrent use.
 type packer struct {
 	bucket  *Bucket
 	tag     string                           // makes each pack another: prune may be deleting one with the same records
@@ -20,26 +22,33 @@ type packer struct {
 	number  int
 	zips    chan *zstd.Encoder
 	jobs    []*job // the oldest first
+	queued  int    // raw bytes of jobs
 	spare   [][]byte
 	buf     []byte
 	open    []*Ref           // in buf
 	sizes   map[PackID]int64 // of those that refs name
 	bytes   int64            // written, in all
-	sent    *pack            // on its way; nil: there is none
-	free    []byte           // for the next but one
+	sent    []*pack          // being written, the oldest first
 	failed  error            // of a pack that was not written: for good
 }
 
-// pack is one that is being written.
+// pack is one that is being written, until done is closed.
 type pack struct {
-	content []byte
-	refs    []*Ref      // into it; nil: they have been told its name
-	name    chan PackID // comes first, since it takes no disk
-	done    chan error
+	size int64
+	refs []*Ref      // into it; nil: they have been told its name
+	name chan PackID // comes first, since it takes no disk
+	done chan struct{}
+	err  error
 }
 
+// packsInFlight bounds the packs that a packer writes at once. Each takes two requests in sequence.
+const packsInFlight = 4
+
 // ahead is how many frames may wait for their compression, so that it goes on while records are read, and the other way round.
-const ahead = 8
+const ahead = 32
+
+// aheadBytes bounds those frames if records are large.
+const aheadBytes = 8 << 20
 
 // job is a frame that is being compressed, until done is closed.
 type job struct {
@@ -90,6 +99,7 @@ func (w *packer) add(ctx context.Context, h header, raw []byte, ref *Ref) error 
 		}
 		j.sum = sumOf(j.frame)
 	}()
+	w.queued += len(raw)
 	return w.settle(ctx, ahead)
 }
 
@@ -113,7 +123,7 @@ func (w *packer) compress(ctx context.Context, raw, frame []byte) []byte {
 
 // settle puts frames into the pack until no more than left are being compressed.
 func (w *packer) settle(ctx context.Context, left int) error {
-	for len(w.jobs) > left {
+	for len(w.jobs) > left || len(w.jobs) > 1 && w.queued > aheadBytes {
 		j := w.jobs[0]
 		<-j.done
 		if len(w.open) > 0 && len(w.buf)+len(j.frame) > packSize {
@@ -130,9 +140,9 @@ func (w *packer) settle(ctx context.Context, left int) error {
 		}
 		*j.ref = Ref{Offset: int64(len(w.buf)), Length: int64(len(j.frame)), Raw: int64(len(j.raw)), Sum: j.sum}
 		w.buf, w.open = append(w.buf, j.frame...), append(w.open, j.ref)
-		w.jobs = w.jobs[1:]
+		w.jobs, w.queued = w.jobs[1:], w.queued-len(j.raw)
 		for _, b := range [][]byte{j.raw, j.frame} {
-			if cap(b) <= 2*frameSize && len(w.spare) < 2*ahead {
+			if cap(b) <= 2*recordFrameSize && len(w.spare) < 2*ahead {
 				w.spare = append(w.spare, b)
 			}
 		}
@@ -145,10 +155,10 @@ func (w *packer) flush(ctx context.Context) error {
 	if err := w.begin(ctx); err != nil {
 		return err
 	}
-	return w.written()
+	return w.await(0)
 }
 
-// begin begins to write all that was added, and fills in the refs: they hold once written says so.
+// begin begins to write all that was added, and fills in the refs: they hold once their packs are done.
 func (w *packer) begin(ctx context.Context) error {
 	if err := w.settle(ctx, 0); err != nil {
 		return err
@@ -158,17 +168,17 @@ func (w *packer) begin(ctx context.Context) error {
 			return err
 		}
 	}
-	w.name()
+	for _, p := range w.sent {
+		w.name(p)
+	}
 	return nil
 }
 
 // close discards what was not flushed, and releases the packer's buffers.
 func (w *packer) close() {
-	_ = w.written() // nothing is on its way any more, or somebody has heard of another error
-	for _, b := range [][]byte{w.buf, w.free} {
-		if b != nil {
-			packs.Put(&b)
-		}
+	_ = w.await(0) // the caller has flushed, or has another error
+	if buf := w.buf; buf != nil {
+		packs.Put(&buf)
 	}
 	for _, b := range w.spare {
 		frameBuffers.Put(&b)
@@ -177,22 +187,30 @@ func (w *packer) close() {
 }
 
 // frameBuffers passes buffers from one packer to the next. Allocating them anew would dominate a small snapshot.
-var frameBuffers = sync.Pool{New: func() any { b := make([]byte, 0, frameSize); return &b }}
+var frameBuffers = sync.Pool{New: func() any { b := make([]byte, 0, recordFrameSize); return &b }}
 
 // packs are buffers for packs.
 var packs = sync.Pool{New: func() any { b := make([]byte, 0, packSize+frameSize); return &b }}
 
-// write begins to write the pack that is open, and not empty, once the one before it is written.
+// write begins to write the open pack, which is not empty, once there is room for it.
 func (w *packer) write(ctx context.Context) error {
-	if err := w.written(); err != nil {
+	others := packsInFlight - 1
+	if w.bucket.Up != nil { // more packs would only queue at the limit, and delay a node that leaves
+		others = 0
+	}
+	if err := w.await(others); err != nil {
 		return err
 	}
-	p := &pack{content: w.buf, refs: w.open, name: make(chan PackID, 1), done: make(chan error, 1)}
-	w.sent, w.buf, w.open, w.free = p, w.free, nil, nil
+	content := w.buf
+	p := &pack{size: int64(len(content)), refs: w.open, name: make(chan PackID, 1), done: make(chan struct{})}
+	w.sent, w.buf, w.open = append(w.sent, p), nil, nil
 	go func() {
-		id := PackID(sha256.Sum256(p.content))
+		defer close(p.done)
+		id := PackID(sha256.Sum256(content))
 		p.name <- id
-		p.done <- w.store(ctx, id, p.content)
+		if p.err = w.store(ctx, id, content); p.err == nil {
+			packs.Put(&content)
+		}
 	}()
 	return nil
 }
@@ -209,38 +227,40 @@ func (w *packer) store(ctx context.Context, id PackID, content []byte) error {
 	return nil
 }
 
-// name fills in the refs into the pack on its way.
-func (w *packer) name() {
-	p := w.sent
-	if p == nil || p.refs == nil {
+// name fills in the refs into p.
+func (w *packer) name(p *pack) {
+	if p.refs == nil {
 		return
 	}
 	id := <-p.name
 	for _, ref := range p.refs {
 		ref.Pack = id
 	}
-	p.refs, w.sizes[id] = nil, int64(len(p.content))
+	p.refs, w.sizes[id] = nil, p.size
 }
 
-// written waits for the pack that is on its way. After an error everything else fails, too: there are refs into
-// what is not there.
-func (w *packer) written() error {
-	if w.sent == nil {
-		return w.failed
+// await waits until at most left packs are being written, and collects those that are done. After an error everything
+// else fails too, because there are refs into a pack that does not exist.
+func (w *packer) await(left int) error {
+	for len(w.sent) > 0 {
+		p := w.sent[0]
+		if len(w.sent) > left {
+			<-p.done
+		}
+		select {
+		case <-p.done:
+		default:
+			return w.failed
+		}
+		if w.sent, w.failed = w.sent[1:], cmp.Or(w.failed, p.err); w.failed == nil {
+			w.name(p)
+			w.bytes += p.size
+		}
 	}
-	w.failed = <-w.sent.done
-	if w.failed == nil {
-		w.name()
-		w.bytes += int64(len(w.sent.content))
-	}
-	w.sent, w.free = nil, w.sent.content
 	return w.failed
 }
 
-// kept waits until all packs that refs name are written.
-func (w *packer) kept() error {
-	if w.sent != nil && w.sent.refs != nil {
-		return w.failed
-	}
-	return w.written()
+// named returns the packs that refs name although they may not be written yet.
+func (w *packer) named() []*pack {
+	return slices.DeleteFunc(slices.Clone(w.sent), func(p *pack) bool { return p.refs != nil })
 }

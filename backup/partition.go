@@ -90,7 +90,7 @@ func (t *taking) build(ctx context.Context, p int, sums []uint64) (b *built, cha
 
 // gathered bounds, but for what comes before a pause, the bytes of records that are held at once. They are written leaf by leaf, so that a leaf
 // of a large partition is in few pieces.
-const gathered = 16 * frameSize
+const gathered = 16 << 20
 
 // gathering is records that wait to be put into frames: as they came, and where each is. Kept in a buffer for each leaf, they would cost more:
 // each would be written somewhere else, and its length be looked up again.
@@ -189,7 +189,7 @@ func (t *taking) endPartition(ctx context.Context, b *built) error {
 func (t *taking) writeHeld(ctx context.Context, b *built) error {
 	of := int32(-1) // the leaf of the piece that grows; -1: none
 	for _, r := range t.held.byLeaf(t.o.Leaves) {
-		if len(t.open.raw) > 0 && len(t.open.raw)+int(r.length) > frameSize {
+		if len(t.open.raw) > 0 && len(t.open.raw)+int(r.length) > recordFrameSize {
 			if err := t.endFrame(ctx); err != nil {
 				return err
 			}

@@ -70,9 +70,12 @@ func (t *table) read(
 			inFrame[p.frame] = append(inFrame[p.frame], leafPiece{p, i, layer == t.frames[l.pieces[0].frame].layer})
 		}
 	}
-	visitFrame := func(number int, stored []byte) error {
+	visitFrame := func(number int, stored storedFrame) error {
 		f := t.frames[number]
-		raw, _, err := b.open(f.Ref, stored)
+		if stored.err != nil {
+			return packError{f.Pack, stored.err}
+		}
+		raw, _, err := b.open(f.Ref, stored.frame)
 		if err != nil {
 			return packError{f.Pack, err}
 		}
@@ -103,29 +106,26 @@ func (t *table) read(
 		}
 		return nil
 	}
+	var refs []Ref
+	var numbers []int // of the frames in refs
+	var todo [][]int
 	for _, layer := range slices.Backward(slices.Sorted(maps.Keys(layers))) {
-		refs := make([]Ref, len(layers[layer]))
-		for i, number := range layers[layer] {
-			refs[i] = t.frames[number].Ref
+		first := len(refs)
+		for _, number := range layers[layer] {
+			refs, numbers = append(refs, t.frames[number].Ref), append(numbers, number)
 		}
-		for todo := runs(refs); len(todo) > 0; todo = todo[1:] {
-			run := todo[0]
-			frames, size, err := fetch(ctx, b, refs, run)
-			if skip != nil && IsDamage(err) && len(run) > 1 { // a truncated pack may still hold some of the frames
-				todo = slices.AppendSeq(todo, slices.Chunk(run, 1))
-				continue
+		for _, run := range runs(refs[first:]) {
+			for k := range run {
+				run[k] += first
 			}
-			if err != nil {
-				if err := tolerate(layers[layer][run[0]], packError{refs[run[0]].Pack, err}); err != nil {
-					return fetched, err
-				}
-				continue
-			}
-			fetched += size
-			for k, i := range run {
-				if err := tolerate(layers[layer][i], visitFrame(layers[layer][i], frames[k])); err != nil {
-					return fetched, err
-				}
+			todo = append(todo, run)
+		}
+	}
+	for r := range fetchRuns(ctx, b, refs, todo, t.prefetched) {
+		fetched += r.bytes
+		for k, i := range r.run {
+			if err := tolerate(numbers[i], visitFrame(numbers[i], r.frames[k])); err != nil {
+				return fetched, err
 			}
 		}
 	}
@@ -178,6 +178,16 @@ func (t *table) used() []int64 {
 		}
 	}
 	return used
+}
+
+// usedRefs returns the frames that the leaves refer to.
+func (t *table) usedRefs() (refs []Ref) {
+	for i, used := range t.used() {
+		if used > 0 {
+			refs = append(refs, t.frames[i].Ref)
+		}
+	}
+	return refs
 }
 
 // liveBytes estimates the size of the newest states. It is exact if no row is stale.

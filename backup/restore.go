@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 )
 
 // Sink takes records in. The record's slices are its own. ctx ends with the restore.
@@ -52,114 +51,156 @@ func restoreEach(
 			wanted = append(wanted, e)
 		}
 	}
-	var counting, sinking sync.Mutex
-	inTurn := func(ctx context.Context, p int, items []Item) error {
-		sinking.Lock()
-		defer sinking.Unlock()
-		if err := ctx.Err(); err != nil { // another partition has failed meanwhile
-			return err
-		}
-		return sink(ctx, p, items)
-	}
-	err = sideBySide(ctx, len(wanted), func(ctx context.Context, i int) error {
-		e := wanted[i]
-		n, fetched, err := e.restore(ctx, b, m.Leaves, allLayers, inTurn)
-		counting.Lock()
-		defer counting.Unlock()
-		done.Records, done.Fetched = done.Records+n.records, done.Fetched+fetched
-		done.Bytes += n.bytes
-		switch {
-		case err == nil:
-			done.Partitions++
-		case ctx.Err() != nil || !partial || n.refused || errors.Is(err, ErrUnauthenticated):
-			return fmt.Errorf("backup: restore partition %d of snapshot %s: %w", e.Partition, m.Snapshot, err)
-		default:
-			done.Faults = append(done.Faults, Fault{"", e.Partition, err})
-		}
-		return nil
-	})
-	slices.SortFunc(done.Faults, func(a, b Fault) int { return cmp.Compare(a.Partition, b.Partition) })
-	return done, err
-}
-
-// readers is how many partitions are read side by side: most of the time is the bucket's latency.
-const readers = 8
-
-// sideBySide calls f with each number below n, some at a time, until one fails; it returns that error, once none is under way any more.
-func sideBySide(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var next atomic.Int64
-	var wait sync.WaitGroup
-	for range min(readers, n) {
-		wait.Go(func() {
-			for ctx.Err() == nil {
-				i := int(next.Add(1)) - 1
-				if i >= n {
-					return
-				}
-				if err := f(ctx, i); err != nil {
-					cancel(err) // the first counts
-				}
-			}
+	r := &restoring{bucket: b, manifest: m, partial: partial, allLayers: allLayers, sink: sink}
+	r.sinking = make(chan struct{}, 1)
+	for _, batch := range batches(wanted, len(wanted), fetchWindow, Entry.tableBytes) {
+		entries := wanted[batch[0]:batch[1]]
+		tables := fetchTables(ctx, b, entries)
+		groups := batches(entries, groupPartitions, fetchSize, func(e Entry) int64 { return e.Bytes })
+		err = sideBySide(ctx, len(groups), func(ctx context.Context, i int) error {
+			from, end := groups[i][0], groups[i][1]
+			return r.group(ctx, entries[from:end], tables[from:end])
 		})
+		if err != nil {
+			break
+		}
 	}
-	wait.Wait()
-	return context.Cause(ctx)
+	slices.SortFunc(r.done.Faults, func(a, b Fault) int { return cmp.Compare(a.Partition, b.Partition) })
+	return r.done, err
 }
+
+const (
+	// groupPartitions bounds the small partitions that are read together, and with that their decoded tables.
+	groupPartitions = 128
+	// sinkBytes is how many bytes of records are gathered for one call of a Sink.
+	sinkBytes = 1 << 20
+)
 
 // maxUpperKeys bounds the keys that a reader remembers to resolve layers, and with that its memory (about 5 MiB).
 // Tests lower it.
 var maxUpperKeys int64 = 1 << 17
 
-type counted struct {
-	records, bytes int64
-	refused        bool // by sink
+// restoring is one Restore.
+type restoring struct {
+	bucket             *Bucket
+	manifest           *Manifest
+	partial, allLayers bool
+	sink               Sink
+	sinking            chan struct{} // full during a call of sink
+
+	mu   sync.Mutex
+	done Restored
 }
 
-func (e Entry) restore(
-	ctx context.Context, b *Bucket, leaves int, allLayers bool, sink Sink,
-) (n counted, fetched int64, err error) {
-	if e.Unavailable != "" {
-		return n, 0, e.errUnavailable()
+// group restores neighboring partitions. It reads their frames together.
+func (r *restoring) group(ctx context.Context, entries []Entry, fetched []stored) error {
+	tables, faults := make([]*table, len(entries)), make([]error, len(entries))
+	for i, e := range entries {
+		switch o, _, err := e.decode(r.bucket, fetched[i], r.manifest.Leaves); {
+		case e.Unavailable != "":
+			tables[i], faults[i] = &table{}, e.errUnavailable()
+		case err != nil:
+			tables[i], faults[i] = &table{}, err
+		default:
+			tables[i] = o.last()
+		}
 	}
-	t, err := e.open(ctx, b, leaves)
-	if err != nil {
-		return n, e.tableBytes(), err
+	var have prefetched
+	var shared int64
+	if len(entries) > 1 {
+		have, shared = prefetch(ctx, r.bucket, tables)
 	}
+	for i, e := range entries {
+		var n counted
+		err := cmp.Or(ctx.Err(), faults[i])
+		if err == nil {
+			n, err = r.partition(ctx, e, tables[i], have)
+		}
+		n.fetched, shared = n.fetched+e.tableBytes()+shared, 0
+		if err := r.count(ctx, e, n, err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+type counted struct {
+	records, bytes, fetched int64
+	refused                 bool // by sink
+}
+
+// count adds the outcome of a partition to the result. It returns an error if that ends the restore.
+func (r *restoring) count(ctx context.Context, e Entry, n counted, err error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	done := &r.done
+	done.Records, done.Bytes, done.Fetched = done.Records+n.records, done.Bytes+n.bytes, done.Fetched+n.fetched
+	switch {
+	case err == nil:
+		done.Partitions++
+	case ctx.Err() != nil || !r.partial || n.refused || errors.Is(err, ErrUnauthenticated):
+		return fmt.Errorf("backup: restore partition %d of snapshot %s: %w", e.Partition, r.manifest.Snapshot, err)
+	default:
+		done.Faults = append(done.Faults, Fault{"", e.Partition, err})
+	}
+	return nil
+}
+
+func (r *restoring) partition(ctx context.Context, e Entry, t *table, have prefetched) (n counted, err error) {
 	parts, expected := t.split(maxUpperKeys), e.Records
-	if allLayers {
+	if r.allLayers {
 		records, stored := t.rows()
 		parts, expected = []*table{t}, e.Records+stored-records
 	}
 	var items []Item
-	visit := func(r row) {
-		if allLayers || !r.removed && !r.superseded {
-			items = append(items, r.Item)
-			n.records++
-			n.bytes += int64(len(r.Key) + len(r.Value))
-		}
-	}
-	endFrame := func() (err error) {
-		if len(items) > 0 {
-			err = sink(ctx, e.Partition, items)
-		}
-		items, n.refused = nil, err != nil
+	whole, held := 0, 0 // the items of frames that were read to their end, and the bytes that items keep in memory
+	deliver := func() error {
+		err := r.deliver(ctx, e.Partition, items[:whole], &n)
+		items, whole, held = nil, 0, 0
 		return err
 	}
-	fetched = e.tableBytes()
+	visit := func(row row) {
+		if held += row.size; r.allLayers || !row.removed && !row.superseded {
+			items = append(items, row.Item)
+		}
+	}
+	endFrame := func() error {
+		if whole = len(items); held < sinkBytes {
+			return nil
+		}
+		return deliver()
+	}
 	for _, part := range parts {
 		var newer keySet
-		if !allLayers {
+		if !r.allLayers {
 			newer = keySet{}
 		}
-		size, err := part.read(ctx, b, newer, visit, endFrame, nil)
-		if fetched += size; err != nil {
-			return n, fetched, err
+		var fetched int64
+		part.prefetched = have
+		fetched, err = part.read(ctx, r.bucket, newer, visit, endFrame, nil)
+		if n.fetched += fetched; err != nil {
+			break
 		}
 	}
-	if n.records != expected {
-		return n, fetched, fmt.Errorf("%w: %d records instead of %d", ErrDamaged, n.records, expected)
+	if err = cmp.Or(deliver(), err); err == nil && n.records != expected {
+		err = fmt.Errorf("%w: %d records instead of %d", ErrDamaged, n.records, expected)
 	}
-	return n, fetched, nil
+	return n, err
+}
+
+func (r *restoring) deliver(ctx context.Context, partition int, items []Item, n *counted) error {
+	if len(items) == 0 {
+		return nil
+	}
+	for _, it := range items {
+		n.records, n.bytes = n.records+1, n.bytes+int64(len(it.Key)+len(it.Value))
+	}
+	r.sinking <- struct{}{}
+	defer func() { <-r.sinking }()
+	err := ctx.Err() // another partition may have failed meanwhile
+	if err == nil {
+		err = r.sink(ctx, partition, items)
+	}
+	n.refused = err != nil
+	return err
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 )
 
@@ -74,36 +75,60 @@ func (t *taking) reusable(ctx context.Context, p Pack) bool {
 	if t.lost[p.ID] {
 		return false
 	}
-	ok, decided := t.checked[p.ID]
-	if !decided {
-		ok = t.scrub(ctx, p)
-		t.checked[p.ID] = ok
+	if _, decided := t.checked[p.ID]; !decided && t.needsRead(p) {
+		t.scrub(ctx, t.withNextPacks(p))
 	}
-	return ok
+	return t.checked[p.ID]
 }
 
-func (t *taking) scrub(ctx context.Context, p Pack) bool {
+// needsRead reports whether a pack must be read before it is reused. It counts as usable until that fails.
+func (t *taking) needsRead(p Pack) bool {
+	t.checked[p.ID] = true
 	if !t.begin.ReadBack && !t.o.ReadBack && !t.scrubber.selects(p) {
-		return true
+		return false
 	}
 	if until := t.o.ReadBackUntil; !until.IsZero() && time.Now().After(until) {
 		t.done.Unread++
-		return true
+		return false
 	}
-	if t.o.GiveWay != nil {
-		for left := p.Size / scrubDiscount; left > 0; left -= stretch {
-			t.o.GiveWay(ctx, int(min(left, stretch)))
+	return true
+}
+
+// withNextPacks adds packs that the next partitions will need read, unless the snapshot is paced.
+func (t *taking) withNextPacks(first Pack) []Pack {
+	batch := []Pack{first}
+	if t.o.GiveWay != nil || t.o.Bucket.Down != nil {
+		return batch
+	}
+	for _, e := range t.upcoming(t.current) {
+		for _, p := range e.Packs {
+			if _, decided := t.checked[p.ID]; len(batch) < readers && !decided && !t.lost[p.ID] && t.needsRead(p) {
+				batch = append(batch, p)
+			}
 		}
 	}
-	err := checkPack(ctx, t.o.Bucket, p.ID)
-	if !unread(err) {
-		t.done.Scrubbed += p.Size
+	return batch
+}
+
+// scrub reads packs concurrently, and rejects those that fail.
+func (t *taking) scrub(ctx context.Context, packs []Pack) {
+	errs := make([]error, len(packs))
+	var reads sync.WaitGroup
+	for i, p := range packs {
+		for left := p.Size / scrubDiscount; left > 0 && t.o.GiveWay != nil; left -= stretch {
+			t.o.GiveWay(ctx, int(min(left, stretch)))
+		}
+		reads.Go(func() { errs[i] = checkPack(ctx, t.o.Bucket, p.ID) })
 	}
-	if err == nil || ctx.Err() != nil {
-		return err == nil
+	reads.Wait()
+	for i, p := range packs {
+		if !unread(errs[i]) {
+			t.done.Scrubbed += p.Size
+		}
+		if t.checked[p.ID] = errs[i] == nil; errs[i] != nil && ctx.Err() == nil {
+			t.reject(ctx, p.ID, errs[i])
+		}
 	}
-	t.reject(ctx, p.ID, err)
-	return false
 }
 
 // reject stops the reuse of a pack that could not be read, and marks it if it is damaged.

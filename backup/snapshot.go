@@ -1,12 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strconv"
 	"time"
 
@@ -112,8 +110,9 @@ type taking struct {
 	tables       *packer
 	ready        []*built
 	due          func(partition int) bool // whether it is this node's turn to upload it
-	// fetched are tables of the parent that were read ahead, by partition.
-	fetched map[int]stored
+	current      int                      // the partition that is being built from the parent
+	ahead        readAhead
+	exchange     *exchange // nil unless one is running or has not been applied
 	// open is the frame that grows, behind the records of several partitions if they are few; ref is filled in once it is in a pack.
 	open struct {
 		raw []byte // nil: there is none
@@ -184,6 +183,7 @@ func (t *taking) take(ctx context.Context, id string, turn func(int) time.Durati
 	if err = t.work(ctx, turn); err == nil {
 		t.countersign(ctx)
 	}
+	_ = t.awaitExchange() // only left running after an error
 	for _, w := range []*packer{t.pack, t.tables} {
 		w.close()
 	}
@@ -268,25 +268,22 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 	var failed error                              // of a partition; another node may hold it
 	warn := rate.Sometimes{Interval: time.Minute} // a disk or a quorum may be missing for long
 	urgent := t.o.Urgent || t.begin.Urgent
-	var stands time.Duration // for how long nobody had uploaded anything
-	more := false            // the last pass was interrupted to exchange progress
-	first := 0               // the partition that comes first
+	first := 0 // the partition that comes first
+	surveyed := false
 	for {
-		covered, err := t.covered(ctx)
-		if err != nil {
-			return err
+		if !surveyed {
+			if _, err := t.covered(ctx); err != nil {
+				return err
+			}
 		}
 		if t.strict != t.requiresSignatures() {
 			return errModeChanged
 		}
-		now := time.Now()
-		t.done.Covered = len(covered)
-		if len(covered) != most {
+		now, covered := time.Now(), t.there
+		if surveyed = false; len(covered) != most {
 			most, grew = len(covered), now
 		}
-		if !more { // otherwise the last pass continues
-			stands = now.Sub(grew)
-		}
+		stands := now.Sub(grew) // for how long nobody has uploaded anything
 		if len(covered) == t.o.Partitions {
 			if err := t.complete(ctx, covered); err != nil || t.done.Manifest != nil {
 				return err
@@ -294,7 +291,6 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 			continue
 		}
 		waits := false
-		more = false
 		t.due = func(p int) bool {
 			delay := turn(p)
 			_, there := covered[p]
@@ -306,7 +302,7 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 		start := first
 		for i := range t.o.Partitions {
 			p := (start + i) % t.o.Partitions
-			if t.leaves() {
+			if t.leaves() || t.done.Manifest != nil {
 				break
 			}
 			if !t.due(p) {
@@ -323,26 +319,19 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 						"snapshot", t.begin.Snapshot, "partition", p, "error", err)
 				})
 				waits, first = true, p+1 // it may move, or lack a quorum, for hours: the others do not wait for it
-				if urgent && time.Since(now) < urgentFlushEvery {
+				if urgent && time.Since(later(now, t.told.at)) < urgentFlushEvery {
 					continue
 				}
 				break // look again what others did
 			}
-			if urgent && time.Since(now) >= urgentFlushEvery {
-				more, first = true, p+1
-				break
-			}
-			switch {
-			case time.Since(t.told.last) >= flushEvery: // with slow work, a pack may take long to fill
-				err = t.flush(ctx)
-			case t.pack.bytes-t.told.bytes >= tellBytes || time.Since(t.told.at) >= tellEvery:
-				err = t.tell(ctx)
-			}
-			if err != nil {
+			if err := t.tellIfDue(ctx, urgent); err != nil {
 				return err
 			}
 		}
-		if err := t.flush(ctx); err != nil {
+		if t.done.Manifest != nil {
+			return nil
+		}
+		if err := t.flush(ctx); err != nil || t.done.Manifest != nil {
 			return err
 		}
 		if m, err := Open(ctx, t.o.Bucket, t.begin.Snapshot); err == nil || !missing(err) {
@@ -352,14 +341,11 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 		if t.leaves() {
 			return ErrLeft
 		}
-		if more {
-			continue
-		}
 		if !waits && failed == nil {
-			if covered, err = t.covered(ctx); err != nil {
+			if _, err := t.covered(ctx); err != nil {
 				return err
 			}
-			if len(covered) == t.o.Partitions {
+			if surveyed = len(covered) == t.o.Partitions; surveyed {
 				continue
 			}
 		}
@@ -384,85 +370,9 @@ func (t *taking) leaves() bool {
 	}
 }
 
-// A part is written once packs of tellBytes are, or tellEvery has passed: what no part names is uploaded again by whoever goes on. At least every
-// flushEvery, or with the next partition, there is one: by them, others see that this node does what is its turn.
-const (
-	tellBytes  = 16 * packSize
-	tellEvery  = 10 * time.Second
-	flushEvery = 30 * time.Second
-	// Nodes take over from each other within seconds in an urgent snapshot, so they exchange progress more often.
-	urgentFlushEvery = time.Second
-)
-
-// flush writes what the packers hold, and a part that names all partitions that are whole.
-func (t *taking) flush(ctx context.Context) error {
-	if len(t.ready) == 0 {
-		return nil
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
 	}
-	if err := errors.Join(t.endFrame(ctx), t.pack.begin(ctx)); err != nil {
-		return err
-	}
-	return t.tell(ctx)
-}
-
-// tell writes a part that names the partitions whose packs are written, or named, by now, if there are any.
-func (t *taking) tell(ctx context.Context) error {
-	t.told.bytes, t.told.at = t.pack.bytes, time.Now()
-	ready := t.ready
-	if n := slices.IndexFunc(ready, func(b *built) bool {
-		return slices.ContainsFunc(b.frames, func(r *Ref) bool { return r.Pack == PackID{} })
-	}); n >= 0 {
-		ready = ready[:n]
-	}
-	if len(ready) == 0 {
-		return nil
-	}
-	for _, b := range ready {
-		if b.kept {
-			continue
-		}
-		b.settle(t.pack.sizes)
-		if err := t.tables.add(ctx, header{t.strict, b.others}, b.encode(), &b.ref); err != nil {
-			return err
-		}
-	}
-	// A pack that is named may not be written yet.
-	if err := errors.Join(t.tables.flush(ctx), t.pack.kept()); err != nil {
-		return err
-	}
-	part := Part{Snapshot: t.begin.Snapshot, Node: t.o.Node, Cluster: t.o.Cluster, Cut: t.begin.Cut}
-	for _, b := range ready {
-		if !b.kept {
-			b.entry.Table = b.ref
-			b.entry.Uploaded += b.ref.Length
-			b.entry.Packs = append(b.entry.Packs, Pack{b.ref.Pack, t.tables.sizes[b.ref.Pack]})
-		}
-		part.Entries = append(part.Entries, b.entry)
-	}
-	part.Format = formatOf(part.Entries)
-	for {
-		t.parts++
-		t.done.Puts++
-		key := partsDir(t.begin.Snapshot) + t.o.Node + "-" + strconv.Itoa(t.parts)
-		content, _, err := t.o.Bucket.Key.sign(key, part)
-		if err != nil {
-			return err
-		}
-		err = put(ctx, t.o.Bucket, key, content, true)
-		if gcerrors.Code(err) == gcerrors.FailedPrecondition {
-			continue // of an earlier life, which the list did not show
-		}
-		if err != nil {
-			return err
-		}
-		t.done.Bytes += int64(len(content))
-		break
-	}
-	for _, e := range part.Entries {
-		t.done.Partitions++
-		t.done.Records += *cmp.Or(e.UserRecords, &e.Records)
-	}
-	t.ready = t.ready[len(ready):]
-	t.told.last = time.Now()
-	return nil
+	return a
 }

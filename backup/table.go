@@ -12,6 +12,8 @@ type table struct {
 	frames  []frame
 	leaves  []leaf
 	layered bool // it is encoded in format 3
+	// prefetched may hold frames that read then does not request.
+	prefetched prefetched
 }
 
 // frame is one in which some of a partition's records lie, beside those of others perhaps.

@@ -21,8 +21,8 @@ import (
 const (
 	// minPreloadBytes is the smallest partition that is worth a few requests to the bucket.
 	minPreloadBytes = 64 << 10
-	// readBytes is the most that reading a partition holds in memory: one download and the records decoded from it.
-	readBytes = 6 << 20
+	// readBytes is the most that reading a partition holds in memory: two downloads and the records decoded from them.
+	readBytes = 10 << 20
 	// stallTimeout is how long the bucket may send nothing before the partition is left to the peers.
 	stallTimeout = 30 * time.Second
 	// maxBacklog is the longest wait for KAI_BACKUP_DOWNLOAD_RATE that a partition accepts.
