@@ -26,8 +26,8 @@ const (
 )
 
 // recordFrameSize bounds a snapshot's frames of records, unless one record is larger. A lookup of one key reads whole
-// frames. Each frame adds about 30 bytes to a table, which is a twentieth of a percent.
-const recordFrameSize = 64 << 10
+// frames. Each frame adds about 30 bytes to a table. Half this size would compress repetitive values a tenth worse.
+const recordFrameSize = 128 << 10
 
 const (
 	packsDir     = "packs/"

@@ -138,7 +138,8 @@ func (u *update) fromScan(ctx context.Context, leaves []int) error {
 		u.done.Scanned++
 	}
 	for _, l := range leaves {
-		if u.inherited[l] <= 1 { // the record is either replaced, or cheaper to upload than to download
+		// A single record is either replaced, or cheaper to upload than to download. An origin's is rarely replaced.
+		if u.inherited[l] == 0 || u.inherited[l] == 1 && !u.fromOrigin {
 			u.forget(l)
 		}
 	}

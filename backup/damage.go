@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"io"
 	"path"
 	"strings"
+	"sync"
 
 	"gocloud.dev/blob"
 )
@@ -78,13 +80,13 @@ func ReportDamage(ctx context.Context, b *Bucket, faults []Fault) error {
 
 // Unusable returns the packs of m that are missing, have the wrong size or are marked as damaged. It reads none.
 func Unusable(ctx context.Context, b *Bucket, m *Manifest) (map[PackID]bool, error) {
+	var marked map[PackID]bool
+	var markersErr error
+	var markers sync.WaitGroup
+	markers.Go(func() { marked, markersErr = markedDamaged(ctx, b) })
 	stored, err := packSizes(ctx, b, m)
-	if err != nil {
-		return nil, err
-	}
-	marked, err := markedDamaged(ctx, b)
-	if err != nil {
-		return nil, err
+	if markers.Wait(); err != nil || markersErr != nil {
+		return nil, cmp.Or(err, markersErr)
 	}
 	unusable := map[PackID]bool{}
 	for id, want := range m.Packs() {

@@ -27,6 +27,7 @@ type faultBucket struct {
 	lost    int              // of 100 writes that are done and reported as failed
 	short   int              // of 100 reads that end early without an error
 	slow    time.Duration    // longest time a call takes
+	delay   time.Duration    // time that every call takes
 	again   int              // of 100 writes that come a second time, up to a minute later: a copy of the request that was on its way
 	never   string           // an object that cannot be written
 	locked  bool             // nothing can be deleted
@@ -70,8 +71,10 @@ func (b *faultBucket) fails(rate int) bool { return b.rng.IntN(100) < rate }
 
 // fault is what a call meets before it does anything. b.mu is held, but not while it is slow.
 func (b *faultBucket) fault() error {
-	if b.slow > 0 {
-		d := time.Duration(b.rng.Int64N(int64(b.slow)))
+	if d := b.delay; d+b.slow > 0 {
+		if b.slow > 0 {
+			d += time.Duration(b.rng.Int64N(int64(b.slow)))
+		}
 		b.mu.Unlock()
 		time.Sleep(d)
 		b.mu.Lock()

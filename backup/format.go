@@ -16,15 +16,21 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Format is the version of everything in the bucket, except the parts and manifests that have FormatLayered. A reader
+// Format is the version of everything in the bucket, except the parts and manifests that have a later one. A reader
 // takes earlier versions as well, and refuses later ones.
 const Format = 2
 
 // FormatLayered is the version of parts and manifests in which an entry has Layers.
 const FormatLayered = 3
 
+// FormatInherited is the version of parts and manifests in which an entry has Inherited.
+const FormatInherited = 4
+
 // formatOf returns the oldest version that can hold entries.
 func formatOf(entries []Entry) int {
+	if slices.ContainsFunc(entries, func(e Entry) bool { return e.Inherited > 0 }) {
+		return FormatInherited
+	}
 	if slices.ContainsFunc(entries, func(e Entry) bool { return e.Layers > 0 }) {
 		return FormatLayered
 	}
@@ -137,6 +143,8 @@ type Entry struct {
 	UserRecords *int64 `json:"user_records,omitempty"`
 	// Layers is the number of layers, if the table has format 3. Bytes is then an estimate.
 	Layers int `json:"layers,omitempty"`
+	// Inherited is the first layer that the snapshot's own generation has written. See Origin for the lower ones.
+	Inherited int `json:"inherited,omitempty"`
 	// Sum adds up the sums of the leaves, so that a partition can be rebuilt without its table. Earlier releases
 	// omit it.
 	Sum uint64 `json:"sum,omitempty,string"`
@@ -232,9 +240,9 @@ func unseal(b []byte, v any) error {
 	if err := json.Unmarshal(body, &header); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if header.Format < 1 || header.Format > formatTail {
+	if header.Format < 1 || header.Format > FormatInherited {
 		return fmt.Errorf("backup: unsupported format %d (this version reads 1 to %d): "+
-			"use the version that wrote it, or a later one", header.Format, formatTail)
+			"use the version that wrote it, or a later one", header.Format, FormatInherited)
 	}
 	if err := json.Unmarshal(body, v); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)

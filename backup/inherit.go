@@ -59,7 +59,8 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 	}
 	h := &tables[len(tables)-1].header
 	recounted := b.others != nil && len(h.others) != len(sums)
-	switch layered := tables.last().layered; {
+	e.Inherited = t.inheritedLayers(e, tables.last())
+	switch layered := tables.last().layered || t.fromOrigin || e.Inherited > 0; {
 	case t.strict != h.signedOnly, recounted && layered:
 		return whole() // the cluster was upgraded or downgraded since
 	case recounted:

@@ -68,6 +68,8 @@ func (t *taking) addLayer(
 		return 0, false, nil
 	}
 	next := table{layered: true, frames: slices.Clone(old.frames), leaves: slices.Clone(old.leaves)}
+	next.inherited = e.Inherited
+	bySums := t.sumsComparable(e.Partition)
 	var differing, damaged, emptied []int
 	for i := range next.leaves {
 		l := &next.leaves[i]
@@ -78,7 +80,7 @@ func (t *taking) addLayer(
 			emptied = append(emptied, i)
 		case slices.ContainsFunc(l.pieces, unusable):
 			damaged = append(damaged, i)
-		case l.sum != sums[i]:
+		case l.sum != sums[i], !bySums && l.records > 0:
 			differing = append(differing, i)
 		}
 	}
@@ -96,7 +98,7 @@ func (t *taking) addLayer(
 	if len(sizes) == 0 || live == 0 || merged > live/2 {
 		return 0, false, nil
 	}
-	b.table, b.old, b.layer = next, tables, slices.Max(slices.Collect(maps.Keys(sizes)))+1
+	b.table, b.old, b.layer = next, tables, max(e.Inherited, slices.Max(slices.Collect(maps.Keys(sizes)))+1)
 	copy(b.others, h.others)
 	u := t.newUpdate(b)
 	if from != noMerge {
@@ -105,7 +107,10 @@ func (t *taking) addLayer(
 	for _, l := range slices.Concat(damaged, emptied) {
 		u.forget(l)
 	}
-	unknown, err := u.fromIndex(ctx, differing)
+	unknown := differing
+	if bySums {
+		unknown, err = u.fromIndex(ctx, differing)
+	}
 	if err == nil {
 		err = u.fromScan(ctx, append(unknown, damaged...))
 	}
@@ -119,6 +124,9 @@ func (t *taking) addLayer(
 	for _, id := range packsOf(b.table.frames[:len(b.table.frames)-len(b.frames)]) {
 		b.entry.Packs = append(b.entry.Packs, e.pack(id))
 	}
+	if b.table.hasInherited() {
+		b.entry.Inherited = e.Inherited
+	}
 	b.entry.Layers = max(1, len(b.table.layerSizes()))
 	return changed, true, nil
 }
@@ -127,7 +135,7 @@ func (t *taking) addLayer(
 // the new layer, and writes what is left of it.
 func (u *update) finish(ctx context.Context, from int) error {
 	t := &u.b.table
-	merged := &table{frames: t.frames, leaves: make([]leaf, len(t.leaves))}
+	merged := &table{frames: t.frames, inherited: t.inherited, leaves: make([]leaf, len(t.leaves))}
 	for i := range t.leaves {
 		l := &t.leaves[i]
 		layer := func(n int) int { // the first piece in layer n or above

@@ -14,7 +14,7 @@ import (
 const tailsDir = "/tails/"
 
 // formatTail is the version of a tail and of the documents that name one. Earlier releases refuse it.
-const formatTail = 4
+const formatTail = FormatInherited
 
 // Tail lists the objects of the log that bring a snapshot, its base, up to a hibernation. Its name stands wherever that
 // of a snapshot does for what a generation ends or begins with. It is written once, and removed with its base:

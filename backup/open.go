@@ -292,6 +292,7 @@ func (e Entry) decode(b *Bucket, s stored, leaves int) (o opened, bad PackID, er
 		if err != nil {
 			return nil, ref.Pack, fmt.Errorf("partition %d: %w", e.Partition, err)
 		}
+		t.inherited = e.Inherited
 		o[i].table, o[i].ref, o[i].pack, base = t, ref, e.pack(ref.Pack), t
 	}
 	return o, PackID{}, nil

@@ -89,6 +89,9 @@ func (t *table) read(
 				if r.size -= len(rest); f.layer > 0 && len(r.Key) == 0 {
 					r.Key, r.Value, r.removed = r.Value, nil, true
 				}
+				if f.layer < t.inherited && !r.removed {
+					adopt(r.Key, r.Value)
+				}
 				if r.superseded = newer.has(r.Key); !r.superseded && !p.oldest && newer != nil {
 					newer.add(r.Key)
 				}
@@ -134,7 +137,7 @@ func (t *table) read(
 
 // only returns a table with the named leaves of t.
 func (t *table) only(leaves []int) *table {
-	part := &table{frames: t.frames, leaves: make([]leaf, len(t.leaves))}
+	part := &table{frames: t.frames, inherited: t.inherited, leaves: make([]leaf, len(t.leaves))}
 	for _, i := range leaves {
 		part.leaves[i] = t.leaves[i]
 	}

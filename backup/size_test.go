@@ -118,7 +118,7 @@ func TestSizes(t *testing.T) {
 				return done
 			}
 			one := next("one")
-			if most := s.compressed(t) * 11 / 10; one.Bytes > most {
+			if most := s.compressed(t) * 115 / 100; one.Bytes > most { // each small frame repeats the common text
 				t.Errorf("the first has %d bytes, more than %d", one.Bytes, most)
 			}
 			for range len(s.versions) / 100 {

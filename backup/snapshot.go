@@ -58,6 +58,8 @@ type Options struct {
 	// Layered reports whether all nodes can read FormatLayered. Until then a changed leaf is written whole. Nil means
 	// false. In that format, keys must not be empty.
 	Layered func() bool
+	// Origin lets the first snapshot of a generation reuse the packs that it started from.
+	Origin Origin
 	// Era, if not nil, identifies the source's rules for records and sums, which a rebuild must repeat.
 	Era func() uint32
 	// Unavailable, if not nil, is called after the cut and before Source is asked for a partition. If the cluster has
@@ -101,6 +103,7 @@ type taking struct {
 	begin        Begin
 	strict       bool      // unsigned parts and parents are ignored, and frames are restricted to signed manifests
 	cut          time.Time // the earliest cut that any accepted part was written for
+	fromOrigin   bool      // the parent is Options.Origin
 	scrubber     scrubber
 	downloadable int64           // bytes of the parent that may still be read to find changes
 	checked      map[PackID]bool // results of reusable
@@ -229,20 +232,9 @@ func (t *taking) enter(ctx context.Context, id string) error {
 	}
 	t.cut = t.begin.Cut
 	t.parent = map[int]Entry{}
-	if t.begin.Parent == "" {
-		return nil
-	}
-	// Without its parent a snapshot is larger, not worse.
-	m, err := Open(ctx, o.Bucket, t.begin.Parent)
-	if err != nil {
-		o.Logger.Warn("cannot read the previous snapshot; uploading all records",
-			"snapshot", t.begin.Parent, "error", err)
-		return ctx.Err()
-	}
-	if m.Cluster != o.Cluster || m.Partitions != o.Partitions || m.Key != t.begin.Key ||
-		t.strict && !o.Bucket.Signed(m) {
-		o.Logger.Info("the previous snapshot is not authenticated; uploading all records", "snapshot", m.Snapshot)
-		return nil
+	m, err := t.openParent(ctx)
+	if m == nil {
+		return err
 	}
 	t.scrubber = newScrubber(o, scrubbedUntil(ctx, o, m.Begin), t.begin.Cut)
 	t.downloadable = t.scrubber.limit
@@ -260,6 +252,32 @@ func (t *taking) enter(ctx context.Context, id string) error {
 		}
 	}
 	return nil
+}
+
+// openParent returns the manifest to inherit from, or nil. Without one a snapshot is larger, not worse.
+func (t *taking) openParent(ctx context.Context) (*Manifest, error) {
+	o := t.o
+	if t.begin.Parent == "" {
+		if t.begin.Full || o.Origin.Snapshot == "" {
+			return nil, nil
+		}
+		return t.openOrigin(ctx)
+	}
+	m, err := Open(ctx, o.Bucket, t.begin.Parent)
+	if err != nil {
+		o.Logger.Warn("cannot read the previous snapshot; uploading all records",
+			"snapshot", t.begin.Parent, "error", err)
+		return nil, ctx.Err()
+	}
+	if m.Cluster != o.Cluster || !t.canInherit(m) {
+		o.Logger.Info("the previous snapshot is not authenticated; uploading all records", "snapshot", m.Snapshot)
+		return nil, nil
+	}
+	return m, nil
+}
+
+func (t *taking) canInherit(m *Manifest) bool {
+	return m.Partitions == t.o.Partitions && m.Key == t.begin.Key && (!t.strict || t.o.Bucket.Signed(m))
 }
 
 func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {

@@ -12,6 +12,8 @@ type table struct {
 	frames  []frame
 	leaves  []leaf
 	layered bool // it is encoded in format 3
+	// inherited is Entry.Inherited. It is not encoded, because generations share tables.
+	inherited int
 	// prefetched may hold frames that read then does not request.
 	prefetched prefetched
 }

@@ -13,7 +13,7 @@ const anything = "*"
 
 // allowedImports lists each package and the Kai packages that its non-test code may import, by their last path element.
 var allowedImports = map[string]string{
-	"backup": "", "backup/buckettest": "", "discovery": "", "discovery/cloudtest": "",
+	"backup": "record", "backup/buckettest": "", "discovery": "", "discovery/cloudtest": "",
 	"telemetry": "", "telemetry/example": "", "telemetry/dashboards": "", "terraform": "", "docs": "",
 
 	"node/clock": "", "node/console": "api secure", "node/rawio": "", "node/record": "", "node/ring": "",

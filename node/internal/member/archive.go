@@ -32,6 +32,7 @@ func (m *Member) wireArchiver(d *DataPath) {
 		},
 		Horizon: d.horizon, Wall: m.o.Wall, Pacer: pacer, DataBytes: m.dataBytes,
 		Quiet: m.Lifecycle.Closed, Ended: m.Seal.Ended, End: m.Seal.End, Upgraded: m.upgrade.Reached(upgrade.V2),
+		Inherits: m.upgrade.Reached(upgrade.V3), NeverFlushed: m.Keys.NeverFlushed,
 		Source: archive.Source{Replica: d.Repairer, Quorum: d.Founding.Quorum},
 		Merger: func() archive.Merger { return d.Repairer.Merger(d.Founding.Quorum) },
 		Eras:   m.Keys, Quarantine: d.Quarantine,

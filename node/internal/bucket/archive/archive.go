@@ -53,8 +53,9 @@ type Options struct {
 	ScrubPeriod time.Duration    // see backup.Options
 
 	Source        backup.Source
-	Eras          Eras       // may be nil
-	Quarantine    Quarantine // may be nil
+	Eras          Eras                      // may be nil
+	NeverFlushed  func(ring.Partition) bool // see keyspace.Keyspace; Inherits requires it
+	Quarantine    Quarantine                // may be nil
 	Configuration func(ring.Partition) ring.Configuration
 	Merger        func() Merger          // returns a new one
 	Members       func() []ring.NodeInfo // from gossip; NodeInfo.Backup is the Tag
@@ -63,6 +64,7 @@ type Options struct {
 	DataBytes     func() int64 // size of the node's data on disk
 
 	Upgraded func() bool                 // all nodes can read backup.FormatLayered; nil for never
+	Inherits func() bool                 // all nodes can read backup.FormatInherited; nil for never
 	Quiet    func() bool                 // the node refuses writes, so snapshots need not yield to clients
 	Ended    func() bool                 // the node knows that the cluster has ended
 	End      func(context.Context) error // called when the bucket holds the cluster's seal

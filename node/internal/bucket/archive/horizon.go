@@ -12,8 +12,14 @@ import (
 // Rule is a set of safety rules that the simulator can turn off.
 type Rule uint8
 
-// PurgesBeforeSnapshot turns off the rule that a tombstone stays until a snapshot covers the deletion.
-const PurgesBeforeSnapshot Rule = 1
+const (
+	// PurgesBeforeSnapshot turns off the rule that a tombstone stays until a snapshot covers the deletion.
+	PurgesBeforeSnapshot Rule = 1 << iota
+	// RuleMarkInherited makes readers give the records of an earlier generation the first epoch and era.
+	RuleMarkInherited
+	// RuleCompareFlushed compares records, not sums, with the initial snapshot once there has been a flush_all.
+	RuleCompareFlushed
+)
 
 // defaultMargin is how far the clock of a deleting node may lag the one that set the cut, plus rounding.
 const defaultMargin = replica.MaxLead + time.Second

@@ -46,6 +46,10 @@ func (s *rebuilding) Read(ctx context.Context, m *backup.Manifest, want func(int
 	if mutant.Disables(s.without, RuleProve) {
 		o.Without = rebuild.RuleProve
 	}
+	if err := backup.NoteDamage(ctx, b, m, done.Faults); err != nil {
+		s.q.o.Logger.Warn("cannot record the damage, so snapshots may reuse damaged packs until they are read back; "+
+			"run kai backup verify --read-data", "snapshot", m.Snapshot, "error", err)
+	}
 	began := time.Now()
 	if o.Accepted, s.requests, err = backup.SalvageRequests(ctx, b, m.Snapshot); err != nil {
 		return err

@@ -215,3 +215,20 @@ func (k *Keyspace) LearnEra(p ring.Partition) error {
 	}
 	return fmt.Errorf("too few replicas of partition %d reported the latest flush_all", p)
 }
+
+// NeverFlushed reports whether the cluster has neither run nor scheduled a flush_all, nor inherited a pending one. If
+// the node has just started, it asks the members of p.
+func (k *Keyspace) NeverFlushed(p ring.Partition) bool {
+	c := k.cluster.Load()
+	if c == nil || c.Eras == nil {
+		return false
+	}
+	k.flushes.mu.Lock()
+	confirmed := !k.flushes.confirmed.IsZero()
+	k.flushes.mu.Unlock()
+	if !confirmed && !k.confirm(c, eraTimeout, p) {
+		return false
+	}
+	s := k.flushes.get()
+	return s.Delay == 0 && s.Sequence == 0 && c.era() == 0
+}

@@ -1,0 +1,197 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"gocloud.dev/blob"
+
+	"kai/backup/buckettest"
+)
+
+// step is one use of a bucket. It may make so many requests in sequence, and so many in all.
+type step struct {
+	name            string
+	sequence, inAll int
+	run             func()
+}
+
+// steps take 256 partitions of 128 KiB through the life of two generations. Each step builds on those before.
+func steps(t testing.TB, b *Bucket) []step {
+	r := newReplica(256)
+	r.write("key", 4<<10, 8<<10, valueAt(3))
+	var last *Manifest
+	taken := 0
+	take := func(o Options) {
+		taken++
+		done, err := New(o).Take(t.Context(), fmt.Sprint("s", taken), allNow)
+		if err != nil {
+			t.Fatal(err)
+		}
+		last = done.Manifest
+	}
+	return []step{
+		{"full snapshot", 25, 40, func() { take(r.options(b, "c0", "")) }},
+		{"restore", 3, 25, func() { r.checkRestore(t, b, last) }},
+		{"verification", 4, 15, func() {
+			if faults, err := Verify(t.Context(), b, last, true, nil); err != nil || len(faults) > 0 {
+				t.Fatal(faults, err)
+			}
+		}},
+		{"snapshot that reads back", 30, 45, func() {
+			o := r.options(b, "c0", "")
+			o.ReadBack = true
+			take(o)
+		}},
+		{"snapshot that compares with its origin", 60, 80, func() {
+			r.resume()
+			r.write("key", 512, 100, valueAt(1))
+			take(r.options(b, "c1", last.Snapshot))
+		}},
+		{"restore of layers", 4, 35, func() { r.checkRestore(t, b, last) }},
+	}
+}
+
+// sequence returns how many requests run makes one after the other, given a bucket in virtual time.
+func sequence(f *faultBucket, run func()) int {
+	began := time.Now()
+	run()
+	return int(time.Since(began) / f.delay)
+}
+
+func TestRequestsInSequence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, b := newFaultBucket(1)
+		f.delay = 100 * time.Millisecond
+		for _, s := range steps(t, b) {
+			n := sequence(f, s.run)
+			if t.Logf("%s: %d", s.name, n); n > s.sequence {
+				t.Errorf("%s: %d requests in sequence, want at most %d", s.name, n, s.sequence)
+			}
+		}
+	})
+}
+
+func TestRetainedSnapshotsAreReadTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, b := newFaultBucket(1)
+		f.delay = 30 * time.Millisecond
+		h, ctx := newHeld(100, 10), t.Context()
+		var took []int
+		for i := range 32 {
+			took = append(took, sequence(f, func() { take(t, b, fmt.Sprintf("s%02d", i), h) }))
+		}
+		if took[31] > took[1] {
+			t.Errorf("requests in sequence grow with the retained snapshots: %v", took)
+		}
+		for name, list := range map[string]func() error{
+			"List":    func() error { _, err := List(ctx, b); return err },
+			"Begun":   func() error { _, _, err := Begun(ctx, b, "c", map[string]bool{}); return err },
+			"Catalog": func() error { return new(Catalog).Refresh(ctx, b) },
+		} {
+			if n := sequence(f, func() { check(t, list()) }); n > 3 {
+				t.Errorf("%s: %d requests in sequence", name, n)
+			}
+		}
+	})
+}
+
+// slowSource takes a tenth of a second for each partition.
+type slowSource struct{ *replica }
+
+func (s slowSource) Sums(ctx context.Context, p int) ([]uint64, error) {
+	time.Sleep(100 * time.Millisecond)
+	return s.replica.Sums(ctx, p)
+}
+
+func TestProgressIsExchangedInTheBackground(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, b := newFaultBucket(1)
+		f.delay = 100 * time.Millisecond
+		r := newReplica(200)
+		r.write("key", 1000, 100, valueAt(1))
+		o := r.options(b, "c", "")
+		o.Source = slowSource{r}
+		waited := sequence(f, func() { takeWith(t, o, "s") }) - len(r.partitions)
+		if parts, err := Parts(t.Context(), b, "s"); err != nil || parts < 15 || waited > 30 {
+			t.Errorf("%d parts in 20 s of work, and a wait for %d requests: %v", parts, waited, err)
+		}
+	})
+}
+
+func TestOneLeafIsOneSmallRead(t *testing.T) {
+	m, b := newMeter()
+	r := newReplica(1)
+	r.write("key", 20_000, 100, valueAt(1))
+	e := takeWith(t, r.options(b, "c", ""), "s").Entries[0]
+	if limit := e.Bytes / 1000; e.tableBytes() > limit {
+		t.Errorf("the table has %d bytes, want at most %d", e.tableBytes(), limit)
+	}
+	whole, err := e.open(t.Context(), b, testLeaves)
+	check(t, err)
+	m.take()
+	leaf, size := whole.only([]int{3}), 0
+	fetched, err := leaf.read(t.Context(), b, nil, func(r row) { size += r.size }, t.Context().Err, nil)
+	if reads := m.take().reads[packsDir]; err != nil || reads != 1 || fetched > int64(size)+2*recordFrameSize {
+		t.Errorf("%d reads of %d bytes for a leaf of %d: %v", reads, fetched, size, err)
+	}
+}
+
+// forDistances runs f with the S3 server 30 ms and 100 ms away.
+func forDistances[T interface {
+	testing.TB
+	Run(string, func(T)) bool
+}](t T, f func(t T, b *Bucket, requests func() int64)) {
+	for _, delay := range []time.Duration{30 * time.Millisecond, 100 * time.Millisecond} {
+		t.Run(delay.String(), func(t T) {
+			url, requests := buckettest.DistantS3(t, delay)
+			b, err := blob.OpenBucket(t.Context(), url)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = b.Close() }()
+			f(t, &Bucket{Bucket: b}, func() int64 { return requests.Swap(0) })
+		})
+	}
+}
+
+func TestDistantServer(t *testing.T) {
+	forDistances(t, func(t *testing.T, b *Bucket, requests func() int64) {
+		for _, s := range steps(t, b) {
+			began := time.Now()
+			s.run()
+			n, exchanges := requests(), int64(time.Since(began)/urgentFlushEvery)
+			if t.Logf("%s: %d requests", s.name, n); n > int64(s.inAll)+10*exchanges {
+				t.Errorf("%s: %d requests, want at most %d and 10 for each second", s.name, n, s.inAll)
+			}
+		}
+	})
+}
+
+func BenchmarkDistantServer(b *testing.B) {
+	forDistances(b, func(b *testing.B, bucket *Bucket, _ func() int64) {
+		seconds := map[string]float64{}
+		for b.Loop() {
+			for _, s := range steps(b, bucket) {
+				began := time.Now()
+				s.run()
+				seconds[strings.ReplaceAll(s.name, " ", "-")] += time.Since(began).Seconds()
+			}
+			keys, err := listKeys(b.Context(), bucket, snapshotsDir)
+			for _, key := range keys {
+				err = errors.Join(err, drop(b.Context(), bucket, key))
+			}
+			if err != nil {
+				b.Fatal(err)
+			}
+		}
+		for name, sum := range seconds {
+			b.ReportMetric(sum/float64(b.N), "s/"+name)
+		}
+	})
+}

@@ -1,0 +1,146 @@
+//go:build mutants
+
+package fleet
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"kai/backup"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/cli/backupctl"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// The clients do not know the cold keys, so only the story writes them.
+const coldKeys, coldBytes = 64, 8 << 10
+
+var errMisread = errors.New("a snapshot reads differently from what its cluster holds")
+
+func (e *episode) writeColdKeys() error {
+	c := e.newClient(e.random.fork())
+	defer c.disconnect()
+	c.connect(e.all()[0])
+	value := make([]byte, coldBytes)
+	for i := range coldKeys {
+		_, _ = rand.Read(value)
+		if reply, err := c.ask(fmt.Sprintf("set cold%d 0 0 %d\r\n%s", i, len(value), value)); reply != "STORED" {
+			return fmt.Errorf("a cold key was not stored: %q, %v", reply, err)
+		}
+	}
+	return nil
+}
+
+// checkFirstSnapshot compares the newest generation's first snapshot with a node's records of the same timestamps.
+func (e *episode) checkFirstSnapshot() error {
+	b, node := e.refereeBucket.bucket, e.all()[0].running()
+	var m *backup.Manifest
+	err := e.await("the generation has a snapshot", func() string {
+		if m, _ = (backupctl.Controller{Bucket: b}).Find(e.ctx, ""); m == nil ||
+			m.Cluster != node.Data().Founding.ClusterID {
+			return "it has none"
+		}
+		return ""
+	})
+	held := map[string][]byte{}
+	for p := range ring.Partition(e.Partitions) {
+		err = errors.Join(err, node.store.Scan(p, nil, func(key, enc []byte) error {
+			held[string(key)] = bytes.Clone(enc)
+			return nil
+		}))
+	}
+	if err != nil {
+		return err
+	}
+	cold := 0
+	compare := func(_ context.Context, _ int, items []backup.Item) error {
+		for _, it := range items {
+			enc := held[string(it.Key)]
+			if record.PeekBallot(enc).Stamp != record.PeekBallot(it.Value).Stamp {
+				continue // it was written since
+			}
+			if !bytes.Equal(enc, it.Value) {
+				return fmt.Errorf("%w: %.16q", errMisread, it.Key)
+			}
+			if bytes.HasPrefix(it.Key, []byte("cold")) {
+				cold++
+			}
+		}
+		return nil
+	}
+	if _, err = backup.Restore(e.ctx, b, m, func(int) bool { return true }, false, compare); err == nil && cold < coldKeys {
+		err = fmt.Errorf("snapshot %s has %d of %d cold keys", m.Snapshot, cold, coldKeys)
+	}
+	return err
+}
+
+// cycleWithOneCopy scales to zero and back twice. While no node runs, it prunes all but the last snapshot.
+func (e *episode) cycleWithOneCopy() error {
+	if err := e.writeColdKeys(); err != nil {
+		return err
+	}
+	for range 2 {
+		e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+		if _, stored, _ := e.bucket.Usage(); stored > coldKeys*coldBytes*3/2 {
+			return fmt.Errorf("the bucket holds %d bytes for %d of cold keys", stored, coldKeys*coldBytes)
+		}
+		for range 2 {
+			e.sleep(2 * time.Second)
+			prune := backup.PruneOptions{Keep: 1, Grace: time.Second}
+			if _, err := backup.Prune(e.ctx, e.refereeBucket.bucket, prune); err != nil {
+				return err
+			}
+		}
+		if err := e.awaitReady(e.launch(3, time.Second)...); err != nil {
+			return err
+		}
+		if err := e.checkFirstSnapshot(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestResumesReusePacks(t *testing.T) {
+	for name, c := range map[string]struct {
+		before func(*episode) error
+		rule   archive.Rule
+	}{
+		"after a move": {func(e *episode) error {
+			e.all()[0].terminate(e.ample())
+			e.launch(1, 0)
+			return e.awaitHealthy()
+		}, archive.RuleMarkInherited},
+		"with a pending flush": {func(e *episode) error {
+			e.flushThrough(e.all()[0], 24*time.Hour)
+			e.flushThrough(e.all()[0], 48*time.Hour) // the load resets the register's sequence number
+			return nil
+		}, archive.RuleCompareFlushed},
+	} {
+		for _, without := range []archive.Rule{0, c.rule} {
+			t.Run(fmt.Sprint(name, " without ", without), func(t *testing.T) {
+				tell(t, func(p *Plan) {
+					p.BackupContinuous, p.BackupInterval = 0, time.Hour
+					p.Tune = tune(func(o *archive.Options) { o.Without = without })
+				}, func(e *episode) error {
+					err := c.before(e)
+					if err == nil {
+						err = e.cycleWithOneCopy()
+					}
+					if without == 0 {
+						return err
+					} else if !errors.Is(err, errMisread) {
+						return fmt.Errorf("the mutant was not found: %v", err)
+					}
+					return nil
+				})
+			})
+		}
+	}
+}
