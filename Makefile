@@ -168,7 +168,7 @@ screenshot: build $(UI_TOOLS) ## Take docs/console.png from a cluster under load
 	cd $(UI) && npm run --silent screenshot
 
 ##@ Measure
-.PHONY: bench bench-peers bench-released bench-telemetry bench-scale bench-tls bench-faults floor cost study
+.PHONY: bench bench-peers bench-released bench-telemetry bench-scale bench-resume bench-tls bench-faults floor cost study
 
 bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
@@ -198,6 +198,10 @@ bench-telemetry: ## Compare default telemetry, exported over OTLP, with none; fa
 bench-scale: ## Measure 5 million records and their moves beside the released build and Redis (20 minutes; SCALE=-h)
 	@.dev/build-commit $(RELEASED) >/dev/null
 	$(MAKE) bench BENCH="scale -earlier bin/kai-$(RELEASED) $(SCALE)"
+
+bench-resume: servers ## Measure a resume and a hibernation beside the released build (8 minutes; Linux; RESUME=-h)
+	@.dev/build-commit $(RELEASED) >/dev/null
+	$(MAKE) bench BENCH="resume -earlier bin/kai-$(RELEASED) $(RESUME)"
 
 bench-faults: ## Measure Kai and etcd with one sick node, and quiet sets (about 5 minutes; Linux; FAULTS=-h)
 	$(MAKE) bench BENCH="faults $(FAULTS)"

@@ -3,6 +3,7 @@
 //	kaibench run       one load against one system
 //	kaibench compare   Kai, memcached and etcd, in one interleaved run
 //	kaibench scale     large values, many records, snapshots and rebalancing
+//	kaibench resume    hibernation and resume, with a distant S3 server
 //	kaibench faults    latency and errors while one of three nodes is sick, and the rate of quiet sets
 //
 // It shares its machine with the servers it measures, so it is built to be cheap: whatever the
@@ -45,6 +46,10 @@ Measure loads, lookups, joins, drains and snapshots on three nodes, beside Redis
   kaibench scale -records 100000,1000000 -env KAI_CACHE_BYTES=16MiB
   kaibench scale -suites values,moves -memory 1GiB         large values
 
+Measure a resume on empty nodes and a hibernation under load, with a delay before the S3 server:
+  kaibench resume -kai bin/kai -earlier old/kai            500,000 and 5 million records, 30 ms
+  kaibench resume -records 100000 -delay 100ms
+
 Measure latency and errors while one of three nodes is sick, and the rate of quiet sets:
   kaibench faults -kai bin/kai
   kaibench faults -systems kai-3-always -rows healthy,paused -delays 0 -quiet=false
@@ -76,6 +81,8 @@ func command(ctx context.Context, args []string, out, note io.Writer) int {
 		err = compareCommand(ctx, args[1:], out, note)
 	case "scale":
 		err = scaleCommand(ctx, args[1:], out, note)
+	case "resume":
+		err = resumeCommand(ctx, args[1:], out, note)
 	case "faults":
 		err = faultsCommand(ctx, args[1:], out, note)
 	case "delay":

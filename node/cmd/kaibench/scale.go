@@ -109,12 +109,8 @@ func parseScale(args []string, note io.Writer) (p scalePlan, err error) {
 	if p.memory, err = humanize.ParseBytes(*memory); err != nil {
 		return p, usagef("-memory %q: must be a size such as 512MiB, or 0", *memory)
 	}
-	for size := range strings.SplitSeq(*sizes, ",") {
-		n, err := strconv.Atoi(size)
-		if err != nil || n < 1000 || n > maxKeys || len(p.sizes) > 0 && n <= p.sizes[len(p.sizes)-1] {
-			return p, usagef("-records %q: must be ascending numbers from 1000 to %d", *sizes, maxKeys)
-		}
-		p.sizes = append(p.sizes, n)
+	if p.sizes, err = parseSizes(*sizes); err != nil {
+		return p, err
 	}
 	for build := range strings.SplitSeq(*builds, ",") {
 		switch build {
@@ -127,6 +123,18 @@ func parseScale(args []string, note io.Writer) (p scalePlan, err error) {
 		}
 	}
 	return p, p.check()
+}
+
+// parseSizes parses the value of -records.
+func parseSizes(text string) (sizes []int, err error) {
+	for size := range strings.SplitSeq(text, ",") {
+		n, err := strconv.Atoi(size)
+		if err != nil || n < 1000 || n > maxKeys || len(sizes) > 0 && n <= sizes[len(sizes)-1] {
+			return nil, usagef("-records %q: must be ascending numbers from 1000 to %d", text, maxKeys)
+		}
+		sizes = append(sizes, n)
+	}
+	return sizes, nil
 }
 
 func (p scalePlan) check() error {

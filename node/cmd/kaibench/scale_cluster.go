@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -26,7 +27,19 @@ type scaleCluster struct {
 }
 
 // startScaleCluster returns a cluster that must be closed, also after an error.
-func startScaleCluster(ctx context.Context, p scalePlan, binary string) (c *scaleCluster, err error) {
+func startScaleCluster(ctx context.Context, p scalePlan, binary string) (*scaleCluster, error) {
+	c, err := newScaleCluster(p, binary)
+	if err == nil {
+		err = c.addNodes()
+	}
+	if err != nil {
+		return c, err
+	}
+	return c, c.wake(ctx, 0)
+}
+
+// newScaleCluster is startScaleCluster without starting a node.
+func newScaleCluster(p scalePlan, binary string) (c *scaleCluster, err error) {
 	c = &scaleCluster{system: system{name: "scale", keep: p.keep}, plan: p, binary: binary}
 	if why := missing("kai", binary); why != "" {
 		return c, fmt.Errorf("%s", why)
@@ -40,15 +53,31 @@ func startScaleCluster(ctx context.Context, p scalePlan, binary string) (c *scal
 	if err := os.Mkdir(c.bucket(), 0o700); err != nil {
 		return c, err
 	}
-	if c.ports, err = c.reserve(nodePorts * (scaleNodes + 1)); err != nil {
-		return c, err
-	}
+	c.ports, err = c.reserve(nodePorts * (scaleNodes + 1))
+	return c, err
+}
+
+// addNodes starts the first nodes without waiting for them.
+func (c *scaleCluster) addNodes() error {
 	for range scaleNodes {
 		if err := c.addNode(); err != nil {
-			return c, err
+			return err
 		}
 	}
-	return c, c.wake(ctx, 0)
+	return nil
+}
+
+// destroyNodes kills the nodes and deletes their disks.
+func (c *scaleCluster) destroyNodes() (err error) {
+	for _, p := range c.procs {
+		p.kill()
+		err = errors.Join(err, os.RemoveAll(filepath.Join(c.dir, p.name)))
+	}
+	for _, group := range c.cgroups {
+		err = errors.Join(err, group.Remove())
+	}
+	c.procs, c.targets, c.admins, c.cgroups = nil, nil, nil, nil
+	return err
 }
 
 func (c *scaleCluster) bucket() string { return filepath.Join(c.dir, "bucket") }

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/dustin/go-humanize"
+)
+
+// resumePlan is what "kaibench resume" was asked to do.
+type resumePlan struct {
+	scalePlan
+	server string // path of versitygw
+	delay  time.Duration
+}
+
+// resumeCommand is "kaibench resume".
+func resumeCommand(ctx context.Context, args []string, out, note io.Writer) error {
+	p, err := parseResume(args, note)
+	if err != nil {
+		return err
+	}
+	conditions := fmt.Sprintf("%s\nThe S3 server is %v away.", p.confine(), p.delay)
+	command := shellJoin(append([]string{"kaibench", "resume"}, args...))
+	_, _ = fmt.Fprintf(out, "%s\n%s\n%s\n", command, machine(p.dir), conditions)
+	table := &scaleTable{}
+	var failures error
+	for _, count := range p.sizes {
+		for build, binary := range p.binaries {
+			if binary == "" || ctx.Err() != nil {
+				continue
+			}
+			switch err := p.measure(ctx, table.column(build, note), count); {
+			case err != nil && build == earlierBuild: // its failures are a result, not a fault of the run
+				_, _ = fmt.Fprintf(out, "the earlier build, %s: %v\n", sizeName(count), err)
+			case err != nil:
+				failures = errors.Join(failures, fmt.Errorf("%s: %w", sizeName(count), err))
+			}
+		}
+	}
+	table.print(out)
+	_, _ = fmt.Fprintf(out, "\n%s\n", conditions)
+	return errors.Join(failures, ctx.Err())
+}
+
+func parseResume(args []string, note io.Writer) (p resumePlan, err error) {
+	fs := flag.NewFlagSet("kaibench resume", flag.ContinueOnError)
+	fs.StringVar(&p.binaries[thisBuild], "kai", "bin/kai", "path of the kai binary")
+	fs.StringVar(&p.binaries[earlierBuild], "earlier", "", "path of another build to compare with")
+	fs.StringVar(&p.server, "server", "bin/versitygw", "path of the S3 server, which make servers builds")
+	fs.DurationVar(&p.delay, "delay", 30*time.Millisecond, "time to add to each round trip to the S3 server")
+	sizes := fs.String("records", "500000,5000000", "numbers of 100-byte records, ascending; each gets a new bucket")
+	memory := fs.String("memory", "1GiB", "limit of each node's cgroup (needs root); 0 for none")
+	fs.StringVar(&p.dir, "dir", os.TempDir(), "directory for temporary data, on the disk to measure")
+	fs.Func("env", "a `NAME=value` setting for each node; may be repeated", func(s string) error {
+		p.env = append(p.env, s)
+		return nil
+	})
+	fs.DurationVar(&p.window, "duration", 15*time.Second, "time under load before SIGTERM")
+	fs.BoolVar(&p.keep, "keep", false, "keep the nodes' logs and the bucket")
+	if err := parse(fs, args, note); err != nil {
+		return p, err
+	}
+	if p.memory, err = humanize.ParseBytes(*memory); err != nil {
+		return p, usagef("-memory %q: must be a size such as 512MiB, or 0", *memory)
+	}
+	switch {
+	case p.delay < 0 || p.delay > time.Second:
+		return p, usagef("-delay %v: must be from 0 to 1s", p.delay)
+	case p.window <= 0:
+		return p, usagef("-duration %v: must be positive", p.window)
+	}
+	p.sizes, err = parseSizes(*sizes)
+	return p, err
+}
