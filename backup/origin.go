@@ -66,9 +66,6 @@ func (t *taking) inheritedLayers(e Entry, old *table) (layers int) {
 	if !t.fromOrigin {
 		return e.Inherited
 	}
-	if mutants && t.o.Origin.Unmarked {
-		return 0
-	}
 	for _, f := range old.frames {
 		layers = max(layers, f.layer+1)
 	}

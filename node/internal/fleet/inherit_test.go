@@ -19,7 +19,7 @@ import (
 )
 
 // The clients do not know the cold keys, so only the story writes them.
-const coldKeys, coldBytes = 64, 8 << 10
+const coldKeys, coldBytes = 400, 1000
 
 var errMisread = errors.New("a snapshot reads differently from what its cluster holds")
 
@@ -119,7 +119,8 @@ func TestResumesReusePacks(t *testing.T) {
 		}, archive.RuleMarkInherited},
 		"with a pending flush": {func(e *episode) error {
 			e.flushThrough(e.all()[0], 24*time.Hour)
-			e.flushThrough(e.all()[0], 48*time.Hour) // the load resets the register's sequence number
+			e.flushing.Store(false)
+			e.flushThrough(e.all()[0], 48*time.Hour) // the load resets the register's sequence number to 1
 			return nil
 		}, archive.RuleCompareFlushed},
 	} {
