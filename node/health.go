@@ -57,6 +57,8 @@ func (n *node) healthReport(r health.Report) health.Report {
 	if q := d.Quarantine; q.Problem() != "" {
 		r.Unloaded = &health.Unloaded{Problem: q.Problem(), Fix: q.Fix()}
 		_, r.Unloaded.Unavailable = q.Counts()
+	} else if problem, fix := d.Background.Problem(); problem != "" {
+		r.Unloaded = &health.Unloaded{Problem: problem, Fix: fix}
 	}
 	if b := d.BackupStatus(); b != nil {
 		r.BackupError, r.BackupKeyID = b.LastError, b.Key

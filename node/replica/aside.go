@@ -68,7 +68,9 @@ func growStack() {
 func (r *Replica) readDisk(call *message.Call) {
 	growStack()
 	for call != nil {
-		r.send(call, true)
+		if !r.divert(call) {
+			r.send(call, true)
+		}
 		call = r.disk.next()
 	}
 }

@@ -122,6 +122,9 @@ func (r *Replica) forget(p ring.Partition, after []byte, limit int) (last []byte
 	if !ok || !can {
 		return nil, false, nil
 	}
+	if err := r.abandonLoad(p); err != nil {
+		return after, true, err
+	}
 	if last, err = r.dropInBulk(p, after); err != nil {
 		return after, true, err
 	} else if last != nil {

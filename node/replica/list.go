@@ -22,6 +22,9 @@ func (r *Replica) Heads(p ring.Partition, after []byte, visit func(key, head []b
 	if !ok {
 		return errors.ErrUnsupported
 	}
+	if err := r.AwaitLoaded(p); err != nil {
+		return err
+	}
 	return scanHeads(scanner, p, after, visit)
 }
 

@@ -109,7 +109,7 @@ func (r *Replica) answer(dst []byte, it *message.Item, hash uint64, sums, patien
 		return message.EndAnswer(dst, at, s, record.Ballot{}), true
 	}
 	if it.Digest {
-		if b, _, known := r.opts.Storage.PeekBallot(p, hash, it.Key); known {
+		if b, _, known := r.peekBallot(p, hash, it.Key); known {
 			return message.EndAnswer(dst, at, message.OK, b), true
 		}
 		if sum, ok := r.sumFor(sums, p, hash, nil, record.Ballot{}); ok {
@@ -161,7 +161,7 @@ func (r *Replica) sumFor(wanted bool, p ring.Partition, hash uint64, key []byte,
 	defer st.mu.Unlock()
 	sum, ok := r.leafSum(p, hash)
 	if ok && key != nil && r.opts.Off.Has(mutant.SumOfValue) {
-		now, _, known := r.opts.Storage.PeekBallot(p, hash, key)
+		now, _, known := r.peekBallot(p, hash, key)
 		ok = known && now == b
 	}
 	return sum, ok

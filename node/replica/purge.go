@@ -111,6 +111,8 @@ func (r *Replica) purge(call *message.Call, patient bool) {
 		call.Reply.Status = message.NotReplica
 	case f.Epoch > call.Epoch || r.tooFarAhead(call, f):
 		call.Reply.Status = message.Invalid
+	case r.Unloaded(call.Partition) && r.opts.Off.Has(mutant.OriginPurge): // the origin's record would reappear
+		call.Reply.Status = message.Busy
 	case !patient:
 		r.aside(call)
 		return
@@ -231,6 +233,9 @@ func (r *Replica) Dead(p ring.Partition, after []byte, age time.Duration, limit 
 	scanner, ok := r.opts.Storage.(Scanner)
 	if !ok {
 		return dead, nil
+	}
+	if r.incomplete(p) {
+		return dead, errNotLoaded
 	}
 	now := r.opts.Wall()
 	err := scanHeads(scanner, p, after, func(key, enc []byte, omitted int) error {

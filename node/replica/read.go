@@ -11,9 +11,8 @@ func (r *Replica) read(call *message.Call, patient bool) {
 	if r.readAwaitsHold(call, call.Hash) {
 		return
 	}
-	s := r.opts.Storage
 	if call.Digest {
-		if b, _, known := s.PeekBallot(call.Partition, call.Hash, call.Key); known {
+		if b, _, known := r.peekBallot(call.Partition, call.Hash, call.Key); known {
 			call.Reply.Ballot = b
 			r.tellEra(call)
 			call.Completion.Done(call)
@@ -54,7 +53,11 @@ func (r *Replica) ReadNow(dst []byte, p ring.Partition, epoch uint32, hash uint6
 	if r.noReads.Load() || r.isHeld(hash) {
 		return s, b, dst, false // Send refuses it, or waits
 	}
+	unloaded := r.Unloaded(p)
 	enc, found, known, err := r.opts.Storage.Peek(dst, p, hash, key)
+	if unloaded && known && !found {
+		enc, found, known, err = r.loadThrough(p, hash, key, dst, false)
+	}
 	if err != nil || !known {
 		return s, b, dst, false // errors are Send's to deal with
 	}
@@ -100,6 +103,16 @@ func (r *Replica) warmItems(items []byte) {
 
 // load appends to dst what memory has, and the disk if patient; known=false: only the disk can tell.
 func (r *Replica) load(p ring.Partition, hash uint64, key, dst []byte, patient bool) (enc []byte, found, known bool, err error) {
+	if r.Unloaded(p) {
+		return r.loadThrough(p, hash, key, dst, patient)
+	}
+	return r.loadLocal(p, hash, key, dst, patient)
+}
+
+// loadLocal is load without the origin.
+func (r *Replica) loadLocal(
+	p ring.Partition, hash uint64, key, dst []byte, patient bool,
+) (enc []byte, found, known bool, err error) {
 	enc, found, known, err = r.opts.Storage.Peek(dst, p, hash, key)
 	if known || err != nil || !patient {
 		return enc, found, known || err != nil, err

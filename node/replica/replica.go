@@ -121,6 +121,7 @@ type Replica struct {
 	scanning  sync.Mutex // held by whoever scans a partition to learn the sums that an earlier life wrote
 	purges    purges
 	cleans    cleans
+	deferred  atomic.Pointer[deferred] // nil unless Defer was called
 
 	confMu   sync.Mutex
 	adopting map[ring.Partition]struct{} // their next configuration is on its way to the disk
@@ -138,6 +139,8 @@ type part struct {
 	changing atomic.Bool
 	// withheld: see Withhold.
 	withheld atomic.Bool
+	// unloaded: see Defer.
+	unloaded atomic.Bool
 	// mortals changes when a record is written, or met by the scan for the sums, that is dead, or that expires.
 	mortals atomic.Uint32
 	// newest is the time of the newest ballot accepted in this life, in ticks, or up to newestStep less.
@@ -365,7 +368,7 @@ func (r *Replica) fault(p ring.Partition, err error) message.Status {
 		r.opts.Logger.Error("corrupt record; repair or the next write replaces it, but check the disk",
 			"partition", p, "error", err)
 		return message.Corrupt
-	case r.opts.Refused(err) || errors.Is(err, errNotPurged):
+	case r.opts.Refused(err) || errors.Is(err, errNotPurged) || errors.Is(err, errNotLoaded):
 		return message.Busy
 	}
 	// The write may or may not be on disk, and the store takes no more: whatever this replica would

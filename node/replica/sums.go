@@ -160,6 +160,9 @@ func (r *Replica) scanSums(p ring.Partition) (all [message.Leaves]uint64, err er
 
 // scan is scanSums for who holds r.scanning.
 func (r *Replica) scan(p ring.Partition) (all [message.Leaves]uint64, err error) {
+	if r.incomplete(p) {
+		return all, errNotLoaded
+	}
 	t := r.leaves(p)
 	for i := range t {
 		st := &r.stripes[i]

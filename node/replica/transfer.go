@@ -214,6 +214,9 @@ func inLeaves(leaves *message.LeafSet) func(key, head []byte) bool {
 func (r *Replica) scanWhere(
 	p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error,
 ) error {
+	if err := r.AwaitLoaded(p); err != nil {
+		return err
+	}
 	if s, ok := r.opts.Storage.(selectiveScanner); ok && want != nil {
 		return s.ScanWhere(p, after, want, fn)
 	}
@@ -379,6 +382,7 @@ func (r *Replica) learn(call *message.Call, serve func(p ring.Partition, epoch u
 	if !absent { // into memory first, so that the stripe's lock is not held while the disk works
 		st.mu.Unlock()
 		r.preload(call.Partition, call.Hash, call.Key)
+		r.fetchKey(call.Partition, call.Hash, call.Key)
 		st.mu.Lock()
 	}
 	if s := serve(call.Partition, call.Epoch, len(call.Key)); s != message.OK {
@@ -387,11 +391,13 @@ func (r *Replica) learn(call *message.Call, serve func(p ring.Partition, epoch u
 		call.Completion.Done(call)
 		return
 	}
-	acc, readable := state{}, true
+	acc, readable, known := state{}, true, true
 	if !absent {
-		acc, readable, _ = r.accepted(st, call, true)
+		acc, readable, known = r.accepted(st, call, true)
 	}
 	switch {
+	case !known:
+		call.Reply.Status = message.Busy
 	case r.purged(call, b):
 		r.nack(call, r.PurgeFence(call.Partition))
 	case !readable && b.Less(r.promised(call.Partition, call.Hash, call.Epoch)): // what is damaged may be newer

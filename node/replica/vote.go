@@ -157,7 +157,11 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 	promised := r.promised(call.Partition, call.Hash, call.Epoch)
 	acc, readable, known := r.accepted(st, call, patient)
 	if !known {
-		st.mu.Unlock()
+		if st.mu.Unlock(); patient {
+			r.refuse(call, errNotLoaded)
+			call.Completion.Done(call)
+			return
+		}
 		r.aside(call)
 		return
 	}
@@ -239,14 +243,14 @@ func (r *Replica) whenCovered(call *message.Call, top record.Ballot) {
 }
 
 // accepted is the newest state of the key, staged writes included. known=false: only the disk can
-// tell, and this goroutine is not patient. readable=false: the stored state is corrupt; an accept that
+// tell, and this goroutine is not patient; or only the origin can. readable=false: the stored state is corrupt; an accept that
 // is not below the promise may still replace it, since nothing accepted is ever above what was
 // promised.
 func (r *Replica) accepted(st *stripe, call *message.Call, patient bool) (acc state, readable, known bool) {
 	if p := st.pending(call.Hash); p != nil {
 		return p.newest, true, true
 	}
-	if acc.ballot, acc.holds, known = r.opts.Storage.PeekBallot(call.Partition, call.Hash, call.Key); known {
+	if acc.ballot, acc.holds, known = r.peekBallot(call.Partition, call.Hash, call.Key); known {
 		return acc, true, true
 	}
 	if call.Before.Known {
@@ -260,7 +264,7 @@ func (r *Replica) accepted(st *stripe, call *message.Call, patient bool) (acc st
 	}
 	enc, found, _, err := r.load(call.Partition, call.Hash, call.Key, nil, true)
 	if err != nil {
-		return state{}, false, true
+		return state{}, false, !errors.Is(err, errNotLoaded)
 	}
 	if found {
 		acc = state{record.PeekBallot(enc), record.Holds(call.Key, enc)}

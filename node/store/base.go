@@ -147,7 +147,7 @@ func (s *Store) enableBases() error {
 }
 
 // Attach puts the files that Receive's writer has finished below the records of p, in the order of Put, and returns
-// when that is durable. A key that p holds already keeps its record. No write of p may be under way.
+// when that is durable. A key that p holds already keeps its record, as does one that is being written.
 func (s *Store) Attach(p ring.Partition, files *basefile.Set) error {
 	if !s.bases.IsCurrent(p, nil) || s.hidesBase(p) {
 		return fmt.Errorf("%w: partition %d has changed since it began to receive files", ErrBusy, p)

@@ -12,6 +12,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/progress"
+	"kai/node/internal/ops/api"
 )
 
 func (a app) statusCommand() *cobra.Command {
@@ -65,6 +66,9 @@ func (a app) printStatus(s console.Status, first ...[2]string) {
 			state += ": " + s.Lifecycle.Reason
 		}
 		facts = slices.Insert(facts, 1, [2]string{"state", state})
+	}
+	if s.Loading != nil {
+		facts = append(facts, [2]string{"loading", loadingLine(*s.Loading)})
 	}
 	if s.ClusterVersion != nil {
 		facts = append(facts, [2]string{"cluster version", p.clusterVersion(*s.ClusterVersion)})
@@ -144,6 +148,15 @@ func (p printer) generations(lost int, r console.Recoveries) (facts [][2]string)
 		facts = append(facts, [2]string{"generation", fmt.Sprintf("%d; %s recovered from quorum loss", r.Generation, number(r.Partitions, "partition was", "partitions were"))})
 	}
 	return facts
+}
+
+// loadingLine leaves a problem to the node's readiness, which reports it too.
+func loadingLine(l api.Loading) string {
+	line := fmt.Sprintf("%d of %d partitions", l.LoadedPartitions, l.Partitions)
+	if l.Bytes > 0 {
+		line += fmt.Sprintf(" (%s of %s)", progress.Size(l.LoadedBytes), progress.Size(l.Bytes))
+	}
+	return line + " from snapshot " + l.Snapshot + "; other keys are read from the bucket"
 }
 
 // moving says in a line what moves, at which rate, and for how long.

@@ -94,7 +94,7 @@ func TestFleetFindsFaults(t *testing.T) {
 				if !m.suits(plan) {
 					return false
 				}
-				plan.Tune, plan.Episodes = m.tune, plan.Episodes[:1]
+				plan.Tune, plan.Episodes, plan.LoadTime = m.tune, plan.Episodes[:1], 0
 				r := simulate(t, func() Result { return Run(plan) })
 				save(t, plan, r)
 				t.Logf("seed %d: %.200v", seed, r.Err)

@@ -26,6 +26,8 @@ type Plan struct {
 	Mixed bool
 	// Flushes makes clients send flush_all now and then.
 	Flushes bool
+	// LoadTime, unless zero, makes nodes serve while they load a snapshot, and bounds the time for one partition.
+	LoadTime time.Duration
 	// Pace is the mean pause between a client's commands, and between two health checks.
 	Pace     time.Duration
 	Episodes []Episode
@@ -70,6 +72,7 @@ func NewPlan(seed uint64) Plan {
 	for range 2 + d.IntN(2) {
 		p.Episodes = append(p.Episodes, Episode{pick(d, names...), d.chance(50)})
 	}
+	p.LoadTime = pick(newDice(seed, 99), 0, time.Millisecond, 2*time.Second, 10*time.Second)
 	return p
 }
 

@@ -152,7 +152,7 @@ func (p *process) parts() (member.Options, error) {
 		Config: cfg, Budget: budget, Identity: identity, Version: "fleet", Logger: log,
 		Store: p.store, Usage: func() datadir.Usage { return datadir.Usage{Room: math.MaxInt64} },
 		Links: member.Links{Dialer: p.host}, Wall: m.wall, Cloud: &m.notice,
-		Bucket: openBucket{f.openBucket(p.life, &m.outages)}, Machines: machines, Tune: f.tune,
+		Bucket: openBucket{f.openBucket(p.life, &m.outages)}, Machines: machines, Tune: p.tune,
 	}, err
 }
 

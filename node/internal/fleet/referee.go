@@ -80,6 +80,8 @@ func (f *fleet) unhealthy() string {
 	for _, m := range machines {
 		if p := m.running(); !p.opened() || p.Data().Founding.ClusterID != founding.ClusterID {
 			return m.name + " is not in the newest generation"
+		} else if p.Data().Background.Status() != nil {
+			return m.name + " is still loading: " + m.reasons()
 		} else if partition, wrong := p.wrongSums(); wrong {
 			return fmt.Sprintf("the sums of partition %d on %s do not match its records", partition, m.name)
 		}

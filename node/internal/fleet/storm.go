@@ -93,8 +93,8 @@ func (m *machine) losePower() (heal func()) {
 
 // bucketFaults count the faults that are under way.
 type bucketFaults struct {
-	down, flaky, silent, slowPacks, noParts atomic.Int32
-	felt                                    atomic.Int64 // when a request last stalled or failed
+	down, flaky, silent, slowPacks, noParts, slowLoad atomic.Int32
+	felt                                              atomic.Int64 // when a request last stalled or failed
 }
 
 func during(fault *atomic.Int32) (heal func()) {

@@ -21,6 +21,7 @@ func (m *Member) newAdmin() *admin.Admin {
 func (m *Member) attachAdmin(d *DataPath) {
 	m.Admin.Attach(admin.Cluster{
 		Founding: d.Founding, Table: d.Table, Topology: d.Topology, Backup: d.BackupStatus, Version: m.versionStatus,
+		Loading: d.Background.Status,
 	})
 	d.add("zones", m.Admin.WatchZones)
 }

@@ -15,7 +15,9 @@ func (m *Member) wireQuarantine(d *DataPath) {
 		Self: m.self, Founding: fromBase(d.Founding), Table: d.Table, Replica: d.Replica, Peers: m.Mesh.Peer,
 		Bucket: m.bucket.Get, Logger: m.log,
 	}))
+	d.Background = bootstrap.NewBackground(tuned[bootstrap.Deferrer](m, d.Replica))
 	d.add("quarantine", d.Quarantine.Run)
+	d.add("background load", d.Background.Run)
 	if m.o.FreeSetAside != nil {
 		d.add("set-aside data", m.freeSetAside)
 	}
@@ -28,7 +30,8 @@ func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
 		Self: m.self, Founding: fromBase(f), Tail: m.originTail(f), Initial: d.initial, Table: d.Table, Replica: d.Replica,
 		Meta: m.store, Snapshots: d.snapshots,
 		Build: m.store.Build, Staged: m.Fence.Staged, CacheBytes: int64(m.cfg.CacheBytes),
-		Quarantine: d.Quarantine, Progress: m.Lifecycle.SetLoading, Wall: m.o.Wall, Logger: m.log,
+		Quarantine: d.Quarantine, Background: d.Background,
+		Progress: m.Lifecycle.SetLoading, Wall: m.o.Wall, Logger: m.log,
 		Resumed: func(ctx context.Context) (bool, error) { return archive.Resumed(ctx, m.bucket.Get, f) },
 	}))
 }
@@ -39,7 +42,7 @@ func (m *Member) freeSetAside(ctx context.Context) error {
 	d, needed := m.data.Load(), true
 	lacksPartitions := func() bool {
 		_, err := d.Quarantine.Refresh(ctx)
-		needed = err != nil || d.Quarantine.Problem() != ""
+		needed = err != nil || d.Quarantine.Problem() != "" || d.Background.Status() != nil
 		return needed
 	}
 	for pause := 100 * time.Millisecond; needed && cluster.Sleep(ctx, pause); {

@@ -41,6 +41,7 @@ type DataPath struct {
 	// These are nil without a bucket. A nil Quarantine withholds nothing.
 	Archiver   *archive.Archiver
 	Quarantine *bootstrap.Quarantine
+	Background *bootstrap.Background
 	horizon    *archive.Horizon
 	recoverer  *recovery.Recoverer
 	snapshots  bootstrap.Snapshots

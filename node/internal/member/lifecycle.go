@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 
 	"kai/node/internal/lifecycle"
@@ -17,7 +18,8 @@ func (m *Member) newLifecycle() *lifecycle.Machine {
 func (m *Member) attachLifecycle(d *DataPath) {
 	m.Lifecycle.Attach(lifecycle.Cluster{
 		Partitions: d.Founding.Partitions, Topology: d.Topology, Voting: d.Replica.Healthy,
-		Unreachable: d.Coordinator.Unreachable, Unloaded: d.Quarantine.Reason, Suffering: d.Slow.Suffering,
+		Unreachable: d.Coordinator.Unreachable, Suffering: d.Slow.Suffering,
+		Unloaded: func() string { return cmp.Or(d.Quarantine.Reason(), d.Background.Reason()) },
 	})
 	d.add("supply", func(ctx context.Context) error {
 		d.Topology.AwaitReplicas(ctx, m.Lifecycle.ReadyBefore(), m.Drain.Census)

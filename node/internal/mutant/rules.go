@@ -83,6 +83,23 @@ const (
 	BasePromise
 	// BaseLookup makes Learn look keys up once files are attached.
 	BaseLookup
+
+	// Rules of serving a partition before it is loaded.
+
+	// OriginRead looks up a key without a local record in the initial snapshot.
+	OriginRead
+	// OriginUnavailable refuses a request for a key that could not be fetched, rather than take it for absent.
+	OriginUnavailable
+	// OriginScan makes sums, transfers and listings wait for the partition.
+	OriginScan
+	// OriginPurge refuses purges in the partition.
+	OriginPurge
+	// OriginBelow stores a record of the snapshot only if its key has no local state.
+	OriginBelow
+	// OriginFence raises the fence to a stamp of the snapshot before its record is reported or stored.
+	OriginFence
+	// OriginClear ends the load of a partition that is cleared.
+	OriginClear
 )
 
 // Has reports whether rule is in force, given the rules that are turned off.

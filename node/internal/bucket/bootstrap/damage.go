@@ -11,7 +11,6 @@ import (
 	"kai/node/internal/bucket/rebuild"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/mutant"
-	"kai/node/ring"
 )
 
 // rebuilding is Snapshots whose Read rebuilds damaged partitions, and notes those that are lost instead of failing.
@@ -171,15 +170,6 @@ func (a *attempt) reload(ctx context.Context, partitions []int) (lost []int, cau
 	err = a.learnAll(ctx, m, wanted)
 	lost, cause = a.lostPartitions(m)
 	return slices.DeleteFunc(lost, func(p int) bool { return !slices.Contains(partitions, p) }), cause, err
-}
-
-// probeKey returns a client's key that belongs to p.
-func probeKey(p ring.Partition, partitions int) []byte {
-	for n := 0; ; n++ {
-		if key := fmt.Appendf(nil, "probe-%d", n); ring.PartitionOf(ring.Hash(key), partitions) == p {
-			return key
-		}
-	}
 }
 
 // first shortens a list of partitions for the log.

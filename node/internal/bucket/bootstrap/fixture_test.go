@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/basefile"
 	"kai/node/internal/bucket/archive"
 	"kai/node/placement"
 	"kai/node/record"
@@ -58,6 +59,7 @@ func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node)
 	}
 	s, err := store.Open(store.Options{
 		Dir: t.TempDir(), Logger: discard, MaxRecordBytes: 2 * maxInFlightBytes, SegmentBytes: 16 << 20,
+		Bases: basefile.Policy{Allowed: func() bool { return true }},
 	})
 	check(t, err)
 	fence, err := replica.OpenFence(s, time.Now)

@@ -30,7 +30,7 @@ func (a *attempt) inherit(ctx context.Context, m *backup.Manifest) error {
 	if a.inherited.flush, decided = a.tailFlush(); decided || !a.resumed {
 		return nil
 	}
-	enc, err := readRegister(ctx, a.Snapshots, m)
+	enc, err := a.findRegister(ctx, m)
 	if err == nil && a.damage != nil && a.damage.lost[registerPartition(m)] != nil {
 		enc, err = a.readRegisterCopy(ctx, m)
 	}

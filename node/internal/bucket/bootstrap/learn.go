@@ -46,7 +46,7 @@ func (a *attempt) admit(key, enc []byte) (p ring.Partition, hash uint64, stored 
 }
 
 func (a *attempt) holds(p ring.Partition) bool {
-	return a.Initial[p].Has(a.Self) && a.Table.Configuration(p).Has(a.Self)
+	return a.Initial[p].Has(a.Self) && (a.everywhere || a.Table.Configuration(p).Has(a.Self))
 }
 
 // learnAll writes the wanted snapshot partitions through the replica, and waits until they are durable.

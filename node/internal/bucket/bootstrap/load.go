@@ -65,6 +65,10 @@ type Options struct {
 	Tail *Origin
 	// Quarantine makes the load rebuild damaged partitions and go on without lost ones. Otherwise damage fails it.
 	Quarantine *Quarantine
+	// Background lets Load return before the records are stored, if this node's share has at least LazyFrom bytes
+	// (default 32 MiB). It requires Quarantine.
+	Background *Background
+	LazyFrom   int64
 	// Progress receives the state of the load, as a phrase that follows "this node".
 	Progress func(string)
 	// Initial is each partition's first configuration. The default is placement.Configurations(Founding).
@@ -77,17 +81,18 @@ type Options struct {
 	Without Rule
 }
 
-// Loaded reports whether self has finished its initial load or needs none. Until then the node must not gossip its
-// slot: the planner waits for every node with a slot, and a loading node cannot answer.
+// Loaded reports whether self has finished or deferred its initial load, or needs none. Until then the node must not
+// gossip its slot: the planner waits for every node with a slot, and a loading node cannot answer.
 func Loaded(meta cluster.Meta, f ring.Founding, self ring.NodeID) (bool, error) {
 	if f.Snapshot == "" || !slices.ContainsFunc(f.Nodes, func(n ring.Node) bool { return n.ID == self }) {
 		return true, nil
 	}
-	marker, err := meta.Meta(loadedMeta)
-	if err == nil && len(marker) == 0 {
-		marker, err = meta.Meta(withheldMeta)
+	for _, name := range []string{loadedMeta, withheldMeta, deferredMeta} {
+		if marker, err := meta.Meta(name); err != nil || len(marker) > 0 {
+			return len(marker) > 0, err
+		}
 	}
-	return len(marker) > 0, err
+	return false, nil
 }
 
 // Load loads this node's partitions from the snapshot that the cluster starts from, if there is one. It retries until
@@ -97,6 +102,9 @@ func Loaded(meta cluster.Meta, f ring.Founding, self ring.NodeID) (bool, error) 
 // A member that finishes late catches up like any replica that missed writes.
 func Load(ctx context.Context, o Options) error {
 	if err := restoreWithheld(o); err != nil {
+		return err
+	}
+	if err := continueDeferred(o); err != nil {
 		return err
 	}
 	if !o.Replica.Healthy() {
@@ -119,6 +127,8 @@ func Load(ctx context.Context, o Options) error {
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
+		case a.deferred:
+			return nil
 		case err == nil:
 			o.Quarantine.withhold(a.lost, a.cause)
 			return storeWithheld(ctx, o, a.lost)
@@ -147,6 +157,8 @@ type attempt struct {
 	resumed        bool
 	inherited      inheritance
 	tail           *tail.Tail
+	deferred       bool         // a successful run has left the records to the Background
+	everywhere     bool         // admit takes no notice of moves, which the replica handles for a Background
 	built          *bulk        // the bulk load, once it is durable
 	sortBytes      int64        // memory for the bulk load's sorting
 	spilled        atomic.Int64 // bytes that the sorting has written to scratch files
@@ -195,6 +207,9 @@ func (a *attempt) run(ctx context.Context) error {
 	}
 	if err := a.storeTail(ctx, func(int) bool { return true }); err != nil {
 		return err
+	}
+	if a.deferrable(ctx, m) {
+		return a.deferLoad(ctx, m)
 	}
 	wanted, total := make([]bool, m.Partitions), int64(0)
 	for p, entry := range m.Entries {

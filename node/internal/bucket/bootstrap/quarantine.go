@@ -375,8 +375,8 @@ func (r *retrier) release(ctx context.Context, withheld, remaining []int) error 
 
 // notServedByPeers leaves out the partitions that a write quorum of the other members serves. For those, this node is
 // a replica that has missed writes: it has promised nothing, holds no stale record, and repair supplies the rest.
-func (r *retrier) notServedByPeers(partitions []int) (others []int) {
-	f := r.o.Founding
+func (q *Quarantine) notServedByPeers(partitions []int) (others []int) {
+	f := q.o.Founding
 	type probe struct {
 		index  int
 		served bool
@@ -385,20 +385,21 @@ func (r *retrier) notServedByPeers(partitions []int) (others []int) {
 	missing := slices.Repeat([]int{1}, len(partitions))
 	for i, number := range partitions {
 		p := ring.Partition(number)
-		conf, key := r.o.Table.Configuration(p), probeKey(p, f.Partitions)
-		anyPeer := mutant.Disables(r.load.Without, RuleWholeQuorum)
-		if len(conf.Next) > 0 || r.Unavailable(p) && !anyPeer {
+		conf := q.o.Table.Configuration(p)
+		anyPeer := mutant.Disables(q.load.Without, RuleWholeQuorum)
+		if len(conf.Next) > 0 || q.Unavailable(p) && !anyPeer {
 			continue
 		}
 		if !anyPeer {
 			missing[i] = replicas.Write.Size(f.Quorum, len(conf.Members))
 		}
-		request := message.Request{
-			Kind: message.Read, Partition: p, Epoch: conf.Epoch, Key: key, Hash: ring.Hash(key), Digest: true,
-			Timeout: probeTimeout,
-		}
-		for _, id := range conf.Members { // this node refuses
-			calls.Send(r.o.Peers(id), request, func(reply *message.Reply) probe {
+		// A member that is still loading would answer a read, but it has no sums.
+		request := message.Request{Kind: message.Sums, Partition: p, Epoch: conf.Epoch, Timeout: probeTimeout}
+		for _, id := range conf.Members {
+			if id == q.o.Self {
+				continue
+			}
+			calls.Send(q.o.Peers(id), request, func(reply *message.Reply) probe {
 				return probe{i, reply.Status == message.OK}
 			})
 		}

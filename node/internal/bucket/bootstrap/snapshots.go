@@ -11,7 +11,7 @@ import (
 )
 
 // Rule names a safety rule that the simulator can turn off.
-type Rule uint8
+type Rule uint16
 
 const (
 	// RuleLoadBeforeVote makes an initial member finish its load before it votes.
@@ -30,6 +30,8 @@ const (
 	RuleMoveWithheld
 	// RuleJoinUnloaded moves a partition without its records only if the bucket confirms that it was never served.
 	RuleJoinUnloaded
+	// RuleStayDeferred continues a background load after a restart.
+	RuleStayDeferred
 )
 
 // Snapshots reads snapshots.

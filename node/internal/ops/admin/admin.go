@@ -54,6 +54,8 @@ type Cluster struct {
 	Backup func() *api.Backup
 	// Version describes the cluster version. It may be nil.
 	Version func() *api.ClusterVersion
+	// Loading returns nil unless the initial snapshot is loading in the background. It may be nil.
+	Loading func() *api.Loading
 }
 
 // Admin is safe for concurrent use.

@@ -41,6 +41,9 @@ func (a *Admin) LocalStatus() api.Status {
 	if c.Version != nil {
 		st.ClusterVersion = c.Version()
 	}
+	if c.Loading != nil {
+		st.Loading = c.Loading()
+	}
 	return st
 }
 

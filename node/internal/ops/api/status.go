@@ -46,6 +46,20 @@ type Status struct {
 	Security *Security `json:"security,omitempty"`
 	// ClusterVersion is nil before the cluster is bootstrapped. Nodes of earlier releases leave it out.
 	ClusterVersion *ClusterVersion `json:"cluster_version,omitempty"`
+	// Loading is nil unless the node serves while it loads the snapshot that its cluster started from.
+	Loading *Loading `json:"loading,omitempty"`
+}
+
+// Loading is the progress of a node that reads keys from the bucket until their partitions have arrived.
+type Loading struct {
+	Snapshot         string `json:"snapshot"`
+	Partitions       int    `json:"partitions"`
+	LoadedPartitions int    `json:"loaded_partitions"`
+	// Bytes is 0 until the snapshot's manifest has been read.
+	Bytes       int64 `json:"bytes"`
+	LoadedBytes int64 `json:"loaded_bytes"`
+	// Problem says why the load is stalled, and what to do.
+	Problem string `json:"problem,omitempty"`
 }
 
 // Lifecycle says what a node is doing, and why.

@@ -31,6 +31,7 @@ export interface Status {
   refusals?: RefusalCount[];
   security?: Security;
   cluster_version?: ClusterVersion;
+  loading?: Loading;
 }
 
 export interface Setting {
@@ -281,6 +282,15 @@ export interface ClusterVersion {
   supported: number;
   held_by?: string[];
   waiting_for?: string[];
+}
+
+export interface Loading {
+  snapshot: string;
+  partitions: number;
+  loaded_partitions: number;
+  bytes: number;
+  loaded_bytes: number;
+  problem?: string;
 }
 
 export interface Finding {

@@ -6,7 +6,7 @@ import { capitalize, count, plural } from "../../lib/format";
 import { href } from "../../lib/route";
 
 export function ClusterFacts({ status }: { status: Status }) {
-  const { cluster, recoveries, under_replicated: under, transfer } = status;
+  const { cluster, recoveries, under_replicated: under, transfer, loading } = status;
   const [n, r, w] = cluster.quorum.split(":");
   const partitions = (amount: number | undefined, text: string) =>
     amount ? `${plural(amount, "partition")} ${text}` : undefined;
@@ -24,6 +24,9 @@ export function ClusterFacts({ status }: { status: Status }) {
           Lost: partitions(status.lost, "without a quorum for longer than KAI_REPLACE_AFTER"),
           Recovered: partitions(recoveries.partitions, `after quorum loss (generation ${recoveries.generation})`),
           "Zone risk": partitions(status.single_zone_quorum, "would lose their quorum in an outage of one zone"),
+          Loading:
+            loading &&
+            `${count(loading.loaded_partitions)} of ${plural(loading.partitions, "partition")} on this node; other keys are read from the bucket`,
           Rebalancing: transfer.moving + transfer.planned > 0 && (
             <a href={href("nodes")}>{plural(transfer.moving + transfer.planned, "partition")} left to move</a>
           ),

@@ -1,0 +1,204 @@
+package fleet
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"kai/backup"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/fleet/history"
+	"kai/node/internal/mutant"
+	"kai/node/replica"
+)
+
+// loadingStory happens to a resumed cluster that serves, but has loaded nothing until it calls load.
+type loadingStory struct {
+	name       string
+	continuous bool
+	tell       func(e *episode, load func()) error
+	// Each of these rules is needed to keep the history linearizable.
+	replicaRules []mutant.Rule
+	loadRule     bootstrap.Rule
+}
+
+var loadingStories = []loadingStory{
+	{name: "clients use it", continuous: true, tell: useWhileLoading,
+		replicaRules: []mutant.Rule{mutant.OriginRead, mutant.OriginBelow}},
+	{name: "the bucket fails", tell: failBucketWhileLoading, replicaRules: []mutant.Rule{mutant.OriginUnavailable}},
+	{name: "all machines lose power", continuous: true, tell: crashWhileLoading, loadRule: bootstrap.RuleStayDeferred},
+	{name: "it hibernates", tell: hibernateWhileLoading, replicaRules: []mutant.Rule{mutant.OriginScan}},
+	{name: "it hibernates from its log", continuous: true, tell: cycleWhileLoading},
+	{name: "machines are replaced", tell: replaceWhileLoading, replicaRules: []mutant.Rule{mutant.OriginScan}},
+	{name: "all keys are flushed", continuous: true, tell: flushWhileLoading},
+	{name: "a pack turns out damaged", tell: damageWhileLoading},
+}
+
+func TestServingWhileLoading(t *testing.T) {
+	for _, s := range loadingStories {
+		run := func(name string, tune func(any)) {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				plan := s.plan(tune)
+				r := simulate(t, func() Result { return play(plan, s.play) })
+				if tune == nil && r.Err != nil {
+					report(t, plan, r)
+				} else if tune != nil && !strings.Contains(fmt.Sprint(r.Err), "not linearizable") {
+					t.Errorf("the fault was not found: %v", r.Err)
+				}
+			})
+		}
+		if run(s.name, nil); !mutant.Enabled {
+			continue
+		}
+		for _, rule := range s.replicaRules {
+			run(fmt.Sprintf("%s without rule %#x", s.name, rule), func(options any) {
+				if o, ok := options.(*replica.Options); ok {
+					o.Off = rule
+				}
+			})
+		}
+		if s.loadRule != 0 {
+			run(s.name+" without its rule", func(options any) {
+				if o, ok := options.(*bootstrap.Options); ok {
+					o.Without = s.loadRule
+				}
+			})
+		}
+	}
+}
+
+func (s loadingStory) plan(tune func(any)) Plan {
+	plan := Plan{
+		Seed: 1, Size: 3, Replicas: 3, Partitions: 4, Hibernate: true, Pace: time.Second, LoadTime: time.Millisecond,
+		ReplaceAfter: 30 * time.Second, DrainTimeout: time.Minute, PurgeAfter: 30 * time.Second,
+		BackupInterval: time.Hour, Tune: tune,
+	}
+	if s.continuous {
+		plan.BackupContinuous = 5 * time.Second
+	}
+	return plan
+}
+
+func (s loadingStory) play(f *fleet) error {
+	e := &episode{fleet: f}
+	e.setAll(e.all()[0])
+	e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+	load := during(&e.outages.slowLoad)
+	if err := e.awaitReady(e.launch(3, time.Second)...); err != nil {
+		return err
+	}
+	for _, m := range e.all() {
+		if status := m.running().Admin.LocalStatus().Loading; status == nil || status.LoadedPartitions > 0 {
+			return fmt.Errorf("%s reports the progress %+v", m, status)
+		}
+	}
+	return s.tell(e, load)
+}
+
+// through runs commands on a connection to m.
+func (e *episode) through(m *machine, commands func(*client) error) error {
+	c := e.newClient(e.random.fork())
+	defer c.disconnect()
+	c.connect(m)
+	return commands(c)
+}
+
+func getAll(c *client) error { return c.get(keyNames(0, allKeys)...) }
+
+// changeHalf replaces and deletes keys, and leaves the others as the snapshot has them.
+func changeHalf(c *client) error {
+	for i := 0; i < allKeys; i += 4 {
+		if !c.set(keyName(i), 0) || !c.write(history.Op{Kind: history.Deleted, Key: keyName(i + 1)}) {
+			return errors.New("a write has failed during the load")
+		}
+	}
+	return nil
+}
+
+func useWhileLoading(e *episode, load func()) error {
+	defer load()
+	err := errors.Join(e.through(e.all()[0], changeHalf), e.through(e.all()[1], getAll))
+	if e.sleep(time.Minute); e.now()-e.recoveryPoint() > 4*e.BackupContinuous {
+		return errors.New("continuous backup has stopped during the load")
+	}
+	return err
+}
+
+func failBucketWhileLoading(e *episode, load func()) error {
+	defer load()
+	if err := e.through(e.all()[0], changeHalf); err != nil {
+		return err
+	}
+	defer during(&e.outages.down)()
+	if e.through(e.all()[1], getAll) == nil {
+		return errors.New("keys were read without the bucket")
+	}
+	return e.through(e.all()[2], func(c *client) error { return c.get(keyName(hotKeys), keyName(hotKeys+1)) })
+}
+
+func crashWhileLoading(e *episode, load func()) error {
+	defer load()
+	err := e.through(e.all()[0], changeHalf)
+	e.together(e.all(), 0, func(m *machine) { m.losePower()() })()
+	e.sleep(20 * time.Second)
+	return errors.Join(err, e.through(e.all()[1], getAll))
+}
+
+func hibernateWhileLoading(e *episode, load func()) error {
+	err := e.through(e.all()[0], changeHalf)
+	time.AfterFunc(20*time.Second, load)
+	e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+	return errors.Join(err, e.awaitReady(e.launch(3, time.Second)...))
+}
+
+// cycleWhileLoading passes three generations of which none loads anything, so each depends on the tail of its log.
+func cycleWhileLoading(e *episode, load func()) error {
+	defer load()
+	for first := 0; first < 64; first += 32 {
+		e.change(e.all()[0], first, first+40)
+		if err := e.cycle(3*time.Second, true); err != nil {
+			return err
+		}
+	}
+	return crashWhileLoading(e, func() {})
+}
+
+// replaceWhileLoading loses one founder and stops the others, so that only what has moved remains.
+func replaceWhileLoading(e *episode, load func()) error {
+	founders := e.all()
+	err := e.through(founders[0], changeHalf)
+	founders[0].lose()
+	time.AfterFunc(e.ReplaceAfter+30*time.Second, load)
+	err = errors.Join(err, e.awaitReady(e.launch(1, time.Second)...))
+	for _, m := range founders[1:] {
+		err = errors.Join(err, e.awaitReady(e.launch(1, time.Second)...))
+		m.terminate(e.ample())
+	}
+	return err
+}
+
+func flushWhileLoading(e *episode, load func()) error {
+	defer load()
+	e.flushThrough(e.all()[0], 0)
+	e.sleep(5 * time.Second)
+	return errors.Join(e.through(e.all()[1], changeHalf), e.through(e.all()[2], getAll))
+}
+
+func damageWhileLoading(e *episode, load func()) error {
+	err := e.through(e.all()[0], changeHalf)
+	origin, openErr := backup.Open(e.ctx, e.refereeBucket.bucket, e.all()[0].running().Data().Founding.Snapshot)
+	if openErr != nil {
+		return openErr
+	}
+	defer e.damagePartition(origin, 1)()
+	load()
+	e.sleep(time.Minute)
+	_ = e.through(e.all()[1], getAll) // it may fail, but not miss
+	if reasons := e.all()[0].reasons(); !strings.Contains(reasons, "kai backup salvage") {
+		return fmt.Errorf("the node does not name the fix: %q", reasons)
+	}
+	return err
+}

@@ -1,0 +1,182 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kai/node/internal/basefile"
+	"kai/node/internal/mutant"
+	"kai/node/message"
+	"kai/node/record"
+	"kai/node/ring"
+	"kai/node/store"
+)
+
+// slowOrigin knows its records a second after the first Fetch.
+type slowOrigin struct {
+	records map[string][]byte
+	fetched atomic.Bool
+}
+
+func (o *slowOrigin) Peek(_ ring.Partition, _ uint64, key []byte) ([]byte, bool) {
+	return o.records[string(key)], o.fetched.Load()
+}
+
+func (o *slowOrigin) Fetch(context.Context, ring.Partition, uint64) {
+	time.Sleep(time.Second)
+	o.fetched.Store(true)
+}
+
+func (*slowOrigin) Hurry(ring.Partition) {}
+
+// deferring is a replica on a real store, whose one partition is not loaded.
+type deferring struct {
+	*Replica
+	origin *slowOrigin
+}
+
+var originKey = []byte("key")
+
+func stateAt(key []byte, kind record.Kind, at time.Time) []byte {
+	b := record.Ballot{Epoch: 1, Stamp: record.NewStamp(record.Ticks(at), 1)}
+	return record.Append(nil, key, &record.Record{Ballot: b, Version: b.Stamp, CAS: b.Stamp, Kind: kind})
+}
+
+func withDeferring(off mutant.Rule, check func(deferring) error) error {
+	s, err := store.Open(store.Options{
+		Disk: store.NewMemDisk(store.MemDiskOptions{}), Table: store.NewMemTable(), CacheBytes: 256 << 10,
+		OverlayBytes: 64 << 10, SegmentBytes: 256 << 10, ReserveBytes: -1,
+		Bases: basefile.Policy{Allowed: func() bool { return true }, MinBytes: 1},
+	})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { _ = s.Run(ctx) })
+	defer func() { cancel(); running.Wait(); _ = s.Close() }()
+	fence, err := OpenFence(s, time.Now)
+	if err != nil {
+		return err
+	}
+	r := New(Options{
+		Self: self, Storage: s, Journal: s, Fence: fence, Partitions: 1, PromiseSlots: 256, Wall: time.Now, Off: off,
+		Configurations:      &table{ring.Configuration{Epoch: 1, Members: []ring.NodeID{self}}},
+		EncodeConfiguration: func(ring.Configuration) []byte { return nil },
+		Refused:             func(err error) bool { return errors.Is(err, store.ErrBusy) },
+		Logger:              slog.New(slog.DiscardHandler),
+	})
+	original := stateAt(originKey, record.Value, time.Now().Add(-time.Hour))
+	origin := &slowOrigin{records: map[string][]byte{string(originKey): original}}
+	if err := r.Defer(origin, []ring.Partition{0}); err != nil {
+		return err
+	}
+	return check(deferring{r, origin})
+}
+
+type replies chan message.Reply
+
+func (c replies) Done(call *message.Call) { c <- call.Reply }
+
+func (d deferring) start(q message.Request) replies {
+	done := make(replies, 1)
+	q.Epoch, q.Hash = d.opts.Configurations.Configuration(0).Epoch, ring.Hash(q.Key)
+	d.Send(&message.Call{Request: q, Completion: done})
+	return done
+}
+
+func (d deferring) read(key []byte) message.Reply {
+	return <-d.start(message.Request{Kind: message.Read, Key: key})
+}
+
+func (d deferring) fill() error {
+	sink := d.Fill(context.Background(), 0, 1)
+	defer sink.Close()
+	for key, enc := range d.origin.records {
+		if _, err := sink.Add([]byte(key), enc); err != nil {
+			return err
+		}
+	}
+	return sink.Attach()
+}
+
+// The fleet simulation checks the other rules.
+func TestRulesOfAnUnloadedPartition(t *testing.T) {
+	for rule, check := range map[mutant.Rule]func(deferring) error{
+		mutant.OriginFence: checkFenceCoversOrigin, mutant.OriginPurge: checkNoPurgeBeforeLoad,
+		mutant.OriginClear: checkClearEndsLoad, 0: checkColdReadsDelayNoOthers,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(time.Until(begun))
+			if err := withDeferring(0, check); err != nil {
+				t.Error(err)
+			}
+			if mutant.Enabled && rule != 0 && withDeferring(rule, check) == nil {
+				t.Errorf("the lack of rule %#x was not found", rule)
+			}
+		})
+	}
+}
+
+func checkFenceCoversOrigin(d deferring) error {
+	d.origin.records[string(originKey)] = stateAt(originKey, record.Value, time.Now().Add(8*time.Second))
+	reply := d.read(originKey)
+	if synctest.Wait(); reply.Ballot.IsZero() || d.opts.Fence.durable.Load() < reply.Ballot.Stamp.Ticks() {
+		return fmt.Errorf("the fence does not cover the reply %+v", reply)
+	}
+	return nil
+}
+
+func checkNoPurgeBeforeLoad(d deferring) error {
+	tombstone := stateAt(originKey, record.Tombstone, time.Now())
+	b := record.PeekBallot(tombstone)
+	<-d.start(message.Request{Kind: message.Accept, Key: originKey, Record: tombstone})
+	for _, confirm := range []bool{true, false} {
+		items := message.AppendDead(nil, originKey, b)
+		<-d.start(message.Request{Kind: message.Purge, Ballot: b, Digest: confirm, Items: items})
+	}
+	if err := d.fill(); err != nil {
+		return err
+	}
+	if reply := d.read(originKey); reply.Ballot != b {
+		return fmt.Errorf("the deleted key is at %v, want %v", reply.Ballot, b)
+	}
+	return nil
+}
+
+// checkClearEndsLoad moves the partition away and back. Its other members may have purged the key meanwhile.
+func checkClearEndsLoad(d deferring) error {
+	back := ring.Configuration{Epoch: 4, Members: []ring.NodeID{"other"}, Next: []ring.NodeID{self}}
+	<-d.start(message.Request{Kind: message.Configure, Configuration: back})
+	if err := d.fill(); err != nil {
+		return err
+	}
+	if reply := d.read(originKey); reply.Status != message.OK || !reply.Ballot.IsZero() {
+		return fmt.Errorf("a new member answers %+v", reply)
+	}
+	return nil
+}
+
+func checkColdReadsDelayNoOthers(d deferring) error {
+	var cold []replies
+	for i := range 4 * maxDisk {
+		cold = append(cold, d.start(message.Request{Kind: message.Read, Key: fmt.Append(nil, i)}))
+	}
+	began := time.Now()
+	if reply := d.read(record.CutoffKey()); reply.Status != message.OK || time.Since(began) > 0 {
+		return fmt.Errorf("a read of the disk took %s: %+v", time.Since(began), reply)
+	}
+	for _, done := range cold {
+		if reply := <-done; reply.Status != message.OK {
+			return fmt.Errorf("a cold read has failed: %+v", reply)
+		}
+	}
+	return nil
+}
