@@ -148,6 +148,15 @@ var tailStories = map[string]tailStory{
 		e.sleep(time.Minute) // the last machines receive their partitions
 		return e.cycle(3*time.Second, true)
 	}},
+	"a notice and a signal": {nil, func(e *episode) error {
+		e.setAll(e.all()[0])
+		for _, m := range e.all() {
+			m.notice.by = time.Now().Add(2 * time.Minute)
+			close(m.notice.noticed)
+		}
+		e.sleep(5 * time.Second)
+		return e.cycle(3*time.Second, true)
+	}},
 	"flush": {frequentSnapshots, func(e *episode) error {
 		if err := e.fillSnapshot(); err != nil {
 			return err

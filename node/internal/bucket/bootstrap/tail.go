@@ -41,7 +41,7 @@ func (a *attempt) openTail(ctx context.Context) (err error) {
 		return nil
 	}
 	if a.tail, err = a.Tail.Open(ctx); err == nil {
-		a.tail.MemoryBytes = a.sortBytes
+		a.tail.MemoryBytes = cmp.Or(a.tail.MemoryBytes, a.sortBytes)
 	}
 	return err
 }

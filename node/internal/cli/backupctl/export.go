@@ -15,7 +15,7 @@ import (
 func (c Controller) Export(
 	ctx context.Context, snapshot, prefix string, yield func(key []byte, r *record.Record) error,
 ) (string, error) {
-	m, err := c.Find(ctx, snapshot)
+	m, err := c.findAlone(ctx, snapshot)
 	if err != nil {
 		return "", err
 	}

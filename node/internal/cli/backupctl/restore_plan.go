@@ -103,7 +103,7 @@ func (c Controller) extendsOrigin(ctx context.Context, st console.Status, from c
 
 func (c Controller) findContents(ctx context.Context, opts RestoreOptions) (contents, error) {
 	if opts.Time == nil {
-		m, err := c.Find(ctx, opts.Snapshot)
+		m, err := c.findAlone(ctx, opts.Snapshot)
 		return contents{Manifest: m}, err
 	}
 	point, err := c.findPoint(ctx, opts.Snapshot, *opts.Time)

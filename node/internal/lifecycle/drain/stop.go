@@ -152,14 +152,14 @@ func (s *stop) shouldHandOver(held int) bool {
 	if s.abandoned.Load() && len(s.risk.critical) == 0 {
 		return false // its peers already take over, and its table cannot follow them
 	}
+	if s.lastToStop() && !s.anySilent() {
+		return false // moves would only interrupt the journals from which the cluster hibernates
+	}
 	if _, _, noticed := s.o.Notice(); noticed && held > 0 {
 		return true // the disk will be lost, so wait for replacements
 	}
 	if s.Shrinks() && s.cannotLeave(s.c, true) == "" {
 		return true // finish what the operator began
-	}
-	if s.lastToStop() {
-		return false // moves would only interrupt the journals from which the cluster hibernates
 	}
 	// Nodes that stop together decide alike, whichever of them announces its drain first.
 	companions := s.count(func(info ring.NodeInfo) bool { return info.Draining && s.risk.peers[info.ID] == leaving })
@@ -236,7 +236,7 @@ func (s *stop) stranded() bool {
 	}
 	if _, _, noticed := s.o.Notice(); noticed {
 		// The disk will be lost, so only a snapshot can take the place of a handover.
-		return s.snapshotDue() || s.covered()
+		return s.snapshotDue() || s.covered() || s.lastToStop()
 	}
 	// A receiver that does not answer may be restarting or cut off. Without a stopping peer, keep waiting for it.
 	return s.risk.anyPeer(leaving, exiting, uploading, finished) || s.count(isReceiver) == 0

@@ -23,8 +23,12 @@ type Tail struct {
 }
 
 // lastToStop reports whether every node is stopping and the cluster will hibernate. Load balancers then have nowhere
-// to send clients, so the shutdown delay would only use up the time before the nodes are killed.
+// to send clients, so the shutdown delay would only use up the time before the nodes are killed. A cloud's
+// notice without a signal leaves time to wait for replacements.
 func (s *stop) lastToStop() bool {
+	if _, _, noticed := s.o.Notice(); noticed && s.signalled.IsZero() {
+		return false
+	}
 	for _, a := range s.risk.answers {
 		if a.stance == staying {
 			return false

@@ -1,0 +1,74 @@
+package bootstrap
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"kai/backup"
+	"kai/node/internal/bucket/tail"
+	"kai/node/internal/mutant"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// After a move, a later write may have a lower timestamp than the snapshot's, because its epoch is higher.
+func TestTailReplacesTheSnapshotWhateverItsTimestamps(t *testing.T) {
+	const keys, partitions = 300, 4
+	source := newNode(t, newBucket(t), partitions)
+	source.fill(t, keys, 8)
+	source.snapshot(t, testCluster, "s")
+	source.stop()
+	var object backup.LogBuilder
+	earlier := record.NewStamp(record.Ticks(time.Unix(1759999999, 0)), 1)
+	for i := range keys * 2 / 3 {
+		key := fmt.Appendf(nil, "key8-%d", i)
+		r := record.Record{Kind: record.Tombstone, Version: earlier, Ballot: record.Ballot{Epoch: 3, Stamp: earlier}}
+		if i < keys/3 {
+			r.Kind, r.Value = record.Value, []byte("new")
+		}
+		object.Add(int(ring.PartitionOf(ring.Hash(key), partitions)), time.Now(), key, record.Append(nil, key, &r))
+	}
+	o, err := object.Put(t.Context(), source.bucket, testCluster, "a", time.Now(), backup.LogHeader{Partitions: partitions})
+	check(t, err)
+	logged := []backup.TailObject{{Name: o.Name, Size: o.Size, Partitions: []int{0, 1, 2, 3}}}
+	name, err := backup.PutTail(t.Context(), source.bucket, "s", "a", backup.Tail{
+		Cluster: testCluster, Logs: []backup.TailLog{{Cluster: testCluster, Objects: logged}},
+	})
+	check(t, err)
+
+	for _, c := range []struct {
+		partitions int
+		memory     int64
+		without    TailRule
+	}{{4, 0, 0}, {1, 0, 0}, {16, 8 << 10, 0}, {4, 0, RuleTailWins}} {
+		n := newNode(t, source.bucket, c.partitions)
+		n.Tail = &Origin{
+			Open: func(ctx context.Context) (*tail.Tail, error) {
+				opened, err := tail.Open(ctx, n.bucket, name)
+				if err == nil {
+					opened.MemoryBytes = c.memory
+				}
+				return opened, err
+			},
+			Stored: func(p ring.Partition, hash uint64, key []byte) bool {
+				_, found, _ := n.store.Get(nil, p, hash, key)
+				return found
+			},
+			Without: c.without,
+		}
+		check(t, Load(t.Context(), n.Options))
+		byLength := map[int]int{}
+		n.scan(t, func(_ ring.Partition, _, enc []byte) {
+			var r record.Record
+			record.View(enc, &r)
+			byLength[len(r.Value)]++
+		})
+		exact := byLength[0] == keys/3 && byLength[len("new")] == keys/3 && byLength[8] == keys/3
+		if exact == mutant.Disables(c.without, RuleTailWins) {
+			t.Errorf("%+v: the records by the length of their values are %v", c, byLength)
+		}
+		n.stop()
+	}
+}
