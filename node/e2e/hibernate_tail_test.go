@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/backup/buckettest"
 )
 
 const resumableLine = `"msg":"the cluster is resumable`
@@ -65,7 +67,8 @@ func (c *cluster) killAfterSignal(grace time.Duration, early bool) {
 // TestHibernationOnShortNotice kills busy nodes ten seconds after SIGTERM, and then twice as soon as the cluster is
 // resumable. Each time, empty nodes resume with every acknowledged write and deletion.
 func TestHibernationOnShortNotice(t *testing.T) {
-	bucket := "file://" + t.TempDir()
+	wanted(t)
+	bucket, _ := buckettest.DistantS3(t, 30*time.Millisecond)
 	c := hibernating(t, 3, bucket, "KAI_BACKUP_CONTINUOUS=5s", "KAI_BACKUP_INTERVAL=1h", "KAI_SHUTDOWN_DELAY=15s",
 		"KAI_PARTITIONS=1024", "KAI_BACKUP_KEY=AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=")
 	doomed := c.fill(0, "doomed", 300)

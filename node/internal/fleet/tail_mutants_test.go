@@ -50,6 +50,9 @@ func TestHibernationFromTheLogNeedsEachRule(t *testing.T) {
 		},
 		"flushed values are loaded":     {withoutTail(tail.RuleFlushed), "flush", lost},
 		"ballots order the generations": {withoutTail(tail.RuleGenerations), "generations without a snapshot", lost},
+		"a flushed value keeps its ballot": {
+			withoutTail(tail.RuleNewBallot), "flush of what the base and the tail both hold", lost,
+		},
 		"the shutdown delay comes first": {
 			tune(func(o *drain.Options) { o.Without = drain.RuleNoDelay }), "shutdown delay", errNotResumable.Error(),
 		},

@@ -166,6 +166,22 @@ var tailStories = map[string]tailStory{
 		e.change(e.all()[1], 20, 40)
 		return e.cycle(3*time.Second, true)
 	}},
+	"flush of what the base and the tail both hold": {
+		func(p *Plan) { p.BackupInterval = 20 * time.Second }, func(e *episode) error {
+			err := e.fillSnapshot()
+			if err == nil {
+				err = e.withoutSnapshots(func() error {
+					e.flushThrough(e.all()[0], 0)
+					return e.cycle(3*time.Second, true)
+				})
+			}
+			if err != nil {
+				return err
+			}
+			e.together(e.all(), 0, func(m *machine) { m.shutDown(e.ample()) })()
+			return e.replaceAll()
+		},
+	},
 	"delayed flush across two hibernations": {nil, func(e *episode) error {
 		e.setAll(e.all()[0])
 		e.flushThrough(e.all()[0], 2*time.Minute)

@@ -26,7 +26,9 @@ func (p *Point) openOrigin(ctx context.Context) error {
 	}
 	if backup.BaseOf(founding.Snapshot) == p.Base.Snapshot {
 		p.originName = founding.Snapshot
-		p.origin, err = tail.Open(ctx, p.bucket, founding.Snapshot)
+		if p.origin, err = tail.Open(ctx, p.bucket, founding.Snapshot); p.origin != nil {
+			p.origin.MemoryBytes = p.MemoryBytes
+		}
 	}
 	return err
 }

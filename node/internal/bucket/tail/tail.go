@@ -40,6 +40,8 @@ const (
 	RuleFlushed Rule = 1 << iota
 	// RuleGenerations lets a later generation's state of a key win whatever its ballot is.
 	RuleGenerations
+	// RuleNewBallot gives the tombstone of a flushed value a ballot of its own.
+	RuleNewBallot
 )
 
 // Tail is an opened backup.Tail. A nil Tail is empty. Its methods are safe for concurrent use.
@@ -263,7 +265,7 @@ func (s *states) deliver(ctx context.Context, base Source, sink backup.Sink) err
 		for key, newest := range s.newest[p] {
 			it := backup.Item{Key: []byte(key), Value: newest.enc}
 			if s.flushed(s.Logs[newest.log].Cluster, s.Logs[newest.log:], it.Key, it.Value) {
-				it.Value = tombstone(it.Key, it.Value)
+				it.Value = s.tombstone(it.Key, it.Value)
 			}
 			items = append(items, it)
 		}
@@ -272,9 +274,12 @@ func (s *states) deliver(ctx context.Context, base Source, sink backup.Sink) err
 	return err
 }
 
-func tombstone(key, enc []byte) []byte {
-	v := record.PeekVersion(enc)
-	return record.Append(nil, key, &record.Record{
-		Ballot: record.PeekBallot(enc), Version: v, CAS: v, Kind: record.Tombstone,
-	})
+// tombstone replaces a flushed value. The base may have that very value, and leaves with equal ballots count as equal,
+// so the next generation's snapshots would inherit it if the ballot stayed.
+func (t *Tail) tombstone(key, enc []byte) []byte {
+	b, v := record.PeekBallot(enc), record.PeekVersion(enc)
+	if !mutant.Disables(t.Without, RuleNewBallot) {
+		b.Stamp = record.NewStamp(b.Stamp.Ticks()+1, b.Stamp.Slot())
+	}
+	return record.Append(nil, key, &record.Record{Ballot: b, Version: v, CAS: v, Kind: record.Tombstone})
 }
