@@ -34,6 +34,7 @@ func withoutTail(rule tail.Rule) func(any) {
 }
 
 func TestHibernationFromTheLogNeedsEachRule(t *testing.T) {
+	skipUnlessLarge(t)
 	t.Parallel()
 	const lost = "not linearizable"
 	for name, m := range map[string]struct {

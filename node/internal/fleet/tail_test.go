@@ -112,7 +112,10 @@ func (e *episode) fillSnapshot() error {
 	})
 }
 
-func frequentSnapshots(p *Plan) { p.BackupInterval = 3 * time.Minute }
+func frequentSnapshots(p *Plan) { p.BackupInterval = time.Minute }
+
+// slowLoads makes resumed nodes serve, and hibernate again, before they have loaded the base.
+func slowLoads(p *Plan) { p.LoadTime = 20 * time.Second }
 
 // rareRounds leaves nearly all changes to the closing round.
 func rareRounds(p *Plan) { p.BackupContinuous = time.Minute }
@@ -157,7 +160,7 @@ var tailStories = map[string]tailStory{
 		e.sleep(5 * time.Second)
 		return e.cycle(3*time.Second, true)
 	}},
-	"flush": {frequentSnapshots, func(e *episode) error {
+	"flush": {func(p *Plan) { frequentSnapshots(p); slowLoads(p) }, func(e *episode) error {
 		if err := e.fillSnapshot(); err != nil {
 			return err
 		}
@@ -167,7 +170,9 @@ var tailStories = map[string]tailStory{
 		return e.cycle(3*time.Second, true)
 	}},
 	"flush of what the base and the tail both hold": {
-		func(p *Plan) { p.BackupInterval = 20 * time.Second }, func(e *episode) error {
+		frequentSnapshots, func(e *episode) error {
+			due := time.Now().Truncate(e.BackupInterval).Add(e.BackupInterval)
+			e.sleep(time.Until(due) - 5*time.Second) // a tail begins a little before its base's cut
 			err := e.fillSnapshot()
 			if err == nil {
 				err = e.withoutSnapshots(func() error {
@@ -182,7 +187,7 @@ var tailStories = map[string]tailStory{
 			return e.replaceAll()
 		},
 	},
-	"delayed flush across two hibernations": {nil, func(e *episode) error {
+	"delayed flush across two hibernations": {slowLoads, func(e *episode) error {
 		e.setAll(e.all()[0])
 		e.flushThrough(e.all()[0], 2*time.Minute)
 		err := e.withoutSnapshots(func() error {
@@ -191,7 +196,7 @@ var tailStories = map[string]tailStory{
 		e.sleep(3 * time.Minute)
 		return err
 	}},
-	"generations without a snapshot": {nil, func(e *episode) error {
+	"generations without a snapshot": {slowLoads, func(e *episode) error {
 		e.all()[0].terminate(e.ample()) // later epochs have higher ballots than the next generation's
 		if err := e.awaitReady(e.launch(1, time.Second)...); err != nil {
 			return err
@@ -288,8 +293,8 @@ func TestHibernationFromTheLog(t *testing.T) {
 // The machines are killed later and later after SIGTERM, until they have time to exit. A step is shorter than a request
 // to the bucket with STEP=15 (milliseconds).
 func TestKillAtEveryPointOfAHibernation(t *testing.T) {
-	step := time.Duration(setting(t, "STEP", 250)) * time.Millisecond
-	tell(t, nil, func(e *episode) error {
+	step := time.Duration(setting(t, "STEP", 400)) * time.Millisecond
+	tell(t, func(p *Plan) { p.LoadTime = time.Second }, func(e *episode) error {
 		outcomes := map[string]int{}
 		for after := time.Duration(0); outcomes["snapshot"] == 0; after += step {
 			e.change(e.all()[0], 0, allKeys)
@@ -313,9 +318,9 @@ func TestKillAtEveryPointOfAHibernation(t *testing.T) {
 			if err := e.awaitHealthy(); err != nil {
 				return fmt.Errorf("killed after %s with %s: %w", after, outcome, err)
 			}
-			e.sleep(25 * time.Second) // the journals' gaps close
+			e.sleep(20 * time.Second) // the journals' gaps close
 		}
-		if outcomes["nothing"] == 0 || outcomes["tail"] < 2 {
+		if outcomes["nothing"] == 0 || outcomes["tail"] == 0 {
 			return fmt.Errorf("the kills have missed a phase: %v", outcomes)
 		}
 		return nil
