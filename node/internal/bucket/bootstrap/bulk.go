@@ -21,9 +21,12 @@ const (
 	// readAhead is how many units each stream downloads in advance, to hide the bucket's latency.
 	readAhead  = 4
 	maxStreams = 4
+	// maxGrouped bounds the small partitions that share a unit, and so a few requests to the bucket.
+	maxGrouped = 64
 )
 
-// unit is a group of snapshot partitions that must be sorted together, because they map to the same new partitions.
+// unit is a group of snapshot partitions that are sorted together, because they map to the same new partitions or are
+// small.
 type unit struct {
 	partitions []int
 	memory     int64 // for sorting
@@ -50,11 +53,21 @@ func unitsOf(m *backup.Manifest, wanted []bool, partitions int, budget int64) (u
 		if x.large = x.memory > budget; x.large {
 			x.memory = budget / maxStreams
 		}
-		if len(x.partitions) > 0 {
+		switch last := len(units) - 1; {
+		case len(x.partitions) == 0:
+		case last >= 0 && units[last].fits(x, budget/maxStreams/readAhead):
+			units[last].partitions = append(units[last].partitions, x.partitions...)
+			units[last].memory += x.memory
+		default:
 			units = append(units, x)
 		}
 	}
 	return units
+}
+
+// fits reports whether u can take in next and stay within memory. A large unit exceeds it by itself.
+func (u unit) fits(next unit, memory int64) bool {
+	return u.memory+next.memory <= memory && len(u.partitions)+len(next.partitions) <= maxGrouped
 }
 
 // bulkLoad writes records straight into sorted tables, bypassing the commit log. It returns the snapshot partitions

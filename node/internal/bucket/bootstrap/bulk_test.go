@@ -195,3 +195,27 @@ func TestALoadThatFillsTheDiskIsRepeatedWithoutSorting(t *testing.T) {
 		t.Errorf("%d records, %d through the replica, %v", len(n.contents(t)), replica.learned.Load(), err)
 	}
 }
+
+// countedReads counts calls of Read, each of which takes two requests in sequence.
+type countedReads struct {
+	Snapshots
+	reads atomic.Int64
+}
+
+func (s *countedReads) Read(ctx context.Context, m *backup.Manifest, want func(int) bool, sink backup.Sink) error {
+	s.reads.Add(1)
+	return s.Snapshots.Read(ctx, m, want, sink)
+}
+
+func TestSmallPartitionsAreLoadedTogether(t *testing.T) {
+	b := newBucket(t)
+	source, target := newNode(t, b, 256), newNode(t, b, 256)
+	source.fill(t, 2000, 104)
+	source.snapshot(t, testCluster, "s")
+	counted := &countedReads{Snapshots: target.Snapshots}
+	target.Snapshots = counted
+	check(t, Load(t.Context(), target.Options))
+	if n := counted.reads.Load(); n > 256/maxGrouped+1 || !maps.Equal(target.contents(t), source.contents(t)) {
+		t.Errorf("%d reads loaded %d records", n, len(target.contents(t)))
+	}
+}

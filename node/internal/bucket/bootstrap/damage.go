@@ -45,6 +45,9 @@ func (s *rebuilding) Read(ctx context.Context, m *backup.Manifest, want func(int
 	if mutant.Disables(s.without, RuleProve) {
 		o.Without = rebuild.RuleProve
 	}
+	for p, cause := range s.lost {
+		done.Faults = append(done.Faults, backup.Fault{Partition: p, Err: cause})
+	}
 	if err := backup.NoteDamage(ctx, b, m, done.Faults); err != nil {
 		s.q.o.Logger.Warn("cannot record the damage, so snapshots may reuse damaged packs until they are read back; "+
 			"run kai backup verify --read-data", "snapshot", m.Snapshot, "error", err)
