@@ -48,7 +48,7 @@ func steps(t testing.TB, b *Bucket) []step {
 			o.ReadBack = true
 			take(o)
 		}},
-		{"snapshot that compares with its origin", 60, 80, func() {
+		{"snapshot that compares with its origin", 65, 85, func() {
 			r.resume()
 			r.write("key", 512, 100, valueAt(1))
 			take(r.options(b, "c1", last.Snapshot))

@@ -74,7 +74,8 @@ func (e *episode) checkFirstSnapshot() error {
 		}
 		return nil
 	}
-	if _, err = backup.Restore(e.ctx, b, m, func(int) bool { return true }, false, compare); err == nil && cold < coldKeys {
+	_, err = backup.Restore(e.ctx, b, m, func(int) bool { return true }, false, compare)
+	if err == nil && cold < coldKeys {
 		err = fmt.Errorf("snapshot %s has %d of %d cold keys", m.Snapshot, cold, coldKeys)
 	}
 	return err
