@@ -134,6 +134,8 @@ func TestCommandsReadATail(t *testing.T) {
 	if c.backupJSON(&drill, "drill", "--url", bucket, "--dir", t.TempDir()); drill.Restored != len(keys) {
 		t.Errorf("the drill has restored %d keys, want %d", drill.Restored, len(keys))
 	}
-	t.Log(c.mustKai("backup", "list", "--url", bucket))
+	if out := c.mustKai("backup", "list", "--url", bucket); !strings.Contains(out, "restorable with --time") {
+		t.Errorf("the list shows no restorable times: %s", out)
+	}
 	c.replaceFromBucket(bucket, 3).holdsOnly(keys)
 }

@@ -41,16 +41,16 @@ func TestHibernationFromTheLogNeedsEachRule(t *testing.T) {
 		tune           func(any)
 		story, symptom string
 	}{
-		"a tail is recorded before all shares": {withoutLog(continuous.RuleClosed), "a node that cannot upload", lost},
-		"one replica is read":                  {withoutLog(continuous.RuleMerge), "a replica that has missed writes", lost},
-		"a journal with a gap counts":          {withoutLog(continuous.RuleGap), "journals with a gap", lost},
-		"a log with a gap counts":              {withoutLog(continuous.RuleChain), "a damaged object", lost},
-		"deletions are dropped":                {withoutLoad(bootstrap.RuleTailTombstones), "writes and deletions", lost},
+		"a share is not awaited":     {withoutLog(continuous.RuleClosed), "a node that cannot upload", lost},
+		"one replica is read":        {withoutLog(continuous.RuleMerge), "a replica that has missed writes", lost},
+		"a journal's gap is ignored": {withoutLog(continuous.RuleGap), "journals with a gap", lost},
+		"a log with a gap counts":    {withoutLog(continuous.RuleChain), "a damaged object", lost},
+		"deletions are dropped":      {withoutLoad(bootstrap.RuleTailTombstones), "writes and deletions", lost},
 		"the base's flush is inherited": {
 			withoutLoad(bootstrap.RuleTailFlush), "delayed flush across two hibernations", lost,
 		},
-		"flushed values are loaded":     {withoutTail(tail.RuleFlushed), "flush", lost},
-		"ballots order the generations": {withoutTail(tail.RuleGenerations), "generations without a snapshot", lost},
+		"flushed values are loaded": {withoutTail(tail.RuleFlushed), "flush", lost},
+		"ballots order generations": {withoutTail(tail.RuleGenerations), "generations without a snapshot", lost},
 		"a flushed value keeps its ballot": {
 			withoutTail(tail.RuleNewBallot), "flush of what the base and the tail both hold", lost,
 		},

@@ -27,8 +27,8 @@ func (m *Member) wireQuarantine(d *DataPath) {
 func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
 	f := d.Founding
 	return bootstrap.Load(ctx, tuned(m, bootstrap.Options{
-		Self: m.self, Founding: fromBase(f), Tail: m.originTail(f), Initial: d.initial, Table: d.Table, Replica: d.Replica,
-		Meta: m.store, Snapshots: d.snapshots,
+		Self: m.self, Founding: fromBase(f), Tail: m.originTail(f), Initial: d.initial, Table: d.Table,
+		Replica: d.Replica, Meta: m.store, Snapshots: d.snapshots,
 		Build: m.store.Build, Staged: m.Fence.Staged, CacheBytes: int64(m.cfg.CacheBytes),
 		Quarantine: d.Quarantine, Background: d.Background,
 		Progress: m.Lifecycle.SetLoading, Wall: m.o.Wall, Logger: m.log,

@@ -30,7 +30,8 @@ func TestTailReplacesTheSnapshotWhateverItsTimestamps(t *testing.T) {
 		}
 		object.Add(int(ring.PartitionOf(ring.Hash(key), partitions)), time.Now(), key, record.Append(nil, key, &r))
 	}
-	o, err := object.Put(t.Context(), source.bucket, testCluster, "a", time.Now(), backup.LogHeader{Partitions: partitions})
+	header := backup.LogHeader{Partitions: partitions}
+	o, err := object.Put(t.Context(), source.bucket, testCluster, "a", time.Now(), header)
 	check(t, err)
 	logged := []backup.TailObject{{Name: o.Name, Size: o.Size, Partitions: []int{0, 1, 2, 3}}}
 	name, err := backup.PutTail(t.Context(), source.bucket, "s", "a", backup.Tail{

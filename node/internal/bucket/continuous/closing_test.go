@@ -106,7 +106,7 @@ func (c *stoppedCluster) close() map[string]string {
 		logged, err = tail.Open(ctx, c.bucket, name)
 	}
 	if err == nil {
-		err = logged.Read(ctx, 1, func(int) bool { return true }, func(_ context.Context, _ int, all []backup.Item) error {
+		err = logged.Read(ctx, 1, everyPartition, func(_ context.Context, _ int, all []backup.Item) error {
 			for _, it := range all {
 				var r record.Record
 				record.View(it.Value, &r)
@@ -158,7 +158,8 @@ func TestTailOmitsRoundsBeforeAGap(t *testing.T) {
 			var object backup.LogBuilder
 			from, to := cut.Add(seconds[0]*time.Second), cut.Add(seconds[1]*time.Second)
 			object.Add(0, to, []byte(key), valueAt(key, "1", from))
-			h := backup.LogHeader{Partitions: 1, Watermarks: []backup.Watermark{{From: from, To: to, Partitions: []int{0}}}}
+			w := backup.Watermark{From: from, To: to, Partitions: []int{0}}
+			h := backup.LogHeader{Partitions: 1, Watermarks: []backup.Watermark{w}}
 			if _, err := object.Put(t.Context(), c.bucket, "c", "a", to, h); err != nil {
 				t.Fatal(err)
 			}

@@ -42,8 +42,8 @@ func (r *reader) readInherited(ctx context.Context, name string, partitions []in
 		done.Lost, done.Salvaged = append(done.Lost, read.Lost...), append(done.Salvaged, read.Salvaged...)
 		return err
 	}
-	wanted := func(q int) bool { return slices.Contains(o.Partitions, q) }
-	err = logged.Over(ctx, base, origin.Partitions, wanted, func(ctx context.Context, _ int, items []backup.Item) error {
+	want := func(q int) bool { return slices.Contains(o.Partitions, q) }
+	err = logged.Over(ctx, base, origin.Partitions, want, func(ctx context.Context, _ int, items []backup.Item) error {
 		for i, it := range items {
 			p := partitionOf(it.Key, m)
 			if record.Internal(it.Key) || !slices.Contains(partitions, p) { // the origin's registers are obsolete

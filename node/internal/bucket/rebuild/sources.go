@@ -150,18 +150,21 @@ func (r *reader) logHeader(ctx context.Context, o backup.LogObject) (*backup.Log
 // withTail applies a tail, which may be nil, to the source of partition p of its base.
 func withTail(base source, t *tail.Tail, p, partitions int) source {
 	read := func(ctx context.Context, _ func(int) bool, sink backup.Sink) error {
-		return base(ctx, func(key, enc []byte, _ rank) error { return sink(ctx, p, []backup.Item{{Key: key, Value: enc}}) })
+		return base(ctx, func(key, enc []byte, _ rank) error {
+			return sink(ctx, p, []backup.Item{{Key: key, Value: enc}})
+		})
 	}
 	only := func(q int) bool { return q == p }
 	return func(ctx context.Context, visit visitor) error {
-		return ignoreUnusable(t.Over(ctx, read, partitions, only, func(_ context.Context, _ int, all []backup.Item) error {
+		err := t.Over(ctx, read, partitions, only, func(_ context.Context, _ int, all []backup.Item) error {
 			for _, it := range all {
 				if err := visit(it.Key, it.Value, ordinary); err != nil {
 					return err
 				}
 			}
 			return nil
-		}))
+		})
+		return ignoreUnusable(err)
 	}
 }
 
