@@ -78,6 +78,7 @@ func checkOptions(t *testing.T, p plan) {
 		{defaults + "aws_cloudwatch_log_metric_filter.setup", "pattern", `"` + setupFailed + `"`},
 		{defaults + "aws_cloudwatch_metric_alarm.setup", "metric_name", "kai-kai-setup"},
 		{defaults + "aws_cloudwatch_log_metric_filter.setup", "metric_transformation.name", "kai-kai-setup"},
+		{"module.spot_mixed.module.kai.aws_cloudwatch_metric_alarm.possible_loss[0]", "datapoints_to_alarm", "1"},
 		{lifecycle, "rule.noncurrent_version_expiration.noncurrent_days", "7,1"},
 	} {
 		if got := p.value(t, c.resource, c.path); got != c.want {

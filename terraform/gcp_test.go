@@ -53,6 +53,10 @@ func TestGCP(t *testing.T) {
 			}
 		}
 		contains(t, p.value(t, module+template, "disk.device_name"), "data")
+		recovers := strings.Contains(p.value(t, module+template, "metadata.user-data"), "KAI_AUTO_RECOVER=5m\n")
+		if recovers != (example == "spot_mixed") {
+			t.Errorf("%s: unattended recovery is %t, but only the spot example turns it on", example, recovers)
+		}
 		contains(t, p.value(t, module+template, "metadata.user-data"),
 			"--registries=europe-west3-docker.pkg.dev", "ExecStop=-", "ExecStartPre=/bin/bash /etc/kai/prepare",
 			"KAI_HIBERNATE=true\n", "KAI_BACKUP_CONTINUOUS=5s\n", "secret KAI_CLUSTER_SECRET", "secret KAI_ADMIN_TOKEN",

@@ -15,8 +15,8 @@ const setupFailed = "instance setup failed"
 // TestLaunchHookMatchesReadinessReasons fails when a reason is reworded without the script that waits on it.
 func TestLaunchHookMatchesReadinessReasons(t *testing.T) {
 	reasons := regexp.MustCompile(`\$reasons == \*'([^']+)'`).FindAllStringSubmatch(read(t, "aws/user-data.sh.tftpl"), -1)
-	if len(reasons) != 3 {
-		t.Fatalf("found the reasons %q, want two for snapshots and one for replicas", reasons)
+	if len(reasons) != 4 {
+		t.Fatalf("found the reasons %q, want two for snapshots, one for replicas and one for recoveries", reasons)
 	}
 	source := nodeSource(t)
 	for _, m := range reasons {
@@ -33,6 +33,7 @@ func checkLaunchHook(t *testing.T, script string) {
 		loaded    = `echo "not ready: this node is waiting for the other nodes to load it" >&2; exit 3`
 		receiving = `echo "not ready: this node is waiting until 8 of 16 partitions have their replicas again" >&2; exit 3`
 		broken    = `echo "not ready: this node cannot load snapshot s" >&2; exit 3`
+		awaiting  = `echo "not ready: unless they return, unattended recovery continues from the bucket" >&2; exit 3`
 		ready     = `exit 0`
 		settled   = `{"under_replicated":{"partitions":0},"moving":0,"planned":0,}`
 	)
@@ -44,6 +45,7 @@ func checkLaunchHook(t *testing.T, script string) {
 	}{
 		{"a long load", loading, ready, 3, 3, "CONTINUE", false},
 		{"a long load on another node", loaded, ready, 2, 2, "CONTINUE", false},
+		{"a long wait for a recovery", awaiting, ready, 1, 1, "CONTINUE", false},
 		{"a long transfer", receiving, ready, 5, 5, "CONTINUE", false},
 		{"a transfer that outlasts the hook", receiving, ready, 100, 47, "CONTINUE", true},
 		{"a node that fails after it was ready", "echo >$CLOCK.moving", broken, 1, 47, "CONTINUE", true},

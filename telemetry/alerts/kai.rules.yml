@@ -445,6 +445,14 @@ groups:
           runbook: >-
             Run kai status against each node for its last backup error. Check that the bucket accepts writes, that
             every partition has a quorum, and that all nodes have KAI_BACKUP_CONTINUOUS. The log catches up by itself.
+      - alert: KaiRecoveredWithPossibleLoss
+        expr: min by (job) (kai_backup_possible_loss_start_timestamp_seconds > 0)
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.job }} has recovered by itself and may have lost writes after {{ $value | humanizeTimestamp }}'
+          runbook: >-
+            Run kai doctor for the interval. Check or repeat the application's writes of that time, and find out why
+            the nodes were lost. Then run kai backup acknowledge.
       - alert: KaiDrillFailed
         expr: min by (job) (kai_backup_drill_success) == 0
         labels: {severity: ticket}

@@ -128,6 +128,23 @@ tests:
                 every partition has a quorum, and that all nodes have KAI_BACKUP_CONTINUOUS. The log catches up by
                 itself.
       - {eval_time: 32m, alertname: KaiRecoveryPointTooOld, exp_alerts: []}
+  - name: an unattended recovery is acknowledged after ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'kai_backup_possible_loss_start_timestamp_seconds{job="kai",instance="b"}', values: '0x6 60x7 0x9'}
+      - {series: 'kai_backup_possible_loss_start_timestamp_seconds{job="kai",instance="a"}', values: '0x4 60x9 0x9'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: KaiRecoveredWithPossibleLoss, exp_alerts: []}
+      - eval_time: 6m
+        alertname: KaiRecoveredWithPossibleLoss
+        exp_alerts:
+          - exp_labels: {severity: page, job: kai}
+            exp_annotations:
+              summary: 'kai has recovered by itself and may have lost writes after 1970-01-01 00:01:00 +0000 UTC'
+              runbook: >-
+                Run kai doctor for the interval. Check or repeat the application's writes of that time, and find out why
+                the nodes were lost. Then run kai backup acknowledge.
+      - {eval_time: 16m, alertname: KaiRecoveredWithPossibleLoss, exp_alerts: []}
   - name: a bucket is away for half an hour
     interval: 1m
     input_series:

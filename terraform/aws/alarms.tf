@@ -118,6 +118,38 @@ resource "aws_cloudwatch_metric_alarm" "single_zone" {
   tags                = var.tags
 }
 
+# Nodes repeat this message every hour until an operator acknowledges the recovery.
+resource "aws_cloudwatch_log_metric_filter" "possible_loss" {
+  count          = var.auto_recover == null ? 0 : 1
+  name           = "${var.name}-kai-possible-loss"
+  log_group_name = aws_cloudwatch_log_group.kai.name
+  pattern        = "\"an unattended recovery may have lost\""
+
+  metric_transformation {
+    name      = "${var.name}-kai-possible-loss"
+    namespace = "Kai"
+    value     = "1"
+  }
+}
+
+resource "aws_cloudwatch_metric_alarm" "possible_loss" {
+  count               = var.auto_recover == null ? 0 : 1
+  alarm_name          = "${var.name}-kai-possible-loss"
+  alarm_description   = "${var.name} has recovered by itself and may have lost writes. Run kai doctor for the interval, then kai backup acknowledge."
+  namespace           = "Kai"
+  metric_name         = aws_cloudwatch_log_metric_filter.possible_loss[0].name
+  statistic           = "Sum"
+  period              = 300
+  evaluation_periods  = 14
+  datapoints_to_alarm = 1
+  comparison_operator = "GreaterThanThreshold"
+  threshold           = 0
+  treat_missing_data  = "notBreaching"
+  alarm_actions       = var.alarm_topic_arns
+  ok_actions          = var.alarm_topic_arns
+  tags                = var.tags
+}
+
 # An instance enters the load balancer only after its launch hook, so the alarms on targets miss one that never does.
 resource "aws_cloudwatch_log_metric_filter" "setup" {
   name           = "${var.name}-kai-setup"

@@ -39,6 +39,7 @@ resource "aws_dynamodb_table" "protection" {
     aws_cloudwatch_metric_alarm.cpu,
     aws_cloudwatch_metric_alarm.few,
     aws_cloudwatch_metric_alarm.final_snapshot,
+    aws_cloudwatch_metric_alarm.possible_loss,
     aws_cloudwatch_metric_alarm.setup,
     aws_cloudwatch_metric_alarm.single_zone,
     aws_cloudwatch_metric_alarm.unreachable,

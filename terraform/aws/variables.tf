@@ -243,6 +243,20 @@ variable "backup" {
   }
 }
 
+variable "auto_recover" {
+  description = "How long a quorum or all instances must be lost before the nodes continue from the bucket by themselves, such as 5m. That gives up the writes after the last recovery point. With null they wait for an operator."
+  type        = string
+  default     = null
+  validation {
+    condition     = var.auto_recover == null || can(regex("^([0-9]+h)?([0-9]+m)?([0-9]+s)?$", var.auto_recover)) && can(regex("[1-9]", var.auto_recover))
+    error_message = "auto_recover must be a duration such as 5m, or null."
+  }
+  validation {
+    condition     = var.auto_recover == null || !can(regex("^[0hms]+$", var.backup.interval)) && can(regex("[1-9]", lookup(var.settings, "KAI_BACKUP_CONTINUOUS", "5s")))
+    error_message = "auto_recover needs continuous backup: set backup.interval above 0s, and do not turn KAI_BACKUP_CONTINUOUS off in settings."
+  }
+}
+
 variable "secrets" {
   description = "Secrets Manager ARNs for KAI_CLUSTER_SECRET, KAI_ADMIN_TOKEN, KAI_ADMIN_READ_TOKEN, KAI_BACKUP_KEY, KAI_GOSSIP_KEY, OTEL_EXPORTER_OTLP_HEADERS, and the contents of KAI_AUTH_FILE, KAI_TLS_CERT_FILE, KAI_TLS_KEY_FILE, KAI_TLS_CLIENT_CA_FILE and OTEL_EXPORTER_OTLP_HEADERS_FILE. Instances read them at startup; the values never enter the state or user data."
   type        = map(string)

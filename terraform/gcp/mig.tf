@@ -11,6 +11,7 @@ locals {
   environment = { for g in keys(local.groups) : g => merge(
     {
       GOOGLE_CLOUD_PROJECT  = var.project
+      KAI_AUTO_RECOVER      = var.auto_recover
       KAI_BACKUP_CONTINUOUS = can(regex("^[0hms]+$", var.backup.interval)) ? null : "5s" # it needs scheduled snapshots
       KAI_BACKUP_INTERVAL   = var.backup.interval
       KAI_BACKUP_KEEP       = tostring(var.backup.keep)

@@ -59,6 +59,9 @@ backup:
   url: ""
   # The time between uploads of changed records, such as 5s. Empty disables continuous backup.
   continuous: ""
+  # How long a quorum or all pods must be lost before the others continue from the bucket, such as 5m. That gives up the
+  # last writes even if the volumes are intact: see docs/unattended-recovery.md. Empty waits for an operator.
+  autoRecover: ""
   # Saves the cluster in the bucket when all pods stop, so that pods with empty volumes can resume it.
   hibernate: false
   # Restores the newest backup into a temporary volume of storage.size, and compares every key.

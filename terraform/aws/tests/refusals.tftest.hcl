@@ -266,6 +266,34 @@ run "manual_snapshots_only" {
   }
 }
 
+run "unattended_recovery" {
+  command = plan
+  variables {
+    auto_recover = "5m"
+  }
+  assert {
+    condition     = local.environment["main"].KAI_AUTO_RECOVER == "5m" && length(aws_cloudwatch_metric_alarm.possible_loss) == 1
+    error_message = "auto_recover must reach the nodes, and add its alarm"
+  }
+}
+
+run "unattended_recovery_without_a_unit" {
+  command = plan
+  variables {
+    auto_recover = "5"
+  }
+  expect_failures = [var.auto_recover]
+}
+
+run "unattended_recovery_without_continuous_backup" {
+  command = plan
+  variables {
+    auto_recover = "5m"
+    backup       = { interval = "0s" }
+  }
+  expect_failures = [var.auto_recover]
+}
+
 run "options_that_cannot_work" {
   command = plan
   variables {

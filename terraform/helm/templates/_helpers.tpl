@@ -27,6 +27,7 @@
 {{- $_ = set $all "KAI_DRAIN_TIMEOUT" (ternary "100s" "0s" $backup.hibernate) }}
 {{- with $backup.url }}{{ $_ = set $all "KAI_BACKUP_URL" . }}{{ end }}
 {{- with $backup.continuous }}{{ $_ = set $all "KAI_BACKUP_CONTINUOUS" . }}{{ end }}
+{{- with $backup.autoRecover }}{{ $_ = set $all "KAI_AUTO_RECOVER" . }}{{ end }}
 {{- if $backup.hibernate }}{{ $_ = set $all "KAI_HIBERNATE" "true" }}{{ end }}
 {{- range $key, $value := .Values.settings }}
 {{- /* toString would write 1048576 as 1.048576e+06. */}}

@@ -14,6 +14,9 @@
 {{- if and (not $backup.url) (or $backup.continuous $backup.hibernate $backup.drill.enabled $backup.restoreArgs) }}
   {{- fail "continuous backup, hibernation, drills and restores need a bucket: set backup.url" }}
 {{- end }}
+{{- if and $backup.autoRecover (not $backup.continuous) }}
+  {{- fail "backup.autoRecover needs continuous backup: set backup.continuous" }}
+{{- end }}
 {{- if and $backup.hibernate (lt (int .Values.terminationGracePeriodSeconds) 120) }}
   {{- fail "backup.hibernate needs a terminationGracePeriodSeconds of at least 120" }}
 {{- end }}
@@ -22,7 +25,7 @@
 {{- end }}
 
 {{- $values := dict "KAI_QUORUM" "quorum" "KAI_BOOTSTRAP_EXPECT" "replicas" "KAI_BACKUP_URL" "backup.url"
-  "KAI_BACKUP_CONTINUOUS" "backup.continuous" "KAI_HIBERNATE" "backup.hibernate" }}
+  "KAI_BACKUP_CONTINUOUS" "backup.continuous" "KAI_HIBERNATE" "backup.hibernate" "KAI_AUTO_RECOVER" "backup.autoRecover" }}
 {{- range $key, $_ := .Values.settings }}
   {{- if hasKey $values $key }}
     {{- fail (printf "settings.%s: set %s instead" $key (get $values $key)) }}

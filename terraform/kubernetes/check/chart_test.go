@@ -207,6 +207,7 @@ func TestChartRefusesMistakes(t *testing.T) {
 		"resources.requests.memory=2GB":  "memory",
 		"backup.url=file:///data/backup": "url",
 		"backup.hibernate=true":          "set backup.url",
+		"backup.autoRecover=5m":          "set backup.continuous",
 		"settings.KAI_ADMIN_TOKEN=x":     "add it to the Secret sessions",
 		"settings.KAI_QUORUM=1:1:1":      "set quorum instead",
 		"settings.KAI_LISTEN=:1":         "the chart sets this variable",

@@ -65,6 +65,9 @@ module "kai" {
     size           = { min = 1, max = 4, desired = 2 }
     instance_types = ["m7i.large", "m6i.large", "m7a.large", "m6a.large", "m5.large"]
   }
+
+  # Continues from the bucket after a quorum has been lost for five minutes, and gives up the last seconds of writes.
+  auto_recover = "5m"
 }
 
 output "endpoint" {

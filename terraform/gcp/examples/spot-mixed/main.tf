@@ -54,6 +54,9 @@ module "kai" {
 
   # Grants read access to the repository that the image names. Null for an image outside Artifact Registry.
   artifact_registry = try(regex("^(?P<location>[a-z0-9-]+)-docker\\.pkg\\.dev/(?P<project>[^/]+)/(?P<repository>[^/]+)/", var.image), null)
+
+  # Continues from the bucket after a quorum has been lost for five minutes, and gives up the last seconds of writes.
+  auto_recover = "5m"
 }
 
 output "endpoint" {

@@ -26,6 +26,7 @@ serviceAccountAnnotations:
 backup:
   url: s3://snapshots?region=eu-central-1&prefix=kai/
   continuous: 5s
+  autoRecover: 5m
   hibernate: true
   drill:
     enabled: true
