@@ -43,7 +43,7 @@ func unhurried(options any) {
 	case *repair.Options:
 		o.Pause = 2 * time.Minute
 	case *member.Task:
-		if slices.Contains([]string{"transfer pacer", "archive pacer", "sampler"}, o.Name) {
+		if slices.Contains([]string{"transfer pacer", "archive pacer", "sampler", "recovery"}, o.Name) {
 			o.Run = nil
 		}
 	}

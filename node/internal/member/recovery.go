@@ -23,7 +23,7 @@ func (m *Member) newRecoverer() *recovery.Recoverer {
 	}
 	o := recovery.Options{
 		Self: m.self, Name: m.cfg.Cluster, After: m.cfg.AutoRecover,
-		Bucket: m.bucket.Get, Ground: m.o.registry().Ground, Machines: m.o.Machines,
+		Bucket: m.bucket.Get, Ground: m.o.registry().Outline, Machines: m.o.Machines,
 		View: m.membership.View, Founded: m.membership.Founded, End: m.Seal.Abandon, Stopping: m.Drain.Stopping,
 		Node: func() recovery.Node {
 			if d := m.data.Load(); d != nil {
@@ -64,7 +64,7 @@ func (m *Member) lossAdvice() string {
 		return advice
 	}
 	if d := m.data.Load(); d != nil && !m.Lifecycle.Closed() && d.Topology.LostCount() > 0 {
-		return "a quorum is lost; if the missing nodes cannot be restarted on their disks, run kai recover"
+		return "run kai recover if the missing nodes cannot be restarted on their disks"
 	}
 	return ""
 }

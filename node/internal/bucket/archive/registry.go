@@ -42,6 +42,9 @@ func (r Registry) Ground(ctx context.Context) (membership.Ground, error) {
 	return g, nil
 }
 
+// Outline is Ground for a caller that polls and will not load the snapshot.
+func (r Registry) Outline(ctx context.Context) (membership.Ground, error) { return r.newest(ctx) }
+
 // newest is Ground without the fields that describe the snapshot's contents.
 func (r Registry) newest(ctx context.Context) (g membership.Ground, err error) {
 	b, err := r.Bucket(ctx)

@@ -194,7 +194,8 @@ func TestGenerationWithoutSnapshot(t *testing.T) {
 	if err != nil || r.Records != 1 || r.Tombstones != 2 || !r.Log.Complete.Equal(now) {
 		t.Errorf("restore: %+v, %v", r, err)
 	}
-	if s, err := f.ctl.SealLost(ctx, lostOptions); err != nil || s.Generation != 2 || s.Records != 1 || !s.Cut.Equal(now) {
+	s, err := f.ctl.SealLost(ctx, lostOptions)
+	if err != nil || s.Generation != 2 || s.Records != 1 || !s.Cut.Equal(now) {
 		t.Errorf("seal: %+v, %v", s, err)
 	}
 }

@@ -410,3 +410,10 @@ func TestBucketURLs(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAutoRecoverNeedsContinuousBackup(t *testing.T) {
+	_, err := Load(map[string]string{"KAI_AUTO_RECOVER": "5m", "KAI_BACKUP_URL": "s3://b"})
+	if err == nil || !strings.Contains(err.Error(), "set KAI_BACKUP_CONTINUOUS") {
+		t.Errorf("got %v", err)
+	}
+}

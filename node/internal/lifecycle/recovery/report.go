@@ -92,13 +92,16 @@ func (r *Recoverer) Unacknowledged() *api.PossibleLoss {
 
 // Measure emits Unacknowledged, unless r is nil.
 func (r *Recoverer) Measure(emit func(name string, v uint64)) {
-	if l := r.Unacknowledged(); l != nil {
-		emit("backup_unacknowledged_recoveries", uint64(l.Recoveries))
-		emit("backup_possible_loss_start", uint64(l.From.Unix()))
-		emit("backup_possible_loss_end", uint64(l.To.Unix()+1))
-	} else if r != nil {
-		emit("backup_unacknowledged_recoveries", 0)
+	if r == nil {
+		return
 	}
+	var count, start, end uint64
+	if l := r.Unacknowledged(); l != nil {
+		count, start, end = uint64(l.Recoveries), uint64(l.From.Unix()), uint64(l.To.Unix()+1)
+	}
+	emit("backup_unacknowledged_recoveries", count)
+	emit("backup_possible_loss_start", start)
+	emit("backup_possible_loss_end", end)
 }
 
 // Advice says what happens next or which command to run, if this node waits for a generation that seems to be lost.
@@ -118,9 +121,9 @@ func (r *Recoverer) Advice() string {
 		text = fmt.Sprintf("too many of the cluster's nodes are missing; unless they return, unattended recovery "+
 			"continues from the bucket after %s (KAI_AUTO_RECOVER)", r.window())
 	case !s.member:
-		return "no node of the cluster is in reach; if all are lost with their disks, run " + seal
+		return "run " + seal + " if all nodes are lost with their disks; none is in reach"
 	case !slices.ContainsFunc(r.live(s.Generation), hasSlot):
-		return "no node with data is in reach; if all are lost with their disks, empty this node and run " + seal
+		return "run " + seal + " and empty this node, if all nodes with data are lost; none is in reach"
 	default:
 		return ""
 	}

@@ -163,7 +163,7 @@ func (a *assessment) verdict() (verdict, cause, nextStep string) {
 		cause += " because " + strings.Join(because, " and ")
 	}
 	if r := a.ownReport(); worst.symptom && r.LossAdvice != "" {
-		cause += "; " + r.LossAdvice
+		cause = upperFirst(r.LossAdvice) + ". " + cause
 	}
 	return verdict, cause, nextStep
 }

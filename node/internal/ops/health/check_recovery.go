@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"kai/node/internal/ops/api"
 )
@@ -18,20 +19,19 @@ func (a *assessment) ownReport() *Report {
 	return new(Report)
 }
 
-// flagLost reports a lost cluster to a node that is no working part of it. For the others, the verdict adds the advice
-// to the partitions' finding.
+// flagLost reports a lost cluster to a node that is no working part of it. For the others, the verdict puts the advice
+// before the partitions' finding.
 func (a *assessment) flagLost() bool {
 	r := a.ownReport()
 	if r.LossAdvice == "" || a.open() && r.Seal != api.SealEnded {
 		return false
 	}
-	fix := "If the old nodes are running, check KAI_DISCOVERY and the network. If their disks are intact, start them, " +
-		"which loses no data. Otherwise see docs/disaster-recovery.md."
+	fix := "If the old nodes are running, check KAI_DISCOVERY and the network. If their disks are intact, start " +
+		"them, which loses no data. Otherwise see docs/disaster-recovery.md."
 	if r.Seal == api.SealEnded {
 		fix = "Keep the nodes running. They join the next generation by themselves."
 	}
-	a.note("cluster_lost", api.SeverityCritical, strings.ToUpper(r.LossAdvice[:1])+r.LossAdvice[1:], fix,
-		r.Reasons[min(1, len(r.Reasons)):]...)
+	a.note("cluster_lost", api.SeverityCritical, upperFirst(r.LossAdvice), fix, r.Reasons[min(1, len(r.Reasons)):]...)
 	return true
 }
 
@@ -44,4 +44,9 @@ func (a *assessment) flagPossibleLoss(l *api.PossibleLoss) {
 		fmt.Sprintf("%s may have lost writes from %s to %s", subject,
 			l.From.Format(time.RFC3339), l.To.Format(time.RFC3339)),
 		"Check or repeat the application's writes of that interval, then run `kai backup acknowledge`.")
+}
+
+func upperFirst(s string) string {
+	_, size := utf8.DecodeRuneInString(s)
+	return strings.ToUpper(s[:size]) + s[size:]
 }

@@ -1,0 +1,23 @@
+package discovery
+
+import "testing"
+
+func TestMachinesAsksOnlyTheCloud(t *testing.T) {
+	if f, err := Machines("static:10.0.0.9 dns:kai:7"); f != nil || err != nil {
+		t.Errorf("without a cloud: %v, %v", f, err)
+	}
+	a := inAWS(t)
+	a.Launch("i-2", "10.0.0.2", "xx-test-1a")
+	a.Terminate("i-2")
+	f, err := Machines("static:10.0.0.9; aws:asg=kai")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if all, err := f.Peers(t.Context()); err != nil || len(all) != 1 || all[0].Addr != "10.0.0.1:11213" {
+		t.Errorf("%v, %v", all, err)
+	}
+	a.Deny("DescribeInstances")
+	if _, err := f.Peers(t.Context()); err == nil {
+		t.Error("a refusal looks like an empty group")
+	}
+}

@@ -1,0 +1,133 @@
+//go:build linux
+
+package e2e
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"kai/discovery/cloudtest"
+)
+
+// recoveryTakes covers the shortest KAI_AUTO_RECOVER and the resume that follows.
+const recoveryTakes = 4 * time.Minute
+
+func (c *cluster) awaitReason(n *node, text string) {
+	c.t.Helper()
+	eventually(c.t, slow, "/readyz says "+text, func() error {
+		if _, reasons := n.readyz(); !strings.Contains(reasons, text) {
+			return errors.New(reasons)
+		}
+		return nil
+	})
+}
+
+func (c *cluster) mustRecover(nodes ...*node) {
+	c.t.Helper()
+	eventually(c.t, recoveryTakes, "the nodes are ready", func() error {
+		for _, n := range nodes {
+			if ready, reasons := n.readyz(); !ready {
+				return errors.New(reasons)
+			}
+		}
+		return nil
+	})
+}
+
+// doctorSays waits until the report of kai doctor has a text, or lacks it, however its lines are wrapped.
+func (c *cluster) doctorSays(n *node, text string, want bool) {
+	c.t.Helper()
+	eventually(c.t, slow, "kai doctor changes its report of "+text, func() error {
+		out, _ := c.kai("doctor", "--admin", n.admin()) // its exit code is the verdict
+		if strings.Contains(strings.Join(strings.Fields(out), " "), text) != want {
+			return errors.New(out)
+		}
+		return nil
+	})
+}
+
+// TestUnattendedRecoveryOfAllNodes scales a group to zero and back, and then kills it under load and deletes its disks.
+func TestUnattendedRecoveryOfAllNodes(t *testing.T) {
+	c, cloud, bucket := prepare(t, 6), cloudtest.NewAWS(), "file://"+t.TempDir()
+	defer cloud.Close()
+	t.Setenv("KAI_CLUSTER", "e2e")
+	t.Setenv("KAI_BACKUP_URL", bucket)
+	env := continuousEnv(bucket, "KAI_CLUSTER=e2e", "KAI_BOOTSTRAP_EXPECT=3", "KAI_DISCOVERY=aws:asg="+cloud.Group,
+		"KAI_HIBERNATE=true", "KAI_AUTO_RECOVER=90s")
+	old, fresh, zones := c.nodes[:3], c.nodes[3:], []string{"a", "b", "c"}
+	for _, n := range old {
+		c.launch(cloud, n, zones, env)
+	}
+	c.mustRecover(old...)
+	kept, gone := c.fill(0, "kept", 200), c.fill(1, "gone", 20)
+	c.awaitRecoveryPoint(old[0], time.Now())
+	var stopping sync.WaitGroup
+	for _, n := range old {
+		stopping.Go(func() {
+			if err := n.stop(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	stopping.Wait()
+	c.destroy()
+	c.mustStart(old...)
+	c.mustRecover(old...)
+	stop := c.timedWrites("load")
+	c.deleteAll(gone)
+	point := c.awaitRecoveryPoint(old[0], time.Now().Add(time.Second))
+	c.destroy()
+	before := keysBetween(stop(), time.Time{}, point)
+
+	cloud.Terminate("i-a")
+	cloud.Terminate("i-b")
+	c.launch(cloud, fresh[0], zones, append(env[:len(env):len(env)], "KAI_AUTO_RECOVER=0"))
+	c.awaitReason(fresh[0], "kai backup seal --lost --confirm e2e")
+	c.doctorSays(fresh[0], "UNAVAILABLE Run kai backup seal --lost --confirm e2e", true)
+	fresh[0].kill()
+	if err := fresh[0].start("KAI_AUTO_RECOVER=90s"); err != nil {
+		t.Fatal(err)
+	}
+	c.launch(cloud, fresh[1], zones, env)
+	c.launch(cloud, fresh[2], zones, env)
+	c.awaitReason(fresh[0], "the cloud is still running the machine at "+old[2].gossip())
+	cloud.Terminate("i-c")
+	c.mustRecover(fresh...)
+	mustHold(t, fresh[1], append(before, kept...), gone)
+
+	const loss = "may have lost writes from"
+	c.doctorSays(fresh[2], loss, true)
+	if !strings.Contains(fresh[2].logged(), "may have lost the writes of an interval") {
+		t.Error("the log does not report the loss")
+	}
+	if out := c.mustKai("backup", "acknowledge"); !strings.Contains(out, "generation 2 "+loss) {
+		t.Error(out)
+	}
+	c.doctorSays(fresh[2], loss, false)
+}
+
+// TestUnattendedRecoveryOfAQuorum keeps the writes that only the survivor has.
+func TestUnattendedRecoveryOfAQuorum(t *testing.T) {
+	c := start(t, 3, continuousEnv("file://"+t.TempDir(), "KAI_BACKUP_CONTINUOUS=20s", "KAI_AUTO_RECOVER=90s",
+		"KAI_REPLACE_AFTER=30s")...)
+	survivor := c.nodes[0]
+	c.awaitRecoveryPoint(survivor, time.Now().Add(5*time.Second))
+	c.nodes[2].kill() // every write now needs the survivor
+	recent := c.fill(0, "recent", 200)
+	c.nodes[1].kill()
+	for _, n := range c.nodes[1:] {
+		if err := errors.Join(os.RemoveAll(n.data), n.start()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.mustRecover(c.nodes...)
+	mustHold(t, c.nodes[1], recent, nil)
+	if _, err := os.Stat(filepath.Join(survivor.data, "superseded")); err != nil {
+		t.Errorf("the survivor's data was not set aside: %v", err)
+	}
+}
