@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -258,6 +259,7 @@ var tailStories = map[string]tailStory{
 		}
 		return e.cycle(10*time.Second, false)
 	}},
+	"a damaged base": {frequentSnapshots, damagedBase},
 	"disaster before the first snapshot": {frequentSnapshots, func(e *episode) error {
 		if err := e.fillSnapshot(); err != nil {
 			return err
@@ -275,6 +277,44 @@ var tailStories = map[string]tailStory{
 		}
 		return e.recover()
 	}},
+}
+
+// damagedBase makes a partition of a tail's base unavailable for a whole generation. The next one needs the tail too.
+func damagedBase(e *episode) error {
+	e.setAll(e.all()[0])
+	e.sleep(2 * e.BackupInterval)
+	e.change(e.all()[0], 0, 60)
+	name, err := e.stopWithin(3 * time.Second)
+	if err != nil {
+		return err
+	}
+	b := e.refereeBucket.bucket
+	base, err := backup.Open(e.ctx, b, backup.BaseOf(name))
+	if err != nil {
+		return err
+	}
+	for _, key := range slices.Concat(e.bucket.Keys("log/"), e.bucket.Keys("snapshots/")) { // what could rebuild it
+		needed := strings.Contains(key, base.Snapshot)
+		if logged, ok := backup.ParseLogName(key); ok && strings.HasPrefix(key, "log/") {
+			needed = !logged.Time.Before(base.Cut.Add(-backup.LogOverlap))
+		}
+		if !needed {
+			err = errors.Join(err, b.Delete(e.ctx, key))
+		}
+	}
+	repair := e.damagePartition(base, 0)
+	for _, m := range e.all() {
+		m.destroy()
+	}
+	if err = errors.Join(err, e.awaitReady(e.launch(e.size, time.Second)...)); err != nil {
+		return err
+	}
+	if withheld, _ := e.all()[0].running().Data().Quarantine.Counts(); withheld == 0 || !backup.IsTail(name) {
+		return fmt.Errorf("%d partitions of %s are withheld", withheld, name)
+	}
+	e.together(e.all(), 0, func(m *machine) { m.shutDown(e.ample()) })()
+	repair()
+	return e.replaceAll()
 }
 
 // withoutSnapshots keeps snapshots from being completed during a part of a story.
