@@ -122,7 +122,7 @@ func (i *incarnation) tuneBucket(options any) {
 // histories cheap and lets it perform the task's steps itself.
 func (c *Cluster) runs(task string) bool {
 	switch task {
-	case "links", "peers", "clients", "queries", "sampler", "zones", "disk space", "archive pacer":
+	case "links", "peers", "clients", "queries", "sampler", "zones", "disk space", "archive pacer", "recovery":
 		return false // they need sockets, or watch what is not simulated
 	case "repair", "handoff":
 		return c.Repairing
