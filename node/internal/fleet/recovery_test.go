@@ -221,9 +221,12 @@ var recoveryStories = []recoveryStory{{
 }, {
 	name: "the machines are killed during a hibernation",
 	tell: func(s *stage) error {
-		heal := during(&s.outages.slowPacks)
-		s.together(s.all(), 0, func(m *machine) { m.terminate(300 * time.Millisecond) })()
-		heal()
+		for _, m := range s.all() {
+			m.boot.Load().sigterm()
+		}
+		for p := s.all()[0].running(); !p.Lifecycle.Facts().Suspended && s.sleep(5*time.Millisecond); {
+		}
+		s.loseAll()
 		s.launch(3, time.Second)
 		return s.recovered()
 	},

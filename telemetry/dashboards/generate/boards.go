@@ -192,8 +192,13 @@ var background = board{title: "Repair, moves and backups", about: "Background wo
 		{maxBy("kai_backup_interval_seconds", "job"), "{{job}} interval"},
 	}},
 	graph{title: "Age of the recovery point", unit: "s",
-		about:   "With continuous backup: what a total loss would cost.",
-		queries: []query{{maxBy("kai_backup_recovery_point_age_seconds", "job"), "{{job}}"}}},
+		about: "With continuous backup: what a total loss would cost. After an unattended recovery, and until it is " +
+			"acknowledged, also the length of the interval whose writes may be lost.",
+		queries: []query{
+			{maxBy("kai_backup_recovery_point_age_seconds", "job"), "{{job}}"},
+			{maxBy("kai_backup_possible_loss_end_timestamp_seconds", "job") + " - " +
+				maxBy("kai_backup_possible_loss_start_timestamp_seconds", "job"), "{{job}} possible loss"},
+		}},
 	graph{title: "Uploaded", unit: "Bps",
 		queries: []query{{rate("kai_backup_bytes_total", "instance"), "{{instance}}"}}},
 	graph{title: "Attempts that failed", unit: "none",
