@@ -37,7 +37,19 @@ type original struct{ key, enc []byte }
 // Fill returns a sink for the origin's records of p, which have about so many bytes. It takes records of any size.
 // Attaching it ends Unloaded. There must be at most one for a partition at a time.
 func (r *Replica) Fill(ctx context.Context, p ring.Partition, bytes int) basefile.Sink {
-	return &filling{r: r, p: p, writer: r.opts.Storage.(baseStorage).Receive(ctx, p, bytes)}
+	f := &filling{r: r, p: p}
+	if r.Unloaded(p) && !r.deferred.Load().loads[p].noFiles.Load() {
+		f.writer = r.opts.Storage.(baseStorage).Receive(ctx, p, bytes)
+	}
+	return f
+}
+
+// wrote returns the writer's error, and notes it for the next try.
+func (f *filling) wrote(err error) error {
+	if err != nil && !f.r.opts.Refused(err) {
+		f.r.deferred.Load().loads[f.p].noFiles.Store(true)
+	}
+	return err
 }
 
 // Add implements basefile.Sink.
@@ -46,7 +58,7 @@ func (f *filling) Add(key, enc []byte) (bool, error) {
 		f.top = b
 	}
 	if f.writer != nil && f.writer.Takes(len(enc)) {
-		return true, f.writer.Add(key, enc)
+		return true, f.wrote(f.writer.Add(key, enc))
 	}
 	f.batch = append(f.batch, original{slices.Clone(key), slices.Clone(enc)})
 	if f.batchBytes += len(key) + len(enc); f.batchBytes < fillBatchBytes {
@@ -61,7 +73,7 @@ func (f *filling) Add(key, enc []byte) (bool, error) {
 func (f *filling) Attach() (err error) {
 	var files *basefile.Set
 	if f.writer != nil {
-		if files, err = f.writer.Finish(); err != nil {
+		if files, err = f.writer.Finish(); f.wrote(err) != nil {
 			return err
 		}
 	}

@@ -19,7 +19,7 @@ import (
 
 const (
 	// readAhead is how many units each stream downloads in advance, to hide the bucket's latency.
-	readAhead  = 4
+	readAhead  = 16
 	maxStreams = 4
 	// maxGrouped bounds the small partitions that share a unit, and so a few requests to the bucket.
 	maxGrouped = 64
