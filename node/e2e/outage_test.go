@@ -44,7 +44,8 @@ func TestAdviceInAnOutage(t *testing.T) {
 			_, out := runWith(t, env, strings.Fields(command)...)
 			text := words(out)
 			before, _, found := strings.Cut(text, h.NextStep)
-			if !found || !strings.Contains(before, h.Cause) || strings.Contains(before, "kai recover") ||
+			beforeRestart, _, _ := strings.Cut(strings.ToLower(before), "restart the") // which loses no data
+			if !found || !strings.Contains(before, h.Cause) || strings.Contains(beforeRestart, "kai recover") ||
 				!strings.Contains(text, part) || strings.Contains(text, "KAI_CLUSTER_SECRET") {
 				t.Errorf("kai %s should say %q, %q and %q:\n%s", command, h.Cause, h.NextStep, part, out)
 			}

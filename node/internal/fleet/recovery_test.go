@@ -209,7 +209,7 @@ var recoveryStories = []recoveryStory{{
 			s.together(s.all()[:lost], 0, (*machine).lose)()
 			s.launch(lost, time.Second)
 			s.sleep(time.Minute)
-			if _, reasons := s.all()[0].running().Admin.Ready(); !strings.HasPrefix(reasons[0], command) {
+			if _, reasons := s.all()[0].running().Admin.Ready(); !strings.Contains(reasons[0], command) {
 				return fmt.Errorf("the reasons are %q", reasons)
 			}
 			if err := errors.Join(s.recover(), s.awaitHealthy()); err != nil {

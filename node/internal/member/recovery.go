@@ -64,7 +64,7 @@ func (m *Member) lossAdvice() string {
 		return advice
 	}
 	if d := m.data.Load(); d != nil && !m.Lifecycle.Closed() && d.Topology.LostCount() > 0 {
-		return "run kai recover if the missing nodes cannot be restarted on their disks"
+		return "restart the missing nodes, or run kai recover if their disks are lost"
 	}
 	return ""
 }
