@@ -187,8 +187,8 @@ func (b *Background) describe(err error) *stall {
 	} else if errors.Is(err, store.ErrFull) {
 		fix = "Free some disk space, or use a larger disk."
 	}
-	return &stall{fix: fix, problem: fmt.Sprintf("this node cannot load %d partitions of snapshot %s (%v), so requests "+
-		"for their keys and new snapshots may fail", len(b.unloaded()), b.o.Founding.Snapshot, err)}
+	return &stall{fix: fix, problem: fmt.Sprintf("this node cannot load %d partitions of snapshot %s (%v), "+
+		"so requests for their keys and new snapshots may fail", len(b.unloaded()), b.o.Founding.Snapshot, err)}
 }
 
 func (b *Background) logProgress(ctx context.Context) (stop func()) {
