@@ -234,8 +234,8 @@ func (in *baseSink) reconcile(files *basefile.Set) (*totals, error) {
 	return &visible, err
 }
 
-// dropInBulk forgets the base files of p, which is not served, and a batch of its other records behind after. It returns
-// the last key of that batch, if any. The sums and counts of p are unknown afterwards.
+// dropInBulk forgets the base files of p, which is not served, and a batch of its other records behind after. It
+// returns the last key of that batch, if any. The sums and counts of p are unknown afterwards.
 func (r *Replica) dropInBulk(p ring.Partition, after []byte) ([]byte, error) {
 	storage, ok := r.opts.Storage.(baseStorage)
 	if !ok {

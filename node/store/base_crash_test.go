@@ -148,7 +148,8 @@ func TestBaseFilesThroughCrashes(t *testing.T) {
 	checkBaseRule(t, func(_ *testing.T, off mutant.Rule) error {
 		var dissolved int64
 		for seed := range uint64(5) {
-			sim := &baseSimulation{rng: rand.New(rand.NewPCG(seed, 0)), table: NewMemTable(), model: map[string]uint64{}}
+			sim := &baseSimulation{rng: rand.New(rand.NewPCG(seed, 0)), table: NewMemTable()}
+			sim.model = map[string]uint64{}
 			sim.disk = NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration { return 20 * time.Millisecond }})
 			sim.table.SetLatency(30 * time.Millisecond)
 			for life := range 25 {
@@ -171,8 +172,8 @@ func (sim *baseSimulation) live(off mutant.Rule) error {
 	if err != nil {
 		return err
 	}
-	ran := make(chan error, 1)
-	go func() { ran <- s.Run(context.Background()) }()
+	ran := make(chan struct{})
+	go func() { _ = s.Run(context.Background()); close(ran) }()
 	defer func() {
 		s.Abort()
 		<-ran

@@ -184,7 +184,8 @@ func (d dissolver) dissolve(p ring.Partition, files *basefile.Set, f *basefile.F
 			return errEnough
 		}
 		if from == f {
-			rows, size = append(rows, Row{Key: appendTableKey(nil, p, key), Value: bytes.Clone(enc)}), size+int64(len(enc))
+			rows = append(rows, Row{Key: appendTableKey(nil, p, key), Value: bytes.Clone(enc)})
+			size += int64(len(enc))
 		}
 		return nil
 	})

@@ -148,7 +148,8 @@ func TestSupersededBaseFileIsReclaimed(t *testing.T) {
 		from, to := tableRange(basePartition, nil)
 		err := table.Scan(from, to, func(_, _ []byte) error { rows++; return nil })
 		if err = errors.Join(err, holds(s, want)); err != nil || s.Stats().BaseBytes > 0 || rows != len(want) {
-			t.Errorf("%d bytes of files and %d rows are left for %d keys: %v", s.Stats().BaseBytes, rows, len(want), err)
+			t.Errorf("%d bytes of files and %d rows are left for %d keys: %v",
+				s.Stats().BaseBytes, rows, len(want), err)
 		}
 	})
 }

@@ -66,7 +66,7 @@ func inOrder(rows []Row) []Row {
 	return sorted
 }
 
-// directory is the records and purges of a chunk by partition. Scans make it when first needed; who never scans never pays.
+// directory is the records and purges of a chunk by partition. The first scan builds it.
 type directory struct {
 	upto   int      // entries from this offset on are not in it
 	places []uint64 // partition in the high half, offset in the low, sorted

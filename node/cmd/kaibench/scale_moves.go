@@ -90,8 +90,8 @@ func (r *scaleRun) rebalance(ctx context.Context, name string, keys, value int) 
 	return err
 }
 
-// awaitDrops waits until the old nodes have cleared the partitions that they gave away. The drain brings these back, and
-// would be charged with that work.
+// awaitDrops waits until the old nodes have cleared the partitions that they gave away. The drain brings these back,
+// and would be charged with that work.
 func (r *scaleRun) awaitDrops(ctx context.Context, name string, keys int) error {
 	for began := time.Now(); time.Since(began) < r.moveLimit; time.Sleep(time.Second) {
 		held, err := stat(ctx, r.cluster.targets, "curr_items")

@@ -40,10 +40,11 @@ func (p scalePlan) references(ctx context.Context, report reporter, out io.Write
 	if p.wants("redis") {
 		version, err := exec.CommandContext(ctx, p.redis, "--version").Output()
 		if err != nil {
-			fmt.Fprintf(out, "Redis is left out (%v); install it (apt-get install redis-server) or set -redis\n", err)
+			_, _ = fmt.Fprintf(out,
+				"Redis is left out (%v); install it (apt-get install redis-server) or set -redis\n", err)
 		} else {
 			name, _, _ := strings.Cut(string(version), " sha=")
-			fmt.Fprintln(out, strings.TrimSpace(name))
+			_, _ = fmt.Fprintln(out, strings.TrimSpace(name))
 			measure(redisRow, p.redisSync)
 		}
 	}

@@ -175,7 +175,8 @@ func TestDamageIsNeverAbsence(t *testing.T) {
 			t.Fatalf("%s goes unnoticed: %v", what, err)
 		}
 		for key, value := range want {
-			if enc, _, err := damaged.Get(nil, []byte(key)); string(enc) != value && !errors.Is(err, record.ErrCorrupt) {
+			enc, _, err := damaged.Get(nil, []byte(key))
+			if string(enc) != value && !errors.Is(err, record.ErrCorrupt) {
 				t.Fatalf("after %s, %s holds %q, %v", what, key, enc, err)
 			}
 		}

@@ -44,7 +44,8 @@ type Options struct {
 	Logger       *slog.Logger
 }
 
-// Directory holds the current Set of each partition. Its owner keeps their lists durable. It is safe for concurrent use.
+// Directory holds the current Set of each partition. Its owner keeps their lists durable.
+// It is safe for concurrent use.
 type Directory struct {
 	disk Disk
 	o    Options

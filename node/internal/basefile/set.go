@@ -26,7 +26,8 @@ func newSet(files []*File) *Set {
 	byFirstKey := func(a, b *File) int { return bytes.Compare(a.first, b.first) }
 	for _, f := range slices.SortedFunc(slices.Values(files), byFirstKey) {
 		f.sets.Add(1)
-		i := slices.IndexFunc(s.runs, func(run []*File) bool { return bytes.Compare(run[len(run)-1].last, f.first) < 0 })
+		endsBefore := func(run []*File) bool { return bytes.Compare(run[len(run)-1].last, f.first) < 0 }
+		i := slices.IndexFunc(s.runs, endsBefore)
 		if i < 0 {
 			i, s.runs = len(s.runs), append(s.runs, nil)
 		}

@@ -102,7 +102,8 @@ func (w *Writer) spill() error {
 	}
 	data, indexAt := b.finish()
 	f := &File{
-		id: rand.Uint64(), size: int64(len(data)), indexAt: int64(indexAt), last: bytes.Clone(w.key(spans[len(spans)-1])),
+		id: rand.Uint64(), size: int64(len(data)), indexAt: int64(indexAt),
+		last: bytes.Clone(w.key(spans[len(spans)-1])),
 	}
 	w.buf, w.spans = w.buf[:0], w.spans[:0]
 	if err := w.dir.create(w.p, f, data); err != nil {

@@ -79,7 +79,7 @@ var mutants = []struct {
 	{"a recovery ignores the bucket's era", withoutKeyspace(keyspace.RuleBucketEra),
 		"not linearizable", beginsWith("disaster"), 48},
 	{"a key in a base file is summed twice", tune(func(o *replica.Options) { o.Off = mutant.BaseSums }),
-		"do not match", movesFiles, 1},
+		"do not match", movesFiles, 8},
 }
 
 // TestFleetFindsFaults searches the ordinary random plans for each mutant's fault, from SEED on. To save time it passes

@@ -65,7 +65,9 @@ func everyPartition(int) bool { return true }
 func TestLargeLogOfOnePartitionIsReadInBoundedPasses(t *testing.T) {
 	p, want := largeHistory(t, "c")
 	got := map[string]string{}
-	done, err := p.Read(t.Context(), everyPartition, false, func(ctx context.Context, i int, items []backup.Item) error {
+	done, err := p.Read(t.Context(), everyPartition, false, func(
+		ctx context.Context, i int, items []backup.Item,
+	) error {
 		logged := 0 // a pass delivers all that it holds of the log at once
 		for _, it := range items {
 			if writtenAt(it.Value).After(cut) {

@@ -56,7 +56,8 @@ func TestTokenFilesReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		write(t, "admin", testToken)
 		var files secure.Watcher
-		c := credentialsOf(t, &files, map[string]string{"KAI_ADMIN_TOKEN_FILE": "admin", "KAI_ADMIN_READ_TOKEN": reader})
+		c := credentialsOf(t, &files,
+			map[string]string{"KAI_ADMIN_TOKEN_FILE": "admin", "KAI_ADMIN_READ_TOKEN": reader})
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go func() { _ = files.Run(ctx, slog.New(slog.DiscardHandler)) }()
@@ -78,7 +79,8 @@ func TestTokenFilesReload(t *testing.T) {
 			time.Sleep(3 * secure.PollInterval)
 			admin, read := c.Tokens()
 			err := files.States()[0].Err
-			if !slices.Equal(admin, step.want) || !slices.Equal(read, []string{reader}) || (err != nil) != step.broken ||
+			if !slices.Equal(admin, step.want) || !slices.Equal(read, []string{reader}) ||
+				(err != nil) != step.broken ||
 				bytes.Equal(before, c.Digests()[adminToken]) == step.changed || len(c.Warnings()) != step.warnings {
 				t.Errorf("%q: admin %q, read %q, %v, %v", step.text, admin, read, err, c.Warnings())
 			}
@@ -91,7 +93,7 @@ func TestTokenFromAPipeIsReadOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer r.Close() //nolint:errcheck // read only
+	defer func() { _ = r.Close() }()
 	if _, err := w.WriteString(testToken); err != nil || w.Close() != nil {
 		t.Fatal("cannot fill the pipe: ", err)
 	}

@@ -10,7 +10,8 @@ import (
 func TestPlaceholder(t *testing.T) {
 	for want, secrets := range map[string][]string{
 		"path": {
-			"/etc/kai/admin.token", "/run/secrets/admin_token", "/Users/Ada/kai/token", "./secrets/admin", "~/kai/admin",
+			"/etc/kai/admin.token", "/run/secrets/admin_token", "/Users/Ada/kai/token", "./secrets/admin",
+			"~/kai/admin",
 			"secrets/Admin2.token", "production-admin.token", "@/etc/kai/admin", "file:///etc/kai/admin.token",
 		},
 		"expression": {

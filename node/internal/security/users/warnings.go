@@ -40,7 +40,8 @@ func (t *Table) review(line int, entry string) {
 	case placeholder != "":
 		w.Problem, w.Fix = "has a password that looks like "+placeholder, generate
 	case Padded(password):
-		w.Problem, w.Fix = "has white space at the start or end of its password", "remove it, unless clients send it too"
+		w.Problem = "has white space at the start or end of its password"
+		w.Fix = "remove it, unless clients send it too"
 	case len(password) < shortPassword:
 		w.Problem, w.Fix = "has a very short password, or is a mistyped rule", writeRule
 	}

@@ -22,8 +22,9 @@ func TestWarnings(t *testing.T) {
 		"app:read only": "like a mistyped rule", "app:prefix=session:": "like a mistyped rule",
 		"prefixes:reporting order:": "like a mistyped rule", "app:a": "very short",
 		"app:$(kai keygen)": "not expanded", "app:/run/secrets/app": "path",
-		"app:Zq1xk4mVtJ0c ": "white space", "app:\tZq1xk4mVtJ0c": "white space", "app:Zq1xk4mVtJ0c\u00a0": "white space",
-		"app:Zq1xk4mVtJ0c\r": "", "app:rockets are ready": "", "read-only app ": "",
+		"app:Zq1xk4mVtJ0c ": "white space", "app:\tZq1xk4mVtJ0c": "white space",
+		"app:Zq1xk4mVtJ0c\u00a0": "white space",
+		"app:Zq1xk4mVtJ0c\r":     "", "app:rockets are ready": "", "read-only app ": "",
 	} {
 		got := parsed(t, twoUsers+line+"\n").Warnings()
 		if want == "" && len(got) > 0 ||
