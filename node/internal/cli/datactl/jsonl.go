@@ -33,8 +33,18 @@ type jsonRecord struct {
 	KeyBase64   *string `json:"key_base64,omitempty"`
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 *string `json:"value_base64,omitempty"`
-	Flags       number  `json:"flags,omitempty"`
-	Expires     number  `json:"expires,omitempty"`
+	Flags       uint32  `json:"flags,omitempty"`
+	Expires     int64   `json:"expires,omitempty"`
+}
+
+// inputRecord is a jsonRecord as other programs write it, with numbers in any form.
+type inputRecord struct {
+	Key         *string `json:"key"`
+	KeyBase64   *string `json:"key_base64"`
+	Value       *string `json:"value"`
+	ValueBase64 *string `json:"value_base64"`
+	Flags       number  `json:"flags"`
+	Expires     number  `json:"expires"`
 }
 
 // number is a JSON number, which may be in quotes. Any other value is read as NaN. It holds 53 bits exactly.
@@ -69,7 +79,7 @@ func NewWriter(w io.Writer) Writer {
 
 // Record writes one line.
 func (w Writer) Record(r Record) error {
-	j := jsonRecord{Flags: number(r.Flags), Expires: number(r.Expires)}
+	j := jsonRecord{Flags: r.Flags, Expires: r.Expires}
 	j.Key, j.KeyBase64 = textOrBase64(r.Key)
 	j.Value, j.ValueBase64 = textOrBase64(r.Value)
 	return w.encoder.Encode(j)
@@ -123,7 +133,7 @@ func parseLine(line []byte) (r Record, err error) {
 	case !utf8.Valid(line) || hasLoneSurrogate(line): // encoding/json would silently replace either
 		return r, errors.New("invalid UTF-8; save the file as UTF-8, and put binary data in value_base64")
 	}
-	var j jsonRecord
+	var j inputRecord
 	decoder := json.NewDecoder(bytes.NewReader(line))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&j); err != nil {
