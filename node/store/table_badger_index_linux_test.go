@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"unsafe"
@@ -115,7 +116,7 @@ func TestIndexesOfRemovedFilesAreReleased(t *testing.T) {
 	k.lock = func([]byte) bool { locks++; return true }
 	k.pass(nil)
 	k.pass(nil)
-	old := k.files
+	old := slices.Clone(k.files)
 	if st := k.store.Stats(); locks != len(old) || st.LockedIndexBytes != st.IndexBytes || k.store.loan.stripes == 0 {
 		t.Fatalf("%d locks for %d files, %d stripes lent: %+v", locks, len(old), k.store.loan.stripes, st)
 	}
