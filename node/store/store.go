@@ -60,7 +60,7 @@ type Store struct {
 	chunks chunks
 
 	// generations invalidates the cache by partition: an entry counts only in the generation in which it was read.
-	generations *generations
+	generations generations
 
 	tail tail // what Put appends to
 
@@ -195,7 +195,6 @@ func (s *Store) open() error {
 	s.owned = append([]interface{ Close() error }{s.blobs, s.bases}, s.owned...)
 	s.chunks = chunks{arena: memory, size: s.opts.chunkBytes}
 	s.shards, s.loan = newShards(s.opts.CacheBytes, memory), cacheLoan{memory: memory}
-	s.generations = new(generations)
 	s.window = newWindow(s.opts)
 	s.tail.init(s)
 	return s.recover()
