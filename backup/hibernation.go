@@ -140,7 +140,7 @@ func CheckResumable(ctx context.Context, b *Bucket, snapshot string) error {
 	if IsTail(snapshot) {
 		t, err := OpenTail(ctx, b, snapshot)
 		if err == nil {
-			err = t.checkPresent(ctx, b)
+			err = t.CheckPresent(ctx, b)
 		}
 		if err != nil {
 			return err

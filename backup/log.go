@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -36,26 +37,13 @@ type Watermark struct {
 type PartitionSet []int
 
 // MarshalJSON implements json.Marshaler.
-func (s PartitionSet) MarshalJSON() ([]byte, error) {
-	bitmap := []byte{}
-	for _, p := range s {
-		for len(bitmap) <= p/8 {
-			bitmap = append(bitmap, 0)
-		}
-		bitmap[p/8] |= 1 << (p % 8)
-	}
-	return json.Marshal(bitmap)
-}
+func (s PartitionSet) MarshalJSON() ([]byte, error) { return json.Marshal(BitmapOf(s...)) }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (s *PartitionSet) UnmarshalJSON(text []byte) error {
-	var bitmap []byte
+	var bitmap Bitmap
 	err := json.Unmarshal(text, &bitmap)
-	for p := range 8 * len(bitmap) {
-		if bitmap[p/8]&(1<<(p%8)) != 0 {
-			*s = append(*s, p)
-		}
-	}
+	*s = slices.AppendSeq(*s, bitmap.All())
 	return err
 }
 

@@ -42,10 +42,10 @@ type TailLog struct {
 
 // TailObject is an object of the log, of which only the records of some partitions count.
 type TailObject struct {
-	Name       string       `json:"name"`
-	Size       int64        `json:"size"`
-	Records    int64        `json:"records"`
-	Partitions PartitionSet `json:"partitions"`
+	Name       string `json:"name"`
+	Size       int64  `json:"size"`
+	Records    int64  `json:"records"`
+	Partitions Bitmap `json:"partitions"`
 }
 
 // BaseOf returns the base of a tail's name, and the name of a snapshot unchanged.
@@ -105,8 +105,8 @@ func OpenTail(ctx context.Context, b *Bucket, name string) (*Tail, error) {
 	return &t, nil
 }
 
-// checkPresent returns ErrDamaged unless the bucket lists every object of the tail with its size.
-func (t *Tail) checkPresent(ctx context.Context, b *Bucket) error {
+// CheckPresent returns ErrDamaged unless the bucket lists every object of the tail with its size.
+func (t *Tail) CheckPresent(ctx context.Context, b *Bucket) error {
 	for _, l := range t.Logs {
 		if len(l.Objects) == 0 {
 			continue

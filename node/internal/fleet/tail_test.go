@@ -259,7 +259,8 @@ var tailStories = map[string]tailStory{
 		}
 		return e.cycle(10*time.Second, false)
 	}},
-	"a damaged base": {frequentSnapshots, damagedBase},
+	"a damaged base":                    {frequentSnapshots, damagedBase},
+	"a pack that is lost during a load": {slowLoads, packLostDuringLoad},
 	"disaster before the first snapshot": {frequentSnapshots, func(e *episode) error {
 		if err := e.fillSnapshot(); err != nil {
 			return err
@@ -314,6 +315,33 @@ func damagedBase(e *episode) error {
 	}
 	e.together(e.all(), 0, func(m *machine) { m.shutDown(e.ample()) })()
 	repair()
+	return e.replaceAll()
+}
+
+// packLostDuringLoad stops a cluster that can neither finish its load nor take a snapshot. Once the packs are back, the
+// next generation has every write.
+func packLostDuringLoad(e *episode) error {
+	e.setAll(e.all()[0])
+	e.together(e.all(), 0, func(m *machine) { m.shutDown(e.ample()) })()
+	load := during(&e.outages.slowLoad)
+	if err := e.replaceAll(); err != nil {
+		return err
+	}
+	e.change(e.all()[0], 0, 60)
+	b, packs := e.refereeBucket.bucket, map[string][]byte{}
+	for _, key := range e.bucket.Keys("packs/") {
+		content, err := b.ReadAll(e.ctx, key)
+		if packs[key] = content; errors.Join(err, b.Delete(e.ctx, key)) != nil {
+			return fmt.Errorf("cannot remove %s", key)
+		}
+	}
+	_, err := e.stopWithin(3 * time.Second)
+	for key, content := range packs {
+		err = errors.Join(err, b.WriteAll(e.ctx, key, content, nil))
+	}
+	if load(); err != nil {
+		return err
+	}
 	return e.replaceAll()
 }
 

@@ -64,8 +64,13 @@ func (m *Member) closeLog(ctx context.Context, d *DataPath, h hibernation.Record
 	if !m.upgrade.Reached(upgrade.V3)() {
 		return errors.ErrUnsupported
 	}
+	loading := false
+	for p := range ring.Partition(d.Founding.Partitions) {
+		loading = loading || d.Replica.Unloaded(p)
+	}
 	return d.Continuous.Close(ctx, continuous.Closing{
 		Number: t.Number, Suspended: t.Suspended, Own: t.Own, StepIn: t.StepIn, Base: d.Archiver.NewestName(),
+		Loading: loading,
 		Era: func(p ring.Partition) (uint32, error) {
 			err := m.Keys.LearnEra(p)
 			return m.Keys.Era(), err

@@ -33,7 +33,7 @@ func TestTailReplacesTheSnapshotWhateverItsTimestamps(t *testing.T) {
 	header := backup.LogHeader{Partitions: partitions}
 	o, err := object.Put(t.Context(), source.bucket, testCluster, "a", time.Now(), header)
 	check(t, err)
-	logged := []backup.TailObject{{Name: o.Name, Size: o.Size, Partitions: []int{0, 1, 2, 3}}}
+	logged := []backup.TailObject{{Name: o.Name, Size: o.Size, Partitions: backup.BitmapOf(0, 1, 2, 3)}}
 	name, err := backup.PutTail(t.Context(), source.bucket, "s", "a", backup.Tail{
 		Cluster: testCluster, Logs: []backup.TailLog{{Cluster: testCluster, Objects: logged}},
 	})

@@ -15,6 +15,8 @@ import (
 const (
 	// maxChain bounds the objects of a tail, and with that the memory and the time to prove and to load it.
 	maxChain = 20_000
+	// maxChainBits lowers that bound for clusters with very many partitions: each object has a bit for each.
+	maxChainBits = 1 << 28
 	// headerDownloads is high because a hibernation waits for an hour's worth of small requests.
 	headerDownloads = 128
 )
@@ -34,8 +36,8 @@ func (c *chain) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(listed) > maxChain {
-		return fmt.Errorf("the log has more than %d objects since the newest snapshot", maxChain)
+	if limit := min(maxChain, maxChainBits/c.o.Partitions); len(listed) > limit {
+		return fmt.Errorf("the log has more than %d objects since the newest snapshot", limit)
 	}
 	known := make(map[string]*object, len(listed))
 	group, ctx := errgroup.WithContext(ctx)
@@ -47,7 +49,7 @@ func (c *chain) refresh(ctx context.Context) error {
 		o := &object{LogObject: l}
 		known[l.Name] = o
 		group.Go(func() (err error) {
-			if o.header, err = backup.ReadLogHeader(ctx, c.bucket, l); backup.IsDamage(err) {
+			if err = o.readHeader(ctx, c.bucket); backup.IsDamage(err) {
 				return nil
 			}
 			return err
@@ -62,7 +64,7 @@ func (c *chain) refresh(ctx context.Context) error {
 
 // step is a watermark with the objects that hold its records.
 type step struct {
-	backup.Watermark
+	watermark
 	closes  bool
 	objects []*object
 }
@@ -80,7 +82,7 @@ func (c *chain) steps() (all []step) {
 			}
 		}
 		if len(objects) > len(o.header.Parts) || c.without(RuleChain) {
-			for _, w := range o.header.Watermarks {
+			for _, w := range o.watermarks {
 				all = append(all, step{w, o.header.Closes == c.number, objects})
 			}
 		}
@@ -93,8 +95,10 @@ func (c *chain) steps() (all []step) {
 func (c *chain) closed() []bool {
 	closed := make([]bool, c.o.Partitions)
 	for _, s := range c.steps() {
-		for _, p := range s.Partitions {
-			closed[p] = closed[p] || s.closes
+		if s.closes {
+			for p := range s.Partitions.All() {
+				closed[p] = true
+			}
 		}
 	}
 	return closed
@@ -105,16 +109,20 @@ func (c *chain) closed() []bool {
 func (c *chain) objects() ([]backup.TailObject, error) {
 	steps, reached := c.steps(), make([]time.Time, c.o.Partitions)
 	for _, s := range steps {
-		for _, p := range s.Partitions {
-			if s.closes && (reached[p].IsZero() || s.From.Before(reached[p])) {
+		if !s.closes {
+			continue
+		}
+		for p := range s.Partitions.All() {
+			if reached[p].IsZero() || s.From.Before(reached[p]) {
 				reached[p] = s.From
 			}
 		}
 	}
-	counted := map[string][]int{}
+	counted := map[string]backup.Bitmap{}
+	var connected []int
 	for _, s := range steps {
-		var connected []int
-		for _, p := range s.Partitions {
+		connected = connected[:0]
+		for p := range s.Partitions.All() {
 			if s.closes || !s.To.Before(reached[p]) || c.without(RuleChain) {
 				if connected = append(connected, p); s.From.Before(reached[p]) {
 					reached[p] = s.From
@@ -122,7 +130,11 @@ func (c *chain) objects() ([]backup.TailObject, error) {
 			}
 		}
 		for _, o := range s.objects {
-			counted[o.Name] = append(counted[o.Name], connected...)
+			partitions := counted[o.Name]
+			for _, p := range connected {
+				partitions.Add(p)
+			}
+			counted[o.Name] = partitions
 		}
 	}
 	if p := slices.IndexFunc(reached, c.cut.Before); p >= 0 && !c.without(RuleChain) {
@@ -131,8 +143,7 @@ func (c *chain) objects() ([]backup.TailObject, error) {
 	}
 	var all []backup.TailObject
 	for _, name := range slices.Sorted(maps.Keys(counted)) { // names sort by time
-		slices.Sort(counted[name])
-		o := backup.TailObject{Name: name, Size: c.known[name].Size, Partitions: slices.Compact(counted[name])}
+		o := backup.TailObject{Name: name, Size: c.known[name].Size, Partitions: counted[name]}
 		for _, f := range c.known[name].header.Frames {
 			o.Records += f.Records
 		}

@@ -1,6 +1,7 @@
 package continuous
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,10 @@ type Closing struct {
 	StepIn time.Duration
 	// Base names the cluster's newest usable snapshot. It is empty if there is none.
 	Base string
+	// Loading is true if this node has yet to load some of the snapshot that the cluster started from. No final
+	// snapshot can then replace a missing pack, so the tail is recorded despite one. Otherwise it is not, because empty
+	// nodes might take it over before the snapshot is complete.
+	Loading bool
 	// Era returns an era that reflects every acknowledged flush_all, asking the members of p.
 	Era func(p ring.Partition) (uint32, error)
 	// Record enters the tail in the bucket's record of the hibernation.
@@ -38,6 +43,9 @@ const closingLook = 50 * time.Millisecond
 
 // Close uploads the changes that the log lacks, proves that it holds every acknowledged write, and records its tail.
 // It ends Run for good. After an error it may be called again, but not concurrently.
+//
+// The upload does not depend on the proof, because a recovery needs it most when there is no tail. The error is
+// backup.ErrDamaged if what the log extends is. A tail may have been recorded all the same; see Closing.Loading.
 func (l *Log) Close(ctx context.Context, c Closing) error {
 	l.stop()
 	select {
@@ -51,24 +59,27 @@ func (l *Log) Close(ctx context.Context, c Closing) error {
 		return err
 	}
 	k := &closer{Log: l, Closing: c, bucket: b.Unlimited()}
-	if err := k.openBase(ctx); err != nil {
-		return err
+	unusable := k.openBase(ctx)
+	if k.cut.IsZero() {
+		return unusable
 	}
 	began, unpin := time.Now(), func() {}
 	defer func() { unpin() }()
-	group, working := errgroup.WithContext(ctx)
-	group.Go(func() error { return k.upload(working, c.Own) })
-	group.Go(func() error { return k.chain.refresh(working) })
-	group.Go(func() error { return k.readFlush(working) })
-	group.Go(func() error {
-		release, err := backup.Pin(working, k.bucket, k.base, "hibernation-"+string(l.o.Self))
-		if err != nil {
-			return err
-		}
-		unpin = release
-		return backup.CheckResumable(working, k.bucket, k.start)
-	})
-	if err := group.Wait(); err != nil {
+	var group errgroup.Group
+	group.Go(func() error { return k.upload(ctx, func(p int) bool { return c.Own(p) && l.closed[p] != c.Number }) })
+	if unusable == nil {
+		group.Go(func() error { return k.chain.refresh(ctx) })
+		group.Go(func() error { return k.readFlush(ctx) })
+		group.Go(func() error {
+			release, err := backup.Pin(ctx, k.bucket, k.base, "hibernation-"+string(l.o.Self))
+			if err != nil {
+				return err
+			}
+			unpin = release
+			return k.checkStart(ctx)
+		})
+	}
+	if err := errors.Join(group.Wait(), unusable); err != nil {
 		return err
 	}
 	if err := k.awaitOthers(ctx, max(c.StepIn, time.Since(began))); err != nil {
@@ -78,7 +89,7 @@ func (l *Log) Close(ctx context.Context, c Closing) error {
 	if err != nil {
 		return err
 	}
-	return c.Record(ctx, name)
+	return cmp.Or(c.Record(ctx, name), k.damage)
 }
 
 // closer is one call of Close.
@@ -87,63 +98,94 @@ type closer struct {
 	Closing
 	bucket *backup.Bucket
 
-	// start names what this generation's log extends: base, and earlier unless that is nil.
-	start   string
+	// This generation's log extends base from cut on, and earlier unless that is nil.
 	base    *backup.Manifest
+	cut     time.Time
 	earlier *tail.Tail
 	chain   *chain
+	damage  error // of base, if the tail is recorded despite it
 
 	era     uint32
 	pending record.Cutoff // zero unless a delayed flush has yet to run
 }
 
+// openBase sets cut if it can, even if it fails.
 func (k *closer) openBase(ctx context.Context) (err error) {
-	if k.start = k.Base; k.start == "" {
-		k.start = k.o.Origin
-	}
-	if k.start == "" {
+	k.cut = k.Log.base()
+	start := cmp.Or(k.Base, k.o.Origin)
+	if start == "" {
 		return errors.New("the cluster has no snapshot for its log to extend")
 	}
-	if k.base, err = backup.Open(ctx, k.bucket, backup.BaseOf(k.start)); err != nil {
+	if k.base, err = backup.Open(ctx, k.bucket, backup.BaseOf(start)); err != nil {
 		return err
 	}
-	k.chain = &chain{Log: k.Log, bucket: k.bucket, cut: k.base.Cut, number: k.Number}
+	k.cut = k.base.Cut
+	k.chain = &chain{Log: k.Log, bucket: k.bucket, cut: k.cut, number: k.Number}
 	if slices.ContainsFunc(k.base.Entries, func(e backup.Entry) bool { return e.Unavailable != "" }) {
 		return fmt.Errorf("snapshot %s lacks partitions", k.base.Snapshot)
 	}
-	k.earlier, err = tail.Open(ctx, k.bucket, k.start)
+	k.earlier, err = tail.Open(ctx, k.bucket, start)
+	return err
+}
+
+// checkStart checks that the bucket still has what the log extends.
+func (k *closer) checkStart(ctx context.Context) error {
+	if k.earlier != nil {
+		if err := k.earlier.CheckPresent(ctx, k.bucket); err != nil {
+			return err
+		}
+	}
+	err := backup.CheckResumable(ctx, k.bucket, k.base.Snapshot)
+	if k.Loading && errors.Is(err, backup.ErrDamaged) {
+		k.damage, err = err, nil
+	}
 	return err
 }
 
 func (k *closer) newRound() *round {
-	r := k.Log.newRound(k.base.Cut)
+	r := k.Log.newRound(k.cut)
 	r.closing = &k.Closing
 	return r
 }
 
 // upload runs a closing round. It sends no receipts, so the journals still serve another attempt or a resume on disks.
-func (k *closer) upload(ctx context.Context, want func(int) bool) error {
+// A partition that fails does not keep the others from being uploaded.
+func (k *closer) upload(ctx context.Context, want func(int) bool) (failed error) {
 	r := k.newRound()
-	var all []*duty
+	var all, done []*duty
 	for p := range k.o.Partitions {
 		if want(p) {
 			all = append(all, r.newDuty(ring.Partition(p)))
 		}
 	}
 	for duties := range slices.Chunk(all, groupPartitions) {
-		r.collect(ctx, duties)
+		if r.collect(ctx, duties); r.failed != nil || ctx.Err() != nil {
+			return cmp.Or(r.failed, ctx.Err())
+		}
 		for _, d := range duties {
-			if errors.Is(d.err, errNeedsScan) {
-				return fmt.Errorf("the journals of partition %d have a gap after a restart, a move or an overflow", d.p)
-			} else if d.err != nil {
-				return errors.Join(fmt.Errorf("partition %d: %w", d.p, d.err), r.failed)
+			switch {
+			case d.err == nil:
+				done = append(done, d)
+			case failed != nil:
+			case errors.Is(d.err, errNeedsScan):
+				failed = fmt.Errorf("the journals of partition %d have a gap after a restart, a move or an overflow",
+					d.p)
+			default:
+				failed = fmt.Errorf("partition %d: %w", d.p, d.err)
 			}
 		}
 	}
-	if len(all) == 0 {
-		return nil
+	if len(done) == 0 {
+		return failed
 	}
-	return r.upload(ctx, backup.LogHeader{Watermarks: r.watermarks(all), Parts: r.parts, Closes: k.Number})
+	header := backup.LogHeader{Watermarks: r.watermarks(done), Parts: r.parts, Closes: k.Number}
+	if err := r.upload(ctx, header); err != nil {
+		return err
+	}
+	for _, d := range done {
+		k.closed[int(d.p)] = k.Number
+	}
+	return failed
 }
 
 // awaitOthers returns once every partition has a closing watermark.

@@ -2,13 +2,16 @@ package continuous
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"gocloud.dev/blob"
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
@@ -20,7 +23,7 @@ import (
 	"kai/node/ring"
 )
 
-// stoppedNode is a replica of the only partition that accepts nothing but what a test stores.
+// stoppedNode is a replica of both partitions that accepts nothing but what a test stores.
 type stoppedNode struct {
 	quorum.Replica // only the methods below are called
 
@@ -41,18 +44,19 @@ func valueAt(key, value string, at time.Time) []byte {
 
 func (n *stoppedNode) accept(key, value string) {
 	n.states[key] = valueAt(key, value, time.Now())
-	n.log.o.Journal.Record(0, []byte(key), record.PeekBallot(n.states[key]))
+	n.log.o.Journal.Record(ring.PartitionOf(ring.Hash([]byte(key)), 2), []byte(key), record.PeekBallot(n.states[key]))
 }
 
-type emptySource struct{ backup.Source }
+// oneRecord is a backup.Source with a record in each partition.
+type oneRecord struct{}
 
-func (emptySource) Sums(context.Context, int) ([]uint64, error) { return []uint64{0}, nil }
+func (oneRecord) Sums(context.Context, int) ([]uint64, error) { return []uint64{1}, nil }
 
-func (emptySource) Records(context.Context, int, []int, func(backup.Record) error, func() error) error {
-	return nil
+func (oneRecord) Records(_ context.Context, _ int, _ []int, yield func(backup.Record) error, _ func() error) error {
+	return yield(backup.Record{Key: []byte("base"), Value: valueAt("base", "1", cut), Sum: 1})
 }
 
-// stoppedCluster has the members a, b and c, and an empty snapshot that was taken just now.
+// stoppedCluster has the members a, b and c, and a snapshot that was taken just now.
 type stoppedCluster struct {
 	t      *testing.T
 	bucket *backup.Bucket
@@ -63,7 +67,7 @@ func newStoppedCluster(t *testing.T, without Rule) *stoppedCluster {
 	time.Sleep(time.Until(cut))
 	c := &stoppedCluster{t, &backup.Bucket{Bucket: memblob.OpenBucket(nil)}, map[ring.NodeID]*stoppedNode{}}
 	_, err := backup.New(backup.Options{
-		Bucket: c.bucket, Cluster: "c", Node: "a", Partitions: 1, Leaves: 1, Source: emptySource{},
+		Bucket: c.bucket, Cluster: "c", Node: "a", Partitions: 2, Leaves: 1, Source: oneRecord{},
 		Patience: time.Hour, Look: time.Second, Logger: slog.New(slog.DiscardHandler),
 	}).Take(t.Context(), "base", func(int) time.Duration { return 0 })
 	if err != nil {
@@ -73,8 +77,8 @@ func newStoppedCluster(t *testing.T, without Rule) *stoppedCluster {
 	for _, id := range members {
 		n := &stoppedNode{states: map[string][]byte{}}
 		n.log = New(Options{
-			Self: id, Cluster: "c", Partitions: 1, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Without: without,
-			Timeout: time.Second, Skew: time.Second, Journal: NewJournal(1, 1<<20), Voting: n.Healthy,
+			Self: id, Cluster: "c", Partitions: 2, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Without: without,
+			Timeout: time.Second, Skew: time.Second, Journal: NewJournal(2, 1<<20), Voting: n.Healthy,
 			Configuration: func(ring.Partition) ring.Configuration {
 				return ring.Configuration{Epoch: 1, Members: members}
 			},
@@ -82,6 +86,7 @@ func newStoppedCluster(t *testing.T, without Rule) *stoppedCluster {
 				enc, found := n.states[string(key)]
 				return append(dst, enc...), found, nil
 			},
+			Newest: func() time.Time { return cut },
 			Peers:  func(id ring.NodeID) quorum.Replica { return c.nodes[id] },
 			Bucket: func(context.Context) (*backup.Bucket, error) { return c.bucket, nil },
 		})
@@ -91,16 +96,21 @@ func newStoppedCluster(t *testing.T, without Rule) *stoppedCluster {
 	return c
 }
 
-// close has b close the log with a and b suspended, and returns the values in the tail.
-func (c *stoppedCluster) close() map[string]string {
-	var name string
-	ctx, values := c.t.Context(), map[string]string{}
-	err := c.nodes["b"].log.Close(ctx, Closing{
-		Number: 1, Suspended: map[ring.NodeID]bool{"a": true, "b": true}, Base: "base",
+// tryClose has b close the log with a and b suspended, and returns the tail that it has recorded, if any.
+func (c *stoppedCluster) tryClose(loading bool) (name string, err error) {
+	err = c.nodes["b"].log.Close(c.t.Context(), Closing{
+		Number: 1, Suspended: map[ring.NodeID]bool{"a": true, "b": true}, Base: "base", Loading: loading,
 		Own:    func(int) bool { return true },
 		Era:    func(ring.Partition) (uint32, error) { return 0, nil },
 		Record: func(_ context.Context, recorded string) error { name = recorded; return nil },
 	})
+	return name, err
+}
+
+// close returns the values in the tail.
+func (c *stoppedCluster) close() map[string]string {
+	ctx, values := c.t.Context(), map[string]string{}
+	name, err := c.tryClose(false)
 	var logged *tail.Tail
 	if err == nil {
 		logged, err = tail.Open(ctx, c.bucket, name)
@@ -157,9 +167,9 @@ func TestTailOmitsRoundsBeforeAGap(t *testing.T) {
 		for key, seconds := range map[string][2]time.Duration{"stale": {-25, -20}, "connected": {-10, 0}} {
 			var object backup.LogBuilder
 			from, to := cut.Add(seconds[0]*time.Second), cut.Add(seconds[1]*time.Second)
-			object.Add(0, to, []byte(key), valueAt(key, "1", from))
-			w := backup.Watermark{From: from, To: to, Partitions: []int{0}}
-			h := backup.LogHeader{Partitions: 1, Watermarks: []backup.Watermark{w}}
+			object.Add(int(ring.PartitionOf(ring.Hash([]byte(key)), 2)), to, []byte(key), valueAt(key, "1", from))
+			w := backup.Watermark{From: from, To: to, Partitions: []int{0, 1}}
+			h := backup.LogHeader{Partitions: 2, Watermarks: []backup.Watermark{w}}
 			if _, err := object.Put(t.Context(), c.bucket, "c", "a", to, h); err != nil {
 				t.Fatal(err)
 			}
@@ -169,4 +179,71 @@ func TestTailOmitsRoundsBeforeAGap(t *testing.T) {
 			t.Errorf("the tail holds %v", got)
 		}
 	})
+}
+
+func (c *stoppedCluster) remove(prefix string) {
+	found, _, err := c.bucket.ListPage(c.t.Context(), blob.FirstPageToken, 100, &blob.ListOptions{Prefix: prefix})
+	for _, o := range found {
+		err = errors.Join(err, c.bucket.Delete(c.t.Context(), o.Key))
+	}
+	if err != nil || len(found) == 0 {
+		c.t.Fatalf("cannot remove %s: %v", prefix, err)
+	}
+}
+
+// logged returns the partition of each record in the log.
+func (c *stoppedCluster) logged() (partitions []int) {
+	ctx := c.t.Context()
+	p, err := Open(ctx, c.bucket, Target{Base: &backup.Manifest{Begin: backup.Begin{Cluster: "c"}}, Cluster: "c"}, nil)
+	for i := 0; err == nil && i < len(p.objects); i++ {
+		err = p.readAll(ctx, p.objects[i], func(key, _ []byte) error {
+			partitions = append(partitions, int(ring.PartitionOf(ring.Hash(key), 2)))
+			return nil
+		})
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	slices.Sort(partitions)
+	return partitions
+}
+
+// Whatever keeps a tail from being recorded, the last writes reach the log, once, for a recovery to find.
+func TestClosingRoundIsUploadedDespiteFailures(t *testing.T) {
+	remove := func(prefix string) func(*stoppedCluster) { return func(c *stoppedCluster) { c.remove(prefix) } }
+	gap := func(c *stoppedCluster) {
+		time.Sleep(time.Second)
+		c.nodes["a"].log.o.Journal.Interrupt(0)
+	}
+	for name, test := range map[string]struct {
+		spoil                      func(*stoppedCluster)
+		loading, damaged, recorded bool
+		logged                     []int
+	}{
+		"a missing pack":               {spoil: remove("packs/"), damaged: true, logged: []int{0, 1}},
+		"a missing pack during a load": {remove("packs/"), true, true, true, []int{0, 1}},
+		"a missing manifest":           {spoil: remove("snapshots/"), loading: true, logged: []int{0, 1}},
+		"a journal with a gap":         {spoil: gap, logged: []int{1}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newStoppedCluster(t, 0)
+			for p := range ring.Partition(2) {
+				key := "k"
+				for ring.PartitionOf(ring.Hash([]byte(key)), 2) != p {
+					key += "k"
+				}
+				c.nodes["a"].accept(key, "1")
+			}
+			test.spoil(c)
+			for range 2 {
+				tail, err := c.tryClose(test.loading)
+				if err == nil || errors.Is(err, backup.ErrDamaged) != test.damaged || tail != "" != test.recorded {
+					t.Errorf("%s: recorded %q: %v", name, tail, err)
+				}
+			}
+			if got := c.logged(); !slices.Equal(got, test.logged) {
+				t.Errorf("%s: the log has records of partitions %v, want %v", name, got, test.logged)
+			}
+		})
+	}
 }

@@ -134,6 +134,7 @@ type Log struct {
 	audited       time.Time
 	originChecked bool
 	lost          map[ring.Partition]bool // to be uploaded again from the newest snapshot on
+	closed        map[int]uint32          // the hibernation for which this node has uploaded each partition
 }
 
 // New returns a Log. It starts nothing.
@@ -147,7 +148,7 @@ func New(o Options) *Log {
 		stopped: stopped, stop: stop, running: make(chan struct{}, 1), reads: make(chan struct{}, maxReads),
 		o: o, scans: make(chan struct{}, maxScans), warning: rate.Sometimes{Interval: time.Minute},
 		marks: make([]mark, o.Partitions), advanced: slices.Repeat([]time.Time{time.Now()}, o.Partitions),
-		audited: time.Now(), lost: map[ring.Partition]bool{},
+		audited: time.Now(), lost: map[ring.Partition]bool{}, closed: map[int]uint32{},
 	}
 }
 

@@ -64,7 +64,25 @@ type Point struct {
 
 type object struct {
 	backup.LogObject
-	header *backup.LogHeader // nil if it is unreadable
+	header     *backup.LogHeader // nil if it is unreadable; without its watermarks
+	watermarks []watermark
+}
+
+// watermark is a backup.Watermark in a 64th of the memory. A reader holds those of thousands of objects.
+type watermark struct {
+	From, Idle, To time.Time
+	Partitions     backup.Bitmap
+}
+
+func (o *object) readHeader(ctx context.Context, b *backup.Bucket) (err error) {
+	if o.header, err = backup.ReadLogHeader(ctx, b, o.LogObject); err != nil {
+		return err
+	}
+	for _, w := range o.header.Watermarks {
+		o.watermarks = append(o.watermarks, watermark{w.From, w.Idle, w.To, backup.BitmapOf(w.Partitions...)})
+	}
+	o.header.Watermarks = nil
+	return nil
 }
 
 // Open reads the headers of the log objects that a target needs.
@@ -115,9 +133,8 @@ func (p *Point) readHeaders(ctx context.Context, listed []backup.LogObject, prog
 	for _, o := range listed {
 		p.objects = append(p.objects, object{LogObject: o})
 	}
-	return p.check(ctx, p.objects[known:], progress, func(ctx context.Context, o *object) (err error) {
-		o.header, err = backup.ReadLogHeader(ctx, p.bucket, o.LogObject)
-		return err
+	return p.check(ctx, p.objects[known:], progress, func(ctx context.Context, o *object) error {
+		return o.readHeader(ctx, p.bucket)
 	})
 }
 
@@ -166,7 +183,7 @@ func each(ctx context.Context, n int, progress Progress, f func(ctx context.Cont
 
 // link is a watermark whose records are all there.
 type link struct {
-	backup.Watermark
+	watermark
 	early bool // its object was written before the target
 }
 
@@ -186,7 +203,7 @@ func (p *Point) links() (all []link, partitions int, broken time.Time) {
 			continue
 		}
 		partitions = max(partitions, o.header.Partitions)
-		for _, w := range o.header.Watermarks {
+		for _, w := range o.watermarks {
 			all = append(all, link{w, p.before(o.Time)})
 		}
 	}
@@ -201,7 +218,7 @@ func (p *Point) follow() {
 	complete := slices.Clone(end)
 	resumes := make([]time.Time, len(end)) // after the first gap
 	for _, l := range links {
-		for _, i := range l.Partitions {
+		for i := range l.Partitions.All() {
 			if l.From.After(end[i]) && !mutant.Disables(p.Without, RuleChain) {
 				resumes[i] = cmp.Or(resumes[i], l.From)
 				continue

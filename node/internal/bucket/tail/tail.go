@@ -143,7 +143,7 @@ func (t *Tail) Over(ctx context.Context, base Source, partitions int, want func(
 type object struct {
 	backup.LogObject
 	log     int // index in Logs
-	counted backup.PartitionSet
+	counted backup.Bitmap
 	header  *backup.LogHeader
 }
 
@@ -226,7 +226,7 @@ func (s *states) add(ctx context.Context, o object) error {
 	_, err := backup.ReadLog(ctx, s.bucket, o.LogObject, o.header, wanted, func(_ time.Time, key, enc []byte) error {
 		hash := ring.Hash(key)
 		keys := s.newest[int(ring.PartitionOf(hash, s.partitions))]
-		if _, counts := slices.BinarySearch(o.counted, int(ring.PartitionOf(hash, from))); keys == nil || !counts {
+		if keys == nil || !o.counted.Has(int(ring.PartitionOf(hash, from))) {
 			return nil
 		}
 		if err := record.Check(key, enc); err != nil {

@@ -310,7 +310,10 @@ func (s *stop) giveUp(ctx context.Context, err error) {
 		return
 	}
 	// The deadline may have passed, so this read uses a part of the time that is reserved for the exit.
-	if s.checkHibernationUntil(ctx, time.Now().Add(s.o.Timing.Exit/3)); s.covered() || s.hibernated() {
+	s.checkHibernationUntil(ctx, time.Now().Add(s.o.Timing.Exit/3))
+	if s.damage != nil && s.tailOnly.Load() {
+		err = errors.Join(err, s.damage)
+	} else if s.covered() || s.hibernated() {
 		if s.hibernated() && s.tailOnly.Load() {
 			s.o.Logger.Warn("stopping without a final snapshot; the resume reads the log instead", "reason", err)
 		}

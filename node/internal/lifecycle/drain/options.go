@@ -97,7 +97,8 @@ type Backup struct {
 	// FinalIncrement is Final without reading back the packs that the snapshot reuses. Hibernations use it.
 	FinalIncrement func(ctx context.Context, name string, turn func(partition int) time.Duration) error
 	// Tail uploads what the continuous backup lacks, and records a hibernation that resumes from the log. The error is
-	// errors.ErrUnsupported if the cluster cannot use that. Tail may be nil.
+	// errors.ErrUnsupported if the cluster cannot use that. It is backup.ErrDamaged if the snapshot that the log
+	// extends is, whether or not the tail was recorded. Tail may be nil.
 	Tail func(context.Context, Tail) error
 	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, beginning with this node's turn, and
 	// reports whether any is damaged or missing. It may be nil.

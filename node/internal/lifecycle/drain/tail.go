@@ -1,11 +1,13 @@
 package drain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"time"
 
+	"kai/backup"
 	"kai/node/ring"
 )
 
@@ -57,17 +59,24 @@ func (s *stop) recordTail(ctx context.Context) {
 		err = s.supervise(ctx, func(ctx context.Context) error {
 			ctx, cancel := context.WithDeadline(ctx, limit)
 			defer cancel()
-			if err := s.c.Backup.Tail(ctx, t); err != nil {
-				return err
+			failed := s.c.Backup.Tail(ctx, t)
+			if failed != nil && !errors.Is(failed, backup.ErrDamaged) {
+				return failed
 			}
 			_, _, err := s.current(ctx, s.c)
-			return err
+			return cmp.Or(failed, err)
 		})
-		if err == nil || errors.Is(err, errQuorumBack) || errors.Is(err, errors.ErrUnsupported) {
+		if errors.Is(err, backup.ErrDamaged) {
+			s.damage = err
+		}
+		if err == nil || s.damage != nil || errors.Is(err, errQuorumBack) || errors.Is(err, errors.ErrUnsupported) {
 			break
 		}
 	}
 	switch {
+	case s.hibernated() && s.damage != nil:
+		s.o.Logger.Warn("the log holds the last writes, but the snapshot that it extends is damaged; keep the data "+
+			"directories unless the final snapshot completes", "hibernation", s.hibernation, "error", s.damage)
 	case s.hibernated():
 		s.o.Logger.Info("the cluster is resumable: the bucket holds every acknowledged write; "+
 			"taking a snapshot to speed up the resume", "hibernation", s.hibernation, "after", s.elapsed())
