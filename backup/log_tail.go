@@ -76,12 +76,6 @@ func PutTail(ctx context.Context, b *Bucket, base, node string, t Tail) (name st
 	return name, put(ctx, b, snapshotsDir+name, b.SealObject(snapshotsDir+name, raw), false)
 }
 
-// HasTail reports whether a snapshot is the base of any tail.
-func HasTail(ctx context.Context, b *Bucket, snapshot string) (bool, error) {
-	keys, err := listKeys(ctx, b, snapshotsDir+snapshot+tailsDir)
-	return len(keys) > 0, err
-}
-
 // OpenTail reads and authenticates a tail. The error is ErrDamaged if it is missing.
 func OpenTail(ctx context.Context, b *Bucket, name string) (*Tail, error) {
 	key := snapshotsDir + name

@@ -117,9 +117,12 @@ func TestCommandsReadATail(t *testing.T) {
 			}
 		}
 	}
-	out := c.mustKai("export", "--snapshot", "latest", "--url", bucket, filepath.Join(t.TempDir(), "all"))
-	if !strings.Contains(out, "only its log has") {
-		t.Errorf("the export of the base does not warn: %s", out)
+	out := c.mustKai("export", "--snapshot", "latest", "--url", bucket, "--prefix", "tail")
+	if !strings.Contains(out, "exported 100 records") {
+		t.Errorf("the export lacks the tail: %s", out)
+	}
+	if out := c.mustKai("backup", "list", "--url", bucket); !strings.Contains(out, "the newest backup is") {
+		t.Errorf("the list does not mention the tail: %s", out)
 	}
 	for _, n := range c.nodes {
 		c.mustLaunch(n, "KAI_BACKUP_CONTINUOUS=0", "KAI_BACKUP_INTERVAL=0")

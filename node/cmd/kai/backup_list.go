@@ -31,6 +31,7 @@ func (a app) backupListCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		r.NoteTail(ctx)
 		return a.printResult(f.output, all, func(p printer) { printSnapshots(p, all) })
 	})
 	return cmd
@@ -72,6 +73,9 @@ func (a app) backupShowCommand() *cobra.Command {
 		m, err := r.Find(ctx, r.snapshot)
 		if err != nil {
 			return err
+		}
+		if r.snapshot == "" {
+			r.NoteTail(ctx)
 		}
 		s := catalog.Describe(m)
 		return a.printResult(f.output, s, func(p printer) {

@@ -31,25 +31,10 @@ func (c Controller) Find(ctx context.Context, name string) (*backup.Manifest, er
 		return c.findNewest(ctx)
 	}
 	if backup.IsTail(name) {
-		return nil, usagef("%s is no snapshot, but snapshot %s and the log up to a hibernation: name none, "+
-			"and restore with --time latest", name, backup.BaseOf(name))
+		return nil, usagef("%s is no snapshot, but snapshot %s and the log up to a hibernation: only "+
+			"export, verify, drill and restore without --time accept it", name, backup.BaseOf(name))
 	}
 	return lost.Open(ctx, c.Bucket, name)
-}
-
-// findAlone is Find for a command that ignores the log. The newest snapshot of a cluster that has hibernated usually
-// holds everything, so it warns if this one does not.
-func (c Controller) findAlone(ctx context.Context, name string) (*backup.Manifest, error) {
-	m, err := c.Find(ctx, name)
-	if err != nil || name != "" {
-		return m, err
-	}
-	extended, err := backup.HasTail(ctx, c.Bucket, m.Snapshot)
-	if extended {
-		c.Progress.Notef("warning: the cluster has hibernated after snapshot %s, and only its log has the changes "+
-			"in between; kai backup restore --time latest includes them", m.Snapshot)
-	}
-	return m, err
 }
 
 // Exists reports false only if the bucket certainly has no complete snapshot of that name.

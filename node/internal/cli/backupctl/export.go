@@ -10,22 +10,25 @@ import (
 	"kai/node/record"
 )
 
-// Export calls yield with each record of a snapshot (by default the newest) that has the prefix and has not expired
-// by now. It needs no cluster, and returns the snapshot's name.
+// Export calls yield with each record of a snapshot or tail (by default the newest) that has the prefix and has not
+// expired by now. It needs no cluster, and returns the snapshot's name.
 func (c Controller) Export(
 	ctx context.Context, snapshot, prefix string, yield func(key []byte, r *record.Record) error,
 ) (string, error) {
-	m, err := c.findAlone(ctx, snapshot)
+	m, err := c.findState(ctx, snapshot)
 	if err != nil {
 		return "", err
 	}
-	unpin, err := c.pin(ctx, m, "export", false)
+	unpin, err := c.pin(ctx, m.Manifest, "export", false)
 	if err != nil {
 		return "", err
 	}
 	defer unpin()
+	if m.tail != nil {
+		c.Progress.Notef("including the log from snapshot %s up to the hibernation", m.Snapshot)
+	}
 	now := uint32(time.Now().Unix())
-	_, err = c.scan(ctx, "exporting", contents{Manifest: m}, allPartitions, false, func(it backup.Item) error {
+	_, err = c.scan(ctx, "exporting", m, allPartitions, false, func(it backup.Item) error {
 		if !bytes.HasPrefix(it.Key, []byte(prefix)) {
 			return nil
 		}

@@ -11,12 +11,15 @@ import (
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/lost"
+	"kai/node/internal/bucket/tail"
 )
 
-// contents is what a restore reads: a snapshot, and optionally the log that follows it.
+// contents is what a restore reads: a snapshot, and optionally the log that follows it, up to a time or to a
+// hibernation.
 type contents struct {
 	*backup.Manifest
 	point *continuous.Point
+	tail  *tail.Tail
 }
 
 // PointInfo describes the part of the log that a command has read.
@@ -50,7 +53,7 @@ func ifLogged(p *continuous.Point) contents {
 	if objects, _ := p.Size(); objects == 0 {
 		return contents{Manifest: p.Base}
 	}
-	return contents{p.Base, p}
+	return contents{Manifest: p.Base, point: p}
 }
 
 func (c Controller) openPoint(
@@ -120,10 +123,12 @@ func (c Controller) findLatest(ctx context.Context, snapshot string) (contents, 
 		return contents{}, err
 	}
 	if snapshot != "" || !logged {
-		m, err := c.Find(ctx, snapshot)
-		return contents{Manifest: m}, err
+		return c.findState(ctx, snapshot)
 	}
 	p, err := c.findPoint(ctx, "", time.Time{})
+	if err == nil {
+		err = c.checkTail(ctx, p.Base.Cluster, false)
+	}
 	if err != nil {
 		return contents{}, err
 	}

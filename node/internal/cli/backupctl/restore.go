@@ -29,7 +29,7 @@ type RestoreResult struct {
 	Partitions int      `json:"partitions"` // read in full
 	Fetched    int64    `json:"fetched"`    // bytes
 	Faults     []string `json:"faults"`
-	// Log is set for a restore to a time.
+	// Log is set for a restore to a time or to a hibernation.
 	Log *PointInfo `json:"log,omitempty"`
 
 	bytes int64 // of the keys and records that were read
@@ -55,7 +55,7 @@ func (c Controller) Restore(ctx context.Context, plan *RestorePlan) (RestoreResu
 }
 
 func withRestoreHint(err error) error {
-	if backup.IsDamage(err) {
+	if backup.IsDamage(err) && !errors.As(err, new(damagedTail)) {
 		return fmt.Errorf("%w; rerun with --partial to skip damaged partitions", err)
 	}
 	return err
@@ -114,7 +114,7 @@ func (c Controller) transfer(ctx context.Context, plan *RestorePlan) (RestoreRes
 	counts, sendErr := to.close()
 	result.Restoration, result.Expired = counts, max(0, counts.Dead-result.Tombstones)
 	result.Partitions, result.Fetched = read.Partitions, read.Fetched
-	result.Log, result.bytes = describePoint(plan.point), read.Bytes
+	result.Log, result.bytes = plan.describeLog(), read.Bytes
 	for _, f := range read.Faults {
 		text := f.String()
 		if f.Partition < 0 { // an object of the log, which its error names

@@ -103,14 +103,16 @@ func (c Controller) extendsOrigin(ctx context.Context, st console.Status, from c
 
 func (c Controller) findContents(ctx context.Context, opts RestoreOptions) (contents, error) {
 	if opts.Time == nil {
-		m, err := c.findAlone(ctx, opts.Snapshot)
-		return contents{Manifest: m}, err
+		return c.findState(ctx, opts.Snapshot)
 	}
 	point, err := c.findPoint(ctx, opts.Snapshot, *opts.Time)
+	if err == nil && opts.Snapshot == "" && (opts.Time.IsZero() || opts.Time.After(point.End)) {
+		err = c.checkTail(ctx, point.Base.Cluster, opts.Partial)
+	}
 	if err != nil {
 		return contents{}, err
 	}
-	return contents{point.Base, point}, c.checkReachable(point, opts.Partial)
+	return contents{Manifest: point.Base, point: point}, c.checkReachable(point, opts.Partial)
 }
 
 // checkSupported sends an empty request, so that a node without the route gets a clear error.

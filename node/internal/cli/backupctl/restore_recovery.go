@@ -66,7 +66,7 @@ func (c Controller) planLatest(ctx context.Context, cluster string) (*RestorePla
 	if point.Gap != nil {
 		c.Progress.Notef("warning: %v", point.Gap)
 	}
-	plan := &RestorePlan{contents: contents{base, point}}
+	plan := &RestorePlan{contents: contents{Manifest: base, point: point}}
 	plan.opts.Mode, plan.opts.Partial = console.RestoreMerge, true
 	plan.unpin, err = c.pin(ctx, base, "recover", false)
 	return plan, err

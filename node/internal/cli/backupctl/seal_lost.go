@@ -2,6 +2,8 @@ package backupctl
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"kai/backup"
@@ -60,6 +62,9 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 		}
 	}
 	if named == nil {
+		if err := c.checkTail(ctx, g.Cluster, opts.Partial); errors.As(err, new(damagedTail)) {
+			return none, fmt.Errorf("the cluster was not sealed: %w", err)
+		}
 		p, err := plan.ReadLog(ctx, opts.Partial)
 		if err == nil {
 			gap = describePoint(p).Gap

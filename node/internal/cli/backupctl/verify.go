@@ -24,15 +24,18 @@ type Verification struct {
 }
 
 // Verify checks a snapshot's tables and pack sizes, and the watermarks of the log that follows it. With readData
-// it reads every byte. Damage is a result, not an error.
+// it reads every byte. Damage is a result, not an error, except in the tail of a hibernation.
 func (c Controller) Verify(ctx context.Context, name string, readData bool) (Verification, error) {
-	m, err := c.Find(ctx, name)
+	m, err := c.findState(ctx, name)
 	if err != nil {
 		return Verification{}, err
 	}
-	v, err := c.verify(ctx, m, readData)
-	if err == nil {
-		v.Log, err = c.verifyLog(ctx, m, name != "", readData)
+	v, err := c.verify(ctx, m.Manifest, readData)
+	if err == nil && readData {
+		err = c.verifyTail(ctx, m)
+	}
+	if v.Log = m.describeLog(); err == nil && !backup.IsTail(name) {
+		v.Log, err = c.verifyLog(ctx, m.Manifest, name != "", readData)
 	}
 	return v, err
 }
@@ -129,8 +132,5 @@ func (c Controller) scan(
 		task.Update(done, max(done, total)) // the log may add keys
 		return nil
 	}
-	if m.point != nil {
-		return m.point.Read(ctx, want, partial, sink)
-	}
-	return backup.Restore(ctx, c.Bucket, m.Manifest, want, partial, sink)
+	return c.readContents(ctx, m, want, partial, sink)
 }

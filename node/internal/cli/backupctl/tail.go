@@ -1,0 +1,165 @@
+package backupctl
+
+import (
+	"context"
+	"fmt"
+
+	"kai/backup"
+	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/bucket/lost"
+	"kai/node/internal/bucket/tail"
+)
+
+// A hibernation that was cut short has a tail in place of its final snapshot. Commands that default to the newest
+// snapshot read that tail and its base, and so find what the snapshot would have held.
+
+// findState opens the named snapshot or tail, by default the newest. It fails if objects of the tail are missing.
+func (c Controller) findState(ctx context.Context, name string) (contents, error) {
+	if backup.IsTail(name) {
+		return c.openTail(ctx, name)
+	}
+	m, err := c.Find(ctx, name)
+	if err != nil || name != "" {
+		return contents{Manifest: m}, err
+	}
+	if name, err = c.tailAfter(ctx, m.Cluster); err != nil {
+		return contents{}, fmt.Errorf("cannot tell whether a hibernation follows snapshot %s: %w; "+
+			"name that snapshot to read it alone", m.Snapshot, err)
+	} else if name == "" {
+		return contents{Manifest: m}, nil
+	}
+	return c.openTail(ctx, name)
+}
+
+// tailAfter returns the tail that is newer than the snapshots of a cluster, or "". That is the one with which the last
+// generation of its name has ended or, if the cluster is an earlier one, has begun.
+func (c Controller) tailAfter(ctx context.Context, cluster string) (string, error) {
+	all, _, err := catalog.Generations(ctx, c.Bucket, cluster)
+	if err != nil || all[0].Name == "" {
+		return "", err
+	}
+	last := all[len(all)-1].Founded
+	name, err := c.endOf(ctx, last)
+	if err == nil && name == "" && last.Cluster != cluster {
+		founding, foundingErr := catalog.FoundingOf(&last)
+		name, err = founding.Snapshot, foundingErr
+	}
+	if !backup.IsTail(name) {
+		name = ""
+	}
+	return name, err
+}
+
+// endOf returns the snapshot or tail with which a generation is sealed or hibernates, or "".
+func (c Controller) endOf(ctx context.Context, g backup.Founded) (string, error) {
+	if seal, err := backup.SealOf(ctx, c.Bucket, g.Name, g.Generation); err != nil {
+		return "", err
+	} else if seal != nil {
+		return seal.Snapshot, nil
+	}
+	h, err := backup.Generation{Name: g.Name, Number: g.Generation, Cluster: g.Cluster}.Hibernation(ctx, c.Bucket)
+	return h.Snapshot, err
+}
+
+func (c Controller) openTail(ctx context.Context, name string) (contents, error) {
+	base, err := lost.Open(ctx, c.Bucket, backup.BaseOf(name))
+	if err != nil {
+		return contents{}, err
+	}
+	t, err := tail.Open(ctx, c.Bucket, name)
+	if err == nil {
+		err = t.CheckPresent(ctx, c.Bucket)
+	}
+	if err != nil {
+		return contents{}, tailError(base.Snapshot, err)
+	}
+	return contents{Manifest: base, tail: t}, nil
+}
+
+// damagedTail is an error that already names its remedies.
+type damagedTail struct{ error }
+
+func (e damagedTail) Unwrap() error { return e.error }
+
+func tailError(base string, err error) error {
+	if !backup.IsDamage(err) {
+		return err
+	}
+	return damagedTail{fmt.Errorf("cannot read the changes up to the last hibernation: %w; restore the object from "+
+		"the bucket's old versions, name snapshot %s to go without those changes, or recover what is left with "+
+		"kai backup restore --time latest --partial or kai backup seal --lost --partial", err, base)}
+}
+
+// checkTail fails if the latest point of a cluster's log lacks a part of a hibernation. The log alone does not show
+// that its last objects are missing. With partial, that is a warning.
+func (c Controller) checkTail(ctx context.Context, cluster string, partial bool) error {
+	name, err := c.tailAfter(ctx, cluster)
+	if err == nil && name != "" {
+		_, err = c.openTail(ctx, name)
+	}
+	if partial && backup.IsDamage(err) {
+		c.Progress.Notef("warning: %v", err)
+		return nil
+	}
+	return err
+}
+
+// NoteTail tells the user if the newest snapshot is not the newest backup. It is for commands that describe
+// snapshots, and ignores errors.
+func (c Controller) NoteTail(ctx context.Context) {
+	m, err := c.Find(ctx, "")
+	if err != nil {
+		return
+	}
+	if name, _ := c.tailAfter(ctx, m.Cluster); name != "" {
+		c.Progress.Notef("the newest backup is %s: that snapshot and the log up to a hibernation; "+
+			"restore, export, verify and drill use it by default", name)
+	}
+}
+
+// readContents is backup.Restore for a snapshot and what follows it.
+func (c Controller) readContents(
+	ctx context.Context, m contents, want func(int) bool, partial bool, sink backup.Sink,
+) (done backup.Restored, err error) {
+	switch {
+	case m.point != nil:
+		return m.point.Read(ctx, want, partial, sink)
+	case m.tail == nil:
+		return backup.Restore(ctx, c.Bucket, m.Manifest, want, partial, sink)
+	}
+	var baseErr, sinkErr error
+	base := func(ctx context.Context, want func(int) bool, sink backup.Sink) error {
+		var read backup.Restored
+		read, baseErr = backup.Restore(ctx, c.Bucket, m.Manifest, want, partial, sink)
+		done.Partitions, done.Fetched = done.Partitions+read.Partitions, done.Fetched+read.Fetched
+		done.Faults = append(done.Faults, read.Faults...)
+		return baseErr
+	}
+	err = m.tail.Over(ctx, base, m.Partitions, want, func(ctx context.Context, p int, items []backup.Item) error {
+		for _, it := range items {
+			done.Records, done.Bytes = done.Records+1, done.Bytes+int64(len(it.Key)+len(it.Value))
+		}
+		sinkErr = sink(ctx, p, items)
+		return sinkErr
+	})
+	if baseErr == nil && sinkErr == nil {
+		err = tailError(m.Snapshot, err)
+	}
+	return done, err
+}
+
+// verifyTail reads every record of a tail.
+func (c Controller) verifyTail(ctx context.Context, m contents) error {
+	ignore := func(context.Context, int, []backup.Item) error { return nil }
+	return tailError(m.Snapshot, m.tail.Read(ctx, m.Partitions, allPartitions, ignore))
+}
+
+// describeLog returns nil for a snapshot alone.
+func (m contents) describeLog() *PointInfo {
+	if m.tail == nil {
+		return describePoint(m.point)
+	}
+	info := &PointInfo{Complete: m.tail.Cut}
+	info.Objects, info.Records = m.tail.Size()
+	return info
+}
