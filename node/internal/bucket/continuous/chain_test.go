@@ -34,9 +34,10 @@ func TestReadersHoldLessThanAByteForEachPartitionOfAnObject(t *testing.T) {
 		h.log(i, i+1, nil, state{key: "k", value: "v", written: i})
 	}
 	var name string
+	latest := Target{Base: &backup.Manifest{Begin: h.base}, Cluster: "c"}
 	readers := []func() (any, error){
 		func() (any, error) {
-			return Open(ctx, h.bucket, Target{Base: &backup.Manifest{Begin: h.base}, Cluster: "c"}, nil)
+			return Open(ctx, h.bucket, latest, nil)
 		},
 		func() (any, error) {
 			// Number 0 makes every round a closing one.
@@ -46,7 +47,8 @@ func TestReadersHoldLessThanAByteForEachPartitionOfAnObject(t *testing.T) {
 			}
 			all, err := c.objects()
 			if err == nil {
-				name, err = backup.PutTail(ctx, h.bucket, "base", "n", backup.Tail{Logs: []backup.TailLog{{Objects: all}}})
+				logs := []backup.TailLog{{Objects: all}}
+				name, err = backup.PutTail(ctx, h.bucket, "base", "n", backup.Tail{Logs: logs})
 			}
 			return []any{c, all}, err
 		},

@@ -147,10 +147,14 @@ func (r *reader) logHeader(ctx context.Context, o backup.LogObject) (*backup.Log
 	return h, err
 }
 
-// withTail applies a tail, which may be nil, to the source of partition p of its base.
+// withTail applies a tail, which may be nil, to the source of partition p of its base. Like a load, it keeps the
+// tail's tombstones and drops the base's.
 func withTail(base source, t *tail.Tail, p, partitions int) source {
 	read := func(ctx context.Context, _ func(int) bool, sink backup.Sink) error {
 		return base(ctx, func(key, enc []byte, _ rank) error {
+			if record.Check(key, enc) != nil || record.Holds(key, enc) == 0 {
+				return nil
+			}
 			return sink(ctx, p, []backup.Item{{Key: key, Value: enc}})
 		})
 	}
@@ -190,8 +194,7 @@ func (r *reader) addOrigin(ctx context.Context, u *union) error {
 		read := withTail(r.snapshotSource(m, p, nil), logged, p, m.Partitions)
 		sources = append(sources, func(ctx context.Context, visit visitor) error {
 			return read(ctx, func(key, enc []byte, _ rank) error {
-				if record.Check(key, enc) != nil || record.Holds(key, enc) == 0 ||
-					!slices.Contains(wanted, partitionOf(key, r.manifest)) {
+				if record.Internal(key) || !slices.Contains(wanted, partitionOf(key, r.manifest)) {
 					return nil
 				}
 				record.ResetEra(key, enc)
