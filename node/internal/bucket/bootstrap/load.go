@@ -132,6 +132,8 @@ func Load(ctx context.Context, o Options) error {
 		case err == nil:
 			o.Quarantine.withhold(a.lost, a.cause)
 			return storeWithheld(ctx, o, a.lost)
+		case !o.Replica.Healthy():
+			return nil // it has lost its vote meanwhile, so no attempt can succeed
 		case errors.Is(err, store.ErrFull): // sorting takes space for superseded records too
 			o.Build = nil
 		case errors.Is(err, backup.ErrDamaged) || gcerrors.Code(err) == gcerrors.NotFound:
