@@ -150,7 +150,8 @@ func Ended(ctx context.Context, bucket Opener, f ring.Founding) (bool, error) {
 	return s != nil && s.Cluster == f.ClusterID, err
 }
 
-// Resumed reports whether cluster f continues a hibernation, which it may not have taken over yet.
+// Resumed reports whether cluster f continues a hibernation, which it may not have taken over yet. A recovery does
+// not count: it may have lost the cancellation of a delayed flush, and no old disk can bring its generation back.
 func Resumed(ctx context.Context, bucket Opener, f ring.Founding) (bool, error) {
 	b, err := bucket(ctx)
 	if err != nil {
@@ -161,7 +162,7 @@ func Resumed(ctx context.Context, bucket Opener, f ring.Founding) (bool, error) 
 		return err == nil, err
 	}
 	s, err := backup.SealOf(ctx, b.Unlimited(), f.Name, f.Generation-1)
-	return s != nil && s.Hibernated && s.Snapshot == f.Snapshot, err
+	return s != nil && s.Hibernated && !s.Lost && s.Snapshot == f.Snapshot, err
 }
 
 // keepRegistered registers the cluster if the bucket is new or was emptied. Without the registration, nodes with
