@@ -118,3 +118,29 @@ func TestFoldOfLargePartitions(t *testing.T) {
 		})
 	}
 }
+
+// A node that takes a recovery over starts from the first fold, and a survivor may have uploaded since.
+func TestSecondFoldTakesLateUploads(t *testing.T) {
+	h := newHistory(t, state{key: "a", value: "old", written: -9, epoch: 9}, state{key: "b", value: "old", written: -9})
+	h.base.Cluster = "earlier"
+	fold := func(name string, target Target) *backup.Manifest {
+		p, err := Open(t.Context(), h.bucket, target, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := p.Fold(t.Context(), name, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m
+	}
+	origin := fold("origin", Target{Base: &backup.Manifest{Begin: h.base}, Cluster: "earlier", ReadBase: h.readBase})
+	h.log(0, 5, nil)
+	first := fold("first", Target{Base: origin, Cluster: "c"})
+	h.log(5, 10, nil, state{key: "a", value: "new", written: 7})
+	second, got := fold("second", Target{Base: first, Cluster: "c"}), map[string]string{}
+	_, err := backup.Restore(t.Context(), h.bucket, second, everyPartition, false, values(got))
+	if err != nil || !maps.Equal(got, map[string]string{"a": "new", "b": "old"}) {
+		t.Errorf("%v, %v", got, err)
+	}
+}

@@ -2,7 +2,6 @@ package continuous
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -87,11 +86,15 @@ func (p *Point) latestFlush(ctx context.Context, partial bool) (flush flushRegis
 			}
 			return nil
 		})
-	if err == nil && flush.Next != 0 {
-		var ran bool
-		if ran, err = p.logsEra(ctx, flush.Next, flush.Due); ran {
-			flush.Cutoff = record.Cutoff{Era: flush.Next, Sequence: flush.Sequence}
-		}
+	// A delayed flush runs without the register. The register does not even have one that the cluster has inherited.
+	era, mayInherit := p.knownEra, p.Base.Cluster != p.Cluster && flush.written.IsZero()
+	if err == nil && (flush.Next != 0 || mayInherit) {
+		var logged uint32
+		logged, err = p.loggedEra(ctx, flush.Due)
+		era = max(era, logged)
+	}
+	if era > flush.Era && record.TimedEra(era) { // a counted era does not say which values it removes
+		flush.Cutoff = record.Cutoff{Era: era, Sequence: flush.Sequence}
 	}
 	if err == nil {
 		p.knownFlush = &flush
@@ -99,18 +102,18 @@ func (p *Point) latestFlush(ctx context.Context, partial bool) (flush flushRegis
 	return flush, err
 }
 
-// logsEra reports whether a state of era was written by the target. That shows that a delayed flush has run, which it
-// does without the register. The due time alone would not: the log may lack the flush's cancellation.
-func (p *Point) logsEra(ctx context.Context, era uint32, due time.Time) (bool, error) {
-	errFound := errors.New("found")
+// loggedEra returns the latest era of the states that were written from about since to the target. That shows that a
+// delayed flush has run. Its due time alone would not: the log may lack the flush's cancellation.
+func (p *Point) loggedEra(ctx context.Context, since time.Time) (uint32, error) {
+	eras := make([]uint32, len(p.objects)+1)
 	err := each(ctx, len(p.objects), nil, func(ctx context.Context, i int) error {
 		o := p.objects[i]
-		if o.Time.Before(due.Add(-p.Overlap)) {
+		if o.Time.Before(since.Add(-p.Overlap)) {
 			return nil
 		}
 		err := p.readAll(ctx, o, func(key, enc []byte) error {
-			if record.Check(key, enc) == nil && record.PeekEra(enc) == era && p.before(writtenAt(enc)) {
-				return errFound
+			if record.PeekEra(enc) > eras[i] && record.Check(key, enc) == nil && p.before(writtenAt(enc)) {
+				eras[i] = record.PeekEra(enc)
 			}
 			return nil
 		})
@@ -119,10 +122,7 @@ func (p *Point) logsEra(ctx context.Context, era uint32, due time.Time) (bool, e
 		}
 		return err
 	})
-	if errors.Is(err, errFound) {
-		return true, nil
-	}
-	return false, err
+	return slices.Max(eras), err
 }
 
 func (p *Point) partitionOf(key []byte) int {
@@ -146,7 +146,7 @@ func (p *Point) stride(bytes int64) int {
 	return max(1, p.Base.Partitions/int(1+bytes/p.MemoryBytes))
 }
 
-// merge passes on the records of a foreign base in era 0, except those of keepEra; see bootstrap's resetEra.
+// merge passes on the records of a foreign base as the cluster has loaded them.
 func (p *Point) merge(
 	ctx context.Context, want func(int) bool, partial bool, keepEra uint32, sink backup.Sink,
 ) (done backup.Restored, err error) {
@@ -236,6 +236,20 @@ func writtenAt(enc []byte) time.Time {
 	return record.PeekBallot(enc).Stamp.Time()
 }
 
+// asLoaded moves a record of an earlier generation to the first epoch, and to era 0 unless it is in keepEra; see
+// bootstrap's admit. In a fold, its old ballot could outrank what the cluster has written since.
+func asLoaded(it backup.Item, keepEra uint32) {
+	if record.Check(it.Key, it.Value) != nil {
+		return // a new checksum would hide the damage
+	}
+	if !record.TimedEra(keepEra) || record.PeekEra(it.Value) != keepEra {
+		record.ResetEra(it.Key, it.Value)
+	}
+	if b := record.PeekBallot(it.Value); b.Epoch != 1 {
+		record.Reballot(it.Key, it.Value, record.Ballot{Epoch: 1, Stamp: b.Stamp})
+	}
+}
+
 // apply passes the base's records of a class, and then the logged ones that replace them or are new.
 func (p *Point) apply(
 	ctx context.Context, changes overlay, class keyClass, partial bool, keepEra uint32, sink backup.Sink,
@@ -257,9 +271,7 @@ func (p *Point) apply(
 				}
 				logged, ok := changes[partition][string(it.Key)]
 				if foreign {
-					if !record.TimedEra(keepEra) || record.PeekEra(it.Value) != keepEra {
-						record.ResetEra(it.Key, it.Value)
-					}
+					asLoaded(it, keepEra)
 					return ok || record.Internal(it.Key) // a generation inherits neither eras nor registers
 				}
 				if ok && !record.PeekBallot(it.Value).Less(record.PeekBallot(logged)) {

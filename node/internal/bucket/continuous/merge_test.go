@@ -32,3 +32,16 @@ func TestDelayedFlushCountsOnceTheLogShowsItsEra(t *testing.T) {
 	h.expect(time.Time{}, map[string]string{"new": "x"})
 	h.expect(at(50), map[string]string{"old": "x"})
 }
+
+// The log has no register for a flush that the generation has inherited, until that flush has run and updated it.
+func TestInheritedFlushCountsOnceTheLogShowsItsEra(t *testing.T) {
+	pending := record.Cutoff{Delay: time.Minute, Due: at(60), Next: record.EraAfter(at(80)), Sequence: 1}
+	h := newHistory(t, state{key: "old", value: "x", written: -100},
+		state{key: string(record.CutoffKey()), value: string(pending.Encode()), written: -3})
+	h.base.Cluster = "earlier"
+	h.log(0, 70, nil)
+	h.expect(time.Time{}, map[string]string{"old": "x"})
+	h.log(70, 75, nil, state{key: "new", value: "x", written: 72, era: pending.Next})
+	h.expect(time.Time{}, map[string]string{"new": "x"})
+	h.expect(at(50), map[string]string{"old": "x"})
+}

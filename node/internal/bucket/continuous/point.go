@@ -55,6 +55,7 @@ type Point struct {
 	Faults []backup.Fault
 
 	knownFlush *flushRegister
+	knownEra   uint32 // of the nodes
 	bucket     *backup.Bucket
 	objects    []object
 	// origin is the tail that Cluster has started from, if Base is its base. originName is its name, or else Base's.

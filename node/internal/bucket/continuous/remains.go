@@ -77,15 +77,8 @@ func (r Remains) Upload(ctx context.Context, b *backup.Bucket) (records int, err
 	return records, err
 }
 
-// EnterEra applies a flush_all that a node knew of, and reports whether the bucket lacked it.
-func (p *Point) EnterEra(ctx context.Context, era uint32) (entered bool, err error) {
-	if !record.TimedEra(era) { // a counted era does not say which values it removes
-		return false, nil
-	}
-	flush, err := p.latestFlush(ctx, false)
-	if err != nil || era <= flush.Era {
-		return false, err
-	}
-	p.knownFlush = &flushRegister{Cutoff: record.Cutoff{Era: era, Sequence: flush.Sequence}}
-	return true, nil
+// EnterEra applies a flush_all that a node knew of, and reports whether the bucket may lack it.
+func (p *Point) EnterEra(era uint32) bool {
+	p.knownEra, p.knownFlush = era, nil
+	return record.TimedEra(era)
 }

@@ -28,16 +28,15 @@ func (p *Point) rebuildingBase(inexact map[int]bool) *Point {
 			return done, err
 		}
 		o.Accepted = o.Partitions
-		asLoaded := func(ctx context.Context, i int, items []backup.Item) error {
+		loaded := func(ctx context.Context, i int, items []backup.Item) error {
 			for _, it := range items {
 				if p.Base.Cluster == p.Cluster { // apply does this for the base of another cluster
-					record.ResetEra(it.Key, it.Value)
-					record.Reballot(it.Key, it.Value, record.Ballot{Epoch: 1, Stamp: record.PeekBallot(it.Value).Stamp})
+					asLoaded(it, 0)
 				}
 			}
 			return sink(ctx, i, items)
 		}
-		result, err := rebuild.Read(ctx, p.bucket, p.Base, o, asLoaded)
+		result, err := rebuild.Read(ctx, p.bucket, p.Base, o, loaded)
 		for _, i := range result.Salvaged {
 			inexact[i] = true
 		}

@@ -146,10 +146,8 @@ func (p *Plan) checkStillNewest(ctx context.Context) error {
 
 // Fold returns a snapshot of point that has been read back. That is the base if the log adds nothing to it.
 func (p *Plan) Fold(ctx context.Context, point *continuous.Point) (*backup.Manifest, catalog.Count, error) {
-	flushed, err := point.EnterEra(ctx, p.Era)
-	if err != nil {
-		return nil, p.Count, fmt.Errorf("the cluster was not sealed: %w", err)
-	}
+	defer p.noteDroppedFlush(ctx, point)
+	flushed := point.EnterEra(p.Era)
 	if _, records := point.Size(); records == 0 && !flushed {
 		return p.Base, p.Count, nil
 	}
@@ -166,6 +164,15 @@ func (p *Plan) Fold(ctx context.Context, point *continuous.Point) (*backup.Manif
 		err = fmt.Errorf("the cluster was not sealed: %w", err)
 	}
 	return folded, count, err
+}
+
+// noteDroppedFlush reports a delayed flush that the next generation does not inherit, because the lost writes may
+// include its cancellation.
+func (p *Plan) noteDroppedFlush(ctx context.Context, point *continuous.Point) {
+	if flush, err := point.FlushRegister(ctx); err == nil && flush.Delay > 0 {
+		p.Progress.Notef("warning: the recovery cancels a delayed flush_all that is due at %s; send it again if it "+
+			"is needed", continuous.FormatTime(flush.Due))
+	}
 }
 
 // Abandon removes an incomplete snapshot, also after ctx has ended.
