@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/lifecycle/recovery"
 )
 
@@ -35,8 +36,13 @@ func TestUnattendedRecoveryNeedsEachRule(t *testing.T) {
 			expect(fmt.Sprintf("%s, without rule %#x", story.name, rule), story, story.symptom, without(rule))
 		}
 	}
-	if covered != recovery.RuleUploads<<1-1 {
+	if covered != recovery.RuleFounders<<1-1 {
 		t.Errorf("only the rules %b have a story", covered)
+	}
+	for recovered, story := range map[uint32]recoveryStory{3: undoneFlush, 2: replacedFlush} {
+		expect(story.name+", but is inherited", story, errFlushed.Error(), tune(func(o *bootstrap.Options) {
+			o.Resumed = func(context.Context) (bool, error) { return o.Founding.Generation >= recovered, nil }
+		}))
 	}
 	story := zombies
 	story.deaf = true

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,8 +11,10 @@ import (
 	"time"
 
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/member"
+	"kai/node/ring"
 )
 
 var (
@@ -36,6 +39,8 @@ type stage struct {
 	started atomic.Int32
 	deaf    int32       // of the first nodes
 	cramped atomic.Bool // no snapshot fits on a disk
+	// stalled is the number of the second generation's founders that cannot load its snapshot.
+	stalled atomic.Int32
 }
 
 func (s *stage) tune(options any) {
@@ -43,6 +48,15 @@ func (s *stage) tune(options any) {
 	case *member.Task:
 		if o.Name == "recovery" && s.started.Add(1) <= s.deaf {
 			o.Run = nil
+		}
+	case *bootstrap.Options:
+		resumed, f, self := o.Resumed, o.Founding, o.Self
+		place := slices.IndexFunc(f.Nodes, func(n ring.Node) bool { return n.ID == self })
+		o.Resumed = func(ctx context.Context) (bool, error) {
+			if f.Generation == 2 && len(f.Nodes)-place <= int(s.stalled.Load()) {
+				return false, errBucket
+			}
+			return resumed(ctx)
 		}
 	case *archive.Registry:
 		room := o.Room
@@ -398,7 +412,18 @@ var recoveryStories = []recoveryStory{{
 		heal()
 		return nil
 	},
-}, zombies}
+}, {
+	name: "a new node waits for founders that are loading", rules: []recovery.Rule{recovery.RuleFounders},
+	symptom: errDecided.Error(), tell: waitForLoadingFounders,
+}, {
+	name: "a founder is still loading at the decision", plan: fiveMachines, tell: decideWhileLoading,
+}, {
+	name: "the decider dies during the fold", plan: withCloud,
+	tell: func(s *stage) error { return s.loseDeciderDuringFold(3) },
+}, {
+	name: "the only survivor dies during the fold",
+	tell: func(s *stage) error { return s.loseDeciderDuringFold(2) },
+}, undoneFlush, replacedFlush, zombies}
 
 // zombies is what the setting gives up without a cloud: nodes that reach neither the others nor the bucket are replaced
 // while they serve.

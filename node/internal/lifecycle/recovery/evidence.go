@@ -54,7 +54,7 @@ func (r *Recoverer) checkQuorumLost(s *sight, live []ring.NodeInfo) error {
 	switch lost := node.Lost(); {
 	case !node.Upgraded():
 		return errors.New("the cluster version is below 3; run kai recover")
-	case !slices.ContainsFunc(live, hasSlot):
+	case !r.anyHoldsData(live):
 		return nil
 	case lost.Refused != "":
 		return errors.New(lost.Refused)

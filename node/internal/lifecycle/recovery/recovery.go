@@ -62,6 +62,8 @@ const (
 	RuleLookFirst
 	// RuleUploads seals only after the survivors have uploaded what they hold.
 	RuleUploads
+	// RuleFounders counts a founder that is still loading, although it gossips no slot yet.
+	RuleFounders
 )
 
 // Node is the part of a node that exists once its data path is open.

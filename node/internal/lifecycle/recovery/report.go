@@ -122,7 +122,7 @@ func (r *Recoverer) Advice() string {
 			"continues from the bucket after %s (KAI_AUTO_RECOVER)", r.window())
 	case !s.member:
 		return "run " + seal + " if all nodes are lost with their disks; none is in reach"
-	case !slices.ContainsFunc(r.live(s.Generation), hasSlot):
+	case !r.anyHoldsData(r.live(s.Generation)):
 		return "run " + seal + " and empty this node, if all nodes with data are lost; none is in reach"
 	default:
 		return ""

@@ -145,10 +145,17 @@ func (r *Recoverer) lacksQuorum(g backup.Generation, member bool) bool {
 		return false
 	}
 	lost := node.Lost()
-	return lost.Pending+len(lost.Partitions) > 0 || !slices.ContainsFunc(live, hasSlot)
+	return lost.Pending+len(lost.Partitions) > 0 || !r.anyHoldsData(live)
 }
 
-func hasSlot(n ring.NodeInfo) bool { return n.Slot >= 0 }
+// anyHoldsData reports whether one of the nodes has a slot, or is a founder that will gossip its slot after its load.
+func (r *Recoverer) anyHoldsData(nodes []ring.NodeInfo) bool {
+	f, _ := r.o.Founded()
+	return slices.ContainsFunc(nodes, func(n ring.NodeInfo) bool {
+		isIt := func(founder ring.Node) bool { return founder.ID == n.ID }
+		return n.Slot >= 0 || slices.ContainsFunc(f.Nodes, isIt) && r.has(RuleFounders)
+	})
+}
 
 // live returns the nodes of g that are alive in gossip.
 func (r *Recoverer) live(g backup.Generation) (nodes []ring.NodeInfo) {

@@ -1,0 +1,152 @@
+package fleet
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/fleet/history"
+)
+
+// These are the longer stories of recoveryStories.
+
+var errFlushed = errors.New("a flush has run after the recovery")
+
+// flushDelay outlasts the recoveries of a story.
+const flushDelay = 6 * time.Minute
+
+// exchange sends a command that the history does not record, and returns the first line of the reply.
+func (s *stage) exchange(command string) (string, error) {
+	c := s.newClient(s.random.fork())
+	defer c.disconnect()
+	c.connect(s.all()[0])
+	return c.ask(command)
+}
+
+// scheduleFlush stores a witness and schedules a flush. The history allows a recovery to keep or to drop that, so
+// outlives looks at the witness once the flush is due.
+func (s *stage) scheduleFlush() (outlives func() error) {
+	_, err := s.exchange("ms witness 1\r\nx")
+	s.flushThrough(s.all()[0], flushDelay)
+	due := time.Now().Add(flushDelay)
+	return func() error {
+		if err != nil {
+			return err
+		}
+		s.sleep(max(0, time.Until(due)) + 15*time.Second)
+		reply, err := s.exchange("mg witness")
+		if err == nil && reply != "HD" {
+			err = errFlushed
+		}
+		return err
+	}
+}
+
+// sealByHand stops all machines for good, and has an operator choose their final snapshot for the next generation.
+func (s *stage) sealByHand() error {
+	s.paused.Store(true)
+	s.sleep(replyTimeout)
+	point := s.now()
+	s.together(s.all(), 0, func(m *machine) { m.terminate(s.ample()) })()
+	_, err := backupctl.Controller{Bucket: s.refereeBucket.bucket}.SealLost(s.ctx, backupctl.SealLostOptions{
+		Cluster: clusterName, Confirm: clusterName, Snapshot: s.hibernatedWith(),
+	})
+	s.history.AddRecovery(history.Recovery{Point: point, At: s.now()})
+	return err
+}
+
+var undoneFlush = recoveryStory{
+	name: "a delayed flush was undone by an operator",
+	tell: func(s *stage) error {
+		outlives := s.scheduleFlush()
+		err := errors.Join(s.sealByHand(), s.withoutSnapshots(func() error {
+			defer s.loseAll()
+			return s.awaitReady(s.launch(3, time.Second)...)
+		}))
+		s.launch(3, time.Second)
+		return errors.Join(err, s.recovered(), outlives())
+	},
+}
+
+var replacedFlush = recoveryStory{
+	name: "a delayed flush was replaced after the recovery point",
+	tell: func(s *stage) error {
+		outlives := s.scheduleFlush()
+		s.sleep(3 * s.BackupContinuous)
+		heal := during(&s.outages.down)
+		s.flushing.Store(false)
+		s.flushThrough(s.all()[0], 24*time.Hour)
+		s.loseAll()
+		heal()
+		s.launch(3, time.Second)
+		if err := s.recovered(); err != nil {
+			return err
+		}
+		s.together(s.all(), 0, func(m *machine) { m.terminate(s.ample()) })() // the origin still has the register
+		return errors.Join(s.replaceAll(), outlives())
+	},
+}
+
+// restartSlowly begins a second generation, which is registered before its load. Some of its founders cannot load.
+func (s *stage) restartSlowly(stalled int) error {
+	err := s.sealByHand()
+	s.stalled.Store(int32(stalled))
+	s.launch(s.Size, time.Second)
+	s.sleep(30 * time.Second)
+	return err
+}
+
+func waitForLoadingFounders(s *stage) error {
+	if err := s.restartSlowly(s.Size); err != nil {
+		return err
+	}
+	late := s.launch(1, 0)[0]
+	if s.sleep(3 * time.Minute); len(s.decided()) > 0 {
+		return errDecided
+	}
+	s.stalled.Store(0)
+	defer late.terminate(s.ample())
+	return s.awaitReady(s.all()...)
+}
+
+func decideWhileLoading(s *stage) error {
+	if err := s.restartSlowly(1); err != nil {
+		return err
+	}
+	_, configurations := s.newest()
+	loaded := slices.DeleteFunc(s.all(), func(m *machine) bool {
+		return !m.running().opened() || !configurations[0].Has(m.running().id)
+	})
+	s.together(loaded[:2], 0, (*machine).lose)()
+	s.launch(2, time.Second)
+	return s.recovered()
+}
+
+// loseDeciderDuringFold loses n machines, and then the one that has decided, while its snapshot is incomplete.
+func (s *stage) loseDeciderDuringFold(n int) error {
+	s.together(s.all()[:n], 0, (*machine).lose)()
+	s.launch(n, time.Second)
+	began := s.now()
+	until := func(done func() bool) {
+		for !done() && s.now()-began < 3*s.AutoRecover && s.sleep(100*time.Millisecond) {
+		}
+	}
+	folding := func() bool { return len(s.bucket.Keys("snapshots/recovered-")) > 0 }
+	until(func() bool { return len(s.decided()) > 0 })
+	heal := during(&s.outages.noParts) // earlier, it would stall the probe
+	if until(folding); !folding() {
+		return fmt.Errorf("no fold has begun: %s", s.all()[0].reasons())
+	}
+	s.sleep(time.Second)
+	d, err := s.decided()[0].Decision(s.ctx, s.refereeBucket.bucket)
+	i := slices.IndexFunc(s.all(), func(m *machine) bool { return string(m.running().id) == d.By })
+	if err != nil || i < 0 || s.generations.sealed.Load() > 0 {
+		return fmt.Errorf("the decider %q is not folding: %v", d.By, err)
+	}
+	s.all()[i].lose()
+	heal()
+	s.launch(1, time.Second)
+	return s.recovered()
+}
