@@ -21,3 +21,20 @@ func TestMachinesAsksOnlyTheCloud(t *testing.T) {
 		t.Error("a refusal looks like an empty group")
 	}
 }
+
+func TestMachinesOfAManagedInstanceGroup(t *testing.T) {
+	gce := newFakeGCE(t)
+	f, err := Machines("static:10.0.0.9; gce:group=kai")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The project also has a terminated instance of the group, and a running one of another group.
+	all, err := f.Peers(t.Context())
+	if err != nil || len(all) != 2 || all[0].Addr != "10.0.0.1:11213" || all[1].Addr != "10.0.0.2:11213" {
+		t.Errorf("%v, %v", all, err)
+	}
+	gce.partial = true
+	if _, err := f.Peers(t.Context()); err == nil {
+		t.Error("a zone that does not answer looks like an empty one")
+	}
+}

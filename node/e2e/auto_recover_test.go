@@ -19,7 +19,7 @@ const recoveryTakes = 4 * time.Minute
 
 func (c *cluster) awaitReason(n *node, text string) {
 	c.t.Helper()
-	eventually(c.t, slow, "/readyz says "+text, func() error {
+	eventually(c.t, recoveryTakes, "/readyz says "+text, func() error {
 		if _, reasons := n.readyz(); !strings.Contains(reasons, text) {
 			return errors.New(reasons)
 		}
@@ -51,7 +51,8 @@ func (c *cluster) doctorSays(n *node, text string, want bool) {
 	})
 }
 
-// TestUnattendedRecoveryOfAllNodes scales a group to zero and back, and then kills it under load and deletes its disks.
+// TestUnattendedRecoveryOfAllNodes scales a group to zero and back, with clients writing from the first reply on. It
+// then kills the group and deletes its disks.
 func TestUnattendedRecoveryOfAllNodes(t *testing.T) {
 	c, cloud, bucket := prepare(t, 6), cloudtest.NewAWS(), "file://"+t.TempDir()
 	defer cloud.Close()
@@ -76,9 +77,22 @@ func TestUnattendedRecoveryOfAllNodes(t *testing.T) {
 	}
 	stopping.Wait()
 	c.destroy()
-	c.mustStart(old...)
+	for _, n := range old {
+		if err := n.start(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, n := range old {
+		eventually(t, slow, "node "+n.name+" listens", func() error {
+			cl, err := dial(n.client())
+			if err == nil {
+				cl.close()
+			}
+			return err
+		})
+	}
+	stop := c.timedWrites("load") // refused until the nodes have resumed
 	c.mustRecover(old...)
-	stop := c.timedWrites("load")
 	c.deleteAll(gone)
 	point := c.awaitRecoveryPoint(old[0], time.Now().Add(time.Second))
 	c.destroy()
@@ -104,6 +118,9 @@ func TestUnattendedRecoveryOfAllNodes(t *testing.T) {
 	c.doctorSays(fresh[2], loss, true)
 	if !strings.Contains(fresh[2].logged(), "may have lost the writes of an interval") {
 		t.Error("the log does not report the loss")
+	}
+	if count, err := fresh[2].metric("kai_backup_unacknowledged_recoveries"); err != nil || count != 1 {
+		t.Errorf("the metric reports %d recoveries: %v", count, err)
 	}
 	if out := c.mustKai("backup", "acknowledge"); !strings.Contains(out, "generation 2 "+loss) {
 		t.Error(out)
