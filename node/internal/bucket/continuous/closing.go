@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -42,31 +43,33 @@ type Closing struct {
 const closingLook = 50 * time.Millisecond
 
 // Close uploads the changes that the log lacks, proves that it holds every acknowledged write, and records its tail.
-// It ends Run for good. After an error it may be called again, but not concurrently.
+// It ends Run for good, without waiting for its round, whose reads may hang until they time out. After an error it may
+// be called again, but not concurrently.
 //
 // The upload does not depend on the proof, because a recovery needs it most when there is no tail. The error is
 // backup.ErrDamaged if what the log extends is. A tail may have been recorded all the same; see Closing.Loading.
 func (l *Log) Close(ctx context.Context, c Closing) error {
 	l.stop()
-	select {
-	case l.running <- struct{}{}:
-		defer func() { <-l.running }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 	b, err := l.o.Bucket(ctx)
 	if err != nil {
 		return err
 	}
 	k := &closer{Log: l, Closing: c, bucket: b.Unlimited()}
-	unusable := k.openBase(ctx)
-	if k.cut.IsZero() {
-		return unusable
-	}
 	began, unpin := time.Now(), func() {}
 	defer func() { unpin() }()
+	open := sync.OnceValue(func() error { return k.openBase(ctx) })
 	var group errgroup.Group
-	group.Go(func() error { return k.upload(ctx, func(p int) bool { return c.Own(p) && l.closed[p] != c.Number }) })
+	group.Go(func() error {
+		cut := l.base()
+		if cut.IsZero() { // Run has yet to find the origin
+			if err := open(); k.base == nil {
+				return err
+			}
+			cut = k.base.Cut
+		}
+		return k.upload(ctx, cut, func(p int) bool { return c.Own(p) && l.closed[p] != c.Number })
+	})
+	unusable := open()
 	if unusable == nil {
 		group.Go(func() error { return k.chain.refresh(ctx) })
 		group.Go(func() error { return k.readFlush(ctx) })
@@ -79,7 +82,7 @@ func (l *Log) Close(ctx context.Context, c Closing) error {
 			return k.checkStart(ctx)
 		})
 	}
-	if err := errors.Join(group.Wait(), unusable); err != nil {
+	if err := cmp.Or(group.Wait(), unusable); err != nil {
 		return err
 	}
 	if err := k.awaitOthers(ctx, max(c.StepIn, time.Since(began))); err != nil {
@@ -98,9 +101,8 @@ type closer struct {
 	Closing
 	bucket *backup.Bucket
 
-	// This generation's log extends base from cut on, and earlier unless that is nil.
+	// This generation's log extends base, and earlier unless that is nil.
 	base    *backup.Manifest
-	cut     time.Time
 	earlier *tail.Tail
 	chain   *chain
 	damage  error // of base, if the tail is recorded despite it
@@ -109,9 +111,7 @@ type closer struct {
 	pending record.Cutoff // zero unless a delayed flush has yet to run
 }
 
-// openBase sets cut if it can, even if it fails.
 func (k *closer) openBase(ctx context.Context) (err error) {
-	k.cut = k.Log.base()
 	start := cmp.Or(k.Base, k.o.Origin)
 	if start == "" {
 		return errors.New("the cluster has no snapshot for its log to extend")
@@ -119,8 +119,7 @@ func (k *closer) openBase(ctx context.Context) (err error) {
 	if k.base, err = backup.Open(ctx, k.bucket, backup.BaseOf(start)); err != nil {
 		return err
 	}
-	k.cut = k.base.Cut
-	k.chain = &chain{Log: k.Log, bucket: k.bucket, cut: k.cut, number: k.Number}
+	k.chain = &chain{Log: k.Log, bucket: k.bucket, cut: k.base.Cut, number: k.Number}
 	if slices.ContainsFunc(k.base.Entries, func(e backup.Entry) bool { return e.Unavailable != "" }) {
 		return fmt.Errorf("snapshot %s lacks partitions", k.base.Snapshot)
 	}
@@ -142,16 +141,16 @@ func (k *closer) checkStart(ctx context.Context) error {
 	return err
 }
 
-func (k *closer) newRound() *round {
-	r := k.Log.newRound(k.cut)
+func (k *closer) newRound(cut time.Time) *round {
+	r := k.Log.newRound(cut)
 	r.closing = &k.Closing
 	return r
 }
 
 // upload runs a closing round. It sends no receipts, so the journals still serve another attempt or a resume on disks.
 // A partition that fails does not keep the others from being uploaded.
-func (k *closer) upload(ctx context.Context, want func(int) bool) (failed error) {
-	r := k.newRound()
+func (k *closer) upload(ctx context.Context, cut time.Time, want func(int) bool) (failed error) {
+	r := k.newRound(cut)
 	var all, done []*duty
 	for p := range k.o.Partitions {
 		if want(p) {
@@ -201,7 +200,7 @@ func (k *closer) awaitOthers(ctx context.Context, patience time.Duration) error 
 		case steppedIn:
 			return fmt.Errorf("the last objects of partition %d are missing or damaged", open)
 		case time.Since(since) >= patience:
-			if err := k.upload(ctx, func(p int) bool { return !closed[p] }); err != nil {
+			if err := k.upload(ctx, k.base.Cut, func(p int) bool { return !closed[p] }); err != nil {
 				return err
 			}
 			steppedIn = true
@@ -213,7 +212,7 @@ func (k *closer) awaitOthers(ctx context.Context, patience time.Duration) error 
 
 // readFlush finds the latest era and the pending flush. A flush takes effect only after the register has it.
 func (k *closer) readFlush(ctx context.Context) (err error) {
-	key, r := record.CutoffKey(), k.newRound()
+	key, r := record.CutoffKey(), k.newRound(k.base.Cut)
 	d := r.newDuty(ring.PartitionOf(ring.Hash(key), k.o.Partitions))
 	states, err := r.merged(ctx, d, [][]byte{key})
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -246,4 +247,29 @@ func TestClosingRoundIsUploadedDespiteFailures(t *testing.T) {
 			}
 		})
 	}
+}
+
+// stuckCoordinator stands for one whose reads have lost their quorum to the suspension.
+type stuckCoordinator struct{ Coordinator }
+
+func (stuckCoordinator) ChosenStates(_ ring.Partition, keys [][]byte, buffer []byte) ([][]byte, []byte) {
+	time.Sleep(2 * time.Second)
+	return make([][]byte, len(keys)), buffer
+}
+
+func TestClosingDoesNotWaitForAnOrdinaryRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t, 0)
+		c.nodes["a"].accept("k", "1")
+		l := c.nodes["b"].log
+		l.o.Interval, l.o.Coordinator, l.o.Enabled = time.Second, stuckCoordinator{}, func() bool { return true }
+		var running sync.WaitGroup
+		defer running.Wait()
+		running.Go(func() { _ = l.Run(t.Context()) }) // it returns nil
+		time.Sleep(l.o.Interval + time.Millisecond)
+		began := time.Now()
+		if got := c.close(); got["k"] != "1" || time.Since(began) > 0 {
+			t.Errorf("the tail holds %v after %s", got, time.Since(began))
+		}
+	})
 }

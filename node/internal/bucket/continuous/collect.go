@@ -37,7 +37,7 @@ func (r *round) collect(ctx context.Context, duties []*duty) {
 		r.poll(ctx, id, byNode[id], duties)
 	}
 	for _, d := range duties {
-		if d.mark.Point == 0 || r.lost[d.p] {
+		if d.mark.Point == 0 || r.isLost(d.p) {
 			d.mark = mark{Logged: r.base.UnixNano(), Point: r.base.UnixNano()}
 		}
 		if d.err == nil {
@@ -149,7 +149,8 @@ func (r *round) cover(ctx context.Context, d *duty, all []*duty) error {
 	since := time.Unix(0, d.mark.Point).Add(-r.o.Margin)
 	var gaps []ring.NodeID
 	for _, id := range found {
-		if m := d.members[id]; !r.lost[d.p] && (m.Whole || m.Started <= since.UnixNano()) || r.without(RuleGap) {
+		m := d.members[id]
+		if !r.isLost(d.p) && (m.Whole || m.Started <= since.UnixNano()) || r.without(RuleGap) {
 			need--
 		} else {
 			gaps = append(gaps, id)

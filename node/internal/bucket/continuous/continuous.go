@@ -116,25 +116,26 @@ type Log struct {
 	origin   atomic.Int64 // cut of Options.Origin, once it is known
 	counters struct{ objects, bytes, records, scans, failures atomic.Uint64 }
 
-	// stop ends stopped, and with it Run. running is held by Run or Close.
+	// stop ends stopped, and with it Run.
 	stopped context.Context
 	stop    context.CancelFunc
-	running chan struct{}
 
-	mu       sync.Mutex
-	marks    []mark
-	advanced []time.Time // when each mark last did
-	changed  bool        // some node has uploaded records since this one's last round
-	problem  string
+	mu         sync.Mutex
+	marks      []mark
+	advanced   []time.Time // when each mark last did
+	changed    bool        // some node has uploaded records since this one's last round
+	problem    string
+	objectTime time.Time // of the last object
 
-	// Only the holder of running, or a round under its lock, uses the rest.
+	// closed is the hibernation for which this node has uploaded each partition. Only Close uses it.
+	closed map[int]uint32
+
+	// Only Run, or one of its rounds under that round's lock, uses the rest.
 	uploaded      time.Time          // when the last watermarks were uploaded
-	objectTime    time.Time          // of the last object
 	written       []backup.LogObject // since the newest snapshot
 	audited       time.Time
 	originChecked bool
 	lost          map[ring.Partition]bool // to be uploaded again from the newest snapshot on
-	closed        map[int]uint32          // the hibernation for which this node has uploaded each partition
 }
 
 // New returns a Log. It starts nothing.
@@ -145,7 +146,7 @@ func New(o Options) *Log {
 	o.Heartbeat, o.ObjectBytes = cmp.Or(o.Heartbeat, Heartbeat), cmp.Or(o.ObjectBytes, ObjectBytes)
 	stopped, stop := context.WithCancel(context.Background())
 	return &Log{
-		stopped: stopped, stop: stop, running: make(chan struct{}, 1), reads: make(chan struct{}, maxReads),
+		stopped: stopped, stop: stop, reads: make(chan struct{}, maxReads),
 		o: o, scans: make(chan struct{}, maxScans), warning: rate.Sometimes{Interval: time.Minute},
 		marks: make([]mark, o.Partitions), advanced: slices.Repeat([]time.Time{time.Now()}, o.Partitions),
 		audited: time.Now(), lost: map[ring.Partition]bool{}, closed: map[int]uint32{},
@@ -175,12 +176,6 @@ func (l *Log) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.stopped, cancel)()
-	select {
-	case l.running <- struct{}{}:
-		defer func() { <-l.running }()
-	case <-ctx.Done():
-		return nil
-	}
 	for began := time.Now(); cluster.Sleep(ctx, l.o.Interval-time.Since(began)); {
 		if began = time.Now(); l.o.Enabled() {
 			l.report(ctx, l.step(ctx))

@@ -41,7 +41,7 @@ func (r *round) resolve(ctx context.Context, duties []*duty) {
 		workers.Go(func() {
 			var buffer []byte
 			for b := range queue {
-				if !b.failed.Load() && !r.read(ctx, b, &buffer) {
+				if !b.failed.Load() && (ctx.Err() != nil || !r.read(ctx, b, &buffer)) {
 					b.failed.Store(true)
 				}
 			}

@@ -115,6 +115,9 @@ func (r *round) conclude(ctx context.Context, duties []*duty) (failed error) {
 	return failed
 }
 
+// isLost reports whether an audit has missed an object of p. A closing round finds that out from the bucket.
+func (r *round) isLost(p ring.Partition) bool { return r.closing == nil && r.lost[p] }
+
 func (r *round) overdue(p ring.Partition) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -197,12 +200,19 @@ func (r *round) add(ctx context.Context, p ring.Partition, read time.Time, keys,
 	return r.upload(ctx, backup.LogHeader{})
 }
 
+// nextObjectTime keeps names unique, also if the clock is set back.
+func (l *Log) nextObjectTime() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.objectTime = time.Unix(0, max(l.o.Wall().UnixNano(), l.objectTime.UnixNano()+1))
+	return l.objectTime
+}
+
 // upload retries until it succeeds or ctx ends. Meanwhile the changes wait in the members' journals. A closing round
 // has no time to wait, neither for another try nor for the rate limit.
 func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 	h.Partitions = r.o.Partitions
-	// Names must be unique, also if the clock is set back.
-	r.objectTime = time.Unix(0, max(r.o.Wall().UnixNano(), r.objectTime.UnixNano()+1))
+	at := r.nextObjectTime()
 	for {
 		var o backup.LogObject
 		b, err := r.o.Bucket(ctx)
@@ -210,10 +220,13 @@ func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 			if r.closing != nil {
 				b = b.Unlimited()
 			}
-			o, err = r.object.Put(ctx, b, r.o.Cluster, string(r.o.Self), r.objectTime, h)
+			o, err = r.object.Put(ctx, b, r.o.Cluster, string(r.o.Self), at, h)
 		}
 		if err == nil {
-			r.written, r.parts, r.object = append(r.written, o), append(r.parts, o.Name), backup.LogBuilder{}
+			if r.closing == nil {
+				r.written = append(r.written, o)
+			}
+			r.parts, r.object = append(r.parts, o.Name), backup.LogBuilder{}
 			r.counters.objects.Add(1)
 			r.counters.bytes.Add(uint64(o.Size))
 			return nil
