@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -57,20 +56,20 @@ func (l *Log) Close(ctx context.Context, c Closing) error {
 	k := &closer{Log: l, Closing: c, bucket: b.Unlimited()}
 	began, unpin := time.Now(), func() {}
 	defer func() { unpin() }()
-	open := sync.OnceValue(func() error { return k.openBase(ctx) })
+	opened := make(chan error, 1)
 	var group errgroup.Group
 	group.Go(func() error {
 		cut := l.base()
 		if cut.IsZero() { // Run has yet to find the origin
-			if err := open(); k.base == nil {
+			if err := <-opened; k.base == nil {
 				return err
 			}
 			cut = k.base.Cut
 		}
 		return k.upload(ctx, cut, func(p int) bool { return c.Own(p) && l.closed[p] != c.Number })
 	})
-	unusable := open()
-	if unusable == nil {
+	unusable := k.openBase(ctx)
+	if opened <- unusable; unusable == nil {
 		group.Go(func() error { return k.chain.refresh(ctx) })
 		group.Go(func() error { return k.readFlush(ctx) })
 		group.Go(func() error {
