@@ -101,6 +101,34 @@ func TestRetainedSnapshotsAreReadTogether(t *testing.T) {
 	})
 }
 
+func TestPruneDeletesInParallel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, b := newFaultBucket(1)
+		for i := range 40 {
+			o := options(b, "n", newHeld(100, 10))
+			o.Full = true
+			takeWith(t, o, fmt.Sprintf("s%02d", i))
+			time.Sleep(time.Second)
+		}
+		f.delay = 30 * time.Millisecond
+		snapshots, packs := 0, 0
+		for _, most := range []int{3*39 + 10, 20} { // the first prune also compares each snapshot with its successor
+			time.Sleep(time.Hour)
+			n := sequence(f, func() {
+				done, err := Prune(t.Context(), b, PruneOptions{Keep: 1, Grace: time.Minute})
+				check(t, err)
+				snapshots, packs = snapshots+len(done.Snapshots), packs+done.Packs
+			})
+			if n > most {
+				t.Errorf("%d requests in sequence, want at most %d", n, most)
+			}
+		}
+		if snapshots != 39 || packs < 2*39 {
+			t.Errorf("%d snapshots and %d packs were deleted", snapshots, packs)
+		}
+	})
+}
+
 // slowSource takes a tenth of a second for each partition.
 type slowSource struct{ *replica }
 

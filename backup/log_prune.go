@@ -32,7 +32,7 @@ func (LogPruner) Prune(
 		return 0, 0, err
 	}
 	var registered registrationFinder
-	var obsolete []LogObject
+	var obsolete []string
 	err = list(ctx, b, logDir, true, func(dir *blob.ListObject) error {
 		cluster := path.Base(dir.Key)
 		if slices.ContainsFunc(retained, func(s Retained) bool { return SalvageLog(s.Snapshot) == cluster }) {
@@ -56,14 +56,12 @@ func (LogPruner) Prune(
 		last := before.UTC().Format(logHour)
 		return walkLog(ctx, b, cluster, func(hour string) bool { return hour <= last }, func(o LogObject) {
 			if o.Time.Before(before) && !needed[o.Name] {
-				obsolete, bytes = append(obsolete, o), bytes+o.Size
+				obsolete, bytes = append(obsolete, o.Name), bytes+o.Size
 			}
 		})
 	})
 	if err == nil && !o.DryRun {
-		err = sideBySide(ctx, len(obsolete), func(ctx context.Context, i int) error {
-			return drop(ctx, b, obsolete[i].Name)
-		})
+		err = dropAll(ctx, b, smallRequests, obsolete)
 	}
 	return len(obsolete), bytes, err
 }

@@ -41,7 +41,17 @@ type PruneOptions struct {
 
 	// tails are the names of the tails in use, which Prune passes to Dependent. The pointer keeps the type comparable.
 	tails *[]string
+	// without turns safety rules off. Only builds with the tag "mutants" can set it.
+	without pruneRule
 }
+
+// pruneRule is something that a prune keeps for a later generation.
+type pruneRule uint8
+
+const (
+	keepInheritedPacks pruneRule = 1 << iota
+	keepBeginnings
+)
 
 // Pruned is what Prune did.
 type Pruned struct {
@@ -84,7 +94,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	if o.Forget, err = clusterOf(has, o.Forget); err != nil {
 		return done, err
 	}
-	inUse, registered, err := snapshotsInUse(ctx, b, o.Forget)
+	inUse, registered, err := snapshotsInUse(ctx, b, o)
 	if err != nil {
 		return done, fmt.Errorf("backup: nothing pruned: %w", err)
 	}
@@ -139,7 +149,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	maps.Copy(stays, inUse)
 	// A restore or a generation may have begun while successors were read back.
 	if slices.ContainsFunc(all, func(s Summary) bool { return !stays[s.Snapshot] && !aged[s.Snapshot] }) {
-		if inUse, _, err = snapshotsInUse(ctx, b, o.Forget); err != nil {
+		if inUse, _, err = snapshotsInUse(ctx, b, o); err != nil {
 			return done, fmt.Errorf("backup: nothing pruned: %w", err)
 		}
 		maps.Copy(stays, inUse)
@@ -147,6 +157,9 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	named := map[string]bool{} // packs
 	name := func(entries []Entry) {
 		for _, e := range entries {
+			if e.Inherited > 0 && o.without&keepInheritedPacks != 0 {
+				continue
+			}
 			for _, p := range e.Packs {
 				named[packKey(p.ID)] = true
 			}
@@ -181,10 +194,11 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 		}
 	}
 	if !o.DryRun {
-		for _, id := range done.Snapshots {
-			if err := remove(ctx, b, id); err != nil {
-				return done, err
-			}
+		err := sideBySide(ctx, len(done.Snapshots), func(ctx context.Context, i int) error {
+			return remove(ctx, b, done.Snapshots[i])
+		})
+		if err != nil {
+			return done, err
 		}
 	}
 	err = sweep(ctx, b, o, now, named, &done)
@@ -200,7 +214,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 
 // snapshotsInUse returns the snapshots that are pinned or that a generation starts from, except those of the cluster
 // to forget. It reads the pins first, because a seal releases its pin after it is written.
-func snapshotsInUse(ctx context.Context, b *Bucket, forget string) (map[string]bool, registry, error) {
+func snapshotsInUse(ctx context.Context, b *Bucket, o PruneOptions) (map[string]bool, registry, error) {
 	inUse := map[string]bool{}
 	if err := pinned(ctx, b, func(p pin) { inUse[p.Snapshot] = true }); err != nil {
 		return nil, nil, err
@@ -215,7 +229,7 @@ func snapshotsInUse(ctx context.Context, b *Bucket, forget string) (map[string]b
 		err = keepUnavailable(ctx, b, first)
 	}
 	for id, cluster := range first {
-		if cluster != forget {
+		if cluster != o.Forget && o.without&keepBeginnings == 0 {
 			inUse[id], inUse[BaseOf(id)] = true, true
 		}
 	}
@@ -247,22 +261,28 @@ func remove(ctx context.Context, b *Bucket, id string) error {
 	if err != nil {
 		return err
 	}
-	rank := func(key string) int {
-		switch path.Base(key) {
-		case "MANIFEST":
-			return 2
-		case "BEGIN": // of one that was given up, it is what the next prune finds
-			return 1
-		}
-		return 0
-	}
-	slices.SortFunc(keys, func(a, b string) int { return rank(a) - rank(b) })
+	var stages [3][]string
 	for _, key := range keys {
-		if err := drop(ctx, b, key); err != nil {
+		stage := 0
+		switch path.Base(key) {
+		case "BEGIN": // of one that was given up, it is what the next prune finds
+			stage = 1
+		case "MANIFEST":
+			stage = 2
+		}
+		stages[stage] = append(stages[stage], key)
+	}
+	for _, keys := range stages {
+		if err := dropAll(ctx, b, smallRequests/readers, keys); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// dropAll deletes objects in any order, at most limit at a time.
+func dropAll(ctx context.Context, b *Bucket, limit int, keys []string) error {
+	return inParallel(ctx, limit, len(keys), func(ctx context.Context, i int) error { return drop(ctx, b, keys[i]) })
 }
 
 func drop(ctx context.Context, b *Bucket, key string) error {
@@ -312,10 +332,8 @@ func sweep(ctx context.Context, b *Bucket, o PruneOptions, now time.Time, named 
 	for id := range obsolete {
 		gone = append(gone, damagedDir+id.String())
 	}
-	for _, key := range gone {
-		if err := drop(ctx, b, key); err != nil {
-			return err
-		}
+	if err := dropAll(ctx, b, smallRequests, gone); err != nil {
+		return err
 	}
 	if len(before.Since) == 0 && len(after.Since) == 0 {
 		return nil
