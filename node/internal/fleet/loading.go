@@ -25,6 +25,16 @@ func (p *process) tune(options any) {
 	f.tune(options)
 }
 
+// freedEvent, followed by a machine's name, counts how often it would have deleted data that it had set aside.
+const freedEvent = "old data freed on "
+
+// freeSetAside is member.Options.FreeSetAside in plans that serve while loading.
+func (p *process) freeSetAside(needed func() bool) {
+	if f := p.machine.fleet; f.LoadTime > 0 && !needed() {
+		f.count(freedEvent + p.machine.name)
+	}
+}
+
 // slowLoader makes a partition of a few records take as long to load as a large one.
 type slowLoader struct {
 	bootstrap.Deferrer

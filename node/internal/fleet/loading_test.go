@@ -16,24 +16,24 @@ import (
 
 // loadingStory happens to a resumed cluster that serves, but has loaded nothing until it calls load.
 type loadingStory struct {
-	name       string
-	continuous bool
-	tell       func(e *episode, load func()) error
+	name string
+	tell func(e *episode, load func()) error
 	// Each of these rules is needed to keep the history linearizable.
 	replicaRules []mutant.Rule
 	loadRule     bootstrap.Rule
 }
 
 var loadingStories = []loadingStory{
-	{name: "clients use it", continuous: true, tell: useWhileLoading,
+	{name: "clients use it", tell: useWhileLoading,
 		replicaRules: []mutant.Rule{mutant.OriginRead, mutant.OriginBelow}},
 	{name: "the bucket fails", tell: failBucketWhileLoading, replicaRules: []mutant.Rule{mutant.OriginUnavailable}},
-	{name: "all machines lose power", continuous: true, tell: crashWhileLoading, loadRule: bootstrap.RuleStayDeferred},
+	{name: "all machines lose power", tell: crashWhileLoading, loadRule: bootstrap.RuleStayDeferred},
 	{name: "it hibernates", tell: hibernateWhileLoading, replicaRules: []mutant.Rule{mutant.OriginScan}},
-	{name: "it hibernates from its log", continuous: true, tell: cycleWhileLoading},
+	{name: "it hibernates from its log", tell: cycleWhileLoading},
 	{name: "machines are replaced", tell: replaceWhileLoading, replicaRules: []mutant.Rule{mutant.OriginScan}},
-	{name: "all keys are flushed", continuous: true, tell: flushWhileLoading},
+	{name: "all keys are flushed", tell: flushWhileLoading},
 	{name: "a pack turns out damaged", tell: damageWhileLoading},
+	{name: "an old disk returns", tell: keepOldDiskWhileLoading},
 }
 
 func TestServingWhileLoading(t *testing.T) {
@@ -70,16 +70,21 @@ func TestServingWhileLoading(t *testing.T) {
 	}
 }
 
+// Without a log, only a final snapshot saves the writes. It must not have to wait for a load.
+func TestShortNoticeAfterAResumeWithoutContinuousBackup(t *testing.T) {
+	tell(t, func(p *Plan) { p.BackupContinuous, p.LoadTime = 0, time.Millisecond }, func(e *episode) error {
+		e.setAll(e.all()[0])
+		defer during(&e.outages.slowLoad)()
+		if err := e.cycle(10*time.Second, false); err != nil {
+			return err
+		}
+		e.change(e.all()[0], 0, 60)
+		return e.cycle(10*time.Second, false)
+	})
+}
+
 func (s loadingStory) plan(tune func(any)) Plan {
-	plan := Plan{
-		Seed: 1, Size: 3, Replicas: 3, Partitions: 4, Hibernate: true, Pace: time.Second, LoadTime: time.Millisecond,
-		ReplaceAfter: 30 * time.Second, DrainTimeout: time.Minute, PurgeAfter: 30 * time.Second,
-		BackupInterval: time.Hour, Tune: tune,
-	}
-	if s.continuous {
-		plan.BackupContinuous = 5 * time.Second
-	}
-	return plan
+	return storyPlan(func(p *Plan) { p.LoadTime, p.Tune = time.Millisecond, tune })
 }
 
 func (s loadingStory) play(f *fleet) error {
@@ -193,6 +198,9 @@ func damageWhileLoading(e *episode, load func()) error {
 	if openErr != nil {
 		return openErr
 	}
+	for _, key := range e.bucket.Keys("log/" + origin.Cluster) { // it would rebuild the partition
+		err = errors.Join(err, e.refereeBucket.bucket.Delete(e.ctx, key))
+	}
 	defer e.damagePartition(origin, 1)()
 	load()
 	e.sleep(time.Minute)
@@ -201,4 +209,25 @@ func damageWhileLoading(e *episode, load func()) error {
 		return fmt.Errorf("the node does not name the fix: %q", reasons)
 	}
 	return err
+}
+
+// keepOldDiskWhileLoading adds a node that has nothing to load itself, like one that has set its data aside.
+func keepOldDiskWhileLoading(e *episode, load func()) error {
+	newcomer := e.launch(1, 0)[0]
+	freed := func() bool {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		return e.events[freedEvent+newcomer.name] > 0
+	}
+	e.sleep(time.Minute)
+	early := freed()
+	if load(); early {
+		return errors.New("old data was deleted before anybody had read the snapshot")
+	}
+	return e.await("the old data is deleted", func() string {
+		if !freed() {
+			return "it is still needed"
+		}
+		return ""
+	})
 }

@@ -153,6 +153,7 @@ func (p *process) parts() (member.Options, error) {
 		Store: p.store, Usage: func() datadir.Usage { return datadir.Usage{Room: math.MaxInt64} },
 		Links: member.Links{Dialer: p.host}, Wall: m.wall, Cloud: &m.notice,
 		Bucket: openBucket{f.openBucket(p.life, &m.outages)}, Machines: machines, Tune: p.tune,
+		FreeSetAside: p.freeSetAside,
 	}, err
 }
 

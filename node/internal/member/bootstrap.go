@@ -15,9 +15,11 @@ func (m *Member) wireQuarantine(d *DataPath) {
 		Self: m.self, Founding: fromBase(d.Founding), Table: d.Table, Replica: d.Replica, Peers: m.Mesh.Peer,
 		Bucket: m.bucket.Get, Logger: m.log,
 	}))
-	d.Background = bootstrap.NewBackground(tuned[bootstrap.Deferrer](m, d.Replica))
 	d.add("quarantine", d.Quarantine.Run)
-	d.add("background load", d.Background.Run)
+	if m.cfg.BackupContinuous > 0 { // only the log can save the writes of a cluster that stops during the load
+		d.Background = bootstrap.NewBackground(tuned[bootstrap.Deferrer](m, d.Replica))
+		d.add("background load", d.Background.Run)
+	}
 	if m.o.FreeSetAside != nil {
 		d.add("set-aside data", m.freeSetAside)
 	}
@@ -37,17 +39,18 @@ func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
 }
 
 // freeSetAside makes room for this node's partitions once it has a slot. It cannot wait until the node is ready, which
-// may take those partitions. The data stays while the cluster may have partitions that it could not load.
+// may take those partitions. The data stays while the cluster may have partitions that it could not load,
+// or that nobody has read yet. This node's own load says nothing about those.
 func (m *Member) freeSetAside(ctx context.Context) error {
 	d, needed := m.data.Load(), true
 	lacksPartitions := func() bool {
 		_, err := d.Quarantine.Refresh(ctx)
-		needed = err != nil || d.Quarantine.Problem() != "" || d.Background.Status() != nil
+		needed = err != nil || d.Quarantine.Problem() != "" || d.Background != nil && d.Archiver.AwaitsFirstSnapshot()
 		return needed
 	}
 	for pause := 100 * time.Millisecond; needed && cluster.Sleep(ctx, pause); {
 		if d.Topology.HasSlot() {
-			needed, pause = false, 30*time.Second
+			needed, pause = false, min(max(2*pause, time.Second), 30*time.Second)
 			m.o.FreeSetAside(lacksPartitions)
 		}
 	}

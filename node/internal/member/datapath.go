@@ -41,13 +41,13 @@ type DataPath struct {
 	// These are nil without a bucket. A nil Quarantine withholds nothing.
 	Archiver   *archive.Archiver
 	Quarantine *bootstrap.Quarantine
-	Background *bootstrap.Background
 	horizon    *archive.Horizon
 	recoverer  *recovery.Recoverer
 	snapshots  bootstrap.Snapshots
 
 	// These are nil without continuous backup.
 	Continuous *continuous.Log
+	Background *bootstrap.Background
 	journal    *continuous.Journal
 
 	initial   []ring.Configuration // each partition's first configuration

@@ -22,3 +22,9 @@ func (a *Archiver) origin() backup.Origin {
 		Unmarked: mutant.Disables(a.o.Without, RuleMarkInherited),
 	}
 }
+
+// AwaitsFirstSnapshot reports whether the cluster started from a snapshot, and its first scheduled one is not known to
+// be complete. Until then it may be serving partitions that no node has read, and that could turn out damaged.
+func (a *Archiver) AwaitsFirstSnapshot() bool {
+	return a.o.Founding.Snapshot != "" && a.o.Interval > 0 && a.Newest().IsZero()
+}

@@ -165,6 +165,9 @@ func (a *Archiver) acknowledge(ctx context.Context, b *backup.Bucket, names []st
 
 // pruneDue reports whether this node should prune now. The first participating member of partition 0 does.
 func (a *Archiver) pruneDue() bool {
+	if a.AwaitsFirstSnapshot() { // older snapshots and their log may yet be needed to rebuild a partition
+		return false
+	}
 	members, participants := a.o.Configuration(0).Members, a.participants()
 	for len(members) > 0 && !participants[members[0]] {
 		members = members[1:]

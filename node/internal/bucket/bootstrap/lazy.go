@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"time"
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
@@ -22,8 +21,6 @@ const (
 	deferredMeta = "deferred"
 	// defaultLazyFrom is the default of Options.LazyFrom. Less loads in about the time that a start takes anyway.
 	defaultLazyFrom = 32 << 20
-	// inspectTimeout bounds the search for missing packs, whose duration grows with the bucket.
-	inspectTimeout = 500 * time.Millisecond
 )
 
 // deferral is what a restart needs to continue a background load.
@@ -31,7 +28,7 @@ type deferral struct {
 	Resumed bool `json:"resumed"`
 }
 
-// deferrable reports whether this node may serve before it has loaded m. Damage that is known in advance rules that
+// deferrable reports whether this node may serve before it has loaded m. Damage that can be known in advance rules that
 // out, because a partition can be withheld only as long as it has not been served.
 func (a *attempt) deferrable(ctx context.Context, m *backup.Manifest) bool {
 	if a.Background == nil || a.damage == nil || len(a.damage.lost) > 0 ||
@@ -49,14 +46,24 @@ func (a *attempt) deferrable(ctx context.Context, m *backup.Manifest) bool {
 		slices.ContainsFunc(m.Entries, func(e backup.Entry) bool { return e.Unavailable != "" }) {
 		return false
 	}
-	inspecting, cancel := context.WithTimeout(ctx, inspectTimeout)
-	defer cancel()
-	if b, err := a.Quarantine.o.Bucket(inspecting); err == nil {
-		if unusable, _ := backup.Unusable(inspecting, b, m); len(unusable) > 0 { // the load reports an error
-			return false
-		}
+	if err := a.checkPacks(ctx, m); err != nil {
+		a.Logger.Warn("loading the whole snapshot before serving", "snapshot", m.Snapshot, "reason", err)
+		return false
 	}
 	return a.Background.replica.CanDefer(ctx)
+}
+
+// checkPacks returns nil if all packs of m exist and none is marked as damaged. It takes a request per thousand packs.
+func (a *attempt) checkPacks(ctx context.Context, m *backup.Manifest) error {
+	b, err := a.Quarantine.o.Bucket(ctx)
+	if err != nil {
+		return err
+	}
+	unusable, err := backup.Unusable(ctx, b.Unlimited(), m)
+	if err == nil && len(unusable) > 0 {
+		err = fmt.Errorf("%d packs are missing or damaged", len(unusable))
+	}
+	return err
 }
 
 // founded returns the partitions of which this node is an initial member.
@@ -114,7 +121,8 @@ func continueDeferred(o Options) error {
 	case err != nil:
 		return fmt.Errorf("cannot read the state of the snapshot's load: %w", err)
 	case o.Background == nil || o.Quarantine == nil:
-		return fmt.Errorf("this node has not finished loading snapshot %s; set KAI_BACKUP_URL", o.Founding.Snapshot)
+		return fmt.Errorf("this node has not finished loading snapshot %s; "+
+			"keep KAI_BACKUP_URL and KAI_BACKUP_CONTINUOUS set until it has", o.Founding.Snapshot)
 	}
 	return o.Background.start(newAttempt(o).Options, d)
 }

@@ -2,6 +2,7 @@ package bootstrap
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"sync"
@@ -24,12 +25,17 @@ type lazyNode struct {
 	objects  *simbucket.Bucket
 	requests *atomic.Int64
 	want     map[string]string
+	carry    *simbucket.Carrier // may be replaced while no request is under way
 }
 
 func newLazyNode(t *testing.T, records int) lazyNode {
 	const partitions = 4
 	n := lazyNode{objects: new(simbucket.Bucket), requests: new(atomic.Int64), want: map[string]string{}}
-	b := &backup.Bucket{Bucket: n.objects.Open(func(context.Context, string) error { n.requests.Add(1); return nil })}
+	n.carry = new(simbucket.Carrier(func(context.Context, string) error { return nil }))
+	b := &backup.Bucket{Bucket: n.objects.Open(func(ctx context.Context, key string) error {
+		n.requests.Add(1)
+		return (*n.carry)(ctx, key)
+	})}
 	source := newNode(t, b, partitions)
 	source.fill(t, records, 96)
 	source.fill(t, 20, 8<<10)
@@ -114,6 +120,43 @@ func TestHalfLoadedNodeNeedsItsBucket(t *testing.T) {
 	n.Background, n.Quarantine = nil, nil
 	if err := Load(t.Context(), n.Options); err == nil {
 		t.Error("the node starts without a bucket")
+	}
+}
+
+// willing is a Deferrer without a store, which could not be used in virtual time.
+type willing struct{ Deferrer }
+
+func (willing) CanDefer(context.Context) bool { return true }
+
+func TestLoadBlocksUnlessAllPacksAreKnownToExist(t *testing.T) {
+	for name, listing := range map[string]func(context.Context) error{
+		"slow listing": func(ctx context.Context) error {
+			cluster.Sleep(ctx, time.Second)
+			return ctx.Err()
+		},
+		"failed listing": func(context.Context) error { return errors.New("no listing") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			n, now := newLazyNode(t, 10), time.Now()
+			n.Wall, n.Background = func() time.Time { return now }, NewBackground(willing{})
+			synctest.Test(t, func(t *testing.T) {
+				m, err := backup.Open(t.Context(), n.bucket, "s")
+				check(t, err)
+				*n.carry = func(ctx context.Context, key string) error {
+					if key == "packs/" {
+						return listing(ctx)
+					}
+					return nil
+				}
+				if got := newAttempt(n.Options).deferrable(t.Context(), m); got != (name == "slow listing") {
+					t.Errorf("with all packs, deferrable is %v", got)
+				}
+				check(t, n.bucket.Delete(t.Context(), n.objects.Keys("packs/")[0]))
+				if newAttempt(n.Options).deferrable(t.Context(), m) {
+					t.Error("the node would serve without a pack")
+				}
+			})
+		})
 	}
 }
 

@@ -66,7 +66,7 @@ type Options struct {
 	// Quarantine makes the load rebuild damaged partitions and go on without lost ones. Otherwise damage fails it.
 	Quarantine *Quarantine
 	// Background lets Load return before the records are stored, if this node's share has at least LazyFrom bytes
-	// (default 32 MiB). It requires Quarantine.
+	// (default 32 MiB). It requires Quarantine, and continuous backup: snapshots wait for the load.
 	Background *Background
 	LazyFrom   int64
 	// Progress receives the state of the load, as a phrase that follows "this node".

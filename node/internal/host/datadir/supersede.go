@@ -64,7 +64,7 @@ func FinishSetAside(dir string, log *slog.Logger) error {
 		return fmt.Errorf("cannot set the node's old data aside: %w; empty the data directory", err)
 	}
 	log.Warn("the cluster has resumed from the bucket, so this node starts again as an empty one; "+
-		"its old data is set aside and can be deleted once the cluster is ready", "path", kept)
+		"its old data is set aside and can be deleted once the cluster is ready and has a new snapshot", "path", kept)
 	return nil
 }
 

@@ -1,0 +1,36 @@
+package archive
+
+import (
+	"testing"
+	"time"
+
+	"kai/backup"
+)
+
+// A damaged partition of the origin is rebuilt from older snapshots and their log.
+func TestNoPruneBeforeTheOriginHasBeenRead(t *testing.T) {
+	simulate(t, 1, func(r *rig) {
+		for _, name := range []string{"older", "origin"} {
+			r.check(r.node(0, r.bucket).Final(r.Context(), name, immediately))
+			time.Sleep(time.Minute)
+		}
+		r.interval = time.Hour
+		r.replica.stuck.Store(true)
+		a := r.node(0, r.bucket)
+		a.o.Keep, a.o.Founding.ClusterID, a.o.Founding.Snapshot = 1, "fedcba9876543210", "origin"
+		a.scheduled = true // as after a first attempt that has failed
+		kept := func() bool {
+			complete, err := backup.IsComplete(r.Context(), r.bucket, "older")
+			r.check(err)
+			return complete
+		}
+		r.run(a)
+		if r.polls(10); !kept() {
+			r.Fatal("the older snapshot was pruned during the load")
+		}
+		r.replica.stuck.Store(false)
+		if r.polls(10); kept() {
+			r.Error("the older snapshot stays after the load")
+		}
+	})
+}
