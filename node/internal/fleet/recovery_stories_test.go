@@ -124,10 +124,8 @@ func decideWhileLoading(s *stage) error {
 	return s.recovered()
 }
 
-// loseDeciderDuringFold loses n machines, and then the one that has decided, while its snapshot is incomplete.
-func (s *stage) loseDeciderDuringFold(n int) error {
-	s.together(s.all()[:n], 0, (*machine).lose)()
-	s.launch(n, time.Second)
+// stallFold returns once a recovery has begun its snapshot, which stays incomplete until heal is called.
+func (s *stage) stallFold() (heal func(), err error) {
 	began := s.now()
 	until := func(done func() bool) {
 		for !done() && s.now()-began < 3*s.AutoRecover && s.sleep(100*time.Millisecond) {
@@ -135,11 +133,46 @@ func (s *stage) loseDeciderDuringFold(n int) error {
 	}
 	folding := func() bool { return len(s.bucket.Keys("snapshots/recovered-")) > 0 }
 	until(func() bool { return len(s.decided()) > 0 })
-	heal := during(&s.outages.noParts) // earlier, it would stall the probe
+	heal = during(&s.outages.noParts) // earlier, it would stall the probe
 	if until(folding); !folding() {
-		return fmt.Errorf("no fold has begun: %s", s.all()[0].reasons())
+		return nil, fmt.Errorf("no fold has begun: %s", s.all()[0].reasons())
 	}
 	s.sleep(time.Second)
+	return heal, nil
+}
+
+// restartAfterDecision leaves the survivors only their disks to tell that their intact partitions must not serve.
+func restartAfterDecision(s *stage) error {
+	if err := s.loseSomePartitions(); err != nil {
+		return err
+	}
+	fold, err := s.stallFold()
+	if err != nil {
+		return err
+	}
+	bucket := during(&s.outages.down)
+	for _, m := range s.all() {
+		m.losePower()()
+	}
+	s.sleep(30 * time.Second)
+	for _, key := range keyNames(0, 24) {
+		if s.stores(s.all()[0], key) {
+			return errors.New("a node serves after it has seen the decision")
+		}
+	}
+	fold()
+	bucket()
+	return s.recovered()
+}
+
+// loseDeciderDuringFold loses n machines, and then the one that has decided, while its snapshot is incomplete.
+func (s *stage) loseDeciderDuringFold(n int) error {
+	s.together(s.all()[:n], 0, (*machine).lose)()
+	s.launch(n, time.Second)
+	heal, err := s.stallFold()
+	if err != nil {
+		return err
+	}
 	d, err := s.decided()[0].Decision(s.ctx, s.refereeBucket.bucket)
 	i := slices.IndexFunc(s.all(), func(m *machine) bool { return string(m.running().id) == d.By })
 	if err != nil || i < 0 || s.generations.sealed.Load() > 0 {

@@ -418,6 +418,8 @@ var recoveryStories = []recoveryStory{{
 }, {
 	name: "a founder is still loading at the decision", plan: fiveMachines, tell: decideWhileLoading,
 }, {
+	name: "survivors restart without the bucket after the decision", plan: fiveMachines, tell: restartAfterDecision,
+}, {
 	name: "the decider dies during the fold", plan: withCloud,
 	tell: func(s *stage) error { return s.loseDeciderDuringFold(3) },
 }, {
