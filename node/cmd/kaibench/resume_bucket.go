@@ -39,7 +39,8 @@ func (s *system) startS3(ctx context.Context, binary, dir string) (settings []st
 		return err == nil && nc.Close() == nil
 	})
 	return []string{
-		"KAI_BACKUP_URL=s3://" + filepath.Base(dir) + "?region=us-east-1&use_path_style=true&endpoint=http://" + addrs[0],
+		"KAI_BACKUP_URL=s3://" + filepath.Base(dir) +
+			"?region=us-east-1&use_path_style=true&endpoint=http://" + addrs[0],
 		"AWS_ACCESS_KEY_ID=kaibench", "AWS_SECRET_ACCESS_KEY=" + secret, "AWS_SESSION_TOKEN=", "AWS_PROFILE=",
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_CONFIG_FILE=/dev/null", "AWS_SHARED_CREDENTIALS_FILE=/dev/null",
 	}, err

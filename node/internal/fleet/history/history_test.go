@@ -51,7 +51,8 @@ func TestCheck(t *testing.T) {
 		"it runs early":           {ops: []Op{a, at(30, Miss, "")}, flushes: delayed},
 		"it runs late":            {ops: []Op{a, at(50, Hit, "a")}, flushes: delayed},
 		"a recovery drops it": {
-			legal: true, ops: []Op{a, at(70, Hit, "a")}, flushes: delayed, recoveries: []Recovery{{55 * s, 60 * s}},
+			legal: true, ops: []Op{a, at(70, Hit, "a")}, flushes: delayed,
+			recoveries: []Recovery{{Point: 55 * s, At: 60 * s}},
 		},
 		"a loss after the point":    {legal: true, ops: []Op{a, b, at(31, Hit, "a")}, recoveries: before},
 		"a loss before the point":   {ops: []Op{a, b, at(31, Hit, "a")}, recoveries: after},
