@@ -10,6 +10,11 @@ import (
 	"testing"
 )
 
+// withLog adds the settings without which a node does not serve while loading.
+func withLog(more ...string) []string {
+	return append(more, "KAI_BACKUP_CONTINUOUS=1s", "KAI_BACKUP_INTERVAL=1h")
+}
+
 // withLargeBallast stores enough for a resume to serve before it has loaded, and returns the keys and values.
 func (c *cluster) withLargeBallast() map[string]string {
 	c.t.Helper()
@@ -26,6 +31,29 @@ func (c *cluster) withLargeBallast() map[string]string {
 	return values
 }
 
+func (c *cluster) checkLargeBallast(values map[string]string) {
+	c.t.Helper()
+	cl := c.client(1)
+	for key, value := range values {
+		eventually(c.t, slow, "get "+key, func() error {
+			if r, _ := cl.do(command{verb: "get", key: key}); r.value != value {
+				return fmt.Errorf("%s%s, %d bytes", r.word, r.why, len(r.value))
+			}
+			return nil
+		})
+	}
+}
+
+// startSlowly starts all nodes with a load that takes minutes.
+func (c *cluster) startSlowly() {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		c.mustLaunch(n, withLog(slowLoad)...)
+	}
+	c.mustBecomeReady(c.nodes...)
+	c.mustBeLoading()
+}
+
 func (c *cluster) mustBeLoading() {
 	c.t.Helper()
 	for _, n := range c.live() {
@@ -38,7 +66,7 @@ func (c *cluster) mustBeLoading() {
 // TestResumeServesWhileLoading scales 3, 0, 3, 0, 3 while clients write. The second cluster never finishes its load
 // before it is killed, and hibernates right after its restart.
 func TestResumeServesWhileLoading(t *testing.T) {
-	c := hibernating(t, 3, "file://"+t.TempDir(), "KAI_PARTITIONS=16")
+	c := hibernating(t, 3, "file://"+t.TempDir(), withLog()...)
 	c.awaitVersion(3, 0)
 	const records = 6000
 	c.loadRecords(records)
@@ -48,14 +76,7 @@ func TestResumeServesWhileLoading(t *testing.T) {
 	c.hibernate(3)
 	c.destroy()
 
-	startSlowly := func() {
-		for _, n := range c.nodes {
-			c.mustLaunch(n, slowLoad)
-		}
-		c.mustBecomeReady(c.nodes...)
-		c.mustBeLoading()
-	}
-	startSlowly()
+	c.startSlowly()
 	cl := c.client(0)
 	for _, key := range doomed {
 		must(t, cl, "DELETED", command{verb: "delete", key: key})
@@ -67,15 +88,7 @@ func TestResumeServesWhileLoading(t *testing.T) {
 		if back, err := c.nodes[0].readBack(doomed); err != nil || len(back) > 0 {
 			t.Errorf("%d deleted keys are back: %v", len(back), err)
 		}
-		cl := c.client(1)
-		for key, value := range ballast {
-			eventually(t, slow, "get "+key, func() error {
-				if r, _ := cl.do(command{verb: "get", key: key}); r.value != value {
-					return fmt.Errorf("%s%s, %d bytes", r.word, r.why, len(r.value))
-				}
-				return nil
-			})
-		}
+		c.checkLargeBallast(ballast)
 		l.advance(t, enough)
 	}
 	l.advance(t, enough)
@@ -83,7 +96,7 @@ func TestResumeServesWhileLoading(t *testing.T) {
 		n.kill()
 	}
 	c.nodes[0].mustBeRefusedBy(t, older(t, releasedBuild))
-	startSlowly()
+	c.startSlowly()
 	check()
 	c.mustBeLoading()
 
@@ -97,6 +110,79 @@ func TestResumeServesWhileLoading(t *testing.T) {
 	c.mustBeGeneration(3)
 	check()
 	l.verify(t, c)
+}
+
+// TestResumeFromASnapshotOfTheRelease serves the release's snapshot while loading it. The next generations reuse its
+// packs, so the release refuses their snapshots, and leaves the hibernation to this build.
+func TestResumeFromASnapshotOfTheRelease(t *testing.T) {
+	release := older(t, releasedBuild)
+	bucket := "file://" + t.TempDir()
+	c := prepare(t, 3, withBucket(bucket, "KAI_HIBERNATE=true")...)
+	c.configure(3)
+	use := func(bin string) {
+		for _, n := range c.nodes {
+			n.bin = bin
+		}
+	}
+	use(release)
+	c.mustStart(c.nodes...)
+	const records = 2000
+	c.loadRecords(records)
+	ballast := c.withLargeBallast()
+	c.hibernate(3)
+	c.destroy()
+
+	use("")
+	c.startSlowly()
+	c.checkRecords(records)
+	c.checkLargeBallast(ballast)
+	c.mustBeLoading()
+	for _, n := range c.nodes {
+		n.kill()
+	}
+	for _, n := range c.nodes {
+		c.mustLaunch(n, withLog()...)
+	}
+	c.mustBecomeReady(c.nodes...)
+	c.hibernate(3)
+	c.destroy()
+	c.mustStart(c.nodes...) // without a log, so that only the manifest has the new format
+	c.hibernate(3)
+	c.destroy()
+
+	use(release)
+	for _, n := range c.nodes {
+		c.mustLaunch(n)
+	}
+	for _, n := range c.nodes {
+		eventually(t, slow, "the release refuses the snapshot", func() error {
+			if !strings.Contains(n.logged(), "format 4") {
+				return errors.New(n.tail(3))
+			}
+			return nil
+		})
+	}
+	t.Log(c.nodes[0].tail(2))
+	c.destroy()
+	use("")
+	c.mustStart(c.nodes...)
+	c.mustBeGeneration(4)
+	c.checkRecords(records)
+	c.checkLargeBallast(ballast)
+	c.destroy()
+
+	// The way back that the manual describes.
+	file := t.TempDir() + "/all.jsonl"
+	c.mustKai("export", "--snapshot", "latest", "--url", bucket, file)
+	use(release)
+	fresh := "KAI_BACKUP_URL=file://" + t.TempDir()
+	for _, n := range c.nodes {
+		c.mustLaunch(n, fresh)
+	}
+	c.mustBecomeReady(c.nodes...)
+	mustData(t, c.nodes[0].client(), "", "import", file)
+	c.checkRecords(records)
+	c.checkLargeBallast(ballast)
 }
 
 // mustBeRefusedBy starts another release on the stopped node's directory.
