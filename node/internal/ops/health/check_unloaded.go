@@ -1,6 +1,10 @@
 package health
 
-import "kai/node/internal/ops/api"
+import (
+	"fmt"
+
+	"kai/node/internal/ops/api"
+)
 
 // Unloaded describes partitions that could not be loaded from the cluster's initial snapshot.
 type Unloaded struct {
@@ -10,8 +14,13 @@ type Unloaded struct {
 	Fix         string `json:"fix"`
 }
 
-// flagUnloaded adds a finding if any node reports such partitions.
+// flagUnloaded adds a finding if any node reports such partitions, and one for this node's load while that goes well.
 func (a *assessment) flagUnloaded() {
+	if l := a.Status.Loading; l != nil && l.Problem == "" {
+		a.note("snapshot_loading", api.SeverityInfo,
+			fmt.Sprintf("This node has loaded %d of %s", l.LoadedPartitions, count(l.Partitions, "partition")),
+			"Nothing needs to be done. Other keys are read from the bucket meanwhile, which is slower.")
+	}
 	nodes := a.reportsWhere(func(r *Report) bool { return r.Unloaded != nil })
 	if len(nodes) == 0 {
 		return
