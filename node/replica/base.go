@@ -18,6 +18,7 @@ type baseStorage interface {
 	Scanner
 	Receive(ctx context.Context, p ring.Partition, bytes int) *basefile.Writer
 	Attach(p ring.Partition, files *basefile.Set) error
+	PrepareDrop(p ring.Partition) bool
 	Drop(p ring.Partition, after []byte) (last []byte, changed bool, err error)
 }
 

@@ -155,10 +155,14 @@ func (sim *newcomerSimulation) receive() error {
 
 func (sim *newcomerSimulation) leave() error {
 	sim.adopt()
+	purges := sim.store.Stats().Purges
 	for more, err := true, error(nil); more; {
 		if more, err = sim.Drop(0); err != nil {
 			return err
 		}
+	}
+	if n := sim.store.Stats().Purges - purges; n != 0 {
+		return fmt.Errorf("a drop has logged %d purges, which the partition's return would have to flush", n)
 	}
 	records, bytes := sim.held.total()
 	if err := sim.store.Scan(0, nil, func(key, _ []byte) error { return fmt.Errorf("%s is left", key) }); err != nil ||

@@ -203,6 +203,9 @@ func (r *Replica) Drop(p ring.Partition) (more bool, err error) {
 	if stays, err := r.leftBehind(p, c); stays || err != nil {
 		return false, err
 	}
+	if storage, ok := r.opts.Storage.(baseStorage); ok && !storage.PrepareDrop(p) {
+		return true, nil
+	}
 	r.confMu.Lock()
 	_, busy := r.adopting[p]
 	if busy || r.opts.Configurations.Configuration(p).Epoch != c.Epoch {

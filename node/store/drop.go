@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"errors"
+	"time"
 
 	"kai/node/ring"
 )
@@ -52,6 +53,29 @@ func (s *Store) Drop(p ring.Partition, after []byte) (last []byte, changed bool,
 	s.counts.deleted.Add(int64(len(rows)))
 	signal(s.collectWake)
 	return rows[len(rows)-1].Key[recordPrefixLen:], true, nil
+}
+
+// PrepareDrop has the overlay's entries of p applied to the table, and waits briefly for that. It reports whether the
+// drop should begin: they are applied, or cannot be now. Drop then finds all of p, and no purge enters the log.
+// Purges in the overlay would hold up the return of p until a flush (see Receive).
+func (s *Store) PrepareDrop(p ring.Partition) bool {
+	for pause := time.Millisecond; s.inOverlay(p); pause *= 2 {
+		if s.admitBase(0) != nil || s.scarce.Load() || s.opts.fds.check() != nil || s.aborted() {
+			break
+		}
+		if pause > 32*time.Millisecond {
+			return false
+		}
+		s.flush()
+		time.Sleep(pause)
+	}
+	return true
+}
+
+func (s *Store) inOverlay(p ring.Partition) bool {
+	rows, release := s.overlayOf(p, nil)
+	release()
+	return len(rows) > 0
 }
 
 // applyDirectly writes rows that are not in the log. The caller holds applyMu.

@@ -340,57 +340,6 @@ func pieceKey(key []byte, i int) []byte {
 	return binary.BigEndian.AppendUint32(k, uint32(i))
 }
 
-// Scan implements Table. Values are not prefetched: for values within the tree that costs more than
-// it brings (measured: 690–980 MB/s without, 300 with).
-func (t *BadgerTable) Scan(from, to []byte, fn func(key, value []byte) error) error {
-	db := t.use()
-	defer db.release()
-	if t.closed.Load() {
-		return ErrClosed // Badger would panic
-	}
-	t.torn.RLock()
-	txn := db.NewTransaction(false)
-	t.torn.RUnlock()
-	defer txn.Discard()
-	it := txn.NewIterator(badger.IteratorOptions{})
-	defer it.Close()
-	var value []byte
-	move := func() { it.Seek(from) }
-	for !t.closed.Load() { // Close waits only briefly, and whoever asked may have given up
-		key, value2, err := t.next(txn, it, move, to, value[:0])
-		if key == nil || err != nil {
-			return err
-		}
-		if err := fn(key, value2); err != nil {
-			return err
-		}
-		value, move = value2, it.Next
-	}
-	return ErrClosed
-}
-
-// next moves the iterator and returns the row it comes to; no key: the end. The caller's function
-// runs outside, so that only Badger's panics are caught.
-func (t *BadgerTable) next(txn *badger.Txn, it *badger.Iterator, move func(), to, dst []byte) (key, value []byte, err error) {
-	was := debug.SetPanicOnFault(true)
-	defer func() {
-		debug.SetPanicOnFault(was)
-		if err2 := panicked(recover()); err2 != nil {
-			key, value, err = nil, nil, err2
-		}
-	}()
-	move()
-	if !it.Valid() {
-		return nil, nil, nil
-	}
-	item := it.Item()
-	if string(item.Key()) >= string(to) {
-		return nil, nil, nil
-	}
-	value, err = t.value(dst, txn, item)
-	return item.Key(), value, damage(err)
-}
-
 // A disk may refuse so often, once a second, what a table that is closed has in memory, and one that is written to: for that there may
 // be a passing reason, such as too many open files.
 const (

@@ -36,7 +36,8 @@ type blockLoader struct {
 	listing sync.Mutex
 }
 
-// fileList is the table files below level 0, by level and in key order. It is empty while they all fit in memory.
+// fileList is the table files by level and in key order. Those of level 0 overlap, so each counts as a level. The list
+// is empty while they all fit in memory.
 type fileList struct {
 	levels  [][]*tableFile
 	expires time.Time
@@ -53,6 +54,13 @@ type tableFile struct {
 
 // loadBlocks prepares a lookup of key, if the table files together are larger than cached.
 func (db *database) loadBlocks(key []byte, cached int64) {
+	if list := db.uncachedFiles(cached); list != nil {
+		list.visitBlocks(key, loadPages)
+	}
+}
+
+// uncachedFiles returns the table files if together they are larger than cached, and otherwise nil.
+func (db *database) uncachedFiles(cached int64) *fileList {
 	list := db.blocks.files.Load()
 	if (list == nil || time.Now().After(list.expires)) && db.blocks.listing.TryLock() {
 		list = db.listFiles(list, cached)
@@ -60,9 +68,9 @@ func (db *database) loadBlocks(key []byte, cached int64) {
 		db.blocks.listing.Unlock()
 	}
 	if list == nil || len(list.levels) == 0 {
-		return
+		return nil
 	}
-	list.visitBlocks(key, loadPages)
+	return list
 }
 
 // listFiles returns the current files. Those that are in old keep their mappings.
@@ -86,13 +94,15 @@ func (l *fileList) updated(dir string, tables []badger.TableInfo) (levels [][]*t
 			known[f.id] = f
 		}
 	}
+	var newest [][]*tableFile
 	for _, t := range tables {
-		if t.Level == 0 { // just written, and not in key order
-			continue
-		}
 		f := known[t.ID]
 		if f == nil {
 			f = &tableFile{id: t.ID, first: y.ParseKey(t.Left), last: y.ParseKey(t.Right), name: table.NewFilename(t.ID, dir)}
+		}
+		if t.Level == 0 {
+			newest = append(newest, []*tableFile{f})
+			continue
 		}
 		for len(levels) <= t.Level {
 			levels = append(levels, nil)
@@ -102,7 +112,7 @@ func (l *fileList) updated(dir string, tables []badger.TableInfo) (levels [][]*t
 	for _, files := range levels {
 		slices.SortFunc(files, func(a, b *tableFile) int { return bytes.Compare(a.first, b.first) })
 	}
-	return levels
+	return append(levels, newest...)
 }
 
 // visitBlocks calls visit with the pages that Badger will read for key in each level.
@@ -112,17 +122,21 @@ func (l *fileList) visitBlocks(key []byte, visit func(pages []byte)) {
 	defer func() { _ = recover() }()
 	hash := y.Hash(key)
 	for _, files := range l.levels {
-		i := sort.Search(len(files), func(i int) bool { return bytes.Compare(files[i].last, key) >= 0 })
-		if i == len(files) || bytes.Compare(files[i].first, key) > 0 {
+		if files = filesFrom(files, key); len(files) == 0 || bytes.Compare(files[0].first, key) > 0 {
 			continue
 		}
-		f := files[i]
+		f := files[0]
 		f.once.Do(f.open)
 		if f.index != nil && y.Filter(f.index.BloomFilterBytes()).MayContain(hash) {
 			visit(f.pagesOf(key))
 		}
 		runtime.KeepAlive(f)
 	}
+}
+
+// filesFrom returns the files of a level that do not end before key.
+func filesFrom(files []*tableFile, key []byte) []*tableFile {
+	return files[sort.Search(len(files), func(i int) bool { return bytes.Compare(files[i].last, key) >= 0 }):]
 }
 
 // open maps the file and finds its index. The file ends with the index, its length, a checksum and its length.
@@ -146,19 +160,32 @@ func (f *tableFile) open() {
 	f.index = fb.GetRootAsTableIndex(f.data[end-4-lengthBefore(end):end-4], 0)
 }
 
-// pagesOf returns the pages of the block that may hold key. If a block starts with key, Badger reads the one before too.
-func (f *tableFile) pagesOf(key []byte) []byte {
+// pagesOf returns the pages of the block that may hold key.
+func (f *tableFile) pagesOf(key []byte) []byte { return f.pages(f.blocksOf(key)) }
+
+// blocksOf returns the blocks that Badger reads to find key: the one that may hold it, and the one before if that
+// starts with key.
+func (f *tableFile) blocksOf(key []byte) (first, last int) {
+	last = max(0, sort.Search(f.index.OffsetsLength(), func(i int) bool {
+		return bytes.Compare(f.firstKey(i), key) > 0
+	})-1)
+	if last > 0 && bytes.Equal(f.firstKey(last), key) {
+		return last - 1, last
+	}
+	return last, last
+}
+
+func (f *tableFile) firstKey(i int) []byte {
 	var block fb.BlockOffset
-	firstKey := func(i int) []byte {
-		f.index.Offsets(&block, i)
-		return y.ParseKey(block.KeyBytes())
-	}
-	i := max(0, sort.Search(f.index.OffsetsLength(), func(i int) bool { return bytes.Compare(firstKey(i), key) > 0 })-1)
-	starts := bytes.Equal(firstKey(i), key)
-	from, to := int(block.Offset()), int(block.Offset()+block.Len())
-	if starts && i > 0 {
-		f.index.Offsets(&block, i-1)
-		from = int(block.Offset())
-	}
-	return f.data[from&^(os.Getpagesize()-1) : to]
+	f.index.Offsets(&block, i)
+	return y.ParseKey(block.KeyBytes())
+}
+
+// pages returns the pages of the blocks from first to last.
+func (f *tableFile) pages(first, last int) []byte {
+	var block fb.BlockOffset
+	f.index.Offsets(&block, first)
+	from := int(block.Offset()) &^ (os.Getpagesize() - 1)
+	f.index.Offsets(&block, last)
+	return f.data[from : block.Offset()+block.Len()]
 }

@@ -82,7 +82,7 @@ func TestLookupsLoadOnlyTheirBlocks(t *testing.T) {
 	}
 	list := db.listFiles(nil, 0)
 	absent := 0
-	for _, row := range rows[:3000] { // later ones may be in level 0
+	for _, row := range rows[:3000] { // later ones may be in a memtable
 		var loaded []byte
 		list.visitBlocks(row.Key, func(pages []byte) { loaded = append(loaded, pages...) })
 		if !bytes.Contains(loaded, row.Value) || len(loaded) > 3*4096+os.Getpagesize() {
@@ -99,4 +99,31 @@ func TestLookupsLoadOnlyTheirBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	list.visitBlocks(rows[0].Key, func([]byte) { t.Error("a block of a removed file was loaded") })
+}
+
+func TestScansLoadOnlyTheirRange(t *testing.T) {
+	table, db := withoutCompactors(t)
+	rows, done := numberedRows(0, 30_000), make(chan error, 1)
+	go func() { done <- table.Apply(rows) }()
+	compactUntil(t, db, done)
+	list := db.listFiles(nil, 0)
+	for _, span := range [][2]int{{0, 1}, {700, 750}, {100, 22_000}, {5000, 9000}} {
+		loaded, size := map[string]bool{}, 0
+		ahead := newReadAhead(list, rows[span[1]].Key, func(pages []byte) {
+			if size += len(pages); len(pages) > (aheadBlocks+overshootBlocks+3)*4096+os.Getpagesize() {
+				t.Errorf("%d bytes are loaded at once", len(pages))
+			}
+			for part := range bytes.SplitSeq(pages, []byte("value of ")) {
+				loaded["value of "+string(part[:min(len(part), 201)])] = true
+			}
+		})
+		for _, row := range rows[span[0]:span[1]] {
+			if ahead.reach(row.Key); !loaded[string(row.Value)] {
+				t.Fatalf("rows %v: %s is read before it is loaded", span, row.Key)
+			}
+		}
+		if most := 2*(span[1]-span[0])*len(rows[0].Value) + len(list.levels)*24<<10; size > most {
+			t.Errorf("rows %v: %d bytes loaded, want at most %d", span, size, most)
+		}
+	}
 }
