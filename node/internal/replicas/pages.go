@@ -22,6 +22,9 @@ type Page struct {
 	Fence record.Ballot
 }
 
+// sampleRows is how many rows of a page predict the number of the others.
+const sampleRows = 64
+
 // ParsePage verifies and decodes the items of a reply to Transfer. The rows alias items.
 func ParsePage(items []byte) (page Page, more bool, err error) {
 	rest, more, ok := message.OpenPage(items)
@@ -33,6 +36,9 @@ func ParsePage(items []byte) (page Page, more bool, err error) {
 		var row Row
 		if row.Key, row.Record, rest, ok = message.NextRow(rest); !ok {
 			return Page{}, false, record.ErrCorrupt
+		}
+		if len(page.Rows) == sampleRows {
+			page.Rows = slices.Grow(page.Rows, len(rest)*(sampleRows+2)/(page.Bytes-len(rest)))
 		}
 		page.Rows = append(page.Rows, row)
 	}
