@@ -46,7 +46,7 @@ var allowedImports = map[string]string{
 	"node/internal/ops/admin":           "lifecycle api cluster console memcache query replicas ring store topology",
 	"node/internal/data/admission":      "quorum record session",
 	"node/internal/bucket/archive":      "hibernation backup api flight membership message mutant oneline placement record replica ring",
-	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl lost mutant oneline progress record replicas ring",
+	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl lost mutant oneline progress record replicas ring tail",
 	"node/internal/bucket/bootstrap":    "api backup basefile cluster flight message mutant placement rebuild record replica replicas ring store tail",
 	"node/internal/data/cluster":        "message placement quorum ring",
 	"node/internal/host/config":         "datadir discovery memcache ring secure users",
