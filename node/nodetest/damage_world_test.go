@@ -107,6 +107,13 @@ func (w *damageWorld) configure(cfg *Config) {
 		if o.Hibernations = h; w.noReadBack {
 			o.Backup.ReadBack = nil
 		}
+		closeLog := o.Backup.Tail
+		o.Backup.Tail = func(ctx context.Context, t drain.Tail) error {
+			if w.unlogged.Load() {
+				return errors.ErrUnsupported
+			}
+			return closeLog(ctx, t)
+		}
 	})
 	adjust(cfg, func(_ *incarnation, o *bootstrap.Options) { o.Without = w.load })
 	adjust(cfg, func(_ *incarnation, o *bootstrap.QuarantineOptions) {
