@@ -151,7 +151,7 @@ func (b *Background) Run(ctx context.Context) error {
 	if !b.loading.Load() {
 		return nil
 	}
-	r := &backgroundRun{Background: b, release: func() {}}
+	r := &backgroundRun{Background: b, release: func() {}, attaches: make(chan struct{}, attachesAtOnce)}
 	defer func() { r.release() }()
 	began, stopLogging := time.Now(), b.logProgress(ctx)
 	defer stopLogging()
@@ -211,6 +211,7 @@ type backgroundRun struct {
 	pinned         bool
 	release        func()
 	records, bytes atomic.Int64
+	attaches       chan struct{} // a semaphore
 	// damage has the partitions that could not be rebuilt, at the time tried.
 	damage *rebuilding
 	tried  time.Time

@@ -19,6 +19,8 @@ const (
 	batchPartitions = 64
 	// batchesAtOnce hides the latency of the bucket and the disk. More would only delay clients' requests.
 	batchesAtOnce = 4
+	// attachesAtOnce bounds the partitions that are sorted and synced together. Hundreds stall requests for a second.
+	attachesAtOnce = 16
 )
 
 // queue hands out the partitions of one pass, starting with those that a request is waiting for.
@@ -169,6 +171,8 @@ func (r *backgroundRun) fill(ctx context.Context, l *leaves, batch []int, read b
 	for i, p := range batch {
 		if sink := sinks[p]; sink != nil {
 			attaching.Go(func() {
+				r.attaches <- struct{}{}
+				defer func() { <-r.attaches }()
 				defer sink.Close()
 				if results[i] = cmp.Or(err, ctx.Err(), faults[p]); results[i] == nil {
 					results[i] = sink.Attach()
