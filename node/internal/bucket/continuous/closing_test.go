@@ -250,7 +250,10 @@ func TestClosingRoundIsUploadedDespiteFailures(t *testing.T) {
 }
 
 // stuckCoordinator stands for one whose reads have lost their quorum to the suspension.
-type stuckCoordinator struct{ Coordinator }
+type stuckCoordinator struct{}
+
+func (stuckCoordinator) ChosenState([]byte) ([]byte, bool) { return nil, false }
+func (stuckCoordinator) Renew([]byte) bool                 { return false }
 
 func (stuckCoordinator) ChosenStates(_ ring.Partition, keys [][]byte, buffer []byte) ([][]byte, []byte) {
 	time.Sleep(2 * time.Second)
