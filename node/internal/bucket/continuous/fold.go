@@ -14,6 +14,9 @@ import (
 	"kai/node/ring"
 )
 
+// FoldedPrefix starts the name of a snapshot that includes the whole log of a lost cluster.
+const FoldedPrefix = "recovered-"
+
 // Fold stores a point as an ordinary snapshot of its cluster, with Complete as the cut, so that a new generation can
 // start from it. The cluster must have stopped. It uploads only what differs from the cluster's newest snapshot.
 func (p *Point) Fold(ctx context.Context, name string, progress Progress) (*backup.Manifest, error) {

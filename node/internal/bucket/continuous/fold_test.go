@@ -121,26 +121,46 @@ func TestFoldOfLargePartitions(t *testing.T) {
 
 // A node that takes a recovery over starts from the first fold, and a survivor may have uploaded since.
 func TestSecondFoldTakesLateUploads(t *testing.T) {
-	h := newHistory(t, state{key: "a", value: "old", written: -9, epoch: 9}, state{key: "b", value: "old", written: -9})
-	h.base.Cluster = "earlier"
-	fold := func(name string, target Target) *backup.Manifest {
-		p, err := Open(t.Context(), h.bucket, target, nil)
-		if err != nil {
-			t.Fatal(err)
+	era := record.EraAfter(at(23)) // of an inherited flush, whose register has not reached the log
+	for name, c := range map[string]struct {
+		logged []state
+		want   map[string]string
+	}{
+		"no flush": {nil, map[string]string{"a": "new", "b": "old"}},
+		"an inherited flush has run": {
+			[]state{{key: "k", value: "flushed", written: 1}, {key: "j", value: "kept", written: 4, era: era}},
+			map[string]string{"a": "new", "j": "kept"},
+		},
+	} {
+		h := newHistory(t,
+			state{key: "a", value: "old", written: -9, epoch: 9}, state{key: "b", value: "old", written: -9})
+		h.base.Cluster = "earlier"
+		origin := h.fold("origin",
+			Target{Base: &backup.Manifest{Begin: h.base}, Cluster: "earlier", ReadBase: h.readBase})
+		h.log(0, 5, nil, c.logged...)
+		first := h.fold(FoldedPrefix+"first", Target{Base: origin, Cluster: "c"})
+		late := state{key: "a", value: "new", written: 7}
+		if c.logged != nil {
+			late.era = era
 		}
-		m, err := p.Fold(t.Context(), name, nil)
-		if err != nil {
-			t.Fatal(err)
+		h.log(5, 10, nil, late)
+		second, got := h.fold(FoldedPrefix+"second", Target{Base: first, Cluster: "c"}), map[string]string{}
+		_, err := backup.Restore(t.Context(), h.bucket, second, everyPartition, false, values(got))
+		if err != nil || !maps.Equal(got, c.want) {
+			t.Errorf("%s: %v, %v", name, got, err)
 		}
-		return m
 	}
-	origin := fold("origin", Target{Base: &backup.Manifest{Begin: h.base}, Cluster: "earlier", ReadBase: h.readBase})
-	h.log(0, 5, nil)
-	first := fold("first", Target{Base: origin, Cluster: "c"})
-	h.log(5, 10, nil, state{key: "a", value: "new", written: 7})
-	second, got := fold("second", Target{Base: first, Cluster: "c"}), map[string]string{}
-	_, err := backup.Restore(t.Context(), h.bucket, second, everyPartition, false, values(got))
-	if err != nil || !maps.Equal(got, map[string]string{"a": "new", "b": "old"}) {
-		t.Errorf("%v, %v", got, err)
+}
+
+func (h *history) fold(name string, target Target) *backup.Manifest {
+	h.t.Helper()
+	p, err := Open(h.t.Context(), h.bucket, target, nil)
+	if err != nil {
+		h.t.Fatal(err)
 	}
+	m, err := p.Fold(h.t.Context(), name, nil)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return m
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -87,7 +88,7 @@ func (p *Point) latestFlush(ctx context.Context, partial bool) (flush flushRegis
 			return nil
 		})
 	// A delayed flush runs without the register. The register does not even have one that the cluster has inherited.
-	era, mayInherit := p.knownEra, p.Base.Cluster != p.Cluster && flush.written.IsZero()
+	era, mayInherit := p.knownEra, flush.written.IsZero() && p.mayLackRegister(home)
 	if err == nil && (flush.Next != 0 || mayInherit) {
 		var logged uint32
 		logged, err = p.loggedEra(ctx, flush.Due)
@@ -100,6 +101,13 @@ func (p *Point) latestFlush(ctx context.Context, partial bool) (flush flushRegis
 		p.knownFlush = &flush
 	}
 	return flush, err
+}
+
+// mayLackRegister reports whether the base may lack a register that the cluster has inherited. A snapshot that the
+// nodes took has it, unless they could not load its partition. A fold has it only if its own base or the log did.
+func (p *Point) mayLackRegister(home int) bool {
+	return p.Base.Cluster != p.Cluster || strings.HasPrefix(p.Base.Snapshot, FoldedPrefix) ||
+		home < len(p.Base.Entries) && p.Base.Entries[home].Unavailable != ""
 }
 
 // loggedEra returns the latest era of the states that were written from about since to the target. That shows that a

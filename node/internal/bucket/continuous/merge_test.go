@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/backup"
 	"kai/node/record"
 )
 
@@ -44,4 +45,19 @@ func TestInheritedFlushCountsOnceTheLogShowsItsEra(t *testing.T) {
 	h.log(70, 75, nil, state{key: "new", value: "x", written: 72, era: pending.Next})
 	h.expect(time.Time{}, map[string]string{"new": "x"})
 	h.expect(at(50), map[string]string{"old": "x"})
+}
+
+// The nodes run an inherited flush even if they could not load the register's partition.
+func TestInheritedFlushCountsWithoutTheRegistersPartition(t *testing.T) {
+	h, era := newHistory(t), record.EraAfter(at(23))
+	h.log(0, 5, nil, state{key: "new", value: "x", written: 4, era: era})
+	base := &backup.Manifest{Begin: h.base, Entries: make([]backup.Entry, h.partitions)}
+	p, err := Open(t.Context(), h.bucket, Target{Base: base, Cluster: "c", ReadBase: h.readBase}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	base.Entries[p.partitionOf(record.CutoffKey())].Unavailable = "origin"
+	if got, err := p.FlushRegister(t.Context()); err != nil || got.Era != era {
+		t.Errorf("the register is %+v, want era %d: %v", got, era, err)
+	}
 }

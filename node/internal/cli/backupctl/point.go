@@ -10,7 +10,6 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/internal/bucket/lost"
 	"kai/node/internal/bucket/tail"
 )
 
@@ -105,7 +104,7 @@ func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.
 		return m.Cluster, err
 	}
 	seal, err := backup.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation)
-	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, lost.FoldedPrefix) {
+	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, continuous.FoldedPrefix) {
 		return m.Cluster, err
 	}
 	for i++; i+1 < len(all) && all[i+1].Origin == m.Snapshot && (t.IsZero() || !all[i+1].At.After(t)); i++ {
