@@ -77,8 +77,8 @@ var allowedImports = map[string]string{
 	"node/internal/lifecycle":             "api cluster ring store topology",
 	"node/internal/lifecycle/hibernation": "backup mutant ring tail",
 
-	"node/internal/bucket/lost":        "archive backup catalog cluster continuous record",
-	"node/internal/lifecycle/recovery": "api backup cluster lost membership mutant ring",
+	"node/internal/bucket/lost":        "archive backup bootstrap catalog cluster continuous record ring",
+	"node/internal/lifecycle/recovery": "api backup cluster lost membership mutant placement replicas ring",
 
 	"node/internal/cli/bundle":      "console membership oneline",
 	"node/internal/cli/adminclient": "config console secure",

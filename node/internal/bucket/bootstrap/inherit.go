@@ -32,11 +32,10 @@ func (a *attempt) inherit(ctx context.Context, m *backup.Manifest) error {
 	}
 	enc, err := a.findRegister(ctx, m)
 	if err == nil && a.damage != nil && a.damage.lost[registerPartition(m)] != nil {
-		enc, err = a.readRegisterCopy(ctx, m)
+		enc, err = readRegisterCopy(ctx, a.Quarantine.o.Bucket, m)
 	}
-	var r record.Record
-	if err == nil && record.Decode(record.CutoffKey(), enc, &r) == nil {
-		a.inherited.flush = pendingFlush(record.ParseCutoff(r.Value))
+	if err == nil {
+		a.inherited.flush = pendingIn(enc)
 	}
 	return err
 }
@@ -82,8 +81,8 @@ func CopyRegister(ctx context.Context, b *backup.Bucket, snapshot string) error 
 	return b.WriteAll(ctx, registerCopyKey(m), enc, nil)
 }
 
-func (a *attempt) readRegisterCopy(ctx context.Context, m *backup.Manifest) ([]byte, error) {
-	b, err := a.Quarantine.o.Bucket(ctx)
+func readRegisterCopy(ctx context.Context, bucket opener, m *backup.Manifest) ([]byte, error) {
+	b, err := bucket(ctx)
 	if err != nil {
 		return nil, err
 	}

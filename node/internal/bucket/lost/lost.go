@@ -12,12 +12,13 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/record"
+	"kai/node/ring"
 )
-
-// FoldedPrefix starts the name of a snapshot that includes the whole log of a lost cluster.
-const FoldedPrefix = "recovered-"
 
 // Progress receives notes and the progress of long steps.
 type Progress interface {
@@ -49,10 +50,10 @@ type Plan struct {
 	// Era is the latest flush era that a surviving node knew, if any.
 	Era uint32
 
-	cluster    string
-	partitions int
-	latest     backup.Summary
-	unpin      func()
+	cluster  string
+	founding ring.Founding
+	latest   backup.Summary
+	unpin    func()
 }
 
 // Prepare reads back the named snapshot. The default is the generation's newest, or else the one that it was
@@ -62,7 +63,7 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Workflow: w, Base: named, cluster: g.Cluster, partitions: founding.Partitions}
+	p := &Plan{Workflow: w, Base: named, cluster: g.Cluster, founding: founding}
 	if p.latest, err = NewestOf(ctx, w.Bucket, g.Cluster); err == nil && named == nil {
 		p.Base, err = p.chooseBase(ctx, backup.BaseOf(founding.Snapshot))
 	}
@@ -151,7 +152,7 @@ func (p *Plan) Fold(ctx context.Context, point *continuous.Point) (*backup.Manif
 	if _, records := point.Size(); records == 0 && !flushed {
 		return p.Base, p.Count, nil
 	}
-	name := FoldedPrefix + catalog.Timestamp() + p.Suffix
+	name := continuous.FoldedPrefix + catalog.Timestamp() + p.Suffix
 	step, finish := p.Progress.Start("applying the log", "partitions")
 	folded, err := point.Fold(ctx, name, step)
 	if finish(); err != nil {
@@ -169,10 +170,23 @@ func (p *Plan) Fold(ctx context.Context, point *continuous.Point) (*backup.Manif
 // noteDroppedFlush reports a delayed flush that the next generation does not inherit, because the lost writes may
 // include its cancellation.
 func (p *Plan) noteDroppedFlush(ctx context.Context, point *continuous.Point) {
-	if flush, err := point.FlushRegister(ctx); err == nil && flush.Delay > 0 {
+	flush, err := point.FlushRegister(ctx)
+	if err == nil && flush == (record.Cutoff{}) { // the log has no register until the generation changes it
+		flush, err = p.inheritedFlush(ctx)
+	}
+	if err == nil && flush.Delay > 0 {
 		p.Progress.Notef("warning: the recovery cancels a delayed flush_all that is due at %s; send it again if it "+
 			"is needed", continuous.FormatTime(flush.Due))
 	}
+}
+
+func (p *Plan) inheritedFlush(ctx context.Context) (record.Cutoff, error) {
+	open := func(context.Context) (*backup.Bucket, error) { return p.Bucket, nil }
+	resumed, err := archive.Resumed(ctx, open, p.founding)
+	if err != nil {
+		return record.Cutoff{}, err
+	}
+	return bootstrap.InheritedFlush(ctx, p.Bucket, p.founding, resumed)
 }
 
 // Abandon removes an incomplete snapshot, also after ctx has ended.
