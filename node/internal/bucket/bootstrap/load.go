@@ -96,7 +96,7 @@ func Loaded(meta cluster.Meta, f ring.Founding, self ring.NodeID) (bool, error) 
 }
 
 // Load loads this node's partitions from the snapshot that the cluster starts from, if there is one. It retries until
-// it succeeds or ctx ends. The node may serve peers only after Load has returned nil.
+// it succeeds, the replica loses its vote, or ctx ends. The node may serve peers only after Load has returned nil.
 //
 // All initial members store identical records at identical ballots, as if they had accepted them in the first epoch.
 // A member that finishes late catches up like any replica that missed writes.
@@ -122,7 +122,7 @@ func Load(ctx context.Context, o Options) error {
 		a := newAttempt(o)
 		traced, end := flight.Work(ctx, "bootstrap", "bootstrap "+f.ClusterID, nil,
 			attribute.String("kai.snapshot", f.Snapshot), attribute.String("kai.node.id", string(o.Self)))
-		err := a.run(traced)
+		err := whileVoting(traced, o.Replica, a.run)
 		end(err, attribute.Int64("kai.records", a.records.Load()), attribute.Int64("kai.bytes", a.bytes.Load()))
 		switch {
 		case ctx.Err() != nil:
@@ -147,6 +147,21 @@ func Load(ctx context.Context, o Options) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// whileVoting calls run, and cancels it if the replica loses its vote. An unattended recovery waits for the node's
+// upload, which follows the load, and a load may wait for the bucket or for a repair without a limit.
+func whileVoting(ctx context.Context, r Replica, run func(context.Context) error) error {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watcher.Go(func() {
+		defer cancel()
+		for cluster.Sleep(ctx, time.Second) && r.Healthy() {
+		}
+	})
+	return run(ctx)
 }
 
 // attempt is one pass over the snapshot. Repeating it is harmless.
