@@ -147,7 +147,7 @@ func (m *Machine) localObstacles(s *Status, c *Cluster) (reasons []string) {
 	}
 	switch state, _ := s.State(); {
 	case s.Seal == api.SealEnded:
-		reasons = append(reasons, "this node's cluster has ended: its seal is in the bucket")
+		reasons = append(reasons, "this node's cluster has ended, and will not serve again")
 	case state == Sealed:
 		reasons = append(reasons, "this node is sealed and refuses writes")
 	case state == Hibernating:

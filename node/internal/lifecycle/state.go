@@ -77,8 +77,8 @@ type Facts struct {
 func (f Facts) State() (state State, reason string) {
 	switch {
 	case f.Seal == api.SealEnded:
-		return Sealed, "the cluster has ended and its seal is in the bucket; to join the next generation, " +
-			"stop the node and empty its data directory (automatic after a hibernation)"
+		return Sealed, "the cluster has ended; after a hibernation or an unattended recovery the node joins the " +
+			"next generation by itself, otherwise stop it and empty its data directory"
 	case f.Suspended && f.Stop != "":
 		return Hibernating, f.Stop
 	case f.Suspended:

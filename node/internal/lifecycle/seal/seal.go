@@ -229,6 +229,5 @@ func (s *Seal) publish(state api.SealState) {
 }
 
 func errEnded(c *Cluster) error {
-	return fmt.Errorf("cluster %s has ended: its seal is in the bucket and the next generation may already be serving",
-		c.Founding.ClusterID)
+	return fmt.Errorf("cluster %s has ended, and the next generation may already be serving", c.Founding.ClusterID)
 }

@@ -12,7 +12,8 @@ const (
 	SealQuiet SealState = "quiet"
 	// SealSet freezes the node's records for the final snapshot.
 	SealSet SealState = "sealed"
-	// SealEnded means that the seal is in the bucket and the next generation may be serving.
+	// SealEnded means that the bucket holds the seal, or the decision of an unattended recovery. The next generation
+	// may be serving.
 	SealEnded SealState = "ended"
 )
 

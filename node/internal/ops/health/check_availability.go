@@ -34,8 +34,9 @@ func checkCluster(a *assessment) outcome {
 		fix:    "Wait for the load to finish. If it makes no progress, check the nodes' logs and their bucket access.",
 		detail: reasons,
 	})
-	a.closed("ended", "has ended: its seal is in the bucket",
-		"Stop these nodes. Nodes with empty data directories start the next generation from the bucket.",
+	a.closed("ended", "has ended",
+		"Stop these nodes, unless an unattended recovery is waiting for their data. Nodes with empty data "+
+			"directories start the next generation from the bucket.",
 		func(n *Node) bool { return n.is(lifecycle.Sealed) && n.Report.Seal == api.SealEnded })
 	a.closed("hibernating", "is hibernating",
 		"Start the stopped nodes again, or start empty ones. The cluster then resumes by itself.",

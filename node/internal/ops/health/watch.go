@@ -77,7 +77,7 @@ var sealTexts = map[string]string{
 	string(api.SealOpen):          "Writes resumed",
 	string(api.SealQuiet):         "Writes stopped for a seal",
 	string(api.SealSet):           "Replicas were sealed",
-	string(api.SealEnded):         "The cluster ended: its seal is in the bucket",
+	string(api.SealEnded):         "The cluster ended",
 	string(lifecycle.Hibernating): "The cluster began to hibernate",
 }
 
