@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kai/node/internal/cli/backupctl"
@@ -66,8 +67,35 @@ var undoneFlush = recoveryStory{
 			return s.awaitReady(s.launch(3, time.Second)...)
 		}))
 		s.launch(3, time.Second)
-		return errors.Join(err, s.recovered(), outlives())
+		if err = errors.Join(err, s.recovered(), outlives()); err == nil && s.warnedOfFlush() {
+			err = errors.New("the recovery warns of a flush that was not pending")
+		}
+		return err
 	},
+}
+
+func (s *stage) warnedOfFlush() bool {
+	return strings.Contains(s.journal.String(), "the recovery cancels a delayed flush_all")
+}
+
+// cancelInheritedFlush loses a resumed generation that has no snapshot of its own, so only its origin has the register.
+func (s *stage) cancelInheritedFlush(fromLog bool) error {
+	outlives := s.scheduleFlush()
+	if !fromLog {
+		s.together(s.all(), 0, func(m *machine) { m.terminate(s.ample()) })()
+	}
+	err := s.withoutSnapshots(func() error {
+		defer s.loseAll()
+		if fromLog {
+			return s.cycle(10*time.Second, true)
+		}
+		return s.replaceAll()
+	})
+	s.launch(3, time.Second)
+	if err = errors.Join(err, s.recovered(), outlives()); err == nil && !s.warnedOfFlush() {
+		err = errors.New("the flush was cancelled without a warning")
+	}
+	return err
 }
 
 var replacedFlush = recoveryStory{
@@ -124,6 +152,17 @@ func decideWhileLoading(s *stage) error {
 	return s.recovered()
 }
 
+// outliveLoadedFounders leaves a founder without a slot, through which the replacements join and get none either.
+func outliveLoadedFounders(s *stage) error {
+	if err := s.restartSlowly(1); err != nil {
+		return err
+	}
+	loaded := slices.DeleteFunc(s.all(), func(m *machine) bool { return !m.running().opened() })
+	s.together(loaded, 0, (*machine).lose)()
+	s.launch(len(loaded), time.Second)
+	return s.recovered()
+}
+
 // stallFold returns once a recovery has begun its snapshot, which stays incomplete until heal is called.
 func (s *stage) stallFold() (heal func(), err error) {
 	began := s.now()
@@ -152,6 +191,10 @@ func restartAfterDecision(s *stage) error {
 	}
 	bucket := during(&s.outages.down)
 	for _, m := range s.all() {
+		said := m.reasons() + "; " + m.running().Lifecycle.Status().Lifecycle.Reason
+		if strings.Contains(said, "seal") {
+			return fmt.Errorf("there is no seal yet, but %s says: %s", m, said)
+		}
 		m.losePower()()
 	}
 	s.sleep(30 * time.Second)

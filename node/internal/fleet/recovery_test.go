@@ -41,6 +41,7 @@ type stage struct {
 	cramped atomic.Bool // no snapshot fits on a disk
 	// stalled is the number of the second generation's founders that cannot load its snapshot.
 	stalled atomic.Int32
+	hangs   atomic.Bool // their loads wait instead of failing
 }
 
 func (s *stage) tune(options any) {
@@ -54,6 +55,9 @@ func (s *stage) tune(options any) {
 		place := slices.IndexFunc(f.Nodes, func(n ring.Node) bool { return n.ID == self })
 		o.Resumed = func(ctx context.Context) (bool, error) {
 			if f.Generation == 2 && len(f.Nodes)-place <= int(s.stalled.Load()) {
+				if s.hangs.Load() {
+					<-ctx.Done()
+				}
 				return false, errBucket
 			}
 			return resumed(ctx)
@@ -417,6 +421,17 @@ var recoveryStories = []recoveryStory{{
 	symptom: errDecided.Error(), tell: waitForLoadingFounders,
 }, {
 	name: "a founder is still loading at the decision", plan: fiveMachines, tell: decideWhileLoading,
+}, {
+	name: "only a founder that cannot load is left", tell: outliveLoadedFounders,
+}, {
+	name: "a founder's load never returns", plan: fiveMachines,
+	tell: func(s *stage) error { s.hangs.Store(true); return decideWhileLoading(s) },
+}, {
+	name: "a flush that was inherited from a snapshot is cancelled",
+	tell: func(s *stage) error { return s.cancelInheritedFlush(false) },
+}, {
+	name: "a flush that was inherited from a tail is cancelled",
+	tell: func(s *stage) error { return s.cancelInheritedFlush(true) },
 }, {
 	name: "survivors restart without the bucket after the decision", plan: fiveMachines, tell: restartAfterDecision,
 }, {

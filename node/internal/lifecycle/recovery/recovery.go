@@ -62,7 +62,7 @@ const (
 	RuleLookFirst
 	// RuleUploads seals only after the survivors have uploaded what they hold.
 	RuleUploads
-	// RuleFounders counts a founder that is still loading, although it gossips no slot yet.
+	// RuleFounders counts a quorum of founders that are still loading, although they gossip no slot yet.
 	RuleFounders
 )
 

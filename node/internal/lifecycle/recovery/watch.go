@@ -10,6 +10,8 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/replicas"
+	"kai/node/placement"
 	"kai/node/ring"
 )
 
@@ -148,13 +150,16 @@ func (r *Recoverer) lacksQuorum(g backup.Generation, member bool) bool {
 	return lost.Pending+len(lost.Partitions) > 0 || !r.anyHoldsData(live)
 }
 
-// anyHoldsData reports whether one of the nodes has a slot, or is a founder that will gossip its slot after its load.
+// anyHoldsData reports whether one of the nodes has a slot, or they include enough founders to serve every partition
+// after their load. Fewer founders do not count, because a load may never end.
 func (r *Recoverer) anyHoldsData(nodes []ring.NodeInfo) bool {
-	f, _ := r.o.Founded()
-	return slices.ContainsFunc(nodes, func(n ring.NodeInfo) bool {
-		isIt := func(founder ring.Node) bool { return founder.ID == n.ID }
-		return n.Slot >= 0 || slices.ContainsFunc(f.Nodes, isIt) && r.has(RuleFounders)
-	})
+	if slices.ContainsFunc(nodes, func(n ring.NodeInfo) bool { return n.Slot >= 0 }) {
+		return true
+	}
+	f, member := r.o.Founded()
+	present := func(id ring.NodeID) bool { return includes(nodes, string(id)) }
+	lost := func(c ring.Configuration) bool { return !replicas.ReadWrite.Met(f.Quorum, c.Members, present) }
+	return member && r.has(RuleFounders) && !slices.ContainsFunc(placement.Configurations(f), lost)
 }
 
 // live returns the nodes of g that are alive in gossip.
