@@ -159,8 +159,15 @@ func outliveLoadedFounders(s *stage) error {
 	}
 	loaded := slices.DeleteFunc(s.all(), func(m *machine) bool { return !m.running().opened() })
 	s.together(loaded, 0, (*machine).lose)()
-	s.launch(len(loaded), time.Second)
-	return s.recovered()
+	if s.launch(len(loaded), time.Second); s.AutoRecover > 0 {
+		return s.recovered()
+	}
+	if err := s.undecided(time.Minute, "run kai backup seal --lost"); err != nil {
+		return err
+	}
+	s.loseAll()
+	s.launch(s.Size, time.Second)
+	return s.recover()
 }
 
 // stallFold returns once a recovery has begun its snapshot, which stays incomplete until heal is called.

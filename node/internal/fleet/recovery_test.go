@@ -424,6 +424,9 @@ var recoveryStories = []recoveryStory{{
 }, {
 	name: "only a founder that cannot load is left", tell: outliveLoadedFounders,
 }, {
+	name: "only a founder that cannot load is left, without the setting", tell: outliveLoadedFounders,
+	plan: func(p *Plan) { p.AutoRecover = 0 },
+}, {
 	name: "a founder's load never returns", plan: fiveMachines,
 	tell: func(s *stage) error { s.hangs.Store(true); return decideWhileLoading(s) },
 }, {
