@@ -9,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/lost"
 	"kai/node/internal/fleet/history"
 	"kai/node/internal/mutant"
 	"kai/node/replica"
@@ -80,6 +81,30 @@ func TestShortNoticeAfterAResumeWithoutContinuousBackup(t *testing.T) {
 		}
 		e.change(e.all()[0], 0, 60)
 		return e.cycle(10*time.Second, false)
+	})
+}
+
+// Only a hibernation closes the log. Any other stop depends on its final snapshot, as if there were no log.
+func TestShortNoticeAfterARecoveryWithoutHibernation(t *testing.T) {
+	tell(t, func(p *Plan) { rareRounds(p); p.Hibernate, p.LoadTime = false, time.Millisecond }, func(e *episode) error {
+		e.setAll(e.all()[0])
+		e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+		defer during(&e.outages.slowLoad)()
+		e.launch(e.size, time.Second)
+		if err := errors.Join(e.recover(), e.awaitReady(e.all()...)); err != nil {
+			return err
+		}
+		e.change(e.all()[0], 0, 60)
+		founding, _ := e.newest()
+		e.together(e.all(), 0, func(m *machine) { m.shutDown(10 * time.Second) })()
+		newest, err := lost.NewestOf(e.ctx, e.refereeBucket.bucket, founding.ClusterID)
+		if err == nil && !strings.HasPrefix(newest.Snapshot, "final-") {
+			err = fmt.Errorf("the last writes are not in the bucket: the newest snapshot is %q", newest.Snapshot)
+		}
+		for _, m := range e.all() {
+			m.restart(0)
+		}
+		return err
 	})
 }
 

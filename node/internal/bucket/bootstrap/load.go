@@ -69,6 +69,8 @@ type Options struct {
 	// (default 32 MiB). It requires Quarantine, and continuous backup: snapshots wait for the load.
 	Background *Background
 	LazyFrom   int64
+	// LoadFirst leaves to Background only a load that an earlier run has begun.
+	LoadFirst bool
 	// Progress receives the state of the load, as a phrase that follows "this node".
 	Progress func(string)
 	// Initial is each partition's first configuration. The default is placement.Configurations(Founding).
