@@ -108,9 +108,9 @@ func (w *damageWorld) configure(cfg *Config) {
 			o.Backup.ReadBack = nil
 		}
 		closeLog := o.Backup.Tail
-		o.Backup.Tail = func(ctx context.Context, t drain.Tail) error {
+		o.Backup.Tail = func(ctx context.Context, t drain.Tail) (string, error) {
 			if w.unlogged.Load() {
-				return errors.ErrUnsupported
+				return "", errors.ErrUnsupported
 			}
 			return closeLog(ctx, t)
 		}

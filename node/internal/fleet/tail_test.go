@@ -261,6 +261,8 @@ var tailStories = map[string]tailStory{
 	}},
 	"a damaged base":                    {frequentSnapshots, damagedBase},
 	"a pack that is lost during a load": {slowLoads, packLostDuringLoad},
+	"a lost pack and a late stop":       {slowLoads, lateStopOnDamagedBase(5 * time.Second)},
+	"a lost pack and a lone stop":       {slowLoads, lateStopOnDamagedBase(90 * time.Second)},
 	"disaster before the first snapshot": {frequentSnapshots, func(e *episode) error {
 		if err := e.fillSnapshot(); err != nil {
 			return err
@@ -321,6 +323,37 @@ func damagedBase(e *episode) error {
 // packLostDuringLoad stops a cluster that can neither finish its load nor take a snapshot. Once the packs are back, the
 // next generation has every write.
 func packLostDuringLoad(e *episode) error {
+	return e.withoutPacksDuringLoad(func() error {
+		_, err := e.stopWithin(3 * time.Second)
+		return err
+	})
+}
+
+// lateStopOnDamagedBase stops the last machine a while after the others have recorded a tail without its packs.
+func lateStopOnDamagedBase(after time.Duration) func(*episode) error {
+	return func(e *episode) error {
+		return e.withoutPacksDuringLoad(func() error {
+			m, before := e.all(), len(e.journal.String())
+			others := e.together(m[:2], 0, func(m *machine) { m.shutDown(e.ample()) })
+			e.sleep(after)
+			recorded := e.hibernatedWith()
+			m[2].shutDown(e.ample())
+			others()
+			switch logged := e.journal.String()[before:]; {
+			case !backup.IsTail(recorded):
+				return fmt.Errorf("the others have recorded %q", recorded)
+			case strings.Contains(logged, "holds every acknowledged write"):
+				return errors.New("a node has called the writes safe")
+			case strings.Count(logged, "keep the data directories and restart") != len(m):
+				return errors.New("a node has not asked to keep its disk")
+			}
+			return nil
+		})
+	}
+}
+
+// withoutPacksDuringLoad calls stop while a resumed cluster has loaded nothing and the bucket lacks all packs.
+func (e *episode) withoutPacksDuringLoad(stop func() error) error {
 	e.setAll(e.all()[0])
 	e.together(e.all(), 0, func(m *machine) { m.shutDown(e.ample()) })()
 	load := during(&e.outages.slowLoad)
@@ -335,7 +368,7 @@ func packLostDuringLoad(e *episode) error {
 			return fmt.Errorf("cannot remove %s", key)
 		}
 	}
-	_, err := e.stopWithin(3 * time.Second)
+	err := stop()
 	for key, content := range packs {
 		err = errors.Join(err, b.WriteAll(e.ctx, key, content, nil))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"kai/backup"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/limits"
@@ -60,23 +61,29 @@ func (m *Member) wireContinuous(d *DataPath) {
 }
 
 // closeLog implements drain.Backup.Tail.
-func (m *Member) closeLog(ctx context.Context, d *DataPath, h hibernation.Record, t drain.Tail) error {
+func (m *Member) closeLog(
+	ctx context.Context, d *DataPath, h hibernation.Record, t drain.Tail,
+) (base string, err error) {
 	if !m.upgrade.Reached(upgrade.V3)() {
-		return errors.ErrUnsupported
+		return "", errors.ErrUnsupported
 	}
 	loading := false
 	for p := range ring.Partition(d.Founding.Partitions) {
 		loading = loading || d.Replica.Unloaded(p)
 	}
-	return d.Continuous.Close(ctx, continuous.Closing{
+	err = d.Continuous.Close(ctx, continuous.Closing{
 		Number: t.Number, Suspended: t.Suspended, Own: t.Own, StepIn: t.StepIn, Base: d.Archiver.NewestName(),
 		Loading: loading,
 		Era: func(p ring.Partition) (uint32, error) {
 			err := m.Keys.LearnEra(p)
 			return m.Keys.Era(), err
 		},
-		Record: func(ctx context.Context, name string) error { return h.CompleteWithTail(ctx, t.Number, name) },
+		Record: func(ctx context.Context, name string) error {
+			base = backup.BaseOf(name)
+			return h.CompleteWithTail(ctx, t.Number, name)
+		},
 	})
+	return base, err
 }
 
 // purgeAge is the purge age of a node with a bucket.

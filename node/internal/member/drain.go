@@ -42,7 +42,7 @@ func (m *Member) attachDrain(d *DataPath) {
 		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
 		hibernations := hibernation.Record{Bucket: m.bucket.Get, Founding: f, Room: m.room, Prepare: m.preserveFlush}
 		if drainable.Hibernations = hibernations; d.Continuous != nil {
-			drainable.Backup.Tail = func(ctx context.Context, t drain.Tail) error {
+			drainable.Backup.Tail = func(ctx context.Context, t drain.Tail) (string, error) {
 				return m.closeLog(ctx, d, hibernations, t)
 			}
 		}

@@ -36,10 +36,10 @@ type Drainer struct {
 	backedUp atomic.Bool
 
 	// suspensions carries the hibernation that a survey asks this node to join. completed is the one that the bucket
-	// last showed as complete and undecided, or 0. tailOnly is true if that one had no snapshot of its own yet.
+	// last showed as complete and undecided, or 0. tail names its tail if it had no snapshot of its own yet.
 	suspensions chan uint32
 	completed   atomic.Uint32
-	tailOnly    atomic.Bool
+	tail        atomic.Pointer[string]
 
 	mu sync.Mutex
 	// Until when each peer wants unthrottled handovers, and until when any wants unthrottled snapshot reads.

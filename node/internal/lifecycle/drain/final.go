@@ -49,7 +49,7 @@ func (s *stop) wantsSnapshot() bool {
 // That is not enough if this stop can still turn it into a hibernation, or give a hibernation its snapshot.
 func (s *stop) covered() bool {
 	saved := s.hibernated() || s.backedUp.Load() && s.risk.writable == 0
-	return s.hibernated() && !s.tailOnly.Load() || saved && !s.wantsHibernation()
+	return s.hibernated() && s.tail.Load() == nil || saved && !s.wantsHibernation()
 }
 
 // snapshotDue reports whether the final snapshot should no longer wait for load balancers or new nodes.
@@ -81,7 +81,7 @@ func (s *stop) check(ctx context.Context) State {
 	case !s.hibernated() && len(s.risk.critical) == 0:
 		return Stopped
 	case s.covered():
-		s.reportCovered()
+		s.reportCovered(ctx, nil)
 		return Stopped
 	case err == nil:
 		err = s.freeze(ctx)
@@ -153,7 +153,7 @@ func (s *stop) snapshot(ctx context.Context) State {
 		return Stopped
 	}
 	if backup.IsTail(name) { // empty nodes have not waited for the snapshot
-		s.reportCovered()
+		s.reportCovered(ctx, nil)
 		return Lingering
 	}
 	s.result.Snapshot, s.complete = name, complete && s.risk.writable == 0
@@ -292,7 +292,16 @@ func (s *stop) linger(ctx context.Context) State {
 	return Stopped
 }
 
-func (s *stop) reportCovered() {
+// reportCovered reports a stop without a final snapshot of this node, unless a tail turns out not to replace that.
+// failure is why the snapshot has failed, if it was tried.
+func (s *stop) reportCovered(ctx context.Context, failure error) {
+	if err := s.checkTail(ctx); err != nil {
+		s.reportUnsaved(errors.Join(failure, err))
+		return
+	}
+	if failure != nil && s.hibernated() && s.tail.Load() != nil {
+		s.o.Logger.Warn("stopping without a final snapshot; the resume reads the log instead", "reason", failure)
+	}
 	if s.result.Hibernated = s.hibernated(); s.result.Hibernated {
 		s.o.Logger.Info("the cluster has hibernated: the bucket holds every acknowledged write")
 	} else {
@@ -311,15 +320,14 @@ func (s *stop) giveUp(ctx context.Context, err error) {
 	}
 	// The deadline may have passed, so this read uses a part of the time that is reserved for the exit.
 	s.checkHibernationUntil(ctx, time.Now().Add(s.o.Timing.Exit/3))
-	if s.damage != nil && s.tailOnly.Load() {
-		err = errors.Join(err, s.damage)
-	} else if s.covered() || s.hibernated() {
-		if s.hibernated() && s.tailOnly.Load() {
-			s.o.Logger.Warn("stopping without a final snapshot; the resume reads the log instead", "reason", err)
-		}
-		s.reportCovered()
-		return
+	if s.covered() || s.hibernated() {
+		s.reportCovered(ctx, err)
+	} else {
+		s.reportUnsaved(err)
 	}
+}
+
+func (s *stop) reportUnsaved(err error) {
 	missing := "all writes (no snapshot is known)"
 	if b := s.c.Backup; b != nil && !b.Newest().IsZero() {
 		missing = "writes since " + b.Newest().UTC().Format(time.RFC3339)

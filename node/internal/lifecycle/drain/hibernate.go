@@ -44,7 +44,11 @@ func (d *Drainer) current(ctx context.Context, c *Cluster) (h backup.Hibernation
 	if h, sealed, err = c.Hibernations.Current(ctx); err != nil {
 		return h, sealed, fmt.Errorf("cannot read the hibernation state from the bucket: %w", err)
 	}
-	if d.tailOnly.Store(backup.IsTail(h.Snapshot)); h.Snapshot == "" {
+	var tail *string
+	if backup.IsTail(h.Snapshot) {
+		tail = new(h.Snapshot)
+	}
+	if d.tail.Store(tail); h.Snapshot == "" {
 		d.completed.Store(0)
 	} else {
 		d.completed.Store(h.Number)

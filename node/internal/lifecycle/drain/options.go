@@ -71,6 +71,8 @@ type Hibernations interface {
 	Current(context.Context) (h backup.Hibernation, sealed bool, err error)
 	// Complete verifies the snapshot and records it. The error is backup.ErrDamaged if another snapshot is needed.
 	Complete(ctx context.Context, number uint32, snapshot string) error
+	// Check returns nil if the bucket has all that a snapshot or tail needs, and backup.ErrDamaged if it does not.
+	Check(ctx context.Context, name string) error
 	// Wake and TakeOver claim a hibernation for the old disks and for empty nodes. Current tells who won.
 	Wake(ctx context.Context, number uint32) error
 	TakeOver(context.Context) error
@@ -98,8 +100,9 @@ type Backup struct {
 	FinalIncrement func(ctx context.Context, name string, turn func(partition int) time.Duration) error
 	// Tail uploads what the continuous backup lacks, and records a hibernation that resumes from the log. The error is
 	// errors.ErrUnsupported if the cluster cannot use that. It is backup.ErrDamaged if the snapshot that the log
-	// extends is, whether or not the tail was recorded. Tail may be nil.
-	Tail func(context.Context, Tail) error
+	// extends is, whether or not the tail was recorded. After a success, base is the snapshot that this node has
+	// verified. Another node's tail may have been recorded first. Tail may be nil.
+	Tail func(context.Context, Tail) (base string, err error)
 	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, beginning with this node's turn, and
 	// reports whether any is damaged or missing. It may be nil.
 	ReadBack func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)

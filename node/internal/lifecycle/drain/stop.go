@@ -50,7 +50,7 @@ type stop struct {
 	hibernation uint32 // the one that surveys ask peers to join, or 0
 	// joined are the nodes that have suspended for it. A promise holds even if its node no longer answers.
 	joined   map[ring.NodeID]bool
-	damage   error // of the snapshot that a tail would extend
+	verdict  *error // the last answer to checkTail that the bucket has given
 	progress rate.Sometimes
 	result   Result
 }

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"sync/atomic"
 	"time"
 
 	"kai/backup"
@@ -46,7 +48,8 @@ func (s *stop) recordTail(ctx context.Context) {
 		return
 	}
 	limit := time.Now().Add(min(time.Until(s.deadline()), s.o.Timeout) / 2)
-	var err error
+	var err, unsafe error
+	var verified atomic.Value // the base of this node's tail; supervise may abandon the work that sets it
 	for attempt := 0; attempt < tailAttempts && !s.hibernated(); attempt++ {
 		if attempt > 0 && !s.awaitSurvey(ctx) || passed(limit) {
 			break
@@ -59,24 +62,32 @@ func (s *stop) recordTail(ctx context.Context) {
 		err = s.supervise(ctx, func(ctx context.Context) error {
 			ctx, cancel := context.WithDeadline(ctx, limit)
 			defer cancel()
-			failed := s.c.Backup.Tail(ctx, t)
-			if failed != nil && !errors.Is(failed, backup.ErrDamaged) {
+			base, failed := s.c.Backup.Tail(ctx, t)
+			if failed == nil {
+				verified.Store(base)
+			} else if !errors.Is(failed, backup.ErrDamaged) {
 				return failed
 			}
 			_, _, err := s.current(ctx, s.c)
 			return cmp.Or(failed, err)
 		})
-		if errors.Is(err, backup.ErrDamaged) {
-			s.damage = err
-		}
-		if err == nil || s.damage != nil || errors.Is(err, errQuorumBack) || errors.Is(err, errors.ErrUnsupported) {
+		if err == nil || errors.Is(err, backup.ErrDamaged) || errors.Is(err, errQuorumBack) ||
+			errors.Is(err, errors.ErrUnsupported) {
 			break
 		}
 	}
+	if name := s.tail.Load(); name != nil && verified.Load() == backup.BaseOf(*name) {
+		s.verdict = new(error) // closing the log has just checked the same
+	} else {
+		unsafe = s.checkTail(ctx)
+	}
 	switch {
-	case s.hibernated() && s.damage != nil:
-		s.o.Logger.Warn("the log holds the last writes, but the snapshot that it extends is damaged; keep the data "+
-			"directories unless the final snapshot completes", "hibernation", s.hibernation, "error", s.damage)
+	case errors.Is(unsafe, backup.ErrDamaged):
+		s.o.Logger.Warn("the log's tail is recorded, but it or the snapshot that it extends is damaged; keep the data "+
+			"directories unless the final snapshot completes", "hibernation", s.hibernation, "error", unsafe)
+	case unsafe != nil:
+		s.o.Logger.Warn("the log's tail is recorded, but not verified; keep the data directories unless the final "+
+			"snapshot completes", "hibernation", s.hibernation, "error", unsafe)
 	case s.hibernated():
 		s.o.Logger.Info("the cluster is resumable: the bucket holds every acknowledged write; "+
 			"taking a snapshot to speed up the resume", "hibernation", s.hibernation, "after", s.elapsed())
@@ -84,6 +95,27 @@ func (s *stop) recordTail(ctx context.Context) {
 		s.o.Logger.Warn("cannot hibernate from the continuous backup; the cluster is resumable only once its final "+
 			"snapshot is complete", "error", err)
 	}
+}
+
+// checkTail returns an error if the hibernation has only a tail, and that is not known to be intact. The record alone
+// does not prove it: a node that is still loading records a tail despite a missing pack. If the bucket fails, its last
+// answer counts.
+func (s *stop) checkTail(ctx context.Context) error {
+	name := s.tail.Load()
+	if name == nil || !s.hibernated() {
+		return nil
+	}
+	// The deadline may have passed, so this may use a part of the time that is reserved for the exit.
+	limit := max(s.o.Timing.Exit/3, min(s.o.Timing.Confirm, time.Until(s.deadline())/4))
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := s.c.Hibernations.Check(ctx, *name)
+	if err == nil || errors.Is(err, backup.ErrDamaged) {
+		s.verdict = &err
+	} else if s.verdict == nil {
+		return fmt.Errorf("cannot verify %s: %w", *name, err)
+	}
+	return *s.verdict
 }
 
 // awaitSurvey returns after the next survey, or false when ctx has ended.

@@ -100,6 +100,15 @@ func (h Record) CompleteWithTail(ctx context.Context, number uint32, name string
 	return g.Hibernate(ctx, b, number, name)
 }
 
+// Check returns nil if the bucket has all that a snapshot or tail needs, and backup.ErrDamaged if it does not.
+func (h Record) Check(ctx context.Context, name string) error {
+	b, _, err := h.open(ctx)
+	if err != nil {
+		return err
+	}
+	return backup.CheckResumable(ctx, b, name)
+}
+
 // Wake claims a hibernation for the generation's own nodes. Current tells whether they won.
 func (h Record) Wake(ctx context.Context, number uint32) error {
 	b, g, err := h.open(ctx)
