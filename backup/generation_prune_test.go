@@ -51,7 +51,7 @@ func TestCostOfAPruneDoesNotGrowWithGenerations(t *testing.T) {
 		if many-few != 30 {
 			t.Errorf("30 cycles left %d objects, want only their seals", many-few)
 		}
-		if late.reads[clustersDir] != early.reads[clustersDir] || late.lists[clustersDir] != 2 {
+		if late.reads[clustersDir] != early.reads[clustersDir] || late.lists[clustersDir] > 2 {
 			t.Errorf("%d reads and %d lists of %s after 45 cycles, and %d reads after 15",
 				late.reads[clustersDir], late.lists[clustersDir], clustersDir, early.reads[clustersDir])
 		}

@@ -35,7 +35,8 @@ func (LogPruner) Prune(
 	var obsolete []string
 	err = list(ctx, b, logDir, true, func(dir *blob.ListObject) error {
 		cluster := path.Base(dir.Key)
-		if slices.ContainsFunc(retained, func(s Retained) bool { return SalvageLog(s.Snapshot) == cluster }) {
+		if o.sources != nil && slices.Contains(*o.sources, cluster) ||
+			slices.ContainsFunc(retained, func(s Retained) bool { return SalvageLog(s.Snapshot) == cluster }) {
 			return nil
 		}
 		f, err := registered.find(ctx, b, cluster)

@@ -150,6 +150,7 @@ func TestPruneKeepsATailUntilNoGenerationStartsFromIt(t *testing.T) {
 			check(t, CheckResumable(t.Context(), l.b, name))
 		}
 		l.succeed("own")
+		l.hour("next") // until then, the tail could rebuild "own"
 		l.prune(PruneOptions{Keep: 1})
 		l.expectLog("c1", 0)
 		if left := names(t, l.b, snapshotsDir+"base/"); len(left) > 0 {

@@ -41,6 +41,8 @@ type PruneOptions struct {
 
 	// tails are the names of the tails in use, which Prune passes to Dependent. The pointer keeps the type comparable.
 	tails *[]string
+	// sources are the clusters whose whole log stays; see originSources.
+	sources *[]string
 	// without turns safety rules off. Only builds with the tag "mutants" can set it.
 	without pruneRule
 }
@@ -71,7 +73,8 @@ type Pruned struct {
 // Prune removes complete snapshots but for the newest of each cluster, those that are pinned, and those that a generation begins with; those that were given up, and packs that nothing has named for the
 // grace. It is safe beside snapshots and restores, and beside itself. What cannot be read might name any pack: then nothing is
 // removed, and the error names it. A complete snapshot is removed only after its successor has been read back.
-// Of an ended generation without snapshots, only the seal stays.
+// Of an ended generation without snapshots, only the seal stays. While a running generation has no snapshot of its own,
+// all snapshots and the log of the cluster that it started from stay.
 func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err error) {
 	if o.Keep < 1 || o.Grace <= 0 {
 		return done, fmt.Errorf("backup: cannot keep %d snapshots with a grace period of %v: both must be positive",
@@ -94,7 +97,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	if o.Forget, err = clusterOf(has, o.Forget); err != nil {
 		return done, err
 	}
-	inUse, registered, err := snapshotsInUse(ctx, b, o)
+	inUse, sources, registered, err := snapshotsInUse(ctx, b, o, all)
 	if err != nil {
 		return done, fmt.Errorf("backup: nothing pruned: %w", err)
 	}
@@ -149,7 +152,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	maps.Copy(stays, inUse)
 	// A restore or a generation may have begun while successors were read back.
 	if slices.ContainsFunc(all, func(s Summary) bool { return !stays[s.Snapshot] && !aged[s.Snapshot] }) {
-		if inUse, _, err = snapshotsInUse(ctx, b, o); err != nil {
+		if inUse, sources, _, err = snapshotsInUse(ctx, b, o, all); err != nil {
 			return done, fmt.Errorf("backup: nothing pruned: %w", err)
 		}
 		maps.Copy(stays, inUse)
@@ -204,6 +207,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	err = sweep(ctx, b, o, now, named, &done)
 	if err == nil && o.Dependent != nil {
 		o.tails = new(slices.DeleteFunc(slices.Collect(maps.Keys(inUse)), func(id string) bool { return !IsTail(id) }))
+		o.sources = &sources
 		done.Objects, done.ObjectBytes, err = o.Dependent.Prune(ctx, b, o, done.Retained)
 	}
 	if err == nil && !o.DryRun {
@@ -213,17 +217,22 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 }
 
 // snapshotsInUse returns the snapshots that are pinned or that a generation starts from, except those of the cluster
-// to forget. It reads the pins first, because a seal releases its pin after it is written.
-func snapshotsInUse(ctx context.Context, b *Bucket, o PruneOptions) (map[string]bool, registry, error) {
-	inUse := map[string]bool{}
+// to forget, and the clusters that are kept whole. It reads the pins first, because a seal releases its pin after it
+// is written.
+func snapshotsInUse(
+	ctx context.Context, b *Bucket, o PruneOptions, all []Summary,
+) (inUse map[string]bool, sources []string, registered registry, err error) {
+	inUse = map[string]bool{}
 	if err := pinned(ctx, b, func(p pin) { inUse[p.Snapshot] = true }); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
-	registered, err := listRegistry(ctx, b)
-	if err != nil {
-		return nil, nil, err
+	if registered, err = listRegistry(ctx, b); err != nil {
+		return nil, nil, nil, err
 	}
 	first, err := registered.beginnings(ctx, b)
+	if err == nil {
+		sources, err = registered.originSources(ctx, b, all, o.Forget, first)
+	}
 	if err == nil {
 		delete(first, "") // a generation may start with nothing
 		err = keepUnavailable(ctx, b, first)
@@ -233,7 +242,12 @@ func snapshotsInUse(ctx context.Context, b *Bucket, o PruneOptions) (map[string]
 			inUse[id], inUse[BaseOf(id)] = true, true
 		}
 	}
-	return inUse, registered, err
+	for _, s := range all {
+		if s.Complete() && slices.Contains(sources, s.Cluster) {
+			inUse[s.Snapshot] = true
+		}
+	}
+	return inUse, sources, registered, err
 }
 
 // clusterOf returns the id of has that begins with id, if that is not empty.

@@ -32,7 +32,8 @@ func (a app) backupPruneCommand() *cobra.Command {
 neither among the newest (--keep) nor the first of a retained hour, day or week (UTC).
 Periods without a snapshot do not count. An unused pack is marked once it is older than
 the grace period, and deleted one grace period later. Continuous backup is kept back to the oldest of the --keep
-newest snapshots.
+newest snapshots. Until a resumed cluster has a snapshot of its own, the snapshots and
+the continuous backup of the cluster that it started from are all kept.
 
 Nodes prune automatically. Pruning is safe while snapshots and restores are running.`,
 		Example: "  kai backup prune --keep 7 --keep-daily 14 --dry-run",

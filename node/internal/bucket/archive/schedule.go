@@ -165,7 +165,7 @@ func (a *Archiver) acknowledge(ctx context.Context, b *backup.Bucket, names []st
 
 // pruneDue reports whether this node should prune now. The first participating member of partition 0 does.
 func (a *Archiver) pruneDue() bool {
-	if a.AwaitsFirstSnapshot() { // older snapshots and their log may yet be needed to rebuild a partition
+	if a.AwaitsFirstSnapshot() { // backup.Prune would keep the most, and the next one is an hour later
 		return false
 	}
 	members, participants := a.o.Configuration(0).Members, a.participants()

@@ -1,0 +1,72 @@
+package backup
+
+import (
+	"context"
+	"slices"
+)
+
+// originSources returns the clusters that took the origin of an open generation without a snapshot of its own. Such a
+// generation may serve partitions that nobody has read yet. If one turns out damaged, it is rebuilt from that cluster's
+// older snapshots, its log, and what it started from, which originSources adds to keep with the cluster of each.
+//
+// Earlier clusters are no source, so generations that never prune after their first snapshot do not fill the bucket.
+func (r registry) originSources(
+	ctx context.Context, b *Bucket, all []Summary, forget string, keep map[string]string,
+) (sources []string, err error) {
+	clusterOf, hasSnapshot := map[string]string{}, map[string]bool{}
+	for _, s := range all {
+		if s.Complete() {
+			clusterOf[s.Snapshot], hasSnapshot[s.Cluster] = s.Cluster, true
+		}
+	}
+	for _, generations := range r.generations() {
+		last := len(generations) - 1
+		newest, ended := generations[last], generations[:last]
+		if last == 0 || newest.founded == nil || newest.sealed != nil {
+			continue
+		}
+		var open Founded
+		if err := document(ctx, b, newest.founded.Key, &open); err != nil {
+			return nil, err
+		}
+		if hasSnapshot[open.Cluster] {
+			continue
+		}
+		start, err := lastSeal(ctx, b, ended)
+		if err != nil {
+			return nil, err
+		}
+		source := clusterOf[BaseOf(start.Snapshot)]
+		if source == "" || source == forget {
+			continue
+		}
+		sources = append(sources, source)
+		if start, err = startOf(ctx, b, ended, source); err != nil {
+			return nil, err
+		}
+		if cluster, present := clusterOf[BaseOf(start.Snapshot)]; present {
+			keep[start.Snapshot] = cluster
+		}
+	}
+	return sources, nil
+}
+
+// lastSeal returns the seal of the last of some generations. It is zero if there is none.
+func lastSeal(ctx context.Context, b *Bucket, generations []*storedGeneration) (s Sealed, err error) {
+	if last := len(generations) - 1; last >= 0 && generations[last].sealed != nil {
+		err = document(ctx, b, generations[last].sealed.Key, &s)
+	}
+	return s, err
+}
+
+// startOf returns the seal before that of a cluster. It is zero if there is none.
+func startOf(ctx context.Context, b *Bucket, ended []*storedGeneration, cluster string) (Sealed, error) {
+	for i := range slices.Backward(ended) {
+		if s, err := lastSeal(ctx, b, ended[:i+1]); err != nil {
+			return Sealed{}, err
+		} else if s.Cluster == cluster {
+			return lastSeal(ctx, b, ended[:i])
+		}
+	}
+	return Sealed{}, nil
+}
