@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -226,4 +227,47 @@ func conditional(ctx context.Context, b *Bucket) error {
 func Seal(ctx context.Context, b *Bucket, name string, s Sealed) (*Sealed, error) {
 	s.Format = formatNaming(s.Snapshot)
 	return decideDocument(ctx, b, generationKey(name, s.Generation, "SEALED"), s)
+}
+
+// NewestRegistration returns the newest generation of the name that a cluster holds or has held, or nil. It reads no
+// older registration. An object that cannot be read is an error only if the answer may depend on it.
+func NewestRegistration(ctx context.Context, b *Bucket, cluster string) (*Founded, error) {
+	r, err := listRegistry(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	type name struct {
+		generations []*storedGeneration
+		newest      Founded
+		err         error
+	}
+	var names []name
+	var failed error
+	depth := 0
+	for _, all := range r.generations() {
+		for _, g := range slices.Backward(all) {
+			if g.founded == nil {
+				continue
+			}
+			n := name{generations: all}
+			if n.err = document(ctx, b, g.founded.Key, &n.newest); n.err == nil && n.newest.Cluster == cluster {
+				return &n.newest, nil
+			}
+			names, depth, failed = append(names, n), max(depth, len(all)), cmp.Or(failed, n.err)
+			break
+		}
+	}
+	for back := range depth { // seals name the earlier clusters, and recent ones are the most likely
+		for _, n := range names {
+			s, err := lastSeal(ctx, b, n.generations[:max(0, len(n.generations)-back)])
+			switch failed = cmp.Or(failed, err); {
+			case err != nil || s.Cluster != cluster:
+			case n.err != nil:
+				return nil, n.err
+			default:
+				return &n.newest, nil
+			}
+		}
+	}
+	return nil, failed
 }

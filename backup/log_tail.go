@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -56,6 +57,13 @@ func BaseOf(name string) string {
 
 // IsTail reports whether a name is that of a tail.
 func IsTail(name string) bool { return name != BaseOf(name) }
+
+// HasTail reports whether the bucket holds the tail of any snapshot.
+func HasTail(ctx context.Context, b *Bucket) (bool, error) {
+	keys, err := listKeys(ctx, b, snapshotsDir)
+	isTail := func(key string) bool { return IsTail(strings.TrimPrefix(key, snapshotsDir)) }
+	return slices.ContainsFunc(keys, isTail), err
+}
 
 // formatNaming returns the version of a document that names a snapshot or a tail.
 func formatNaming(name string) int {

@@ -43,7 +43,7 @@ With write access, the result is stored in the bucket, and the console shows it.
 	readData := cmd.Flags().Bool("read-data", false, "download and check every pack")
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
 		v, err := r.Verify(ctx, r.snapshot, *readData)
-		damaged := cmp.Or(damageError(v), gapError(v.Log))
+		damaged := cmp.Or(damageError(v), v.TailDamage, gapError(v.Log))
 		if r.RecordVerify(ctx, r.snapshot, *readData, v, cmp.Or(err, damaged)); err != nil {
 			return err
 		}

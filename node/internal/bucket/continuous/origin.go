@@ -15,13 +15,12 @@ func (p *Point) openOrigin(ctx context.Context) error {
 	if p.Base.Cluster == p.Cluster {
 		return nil
 	}
-	registered, err := backup.Registrations(ctx, p.bucket)
-	i := slices.IndexFunc(registered, func(f backup.Founded) bool { return f.Cluster == p.Cluster })
-	if err != nil || i < 0 {
+	f, err := registrationOf(ctx, p.bucket, p.Cluster)
+	if f == nil {
 		return err
 	}
 	var founding ring.Founding
-	if err := json.Unmarshal(registered[i].Founding, &founding); err != nil {
+	if err := json.Unmarshal(f.Founding, &founding); err != nil {
 		return err
 	}
 	if backup.BaseOf(founding.Snapshot) == p.Base.Snapshot {
@@ -31,6 +30,20 @@ func (p *Point) openOrigin(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// registrationOf returns nil for a cluster that is not registered. The newest generation, which a recovery needs, is
+// found whatever else is damaged.
+func registrationOf(ctx context.Context, b *backup.Bucket, cluster string) (*backup.Founded, error) {
+	if f, err := backup.NewestRegistration(ctx, b, cluster); err == nil && f != nil && f.Cluster == cluster {
+		return f, nil
+	}
+	all, err := backup.Registrations(ctx, b)
+	i := slices.IndexFunc(all, func(f backup.Founded) bool { return f.Cluster == cluster })
+	if err != nil || i < 0 {
+		return nil, err
+	}
+	return &all[i], nil
 }
 
 // readStart is ReadBase for what the log extends: the base, and the tail that the cluster has started from.

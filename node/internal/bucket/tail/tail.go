@@ -81,6 +81,19 @@ func (t *Tail) Size() (objects int, records int64) {
 	return objects, records
 }
 
+// Era returns the era in which a cluster has hibernated. It is 0 if the tail has no log of that cluster.
+func (t *Tail) Era(cluster string) uint32 {
+	if t == nil {
+		return 0
+	}
+	for _, l := range t.Logs {
+		if l.Cluster == cluster {
+			return l.Era
+		}
+	}
+	return 0
+}
+
 // Removes reports whether a flush_all has removed a valid record of the base. Call it before the record's era is reset.
 func (t *Tail) Removes(key, enc []byte) bool {
 	return t != nil && t.flushed(t.Cluster, t.Logs, key, enc)

@@ -126,7 +126,7 @@ func (c Controller) findLatest(ctx context.Context, snapshot string) (contents, 
 	}
 	p, err := c.findPoint(ctx, "", time.Time{})
 	if err == nil {
-		err = c.checkTail(ctx, p.Base.Cluster, false)
+		err = c.extendToTail(ctx, p, false)
 	}
 	if err != nil {
 		return contents{}, err

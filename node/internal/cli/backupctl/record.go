@@ -70,7 +70,7 @@ func (c Controller) record(ctx context.Context, named string, failure error, sto
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	if failure != nil && named != "" {
-		if found, err := backup.IsComplete(ctx, c.Bucket, named); err == nil && !found {
+		if found, err := backup.IsComplete(ctx, c.Bucket, backup.BaseOf(named)); err == nil && !found {
 			return nil
 		}
 	}

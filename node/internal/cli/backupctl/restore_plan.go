@@ -107,7 +107,7 @@ func (c Controller) findContents(ctx context.Context, opts RestoreOptions) (cont
 	}
 	point, err := c.findPoint(ctx, opts.Snapshot, *opts.Time)
 	if err == nil && opts.Snapshot == "" && (opts.Time.IsZero() || opts.Time.After(point.End)) {
-		err = c.checkTail(ctx, point.Base.Cluster, opts.Partial)
+		err = c.extendToTail(ctx, point, opts.Partial)
 	}
 	if err != nil {
 		return contents{}, err

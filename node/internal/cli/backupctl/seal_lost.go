@@ -62,9 +62,13 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 		}
 	}
 	if named == nil {
-		if err := c.checkTail(ctx, g.Cluster, opts.Partial); errors.As(err, new(damagedTail)) {
+		t, err := c.checkTail(ctx, g.Cluster, opts.Partial)
+		if errors.Is(err, backup.ErrKey) { // ReadLog refuses, unless the log is empty
+			c.Progress.Notef("warning: cannot check the log up to the hibernation: %v", err)
+		} else if err != nil {
 			return none, fmt.Errorf("the cluster was not sealed: %w", err)
 		}
+		plan.Era = t.Era(g.Cluster)
 		p, err := plan.ReadLog(ctx, opts.Partial)
 		if err == nil {
 			gap = describePoint(p).Gap

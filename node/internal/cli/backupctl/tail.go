@@ -6,6 +6,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/lost"
 	"kai/node/internal/bucket/tail"
 )
@@ -13,41 +14,56 @@ import (
 // A hibernation that was cut short has a tail in place of its final snapshot. Commands that default to the newest
 // snapshot read that tail and its base, and so find what the snapshot would have held.
 
-// findState opens the named snapshot or tail, by default the newest. It fails if objects of the tail are missing.
+// findState opens the named snapshot or tail, by default the newest. It fails if objects of the tail are missing. With
+// a damagedTail, it still returns the snapshot.
 func (c Controller) findState(ctx context.Context, name string) (contents, error) {
 	if backup.IsTail(name) {
-		return c.openTail(ctx, name)
+		return c.openWithBase(ctx, name)
 	}
 	m, err := c.Find(ctx, name)
 	if err != nil || name != "" {
 		return contents{Manifest: m}, err
 	}
-	if name, err = c.tailAfter(ctx, m.Cluster); err != nil {
-		return contents{}, fmt.Errorf("cannot tell whether a hibernation follows snapshot %s: %w; "+
-			"name that snapshot to read it alone", m.Snapshot, err)
-	} else if name == "" {
+	if name, err = c.tailAfter(ctx, m.Cluster); name != "" {
+		return c.openWithBase(ctx, name)
+	} else if err == nil {
 		return contents{Manifest: m}, nil
 	}
-	return c.openTail(ctx, name)
+	err = fmt.Errorf("cannot tell whether a hibernation follows snapshot %s: %w; name that snapshot to read it alone",
+		m.Snapshot, err)
+	if backup.IsDamage(err) {
+		return contents{Manifest: m}, damagedTail{err}
+	}
+	return contents{}, err
 }
 
-// tailAfter returns the tail that is newer than the snapshots of a cluster, or "". That is the one with which the last
-// generation of its name has ended or, if the cluster is an earlier one, has begun.
+// tailAfter returns the tail that is newer than the snapshots of a cluster, or "". A bucket without tails needs none of
+// the records of generations, so it does not matter whether they can be read.
 func (c Controller) tailAfter(ctx context.Context, cluster string) (string, error) {
-	all, _, err := catalog.Generations(ctx, c.Bucket, cluster)
-	if err != nil || all[0].Name == "" {
+	name, err := c.newestState(ctx, cluster)
+	if err != nil {
+		if found, listErr := backup.HasTail(ctx, c.Bucket); found || listErr != nil {
+			return "", err
+		}
+	}
+	if err != nil || !backup.IsTail(name) {
+		return "", nil
+	}
+	return name, nil
+}
+
+// newestState returns the snapshot or tail with which the last generation of a cluster's name has ended or, if the
+// cluster is an earlier one, has begun. It returns "" if there is none.
+func (c Controller) newestState(ctx context.Context, cluster string) (string, error) {
+	last, err := backup.NewestRegistration(ctx, c.Bucket, cluster)
+	if last == nil {
 		return "", err
 	}
-	last := all[len(all)-1].Founded
-	name, err := c.endOf(ctx, last)
-	if err == nil && name == "" && last.Cluster != cluster {
-		founding, foundingErr := catalog.FoundingOf(&last)
-		name, err = founding.Snapshot, foundingErr
+	if name, err := c.endOf(ctx, *last); err != nil || name != "" || last.Cluster == cluster {
+		return name, err
 	}
-	if !backup.IsTail(name) {
-		name = ""
-	}
-	return name, err
+	founding, err := catalog.FoundingOf(last)
+	return founding.Snapshot, err
 }
 
 // endOf returns the snapshot or tail with which a generation is sealed or hibernates, or "".
@@ -61,19 +77,27 @@ func (c Controller) endOf(ctx context.Context, g backup.Founded) (string, error)
 	return h.Snapshot, err
 }
 
-func (c Controller) openTail(ctx context.Context, name string) (contents, error) {
+func (c Controller) openWithBase(ctx context.Context, name string) (contents, error) {
 	base, err := lost.Open(ctx, c.Bucket, backup.BaseOf(name))
 	if err != nil {
 		return contents{}, err
 	}
+	t, err := c.openTail(ctx, name)
+	if err != nil && !backup.IsDamage(err) {
+		return contents{}, err
+	}
+	return contents{Manifest: base, tail: t}, err
+}
+
+func (c Controller) openTail(ctx context.Context, name string) (*tail.Tail, error) {
 	t, err := tail.Open(ctx, c.Bucket, name)
 	if err == nil {
 		err = t.CheckPresent(ctx, c.Bucket)
 	}
 	if err != nil {
-		return contents{}, tailError(base.Snapshot, err)
+		return nil, tailError(backup.BaseOf(name), err)
 	}
-	return contents{Manifest: base, tail: t}, nil
+	return t, nil
 }
 
 // damagedTail is an error that already names its remedies.
@@ -91,15 +115,28 @@ func tailError(base string, err error) error {
 }
 
 // checkTail fails if the latest point of a cluster's log lacks a part of a hibernation. The log alone does not show
-// that its last objects are missing. With partial, that is a warning.
-func (c Controller) checkTail(ctx context.Context, cluster string, partial bool) error {
+// that its last objects are missing. With partial, that is a warning. The tail's base is not checked, because the point
+// has its own. The result is the hibernation's tail, or nil.
+func (c Controller) checkTail(ctx context.Context, cluster string, partial bool) (t *tail.Tail, err error) {
 	name, err := c.tailAfter(ctx, cluster)
-	if err == nil && name != "" {
-		_, err = c.openTail(ctx, name)
+	if err != nil {
+		err = fmt.Errorf("cannot tell whether the cluster has hibernated: %w", err)
+	} else if name != "" {
+		t, err = c.openTail(ctx, name)
 	}
 	if partial && backup.IsDamage(err) {
 		c.Progress.Notef("warning: %v", err)
-		return nil
+		return nil, nil
+	}
+	return t, err
+}
+
+// extendToTail is checkTail for a point at the end of its log. It adds a delayed flush_all that has run, which the log
+// shows only if a write has followed.
+func (c Controller) extendToTail(ctx context.Context, p *continuous.Point, partial bool) error {
+	t, err := c.checkTail(ctx, p.Base.Cluster, partial)
+	if p.Time.IsZero() || p.Gap == nil { // a time within a gap may precede the flush
+		p.EnterEra(t.Era(p.Cluster))
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package backupctl
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"os"
@@ -12,12 +13,17 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/cli/progress"
+	"kai/node/internal/fleet/simbucket"
 	"kai/node/record"
 )
 
 // hibernate records a tail of snapshot "one" that deletes user:1 and adds a key. It returns the files of the tail and
 // of its object.
 func (f *fixture) hibernate(number uint32, cluster, key string) (name string, files []string) {
+	return f.hibernateInEra(number, cluster, key, 0)
+}
+
+func (f *fixture) hibernateInEra(number uint32, cluster, key string, era uint32) (name string, files []string) {
 	ctx, now := f.t.Context(), time.Now()
 	base, err := backup.Open(ctx, f.bucket, "one")
 	if err != nil {
@@ -33,7 +39,7 @@ func (f *fixture) hibernate(number uint32, cluster, key string) (name string, fi
 	})
 	objects := []backup.TailObject{{Name: o.Name, Size: o.Size, Records: 2, Partitions: backup.BitmapOf(0)}}
 	name, err = backup.PutTail(ctx, f.bucket, "one", "n1", backup.Tail{
-		Cluster: "c", Cut: now, Logs: []backup.TailLog{{Cluster: cluster, Objects: objects}},
+		Cluster: "c", Cut: now, Logs: []backup.TailLog{{Cluster: cluster, Era: era, Objects: objects}},
 	})
 	g := backup.Generation{Name: "kai", Number: number, Cluster: cluster}
 	if err := errors.Join(objectErr, err, g.Hibernate(ctx, f.bucket, 1, name)); err != nil {
@@ -51,13 +57,7 @@ func (f *fixture) sealWith(tail string) {
 
 func (f *fixture) resumeFrom(tail string) {
 	f.sealWith(tail)
-	_, err := backup.Found(f.t.Context(), f.bucket, backup.Founded{
-		Name: "kai", Generation: 2, Cluster: "d", At: time.Now(),
-		Founding: []byte(`{"partitions":1,"snapshot":"` + tail + `"}`),
-	})
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	f.register("kai", 2, "d", tail)
 }
 
 func (f *fixture) exported(snapshot string) (keys string, err error) {
@@ -136,10 +136,13 @@ func TestDamagedTailIsReported(t *testing.T) {
 		_, exportErr := f.exported("")
 		_, restoreErr := f.restore(RestoreOptions{RestoreOptions: merge})
 		_, latestErr := f.restore(RestoreOptions{RestoreOptions: merge, Time: new(time.Time)})
-		_, verifyErr := f.ctl.Verify(t.Context(), "", false)
+		v, err := f.ctl.Verify(t.Context(), "", false)
+		if err != nil || v.Snapshot != "one" || v.Log == nil || len(v.Log.Faults) != 1 || v.Log.Gap == "" {
+			t.Errorf("verify without %s: %+v, %v", files[missing], v, err)
+		}
 		_, drillErr := f.ctl.Drill(t.Context(), DrillOptions{})
 		_, sealErr := f.ctl.SealLost(t.Context(), lostOptions)
-		for i, err := range []error{exportErr, restoreErr, latestErr, verifyErr, drillErr, sealErr} {
+		for i, err := range []error{exportErr, restoreErr, latestErr, v.TailDamage, drillErr, sealErr} {
 			if err == nil || !strings.Contains(err.Error(), "name snapshot one") {
 				t.Errorf("command %d without %s: %v", i, files[missing], err)
 			}
@@ -151,5 +154,126 @@ func TestDamagedTailIsReported(t *testing.T) {
 		if r.Records == 0 {
 			t.Errorf("with --partial: %+v, %v", r, err)
 		}
+	}
+}
+
+func corrupt(content []byte) []byte {
+	content[len(content)-20]++
+	return content
+}
+
+func TestVerifyReportsBothTheTailAndItsBase(t *testing.T) {
+	f := newFixture(t, nil)
+	f.take("one")
+	tail, files := f.hibernate(1, "c", "new")
+	f.rewrite(files[1], corrupt)
+	f.damagePacks(false)
+	for _, name := range []string{"", tail} {
+		v, err := f.ctl.Verify(t.Context(), name, true)
+		if err != nil || len(v.Faults) == 0 || v.Log == nil || len(v.Log.Faults) != 1 {
+			t.Errorf("verify %q: %+v, %v", name, v, err)
+		}
+	}
+}
+
+func TestSealLostRefusesATailThatItCannotCheck(t *testing.T) {
+	for _, part := range []string{"/tails/", "/ENTERED"} {
+		f, failing := newFixture(t, nil), false
+		f.bucket.Bucket = new(simbucket.Bucket).Open(func(_ context.Context, key string) error {
+			if failing && strings.Contains(key, part) {
+				return errors.New("the bucket has failed")
+			}
+			return nil
+		})
+		f.register("kai", 1, "c", "")
+		f.take("one")
+		f.hibernate(1, "c", "new")
+		failing = true
+		_, err := f.ctl.SealLost(t.Context(), lostOptions)
+		if err == nil || !strings.Contains(err.Error(), "the bucket has failed") || f.sealed() {
+			t.Errorf("without %s: %v", part, err)
+		}
+	}
+}
+
+// The seal starts from the newer snapshot.
+func TestSealLostNeedsNoBaseOfTheTail(t *testing.T) {
+	f := newFixture(t, nil)
+	f.take("one")
+	f.hibernate(1, "c", "new")
+	f.take("two")
+	f.rewrite(filepath.Join(f.dir, "snapshots", "one", "MANIFEST"), corrupt)
+	if _, err := f.ctl.SealLost(t.Context(), lostOptions); err != nil {
+		t.Error(err)
+	}
+}
+
+func (f *fixture) register(name string, generation uint32, cluster, origin string) {
+	_, err := backup.Found(f.t.Context(), f.bucket, backup.Founded{
+		Name: name, Generation: generation, Cluster: cluster, At: time.Now(),
+		Founding: []byte(`{"partitions":1,"snapshot":"` + origin + `"}`),
+	})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *fixture) damageRegistration(name, generation string) {
+	f.rewrite(filepath.Join(f.dir, "clusters", name, generation, "FOUNDED"), corrupt)
+}
+
+func TestDamagedRegistrationBlocksOnlyWhatDependsOnIt(t *testing.T) {
+	const withTail, snapshotAlone = "new user:2", "user:1 user:2"
+	for name, test := range map[string]struct {
+		then func(f *fixture)
+		want string // empty for an error
+	}{
+		"its own, without tails": {func(f *fixture) { f.damageRegistration("kai", "00000001") }, snapshotAlone},
+		"its own, with a tail": {func(f *fixture) {
+			f.hibernate(1, "c", "new")
+			f.damageRegistration("kai", "00000001")
+		}, ""},
+		"another name's": {func(f *fixture) { f.hibernate(1, "c", "new") }, withTail},
+		"an earlier generation's": {func(f *fixture) {
+			tail, _ := f.hibernate(1, "c", "new")
+			f.resumeFrom(tail)
+			f.damageRegistration("kai", "00000001")
+		}, withTail},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, nil)
+			f.take("one")
+			f.register("other", 1, "x", "")
+			f.damageRegistration("other", "00000001")
+			test.then(f)
+			if got, err := f.exported(""); got != test.want || (err == nil) != (test.want != "") {
+				t.Errorf("export: %q, want %q: %v", got, test.want, err)
+			}
+			_, err := f.restore(RestoreOptions{RestoreOptions: merge, Older: true})
+			if (err == nil) != (test.want != "") {
+				t.Errorf("restore: %v", err)
+			}
+			if test.want != withTail { // a seal needs the newest registration
+				return
+			}
+			if _, err := f.ctl.SealLost(t.Context(), lostOptions); err != nil {
+				t.Errorf("seal: %v", err)
+			}
+		})
+	}
+}
+
+// A delayed flush runs without writing the register, so only the tail has it.
+func TestLatestPointIncludesTheFlushOfATail(t *testing.T) {
+	f := newFixture(t, nil)
+	f.take("one")
+	f.hibernateInEra(1, "c", "new", record.EraAfter(time.Now().Add(-time.Second)))
+	for _, at := range []*time.Time{nil, {}, new(time.Now().Add(time.Second))} {
+		if r, err := f.restore(RestoreOptions{RestoreOptions: merge, Time: at}); err != nil || r.Records != 0 {
+			t.Errorf("restore to %v: %d records, %v", at, r.Records, err)
+		}
+	}
+	if s, err := f.ctl.SealLost(t.Context(), lostOptions); err != nil || s.Records != 0 {
+		t.Errorf("seal: %+v, %v", s, err)
 	}
 }

@@ -21,20 +21,31 @@ type Verification struct {
 	Reported bool `json:"damage_reported,omitempty"`
 	// Log describes the continuous backup that follows the snapshot, if there is one.
 	Log *PointInfo `json:"log,omitempty"`
+	// TailDamage is not nil if the tail of a hibernation cannot be read. Log has it as a fault and as its gap.
+	TailDamage error `json:"-"`
 }
 
 // Verify checks a snapshot's tables and pack sizes, and the watermarks of the log that follows it. With readData
-// it reads every byte. Damage is a result, not an error, except in the tail of a hibernation.
+// it reads every byte. Damage is a result, not an error.
 func (c Controller) Verify(ctx context.Context, name string, readData bool) (Verification, error) {
-	m, err := c.findState(ctx, name)
-	if err != nil {
-		return Verification{}, err
+	m, tailErr := c.findState(ctx, name)
+	if tailErr != nil && !errors.As(tailErr, new(damagedTail)) {
+		return Verification{}, tailErr
 	}
 	v, err := c.verify(ctx, m.Manifest, readData)
-	if err == nil && readData {
-		err = c.verifyTail(ctx, m)
+	if err != nil {
+		return v, err
 	}
-	if v.Log = m.describeLog(); err == nil && !backup.IsTail(name) {
+	if tailErr == nil && readData {
+		tailErr = c.verifyTail(ctx, m)
+	}
+	switch v.Log = m.describeLog(); {
+	case errors.As(tailErr, new(damagedTail)):
+		v.TailDamage = tailErr
+		v.Log = &PointInfo{Complete: m.Cut, Gap: tailErr.Error(), Faults: []string{tailErr.Error()}}
+	case tailErr != nil:
+		return v, tailErr
+	case !backup.IsTail(name):
 		v.Log, err = c.verifyLog(ctx, m.Manifest, name != "", readData)
 	}
 	return v, err
