@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ func (r *Repairer) take(
 	}
 	source := r.source(id, p, c.Epoch)
 	source.Trace = flight.Of(ctx)
+	own := cursor{pages: r.source(r.o.Self, p, c.Epoch).Pages(replicas.Leaves(unknown))}
 	for pages := source.Pages(replicas.Leaves(unknown)); pages.More(); {
 		page, err := pages.Next(ctx)
 		if err != nil {
@@ -34,7 +36,9 @@ func (r *Repairer) take(
 		}
 		offers := r.newOffers(ctx, p, c)
 		for _, row := range page.Rows {
-			offers.add(row.Key, row.Record)
+			if !own.covers(ctx, row) {
+				offers.add(row.Key, row.Record)
+			}
 		}
 		if undecided, err := offers.wait(); err != nil {
 			return fmt.Errorf("cannot store records of node %s: %w", id, err)
@@ -43,6 +47,18 @@ func (r *Repairer) take(
 		}
 	}
 	return open
+}
+
+// covers reports whether the cursor's replica holds the row's state or a newer one, which spares a lookup for each
+// record of a leaf in which few differ. Rows must come in key order. After a failure, such as a damaged record, it
+// covers nothing.
+func (c *cursor) covers(ctx context.Context, row replicas.Row) bool {
+	for c.pages != nil && bytes.Compare(c.key, row.Key) < 0 {
+		if c.advance(ctx) != nil || c.key == nil {
+			*c = cursor{}
+		}
+	}
+	return bytes.Equal(c.key, row.Key) && !record.PeekBallot(c.enc).Less(record.PeekBallot(row.Record))
 }
 
 // offersAtOnce bounds the records that are offered together: they share commits then. One after the other, each
