@@ -195,7 +195,7 @@ bench-telemetry: ## Compare default telemetry, exported over OTLP, with none; fa
 	  -systems kai-1-always,kai-1-always-untraced,kai-3-always,kai-3-always-untraced \
 	  -rounds 48 -anew 12 -duration 500ms -warmup 50ms -stop=false -wake 4s -shares 0"
 
-bench-scale: ## Measure 5 million records and their moves beside the released build and Redis (20 minutes; SCALE=-h)
+bench-scale: ## Measure 5 million records and their moves beside the released build and Redis (35 minutes; SCALE=-h)
 	@.dev/build-commit $(RELEASED) >/dev/null
 	$(MAKE) bench BENCH="scale -earlier bin/kai-$(RELEASED) $(SCALE)"
 
