@@ -63,7 +63,9 @@ func (f *forward) hedge(now, patience time.Duration) time.Duration {
 	// A coordinator that keeps deciding other mutations is probably just busy, as all are when a bulk load begins.
 	progress := min(last.to.pace.Decided(), last.sent+(busyFactor-1)*allowed)
 	waited := now - last.sent
-	switch due := max(last.sent, progress) + allowed; {
+	// Mutations that wait for the same progress are due a nanosecond apart for each millisecond between them. Timers
+	// that coincide fire in a random order, and a simulation could not be replayed.
+	switch due := max(last.sent, progress) + allowed - max(progress-last.sent, 0)>>20; {
 	case now < due:
 		return due - now
 	case f.s.c.mayHedge(last.to, now, 1+len(f.m.op.Value)/hedgeBytes):
