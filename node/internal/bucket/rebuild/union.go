@@ -159,14 +159,15 @@ func (u *union) deliver(ctx context.Context, sink backup.Sink) error {
 			}
 		}
 	}
+	turn := make(chan struct{}, 1) // the sink may wait for the disk, and a mutex would stop simulated time
 	group, reading := errgroup.WithContext(ctx)
 	group.SetLimit(downloads)
 	for _, number := range slices.Sorted(maps.Keys(needed)) {
 		group.Go(func() error {
 			return u.sources[number](reading, func(key, enc []byte, _ rank) error {
 				p := partitionOf(key, u.manifest)
-				u.mu.Lock()
-				defer u.mu.Unlock()
+				turn <- struct{}{}
+				defer func() { <-turn }()
 				state := u.partitions[p]
 				if state == nil {
 					return nil
