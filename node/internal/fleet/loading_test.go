@@ -37,16 +37,30 @@ var loadingStories = []loadingStory{
 	{name: "an old disk returns", tell: keepOldDiskWhileLoading},
 }
 
+// simulateUntil plays a story until found accepts the result, at most five times. Whether and how a mutant's fault
+// shows depends on the order of simultaneous events, which differs between runs.
+func simulateUntil(t *testing.T, found func(Result) bool, plan Plan, story func(*fleet) error) (r Result) {
+	for range 5 {
+		if r = simulate(t, func() Result { return play(plan, story) }); found(r) {
+			break
+		}
+	}
+	return r
+}
+
 func TestServingWhileLoading(t *testing.T) {
 	for _, s := range loadingStories {
 		run := func(name string, tune func(any)) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				plan := s.plan(tune)
-				r := simulate(t, func() Result { return play(plan, s.play) })
+				found := func(r Result) bool {
+					return tune == nil || strings.Contains(fmt.Sprint(r.Err), "not linearizable")
+				}
+				r := simulateUntil(t, found, plan, s.play)
 				if tune == nil && r.Err != nil {
 					report(t, plan, r)
-				} else if tune != nil && !strings.Contains(fmt.Sprint(r.Err), "not linearizable") {
+				} else if !found(r) {
 					t.Errorf("the fault was not found: %v", r.Err)
 				}
 			})

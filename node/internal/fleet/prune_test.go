@@ -118,7 +118,8 @@ func TestPruneKeepsWhatLaterGenerationsNeed(t *testing.T) {
 					e := &episode{fleet: f}
 					return c.story(e, func() error { return e.pruneHard(mutate) })
 				}
-				if r := simulate(t, func() Result { return play(plan, story) }); want == nil && r.Err != nil {
+				found := func(r Result) bool { return want == nil || errors.Is(r.Err, want) }
+				if r := simulateUntil(t, found, plan, story); want == nil && r.Err != nil {
 					report(t, plan, r)
 				} else if !errors.Is(r.Err, want) {
 					t.Errorf("the fault was not found: %v", r.Err)
