@@ -128,7 +128,7 @@ func checkSeeds(t *testing.T, name string, broken bool, count int, scenario func
 		seeds := envInt("SEEDS", count)
 		switch {
 		case broken:
-			seeds = 5
+			seeds = 40 // the search ends at the first seed that catches the mutant
 		case raceEnabled: // the other seeds run without the detector, which is several times slower
 			seeds = 1
 		}
