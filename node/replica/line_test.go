@@ -22,8 +22,8 @@ func TestStripe(t *testing.T) {
 	var st stripe
 	for round := range 3 {
 		for hash := range uint64(5) {
-			st.staged(hash, state{ballot: ballot(int(hash))})
-			st.staged(hash, state{ballot: ballot(10 + int(hash))})
+			st.staged(hash, key, state{ballot: ballot(int(hash))})
+			st.staged(hash, key, state{ballot: ballot(10 + int(hash))})
 			if !st.pending(hash).park(&message.Call{Index: int(hash)}) {
 				t.Fatal("not parked")
 			}

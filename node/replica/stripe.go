@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"hash/maphash"
 	"sync"
 
 	"kai/node/message"
@@ -18,13 +19,18 @@ type stripe struct {
 	first pending
 }
 
-// pending is a key with writes staged and not yet durable. Keys with equal hashes share it, which
-// only makes them wait for each other.
+// pending is a key with writes staged and not yet durable. Keys with equal hashes share it, and wait for each other.
 type pending struct {
 	newest  state
-	writes  int
+	writes  int32
+	key     uint32           // the fingerprint of the key that newest belongs to
 	waiting *[]*message.Call // nil for none
 }
+
+var fingerprintSeed = maphash.MakeSeed()
+
+// fingerprint distinguishes keys with equal hashes. Its seed is random, so no client can choose keys that share both.
+func fingerprint(key []byte) uint32 { return uint32(maphash.Bytes(fingerprintSeed, key)) }
 
 // state is what is accepted of a key.
 type state struct {
@@ -42,8 +48,8 @@ func (st *stripe) pending(hash uint64) *pending {
 	return st.more[hash]
 }
 
-// staged notes a write that has hash in state s.
-func (st *stripe) staged(hash uint64, s state) {
+// staged notes a write that leaves key in state s.
+func (st *stripe) staged(hash uint64, key []byte, s state) {
 	p := st.pending(hash)
 	switch {
 	case p != nil:
@@ -56,7 +62,7 @@ func (st *stripe) staged(hash uint64, s state) {
 		p = &pending{}
 		st.more[hash] = p
 	}
-	p.newest = s
+	p.newest, p.key = s, fingerprint(key)
 	p.writes++
 }
 

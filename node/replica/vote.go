@@ -157,6 +157,10 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 	promised := r.promised(call.Partition, call.Hash, call.Epoch)
 	acc, readable, known := r.accepted(st, call, patient)
 	if !known {
+		if p := st.pending(call.Hash); p != nil {
+			r.park(st, p, call)
+			return
+		}
 		if st.mu.Unlock(); patient {
 			r.refuse(call, errNotLoaded)
 			call.Completion.Done(call)
@@ -243,12 +247,12 @@ func (r *Replica) whenCovered(call *message.Call, top record.Ballot) {
 }
 
 // accepted is the newest state of the key, staged writes included. known=false: only the disk can
-// tell, and this goroutine is not patient; or only the origin can. readable=false: the stored state is corrupt; an accept that
-// is not below the promise may still replace it, since nothing accepted is ever above what was
-// promised.
+// tell, and this goroutine is not patient; or only the origin can; or another key with the same hash has staged
+// writes. readable=false: the stored state is corrupt; an accept that is not below the promise may still replace it,
+// since nothing accepted is ever above what was promised.
 func (r *Replica) accepted(st *stripe, call *message.Call, patient bool) (acc state, readable, known bool) {
 	if p := st.pending(call.Hash); p != nil {
-		return p.newest, true, true
+		return p.newest, true, p.key == fingerprint(call.Key)
 	}
 	if acc.ballot, acc.holds, known = r.peekBallot(call.Partition, call.Hash, call.Key); known {
 		return acc, true, true
@@ -283,7 +287,7 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	if !readable { // what is damaged was counted, if at all, as something like this
 		acc.holds = now.holds
 	}
-	st.staged(call.Hash, now)
+	st.staged(call.Hash, call.Key, now)
 	r.noteWritten(call.Partition, call.Hash)
 	c := r.commits.Get().(*commit)
 	c.done, c.index, c.p, c.hash, c.start = call.Completion, call.Index, call.Partition, call.Hash, call.Request.Came
