@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -165,42 +164,6 @@ func tooShort(ctx context.Context, b *Bucket, key string, end int64, err error) 
 		return fmt.Errorf("%w: it has %d bytes, not %d: %w", ErrDamaged, a.Size, end, err)
 	}
 	return err
-}
-
-// list calls f with the names below dir, and with the "directories" there if delimited.
-func list(ctx context.Context, b *Bucket, dir string, delimited bool, f func(o *blob.ListObject) error) error {
-	opts := &blob.ListOptions{Prefix: dir}
-	if delimited {
-		opts.Delimiter = "/"
-	}
-	it, timeout := b.List(opts), b.timeout(firstTimeout)
-	for {
-		var o *blob.ListObject
-		err := retryWithin(ctx, timeout, func(ctx context.Context, _ func()) (err error) {
-			if o, err = it.Next(ctx); errors.Is(err, io.EOF) {
-				o, err = nil, nil
-			}
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("backup: list %s: %w", dir, err)
-		}
-		if o == nil {
-			return nil
-		}
-		if err := f(o); err != nil {
-			return err
-		}
-	}
-}
-
-// listKeys returns the names of all objects below dir.
-func listKeys(ctx context.Context, b *Bucket, dir string) (keys []string, err error) {
-	err = list(ctx, b, dir, false, func(o *blob.ListObject) error {
-		keys = append(keys, o.Key)
-		return nil
-	})
-	return keys, err
 }
 
 // missing tells whether err means that there is no such object.

@@ -1,0 +1,59 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+
+	"gocloud.dev/blob"
+)
+
+// pageSize is the most names that S3 and GCS return for one request.
+const pageSize = 1000
+
+// list calls f with the names below dir, and with the "directories" there if delimited.
+//
+// Only a page without a successor ends the listing. gocloud's iterator ends with io.EOF instead, which the clouds'
+// clients also wrap when a connection closes without a reply.
+func list(ctx context.Context, b *Bucket, dir string, delimited bool, f func(o *blob.ListObject) error) error {
+	opts := blob.ListOptions{Prefix: dir}
+	if delimited {
+		opts.Delimiter = "/"
+	}
+	for token := blob.FirstPageToken; len(token) > 0; {
+		page, next, err := listPage(ctx, b, token, pageSize, opts)
+		if err != nil {
+			return fmt.Errorf("backup: list %s: %w", dir, err)
+		}
+		for _, o := range page {
+			if err := f(o); err != nil {
+				return err
+			}
+		}
+		token = next
+	}
+	return nil
+}
+
+// listPage returns a page of names, and the token of the next page if there is one.
+func listPage(
+	ctx context.Context, b *Bucket, token []byte, size int, opts blob.ListOptions,
+) (page []*blob.ListObject, next []byte, err error) {
+	err = retryWithin(ctx, b.timeout(firstTimeout), func(ctx context.Context, progress func()) (err error) {
+		opts.BeforeList = func(func(any) bool) error {
+			progress() // a page takes several requests if the server returns fewer names
+			return nil
+		}
+		page, next, err = b.ListPage(ctx, token, size, &opts)
+		return err
+	})
+	return page, next, err
+}
+
+// listKeys returns the names of all objects below dir.
+func listKeys(ctx context.Context, b *Bucket, dir string) (keys []string, err error) {
+	err = list(ctx, b, dir, false, func(o *blob.ListObject) error {
+		keys = append(keys, o.Key)
+		return nil
+	})
+	return keys, err
+}
