@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"slices"
 )
@@ -8,15 +9,16 @@ import (
 // originSources returns the clusters that took the origin of an open generation without a snapshot of its own. Such a
 // generation may serve partitions that nobody has read yet. If one turns out damaged, it is rebuilt from that cluster's
 // older snapshots, its log, and what it started from, which originSources adds to keep with the cluster of each.
+// The same holds for a snapshot that the generation's unavailable partitions refer to.
 //
 // Earlier clusters are no source, so generations that never prune after their first snapshot do not fill the bucket.
 func (r registry) originSources(
 	ctx context.Context, b *Bucket, all []Summary, forget string, keep map[string]string,
 ) (sources []string, err error) {
-	clusterOf, hasSnapshot := map[string]string{}, map[string]bool{}
+	clusterOf, newestOf := map[string]string{}, map[string]string{}
 	for _, s := range all {
 		if s.Complete() {
-			clusterOf[s.Snapshot], hasSnapshot[s.Cluster] = s.Cluster, true
+			clusterOf[s.Snapshot], newestOf[s.Cluster] = s.Cluster, s.Snapshot
 		}
 	}
 	for _, generations := range r.generations() {
@@ -29,23 +31,29 @@ func (r registry) originSources(
 		if err := document(ctx, b, newest.founded.Key, &open); err != nil {
 			return nil, err
 		}
-		if hasSnapshot[open.Cluster] {
-			continue
-		}
 		start, err := lastSeal(ctx, b, ended)
 		if err != nil {
 			return nil, err
 		}
-		source := clusterOf[BaseOf(start.Snapshot)]
-		if source == "" || source == forget {
-			continue
-		}
-		sources = append(sources, source)
-		if start, err = startOf(ctx, b, ended, source); err != nil {
+		own := newestOf[open.Cluster]
+		origins := map[string]string{cmp.Or(own, start.Snapshot): ""}
+		delete(origins, "") // a generation may start with nothing
+		if err := keepUnavailable(ctx, b, origins); err != nil {
 			return nil, err
 		}
-		if cluster, present := clusterOf[BaseOf(start.Snapshot)]; present {
-			keep[start.Snapshot] = cluster
+		delete(origins, own)
+		for origin := range origins {
+			source := clusterOf[BaseOf(origin)]
+			if source == "" || source == forget {
+				continue
+			}
+			sources = append(sources, source)
+			if start, err = startOf(ctx, b, ended, source); err != nil {
+				return nil, err
+			}
+			if cluster, present := clusterOf[BaseOf(start.Snapshot)]; present {
+				keep[start.Snapshot] = cluster
+			}
 		}
 	}
 	return sources, nil
