@@ -29,7 +29,8 @@ type Bucket struct {
 	// RequireSigned rejects the encrypted snapshots of releases that did not sign manifests.
 	RequireSigned bool
 
-	unsigned bool // frames are read on behalf of an unsigned manifest; see reader
+	unsigned       bool // frames are read on behalf of an unsigned manifest; see reader
+	limitsMetadata bool // a mutant
 }
 
 // Unlimited returns the same bucket without rate limits.

@@ -10,3 +10,6 @@ func WithoutInheritedPacks(o *PruneOptions) { o.without |= keepInheritedPacks }
 
 // WithoutBeginnings makes a prune overlook the snapshots and tails that generations start from.
 func WithoutBeginnings(o *PruneOptions) { o.without |= keepBeginnings }
+
+// WithLimitedMetadata makes requests for metadata wait for the rate limits.
+func WithLimitedMetadata(b *Bucket) { b.limitsMetadata = true }

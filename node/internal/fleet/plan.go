@@ -31,7 +31,7 @@ type Plan struct {
 	// Pace is the mean pause between a client's commands, and between two health checks.
 	Pace     time.Duration
 	Episodes []Episode
-	// Tune is member.Options.Tune. It also receives the options of the store and of membership.
+	// Tune is member.Options.Tune. It also receives the options of the store and of membership, and the bucket.
 	Tune func(options any)
 }
 

@@ -144,6 +144,8 @@ func (p *process) parts() (member.Options, error) {
 	f.tune(&o)
 	p.store, err = store.Open(o)
 	p.id = identity.Node
+	bucket := f.openBucket(p.life, &m.outages)
+	f.tune(bucket)
 	var machines func(context.Context) ([]string, error)
 	if f.Cloud {
 		machines = f.listMachines
@@ -152,7 +154,7 @@ func (p *process) parts() (member.Options, error) {
 		Config: cfg, Budget: budget, Identity: identity, Version: "fleet", Logger: log,
 		Store: p.store, Usage: func() datadir.Usage { return datadir.Usage{Room: math.MaxInt64} },
 		Links: member.Links{Dialer: p.host}, Wall: m.wall, Cloud: &m.notice,
-		Bucket: openBucket{f.openBucket(p.life, &m.outages)}, Machines: machines, Tune: p.tune,
+		Bucket: openBucket{bucket}, Machines: machines, Tune: p.tune,
 		FreeSetAside: p.freeSetAside,
 	}, err
 }

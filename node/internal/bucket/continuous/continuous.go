@@ -135,6 +135,7 @@ type Log struct {
 	written       []backup.LogObject // since the newest snapshot
 	audited       time.Time
 	originChecked bool
+	baselessSince time.Time
 	lost          map[ring.Partition]bool // to be uploaded again from the newest snapshot on
 }
 
@@ -185,15 +186,35 @@ func (l *Log) Run(ctx context.Context) error {
 }
 
 func (l *Log) step(ctx context.Context) error {
-	if err := l.findOrigin(ctx); err != nil {
-		return err
-	}
-	base := l.base()
+	base, err := l.findBase(ctx)
 	if base.IsZero() {
-		return nil // nothing could be restored yet
+		return err // nothing could be restored yet
 	}
 	audit := l.audit(ctx, base)
 	return errors.Join(l.newRound(base).run(ctx, l.duties()), audit)
+}
+
+var errNoBase = errors.New("the log has not begun, because this node has found no usable snapshot for it to extend; " +
+	"check the bucket, or run kai backup create")
+
+// findBase returns the cut of the snapshot that the log extends, or the zero time. Since no write is backed up without
+// one, it reports a wait that lasts, also while a request hangs.
+func (l *Log) findBase(ctx context.Context) (time.Time, error) {
+	patience := takeoverIntervals * l.o.Interval
+	if l.o.Origin == "" {
+		patience += time.Minute // for the first snapshot
+	}
+	l.baselessSince = cmp.Or(l.baselessSince, time.Now())
+	slow := time.AfterFunc(patience, func() { l.report(ctx, errNoBase) })
+	err := l.findOrigin(ctx)
+	slow.Stop()
+	base := l.base()
+	if !base.IsZero() {
+		l.baselessSince = time.Time{}
+	} else if err == nil && time.Since(l.baselessSince) >= patience {
+		err = errNoBase
+	}
+	return base, err
 }
 
 // findOrigin makes the snapshot that the cluster was bootstrapped from the base, unless the cluster has one of its
