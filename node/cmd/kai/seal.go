@@ -23,8 +23,9 @@ bootstrap the next generation from that snapshot.
 Use --lost if all nodes and their disks are lost. The next generation then starts from
 SNAPSHOT, by default the newest with the continuous backup after it, and later writes
 are lost. The command refuses if the snapshot cannot be read in full, if the continuous
-backup has a gap (see --partial), or if any node responds through the bucket within
---wait. Old nodes that return later stop serving when they see the seal.`
+backup has a gap or extends a damaged partition (see --partial), or if any node responds
+through the bucket within --wait. Old nodes that return later stop serving when they see
+the seal.`
 
 func (a app) backupSealCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -38,7 +39,8 @@ func (a app) backupSealCommand() *cobra.Command {
 	f.addAllowUnauthenticated(cmd)
 	confirm := cmd.Flags().String("confirm", "", "name of the cluster to end (KAI_CLUSTER)")
 	lost := cmd.Flags().Bool("lost", false, "seal with an existing snapshot because all nodes are lost")
-	partial := cmd.Flags().Bool("partial", false, "with --lost, give up the changes in a gap of the continuous backup")
+	partial := cmd.Flags().Bool("partial", false,
+		"with --lost, give up the changes in a gap of the continuous backup, and the damaged records that it extends")
 	undo := cmd.Flags().Bool("undo", false, "accept writes again after an interrupted seal")
 	var wait time.Duration
 	durationFlag(cmd, &wait, "wait", time.Hour,

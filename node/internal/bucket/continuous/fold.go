@@ -19,6 +19,7 @@ const FoldedPrefix = "recovered-"
 
 // Fold stores a point as an ordinary snapshot of its cluster, with Complete as the cut, so that a new generation can
 // start from it. The cluster must have stopped. It uploads only what differs from the cluster's newest snapshot.
+// If the base may be damaged, call CheckBase first.
 func (p *Point) Fold(ctx context.Context, name string, progress Progress) (*backup.Manifest, error) {
 	begin := backup.Begin{
 		Cluster: p.Cluster, Snapshot: name, Partitions: p.Base.Partitions, Leaves: archive.Leaves,
@@ -29,11 +30,10 @@ func (p *Point) Fold(ctx context.Context, name string, progress Progress) (*back
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	source := &foldSource{fail: fail, progress: progress, inexact: map[int]bool{}}
-	source.point = p.rebuildingBase(source.inexact)
+	source := &foldSource{point: p.rebuildingBase(), fail: fail, progress: progress}
 	done, err := backup.New(backup.Options{
 		Bucket: p.bucket, Cluster: p.Cluster, Node: "recovery", Partitions: begin.Partitions, Leaves: begin.Leaves,
-		Source: source, Unavailable: source.unavailable, IsUserRecord: archive.IsUserRecord,
+		Source: source, Unavailable: p.unavailable, IsUserRecord: archive.IsUserRecord,
 		Patience: archive.Patience, Look: time.Second, JoinOnly: true, Logger: slog.New(slog.DiscardHandler),
 	}).Take(ctx, name, func(int) time.Duration { return 0 })
 	if cause := context.Cause(ctx); err != nil && cause != nil {
@@ -49,7 +49,6 @@ type foldSource struct {
 	fail     func(error) // a snapshot would retry a partition for hours
 	progress Progress
 	current  map[int]*foldPartition
-	inexact  map[int]bool // partitions of the base that could not be rebuilt
 }
 
 // foldPartition is what one reading of a partition has left in memory.

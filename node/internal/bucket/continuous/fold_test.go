@@ -96,7 +96,7 @@ func TestFoldOfLargePartitions(t *testing.T) {
 				streamed += done.Partitions
 				return done, err
 			}
-			source := &foldSource{point: p.rebuildingBase(nil), fail: func(err error) { t.Error(err) }}
+			source := &foldSource{point: p.rebuildingBase(), fail: func(err error) { t.Error(err) }}
 			f, err := source.partition(t.Context(), 0)
 			if err != nil || !f.dropped || len(f.records) > 0 {
 				t.Errorf("the partition is held: %v", err)

@@ -55,7 +55,8 @@ type Point struct {
 	Faults []backup.Fault
 
 	knownFlush *flushRegister
-	knownEra   uint32 // of the nodes
+	knownEra   uint32       // of the nodes
+	inexact    map[int]fate // by partition of the base; see CheckBase
 	bucket     *backup.Bucket
 	objects    []object
 	// origin is the tail that Cluster has started from, if Base is its base. originName is its name, or else Base's.

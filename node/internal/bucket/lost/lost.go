@@ -50,6 +50,8 @@ type Plan struct {
 	// Era is the latest flush era that a surviving node knew, if any.
 	Era uint32
 
+	name     string         // KAI_CLUSTER
+	faults   []backup.Fault // of Base
 	cluster  string
 	founding ring.Founding
 	latest   backup.Summary
@@ -63,7 +65,7 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Workflow: w, Base: named, cluster: g.Cluster, founding: founding}
+	p := &Plan{Workflow: w, Base: named, name: g.Name, cluster: g.Cluster, founding: founding}
 	if p.latest, err = NewestOf(ctx, w.Bucket, g.Cluster); err == nil && named == nil {
 		p.Base, err = p.chooseBase(ctx, backup.BaseOf(founding.Snapshot))
 	}
@@ -76,10 +78,11 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 		return nil, err
 	}
 	p.Count, err = w.readBack(ctx, p.Base)
-	if named == nil && p.Base.Cluster != g.Cluster && errors.As(err, new(*DamagedError)) {
-		w.Progress.Notef("warning: the cluster's initial snapshot %s is damaged; the next nodes will rebuild "+
-			"its partitions, or leave them unavailable", p.Base.Snapshot)
-		err = nil // as the lost nodes may have done, whose writes are in the log
+	var damaged *DamagedError
+	if named == nil && p.Base.Cluster != g.Cluster && errors.As(err, &damaged) {
+		w.Progress.Notef("warning: the cluster's initial snapshot %s is damaged; a partition that cannot be rebuilt "+
+			"stays unavailable, or, if it has later writes, loses its damaged records with --partial", p.Base.Snapshot)
+		p.faults, err = damaged.Faults, nil // see CheckBase
 	}
 	if err != nil {
 		p.Close()
@@ -146,6 +149,7 @@ func (p *Plan) checkStillNewest(ctx context.Context) error {
 }
 
 // Fold returns a snapshot of point that has been read back. That is the base if the log adds nothing to it.
+// It follows CheckBase.
 func (p *Plan) Fold(ctx context.Context, point *continuous.Point) (*backup.Manifest, catalog.Count, error) {
 	defer p.noteDroppedFlush(ctx, point)
 	flushed := point.EnterEra(p.Era)

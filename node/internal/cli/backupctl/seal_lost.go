@@ -25,7 +25,7 @@ type SealLostOptions struct {
 	Snapshot string
 	// Wait is how long surviving nodes have to respond. Zero skips the check.
 	Wait time.Duration
-	// Partial accepts a gap in the log.
+	// Partial accepts a gap in the log, and the loss of the records that a damaged initial snapshot lacks.
 	Partial bool
 }
 
@@ -70,6 +70,9 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 		}
 		plan.Era = t.Era(g.Cluster)
 		p, err := plan.ReadLog(ctx, opts.Partial)
+		if err == nil {
+			err = plan.CheckBase(ctx, p, opts.Partial, false)
+		}
 		if err == nil {
 			gap = describePoint(p).Gap
 			m, count, err = plan.Fold(ctx, p)

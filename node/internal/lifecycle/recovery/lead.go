@@ -121,6 +121,9 @@ func (r *Recoverer) decide(ctx context.Context, g backup.Generation, plan *lost.
 		}
 	}
 	point, err := plan.ReadLog(ctx, !r.has(RuleGap))
+	if err == nil {
+		err = plan.CheckBase(ctx, point, !r.has(RuleConsent), len(r.live(g)) > 0)
+	}
 	if err != nil {
 		return err
 	}
@@ -175,6 +178,9 @@ func (r *Recoverer) complete(ctx context.Context, g backup.Generation, plan *los
 	}
 	for _, era := range s.Uploaded {
 		plan.Era = max(plan.Era, era)
+	}
+	if err := plan.CheckBase(ctx, point, !r.has(RuleConsent), false); err != nil {
+		return err
 	}
 	m, count, err := plan.Fold(ctx, point)
 	if err != nil {

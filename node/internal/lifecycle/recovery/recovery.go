@@ -64,6 +64,8 @@ const (
 	RuleUploads
 	// RuleFounders counts a quorum of founders that are still loading, although they gossip no slot yet.
 	RuleFounders
+	// RuleConsent gives up the records of a damaged snapshot only if an operator has accepted that.
+	RuleConsent
 )
 
 // Node is the part of a node that exists once its data path is open.
