@@ -11,7 +11,7 @@ GOBUILD  = go build -buildvcs=false -ldflags "-s -w -buildid= -X main.version=$(
 # go test, with a report of skipped tests and a record of the results for CI. make test and make lint run go vet.
 GOTEST   = bin/testrun watch go test -json -vet=off
 # The released commit. node/e2e/upgrade_test.go names it too.
-RELEASED := d30f2ac
+RELEASED := 638aa25b
 
 # Variables to set on the command line.
 PORT        ?= 11211

@@ -30,8 +30,11 @@ var commandLines = []string{
 	"trace sampled -o json", "backup create --name one -o json", "backup list -o json", "backup show one -o json",
 	"backup verify one --read-data -o json", "backup restore one --older -o json", "backup drill one -o json",
 	"backup prune --dry-run -o json", "backup keys -o json", "doctor -o json", "key inspect key0 -o json",
-	"key top -o json",
+	"key top -o json", "backup acknowledge -o json", "backup salvage one -o json", "backup show latest --json",
+	"status --json", "import -o json /dev/null",
 	"set cli value", "get cli", "keys", "delete cli", "get cli", "export", "import /dev/null", "keygen",
+	"delete --prefix key1 --dry-run", "delete --prefix key63 --yes", "doctor --bundle -", "delete --prefix key",
+	"backup salvage one --confirm other", "scale-in", "demo extra",
 	"version", "healthcheck", "drain --undo", "backup show absent", "backup seal", "status --unknown", "unknown",
 }
 
@@ -40,6 +43,7 @@ var memcacheCommands = []string{
 	"incr k 2", "decr k 1", "get k absent", "touch k 0", "gat 0 k", "cas k 0 0 1 1\r\nx", "cas absent 0 0 1 1\r\nx",
 	"delete k", "delete absent", "incr key0 1", "set k 0 60 1\r\nx", "flush_all", "verbosity 1", "unknown",
 	"ms m 1 F3\r\n1", "mg m v f s k", "ma m v", "md m", "mg m v", "mn", "config get unknown",
+	"set q 0 0 1 noreply\r\n1\r\nincr q 1 noreply\r\nappend q 0 0 1 noreply\r\n3\r\nget q",
 }
 
 // exercise runs a cluster of the build and records its answers.

@@ -12,7 +12,7 @@ import (
 func TestPartitionsMoveAsFiles(t *testing.T) {
 	const partitions, limit = 8, 2 * slow
 	c := start(t, 3, fmt.Sprint("KAI_PARTITIONS=", partitions), "KAI_DRAIN_TIMEOUT="+limit.String())
-	c.awaitVersion(3, 0)
+	c.awaitVersion(latestVersion, 0)
 	var keys []string
 	for i := range 4 {
 		keys = append(keys, c.fill(i%3, strings.Repeat(fmt.Sprint(i), 200), 300)...)
@@ -37,7 +37,7 @@ func TestPartitionsMoveAsFiles(t *testing.T) {
 	c.mustStart(receiver)
 	c.holds(keys)
 
-	released := join(older(t, releasedBuild))
+	released := join(older(t, secondRelease))
 	c.leave(c.nodes[2], limit)
 	c.leave(released, limit)
 	c.holds(keys)

@@ -131,7 +131,7 @@ func TestBackupsHonourFlush(t *testing.T) {
 
 // An earlier release would misjudge which values are flushed, so it must not open the data directory.
 func TestEarlierReleaseRefusesFlushedData(t *testing.T) {
-	for _, commit := range []string{firstRelease, releasedBuild} {
+	for _, commit := range []string{firstRelease, secondRelease} {
 		t.Run(commit, func(t *testing.T) { refusesFlushedData(t, older(t, commit)) })
 	}
 }

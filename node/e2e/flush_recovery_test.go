@@ -67,7 +67,7 @@ func TestLostNodeBringsNoFlush(t *testing.T) {
 
 // That release would not keep the era's limit, and would ignore the flushes of nodes that do.
 func TestEarlierReleaseRefusesRecoveredData(t *testing.T) {
-	released := older(t, releasedBuild)
+	released := older(t, secondRelease)
 	c := start(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true", "KAI_REPLACE_AFTER=2s")
 	survivor, _ := c.missFlush(func() {})
 	c.mustKai("recover", "--admin", survivor.admin(), "--confirm", "e2e")

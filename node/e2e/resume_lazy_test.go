@@ -67,7 +67,7 @@ func (c *cluster) mustBeLoading() {
 // before it is killed, and hibernates right after its restart.
 func TestResumeServesWhileLoading(t *testing.T) {
 	c := hibernating(t, 3, "file://"+t.TempDir(), withLog()...)
-	c.awaitVersion(3, 0)
+	c.awaitVersion(latestVersion, 0)
 	const records = 6000
 	c.loadRecords(records)
 	ballast, doomed := c.withLargeBallast(), c.fill(0, "doomed", 50)
@@ -95,7 +95,7 @@ func TestResumeServesWhileLoading(t *testing.T) {
 	for _, n := range c.nodes {
 		n.kill()
 	}
-	c.nodes[0].mustBeRefusedBy(t, older(t, releasedBuild))
+	c.nodes[0].mustBeRefusedBy(t, older(t, secondRelease))
 	c.startSlowly()
 	check()
 	c.mustBeLoading()
@@ -112,10 +112,10 @@ func TestResumeServesWhileLoading(t *testing.T) {
 	l.verify(t, c)
 }
 
-// TestResumeFromASnapshotOfTheRelease serves the release's snapshot while loading it. The next generations reuse its
-// packs, so the release refuses their snapshots, and leaves the hibernation to this build.
-func TestResumeFromASnapshotOfTheRelease(t *testing.T) {
-	release := older(t, releasedBuild)
+// TestResumeFromASnapshotOfSecondRelease serves a snapshot of 0.2.0 while loading it. The next generations reuse its
+// packs, so that release refuses their snapshots, and leaves the hibernation to this build.
+func TestResumeFromASnapshotOfSecondRelease(t *testing.T) {
+	release := older(t, secondRelease)
 	bucket := "file://" + t.TempDir()
 	c := prepare(t, 3, withBucket(bucket, "KAI_HIBERNATE=true")...)
 	c.configure(3)

@@ -168,7 +168,7 @@ func TestOldDisksResumeDuringALoad(t *testing.T) {
 
 // TestResumeWithAnOlderRelease resumes on empty nodes of which one knows no provisional clusters.
 func TestResumeWithAnOlderRelease(t *testing.T) {
-	earlier := older(t, "d30f2ac")
+	earlier := older(t, secondRelease)
 	c := prepare(t, 3, withBucket("file://"+t.TempDir(), "KAI_HIBERNATE=true")...)
 	for _, n := range c.nodes {
 		n.bin = earlier

@@ -19,9 +19,13 @@ import (
 const (
 	firstBuild    = "20c0f14" // protocol 1, log format 1, no partition moves
 	earlyBuild    = "70a8d06"
-	firstRelease  = "2f1a035" // cluster version 1
-	releasedBuild = "d30f2ac" // cluster version 2; RELEASED in the Makefile
+	firstRelease  = "2f1a035"  // 0.1.0
+	secondRelease = "d30f2ac"  // 0.2.0
+	releasedBuild = "638aa25b" // 0.3.0; RELEASED in the Makefile
 )
+
+// clusterVersions has the highest cluster version that each commit supports.
+var clusterVersions = map[string]int{earlyBuild: 1, firstRelease: 1, secondRelease: 2, releasedBuild: 3}
 
 // older returns kai built from a commit of this repository. It skips the test if the clone lacks that commit.
 func older(t *testing.T, commit string) (bin string) {
@@ -114,6 +118,8 @@ func TestUpgradeAndBack(t *testing.T) { upgradeAndBack(t, releasedBuild, 3, "alw
 
 func TestUpgradeAndBackFiveNodes(t *testing.T) { upgradeAndBack(t, releasedBuild, 5, "interval") }
 
+func TestUpgradeFromSecondRelease(t *testing.T) { upgradeFrom(t, secondRelease) }
+
 func TestUpgradeFromFirstRelease(t *testing.T) { upgradeFrom(t, firstRelease) }
 
 func TestUpgradeFromEarlyBuild(t *testing.T) { upgradeFrom(t, earlyBuild) }
@@ -130,12 +136,8 @@ func (n *node) use(bin, commit string) {
 	const hold = "KAI_HOLD_CLUSTER_VERSION="
 	n.bin = bin
 	n.env = slices.DeleteFunc(slices.Clone(n.env), func(v string) bool { return strings.HasPrefix(v, hold) })
-	switch {
-	case bin != "":
-	case commit == releasedBuild:
-		n.env = append(n.env, hold+"2")
-	default:
-		n.env = append(n.env, hold+"1")
+	if bin == "" {
+		n.env = append(n.env, fmt.Sprint(hold, clusterVersions[commit]))
 	}
 }
 

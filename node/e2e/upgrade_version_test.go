@@ -8,7 +8,11 @@ import (
 	"testing"
 
 	"kai/node/console"
+	"kai/node/internal/data/upgrade"
 )
+
+// latestVersion is the cluster version that nodes of this build reach without a hold.
+const latestVersion = int(upgrade.Latest)
 
 // awaitVersion waits until every node reports the cluster version, held by so many nodes.
 func (c *cluster) awaitVersion(version, holders int) {
@@ -42,10 +46,10 @@ func (c *cluster) restartAll(change func(*node)) {
 
 // A held cluster is flushed, which would otherwise rule out the downgrade.
 func TestHoldClusterVersion(t *testing.T) {
-	released := older(t, releasedBuild)
+	released := older(t, secondRelease)
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true", "KAI_DRAIN_TIMEOUT=0s")
 	for _, n := range c.nodes {
-		n.use("", releasedBuild)
+		n.use("", secondRelease)
 	}
 	c.found()
 	c.awaitVersion(2, 3)
@@ -53,33 +57,40 @@ func TestHoldClusterVersion(t *testing.T) {
 	c.flushAll(1)
 	kept := c.fill(2, "held", 10)
 
-	c.restartAll(func(n *node) { n.use(released, releasedBuild) })
+	c.restartAll(func(n *node) { n.use(released, secondRelease) })
 	mustHold(t, c.nodes[0], kept, flushed)
 	c.flushAllIn(0, 3600)
 
 	c.restartAll(func(n *node) { n.bin = "" })
-	c.awaitVersion(3, 0)
+	c.awaitVersion(latestVersion, 0)
 	mustHold(t, c.nodes[0], kept, flushed)
 	c.flushAll(2)
 	c.holdsOnly()
 
-	c.restartAll(func(n *node) { n.use("", releasedBuild) })
-	c.awaitVersion(3, 0)
+	c.restartAll(func(n *node) { n.use("", secondRelease) })
+	c.awaitVersion(latestVersion, 0)
 	if log := c.nodes[0].logged(); !strings.Contains(log, "already past KAI_HOLD_CLUSTER_VERSION") {
 		t.Error("a hold that came too late is not reported")
 	}
 }
 
-func TestUpgradeOpensDisksOfFirstRelease(t *testing.T) {
-	first := older(t, firstRelease)
+func TestUpgradeOpensDisks(t *testing.T) { upgradeDisks(t, releasedBuild) }
+
+func TestUpgradeOpensDisksOfSecondRelease(t *testing.T) { upgradeDisks(t, secondRelease) }
+
+func TestUpgradeOpensDisksOfFirstRelease(t *testing.T) { upgradeDisks(t, firstRelease) }
+
+// upgradeDisks upgrades a cluster node by node under load. Nothing holds it, so its version rises under that load.
+func upgradeDisks(t *testing.T, commit string) {
+	earlier := older(t, commit)
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_DRAIN_TIMEOUT=0s")
 	for _, n := range c.nodes {
-		n.bin = first
+		n.bin = earlier
 	}
 	c.found()
 	l := c.load(seed(t), c.nodes...)
 	l.advance(t, enough)
 	c.restartAll(func(n *node) { n.bin = "" })
-	c.awaitVersion(3, 0)
+	c.awaitVersion(latestVersion, 0)
 	l.verify(t, c)
 }
