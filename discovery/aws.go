@@ -25,6 +25,7 @@ import (
 type ec2 struct {
 	tag, value, region string
 	port               uint16
+	complete           bool // for Machines: leave out only instances that cannot be running
 
 	mu  sync.Mutex
 	cfg *aws.Config // once it could be loaded
@@ -80,12 +81,16 @@ func (e *ec2) load(ctx context.Context) (aws.Config, error) {
 
 // ec2Instances is the answer to DescribeInstances, as far as it matters.
 type ec2Instances struct {
+	XMLName      xml.Name `xml:"DescribeInstancesResponse"` // another document is not an empty list
 	Reservations []struct {
 		Instances []struct {
 			ID      string `xml:"instanceId"`
 			Private string `xml:"privateIpAddress"`
 			IPv6    string `xml:"ipv6Address"`
 			Zone    string `xml:"placement>availabilityZone"`
+			State   string `xml:"instanceState>name"`
+			// Hibernates means that a stopped instance may continue with its processes.
+			Hibernates bool `xml:"hibernationOptions>configured"`
 		} `xml:"instancesSet>item"`
 	} `xml:"reservationSet>item"`
 	Next string `xml:"nextToken"`
@@ -110,7 +115,11 @@ func (e *ec2) Peers(ctx context.Context) (peers []Peer, err error) {
 	form := url.Values{
 		"Action": {"DescribeInstances"}, "Version": {"2016-11-15"}, "MaxResults": {"500"},
 		"Filter.1.Name": {"tag:" + e.tag}, "Filter.1.Value.1": {e.value},
-		"Filter.2.Name": {"instance-state-name"}, "Filter.2.Value.1": {"pending"}, "Filter.2.Value.2": {"running"},
+	}
+	if !e.complete {
+		form.Set("Filter.2.Name", "instance-state-name")
+		form.Set("Filter.2.Value.1", "pending")
+		form.Set("Filter.2.Value.2", "running")
 	}
 	for range maxPages {
 		var answer ec2Instances
@@ -123,10 +132,16 @@ func (e *ec2) Peers(ctx context.Context) (peers []Peer, err error) {
 		var all []instance
 		for _, r := range answer.Reservations {
 			for _, i := range r.Instances {
-				all = append(all, instance{i.ID, i.Zone, []string{i.Private, i.IPv6}})
+				if off := i.State == "terminated" || i.State == "stopped" && !i.Hibernates; !off {
+					all = append(all, instance{i.ID, i.Zone, []string{i.Private, i.IPv6}})
+				}
 			}
 		}
-		peers = append(peers, peersOf(all, e.port)...)
+		found, err := peersOf(all, e.port, e.complete)
+		peers = append(peers, found...)
+		if err != nil {
+			return peers, fmt.Errorf("discovery: aws: %w", err)
+		}
 		if answer.Next == "" {
 			return peers, nil
 		}

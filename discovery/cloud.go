@@ -68,17 +68,21 @@ type instance struct {
 	addrs    []string // the first that is an address counts
 }
 
-// peersOf are the instances that have an address.
-func peersOf(all []instance, port uint16) (peers []Peer) {
+// peersOf are the instances that have an address. If the answer must be complete, one without an address is an error.
+func peersOf(all []instance, port uint16, complete bool) (peers []Peer, err error) {
 	for _, i := range all {
+		before := len(peers)
 		for _, s := range i.addrs {
 			if a, err := netip.ParseAddr(s); err == nil {
 				peers = append(peers, Peer{ID: i.id, Zone: i.zone, Addr: netip.AddrPortFrom(a.Unmap(), port).String()})
 				break
 			}
 		}
+		if complete && len(peers) == before {
+			err = fmt.Errorf("instance %s may be running but has no address; wait until it has started or ended", i.id)
+		}
 	}
-	return peers
+	return peers, err
 }
 
 const (

@@ -26,6 +26,7 @@ import (
 type gce struct {
 	label, value, group, project string
 	port                         uint16
+	complete                     bool // for Machines: leave out only instances that cannot be running
 
 	pageSize atomic.Int32 // the index in gcePageSizes of the size in use
 
@@ -107,9 +108,41 @@ type gceInstances struct {
 				} `json:"items"`
 			} `json:"metadata"`
 		} `json:"instances"`
+		Warning gceWarning `json:"warning"`
 	} `json:"items"`
-	Next        string   `json:"nextPageToken"`
-	Unreachable []string `json:"unreachables"`
+	Kind        string     `json:"kind"`
+	Warning     gceWarning `json:"warning"`
+	Next        string     `json:"nextPageToken"`
+	Unreachable []string   `json:"unreachables"`
+}
+
+type gceWarning struct {
+	Code string `json:"code"`
+}
+
+// omitted returns the zones that a page may not cover. For a complete answer, any unknown warning counts.
+func (g *gce) omitted(answer *gceInstances) []string {
+	zones := answer.Unreachable
+	note := func(zone string, w gceWarning) {
+		if w.Code == "UNREACHABLE" || g.complete && w.Code != "" && w.Code != "NO_RESULTS_ON_PAGE" {
+			zones = append(zones, zone+" ("+w.Code+")")
+		}
+	}
+	note("some zones", answer.Warning)
+	for name, zone := range answer.Items {
+		note(name, zone.Warning)
+	}
+	slices.Sort(zones)
+	return zones
+}
+
+// counts reports whether an instance with that status belongs in the answer.
+func (g *gce) counts(status string) bool {
+	if g.complete {
+		// A PENDING instance has never run, and a DEPROVISIONING one has halted. A suspended one keeps its processes.
+		return !slices.Contains([]string{"PENDING", "DEPROVISIONING", "STOPPED", "TERMINATED"}, status)
+	}
+	return slices.Contains([]string{"PROVISIONING", "STAGING", "RUNNING"}, status)
 }
 
 // Peers implements Finder: instances that run, or are about to.
@@ -140,8 +173,15 @@ func (g *gce) list(ctx context.Context, pageSize int) (peers []Peer, err error) 
 		if err := page(ctx, func(ctx context.Context) error { return ask(ctx, tokens, at, &answer) }); err != nil {
 			return peers, fmt.Errorf("discovery: gce: %w", err)
 		}
-		peers = append(peers, peersOf(g.wanted(&answer), g.port)...)
-		unreachable = append(unreachable, answer.Unreachable...)
+		if answer.Kind == "" && answer.Items == nil {
+			return peers, errors.New("discovery: gce: the answer is not a list of instances")
+		}
+		found, err := peersOf(g.wanted(&answer), g.port, g.complete)
+		peers = append(peers, found...)
+		if err != nil {
+			return peers, fmt.Errorf("discovery: gce: %w", err)
+		}
+		unreachable = append(unreachable, g.omitted(&answer)...)
 		if answer.Next == "" {
 			if len(unreachable) > 0 {
 				err = fmt.Errorf("discovery: gce: unreachable: %s", strings.Join(unreachable, ", "))
@@ -161,7 +201,7 @@ func (g *gce) wanted(answer *gceInstances) (all []instance) {
 			for _, m := range i.Metadata.Items {
 				ours = ours || m.Key == "created-by" && strings.HasSuffix(m.Value, "/instanceGroupManagers/"+g.group)
 			}
-			if !ours || !slices.Contains([]string{"PROVISIONING", "STAGING", "RUNNING"}, i.Status) {
+			if !ours || !g.counts(i.Status) {
 				continue
 			}
 			found := instance{id: i.ID, zone: path.Base(i.Zone)}

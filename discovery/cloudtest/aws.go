@@ -291,7 +291,8 @@ func (a *AWS) call(w http.ResponseWriter, r *http.Request) {
 	}
 	switch action := form.Get("Action"); action {
 	case "DescribeInstances":
-		if form.Get("Filter.2.Name") != "instance-state-name" || form.Get("Filter.2.Value.1") != "pending" || form.Get("Filter.2.Value.2") != "running" {
+		states := form.Get("Filter.2.Name") + "=" + form.Get("Filter.2.Value.1") + "," + form.Get("Filter.2.Value.2")
+		if form.Has("Filter.2.Name") && states != "instance-state-name=pending,running" {
 			refuse("filters %v", form)
 			return
 		}
