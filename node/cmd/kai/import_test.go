@@ -1,6 +1,9 @@
 package main
 
 import (
+	"bytes"
+	"compress/gzip"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,6 +42,23 @@ func TestTheSourceHasItsOwnTLSSettings(t *testing.T) {
 		if code != c.code || !strings.Contains(out+errs, c.output) {
 			t.Errorf("from %s: exit %d, want %d and %q:\n%s%s", c.from, code, c.code, c.output, out, errs)
 		}
+	}
+}
+
+func TestImportStoresTheRecordsBeforeACut(t *testing.T) {
+	environ := runDataNode(t, nil)
+	var file bytes.Buffer
+	w := gzip.NewWriter(&file)
+	_, err := w.Write([]byte("add a 0 0 1\r\nx\r\nadd b 0 0 1\r\ny\r\nadd c 0 0 5\r\nzz"))
+	if err := errors.Join(err, w.Flush()); err != nil { // without Close, the file has no end
+		t.Fatal(err)
+	}
+	code, out, errs := command(t, environ, nil, "import", textFile(t, file.String()))
+	if code != exitFailure || !strings.Contains(out, "stored 2 records") || !strings.Contains(errs, "truncated") {
+		t.Errorf("exit %d:\n%s%s", code, out, errs)
+	}
+	if _, keys, _ := command(t, environ, nil, "keys"); len(strings.Fields(keys)) != 2 || strings.Contains(keys, "c") {
+		t.Errorf("the node has the keys %q", keys)
 	}
 }
 

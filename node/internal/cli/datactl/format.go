@@ -3,7 +3,7 @@ package datactl
 import (
 	"bufio"
 	"bytes"
-	"compress/gzip"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -52,13 +52,27 @@ func ReadFile(r io.Reader, yield func(line int64, r Record, bad error) error) (F
 	if err != nil && err != io.EOF {
 		return JSONLines, err
 	}
-	if r = raw; string(magic) == gzipMagic {
-		unzipped, err := gzip.NewReader(raw)
-		if err != nil {
-			return JSONLines, gzipError(err)
-		}
-		r = gzipReader{unzipped}
+	if string(magic) != gzipMagic {
+		return readText(raw, yield)
 	}
+	// Text that makes no sense may be the effect of a damaged gzip file, which is then the cause to report.
+	unzipped := &gzipReader{from: raw}
+	var stopped error
+	format, err := readText(unzipped, func(line int64, r Record, bad error) error {
+		if errors.As(bad, new(damage)) && unzipped.finish() != nil {
+			return nil // damage ends a dump
+		}
+		stopped = yield(line, r, bad)
+		return stopped
+	})
+	if stopped != nil {
+		return format, stopped
+	}
+	return format, cmp.Or(unzipped.finish(), err)
+}
+
+// readText is ReadFile for a file that is not compressed.
+func readText(r io.Reader, yield func(line int64, r Record, bad error) error) (Format, error) {
 	text := bufio.NewReaderSize(transform.NewReader(r, unicode.BOMOverride(transform.Nop)), 64<<10)
 	head, err := text.Peek(headBytes)
 	if err != nil && err != io.EOF {
@@ -73,19 +87,4 @@ func ReadFile(r io.Reader, yield func(line int64, r Record, bad error) error) (F
 		return Dump, readDump(text, yield)
 	}
 	return JSONLines, readLines(text, yield)
-}
-
-// gzipReader explains the errors of a damaged stream.
-type gzipReader struct{ io.Reader }
-
-func (r gzipReader) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	if err != nil && err != io.EOF {
-		err = gzipError(err)
-	}
-	return n, err
-}
-
-func gzipError(err error) error {
-	return fmt.Errorf("cannot decompress the input: %v; check it with gzip -t, and import an intact copy", err)
 }

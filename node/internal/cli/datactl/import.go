@@ -1,6 +1,7 @@
 package datactl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,7 +71,8 @@ type importer struct {
 }
 
 // Import stores the records of source. Those of one key use one connection, so they take effect in order. A record
-// that is rejected does not stop the others. After an error, the counts say how far it got.
+// that is rejected does not stop the others. If source fails, the records that it has yielded are still stored. After
+// an error, the counts say how far it got.
 func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imported, error) {
 	im := &importer{ImportOptions: o, target: s, memory: semaphore.NewWeighted(importMemory)}
 	group, ctx := errgroup.WithContext(ctx)
@@ -80,8 +82,9 @@ func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imp
 		queues[i] = queue
 		group.Go(func() error { return im.send(ctx, queue) })
 	}
-	group.Go(func() error { return im.distribute(ctx, source, queues) })
-	err := group.Wait()
+	// An error of the source stays out of the group, where it would cancel the senders.
+	sourceErr := im.distribute(ctx, source, queues)
+	err := cmp.Or(group.Wait(), sourceErr)
 	return im.counts, err
 }
 
@@ -121,8 +124,8 @@ func (im *importer) distribute(ctx context.Context, source Source, queues [impor
 		return enqueue(i)
 	})
 	for i := range queues {
-		if err == nil && len(open[i].items) > 0 {
-			err = enqueue(i)
+		if len(open[i].items) > 0 {
+			err = cmp.Or(err, enqueue(i))
 		}
 		close(queues[i])
 	}
