@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,11 +60,13 @@ type node struct {
 	monitor    *health.Monitor
 	metrics    *observe.Metrics
 	tracer     *observe.Tracer
+	gossipIP   netip.Addr // KAI_ADVERTISE as resolved at the start
 }
 
 // ErrSuperseded means that empty nodes resumed the cluster from its hibernation before this node could. Run has set the
 // node's data aside, so the next Run on the same directory joins them as an empty node. It also
-// means that this node has abandoned a resume of its own, and has deleted what it had loaded.
+// means that this node has abandoned a resume of its own, and has deleted what it had loaded. Wrapped, it means that
+// the name in KAI_ADVERTISE has a new address; the node then keeps its data.
 var ErrSuperseded = drain.ErrSuperseded
 
 // Run runs a node until ctx ends or its cloud terminates the instance, and returns nil after a clean stop. It waits
@@ -168,6 +171,7 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 		Gossip: []member.Task{
 			{Name: "membership", Run: gossip},
 			{Name: "credentials", Run: func(ctx context.Context) error { return n.files.Run(ctx, n.log) }},
+			{Name: "advertised name", Run: n.watchAdvertised(ctx)},
 			{Name: "console", Run: n.newConsole(l.Admin).Run},
 		},
 		Background: []member.Task{
@@ -189,6 +193,10 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 	}
 	if errors.Is(err, ErrSuperseded) {
 		return cmp.Or(datadir.SetAside(n.cfg.DataDir, n.log), ErrSuperseded)
+	}
+	if errors.Is(err, errAddressChanged) {
+		n.log.Warn("restarting with the same data, to gossip the node's new address", "reason", err)
+		return restartError{err}
 	}
 	if err == nil {
 		n.log.Info("node stopped")

@@ -162,11 +162,12 @@ func checkNodes(a *assessment) outcome {
 	a.checkLinks()
 	a.flagSlow()
 	a.flag(a.nodesWhere(func(n *Node) bool { return n.State == api.NodeDead && n.Report != nil }), problem{
-		id: "gossip_down", severity: api.SeverityWarning, detail: address,
-		one: "answers, but gossip reports it dead", many: "answer, but gossip reports them dead",
-		fix: "Check that the KAI_GOSSIP_LISTEN port is open between all nodes for TCP and UDP, and that they have the " +
-			"same cluster secret or gossip key. After KAI_REPLACE_AFTER, such nodes lose their partitions to any " +
-			"spare ones.",
+		id: "gossip_down", severity: api.SeverityWarning,
+		detail: func(n *Node) string { return "gossip address " + n.GossipAddr },
+		one:    "answers, but gossip reports it dead", many: "answer, but gossip reports them dead",
+		fix: "If that is not the node's address, correct KAI_ADVERTISE or its DNS record. Otherwise check that the " +
+			"KAI_GOSSIP_LISTEN port is open between all nodes for TCP and UDP, and that they have the same cluster " +
+			"secret or gossip key. After KAI_REPLACE_AFTER, such nodes lose their partitions to any spare ones.",
 	})
 	a.flagState(lifecycle.Joining, reasons)
 	a.flagState(lifecycle.Resuming, reasons)
