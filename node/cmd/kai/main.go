@@ -22,12 +22,17 @@ func main() {
 	ctx, cancel := context.WithCancel(context.Background())
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, stops()...)
-	go stopOnSignal(signals, time.Now, cancel, os.Exit)
+	stoppedBy := make(chan os.Signal, 1)
+	stop := func(s os.Signal) {
+		stoppedBy <- s
+		cancel()
+	}
+	go stopOnSignal(signals, time.Now, stop, os.Exit)
 	a := app{
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr,
 		environ: environ(os.Environ()), version: buildVersion(version),
 		terminal: progress.IsTerminal(os.Stdout), size: func() (rows, columns int) { return progress.TerminalSize(os.Stdout) },
-		run: node.Run, interfaces: node.InterfaceAddrs,
+		run: node.Run, interfaces: node.InterfaceAddrs, stoppedBy: stoppedBy,
 	}
 	os.Exit(a.main(ctx, os.Args[1:]))
 }
@@ -42,6 +47,7 @@ type app struct {
 	size           func() (rows, columns int) // of the terminal; 0 if they are not known
 	run            func(context.Context, node.Config, node.Options) error
 	interfaces     func() ([]netip.Addr, error)
+	stoppedBy      <-chan os.Signal // has the first signal before the command's context ends
 }
 
 // stops are the signals that end a node. SIGHUP is one, since a terminal that is closed sends it; not under nohup, which Notify would undo.
@@ -53,15 +59,16 @@ func stops() []os.Signal {
 	return all
 }
 
+var signalNames = map[os.Signal]string{syscall.SIGINT: "SIGINT", syscall.SIGTERM: "SIGTERM", syscall.SIGHUP: "SIGHUP"}
+
 // echo is how soon after the first a signal counts as the same one: a supervisor that signals the
 // process group and its parent, which passes it on (timeout make run), sends two at once.
 const echo = 500 * time.Millisecond
 
 // stopOnSignal cancels at the first signal and ends the process at the second, with the code a shell
 // gives for a process ended by that signal. It returns after exit, or when signals is closed.
-func stopOnSignal(signals <-chan os.Signal, now func() time.Time, cancel func(), exit func(int)) {
-	<-signals
-	cancel()
+func stopOnSignal(signals <-chan os.Signal, now func() time.Time, cancel func(os.Signal), exit func(int)) {
+	cancel(<-signals)
 	first := now()
 	for s := range signals {
 		if now().Sub(first) < echo {

@@ -287,7 +287,7 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 		close(signals)
 		cancelled, code, clock := false, -1, time.Unix(0, 0)
 		now := func() time.Time { defer func() { clock = clock.Add(c.gap) }(); return clock }
-		stopOnSignal(signals, now, func() { cancelled = true }, func(n int) { code = n })
+		stopOnSignal(signals, now, func(s os.Signal) { cancelled = s == c.sent[0] }, func(n int) { code = n })
 		if !cancelled || code != c.code {
 			t.Errorf("%+v: cancelled %v, exit code %d", c, cancelled, code)
 		}

@@ -73,6 +73,14 @@ func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
 	var followers sync.WaitGroup
 	defer followers.Wait()
 	defer unfollow()
+	followers.Go(func() {
+		<-following.Done()
+		select {
+		case s := <-a.stoppedBy:
+			logger.Info("stopping after a signal", "signal", signalNames[s])
+		default:
+		}
+	})
 	identified := func(self node.Self) (err error) {
 		if a.environ["GOMAXPROCS"] == "" {
 			spare := limits.SpareProcs(c.Durability == node.DurabilityAlways, c.Discovery == "", self.SyncsAside)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -86,6 +87,7 @@ func exchange(t *testing.T, port, request, want string) {
 // serve starts a node outside the checkout, sends it one request, and stops it as systemd would.
 func serve(t *testing.T, argv []string, dataDir, request, want string) {
 	t.Helper()
+	kai := argv[slices.IndexFunc(argv, func(word string) bool { return filepath.Base(word) == "kai" })]
 	node := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
 	var log strings.Builder
 	node.Dir, node.Stderr = t.TempDir(), &log
@@ -100,7 +102,7 @@ func serve(t *testing.T, argv []string, dataDir, request, want string) {
 			t.Errorf("the node's exit error is %v, and its log:\n%s", err, &log)
 		}
 	}()
-	command(t, node.Dir, "env", "-i", argv[0], "healthcheck", "--wait", "1m", "--admin", host+":11214")
+	command(t, node.Dir, "env", "-i", kai, "healthcheck", "--wait", "1m", "--admin", host+":11214")
 	exchange(t, "11211", request, want)
 }
 
@@ -137,27 +139,29 @@ func TestInstallFromPackage(t *testing.T) {
 		return m[1]
 	}
 	contains(t, read(t, root+"/etc/passwd"), directive("User")+":x:")
+	service = strings.Replace(service, " /usr/bin/kai ", " "+root+"/usr/bin/kai ", 1)
 	relocated := filepath.Join(t.TempDir(), "kai.service")
-	check(t, os.WriteFile(relocated, []byte(strings.Replace(service, "ExecStart=", "ExecStart="+root, 1)), 0o644))
+	check(t, os.WriteFile(relocated, []byte(service), 0o644))
 	if out := command(t, root, "systemd-analyze", "verify", relocated); strings.Contains(out, "kai.service") {
 		t.Errorf("systemd objects to the unit:\n%s", out)
 	}
-	argv, data := strings.Fields(root+directive("ExecStart")), root+directive("Environment=KAI_DATA_DIR")
-	contains(t, command(t, root, argv[0], "version"), "kai v1.2.3 ")
+	argv, data := strings.Fields(directive("ExecStart")), root+directive("Environment=KAI_DATA_DIR")
+	kai := argv[1] // after nohup
+	contains(t, command(t, root, kai, "version"), "kai v1.2.3 ")
 	serve(t, argv, data, set, stored)
 
 	// The commented examples are valid settings, and an upgrade keeps the operator's edits.
 	envFile := root + directive("EnvironmentFile")
 	examples := regexp.MustCompile(`KAI_\w+=.*`).FindAllString(read(t, envFile), -1)
 	env := append([]string{"env", "-i", "KAI_ADVERTISE=10.0.0.1"}, examples...)
-	contains(t, command(t, root, append(env, argv[0], "config")...), "rack-1")
+	contains(t, command(t, root, append(env, kai, "config")...), "rack-1")
 	check(t, os.WriteFile(envFile, []byte("KAI_ZONE=edited\n"), 0o600))
 	contains(t, dpkg("--install", filepath.Join(dist, deb)), "one node at a time")
 	contains(t, read(t, envFile), "KAI_ZONE=edited")
 
 	// Purging keeps the data, and the binary from the archive serves it.
 	dpkg("--purge", "kai")
-	if _, err := os.Stat(argv[0]); err == nil {
+	if _, err := os.Stat(kai); err == nil {
 		t.Error("the binary is still installed after a purge")
 	}
 	command(t, dist, "tar", "-xzf", archive+".tar.gz")

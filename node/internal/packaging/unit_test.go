@@ -44,3 +44,13 @@ func TestUnitRestartsAfterAPanic(t *testing.T) {
 		}
 	}
 }
+
+// A node that SIGHUP has stopped exits with 0, and Restart=on-failure would leave it down.
+func TestUnitIgnoresHangup(t *testing.T) {
+	argv := unitValues("ExecStart")
+	wrapper := argv[:max(0, slices.Index(argv, "/usr/bin/kai"))]
+	argv = slices.Concat(wrapper, []string{"/bin/sh", "-c", "kill -HUP $$"})
+	if out, err := exec.CommandContext(t.Context(), argv[0], argv[1:]...).CombinedOutput(); err != nil {
+		t.Errorf("%q: %v\n%s", argv, err, out)
+	}
+}
