@@ -237,6 +237,7 @@ func (c *conn) openSession() {
 	c.caller.Peer, c.caller.Client = c.nc.RemoteAddr(), c.client
 	c.session = c.server.opt.Open(session.Client{
 		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.inOrder },
+		Noreply: func() bool { return c.noreply && !c.late.Load() },
 	})
 }
 

@@ -56,6 +56,7 @@ type conn struct {
 	request          binaryRequest // the binary request that is being parsed
 	followsUp        bool          // the client has sent a command that may need followUp
 	inOrder          bool          // the group that is being executed is an ordered one
+	noreply          bool          // that group has a noreply command
 	usesNoreply      bool          // the client has sent a noreply operation
 	retriesSpent     bool          // see retryNoreply
 	writeErr         error         // of the first write that failed; nothing is written after it

@@ -101,10 +101,10 @@ func unavailableOrUnknown(r record.Result) bool {
 // the batch timed out. Commands that ask for a reply then fail at once, so that their client does not wait one
 // timeout for each. A noreply command is always tried, because its client would not learn of the failure.
 func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result, afterTimeout bool) time.Duration {
-	noreply := c.usesNoreply && anyNoreply(entries)
+	c.noreply = c.usesNoreply && anyNoreply(entries)
 	var took time.Duration
 	switch {
-	case afterTimeout && !noreply:
+	case afterTimeout && !c.noreply:
 		session.Fail(results, detailBehind)
 	case c.gaveUp():
 		session.Refuse(results, record.Overloaded)
@@ -118,7 +118,7 @@ func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result,
 		n := triedInOrder(results)
 		entries, ops, results, c.inOrder = entries[:n], ops[:n], results[:n], false
 	}
-	if noreply {
+	if c.noreply {
 		took += c.retryNoreply(entries, ops, results)
 	}
 	return took
@@ -135,8 +135,6 @@ func anyNoreply(entries []entry) bool {
 
 // retryNoreply repeats the group's noreply commands that were definitely not applied, as their client would if it
 // knew, and returns how long that took. An unknown outcome is never retried: the command could be applied twice.
-// Once retries have run out, the connection makes single attempts until one succeeds, so that a lasting condition
-// such as a full disk does not delay every command.
 func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.Result) (took time.Duration) {
 	for {
 		var at []int
@@ -146,8 +144,7 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 				at, again = append(at, i), append(again, ops[i])
 			}
 		}
-		untried := len(at) > 0 && results[at[0]].Cause == record.Overloaded // waiting is no reason to drop a command
-		if len(at) == 0 || !untried && (c.retriesSpent || took >= retryFor) || c.late.Load() {
+		if len(at) == 0 || !c.worthRetrying(&entries[at[0]], results[at[0]].Cause, took) || c.late.Load() {
 			c.retriesSpent = len(at) > 0
 			return took
 		}
@@ -162,4 +159,21 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 			results[i] = retried[k]
 		}
 	}
+}
+
+// worthRetrying reports whether a noreply command that has been retried for that long gets another attempt. Once
+// retries have run out, the connection makes single attempts until one succeeds, so that a lasting condition such as
+// a full disk does not delay every command.
+func (c *conn) worthRetrying(e *entry, cause record.Cause, took time.Duration) bool {
+	timeout := c.server.opt.RequestTimeout
+	switch {
+	case cause == record.Overloaded: // waiting is no reason to drop a command
+		return true
+	case cause == record.NoQuorum && c.retriesSpent:
+		// Such attempts fail at once, and would drop the whole backlog. Only the text protocol hides those errors.
+		return e.form == formStatus && took < timeout
+	case cause == record.NoQuorum:
+		return took < retryFor+2*timeout
+	}
+	return !c.retriesSpent && took < retryFor
 }

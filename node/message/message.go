@@ -174,7 +174,9 @@ type Request struct {
 	Ballot record.Ballot
 	// Next is the ballot to promise along with an Accept; zero for none.
 	Next record.Ballot
-	// Before may describe the state that an Accept replaces, whose ballot is Ballot.
+	// Before may describe the state that an Accept replaces, whose ballot is Ballot. On a Prepare with Hold, its Holds
+	// is the most that the key may hold: beyond it the reply is Busy, with the size in Result.Number. Release 0.3.0
+	// ignores that limit.
 	Before Before
 	// Record is the encoded record of an Accept.
 	Record []byte

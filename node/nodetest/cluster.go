@@ -11,6 +11,7 @@ import (
 	"kai/node/internal/data/keyspace"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/mutant"
+	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/quorum"
 	"kai/node/repair"
@@ -126,6 +127,8 @@ type Cluster struct {
 	begun   time.Time
 	joined  atomic.Uint64 // how often a node has, after the founding
 	drained atomic.Uint64 // how often a node has left with nothing
+	// beforeSend, if set before the nodes start, sees each request on the goroutine that sends it.
+	beforeSend func(*link, *message.Call)
 }
 
 // node is one place for a process: its disk and clock, and the process that runs now.

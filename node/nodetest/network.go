@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kai/node/message"
+	"kai/node/quorum"
 	"kai/node/ring"
 )
 
@@ -19,6 +20,8 @@ type Faults struct {
 	Doubt                 int
 	// Stall is of the steps of a coordinator: see stalling.
 	Stall int
+	// Full is of the time in which a link's queue refuses requests: see link.full.
+	Full int
 }
 
 // network carries encoded frames between nodes: delayed, reordered, lost, doubled, cut off.
@@ -31,7 +34,9 @@ type network struct {
 	cut   map[[2]int]bool
 	held  map[int]time.Time // paused nodes: until when nothing goes in or out
 	sent  int
-	read  [][]byte // memory of replies, used up: nobody may read it any more, or write to it
+	// largestHeld is the size of the largest record that a hold has returned.
+	largestHeld int
+	read        [][]byte // memory of replies, used up: nobody may read it any more, or write to it
 }
 
 // flow is what goes one way between two nodes about one key. Choices are made by a flow's own count:
@@ -181,6 +186,14 @@ func (l *link) Send(call *message.Call) {
 		call.Completion.Done(call)
 		return
 	}
+	if l.c.beforeSend != nil {
+		l.c.beforeSend(l, call)
+	}
+	if l.full(call) {
+		call.Reply = message.Reply{Status: message.Busy}
+		call.Completion.Done(call)
+		return
+	}
 	l.mu.Lock()
 	if l.pending == nil { // most links of a large cluster are never used
 		l.pending, l.count = map[uint64]*outgoing{}, map[flow]uint64{}
@@ -201,6 +214,20 @@ func (l *link) Send(call *message.Call) {
 	l.mu.Unlock()
 	frame := message.AppendRequest(nil, id, &call.Request)
 	l.c.net.send(way, func() bool { return l.c.deliver(l, frame) })
+}
+
+// full reports whether the queue for call has no room now. As on a real link, large requests have their own queue, so
+// that small ones overtake them.
+func (l *link) full(call *message.Call) bool {
+	if l.c.Faults.Full == 0 {
+		return false
+	}
+	var queue uint64
+	if call.Bulk || len(call.Request.Record)+len(call.Op.Value) >= quorum.BulkBytes {
+		queue = 1
+	}
+	window := uint64(time.Since(l.c.begun) / (8 * time.Millisecond))
+	return mix(l.c.seed, 8, uint64(l.from.index), uint64(l.to), queue, window)%100 < uint64(l.c.Faults.Full)
 }
 
 // answer completes a pending call, once.
@@ -298,8 +325,13 @@ func (c *Cluster) deliver(l *link, frame []byte) bool {
 	call.Hash = ring.Hash(call.Key)
 	call.Request.Op.Key = call.Key
 	var refused atomic.Bool
-	about := topic(call)
+	about, hold := topic(call), call.Hold
 	call.Completion = completion(func(call *message.Call) {
+		if hold {
+			c.net.mu.Lock()
+			c.net.largestHeld = max(c.net.largestHeld, len(call.Reply.Record))
+			c.net.mu.Unlock()
+		}
 		refused.Store(call.Reply.Status.Refused())
 		reply := message.AppendReply(nil, id, &call.Reply)
 		if inc.alive() {

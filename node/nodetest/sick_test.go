@@ -53,6 +53,7 @@ func orderedScenarios() (all []Scenario) {
 			s.Config.Repairing, s.Config.PurgeAge, s.Load.Conditional = true, time.Millisecond, true
 		}},
 		{"mixed builds", func(s *Scenario) { s.Config.Mixed, s.Trouble.Quick = true, true }},
+		{"large values, full links", func(s *Scenario) { s.Load.Large, s.Config.Faults.Full = true, 15 }},
 	} {
 		all = append(all, with(with(base("ordered batches, "+variant.name), inOrder), variant.change))
 	}

@@ -322,7 +322,10 @@ func (f *forward) failure(late bool) record.Result {
 		f.s.c.counters.FailedFast.Add(1)
 		res.Detail = failedDown.String()
 	case res.Detail == "":
-		res.Detail = "no replica of the partition can be reached"
+		res.Detail = record.NoQuorum.Result().Detail
+	}
+	if !f.doubt && !late && f.s.c.opts.Off.Has(mutant.AwaitQuorum) {
+		res.Cause = record.NoQuorum
 	}
 	return res
 }

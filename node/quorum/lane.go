@@ -25,6 +25,8 @@ type mutation struct {
 	done     mutated
 	decided  bool
 	rewrite  bool // the state is written even if nothing changes
+	// sequenced says that it shares every round with the mutations that its client sent before and after it.
+	sequenced bool
 	// Of a mutation that other coordinators may have too:
 	ticket   receipt.Ticket
 	traced   *traced        // of the current round's state; nil if its lineage suffices

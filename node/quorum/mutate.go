@@ -79,11 +79,12 @@ func refuse(batch []*mutation, why failure) []*mutation {
 }
 
 // failFast hands back the mutations whose quorum is known to be down, and returns the others. One that may have been
-// accepted somewhere goes on until its deadline, because its outcome can still become known.
+// accepted somewhere goes on until its deadline, because its outcome can still become known. So does a sequenced one,
+// which must not be separated from the others.
 func (c *Coordinator) failFast(g *Group, batch []*mutation) []*mutation {
 	keep := batch[:0]
 	for _, m := range batch {
-		if m.rewrite || len(m.attempts) > 0 || !c.quorumDown(g, &m.op) {
+		if m.rewrite || m.sequenced || len(m.attempts) > 0 || !c.quorumDown(g, &m.op) {
 			keep = append(keep, m)
 		} else { // another coordinator may reach more replicas
 			m.decide(record.Result{Detail: failedDown.String()})
@@ -383,10 +384,11 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	return tried{why: why}
 }
 
-// remember adds a proposal that may have been accepted to the attempts of the mutations in it.
+// remember adds a proposal that may have been accepted to the attempts of the mutations in it. A sequenced
+// mutation is in it even if it changed nothing: if it ran again, it would run after the later ones of its client.
 func (f *fold) remember(batch []*mutation, id record.Version, era uint32) {
 	for i, m := range batch {
-		if f.did[i] {
+		if f.did[i] || m.sequenced && f.wrote {
 			res := f.res[i]
 			res.Value = slices.Clone(res.Value)
 			m.attempts = append(m.attempts, attempt{id, era, res})

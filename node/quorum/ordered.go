@@ -15,13 +15,18 @@ import (
 )
 
 const (
-	// maxOrdered and maxOrderedBytes bound a batch, and with it the time for which its keys are held.
+	// maxOrdered and maxOrderedBytes bound a batch, and with it the time for which its keys are held. The bytes bound
+	// both the values that it brings and those that it reads from a replica, so it writes at most twice as many.
 	maxOrdered      = 128
 	maxOrderedBytes = 1 << 20
+	// maxHeldBytes bounds the key and stored value of one hold. Larger ones are written one at a time.
+	maxHeldBytes = 64 << 10
 	// maxSingles bounds the mutations that run one at a time after batches have failed repeatedly.
 	maxSingles = 32
 	// holdShare is the part of the request timeout for which others wait for a hold.
 	holdShare = 8
+	// maxHoldLife is the longest that a replica lets them wait, whatever the holder asks for.
+	maxHoldLife = time.Second
 	// orderedShare is the part of the request timeout after which Execute defers the rest of an ordered group.
 	orderedShare = 20
 	// noSlot is the slot of a node that has not claimed one, and must not propose.
@@ -31,9 +36,15 @@ const (
 // ordering is what a session has learned from its batches. Contended keys make them shorter and rarer, so that
 // failed attempts cost a bounded share of the work.
 type ordering struct {
-	halvings uint8 // of maxOrdered
-	singles  uint8 // mutations to run alone before the next batch
-	backoff  uint8 // what singles was set to last
+	halvings uint8  // of maxOrdered
+	singles  uint8  // mutations to run alone before the next batch
+	backoff  uint8  // what singles was set to last
+	largest  uint32 // the most bytes that a key of the last batch held
+}
+
+// holdLimit returns how many bytes each key of the next batch may hold. The more that is, the fewer keys it has.
+func (o *ordering) holdLimit() int {
+	return min(max(int(o.largest)*5/4, BulkBytes), maxHeldBytes)
 }
 
 func (o *ordering) learn(tried, done int) {
@@ -89,7 +100,7 @@ type batch struct {
 	deadline time.Time
 	keys     []heldKey // in the order of their first mutations
 	members  []batchMember
-	decided  sync.WaitGroup
+	limit    int // see ordering.holdLimit
 }
 
 // batchMember is one mutation of a batch.
@@ -111,6 +122,10 @@ type heldKey struct {
 	fold    fold
 	// inOrder says that a quorum of holders finished the key. effect says that its mutations cannot be run again.
 	inOrder, effect bool
+	late            bool // see finishKey
+	// unsent is the holders whose links had no room for request.
+	unsent  mask
+	request *message.Request
 }
 
 var batches = sync.Pool{New: func() any { return new(batch) }}
@@ -120,7 +135,11 @@ func (s *Session) runBatch(ops []record.Op, results []record.Result) int {
 	c, b := s.c, batches.Get().(*batch)
 	s.began = s.ended
 	b.s, b.era, b.deadline = s, c.Era(), clock.Time(s.began+c.opts.Timeout)
+	b.limit = s.ordering.holdLimit()
 	planned, life := b.plan(ops), c.opts.Timeout/holdShare
+	if c.opts.Off.Has(mutant.CapHoldLife) {
+		life = min(life, maxHoldLife)
+	}
 	n := b.hold(life)
 	// After a pause the holds may be about to end. Nothing has been proposed yet, so giving up costs nothing.
 	if n = b.apply(n); clock.Now()-s.began > life/2 {
@@ -159,6 +178,9 @@ func (b *batch) plan(ops []record.Op) int {
 		at := 0
 		for ; at < len(b.keys) && (b.keys[at].hash != hash || !bytes.Equal(b.keys[at].key, op.Key)); at++ {
 		}
+		if at == maxOrderedBytes/b.limit {
+			break
+		}
 		if at == len(b.keys) {
 			l := c.lanes.free.Get().(*lane)
 			l.key, l.hash, l.p, l.era, l.batch = append(l.key[:0], op.Key...), hash, p, b.era, l.batch[:0]
@@ -166,7 +188,7 @@ func (b *batch) plan(ops []record.Op) int {
 			b.keys = append(b.keys, heldKey{lane: l, g: g, first: i})
 		}
 		f, k := s.newForward(p, op, hash, b.deadline, s.begin(op)), &b.keys[at]
-		f.m.done = b
+		f.m.done, f.m.sequenced = b, c.opts.Off.Has(mutant.WholeFold)
 		shared := append(k.batch, &f.m)
 		if foldable(shared) < len(shared) {
 			break
@@ -186,7 +208,10 @@ func (b *batch) hold(life time.Duration) int {
 			break
 		}
 		k.ballot = record.Ballot{Epoch: k.g.conf.Epoch, Stamp: stamp}
-		b.ask(k, &message.Request{Kind: message.Prepare, Hold: true, Ballot: k.ballot}, bothQuorums, life)
+		b.ask(k, &message.Request{
+			Kind: message.Prepare, Hold: true, Ballot: k.ballot,
+			Before: message.Before{Known: true, Holds: uint32(b.limit)}, Bulk: b.limit > BulkBytes,
+		}, bothQuorums, life)
 	}
 	b.s.flush()
 	held := 0
@@ -202,7 +227,7 @@ func (b *batch) hold(life time.Duration) int {
 	for i := range b.keys[:held] {
 		b.keys[i].round.awaitPrompt(now, life/4)
 	}
-	n := len(b.members)
+	n, largest := len(b.members), uint32(0)
 	for i := range b.keys {
 		k := &b.keys[i]
 		if k.round == nil {
@@ -212,13 +237,19 @@ func (b *batch) hold(life time.Duration) int {
 		k.round.close()
 		k.holders = k.round.ok
 		contested := (k.round.nacked&^k.round.beyond | k.round.busy | k.round.otherEpoch) & k.round.wanted
+		size := uint32(k.round.size)
+		if len(k.round.state) > 0 { // a replica of release 0.3.0 returns a value of any size
+			size = max(size, record.Holds(k.key, k.round.state))
+		}
+		largest = max(largest, size)
 		if i >= held || contested != 0 && c.opts.Off.Has(mutant.HoldPrefix) || k.round.outdated != 0 ||
-			k.readState(k.round) != nil {
+			int(size) > b.limit && c.opts.Off.Has(mutant.BoundHolds) || k.readState(k.round) != nil {
 			n = min(n, k.first)
 		}
 		k.agreed = k.g.writes(k.round.atMax)
 		k.endRound()
 	}
+	b.s.ordering.largest = largest
 	return n
 }
 
@@ -280,11 +311,17 @@ func (b *batch) write(n int) {
 	}
 	b.s.flush()
 	until := clock.Now() + timeout
+	for b.resend() && clock.Now() < until {
+		time.Sleep(minBackoff)
+	}
 	for i := 0; i < len(b.keys) && b.keys[i].first < n; i++ {
 		k := &b.keys[i]
 		k.round.await(until)
 		k.round.close()
 		k.inOrder = k.round.won()
+		if k.unsent != 0 { // nothing else would end these holds
+			c.release(k.p, k.g, k.unsent, k.key, k.ballot, nil)
+		}
 		if k.effect = k.inOrder || k.fold.wrote && !k.round.harmless(); k.effect && !k.inOrder {
 			k.fold.remember(k.batch, k.version, anyEra)
 		}
@@ -292,53 +329,22 @@ func (b *batch) write(n int) {
 	}
 }
 
-// settle decides the first n mutations, but for a suffix that has had no effect and can still run in order. It returns
-// how many that leaves. Those whose order is lost are finished by ordinary rounds, so that they are not dropped.
-func (b *batch) settle(n int) int {
-	for n > 0 && !b.keys[b.members[n-1].key].effect {
-		n--
-	}
+// resend repeats the requests that full links have refused, and reports whether one still waits for room. The key stays
+// held meanwhile. Giving up instead would let the batch's other writes take effect before this one.
+func (b *batch) resend() (waiting bool) {
 	for i := range b.keys {
-		if k := &b.keys[i]; k.inOrder {
-			b.decided.Add(len(k.batch))
-			k.fold.answer(k.batch)
-		}
-	}
-	for b.submitRest(n) && time.Until(b.deadline) > maxBackoff {
-		time.Sleep(maxBackoff)
-	}
-	return n
-}
-
-// submitRest runs those of the first n mutations that are not applied yet, and reports whether one still is not. The
-// client cannot retry it, because it is told that the outcome is unknown.
-func (b *batch) submitRest(n int) (failed bool) {
-	unapplied := func(m batchMember) bool {
-		return m.m.res.Status == record.NoStatus || m.m.res.Status == record.Unavailable
-	}
-	for _, m := range b.members[:n] {
-		if unapplied(m) {
-			b.decided.Add(1)
-			b.s.c.submit(m.p, &m.m, false, b.s)
+		if k := &b.keys[i]; k.unsent != 0 && k.round.resend(k.request, k.unsent, b.s) {
+			k.unsent = k.round.unsent(k.unsent)
+			waiting = waiting || k.unsent != 0
 		}
 	}
 	b.s.flush()
-	b.decided.Wait()
-	return slices.ContainsFunc(b.members[:n], unapplied)
-}
-
-// mutated implements the lane's callback.
-func (b *batch) mutated(m *mutation) {
-	if m.res.Status == record.NoStatus {
-		m.res.Status = record.Unavailable
-	}
-	b.decided.Done()
+	return waiting
 }
 
 // ask starts a round for k. The session's next flush sends it.
 func (b *batch) ask(k *heldKey, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration) {
 	req.Era, req.Hash, req.Key = b.era, k.hash, k.key
-	req.Bulk = req.Kind == message.Prepare && len(k.batch[0].op.Value) >= BulkBytes // as in prepare
 	k.round = b.s.c.newRound(k.p, k.g, req, enough, timeout, sampled(k.batch))
 	switch {
 	case req.Kind == message.Prepare:
@@ -347,6 +353,13 @@ func (b *batch) ask(k *heldKey, req *message.Request, enough func(*Group, mask) 
 		k.round.holders = k.holders
 	}
 	k.round.send(req, b.s)
+	if req.Kind == message.Prepare || !b.s.c.opts.Off.Has(mutant.ResendHeld) {
+		return
+	}
+	k.unsent = k.round.unsent(k.holders)
+	if k.unsent != 0 {
+		k.request = new(*req)
+	}
 }
 
 func (k *heldKey) endRound() {

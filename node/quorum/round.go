@@ -63,6 +63,7 @@ type round struct {
 	hold    record.Ballot // of the holds that the round places; key is set too
 	holders mask          // unless 0, only these count, and only if they still held the key
 	wanted  mask          // whose answers it waits for even when it has enough
+	size    uint64        // of the largest value that a member has refused to hold
 }
 
 func allocateRound(c *Coordinator) *round {
@@ -134,6 +135,39 @@ func (r *round) ask(call *message.Call, i int) {
 	r.g.members[i].replica.Send(call)
 }
 
+// unsent returns those of the other members just asked that are Busy already: their links have refused the request.
+func (r *round) unsent(asked mask) mask {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.g.self >= 0 {
+		asked &^= 1 << r.g.self
+	}
+	return r.busy & asked
+}
+
+// resend asks members again whose links have refused req, and reports whether the round needed that.
+func (r *round) resend(req *message.Request, members mask, s *Session) bool {
+	r.mu.Lock()
+	needed := !r.won() && r.enough(r.g, r.ok|members|r.g.all()&^r.answered())
+	if needed {
+		r.refused, r.busy, r.refs = r.refused&^members, r.busy&^members, r.refs+members.count()
+	}
+	r.mu.Unlock()
+	if !needed {
+		return false
+	}
+	call := r.c.call()
+	defer r.c.recycle(call)
+	call.Request = *req
+	for i, m := range r.g.members {
+		if members.has(i) {
+			r.ask(call, i)
+			s.touch(m.replica, false)
+		}
+	}
+	return true
+}
+
 func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool, kind message.Kind, now, timeout time.Duration) {
 	n := len(g.members)
 	r.kind = kind
@@ -152,7 +186,7 @@ func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool
 	r.outdated, r.outdatedAt, r.outdatedBy = 0, record.Ballot{}, math.MaxUint32
 	r.key, r.acked = r.key[:0], 0
 	r.busy, r.otherEpoch = 0, 0
-	r.judged, r.hold, r.holders, r.wanted = false, record.Ballot{}, 0, 0
+	r.judged, r.hold, r.holders, r.wanted, r.size = false, record.Ballot{}, 0, 0, 0
 	if cap(r.state) > keepBuffer {
 		r.state = nil
 	}
@@ -343,6 +377,7 @@ func (r *round) take(call *message.Call) {
 			r.full |= bit
 		case rep.Status == message.Busy:
 			r.busy |= bit
+			r.size = max(r.size, rep.Result.Number)
 		}
 	}
 }

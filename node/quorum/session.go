@@ -35,6 +35,7 @@ type Session struct {
 	now           uint32        // when the segment's gets were asked, for expiry
 	meter         Meter         // may be nil
 	inOrder       func() bool   // see session.Client; may be nil
+	noreply       func() bool   // likewise
 	ordering      ordering
 	large         bool // the first of the last gets returned BulkBytes or more
 
@@ -62,7 +63,7 @@ func (c *Coordinator) Session() *Session {
 // Open opens a session for the layers of a Kai node. Other programs use Session.
 func (c *Coordinator) Open(client session.Client) session.Session {
 	s := c.Session()
-	s.caller, s.meter, s.inOrder = client.Caller, client.Meter, client.InOrder
+	s.caller, s.meter, s.inOrder, s.noreply = client.Caller, client.Meter, client.InOrder, client.Noreply
 	return s
 }
 

@@ -11,10 +11,13 @@ const (
 	Overloaded
 	// NoMemory refuses a get whose value the session may not hold. Result.Number estimates the value's size.
 	NoMemory
+	// NoQuorum refuses an operation before its deadline, because no coordinator can reach a quorum now.
+	NoQuorum
 )
 
 var causeDetails = [...]string{
 	Deferred: "deferred", Overloaded: "overloaded; retry later", NoMemory: "no memory for the value",
+	NoQuorum: "no replica of the partition can be reached",
 }
 
 // Result returns the Unavailable result of c, with the text that clients see.

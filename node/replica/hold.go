@@ -20,6 +20,8 @@ const (
 	waitingCall = 1 << 10
 	// maxHoldLife bounds the time that a holder may ask others to wait for it.
 	maxHoldLife = time.Second
+	// maxHeldBytes bounds the key and value of a hold whose sender has named no limit.
+	maxHeldBytes = 64 << 10
 	// unwantedLives is how many times as long a hold lasts if nobody waits for it.
 	unwantedLives = 8
 	// yieldFor is how long a key is not held again after a writer had to wait for it. Otherwise a series of batches
@@ -103,6 +105,52 @@ func (t *holds) end(h *hold) (waiting []*message.Call) {
 	*all = (*all)[:last]
 	t.count.Add(-1)
 	return waiting
+}
+
+// preloader is a Storage that can tell the size of a large value without reading it: see store.Store.Preload.
+type preloader interface {
+	Preload(p ring.Partition, hash uint64, key []byte, limit int) (skipped int)
+}
+
+func holdLimit(call *message.Call) uint32 {
+	if call.Before.Known {
+		return call.Before.Holds
+	}
+	return maxHeldBytes
+}
+
+// refuseLarge refuses a hold if its key holds more bytes than the sender takes, and reports whether it did.
+func (r *Replica) refuseLarge(call *message.Call, bytes uint32) bool {
+	if bytes <= holdLimit(call) || !r.opts.Off.Has(mutant.BoundHolds) {
+		return false
+	}
+	call.Reply = message.Reply{Status: message.Busy, Result: record.Result{Number: uint64(bytes)}}
+	return true
+}
+
+// refuseLargeUnread is refuseLarge before the value is copied or read from the disk. It may miss a large one.
+func (r *Replica) refuseLargeUnread(call *message.Call, patient bool) bool {
+	if int(call.Partition) >= len(r.parts) {
+		return false
+	}
+	_, bytes, known := r.opts.Storage.PeekBallot(call.Partition, call.Hash, call.Key)
+	if storage, ok := r.opts.Storage.(preloader); ok && patient && !known {
+		r.counters.DiskReads.Add(1)
+		bytes = uint32(storage.Preload(call.Partition, call.Hash, call.Key, int(holdLimit(call))))
+	}
+	return r.refuseLarge(call, bytes)
+}
+
+// grantHold holds the key of a prepare whose reply is filled, or turns that into a refusal. Its stripe is locked.
+func (r *Replica) grantHold(call *message.Call) bool {
+	if enc := call.Reply.Record; len(enc) > 0 && r.refuseLarge(call, record.Holds(call.Key, enc)) {
+		return false
+	}
+	if !r.placeHold(call) {
+		call.Reply = message.Reply{Status: message.Busy}
+		return false
+	}
+	return true
 }
 
 // placeHold holds the key of a prepare, unless that would take any waiting. Its stripe is locked.

@@ -219,6 +219,10 @@ func (r *Replica) send(call *message.Call, patient bool) {
 	if call.Era > r.Era() && !r.enterEra(call, patient) {
 		return
 	}
+	if call.Hold && call.Kind == message.Prepare && r.refuseLargeUnread(call, patient) {
+		call.Completion.Done(call)
+		return
+	}
 	if patient && (call.Kind == message.Prepare || call.Kind == message.Accept) {
 		r.preload(call.Partition, call.Hash, call.Key)
 	}

@@ -106,9 +106,7 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 	} else if enc = r.unborn(enc, call.Partition, call.Key); enc != nil {
 		call.Reply.Record, call.Room = enc, enc
 	}
-	if call.Hold && !r.placeHold(call) {
-		call.Reply = message.Reply{Status: message.Busy}
-	} else {
+	if !call.Hold || r.grantHold(call) {
 		r.promise(call.Partition, call.Hash, call.Request.Ballot)
 	}
 	r.tellEra(call)

@@ -198,9 +198,9 @@ type outcome chan error
 func (c outcome) Committed(err error) { c <- err }
 
 // getBelow is blobs.get for a record, which may be in a base file.
-func (s *Store) getBelow(dst []byte, p ring.Partition, tableKey []byte) (enc []byte, found bool, err error) {
+func (s *Store) getBelow(dst []byte, p ring.Partition, tableKey []byte, limit int) (enc []byte, found bool, err error) {
 	if !s.bases.on.Load() {
-		if enc, found, err = s.blobs.get(dst, tableKey); !s.bases.on.Load() {
+		if enc, found, err = s.blobs.get(dst, tableKey, limit); !s.bases.on.Load() {
 			return enc, found, err
 		}
 	}
@@ -209,7 +209,7 @@ func (s *Store) getBelow(dst []byte, p ring.Partition, tableKey []byte) (enc []b
 		if err != nil {
 			return dst, false, err
 		}
-		enc, found, err = s.blobs.get(dst, tableKey)
+		enc, found, err = s.blobs.get(dst, tableKey, limit)
 		id, marked := parseMarker(tableKey, enc[len(dst):])
 		if err == nil && marked && files.Has(id) { // no other file of these can hold the key
 			enc, found = enc[:len(dst)], false

@@ -193,8 +193,8 @@ func (b *blobs) pin() *atomic.Int64 {
 	}
 }
 
-// get is Table.Get that follows pointers.
-func (b *blobs) get(dst, key []byte) ([]byte, bool, error) {
+// get is Table.Get that follows pointers, except to a value beyond limit: see Preload.
+func (b *blobs) get(dst, key []byte, limit int) ([]byte, bool, error) {
 	defer b.pin().Add(-1)
 	value, found, err := b.table.Get(dst, key)
 	if err != nil || !found || key[0] != spaceRecord || !isPointer(value[len(dst):]) {
@@ -204,6 +204,9 @@ func (b *blobs) get(dst, key []byte) ([]byte, bool, error) {
 	p, err := parsePointer(key, append(own[:0], value[len(dst):]...))
 	if err != nil {
 		return dst, false, err
+	}
+	if size := int(p.length) - len(p.head); limit != anySize && size > limit {
+		return dst, false, tooLarge(size)
 	}
 	value, err = b.read(value[:len(dst)], key, p)
 	return value, err == nil, err

@@ -12,13 +12,13 @@ import (
 // wraps record.ErrCorrupt says that there is a record and it is damaged. It may read the disk.
 func (s *Store) Get(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found bool, err error) {
 	want := entry{kind: kindRecord, p: p, hash: hash, key: key}
-	return s.get(dst, &want)
+	return s.get(dst, &want, anySize)
 }
 
 // maxTorn bounds how often a torn read is tried again; each needs a write to the shard meanwhile.
 const maxTorn = 16
 
-func (s *Store) get(dst []byte, want *entry) (enc []byte, found bool, err error) {
+func (s *Store) get(dst []byte, want *entry, limit int) (enc []byte, found bool, err error) {
 	var tableKey []byte
 	for try := 0; ; try++ {
 		enc, l := s.peek(dst, want)
@@ -29,9 +29,9 @@ func (s *Store) get(dst []byte, want *entry) (enc []byte, found bool, err error)
 			tableKey = want.tableKey(make([]byte, 0, recordPrefixLen+len(want.key)))
 		}
 		if want.kind == kindRecord {
-			enc, found, err = s.getBelow(dst, want.p, tableKey)
+			enc, found, err = s.getBelow(dst, want.p, tableKey, limit)
 		} else {
-			enc, found, err = s.blobs.get(dst, tableKey)
+			enc, found, err = s.blobs.get(dst, tableKey, limit)
 		}
 		value := enc[len(dst):]
 		if err == nil && found && want.kind == kindRecord {

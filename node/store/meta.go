@@ -22,7 +22,7 @@ func metaEntry(name string, value []byte) entry {
 // it. The error wraps record.ErrCorrupt when the value is damaged. It may read the disk.
 func (s *Store) Meta(name string) ([]byte, error) {
 	want := metaEntry(name, nil)
-	sealed, found, err := s.get(nil, &want)
+	sealed, found, err := s.get(nil, &want, anySize)
 	if err != nil || !found {
 		return nil, err
 	}

@@ -41,6 +41,18 @@ const (
 	HoldLeaves
 	// AwaitHolds makes a change of epoch or era wait for the holds that it would break.
 	AwaitHolds
+	// WholeFold records a batch's proposal as an attempt of all its mutations, also of those that changed nothing.
+	WholeFold
+	// BoundHolds keeps keys with large values out of a batch.
+	BoundHolds
+	// ResendHeld repeats a batch's write that a full link has refused, while its hold keeps the order.
+	ResendHeld
+	// FinishNoreply gives the noreply mutations of a batch more time when their deadline has passed.
+	FinishNoreply
+	// CapHoldLife keeps a batch's waits within the longest hold that a replica grants.
+	CapHoldLife
+	// AwaitQuorum tells the client's connection that a write failed for want of a quorum, so that noreply writes wait.
+	AwaitQuorum
 
 	// Rules of digests from leaf sums.
 

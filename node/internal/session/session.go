@@ -39,6 +39,9 @@ type Client struct {
 	// defer all but the first. No mutation after an Unavailable one has any effect, so that one can be retried in its
 	// place. Only Execute may call it. It may be nil.
 	InOrder func() bool
+	// Noreply reports that the client of an ordered group would not hear of a failure, so that the session should
+	// finish what it has begun even after the request timeout. Only Execute may call it. It may be nil.
+	Noreply func() bool
 	// Meter is charged for the large values of gets; see quorum.Meter. It may be nil.
 	Meter interface{ Charge(bytes int) bool }
 }

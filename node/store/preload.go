@@ -1,0 +1,24 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"kai/node/ring"
+)
+
+// anySize is the limit of a read that takes every value.
+const anySize = 0
+
+// tooLarge is the size of a value that a read has left in its blob file.
+type tooLarge int
+
+func (n tooLarge) Error() string { return fmt.Sprintf("the value has %d bytes", int(n)) }
+
+// Preload brings key's record into the cache, as Get does. A value of more than limit bytes is not read from its blob
+// file: Preload then returns its size, and otherwise 0. Errors are left to the Get that follows.
+func (s *Store) Preload(p ring.Partition, hash uint64, key []byte, limit int) (skipped int) {
+	_, _, err := s.get(nil, &entry{kind: kindRecord, p: p, hash: hash, key: key}, limit)
+	size, _ := errors.AsType[tooLarge](err)
+	return int(size)
+}
