@@ -60,7 +60,7 @@ func final(err error) bool {
 	case gcerrors.NotFound, gcerrors.FailedPrecondition, gcerrors.InvalidArgument, gcerrors.PermissionDenied, gcerrors.Unimplemented, gcerrors.Canceled:
 		return true
 	}
-	return errors.Is(err, ErrDamaged) || errors.Is(err, ErrDenied)
+	return errors.Is(err, ErrDamaged) || errors.Is(err, ErrDenied) || errors.Is(err, errNoBucket)
 }
 
 // timeout returns the timeout of a first attempt, given the one for a server. A directory has no connection to
@@ -95,12 +95,16 @@ func put(ctx context.Context, b *Bucket, key string, content []byte, fresh bool)
 		return err
 	})
 	if fresh && gcerrors.Code(err) == gcerrors.FailedPrecondition {
-		if there, err := get(ctx, b, key); err == nil && string(there) == string(content) {
+		switch there, failed := get(ctx, b, key); {
+		case failed == nil && bytes.Equal(there, content):
 			return nil
+		case failed != nil && !missing(failed) && b.has(ruleOwnWrite):
+			// Not wrapped, because a closed handle has the code FailedPrecondition too.
+			err = fmt.Errorf("it exists, perhaps through this write: %s", failed.Error())
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("backup: write %s: %w", key, err)
+		return fmt.Errorf("backup: write %s: %w", key, b.ofBucket(err))
 	}
 	return nil
 }
@@ -113,8 +117,10 @@ func get(ctx context.Context, b *Bucket, key string) (content []byte, err error)
 			return err
 		}
 		defer r.Close()
-		content, err = download(r, progress)
-		return err
+		if content, err = download(r, progress); err != nil {
+			return err
+		}
+		return checkWhole(ctx, b, key, r, int64(len(content)))
 	})
 	if err != nil {
 		return nil, fmt.Errorf("backup: read %s: %w", key, err)
@@ -152,7 +158,7 @@ func getRange(ctx context.Context, b *Bucket, key string, offset, length int64) 
 // stat reads the attributes of an object.
 func stat(ctx context.Context, b *Bucket, key string) (attributes *blob.Attributes, err error) {
 	err = retry(ctx, func(ctx context.Context) (err error) {
-		attributes, err = b.Attributes(ctx, key)
+		attributes, err = attributesOf(ctx, b, key)
 		return err
 	})
 	return attributes, err
@@ -165,9 +171,6 @@ func tooShort(ctx context.Context, b *Bucket, key string, end int64, err error) 
 	}
 	return err
 }
-
-// missing tells whether err means that there is no such object.
-func missing(err error) bool { return gcerrors.Code(err) == gcerrors.NotFound }
 
 var unzip, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecoderMaxMemory(maxRaw))
 

@@ -37,8 +37,10 @@ func checkPack(ctx context.Context, b *Bucket, id PackID) error {
 		defer func() { _ = r.Close() }()
 		progress()
 		hash.Reset()
-		size, err = io.Copy(hash, &progressReader{Reader: r, progress: progress})
-		return err
+		if size, err = io.Copy(hash, &progressReader{Reader: r, progress: progress}); err != nil {
+			return err
+		}
+		return checkWhole(ctx, b, packKey(id), r, size)
 	})
 	if err != nil {
 		return fmt.Errorf("backup: read %s: %w", packKey(id), err)

@@ -58,6 +58,17 @@ func (d dirBucket) path(key string) (string, error) {
 	return filepath.Join(d.root, filepath.FromSlash(key)), nil
 }
 
+// absent returns err, unless it says that a file does not exist and the reason is that the whole directory is gone.
+func (d dirBucket) absent(err error) error {
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if _, failed := os.Stat(d.root); failed != nil {
+		return fmt.Errorf("%w: %s", errNoBucket, failed.Error())
+	}
+	return err
+}
+
 // ErrorCode implements driver.Bucket.
 func (dirBucket) ErrorCode(err error) gcerrors.ErrorCode {
 	switch {
@@ -102,7 +113,7 @@ func (d dirBucket) Attributes(_ context.Context, key string) (*driver.Attributes
 	}
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil, err
+		return nil, d.absent(err)
 	}
 	if info.IsDir() {
 		return nil, fs.ErrNotExist
@@ -135,7 +146,7 @@ func (d dirBucket) list(ctx context.Context, dir string, o *driver.ListOptions, 
 		return err
 	}
 	entries, err := os.ReadDir(filepath.Join(d.root, filepath.FromSlash(dir)))
-	if errors.Is(err, fs.ErrNotExist) {
+	if err = d.absent(err); errors.Is(err, fs.ErrNotExist) {
 		return nil // nothing there, or removed meanwhile
 	}
 	if err != nil {
@@ -176,9 +187,12 @@ func (d dirBucket) list(ctx context.Context, dir string, o *driver.ListOptions, 
 	return nil
 }
 
-// holds tells whether any object lies in dir, or in a directory there.
+// holds tells whether any object may lie in dir, or in a directory there.
 func (d dirBucket) holds(dir string) bool {
-	entries, _ := os.ReadDir(filepath.Join(d.root, filepath.FromSlash(dir)))
+	entries, err := os.ReadDir(filepath.Join(d.root, filepath.FromSlash(dir)))
+	if err != nil && !errors.Is(d.absent(err), fs.ErrNotExist) {
+		return true // whoever looks inside gets the error
+	}
 	return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
 		return !strings.HasPrefix(e.Name(), hidden) && (!e.IsDir() || d.holds(dir+e.Name()+"/"))
 	})
@@ -202,7 +216,7 @@ func (d dirBucket) NewRangeReader(_ context.Context, key string, offset, length 
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, err
+		return nil, d.absent(err)
 	}
 	info, err := f.Stat()
 	if err == nil && info.IsDir() {
@@ -350,8 +364,10 @@ func (d dirBucket) Delete(_ context.Context, key string, _ *driver.DeleteOptions
 	if err != nil {
 		return err
 	}
-	if info, err := os.Stat(path); err != nil || info.IsDir() {
-		return errors.Join(err, fs.ErrNotExist)
+	if info, err := os.Stat(path); err != nil {
+		return d.absent(err)
+	} else if info.IsDir() {
+		return fs.ErrNotExist
 	}
 	if err := os.Remove(path); err != nil {
 		return err

@@ -40,6 +40,15 @@ func optionalDocument[T any](ctx context.Context, b *Bucket, key string) (*T, er
 	return &v, nil
 }
 
+// ReadOptional reads an object that need not exist. It returns nil only if the bucket says that there is none.
+func ReadOptional(ctx context.Context, b *Bucket, key string) ([]byte, error) {
+	content, err := get(ctx, b.Unlimited(), key)
+	if missing(err) {
+		return nil, nil
+	}
+	return content, err
+}
+
 // putDocument encodes and writes one of the JSON objects. See put for fresh.
 func putDocument(ctx context.Context, b *Bucket, key string, v any, fresh bool) error {
 	content, err := seal(v)

@@ -202,9 +202,9 @@ const conditionalKey = "conditional"
 
 func writeConditional(ctx context.Context, b *Bucket) error {
 	content := []byte("Nobody can write this a second time.\n")
-	return retry(ctx, func(ctx context.Context) error {
+	return b.ofBucket(retry(ctx, func(ctx context.Context) error {
 		return b.WriteAll(ctx, conditionalKey, content, &blob.WriterOptions{IfNotExist: true})
-	})
+	}))
 }
 
 // conditional fails if the bucket lets a conditional write replace an existing object. Some S3-compatible servers do,

@@ -2,8 +2,11 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"gocloud.dev/blob"
 )
 
@@ -39,14 +42,21 @@ func listPage(
 	ctx context.Context, b *Bucket, token []byte, size int, opts blob.ListOptions,
 ) (page []*blob.ListObject, next []byte, err error) {
 	err = retryWithin(ctx, b.timeout(firstTimeout), func(ctx context.Context, progress func()) (err error) {
-		opts.BeforeList = func(func(any) bool) error {
+		opts.BeforeList = func(as func(any) bool) error {
 			progress() // a page takes several requests if the server returns fewer names
+			var options *[]func(*s3.Options)
+			if as(&options) {
+				*options = append(*options, withS3PageCheck)
+			}
 			return nil
 		}
 		page, next, err = b.ListPage(ctx, token, size, &opts)
+		if !b.has(ruleLastPage) && errors.Is(err, io.EOF) {
+			return nil
+		}
 		return err
 	})
-	return page, next, err
+	return page, next, b.ofBucket(err)
 }
 
 // listKeys returns the names of all objects below dir.

@@ -19,10 +19,7 @@ func Probe(ctx context.Context, b *Bucket) error {
 	if err != nil {
 		return fmt.Errorf("cannot read: %w", err)
 	}
-	err = retry(ctx, func(ctx context.Context) error {
-		_, _, err := b.ListPage(ctx, blob.FirstPageToken, 1, &blob.ListOptions{Prefix: snapshotsDir, Delimiter: "/"})
-		return err
-	})
+	_, _, err = listPage(ctx, b, blob.FirstPageToken, 1, blob.ListOptions{Prefix: snapshotsDir, Delimiter: "/"})
 	if err != nil {
 		return fmt.Errorf("cannot list: %w", err)
 	}

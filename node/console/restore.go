@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -132,10 +131,10 @@ func recordsHandler(to Restorer, consume func(*http.Request, recordReader) (Rest
 // nextRecord reads a record. It returns io.EOF only at a record boundary.
 func nextRecord(r io.Reader, limit int) (key, enc []byte, err error) {
 	var h [6]byte
-	if n, err := io.ReadFull(r, h[:]); n == 0 && errors.Is(err, io.EOF) {
+	if _, err := io.ReadFull(r, h[:]); err == io.EOF { // a failure may wrap it
 		return nil, nil, io.EOF
 	} else if err != nil {
-		return nil, nil, fmt.Errorf("truncated record in the request body: %w", err)
+		return nil, nil, fmt.Errorf("truncated record in the request body: %s", err.Error())
 	}
 	n, m := int(binary.LittleEndian.Uint16(h[:])), int(binary.LittleEndian.Uint32(h[2:]))
 	if m > limit {

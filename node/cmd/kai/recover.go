@@ -100,6 +100,9 @@ func (a app) planRecoveryRestore(ctx context.Context, q *ask) (*backupctl.Recove
 		}
 		return node.OpenBucket(ctx, config, config.BackupURL, false)
 	})
+	if errors.As(err, new(*backupctl.StatusError)) {
+		return nil, unanswered(err)
+	}
 	if err != nil {
 		return nil, failed{exitFailure, fmt.Errorf("nothing was recovered, because the continuous backup cannot be "+
 			"read: %w; set KAI_BACKUP_URL and KAI_BACKUP_KEY as on the nodes, or pass --no-restore", err)}

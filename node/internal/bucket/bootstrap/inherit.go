@@ -5,8 +5,6 @@ import (
 	"context"
 	"time"
 
-	"gocloud.dev/gcerrors"
-
 	"kai/backup"
 	"kai/node/internal/data/cluster"
 	"kai/node/record"
@@ -88,11 +86,7 @@ func readRegisterCopy(ctx context.Context, bucket opener, m *backup.Manifest) ([
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
-	enc, err := b.ReadAll(ctx, registerCopyKey(m))
-	if gcerrors.Code(err) == gcerrors.NotFound {
-		return nil, nil
-	}
-	return enc, err
+	return backup.ReadOptional(ctx, b, registerCopyKey(m))
 }
 
 // storeFlush gives this node the pending flush even if it does not hold the register, so that it does not serve before

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -53,8 +54,8 @@ func Generations(ctx context.Context, b *backup.Bucket, cluster string) (all []G
 }
 
 // BaseAt returns the snapshot that the generation's log extends at t, or nil. A snapshot may hold any write from
-// before its completion, so its cut does not decide.
-func (g Generation) BaseAt(all []backup.Summary, t time.Time) (base *backup.Manifest) {
+// before its completion, so its cut does not decide. It fails if a snapshot that could not be read may be the one.
+func (g Generation) BaseAt(all []backup.Summary, t time.Time) (base *backup.Manifest, err error) {
 	for _, s := range all {
 		own := s.Cluster == g.Cluster
 		if !s.Complete() || !own && s.Snapshot != g.Origin {
@@ -64,7 +65,23 @@ func (g Generation) BaseAt(all []backup.Summary, t time.Time) (base *backup.Mani
 			base = s.Manifest
 		}
 	}
-	return base
+	for _, s := range all {
+		related := s.Cluster == g.Cluster || s.Snapshot == g.Origin
+		between := (base == nil || !s.Cut.Before(base.Cut)) && (t.IsZero() || !s.Cut.After(t))
+		if err := Unread(s); err != nil && (s.Cluster == "" || related && between) {
+			return base, err
+		}
+	}
+	return base, nil
+}
+
+// Unread returns an error if a snapshot could not be read, although it is neither missing, damaged nor forged.
+func Unread(s backup.Summary) error {
+	if s.Err == nil || backup.IsDamage(s.Err) || errors.Is(s.Err, backup.ErrUnauthenticated) {
+		return nil
+	}
+	return fmt.Errorf("snapshot %s cannot be read: %w; try again, or name another one from kai backup list",
+		s.Snapshot, s.Err)
 }
 
 // LatestBase returns the snapshot that a cluster's log extends to its latest point, or nil.
@@ -73,5 +90,5 @@ func LatestBase(ctx context.Context, b *backup.Bucket, all []backup.Summary, clu
 	if err != nil {
 		return nil, err
 	}
-	return generations[own].BaseAt(all, time.Time{}), nil
+	return generations[own].BaseAt(all, time.Time{})
 }

@@ -123,8 +123,8 @@ func (p *Plan) ReadLog(ctx context.Context, partial bool) (*continuous.Point, er
 	}
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("the cluster was not sealed: cannot read the log: %w; to give up the changes after "+
-			"snapshot %s, name it", err, p.Base.Snapshot)
+		return nil, fmt.Errorf("the cluster was not sealed: cannot read the log: %w; if another try fails too, "+
+			"name snapshot %s to give up the changes after it", err, p.Base.Snapshot)
 	case point.Gap != nil && !partial:
 		return nil, fmt.Errorf("the cluster was not sealed: %w; restore the objects from the bucket's old versions, "+
 			"or add --partial to give up the writes and deletions in the gap", point.Gap)

@@ -30,8 +30,12 @@ type Controller struct {
 // Rule names a safety rule that the simulator can turn off.
 type Rule uint8
 
-// RuleReadBack writes a seal only after its snapshot has been read back.
-const RuleReadBack Rule = 1
+const (
+	// RuleReadBack writes a seal only after its snapshot has been read back.
+	RuleReadBack Rule = 1 << iota
+	// RuleKnownBase takes no older snapshot for the base of the log because a newer one could not be read.
+	RuleKnownBase
+)
 
 // ClientFactory returns the client for an admin address.
 type ClientFactory func(addr string) console.Client

@@ -60,7 +60,7 @@ func (c Controller) findNewest(ctx context.Context) (*backup.Manifest, error) {
 	}
 	candidates := map[string]string{}
 	for _, s := range all {
-		if s.Complete() {
+		if s.Complete() || catalog.Unread(s) != nil && s.Cluster != "" {
 			candidates[cmp.Or(heirs[s.Cluster], s.Cluster)] = s.Snapshot + " of cluster " + s.Cluster
 		}
 	}

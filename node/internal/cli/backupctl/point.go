@@ -11,6 +11,7 @@ import (
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/tail"
+	"kai/node/internal/mutant"
 )
 
 // contents is what a restore reads: a snapshot, and optionally the log that follows it, up to a time or to a
@@ -88,7 +89,11 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 		return nil, err
 	}
 	for _, g := range slices.Backward(generations) {
-		if base := g.BaseAt(all, t); base != nil {
+		base, err := g.BaseAt(all, t)
+		if err != nil && !mutant.Disables(c.Without, RuleKnownBase) {
+			return nil, err
+		}
+		if base != nil {
 			return c.openPoint(ctx, base, g.Cluster, t)
 		}
 	}
@@ -185,7 +190,8 @@ func (c Controller) logAfter(
 		return nil, next, err
 	}
 	for _, s := range slices.Backward(all) {
-		if s.Complete() && s.Cluster == m.Cluster && s.Cut.After(m.Cut) {
+		// The log may start anew from a snapshot that cannot be read just now, which must not look like a gap.
+		if (s.Complete() || catalog.Unread(s) != nil) && s.Cluster == m.Cluster && s.Cut.After(m.Cut) {
 			next = s.Cut
 		}
 	}

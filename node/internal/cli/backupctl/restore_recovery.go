@@ -30,9 +30,11 @@ func (c Controller) PlanRecovery(ctx context.Context, open func() (*backup.Bucke
 	defer cancel()
 	st, err := c.status(asking)
 	if err != nil || st.Backup == nil || st.Backup.ContinuousSeconds == 0 {
-		return nil, nil // the recovery itself reports a node that does not answer
+		return nil, err
 	}
-	if lost, err := c.Client(c.Admin).Lost(asking); err != nil || len(lost.Partitions) == 0 {
+	if lost, err := c.Client(c.Admin).Lost(asking); err != nil {
+		return nil, &StatusError{err}
+	} else if len(lost.Partitions) == 0 {
 		return nil, nil
 	}
 	if c.Bucket, err = open(); err != nil {

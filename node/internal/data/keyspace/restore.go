@@ -93,7 +93,8 @@ type restore struct {
 func (r *restore) run(ctx context.Context, next recordReader) error {
 	for last := false; !last; {
 		ops, err := r.readBatch(next)
-		if last = errors.Is(err, io.EOF); err != nil && !last {
+		last = err == io.EOF // a failure may wrap it
+		if err != nil && !last {
 			return err
 		}
 		r.sort(ops)

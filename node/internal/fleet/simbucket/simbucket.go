@@ -26,6 +26,7 @@ type Bucket struct {
 	mu      sync.Mutex
 	objects []object // sorted by key
 	read    int64
+	undone  string
 }
 
 type object struct {
@@ -60,6 +61,21 @@ func (b *Bucket) Keys(prefix string) (keys []string) {
 	return keys
 }
 
+// Clone returns a bucket with the same objects.
+func (b *Bucket) Clone() *Bucket {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return &Bucket{objects: slices.Clone(b.objects)}
+}
+
+// Undo turns off a rule of the code that uses this bucket. That code asks for the rule by passing its name to As, and
+// only in a build with the tag "mutants".
+func (b *Bucket) Undo(rule string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.undone = rule
+}
+
 // Damage flips a byte at a fraction of an object's length. restore puts the old version back, if the object still
 // exists.
 func (b *Bucket) Damage(key string, fraction float64) (restore func()) {
@@ -85,62 +101,99 @@ type Carrier func(ctx context.Context, key string) error
 
 // Open returns a handle.
 func (b *Bucket) Open(carry Carrier) *blob.Bucket {
-	return blob.NewBucket(&handle{b: b, carry: carry})
+	return b.OpenFaulty(carry, func(Request) Fault { return None })
+}
+
+// OpenFaulty returns a handle whose requests also meet the faults that inject chooses.
+func (b *Bucket) OpenFaulty(carry Carrier, inject func(Request) Fault) *blob.Bucket {
+	return blob.NewBucket(&handle{b: b, carry: carry, inject: inject})
 }
 
 type handle struct {
 	driver.Bucket // for the methods that Kai does not use
 	b             *Bucket
 	carry         Carrier
+	inject        func(Request) Fault
 }
 
-// do runs one request.
-func (h *handle) do(ctx context.Context, key string, request func() error) error {
-	if err := h.carry(ctx, key); err != nil {
+// do runs one request. It leaves the faults of a download's body to its caller.
+func (h *handle) do(ctx context.Context, r Request, request func(Fault) error) error {
+	if err := h.carry(ctx, r.Key); err != nil {
 		return err
 	}
+	fault := h.inject(r)
+	if !fault.Affects(r) {
+		fault = None
+	}
+	if fault.refuses(r) {
+		return fault.Err()
+	}
 	h.b.mu.Lock()
-	result := request()
+	result := request(fault)
+	if fault == Repeated {
+		result = request(fault)
+	}
 	h.b.mu.Unlock()
-	if err := h.carry(ctx, key); err != nil {
+	if fault == Unanswered {
+		return fault.Err()
+	}
+	if err := h.carry(ctx, r.Key); err != nil {
 		return err
 	}
 	return result
 }
 
 // with runs a request on an object that exists.
-func (h *handle) with(ctx context.Context, key string, request func(at int, o object)) error {
-	return h.do(ctx, key, func() error {
-		at, found := h.b.find(key)
-		if !found {
+func (h *handle) with(ctx context.Context, r Request, request func(at int, o object, fault Fault)) error {
+	return h.do(ctx, r, func(fault Fault) error {
+		at, found := h.b.find(r.Key)
+		switch {
+		case !found && fault == Reset:
+			return fault.Err()
+		case !found:
 			return errNotFound
 		}
-		request(at, h.b.objects[at])
+		request(at, h.b.objects[at], fault)
 		return nil
 	})
 }
 
-func (*handle) As(any) bool             { return false }
+func (h *handle) As(target any) bool {
+	rule, ok := target.(*string)
+	if !ok {
+		return false
+	}
+	h.b.mu.Lock()
+	defer h.b.mu.Unlock()
+	return *rule == h.b.undone
+}
+
 func (*handle) ErrorAs(error, any) bool { return false }
 func (*handle) Close() error            { return nil }
 
 func (*handle) ErrorCode(err error) gcerrors.ErrorCode {
 	switch {
-	case errors.Is(err, errNotFound):
+	case errors.Is(err, errNotFound), errors.Is(err, errNoBucket):
 		return gcerrors.NotFound
 	case errors.Is(err, errExists):
 		return gcerrors.FailedPrecondition
+	case errors.Is(err, errThrottled):
+		return gcerrors.ResourceExhausted
 	}
 	return gcerrors.Unknown
 }
 
 func (h *handle) Attributes(ctx context.Context, key string) (*driver.Attributes, error) {
 	a := new(driver.Attributes)
-	return a, h.with(ctx, key, func(_ int, o object) { a.ModTime, a.Size = o.written, int64(len(o.data)) })
+	return a, h.with(ctx, Request{Op: Stat, Key: key}, func(_ int, o object, _ Fault) {
+		a.ModTime, a.Size = o.written, int64(len(o.data))
+	})
 }
 
 func (h *handle) Delete(ctx context.Context, key string, _ *driver.DeleteOptions) error {
-	return h.with(ctx, key, func(at int, _ object) { h.b.objects = slices.Delete(h.b.objects, at, at+1) })
+	return h.with(ctx, Request{Op: Delete, Key: key}, func(at int, _ object, _ Fault) {
+		h.b.objects = slices.Delete(h.b.objects, at, at+1)
+	})
 }
 
 func (h *handle) ListPaged(ctx context.Context, options *driver.ListOptions) (*driver.ListPage, error) {
@@ -148,7 +201,10 @@ func (h *handle) ListPaged(ctx context.Context, options *driver.ListOptions) (*d
 	if size == 0 {
 		size = 1000
 	}
-	return page, h.do(ctx, options.Prefix, func() error {
+	return page, h.do(ctx, Request{Op: List, Key: options.Prefix, Continued: last != ""}, func(fault Fault) error {
+		if fault == Reset || fault == Short {
+			size = 1
+		}
 		start, _ := h.b.find(max(options.Prefix, last))
 		for _, o := range h.b.objects[start:] {
 			rest, listed := strings.CutPrefix(o.key, options.Prefix)
@@ -168,6 +224,9 @@ func (h *handle) ListPaged(ctx context.Context, options *driver.ListOptions) (*d
 			}
 			page.Objects, last = append(page.Objects, new(entry)), entry.Key
 		}
+		if fault == Reset {
+			return fault.Err()
+		}
 		return nil
 	})
 }
@@ -176,14 +235,17 @@ func (h *handle) NewRangeReader(
 	ctx context.Context, key string, offset, length int64, _ *driver.ReaderOptions,
 ) (driver.Reader, error) {
 	r := new(reader)
-	return r, h.with(ctx, key, func(_ int, o object) {
+	return r, h.with(ctx, Request{Op: Read, Key: key}, func(_ int, o object, fault Fault) {
 		data := o.data[min(offset, int64(len(o.data))):]
 		if length >= 0 {
 			data = data[:min(length, int64(len(data)))]
 		}
 		h.b.read += int64(len(data))
-		r.ReadCloser = io.NopCloser(bytes.NewReader(data))
+		r.ReadCloser = io.NopCloser(fault.body(data))
 		r.attributes = driver.ReaderAttributes{ModTime: o.written, Size: int64(len(o.data))}
+		if fault == Short {
+			r.attributes.Size = 0
+		}
 	})
 }
 
@@ -197,7 +259,7 @@ func (*reader) As(any) bool                            { return false }
 
 func (h *handle) NewTypedWriter(ctx context.Context, key, _ string, o *driver.WriterOptions) (driver.Writer, error) {
 	return &writer{commit: func(data []byte) error {
-		return h.do(ctx, key, func() error {
+		return h.do(ctx, Request{Op: Write, Key: key}, func(Fault) error {
 			at, found := h.b.find(key)
 			if found && o.IfNotExist {
 				return errExists

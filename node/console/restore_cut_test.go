@@ -1,0 +1,20 @@
+package console
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+	"testing/iotest"
+)
+
+func TestFailedBodyIsNotItsEnd(t *testing.T) {
+	body := AppendRecord(nil, []byte("a"), []byte("one"))
+	for n := range body {
+		cut := io.MultiReader(bytes.NewReader(body[:n]), iotest.ErrReader(fmt.Errorf("connection lost: %w", io.EOF)))
+		if _, _, err := nextRecord(cut, 100); err == nil || errors.Is(err, io.EOF) {
+			t.Errorf("after %d bytes: %v", n, err)
+		}
+	}
+}
