@@ -87,7 +87,8 @@ func TestS3ReplyThatIsNoLastPage(t *testing.T) {
 		start + "</ListBucketResult>":                                                          true,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			if _, err := Names(t.Context(), cannedServer{http.StatusOK, body}.open(t)); (err == nil) != complete || missing(err) {
+			_, err := Names(t.Context(), cannedServer{http.StatusOK, body}.open(t))
+			if (err == nil) != complete || missing(err) {
 				t.Errorf("%q: %v", body, err)
 			}
 		})

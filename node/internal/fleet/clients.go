@@ -42,6 +42,9 @@ func (f *fleet) newClient(random dice) *client {
 }
 
 func (f *fleet) startClients() {
+	if f.Quiet {
+		return
+	}
 	for range clients {
 		f.startClient(f.Pace, (*client).work)
 	}

@@ -26,6 +26,8 @@ type Plan struct {
 	Mixed bool
 	// Flushes makes clients send flush_all now and then.
 	Flushes bool
+	// Quiet starts no clients, so that a story knows every write.
+	Quiet bool
 	// LoadTime, unless zero, makes nodes serve while they load a snapshot, and bounds the time for one partition.
 	LoadTime time.Duration
 	// Pace is the mean pause between a client's commands, and between two health checks.

@@ -2,7 +2,6 @@ package fleet
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
@@ -10,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/fleet/simbucket"
 )
 
 // A fault begins on a machine, and lasts until heal is called.
@@ -95,6 +95,8 @@ func (m *machine) losePower() (heal func()) {
 type bucketFaults struct {
 	down, flaky, silent, slowPacks, noParts, slowLoad atomic.Int32
 	felt                                              atomic.Int64 // when a request last stalled or failed
+	// chosen, if it is set for the bucket itself, decides the fault of every request.
+	chosen atomic.Pointer[func(simbucket.Request) simbucket.Fault]
 }
 
 func during(fault *atomic.Int32) (heal func()) {
@@ -102,11 +104,11 @@ func during(fault *atomic.Int32) (heal func()) {
 	return func() { fault.Add(-1) }
 }
 
-var errBucket = errors.New("503 service unavailable")
+var errBucket = simbucket.Throttled.Err()
 
 // openBucket returns a handle that works until life ends, and suffers the bucket's faults as well as its own.
 func (f *fleet) openBucket(life context.Context, own *bucketFaults) *backup.Bucket {
-	return &backup.Bucket{Bucket: f.bucket.Open(func(ctx context.Context, key string) error {
+	carry := func(ctx context.Context, key string) error {
 		cluster.Sleep(ctx, 10*time.Millisecond+rand.N(20*time.Millisecond))
 		stalls := func() bool {
 			return own.silent.Load() > 0 || f.outages.slowPacks.Load() > 0 && strings.HasPrefix(key, "packs/") ||
@@ -118,10 +120,23 @@ func (f *fleet) openBucket(life context.Context, own *bucketFaults) *backup.Buck
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case life.Err() != nil, f.outages.down.Load()+own.down.Load() > 0, f.outages.flaky.Load() > 0 && rand.N(6) == 0:
+		case life.Err() != nil, f.outages.down.Load()+own.down.Load() > 0:
 			own.felt.Store(int64(f.now()))
-			return errBucket
+			return anyOf(simbucket.Dropped, simbucket.Reset, simbucket.Throttled).Err()
 		}
 		return nil
-	})}
+	}
+	inject := func(r simbucket.Request) simbucket.Fault {
+		if choose := f.outages.chosen.Load(); choose != nil {
+			return (*choose)(r)
+		}
+		if f.outages.flaky.Load() == 0 || rand.N(3) > 0 {
+			return simbucket.None
+		}
+		own.felt.Store(int64(f.now()))
+		return anyOf(simbucket.FaultsOf(r)...)
+	}
+	return &backup.Bucket{Bucket: f.bucket.OpenFaulty(carry, inject)}
 }
+
+func anyOf(faults ...simbucket.Fault) simbucket.Fault { return faults[rand.N(len(faults))] }

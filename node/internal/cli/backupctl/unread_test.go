@@ -69,7 +69,8 @@ func TestRecoveryIsNotPlannedWithoutTheNodesAnswers(t *testing.T) {
 			}
 			_ = json.NewEncoder(w).Encode(console.Status{Backup: &console.Backup{ContinuousSeconds: 1}})
 		}))
-		c := Controller{Admin: server.Listener.Addr().String(), Timeout: time.Minute, Client: ClientsLike(console.Client{})}
+		c := Controller{Admin: server.Listener.Addr().String(), Timeout: time.Minute}
+		c.Client = ClientsLike(console.Client{})
 		if _, err := c.PlanRecovery(t.Context(), nil); !errors.As(err, new(*StatusError)) {
 			t.Errorf("the status fails: %t; error: %v", statusFails, err)
 		}
