@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"gocloud.dev/blob"
 )
@@ -76,7 +75,7 @@ func inspect(ctx context.Context, b *Bucket, id string) (s Listed, err error) {
 		return Listed{}, nil
 	case err != nil && !errors.Is(err, ErrDamaged):
 		return s, err
-	case err != nil || s.Snapshot != id || time.Now().After(s.Expires):
+	case err != nil || s.Snapshot != id || b.Now().After(s.Expires):
 		return Listed{State: Unavailable}, nil
 	}
 	s.State = InProgress

@@ -28,9 +28,19 @@ type Bucket struct {
 	AllowUnauthenticated bool
 	// RequireSigned rejects the encrypted snapshots of releases that did not sign manifests.
 	RequireSigned bool
+	// Clock replaces the system clock for the times that are stored in the bucket or compared with those. It may be nil.
+	Clock func() time.Time
 
 	unsigned       bool // frames are read on behalf of an unsigned manifest; see reader
 	limitsMetadata bool // a mutant
+}
+
+// Now returns the time by Clock, in UTC.
+func (b *Bucket) Now() time.Time {
+	if b.Clock != nil {
+		return b.Clock().UTC()
+	}
+	return time.Now().UTC()
 }
 
 // Unlimited returns the same bucket without rate limits.

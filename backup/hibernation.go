@@ -106,7 +106,7 @@ func (g Generation) Hibernation(ctx context.Context, b *Bucket) (Hibernation, er
 // block every quorum must have promised durably not to serve until Wake has succeeded for this number. The first
 // snapshot replaces a Tail.
 func (g Generation) Hibernate(ctx context.Context, b *Bucket, number uint32, snapshot string) error {
-	e := entered{formatNaming(snapshot), g.Cluster, snapshot, time.Now().UTC()}
+	e := entered{formatNaming(snapshot), g.Cluster, snapshot, b.Now()}
 	first, err := decideDocument(ctx, b, g.hibernationKey(number, enteredName), e)
 	if err != nil || IsTail(snapshot) || !IsTail(first.Snapshot) {
 		return err
@@ -116,13 +116,13 @@ func (g Generation) Hibernate(ctx context.Context, b *Bucket, number uint32, sna
 
 // Wake claims a hibernation for the generation's own nodes. Hibernation tells whether the claim won.
 func (g Generation) Wake(ctx context.Context, b *Bucket, number uint32) error {
-	return putFirst(ctx, b, g.hibernationKey(number, resumedName), resumed{Format, byDisks, time.Now().UTC()})
+	return putFirst(ctx, b, g.hibernationKey(number, resumedName), resumed{Format, byDisks, b.Now()})
 }
 
 // TakeOver claims a complete hibernation for empty nodes. Hibernation tells whether the claim won. If it did, the
 // generation can be sealed with the hibernation's snapshot.
 func (g Generation) TakeOver(ctx context.Context, b *Bucket, number uint32) error {
-	return putFirst(ctx, b, g.hibernationKey(number, resumedName), resumed{Format, byEmptyNodes, time.Now().UTC()})
+	return putFirst(ctx, b, g.hibernationKey(number, resumedName), resumed{Format, byEmptyNodes, b.Now()})
 }
 
 // putFirst writes a document unless the object exists.

@@ -56,7 +56,7 @@ func KeyUsage(ctx context.Context, b *Bucket, progress func(done, of int)) ([]Ke
 		if s.Err != nil && !missing(s.Err) {
 			return nil, fmt.Errorf("backup: the key of snapshot %s is unknown: %w", s.Snapshot, s.Err)
 		}
-		if s.Key == "" || !s.Complete() && time.Now().After(s.Expires) {
+		if s.Key == "" || !s.Complete() && b.Now().After(s.Expires) {
 			continue
 		}
 		u := use(s.Key, s.Cut)

@@ -57,8 +57,16 @@ type LogHeader struct {
 	Frames []LogFrame `json:"frames,omitempty"`
 	// Closes is the hibernation for which the cluster was suspended when the watermarks' records were read, or 0.
 	Closes uint32 `json:"closes,omitempty"`
+	// Unsure is a period, by the log's times, in which those were not the times that the nodes' clocks showed.
+	Unsure Period `json:"unsure,omitzero"`
 
 	length int64 // in the object, with its prefix
+}
+
+// Period is the time between two instants.
+type Period struct {
+	From time.Time `json:"from"`
+	To   time.Time `json:"to"`
 }
 
 // LogFrame describes records of the partitions from First to Last.
@@ -77,6 +85,8 @@ type LogObject struct {
 	Time time.Time
 	Node string
 	Size int64
+	// Stored is when the object was written, by the bucket's clock. Only a listing sets it.
+	Stored time.Time
 }
 
 func logName(cluster, node string, t time.Time) string {

@@ -40,7 +40,7 @@ func walkLog(ctx context.Context, b *Bucket, cluster string, want func(hour stri
 		}
 		return list(ctx, b, hour.Key, false, func(listed *blob.ListObject) error {
 			if o, ok := ParseLogName(listed.Key); ok {
-				o.Size = listed.Size
+				o.Size, o.Stored = listed.Size, listed.ModTime
 				visit(o)
 			}
 			return nil

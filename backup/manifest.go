@@ -15,7 +15,7 @@ import (
 func (t *taking) complete(ctx context.Context, covered map[int]Entry) error {
 	ctx, span := otel.Tracer("kai").Start(ctx, "snapshot.manifest")
 	defer span.End()
-	m := &Manifest{Begin: t.begin, Completed: time.Now().UTC()}
+	m := &Manifest{Begin: t.begin, Completed: t.clusterTime()}
 	for p := range t.o.Partitions {
 		m.Entries = append(m.Entries, covered[p])
 	}
@@ -33,7 +33,7 @@ func (t *taking) complete(ctx context.Context, covered map[int]Entry) error {
 		case <-ctx.Done():
 		case <-time.After(t.o.Look):
 		}
-		if time.Now().After(t.begin.Expires) {
+		if t.o.Bucket.Now().After(t.begin.Expires) {
 			return errors.New("backup: the snapshot has expired because the bucket keeps losing packs")
 		}
 		return ctx.Err()

@@ -100,7 +100,7 @@ func Begun(ctx context.Context, b *Bucket, cluster string, known map[string]bool
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if begin.Cluster == cluster && !time.Now().After(begin.Expires) {
+		if begin.Cluster == cluster && !b.Now().After(begin.Expires) {
 			begun = append(begun, id)
 			return nil
 		}
@@ -127,7 +127,7 @@ func Announce(ctx context.Context, bucket *Bucket, b *Begin, patience time.Durat
 		return err
 	}
 	if b.Cut.IsZero() {
-		b.Cut = time.Now().UTC()
+		b.Cut = bucket.Now()
 	}
 	b.Format, b.Expires, b.Key = Format, b.Cut.Add(patience), cmp.Or(b.Key, bucket.Key.ID())
 	for _, s := range slices.Backward(all) {
@@ -206,14 +206,14 @@ func Parts(ctx context.Context, b *Bucket, id string) (n int, err error) {
 // Greet tells whoever waits for a snapshot of cluster that node is there, though it does not come to that yet: by a part without partitions. Snapshots in known are passed over, and those
 // that it has looked at come in.
 func Greet(ctx context.Context, b *Bucket, cluster, node string, known map[string]bool) error {
-	b = &Bucket{Bucket: b.Bucket} // what limits uploads may be behind for minutes
+	b = &Bucket{Bucket: b.Bucket, Clock: b.Clock} // what limits uploads may be behind for minutes
 	return eachSnapshot(ctx, b, func(id string) error {
 		if known[id] {
 			return nil
 		}
 		var begin Begin
 		err := document(ctx, b, beginKey(id), &begin)
-		if err == nil && begin.Cluster == cluster && time.Now().Before(begin.Expires) {
+		if err == nil && begin.Cluster == cluster && b.Now().Before(begin.Expires) {
 			err = Acknowledge(ctx, b, id, node)
 		}
 		if err != nil && !IsDamage(err) {

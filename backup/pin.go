@@ -30,7 +30,7 @@ type pin struct {
 func Pin(ctx context.Context, b *Bucket, m *Manifest, who string) (release func(), err error) {
 	key := pinsDir + who + "-" + strconv.FormatInt(time.Now().UnixNano(), 36)
 	write := func(ctx context.Context) error {
-		p := pin{Format: Format, Snapshot: m.Snapshot, Cut: m.Cut, Expires: time.Now().UTC().Add(pinLife)}
+		p := pin{Format: Format, Snapshot: m.Snapshot, Cut: m.Cut, Expires: b.Now().Add(pinLife)}
 		return putDocument(ctx, b, key, p, false)
 	}
 	if err := write(ctx); err != nil {
@@ -60,7 +60,7 @@ func Pin(ctx context.Context, b *Bucket, m *Manifest, who string) (release func(
 
 // pinned calls f with each pin that holds. It removes those that have expired for long.
 func pinned(ctx context.Context, b *Bucket, f func(pin)) error {
-	now := time.Now()
+	now := b.Now()
 	return list(ctx, b, pinsDir, false, func(o *blob.ListObject) error {
 		var p pin
 		err := document(ctx, b, o.Key, &p)

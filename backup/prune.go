@@ -88,7 +88,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	if err != nil {
 		return done, err
 	}
-	now := time.Now().UTC()
+	now := b.Now()
 	stays := map[string]bool{}
 	has := map[string]bool{} // clusters, complete ones
 	for _, s := range all {

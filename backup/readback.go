@@ -218,7 +218,7 @@ func (r *readBack) publish(ctx context.Context) error {
 	}
 	ctx, cancel := outlast(ctx)
 	defer cancel()
-	note := readNote{Format: Format, At: time.Now().UTC(), Packs: r.fresh}
+	note := readNote{Format: Format, At: r.bucket.Now(), Packs: r.fresh}
 	r.fresh = nil
 	name := r.o.Node + "-" + strconv.FormatInt(note.At.UnixNano(), 36) + "-" + strconv.Itoa(r.done.Read)
 	return putDocument(ctx, r.bucket, notesDir(r.manifest.Snapshot)+name, note, false)

@@ -99,7 +99,7 @@ type mark struct {
 }
 
 func (g Generation) mark(ctx context.Context, b *Bucket, what string) error {
-	return putDocument(ctx, b, g.recoveryKey(what), mark{Format, time.Now().UTC()}, false)
+	return putDocument(ctx, b, g.recoveryKey(what), mark{Format, b.Now()}, false)
 }
 
 // Call asks the generation's nodes to answer.

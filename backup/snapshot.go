@@ -31,6 +31,9 @@ type Options struct {
 	Source             Source
 	// Patience is after how long a snapshot that is not complete is taken for given up.
 	Patience time.Duration
+	// ClusterTime, if not nil, replaces the bucket's clock for a snapshot's cut and completion, which are compared with
+	// the times of records and of the log.
+	ClusterTime func() time.Time
 	// Look is the time between two looks at what other nodes have uploaded.
 	Look time.Duration
 	// GiveWay, if not nil, is called before n more bytes of records are worked on, 32 KiB or so: each is counted twice, as it is read and as it is compressed. Each partition
@@ -195,6 +198,13 @@ func (t *taking) take(ctx context.Context, id string, turn func(int) time.Durati
 	return t.done, err
 }
 
+func (s *Snapshotter) clusterTime() time.Time {
+	if s.o.ClusterTime != nil {
+		return s.o.ClusterTime().UTC()
+	}
+	return s.o.Bucket.Now()
+}
+
 // enter writes BEGIN, or reads the one that is there.
 func (t *taking) enter(ctx context.Context, id string) error {
 	o := t.o
@@ -204,9 +214,10 @@ func (t *taking) enter(ctx context.Context, id string) error {
 			return ErrRemoved
 		}
 		t.begin = Begin{Cluster: o.Cluster, Snapshot: id, Partitions: o.Partitions, Leaves: o.Leaves,
-			ReadBack: o.ReadBack, Urgent: o.Urgent, Full: o.Full}
+			Cut: t.clusterTime(), ReadBack: o.ReadBack, Urgent: o.Urgent, Full: o.Full}
+		patience := o.Patience + max(0, o.Bucket.Now().Sub(t.begin.Cut))
 		t.done.Puts++
-		if err = Announce(ctx, o.Bucket, &t.begin, o.Patience); gcerrors.Code(err) == gcerrors.FailedPrecondition {
+		if err = Announce(ctx, o.Bucket, &t.begin, patience); gcerrors.Code(err) == gcerrors.FailedPrecondition {
 			t.begin = Begin{} // what another one left out is not ours
 			err = document(ctx, o.Bucket, beginKey(id), &t.begin)
 		}
@@ -367,7 +378,7 @@ func (t *taking) work(ctx context.Context, turn func(int) time.Duration) error {
 				continue
 			}
 		}
-		if time.Now().After(t.begin.Expires) {
+		if t.o.Bucket.Now().After(t.begin.Expires) {
 			return errors.Join(fmt.Errorf("backup: snapshot %s has expired with %d of %d partitions", t.begin.Snapshot, len(covered), t.o.Partitions), failed)
 		}
 		select {

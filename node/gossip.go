@@ -38,7 +38,7 @@ func (n *node) newMembership(parts member.Options) (*membership.Membership, erro
 		return nil, fmt.Errorf("KAI_ADVERTISE: %w; use an IP address, or a name that this machine can resolve", err)
 	}
 	n.gossipIP = advertise.AddrPort().Addr().Unmap()
-	o := parts.MembershipOptions()
+	o := n.MembershipOptions(parts)
 	o.Bind, o.Sockets, o.Advertise = cfg.GossipListen.String(), n.opts.Listeners.Gossip, advertise.String()
 	o.Self.Name = n.name
 	o.Store = datadir.FoundingStore(cfg.DataDir)

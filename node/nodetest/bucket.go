@@ -83,7 +83,7 @@ func (c *Cluster) snapshots(stop <-chan struct{}) {
 		}
 	}
 	for pause(5*time.Millisecond, 80*time.Millisecond) {
-		s := &snapshot{cut: c.nodes[r.intn(len(c.nodes))].wall(), rows: make([][]item, c.Partitions)}
+		s := &snapshot{cut: c.nodes[r.intn(len(c.nodes))].clusterTime(), rows: make([][]item, c.Partitions)}
 		left := make([]ring.Partition, c.Partitions)
 		for p := range left {
 			left[p] = ring.Partition(p)

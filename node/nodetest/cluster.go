@@ -46,9 +46,11 @@ type Config struct {
 	Partitions int
 	Faults     Faults
 	Skew       time.Duration // clocks are off by up to this, and jump
-	Without    quorum.Rule
-	Mutant     Mutant
-	Timeout    time.Duration
+	// KeepsTime runs the timekeeper. Otherwise the components read the skewed clocks, as those of release 0.3.0 do.
+	KeepsTime bool
+	Without   quorum.Rule
+	Mutant    Mutant
+	Timeout   time.Duration
 	// LongSyncs has half of the syncs of disks take long, and none take along what was staged after it began.
 	LongSyncs bool
 	Moving    bool // partitions may move
@@ -155,6 +157,14 @@ func (n *node) current() *incarnation { return n.now.Load() }
 var today = time.Date(2026, 12, 25, 0, 0, 0, 0, time.UTC)
 
 func (n *node) wall() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) }
+
+// clusterTime is what the node would take for the cut of a snapshot.
+func (n *node) clusterTime() time.Time {
+	if inc := n.current(); n.c.KeepsTime && inc != nil {
+		return inc.Time.ClusterTime()
+	}
+	return n.wall()
+}
 
 func nodeID(i int) ring.NodeID { return ring.NodeID(fmt.Sprintf("%016x", i+1)) }
 

@@ -165,7 +165,7 @@ func (r *logRun) tuneLog(inc *incarnation, o *continuous.Options) {
 
 func (r *logRun) snapshot(random *rng) {
 	c := r.c
-	s := &snapshot{cut: c.nodes[random.intn(len(c.nodes))].wall(), rows: make([][]item, c.Partitions)}
+	s := &snapshot{cut: c.nodes[random.intn(len(c.nodes))].clusterTime(), rows: make([][]item, c.Partitions)}
 	for p, tries := 0, 0; p < c.Partitions; tries++ {
 		if tries > 40 {
 			return

@@ -18,6 +18,8 @@ type Trouble struct {
 	Hangs      bool // disks that do not answer, until a restart
 	Pauses     bool // nodes that hang for a while
 	Jumps      bool // clocks that jump
+	OneSteps   bool // the last node's clock steps by hours, and back
+	AllStep    bool // all clocks do
 	Moves      bool // partitions move to other nodes, by rivals
 	Resizes    bool // and to more or fewer of them
 	Epochs     bool // configurations that move on, with the same members
@@ -44,6 +46,8 @@ func (c *Cluster) nemesis(t Trouble, stop <-chan struct{}) {
 	add(t.Jumps, func(r *rng) {
 		c.nodes[r.intn(len(c.nodes))].skew.Store(int64(r.between(-c.Skew, c.Skew+1)))
 	})
+	add(t.OneSteps, func(r *rng) { stepClocks(r, c.nodes[len(c.nodes)-1:]) })
+	add(t.AllStep, func(r *rng) { stepClocks(r, c.nodes) })
 	add(t.Sick, c.sicken)
 	add(t.Epochs, c.advance)
 	add(t.Moves, func(r *rng) { c.move(r, t.Resizes) })
@@ -66,6 +70,15 @@ func (c *Cluster) nemesis(t Trouble, stop <-chan struct{}) {
 		case <-timer.C:
 			faults[r.intn(len(faults))](&r)
 		}
+	}
+}
+
+// stepClocks sets clocks to the right time, or to one that is hours ahead or behind.
+func stepClocks(r *rng, nodes []*node) {
+	skew := time.Duration(r.intn(3)-1) * r.between(time.Hour, 9*time.Hour)
+	for _, n := range nodes {
+		n.skew.Store(int64(skew))
+		time.Sleep(r.between(0, 10*time.Millisecond))
 	}
 }
 

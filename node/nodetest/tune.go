@@ -9,6 +9,7 @@ import (
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/keyspace"
+	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
@@ -56,6 +57,12 @@ func (i *incarnation) tune(options any) {
 	switch o := options.(type) {
 	case *member.Task:
 		i.tuneTask(o)
+	case *member.Clocks:
+		if !c.KeepsTime {
+			*o = member.Clocks{Now: i.wall, Cluster: i.wall, Await: func(context.Context) {}}
+		}
+	case *timekeeper.Options:
+		o.Tick, o.Poll, o.Delay = c.Timeout/50+offset, c.Timeout/10, c.Timeout/2
 	case *member.Seed:
 		o.Initial, o.Hints = c.first, simHints
 		if c.Snapshots || c.Begins > 0 {
@@ -124,6 +131,8 @@ func (c *Cluster) runs(task string) bool {
 	switch task {
 	case "links", "peers", "clients", "queries", "sampler", "zones", "disk space", "archive pacer", "recovery":
 		return false // they need sockets, or watch what is not simulated
+	case "clock":
+		return c.KeepsTime
 	case "repair", "handoff":
 		return c.Repairing
 	case "topology":

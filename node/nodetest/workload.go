@@ -28,6 +28,7 @@ type Load struct {
 	Restoring    bool          // records of snapshots are brought back, too: older than all, newer than all, or what was read before
 	Blindly      bool          // a mutant: records are restored whatever is there
 	Expiring     bool          // some of what is stored has expired at once
+	Sessions     bool          // what is stored expires in half an hour, or has half an hour ago
 	Lapsing      bool          // some of what is stored or touched expires with the next second, while clients look
 	Touching     bool          // touch and gat, too; some with a time that has passed
 	Large        bool          // some values are too large to go with others
@@ -125,6 +126,11 @@ func (cl *client) execute(ins []input) (deferred []input) {
 		}
 		if ins[i].expired {
 			ops[i].Expiry = 1 // second of 1970
+		}
+		if cl.load.Sessions && ins[i].expired {
+			ops[i].Expiry = uint32(cl.h.start.Add(-30 * time.Minute).Unix())
+		} else if cl.load.Sessions {
+			ops[i].Expiry = uint32(cl.h.start.Add(30 * time.Minute).Unix())
 		}
 	}
 	results := make([]record.Result, n)

@@ -63,8 +63,10 @@ type Options struct {
 	// Slot of this node in ballots and versions; SetSlot changes it.
 	Slot   uint16
 	Stamps Stamps
-	// Wall tells the time for expiry and lineage; deadlines go by the monotonic clock.
+	// Wall tells the time for timestamps and lineage; deadlines go by the monotonic clock.
 	Wall func() time.Time
+	// Clock tells the time for expiry. It differs from Wall only after clocks have stepped. The default is Wall.
+	Clock func() time.Time
 	// Timeout of a request: what is undecided then is answered as unavailable or unknown.
 	Timeout time.Duration
 	// MaxValue bounds values in bytes.
@@ -150,6 +152,9 @@ type Counters struct {
 
 // New makes a coordinator without routes: until SetRoutes everything is unavailable.
 func New(opts Options) *Coordinator {
+	if opts.Clock == nil {
+		opts.Clock = opts.Wall
+	}
 	if opts.Pace == nil {
 		opts.Pace = new(pace.Table)
 	}

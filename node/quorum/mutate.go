@@ -253,8 +253,7 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 	clear(l.res)
 	clear(l.did)
 	f := fold{res: l.res, did: l.did}
-	wall := c.opts.Wall()
-	now := uint32(wall.Unix())
+	now := c.now()
 	l.next = l.state
 	flushed := l.next.Flush(l.key, l.era)
 	for i, m := range batch {
@@ -287,7 +286,7 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 		l.next.Era = l.era
 	}
 	age := lineageAge * c.opts.Timeout
-	l.recent = l.next.Succeed(id, record.NewStamp(record.Ticks(wall.Add(-age)), 0), l.recent)
+	l.recent = l.next.Succeed(id, record.NewStamp(record.Ticks(c.opts.Wall().Add(-age)), 0), l.recent)
 	return f
 }
 

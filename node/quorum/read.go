@@ -454,7 +454,7 @@ func undecidedRead(why failure) record.Result {
 }
 
 // now is the time that records expire by.
-func (c *Coordinator) now() uint32 { return uint32(c.opts.Wall().Unix()) }
+func (c *Coordinator) now() uint32 { return uint32(c.opts.Clock().Unix()) }
 
 // result reads an encoded record, checked by the codec or the store, as the answer to a get at now and in era; its value
 // aliases enc.

@@ -80,8 +80,8 @@ func (r *Replica) ResumeArrivals(previous, current uint64) error {
 	if err != nil && !isCorrupt(err) {
 		return fmt.Errorf("replica: read late arrivals: %w", err)
 	}
-	now := r.opts.Wall().UnixNano()
-	since := now // the journal knows of all arrivals after this
+	now := max(r.opts.Wall().UnixNano(), r.opts.Clock().UnixNano()) // Wall may still be that of the previous run
+	since := now                                                    // the journal knows of all arrivals after this
 	if len(head) == 16 && previous != 0 && binary.BigEndian.Uint64(head) == previous {
 		since = min(now, int64(binary.BigEndian.Uint64(head[8:])))
 	}

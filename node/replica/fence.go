@@ -112,6 +112,14 @@ func OpenFence(j Journal, now func() time.Time) (*Fence, error) {
 // Boot is the bound found at start, in ticks: every promise of earlier runs is at most this.
 func (f *Fence) Boot() uint64 { return f.boot }
 
+// Reserved returns the time of the durable fence, or the zero time if there is none yet.
+func (f *Fence) Reserved() time.Time {
+	if ticks := f.durable.Load(); ticks != 0 {
+		return record.NewStamp(ticks, 0).Time()
+	}
+	return time.Time{}
+}
+
 // Horizon returns the current time, or the time of the latest stamp that this node may have seen if that is later.
 func (f *Fence) Horizon() time.Time {
 	return record.NewStamp(max(f.durable.Load(), record.Ticks(f.now())), 0).Time()

@@ -183,7 +183,7 @@ func (r *Replica) purgeOne(call *message.Call, w *purging, key []byte, b, fence 
 		answer = 1
 	case record.PeekBallot(enc) != b:
 	case call.Digest:
-		dead, _ := record.Dead(enc, uint32(r.opts.Wall().Add(-MaxLead).Unix()))
+		dead, _ := record.Dead(enc, r.expiredBy())
 		if dead && record.PeekVersion(enc) <= fence.Stamp && snapshot.covers(enc) {
 			answer = 1
 		}
@@ -200,6 +200,12 @@ func (r *Replica) purgeOne(call *message.Call, w *purging, key []byte, b, fence 
 	}
 	st.mu.Unlock()
 	return answer
+}
+
+// expiredBy returns the latest expiry time that has passed for every coordinator. A purge cannot be undone, so both of
+// the node's times must have reached it.
+func (r *Replica) expiredBy() uint32 {
+	return uint32(max(0, min(r.opts.Wall().Unix(), r.opts.Clock().Unix())-int64(MaxLead/time.Second)))
 }
 
 // purging waits for the records that a message has forgotten.
@@ -237,12 +243,12 @@ func (r *Replica) Dead(p ring.Partition, after []byte, age time.Duration, limit 
 	if r.incomplete(p) {
 		return dead, errNotLoaded
 	}
-	now := r.opts.Wall()
+	now, expiredBy := r.opts.Wall(), r.expiredBy()
 	err := scanHeads(scanner, p, after, func(key, enc []byte, omitted int) error {
 		dead.Records++
 		dead.Bytes += int64(len(key) + len(enc) + omitted)
 		b, version := record.PeekBallot(enc), record.PeekVersion(enc)
-		is, expires := record.Dead(enc, uint32(now.Add(-MaxLead).Unix()))
+		is, expires := record.Dead(enc, expiredBy)
 		if !is && expires == 0 {
 			return nil
 		}

@@ -72,7 +72,9 @@ type Options struct {
 	// ChangeIndexBytes is the memory for recent changes, which spare repair and snapshots a scan; 0 for none.
 	ChangeIndexBytes int
 	// Wall tells the time that ballots are held against.
-	Wall   func() time.Time
+	Wall func() time.Time
+	// Clock tells the time for expiry. It differs from Wall only after clocks have stepped. The default is Wall.
+	Clock  func() time.Time
 	Logger *slog.Logger
 	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
 	Without Rule
@@ -156,6 +158,9 @@ type Counters struct {
 func New(opts Options) *Replica {
 	if n := opts.PromiseSlots; n != message.Leaves && n != 2*message.Leaves && n != leafSlots*message.Leaves {
 		panic(fmt.Sprintf("replica: PromiseSlots is %d; it must be %d, %d or %d", n, message.Leaves, 2*message.Leaves, leafSlots*message.Leaves))
+	}
+	if opts.Clock == nil {
+		opts.Clock = opts.Wall
 	}
 	r := &Replica{opts: opts, parts: make([]part, opts.Partitions), adopting: map[ring.Partition]struct{}{},
 		transfers: newTransfers(opts.Partitions), purges: newPurges(opts.Partitions), cleans: newCleans(opts.Partitions), held: newHeld(opts.Partitions)}

@@ -12,6 +12,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/progress"
+	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/ops/api"
 )
 
@@ -198,6 +199,10 @@ func (p printer) backup(b console.Backup, now time.Time) string {
 func (p printer) recoveryPoint(b console.Backup, now time.Time) string {
 	if b.RecoveryPoint == nil {
 		return p.bad("none until a snapshot is complete")
+	}
+	if lead := b.RecoveryPoint.Sub(now); lead > timekeeper.Bound {
+		return p.bad(fmt.Sprintf("%s (%s in the future; see kai doctor)", b.RecoveryPoint.Format(time.RFC3339),
+			lead.Round(time.Second)))
 	}
 	age := max(0, now.Sub(*b.RecoveryPoint))
 	line := fmt.Sprintf("%s (%s ago)", b.RecoveryPoint.Format(time.RFC3339), age.Round(time.Second))

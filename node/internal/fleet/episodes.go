@@ -32,6 +32,7 @@ var episodes = map[string]struct {
 	"bad disk":          {2, (*episode).badDisk},
 	"interrupted flush": {3, (*episode).interruptFlush},
 	"sessions":          {1, (*episode).sessions},
+	"wrong clocks":      {0, (*episode).wrongClocks}, // see withWrongClocks
 }
 
 func (f *fleet) playEpisode(plan Episode) error {
@@ -40,6 +41,7 @@ func (f *fleet) playEpisode(plan Episode) error {
 	e := &episode{fleet: f, stormy: plan.Stormy}
 	if e.stormy {
 		f.storm()
+		f.misleadOneClock()
 	}
 	recoveries := f.generations.sealed.Load()
 	err := episodes[plan.Name].play(e)

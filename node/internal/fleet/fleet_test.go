@@ -70,7 +70,7 @@ func TestFleet(t *testing.T) {
 	for seed := first; seed < first+seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			plan := NewPlan(seed).withAutoRecovery()
+			plan := NewPlan(seed).withAutoRecovery().withWrongClocks()
 			r := simulate(t, func() Result { return Run(plan) })
 			if r.Err != nil {
 				report(t, plan, r)

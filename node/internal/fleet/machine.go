@@ -27,8 +27,9 @@ type machine struct {
 	disk    *disk
 	outages bucketFaults
 
-	old     atomic.Bool // its node supports only cluster version 2
-	ready   atomic.Bool // the result of the last health check
+	step    atomic.Int64 // by how much its clock is wrong, besides skew
+	old     atomic.Bool  // its node supports only cluster version 2
+	ready   atomic.Bool  // the result of the last health check
 	notice  notice
 	boot    atomic.Pointer[boot]
 	process atomic.Pointer[process]
@@ -87,7 +88,7 @@ func (f *fleet) emptiestZone() string {
 
 func (m *machine) String() string { return m.name }
 
-func (m *machine) wall() time.Time { return time.Now().Add(m.skew) }
+func (m *machine) wall() time.Time { return time.Now().Add(m.skew + time.Duration(m.step.Load())) }
 
 // start powers the machine on. Its node starts after a delay.
 func (m *machine) start(delay time.Duration) {

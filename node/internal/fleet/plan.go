@@ -22,6 +22,8 @@ type Plan struct {
 	Cloud bool
 	// Skew bounds the difference between the machines' clocks.
 	Skew time.Duration
+	// WrongClock adds to each storm a machine whose clock is hours off.
+	WrongClock bool
 	// Mixed starts with machines that support only cluster version 2. Later ones support the latest.
 	Mixed bool
 	// Flushes makes clients send flush_all now and then.

@@ -160,7 +160,7 @@ func (p *process) parts() (member.Options, error) {
 }
 
 func (p *process) membershipOptions(parts member.Options) membership.Options {
-	m, o := p.machine, parts.MembershipOptions()
+	m, o := p.machine, p.MembershipOptions(parts)
 	o.Transport, o.Advertise, o.Store = p.host.Gossip(gossipPort), at(m.ip, gossipPort), foundingFile{m.disk, p}
 	o.Find = m.fleet.listMachines
 	if m.old.Load() {

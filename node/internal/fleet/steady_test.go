@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/keyspace"
+	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/lifecycle/drain"
@@ -34,6 +35,8 @@ func unhurried(options any) {
 		o.Heartbeat, o.Suspect, o.Dead, o.Tick = 5*time.Second, 15*time.Second, 30*time.Second, 200*time.Millisecond
 	case *topology.Options:
 		o.Tick = 4 * time.Second
+	case *timekeeper.Options:
+		o.Tick, o.Poll = 10*time.Second, 100*time.Second
 	case *upgrade.Options:
 		o.Poll = 5 * time.Second
 	case *keyspace.Options:

@@ -60,6 +60,8 @@ type Cluster struct {
 	Partitions int
 	Topology   Topology
 	Voting     func() bool
+	// ClockProblem says why a clock makes the node unready, if it does. It may be nil.
+	ClockProblem func() string
 	// Unreachable counts the partitions for which the node reaches no quorum.
 	Unreachable func() int
 	// Unloaded describes partitions that could not be loaded from the initial snapshot, if any.

@@ -138,6 +138,11 @@ func (m *Machine) localObstacles(s *Status, c *Cluster) (reasons []string) {
 		}
 		reasons = append(reasons, reason)
 	}
+	if c.ClockProblem != nil {
+		if problem := c.ClockProblem(); problem != "" {
+			reasons = append(reasons, problem)
+		}
+	}
 	if s.DiskHang > 0 {
 		reasons = append(reasons,
 			fmt.Sprintf("this node's disk has not responded for %s; check the device", s.DiskHang))

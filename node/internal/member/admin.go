@@ -8,7 +8,7 @@ import (
 func (m *Member) newAdmin() *admin.Admin {
 	cfg := m.cfg
 	return admin.New(admin.Options{
-		Self: m.self, Version: m.o.Version, Started: m.started,
+		Self: m.self, Version: m.o.Version, Started: m.started, Now: m.clocks.Now, ClusterTime: m.clocks.Cluster,
 		Configured: api.Cluster{
 			Name: cfg.Cluster, Quorum: cfg.Quorum.String(), Partitions: cfg.Partitions, VNodes: cfg.VNodes,
 		},

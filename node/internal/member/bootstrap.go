@@ -34,7 +34,7 @@ func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
 		Build: m.store.Build, Staged: m.Fence.Staged, CacheBytes: int64(m.cfg.CacheBytes),
 		Quarantine: d.Quarantine, Background: d.Background,
 		LoadFirst: !m.cfg.Hibernate, // only a hibernation closes the log
-		Progress:  m.Lifecycle.SetLoading, Wall: m.o.Wall, Logger: m.log,
+		Progress:  m.Lifecycle.SetLoading, Wall: m.clocks.Cluster, Logger: m.log,
 		Resumed: func(ctx context.Context) (bool, error) { return archive.Resumed(ctx, m.bucket.Get, f) },
 	}))
 }

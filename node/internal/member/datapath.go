@@ -76,7 +76,7 @@ func (m *Member) RunDataPath(ctx context.Context) error {
 		return nil
 	case <-m.membership.WhenFounded():
 	}
-	d, err := m.buildDataPath()
+	d, err := m.buildDataPath(ctx)
 	if err == nil {
 		err = m.lookForRecovery(ctx, d)
 	}
@@ -91,11 +91,12 @@ func (m *Member) RunDataPath(ctx context.Context) error {
 	return group.Wait()
 }
 
-func (m *Member) buildDataPath() (*DataPath, error) {
+func (m *Member) buildDataPath(ctx context.Context) (*DataPath, error) {
 	f, _ := m.membership.Founded()
 	d, seed := &DataPath{Founding: f}, Seed{Initial: placement.Configurations(f), Hints: repair.MaxHints}
 	if m.bucket != nil {
-		d.horizon = archive.NewHorizon(tuned(m, archive.HorizonOptions{PurgeAfter: m.cfg.PurgeAfter, Wall: m.o.Wall}))
+		horizon := archive.HorizonOptions{PurgeAfter: m.cfg.PurgeAfter, Wall: m.clocks.Cluster}
+		d.horizon = archive.NewHorizon(tuned(m, horizon))
 		seed.Snapshots = bootstrap.FromBucket(m.bucket.Get, m.bucket.Reopen, f.ClusterID)
 	}
 	seed = tuned(m, seed)
@@ -103,6 +104,8 @@ func (m *Member) buildDataPath() (*DataPath, error) {
 	if err := m.wireReplication(d); err != nil {
 		return nil, err
 	}
+	m.table.Store(d.Table)
+	m.clocks.Await(ctx)
 	if err := m.watchVersion(d); err != nil {
 		return nil, err
 	}
@@ -142,7 +145,8 @@ func (m *Member) wireReplication(d *DataPath) error {
 	}
 	o := replica.Options{
 		Self: m.self, Storage: m.store, Journal: m.store, Fence: m.Fence, Configurations: d.Table,
-		Partitions: d.Founding.Partitions, PromiseSlots: promiseSlots, Wall: m.o.Wall, Logger: m.log,
+		Partitions: d.Founding.Partitions, PromiseSlots: promiseSlots, Logger: m.log,
+		Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		Refused: notWritten, NoRoom: func(err error) bool { return errors.Is(err, store.ErrFull) },
 		EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
 		ChangeIndexBytes:    int(min(m.background().ChangeIndex, 128<<20)),
@@ -156,7 +160,8 @@ func (m *Member) wireReplication(d *DataPath) error {
 	d.Replica = replica.New(tuned(m, o))
 	d.Pace = new(pace.Table)
 	d.Coordinator = quorum.New(tuned(m, quorum.Options{
-		Slot: slot, Stamps: m.Fence, Wall: m.o.Wall, Timeout: m.cfg.RequestTimeout, MaxValue: int(m.cfg.MaxValueBytes),
+		Slot: slot, Stamps: m.Fence, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
+		Timeout: m.cfg.RequestTimeout, MaxValue: int(m.cfg.MaxValueBytes),
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,
 		Backlogged: m.store.Backlogged, Pace: d.Pace, Upgraded: m.upgrade.Reached(upgrade.V3),
 		Adopt: func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },

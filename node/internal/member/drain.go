@@ -20,7 +20,7 @@ func (m *Member) newDrainer() *drain.Drainer {
 		Timeout: cfg.DrainTimeout, ShutdownDelay: cfg.ShutdownDelay, RequestTimeout: cfg.RequestTimeout,
 		Hibernate: cfg.Hibernate, ReplaceAfter: cfg.ReplaceAfter,
 		Loading:  func() bool { _, founded := m.membership.Founded(); return founded },
-		WasReady: m.Lifecycle.WasReady, SetStopping: m.Lifecycle.SetStopping, Wall: m.o.Wall, Logger: m.log,
+		WasReady: m.Lifecycle.WasReady, SetStopping: m.Lifecycle.SetStopping, Wall: m.clocks.Cluster, Logger: m.log,
 	}))
 }
 
@@ -34,7 +34,7 @@ func (m *Member) setDraining(on bool) {
 func (m *Member) attachDrain(d *DataPath) {
 	f := d.Founding
 	drainable := drain.Cluster{
-		Quorum: f.Quorum, Table: d.Table, Peers: m.Mesh.Peer, Voting: d.Replica.Healthy, Topology: d.Topology,
+		Quorum: f.Quorum, Table: d.Table, Peers: m.Mesh.Peer, Voting: m.votes(d), Topology: d.Topology,
 		Gate: m.Seal, FromSnapshot: f.Snapshot != "",
 	}
 	if a := d.Archiver; a != nil {

@@ -11,7 +11,8 @@ import (
 
 // MembershipOptions returns the options of the Membership that completes o, apart from its network, its discovery and
 // the store of its bootstrap state.
-func (o Options) MembershipOptions() membership.Options {
+func (m *Member) MembershipOptions(o Options) membership.Options {
+	o.Bucket = m.withClock(o.Bucket)
 	cfg, id, keys := o.Config, o.Identity, o.Links.Trust.Gossip
 	options := membership.Options{
 		Self: ring.NodeInfo{

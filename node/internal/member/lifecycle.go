@@ -17,7 +17,7 @@ func (m *Member) newLifecycle() *lifecycle.Machine {
 
 func (m *Member) attachLifecycle(d *DataPath) {
 	m.Lifecycle.Attach(lifecycle.Cluster{
-		Partitions: d.Founding.Partitions, Topology: d.Topology, Voting: d.Replica.Healthy,
+		Partitions: d.Founding.Partitions, Topology: d.Topology, Voting: m.votes(d), ClockProblem: m.Time.Problem,
 		Unreachable: d.Coordinator.Unreachable, Suffering: d.Slow.Suffering,
 		Unloaded: func() string { return cmp.Or(d.Quarantine.Reason(), d.Background.Reason()) },
 	})

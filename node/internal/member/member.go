@@ -13,6 +13,7 @@ import (
 	"kai/node/internal/data/admission"
 	"kai/node/internal/data/keyspace"
 	"kai/node/internal/data/mesh"
+	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/config"
@@ -29,6 +30,7 @@ import (
 	"kai/node/memcache"
 	"kai/node/message"
 	"kai/node/peer"
+	"kai/node/placement"
 	"kai/node/quorum"
 	"kai/node/replica"
 	"kai/node/ring"
@@ -48,7 +50,8 @@ type Options struct {
 	Usage      func() datadir.Usage
 	Links      Links
 	Membership Membership
-	// Wall is the wall clock. Intervals and deadlines use the monotonic clock.
+	// Wall is the system's wall clock. Components get the Clocks that are derived from it, and use the monotonic clock
+	// for intervals and deadlines.
 	Wall func() time.Time
 	// Bucket is nil without KAI_BACKUP_URL.
 	Bucket Bucket
@@ -116,6 +119,7 @@ type Cloud interface {
 type Member struct {
 	Mesh      *mesh.Mesh
 	Fence     *replica.Fence
+	Time      *timekeeper.Keeper
 	Peers     *peer.Server
 	Queries   *query.Service
 	Clients   *memcache.Server
@@ -136,8 +140,10 @@ type Member struct {
 	store      Store
 	membership Membership
 	bucket     Bucket
+	clocks     Clocks
 	started    time.Time
 	upgrade    upgrade.Tracker
+	table      atomic.Pointer[placement.Table] // set before the data path opens
 	data       atomic.Pointer[DataPath]
 }
 
@@ -146,12 +152,15 @@ func New() *Member { return &Member{Mesh: mesh.New(), started: time.Now()} }
 
 // Assemble builds the components. They refuse requests until the data path opens. Call it once, before the store runs.
 func (m *Member) Assemble(o Options) error {
+	o.Bucket = m.withClock(o.Bucket)
 	m.o, m.self, m.cfg, m.log = o, o.Identity.Node, o.Config, o.Logger
 	m.store, m.bucket, m.Lifecycle = o.Store, o.Bucket, m.newLifecycle()
 	m.membership = reportingMembership{o.Membership, m.Lifecycle}
 	if err := m.openFence(); err != nil {
 		return err
 	}
+	m.Queries = query.New(query.Options{Self: m.self, View: m.membership.View, Peers: m.Mesh.Peer})
+	m.wireClocks()
 	m.announceSlot()
 	m.Mesh.Fix(o.Links.Fixed)
 	m.wireRequests()

@@ -58,6 +58,7 @@ func (m *Member) admitPeer(id peer.Identity) error {
 
 // peerUp is called when a link comes up. Either side may have missed writes.
 func (m *Member) peerUp() {
+	m.Time.Wake()
 	if d := m.data.Load(); d != nil {
 		d.Hints.Wake()
 		d.Repairer.Wake()

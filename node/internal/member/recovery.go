@@ -31,7 +31,7 @@ func (m *Member) newRecoverer() *recovery.Recoverer {
 			}
 			return nil
 		},
-		Wall: m.o.Wall, Logger: m.log, MemoryBytes: min(m.o.Budget.Limit/8, 128<<20),
+		Wall: m.clocks.Now, Logger: m.log, MemoryBytes: min(m.o.Budget.Limit/8, 128<<20),
 	}
 	if strings.HasPrefix(m.cfg.BackupURL, "file:") { // its polls cost nothing
 		o.Poll = 5 * time.Second
@@ -88,7 +88,7 @@ func (s survivor) Upload(ctx context.Context, point time.Time) (era uint32, err 
 	records, err := continuous.Remains{
 		Self: m.self, Cluster: d.Founding.ClusterID, Partitions: d.Founding.Partitions,
 		Holds: func(p ring.Partition) bool { return d.Table.Configuration(p).Has(m.self) }, Scan: m.store.Scan,
-		Point: point, Log: d.Continuous, Margin: replica.MaxLead + 2*m.cfg.RequestTimeout, Wall: m.o.Wall,
+		Point: point, Log: d.Continuous, Margin: replica.MaxLead + 2*m.cfg.RequestTimeout, Wall: m.clocks.Cluster,
 		ObjectBytes: int(min(continuous.ObjectBytes, m.o.Budget.DivideBackground(true).LogObject)),
 	}.Upload(ctx, b.Unlimited())
 	if err == nil {

@@ -14,7 +14,6 @@ import (
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/ops/admin"
 	"kai/node/internal/ops/hotkeys"
-	"kai/node/internal/ops/query"
 	"kai/node/internal/security/proxy"
 	"kai/node/memcache"
 	"kai/node/peer"
@@ -24,13 +23,13 @@ import (
 // wireRequests creates the components that serve clients and peers. They refuse requests until the data path opens.
 func (m *Member) wireRequests() {
 	cfg, self := m.cfg, m.self
-	m.Queries = query.New(query.Options{Self: self, View: m.membership.View, Peers: m.Mesh.Peer})
-	m.Seal = seal.New(tuned(m, seal.Options{Self: self, Meta: m.store, Lifecycle: m.Lifecycle, Wall: m.o.Wall}))
+	m.Seal = seal.New(tuned(m, seal.Options{Self: self, Meta: m.store, Lifecycle: m.Lifecycle, Wall: m.clocks.Now}))
 	m.Sampler = hotkeys.New()
 	m.Keys = keyspace.New(tuned(m, keyspace.Options{
 		Self: self, Gate: m.Lifecycle, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration,
 		Upgraded: m.upgrade.Reached(upgrade.V2), TimedEras: m.upgrade.Reached(upgrade.V3), FlushAll: cfg.FlushAll,
-		RequestTimeout: cfg.RequestTimeout, Sampler: m.Sampler, Wall: m.o.Wall, Logger: m.log,
+		RequestTimeout: cfg.RequestTimeout, Sampler: m.Sampler, Logger: m.log,
+		Wall: m.clocks.Now, WallChecked: m.clocks.Checked,
 	}))
 	m.Peers = peer.NewServer(tuned(m, peer.ServerOptions{
 		Handler: m, Identity: m.peerIdentity, Admit: m.admitPeer, Logger: m.log,
@@ -47,7 +46,7 @@ func (m *Member) wireRequests() {
 		client = proxy.Trusted(trusted).Client
 	}
 	m.Clients = memcache.NewServer(tuned(m, memcache.Options{
-		Open: m.Admission.Open, Admin: memcacheAdmin{m}, Logger: m.log,
+		Open: m.Admission.Open, Admin: memcacheAdmin{m}, Now: m.clocks.Now, Logger: m.log,
 		Lister: m.Keys, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
 		BufferBytes: m.o.Budget.Requests, Starved: m.Admission.Starved,
 		SpoolDir: cfg.DataDir, SpoolBytes: m.spoolBytes,

@@ -51,15 +51,10 @@ func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Opt
 	}
 }
 
+// openFence precedes wireClocks, because the cluster time continues from the fence.
 func (m *Member) openFence() (err error) {
-	if m.Fence, err = replica.OpenFence(m.store, m.o.Wall); err != nil {
-		return err
-	}
-	if until := record.NewStamp(m.Fence.Boot(), 0).Time(); until.Sub(m.o.Wall()) > replica.MaxLead {
-		m.log.Warn("this node's clock was ahead, so it refuses writes from nodes with correct clocks for now; "+
-			"to avoid the wait, replace it with an empty node", "until", until)
-	}
-	return nil
+	m.Fence, err = replica.OpenFence(m.store, func() time.Time { return m.clocks.Cluster() })
+	return err
 }
 
 // runStore runs the store. If the disk fails, the node loses its vote but keeps forwarding and reporting.

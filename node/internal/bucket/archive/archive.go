@@ -69,6 +69,8 @@ type Options struct {
 	Ended    func() bool                 // the node knows that the cluster has ended
 	End      func(context.Context) error // called when the bucket holds the cluster's seal
 
+	ClusterTime func() time.Time // see backup.Options
+
 	Logger *slog.Logger
 	Wall   func() time.Time // nil for time.Now
 	Poll   time.Duration    // between polls of the bucket; 0 for a default that depends on URL

@@ -95,7 +95,7 @@ func (r Registry) Claim(ctx context.Context, f ring.Founding) (chosen ring.Found
 	if err != nil {
 		return chosen, err
 	}
-	holder, err := register(ctx, b.Unlimited(), f, time.Now())
+	holder, err := register(ctx, b.Unlimited(), f, b.Now())
 	if err != nil {
 		return chosen, r.failed(err)
 	}

@@ -155,7 +155,7 @@ func (a *Archiver) take(ctx context.Context, r request) (done backup.Done, err e
 	o := backup.Options{
 		Bucket: b, Cluster: f.ClusterID, Node: string(a.o.Self), Partitions: f.Partitions, Leaves: Leaves,
 		Source: WithoutFlushed(a.o.Source, a.o.Eras), IsUserRecord: IsUserRecord,
-		Mixed: a.mixed, Patience: Patience, Look: urgentLook,
+		Mixed: a.mixed, Patience: Patience, Look: urgentLook, ClusterTime: a.o.ClusterTime,
 		ScrubPeriod: a.o.ScrubPeriod, Urgent: r.urgent, Full: r.full, JoinOnly: r.joinOnly, Logger: a.o.Logger,
 		Layered: a.o.Upgraded, Unavailable: a.unavailable(), Origin: a.origin(),
 	}

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -24,6 +25,9 @@ func CheckTakesSnapshots(ctx context.Context, b *backup.Bucket, st api.Status) e
 		return fmt.Errorf("%w: %s", cluster.ErrNotBootstrapped, st.Cluster.Founding)
 	case st.Backup == nil:
 		return fmt.Errorf("node %s takes no snapshots: it was started without KAI_BACKUP_URL", st.NodeID)
+	case !st.ClusterTime.IsZero() && st.ClusterTime.Before(st.Now):
+		return fmt.Errorf("node %s has not confirmed its time with the other nodes yet: check kai doctor, and try "+
+			"again in a minute", st.NodeID)
 	}
 	seal, err := backup.SealOf(ctx, b, st.Cluster.Name, st.Cluster.Generation)
 	if err == nil && seal != nil && seal.Cluster == st.Cluster.ID {
@@ -38,7 +42,7 @@ func CheckTakesSnapshots(ctx context.Context, b *backup.Bucket, st api.Status) e
 func NewBegin(b *backup.Bucket, st api.Status, name string) backup.Begin {
 	return backup.Begin{
 		Cluster: st.Cluster.ID, Snapshot: name, Partitions: st.Cluster.Partitions, Leaves: archive.Leaves,
-		Cut: st.Now, Key: NodesKey(b, st),
+		Cut: cmp.Or(st.ClusterTime, st.Now), Key: NodesKey(b, st),
 	}
 }
 

@@ -98,8 +98,9 @@ type Options struct {
 
 	// The remaining fields are optional.
 
-	Wall      func() time.Time
-	Heartbeat time.Duration
+	// Wall is the log's time, which must not go back. Clock is what the nodes' clocks show; the default is Wall.
+	Wall, Clock func() time.Time
+	Heartbeat   time.Duration
 	// ObjectBytes is the size, before compression, at which a round starts another object. MaxValueBytes limits the
 	// number of concurrent reads, so that their values take about as much memory.
 	ObjectBytes, MaxValueBytes int
@@ -126,6 +127,7 @@ type Log struct {
 	changed    bool        // some node has uploaded records since this one's last round
 	problem    string
 	objectTime time.Time // of the last object
+	doubt      doubt
 
 	// closed is the hibernation for which this node has uploaded each partition. Only Close uses it.
 	closed map[int]uint32
@@ -143,6 +145,9 @@ type Log struct {
 func New(o Options) *Log {
 	if o.Wall == nil {
 		o.Wall = time.Now
+	}
+	if o.Clock == nil {
+		o.Clock = o.Wall
 	}
 	o.Heartbeat, o.ObjectBytes = cmp.Or(o.Heartbeat, Heartbeat), cmp.Or(o.ObjectBytes, ObjectBytes)
 	stopped, stop := context.WithCancel(context.Background())
@@ -189,6 +194,9 @@ func (l *Log) step(ctx context.Context) error {
 	base, err := l.findBase(ctx)
 	if base.IsZero() {
 		return err // nothing could be restored yet
+	}
+	if l.o.Wall().Before(base.Add(-backup.LogOverlap / 2)) {
+		return nil // readers would ignore the records; the node's time is about to follow the snapshot's
 	}
 	audit := l.audit(ctx, base)
 	return errors.Join(l.newRound(base).run(ctx, l.duties()), audit)

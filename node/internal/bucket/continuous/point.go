@@ -55,8 +55,9 @@ type Point struct {
 	Faults []backup.Fault
 
 	knownFlush *flushRegister
-	knownEra   uint32       // of the nodes
-	inexact    map[int]fate // by partition of the base; see CheckBase
+	knownEra   uint32          // of the nodes
+	inexact    map[int]fate    // by partition of the base; see CheckBase
+	ahead      []backup.Period // see noteAhead
 	bucket     *backup.Bucket
 	objects    []object
 	// origin is the tail that Cluster has started from, if Base is its base. originName is its name, or else Base's.
@@ -103,6 +104,7 @@ func Open(ctx context.Context, b *backup.Bucket, t Target, progress Progress) (*
 	if err != nil {
 		return nil, err
 	}
+	p.noteAhead(listed)
 	// An object after Time may still hold earlier writes. Read on until the watermarks have passed Time.
 	for ahead := t.Overlap; len(listed) > 0; {
 		n := slices.IndexFunc(listed, func(o backup.LogObject) bool { return !p.before(o.Time.Add(-ahead)) })

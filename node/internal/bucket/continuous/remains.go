@@ -32,7 +32,7 @@ type Remains struct {
 // take the highest ballot of each key, so the uploads of N-W+1 members hold every acknowledged write.
 func (r Remains) Upload(ctx context.Context, b *backup.Bucket) (records int, err error) {
 	var object backup.LogBuilder
-	var named time.Time
+	named := r.Point // readers ignore what seems to precede their snapshot, whatever the clock says
 	put := func() error {
 		named = time.Unix(0, max(r.Wall().UnixNano(), named.UnixNano()+1))
 		_, err := object.Put(ctx, b, r.Cluster, string(r.Self), named, backup.LogHeader{Partitions: r.Partitions})
@@ -43,7 +43,7 @@ func (r Remains) Upload(ctx context.Context, b *backup.Bucket) (records int, err
 		if !r.Holds(p) {
 			continue
 		}
-		since, read := r.Point, r.Wall()
+		since, read := r.Point, later(r.Point, r.Wall())
 		if r.Log != nil {
 			since = later(since, time.Unix(0, r.Log.mark(p).Point))
 		}

@@ -128,6 +128,8 @@ func (r *round) overdue(p ring.Partition) bool {
 func (r *round) finish(ctx context.Context, done []*duty) error {
 	changed := slices.ContainsFunc(done, func(d *duty) bool { return d.changed || r.lost[d.p] })
 	r.mu.Lock()
+	r.doubt.observe(r.o.Wall(), r.o.Clock(), r.o.Skew)
+	unsure := r.doubt.period
 	due := changed || r.changed || time.Since(r.uploaded) >= r.o.Heartbeat
 	if r.catchUp == nil {
 		r.changed = false
@@ -136,9 +138,13 @@ func (r *round) finish(ctx context.Context, done []*duty) error {
 	}
 	r.mu.Unlock()
 	if due {
-		if err := r.upload(ctx, backup.LogHeader{Watermarks: r.watermarks(done), Parts: r.parts}); err != nil {
+		header := backup.LogHeader{Watermarks: r.watermarks(done), Parts: r.parts, Unsure: unsure}
+		if err := r.upload(ctx, header); err != nil {
 			return err
 		}
+		r.mu.Lock()
+		r.doubt.uploaded(unsure)
+		r.mu.Unlock()
 		if r.catchUp == nil {
 			r.uploaded = time.Now()
 		}

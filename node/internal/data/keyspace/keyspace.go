@@ -46,8 +46,10 @@ type Options struct {
 	// Tick is the interval of background work. The default is a second.
 	Tick time.Duration
 	// Wall decides which records have expired and when a delayed flush is due. The default is time.Now.
-	Wall   func() time.Time
-	Logger *slog.Logger
+	Wall func() time.Time
+	// WallChecked reports whether other nodes have confirmed Wall. The default is always.
+	WallChecked func() bool
+	Logger      *slog.Logger
 	// Without has no effect without the build tag "mutants".
 	Without Rule
 }
@@ -124,6 +126,9 @@ func New(opts Options) *Keyspace {
 	if opts.Wall == nil {
 		opts.Wall = time.Now
 	}
+	if opts.WallChecked == nil || !opts.Expiration {
+		opts.WallChecked = func() bool { return true }
+	}
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -171,7 +176,8 @@ func (k *Keyspace) Send(call *message.Call) {
 	switch c := k.cluster.Load(); {
 	case c != nil && c.Eras != nil && call.Kind == message.FlushState:
 		k.answerExchange(c, call)
-	case c == nil || k.opts.Gate.Closed() || call.Kind == message.FlushState:
+	case c == nil || k.opts.Gate.Closed() || call.Kind == message.FlushState,
+		call.Kind == message.Mutate && k.cannotExpire(call.Key):
 		call.Reply.Status = message.NotVoting
 		call.Completion.Done(call)
 	case call.Kind == message.Flush:

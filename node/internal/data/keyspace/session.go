@@ -36,6 +36,10 @@ func (s *gated) Execute(ops []record.Op, results []record.Result) time.Duration 
 		}
 		s.inner = c.Open(s.client)
 	}
+	if len(ops) > 0 && s.keys.cannotExpire(ops[0].Key) {
+		session.Fail(results, whyUnchecked)
+		return 0
+	}
 	var took time.Duration
 	if s.keys.barrier.running.Load() != nil && s.client.Caller != nil { // a flush's own writes have no Caller
 		took = s.keys.barrier.await(ops)
@@ -52,6 +56,14 @@ func (s *gated) Execute(ops []record.Op, results []record.Result) time.Duration 
 		sampler.Observe(&s.countdown, ops, results)
 	}
 	return took
+}
+
+const whyUnchecked = "no quorum has confirmed this node's clock since it started"
+
+// cannotExpire reports whether the node must leave a key alone, because it cannot tell whether the value has expired.
+// Kai's own keys never expire, and a recovery needs them.
+func (k *Keyspace) cannotExpire(key []byte) bool {
+	return !k.opts.WallChecked() && !record.Internal(key)
 }
 
 // confirm confirms the flush state, or refuses ops and returns false. It is separate from Execute to keep that frame

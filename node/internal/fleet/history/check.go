@@ -159,6 +159,15 @@ func (h *History) newValue(set Op) *value {
 	v, slack := &value{set, Never, Never, Never}, h.Skew+rounding
 	if set.TTL > 0 {
 		v.mayExpire, v.goneBy = set.Call+set.TTL-slack, min(Never, set.Return+set.TTL+slack)
+		for _, s := range h.steps {
+			if set.Call > s.Until {
+				continue
+			}
+			v.mayExpire, v.goneBy = min(v.mayExpire, max(s.From, set.Call)), max(v.goneBy, s.Until)
+			if set.Return >= s.From {
+				v.goneBy = Never
+			}
+		}
 	}
 	for _, f := range h.flushes {
 		earliest := f.Call

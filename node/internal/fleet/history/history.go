@@ -59,6 +59,9 @@ type Recovery struct {
 	Spares func(key string) bool
 }
 
+// ClockStep is a period in which most clocks were wrong, so that no node could tell what had expired.
+type ClockStep struct{ From, Until time.Duration }
+
 // History is safe for concurrent use.
 type History struct {
 	// Skew bounds the difference between any two clocks.
@@ -68,6 +71,7 @@ type History struct {
 	keys       map[string][]Op
 	flushes    []Flush
 	recoveries []Recovery
+	steps      []ClockStep
 }
 
 // Add records a command that took effect or may have.
@@ -92,6 +96,13 @@ func (h *History) AddRecovery(r Recovery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.recoveries = append(h.recoveries, r)
+}
+
+// AddClockStep records a period of wrong clocks.
+func (h *History) AddClockStep(s ClockStep) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.steps = append(h.steps, s)
 }
 
 func (op Op) reads() bool { return op.Kind == Hit || op.Kind == Miss }

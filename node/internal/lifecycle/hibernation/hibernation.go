@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"time"
 
 	"kai/backup"
 	"kai/node/internal/bucket/tail"
@@ -203,7 +202,7 @@ func (h Record) end(ctx context.Context, b *backup.Bucket, g backup.Generation, 
 		return err
 	}
 	_, err = backup.Seal(ctx, b, g.Name, backup.Sealed{
-		Generation: g.Number, Cluster: g.Cluster, Snapshot: after.Snapshot, At: time.Now().UTC(), Hibernated: true,
+		Generation: g.Number, Cluster: g.Cluster, Snapshot: after.Snapshot, At: b.Now(), Hibernated: true,
 	})
 	return err
 }

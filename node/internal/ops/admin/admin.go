@@ -29,6 +29,8 @@ type Options struct {
 	Self    ring.NodeID
 	Version string
 	Started time.Time
+	// Now and ClusterTime are those of package timekeeper. The default of both is time.Now.
+	Now, ClusterTime func() time.Time
 	// Configured describes the cluster until it is bootstrapped.
 	Configured api.Cluster
 	Durability string
@@ -65,7 +67,12 @@ type Admin struct {
 }
 
 // New returns an Admin that describes the configured cluster until Attach.
-func New(o Options) *Admin { return &Admin{o: o} }
+func New(o Options) *Admin {
+	if o.Now == nil {
+		o.Now, o.ClusterTime = time.Now, time.Now
+	}
+	return &Admin{o: o}
+}
 
 // Attach marks the data path as open.
 func (a *Admin) Attach(c Cluster) { a.cluster.Store(&c) }

@@ -2,8 +2,8 @@ package admin
 
 import (
 	"fmt"
-	"time"
 
+	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/api"
@@ -22,9 +22,12 @@ func (a *Admin) Status() api.Status {
 func (a *Admin) LocalStatus() api.Status {
 	life, c := a.o.Lifecycle.Status(), a.cluster.Load()
 	st := api.Status{
-		NodeID: string(a.o.Self), Version: a.o.Version, Started: a.o.Started, Now: time.Now().UTC(),
+		NodeID: string(a.o.Self), Version: a.o.Version, Started: a.o.Started, Now: a.o.Now().UTC(),
 		Lifecycle: life.Lifecycle, Ready: life.Ready, Reasons: life.Reasons,
 		Cluster: a.describeCluster(c), Draining: a.o.Draining(), Store: a.storeStatus(life), Links: a.o.Links(),
+	}
+	if t := a.o.ClusterTime(); t.Sub(st.Now).Abs() > timekeeper.Bound && c != nil {
+		st.ClusterTime = t.UTC()
 	}
 	a.o.Refusals(func(cause, fix string, count uint64) {
 		if count > 0 {

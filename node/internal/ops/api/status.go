@@ -11,8 +11,10 @@ type Status struct {
 	NodeID  string    `json:"node_id"`
 	Version string    `json:"version"`
 	Started time.Time `json:"started"`
-	// Now is the answering node's time.
-	Now time.Time `json:"now"`
+	// Now is the time that most nodes' clocks show. ClusterTime is that of timestamps and backups; it is present only
+	// while a step of the clocks has left the two more than ten seconds apart.
+	Now         time.Time `json:"now"`
+	ClusterTime time.Time `json:"cluster_time,omitzero"`
 	// Ready and Reasons are as in /readyz; the server fills them.
 	Ready   bool     `json:"ready"`
 	Reasons []string `json:"reasons,omitempty"`

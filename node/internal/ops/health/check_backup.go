@@ -70,6 +70,12 @@ func checkBackups(a *assessment) outcome {
 		return passed("the newest snapshot is %s old", span(age))
 	}
 	lag := now.Sub(*b.RecoveryPoint)
+	if lag < -maxSkew {
+		a.note("recovery_point_ahead", api.SeverityWarning, "The recovery point is "+span(-lag)+" in the future",
+			"Check that the clocks are right: they are behind, or have been ahead. Writes are still backed up, but "+
+				"`kai backup restore --time` refuses the times until the clocks have caught up with the log.")
+		return outcome{}
+	}
 	if lag > recoveryPointSlack+staleIntervals*time.Duration(b.ContinuousSeconds*float64(time.Second)) {
 		a.note("recovery_point_stale", api.SeverityError, "Continuous backup is "+span(lag)+" behind",
 			"Resolve any bucket or backup error. Every partition needs a quorum, and every node the same "+

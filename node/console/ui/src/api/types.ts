@@ -13,6 +13,7 @@ export interface Status {
   version: string;
   started: string;
   now: string;
+  cluster_time?: string;
   ready: boolean;
   reasons?: string[];
   lifecycle?: Lifecycle;

@@ -1,0 +1,85 @@
+package continuous
+
+import (
+	"slices"
+	"time"
+
+	"kai/backup"
+)
+
+// The log's times never go back, so they are not what the clocks showed once those have stepped. The latest point does
+// not depend on that, but a restore to a time does. Two witnesses tell it which times to refuse: the writers, which see
+// the steps, and the bucket's clock, which also sees clocks that are wrong from the start.
+
+// maxAhead is how far an object's time may be ahead of the bucket's clock, which shows whole seconds.
+const maxAhead = 11 * time.Second
+
+// doubt is a writer's record of the log's times that are not the clocks'.
+type doubt struct {
+	period backup.Period // zero, or yet to be uploaded
+	open   bool          // the period continues
+	// last is the log's time at the previous observation, and seen the monotonic clock's.
+	last, seen time.Time
+}
+
+// observe is called in every round that succeeds.
+func (d *doubt) observe(log, clock time.Time, bound time.Duration) {
+	log = log.Round(0)
+	if d.last.IsZero() {
+		d.last, d.seen = log, time.Now()
+	}
+	differs := log.Sub(clock).Abs() > bound
+	if differs || d.open || log.Sub(d.last)-time.Since(d.seen) > bound {
+		if d.period.From.IsZero() {
+			d.period.From = d.last.UTC()
+		}
+		d.period.To = log.UTC()
+	}
+	d.open, d.last, d.seen = differs, log, time.Now()
+}
+
+// uploaded forgets a period that has ended once the bucket has it.
+func (d *doubt) uploaded(period backup.Period) {
+	if !d.open && d.period == period {
+		d.period = backup.Period{}
+	}
+}
+
+// noteAhead keeps the periods between the arrival of an object in the bucket and the later time that it claims.
+func (p *Point) noteAhead(listed []backup.LogObject) {
+	for _, o := range listed {
+		if !o.Stored.IsZero() && o.Time.Sub(o.Stored) > maxAhead {
+			p.ahead = append(p.ahead, backup.Period{From: o.Stored, To: o.Time})
+		}
+	}
+	p.ahead = joined(p.ahead)
+}
+
+// Ambiguous reports whether wrong clocks keep the log from showing the state at Time, and for which period.
+func (p *Point) Ambiguous() (backup.Period, bool) {
+	periods := slices.Clone(p.ahead)
+	for _, o := range p.objects {
+		if o.header != nil && !o.header.Unsure.From.IsZero() {
+			periods = append(periods, o.header.Unsure)
+		}
+	}
+	for _, period := range joined(periods) {
+		if p.Time.After(period.From) && p.Time.Before(period.To) {
+			return period, true
+		}
+	}
+	return backup.Period{}, false
+}
+
+// joined sorts periods and merges those that overlap.
+func joined(periods []backup.Period) (all []backup.Period) {
+	slices.SortFunc(periods, func(a, b backup.Period) int { return a.From.Compare(b.From) })
+	for _, period := range periods {
+		if last := len(all) - 1; last >= 0 && !period.From.After(all[last].To) {
+			all[last].To = later(all[last].To, period.To)
+		} else {
+			all = append(all, period)
+		}
+	}
+	return all
+}
