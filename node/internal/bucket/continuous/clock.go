@@ -14,6 +14,21 @@ import (
 // maxAhead is how far an object's time may be ahead of the bucket's clock, which shows whole seconds.
 const maxAhead = 11 * time.Second
 
+// awaitsJump reports whether the log's time is about to jump ahead, to the clocks or to the base's cut. No round runs
+// until then. Readers ignore states that were read before their base's cut, and a node that jumps first may set one.
+func (l *Log) awaitsJump(base time.Time) bool {
+	now, clock := l.o.Wall(), l.o.Clock()
+	if clock.Sub(now) <= l.o.Skew && base.Sub(now) <= backup.LogOverlap/2 {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.doubt.last.IsZero() { // otherwise the node has just started, and the log has no time of this run yet
+		l.doubt.observe(now, clock, l.o.Skew)
+	}
+	return true
+}
+
 // doubt is a writer's record of the log's times that are not the clocks'.
 type doubt struct {
 	period backup.Period // zero, or yet to be uploaded
@@ -22,7 +37,7 @@ type doubt struct {
 	last, seen time.Time
 }
 
-// observe is called in every round that succeeds.
+// observe notes the two times. A round calls it when it has succeeded.
 func (d *doubt) observe(log, clock time.Time, bound time.Duration) {
 	log = log.Round(0)
 	if d.last.IsZero() {

@@ -195,8 +195,8 @@ func (l *Log) step(ctx context.Context) error {
 	if base.IsZero() {
 		return err // nothing could be restored yet
 	}
-	if l.o.Wall().Before(base.Add(-backup.LogOverlap / 2)) {
-		return nil // readers would ignore the records; the node's time is about to follow the snapshot's
+	if l.awaitsJump(base) {
+		return nil
 	}
 	audit := l.audit(ctx, base)
 	return errors.Join(l.newRound(base).run(ctx, l.duties()), audit)
