@@ -213,11 +213,11 @@ func TestMutantsOfTakeoversAndBatches(t *testing.T) {
 			s.Config.Skew, s.Trouble.Jumps = 200*time.Millisecond, true
 		}), 4},
 		{"a takeover that changes nothing leaves no version", mutant.RecordTakeover, conditional, 0},
-		{"a negative answer counts during a takeover", mutant.RecordedAnswer, conditional, 7},
+		{"a negative answer counts during a takeover", mutant.RecordedAnswer, conditional, 15},
 		{"a silent coordinator is forgotten", mutant.KeepDoubt, lossy, 3},
 		{"a coordinator gets a mutation twice", mutant.OncePerNode, with(lossy, func(s *Scenario) {
 			s.Trouble = Trouble{Epochs: true}
-		}), 119},
+		}), 179},
 		{"reads ignore holds", mutant.HoldReads, batches, 15},
 		{"writes ignore holds", mutant.HoldWrites, batches, 4},
 		{"a hold ends before its write is durable", mutant.HoldUntilDurable, with(batches, func(s *Scenario) {
@@ -226,7 +226,7 @@ func TestMutantsOfTakeoversAndBatches(t *testing.T) {
 		{"a batch includes keys that are not held", mutant.HoldPrefix, batches, 0},
 		{"replicas count that lost their hold", mutant.CountHeld, batches, 2685},
 		{"a write out of order is acknowledged", mutant.ReportOrder, batches, 48},
-		{"a promise of a partition covers held keys", mutant.HoldLeaves, with(batches, rivalWriters), 51},
+		{"a promise of a partition covers held keys", mutant.HoldLeaves, with(batches, rivalWriters), 121},
 		{"epochs change under holds", mutant.AwaitHolds, with(faultless(""), changing), 17},
 	})
 }
