@@ -52,10 +52,13 @@ export function duration(seconds: number): string {
 export const secondsBetween = (from: string, to: string) => (Date.parse(to) - Date.parse(from)) / 1000;
 
 /** Formats an age. `now` is the node's time, so that the browser's clock does not matter. */
-export const ago = (time: string, now: string) => `${duration(secondsBetween(time, now))} ago`;
+export function ago(time: string, now: string): string {
+  const seconds = secondsBetween(time, now);
+  return seconds < -10 ? `${duration(-seconds)} in the future` : `${duration(seconds)} ago`; // clocks may be 10 s apart
+}
 
 /** Formats an age in its largest unit, where there is little room. */
-export const roughlyAgo = (time: string, now: string) => `${ago(time, now).split(" ", 2).join(" ")} ago`;
+export const roughlyAgo = (time: string, now: string) => ago(time, now).replace(/^(\d+ \w+) \d+ \w+/, "$1");
 
 export const clock = (time: string | number) => timeOfDay.format(new Date(time));
 export const dateTime = (time: string | number) => `${day.format(new Date(time))}, ${clock(time)}`;
