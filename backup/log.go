@@ -63,10 +63,10 @@ type LogHeader struct {
 	length int64 // in the object, with its prefix
 }
 
-// Period is the time between two instants.
+// Period is the time between two instants. To is zero if it has not ended.
 type Period struct {
 	From time.Time `json:"from"`
-	To   time.Time `json:"to"`
+	To   time.Time `json:"to,omitzero"`
 }
 
 // LogFrame describes records of the partitions from First to Last.

@@ -58,6 +58,8 @@ var clockStories = []struct {
 	{"all are behind", clockFault{all: true, by: -8 * time.Hour, lasts: 90 * time.Second}, []clockMutant{
 		{"no doubt", changing(func(o *continuous.Options) { o.Skew = 24 * time.Hour }), "has returned"},
 	}},
+	{"all are behind until they restart",
+		clockFault{all: true, by: -8 * time.Hour, lasts: 90 * time.Second, thenRestart: true}, nil},
 	{"all start behind", clockFault{all: true, by: -8 * time.Hour, lasts: 90 * time.Second, restart: true}, nil},
 }
 

@@ -1,6 +1,7 @@
 package continuous
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -31,8 +32,7 @@ func (l *Log) awaitsJump(base time.Time) bool {
 
 // doubt is a writer's record of the log's times that are not the clocks'.
 type doubt struct {
-	period backup.Period // zero, or yet to be uploaded
-	open   bool          // the period continues
+	period backup.Period // zero, or yet to be uploaded; without an end while it continues
 	// last is the log's time at the previous observation, and seen the monotonic clock's.
 	last, seen time.Time
 }
@@ -44,18 +44,20 @@ func (d *doubt) observe(log, clock time.Time, bound time.Duration) {
 		d.last, d.seen = log, time.Now()
 	}
 	differs := log.Sub(clock).Abs() > bound
-	if differs || d.open || log.Sub(d.last)-time.Since(d.seen) > bound {
-		if d.period.From.IsZero() {
-			d.period.From = d.last.UTC()
+	if differs || continues(d.period) || log.Sub(d.last)-time.Since(d.seen) > bound {
+		d.period = backup.Period{From: cmp.Or(d.period.From, d.last.UTC())}
+		if !differs {
+			d.period.To = log.UTC()
 		}
-		d.period.To = log.UTC()
 	}
-	d.open, d.last, d.seen = differs, log, time.Now()
+	d.last, d.seen = log, time.Now()
 }
+
+func continues(p backup.Period) bool { return !p.From.IsZero() && p.To.IsZero() }
 
 // uploaded forgets a period that has ended once the bucket has it.
 func (d *doubt) uploaded(period backup.Period) {
-	if !d.open && d.period == period {
+	if !continues(period) && d.period == period {
 		d.period = backup.Period{}
 	}
 }
@@ -73,10 +75,16 @@ func (p *Point) noteAhead(listed []backup.LogObject) {
 // Ambiguous reports whether wrong clocks keep the log from showing the state at Time, and for which period.
 func (p *Point) Ambiguous() (backup.Period, bool) {
 	periods := slices.Clone(p.ahead)
-	for _, o := range p.objects {
-		if o.header != nil && !o.header.Unsure.From.IsZero() {
-			periods = append(periods, o.header.Unsure)
+	for i, o := range p.objects {
+		if o.header == nil || o.header.Unsure.From.IsZero() {
+			continue
 		}
+		// A writer may stop before it sees the end of a period, so only the next object ends it.
+		next := later(o.Time, p.Time.Add(time.Millisecond))
+		if i+1 < len(p.objects) {
+			next = p.objects[i+1].Time
+		}
+		periods = append(periods, backup.Period{From: o.header.Unsure.From, To: cmp.Or(o.header.Unsure.To, next)})
 	}
 	for _, period := range joined(periods) {
 		if p.Time.After(period.From) && p.Time.Before(period.To) {
