@@ -29,7 +29,7 @@ type Bucket struct {
 	// RequireSigned rejects the encrypted snapshots of releases that did not sign manifests.
 	RequireSigned bool
 	// Clock replaces the system clock for the times that are stored in the bucket or compared with those. It may be nil.
-	Clock func() time.Time
+	Clock interface{ Now() time.Time }
 
 	unsigned       bool // frames are read on behalf of an unsigned manifest; see reader
 	limitsMetadata bool // a mutant
@@ -38,7 +38,7 @@ type Bucket struct {
 // Now returns the time by Clock, in UTC.
 func (b *Bucket) Now() time.Time {
 	if b.Clock != nil {
-		return b.Clock().UTC()
+		return b.Clock.Now().UTC()
 	}
 	return time.Now().UTC()
 }

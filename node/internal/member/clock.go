@@ -75,6 +75,9 @@ func (m *Member) votes(d *DataPath) func() bool {
 	return func() bool { return d.Replica.Healthy() && !m.Time.Stranded() }
 }
 
+// Now returns the agreed time.
+func (m *Member) Now() time.Time { return m.clocks.Now() }
+
 // timedBucket gives the handles of a bucket the member's agreed time.
 type timedBucket struct {
 	Bucket
@@ -95,6 +98,6 @@ func (t timedBucket) Get(ctx context.Context) (*backup.Bucket, error) {
 		return nil, err
 	}
 	timed := *b
-	timed.Clock = t.m.clocks.Now
+	timed.Clock = t.m
 	return &timed, nil
 }
