@@ -77,7 +77,8 @@ func TestReplicaWhoseFenceIsAhead(t *testing.T) {
 				defer c.end()
 				c.leaveFenceAhead(t, lead)
 				s := c.nodes[2].current().Lifecycle.Status()
-				if blamed := strings.Contains(fmt.Sprint(s.Reasons), "replace it"); s.Voting != votes || blamed == votes {
+				blamed := strings.Contains(fmt.Sprint(s.Reasons), "replace it")
+				if s.Voting != votes || blamed == votes {
 					t.Fatalf("voting is %v, want %v; reasons: %q", s.Voting, votes, s.Reasons)
 				}
 				if votes {

@@ -404,7 +404,8 @@ func show(t *testing.T, s Scenario, seed uint64, out Outcome) {
 // scenarios by a part of their name; SHOW names a folder for pictures of illegal histories.
 func TestSim(t *testing.T) {
 	var chosen []Scenario
-	for _, s := range slices.Concat(scenarios(), flushScenarios(), orderedScenarios(), sumScenarios(), clockScenarios()) {
+	all := slices.Concat(scenarios(), flushScenarios(), orderedScenarios(), sumScenarios(), clockScenarios())
+	for _, s := range all {
 		if strings.Contains(s.Name, os.Getenv("ONLY")) {
 			chosen = append(chosen, s)
 		}

@@ -56,7 +56,8 @@ func (a app) backupRestoreCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&opts.Key, "key", "", "restore only this key")
 	flags.StringVar(&opts.Prefix, "prefix", "", "restore only keys that start with this text (not a pattern)")
-	flags.BoolVar(&opts.Partial, "partial", false, "skip damaged partitions, and accept gaps and ambiguous times in the log")
+	flags.BoolVar(&opts.Partial, "partial", false,
+		"skip damaged partitions, and accept gaps and ambiguous times in the log")
 	flags.BoolVar(&opts.Older, "older", false, "allow a snapshot that is not the newest; deleted keys may reappear")
 	flags.BoolVar(&opts.DryRun, "dry-run", false, "count what would be restored, without writing")
 	when := flags.String("time", "", "restore the state at this time: 2026-03-01T12:00:00Z, -10m or latest")

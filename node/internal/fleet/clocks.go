@@ -135,7 +135,8 @@ func (e *episode) surviveClocks(fault clockFault) error {
 	e.sleep(2 * e.BackupContinuous)
 	// Nodes ride out a brief step of all clocks, unless they have nothing else to go by.
 	exact := !fault.all || fault.lasts < 10*time.Second && !fault.restart
-	return errors.Join(e.checkRestore(past[0], true), e.checkRestore(past[1], !fault.all), e.checkRestore(past[2], exact))
+	return errors.Join(
+		e.checkRestore(past[0], true), e.checkRestore(past[1], !fault.all), e.checkRestore(past[2], exact))
 }
 
 func (e *episode) powerCycle(machines []*machine) {

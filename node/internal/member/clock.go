@@ -29,7 +29,9 @@ func (m *Member) wireClocks() {
 	m.Time = timekeeper.New(tuned(m, timekeeper.Options{
 		System: m.o.Wall, Floor: m.timeFloor, Witnesses: m.witnesses, Queries: m.Queries, Logger: m.log,
 	}))
-	m.clocks = tuned(m, Clocks{Now: m.Time.Now, Cluster: m.Time.ClusterTime, Checked: m.Time.Checked, Await: m.Time.Await})
+	m.clocks = tuned(m, Clocks{
+		Now: m.Time.Now, Cluster: m.Time.ClusterTime, Checked: m.Time.Checked, Await: m.Time.Await,
+	})
 }
 
 // timeFloor returns the latest cluster time that the disk or the bucket shows. Readers of the log ignore what seems to

@@ -142,8 +142,8 @@ func (c Controller) findLatest(ctx context.Context, snapshot string) (contents, 
 // checkReachable refuses a point that lacks changes which the user expects.
 func (c Controller) checkReachable(p *continuous.Point, partial bool) error {
 	if period, ambiguous := p.Ambiguous(); ambiguous {
-		why := fmt.Sprintf("the times from %s to %s are ambiguous in the log, because the nodes' clocks or the bucket's "+
-			"were wrong", continuous.FormatTime(period.From), continuous.FormatTime(period.To))
+		why := fmt.Sprintf("the times from %s to %s are ambiguous in the log, because the nodes' clocks or the "+
+			"bucket's were wrong", continuous.FormatTime(period.From), continuous.FormatTime(period.To))
 		if !partial {
 			return fmt.Errorf("%s; use an earlier --time, --time latest or a snapshot, or --partial to go by the "+
 				"log's own times", why)

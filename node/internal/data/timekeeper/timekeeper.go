@@ -160,7 +160,8 @@ func (k *Keeper) update(change func(*state)) *state {
 		close(k.checked)
 	}
 	if step := s.agreed - before.agreed; step.Abs() > Bound {
-		k.o.Logger.Warn("this node now uses the time that most nodes' clocks show", "step", step.Round(time.Second).String())
+		k.o.Logger.Warn("this node now uses the time that most nodes' clocks show",
+			"step", step.Round(time.Second).String())
 	}
 	if s.ahead() && (!before.ahead() || !before.checked && s.checked) {
 		k.o.Logger.Warn("the cluster time is ahead of the clocks, and runs at half speed until they have caught up; "+
