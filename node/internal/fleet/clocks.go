@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/fleet/history"
 	"kai/node/internal/ops/api"
+	"kai/node/ring"
 )
 
 // clocksSettle is how long after a correction of the clocks the nodes may need to follow it.
@@ -40,9 +42,23 @@ func (f *fleet) misleadOneClock() {
 	f.calmFrom.Store(max(f.calmFrom.Load(), int64(f.now()+after+lasts)))
 	f.storms.Go(func() {
 		f.sleep(after)
-		correct := f.stepClocks(d.some(f.all(), 1), d.hours())
-		f.sleep(lasts)
-		correct()
+		if f.shrinks() {
+			return
+		}
+		defer f.stepClocks(d.some(f.all(), 1), d.hours())()
+		for end := f.now() + lasts; f.now() < end && !f.shrinks(); {
+			if !f.sleep(100 * time.Millisecond) {
+				return
+			}
+		}
+	})
+}
+
+// shrinks reports whether a partition has or moves to fewer than three members, so that one clock may be a majority.
+func (f *fleet) shrinks() bool {
+	_, configurations := f.newest()
+	return slices.ContainsFunc(configurations, func(c ring.Configuration) bool {
+		return len(c.Members) < 3 || len(c.Next) > 0 && len(c.Next) < 3
 	})
 }
 
