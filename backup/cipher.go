@@ -28,7 +28,7 @@ type Bucket struct {
 	AllowUnauthenticated bool
 	// RequireSigned rejects the encrypted snapshots of releases that did not sign manifests.
 	RequireSigned bool
-	// Clock replaces the system clock for the times that are stored in the bucket or compared with those. It may be nil.
+	// Clock, if not nil, replaces the system clock for the times that are stored in the bucket or compared with those.
 	Clock interface{ Now() time.Time }
 
 	unsigned       bool // frames are read on behalf of an unsigned manifest; see reader

@@ -100,7 +100,7 @@ func checkS3Page(
 	case page.IsTruncated == nil && page.Name == nil:
 		err = errors.New("the reply is not a listing; check the bucket's URL and any proxy")
 	case page.IsTruncated != nil && *page.IsTruncated:
-		err = errors.New("the listing is truncated but has no continuation token; the server must support ListObjectsV2")
+		err = errors.New("the listing is truncated without a continuation token; the server must support ListObjectsV2")
 	}
 	return out, metadata, err
 }

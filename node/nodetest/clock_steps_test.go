@@ -29,7 +29,10 @@ func clockScenarios() []Scenario {
 		}),
 		with(base("all clocks step by hours, purge"), func(s *Scenario) { purging(s); allStep(s) }),
 		with(base("all clocks step by hours, restores"), func(s *Scenario) { restoring(s); allStep(s) }),
-		with(base("all clocks step by hours, new members load snapshots"), func(s *Scenario) { loading(s); allStep(s) }),
+		with(base("all clocks step by hours, new members load snapshots"), func(s *Scenario) {
+			loading(s)
+			allStep(s)
+		}),
 	}
 }
 

@@ -35,7 +35,8 @@ func TestAHoldOnALargeValueIsRefusedWithItsSize(t *testing.T) {
 			hold := r.ask(message.Request{Kind: message.Prepare, Hold: true, Ballot: ballot(2), Before: limit})
 			r.want(name, hold, message.Busy, record.Ballot{}, nil)
 			if hold.Reply.Result.Number != size || r.holds.count.Load() != 0 {
-				t.Errorf("%s: reported %d bytes, and has %d holds", name, hold.Reply.Result.Number, r.holds.count.Load())
+				t.Errorf("%s: reported %d bytes, and has %d holds",
+					name, hold.Reply.Result.Number, r.holds.count.Load())
 			}
 		}
 	}

@@ -40,7 +40,8 @@ func (r *Replica) slot(hash uint64) int {
 // accepted of others of its partition, which takes a quorum; or nobody else has a clock.
 func (r *Replica) tooFarAhead(call *message.Call, b record.Ballot) bool {
 	now, t := r.opts.Wall(), b.Stamp.Ticks()
-	if follows(now, 0, t) || follows(r.opts.Clock(), 0, t) { // the proposer may have followed a step of the clocks first
+	// The proposer may be the first node to follow a step of the clocks.
+	if follows(now, 0, t) || follows(r.opts.Clock(), 0, t) {
 		return false
 	}
 	if conf := r.opts.Configurations.Configuration(call.Partition); len(conf.Members) == 1 && len(conf.Next) == 0 {

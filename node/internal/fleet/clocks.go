@@ -254,7 +254,8 @@ func (e *episode) checkRestore(m mark, exact bool) error {
 		got, err = c.line()
 	}
 	if got != m.value {
-		return errors.Join(fmt.Errorf("the restore to %s has returned %s, not %s", m.at.Sub(e.began), got, m.value), err)
+		wrong := fmt.Errorf("the restore to %s has returned %s, not %s", m.at.Sub(e.began), got, m.value)
+		return errors.Join(wrong, err)
 	}
 	e.count("restores to a time")
 	return nil

@@ -47,7 +47,8 @@ func TestSweepFindsMutants(t *testing.T) {
 			undone: ruleNoBucket, scenario: "restore of a tail", fault: simbucket.NoBucket, symptom: unclear,
 		},
 		"a short download is damage": {
-			undone: ruleWholeBody, scenario: "verify --read-data", via: "Verify", fault: simbucket.Short, symptom: wrong,
+			undone: ruleWholeBody, scenario: "verify --read-data", via: "Verify", fault: simbucket.Short,
+			symptom: wrong,
 		},
 		"a write loses to itself": {
 			undone: ruleOwnWrite, scenario: "seal --lost", fault: simbucket.Repeated, symptom: unclear,

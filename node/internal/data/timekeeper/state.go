@@ -108,8 +108,8 @@ func (s *state) learn(p poll, delay, maxFollow time.Duration) {
 	if ok && (agreed == s.system || (agreed-s.agreed).Abs() > pollTimeout) { // the monotonic clock is more exact
 		s.agreed = agreed
 	}
-	// The cluster time cannot go back, so a step ahead has to last. A node that has just started cannot tell a step from
-	// the time for which it was down.
+	// The cluster time cannot go back, so a step ahead has to last. A node that has just started cannot tell a step
+	// from the time for which it was down.
 	switch {
 	case ok && s.blank, ok && s.behind() && (!s.checked || s.confirmed != 0 && s.at-s.confirmed >= delay):
 		s.cluster, s.confirmed, s.blank = s.agreed, 0, false

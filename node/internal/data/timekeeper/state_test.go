@@ -42,7 +42,7 @@ func TestOnlyAMajorityMovesTheTimes(t *testing.T) {
 		"cut off":               {own: h, lasts: h, wrong: true},
 		"alone":                 {own: h, alone: true, lasts: time.Minute, agreed: h, cluster: h},
 		"among older releases":  {own: h, older: 2, lasts: time.Minute, agreed: h, cluster: h},
-		"most are ahead":        {others: []time.Duration{h, h}, lasts: time.Minute, agreed: h, cluster: h, wrong: true},
+		"most are ahead":        {others: []time.Duration{h, h}, lasts: h, agreed: h, cluster: h, wrong: true},
 		"all are briefly ahead": {own: h, others: []time.Duration{h, h}, lasts: 20 * time.Second, agreed: h},
 		"all are set back":      {own: -h, others: []time.Duration{-h, -h}, lasts: h, agreed: -h, cluster: -h / 2},
 		"all have caught up":    {own: -h, others: []time.Duration{-h, -h}, lasts: 3 * h, agreed: -h, cluster: -h},
