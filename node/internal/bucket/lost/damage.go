@@ -20,7 +20,7 @@ func (p *Plan) CheckBase(ctx context.Context, point *continuous.Point, accept, s
 		return nil // there is no fold
 	}
 	var withheld []int
-	if survivors {
+	if survivors && p.founding.Snapshot != "" { // a generation that began empty withholds nothing
 		lists, err := backup.RecordedUnavailable(ctx, p.Bucket, backup.BaseOf(p.founding.Snapshot), p.cluster)
 		if err != nil {
 			return fmt.Errorf("the cluster was not sealed: %w", err)
