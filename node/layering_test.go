@@ -38,7 +38,9 @@ var allowedImports = map[string]string{
 	"node/internal/replicas":  "message record ring",
 
 	"node/internal/caller": "", "node/internal/oneline": "", "node/internal/ops/api": "",
-	"node/internal/host/limits": "", "node/internal/mutant": "", "node/internal/packaging": "",
+	"node/internal/host/limits": "", "node/internal/packaging": "",
+	"node/internal/mutant": "simtest", "node/internal/simtest": "invariant",
+	"node/internal/invariant": "", "node/internal/deprecated": "",
 	"node/internal/cli/progress": "", "node/internal/reference": "", "node/internal/testwait": "",
 	"node/internal/security/secure": "", "node/internal/security/secure/securetest": "",
 	"node/internal/security/users": "record secure",

@@ -1,0 +1,3 @@
+module kai/ci/overlay
+
+go 1.26.0

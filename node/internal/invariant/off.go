@@ -1,0 +1,6 @@
+//go:build !simulator
+
+package invariant
+
+// Enabled reports whether this build checks invariants.
+const Enabled = false
