@@ -4,8 +4,12 @@ package clock
 
 import "time"
 
-// zero lies so far back that Now is positive under testing/synctest, too, whose clocks begin with the year 2000.
-var zero = time.Now().Add(-100 * 365 * 24 * time.Hour)
+// zero lies so far back that Now is positive under testing/synctest, too, whose clocks begin with the year 2000. It is
+// derived from the present to have a monotonic reading. Its date is fixed, so that simulations replay.
+var zero = func() time.Time {
+	now := time.Now()
+	return now.Add(time.Date(1926, 1, 1, 0, 0, 0, 0, time.UTC).Sub(now))
+}()
 
 // Now is the time since a moment long ago, by the monotonic clock alone: half of what time.Now costs. It is positive. Under testing/synctest it is
 // the bubble's clock.

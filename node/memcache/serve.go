@@ -131,7 +131,7 @@ func (s *Server) forget(c *conn) {
 func (l *listening) each(f func(*conn)) {
 	l.server.mu.Lock()
 	defer l.server.mu.Unlock()
-	for c := range l.server.conns {
+	for _, c := range l.server.oldestFirst() {
 		if c.owner == l {
 			f(c)
 		}
