@@ -32,18 +32,14 @@ func (c *conn) publish() {
 	}
 }
 
-// oldestFirst returns the open connections. The caller holds s.mu.
-func (s *Server) oldestFirst() []*conn {
-	return slices.SortedFunc(maps.Keys(s.conns), func(a, b *conn) int { return cmp.Compare(a.profile.id, b.profile.id) })
-}
-
 // statsConns lists the open connections, oldest first. A restricted user sees only its own, and a client that has not
 // logged in sees no user names.
 func (c *conn) statsConns() {
 	s := c.server
 	s.mu.Lock()
-	all := s.oldestFirst()
+	all := slices.Collect(maps.Values(s.conns))
 	s.mu.Unlock()
+	slices.SortFunc(all, func(a, b *conn) int { return cmp.Compare(a.profile.id, b.profile.id) }) // IDs never change
 	for _, other := range all {
 		s.mu.Lock()
 		p := other.profile

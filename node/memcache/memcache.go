@@ -172,8 +172,8 @@ type Server struct {
 	guard    *guard // nil without Options.Security
 
 	mu     sync.Mutex
-	conns  map[*conn]struct{}
-	serial int // numbers connections, to spread them over the shards
+	conns  map[int]*conn // by ID: an order that depends on addresses would not replay in simulations
+	serial int           // numbers connections, to spread them over the shards
 }
 
 // NewServer makes a server; it starts nothing.
@@ -183,7 +183,7 @@ func NewServer(o Options) *Server {
 		opt:     o,
 		started: o.Now(),
 		totals:  make([]shard, 2*runtime.GOMAXPROCS(0)),
-		conns:   make(map[*conn]struct{}),
+		conns:   make(map[int]*conn),
 	}
 	s.buffers.max = max(maxLine, maxShortLine+o.MaxValueBytes+2)
 	s.spool.init(&o)

@@ -93,11 +93,11 @@ func (l *listening) start(nc net.Conn) {
 	s.mu.Lock()
 	refused := !s.makeRoom()
 	if !refused {
-		s.conns[c] = struct{}{}
 		c.owner = l
 		c.totals = &s.totals[s.serial%len(s.totals)]
 		s.serial++
 		c.profile = profile{id: s.serial, opened: monotonic()}
+		s.conns[c.profile.id] = c
 		if s.guard != nil {
 			c.watch(l.ctx)
 		}
@@ -123,7 +123,7 @@ func (l *listening) start(nc net.Conn) {
 
 func (s *Server) forget(c *conn) {
 	s.mu.Lock()
-	delete(s.conns, c)
+	delete(s.conns, c.profile.id)
 	s.mu.Unlock()
 }
 
@@ -131,7 +131,7 @@ func (s *Server) forget(c *conn) {
 func (l *listening) each(f func(*conn)) {
 	l.server.mu.Lock()
 	defer l.server.mu.Unlock()
-	for _, c := range l.server.oldestFirst() {
+	for _, c := range l.server.conns {
 		if c.owner == l {
 			f(c)
 		}

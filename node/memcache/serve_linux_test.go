@@ -17,7 +17,7 @@ func TestVanishedClientsAreGivenUp(t *testing.T) {
 	expect(t, nc, "VERSION 1.6.27\r\n")
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for c := range s.conns {
+	for _, c := range s.conns {
 		raw, err := c.nc.(syscall.Conn).SyscallConn()
 		if err != nil {
 			t.Fatal(err)

@@ -192,7 +192,7 @@ func TestDrainEndsWithASlowStore(t *testing.T) {
 	testwait.Until(t, "the drain times out", func() (late bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		for c := range s.conns {
+		for _, c := range s.conns {
 			late = c.late.Load()
 		}
 		return late

@@ -69,7 +69,7 @@ func TestASilentUploadIsEnded(t *testing.T) {
 		mustSend(t, silent, set[:55_000])
 		testwait.Until(t, "the upload is ended", func() bool {
 			s.mu.Lock()
-			for c := range s.conns {
+			for _, c := range s.conns {
 				if heard := c.hold.heard.Load(); heard != 0 { // as if goneAfter had passed
 					c.hold.heard.CompareAndSwap(heard, monotonic()-int64(goneAfter))
 				}
