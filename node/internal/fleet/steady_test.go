@@ -1,5 +1,3 @@
-//go:build mutants
-
 package fleet
 
 import (
@@ -16,6 +14,7 @@ import (
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
+	"kai/node/internal/mutant"
 	"kai/node/membership"
 	"kai/node/peer"
 	"kai/node/repair"
@@ -26,10 +25,8 @@ const day = 24 * time.Hour
 // unhurried lengthens the intervals at which an idle node polls and sends heartbeats, which would otherwise take an
 // hour to simulate. The intervals of snapshots, pruning and purging stay at their defaults.
 func unhurried(options any) {
-	const factor = 20
 	switch o := options.(type) {
 	case *membership.Options:
-		o.SlowGossip(factor)
 		o.Timing.Founding = 5 * time.Second
 	case *peer.ClientOptions:
 		o.Heartbeat, o.Suspect, o.Dead, o.Tick = 5*time.Second, 15*time.Second, 30*time.Second, 200*time.Millisecond
@@ -61,6 +58,7 @@ func TestSteadyLoad(t *testing.T) {
 	if os.Getenv("LARGE") == "" {
 		t.Skip("set LARGE=1 to simulate a month")
 	}
+	mutant.Enable(t, "membership.SlowGossip")
 	days := int(setting(t, "DAYS", 30))
 	plan := Plan{
 		Seed: setting(t, "SEED", 1), Size: 3, Replicas: 3, Partitions: 8, Hibernate: true, Skew: time.Second,
