@@ -10,6 +10,11 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 GOBUILD  = go build -buildvcs=false -ldflags "-s -w -buildid= -X main.version=$(VERSION)"
 # go test, with a report of skipped tests and a record of the results for CI. make test and make lint run go vet.
 GOTEST   = bin/testrun watch go test -json -vet=off
+# The same on the simulators' build, which has assertions and mutants, and in which a seed replays.
+SIMTEST  = bin/testrun watch .dev/simtest -json
+SIMULATORS = ./node/nodetest ./node/internal/fleet
+# The packages whose tests contain a text.
+testing = $(sort $(dir $(shell grep -rlE --include='*_test.go' '$(1)' ./node)))
 # The released commit. node/e2e/upgrade_test.go names it too.
 RELEASED := 638aa25b
 
@@ -18,6 +23,8 @@ PORT        ?= 11211
 NODES       ?= 3
 # Packages tested at once: one more than the cores, because the cluster tests mostly wait.
 TEST_JOBS   ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
+# Processes among which a simulator divides its seeds.
+SHARDS      ?= $(shell getconf _NPROCESSORS_ONLN)
 RACE        ?= ./...
 FUZZTIME    ?= 10s
 SEEDS       ?= 1000
@@ -67,18 +74,27 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 
 ##@ Test
 .PHONY: test race lint compat sim fleet fuzz servers e2e jaeger clients soak containers kubernetes infra packages
-.PHONY: check-full
+.PHONY: mutants seeds check-full
 
-test race compat sim fleet e2e jaeger clients kubernetes infra packages cost: bin/testrun
+test race compat sim fleet mutants seeds e2e jaeger clients kubernetes infra packages cost: bin/testrun
 bin/testrun: $(wildcard .ci/testrun/*)
 	go build -C .ci/testrun -buildvcs=false -o "$(CURDIR)/$@" . && touch $@
 
-test: ## Run go vet and the unit tests, including the simulator's mutants
-	go vet -tags mutants ./...
-	$(GOTEST) ./node/internal/mutant
+test: ## Run go vet, the unit tests and the simulators' stories
+	go vet ./...
+	.dev/simtest -check
 	cd .ci/testrun && ../../$(GOTEST) -count=1 .
+	cd .ci/overlay && ../../$(GOTEST) .
 	cd telemetry/dashboards/generate && ../../../$(GOTEST) .
-	$(GOTEST) -tags mutants -p $(TEST_JOBS) -timeout 20m ./...
+	$(GOTEST) -skip Mutant -p $(TEST_JOBS) -timeout 20m $$(go list ./... | grep -vxF $(SIMULATORS:./%=-e kai/%))
+	$(SIMTEST) -skip Mutant -timeout 20m $(SIMULATORS)
+
+mutants: ## Check that the tests catch each mutant
+	.dev/simtest -check
+	$(SIMTEST) -run Mutant -count=1 -timeout 30m $(call testing,^func Test\w*Mutant)
+
+seeds: ## Replace the pinned seeds that no longer catch their mutants; commit the result
+	FIND_SEEDS=1 $(SIMTEST) -run Mutant -v -count=1 -timeout 0 $(call testing,mutant\.CatchSeed)
 
 race: ## Run the unit tests with the race detector (needs a C compiler; RACE=./...)
 	CGO_ENABLED=1 $(GOTEST) -race -p $(TEST_JOBS) -timeout 45m $(RACE)
@@ -92,11 +108,11 @@ compat: build ## Check that programs written against the released build still wo
 	go run -C .ci/compat . -commit $(RELEASED) -released "$(CURDIR)/bin/kai-$(RELEASED)" \
 	  -source "$(CURDIR)" -kai "$(CURDIR)/bin/kai"
 
-sim: ## Check simulated histories for linearizability (SEEDS=1000)
-	SEEDS=$(SEEDS) $(GOTEST) -tags mutants ./node/nodetest -run 'TestSim' -v -count=1 -timeout 0
+sim: ## Check simulated histories for linearizability (SEEDS=1000; SEED is the first seed)
+	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/nodetest -run '^TestSim$$' -v -count=1 -timeout 0
 
-fleet: ## Simulate an autoscaling group of whole nodes under faults (SEEDS=1000; SEED is the first seed)
-	SEEDS=$(SEEDS) $(GOTEST) -tags mutants ./node/internal/fleet -run '^TestFleet$$' -count=1 -v -timeout 0
+fleet: ## Simulate an autoscaling group of whole nodes under faults (SEED=1; SEEDS=1000, or FOR=20m)
+	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/internal/fleet -run '^TestFleet$$' -v -count=1 -timeout 0
 
 fuzz: ## Run every fuzz target (FUZZTIME=10s each)
 	@.dev/fuzz $(FUZZTIME)
