@@ -1,5 +1,3 @@
-//go:build mutants
-
 package fleet
 
 import (
@@ -13,7 +11,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/lifecycle/recovery"
 	"kai/node/ring"
 )
 
@@ -219,37 +216,23 @@ func recoverWithoutWrites(s *stage) error {
 	return d.expectEverything(nil)
 }
 
-func TestRecoveryOverADamagedOrigin(t *testing.T) {
-	for name, c := range map[string]struct {
-		tell   func(*stage) error
-		rounds time.Duration
-		// symptom is how the story ends if recoveries need no consent.
-		symptom error
-	}{
-		"the pack is put back":          {recoverAfterThePackIsBack, 5 * time.Second, errOldData},
-		"an operator accepts the loss":  {recoverAfterASalvage, 5 * time.Second, nil},
-		"only a survivor has the write": {recoverWithASurvivor, time.Minute, errOldData},
-		"nothing was written":           {recoverWithoutWrites, 5 * time.Second, nil},
-	} {
-		story := recoveryStory{
-			plan: func(p *Plan) { p.LoadTime, p.BackupContinuous = time.Millisecond, c.rounds },
-			tell: func(s *stage) error { defer s.paused.Store(false); return c.tell(s) },
-		}
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			if plan, r := story.play(t, func(any) {}); r.Err != nil {
-				report(t, plan, r)
-			}
-		})
-		if c.symptom == nil {
-			continue
-		}
-		t.Run(name+", without the rule", func(t *testing.T) {
-			t.Parallel()
-			_, r := story.play(t, tune(func(o *recovery.Options) { o.Without = recovery.RuleConsent }))
-			if !errors.Is(r.Err, c.symptom) {
-				t.Errorf("want %q, got: %v", c.symptom, r.Err)
-			}
-		})
+// overDamage makes a story of a recovery over a damaged snapshot. rounds is KAI_BACKUP_CONTINUOUS.
+func overDamage(name string, rounds time.Duration, tell func(*stage) error, mutants ...string) recoveryStory {
+	return recoveryStory{
+		name: name, mutants: mutants, symptom: errOldData.Error(),
+		plan: func(p *Plan) { p.LoadTime, p.BackupContinuous = time.Millisecond, rounds },
+		tell: func(s *stage) error {
+			defer s.paused.Store(false)
+			return tell(s)
+		},
 	}
 }
+
+var damageStories = []recoveryStory{
+	overDamage("the pack is put back", 5*time.Second, recoverAfterThePackIsBack, "recovery.Consent"),
+	overDamage("an operator accepts the loss", 5*time.Second, recoverAfterASalvage),
+	overDamage("only a survivor has the write", time.Minute, recoverWithASurvivor, "recovery.Consent"),
+	overDamage("nothing was written", 5*time.Second, recoverWithoutWrites),
+}
+
+func TestRecoveryOverADamagedOrigin(t *testing.T) { tellRecoveries(t, damageStories) }

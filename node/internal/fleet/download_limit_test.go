@@ -1,5 +1,3 @@
-//go:build mutants
-
 package fleet
 
 import (
@@ -12,7 +10,7 @@ import (
 	"kai/backup"
 )
 
-var errLogHeld = errors.New("the log waits for the load")
+var errLogHeld = errors.New("the log waits for the load, and the node says so")
 
 // writeDuringALimitedLoad resumes with a download limit at which the load takes minutes, and then loses all machines.
 func writeDuringALimitedLoad(e *episode) error {
@@ -31,35 +29,25 @@ func writeDuringALimitedLoad(e *episode) error {
 		return errors.New("the story needs a load that is under way")
 	}
 	if e.recoveryPoint() < written {
-		return fmt.Errorf("%w, and the node says %q", errLogHeld, node.Data().BackupStatus().LastError)
+		if says := node.Data().BackupStatus().LastError; !strings.Contains(says, "the log has not begun") {
+			return fmt.Errorf("the recovery point is old, but the node says %q", says)
+		}
+		return errLogHeld
 	}
 	e.together(e.all(), 0, (*machine).lose)()
 	e.launch(3, time.Second)
 	return e.recover()
 }
 
+func limitedLoads(p *Plan) {
+	quickLoads(p)
+	p.Tune = tune(func(b *backup.Bucket) { b.Down = backup.NewPace(coldKeys * coldBytes / 120) })
+}
+
 func TestDownloadLimitDoesNotDelayTheLog(t *testing.T) {
-	plan := func(mutate func(*backup.Bucket)) Plan {
-		return storyPlan(func(p *Plan) {
-			p.LoadTime, p.Tune = time.Millisecond, tune(func(b *backup.Bucket) {
-				b.Down = backup.NewPace(coldKeys * coldBytes / 120)
-				mutate(b)
-			})
-		})
-	}
-	story := func(f *fleet) error { return writeDuringALimitedLoad(&episode{fleet: f}) }
-	t.Run("with the rule", func(t *testing.T) {
-		t.Parallel()
-		plan := plan(func(*backup.Bucket) {})
-		if r := simulate(t, func() Result { return play(plan, story) }); r.Err != nil {
-			report(t, plan, r)
-		}
-	})
-	t.Run("without the rule", func(t *testing.T) {
-		t.Parallel()
-		r := simulate(t, func() Result { return play(plan(backup.WithLimitedMetadata), story) })
-		if !errors.Is(r.Err, errLogHeld) || !strings.Contains(r.Err.Error(), "the log has not begun") {
-			t.Errorf("want a log that is held and says so, got: %v", r.Err)
-		}
-	})
+	tell(t, limitedLoads, writeDuringALimitedLoad)
+}
+
+func TestDownloadLimitMutant(t *testing.T) {
+	catch(t, errLogHeld.Error(), limitedLoads, writeDuringALimitedLoad, "backup.LimitsMetadata")
 }

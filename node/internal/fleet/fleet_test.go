@@ -10,8 +10,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"kai/node/internal/simtest"
 )
 
 func setting(t *testing.T, name string, otherwise uint64) uint64 {
@@ -27,8 +28,10 @@ func setting(t *testing.T, name string, otherwise uint64) uint64 {
 	return n
 }
 
-func simulate(t *testing.T, run func() Result) (r Result) {
-	synctest.Test(t, func(*testing.T) { r = run() })
+// simulate plays a story in a bubble whose schedule follows from the plan's seed.
+func simulate(t *testing.T, plan Plan, story func(*fleet) error) (r Result) {
+	t.Helper()
+	simtest.Run(t, plan.Seed, func(*testing.T) { r = play(plan, story) })
 	return r
 }
 
@@ -69,9 +72,8 @@ func TestFleet(t *testing.T) {
 	})
 	for seed := first; seed < first+seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel()
 			plan := NewPlan(seed).withAutoRecovery().withWrongClocks()
-			r := simulate(t, func() Result { return Run(plan) })
+			r := simulate(t, plan, (*fleet).playEpisodes)
 			if r.Err != nil {
 				report(t, plan, r)
 			} else if r.Events["writes acknowledged"] == 0 {

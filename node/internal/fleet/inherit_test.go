@@ -1,5 +1,3 @@
-//go:build mutants
-
 package fleet
 
 import (
@@ -12,7 +10,6 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/archive"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/record"
 	"kai/node/ring"
@@ -108,41 +105,30 @@ func (e *episode) cycleWithOneCopy() error {
 	return nil
 }
 
+func withoutLog(p *Plan) { p.BackupContinuous = 0 }
+
+func reuseAfterAMove(e *episode) error {
+	e.all()[0].terminate(e.ample())
+	e.launch(1, 0)
+	return inOrder(e.awaitHealthy, e.cycleWithOneCopy)
+}
+
+func reuseWithAPendingFlush(e *episode) error {
+	e.flushThrough(e.all()[0], 24*time.Hour)
+	e.flushing.Store(false)
+	e.flushThrough(e.all()[0], 48*time.Hour) // the load resets the register's sequence number to 1
+	return e.cycleWithOneCopy()
+}
+
 func TestResumesReusePacks(t *testing.T) {
-	for name, c := range map[string]struct {
-		before func(*episode) error
-		rule   archive.Rule
-	}{
-		"after a move": {func(e *episode) error {
-			e.all()[0].terminate(e.ample())
-			e.launch(1, 0)
-			return e.awaitHealthy()
-		}, archive.RuleMarkInherited},
-		"with a pending flush": {func(e *episode) error {
-			e.flushThrough(e.all()[0], 24*time.Hour)
-			e.flushing.Store(false)
-			e.flushThrough(e.all()[0], 48*time.Hour) // the load resets the register's sequence number to 1
-			return nil
-		}, archive.RuleCompareFlushed},
-	} {
-		for _, without := range []archive.Rule{0, c.rule} {
-			t.Run(fmt.Sprint(name, " without ", without), func(t *testing.T) {
-				tell(t, func(p *Plan) {
-					p.BackupContinuous, p.BackupInterval = 0, time.Hour
-					p.Tune = tune(func(o *archive.Options) { o.Without = without })
-				}, func(e *episode) error {
-					err := c.before(e)
-					if err == nil {
-						err = e.cycleWithOneCopy()
-					}
-					if without == 0 {
-						return err
-					} else if !errors.Is(err, errMisread) {
-						return fmt.Errorf("the mutant was not found: %v", err)
-					}
-					return nil
-				})
-			})
-		}
+	t.Run("after a move", func(t *testing.T) { tell(t, withoutLog, reuseAfterAMove) })
+	t.Run("with a pending flush", func(t *testing.T) { tell(t, withoutLog, reuseWithAPendingFlush) })
+}
+
+func TestInheritanceMutants(t *testing.T) {
+	run := func(name string, story func(*episode) error) {
+		t.Run(name, func(t *testing.T) { catch(t, errMisread.Error(), withoutLog, story, name) })
 	}
+	run("archive.MarkInherited", reuseAfterAMove)
+	run("archive.CompareFlushed", reuseWithAPendingFlush)
 }

@@ -3,59 +3,50 @@ package fleet
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
-	"kai/node/replica"
 )
 
 // In these stories one founder has loaded nothing when the others are ready to purge. Its pin on the initial snapshot
 // would prevent that, so the stories delete it, as if the node had failed to renew it for an hour.
 
+type purgeStory struct {
+	name, mutant string
+	tell         func(e *episode, late *machine, load func()) error
+}
+
+var purgeStories = []purgeStory{
+	{"it is a member", "origin.OriginPurge", purgeBesideUnloadedMember},
+	{"it leaves and returns", "origin.OriginClear", purgeDuringAbsence},
+}
+
+func (purgeStory) plan(p *Plan) {
+	quickLoads(p)
+	frequentSnapshots(p)
+}
+
+func (s purgeStory) play(e *episode) error {
+	return loadingStory{tell: func(e *episode, loadOthers func()) error {
+		e.paused.Store(true) // no later write hides a key that returns
+		late := e.all()[0]
+		load := during(&late.outages.slowLoad)
+		loadOthers()
+		return s.tell(e, late, load)
+	}}.play(e)
+}
+
 func TestPurgingWhileOneNodeLoads(t *testing.T) {
 	skipUnlessLarge(t)
-	for name, s := range map[string]struct {
-		tell func(e *episode, late *machine, load func()) error
-		rule mutant.Rule
-	}{
-		"it is a member":        {purgeBesideUnloadedMember, mutant.OriginPurge},
-		"it leaves and returns": {purgeDuringAbsence, mutant.OriginClear},
-	} {
-		story := loadingStory{tell: func(e *episode, loadOthers func()) error {
-			e.paused.Store(true) // no later write hides a key that returns
-			late := e.all()[0]
-			load := during(&late.outages.slowLoad)
-			loadOthers()
-			return s.tell(e, late, load)
-		}}
-		run := func(t *testing.T, off mutant.Rule) (Plan, Result) {
-			plan := story.plan(func(options any) {
-				if o, ok := options.(*replica.Options); ok {
-					o.Off = off
-				}
-			})
-			frequentSnapshots(&plan)
-			return plan, simulate(t, func() Result { return play(plan, story.play) })
-		}
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			if plan, r := run(t, 0); r.Err != nil {
-				report(t, plan, r)
-			}
-		})
-		if !mutant.Enabled {
-			continue
-		}
-		t.Run(name+" without its rule", func(t *testing.T) {
-			t.Parallel()
-			if plan, r := run(t, s.rule); !strings.Contains(fmt.Sprint(r.Err), "not linearizable") {
-				t.Error("the fault was not found")
-				report(t, plan, r)
-			}
-		})
+	for _, s := range purgeStories {
+		t.Run(s.name, func(t *testing.T) { tell(t, s.plan, s.play) })
+	}
+}
+
+func TestPurgingMutants(t *testing.T) {
+	for _, s := range purgeStories {
+		t.Run(s.mutant, func(t *testing.T) { catch(t, notLinearizable, s.plan, s.play, s.mutant) })
 	}
 }
 

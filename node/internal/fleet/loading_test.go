@@ -8,79 +8,40 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/lost"
 	"kai/node/internal/fleet/history"
-	"kai/node/internal/mutant"
-	"kai/node/replica"
 )
 
 // loadingStory happens to a resumed cluster that serves, but has loaded nothing until it calls load.
 type loadingStory struct {
 	name string
 	tell func(e *episode, load func()) error
-	// Each of these rules is needed to keep the history linearizable.
-	replicaRules []mutant.Rule
-	loadRule     bootstrap.Rule
+	// Each of these mutants makes the history not linearizable.
+	mutants []string
 }
 
 var loadingStories = []loadingStory{
-	{name: "clients use it", tell: useWhileLoading,
-		replicaRules: []mutant.Rule{mutant.OriginRead, mutant.OriginBelow}},
-	{name: "the bucket fails", tell: failBucketWhileLoading, replicaRules: []mutant.Rule{mutant.OriginUnavailable}},
-	{name: "all machines lose power", tell: crashWhileLoading, loadRule: bootstrap.RuleStayDeferred},
-	{name: "it hibernates", tell: hibernateWhileLoading, replicaRules: []mutant.Rule{mutant.OriginScan}},
+	{name: "clients use it", tell: useWhileLoading, mutants: []string{"origin.OriginRead", "origin.OriginBelow"}},
+	{name: "the bucket fails", tell: failBucketWhileLoading, mutants: []string{"origin.OriginUnavailable"}},
+	{name: "all machines lose power", tell: crashWhileLoading, mutants: []string{"bootstrap.StayDeferred"}},
+	{name: "it hibernates", tell: hibernateWhileLoading, mutants: []string{"origin.OriginScan"}},
 	{name: "it hibernates from its log", tell: cycleWhileLoading},
-	{name: "machines are replaced", tell: replaceWhileLoading, replicaRules: []mutant.Rule{mutant.OriginScan}},
+	{name: "machines are replaced", tell: replaceWhileLoading, mutants: []string{"origin.OriginScan"}},
 	{name: "all keys are flushed", tell: flushWhileLoading},
 	{name: "a pack turns out damaged", tell: damageWhileLoading},
 	{name: "an old disk returns", tell: keepOldDiskWhileLoading},
 }
 
-// simulateUntil plays a story until found accepts the result, at most five times. Whether and how a mutant's fault
-// shows depends on the order of simultaneous events, which differs between runs.
-func simulateUntil(t *testing.T, found func(Result) bool, plan Plan, story func(*fleet) error) (r Result) {
-	for range 5 {
-		if r = simulate(t, func() Result { return play(plan, story) }); found(r) {
-			break
-		}
-	}
-	return r
-}
-
 func TestServingWhileLoading(t *testing.T) {
 	for _, s := range loadingStories {
-		run := func(name string, tune func(any)) {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				plan := s.plan(tune)
-				found := func(r Result) bool {
-					return tune == nil || strings.Contains(fmt.Sprint(r.Err), "not linearizable")
-				}
-				r := simulateUntil(t, found, plan, s.play)
-				if tune == nil && r.Err != nil {
-					report(t, plan, r)
-				} else if !found(r) {
-					t.Errorf("the fault was not found: %v", r.Err)
-				}
-			})
-		}
-		if run(s.name, nil); !mutant.Enabled {
-			continue
-		}
-		for _, rule := range s.replicaRules {
-			run(fmt.Sprintf("%s without rule %#x", s.name, rule), func(options any) {
-				if o, ok := options.(*replica.Options); ok {
-					o.Off = rule
-				}
-			})
-		}
-		if s.loadRule != 0 {
-			run(s.name+" without its rule", func(options any) {
-				if o, ok := options.(*bootstrap.Options); ok {
-					o.Without = s.loadRule
-				}
-			})
+		t.Run(s.name, func(t *testing.T) { tell(t, quickLoads, s.play) })
+	}
+}
+
+func TestLoadingMutants(t *testing.T) {
+	for _, s := range loadingStories {
+		for _, name := range s.mutants {
+			t.Run(name+" when "+s.name, func(t *testing.T) { catch(t, notLinearizable, quickLoads, s.play, name) })
 		}
 	}
 }
@@ -122,12 +83,10 @@ func TestShortNoticeAfterARecoveryWithoutHibernation(t *testing.T) {
 	})
 }
 
-func (s loadingStory) plan(tune func(any)) Plan {
-	return storyPlan(func(p *Plan) { p.LoadTime, p.Tune = time.Millisecond, tune })
-}
+// quickLoads makes resumed nodes serve before they load, and leaves it to the story to hold the load back.
+func quickLoads(p *Plan) { p.LoadTime = time.Millisecond }
 
-func (s loadingStory) play(f *fleet) error {
-	e := &episode{fleet: f}
+func (s loadingStory) play(e *episode) error {
 	e.setAll(e.all()[0])
 	e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
 	load := during(&e.outages.slowLoad)

@@ -1,5 +1,3 @@
-//go:build mutants
-
 package fleet
 
 import (
@@ -16,9 +14,8 @@ import (
 var errPruned = errors.New("a prune has deleted what the next generation needs")
 
 // pruneHard deletes all that it may, and then reads what empty nodes would resume from.
-func (e *episode) pruneHard(mutate func(*backup.PruneOptions)) error {
+func (e *episode) pruneHard() error {
 	b, o := e.refereeBucket.bucket, backup.PruneOptions{Keep: 1, Grace: time.Second, Dependent: backup.LogPruner{}}
-	mutate(&o)
 	for range 2 { // the first one condemns packs
 		e.sleep(2 * time.Second)
 		if _, err := backup.Prune(e.ctx, b, o); err != nil {
@@ -38,11 +35,11 @@ func (e *episode) pruneHard(mutate func(*backup.PruneOptions)) error {
 }
 
 // pruneBetweenSnapshots leaves a generation whose snapshot has only the packs of a pruned one.
-func pruneBetweenSnapshots(e *episode, prune func() error) error {
+func pruneBetweenSnapshots(e *episode) error {
 	err := e.writeColdKeys()
 	for i := 0; i < 2 && err == nil; i++ {
 		e.together(e.all(), 0, func(m *machine) { m.shutDown(e.ample()) })()
-		if err = prune(); err == nil {
+		if err = e.pruneHard(); err == nil {
 			err = e.replaceAll()
 		}
 	}
@@ -50,12 +47,12 @@ func pruneBetweenSnapshots(e *episode, prune func() error) error {
 }
 
 // pruneBetweenTails passes generations that load nothing, and so depend on the first one's snapshot and on all logs.
-func pruneBetweenTails(e *episode, prune func() error) (err error) {
+func pruneBetweenTails(e *episode) (err error) {
 	defer during(&e.outages.slowLoad)()
 	for i := 0; i < 4 && err == nil; i++ {
 		e.change(e.all()[0], 20*i, 20*i+30)
 		if _, err = e.stopWithin(3 * time.Second); err == nil {
-			err = prune()
+			err = e.pruneHard()
 		}
 		if err == nil {
 			err = e.replaceAll()
@@ -65,7 +62,7 @@ func pruneBetweenTails(e *episode, prune func() error) (err error) {
 }
 
 // pruneBelowANewerSnapshot adds a snapshot that has completed after the hibernation's, but is not recorded for it.
-func pruneBelowANewerSnapshot(e *episode, prune func() error) error {
+func pruneBelowANewerSnapshot(e *episode) error {
 	e.setAll(e.all()[0])
 	if _, err := e.stopWithin(3 * time.Second); err != nil {
 		return err
@@ -85,7 +82,7 @@ func pruneBelowANewerSnapshot(e *episode, prune func() error) error {
 		Bucket: b, Cluster: base.Cluster, Node: "late", Partitions: base.Partitions, Leaves: base.Leaves,
 		Source: emptySource(base.Leaves), Patience: time.Hour, Look: time.Second, Logger: slog.New(slog.DiscardHandler),
 	}).Take(e.ctx, "unrecorded", func(int) time.Duration { return 0 })
-	if err = errors.Join(err, prune()); err != nil {
+	if err = errors.Join(err, e.pruneHard()); err != nil {
 		return err
 	}
 	return e.replaceAll()
@@ -101,33 +98,15 @@ func (emptySource) Records(context.Context, int, []int, func(backup.Record) erro
 }
 
 func TestPruneKeepsWhatLaterGenerationsNeed(t *testing.T) {
-	t.Parallel()
-	for name, c := range map[string]struct {
-		story  func(e *episode, prune func() error) error
-		mutant func(*backup.PruneOptions)
-	}{
-		"inherited packs":  {pruneBetweenSnapshots, backup.WithoutInheritedPacks},
-		"a chain of tails": {pruneBetweenTails, nil},
-		"a tail's base":    {pruneBelowANewerSnapshot, backup.WithoutBeginnings},
-	} {
-		run := func(name string, mutate func(*backup.PruneOptions), want error) {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				plan := storyPlan(func(p *Plan) { p.LoadTime = time.Millisecond })
-				story := func(f *fleet) error {
-					e := &episode{fleet: f}
-					return c.story(e, func() error { return e.pruneHard(mutate) })
-				}
-				found := func(r Result) bool { return want == nil || errors.Is(r.Err, want) }
-				if r := simulateUntil(t, found, plan, story); want == nil && r.Err != nil {
-					report(t, plan, r)
-				} else if !errors.Is(r.Err, want) {
-					t.Errorf("the fault was not found: %v", r.Err)
-				}
-			})
-		}
-		if run(name, func(*backup.PruneOptions) {}, nil); c.mutant != nil {
-			run(name+" without its rule", c.mutant, errPruned)
-		}
+	t.Run("inherited packs", func(t *testing.T) { tell(t, quickLoads, pruneBetweenSnapshots) })
+	t.Run("a chain of tails", func(t *testing.T) { tell(t, quickLoads, pruneBetweenTails) })
+	t.Run("a tail's base", func(t *testing.T) { tell(t, quickLoads, pruneBelowANewerSnapshot) })
+}
+
+func TestPruneMutants(t *testing.T) {
+	run := func(name string, story func(*episode) error) {
+		t.Run(name, func(t *testing.T) { catch(t, errPruned.Error(), quickLoads, story, name) })
 	}
+	run("backup.KeepInheritedPacks", pruneBetweenSnapshots)
+	run("backup.KeepBeginnings", pruneBelowANewerSnapshot)
 }

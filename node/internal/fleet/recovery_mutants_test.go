@@ -1,51 +1,51 @@
-//go:build mutants
-
 package fleet
 
 import (
 	"context"
-	"fmt"
-	"strings"
+	"slices"
 	"testing"
 
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
-	"kai/node/internal/lifecycle/recovery"
+	"kai/node/internal/mutant"
 )
 
-func TestUnattendedRecoveryNeedsEachRule(t *testing.T) {
-	skipUnlessLarge(t)
-	expect := func(name string, story recoveryStory, symptom string, mutate func(any)) {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var r Result
-			for range 3 { // a run does not replay exactly
-				_, r = story.play(t, mutate)
-				if t.Logf("%.100v", r.Err); r.Err != nil && strings.Contains(r.Err.Error(), symptom) {
-					return
-				}
-			}
-			t.Errorf("want %q, got: %v", symptom, r.Err)
-		})
-	}
-	without := func(rule recovery.Rule) func(any) { return tune(func(o *recovery.Options) { o.Without = rule }) }
-	var covered recovery.Rule
-	for _, story := range recoveryStories {
-		for _, rule := range story.rules {
-			covered |= rule
-			expect(fmt.Sprintf("%s, without rule %#x", story.name, rule), story, story.symptom, without(rule))
+// catch plays the story with a fault in the nodes' options or with edits, under the pinned schedule.
+func (r recoveryStory) catch(t *testing.T, symptom string, fault func(options any), names ...string) {
+	t.Helper()
+	mutant.CatchSeed(t, symptom, func(seed uint64) error {
+		if seed >= storySeeds {
+			return mutant.ErrUnsuited
+		}
+		plan, result := r.run(t, seed, fault)
+		save(t, plan, result)
+		return result.Err
+	}, names...)
+}
+
+// resumedFrom makes a generation and all later ones load as after a hibernation, which inherits a delayed flush.
+func resumedFrom(generation uint32) func(any) {
+	return tune(func(o *bootstrap.Options) {
+		o.Resumed = func(context.Context) (bool, error) { return o.Founding.Generation >= generation, nil }
+	})
+}
+
+func TestUnattendedRecoveryMutants(t *testing.T) {
+	for _, story := range slices.Concat(recoveryStories, damageStories) {
+		for _, name := range story.mutants {
+			t.Run(name+" when "+story.name, func(t *testing.T) { story.catch(t, story.symptom, nil, name) })
 		}
 	}
-	if covered != recovery.RuleFounders<<1-1 {
-		t.Errorf("only the rules %b have a story", covered)
-	}
-	for recovered, story := range map[uint32]recoveryStory{3: undoneFlush, 2: replacedFlush} {
-		expect(story.name+", but is inherited", story, errFlushed.Error(), tune(func(o *bootstrap.Options) {
-			o.Resumed = func(context.Context) (bool, error) { return o.Founding.Generation >= recovered, nil }
-		}))
-	}
-	story := zombies
-	story.deaf = true
-	expect("the referee sees nodes that ignore the decision and the seal", story, "reaches the bucket, but",
-		tune(func(o *archive.Options) { o.End = func(context.Context) error { return nil } }))
+	t.Run("an undone flush is inherited", func(t *testing.T) {
+		undoneFlush.catch(t, errFlushed.Error(), resumedFrom(3))
+	})
+	t.Run("a replaced flush is inherited", func(t *testing.T) {
+		replacedFlush.catch(t, errFlushed.Error(), resumedFrom(2))
+	})
+	t.Run("nodes ignore the decision and the seal", func(t *testing.T) {
+		story := zombies
+		story.deaf = true
+		story.catch(t, "reaches the bucket, but",
+			tune(func(o *archive.Options) { o.End = func(context.Context) error { return nil } }))
+	})
 }

@@ -22,12 +22,12 @@ var (
 	errServed  = errors.New("two generations serve")
 )
 
-// A recoveryStory must end well. Without each of its rules, it must end with the symptom.
+// A recoveryStory must end well. With each of its mutants, it must end with the symptom.
 type recoveryStory struct {
 	name    string
 	plan    func(*Plan)
 	tell    func(*stage) error
-	rules   []recovery.Rule
+	mutants []string
 	symptom string
 	// deaf makes the first nodes know nothing of recoveries, as those of an earlier release.
 	deaf bool
@@ -73,12 +73,10 @@ func (s *stage) tune(options any) {
 	}
 }
 
-func (r recoveryStory) play(t *testing.T, mutate func(options any)) (Plan, Result) {
-	plan := Plan{
-		Seed: 1, Size: 3, Replicas: 3, Partitions: 4, Hibernate: true, Pace: time.Second,
-		ReplaceAfter: 30 * time.Second, DrainTimeout: time.Minute, PurgeAfter: 30 * time.Second,
-		BackupInterval: time.Hour, BackupContinuous: 5 * time.Second, AutoRecover: 90 * time.Second,
-	}
+// run plays the story once. It also passes the nodes' options to fault, unless that is nil.
+func (r recoveryStory) run(t *testing.T, seed uint64, fault func(options any)) (Plan, Result) {
+	t.Helper()
+	plan := storyPlan(func(p *Plan) { p.Seed, p.AutoRecover = seed, 90*time.Second })
 	if r.plan != nil {
 		r.plan(&plan)
 	}
@@ -86,14 +84,17 @@ func (r recoveryStory) play(t *testing.T, mutate func(options any)) (Plan, Resul
 	if r.deaf {
 		s.deaf = int32(plan.Size)
 	}
-	plan.Tune = func(options any) { s.tune(options); mutate(options) }
-	return plan, simulate(t, func() Result {
-		return play(plan, func(f *fleet) error {
-			s.episode = &episode{fleet: f}
-			s.setAll(s.all()[0])
-			s.sleep(plan.BackupContinuous + 5*time.Second)
-			return r.tell(s)
-		})
+	plan.Tune = func(options any) {
+		s.tune(options)
+		if fault != nil {
+			fault(options)
+		}
+	}
+	return plan, simulate(t, plan, func(f *fleet) error {
+		s.episode = &episode{fleet: f}
+		s.setAll(s.all()[0])
+		s.sleep(plan.BackupContinuous + 5*time.Second)
+		return r.tell(s)
 	})
 }
 
@@ -117,8 +118,7 @@ func skipUnlessLarge(t *testing.T) {
 func tellRecoveries(t *testing.T, stories []recoveryStory) {
 	for _, story := range stories {
 		t.Run(story.name, func(t *testing.T) {
-			t.Parallel()
-			if plan, r := story.play(t, func(any) {}); r.Err != nil {
+			if plan, r := story.run(t, setting(t, "SEED", 1), nil); r.Err != nil {
 				report(t, plan, r)
 			}
 		})
@@ -275,21 +275,21 @@ var recoveryStories = []recoveryStory{{
 		return s.recovered()
 	},
 }, {
-	name: "machines return in time", rules: []recovery.Rule{recovery.RuleWait}, symptom: errDecided.Error(),
+	name: "machines return in time", mutants: []string{"recovery.Wait"}, symptom: errDecided.Error(),
 	tell: func(s *stage) error {
 		defer s.all()[0].losePower()()
 		defer s.all()[1].losePower()()
 		return s.undecided(85*time.Second, "unless they return")
 	},
 }, {
-	name: "a node is cut off", rules: []recovery.Rule{recovery.RuleRollCall}, symptom: errDecided.Error(),
+	name: "a node is cut off", mutants: []string{"recovery.RollCall"}, symptom: errDecided.Error(),
 	tell: func(s *stage) error {
 		defer s.split(s.all()[:1])()
 		return s.undecided(3*time.Minute, "has answered through the bucket")
 	},
 }, {
-	name:  "a node that is cut off is the first to regain the bucket",
-	rules: []recovery.Rule{recovery.RuleRestart}, symptom: errDecided.Error(),
+	name:    "a node that is cut off is the first to regain the bucket",
+	mutants: []string{"recovery.Restart"}, symptom: errDecided.Error(),
 	tell: func(s *stage) error {
 		m := s.all()
 		network, bucket := s.isolate(m[1:])
@@ -304,7 +304,7 @@ var recoveryStories = []recoveryStory{{
 	},
 }, {
 	name: "the cloud still runs the missing machines", plan: withCloud,
-	rules: []recovery.Rule{recovery.RuleCloud}, symptom: errDecided.Error(),
+	mutants: []string{"recovery.Cloud"}, symptom: errDecided.Error(),
 	tell: func(s *stage) error {
 		network, bucket := s.isolate(s.all()[1:])
 		defer network()
@@ -313,13 +313,13 @@ var recoveryStories = []recoveryStory{{
 	},
 }, {
 	name: "a new node is cut off from nodes of an earlier release", deaf: true,
-	rules: []recovery.Rule{recovery.RuleProbe}, symptom: errDecided.Error(),
+	mutants: []string{"recovery.Probe"}, symptom: errDecided.Error(),
 	tell: func(s *stage) error {
 		defer s.split(s.launch(1, 0))()
 		return s.undecided(150*time.Second, "some of its nodes are running")
 	},
 }, {
-	name: "the log has a gap", rules: []recovery.Rule{recovery.RuleGap}, symptom: errDecided.Error(),
+	name: "the log has a gap", mutants: []string{"recovery.Gap"}, symptom: errDecided.Error(),
 	tell: func(s *stage) error {
 		early := len(s.bucket.Keys("log/"))
 		s.sleep(20 * time.Second)
@@ -338,7 +338,7 @@ var recoveryStories = []recoveryStory{{
 		return s.recovered()
 	},
 }, {
-	name: "a hibernated cluster waits for room", rules: []recovery.Rule{recovery.RuleHibernation},
+	name: "a hibernated cluster waits for room", mutants: []string{"recovery.Hibernation"},
 	symptom: errDecided.Error(),
 	tell: func(s *stage) error {
 		s.together(s.all(), 0, func(m *machine) { m.terminate(s.ample()) })()
@@ -351,7 +351,7 @@ var recoveryStories = []recoveryStory{{
 	},
 }, {
 	name: "a survivor does not reach the bucket", plan: fiveMachines,
-	rules: []recovery.Rule{recovery.RuleSurvivors}, symptom: errDecided.Error(),
+	mutants: []string{"recovery.Survivors"}, symptom: errDecided.Error(),
 	tell: func(s *stage) error {
 		if err := s.loseSomePartitions(); err != nil {
 			return err
@@ -364,9 +364,9 @@ var recoveryStories = []recoveryStory{{
 		return s.recovered()
 	},
 }, {
-	name:  "intact partitions keep the writes that the log lacks",
-	plan:  func(p *Plan) { fiveMachines(p); p.BackupContinuous = time.Minute },
-	rules: []recovery.Rule{recovery.RuleObey, recovery.RuleUploads}, symptom: "not linearizable",
+	name:    "intact partitions keep the writes that the log lacks",
+	plan:    func(p *Plan) { fiveMachines(p); p.BackupContinuous = time.Minute },
+	mutants: []string{"recovery.Obey", "recovery.Uploads"}, symptom: notLinearizable,
 	tell: func(s *stage) error {
 		s.paused.Store(true)
 		s.sleep(time.Minute)
@@ -391,7 +391,7 @@ var recoveryStories = []recoveryStory{{
 		return errors.Join(err, s.recovered())
 	},
 }, {
-	name: "old nodes start after the recovery", rules: []recovery.Rule{recovery.RuleLookFirst},
+	name: "old nodes start after the recovery", mutants: []string{"recovery.LookFirst"},
 	symptom: errServed.Error(),
 	tell: func(s *stage) error {
 		s.generations.forsaken.Store(true)
@@ -417,7 +417,7 @@ var recoveryStories = []recoveryStory{{
 		return nil
 	},
 }, {
-	name: "a new node waits for founders that are loading", rules: []recovery.Rule{recovery.RuleFounders},
+	name: "a new node waits for founders that are loading", mutants: []string{"recovery.Founders"},
 	symptom: errDecided.Error(), tell: waitForLoadingFounders,
 }, {
 	name: "a founder is still loading at the decision", plan: fiveMachines, tell: decideWhileLoading,

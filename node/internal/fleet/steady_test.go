@@ -90,7 +90,7 @@ func TestSteadyLoad(t *testing.T) {
 		return nil
 	}
 	t.Logf("%q", gauges)
-	if r := simulate(t, func() Result { return play(plan, story) }); r.Err != nil {
+	if r := simulate(t, plan, story); r.Err != nil {
 		report(t, plan, r)
 		return
 	}

@@ -9,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -28,14 +29,47 @@ func storyPlan(change func(*Plan)) Plan {
 	return plan
 }
 
-// tell plays a story with storyPlan.
+// tell plays a story with storyPlan. SEED chooses another schedule.
 func tell(t *testing.T, change func(*Plan), story func(*episode) error) {
 	t.Helper()
-	t.Parallel()
 	plan := storyPlan(change)
-	run := func(f *fleet) error { return story(&episode{fleet: f}) }
-	if r := simulate(t, func() Result { return play(plan, run) }); r.Err != nil {
+	plan.Seed = setting(t, "SEED", plan.Seed)
+	if r := simulate(t, plan, inEpisode(story)); r.Err != nil {
 		report(t, plan, r)
+	}
+}
+
+// storySeeds bounds the seeds that a story may pin. One that shows its fault more rarely needs to be improved.
+const storySeeds = 12
+
+// catch plays a story with mutants, under the schedule that is pinned for the test. It must fail with the symptom.
+func catch(t *testing.T, symptom string, change func(*Plan), story func(*episode) error, names ...string) {
+	t.Helper()
+	mutant.CatchSeed(t, symptom, func(seed uint64) error {
+		if seed >= storySeeds {
+			return mutant.ErrUnsuited
+		}
+		plan := storyPlan(change)
+		plan.Seed = seed
+		r := simulate(t, plan, inEpisode(story))
+		save(t, plan, r)
+		return r.Err
+	}, names...)
+}
+
+func inEpisode(story func(*episode) error) func(*fleet) error {
+	return func(f *fleet) error { return story(&episode{fleet: f}) }
+}
+
+// notLinearizable is the symptom of a lost write, a stale read or a value that returns.
+const notLinearizable = "not linearizable"
+
+// tune applies change to the options of type T.
+func tune[T any](change func(*T)) func(any) {
+	return func(options any) {
+		if o, ok := options.(*T); ok {
+			change(o)
+		}
 	}
 }
 

@@ -16,13 +16,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/fleet/simbucket"
+	"kai/node/internal/simtest"
 	"kai/node/record"
 )
 
@@ -83,10 +83,9 @@ type command func(ctx context.Context, c backupctl.Controller, r remains) error
 // commandScenario runs a command on a copy of r, a minute after its nodes have gone.
 func commandScenario(name string, r remains, run command) scenario {
 	return scenario{name: name, stride: 5, run: func(t *testing.T, in *injector) (err error) {
-		synctest.Test(t, func(t *testing.T) {
+		simtest.Run(t, 1, func(t *testing.T) {
 			time.Sleep(time.Until(r.at) + time.Minute)
 			own := remains{r.bucket.Clone(), r.at, r.values}
-			own.bucket.Undo(in.undone)
 			var disarmed atomic.Bool
 			choose := func(request simbucket.Request) simbucket.Fault {
 				if disarmed.Load() {
@@ -96,7 +95,7 @@ func commandScenario(name string, r remains, run command) scenario {
 			}
 			c := backupctl.Controller{
 				Bucket:  &backup.Bucket{Bucket: own.bucket.OpenFaulty(carryAtOnce, choose)},
-				Timeout: time.Minute, Without: in.without,
+				Timeout: time.Minute,
 			}
 			err = in.twice(func() error { return run(t.Context(), c, own) }, func() {
 				disarmed.Store(true)

@@ -1,78 +1,68 @@
-//go:build mutants
-
 package fleet
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
-	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/fleet/simbucket"
+	"kai/node/internal/mutant"
 )
 
-// The rules of package backup that a simulated bucket can turn off.
-const (
-	ruleLastPage  = "only the last page ends a listing"
-	ruleNoBucket  = "a missing bucket is no missing object"
-	ruleWholeBody = "a download has the object's size"
-	ruleOwnWrite  = "a conditional write has lost only to another content"
-)
+// A sweepMutant turns off a rule that tells a failure of the bucket from an answer. One trial shows that.
+type sweepMutant struct {
+	name, mutant, scenario string
+	// trial is a regular expression for the trial's description. via lists functions that make its request.
+	trial, via string
+	symptom    string
+}
 
-func TestSweepFindsMutants(t *testing.T) {
-	t.Parallel()
+var sweepMutants = []sweepMutant{{
+	name: "a dropped listing is sealed", mutant: "backup.LastPage", scenario: "seal --lost",
+	trial: `list log/\w+/\d+/ #1 dropped`, via: "ListLog", symptom: errWrongData.Error(),
+}, {
+	name: "a dropped listing is restored", mutant: "backup.LastPage", scenario: "restore",
+	trial: `list log/\w+/\d+/ #1 dropped`, via: "ListLog", symptom: errWrongData.Error(),
+}, {
+	name: "a dropped listing is recovered", mutant: "backup.LastPage", scenario: "unattended recovery",
+	trial: `list log/\*/\*/ #1 dropped`, via: "ListLog complete", symptom: notLinearizable,
+}, {
+	name: "a dropped listing hides a pin", mutant: "backup.LastPage", scenario: "prune",
+	trial: `list pins/ #1 dropped`, via: "pinned", symptom: errWrongData.Error(),
+}, {
+	name: "a missing bucket is damage", mutant: "backup.NoBucket", scenario: "restore of a tail",
+	trial: `list clusters/fleet/00000001/hibernations/ #1 no bucket`, symptom: errUnclear.Error(),
+}, {
+	name: "a short download is damage", mutant: "backup.WholeBody", scenario: "verify --read-data",
+	trial: `read packs/\S+ #1 short`, via: "Verify", symptom: errWrongData.Error(),
+}, {
+	name: "a write loses to itself", mutant: "backup.OwnWrite", scenario: "seal --lost",
+	trial: `write snapshots/lost-\S+/BEGIN #1 repeated, then an outage`, symptom: errUnclear.Error(),
+}, {
+	name: "an unread snapshot is skipped", mutant: "backupctl.KnownBase", scenario: "restore without a log",
+	trial: `read snapshots/s4/MANIFEST #2 dropped`, symptom: errWrongData.Error(),
+}}
+
+func (m sweepMutant) describes(t trial) bool {
+	bypasses := func(function string) bool { return !strings.Contains(t.callers, function) }
+	return regexp.MustCompile("^"+m.trial+"$").MatchString(t.String()) &&
+		!slices.ContainsFunc(strings.Fields(m.via), bypasses)
+}
+
+func TestSweepMutants(t *testing.T) {
 	scenarios := slices.Concat(commandScenarios(t), nodeScenarios())
-	wrong, unclear := errWrongData.Error(), errUnclear.Error()
-	for name, c := range map[string]struct {
-		undone  string
-		without backupctl.Rule
-		// The scenario's trials with that fault, made through the functions named by via, must show the symptom.
-		scenario, via, symptom string
-		fault                  simbucket.Fault
-	}{
-		"a dropped listing is sealed": {
-			undone: ruleLastPage, scenario: "seal --lost", via: "ListLog", fault: simbucket.Dropped, symptom: wrong,
-		},
-		"a dropped listing is restored": {
-			undone: ruleLastPage, scenario: "restore", via: "ListLog", fault: simbucket.Dropped, symptom: wrong,
-		},
-		"a dropped listing is recovered": {
-			undone: ruleLastPage, scenario: "unattended recovery", via: "ListLog complete",
-			fault: simbucket.Dropped, symptom: "not linearizable",
-		},
-		"a dropped listing hides a pin": {
-			undone: ruleLastPage, scenario: "prune", via: "pinned", fault: simbucket.Dropped, symptom: wrong,
-		},
-		"a missing bucket is damage": {
-			undone: ruleNoBucket, scenario: "restore of a tail", fault: simbucket.NoBucket, symptom: unclear,
-		},
-		"a short download is damage": {
-			undone: ruleWholeBody, scenario: "verify --read-data", via: "Verify", fault: simbucket.Short,
-			symptom: wrong,
-		},
-		"a write loses to itself": {
-			undone: ruleOwnWrite, scenario: "seal --lost", fault: simbucket.Repeated, symptom: unclear,
-		},
-		"an unread snapshot is skipped": {
-			without: backupctl.RuleKnownBase, scenario: "restore without a log",
-			fault: simbucket.Dropped, symptom: wrong,
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := scenarios[slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == c.scenario })]
-			for _, trial := range s.trials(t) {
-				bypassed := func(function string) bool { return !strings.Contains(trial.callers, function) }
-				if trial.fault != c.fault || slices.ContainsFunc(strings.Fields(c.via), bypassed) {
-					continue
+	for _, m := range sweepMutants {
+		t.Run(m.name, func(t *testing.T) {
+			s := scenarios[slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == m.scenario })]
+			mutant.Catch(t, m.symptom, func() error {
+				trials := s.trials(t) // a mutant may change the lines that name a request
+				i := slices.IndexFunc(trials, m.describes)
+				if i < 0 {
+					t.Fatalf("the scenario no longer has the trial %q through %q", m.trial, m.via)
 				}
-				err := s.run(t, &injector{trial: trial, varies: s.varies, undone: c.undone, without: c.without})
-				if err != nil && strings.Contains(err.Error(), c.symptom) {
-					t.Logf("%s: %.200v", trial, err)
-					return
-				}
-			}
-			t.Error("the fault was not found")
+				t.Logf("%s in %s", trials[i], trials[i].callers)
+				return s.run(t, &injector{trial: trials[i], varies: s.varies})
+			}, m.mutant)
 		})
 	}
 }

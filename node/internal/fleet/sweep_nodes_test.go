@@ -33,10 +33,8 @@ func playQuietly(t *testing.T, change func(*Plan), story func(*ledger) error) er
 	plan := storyPlan(change)
 	plan.Size = int(setting(t, "SIZE", 1))
 	plan.Replicas, plan.Partitions, plan.Quiet = plan.Size, 2, true
-	r := simulate(t, func() Result {
-		return play(plan, func(f *fleet) error {
-			return story(&ledger{episode: &episode{fleet: f}, values: map[string]string{}})
-		})
+	r := simulate(t, plan, func(f *fleet) error {
+		return story(&ledger{episode: &episode{fleet: f}, values: map[string]string{}})
 	})
 	save(t, plan, r)
 	return r.Err
@@ -132,7 +130,6 @@ func nodeScenario(
 		return playQuietly(t, change, func(l *ledger) error {
 			defer l.disarm()
 			arm := func() error {
-				l.bucket.Undo(in.undone)
 				l.outages.chosen.Store(new(in.choose))
 				return nil
 			}

@@ -73,9 +73,6 @@ func (t trial) String() string {
 type injector struct {
 	trial
 	varies bool
-	// undone is a rule of package backup, and without one of the commands, that the run turns off.
-	undone  string
-	without backupctl.Rule
 
 	mu     sync.Mutex
 	counts map[site]int
@@ -208,7 +205,6 @@ func (s scenario) trials(t *testing.T) []trial {
 }
 
 func (s scenario) sweep(t *testing.T) {
-	t.Parallel()
 	trials, stride := s.trials(t), s.stride
 	if setting(t, "LARGE", 0) != 0 {
 		stride = 1
@@ -223,7 +219,6 @@ func (s scenario) sweep(t *testing.T) {
 	})
 	for i := 0; i < len(trials); i += stride {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			t.Parallel()
 			in := &injector{trial: trials[i], varies: s.varies}
 			if err := s.run(t, in); err != nil {
 				t.Errorf("%s: %v\nin %s", in.trial, err, in.callers)
@@ -237,7 +232,6 @@ func (s scenario) sweep(t *testing.T) {
 }
 
 func TestSweepOfBucketFaults(t *testing.T) {
-	t.Parallel()
 	for _, s := range slices.Concat(commandScenarios(t), nodeScenarios()) {
 		t.Run(s.name, s.sweep)
 	}

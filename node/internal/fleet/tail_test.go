@@ -385,7 +385,6 @@ func (e *episode) withoutSnapshots(part func() error) error {
 }
 
 func TestHibernationFromTheLog(t *testing.T) {
-	t.Parallel()
 	for name, story := range tailStories {
 		t.Run(name, func(t *testing.T) { tell(t, story.change, story.play) })
 	}

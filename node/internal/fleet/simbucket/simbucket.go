@@ -26,7 +26,6 @@ type Bucket struct {
 	mu      sync.Mutex
 	objects []object // sorted by key
 	read    int64
-	undone  string
 }
 
 type object struct {
@@ -66,14 +65,6 @@ func (b *Bucket) Clone() *Bucket {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return &Bucket{objects: slices.Clone(b.objects)}
-}
-
-// Undo turns off a rule of the code that uses this bucket. That code asks for the rule by passing its name to As, and
-// only in a build with the tag "mutants".
-func (b *Bucket) Undo(rule string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.undone = rule
 }
 
 // Damage flips a byte at a fraction of an object's length. restore puts the old version back, if the object still
@@ -158,16 +149,7 @@ func (h *handle) with(ctx context.Context, r Request, request func(at int, o obj
 	})
 }
 
-func (h *handle) As(target any) bool {
-	rule, ok := target.(*string)
-	if !ok {
-		return false
-	}
-	h.b.mu.Lock()
-	defer h.b.mu.Unlock()
-	return *rule == h.b.undone
-}
-
+func (*handle) As(any) bool             { return false }
 func (*handle) ErrorAs(error, any) bool { return false }
 func (*handle) Close() error            { return nil }
 
