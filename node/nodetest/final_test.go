@@ -168,6 +168,7 @@ type shutdown struct {
 	dead    bool          // the last node crashes first
 	at      []int         // when each node is told to stop, in milliseconds; further nodes crash in the end
 	late    bool          // for all nodes but the first, at counts from the start of the first snapshot
+	full    bool          // no node has room for further partitions, so a stop cannot save a quorum by a handover
 	exit    time.Duration // how long a process still runs after Stop
 	without drain.Rule
 	merge   repair.Rule
@@ -181,12 +182,12 @@ func (s shutdown) play(seed uint64) error {
 	adjust(&cfg, func(_ *incarnation, o *drain.Options) {
 		stoppingTiming(o)
 		o.Timeout, o.ShutdownDelay, o.Without = 15*time.Second, 0, s.without
-		if s.late {
-			o.Without |= drain.RuleRescue // as if the others had no room; otherwise the first node needs no snapshot
-		}
 	})
 	c := NewCluster(cfg)
 	for _, n := range c.nodes {
+		if s.full {
+			membership{n.current()}.SetFull(true)
+		}
 		go writes.write(n.current())
 	}
 	time.Sleep(500 * time.Millisecond)
@@ -227,7 +228,8 @@ func TestFinalSnapshot(t *testing.T) {
 		"six at once":      {nodes: 6, at: []int{0, 0, 0, 0, 0, 0}, exit: exit},
 		"six during moves": {nodes: 6, at: []int{0, 40, 80, 120, 160, 200}, exit: exit},
 		"dead peer":        {nodes: 3, dead: true, at: []int{0}},
-		"latecomers":       {nodes: 4, dead: true, late: true, at: []int{0, 700, 700}, without: drain.RuleLinger},
+		"latecomers":       {nodes: 4, dead: true, late: true, full: true, at: []int{0, 700, 700}, without: drain.RuleLinger},
+		"after a rescue":   {nodes: 4, dead: true, late: true, at: []int{0, 700, 700}},
 	} {
 		if s.without != 0 || s.merge != 0 {
 			checkRule(t, name+" mutant", true, s.play)

@@ -20,6 +20,7 @@ type word struct {
 	at              time.Duration
 	life            int // whose address it tells
 	alive, draining bool
+	full            bool
 	left, hung      int // the life that stopped cleanly, and the one whose disk hangs
 	slot            int // -1: none yet
 	// These are the highest cluster version of its build, its hold, and the version that it has reached.
@@ -31,6 +32,7 @@ func (w word) info(n *node) ring.NodeInfo {
 	info := ring.NodeInfo{
 		Node: ring.Node{ID: n.id}, ClusterID: n.c.founding.ClusterID, Alive: w.alive, Draining: w.draining, Slot: w.slot,
 		MaxClusterVersion: uint8(w.supports), HoldClusterVersion: uint8(w.hold), ClusterVersion: uint8(w.version),
+		Full: w.full,
 	}
 	if w.life > 0 {
 		info.PeerAddr, info.Left, info.Hung = string(n.id), !w.alive && w.left == w.life, w.hung == w.life
@@ -101,6 +103,9 @@ func (i *incarnation) view() *ring.View {
 		if info.Hung {
 			state |= 1 << 32
 		}
+		if w.full {
+			state |= 1 << 33
+		}
 		if w.alive {
 			state |= 1
 		}
@@ -126,7 +131,6 @@ func (membership) Confirm(context.Context) error           { return nil }
 func (membership) Admit(ring.NodeID, uint64, uint64) error { return nil }
 func (membership) Changed() <-chan struct{}                { return nil }
 func (membership) Trouble() string                         { return "" }
-func (membership) SetFull(bool)                            {}
 func (membership) SetSlow(bool)                            {}
 
 func (m membership) SetClusterVersion(v uint8) {
@@ -134,6 +138,7 @@ func (m membership) SetClusterVersion(v uint8) {
 }
 
 func (m membership) SetSlot(slot uint16) { m.announce(func(w *word) { w.slot = int(slot) }) }
+func (m membership) SetFull(on bool)     { m.announce(func(w *word) { w.full = on }) }
 func (m membership) SetDraining(on bool) { m.announce(func(w *word) { w.draining = on }) }
 
 func (m membership) SetHung(on bool) {
