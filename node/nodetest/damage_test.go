@@ -152,20 +152,39 @@ func TestResumeRebuildsDamagedPartitions(t *testing.T) {
 
 // loseTail hibernates a cluster whose last two writes, a set and a delete, are only in the returned packs.
 func loseTail(w *damageWorld) (m *backup.Manifest, pack []backup.PackID, err error) {
-	g := w.start("", 8)
+	g, parent := withUnloggedWrites(w)
+	if m, err = g.hibernate(); err != nil {
+		return nil, nil, err
+	}
+	return m, dataPacks(m, parent), nil
+}
+
+// withUnloggedWrites starts a cluster whose last two writes are neither in its snapshot nor in its log.
+func withUnloggedWrites(w *damageWorld) (g *generation, parent *backup.Manifest) {
+	g = w.start("", 8)
 	g.change(300)
 	time.Sleep(4 * time.Second)
-	parent := g.snapshot()
+	parent = g.snapshot()
 	w.unlogged.Store(true)
 	time.Sleep(time.Second) // for the last round of the log
 	live := slices.DeleteFunc(slices.Sorted(maps.Keys(w.values)), func(key string) bool { return w.values[key] == "" })
 	g.do(record.Op{Kind: record.Set, Key: []byte(live[0]), Value: []byte("last")}, 100)
 	g.do(record.Op{Kind: record.Delete, Key: []byte(live[1])}, 100)
 	w.values[live[0]], w.values[live[1]] = "last", ""
-	if m, err = g.hibernate(); err != nil {
-		return nil, nil, err
-	}
-	return m, dataPacks(m, parent), nil
+	return g, parent
+}
+
+// The closing round uploads the last writes, so the final snapshot's packs are not their only copy.
+func TestClosingRoundReplacesADamagedPack(t *testing.T) {
+	checkCostly(t, "stalled log", false, inWorld(nil, func(w *damageWorld) error {
+		g, parent := withUnloggedWrites(w)
+		m, err := g.stopAll()
+		if err != nil {
+			return err
+		}
+		w.damage(dataPacks(m, parent)...)
+		return w.start(m.Snapshot, 8).whole()
+	}))
 }
 
 // partlyUnavailable expects one or two partitions not to answer, and all others to be right.

@@ -39,7 +39,7 @@ type damageWorld struct {
 	values map[string]string // "" for a key that was deleted or flushed
 	made   []*generation
 
-	unlogged   atomic.Bool   // there is no continuous backup
+	unlogged   atomic.Bool   // the log stalls, and what a hibernation then uploads to it is lost afterwards
 	spares     int           // nodes that may join a generation
 	staleHint  bool          // movers take every partition for unavailable
 	noRepair   bool          // replicas do not compare their records
@@ -106,13 +106,6 @@ func (w *damageWorld) configure(cfg *Config) {
 		h.Bucket = w.slowBucket(inc)
 		if o.Hibernations = h; w.noReadBack {
 			o.Backup.ReadBack = nil
-		}
-		closeLog := o.Backup.Tail
-		o.Backup.Tail = func(ctx context.Context, t drain.Tail) (string, error) {
-			if w.unlogged.Load() {
-				return "", errors.ErrUnsupported
-			}
-			return closeLog(ctx, t)
 		}
 	})
 	adjust(cfg, func(_ *incarnation, o *bootstrap.Options) { o.Without = w.load })
@@ -214,8 +207,30 @@ func (w *damageWorld) manifest(name string) *backup.Manifest {
 	return m
 }
 
-// hibernate stops all nodes and returns the snapshot that they have recorded.
+// hibernate stops all nodes and returns the snapshot that they have recorded. If the log has stalled, it then deletes
+// the objects of the closing round, so that only the snapshot has the last writes.
 func (g *generation) hibernate() (*backup.Manifest, error) {
+	logged := g.logObjects()
+	m, err := g.stopAll()
+	for _, name := range g.logObjects() {
+		if g.w.unlogged.Load() && !slices.Contains(logged, name) {
+			must(g.w.bucket.Delete(context.Background(), name))
+		}
+	}
+	return m, err
+}
+
+func (g *generation) logObjects() (names []string) {
+	objects, err := backup.ListLog(context.Background(), g.w.bucket, g.founding.ClusterID, time.Time{})
+	must(err)
+	for _, o := range objects {
+		names = append(names, o.Name)
+	}
+	return names
+}
+
+// stopAll is hibernate without the loss.
+func (g *generation) stopAll() (*backup.Manifest, error) {
 	var stops sync.WaitGroup
 	failures := make([]error, len(g.nodes))
 	for _, id := range g.alive() {
