@@ -96,6 +96,7 @@ func (w *damageWorld) configure(cfg *Config) {
 	adjust(cfg, func(inc *incarnation, o *member.Options) {
 		o.Bucket = bucketHandle(opener(w.bucket))
 		o.Config.BackupContinuous = 150*time.Millisecond + time.Duration(inc.index)
+		o.Config.AutoRecover = time.Second
 		if w.beforeLoad != nil {
 			w.beforeLoad(inc.index)
 		}

@@ -26,7 +26,8 @@ func (i *incarnation) tuneMover(o *placement.Options) {
 	if c.ReplaceAfter > 0 {
 		return
 	}
-	o.Plan, o.Gone, o.Full, o.Everybody = nil, nil, nil, nil
+	o.Plan, o.Gone, o.Full = nil, nil, nil
+	o.Everybody = func() []ring.NodeID { return nil }
 	if c.Gossiping {
 		o.Everybody = c.alive
 	}
