@@ -6,12 +6,11 @@ import (
 	"time"
 
 	"kai/node/record"
-	"kai/node/store"
 )
 
 // playBlobs overwrites large values until blob files are written and collected, with power failures of the whole
 // cluster in between. The length of a value identifies its write.
-func playBlobs(seed uint64, without store.Rule) (err error) {
+func playBlobs(seed uint64) (err error) {
 	const keys, smallest = 60, 400
 	cfg := stoppingConfig(seed, 3)
 	cfg.Moving, cfg.ReplaceAfter, cfg.RealStore, cfg.Faults = false, 0, true, Faults{}
@@ -26,8 +25,7 @@ func playBlobs(seed uint64, without store.Rule) (err error) {
 		for i := range c.nodes {
 			c.crash(i)
 		}
-		for i, n := range c.nodes {
-			n.real.without = without
+		for i := range c.nodes {
 			c.start(i)
 		}
 		time.Sleep(time.Second)
@@ -57,7 +55,8 @@ func playBlobs(seed uint64, without store.Rule) (err error) {
 	return nil
 }
 
-func TestBlobsSurvivePowerLoss(t *testing.T) {
-	checkRule(t, "all rules", false, func(seed uint64) error { return playBlobs(seed, 0) })
-	checkRule(t, "unsynced blob files", true, func(seed uint64) error { return playBlobs(seed, store.RuleSyncBlobs) })
+func TestBlobsSurvivePowerLoss(t *testing.T) { check(t, "all rules", playBlobs) }
+
+func TestBlobMutants(t *testing.T) {
+	catch(t, "unsynced blob files", "cannot read key", playBlobs, "store.SyncBlobs")
 }

@@ -143,7 +143,7 @@ func (r snapshotReader) Newest(context.Context) (*backup.Manifest, error) {
 	if s == nil {
 		return nil, nil
 	}
-	if r.c.staleBucket || r.c.Mutant&LoadsOldSnapshot != 0 {
+	if r.c.Mutant&LoadsOldSnapshot != 0 {
 		b.mu.Lock()
 		s = b.complete[0]
 		b.mu.Unlock()

@@ -4,11 +4,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/member"
+	"kai/node/internal/mutant"
+	"kai/node/internal/simtest"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -36,12 +37,10 @@ func clockScenarios() []Scenario {
 	}
 }
 
-func TestExpiryByAWrongClockIsCaught(t *testing.T) {
-	s := with(base("the components read the system clock"), oneWrongClock)
+func TestExpiryMutants(t *testing.T) {
+	s := with(base(""), oneWrongClock)
 	s.Config.KeepsTime = false
-	if sum := playMany(t, s, 0, 10, func(*tally) bool { return false }); len(sum.illegal) == 0 {
-		t.Error("no history is illegal")
-	}
+	catchTrial(t, "the components read the system clock", illegal, s.trial)
 }
 
 func threeKeepingTime(change func(*Config)) *Cluster {
@@ -75,7 +74,7 @@ func (c *Cluster) leaveFenceAhead(t *testing.T, lead time.Duration) {
 func TestReplicaWhoseFenceIsAhead(t *testing.T) {
 	for lead, votes := range map[time.Duration]bool{8 * time.Hour: true, 1000 * time.Hour: false} {
 		t.Run(lead.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, 1, func(t *testing.T) {
 				c := threeKeepingTime(nil)
 				defer c.end()
 				c.leaveFenceAhead(t, lead)
@@ -95,7 +94,7 @@ func TestReplicaWhoseFenceIsAhead(t *testing.T) {
 }
 
 func TestLoneNodeDoesNotBelieveItsClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := threeKeepingTime(nil)
 		defer c.end()
 		c.set(t, 0, "key", "before")
@@ -123,13 +122,13 @@ func TestLoneNodeDoesNotBelieveItsClock(t *testing.T) {
 
 // logAcrossSteps writes before, during and after a step of all clocks, with a restart and a snapshot in each phase. It
 // returns the first fault of a restore.
-func logAcrossSteps(t *testing.T, by time.Duration, mutate func(*Config)) (fault string) {
+func logAcrossSteps(t *testing.T, by time.Duration, mutate func(*Config)) (fault error) {
 	s := logScenarios()["crashes"]
 	s.config.KeepsTime, s.config.Faults, s.config.Skew = true, Faults{}, time.Second
 	if mutate != nil {
 		mutate(&s.config)
 	}
-	synctest.Test(t, func(*testing.T) {
+	simtest.Run(t, 1, func(*testing.T) {
 		r, random := s.start(1), rng{seed: 1}
 		defer r.stop()
 		var times []time.Time
@@ -163,12 +162,13 @@ func logAcrossSteps(t *testing.T, by time.Duration, mutate func(*Config)) (fault
 
 func TestLogAcrossStepsOfAllClocks(t *testing.T) {
 	for _, by := range []time.Duration{8 * time.Hour, -8 * time.Hour} {
-		if fault := logAcrossSteps(t, by, nil); fault != "" {
-			t.Errorf("a step of %s: %s", by, fault)
+		if err := logAcrossSteps(t, by, nil); err != nil {
+			t.Errorf("a step of %s: %v", by, err)
 		}
 	}
+}
+
+func TestMutantClusterTimeGoesBack(t *testing.T) {
 	goesBack := func(cfg *Config) { adjust(cfg, func(_ *incarnation, o *member.Clocks) { o.Cluster = o.Now }) }
-	if fault := logAcrossSteps(t, -8*time.Hour, goesBack); !strings.HasPrefix(fault, "latest point") {
-		t.Errorf("a cluster time that goes back must lose writes, but the fault is %q", fault)
-	}
+	mutant.Catch(t, "latest point: ", func() error { return logAcrossSteps(t, -8*time.Hour, goesBack) })
 }

@@ -3,9 +3,9 @@ package nodetest
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/ring"
 )
 
@@ -15,7 +15,7 @@ func TestWritesAfterClocksWereSetBack(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		for _, restart := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d nodes, restarted: %v", nodes, restart), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				simtest.Run(t, 1, func(t *testing.T) {
 					c := NewCluster(Config{Seed: 1, Nodes: nodes, Quorum: ring.Quorum{N: nodes, R: nodes/2 + 1, W: nodes/2 + 1}, Partitions: 1, Timeout: time.Second})
 					defer c.end()
 					for _, n := range c.nodes {
@@ -47,7 +47,7 @@ func TestWritesAfterClocksWereSetBack(t *testing.T) {
 // A machine was paused, and its clock is behind by that until somebody sets it. Others have written meanwhile what its node is to coordinate: the ballots that it has are
 // refused, and it cannot follow theirs. So it hands on what it is to write, and clients notice nothing.
 func TestNodeWhoseClockIsBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 4, Timeout: time.Second})
 		defer c.end()
 		c.set(t, 0, "key0", "before")
@@ -97,7 +97,7 @@ func (c *Cluster) without0(t *testing.T) {
 func TestNodeDiesAfterClocksWereSetBack(t *testing.T) {
 	for _, late := range []bool{false, true} { // the last node's clock was right all the time
 		t.Run(fmt.Sprint("one was right: ", late), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, 1, func(t *testing.T) {
 				c := NewCluster(Config{Seed: 1, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Repairing: true, RepairPause: time.Second})
 				defer c.end()
 				if late {
@@ -114,7 +114,7 @@ func TestNodeDiesAfterClocksWereSetBack(t *testing.T) {
 
 // Two of three nodes start again within the hour: what the third one proposes they refuse until the clock is there, so it hands on what it is to write.
 func TestNodesStartAgainAfterClocksWereSetBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 4, Timeout: time.Second})
 		defer c.end()
 		c.ahead(t, 0, 1)
@@ -135,7 +135,7 @@ func TestNodesStartAgainAfterClocksWereSetBack(t *testing.T) {
 func TestClusterGrowsAfterClockWasSetBack(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprint("restarted: ", restart), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, 1, func(t *testing.T) {
 				c := NewCluster(Config{Seed: 1, Nodes: 3, Founders: 1, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 				defer c.end()
 				c.ahead(t, 0)

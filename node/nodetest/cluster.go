@@ -8,9 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/data/keyspace"
 	"kai/node/internal/data/upgrade"
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/quorum"
@@ -19,8 +17,8 @@ import (
 	"kai/node/ring"
 )
 
-// Mutant switches a safety rule off, so that the simulator can show that it notices. Rules inside a node's
-// components are switched off only with the build tag "mutants".
+// Mutant breaks a contract of a node's environment, so that the simulator can show that it notices. Mutants of the node
+// itself are edits to its source: see DESIGN.md.
 type Mutant uint16
 
 const (
@@ -30,11 +28,11 @@ const (
 	WipedVoter
 	// ForgetsExpired: each disk forgets records that have expired, by itself.
 	ForgetsExpired
-	// PurgesBeforeSnapshot: dead records are forgotten before they are in a snapshot, as such, and new members do not ask whether they are.
+	// Deprecated: PurgesBeforeSnapshot has no effect.
 	PurgesBeforeSnapshot
-	// BeginsEarly: a founder votes before it has loaded what the cluster begins with.
+	// Deprecated: BeginsEarly has no effect.
 	BeginsEarly
-	// LoadsOldSnapshot: new members find only the oldest snapshot, and load it without the purge check.
+	// LoadsOldSnapshot: new members find only the oldest snapshot.
 	LoadsOldSnapshot
 )
 
@@ -48,7 +46,6 @@ type Config struct {
 	Skew       time.Duration // clocks are off by up to this, and jump
 	// KeepsTime runs the timekeeper. Otherwise the components read the skewed clocks, as those of release 0.3.0 do.
 	KeepsTime bool
-	Without   quorum.Rule
 	Mutant    Mutant
 	Timeout   time.Duration
 	// LongSyncs has half of the syncs of disks take long, and none take along what was staged after it began.
@@ -68,31 +65,33 @@ type Config struct {
 	// RepairPause is between two passes of that; 0: a few milliseconds.
 	RepairPause time.Duration
 	Gossiping   bool // nodes know who is there; movers tell everybody of new configurations, and ask
-	// WithoutMoving switches rules of moving partitions off.
-	WithoutMoving placement.Rule
 	// WideAfter: see quorum.Options; 0 here for never.
 	WideAfter int
 	// PurgeAge of dead records; 0: they are not purged.
-	PurgeAge      time.Duration
-	WithoutRepair repair.Rule
-	WithoutVote   replica.Rule
-	Snapshots     bool // are taken all the time, and new members load the newest one
-	Begins        int  // so many keys are there from the beginning: founders load them before they vote
-	SlowLoads     bool // that takes seconds, and does not fail
-	Disks         Disks
-	RealStore     bool // the real store on a simulated disk, in place of the plain volume
-	Mixed         bool // each life of a node is of one of three builds: some speak only earlier versions of the protocol
+	PurgeAge  time.Duration
+	Snapshots bool // are taken all the time, and new members load the newest one
+	Begins    int  // so many keys are there from the beginning: founders load them before they vote
+	SlowLoads bool // that takes seconds, and does not fail
+	Disks     Disks
+	RealStore bool // the real store on a simulated disk, in place of the plain volume
+	Mixed     bool // each life of a node is of one of three builds: some speak only earlier versions of the protocol
 	// FlushTick, if not zero, allows flush_all, and is the interval of the keyspace's background work.
 	FlushTick time.Duration
 	// CountedEras holds the cluster at version 2.
 	CountedEras bool
 
-	withoutKeys  keyspace.Rule
-	off          mutant.Rule
+	// Deprecated: Without has no effect.
+	Without quorum.Rule
+	// Deprecated: WithoutMoving has no effect.
+	WithoutMoving placement.Rule
+	// Deprecated: WithoutRepair has no effect.
+	WithoutRepair repair.Rule
+	// Deprecated: WithoutVote has no effect.
+	WithoutVote replica.Rule
+
 	adjustments  *adjustment     // see adjust
 	hold         upgrade.Version // KAI_HOLD_CLUSTER_VERSION
 	transferRate int64           // in bytes per second; 0 for no limit
-	staleBucket  bool            // new members find only the oldest snapshot
 	archives     bool            // archivers poll the bucket
 	origin
 }
@@ -179,7 +178,9 @@ func NewCluster(cfg Config) *Cluster {
 func newCluster(cfg Config) *Cluster {
 	time.Sleep(time.Until(today)) // not an offset in wall, because the bucket reads the system clock
 	c := &Cluster{Config: cfg, seed: cfg.Seed, begun: time.Now(), net: newNetwork(cfg.Seed, cfg.Faults), logs: slog.New(slog.DiscardHandler)}
-	if os.Getenv("LOG") != "" {
+	if t := tracing.Load(); t != nil {
+		c.logs = slog.New(slog.NewTextHandler(t, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	} else if os.Getenv("LOG") != "" {
 		c.logs = slog.New(slog.NewTextHandler(os.Stderr, nil))
 	}
 	r := rng{seed: mix(cfg.Seed, 31)}

@@ -1,45 +1,29 @@
-//go:build mutants
-
 package nodetest
 
 import (
 	"testing"
 
-	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/mutant"
 )
 
 func TestContinuousBackupMutants(t *testing.T) {
-	if raceEnabled {
-		t.Skip("TestContinuousBackup runs the same code with the race detector")
+	const lostWrite = "reported recovery point: "
+	for _, m := range []struct{ name, mutant, scenario, symptom string }{
+		{"states are uploaded without a write quorum", "continuous.Chosen", "crashes", "unchosen: "},
+		{"one journal is enough", "continuous.Quorum", "crashes", lostWrite},
+		{"gaps in journals are ignored", "continuous.Gap", "outages", "point in time: "},
+		{"entries are released after a failed upload", "continuous.UploadFirst", "outages", lostWrite},
+	} {
+		catchTrial(t, m.name, m.symptom, logScenarios()[m.scenario].trial, m.mutant)
 	}
-	const seeds = 300
-	for _, m := range []struct {
-		name             string
-		rule             continuous.Rule
-		scenario, script string
-	}{
-		{name: "states are uploaded without a write quorum", rule: continuous.RuleChosen, scenario: "crashes"},
-		{name: "one journal is enough", rule: continuous.RuleQuorum, scenario: "crashes"},
-		{name: "gaps in journals are ignored", rule: continuous.RuleGap, scenario: "outages"},
-		{name: "entries are released after a failed upload", rule: continuous.RuleUploadFirst, scenario: "outages"},
-		{name: "watermarks need not be continuous", rule: continuous.RuleChain, script: "lost object"},
-		{name: "an older chosen state settles an entry", rule: continuous.RuleBallot, script: "late accept"},
-		{name: "members of another epoch count", rule: continuous.RuleEpoch, script: "unnoticed move"},
-		{name: "tombstones are purged too early", rule: continuous.RuleTombstones, script: "purge in an outage"},
+	for _, m := range []struct{ name, mutant, script, symptom string }{
+		{"watermarks need not be continuous", "continuous.Chain", "lost object", "the gap is not detected"},
+		{"an older chosen state settles an entry", "continuous.Ballot", "late accept", lostWrite},
+		{"members of another epoch count", "continuous.Epoch", "unnoticed move", lostWrite},
+		{"tombstones are purged too early", "continuous.Tombstones", "purge in an outage", "after the outage: "},
 	} {
 		t.Run(m.name, func(t *testing.T) {
-			fault := ""
-			if m.script != "" {
-				fault = playLogScript(t, m.script, m.rule)
-			}
-			s := logScenarios()[m.scenario]
-			s.without = m.rule
-			for seed := uint64(0); m.scenario != "" && seed < seeds && fault == ""; seed++ {
-				fault = s.play(t, seed).fault
-			}
-			if t.Log(fault); fault == "" {
-				t.Error("not caught")
-			}
+			mutant.Catch(t, m.symptom, func() error { return playLogScript(t, m.script) }, m.mutant)
 		})
 	}
 }

@@ -3,12 +3,11 @@ package nodetest
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/simtest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -41,13 +40,13 @@ var logScripts = map[string]struct {
 }
 
 // playLogScript returns what went wrong.
-func playLogScript(t *testing.T, name string, without continuous.Rule) (fault string) {
+func playLogScript(t *testing.T, name string) (fault error) {
 	s, script := logScenarios()["crashes"], logScripts[name]
-	s.config.Faults, s.config.Partitions, s.without = Faults{}, 1, without
+	s.config.Faults, s.config.Partitions = Faults{}, 1
 	if script.adjust != nil {
 		script.adjust(&s)
 	}
-	synctest.Test(t, func(*testing.T) {
+	simtest.Run(t, 1, func(*testing.T) {
 		r := s.start(1)
 		defer r.stop()
 		time.Sleep(2 * r.margin()) // no journal has a gap after this
@@ -59,9 +58,11 @@ func playLogScript(t *testing.T, name string, without continuous.Rule) (fault st
 
 func TestContinuousBackupScripts(t *testing.T) {
 	for name := range logScripts {
-		if fault := playLogScript(t, name, 0); fault != "" {
-			t.Errorf("%s: %s", name, fault)
-		}
+		t.Run(name, func(t *testing.T) {
+			if err := playLogScript(t, name); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }
 

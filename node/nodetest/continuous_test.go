@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gocloud.dev/blob/memblob"
@@ -21,6 +20,7 @@ import (
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/member"
+	"kai/node/internal/simtest"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"
@@ -42,7 +42,6 @@ type logScenario struct {
 	outages      bool          // of the bucket, for the log only
 	snapshotGap  time.Duration // 0 for one snapshot at the start
 	scanTime     time.Duration // of one partition
-	without      continuous.Rule
 }
 
 func logScenarios() map[string]logScenario {
@@ -98,15 +97,15 @@ type logRun struct {
 	writes    map[string][]*logWrite
 	holders   map[string]map[ring.NodeID]bool // by key and ballot
 	completed map[*snapshot]time.Time
-	fault     string
+	fault     error
 	counts    map[string]uint64
 }
 
 func (r *logRun) fail(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.fault == "" {
-		r.fault = fmt.Sprintf(format, args...)
+	if r.fault == nil {
+		r.fault = fmt.Errorf(format, args...)
 	}
 }
 
@@ -149,7 +148,7 @@ func (r *logRun) recordHolders(inc *incarnation, o *replica.Options) {
 
 func (r *logRun) tuneLog(inc *incarnation, o *continuous.Options) {
 	o.Timeout, o.Heartbeat, o.Skew, o.Margin = inc.c.Timeout/4, logHeartbeat, snapshotMargin, r.margin()
-	o.ObjectBytes, o.Without = r.objectBytes, r.without
+	o.ObjectBytes = r.objectBytes
 	scan := o.Scan
 	o.Scan = func(p ring.Partition, after []byte, visit func(key, head []byte) error) error {
 		cluster.Sleep(inc.ctx, r.scanTime)
@@ -226,7 +225,7 @@ func (r *logRun) restore(base *snapshot, at time.Time) (*continuous.Point, map[s
 	ctx := context.Background()
 	point, err := continuous.Open(ctx, r.bucket, continuous.Target{
 		Base:    &backup.Manifest{Begin: backup.Begin{Cluster: logCluster, Cut: base.cut, Partitions: len(base.rows)}},
-		Cluster: logCluster, Time: at, Overlap: r.margin(), Without: r.without,
+		Cluster: logCluster, Time: at, Overlap: r.margin(),
 		ReadBase: func(ctx context.Context, want func(int) bool, _ bool, sink backup.Sink) (backup.Restored, error) {
 			for p, rows := range base.rows {
 				for _, row := range rows {
@@ -265,8 +264,8 @@ func (r *logRun) check(what string, values map[string]string, complete, until ti
 				return later.acknowledged && later.ret.Before(complete) && w.ret.Before(later.call)
 			})
 		}
-		if !possible(&logWrite{}) && !slices.ContainsFunc(writes, possible) && r.fault == "" {
-			r.fault = fmt.Sprintf("%s: %s is %q, complete until %v", what, key, values[key], complete.Sub(r.c.begun))
+		if !possible(&logWrite{}) && !slices.ContainsFunc(writes, possible) && r.fault == nil {
+			r.fault = fmt.Errorf("%s: %s is %q, complete until %v", what, key, values[key], complete.Sub(r.c.begun))
 		}
 	}
 }
@@ -370,7 +369,7 @@ func (r *logRun) stop() {
 
 // play returns the finished run.
 func (s logScenario) play(t *testing.T, seed uint64) (r *logRun) {
-	synctest.Test(t, func(*testing.T) {
+	simtest.Run(t, seed, func(*testing.T) {
 		r = s.start(seed)
 		defer r.stop()
 		ctx, stop := context.WithCancel(context.Background())
@@ -410,6 +409,8 @@ func (s logScenario) play(t *testing.T, seed uint64) (r *logRun) {
 	return r
 }
 
+func (s logScenario) trial(t *testing.T, seed uint64) error { return s.play(t, seed).fault }
+
 func TestContinuousBackup(t *testing.T) {
 	exercised := map[string][]string{
 		"crashes": {"backup_log_scans"}, "moves": {"epochs"}, "everything": {"backup_log_failures"},
@@ -421,18 +422,15 @@ func TestContinuousBackup(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			counts := map[string]uint64{}
-			first := envInt("SEED", 0)
-			for seed := first; seed < first+max(4, envInt("SEEDS", 0)/200); seed++ {
-				r := s.play(t, uint64(seed))
-				if r.fault != "" {
-					t.Errorf("seed %d: %s", seed, r.fault)
-				}
+			eachSeed(t, shareOfSeeds(200, 4), func(t *testing.T, seed uint64) error {
+				r := s.play(t, seed)
 				for name, v := range r.counts {
 					counts[name] += v
 				}
-			}
+				return r.fault
+			})
 			for _, counter := range append(exercised[name], "backup_log_records") {
-				if counts[counter] == 0 {
+				if counts[counter] == 0 && !replaying() {
 					t.Errorf("%s is 0, so the scenario does not test what it should", counter)
 				}
 			}

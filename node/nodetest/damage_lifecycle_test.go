@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/bootstrap"
 )
 
 // withLostPartitions starts a generation that lacks some partitions. undo puts their pack back.
@@ -27,62 +26,64 @@ func withLostPartitions(w *damageWorld, spares int) (g *generation, lost []int, 
 	return g, lost, undo, err
 }
 
-func TestUnavailablePartitionMoves(t *testing.T) {
-	replaced := func(hibernate bool) func(*damageWorld) error {
-		return func(w *damageWorld) error {
-			g, lost, undo, err := withLostPartitions(w, 3)
-			if err == nil {
-				err = g.replaceAll()
-			}
-			if err != nil {
-				return err
-			}
-			g.change(40, lost...)
-			g.crash(4)
-			g.Cluster.start(4)
-			time.Sleep(time.Second)
-			if _, err := g.partlyUnavailable(); err != nil {
-				return err
-			}
-			if hibernate {
-				m, err := g.hibernate()
-				if err != nil {
-					return err
-				}
-				g = w.start(m.Snapshot, 8)
-			}
-			undo()
-			time.Sleep(3 * time.Second)
-			return g.whole()
+// replacedWhileUnavailable replaces every node of a generation that lacks partitions, whose pack then returns.
+func replacedWhileUnavailable(hibernate bool) func(*damageWorld) error {
+	return func(w *damageWorld) error {
+		g, lost, undo, err := withLostPartitions(w, 3)
+		if err == nil {
+			err = g.replaceAll()
 		}
-	}
-	checkCostly(t, "new members load it", false, inWorld(nil, replaced(false)))
-	checkCostly(t, "new members hibernate", false, inWorld(nil, replaced(true)))
-	checkCostly(t, "mutant served", true,
-		inWorld(func(w *damageWorld) { w.load = bootstrap.RuleMoveWithheld }, replaced(false)))
-
-	staleHint := func(w *damageWorld) error {
-		g := w.start("", 8)
-		g.change(50)
-		m, err := g.hibernate()
 		if err != nil {
 			return err
 		}
-		w.spares, w.staleHint = 3, true
-		g = w.start(m.Snapshot, 8)
-		g.change(50)
-		return errors.Join(g.replaceAll(), g.whole())
+		g.change(40, lost...)
+		g.crash(4)
+		g.Cluster.start(4)
+		time.Sleep(time.Second)
+		if _, err := g.partlyUnavailable(); err != nil {
+			return err
+		}
+		if hibernate {
+			m, err := g.hibernate()
+			if err != nil {
+				return err
+			}
+			g = w.start(m.Snapshot, 8)
+		}
+		undo()
+		time.Sleep(3 * time.Second)
+		return g.whole()
 	}
-	checkCostly(t, "stale hint", false, inWorld(nil, staleHint))
-	checkCostly(t, "mutant stale hint", true,
-		inWorld(func(w *damageWorld) { w.load = bootstrap.RuleJoinUnloaded }, staleHint))
 }
+
+// replacedWithStaleHint replaces every node while the movers wrongly take all partitions for unavailable.
+func replacedWithStaleHint(w *damageWorld) error {
+	g := w.start("", 8)
+	g.change(50)
+	m, err := g.hibernate()
+	if err != nil {
+		return err
+	}
+	w.spares, w.staleHint = 3, true
+	g = w.start(m.Snapshot, 8)
+	g.change(50)
+	return errors.Join(g.replaceAll(), g.whole())
+}
+
+var unavailableMoves = tales{
+	"new members load it":   {inWorld(nil, replacedWhileUnavailable(false)), "bootstrap.MoveWithheld", lastWriteLost},
+	"new members hibernate": {play: inWorld(nil, replacedWhileUnavailable(true))},
+	"stale hint":            {inWorld(nil, replacedWithStaleHint), "bootstrap.JoinUnloaded", `is "" instead of "value`},
+}
+
+func TestUnavailablePartitionMoves(t *testing.T)       { unavailableMoves.check(t, checkCostly) }
+func TestUnavailablePartitionMoveMutants(t *testing.T) { unavailableMoves.catch(t) }
 
 // TestClusterLostWithUnavailablePartition continues such a cluster with kai backup seal --lost. The seed chooses
 // whether it had a snapshot of its own.
 func TestClusterLostWithUnavailablePartition(t *testing.T) {
 	for name, served := range map[string]bool{"still unavailable": false, "served since the snapshot": true} {
-		checkRule(t, name, false, inWorld(nil, func(w *damageWorld) error {
+		check(t, name, inWorld(nil, func(w *damageWorld) error {
 			g, lost, undo, err := withLostPartitions(w, 0)
 			if err != nil {
 				return err
@@ -113,7 +114,7 @@ func TestClusterLostWithUnavailablePartition(t *testing.T) {
 
 // TestPruneKeepsWhatUnavailablePartitionsNeed prunes by hand, which the nodes cannot postpone.
 func TestPruneKeepsWhatUnavailablePartitionsNeed(t *testing.T) {
-	checkCostly(t, "keep one", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "keep one", inWorld(nil, func(w *damageWorld) error {
 		ctx := context.Background()
 		g, _, _, err := withLostPartitions(w, 0)
 		if err != nil {

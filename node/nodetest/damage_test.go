@@ -10,13 +10,11 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// inWorld adapts a scenario to checkRule. prepare may be nil.
+// inWorld adapts a scenario to check. prepare may be nil.
 func inWorld(prepare func(*damageWorld), scenario func(*damageWorld) error) func(uint64) error {
 	return func(seed uint64) error {
 		w := newDamageWorld(seed)
@@ -28,32 +26,37 @@ func inWorld(prepare func(*damageWorld), scenario func(*damageWorld) error) func
 	}
 }
 
-func TestHibernationRepairsDamagedPacks(t *testing.T) {
-	// Without a log or an older snapshot, only the live data can replace the pack.
-	scenario := func(w *damageWorld) error {
-		w.unlogged.Store(true)
-		g := w.start("", 8)
-		g.change(200)
-		w.damage(dataPacks(g.snapshot(), nil)...)
-		m, err := g.hibernate()
-		if err != nil {
-			return err
-		}
-		faults, err := backup.Verify(context.Background(), w.bucket, m, true, nil)
-		if w.packDelay == 0 && (err != nil || len(faults) > 0) {
-			return fmt.Errorf("the recorded snapshot is damaged: %v, %w", faults, err)
-		}
-		return w.start(m.Snapshot, 8).whole()
+// hibernateOverDamage has no log and no older snapshot, so only the live data can replace the damaged packs.
+func hibernateOverDamage(w *damageWorld) error {
+	w.unlogged.Store(true)
+	g := w.start("", 8)
+	g.change(200)
+	w.damage(dataPacks(g.snapshot(), nil)...)
+	m, err := g.hibernate()
+	if err != nil {
+		return err
 	}
-	checkCostly(t, "before the record", false, inWorld(nil, scenario))
-	checkCostly(t, "after the record", false,
-		inWorld(func(w *damageWorld) { w.packDelay = 600 * time.Millisecond }, scenario))
-	checkCostly(t, "mutant", true, inWorld(func(w *damageWorld) { w.noReadBack = true }, scenario))
+	faults, err := backup.Verify(context.Background(), w.bucket, m, true, nil)
+	if w.packDelay == 0 && (err != nil || len(faults) > 0) {
+		return fmt.Errorf("the recorded snapshot is damaged: %v, %w", faults, err)
+	}
+	return w.start(m.Snapshot, 8).whole()
+}
+
+func TestHibernationRepairsDamagedPacks(t *testing.T) {
+	checkCostly(t, "before the record", inWorld(nil, hibernateOverDamage))
+	checkCostly(t, "after the record",
+		inWorld(func(w *damageWorld) { w.packDelay = 600 * time.Millisecond }, hibernateOverDamage))
+}
+
+func TestReadBackMutants(t *testing.T) {
+	catch(t, "a hibernation reads nothing back", "the recorded snapshot is damaged",
+		inWorld(func(w *damageWorld) { w.noReadBack = true }, hibernateOverDamage))
 }
 
 // TestHibernationWithoutOneNode expects no error from a node that is stuck while the others hibernate the cluster.
 func TestHibernationWithoutOneNode(t *testing.T) {
-	checkCostly(t, "hung upload", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "hung upload", inWorld(nil, func(w *damageWorld) error {
 		g := w.start("", 8)
 		g.change(20)
 		w.hangs = true
@@ -112,7 +115,7 @@ func TestResumeRebuildsDamagedPartitions(t *testing.T) {
 		return errors.Join(g.sameReplicas(), g.whole())
 	}
 	for name, flush := range map[string]bool{"records": false, "records after a flush": true} {
-		checkRule(t, name, false, inWorld(nil, func(w *damageWorld) error {
+		check(t, name, inWorld(nil, func(w *damageWorld) error {
 			g := w.start("", 8)
 			g.change(100)
 			older := g.snapshot()
@@ -123,7 +126,7 @@ func TestResumeRebuildsDamagedPartitions(t *testing.T) {
 			return resume(w, m, 4<<(w.seed%3), dataPacks(parent, older))
 		}))
 	}
-	checkCostly(t, "tables", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "tables", inWorld(nil, func(w *damageWorld) error {
 		g := w.start("", 8)
 		g.change(100)
 		g.snapshot()
@@ -135,7 +138,7 @@ func TestResumeRebuildsDamagedPartitions(t *testing.T) {
 		}
 		return resume(w, m, 8, []backup.PackID{m.Entries[0].Table.Pack})
 	}))
-	checkCostly(t, "first snapshot after a resume", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "first snapshot after a resume", inWorld(nil, func(w *damageWorld) error {
 		g := w.start("", 4)
 		g.change(150)
 		m, err := g.hibernate()
@@ -176,7 +179,7 @@ func withUnloggedWrites(w *damageWorld) (g *generation, parent *backup.Manifest)
 
 // The closing round uploads the last writes, so the final snapshot's packs are not their only copy.
 func TestClosingRoundReplacesADamagedPack(t *testing.T) {
-	checkCostly(t, "stalled log", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "stalled log", inWorld(nil, func(w *damageWorld) error {
 		g, parent := withUnloggedWrites(w)
 		m, err := g.stopAll()
 		if err != nil {
@@ -196,49 +199,56 @@ func (g *generation) partlyUnavailable() ([]int, error) {
 	return unavailable, err
 }
 
-func TestLostPartitionIsUnavailable(t *testing.T) {
-	// It stays so across restarts and a further hibernation, and returns whole with its pack.
-	scenario := func(w *damageWorld) error {
-		m, pack, err := loseTail(w)
-		if err != nil {
-			return err
-		}
-		undo := w.damage(pack...)
-		g := w.start(m.Snapshot, 8)
-		lost, err := g.partlyUnavailable()
-		if err != nil {
-			return err
-		}
-		g.change(50, lost...)
-		for i := range g.nodes {
-			g.crash(i)
-			g.Cluster.start(i)
-		}
-		time.Sleep(time.Second)
-		if _, err = g.partlyUnavailable(); err != nil {
-			return err
-		}
-		if m, err = g.hibernate(); err != nil {
-			return err
-		}
-		g = w.start(m.Snapshot, 8)
-		if _, err = g.partlyUnavailable(); err != nil {
-			return err
-		}
-		undo()
-		time.Sleep(3 * time.Second)
-		return errors.Join(g.whole(), g.sameReplicas())
-	}
-	checkCostly(t, "real", false, inWorld(nil, scenario))
-	for name, rule := range map[string]bootstrap.Rule{
-		"unproven": bootstrap.RuleProve, "served": bootstrap.RuleWithhold, "forgotten": bootstrap.RuleStayWithheld,
-	} {
-		checkCostly(t, "mutant "+name, true, inWorld(func(w *damageWorld) { w.load = rule }, scenario))
-	}
-	checkCostly(t, "mutant stored as empty", true,
-		inWorld(func(w *damageWorld) { w.archive = archive.RuleMarkUnavailable }, scenario))
+// lastWriteLost is the symptom of a partition that is served without the pack of loseTail.
+const lastWriteLost = `is "" instead of "last"`
 
-	checkCostly(t, "salvaged", false, inWorld(nil, func(w *damageWorld) error {
+// losePartition expects a partition to stay unavailable across restarts and a further hibernation, and to return whole
+// with its pack.
+func losePartition(w *damageWorld) error {
+	m, pack, err := loseTail(w)
+	if err != nil {
+		return err
+	}
+	undo := w.damage(pack...)
+	g := w.start(m.Snapshot, 8)
+	lost, err := g.partlyUnavailable()
+	if err != nil {
+		return err
+	}
+	g.change(50, lost...)
+	for i := range g.nodes {
+		g.crash(i)
+		g.Cluster.start(i)
+	}
+	time.Sleep(time.Second)
+	if _, err = g.partlyUnavailable(); err != nil {
+		return err
+	}
+	if m, err = g.hibernate(); err != nil {
+		return err
+	}
+	g = w.start(m.Snapshot, 8)
+	if _, err = g.partlyUnavailable(); err != nil {
+		return err
+	}
+	undo()
+	time.Sleep(3 * time.Second)
+	return errors.Join(g.whole(), g.sameReplicas())
+}
+
+func TestLostPartitionMutants(t *testing.T) {
+	lose := inWorld(nil, losePartition)
+	catch(t, "unproven", `instead of "last"`, lose, "bootstrap.Prove")
+	catch(t, "served", lastWriteLost, lose, "bootstrap.Withhold")
+	catch(t, "forgotten", lastWriteLost, lose, "bootstrap.StayWithheld")
+	catch(t, "stored as empty", lastWriteLost, lose, "archive.MarkUnavailable")
+	catch(t, "one node has it", lastWriteLost, inWorld(nil, damageAfter(1)), "bootstrap.WholeQuorum")
+}
+
+func TestLostPartitionIsUnavailable(t *testing.T) {
+	checkCostly(t, "real", inWorld(nil, losePartition))
+
+	checkCostly(t, "salvaged", inWorld(nil, func(w *damageWorld) error {
 		m, pack, err := loseTail(w)
 		if err != nil {
 			return err
@@ -265,7 +275,7 @@ func TestLostPartitionIsUnavailable(t *testing.T) {
 		return g.sameReplicas()
 	}))
 
-	checkCostly(t, "flushed meanwhile", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "flushed meanwhile", inWorld(nil, func(w *damageWorld) error {
 		m, pack, err := loseTail(w)
 		if err != nil {
 			return err
@@ -281,33 +291,33 @@ func TestLostPartitionIsUnavailable(t *testing.T) {
 	}))
 }
 
-// TestDamageDuringTheLoad has a pack damaged after some nodes have read it.
-func TestDamageDuringTheLoad(t *testing.T) {
-	after := func(whole int) func(*damageWorld) error {
-		return func(w *damageWorld) error {
-			m, pack, err := loseTail(w)
-			if err != nil {
-				return err
-			}
-			w.noRepair = true
-			w.beforeLoad = func(node int) {
-				if node == whole {
-					w.damage(pack...)
-				}
-			}
-			g := w.start(m.Snapshot, 8)
-			last := g.nodes[2].current().Quarantine
-			for since := time.Now(); last.Problem() != "" && time.Since(since) < 10*time.Second; {
-				time.Sleep(time.Millisecond)
-			}
-			if g.crash(0); whole == 2 {
-				return g.whole()
-			}
-			_, err = g.check()
+// damageAfter has a pack damaged once so many nodes have read it.
+func damageAfter(whole int) func(*damageWorld) error {
+	return func(w *damageWorld) error {
+		m, pack, err := loseTail(w)
+		if err != nil {
 			return err
 		}
+		w.noRepair = true
+		w.beforeLoad = func(node int) {
+			if node == whole {
+				w.damage(pack...)
+			}
+		}
+		g := w.start(m.Snapshot, 8)
+		last := g.nodes[2].current().Quarantine
+		for since := time.Now(); last.Problem() != "" && time.Since(since) < 10*time.Second; {
+			time.Sleep(time.Millisecond)
+		}
+		if g.crash(0); whole == 2 {
+			return g.whole()
+		}
+		_, err = g.check()
+		return err
 	}
-	checkCostly(t, "a quorum has the partition", false, inWorld(nil, after(2)))
-	checkCostly(t, "one node has it", false, inWorld(nil, after(1)))
-	checkCostly(t, "mutant", true, inWorld(func(w *damageWorld) { w.load = bootstrap.RuleWholeQuorum }, after(1)))
+}
+
+func TestDamageDuringTheLoad(t *testing.T) {
+	checkCostly(t, "a quorum has the partition", inWorld(nil, damageAfter(2)))
+	checkCostly(t, "one node has it", inWorld(nil, damageAfter(1)))
 }

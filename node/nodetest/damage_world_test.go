@@ -46,8 +46,6 @@ type damageWorld struct {
 	noReadBack bool          // a hibernation reads nothing back
 	packDelay  time.Duration // of each read of a pack by a hibernating node
 	hangs      bool          // the last node gets no answer to its uploads
-	load       bootstrap.Rule
-	archive    archive.Rule
 	// beforeLoad, if not nil, runs before a node of a later generation starts.
 	beforeLoad func(node int)
 }
@@ -101,7 +99,7 @@ func (w *damageWorld) configure(cfg *Config) {
 			w.beforeLoad(inc.index)
 		}
 	})
-	adjust(cfg, func(inc *incarnation, o *archive.Options) { o.Bucket, o.Without = w.slowBucket(inc), w.archive })
+	adjust(cfg, func(inc *incarnation, o *archive.Options) { o.Bucket = w.slowBucket(inc) })
 	adjust(cfg, func(inc *incarnation, o *drain.Cluster) {
 		h := o.Hibernations.(hibernation.Record)
 		h.Bucket = w.slowBucket(inc)
@@ -109,7 +107,6 @@ func (w *damageWorld) configure(cfg *Config) {
 			o.Backup.ReadBack = nil
 		}
 	})
-	adjust(cfg, func(_ *incarnation, o *bootstrap.Options) { o.Without = w.load })
 	adjust(cfg, func(_ *incarnation, o *bootstrap.QuarantineOptions) {
 		o.Poll, o.Grace = 500*time.Millisecond, 500*time.Millisecond // each try reads the whole log
 	})

@@ -3,15 +3,15 @@ package nodetest
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/ring"
 )
 
 // A new node dies while partitions move to it, and another one is to leave. It has handed over long before the dead one is given up: with both of them gone, partitions would have lost their quorum.
 func TestWhoLeavesAwaitsNoMovesToTheDead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 6, Founders: 5, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 256, Timeout: 2 * time.Second, Moving: true, ReplaceAfter: 2 * time.Minute, Tick: 200 * time.Millisecond})
 		defer c.end()
 		time.Sleep(10 * time.Second)
@@ -48,7 +48,7 @@ func TestWhoLeavesAwaitsNoMovesToTheDead(t *testing.T) {
 
 // A cluster grows while one of its nodes leaves. That one hands over first: it may have little time, while those that are new lack nothing.
 func TestWhoLeavesComesFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 12, Founders: 6, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 512, Timeout: 2 * time.Second, Moving: true, ReplaceAfter: 2 * time.Minute, Tick: 200 * time.Millisecond})
 		defer c.end()
 		time.Sleep(10 * time.Second)

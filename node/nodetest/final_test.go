@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gocloud.dev/blob/memblob"
@@ -19,9 +17,7 @@ import (
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
-	"kai/node/internal/mutant"
 	"kai/node/record"
-	"kai/node/repair"
 	"kai/node/ring"
 )
 
@@ -51,6 +47,9 @@ func (l *ledger) write(inc *incarnation) {
 	}
 }
 
+// writeLost is the symptom that check reports.
+const writeLost = "an acknowledged write is lost"
+
 // check returns an error unless has is true for every acknowledged key.
 func (l *ledger) check(has func(key string) bool) error {
 	l.mu.Lock()
@@ -60,7 +59,7 @@ func (l *ledger) check(has func(key string) bool) error {
 	}
 	for _, key := range l.keys {
 		if !has(key) {
-			return fmt.Errorf("acknowledged write of %s is lost", key)
+			return fmt.Errorf("%s: %s", writeLost, key)
 		}
 	}
 	return nil
@@ -102,52 +101,6 @@ func (f *finals) holds(c *Cluster, writes *ledger) error {
 	return writes.check(func(key string) bool { return keys[key] })
 }
 
-// checkRule plays a scenario for several seeds. It must pass for all of them, or, if broken, fail for at least one.
-func checkRule(t *testing.T, name string, broken bool, scenario func(seed uint64) error) {
-	checkSeeds(t, name, broken, 3, scenario)
-}
-
-// checkCostly is checkRule for a long scenario in which the seed selects no variant.
-func checkCostly(t *testing.T, name string, broken bool, scenario func(seed uint64) error) {
-	checkSeeds(t, name, broken, costlySeeds(3), scenario)
-}
-
-// costlySeeds returns many with LARGE, and 1 otherwise.
-func costlySeeds(many int) int {
-	if os.Getenv("LARGE") == "" {
-		return 1
-	}
-	return many
-}
-
-func checkSeeds(t *testing.T, name string, broken bool, count int, scenario func(seed uint64) error) {
-	if broken && !mutant.Enabled {
-		return
-	}
-	t.Run(name, func(t *testing.T) {
-		seeds := envInt("SEEDS", count)
-		switch {
-		case broken:
-			seeds = 40 // the search ends at the first seed that catches the mutant
-		case raceEnabled: // the other seeds run without the detector, which is several times slower
-			seeds = 1
-		}
-		for seed := range uint64(seeds) {
-			var err error
-			synctest.Test(t, func(*testing.T) { err = scenario(seed) })
-			if err != nil && broken {
-				t.Logf("caught with seed %d: %v", seed, err)
-				return
-			} else if err != nil {
-				t.Errorf("seed %d: %v", seed, err)
-			}
-		}
-		if broken {
-			t.Error("the mutant survived")
-		}
-	})
-}
-
 // stoppingConfig is a cluster with a lossy network and no repair, so that its replicas differ.
 func stoppingConfig(seed uint64, nodes int) Config {
 	return Config{
@@ -164,24 +117,21 @@ func stoppingTiming(o *drain.Options) {
 // shutdown stops nodes while clients write through all of them. The newest snapshot must then hold every
 // acknowledged write.
 type shutdown struct {
-	nodes   int
-	dead    bool          // the last node crashes first
-	at      []int         // when each node is told to stop, in milliseconds; further nodes crash in the end
-	late    bool          // for all nodes but the first, at counts from the start of the first snapshot
-	full    bool          // no node has room for further partitions, so a stop cannot save a quorum by a handover
-	exit    time.Duration // how long a process still runs after Stop
-	without drain.Rule
-	merge   repair.Rule
+	nodes int
+	dead  bool          // the last node crashes first
+	at    []int         // when each node is told to stop, in milliseconds; further nodes crash in the end
+	late  bool          // for all nodes but the first, at counts from the start of the first snapshot
+	full  bool          // no node has room for further partitions, so a stop cannot save a quorum by a handover
+	exit  time.Duration // how long a process still runs after Stop
 }
 
 func (s shutdown) play(seed uint64) error {
 	var writes ledger
 	cfg := stoppingConfig(seed, s.nodes)
-	cfg.WithoutRepair = s.merge
 	bucket := newFinals(&cfg)
 	adjust(&cfg, func(_ *incarnation, o *drain.Options) {
 		stoppingTiming(o)
-		o.Timeout, o.ShutdownDelay, o.Without = 15*time.Second, 0, s.without
+		o.Timeout, o.ShutdownDelay = 15*time.Second, 0
 	})
 	c := NewCluster(cfg)
 	for _, n := range c.nodes {
@@ -216,25 +166,26 @@ func (s shutdown) play(seed uint64) error {
 	return bucket.holds(c, &writes)
 }
 
-func TestFinalSnapshot(t *testing.T) {
+func finalSnapshots() tales {
 	const exit = 50 * time.Millisecond
-	// Each scenario also runs without the rule that it names.
-	for name, s := range map[string]shutdown{
-		"single node":      {nodes: 1, at: []int{0}, without: drain.RuleFreeze},
-		"three at once":    {nodes: 3, at: []int{0, 0, 0}, exit: exit, without: drain.RuleSurvey},
-		"two of three":     {nodes: 3, at: []int{0, 0}, merge: repair.RuleMerge},
-		"in turn":          {nodes: 3, at: []int{0, 1000, 6000}, without: drain.RuleFreeze},
-		"slow exit":        {nodes: 3, at: []int{0, 300}, exit: time.Second, without: drain.RuleQuiesce},
-		"six at once":      {nodes: 6, at: []int{0, 0, 0, 0, 0, 0}, exit: exit},
-		"six during moves": {nodes: 6, at: []int{0, 40, 80, 120, 160, 200}, exit: exit},
-		"dead peer":        {nodes: 3, dead: true, at: []int{0}},
-		"latecomers":       {nodes: 4, dead: true, late: true, full: true, at: []int{0, 700, 700}, without: drain.RuleLinger},
-		"after a rescue":   {nodes: 4, dead: true, late: true, at: []int{0, 700, 700}},
-	} {
-		if s.without != 0 || s.merge != 0 {
-			checkRule(t, name+" mutant", true, s.play)
-		}
-		s.without, s.merge = 0, 0
-		checkRule(t, name, false, s.play)
+	return tales{
+		"single node": {shutdown{nodes: 1, at: []int{0}}.play, "drain.Freeze", writeLost},
+		"three at once": {
+			shutdown{nodes: 3, at: []int{0, 0, 0}, exit: exit}.play, "drain.Survey", "no snapshot is complete",
+		},
+		"two of three":     {shutdown{nodes: 3, at: []int{0, 0}}.play, "repair.Merge", writeLost},
+		"in turn":          {shutdown{nodes: 3, at: []int{0, 1000, 6000}}.play, "drain.Freeze", writeLost},
+		"slow exit":        {shutdown{nodes: 3, at: []int{0, 300}, exit: time.Second}.play, "drain.Quiesce", writeLost},
+		"six at once":      {play: shutdown{nodes: 6, at: []int{0, 0, 0, 0, 0, 0}, exit: exit}.play},
+		"six during moves": {play: shutdown{nodes: 6, at: []int{0, 40, 80, 120, 160, 200}, exit: exit}.play},
+		"dead peer":        {play: shutdown{nodes: 3, dead: true, at: []int{0}}.play},
+		"latecomers": {
+			shutdown{nodes: 4, dead: true, late: true, full: true, at: []int{0, 700, 700}}.play,
+			"drain.Linger", writeLost,
+		},
+		"after a rescue": {play: shutdown{nodes: 4, dead: true, late: true, at: []int{0, 700, 700}}.play},
 	}
 }
+
+func TestFinalSnapshot(t *testing.T)        { finalSnapshots().check(t, check) }
+func TestFinalSnapshotMutants(t *testing.T) { finalSnapshots().catch(t) }

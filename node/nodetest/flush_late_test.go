@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/internal/data/keyspace"
+	"kai/node/internal/simtest"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -101,9 +100,9 @@ func atEveryMessage(seed uint64, step int, play func(messages int) (interrupted 
 }
 
 // playDyingFlusher has the register's coordinator lose power during a flush_all, and return a minute later.
-func playDyingFlusher(seed uint64, without keyspace.Rule, counted bool, delay time.Duration) error {
+func playDyingFlusher(seed uint64, counted bool, delay time.Duration) error {
 	return atEveryMessage(seed, 3, func(messages int) (bool, error) {
-		c := eraCluster(seed, without, func(cfg *Config) { cfg.CountedEras = counted })
+		c := eraCluster(seed, func(cfg *Config) { cfg.CountedEras = counted })
 		defer c.end()
 		members, _ := c.registerMembers()
 		victim, other := members[0], members[1]
@@ -129,9 +128,9 @@ func fiveNodes(cfg *Config) { cfg.Nodes, cfg.Partitions = 5, 8 }
 
 // playIsolatedFlusher cuts off a quorum of the register during a flush_all. The others may not learn of the flush until
 // the network heals.
-func playIsolatedFlusher(seed uint64, without keyspace.Rule) error {
+func playIsolatedFlusher(seed uint64) error {
 	return atEveryMessage(seed, 6, func(messages int) (bool, error) {
-		c := eraCluster(seed, without, fiveNodes)
+		c := eraCluster(seed, fiveNodes)
 		defer c.end()
 		members, others := c.registerMembers()
 		time.Sleep(1500 * time.Millisecond)
@@ -147,8 +146,8 @@ func playIsolatedFlusher(seed uint64, without keyspace.Rule) error {
 }
 
 // playFlushWithoutRegister has a delayed flush fall due while the register and other partitions have no quorum.
-func playFlushWithoutRegister(seed uint64, without keyspace.Rule) error {
-	c := eraCluster(seed, without, fiveNodes)
+func playFlushWithoutRegister(seed uint64) error {
+	c := eraCluster(seed, fiveNodes)
 	defer c.end()
 	members, others := c.registerMembers()
 	down, up := members[:2], others[0]
@@ -177,8 +176,8 @@ func playFlushWithoutRegister(seed uint64, without keyspace.Rule) error {
 }
 
 // playFlushDueWhileDown starts all nodes just after a flush fell due. One of them has never heard of it.
-func playFlushDueWhileDown(seed uint64, without keyspace.Rule) error {
-	c := eraCluster(seed, without, nil)
+func playFlushDueWhileDown(seed uint64) error {
+	c := eraCluster(seed, nil)
 	defer c.end()
 	old := c.fill(0, "old", 5)
 	c.crash(2)
@@ -197,8 +196,8 @@ func playFlushDueWhileDown(seed uint64, without keyspace.Rule) error {
 }
 
 // playMissedCancellation has a node return after the due time of a flush that was postponed while it was down.
-func playMissedCancellation(seed uint64, without keyspace.Rule) error {
-	c := eraCluster(seed, without, nil)
+func playMissedCancellation(seed uint64) error {
+	c := eraCluster(seed, nil)
 	defer c.end()
 	keys := c.fill(0, "key", 5)
 	c.flushAll(2, 10*time.Second)
@@ -217,11 +216,11 @@ func playMissedCancellation(seed uint64, without keyspace.Rule) error {
 // missedFlush returns three nodes of which the survivor has missed a flush_all, and the other two are lost.
 // If bucket is not nil, it has a snapshot from after the flush.
 func missedFlush(
-	seed uint64, without keyspace.Rule, delay time.Duration, bucket *backup.Bucket,
+	seed uint64, delay time.Duration, bucket *backup.Bucket,
 ) (c *Cluster, old []string, known record.Cutoff) {
-	c = eraCluster(seed, without, func(cfg *Config) {
+	c = eraCluster(seed, func(cfg *Config) {
 		*cfg = replaceable(1)
-		cfg.Seed, cfg.Nodes, cfg.FlushTick, cfg.withoutKeys = seed, 3, time.Second, without
+		cfg.Seed, cfg.Nodes, cfg.FlushTick = seed, 3, time.Second
 		if bucket != nil {
 			useBucket(cfg, bucket)
 		}
@@ -253,8 +252,8 @@ func (c *Cluster) recoverOnSurvivor() {
 }
 
 // playRecoveryWithBucket recovers on a node that has missed a flush which the bucket knows.
-func playRecoveryWithBucket(seed uint64, without keyspace.Rule) error {
-	c, old, known := missedFlush(seed, without, 0, &backup.Bucket{Bucket: memblob.OpenBucket(nil)})
+func playRecoveryWithBucket(seed uint64) error {
+	c, old, known := missedFlush(seed, 0, &backup.Bucket{Bucket: memblob.OpenBucket(nil)})
 	defer c.end()
 	c.recoverOnSurvivor()
 	gone := c.expect(survivor, old, false)
@@ -271,8 +270,8 @@ func playRecoveryWithBucket(seed uint64, without keyspace.Rule) error {
 
 // playReturnAfterRecovery starts the lost nodes again, which alone know of a flush. A delayed one falls due after the
 // recovery, and they run it before they hear of that.
-func playReturnAfterRecovery(seed uint64, without keyspace.Rule, delay time.Duration) error {
-	c, old, _ := missedFlush(seed, without, delay, nil)
+func playReturnAfterRecovery(seed uint64, delay time.Duration) error {
+	c, old, _ := missedFlush(seed, delay, nil)
 	defer c.end()
 	c.recoverOnSurvivor()
 	later := c.store(survivor, c.keysWithout("later", 5, nil))
@@ -294,38 +293,34 @@ func playReturnAfterRecovery(seed uint64, without keyspace.Rule, delay time.Dura
 	return errors.Join(c.expect(survivor, all, false), c.expect(0, all, false))
 }
 
-func TestLateFlush(t *testing.T) {
-	type play = func(uint64, keyspace.Rule) error
-	dying := func(counted bool, delay time.Duration) play {
-		return func(seed uint64, without keyspace.Rule) error { return playDyingFlusher(seed, without, counted, delay) }
+func lateFlushes() tales {
+	dying := func(counted bool, delay time.Duration) story {
+		return func(seed uint64) error { return playDyingFlusher(seed, counted, delay) }
 	}
-	returning := func(delay time.Duration) play {
-		return func(seed uint64, without keyspace.Rule) error { return playReturnAfterRecovery(seed, without, delay) }
+	returning := func(delay time.Duration) story {
+		return func(seed uint64) error { return playReturnAfterRecovery(seed, delay) }
 	}
-	for name, s := range map[string]struct {
-		play play
-		rule keyspace.Rule
-	}{
-		"dying flusher":            {dying(false, 0), keyspace.RuleAnnounce},
-		"dying flusher, version 2": {dying(true, 0), keyspace.RuleAnnounce},
-		"dying flusher, delayed":   {dying(false, 5*time.Second), keyspace.RuleAnnounce},
-		"isolated flusher":         {playIsolatedFlusher, keyspace.RuleTimedEra},
-		"register unavailable":     {playFlushWithoutRegister, keyspace.RuleEveryPartition},
-		"due while down":           {playFlushDueWhileDown, keyspace.RuleConfirmState},
-		"missed cancellation":      {playMissedCancellation, keyspace.RuleLatestFlush},
-		"recovery with a bucket":   {playRecoveryWithBucket, keyspace.RuleBucketEra},
-		"lost nodes return":        {returning(0), keyspace.RuleEraLimit},
-		"lost nodes return, due":   {returning(time.Minute), keyspace.RuleEraLimit},
-	} {
-		checkRule(t, name, false, func(seed uint64) error { return s.play(seed, 0) })
-		checkRule(t, name+" mutant", true, func(seed uint64) error { return s.play(seed, s.rule) })
+	return tales{
+		"dying flusher":            {dying(false, 0), "keyspace.Announce", "missing key later"},
+		"dying flusher, version 2": {dying(true, 0), "keyspace.Announce", "missing key later"},
+		"dying flusher, delayed":   {dying(false, 5*time.Second), "keyspace.Announce", "missing key later"},
+		"isolated flusher":         {playIsolatedFlusher, "keyspace.TimedEra", "missing key later"},
+		"register unavailable":     {playFlushWithoutRegister, "keyspace.EveryPartition", "unflushed key available"},
+		"due while down":           {playFlushDueWhileDown, "keyspace.ConfirmState", "unflushed key old"},
+		"missed cancellation":      {playMissedCancellation, "keyspace.LatestFlush", "missing key key"},
+		"recovery with a bucket":   {playRecoveryWithBucket, "keyspace.BucketEra", "from which the log takes its era"},
+		"lost nodes return":        {returning(0), "keyspace.EraLimit", "missing key old"},
+		"lost nodes return, due":   {returning(time.Minute), "keyspace.EraLimit", "missing key old"},
 	}
 }
 
+func TestLateFlush(t *testing.T)        { lateFlushes().check(t, check) }
+func TestLateFlushMutants(t *testing.T) { lateFlushes().catch(t) }
+
 // Below cluster version 3 an era has no time, so a delayed flush that could not run on time must not run at all.
 func TestOverdueCountedFlushIsDropped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, func(cfg *Config) { fiveNodes(cfg); cfg.CountedEras = true })
+	simtest.Run(t, 1, func(t *testing.T) {
+		c := eraCluster(1, func(cfg *Config) { fiveNodes(cfg); cfg.CountedEras = true })
 		defer c.end()
 		members, others := c.registerMembers()
 		c.flushAll(others[0], 10*time.Second)
@@ -344,8 +339,8 @@ func TestOverdueCountedFlushIsDropped(t *testing.T) {
 
 // A flush that was scheduled below cluster version 3 runs on time after the upgrade, also without the register.
 func TestDelayedFlushAcrossTheUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, func(cfg *Config) { fiveNodes(cfg); cfg.CountedEras = true })
+	simtest.Run(t, 1, func(t *testing.T) {
+		c := eraCluster(1, func(cfg *Config) { fiveNodes(cfg); cfg.CountedEras = true })
 		defer c.end()
 		members, others := c.registerMembers()
 		c.flushAll(0, 0)
@@ -369,8 +364,8 @@ func TestDelayedFlushAcrossTheUpgrade(t *testing.T) {
 
 // Each flush takes one era. A burst must not push the eras, and with them the bound of a late flush, far ahead.
 func TestBurstOfFlushesStaysNearTheClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, nil)
+	simtest.Run(t, 1, func(t *testing.T) {
+		c := eraCluster(1, nil)
 		defer c.end()
 		for range 200 {
 			keys := c.fill(1, "key", 1)
@@ -388,8 +383,8 @@ func TestBurstOfFlushesStaysNearTheClock(t *testing.T) {
 // The node that receives a flush_all may have any clock.
 func TestFlushThroughAWrongClock(t *testing.T) {
 	for _, skew := range []time.Duration{-time.Hour, time.Hour} {
-		synctest.Test(t, func(t *testing.T) {
-			c := eraCluster(1, 0, nil)
+		simtest.Run(t, 1, func(t *testing.T) {
+			c := eraCluster(1, nil)
 			defer c.end()
 			members, _ := c.registerMembers()
 			c.nodes[members[2]].skew.Store(int64(skew))
@@ -406,8 +401,8 @@ func TestFlushThroughAWrongClock(t *testing.T) {
 
 // An earlier recovery has missed a flush at cluster version 2, and the bucket still has that flush.
 func TestRecoveryIgnoresAStaleCountedEra(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, func(cfg *Config) {
+	simtest.Run(t, 1, func(t *testing.T) {
+		c := eraCluster(1, func(cfg *Config) {
 			*cfg = replaceable(1)
 			cfg.Nodes, cfg.FlushTick, cfg.CountedEras = 3, time.Second, true
 		})

@@ -8,17 +8,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/anishathalye/porcupine"
-
-	"kai/node/internal/data/keyspace"
-	"kai/node/internal/mutant"
+	"kai/node/internal/simtest"
 	"kai/node/memcache"
-	"kai/node/quorum"
 	"kai/node/record"
-	"kai/node/replica"
 	"kai/node/ring"
 )
 
@@ -51,30 +45,12 @@ func flushScenarios() (all []Scenario) {
 }
 
 func TestFlushMutants(t *testing.T) {
-	if !mutant.Enabled || raceEnabled {
-		t.Skip("needs the build tag mutants, and takes minutes with the race detector")
-	}
-	for _, m := range []struct {
-		name   string
-		first  uint64
-		change func(*Scenario)
-	}{
-		{"replies of a later era count", 743, func(s *Scenario) { s.Config.Without = quorum.RuleLaterEra }},
-		{"flushed proposals count as applied", 1790, func(s *Scenario) { s.Config.Without = quorum.RuleFlushedAttempt }},
-		{"proposals of an earlier era are accepted", 1315, func(s *Scenario) {
-			s.Config.WithoutVote = replica.RuleRefuseOldEra
-		}},
-		{"partitions are not probed", 8, func(s *Scenario) { s.Config.withoutKeys = keyspace.RuleEveryPartition }},
-	} {
-		t.Run(m.name, func(t *testing.T) {
-			s := with(with(base(m.name), flushing), m.change)
-			s.Config.CountedEras = true // at version 3, the exchange of flush states hides most violations of these rules
-			sum := search(t, s, m.first, 20000, func(s *tally) bool { return len(s.illegal) > 0 })
-			if t.Logf("illegal seeds %v after %d histories", sum.illegal, sum.histories); len(sum.illegal) == 0 {
-				t.Error("the mutant survived")
-			}
-		})
-	}
+	s := with(base(""), flushing)
+	s.Config.CountedEras = true // at version 3, the exchange of flush states hides most violations of these rules
+	catchTrial(t, "replies of a later era count", illegal, s.trial, "quorum.LaterEra")
+	catchTrial(t, "flushed proposals count as applied", illegal, s.trial, "quorum.FlushedAttempt")
+	catchTrial(t, "proposals of an earlier era are accepted", illegal, s.trial, "replica.RefuseOldEra")
+	catchTrial(t, "partitions are not probed", illegal, s.trial, "keyspace.EveryPartition")
 }
 
 // Concurrent writes must not fail because of a flush_all while the cluster is healthy.
@@ -82,19 +58,19 @@ func TestFlushFailsNoWrite(t *testing.T) {
 	s := with(base("healthy"), flushing)
 	s.Config.Faults, s.Trouble = Faults{}, Trouble{}
 	s.Load.Ops, s.Load.Gap = 60, 4*time.Millisecond
-	for seed := range uint64(max(envInt("SEEDS", 0)/30, 10)) {
-		out, verdict := play(t, s, seed)
-		if verdict != porcupine.Ok || out.Unknown+out.Denied > 0 || out.Counters["flushes"] != 4 {
-			t.Errorf("seed %d: %v, %d unknown, %d denied, %d flushes",
-				seed, verdict, out.Unknown, out.Denied, out.Counters["flushes"])
+	eachSeed(t, shareOfSeeds(30, 10), func(t *testing.T, seed uint64) error {
+		out, err := s.play(t, seed)
+		if err == nil && (out.Unknown+out.Denied > 0 || out.Counters["flushes"] != 4) {
+			err = fmt.Errorf("%d unknown, %d denied, %d flushes", out.Unknown, out.Denied, out.Counters["flushes"])
 		}
-	}
+		return err
+	})
 }
 
 // eraCluster is three nodes on a reliable network, without repair: what a replica misses stays missed.
-func eraCluster(seed uint64, without keyspace.Rule, change func(*Config)) *Cluster {
+func eraCluster(seed uint64, change func(*Config)) *Cluster {
 	cfg := base("").Config
-	cfg.Seed, cfg.Faults, cfg.FlushTick, cfg.withoutKeys = seed, Faults{}, time.Second, without
+	cfg.Seed, cfg.Faults, cfg.FlushTick = seed, Faults{}, time.Second
 	if change != nil {
 		change(&cfg)
 	}
@@ -119,9 +95,13 @@ func (c *Cluster) fill(i int, prefix string, count int) []string {
 
 // expect checks through node i that all of keys are present, or all absent.
 func (c *Cluster) expect(i int, keys []string, present bool) error {
+	fault := "unflushed"
+	if present {
+		fault = "missing"
+	}
 	for _, key := range keys {
 		if valueSize(c.nodes[i].current(), key) >= 0 != present {
-			return fmt.Errorf("after %s, %s is present: %v", time.Since(c.begun).Round(time.Second), key, !present)
+			return fmt.Errorf("%s key %s after %s", fault, key, time.Since(c.begun).Round(time.Second))
 		}
 	}
 	return nil
@@ -129,8 +109,8 @@ func (c *Cluster) expect(i int, keys []string, present bool) error {
 
 // playDelayedFlush restarts every node while a flush is pending. The clocks are eight seconds apart, and the node that
 // received the flush does not always return.
-func playDelayedFlush(seed uint64, without keyspace.Rule) error {
-	c := eraCluster(seed, without, nil)
+func playDelayedFlush(seed uint64) error {
+	c := eraCluster(seed, nil)
 	defer c.end()
 	c.nodes[1].skew.Store(int64(4 * time.Second))
 	c.nodes[2].skew.Store(int64(-4 * time.Second))
@@ -158,8 +138,8 @@ func playDelayedFlush(seed uint64, without keyspace.Rule) error {
 }
 
 // playReplacedEra postpones a delayed flush through another node, and then cancels one with an immediate flush.
-func playReplacedEra(seed uint64, without keyspace.Rule) error {
-	c := eraCluster(seed, without, nil)
+func playReplacedEra(seed uint64) error {
+	c := eraCluster(seed, nil)
 	defer c.end()
 	keys := c.fill(2, "key", 5)
 	c.flushAll(0, 10*time.Second)
@@ -188,8 +168,8 @@ func (c *Cluster) list(i int) (keys []string, err error) {
 
 // playListing lists through a replica that missed a flush, writes and deletions. The keys fill several pages, which end
 // at different keys on each replica.
-func playListing(seed uint64, without keyspace.Rule) error {
-	c := eraCluster(seed, without, func(cfg *Config) { cfg.FlushTick = time.Hour })
+func playListing(seed uint64) error {
+	c := eraCluster(seed, func(cfg *Config) { cfg.FlushTick = time.Hour })
 	defer c.end()
 	c.fill(0, "flushed", 10)
 	c.crash(2)
@@ -224,8 +204,8 @@ func playListing(seed uint64, without keyspace.Rule) error {
 }
 
 // playSealedFlush has a node that is not sealed enter an era after the others were sealed and a snapshot was taken.
-func playSealedFlush(seed uint64, without replica.Rule) error {
-	c := eraCluster(seed, 0, func(cfg *Config) { cfg.Partitions, cfg.WithoutVote, cfg.Snapshots = 1, without, true })
+func playSealedFlush(seed uint64) error {
+	c := eraCluster(seed, func(cfg *Config) { cfg.Partitions, cfg.Snapshots = 1, true })
 	defer c.end()
 	key, late := []byte(c.fill(0, "key", 1)[0]), c.nodes[0].current()
 	for _, n := range c.nodes[1:] {
@@ -244,8 +224,8 @@ func playSealedFlush(seed uint64, without replica.Rule) error {
 }
 
 // playRestartInEra restarts the only survivor of the quorum that has read a key as flushed.
-func playRestartInEra(seed uint64, without replica.Rule) error {
-	c := eraCluster(seed, 0, func(cfg *Config) { cfg.CountedEras, cfg.WithoutVote, cfg.FlushTick = true, without, time.Hour })
+func playRestartInEra(seed uint64) error {
+	c := eraCluster(seed, func(cfg *Config) { cfg.CountedEras, cfg.FlushTick = true, time.Hour })
 	defer c.end()
 	keys := c.fill(0, "key", 3)
 	c.crash(2)
@@ -258,30 +238,19 @@ func playRestartInEra(seed uint64, without replica.Rule) error {
 	return errors.Join(flushed, c.expect(2, keys, false))
 }
 
-func TestEraIsStoredBeforeItCounts(t *testing.T) {
-	checkRule(t, "stored", false, func(seed uint64) error { return playRestartInEra(seed, 0) })
-	checkRule(t, "mutant", true, func(seed uint64) error { return playRestartInEra(seed, replica.RuleStoreEra) })
+var flushesAndListings = tales{
+	"delayed flush_all":                 {playDelayedFlush, "keyspace.OwnClock", "unflushed key earlier"},
+	"replaced flush_all":                {playReplacedEra, "keyspace.LatestFlush", "missing key key"},
+	"listing":                           {playListing, "keyspace.ListQuorum", "listed 499 keys"},
+	"an era is stored before it counts": {playRestartInEra, "replica.StoreEra", "unflushed key key"},
+	"a seal stops a flush":              {playSealedFlush, "replica.SealEra", "a flush took effect"},
 }
 
-func TestSealStopsFlush(t *testing.T) {
-	checkRule(t, "sealed", false, func(seed uint64) error { return playSealedFlush(seed, 0) })
-	checkRule(t, "mutant", true, func(seed uint64) error { return playSealedFlush(seed, replica.RuleSealEra) })
-}
+func TestFlushAndListingRules(t *testing.T) { flushesAndListings.check(t, check) }
 
-func TestFlushAndListingRules(t *testing.T) {
-	for name, s := range map[string]struct {
-		play  func(uint64, keyspace.Rule) error
-		rules []keyspace.Rule
-	}{
-		"delayed flush_all":  {playDelayedFlush, []keyspace.Rule{keyspace.RuleOwnClock}},
-		"replaced flush_all": {playReplacedEra, []keyspace.Rule{keyspace.RuleLatestFlush}},
-		"listing":            {playListing, []keyspace.Rule{keyspace.RuleListQuorum, keyspace.RuleListAgreed}},
-	} {
-		checkRule(t, name, false, func(seed uint64) error { return s.play(seed, 0) })
-		for _, rule := range s.rules {
-			checkRule(t, name+" mutant", true, func(seed uint64) error { return s.play(seed, rule) })
-		}
-	}
+func TestFlushAndListingMutants(t *testing.T) {
+	flushesAndListings.catch(t)
+	catch(t, "listing without agreement", "listed 600 keys", playListing, "keyspace.ListAgreed")
 }
 
 // values counts the client values on a node's disk, flushed or not.
@@ -299,8 +268,8 @@ func (i *incarnation) values() (count int) {
 
 // The reclaimer works although a partition's first member is down, and spares keys that were written again.
 func TestFlushedValuesAreReclaimed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, nil)
+	simtest.Run(t, 1, func(t *testing.T) {
+		c := eraCluster(1, nil)
 		defer c.end()
 		c.fill(0, "key", 300)
 		c.crash(0)
@@ -321,8 +290,8 @@ func TestFlushedValuesAreReclaimed(t *testing.T) {
 
 // The only survivor of a partition missed the flush, and holds the flushed values. Nodes that hold nothing know of it.
 func TestFlushSurvivesRecovery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, func(cfg *Config) {
+	simtest.Run(t, 1, func(t *testing.T) {
+		c := eraCluster(1, func(cfg *Config) {
 			*cfg = replaceable(1)
 			cfg.Nodes, cfg.Founders, cfg.FlushTick = 4, 3, 100*time.Millisecond
 		})
@@ -357,8 +326,8 @@ func TestFlushSurvivesRecovery(t *testing.T) {
 
 // The uploader of a snapshot has missed the flush, and nothing is reclaimed yet.
 func TestSnapshotOmitsFlushedValues(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, func(cfg *Config) { cfg.Partitions, cfg.FlushTick, cfg.Snapshots = 1, time.Hour, true })
+	simtest.Run(t, 1, func(t *testing.T) {
+		c := eraCluster(1, func(cfg *Config) { cfg.Partitions, cfg.FlushTick, cfg.Snapshots = 1, time.Hour, true })
 		defer c.end()
 		c.fill(0, "flushed", 10)
 		time.Sleep(time.Second)

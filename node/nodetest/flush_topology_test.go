@@ -3,9 +3,9 @@ package nodetest
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/ring"
 )
 
@@ -18,8 +18,8 @@ func TestRecoveryRepeatsNoDelayedFlush(t *testing.T) {
 }
 
 func checkRecoveryRepeatsNoDelayedFlush(t *testing.T, counted bool) {
-	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, func(cfg *Config) {
+	simtest.Run(t, 1, func(t *testing.T) {
+		c := eraCluster(1, func(cfg *Config) {
 			*cfg = replaceable(1)
 			cfg.Nodes, cfg.Founders, cfg.FlushTick, cfg.CountedEras = 4, 3, 100*time.Millisecond, counted
 		})
@@ -60,8 +60,8 @@ func checkRecoveryRepeatsNoDelayedFlush(t *testing.T, counted bool) {
 
 // The new members of a partition finish its move and take writes, while a quorum of the old ones has not heard of that.
 func TestListingAtTheEndOfAMove(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := eraCluster(1, 0, func(cfg *Config) {
+	simtest.Run(t, 1, func(t *testing.T) {
+		c := eraCluster(1, func(cfg *Config) {
 			cfg.Nodes, cfg.Founders, cfg.Partitions, cfg.FlushTick = 4, 3, 1, time.Hour
 		})
 		defer c.end()

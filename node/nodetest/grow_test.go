@@ -2,9 +2,9 @@ package nodetest
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -13,7 +13,7 @@ import (
 // With 4:1:4 every replica answers reads alone. Three replicas, which is what a founding by three nodes or a recovery leaves, are asked by majorities, so that one of them may have missed
 // what was written. They grow to four all the same, and whoever is asked then has it.
 func TestGrowthToMoreThanMajorities(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 4, Founders: 3, Quorum: ring.Quorum{N: 4, R: 1, W: 4}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		cut := func(on bool) {

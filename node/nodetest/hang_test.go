@@ -2,16 +2,16 @@ package nodetest
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/ring"
 )
 
 // A node whose disk hangs cannot follow a configuration, and looks healthy. What it is the first member of moves all the same: else, one after the other, such partitions
 // would take all places of those that move at a time, and no dead node of the cluster would be replaced.
 func TestMovesEndThoughADiskHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 4, Founders: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		c.set(t, 0, "key", "value")

@@ -1,15 +1,14 @@
 package nodetest
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 
+	"kai/node/internal/simtest"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -17,11 +16,12 @@ import (
 // Nodes that were cut off for ten minutes, under load, hold what the others hold within a minute of healing.
 func TestTenMinutePartitionHeals(t *testing.T) {
 	for name, lonely := range map[string][]int{"one alone": {3}, "two and two": {2, 3}} {
-		for seed := range uint64(costlySeeds(5)) {
-			t.Run(fmt.Sprintf("%s, seed %d", name, seed), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { tenMinutes(t, lonely, seed) })
+		t.Run(name, func(t *testing.T) {
+			eachSeed(t, envInt("SEEDS", costlySeeds(5)), func(t *testing.T, seed uint64) error {
+				simtest.Run(t, seed, func(t *testing.T) { tenMinutes(t, lonely, seed) })
+				return nil
 			})
-		}
+		})
 	}
 }
 
@@ -62,7 +62,7 @@ func tenMinutes(t *testing.T, lonely []int, seed uint64) {
 	}
 	time.Sleep(5 * time.Second)
 	c.net.checkUsedUp()
-	if v := judge(h.sorted(), 3*time.Minute); v != porcupine.Ok {
+	if v := judge(h.sorted()); v != porcupine.Ok {
 		t.Errorf("history: %v", v)
 	}
 }

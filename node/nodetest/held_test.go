@@ -2,7 +2,6 @@ package nodetest
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kai/node/record"
@@ -38,13 +37,8 @@ func TestHeldIsWhatTheDiskHas(t *testing.T) {
 			records += wantRecords
 		}
 	}
-	for seed := range uint64(8) {
-		synctest.Test(t, func(*testing.T) {
-			s.Run(seed)
-			time.Sleep(5 * time.Second) // timers and lanes end
-		})
-	}
-	if t.Logf("%d nodes with %d records", looked, records); looked < 20 || records < 20 {
+	eachSeed(t, shareOfSeeds(1000, 8), s.trial)
+	if t.Logf("%d nodes with %d records", looked, records); !replaying() && (looked < 20 || records < 20) {
 		t.Error("too few to say anything")
 	}
 }

@@ -8,17 +8,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gocloud.dev/blob"
 
 	"kai/backup"
-	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/lifecycle/drain"
-	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/lifecycle/resume"
 	"kai/node/internal/member"
 	gossip "kai/node/membership"
@@ -30,7 +26,6 @@ const resumePatience = 6 * time.Second
 // resumeWorld is a hibernated cluster and the provisional clusters that try to resume it.
 type resumeWorld struct {
 	*sleepyWorld
-	rules      resume.Rule
 	candidates []*candidate
 }
 
@@ -104,12 +99,15 @@ func (c *candidate) server() (inc *incarnation) {
 	return inc
 }
 
-func newResumeWorld(seed uint64, flaky int, rules resume.Rule, registry hibernation.Rule) *resumeWorld {
-	w := &resumeWorld{rules: rules}
-	w.sleepyWorld = newSleepyWorld(seed, 3, hibernationFaults{flaky: flaky}, hibernationRules{archive: registry})
-	time.Sleep(500 * time.Millisecond)
-	w.stop(0, together...)
-	return w
+// afterHibernation adapts a scenario to check. flaky is the percentage of bucket requests that fail.
+func afterHibernation(flaky int, scenario func(*resumeWorld) error) story {
+	return func(seed uint64) error {
+		w := &resumeWorld{sleepyWorld: newSleepyWorld(seed, 3, hibernationFaults{flaky: flaky})}
+		defer w.close()
+		time.Sleep(500 * time.Millisecond)
+		w.stop(0, together...)
+		return scenario(w)
+	}
 }
 
 func (w *resumeWorld) close() {
@@ -149,11 +147,10 @@ func (w *resumeWorld) propose(nodes int, before stepFunc) *candidate {
 			t.Run = func(ctx context.Context) error { <-started; return run(ctx) }
 		}
 	})
-	adjust(&cfg, func(_ *incarnation, o *archive.Registry) { o.Without = w.without.archive })
 	adjust(&cfg, func(_ *incarnation, o *bootstrap.Options) { o.Retry = 100 * time.Millisecond })
 	adjust(&cfg, func(inc *incarnation, o *resume.Options) {
 		load := o.Load
-		o.Poll, o.Patience, o.Without = 300*time.Millisecond, resumePatience, w.rules
+		o.Poll, o.Patience = 300*time.Millisecond, resumePatience
 		o.Load = func(ctx context.Context) error {
 			c.reach(ctx, inc.index, "load")
 			return load(ctx)
@@ -359,12 +356,8 @@ func (w *resumeWorld) damagedAfterTakeOver() error {
 	return nil
 }
 
-// playLoneOldNode corrupts the snapshot and starts one old node. The others return after it would have taken over.
-func playLoneOldNode(seed uint64, without drain.Rule) error {
-	w := newSleepyWorld(seed, 3, hibernationFaults{}, hibernationRules{drain: without})
-	defer w.close()
-	time.Sleep(500 * time.Millisecond)
-	w.stop(0, together...)
+// loneOldNode corrupts the snapshot and starts one old node. The others return after it would have taken over.
+func (w *resumeWorld) loneOldNode() error {
 	packs, _, err := w.shared.ListPage(w.ctx, blob.FirstPageToken, 1000, &blob.ListOptions{Prefix: "packs/"})
 	must(err)
 	for _, pack := range packs {
@@ -384,50 +377,35 @@ func playLoneOldNode(seed uint64, without drain.Rule) error {
 	return w.verify(inc)
 }
 
-func TestLoneOldNodeReadsBeforeItTakesOver(t *testing.T) {
-	checkCostly(t, "rule", false, func(seed uint64) error { return playLoneOldNode(seed, 0) })
-	checkCostly(t, "mutant", true, func(seed uint64) error { return playLoneOldNode(seed, drain.RuleReadFirst) })
+var resumes = tales{
+	"old disks return during the load": {
+		afterHibernation(0, func(w *resumeWorld) error { return w.oldDisksReturn(false) }),
+		"resume.LoadFirst", "the old disks are unusable",
+	},
+	"a second hibernation during the load": {
+		afterHibernation(0, func(w *resumeWorld) error { return w.oldDisksReturn(true) }),
+		"hibernation.SameSnapshot", "serves although it has lost",
+	},
+	"cut off once registered": {
+		afterHibernation(0, (*resumeWorld).cutOffOnceRegistered), "resume.AskFirst", "timed out: empty nodes resume",
+	},
+	"older release":          {afterHibernation(0, (*resumeWorld).olderRival), "resume.Win", "serves although it has lost"},
+	"an operator seals":      {play: afterHibernation(0, (*resumeWorld).operatorSeals)},
+	"damaged after takeover": {play: afterHibernation(0, (*resumeWorld).damagedAfterTakeOver)},
+	"flaky bucket": {
+		play: afterHibernation(10, func(w *resumeWorld) error { return w.resumedBy(w.propose(3, nil)) }),
+	},
+	"a survivor makes way": {
+		afterHibernation(0, func(w *resumeWorld) error { return w.crashes(3, 2, "load") }),
+		"resume.GiveUp", "timed out: a loser gives up",
+	},
+	"a lone old node reads before it takes over": {
+		afterHibernation(0, (*resumeWorld).loneOldNode), "drain.ReadFirst", "one old node has decided",
+	},
 }
 
-func TestResume(t *testing.T) {
-	type scenario struct {
-		play     func(*resumeWorld) error
-		flaky    int
-		resume   resume.Rule
-		registry hibernation.Rule
-	}
-	scenarios := map[string]scenario{
-		"old disks return during the load": {
-			play: func(w *resumeWorld) error { return w.oldDisksReturn(false) }, resume: resume.RuleLoadFirst,
-		},
-		"a second hibernation during the load": {
-			play: func(w *resumeWorld) error { return w.oldDisksReturn(true) }, registry: hibernation.RuleSameSnapshot,
-		},
-		"cut off once registered": {play: (*resumeWorld).cutOffOnceRegistered, resume: resume.RuleAskFirst},
-		"older release":           {play: (*resumeWorld).olderRival, resume: resume.RuleWin},
-		"an operator seals":       {play: (*resumeWorld).operatorSeals},
-		"damaged after takeover":  {play: (*resumeWorld).damagedAfterTakeOver},
-		"flaky bucket": {
-			play: func(w *resumeWorld) error { return w.resumedBy(w.propose(3, nil)) }, flaky: 10,
-		},
-		"a survivor makes way": {
-			play: func(w *resumeWorld) error { return w.crashes(3, 2, "load") }, resume: resume.RuleGiveUp,
-		},
-	}
-	for name, s := range scenarios {
-		play := func(rules resume.Rule, registry hibernation.Rule) func(uint64) error {
-			return func(seed uint64) error {
-				w := newResumeWorld(seed, s.flaky, rules, registry)
-				defer w.close()
-				return s.play(w)
-			}
-		}
-		checkCostly(t, name, false, play(0, 0))
-		if s.resume != 0 || s.registry != 0 {
-			checkCostly(t, name+" mutant", true, play(s.resume, s.registry))
-		}
-	}
-}
+func TestResume(t *testing.T)        { resumes.check(t, checkCostly) }
+func TestResumeMutants(t *testing.T) { resumes.catch(t) }
 
 // TestResumeSteps pauses a resume, or destroys some of its nodes, at each step.
 func TestResumeSteps(t *testing.T) {
@@ -439,16 +417,9 @@ func TestResumeSteps(t *testing.T) {
 			"1 of 3 die": func(w *resumeWorld) error { return w.crashes(3, 1, at) },
 			"3 of 3 die": func(w *resumeWorld) error { return w.crashes(3, 3, at) },
 		} {
-			for round := range envInt("SEEDS", 1) {
-				seed := uint64(100*round + i)
-				synctest.Test(t, func(t *testing.T) {
-					w := newResumeWorld(seed, 0, 0, 0)
-					defer w.close()
-					if err := play(w); err != nil {
-						t.Errorf("%s, %s, seed %d: %v", name, at, seed, err)
-					}
-				})
-			}
+			checkSeeds(t, name+", "+at, 1, func(round uint64) error {
+				return afterHibernation(0, play)(100*round + uint64(i))
+			})
 		}
 	}
 }

@@ -5,12 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	"kai/node/internal/lifecycle/drain"
-	"kai/node/internal/lifecycle/hibernation"
-	"kai/node/internal/lifecycle/seal"
 )
 
 const (
@@ -29,11 +24,10 @@ type hibernationCase struct {
 	blind  bool   // from the last exit, the old nodes cannot reach the bucket for some seconds
 	winner string // if it is certain
 	hibernationFaults
-	without hibernationRules
 }
 
 func (s hibernationCase) play(seed uint64) error {
-	w := newSleepyWorld(seed, cmp.Or(s.nodes, 3), s.hibernationFaults, s.without)
+	w := newSleepyWorld(seed, cmp.Or(s.nodes, 3), s.hibernationFaults)
 	defer w.close()
 	time.Sleep(500 * time.Millisecond)
 	w.stop(0, s.stops...)
@@ -96,52 +90,55 @@ var (
 	inTurn   = []int{0, 1000, 6000}
 )
 
-func TestHibernation(t *testing.T) {
+func hibernations() tales {
+	const twoServe = "an old node answered a get after empty nodes had taken over"
 	late := []int{1500, 1500, 1500}
 	type (
+		c      = hibernationCase
 		faults = hibernationFaults
-		rules  = hibernationRules
 	)
-	// Each scenario also runs without the rule that it names.
-	for name, s := range map[string]hibernationCase{
-		"single node":        {nodes: 1, stops: []int{0}, winner: newNodes},
-		"pair in turn":       {nodes: 2, stops: []int{0, 4000}, winner: newNodes},
-		"six during moves":   {nodes: 6, stops: []int{0, 40, 80, 120, 160, 200}, winner: newNodes},
-		"one keeps running":  {stops: []int{0, 1000}, winner: newNodes},
-		"race":               {stops: inTurn, back: together, empty: 100},
-		"race, flaky bucket": {stops: together, back: together, empty: 100, hibernationFaults: faults{flaky: 15}},
+	return tales{
+		"single node":       {play: c{nodes: 1, stops: []int{0}, winner: newNodes}.play},
+		"pair in turn":      {play: c{nodes: 2, stops: []int{0, 4000}, winner: newNodes}.play},
+		"six during moves":  {play: c{nodes: 6, stops: []int{0, 40, 80, 120, 160, 200}, winner: newNodes}.play},
+		"one keeps running": {play: c{stops: []int{0, 1000}, winner: newNodes}.play},
+		"race":              {play: c{stops: inTurn, back: together, empty: 100}.play},
+		"race, flaky bucket": {
+			play: c{stops: together, back: together, empty: 100, hibernationFaults: faults{flaky: 15}}.play,
+		},
 		"old disks first": {
-			stops: together, back: together, empty: 2000, winner: oldDisks, without: rules{drain: drain.RuleDecide},
+			c{stops: together, back: together, empty: 2000, winner: oldDisks}.play, "drain.Decide", twoServe,
 		},
 		"old disks win a close race": {
-			stops: together, back: []int{500, 500}, winner: oldDisks,
-			hibernationFaults: faults{slowNew: true}, without: rules{archive: hibernation.RuleTakeOver},
+			c{stops: together, back: []int{500, 500}, winner: oldDisks, hibernationFaults: faults{slowNew: true}}.play,
+			"hibernation.TakeOver", "empty nodes have resumed instead",
 		},
 		"too few old disks": {
-			stops: together, back: []int{0}, empty: 2000, winner: newNodes, without: rules{drain: drain.RuleWakeQuorum},
+			c{stops: together, back: []int{0}, empty: 2000, winner: newNodes}.play,
+			"drain.WakeQuorum", "no generation has resumed",
 		},
 		"losers restart without a bucket": {
-			stops: inTurn, back: late, blind: true, winner: newNodes, without: rules{seal: seal.RuleStaySuspended},
+			c{stops: inTurn, back: late, blind: true, winner: newNodes}.play, "seal.StaySuspended", twoServe,
 		},
 		"losers get reads": {
-			stops: together, back: late, blind: true, winner: newNodes, without: rules{seal: seal.RuleRefuseReads},
+			c{stops: together, back: late, blind: true, winner: newNodes}.play, "seal.RefuseReads", twoServe,
 		},
 		"a node cannot suspend": {
-			stops: []int{0, 1000}, back: []int{0}, blind: true, winner: oldDisks,
-			hibernationFaults: faults{refuses: true}, without: rules{drain: drain.RuleFence},
+			c{
+				stops: []int{0, 1000}, back: []int{0}, blind: true, winner: oldDisks,
+				hibernationFaults: faults{refuses: true},
+			}.play,
+			"drain.Fence", twoServe,
 		},
 		"packs vanish": {
-			stops: together, winner: newNodes,
-			hibernationFaults: faults{losesPack: true}, without: rules{archive: hibernation.RuleVerify},
+			c{stops: together, winner: newNodes, hibernationFaults: faults{losesPack: true}}.play,
+			"hibernation.Verify", "no generation has resumed",
 		},
-	} {
-		if s.without != (rules{}) {
-			checkCostly(t, name+" mutant", true, s.play)
-		}
-		s.without = rules{}
-		checkCostly(t, name, false, s.play)
 	}
 }
+
+func TestHibernation(t *testing.T)        { hibernations().check(t, checkCostly) }
+func TestHibernationMutants(t *testing.T) { hibernations().catch(t) }
 
 // TestHibernationCrashes crashes one process, or all old nodes too, before and after each durable step. The seed
 // chooses how the nodes stop and who returns.
@@ -149,32 +146,26 @@ func TestHibernationCrashes(t *testing.T) {
 	steps := []string{"suspend", "BEGIN", "pack", "part", "MANIFEST", "ENTERED", "RESUMED", "resume", "SEALED"}
 	for i := range uint64(4 * len(steps)) {
 		faults := hibernationFaults{crashAt: []string{"before ", "after "}[i%2] + steps[i/4], crashAll: i%4 >= 2}
-		t.Run(fmt.Sprintf("%s, all %t", faults.crashAt, faults.crashAll), func(t *testing.T) {
-			for round := range uint64(envInt("SEEDS", 1)) {
-				seed := 100*round + i
-				r := rng{seed: mix(seed, 3232)}
-				s := hibernationCase{stops: [][]int{together, inTurn}[r.intn(2)], hibernationFaults: faults}
-				switch step := steps[i/4]; {
-				case step == "resume":
-					s.back, s.empty = together, 4000
-				case step == "SEALED":
-					s.back = []int{3000, 3000}
-				case r.chance(50):
-					s.back, s.empty = together, r.intn(300)
-				}
-				synctest.Test(t, func(t *testing.T) {
-					if err := s.play(seed); err != nil {
-						t.Errorf("seed %d: %v", seed, err)
-					}
-				})
+		checkSeeds(t, fmt.Sprintf("%s, all %t", faults.crashAt, faults.crashAll), 1, func(round uint64) error {
+			seed := 100*round + i
+			r := rng{seed: mix(seed, 3232)}
+			s := hibernationCase{stops: [][]int{together, inTurn}[r.intn(2)], hibernationFaults: faults}
+			switch step := steps[i/4]; {
+			case step == "resume":
+				s.back, s.empty = together, 4000
+			case step == "SEALED":
+				s.back = []int{3000, 3000}
+			case r.chance(50):
+				s.back, s.empty = together, r.intn(300)
 			}
+			return s.play(seed)
 		})
 	}
 }
 
 // playRestarts restarts each node in turn, or scales in by two. Neither may begin a hibernation.
-func playRestarts(seed uint64, nodes int, without drain.Rule) error {
-	w := newSleepyWorld(seed, nodes, hibernationFaults{}, hibernationRules{drain: without})
+func playRestarts(seed uint64, nodes int) error {
+	w := newSleepyWorld(seed, nodes, hibernationFaults{})
 	defer w.close()
 	time.Sleep(500 * time.Millisecond)
 	if nodes > 4 {
@@ -193,9 +184,11 @@ func playRestarts(seed uint64, nodes int, without drain.Rule) error {
 
 func TestRestartsDoNotHibernate(t *testing.T) {
 	for _, nodes := range []int{2, 3, 5} {
-		checkCostly(t, fmt.Sprint(nodes, " nodes"), false, func(seed uint64) error {
-			return playRestarts(seed, nodes, 0)
-		})
+		checkCostly(t, fmt.Sprint(nodes, " nodes"), func(seed uint64) error { return playRestarts(seed, nodes) })
 	}
-	checkCostly(t, "mutant", true, func(seed uint64) error { return playRestarts(seed, 2, drain.RuleLastQuorum) })
+}
+
+func TestRestartMutants(t *testing.T) {
+	pair := func(seed uint64) error { return playRestarts(seed, 2) }
+	catch(t, "any stop hibernates", "the cluster hibernated", pair, "drain.LastQuorum")
 }

@@ -13,7 +13,6 @@ import (
 	"kai/backup"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/internal/lifecycle/resume"
 )
 
 // holdLoads blocks the load of some nodes until release is called.
@@ -84,32 +83,29 @@ func (w *resumeWorld) disksFail(hang bool) error {
 	return w.resumedBy(w.propose(3, nil))
 }
 
-func TestResumeWithNodesThatCannotServe(t *testing.T) {
-	stopped := func(slow, stopped []int) func(*resumeWorld) error {
-		return func(w *resumeWorld) error { return w.stoppedDuringTheLoad(slow, stopped) }
+func troubledResumes() tales {
+	const ended, stuck = "nodes that are stopping have ended the hibernation", "timed out: the sound node gives up"
+	stopped := func(slow, stopped []int) story {
+		return afterHibernation(0, func(w *resumeWorld) error { return w.stoppedDuringTheLoad(slow, stopped) })
 	}
-	for name, s := range map[string]struct {
-		play func(*resumeWorld) error
-		rule resume.Rule
-	}{
-		"all stop while loading":  {stopped([]int{0, 1}, []int{0, 1, 2}), resume.RuleWithdraw},
-		"the loaded node stops":   {stopped([]int{1}, []int{0}), resume.RuleWithdraw},
-		"the loading node stops":  {stopped([]int{1}, []int{1}), resume.RuleWithdraw},
-		"a stop during the claim": {(*resumeWorld).stoppedWhileCountedOn, resume.RuleOutwait},
-		"disks hang in the load":  {func(w *resumeWorld) error { return w.disksFail(true) }, resume.RuleAble},
-		"disks fail in the load":  {func(w *resumeWorld) error { return w.disksFail(false) }, resume.RuleAble},
-	} {
-		play := func(without resume.Rule) func(uint64) error {
-			return func(seed uint64) error {
-				w := newResumeWorld(seed, 0, without, 0)
-				defer w.close()
-				return s.play(w)
-			}
-		}
-		checkCostly(t, name, false, play(0))
-		checkCostly(t, name+" mutant", true, play(s.rule))
+	disks := func(hang bool) story {
+		return afterHibernation(0, func(w *resumeWorld) error { return w.disksFail(hang) })
+	}
+	return tales{
+		"all stop while loading": {stopped([]int{0, 1}, []int{0, 1, 2}), "resume.Withdraw", ended},
+		"the loaded node stops":  {stopped([]int{1}, []int{0}), "resume.Withdraw", ended},
+		"the loading node stops": {stopped([]int{1}, []int{1}), "resume.Withdraw", ended},
+		"a stop during the claim": {
+			afterHibernation(0, (*resumeWorld).stoppedWhileCountedOn),
+			"resume.Outwait", "timed out: empty nodes resume",
+		},
+		"disks hang in the load": {disks(true), "resume.Able", stuck},
+		"disks fail in the load": {disks(false), "resume.Able", stuck},
 	}
 }
+
+func TestResumeWithNodesThatCannotServe(t *testing.T) { troubledResumes().check(t, checkCostly) }
+func TestTroubledResumeMutants(t *testing.T)          { troubledResumes().catch(t) }
 
 // hidePacks deletes all packs, and returns a function that puts them back.
 func (w *sleepyWorld) hidePacks() (undo func()) {
@@ -132,33 +128,33 @@ func (w *sleepyWorld) hidePacks() (undo func()) {
 	}
 }
 
-// TestLoneOldNodeLeavesDamageToOthers starts one old node on a snapshot whose packs are missing.
-func TestLoneOldNodeLeavesDamageToOthers(t *testing.T) {
-	play := func(without drain.Rule, then func(*resumeWorld) error) func(uint64) error {
-		return func(seed uint64) error {
-			rules := hibernationRules{drain: without}
-			w := &resumeWorld{sleepyWorld: newSleepyWorld(seed, 3, hibernationFaults{}, rules)}
-			defer w.close()
-			time.Sleep(500 * time.Millisecond)
-			w.stop(0, together...)
-			undo := w.hidePacks()
-			w.restart(0)
-			time.Sleep(20 * time.Second)
-			undo()
-			return then(w)
-		}
-	}
-	emptyNodes := func(w *resumeWorld) error { return w.resumedBy(w.propose(3, nil)) }
-	checkCostly(t, "empty nodes resume", false, play(0, emptyNodes))
-	checkCostly(t, "mutant", true, play(drain.RuleLeaveDamage, emptyNodes))
-	checkCostly(t, "it resumes once the packs are back", false, play(0, func(w *resumeWorld) error {
-		return await("the old node takes over", func() bool { return w.ground().TakenOver })
-	}))
+// loneBesideDamage starts one old node on a snapshot whose packs are missing for a while.
+func loneBesideDamage(then func(*resumeWorld) error) story {
+	return afterHibernation(0, func(w *resumeWorld) error {
+		undo := w.hidePacks()
+		w.restart(0)
+		time.Sleep(20 * time.Second)
+		undo()
+		return then(w)
+	})
 }
+
+var loneOldNodes = tales{
+	"empty nodes resume": {
+		loneBesideDamage(func(w *resumeWorld) error { return w.resumedBy(w.propose(3, nil)) }),
+		"drain.LeaveDamage", "empty nodes cannot resume without an operator",
+	},
+	"it resumes once the packs are back": {play: loneBesideDamage(func(w *resumeWorld) error {
+		return await("the old node takes over", func() bool { return w.ground().TakenOver })
+	})},
+}
+
+func TestLoneOldNodeLeavesDamageToOthers(t *testing.T) { loneOldNodes.check(t, checkCostly) }
+func TestLoneOldNodeMutants(t *testing.T)              { loneOldNodes.catch(t) }
 
 // TestLoneOldNodeResumesBesideUnavailablePartitions hibernates a cluster that could not load some partitions.
 func TestLoneOldNodeResumesBesideUnavailablePartitions(t *testing.T) {
-	checkCostly(t, "real", false, inWorld(nil, func(w *damageWorld) error {
+	checkCostly(t, "real", inWorld(nil, func(w *damageWorld) error {
 		m, pack, err := loseTail(w)
 		if err != nil {
 			return err

@@ -17,19 +17,11 @@ import (
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/member"
 	"kai/node/record"
 	"kai/node/store"
 )
-
-// hibernationRules are the rules that a hibernation scenario turns off.
-type hibernationRules struct {
-	drain   drain.Rule
-	seal    seal.Rule
-	archive hibernation.Rule
-}
 
 // hibernationFaults is what goes wrong in a sleepyWorld.
 type hibernationFaults struct {
@@ -44,14 +36,13 @@ type hibernationFaults struct {
 // sleepyWorld is a cluster with KAI_HIBERNATE, its bucket, and the empty nodes that may replace it.
 type sleepyWorld struct {
 	hibernationFaults
-	without hibernationRules
-	old     *Cluster
-	next    atomic.Pointer[Cluster]
-	shared  *blob.Bucket
-	writes  ledger
-	ctx     context.Context
-	cancel  context.CancelFunc
-	tasks   sync.WaitGroup
+	old    *Cluster
+	next   atomic.Pointer[Cluster]
+	shared *blob.Bucket
+	writes ledger
+	ctx    context.Context
+	cancel context.CancelFunc
+	tasks  sync.WaitGroup
 
 	blind             atomic.Bool // old nodes cannot reach the bucket
 	crashed, lostPack atomic.Bool
@@ -63,8 +54,8 @@ type sleepyWorld struct {
 
 var errBucketFault = errors.New("503 slow down")
 
-func newSleepyWorld(seed uint64, nodes int, faults hibernationFaults, without hibernationRules) *sleepyWorld {
-	w := &sleepyWorld{hibernationFaults: faults, without: without, shared: memblob.OpenBucket(nil)}
+func newSleepyWorld(seed uint64, nodes int, faults hibernationFaults) *sleepyWorld {
+	w := &sleepyWorld{hibernationFaults: faults, shared: memblob.OpenBucket(nil)}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	cfg := stoppingConfig(seed, nodes)
 	w.configure(&cfg)
@@ -88,7 +79,7 @@ func (w *sleepyWorld) close() {
 }
 
 func (w *sleepyWorld) registry(b *backup.Bucket) archive.Registry {
-	return archive.Registry{Bucket: opener(b), Name: clusterName, Without: w.without.archive}
+	return archive.Registry{Bucket: opener(b), Name: clusterName}
 }
 
 // hibernating sets KAI_HIBERNATE and KAI_DRAIN_TIMEOUT. A lone old node waits for the others for patience.
@@ -115,12 +106,8 @@ func (w *sleepyWorld) configure(cfg *Config) {
 			return w.tap(inc.ctx, call, func() { w.old.crash(inc.index) })
 		})))
 	})
-	adjust(cfg, func(_ *incarnation, o *seal.Options) { o.Without = w.without.seal })
-	adjust(cfg, func(_ *incarnation, o *drain.Options) { o.Without = w.without.drain })
 	adjust(cfg, func(inc *incarnation, o *drain.Cluster) {
-		h := o.Hibernations.(hibernation.Record)
-		h.Without = w.without.archive
-		o.Hibernations, o.Gate = h, tappedGate{inc.Seal, func(step string) error {
+		o.Gate = tappedGate{inc.Seal, func(step string) error {
 			if w.refuses && inc.index == inc.c.Nodes-1 {
 				return store.ErrFull
 			}

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/simtest"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"
@@ -121,43 +121,44 @@ func (w *increments) snapshot(node int, final bool) (*backup.Manifest, error) {
 	return m, nil
 }
 
-// Snapshots hold every acknowledged write although replicas miss writes, restart and purge between them.
-func TestIncrementalSnapshots(t *testing.T) {
-	play := func(without replica.Rule) func(uint64) error {
-		return func(seed uint64) error {
-			w := newIncrements(seed, func(c *Config) { c.PurgeAge, c.WithoutVote = time.Millisecond, without })
-			defer w.end()
-			w.write(0, 300)
-			purged := uint64(0)
-			for round := range 12 {
-				node := w.r.intn(3)
-				switch w.write(node, 10); round % 4 {
-				case 1:
-					w.isolated((node+1)%3, func() { w.write(node, 10) })
-				case 2:
-					w.crash(node)
-					w.start(node)
-					time.Sleep(3 * time.Second)
-					w.write(node, 5)
-				case 3:
-					time.Sleep(time.Minute)
-					for _, n := range w.nodes {
-						n.current().Repairer.Pass(n.current().ctx)
-						purged += n.current().Repairer.Counters().Purged.Load()
-					}
-				}
-				if _, err := w.snapshot((node+w.r.intn(2))%3, w.r.chance(50)); err != nil {
-					return err
-				}
+// playIncrements expects snapshots to hold every acknowledged write, although replicas miss writes, restart and purge
+// between them.
+func playIncrements(seed uint64) error {
+	w := newIncrements(seed, func(c *Config) { c.PurgeAge = time.Millisecond })
+	defer w.end()
+	w.write(0, 300)
+	purged := uint64(0)
+	for round := range 12 {
+		node := w.r.intn(3)
+		switch w.write(node, 10); round % 4 {
+		case 1:
+			w.isolated((node+1)%3, func() { w.write(node, 10) })
+		case 2:
+			w.crash(node)
+			w.start(node)
+			time.Sleep(3 * time.Second)
+			w.write(node, 5)
+		case 3:
+			time.Sleep(time.Minute)
+			for _, n := range w.nodes {
+				n.current().Repairer.Pass(n.current().ctx)
+				purged += n.current().Repairer.Counters().Purged.Load()
 			}
-			if purged == 0 {
-				panic("nothing was purged")
-			}
-			return nil
+		}
+		if _, err := w.snapshot((node+w.r.intn(2))%3, w.r.chance(50)); err != nil {
+			return err
 		}
 	}
-	checkRule(t, "all rules", false, play(0))
-	checkRule(t, "the index answers without reaching the sum", true, play(replica.RuleReachSum))
+	if purged == 0 {
+		panic("nothing was purged")
+	}
+	return nil
+}
+
+func TestIncrementalSnapshots(t *testing.T) { check(t, "all rules", playIncrements) }
+
+func TestIncrementalSnapshotMutants(t *testing.T) {
+	catch(t, "the index answers without reaching the sum", " records instead of ", playIncrements, "replica.ReachSum")
 }
 
 // countedVolume counts the records that a replica scans.
@@ -175,7 +176,7 @@ func (v countedVolume) Scan(p ring.Partition, after []byte, fn func(key, enc []b
 
 // Neither repair nor a snapshot, ordinary or final, scans a partition to find a few changes.
 func TestChangesAreFoundWithoutScans(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		var scanned atomic.Int64
 		w := newIncrements(1, func(c *Config) {
 			adjust(c, func(_ *incarnation, o *replica.Options) { o.Storage = countedVolume{o.Storage, &scanned} })

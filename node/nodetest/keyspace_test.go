@@ -8,16 +8,15 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/data/keyspace"
 	"kai/node/internal/data/upgrade"
 	"kai/node/record"
 )
 
 // staticCluster has a lossy network and little background work, so that long waits are cheap. It is held at version 1,
 // where flush_all deletes key by key.
-func staticCluster(seed uint64, without keyspace.Rule) *Cluster {
+func staticCluster(seed uint64) *Cluster {
 	cfg := stoppingConfig(seed, 3)
-	cfg.Moving, cfg.ReplaceAfter, cfg.FlushTick, cfg.hold, cfg.withoutKeys = false, 0, time.Second, upgrade.V1, without
+	cfg.Moving, cfg.ReplaceAfter, cfg.FlushTick, cfg.hold = false, 0, time.Second, upgrade.V1
 	return NewCluster(cfg)
 }
 
@@ -38,8 +37,8 @@ func valueSize(inc *incarnation, key string) int {
 }
 
 // playReplacedFlush postpones one node's delayed flush_all through another node.
-func playReplacedFlush(seed uint64, without keyspace.Rule) error {
-	c := staticCluster(seed, without)
+func playReplacedFlush(seed uint64) error {
+	c := staticCluster(seed)
 	defer c.end()
 	var writes ledger
 	first, second, client := c.nodes[0].current(), c.nodes[1].current(), c.nodes[2].current()
@@ -63,9 +62,9 @@ func playReplacedFlush(seed uint64, without keyspace.Rule) error {
 
 // playRestoreMissing restores keys while clients write every second one. The snapshot is from another cluster, and
 // its records are newer than any in this one.
-func playRestoreMissing(seed uint64, without keyspace.Rule) error {
+func playRestoreMissing(seed uint64) error {
 	const keys = 40
-	c := staticCluster(seed, without)
+	c := staticCluster(seed)
 	defer c.end()
 	var writes ledger
 	var clients sync.WaitGroup
@@ -98,15 +97,10 @@ func playRestoreMissing(seed uint64, without keyspace.Rule) error {
 	return writes.check(func(key string) bool { return valueSize(inc, key) == 1 })
 }
 
-func TestKeyspaceRules(t *testing.T) {
-	for name, s := range map[string]struct {
-		play func(uint64, keyspace.Rule) error
-		rule keyspace.Rule
-	}{
-		"replaced flush_all": {playReplacedFlush, keyspace.RuleLatestFlush},
-		"restore missing":    {playRestoreMissing, keyspace.RuleKeepLive},
-	} {
-		checkRule(t, name, false, func(seed uint64) error { return s.play(seed, 0) })
-		checkRule(t, name+" mutant", true, func(seed uint64) error { return s.play(seed, s.rule) })
-	}
+var keyspaceTales = tales{
+	"replaced flush_all": {playReplacedFlush, "keyspace.LatestFlush", writeLost},
+	"restore missing":    {playRestoreMissing, "keyspace.KeepLive", writeLost},
 }
+
+func TestKeyspaceRules(t *testing.T)   { keyspaceTales.check(t, check) }
+func TestKeyspaceMutants(t *testing.T) { keyspaceTales.catch(t) }

@@ -7,11 +7,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/anishathalye/porcupine"
-
+	"kai/node/internal/simtest"
 	"kai/node/placement"
 	"kai/node/record"
 	"kai/node/ring"
@@ -21,7 +19,7 @@ import (
 func TestLarge(t *testing.T) {
 	for _, s := range largeScenarios() {
 		if strings.Contains(s.Name, os.Getenv("ONLY")) {
-			t.Run(s.Name, func(t *testing.T) { playAndJudge(t, s, envInt("LARGE", 1)) })
+			t.Run(s.Name, func(t *testing.T) { playMany(t, s, largeSeeds()) })
 		}
 	}
 }
@@ -30,14 +28,19 @@ func TestLarge(t *testing.T) {
 // when one is lost for good, while clients go on; LARGE times, from SEED on. Without LARGE it runs once, with a
 // quarter of the nodes and partitions.
 func TestLargeClusterGrowsAndShrinks(t *testing.T) {
-	for seed := range uint64(envInt("LARGE", 1)) {
+	eachSeed(t, largeSeeds(), func(t *testing.T, seed uint64) error {
 		var h *history
-		synctest.Test(t, func(t *testing.T) { h = growAndShrink(t, uint64(envInt("SEED", 0))+seed) })
-		if verdict := judge(h.sorted(), 3*time.Minute); verdict != porcupine.Ok {
-			t.Errorf("seed %d: %d operations: %s", seed, len(h.ops), verdict)
-		}
+		simtest.Run(t, seed, func(t *testing.T) { h = growAndShrink(t, seed) })
 		t.Logf("%d operations, %d unknown, %d not applied", len(h.ops), h.unknown, h.denied)
+		return verdictError(judge(h.sorted()))
+	})
+}
+
+func largeSeeds() int {
+	if replaying() {
+		return 1
 	}
+	return envInt("LARGE", 1)
 }
 
 func growAndShrink(t *testing.T, seed uint64) *history {

@@ -2,9 +2,9 @@ package nodetest
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -13,7 +13,7 @@ import (
 // A deletion whose coordinator died has reached one replica, which the newest snapshot did not ask. It comes to the others later, as it is. It must not be forgotten
 // before a snapshot has it: that one holds the record alive.
 func TestLateDeathIsInASnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, PurgeAge: time.Millisecond, Snapshots: true})
 		defer c.end()
 		key := []byte("dies")

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 
+	"kai/node/internal/simtest"
 	"kai/node/internal/testwait"
 	"kai/node/record"
 	"kai/node/ring"
@@ -18,7 +18,7 @@ import (
 // A node that leaves may be the only one that has not heard what moves to it: with W=N the partition could decide nothing without it, not even to take the move back. So it asks
 // all others before it goes, and is not answered by what they knew before.
 func TestWhoLeavesKnowsWhatMovesToIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 3, Founders: 2, Quorum: ring.Quorum{N: 3, R: 1, W: 3}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		time.Sleep(5 * time.Second)
@@ -54,11 +54,12 @@ func TestWhoLeavesKnowsWhatMovesToIt(t *testing.T) {
 // Whatever the quorum, a cluster grows from one node to N, and goes back to one, while clients write. Who leaves, leaves those that stay with everything.
 func TestGrowsToNAndShrinksToOne(t *testing.T) {
 	for _, q := range []ring.Quorum{{N: 3, R: 2, W: 2}, {N: 4, R: 1, W: 4}, {N: 5, R: 3, W: 3}, {N: 6, R: 2, W: 5}} {
-		for seed := range uint64(envInt("SEEDS", 5)) {
-			t.Run(fmt.Sprintf("%s, seed %d", q, seed), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { toNAndBack(t, q, seed) })
+		t.Run(q.String(), func(t *testing.T) {
+			eachSeed(t, envInt("SEEDS", 5), func(t *testing.T, seed uint64) error {
+				simtest.Run(t, seed, func(t *testing.T) { toNAndBack(t, q, seed) })
+				return nil
 			})
-		}
+		})
 	}
 }
 
@@ -107,7 +108,7 @@ func toNAndBack(t *testing.T, q ring.Quorum, seed uint64) {
 			t.Error(why)
 		}
 	}
-	if v := judge(h.sorted(), time.Minute); v != porcupine.Ok {
+	if v := judge(h.sorted()); v != porcupine.Ok {
 		t.Errorf("history: %v", v)
 	}
 }

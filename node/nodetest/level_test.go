@@ -2,9 +2,9 @@ package nodetest
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -13,7 +13,7 @@ import (
 // A node was too busy to forget a deletion that the others have forgotten. It keeps that until it looks for such itself, perhaps after the next snapshot. Replicas count as alike
 // meanwhile: else no cluster could be sealed until then. What they lack otherwise still counts.
 func TestLevelThoughOneHasNotForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second})
 		defer c.end()
 		key := []byte("key")

@@ -2,16 +2,16 @@ package nodetest
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/ring"
 )
 
 // Two of five nodes die. Partitions of which both were members are lost until one of them is back; the others lack one replica, and get it soon: nobody waits for moves
 // that cannot be decided.
 func TestLostPartitionsDoNotHoldUpTheOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 5, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 256, Timeout: 2 * time.Second, Moving: true, Gossiping: true, Plan: true})
 		defer c.end()
 		time.Sleep(10 * time.Second)

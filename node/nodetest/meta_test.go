@@ -4,20 +4,21 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 
 	"kai/node/internal/member"
+	"kai/node/internal/simtest"
 	"kai/node/memcache"
-	"kai/node/quorum"
 )
 
 // metaRun has clients send meta commands through the real protocol server of any node, and keeps a history per key.
@@ -143,8 +144,9 @@ func (cl *metaClient) record(c metaCommand, reply metaReply, call time.Duration)
 	m.wins += strings.Count(reply.marks, "W")
 }
 
-// playMeta runs one seed. It returns the number of wins, and the history of a key if that is not linearizable.
-func playMeta(t *testing.T, without quorum.Rule, seed uint64) (wins int, illegal []porcupine.Operation) {
+// playMeta runs one seed. It returns the number of wins, and an error with the history of a key if that is not
+// linearizable.
+func playMeta(t *testing.T, seed uint64) (wins int, err error) {
 	s := base("meta")
 	switch seed % 4 {
 	case 0: // without faults and with slow disks, many mutations share a round
@@ -156,10 +158,10 @@ func playMeta(t *testing.T, without quorum.Rule, seed uint64) (wins int, illegal
 		widely(&s)
 		s.Config.RealStore, s.Config.Skew = seed%8 == 2, 50*time.Millisecond
 	}
-	s.Config.Seed, s.Config.Without = seed, without
+	s.Config.Seed = seed
 	adjust(&s.Config, func(_ *incarnation, o *member.Options) { o.Config.PipelineOrder = memcache.OrderKey })
 	m := &metaRun{ports: openClientPorts(&s.Config), histories: map[string][]porcupine.Operation{}}
-	synctest.Test(t, func(*testing.T) {
+	simtest.Run(t, seed, func(*testing.T) {
 		m.cluster, m.start = NewCluster(s.Config), time.Now()
 		stop := make(chan struct{})
 		var clients, nemesis sync.WaitGroup
@@ -176,9 +178,12 @@ func playMeta(t *testing.T, without quorum.Rule, seed uint64) (wins int, illegal
 		}
 		time.Sleep(5 * time.Second) // timers and lanes end
 	})
-	for _, history := range m.histories {
-		if !porcupine.CheckOperations(metaModel, history) {
-			return m.wins, history
+	for _, key := range slices.Sorted(maps.Keys(m.histories)) {
+		if err := verdictError(checkHistory(metaModel, m.histories[key])); err != nil {
+			for _, op := range m.histories[key] {
+				err = fmt.Errorf("%w\n%d to %d: %q, %+v", err, op.Call, op.Return, op.Input, op.Output)
+			}
+			return m.wins, err
 		}
 	}
 	return m.wins, nil
@@ -187,17 +192,24 @@ func playMeta(t *testing.T, without quorum.Rule, seed uint64) (wins int, illegal
 // TestSimMetaCommands plays SEEDS histories, and at least 60, from SEED on.
 func TestSimMetaCommands(t *testing.T) {
 	total := 0
-	for i := range max(envInt("SEEDS", 0), 60) {
-		seed := uint64(envInt("SEED", 0) + i)
-		wins, illegal := playMeta(t, 0, seed)
-		for _, op := range illegal {
-			t.Logf("%d to %d: %q, %+v", op.Call, op.Return, op.Input, op.Output)
-		}
-		if total += wins; illegal != nil {
-			t.Fatalf("seed %d is not linearizable", seed)
-		}
-	}
-	if t.Logf("%d wins", total); total == 0 {
+	eachSeed(t, shareOfSeeds(1, 60), func(t *testing.T, seed uint64) error {
+		wins, err := playMeta(t, seed)
+		total += wins
+		return err
+	})
+	t.Logf("%d wins", total)
+	if total == 0 && !replaying() {
 		t.Error("no client won a value")
 	}
+}
+
+func metaTrial(t *testing.T, seed uint64) error {
+	_, err := playMeta(t, seed)
+	return err
+}
+
+func TestMutantsOfMetaCommands(t *testing.T) {
+	catchTrial(t, "two winners", illegal, metaTrial, "quorum.OneWinner")
+	catchTrial(t, "two values of a round share a token", illegal, metaTrial, "quorum.OwnToken")
+	catchTrial(t, "a retried command is applied twice", illegal, metaTrial, "quorum.Dedupe")
 }

@@ -3,9 +3,9 @@ package nodetest
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -26,7 +26,7 @@ func (c *Cluster) tell(i int, q message.Request) message.Reply {
 // What only one old member had accepted comes to a new member by the transfer, and then two of three hold it: a read takes it for chosen. But a round that
 // others promised not to meet it may still be under way to a member that has not heard of the end of the move. Whatever was read must not go away.
 func TestMinorityAmongMoves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 4, Founders: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Gossiping: true})
 		defer c.end()
 		key := []byte("key")

@@ -241,12 +241,12 @@ func count(s state, in input, out output) (bool, state) {
 	return out.unknown || out.status == record.Counted && out.number == n, state{live: true, value: v, until: s.until}
 }
 
-// judge says whether the history is linearizable; Unknown if that cannot be told within the limit.
+// judge says whether the history is linearizable; Unknown if that cannot be told within maxSteps.
 //
 // The cost grows with the number of unknown operations, each of which may take effect anywhere from its
 // call on. So those whose value nobody ever saw are left out at first: they can all be placed at the
 // end, which makes the whole history legal if the rest is. Only if the rest is not, all of it is judged.
-func judge(h []porcupine.Operation, limit time.Duration) porcupine.CheckResult {
+func judge(h []porcupine.Operation) porcupine.CheckResult {
 	seen, model := observe(h), model
 	if seen.lapsing {
 		model = lapsing
@@ -260,10 +260,10 @@ func judge(h []porcupine.Operation, limit time.Duration) porcupine.CheckResult {
 			rest = append(rest, o)
 		}
 	}
-	if porcupine.CheckOperationsTimeout(model, rest, limit) == porcupine.Ok {
+	if checkHistory(model, rest) == porcupine.Ok {
 		return porcupine.Ok
 	}
-	return porcupine.CheckOperationsTimeout(model, h, limit)
+	return checkHistory(model, h)
 }
 
 // observed is what clients saw of values.

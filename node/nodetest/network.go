@@ -68,7 +68,10 @@ func topic(call *message.Call) string {
 
 // send delivers after a while, or not, or twice. deliver reports whether a second copy may follow:
 // a link never repeats a request that the other side refused.
-func (n *network) send(f flow, deliver func() bool) {
+func (n *network) send(f flow, frame []byte, deliver func() bool) {
+	if t := tracing.Load(); t != nil {
+		t.add(frame, f.from, f.to)
+	}
 	n.mu.Lock()
 	n.count[f]++
 	c, cut := n.count[f], n.cut[[2]int{f.from, f.to}]
@@ -213,7 +216,7 @@ func (l *link) Send(call *message.Call) {
 	l.pending[id] = out
 	l.mu.Unlock()
 	frame := message.AppendRequest(nil, id, &call.Request)
-	l.c.net.send(way, func() bool { return l.c.deliver(l, frame) })
+	l.c.net.send(way, frame, func() bool { return l.c.deliver(l, frame) })
 }
 
 // full reports whether the queue for call has no room now. As on a real link, large requests have their own queue, so
@@ -335,7 +338,7 @@ func (c *Cluster) deliver(l *link, frame []byte) bool {
 		refused.Store(call.Reply.Status.Refused())
 		reply := message.AppendReply(nil, id, &call.Reply)
 		if inc.alive() {
-			c.net.send(flow{l.to, l.from.index, 0, about}, func() bool { l.receive(reply); return true })
+			c.net.send(flow{l.to, l.from.index, 0, about}, reply, func() bool { l.receive(reply); return true })
 		}
 	})
 	once := call.Kind == message.Mutate || call.Kind == message.Flush // a link never repeats these

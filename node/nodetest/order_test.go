@@ -2,6 +2,7 @@ package nodetest
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -9,10 +10,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kai/node/internal/session"
+	"kai/node/internal/simtest"
 	"kai/node/memcache"
 	"kai/node/record"
 )
@@ -23,7 +24,7 @@ import (
 type orderRun struct {
 	cluster *Cluster
 	ports   *clientPorts
-	options memcache.Options
+	order   memcache.Order
 	writes  []orderedWrite // write i creates the key "k<i>"
 	decided atomic.Int64   // about how many of them have an outcome
 
@@ -45,8 +46,8 @@ type observation struct {
 
 // promised is the rule of docs/consistency.md: whether write i takes effect before the later write j.
 func (o *orderRun) promised(i, j int) bool {
-	if o.options.Order != memcache.OrderBatch {
-		return o.options.Order == memcache.OrderStrict
+	if o.order != memcache.OrderBatch {
+		return o.order == memcache.OrderStrict
 	}
 	for _, w := range o.writes[i : j+1] {
 		if w.noreply || w.verb != o.writes[i].verb {
@@ -75,10 +76,10 @@ func (t outcomeTap) Execute(ops []record.Op, results []record.Result) time.Durat
 	return took
 }
 
-// tuneServer applies the run's order and rules to a node's server, and taps its sessions.
+// tuneServer applies the run's order to a node's server, and taps its sessions.
 func (o *orderRun) tuneServer(_ *incarnation, server *memcache.Options) {
 	open := server.Open
-	server.Order, server.Without = o.options.Order, o.options.Without
+	server.Order = o.order
 	server.Open = func(client session.Client) session.Session { return outcomeTap{open(client), o} }
 }
 
@@ -99,7 +100,7 @@ func (o *orderRun) write(nc net.Conn) {
 // promised, so the order of reads is checked too.
 func (o *orderRun) read(nc net.Conn, r *rng, more func() bool) {
 	request := "gets k%d\r\nget k%d\r\nversion\r\n"
-	if o.options.Order == memcache.OrderStrict {
+	if o.order == memcache.OrderStrict {
 		request = "get k%d k%d\r\nversion\r\n"
 	}
 	for lines := bufio.NewScanner(nc); more(); time.Sleep(r.between(0, 20*time.Millisecond)) {
@@ -157,45 +158,59 @@ func (o *orderRun) run(seed uint64) {
 	time.Sleep(5 * time.Second) // timers and lanes end
 }
 
-// playOrder runs one seed. It returns the number of observations of a promised order, and those that violate it.
-func playOrder(t *testing.T, options memcache.Options, seed uint64) (checked int, violations []observation) {
-	o := &orderRun{options: options, outcomes: map[string]record.Status{}}
+// playOrder runs one seed. It returns the number of observations of a promised order, and their violations.
+func playOrder(t *testing.T, order memcache.Order, seed uint64) (checked int, err error) {
+	o := &orderRun{order: order, outcomes: map[string]record.Status{}}
 	r := rng{seed: mix(seed, 101)}
 	quiet := []int{40, 40, 90}[seed%3] // long runs of noreply become ordered batches
 	for range 24 {
 		o.writes = append(o.writes, orderedWrite{[]string{"set", "add"}[r.intn(2)], r.chance(quiet)})
 	}
-	synctest.Test(t, func(*testing.T) { o.run(seed) })
+	simtest.Run(t, seed, func(*testing.T) { o.run(seed) })
 	for i, w := range o.writes {
 		if s := o.outcomes[fmt.Sprint("k", i)]; w.noreply && s != record.Stored && s != record.Unknown {
-			t.Errorf("seed %d: noreply write %d was dropped: %s", seed, i, s)
+			err = errors.Join(err, fmt.Errorf("noreply write %d was dropped: %s", i, s))
 		}
 	}
 	for _, s := range o.seen {
 		if o.promised(s.earlier, s.later) && o.outcomes[fmt.Sprint("k", s.earlier)] == record.Stored {
 			if checked++; !s.earlierFound {
-				violations = append(violations, s)
+				err = errors.Join(err, fmt.Errorf("%s: %+v", outOfOrder, s))
 			}
 		}
 	}
-	return checked, violations
+	return checked, err
 }
+
+const outOfOrder = "writes took effect out of order"
 
 // TestSimConnectionOrder plays SEEDS/60 histories in each order, and at least ten, from SEED on.
 func TestSimConnectionOrder(t *testing.T) {
 	for _, order := range []memcache.Order{memcache.OrderBatch, memcache.OrderStrict, memcache.OrderKey} {
 		t.Run(order.String(), func(t *testing.T) {
 			total := 0
-			for i := range max(envInt("SEEDS", 0)/60, 10) {
-				seed := uint64(envInt("SEED", 0) + i)
-				checked, violations := playOrder(t, memcache.Options{Order: order}, seed)
-				if total += checked; len(violations) > 0 {
-					t.Errorf("seed %d: writes took effect out of order: %+v", seed, violations)
-				}
-			}
-			if t.Logf("%d observations checked", total); total == 0 && order != memcache.OrderKey {
+			eachSeed(t, shareOfSeeds(60, 10), func(t *testing.T, seed uint64) error {
+				checked, err := playOrder(t, order, seed)
+				total += checked
+				return err
+			})
+			if t.Logf("%d observations checked", total); total == 0 && order != memcache.OrderKey && !replaying() {
 				t.Error("the readers observed nothing")
 			}
 		})
 	}
+}
+
+func orderTrial(order memcache.Order) trial {
+	return func(t *testing.T, seed uint64) error {
+		_, err := playOrder(t, order, seed)
+		return err
+	}
+}
+
+func TestMutantsOfConnectionOrder(t *testing.T) {
+	batch, strict := orderTrial(memcache.OrderBatch), orderTrial(memcache.OrderStrict)
+	catchTrial(t, "noreply joins a batch", outOfOrder, batch, "memcache.NoreplyAlone")
+	catchTrial(t, "different commands form a batch", outOfOrder, batch, "memcache.SameCommand")
+	catchTrial(t, "strict order allows batches", outOfOrder, strict, "memcache.Strict")
 }

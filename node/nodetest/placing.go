@@ -22,7 +22,6 @@ func (i *incarnation) adopt(p ring.Partition, conf ring.Configuration) {
 // tuneMover disables planning from gossip in scenarios where the nemesis or the test chooses the moves.
 func (i *incarnation) tuneMover(o *placement.Options) {
 	c := i.c
-	o.Without = c.WithoutMoving
 	if c.ReplaceAfter > 0 {
 		return
 	}

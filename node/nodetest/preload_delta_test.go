@@ -3,9 +3,9 @@ package nodetest
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/placement"
 	"kai/node/record"
 	"kai/node/ring"
@@ -15,7 +15,7 @@ import (
 // purged since.
 func TestMoveAfterSnapshotSendsOnlyTheChanges(t *testing.T) {
 	const keys, deleted, changed = 2000, 100, 20
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{
 			Seed: 1, Nodes: 4, Founders: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second,
 			Moving: true, Repairing: true, PurgeAge: time.Millisecond, Snapshots: true, SlowLoads: true,

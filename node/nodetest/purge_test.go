@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/member"
+	"kai/node/internal/simtest"
 	"kai/node/internal/testwait"
 	"kai/node/message"
 	"kai/node/record"
@@ -104,7 +104,7 @@ func (g graveyard) restart(i int) {
 func writeForMinutes(
 	t *testing.T, change func(*Config), deletes bool, trouble func(g graveyard, second int),
 ) (resurrects bool, left int) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		g := newGraveyard(t, change)
 		defer g.end()
 		key := func(n int) string { return fmt.Sprintf("%d:%02d", n/60, n%60) }
@@ -160,7 +160,7 @@ func TestPurgeWhileClientsWrite(t *testing.T) {
 
 // A cluster that hibernates on its disks, and is never awake for as long as the purge age, purges what has expired.
 func TestShortWakesPurge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		g := newGraveyard(t, func(c *Config) { c.PurgeAge, c.RepairPause = 10*time.Minute, 30*time.Second })
 		defer g.end()
 		for i := range 20 {
@@ -191,7 +191,7 @@ func TestShortWakesPurge(t *testing.T) {
 // lateDeletion has a tombstone reach node 2 alone, a snapshot miss it, and repair spread it afterwards. Then all nodes
 // crash. It reports whether the tombstone is purged before the next snapshot.
 func lateDeletion(t *testing.T, change func(*Config)) (resurrects bool) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		g := newGraveyard(t, change)
 		defer g.end()
 		key := []byte("dies")

@@ -6,10 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	"kai/node/internal/mutant"
 )
 
 // quietKeys is the keys of one pipeline of playQuiet.
@@ -45,8 +42,8 @@ func (q *quietCluster) disturbBatch(r *rng) {
 
 // playQuiet sends random quiet pipelines over full links, with a fault in the first batch of each, while another
 // client reads. The client hears of no failure, so each key must end as if its commands had run once and in order.
-func playQuiet(seed uint64, off mutant.Rule) (outOfOrder uint64, err error) {
-	q := newQuietCluster(off, func(cfg *Config) { cfg.Seed, cfg.Faults = seed, Faults{Duplicate: 3, Full: 10} })
+func playQuiet(seed uint64) (outOfOrder uint64, err error) {
+	q := newQuietCluster(seed, func(cfg *Config) { cfg.Faults = Faults{Duplicate: 3, Full: 10} })
 	defer q.end()
 	r, model := rng{seed: mix(seed, 111)}, map[string]string{}
 	var keys []string
@@ -87,17 +84,12 @@ func playQuiet(seed uint64, off mutant.Rule) (outOfOrder uint64, err error) {
 // TestSimQuietPipelines plays SEEDS/60 histories, and at least twenty, from SEED on.
 func TestSimQuietPipelines(t *testing.T) {
 	var finished uint64
-	for i := range max(envInt("SEEDS", 0)/60, 20) {
-		seed := uint64(envInt("SEED", 0) + i)
-		synctest.Test(t, func(t *testing.T) {
-			outOfOrder, err := playQuiet(seed, 0)
-			if err != nil {
-				t.Errorf("seed %d: %v", seed, err)
-			}
-			finished += outOfOrder
-		})
-	}
-	if finished == 0 {
+	eachSeed(t, shareOfSeeds(60, 20), inBubble(func(seed uint64) error {
+		outOfOrder, err := playQuiet(seed)
+		finished += outOfOrder
+		return err
+	}))
+	if finished == 0 && !replaying() {
 		t.Error("no batch lost a hold")
 	}
 }

@@ -6,17 +6,17 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/member"
 	"kai/node/message"
 	"kai/node/record"
-	"kai/node/replica"
+	"kai/node/ring"
 )
 
 // quietCluster is three nodes, of which node 0 gets pipelines of noreply commands through its memcache server.
@@ -25,17 +25,22 @@ type quietCluster struct {
 	ports *clientPorts
 	// midBatch, if set, runs once: when a batch of node 0 holds its keys and is about to send its first write.
 	midBatch atomic.Pointer[func()]
+	// anySize makes other nodes return a value of any size to a hold, as the replicas of release 0.3.0 do.
+	anySize atomic.Bool
 }
 
-func newQuietCluster(off mutant.Rule, change func(*Config)) *quietCluster {
+func newQuietCluster(seed uint64, change func(*Config)) *quietCluster {
 	cfg := faultless("").Config
-	cfg.Seed, cfg.Partitions, cfg.off = 1, 4, off
+	cfg.Seed, cfg.Partitions = seed, 4
 	if change != nil {
 		change(&cfg)
 	}
 	q := &quietCluster{ports: openClientPorts(&cfg)}
 	q.Cluster = newCluster(cfg)
 	q.beforeSend = func(l *link, call *message.Call) {
+		if q.anySize.Load() && call.Kind == message.Prepare && call.Hold {
+			call.Before.Known, call.Before.Holds = true, 1<<20
+		}
 		if l.from.index != 0 || call.Kind != message.Accept || !call.Hold {
 			return
 		}
@@ -137,58 +142,34 @@ func (q *quietCluster) wantOrder(batched uint64) error {
 	return nil
 }
 
-// tellQuiet plays a story, which must end well, and must go wrong without the rule.
-func tellQuiet(t *testing.T, rule mutant.Rule, change func(*Config), story func(*quietCluster) error) {
-	for _, off := range intactAndWithout(rule) {
-		synctest.Test(t, func(t *testing.T) {
-			q := newQuietCluster(off, change)
-			defer q.end()
-			switch err := story(q); {
-			case off == 0 && err != nil:
-				t.Error(err)
-			case off != 0 && err == nil:
-				t.Error("the mutant survived")
-			case off != 0:
-				t.Log("the mutant was caught:", err)
-			}
-		})
+// quietly adapts a scenario to check. change may be nil.
+func quietly(change func(*Config), scenario func(*quietCluster) error) story {
+	return func(seed uint64) error {
+		q := newQuietCluster(seed, change)
+		defer q.end()
+		return scenario(q)
 	}
 }
 
-func TestQuietCommandsThatChangedNothingAreNotRepeated(t *testing.T) {
-	for name, commands := range map[string]func(key string) string{
-		"delete, set": func(key string) string { return "delete " + key + " noreply\r\n" + quiet("set", key, "1") },
-		"incr, add":   func(key string) string { return "incr " + key + " 1 noreply\r\n" + quiet("add", key, "1") },
-		"append, set": func(key string) string { return quiet("append", key, "0") + quiet("set", key, "1") },
-	} {
-		t.Run(name, func(t *testing.T) {
-			tellQuiet(t, mutant.WholeFold, nil, func(q *quietCluster) error {
-				q.inNextBatch(func() {
-					q.readSoon(8)
-					q.pause(500 * time.Millisecond)
-				})
-				q.pipeline(forKeys(8, commands))
-				return q.wantValues(8, "1")
-			})
+// changeNothingFirst stalls a batch in which the first command of each key changes nothing. It must not be repeated.
+func changeNothingFirst(commands func(key string) string) story {
+	return quietly(nil, func(q *quietCluster) error {
+		q.inNextBatch(func() {
+			q.readSoon(8)
+			q.pause(500 * time.Millisecond)
 		})
-	}
+		q.pipeline(forKeys(8, commands))
+		return q.wantValues(8, "1")
+	})
 }
 
-func TestAQuietBatchIsFinishedAfterItsDeadline(t *testing.T) {
-	for name, fault := range map[string]func(*quietCluster){
-		"a pause":   func(q *quietCluster) { q.pause(2500 * time.Millisecond) },
-		"an outage": func(q *quietCluster) { q.isolate(8 * time.Second) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			tellQuiet(t, mutant.FinishNoreply, nil, func(q *quietCluster) error {
-				q.inNextBatch(func() { fault(q) })
-				q.pipeline(forKeys(16, func(key string) string {
-					return quiet("add", key, "a") + quiet("append", key, "b")
-				}))
-				return q.wantValues(16, "ab")
-			})
-		})
-	}
+// outlastDeadline has a fault last beyond the deadline of a batch, which must be finished all the same.
+func outlastDeadline(fault func(*quietCluster)) story {
+	return quietly(nil, func(q *quietCluster) error {
+		q.inNextBatch(func() { fault(q) })
+		q.pipeline(forKeys(16, func(key string) string { return quiet("add", key, "a") + quiet("append", key, "b") }))
+		return q.wantValues(16, "ab")
+	})
 }
 
 // appendToLarge appends to values of the given size with quiet commands, and checks the results.
@@ -202,83 +183,114 @@ func (q *quietCluster) appendToLarge(keys, size int) error {
 	return q.wantValues(keys, large+"y")
 }
 
-func TestAHoldReturnsNoLargeValue(t *testing.T) {
-	for name, change := range map[string]func(*Config){
-		"in memory": nil,
-		"on disk":   func(cfg *Config) { cfg.Disks.Cold = 100 },
-	} {
-		t.Run(name, func(t *testing.T) {
-			tellQuiet(t, mutant.BoundHolds, change, func(q *quietCluster) error {
-				err := q.appendToLarge(8, 100<<10)
-				q.net.mu.Lock()
-				defer q.net.mu.Unlock()
-				if q.net.largestHeld > 0 {
-					return fmt.Errorf("a hold returned %d bytes", q.net.largestHeld)
-				}
-				return err
-			})
-		})
+func (q *quietCluster) holdLargeValues() error {
+	err := q.appendToLarge(8, 100<<10)
+	q.net.mu.Lock()
+	defer q.net.mu.Unlock()
+	if q.net.largestHeld > 0 {
+		return fmt.Errorf("a hold returned %d bytes", q.net.largestHeld)
+	}
+	return err
+}
+
+// elsewhere puts all partitions on three further nodes, so that node 0 has no replica.
+func elsewhere(cfg *Config) {
+	cfg.Nodes = 4
+	adjust(cfg, func(_ *incarnation, o *member.Seed) {
+		conf := ring.Configuration{Epoch: 1, Members: []ring.NodeID{nodeID(1), nodeID(2), nodeID(3)}}
+		o.Initial = slices.Repeat([]ring.Configuration{conf}, len(o.Initial))
+	})
+}
+
+func (q *quietCluster) holdOnOlderReplicas() error {
+	q.anySize.Store(true)
+	err := q.appendToLarge(8, 100<<10)
+	if n := q.nodes[0].current().Coordinator.Counters().OrderedMutations.Load(); n > 0 {
+		return fmt.Errorf("%d large values were written in batches", n)
+	}
+	q.net.mu.Lock()
+	defer q.net.mu.Unlock()
+	if q.net.largestHeld == 0 {
+		return errors.New("no hold returned a large value")
+	}
+	return err
+}
+
+func (q *quietCluster) batchMediumValues() error {
+	return errors.Join(q.appendToLarge(64, 20<<10), q.wantOrder(60))
+}
+
+func (q *quietCluster) batchOverFullLinks() error {
+	data := strings.Repeat("x", 10<<10)
+	for round := range 40 {
+		q.pipeline(forKeys(4, func(key string) string { return quiet("set", fmt.Sprint(key, ".", round), data) }) +
+			quiet("set", "pointer", fmt.Sprint(round)))
+		time.Sleep(time.Second)
+	}
+	return q.wantOrder(20)
+}
+
+func (q *quietCluster) batchBesideAPausedNode() error {
+	q.net.hold(2, 2500*time.Millisecond)
+	q.readSoon(8)
+	q.pipeline(forKeys(8, func(key string) string { return quiet("set", key, "1") }))
+	return errors.Join(q.wantOrder(8), q.wantValues(8, "1"))
+}
+
+func (q *quietCluster) writeWithoutAQuorum() error {
+	q.crash(1)
+	q.crash(2)
+	time.Sleep(2 * time.Second) // node 0 knows that they are down
+	var restart sync.WaitGroup
+	restart.Go(func() {
+		time.Sleep(8 * time.Second)
+		q.start(1)
+		q.start(2)
+	})
+	q.pipeline(forKeys(100, func(key string) string { return quiet("set", key, "1") }))
+	restart.Wait()
+	return q.wantValues(100, "1")
+}
+
+func quietTales() tales {
+	const lacking, disordered = "keys lack the value", "writes were out of order"
+	deleteSet := func(key string) string { return "delete " + key + " noreply\r\n" + quiet("set", key, "1") }
+	incrAdd := func(key string) string { return "incr " + key + " 1 noreply\r\n" + quiet("add", key, "1") }
+	appendSet := func(key string) string { return quiet("append", key, "0") + quiet("set", key, "1") }
+	return tales{
+		"delete, set": {changeNothingFirst(deleteSet), "order.WholeFold", lacking},
+		"incr, add":   {changeNothingFirst(incrAdd), "order.WholeFold", lacking},
+		"append, set": {changeNothingFirst(appendSet), "order.WholeFold", lacking},
+		"a batch is finished after a pause": {
+			outlastDeadline(func(q *quietCluster) { q.pause(2500 * time.Millisecond) }), "order.FinishNoreply", lacking,
+		},
+		"a batch is finished after an outage": {
+			outlastDeadline(func(q *quietCluster) { q.isolate(8 * time.Second) }), "order.FinishNoreply", lacking,
+		},
+		"a hold returns no large value from memory": {
+			quietly(nil, (*quietCluster).holdLargeValues), "order.BoundHolds", "a hold returned",
+		},
+		"a hold returns no large value from disk": {
+			quietly(func(cfg *Config) { cfg.Disks.Cold = 100 }, (*quietCluster).holdLargeValues),
+			"order.BoundHolds", "a hold returned",
+		},
+		"a batch writes no large value that a hold returned": {
+			quietly(elsewhere, (*quietCluster).holdOnOlderReplicas), "order.BoundHolds", "were written in batches",
+		},
+		"values of medium size share batches": {play: quietly(nil, (*quietCluster).batchMediumValues)},
+		"full links cost no order": {
+			quietly(func(cfg *Config) { cfg.Faults.Full = 40 }, (*quietCluster).batchOverFullLinks),
+			"order.ResendHeld", disordered,
+		},
+		"a long timeout outlasts no hold": {
+			quietly(func(cfg *Config) { cfg.Timeout = time.Minute }, (*quietCluster).batchBesideAPausedNode),
+			"order.CapHoldLife", disordered,
+		},
+		"commands wait for their quorum": {
+			quietly(nil, (*quietCluster).writeWithoutAQuorum), "order.AwaitQuorum", lacking,
+		},
 	}
 }
 
-// The replicas of release 0.3.0 return any value to a hold.
-func TestABatchWritesNoLargeValueThatAHoldReturned(t *testing.T) {
-	older := func(cfg *Config) {
-		adjust(cfg, func(_ *incarnation, o *replica.Options) { o.Off = mutant.BoundHolds })
-	}
-	tellQuiet(t, mutant.BoundHolds, older, func(q *quietCluster) error {
-		err := q.appendToLarge(8, 100<<10)
-		if n := q.nodes[0].current().Coordinator.Counters().OrderedMutations.Load(); n > 0 {
-			return fmt.Errorf("%d large values were written in batches", n)
-		}
-		return err
-	})
-}
-
-func TestValuesOfMediumSizeShareBatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q := newQuietCluster(0, nil)
-		defer q.end()
-		if err := errors.Join(q.appendToLarge(64, 20<<10), q.wantOrder(60)); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-func TestFullLinksCostABatchNoOrder(t *testing.T) {
-	tellQuiet(t, mutant.ResendHeld, func(cfg *Config) { cfg.Faults.Full = 40 }, func(q *quietCluster) error {
-		data := strings.Repeat("x", 10<<10)
-		for round := range 40 {
-			q.pipeline(forKeys(4, func(key string) string { return quiet("set", fmt.Sprint(key, ".", round), data) }) +
-				quiet("set", "pointer", fmt.Sprint(round)))
-			time.Sleep(time.Second)
-		}
-		return q.wantOrder(20)
-	})
-}
-
-func TestALongTimeoutOutlastsNoHold(t *testing.T) {
-	tellQuiet(t, mutant.CapHoldLife, func(cfg *Config) { cfg.Timeout = time.Minute }, func(q *quietCluster) error {
-		q.net.hold(2, 2500*time.Millisecond)
-		q.readSoon(8)
-		q.pipeline(forKeys(8, func(key string) string { return quiet("set", key, "1") }))
-		return errors.Join(q.wantOrder(8), q.wantValues(8, "1"))
-	})
-}
-
-func TestQuietCommandsWaitForTheirQuorum(t *testing.T) {
-	tellQuiet(t, mutant.AwaitQuorum, nil, func(q *quietCluster) error {
-		q.crash(1)
-		q.crash(2)
-		time.Sleep(2 * time.Second) // node 0 knows that they are down
-		var restart sync.WaitGroup
-		restart.Go(func() {
-			time.Sleep(8 * time.Second)
-			q.start(1)
-			q.start(2)
-		})
-		q.pipeline(forKeys(100, func(key string) string { return quiet("set", key, "1") }))
-		restart.Wait()
-		return q.wantValues(100, "1")
-	})
-}
+func TestQuietCommands(t *testing.T)       { quietTales().check(t, checkCostly) }
+func TestQuietCommandMutants(t *testing.T) { quietTales().catch(t) }

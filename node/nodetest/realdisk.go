@@ -1,7 +1,10 @@
 package nodetest
 
 import (
+	"cmp"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,8 +27,6 @@ type realDisk struct {
 	table *store.MemTable
 	rng   *rand.Rand
 	lat   func() time.Duration
-	// without applies from the next start on.
-	without store.Rule
 }
 
 func newRealDisk(seed uint64, latency func() time.Duration) *realDisk {
@@ -43,7 +44,7 @@ func (d *realDisk) crash() { d.disk, d.table = d.disk.Crash(d.rng), d.table.Cras
 
 // open opens the store on what the disk holds, with a member's options at a size that a history fills.
 func (d *realDisk) open(o store.Options, m *mood) (*realVolume, error) {
-	o.Disk, o.Table, o.Without = d.disk, &slowTable{d.table, m}, d.without
+	o.Disk, o.Table = d.disk, &slowTable{d.table, m}
 	o.MaxRecordBytes, o.CacheBytes, o.OverlayBytes, o.HeadroomBytes, o.QueueBytes = 4<<10, 64<<10, 32<<10, 0, 64<<10
 	o.SegmentBytes, o.MemTableBytes, o.MemTables, o.ReserveBytes, o.BlobBytes = 16<<10, 16<<10, 1, -1, 64
 	o.Bases.MinBytes, o.Bases.FileBytes = 1, 512
@@ -51,7 +52,7 @@ func (d *realDisk) open(o store.Options, m *mood) (*realVolume, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &realVolume{Store: s, disk: d.disk, mood: m, waiting: map[*heard]struct{}{}}, nil
+	return &realVolume{Store: s, disk: d.disk, mood: m, waiting: map[*heard]uint64{}}, nil
 }
 
 // realVolume is one incarnation's store. An aborted store never answers, so that the volume does,
@@ -61,7 +62,8 @@ type realVolume struct {
 	disk    *store.MemDisk
 	mood    *mood
 	mu      sync.Mutex
-	waiting map[*heard]struct{}
+	waiting map[*heard]uint64 // with the number of each write
+	writes  uint64
 	closed  bool
 }
 
@@ -89,7 +91,8 @@ func (v *realVolume) hear(done interface{ Committed(error) }) (*heard, bool) {
 	if v.closed {
 		return nil, false
 	}
-	v.waiting[h] = struct{}{}
+	v.writes++
+	v.waiting[h] = v.writes
 	return h, true
 }
 
@@ -134,7 +137,8 @@ func (v *realVolume) abort() {
 	waiting := v.waiting
 	v.waiting = nil
 	v.mu.Unlock()
-	for h := range waiting {
+	byNumber := func(a, b *heard) int { return cmp.Compare(waiting[a], waiting[b]) }
+	for _, h := range slices.SortedFunc(maps.Keys(waiting), byNumber) { // not by address, which no seed repeats
 		h.done.Committed(errClosed)
 	}
 }

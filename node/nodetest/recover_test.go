@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 
 	"kai/node/console"
-	"kai/node/internal/data/topology"
+	"kai/node/internal/simtest"
 	"kai/node/internal/testwait"
 	"kai/node/message"
 	"kai/node/placement"
@@ -38,9 +37,18 @@ func (c *Cluster) ask(t *testing.T, i int, op record.Op) record.Result {
 
 func (c *Cluster) want(t *testing.T, i int, key, value string) {
 	t.Helper()
-	if r := c.ask(t, i, record.Op{Kind: record.Get, Key: []byte(key)}); r.Status != record.Found || string(r.Value) != value {
-		t.Errorf("node %d reads %s as %q (status %d, %s), want %q", i, key, r.Value, r.Status, r.Detail, value)
+	if err := c.reads(t, i, key, value); err != nil {
+		t.Error(err)
 	}
+}
+
+// reads returns an error unless node i finds the value.
+func (c *Cluster) reads(t *testing.T, i int, key, value string) error {
+	r := c.ask(t, i, record.Op{Kind: record.Get, Key: []byte(key)})
+	if r.Status != record.Found || string(r.Value) != value {
+		return fmt.Errorf("node %d reads %s as %q (%v %s), want %q", i, key, r.Value, r.Status, r.Detail, value)
+	}
+	return nil
 }
 
 func (c *Cluster) set(t *testing.T, i int, key, value string) {
@@ -82,7 +90,7 @@ func (c *Cluster) end() {
 // survivor has. The partition grows again by ordinary moves. A node that comes back serves nothing of the old
 // generation, and learns of the new one.
 func TestRecover(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 5, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		for k := range 20 {
@@ -153,7 +161,7 @@ func (c *Cluster) read(i int, key string, epoch uint32) message.Status {
 
 // A node that comes back alone learns of the new generation, and does not serve the old one.
 func TestRecoverMeetsAReturningNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 2, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		c.set(t, 0, "key", "old")
@@ -174,7 +182,7 @@ func TestRecoverMeetsAReturningNode(t *testing.T) {
 // With three survivors a read quorum is two of them: what only the third holds must not hide. (Without the gathering
 // this fails.)
 func TestRecoverGathers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 3, Nodes: 5, Quorum: ring.Quorum{N: 5, R: 2, W: 4}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		for k := range 30 {
@@ -229,7 +237,7 @@ func (c *Cluster) learn(t *testing.T, i int, key, value string) {
 // Two nodes recover the same partition at once, each for itself: one of the two generations wins everywhere. What is
 // written before both know of it may go to the other, and be lost with it: DESIGN.md of node/placement says so.
 func TestRivalRecoveries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 4, Nodes: 5, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		for _, i := range []int{0, 1, 2} {
@@ -258,7 +266,7 @@ func TestRivalRecoveries(t *testing.T) {
 
 // What is decided is decided: a recovery that finds another configuration does nothing.
 func TestRecoverRefusesWhatHasMovedOn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 5, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		inc := c.nodes[0].current()
@@ -274,7 +282,7 @@ func TestRecoverRefusesWhatHasMovedOn(t *testing.T) {
 
 // All partitions are lost, and of each three have survived, who gather from each other first: so one recovery does for all.
 func TestRecoverManyThatGather(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 3, Nodes: 5, Quorum: ring.Quorum{N: 5, R: 2, W: 4}, Partitions: 256, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		time.Sleep(time.Second)
@@ -293,38 +301,41 @@ func replaceable(partitions int) Config {
 }
 
 // A recovery during a short outage must not give up the writes of nodes that then return.
-func TestRecoverWaitsForReplaceAfter(t *testing.T) {
-	for _, without := range intactAndWithout(topology.RuleRecoveryDelay) {
-		synctest.Test(t, func(t *testing.T) {
-			cfg := replaceable(1)
-			adjust(&cfg, func(_ *incarnation, o *topology.Options) { o.Without = without })
-			c := NewCluster(cfg)
-			defer c.end()
-			time.Sleep(time.Second)
-			c.crash(0)
-			time.Sleep(time.Second)
-			c.set(t, 1, "key", "acknowledged")
-			c.crash(1)
-			c.crash(2)
-			c.start(0)
-			time.Sleep(5 * time.Second)
-			r, err := c.nodes[0].current().Topology.Recover(t.Context())
-			if err != nil || without == 0 && (r.Pending != 1 || len(r.Awaited) != 2) {
-				t.Errorf("%+v, %v", r, err)
-			}
-			c.start(1)
-			c.start(2)
-			time.Sleep(5 * time.Second)
-			got := c.ask(t, 0, record.Op{Kind: record.Get, Key: []byte("key")})
-			if lost := got.Status != record.Found; lost != (without != 0) {
-				t.Errorf("without rules %d: status %d", without, got.Status)
-			}
-		})
+func recoverInAShortOutage(t *testing.T) error {
+	c := NewCluster(replaceable(1))
+	defer c.end()
+	time.Sleep(time.Second)
+	c.crash(0)
+	time.Sleep(time.Second)
+	c.set(t, 1, "key", "acknowledged")
+	c.crash(1)
+	c.crash(2)
+	c.start(0)
+	time.Sleep(5 * time.Second)
+	r, err := c.nodes[0].current().Topology.Recover(t.Context())
+	if err != nil {
+		t.Fatal(err)
 	}
+	c.start(1)
+	c.start(2)
+	time.Sleep(5 * time.Second)
+	if err := c.reads(t, 0, "key", "acknowledged"); err != nil {
+		return err
+	}
+	if r.Pending != 1 || len(r.Awaited) != 2 {
+		return fmt.Errorf("the recovery reports %+v", r)
+	}
+	return nil
+}
+
+func TestRecoverWaitsForReplaceAfter(t *testing.T) { checkScript(t, recoverInAShortOutage) }
+
+func TestMutantRecoversAtOnce(t *testing.T) {
+	catchScript(t, `reads key as ""`, recoverInAShortOutage, "topology.RecoveryDelay")
 }
 
 func TestCoordinatorsRebalanceAfterRecovery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(replaceable(64))
 		defer c.end()
 		time.Sleep(time.Second)
@@ -343,7 +354,7 @@ func TestCoordinatorsRebalanceAfterRecovery(t *testing.T) {
 
 // An earlier release may have left every partition with the same coordinator.
 func TestCoordinatorsRebalanceWithoutTransfers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(replaceable(64))
 		defer c.end()
 		for _, n := range c.nodes[:3] {
@@ -357,7 +368,7 @@ func TestCoordinatorsRebalanceWithoutTransfers(t *testing.T) {
 		c.awaitEvenCoordinators(t)
 		close(stop)
 		clients.Wait()
-		if verdict := judge(h.sorted(), time.Minute); verdict != porcupine.Ok {
+		if verdict := judge(h.sorted()); verdict != porcupine.Ok {
 			t.Errorf("history: %s", verdict)
 		}
 		for _, n := range c.nodes[:3] {

@@ -3,16 +3,16 @@ package nodetest
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
 // A node that was down takes over what it missed, deletions too, and then nothing differs.
 func TestRepairConverges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 4, Timeout: time.Second})
 		run := func(kind record.OpKind, value string) {
 			s := c.nodes[0].current().session()
@@ -85,7 +85,7 @@ func TestRepairConverges(t *testing.T) {
 // replicas apart for ever. (A quorum read need not meet it: of three replicas the two that hold the older state may answer
 // first, each time. Two halves of a cluster that were cut apart once left such a key.)
 func TestRepairEndsAMinority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second})
 		defer c.end()
 		key := func(i int) string { return fmt.Sprint("key", i) }
@@ -122,7 +122,7 @@ func TestRepairEndsAMinority(t *testing.T) {
 
 // A cluster of one node forgets what has been deleted, as one of several does.
 func TestLoneNodePurges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 1, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 4, Timeout: time.Second, PurgeAge: time.Minute})
 		defer c.end()
 		key := func(i int) string { return fmt.Sprint("key", i) }

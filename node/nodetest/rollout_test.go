@@ -10,19 +10,10 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/placement"
 	"kai/node/record"
 	"kai/node/ring"
 )
-
-// rolloutRules names the rules that a rollout runs without.
-type rolloutRules struct {
-	topology  topology.Rule
-	placement placement.Rule
-	drain     drain.Rule
-}
 
 // rollout is a cluster with slow transfers, and a group that starts and stops its nodes.
 type rollout struct {
@@ -31,15 +22,14 @@ type rollout struct {
 }
 
 // newRollout starts the founders, writes keys and adjusts the configuration with tune, which may be nil.
-func newRollout(seed uint64, founders int, without rolloutRules, tune func(*Config)) *rollout {
+func newRollout(seed uint64, founders int, tune func(*Config)) *rollout {
 	r, cfg := &rollout{}, stoppingConfig(seed, 8)
-	cfg.Founders, cfg.transferRate, cfg.WithoutMoving = founders, 32<<10, without.placement
+	cfg.Founders, cfg.transferRate = founders, 32<<10
 	cfg.Timeout = 2 * time.Second // a page waits for its sender's pacer
 	adjust(&cfg, func(_ *incarnation, o *drain.Options) {
 		stoppingTiming(o)
-		o.ShutdownDelay, o.Without = 0, without.drain
+		o.ShutdownDelay = 0
 	})
-	adjust(&cfg, func(_ *incarnation, o *topology.Options) { o.Without = without.topology })
 	adjust(&cfg, func(_ *incarnation, o *drain.Disk) { o.Limit = time.Second })
 	if tune != nil {
 		tune(&cfg)
@@ -120,158 +110,133 @@ func (r *rollout) serves(i int) error {
 	})
 }
 
-// checkRollout plays a scenario with all rules, and then without each of the given ones.
-func checkRollout(t *testing.T, play func(uint64, rolloutRules) error, mutants map[string]rolloutRules) {
-	checkRule(t, "all rules", false, func(seed uint64) error { return play(seed, rolloutRules{}) })
-	for name, without := range mutants {
-		checkRule(t, name+" mutant", true, func(seed uint64) error { return play(seed, without) })
-	}
-}
-
 // The group terminates before it launches. Clients write throughout, and the last old node has a power failure as soon
 // as the second replacement is ready.
-func TestRolloutGatedByReadiness(t *testing.T) {
-	checkRollout(t, func(seed uint64, without rolloutRules) error {
-		r := newRollout(seed, 3, without, nil)
-		defer r.end()
-		go r.writes.write(r.nodes[2].current())
-		for i := range 2 {
-			r.terminate(i)
-			time.Sleep(time.Duration(seed%3) * gossipWithin) // from before gossip knows it to after it has forgotten
-			r.join(3 + i)
-			if err := r.ready(3+i, settleWithin); err != nil {
-				return err
-			}
+func playGatedRollout(seed uint64) error {
+	r := newRollout(seed, 3, nil)
+	defer r.end()
+	go r.writes.write(r.nodes[2].current())
+	for i := range 2 {
+		r.terminate(i)
+		time.Sleep(time.Duration(seed%3) * gossipWithin) // from before gossip knows it to after it has forgotten
+		r.join(3 + i)
+		if err := r.ready(3+i, settleWithin); err != nil {
+			return err
 		}
-		r.crash(2)
-		return r.serves(3)
-	}, map[string]rolloutRules{
-		"ready at once":       {topology: topology.RuleSupply},
-		"awaits ReplaceAfter": {placement: placement.RuleReplace},
-	})
+	}
+	r.crash(2)
+	return r.serves(3)
 }
 
 // The group launches the replacement while the old node still serves out its shutdown delay.
-func TestReplacementOfAStoppingNodeIsNotReady(t *testing.T) {
-	checkRollout(t, func(seed uint64, without rolloutRules) error {
-		r := newRollout(seed, 3, without, func(c *Config) {
-			adjust(c, func(_ *incarnation, o *drain.Options) {
-				o.Timeout, o.ShutdownDelay = 0, 2*time.Second // gossip never shows a drain
-			})
+func playEarlyReplacement(seed uint64) error {
+	r := newRollout(seed, 3, func(c *Config) {
+		adjust(c, func(_ *incarnation, o *drain.Options) {
+			o.Timeout, o.ShutdownDelay = 0, 2*time.Second // gossip never shows a drain
 		})
-		defer r.end()
-		var stopping sync.WaitGroup
-		defer stopping.Wait()
-		stopping.Go(func() { r.terminate(0) })
-		r.join(3)
-		if err := r.ready(3, settleWithin); err != nil {
-			return err
-		}
-		r.crash(1)
-		stopping.Wait()
-		return r.serves(3)
-	}, map[string]rolloutRules{"trusts gossip": {drain: drain.RuleSurvey}})
+	})
+	defer r.end()
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	stopping.Go(func() { r.terminate(0) })
+	r.join(3)
+	if err := r.ready(3, settleWithin); err != nil {
+		return err
+	}
+	r.crash(1)
+	stopping.Wait()
+	return r.serves(3)
 }
 
 // The initial members are healthy, but the partitions have moved, and a later member is down.
-func TestNewNodeLearnsThePlacementBeforeItIsReady(t *testing.T) {
-	checkRollout(t, func(seed uint64, without rolloutRules) error {
-		r := newRollout(seed, 3, without, func(c *Config) { c.Partitions = 32 })
-		defer r.end()
-		r.join(3)
-		if !r.until(settleWithin, func() bool { return r.held(3) > 0 }) {
-			return errors.New("nothing moves")
-		}
-		r.crash(3)
-		r.join(4)
-		if r.ready(4, 5*time.Second) == nil {
-			return errors.New("the new node is ready although a member is down")
-		}
-		return nil
-	}, map[string]rolloutRules{"ready at once": {topology: topology.RuleSupply}})
+func playJoinAfterMoves(seed uint64) error {
+	r := newRollout(seed, 3, func(c *Config) { c.Partitions = 32 })
+	defer r.end()
+	r.join(3)
+	if !r.until(settleWithin, func() bool { return r.held(3) > 0 }) {
+		return errors.New("nothing moves")
+	}
+	r.crash(3)
+	r.join(4)
+	if r.ready(4, 5*time.Second) == nil {
+		return errors.New("the new node is ready although a member is down")
+	}
+	return nil
 }
 
 // A crashed member may return, so it keeps its place. The rollout waits for either outcome.
-func TestRolloutWaitsForACrashedMember(t *testing.T) {
+func playCrashedMember(seed uint64) error {
 	const replaceAfter = 10 * time.Second
-	checkRollout(t, func(seed uint64, without rolloutRules) error {
-		r := newRollout(seed, 3, without, func(c *Config) { c.ReplaceAfter = replaceAfter })
-		defer r.end()
-		r.crash(0)
-		r.join(3)
-		if r.ready(3, replaceAfter-time.Second) == nil || r.held(0) == 0 {
-			return fmt.Errorf("the new node is ready, or the crashed one was replaced early: it holds %d", r.held(0))
-		}
-		if seed%2 == 0 {
-			r.start(0)
-		}
-		if err := r.ready(3, settleWithin); err != nil {
-			return err
-		}
-		r.crash(1)
-		return r.serves(3)
-	}, map[string]rolloutRules{"ready at once": {topology: topology.RuleSupply}})
+	r := newRollout(seed, 3, func(c *Config) { c.ReplaceAfter = replaceAfter })
+	defer r.end()
+	r.crash(0)
+	r.join(3)
+	if r.ready(3, replaceAfter-time.Second) == nil || r.held(0) == 0 {
+		return fmt.Errorf("the new node is ready, or the crashed one was replaced early: it holds %d", r.held(0))
+	}
+	if seed%2 == 0 {
+		r.start(0)
+	}
+	if err := r.ready(3, settleWithin); err != nil {
+		return err
+	}
+	r.crash(1)
+	return r.serves(3)
 }
 
 // Two of five replicas have left, and the group launches one node at a time.
-func TestRolloutWithTooFewNodesContinues(t *testing.T) {
-	checkRollout(t, func(seed uint64, without rolloutRules) error {
-		r := newRollout(seed, 5, without, func(c *Config) {
-			c.Quorum, c.ReplaceAfter = ring.Quorum{N: 5, R: 3, W: 3}, time.Second
-		})
-		defer r.end()
-		r.crash(3)
-		r.crash(4)
-		r.join(5)
-		if err := r.ready(5, settleWithin); err != nil {
-			return err
-		}
-		r.crash(0)
-		return r.serves(5)
-	}, map[string]rolloutRules{"needs N nodes": {placement: placement.RuleReplace}})
+func playTooFewNodes(seed uint64) error {
+	r := newRollout(seed, 5, func(c *Config) {
+		c.Quorum, c.ReplaceAfter = ring.Quorum{N: 5, R: 3, W: 3}, time.Second
+	})
+	defer r.end()
+	r.crash(3)
+	r.crash(4)
+	r.join(5)
+	if err := r.ready(5, settleWithin); err != nil {
+		return err
+	}
+	r.crash(0)
+	return r.serves(5)
 }
 
 // A cluster that began with one node loses nothing with it, once three nodes are ready.
-func TestLaterNodesAreReadyWithTheirReplicas(t *testing.T) {
-	checkRollout(t, func(seed uint64, without rolloutRules) error {
-		r := newRollout(seed, 1, without, nil)
-		defer r.end()
-		go r.writes.write(r.nodes[0].current())
-		r.join(1)
-		if seed%2 == 0 {
-			if err := r.ready(1, settleWithin); err != nil { // a pair is as many replicas as there can be
-				return err
-			}
-		}
-		r.join(2)
-		if err := errors.Join(r.ready(0, time.Second), r.ready(1, settleWithin), r.ready(2, settleWithin)); err != nil {
+func playGrowthFromOne(seed uint64) error {
+	r := newRollout(seed, 1, nil)
+	defer r.end()
+	go r.writes.write(r.nodes[0].current())
+	r.join(1)
+	if seed%2 == 0 {
+		if err := r.ready(1, settleWithin); err != nil { // a pair is as many replicas as there can be
 			return err
 		}
-		r.crash(0)
-		return r.serves(1)
-	}, map[string]rolloutRules{"ready at once": {topology: topology.RuleSupply}})
+	}
+	r.join(2)
+	if err := errors.Join(r.ready(0, time.Second), r.ready(1, settleWithin), r.ready(2, settleWithin)); err != nil {
+		return err
+	}
+	r.crash(0)
+	return r.serves(1)
 }
 
-func TestNodeThatJoinsAHealthyClusterIsReadyAtOnce(t *testing.T) {
-	checkRollout(t, func(seed uint64, without rolloutRules) error {
-		r := newRollout(seed, 3, without, func(c *Config) { c.transferRate = 16 })
-		defer r.end()
-		r.join(3)
-		if err := r.ready(3, settleWithin); err != nil {
-			return err
-		}
-		if held := r.held(3); held > 0 {
-			return fmt.Errorf("it was ready only with %d partitions", held)
-		}
-		return nil
-	}, nil)
+func playJoinOfAHealthyCluster(seed uint64) error {
+	r := newRollout(seed, 3, func(c *Config) { c.transferRate = 16 })
+	defer r.end()
+	r.join(3)
+	if err := r.ready(3, settleWithin); err != nil {
+		return err
+	}
+	if held := r.held(3); held > 0 {
+		return fmt.Errorf("it was ready only with %d partitions", held)
+	}
+	return nil
 }
 
 // Restarts without a handover move nothing, and a member is ready although another one is down.
 func TestRollingRestartMovesNothing(t *testing.T) {
 	for _, nodes := range []int{3, 5} {
-		checkRule(t, fmt.Sprint(nodes, " nodes"), false, func(seed uint64) error {
-			r := newRollout(seed, nodes, rolloutRules{}, func(c *Config) {
+		check(t, fmt.Sprint(nodes, " nodes"), func(seed uint64) error {
+			r := newRollout(seed, nodes, func(c *Config) {
 				if nodes > 3 {
 					adjust(c, func(_ *incarnation, o *drain.Options) { o.Timeout = 0 })
 				}
@@ -300,49 +265,70 @@ func TestRollingRestartMovesNothing(t *testing.T) {
 }
 
 // A member is down, a spare runs, and a group that ignores readiness terminates a second member.
-func TestStopHandsOverTheLastQuorum(t *testing.T) {
-	for name, lose := range map[string]func(*rollout){
-		"crashed": func(r *rollout) { r.crash(0) },
-		"left":    func(r *rollout) { r.terminate(0) },
-		"hung":    func(r *rollout) { r.hang(0); time.Sleep(2 * time.Second) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			checkRollout(t, func(seed uint64, without rolloutRules) error {
-				r := newRollout(seed, 3, without, nil)
-				defer r.end()
-				go r.writes.write(r.nodes[2].current())
-				lose(r)
-				r.join(3)
-				if !r.until(settleWithin, r.nodes[3].current().Topology.HasSlot) {
-					return errors.New("the spare has no slot")
-				}
-				time.Sleep(gossipWithin)
-				if result := r.terminate(1); result.Err != nil {
-					return result.Err
-				}
-				return r.serves(3)
-			}, map[string]rolloutRules{"exits at once": {drain: drain.RuleRescue}})
-		})
+func stopTheLastQuorum(lose func(*rollout)) story {
+	return func(seed uint64) error {
+		r := newRollout(seed, 3, nil)
+		defer r.end()
+		go r.writes.write(r.nodes[2].current())
+		lose(r)
+		r.join(3)
+		if !r.until(settleWithin, r.nodes[3].current().Topology.HasSlot) {
+			return errors.New("the spare has no slot")
+		}
+		time.Sleep(gossipWithin)
+		if result := r.terminate(1); result.Err != nil {
+			return fmt.Errorf("the stop has failed: %w", result.Err)
+		}
+		return r.serves(3)
 	}
 }
 
-func TestHungDiskIsReplaced(t *testing.T) {
+func playHungDisk(seed uint64) error {
 	const replaceAfter = 5 * time.Second
-	checkRollout(t, func(seed uint64, without rolloutRules) error {
-		r := newRollout(seed, 3, without, func(c *Config) { c.ReplaceAfter = replaceAfter })
-		defer r.end()
-		sick := int(seed % 2) // node 0 is the planner
-		go r.writes.write(r.nodes[2].current())
-		r.hang(sick)
+	r := newRollout(seed, 3, func(c *Config) { c.ReplaceAfter = replaceAfter })
+	defer r.end()
+	sick := int(seed % 2) // node 0 is the planner
+	go r.writes.write(r.nodes[2].current())
+	r.hang(sick)
+	time.Sleep(2 * time.Second)
+	r.join(3)
+	if err := r.ready(3, replaceAfter+settleWithin); err != nil {
+		return err
+	}
+	if held := r.held(sick); held > 0 {
+		return fmt.Errorf("the spare is ready, but the hung disk holds %d partitions", held)
+	}
+	r.crash(2)
+	return r.serves(3)
+}
+
+func rollouts() tales {
+	const notReady, noBucket = "is not ready", "the stop has failed: no bucket is configured"
+	hang := func(r *rollout) {
+		r.hang(0)
 		time.Sleep(2 * time.Second)
-		r.join(3)
-		if err := r.ready(3, replaceAfter+settleWithin); err != nil {
-			return err
-		}
-		if held := r.held(sick); held > 0 {
-			return fmt.Errorf("the spare is ready, but the hung disk holds %d partitions", held)
-		}
-		r.crash(2)
-		return r.serves(3)
-	}, map[string]rolloutRules{"never gives up": {drain: drain.RuleHung}})
+	}
+	return tales{
+		"gated by readiness":                              {playGatedRollout, "topology.Supply", writeLost},
+		"the replacement of a stopping node is not ready": {playEarlyReplacement, "drain.Survey", writeLost},
+		"a new node learns the placement first": {
+			playJoinAfterMoves, "topology.Supply", "ready although a member is down",
+		},
+		"waits for a crashed member":          {playCrashedMember, "topology.Supply", "the new node is ready"},
+		"continues with too few nodes":        {playTooFewNodes, "placement.Replace", notReady},
+		"later nodes are ready with replicas": {playGrowthFromOne, "topology.Supply", writeLost},
+		"ready at once in a healthy cluster":  {play: playJoinOfAHealthyCluster},
+		"a hung disk is replaced":             {playHungDisk, "drain.Hung", notReady},
+
+		"last quorum, crashed": {stopTheLastQuorum(func(r *rollout) { r.crash(0) }), "drain.Rescue", noBucket},
+		"last quorum, left":    {stopTheLastQuorum(func(r *rollout) { r.terminate(0) }), "drain.Rescue", noBucket},
+		"last quorum, hung":    {stopTheLastQuorum(hang), "drain.Rescue", noBucket},
+	}
+}
+
+func TestRollout(t *testing.T) { rollouts().check(t, check) }
+
+func TestRolloutMutants(t *testing.T) {
+	rollouts().catch(t)
+	catch(t, "awaits ReplaceAfter", "is not ready", playGatedRollout, "placement.Replace")
 }

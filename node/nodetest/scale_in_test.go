@@ -15,23 +15,21 @@ import (
 // scaleIn terminates three of six nodes. Throttled transfers would take far longer than the drain timeout. The other
 // three must then serve every acknowledged write.
 type scaleIn struct {
-	hook    bool
-	without drain.Rule
-	order   placement.Rule
+	hook bool
 	// throttleSender and throttleReceiver keep the pacer on one side.
 	throttleSender, throttleReceiver bool
 }
 
 func (s scaleIn) play(seed uint64) error {
 	cfg := stoppingConfig(seed, 6)
-	cfg.Partitions, cfg.transferRate, cfg.WithoutMoving = 32, 256, s.order // a partition holds about 1 kB
+	cfg.Partitions, cfg.transferRate = 32, 256 // a partition holds about 1 kB
 	cfg.Timeout, cfg.Tick, cfg.Faults = 5*time.Second, 100*time.Millisecond, Faults{Duplicate: 3}
 	var heldUntil time.Time
 	if s.hook {
 		heldUntil = today.Add(3 * time.Minute)
 	}
 	adjust(&cfg, func(_ *incarnation, o *drain.Options) {
-		o.Timeout, o.Without, o.Timing.Tick = 6*time.Second, s.without, 10*o.Timing.Tick
+		o.Timeout, o.Timing.Tick = 6*time.Second, 10*o.Timing.Tick
 		o.Timing.Settle = time.Second
 		o.Notice = func() (time.Time, time.Time, bool) { return time.Time{}, heldUntil, true }
 	})
@@ -68,15 +66,18 @@ func (s scaleIn) play(seed uint64) error {
 	})
 }
 
-func TestScaleInKeepsQuorums(t *testing.T) {
-	checkRule(t, "lifecycle hook", false, scaleIn{hook: true}.play)
-	checkRule(t, "hard deadline", false, scaleIn{}.play)
-	slow := scaleIn{hook: true, throttleSender: true, throttleReceiver: true} // as if the network were the limit
-	checkRule(t, "slow network", false, slow.play)
-	slow.without = drain.RuleHold
-	checkRule(t, "hook released mutant", true, slow.play)
-	checkRule(t, "throttled mutant", true, scaleIn{without: drain.RuleUrgent}.play)
-	checkRule(t, "throttled sender mutant", true, scaleIn{throttleSender: true}.play)
-	checkRule(t, "throttled receiver mutant", true, scaleIn{throttleReceiver: true}.play)
-	checkRule(t, "any order mutant", true, scaleIn{order: placement.RuleCritical}.play)
+var scaleIns = tales{
+	"lifecycle hook": {play: scaleIn{hook: true}.play},
+	"hard deadline":  {scaleIn{}.play, "drain.Urgent", writeLost},
+	// The pacers stand for a network that is the limit.
+	"slow network": {scaleIn{hook: true, throttleSender: true, throttleReceiver: true}.play, "drain.Hold", writeLost},
+}
+
+func TestScaleInKeepsQuorums(t *testing.T) { scaleIns.check(t, check) }
+
+func TestScaleInMutants(t *testing.T) {
+	scaleIns.catch(t)
+	catch(t, "throttled sender", writeLost, scaleIn{throttleSender: true}.play)
+	catch(t, "throttled receiver", writeLost, scaleIn{throttleReceiver: true}.play)
+	catch(t, "any order", writeLost, scaleIn{}.play, "placement.Critical")
 }

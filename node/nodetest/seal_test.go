@@ -7,16 +7,14 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/internal/lifecycle/seal"
 )
 
 // playSeal seals two of three nodes; the third was away and stays open. After the snapshot is recorded as the seal,
 // one sealed node restarts and the other is asked to reopen. No later write may be acknowledged through any node.
-func playSeal(seed uint64, without seal.Rule) error {
+func playSeal(seed uint64) error {
 	var writes ledger
 	cfg := stoppingConfig(seed, 3)
 	bucket := newFinals(&cfg)
-	adjust(&cfg, func(_ *incarnation, o *seal.Options) { o.Without = without })
 	c := NewCluster(cfg)
 	defer c.end()
 	for _, n := range c.nodes {
@@ -45,13 +43,10 @@ func playSeal(seed uint64, without seal.Rule) error {
 	return bucket.holds(c, &writes)
 }
 
-func TestSealedSnapshotHoldsEveryWrite(t *testing.T) {
-	for name, without := range map[string]seal.Rule{
-		"intact":                0,
-		"forgotten seal mutant": seal.RuleRestore,
-		"open replica mutant":   seal.RuleReplica,
-		"late undo mutant":      seal.RuleAskBucket,
-	} {
-		checkRule(t, name, without != 0, func(seed uint64) error { return playSeal(seed, without) })
-	}
+func TestSealedSnapshotHoldsEveryWrite(t *testing.T) { check(t, "intact", playSeal) }
+
+func TestSealMutants(t *testing.T) {
+	catch(t, "forgotten seal", writeLost, playSeal, "seal.Restore")
+	catch(t, "open replica", writeLost, playSeal, "seal.Replica")
+	catch(t, "late undo", writeLost, playSeal, "seal.AskBucket")
 }

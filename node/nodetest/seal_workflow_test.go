@@ -129,13 +129,11 @@ type sealOverDamage struct {
 	finals  int  // how many of the seal's own snapshots are damaged too
 	lost    bool // all nodes crash first
 	refused bool // no intact snapshot can be had
-	without backupctl.Rule
 }
 
 func (s sealOverDamage) play(seed uint64) error {
 	a := newArchivedCluster(seed, 0)
 	defer a.end()
-	a.ctl.Without = s.without
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	a.damage("first")
@@ -164,20 +162,18 @@ func (s sealOverDamage) play(seed uint64) error {
 	return nil
 }
 
-func TestSealWorkflowReadsBack(t *testing.T) {
-	for name, s := range map[string]sealOverDamage{
-		"damaged parent":         {},
-		"damaged final snapshot": {finals: 1, without: backupctl.RuleReadBack},
-		"damaged twice":          {finals: 2, refused: true},
-		"lost cluster":           {lost: true, refused: true, without: backupctl.RuleReadBack},
-	} {
-		if s.without != 0 {
-			checkRule(t, name+" mutant", true, s.play)
-		}
-		s.without = 0
-		checkRule(t, name, false, s.play)
+func sealsOverDamage() tales {
+	const damaged = "the next generation cannot start"
+	return tales{
+		"damaged parent":         {play: sealOverDamage{}.play},
+		"damaged final snapshot": {sealOverDamage{finals: 1}.play, "backupctl.ReadBack", damaged},
+		"damaged twice":          {play: sealOverDamage{finals: 2, refused: true}.play},
+		"lost cluster":           {sealOverDamage{lost: true, refused: true}.play, "backupctl.ReadBack", damaged},
 	}
 }
+
+func TestSealWorkflowReadsBack(t *testing.T) { sealsOverDamage().check(t, check) }
+func TestSealWorkflowMutants(t *testing.T)   { sealsOverDamage().catch(t) }
 
 // playScrub damages a pack without telling anyone. The next ordinary snapshot must not inherit the damage.
 func playScrub(seed uint64, period time.Duration) error {
@@ -194,6 +190,9 @@ func playScrub(seed uint64, period time.Duration) error {
 }
 
 func TestScrubHealsTheNextSnapshot(t *testing.T) {
-	checkRule(t, "intact", false, func(seed uint64) error { return playScrub(seed, time.Hour) })
-	checkRule(t, "no scrub mutant", true, func(seed uint64) error { return playScrub(seed, 0) })
+	check(t, "intact", func(seed uint64) error { return playScrub(seed, time.Hour) })
+}
+
+func TestScrubMutants(t *testing.T) {
+	catch(t, "no scrub", "the damage was inherited", func(seed uint64) error { return playScrub(seed, 0) })
 }

@@ -2,14 +2,10 @@ package nodetest
 
 import (
 	"fmt"
-	"os"
-	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/quorum"
 	"kai/node/record"
 	"kai/node/ring"
@@ -98,11 +94,8 @@ func TestSimOneSickNodeFailsNothing(t *testing.T) {
 		}),
 	} {
 		t.Run(s.Name, func(t *testing.T) {
-			seeds := max(envInt("SEEDS", 0)/30, 20)
-			sum := playMany(t, s, uint64(envInt("SEED", 0)), seeds, func(*tally) bool { return false })
-			t.Logf("%d operations, %d takeovers", sum.operations, sum.counters["takeovers"])
-			if len(sum.illegal)+len(sum.undecided)+len(sum.faults) > 0 || sum.counters["takeovers"] == 0 {
-				t.Errorf("illegal seeds %v, undecided %v, faults %q", sum.illegal, sum.undecided, sum.faults)
+			if sum := playMany(t, s, shareOfSeeds(30, 20)); sum.counters["takeovers"] == 0 && !replaying() {
+				t.Error("the counter takeovers is 0, so the scenario does not test what it should")
 			}
 		})
 	}
@@ -122,11 +115,8 @@ func TestSimOrderedBatchesFailNothing(t *testing.T) {
 		}),
 	} {
 		t.Run(s.Name, func(t *testing.T) {
-			seeds := max(envInt("SEEDS", 0)/30, 20)
-			sum := playMany(t, s, uint64(envInt("SEED", 0)), seeds, func(*tally) bool { return false })
-			t.Logf("%d mutations in batches", sum.counters["ordered"])
-			if len(sum.illegal)+len(sum.undecided)+len(sum.faults) > 0 || sum.counters["ordered"] == 0 {
-				t.Errorf("illegal seeds %v, undecided %v, faults %q", sum.illegal, sum.undecided, sum.faults)
+			if sum := playMany(t, s, shareOfSeeds(30, 20)); sum.counters["ordered"] == 0 && !replaying() {
+				t.Error("the counter ordered is 0, so the scenario does not test what it should")
 			}
 		})
 	}
@@ -145,8 +135,8 @@ func (s scriptedStamps) Next(p ring.Partition, slot uint16) (record.Stamp, error
 }
 
 // playFlushedTakeover has a flush reach two replicas between the prepare and the accept of node 0, which then stalls.
-// Node 1 takes over and meets that proposal. It returns the size of the value in the end, which should be 2.
-func playFlushedTakeover(off mutant.Rule) int {
+// Node 1 takes over and meets that proposal. Node 0 must not repeat it.
+func playFlushedTakeover(*testing.T) error {
 	var c *Cluster
 	var stamps atomic.Int32
 	stamps.Store(-1 << 30) // until the cluster has settled
@@ -165,8 +155,8 @@ func playFlushedTakeover(off mutant.Rule) int {
 			<-written
 		}
 	}
-	c = eraCluster(1, 0, func(cfg *Config) {
-		cfg.off, cfg.Partitions, cfg.Timeout, cfg.FlushTick = off, 1, 20*time.Second, time.Minute
+	c = eraCluster(1, func(cfg *Config) {
+		cfg.Partitions, cfg.Timeout, cfg.FlushTick = 1, 20*time.Second, time.Minute
 		adjust(cfg, func(inc *incarnation, o *quorum.Options) {
 			if o.Pace.Writes.Observe(time.Second); inc.index == 0 { // nobody takes over before the flush has ended
 				o.Stamps = scriptedStamps{o.Stamps, &stamps, step}
@@ -188,74 +178,54 @@ func playFlushedTakeover(off mutant.Rule) int {
 	if len(writes.keys) != 2 {
 		panic("a write failed")
 	}
-	return valueSize(c.nodes[2].current(), "key")
-}
-
-func TestAFlushedProposalIsNotRepeated(t *testing.T) {
-	for _, off := range intactAndWithout(mutant.KeepPrepared) {
-		synctest.Test(t, func(t *testing.T) {
-			if size := playFlushedTakeover(off); size == 2 != (off == 0) {
-				t.Errorf("without the rules %b, the value has %d bytes", off, size)
-			}
-		})
+	if size := valueSize(c.nodes[2].current(), "key"); size != 2 {
+		return fmt.Errorf("the value has %d bytes, want 2", size)
 	}
+	return nil
 }
 
-func TestMutantsOfTakeoversAndBatches(t *testing.T) {
-	lossy, batches := base(""), with(base(""), inOrder)
-	conditional := with(lossy, func(s *Scenario) { s.Load.Conditional = true })
-	catchMutants(t, []ruleMutant{
-		{"tickets are not looked for", mutant.FindTicket, lossy, 1},
-		{"a missing note counts as an empty one", mutant.WholeHistory, with(lossy, func(s *Scenario) {
+func TestAFlushedProposalIsNotRepeated(t *testing.T) { checkScript(t, playFlushedTakeover) }
+
+func TestMutantRepeatsAFlushedProposal(t *testing.T) {
+	catchScript(t, "the value has 1 bytes", playFlushedTakeover, "takeover.KeepPrepared")
+}
+
+func TestMutantsOfTakeovers(t *testing.T) {
+	conditional := func(s *Scenario) { s.Load.Conditional = true }
+	catchAll(t, []scenarioMutant{
+		{"tickets are not looked for", "takeover.FindTicket", illegal, func(*Scenario) {}},
+		{"a missing note counts as an empty one", "takeover.WholeHistory", illegal, func(s *Scenario) {
 			s.Config.Faults.Drop, s.Trouble.Quick = 15, true
-		}), 3},
-		{"versions may precede the ticket", mutant.AfterTicket, with(lossy, func(s *Scenario) {
+		}},
+		{"versions may precede the ticket", "takeover.AfterTicket", illegal, func(s *Scenario) {
 			s.Config.Skew, s.Trouble.Jumps = 200*time.Millisecond, true
-		}), 4},
-		{"a takeover that changes nothing leaves no version", mutant.RecordTakeover, conditional, 0},
-		{"a negative answer counts during a takeover", mutant.RecordedAnswer, conditional, 15},
-		{"a silent coordinator is forgotten", mutant.KeepDoubt, lossy, 3},
-		{"a coordinator gets a mutation twice", mutant.OncePerNode, with(lossy, func(s *Scenario) {
+		}},
+		{"a takeover that changes nothing leaves no version", "takeover.RecordTakeover", illegal, conditional},
+		{"a negative answer counts during a takeover", "takeover.RecordedAnswer", illegal, conditional},
+		{"a silent coordinator is forgotten", "takeover.KeepDoubt", illegal, func(*Scenario) {}},
+		{"a coordinator gets a mutation twice", "takeover.OncePerNode", illegal, func(s *Scenario) {
 			s.Trouble = Trouble{Epochs: true}
-		}), 179},
-		{"reads ignore holds", mutant.HoldReads, batches, 15},
-		{"writes ignore holds", mutant.HoldWrites, batches, 4},
-		{"a hold ends before its write is durable", mutant.HoldUntilDurable, with(batches, func(s *Scenario) {
-			s.Config.LongSyncs = true
-		}), 72},
-		{"a batch includes keys that are not held", mutant.HoldPrefix, batches, 0},
-		{"replicas count that lost their hold", mutant.CountHeld, batches, 2685},
-		{"a write out of order is acknowledged", mutant.ReportOrder, batches, 48},
-		{"a promise of a partition covers held keys", mutant.HoldLeaves, with(batches, rivalWriters), 121},
-		{"epochs change under holds", mutant.AwaitHolds, with(faultless(""), changing), 17},
+		}},
 	})
 }
 
-// ruleMutant is a scenario that should go wrong without a rule, and the seed at which the search begins.
-type ruleMutant struct {
-	name     string
-	off      mutant.Rule
-	scenario Scenario
-	first    uint64
-}
-
-func catchMutants(t *testing.T, mutants []ruleMutant) {
-	if !mutant.Enabled || raceEnabled {
-		t.Skip("needs the build tag mutants, and takes minutes with the race detector")
-	}
-	for _, m := range mutants {
-		if !strings.Contains(m.name, os.Getenv("ONLY")) {
-			continue
-		}
-		t.Run(m.name, func(t *testing.T) {
-			m.scenario.Config.off = m.off
-			caught := func(s *tally) bool { return len(s.illegal)+len(s.faults) > 0 }
-			sum := search(t, m.scenario, m.first, envInt("SEEDS", 20000), caught)
-			t.Logf("illegal seeds %v, faults %.60s, after %d histories",
-				sum.illegal, fmt.Sprint(sum.faults), sum.histories)
-			if !caught(&sum) {
-				t.Error("the mutant survived")
-			}
-		})
-	}
+func TestMutantsOfBatches(t *testing.T) {
+	catchAll(t, []scenarioMutant{
+		{"reads ignore holds", "order.HoldReads", illegal, inOrder},
+		{"writes ignore holds", "order.HoldWrites", illegal, inOrder},
+		{"a hold ends before its write is durable", "order.HoldUntilDurable", illegal, func(s *Scenario) {
+			inOrder(s)
+			s.Config.LongSyncs = true
+		}},
+		{"a batch includes keys that are not held", "order.HoldPrefix", illegal, inOrder},
+		{"replicas count that lost their hold", "order.CountHeld", illegal, inOrder},
+		{"a write out of order is acknowledged", "order.ReportOrder", illegal, inOrder},
+		{"a promise of a partition covers held keys", "order.HoldLeaves", illegal, func(s *Scenario) {
+			inOrder(s)
+			rivalWriters(s)
+		}},
+		{"epochs change under holds", "order.AwaitHolds", ": unknown, ", func(s *Scenario) {
+			*s = with(faultless(""), changing)
+		}},
+	})
 }

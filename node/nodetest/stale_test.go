@@ -2,9 +2,9 @@ package nodetest
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"kai/node/internal/simtest"
 	"kai/node/placement"
 	"kai/node/ring"
 )
@@ -17,7 +17,7 @@ func TestDecisionOfLongAgo(t *testing.T) { decidedInVain(t, 5*time.Second) }
 func TestDecisionForWhoHasJustGone(t *testing.T) { decidedInVain(t, 0) }
 
 func decidedInVain(t *testing.T, ago time.Duration) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		c := NewCluster(Config{Seed: 1, Nodes: 6, Founders: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true, Gossiping: true})
 		defer c.end()
 		c.set(t, 0, "key", "value")

@@ -3,8 +3,6 @@ package nodetest
 import (
 	"testing"
 	"time"
-
-	"kai/node/internal/mutant"
 )
 
 // summing is replicas that often lack a key in memory, and that differ for a while. Repair makes their sums known.
@@ -42,15 +40,15 @@ func sumScenarios() []Scenario {
 }
 
 func TestMutantsOfSums(t *testing.T) {
-	s := with(base(""), summing)
-	catchMutants(t, []ruleMutant{
-		{"sums are not compared", mutant.SumEqual, s, 9},
-		{"unknown sums count", mutant.SumKnown, with(s, func(s *Scenario) {
+	catchAll(t, []scenarioMutant{
+		{"sums are not compared", "sums.SumEqual", illegal, summing},
+		{"unknown sums count", "sums.SumKnown", illegal, func(s *Scenario) {
+			summing(s)
 			s.Config.Repairing, s.Config.Faults.Drop, s.Trouble = false, 15, Trouble{Quick: true}
 			s.Load.Keys, s.Load.Ops, s.Load.Gets = 6, 40, 70
-		}), 1},
-		{"a sum is reported during a write", mutant.SumSettled, s, 369},
-		{"a value gets the sum of a later state", mutant.SumOfValue, s, 17},
-		{"an accept is believed whatever the sum", mutant.SumBefore, with(base(""), summingWidely), 20},
+		}},
+		{"a sum is reported during a write", "sums.SumSettled", illegal, summing},
+		{"a value gets the sum of a later state", "sums.SumOfValue", illegal, summing},
+		{"an accept is believed whatever the sum", "sums.SumBefore", "has a wrong sum", summingWidely},
 	})
 }

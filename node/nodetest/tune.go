@@ -49,8 +49,7 @@ func (a *adjustment) apply(inc *incarnation, options any) {
 	}
 }
 
-// tune is the incarnation's member.Options.Tune. It shrinks intervals and tables to the scale of a history, and turns
-// off the rules that the Config names.
+// tune is the incarnation's member.Options.Tune. It shrinks intervals and tables to the scale of a history.
 func (i *incarnation) tune(options any) {
 	c := i.c
 	offset := time.Duration(i.index) * time.Microsecond // keeps the nodes' timers from coinciding
@@ -69,10 +68,9 @@ func (i *incarnation) tune(options any) {
 			o.Snapshots = snapshotReader{i}
 		}
 	case *replica.Options:
-		o.PromiseSlots, o.ChangeIndexBytes, o.Without = 256, 1, c.WithoutVote // the index keeps 18 writes a leaf
-		o.Off = c.off
+		o.PromiseSlots, o.ChangeIndexBytes = 256, 1 // the index keeps 18 writes a leaf
 	case *quorum.Options:
-		o.StickyKeys, o.WideAfter, o.Without, o.Off = 64, cmp.Or(c.WideAfter, -1), c.Without, c.off
+		o.StickyKeys, o.WideAfter = 64, cmp.Or(c.WideAfter, -1)
 		if c.Faults.Stall > 0 {
 			o.Stamps = stalling{o.Stamps, i}
 		}
@@ -80,7 +78,7 @@ func (i *incarnation) tune(options any) {
 			o.Hinter = nil
 		}
 	case *repair.Options:
-		o.Timeout, o.Pause, o.Rest, o.Without = c.Timeout/10, cmp.Or(c.RepairPause, moverTick/3), 1, c.WithoutRepair
+		o.Timeout, o.Pause, o.Rest = c.Timeout/10, cmp.Or(c.RepairPause, moverTick/3), 1
 	case *placement.PacerOptions:
 		o.Least = c.transferRate
 	case *topology.Options:
@@ -89,7 +87,7 @@ func (i *incarnation) tune(options any) {
 			o.Pacer = nil
 		}
 	case *keyspace.Options:
-		o.Tick, o.Without = cmp.Or(c.FlushTick, time.Second)+offset, c.withoutKeys
+		o.Tick = cmp.Or(c.FlushTick, time.Second) + offset
 	case *drain.Options:
 		o.Timing.Tick, o.Timing.SurveyTimeout = 5*time.Millisecond+time.Duration(i.index), c.Timeout/2
 		o.Timing.Settle, o.Timing.Shrink = gossipWithin, time.Second
@@ -104,23 +102,15 @@ func (i *incarnation) tuneBucket(options any) {
 	c := i.c
 	switch o := options.(type) {
 	case *archive.HorizonOptions:
-		if o.Margin = snapshotMargin + 2*c.Skew; c.Mutant&PurgesBeforeSnapshot != 0 {
-			o.Without = archive.PurgesBeforeSnapshot
-		}
+		o.Margin = snapshotMargin + 2*c.Skew
 	case *archive.Options:
 		i.source = archive.WithoutFlushed(o.Source, o.Eras)
 		c.bucket.watch(o.Horizon)
 	case *bootstrap.PreloadOptions:
 		o.ClockMargin, o.Cooldown, o.SkipFor = snapshotMargin, retryPause, 0
-		if c.Mutant&(PurgesBeforeSnapshot|LoadsOldSnapshot) != 0 {
-			o.Without = bootstrap.RulePurgeFence // it is the second defense against an early purge
-		}
 	case *bootstrap.Options:
 		if o.Retry = retryPause; c.Begins > 0 {
 			o.Resumed = nil // the modelled bucket has no registry
-		}
-		if c.Mutant&BeginsEarly != 0 {
-			o.Without = bootstrap.RuleLoadBeforeVote
 		}
 	}
 }
