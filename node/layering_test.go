@@ -25,7 +25,7 @@ var allowedImports = map[string]string{
 	"node/peer":       "clock lograte message rawio record ring secure",
 	"node/replica":    "basefile clock message mutant receipt record ring",
 	"node/quorum":     "caller clock flight message mutant pace receipt record replicas ring session",
-	"node/placement":  "basefile flight message mutant record replicas ring",
+	"node/placement":  "basefile decision flight invariant message record replicas ring",
 	"node/repair":     "flight message mutant record replicas ring",
 
 	"node/internal/basefile":  "mutant record ring",
@@ -72,7 +72,7 @@ var allowedImports = map[string]string{
 	"node/internal/bucket/tail":         "backup mutant record ring",
 	"node/internal/lifecycle/resume":    "archive cluster membership mutant replicas ring",
 	"node/internal/lifecycle/seal":      "lifecycle cluster api mutant ring",
-	"node/internal/data/topology":       "cluster api message mutant placement record replica replicas ring",
+	"node/internal/data/topology":       "cluster api decision message placement quorum record replica replicas ring",
 	"node/internal/bucket/continuous":   "archive backup cluster api message mutant rebuild record replicas ring tail",
 	"node/internal/ops/observe": "admission query limits " +
 		"cluster api datadir flight membership memcache message peer placement quorum " +

@@ -22,11 +22,7 @@ func (m *Mover) move(ctx context.Context, p ring.Partition, c ring.Configuration
 	if len(c.Next) > 0 {
 		return m.finish(ctx, p, c)
 	}
-	joint := ring.Configuration{Epoch: c.Epoch + 1, Members: c.Members, Next: next}
-	if !m.has(RuleJoint) {
-		joint.Members, joint.Next = next, nil
-	}
-	return m.advance(ctx, p, joint)
+	return m.advance(ctx, p, ring.Configuration{Epoch: c.Epoch + 1, Members: c.Members, Next: next})
 }
 
 // Undo takes the move of p back: the old members become the members again. That is safe at any time,
@@ -47,7 +43,7 @@ func (m *Mover) Undo(ctx context.Context, p ring.Partition) error {
 // finish ends the move of p once all its new members have pulled it.
 func (m *Mover) finish(ctx context.Context, p ring.Partition, c ring.Configuration) error {
 	for _, id := range c.Next {
-		if !m.has(RulePulled) || !m.needsPull(c, id) {
+		if !needsPull(c, id, m.o.Quorum) {
 			continue
 		}
 		for retry := newBackOff(m.o.Tick); ; {
@@ -81,10 +77,6 @@ func (m *Mover) finish(ctx context.Context, p ring.Partition, c ring.Configurati
 // members may lack an acknowledged write. A member that stays need not pull if that bound still holds among the new
 // members. It does not when three replicas of 4:1:4 become four, or when the partition shrinks: only two of three may
 // hold a write, and after a recovery only one of two.
-func (m *Mover) needsPull(c ring.Configuration, id ring.NodeID) bool {
-	return needsPull(c, id, m.o.Quorum) && (m.has(RuleStayers) || !slices.Contains(c.Members, id))
-}
-
 func needsPull(c ring.Configuration, id ring.NodeID, q ring.Quorum) bool {
 	before, after := len(c.Members), len(c.Next)
 	return !slices.Contains(c.Members, id) || after < before ||
@@ -149,9 +141,6 @@ func (m *Mover) passOn(ctx context.Context, p ring.Partition, c ring.Configurati
 
 // decide has the members of p decide on c, and returns what they have decided for its epoch.
 func (m *Mover) decide(ctx context.Context, p ring.Partition, c ring.Configuration) (chosen ring.Configuration, err error) {
-	if !m.has(RuleDecide) {
-		return c, nil
-	}
 	value, err := m.o.Decide(ctx, DecisionKey(p, c.Epoch, m.o.Partitions), AppendConfiguration(nil, c))
 	if err != nil {
 		return c, fmt.Errorf("configuration %d of partition %d is not decided: %w", c.Epoch, p, err)

@@ -14,7 +14,6 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -94,31 +93,9 @@ type Options struct {
 	// Tick is how often to look for something to do.
 	Tick   time.Duration
 	Logger *slog.Logger
-	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
+	// Deprecated: Without has no effect.
 	Without Rule
 }
-
-// Rule names a safety rule that the simulator can switch off, to show that it would notice.
-type Rule uint8
-
-const (
-	// RuleDecide: a partition's members decide the next configuration among themselves.
-	RuleDecide Rule = 1 << iota
-	// RuleJoint: a move goes through a joint configuration.
-	RuleJoint
-	// RulePulled: a joint configuration ends only when its new members have what the old ones held.
-	RulePulled
-	// RuleLookLate: what a snapshot holds is loaded from the newest there is once an old member follows the joint configuration.
-	RuleLookLate
-	// RuleGeneration: what is of an earlier generation of a partition is not loaded.
-	RuleGeneration
-	// RuleStayers: members that stay do not lack what a read quorum of the new ones may then miss.
-	RuleStayers
-	// RuleCritical: partitions that would lose their quorum with the nodes that are leaving move first.
-	RuleCritical
-	// RuleReplace: a member that has left gives its place to any node that can take it, without waiting.
-	RuleReplace
-)
 
 // Mover moves partitions: it decides their next configurations with their members, pulls what this
 // node is to hold, and ends moves that anybody began. Rival movers are harmless, and so is the end of
@@ -178,8 +155,6 @@ const askPause = 5 * time.Millisecond
 func newBackOff(limit time.Duration) *backoff.ExponentialBackOff {
 	return &backoff.ExponentialBackOff{InitialInterval: askPause, Multiplier: 2, MaxInterval: limit}
 }
-
-func (m *Mover) has(r Rule) bool { return !mutant.Disables(m.o.Without, r) }
 
 // Run looks for something to do until ctx ends, and returns when all it began has ended.
 func (m *Mover) Run(ctx context.Context) error {
@@ -288,7 +263,7 @@ func (m *Mover) look(ctx context.Context, p ring.Partition) {
 	if m.joint[p].IsZero() {
 		m.joint[p] = time.Now()
 	}
-	if slices.Contains(c.Next, m.o.Self) && m.needsPull(c, m.o.Self) && !m.o.Local.Pulled(p, c.Epoch) {
+	if slices.Contains(c.Next, m.o.Self) && needsPull(c, m.o.Self, m.o.Quorum) && !m.o.Local.Pulled(p, c.Epoch) {
 		m.begin(ctx, m.pulls, p, c, func(ctx context.Context) error { return m.pull(ctx, p, c) }, "pull")
 	}
 	m.mu.Lock()
@@ -393,7 +368,7 @@ func anyOf(planned map[ring.Partition][]ring.NodeID, is func(ring.Partition) boo
 
 // isCritical reports whether a member is leaving and the healthy members that stay are no quorum.
 func (m *Mover) isCritical(c ring.Configuration) bool {
-	if m.o.Gone == nil || !m.has(RuleCritical) || !slices.ContainsFunc(c.Members, m.o.Gone) {
+	if m.o.Gone == nil || !slices.ContainsFunc(c.Members, m.o.Gone) {
 		return false
 	}
 	staying := func(id ring.NodeID) bool { return !m.o.Gone(id) && m.healthy(id) }

@@ -59,14 +59,14 @@ func (m *Mover) noteLoaded(p ring.Partition, loaded preloaded) {
 // A snapshot's records, like those of a transfer, are states that a member has accepted, so they are safe to store for
 // the same reason. Two rules cover the cases in which the snapshot's age matters.
 //
-// RuleLookLate: the snapshot is chosen only after an old member has adopted c. An earlier snapshot could hold a value
-// that has since been deleted and whose tombstone has been purged, and loading it would resurrect the value. Members
-// purge a record only if it is dead in a complete snapshot, and only if all of them confirm it in a stable
-// configuration. So once one member has adopted c, every record that they have purged, or will purge before c ends, is
-// dead or absent in the newest complete snapshot.
+// First, the snapshot is chosen only after an old member has adopted c. An earlier snapshot could hold a value that has
+// since been deleted and whose tombstone has been purged, and loading it would resurrect the value. Members purge a
+// record only if it is dead in a complete snapshot, and only if all of them confirm it in a stable configuration. So
+// once one member has adopted c, every record that they have purged, or will purge before c ends, is dead or absent in
+// the newest complete snapshot.
 //
-// RuleGeneration: records of an earlier generation are skipped. A recovery may have lost them, and reads in the new
-// generation may already have reported them as missing.
+// Second, records of an earlier generation are skipped. A recovery may have lost them, and reads in the new generation
+// may already have reported them as missing.
 func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configuration) (delta message.Delta, whole bool) {
 	if slices.Contains(c.Members, m.o.Self) {
 		return delta, false
@@ -81,12 +81,9 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 		return delta, false
 	}
 	defer func() { m.noteLoaded(p, preloaded{c.Epoch, whole, delta}) }()
-	var purged record.Ballot
-	if m.has(RuleLookLate) {
-		var followed bool
-		if purged, followed = m.followed(ctx, p, c); !followed {
-			return delta, false
-		}
+	purged, followed := m.followed(ctx, p, c)
+	if !followed {
+		return delta, false
 	}
 	page := message.BeginPage(nil)
 	w := m.newWriter(message.Accept, p, c.Epoch)
@@ -122,7 +119,7 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 			return nil
 		}
 		epoch := record.PeekBallot(enc).Epoch
-		if epoch > c.Epoch || Generation(epoch) != Generation(c.Epoch) && m.has(RuleGeneration) {
+		if epoch > c.Epoch || Generation(epoch) != Generation(c.Epoch) {
 			return nil
 		}
 		var ok bool

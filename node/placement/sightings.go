@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -53,7 +52,7 @@ type SightingsOptions struct {
 	// Held counts the partitions of a node. It may be nil.
 	Held   func(ring.NodeID) int
 	Logger *slog.Logger
-	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
+	// Deprecated: Without has no effect.
 	Without Rule
 }
 
@@ -188,7 +187,7 @@ func (s *Sightings) Plan(current []ring.Configuration) [][]ring.NodeID {
 	s.serial, s.epochs, s.asked = view.Serial, epochs, now
 	nodes, least := s.Able(now, view, current)
 	changes := func(ring.Configuration, []ring.NodeID) bool { return true }
-	substitutes := !mutant.Disables(s.o.Without, RuleReplace)
+	substitutes := true
 	switch stay := s.staying(view); {
 	case s.o.Leaves != nil && s.o.Leaves() && len(stay) < least: // nobody else plans so; and who is away may come back too late
 		nodes, substitutes = stay, false

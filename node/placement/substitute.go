@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -33,7 +32,7 @@ func (s *Sightings) superseded(now time.Time, view *ring.View, members map[ring.
 		}
 	}
 	s.empty = empty
-	if newest.IsZero() || mutant.Disables(s.o.Without, RuleReplace) {
+	if newest.IsZero() {
 		return nil
 	}
 	gone := map[ring.NodeID]bool{}

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/internal/ops/api"
 	"kai/node/internal/replicas"
 	"kai/node/message"
@@ -86,16 +85,13 @@ func idStrings(ids []ring.NodeID) []string {
 
 // liveness classifies nodes as of now. A node that is neither alive nor gone may still return.
 func (t *Topology) liveness() (alive, gone func(ring.NodeID) bool) {
-	now, seen, delay := time.Now(), t.seen(), t.o.ReplaceAfter
-	if mutant.Disables(t.o.Without, RuleRecoveryDelay) {
-		delay = 0
-	}
+	now, seen := time.Now(), t.seen()
 	up := map[ring.NodeID]bool{}
 	for _, n := range seen.Look(now).Nodes {
 		up[n.ID] = n.Alive
 	}
 	alive = func(id ring.NodeID) bool { return up[id] }
-	gone = func(id ring.NodeID) bool { return !up[id] && now.Sub(seen.LastSeen(id)) >= delay }
+	gone = func(id ring.NodeID) bool { return !up[id] && now.Sub(seen.LastSeen(id)) >= t.o.ReplaceAfter }
 	return alive, gone
 }
 

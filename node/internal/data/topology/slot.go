@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/placement"
 	"kai/node/ring"
 )
@@ -85,9 +84,6 @@ func (t *Topology) claimSlot(ctx context.Context) (uint16, error) {
 		if t.slotInUse(slot) {
 			slot++
 			continue
-		}
-		if mutant.Disables(t.o.Without, RuleSlotRegister) {
-			return slot, nil
 		}
 		owner, err := t.o.Coordinator.Decide(ctx, placement.SlotKey(slot), []byte(t.o.Self))
 		switch {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
@@ -45,10 +44,6 @@ func (t *Topology) AwaitReplicas(ctx context.Context, served bool, census Census
 	founder := slices.ContainsFunc(t.o.Founding.Nodes, func(n ring.Node) bool { return n.ID == t.o.Self })
 	established := (served || founder) && t.isMember()
 	publish := func(reason string) { t.lacking.Store(&reason) }
-	if mutant.Disables(t.o.Without, RuleSupply) {
-		publish("")
-		return
-	}
 	for began, censuses := time.Now(), 0; ctx.Err() == nil; {
 		pause := t.o.Tick / 10
 		switch informed := t.Informed(); {

@@ -49,18 +49,6 @@ type Membership interface {
 	Departed(ring.NodeID) bool
 }
 
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint8
-
-const (
-	// RuleSlotRegister requires a slot to be decided by consensus, not inferred from gossip.
-	RuleSlotRegister Rule = 1 << iota
-	// RuleRecoveryDelay lets a recovery abandon only nodes that have been down for ReplaceAfter.
-	RuleRecoveryDelay
-	// RuleSupply keeps a new node unready while partitions lack replicas.
-	RuleSupply
-)
-
 // Options configures New.
 type Options struct {
 	Self        ring.NodeID
@@ -107,8 +95,6 @@ type Options struct {
 	Tick, Timeout, SlotRetry time.Duration
 	// Tune adjusts the mover's options before it is built.
 	Tune func(*placement.Options)
-	// Without turns safety rules off. It has no effect without the build tag "mutants".
-	Without Rule
 }
 
 // Topology is one node's view of, and part in, partition placement. It is safe for concurrent use.
@@ -118,7 +104,6 @@ type Topology struct {
 	sightings  atomic.Pointer[placement.Sightings]
 	hasSlot    atomic.Bool
 	lacking    atomic.Pointer[string] // see Lacking
-	without    placement.Rule
 	forecasts  forecastCache
 	meter      meter
 	recovering *semaphore.Weighted // serializes recoveries, so that each sees the result of the previous one
@@ -149,7 +134,7 @@ func New(o Options) *Topology {
 	if o.Tune != nil {
 		o.Tune(&moves)
 	}
-	t.mover, t.without = placement.NewMover(moves), moves.Without
+	t.mover = placement.NewMover(moves)
 	t.resetSightings()
 	return t
 }
@@ -172,8 +157,8 @@ func (t *Topology) resetSightings() {
 	t.sightings.Store(placement.NewSightings(placement.SightingsOptions{
 		Self: t.o.Self, Founding: t.o.Founding, View: t.o.Membership.View,
 		ReplaceAfter: t.o.ReplaceAfter, Leaves: t.o.Leaves, Logger: t.o.Logger,
-		Departed: t.o.Membership.Departed, Without: t.without,
-		Held: func(id ring.NodeID) int { return cluster.Held(t.o.Table, id) },
+		Departed: t.o.Membership.Departed,
+		Held:     func(id ring.NodeID) int { return cluster.Held(t.o.Table, id) },
 	}))
 }
 
