@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -138,9 +137,6 @@ func (r *Replica) admitMortal(p ring.Partition, enc []byte) bool {
 		return true
 	}
 	now, s := r.opts.Wall(), writtenAt(enc)
-	if mutant.Disables(r.opts.Without, RuleLateRecords) && now.Sub(record.PeekBallot(enc).Stamp.Time()) > lateAfter {
-		r.purges.late[p].Store(now.UnixNano())
-	}
 	return now.Sub(s.Time()) <= lateAfter || r.noteArrival(p, s, now)
 }
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"kai/node/internal/basefile"
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -140,9 +139,7 @@ func (in *baseSink) Attach() (err error) {
 	if err != nil {
 		return err
 	}
-	if r.opts.Off.Has(mutant.BaseLookup) {
-		r.untrackWrites(p)
-	}
+	r.untrackWrites(p)
 	r.beginOnAllLeaves(p)
 	err = in.storage.Attach(p, files)
 	lost := false
@@ -170,7 +167,7 @@ func (in *baseSink) gate() bool {
 	_, adopting := r.adopting[p]
 	_, running := r.cleans.running[p]
 	ok := !adopting && !running && r.receives(p, in.epoch)
-	if ok && r.opts.Off.Has(mutant.BaseGate) {
+	if ok {
 		r.cleans.running[p] = struct{}{}
 		r.parts[p].serves.Store(0)
 	}
@@ -184,12 +181,10 @@ func (in *baseSink) gate() bool {
 // cover stages what must precede the records in the log, and raises the promises. It fails if the store is busy.
 func (in *baseSink) cover() bool {
 	r, part := in.r, &in.r.parts[in.p]
-	if r.opts.Off.Has(mutant.BasePromise) {
-		if !r.opts.Fence.Staged(in.ticks) {
-			return false
-		}
-		r.raiseFloor(in.p, in.top)
+	if !r.opts.Fence.Staged(in.ticks) {
+		return false
 	}
+	r.raiseFloor(in.p, in.top)
 	if in.ticks > part.newest.Load() {
 		part.newest.Store(in.ticks)
 	}
@@ -210,11 +205,9 @@ func (in *baseSink) reconcile(files *basefile.Set) (*totals, error) {
 		if enc, f, err = files.Get(enc[:0], key); f == nil {
 			return err
 		}
-		if r.opts.Off.Has(mutant.BaseSums) {
-			visible.add(key, enc, -1)
-		}
+		visible.add(key, enc, -1)
 		own, b := state{record.PeekBallot(head), headHolds(key, head, omitted)}, record.PeekBallot(enc)
-		if !own.ballot.Less(b) || !r.opts.Off.Has(mutant.BaseHigherBallot) {
+		if !own.ballot.Less(b) {
 			return nil
 		}
 		call := &message.Call{Completion: w, Request: message.Request{

@@ -8,11 +8,11 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kai/node/internal/basefile"
 	"kai/node/internal/mutant"
+	"kai/node/internal/simtest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -32,27 +32,42 @@ type newcomerSimulation struct {
 
 const movedKeys = 60
 
+// simulate returns the error of a story that is played in a bubble.
+func simulate(t *testing.T, seed uint64, story func() error) (err error) {
+	simtest.Run(t, seed, func(*testing.T) {
+		time.Sleep(time.Until(begun)) // earlier times have no stamps
+		err = story()
+	})
+	return err
+}
+
+func playNewcomer(t *testing.T, seed uint64) error {
+	return simulate(t, seed, func() error { return simulateNewcomer(seed) })
+}
+
 func TestAttachEqualsLearn(t *testing.T) {
-	rules := []mutant.Rule{0}
-	if mutant.Enabled {
-		rules = append(rules,
-			mutant.BaseGate, mutant.BaseHigherBallot, mutant.BaseSums, mutant.BasePromise, mutant.BaseLookup)
+	for seed := range uint64(10) {
+		if err := playNewcomer(t, seed); err != nil {
+			t.Error(err)
+		}
 	}
-	for _, off := range rules {
-		synctest.Test(t, func(t *testing.T) {
-			time.Sleep(time.Until(begun)) // earlier times have no stamps
-			var err error
-			for seed := uint64(0); seed < 10 && err == nil; seed++ {
-				err = simulateNewcomer(seed, off)
-			}
-			if t.Logf("without rule %#x: %v", off, err); (err == nil) != (off == 0) {
-				t.Fail()
-			}
+}
+
+func TestAttachMutants(t *testing.T) {
+	for _, m := range []struct{ name, symptom string }{
+		{"base.BaseGate", "is not at its highest ballot"},
+		{"base.BaseHigherBallot", "is not at its highest ballot"},
+		{"base.BaseSums", "the sums are wrong"},
+		{"base.BasePromise", "is above the promise or the fence"},
+		{"base.BaseLookup", "is not at its highest ballot"},
+	} {
+		t.Run(m.name, func(t *testing.T) {
+			mutant.CatchSeed(t, m.symptom, func(seed uint64) error { return playNewcomer(t, seed) }, m.name)
 		})
 	}
 }
 
-func simulateNewcomer(seed uint64, off mutant.Rule) error {
+func simulateNewcomer(seed uint64) error {
 	disk := store.NewMemDisk(store.MemDiskOptions{SyncLatency: func() time.Duration { return time.Millisecond }})
 	s, err := store.Open(store.Options{
 		Disk: disk, Table: store.NewMemTable(), CacheBytes: 256 << 10, OverlayBytes: 64 << 10, SegmentBytes: 256 << 10,
@@ -71,7 +86,7 @@ func simulateNewcomer(seed uint64, off mutant.Rule) error {
 	}
 	sim := &newcomerSimulation{store: s, rng: rand.New(rand.NewPCG(seed, 0)), epoch: 1}
 	sim.Replica = New(Options{
-		Self: self, Storage: s, Journal: s, Fence: fence, Partitions: 1, PromiseSlots: 256, Wall: time.Now, Off: off,
+		Self: self, Storage: s, Journal: s, Fence: fence, Partitions: 1, PromiseSlots: 256, Wall: time.Now,
 		Configurations:      &table{ring.Configuration{Epoch: 1, Members: []ring.NodeID{"old"}}},
 		EncodeConfiguration: func(ring.Configuration) []byte { return nil },
 		Refused:             func(err error) bool { return errors.Is(err, store.ErrBusy) },
@@ -181,7 +196,7 @@ func (sim *newcomerSimulation) check() error {
 		sums[message.Leaf(hash)] += message.Term(hash, b)
 		records, bytes = records+1, bytes+int64(record.Holds(key, enc))
 		if b != sim.want[string(key)] {
-			return fmt.Errorf("%s is at %v, want %v", key, b, sim.want[string(key)])
+			return fmt.Errorf("%s is not at its highest ballot: %v, want %v", key, b, sim.want[string(key)])
 		}
 		if sim.promised(0, hash, sim.epoch).Less(b) || sim.opts.Fence.durable.Load() < b.Stamp.Ticks() {
 			return fmt.Errorf("%s is above the promise or the fence", key)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -45,7 +44,7 @@ func (r *Replica) undoUntil(p ring.Partition, q message.Question) (entries []log
 			return !reached
 		})
 	}
-	return entries, reached || mutant.Disables(r.opts.Without, RuleReachSum)
+	return entries, reached
 }
 
 // changesSince answers a question with one change for each key.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -40,7 +39,7 @@ func CleanName(p ring.Partition) string { return fmt.Sprintf("clean/%d", p) }
 
 // newcomer reports whether this node is a member by c, and was none before.
 func (r *Replica) newcomer(c ring.Configuration) bool {
-	return slices.Contains(c.Next, r.opts.Self) && !slices.Contains(c.Members, r.opts.Self) && !mutant.Disables(r.opts.Without, RuleClean)
+	return slices.Contains(c.Next, r.opts.Self) && !slices.Contains(c.Members, r.opts.Self)
 }
 
 // unclean reports whether this node follows c, but has not cleared p for it: it stopped in between. confMu

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math"
 
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -84,18 +83,13 @@ func (r *Replica) enterEra(call *message.Call, patient bool) bool {
 		call.Reply = message.Reply{Status: message.NotVoting}
 		call.Completion.Done(call)
 		return false
-	case mutant.Disables(r.opts.Without, RuleStoreEra):
-		r.opts.Fence.era.Store(call.Era)
-		return true
 	case !patient:
 		r.aside(call)
 		return false
 	}
 	r.holds.changing.Add(1)
 	r.drainHolds(func(ring.Partition) bool { return true })
-	err := r.opts.Fence.raiseEra(call.Era, func() bool {
-		return r.sealed.Load() && !mutant.Disables(r.opts.Without, RuleSealEra)
-	})
+	err := r.opts.Fence.raiseEra(call.Era, r.sealed.Load)
 	r.holds.changing.Add(-1)
 	call.Reply = message.Reply{Status: message.NotVoting}
 	switch {
@@ -122,7 +116,7 @@ func (r *Replica) tellEra(call *message.Call) {
 
 // outdated reports whether an accept is a proposal of an earlier era.
 func (r *Replica) outdated(call *message.Call) bool {
-	return call.Era < r.Era() && !call.Copied && !mutant.Disables(r.opts.Without, RuleRefuseOldEra)
+	return call.Era < r.Era() && !call.Copied
 }
 
 // refuseOutdated answers such an accept with an upper bound of the ballots that this replica has ever accepted for

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kai/node/clock"
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -121,7 +120,7 @@ func holdLimit(call *message.Call) uint32 {
 
 // refuseLarge refuses a hold if its key holds more bytes than the sender takes, and reports whether it did.
 func (r *Replica) refuseLarge(call *message.Call, bytes uint32) bool {
-	if bytes <= holdLimit(call) || !r.opts.Off.Has(mutant.BoundHolds) {
+	if bytes <= holdLimit(call) {
 		return false
 	}
 	call.Reply = message.Reply{Status: message.Busy, Result: record.Result{Number: uint64(bytes)}}
@@ -203,7 +202,7 @@ func (r *Replica) resume(waiting []*message.Call) {
 // readAwaitsHold reports whether a read of the key has to wait, and then takes care of call. Holds that were placed
 // after the read arrived do not concern it, so a read of several keys cannot wait forever.
 func (r *Replica) readAwaitsHold(call *message.Call, hash uint64) bool {
-	if r.holds.count.Load() == 0 || !r.opts.Off.Has(mutant.HoldReads) {
+	if r.holds.count.Load() == 0 {
 		return false
 	}
 	st := r.stripe(hash)
@@ -219,7 +218,7 @@ func (r *Replica) readAwaitsHold(call *message.Call, hash uint64) bool {
 
 // isHeld reports whether a read of the key would have to wait.
 func (r *Replica) isHeld(hash uint64) bool {
-	if r.holds.count.Load() == 0 || !r.opts.Off.Has(mutant.HoldReads) {
+	if r.holds.count.Load() == 0 {
 		return false
 	}
 	st := r.stripe(hash)
@@ -275,7 +274,7 @@ func (r *Replica) tickHolds() {
 
 // drainHolds returns when no hold that affected selects awaits its holder. The caller has stopped new ones.
 func (r *Replica) drainHolds(affected func(ring.Partition) bool) {
-	for r.holds.count.Load() != 0 && r.opts.Off.Has(mutant.AwaitHolds) {
+	for r.holds.count.Load() != 0 {
 		left := false
 		for i := range stripes {
 			r.stripes[i].mu.Lock()

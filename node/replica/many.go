@@ -4,7 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -160,7 +159,7 @@ func (r *Replica) sumFor(wanted bool, p ring.Partition, hash uint64, key []byte,
 	}
 	defer st.mu.Unlock()
 	sum, ok := r.leafSum(p, hash)
-	if ok && key != nil && r.opts.Off.Has(mutant.SumOfValue) {
+	if ok && key != nil {
 		now, _, known := r.peekBallot(p, hash, key)
 		ok = known && now == b
 	}
@@ -170,6 +169,6 @@ func (r *Replica) sumFor(wanted bool, p ring.Partition, hash uint64, key []byte,
 // leafSum returns the sum of a key's leaf, if that stands for exactly what can be read now. A write is visible before
 // it is added. The stripe is locked.
 func (r *Replica) leafSum(p ring.Partition, hash uint64) (sum uint64, ok bool) {
-	l, off := &r.leaves(p)[message.Leaf(hash)], r.opts.Off
-	return l.sum, (l.known || !off.Has(mutant.SumKnown)) && (l.writes == 0 || !off.Has(mutant.SumSettled))
+	l := &r.leaves(p)[message.Leaf(hash)]
+	return l.sum, l.known && l.writes == 0
 }

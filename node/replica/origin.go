@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -89,21 +88,17 @@ func (r *Replica) Defer(origin Origin, partitions []ring.Partition) error {
 	return nil
 }
 
-// Unloaded reports whether p still depends on the origin. Once false, it stays false.
+// Unloaded reports whether p still depends on the origin, so that a scan would miss records.
+// Once false, it stays false.
 func (r *Replica) Unloaded(p ring.Partition) bool {
 	return int(p) < len(r.parts) && r.parts[p].unloaded.Load()
-}
-
-// incomplete reports whether a scan of p would miss records.
-func (r *Replica) incomplete(p ring.Partition) bool {
-	return r.Unloaded(p) && r.opts.Off.Has(mutant.OriginScan)
 }
 
 // AwaitLoaded has p loaded next, and returns nil once its records can be scanned. It waits for a limited time.
 func (r *Replica) AwaitLoaded(p ring.Partition) error { return r.awaitLoaded(p, partitionWait) }
 
 func (r *Replica) awaitLoaded(p ring.Partition, patience time.Duration) error {
-	if !r.incomplete(p) {
+	if !r.Unloaded(p) {
 		return nil
 	}
 	d := r.deferred.Load()
@@ -146,9 +141,6 @@ func (r *Replica) endLoad(p ring.Partition) error {
 
 // abandonLoad precedes the clearing of p. The origin's records would otherwise outlive it.
 func (r *Replica) abandonLoad(p ring.Partition) error {
-	if !r.opts.Off.Has(mutant.OriginClear) {
-		return nil
-	}
 	return r.whileUnloaded(p, func() error { return r.endLoad(p) })
 }
 
@@ -157,7 +149,7 @@ func (r *Replica) loadThrough(
 	p ring.Partition, hash uint64, key, dst []byte, patient bool,
 ) (enc []byte, found, known bool, err error) {
 	enc, found, known, err = r.loadLocal(p, hash, key, dst, patient)
-	if found || !known || err != nil || record.Internal(key) || !r.opts.Off.Has(mutant.OriginRead) {
+	if found || !known || err != nil || record.Internal(key) {
 		return enc, found, known, err
 	}
 	original, known := r.deferred.Load().origin.Peek(p, hash, key)
@@ -168,17 +160,12 @@ func (r *Replica) loadThrough(
 		return append(dst, original...), original != nil, true, nil
 	case !patient:
 		return dst, false, false, nil
-	case !r.opts.Off.Has(mutant.OriginUnavailable):
-		return dst, false, true, nil
 	}
 	return dst, false, true, errNotLoaded
 }
 
 // coverStamp does for a stamp of the origin what an accept would have done. It fails if the store is busy.
 func (r *Replica) coverStamp(p ring.Partition, ticks uint64) bool {
-	if !r.opts.Off.Has(mutant.OriginFence) {
-		return true
-	}
 	raiseTo(&r.parts[p].newest, ticks)
 	return r.opts.Fence.Staged(ticks)
 }
@@ -247,7 +234,7 @@ func (r *Replica) divert(call *message.Call) bool {
 			}
 		}
 	case message.Sums, message.Transfer, message.List, message.Fetch:
-		if !r.incomplete(call.Partition) {
+		if !r.Unloaded(call.Partition) {
 			return false
 		}
 		d.wait(call, 1, func() bool {

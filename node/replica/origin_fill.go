@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"kai/node/internal/basefile"
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -138,7 +137,7 @@ func (f *filling) putIfAbsent(o original, done committed) {
 	defer st.mu.Unlock()
 	_, found, _, err := r.loadLocal(f.p, hash, o.key, nil, true)
 	switch {
-	case !r.opts.Off.Has(mutant.OriginBelow), !found && err == nil && st.pending(hash) == nil:
+	case !found && err == nil && st.pending(hash) == nil:
 		r.opts.Storage.Put(f.p, hash, o.key, o.enc, done)
 	case found, isCorrupt(err): // a damaged record is a local state too, and repair replaces it
 		done(nil)

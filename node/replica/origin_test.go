@@ -49,7 +49,7 @@ func stateAt(key []byte, kind record.Kind, at time.Time) []byte {
 	return record.Append(nil, key, &record.Record{Ballot: b, Version: b.Stamp, CAS: b.Stamp, Kind: kind})
 }
 
-func withDeferring(off mutant.Rule, check func(deferring) error) error {
+func withDeferring(check func(deferring) error) error {
 	s, err := store.Open(store.Options{
 		Disk: store.NewMemDisk(store.MemDiskOptions{}), Table: store.NewMemTable(), CacheBytes: 256 << 10,
 		OverlayBytes: 64 << 10, SegmentBytes: 256 << 10, ReserveBytes: -1,
@@ -67,7 +67,7 @@ func withDeferring(off mutant.Rule, check func(deferring) error) error {
 		return err
 	}
 	r := New(Options{
-		Self: self, Storage: s, Journal: s, Fence: fence, Partitions: 1, PromiseSlots: 256, Wall: time.Now, Off: off,
+		Self: self, Storage: s, Journal: s, Fence: fence, Partitions: 1, PromiseSlots: 256, Wall: time.Now,
 		Configurations:      &table{ring.Configuration{Epoch: 1, Members: []ring.NodeID{self}}},
 		EncodeConfiguration: func(ring.Configuration) []byte { return nil },
 		Refused:             func(err error) bool { return errors.Is(err, store.ErrBusy) },
@@ -107,20 +107,32 @@ func (d deferring) fill() error {
 	return sink.Attach()
 }
 
+func playDeferring(t *testing.T, check func(deferring) error) error {
+	return simulate(t, 0, func() error { return withDeferring(check) })
+}
+
 // The fleet simulation checks the other rules.
 func TestRulesOfAnUnloadedPartition(t *testing.T) {
-	for rule, check := range map[mutant.Rule]func(deferring) error{
-		mutant.OriginFence: checkFenceCoversOrigin, mutant.OriginPurge: checkNoPurgeBeforeLoad,
-		mutant.OriginClear: checkClearEndsLoad, 0: checkColdReadsDelayNoOthers,
+	for _, check := range []func(deferring) error{
+		checkFenceCoversOrigin, checkNoPurgeBeforeLoad, checkClearEndsLoad, checkColdReadsDelayNoOthers,
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			time.Sleep(time.Until(begun))
-			if err := withDeferring(0, check); err != nil {
-				t.Error(err)
-			}
-			if mutant.Enabled && rule != 0 && withDeferring(rule, check) == nil {
-				t.Errorf("the lack of rule %#x was not found", rule)
-			}
+		if err := playDeferring(t, check); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestUnloadedPartitionMutants(t *testing.T) {
+	for _, m := range []struct {
+		name, symptom string
+		check         func(deferring) error
+	}{
+		{"origin.OriginFence", "the fence does not cover the reply", checkFenceCoversOrigin},
+		{"origin.OriginPurge", "the deleted key is at", checkNoPurgeBeforeLoad},
+		{"origin.OriginClear", "a new member answers", checkClearEndsLoad},
+	} {
+		t.Run(m.name, func(t *testing.T) {
+			mutant.Catch(t, m.symptom, func() error { return playDeferring(t, m.check) }, m.name)
 		})
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -73,7 +72,7 @@ func (r *Replica) raisePurgeFence(p ring.Partition, f record.Ballot) error {
 	defer func() { <-r.purges.raising }()
 	old := r.PurgeFence(p)
 	f = record.Ballot{Epoch: max(f.Epoch, old.Epoch), Stamp: max(f.Stamp, old.Stamp)}
-	if f == old || mutant.Disables(r.opts.Without, RulePurgeFence) {
+	if f == old {
 		return nil // in force, and so durable: who raised it held the lock until then
 	}
 	r.purges.fences[p].Store(&f)
@@ -111,7 +110,7 @@ func (r *Replica) purge(call *message.Call, patient bool) {
 		call.Reply.Status = message.NotReplica
 	case f.Epoch > call.Epoch || r.tooFarAhead(call, f):
 		call.Reply.Status = message.Invalid
-	case r.Unloaded(call.Partition) && r.opts.Off.Has(mutant.OriginPurge): // the origin's record would reappear
+	case r.Unloaded(call.Partition): // the origin's record would reappear
 		call.Reply.Status = message.Busy
 	case !patient:
 		r.aside(call)
@@ -132,9 +131,6 @@ func (r *Replica) purgeItems(call *message.Call, f record.Ballot) {
 		}
 	}
 	fence := r.PurgeFence(call.Partition)
-	if mutant.Disables(r.opts.Without, RulePurgeFence) {
-		fence = f
-	}
 	w := &purging{}
 	var snapshot coverage
 	if call.Digest {
@@ -240,7 +236,7 @@ func (r *Replica) Dead(p ring.Partition, after []byte, age time.Duration, limit 
 	if !ok {
 		return dead, nil
 	}
-	if r.incomplete(p) {
+	if r.Unloaded(p) {
 		return dead, errNotLoaded
 	}
 	now, expiredBy := r.opts.Wall(), r.expiredBy()

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/deprecated"
 	"kai/node/internal/receipt"
 	"kai/node/message"
 	"kai/node/record"
@@ -76,31 +76,11 @@ type Options struct {
 	// Clock tells the time for expiry. It differs from Wall only after clocks have stepped. The default is Wall.
 	Clock  func() time.Time
 	Logger *slog.Logger
-	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
+	// Deprecated: Without has no effect.
 	Without Rule
-	// Off is Without for the rules of holds, sums and base files. Other programs leave it zero.
-	Off mutant.Rule
+	// Deprecated: Off has no effect.
+	Off deprecated.Rule
 }
-
-// Rule names a safety rule that the simulator can switch off, to show that it would notice.
-type Rule uint8
-
-const (
-	// RulePurgeFence: where a dead record was purged, nothing as old is accepted again.
-	RulePurgeFence Rule = 1 << iota
-	// RuleClean: a new member begins with nothing.
-	RuleClean
-	// RuleStoreEra: a later era is on disk before a request of it is answered.
-	RuleStoreEra
-	// RuleRefuseOldEra: a proposal of an earlier era is refused.
-	RuleRefuseOldEra
-	// RuleSealEra: a sealed replica enters no later era.
-	RuleSealEra
-	// RuleReachSum: the change index answers only if it reaches back to the state that it was asked about.
-	RuleReachSum
-	// RuleLateRecords: a late arrival delays only the purge of records like it, not that of its whole partition.
-	RuleLateRecords
-)
 
 // Replica answers the register's messages for one node. Safe for concurrent use.
 type Replica struct {

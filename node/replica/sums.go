@@ -160,7 +160,7 @@ func (r *Replica) scanSums(p ring.Partition) (all [message.Leaves]uint64, err er
 
 // scan is scanSums for who holds r.scanning.
 func (r *Replica) scan(p ring.Partition) (all [message.Leaves]uint64, err error) {
-	if r.incomplete(p) {
+	if r.Unloaded(p) {
 		return all, errNotLoaded
 	}
 	t := r.leaves(p)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kai/node/clock"
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -67,7 +66,7 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 	}
 	st := r.stripe(call.Hash)
 	st.mu.Lock()
-	if h := r.holds.of(call.Hash); h != nil && !call.Hold && r.opts.Off.Has(mutant.HoldWrites) {
+	if h := r.holds.of(call.Hash); h != nil && !call.Hold {
 		r.awaitHold(st, h, call)
 		return
 	}
@@ -149,7 +148,7 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 	h := r.holds.of(call.Hash)
 	holder := h != nil && call.Hold && h.ballot == b
 	// By top, because a duplicate of an earlier state may bring a promise that the holder would not keep.
-	if h != nil && !holder && !top.Less(h.ballot) && r.opts.Off.Has(mutant.HoldWrites) {
+	if h != nil && !holder && !top.Less(h.ballot) {
 		r.awaitHold(st, h, call)
 		return
 	}
@@ -258,7 +257,7 @@ func (r *Replica) accepted(st *stripe, call *message.Call, patient bool) (acc st
 	}
 	if call.Before.Known {
 		sum, ok := r.leafSum(call.Partition, call.Hash)
-		if ok && (sum == call.Before.Sum || !r.opts.Off.Has(mutant.SumBefore)) {
+		if ok && sum == call.Before.Sum {
 			return state{call.Request.Ballot, call.Before.Holds}, true, true
 		}
 	}
@@ -297,7 +296,8 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	c.change, c.lost, c.undone = message.Term(call.Hash, b)-c.term, !readable, false
 	c.before, c.after = acc.holds, now.holds
 	h := r.holds.of(call.Hash)
-	if c.held = h != nil && call.Hold && h.ballot == b; c.held && r.opts.Off.Has(mutant.HoldUntilDurable) {
+	c.held = h != nil && call.Hold && h.ballot == b
+	if c.held {
 		h.state = writing
 	}
 	l := &r.leaves(c.p)[message.Leaf(c.hash)]

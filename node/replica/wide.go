@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -67,7 +66,7 @@ func (r *Replica) whenAll(call *message.Call, b record.Ballot) {
 		st.mu.Lock()
 		sum, known := t[i].sum, t[i].known && t[i].writes == 0
 		// The promise does not bind a holder.
-		known = known && !(r.holds.inStripe(i) && r.opts.Off.Has(mutant.HoldLeaves))
+		known = known && !r.holds.inStripe(i)
 		st.mu.Unlock()
 		items = message.SetPromised(items, i, sum, known)
 	}
@@ -78,7 +77,7 @@ func (r *Replica) whenAll(call *message.Call, b record.Ballot) {
 // scanOnce finds out the sums that an earlier life left, if that was not done yet, and if nobody scans now: those who wait for that would take the goroutines
 // that read the disk for clients. Whoever is told no sums asks again.
 func (r *Replica) scanOnce(p ring.Partition) error {
-	if _, ok := r.opts.Storage.(Scanner); !ok || r.incomplete(p) {
+	if _, ok := r.opts.Storage.(Scanner); !ok || r.Unloaded(p) {
 		return nil
 	}
 	t, known := r.leaves(p), 0

@@ -14,7 +14,6 @@ import (
 
 	"kai/node/internal/basefile"
 	"kai/node/internal/host/limits"
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -47,7 +46,7 @@ const (
 func (s *Store) newBases() *bases {
 	var disk basefile.Disk = basefile.Path(filepath.Join(s.opts.Dir, baseDir))
 	if s.opts.Disk != nil {
-		disk = givenDisk{s.opts.Disk, s.opts.Bases.Off}
+		disk = givenDisk{s.opts.Disk}
 	}
 	return &bases{
 		Directory: basefile.New(disk, basefile.Options{
@@ -119,7 +118,7 @@ func (s *Store) Receive(ctx context.Context, p ring.Partition, bytes int) *basef
 
 // hidesBase reports whether the overlay has purges of p, which would hide records that are attached later.
 func (s *Store) hidesBase(p ring.Partition) bool {
-	if !s.purgesWait() || !s.opts.Bases.Off.Has(mutant.BaseAfterPurges) {
+	if !s.purgesWait() {
 		return false
 	}
 	rows, release := s.overlayOf(p, nil)
@@ -173,9 +172,6 @@ func (s *Store) detach(p ring.Partition) (bool, error) {
 
 // installBase logs the list of p's files, and makes it current once that is durable.
 func (s *Store) installBase(p ring.Partition, files *basefile.Set) error {
-	if !s.opts.Bases.Off.Has(mutant.BaseListFirst) {
-		s.bases.Install(p, files)
-	}
 	name, done := basePrefix+strconv.FormatUint(uint64(p), 10), make(outcome, 1)
 	s.stage(metaEntry(name, sealMeta(name, files.List())), done)
 	var err error
@@ -218,17 +214,13 @@ func (s *Store) getBelow(dst []byte, p ring.Partition, tableKey []byte, limit in
 			enc, f, err = files.Get(enc[:len(dst)], tableKey[recordPrefixLen:])
 			found = f != nil
 		}
-		current := s.stillBase(p, files)
-		if files.Release(); current {
+		// Once a file is gone, the table drops the markers that hide its records.
+		current := s.bases.IsCurrent(p, files)
+		files.Release()
+		if current {
 			return enc, found, err
 		}
 	}
-}
-
-// stillBase reports whether files that were acquired before the table was read belong with it. Once a file is gone, the
-// table drops the markers that hide its records.
-func (s *Store) stillBase(p ring.Partition, files *basefile.Set) bool {
-	return s.bases.IsCurrent(p, files) || !s.opts.Bases.Off.Has(mutant.BaseCurrent)
 }
 
 // A marker is the table's value for a purged key that a base file still holds. It hides only that file's record.
@@ -249,7 +241,7 @@ func parseMarker(tableKey, value []byte) (file uint64, ok bool) {
 
 // markerFor returns the marker that a purge of key may need, if any. It rarely reads the disk.
 func (s *Store) markerFor(p ring.Partition, key []byte) ([]byte, error) {
-	if !s.bases.on.Load() || !s.opts.Bases.Off.Has(mutant.BaseMarker) {
+	if !s.bases.on.Load() {
 		return nil, nil
 	}
 	files, err := s.bases.Acquire(p)

@@ -12,37 +12,16 @@ import (
 	"time"
 
 	"kai/node/internal/basefile"
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// checkBaseRule runs a scenario, which must pass, and must fail without each rule.
-func checkBaseRule(t *testing.T, scenario func(t *testing.T, off mutant.Rule) error, rules ...mutant.Rule) {
-	synctest.Test(t, func(t *testing.T) {
-		if err := scenario(t, 0); err != nil {
-			t.Error(err)
-		}
-	})
-	for _, rule := range rules {
-		if !mutant.Enabled {
-			return
-		}
-		synctest.Test(t, func(t *testing.T) {
-			err := scenario(t, rule)
-			if t.Logf("without rule %#x: %v", rule, err); err == nil {
-				t.Errorf("the mutant without rule %#x survived", rule)
-			}
-		})
-	}
-}
-
 const basePartition = ring.Partition(3)
 
-func withBases(o Options, off mutant.Rule) Options {
+func withBases(o Options) Options {
 	o = small(o)
 	o.CacheBytes = 256 << 10
-	o.Bases = basefile.Policy{Allowed: func() bool { return true }, MinBytes: 1, FileBytes: 1 << 10, Off: off}
+	o.Bases = basefile.Policy{Allowed: func() bool { return true }, MinBytes: 1, FileBytes: 1 << 10}
 	return o
 }
 
@@ -145,30 +124,39 @@ type baseSimulation struct {
 }
 
 func TestBaseFilesThroughCrashes(t *testing.T) {
-	checkBaseRule(t, func(_ *testing.T, off mutant.Rule) error {
-		var dissolved int64
-		for seed := range uint64(5) {
-			sim := &baseSimulation{rng: rand.New(rand.NewPCG(seed, 0)), table: NewMemTable()}
-			sim.model = map[string]uint64{}
-			sim.disk = NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration { return 20 * time.Millisecond }})
-			sim.table.SetLatency(30 * time.Millisecond)
-			for life := range 25 {
-				if err := sim.live(off); err != nil {
-					return fmt.Errorf("seed %d, life %d: %w", seed, life, err)
-				}
-			}
-			dissolved += sim.dissolved
+	var total int64
+	for seed := range uint64(5) {
+		dissolved, err := playBaseCrashes(t, seed)
+		if err != nil {
+			t.Error(err)
 		}
-		if dissolved == 0 {
-			return errors.New("no file was dissolved")
+		total += dissolved
+	}
+	if total == 0 {
+		t.Error("no file was dissolved")
+	}
+}
+
+// playBaseCrashes plays one seed of baseSimulation, and returns the bytes that were dissolved.
+func playBaseCrashes(t *testing.T, seed uint64) (dissolved int64, err error) {
+	sim := &baseSimulation{rng: rand.New(rand.NewPCG(seed, 0)), model: map[string]uint64{}}
+	err = simulate(t, seed, func(*testing.T) error {
+		sim.disk = NewMemDisk(MemDiskOptions{SyncLatency: func() time.Duration { return 20 * time.Millisecond }})
+		sim.table = NewMemTable()
+		sim.table.SetLatency(30 * time.Millisecond)
+		for life := range 25 {
+			if err := sim.live(); err != nil {
+				return fmt.Errorf("seed %d, life %d: %w", seed, life, err)
+			}
 		}
 		return nil
-	}, mutant.BaseSync, mutant.BaseListFirst, mutant.BaseMarker, mutant.BaseAfterPurges, mutant.BaseCache)
+	})
+	return sim.dissolved, err
 }
 
 // live opens the store, checks what it has recovered, and works until the power fails.
-func (sim *baseSimulation) live(off mutant.Rule) error {
-	s, err := Open(withBases(Options{Disk: sim.disk, Table: sim.table}, off))
+func (sim *baseSimulation) live() error {
+	s, err := Open(withBases(Options{Disk: sim.disk, Table: sim.table}))
 	if err != nil {
 		return err
 	}
@@ -314,9 +302,9 @@ func settle(s *Store) {
 }
 
 // oneFile starts a store whose partition lies in one base file.
-func oneFile(t *testing.T, off mutant.Rule) (*Store, *hookedTable, func()) {
+func oneFile(t *testing.T) (*Store, *hookedTable, func()) {
 	table := newHookedTable()
-	opts := withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table}, off)
+	opts := withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table})
 	opts.Bases.FileBytes, opts.CacheBytes = 1<<20, 0
 	s, stop := running(t, opts)
 	if err := attach(s, allKeys(1)); err != nil {
@@ -332,64 +320,69 @@ func dissolveOnly(s *Store) error {
 	return dissolver{s: s}.dissolve(basePartition, files, files.Files()[0])
 }
 
-// TestSlowReadOfDissolvedFile stalls a read while the file that it holds is dissolved, and a key's marker removed.
 func TestSlowReadOfDissolvedFile(t *testing.T) {
+	t.Run("get", func(t *testing.T) { mustPass(t, getDuringDissolve) })
+	t.Run("scan", func(t *testing.T) { mustPass(t, scanDuringDissolve) })
+}
+
+func getDuringDissolve(t *testing.T) error { return readDuringDissolve(t, read) }
+
+func scanDuringDissolve(t *testing.T) error {
+	return readDuringDissolve(t, func(s *Store, key string) (uint64, error) {
+		all, err := listed(s)
+		return all[key], err
+	})
+}
+
+// readDuringDissolve stalls a read while the file that it holds is dissolved, and a key's marker removed.
+func readDuringDissolve(t *testing.T, get func(s *Store, key string) (uint64, error)) error {
+	s, table, stop := oneFile(t)
+	defer stop()
 	key := numberedKey(0)
-	for name, get := range map[string]func(*Store) (uint64, error){
-		"get":  func(s *Store) (uint64, error) { return read(s, key) },
-		"scan": func(s *Store) (uint64, error) { all, err := listed(s); return all[key], err },
-	} {
-		t.Run(name, func(t *testing.T) {
-			checkBaseRule(t, func(t *testing.T, off mutant.Rule) (err error) {
-				s, table, stop := oneFile(t, off)
-				defer stop()
-				err = write(s, key, 0)
-				settle(s)
-				table.beforeRead <- func() { err = errors.Join(err, dissolveOnly(s)); settle(s) }
-				if n, err2 := get(s); n != 0 || err2 != nil {
-					return fmt.Errorf("a purged key holds %d: %v", n, err2)
-				}
-				return err
-			}, mutant.BaseCurrent)
-		})
+	err := write(s, key, 0)
+	settle(s)
+	table.beforeRead <- func() { err = errors.Join(err, dissolveOnly(s)); settle(s) }
+	if n, err2 := get(s, key); n != 0 || err2 != nil {
+		return fmt.Errorf("a purged key holds %d: %v", n, err2)
 	}
+	return err
 }
 
-func TestWritesDuringDissolve(t *testing.T) {
-	checkBaseRule(t, func(t *testing.T, off mutant.Rule) (err error) {
-		s, table, stop := oneFile(t, off)
-		defer stop()
-		want := allKeys(1)
-		table.afterScan <- func() {
-			want[numberedKey(0)] = 2
-			delete(want, numberedKey(1))
-			err = errors.Join(write(s, numberedKey(0), 2), write(s, numberedKey(1), 0))
-			settle(s)
-		}
-		dissolved := dissolveOnly(s)
-		return errors.Join(dissolved, err, holds(s, want))
-	}, mutant.BaseKeepNewer)
-}
+func TestWritesDuringDissolve(t *testing.T) { mustPass(t, writeDuringDissolve) }
 
-func TestDropDuringDissolve(t *testing.T) {
-	checkBaseRule(t, func(t *testing.T, off mutant.Rule) (err error) {
-		s, table, stop := oneFile(t, off)
-		defer stop()
-		if err := write(s, numberedKey(0), 2); err != nil { // the scan's view is fixed at the table's first row
-			t.Fatal(err)
-		}
+func writeDuringDissolve(t *testing.T) (err error) {
+	s, table, stop := oneFile(t)
+	defer stop()
+	want := allKeys(1)
+	table.afterScan <- func() {
+		want[numberedKey(0)] = 2
+		delete(want, numberedKey(1))
+		err = errors.Join(write(s, numberedKey(0), 2), write(s, numberedKey(1), 0))
 		settle(s)
-		table.afterScan <- func() { err = drop(s) }
-		dissolved := dissolveOnly(s)
-		return errors.Join(dissolved, err, holds(s, map[string]uint64{}))
-	}, mutant.BaseAttached)
+	}
+	dissolved := dissolveOnly(s)
+	return errors.Join(dissolved, err, holds(s, want))
+}
+
+func TestDropDuringDissolve(t *testing.T) { mustPass(t, dropDuringDissolve) }
+
+func dropDuringDissolve(t *testing.T) (err error) {
+	s, table, stop := oneFile(t)
+	defer stop()
+	if err := write(s, numberedKey(0), 2); err != nil { // the scan's view is fixed at the table's first row
+		t.Fatal(err)
+	}
+	settle(s)
+	table.afterScan <- func() { err = drop(s) }
+	dissolved := dissolveOnly(s)
+	return errors.Join(dissolved, err, holds(s, map[string]uint64{}))
 }
 
 // TestDropWhileTheApplierSettles drops rows that the applier has written, but not yet moved to the cache.
 func TestDropWhileTheApplierSettles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := newHookedTable()
-		s, _ := running(t, withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table}, 0))
+		s, _ := running(t, withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table}))
 		if err := write(s, numberedKey(0), 1); err != nil {
 			t.Fatal(err)
 		}

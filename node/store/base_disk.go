@@ -1,16 +1,9 @@
 package store
 
-import (
-	"errors"
-
-	"kai/node/internal/mutant"
-)
+import "errors"
 
 // givenDisk keeps base files on Options.Disk.
-type givenDisk struct {
-	Disk
-	off mutant.Rule
-}
+type givenDisk struct{ Disk }
 
 // Prepare implements basefile.Disk.
 func (givenDisk) Prepare() error { return nil }
@@ -21,7 +14,7 @@ func (d givenDisk) Write(name string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	if _, err = f.WriteAt(data, 0); err == nil && d.off.Has(mutant.BaseSync) {
+	if _, err = f.WriteAt(data, 0); err == nil {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kai/node/internal/basefile"
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -194,12 +193,12 @@ func (d dissolver) dissolve(p ring.Partition, files *basefile.Set, f *basefile.F
 	}
 	s.bases.shrinking.Lock()
 	defer s.bases.shrinking.Unlock()
-	if !s.bases.IsCurrent(p, files) && s.opts.Bases.Off.Has(mutant.BaseAttached) {
+	if !s.bases.IsCurrent(p, files) {
 		return nil
 	}
 	err = d.rewrite(rows, size, func(row Row, now []byte, found bool) bool {
 		id, marked := parseMarker(row.Key, now)
-		return !found || marked && id != f.ID() || !s.opts.Bases.Off.Has(mutant.BaseKeepNewer)
+		return !found || marked && id != f.ID()
 	})
 	if err != nil {
 		return err

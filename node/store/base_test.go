@@ -22,7 +22,7 @@ func baseFiles(t *testing.T, dir string) []string {
 }
 
 func TestBaseFilesOnDisk(t *testing.T) {
-	opts := withBases(Options{Dir: t.TempDir()}, 0)
+	opts := withBases(Options{Dir: t.TempDir()})
 	s, stop := running(t, opts)
 	want := allKeys(1)
 	if err := errors.Join(attach(s, want), write(s, numberedKey(0), 0), write(s, numberedKey(1), 2)); err != nil {
@@ -53,7 +53,7 @@ func TestBaseFilesOnDisk(t *testing.T) {
 }
 
 func TestBaseFilesNeedPermission(t *testing.T) {
-	opts := withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable()}, 0)
+	opts := withBases(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable()})
 	allowed := false
 	opts.Bases.Allowed, opts.Bases.MinBytes = func() bool { return allowed }, 100
 	s, _ := running(t, opts)
@@ -80,7 +80,7 @@ func TestDamagedBaseFileCondemnsTheStore(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			opts := withBases(Options{Dir: t.TempDir()}, 0)
+			opts := withBases(Options{Dir: t.TempDir()})
 			opts.VerifyEvery = 20 * time.Millisecond
 			s, stop := running(t, opts)
 			if err := attach(s, allKeys(1)); err != nil {
@@ -104,7 +104,7 @@ func TestDamagedBaseFileCondemnsTheStore(t *testing.T) {
 func TestBaseFilesLeaveTheReserve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := NewMemDisk(MemDiskOptions{Capacity: 400 << 10})
-		opts := withBases(Options{Disk: disk, Table: NewMemTable()}, 0)
+		opts := withBases(Options{Disk: disk, Table: NewMemTable()})
 		opts.ReserveBytes = 256 << 10
 		s, _ := running(t, opts)
 		synctest.Wait()
@@ -124,7 +124,7 @@ func TestBaseFilesLeaveTheReserve(t *testing.T) {
 
 func TestSupersededBaseFileIsReclaimed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, table, _ := oneFile(t, 0)
+		s, table, _ := oneFile(t)
 		want := allKeys(1)
 		change := func(from, to int) {
 			for i := from; i < to; i++ {
@@ -156,7 +156,7 @@ func TestSupersededBaseFileIsReclaimed(t *testing.T) {
 
 func TestNeedlessMarkersAreRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, table, _ := oneFile(t, 0)
+		s, table, _ := oneFile(t)
 		key := ""
 		for i := 0; key == ""; i++ {
 			if marker, _ := s.markerFor(basePartition, fmt.Append(nil, "key-1/", i)); marker != nil {

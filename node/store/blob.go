@@ -11,22 +11,7 @@ import (
 	"sync/atomic"
 
 	"kai/node/internal/host/limits"
-	"kai/node/internal/mutant"
 	"kai/node/record"
-)
-
-// Rule is a set of safety rules that tests can turn off; see package mutant.
-type Rule uint8
-
-const (
-	// RuleSyncBlobs syncs a blob file before the table points into it.
-	RuleSyncBlobs Rule = 1 << iota
-	// RuleMoveFirst gives up a blob file only after the new pointers to its records are written.
-	RuleMoveFirst
-	// RuleMoveCurrent moves a record only if it has not been overwritten since the collector found it.
-	RuleMoveCurrent
-	// RuleAwaitReaders keeps a collected file until the reads that may hold pointers into it have ended.
-	RuleAwaitReaders
 )
 
 // blobs keeps large records in blob files, and pointers to them in the table (DESIGN.md, "Blob files").
@@ -35,7 +20,6 @@ type blobs struct {
 	table     Table
 	least     int   // length of the smallest record that goes to a file
 	fileBytes int64 // a file ends with the entry that reaches this size
-	without   Rule
 	handles   blobHandles
 	fds       *descriptors
 
@@ -69,7 +53,7 @@ func (f *blobFile) usageRow() Row {
 
 func newBlobs(disk Disk, table Table, o *Options) *blobs {
 	b := &blobs{
-		disk: disk, table: table, least: o.BlobBytes, fileBytes: min(2*o.SegmentBytes, 64<<20), without: o.Without,
+		disk: disk, table: table, least: o.BlobBytes, fileBytes: min(2*o.SegmentBytes, 64<<20),
 		files: map[uint64]*blobFile{}, handles: blobHandles{disk: disk, most: maxOpenBlobs(limits.FileLimit())},
 		fds: o.fds,
 	}
@@ -77,8 +61,6 @@ func newBlobs(disk Disk, table Table, o *Options) *blobs {
 	b.readers.Store(new(atomic.Int64))
 	return b
 }
-
-func (b *blobs) disables(r Rule) bool { return mutant.Disables(b.without, r) }
 
 // open finds all files and reads their rows. A file without a row has size zero, so the collector removes it.
 func (b *blobs) open() error {

@@ -216,7 +216,7 @@ func (b *blobs) move(victims []*victim) (err error) {
 		for _, r := range v.records {
 			key, p := r.key, r.pointer
 			now, ok, err := b.current(&row, key)
-			if err == nil && (!ok || now.file != v.id) && !b.disables(RuleMoveCurrent) {
+			if err == nil && (!ok || now.file != v.id) {
 				continue // overwritten or purged since
 			}
 			if err == nil {
@@ -237,9 +237,6 @@ func (b *blobs) move(victims []*victim) (err error) {
 		if v.err == nil {
 			gone = append(gone, Row{Key: usageKey(v.id), Delete: true})
 		}
-	}
-	if b.disables(RuleMoveFirst) {
-		rows, gone = gone, rows
 	}
 	return b.commit(append(rows, gone...), freed)
 }
@@ -272,7 +269,7 @@ func (c *collector) retire(victims []*victim) (done bool) {
 // removeRetired removes the collected files that no reader can reach any more.
 func (c *collector) removeRetired() {
 	s := c.s
-	for len(c.retired) > 0 && (c.retired[0].readers.Load() == 0 || s.blobs.disables(RuleAwaitReaders)) {
+	for len(c.retired) > 0 && c.retired[0].readers.Load() == 0 {
 		for _, f := range c.retired[0].files {
 			if err := s.blobs.remove(f); err != nil && !s.aborted() {
 				s.log.Warn("store_blob_not_removed: check the disk; the next start tries again", "error", err)

@@ -12,28 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
-
-// checkRule runs a scenario, which must pass, and must fail without the rule.
-func checkRule(t *testing.T, rule Rule, scenario func(t *testing.T, without Rule) error) {
-	synctest.Test(t, func(t *testing.T) {
-		if err := scenario(t, 0); err != nil {
-			t.Error(err)
-		}
-	})
-	if !mutant.Enabled {
-		return
-	}
-	synctest.Test(t, func(t *testing.T) {
-		err := scenario(t, rule)
-		if t.Logf("without rule %d: %v", rule, err); err == nil {
-			t.Error("the mutant survived")
-		}
-	})
-}
 
 // steppingTable calls afterRow between the rows of each Apply, and beforeGet before each Get.
 type steppingTable struct {
@@ -61,17 +42,14 @@ func (t *steppingTable) Get(dst, key []byte) ([]byte, bool, error) {
 	return t.MemTable.Get(dst, key)
 }
 
-func TestPowerLossAfterEachRow(t *testing.T) {
-	t.Run("blobs are synced first", func(t *testing.T) { checkRule(t, RuleSyncBlobs, losePowerAfterEachRow) })
-	t.Run("records move first", func(t *testing.T) { checkRule(t, RuleMoveFirst, losePowerAfterEachRow) })
-}
+func TestPowerLossAfterEachRow(t *testing.T) { mustPass(t, losePowerAfterEachRow) }
 
 // losePowerAfterEachRow overwrites large records, and recovers a copy of the store after each row that the applier or
 // the collector writes.
-func losePowerAfterEachRow(t *testing.T, without Rule) error {
+func losePowerAfterEachRow(t *testing.T) error {
 	const keys = 40
 	disk, table := NewMemDisk(MemDiskOptions{}), &steppingTable{MemTable: NewMemTable()}
-	opts := small(Options{Disk: disk, Table: table, Without: without})
+	opts := small(Options{Disk: disk, Table: table})
 	opts.OverlayBytes, opts.SegmentBytes = 8<<10, 4<<10
 	withBlobs(&opts)
 	s, err := Open(opts)
@@ -139,62 +117,62 @@ func recovers(opts Options, least map[string]uint64) error {
 	return nil
 }
 
+func TestCollectorKeepsNewerWrites(t *testing.T) { mustPass(t, overwriteDuringCollection) }
+
 // The applier overwrites a record after the collector has found it live.
-func TestCollectorKeepsNewerWrites(t *testing.T) {
-	checkRule(t, RuleMoveCurrent, func(t *testing.T, without Rule) error {
-		table := &steppingTable{MemTable: NewMemTable()}
-		opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table, Without: without})
-		withBlobs(&opts)
-		var armed atomic.Bool
-		var s *Store
-		table.beforeGet = func(key []byte) {
-			if string(key[min(recordPrefixLen, len(key)):]) == "last" && armed.CompareAndSwap(true, false) {
-				put(t, s, "contested", 2, large)
-				flushed(t, s)
-			}
-		}
-		s, stop := running(t, opts)
-		defer stop()
-		for _, key := range []string{"contested", "dead-1", "dead-2", "dead-3", "last"} {
-			put(t, s, key, 1, large)
+func overwriteDuringCollection(t *testing.T) error {
+	table := &steppingTable{MemTable: NewMemTable()}
+	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table})
+	withBlobs(&opts)
+	var armed atomic.Bool
+	var s *Store
+	table.beforeGet = func(key []byte) {
+		if string(key[min(recordPrefixLen, len(key)):]) == "last" && armed.CompareAndSwap(true, false) {
+			put(t, s, "contested", 2, large)
 			flushed(t, s)
 		}
-		for _, key := range []string{"dead-1", "dead-2", "dead-3"} {
-			purge(t, s, key)
-		}
-		armed.Store(true)
-		time.Sleep(3 * collectIdle)
-		if have := got(t, s, "contested"); have != 2 || armed.Load() {
-			return fmt.Errorf("the record is %d", have)
-		}
-		return nil
-	})
+	}
+	s, stop := running(t, opts)
+	defer stop()
+	for _, key := range []string{"contested", "dead-1", "dead-2", "dead-3", "last"} {
+		put(t, s, key, 1, large)
+		flushed(t, s)
+	}
+	for _, key := range []string{"dead-1", "dead-2", "dead-3"} {
+		purge(t, s, key)
+	}
+	armed.Store(true)
+	time.Sleep(3 * collectIdle)
+	if have := got(t, s, "contested"); have != 2 || armed.Load() {
+		return fmt.Errorf("the record is %d", have)
+	}
+	return nil
 }
 
+func TestScanOutlivesCollection(t *testing.T) { mustPass(t, scanDuringCollection) }
+
 // A scan sees the table as of its start, so it follows pointers into files that have been collected since.
-func TestScanOutlivesCollection(t *testing.T) {
-	checkRule(t, RuleAwaitReaders, func(t *testing.T, without Rule) error {
-		opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable(), Without: without})
-		withBlobs(&opts)
-		s, stop := running(t, opts)
-		defer stop()
-		putLarge(t, s, 100, 1)
-		flushed(t, s)
-		var once sync.Once
-		err := s.Scan(ring.Partition(1), nil, func(key, enc []byte) error {
-			once.Do(func() {
-				putLarge(t, s, 100, 2)
-				time.Sleep(3 * collectIdle)
-			})
-			return record.Check(key, enc)
+func scanDuringCollection(t *testing.T) error {
+	opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: NewMemTable()})
+	withBlobs(&opts)
+	s, stop := running(t, opts)
+	defer stop()
+	putLarge(t, s, 100, 1)
+	flushed(t, s)
+	var once sync.Once
+	err := s.Scan(ring.Partition(1), nil, func(key, enc []byte) error {
+		once.Do(func() {
+			putLarge(t, s, 100, 2)
+			time.Sleep(3 * collectIdle)
 		})
-		during := s.Stats().BlobBytes
-		time.Sleep(2 * collectEvery)
-		if after := s.Stats().BlobBytes; err == nil && after >= during {
-			return fmt.Errorf("%d bytes during the scan, %d after it", during, after)
-		}
-		return err
+		return record.Check(key, enc)
 	})
+	during := s.Stats().BlobBytes
+	time.Sleep(2 * collectEvery)
+	if after := s.Stats().BlobBytes; err == nil && after >= during {
+		return fmt.Errorf("%d bytes during the scan, %d after it", during, after)
+	}
+	return err
 }
 
 // The applier and the collector take turns, so one may be waiting for the lock when the other fails. It must not

@@ -221,7 +221,7 @@ func (w *blobWriter) flush() error {
 
 // syncFile makes the current file durable.
 func (w *blobWriter) syncFile() error {
-	if err := w.flush(); err != nil || !w.dirty || w.blobs.disables(RuleSyncBlobs) {
+	if err := w.flush(); err != nil || !w.dirty {
 		return err
 	}
 	w.dirty = false

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"sync/atomic"
 
-	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -48,11 +47,7 @@ func (g *generations) copy() *generations {
 }
 
 // invalidate makes the cache forget p, including what reads in progress will bring.
-func (s *Store) invalidate(p ring.Partition) {
-	if s.opts.Bases.Off.Has(mutant.BaseCache) {
-		s.generations.of(p).Add(1)
-	}
-}
+func (s *Store) invalidate(p ring.Partition) { s.generations.of(p).Add(1) }
 
 func (c *cache) init(index *index[where], memory *arena, bytes int64) {
 	const leastBlocks = 4

@@ -85,7 +85,7 @@ type Options struct {
 	BlobBytes int
 	// Bases says when incoming partitions go to base files. Other programs leave it zero.
 	Bases basefile.Policy
-	// Without turns safety rules off, for tests.
+	// Deprecated: Without has no effect.
 	Without Rule
 
 	// chunkBytes is the unit of the overlay; tests make it small.

@@ -133,7 +133,7 @@ func (m *merge) tableRow(tableKey, enc []byte) (err error) {
 // reach reports the records of the overlay and the base files that precede limit, or all if that is nil.
 func (m *merge) reach(limit []byte) (err error) {
 	if m.base == nil {
-		if !m.s.stillBase(m.p, m.files) {
+		if !m.s.bases.IsCurrent(m.p, m.files) { // the table may have dropped their markers
 			return errBaseChanged
 		}
 		if m.base, err = m.files.Seek(m.after); err != nil {

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -27,8 +26,6 @@ type Policy struct {
 	MinBytes int
 	// FileBytes bounds the keys and records of one file; default 1 to 32 MiB, by the table's memory.
 	FileBytes int
-	// Off turns safety rules off, for tests.
-	Off mutant.Rule
 }
 
 // Options of a Directory. All are required.
