@@ -98,7 +98,7 @@ func put(ctx context.Context, b *Bucket, key string, content []byte, fresh bool)
 		switch there, failed := get(ctx, b, key); {
 		case failed == nil && bytes.Equal(there, content):
 			return nil
-		case failed != nil && !missing(failed) && b.has(ruleOwnWrite):
+		case failed != nil && !missing(failed):
 			// Not wrapped, because a closed handle has the code FailedPrecondition too.
 			err = fmt.Errorf("it exists, perhaps through this write: %s", failed.Error())
 		}

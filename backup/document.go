@@ -10,7 +10,7 @@ import (
 // document reads and decodes one of the JSON objects. They are exempt from the rate limits, which a load or a snapshot
 // can use up for minutes in advance: pins, decisions and the start of the log must not wait for that.
 func document(ctx context.Context, b *Bucket, key string, v any) error {
-	content, err := get(ctx, b.forMetadata(), key)
+	content, err := get(ctx, b.Unlimited(), key)
 	if err != nil {
 		return err
 	}
@@ -18,14 +18,6 @@ func document(ctx context.Context, b *Bucket, key string, v any) error {
 		return fmt.Errorf("backup: %s: %w", key, err)
 	}
 	return nil
-}
-
-// forMetadata returns the bucket without its rate limits.
-func (b *Bucket) forMetadata() *Bucket {
-	if mutants && b.limitsMetadata {
-		return b
-	}
-	return b.Unlimited()
 }
 
 // optionalDocument is document for an object that need not exist. It returns nil if there is none.
@@ -55,7 +47,7 @@ func putDocument(ctx context.Context, b *Bucket, key string, v any, fresh bool) 
 	if err != nil {
 		return err
 	}
-	return put(ctx, b.forMetadata(), key, content, fresh)
+	return put(ctx, b.Unlimited(), key, content, fresh)
 }
 
 // decideDocument writes v unless the object exists, and returns the document that was written first.

@@ -14,17 +14,6 @@ import (
 
 // This file keeps failed requests apart from answers, where gocloud and the clouds' clients report both alike.
 
-// Rules that a simulated bucket can turn off.
-const (
-	ruleLastPage  = "only the last page ends a listing"
-	ruleNoBucket  = "a missing bucket is no missing object"
-	ruleWholeBody = "a download has the object's size"
-	ruleOwnWrite  = "a conditional write has lost only to another content"
-)
-
-// has reports whether a rule is in force. It always is without the build tag "mutants".
-func (b *Bucket) has(rule string) bool { return !mutants || !b.As(&rule) }
-
 var errNoBucket = errors.New("the bucket does not exist; check its URL")
 
 // missing tells whether err means that there is no such object.
@@ -32,7 +21,7 @@ func missing(err error) bool { return gcerrors.Code(err) == gcerrors.NotFound }
 
 // ofBucket is for the error of a listing or a write. These need no object, so what was not found is the bucket.
 func (b *Bucket) ofBucket(err error) error {
-	if missing(err) && b.has(ruleNoBucket) {
+	if missing(err) {
 		return fmt.Errorf("%w: %s", errNoBucket, err.Error()) // not wrapped: its code must not be found
 	}
 	return err
@@ -83,7 +72,7 @@ func checkWhole(ctx context.Context, b *Bucket, key string, r *blob.Reader, rece
 		}
 		size = attributes.Size
 	}
-	if received < size && b.has(ruleWholeBody) {
+	if received < size {
 		return fmt.Errorf("the download ended after %d of %d bytes", received, size)
 	}
 	return nil

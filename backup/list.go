@@ -2,9 +2,7 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"gocloud.dev/blob"
@@ -51,9 +49,6 @@ func listPage(
 			return nil
 		}
 		page, next, err = b.ListPage(ctx, token, size, &opts)
-		if !b.has(ruleLastPage) && errors.Is(err, io.EOF) {
-			return nil
-		}
 		return err
 	})
 	return page, next, b.ofBucket(err)

@@ -87,7 +87,7 @@ func PutTail(ctx context.Context, b *Bucket, base, node string, t Tail) (name st
 // OpenTail reads and authenticates a tail. The error is ErrDamaged if it is missing.
 func OpenTail(ctx context.Context, b *Bucket, name string) (*Tail, error) {
 	key := snapshotsDir + name
-	stored, err := get(ctx, b.forMetadata(), key)
+	stored, err := get(ctx, b.Unlimited(), key)
 	if missing(err) {
 		return nil, fmt.Errorf("backup: %s: %w: it is missing", key, ErrDamaged)
 	} else if err != nil {

@@ -19,8 +19,9 @@ type Origin struct {
 	// SumsComparable reports whether a leaf that has the origin's sum also has its records. Sums cover only keys and
 	// ballots, so a flush can make them agree on different records. It is called after Source.Sums.
 	SumsComparable func(partition int) bool
-	// Unmarked omits Entry.Inherited, so that a simulation can show the harm. It has no effect without the build tag
-	// "mutants".
+	// Unmarked was a switch for simulations.
+	//
+	// Deprecated: Unmarked has no effect.
 	Unmarked bool
 }
 

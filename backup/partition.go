@@ -57,9 +57,6 @@ func (t *taking) upload(ctx context.Context, p int) (err error) {
 		}
 		b.entry.Records += l.records
 	}
-	if mutants && t.o.Origin.Unmarked {
-		b.entry.Inherited = 0
-	}
 	if t.o.Era != nil {
 		b.entry.Era = t.o.Era()
 	}

@@ -43,17 +43,7 @@ type PruneOptions struct {
 	tails *[]string
 	// sources are the clusters whose whole log stays; see originSources.
 	sources *[]string
-	// without turns safety rules off. Only builds with the tag "mutants" can set it.
-	without pruneRule
 }
-
-// pruneRule is something that a prune keeps for a later generation.
-type pruneRule uint8
-
-const (
-	keepInheritedPacks pruneRule = 1 << iota
-	keepBeginnings
-)
 
 // Pruned is what Prune did.
 type Pruned struct {
@@ -160,9 +150,6 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	named := map[string]bool{} // packs
 	name := func(entries []Entry) {
 		for _, e := range entries {
-			if e.Inherited > 0 && o.without&keepInheritedPacks != 0 {
-				continue
-			}
 			for _, p := range e.Packs {
 				named[packKey(p.ID)] = true
 			}
@@ -238,7 +225,7 @@ func snapshotsInUse(
 		err = keepUnavailable(ctx, b, first)
 	}
 	for id, cluster := range first {
-		if cluster != o.Forget && o.without&keepBeginnings == 0 {
+		if cluster != o.Forget {
 			inUse[id], inUse[BaseOf(id)] = true, true
 		}
 	}

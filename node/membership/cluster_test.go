@@ -79,8 +79,6 @@ type world struct {
 	net   *simnet
 	seeds []string // changed within net.set once nodes run
 	nodes []*node
-
-	without rule
 }
 
 type node struct {
@@ -122,7 +120,6 @@ func (w *world) start(i int, addr string, d *disk, change func(*Options)) *node 
 	w.t.Helper()
 	n := &node{world: w, id: nodeID(i), addr: addr, disk: d, logs: &logs{}, ended: make(chan struct{})}
 	o := w.options(i, addr, d, n.logs)
-	o.without = w.without
 	if change != nil {
 		change(&o)
 	}

@@ -62,7 +62,7 @@ func (d delegate) NotifyAlive(node *memberlist.Node) error {
 
 // admit checks a node that gossip holds for alive against all that must not come together.
 func (m *Membership) admit(id ring.NodeID, node *memberlist.Node, told meta) error {
-	seen, err := m.members.admit(id, start{told.Boot, told.Process}, node.Address(), !told.Linked && m.has(ruleHoldBack))
+	seen, err := m.members.admit(id, start{told.Boot, told.Process}, node.Address(), !told.Linked)
 	if errors.Is(err, errOldBoot) {
 		// Old gossip, or a disk that was rolled back; in the second case the node must know.
 		to := memberlist.Node{Name: node.Name, Addr: slices.Clone(node.Addr), Port: node.Port}

@@ -61,7 +61,7 @@ func (m *Membership) discover(ctx context.Context) {
 		}
 		// Nodes that all have the wrong key would form an empty cluster beside the real one, or take over its hibernation.
 		otherKey := errors.Is(unanswered, errOtherKey)
-		stranger := otherKey && m.has(ruleOtherKey) || errors.Is(unanswered, errStranger) && m.options.Expect == 1
+		stranger := otherKey || errors.Is(unanswered, errStranger) && m.options.Expect == 1
 		if stranger && m.founding.Load() == nil {
 			m.search.Store(false)
 			separate := "remove that address from KAI_DISCOVERY"

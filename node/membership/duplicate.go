@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -33,22 +32,6 @@ const (
 	linked                 // may have voted
 	withdrawn              // gave way to another process of the same node
 )
-
-// rule names a safety rule that tests can turn off with the build tag "mutants".
-type rule uint8
-
-const (
-	ruleHoldBack  rule = 1 << iota // a second process is not admitted while the first is alive
-	ruleWithdraw                   // a copy that has not voted stops
-	ruleSupersede                  // a later process that may have voted replaces the earlier one on every peer
-	ruleConfirm                    // a process outranks a used copy only if no peer has admitted that copy
-	ruleOtherKey                   // no bootstrap or takeover while a discovered node of this name has another key
-	ruleGather                     // a resume waits for the nodes that are announced
-	ruleUnlisted                   // only its own initial nodes join a provisional cluster
-	ruleOrphan                     // the voters of a lost proposer give up a provisional cluster
-)
-
-func (m *Membership) has(r rule) bool { return !mutant.Disables(m.options.without, r) }
 
 // start identifies one start of a data directory.
 type start struct{ boot, process uint64 }
@@ -87,7 +70,7 @@ func (s *members) admit(id ring.NodeID, claimed start, addr string, holdBack boo
 // Admit decides whether to accept a connection to or from a peer process. It rejects rolled-back and copied data
 // directories. Both ends must call it, the accepting end first.
 func (m *Membership) Admit(id ring.NodeID, boot, process uint64) error {
-	_, err := m.members.admit(id, start{boot, process}, "", m.has(ruleHoldBack))
+	_, err := m.members.admit(id, start{boot, process}, "", true)
 	if errors.Is(err, errContested) {
 		m.recheck(id, process)
 	}
@@ -151,7 +134,7 @@ func (m *Membership) onTwin(msg message) error {
 		return nil // the address now belongs to another node, or leads back to this process
 	}
 	yields := msg.Kind != withdraw && (msg.Linked || msg.Age > time.Since(m.born))
-	if yields && m.has(ruleWithdraw) && m.standing.CompareAndSwap(unlinked, withdrawn) {
+	if yields && m.standing.CompareAndSwap(unlinked, withdrawn) {
 		m.sendToTwin(msg.Addr, withdraw)
 		fix := ErrDirectory
 		if !msg.Linked && msg.Boot < m.boot.Load() {
@@ -174,7 +157,7 @@ func (m *Membership) onTwin(msg message) error {
 // run before, and may have voted while this process was cut off. Every peer then gets a chance to reject this process.
 func (m *Membership) outrank(copyBoot uint64) {
 	var wait time.Duration
-	if copyBoot > m.boot.Load()+1 && m.has(ruleConfirm) {
+	if copyBoot > m.boot.Load()+1 {
 		if !m.reachesAllPeers() {
 			return
 		}

@@ -35,7 +35,6 @@ type genesis struct {
 	takeOver  bool
 	gathering gathering
 	sighting  sighting
-	without   rule
 
 	state FoundingState
 	// votes counts who voted for the own proposal; lost with the process, asked for again.
@@ -81,7 +80,6 @@ func newGenesis(o *Options) (*genesis, error) {
 	g := &genesis{
 		self: o.Self.Node, name: o.Cluster, settings: o.settings(), expect: o.Expect, store: o.Store, log: o.Logger, registered: o.Registry != nil,
 		newID: newClusterID, votes: map[ring.NodeID]bool{}, absent: map[ring.NodeID]time.Time{},
-		without: o.without,
 	}
 	var err error
 	if g.state, err = o.Store.Load(); err != nil {

@@ -122,7 +122,7 @@ func (g *genesis) waitFor(live []peer) ([]outgoing, error) {
 	switch {
 	case slices.ContainsFunc(live, func(p peer) bool { return p.Node.ID == v.Proposer }):
 		delete(g.absent, v.Proposer)
-	case g.state.Provisional && g.has(ruleOrphan):
+	case g.state.Provisional:
 		if g.absentTooLong(v.Proposer) {
 			return nil, fmt.Errorf("%w: node %s, which proposed it, is unreachable", ErrAbandoned, v.Proposer)
 		}

@@ -39,9 +39,6 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	c.SuspicionMult = 3
 	c.GossipInterval = 100 * time.Millisecond
 	c.PushPullInterval = 15 * time.Second
-	for _, interval := range []*time.Duration{&c.ProbeInterval, &c.GossipInterval, &c.PushPullInterval} {
-		*interval *= max(o.slowdown, 1)
-	}
 	c.TCPTimeout = o.Timing.Stream
 	// With compression, 300 nodes on two cores never converged; without, in 22 s.
 	c.EnableCompression = false

@@ -399,7 +399,7 @@ func (m *Membership) ownMeta() []byte {
 	// Release d30f2ac knows only these flags, and enters version 2 once every node is Extended.
 	told.Upgraded = told.Versions.current >= 2
 	told.Extended = told.Upgraded || told.Versions.hold != 1
-	told.Linked = m.standing.Load() == linked && m.has(ruleSupersede)
+	told.Linked = m.standing.Load() == linked
 	told.Hung, told.Slow = m.members.hung.Load(), m.members.slow.Load()
 	return appendMeta(nil, told)
 }

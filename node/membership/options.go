@@ -110,9 +110,6 @@ type Options struct {
 	Logger             *slog.Logger
 	// Timing may be zero.
 	Timing Timing
-
-	without  rule
-	slowdown time.Duration // multiplies the intervals of gossip, unless it is 0
 }
 
 // Timing holds intervals; a zero field takes the default given with it.

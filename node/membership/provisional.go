@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -54,8 +53,6 @@ func (m *Membership) publishConfirmation() {
 	}
 }
 
-func (g *genesis) has(r rule) bool { return !mutant.Disables(g.without, r) }
-
 // withoutUnable removes the nodes that cannot take part in a resume. A node whose disk hangs cannot even give up its
 // provisional cluster, for which all empty nodes would wait. The registry admits only one cluster in any case.
 func (g *genesis) withoutUnable(live []peer) []peer {
@@ -84,7 +81,7 @@ func (g *genesis) continues(f *ring.Founding) bool {
 // news is the message that tells of this node's cluster. RULE: a provisional cluster is not announced as founded. A
 // node that joined it would have nothing to load, so it would open its data path and register the cluster.
 func (g *genesis) news() message {
-	if g.state.Provisional && g.has(ruleUnlisted) {
+	if g.state.Provisional {
 		return message{Kind: resuming, Founding: g.state.Founded}
 	}
 	return message{Kind: founded, Founding: g.state.Founded}

@@ -19,7 +19,6 @@ const sleepersSnapshot = "final"
 // joined it, and a node gives up when another cluster is registered or no such majority is left.
 type resumers struct {
 	*foundry
-	without    rule
 	ids        []ring.NodeID
 	hired      int
 	registered *ring.Founding
@@ -49,7 +48,6 @@ func (r *resumers) boot(i int) {
 	g, err := newGenesis(&Options{
 		Self: ring.NodeInfo{Node: ring.Node{ID: r.ids[i]}}, Cluster: "kai", Store: r.disks[i], Expect: r.expect,
 		Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 64, VNodes: 16, Logger: silent, Registry: onlyRegistry{},
-		without: r.without,
 	})
 	if err != nil {
 		r.t.Fatal(err)
@@ -137,8 +135,8 @@ func (r *resumers) step() error {
 	return nil
 }
 
-func exploreResume(t *testing.T, seed uint64, nodes, expect int, without rule) error {
-	r := &resumers{foundry: newFoundry(t, seed, 0, expect, silent), without: without}
+func exploreResume(t *testing.T, seed uint64, nodes, expect int) error {
+	r := &resumers{foundry: newFoundry(t, seed, 0, expect, silent)}
 	r.ids, r.disks, r.nodes = make([]ring.NodeID, nodes), make([]*disk, nodes), make([]*genesis, nodes)
 	for i := range nodes {
 		r.replace(i)
@@ -168,7 +166,7 @@ func exploreResume(t *testing.T, seed uint64, nodes, expect int, without rule) e
 func TestResumeSurvivesEveryInterleaving(t *testing.T) {
 	for _, c := range []struct{ nodes, expect int }{{1, 3}, {2, 3}, {3, 3}, {5, 3}, {4, 1}, {6, 5}} {
 		for seed := range *foundings {
-			if err := exploreResume(t, seed, c.nodes, c.expect, 0); err != nil {
+			if err := exploreResume(t, seed, c.nodes, c.expect); err != nil {
 				t.Fatalf("%d nodes, expecting %d, seed %d: %v", c.nodes, c.expect, seed, err)
 			}
 		}
@@ -176,17 +174,13 @@ func TestResumeSurvivesEveryInterleaving(t *testing.T) {
 }
 
 func TestResumeExplorationCatchesMutants(t *testing.T) {
-	if !mutant.Enabled {
-		t.Skip("needs the build tag mutants")
-	}
-	for name, without := range map[string]rule{"unlisted": ruleUnlisted, "orphan": ruleOrphan} {
-		var err error
-		for seed := uint64(0); seed < 300 && err == nil; seed++ {
-			err = exploreResume(t, seed, 4, 3, without)
-		}
-		if t.Logf("%s: %v", name, err); err == nil {
-			t.Errorf("the mutant %s survived", name)
-		}
+	for name, symptom := range map[string]string{
+		"membership.Unlisted": "which is not registered",
+		"membership.Orphan":   "some node never serves",
+	} {
+		t.Run(name, func(t *testing.T) {
+			mutant.CatchSeed(t, symptom, func(seed uint64) error { return exploreResume(t, seed, 4, 3) }, name)
+		})
 	}
 }
 

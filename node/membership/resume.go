@@ -76,7 +76,7 @@ func (g *genesis) enough(nodes int) bool {
 	}
 	var patience time.Duration
 	switch {
-	case nodes >= g.fullSize() || !g.has(ruleGather):
+	case nodes >= g.fullSize():
 	case g.sighting.silent > 0:
 		patience = awaitDiscovered
 	case nodes < g.expect:

@@ -3,49 +3,57 @@ package membership
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"kai/node/internal/mutant"
+	"kai/node/internal/simtest"
 )
 
-// ruleScenarios lists for each rule a scenario that returns an error if the rule is broken.
+// ruleScenarios lists for each rule a scenario, the mutant that breaks the rule, and what the scenario then reports.
 var ruleScenarios = map[string]struct {
-	rule rule
-	run  func(*world) error
+	run             func(*world) error
+	mutant, symptom string
 }{
-	"hold back": {ruleHoldBack, copyBesideTheOriginal},
-	"withdraw":  {ruleWithdraw, copyBesideTheOriginal},
-	"supersede": {ruleSupersede, copyAdmittedByOnePeer},
-	"confirm":   {ruleConfirm, admittedCopyRestarts},
+	"hold back": {copyBesideTheOriginal, "membership.HoldBack", "the copy votes beside the original"},
+	"withdraw":  {copyBesideTheOriginal, "membership.Withdraw", "the copy did not give way"},
+	"supersede": {copyAdmittedByOnePeer, "membership.Supersede", "did not replace the original"},
+	"confirm":   {admittedCopyRestarts, "membership.Confirm", "admitted without the votes of its copy"},
 
-	"bootstrap with another key": {ruleOtherKey, replacementsWithKey(wrongKey)},
-	"bootstrap without a key":    {ruleOtherKey, replacementsWithKey("")},
-	"takeover with another key":  {ruleOtherKey, hibernationWithAnotherKey},
+	"bootstrap with another key": {replacementsWithKey(wrongKey), "membership.OtherKey", "an empty cluster"},
+	"bootstrap without a key":    {replacementsWithKey(""), "membership.OtherKey", "an empty cluster"},
+	"takeover with another key":  {hibernationWithAnotherKey, "membership.OtherKey", "it took the cluster over"},
 
-	"wait for expected nodes":   {ruleGather, staggered(3, 1, awaitExpected-5*time.Second)},
-	"wait for discovered nodes": {ruleGather, staggered(1, 3, awaitDiscovered-5*time.Second)},
+	"wait for expected nodes": {
+		staggered(3, 1, awaitExpected-5*time.Second), "membership.Gather", "resumed on 1 nodes",
+	},
+	"wait for discovered nodes": {
+		staggered(1, 3, awaitDiscovered-5*time.Second), "membership.Gather", "resumed on 1 nodes",
+	},
 }
 
-func runScenario(t *testing.T, without rule, run func(*world) error) (err error) {
-	synctest.Test(t, func(t *testing.T) {
+func runScenario(t *testing.T, run func(*world) error) (err error) {
+	simtest.Run(t, 1, func(t *testing.T) {
 		w := newWorld(t, 1)
 		defer w.close()
-		w.without = without
 		err = run(w)
 	})
 	return err
 }
 
-func TestRulesAndMutants(t *testing.T) {
+func TestRules(t *testing.T) {
 	for name, s := range ruleScenarios {
 		t.Run(name, func(t *testing.T) {
-			if err := runScenario(t, 0, s.run); err != nil {
+			if err := runScenario(t, s.run); err != nil {
 				t.Error(err)
 			}
-			if mutant.Enabled && runScenario(t, s.rule, s.run) == nil {
-				t.Error("the mutant was not caught")
-			}
+		})
+	}
+}
+
+func TestMutantsOfRules(t *testing.T) {
+	for name, s := range ruleScenarios {
+		t.Run(name, func(t *testing.T) {
+			mutant.Catch(t, s.symptom, func() error { return runScenario(t, s.run) }, s.mutant)
 		})
 	}
 }

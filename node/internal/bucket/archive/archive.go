@@ -74,8 +74,6 @@ type Options struct {
 	Logger *slog.Logger
 	Wall   func() time.Time // nil for time.Now
 	Poll   time.Duration    // between polls of the bucket; 0 for a default that depends on URL
-	// Without has no effect without the build tag "mutants".
-	Without Rule
 }
 
 // Archiver is one node's part in its cluster's backups. Its methods are safe for concurrent use.

@@ -5,20 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/replica"
-)
-
-// Rule is a set of safety rules that the simulator can turn off.
-type Rule uint8
-
-const (
-	// PurgesBeforeSnapshot turns off the rule that a tombstone stays until a snapshot covers the deletion.
-	PurgesBeforeSnapshot Rule = 1 << iota
-	// RuleMarkInherited makes readers give the records of an earlier generation the first epoch and era.
-	RuleMarkInherited
-	// RuleCompareFlushed compares records, not sums, with the initial snapshot once there has been a flush_all.
-	RuleCompareFlushed
 )
 
 // defaultMargin is how far the clock of a deleting node may lag the one that set the cut, plus rounding.
@@ -29,7 +16,6 @@ type HorizonOptions struct {
 	PurgeAfter time.Duration    // minimum age of a purged tombstone; 0 disables purging
 	Margin     time.Duration    // allowance for clock skew; 0 for the default
 	Wall       func() time.Time // nil for time.Now
-	Without    Rule
 }
 
 // Horizon decides which tombstones a node with a bucket may purge. A tombstone must be older than the newest usable
@@ -67,8 +53,8 @@ func (h *Horizon) Pinned() bool { return h.pinned.Load() }
 // PurgeAge returns how long a record must have been dead to be purged. It is 0 if purging is disabled, and
 // negative while no usable snapshot is known: one in progress may still hold the record alive.
 func (h *Horizon) PurgeAge() time.Duration {
-	if h.o.PurgeAfter == 0 || mutant.Disables(h.o.Without, PurgesBeforeSnapshot) {
-		return h.o.PurgeAfter
+	if h.o.PurgeAfter == 0 {
+		return 0
 	}
 	cut := h.cut.Load()
 	if cut == nil || cut.IsZero() {

@@ -2,7 +2,6 @@ package archive
 
 import (
 	"kai/backup"
-	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -15,11 +14,8 @@ func (a *Archiver) origin() backup.Origin {
 		return backup.Origin{}
 	}
 	return backup.Origin{
-		Snapshot: backup.BaseOf(a.o.Founding.Snapshot),
-		SumsComparable: func(p int) bool {
-			return a.o.NeverFlushed(ring.Partition(p)) || mutant.Disables(a.o.Without, RuleCompareFlushed)
-		},
-		Unmarked: mutant.Disables(a.o.Without, RuleMarkInherited),
+		Snapshot:       backup.BaseOf(a.o.Founding.Snapshot),
+		SumsComparable: func(p int) bool { return a.o.NeverFlushed(ring.Partition(p)) },
 	}
 }
 

@@ -21,7 +21,6 @@ type Registry struct {
 	// Room returns the free bytes of this node's disk, and Replicas is N. Both are optional.
 	Room     func() int64
 	Replicas int
-	Without  hibernation.Rule
 }
 
 // Ground returns the newest generation of the name.
@@ -77,7 +76,7 @@ func (r Registry) newest(ctx context.Context) (g membership.Ground, err error) {
 }
 
 func (r Registry) hibernations(f ring.Founding) hibernation.Record {
-	return hibernation.Record{Bucket: r.Bucket, Founding: f, Without: r.Without}
+	return hibernation.Record{Bucket: r.Bucket, Founding: f}
 }
 
 // TakeOver implements membership.Resumer.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"kai/node/internal/lifecycle/hibernation"
-	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -34,8 +32,7 @@ func (r Registry) Standing(ctx context.Context, f ring.Founding) (Standing, erro
 	case g.Generation < f.Generation-1: // the loaded data may be the last copy, so it is not given up
 		return 0, fmt.Errorf("the bucket has no record of generation %d of cluster %q, which this node is resuming; "+
 			"check KAI_BACKUP_URL, or restore the bucket's clusters/ directory", f.Generation-1, f.Name)
-	case g.Generation >= f.Generation,
-		g.Snapshot != f.Snapshot && !mutant.Disables(r.Without, hibernation.RuleSameSnapshot):
+	case g.Generation >= f.Generation, g.Snapshot != f.Snapshot:
 		return Overtaken, nil
 	case g.Hibernated:
 		return Hibernating, nil

@@ -7,13 +7,9 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
-
-// RuleMarkUnavailable keeps a snapshot from storing a partition that the cluster could not load as an empty one.
-const RuleMarkUnavailable Rule = 1 << 7
 
 // unavailableFor is how long a snapshot relies on one answer of Quarantine.Refresh.
 const unavailableFor = 5 * time.Second
@@ -59,9 +55,6 @@ func (a *Archiver) unavailable() func(context.Context, int) (string, bool, error
 		}
 		if flushed, err := a.originFlushed(ctx, ring.Partition(p)); err != nil || flushed {
 			return "", flushed, err
-		}
-		if mutant.Disables(a.o.Without, RuleMarkUnavailable) {
-			return "", true, nil
 		}
 		return a.o.Founding.Snapshot, true, nil
 	}

@@ -10,15 +10,13 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/rebuild"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 )
 
 // rebuilding is Snapshots whose Read rebuilds damaged partitions, and notes those that are lost instead of failing.
 type rebuilding struct {
 	Snapshots
-	q       *Quarantine
-	without Rule
-	lost    map[int]error // by partition of the snapshot
+	q    *Quarantine
+	lost map[int]error // by partition of the snapshot
 	// requests is the number of salvage requests that the last Read has seen, and took its duration.
 	requests int
 	took     time.Duration
@@ -41,9 +39,6 @@ func (s *rebuilding) Read(ctx context.Context, m *backup.Manifest, want func(int
 	}
 	if len(o.Partitions) == 0 {
 		return nil
-	}
-	if mutant.Disables(s.without, RuleProve) {
-		o.Without = rebuild.RuleProve
 	}
 	for p, cause := range s.lost {
 		done.Faults = append(done.Faults, backup.Fault{Partition: p, Err: cause})

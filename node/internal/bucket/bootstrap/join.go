@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -21,13 +20,10 @@ func joinedMeta(p int) string { return fmt.Sprint(withheldMeta, "/", p) }
 func (q *Quarantine) Join(ctx context.Context, p ring.Partition, c ring.Configuration) (unloaded bool, err error) {
 	confirm := func() (bool, error) {
 		epochs, err := q.Refresh(ctx)
-		return epochs[int(p)] == c.Epoch || err == nil && mutant.Disables(q.load.Without, RuleJoinUnloaded), err
+		return epochs[int(p)] == c.Epoch, err
 	}
 	if slices.Contains(c.Members, q.o.Self) {
 		return confirm()
-	}
-	if mutant.Disables(q.load.Without, RuleMoveWithheld) {
-		return true, nil
 	}
 	if err := q.changing.Acquire(ctx, 1); err != nil {
 		return false, err

@@ -9,7 +9,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/replica"
@@ -106,7 +105,7 @@ func (a *attempt) deferLoad(ctx context.Context, m *backup.Manifest) error {
 
 // continueDeferred hands the load of an earlier run to the Background. It does not wait for the bucket.
 func continueDeferred(o Options) error {
-	if o.Founding.Snapshot == "" || mutant.Disables(o.Without, RuleStayDeferred) {
+	if o.Founding.Snapshot == "" {
 		return nil
 	}
 	stored, err := o.Meta.Meta(deferredMeta)

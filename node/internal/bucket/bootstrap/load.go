@@ -20,7 +20,6 @@ import (
 	"kai/node/flight"
 	"kai/node/internal/bucket/tail"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/ring"
@@ -79,8 +78,6 @@ type Options struct {
 	Retry time.Duration
 	// Wall is the wall clock. The default is time.Now.
 	Wall func() time.Time
-	// Without turns safety rules off. It has no effect without the build tag "mutants".
-	Without Rule
 }
 
 // Loaded reports whether self has finished or deferred its initial load, or needs none. Until then the node must not
@@ -114,11 +111,6 @@ func Load(ctx context.Context, o Options) error {
 	}
 	if loaded, err := Loaded(o.Meta, o.Founding, o.Self); err != nil || loaded {
 		return err
-	}
-	if mutant.Disables(o.Without, RuleLoadBeforeVote) {
-		o.Without = 0
-		go func() { _ = Load(ctx, o) }()
-		return nil
 	}
 	for f := o.Founding; ; {
 		a := newAttempt(o)
@@ -203,7 +195,7 @@ func newAttempt(o Options) *attempt {
 	a := &attempt{Options: o, plain: o.Snapshots, inFlight: semaphore.NewWeighted(maxInFlightBytes)}
 	a.sortBytes = sortBudget(o.CacheBytes)
 	if o.Quarantine != nil {
-		a.damage = &rebuilding{Snapshots: o.Snapshots, q: o.Quarantine, without: o.Without, lost: map[int]error{}}
+		a.damage = &rebuilding{Snapshots: o.Snapshots, q: o.Quarantine, lost: map[int]error{}}
 		a.Snapshots = a.damage
 	}
 	return a

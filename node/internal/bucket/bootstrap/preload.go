@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"
@@ -46,8 +45,6 @@ type PreloadOptions struct {
 	MemoryBytes int64
 	// SkipFor is how long a listing may show that a partition is not worth loading. Loading needs a new listing.
 	SkipFor time.Duration
-	// Without turns safety rules off. It has no effect without the build tag "mutants".
-	Without Rule
 }
 
 // Preloader seeds incoming partitions from the newest complete snapshot. A failure only costs time, because peers
@@ -81,7 +78,7 @@ func (l *Preloader) Preload(
 	}
 	// A tombstone is purged only once a complete snapshot includes it. If that snapshot was lost, this older one may
 	// still hold the deleted record.
-	if purged.Stamp.Time().Add(l.o.ClockMargin).After(m.Cut) && !mutant.Disables(l.o.Without, RulePurgeFence) {
+	if purged.Stamp.Time().Add(l.o.ClockMargin).After(m.Cut) {
 		l.logOutdated.Do(func() {
 			l.o.Logger.Warn("copying partitions from peers only: tombstones were purged after the newest readable "+
 				"snapshot; check kai backup list, and that all nodes have the same KAI_BACKUP_URL",

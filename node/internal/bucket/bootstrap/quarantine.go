@@ -18,7 +18,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -109,9 +108,7 @@ func restoreWithheld(o Options) error {
 		}
 		return nil
 	}
-	if o.Quarantine.load = o; mutant.Disables(o.Without, RuleStayWithheld) {
-		return nil
-	}
+	o.Quarantine.load = o
 	o.Quarantine.withhold(partitions, nil)
 	for _, p := range partitions {
 		joined, err := o.Meta.Meta(joinedMeta(p))
@@ -137,7 +134,7 @@ func storeWithheld(ctx context.Context, o Options, partitions []int) error {
 }
 
 func (q *Quarantine) withhold(partitions []int, cause error) {
-	if len(partitions) == 0 || mutant.Disables(q.load.Without, RuleWithhold) {
+	if len(partitions) == 0 {
 		return
 	}
 	for _, p := range partitions {
@@ -386,13 +383,10 @@ func (q *Quarantine) notServedByPeers(partitions []int) (others []int) {
 	for i, number := range partitions {
 		p := ring.Partition(number)
 		conf := q.o.Table.Configuration(p)
-		anyPeer := mutant.Disables(q.load.Without, RuleWholeQuorum)
-		if len(conf.Next) > 0 || q.Unavailable(p) && !anyPeer {
+		if len(conf.Next) > 0 || q.Unavailable(p) {
 			continue
 		}
-		if !anyPeer {
-			missing[i] = replicas.Write.Size(f.Quorum, len(conf.Members))
-		}
+		missing[i] = replicas.Write.Size(f.Quorum, len(conf.Members))
 		// A member that is still loading would answer a read, but it has no sums.
 		request := message.Request{Kind: message.Sums, Partition: p, Epoch: conf.Epoch, Timeout: probeTimeout}
 		for _, id := range conf.Members {

@@ -10,30 +10,6 @@ import (
 	"kai/backup"
 )
 
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint16
-
-const (
-	// RuleLoadBeforeVote makes an initial member finish its load before it votes.
-	RuleLoadBeforeVote Rule = 1 << iota
-	// RulePurgeFence forbids preloading a snapshot that is older than a purged tombstone.
-	RulePurgeFence
-	// RuleProve loads a rebuilt partition only if it matches the snapshot's sums.
-	RuleProve
-	// RuleWithhold keeps a partition that could not be loaded out of service.
-	RuleWithhold
-	// RuleStayWithheld does so across a restart.
-	RuleStayWithheld
-	// RuleWholeQuorum lets a node serve such a partition without its records only if a write quorum has them.
-	RuleWholeQuorum
-	// RuleMoveWithheld makes a new member of such a partition withhold it too.
-	RuleMoveWithheld
-	// RuleJoinUnloaded moves a partition without its records only if the bucket confirms that it was never served.
-	RuleJoinUnloaded
-	// RuleStayDeferred continues a background load after a restart.
-	RuleStayDeferred
-)
-
 // Snapshots reads snapshots.
 type Snapshots interface {
 	// Open returns a snapshot's manifest, and pins the snapshot in holder's name until release is called.

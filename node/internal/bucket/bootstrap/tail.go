@@ -8,7 +8,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/tail"
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -19,21 +18,7 @@ type Origin struct {
 	Open func(context.Context) (*tail.Tail, error)
 	// Stored reports whether the local store has a record of key, even a damaged one.
 	Stored func(p ring.Partition, hash uint64, key []byte) bool
-	// Without has no effect without the build tag "mutants".
-	Without TailRule
 }
-
-// TailRule names a safety rule that the simulator can turn off.
-type TailRule uint8
-
-const (
-	// RuleTailTombstones stores the tail's deletions, which hide the snapshot's values.
-	RuleTailTombstones TailRule = 1 << iota
-	// RuleTailWins keeps a record of the snapshot from replacing the tail's, whose timestamp may be lower.
-	RuleTailWins
-	// RuleTailFlush takes the pending flush from the tail, because the snapshot's may have been replaced.
-	RuleTailFlush
-)
 
 // openTail sets a.tail if the cluster starts from one.
 func (a *attempt) openTail(ctx context.Context) (err error) {
@@ -48,7 +33,7 @@ func (a *attempt) openTail(ctx context.Context) (err error) {
 
 // tailFlush returns the pending flush, if a tail decides it.
 func (a *attempt) tailFlush() (flush record.Cutoff, decided bool) {
-	if a.tail == nil || mutant.Disables(a.Tail.Without, RuleTailFlush) {
+	if a.tail == nil {
 		return flush, false
 	}
 	return pendingFlush(record.ParseCutoff([]byte(a.tail.Flush))), true
@@ -90,9 +75,6 @@ func (a *attempt) admitLogged(p ring.Partition, key, enc []byte) []byte {
 			return nil
 		}
 	}
-	if dead, _ := record.Dead(enc, a.inherited.expired); dead && mutant.Disables(a.Tail.Without, RuleTailTombstones) {
-		return nil
-	}
 	a.inherited.resetEra(key, enc)
 	record.Reballot(key, enc, record.Ballot{Epoch: a.Initial[p].Epoch, Stamp: record.PeekBallot(enc).Stamp})
 	return enc
@@ -101,6 +83,5 @@ func (a *attempt) admitLogged(p ring.Partition, key, enc []byte) []byte {
 // outdated reports whether the tail has replaced or flushed a valid record of the snapshot. Ballots cannot tell,
 // because all records move to one epoch. Any local record counts: it is the tail's, a later one, or this one.
 func (a *attempt) outdated(p ring.Partition, hash uint64, key, enc []byte) bool {
-	return a.tail != nil &&
-		(a.tail.Removes(key, enc) || !mutant.Disables(a.Tail.Without, RuleTailWins) && a.Tail.Stored(p, hash, key))
+	return a.tail != nil && (a.tail.Removes(key, enc) || a.Tail.Stored(p, hash, key))
 }

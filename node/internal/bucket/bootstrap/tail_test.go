@@ -15,6 +15,20 @@ import (
 
 // After a move, a later write may have a lower timestamp than the snapshot's, because its epoch is higher.
 func TestTailReplacesTheSnapshotWhateverItsTimestamps(t *testing.T) {
+	load := tailWithEarlierTimestamps(t)
+	check(t, load(4, 0))
+	check(t, load(1, 0))
+	check(t, load(16, 8<<10))
+}
+
+func TestMutantSnapshotReplacesTheTail(t *testing.T) {
+	story := func() error { return tailWithEarlierTimestamps(t)(4, 0) }
+	mutant.Catch(t, "the records by the length of their values are map[8:300]", story, "bootstrap.TailWins")
+}
+
+// tailWithEarlierTimestamps stores a snapshot, and a tail that overwrites a third of its keys and deletes another.
+// It returns a function that loads both into a new node and checks the result.
+func tailWithEarlierTimestamps(t *testing.T) (load func(partitions int, memory int64) error) {
 	const keys, partitions = 300, 4
 	source := newNode(t, newBucket(t), partitions)
 	source.fill(t, keys, 8)
@@ -39,17 +53,14 @@ func TestTailReplacesTheSnapshotWhateverItsTimestamps(t *testing.T) {
 	})
 	check(t, err)
 
-	for _, c := range []struct {
-		partitions int
-		memory     int64
-		without    TailRule
-	}{{4, 0, 0}, {1, 0, 0}, {16, 8 << 10, 0}, {4, 0, RuleTailWins}} {
-		n := newNode(t, source.bucket, c.partitions)
+	return func(partitions int, memory int64) error {
+		n := newNode(t, source.bucket, partitions)
+		defer n.stop()
 		n.Tail = &Origin{
 			Open: func(ctx context.Context) (*tail.Tail, error) {
 				opened, err := tail.Open(ctx, n.bucket, name)
 				if err == nil {
-					opened.MemoryBytes = c.memory
+					opened.MemoryBytes = memory
 				}
 				return opened, err
 			},
@@ -57,7 +68,6 @@ func TestTailReplacesTheSnapshotWhateverItsTimestamps(t *testing.T) {
 				_, found, _ := n.store.Get(nil, p, hash, key)
 				return found
 			},
-			Without: c.without,
 		}
 		check(t, Load(t.Context(), n.Options))
 		byLength := map[int]int{}
@@ -66,10 +76,9 @@ func TestTailReplacesTheSnapshotWhateverItsTimestamps(t *testing.T) {
 			record.View(enc, &r)
 			byLength[len(r.Value)]++
 		})
-		exact := byLength[0] == keys/3 && byLength[len("new")] == keys/3 && byLength[8] == keys/3
-		if exact == mutant.Disables(c.without, RuleTailWins) {
-			t.Errorf("%+v: the records by the length of their values are %v", c, byLength)
+		if byLength[0] != keys/3 || byLength[len("new")] != keys/3 || byLength[8] != keys/3 {
+			return fmt.Errorf("%d partitions: the records by the length of their values are %v", partitions, byLength)
 		}
-		n.stop()
+		return nil
 	}
 }

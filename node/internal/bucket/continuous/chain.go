@@ -81,7 +81,7 @@ func (c *chain) steps() (all []step) {
 				objects = append(objects, part)
 			}
 		}
-		if len(objects) > len(o.header.Parts) || c.without(RuleChain) {
+		if len(objects) > len(o.header.Parts) {
 			for _, w := range o.watermarks {
 				all = append(all, step{w, o.header.Closes == c.number, objects})
 			}
@@ -123,7 +123,7 @@ func (c *chain) objects() ([]backup.TailObject, error) {
 	for _, s := range steps {
 		connected = connected[:0]
 		for p := range s.Partitions.All() {
-			if s.closes || !s.To.Before(reached[p]) || c.without(RuleChain) {
+			if s.closes || !s.To.Before(reached[p]) {
 				if connected = append(connected, p); s.From.Before(reached[p]) {
 					reached[p] = s.From
 				}
@@ -137,7 +137,7 @@ func (c *chain) objects() ([]backup.TailObject, error) {
 			counted[o.Name] = partitions
 		}
 	}
-	if p := slices.IndexFunc(reached, c.cut.Before); p >= 0 && !c.without(RuleChain) {
+	if p := slices.IndexFunc(reached, c.cut.Before); p >= 0 {
 		return nil, fmt.Errorf("the log of partition %d has a gap before %s: objects are missing or damaged",
 			p, FormatTime(reached[p]))
 	}

@@ -194,7 +194,7 @@ func (k *closer) awaitOthers(ctx context.Context, patience time.Duration) error 
 		}
 		closed := k.chain.closed()
 		switch open := slices.Index(closed, false); {
-		case open < 0 || k.without(RuleClosed):
+		case open < 0:
 			return nil
 		case steppedIn:
 			return fmt.Errorf("the last objects of partition %d are missing or damaged", open)

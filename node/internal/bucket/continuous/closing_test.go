@@ -64,7 +64,7 @@ type stoppedCluster struct {
 	nodes  map[ring.NodeID]*stoppedNode
 }
 
-func newStoppedCluster(t *testing.T, without Rule) *stoppedCluster {
+func newStoppedCluster(t *testing.T) *stoppedCluster {
 	time.Sleep(time.Until(cut))
 	c := &stoppedCluster{t, &backup.Bucket{Bucket: memblob.OpenBucket(nil)}, map[ring.NodeID]*stoppedNode{}}
 	_, err := backup.New(backup.Options{
@@ -78,7 +78,7 @@ func newStoppedCluster(t *testing.T, without Rule) *stoppedCluster {
 	for _, id := range members {
 		n := &stoppedNode{states: map[string][]byte{}}
 		n.log = New(Options{
-			Self: id, Cluster: "c", Partitions: 2, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Without: without,
+			Self: id, Cluster: "c", Partitions: 2, Quorum: ring.Quorum{N: 3, R: 2, W: 2},
 			Timeout: time.Second, Skew: time.Second, Journal: NewJournal(2, 1<<20), Voting: n.Healthy,
 			Configuration: func(ring.Partition) ring.Configuration {
 				return ring.Configuration{Epoch: 1, Members: members}
@@ -132,22 +132,33 @@ func (c *stoppedCluster) close() map[string]string {
 	return values
 }
 
-// A member that is not suspended can still accept a proposal that a suspended one has, and so make it acknowledged.
+// closeWithWriteInFlight closes the log while only one suspended member has a proposal. The member that is not
+// suspended can still accept it, and so make it acknowledged.
+func closeWithWriteInFlight(t *testing.T) (err error) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedCluster(t)
+		c.nodes["a"].accept("in flight", "1")
+		if c.close()["in flight"] != "1" {
+			err = errors.New("the tail lacks the write")
+		}
+	})
+	return err
+}
+
 func TestClosingRoundReadsOnlySuspendedMembers(t *testing.T) {
-	for _, without := range []Rule{0, RuleSuspended} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newStoppedCluster(t, without)
-			c.nodes["a"].accept("in flight", "1")
-			if found, want := c.close()["in flight"] == "1", !mutant.Disables(without, RuleSuspended); found != want {
-				t.Errorf("without rules %b, the tail has the write: %t", without, found)
-			}
-		})
+	if err := closeWithWriteInFlight(t); err != nil {
+		t.Error(err)
 	}
+}
+
+func TestMutantClosingRoundReadsAnyMember(t *testing.T) {
+	story := func() error { return closeWithWriteInFlight(t) }
+	mutant.Catch(t, "the tail lacks the write", story, "continuous.Suspended")
 }
 
 func TestClosingRoundReadsLargeValuesInPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, want := newStoppedCluster(t, 0), map[string]string{}
+		c, want := newStoppedCluster(t), map[string]string{}
 		for i, key := range strings.Fields("1 2 3 4 5 6 7 8 9") {
 			c.nodes["a"].accept(key, "old")
 			c.nodes["b"].accept(key, "old")
@@ -164,7 +175,7 @@ func TestClosingRoundReadsLargeValuesInPages(t *testing.T) {
 // The log may have missed a write just before the snapshot. An earlier state must not replace that write.
 func TestTailOmitsRoundsBeforeAGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newStoppedCluster(t, 0)
+		c := newStoppedCluster(t)
 		for key, seconds := range map[string][2]time.Duration{"stale": {-25, -20}, "connected": {-10, 0}} {
 			var object backup.LogBuilder
 			from, to := cut.Add(seconds[0]*time.Second), cut.Add(seconds[1]*time.Second)
@@ -227,7 +238,7 @@ func TestClosingRoundIsUploadedDespiteFailures(t *testing.T) {
 		"a journal with a gap":         {spoil: gap, logged: []int{1}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newStoppedCluster(t, 0)
+			c := newStoppedCluster(t)
 			for p := range ring.Partition(2) {
 				key := "k"
 				for ring.PartitionOf(ring.Hash([]byte(key)), 2) != p {
@@ -262,7 +273,7 @@ func (stuckCoordinator) ChosenStates(_ ring.Partition, keys [][]byte, buffer []b
 
 func TestClosingDoesNotWaitForAnOrdinaryRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newStoppedCluster(t, 0)
+		c := newStoppedCluster(t)
 		c.nodes["a"].accept("k", "1")
 		l := c.nodes["b"].log
 		l.o.Interval, l.o.Coordinator, l.o.Enabled = time.Second, stuckCoordinator{}, func() bool { return true }

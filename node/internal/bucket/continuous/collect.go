@@ -133,13 +133,10 @@ func (r *round) cover(ctx context.Context, d *duty, all []*duty) error {
 				found = append(found, id)
 			}
 		}
-		if r.without(RuleQuorum) {
-			return found, 1
-		}
 		return found, replicas.Cover.Size(r.o.Quorum, len(ids))
 	}
 	// During a move, the new members must confirm that they have not gone on alone.
-	if found, need := answered(d.conf.Next); len(d.conf.Next) > 0 && len(found) < need && !r.without(RuleEpoch) {
+	if found, need := answered(d.conf.Next); len(d.conf.Next) > 0 && len(found) < need {
 		return errTooFewMembers
 	}
 	found, need := answered(d.conf.Members)
@@ -150,7 +147,7 @@ func (r *round) cover(ctx context.Context, d *duty, all []*duty) error {
 	var gaps []ring.NodeID
 	for _, id := range found {
 		m := d.members[id]
-		if !r.isLost(d.p) && (m.Whole || m.Started <= since.UnixNano()) || r.without(RuleGap) {
+		if !r.isLost(d.p) && (m.Whole || m.Started <= since.UnixNano()) {
 			need--
 		} else {
 			gaps = append(gaps, id)

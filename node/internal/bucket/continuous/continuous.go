@@ -16,7 +16,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/ring"
 )
 
@@ -25,34 +24,6 @@ const (
 	Heartbeat = 5 * time.Minute
 	// takeoverIntervals is how long a partition must stall before the next member uploads it.
 	takeoverIntervals = 6
-)
-
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint16
-
-const (
-	// RuleChosen uploads only states that a write quorum holds.
-	RuleChosen Rule = 1 << iota
-	// RuleQuorum advances a watermark only with the journals of N-W+1 members.
-	RuleQuorum
-	// RuleBallot uploads a state that is at least as new as the journal entry.
-	RuleBallot
-	// RuleGap scans a member whose journal started too late.
-	RuleGap
-	// RuleEpoch counts only members that follow the uploader's epoch.
-	RuleEpoch
-	// RuleUploadFirst releases journal entries only after the upload has succeeded.
-	RuleUploadFirst
-	// RuleTombstones keeps tombstones until the log has passed them.
-	RuleTombstones
-	// RuleChain makes a reader accept a watermark only if it continues the earlier ones.
-	RuleChain
-	// RuleSuspended makes a closing round read only replicas that are suspended.
-	RuleSuspended
-	// RuleMerge makes a closing round take the newest state among N-W+1 members.
-	RuleMerge
-	// RuleClosed records a tail only when every partition has had a closing round.
-	RuleClosed
 )
 
 // Coordinator reads chosen states. *quorum.Coordinator implements it.
@@ -104,8 +75,6 @@ type Options struct {
 	// ObjectBytes is the size, before compression, at which a round starts another object. MaxValueBytes limits the
 	// number of concurrent reads, so that their values take about as much memory.
 	ObjectBytes, MaxValueBytes int
-	// Without has no effect without the build tag "mutants".
-	Without Rule
 }
 
 // Log is one node's part in continuous backup. Its methods are safe for concurrent use.
@@ -158,8 +127,6 @@ func New(o Options) *Log {
 		audited: time.Now(), lost: map[ring.Partition]bool{}, closed: map[int]uint32{},
 	}
 }
-
-func (l *Log) without(rule Rule) bool { return mutant.Disables(l.o.Without, rule) }
 
 // Begin starts the journal of the partitions that the node holds. It is called after the initial load and before
 // the replica serves. fresh means that the node has never served before, so that its journal has no gap.

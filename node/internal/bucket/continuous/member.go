@@ -53,7 +53,7 @@ func (l *Log) exists(p ring.Partition) bool { return int(p) < l.o.Partitions }
 // follows reports whether this node votes in an epoch of p, and whether it is a full rather than an incoming member.
 func (l *Log) follows(p ring.Partition, epoch uint32) (current, member bool) {
 	c := l.o.Configuration(p)
-	current = (c.Epoch == epoch || l.without(RuleEpoch)) && c.Has(l.o.Self) && l.o.Voting()
+	current = c.Epoch == epoch && c.Has(l.o.Self) && l.o.Voting()
 	return current, current && slices.Contains(c.Members, l.o.Self)
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/tail"
-	"kai/node/internal/mutant"
 )
 
 // downloads is the number of objects that a reader fetches at once.
@@ -36,8 +35,6 @@ type Target struct {
 	ReadBase func(ctx context.Context, want func(int) bool, partial bool, sink backup.Sink) (backup.Restored, error)
 	// MemoryBytes bounds the records that are held at once.
 	MemoryBytes int64
-	// Without has no effect without the build tag "mutants".
-	Without Rule
 }
 
 // Point is the state of a cluster at a time: a snapshot and the part of the log that follows it.
@@ -202,7 +199,7 @@ func (p *Point) links() (all []link, partitions int, broken time.Time) {
 		return !readable[name] && !part.Time.Before(p.start())
 	}
 	for _, o := range p.objects {
-		if o.header == nil || slices.ContainsFunc(o.header.Parts, absent) && !mutant.Disables(p.Without, RuleChain) {
+		if o.header == nil || slices.ContainsFunc(o.header.Parts, absent) {
 			broken = o.Time
 			continue
 		}
@@ -223,12 +220,12 @@ func (p *Point) follow() {
 	resumes := make([]time.Time, len(end)) // after the first gap
 	for _, l := range links {
 		for i := range l.Partitions.All() {
-			if l.From.After(end[i]) && !mutant.Disables(p.Without, RuleChain) {
+			if l.From.After(end[i]) {
 				resumes[i] = cmp.Or(resumes[i], l.From)
 				continue
 			}
 			switch end[i] = later(end[i], l.To); {
-			case l.From.After(complete[i]) && !mutant.Disables(p.Without, RuleChain):
+			case l.From.After(complete[i]):
 			case l.early:
 				complete[i] = later(complete[i], l.To)
 			default: // a key that changed before and after the target has only its later state here

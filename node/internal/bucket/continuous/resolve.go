@@ -83,7 +83,7 @@ func (r *round) read(ctx context.Context, b batch, buffer *[]byte) bool {
 		states, *buffer = r.o.Coordinator.ChosenStates(b.duty.p, b.keys, *buffer)
 		var keys, agreed [][]byte
 		for i, state := range states {
-			if state != nil && r.recentEnough(state, b.ballots[i]) {
+			if state != nil && recentEnough(state, b.ballots[i]) {
 				keys, agreed = append(keys, b.keys[i]), append(agreed, state)
 			} else if !r.settle(ctx, b.duty, b.keys[i], b.ballots[i]) {
 				return false
@@ -97,8 +97,8 @@ func (r *round) read(ctx context.Context, b batch, buffer *[]byte) bool {
 	return true
 }
 
-func (r *round) recentEnough(state []byte, reported record.Ballot) bool {
-	return !record.PeekBallot(state).Less(reported) || r.without(RuleBallot)
+func recentEnough(state []byte, reported record.Ballot) bool {
+	return !record.PeekBallot(state).Less(reported)
 }
 
 // settle adds the state of a key on which the replicas differ. An older chosen state does not do: the reported one
@@ -110,7 +110,7 @@ func (r *round) settle(ctx context.Context, d *duty, key []byte, reported record
 		}
 		read := r.o.Wall()
 		state, ok := r.o.Coordinator.ChosenState(key)
-		if (ok || r.without(RuleChosen)) && r.recentEnough(state, reported) {
+		if ok && recentEnough(state, reported) {
 			return state == nil || r.add(ctx, d.p, read, [][]byte{key}, [][]byte{state}) == nil
 		}
 	}

@@ -241,9 +241,6 @@ func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 			r.failed = err
 			return err
 		}
-		if r.without(RuleUploadFirst) {
-			return nil
-		}
 		if r.report(ctx, err); !cluster.Sleep(ctx, r.o.Interval) {
 			return ctx.Err()
 		}

@@ -48,7 +48,7 @@ func (l *Log) RecoveryPoint() time.Time {
 // LimitPurge raises a purge age (see archive.Horizon.PurgeAge), so that a tombstone stays until the log has passed
 // it. A restore to a time before the next snapshot would otherwise miss the deletion. A nil Log changes nothing.
 func (l *Log) LimitPurge(age time.Duration) time.Duration {
-	if l == nil || age <= 0 || l.without(RuleTombstones) {
+	if l == nil || age <= 0 {
 		return age
 	}
 	oldest := l.oldest()

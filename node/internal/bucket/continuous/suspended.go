@@ -50,9 +50,6 @@ func (r *round) merged(ctx context.Context, d *duty, keys [][]byte) ([][]byte, e
 		members[0], members[self] = members[self], members[0]
 	}
 	states, need := make([][]byte, len(keys)), replicas.Cover.Size(r.o.Quorum, len(members))
-	if r.without(RuleMerge) {
-		need = 1
-	}
 	for _, id := range members {
 		if !r.counts(id) || !r.o.Peers(id).Healthy() {
 			continue
@@ -68,7 +65,7 @@ func (r *round) merged(ctx context.Context, d *duty, keys [][]byte) ([][]byte, e
 
 // counts reports whether a round may rely on a node.
 func (r *round) counts(id ring.NodeID) bool {
-	return r.closing == nil || r.closing.Suspended[id] || r.without(RuleSuspended)
+	return r.closing == nil || r.closing.Suspended[id]
 }
 
 // readNewer replaces the states of which a member has newer ones. It returns how many keys the member has answered.

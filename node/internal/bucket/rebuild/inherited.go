@@ -30,7 +30,7 @@ func (r *reader) readInherited(ctx context.Context, name string, partitions []in
 		return err
 	}
 	sources := func(partitions ...int) []int { return overlapping(partitions, m.Partitions, origin.Partitions) }
-	o := Options{Partitions: sources(partitions...), Without: r.o.Without, heirs: append(r.o.heirs, m.Snapshot)}
+	o := Options{Partitions: sources(partitions...), heirs: append(r.o.heirs, m.Snapshot)}
 	// A partition of the origin may feed several of these, and is salvaged only if all of them are accepted.
 	refused := sources(slices.DeleteFunc(slices.Clone(partitions), r.accepted)...)
 	o.Accepted = slices.DeleteFunc(slices.Clone(o.Partitions), func(q int) bool { return slices.Contains(refused, q) })

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"kai/backup"
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -48,9 +47,6 @@ func (r *reader) prove(p *partition) bool {
 	if p.remains.Err == nil {
 		keepCertain(slices.Collect(maps.Values(p.keys)))
 		return true
-	}
-	if mutant.Disables(r.o.Without, RuleProve) {
-		return p.base != nil
 	}
 	return !slices.ContainsFunc(p.groups(), func(g group) bool { return !g.prove() })
 }

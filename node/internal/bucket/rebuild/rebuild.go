@@ -20,12 +20,6 @@ import (
 // batchRecords bounds the keys that are held at once, unless one partition has more. Values are never held.
 const batchRecords = 1 << 18
 
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint8
-
-// RuleProve delivers only records that match the snapshot's sums.
-const RuleProve Rule = 1
-
 // Options configure Read.
 type Options struct {
 	// Partitions are those to read.
@@ -33,8 +27,6 @@ type Options struct {
 	// Accepted are partitions whose loss an operator has accepted. Their newest known states are delivered even
 	// without proof, so recent writes may be missing and deleted keys may return.
 	Accepted []int
-	// Without has no effect without the build tag "mutants".
-	Without Rule
 
 	heirs []string // the snapshots that have led to this one
 }

@@ -18,7 +18,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
-	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -32,25 +31,11 @@ const (
 	downloads = 64
 )
 
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint8
-
-const (
-	// RuleFlushed drops the values that a flush_all after the base has removed.
-	RuleFlushed Rule = 1 << iota
-	// RuleGenerations lets a later generation's state of a key win whatever its ballot is.
-	RuleGenerations
-	// RuleNewBallot gives the tombstone of a flushed value a ballot of its own.
-	RuleNewBallot
-)
-
 // Tail is an opened backup.Tail. A nil Tail is empty. Its methods are safe for concurrent use.
 type Tail struct {
 	backup.Tail
 	// MemoryBytes bounds the records that a read holds at once, unless one partition has more. It may be zero.
 	MemoryBytes int64
-	// Without has no effect without the build tag "mutants".
-	Without Rule
 
 	bucket *backup.Bucket
 }
@@ -96,12 +81,12 @@ func (t *Tail) Era(cluster string) uint32 {
 
 // Removes reports whether a flush_all has removed a valid record of the base. Call it before the record's era is reset.
 func (t *Tail) Removes(key, enc []byte) bool {
-	return t != nil && t.flushed(t.Cluster, t.Logs, key, enc)
+	return t != nil && flushed(t.Cluster, t.Logs, key, enc)
 }
 
 // flushed reports whether the flushes of some generations have removed a record that cluster had.
-func (t *Tail) flushed(cluster string, logs []backup.TailLog, key, enc []byte) bool {
-	return !mutant.Disables(t.Without, RuleFlushed) && slices.ContainsFunc(logs, func(l backup.TailLog) bool {
+func flushed(cluster string, logs []backup.TailLog, key, enc []byte) bool {
+	return slices.ContainsFunc(logs, func(l backup.TailLog) bool {
 		if l.Cluster == cluster {
 			return record.Flushed(key, enc, l.Era)
 		}
@@ -247,7 +232,7 @@ func (s *states) add(ctx context.Context, o object) error {
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if known, ok := keys[string(key)]; !ok || s.replaces(state{enc, o.log}, known) {
+		if known, ok := keys[string(key)]; !ok || replaces(state{enc, o.log}, known) {
 			keys[string(key)] = state{slices.Clone(enc), o.log}
 		}
 		return nil
@@ -255,8 +240,8 @@ func (s *states) add(ctx context.Context, o object) error {
 	return err
 }
 
-func (t *Tail) replaces(next, known state) bool {
-	if next.log != known.log && !mutant.Disables(t.Without, RuleGenerations) {
+func replaces(next, known state) bool {
+	if next.log != known.log {
 		return next.log > known.log
 	}
 	return record.PeekBallot(known.enc).Less(record.PeekBallot(next.enc))
@@ -277,8 +262,8 @@ func (s *states) deliver(ctx context.Context, base Source, sink backup.Sink) err
 		items := make([]backup.Item, 0, len(s.newest[p]))
 		for key, newest := range s.newest[p] {
 			it := backup.Item{Key: []byte(key), Value: newest.enc}
-			if s.flushed(s.Logs[newest.log].Cluster, s.Logs[newest.log:], it.Key, it.Value) {
-				it.Value = s.tombstone(it.Key, it.Value)
+			if flushed(s.Logs[newest.log].Cluster, s.Logs[newest.log:], it.Key, it.Value) {
+				it.Value = tombstone(it.Key, it.Value)
 			}
 			items = append(items, it)
 		}
@@ -289,10 +274,8 @@ func (s *states) deliver(ctx context.Context, base Source, sink backup.Sink) err
 
 // tombstone replaces a flushed value. The base may have that very value, and leaves with equal ballots count as equal,
 // so the next generation's snapshots would inherit it if the ballot stayed.
-func (t *Tail) tombstone(key, enc []byte) []byte {
+func tombstone(key, enc []byte) []byte {
 	b, v := record.PeekBallot(enc), record.PeekVersion(enc)
-	if !mutant.Disables(t.Without, RuleNewBallot) {
-		b.Stamp = record.NewStamp(b.Stamp.Ticks()+1, b.Stamp.Slot())
-	}
+	b.Stamp = record.NewStamp(b.Stamp.Ticks()+1, b.Stamp.Slot())
 	return record.Append(nil, key, &record.Record{Ballot: b, Version: v, CAS: v, Kind: record.Tombstone})
 }

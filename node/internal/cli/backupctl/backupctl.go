@@ -23,19 +23,7 @@ type Controller struct {
 	// Timeout bounds a short admin request.
 	Timeout  time.Duration
 	Progress progress.Reporter
-	// Without has no effect without the build tag "mutants".
-	Without Rule
 }
-
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint8
-
-const (
-	// RuleReadBack writes a seal only after its snapshot has been read back.
-	RuleReadBack Rule = 1 << iota
-	// RuleKnownBase takes no older snapshot for the base of the log because a newer one could not be read.
-	RuleKnownBase
-)
 
 // ClientFactory returns the client for an admin address.
 type ClientFactory func(addr string) console.Client

@@ -11,7 +11,6 @@ import (
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/tail"
-	"kai/node/internal/mutant"
 )
 
 // contents is what a restore reads: a snapshot, and optionally the log that follows it, up to a time or to a
@@ -90,7 +89,7 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 	}
 	for _, g := range slices.Backward(generations) {
 		base, err := g.BaseAt(all, t)
-		if err != nil && !mutant.Disables(c.Without, RuleKnownBase) {
+		if err != nil {
 			return nil, err
 		}
 		if base != nil {

@@ -12,7 +12,6 @@ import (
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 )
 
 // SealOptions are the options of Seal.
@@ -198,9 +197,6 @@ func (s *sealer) readBack(ctx context.Context) (next sealPhase, err error) {
 }
 
 func (s *sealer) verifyFinal(ctx context.Context) (catalog.Count, error) {
-	if mutant.Disables(s.Without, RuleReadBack) {
-		return catalog.CountOf(s.manifest), nil
-	}
 	if s.lacksKey(s.manifest) {
 		return s.verifyChecksums(ctx, s.manifest)
 	}

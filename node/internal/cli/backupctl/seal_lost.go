@@ -10,7 +10,6 @@ import (
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/lost"
 	"kai/node/internal/cli/progress"
-	"kai/node/internal/mutant"
 )
 
 // DefaultLostWait is the default of SealLostOptions.Wait.
@@ -90,10 +89,7 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 func (c Controller) workflow() lost.Workflow {
 	w := lost.Workflow{Bucket: c.Bucket, Progress: lostProgress{c.Progress}}
 	w.ReadBack = func(ctx context.Context, m *backup.Manifest) (catalog.Count, error) {
-		switch {
-		case mutant.Disables(c.Without, RuleReadBack):
-			return catalog.CountOf(m), nil
-		case c.lacksKey(m):
+		if c.lacksKey(m) {
 			return c.verifyChecksums(ctx, m)
 		}
 		return w.ReadRecords(ctx, m, func(p int) bool { return m.Entries[p].Unavailable == "" })

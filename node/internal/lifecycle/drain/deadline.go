@@ -22,7 +22,7 @@ func (s *stop) timeout() time.Time { return s.clamp(s.began.Add(s.o.Timeout)) }
 // keeps the instance running.
 func (s *stop) deadline() time.Time {
 	_, until, _ := s.o.Notice()
-	if until.IsZero() || len(s.risk.critical) == 0 || s.o.Timeout == 0 || !s.has(RuleHold) {
+	if until.IsZero() || len(s.risk.critical) == 0 || s.o.Timeout == 0 {
 		return s.timeout()
 	}
 	until = until.Add(-s.o.Timing.Exit)

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
@@ -86,8 +85,6 @@ func (d *Drainer) PeerUp() {
 		d.undisturbed[id] = false
 	}
 }
-
-func (d *Drainer) has(r Rule) bool { return !mutant.Disables(d.o.Without, r) }
 
 // Drain implements console.Operator.
 func (d *Drainer) Drain() api.Drain {

@@ -120,12 +120,10 @@ func (s *stop) awaitAbsentPeers(ctx context.Context) {
 func (s *stop) freeze(ctx context.Context) error {
 	s.o.Logger.Warn("this stop ends a quorum: refusing writes and taking a final snapshot",
 		"partitions", len(s.risk.critical), "timeout", remaining(s.deadline()))
-	if s.has(RuleFreeze) {
-		grace := min(s.o.RequestTimeout, time.Until(s.deadline())) / 10
-		err := s.supervise(ctx, func(ctx context.Context) error { return s.c.Backup.Freeze(ctx, grace) })
-		if err != nil {
-			return err
-		}
+	grace := min(s.o.RequestTimeout, time.Until(s.deadline())) / 10
+	err := s.supervise(ctx, func(ctx context.Context) error { return s.c.Backup.Freeze(ctx, grace) })
+	if err != nil {
+		return err
 	}
 	s.frozenAt.Store(s.o.Wall().UnixNano())
 	return nil
@@ -173,7 +171,8 @@ func (s *stop) snapshot(ctx context.Context) State {
 // later. An absent peer may only have missed a survey, so the wait is skipped only if all peers are frozen.
 func (s *stop) quiesce(ctx context.Context) error {
 	var quiet streak
-	for s.refresh(ctx); s.has(RuleQuiesce) && s.risk.anyPeer(absent, staying, leaving, exiting, oldDraining); {
+	s.refresh(ctx)
+	for s.risk.anyPeer(absent, staying, leaving, exiting, oldDraining) {
 		wait := min(s.o.RequestTimeout, time.Until(s.deadline())/2)
 		if s.quorumBack() || quiet.lasts(!s.risk.anyPeer(exiting), wait) {
 			break
@@ -279,7 +278,8 @@ func (s *stop) turns() func(int) time.Duration {
 // linger runs state Lingering.
 func (s *stop) linger(ctx context.Context) State {
 	var unneeded streak // one lost survey must not end the wait
-	for s.refresh(ctx); s.has(RuleLinger); {
+	s.refresh(ctx)
+	for {
 		needed := s.risk.anyPeer(leaving, exiting, uploading)
 		settled := unneeded.lasts(!needed, s.o.Timing.Settle) || !needed && !s.risk.anyPeer(absent)
 		if (settled || passed(s.deadline())) && s.delayOver() || !s.tick(ctx) {

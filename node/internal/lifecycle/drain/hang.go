@@ -26,7 +26,7 @@ func (d *Drainer) WatchDisk(ctx context.Context, disk Disk) {
 		waiting := disk.Waiting()
 		hangs := waiting >= disk.Limit
 		// Two observations are needed, because a process that was paused sees a long wait once.
-		abandoned := hung && hangs && waiting >= d.o.ReplaceAfter && d.has(RuleHung)
+		abandoned := hung && hangs && waiting >= d.o.ReplaceAfter
 		if hangs != hung {
 			hung = hangs
 			d.hung.Store(hung)

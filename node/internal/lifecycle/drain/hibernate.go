@@ -78,8 +78,7 @@ func (s *stop) wantsHibernation() bool {
 	}
 	stays := func(id ring.NodeID) bool { return answers[id].stance == staying }
 	served := func(conf ring.Configuration) bool { return replicas.ReadWrite.Met(s.c.Quorum, conf.Members, stays) }
-	return !s.has(RuleLastQuorum) ||
-		!slices.ContainsFunc(cluster.Configurations(s.c.Table), served) && !blocks(s.c, stays)
+	return !slices.ContainsFunc(cluster.Configurations(s.c.Table), served) && !blocks(s.c, stays)
 }
 
 // awaitLoads lets a cluster that is still resuming finish, so that it can hibernate again.
@@ -137,10 +136,9 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 	s.hibernation, s.joined = <-found, map[ring.NodeID]bool{}
 	s.o.Logger.Warn("no quorum remains after this stop: hibernating", "hibernation", s.hibernation)
 	until := earliest(time.Now().Add(s.o.Timing.Confirm), time.Now().Add(time.Until(s.deadline())/2))
-	for s.refresh(ctx); s.has(RuleFence); {
-		if s.joined[s.o.Self] && blocks(s.c, func(id ring.NodeID) bool { return s.joined[id] }) {
-			break
-		}
+	joined := func(id ring.NodeID) bool { return s.joined[id] }
+	s.refresh(ctx)
+	for !joined(s.o.Self) || !blocks(s.c, joined) {
 		if s.quorumBack() {
 			return 0, errQuorumBack
 		}

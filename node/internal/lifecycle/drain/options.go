@@ -36,8 +36,6 @@ type Options struct {
 	// Wall names final snapshots. It defaults to time.Now.
 	Wall   func() time.Time
 	Logger *slog.Logger
-	// Without has no effect without the build tag "mutants".
-	Without Rule
 }
 
 // Cluster is what a Drainer needs once the cluster exists.
@@ -146,37 +144,3 @@ func (t Timing) withDefaults() Timing {
 		Poll:          cmp.Or(t.Poll, 3*time.Second),
 	}
 }
-
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint16
-
-const (
-	// RuleHandOver keeps a draining node running until it holds nothing.
-	RuleHandOver Rule = 1 << iota
-	// RuleHold extends the drain timeout under a lifecycle hook while a quorum depends on the node.
-	RuleHold
-	// RuleUrgent lifts the throttle for partitions whose quorum would end at a hard deadline.
-	RuleUrgent
-	// RuleSurvey counts peers that are stopping as gone.
-	RuleSurvey
-	// RuleFreeze stops writes before the final snapshot.
-	RuleFreeze
-	// RuleQuiesce delays the final snapshot until exiting peers are gone and writes in flight have ended.
-	RuleQuiesce
-	// RuleLinger keeps the replica readable until the other stopping nodes have their final snapshots.
-	RuleLinger
-	// RuleFence begins a hibernation's snapshot only when the suspended replicas block every quorum.
-	RuleFence
-	// RuleDecide resumes a suspended node only after the bucket has decided for the old disks.
-	RuleDecide
-	// RuleLastQuorum hibernates only if the stop leaves no partition with a quorum.
-	RuleLastQuorum
-	// RuleWakeQuorum lets the old disks claim a complete hibernation only if they can serve every partition.
-	RuleWakeQuorum
-	// RuleRescue hands a partition over if the stop would end its quorum, even with fewer than N other nodes.
-	RuleRescue
-	// RuleHung gives up the partitions of a disk that has hung for ReplaceAfter.
-	RuleHung
-	// RuleNoDelay skips the shutdown delay when all nodes stop and the cluster hibernates.
-	RuleNoDelay
-)

@@ -24,7 +24,7 @@ func (d *Drainer) Census(ctx context.Context) (stay, leave map[ring.NodeID]bool)
 	for id, a := range answers {
 		switch {
 		case a.stance == absent:
-		case draining[id] || a.stopping() && d.has(RuleSurvey):
+		case draining[id] || a.stopping():
 			leave[id] = true
 		default:
 			stay[id] = true
@@ -55,7 +55,7 @@ func (s *stop) spares() (ids []ring.NodeID) {
 
 // canRescue reports whether this stop would end the quorum of a partition that running nodes can take over.
 func (s *stop) canRescue() bool {
-	if len(s.risk.critical) == 0 || !s.c.Voting() || s.Hibernating() || !s.has(RuleRescue) {
+	if len(s.risk.critical) == 0 || !s.c.Voting() || s.Hibernating() {
 		return false
 	}
 	stays := func(id ring.NodeID) bool { return s.risk.answers[id].stance == staying }

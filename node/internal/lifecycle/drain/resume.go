@@ -111,9 +111,6 @@ func (s *sleeper) step(ctx context.Context) error {
 	if claim == nil || s.Stopping() {
 		return nil
 	}
-	if !s.has(RuleDecide) {
-		return s.c.Gate.Resume(ctx, number)
-	}
 	if err := claim(ctx); err != nil {
 		return err
 	}
@@ -135,8 +132,6 @@ func (s *sleeper) decide(answers map[ring.NodeID]answer) func(context.Context) e
 		return s.wake
 	case !complete && s.alone.lasts(!stopping, s.o.Timing.Confirm):
 		return s.wake // the attempt was interrupted, and kai recover needs replicas that are not suspended
-	case complete && !s.has(RuleWakeQuorum) && !stopping:
-		return s.wake
 	case complete && s.alone.lasts(!stopping, patience):
 		return s.takeOver
 	case complete && !stopping:

@@ -32,9 +32,7 @@ func (d *Drainer) assess(c *Cluster, answers map[ring.NodeID]answer) risk {
 	}
 	present := func(id ring.NodeID) bool { return answers[id].stance != absent }
 	writable := func(id ring.NodeID) bool { return answers[id].stance.writable() }
-	stays := func(id ring.NodeID) bool {
-		return id != d.o.Self && (answers[id].stance == staying || !d.has(RuleSurvey) && present(id))
-	}
+	stays := func(id ring.NodeID) bool { return id != d.o.Self && answers[id].stance == staying }
 	critical := func(ids []ring.NodeID) bool {
 		return present(d.o.Self) && slices.Contains(ids, d.o.Self) && !replicas.ReadWrite.Met(c.Quorum, ids, stays)
 	}

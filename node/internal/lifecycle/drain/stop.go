@@ -196,7 +196,7 @@ func (s *stop) handOver(ctx context.Context) State {
 		s.rescuing = s.rescuing && !s.shouldHandOver(left)
 		done := rescued.lasts(s.rescuing && !s.canRescue(), s.o.Timing.Settle)
 		switch {
-		case confirmed || left == 0 && passed(s.timeout()) || !s.has(RuleHandOver):
+		case confirmed || left == 0 && passed(s.timeout()):
 			s.o.Logger.Info("drained", "partitions", total, "after", s.elapsed())
 			s.result.Drained = true
 			return Delaying

@@ -129,7 +129,7 @@ func (d *Drainer) note(sender ring.NodeID, flags byte) {
 // so while p's quorum depends on a node with a hard deadline, and during a final snapshot.
 func (d *Drainer) Unthrottled(p ring.Partition) bool {
 	c := d.cluster.Load()
-	if c == nil || !d.has(RuleUrgent) || int(p) >= c.Table.Snapshot().Len() {
+	if c == nil || int(p) >= c.Table.Snapshot().Len() {
 		return false
 	}
 	now, members, view := time.Now(), c.Table.Configuration(p).Members, d.o.View()

@@ -38,7 +38,7 @@ func (s *stop) lastToStop() bool {
 			return false
 		}
 	}
-	return s.has(RuleNoDelay) && s.wantsSnapshot() && s.wantsHibernation()
+	return s.wantsSnapshot() && s.wantsHibernation()
 }
 
 // recordTail makes the cluster resumable from its log, if that can be proven complete. It takes at most half of the

@@ -78,7 +78,7 @@ func (s *sleeper) takeOver(ctx context.Context) error {
 	switch {
 	case !errors.Is(err, backup.ErrDamaged):
 		return err
-	case !s.o.Hibernate || !s.has(RuleLeaveDamage):
+	case !s.o.Hibernate:
 		s.o.Logger.Error("ending the hibernation, because its snapshot is damaged and KAI_HIBERNATE is off; "+
 			"start the other nodes on their disks, or run kai recover", "error", err)
 		return s.wake(ctx)
@@ -94,7 +94,7 @@ func (s *sleeper) takeOver(ctx context.Context) error {
 // readFirst returns nil once the whole snapshot has been read without damage.
 func (s *sleeper) readFirst(ctx context.Context) error {
 	v, ok := s.c.Hibernations.(verifier)
-	if !ok || !s.has(RuleReadFirst) {
+	if !ok {
 		return nil
 	}
 	ended, err := s.read.result(ctx, v, s.o.Timing.Confirm)
@@ -107,10 +107,3 @@ func (s *sleeper) readFirst(ctx context.Context) error {
 
 // errPostponed means that a takeover must wait, and that the reason has been logged.
 var errPostponed = errors.New("the takeover is postponed")
-
-const (
-	// RuleLeaveDamage keeps too few old nodes from claiming a hibernation whose snapshot empty nodes could rebuild.
-	RuleLeaveDamage Rule = 1 << 14
-	// RuleReadFirst makes an old node read the whole snapshot before it ends the old disks.
-	RuleReadFirst Rule = 1 << 15
-)

@@ -10,20 +10,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/tail"
-	"kai/node/internal/mutant"
 	"kai/node/ring"
-)
-
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint8
-
-const (
-	// RuleVerify verifies a hibernation's snapshot before it is recorded.
-	RuleVerify Rule = 1 << iota
-	// RuleTakeOver seals a hibernated generation only if empty nodes have won the conditional write.
-	RuleTakeOver
-	// RuleSameSnapshot lets a provisional cluster succeed only the hibernation whose snapshot it has loaded.
-	RuleSameSnapshot
 )
 
 // Record is the bucket's record of one generation's hibernations. It implements drain.Hibernations.
@@ -34,7 +21,6 @@ type Record struct {
 	Room func() int64
 	// Prepare, if not nil, stores what a resume needs besides the snapshot, before that is recorded.
 	Prepare func(ctx context.Context, b *backup.Bucket, snapshot string) error
-	Without Rule
 }
 
 func (h Record) open(ctx context.Context) (*backup.Bucket, backup.Generation, error) {
@@ -77,10 +63,8 @@ func (h Record) Complete(ctx context.Context, number uint32, snapshot string) er
 	if err != nil {
 		return err
 	}
-	if !mutant.Disables(h.Without, RuleVerify) {
-		if err := backup.CheckResumable(ctx, b, snapshot); err != nil {
-			return fmt.Errorf("cannot verify snapshot %s: %w", snapshot, err)
-		}
+	if err := backup.CheckResumable(ctx, b, snapshot); err != nil {
+		return fmt.Errorf("cannot verify snapshot %s: %w", snapshot, err)
 	}
 	if h.Prepare != nil {
 		if err := h.Prepare(ctx, b, snapshot); err != nil {
@@ -147,8 +131,7 @@ func (h Record) Succeed(ctx context.Context, snapshot string) error {
 		return err
 	}
 	current, err := g.Hibernation(ctx, b)
-	loaded := current.Snapshot == snapshot || current.Snapshot != "" && mutant.Disables(h.Without, RuleSameSnapshot)
-	if err != nil || !loaded {
+	if err != nil || current.Snapshot != snapshot {
 		return err
 	}
 	return h.end(ctx, b, g, current)
@@ -195,9 +178,6 @@ func (h Record) end(ctx context.Context, b *backup.Bucket, g backup.Generation, 
 		}
 	}
 	after, err := g.Hibernation(ctx, b)
-	if mutant.Disables(h.Without, RuleTakeOver) {
-		after.Snapshot, after.TakenOver = before.Snapshot, true
-	}
 	if err != nil || !after.TakenOver {
 		return err
 	}

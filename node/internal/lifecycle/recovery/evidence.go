@@ -19,7 +19,7 @@ func (r *Recoverer) checkLost(ctx context.Context, s *sight, ahead time.Duration
 		return errWaiting
 	case s.calling.IsZero() || time.Since(s.at) > busyPoll+stepTimeout:
 		return errors.New("this node does not reach the bucket")
-	case s.at.Sub(s.calling) < r.window()-ahead && r.has(RuleWait):
+	case s.at.Sub(s.calling) < r.window()-ahead:
 		return errWaiting
 	}
 	live := r.live(s.Generation)
@@ -29,12 +29,12 @@ func (r *Recoverer) checkLost(ctx context.Context, s *sight, ahead time.Duration
 	for _, node := range slices.Sorted(maps.Keys(s.answered)) {
 		// An answer that was there at the start of the roll call may be of any age.
 		recent := s.answered[node].After(s.calling) && s.at.Sub(s.answered[node]) < r.window()
-		if recent && !includes(live, node) && r.has(RuleRollCall) {
+		if recent && !includes(live, node) {
 			return fmt.Errorf("node %s is out of reach but has answered through the bucket; repair the network", node)
 		}
 	}
 	for _, n := range live {
-		if s.at.Sub(s.answered[string(n.ID)]) > idlePoll && r.has(RuleSurvivors) {
+		if s.at.Sub(s.answered[string(n.ID)]) > idlePoll {
 			return fmt.Errorf("node %s does not answer through the bucket, so it could not upload its data; "+
 				"check its KAI_BACKUP_URL and its access", n.ID)
 		}
@@ -67,7 +67,7 @@ func (r *Recoverer) checkQuorumLost(s *sight, live []ring.NodeInfo) error {
 // checkMachines returns nil if every machine that the cloud is running has a node in sight. The missing nodes then have
 // no machine, whatever their addresses were.
 func (r *Recoverer) checkMachines(ctx context.Context) error {
-	if r.o.Machines == nil || !r.has(RuleCloud) {
+	if r.o.Machines == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
@@ -94,9 +94,6 @@ func (r *Recoverer) checkMachines(ctx context.Context) error {
 func (r *Recoverer) checkUploads(ctx context.Context, s *sight) error {
 	if s.calling.IsZero() {
 		return errWaiting
-	}
-	if !r.has(RuleUploads) {
-		return nil
 	}
 	live, gone := r.live(s.Generation), false
 	nodes := slices.AppendSeq(slices.Clone(s.decision.Survivors), maps.Keys(s.answered))

@@ -112,7 +112,7 @@ func (r *Recoverer) decide(ctx context.Context, g backup.Generation, plan *lost.
 	} else if !logged {
 		return errors.New("the bucket has no continuous backup")
 	}
-	if !r.sight.Load().member && r.has(RuleProbe) {
+	if !r.sight.Load().member {
 		if err := plan.Probe(ctx, lost.ProbeWait); err != nil {
 			if r.sight.Load().decision != nil { // it has seen the winner's snapshot
 				return errWaiting
@@ -120,9 +120,9 @@ func (r *Recoverer) decide(ctx context.Context, g backup.Generation, plan *lost.
 			return err
 		}
 	}
-	point, err := plan.ReadLog(ctx, !r.has(RuleGap))
+	point, err := plan.ReadLog(ctx, false)
 	if err == nil {
-		err = plan.CheckBase(ctx, point, !r.has(RuleConsent), len(r.live(g)) > 0)
+		err = plan.CheckBase(ctx, point, false, len(r.live(g)) > 0)
 	}
 	if err != nil {
 		return err
@@ -172,14 +172,14 @@ func (r *Recoverer) complete(ctx context.Context, g backup.Generation, plan *los
 			return err
 		}
 	}
-	point, err := plan.ReadLog(ctx, !r.has(RuleGap))
+	point, err := plan.ReadLog(ctx, false)
 	if err != nil {
 		return err
 	}
 	for _, era := range s.Uploaded {
 		plan.Era = max(plan.Era, era)
 	}
-	if err := plan.CheckBase(ctx, point, !r.has(RuleConsent), false); err != nil {
+	if err := plan.CheckBase(ctx, point, false, false); err != nil {
 		return err
 	}
 	m, count, err := plan.Fold(ctx, point)

@@ -36,10 +36,8 @@ func (r *Recoverer) obey(ctx context.Context) {
 }
 
 func (r *Recoverer) handOver(ctx context.Context, s *sight) (uploaded bool, err error) {
-	if r.has(RuleObey) {
-		if err := r.o.End(ctx); err != nil {
-			return false, err
-		}
+	if err := r.o.End(ctx); err != nil {
+		return false, err
 	}
 	node := r.o.Node()
 	if _, uploaded = s.Uploaded[string(r.o.Self)]; uploaded || node == nil {

@@ -16,7 +16,6 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/lost"
-	"kai/node/internal/mutant"
 	"kai/node/internal/ops/api"
 	"kai/node/membership"
 	"kai/node/ring"
@@ -35,38 +34,6 @@ const (
 
 // ErrRecovered means that this node's generation has ended in an unattended recovery, and is sealed.
 var ErrRecovered = errors.New("the cluster has lost a quorum and continues from the bucket")
-
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint16
-
-const (
-	// RuleWait decides only after the loss has lasted for Options.After.
-	RuleWait Rule = 1 << iota
-	// RuleRollCall decides only if no node out of sight has answered through the bucket.
-	RuleRollCall
-	// RuleRestart begins the roll call again after this node has failed to reach the bucket.
-	RuleRestart
-	// RuleSurvivors decides only if all survivors reach the bucket.
-	RuleSurvivors
-	// RuleCloud decides only if every machine that the cloud lists is in sight.
-	RuleCloud
-	// RuleProbe looks for nodes that answer no roll call, as those of earlier releases.
-	RuleProbe
-	// RuleGap refuses a gap in the log.
-	RuleGap
-	// RuleHibernation leaves a hibernated cluster alone.
-	RuleHibernation
-	// RuleObey ends a node that sees the decision.
-	RuleObey
-	// RuleLookFirst makes a starting node look for a decision before it serves.
-	RuleLookFirst
-	// RuleUploads seals only after the survivors have uploaded what they hold.
-	RuleUploads
-	// RuleFounders counts a quorum of founders that are still loading, although they gossip no slot yet.
-	RuleFounders
-	// RuleConsent gives up the records of a damaged snapshot only if an operator has accepted that.
-	RuleConsent
-)
 
 // Node is the part of a node that exists once its data path is open.
 type Node interface {
@@ -108,8 +75,6 @@ type Options struct {
 	Poll time.Duration
 	// MemoryBytes bounds the records that are held while the log is applied.
 	MemoryBytes int64
-	// Without has no effect without the build tag "mutants".
-	Without Rule
 }
 
 // Recoverer is one node's part in recoveries. Its methods are safe for concurrent use.
@@ -133,8 +98,6 @@ func New(o Options) *Recoverer {
 	return r
 }
 
-func (r *Recoverer) has(rule Rule) bool { return !mutant.Disables(r.o.Without, rule) }
-
 // window is how long a loss must last, and a node must be silent.
 func (r *Recoverer) window() time.Duration { return max(r.o.After, lost.ProbeWait) }
 
@@ -150,7 +113,7 @@ func (r *Recoverer) Run(ctx context.Context) error {
 // LookFirst ends the node if its generation was recovered while it was down. Call it before the node serves. A bucket
 // that fails delays the start only briefly.
 func (r *Recoverer) LookFirst(ctx context.Context, f ring.Founding) error {
-	if r.o.After == 0 || !r.has(RuleLookFirst) {
+	if r.o.After == 0 {
 		return nil
 	}
 	asking, cancel := context.WithTimeout(ctx, startTimeout)

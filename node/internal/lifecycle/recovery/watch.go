@@ -105,7 +105,7 @@ func (w *watcher) poll(ctx context.Context) error {
 	}
 	err = errors.Join(w.call(ctx, b, s, last), w.answer(ctx, b, s, last))
 	w.sight.Store(s)
-	if s.member && s.decision != nil && w.has(RuleObey) {
+	if s.member && s.decision != nil {
 		if ended, failed := sealed(ctx, b, g); ended && !w.o.Stopping() {
 			return ErrRecovered
 		} else if failed != nil {
@@ -132,7 +132,7 @@ func (w *watcher) generation(ctx context.Context, s *sight) (g backup.Generation
 	if !member {
 		g = generationOf(*ground.Founded)
 	}
-	return g, g == generationOf(*ground.Founded) && (!ground.Hibernated || !w.has(RuleHibernation)), nil
+	return g, g == generationOf(*ground.Founded) && !ground.Hibernated, nil
 }
 
 // lacksQuorum reports whether some partition of g has no quorum in gossip. A node without a slot knows no partition,
@@ -159,7 +159,7 @@ func (r *Recoverer) anyHoldsData(nodes []ring.NodeInfo) bool {
 	f, member := r.o.Founded()
 	present := func(id ring.NodeID) bool { return includes(nodes, string(id)) }
 	lost := func(c ring.Configuration) bool { return !replicas.ReadWrite.Met(f.Quorum, c.Members, present) }
-	return member && r.has(RuleFounders) && !slices.ContainsFunc(placement.Configurations(f), lost)
+	return member && !slices.ContainsFunc(placement.Configurations(f), lost)
 }
 
 // live returns the nodes of g that are alive in gossip.
@@ -195,7 +195,7 @@ func (w *watcher) call(ctx context.Context, b *backup.Bucket, s, last *sight) er
 		return err
 	}
 	interrupted := w.failed || s.at.Sub(last.at) > busyPoll+stepTimeout
-	if s.calling = last.calling; s.calling.IsZero() || interrupted && w.has(RuleRestart) {
+	if s.calling = last.calling; s.calling.IsZero() || interrupted {
 		s.calling = time.Now()
 	}
 	return nil

@@ -13,30 +13,9 @@ import (
 
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/membership"
 	"kai/node/ring"
-)
-
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint8
-
-const (
-	// RuleLoadFirst leaves the bucket unchanged until a quorum of every partition has loaded the snapshot.
-	RuleLoadFirst Rule = 1 << iota
-	// RuleWin lets a cluster serve only if it has won the registration.
-	RuleWin
-	// RuleGiveUp abandons a cluster that has lost too many nodes.
-	RuleGiveUp
-	// RuleAskFirst reads the bucket before giving up, because the cluster may have been registered meanwhile.
-	RuleAskFirst
-	// RuleWithdraw keeps a cluster from being registered by a node that is stopping, or with that node in its quorum.
-	RuleWithdraw
-	// RuleOutwait keeps a stopping node that has loaded until no peer's registration can still count on it.
-	RuleOutwait
-	// RuleAble counts no node whose disk hangs or has failed, although its process is alive.
-	RuleAble
 )
 
 // ErrStopped means that the node is stopping and may exit at once, because no registered cluster depends on it.
@@ -80,8 +59,6 @@ type Options struct {
 	// Patience is how long some partition may lack a quorum of nodes that could serve, and how long a stopping
 	// node waits for a registration that is under way. The default is 30 seconds.
 	Patience time.Duration
-	// Without turns safety rules off. It has no effect without the build tag "mutants".
-	Without Rule
 }
 
 // lookEvery is the interval at which the gossip view is examined.
@@ -143,19 +120,15 @@ type attempt struct {
 	failed bool // the last bucket request
 }
 
-func (a *attempt) has(r Rule) bool { return !mutant.Disables(a.Without, r) }
-
-func (a *attempt) stopping() bool { return a.Stopping() && a.has(RuleWithdraw) }
-
 // withdraw takes a stopping node out of the resume. A registration would oblige it to upload a full snapshot before it
 // exits, whereas the hibernation is still intact. It returns ErrStopped if no peer can have counted on this node.
 func (a *attempt) withdraw() error {
-	if !a.stopping() || !a.withdrawn.IsZero() {
+	if !a.Stopping() || !a.withdrawn.IsZero() {
 		return nil
 	}
 	// A node that has restarted after its load gossips its slot from the start.
 	announced := func(n ring.NodeInfo) bool { return n.ID == a.Self && n.Slot >= 0 }
-	if !a.loaded && !slices.ContainsFunc(a.Membership.View().Nodes, announced) || !a.has(RuleOutwait) {
+	if !a.loaded && !slices.ContainsFunc(a.Membership.View().Nodes, announced) {
 		return ErrStopped
 	}
 	a.withdrawn = time.Now()
@@ -182,7 +155,7 @@ func (a *attempt) look() {
 	if v := a.Membership.View(); v != a.view {
 		able, loaded := map[ring.NodeID]bool{}, map[ring.NodeID]bool{}
 		for _, n := range v.Nodes {
-			able[n.ID] = n.Alive && (!n.Hung && !n.Draining || !a.has(RuleAble))
+			able[n.ID] = n.Alive && !n.Hung && !n.Draining
 			loaded[n.ID] = able[n.ID] && n.Slot >= 0
 		}
 		a.view, a.viable, a.complete = v, a.quorums(able), a.quorums(loaded)
@@ -202,20 +175,18 @@ func (a *attempt) quorums(nodes replicas.Set) bool {
 // mayRegister reports whether the cluster could serve at once.
 func (a *attempt) mayRegister() bool {
 	a.look()
-	return a.loaded && a.complete && !a.stopping() || !a.has(RuleLoadFirst)
+	return a.loaded && a.complete && !a.Stopping()
 }
 
 // step consults the bucket if that is due. A failure of the bucket is logged and retried, and is no error.
 func (a *attempt) step(ctx context.Context) (registered bool, err error) {
 	ready := a.mayRegister()
-	hopeless := time.Since(a.viableAt) >= a.Patience && a.has(RuleGiveUp)
+	hopeless := time.Since(a.viableAt) >= a.Patience
 	hopeless = hopeless || !a.withdrawn.IsZero() && time.Since(a.withdrawn) >= a.Patience
 	if urgent := (ready || hopeless) && !a.failed; !urgent && time.Since(a.polled) < a.Poll {
 		return false, nil
 	}
-	if !hopeless || a.has(RuleAskFirst) {
-		registered, err = a.consult(ctx)
-	}
+	registered, err = a.consult(ctx)
 	a.polled, a.failed = time.Now(), err != nil
 	switch {
 	case registered || errors.Is(err, membership.ErrAbandoned):
@@ -249,7 +220,7 @@ func (a *attempt) consult(ctx context.Context) (registered bool, err error) {
 		return false, err
 	case standing == archive.Registered:
 		return true, nil
-	case standing == archive.Overtaken && a.has(RuleWin):
+	case standing == archive.Overtaken:
 		return false, fmt.Errorf("%w: other nodes were first, or an operator has sealed it", membership.ErrAbandoned)
 	case !a.mayRegister():
 		return false, nil
@@ -257,5 +228,5 @@ func (a *attempt) consult(ctx context.Context) (registered bool, err error) {
 		return false, a.Registry.Succeed(ctx, a.Founding)
 	}
 	chosen, err := a.Registry.Claim(ctx, a.Founding)
-	return err == nil && (chosen.ClusterID == a.Founding.ClusterID || !a.has(RuleWin)), err
+	return err == nil && chosen.ClusterID == a.Founding.ClusterID, err
 }

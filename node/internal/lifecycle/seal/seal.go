@@ -22,7 +22,6 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/mutant"
 	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
@@ -41,22 +40,6 @@ var states = map[api.SealState]struct {
 	api.SealEnded: {durable: true},
 }
 
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint8
-
-const (
-	// RuleRestore keeps a node sealed across a restart.
-	RuleRestore Rule = 1 << iota
-	// RuleReplica makes a sealed or frozen replica refuse the proposals of other nodes.
-	RuleReplica
-	// RuleAskBucket keeps a node from reopening once the bucket has the seal.
-	RuleAskBucket
-	// RuleStaySuspended keeps a node suspended across a restart.
-	RuleStaySuspended
-	// RuleRefuseReads makes a suspended replica refuse reads as well as proposals.
-	RuleRefuseReads
-)
-
 // Options configures a Seal.
 type Options struct {
 	Self      ring.NodeID
@@ -64,8 +47,6 @@ type Options struct {
 	Lifecycle *lifecycle.Machine
 	// Wall defaults to time.Now.
 	Wall func() time.Time
-	// Without has no effect without the build tag "mutants".
-	Without Rule
 }
 
 // Replica is the local replica. *replica.Replica implements it.
@@ -124,7 +105,7 @@ func (s *Seal) Attach(c Cluster) error {
 		if err := s.restoreSuspension(c.Replica, number); err != nil {
 			return fmt.Errorf("cannot restore hibernation %d: %w", number, err)
 		}
-	} else if state := api.SealState(stored); state != "" && !mutant.Disables(s.o.Without, RuleRestore) {
+	} else if state := api.SealState(stored); state != "" {
 		if !states[state].durable {
 			return fmt.Errorf("unknown seal state %q in the data directory; run the version that wrote it", state)
 		}
@@ -212,11 +193,11 @@ func (s *Seal) apply(ctx context.Context, r Replica, state api.SealState) error 
 func (s *Seal) enforce(r Replica, state api.SealState) error {
 	suspended := s.suspended.Load() != 0
 	s.o.Lifecycle.SetSeal(state, suspended)
-	r.RefuseReads(suspended && !mutant.Disables(s.o.Without, RuleRefuseReads))
+	r.RefuseReads(suspended)
 	switch {
 	case state == api.SealEnded:
 		r.SetVoting(false)
-	case (s.frozen || suspended || state == api.SealSet) && !mutant.Disables(s.o.Without, RuleReplica):
+	case s.frozen || suspended || state == api.SealSet:
 		return r.Seal()
 	default:
 		r.Unseal()

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
@@ -38,7 +37,7 @@ func (s *Seal) permit(ctx context.Context, c *Cluster, state api.SealState) erro
 		return fmt.Errorf("unknown state %q: must be open, quiet, sealed or ended", state)
 	}
 	reopens := state == api.SealOpen || state == api.SealQuiet && s.State() == api.SealSet
-	if !reopens && state != api.SealEnded || mutant.Disables(s.o.Without, RuleAskBucket) {
+	if !reopens && state != api.SealEnded {
 		return nil
 	}
 	switch ended, err := c.Ended(ctx); {

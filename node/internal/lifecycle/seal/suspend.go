@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/internal/ops/api"
 )
 
@@ -19,9 +18,6 @@ func parseSuspension(stored []byte) (number uint32, ok bool) {
 }
 
 func (s *Seal) restoreSuspension(r Replica, number uint32) error {
-	if mutant.Disables(s.o.Without, RuleStaySuspended) {
-		return nil
-	}
 	s.suspended.Store(number)
 	s.promised.Store(number)
 	return s.enforce(r, api.SealOpen)
