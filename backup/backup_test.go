@@ -508,14 +508,13 @@ func TestTakeSurvivesDeathAndFaults(t *testing.T) {
 				same(t, restored(t, b, m), h.clone())
 			}
 			f.with(func() { f.rate, f.lost, f.short, f.again, f.slow, f.skewed = 10, 10, 10, 10, time.Second, int(seed%3) })
-			var done Done
-			for try := 1; ; try++ {
-				if done, err = New(options(b, "n1", h)).Take(t.Context(), "new", allNow); err == nil {
-					break
-				}
-				if !errors.Is(err, errSkewed) || try == 50 {
-					t.Fatalf("seed %d: %v", seed, err)
-				}
+			done, err := New(options(b, "n1", h)).Take(t.Context(), "new", allNow)
+			if errors.Is(err, errSkewed) { // once the clock is right, no other fault may end an attempt
+				f.with(func() { f.skewed = 0 })
+				done, err = New(options(b, "n1", h)).Take(t.Context(), "new", allNow)
+			}
+			if err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
 			}
 			f.with(func() { f.rate, f.lost, f.short, f.again, f.slow, f.skewed = 0, 0, 0, 0, 0, 0 })
 			time.Sleep(time.Minute) // what is on its way comes
