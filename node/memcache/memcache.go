@@ -120,7 +120,7 @@ type Options struct {
 	Logger *slog.Logger
 	// Now is the clock; nil means time.Now.
 	Now func() time.Time
-	// Without turns ordering rules off for the simulator. It has no effect without the build tag "mutants".
+	// Deprecated: Without has no effect.
 	Without Rule
 }
 

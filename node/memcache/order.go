@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"kai/node/internal/mutant"
 	"kai/node/internal/session"
 	"kai/node/record"
 )
@@ -49,35 +48,19 @@ func (o *Order) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Rule names an ordering rule that the simulator can turn off, to show that it detects the violation.
-type Rule uint8
-
-const (
-	// RuleNoreplyAlone keeps a noreply command out of every explicit batch.
-	RuleNoreplyAlone Rule = 1 << iota
-	// RuleSameCommand ends an explicit batch at a different command.
-	RuleSameCommand
-	// RuleStrict allows no explicit batch under OrderStrict.
-	RuleStrict
-)
-
 // groupLen returns how many leading operations may be passed to the Store together: at least one. entries[0] belongs
 // to ops[0]. A command without an operation, such as version, ends the group in every mode.
 func (s *Server) groupLen(entries []entry, ops []record.Op) int {
-	without := s.opt.Without
-	switch {
-	case s.opt.Order == OrderKey:
+	switch s.opt.Order {
+	case OrderKey:
 		return keyGroupLen(entries, ops)
-	case s.opt.Order == OrderStrict && !mutant.Disables(without, RuleStrict):
+	case OrderStrict:
 		return 1
 	}
 	first := batchClass(&ops[0], entries[0].form)
 	n := 1
 	for ; n < len(entries) && entries[n].form != formText; n++ {
-		if (entries[0].noreply || entries[n].noreply) && !mutant.Disables(without, RuleNoreplyAlone) {
-			break
-		}
-		if batchClass(&ops[n], entries[n].form) != first && !mutant.Disables(without, RuleSameCommand) {
+		if entries[0].noreply || entries[n].noreply || batchClass(&ops[n], entries[n].form) != first {
 			break
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/node/flight"
-	"kai/node/internal/mutant"
+	"kai/node/internal/deprecated"
 	"kai/node/internal/pace"
 	"kai/node/message"
 	"kai/node/record"
@@ -26,37 +26,6 @@ type Stamps interface {
 	// Observe makes later stamps of p higher than s; false: s is too far ahead of the clock.
 	Observe(p ring.Partition, s record.Stamp) bool
 }
-
-// Rule names a safety rule that the simulator can switch off, to show that it would notice.
-type Rule uint16
-
-const (
-	// RuleWriteBack: a read whose replies differ writes the newest back before it answers.
-	RuleWriteBack Rule = 1 << iota
-	// RuleDedupe: a mutation looks for its own earlier proposals before it proposes again.
-	RuleDedupe
-	// RuleSeal: a negative answer is written once an own proposal may lie on a minority.
-	RuleSeal
-	// RuleStickyNegative: no negative answer from the sticky state alone.
-	RuleStickyNegative
-	// RulePrepare: a ballot is promised by a quorum before it is used (without it: one-round-trip
-	// writes stamped by the clock).
-	RulePrepare
-	// RuleUnknown: an operation that may have been proposed is never called "not applied".
-	RuleUnknown
-	// RuleWideSums: a wide promise is good only for what a read quorum holds alike.
-	RuleWideSums
-	// RuleWideOnce: a key is proposed at most once at the ballot of a wide promise.
-	RuleWideOnce
-	// RuleOneWinner stores a claim in the round that wins it.
-	RuleOneWinner
-	// RuleOwnToken gives the token of a round only to the last value that the round writes.
-	RuleOwnToken
-	// RuleLaterEra: a reply from a later era than the operation's does not count.
-	RuleLaterEra
-	// RuleFlushedAttempt: a proposal that is found only after a flush is not reported as applied.
-	RuleFlushedAttempt
-)
 
 // Options of New.
 type Options struct {
@@ -94,10 +63,10 @@ type Options struct {
 	Pace *pace.Table
 	// Upgraded reports whether every node knows takeovers and ordered batches. The default is never.
 	Upgraded func() bool
-	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
+	// Deprecated: Without has no effect.
 	Without Rule
-	// Off is Without for the rules of takeovers and ordered batches. Other programs leave it zero.
-	Off mutant.Rule
+	// Deprecated: Off has no effect.
+	Off deprecated.Rule
 }
 
 // Coordinator runs operations for the sessions of one node and for forwarded mutations. Safe for
@@ -194,8 +163,6 @@ func (c *Coordinator) ownSlot() uint16 { return uint16(c.slot.Load()) }
 
 // Counters returns the coordinator's counters.
 func (c *Coordinator) Counters() *Counters { return &c.counters }
-
-func (c *Coordinator) has(r Rule) bool { return !mutant.Disables(c.opts.Without, r) }
 
 // group finds the partition of a hash and its group; nil before the cluster is founded.
 func (c *Coordinator) group(hash uint64) (ring.Partition, *Group) {

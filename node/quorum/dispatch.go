@@ -9,7 +9,6 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/mutant"
 	"kai/node/internal/receipt"
 	"kai/node/message"
 	"kai/node/record"
@@ -139,7 +138,7 @@ func (f *forward) follow() {
 	}
 	f.g, f.tried, f.unclear, f.moved = g, 0, 0, false
 	for _, l := range f.legs {
-		if !l.cleared && f.s.c.opts.Off.Has(mutant.OncePerNode) {
+		if !l.cleared {
 			f.tried |= g.named(l.to.id)
 		}
 	}
@@ -268,13 +267,12 @@ func (f *forward) refusedTicket(l *leg, refused bool) {
 
 // end takes the outcome of a leg, which has no status if the coordinator refused. f.mu is held, and is unlocked.
 func (f *forward) end(l *leg, res record.Result, recorded bool) {
-	off := f.s.c.opts.Off
 	l.open = false
 	f.open--
 	// An answer that changed nothing is final only if nobody else can still apply the mutation.
 	answered := res.Status != record.NoStatus && !undecided(res) && res.Status != record.Corrupt
 	final := res.Status != record.NoStatus && res.Status != record.Unknown && f.untouched() ||
-		answered && (recorded || !f.m.op.Mutates() || !off.Has(mutant.RecordedAnswer))
+		answered && (recorded || !f.m.op.Mutates())
 	switch {
 	case f.last.Status != record.NoStatus: // another leg's answer has been waiting for the local one
 		res, final = f.last, true
@@ -284,7 +282,7 @@ func (f *forward) end(l *leg, res record.Result, recorded bool) {
 	case final:
 		f.outrun(l)
 	case res.Status == record.Unknown:
-		f.doubt, f.last.Detail = off.Has(mutant.KeepDoubt), res.Detail
+		f.doubt, f.last.Detail = true, res.Detail
 	default:
 		l.cleared, f.last.Detail = true, cmp.Or(res.Detail, f.last.Detail)
 		if answered { // it works, so it may get the mutation again
@@ -324,7 +322,7 @@ func (f *forward) failure(late bool) record.Result {
 	case res.Detail == "":
 		res.Detail = record.NoQuorum.Result().Detail
 	}
-	if !f.doubt && !late && f.s.c.opts.Off.Has(mutant.AwaitQuorum) {
+	if !f.doubt && !late {
 		res.Cause = record.NoQuorum
 	}
 	return res

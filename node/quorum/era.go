@@ -40,7 +40,8 @@ func (c *Coordinator) EnterEra(era uint32) {
 // outdated reports whether a reply, given by its era and its record, is from an era after the operation's. The reply
 // must not count then, and the next attempt runs in the later era.
 func (c *Coordinator) outdated(era, later uint32, enc []byte) bool {
-	if later = max(later, c.recordEra(record.PeekEra(enc))); later <= era || !c.has(RuleLaterEra) {
+	later = max(later, c.recordEra(record.PeekEra(enc)))
+	if later <= era {
 		return false
 	}
 	c.EnterEra(later)

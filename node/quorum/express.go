@@ -45,12 +45,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	l.batch, l.era = append(l.batch[:0], m), max(c.Era(), c.recordEra(l.state.Era))
 	f := c.apply(l, l.batch, id)
 	if !f.wrote {
-		if c.has(RuleStickyNegative) {
-			return false // a negative answer needs a quorum
-		}
-		m.decide(f.res[0])
-		c.goOn(l)
-		return true
+		return false // a negative answer needs a quorum
 	}
 	c.counters.StickyRounds.Add(1)
 	l.next.Ballot = b

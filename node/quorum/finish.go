@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/record"
 )
 
@@ -37,9 +36,7 @@ func (b *batch) settle(n int) int {
 	return n
 }
 
-func (s *Session) sentNoreply() bool {
-	return s.noreply != nil && s.noreply() && s.c.opts.Off.Has(mutant.FinishNoreply)
-}
+func (s *Session) sentNoreply() bool { return s.noreply != nil && s.noreply() }
 
 // finish runs the mutations of keys by ordinary rounds, and returns the keys that only lacked time.
 func (b *batch) finish(keys []*heldKey, deadline time.Time) []*heldKey {

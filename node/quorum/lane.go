@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kai/node/flight"
-	"kai/node/internal/mutant"
 	"kai/node/internal/receipt"
 	"kai/node/record"
 	"kai/node/ring"
@@ -149,7 +148,7 @@ func (c *Coordinator) submit(p ring.Partition, m *mutation, inline bool, from *S
 			return
 		}
 	}
-	if m.ticket.ID != 0 && c.opts.Off.Has(mutant.AfterTicket) {
+	if m.ticket.ID != 0 {
 		c.opts.Stamps.Observe(p, m.ticket.After) // if that fails, apply refuses m
 	}
 	s := c.lanes.shard(m.hash)
@@ -305,7 +304,7 @@ func (m *mutation) keep(res record.Result) {
 
 // give gives up on m. Its outcome is unknown if a replica may have accepted one of its proposals.
 func (c *Coordinator) give(m *mutation, why failure) {
-	if len(m.attempts) > 0 && c.has(RuleUnknown) {
+	if len(m.attempts) > 0 {
 		m.decide(record.Result{Status: record.Unknown, Detail: why.String()})
 		return
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -165,7 +164,6 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 	if l.prepared = !isSticky; isSticky {
 		c.counters.StickyRounds.Add(1)
 		l.era = max(c.Era(), c.recordEra(l.state.Era))
-		agreed = !c.has(RuleStickyNegative)
 	} else {
 		c.missedWide(l.p, g)
 		var why failure
@@ -179,20 +177,16 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 		return tried{why: failedStamp}
 	}
 	f := c.apply(l, batch, id)
-	if c.has(RuleOwnToken) {
-		f.supersede(id, b.Stamp)
-	}
+	f.supersede(id, b.Stamp)
 	if !f.wrote && !f.seal && agreed {
-		if !isSticky {
-			// The promise was given and not used: it serves the key's next mutation.
-			if !l.state.Ballot.IsZero() {
-				c.sticky.put(l.hash, l.state.Ballot, b)
-			}
+		// The promise was given and not used: it serves the key's next mutation.
+		if !l.state.Ballot.IsZero() {
+			c.sticky.put(l.hash, l.state.Ballot, b)
 		}
 		f.answer(batch)
 		return tried{}
 	}
-	if isSticky && !f.wrote {
+	if isSticky && !f.wrote { // a negative answer needs a quorum
 		return tried{again: true}
 	}
 	if f.seal {
@@ -212,9 +206,6 @@ func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ba
 	l.era = c.Era()
 	req := message.Request{Kind: message.Prepare, Era: l.era, Hash: l.hash, Key: l.key, Ballot: b}
 	req.Bulk = len(batch[0].op.Value) >= BulkBytes // the reply has the old value, which is probably as large
-	if !c.has(RulePrepare) {
-		req.Kind = message.Read
-	}
 	c.counters.Rounds.Add(1)
 	r := c.round(l.p, g, &req, readQuorum, c.roundTimeout(batch), sampled(batch))
 	defer r.release()
@@ -258,24 +249,21 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 	flushed := l.next.Flush(l.key, l.era)
 	for i, m := range batch {
 		m.recorded, m.unclear, m.version = false, false, id
-		if (len(m.attempts) > 0 || m.ticket.ID != 0) && c.has(RuleDedupe) {
+		if len(m.attempts) > 0 || m.ticket.ID != 0 {
 			var known bool
 			if f.res[i], known = c.earlier(l, m); known {
 				continue
 			}
 			// An own proposal lies on a minority, perhaps. Whatever is answered now must be written
 			// at this higher ballot first, or that proposal could be adopted later.
-			f.seal = f.seal || len(m.attempts) > 0 && c.has(RuleSeal)
+			f.seal = f.seal || len(m.attempts) > 0
 		}
 		var wrote bool
 		f.seal = f.seal || m.rewrite
 		f.res[i], wrote = m.op.Apply(&l.next, id, now, c.opts.MaxValue)
-		if !c.has(RuleOneWinner) && f.res[i].Marks&record.Won != 0 {
-			l.next.Marks &^= record.Claimed
-		}
 		// Even a takeover that changes nothing leaves a version, or an earlier coordinator could still apply it.
-		wrote = wrote || m.ticket.Takeover && c.opts.Off.Has(mutant.RecordTakeover)
-		f.did[i], m.recorded = wrote, wrote || m.ticket.Takeover
+		wrote = wrote || m.ticket.Takeover
+		f.did[i], m.recorded = wrote, wrote
 		f.wrote = f.wrote || wrote || flushed && m.op.Mutates() // any mutation reclaims a flushed value
 	}
 	if !f.wrote {
@@ -297,7 +285,7 @@ func (c *Coordinator) earlier(l *lane, m *mutation) (res record.Result, known bo
 		a, folded = m.traced.attempt, m.traced.folded
 	}
 	switch {
-	case folded == record.IsFolded && a.era < l.era && !record.Internal(l.key) && c.has(RuleFlushedAttempt):
+	case folded == record.IsFolded && a.era < l.era && !record.Internal(l.key):
 		// It is flushed now. It may have been seen before that, or have begun after the flush.
 		if len(m.attempts) == 0 { // the coordinator that proposed it may know
 			return record.Result{Detail: whyFlushed}, true
@@ -306,7 +294,7 @@ func (c *Coordinator) earlier(l *lane, m *mutation) (res record.Result, known bo
 	case folded == record.IsFolded:
 		m.recorded = true
 		return a.res, true
-	case folded == record.NotFolded && (m.version > m.ticket.After || !c.opts.Off.Has(mutant.AfterTicket)):
+	case folded == record.NotFolded && m.version > m.ticket.After:
 		return res, false
 	case len(m.attempts) > 0:
 		return record.Result{Status: record.Unknown, Detail: whyLineage}, true
@@ -376,7 +364,7 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 		why = failedClock
 	}
 	// The note of a prepared proposal lets other coordinators report it as applied, even if a flush has removed it.
-	if r.harmless() || !(l.prepared && c.opts.Off.Has(mutant.KeepPrepared)) && r.void(l.key, b, id) {
+	if r.harmless() || !l.prepared && r.void(l.key, b, id) {
 		return tried{why: why}
 	}
 	f.remember(batch, id, r.attemptEra(l))

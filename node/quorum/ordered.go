@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"kai/node/clock"
-	"kai/node/internal/mutant"
 	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/record"
@@ -136,10 +135,8 @@ func (s *Session) runBatch(ops []record.Op, results []record.Result) int {
 	s.began = s.ended
 	b.s, b.era, b.deadline = s, c.Era(), clock.Time(s.began+c.opts.Timeout)
 	b.limit = s.ordering.holdLimit()
-	planned, life := b.plan(ops), c.opts.Timeout/holdShare
-	if c.opts.Off.Has(mutant.CapHoldLife) {
-		life = min(life, maxHoldLife)
-	}
+	planned := b.plan(ops)
+	life := min(c.opts.Timeout/holdShare, maxHoldLife)
 	n := b.hold(life)
 	// After a pause the holds may be about to end. Nothing has been proposed yet, so giving up costs nothing.
 	if n = b.apply(n); clock.Now()-s.began > life/2 {
@@ -150,11 +147,11 @@ func (s *Session) runBatch(ops []record.Op, results []record.Result) int {
 	s.ended = clock.Now()
 	s.slots = slices.Grow(s.slots[:0], n)[:n] // flights report their number
 	for i, m := range b.members[:n] {
-		if results[i] = m.m.res; !b.keys[m.key].inOrder && c.opts.Off.Has(mutant.ReportOrder) {
+		if !b.keys[m.key].inOrder {
 			c.counters.OutOfOrder.Add(1)
 			m.m.res = record.Result{Status: record.Unknown, Detail: whyOrder}
-			results[i] = m.m.res
 		}
+		results[i] = m.m.res
 		s.keepMutation(m.forward, &ops[i], s.ended-s.began)
 	}
 	if s.ordering.learn(max(planned, 1), n); n > 0 {
@@ -188,7 +185,7 @@ func (b *batch) plan(ops []record.Op) int {
 			b.keys = append(b.keys, heldKey{lane: l, g: g, first: i})
 		}
 		f, k := s.newForward(p, op, hash, b.deadline, s.begin(op)), &b.keys[at]
-		f.m.done, f.m.sequenced = b, c.opts.Off.Has(mutant.WholeFold)
+		f.m.done, f.m.sequenced = b, true
 		shared := append(k.batch, &f.m)
 		if foldable(shared) < len(shared) {
 			break
@@ -200,7 +197,7 @@ func (b *batch) plan(ops []record.Op) int {
 
 // hold asks for all holds at once, and returns how many mutations precede the first key that is not held.
 func (b *batch) hold(life time.Duration) int {
-	c, began := b.s.c, clock.Now()
+	began := clock.Now()
 	for i := range b.keys {
 		k := &b.keys[i]
 		stamp, err := b.stampFor(i)
@@ -217,7 +214,7 @@ func (b *batch) hold(life time.Duration) int {
 	held := 0
 	for ; held < len(b.keys) && b.keys[held].round != nil; held++ {
 		won := b.keys[held].round.await(began + life/2)
-		if !won && c.opts.Off.Has(mutant.HoldPrefix) {
+		if !won {
 			break
 		}
 	}
@@ -242,8 +239,7 @@ func (b *batch) hold(life time.Duration) int {
 			size = max(size, record.Holds(k.key, k.round.state))
 		}
 		largest = max(largest, size)
-		if i >= held || contested != 0 && c.opts.Off.Has(mutant.HoldPrefix) || k.round.outdated != 0 ||
-			int(size) > b.limit && c.opts.Off.Has(mutant.BoundHolds) || k.readState(k.round) != nil {
+		if i >= held || contested != 0 || k.round.outdated != 0 || int(size) > b.limit || k.readState(k.round) != nil {
 			n = min(n, k.first)
 		}
 		k.agreed = k.g.writes(k.round.atMax)
@@ -346,16 +342,13 @@ func (b *batch) resend() (waiting bool) {
 func (b *batch) ask(k *heldKey, req *message.Request, enough func(*Group, mask) bool, timeout time.Duration) {
 	req.Era, req.Hash, req.Key = b.era, k.hash, k.key
 	k.round = b.s.c.newRound(k.p, k.g, req, enough, timeout, sampled(k.batch))
-	switch {
-	case req.Kind == message.Prepare:
+	if req.Kind == message.Prepare {
 		k.round.hold, k.round.key = k.ballot, append(k.round.key, k.key...)
-	case b.s.c.opts.Off.Has(mutant.CountHeld):
-		k.round.holders = k.holders
-	}
-	k.round.send(req, b.s)
-	if req.Kind == message.Prepare || !b.s.c.opts.Off.Has(mutant.ResendHeld) {
+		k.round.send(req, b.s)
 		return
 	}
+	k.round.holders = k.holders
+	k.round.send(req, b.s)
 	k.unsent = k.round.unsent(k.holders)
 	if k.unsent != 0 {
 		k.request = new(*req)

@@ -418,7 +418,7 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		if !won && g.damaged(r.corrupt) {
 			why = failedCorrupt
 		}
-		settled := won && (g.writes(r.atMax) || !c.has(RuleWriteBack))
+		settled := won && g.writes(r.atMax)
 		buf = append(buf[:0], r.state...)
 		empty := r.max.IsZero()
 		r.release()

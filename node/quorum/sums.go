@@ -3,7 +3,6 @@ package quorum
 import (
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -73,7 +72,7 @@ func (o *readOp) compareSums() (differ mask) {
 	}
 	for ; s.pending != 0; s.pending &= s.pending - 1 {
 		i := s.pending.first()
-		if !known || s.of[i] != sum && o.c.opts.Off.Has(mutant.SumEqual) {
+		if !known || s.of[i] != sum {
 			differ |= 1 << i
 			continue
 		}

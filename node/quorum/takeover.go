@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"kai/node/clock"
-	"kai/node/internal/mutant"
 	"kai/node/internal/receipt"
 	"kai/node/internal/replicas"
 	"kai/node/message"
@@ -105,9 +104,6 @@ func (c *Coordinator) trace(l *lane, g *Group, batch []*mutation) {
 		history.Add(answer)
 		open = slices.DeleteFunc(open, func(m *mutation) bool {
 			*m.traced = m.search(history, &l.state, c.ownSlot())
-			if m.traced.folded == record.MaybeFolded && !c.opts.Off.Has(mutant.WholeHistory) {
-				m.traced.folded = record.NotFolded
-			}
 			return m.traced.folded != record.MaybeFolded
 		})
 		return len(open) == 0
@@ -129,7 +125,7 @@ func (c *Coordinator) needsNotes(l *lane, m *mutation) bool {
 	if m.ticket.ID == 0 {
 		return folded == record.MaybeFolded && c.opts.Upgraded()
 	}
-	return folded != record.IsFolded && !m.ticket.OnlyBy(&l.state, c.ownSlot()) && c.opts.Off.Has(mutant.FindTicket)
+	return folded != record.IsFolded && !m.ticket.OnlyBy(&l.state, c.ownSlot())
 }
 
 // searchTicket is m's ticket, or else one that reaches back to its first attempt.

@@ -85,10 +85,10 @@ func (w *wide) use(hash uint64) bool {
 // fromWide fills l.state from the local replica if the wide promise guarantees that a quorum would report the same
 // state, and returns the ballot to propose with.
 func (c *Coordinator) fromWide(l *lane, g *Group, w *wide, mayBlock bool) (record.Ballot, bool) {
-	if w == nil || !w.clean.Has(message.Leaf(l.hash)) && c.has(RuleWideSums) {
+	if w == nil || !w.clean.Has(message.Leaf(l.hash)) {
 		return record.Ballot{}, false
 	}
-	if !c.readLocal(l, g, mayBlock) || !l.local.ballot.Less(w.ballot) || !w.use(l.hash) && c.has(RuleWideOnce) {
+	if !c.readLocal(l, g, mayBlock) || !l.local.ballot.Less(w.ballot) || !w.use(l.hash) {
 		return record.Ballot{}, false
 	}
 	l.state = record.Record{}

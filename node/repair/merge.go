@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -52,9 +51,6 @@ func (m *Merger) Sums(ctx context.Context, p ring.Partition) ([]uint64, error) {
 	if len(found) > replicas.Cover.Size(m.quorum, len(c.Members)) { // one can be spared
 		failed, _ := m.r.unreadable.Load(p)
 		found = slices.DeleteFunc(found, func(r replicaSums) bool { return r.id == failed })
-	}
-	if mutant.Disables(m.r.o.Without, RuleMerge) {
-		found = found[:1]
 	}
 	m.partition, m.epoch, m.replicas = p, c.Epoch, found
 	sums := make([]uint64, message.Leaves)

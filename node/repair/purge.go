@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -98,19 +97,12 @@ func (r *Repairer) purgeItems(ctx context.Context, p ring.Partition, c ring.Conf
 		rest = next
 	}
 	votes := make([]int, count)
-	need := len(c.Members)
-	if mutant.Disables(r.o.Without, RulePurgeAll) {
-		need = need/2 + 1
-	}
 	for _, reply := range r.askAll(ctx, c.Members, q) {
+		if reply.Status == message.NotVoting {
+			return errSealed
+		}
 		if reply.Status != message.OK || len(reply.Items) != count {
-			if need == len(c.Members) && reply.Status == message.NotVoting {
-				return errSealed
-			}
-			if need == len(c.Members) {
-				return fmt.Errorf("tombstones not confirmed: %s", reply.Status)
-			}
-			continue
+			return fmt.Errorf("tombstones not confirmed: %s", reply.Status)
 		}
 		for i, yes := range reply.Items {
 			votes[i] += int(yes)
@@ -120,7 +112,7 @@ func (r *Repairer) purgeItems(ctx context.Context, p ring.Partition, c ring.Conf
 	n := 0
 	for i, rest := 0, items; len(rest) > 0; i++ {
 		key, b, next, _ := message.NextDead(rest)
-		if rest = next; votes[i] >= need {
+		if rest = next; votes[i] >= len(c.Members) {
 			confirmed = message.AppendDead(confirmed, key, b)
 			n++
 		} else {

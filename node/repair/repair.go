@@ -60,18 +60,9 @@ type Options struct {
 	// most: 9 makes it use a tenth of the time.
 	Rest   int
 	Logger *slog.Logger
-	// Without turns safety rules off for the simulator. It has no effect without the build tag "mutants".
+	// Deprecated: Without has no effect.
 	Without Rule
 }
-
-// Rule names a safety rule that the simulator can switch off, to show that it would notice.
-type Rule uint8
-
-// RulePurgeAll: all members confirm that a record is dead before it is purged.
-const RulePurgeAll Rule = 1
-
-// RuleMerge: a final snapshot merges enough replicas to include every acknowledged write.
-const RuleMerge Rule = 2
 
 // Local is this node's own replica; see replica.Replica.
 type Local interface {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -101,7 +100,7 @@ func (k *Keyspace) nextEra(ctx context.Context, c *Cluster, due time.Time) (uint
 	if latest == math.MaxUint32 {
 		return 0, errors.New("the cluster has been flushed too often: seal it and start its next generation")
 	}
-	if !k.timed(k.flushes.get()) || mutant.Disables(k.opts.Without, RuleTimedEra) {
+	if !k.timed(k.flushes.get()) {
 		return latest + 1, nil
 	}
 	heard, err := k.broadcast(ctx, c, false)
@@ -124,9 +123,6 @@ func (k *Keyspace) nextEra(ctx context.Context, c *Cluster, due time.Time) (uint
 
 // publish makes a chosen value of the register known to a write quorum of every partition.
 func (k *Keyspace) publish(ctx context.Context, c *Cluster, cutoff record.Cutoff) error {
-	if mutant.Disables(k.opts.Without, RuleEveryPartition) {
-		return nil
-	}
 	if cutoff.Sequence > 0 {
 		if _, err := k.broadcast(ctx, c, true); err != nil {
 			return err

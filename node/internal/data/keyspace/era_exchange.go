@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -75,14 +74,10 @@ func (k *Keyspace) ownNote(c *Cluster) stateNote {
 // takeNote merges another node's state. The era of a node that has not heard of the latest recovery does not count.
 func (k *Keyspace) takeNote(c *Cluster, n stateNote) {
 	k.update(c, func(s *flushState) {
-		at := k.opts.Wall().Add(n.left)
-		if mutant.Disables(k.opts.Without, RuleOwnClock) {
-			at = n.cutoff.Due
+		if n.cutoff.Sequence > 0 {
+			s.merge(n.cutoff, k.opts.Wall().Add(n.left))
 		}
-		if n.cutoff.Sequence > 0 && (s.Delay == 0 || !mutant.Disables(k.opts.Without, RuleLatestFlush)) {
-			s.merge(n.cutoff, at)
-		}
-		if recoveries(n.cutoff) == recoveries(s.Cutoff) || mutant.Disables(k.opts.Without, RuleEraLimit) {
+		if recoveries(n.cutoff) == recoveries(s.Cutoff) {
 			s.enter(c, n.era)
 		}
 	})

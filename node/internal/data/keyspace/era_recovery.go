@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -38,7 +37,7 @@ func (k *Keyspace) SettleEra(backedUp record.Cutoff) error {
 	usable := record.TimedEra(backedUp.Era) || !current && !recovered
 	k.update(c, func(s *flushState) {
 		settled := record.Cutoff{Era: max(s.Era, c.era())}
-		if usable && recoveries(backedUp) >= recoveries(s.Cutoff) && !mutant.Disables(k.opts.Without, RuleBucketEra) {
+		if usable && recoveries(backedUp) >= recoveries(s.Cutoff) {
 			settled.Era = max(settled.Era, backedUp.Era)
 		}
 		if !k.timed(*s) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -49,7 +48,6 @@ func (k *Keyspace) updateCutoff(
 		s.Execute([]record.Op{op}, results[:])
 		return results[0]
 	}
-	announce = announce && !mutant.Disables(k.opts.Without, RuleAnnounce)
 	return retryBriefly(ctx, func() (next record.Cutoff, err error) {
 		if _, err := k.writable(); err != nil {
 			return next, backoff.Permanent(err)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
 	"kai/node/record"
 )
 
@@ -115,7 +114,7 @@ func (k *Keyspace) update(c *Cluster, change func(*flushState)) {
 	}
 	c.Eras.EnterEra(s.Era)
 	trusted := int64(math.MaxInt64)
-	if (s.Sequence > 0 || k.opts.FlushAll && k.timed(*s)) && !mutant.Disables(k.opts.Without, RuleConfirmState) {
+	if s.Sequence > 0 || k.opts.FlushAll && k.timed(*s) {
 		until := t.confirmed.Add(trustTicks * k.opts.Tick)
 		if s.awaits(c.era()) && s.at.Before(until) {
 			until = s.at
@@ -171,13 +170,8 @@ func (k *Keyspace) adopt(c *Cluster, cutoff record.Cutoff) (s flushState) {
 	if latest := cutoff.Due.Add(maxSkew); latest.Before(at) {
 		at = latest
 	}
-	if mutant.Disables(k.opts.Without, RuleOwnClock) {
-		at = cutoff.Due
-	}
 	k.update(c, func(state *flushState) {
-		if state.Delay == 0 || !mutant.Disables(k.opts.Without, RuleLatestFlush) {
-			state.merge(cutoff, at)
-		}
+		state.merge(cutoff, at)
 		s = *state
 	})
 	return s

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/mutant"
 	"kai/node/record"
 )
 
@@ -113,7 +112,7 @@ func (k *Keyspace) flushIfLatest(ctx context.Context, f *delayedFlush) error {
 	if err != nil {
 		return fmt.Errorf("cannot check whether a later flush_all replaced it: %w", err)
 	}
-	if latest != f.token && !mutant.Disables(k.opts.Without, RuleLatestFlush) {
+	if latest != f.token {
 		k.opts.Logger.Info("delayed flush_all was replaced by a later one")
 		return nil
 	}

@@ -50,37 +50,7 @@ type Options struct {
 	// WallChecked reports whether other nodes have confirmed Wall. The default is always.
 	WallChecked func() bool
 	Logger      *slog.Logger
-	// Without has no effect without the build tag "mutants".
-	Without Rule
 }
-
-// Rule names a safety rule that the simulator can turn off.
-type Rule uint16
-
-const (
-	// RuleLatestFlush runs a delayed flush_all only if no node has received a later one.
-	RuleLatestFlush Rule = 1 << iota
-	// RuleKeepLive keeps a restore of missing keys from replacing a live value, even an older one.
-	RuleKeepLive
-	// RuleEveryPartition acknowledges a flush_all only when a write quorum of every partition is in its era.
-	RuleEveryPartition
-	// RuleOwnClock has each node measure the delay of a flush_all by its own clock.
-	RuleOwnClock
-	// RuleListQuorum lists a partition from a quorum of its replicas.
-	RuleListQuorum
-	// RuleListAgreed lists a key without a get only if that quorum agrees on it.
-	RuleListAgreed
-	// RuleTimedEra limits a flush to the values that were written before it, however late it takes effect.
-	RuleTimedEra
-	// RuleAnnounce marks the register before a flush is written to it.
-	RuleAnnounce
-	// RuleConfirmState has a node learn of a flush that is due before it serves requests.
-	RuleConfirmState
-	// RuleBucketEra has a recovery enter the era that the bucket knows.
-	RuleBucketEra
-	// RuleEraLimit ignores the era of a node that has not heard of the latest recovery.
-	RuleEraLimit
-)
 
 // Cluster holds the dependencies that exist once the cluster is bootstrapped.
 type Cluster struct {

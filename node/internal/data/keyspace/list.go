@@ -13,7 +13,6 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/mutant"
 	"kai/node/internal/replicas"
 	"kai/node/internal/session"
 	"kai/node/memcache"
@@ -132,7 +131,7 @@ func (l *lister) page(p ring.Partition, after []byte) (page listPage, err error)
 			}
 		}
 		switch {
-		case agreed < len(replies) && !mutant.Disables(l.keys.opts.Without, RuleListAgreed):
+		case agreed < len(replies):
 			disputed = append(disputed, e)
 		case e.Expiry == 0 || e.Expiry > now:
 			page.items = append(page.items, itemOf(e))
@@ -179,9 +178,6 @@ func (l *lister) askQuorum(p ring.Partition, after []byte) (pages []message.Repl
 		return nil, errors.New("the partition is moving and cannot be read: check kai status, then try again")
 	}
 	needed := replicas.ReadWrite.Size(c.Quorum, len(conf.Members))
-	if mutant.Disables(l.keys.opts.Without, RuleListQuorum) {
-		needed = 1
-	}
 	members := slices.Clone(conf.Members)
 	slices.SortStableFunc(members, func(a, b ring.NodeID) int { return cmp.Compare(l.rank(a), l.rank(b)) })
 	request := message.Request{

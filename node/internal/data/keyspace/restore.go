@@ -13,7 +13,6 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
-	"kai/node/internal/mutant"
 	"kai/node/internal/ops/api"
 	"kai/node/internal/session"
 	"kai/node/record"
@@ -164,7 +163,7 @@ func (r *restore) operation(key, enc []byte) (op record.Op, err error) {
 		return op, fmt.Errorf("key %q has a stale or win mark: upgrade all nodes first", key)
 	}
 	op.Kind, op.Value, op.Flags, op.Expiry, op.Marks = record.Restore, rec.Value, rec.Flags, rec.Expiry, rec.Marks
-	if r.mode == api.RestoreMissing && !mutant.Disables(opts.Without, RuleKeepLive) {
+	if r.mode == api.RestoreMissing {
 		op.Kind, op.Delta = record.Add, 0
 	}
 	return op, nil
