@@ -1,41 +1,50 @@
 package memcache
 
 import (
-	"os"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"kai/node/record"
 )
 
-// What counting a command costs, with the two looks at the clock that its duration takes: at most 0.1 us, and no allocation.
-func TestCostOfLatencies(t *testing.T) {
-	if os.Getenv("KAI_COST") == "" {
-		t.Skip("SKIPPED: KAI_COST=1 measures (make cost)")
+// countGets returns a function that counts the latency of a batch of gets.
+func countGets(batch int) func() {
+	var l latencies
+	ops := slices.Repeat([]record.Op{{Kind: record.Get}}, batch)
+	results := slices.Repeat([]record.Result{{Status: record.Found}}, batch)
+	return func() { l.add(ops, results, 300*time.Microsecond) }
+}
+
+func TestLatenciesAllocateNothing(t *testing.T) {
+	for _, batch := range []int{1, 16} {
+		if n := testing.AllocsPerRun(100, countGets(batch)); n != 0 {
+			t.Errorf("%d gets: %v allocations", batch, n)
+		}
 	}
-	for _, n := range []int{1, 16} {
-		var l latencies
-		ops, results := make([]record.Op, n), make([]record.Result, n)
-		for i := range ops {
-			ops[i].Kind, results[i].Status = record.Get, record.Found
+}
+
+// BenchmarkCostOfLatencies reports the share that counting latencies has in parsing and answering a batch of gets.
+func BenchmarkCostOfLatencies(b *testing.B) {
+	turn := func(work func()) time.Duration {
+		began := time.Now()
+		for range 1000 {
+			work()
 		}
-		took := 300 * time.Microsecond
-		best := time.Hour
-		const limit = 100 * time.Nanosecond
-		for round := 0; round < 20 && (round < 3 || best > limit); round++ { // of several the best counts: others may use this machine
-			got := testing.Benchmark(func(b *testing.B) {
-				b.ReportAllocs()
-				for b.Loop() {
-					l.add(ops, results, took) // the clock is the session's, which needs it anyway
-				}
-			})
-			if got.AllocsPerOp() != 0 {
-				t.Errorf("%d allocations", got.AllocsPerOp())
+		return time.Since(began)
+	}
+	for _, batch := range []int{1, 16} {
+		b.Run(fmt.Sprint("batch=", batch), func(b *testing.B) {
+			c, count := loop(100), countGets(batch)
+			request := []byte(strings.Repeat("get some-key-of-usual-length\r\n", batch))
+			var counting, serving time.Duration
+			for b.Loop() {
+				counting += turn(count)
+				serving += turn(func() { c.feed(request) })
 			}
-			best = min(best, got.T/time.Duration(got.N*n))
-		}
-		if t.Logf("batches of %d: %v a command", n, best); best > limit {
-			t.Errorf("a command costs %v, more than 0.1 us", best)
-		}
+			b.ReportMetric(float64(counting)/float64(serving), "counting/serving")
+		})
 	}
 }

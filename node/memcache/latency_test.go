@@ -51,21 +51,3 @@ func TestLatencyBucketsNest(t *testing.T) {
 		}
 	}
 }
-
-// BenchmarkLatencies is what a command costs, and one of a batch of 16.
-func BenchmarkLatencies(b *testing.B) {
-	for _, n := range []int{1, 16} {
-		b.Run(map[int]string{1: "alone", 16: "of 16"}[n], func(b *testing.B) {
-			ops, results := make([]record.Op, n), make([]record.Result, n)
-			for i := range results {
-				results[i].Status = record.Found
-			}
-			var l latencies
-			b.ReportAllocs()
-			for b.Loop() {
-				l.add(ops, results, 300*time.Microsecond)
-			}
-			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/command")
-		})
-	}
-}

@@ -176,20 +176,15 @@ func TestIdleReleasesManyOperations(t *testing.T) {
 	nc := dial(t, addr)
 	io.WriteString(nc, strings.Repeat("get k\r\n", 100))
 	expect(t, nc, strings.Repeat("VALUE k 0 1\r\nv\r\nEND\r\n", 100))
-	for start := time.Now(); ; time.Sleep(time.Millisecond) {
+	testwait.Until(t, "the Store keeps few operations for an idle connection", func() bool {
 		h.mu.Lock()
+		defer h.mu.Unlock()
 		kept := 0
 		for _, n := range h.held {
 			kept += n
 		}
-		h.mu.Unlock()
-		if kept < 64 {
-			return
-		}
-		if time.Since(start) > 10*time.Second {
-			t.Fatalf("the Store keeps %d operations for an idle connection", kept)
-		}
-	}
+		return kept < 64
+	})
 }
 
 // TestIdleReleasesValuesBehindOtherCommands: a batch that asks the Store for nothing comes behind the large values, and

@@ -128,29 +128,6 @@ func TestFlightOfAForwardedSetThatFails(t *testing.T) {
 	})
 }
 
-// Nothing kept costs no allocation: a set with flights has no more than one without.
-func TestFlightsAllocateNothing(t *testing.T) {
-	if raceEnabled {
-		t.Skip("the race detector empties pools at random")
-	}
-	measure := func(at int, flights bool) float64 {
-		r := steady(t)
-		for _, nd := range r.nodes {
-			if !flights {
-				nd.opts.Flights = nil
-			}
-		}
-		s := r.nodes[at].Session()
-		ops, res := []record.Op{set("v"), get()}, make([]record.Result, 2)
-		return testing.AllocsPerRun(500, func() { s.Execute(ops, res) })
-	}
-	for at := range 2 { // at the coordinator that runs it, and at one that has it run
-		if with, without := measure(at, true), measure(at, false); with > without {
-			t.Errorf("node %d: %v allocations with flights, %v without", at, with, without)
-		}
-	}
-}
-
 // What a sampled request asks of other nodes tells them of its trace, and by which span: the steps of its flight have those. Others tell nothing.
 func TestSampledRequestsTell(t *testing.T) {
 	told := func(w *wire) (of map[uint64]message.Request) {

@@ -49,8 +49,8 @@ func (m *memory) Get(dst []byte, _ ring.Partition, _ uint64, key []byte) ([]byte
 
 func (m *memory) Put(_ ring.Partition, _ uint64, key, enc []byte, done interface{ Committed(error) }) {
 	m.mu.Lock()
-	if have, ok := m.records[string(key)]; ok && cap(have) >= len(enc) {
-		m.records[string(key)] = append(have[:0], enc...)
+	if have, ok := m.records[string(key)]; ok && len(have) == len(enc) {
+		copy(have, enc) // an assignment to the map would allocate its key
 	} else {
 		m.records[string(key)] = bytes.Clone(enc)
 	}

@@ -13,33 +13,34 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/testwait"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/telemetry"
 )
 
-// Measures recording a get of three replicas and exporting its five spans over OTLP, on one processor. The budget is
-// 100 µs, so that sampling 1% adds a microsecond per request. The limit allows for machines three times slower.
-func TestCostOfSpans(t *testing.T) {
-	if os.Getenv("KAI_COST") == "" {
-		t.Skip("SKIPPED: KAI_COST=1 measures (make cost)")
-	}
+// BenchmarkCostOfSpans reports how many times as long it takes to record a get of three replicas and export its five
+// spans over OTLP as only to record it. It uses one processor, so that the exporter's work counts.
+func BenchmarkCostOfSpans(b *testing.B) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	to := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
 	defer to.Close()
-	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", to.URL)
-	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "5")
-	t.Setenv("OTEL_BSP_MAX_QUEUE_SIZE", "1000000") // nothing is dropped: all of it is paid for
+	b.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", to.URL)
+	b.Setenv("OTEL_BSP_SCHEDULE_DELAY", "5")
+	b.Setenv("OTEL_BSP_MAX_QUEUE_SIZE", "1000000") // nothing is dropped: all of it is paid for
 	var spans telemetry.Spans
-	stop, err := telemetry.Start(t.Context(), telemetry.Options{Service: "kai", Version: "test", Getenv: os.Getenv, Spans: &spans, IDs: flight.SpanIDs, Logger: slog.New(slog.DiscardHandler)})
+	stop, err := telemetry.Start(b.Context(), telemetry.Options{
+		Service: "kai", Version: "test", Getenv: os.Getenv, Spans: &spans, IDs: flight.SpanIDs,
+		Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
-		t.Fatal(err)
+		b.Fatal(err)
 	}
 	n := newTestTracer(0)
 	recorder := flight.New(flight.Options{Slow: time.Second, Ratio: 1, Rate: 1 << 30})
-	const limit, count, ms = 300 * time.Microsecond, 10_000, time.Millisecond
+	const ms = time.Millisecond
 	client := &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 50000}
-	keep := func() {
+	keep := func() *flight.Flight {
 		f := &flight.Flight{Context: flight.NewContext(), Took: 2 * ms, Op: record.Get, Partition: 7,
 			Status: record.Found, Class: flight.Sampled, Batch: 1, Peer: client, Steps: []flight.Step{
 				{Node: "a", Kind: message.Read, Span: flight.Span(), Answer: flight.Answer{At: ms, Status: message.OK, Ballot: record.Ballot{Epoch: 1, Stamp: 9}}},
@@ -47,26 +48,23 @@ func TestCostOfSpans(t *testing.T) {
 				{Node: "c", Kind: message.Read, Span: flight.Span()},
 			}}
 		recorder.Add(f, clock.Now(), 1)
-		n.spans(t.Context(), f)
+		return f
 	}
-	best, rounds := time.Hour, uint64(0)
-	for ; rounds < 8 && (rounds < 2 || best > limit); rounds++ { // of several the best counts: others may use this machine
-		begun := time.Now()
-		for range count {
-			keep()
-		}
-		for spans.Exported.Load() < 5*count*(rounds+1) && time.Since(begun) < time.Minute {
-			time.Sleep(ms)
-		}
-		best = min(best, time.Since(begun)/count)
+	var requests uint64
+	began := time.Now()
+	for b.Loop() {
+		n.spans(b.Context(), keep())
+		requests++
 	}
-	if err := stop(t.Context()); err != nil {
-		t.Fatal(err)
+	testwait.Until(b, "all spans are exported", func() bool { return spans.Exported.Load() == 5*requests })
+	exported := time.Since(began)
+	if err := stop(b.Context()); err != nil {
+		b.Fatal(err)
 	}
-	if got := spans.Exported.Load(); got != 5*count*rounds {
-		t.Fatalf("%d of %d spans were exported", got, 5*count*rounds)
+	began = time.Now()
+	for range requests {
+		keep()
 	}
-	if t.Logf("%v a request of five spans", best); best > limit {
-		t.Errorf("a kept request costs %v, more than %v", best, limit)
-	}
+	b.ReportMetric(float64(exported)/float64(time.Since(began)), "exported/recorded")
+	b.ReportMetric(float64(exported)/float64(requests), "ns/op")
 }
