@@ -9,6 +9,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/invariant"
 	"kai/node/internal/receipt"
 	"kai/node/message"
 	"kai/node/record"
@@ -155,6 +156,9 @@ func (f *forward) addLeg(i int, now time.Duration) *leg {
 	case f.ticket.ID != 0:
 		f.ticket.Takeover = true
 		c.counters.Takeovers.Add(1)
+	}
+	if invariant.Enabled {
+		f.checkLeg(i)
 	}
 	l := &f.first
 	if len(f.legs) > 0 {

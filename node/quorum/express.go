@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/invariant"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -48,6 +49,9 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 		return false // a negative answer needs a quorum
 	}
 	c.counters.StickyRounds.Add(1)
+	if invariant.Enabled {
+		l.checkProposal(g, l.batch, f, b, id)
+	}
 	l.next.Ballot = b
 	l.enc = record.Append(l.enc[:0], l.key, &l.next)
 	timeout := max(min(m.deadline.Sub(clock.Time(m.began)), c.opts.Timeout/4), time.Millisecond) // it began just now

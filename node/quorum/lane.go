@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/invariant"
 	"kai/node/internal/receipt"
 	"kai/node/record"
 	"kai/node/ring"
@@ -290,6 +291,9 @@ func (l *lane) recycle() {
 
 // decide answers m. It is called once; m is not the caller's any more afterwards.
 func (m *mutation) decide(res record.Result) {
+	if invariant.Enabled {
+		m.checkResult(res)
+	}
 	m.keep(res)
 	m.decided = true
 	m.done.mutated(m)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/invariant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -179,6 +180,9 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 	f := c.apply(l, batch, id)
 	f.supersede(id, b.Stamp)
 	if !f.wrote && !f.seal && agreed {
+		if invariant.Enabled {
+			l.checkUnwritten(batch, f)
+		}
 		// The promise was given and not used: it serves the key's next mutation.
 		if !l.state.Ballot.IsZero() {
 			c.sticky.put(l.hash, l.state.Ballot, b)
@@ -337,6 +341,9 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 		return tried{why: failedStamp}
 	}
 	next := record.Ballot{Epoch: g.conf.Epoch, Stamp: stamp}
+	if invariant.Enabled {
+		l.checkProposal(g, batch, f, b, id)
+	}
 	l.next.Ballot = b
 	l.enc = record.Append(l.enc[:0], l.key, &l.next)
 	req := message.Request{Kind: message.Accept, Era: l.era, Hash: l.hash, Key: l.key, Record: l.enc, Next: next}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/invariant"
 	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/record"
@@ -298,6 +299,9 @@ func (b *batch) write(n int) {
 		case !k.fold.wrote && k.agreed: // the answers stand if the state was held until now
 			b.ask(k, &message.Request{Kind: message.Release, Ballot: k.ballot}, writeQuorum, timeout)
 		default:
+			if invariant.Enabled {
+				k.checkProposal(k.g, k.batch, k.fold, k.ballot, k.version)
+			}
 			k.next.Ballot = k.ballot
 			k.enc = record.Append(k.enc[:0], k.key, &k.next)
 			note := c.writeNote(k.lane, k.g, k.batch, k.fold, k.version)
@@ -315,6 +319,9 @@ func (b *batch) write(n int) {
 		k.round.await(until)
 		k.round.close()
 		k.inOrder = k.round.won()
+		if invariant.Enabled {
+			k.checkOrder()
+		}
 		if k.unsent != 0 { // nothing else would end these holds
 			c.release(k.p, k.g, k.unsent, k.key, k.ballot, nil)
 		}

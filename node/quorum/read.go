@@ -8,6 +8,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/invariant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -273,6 +274,9 @@ func (o *readOp) settle() {
 // finish decides: state, value, ballot and corrupt never change after it, so that whoever has seen pending at 0 may read them
 // without a lock.
 func (o *readOp) finish(s readState) {
+	if invariant.Enabled {
+		o.checkDecision(s)
+	}
 	o.state = s
 	if o.pending.Add(-1) == 0 {
 		select {

@@ -7,6 +7,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/invariant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -345,6 +346,9 @@ func (r *round) take(call *message.Call) {
 	}
 	switch rep.Status {
 	case message.OK:
+		if invariant.Enabled {
+			r.checkEra(rep)
+		}
 		r.ok |= bit
 		r.c.opts.Stamps.Observe(r.p, rep.Ballot.Stamp)
 		switch c := rep.Ballot.Compare(r.max); {
@@ -400,6 +404,9 @@ func (r *round) release() {
 // drop lets go of one reference. r.mu is held, and let go of.
 func (r *round) drop() {
 	r.refs--
+	if invariant.Enabled {
+		r.checkReferences()
+	}
 	last := r.refs == 0
 	r.mu.Unlock()
 	if last {
