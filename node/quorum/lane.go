@@ -22,7 +22,7 @@ type mutation struct {
 	attempts []attempt
 	res      record.Result
 	value    []byte // backs res.Value
-	done     mutated
+	done     recipient
 	decided  bool
 	rewrite  bool // the state is written even if nothing changes
 	// sequenced says that it shares every round with the mutations that its client sent before and after it.
@@ -47,8 +47,8 @@ type attempt struct {
 	res record.Result
 }
 
-// mutated hears, once, that a mutation is decided. It must not block.
-type mutated interface{ mutated(*mutation) }
+// recipient hears, once, that a mutation is decided. It must not block.
+type recipient interface{ mutated(*mutation) }
 
 // lane is the mutations of one key at this coordinator: one round at a time, and those who wait
 // share the next one. Concurrent rounds of one coordinator would only outbid each other.
