@@ -100,9 +100,17 @@ func TestConfigureTakesOnlyNewer(t *testing.T) {
 	}
 }
 
+// tables gives each partition its own configuration.
+type tables []*table
+
+func (t tables) Configuration(p ring.Partition) ring.Configuration { return t[p].Configuration(p) }
+
+func (t tables) Adopt(p ring.Partition, c ring.Configuration) bool { return t[p].Adopt(p, c) }
+
 // What is written last is what a restart finds: an older one must never come behind a newer one.
 func TestOneConfigurationOnItsWay(t *testing.T) {
 	r := newRig(t, newDisk())
+	r.opts.Configurations = tables{r.table, {r.table.conf}}
 	r.disk.hold = true
 	three := r.configure(configuration(3, self))
 	for _, epoch := range []uint32{2, 3, 4} {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/invariant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -59,6 +60,9 @@ func (c *commit) finish() {
 	call.Reply = message.Reply{Status: message.OK, Timing: message.Timing{Store: micros(now - c.start)}, Came: now}
 	st := r.stripe(c.hash)
 	st.mu.Lock()
+	if invariant.Enabled && err == nil {
+		r.checkAcknowledged(c)
+	}
 	l := &r.leaves(c.p)[message.Leaf(c.hash)]
 	if c.undone {
 		l.ended(0, false)

@@ -100,7 +100,7 @@ func TestRestartFloor(t *testing.T) {
 		t.Errorf("stamp %v after a restart at %v, %v", s.Ticks(), boot, err)
 	}
 	// The floor holds in later epochs as well: a promise may have been given in any.
-	r.table.conf.Epoch = 2
+	r.configure(configuration(2, self, "other"))
 	a := r.ask(message.Request{Kind: message.Prepare, Epoch: 2, Key: []byte("other key"), Ballot: ballotIn(2, 0)})
 	r.want("in a later epoch", a, message.Nack, record.Ballot{Epoch: 2, Stamp: floor.Stamp}, nil)
 }

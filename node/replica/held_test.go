@@ -88,6 +88,7 @@ func TestHeld(t *testing.T) {
 	r := heldRig(t, d)
 	r.sumsNow()
 	r.table.conf.Members = []ring.NodeID{"other"} // the partition moves away
+	r.parts[0].serves.Store(0)
 	for more := true; more; {
 		var err error
 		if more, err = r.Drop(0); err != nil {

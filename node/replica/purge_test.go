@@ -286,6 +286,7 @@ func TestDropAfterRecovery(t *testing.T) {
 	r = newRig(t, d)
 	r.putAt("lost", ballot(5))
 	r.table.conf = ring.Configuration{Epoch: recovered + 4, Members: []ring.NodeID{self}}
+	r.parts[0].serves.Store(0)
 	r.configure(ring.Configuration{Epoch: 2 * recovered, Members: []ring.NodeID{"other"}})
 	if drop(r); len(d.records) != 1 {
 		t.Errorf("%d records are left of what the second recovery went on without", len(d.records))

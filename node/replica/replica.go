@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kai/node/internal/deprecated"
+	"kai/node/internal/invariant"
 	"kai/node/internal/receipt"
 	"kai/node/message"
 	"kai/node/record"
@@ -309,6 +310,9 @@ func (r *Replica) follows(p ring.Partition, epoch uint32, key int) message.Statu
 	}
 	if int(p) >= len(r.parts) || key > record.MaxInternalKey {
 		return message.Invalid
+	}
+	if invariant.Enabled {
+		r.checkServes(p)
 	}
 	if epoch != 0 && epoch == r.parts[p].serves.Load() {
 		return message.OK

@@ -43,7 +43,7 @@ func (r *rig) sumsNow() (all [message.Leaves]uint64, scan bool) {
 }
 
 func TestSumsAreKeptWithEachWrite(t *testing.T) {
-	d := newDisk()
+	d := newDisk().setFence(ballot(1).Stamp.Ticks())
 	r := newRig(t, d)
 	for i := range 300 { // of an earlier life
 		k := fmt.Sprintf("old%d", i)
@@ -141,7 +141,7 @@ func (w written) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) e
 
 // After a restart, a key that is written all the time does not keep the sums from being known: its partition was read whole in each pass, and by each member that asked.
 func TestSumsThoughWritten(t *testing.T) {
-	d := newDisk()
+	d := newDisk().setFence(ballot(1).Stamp.Ticks())
 	for i := range 300 { // of an earlier life
 		k := fmt.Sprintf("old%d", i)
 		d.records[k] = record.Append(nil, []byte(k), &record.Record{Ballot: ballot(1), Kind: record.Value, Version: 1, CAS: 1, Value: []byte("v")})

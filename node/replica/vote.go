@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/invariant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -105,6 +106,9 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 		call.Reply.Ballot, call.Reply.Record = acc, enc
 	} else if enc = r.unborn(enc, call.Partition, call.Key); enc != nil {
 		call.Reply.Record, call.Room = enc, enc
+	}
+	if invariant.Enabled {
+		r.checkPrepare(st, call)
 	}
 	if !call.Hold || r.grantHold(call) {
 		r.promise(call.Partition, call.Hash, call.Request.Ballot)
@@ -209,6 +213,9 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 // take stages the record of call at ballot b in the place of acc, and raises the promise to
 // top, which is never below what is accepted. st is locked, and let go of.
 func (r *Replica) take(st *stripe, call *message.Call, top, b record.Ballot, acc state, readable bool) {
+	if invariant.Enabled {
+		r.checkTake(st, call, b, acc)
+	}
 	if dead, expires := record.Dead(call.Request.Record, 0); dead || expires != 0 {
 		if !r.admitMortal(call.Partition, call.Request.Record) {
 			st.mu.Unlock()
@@ -232,6 +239,9 @@ func (r *Replica) take(st *stripe, call *message.Call, top, b record.Ballot, acc
 // whenCovered answers call once the promise of top is durable.
 func (r *Replica) whenCovered(call *message.Call, top record.Ballot) {
 	if call.Reply.Status != message.OK || r.opts.Fence.Covers(top.Stamp.Ticks()) {
+		if invariant.Enabled {
+			r.checkPromised(call, top)
+		}
 		call.Completion.Done(call)
 		return
 	}
@@ -239,6 +249,9 @@ func (r *Replica) whenCovered(call *message.Call, top record.Ballot) {
 	r.opts.Fence.When(top.Stamp.Ticks(), func(err error) {
 		if err != nil {
 			r.refuse(kept, err)
+		}
+		if invariant.Enabled {
+			r.checkPromised(kept, top)
 		}
 		kept.Completion.Done(kept)
 	})
@@ -388,6 +401,9 @@ func (r *Replica) follow(call *message.Call, p ring.Partition, conf ring.Configu
 	if err != nil {
 		r.refuse(call, err)
 	} else {
+		if invariant.Enabled {
+			r.checkAdoption(p, conf)
+		}
 		if r.untrackWrites(p); gated {
 			r.trackWrites(p)
 		}

@@ -10,6 +10,12 @@ import (
 	"kai/node/ring"
 )
 
+// inherit gives the key a state that no promise covers, which only a partition that is not loaded can have.
+func (r *rig) inherit(enc []byte) {
+	r.disk.records[string(key)] = enc
+	r.parts[0].unloaded.Store(true)
+}
+
 // docs/consistency.md, "The register": B < promised(k) or B ≤ acc(k) → NACK{max}; else ACK{acc, state}.
 func TestPrepare(t *testing.T) {
 	none := record.Ballot{}
@@ -30,7 +36,7 @@ func TestPrepare(t *testing.T) {
 		r := newRig(t, newDisk())
 		var state []byte
 		if c.acc > 0 {
-			r.disk.records[string(key)] = encoded(ballot(c.acc), "v")
+			r.inherit(encoded(ballot(c.acc), "v"))
 		}
 		if c.promised > 0 {
 			r.prepare(ballot(c.promised))
@@ -72,7 +78,7 @@ func TestAccept(t *testing.T) {
 	} {
 		r := newRig(t, newDisk())
 		if c.acc > 0 {
-			r.disk.records[string(key)] = encoded(ballot(c.acc), "old")
+			r.inherit(encoded(ballot(c.acc), "old"))
 		}
 		if c.promised > c.acc {
 			r.prepare(ballot(c.promised))

@@ -2,6 +2,8 @@ package store
 
 import (
 	"time"
+
+	"kai/node/internal/invariant"
 )
 
 // applyLoop moves sealed chunks from the overlay into the table. After stop, all of them.
@@ -62,6 +64,9 @@ func (s *Store) applySome(least int64) bool {
 	}
 	if s.opts.fds.check() != nil {
 		return false // keepLoop asks again
+	}
+	if invariant.Enabled {
+		s.checkApply(chunks)
 	}
 	started := time.Now()
 	rows := s.collect(chunks, durable)

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"kai/node/internal/host/limits"
+	"kai/node/internal/invariant"
 	"kai/node/record"
 )
 
@@ -268,6 +269,9 @@ func (b *blobs) commit(rows []Row, freed map[uint64]int64) error {
 	for _, g := range grown {
 		without, with := b.grow(g)
 		before, after = append(before, without), append(after, with)
+	}
+	if invariant.Enabled {
+		b.checkPointers(rows)
 	}
 	b.mu.Unlock()
 	return b.table.Apply(slices.Concat(before, rows, after))

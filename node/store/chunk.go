@@ -3,6 +3,8 @@ package store
 import (
 	"sync"
 	"sync/atomic"
+
+	"kai/node/internal/invariant"
 )
 
 // chunk is a piece of the log in memory: log entries one behind the other, exactly as they are
@@ -28,6 +30,9 @@ type chunk struct {
 }
 
 func (c *chunk) hold() *chunk {
+	if invariant.Enabled {
+		invariant.Check(c.refs.Load() > 0, "store: a reader holds a chunk that may have been reused")
+	}
 	c.refs.Add(1)
 	return c
 }

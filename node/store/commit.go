@@ -4,6 +4,8 @@ import (
 	"errors"
 	"runtime"
 	"time"
+
+	"kai/node/internal/invariant"
 )
 
 // commitLoop writes what Put stages until stop, then what is staged by then; or until a failure. One batch is on its way
@@ -114,6 +116,9 @@ func (s *Store) awaitRoom() {
 
 // write brings b into the log, as durable as the settings ask. Failures go to s.failure.
 func (s *Store) write(b *batch) {
+	if invariant.Enabled {
+		checkBatch(b)
+	}
 	b.fillMark(s.durable)
 	started := time.Now()
 	for i := range b.runs {
@@ -124,6 +129,9 @@ func (s *Store) write(b *batch) {
 		// The segments of the log before r.seg must be durable first, or a crash could leave a hole.
 		if r.seg.seq != s.written.segment && s.syncWritten() != nil {
 			return
+		}
+		if invariant.Enabled {
+			s.checkRun(r)
 		}
 		if s.writeRun(r) != nil {
 			return
@@ -226,6 +234,9 @@ func (g *segments) find(seq uint64) *segment {
 
 // publish makes the entries of a committed batch visible and tells their writers, in order.
 func (s *Store) publish(b *batch) {
+	if invariant.Enabled {
+		s.checkPublish(b)
+	}
 	s.addLive(b)
 	for _, it := range b.items {
 		e := s.window.at(it.ref)

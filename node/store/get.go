@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kai/node/internal/invariant"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -58,6 +59,9 @@ func (s *Store) keep(want *entry, value []byte, found, good bool, l lookup) bool
 	defer sh.mu.Unlock()
 	if sh.seq != l.seq {
 		return false
+	}
+	if invariant.Enabled {
+		s.checkFill(sh, want)
 	}
 	if good && want.kind == kindRecord {
 		e := *want

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"kai/node/internal/invariant"
 )
 
 // recover brings what a former run left in the log into the table, then begins the log anew.
@@ -96,6 +98,9 @@ func (s *Store) begin(seqs []uint64, st state) error {
 	}
 	if err != nil {
 		return err
+	}
+	if invariant.Enabled {
+		invariant.Check(seg.seq == next, "store: the log begins in segment %d, not in %d", seg.seq, next)
 	}
 	s.tail.seg, s.tail.off = seg, segmentHeaderLen
 	s.written = position{seg.seq, segmentHeaderLen}
