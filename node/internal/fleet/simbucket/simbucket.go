@@ -5,7 +5,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +21,7 @@ import (
 var (
 	errNotFound = errors.New("404 no such key")
 	errExists   = errors.New("412 precondition failed")
+	errName     = errors.New("invalid object name for a directory bucket")
 )
 
 // Bucket holds the objects that all handles share. The zero value is empty.
@@ -107,8 +110,29 @@ type handle struct {
 	inject        func(Request) Fault
 }
 
+// checkName refuses what the directory bucket refuses, which is the strictest kind. Of a listing's prefix, only the
+// directory must be a valid name.
+func checkName(r Request) error {
+	name := r.Key
+	if r.Op == List {
+		end := strings.LastIndexByte(name, '/')
+		if end < 0 {
+			return nil
+		}
+		name = name[:end]
+	}
+	reserved := strings.Contains("/"+name, "/.kai-")
+	if !fs.ValidPath(name) || name == "." || strings.ContainsAny(name, "\\\x00") || reserved {
+		return fmt.Errorf("%w: %q", errName, r.Key)
+	}
+	return nil
+}
+
 // do runs one request. It leaves the faults of a download's body to its caller.
 func (h *handle) do(ctx context.Context, r Request, request func(Fault) error) error {
+	if err := checkName(r); err != nil {
+		return err
+	}
 	if err := h.carry(ctx, r.Key); err != nil {
 		return err
 	}
