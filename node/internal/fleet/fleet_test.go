@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -58,33 +57,88 @@ func save(t *testing.T, plan Plan, r Result) {
 	}
 }
 
-// TestFleet plays SEEDS plans, starting with SEED.
-func TestFleet(t *testing.T) {
-	first, seeds := setting(t, "SEED", 1), setting(t, "SEEDS", 4)
-	var mu sync.Mutex
-	var elapsed time.Duration
-	events := map[string]int{}
-	t.Cleanup(func() {
-		t.Logf("%d seeds, %s of virtual time", seeds, elapsed.Round(time.Minute))
-		for _, event := range slices.Sorted(maps.Keys(events)) {
-			t.Logf("%8d %s", events[event], event)
+// progressInterval is the real time between two reports of a long TestFleet.
+const progressInterval = time.Minute
+
+// seedsEnd returns a function that reports whether TestFleet stops before a seed.
+func seedsEnd(t *testing.T, first uint64) func(seed uint64) bool {
+	t.Helper()
+	text := os.Getenv("FOR")
+	if text == "" {
+		seeds := setting(t, "SEEDS", 2)
+		return func(seed uint64) bool { return seed-first >= seeds }
+	}
+	limit, err := time.ParseDuration(text)
+	if err != nil || limit <= 0 {
+		t.Fatalf("FOR=%q: use a duration such as 10m", text)
+	}
+	began := time.Now()
+	return func(uint64) bool { return time.Since(began) >= limit }
+}
+
+// totals sums up a set of seeds.
+type totals struct {
+	played  int
+	failed  []uint64
+	elapsed time.Duration
+	events  map[string]int
+}
+
+// play plays the plan of a seed.
+func (all *totals) play(t *testing.T, seed uint64) {
+	replay := simtest.Command(t, fmt.Sprint("SEED=", seed), "SEEDS=1")
+	t.Cleanup(func() { // also if the bubble has ended the test
+		all.played++
+		if t.Failed() {
+			all.failed = append(all.failed, seed)
+			t.Log("replay:", replay)
 		}
 	})
-	for seed := first; seed < first+seeds; seed++ {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			plan := NewPlan(seed).withAutoRecovery().withWrongClocks()
-			r := simulate(t, plan, (*fleet).playEpisodes)
-			if r.Err != nil {
-				report(t, plan, r)
-			} else if r.Events["writes acknowledged"] == 0 {
-				t.Error("no write was acknowledged")
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			elapsed += r.Elapsed
-			for event, n := range r.Events {
-				events[event] += n
-			}
-		})
+	plan := NewPlan(seed).withAutoRecovery().withWrongClocks()
+	r := simulate(t, plan, (*fleet).playEpisodes)
+	if r.Err != nil {
+		report(t, plan, r)
+	} else if r.Events["writes acknowledged"] == 0 {
+		t.Error("no write was acknowledged")
+	}
+	all.elapsed += r.Elapsed
+	for event, n := range r.Events {
+		all.events[event] += n
+	}
+}
+
+func (all *totals) String() string {
+	return fmt.Sprintf("%d seeds, %s of virtual time, failed: %v",
+		all.played, all.elapsed.Round(time.Minute), all.failed)
+}
+
+// TestFleet plays the plans from SEED on: SEEDS of them, or as many as it can begin within the real time FOR.
+func TestFleet(t *testing.T) {
+	seed := setting(t, "SEED", 1)
+	ends := seedsEnd(t, seed)
+	all := &totals{events: map[string]int{}}
+	reported := time.Now()
+	for ; !ends(seed); seed++ {
+		if !simtest.Mine(seed) {
+			continue
+		}
+		before := all.played
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { all.play(t, seed) })
+		if before > 0 && all.played == before && os.Getenv("FOR") != "" {
+			break // -run has selected an earlier seed, or -failfast has stopped at it
+		}
+		if time.Since(reported) >= progressInterval {
+			t.Logf("up to seed %d: %s", seed, all)
+			reported = time.Now()
+		}
+	}
+	for _, event := range slices.Sorted(maps.Keys(all.events)) {
+		t.Logf("%8d %s", all.events[event], event)
+	}
+	t.Log(all)
+	if shard := os.Getenv("SHARD"); shard != "" {
+		t.Logf("shard %s continues with SEED=%d; use the lowest of all shards", shard, seed)
+	} else {
+		t.Logf("continue with SEED=%d", seed)
 	}
 }

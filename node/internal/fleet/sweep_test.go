@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/fleet/simbucket"
+	"kai/node/internal/simtest"
 )
 
 // A sweep runs a scenario once to learn its bucket requests, and then again for each request and each way to fail it.
@@ -210,24 +210,27 @@ func (s scenario) sweep(t *testing.T) {
 		stride = 1
 	}
 	stride = int(setting(t, "STRIDE", uint64(stride)))
-	var tried, reached atomic.Int32
-	t.Cleanup(func() {
-		t.Logf("%d of %d trials ran, and %d of them reached their request", tried.Load(), len(trials), reached.Load())
-		if reached.Load() == 0 && tried.Load() > 0 {
-			t.Error("no request was failed")
-		}
-	})
+	tried, reached := 0, 0
 	for i := 0; i < len(trials); i += stride {
+		if !simtest.Mine(i / stride) {
+			continue
+		}
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			in := &injector{trial: trials[i], varies: s.varies}
 			if err := s.run(t, in); err != nil {
 				t.Errorf("%s: %v\nin %s", in.trial, err, in.callers)
 			}
-			tried.Add(1)
+			tried++
 			if !in.began.IsZero() {
-				reached.Add(1)
+				reached++
+			} else if simtest.Replays() { // up to its fault, a trial repeats the run that has recorded the request
+				t.Errorf("%s: the request was not made\nin %s", in.trial, in.callers)
 			}
 		})
+	}
+	t.Logf("%d of %d trials ran, and %d of them reached their request", tried, len(trials), reached)
+	if reached == 0 && tried > 0 {
+		t.Error("no request was failed")
 	}
 }
 
