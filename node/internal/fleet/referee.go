@@ -95,8 +95,8 @@ func (f *fleet) unhealthy() string {
 	if v := f.clusterVersion(); !old && v != upgrade.Latest {
 		return fmt.Sprintf("the cluster version is %d", v)
 	}
-	// A snapshot may wait a minute for each member of a partition, and nodes learn of it at their next poll.
-	allowed := f.BackupInterval + time.Duration(f.Replicas+1)*time.Minute
+	// Nodes learn of a snapshot at their next poll of the bucket.
+	allowed := f.BackupInterval + time.Minute
 	if f.BackupContinuous > 0 {
 		allowed = 4*f.BackupContinuous + f.Skew + 2*f.Pace
 	}
