@@ -186,6 +186,7 @@ func (c *client) get(keys ...string) error {
 		}
 		found[fields[1]] = strings.TrimRight(line, ".")
 	}
+	f.excuses(failedRead, err != nil)
 	for _, key := range keys {
 		op := history.Op{Kind: history.Miss, Key: key, Value: found[key], Call: call, Return: f.now(), Via: c.name()}
 		if op.Value != "" {
@@ -232,6 +233,7 @@ func (c *client) write(op history.Op) bool {
 	default:
 		f.count("writes acknowledged")
 	}
+	f.excuses(unknownWrite, err != nil)
 	f.history.Add(op)
 	return err == nil
 }
@@ -254,6 +256,7 @@ func (c *client) setQuietly(keys []string) {
 			op.Return = f.now()
 			f.count("writes acknowledged")
 		}
+		f.excuses(unknownWrite, err != nil)
 		f.history.Add(op)
 	}
 }

@@ -42,7 +42,7 @@ func (f *fleet) misleadOneClock() {
 	f.calmFrom.Store(max(f.calmFrom.Load(), int64(f.now()+after+lasts)))
 	f.storms.Go(func() {
 		f.sleep(after)
-		if f.shrinks() {
+		if f.excuses(noWrongClock, f.shrinks()) {
 			return
 		}
 		defer f.stepClocks(d.some(f.all(), 1), d.hours())()
@@ -109,7 +109,7 @@ func (e *episode) loseAllWhenIdle() {
 	e.sleep(replyTimeout + 4*e.BackupContinuous)
 	e.together(e.all(), 0, (*machine).lose)()
 	e.paused.Store(false)
-	e.beyond = true
+	e.beyond, e.destroyed = true, true
 	e.launch(e.size, 10*time.Second)
 }
 
@@ -178,7 +178,8 @@ func (e *episode) checkAllReplicasWrite(mayLead bool) error {
 		if !m.ready.Load() {
 			return fmt.Errorf("%s is not ready a minute after the clocks were corrected: %s", m, m.reasons())
 		}
-		if lead := time.Until(m.running().Fence.Reserved()); lead > time.Minute && !mayLead {
+		lead := time.Until(m.running().Fence.Reserved())
+		if !e.excuses(uncheckedFence, mayLead) && lead > time.Minute {
 			return fmt.Errorf("one wrong clock has put the fence of %s %s ahead", m, lead.Round(time.Second))
 		}
 		c.connect(m)
@@ -224,7 +225,7 @@ func (e *episode) mark() mark {
 
 // checkRestore requires kai backup restore --time to bring back a mark. Unless exact, it may refuse the time instead.
 func (e *episode) checkRestore(m mark, exact bool) error {
-	if e.BackupContinuous == 0 || m.value == "" || e.clusterVersion() < upgrade.V2 {
+	if e.excuses(noRestore, e.BackupContinuous == 0 || m.value == "" || e.clusterVersion() < upgrade.V2) {
 		return nil
 	}
 	transport := &http.Transport{DialContext: e.outside(4).DialContext, DisableKeepAlives: true}
@@ -235,8 +236,7 @@ func (e *episode) checkRestore(m mark, exact bool) error {
 	o := backupctl.RestoreOptions{Time: &m.at, Key: markKey}
 	o.Mode = api.RestoreOverwrite
 	plan, err := operator.PlanRestore(e.ctx, o)
-	if err != nil && !exact && strings.Contains(err.Error(), "are ambiguous") {
-		e.count("restores refused as ambiguous")
+	if e.excuses(ambiguousRestore, err != nil && !exact && strings.Contains(err.Error(), "are ambiguous")) {
 		return nil
 	}
 	if err == nil {

@@ -14,6 +14,7 @@ import (
 type episode struct {
 	*fleet
 	stormy, beyond bool
+	destroyed      bool // it has destroyed a quorum on purpose
 }
 
 var episodes = map[string]struct {
@@ -48,6 +49,10 @@ func (f *fleet) playEpisode(plan Episode) error {
 	if err == nil {
 		err = f.awaitHealthy()
 	}
+	f.excuses(mayLoseQuorum, e.beyond)
+	if !e.destroyed {
+		f.excuses(lostQuorum, errors.Is(err, errQuorumLost) || f.generations.decisions.Load() > recoveries)
+	}
 	if errors.Is(err, errQuorumLost) && e.beyond {
 		f.launch(f.size-len(f.all()), 10*time.Second)
 		if f.AutoRecover > 0 {
@@ -81,7 +86,10 @@ func (e *episode) terminateFirst() error {
 		if err := e.awaitReady(e.launch(1, 20*time.Second)...); err != nil {
 			return err
 		}
-		if took := e.now() - stopped; took > time.Minute && grace == e.ample() && !e.stormy && !mixed {
+		if e.excuses(untimedRollout, grace < e.ample() || e.stormy || mixed) {
+			continue
+		}
+		if took := e.now() - stopped; took > time.Minute {
 			return fmt.Errorf("replacing %s took %s, although it had stopped in order", m, took.Round(time.Second))
 		}
 	}
@@ -174,7 +182,7 @@ func (e *episode) reclaimSeveral() error {
 
 // disaster destroys a quorum or more without warning.
 func (e *episode) disaster() error {
-	e.beyond = true
+	e.beyond, e.destroyed = true, true
 	if !e.stormy {
 		e.sleep(e.random.between(0, time.Minute))
 	}
@@ -270,7 +278,7 @@ func (e *episode) interruptFlush() error {
 func (e *episode) sessions() error {
 	const pause, lasts, backlog = 250 * time.Millisecond, 7 * time.Minute, 5 * time.Minute
 	// A record is purged only after a snapshot. A node that was lost while it loaded one has pinned it for an hour.
-	if e.BackupInterval > time.Minute || len(e.bucket.Keys("pins/")) > 0 {
+	if e.excuses(noSessions, e.BackupInterval > time.Minute) || len(e.bucket.Keys("pins/")) > 0 {
 		return nil
 	}
 	if err := e.awaitHealthy(); err != nil {

@@ -82,6 +82,7 @@ type totals struct {
 	failed  []uint64
 	elapsed time.Duration
 	events  map[string]int
+	excuses usages
 }
 
 // play plays the plan of a seed.
@@ -102,6 +103,7 @@ func (all *totals) play(t *testing.T, seed uint64) {
 		t.Error("no write was acknowledged")
 	}
 	all.elapsed += r.Elapsed
+	all.excuses.add(r.tallies)
 	for event, n := range r.Events {
 		all.events[event] += n
 	}
@@ -116,7 +118,7 @@ func (all *totals) String() string {
 func TestFleet(t *testing.T) {
 	seed := setting(t, "SEED", 1)
 	ends := seedsEnd(t, seed)
-	all := &totals{events: map[string]int{}}
+	all := &totals{events: map[string]int{}, excuses: usages{}}
 	reported := time.Now()
 	for ; !ends(seed); seed++ {
 		if !simtest.Mine(seed) {
@@ -135,6 +137,7 @@ func TestFleet(t *testing.T) {
 	for _, event := range slices.Sorted(maps.Keys(all.events)) {
 		t.Logf("%8d %s", all.events[event], event)
 	}
+	all.excuses.check(t)
 	t.Log(all)
 	if shard := os.Getenv("SHARD"); shard != "" {
 		t.Logf("shard %s continues with SEED=%d; use the lowest of all shards", shard, seed)

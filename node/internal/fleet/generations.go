@@ -57,10 +57,13 @@ func (f *fleet) checkGeneration(m *machine, sent time.Duration) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	switch own := p.Data().Founding.Generation; {
+	own := p.Data().Founding.Generation
+	stale := own < g.newest && sent > g.since
+	excused := f.excuses(staleGeneration, stale && f.now()-time.Duration(m.outages.felt.Load()) <= noticeWithin)
+	switch {
 	case own > g.newest:
 		g.newest, g.since = own, f.now()
-	case own < g.newest && sent > g.since && f.now()-time.Duration(m.outages.felt.Load()) > noticeWithin:
+	case stale && !excused:
 		f.fail(fmt.Errorf("two generations serve: %s of generation %d reaches the bucket, but %d has served since %s",
 			m, own, g.newest, g.since))
 	}

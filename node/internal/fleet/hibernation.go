@@ -98,7 +98,7 @@ func (e *episode) finishResume(repair func()) error {
 // damagePack changes one byte of a pack in the bucket.
 func (e *episode) damagePack() (repair func()) {
 	packs := e.bucket.Keys("packs/")
-	if len(packs) == 0 {
+	if e.excuses(noDamage, len(packs) == 0) {
 		return func() {}
 	}
 	pack := pick(e.random, packs...)

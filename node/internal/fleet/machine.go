@@ -108,17 +108,20 @@ func (m *machine) supervise(b *boot) (again bool) {
 	err := m.runNode(b)
 	_, _, noticed := m.notice.Notice()
 	_, sound := m.disk.state()
+	empties := errors.Is(err, drain.ErrSuperseded) || errors.Is(err, membership.ErrAbandoned)
+	failed := err != nil && !empties && !errors.Is(err, errKilled)
+	m.fleet.excuses(failedOnBadDisk, failed && !sound)
 	switch {
-	case errors.Is(err, drain.ErrSuperseded), errors.Is(err, membership.ErrAbandoned):
+	case empties:
 		m.fleet.note("node starts again empty", "machine", m, "cause", err) // as node.Run and its caller do
 		m.disk.empty()
 	case err == nil && b.stop.Err() == nil && !noticed:
 		m.fleet.fail(fmt.Errorf("%s exited with 0 without a signal", m))
 	case err == nil:
 		m.fleet.note("exit 0", "machine", m)
-	case !errors.Is(err, errKilled) && sound:
+	case failed && sound:
 		m.fleet.fail(fmt.Errorf("%s failed on a sound disk: %w", m, err))
-	case !errors.Is(err, errKilled):
+	case failed:
 		m.fleet.note("exit 1", "machine", m, "error", err)
 	}
 	return err != nil

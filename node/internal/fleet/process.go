@@ -170,6 +170,23 @@ func (p *process) membershipOptions(parts member.Options) membership.Options {
 	return o
 }
 
+// tallySums counts the leaves that wrongSums cannot check.
+func (p *process) tallySums() {
+	f := p.machine.fleet
+	for partition := range ring.Partition(f.Partitions) {
+		if !p.Data().Table.Configuration(partition).Has(p.id) {
+			continue
+		}
+		unknown := 0
+		for leaf := range message.Leaves {
+			if p.Data().Replica.EarlierSums(partition, leaf) == nil {
+				unknown++
+			}
+		}
+		f.addTally(unknownSums, tally{unknown, message.Leaves})
+	}
+}
+
 // storedRecords counts the records on the disk, including tombstones and expired values.
 func (p *process) storedRecords() (records int) {
 	for partition := range ring.Partition(p.machine.fleet.Partitions) {

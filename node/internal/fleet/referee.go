@@ -103,6 +103,12 @@ func (f *fleet) unhealthy() string {
 	if age := f.now() - f.recoveryPoint(); age > allowed {
 		return fmt.Sprintf("the recovery point is %s old", age.Round(time.Second))
 	}
+	f.excuses(futurePoint, f.recoveryPoint() > f.now())
+	for _, m := range machines {
+		if p := m.running(); p.opened() {
+			p.tallySums()
+		}
+	}
 	return ""
 }
 

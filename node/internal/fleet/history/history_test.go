@@ -68,3 +68,25 @@ func TestCheck(t *testing.T) {
 		}
 	}
 }
+
+func TestLeeway(t *testing.T) {
+	h := History{
+		steps:      []ClockStep{{From: 100 * s, Until: 200 * s}},
+		recoveries: []Recovery{{Point: 310 * s, At: 320 * s}},
+		flushes: []Flush{
+			{Call: 10 * s, Return: Never}, {Call: 20 * s, Return: 21 * s, Unbounded: true},
+			{Delay: 30 * s, Call: 30 * s, Return: 31 * s}, {Delay: 30 * s, Call: 300 * s, Return: 301 * s},
+		},
+	}
+	for _, call := range []time.Duration{80, 95, 150, 210} {
+		h.Add(expiring(at(call, Set, "a"), 10))
+	}
+	h.Add(at(150, Set, "b"))
+	want := Leeway{
+		AnyExpiry: 2, Expiring: 4, UnknownFlushes: 1, UnboundedFlushes: 1, Flushes: 4,
+		DroppedFlushes: 1, DelayedFlushes: 2,
+	}
+	if got := h.Leeway(); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

@@ -1,0 +1,60 @@
+package fleet
+
+// An excuse is a kind of check that a run may skip, or of outcome that it accepts although it is not the ideal one.
+// Runs count them, so that a change which makes a check vacuous is noticed.
+type excuse struct {
+	what string
+	// limit bounds the mean share of a run's occasions that are excused.
+	limit float64
+}
+
+var (
+	mayLoseQuorum    = excuse{"episodes may lose a quorum", 0.40}
+	lostQuorum       = excuse{"episodes have lost a quorum without a disaster", 0.10}
+	untimedRollout   = excuse{"replacements in a rollout are not timed", 0.85}
+	noSessions       = excuse{"session episodes are too short for a snapshot", 0.45}
+	noDamage         = excuse{"packs are not damaged, because there is none", 0.25}
+	failedOnBadDisk  = excuse{"runs of a node end with an error, on a bad disk", 0.05}
+	unknownSums      = excuse{"leaves of healthy nodes have no sum to compare", 0.25}
+	futurePoint      = excuse{"recovery points of healthy clusters are in the future", 0.10}
+	staleGeneration  = excuse{"answers come from an old generation that lacks the bucket", 0.01}
+	unknownWrite     = excuse{"writes have an unknown outcome", 0.10}
+	failedRead       = excuse{"reads fail", 0.10}
+	anyExpiry        = excuse{"expiring values may expire at any time, under wrong clocks", 0.10}
+	unknownFlush     = excuse{"flushes have an unknown outcome", 0.40}
+	unboundedFlush   = excuse{"flushes have no time bound, below cluster version 3", 0.30}
+	droppedFlush     = excuse{"delayed flushes may be dropped by a recovery", 0.15}
+	noWrongClock     = excuse{"storms spare the clock, because a partition has too few members", 0.20}
+	uncheckedFence   = excuse{"fences may lead, after a step of all clocks", 0.70}
+	noRestore        = excuse{"restores to a time are left out, for want of a log or a mark", 0.50}
+	ambiguousRestore = excuse{"restores to a time are refused as ambiguous", 0.40}
+)
+
+// tally counts how often an excuse was used, and how often it could have been.
+type tally struct{ excused, occasions int }
+
+// excuses counts an occasion for an excuse, and returns applies.
+func (f *fleet) excuses(kind excuse, applies bool) bool {
+	if applies {
+		f.addTally(kind, tally{1, 1})
+	} else {
+		f.addTally(kind, tally{0, 1})
+	}
+	return applies
+}
+
+func (f *fleet) addTally(kind excuse, more tally) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	t := f.tallies[kind]
+	f.tallies[kind] = tally{t.excused + more.excused, t.occasions + more.occasions}
+}
+
+// tallyHistory counts what the check of the history leaves open.
+func (f *fleet) tallyHistory() {
+	open := f.history.Leeway()
+	f.addTally(anyExpiry, tally{open.AnyExpiry, open.Expiring})
+	f.addTally(unknownFlush, tally{open.UnknownFlushes, open.Flushes})
+	f.addTally(unboundedFlush, tally{open.UnboundedFlushes, open.Flushes})
+	f.addTally(droppedFlush, tally{open.DroppedFlushes, open.DelayedFlushes})
+}
