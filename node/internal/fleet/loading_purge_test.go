@@ -10,7 +10,7 @@ import (
 )
 
 // In these stories one founder has loaded nothing when the others are ready to purge. Its pin on the initial snapshot
-// would prevent that, so the stories delete it, as if the node had failed to renew it for an hour.
+// would prevent that, so the stories delete it, as if the node had failed to renew it.
 
 type purgeStory struct {
 	name, mutant string
@@ -53,7 +53,7 @@ func TestPurgingMutants(t *testing.T) {
 // deleteAndAllowPurge deletes keys through m, and keeps the bucket free of pins until the tombstones may be purged.
 func (e *episode) deleteAndAllowPurge(m *machine) error {
 	err := e.through(m, changeHalf)
-	for began := e.now(); e.now()-began < 8*time.Minute && e.sleep(10*time.Second); {
+	for began := e.now(); e.now()-began < 8*time.Minute && e.sleep(time.Second); {
 		for _, key := range e.bucket.Keys("pins/founder-") {
 			err = errors.Join(err, e.refereeBucket.bucket.Delete(e.ctx, key))
 		}

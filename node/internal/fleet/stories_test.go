@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -157,5 +158,23 @@ func TestClosedNodeServesNothingThatIsDueToBeFlushed(t *testing.T) {
 			return fmt.Errorf("the read was not refused with the node's state: %v", err)
 		}
 		return nil
+	})
+}
+
+// A node that is lost while it loads leaves its pin in the bucket. That must not stop purging for long.
+func TestPurgingAfterTheLossOfLoadingNodes(t *testing.T) {
+	tell(t, func(p *Plan) { p.BackupInterval, p.Quiet = time.Minute, true }, func(e *episode) error {
+		e.setAll(e.all()[0])
+		e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+		heal := during(&e.outages.slowPacks)
+		e.launch(e.size, 0)
+		e.sleep(30 * time.Second)
+		e.together(e.all(), 0, (*machine).lose)()
+		heal()
+		if len(e.bucket.Keys("pins/founder-")) == 0 {
+			return errors.New("the story needs a pin that nobody releases")
+		}
+		e.launch(e.size, time.Second)
+		return e.sessions()
 	})
 }
