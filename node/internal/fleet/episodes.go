@@ -277,8 +277,7 @@ func (e *episode) interruptFlush() error {
 // sessions writes keys that expire, and requires the nodes to purge them while the writes go on.
 func (e *episode) sessions() error {
 	const pause, lasts, backlog = 250 * time.Millisecond, 7 * time.Minute, 5 * time.Minute
-	// A record is purged only after a snapshot. A node that was lost while it loaded one has pinned it for an hour.
-	if e.excuses(noSessions, e.BackupInterval > time.Minute) || len(e.bucket.Keys("pins/")) > 0 {
+	if e.excuses(noSessions, e.BackupInterval > time.Minute) { // a record is purged only after a snapshot
 		return nil
 	}
 	if err := e.awaitHealthy(); err != nil {
