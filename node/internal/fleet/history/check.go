@@ -22,7 +22,15 @@ const (
 type value struct {
 	Op
 	// An expired value may reappear through a node whose clock is behind. A flushed one never does.
-	mayExpire, mayBeFlushed, goneBy time.Duration
+	mayExpire, expiredBy, mayBeFlushed, flushedBy time.Duration
+	// wrongClocks are the periods in which it may reappear after its expiry.
+	wrongClocks []ClockStep
+}
+
+// mayBeFound reports whether a command may find the value, unless another has replaced it.
+func (v *value) mayBeFound(op Op) bool {
+	overlaps := func(s ClockStep) bool { return op.Return >= s.From && op.Call < s.Until }
+	return op.Call < v.flushedBy && (op.Call < v.expiredBy || slices.ContainsFunc(v.wrongClocks, overlaps))
 }
 
 func (v *value) mayBeGone(at time.Duration) bool { return at >= min(v.mayExpire, v.mayBeFlushed) }
@@ -78,9 +86,9 @@ func (s state) apply(op step) (bool, state) {
 	case op.Kind == flushed:
 		s = with(nil)
 	case op.Kind == Hit:
-		return some(func(v *value) bool { return v == op.value && op.Call < v.goneBy }), with(op.value)
+		return some(func(v *value) bool { return v == op.value && v.mayBeFound(op.Op) }), with(op.value)
 	case op.Kind == Deleted:
-		if !some(func(v *value) bool { return op.Call < v.goneBy }) {
+		if !some(func(v *value) bool { return v.mayBeFound(op.Op) }) {
 			s.sets--
 		}
 		s = with(nil)
@@ -156,16 +164,18 @@ func (h *History) legal(key string, ops []Op) bool {
 }
 
 func (h *History) newValue(set Op) *value {
-	v, slack := &value{set, Never, Never, Never}, h.Skew+rounding
+	v := &value{Op: set, mayExpire: Never, expiredBy: Never, mayBeFlushed: Never, flushedBy: Never}
+	slack := h.Skew + rounding
 	if set.TTL > 0 {
-		v.mayExpire, v.goneBy = set.Call+set.TTL-slack, min(Never, set.Return+set.TTL+slack)
+		v.mayExpire, v.expiredBy = set.Call+set.TTL-slack, min(Never, set.Return+set.TTL+slack)
 		for _, s := range h.steps {
 			if set.Call > s.Until {
 				continue
 			}
-			v.mayExpire, v.goneBy = min(v.mayExpire, max(s.From, set.Call)), max(v.goneBy, s.Until)
+			v.mayExpire = min(v.mayExpire, max(s.From, set.Call))
+			v.wrongClocks = append(v.wrongClocks, s)
 			if set.Return >= s.From {
-				v.goneBy = Never
+				v.expiredBy = Never
 			}
 		}
 	}
@@ -180,7 +190,7 @@ func (h *History) newValue(set Op) *value {
 			v.mayBeFlushed = min(v.mayBeFlushed, earliest)
 		}
 		if due := f.Return + f.Delay + slack; f.Return != Never && set.Return < earliest && h.certain(f, due) {
-			v.goneBy = min(v.goneBy, due)
+			v.flushedBy = min(v.flushedBy, due)
 		}
 	}
 	return v

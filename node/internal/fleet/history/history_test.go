@@ -20,11 +20,13 @@ func TestCheck(t *testing.T) {
 	interrupted := []Flush{{Call: 10 * s, Return: Never}}
 	delayed := []Flush{{Delay: 30 * s, Call: 10 * s, Return: 11 * s}}
 	before, after := []Recovery{{Point: 10 * s, At: 30 * s}}, []Recovery{{Point: 25 * s, At: 30 * s}}
+	wrong := []ClockStep{{From: 100 * s, Until: 200 * s}}
 	for name, c := range map[string]struct {
 		legal      bool
 		ops        []Op
 		flushes    []Flush
 		recoveries []Recovery
+		steps      []ClockStep
 	}{
 		"a read":                {legal: true, ops: []Op{a, at(2, Hit, "a")}},
 		"a lost write":          {ops: []Op{a, at(2, Miss, "")}},
@@ -44,6 +46,10 @@ func TestCheck(t *testing.T) {
 		"a late expiry":    {ops: []Op{expiring(a, 10), at(15, Hit, "a")}},
 		"a flushed value":  {ops: []Op{a, at(12, Hit, "a")}, flushes: []Flush{{Call: 10 * s, Return: 11 * s}}},
 
+		"an expiry under wrong clocks": {legal: true, ops: []Op{expiring(a, 10), at(150, Hit, "a")}, steps: wrong},
+		"a late expiry before them":    {ops: []Op{expiring(a, 10), at(50, Hit, "a")}, steps: wrong},
+		"a late expiry after them":     {ops: []Op{expiring(a, 10), at(210, Hit, "a")}, steps: wrong},
+
 		"an interrupted flush":    {legal: true, ops: []Op{b, at(200, Miss, "")}, flushes: interrupted},
 		"it removes a late write": {ops: []Op{at(100, Set, "c"), at(200, Miss, "")}, flushes: interrupted},
 		"it is undone":            {ops: []Op{a, at(12, Miss, ""), at(13, Hit, "a")}, flushes: interrupted},
@@ -59,7 +65,7 @@ func TestCheck(t *testing.T) {
 		"a loss of everything":      {ops: []Op{a, b, at(31, Miss, "")}, recoveries: before},
 		"two results of a recovery": {ops: []Op{a, b, at(31, Hit, "b"), at(32, Hit, "a")}, recoveries: before},
 	} {
-		h := History{flushes: c.flushes, recoveries: c.recoveries}
+		h := History{flushes: c.flushes, recoveries: c.recoveries, steps: c.steps}
 		for _, op := range c.ops {
 			h.Add(op)
 		}
