@@ -28,7 +28,7 @@ func (s *Store) checkRun(r *run) {
 		}
 		fits := int64(at.offset)+int64(n)+endLen <= r.seg.size || e.kind == kindEnd
 		invariant.Check(fits || at.offset <= segmentHeaderLen+markLen, "store: a later entry extends a segment")
-		invariant.Check(e.kind != kindMark || !s.durable.less(positionOf(e.value)), "store: a mark is ahead of the sync")
+		invariant.Check(e.kind != kindMark || !s.durable.less(positionOf(e.value)), "store: a mark claims too much")
 		rest = rest[n:]
 		at.offset += uint32(n)
 	}
