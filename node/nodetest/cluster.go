@@ -128,8 +128,8 @@ type Cluster struct {
 	begun   time.Time
 	joined  atomic.Uint64 // how often a node has, after the founding
 	drained atomic.Uint64 // how often a node has left with nothing
-	// beforeSend, if set before the nodes start, sees each request on the goroutine that sends it.
-	beforeSend func(*link, *message.Call)
+	// beforeSend, if set before the nodes start, sees each request on the goroutine that sends it, and may delay it.
+	beforeSend func(*link, *message.Call) time.Duration
 }
 
 // node is one place for a process: its disk and clock, and the process that runs now.

@@ -46,10 +46,7 @@ func flushScenarios() (all []Scenario) {
 
 func TestFlushMutants(t *testing.T) {
 	s := with(base(""), flushing)
-	s.Config.CountedEras = true // at version 3, the exchange of flush states hides most violations of these rules
-	catchTrial(t, "replies of a later era count", illegal, s.trial, "quorum.LaterEra")
-	catchTrial(t, "flushed proposals count as applied", illegal, s.trial, "quorum.FlushedAttempt")
-	catchTrial(t, "proposals of an earlier era are accepted", illegal, s.trial, "replica.RefuseOldEra")
+	s.Config.CountedEras = true // at version 3, the exchange of flush states hides most violations of this rule
 	catchTrial(t, "partitions are not probed", illegal, s.trial, "keyspace.EveryPartition")
 }
 

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/simtest"
 	"kai/node/placement"
 	"kai/node/record"
 	"kai/node/ring"
@@ -115,39 +114,44 @@ func TestMutantLoadsAnEarlierGeneration(t *testing.T) {
 }
 
 // Once the newest snapshot is damaged or gone, the ones before it have records alive that members have forgotten: a new member loads nothing of them.
-func TestLoadWithoutTheNewest(t *testing.T) {
-	simtest.Run(t, 1, func(t *testing.T) {
-		c := NewCluster(Config{Seed: 1, Nodes: 4, Founders: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true,
-			Gossiping: true, Repairing: true, PurgeAge: time.Millisecond, Snapshots: true})
-		defer c.end()
-		c.set(t, 0, "stays", "here")
-		c.set(t, 0, "dies", "alive")
-		c.snapshot(t)
-		time.Sleep(time.Second)
-		if r := c.ask(t, 0, record.Op{Kind: record.Delete, Key: []byte("dies")}); r.Status != record.Deleted {
-			t.Fatalf("not deleted: %+v", r)
-		}
-		time.Sleep(time.Second)
-		c.snapshot(t)
-		time.Sleep(10 * time.Second)
-		if (graveyard{c, t}).stored("dies") > 0 {
-			t.Fatal("nothing forgotten")
-		}
-		c.bucket.mu.Lock()
-		c.bucket.complete = c.bucket.complete[:1]
-		c.bucket.mu.Unlock()
-		if err := c.nodes[0].current().Topology.Mover().Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(3)}); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(10 * time.Second)
-		c.crash(0) // the new member will be in every quorum
-		time.Sleep(time.Second)
-		if after := c.nodes[1].current().Table.Configuration(0); len(after.Next) > 0 || !after.Has(nodeID(3)) {
-			t.Fatalf("not moved: %+v", after)
-		}
-		c.want(t, 1, "stays", "here")
-		if r := c.ask(t, 1, record.Op{Kind: record.Get, Key: []byte("dies")}); r.Status != record.NotFound {
-			t.Errorf("what was deleted is back: %+v", r)
-		}
-	})
+func loadWithoutTheNewest(t *testing.T) error {
+	c := NewCluster(Config{Seed: 1, Nodes: 4, Founders: 3, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, Timeout: time.Second, Moving: true,
+		Gossiping: true, Repairing: true, PurgeAge: time.Millisecond, Snapshots: true})
+	defer c.end()
+	c.set(t, 0, "stays", "here")
+	c.set(t, 0, "dies", "alive")
+	c.snapshot(t)
+	time.Sleep(time.Second)
+	if r := c.ask(t, 0, record.Op{Kind: record.Delete, Key: []byte("dies")}); r.Status != record.Deleted {
+		t.Fatalf("not deleted: %+v", r)
+	}
+	time.Sleep(time.Second)
+	c.snapshot(t)
+	time.Sleep(10 * time.Second)
+	if (graveyard{c, t}).stored("dies") > 0 {
+		t.Fatal("nothing forgotten")
+	}
+	c.bucket.mu.Lock()
+	c.bucket.complete = c.bucket.complete[:1]
+	c.bucket.mu.Unlock()
+	if err := c.nodes[0].current().Topology.Mover().Move(t.Context(), 0, []ring.NodeID{nodeID(0), nodeID(1), nodeID(3)}); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(10 * time.Second)
+	c.crash(0) // the new member will be in every quorum
+	time.Sleep(time.Second)
+	if after := c.nodes[1].current().Table.Configuration(0); len(after.Next) > 0 || !after.Has(nodeID(3)) {
+		t.Fatalf("not moved: %+v", after)
+	}
+	c.want(t, 1, "stays", "here")
+	if r := c.ask(t, 1, record.Op{Kind: record.Get, Key: []byte("dies")}); r.Status != record.NotFound {
+		return fmt.Errorf("%s: %+v", deletedKeyBack, r)
+	}
+	return nil
+}
+
+func TestLoadWithoutTheNewest(t *testing.T) { checkScript(t, loadWithoutTheNewest) }
+
+func TestMutantLoadsAnOldSnapshot(t *testing.T) {
+	catchScript(t, deletedKeyBack, loadWithoutTheNewest, "bootstrap.PurgeFence")
 }

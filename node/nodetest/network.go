@@ -189,8 +189,9 @@ func (l *link) Send(call *message.Call) {
 		call.Completion.Done(call)
 		return
 	}
+	var delay time.Duration
 	if l.c.beforeSend != nil {
-		l.c.beforeSend(l, call)
+		delay = l.c.beforeSend(l, call)
 	}
 	if l.full(call) {
 		call.Reply = message.Reply{Status: message.Busy}
@@ -216,7 +217,12 @@ func (l *link) Send(call *message.Call) {
 	l.pending[id] = out
 	l.mu.Unlock()
 	frame := message.AppendRequest(nil, id, &call.Request)
-	l.c.net.send(way, frame, func() bool { return l.c.deliver(l, frame) })
+	send := func() { l.c.net.send(way, frame, func() bool { return l.c.deliver(l, frame) }) }
+	if delay > 0 {
+		time.AfterFunc(delay, send)
+		return
+	}
+	send()
 }
 
 // full reports whether the queue for call has no room now. As on a real link, large requests have their own queue, so

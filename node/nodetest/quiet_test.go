@@ -37,16 +37,17 @@ func newQuietCluster(seed uint64, change func(*Config)) *quietCluster {
 	}
 	q := &quietCluster{ports: openClientPorts(&cfg)}
 	q.Cluster = newCluster(cfg)
-	q.beforeSend = func(l *link, call *message.Call) {
+	q.beforeSend = func(l *link, call *message.Call) time.Duration {
 		if q.anySize.Load() && call.Kind == message.Prepare && call.Hold {
 			call.Before.Known, call.Before.Holds = true, 1<<20
 		}
 		if l.from.index != 0 || call.Kind != message.Accept || !call.Hold {
-			return
+			return 0
 		}
 		if step := q.midBatch.Swap(nil); step != nil {
 			(*step)()
 		}
+		return 0
 	}
 	q.startAll()
 	time.Sleep(time.Second)

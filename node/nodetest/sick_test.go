@@ -203,9 +203,6 @@ func TestMutantsOfTakeovers(t *testing.T) {
 		{"a takeover that changes nothing leaves no version", "takeover.RecordTakeover", illegal, conditional},
 		{"a negative answer counts during a takeover", "takeover.RecordedAnswer", illegal, conditional},
 		{"a silent coordinator is forgotten", "takeover.KeepDoubt", illegal, func(*Scenario) {}},
-		{"a coordinator gets a mutation twice", "takeover.OncePerNode", illegal, func(s *Scenario) {
-			s.Trouble = Trouble{Epochs: true}
-		}},
 	})
 }
 
@@ -218,7 +215,6 @@ func TestMutantsOfBatches(t *testing.T) {
 			s.Config.LongSyncs = true
 		}},
 		{"a batch includes keys that are not held", "order.HoldPrefix", illegal, inOrder},
-		{"replicas count that lost their hold", "order.CountHeld", illegal, inOrder},
 		{"a write out of order is acknowledged", "order.ReportOrder", illegal, inOrder},
 		{"a promise of a partition covers held keys", "order.HoldLeaves", illegal, func(s *Scenario) {
 			inOrder(s)

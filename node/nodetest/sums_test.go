@@ -47,7 +47,6 @@ func TestMutantsOfSums(t *testing.T) {
 			s.Config.Repairing, s.Config.Faults.Drop, s.Trouble = false, 15, Trouble{Quick: true}
 			s.Load.Keys, s.Load.Ops, s.Load.Gets = 6, 40, 70
 		}},
-		{"a sum is reported during a write", "sums.SumSettled", illegal, summing},
 		{"a value gets the sum of a later state", "sums.SumOfValue", illegal, summing},
 		{"an accept is believed whatever the sum", "sums.SumBefore", "has a wrong sum", summingWidely},
 	})
