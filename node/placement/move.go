@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/invariant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -63,6 +64,9 @@ func (m *Mover) finish(ctx context.Context, p ring.Partition, c ring.Configurati
 			}
 		}
 	}
+	if invariant.Enabled {
+		m.checkLacking(p, c)
+	}
 	err := m.advance(ctx, p, ring.Configuration{Epoch: c.Epoch + 1, Members: c.Next})
 	if err == nil {
 		m.counters.Ended.Add(1)
@@ -110,6 +114,9 @@ func (m *Mover) advance(ctx context.Context, p ring.Partition, c ring.Configurat
 	}
 	if err != nil {
 		return err
+	}
+	if invariant.Enabled {
+		m.checkDecided(p, chosen)
 	}
 	if err := m.passOn(announcing, p, chosen); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
+	"kai/node/internal/invariant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -86,6 +87,9 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 		return delta, false
 	}
 	page := message.BeginPage(nil)
+	if invariant.Enabled {
+		m.checkLearner(p, c)
+	}
 	w := m.newWriter(message.Accept, p, c.Epoch)
 	defer w.close()
 	write := func() error {
@@ -109,6 +113,9 @@ func (m *Mover) preload(ctx context.Context, p ring.Partition, c ring.Configurat
 	inner, end := flight.Work(ctx, "pull.snapshot", "", nil, attribute.Int("kai.partition", int(p)))
 	err := m.o.ReadSnapshot(inner, p, purged, func(cut time.Time, key, enc []byte) error {
 		if !whole {
+			if invariant.Enabled {
+				checkCut(p, cut, purged)
+			}
 			whole, delta = true, message.Delta{Since: record.NewStamp(record.Ticks(cut), 0), Fence: purged}
 			w.useFiles(ctx, math.MaxInt)
 			if err := m.copyDelta(ctx, w, c, delta); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/invariant"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -70,6 +71,9 @@ func (m *Mover) pull(ctx context.Context, p ring.Partition, c ring.Configuration
 	}
 	if need > 0 {
 		return fmt.Errorf("%d more old members of partition %d must answer: %w", need, p, failed)
+	}
+	if invariant.Enabled {
+		m.checkSources(p, c, from)
 	}
 	if err := m.agree(ctx, p, c, from); err != nil {
 		return err
@@ -179,6 +183,9 @@ func (m *Mover) mark(ctx context.Context, p ring.Partition, epoch uint32, fence 
 func (m *Mover) pullPages(
 	ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, pages *replicas.Pager, whole bool,
 ) (record.Ballot, error) {
+	if invariant.Enabled {
+		m.checkLearner(p, c)
+	}
 	w := m.newWriter(message.Accept, p, c.Epoch)
 	defer w.close()
 	fence, err := m.copyPages(ctx, w, id, pages, whole)
