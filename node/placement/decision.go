@@ -5,15 +5,17 @@ import (
 	"fmt"
 	"strings"
 
+	"kai/node/internal/decision"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
 // DecisionKey is the key of the register in which the configuration of partition p with that epoch is
 // decided: it belongs to p itself, so that p's own members decide, by the same rounds that decide all
-// else. The first value that it gets is the decision, for good; the key must never be deleted.
+// else. The first value that it gets is the decision, for good. The key is deleted once its epoch has passed, and
+// replicas refuse to write it again.
 func DecisionKey(p ring.Partition, epoch uint32, partitions int) []byte {
-	key := internal(fmt.Sprintf("configuration of partition %d, epoch %d", p, epoch))
+	key := internal(fmt.Sprint(decision.Prefix(p), epoch))
 	// A number behind it that makes the hash fall into p: some partitions' worth of tries.
 	at := len(key) - 8
 	for n := uint64(0); ; n++ {

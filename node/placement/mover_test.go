@@ -53,3 +53,11 @@ func TestNeedsPull(t *testing.T) {
 		}
 	}
 }
+
+// Nodes of all releases must decide under the same key.
+func TestDecisionKeyIsStable(t *testing.T) {
+	const want = "configuration of partition 17, epoch 42...."
+	if key := DecisionKey(17, 42, 64); string(key[:len(want)]) != want || len(key) != record.MaxInternalKey {
+		t.Errorf("got %q", key)
+	}
+}

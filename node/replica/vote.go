@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/decision"
 	"kai/node/internal/invariant"
 	"kai/node/message"
 	"kai/node/record"
@@ -200,6 +201,8 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 		r.nack(call, promised)
 	case readable && b.Less(acc.ballot):
 		r.nack(call, acc.ballot)
+	case decision.Untimely(call.Key, call.Request.Record):
+		r.nack(call, b)
 	case !r.opts.Fence.Staged(top.Stamp.Ticks()):
 		call.Reply.Status = message.Busy
 	default:

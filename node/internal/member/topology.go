@@ -7,6 +7,7 @@ import (
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/topology"
+	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/datadir"
 	"kai/node/placement"
 )
@@ -22,7 +23,8 @@ func (m *Member) wireTopology(d *DataPath) {
 		Leaves: m.Drain.Shrinks, Unthrottled: m.Drain.Unthrottled, HasDeadline: m.Drain.HasDeadline,
 		Unavailable: d.Quarantine.Unavailable, JoinUnloaded: d.Quarantine.Join,
 		Backlogged: m.store.Backlogged, BeforeRecovery: d.settleEra, Route: m.Mesh.Adopted,
-		Connected: func() bool { return m.Peers.Stats().Connections > 0 },
+		Connected:       func() bool { return m.Peers.Stats().Connections > 0 },
+		PurgesDecisions: m.upgrade.Reached(upgrade.V4),
 	}
 	if d.snapshots != nil {
 		o.Preload = bootstrap.NewPreloader(tuned(m, bootstrap.PreloadOptions{

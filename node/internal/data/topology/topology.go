@@ -14,6 +14,7 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/placement"
+	"kai/node/quorum"
 	"kai/node/ring"
 )
 
@@ -22,6 +23,8 @@ type Replica interface {
 	placement.Replica
 	placement.Local
 	Held() (records, bytes uint64)
+	Heads(p ring.Partition, after []byte, visit func(key, head []byte, omitted int) error) error
+	Unloaded(ring.Partition) bool
 }
 
 // Coordinator decides the cluster's registers. *quorum.Coordinator implements it.
@@ -29,6 +32,7 @@ type Coordinator interface {
 	Decide(ctx context.Context, key, value []byte) (chosen []byte, err error)
 	Renew(key []byte) bool
 	SetSlot(uint16)
+	Session() *quorum.Session
 }
 
 // Store is the local store. *store.Store implements it.
@@ -90,6 +94,8 @@ type Options struct {
 	Route func(ring.Partition, ring.Configuration)
 	// BeforeRecovery runs before lost partitions are recovered. If it fails, none is.
 	BeforeRecovery func(context.Context) error
+	// PurgesDecisions reports whether the cluster version allows the decisions of past moves to be deleted.
+	PurgesDecisions func() bool
 	// Tick is the mover's planning interval (default 200 ms), Timeout bounds one message of a move (5 s), and
 	// SlotRetry is the pause between attempts to claim a slot (500 ms).
 	Tick, Timeout, SlotRetry time.Duration
@@ -146,9 +152,10 @@ func (t *Topology) Run(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	var sampler sync.WaitGroup
-	defer sampler.Wait()
-	sampler.Go(func() { t.meter.run(ctx, t.mover.Counters()) })
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() { t.meter.run(ctx, t.mover.Counters()) })
+	tasks.Go(func() { t.purgeDecisions(ctx) })
 	return t.mover.Run(ctx)
 }
 

@@ -25,7 +25,8 @@ const (
 
 // fakeNode stands in for every dependency. Package nodetest runs a Topology with the real ones.
 type fakeNode struct {
-	placement.Local
+	Replica
+	Coordinator
 	view      ring.View
 	table     *placement.Table
 	meta      map[string][]byte

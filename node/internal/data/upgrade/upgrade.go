@@ -23,9 +23,11 @@ const (
 	V2
 	// V3 adds what an unattended group needs, such as flushes with a fixed time.
 	V3
+	// V4 deletes the decisions of past moves, because its replicas refuse to decide them again.
+	V4
 
 	// Latest is the highest version that this build supports.
-	Latest = V3
+	Latest = V4
 )
 
 const (

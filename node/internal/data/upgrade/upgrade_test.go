@@ -71,6 +71,7 @@ func current(id ring.NodeID) ring.NodeInfo {
 	n.MaxClusterVersion = uint8(Latest)
 	return n
 }
+func third(id ring.NodeID) ring.NodeInfo             { n := second(id); n.MaxClusterVersion = uint8(V3); return n }
 func later(id ring.NodeID) ring.NodeInfo             { n := current(id); n.MaxClusterVersion++; return n }
 func unheard(id ring.NodeID) ring.NodeInfo           { return ring.NodeInfo{Node: ring.Node{ID: id}} }
 func down(n ring.NodeInfo) ring.NodeInfo             { n.Alive = false; return n }
@@ -94,6 +95,7 @@ func TestVersion(t *testing.T) {
 		"a current replica is down":     {0, nodes(b, down(c)), latest},
 		"a replica of release 1":        {0, nodes(second("b"), first("c")), waits(V1, "c")},
 		"a replica of release 2":        {0, nodes(b, second("c")), waits(V2, "c")},
+		"a replica of release 3":        {0, nodes(b, third("c")), waits(V3, "c")},
 		"an old replica is down":        {0, nodes(at(V3, b), down(second("c"))), waits(V2, "c")},
 		"an old node holds nothing":     {0, nodes(at(V3, b), c, first("d")), waits(V1, "d")},
 		"an old node was replaced":      {0, nodes(b, c, down(first("d"))), latest},
