@@ -43,7 +43,7 @@ func unhurried(options any) {
 	case *repair.Options:
 		o.Pause = 2 * time.Minute
 	case *member.Task:
-		if slices.Contains([]string{"transfer pacer", "archive pacer", "sampler", "recovery"}, o.Name) {
+		if slices.Contains([]string{"transfer pacer", "archive pacer", "sampler"}, o.Name) {
 			o.Run = nil
 		}
 	}
@@ -51,9 +51,8 @@ func unhurried(options any) {
 
 var gauges = [...]string{"stored records", "bucket objects", "bucket bytes", "bytes read a day", "goroutines"}
 
-// TestSteadyLoad runs a session store for DAYS days. The group hibernates on the second day and replaces its machines
-// on the third. Nothing may keep growing after that. Each move of a partition would add its decisions for good; see
-// package placement.
+// TestSteadyLoad runs a session store for DAYS days. The group hibernates on the second day, and replaces every machine
+// on each later one. Nothing may keep growing, except by the one record that reserves each new machine's slot.
 func TestSteadyLoad(t *testing.T) {
 	if os.Getenv("LARGE") == "" {
 		t.Skip("set LARGE=1 to simulate a month")
@@ -77,8 +76,9 @@ func TestSteadyLoad(t *testing.T) {
 				return f.ctx.Err()
 			}
 			objects, stored, read := f.bucket.Usage()
+			slots := float64(max(0, today-2) * plan.Size)
 			sample := [...]float64{
-				f.records(), float64(objects), float64(stored), float64(read - readBefore),
+				f.records() - slots, float64(objects), float64(stored), float64(read - readBefore),
 				float64(runtime.NumGoroutine()),
 			}
 			for i, value := range sample {
@@ -108,7 +108,7 @@ func (e *episode) routine(today int) error {
 	case today == 2:
 		e.together(e.all(), time.Second, func(m *machine) { m.terminate(e.ample()) })()
 		return e.awaitReady(e.launch(e.size, 10*time.Second)...)
-	case today == 3:
+	case today > 2:
 		for _, m := range e.all() {
 			if err := e.awaitReady(e.launch(1, time.Second)...); err != nil {
 				return err
