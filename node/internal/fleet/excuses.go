@@ -11,17 +11,17 @@ type excuse struct {
 var (
 	mayLoseQuorum    = excuse{"episodes may lose a quorum", 0.40}
 	lostQuorum       = excuse{"episodes have lost a quorum without a disaster", 0.10}
-	untimedRollout   = excuse{"replacements in a rollout are not timed", 0.85}
+	untimedRollout   = excuse{"replacements in a rollout are not timed", 0.80}
 	noSessions       = excuse{"session episodes are too short for a snapshot", 0.45}
-	noDamage         = excuse{"packs are not damaged, because there is none", 0.25}
+	noDamage         = excuse{"packs are not damaged, because there is none", 0.40}
 	failedOnBadDisk  = excuse{"runs of a node end with an error, on a bad disk", 0.05}
-	unknownSums      = excuse{"leaves of healthy nodes have no sum to compare", 0.25}
-	futurePoint      = excuse{"recovery points of healthy clusters are in the future", 0.10}
+	unknownSums      = excuse{"leaves of healthy nodes have no sum to compare", 0.08}
+	futurePoint      = excuse{"recovery points of healthy clusters are in the future", 0.08}
 	staleGeneration  = excuse{"answers come from an old generation that lacks the bucket", 0.01}
-	unknownWrite     = excuse{"writes have an unknown outcome", 0.10}
-	failedRead       = excuse{"reads fail", 0.10}
-	anyExpiry        = excuse{"expiring values may expire at any time, under wrong clocks", 0.10}
-	unknownFlush     = excuse{"flushes have an unknown outcome", 0.40}
+	unknownWrite     = excuse{"writes have an unknown outcome", 0.05}
+	failedRead       = excuse{"reads fail", 0.25}
+	anyExpiry        = excuse{"expiring values may expire at any time, under wrong clocks", 0.20}
+	unknownFlush     = excuse{"flushes have an unknown outcome", 0.50}
 	unboundedFlush   = excuse{"flushes have no time bound, below cluster version 3", 0.30}
 	droppedFlush     = excuse{"delayed flushes may be dropped by a recovery", 0.15}
 	noWrongClock     = excuse{"storms spare the clock, because a partition has too few members", 0.20}
