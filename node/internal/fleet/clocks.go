@@ -151,8 +151,13 @@ func (e *episode) surviveClocks(fault clockFault) error {
 	e.sleep(2 * e.BackupContinuous)
 	// Nodes ride out a brief step of all clocks, unless they have nothing else to go by.
 	exact := !fault.all || fault.lasts < 10*time.Second && !fault.restart
+	// No round runs while a step ahead is pending. If all nodes then restart, the log continues from the newest
+	// snapshot, which may be later than its last round.
+	paused := fault.all && fault.by > 0 && fault.thenRestart
 	return errors.Join(
-		e.checkRestore(past[0], true), e.checkRestore(past[1], !fault.all), e.checkRestore(past[2], exact))
+		e.checkRestore(past[0], refusals{}),
+		e.checkRestore(past[1], refusals{ambiguous: fault.all, gap: paused}),
+		e.checkRestore(past[2], refusals{ambiguous: !exact}))
 }
 
 func (e *episode) powerCycle(machines []*machine) {
@@ -223,8 +228,11 @@ func (e *episode) mark() mark {
 	return mark{value, at}
 }
 
-// checkRestore requires kai backup restore --time to bring back a mark. Unless exact, it may refuse the time instead.
-func (e *episode) checkRestore(m mark, exact bool) error {
+// refusals are the reasons for which a restore may refuse a time.
+type refusals struct{ ambiguous, gap bool }
+
+// checkRestore requires kai backup restore --time to bring back a mark, or to refuse the time for an allowed reason.
+func (e *episode) checkRestore(m mark, allowed refusals) error {
 	if e.excuses(noRestore, e.BackupContinuous == 0 || m.value == "" || e.clusterVersion() < upgrade.V2) {
 		return nil
 	}
@@ -236,7 +244,9 @@ func (e *episode) checkRestore(m mark, exact bool) error {
 	o := backupctl.RestoreOptions{Time: &m.at, Key: markKey}
 	o.Mode = api.RestoreOverwrite
 	plan, err := operator.PlanRestore(e.ctx, o)
-	if e.excuses(ambiguousRestore, err != nil && !exact && strings.Contains(err.Error(), "are ambiguous")) {
+	says := func(text string) bool { return err != nil && strings.Contains(err.Error(), text) }
+	if e.excuses(ambiguousRestore, allowed.ambiguous && says("are ambiguous")) ||
+		e.excuses(interruptedLog, allowed.gap && says("has a gap")) {
 		return nil
 	}
 	if err == nil {

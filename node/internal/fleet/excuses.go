@@ -27,6 +27,7 @@ var (
 	noWrongClock     = excuse{"storms spare the clock, because a partition has too few members", 0.20}
 	uncheckedFence   = excuse{"fences may lead, after a step of all clocks", 0.70}
 	noRestore        = excuse{"restores to a time are left out, for want of a log or a mark", 0.50}
+	interruptedLog   = excuse{"restores to a time are refused, because a power failure has left a gap", 0.05}
 	ambiguousRestore = excuse{"restores to a time are refused as ambiguous", 0.40}
 )
 
