@@ -1,17 +1,12 @@
 package fleet
 
 import (
-	"strings"
 	"testing"
 	"time"
 
 	"kai/node/internal/bucket/bootstrap"
-	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/mutant"
 )
-
-// movesFiles selects the plans that begin with a rollout in a cluster that uses base files.
-func movesFiles(p Plan) bool { return !p.Mixed && strings.HasSuffix(p.Episodes[0].Name, " first") }
 
 // beginsWith selects the plans that begin with an episode.
 func beginsWith(episode string) func(Plan) bool {
@@ -21,7 +16,7 @@ func beginsWith(episode string) func(Plan) bool {
 // hibernates selects the plans that begin with a hibernation that is certain to succeed.
 func hibernates(p Plan) bool { return p.Hibernate && p.Episodes[0] == Episode{Name: "scale to zero"} }
 
-// Each of these mutants brings back a fault that a release has had, or turns off a rule of base files.
+// Each of these mutants brings back a fault that a release has had.
 var planMutants = []struct {
 	name string
 	// The fault is made by edits or by a change of the nodes' options.
@@ -46,14 +41,8 @@ var planMutants = []struct {
 	name: "a hung disk keeps its partitions", edits: []string{"drain.Hung"},
 	symptom: "until the machines are ready", suits: beginsWith("bad disk"),
 }, {
-	name: "the first node resumes alone", edits: []string{"membership.Gather"},
-	symptom: errQuorumLost.Error(), suits: hibernates,
-}, {
 	name: "a resume registers before it loads", edits: []string{"resume.LoadFirst"},
 	symptom: errQuorumLost.Error(), suits: hibernates,
-}, {
-	name: "a hibernation reads nothing back", tune: tune(func(o *drain.Cluster) { o.Backup.ReadBack = nil }),
-	symptom: "until the", suits: func(p Plan) bool { return hibernates(p) && p.BackupContinuous == 0 },
 }, {
 	name: "a damaged pack fails the load", tune: tune(func(o *bootstrap.Options) { o.Quarantine = nil }),
 	symptom: "cannot load", suits: hibernates,
@@ -64,9 +53,6 @@ var planMutants = []struct {
 }, {
 	name: "a recovery ignores the bucket's era", edits: []string{"keyspace.BucketEra"},
 	symptom: notLinearizable, suits: beginsWith("disaster"),
-}, {
-	name: "a key in a base file is summed twice", edits: []string{"base.BaseSums"},
-	symptom: "do not match", suits: movesFiles,
 }}
 
 // TestFleetMutants shows that the ordinary random plans find faults. Each mutant plays the first episode of the plan

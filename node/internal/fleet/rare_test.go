@@ -1,0 +1,76 @@
+package fleet
+
+import (
+	"testing"
+	"time"
+
+	"kai/node/internal/cli/backupctl"
+	"kai/node/internal/lifecycle/drain"
+)
+
+// Random plans show the faults of these stories only under few schedules.
+
+// loseFirstToResume starts one machine well before the others, and loses it as soon as it is ready.
+func loseFirstToResume(e *episode) error {
+	e.setAll(e.all()[0])
+	e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+	first := e.launch(1, 0)[0]
+	for range e.size - 1 {
+		e.newMachine().start(20 * time.Second)
+	}
+	if err := e.awaitReady(first); err != nil {
+		return err
+	}
+	first.lose()
+	e.launch(1, time.Second)
+	return nil
+}
+
+// onlySnapshots leaves nothing from which a damaged partition could be rebuilt, and no write that would replace a pack.
+func onlySnapshots(p *Plan) { p.BackupContinuous, p.Quiet = 0, true }
+
+// hibernateOverDamage damages a pack that the final snapshot would reuse. The hibernation must upload its records again.
+func hibernateOverDamage(e *episode) error {
+	e.setAll(e.all()[0])
+	create := backupctl.CreateOptions{Name: "parent", URL: "s3://fleet", Wait: 5 * time.Minute}
+	if _, err := (&ledger{episode: e}).operator().Create(e.ctx, create); err != nil {
+		return err
+	}
+	parent, err := backupctl.Controller{Bucket: e.refereeBucket.bucket}.Find(e.ctx, create.Name)
+	if err != nil {
+		return err
+	}
+	e.damagePartition(parent, 0)
+	e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+	return e.replaceAll()
+}
+
+// writeDuringAMove overwrites keys all the time while a new machine receives them in files.
+func writeDuringAMove(e *episode) error {
+	e.setAll(e.all()[0])
+	m := e.launch(1, 0)[0]
+	stop := e.startClient(5*time.Millisecond, func(c *client) { c.set(keyName(c.random.IntN(allKeys)), 0) })
+	defer stop()
+	e.all()[0].terminate(e.ample())
+	return e.awaitReady(m)
+}
+
+func TestRareFaults(t *testing.T) {
+	t.Run("the first node to resume is lost", func(t *testing.T) { tell(t, nil, loseFirstToResume) })
+	t.Run("a hibernation meets damage", func(t *testing.T) { tell(t, onlySnapshots, hibernateOverDamage) })
+	t.Run("keys change during a move", func(t *testing.T) { tell(t, nil, writeDuringAMove) })
+}
+
+func TestRareFaultMutants(t *testing.T) {
+	t.Run("membership.Gather", func(t *testing.T) {
+		catch(t, errQuorumLost.Error(), nil, loseFirstToResume, "membership.Gather")
+	})
+	t.Run("a hibernation reads nothing back", func(t *testing.T) {
+		change := func(p *Plan) {
+			onlySnapshots(p)
+			p.Tune = tune(func(o *drain.Cluster) { o.Backup.ReadBack = nil })
+		}
+		catch(t, "until every key is read", change, hibernateOverDamage)
+	})
+	t.Run("base.BaseSums", func(t *testing.T) { catch(t, "do not match", nil, writeDuringAMove, "base.BaseSums") })
+}
