@@ -83,7 +83,7 @@ var allowedImports = map[string]string{
 	"node/internal/lifecycle/hibernation": "backup ring tail",
 
 	"node/internal/bucket/lost":        "archive backup bootstrap catalog cluster continuous record ring",
-	"node/internal/lifecycle/recovery": "api backup cluster lost membership placement replicas ring",
+	"node/internal/lifecycle/recovery": "api backup cluster lost membership placement record replicas ring",
 
 	"node/internal/cli/bundle":      "console membership oneline",
 	"node/internal/cli/adminclient": "config console secure",

@@ -20,8 +20,8 @@ type inheritance struct {
 	flush record.Cutoff
 }
 
-// inherit precedes any load of m. A cluster that resumes a hibernation inherits a pending flush. A snapshot that an
-// operator chose passes none on: it may have been chosen to undo that very flush.
+// inherit precedes any load of m. A cluster inherits a pending flush from a tail, or from a hibernation's snapshot.
+// A snapshot that an operator chose passes none on: it may have been chosen to undo that very flush.
 func (a *attempt) inherit(ctx context.Context, m *backup.Manifest) error {
 	a.inherited = inheritance{expired: uint32(max(0, m.Cut.Add(-replica.MaxLead).Unix()))}
 	var decided bool

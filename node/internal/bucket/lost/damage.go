@@ -11,10 +11,14 @@ import (
 
 // CheckBase refuses a point whose fold would lose records of a damaged snapshot, unless accept is set or an operator
 // has salvaged them. The pack can often be put back, but a fold without its records could never use it.
+// It first applies a due flush, after which the damaged records may no longer matter.
 //
 // survivors means that nodes have yet to add their last writes to the log. Those may be in any partition that the
 // cluster does not withhold.
 func (p *Plan) CheckBase(ctx context.Context, point *continuous.Point, accept, survivors bool) error {
+	if err := p.applyDueFlush(ctx, point); err != nil {
+		return err
+	}
 	flushed := point.EnterEra(p.Era)
 	if _, records := point.Size(); records == 0 && !flushed && !survivors {
 		return nil // there is no fold

@@ -12,8 +12,6 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"kai/backup"
-	"kai/node/internal/bucket/archive"
-	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/record"
@@ -50,12 +48,14 @@ type Plan struct {
 	// Era is the latest flush era that a surviving node knew, if any.
 	Era uint32
 
-	name     string         // KAI_CLUSTER
-	faults   []backup.Fault // of Base
-	cluster  string
-	founding ring.Founding
-	latest   backup.Summary
-	unpin    func()
+	name       string         // KAI_CLUSTER
+	faults     []backup.Fault // of Base
+	cluster    string
+	founding   ring.Founding
+	registered time.Time
+	latest     backup.Summary
+	pending    record.Cutoff // the delayed flush that CheckBase has found, if it is not due
+	unpin      func()
 }
 
 // Prepare reads back the named snapshot. The default is the generation's newest, or else the one that it was
@@ -65,7 +65,7 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Workflow: w, Base: named, name: g.Name, cluster: g.Cluster, founding: founding}
+	p := &Plan{Workflow: w, Base: named, name: g.Name, cluster: g.Cluster, founding: founding, registered: g.At}
 	if p.latest, err = NewestOf(ctx, w.Bucket, g.Cluster); err == nil && named == nil {
 		p.Base, err = p.chooseBase(ctx, backup.BaseOf(founding.Snapshot))
 	}
@@ -151,7 +151,6 @@ func (p *Plan) checkStillNewest(ctx context.Context) error {
 // Fold returns a snapshot of point that has been read back. That is the base if the log adds nothing to it.
 // It follows CheckBase.
 func (p *Plan) Fold(ctx context.Context, point *continuous.Point) (*backup.Manifest, catalog.Count, error) {
-	defer p.noteDroppedFlush(ctx, point)
 	flushed := point.EnterEra(p.Era)
 	if _, records := point.Size(); records == 0 && !flushed {
 		return p.Base, p.Count, nil
@@ -169,28 +168,6 @@ func (p *Plan) Fold(ctx context.Context, point *continuous.Point) (*backup.Manif
 		err = fmt.Errorf("the cluster was not sealed: %w", err)
 	}
 	return folded, count, err
-}
-
-// noteDroppedFlush reports a delayed flush that the next generation does not inherit, because the lost writes may
-// include its cancellation.
-func (p *Plan) noteDroppedFlush(ctx context.Context, point *continuous.Point) {
-	flush, err := point.FlushRegister(ctx)
-	if err == nil && flush == (record.Cutoff{}) { // the log has no register until the generation changes it
-		flush, err = p.inheritedFlush(ctx)
-	}
-	if err == nil && flush.Delay > 0 {
-		p.Progress.Notef("warning: the recovery cancels a delayed flush_all that is due at %s; send it again if it "+
-			"is needed", continuous.FormatTime(flush.Due))
-	}
-}
-
-func (p *Plan) inheritedFlush(ctx context.Context) (record.Cutoff, error) {
-	open := func(context.Context) (*backup.Bucket, error) { return p.Bucket, nil }
-	resumed, err := archive.Resumed(ctx, open, p.founding)
-	if err != nil {
-		return record.Cutoff{}, err
-	}
-	return bootstrap.InheritedFlush(ctx, p.Bucket, p.founding, resumed)
 }
 
 // Abandon removes an incomplete snapshot, also after ctx has ended.

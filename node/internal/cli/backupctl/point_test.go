@@ -176,7 +176,8 @@ func TestGenerationWithoutSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = backup.Found(ctx, f.bucket, backup.Founded{
-		Name: "kai", Generation: 2, Cluster: "d", At: time.Now(), Founding: []byte(`{"partitions":4,"snapshot":"one"}`),
+		Name: "kai", Generation: 2, Cluster: "d", At: time.Now(),
+		Founding: []byte(`{"name":"kai","generation":2,"cluster_id":"d","partitions":4,"snapshot":"one"}`),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -207,7 +208,8 @@ func (f *fixture) succeed(lost bool) (logged time.Time) {
 	seal := backup.Sealed{Generation: 1, Cluster: "c", Snapshot: "one", Lost: lost}
 	_, sealErr := backup.Seal(ctx, f.bucket, "kai", seal)
 	_, foundErr := backup.Found(ctx, f.bucket, backup.Founded{
-		Name: "kai", Generation: 2, Cluster: "d", At: time.Now(), Founding: []byte(`{"partitions":1,"snapshot":"one"}`),
+		Name: "kai", Generation: 2, Cluster: "d", At: time.Now(),
+		Founding: []byte(`{"name":"kai","generation":2,"cluster_id":"d","partitions":1,"snapshot":"one"}`),
 	})
 	var object backup.LogBuilder
 	logged, it := time.Now(), item("user:1", record.Record{Kind: record.Tombstone, Ballot: value.Ballot})

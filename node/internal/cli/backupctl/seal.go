@@ -63,6 +63,7 @@ type sealer struct {
 	since      []time.Time // when each node was sealed
 	full       bool        // the snapshot must not reuse earlier packs
 	manifest   *backup.Manifest
+	start      string // what the next generation starts from: manifest, or a tail of it
 	count      catalog.Count
 	unpin      func()
 }
@@ -183,6 +184,9 @@ func (s *sealer) snapshot(ctx context.Context) (next sealPhase, err error) {
 func (s *sealer) readBack(ctx context.Context) (next sealPhase, err error) {
 	began := time.Now()
 	s.count, err = s.verifyFinal(ctx)
+	if err == nil {
+		s.start, err = s.workflow().StartAfter(ctx, s.manifest)
+	}
 	s.deadline = s.deadline.Add(time.Since(began))
 	var damaged *DamagedError
 	switch {
@@ -218,7 +222,7 @@ func (s *sealer) confirm(ctx context.Context) (sealPhase, error) {
 
 // commit writes the seal. If that fails the nodes stay sealed, because the write may have succeeded.
 func (s *sealer) commit(ctx context.Context) (SealResult, error) {
-	result, err := s.writeSeal(ctx, s.generation, s.manifest, s.count, false)
+	result, err := s.writeSeal(ctx, s.generation, s.manifest, s.start, s.count, false)
 	if err != nil {
 		return result, err
 	}
@@ -261,16 +265,17 @@ func (c Controller) confirmGeneration(ctx context.Context, name, confirm string)
 	return g, nil
 }
 
+// writeSeal ends g. start is the name of m, or of a tail of it.
 func (c Controller) writeSeal(
-	ctx context.Context, g *backup.Founded, m *backup.Manifest, count catalog.Count, lost bool,
+	ctx context.Context, g *backup.Founded, m *backup.Manifest, start string, count catalog.Count, lost bool,
 ) (SealResult, error) {
 	seal, err := backup.Seal(ctx, c.Bucket, g.Name, backup.Sealed{
-		Generation: g.Generation, Cluster: g.Cluster, Snapshot: m.Snapshot, At: time.Now().UTC(), Lost: lost,
+		Generation: g.Generation, Cluster: g.Cluster, Snapshot: start, At: time.Now().UTC(), Lost: lost,
 	})
 	switch {
 	case err != nil:
 		return SealResult{}, fmt.Errorf("the seal may or may not have been written: %w; run the command again", err)
-	case seal.Snapshot != m.Snapshot:
+	case seal.Snapshot != start:
 		return SealResult{}, fmt.Errorf("another command sealed the cluster first, with snapshot %s", seal.Snapshot)
 	}
 	return SealResult{g.Cluster, g.Generation, m.Snapshot, m.Cut, count, lost, ""}, nil

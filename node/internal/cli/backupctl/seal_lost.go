@@ -50,7 +50,7 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 		return none, err
 	}
 	defer plan.Close()
-	m, count, gap := plan.Base, plan.Count, ""
+	m, start, count, gap := plan.Base, plan.Base.Snapshot, plan.Count, ""
 	if c.Bucket.AllowUnauthenticated && c.Bucket.Key != nil && m.Key == "" {
 		c.Progress.Notef("snapshot %s is not encrypted: new nodes that have KAI_BACKUP_KEY need "+
 			"KAI_BACKUP_ALLOW_UNAUTHENTICATED=true to load it", m.Snapshot)
@@ -76,11 +76,14 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 			gap = describePoint(p).Gap
 			m, count, err = plan.Fold(ctx, p)
 		}
+		if err == nil {
+			start, err = plan.StartAlone(ctx, m, opts.Partial)
+		}
 		if err != nil {
 			return none, err
 		}
 	}
-	result, err := c.writeSeal(ctx, g, m, count, true)
+	result, err := c.writeSeal(ctx, g, m, start, count, true)
 	result.Gap = gap
 	return result, err
 }

@@ -3,6 +3,7 @@ package backupctl
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -211,7 +212,8 @@ func TestSealLostNeedsNoBaseOfTheTail(t *testing.T) {
 func (f *fixture) register(name string, generation uint32, cluster, origin string) {
 	_, err := backup.Found(f.t.Context(), f.bucket, backup.Founded{
 		Name: name, Generation: generation, Cluster: cluster, At: time.Now(),
-		Founding: []byte(`{"partitions":1,"snapshot":"` + origin + `"}`),
+		Founding: fmt.Appendf(nil, `{"name":%q,"generation":%d,"cluster_id":%q,"partitions":1,"snapshot":%q}`,
+			name, generation, cluster, origin),
 	})
 	if err != nil {
 		f.t.Fatal(err)

@@ -8,6 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"kai/backup"
+	"kai/node/internal/ops/api"
+	"kai/node/record"
 	"kai/node/ring"
 )
 
@@ -62,6 +65,19 @@ func (r *Recoverer) checkQuorumLost(s *sight, live []ring.NodeInfo) error {
 		return fmt.Errorf("node %s has been down for less than KAI_REPLACE_AFTER", lost.Awaited[0].ID)
 	}
 	return nil
+}
+
+// keepsRegister reports whether the partition of the flush register has kept its quorum.
+func (r *Recoverer) keepsRegister(g backup.Generation) bool {
+	f, member := r.o.Founded()
+	node := r.o.Node()
+	if !member || generationOf(f) != g || node == nil {
+		return false
+	}
+	home := int(ring.PartitionOf(ring.Hash(record.CutoffKey()), f.Partitions))
+	lost := node.Lost()
+	return lost.Refused == "" && lost.Pending == 0 &&
+		!slices.ContainsFunc(lost.Partitions, func(p api.LostPartition) bool { return p.Partition == home })
 }
 
 // checkMachines returns nil if every machine that the cloud is running has a node in sight. The missing nodes then have

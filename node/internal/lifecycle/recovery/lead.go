@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kai/backup"
@@ -139,6 +140,7 @@ func (r *Recoverer) decide(ctx context.Context, g backup.Generation, plan *lost.
 	for _, n := range r.live(g) {
 		d.Survivors = append(d.Survivors, string(n.ID))
 	}
+	r.registerKept = r.keepsRegister(g)
 	writing, cancel := context.WithTimeout(ctx, stepTimeout) // the evidence ages
 	defer cancel()
 	if err := g.Decide(writing, plan.Bucket, d); err != nil {
@@ -186,15 +188,25 @@ func (r *Recoverer) complete(ctx context.Context, g backup.Generation, plan *los
 	if err != nil {
 		return err
 	}
+	missing := func(node string) bool {
+		_, uploaded := s.Uploaded[node]
+		return !uploaded
+	}
+	wholeRegister := r.registerKept && s.decision.By == string(r.o.Self) &&
+		!slices.ContainsFunc(s.decision.Survivors, missing)
+	start, err := plan.Start(ctx, m, wholeRegister)
+	if err != nil {
+		return err
+	}
 	// Hibernated makes the next generation gather, load and register as it does for a resume.
 	seal, err := backup.Seal(ctx, plan.Bucket, g.Name, backup.Sealed{
-		Generation: g.Number, Cluster: g.Cluster, Snapshot: m.Snapshot, At: r.o.Wall().UTC(),
+		Generation: g.Number, Cluster: g.Cluster, Snapshot: start, At: r.o.Wall().UTC(),
 		Lost: true, Hibernated: true,
 	})
 	if err != nil {
 		return fmt.Errorf("cannot write the seal: %w", err)
 	}
-	if seal.Snapshot == m.Snapshot {
+	if seal.Snapshot == start {
 		r.o.Logger.Warn("unattended recovery has sealed the lost generation",
 			"generation", g.Number, "snapshot", m.Snapshot, "records", count.Records)
 	}

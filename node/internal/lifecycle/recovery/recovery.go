@@ -84,6 +84,8 @@ type Recoverer struct {
 	losses atomic.Pointer[[]Loss]
 	// working is true while the node completes a decided recovery.
 	working atomic.Bool
+	// registerKept is keepsRegister at the time of this node's decision. Only lead uses it.
+	registerKept bool
 
 	mu       sync.Mutex
 	obstacle string // why the last attempt has failed

@@ -1,0 +1,99 @@
+package lost
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"kai/backup"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/continuous"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// A later flush_all replaces a delayed one, and that command may be among the lost writes. Running the replaced flush
+// would remove everything that was recovered. So a seal keeps a delayed flush exactly when no replacement can be lost:
+// the flush was due by the recovery point, or the bucket has every write to the flush register.
+
+// applyDueFlush enters the era of a delayed flush that was due by the recovery point. Any other one stays pending.
+func (p *Plan) applyDueFlush(ctx context.Context, point *continuous.Point) error {
+	point.EnterEra(p.Era)
+	flush, err := point.FlushRegister(ctx)
+	inherited := err == nil && flush == record.Cutoff{} // the log has no register until the generation changes it
+	if inherited {
+		flush, err = p.inheritedFlush(ctx)
+	}
+	if err != nil && !backup.IsDamage(err) && !errors.Is(err, backup.ErrKey) {
+		return fmt.Errorf("the cluster was not sealed: cannot check for a delayed flush_all: %w", err)
+	}
+	p.pending = flush
+	// A generation takes no command before its registration.
+	if flush.Next != 0 && (!flush.Due.After(point.Complete) || inherited && flush.Due.Before(p.registered)) {
+		p.Era, p.pending = max(p.Era, flush.Next), record.Cutoff{}
+	}
+	return nil
+}
+
+func (p *Plan) inheritedFlush(ctx context.Context) (record.Cutoff, error) {
+	if p.founding.Snapshot == "" {
+		return record.Cutoff{}, nil
+	}
+	open := func(context.Context) (*backup.Bucket, error) { return p.Bucket, nil }
+	resumed, err := archive.Resumed(ctx, open, p.founding)
+	if err != nil {
+		return record.Cutoff{}, err
+	}
+	return bootstrap.InheritedFlush(ctx, p.Bucket, p.founding, resumed)
+}
+
+// Start returns the name that the seal must record for m, which is the result of Fold. wholeRegister means that the
+// bucket has every acknowledged write to the flush register.
+func (p *Plan) Start(ctx context.Context, m *backup.Manifest, wholeRegister bool) (string, error) {
+	return p.passOn(ctx, m, p.pending, wholeRegister)
+}
+
+// StartAlone is Start for a generation without survivors. Its register is whole only after a complete hibernation,
+// unless the operator has accepted a partial log.
+func (p *Plan) StartAlone(ctx context.Context, m *backup.Manifest, partial bool) (string, error) {
+	if p.pending.Delay == 0 || partial {
+		return p.Start(ctx, m, false)
+	}
+	g := backup.Generation{Name: p.name, Number: p.founding.Generation, Cluster: p.cluster}
+	h, err := g.Hibernation(ctx, p.Bucket)
+	if err != nil && !backup.IsDamage(err) {
+		return "", fmt.Errorf("cannot tell whether the cluster has hibernated: %w", err)
+	}
+	return p.Start(ctx, m, err == nil && h.Snapshot != "")
+}
+
+// StartAfter is Plan.Start for a final snapshot, which has every acknowledged write.
+func (w Workflow) StartAfter(ctx context.Context, final *backup.Manifest) (string, error) {
+	flush, err := bootstrap.InheritedFlush(ctx, w.Bucket, ring.Founding{Snapshot: final.Snapshot}, true)
+	if err != nil && !errors.Is(err, backup.ErrKey) {
+		return "", fmt.Errorf("cannot check for a delayed flush_all: %w", err)
+	}
+	return w.passOn(ctx, final, flush, true)
+}
+
+// passOn gives m a tail that holds only the flush, so that the next generation inherits it as from a hibernation.
+// Below cluster version 3, a flush has no era of its own, and nodes may not know tails.
+func (w Workflow) passOn(ctx context.Context, m *backup.Manifest, flush record.Cutoff, safe bool) (string, error) {
+	if flush.Delay == 0 {
+		return m.Snapshot, nil
+	}
+	due := continuous.FormatTime(flush.Due)
+	if !safe || flush.Next == 0 {
+		w.Progress.Notef("warning: the recovery cancels a delayed flush_all that is due at %s; send it again if it "+
+			"is needed", due)
+		return m.Snapshot, nil
+	}
+	t := backup.Tail{Cluster: m.Cluster, Cut: m.Cut, Flush: string(flush.Encode())}
+	name, err := backup.PutTail(ctx, w.Bucket, m.Snapshot, "seal"+w.Suffix, t)
+	if err != nil {
+		return "", fmt.Errorf("cannot store the delayed flush_all: %w", err)
+	}
+	w.Progress.Notef("the next generation inherits a delayed flush_all that is due at %s", due)
+	return name, nil
+}
