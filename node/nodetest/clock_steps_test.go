@@ -122,7 +122,7 @@ func TestLoneNodeDoesNotBelieveItsClock(t *testing.T) {
 
 // logAcrossSteps writes before, during and after a step of all clocks, with a restart and a snapshot in each phase. It
 // returns the first fault of a restore.
-func logAcrossSteps(t *testing.T, by time.Duration, mutate func(*Config)) (fault error) {
+func logAcrossSteps(t *testing.T, by time.Duration, mutate func(*Config), points *excuses) (fault error) {
 	s := logScenarios()["crashes"]
 	s.config.KeepsTime, s.config.Faults, s.config.Skew = true, Faults{}, time.Second
 	if mutate != nil {
@@ -151,7 +151,9 @@ func logAcrossSteps(t *testing.T, by time.Duration, mutate func(*Config)) (fault
 		}
 		for i, at := range times {
 			point, values := r.restore(r.c.bucket.complete[0], at)
-			if _, ambiguous := point.Ambiguous(); !ambiguous || i == 0 {
+			_, ambiguous := point.Ambiguous()
+			points.count(ambiguous && i > 0)
+			if !ambiguous || i == 0 {
 				r.check("point in time", values, at, at)
 			}
 		}
@@ -161,14 +163,16 @@ func logAcrossSteps(t *testing.T, by time.Duration, mutate func(*Config)) (fault
 }
 
 func TestLogAcrossStepsOfAllClocks(t *testing.T) {
+	var points excuses
 	for _, by := range []time.Duration{8 * time.Hour, -8 * time.Hour} {
-		if err := logAcrossSteps(t, by, nil); err != nil {
+		if err := logAcrossSteps(t, by, nil, &points); err != nil {
 			t.Errorf("a step of %s: %v", by, err)
 		}
 	}
+	points.limit(t, "points in time were ambiguous", 50)
 }
 
 func TestMutantClusterTimeGoesBack(t *testing.T) {
 	goesBack := func(cfg *Config) { adjust(cfg, func(_ *incarnation, o *member.Clocks) { o.Cluster = o.Now }) }
-	mutant.Catch(t, "latest point: ", func() error { return logAcrossSteps(t, -8*time.Hour, goesBack) })
+	mutant.Catch(t, "latest point: ", func() error { return logAcrossSteps(t, -8*time.Hour, goesBack, new(excuses)) })
 }

@@ -422,13 +422,20 @@ func TestContinuousBackup(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			counts := map[string]uint64{}
+			var writes excuses
 			eachSeed(t, shareOfSeeds(200, 4), func(t *testing.T, seed uint64) error {
 				r := s.play(t, seed)
 				for name, v := range r.counts {
 					counts[name] += v
 				}
+				for _, ofKey := range r.writes {
+					for _, w := range ofKey {
+						writes.count(!w.acknowledged && w.call != farFuture)
+					}
+				}
 				return r.fault
 			})
+			writes.limit(t, "writes had an unknown outcome", 25)
 			for _, counter := range append(exercised[name], "backup_log_records") {
 				if counts[counter] == 0 && !replaying() {
 					t.Errorf("%s is 0, so the scenario does not test what it should", counter)

@@ -62,6 +62,7 @@ func tenMinutes(t *testing.T, lonely []int, seed uint64) {
 	}
 	time.Sleep(5 * time.Second)
 	c.net.checkUsedUp()
+	h.excuses().limit(t, indefinite, 60)
 	if v := judge(h.sorted()); v != porcupine.Ok {
 		t.Errorf("history: %v", v)
 	}

@@ -17,11 +17,14 @@ func TestHeldIsWhatTheDiskHas(t *testing.T) {
 		s.Trouble.Moves, s.Trouble.Crashes, s.Trouble.Partitions = true, true, true
 	})
 	looked, records := 0, uint64(0)
+	var nodes excuses
 	s.End = func(c *Cluster) {
 		time.Sleep(5 * time.Second)
 		for _, n := range c.nodes {
 			life := n.current()
-			if life == nil || !life.alive() || life.moves() {
+			skipped := life == nil || !life.alive() || life.moves()
+			nodes.count(skipped)
+			if skipped {
 				continue // what is on its way here is counted when it has come
 			}
 			passes := &life.Repairer.Counters().Passes // of its own; the second from now begins after all of the above
@@ -38,6 +41,7 @@ func TestHeldIsWhatTheDiskHas(t *testing.T) {
 		}
 	}
 	eachSeed(t, shareOfSeeds(1000, 8), s.trial)
+	nodes.limit(t, "nodes were down or in a move", 50)
 	if t.Logf("%d nodes with %d records", looked, records); !replaying() && (looked < 20 || records < 20) {
 		t.Error("too few to say anything")
 	}

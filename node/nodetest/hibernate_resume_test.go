@@ -389,7 +389,9 @@ var resumes = tales{
 	"cut off once registered": {
 		afterHibernation(0, (*resumeWorld).cutOffOnceRegistered), "resume.AskFirst", "timed out: empty nodes resume",
 	},
-	"older release":          {afterHibernation(0, (*resumeWorld).olderRival), "resume.Win", "serves although it has lost"},
+	"older release": {
+		afterHibernation(0, (*resumeWorld).olderRival), "resume.Win", "serves although it has lost",
+	},
 	"an operator seals":      {play: afterHibernation(0, (*resumeWorld).operatorSeals)},
 	"damaged after takeover": {play: afterHibernation(0, (*resumeWorld).damagedAfterTakeOver)},
 	"flaky bucket": {

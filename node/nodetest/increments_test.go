@@ -25,6 +25,7 @@ type increments struct {
 	store  *backup.Bucket
 	values map[string][]string // what each key may hold; "" is no value
 	writes int
+	unsure int // writes that may have failed
 }
 
 const incrementKeys = 400
@@ -57,6 +58,9 @@ func (w *increments) write(node, n int) {
 		case record.Stored, record.Deleted:
 			w.values[key] = []string{value}
 		default:
+			if result[0].Status != record.NotFound {
+				w.unsure++
+			}
 			if w.values[key] == nil {
 				w.values[key] = []string{""}
 			}
@@ -148,6 +152,9 @@ func playIncrements(seed uint64) error {
 		if _, err := w.snapshot((node+w.r.intn(2))%3, w.r.chance(50)); err != nil {
 			return err
 		}
+	}
+	if 20*w.unsure > w.writes {
+		return fmt.Errorf("%d of %d writes have failed; at most 5%% may", w.unsure, w.writes)
 	}
 	if purged == 0 {
 		panic("nothing was purged")

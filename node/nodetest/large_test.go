@@ -31,7 +31,7 @@ func TestLargeClusterGrowsAndShrinks(t *testing.T) {
 	eachSeed(t, largeSeeds(), func(t *testing.T, seed uint64) error {
 		var h *history
 		simtest.Run(t, seed, func(t *testing.T) { h = growAndShrink(t, seed) })
-		t.Logf("%d operations, %d unknown, %d not applied", len(h.ops), h.unknown, h.denied)
+		h.excuses().limit(t, indefinite, 10)
 		return verdictError(judge(h.sorted()))
 	})
 }

@@ -108,6 +108,7 @@ func toNAndBack(t *testing.T, q ring.Quorum, seed uint64) {
 			t.Error(why)
 		}
 	}
+	h.excuses().limit(t, indefinite, 10)
 	if v := judge(h.sorted()); v != porcupine.Ok {
 		t.Errorf("history: %v", v)
 	}

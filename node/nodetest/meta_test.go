@@ -30,6 +30,7 @@ type metaRun struct {
 	mu        sync.Mutex
 	histories map[string][]porcupine.Operation
 	wins      int
+	commands  excuses
 }
 
 // metaClient remembers, by key, the last token that it got and the value that came with it.
@@ -128,6 +129,9 @@ func (cl *metaClient) work() {
 func (cl *metaClient) record(c metaCommand, reply metaReply, call time.Duration) {
 	m := cl.run
 	op := porcupine.Operation{Input: c, Output: reply, Call: int64(call), Return: int64(time.Since(m.start))}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.commands.count(reply.code == "SERVER_ERROR" || reply.code == "")
 	switch {
 	case reply.code == "SERVER_ERROR":
 		return
@@ -138,15 +142,13 @@ func (cl *metaClient) record(c metaCommand, reply metaReply, call time.Duration)
 	case reply.token != 0 && !c.appends:
 		cl.seen[c.key] = metaReply{token: reply.token, value: c.value}
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	m.histories[c.key] = append(m.histories[c.key], op)
 	m.wins += strings.Count(reply.marks, "W")
 }
 
-// playMeta runs one seed. It returns the number of wins, and an error with the history of a key if that is not
+// playMeta runs one seed. It returns the finished run, and an error with the history of a key if that is not
 // linearizable.
-func playMeta(t *testing.T, seed uint64) (wins int, err error) {
+func playMeta(t *testing.T, seed uint64) (*metaRun, error) {
 	s := base("meta")
 	switch seed % 4 {
 	case 0: // without faults and with slow disks, many mutations share a round
@@ -183,20 +185,23 @@ func playMeta(t *testing.T, seed uint64) (wins int, err error) {
 			for _, op := range m.histories[key] {
 				err = fmt.Errorf("%w\n%d to %d: %q, %+v", err, op.Call, op.Return, op.Input, op.Output)
 			}
-			return m.wins, err
+			return m, err
 		}
 	}
-	return m.wins, nil
+	return m, nil
 }
 
 // TestSimMetaCommands plays SEEDS histories, and at least 60, from SEED on.
 func TestSimMetaCommands(t *testing.T) {
 	total := 0
+	var commands excuses
 	eachSeed(t, shareOfSeeds(1, 60), func(t *testing.T, seed uint64) error {
-		wins, err := playMeta(t, seed)
-		total += wins
+		m, err := playMeta(t, seed)
+		total += m.wins
+		commands.add(m.commands)
 		return err
 	})
+	commands.limit(t, indefinite, 25)
 	t.Logf("%d wins", total)
 	if total == 0 && !replaying() {
 		t.Error("no client won a value")

@@ -158,8 +158,8 @@ func (o *orderRun) run(seed uint64) {
 	time.Sleep(5 * time.Second) // timers and lanes end
 }
 
-// playOrder runs one seed. It returns the number of observations of a promised order, and their violations.
-func playOrder(t *testing.T, order memcache.Order, seed uint64) (checked int, err error) {
+// playOrder runs one seed. It returns the observations of a promised order, and their violations.
+func playOrder(t *testing.T, order memcache.Order, seed uint64) (observed excuses, err error) {
 	o := &orderRun{order: order, outcomes: map[string]record.Status{}}
 	r := rng{seed: mix(seed, 101)}
 	quiet := []int{40, 40, 90}[seed%3] // long runs of noreply become ordered batches
@@ -173,13 +173,16 @@ func playOrder(t *testing.T, order memcache.Order, seed uint64) (checked int, er
 		}
 	}
 	for _, s := range o.seen {
-		if o.promised(s.earlier, s.later) && o.outcomes[fmt.Sprint("k", s.earlier)] == record.Stored {
-			if checked++; !s.earlierFound {
-				err = errors.Join(err, fmt.Errorf("%s: %+v", outOfOrder, s))
-			}
+		if !o.promised(s.earlier, s.later) {
+			continue
+		}
+		stored := o.outcomes[fmt.Sprint("k", s.earlier)] == record.Stored
+		observed.count(!stored)
+		if stored && !s.earlierFound {
+			err = errors.Join(err, fmt.Errorf("%s: %+v", outOfOrder, s))
 		}
 	}
-	return checked, err
+	return observed, err
 }
 
 const outOfOrder = "writes took effect out of order"
@@ -188,13 +191,14 @@ const outOfOrder = "writes took effect out of order"
 func TestSimConnectionOrder(t *testing.T) {
 	for _, order := range []memcache.Order{memcache.OrderBatch, memcache.OrderStrict, memcache.OrderKey} {
 		t.Run(order.String(), func(t *testing.T) {
-			total := 0
+			var total excuses
 			eachSeed(t, shareOfSeeds(60, 10), func(t *testing.T, seed uint64) error {
-				checked, err := playOrder(t, order, seed)
-				total += checked
+				observed, err := playOrder(t, order, seed)
+				total.add(observed)
 				return err
 			})
-			if t.Logf("%d observations checked", total); total == 0 && order != memcache.OrderKey && !replaying() {
+			total.limit(t, "observations followed a write that had failed", 25)
+			if total.checks == total.excused && order != memcache.OrderKey && !replaying() {
 				t.Error("the readers observed nothing")
 			}
 		})

@@ -52,12 +52,17 @@ func costlySeeds(many int) int {
 	return many
 }
 
+// manySeeds is the count from which the processes of SHARDS divide a test's seeds.
+const manySeeds = 100
+
 // eachSeed plays count seeds from SEED on. Each failure names the command that replays it.
 func eachSeed(t *testing.T, count int, play trial) {
 	t.Helper()
 	first := uint64(envInt("SEED", 0))
 	for i := range uint64(count) {
-		playSeed(t, first+i, play)
+		if count < manySeeds || simtest.Mine(i) {
+			playSeed(t, first+i, play)
+		}
 	}
 }
 

@@ -368,6 +368,7 @@ func TestCoordinatorsRebalanceWithoutTransfers(t *testing.T) {
 		c.awaitEvenCoordinators(t)
 		close(stop)
 		clients.Wait()
+		h.excuses().limit(t, indefinite, 10)
 		if verdict := judge(h.sorted()); verdict != porcupine.Ok {
 			t.Errorf("history: %s", verdict)
 		}

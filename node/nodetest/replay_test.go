@@ -21,7 +21,8 @@ type replayed struct {
 // everyKind returns all random scenarios, and one story of each other kind.
 func everyKind() (all []replayed) {
 	for _, s := range allScenarios() {
-		all = append(all, replayed{s.Name, func(t *testing.T, seed uint64) string { return fmt.Sprint(s.run(t, seed)) }})
+		outcome := func(t *testing.T, seed uint64) string { return fmt.Sprint(s.run(t, seed)) }
+		all = append(all, replayed{s.Name, outcome})
 	}
 	add := func(name string, play trial) {
 		all = append(all, replayed{name, func(t *testing.T, seed uint64) string { return fmt.Sprint(play(t, seed)) }})

@@ -73,15 +73,18 @@ func (s Scenario) Run(seed uint64) Outcome {
 	if s.End != nil {
 		s.End(c)
 	}
-	fault := ""
+	fault, counters := "", map[string]uint64{}
 	if s.Trouble.Scales {
 		fault = c.settled(h, s.Load.Keys)
 	} else if s.Faultless {
 		fault = h.failure
 	} else if s.ChecksSums {
-		fault = c.wrongSum()
+		fault = c.wrongSum(counters)
 	}
-	out := Outcome{Fault: fault, History: h.sorted(), Unknown: h.unknown, Denied: h.denied, Messages: c.net.messages(), Counters: map[string]uint64{}}
+	out := Outcome{
+		Fault: fault, History: h.sorted(), Unknown: h.unknown, Denied: h.denied, Messages: c.net.messages(),
+		Counters: counters,
+	}
 	for _, n := range c.nodes {
 		if n.current() == nil {
 			c.crash(n.index) // it has never come so far

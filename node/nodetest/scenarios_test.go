@@ -45,7 +45,8 @@ func widely(s *Scenario) {
 // scaling is a cluster that nodes leave and join, planned and moved as whole nodes do it.
 func scaling(s *Scenario) {
 	moving(s)
-	s.Config.Nodes, s.Config.Founders, s.Config.ReplaceAfter, s.Config.Tick = 7, 4, 250*time.Millisecond, 20*time.Millisecond
+	s.Config.Nodes, s.Config.Founders = 7, 4
+	s.Config.ReplaceAfter, s.Config.Tick = 250*time.Millisecond, 20*time.Millisecond
 	s.Load.Ops, s.Load.Gap = 12, 140*time.Millisecond
 	s.Trouble = Trouble{Partitions: true, Crashes: true, Scales: true}
 }
@@ -60,7 +61,9 @@ func scalingFromOne(s *Scenario, q ring.Quorum) {
 func purging(s *Scenario) {
 	s.Config.Repairing, s.Config.PurgeAge = true, time.Millisecond
 	s.Config.Faults = Faults{Drop: 1, Duplicate: 5, Slow: 4}
-	s.Load = Load{Clients: 4, Ops: 20, Keys: 5, Batch: true, Conditional: true, Expiring: true, Gap: 40 * time.Millisecond}
+	s.Load = Load{
+		Clients: 4, Ops: 20, Keys: 5, Batch: true, Conditional: true, Expiring: true, Gap: 40 * time.Millisecond,
+	}
 	s.Trouble = Trouble{Partitions: true, Crashes: true}
 }
 
@@ -85,7 +88,8 @@ func beginning(s *Scenario) {
 	s.Trouble = Trouble{Partitions: true, Crashes: true}
 }
 
-// touching is keys that are seldom in memory, disks that refuse writes now and then, and clients that touch what is there.
+// touching is keys that are seldom in memory, disks that refuse writes now and then, and clients that
+// touch what is there.
 func touching(s *Scenario) {
 	s.Config.Disks = Disks{Cold: 40, Busy: 8}
 	s.Load = Load{Clients: 4, Ops: 14, Keys: 2, Batch: true, Touching: true}
@@ -210,7 +214,10 @@ func scenarios() []Scenario {
 			s.Trouble.Moves, s.Config.RealStore = true, true
 		}),
 		with(base("touched, out of memory"), touching),
-		with(base("touched, out of memory, the real store"), func(s *Scenario) { touching(s); s.Config.RealStore = true }),
+		with(base("touched, out of memory, the real store"), func(s *Scenario) {
+			touching(s)
+			s.Config.RealStore = true
+		}),
 		with(base("touched, out of memory, promises of whole partitions, purge"), func(s *Scenario) {
 			widely(s)
 			touching(s)
@@ -220,7 +227,8 @@ func scenarios() []Scenario {
 		with(base("records expire, the real store, purge, partitions move"), func(s *Scenario) {
 			moving(s)
 			lapse(s)
-			s.Config.RealStore, s.Config.Repairing, s.Config.PurgeAge, s.Trouble.Moves = true, true, time.Millisecond, true
+			s.Config.RealStore, s.Config.Repairing, s.Config.PurgeAge = true, true, time.Millisecond
+			s.Trouble.Moves = true
 		}),
 		with(base("large values"), func(s *Scenario) {
 			touching(s)
@@ -245,7 +253,8 @@ func scenarios() []Scenario {
 			s.Config.Repairing, s.Trouble.Moves = true, true
 		}),
 		with(base("nodes leave and join"), scaling),
-		with(base("nodes leave and join, founded by one"), func(s *Scenario) { // as a group does by default: partitions get more replicas
+		// As a group does by default: partitions get more replicas.
+		with(base("nodes leave and join, founded by one"), func(s *Scenario) {
 			scaling(s)
 			s.Config.Founders = 1
 		}),
@@ -253,15 +262,24 @@ func scenarios() []Scenario {
 			scaling(s)
 			s.Config.Shrinks = true
 		}),
-		with(base("nodes leave and join, founded by one, 4:1:4"), func(s *Scenario) { scalingFromOne(s, ring.Quorum{N: 4, R: 1, W: 4}) }),
-		with(base("nodes leave and join, founded by one, 5:3:3"), func(s *Scenario) { scalingFromOne(s, ring.Quorum{N: 5, R: 3, W: 3}) }),
-		with(base("nodes leave and join, founded by one, 6:2:5"), func(s *Scenario) { scalingFromOne(s, ring.Quorum{N: 6, R: 2, W: 5}) }),
+		with(base("nodes leave and join, founded by one, 4:1:4"), func(s *Scenario) {
+			scalingFromOne(s, ring.Quorum{N: 4, R: 1, W: 4})
+		}),
+		with(base("nodes leave and join, founded by one, 5:3:3"), func(s *Scenario) {
+			scalingFromOne(s, ring.Quorum{N: 5, R: 3, W: 3})
+		}),
+		with(base("nodes leave and join, founded by one, 6:2:5"), func(s *Scenario) {
+			scalingFromOne(s, ring.Quorum{N: 6, R: 2, W: 5})
+		}),
 		with(base("nodes leave and join, the real store, purge"), func(s *Scenario) {
 			scaling(s)
 			s.Config.RealStore, s.Config.Repairing, s.Config.PurgeAge = true, true, time.Millisecond
 		}),
 		with(base("new members load snapshots"), loading),
-		with(base("new members find only an old snapshot"), func(s *Scenario) { loading(s); s.Config.Mutant = LoadsOldSnapshot }),
+		with(base("new members find only an old snapshot"), func(s *Scenario) {
+			loading(s)
+			s.Config.Mutant = LoadsOldSnapshot
+		}),
 		with(base("new members load snapshots, the real store, clocks jump"), func(s *Scenario) {
 			loading(s)
 			s.Config.RealStore, s.Config.Skew, s.Trouble.Jumps = true, 50*time.Millisecond, true

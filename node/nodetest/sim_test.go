@@ -57,8 +57,9 @@ func (s Scenario) trial(t *testing.T, seed uint64) error {
 
 // tally of many seeds of one scenario.
 type tally struct {
-	histories, operations, unknown, denied int
-	counters                               map[string]uint64
+	histories  int
+	operations excuses
+	counters   map[string]uint64
 }
 
 // playMany plays n seeds from SEED on, all of which must end well.
@@ -67,16 +68,20 @@ func playMany(t *testing.T, s Scenario, n int) tally {
 	eachSeed(t, n, func(t *testing.T, seed uint64) error {
 		out, err := s.play(t, seed)
 		sum.histories++
-		sum.operations += len(out.History)
-		sum.unknown += out.Unknown
-		sum.denied += out.Denied
+		sum.operations.add(indefiniteOperations(out.History, out.Unknown, out.Denied))
 		for k, v := range out.Counters {
 			sum.counters[k] += v
 		}
 		return err
 	})
-	t.Logf("%d histories, %.1f a second; %d operations, %d unknown, %d not applied; %v", sum.histories,
-		float64(sum.histories)/time.Since(start).Seconds(), sum.operations, sum.unknown, sum.denied, sum.counters)
+	t.Logf("%d histories, %.1f a second; %v", sum.histories, float64(sum.histories)/time.Since(start).Seconds(),
+		sum.counters)
+	if sum.operations.checks >= minSample {
+		sum.operations.limit(t, indefinite, 80) // with R=1 or two nodes, any fault ends a quorum
+	}
+	if sums := (excuses{int(sum.counters["sums"]), int(sum.counters["sums_unknown"])}); sums.checks >= minSample {
+		sums.limit(t, "sums were not known in the end", 25)
+	}
 	return sum
 }
 
@@ -112,9 +117,17 @@ func chosenScenarios(t *testing.T) []Scenario {
 func TestSim(t *testing.T) {
 	chosen := chosenScenarios(t)
 	seeds := max(envInt("SEEDS", 300)/len(chosen), 1)
+	var operations excuses
+	played := 0
 	for i, s := range chosen {
-		if simtest.Mine(i) {
-			t.Run(s.Name, func(t *testing.T) { playMany(t, s, seeds) })
+		if seeds >= manySeeds || simtest.Mine(i) {
+			t.Run(s.Name, func(t *testing.T) {
+				operations.add(playMany(t, s, seeds).operations)
+				played++
+			})
 		}
+	}
+	if played > len(allScenarios())/10 { // the limit is for the mix of scenarios
+		operations.limit(t, indefinite, 25)
 	}
 }

@@ -9,8 +9,9 @@ import (
 	"kai/node/ring"
 )
 
-// wrongSum describes a leaf whose sum a replica reports differently from what its disk holds, if there is one.
-func (c *Cluster) wrongSum() string {
+// wrongSum describes a leaf whose sum a replica reports differently from what its disk holds, if there is one. It
+// counts the sums, and those that it cannot compare.
+func (c *Cluster) wrongSum(counters map[string]uint64) string {
 	for _, n := range c.nodes {
 		inc := n.current()
 		if inc == nil || !inc.alive() {
@@ -19,10 +20,16 @@ func (c *Cluster) wrongSum() string {
 		for key, enc := range n.disk.copyRecords() {
 			hash := ring.Hash([]byte(key))
 			p := ring.PartitionOf(hash, c.Partitions)
+			if _, _, err := inc.volume.Get(nil, p, hash, []byte(key)); err != nil { // SumWith looks only into memory
+				return err.Error()
+			}
 			got, ok := inc.Replica.SumWith(p, hash, []byte(key), record.PeekBallot(enc))
 			want := n.disk.leafSum(p, message.Leaf(hash))
 			again, still := inc.Replica.SumWith(p, hash, []byte(key), record.PeekBallot(enc)) // no write came between
-			if ok && still && got == again && got != want {
+			counters["sums"]++
+			if !ok || !still || got != again {
+				counters["sums_unknown"]++
+			} else if got != want {
 				return fmt.Sprintf("node %d has a wrong sum for the leaf of %s", n.index, key)
 			}
 		}
