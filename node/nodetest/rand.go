@@ -1,6 +1,6 @@
 // Package nodetest runs whole clusters in one process, under testing/synctest: real members over a simulated network,
 // clock and disk. It is for tests only. Every random choice is a pure function of the seed and of its subject, such as
-// a link and the number of a message, so that a history does not depend on how goroutines are scheduled.
+// a link and the number of a message.
 package nodetest
 
 import "time"
