@@ -26,8 +26,8 @@ func (s *stage) exchange(command string) (string, error) {
 	return c.ask(command)
 }
 
-// scheduleFlush stores a witness and schedules a flush. The history allows a recovery to keep or to drop that, so
-// outlives looks at the witness once the flush is due.
+// scheduleFlush stores a witness and schedules a flush. The history allows a recovery to keep or to drop a flush that
+// is not due, so outlives looks at the witness once it is.
 func (s *stage) scheduleFlush() (outlives func() error) {
 	_, err := s.exchange("ms witness 1\r\nx")
 	s.flushThrough(s.all()[0], flushDelay)

@@ -189,26 +189,11 @@ func (h *History) newValue(set Op) *value {
 		if set.Call < f.Call+f.Delay+flushReach || f.Unbounded {
 			v.mayBeFlushed = min(v.mayBeFlushed, earliest)
 		}
-		if due := f.Return + f.Delay + slack; f.Return != Never && set.Return < earliest && h.certain(f, due) {
+		if due := f.Return + f.Delay + slack; f.Return != Never && set.Return < earliest && !h.undone(f.Call, due) {
 			v.flushedBy = min(v.flushedBy, due)
 		}
 	}
 	return v
-}
-
-// certain reports whether no recovery can have dropped a delayed flush. Being due is not enough, because a stopping
-// cluster runs no flush. A write that was acknowledged afterwards shows that it has run.
-func (h *History) certain(f Flush, due time.Duration) bool {
-	if !h.undone(f.Call, Never) {
-		return true
-	}
-	for _, ops := range h.keys {
-		proves := func(op Op) bool { return op.Kind == Set && op.Call > due && !h.undone(f.Call, op.Return) }
-		if slices.ContainsFunc(ops, proves) {
-			return true
-		}
-	}
-	return false
 }
 
 // undone reports whether a recovery may have lost something that happened between two times.

@@ -56,9 +56,12 @@ func TestCheck(t *testing.T) {
 		"a delayed flush":         {legal: true, ops: []Op{a, at(30, Hit, "a"), at(41, Miss, "")}, flushes: delayed},
 		"it runs early":           {ops: []Op{a, at(30, Miss, "")}, flushes: delayed},
 		"it runs late":            {ops: []Op{a, at(50, Hit, "a")}, flushes: delayed},
-		"a recovery drops it": {
+		"a recovery drops it when it was due": {
+			ops: []Op{a, at(70, Hit, "a")}, flushes: delayed, recoveries: []Recovery{{Point: 55 * s, At: 60 * s}},
+		},
+		"a recovery to an earlier point drops it": {
 			legal: true, ops: []Op{a, at(70, Hit, "a")}, flushes: delayed,
-			recoveries: []Recovery{{Point: 55 * s, At: 60 * s}},
+			recoveries: []Recovery{{Point: 35 * s, At: 60 * s}},
 		},
 		"a loss after the point":    {legal: true, ops: []Op{a, b, at(31, Hit, "a")}, recoveries: before},
 		"a loss before the point":   {ops: []Op{a, b, at(31, Hit, "a")}, recoveries: after},

@@ -36,7 +36,7 @@ func (h *History) Leeway() (l Leeway) {
 			l.UnboundedFlushes++
 		}
 		if f.Delay > 0 && f.Return != Never {
-			count(&l.DroppedFlushes, &l.DelayedFlushes, !h.certain(f, f.Return+f.Delay+h.Skew+rounding))
+			count(&l.DroppedFlushes, &l.DelayedFlushes, h.undone(f.Call, f.Return+f.Delay+h.Skew+rounding))
 		}
 	}
 	return l
