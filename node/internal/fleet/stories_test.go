@@ -178,3 +178,28 @@ func TestPurgingAfterTheLossOfLoadingNodes(t *testing.T) {
 		return e.sessions()
 	})
 }
+
+// flushWhileTheLogIsIdle loses a stopping cluster, which runs no flush, after its recovery point has passed one.
+func flushWhileTheLogIsIdle(e *episode) error {
+	e.setAll(e.all()[0])
+	e.flushThrough(e.all()[0], 20*time.Second)
+	due := e.now() + 20*time.Second
+	heal := during(&e.outages.noParts) // the final snapshot never completes
+	e.together(e.all(), 0, func(m *machine) { m.terminate(50 * time.Second) })()
+	heal()
+	if e.recoveryPoint() < due+10*time.Second {
+		return errors.New("the story needs a recovery point after the flush")
+	}
+	e.launch(e.size, time.Second)
+	return e.recover()
+}
+
+func withoutHibernation(p *Plan) { p.Hibernate = false }
+
+func TestFlushFallsDueWhileTheLogIsIdle(t *testing.T) {
+	tell(t, withoutHibernation, flushWhileTheLogIsIdle)
+}
+
+func TestIdleLogMutant(t *testing.T) {
+	catch(t, notLinearizable, withoutHibernation, flushWhileTheLogIsIdle, "continuous.PassesFlush")
+}

@@ -44,7 +44,8 @@ func (m *Member) wireContinuous(d *DataPath) {
 		Journal: d.journal, Coordinator: d.Coordinator, Configuration: d.Table.Configuration,
 		Voting: d.Replica.Healthy, Peers: m.Mesh.Peer, Bucket: d.Archiver.Bucket, Newest: d.Archiver.Newest,
 		Get: m.store.Get, Logger: m.log, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
-		Enabled: func() bool { return upgraded() && !m.Seal.Ended() },
+		FlushDue: m.Keys.FlushDue,
+		Enabled:  func() bool { return upgraded() && !m.Seal.Ended() },
 		Scan: func(p ring.Partition, after []byte, fn func(key, head []byte) error) error {
 			return m.store.ScanHeads(p, after, func(key, head []byte, _ int) error { return fn(key, head) })
 		},

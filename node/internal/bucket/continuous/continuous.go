@@ -72,6 +72,8 @@ type Options struct {
 	// Wall is the log's time, which must not go back. Clock is what the nodes' clocks show; the default is Wall.
 	Wall, Clock func() time.Time
 	Heartbeat   time.Duration
+	// FlushDue returns the due time of the latest delayed flush, or the zero time.
+	FlushDue func() time.Time
 	// ObjectBytes is the size, before compression, at which a round starts another object. MaxValueBytes limits the
 	// number of concurrent reads, so that their values take about as much memory.
 	ObjectBytes, MaxValueBytes int

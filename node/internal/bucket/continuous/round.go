@@ -126,7 +126,7 @@ func (r *round) overdue(p ring.Partition) bool {
 
 // finish uploads the last object with the watermarks, unless the cluster is idle, and tells the other nodes.
 func (r *round) finish(ctx context.Context, done []*duty) error {
-	changed := slices.ContainsFunc(done, func(d *duty) bool { return d.changed || r.lost[d.p] })
+	changed := slices.ContainsFunc(done, func(d *duty) bool { return d.changed || r.lost[d.p] || r.passesFlush(d) })
 	r.mu.Lock()
 	r.doubt.observe(r.o.Wall(), r.o.Clock(), r.o.Skew)
 	unsure := r.doubt.period
@@ -157,6 +157,16 @@ func (r *round) finish(ctx context.Context, done []*duty) error {
 	}
 	r.confirm(done)
 	return nil
+}
+
+// passesFlush reports whether a delayed flush has fallen due since the partition's last watermark. A recovery applies
+// it only if the log reaches its due time, and a cluster that is stopping changes no record to show that.
+func (r *round) passesFlush(d *duty) bool {
+	if r.o.FlushDue == nil {
+		return false
+	}
+	due := r.o.FlushDue()
+	return due.After(time.Unix(0, d.mark.Logged)) && !due.After(r.began)
 }
 
 func (r *round) watermarks(done []*duty) (all []backup.Watermark) {

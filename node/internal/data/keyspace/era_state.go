@@ -58,12 +58,20 @@ type flushTracker struct {
 	mu        sync.Mutex
 	state     flushState
 	confirmed time.Time // when the latest exchange with a quorum began
+	lastDue   time.Time // of the latest delayed flush, also after it has run
 }
 
 func (t *flushTracker) get() flushState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.state
+}
+
+// FlushDue returns the due time of the latest delayed flush that this process has known, or the zero time.
+func (k *Keyspace) FlushDue() time.Time {
+	k.flushes.mu.Lock()
+	defer k.flushes.mu.Unlock()
+	return k.flushes.lastDue
 }
 
 func (t *flushTracker) wake() {
@@ -108,6 +116,9 @@ func (k *Keyspace) update(c *Cluster, change func(*flushState)) {
 	old := t.state
 	change(&t.state)
 	s := &t.state
+	if s.Delay > 0 {
+		t.lastDue = s.Due
+	}
 	if recoveries(s.Cutoff) > 0 {
 		s.limit = max(s.limit, s.Era)
 		c.LimitEra(s.limit)
