@@ -18,14 +18,13 @@ import (
 // has stored its state. An exchange with N-W+1 members of any one partition therefore finds every acknowledged flush,
 // so a node that can serve a request can also learn what is flushed.
 
-const (
-	// confirmTimeout bounds the exchange for which a request waits.
-	confirmTimeout = 250 * time.Millisecond
-	// confirmPartitions is how many partitions of a batch that exchange asks.
-	confirmPartitions = 4
-)
+// confirmTimeout bounds the exchange for which a request waits while too few members are healthy.
+const confirmTimeout = 250 * time.Millisecond
 
-var errFlushDue = errors.New("a delayed flush_all is due, and too few nodes answer to confirm it")
+var (
+	errFlushDue    = errors.New("a delayed flush_all is due, and too few nodes answer to confirm it")
+	errUnconfirmed = errors.New("too few nodes answer to rule out a flush_all that is due")
+)
 
 // stateNote is the Items of a FlushState message, in both directions.
 type stateNote struct {
@@ -214,15 +213,29 @@ func (k *Keyspace) trustsState() bool {
 	return until == math.MaxInt64 || k.opts.Wall().UnixNano() < until
 }
 
+// confirmFor is confirmState for the partitions of ops. Kai's own keys are never flushed, so they need no confirmation.
+func (k *Keyspace) confirmFor(c *Cluster, ops []record.Op) error {
+	var partitions []ring.Partition
+	for i := range ops {
+		partitions = append(partitions, ring.PartitionOf(ring.Hash(ops[i].Key), c.Partitions))
+	}
+	err := k.confirmState(c, partitions...)
+	if errors.Is(err, errUnconfirmed) && record.Internal(ops[0].Key) {
+		return nil
+	}
+	return err
+}
+
 // confirmState precedes requests to partitions if the node has just started, has been out of touch, or knows of a flush
-// that is due. It fails only in the last case. Otherwise the requests find out by themselves that there is no quorum.
+// that is due. The requests cannot find such a flush by themselves: replicas answer in the old era until some node has
+// run it. They must not follow a failed exchange either, because their quorum may have returned since.
 func (k *Keyspace) confirmState(c *Cluster, partitions ...ring.Partition) error {
 	overdue := func() bool {
 		s := k.flushes.get()
 		return s.awaits(c.era()) && !k.opts.Wall().Before(s.at)
 	}
-	if !overdue() {
-		k.confirm(c, confirmTimeout, partitions...)
+	if !overdue() && !k.confirm(c, c.patience(partitions), partitions...) && !k.trustsState() {
+		return errUnconfirmed
 	}
 	for range 2 { // the first exchange may reveal another flush that is due
 		if overdue() && !k.confirm(c, eraTimeout, partitions...) && overdue() {
@@ -236,12 +249,15 @@ func (k *Keyspace) confirmState(c *Cluster, partitions ...ring.Partition) error 
 	return nil
 }
 
-// partitionsOf returns the partitions of the first operations of a batch.
-func (c *Cluster) partitionsOf(ops []record.Op) (partitions []ring.Partition) {
-	for i := range ops[:min(len(ops), confirmPartitions)] {
-		partitions = append(partitions, ring.PartitionOf(ring.Hash(ops[i].Key), c.Partitions))
+// patience returns how long a request waits for an exchange with the members of partitions.
+func (c *Cluster) patience(partitions []ring.Partition) time.Duration {
+	healthy := func(id ring.NodeID) bool { return c.Peers(id).Healthy() }
+	for _, p := range partitions {
+		if replicas.Cover.MetJointly(c.Quorum, c.Table.Configuration(p), healthy) {
+			return eraTimeout
+		}
 	}
-	return partitions
+	return confirmTimeout
 }
 
 // watchPeers keeps the state confirmed, so that requests rarely wait for that, and runs delayed flushes.
@@ -250,6 +266,9 @@ func (k *Keyspace) watchPeers(ctx context.Context) {
 		wait := k.opts.Tick
 		if c := k.cluster.Load(); k.usesEras(c) && k.timed(k.flushes.get()) {
 			k.confirm(c, eraTimeout, ring.Partition(turn%c.Partitions))
+			if k.flushes.trusted.Load() != math.MaxInt64 {
+				wait /= 2 // the trust lasts for one tick
+			}
 			if s := k.flushes.get(); s.awaits(c.era()) && k.opts.Wall().Before(s.at) {
 				wait = min(wait, s.at.Sub(k.opts.Wall()))
 			}

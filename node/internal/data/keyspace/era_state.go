@@ -21,8 +21,6 @@ const (
 	maxSkew = 10 * time.Second
 	// recoveryStep is added to a sequence number by each recovery.
 	recoveryStep = 1 << 32
-	// trustTicks is for how many ticks after an exchange a node serves requests without another one.
-	trustTicks = 5
 	// stateFormat follows the register's value and a line break in the stored state.
 	stateFormat = "at %d limit %d"
 )
@@ -126,7 +124,8 @@ func (k *Keyspace) update(c *Cluster, change func(*flushState)) {
 	c.Eras.EnterEra(s.Era)
 	trusted := int64(math.MaxInt64)
 	if s.Sequence > 0 || k.opts.FlushAll && k.timed(*s) {
-		until := t.confirmed.Add(trustTicks * k.opts.Tick)
+		// A flush that the exchange has missed was acknowledged after it began, and its delay is at least a tick.
+		until := t.confirmed.Add(k.opts.Tick)
 		if s.awaits(c.era()) && s.at.Before(until) {
 			until = s.at
 		}

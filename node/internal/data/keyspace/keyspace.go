@@ -14,6 +14,7 @@ import (
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/session"
 	"kai/node/message"
+	"kai/node/record"
 	"kai/node/ring"
 )
 
@@ -43,7 +44,7 @@ type Options struct {
 	FlushAll bool
 	// RequestTimeout bounds how long a flush_all holds back the writes of clients. The default is two seconds.
 	RequestTimeout time.Duration
-	// Tick is the interval of background work. The default is a second.
+	// Tick is the interval of background work. The default is a second, which is the shortest delay of a flush_all.
 	Tick time.Duration
 	// Wall decides which records have expired and when a delayed flush is due. The default is time.Now.
 	Wall func() time.Time
@@ -162,7 +163,7 @@ func (k *Keyspace) Send(call *message.Call) {
 // confirmAndForward runs a forwarded mutation once the flush state is confirmed, if its sender still waits.
 func (k *Keyspace) confirmAndForward(c *Cluster, call *message.Call) {
 	began := time.Now()
-	err := k.confirmState(c, ring.PartitionOf(ring.Hash(call.Key), c.Partitions))
+	err := k.confirmFor(c, []record.Op{{Key: call.Key}})
 	if call.Timeout -= time.Since(began); err == nil && call.Timeout > 0 && !k.opts.Gate.Closed() {
 		c.Forwarded(call)
 		return

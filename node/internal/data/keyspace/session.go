@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"errors"
 	"time"
 
 	"kai/node/internal/data/cluster"
@@ -44,7 +45,7 @@ func (s *gated) Execute(ops []record.Op, results []record.Result) time.Duration 
 	if s.keys.barrier.running.Load() != nil && s.client.Caller != nil { // a flush's own writes have no Caller
 		took = s.keys.barrier.await(ops)
 	}
-	if !s.keys.trustsState() && !s.confirm(ops, results) {
+	if len(ops) > 0 && !s.keys.trustsState() && !s.confirm(ops, results) {
 		return took
 	}
 	if why := s.keys.opts.Gate.Refusal(); why != nil {
@@ -69,12 +70,18 @@ func (k *Keyspace) cannotExpire(key []byte) bool {
 // confirm confirms the flush state, or refuses ops and returns false. It is separate from Execute to keep that frame
 // small, because every connection has a stack.
 func (s *gated) confirm(ops []record.Op, results []record.Result) bool {
-	c := s.keys.cluster.Load()
-	err := s.keys.confirmState(c, c.partitionsOf(ops)...)
-	if err != nil {
+	err := s.keys.confirmFor(s.keys.cluster.Load(), ops)
+	switch why := s.keys.opts.Gate.Refusal(); {
+	case err == nil:
+		return true
+	case !errors.Is(err, errUnconfirmed):
 		session.Fail(results, err.Error())
+	case why != nil: // the node's state probably explains the missing quorum
+		session.Fail(results, why.Error())
+	default:
+		session.Refuse(results, record.NoQuorum) // noreply writes wait for the quorum
 	}
-	return err == nil
+	return false
 }
 
 // executeReads refuses the mutations among ops. Once the cluster has ended it refuses reads too, because the next
