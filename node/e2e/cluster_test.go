@@ -32,6 +32,9 @@ type cluster struct {
 func prepare(t *testing.T, n int, env ...string) *cluster {
 	t.Helper()
 	wanted(t)
+	// The first call registers the removal of all the test's directories. Cleanups run in reverse order, so a bucket
+	// that is created later is still removed only after the nodes that write to it have been killed.
+	t.TempDir()
 	dir, err := os.MkdirTemp("", "kai-e2e-")
 	if err != nil {
 		t.Fatal(err)
