@@ -25,13 +25,6 @@ func (c *cluster) kai(args ...string) (string, error) {
 func (c *cluster) mustKai(args ...string) string {
 	c.t.Helper()
 	out, err := c.kai(args...)
-	for range 3 { // a busy machine; people would do as they are told, too
-		if err == nil || !strings.Contains(out, "operations still failed") {
-			break
-		}
-		c.t.Logf("kai %s ...: %s", strings.Join(args[:2], " "), strings.TrimSpace(out))
-		out, err = c.kai(args...)
-	}
 	if err != nil {
 		c.t.Fatalf("kai %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
