@@ -31,19 +31,29 @@ func converse(n *node, request string) string {
 func (c *cluster) awaitUpgraded() {
 	c.t.Helper()
 	for _, n := range c.nodes {
-		c.awaitReplies(n, "md never-written I\r\n", "NF\r\n")
+		eventually(c.t, slow, "node "+n.name+" knows that the cluster is upgraded", func() error {
+			if got := converse(n, "md never-written I\r\n"); got != "NF\r\n" {
+				return fmt.Errorf("got %q", got)
+			}
+			return nil
+		})
 	}
 }
 
-// awaitReplies repeats request until n gives the wanted replies.
-func (c *cluster) awaitReplies(n *node, request, want string) {
+// mustReply expects the replies to a request. Like decided, it waits only while n cannot decide.
+func (c *cluster) mustReply(n *node, request, want string) {
 	c.t.Helper()
-	eventually(c.t, slow, fmt.Sprintf("node %s answers %q with %q", n.name, request, want), func() error {
-		if got := converse(n, request); got != want {
-			return fmt.Errorf("got %q", got)
+	var got string
+	eventually(c.t, slow, fmt.Sprintf("node %s decides %q", n.name, request), func() error {
+		got = converse(n, request)
+		if strings.Contains(got, "(not applied)") || strings.Contains(got, "(outcome unknown)") {
+			return errors.New(got)
 		}
 		return nil
 	})
+	if got != want {
+		c.t.Fatalf("node %s answers %q with %q, want %q", n.name, request, got, want)
+	}
 }
 
 // TestMetaAndBinaryAcrossUpgrade uses both protocols beside nodes of the released build, then finishes the upgrade and
@@ -58,19 +68,16 @@ func TestMetaAndBinaryAcrossUpgrade(t *testing.T) {
 	first := c.nodes[0]
 	for i := range 20 { // nodes of both builds coordinate these keys
 		key := fmt.Sprintf("k%02d", i)
-		c.awaitReplies(first, "ms "+key+" 1\r\n1\r\nma "+key+" v\r\nmg "+key+" v t\r\n",
+		c.mustReply(first, "ms "+key+" 1\r\n1\r\nma "+key+" v\r\nmg "+key+" v t\r\n",
 			"HD\r\nVA 1\r\n2\r\nVA 1 t-1\r\n2\r\n")
-		eventually(t, slow, "the token of a binary set is valid", func() error {
-			set := func(token string) string {
-				return converse(first, "\x80\x01\x00\x03\x08\x00\x00\x00\x00\x00\x00\x0c...."+token+
-					strings.Repeat("\x00", 8)+key+"v")
-			}
-			reply := set(strings.Repeat("\x00", 8))
-			if len(reply) != 24 || len(set(reply[16:])) != 24 || !strings.Contains(set(reply[16:]), "exists") {
-				return errors.New("it does not allow exactly one cas")
-			}
-			return nil
-		})
+		set := func(token string) string {
+			return converse(first, "\x80\x01\x00\x03\x08\x00\x00\x00\x00\x00\x00\x0c...."+token+
+				strings.Repeat("\x00", 8)+key+"v")
+		}
+		reply := set(strings.Repeat("\x00", 8))
+		if len(reply) != 24 || len(set(reply[16:])) != 24 || !strings.Contains(set(reply[16:]), "exists") {
+			t.Fatalf("the token of a binary set of %s does not allow exactly one cas: %q", key, reply)
+		}
 	}
 	if got := converse(first, "md k00 I\r\n"); !strings.Contains(got, "needs all nodes upgraded") {
 		t.Fatalf("md I in a mixed cluster: %q", got)
@@ -86,7 +93,7 @@ func TestMetaAndBinaryAcrossUpgrade(t *testing.T) {
 	c.mustServe()
 	c.awaitUpgraded()
 	const key = "IA0KAA== b" // a space, a line break and NUL
-	c.awaitReplies(first, "ms IA0KAA== 1 b\r\n1\r\nmd "+key+" I\r\n", "HD\r\nHD\r\n")
+	c.mustReply(first, "ms IA0KAA== 1 b\r\n1\r\nmd "+key+" I\r\n", "HD\r\nHD\r\n")
 	replies := make([]string, 30)
 	var clients sync.WaitGroup
 	for i := range replies {
@@ -99,11 +106,11 @@ func TestMetaAndBinaryAcrossUpgrade(t *testing.T) {
 
 	commandOf(t, "", env, "backup", "create", "--name", "marked", "--admin", first.admin(), "--wait", "2m")
 	commandOf(t, "", env, "backup", "drill", "marked")
-	c.awaitReplies(first, "md "+key+" q\r\nmg "+key+"\r\n", "EN\r\n")
+	c.mustReply(first, "md "+key+" q\r\nmg "+key+"\r\n", "EN\r\n")
 	commandOf(t, "", env, "backup", "restore", "marked", "--overwrite", "--admin", first.admin())
 	for _, n := range c.nodes {
 		n.kill()
 	}
 	c.again()
-	c.awaitReplies(c.nodes[2], "mg "+key+" v\r\n", "VA 1 Z X\r\n1\r\n")
+	c.mustReply(c.nodes[2], "mg "+key+" v\r\n", "VA 1 Z X\r\n1\r\n")
 }

@@ -62,13 +62,15 @@ func damageRecords(t *testing.T, dir string, m *backup.Manifest) {
 	}
 }
 
+func partitionOf(key string) ring.Partition { return ring.PartitionOf(ring.Hash([]byte(key)), 16) }
+
 // unserved returns the keys of the partitions that answer with errors, and fails the test if any other key is missing
 // or wrong. Each error takes a request timeout, so a partition is given up after three in a row.
 func (c *cluster) unserved(keys []string) (refused []string) {
 	c.t.Helper()
 	cl, failures := c.client(0), map[ring.Partition]int{}
 	for _, key := range keys {
-		p := ring.PartitionOf(ring.Hash([]byte(key)), 16)
+		p := partitionOf(key)
 		for served := false; !served && failures[p] < 3; {
 			r, usable := cl.do(command{verb: "get", key: key})
 			if !usable {
@@ -146,11 +148,11 @@ func TestDamagedPack(t *testing.T) {
 	}
 
 	// The other partitions take writes and hibernate. The old disk still fits after that.
-	for i := 0; ; i++ {
+	for i := range 32 {
 		key := fmt.Sprint("fresh", i)
-		if r, _ := c.client(0).do(command{verb: "set", key: key, value: valueOf(key)}); r.word == "STORED" {
+		if !slices.ContainsFunc(refused, func(other string) bool { return partitionOf(other) == partitionOf(key) }) {
+			must(t, c.client(0), "STORED", command{verb: "set", key: key, value: valueOf(key)})
 			keys = append(keys, key)
-			break
 		}
 	}
 	c.hibernate(3)

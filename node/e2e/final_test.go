@@ -162,17 +162,9 @@ func TestScaleInKeepsQuorums(t *testing.T) {
 			}
 			c.mustBeReady()
 			cl, value := c.client(0), strings.Repeat("x", 100_000)
-			everyKey := func(verb string, ok func(reply) bool) {
-				for i := range tt.values {
-					eventually(t, slow, verb+" succeeds", func() error {
-						if r, _ := cl.do(command{verb: verb, key: fmt.Sprint("large-", i), value: value}); !ok(r) {
-							return fmt.Errorf("key %d: %s%s", i, r.word, r.why)
-						}
-						return nil
-					})
-				}
+			for i := range tt.values {
+				must(t, cl, "STORED", command{verb: "set", key: fmt.Sprint("large-", i), value: value})
 			}
-			everyKey("set", func(r reply) bool { return r.word == "STORED" })
 			if leaving := c.nodes[3:]; !tt.hook {
 				c.stopTogether(leaving...)
 			} else {
@@ -186,7 +178,9 @@ func TestScaleInKeepsQuorums(t *testing.T) {
 					}
 				}
 			}
-			everyKey("get", func(r reply) bool { return r.value == value })
+			for i := range tt.values {
+				mustGet(t, cl, fmt.Sprint("large-", i), value)
+			}
 			c.mustServe()
 		})
 	}

@@ -95,14 +95,3 @@ func (c *cluster) overwritten(key func(int) string) {
 		}
 	}
 }
-
-// must repeats a command until its reply is the wanted one; a delete may find that it was done before.
-func must(t *testing.T, cl *client, word string, q command) {
-	t.Helper()
-	eventually(t, slow, q.verb+" "+q.key, func() error {
-		if r, _ := cl.do(q); r.word != word && (q.verb != "delete" || r.word != "NOT_FOUND") {
-			return fmt.Errorf("%s%s", r.word, r.why)
-		}
-		return nil
-	})
-}

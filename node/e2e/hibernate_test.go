@@ -56,19 +56,6 @@ func (c *cluster) mustBeGeneration(want uint32) {
 	}
 }
 
-// casToken returns the token of a key that fill has written.
-func casToken(t *testing.T, cl *client, key string) (token uint64) {
-	t.Helper()
-	eventually(t, slow, "gets "+key, func() error {
-		r, _ := cl.do(command{verb: "gets", key: key})
-		if token = r.token; r.value != valueOf(key) {
-			return fmt.Errorf("%s%s %q", r.word, r.why, r.value)
-		}
-		return nil
-	})
-	return token
-}
-
 func TestHibernationS3(t *testing.T) {
 	wanted(t)
 	scaleThroughZero(t, buckettest.S3(t), "KAI_BACKUP_KEY=AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=")
@@ -88,7 +75,7 @@ func scaleThroughZero(t *testing.T, bucket string, env ...string) {
 		keys := c.fill(0, fmt.Sprint("round", round), 100)
 		cl := c.client(0)
 		for _, key := range keys[:50] {
-			tokens[key] = casToken(t, cl, key)
+			tokens[key] = mustGet(t, cl, key, valueOf(key))
 		}
 		for _, key := range keys[50:] {
 			must(t, cl, "DELETED", command{verb: "delete", key: key})
@@ -107,7 +94,7 @@ func scaleThroughZero(t *testing.T, bucket string, env ...string) {
 
 		cl = c.client(size - 1)
 		for key, token := range tokens {
-			if now := casToken(t, cl, key); now != token {
+			if now := mustGet(t, cl, key, valueOf(key)); now != token {
 				t.Errorf("%s has cas token %d; it was %d", key, now, token)
 			}
 		}

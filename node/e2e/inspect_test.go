@@ -48,7 +48,7 @@ func TestKeyInspection(t *testing.T) {
 	a, b, missing := c.nodes[0], c.nodes[1], c.nodes[2]
 	c.awaitUpgraded()
 	set := func(size int) {
-		c.awaitReplies(a, fmt.Sprintf("ms %s %d b F7\r\n%s\r\n", encoded, size, strings.Repeat("v", size)), "HD\r\n")
+		c.mustReply(a, fmt.Sprintf("ms %s %d b F7\r\n%s\r\n", encoded, size, strings.Repeat("v", size)), "HD\r\n")
 	}
 	c.awaitReplicas(a, key, console.KeyAgreed, "absent", "absent", "absent")
 	set(10)
@@ -78,7 +78,7 @@ func TestKeyInspection(t *testing.T) {
 	shown := c.mustKai("key", "inspect", "--base64", encoded, "--admin", missing.admin())
 	missing.kill()
 	c.awaitReplicas(a, key, console.KeyIncomplete, "present", "present", "unreachable")
-	c.awaitReplies(b, "md "+encoded+" b\r\n", "HD\r\n")
+	c.mustReply(b, "md "+encoded+" b\r\n", "HD\r\n")
 	conn, err := net.Dial("tcp", a.client())
 	if err != nil {
 		t.Fatal(err)
@@ -144,12 +144,9 @@ func TestConsoleActions(t *testing.T) {
 	awaitBackups("the scheduled snapshot is complete", func(b console.Backups) bool {
 		return len(b.Snapshots) > 0 && b.Snapshots[0].Kind == "scheduled" && len(b.Windows) > 0 && !b.Next.IsZero()
 	})
-	eventually(t, slow, "a snapshot starts", func() error {
-		if err := via.callAdmin("POST", "/api/backups/snapshot?confirm=e2e", &started); err != nil || !started.Started {
-			return fmt.Errorf("%+v, %v", started, err)
-		}
-		return nil
-	})
+	if err := via.callAdmin("POST", "/api/backups/snapshot?confirm=e2e", &started); err != nil || !started.Started {
+		t.Fatalf("no snapshot started: %+v, %v", started, err)
+	}
 	awaitBackups("the requested snapshot is complete", func(b console.Backups) bool {
 		return slices.ContainsFunc(b.Snapshots, func(s console.Snapshot) bool {
 			return s.ID == started.Snapshot && s.State == console.SnapshotComplete && s.Records == 100

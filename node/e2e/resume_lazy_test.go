@@ -35,12 +35,7 @@ func (c *cluster) checkLargeBallast(values map[string]string) {
 	c.t.Helper()
 	cl := c.client(1)
 	for key, value := range values {
-		eventually(c.t, slow, "get "+key, func() error {
-			if r, _ := cl.do(command{verb: "get", key: key}); r.value != value {
-				return fmt.Errorf("%s%s, %d bytes", r.word, r.why, len(r.value))
-			}
-			return nil
-		})
+		mustGet(c.t, cl, key, value)
 	}
 }
 

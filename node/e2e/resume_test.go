@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kai/node/console"
 )
 
 // slowLoad makes a node take minutes to load the data of withBallast.
@@ -225,15 +227,17 @@ func TestOneDiskOutlivesTheSnapshot(t *testing.T) {
 	c.mustWaitBecause(last, "the cluster is hibernating")
 	last.kill()
 	c.mustLaunch(last, "KAI_REPLACE_AFTER=1s", "KAI_HIBERNATE=false")
-	eventually(t, slow, "kai recover succeeds", func() error {
+	eventually(t, slow, "all partitions count as lost", func() error {
 		if _, text := last.readyz(); !strings.Contains(text, "no quorum") || strings.Contains(text, "hibernating") {
 			return errors.New(text)
 		}
-		if out, err := c.kai("recover", "--confirm", "e2e", "--admin", last.admin()); err != nil {
-			return fmt.Errorf("%w: %s", err, out)
+		lost, err := console.Client{Addr: last.admin()}.Lost(t.Context())
+		if err == nil && len(lost.Partitions) != 16 {
+			err = fmt.Errorf("%d partitions", len(lost.Partitions))
 		}
-		return nil
+		return err
 	})
+	c.mustKai("recover", "--confirm", "e2e", "--admin", last.admin())
 	c.mustBecomeReady(last)
 	c.holds(keys)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,15 +58,21 @@ func TestScaleToZero(t *testing.T) {
 	if err := old.nodes[0].start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "all take writes again", func() error { // the restarted one may not be seen yet
-		out, err := old.kai("backup", "seal", "--undo", "--url", url, "--admin", old.nodes[1].admin())
-		for _, n := range old.nodes {
-			if ready, text := n.readyz(); !ready {
-				return fmt.Errorf("node %s: %s; %v %s", n.name, text, err, out)
-			}
+	old.awaitLinks()
+	eventually(t, slow, "the restarted node is seen", func() error {
+		own, err := old.nodes[0].own()
+		if err != nil {
+			return err
+		}
+		seen, err := old.nodes[1].status()
+		isBack := func(s share) bool { return s.ID == own.ID && s.Boot == own.Boot && s.Alive }
+		if err == nil && !slices.ContainsFunc(seen.Nodes, isBack) {
+			err = fmt.Errorf("%+v", seen.Nodes)
 		}
 		return err
 	})
+	old.mustKai("backup", "seal", "--undo", "--url", url, "--admin", old.nodes[1].admin())
+	old.mustBeReady()
 	old.mustServe()
 	old.mustKai("backup", "create", "--url", url, "--name", "first", "--admin", old.nodes[0].admin())
 	if out, err := old.kai("backup", "seal", "--lost", "--url", url, "--confirm", "e2e"); err == nil || !strings.Contains(out, "is not lost") {

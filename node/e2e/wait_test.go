@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 )
@@ -17,6 +18,42 @@ func (l *load) advance(t *testing.T, replies int) {
 		}
 		return nil
 	})
+}
+
+// decided returns the first definite reply to a command. It waits only while the node cannot decide, as when a peer
+// has just died; a wrong answer is final.
+func decided(t *testing.T, cl *client, q command) (r reply) {
+	t.Helper()
+	eventually(t, slow, q.verb+" "+q.key, func() error {
+		r, _ = cl.do(q)
+		if r.fate == notApplied || r.fate == unknown {
+			return errors.New(r.why)
+		}
+		return nil
+	})
+	if r.fate == senseless {
+		t.Fatalf("%s %s: %s", q.verb, q.key, r.why)
+	}
+	return r
+}
+
+// must expects a reply. A delete may find that it was done before.
+func must(t *testing.T, cl *client, word string, q command) {
+	t.Helper()
+	r := decided(t, cl, q)
+	if r.word != word && (q.verb != "delete" || r.word != "NOT_FOUND") {
+		t.Fatalf("%s %s: got %s, want %s", q.verb, q.key, r.word, word)
+	}
+}
+
+// mustGet expects the value of a key, and returns its token.
+func mustGet(t *testing.T, cl *client, key, value string) (token uint64) {
+	t.Helper()
+	r := decided(t, cl, command{verb: "gets", key: key})
+	if r.value != value {
+		t.Fatalf("gets %s: got %s %.80q, want %.80q", key, r.word, r.value, value)
+	}
+	return r.token
 }
 
 // awaitLinks waits until each running node has working links to exactly the other running nodes.
