@@ -29,7 +29,8 @@ func startExporting(t *testing.T, j jaeger, env ...string) *cluster {
 		}
 		n.env = slices.Concat(n.env, export)
 	}
-	return c.found()
+	c.found().awaitLinks() // a node serves as soon as a quorum is linked
+	return c
 }
 
 // below sends mg, or ms with a value, as part of an application's trace, and returns the first line of the reply.
@@ -80,8 +81,8 @@ func TestJaeger(t *testing.T) {
 	a := c.client(0)
 
 	t.Run("one trace has spans of three nodes", func(t *testing.T) {
+		must(t, a, "STORED", command{verb: "set", key: "plain", value: "v"})
 		eventually(t, slow, "a set is traced on all nodes", func() error {
-			a.do(command{verb: "set", key: "plain", value: "v"})
 			found, err := j.search(url.Values{"service": {"kai"}, "operation": {"set"}})
 			for _, tr := range found {
 				if err = tr.spansNodes("set", 3); err == nil {
@@ -100,22 +101,16 @@ func TestJaeger(t *testing.T) {
 		}
 		application := sdktrace.NewTracerProvider(sdktrace.WithSyncer(exporter))
 		defer application.Shutdown(context.Background())
-		var sent []string
-		eventually(t, slow, "the application's trace continues on all nodes", func() (err error) {
-			_, span := application.Tracer("shop").Start(t.Context(), "checkout")
-			id := span.SpanContext().TraceID().String()
-			a.below(t, id, span.SpanContext().SpanID().String(), "cart", "v")
-			span.End()
-			sent = append(sent, id) // a write may finish without the third replica
-			for _, id := range sent {
-				var tr jaegerTrace
-				if tr, err = j.trace(id); err == nil {
-					if err = tr.spansNodes("checkout", 3); err == nil {
-						break
-					}
-				}
+		_, span := application.Tracer("shop").Start(t.Context(), "checkout")
+		id := span.SpanContext().TraceID().String()
+		a.below(t, id, span.SpanContext().SpanID().String(), "cart", "v")
+		span.End()
+		eventually(t, slow, "the application's trace continues on all nodes", func() error {
+			tr, err := j.trace(id)
+			if err != nil {
+				return err
 			}
-			return err
+			return tr.spansNodes("checkout", 3)
 		})
 	})
 
@@ -140,10 +135,10 @@ func TestJaeger(t *testing.T) {
 
 // Every search of the traces dashboard finds a request that was provoked for it, and not an ordinary one.
 func TestJaegerDashboard(t *testing.T) {
-	const hang = 300 * time.Millisecond
+	// A busy machine does not delay an ordinary read that long, and peers suspect a node only after 750 ms.
+	const slowFrom, hang = "250ms", 400 * time.Millisecond
 	j := startJaeger(t)
-	c := startExporting(t, j, "KAI_REQUEST_TIMEOUT=2s")
-	c.awaitLinks()
+	c := startExporting(t, j, "KAI_REQUEST_TIMEOUT=2s", "KAI_TRACE_SLOW="+slowFrom)
 	a, hanging, down := c.client(0), c.nodes[1], c.nodes[2]
 	ids := map[*node]string{}
 	for _, n := range c.nodes {
@@ -155,86 +150,64 @@ func TestJaegerDashboard(t *testing.T) {
 		found, err := j.search(board.searchParameters(board.query(t, title), chosen))
 		return slices.ContainsFunc(found, func(tr jaegerTrace) bool { return slices.Contains(ids, tr.TraceID) }), err
 	}
-	var ordinary string
-	// finds repeats provoke until the search lists one of the traces that it has returned.
-	finds := func(title string, replica *node, provoke func() []string) {
+	// answered returns the trace of a request, whose reply must start with want.
+	answered := func(want, key, value string) string {
+		t.Helper()
+		id, reply := a.inNewTrace(t, key, value)
+		if !strings.HasPrefix(reply, want) {
+			t.Fatalf("got %q, want %s", reply, want)
+		}
+		return id
+	}
+	ordinary := answered("EN", "absent", "")
+	// finds waits until the search lists one of the provoked traces.
+	finds := func(title string, replica *node, provoked ...string) {
 		t.Helper()
 		tested[title] = true
-		chosen, provoked := map[string]string{"replica": ids[replica]}, []string(nil)
-		var last time.Time
+		chosen := map[string]string{"replica": ids[replica], "slow_call": slowFrom}
 		eventually(t, slow, title, func() error {
 			if found, err := lists(title, chosen, provoked); found || err != nil {
 				return err
 			}
-			if time.Since(last) > 3*time.Second { // the spans need time to arrive
-				provoked = append(provoked, provoke()...)
-				last = time.Now()
-			}
 			return fmt.Errorf("none of %d provoked traces is listed", len(provoked))
 		})
-		t.Logf("%s: found among %d provoked traces", title, len(provoked))
 		if found, err := lists(title, chosen, []string{ordinary}); err != nil || found && title != "Recent requests" {
 			t.Errorf("%s lists an ordinary request (%v)", title, err)
 		}
 	}
-	// answered returns the trace of a request if its reply starts with want.
-	answered := func(want, key, value string) []string {
-		if id, reply := a.inNewTrace(t, key, value); strings.HasPrefix(reply, want) {
-			return []string{id}
-		}
-		return nil
-	}
-
-	eventually(t, slow, "a fast read", func() error {
-		began := time.Now()
-		if id := answered("EN", "absent", ""); id != nil && time.Since(began) < 40*time.Millisecond {
-			ordinary = id[0]
-			return nil
-		}
-		return errors.New("the read failed or was slow")
-	})
-	finds("Recent requests", nil, func() []string { return []string{ordinary} })
+	finds("Recent requests", nil, ordinary)
 
 	down.kill()
 	c.awaitLinks()
-	finds("Failed calls to $replica", down, func() []string { return answered("HD", "missed", "v") })
+	c.mustServe()
+	finds("Failed calls to $replica", down, answered("HD", "missed", "v"))
 
 	// With one node down, every quorum waits for the other.
-	slowRead := func() []string {
-		hanging.pause()
-		resumed := make(chan struct{})
-		time.AfterFunc(hang, func() { hanging.resume(); close(resumed) })
-		defer func() { <-resumed }()
-		return answered("EN", "absent", "")
-	}
+	hanging.pause()
+	time.AfterFunc(hang, hanging.resume)
+	slowRead := answered("EN", "absent", "")
 	finds("Slow requests", nil, slowRead)
 	finds("Slow calls to $replica", hanging, slowRead)
-	finds("Failed requests", nil, func() []string {
-		hanging.pause()
-		defer hanging.resume()
-		return answered("SERVER_ERROR", "absent", "")
-	})
+	hanging.pause()
+	failedRead := answered("SERVER_ERROR", "absent", "")
+	hanging.resume()
+	finds("Failed requests", nil, failedRead)
 
-	// The restarted node reads what it missed. The reads race with hints, which is why there are many keys.
-	var stale []string
-	staleReads := func() (traces []string) {
-		const keys = 2000
-		down.kill()
-		c.awaitLinks()
-		a.setMany(t, "missed-", keys)
-		if err := errors.Join(down.start(), down.awaitReady(slow)); err != nil {
-			t.Fatal(err)
-		}
-		back := c.client(2)
-		for i := keys - 1; i >= 0; i -= 20 {
-			id, _ := back.inNewTrace(t, fmt.Sprint("missed-", i), "")
-			traces = append(traces, id)
-		}
-		stale = append(stale, traces...)
-		return traces
+	// The restarted node reads what it missed. There are so many keys that hints cannot deliver them all before.
+	const missed = 20_000
+	c.mustServe()
+	a.setMany(t, "missed-", missed)
+	if err := errors.Join(down.start(), down.awaitReady(slow)); err != nil {
+		t.Fatal(err)
 	}
-	finds("Diverged reads", nil, staleReads)
-	finds("Stale answers from $replica", down, func() []string { return stale })
+	back := c.client(2)
+	var stale []string
+	for i := missed - 1; i >= 0; i -= missed / 80 {
+		id, _ := back.inNewTrace(t, fmt.Sprint("missed-", i), "")
+		stale = append(stale, id)
+	}
+	finds("Diverged reads", nil, stale...)
+	finds("Stale answers from $replica", down, stale...)
 
 	for _, p := range board.Panels {
 		if p.Targets[0].QueryType == "search" && !tested[p.Title] {

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -25,6 +26,8 @@ import (
 	"go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"kai/node/console"
 )
 
 // receiver takes spans and metrics over OTLP, as a collector does: by HTTP, and by gRPC.
@@ -193,47 +196,6 @@ func (e exported) text(key string) string {
 	return ""
 }
 
-// tree is one kept request: its root, and what is below it.
-type tree struct {
-	root   exported
-	phases map[string][]exported // steps, by the name of their phase
-}
-
-// trees of requests that find their steps, by an operation and its outcome.
-func (r *receiver) trees(op, outcome string) (all []tree) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	children := map[string][]exported{}
-	for _, s := range r.spans {
-		children[string(s.ParentSpanId)] = append(children[string(s.ParentSpanId)], s)
-	}
-	for _, s := range r.spans {
-		if s.Kind != v1.Span_SPAN_KIND_SERVER || s.Name != op || s.text("kai.outcome") != outcome {
-			continue
-		}
-		t := tree{s, map[string][]exported{}}
-		for _, phase := range children[string(s.SpanId)] {
-			if phase.Kind == v1.Span_SPAN_KIND_INTERNAL {
-				t.phases[phase.Name] = append(t.phases[phase.Name], children[string(phase.SpanId)]...)
-			}
-		}
-		all = append(all, t)
-	}
-	return all
-}
-
-func (t tree) String() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s %s %s by %s", hex.EncodeToString(t.root.TraceId), t.root.Name, t.root.text("kai.outcome"), t.root.node)
-	for phase, steps := range t.phases {
-		fmt.Fprintf(&b, "\n  %s", phase)
-		for _, s := range steps {
-			fmt.Fprintf(&b, "\n    %s to %s: %s, %v", s.Name, s.text("kai.peer.id"), s.text("kai.status"), time.Duration(s.EndTimeUnixNano-s.StartTimeUnixNano))
-		}
-	}
-	return b.String()
-}
-
 // TestTraces: three nodes export their requests to a collector: a fast get, a set that one node asks another to run (one trace on all three), a cas that fails, a set
 // with one replica down and the hint that comes of it, a get that finds replicas to differ, and requests that time out. So they do with what they do by themselves: a move,
 // a snapshot. Their metrics go there as well.
@@ -254,11 +216,9 @@ func TestTraces(t *testing.T) {
 		}
 		ids[st.ID] = n.name
 	}
-	again := func() {}
 	find := func(what, op, outcome string, ok func(tree) bool) {
 		t.Helper()
 		eventually(t, slow, what, func() error {
-			again()
 			all := to.trees(op, outcome)
 			for _, x := range all {
 				if ok(x) {
@@ -272,38 +232,56 @@ func TestTraces(t *testing.T) {
 			return fmt.Errorf("no trace of %s %s among %d spans", op, outcome, len(to.spans))
 		})
 	}
+	// every waits for the traces of that many requests, all of which must pass the check.
+	every := func(count int, op, outcome string, check func(tree) error) {
+		t.Helper()
+		eventually(t, slow, "the traces of every "+op, func() error {
+			all := slices.DeleteFunc(to.trees(op, outcome), func(x tree) bool { return len(x.root.ParentSpanId) > 0 })
+			if len(all) < count {
+				return fmt.Errorf("%d of %d have arrived", len(all), count)
+			}
+			for _, x := range all {
+				if err := check(x); err != nil {
+					return fmt.Errorf("%w:\n%s", err, x)
+				}
+			}
+			return nil
+		})
+	}
+	const keys = 12 // some of their coordinators are other nodes
+	c.awaitLinks()  // a node serves as soon as a quorum is linked
 	a := c.client(0)
-	for i := range 12 { // some of these keys' coordinators are other nodes
+	for i := range keys {
+		must(t, a, "STORED", command{verb: "set", key: fmt.Sprint("traced-", i), value: "v"})
+	}
+	every(keys, "set", "stored", func(x tree) error {
+		nodes, err := to.nodes(x.root.TraceId)
+		if err == nil && len(nodes) != 3 {
+			err = fmt.Errorf("%d nodes have a part", len(nodes))
+		}
+		return err
+	})
+	for i := range keys {
 		key := fmt.Sprint("traced-", i)
-		must(t, a, "STORED", command{verb: "set", key: key, value: "v"})
-		if r, _ := a.do(command{verb: "get", key: key}); r.value != "v" {
+		c.awaitReplicas(c.nodes[0], key, console.KeyAgreed, "present", "present", "present")
+		if r := decided(t, a, command{verb: "get", key: key}); r.value != "v" {
 			t.Fatal(r)
 		}
 	}
-	// On a busy machine, and right after a set, all of those may have been hedged, or have found replicas to differ.
-	again = func() { a.do(command{verb: "get", key: "traced-0"}) }
-	find("a fast get", "get", "found", func(x tree) bool {
-		steps := x.phases["quorum.read"]
-		if len(steps) != 2 || len(x.phases) != 1 || x.root.text("db.system.name") != "kai" || x.root.text("kai.key_hash") == "" || x.root.text("kai.node.name") == "" || x.root.resource["service.name"] != "kai" || x.root.resource["service.instance.id"] != x.root.node || x.root.resource["kai.zone"] != "z1" {
-			return false
-		}
-		for _, s := range steps {
-			if s.text("kai.status") != "ok" || ids[s.text("kai.peer.id")] == "" || s.text("kai.peer.name") == "" || s.text("network.peer.address") == "" || s.text("kai.stale") != "" || s.EndTimeUnixNano < s.StartTimeUnixNano {
-				return false
-			}
-		}
-		return true
-	})
-	// And a node serves as soon as a quorum is linked: the third may have had no part in any of those.
-	again = func() {
-		for i := range 12 {
-			a.do(command{verb: "set", key: fmt.Sprint("traced-", i), value: "v"})
-		}
+	hedges, err := c.nodes[0].metric("kai_hedged_reads_total")
+	if err != nil {
+		t.Fatal(err)
 	}
-	find("a set in which all three have a part", "set", "stored", func(x tree) bool {
-		nodes, err := to.nodes(x.root.TraceId)
-		return err == nil && len(nodes) == 3
+	hedged := map[string]bool{}
+	every(keys, "get", "found", func(x tree) error {
+		if len(x.phases["quorum.read"]) > 2 {
+			hedged[string(x.root.TraceId)] = true
+		}
+		return x.checkFastGet(ids)
 	})
+	if len(hedged) > int(hedges) {
+		t.Errorf("%d gets asked a third replica, but only %d were hedged", len(hedged), hedges)
+	}
 	find("a set that another node ran", "set", "stored", func(x tree) bool {
 		if len(x.phases["forward"]) != 1 || x.root.text("kai.forwarded") != "" {
 			return false
@@ -316,7 +294,6 @@ func TestTraces(t *testing.T) {
 		}
 		return false
 	})
-	again = func() {}
 	if r, _ := a.do(command{verb: "cas", key: "traced-1", value: "w", token: 7}); r.word != "EXISTS" {
 		t.Fatal(r)
 	}
