@@ -21,47 +21,55 @@ func TestSlowReplicaIsFound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := c.load(seed(t), a)
+	// Beside two healthy replicas, hedges and takeovers would hide the hang, and no request would be slow.
+	c.nodes[2].kill()
+	c.awaitLinks()
+	c.mustServe()
+	before, err := a.labelled("kai_peer_hedged_total")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, cl := c.load(seed(t), a), c.client(0)
 	l.advance(t, enough)
-	eventually(t, slow, "a node that hangs again and again is named", func() error {
-		b.pause()
-		time.Sleep(hang)
-		b.resume()
-		out, err := c.kai("trace", "slow", "-n", "100", "-o", "json", "--admin", a.admin())
-		if err != nil {
-			return err
-		}
-		var all []console.Request
-		if err := json.Unmarshal([]byte(out), &all); err != nil {
-			return err
-		}
-		waited, most := map[string]int{}, ""
-		for _, r := range all {
-			for _, s := range r.Steps {
-				if s.Answered == nil || *s.Answered-s.Sent > request.Seconds()*3/4 {
-					waited[s.Node]++
-				}
+	b.pause()
+	time.AfterFunc(hang, b.resume)
+	must(t, cl, "END", command{verb: "get", key: "absent"})
+	l.advance(t, enough)
+	var all []console.Request
+	out := c.mustKai("trace", "slow", "-n", "100", "-o", "json", "--admin", a.admin())
+	if err := json.Unmarshal([]byte(out), &all); err != nil {
+		t.Fatal(err)
+	}
+	waited, most := map[string]int{}, ""
+	for _, r := range all {
+		for _, s := range r.Steps {
+			if s.Answered == nil || *s.Answered-s.Sent > request.Seconds()*3/4 {
+				waited[s.Node]++
 			}
 		}
-		for id, n := range waited {
-			if n > waited[most] {
-				most = id
-			}
+	}
+	for id, n := range waited {
+		if n > waited[most] {
+			most = id
 		}
-		if most != own.NodeID {
-			return fmt.Errorf("%d requests were slow; they waited for %v, and it was %s", len(all), waited, own.NodeID)
+	}
+	if most != own.NodeID {
+		t.Errorf("%d requests were slow; they waited for %v, and it was %s", len(all), waited, own.NodeID)
+	}
+	hedged, err := a.labelled("kai_peer_hedged_total")
+	if err != nil {
+		t.Fatal(err)
+	}
+	hung := fmt.Sprintf("peer=%q", own.NodeID)
+	for labels, n := range hedged {
+		if labels != hung && n-before[labels] >= hedged[hung]-before[hung] {
+			t.Errorf("reads were hedged for %v, after %v, and it was %s", hedged, before, own.NodeID)
 		}
-		hedged, err := a.labelled("kai_peer_hedged_total")
-		if err != nil {
-			return err
-		}
-		for labels, n := range hedged {
-			if labels != fmt.Sprintf("peer=%q", own.NodeID) && n >= hedged[fmt.Sprintf("peer=%q", own.NodeID)] {
-				return fmt.Errorf("reads were hedged for %v, and it was %s", hedged, own.NodeID)
-			}
-		}
-		t.Logf("%d requests were slow, and waited for %v; reads were hedged for %v", len(all), waited, hedged)
-		return nil
-	})
+	}
+	if hedged[hung] == before[hung] {
+		t.Errorf("no read was hedged for %s", own.NodeID)
+	}
+	t.Logf("%d requests were slow, and waited for %v; reads were hedged for %v", len(all), waited, hedged)
+	c.again()
 	l.verify(t, c)
 }
