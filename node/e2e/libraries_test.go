@@ -14,10 +14,10 @@ import (
 )
 
 // TestClients runs the programs in ./clients against three nodes. Each gets the nodes' addresses as its arguments.
+// Their timeouts are above KAI_REQUEST_TIMEOUT, as docs/clients.md requires.
 func TestClients(t *testing.T) {
 	build := clientsBuild(t)
-	// Some libraries keep their default timeouts, which a disk sync on a busy machine can exceed.
-	c := start(t, 3, "KAI_EXPIRATION=true", "KAI_FLUSH_ALL=true", "KAI_DURABILITY=interval")
+	c := start(t, 3, "KAI_EXPIRATION=true", "KAI_FLUSH_ALL=true")
 	c.mustServe()
 	c.awaitUpgraded()
 	var servers []string
@@ -47,7 +47,7 @@ func TestClients(t *testing.T) {
 // TestClientsWithCredentials runs real clients with TLS, if they have it, and with the text login or SASL.
 func TestClientsWithCredentials(t *testing.T) {
 	build := clientsBuild(t)
-	c := prepare(t, 1, "KAI_PARTITIONS=16", "KAI_DURABILITY=interval")
+	c := prepare(t, 1, "KAI_PARTITIONS=16")
 	n, ca := c.nodes[0], securetest.NewCA(t)
 	cert, users := ca.Issue(t, n.ip), filepath.Join(t.TempDir(), "users")
 	replaceFile(t, users, "app:right\nprefix app app:\n")

@@ -9,7 +9,11 @@ function connect(Memcached|Memcache $client, array $servers): Memcached|Memcache
 {
     foreach ($servers as $server) {
         [$host, $port] = explode(':', $server);
-        $client->addServer($host, (int) $port);
+        if ($client instanceof Memcache) {
+            $client->addServer($host, (int) $port, true, 1, 10); // the default timeout is 1 s
+        } else {
+            $client->addServer($host, (int) $port);
+        }
     }
     return $client;
 }

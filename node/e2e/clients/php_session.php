@@ -7,11 +7,11 @@ declare(strict_types=1);
 set_error_handler(fn (int $level, string $message): never => throw new ErrorException($message));
 ini_set('memcached.sess_connect_timeout', '5000');
 ob_start(); // a session cannot start after output
-foreach (['memcached' => '', 'memcache' => 'tcp://'] as $handler => $scheme) {
+foreach (['memcached' => '%s', 'memcache' => 'tcp://%s?timeout=10'] as $handler => $path) {
     ini_set('session.save_handler', $handler);
     $id = bin2hex(random_bytes(16));
-    $request = function (string $server) use ($id, $scheme): void {
-        session_save_path($scheme . $server);
+    $request = function (string $server) use ($id, $path): void {
+        session_save_path(sprintf($path, $server));
         session_id($id);
         session_start();
     };

@@ -12,10 +12,10 @@ Connect = Callable[[list[str]], Any]
 
 CLIENTS: dict[str, Connect] = {
     "pymemcache-text": lambda servers: pymemcache.HashClient(servers, default_noreply=False),
-    "python-memcached-text": lambda servers: memcache.Client(servers, cache_cas=True),
+    "python-memcached-text": lambda servers: memcache.Client(servers, cache_cas=True, socket_timeout=10),
     "pylibmc-text": lambda servers: pylibmc.Client(servers, behaviors={"cas": True}),
     "pylibmc-binary": lambda servers: pylibmc.Client(servers, binary=True, behaviors={"cas": True}),
-    "bmemcached-binary": bmemcached.DistributedClient,
+    "bmemcached-binary": lambda servers: bmemcached.DistributedClient(servers, socket_timeout=10),
 }
 
 

@@ -34,7 +34,9 @@ CLIENTS: dict[str, Callable[[str], Any]] = {
     "pymemcache-tls-text": lambda password: AuthenticatedClient(
         SERVER, login=b"app " + password.encode(), tls_context=TLS, default_noreply=False
     ),
-    "bmemcached-tls-sasl": lambda password: bmemcached.Client([SERVER], "app", password, tls_context=TLS),
+    "bmemcached-tls-sasl": lambda password: bmemcached.Client(
+        [SERVER], "app", password, tls_context=TLS, socket_timeout=10
+    ),
     "pylibmc-sasl": lambda password: pylibmc.Client([SERVER], binary=True, username="app", password=password),
 }
 
