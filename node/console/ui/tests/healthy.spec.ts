@@ -10,10 +10,9 @@ test("the overview gives the verdict and charts the traffic", async ({ page, sha
   await expect(fact(page, "Nodes up")).toHaveText("3 of 3");
   await expect(fact(page, "Under-replicated")).toHaveText("0");
   const chart = (name: string) => region(page, name).getByRole("img");
-  await expect(async () => {
-    await fill(shared.node(0), 200, 100);
-    await expect(chart("Request rate")).toHaveAccessibleName(/Writes: latest .*, peak [1-9]/, { timeout: 1000 });
-  }).toPass();
+  await expect(chart("Request rate"), "a rate needs an earlier sample").toHaveAccessibleName(/Writes: latest \d/);
+  await fill(shared.node(0), 200, 100);
+  await expect(chart("Request rate")).toHaveAccessibleName(/Writes: latest .*, peak [1-9]/);
   await expect(chart("Latency")).toHaveAccessibleName(/p99: latest [\d.]+ [µm]?s/);
   await expect(chart("Errors")).toHaveAccessibleName(/peak 0\/s/);
   await expect(chart("Refusals")).toHaveAccessibleName(/peak 0\/s/);
@@ -45,28 +44,24 @@ test("the nodes page lists every node, and leads to its details", async ({ page,
   await audit(page, "node");
 });
 
-test("requests come from all nodes, by batch, with a waterfall", async ({ page, shared }) => {
-  await signIn(page, shared, "requests");
-  const batches = rows(page, "Client requests");
+test("requests come from all nodes, by batch, with a waterfall", async ({ page, startCluster }) => {
+  // Each node limits how much it records, so the traffic of other tests could displace these requests.
+  const cluster = await startCluster({ tokens: true, env: { KAI_TRACE_RATIO: "1" } });
+  await send(cluster.node(1), "get a b c d e f g\r\n");
+  await send(cluster.node(2), set("single", "value"));
+  await signIn(page, cluster, "requests");
   const batchOf = (node: number, size: number) =>
-    batches
-      .filter({ hasText: short(shared.node(node).id) })
+    rows(page, "Client requests")
+      .filter({ hasText: short(cluster.node(node).id) })
       .filter({ has: page.getByRole("cell", { name: String(size), exact: true }) })
       .first();
-  const soon = { timeout: 15_000 };
+  await expect(batchOf(1, 7)).toContainText("get");
+  await expect(batchOf(2, 1)).toContainText("stored");
+  await batchOf(2, 1).getByRole("button").click();
   const steps = page.getByRole("table", { name: "Waterfall of set" }).locator("tbody tr");
-  // Each node limits how much it records, so a request may lack its coordinator's part, or be missing altogether.
-  await expect(async () => {
-    await send(shared.node(1), "get a b c d e f g\r\n");
-    await send(shared.node(2), set("single", "value"));
-    await page.reload(); // an open batch pauses the lists
-    await expect(batchOf(1, 7)).toContainText("get", soon);
-    await expect(batchOf(2, 1)).toContainText("stored", soon);
-    await batchOf(2, 1).getByRole("button").click(soon);
-    for (const node of [0, 1, 2]) {
-      await expect(steps.filter({ hasText: `accept${short(shared.node(node).id)}` })).not.toHaveCount(0, soon);
-    }
-  }).toPass();
+  for (const node of [0, 1, 2]) {
+    await expect(steps.filter({ hasText: `accept${short(cluster.node(node).id)}` })).not.toHaveCount(0);
+  }
   await audit(page, "requests");
 
   await page.getByRole("button", { name: "Failed" }).click();
@@ -74,15 +69,15 @@ test("requests come from all nodes, by batch, with a waterfall", async ({ page, 
   await expect(page).toHaveURL(/#\/requests\?class=failed$/);
 });
 
-test("a key with markup stays text in the top keys and the inspector", async ({ page, shared }) => {
+test("a key with markup stays text in the top keys and the inspector", async ({ page, startCluster }) => {
+  // Nodes sample fewer requests after heavy traffic, such as that of other tests.
+  const cluster = await startCluster({ tokens: true });
   const key = `<img/src=x/onerror=alert(1)><b>&amp;"'#?%+`;
-  await signIn(page, shared, "keys");
+  await signIn(page, cluster, "keys");
   const link = (table: string) => rows(page, table).getByRole("link", { name: key, exact: true });
-  await expect(async () => {
-    await send(shared.node(1), set(key, "v".repeat(5120)) + `get ${key}\r\n`.repeat(500));
-    await expect(link("Hottest keys")).toBeVisible({ timeout: 12_000 });
-    await expect(link("Largest keys")).toBeVisible({ timeout: 12_000 });
-  }).toPass();
+  await send(cluster.node(1), set(key, "v".repeat(5120)) + `get ${key}\r\n`.repeat(500));
+  await expect(link("Hottest keys")).toBeVisible();
+  await expect(link("Largest keys")).toBeVisible();
 
   const inspected = region(page, "Inspect a key").getByRole("heading", { level: 3 });
   await link("Hottest keys").click();
