@@ -74,9 +74,9 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 
 ##@ Test
 .PHONY: test race lint compat sim fleet fuzz servers e2e jaeger clients soak containers kubernetes infra packages
-.PHONY: mutants seeds check-full
+.PHONY: mutants seeds contract check-full
 
-test race compat sim fleet mutants seeds e2e jaeger clients kubernetes infra packages cost: bin/testrun
+test race compat sim fleet mutants seeds contract e2e jaeger clients kubernetes infra packages: bin/testrun
 bin/testrun: $(wildcard .ci/testrun/*)
 	go build -C .ci/testrun -buildvcs=false -o "$(CURDIR)/$@" . && touch $@
 
@@ -97,7 +97,7 @@ seeds: ## Replace the pinned seeds that no longer catch their mutants; commit th
 	FIND_SEEDS=1 $(SIMTEST) -run Mutant -v -count=1 -timeout 0 $(call testing,mutant\.CatchSeed)
 
 race: ## Run the unit tests with the race detector (needs a C compiler; RACE=./...)
-	CGO_ENABLED=1 $(GOTEST) -race -p $(TEST_JOBS) -timeout 45m $(RACE)
+	CGO_ENABLED=1 $(GOTEST) -race -skip Mutant -p $(TEST_JOBS) -timeout 45m $(RACE)
 
 lint: ## Run gofmt, go vet, staticcheck and shellcheck; on new files also errcheck and the line length
 	@.dev/lint
@@ -122,7 +122,12 @@ servers: ## Build the S3 and GCS test servers; tests that need them are otherwis
 	go build -C backup/servers -ldflags "-s -w" -o "$(CURDIR)/bin/" \
 	  github.com/versity/versitygw/cmd/versitygw github.com/fsouza/fake-gcs-server
 
-e2e: ## Run end-to-end tests; some need root (E2E=pattern SUITE=all|core|extended JOBS=4 ROUNDS=1)
+contract: servers ## Run the unit tests that need those servers
+	$(GOTEST) -count=1 -skip Mutant ./backup
+	$(GOTEST) -count=1 -run '^(TestWhoMayOnlyRead|TestCommandsThroughAFaultyProxy)$$' \
+	  ./node/cmd/kai ./node/internal/cli/backupctl
+
+e2e: ## Run end-to-end tests; some need root (E2E=pattern SUITE=all|core|extended|SHARD JOBS=4 ROUNDS=1)
 	@.dev/e2e '$(E2E)'
 
 jaeger: ## Test traces, exemplars and the dashboards' queries against a real Jaeger and Prometheus
@@ -157,8 +162,8 @@ infra: ## Check the Terraform modules, the Helm chart and the Kubernetes manifes
 packages: ## Install from the .deb, the archive and a git clone, and serve a request from each (Linux)
 	KAI_PACKAGES=1 $(GOTEST) ./node/internal/packaging -v -count=1 -timeout 30m
 
-check-full: ## Run the slow checks that .ci/run leaves out
-	@.ci/full
+check-full: ## Run the slow checks that .ci/run leaves out (SHARD=name; .ci/full --list names them)
+	@.ci/full $(SHARD)
 
 ##@ Console (needs Node.js 18.18 or later and npm; the tests also need Linux and Chromium)
 .PHONY: console-tools console console-lint console-test screenshot
@@ -227,9 +232,8 @@ floor: ## Compare Kai with the cost of its messages and syncs alone (17 minutes;
 	$(MAKE) bench BENCH="compare -rounds 20 -anew 4 -wake 1500ms -duration 1s -shares 25 \
 	  -systems memcached,kai-1-$(DURABILITY),kai-1-$(DURABILITY)-floor,kai-3-$(DURABILITY),kai-3-$(DURABILITY)-floor"
 
-cost: ## Check the per-request cost of telemetry (needs an idle machine)
-	KAI_COST=1 $(GOTEST) -run TestCost -v -count=1 -p 1 \
-	  $(sort $(dir $(shell grep -rl --include='*_test.go' KAI_COST ./node)))
+cost: ## Measure the per-request cost of telemetry (needs an idle machine)
+	go test -vet=off -run '^$$' -bench Cost -p 1 $(call testing,^func BenchmarkCost)
 
 study: ## Measure scaling to 1,000 nodes and update node/study.csv and node/study.svg (30 minutes)
 	rm -f bin/gossip.csv && mkdir -p bin

@@ -28,9 +28,11 @@ need() {
 }
 
 # step COMMAND...: runs a command and records its result and times. A failure does not stop later steps.
+# With DRY_RUN=1 it only prints the command.
 step() {
   local start=$SECONDS status=ok title=$* times=$CI_RESULTS/times.$BASHPID TIMEFORMAT='%0R %0U %0S' wall user system
   echo "=== $title"
+  [[ -z ${DRY_RUN:-} ]] || set -- true
   # The subshell keeps the CPU time of a background lane out of this step's.
   (time "$@" 2>&3 3>&-) 3>&2 2>"$times" || status=FAIL
   read -r wall user system < <(tail -n 1 "$times") || true

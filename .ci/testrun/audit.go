@@ -8,7 +8,7 @@ import (
 )
 
 // audit checks the results of one target. Every test belongs to exactly one target, so a test has run somewhere if
-// the audits of both pass. A test that failed has run; its own step reports the failure.
+// the audits of all pass. A test that failed has run; its own step reports the failure.
 func (p plan) audit(target string, results []event) error {
 	problems := p.stale(target, results)
 	accounted := map[test]bool{}
@@ -39,7 +39,7 @@ func (p plan) audit(target string, results []event) error {
 		return nil
 	}
 	slices.Sort(problems)
-	return fmt.Errorf("the tests of .ci/%s differ from %s; make them run, or correct that list:\n  %s",
+	return fmt.Errorf("the tests of the target %s differ from %s; make them run, or correct that list:\n  %s",
 		target, listPath, strings.Join(slices.Compact(problems), "\n  "))
 }
 
@@ -50,7 +50,7 @@ func (p plan) stale(target string, results []event) (problems []string) {
 		parent, isSubtest := e, false
 		parent.Test, _, isSubtest = strings.Cut(e.Test, "/")
 		found := slices.ContainsFunc(p.declared, parent.matches)
-		if found && isSubtest && e.kind == target {
+		if found && isSubtest && e.target == target {
 			found = slices.ContainsFunc(results, func(r event) bool { return e.matches(r.test) })
 		}
 		if !found {

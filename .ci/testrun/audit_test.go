@@ -11,6 +11,7 @@ func repository(list string) fstest.MapFS {
 	files := fstest.MapFS{}
 	for name, text := range map[string]string{
 		listPath:                 list,
+		fullPath:                 "shard_one() {\n}\nshard_two-b() {\n}\n",
 		"go.mod":                 "module kai\n",
 		"a/a_test.go":            "package a\nfunc TestA()\nfunc TestMain()\nfunc Testify()\nfunc (x) TestMethod()",
 		"a/testdata/x_test.go":   "not Go",
@@ -49,27 +50,30 @@ func TestAudit(t *testing.T) {
 	}{
 		{"all ran", "run", "", []event{a}, ""},
 		{"no step", "run", "", nil, "TestA must run here, but no step"},
-		{"no step in the other target", "full", "", nil, ""},
+		{"no step in the other target", "one", "", nil, ""},
 		{"unlisted skip", "run", "", []event{skipA}, "TestA skipped and is not listed: needs root"},
 		{"unlisted skip beside a pass", "run", "", []event{a, skipA}, "not listed"},
-		{"unlisted skip in the other target", "full", "", []event{skipA}, "not listed"},
+		{"unlisted skip in the other target", "one", "", []event{skipA}, "not listed"},
 		{"unlisted skip of a subtest", "run", "", []event{a, skipSub}, "TestA/s3 skipped"},
 		{"runs in another step", "run", "run: x\n kai/a TestA", []event{skipA, a}, ""},
 		{"skips in every step", "run", "run: x\n kai/a TestA", []event{skipA}, "must run here but skipped"},
 		{"subtest of a listed test", "run", "run: x\n kai/a TestA", []event{a, skipSub}, "TestA/s3 must run"},
-		{"left to full", "run", "full: x\n kai/a Test*", []event{skipA}, ""},
-		{"skipped in full", "full", "full: x\n kai/a Test*", []event{skipA}, "must run here but skipped"},
-		{"absent from full", "full", "full: x\n kai/a Test*", nil, "no step"},
-		{"first entry wins", "run", "run: x\n kai/a TestA\nfull: y\n kai/a *", nil, "no step"},
-		{"subtest left to full", "run", "full: x\n kai/a */s3", []event{a, skipSub}, ""},
-		{"its parent stays", "run", "full: x\n kai/a */s3", nil, "no step"},
-		{"subtest absent from full", "full", "full: x\n kai/a */s3", []event{a}, "matches no test"},
+		{"left to a shard", "run", "full one: x\n kai/a Test*", []event{skipA}, ""},
+		{"skipped in its shard", "one", "full one: x\n kai/a Test*", []event{skipA}, "must run here but skipped"},
+		{"absent from its shard", "one", "full one: x\n kai/a Test*", nil, "no step"},
+		{"left to another shard", "two-b", "full one: x\n kai/a TestA", []event{skipA}, ""},
+		{"first shard wins", "two-b", "full one: x\n kai/a TestA\nfull two-b: y\n kai/a *", nil, ""},
+		{"the rest goes to the second", "two-b", "full one: x\n kai/a/data *\nfull two-b: y\n kai/a *", nil, "no step"},
+		{"first entry wins", "run", "run: x\n kai/a TestA\nfull one: y\n kai/a *", nil, "no step"},
+		{"subtest left to a shard", "run", "full one: x\n kai/a */s3", []event{a, skipSub}, ""},
+		{"its parent stays", "run", "full one: x\n kai/a */s3", nil, "no step"},
+		{"subtest absent from its shard", "one", "full one: x\n kai/a */s3", []event{a}, "matches no test"},
 		{"excused", "run", "skip: needs root\n kai/a TestA", []event{skipA}, ""},
 		{"excused for another reason", "run", "skip: no tmpfs\n kai/a TestA", []event{skipA}, "not listed"},
 		{"excused but never started", "run", "skip: needs root\n kai/a TestA", nil, "no step"},
-		{"stale name", "run", "full: x\n kai/a TestGone", []event{a}, "line 2: kai/a TestGone matches no test"},
+		{"stale name", "run", "full one: x\n kai/a TestGone", []event{a}, "line 2: kai/a TestGone matches no test"},
 		{"stale package", "run", "skip: x\n kai/b TestA", []event{a}, "matches no test"},
-		{"stale parent", "run", "full: x\n kai/a TestGone/s3", []event{a}, "matches no test"},
+		{"stale parent", "run", "full one: x\n kai/a TestGone/s3", []event{a}, "matches no test"},
 	} {
 		p, err := loadPlan(repository(c.list))
 		if err != nil {
@@ -97,8 +101,10 @@ func TestReportsExcusedTestsThatNeverRan(t *testing.T) {
 }
 
 func TestMalformedListNamesTheLine(t *testing.T) {
-	for _, list := range []string{"#\nfull:", "#\nnightly: x", "#\n kai/a TestA", "full: x\n kai/a"} {
-		if _, err := parseList(list); err == nil || !strings.Contains(err.Error(), listPath+":2:") {
+	for _, list := range []string{
+		"#\nfull one:", "#\nfull: x", "#\nfull gone: x", "#\nnightly: x", "#\n kai/a TestA", "full one: x\n kai/a",
+	} {
+		if _, err := parseList(list, []string{"one"}); err == nil || !strings.Contains(err.Error(), listPath+":2:") {
 			t.Errorf("%q: got %v", list, err)
 		}
 	}

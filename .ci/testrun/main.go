@@ -4,18 +4,22 @@
 //	testrun audit TARGET         compares the recorded results with the source and with .ci/tests.txt
 //	testrun list TARGET PACKAGE  prints the tests of a package that must run in a target
 //
-// TARGET is run or full. watch records results in the directory $CI_RESULTS, if that is set, and audit reads them
-// there. audit and list run in the repository's root. The command imports only the standard library, because make test
-// needs it on a fresh machine.
+// TARGET is run, for .ci/run, or a shard of .ci/full. watch records results in the directory $CI_RESULTS, if that is
+// set, and audit reads them there. audit and list run in the repository's root. The command imports only the standard
+// library, because make test needs it on a fresh machine.
 package main
 
 import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 )
 
-const listPath = ".ci/tests.txt"
+const (
+	listPath = ".ci/tests.txt"
+	fullPath = ".ci/full"
+)
 
 func main() {
 	if err := run(os.Args[1:], os.Getenv("CI_RESULTS")); err != nil {
@@ -29,8 +33,8 @@ func run(args []string, resultsDir string) error {
 	case len(args) >= 2 && args[0] == "watch":
 		report := func(text string) { fmt.Print(text) }
 		return watch(args[1:], resultsDir, report)
-	case len(args) == 2 && args[0] == "audit" && isTarget(args[1]):
-		plan, err := loadPlan(os.DirFS("."))
+	case len(args) == 2 && args[0] == "audit":
+		plan, err := planFor(args[1])
 		if err != nil {
 			return err
 		}
@@ -40,8 +44,8 @@ func run(args []string, resultsDir string) error {
 		}
 		fmt.Print(slowest(results), skips(plan.neverPassed(args[1], results)))
 		return plan.audit(args[1], results)
-	case len(args) == 3 && args[0] == "list" && isTarget(args[1]):
-		plan, err := loadPlan(os.DirFS("."))
+	case len(args) == 3 && args[0] == "list":
+		plan, err := planFor(args[1])
 		if err != nil {
 			return err
 		}
@@ -52,5 +56,14 @@ func run(args []string, resultsDir string) error {
 		}
 		return nil
 	}
-	return errors.New("usage: testrun watch COMMAND... | audit run|full | list run|full PACKAGE")
+	return errors.New("usage: testrun watch COMMAND... | audit TARGET | list TARGET PACKAGE")
+}
+
+// planFor loads the plan of the current directory, which must have the target.
+func planFor(target string) (plan, error) {
+	p, err := loadPlan(os.DirFS("."))
+	if err == nil && target != "run" && !slices.Contains(p.shards, target) {
+		err = fmt.Errorf("there is no target %q; choose run or one of %v", target, p.shards)
+	}
+	return p, err
 }

@@ -12,20 +12,20 @@ import (
 	"strings"
 )
 
-// plan holds the tests of the repository and the entries of .ci/tests.txt, which describes its own format.
+// plan holds the tests of the repository, the shards of .ci/full, and the entries of .ci/tests.txt, which describes
+// its own format.
 type plan struct {
 	declared []test
+	shards   []string
 	entries  []entry
 }
 
 type entry struct {
-	test   // Test is a pattern
-	kind   string
+	test          // Test is a pattern
+	target string // run or a shard; empty if the entry permits a skip
 	reason string
 	line   int
 }
-
-func isTarget(kind string) bool { return kind == "run" || kind == "full" }
 
 // matches reports whether the entry names t or a test that t is a subtest of.
 func (e entry) matches(t test) bool {
@@ -38,8 +38,8 @@ func (e entry) matches(t test) bool {
 // target returns the target in which t must run, and whether the list names one.
 func (p plan) target(t test) (target string, listed bool) {
 	for _, e := range p.entries {
-		if isTarget(e.kind) && e.matches(t) {
-			return e.kind, true
+		if e.target != "" && e.matches(t) {
+			return e.target, true
 		}
 	}
 	return "run", false
@@ -48,23 +48,35 @@ func (p plan) target(t test) (target string, listed bool) {
 // excuses reports whether the list lets a test skip, for the reason that it gave, in place of running.
 func (p plan) excuses(skip event) bool {
 	return slices.ContainsFunc(p.entries, func(e entry) bool {
-		return e.kind == "skip" && e.matches(skip.test) && strings.Contains(skip.Output, e.reason)
+		return e.target == "" && e.matches(skip.test) && strings.Contains(skip.Output, e.reason)
 	})
 }
 
 func loadPlan(repository fs.FS) (p plan, err error) {
+	script, err := fs.ReadFile(repository, fullPath)
+	if err != nil {
+		return p, err
+	}
+	for _, m := range shardLine.FindAllStringSubmatch(string(script), -1) {
+		p.shards = append(p.shards, m[1])
+	}
 	list, err := fs.ReadFile(repository, listPath)
 	if err != nil {
 		return p, err
 	}
-	if p.entries, err = parseList(string(list)); err != nil {
+	if p.entries, err = parseList(string(list), p.shards); err != nil {
 		return p, err
 	}
 	p.declared, err = declaredTests(repository)
 	return p, err
 }
 
-func parseList(list string) (entries []entry, err error) {
+// parseList rejects a heading that names none of the shards, because its tests would run nowhere.
+func parseList(list string, shards []string) (entries []entry, err error) {
+	targets := map[string]string{"run": "run", "skip": ""}
+	for _, shard := range shards {
+		targets["full "+shard] = shard
+	}
 	var kind, reason string
 	for i, line := range strings.Split(list, "\n") {
 		words := strings.Fields(line)
@@ -72,14 +84,15 @@ func parseList(list string) (entries []entry, err error) {
 		case len(words) == 0 || strings.HasPrefix(words[0], "#"):
 		case line[0] != ' ':
 			kind, reason, _ = strings.Cut(strings.TrimSpace(line), ": ")
-			if !isTarget(kind) && kind != "skip" || reason == "" {
-				return nil, fmt.Errorf("%s:%d: expected run:, full: or skip:, and a reason", listPath, i+1)
+			if _, known := targets[kind]; !known || reason == "" {
+				return nil, fmt.Errorf("%s:%d: expected run:, full SHARD: or skip:, and a reason; the shards are %v",
+					listPath, i+1, shards)
 			}
 		case kind == "" || len(words) < 2:
 			return nil, fmt.Errorf("%s:%d: expected a package and its tests, below a reason", listPath, i+1)
 		default:
 			for _, pattern := range words[1:] {
-				entries = append(entries, entry{test{words[0], pattern}, kind, reason, i + 1})
+				entries = append(entries, entry{test{words[0], pattern}, targets[kind], reason, i + 1})
 			}
 		}
 	}
@@ -87,6 +100,7 @@ func parseList(list string) (entries []entry, err error) {
 }
 
 var (
+	shardLine  = regexp.MustCompile(`(?m)^shard_([a-z0-9-]+)\(\)`)
 	moduleLine = regexp.MustCompile(`(?m)^module (\S+)`)
 	testName   = regexp.MustCompile(`^(Test|Fuzz)(\P{Ll}|$)`)
 	notSource  = regexp.MustCompile(`^(\.git|bin|data|run|vendor)$|(^|/)(node_modules|testdata)$`)
