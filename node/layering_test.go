@@ -18,15 +18,15 @@ var allowedImports = map[string]string{
 
 	"node/clock": "", "node/console": "api secure", "node/rawio": "", "node/record": "", "node/ring": "",
 	"node/message":    "record ring",
-	"node/memcache":   "caller histogram mutant rawio record secure session users",
+	"node/memcache":   "caller histogram rawio record secure session users",
 	"node/membership": "lograte ring secure",
 	"node/store":      "basefile invariant limits lograte rawio record ring",
 	"node/flight":     "caller clock message record ring",
 	"node/peer":       "clock lograte message rawio record ring secure",
 	"node/replica":    "basefile clock decision deprecated invariant message receipt record ring",
-	"node/quorum":     "caller clock flight message mutant pace receipt record replicas ring session",
+	"node/quorum":     "caller clock deprecated flight invariant message pace receipt record replicas ring session",
 	"node/placement":  "basefile decision flight invariant message record replicas ring",
-	"node/repair":     "flight message mutant record replicas ring",
+	"node/repair":     "flight message record replicas ring",
 
 	"node/internal/basefile":  "record ring",
 	"node/internal/decision":  "record ring",
@@ -59,7 +59,7 @@ var allowedImports = map[string]string{
 	"node/internal/lifecycle/departure": "discovery",
 	"node/internal/lifecycle/drain":     "backup cluster api message query replicas ring",
 	"node/internal/ops/health":          "api cluster histogram lifecycle memcache oneline query replicas ring slow",
-	"node/internal/data/keyspace":       "api cluster flight hotkeys lifecycle memcache message mutant quorum record replicas ring session",
+	"node/internal/data/keyspace":       "api cluster flight hotkeys lifecycle memcache message quorum record replicas ring session",
 	"node/internal/ops/hotkeys":         "record",
 	"node/internal/ops/inspect":         "cluster api hotkeys message query record replicas ring",
 	"node/internal/bucket/catalog":      "api archive backup cluster continuous oneline record ring",
@@ -115,7 +115,8 @@ func TestImportsPointDownward(t *testing.T) {
 	if err != nil || len(out) == 0 {
 		t.Fatalf("go list printed %q: %v", out, err)
 	}
-	restricted := []string{"telemetry", "nodetest", "e2e", "testwait", "reference", "securetest", "fleet"}
+	restricted := []string{"telemetry", "nodetest", "e2e", "testwait", "reference", "securetest", "fleet",
+		"mutant", "simtest"}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Fields(line)
 		name := strings.TrimPrefix(fields[0], "kai/")

@@ -1,3 +1,5 @@
+// Package mutant lets tests turn on the faults that the simulators' build inserts into the product, to show that the
+// checks detect them. The faults are edits in *.mutants files; see DESIGN.md.
 package mutant
 
 import (
