@@ -109,7 +109,7 @@ compat: build ## Check that programs written against the released build still wo
 	  -source "$(CURDIR)" -kai "$(CURDIR)/bin/kai"
 
 sim: ## Check simulated histories for linearizability (SEEDS=1000; SEED is the first seed)
-	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/nodetest -run '^TestSim$$' -v -count=1 -timeout 0
+	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/nodetest -run '^TestSim' -v -count=1 -timeout 0
 
 fleet: ## Simulate an autoscaling group of whole nodes under faults (SEED=1; SEEDS=1000, or FOR=20m)
 	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/internal/fleet -run '^TestFleet$$' -v -count=1 -timeout 0

@@ -115,7 +115,8 @@ func editRuntime(t toolchain) (map[string]string, error) {
 			texts[path] = string(text)
 		}
 		if n := strings.Count(texts[path], e.old); n != 1 {
-			return nil, fmt.Errorf("%s of %s has %q %d times; adapt .ci/overlay/runtime.go", e.file, t.GOVERSION, e.old, n)
+			return nil, fmt.Errorf("%s of %s has %q %d times; adapt .ci/overlay/runtime.go",
+				e.file, t.GOVERSION, e.old, n)
 		}
 		texts[path] = strings.Replace(texts[path], e.old, e.new, 1)
 	}

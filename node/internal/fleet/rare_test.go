@@ -29,7 +29,7 @@ func loseFirstToResume(e *episode) error {
 // onlySnapshots leaves nothing from which a damaged partition could be rebuilt, and no write that would replace a pack.
 func onlySnapshots(p *Plan) { p.BackupContinuous, p.Quiet = 0, true }
 
-// hibernateOverDamage damages a pack that the final snapshot would reuse. The hibernation must upload its records again.
+// hibernateOverDamage damages a pack that the final snapshot would reuse. Its records must be uploaded again.
 func hibernateOverDamage(e *episode) error {
 	e.setAll(e.all()[0])
 	create := backupctl.CreateOptions{Name: "parent", URL: "s3://fleet", Wait: 5 * time.Minute}
