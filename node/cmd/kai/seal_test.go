@@ -202,7 +202,8 @@ func requested(t *testing.T, dir, prefix string) string {
 func TestGenerationLostAtItsBeginning(t *testing.T) {
 	dir := t.TempDir()
 	takeSnapshot(t, dir, "c", "one")
-	b := founded(t, "file://"+dir, backup.Founded{Name: "kai", Generation: 2, Cluster: "d", Founding: json.RawMessage(`{"partitions":4,"snapshot":"one"}`)})
+	founding := `{"name":"kai","cluster_id":"d","generation":2,"partitions":4,"snapshot":"one"}`
+	b := founded(t, "file://"+dir, backup.Founded{Name: "kai", Generation: 2, Cluster: "d", Founding: []byte(founding)})
 	code, _, errs := command(t, nil, nil, "backup", "seal", "--lost", "--wait", "0", "--url", "file://"+dir, "--confirm", "kai")
 	if sealed, err := backup.SealOf(t.Context(), b, "kai", 2); code != exitOK || err != nil || sealed == nil || sealed.Snapshot != "one" {
 		t.Errorf("%d %s; %+v, %v", code, errs, sealed, err)
