@@ -74,9 +74,10 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 
 ##@ Test
 .PHONY: test race lint compat sim fleet fuzz servers e2e jaeger clients soak containers kubernetes infra packages
-.PHONY: mutants seeds contract check-full
+.PHONY: test-units test-simulators mutants seeds contract check-full
 
 test race compat sim fleet mutants seeds contract e2e jaeger clients kubernetes infra packages: bin/testrun
+test-units test-simulators: bin/testrun
 bin/testrun: $(wildcard .ci/testrun/*)
 	go build -C .ci/testrun -buildvcs=false -o "$(CURDIR)/$@" . && touch $@
 
@@ -86,7 +87,12 @@ test: ## Run go vet, the unit tests and the simulators' stories
 	cd .ci/testrun && ../../$(GOTEST) -count=1 .
 	cd .ci/overlay && ../../$(GOTEST) .
 	cd telemetry/dashboards/generate && ../../../$(GOTEST) .
+	@$(MAKE) --no-print-directory -j2 -k test-units test-simulators
+
+# The unit tests mostly wait and the simulators only compute, so make test runs them side by side.
+test-units:
 	$(GOTEST) -skip Mutant -p $(TEST_JOBS) -timeout 20m $$(go list ./... | grep -vxF $(SIMULATORS:./%=-e kai/%))
+test-simulators:
 	$(SIMTEST) -skip Mutant -timeout 20m $(SIMULATORS)
 
 mutants: ## Check that the tests catch each mutant
