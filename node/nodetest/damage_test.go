@@ -51,7 +51,7 @@ func TestHibernationRepairsDamagedPacks(t *testing.T) {
 
 func TestReadBackMutants(t *testing.T) {
 	catch(t, "a hibernation reads nothing back", "the recorded snapshot is damaged",
-		inWorld(func(w *damageWorld) { w.noReadBack = true }, hibernateOverDamage))
+		inWorld(nil, hibernateOverDamage), "drain.ReadBack")
 }
 
 // TestHibernationWithoutOneNode expects no error from a node that is stuck while the others hibernate the cluster.

@@ -39,13 +39,12 @@ type damageWorld struct {
 	values map[string]string // "" for a key that was deleted or flushed
 	made   []*generation
 
-	unlogged   atomic.Bool   // the log stalls, and what a hibernation then uploads to it is lost afterwards
-	spares     int           // nodes that may join a generation
-	staleHint  bool          // movers take every partition for unavailable
-	noRepair   bool          // replicas do not compare their records
-	noReadBack bool          // a hibernation reads nothing back
-	packDelay  time.Duration // of each read of a pack by a hibernating node
-	hangs      bool          // the last node gets no answer to its uploads
+	unlogged  atomic.Bool   // the log stalls, and what a hibernation then uploads to it is lost afterwards
+	spares    int           // nodes that may join a generation
+	staleHint bool          // movers take every partition for unavailable
+	noRepair  bool          // replicas do not compare their records
+	packDelay time.Duration // of each read of a pack by a hibernating node
+	hangs     bool          // the last node gets no answer to its uploads
 	// beforeLoad, if not nil, runs before a node of a later generation starts.
 	beforeLoad func(node int)
 }
@@ -103,9 +102,7 @@ func (w *damageWorld) configure(cfg *Config) {
 	adjust(cfg, func(inc *incarnation, o *drain.Cluster) {
 		h := o.Hibernations.(hibernation.Record)
 		h.Bucket = w.slowBucket(inc)
-		if o.Hibernations = h; w.noReadBack {
-			o.Backup.ReadBack = nil
-		}
+		o.Hibernations = h
 	})
 	adjust(cfg, func(_ *incarnation, o *bootstrap.QuarantineOptions) {
 		o.Poll, o.Grace = 500*time.Millisecond, 500*time.Millisecond // each try reads the whole log

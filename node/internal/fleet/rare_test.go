@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/lifecycle/drain"
 )
 
 // Random plans show the faults of these stories only under few schedules.
@@ -66,11 +65,7 @@ func TestRareFaultMutants(t *testing.T) {
 		catch(t, errQuorumLost.Error(), nil, loseFirstToResume, "membership.Gather")
 	})
 	t.Run("a hibernation reads nothing back", func(t *testing.T) {
-		change := func(p *Plan) {
-			onlySnapshots(p)
-			p.Tune = tune(func(o *drain.Cluster) { o.Backup.ReadBack = nil })
-		}
-		catch(t, "until every key is read", change, hibernateOverDamage)
+		catch(t, "until every key is read", onlySnapshots, hibernateOverDamage, "drain.ReadBack")
 	})
 	t.Run("base.BaseSums", func(t *testing.T) { catch(t, "do not match", nil, writeDuringAMove, "base.BaseSums") })
 }

@@ -74,7 +74,7 @@ type Options struct {
 	// FreeSetAside may delete the data of an earlier generation to make room, unless that data is still needed.
 	FreeSetAside func(needed func() bool)
 	// Tune receives a pointer to the options of each component before it is built, and to each Task before it starts.
-	// The simulators use it to change intervals and to turn safety rules off.
+	// The simulators use it to change intervals and to replace dependencies.
 	Tune func(options any)
 }
 

@@ -102,7 +102,7 @@ type Backup struct {
 	// verified. Another node's tail may have been recorded first. Tail may be nil.
 	Tail func(context.Context, Tail) (base string, err error)
 	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, beginning with this node's turn, and
-	// reports whether any is damaged or missing. It may be nil.
+	// reports whether any is damaged or missing.
 	ReadBack func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
 	// Leave withdraws from scheduled snapshots and waits until this node's uploads are published.
 	Leave func(context.Context)

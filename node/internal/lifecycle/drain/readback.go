@@ -10,9 +10,6 @@ import (
 // readBackBriefly runs before a hibernation is recorded. It is short, because a node that is killed meanwhile leaves
 // a cluster that only an operator can resume.
 func (s *stop) readBackBriefly(ctx context.Context, name string, turn func(int) time.Duration) (damaged bool) {
-	if s.c.Backup.ReadBack == nil {
-		return false
-	}
 	limit := s.o.Timing.StepIn
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/8)
@@ -26,9 +23,6 @@ func (s *stop) readBackBriefly(ctx context.Context, name string, turn func(int) 
 // rest to replace damaged packs by a further snapshot, which a resume finds by its name. It ends early if the cluster
 // resumes.
 func (s *stop) readBackRest(ctx context.Context, number uint32, snapshot string, turn func(int) time.Duration) {
-	if s.c.Backup.ReadBack == nil {
-		return
-	}
 	left := min(time.Until(s.deadline()), s.o.Timeout) // a lifecycle hook may allow days
 	working, cancel := context.WithTimeout(ctx, left)
 	defer cancel()

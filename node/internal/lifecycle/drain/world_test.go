@@ -58,6 +58,8 @@ func newWorld(t *testing.T, size int, tune func(*Options, *Cluster)) *world {
 				Freeze: func(context.Context, time.Duration) error { n.frozen.Store(true); return nil },
 				Final:  w.final, Leave: func(context.Context) {},
 				Newest: func() time.Time { return time.Date(1999, 1, 2, 3, 4, 5, 0, time.UTC) },
+
+				ReadBack: func(context.Context, string, func(int) time.Duration) (damaged bool) { return false },
 			},
 		}
 		if tune != nil {
