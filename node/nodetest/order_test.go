@@ -177,7 +177,7 @@ func playOrder(t *testing.T, order memcache.Order, seed uint64) (observed excuse
 			continue
 		}
 		stored := o.outcomes[fmt.Sprint("k", s.earlier)] == record.Stored
-		observed.count(!stored)
+		observed.count(!stored && !s.earlierFound)
 		if stored && !s.earlierFound {
 			err = errors.Join(err, fmt.Errorf("%s: %+v", outOfOrder, s))
 		}
@@ -197,7 +197,7 @@ func TestSimConnectionOrder(t *testing.T) {
 				total.add(observed)
 				return err
 			})
-			total.limit(t, "observations followed a write that had failed", 25)
+			total.limit(t, "observations missed a write that had failed", 25)
 			if total.checks == total.excused && order != memcache.OrderKey && !replaying() {
 				t.Error("the readers observed nothing")
 			}
