@@ -29,6 +29,7 @@ var loadingStories = []loadingStory{
 	{name: "machines are replaced", tell: replaceWhileLoading, mutants: []string{"origin.OriginScan"}},
 	{name: "all keys are flushed", tell: flushWhileLoading},
 	{name: "a pack turns out damaged", tell: damageWhileLoading},
+	{name: "a machine is lost while a pack is damaged", tell: replaceOverDamage},
 	{name: "an old disk returns", tell: keepOldDiskWhileLoading},
 }
 
@@ -190,23 +191,51 @@ func flushWhileLoading(e *episode, load func()) error {
 	return errors.Join(e.through(e.all()[1], changeHalf), e.through(e.all()[2], getAll))
 }
 
-func damageWhileLoading(e *episode, load func()) error {
-	err := e.through(e.all()[0], changeHalf)
-	origin, openErr := backup.Open(e.ctx, e.refereeBucket.bucket, e.all()[0].running().Data().Founding.Snapshot)
-	if openErr != nil {
-		return openErr
+// damageOrigin changes keys, and then damages a partition of the snapshot that is loading, beyond any rebuild.
+func damageOrigin(e *episode) (repair func(), err error) {
+	origin, err := backup.Open(e.ctx, e.refereeBucket.bucket, e.all()[0].running().Data().Founding.Snapshot)
+	if err != nil {
+		return nil, err
 	}
+	err = e.through(e.all()[0], changeHalf)
 	for _, key := range e.bucket.Keys("log/" + origin.Cluster) { // it would rebuild the partition
 		err = errors.Join(err, e.refereeBucket.bucket.Delete(e.ctx, key))
 	}
-	defer e.damagePartition(origin, 1)()
+	return e.damagePartition(origin, 1), err
+}
+
+func damageWhileLoading(e *episode, load func()) error {
+	repair, err := damageOrigin(e)
+	if err != nil {
+		return err
+	}
+	defer repair()
 	load()
 	e.sleep(time.Minute)
 	_ = e.through(e.all()[1], getAll) // it may fail, but not miss
 	if reasons := e.all()[0].reasons(); !strings.Contains(reasons, "kai backup salvage") {
 		return fmt.Errorf("the node does not name the fix: %q", reasons)
 	}
-	return err
+	return nil
+}
+
+// replaceOverDamage loses a member of a partition that cannot move. Its replacement must not be ready, because a
+// rollout would then stop the other members, which have acknowledged writes.
+func replaceOverDamage(e *episode, load func()) error {
+	repair, err := damageOrigin(e)
+	if err != nil {
+		return err
+	}
+	load()
+	e.all()[0].lose()
+	newcomer := e.launch(1, 0)[0]
+	e.sleep(e.ReplaceAfter + 2*time.Minute)
+	ready, reasons := newcomer.ready.Load(), newcomer.reasons()
+	repair()
+	if ready || !strings.Contains(reasons, "kai doctor") {
+		return fmt.Errorf("the new node must wait and point to the cause, but its reasons are %q", reasons)
+	}
+	return e.awaitReady(newcomer)
 }
 
 // keepOldDiskWhileLoading adds a node that has nothing to load itself, like one that has set its data aside.

@@ -93,7 +93,8 @@ func (t *Topology) shortfall(staying, leaving map[ring.NodeID]bool) string {
 		}
 		short++
 		for _, id := range c.Members {
-			if !staying[id] && !leaving[id] {
+			replaced := len(c.Next) > 0 && !slices.Contains(c.Next, id)
+			if !staying[id] && !leaving[id] && !replaced {
 				down = id
 			}
 		}
@@ -110,7 +111,7 @@ func (t *Topology) shortfall(staying, leaving map[ring.NodeID]bool) string {
 		return fmt.Sprintf("%s; node %s is down, and is replaced at once if it stopped cleanly, "+
 			"or else after KAI_REPLACE_AFTER", reason, down)
 	}
-	return reason + "; kai ring --watch shows the progress"
+	return reason + "; kai ring --watch shows the progress, and kai doctor what holds it up"
 }
 
 // lacksReplica reports whether fewer than n members stay although one of takers could become a member, or whether the
