@@ -14,6 +14,7 @@ var (
 	untimedRollout   = excuse{"replacements in a rollout are not timed", 0.80}
 	noSessions       = excuse{"session episodes are too short for a snapshot", 0.45}
 	noDamage         = excuse{"packs are not damaged, because there is none", 0.40}
+	stalledResume    = excuse{"resumes have a new node that waits for a damaged pack", 0.02}
 	failedOnBadDisk  = excuse{"runs of a node end with an error, on a bad disk", 0.05}
 	unknownSums      = excuse{"leaves of healthy nodes have no sum to compare", 0.08}
 	futurePoint      = excuse{"recovery points of healthy clusters are in the future", 0.08}

@@ -56,15 +56,18 @@ func (f *fleet) launch(n int, stagger time.Duration) (machines []*machine) {
 
 // awaitReady waits until the machines pass the health check.
 func (f *fleet) awaitReady(machines ...*machine) error {
-	return f.await("the machines are ready", func() string {
-		var unready []string
-		for _, m := range machines {
-			if !m.ready.Load() {
-				unready = append(unready, m.name+" is not: "+m.reasons())
-			}
+	return f.await("the machines are ready", func() string { return unready(machines) })
+}
+
+// unready describes the machines that fail the health check.
+func unready(machines []*machine) string {
+	var reasons []string
+	for _, m := range machines {
+		if !m.ready.Load() {
+			reasons = append(reasons, m.name+" is not: "+m.reasons())
 		}
-		return strings.Join(unready, ", and ")
-	})
+	}
+	return strings.Join(reasons, ", and ")
 }
 
 // ample is a grace period that the manual calls sufficient.

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -88,11 +89,28 @@ func (e *episode) loseDuringResume(machines []*machine) {
 
 // finishResume waits for the machines. An operator puts a damaged pack back only once the other partitions serve.
 func (e *episode) finishResume(repair func()) error {
+	err := e.await("the machines are ready", func() string {
+		return unready(slices.DeleteFunc(e.all(), e.awaitsStalledLoad))
+	})
+	if err != nil {
+		return err
+	}
+	e.excuses(stalledResume, unready(e.all()) != "")
+	repair()
 	if err := e.awaitReady(e.all()...); err != nil {
 		return err
 	}
-	repair()
 	return e.maybeLoseOne()
+}
+
+// awaitsStalledLoad reports whether m waits for replicas while a ready node cannot load a damaged partition that it
+// has served. Such a partition cannot move.
+func (e *episode) awaitsStalledLoad(m *machine) bool {
+	stalled := func(other *machine) bool {
+		p := other.running()
+		return other.ready.Load() && p.opened() && strings.Contains(p.Data().Background.Reason(), "damaged")
+	}
+	return strings.Contains(m.reasons(), "have their replicas again") && slices.ContainsFunc(e.all(), stalled)
 }
 
 // damagePack changes one byte of a pack in the bucket.
