@@ -205,9 +205,12 @@ const markKey = "mark"
 
 // mark is the value that markKey had at a time. It is zero if that is unknown.
 type mark struct {
-	value string
-	at    time.Time
+	value       string
+	written, at time.Time
 }
+
+// later is the value that replaces a mark.
+func later(value string) string { return "l" + value }
 
 // mark writes markKey twice. It leaves time for the log and for skew on both sides of the result's time.
 func (e *episode) mark() mark {
@@ -218,14 +221,14 @@ func (e *episode) mark() mark {
 		reply, _ := c.ask(fmt.Sprintf("set %s 0 0 %d\r\n%s", markKey, len(value), value))
 		return reply == "STORED"
 	}
-	stored := set(value)
+	stored, written := set(value), time.Now()
 	e.sleep(2*e.BackupContinuous + e.Skew + time.Second)
 	at := time.Now()
 	e.sleep(e.Skew + time.Second)
-	if !stored || !set("later") { // a write may fail at the moment of a step
+	if !stored || !set(later(value)) { // a write may fail at the moment of a step
 		return mark{}
 	}
-	return mark{value, at}
+	return mark{value, written, at}
 }
 
 // refusals are the reasons for which a restore may refuse a time.
@@ -249,9 +252,10 @@ func (e *episode) checkRestore(m mark, allowed refusals) error {
 		e.excuses(interruptedLog, allowed.gap && says("has a gap")) {
 		return nil
 	}
+	var result backupctl.RestoreResult
 	if err == nil {
 		defer plan.Close()
-		_, err = operator.Restore(e.ctx, plan)
+		result, err = operator.Restore(e.ctx, plan)
 	}
 	if err != nil {
 		return fmt.Errorf("the restore to %s failed: %w", m.at.Sub(e.began), err)
@@ -263,7 +267,9 @@ func (e *episode) checkRestore(m mark, allowed refusals) error {
 	if err == nil && got != "END" {
 		got, err = c.line()
 	}
-	if got != m.value {
+	// Without a gap, the pause is an outage: the restore must name an earlier point, and return no later write.
+	early := allowed.gap && result.Log != nil && result.Log.Complete.Before(m.written) && got != later(m.value)
+	if !e.excuses(earlyRestore, early && err == nil) && got != m.value {
 		wrong := fmt.Errorf("the restore to %s has returned %s, not %s", m.at.Sub(e.began), got, m.value)
 		return errors.Join(wrong, err)
 	}

@@ -29,6 +29,7 @@ var (
 	uncheckedFence   = excuse{"fences may lead, after a step of all clocks", 0.70}
 	noRestore        = excuse{"restores to a time are left out, for want of a log or a mark", 0.50}
 	interruptedLog   = excuse{"restores to a time are refused, because a power failure has left a gap", 0.05}
+	earlyRestore     = excuse{"restores to a time name an earlier point, after a power failure", 0.05}
 	ambiguousRestore = excuse{"restores to a time are refused as ambiguous", 0.40}
 )
 
