@@ -71,13 +71,40 @@ func (s clockStory) play(e *episode) error {
 	return e.recover()
 }
 
+// joinWithAWrongClock starts a machine whose clock is ahead while it reaches only another new one. Neither counts as a
+// witness, so nothing tells it the time.
+func joinWithAWrongClock(e *episode) error {
+	members := e.all()
+	early := e.launch(1, 0)[0]
+	for !early.running().opened() && e.sleep(time.Millisecond) {
+	}
+	late := e.launch(1, 0)[0]
+	correct := e.stepClocks([]*machine{late}, 8*time.Hour)
+	var heal []func()
+	for _, m := range members {
+		heal = append(heal, e.network.Cut(early.ip, m.ip), e.network.Cut(late.ip, m.ip))
+	}
+	e.sleep(20 * time.Second)
+	for _, undo := range heal {
+		undo()
+	}
+	e.sleep(20 * time.Second)
+	correct()
+	e.sleep(clocksSettle)
+	return e.checkAllReplicasWrite(false)
+}
+
 func TestWrongClocks(t *testing.T) {
+	t.Run("one joins ahead", func(t *testing.T) { tell(t, nil, joinWithAWrongClock) })
 	for _, s := range clockStories {
 		t.Run(s.name, func(t *testing.T) { tell(t, s.plan, s.play) })
 	}
 }
 
 func TestClockMutants(t *testing.T) {
+	for _, name := range []string{"timekeeper.StayBlank", "topology.ClockChecked"} {
+		t.Run(name, func(t *testing.T) { catch(t, "has put the fence", nil, joinWithAWrongClock, name) })
+	}
 	for _, s := range clockStories {
 		for _, m := range s.mutants {
 			t.Run(m.name, func(t *testing.T) {

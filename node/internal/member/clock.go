@@ -21,7 +21,7 @@ type Clocks struct {
 	Now, Cluster func() time.Time
 	// Checked reports whether a majority has confirmed Now. Await waits briefly for that.
 	Checked func() bool
-	Await   func(context.Context)
+	Await   func(ctx context.Context, founder bool)
 }
 
 // wireClocks follows openFence, and precedes the other components.

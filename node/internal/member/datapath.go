@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"kai/node/internal/bucket/archive"
@@ -105,7 +106,7 @@ func (m *Member) buildDataPath(ctx context.Context) (*DataPath, error) {
 		return nil, err
 	}
 	m.table.Store(d.Table)
-	m.clocks.Await(ctx)
+	m.clocks.Await(ctx, slices.ContainsFunc(f.Nodes, func(n ring.Node) bool { return n.ID == m.self }))
 	if err := m.watchVersion(d); err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ func (m *Member) wireTopology(d *DataPath) {
 		Unavailable: d.Quarantine.Unavailable, JoinUnloaded: d.Quarantine.Join,
 		Backlogged: m.store.Backlogged, BeforeRecovery: d.settleEra, Route: m.Mesh.Adopted,
 		Connected:       func() bool { return m.Peers.Stats().Connections > 0 },
-		PurgesDecisions: m.upgrade.Reached(upgrade.V4),
+		PurgesDecisions: m.upgrade.Reached(upgrade.V4), ClockChecked: m.clocks.Checked,
 	}
 	if d.snapshots != nil {
 		o.Preload = bootstrap.NewPreloader(tuned(m, bootstrap.PreloadOptions{

@@ -112,16 +112,16 @@ func (k *Keeper) Wake() {
 	}
 }
 
-// Await returns when the system clock has been compared with the peers', or after a short time if none answers. A node
-// calls it before it stores or proposes anything.
-func (k *Keeper) Await(ctx context.Context) {
+// Await returns when the system clock has been compared with the peers', or after a short time if none answers. A
+// founder then goes by its own clock. Any other new node has no cluster time until Checked, and must not propose.
+func (k *Keeper) Await(ctx context.Context, founder bool) {
 	k.Wake()
 	select {
 	case <-ctx.Done():
 	case <-k.checked:
 	case <-time.After(startWait):
 	}
-	k.update(func(s *state) { s.blank = false })
+	k.update(func(s *state) { s.blank = s.blank && !founder })
 }
 
 // Run follows the clocks until ctx ends. It returns nil.

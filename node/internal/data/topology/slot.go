@@ -73,7 +73,8 @@ func (t *Topology) acquireSlot(ctx context.Context) error {
 
 func (t *Topology) claimSlot(ctx context.Context) (uint16, error) {
 	// A node with a slot is assigned partitions. Moves to an unreachable node could neither finish nor be undone.
-	for !t.Reachable() {
+	// The claim is also the node's first ballot, and the cluster time would follow one from a clock that is ahead.
+	for !t.Reachable() || t.o.ClockChecked != nil && !t.o.ClockChecked() {
 		if !cluster.Sleep(ctx, t.o.SlotRetry/10) {
 			return NoSlot, ctx.Err()
 		}

@@ -94,6 +94,8 @@ type Options struct {
 	Route func(ring.Partition, ring.Configuration)
 	// BeforeRecovery runs before lost partitions are recovered. If it fails, none is.
 	BeforeRecovery func(context.Context) error
+	// ClockChecked reports whether other nodes have confirmed this node's clock. The default is always.
+	ClockChecked func() bool
 	// PurgesDecisions reports whether the cluster version allows the decisions of past moves to be deleted.
 	PurgesDecisions func() bool
 	// Tick is the mover's planning interval (default 200 ms), Timeout bounds one message of a move (5 s), and
