@@ -56,7 +56,11 @@ func (k *Keyspace) usesEras(c *Cluster) bool {
 // flushByEra is FlushAll in an upgraded cluster.
 func (k *Keyspace) flushByEra(ctx context.Context, c *Cluster, delay time.Duration) error {
 	delay = max(delay, 0)
-	due := k.opts.Wall().Add(delay).Truncate(time.Microsecond)
+	now, checked := k.flushClock()
+	if delay > 0 && !checked {
+		return errors.New("flush_all not started: " + whyUnchecked)
+	}
+	due := now.Add(delay).Truncate(time.Microsecond)
 	// The register alone could be behind, after its partition was recovered.
 	if err := k.probeAll(ctx, c); err != nil {
 		return fmt.Errorf("flush_all not started: %w", err)

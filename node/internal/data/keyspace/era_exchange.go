@@ -64,8 +64,9 @@ func parseStateNote(b []byte) (n stateNote, ok bool) {
 func (k *Keyspace) ownNote(c *Cluster) stateNote {
 	s := k.flushes.state
 	n := stateNote{cutoff: s.Cutoff, era: c.era(), horizon: c.Horizon()}
-	if s.Delay > 0 {
-		n.left = s.at.Sub(k.opts.Wall())
+	n.left = s.Delay
+	if now, checked := k.flushClock(); checked && s.Delay > 0 {
+		n.left = s.at.Sub(now)
 	}
 	return n
 }
@@ -74,7 +75,7 @@ func (k *Keyspace) ownNote(c *Cluster) stateNote {
 func (k *Keyspace) takeNote(c *Cluster, n stateNote) {
 	k.update(c, func(s *flushState) {
 		if n.cutoff.Sequence > 0 {
-			s.merge(n.cutoff, k.opts.Wall().Add(n.left))
+			s.merge(n.cutoff, k.deadline(n.cutoff, n.left))
 		}
 		if recoveries(n.cutoff) == recoveries(s.Cutoff) {
 			s.enter(c, n.era)
@@ -94,10 +95,13 @@ func (k *Keyspace) answerExchange(c *Cluster, call *message.Call) {
 	k.offerState(c, theirs.store, call.Keep())
 }
 
-// offerState completes call with this node's state. Only the status OK counts towards a quorum.
+// offerState completes call with this node's state. Only the status OK counts towards a quorum. A node that
+// cannot say when its pending flush is due does not count.
 func (k *Keyspace) offerState(c *Cluster, store bool, call *message.Call) {
+	_, checked := k.flushClock()
 	voting := c.Peers(k.opts.Self).Healthy()
 	k.flushes.mu.Lock()
+	voting = voting && (checked || !k.flushes.state.awaits(c.era()))
 	call.Reply = message.Reply{Status: message.OK, Items: k.ownNote(c).encode()}
 	if store && voting {
 		defer k.flushes.mu.Unlock()
@@ -188,14 +192,15 @@ func (k *Keyspace) confirm(c *Cluster, timeout time.Duration, partitions ...ring
 	for _, p := range partitions {
 		confs = append(confs, c.Table.Configuration(p))
 	}
-	began := k.opts.Wall().Round(0)
+	began, checked := k.flushClock()
+	began = began.Round(0)
 	_, ok := k.exchange(c, replicas.Nodes(confs...), false, timeout, func(a *answers) bool {
 		return slices.ContainsFunc(confs, func(conf ring.Configuration) bool {
 			return replicas.Cover.MetJointly(c.Quorum, conf, a.counts)
 		})
 	})
 	k.update(c, func(s *flushState) {
-		if !ok {
+		if ok = ok && (checked || !s.awaits(c.era())); !ok {
 			return
 		}
 		k.flushes.confirmed = began

@@ -120,7 +120,10 @@ func (w *registerWatcher) look(ctx context.Context, c *Cluster, turn int) error 
 	k := w.keys
 	s := k.flushes.get()
 	counted := func(s flushState) bool { return s.Delay > 0 && s.Next == 0 && !k.timed(s) }
-	due := func(s flushState) bool { return counted(s) && !k.opts.Wall().Before(s.at) }
+	due := func(s flushState) bool {
+		now, checked := k.flushClock()
+		return counted(s) && checked && !now.Before(s.at)
+	}
 	if !k.timed(s) && c.era() > 0 { // reaches a node that missed a flush even if the register's partition is lost
 		go func() { _ = k.LearnEra(ring.Partition(turn % c.Partitions)) }()
 	}

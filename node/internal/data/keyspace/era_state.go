@@ -173,10 +173,25 @@ func (s *flushState) enter(c *Cluster, era uint32) {
 	c.Eras.EnterEra(era)
 }
 
+// flushClock returns the time by which delayed flushes are measured. Unless it is checked, it may be wrong by hours and
+// then step, so it must neither set a deadline nor meet one.
+func (k *Keyspace) flushClock() (now time.Time, checked bool) {
+	checked = k.opts.WallChecked() // first, because the clock steps when it is checked
+	return k.opts.Wall(), checked
+}
+
+// deadline returns when cutoff is due by this node's clock, if that much time is left. It is never too early.
+func (k *Keyspace) deadline(cutoff record.Cutoff, left time.Duration) time.Time {
+	if now, checked := k.flushClock(); checked {
+		return now.Add(left)
+	}
+	return cutoff.Due.Add(maxSkew)
+}
+
 // adopt takes a chosen value of the register. Only the node that received a delayed flush can trust its due time. The
 // others count the delay from now, which is never too early, until that node tells them how much of it is left.
 func (k *Keyspace) adopt(c *Cluster, cutoff record.Cutoff) (s flushState) {
-	at := k.opts.Wall().Add(cutoff.Delay + k.opts.Tick)
+	at := k.deadline(cutoff, cutoff.Delay+k.opts.Tick)
 	if latest := cutoff.Due.Add(maxSkew); latest.Before(at) {
 		at = latest
 	}

@@ -97,7 +97,7 @@ func New(opts Options) *Keyspace {
 	if opts.Wall == nil {
 		opts.Wall = time.Now
 	}
-	if opts.WallChecked == nil || !opts.Expiration {
+	if opts.WallChecked == nil {
 		opts.WallChecked = func() bool { return true }
 	}
 	if opts.Logger == nil {

@@ -64,7 +64,7 @@ const whyUnchecked = "no quorum has confirmed this node's clock since it started
 // cannotExpire reports whether the node must leave a key alone, because it cannot tell whether the value has expired.
 // Kai's own keys never expire, and a recovery needs them.
 func (k *Keyspace) cannotExpire(key []byte) bool {
-	return !k.opts.WallChecked() && !record.Internal(key)
+	return k.opts.Expiration && !k.opts.WallChecked() && !record.Internal(key)
 }
 
 // confirm confirms the flush state, or refuses ops and returns false. It is separate from Execute to keep that frame
