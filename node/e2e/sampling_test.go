@@ -56,15 +56,16 @@ func TestAlwaysOnTracesEveryRequest(t *testing.T) {
 				t.Fatal(err)
 			}
 			eventually(t, slow, "a trace for each get", func() error {
-				traces, alone := to.requests("get"), 0
+				traces, alone, example := to.requests("get"), 0, ""
 				for _, s := range traces {
 					if ids, err := to.nodes(s.TraceId); err != nil || len(ids) < min(nodes, 2) {
-						alone++
+						alone, example = alone+1, fmt.Sprintf("%x has spans of %v: %v", s.TraceId, ids, err)
 					}
 				}
 				// The repeated key shares a read, and with it the replica's span.
 				if len(traces) != 1300 || alone > 1 {
-					return fmt.Errorf("%d of 1300 traces, of which %d lack a replica's span", len(traces), alone)
+					return fmt.Errorf("%d of 1300 traces, of which %d lack a replica's span; %s",
+						len(traces), alone, example)
 				}
 				return nil
 			})

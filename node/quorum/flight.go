@@ -27,7 +27,9 @@ type said struct {
 // tell is the context of a message to member i, of a request with context c.
 func (a answers) tell(i int, c *flight.Context) (of [message.TraceLen]byte) {
 	if i < len(a) && c.Sampled() {
-		a[i].span = flight.Span()
+		if a[i].span == 0 { // a member that is asked again is still one step, and the parent of both its spans
+			a[i].span = flight.Span()
+		}
 		of = c.From(a[i].span)
 	}
 	return of

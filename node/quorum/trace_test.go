@@ -122,3 +122,14 @@ func TestABatchIsWhatArrivedInOneRead(t *testing.T) {
 		}
 	})
 }
+
+// A read asks a member twice if their sums differ. A new span ID would leave the replica's first span without a parent.
+func TestMemberThatIsAskedAgainKeepsItsSpan(t *testing.T) {
+	request := flight.NewContext()
+	request.Sample()
+	a := make(answers, 2)
+	first, other := a.tell(0, &request), a.tell(1, &request)
+	if again := a.tell(0, &request); again != first || other == first {
+		t.Errorf("the member was told %x and then %x, and another one %x", first, again, other)
+	}
+}
