@@ -141,13 +141,13 @@ func refusesFlushedData(t *testing.T, released string) {
 	c.awaitEras()
 	c.fill(0, "key", 5)
 	c.flushAll(0)
-	c.mustRefuse(c.nodes[0], released)
+	c.mustRefuse(c.nodes[0], released, 13)
 	c.mustStart(c.nodes[0])
 	c.holdsOnly()
 }
 
-// mustRefuse checks that an earlier release exits because of n's fence. It leaves n stopped.
-func (c *cluster) mustRefuse(n *node, released string) {
+// mustRefuse checks that an earlier release exits because of the size of n's fence. It leaves n stopped.
+func (c *cluster) mustRefuse(n *node, released string, size int) {
 	c.t.Helper()
 	n.kill()
 	n.bin = released
@@ -160,7 +160,7 @@ func (c *cluster) mustRefuse(n *node, released string) {
 		}
 		return nil
 	})
-	if said := n.tail(1); !strings.Contains(said, "fence of 13 bytes") {
+	if said := n.tail(1); !strings.Contains(said, fmt.Sprintf("fence of %d bytes", size)) {
 		c.t.Errorf("it exited for another reason: %s", said)
 	}
 	n.kill()

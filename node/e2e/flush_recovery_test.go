@@ -71,7 +71,7 @@ func TestEarlierReleaseRefusesRecoveredData(t *testing.T) {
 	c := start(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true", "KAI_REPLACE_AFTER=2s")
 	survivor, _ := c.missFlush(func() {})
 	c.mustKai("recover", "--admin", survivor.admin(), "--confirm", "e2e")
-	c.mustRefuse(survivor, released)
+	c.mustRefuse(survivor, released, 13)
 }
 
 // Neither empty nodes nor the old ones may serve before they have run a flush that fell due meanwhile.

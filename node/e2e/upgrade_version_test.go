@@ -94,3 +94,23 @@ func upgradeDisks(t *testing.T, commit string) {
 	c.awaitVersion(latestVersion, 0)
 	l.verify(t, c)
 }
+
+// Release 0.3.0 would let a node that has missed a move decide it again, once the decision is deleted.
+func TestEarlierReleaseRefusesPurgedDecisions(t *testing.T) {
+	released := older(t, releasedBuild)
+	c := start(t, 3, "KAI_PARTITIONS=16")
+	keys, n := c.fill(0, "key", 20), c.nodes[0]
+	c.join()
+	eventually(t, slow, "a decision is deleted", func() error {
+		if !strings.Contains(n.logged(), "move_decisions_purged") {
+			return fmt.Errorf("node %s has logged none", n.name)
+		}
+		return nil
+	})
+	if err := n.stop(); err != nil {
+		t.Fatal(err)
+	}
+	c.mustStart(n) // the mark outlives a run that deletes nothing
+	c.holds(append(keys, c.fill(0, "later", 20)...))
+	c.mustRefuse(n, released, 14)
+}

@@ -11,17 +11,34 @@ import (
 )
 
 // encode returns the stored form of the fence. The era is part of it, and a timed era or a limit adds a byte,
-// so that a build which would misjudge what is flushed refuses the data directory. f.mu is held.
+// so that a build which would misjudge what is flushed refuses the data directory. A deleted decision adds a second
+// byte for the same purpose. f.mu is held.
 func (f *Fence) encode(ticks uint64) []byte {
 	b := binary.LittleEndian.AppendUint64(nil, ticks)
-	marked := record.TimedEra(f.stagedEra) || f.eraLimit.Load() != math.MaxUint32
+	marked := f.forgets || record.TimedEra(f.stagedEra) || f.eraLimit.Load() != math.MaxUint32
 	if f.stagedEra != 0 || marked {
 		b = binary.LittleEndian.AppendUint32(b, f.stagedEra)
 	}
 	if marked {
 		b = append(b, 0)
 	}
+	if f.forgets {
+		b = append(b, 0)
+	}
 	return b
+}
+
+// markDeletedDecision precedes the deletion of a move's decision. Release 0.3.0 would let a late mover decide it again.
+func (r *Replica) markDeletedDecision() {
+	f := r.opts.Fence
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.forgets {
+		f.forgets = true // if this write fails, the next reservation marks the fence
+		f.journal.PutMeta(fenceName, f.encode(max(f.staged, f.durable.Load())), committed(func(error) {}))
+		r.opts.Logger.Info("move_decisions_purged: the records of past moves are now deleted; " +
+			"earlier releases cannot open this directory")
+	}
 }
 
 var errSealed = errors.New("replica: sealed")

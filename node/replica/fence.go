@@ -63,6 +63,7 @@ type Fence struct {
 	mu        sync.Mutex
 	staged    uint64
 	stagedEra uint32
+	forgets   bool // the replica has deleted a decision
 	waiting   []fenceWaiter
 	changed   chan struct{} // closed when a reservation has ended; nil if nobody waits for that
 	err       error
@@ -91,10 +92,10 @@ func OpenFence(j Journal, now func() time.Time) (*Fence, error) {
 	}
 	f := &Fence{journal: j, now: now, raising: make(chan struct{}, 1)}
 	if v != nil {
-		if len(v) != 8 && len(v) != 12 && len(v) != 13 {
-			return nil, fmt.Errorf("replica: fence of %d bytes on disk, want 8, 12 or 13: %w", len(v), record.ErrCorrupt)
+		if len(v) != 8 && (len(v) < 12 || len(v) > 14) {
+			return nil, fmt.Errorf("replica: fence of %d bytes on disk, want 8 or 12 to 14: %w", len(v), record.ErrCorrupt)
 		}
-		f.boot = binary.LittleEndian.Uint64(v)
+		f.boot, f.forgets = binary.LittleEndian.Uint64(v), len(v) == 14
 	}
 	f.eraLimit.Store(math.MaxUint32)
 	if len(v) >= 12 {

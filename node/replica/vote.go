@@ -206,6 +206,9 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 	case !r.opts.Fence.Staged(top.Stamp.Ticks()):
 		call.Reply.Status = message.Busy
 	default:
+		if decision.Deleted(call.Key, call.Request.Record) {
+			r.markDeletedDecision()
+		}
 		r.take(st, call, top, b, acc, readable)
 		return
 	}

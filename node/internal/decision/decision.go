@@ -31,6 +31,15 @@ func Epoch(key []byte) (uint32, bool) {
 	return uint32(epoch), err == nil
 }
 
+// Deleted reports whether a record is the tombstone of a decision.
+func Deleted(key, enc []byte) bool {
+	if _, ok := Epoch(key); !ok {
+		return false
+	}
+	dead, _ := record.Dead(enc, 0)
+	return dead
+}
+
 // Untimely reports whether a proposal makes a decision too late or deletes it too early. A replica must refuse it.
 func Untimely(key, enc []byte) bool {
 	epoch, ok := Epoch(key)
