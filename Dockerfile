@@ -25,7 +25,8 @@ WORKDIR /src
 COPY . .
 # The same flags as in the Makefile, so that both produce the same binary.
 RUN CGO_ENABLED=0 GOOS=${TARGETOS} GOARCH=${TARGETARCH} \
-    go build -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=${VERSION}" \
+    go build -trimpath -buildvcs=false -tags disable_grpc_modules \
+    -ldflags "-s -w -buildid= -X main.version=${VERSION}" \
     -o /binaries/${TARGETOS}_${TARGETARCH}/kai ./node/cmd/kai
 RUN CGO_ENABLED=0 go run -trimpath ./node/internal/packaging -licenses-for /binaries/${TARGETOS}_${TARGETARCH}/kai
 

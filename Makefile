@@ -7,7 +7,7 @@ override GOFLAGS := $(filter-out -trimpath,$(or $(GOFLAGS),$(shell go env GOFLAG
 export GOFLAGS
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-GOBUILD  = go build -buildvcs=false -ldflags "-s -w -buildid= -X main.version=$(VERSION)"
+GOBUILD  = go build -buildvcs=false -tags disable_grpc_modules -ldflags "-s -w -buildid= -X main.version=$(VERSION)"
 # go test, with a report of skipped tests and a record of the results for CI. make test and make lint run go vet.
 GOTEST   = bin/testrun watch go test -json -vet=off
 # The same on the simulators' build, which has assertions and mutants, and in which a seed replays.

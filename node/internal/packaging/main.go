@@ -106,7 +106,7 @@ func commitTime() time.Time {
 
 // compile uses the same flags as the Makefile and the Dockerfile.
 func (r release) compile(goos, arch, binary string) error {
-	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false",
+	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-tags", "disable_grpc_modules",
 		"-ldflags", "-s -w -buildid= -X main.version="+r.version, "-o", binary, "./node/cmd/kai")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+goos, "GOARCH="+arch)
 	cmd.Stderr = os.Stderr

@@ -86,12 +86,15 @@ func render(sections []section) ([]byte, error) {
 // each linked package and in those above it, because parts of a module may have their own terms.
 func legalFiles(info *buildinfo.BuildInfo) (map[string]map[string]string, error) {
 	var env []string
+	var tags string
 	for _, s := range info.Settings {
 		if slices.Contains([]string{"GOOS", "GOARCH", "CGO_ENABLED"}, s.Key) {
 			env = append(env, s.Key+"="+s.Value)
+		} else if s.Key == "-tags" {
+			tags = s.Value
 		}
 	}
-	list, err := goOutput(env, "list", "-deps", "-json=Dir,ImportPath,Module", info.Path)
+	list, err := goOutput(env, "list", "-tags="+tags, "-deps", "-json=Dir,ImportPath,Module", info.Path)
 	if err != nil {
 		return nil, err
 	}
