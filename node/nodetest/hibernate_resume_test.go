@@ -143,7 +143,7 @@ func (w *resumeWorld) propose(nodes int, before stepFunc) *candidate {
 		o.Membership, o.Bucket = f, w.bucketOf(f)
 	})
 	adjust(&cfg, func(_ *incarnation, t *member.Task) {
-		if run := t.Run; t.Name == "data path" { // a step may look at, or destroy, any node
+		if run := t.Run; run != nil { // a view lists all nodes, and a step may destroy any of them
 			t.Run = func(ctx context.Context) error { <-started; return run(ctx) }
 		}
 	})
