@@ -550,9 +550,10 @@ func TestPruneIsSafe(t *testing.T) {
 			o := PruneOptions{Keep: 1, Grace: 2 * time.Hour}
 			for range 4 {
 				ctx, die := context.WithCancelCause(t.Context())
-				left := r.IntN(6)
+				var left atomic.Int64 // objects are deleted in parallel
+				left.Store(int64(r.IntN(6)))
 				f.before = func(string) {
-					if left--; left < 0 {
+					if left.Add(-1) < 0 {
 						die(errDied)
 					}
 				}
@@ -994,9 +995,9 @@ func TestPruneDiesAmidARemoval(t *testing.T) {
 			take(t, b, fmt.Sprint("s", i), h)
 		}
 		ctx, die := context.WithCancelCause(t.Context())
-		n := left
+		var deletions atomic.Int64 // they run in parallel
 		f.before = func(string) {
-			if n--; n < 0 {
+			if deletions.Add(1) > int64(left) {
 				die(errDied)
 			}
 		}
