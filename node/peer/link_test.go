@@ -3,6 +3,7 @@ package peer
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -104,7 +105,7 @@ func TestStuckPeer(t *testing.T) {
 			ln, o.Dialer = p, p
 		} else {
 			ln, _ = net.Listen("tcp", "127.0.0.1:0")
-			o.Addr = ln.Addr().String()
+			o.Addr, o.Dialer = ln.Addr().String(), smallBuffers{t}
 		}
 		defer ln.Close()
 		r := &rig{client: NewClient(o)}
@@ -113,6 +114,7 @@ func TestStuckPeer(t *testing.T) {
 		all.Go(func() {
 			conn, err := ln.Accept()
 			if err == nil {
+				shrinkBuffers(t, conn)
 				overhear(t, conn)
 				<-ctx.Done()
 				conn.Close()
@@ -154,6 +156,23 @@ func TestStuckPeer(t *testing.T) {
 			t.Errorf("answers after the break: %v; want some timed out (sent) and some unreachable (still queued)", counts)
 		}
 	})
+}
+
+// shrinkBuffers makes a large request block the writer of a socket, as it does on a pipe.
+func shrinkBuffers(t *testing.T, conn net.Conn) {
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		if err := errors.Join(tcp.SetReadBuffer(4096), tcp.SetWriteBuffer(4096)); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+type smallBuffers struct{ t *testing.T }
+
+func (d smallBuffers) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+	shrinkBuffers(d.t, conn)
+	return conn, err
 }
 
 // cutter dials connections and cuts them at random moments.
