@@ -29,8 +29,7 @@ func startExporting(t *testing.T, j jaeger, env ...string) *cluster {
 		}
 		n.env = slices.Concat(n.env, export)
 	}
-	c.found().awaitLinks() // a node serves as soon as a quorum is linked
-	return c
+	return c.found()
 }
 
 // below sends mg, or ms with a value, as part of an application's trace, and returns the first line of the reply.
@@ -78,6 +77,7 @@ func (c *client) setMany(t *testing.T, prefix string, keys int) {
 func TestJaeger(t *testing.T) {
 	j := startJaeger(t)
 	c := startExporting(t, j)
+	c.awaitLinks() // a node serves as soon as a quorum is linked
 	a := c.client(0)
 
 	t.Run("one trace has spans of three nodes", func(t *testing.T) {
@@ -139,6 +139,7 @@ func TestJaegerDashboard(t *testing.T) {
 	const slowFrom, hang = "250ms", 400 * time.Millisecond
 	j := startJaeger(t)
 	c := startExporting(t, j, "KAI_REQUEST_TIMEOUT=2s", "KAI_TRACE_SLOW="+slowFrom)
+	c.awaitLinks()
 	a, hanging, down := c.client(0), c.nodes[1], c.nodes[2]
 	ids := map[*node]string{}
 	for _, n := range c.nodes {
