@@ -10,7 +10,8 @@ function connect(Memcached|Memcache $client, array $servers): Memcached|Memcache
     foreach ($servers as $server) {
         [$host, $port] = explode(':', $server);
         if ($client instanceof Memcache) {
-            $client->addServer($host, (int) $port, true, 1, 10); // the default timeout is 1 s
+            // A persistent connection would serve both protocols. The default timeout is 1 s.
+            $client->addServer($host, (int) $port, false, 1, 10);
         } else {
             $client->addServer($host, (int) $port);
         }
