@@ -53,11 +53,20 @@ func TestMemory(t *testing.T) {
 	const idle = 10_000
 	wanted(t)
 	allowFiles(t, idle+2000)
-	c := start(t, 1, fmt.Sprintf("KAI_MAX_CONNECTIONS=%d", idle+500), "KAI_DURABILITY=interval")
-	n := c.nodes[0]
-	c.fill(0, "warm", 2000)
-	t.Run("idle connections", func(t *testing.T) { idleConnections(t, c.in(t), n, idle) })
-	t.Run("slow readers", func(t *testing.T) { slowReaders(t, c.in(t), n) })
+	warm := func(t *testing.T, env ...string) *cluster {
+		c := start(t, 1, append(env, "KAI_DURABILITY=interval")...)
+		c.fill(0, "warm", 2000)
+		return c
+	}
+	t.Run("idle connections", func(t *testing.T) {
+		// By default, the garbage may grow as large as all stacks, and how much has gathered depends on the time.
+		c := warm(t, fmt.Sprint("KAI_MAX_CONNECTIONS=", idle+500), "GOGC=10")
+		idleConnections(t, c, c.nodes[0], idle)
+	})
+	t.Run("slow readers", func(t *testing.T) {
+		c := warm(t)
+		slowReaders(t, c, c.nodes[0])
+	})
 }
 
 // idleConnections opens connections that ask once and then stay.
@@ -90,8 +99,8 @@ func idleConnections(t *testing.T, c *cluster, n *node, count int) {
 	grown := growth(t, n, before, 3*time.Second)
 	t.Logf("%d idle connections: %s above %s, %.1f KiB each", count, mebibytes(grown), mebibytes(before), float64(grown)/float64(count)/1024)
 	// Some 30 MiB of it are the replica's sums, which are made in the first seconds of a node.
-	if grown > 130<<20 {
-		t.Errorf("%d idle connections cost %s, at most 130 MiB are allowed", count, mebibytes(grown))
+	if grown > 100<<20 {
+		t.Errorf("%d idle connections cost %s, at most 100 MiB are allowed", count, mebibytes(grown))
 	}
 	if err := c.serves(); err != nil {
 		t.Errorf("beside %d idle connections: %v", count, err)
