@@ -133,15 +133,29 @@ func (d dirBucket) ListPaged(ctx context.Context, o *driver.ListOptions) (*drive
 	if o.Delimiter != "" && o.Delimiter != "/" {
 		return nil, fmt.Errorf("delimiter %q: %w", o.Delimiter, errors.ErrUnsupported)
 	}
-	if err := d.list(ctx, dir, o, page); err != nil {
+	var start listStart
+	if o.BeforeList != nil {
+		if err := o.BeforeList(start.as); err != nil {
+			return nil, err
+		}
+	}
+	if err := d.list(ctx, dir, o.Prefix+string(start), o, page); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(page.Objects, func(a, b *driver.ListObject) int { return strings.Compare(a.Key, b.Key) })
 	return page, nil
 }
 
-// list adds what lies in dir, which ends in a slash, or is empty.
-func (d dirBucket) list(ctx context.Context, dir string, o *driver.ListOptions, page *driver.ListPage) error {
+func (s *listStart) as(i any) bool {
+	p, ok := i.(**listStart)
+	if ok {
+		*p = s
+	}
+	return ok
+}
+
+// list adds what lies in dir, which ends in a slash, or is empty. It skips the names before start.
+func (d dirBucket) list(ctx context.Context, dir, start string, o *driver.ListOptions, page *driver.ListPage) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -163,8 +177,9 @@ func (d dirBucket) list(ctx context.Context, dir string, o *driver.ListOptions, 
 		if e.IsDir() {
 			switch key += "/"; {
 			case !strings.HasPrefix(key, o.Prefix) && !strings.HasPrefix(o.Prefix, key):
+			case key < start && !strings.HasPrefix(start, key):
 			case o.Delimiter == "":
-				if err := d.list(ctx, key, o, page); err != nil {
+				if err := d.list(ctx, key, start, o, page); err != nil {
 					return err
 				}
 			case d.holds(key):
@@ -172,7 +187,7 @@ func (d dirBucket) list(ctx context.Context, dir string, o *driver.ListOptions, 
 			}
 			continue
 		}
-		if !strings.HasPrefix(key, o.Prefix) {
+		if !strings.HasPrefix(key, o.Prefix) || key < start {
 			continue
 		}
 		info, err := e.Info()

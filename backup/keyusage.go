@@ -88,8 +88,9 @@ func (u KeyUse) HasSnapshots() bool {
 func logKeys(ctx context.Context, b *Bucket, progress func(done, of int), visit func(id string, at time.Time)) error {
 	var objects []LogObject
 	err := list(ctx, b, logDir, true, func(dir *blob.ListObject) error {
-		all := func(string) bool { return true }
-		return walkLog(ctx, b, path.Base(dir.Key), all, func(o LogObject) { objects = append(objects, o) })
+		listed, err := ListLog(ctx, b, path.Base(dir.Key), time.Time{})
+		objects = append(objects, listed...)
+		return err
 	})
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"cloud.google.com/go/storage"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"gocloud.dev/blob"
 )
@@ -20,10 +21,36 @@ func list(ctx context.Context, b *Bucket, dir string, delimited bool, f func(o *
 	if delimited {
 		opts.Delimiter = "/"
 	}
+	return listPages(ctx, b, opts, f)
+}
+
+// listStart is the name, without the listing's prefix, after which the directory driver starts a listing.
+type listStart string
+
+// startAfter returns a blob.ListOptions.BeforeList that skips the names before the listing's prefix plus rest. Other
+// drivers, and some servers, ignore it. The prefix is taken from the request, because the bucket's URL may extend it.
+func startAfter(rest string) func(as func(any) bool) error {
+	return func(as func(any) bool) error {
+		var amazon *s3.ListObjectsV2Input
+		var google *storage.Query
+		var dir *listStart
+		switch {
+		case as(&amazon) && amazon.ContinuationToken == nil:
+			amazon.StartAfter = new(*amazon.Prefix + rest)
+		case as(&google):
+			google.StartOffset = google.Prefix + rest
+		case as(&dir):
+			*dir = listStart(rest)
+		}
+		return nil
+	}
+}
+
+func listPages(ctx context.Context, b *Bucket, opts blob.ListOptions, f func(o *blob.ListObject) error) error {
 	for token := blob.FirstPageToken; len(token) > 0; {
 		page, next, err := listPage(ctx, b, token, pageSize, opts)
 		if err != nil {
-			return fmt.Errorf("backup: list %s: %w", dir, err)
+			return fmt.Errorf("backup: list %s: %w", opts.Prefix, err)
 		}
 		for _, o := range page {
 			if err := f(o); err != nil {
@@ -39,6 +66,7 @@ func list(ctx context.Context, b *Bucket, dir string, delimited bool, f func(o *
 func listPage(
 	ctx context.Context, b *Bucket, token []byte, size int, opts blob.ListOptions,
 ) (page []*blob.ListObject, next []byte, err error) {
+	adjust := opts.BeforeList
 	err = retryWithin(ctx, b.timeout(firstTimeout), func(ctx context.Context, progress func()) (err error) {
 		opts.BeforeList = func(as func(any) bool) error {
 			progress() // a page takes several requests if the server returns fewer names
@@ -46,7 +74,10 @@ func listPage(
 			if as(&options) {
 				*options = append(*options, withS3PageCheck)
 			}
-			return nil
+			if adjust == nil {
+				return nil
+			}
+			return adjust(as)
 		}
 		page, next, err = b.ListPage(ctx, token, size, &opts)
 		return err

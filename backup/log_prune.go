@@ -54,11 +54,11 @@ func (LogPruner) Prune(
 		case len(own) > 0 && own[0].Snapshot != span.final:
 			before = own[0].Cut.Add(-LogOverlap)
 		}
-		last := before.UTC().Format(logHour)
-		return walkLog(ctx, b, cluster, func(hour string) bool { return hour <= last }, func(o LogObject) {
+		return WalkLog(ctx, b, cluster, time.Time{}, func(o LogObject) bool {
 			if o.Time.Before(before) && !needed[o.Name] {
 				obsolete, bytes = append(obsolete, o.Name), bytes+o.Size
 			}
+			return o.Time.Before(before)
 		})
 	})
 	if err == nil && !o.DryRun {

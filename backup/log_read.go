@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"gocloud.dev/blob"
@@ -23,29 +25,35 @@ func HasLog(ctx context.Context, b *Bucket) (found bool, err error) {
 
 // ListLog returns the objects of a cluster's log from since on, oldest first.
 func ListLog(ctx context.Context, b *Bucket, cluster string, since time.Time) (all []LogObject, err error) {
-	first := since.UTC().Format(logHour)
-	err = walkLog(ctx, b, cluster, func(hour string) bool { return hour >= first }, func(o LogObject) {
-		if !o.Time.Before(since) {
-			all = append(all, o)
-		}
+	err = WalkLog(ctx, b, cluster, since, func(o LogObject) bool {
+		all = append(all, o)
+		return true
 	})
 	slices.SortStableFunc(all, func(x, y LogObject) int { return x.Time.Compare(y.Time) })
 	return all, err
 }
 
-func walkLog(ctx context.Context, b *Bucket, cluster string, want func(hour string) bool, visit func(LogObject)) error {
-	return list(ctx, b, logDir+cluster+"/", true, func(hour *blob.ListObject) error {
-		if !hour.IsDir || !want(path.Base(hour.Key)) {
-			return nil
+var errWalkEnded = errors.New("the walk has ended")
+
+// WalkLog visits the objects of a cluster's log from since on, oldest first, until visit returns false. The listing
+// starts at since, because a versioned bucket is slow to skip the delete markers of pruned objects.
+func WalkLog(ctx context.Context, b *Bucket, cluster string, since time.Time, visit func(LogObject) bool) error {
+	opts := blob.ListOptions{Prefix: logDir + cluster + "/"}
+	if since.Unix() > 0 {
+		opts.BeforeList = startAfter(strings.TrimPrefix(logName(cluster, "", since), opts.Prefix))
+	}
+	err := listPages(ctx, b, opts, func(listed *blob.ListObject) error {
+		o, ok := ParseLogName(listed.Key)
+		o.Size, o.Stored = listed.Size, listed.ModTime
+		if ok && !o.Time.Before(since) && !visit(o) {
+			return errWalkEnded
 		}
-		return list(ctx, b, hour.Key, false, func(listed *blob.ListObject) error {
-			if o, ok := ParseLogName(listed.Key); ok {
-				o.Size, o.Stored = listed.Size, listed.ModTime
-				visit(o)
-			}
-			return nil
-		})
+		return nil
 	})
+	if errors.Is(err, errWalkEnded) {
+		return nil
+	}
+	return err
 }
 
 // ReadLogHeader reads and authenticates the header of a listed object, and checks the object's size.

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/driver"
 	"gocloud.dev/gcerrors"
@@ -202,12 +203,34 @@ func (h *handle) Delete(ctx context.Context, key string, _ *driver.DeleteOptions
 	})
 }
 
+// startAfter returns the name after which a listing starts. The caller sets it as for S3.
+func startAfter(options *driver.ListOptions) (string, error) {
+	if options.BeforeList == nil {
+		return "", nil
+	}
+	request := &s3.ListObjectsV2Input{Prefix: &options.Prefix, StartAfter: new("")}
+	err := options.BeforeList(func(i any) bool {
+		p, ok := i.(**s3.ListObjectsV2Input)
+		if ok {
+			*p = request
+		}
+		return ok
+	})
+	return *request.StartAfter, err
+}
+
 func (h *handle) ListPaged(ctx context.Context, options *driver.ListOptions) (*driver.ListPage, error) {
 	page, size, last := new(driver.ListPage), options.PageSize, string(options.PageToken)
 	if size == 0 {
 		size = 1000
 	}
-	return page, h.do(ctx, Request{Op: List, Key: options.Prefix, Continued: last != ""}, func(fault Fault) error {
+	r := Request{Op: List, Key: options.Prefix, Continued: last != ""}
+	after, err := startAfter(options)
+	if err != nil {
+		return nil, err
+	}
+	last = max(last, after)
+	return page, h.do(ctx, r, func(fault Fault) error {
 		if fault == Reset || fault == Short {
 			size = 1
 		}

@@ -1,0 +1,44 @@
+package backup
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"gocloud.dev/blob"
+)
+
+func TestContractOfLogListings(t *testing.T) {
+	everyBucket(t, func(t *testing.T, b *Bucket) {
+		// The objects span three hours, and those from since on need two pages.
+		const objects, skipped, step = pageSize + 150, 100, 7 * time.Second
+		first := time.Date(2027, 1, 1, 0, 55, 0, 0, time.UTC)
+		since := first.Add(skipped * step)
+		var names []string
+		for i := range objects {
+			names = append(names, logName("c", "n", first.Add(time.Duration(i)*step)))
+		}
+		err := sideBySide(t.Context(), objects, func(ctx context.Context, i int) error {
+			return put(ctx, b, names[i], []byte("x"), false)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		listed, err := ListLog(t.Context(), b, "c", since)
+		named := func(o LogObject, name string) bool { return o.Name == name }
+		if err != nil || !slices.EqualFunc(listed, names[skipped:], named) {
+			t.Errorf("listed %d objects, want %d: %v", len(listed), objects-skipped, err)
+		}
+		if strings.HasSuffix(t.Name(), "/mem") || strings.HasSuffix(t.Name(), "/fault") {
+			return // these drivers always start at the beginning
+		}
+		rest := strings.TrimPrefix(logName("c", "", since), "log/c/")
+		opts := blob.ListOptions{Prefix: "log/c/", BeforeList: startAfter(rest)}
+		page, _, err := listPage(t.Context(), b, blob.FirstPageToken, 1, opts)
+		if err != nil || len(page) == 0 || page[0].Key != names[skipped] {
+			t.Errorf("the bucket did not start its listing at %s: %v", names[skipped], err)
+		}
+	})
+}
