@@ -49,8 +49,6 @@ type deferredLoad struct {
 	// storing is held while records of the origin are stored, and to end the load.
 	storing chan struct{}
 	ended   chan struct{}
-	// noFiles is set once base files could not be written. Later tries put the records one by one.
-	noFiles atomic.Bool
 }
 
 // loadedName is the Journal name of the mark that a partition no longer depends on the origin.

@@ -25,7 +25,9 @@ type filling struct {
 	r      *Replica
 	p      ring.Partition
 	writer *basefile.Writer // nil if all records are put one by one
-	top    record.Ballot
+	// top is the highest ballot whose stamp is not beyond limit, and ticks is the latest stamp of all.
+	top          record.Ballot
+	ticks, limit uint64
 
 	batch      []original
 	batchBytes int
@@ -34,28 +36,36 @@ type filling struct {
 type original struct{ key, enc []byte }
 
 // Fill returns a sink for the origin's records of p, which have about so many bytes. It takes records of any size.
-// Attaching it ends Unloaded. There must be at most one for a partition at a time.
+// There must be at most one for a partition at a time. After Defer, attaching it ends Unloaded. Without Defer, it must
+// be attached before the replica answers any message, because it does not update the sums.
 func (r *Replica) Fill(ctx context.Context, p ring.Partition, bytes int) basefile.Sink {
-	f := &filling{r: r, p: p}
-	if r.Unloaded(p) && !r.deferred.Load().loads[p].noFiles.Load() {
-		f.writer = r.opts.Storage.(baseStorage).Receive(ctx, p, bytes)
+	f := &filling{r: r, p: p, limit: record.Ticks(r.opts.Wall().Add(MaxLead))}
+	storage, ok := r.opts.Storage.(baseStorage)
+	if ok && (r.deferred.Load() == nil || r.Unloaded(p)) && !r.parts[p].noFiles.Load() {
+		f.writer = storage.Receive(ctx, p, bytes)
 	}
 	return f
+}
+
+// whileOpen calls store unless the partition's load has ended.
+func (f *filling) whileOpen(store func() error) error {
+	if f.r.deferred.Load() == nil {
+		return store()
+	}
+	return f.r.whileUnloaded(f.p, store)
 }
 
 // wrote returns the writer's error, and notes it for the next try.
 func (f *filling) wrote(err error) error {
 	if err != nil && !f.r.opts.Refused(err) {
-		f.r.deferred.Load().loads[f.p].noFiles.Store(true)
+		f.r.parts[f.p].noFiles.Store(true)
 	}
 	return err
 }
 
 // Add implements basefile.Sink.
 func (f *filling) Add(key, enc []byte) (bool, error) {
-	if b := record.PeekBallot(enc); f.top.Less(b) {
-		f.top = b
-	}
+	f.note(key, record.PeekBallot(enc))
 	if f.writer != nil && f.writer.Takes(len(enc)) {
 		return true, f.wrote(f.writer.Add(key, enc))
 	}
@@ -63,9 +73,24 @@ func (f *filling) Add(key, enc []byte) (bool, error) {
 	if f.batchBytes += len(key) + len(enc); f.batchBytes < fillBatchBytes {
 		return true, nil
 	}
-	err := f.r.whileUnloaded(f.p, f.storeBatch)
+	err := f.whileOpen(f.storeBatch)
 	f.batch, f.batchBytes = nil, 0
 	return true, err
+}
+
+// note accounts for a record's ballot. One from a clock that was ahead is promised for its key alone: as the floor, it
+// would move the stamps of the whole partition into the future.
+func (f *filling) note(key []byte, b record.Ballot) {
+	f.ticks = max(f.ticks, b.Stamp.Ticks())
+	if b.Stamp.Ticks() > f.limit {
+		hash := ring.Hash(key)
+		st := f.r.stripe(hash)
+		st.mu.Lock()
+		f.r.promise(f.p, hash, b)
+		st.mu.Unlock()
+	} else if f.top.Less(b) {
+		f.top = b
+	}
 }
 
 // Attach implements basefile.Sink.
@@ -76,12 +101,12 @@ func (f *filling) Attach() (err error) {
 			return err
 		}
 	}
-	return f.r.whileUnloaded(f.p, func() error {
+	return f.whileOpen(func() error {
 		err := f.storeBatch()
 		if err == nil && files != nil {
 			err = f.r.opts.Storage.(baseStorage).Attach(f.p, files)
 		}
-		if err != nil {
+		if err != nil || !f.r.Unloaded(f.p) {
 			return err
 		}
 		return f.r.endLoad(f.p)
@@ -99,7 +124,7 @@ func (f *filling) Close() {
 func (f *filling) storeBatch() (err error) {
 	f.r.raiseFloor(f.p, f.top)
 	for range fillTries {
-		if err = errNotAttached; f.r.coverStamp(f.p, f.top.Stamp.Ticks()) {
+		if err = errNotAttached; f.r.coverStamp(f.p, f.ticks) {
 			err = f.putBatch()
 		}
 		full := f.r.opts.NoRoom != nil && f.r.opts.NoRoom(err)

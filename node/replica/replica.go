@@ -124,6 +124,8 @@ type part struct {
 	withheld atomic.Bool
 	// unloaded: see Defer.
 	unloaded atomic.Bool
+	// noFiles is set once Fill could not write base files. Later tries put the records one by one.
+	noFiles atomic.Bool
 	// mortals changes when a record is written, or met by the scan for the sums, that is dead, or that expires.
 	mortals atomic.Uint32
 	// newest is the time of the newest ballot accepted in this life, in ticks, or up to newestStep less.

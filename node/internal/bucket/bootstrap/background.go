@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -56,7 +55,6 @@ func NewBackground(r Deferrer) *Background {
 
 func (b *Background) start(o Options, d deferral) error {
 	b.o, b.deferral, b.own = o, d, o.founded()
-	b.queue.init(len(o.Initial))
 	if err := b.replica.Defer(b, b.own); err != nil {
 		return err
 	}
@@ -66,10 +64,11 @@ func (b *Background) start(o Options, d deferral) error {
 
 // open enables lookups. The attempt has been prepared for m.
 func (b *Background) open(m *backup.Manifest, prepared *attempt) {
-	if prepared.everywhere = true; prepared.Tail != nil {
+	prepared.everywhere = true
+	if prepared.Tail != nil {
 		// The replica lets local records win. A leaf without their keys would look wrong to a read that began earlier.
-		origin := *prepared.Tail
-		origin.Stored, prepared.Tail = func(ring.Partition, uint64, []byte) bool { return false }, &origin
+		tail := *prepared.Tail
+		tail.Stored, prepared.Tail = func(ring.Partition, uint64, []byte) bool { return false }, &tail
 	}
 	b.leaves.Store(newLeaves(b.o.Quarantine.o.Bucket, m, prepared, prepared.sortBytes/2))
 	close(b.opened)
@@ -151,7 +150,8 @@ func (b *Background) Run(ctx context.Context) error {
 	if !b.loading.Load() {
 		return nil
 	}
-	r := &backgroundRun{Background: b, release: func() {}, attaches: make(chan struct{}, attachesAtOnce)}
+	r := &backgroundRun{Background: b, release: func() {}}
+	r.loader.attempt = newAttempt(b.o) // until pin has a prepared one
 	defer func() { r.release() }()
 	began, stopLogging := time.Now(), b.logProgress(ctx)
 	defer stopLogging()
@@ -162,8 +162,8 @@ func (b *Background) Run(ctx context.Context) error {
 			b.loading.Store(false)
 			b.stall.Store(nil)
 			b.leaves.Store(nil)
-			b.o.Logger.Info("snapshot loaded", "snapshot", b.o.Founding.Snapshot, "records", r.records.Load(),
-				"bytes", r.bytes.Load(), "took", time.Since(began).Round(time.Millisecond).String())
+			b.o.Logger.Info("snapshot loaded", "snapshot", b.o.Founding.Snapshot, "records", r.loader.records.Load(),
+				"bytes", r.loader.bytes.Load(), "took", time.Since(began).Round(time.Millisecond).String())
 			break
 		} else if ctx.Err() != nil {
 			break
@@ -192,29 +192,19 @@ func (b *Background) describe(err error) *stall {
 }
 
 func (b *Background) logProgress(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var logging sync.WaitGroup
-	logging.Go(func() {
-		for cluster.Sleep(ctx, logEvery*time.Second) {
-			if s := b.Status(); s != nil && s.Problem == "" {
-				b.o.Logger.Info("loading snapshot", "snapshot", s.Snapshot, "partitions", s.LoadedPartitions,
-					"of_partitions", s.Partitions, "bytes", s.LoadedBytes, "of_at_most", s.Bytes)
-			}
+	return everySecond(ctx, func(logs bool) {
+		if s := b.Status(); logs && s != nil && s.Problem == "" {
+			b.o.Logger.Info("loading snapshot", "snapshot", s.Snapshot, "partitions", s.LoadedPartitions,
+				"of_partitions", s.Partitions, "bytes", s.LoadedBytes, "of_at_most", s.Bytes)
 		}
 	})
-	return func() { cancel(); logging.Wait() }
 }
 
 // backgroundRun is the state of Run.
 type backgroundRun struct {
 	*Background
-	pinned         bool
-	release        func()
-	records, bytes atomic.Int64
-	attaches       chan struct{} // a semaphore
-	// damage has the partitions that could not be rebuilt, at the time tried.
-	damage *rebuilding
-	tried  time.Time
+	loader  loader // has a manifest once the snapshot is pinned
+	release func()
 }
 
 // step tries each unloaded partition once. It returns nil if the load has ended.
@@ -222,14 +212,16 @@ func (r *backgroundRun) step(ctx context.Context) error {
 	var err error
 	if len(r.unloaded()) > 0 {
 		if err = r.pin(ctx); err == nil {
-			err = r.pass(ctx)
+			err = r.loader.pass(ctx)
+			_, cause := r.loader.left()
+			err = cmp.Or(cause, err)
 		}
 	}
 	if backup.IsDamage(err) {
 		r.leaveToRepair(ctx)
 	}
 	if len(r.unloaded()) > 0 {
-		return cmp.Or(err, errors.New("the load was interrupted"))
+		return cmp.Or(err, errInterrupted)
 	}
 	if err := cluster.PutMeta(ctx, r.o.Meta, loadedMeta, []byte(r.o.Founding.Snapshot)); err != nil {
 		return err
@@ -239,7 +231,7 @@ func (r *backgroundRun) step(ctx context.Context) error {
 
 // pin keeps the snapshot in the bucket. After a restart it also enables lookups.
 func (r *backgroundRun) pin(ctx context.Context) error {
-	if r.pinned {
+	if r.loader.manifest != nil {
 		return nil
 	}
 	m, release, err := r.o.Snapshots.Open(ctx, r.o.Founding.Snapshot, "founder-"+string(r.o.Self))
@@ -255,8 +247,18 @@ func (r *backgroundRun) pin(ctx context.Context) error {
 		}
 		r.open(m, a)
 	}
-	r.pinned, r.release, r.damage = true, release, newAttempt(r.o).damage
+	r.release, r.loader = release, loader{
+		attempt: r.leaves.Load().rules, manifest: m, queue: &r.queue, serving: true,
+		unloaded: r.replica.Unloaded, sink: r.replica.Fill, batchDone: r.batchDone,
+	}
 	return nil
+}
+
+// batchDone ends the report of a stall as soon as the load advances again.
+func (r *backgroundRun) batchDone(err error) {
+	if _, cause := r.loader.left(); err == nil && cause == nil {
+		r.stall.Store(nil)
+	}
 }
 
 // leaveToRepair ends the load of the partitions that a write quorum of the other members holds whole.

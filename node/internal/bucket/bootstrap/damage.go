@@ -10,6 +10,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/rebuild"
 	"kai/node/internal/data/cluster"
+	"kai/node/ring"
 )
 
 // rebuilding is Snapshots whose Read rebuilds damaged partitions, and notes those that are lost instead of failing.
@@ -88,61 +89,43 @@ func (s *rebuilding) due(ctx context.Context, last time.Time) bool {
 	return requests > s.requests
 }
 
-// lostPartitions returns this node's partitions that overlap lost ones of the snapshot, and one of the causes.
-func (a *attempt) lostPartitions(m *backup.Manifest) (lost []int, cause error) {
-	if a.damage == nil {
-		return nil, nil
-	}
-	for _, source := range slices.Sorted(maps.Keys(a.damage.lost)) {
-		from, end := overlap(source, m.Partitions, len(a.Initial))
-		for p := from; p < end; p++ {
-			if a.Initial[p].Has(a.Self) {
-				lost, cause = append(lost, p), a.damage.lost[source]
-			}
-		}
-	}
-	return slices.Compact(lost), cause
-}
-
 // awaitRepair keeps trying the lost partitions while giving up on them would be premature. A resumed cluster that
 // serves shuts out the old disks, so they get a moment to return. A cluster without any of its data is of no use.
-func (a *attempt) awaitRepair(ctx context.Context, m *backup.Manifest, wanted []bool) error {
-	began := time.Now()
+func (l *loader) awaitRepair(ctx context.Context) (lost []int, cause, err error) {
+	m, began := l.manifest, time.Now()
 	var logged time.Time
-	for tried := began; ; {
-		lost, cause := a.lostPartitions(m)
-		retry := make([]bool, m.Partitions)
-		useful := false
-		for p, e := range m.Entries {
-			retry[p] = wanted[p] && len(lost) > 0 && a.damage.lost[p] != nil
-			useful = useful || wanted[p] && !retry[p] && e.Bytes > 0
+	for {
+		lost, cause = l.left()
+		if len(lost) > 0 && cause == nil {
+			return nil, nil, errInterrupted
 		}
-		if len(lost) == 0 || useful && (!a.resumed || time.Since(began) >= a.Quarantine.o.Grace) {
-			return nil
+		useful := slices.ContainsFunc(l.founded(), func(p ring.Partition) bool {
+			return !l.unloaded(p) && bytesOf(m, int(p), len(l.Initial)) > 0
+		})
+		if len(lost) == 0 || useful && (!l.resumed || time.Since(began) >= l.Quarantine.o.Grace) {
+			return lost, cause, nil
 		}
-		fix := a.Quarantine.Fix()
-		if a.resumed {
+		fix := l.Quarantine.Fix()
+		if l.resumed {
 			fix = "Start the old nodes on their disks, if they still exist. Otherwise: " + fix
 		}
-		a.Progress(fmt.Sprintf("cannot load %d partitions of snapshot %s: %v. %s", len(lost), m.Snapshot, cause, fix))
+		l.Progress(fmt.Sprintf("cannot load %d partitions of snapshot %s: %v. %s", len(lost), m.Snapshot, cause, fix))
 		if time.Since(logged) >= reminderInterval {
 			logged = time.Now()
-			a.Logger.Error("cannot load or rebuild some partitions of the initial snapshot; retrying",
+			l.Logger.Error("cannot load or rebuild some partitions of the initial snapshot; retrying",
 				"snapshot", m.Snapshot, "partitions", len(lost), "error", cause, "fix", fix)
 		}
-		if !cluster.Sleep(ctx, a.Quarantine.o.Poll) {
-			return ctx.Err()
+		if !cluster.Sleep(ctx, l.Quarantine.o.Poll) {
+			return nil, nil, ctx.Err()
 		}
-		if a.damage.due(ctx, tried) {
-			if err := a.learnAll(ctx, m, retry); err != nil {
-				return err
-			}
-			tried = time.Now()
+		if err := l.pass(ctx); err != nil {
+			return nil, nil, err
 		}
 	}
 }
 
-// reload tries again to load some of this node's partitions, and returns those that are still lost.
+// reload tries again to load withheld partitions, and returns those that are still lost. Such a partition may be
+// scanned or moved at any time, so its records pass through the replica one by one.
 func (a *attempt) reload(ctx context.Context, partitions []int) (lost []int, cause, err error) {
 	b, err := a.Quarantine.o.Bucket(ctx)
 	if err != nil {
@@ -166,8 +149,12 @@ func (a *attempt) reload(ctx context.Context, partitions []int) (lost []int, cau
 		}
 	}
 	err = a.learnAll(ctx, m, wanted)
-	lost, cause = a.lostPartitions(m)
-	return slices.DeleteFunc(lost, func(p int) bool { return !slices.Contains(partitions, p) }), cause, err
+	for _, p := range partitions {
+		if fault := faultOf(m, p, len(a.Initial), a.damage.lost); fault != nil {
+			lost, cause = append(lost, p), fault
+		}
+	}
+	return lost, cause, err
 }
 
 // first shortens a list of partitions for the log.

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,6 +48,7 @@ type testNode struct {
 	replica *replica.Replica
 	bucket  *backup.Bucket
 	stop    func()
+	noFiles *atomic.Bool // as below cluster version 3
 
 	replicaOptions replica.Options
 }
@@ -57,9 +59,10 @@ func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node)
 		ClusterID: testCluster, Name: "kai", Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: partitions, VNodes: 16,
 		Snapshot: "s", Nodes: append([]ring.Node{{ID: "a"}}, peers...),
 	}
+	noFiles := new(atomic.Bool)
 	s, err := store.Open(store.Options{
 		Dir: t.TempDir(), Logger: discard, MaxRecordBytes: 2 * maxInFlightBytes, SegmentBytes: 16 << 20,
-		Bases: basefile.Policy{Allowed: func() bool { return true }},
+		Bases: basefile.Policy{Allowed: func() bool { return !noFiles.Load() }, MinBytes: 1},
 	})
 	check(t, err)
 	fence, err := replica.OpenFence(s, time.Now)
@@ -82,11 +85,13 @@ func newNode(t testing.TB, b *backup.Bucket, partitions int, peers ...ring.Node)
 		NoRoom:  func(err error) bool { return errors.Is(err, store.ErrFull) },
 	}
 	r := replica.New(options)
-	return &testNode{store: s, replica: r, replicaOptions: options, bucket: b, stop: stop, Options: Options{
+	n := &testNode{store: s, replica: r, replicaOptions: options, bucket: b, stop: stop, noFiles: noFiles}
+	n.Options = Options{
 		Self: "a", Founding: f, Table: table, Replica: r, Meta: s, Logger: discard,
-		Build: s.Build, Staged: fence.Staged,
+		Fill:      r.Fill,
 		Snapshots: FromBucket(func(context.Context) (*backup.Bucket, error) { return b, nil }, func() {}, testCluster),
-	}}
+	}
+	return n
 }
 
 func encode(key, value []byte, stamp record.Stamp) []byte {

@@ -22,10 +22,10 @@ func TestOnlyAResumedClusterInheritsADelayedFlush(t *testing.T) {
 		resumed, bulk bool
 		want          string
 	}{
-		"resumed":                     {pending, true, true, inherited},
-		"resumed without a bulk load": {pending, true, false, inherited},
-		"resumed with none pending":   {record.Cutoff{Era: 12}, true, true, ""},
-		"started by an operator":      {pending, false, true, ""},
+		"resumed":                    {pending, true, true, inherited},
+		"resumed without base files": {pending, true, false, inherited},
+		"resumed with none pending":  {record.Cutoff{Era: 12}, true, true, ""},
+		"started by an operator":     {pending, false, true, ""},
 	} {
 		source, stored := newNode(t, newBucket(t), 1), make(chan struct{})
 		source.replica.Learn(&message.Call{
@@ -41,9 +41,7 @@ func TestOnlyAResumedClusterInheritsADelayedFlush(t *testing.T) {
 
 		n := newNode(t, source.bucket, 4)
 		n.Resumed = func(context.Context) (bool, error) { return c.resumed, nil }
-		if !c.bulk {
-			n.Build = nil
-		}
+		n.noFiles.Store(!c.bulk)
 		check(t, Load(t.Context(), n.Options))
 		var r record.Record
 		hash := ring.Hash(key)
@@ -82,9 +80,7 @@ func reloaded(t *testing.T, records map[string]record.Record, bulk bool) map[str
 	n := newNode(t, source.bucket, 1)
 	defer n.stop()
 	n.Resumed = func(context.Context) (bool, error) { return true, nil }
-	if !bulk {
-		n.Build = nil
-	}
+	n.noFiles.Store(!bulk)
 	check(t, Load(t.Context(), n.Options))
 	loaded := map[string]record.Record{}
 	n.scan(t, func(_ ring.Partition, key, enc []byte) {

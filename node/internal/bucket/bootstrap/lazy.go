@@ -30,7 +30,7 @@ type deferral struct {
 // deferrable reports whether this node may serve before it has loaded m. Damage that can be known in advance rules that
 // out, because a partition can be withheld only as long as it has not been served.
 func (a *attempt) deferrable(ctx context.Context, m *backup.Manifest) bool {
-	if a.Background == nil || a.LoadFirst || a.damage == nil || len(a.damage.lost) > 0 ||
+	if a.Background == nil || a.LoadFirst || a.Quarantine == nil || len(a.damage.lost) > 0 ||
 		m.Partitions != len(a.Initial) || m.Leaves != message.Leaves {
 		return false
 	}

@@ -18,6 +18,7 @@ import (
 
 	"kai/backup"
 	"kai/node/flight"
+	"kai/node/internal/basefile"
 	"kai/node/internal/bucket/tail"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
@@ -45,18 +46,16 @@ type Options struct {
 	Founding ring.Founding
 	Table    cluster.Table
 	Replica  Replica
-	Meta     cluster.Meta
+	// Fill is replica.Replica.Fill.
+	Fill func(ctx context.Context, p ring.Partition, bytes int) basefile.Sink
+	Meta cluster.Meta
 	// Snapshots is nil if no bucket is configured.
 	Snapshots Snapshots
 	Logger    *slog.Logger
 
 	// The remaining fields are optional.
 
-	// Build starts a bulk load; see store.Store.Build. Without it every record is written through Replica.
-	Build func() (*store.Build, error)
-	// Staged reports whether the clock fence covers a timestamp; see replica.Fence.Staged. Build requires it.
-	Staged func(ticks uint64) bool
-	// CacheBytes is the size of the record cache, whose memory a bulk load uses for sorting.
+	// CacheBytes is the size of the record cache. It is empty at first, so the load may use as much memory.
 	CacheBytes int64
 	// Resumed reports whether the cluster continues a hibernated one, whose delayed flush it then inherits.
 	Resumed func(context.Context) (bool, error)
@@ -112,8 +111,10 @@ func Load(ctx context.Context, o Options) error {
 	if loaded, err := Loaded(o.Meta, o.Founding, o.Self); err != nil || loaded {
 		return err
 	}
+	filled := make([]atomic.Bool, o.Founding.Partitions)
 	for f := o.Founding; ; {
 		a := newAttempt(o)
+		a.filled = filled
 		traced, end := flight.Work(ctx, "bootstrap", "bootstrap "+f.ClusterID, nil,
 			attribute.String("kai.snapshot", f.Snapshot), attribute.String("kai.node.id", string(o.Self)))
 		err := whileVoting(traced, o.Replica, a.run)
@@ -128,8 +129,8 @@ func Load(ctx context.Context, o Options) error {
 			return storeWithheld(ctx, o, a.lost)
 		case !o.Replica.Healthy():
 			return nil // it has lost its vote meanwhile, so no attempt can succeed
-		case errors.Is(err, store.ErrFull): // sorting takes space for superseded records too
-			o.Build = nil
+		case errors.Is(err, store.ErrFull):
+			err = fmt.Errorf("%w; free space or use a larger disk", err)
 		case errors.Is(err, backup.ErrDamaged) || gcerrors.Code(err) == gcerrors.NotFound:
 			err = fmt.Errorf("%w; to use another snapshot, stop all nodes, run "+
 				"kai backup seal --lost SNAPSHOT --confirm %s, and start nodes with empty disks", err, f.Name)
@@ -168,14 +169,13 @@ type attempt struct {
 	resumed        bool
 	inherited      inheritance
 	tail           *tail.Tail
-	deferred       bool         // a successful run has left the records to the Background
-	everywhere     bool         // admit takes no notice of moves, which the replica handles for a Background
-	built          *bulk        // the bulk load, once it is durable
-	sortBytes      int64        // memory for the bulk load's sorting
-	spilled        atomic.Int64 // bytes that the sorting has written to scratch files
+	deferred       bool // a successful run has left the records to the Background
+	everywhere     bool // admit takes no notice of moves, which the replica handles for a Background
+	built          *built
+	sortBytes      int64         // memory for reading the tail, or for lookups
+	filled         []atomic.Bool // by partition; the attempts of one Load share it
 
-	plain  Snapshots   // without rebuilding
-	damage *rebuilding // nil without a Quarantine
+	damage *rebuilding // stays empty without a Quarantine
 	// lost lists this node's partitions that a successful run has left out, and cause is one of the reasons.
 	lost  []int
 	cause error
@@ -192,14 +192,21 @@ func newAttempt(o Options) *attempt {
 	if o.Progress == nil {
 		o.Progress = func(string) {}
 	}
-	a := &attempt{Options: o, plain: o.Snapshots, inFlight: semaphore.NewWeighted(maxInFlightBytes)}
-	a.sortBytes = sortBudget(o.CacheBytes)
+	a := &attempt{
+		Options: o, inFlight: semaphore.NewWeighted(maxInFlightBytes), filled: make([]atomic.Bool, len(o.Initial)),
+		sortBytes: min(max(o.CacheBytes, 64<<20), 256<<20),
+		damage:    &rebuilding{Snapshots: o.Snapshots, q: o.Quarantine, lost: map[int]error{}},
+	}
 	if o.Quarantine != nil {
-		a.damage = &rebuilding{Snapshots: o.Snapshots, q: o.Quarantine, lost: map[int]error{}}
 		a.Snapshots = a.damage
 	}
 	return a
 }
+
+// built is always nil: no load bypasses the replica.
+type built struct{}
+
+func (*built) has(int, []byte) bool { return false }
 
 func (a *attempt) run(ctx context.Context) error {
 	if a.Snapshots == nil {
@@ -222,38 +229,35 @@ func (a *attempt) run(ctx context.Context) error {
 	if a.deferrable(ctx, m) {
 		return a.deferLoad(ctx, m)
 	}
-	wanted, total := make([]bool, m.Partitions), int64(0)
-	for p, entry := range m.Entries {
-		from, end := overlap(p, m.Partitions, len(a.Initial))
-		if slices.ContainsFunc(a.Initial[from:end], func(c ring.Configuration) bool { return c.Has(a.Self) }) {
-			wanted[p] = true
-			total += entry.Bytes
-		}
-	}
-	started := time.Now()
-	var reporter sync.WaitGroup
-	defer reporter.Wait()
+	return a.loadAll(ctx, m)
+}
+
+// loadAll stores this node's partitions of m, except those that it leaves in a.lost.
+func (a *attempt) loadAll(ctx context.Context, m *backup.Manifest) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	reporting, stopReporting := context.WithCancel(ctx)
-	defer stopReporting()
-	reporter.Go(func() { a.reportProgress(reporting, started, total) })
-	remaining, err := a.bulkLoad(ctx, m, wanted)
+	l := &loader{
+		attempt: a, manifest: m, queue: new(queue),
+		unloaded: func(p ring.Partition) bool { return a.Initial[p].Has(a.Self) && !a.filled[p].Load() },
+		sink:     a.Fill,
+		batchDone: func(err error) {
+			if err != nil {
+				cancel() // so that Load reports it at once
+			}
+		},
+	}
+	started := time.Now()
+	stopReporting := a.reportProgress(ctx, m)
+	err = l.pass(ctx)
+	stopReporting()
 	if err != nil {
 		return err
 	}
-	if err := a.learnAll(ctx, m, remaining); err != nil {
+	if a.lost, a.cause, err = l.awaitRepair(ctx); err != nil {
 		return err
 	}
-	stopReporting()
-	reporter.Wait()
-	if err := a.awaitRepair(ctx, m, wanted); err != nil {
-		return err
-	}
-	a.lost, a.cause = a.lostPartitions(m)
 	a.Logger.Info("snapshot loaded", "snapshot", a.Founding.Snapshot, "records", a.records.Load(),
-		"bytes", a.bytes.Load(), "spilled_bytes", a.spilled.Load(),
-		"took", time.Since(started).Round(time.Millisecond).String())
+		"bytes", a.bytes.Load(), "took", time.Since(started).Round(time.Millisecond).String())
 	return nil
 }
 
@@ -270,14 +274,33 @@ func (a *attempt) prepare(ctx context.Context, m *backup.Manifest) (err error) {
 	return a.inherit(ctx, m)
 }
 
-func (a *attempt) reportProgress(ctx context.Context, started time.Time, total int64) {
-	for tick := 0; tick == 0 || cluster.Sleep(ctx, time.Second); tick++ {
-		name, records, bytes := a.Founding.Snapshot, a.records.Load(), a.bytes.Load()
+func (a *attempt) reportProgress(ctx context.Context, m *backup.Manifest) (stop func()) {
+	name, started, total := a.Founding.Snapshot, time.Now(), int64(0)
+	for _, p := range a.founded() {
+		total += bytesOf(m, int(p), len(a.Initial))
+	}
+	return everySecond(ctx, func(logs bool) {
+		records, bytes := a.records.Load(), a.bytes.Load()
 		a.Progress(fmt.Sprintf("is loading snapshot %s: %d records, %s", name, records, humanize.IBytes(uint64(bytes))))
-		if tick > 0 && tick%logEvery == 0 {
+		if logs {
 			a.Logger.Info("loading snapshot", "snapshot", name, "records", records, "bytes", bytes,
 				"of_at_most", total, "bytes_per_second", int64(float64(bytes)/time.Since(started).Seconds()))
 		}
+	})
+}
+
+// everySecond calls report until stop returns, and tells it when a log line is due.
+func everySecond(ctx context.Context, report func(logs bool)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var reporter sync.WaitGroup
+	reporter.Go(func() {
+		for tick := 0; tick == 0 || cluster.Sleep(ctx, time.Second); tick++ {
+			report(tick > 0 && tick%logEvery == 0)
+		}
+	})
+	return func() {
+		cancel()
+		reporter.Wait()
 	}
 }
 

@@ -113,7 +113,7 @@ func TestLoadAfterClocksWereSetBack(t *testing.T) {
 
 	n := newNode(t, source.bucket, 1, ring.Node{ID: "b"}, ring.Node{ID: "c"}) // a sole replica accepts any clock
 	check(t, Load(t.Context(), n.Options))
-	prepare := func(ticks uint64) message.Reply {
+	prepare := func(key []byte, ticks uint64) message.Reply {
 		reply, ballot := make(chan message.Reply, 1), record.Ballot{Epoch: 1, Stamp: record.NewStamp(ticks, 2)}
 		n.replica.Send(&message.Call{
 			Request: message.Request{
@@ -123,11 +123,14 @@ func TestLoadAfterClocksWereSetBack(t *testing.T) {
 		})
 		return <-reply
 	}
-	now := prepare(record.Ticks(time.Now()))
+	if other := prepare([]byte("other"), record.Ticks(time.Now())); other.Status != message.OK {
+		t.Errorf("a current ballot for another key: %s", other.Status)
+	}
+	now := prepare(key, record.Ticks(time.Now()))
 	if now.Status != message.Nack {
 		t.Fatalf("a current ballot: %s", now.Status)
 	}
-	if next := prepare(now.Ballot.Stamp.Ticks() + 1); next.Status != message.OK {
+	if next := prepare(key, now.Ballot.Stamp.Ticks()+1); next.Status != message.OK {
 		t.Errorf("the ballot after the record's: %s", next.Status)
 	}
 }

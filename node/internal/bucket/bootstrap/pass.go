@@ -3,13 +3,17 @@ package bootstrap
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"kai/backup"
 	"kai/node/internal/basefile"
+	"kai/node/record"
 	"kai/node/ring"
 )
 
@@ -17,11 +21,16 @@ const (
 	// A batch is a run of partitions that is read together, in few requests.
 	batchBytes      = 8 << 20
 	batchPartitions = 64
+	// batchSiblings is how many new partitions of any size share a read of the snapshot's partition that they split.
+	// Each needs a buffer, so a partition that is split further is read several times.
+	batchSiblings = 16
 	// batchesAtOnce hides the latency of the bucket and the disk. More would only delay clients' requests.
 	batchesAtOnce = 4
 	// attachesAtOnce bounds the partitions that are sorted and synced together. Hundreds stall requests for a second.
 	attachesAtOnce = 16
 )
+
+var errInterrupted = errors.New("the load was interrupted")
 
 // queue hands out the partitions of one pass, starting with those that a request is waiting for.
 type queue struct {
@@ -30,14 +39,10 @@ type queue struct {
 	urgent  []ring.Partition
 }
 
-func (q *queue) init(partitions int) { q.waiting = make([]bool, partitions) }
-
-func (q *queue) add(partitions []ring.Partition) {
+func (q *queue) reset(waiting []bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, p := range partitions {
-		q.waiting[p] = true
-	}
+	q.waiting = waiting
 }
 
 func (q *queue) hurry(p ring.Partition) {
@@ -60,74 +65,142 @@ func (q *queue) next(m *backup.Manifest) (batch []int) {
 		if !q.waiting[p] {
 			continue
 		}
-		if bytes += m.Entries[p].Bytes; bytes > batchBytes && len(batch) > 0 {
-			break
+		bytes += bytesOf(m, p, len(q.waiting))
+		if len(batch) > 0 && bytes > batchBytes {
+			split := max(len(q.waiting)/len(m.Entries), 1)
+			if len(batch) >= batchSiblings || p/split != batch[0]/split {
+				break
+			}
 		}
 		batch, q.waiting[p] = append(batch, p), false
 	}
 	return batch
 }
 
-// pass reads each unloaded partition, and then tries to rebuild those that are damaged.
-func (r *backgroundRun) pass(ctx context.Context) (err error) {
-	l := r.leaves.Load()
-	lost := func(p ring.Partition) bool { return r.damage.lost[int(p)] != nil }
-	r.queue.add(slices.DeleteFunc(r.unloaded(), lost))
+// bytesOf estimates the bytes of m that belong to partition p, out of count.
+func bytesOf(m *backup.Manifest, p, count int) (bytes int64) {
+	from, end := overlap(p, count, len(m.Entries))
+	for _, e := range m.Entries[from:end] {
+		bytes += e.Bytes
+	}
+	return bytes / int64(max(count/len(m.Entries), 1))
+}
+
+// loader copies a snapshot into the replica, before the node serves or while it does. The partitions of the snapshot
+// are called sources here, because the cluster may have another number of partitions.
+type loader struct {
+	*attempt // prepared for manifest
+	manifest *backup.Manifest
+	queue    *queue
+	// serving is set if the node serves meanwhile. It has stored its registers already.
+	serving bool
+	// unloaded reports whether p has yet to be loaded, and sink is replica.Replica.Fill.
+	unloaded func(p ring.Partition) bool
+	sink     func(ctx context.Context, p ring.Partition, bytes int) basefile.Sink
+	// batchDone hears of each batch that met no damage. It is called concurrently.
+	batchDone func(error)
+
+	attaches chan struct{} // a semaphore
+	tried    time.Time     // when the last rebuild ended
+}
+
+// pass reads each unloaded partition, and then tries to rebuild those that are damaged. It leaves lasting damage in
+// l.damage, and returns any other failure.
+func (l *loader) pass(ctx context.Context) error {
+	waiting := make([]bool, len(l.Initial))
+	for p := range waiting {
+		waiting[p] = l.unloaded(ring.Partition(p)) && l.lossOf(p) == nil
+	}
+	l.queue.reset(waiting)
+	l.attaches = make(chan struct{}, attachesAtOnce)
 	var mu sync.Mutex
-	failures := map[int]error{}
+	var failure error
+	damaged := map[int]error{}
 	var workers sync.WaitGroup
 	for range batchesAtOnce {
 		workers.Go(func() {
 			for ctx.Err() == nil {
-				batch := r.queue.next(l.manifest)
+				batch := l.queue.next(l.manifest)
 				if len(batch) == 0 {
 					return
 				}
-				failed := r.fill(ctx, l, batch, r.restore)
-				if len(failed) == 0 && len(r.damage.lost) == 0 {
-					r.stall.Store(nil)
-				}
+				faults, err := l.fill(ctx, batch, l.restore)
 				mu.Lock()
-				maps.Copy(failures, failed)
+				for source, fault := range faults {
+					if backup.IsDamage(fault) {
+						damaged[source] = fault
+					} else {
+						err = fault
+					}
+				}
+				failure = cmp.Or(failure, err)
 				mu.Unlock()
+				if err != nil || len(faults) == 0 {
+					l.batchDone(err)
+				}
 			}
 		})
 	}
 	workers.Wait()
-	fresh := false
-	for p, failure := range failures {
-		if backup.IsDamage(failure) {
-			r.damage.lost[p], fresh = failure, true
-		} else {
-			err = failure
-		}
-	}
-	maps.DeleteFunc(r.damage.lost, func(p int, _ error) bool { return !r.replica.Unloaded(ring.Partition(p)) })
-	if len(r.damage.lost) > 0 && (fresh || r.damage.due(ctx, r.tried)) {
-		for batch := range slices.Chunk(slices.Sorted(maps.Keys(r.damage.lost)), batchPartitions) {
-			for _, failure := range r.fill(ctx, l, batch, r.rebuild) {
-				err = failure
-			}
-		}
-		r.tried = time.Now()
-	}
-	for _, failure := range r.damage.lost {
-		return failure
-	}
-	return err
+	maps.Copy(l.damage.lost, damaged)
+	return cmp.Or(failure, l.repair(ctx, len(damaged) > 0), ctx.Err())
 }
 
-// batchReader passes the records of partitions to sink, and returns the partitions that it could not read whole.
-type batchReader func(context.Context, *backup.Manifest, func(int) bool, backup.Sink) (map[int]error, error)
+// repair rebuilds the unloaded partitions that have a damaged source, if that is fresh or another try is due.
+func (l *loader) repair(ctx context.Context, fresh bool) (failure error) {
+	var lost []int
+	for p := range l.Initial {
+		if l.unloaded(ring.Partition(p)) && l.lossOf(p) != nil {
+			lost = append(lost, p)
+		}
+	}
+	if len(lost) == 0 || !fresh && !l.damage.due(ctx, l.tried) {
+		return nil
+	}
+	for batch := range slices.Chunk(lost, batchPartitions) {
+		_, err := l.fill(ctx, batch, l.rebuild)
+		failure = cmp.Or(failure, err)
+	}
+	l.tried = time.Now()
+	return failure
+}
 
-func (r *backgroundRun) restore(
-	ctx context.Context, m *backup.Manifest, want func(int) bool, sink backup.Sink,
-) (map[int]error, error) {
-	b, err := r.o.Quarantine.o.Bucket(ctx)
+// lossOf returns the damage to a source of partition p, or nil.
+func (l *loader) lossOf(p int) error { return faultOf(l.manifest, p, len(l.Initial), l.damage.lost) }
+
+// faultOf returns the error of a source of partition p, out of count, or nil.
+func faultOf(m *backup.Manifest, p, count int, bySource map[int]error) error {
+	from, end := overlap(p, count, len(m.Entries))
+	for source := from; source < end; source++ {
+		if err := bySource[source]; err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// left returns the partitions that are not loaded, and the damage to one of them, if any.
+func (l *loader) left() (partitions []int, cause error) {
+	for p := range l.Initial {
+		if l.unloaded(ring.Partition(p)) {
+			partitions, cause = append(partitions, p), cmp.Or(cause, l.lossOf(p))
+		}
+	}
+	return partitions, cause
+}
+
+// batchReader passes the records of the wanted sources to sink, and returns those that it could not read whole.
+type batchReader func(ctx context.Context, want func(source int) bool, sink backup.Sink) (map[int]error, error)
+
+func (l *loader) restore(ctx context.Context, want func(int) bool, sink backup.Sink) (map[int]error, error) {
+	if l.Quarantine == nil {
+		return nil, l.Snapshots.Read(ctx, l.manifest, want, sink)
+	}
+	b, err := l.Quarantine.o.Bucket(ctx)
 	if err != nil {
 		return nil, err
 	}
-	done, err := backup.Restore(ctx, b, m, want, true, sink)
+	done, err := backup.Restore(ctx, b, l.manifest, want, true, sink)
 	faults := map[int]error{}
 	for _, f := range done.Faults {
 		faults[f.Partition] = f.Err
@@ -135,57 +208,60 @@ func (r *backgroundRun) restore(
 	return faults, err
 }
 
-func (r *backgroundRun) rebuild(
-	ctx context.Context, m *backup.Manifest, want func(int) bool, sink backup.Sink,
-) (map[int]error, error) {
-	return r.damage.lost, r.damage.Read(ctx, m, want, sink)
+func (l *loader) rebuild(ctx context.Context, want func(int) bool, sink backup.Sink) (map[int]error, error) {
+	return l.damage.lost, l.damage.Read(ctx, l.manifest, want, sink)
 }
 
-// fill loads a batch, and returns the partitions for which that has failed.
-func (r *backgroundRun) fill(ctx context.Context, l *leaves, batch []int, read batchReader) map[int]error {
-	sinks := map[int]basefile.Sink{}
+// fill loads the partitions of a batch whose sources it can read whole, and returns the other sources.
+func (l *loader) fill(ctx context.Context, batch []int, read batchReader) (faults map[int]error, err error) {
+	sinks, sources := make([]basefile.Sink, len(l.Initial)), map[int]bool{}
 	for _, p := range batch {
-		if r.replica.Unloaded(ring.Partition(p)) {
-			sinks[p] = r.replica.Fill(ctx, ring.Partition(p), int(l.manifest.Entries[p].Bytes))
+		if !l.unloaded(ring.Partition(p)) {
+			continue
+		}
+		sinks[p] = l.sink(ctx, ring.Partition(p), int(bytesOf(l.manifest, p, len(sinks))))
+		defer sinks[p].Close()
+		for source, end := overlap(p, len(sinks), len(l.manifest.Entries)); source < end; source++ {
+			sources[source] = true
 		}
 	}
-	add := func(_ context.Context, p int, items []backup.Item) error {
-		var records, bytes int64
-		for _, item := range items {
-			enc, err := l.rules.admitClient(item)
-			if enc != nil {
-				records, bytes = records+1, bytes+int64(len(item.Key)+len(enc))
-				_, err = sinks[p].Add(item.Key, enc)
-			}
-			if err != nil {
+	add := func(_ context.Context, _ int, items []backup.Item) error { return l.add(sinks, items) }
+	faults, err = read(ctx, func(source int) bool { return sources[source] }, add)
+	if err = cmp.Or(err, ctx.Err()); err != nil {
+		return nil, err
+	}
+	var attaching errgroup.Group // together, so that they share the log's syncs
+	for _, p := range batch {
+		if sinks[p] != nil && faultOf(l.manifest, p, len(sinks), faults) == nil {
+			attaching.Go(func() error {
+				l.attaches <- struct{}{}
+				defer func() { <-l.attaches }()
+				err := sinks[p].Attach()
+				l.filled[p].Store(err == nil)
 				return err
-			}
-		}
-		r.records.Add(records)
-		r.bytes.Add(bytes)
-		return nil
-	}
-	faults, err := read(ctx, l.manifest, func(p int) bool { return sinks[p] != nil }, add)
-	results := make([]error, len(batch))
-	var attaching sync.WaitGroup // together, so that they share the log's syncs
-	for i, p := range batch {
-		if sink := sinks[p]; sink != nil {
-			attaching.Go(func() {
-				r.attaches <- struct{}{}
-				defer func() { <-r.attaches }()
-				defer sink.Close()
-				if results[i] = cmp.Or(err, ctx.Err(), faults[p]); results[i] == nil {
-					results[i] = sink.Attach()
-				}
 			})
 		}
 	}
-	attaching.Wait()
-	failed := map[int]error{}
-	for i, p := range batch {
-		if results[i] != nil {
-			failed[p] = results[i]
+	return faults, attaching.Wait()
+}
+
+// add passes each record that this node stores to the sink of its partition, if the batch has one.
+func (l *loader) add(sinks []basefile.Sink, items []backup.Item) error {
+	var records, bytes int64
+	for _, item := range items {
+		if l.serving && record.Internal(item.Key) {
+			continue
+		}
+		p, _, enc, err := l.admit(item.Key, item.Value)
+		if enc != nil && sinks[p] != nil {
+			records, bytes = records+1, bytes+int64(len(item.Key)+len(enc))
+			_, err = sinks[p].Add(item.Key, enc)
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return failed
+	l.records.Add(records)
+	l.bytes.Add(bytes)
+	return nil
 }

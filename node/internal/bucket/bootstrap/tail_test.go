@@ -16,19 +16,31 @@ import (
 // After a move, a later write may have a lower timestamp than the snapshot's, because its epoch is higher.
 func TestTailReplacesTheSnapshotWhateverItsTimestamps(t *testing.T) {
 	load := tailWithEarlierTimestamps(t)
-	check(t, load(4, 0))
-	check(t, load(1, 0))
-	check(t, load(16, 8<<10))
+	for _, how := range []func(context.Context, Options) error{Load, loadWithheld} {
+		check(t, load(how, 4, 0))
+		check(t, load(how, 1, 0))
+		check(t, load(how, 16, 8<<10))
+	}
+}
+
+// loadWithheld loads all partitions as if they had been withheld.
+func loadWithheld(ctx context.Context, o Options) error {
+	var partitions []int
+	for p := range o.Founding.Partitions {
+		partitions = append(partitions, p)
+	}
+	_, _, err := newAttempt(o).reload(ctx, partitions)
+	return err
 }
 
 func TestMutantSnapshotReplacesTheTail(t *testing.T) {
-	story := func() error { return tailWithEarlierTimestamps(t)(4, 0) }
+	story := func() error { return tailWithEarlierTimestamps(t)(loadWithheld, 4, 0) }
 	mutant.Catch(t, "the records by the length of their values are map[8:300]", story, "bootstrap.TailWins")
 }
 
 // tailWithEarlierTimestamps stores a snapshot, and a tail that overwrites a third of its keys and deletes another.
 // It returns a function that loads both into a new node and checks the result.
-func tailWithEarlierTimestamps(t *testing.T) (load func(partitions int, memory int64) error) {
+func tailWithEarlierTimestamps(t *testing.T) func(func(context.Context, Options) error, int, int64) error {
 	const keys, partitions = 300, 4
 	source := newNode(t, newBucket(t), partitions)
 	source.fill(t, keys, 8)
@@ -53,7 +65,7 @@ func tailWithEarlierTimestamps(t *testing.T) (load func(partitions int, memory i
 	})
 	check(t, err)
 
-	return func(partitions int, memory int64) error {
+	return func(load func(context.Context, Options) error, partitions int, memory int64) error {
 		n := newNode(t, source.bucket, partitions)
 		defer n.stop()
 		n.Tail = &Origin{
@@ -69,7 +81,11 @@ func tailWithEarlierTimestamps(t *testing.T) (load func(partitions int, memory i
 				return found
 			},
 		}
-		check(t, Load(t.Context(), n.Options))
+		n.Quarantine = NewQuarantine(QuarantineOptions{
+			Self: n.Self, Founding: n.Founding, Table: n.Table, Replica: n.replica, Logger: discard,
+			Bucket: func(context.Context) (*backup.Bucket, error) { return n.bucket, nil },
+		})
+		check(t, load(t.Context(), n.Options))
 		byLength := map[int]int{}
 		n.scan(t, func(_ ring.Partition, _, enc []byte) {
 			var r record.Record
