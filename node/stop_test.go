@@ -172,10 +172,22 @@ func TestStopBeforeTheFounding(t *testing.T) {
 	stop := runNode(t, new(sync.WaitGroup), addrs, map[string]string{
 		"KAI_BOOTSTRAP_EXPECT": "2", "KAI_DISCOVERY": "static:" + addrs[1], "KAI_SHUTDOWN_DELAY": "3m",
 	})
-	if reply := ask(t, addrs[0], "set k 0 0 1\r\nv\r\n"); !strings.Contains(reply, "(not applied)") {
-		t.Errorf("reply before the bootstrap: %q", reply)
+	if reply := ask(t, addrs[0], "version\r\n"); !strings.HasPrefix(reply, "VERSION") {
+		t.Errorf("version before the bootstrap: %q", reply)
 	}
+	held, err := net.Dial("tcp", addrs[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer held.Close()
+	replies := bufio.NewReader(held)
+	_, _ = io.WriteString(held, "version\r\n") // its reply shows that the node has accepted the connection
+	_, _ = replies.ReadString('\n')
+	_, _ = io.WriteString(held, "set k 0 0 1\r\nv\r\n")
 	stop()
+	if reply, err := replies.ReadString('\n'); !strings.Contains(reply, "(not applied)") {
+		t.Errorf("reply before the bootstrap: %q, %v", reply, err)
+	}
 	testwait.Until(t, "the node has stopped", func() bool { return !get(addrs[3], "drain", new(console.Drain)) })
 }
 
