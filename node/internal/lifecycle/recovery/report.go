@@ -121,7 +121,8 @@ func (r *Recoverer) Advice() string {
 		text = fmt.Sprintf("too many of the cluster's nodes are missing; unless they return, unattended recovery "+
 			"continues from the bucket after %s (KAI_AUTO_RECOVER)", r.window())
 	case !s.member:
-		return "run " + seal + " if all nodes are lost with their disks; none is in reach"
+		return "no node of the bucket's cluster is in reach; if one is running, set KAI_DISCOVERY to join it, or " +
+			"stop it so that it hibernates; run " + seal + " only if all nodes are lost with their disks"
 	case !r.anyHoldsData(r.live(s.Generation)):
 		return "run " + seal + " and empty this node, if all nodes with data are lost; none is in reach"
 	default:
