@@ -77,6 +77,8 @@ func (m *Membership) discover(ctx context.Context) {
 			}
 		}
 		m.looked(last, err, unanswered, hidden)
+		m.shutOut.Store(waits)
+		m.lookedOnce.Store(true)
 		round++
 		if waits && round%hopeful == 1 {
 			m.log.Error("cannot join or bootstrap a cluster", "error", hidden)

@@ -46,6 +46,7 @@ type genesis struct {
 	now        time.Time // of the last call
 	throttle   lograte.Limiter
 	trouble    *trouble // the last that a person should hear of
+	blocked    bool     // the last tick has found that only an operator can help
 }
 
 // outgoing is a message to a node.
@@ -271,7 +272,7 @@ func (g *genesis) decide() ([]outgoing, error) {
 	f := g.own()
 	switch {
 	case g.claiming() && !g.registered:
-		g.say("registry", slog.LevelError, "the outcome of registering the cluster is known only to the bucket; "+
+		g.block("registry", "the outcome of registering the cluster is known only to the bucket; "+
 			"set KAI_BACKUP_URL again. To continue without one, stop the listed nodes that have not joined a "+
 			"cluster, empty their data directories (they hold no data yet) and restart them",
 			"cluster_id", f.ClusterID, "nodes", foundersOf(f))

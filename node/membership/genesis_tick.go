@@ -15,7 +15,7 @@ import (
 // when a person must act. live are the other live nodes; searched says that every known seed has
 // been asked, so that no founded cluster within reach was overlooked.
 func (g *genesis) tick(now time.Time, live []peer, searched bool) ([]outgoing, error) {
-	g.now = now
+	g.now, g.blocked = now, false
 	if g.state.Founded != nil {
 		return nil, nil
 	}
@@ -70,7 +70,7 @@ func (g *genesis) askFounded(live []peer) (out []outgoing, exists bool) {
 	}
 	if len(ids) > 1 {
 		slices.Sort(ids)
-		g.say("two clusters", slog.LevelError, "two clusters with the same name are reachable; "+
+		g.block("two clusters", "two clusters with the same name are reachable; "+
 			"correct KAI_DISCOVERY or use different KAI_CLUSTER names", "cluster_ids", ids)
 		return nil, true
 	}
@@ -127,7 +127,7 @@ func (g *genesis) waitFor(live []peer) ([]outgoing, error) {
 			return nil, fmt.Errorf("%w: node %s, which proposed it, is unreachable", ErrAbandoned, v.Proposer)
 		}
 	default:
-		g.say("proposer", slog.LevelError,
+		g.block("proposer",
 			"bootstrap is blocked: this node voted for a proposer that is unreachable. "+
 				"Restart the proposer with its data directory. Only if that is permanently lost, stop the listed "+
 				"nodes that have not joined a cluster, empty their data directories (they hold no data yet) and "+
@@ -163,12 +163,13 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 		g.say("waiting", slog.LevelWarn, "waiting for the bucket before bootstrapping the cluster")
 		return nil, nil
 	case g.ground.Founded != nil && !g.ground.Hibernated:
-		f := g.ground.Founded
-		g.say("waiting", slog.LevelError,
-			"the bucket lists an existing cluster, but none of its nodes is reachable; "+
-				"start them or correct KAI_DISCOVERY. Give a separate cluster a KAI_CLUSTER of its own or a prefix "+
-				"in KAI_BACKUP_URL. Only if all nodes are permanently lost, run: kai backup seal --lost",
-			"cluster_id", f.ClusterID, "generation", f.Generation, "founders", foundersOf(f))
+		if f := g.ground.Founded; !g.sighting.pending {
+			g.block("waiting", "the bucket lists an existing cluster, but none of its nodes is reachable; "+
+				"if one is running, correct KAI_DISCOVERY to join it, or stop it so that it hibernates; otherwise "+
+				"start them. Give a separate cluster a KAI_CLUSTER of its own or a prefix in KAI_BACKUP_URL. "+
+				"Only if all nodes are permanently lost, run: kai backup seal --lost",
+				"cluster_id", f.ClusterID, "generation", f.Generation, "founders", foundersOf(f))
+		}
 		return nil, nil
 	default:
 		ground = *g.ground
@@ -178,7 +179,7 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 		if g.matches(p) {
 			nodes = append(nodes, p.Node)
 		} else {
-			g.say("expect", slog.LevelError, "a peer has different bootstrap settings; use the same on all nodes",
+			g.block("expect", "a peer has different bootstrap settings; use the same on all nodes",
 				"peer", p.Node.ID,
 				"own_settings", g.settings.String(), "own_expect", g.expect, "peer_settings", p.Settings.String(), "peer_expect", p.Expect)
 		}
@@ -217,6 +218,12 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 
 // matches reports that p would found a cluster with the same settings.
 func (g *genesis) matches(p peer) bool { return p.Settings == g.settings && p.Expect == g.expect }
+
+// block reports an obstacle that only an operator can remove.
+func (g *genesis) block(what, text string, args ...any) {
+	g.blocked = true
+	g.say(what, slog.LevelError, text, args...)
+}
 
 // say logs a message, at most once in sayEvery for each kind.
 func (g *genesis) say(what string, level slog.Level, text string, args ...any) {

@@ -68,6 +68,10 @@ type Membership struct {
 
 	// What Trouble tells: of the search for peers, of the registry, of the founding, and of nodes refused.
 	astray, unregistered, stuck, refusal atomic.Pointer[trouble]
+	// What Blocked reports: genesis.blocked, a discovery that rules out a join, and a failure of the registry.
+	stalled, shutOut, bucketFails atomic.Bool
+	// lookedOnce is set when discovery has finished its first round.
+	lookedOnce atomic.Bool
 }
 
 // published is a view and the channel that closes when it is the newest no more.
@@ -252,6 +256,7 @@ func (m *Membership) loop(ctx context.Context, children *sync.WaitGroup) {
 		m.publishConfirmation()
 		m.adopt()
 		m.stuck.Store(m.genesis.trouble)
+		m.stalled.Store(m.genesis.blocked)
 		if f := m.genesis.claim; f != nil && !m.claiming {
 			m.genesis.claim, m.claiming = nil, true
 			children.Go(func() { m.claim(ctx, *f) })
@@ -277,6 +282,7 @@ func (m *Membership) survey(ctx context.Context) {
 		look, cancel := context.WithTimeout(ctx, m.options.Timing.Claim)
 		ground, err := m.options.Registry.Ground(look)
 		cancel()
+		m.bucketFails.Store(err != nil)
 		if err != nil && ctx.Err() == nil {
 			m.log.Warn("cannot read the cluster registration from the bucket; retrying", "error", err)
 			m.unregistered.Store(&trouble{"cannot read the cluster registration from the bucket: " + err.Error(),
@@ -335,9 +341,11 @@ func (m *Membership) tick() ([]outgoing, error) {
 	if m.ends.Load() || m.awaitsGround() {
 		return nil, nil
 	}
-	live, searched := m.members.peers(m.options.Self.ID, m.clusterID()), m.search.Load()
+	searched, looked := m.search.Load(), m.lookedOnce.Load() // first, so that live has what the search has found
+	live := m.members.peers(m.options.Self.ID, m.clusterID())
 	if m.founding.Load() == nil {
 		m.genesis.sighting = m.members.sighting(*m.silent.Load())
+		m.genesis.sighting.pending = !looked
 	}
 	return m.genesis.tick(time.Now(), live, searched)
 }

@@ -105,8 +105,9 @@ func (g *genesis) defers() bool {
 
 // sighting is what gossip and discovery report besides the live peers.
 type sighting struct {
-	silent int                  // discovered addresses at which no node has answered
-	older  map[ring.NodeID]bool // nodes whose release knows no provisional clusters
+	silent  int                  // discovered addresses at which no node has answered
+	older   map[ring.NodeID]bool // nodes whose release knows no provisional clusters
+	pending bool                 // discovery has not finished its first round
 }
 
 // sighting compares the members with the discovered addresses that did not answer when they were last tried.
@@ -120,7 +121,7 @@ func (s *members) sighting(unanswered []string) sighting {
 			unanswered = slices.DeleteFunc(unanswered, func(addr string) bool { return addr == m.info.GossipAddr })
 		}
 	}
-	return sighting{len(unanswered), older}
+	return sighting{silent: len(unanswered), older: older}
 }
 
 // takeOver asks the registry for a hibernated cluster. It belongs to the goroutine of survey.
@@ -135,6 +136,7 @@ func (m *Membership) takeOver(ctx context.Context) {
 		const fix = "; if the snapshot is damaged, start the old nodes on their disks, or run " +
 			"kai backup seal --lost with an older snapshot"
 		m.log.Error("cannot resume the hibernated cluster; retrying", "error", err.Error()+fix)
+		m.bucketFails.Store(true)
 		m.unregistered.Store(&trouble{"cannot resume the hibernated cluster: " + err.Error() + fix, time.Now()})
 		select {
 		case <-ctx.Done():

@@ -30,6 +30,12 @@ func (m *Membership) Trouble() string {
 	return strings.Join(strings.Fields(strings.Join(all, "; ")), " ") // errors may have several lines
 }
 
+// Blocked reports whether the node has no cluster, and will not get one until an operator acts or the bucket works
+// again. Trouble has the reason.
+func (m *Membership) Blocked() bool {
+	return m.founding.Load() == nil && (m.stalled.Load() || m.shutOut.Load() || m.bucketFails.Load())
+}
+
 // looked takes note of how the search for peers went: who was found, why that failed, why one of them did not answer, and why none can.
 func (m *Membership) looked(found []string, failed, unanswered, hidden error) {
 	var t *trouble

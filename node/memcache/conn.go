@@ -59,6 +59,8 @@ type conn struct {
 	noreply          bool          // that group has a noreply command
 	usesNoreply      bool          // the client has sent a noreply operation
 	retriesSpent     bool          // see retryNoreply
+	storeStarted     bool          // see Options.AwaitStart
+	waitedForStore   bool          // the commands of this read have been held
 	writeErr         error         // of the first write that failed; nothing is written after it
 	// late: nobody waits for answers any more, and nothing more is to be asked of the Store; set by drain.
 	late atomic.Bool
@@ -72,7 +74,7 @@ type conn struct {
 func newConn(s *Server, nc net.Conn) *conn {
 	return &conn{
 		server: s, nc: nc, expect: expectAtFirst, totals: &s.totals[0],
-		source: rawio.NewSource(nc), try: rawio.NewWriter(nc),
+		source: rawio.NewSource(nc), try: rawio.NewWriter(nc), storeStarted: s.opt.AwaitStart == nil,
 	}
 }
 
@@ -82,6 +84,7 @@ func (c *conn) answer(n int) bool {
 	c.w += n
 	c.counts[bytesRead] += uint64(n)
 	c.caller.Reads++
+	c.waitedForStore = false
 	for !c.late.Load() && c.parse() {
 		if !c.execute() {
 			return false
@@ -208,6 +211,9 @@ func (c *conn) close() {
 func (c *conn) op(op record.Op, e entry) {
 	if c.restricted != nil && !c.permit(&op, &e) {
 		return
+	}
+	if !c.storeStarted {
+		c.awaitStore() // the cluster version is unknown until then
 	}
 	if needsUpgrade(&op) && !c.server.opt.Upgraded() {
 		c.say(lineNotUpgraded, false)

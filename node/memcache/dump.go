@@ -113,6 +113,7 @@ func (c *conn) cachedump(words [][]byte) {
 // dump writes a line for each item, up to limit lines unless that is 0, and then end. If the listing fails, an error
 // line takes the place of end.
 func (c *conn) dump(lister Lister, format func([]byte, *Item) []byte, limit uint64, end string) {
+	c.awaitStore()
 	defer c.server.dumps.Add(-1)
 	if c.server.dumps.Add(1) > maxDumps {
 		c.say(lineDumpBusy, false)

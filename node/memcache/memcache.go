@@ -71,6 +71,9 @@ type Options struct {
 	Store Store
 	// Open takes the place of Store in a Kai node. Other programs leave it nil.
 	Open session.Opener
+	// AwaitStart delays commands on keys, flush_all and listings while the Store is starting. It returns when they
+	// should be tried. A connection stops calling it once it has reported started. It may be nil.
+	AwaitStart func(context.Context) (waited, started bool)
 	// Admin may be nil: no further statistics, and flush_all fails.
 	Admin Admin
 	// Lister may be nil: keys cannot be dumped.

@@ -75,6 +75,11 @@ func (c *conn) flushAll(words [][]byte) {
 		c.say(lineNoFlush, quiet)
 		return
 	}
+	c.awaitStore()
+	if c.waitedForStore && !quiet && c.abandoned() {
+		c.say(lineLeft, false)
+		return
+	}
 	var delay time.Duration
 	if args := len(words); args > 1 || args == 1 && !quiet {
 		exptime, ok := parseExptime(words[0])

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"kai/node/internal/member"
+	"kai/node/memcache"
 )
 
 // clientPorts lets a test connect to the members' memcache servers through pipes.
@@ -19,6 +20,7 @@ func openClientPorts(cfg *Config) *clientPorts {
 			t.Run = func(ctx context.Context) error { return inc.Clients.Serve(ctx, ports.of(inc)) }
 		}
 	})
+	adjust(cfg, func(_ *incarnation, o *memcache.Options) { o.AwaitStart = nil }) // no task would release requests
 	return ports
 }
 

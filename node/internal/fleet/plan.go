@@ -32,6 +32,8 @@ type Plan struct {
 	Quiet bool
 	// LoadTime, unless zero, makes nodes serve while they load a snapshot, and bounds the time for one partition.
 	LoadTime time.Duration
+	// BucketLatency is the time that a request to the bucket takes. Zero means 20 to 60 ms.
+	BucketLatency time.Duration
 	// Pace is the mean pause between a client's commands, and between two health checks.
 	Pace     time.Duration
 	Episodes []Episode

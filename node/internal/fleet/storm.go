@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"strings"
@@ -109,7 +110,7 @@ var errBucket = simbucket.Throttled.Err()
 // openBucket returns a handle that works until life ends, and suffers the bucket's faults as well as its own.
 func (f *fleet) openBucket(life context.Context, own *bucketFaults) *backup.Bucket {
 	carry := func(ctx context.Context, key string) error {
-		cluster.Sleep(ctx, 10*time.Millisecond+rand.N(20*time.Millisecond))
+		cluster.Sleep(ctx, cmp.Or(f.BucketLatency/2, 10*time.Millisecond+rand.N(20*time.Millisecond))) // each way
 		stalls := func() bool {
 			return own.silent.Load() > 0 || f.outages.slowPacks.Load() > 0 && strings.HasPrefix(key, "packs/") ||
 				f.outages.noParts.Load() > 0 && strings.Contains(key, "/parts/")

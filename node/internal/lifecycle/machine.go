@@ -47,6 +47,8 @@ type Options struct {
 	Links      func() []api.Link
 	// LossAdvice says how a cluster that seems to be lost comes back, or returns nothing. It may be nil.
 	LossAdvice func() string
+	// Blocked reports whether the node cannot join or resume its cluster until an operator acts. It may be nil.
+	Blocked func() bool
 	// OnReady is called once, when the node first becomes ready. It may be nil.
 	OnReady func()
 	// OnTransition is called for each transition, in order. It may read the Machine, but must not block or report to
@@ -78,6 +80,8 @@ type Machine struct {
 	o          Options
 	current    atomic.Pointer[position]
 	cluster    atomic.Pointer[Cluster]
+	hold       atomic.Pointer[hold]
+	connected  atomic.Bool               // see AwaitQuorums
 	firstReady atomic.Pointer[time.Time] // nil until the node has been ready
 	changed    chan struct{}             // wakes Run
 	mu         sync.Mutex                // orders the reports
@@ -93,6 +97,7 @@ type position struct {
 func New(o Options) *Machine {
 	m := &Machine{o: o, changed: make(chan struct{}, 1)}
 	m.current.Store(&position{Facts: Facts{Seal: api.SealOpen}})
+	m.hold.Store(&hold{released: make(chan struct{})})
 	return m
 }
 
@@ -117,6 +122,7 @@ func (m *Machine) Attach(c Cluster) {
 }
 
 // SetLoading reports the progress of loading the cluster's initial snapshot, as a phrase that follows "this node".
+// A phrase with the word "cannot" reports a failure, during which requests are not held.
 func (m *Machine) SetLoading(progress string) {
 	m.report(func(f *Facts) { f.Resumed, f.Progress = true, progress })
 }

@@ -13,6 +13,8 @@ const (
 	readyMark = "ready"
 	// reminderInterval is how often the log repeats why the node is not fully ready. Alarms rely on it.
 	reminderInterval = time.Minute
+	// holdPoll is the longest interval of polls while requests are held.
+	holdPoll = 100 * time.Millisecond
 )
 
 // WasReady reports whether the node has been ready since it started.
@@ -21,12 +23,15 @@ func (m *Machine) WasReady() bool { return m.firstReady.Load() != nil }
 // ReadyBefore reports whether the node was ready in an earlier run. Call it after Attach.
 func (m *Machine) ReadyBefore() bool { return m.cluster.Load().readyBefore }
 
-// Run logs changes of readiness, and records the first time that the node is ready, until ctx ends. It returns nil.
-// Reports wake it at once. It polls for the conditions that have no event, such as the quorums in reach.
+// Run releases held requests, logs changes of readiness, and records the first time that the node is ready, until ctx
+// ends. It returns nil. Reports wake it at once. It polls for the conditions that have no event, such as the quorums
+// in reach.
 func (m *Machine) Run(ctx context.Context) error {
 	last := loggedReadiness{at: time.Now()}
+	waker := waker{Machine: m}
 	for {
 		s := m.Status()
+		holding := waker.update(s)
 		if last = m.logReadiness(s, last); s.Ready && !m.WasReady() {
 			m.firstReady.Store(new(time.Now()))
 			// If this write fails, the next start merely waits for all quorums.
@@ -40,6 +45,9 @@ func (m *Machine) Run(ctx context.Context) error {
 			interval = time.Second
 		} else if time.Since(m.cluster.Load().attached) > linkGrace {
 			interval = 200 * time.Millisecond // it may wait for hours of transfers
+		}
+		if holding {
+			interval = min(interval, holdPoll)
 		}
 		select {
 		case <-ctx.Done():

@@ -12,6 +12,7 @@ func (m *Member) newLifecycle() *lifecycle.Machine {
 	return lifecycle.New(tuned(m, lifecycle.Options{
 		PeerAddr: m.cfg.PeerAddr(), Expect: m.cfg.BootstrapExpect, Membership: m.o.Membership, Store: m.o.Store,
 		Links: m.Mesh.Status, LossAdvice: m.lossAdvice, OnReady: m.o.Ready, Logger: m.log,
+		Blocked: func() bool { return m.membership.Blocked() || m.Drain.Blocked() },
 	}))
 }
 
@@ -20,6 +21,12 @@ func (m *Member) attachLifecycle(d *DataPath) {
 		Partitions: d.Founding.Partitions, Topology: d.Topology, Voting: m.votes(d), ClockProblem: m.Time.Problem,
 		Unreachable: d.Coordinator.Unreachable, Suffering: d.Slow.Suffering,
 		Unloaded: func() string { return cmp.Or(d.Quarantine.Reason(), d.Background.Reason()) },
+	})
+	d.add("first quorums", func(ctx context.Context) error {
+		m.Lifecycle.AwaitQuorums(ctx, func(ctx context.Context) bool {
+			return m.clocks.Checked() && m.Drain.QuorumsServe(ctx)
+		})
+		return nil
 	})
 	d.add("supply", func(ctx context.Context) error {
 		d.Topology.AwaitReplicas(ctx, m.Lifecycle.ReadyBefore(), m.Drain.Census)

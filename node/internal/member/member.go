@@ -95,6 +95,7 @@ type Membership interface {
 	upgrade.Membership
 	WhenFounded() <-chan struct{}
 	Provisional() bool
+	Blocked() bool
 	Confirm(context.Context) error
 	SetFull(bool)
 	SetHung(bool)

@@ -46,7 +46,8 @@ func (m *Member) wireRequests() {
 		client = proxy.Trusted(trusted).Client
 	}
 	m.Clients = memcache.NewServer(tuned(m, memcache.Options{
-		Open: m.Admission.Open, Admin: memcacheAdmin{m}, Now: m.clocks.Now, Logger: m.log,
+		Open: m.Admission.Open, AwaitStart: m.Lifecycle.AwaitStart, Admin: memcacheAdmin{m},
+		Now: m.clocks.Now, Logger: m.log,
 		Lister: m.Keys, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
 		BufferBytes: m.o.Budget.Requests, Starved: m.Admission.Starved,
 		SpoolDir: cfg.DataDir, SpoolBytes: m.spoolBytes,
@@ -92,6 +93,9 @@ func (a memcacheAdmin) Stats(emit func(name, value string)) {
 		a.m.o.Stats(emit)
 	}
 	emit("kai_latency_budget_us", strconv.FormatInt(a.m.cfg.LatencyBudget.Microseconds(), 10))
+	if a.m.Lifecycle.Holding() {
+		emit("kai_starting", "1")
+	}
 }
 
 func (a memcacheAdmin) FlushAll(ctx context.Context, delay time.Duration) error {

@@ -194,7 +194,7 @@ func (c *conn) retry(ctx context.Context, attempt func() error) error {
 			firstFailure = time.Now()
 		}
 		if ctx.Err() == nil && (!temporary(err) || time.Since(firstFailure) >= c.server.Timeout) {
-			return err
+			return c.server.explainTimeout(ctx, err)
 		}
 		select {
 		case <-ctx.Done():

@@ -30,6 +30,7 @@ type traits struct {
 	// ahead is the server's clock minus this machine's, in seconds.
 	ahead         int64
 	isKai         bool
+	starting      bool // it holds requests until it can serve them
 	latencyBudget time.Duration
 }
 
@@ -63,6 +64,8 @@ func (c *conn) readTraits() (traits, error) {
 		switch n, err := strconv.ParseInt(value, 10, 64); {
 		case name == "kai_version":
 			t.isKai = true
+		case name == "kai_starting":
+			t.starting = true
 		case name == "time" && err == nil:
 			t.ahead = n - time.Now().Unix()
 		case name == "kai_latency_budget_us" && err == nil:
@@ -123,6 +126,24 @@ func (s Server) diagnose(ctx context.Context, err error) error {
 		return err
 	}
 	return found
+}
+
+// explainTimeout replaces a timeout with ErrNotReady if the server is a node that holds requests while it starts.
+func (s Server) explainTimeout(ctx context.Context, err error) error {
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	s.Timeout = min(s.Timeout, time.Second)
+	c, failed := s.dial(ctx)
+	if failed != nil {
+		return err
+	}
+	defer c.close()
+	if t, failed := c.readTraits(); failed != nil || !t.starting {
+		return err
+	}
+	return fmt.Errorf("%w: %s is still starting; start the cluster's other nodes, and see kai doctor",
+		ErrNotReady, s.Addr)
 }
 
 // answers reports whether the server sends anything in reply to request.

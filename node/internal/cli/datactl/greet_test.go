@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -107,6 +108,20 @@ func TestAFailedListingGivesItsCause(t *testing.T) {
 			strings.Contains(text, "kai status") ||
 			errors.Is(err, ErrNotReady) != strings.Contains(reply, "bootstrap") {
 			t.Errorf("%s: got %v, want %q", reply, err, want)
+		}
+	}
+}
+
+func TestATimeoutOfAStartingNodeMeansNotReady(t *testing.T) {
+	for stats, want := range map[string]bool{"STAT kai_starting 1\r\nEND\r\n": true, "END\r\n": false} {
+		s := serve(t, func(words []string) string {
+			if words[0] == "stats" {
+				return stats
+			}
+			return ""
+		})
+		if err := s.explainTimeout(t.Context(), os.ErrDeadlineExceeded); errors.Is(err, ErrNotReady) != want {
+			t.Errorf("%q: got %v", stats, err)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func (s Server) once(ctx context.Context, request func(*conn) error) error {
 		return err
 	}
 	defer c.close()
-	return request(c)
+	return s.explainTimeout(ctx, request(c))
 }
 
 // Value returns the value of a key, or ErrNotFound. Where the key allows it, this is a classic get, which every

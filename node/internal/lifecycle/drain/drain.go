@@ -39,6 +39,8 @@ type Drainer struct {
 	suspensions chan uint32
 	completed   atomic.Uint32
 	tail        atomic.Pointer[string]
+	// unresumable is the last hibernation from which this node has found that it cannot resume by itself.
+	unresumable atomic.Uint32
 
 	mu sync.Mutex
 	// Until when each peer wants unthrottled handovers, and until when any wants unthrottled snapshot reads.

@@ -16,6 +16,12 @@ import (
 // Hibernating reports whether the node is suspended for a hibernation, complete or not.
 func (d *Drainer) Hibernating() bool { return d.suspension() != 0 }
 
+// Blocked reports whether the node is suspended for a hibernation that it cannot end by itself.
+func (d *Drainer) Blocked() bool {
+	number := d.suspension()
+	return number != 0 && number == d.unresumable.Load()
+}
+
 func (d *Drainer) suspension() (number uint32) {
 	if c := d.cluster.Load(); c != nil && c.Gate != nil {
 		number, _ = c.Gate.Suspended()

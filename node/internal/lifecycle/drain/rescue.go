@@ -33,6 +33,17 @@ func (d *Drainer) Census(ctx context.Context) (stay, leave map[ring.NodeID]bool)
 	return stay, leave
 }
 
+// QuorumsServe reports whether a survey finds a quorum of every partition that votes and is not suspended. Like
+// Census, it takes none on a node that is stopping.
+func (d *Drainer) QuorumsServe(ctx context.Context) bool {
+	c := d.cluster.Load()
+	if c == nil || d.Stopping() || d.Hibernating() {
+		return false
+	}
+	answers := d.survey(ctx, c, 0, 0)
+	return haveQuorums(c, func(id ring.NodeID) bool { return answers[id].stance.writable() && answers[id].joined == 0 })
+}
+
 // withoutHung marks the staying peers whose disks hang as absent: they answer surveys, but accept no writes.
 func (d *Drainer) withoutHung(answers map[ring.NodeID]answer) map[ring.NodeID]answer {
 	for _, info := range d.o.View().Nodes {

@@ -27,6 +27,7 @@ func (d *Drainer) Run(ctx context.Context) error {
 	c := d.cluster.Load()
 	if c.Hibernations == nil {
 		if d.Hibernating() {
+			d.unresumable.Store(d.suspension())
 			d.o.Logger.Error("this node has hibernated and cannot resume without its bucket; set KAI_BACKUP_URL")
 		}
 		return nil
@@ -97,7 +98,7 @@ func (s *sleeper) step(ctx context.Context) error {
 			return nil
 		}
 		// The node may have been away while the others hibernated. Then it has no quorum, or has found the seal.
-		if s.polled = time.Now(); s.c.Gate.Ended() || s.o.Hibernate && !s.serves(s.aliveInGossip()) {
+		if s.polled = time.Now(); s.c.Gate.Ended() || s.o.Hibernate && !haveQuorums(s.c, s.aliveInGossip()) {
 			return s.poll(ctx)
 		}
 		return nil
@@ -128,7 +129,7 @@ func (s *sleeper) decide(answers map[ring.NodeID]answer) func(context.Context) e
 		patience = min(patience, s.o.Timing.Confirm)
 	}
 	switch complete := s.hibernated(); {
-	case s.serves(func(id ring.NodeID) bool { return answers[id].stance == staying }):
+	case haveQuorums(s.c, func(id ring.NodeID) bool { return answers[id].stance == staying }):
 		return s.wake
 	case !complete && s.alone.lasts(!stopping, s.o.Timing.Confirm):
 		return s.wake // the attempt was interrupted, and kai recover needs replicas that are not suspended
@@ -170,10 +171,10 @@ func (s *sleeper) poll(ctx context.Context) error {
 	return nil
 }
 
-// serves reports whether the matching nodes form a quorum of every partition.
-func (s *sleeper) serves(match func(ring.NodeID) bool) bool {
-	return !slices.ContainsFunc(cluster.Configurations(s.c.Table), func(conf ring.Configuration) bool {
-		return !replicas.ReadWrite.MetJointly(s.c.Quorum, conf, match)
+// haveQuorums reports whether the matching nodes form a quorum of every partition.
+func haveQuorums(c *Cluster, match func(ring.NodeID) bool) bool {
+	return !slices.ContainsFunc(cluster.Configurations(c.Table), func(conf ring.Configuration) bool {
+		return !replicas.ReadWrite.MetJointly(c.Quorum, conf, match)
 	})
 }
 

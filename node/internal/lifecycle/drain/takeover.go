@@ -83,6 +83,7 @@ func (s *sleeper) takeOver(ctx context.Context) error {
 			"start the other nodes on their disks, or run kai recover", "error", err)
 		return s.wake(ctx)
 	}
+	s.unresumable.Store(s.number)
 	s.damage.Do(func() {
 		s.o.Logger.Error("this node cannot resume from the bucket; start the other old nodes, or an empty node, which "+
 			"rebuilds what it can. If neither is possible, restart this node with KAI_HIBERNATE=false and run "+
