@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-
-	"kai/node/record"
 )
 
 // Origin is the snapshot of an earlier generation that a cluster has loaded. It is the parent of a snapshot that has no
@@ -81,15 +79,4 @@ func (t *taking) sumsComparable(p int) bool {
 // hasInherited reports whether any frame is of an earlier generation.
 func (t *table) hasInherited() bool {
 	return slices.ContainsFunc(t.frames, func(f frame) bool { return f.layer < t.inherited })
-}
-
-// adopt changes a record of an earlier generation in place, as the load of a snapshot does. That generation's epochs
-// would outrank the current ones, and its era would flush the cluster.
-func adopt(key, enc []byte) {
-	ballot := record.PeekBallot(enc)
-	if ballot.Epoch == 1 && record.PeekEra(enc) == 0 || record.Check(key, enc) != nil {
-		return
-	}
-	record.ResetEra(key, enc)
-	record.Reballot(key, enc, record.Ballot{Epoch: 1, Stamp: ballot.Stamp})
 }

@@ -7,6 +7,8 @@ import (
 	"hash/maphash"
 	"maps"
 	"slices"
+
+	"kai/node/record"
 )
 
 // row is a stored state of a key. Its slices stay valid after it was visited.
@@ -90,7 +92,7 @@ func (t *table) read(
 					r.Key, r.Value, r.removed = r.Value, nil, true
 				}
 				if f.layer < t.inherited && !r.removed {
-					adopt(r.Key, r.Value)
+					record.Carry(r.Key, r.Value, 0)
 				}
 				if r.superseded = newer.has(r.Key); !r.superseded && !p.oldest && newer != nil {
 					newer.add(r.Key)

@@ -50,8 +50,8 @@ var allowedImports = map[string]string{
 		"timekeeper topology",
 	"node/internal/data/admission":      "quorum record session",
 	"node/internal/bucket/archive":      "hibernation backup api flight membership message oneline placement record replica ring",
-	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl lost oneline progress record replicas ring tail",
-	"node/internal/bucket/bootstrap":    "api backup basefile cluster flight message placement rebuild record replica replicas ring store tail",
+	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl lost oneline progress record replicas ring source",
+	"node/internal/bucket/bootstrap":    "api backup basefile cluster flight message placement rebuild record replica replicas ring store source",
 	"node/internal/data/cluster":        "message placement quorum ring",
 	"node/internal/host/config":         "datadir discovery memcache ring secure users",
 	"node/internal/cli/datactl":         "oneline placement record",
@@ -69,18 +69,18 @@ var allowedImports = map[string]string{
 	"node/internal/security/trust":      "config secure",
 	"node/internal/data/timekeeper":     "clock query ring",
 	"node/internal/data/upgrade":        "cluster ring",
-	"node/internal/bucket/rebuild":      "backup message record ring tail",
-	"node/internal/bucket/tail":         "backup record ring",
+	"node/internal/bucket/rebuild":      "backup message record ring source",
+	"node/internal/bucket/source":       "backup record ring",
 	"node/internal/lifecycle/resume":    "archive cluster membership replicas ring",
 	"node/internal/lifecycle/seal":      "lifecycle cluster api ring",
 	"node/internal/data/topology":       "cluster api decision message placement quorum record replica replicas ring",
-	"node/internal/bucket/continuous":   "archive backup cluster api message rebuild record replicas ring tail",
+	"node/internal/bucket/continuous":   "archive backup cluster api message rebuild record replicas ring source",
 	"node/internal/ops/observe": "admission query limits " +
 		"cluster api datadir flight membership memcache message peer placement quorum " +
 		"record repair replica ring store",
 
 	"node/internal/lifecycle":             "api cluster ring store topology",
-	"node/internal/lifecycle/hibernation": "backup ring tail",
+	"node/internal/lifecycle/hibernation": "backup ring source",
 
 	"node/internal/bucket/lost":        "archive backup bootstrap catalog cluster continuous record ring",
 	"node/internal/lifecycle/recovery": "api backup cluster lost membership placement record replicas ring",

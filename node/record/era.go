@@ -64,6 +64,22 @@ func ResetEra(key, enc []byte) {
 	}
 }
 
+// Carry moves enc, a record of an earlier generation, into the next one in place. Its epoch would outrank the new
+// generation's writes and its era would flush them, so it gets epoch 1 and era 0. It keeps its era only if that is
+// keepEra, a timed flush that the new generation also runs: the record was written after that flush.
+// An invalid record stays as it is, because a new checksum would hide the damage.
+func Carry(key, enc []byte, keepEra uint32) {
+	ballot, era := PeekBallot(enc), PeekEra(enc)
+	keep := era == 0 || era == keepEra && TimedEra(era)
+	if ballot.Epoch == 1 && keep || Check(key, enc) != nil {
+		return
+	}
+	if !keep {
+		ResetEra(key, enc)
+	}
+	Reballot(key, enc, Ballot{Epoch: 1, Stamp: ballot.Stamp})
+}
+
 // CutoffKey returns the key of the internal record that every flush_all writes first.
 func CutoffKey() []byte {
 	return []byte("latest flush_all" + strings.Repeat(".", MaxInternalKey))[:MaxInternalKey]

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/lost"
 	"kai/node/internal/fleet/history"
 )
 
@@ -73,9 +72,9 @@ func TestShortNoticeAfterARecoveryWithoutHibernation(t *testing.T) {
 		e.change(e.all()[0], 0, 60)
 		founding, _ := e.newest()
 		e.together(e.all(), 0, func(m *machine) { m.shutDown(10 * time.Second) })()
-		newest, err := lost.NewestOf(e.ctx, e.refereeBucket.bucket, founding.ClusterID)
-		if err == nil && !strings.HasPrefix(newest.Snapshot, "final-") {
-			err = fmt.Errorf("the last writes are not in the bucket: the newest snapshot is %q", newest.Snapshot)
+		_, newest, err := backup.Begun(e.ctx, e.refereeBucket.bucket, founding.ClusterID, map[string]bool{})
+		if err == nil && (newest == nil || !strings.HasPrefix(newest.Snapshot, "final-")) {
+			err = errors.New("the last writes are not in the bucket: the newest snapshot is not a final one")
 		}
 		for _, m := range e.all() {
 			m.restart(0)

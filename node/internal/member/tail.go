@@ -5,7 +5,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/bootstrap"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 	"kai/node/ring"
 )
 
@@ -21,12 +21,12 @@ func (m *Member) originTail(f ring.Founding) *bootstrap.Origin {
 		return nil
 	}
 	return new(tuned(m, bootstrap.Origin{
-		Open: func(ctx context.Context) (*tail.Tail, error) {
+		Open: func(ctx context.Context) (*source.Tail, error) {
 			b, err := m.bucket.Get(ctx)
 			if err != nil {
 				return nil, err
 			}
-			return tail.Open(ctx, b, f.Snapshot)
+			return source.OpenTail(ctx, b, f.Snapshot)
 		},
 		Stored: func(p ring.Partition, hash uint64, key []byte) bool {
 			_, found, err := m.store.Get(nil, p, hash, key)

@@ -116,11 +116,3 @@ func (i inheritance) register(key, enc []byte) []byte {
 	r.Value = i.flush.Encode()
 	return record.Append(nil, key, &r)
 }
-
-// resetEra moves a record to era 0, because a snapshot holds no flushed values. The pending flush may have run just
-// before the hibernation without reaching the register. What was written after it keeps its era, and so outlasts it.
-func (i inheritance) resetEra(key, enc []byte) {
-	if record.PeekEra(enc) != i.flush.Next {
-		record.ResetEra(key, enc)
-	}
-}

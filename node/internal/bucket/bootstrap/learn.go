@@ -40,8 +40,7 @@ func (a *attempt) admit(key, enc []byte) (p ring.Partition, hash uint64, stored 
 	if !a.holds(p) || a.outdated(p, hash, key, enc) {
 		return 0, 0, nil, nil
 	}
-	a.inherited.resetEra(key, enc)
-	record.Reballot(key, enc, record.Ballot{Epoch: a.Initial[p].Epoch, Stamp: record.PeekBallot(enc).Stamp})
+	record.Carry(key, enc, a.inherited.flush.Next)
 	return p, hash, enc, nil
 }
 

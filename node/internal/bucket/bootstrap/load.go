@@ -19,7 +19,7 @@ import (
 	"kai/backup"
 	"kai/node/flight"
 	"kai/node/internal/basefile"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/placement"
@@ -168,7 +168,7 @@ type attempt struct {
 	writeErr       atomic.Pointer[error]
 	resumed        bool
 	inherited      inheritance
-	tail           *tail.Tail
+	tail           *source.Tail
 	deferred       bool // a successful run has left the records to the Background
 	everywhere     bool // admit takes no notice of moves, which the replica handles for a Background
 	built          *built

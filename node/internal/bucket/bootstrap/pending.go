@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"kai/backup"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -14,7 +14,7 @@ import (
 func InheritedFlush(
 	ctx context.Context, b *backup.Bucket, f ring.Founding, resumed bool,
 ) (none record.Cutoff, err error) {
-	if t, err := tail.Open(ctx, b, f.Snapshot); err != nil {
+	if t, err := source.OpenTail(ctx, b, f.Snapshot); err != nil {
 		return none, err
 	} else if t != nil {
 		return pendingFlush(record.ParseCutoff([]byte(t.Flush))), nil

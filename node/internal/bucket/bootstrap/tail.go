@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -15,7 +15,7 @@ import (
 // Origin is the tail of the log that completes the snapshot from which a cluster starts.
 type Origin struct {
 	// Open returns the tail.
-	Open func(context.Context) (*tail.Tail, error)
+	Open func(context.Context) (*source.Tail, error)
 	// Stored reports whether the local store has a record of key, even a damaged one.
 	Stored func(p ring.Partition, hash uint64, key []byte) bool
 }
@@ -51,7 +51,7 @@ func (a *attempt) storeTail(ctx context.Context, want func(partition int) bool) 
 	// Writes outlive Read, so they do not use the sink's context.
 	err := a.tail.Read(ctx, len(a.Initial), held, func(_ context.Context, p int, items []backup.Item) error {
 		for _, it := range items {
-			if enc := a.admitLogged(ring.Partition(p), it.Key, it.Value); enc != nil {
+			if enc := a.admitLogged(it.Key, it.Value); enc != nil {
 				if err := a.write(ctx, ring.Partition(p), ring.Hash(it.Key), it.Key, enc); err != nil {
 					return err
 				}
@@ -69,14 +69,13 @@ func (a *attempt) storeTail(ctx context.Context, want func(partition int) bool) 
 }
 
 // admitLogged is admit for a record of the tail. It keeps tombstones and expired values.
-func (a *attempt) admitLogged(p ring.Partition, key, enc []byte) []byte {
+func (a *attempt) admitLogged(key, enc []byte) []byte {
 	if record.Internal(key) {
 		if enc = a.inherited.register(key, enc); enc == nil {
 			return nil
 		}
 	}
-	a.inherited.resetEra(key, enc)
-	record.Reballot(key, enc, record.Ballot{Epoch: a.Initial[p].Epoch, Stamp: record.PeekBallot(enc).Stamp})
+	record.Carry(key, enc, a.inherited.flush.Next)
 	return enc
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 	"kai/node/internal/mutant"
 	"kai/node/record"
 	"kai/node/ring"
@@ -42,10 +42,10 @@ func TestMutantSnapshotReplacesTheTail(t *testing.T) {
 // It returns a function that loads both into a new node and checks the result.
 func tailWithEarlierTimestamps(t *testing.T) func(func(context.Context, Options) error, int, int64) error {
 	const keys, partitions = 300, 4
-	source := newNode(t, newBucket(t), partitions)
-	source.fill(t, keys, 8)
-	source.snapshot(t, testCluster, "s")
-	source.stop()
+	old := newNode(t, newBucket(t), partitions)
+	old.fill(t, keys, 8)
+	old.snapshot(t, testCluster, "s")
+	old.stop()
 	var object backup.LogBuilder
 	earlier := record.NewStamp(record.Ticks(time.Unix(1759999999, 0)), 1)
 	for i := range keys * 2 / 3 {
@@ -57,20 +57,20 @@ func tailWithEarlierTimestamps(t *testing.T) func(func(context.Context, Options)
 		object.Add(int(ring.PartitionOf(ring.Hash(key), partitions)), time.Now(), key, record.Append(nil, key, &r))
 	}
 	header := backup.LogHeader{Partitions: partitions}
-	o, err := object.Put(t.Context(), source.bucket, testCluster, "a", time.Now(), header)
+	o, err := object.Put(t.Context(), old.bucket, testCluster, "a", time.Now(), header)
 	check(t, err)
 	logged := []backup.TailObject{{Name: o.Name, Size: o.Size, Partitions: backup.BitmapOf(0, 1, 2, 3)}}
-	name, err := backup.PutTail(t.Context(), source.bucket, "s", "a", backup.Tail{
+	name, err := backup.PutTail(t.Context(), old.bucket, "s", "a", backup.Tail{
 		Cluster: testCluster, Logs: []backup.TailLog{{Cluster: testCluster, Objects: logged}},
 	})
 	check(t, err)
 
 	return func(load func(context.Context, Options) error, partitions int, memory int64) error {
-		n := newNode(t, source.bucket, partitions)
+		n := newNode(t, old.bucket, partitions)
 		defer n.stop()
 		n.Tail = &Origin{
-			Open: func(ctx context.Context) (*tail.Tail, error) {
-				opened, err := tail.Open(ctx, n.bucket, name)
+			Open: func(ctx context.Context) (*source.Tail, error) {
+				opened, err := source.OpenTail(ctx, n.bucket, name)
 				if err == nil {
 					opened.MemoryBytes = memory
 				}

@@ -99,11 +99,12 @@ func (f *FlushFinder) read(ctx context.Context) (none record.Cutoff, err error) 
 	if err != nil {
 		return none, err
 	}
-	base, err := LatestBase(ctx, b, all, f.cluster)
-	if err != nil || base == nil {
+	// The log leads past a damaged snapshot too, and an old register is better than none.
+	s, err := backup.LatestSources(ctx, b, all, f.cluster)
+	if s.Base == nil || err != nil && !backup.IsDamage(err) {
 		return none, err
 	}
-	point, err := continuous.Open(ctx, b, continuous.Target{Base: base, Cluster: f.cluster}, nil)
+	point, err := continuous.Open(ctx, b, continuous.Target{Base: s.Base, Cluster: f.cluster}, nil)
 	if err != nil {
 		return none, err
 	}

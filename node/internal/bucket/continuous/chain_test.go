@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"kai/backup"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 )
 
 // retained returns the bytes of the heap that the result of build keeps alive.
@@ -52,7 +52,7 @@ func TestReadersHoldLessThanAByteForEachPartitionOfAnObject(t *testing.T) {
 			}
 			return []any{c, all}, err
 		},
-		func() (any, error) { return tail.Open(ctx, h.bucket, name) },
+		func() (any, error) { return source.OpenTail(ctx, h.bucket, name) },
 	}
 	for i, read := range readers {
 		if _, err := read(); err != nil { // the compressor allocates its buffers once

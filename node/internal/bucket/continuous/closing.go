@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 	"kai/node/internal/data/cluster"
 	"kai/node/record"
 	"kai/node/ring"
@@ -102,7 +102,7 @@ type closer struct {
 
 	// This generation's log extends base, and earlier unless that is nil.
 	base    *backup.Manifest
-	earlier *tail.Tail
+	earlier *source.Tail
 	chain   *chain
 	damage  error // of base, if the tail is recorded despite it
 
@@ -122,7 +122,7 @@ func (k *closer) openBase(ctx context.Context) (err error) {
 	if slices.ContainsFunc(k.base.Entries, func(e backup.Entry) bool { return e.Unavailable != "" }) {
 		return fmt.Errorf("snapshot %s lacks partitions", k.base.Snapshot)
 	}
-	k.earlier, err = tail.Open(ctx, k.bucket, start)
+	k.earlier, err = source.OpenTail(ctx, k.bucket, start)
 	return err
 }
 

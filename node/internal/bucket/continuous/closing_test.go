@@ -16,7 +16,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/quorum"
@@ -112,9 +112,9 @@ func (c *stoppedCluster) tryClose(loading bool) (name string, err error) {
 func (c *stoppedCluster) close() map[string]string {
 	ctx, values := c.t.Context(), map[string]string{}
 	name, err := c.tryClose(false)
-	var logged *tail.Tail
+	var logged *source.Tail
 	if err == nil {
-		logged, err = tail.Open(ctx, c.bucket, name)
+		logged, err = source.OpenTail(ctx, c.bucket, name)
 	}
 	if err == nil {
 		err = logged.Read(ctx, 1, everyPartition, func(_ context.Context, _ int, all []backup.Item) error {

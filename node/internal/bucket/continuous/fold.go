@@ -9,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/source"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -30,10 +31,10 @@ func (p *Point) Fold(ctx context.Context, name string, progress Progress) (*back
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	source := &foldSource{point: p.rebuildingBase(), fail: fail, progress: progress}
+	records := &foldSource{point: p.rebuildingBase(), fail: fail, progress: progress}
 	done, err := backup.New(backup.Options{
 		Bucket: p.bucket, Cluster: p.Cluster, Node: "recovery", Partitions: begin.Partitions, Leaves: begin.Leaves,
-		Source: source, Unavailable: p.unavailable, IsUserRecord: archive.IsUserRecord,
+		Source: records, Unavailable: p.unavailable, IsUserRecord: archive.IsUserRecord,
 		Patience: archive.Patience, Look: time.Second, JoinOnly: true, Logger: slog.New(slog.DiscardHandler),
 	}).Take(ctx, name, func(int) time.Duration { return 0 })
 	if cause := context.Cause(ctx); err != nil && cause != nil {
@@ -71,7 +72,7 @@ func (f *foldPartition) add(r backup.Record, room int64) int64 {
 	if f.sums[r.Leaf] += r.Sum; f.dropped {
 		return room
 	}
-	size := int64(len(r.Key)+len(r.Value)) + heldBytes
+	size := int64(len(r.Key)+len(r.Value)) + source.HeldBytes
 	if size > room {
 		f.records, f.dropped = nil, true
 		return room + f.bytes
@@ -89,10 +90,10 @@ func (s *foldSource) partition(ctx context.Context, wanted int) (*foldPartition,
 	}
 	_, bytes := s.point.logSize()
 	for _, e := range s.point.Base.Entries {
-		bytes += e.Bytes + e.Records*heldBytes
+		bytes += e.Bytes + e.Records*source.HeldBytes
 	}
 	s.current = map[int]*foldPartition{}
-	for i := range s.point.stride(bytes) {
+	for i := range max(1, s.point.Base.Partitions/int(1+bytes/s.point.MemoryBytes)) {
 		s.current[wanted+i] = &foldPartition{sums: make([]uint64, archive.Leaves)}
 	}
 	room, want := s.point.MemoryBytes, func(i int) bool { return s.current[i] != nil }

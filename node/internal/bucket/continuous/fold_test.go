@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kai/backup"
+	"kai/node/internal/bucket/source"
 	"kai/node/record"
 )
 
@@ -70,7 +71,7 @@ func TestLargeLogOfOnePartitionIsReadInBoundedPasses(t *testing.T) {
 	) error {
 		logged := 0 // a pass delivers all that it holds of the log at once
 		for _, it := range items {
-			if writtenAt(it.Value).After(cut) {
+			if source.WrittenAt(it.Value).After(cut) {
 				logged += len(it.Key) + len(it.Value)
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 )
 
 // downloads is the number of objects that a reader fetches at once.
@@ -32,7 +32,7 @@ type Target struct {
 
 	// Overlap replaces backup.LogOverlap, and ReadBase replaces backup.Restore of Base.
 	Overlap  time.Duration
-	ReadBase func(ctx context.Context, want func(int) bool, partial bool, sink backup.Sink) (backup.Restored, error)
+	ReadBase source.ReadFunc
 	// MemoryBytes bounds the records that are held at once.
 	MemoryBytes int64
 }
@@ -57,9 +57,9 @@ type Point struct {
 	ahead      []backup.Period // see noteAhead
 	bucket     *backup.Bucket
 	objects    []object
-	// origin is the tail that Cluster has started from, if Base is its base. originName is its name, or else Base's.
-	origin     *tail.Tail
-	originName string
+	// origin names what Cluster has started from, if that is Base or a tail of it. tail is nil unless it is a tail.
+	origin string
+	tail   *source.Tail
 }
 
 type object struct {
@@ -87,14 +87,16 @@ func (o *object) readHeader(ctx context.Context, b *backup.Bucket) (err error) {
 
 // Open reads the headers of the log objects that a target needs.
 func Open(ctx context.Context, b *backup.Bucket, t Target, progress Progress) (*Point, error) {
-	t.Overlap, t.MemoryBytes = cmp.Or(t.Overlap, backup.LogOverlap), cmp.Or(t.MemoryBytes, memoryBytes)
+	t.Overlap, t.MemoryBytes = cmp.Or(t.Overlap, backup.LogOverlap), cmp.Or(t.MemoryBytes, source.MemoryBytes)
 	if t.ReadBase == nil {
-		t.ReadBase = func(ctx context.Context, want func(int) bool, partial bool, s backup.Sink) (backup.Restored, error) {
-			return backup.Restore(ctx, b, t.Base, want, partial, s)
-		}
+		t.ReadBase = source.Snapshot(b, t.Base)
 	}
-	p := &Point{Target: t, bucket: b, Complete: t.Base.Cut, End: t.Base.Cut, originName: t.Base.Snapshot}
-	if err := p.openOrigin(ctx); err != nil {
+	sources, err := backup.LatestSources(ctx, b, []backup.Summary{{Begin: t.Base.Begin, Manifest: t.Base}}, t.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	p := &Point{Target: t, bucket: b, Complete: t.Base.Cut, End: t.Base.Cut, origin: sources.Origin}
+	if p.tail, err = source.OpenTail(ctx, b, p.origin); err != nil {
 		return nil, err
 	}
 	listed, err := backup.ListLog(ctx, b, t.Cluster, p.start())
@@ -234,8 +236,8 @@ func (p *Point) follow() {
 		}
 	}
 	p.End, p.Complete = slices.MinFunc(end, time.Time.Compare), slices.MinFunc(complete, time.Time.Compare)
-	if p.origin != nil {
-		p.End, p.Complete = later(p.End, p.origin.Cut), later(p.Complete, p.origin.Cut)
+	if p.tail != nil {
+		p.End, p.Complete = later(p.End, p.tail.Cut), later(p.Complete, p.tail.Cut)
 	}
 	if !p.before(p.Complete) {
 		p.Complete = p.Time
@@ -266,7 +268,7 @@ func FormatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05
 
 // Size returns the number of log objects that the point reads, and of the records in them.
 func (p *Point) Size() (objects int, records int64) {
-	objects, records = p.origin.Size()
+	objects, records = p.tail.Size()
 	own, _ := p.logSize()
 	return objects + len(p.objects), records + own
 }
@@ -275,11 +277,12 @@ func (p *Point) Size() (objects int, records int64) {
 // cluster has started from is an error.
 func (p *Point) Verify(ctx context.Context, progress Progress) error {
 	err := p.check(ctx, p.objects, progress, func(ctx context.Context, o *object) error {
-		return p.readAll(ctx, *o, func(key, enc []byte) error { return checkRecord(o.Name, key, enc) })
+		return p.readAll(ctx, *o, func(key, enc []byte) error { return source.CheckRecord(o.Name, key, enc) })
 	})
 	if p.follow(); err != nil {
 		return err
 	}
-	all := func(int) bool { return true }
-	return p.origin.Read(ctx, p.Base.Partitions, all, func(context.Context, int, []backup.Item) error { return nil })
+	tail := source.Reader{Bucket: p.bucket, Partitions: p.Base.Partitions, Tail: p.tail, MemoryBytes: p.MemoryBytes}
+	_, err = tail.Read(ctx, func(int) bool { return true }, false, discard)
+	return err
 }

@@ -1,6 +1,7 @@
 package continuous
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/rebuild"
+	"kai/node/internal/bucket/source"
 	"kai/node/record"
 )
 
@@ -30,15 +32,7 @@ func (p *Point) rebuildingBase() *Point {
 		if err != nil {
 			return done, err
 		}
-		loaded := func(ctx context.Context, i int, items []backup.Item) error {
-			for _, it := range items {
-				if p.Base.Cluster == p.Cluster { // apply does this for the base of another cluster
-					asLoaded(it, 0)
-				}
-			}
-			return sink(ctx, i, items)
-		}
-		result, err := rebuild.Read(ctx, p.bucket, p.Base, o, loaded)
+		result, err := rebuild.Read(ctx, p.bucket, p.Base, o, sink)
 		if err == nil && len(result.Lost) > 0 {
 			err = fmt.Errorf("cannot rebuild partition %d: %w", result.Lost[0].Partition, result.Lost[0].Err)
 		}
@@ -51,7 +45,7 @@ func (p *Point) rebuildingBase() *Point {
 // hold all of it. Finding that out takes a download, so known remembers the answers.
 func (p *Point) largeAndIntact(ctx context.Context, partition int, known map[int]bool) bool {
 	e := p.Base.Entries[partition]
-	if _, checked := known[partition]; !checked && e.Bytes+e.Records*heldBytes > p.MemoryBytes {
+	if _, checked := known[partition]; !checked && e.Bytes+e.Records*source.HeldBytes > p.MemoryBytes {
 		_, err := p.ReadBase(ctx, func(i int) bool { return i == partition }, false, discard)
 		known[partition] = err == nil
 	}
@@ -133,10 +127,7 @@ func discard(context.Context, int, []backup.Item) error { return nil }
 // written returns those of the wanted partitions for which the log has a client's key.
 func (p *Point) written(ctx context.Context, flush flushRegister, want func(int) bool) (map[int]bool, error) {
 	logged, written := *p, map[int]bool{}
-	logged.origin, logged.knownFlush = nil, &flush
-	logged.ReadBase = func(context.Context, func(int) bool, bool, backup.Sink) (none backup.Restored, _ error) {
-		return none, nil
-	}
+	logged.ReadBase, logged.tail, logged.knownFlush = nil, nil, &flush
 	_, err := logged.Read(ctx, want, false, func(_ context.Context, i int, items []backup.Item) error {
 		for _, it := range items {
 			written[i] = written[i] || !record.Internal(it.Key)
@@ -154,5 +145,5 @@ func (p *Point) unavailable(_ context.Context, partition int) (origin string, un
 	if p.Base.Cluster == p.Cluster {
 		return p.Base.Entries[partition].Unavailable, true, nil
 	}
-	return p.originName, true, nil
+	return cmp.Or(p.origin, p.Base.Snapshot), true, nil
 }

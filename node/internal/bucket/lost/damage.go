@@ -25,7 +25,7 @@ func (p *Plan) CheckBase(ctx context.Context, point *continuous.Point, accept, s
 	}
 	var withheld []int
 	if survivors && p.founding.Snapshot != "" { // a generation that began empty withholds nothing
-		lists, err := backup.RecordedUnavailable(ctx, p.Bucket, backup.BaseOf(p.founding.Snapshot), p.cluster)
+		lists, err := backup.RecordedUnavailable(ctx, p.Bucket, backup.BaseOf(p.founding.Snapshot), p.generation.Cluster)
 		if err != nil {
 			return fmt.Errorf("the cluster was not sealed: %w", err)
 		}
@@ -45,7 +45,7 @@ func (p *Plan) CheckBase(ctx context.Context, point *continuous.Point, accept, s
 		return fmt.Errorf("the cluster was not sealed: %d partitions of snapshot %s cannot be read or rebuilt (%w), "+
 			"and the cluster has served them; put the pack back, or run kai backup salvage %[2]s --from DIR with an "+
 			"old data directory. To give up the damaged records instead, run kai backup salvage %[2]s --confirm %[4]s "+
-			"or kai backup seal --lost --partial", len(refused), name, refused[0].Err, p.name)
+			"or kai backup seal --lost --partial", len(refused), name, refused[0].Err, p.generation.Name)
 	case len(accepted) > 0:
 		p.Progress.Notef("warning: the damaged records of %d partitions of snapshot %s are given up; their keys are "+
 			"missing or have an earlier value, and deleted keys may reappear", len(accepted), name)

@@ -30,7 +30,7 @@ func (p *Plan) applyDueFlush(ctx context.Context, point *continuous.Point) error
 	}
 	p.pending = flush
 	// A generation takes no command before its registration.
-	if flush.Next != 0 && (!flush.Due.After(point.Complete) || inherited && flush.Due.Before(p.registered)) {
+	if flush.Next != 0 && (!flush.Due.After(point.Complete) || inherited && flush.Due.Before(p.generation.At)) {
 		p.Era, p.pending = max(p.Era, flush.Next), record.Cutoff{}
 	}
 	return nil
@@ -60,7 +60,7 @@ func (p *Plan) StartAlone(ctx context.Context, m *backup.Manifest, partial bool)
 	if p.pending.Delay == 0 || partial {
 		return p.Start(ctx, m, false)
 	}
-	g := backup.Generation{Name: p.name, Number: p.founding.Generation, Cluster: p.cluster}
+	g := backup.Generation{Name: p.generation.Name, Number: p.founding.Generation, Cluster: p.generation.Cluster}
 	h, err := g.Hibernation(ctx, p.Bucket)
 	if err != nil && !backup.IsDamage(err) {
 		return "", fmt.Errorf("cannot tell whether the cluster has hibernated: %w", err)

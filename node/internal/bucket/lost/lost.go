@@ -48,12 +48,10 @@ type Plan struct {
 	// Era is the latest flush era that a surviving node knew, if any.
 	Era uint32
 
-	name       string         // KAI_CLUSTER
+	generation backup.Founded
 	faults     []backup.Fault // of Base
-	cluster    string
 	founding   ring.Founding
-	registered time.Time
-	latest     backup.Summary
+	key        string        // that the nodes have most likely used
 	pending    record.Cutoff // the delayed flush that CheckBase has found, if it is not due
 	unpin      func()
 }
@@ -65,12 +63,20 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Workflow: w, Base: named, name: g.Name, cluster: g.Cluster, founding: founding, registered: g.At}
-	if p.latest, err = NewestOf(ctx, w.Bucket, g.Cluster); err == nil && named == nil {
-		p.Base, err = p.chooseBase(ctx, backup.BaseOf(founding.Snapshot))
-	}
+	p := &Plan{Workflow: w, Base: named, generation: *g, founding: founding}
+	all, err := backup.List(ctx, w.Bucket)
 	if err != nil {
 		return nil, err
+	}
+	for _, s := range all {
+		if s.Cluster == g.Cluster && (s.Complete() || s.Err != nil) {
+			p.key = s.Key
+		}
+	}
+	if named == nil {
+		if p.Base, err = baseOf(all, *g); err != nil {
+			return nil, err
+		}
 	}
 	if p.unpin, err = backup.Pin(ctx, w.Bucket, p.Base, "seal"+w.Suffix); errors.Is(err, backup.ErrDenied) {
 		p.unpin = func() {}
@@ -94,14 +100,14 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 // Close releases the snapshot.
 func (p *Plan) Close() { p.unpin() }
 
-func (p *Plan) chooseBase(ctx context.Context, initial string) (*backup.Manifest, error) {
-	switch {
-	case p.latest.Err != nil:
-		return nil, NewestUnreadable(p.latest)
-	case p.latest.Complete():
-		return p.latest.Manifest, nil
-	case initial != "":
-		return Open(ctx, p.Bucket, initial)
+// baseOf returns the snapshot that the log of g extends.
+func baseOf(all []backup.Summary, g backup.Founded) (*backup.Manifest, error) {
+	s, err := backup.PlanSources(all, g, time.Time{})
+	if err != nil || s.Base != nil {
+		return s.Base, err
+	}
+	if origin, _ := g.Origin(); origin != "" { // PlanSources has reported an invalid one
+		return nil, errNoSnapshot(backup.BaseOf(origin))
 	}
 	return nil, errors.New("the cluster has no complete snapshot: name one of another cluster, or start empty " +
 		"under another KAI_CLUSTER")
@@ -114,7 +120,7 @@ func (p *Plan) ReadLog(ctx context.Context, partial bool) (*continuous.Point, er
 		return nil, err
 	}
 	step, finish := p.Progress.Start("reading the log", "objects")
-	target := continuous.Target{Base: p.Base, Cluster: p.cluster, MemoryBytes: p.MemoryBytes}
+	target := continuous.Target{Base: p.Base, Cluster: p.generation.Cluster, MemoryBytes: p.MemoryBytes}
 	point, err := continuous.Open(ctx, p.Bucket, target, step)
 	if finish(); err == nil {
 		step, finish = p.Progress.Start("verifying the log", "objects")
@@ -136,12 +142,15 @@ func (p *Plan) ReadLog(ctx context.Context, partial bool) (*continuous.Point, er
 
 // checkStillNewest fails if the cluster has completed another snapshot, as its last nodes do when they stop.
 func (p *Plan) checkStillNewest(ctx context.Context) error {
-	switch now, err := NewestOf(ctx, p.Bucket, p.cluster); {
-	case err != nil:
+	all, err := backup.List(ctx, p.Bucket)
+	if err != nil {
 		return err
-	case now.Err != nil:
-		return NewestUnreadable(now)
-	case now.Snapshot != p.latest.Snapshot:
+	}
+	now, err := baseOf(all, p.generation)
+	if err != nil {
+		return err
+	}
+	if now.Snapshot != p.Base.Snapshot {
 		return fmt.Errorf("the cluster was not sealed: snapshot %s has become its newest in the meantime; make sure "+
 			"that all its nodes have stopped, then run the command again", now.Snapshot)
 	}
@@ -183,39 +192,11 @@ func (w Workflow) Abandon(ctx context.Context, name string) {
 func Open(ctx context.Context, b *backup.Bucket, name string) (*backup.Manifest, error) {
 	m, err := backup.Open(ctx, b, name)
 	if gcerrors.Code(err) == gcerrors.NotFound {
-		return nil, fmt.Errorf("there is no complete snapshot %q: see kai backup list", name)
+		return nil, errNoSnapshot(name)
 	}
 	return m, err
 }
 
-// Newest returns the newest snapshot of a cluster ("" for any) that was completed, even if it is unreadable now.
-// A snapshot whose cluster and time cannot be read takes precedence, because it may be the newest.
-func Newest(all []backup.Summary, cluster string) backup.Summary {
-	var found, unidentified backup.Summary
-	for _, s := range all {
-		switch {
-		case !s.Complete() && (s.Err == nil || gcerrors.Code(s.Err) == gcerrors.NotFound): // in progress, or removed
-		case s.Err != nil && s.Cluster == "":
-			unidentified = s
-		case cluster == "" || s.Cluster == cluster:
-			found = s
-		}
-	}
-	if unidentified.Err != nil {
-		unidentified.Key = found.Key // the best guess at the nodes' key
-		return unidentified
-	}
-	return found
-}
-
-// NewestOf is Newest for the bucket's current snapshots.
-func NewestOf(ctx context.Context, b *backup.Bucket, cluster string) (backup.Summary, error) {
-	all, err := backup.List(ctx, b)
-	return Newest(all, cluster), err
-}
-
-// NewestUnreadable refuses to fall back to an older snapshot silently.
-func NewestUnreadable(s backup.Summary) error {
-	return fmt.Errorf("the newest snapshot, %s, cannot be read: %w; if it is lost, name an older one from "+
-		"kai backup list", s.Snapshot, s.Err)
+func errNoSnapshot(name string) error {
+	return fmt.Errorf("there is no complete snapshot %q: see kai backup list", name)
 }

@@ -23,9 +23,9 @@ const (
 // Probe requests a snapshot for each key, and fails if any node works on one of the cluster's snapshots. This
 // protects a running cluster from an operator who has pointed a new cluster of the same name at its bucket.
 func (p *Plan) Probe(ctx context.Context, wait time.Duration) error {
-	probe := backup.Begin{Cluster: p.cluster, Partitions: p.founding.Partitions, Leaves: archive.Leaves}
+	probe := backup.Begin{Cluster: p.generation.Cluster, Partitions: p.founding.Partitions, Leaves: archive.Leaves}
 	// Nodes ignore a snapshot with another key, and theirs may have changed since the newest one.
-	keys := slices.Compact([]string{p.latest.Key, p.Bucket.Key.ID()})
+	keys := slices.Compact([]string{p.key, p.Bucket.Key.ID()})
 	known := map[string]bool{}
 	before, _, err := p.activity(ctx, probe.Cluster, known)
 	if err != nil {

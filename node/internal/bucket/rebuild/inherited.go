@@ -6,18 +6,14 @@ import (
 	"slices"
 
 	"kai/backup"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 	"kai/node/record"
 )
 
 // readInherited reads partitions that the snapshot's cluster never served, from the snapshot that it started from.
 func (r *reader) readInherited(ctx context.Context, name string, partitions []int) error {
 	m := r.manifest
-	origin, err := backup.Open(ctx, r.bucket, backup.BaseOf(name))
-	var logged *tail.Tail
-	if err == nil {
-		logged, err = tail.Open(ctx, r.bucket, name)
-	}
+	logged, origin, err := source.Open(ctx, r.bucket, name)
 	if slices.Contains(r.o.heirs, backup.BaseOf(name)) {
 		err = fmt.Errorf("snapshot %s is %w: it refers to itself", name, backup.ErrDamaged)
 	}
@@ -35,15 +31,15 @@ func (r *reader) readInherited(ctx context.Context, name string, partitions []in
 	refused := sources(slices.DeleteFunc(slices.Clone(partitions), r.accepted)...)
 	o.Accepted = slices.DeleteFunc(slices.Clone(o.Partitions), func(q int) bool { return slices.Contains(refused, q) })
 	var done Result
-	base := func(ctx context.Context, want func(int) bool, sink backup.Sink) error {
+	logged.Base = func(ctx context.Context, want func(int) bool, _ bool, sink backup.Sink) (backup.Restored, error) {
 		some := o
 		some.Partitions = slices.DeleteFunc(slices.Clone(o.Partitions), func(q int) bool { return !want(q) })
 		read, err := Read(ctx, r.bucket, origin, some, sink)
 		done.Lost, done.Salvaged = append(done.Lost, read.Lost...), append(done.Salvaged, read.Salvaged...)
-		return err
+		return backup.Restored{}, err
 	}
 	want := func(q int) bool { return slices.Contains(o.Partitions, q) }
-	err = logged.Over(ctx, base, origin.Partitions, want, func(ctx context.Context, _ int, items []backup.Item) error {
+	_, err = logged.Read(ctx, want, false, func(ctx context.Context, _ int, items []backup.Item) error {
 		for i, it := range items {
 			p := partitionOf(it.Key, m)
 			if record.Internal(it.Key) || !slices.Contains(partitions, p) { // the origin's registers are obsolete
@@ -55,7 +51,7 @@ func (r *reader) readInherited(ctx context.Context, name string, partitions []in
 		}
 		return nil
 	})
-	if logged != nil && backup.IsDamage(err) {
+	if logged.Tail != nil && backup.IsDamage(err) {
 		for _, p := range partitions {
 			r.giveUp(p, err)
 		}

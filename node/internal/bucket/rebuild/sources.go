@@ -2,23 +2,22 @@ package rebuild
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 	"kai/node/record"
-	"kai/node/ring"
 )
+
+// logBytes bounds the logged records that one input holds at once.
+const logBytes = 16 << 20
 
 // catalog holds what one Read has listed.
 type catalog struct {
-	older   []backup.Listed // of the same cluster, oldest first
-	listed  bool
-	headers sync.Map // *backup.LogHeader by name
+	older  []backup.Listed // of the same cluster, oldest first
+	listed bool
 }
 
 // ignoreUnusable hides the errors of an optional source that another try would not cure.
@@ -35,8 +34,8 @@ func (r *reader) open(ctx context.Context, name string) (*backup.Manifest, error
 	return m, ignoreUnusable(err)
 }
 
-// snapshotSource reads one partition of another snapshot, and calls intact, if it is not nil, unless that is damaged.
-func (r *reader) snapshotSource(m *backup.Manifest, p int, intact func()) source {
+// snapshotInput reads one partition of another snapshot, and calls intact, if it is not nil, unless that is damaged.
+func (r *reader) snapshotInput(m *backup.Manifest, p int, intact func()) input {
 	return func(ctx context.Context, visit visitor) error {
 		remains, err := backup.ReadRemains(ctx, r.bucket, m, p, func(it backup.Item, _ bool) error {
 			return visit(it.Key, it.Value, ordinary)
@@ -55,11 +54,11 @@ func (r *reader) addRepairs(ctx context.Context, u *union) error {
 		if m == nil || m.Cluster != r.manifest.Cluster || m.Partitions != r.manifest.Partitions {
 			return err
 		}
-		var sources []source
+		var inputs []input
 		for _, p := range u.wanted {
-			sources = append(sources, r.snapshotSource(m, p, nil))
+			inputs = append(inputs, r.snapshotInput(m, p, nil))
 		}
-		if err := u.add(ctx, sources); err != nil {
+		if err := u.add(ctx, inputs); err != nil {
 			return err
 		}
 	}
@@ -83,12 +82,12 @@ func (r *reader) addHistory(ctx context.Context, u *union) error {
 		} else if m == nil || m.Partitions != r.manifest.Partitions {
 			continue
 		}
-		var sources []source
+		var inputs []input
 		for _, p := range u.withoutBase() {
 			state := u.partitions[p]
-			sources = append(sources, r.snapshotSource(m, p, func() { state.base = m }))
+			inputs = append(inputs, r.snapshotInput(m, p, func() { state.base = m }))
 		}
-		if err := u.add(ctx, sources); err != nil {
+		if err := u.add(ctx, inputs); err != nil {
 			return err
 		}
 		if len(u.withoutBase()) == 0 {
@@ -114,55 +113,26 @@ func (r *reader) addLog(ctx context.Context, u *union, cluster string, since tim
 	if err != nil {
 		return err
 	}
-	wanted := func(f backup.LogFrame) bool {
-		return slices.ContainsFunc(u.wanted, func(p int) bool { return f.First <= p && p <= f.Last })
+	if cluster == r.manifest.Cluster {
+		late := func(o backup.LogObject) bool { return o.Time.After(r.manifest.Completed.Add(backup.LogOverlap)) }
+		objects = slices.DeleteFunc(objects, late)
 	}
-	var sources []source
+	log := &source.Log{}
 	for _, o := range objects {
-		if cluster == r.manifest.Cluster && o.Time.After(r.manifest.Completed.Add(backup.LogOverlap)) {
-			break
-		}
-		sources = append(sources, func(ctx context.Context, visit visitor) error {
-			h, err := r.logHeader(ctx, o)
-			if err == nil && h.Partitions == r.manifest.Partitions {
-				_, err = backup.ReadLog(ctx, r.bucket, o, h, wanted, func(_ time.Time, key, enc []byte) error {
-					return visit(key, enc, ordinary)
-				})
-			}
-			return ignoreUnusable(err)
-		})
+		log.Objects = append(log.Objects, source.Object{LogObject: o})
 	}
-	return u.add(ctx, sources)
+	logged := source.Reader{Bucket: r.bucket, Partitions: r.manifest.Partitions, Log: log}
+	return u.add(ctx, []input{merged(logged, u.wanted, ordinary)})
 }
 
-func (r *reader) logHeader(ctx context.Context, o backup.LogObject) (*backup.LogHeader, error) {
-	if h, ok := r.catalog.headers.Load(o.Name); ok {
-		return h.(*backup.LogHeader), nil
-	}
-	h, err := backup.ReadLogHeader(ctx, r.bucket, o)
-	if err == nil {
-		h.Watermarks, h.Parts = nil, nil // they are most of its size
-		r.catalog.headers.Store(o.Name, h)
-	}
-	return h, err
-}
-
-// withTail applies a tail, which may be nil, to the source of partition p of its base. Like a load, it keeps the
-// tail's tombstones and drops the base's.
-func withTail(base source, t *tail.Tail, p, partitions int) source {
-	read := func(ctx context.Context, _ func(int) bool, sink backup.Sink) error {
-		return base(ctx, func(key, enc []byte, _ rank) error {
-			if record.Check(key, enc) != nil || record.Holds(key, enc) == 0 {
-				return nil
-			}
-			return sink(ctx, p, []backup.Item{{Key: key, Value: enc}})
-		})
-	}
-	only := func(q int) bool { return q == p }
+// merged reads some partitions of a snapshot or a log, as far as they are intact.
+func merged(from source.Reader, partitions []int, r rank) input {
+	from.MemoryBytes = logBytes
+	want := func(p int) bool { return slices.Contains(partitions, p) }
 	return func(ctx context.Context, visit visitor) error {
-		err := t.Over(ctx, read, partitions, only, func(_ context.Context, _ int, all []backup.Item) error {
-			for _, it := range all {
-				if err := visit(it.Key, it.Value, ordinary); err != nil {
+		_, err := from.Read(ctx, want, true, func(_ context.Context, _ int, items []backup.Item) error {
+			for _, it := range items {
+				if err := visit(it.Key, it.Value, r); err != nil {
 					return err
 				}
 			}
@@ -172,36 +142,44 @@ func withTail(base source, t *tail.Tail, p, partitions int) source {
 	}
 }
 
-// addOrigin adds the snapshot that the cluster started from, as the cluster loaded it, to partitions without a base.
+// addOrigin adds what the cluster started from, as the cluster loaded it, to partitions without a base.
 func (r *reader) addOrigin(ctx context.Context, u *union) error {
-	registered, err := backup.Registrations(ctx, r.bucket)
-	i := slices.IndexFunc(registered, func(f backup.Founded) bool { return f.Cluster == r.manifest.Cluster })
-	var founding ring.Founding
-	if i < 0 || json.Unmarshal(registered[i].Founding, &founding) != nil || founding.Snapshot == "" {
+	g, err := backup.RegistrationOf(ctx, r.bucket, r.manifest.Cluster)
+	name, invalid := g.Origin()
+	if invalid != nil || name == "" {
 		return ignoreUnusable(err)
 	}
-	m, err := r.open(ctx, backup.BaseOf(founding.Snapshot))
-	if m == nil {
-		return err
-	}
-	logged, err := tail.Open(ctx, r.bucket, founding.Snapshot)
+	origin, m, err := source.Open(ctx, r.bucket, name)
 	if err != nil {
 		return ignoreUnusable(err)
 	}
+	var inputs []input
 	wanted := u.withoutBase()
-	var sources []source
 	for _, p := range overlapping(wanted, r.manifest.Partitions, m.Partitions) {
-		read := withTail(r.snapshotSource(m, p, nil), logged, p, m.Partitions)
-		sources = append(sources, func(ctx context.Context, visit visitor) error {
+		origin.Base = r.liveRemains(m, p)
+		read := merged(origin, []int{p}, foreign)
+		inputs = append(inputs, func(ctx context.Context, visit visitor) error {
 			return read(ctx, func(key, enc []byte, _ rank) error {
-				if record.Internal(key) || !slices.Contains(wanted, partitionOf(key, r.manifest)) {
+				own := partitionOf(key, r.manifest)
+				if record.Internal(key) || !slices.Contains(wanted, own) {
 					return nil
 				}
-				record.ResetEra(key, enc)
-				record.Reballot(key, enc, record.Ballot{Epoch: 1, Stamp: record.PeekBallot(enc).Stamp})
+				record.Carry(key, enc, r.manifest.Entries[own].Era)
 				return visit(key, enc, foreign)
 			})
 		})
 	}
-	return u.add(ctx, sources)
+	return u.add(ctx, inputs)
+}
+
+// liveRemains reads what is left of one partition of a snapshot. Like a load, it drops the tombstones.
+func (r *reader) liveRemains(m *backup.Manifest, p int) source.ReadFunc {
+	return func(ctx context.Context, _ func(int) bool, _ bool, sink backup.Sink) (none backup.Restored, _ error) {
+		return none, r.snapshotInput(m, p, nil)(ctx, func(key, enc []byte, _ rank) error {
+			if record.Check(key, enc) != nil || record.Holds(key, enc) == 0 {
+				return nil
+			}
+			return sink(ctx, p, []backup.Item{{Key: key, Value: enc}})
+		})
+	}
 }

@@ -30,9 +30,9 @@ const (
 // visitor receives a record whose slices are valid during the call.
 type visitor func(key, enc []byte, r rank) error
 
-// A source reads one partition of a snapshot or one object of the log. It is read once to choose the states, and again
-// if it holds any that are delivered.
-type source func(ctx context.Context, visit visitor) error
+// An input reads one partition of a snapshot, or a part of the log. It is read once to choose the states, and again if
+// it holds any that are delivered.
+type input func(ctx context.Context, visit visitor) error
 
 // A collector adds one kind of sources to a union.
 type collector func(context.Context, *union) error
@@ -63,7 +63,7 @@ type union struct {
 	manifest   *backup.Manifest
 	wanted     []int
 	partitions map[int]*partition
-	sources    []source
+	sources    []input
 
 	mu  sync.Mutex
 	era uint32 // the latest that any source has shown
@@ -72,7 +72,7 @@ type union struct {
 // collect reads the remains of some partitions, and the further sources.
 func (r *reader) collect(ctx context.Context, wanted []int, further []collector) (*union, error) {
 	u := &union{manifest: r.manifest, wanted: wanted, partitions: map[int]*partition{}}
-	var own []source
+	var own []input
 	for _, p := range wanted {
 		state := &partition{keys: map[string]*candidate{}}
 		state.flushRegister = p == partitionOf(record.CutoffKey(), r.manifest)
@@ -106,7 +106,7 @@ func (r *reader) collect(ctx context.Context, wanted []int, further []collector)
 }
 
 // add reads sources and keeps their newer states.
-func (u *union) add(ctx context.Context, sources []source) error {
+func (u *union) add(ctx context.Context, sources []input) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(downloads)
 	for _, read := range sources {

@@ -58,9 +58,13 @@ func (c Controller) findNewest(ctx context.Context) (*backup.Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	candidates := map[string]string{}
+	candidates, newest := map[string]string{}, ""
 	for _, s := range all {
-		if s.Complete() || catalog.Unread(s) != nil && s.Cluster != "" {
+		if s.Cluster == "" || !s.Complete() && s.Err == nil {
+			continue
+		}
+		newest = s.Cluster
+		if s.Complete() || unread(s) {
 			candidates[cmp.Or(heirs[s.Cluster], s.Cluster)] = s.Snapshot + " of cluster " + s.Cluster
 		}
 	}
@@ -68,14 +72,28 @@ func (c Controller) findNewest(ctx context.Context) (*backup.Manifest, error) {
 		return nil, usagef("the bucket holds snapshots of several clusters, so name one: the newest are %s",
 			strings.Join(slices.Sorted(maps.Values(candidates)), ", "))
 	}
-	switch s := lost.Newest(all, ""); {
-	case s.Err != nil:
-		return nil, lost.NewestUnreadable(s)
-	case s.Manifest == nil:
-		return nil, errors.New("there is no complete snapshot in the bucket: take one with kai backup create")
-	default:
-		return s.Manifest, nil
+	s, err := backup.PlanSources(all, backup.Founded{Cluster: newest}, time.Time{})
+	if err != nil {
+		return nil, err
 	}
+	if s.Base == nil {
+		return nil, errors.New("there is no complete snapshot in the bucket: take one with kai backup create")
+	}
+	return s.Base, nil
+}
+
+// latestSources returns the sources of a cluster's latest point.
+func (c Controller) latestSources(ctx context.Context, cluster string) (backup.Sources, error) {
+	all, err := backup.List(ctx, c.Bucket)
+	if err != nil {
+		return backup.Sources{}, err
+	}
+	return backup.LatestSources(ctx, c.Bucket, all, cluster)
+}
+
+// unread reports whether a snapshot could not be read, although it is neither missing, damaged nor forged.
+func unread(s backup.Summary) bool {
+	return s.Err != nil && !backup.IsDamage(s.Err) && !errors.Is(s.Err, backup.ErrUnauthenticated)
 }
 
 func notFound(err error) bool { return gcerrors.Code(err) == gcerrors.NotFound }

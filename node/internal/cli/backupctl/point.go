@@ -10,7 +10,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 )
 
 // contents is what a restore reads: a snapshot, and optionally the log that follows it, up to a time or to a
@@ -18,7 +18,7 @@ import (
 type contents struct {
 	*backup.Manifest
 	point *continuous.Point
-	tail  *tail.Tail
+	tail  *source.Tail
 }
 
 // PointInfo describes the part of the log that a command has read.
@@ -88,12 +88,12 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 		return nil, err
 	}
 	for _, g := range slices.Backward(generations) {
-		base, err := g.BaseAt(all, t)
+		s, err := backup.PlanSources(all, g, t)
 		if err != nil {
 			return nil, err
 		}
-		if base != nil {
-			return c.openPoint(ctx, base, g.Cluster, t)
+		if s.Base != nil {
+			return c.openPoint(ctx, s.Base, g.Cluster, t)
 		}
 	}
 	return nil, usagef("no snapshot was complete at %s: see kai backup list for the restorable window",
@@ -104,14 +104,18 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 // and has logged nothing that m lacks, or with a tail of m. A later tail of m includes the earlier ones.
 func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.Time) (string, error) {
 	all, i, err := catalog.Generations(ctx, c.Bucket, m.Cluster)
-	if err != nil || i+1 == len(all) || all[i+1].Origin != m.Snapshot || !t.IsZero() && all[i+1].At.After(t) {
+	extends := func(g backup.Founded) bool {
+		origin, invalid := g.Origin() // continuous.Open reports it
+		return (invalid != nil || backup.BaseOf(origin) == m.Snapshot) && (t.IsZero() || !g.At.After(t))
+	}
+	if err != nil || i+1 == len(all) || !extends(all[i+1]) {
 		return m.Cluster, err
 	}
 	seal, err := backup.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation)
 	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, continuous.FoldedPrefix) {
 		return m.Cluster, err
 	}
-	for i++; i+1 < len(all) && all[i+1].Origin == m.Snapshot && (t.IsZero() || !all[i+1].At.After(t)); i++ {
+	for i++; i+1 < len(all) && extends(all[i+1]); i++ {
 		if seal, err := backup.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation); seal == nil || seal.Lost {
 			return all[i].Cluster, err
 		}
@@ -199,7 +203,7 @@ func (c Controller) logAfter(
 	}
 	for _, s := range slices.Backward(all) {
 		// The log may start anew from a snapshot that cannot be read just now, which must not look like a gap.
-		if (s.Complete() || catalog.Unread(s) != nil) && s.Cluster == m.Cluster && s.Cut.After(m.Cut) {
+		if (s.Complete() || unread(s)) && s.Cluster == m.Cluster && s.Cut.After(m.Cut) {
 			next = s.Cut
 		}
 	}

@@ -9,7 +9,6 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/internal/bucket/lost"
 	"kai/node/ring"
 )
 
@@ -97,8 +96,8 @@ func (c Controller) extendsOrigin(ctx context.Context, st console.Status, from c
 		st.Backup == nil || st.Backup.Newest != nil {
 		return false
 	}
-	own, err := lost.NewestOf(ctx, c.Bucket, st.Cluster.ID)
-	return err == nil && own.Snapshot == ""
+	s, err := c.latestSources(ctx, st.Cluster.ID)
+	return err == nil && s.Origin != ""
 }
 
 func (c Controller) findContents(ctx context.Context, opts RestoreOptions) (contents, error) {
@@ -156,13 +155,20 @@ func (c Controller) checkTombstonesKept(ctx context.Context, st console.Status, 
 		}
 		return refuse("%s belongs to an earlier generation of this cluster", m.Snapshot)
 	}
-	switch latest, err := lost.NewestOf(ctx, c.Bucket, m.Cluster); {
-	case err != nil:
+	all, err := backup.List(ctx, c.Bucket)
+	if err != nil {
 		return err
-	case latest.Err != nil && latest.Cluster == "":
-		return refuse("unreadable snapshot %s may be newer than %s", latest.Snapshot, m.Snapshot)
-	case latest.Snapshot != m.Snapshot:
-		return refuse("snapshot %s is newer than %s", latest.Snapshot, m.Snapshot)
+	}
+	latest, err := backup.PlanSources(all, backup.Founded{Cluster: m.Cluster}, time.Time{})
+	newest := latest.Unreadable.Begin
+	if err == nil && latest.Base != nil {
+		newest = latest.Base.Begin
+	}
+	switch {
+	case err != nil && newest.Cluster == "":
+		return refuse("unreadable snapshot %s may be newer than %s", newest.Snapshot, m.Snapshot)
+	case newest.Snapshot != m.Snapshot:
+		return refuse("snapshot %s is newer than %s", newest.Snapshot, m.Snapshot)
 	case st.Backup == nil:
 		return refuse("the nodes have no KAI_BACKUP_URL and purge tombstones regardless of snapshots")
 	case st.Backup.Newest != nil && st.Backup.Newest.After(m.Cut): // a stale copy of the bucket, or a removed snapshot

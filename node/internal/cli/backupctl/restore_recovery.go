@@ -10,8 +10,6 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/internal/bucket/catalog"
-	"kai/node/internal/bucket/lost"
 	"kai/node/ring"
 )
 
@@ -50,15 +48,9 @@ func (c Controller) PlanRecovery(ctx context.Context, open func() (*backup.Bucke
 
 // planLatest plans a merge of a cluster's latest point that skips what is damaged.
 func (c Controller) planLatest(ctx context.Context, cluster string) (*RestorePlan, error) {
-	all, err := backup.List(ctx, c.Bucket)
-	if err != nil {
-		return nil, err
-	}
-	if s := lost.Newest(all, cluster); s.Err != nil {
-		return nil, lost.NewestUnreadable(s)
-	}
-	base, err := catalog.LatestBase(ctx, c.Bucket, all, cluster)
-	if base == nil {
+	s, err := c.latestSources(ctx, cluster)
+	base := s.Base
+	if err != nil || base == nil {
 		return nil, cmp.Or(err, errors.New("the bucket has no complete snapshot of this cluster"))
 	}
 	point, err := c.openPoint(ctx, base, cluster, time.Time{})

@@ -2,13 +2,13 @@ package backupctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"kai/backup"
-	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/lost"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 )
 
 // A hibernation that was cut short has a tail in place of its final snapshot. Commands that default to the newest
@@ -62,8 +62,7 @@ func (c Controller) newestState(ctx context.Context, cluster string) (string, er
 	if name, err := c.endOf(ctx, *last); err != nil || name != "" || last.Cluster == cluster {
 		return name, err
 	}
-	founding, err := catalog.FoundingOf(last)
-	return founding.Snapshot, err
+	return last.Origin()
 }
 
 // endOf returns the snapshot or tail with which a generation is sealed or hibernates, or "".
@@ -89,8 +88,8 @@ func (c Controller) openWithBase(ctx context.Context, name string) (contents, er
 	return contents{Manifest: base, tail: t}, err
 }
 
-func (c Controller) openTail(ctx context.Context, name string) (*tail.Tail, error) {
-	t, err := tail.Open(ctx, c.Bucket, name)
+func (c Controller) openTail(ctx context.Context, name string) (*source.Tail, error) {
+	t, err := source.OpenTail(ctx, c.Bucket, name)
 	if err == nil {
 		err = t.CheckPresent(ctx, c.Bucket)
 	}
@@ -117,7 +116,7 @@ func tailError(base string, err error) error {
 // checkTail fails if the latest point of a cluster's log lacks a part of a hibernation. The log alone does not show
 // that its last objects are missing. With partial, that is a warning. The tail's base is not checked, because the point
 // has its own. The result is the hibernation's tail, or nil.
-func (c Controller) checkTail(ctx context.Context, cluster string, partial bool) (t *tail.Tail, err error) {
+func (c Controller) checkTail(ctx context.Context, cluster string, partial bool) (t *source.Tail, err error) {
 	name, err := c.tailAfter(ctx, cluster)
 	if err != nil {
 		err = fmt.Errorf("cannot tell whether the cluster has hibernated: %w", err)
@@ -158,28 +157,13 @@ func (c Controller) NoteTail(ctx context.Context) {
 func (c Controller) readContents(
 	ctx context.Context, m contents, want func(int) bool, partial bool, sink backup.Sink,
 ) (done backup.Restored, err error) {
-	switch {
-	case m.point != nil:
+	if m.point != nil {
 		return m.point.Read(ctx, want, partial, sink)
-	case m.tail == nil:
-		return backup.Restore(ctx, c.Bucket, m.Manifest, want, partial, sink)
 	}
-	var baseErr, sinkErr error
-	base := func(ctx context.Context, want func(int) bool, sink backup.Sink) error {
-		var read backup.Restored
-		read, baseErr = backup.Restore(ctx, c.Bucket, m.Manifest, want, partial, sink)
-		done.Partitions, done.Fetched = done.Partitions+read.Partitions, done.Fetched+read.Fetched
-		done.Faults = append(done.Faults, read.Faults...)
-		return baseErr
-	}
-	err = m.tail.Over(ctx, base, m.Partitions, want, func(ctx context.Context, p int, items []backup.Item) error {
-		for _, it := range items {
-			done.Records, done.Bytes = done.Records+1, done.Bytes+int64(len(it.Key)+len(it.Value))
-		}
-		sinkErr = sink(ctx, p, items)
-		return sinkErr
-	})
-	if baseErr == nil && sinkErr == nil {
+	base := source.Snapshot(c.Bucket, m.Manifest)
+	r := source.Reader{Bucket: c.Bucket, Partitions: m.Partitions, Base: base, Tail: m.tail}
+	done, err = r.Read(ctx, want, partial, sink)
+	if errors.As(err, new(*source.DamagedTail)) {
 		err = tailError(m.Snapshot, err)
 	}
 	return done, err

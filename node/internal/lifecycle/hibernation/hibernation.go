@@ -9,7 +9,7 @@ import (
 	"math"
 
 	"kai/backup"
-	"kai/node/internal/bucket/tail"
+	"kai/node/internal/bucket/source"
 	"kai/node/ring"
 )
 
@@ -154,20 +154,13 @@ func (h Record) ReadAll(ctx context.Context) error {
 	if b, err = h.Bucket(ctx); err != nil { // with its rate limit
 		return err
 	}
-	m, err := backup.Open(ctx, b, backup.BaseOf(current.Snapshot))
+	reader, m, err := source.Open(ctx, b, current.Snapshot)
 	if err != nil {
 		return err
 	}
 	ignore := func(context.Context, int, []backup.Item) error { return nil }
-	stored := func(p int) bool { return m.Entries[p].Unavailable == "" }
-	if _, err = backup.Restore(ctx, b, m, stored, false, ignore); err != nil {
-		return err
-	}
-	t, err := tail.Open(ctx, b, current.Snapshot)
-	if err != nil {
-		return err
-	}
-	return t.Read(ctx, m.Partitions, stored, ignore)
+	_, err = reader.Read(ctx, func(p int) bool { return m.Entries[p].Unavailable == "" }, false, ignore)
+	return err
 }
 
 // end claims a complete hibernation for empty nodes, and seals the generation if they have won.
