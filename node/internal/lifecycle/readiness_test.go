@@ -60,6 +60,7 @@ func (f *fake) run(t *testing.T, d time.Duration) (ready bool) {
 	synctest.Test(t, func(t *testing.T) {
 		m := f.machine(nil)
 		f.open(m)
+		m.connected.Store(true) // or Run would poll faster, and the tests count polls as seconds
 		ctx, cancel := context.WithTimeout(t.Context(), d)
 		defer cancel()
 		if err := m.Run(ctx); err != nil {
