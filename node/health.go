@@ -1,12 +1,10 @@
 package node
 
 import (
-	"context"
 	"log/slog"
 	"strings"
 	"time"
 
-	"kai/backup"
 	"kai/node/console"
 	"kai/node/internal/host/limits"
 	"kai/node/internal/member"
@@ -35,7 +33,7 @@ func (n *node) newMonitor(started time.Time) *health.Monitor {
 		Report: func() health.Report { return n.healthReport(fixed) },
 	}
 	if n.bucket != nil {
-		o.ProbeBucket = n.probeBucket
+		o.ProbeBucket = n.ProbeBucket
 	}
 	return health.New(o)
 }
@@ -64,17 +62,6 @@ func (n *node) healthReport(r health.Report) health.Report {
 		r.BackupError, r.BackupKeyID = b.LastError, b.Key
 	}
 	return r
-}
-
-func (n *node) probeBucket(ctx context.Context) error {
-	b, err := n.bucket.Get(ctx)
-	if err == nil {
-		err = backup.Probe(ctx, b)
-	}
-	if err != nil {
-		n.bucket.Reopen()
-	}
-	return err
 }
 
 func (n *node) attachMonitor(d *member.DataPath) {

@@ -80,6 +80,7 @@ var allowedImports = map[string]string{
 		"record repair replica ring store",
 
 	"node/internal/lifecycle":             "api cluster ring store topology",
+	"node/internal/lifecycle/idle":        "cluster record session",
 	"node/internal/lifecycle/hibernation": "backup ring source",
 
 	"node/internal/bucket/lost":        "archive backup bootstrap catalog cluster continuous record ring",

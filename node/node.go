@@ -66,12 +66,12 @@ type node struct {
 // ErrSuperseded means that empty nodes resumed the cluster from its hibernation before this node could. Run has set the
 // node's data aside, so the next Run on the same directory joins them as an empty node. It also
 // means that this node has abandoned a resume of its own, and has deleted what it had loaded. Wrapped, it means that
-// the name in KAI_ADVERTISE has a new address; the node then keeps its data.
+// the name in KAI_ADVERTISE has a new address, or that an idle stop could not hibernate; the node then keeps its data.
 var ErrSuperseded = drain.ErrSuperseded
 
-// Run runs a node until ctx ends or its cloud terminates the instance, and returns nil after a clean stop. It waits
-// for everything that it started. If that takes over a minute, as with a hung disk, it returns an error and the
-// process must exit. After ErrSuperseded, call it again.
+// Run runs a node until ctx ends, its cloud terminates the instance, or it has been idle for KAI_IDLE_STOP. It returns
+// nil after a clean stop. It waits for everything that it started. If that takes over a minute, as with a hung disk,
+// it returns an error and the process must exit. After ErrSuperseded, call it again.
 func Run(ctx context.Context, cfg Config, opts Options) error {
 	l := opts.Listeners
 	defer func() { l.Close() }()
@@ -193,6 +193,11 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 	}
 	if errors.Is(err, ErrSuperseded) {
 		return cmp.Or(datadir.SetAside(n.cfg.DataDir, n.log), ErrSuperseded)
+	}
+	if errors.Is(err, member.ErrNotHibernated) {
+		n.log.Error("restarting with the same data instead of exiting, because the bucket may lack writes; "+
+			"check the bucket", "reason", err)
+		return restartError{err}
 	}
 	if errors.Is(err, errAddressChanged) {
 		n.log.Warn("restarting with the same data, to gossip the node's new address", "reason", err)

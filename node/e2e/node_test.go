@@ -22,14 +22,15 @@ import (
 
 // node is one kai process, and what it needs to be started again as the same node.
 type node struct {
-	name string
-	ip   string
-	data string   // directory
-	log  string   // file; every start appends
-	env  []string // KAI_ settings
-	wrap []string // command in front of the binary, such as nsenter; it must exec
-	bin  string   // another build's; empty: this one's
-	box  *box     // nil: a process of this machine
+	name  string
+	ip    string
+	data  string     // directory
+	log   string     // file; every start appends
+	env   []string   // KAI_ settings
+	wrap  []string   // command in front of the binary, such as nsenter; it must exec
+	files []*os.File // passed from descriptor 3 on
+	bin   string     // another build's; empty: this one's
+	box   *box       // nil: a process of this machine
 
 	mu   sync.Mutex
 	proc *process // nil when not running
@@ -77,7 +78,7 @@ func (n *node) start(more ...string) error {
 		p.cmd.Env = slices.Concat(foreign(os.Environ()), []string{"KAI_DATA_DIR=" + n.data,
 			"KAI_LISTEN=" + n.client(), "KAI_PEER_LISTEN=" + n.ip + ":11212", "KAI_GOSSIP_LISTEN=" + n.gossip(), "KAI_ADMIN_LISTEN=" + n.admin()}, n.env, more)
 	}
-	p.cmd.Stdout, p.cmd.Stderr = log, log
+	p.cmd.Stdout, p.cmd.Stderr, p.cmd.ExtraFiles = log, log, n.files
 	// Killed with the test, also when the test itself is killed; not reached by Ctrl-C before it.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	fmt.Fprintf(log, "---- start %s %q\n", time.Now().Format(time.StampMilli), more)

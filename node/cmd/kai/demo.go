@@ -40,7 +40,7 @@ KAI_ and OTEL_ variables of your environment. A node that you kill is restarted.
 			if err != nil {
 				return err
 			}
-			run := func(ctx context.Context) error { return a.runNode(ctx, c, false) }
+			run := func(ctx context.Context) error { return a.runNode(ctx, c, nil, false) }
 			if err := demo.RunNode(cmd.Context(), a.stdin, run); err != nil {
 				return failed{exitFailure, err}
 			}

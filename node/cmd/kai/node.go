@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"os/signal"
 	"sync"
 	"syscall"
@@ -34,7 +35,10 @@ No signal reloads: the node reads changed certificate, token and user files by i
 
 The node serves clients once its cluster is bootstrapped: at once if
 KAI_BOOTSTRAP_EXPECT is 1, otherwise when that many nodes have found each other
-through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for that.`,
+through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for that.
+
+A single node also stops after KAI_IDLE_STOP without a client command. A client socket
+that systemd passes (LISTEN_FDS) takes the place of KAI_LISTEN.`,
 		Example: `  # one node
   kai node
 
@@ -49,8 +53,12 @@ through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for that.`,
 		if err != nil {
 			return err
 		}
+		socket, err := passedSocket(a.environ)
+		if err != nil {
+			return failed{exitUsage, err}
+		}
 		for cmd.Context().Err() == nil || err == nil {
-			if err = a.runNode(cmd.Context(), c, hints); !errors.Is(err, node.ErrSuperseded) {
+			if err = a.runNode(cmd.Context(), c, socket, hints); !errors.Is(err, node.ErrSuperseded) {
 				return err
 			}
 		}
@@ -59,8 +67,14 @@ through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for that.`,
 	return cmd
 }
 
-// runNode runs a node and telemetry around it.
-func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
+// runNode runs a node and telemetry around it. socket is nil unless a supervisor has passed one for clients.
+func (a app) runNode(ctx context.Context, c node.Config, socket *os.File, hints bool) (err error) {
+	var listeners node.Listeners
+	if socket != nil {
+		if listeners.Clients, c, err = listenOn(socket, c); err != nil {
+			return failed{exitFailure, err}
+		}
+	}
 	signal.Ignore(syscall.SIGPIPE) // else the end of whatever reads the log (a pager, a shipper) ends the node at the next line
 	logger := telemetry.NewLogger(a.stderr, telemetry.LogOptions{Text: c.LogFormat == node.LogText, Level: c.LogLevel})
 	for _, w := range otelWarnings(a.environ) {
@@ -100,8 +114,8 @@ func (a app) runNode(ctx context.Context, c node.Config, hints bool) error {
 	if hints {
 		ready = func() { _, _ = fmt.Fprint(a.stdout, howToTry(c)) }
 	}
-	err := a.run(ctx, c, node.Options{Logger: logger, Version: a.version, Ready: ready, Identified: identified,
-		Traces: traceExport(a.environ, &queue), Hostname: a.environ["HOSTNAME"],
+	err = a.run(ctx, c, node.Options{Logger: logger, Version: a.version, Ready: ready, Identified: identified,
+		Traces: traceExport(a.environ, &queue), Hostname: a.environ["HOSTNAME"], Listeners: listeners,
 		Spans: func() (ended, exported, failed uint64) {
 			return spans.Ended.Load(), spans.Exported.Load(), spans.Failed.Load()
 		}})

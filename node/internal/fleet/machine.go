@@ -11,6 +11,7 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/member"
 	"kai/node/membership"
 )
 
@@ -109,13 +110,13 @@ func (m *machine) supervise(b *boot) (again bool) {
 	_, _, noticed := m.notice.Notice()
 	_, sound := m.disk.state()
 	empties := errors.Is(err, drain.ErrSuperseded) || errors.Is(err, membership.ErrAbandoned)
-	failed := err != nil && !empties && !errors.Is(err, errKilled)
+	failed := err != nil && !empties && !errors.Is(err, errKilled) && !errors.Is(err, member.ErrNotHibernated)
 	m.fleet.excuses(failedOnBadDisk, failed && !sound)
 	switch {
 	case empties:
 		m.fleet.note("node starts again empty", "machine", m, "cause", err) // as node.Run and its caller do
 		m.disk.empty()
-	case err == nil && b.stop.Err() == nil && !noticed:
+	case err == nil && b.stop.Err() == nil && !noticed && m.fleet.IdleStop == 0:
 		m.fleet.fail(fmt.Errorf("%s exited with 0 without a signal", m))
 	case err == nil:
 		m.fleet.note("exit 0", "machine", m)

@@ -17,7 +17,7 @@ type Plan struct {
 	Hibernate                                             bool
 	ReplaceAfter, DrainTimeout, ShutdownDelay, PurgeAfter time.Duration
 	BackupInterval, BackupContinuous                      time.Duration
-	AutoRecover                                           time.Duration
+	AutoRecover, IdleStop                                 time.Duration
 	// Cloud makes discovery that of a cloud, which knows all running machines.
 	Cloud bool
 	// Skew bounds the difference between the machines' clocks.
@@ -96,6 +96,10 @@ func (p Plan) environment(ip, zone string) map[string]string {
 		"KAI_DRAIN_TIMEOUT": p.DrainTimeout, "KAI_SHUTDOWN_DELAY": p.ShutdownDelay,
 		"KAI_BACKUP_URL": "s3://fleet", "KAI_BACKUP_INTERVAL": p.BackupInterval,
 		"KAI_BACKUP_CONTINUOUS": p.BackupContinuous, "KAI_AUTO_RECOVER": p.AutoRecover,
+	}
+	if p.IdleStop > 0 {
+		env["KAI_IDLE_STOP"] = p.IdleStop
+		delete(env, "KAI_DISCOVERY")
 	}
 	text := map[string]string{}
 	for name, value := range env {

@@ -19,3 +19,7 @@ func TestHibernationFromTheLogMutants(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) { catch(t, m.symptom, story.change, story.play, m.name) })
 	}
 }
+
+func TestIdleStopMutant(t *testing.T) {
+	catch(t, errNotResumable.Error(), idlePlan, bucketFailsDuringAnIdleStop, "member.IdleStopSaves")
+}

@@ -21,6 +21,7 @@ import (
 	"kai/node/internal/host/limits"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/drain"
+	"kai/node/internal/lifecycle/idle"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/ops/admin"
@@ -143,6 +144,7 @@ type Member struct {
 	bucket     Bucket
 	clocks     Clocks
 	started    time.Time
+	activity   *idle.Activity // nil without KAI_IDLE_STOP
 	upgrade    upgrade.Tracker
 	table      atomic.Pointer[placement.Table] // set before the data path opens
 	data       atomic.Pointer[DataPath]

@@ -11,6 +11,7 @@ import (
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/limits"
+	"kai/node/internal/lifecycle/idle"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/ops/admin"
 	"kai/node/internal/ops/hotkeys"
@@ -25,6 +26,9 @@ func (m *Member) wireRequests() {
 	cfg, self := m.cfg, m.self
 	m.Seal = seal.New(tuned(m, seal.Options{Self: self, Meta: m.store, Lifecycle: m.Lifecycle, Wall: m.clocks.Now}))
 	m.Sampler = hotkeys.New()
+	if cfg.IdleStop > 0 {
+		m.activity = new(idle.Activity)
+	}
 	m.Keys = keyspace.New(tuned(m, keyspace.Options{
 		Self: self, Gate: m.Lifecycle, MaxValueBytes: int(cfg.MaxValueBytes), Expiration: cfg.Expiration,
 		Upgraded: m.upgrade.Reached(upgrade.V2), TimedEras: m.upgrade.Reached(upgrade.V3), FlushAll: cfg.FlushAll,
@@ -46,9 +50,9 @@ func (m *Member) wireRequests() {
 		client = proxy.Trusted(trusted).Client
 	}
 	m.Clients = memcache.NewServer(tuned(m, memcache.Options{
-		Open: m.Admission.Open, AwaitStart: m.Lifecycle.AwaitStart, Admin: memcacheAdmin{m},
+		Open: m.activity.Count(m.Admission.Open), AwaitStart: m.Lifecycle.AwaitStart, Admin: memcacheAdmin{m},
 		Now: m.clocks.Now, Logger: m.log,
-		Lister: m.Keys, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
+		Lister: lister{m.Keys, m.activity}, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
 		BufferBytes: m.o.Budget.Requests, Starved: m.Admission.Starved,
 		SpoolDir: cfg.DataDir, SpoolBytes: m.spoolBytes,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
@@ -82,7 +86,7 @@ func (m *Member) newAdmission() *admission.Controller {
 
 // Restorer returns what restores records through admission control.
 func (m *Member) Restorer() keyspace.Restorer {
-	return keyspace.Restorer{Keys: m.Keys, Open: m.Admission.Open}
+	return keyspace.Restorer{Keys: m.Keys, Open: m.activity.Count(m.Admission.Open)}
 }
 
 // memcacheAdmin implements memcache.Admin.
@@ -99,5 +103,19 @@ func (a memcacheAdmin) Stats(emit func(name, value string)) {
 }
 
 func (a memcacheAdmin) FlushAll(ctx context.Context, delay time.Duration) error {
+	a.m.activity.Begin()
+	defer a.m.activity.End()
 	return a.m.Keys.FlushAll(ctx, delay)
+}
+
+// lister counts listings as activity.
+type lister struct {
+	memcache.Lister
+	activity *idle.Activity
+}
+
+func (l lister) List(ctx context.Context, visit func([]memcache.Item) error) error {
+	l.activity.Begin()
+	defer l.activity.End()
+	return l.Lister.List(ctx, visit)
 }

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,8 +31,9 @@ type Host struct {
 	Stopped func()
 }
 
-// Run runs the member until ctx ends, the cloud terminates the machine, or a task fails. It starts the stages from the
-// bottom up and stops them from the top down, so that each outlives those that use it. It closes the store.
+// Run runs the member until ctx ends, the cloud terminates the machine, the node is idle, or a task fails. It starts
+// the stages from the bottom up and stops them from the top down, so that each outlives those that use it. It closes
+// the store. After ErrNotHibernated, run a new member on the same disk.
 func (m *Member) Run(ctx context.Context, h Host) error {
 	failed, fail := context.WithCancel(context.Background())
 	defer fail()
@@ -43,16 +45,20 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 	peers := m.startStage("peers", fail,
 		Task{"peers", func(ctx context.Context) error { return m.Peers.Serve(ctx, h.Peers) }},
 		Task{"queries", m.Queries.Run})
-	clients := m.startStage("clients", fail,
-		Task{"clients", func(ctx context.Context) error { return m.Clients.Serve(ctx, h.Clients) }},
+	port := m.newClientPort(h.Clients)
+	clients := m.startStage("clients", fail, Task{"clients", port.serve},
 		Task{"admission", m.Admission.Run}, Task{"keyspace", m.Keys.Run}, Task{"sampler", m.Sampler.Run},
 		Task{"readiness", m.Lifecycle.Run})
 	select {
 	case <-ctx.Done():
 	case <-m.o.Cloud.Noticed():
 	case <-failed.Done():
+	case <-port.idle:
+		unsaved := m.stopIdle(failed, ctx, port)
+		return cmp.Or(m.stop(h, clients, peers, links, gossip, disk), unsaved)
 	}
 	if failed.Err() == nil {
+		port.withdraw()
 		// A failure ends the drain: a node that a copy has superseded must not keep voting. Stop logs its own errors.
 		m.Drain.Stop(failed, ctx.Done())
 	} else {

@@ -142,8 +142,11 @@ func TestInstallFromPackage(t *testing.T) {
 	service = strings.Replace(service, " /usr/bin/kai ", " "+root+"/usr/bin/kai ", 1)
 	relocated := filepath.Join(t.TempDir(), "kai.service")
 	check(t, os.WriteFile(relocated, []byte(service), 0o644))
-	if out := command(t, root, "systemd-analyze", "verify", relocated); strings.Contains(out, "kai.service") {
-		t.Errorf("systemd objects to the unit:\n%s", out)
+	socket := filepath.Join(filepath.Dir(relocated), "kai.socket")
+	check(t, os.WriteFile(socket, []byte(read(t, root+"/usr/lib/systemd/system/kai.socket")), 0o644))
+	out := command(t, root, "systemd-analyze", "verify", relocated, socket)
+	if strings.Contains(out, "kai.service") || strings.Contains(out, "kai.socket") {
+		t.Errorf("systemd objects to the units:\n%s", out)
 	}
 	argv, data := strings.Fields(directive("ExecStart")), root+directive("Environment=KAI_DATA_DIR")
 	kai := argv[1] // after nohup

@@ -29,6 +29,7 @@ func (l *loader) check(c *Config) {
 	l.checkClusterTLS(c)
 	l.checkAdmin(c)
 	l.checkClients(c)
+	l.checkIdleStop(c)
 	if c.Advertise != "" && !isHost(c.Advertise) {
 		l.reject("KAI_ADVERTISE", "is not a host that other nodes can connect to")
 	}
@@ -81,6 +82,19 @@ func (l *loader) check(c *Config) {
 	l.warnIfUnitMissing("KAI_MAX_VALUE_BYTES", c.MaxValueBytes, ValueLimit>>20)
 }
 
+func (l *loader) checkIdleStop(c *Config) {
+	switch {
+	case c.IdleStop <= 0:
+	case c.BootstrapExpect > 1 || c.Discovery != "":
+		l.rejectWith("KAI_IDLE_STOP", "works only for a cluster of one node, because a connection starts one node "+
+			"and a larger cluster needs a quorum", "unset it, or unset KAI_BOOTSTRAP_EXPECT and KAI_DISCOVERY")
+	case c.Hibernate && c.DrainTimeout == 0:
+		l.rejectWith("KAI_IDLE_STOP", "needs time to hibernate", "raise KAI_DRAIN_TIMEOUT above 0")
+	case c.ShutdownDelay > 0:
+		l.rejectWith("KAI_IDLE_STOP", "would make new clients wait for KAI_SHUTDOWN_DELAY", "unset one of the two")
+	}
+}
+
 func (l *loader) checkRanges(c *Config) {
 	const year = 365 * day
 	between(l, "KAI_BOOTSTRAP_EXPECT", c.BootstrapExpect, 1, 256)
@@ -106,6 +120,7 @@ func (l *loader) checkRanges(c *Config) {
 	zeroOrBetween(l, "KAI_TRACE_SLOW", c.TraceSlow, 100*time.Microsecond, time.Minute)
 	zeroOrBetween(l, "KAI_BACKUP_INTERVAL", c.BackupInterval, time.Minute, year)
 	zeroOrBetween(l, "KAI_BACKUP_CONTINUOUS", c.BackupContinuous, 100*time.Millisecond, 5*time.Minute)
+	zeroOrBetween(l, "KAI_IDLE_STOP", c.IdleStop, time.Second, year)
 	zeroOrBetween(l, "KAI_AUTO_RECOVER", c.AutoRecover, time.Second, year)
 	zeroOrBetween(l, "KAI_BACKUP_SCRUB_PERIOD", c.BackupScrubPeriod, time.Hour, year)
 	zeroOrBetween(l, "KAI_BACKUP_UPLOAD_RATE", c.BackupUploadRate, 64<<10, 1<<40)

@@ -69,6 +69,8 @@ type Config struct {
 
 	Hibernate bool `env:"KAI_HIBERNATE" envDefault:"false" means:"When orderly stops end the last quorum, save the cluster in the bucket so that empty nodes or the old ones resume it without a command" want:"true or false"`
 
+	IdleStop time.Duration `env:"KAI_IDLE_STOP" envDefault:"0s" means:"Time without a client command after which a node stops in order and exits with 0; only for a cluster of one node; 0 keeps it running" want:"0, or a duration from 1s to 365d"`
+
 	ShutdownDelay time.Duration `env:"KAI_SHUTDOWN_DELAY" envDefault:"0s" means:"Minimum time, including the drain, that a stopping node keeps serving while /readyz fails, for load balancers to react" want:"a duration from 0 to 1h"`
 
 	Moves int `env:"KAI_MOVES" envDefault:"8" means:"Maximum number of concurrent partition moves" want:"a number from 1 to 1000"`

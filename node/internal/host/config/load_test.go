@@ -62,7 +62,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		"KAI_CLUSTER_SECRET": randomSecret(32), "KAI_CLUSTER_SECRET_FILE": "", "KAI_CLUSTER_TLS_MODE": "send",
 		"KAI_CLUSTER_TLS_CERT_FILE": "/c", "KAI_CLUSTER_TLS_KEY_FILE": "/k", "KAI_CLUSTER_TLS_CA_FILE": "/ca",
 		"KAI_CLUSTER_TLS_NAME": "kai.internal", "KAI_GOSSIP_KEY_IS_NEW": "true",
-		"KAI_TRACE_SLOW": "20ms", "KAI_TRACE_RATIO": "0.25", "KAI_HIBERNATE": "true",
+		"KAI_TRACE_SLOW": "20ms", "KAI_TRACE_RATIO": "0.25", "KAI_HIBERNATE": "true", "KAI_IDLE_STOP": "0s",
 		"KAI_TLS_CERT_FILE": "/c", "KAI_TLS_KEY_FILE": "/k", "KAI_TLS_MODE": "optional", "KAI_TLS_CLIENT_CA_FILE": "/ca",
 		"KAI_TLS_CLIENT_CERT_MODE": "optional", "KAI_AUTH_FILE": "/u", "KAI_AUTH_MODE": "required", "KAI_CLI_AUTH": "a:b",
 		"KAI_CLI_AUTH_FILE": "", "KAI_CLI_TLS_CA_FILE": "/ca", "KAI_CLI_TLS_CERT_FILE": "/c", "KAI_CLI_TLS_KEY_FILE": "/k",

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"errors"
 	"log/slog"
 	"maps"
 	"net"
@@ -67,6 +68,14 @@ func (g *guard) Accept() (net.Conn, error) {
 		}
 		_ = conn.Close()
 	}
+}
+
+// SetDeadline interrupts Accept, if the wrapped listener can do that.
+func (g *guard) SetDeadline(t time.Time) error {
+	if l, ok := g.Listener.(interface{ SetDeadline(time.Time) error }); ok {
+		return l.SetDeadline(t)
+	}
+	return errors.ErrUnsupported
 }
 
 func (g *guard) track(conn net.Conn) {

@@ -20,6 +20,7 @@ contents:
   - { src: kai.env, dst: /etc/kai/kai.env, type: config, file_info: { mode: 0600 } }
   - { src: "${BINARY}", dst: /usr/bin/kai, expand: true, file_info: { mode: 0755 } }
   - { src: kai.service, dst: /usr/lib/systemd/system/kai.service, file_info: { mode: 0644 } }
+  - { src: kai.socket, dst: /usr/lib/systemd/system/kai.socket, file_info: { mode: 0644 } }
   - { src: kai.sysusers, dst: /usr/lib/sysusers.d/kai.conf, file_info: { mode: 0644 } }
   - { src: ../../../../LICENSE, dst: /usr/share/doc/kai/copyright, file_info: { mode: 0644 } }
   - { src: "${NOTICES}", dst: /usr/share/doc/kai/, expand: true, file_info: { mode: 0644 } }

@@ -1,0 +1,93 @@
+// Package idle decides when a node that is a cluster by itself stops for lack of client commands. See DESIGN.md.
+package idle
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"kai/node/internal/data/cluster"
+)
+
+const (
+	// grace is how long a connection that was accepted just before a stop has for its first command.
+	grace = time.Second
+	// probeTimeout bounds Options.Probe.
+	probeTimeout = 15 * time.Second
+	// retryAfter is the longest pause after a failed probe.
+	retryAfter = time.Minute
+)
+
+// Options configures Await.
+type Options struct {
+	// After is KAI_IDLE_STOP.
+	After    time.Duration
+	Activity *Activity
+	Listener *Listener
+	// Connections counts the open client connections.
+	Connections func() int
+	// Alone reports whether the cluster has no other node.
+	Alone func() bool
+	// Settled reports whether the node is serving, and has no work that a stop would have to wait for.
+	Settled func() bool
+	// Probe checks that the stop could save the data. It is nil if the data stays on the disk.
+	Probe  func(context.Context) error
+	Logger *slog.Logger
+}
+
+// Await returns true once the node should stop, and leaves the listener paused. It returns false when ctx ends.
+func Await(ctx context.Context, o Options) bool {
+	tick := min(o.After/10, time.Second)
+	refusal := rate.Sometimes{Interval: time.Hour}
+	seen, since := o.Activity.mark(), time.Now()
+	for cluster.Sleep(ctx, tick) {
+		switch {
+		case !o.Alone():
+			since = time.Now()
+			refusal.Do(func() {
+				o.Logger.Error("KAI_IDLE_STOP is refused, because the cluster has other nodes, which a connection " +
+					"to this one would not start; unset it, or remove the other nodes")
+			})
+		case !o.Activity.quietSince(seen):
+			seen, since = o.Activity.mark(), time.Now()
+		case time.Since(since) < o.After || !o.Settled():
+		case o.canSave(ctx) && o.staysQuiet(ctx, seen):
+			return true
+		}
+	}
+	return false
+}
+
+// canSave keeps a node serving whose stop would make clients wait for a failing bucket.
+func (o Options) canSave(ctx context.Context) bool {
+	if o.Probe == nil {
+		return true
+	}
+	probing, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	err := o.Probe(probing)
+	if err != nil && ctx.Err() == nil {
+		o.Logger.Warn("the node is idle but keeps running, because its bucket fails", "error", err)
+		cluster.Sleep(ctx, min(o.After, retryAfter))
+	}
+	return err == nil
+}
+
+// staysQuiet pauses the listener, and resumes it unless the connections that are open stay without a command.
+func (o Options) staysQuiet(ctx context.Context, seen uint64) bool {
+	if !o.Activity.quietSince(seen) || !o.Listener.pause(ctx) {
+		return false
+	}
+	for began := time.Now(); o.Connections() > 0 && o.Activity.quietSince(seen) && time.Since(began) < grace; {
+		if !cluster.Sleep(ctx, grace/100) {
+			return false
+		}
+	}
+	if o.Activity.quietSince(seen) {
+		return true
+	}
+	o.Listener.resume()
+	return false
+}

@@ -1,0 +1,112 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+
+	"kai/backup"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/lifecycle"
+	"kai/node/internal/lifecycle/idle"
+	"kai/node/internal/replicas"
+	"kai/node/ring"
+)
+
+// ErrNotHibernated means that an idle stop has left acknowledged writes on this node's disk only. The process must not
+// exit, but start the node again.
+var ErrNotHibernated = errors.New("the idle node could not hibernate")
+
+// clientPort serves clients. With KAI_IDLE_STOP, it can end before the drain does.
+type clientPort struct {
+	m        *Member
+	listener net.Listener
+	// pausable is listener with KAI_IDLE_STOP, and nil without.
+	pausable *idle.Listener
+	// idle is closed when the node should stop for lack of commands, and served when all connections are closed.
+	idle, served chan struct{}
+}
+
+func (m *Member) newClientPort(l net.Listener) *clientPort {
+	p := &clientPort{m: m, listener: l, idle: make(chan struct{}), served: make(chan struct{})}
+	if socket, ok := l.(idle.Socket); ok && m.cfg.IdleStop > 0 {
+		p.pausable = idle.NewListener(socket)
+		p.listener = p.pausable
+	}
+	return p
+}
+
+func (p *clientPort) serve(ctx context.Context) error {
+	if p.pausable == nil {
+		return p.m.Clients.Serve(ctx, p.listener)
+	}
+	ctx, dismiss := context.WithCancel(ctx)
+	group, _ := p.m.startAll(ctx, Task{"idle stop", func(ctx context.Context) error {
+		if idle.Await(ctx, p.m.idleOptions(p.pausable)) {
+			close(p.idle)
+			dismiss()
+		}
+		return nil
+	}})
+	err := p.m.Clients.Serve(ctx, p.listener)
+	close(p.served)
+	dismiss()
+	return errors.Join(err, group.Wait())
+}
+
+// withdraw leaves new connections to the next start, if the node is one that sleeps.
+func (p *clientPort) withdraw() {
+	if p.pausable != nil && p.m.alone() {
+		p.pausable.Withdraw()
+	}
+}
+
+func (m *Member) idleOptions(l *idle.Listener) idle.Options {
+	o := idle.Options{
+		After: m.cfg.IdleStop, Activity: m.activity, Listener: l, Connections: m.Clients.Connections,
+		Alone: m.alone, Logger: m.log,
+		Settled: func() bool {
+			state, _ := m.Lifecycle.State()
+			return state == lifecycle.Serving && m.Data().Background.Status() == nil
+		},
+	}
+	if m.cfg.Hibernate {
+		o.Probe = m.ProbeBucket
+	}
+	return tuned(m, o)
+}
+
+// alone reports whether no other node belongs to the cluster or holds a partition.
+func (m *Member) alone() bool {
+	d := m.data.Load()
+	if d == nil {
+		return true
+	}
+	other := func(id ring.NodeID) bool { return id != m.self }
+	return !slices.ContainsFunc(cluster.LiveMembers(m.membership.View()), other) &&
+		!slices.ContainsFunc(replicas.Nodes(cluster.Configurations(d.Table)...), other)
+}
+
+// stopIdle drains a node whose clients are being disconnected. signal ends when the process is told to exit.
+func (m *Member) stopIdle(ctx, signal context.Context, p *clientPort) error {
+	m.log.Info("stopping because no client has sent a command", "for", m.cfg.IdleStop.String())
+	<-p.served
+	result := m.Drain.Stop(ctx, signal.Done())
+	if m.cfg.Hibernate && !result.Hibernated && signal.Err() == nil {
+		return ErrNotHibernated
+	}
+	return nil
+}
+
+// ProbeBucket checks that the member can write, read and list. The member must have a bucket.
+func (m *Member) ProbeBucket(ctx context.Context) error {
+	b, err := m.bucket.Get(ctx)
+	if err == nil {
+		err = backup.Probe(ctx, b)
+	}
+	if err != nil {
+		m.bucket.Reopen()
+	}
+	return err
+}
