@@ -136,6 +136,11 @@ func (l *LogBuilder) Put(
 	ctx context.Context, b *Bucket, cluster, node string, now time.Time, h LogHeader,
 ) (LogObject, error) {
 	name := logName(cluster, node, now)
+	size, err := l.put(ctx, b, name, h)
+	return LogObject{Name: name, Time: now, Node: node, Size: size}, err
+}
+
+func (l *LogBuilder) put(ctx context.Context, b *Bucket, name string, h LogHeader) (size int64, err error) {
 	var frames []byte
 	for i, raw := range l.raw {
 		sealed := b.SealObject(frameName(name, i), raw)
@@ -145,13 +150,12 @@ func (l *LogBuilder) Put(
 	h.Format, h.Frames = logFormat, l.frames
 	header, err := json.Marshal(h)
 	if err != nil {
-		return LogObject{}, err
+		return 0, err
 	}
 	header = b.SealObject(name, header)
 	content := append(append(binary.LittleEndian.AppendUint32(nil, uint32(len(header))), header...), frames...)
 	if err := b.Up.wait(ctx, int64(len(content))); err != nil {
-		return LogObject{}, err
+		return 0, err
 	}
-	o := LogObject{Name: name, Time: now, Node: node, Size: int64(len(content))}
-	return o, put(ctx, b.Unlimited(), name, content, false)
+	return int64(len(content)), put(ctx, b.Unlimited(), name, content, false)
 }

@@ -4,10 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"gocloud.dev/blob"
 )
 
 // tailsDir separates the name of a snapshot from that of a tail. Snapshot names have no slash, so Open fails on the
@@ -16,6 +19,9 @@ const tailsDir = "/tails/"
 
 // formatTail is the version of a tail and of the documents that name one. Earlier releases refuse it.
 const formatTail = FormatInherited
+
+// formatCompacted is the version of a tail that has a compacted log. It requires cluster version 4.
+const formatCompacted = formatTail + 1
 
 // Tail lists the objects of the log that bring a snapshot, its base, up to a hibernation. Its name stands wherever that
 // of a snapshot does for what a generation ends or begins with. It is written once, and removed with its base:
@@ -32,14 +38,18 @@ type Tail struct {
 	Flush string `json:"flush,omitempty"`
 }
 
-// TailLog is one generation's part of a tail.
+// TailLog is one generation's part of a tail, or the newest states of several successive ones.
 type TailLog struct {
+	// Cluster is empty in the latter case.
 	Cluster string `json:"cluster"`
 	// Era is that of the generation's latest flush.
 	Era uint32 `json:"era,omitempty"`
 	// Objects are in the order of their times.
 	Objects []TailObject `json:"objects"`
 }
+
+// Compacted reports whether the log replaces those of several generations.
+func (l TailLog) Compacted() bool { return l.Cluster == "" }
 
 // TailObject is an object of the log, of which only the records of some partitions count.
 type TailObject struct {
@@ -75,13 +85,47 @@ func formatNaming(name string) int {
 
 // PutTail stores a tail of base under a new name.
 func PutTail(ctx context.Context, b *Bucket, base, node string, t Tail) (name string, err error) {
+	name = base + tailsDir + uniqueName(node)
+	return name, putTail(ctx, b, name, t)
+}
+
+func uniqueName(node string) string { return node + "-" + strconv.FormatInt(time.Now().UnixNano(), 36) }
+
+func putTail(ctx context.Context, b *Bucket, name string, t Tail) error {
 	t.Format = formatTail
+	if slices.ContainsFunc(t.Logs, TailLog.Compacted) {
+		t.Format = formatCompacted
+	}
 	raw, err := json.Marshal(t)
 	if err != nil {
-		return "", err
+		return err
 	}
-	name = base + tailsDir + node + "-" + strconv.FormatInt(time.Now().UnixNano(), 36)
-	return name, put(ctx, b, snapshotsDir+name, b.SealObject(snapshotsDir+name, raw), false)
+	return put(ctx, b, snapshotsDir+name, b.SealObject(snapshotsDir+name, raw), false)
+}
+
+// CompactedName returns the name of a shorter tail that reads like the named one. It depends on the key that b writes
+// with, so that a hibernation never comes to need a key that its own log does not.
+func CompactedName(b *Bucket, tail string) string { return tail + "-compacted" + b.Key.ID() }
+
+// PutCompactedTail stores t under the CompactedName of a tail.
+func PutCompactedTail(ctx context.Context, b *Bucket, tail string, t Tail) error {
+	return putTail(ctx, b.Unlimited(), CompactedName(b, tail), t)
+}
+
+// PutCompacted uploads the records as the object with that index in a compacted log of a tail. Like the tail, it is
+// removed with the base.
+func (l *LogBuilder) PutCompacted(
+	ctx context.Context, b *Bucket, tail, node string, index, partitions int,
+) (o TailObject, err error) {
+	o.Name = fmt.Sprintf("%s%s-objects/%06d-%s", snapshotsDir, tail, index, uniqueName(node))
+	for _, f := range l.frames {
+		o.Records += f.Records
+	}
+	for p := range partitions {
+		o.Partitions.Add(p)
+	}
+	o.Size, err = l.put(ctx, b, o.Name, LogHeader{Partitions: partitions})
+	return o, err
 }
 
 // OpenTail reads and authenticates a tail. The error is ErrDamaged if it is missing.
@@ -98,7 +142,7 @@ func OpenTail(ctx context.Context, b *Bucket, name string) (*Tail, error) {
 		return nil, err
 	}
 	var t Tail
-	if err = json.Unmarshal(raw, &t); t.Format > formatTail {
+	if err = json.Unmarshal(raw, &t); t.Format > formatCompacted {
 		return nil, fmt.Errorf("backup: %s: unsupported format %d: use the version that wrote it, or a later one",
 			key, t.Format)
 	} else if err != nil {
@@ -109,23 +153,33 @@ func OpenTail(ctx context.Context, b *Bucket, name string) (*Tail, error) {
 
 // CheckPresent returns ErrDamaged unless the bucket lists every object of the tail with its size.
 func (t *Tail) CheckPresent(ctx context.Context, b *Bucket) error {
-	for _, l := range t.Logs {
-		if len(l.Objects) == 0 {
-			continue
-		}
-		first, _ := ParseLogName(l.Objects[0].Name)
-		listed, err := ListLog(ctx, b, l.Cluster, first.Time)
-		if err != nil {
-			return err
-		}
-		sizes := map[string]int64{}
-		for _, o := range listed {
-			sizes[o.Name] = o.Size
-		}
-		for _, o := range l.Objects {
-			if sizes[o.Name] != o.Size {
-				return fmt.Errorf("backup: %s: %w: it is missing or truncated", o.Name, ErrDamaged)
-			}
+	return inParallel(ctx, smallRequests, len(t.Logs), func(ctx context.Context, i int) error {
+		return checkPresent(ctx, b, t.Logs[i].Objects)
+	})
+}
+
+// checkPresent lists the innermost directory that has all of the objects, from the first one on.
+func checkPresent(ctx context.Context, b *Bucket, objects []TailObject) error {
+	if len(objects) == 0 {
+		return nil
+	}
+	first, dir := objects[0].Name, path.Dir(objects[0].Name)
+	for dir != "." && !strings.HasPrefix(objects[len(objects)-1].Name, dir+"/") {
+		dir = path.Dir(dir)
+	}
+	opts := blob.ListOptions{Prefix: dir + "/"}
+	opts.BeforeList = startAfter(strings.TrimPrefix(first[:max(0, len(first)-1)], opts.Prefix))
+	sizes := map[string]int64{}
+	err := listPages(ctx, b, opts, func(o *blob.ListObject) error {
+		sizes[o.Key] = o.Size
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, o := range objects {
+		if sizes[o.Name] != o.Size {
+			return fmt.Errorf("backup: %s: %w: it is missing or truncated", o.Name, ErrDamaged)
 		}
 	}
 	return nil

@@ -74,7 +74,7 @@ func (m *Member) closeLog(
 	}
 	err = d.Continuous.Close(ctx, continuous.Closing{
 		Number: t.Number, Suspended: t.Suspended, Own: t.Own, StepIn: t.StepIn, Base: d.Archiver.NewestName(),
-		Loading: loading,
+		Loading: loading, Compacted: m.upgrade.Reached(upgrade.V4)(),
 		Era: func(p ring.Partition) (uint32, error) {
 			err := m.Keys.LearnEra(p)
 			return m.Keys.Era(), err

@@ -41,7 +41,8 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 	gossip := m.startStage("gossip", fail, h.Gossip...)
 	links := m.startStage("links", fail, append(h.Background,
 		Task{"links", func(ctx context.Context) error { return m.Mesh.Run(ctx, m.membership, m.newPeerClient) }},
-		Task{"data path", m.RunDataPath}, Task{"recovery", m.runRecoverer}, Task{"clock", m.Time.Run})...)
+		Task{"data path", m.RunDataPath}, Task{"recovery", m.runRecoverer}, Task{"clock", m.Time.Run},
+		Task{"tail compaction", m.compactOrigin})...)
 	peers := m.startStage("peers", fail,
 		Task{"peers", func(ctx context.Context) error { return m.Peers.Serve(ctx, h.Peers) }},
 		Task{"queries", m.Queries.Run})

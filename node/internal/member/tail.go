@@ -5,6 +5,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/source"
 	"kai/node/ring"
 )
@@ -33,4 +34,35 @@ func (m *Member) originTail(f ring.Founding) *bootstrap.Origin {
 			return found || err != nil
 		},
 	}))
+}
+
+// compactOrigin shortens the tail that the cluster starts from, on its first initial member. It runs beside the load of
+// that tail, and so usually ends before the node serves.
+func (m *Member) compactOrigin(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-m.membership.WhenFounded():
+	}
+	f, _ := m.membership.Founded()
+	if m.bucket == nil || !backup.IsTail(f.Snapshot) || f.Nodes[0].ID != m.self || m.o.Identity.Boot > 1 {
+		return nil
+	}
+	replaced := 0
+	b, err := m.bucket.Get(ctx)
+	if err == nil {
+		shares := m.background()
+		c := source.Compaction{
+			Bucket: b, Node: string(m.self), MemoryBytes: shares.Preload,
+			ObjectBytes: int(min(continuous.ObjectBytes, shares.LogObject)),
+		}
+		replaced, err = c.Run(ctx, f.Snapshot)
+	}
+	switch {
+	case err != nil && ctx.Err() == nil:
+		m.log.Warn("cannot compact the log's tail; the next resume tries again", "error", err)
+	case err == nil && replaced > 0:
+		m.log.Info("log tail compacted", "objects", replaced)
+	}
+	return nil
 }
