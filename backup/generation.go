@@ -55,24 +55,27 @@ func generationKey(name string, generation uint32, what string) string {
 
 // Generations returns the newest generation of a cluster's name, and its seal, if it has one; nil, nil: there was none yet.
 func Generations(ctx context.Context, b *Bucket, name string) (*Founded, *Sealed, error) {
-	dir := clustersDir + url.PathEscape(name) + "/"
-	newest := uint64(0)
-	err := list(ctx, b, dir, true, func(o *blob.ListObject) error {
-		n, err := strconv.ParseUint(strings.Trim(strings.TrimPrefix(o.Key, dir), "/"), 10, 32)
-		if o.IsDir && err == nil {
-			newest = max(newest, n)
-		}
-		return nil
-	})
+	newest, err := LastGeneration(ctx, b, name)
 	if err != nil || newest == 0 {
 		return nil, nil, err
 	}
 	var f Founded
-	if err := document(ctx, b, generationKey(name, uint32(newest), "FOUNDED"), &f); err != nil {
+	if err := document(ctx, b, generationKey(name, newest, "FOUNDED"), &f); err != nil {
 		return nil, nil, err
 	}
 	s, err := SealOf(ctx, b, name, f.Generation)
 	return &f, s, err
+}
+
+// LastGeneration returns the highest generation of a name of which the bucket has any object, or 0.
+func LastGeneration(ctx context.Context, b *Bucket, name string) (newest uint32, err error) {
+	err = list(ctx, b, clustersDir+url.PathEscape(name)+"/", true, func(o *blob.ListObject) error {
+		if n, err := strconv.ParseUint(path.Base(o.Key), 10, 32); o.IsDir && err == nil {
+			newest = max(newest, uint32(n))
+		}
+		return nil
+	})
+	return newest, err
 }
 
 // SealOf returns the seal of a generation, or nil.

@@ -25,7 +25,11 @@ SNAPSHOT, by default the newest with the continuous backup after it, and later w
 are lost. The command refuses if the snapshot cannot be read in full, if the continuous
 backup has a gap or extends a damaged partition (see --partial), or if any node responds
 through the bucket within --wait. Old nodes that return later stop serving when they see
-the seal.`
+the seal.
+
+Add --lagging-copy if the bucket is a replica in another region, which may lack any of
+the recent objects. The next generation then starts from the newest point that is
+complete, and the command reports it. Stop the replication first.`
 
 func (a app) backupSealCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -41,6 +45,8 @@ func (a app) backupSealCommand() *cobra.Command {
 	lost := cmd.Flags().Bool("lost", false, "seal with an existing snapshot because all nodes are lost")
 	partial := cmd.Flags().Bool("partial", false,
 		"with --lost, give up the changes in a gap of the continuous backup, and the damaged records that it extends")
+	lagging := cmd.Flags().Bool("lagging-copy", false,
+		"with --lost, recover the newest complete point of a replicated bucket that lacks recent objects")
 	undo := cmd.Flags().Bool("undo", false, "accept writes again after an interrupted seal")
 	var wait time.Duration
 	durationFlag(cmd, &wait, "wait", time.Hour,
@@ -50,6 +56,7 @@ func (a app) backupSealCommand() *cobra.Command {
 		if *lost {
 			result, err = r.SealLost(ctx, backupctl.SealLostOptions{
 				Cluster: r.config.Cluster, Confirm: *confirm, Snapshot: r.snapshot, Wait: wait, Partial: *partial,
+				LaggingCopy: *lagging,
 			})
 		} else {
 			a.showVerdict(ctx, r.Client(r.Admin), f.ask, f.output)
@@ -66,6 +73,9 @@ func (a app) backupSealCommand() *cobra.Command {
 			return failed{exitUsage, errors.New("a snapshot can be named only with --lost; otherwise seal takes one")}
 		case !*lost && *partial:
 			return failed{exitUsage, errors.New("--partial applies only with --lost; otherwise seal loses nothing")}
+		case *lagging && (!*lost || *partial || len(args) > 0):
+			return failed{exitUsage, errors.New("--lagging-copy needs --lost, and chooses the point itself: " +
+				"name no snapshot, and omit --partial")}
 		case *undo:
 			return a.unseal(cmd.Context(), f)
 		case *lost && !cmd.Flags().Changed("wait"):
@@ -81,6 +91,10 @@ func printSeal(p printer, r backupctl.SealResult) {
 		r.Generation, r.Snapshot, snapshotRecords(r.Count), time.Since(r.Cut).Round(time.Second)))
 	if r.Gap != "" {
 		p.line(p.bad("some writes and deletions after that time are lost: " + r.Gap))
+	}
+	if r.Point != nil {
+		p.line(fmt.Sprintf("it has every write acknowledged before %s, and none made after %s",
+			r.Point.Complete.UTC().Format(time.RFC3339Nano), r.Point.Time.UTC().Format(time.RFC3339Nano)))
 	}
 	p.line("start empty nodes to bootstrap the next generation")
 }

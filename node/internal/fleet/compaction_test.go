@@ -9,17 +9,20 @@ import (
 	"kai/backup"
 )
 
-// shortWakes adds the logs of many generations to one tail. Most keys are written before the first compaction only, and
-// a flush removes what the base holds.
+// shortWakes adds the logs of many generations to one tail. Deletions precede the first compaction, and a flush the
+// second. Both must keep hiding what the base holds.
 func shortWakes(e *episode) error {
 	if err := e.fillSnapshot(); err != nil {
 		return err
 	}
 	e.sleep(backup.LogOverlap + e.BackupInterval) // only the base has the keys now
 	return e.withoutSnapshots(func() error {
-		e.flushThrough(e.all()[0], 0)
 		e.change(e.all()[0], 0, 60)
-		for wake := range 30 / e.size {
+		wakes := 30 / e.size
+		for wake := range wakes {
+			if wake == wakes/2 {
+				e.flushThrough(e.all()[0], 0)
+			}
 			if err := e.cycle(3*time.Second, true); err != nil {
 				return err
 			}

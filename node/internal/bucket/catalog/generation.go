@@ -31,3 +31,14 @@ func Generations(ctx context.Context, b *backup.Bucket, cluster string) (all []b
 	all = slices.DeleteFunc(all, func(f backup.Founded) bool { return f.Name != name })
 	return all, slices.IndexFunc(all, isOwn), nil
 }
+
+// EndOf returns the snapshot or tail with which a generation is sealed or hibernates, or "".
+func EndOf(ctx context.Context, b *backup.Bucket, g backup.Founded) (string, error) {
+	if seal, err := backup.SealOf(ctx, b, g.Name, g.Generation); err != nil {
+		return "", err
+	} else if seal != nil {
+		return seal.Snapshot, nil
+	}
+	h, err := backup.Generation{Name: g.Name, Number: g.Generation, Cluster: g.Cluster}.Hibernation(ctx, b)
+	return h.Snapshot, err
+}

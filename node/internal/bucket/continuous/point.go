@@ -256,6 +256,12 @@ func (p *Point) follow() {
 	}
 }
 
+// StopAtEnd makes End the point's Time, so that it has no gap, and no write from after a missing object.
+func (p *Point) StopAtEnd() {
+	p.Time = p.End
+	p.follow()
+}
+
 func later(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b

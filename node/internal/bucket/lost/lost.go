@@ -59,20 +59,15 @@ type Plan struct {
 // Prepare reads back the named snapshot. The default is the generation's newest, or else the one that it was
 // bootstrapped from. The caller must close the plan.
 func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.Manifest) (*Plan, error) {
-	founding, err := catalog.FoundingOf(g)
-	if err != nil {
-		return nil, err
-	}
-	p := &Plan{Workflow: w, Base: named, generation: *g, founding: founding}
 	all, err := backup.List(ctx, w.Bucket)
 	if err != nil {
 		return nil, err
 	}
-	for _, s := range all {
-		if s.Cluster == g.Cluster && (s.Complete() || s.Err != nil) {
-			p.key = s.Key
-		}
+	p, err := w.newPlan(*g, all)
+	if err != nil {
+		return nil, err
 	}
+	p.Base = named
 	if named == nil {
 		if p.Base, err = baseOf(all, *g); err != nil {
 			return nil, err
@@ -97,6 +92,18 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 	return p, nil
 }
 
+// newPlan returns a plan that has no base yet.
+func (w Workflow) newPlan(g backup.Founded, all []backup.Summary) (*Plan, error) {
+	founding, err := catalog.FoundingOf(&g)
+	p := &Plan{Workflow: w, generation: g, founding: founding}
+	for _, s := range all {
+		if s.Cluster == g.Cluster && (s.Complete() || s.Err != nil) {
+			p.key = s.Key
+		}
+	}
+	return p, err
+}
+
 // Close releases the snapshot.
 func (p *Plan) Close() { p.unpin() }
 
@@ -119,14 +126,7 @@ func (p *Plan) ReadLog(ctx context.Context, partial bool) (*continuous.Point, er
 	if err := p.checkStillNewest(ctx); err != nil {
 		return nil, err
 	}
-	step, finish := p.Progress.Start("reading the log", "objects")
-	target := continuous.Target{Base: p.Base, Cluster: p.generation.Cluster, MemoryBytes: p.MemoryBytes}
-	point, err := continuous.Open(ctx, p.Bucket, target, step)
-	if finish(); err == nil {
-		step, finish = p.Progress.Start("verifying the log", "objects")
-		err = point.Verify(ctx, step)
-		finish()
-	}
+	point, err := p.readLog(ctx, p.Base, p.generation.Cluster)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("the cluster was not sealed: cannot read the log: %w; if another try fails too, "+
@@ -138,6 +138,20 @@ func (p *Plan) ReadLog(ctx context.Context, partial bool) (*continuous.Point, er
 		p.Progress.Notef("warning: %v; later changes are recovered only in part", point.Gap)
 	}
 	return point, nil
+}
+
+// readLog opens the latest point of a cluster's log after base, and reads all of its records.
+func (w Workflow) readLog(ctx context.Context, base *backup.Manifest, cluster string) (*continuous.Point, error) {
+	step, finish := w.Progress.Start("reading the log", "objects")
+	target := continuous.Target{Base: base, Cluster: cluster, MemoryBytes: w.MemoryBytes}
+	point, err := continuous.Open(ctx, w.Bucket, target, step)
+	finish()
+	if err != nil {
+		return nil, err
+	}
+	step, finish = w.Progress.Start("verifying the log", "objects")
+	defer finish()
+	return point, point.Verify(ctx, step)
 }
 
 // checkStillNewest fails if the cluster has completed another snapshot, as its last nodes do when they stop.

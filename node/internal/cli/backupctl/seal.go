@@ -33,6 +33,8 @@ type SealResult struct {
 	// Gap describes a gap in the log that SealLostOptions.Partial has accepted. The snapshot has only some of the
 	// changes after Cut.
 	Gap string `json:"gap,omitempty"`
+	// Point is what SealLostOptions.LaggingCopy has recovered. It has no write from after its Time.
+	Point *PointInfo `json:"point,omitempty"`
 }
 
 // sealPhase is a step of sealing a running cluster:
@@ -278,7 +280,7 @@ func (c Controller) writeSeal(
 	case seal.Snapshot != start:
 		return SealResult{}, fmt.Errorf("another command sealed the cluster first, with snapshot %s", seal.Snapshot)
 	}
-	return SealResult{g.Cluster, g.Generation, m.Snapshot, m.Cut, count, lost, ""}, nil
+	return SealResult{g.Cluster, g.Generation, m.Snapshot, m.Cut, count, lost, "", nil}, nil
 }
 
 // UnsealResult is the result of Unseal.

@@ -26,6 +26,8 @@ type SealLostOptions struct {
 	Wait time.Duration
 	// Partial accepts a gap in the log, and the loss of the records that a damaged initial snapshot lacks.
 	Partial bool
+	// LaggingCopy says that the bucket is a replica which may lack any recent objects. It excludes Snapshot and Partial.
+	LaggingCopy bool
 }
 
 // SealLost ends a cluster whose nodes and disks are all lost. It first reads back the snapshot that the next
@@ -34,6 +36,9 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 	if opts.Confirm != "" && opts.Confirm != opts.Cluster { // never suggest confirming a different cluster
 		return none, usagef("--confirm names cluster %q, but KAI_CLUSTER is %q: set it to the lost cluster's name",
 			opts.Confirm, opts.Cluster)
+	}
+	if opts.LaggingCopy {
+		return c.sealCopy(ctx, opts)
 	}
 	g, err := c.confirmGeneration(ctx, opts.Cluster, opts.Confirm)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"kai/backup"
+	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/lost"
 	"kai/node/internal/bucket/source"
@@ -59,21 +60,10 @@ func (c Controller) newestState(ctx context.Context, cluster string) (string, er
 	if last == nil {
 		return "", err
 	}
-	if name, err := c.endOf(ctx, *last); err != nil || name != "" || last.Cluster == cluster {
+	if name, err := catalog.EndOf(ctx, c.Bucket, *last); err != nil || name != "" || last.Cluster == cluster {
 		return name, err
 	}
 	return last.Origin()
-}
-
-// endOf returns the snapshot or tail with which a generation is sealed or hibernates, or "".
-func (c Controller) endOf(ctx context.Context, g backup.Founded) (string, error) {
-	if seal, err := backup.SealOf(ctx, c.Bucket, g.Name, g.Generation); err != nil {
-		return "", err
-	} else if seal != nil {
-		return seal.Snapshot, nil
-	}
-	h, err := backup.Generation{Name: g.Name, Number: g.Generation, Cluster: g.Cluster}.Hibernation(ctx, c.Bucket)
-	return h.Snapshot, err
 }
 
 func (c Controller) openWithBase(ctx context.Context, name string) (contents, error) {

@@ -64,6 +64,19 @@ func (b *Bucket) Keys(prefix string) (keys []string) {
 	return keys
 }
 
+// WrittenSince returns when the objects were written, for those after t.
+func (b *Bucket) WrittenSince(t time.Time) map[string]time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	recent := map[string]time.Time{}
+	for _, o := range b.objects {
+		if o.written.After(t) {
+			recent[o.key] = o.written
+		}
+	}
+	return recent
+}
+
 // Clone returns a bucket with the same objects.
 func (b *Bucket) Clone() *Bucket {
 	b.mu.Lock()
