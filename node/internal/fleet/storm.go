@@ -96,7 +96,7 @@ func (m *machine) losePower() (heal func()) {
 type bucketFaults struct {
 	down, flaky, silent, slowPacks, noParts, slowLoad atomic.Int32
 	felt                                              atomic.Int64 // when a request last stalled or failed
-	// chosen, if it is set for the bucket itself, decides the fault of every request.
+	// chosen, if it is set, decides the fault of every request.
 	chosen atomic.Pointer[func(simbucket.Request) simbucket.Fault]
 }
 
@@ -128,7 +128,7 @@ func (f *fleet) openBucket(life context.Context, own *bucketFaults) *backup.Buck
 		return nil
 	}
 	inject := func(r simbucket.Request) simbucket.Fault {
-		if choose := f.outages.chosen.Load(); choose != nil {
+		if choose := cmp.Or(own.chosen.Load(), f.outages.chosen.Load()); choose != nil {
 			return (*choose)(r)
 		}
 		if f.outages.flaky.Load() == 0 || rand.N(3) > 0 {

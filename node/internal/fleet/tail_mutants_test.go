@@ -8,6 +8,8 @@ func TestHibernationFromTheLogMutants(t *testing.T) {
 		{"continuous.Merge", "a replica that has missed writes", notLinearizable},
 		{"continuous.Gap", "journals with a gap", notLinearizable},
 		{"continuous.Chain", "a damaged object", notLinearizable},
+		{"continuous.Takeover", "a prover that stalls", errNotResumable.Error()},
+		{"continuous.FollowerChecks", "a lost pack and a late stop", "a node has called the writes safe"},
 		{"bootstrap.TailTombstones", "writes and deletions", notLinearizable},
 		{"bootstrap.TailFlush", "delayed flush across two hibernations", notLinearizable},
 		{"tail.Flushed", "flush", notLinearizable},

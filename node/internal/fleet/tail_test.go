@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/fleet/history"
+	"kai/node/internal/fleet/simbucket"
 	"kai/node/internal/member"
 )
 
@@ -220,6 +222,21 @@ var tailStories = map[string]tailStory{
 	"a node that cannot upload": {rareRounds, func(e *episode) error {
 		e.setAll(e.all()[0])
 		defer during(&e.all()[2].outages.silent)()
+		return e.cycle(5*time.Second, true)
+	}},
+	"a prover that stalls": {func(p *Plan) { p.Size, p.BucketLatency = 5, 100*time.Millisecond }, func(e *episode) error {
+		e.sleep(time.Minute) // the last machines receive their partitions
+		e.setAll(e.all()[0])
+		// The first node that reads the log is the prover. The bucket never answers it again.
+		var cutOff atomic.Bool
+		for _, m := range e.all() {
+			m.outages.chosen.Store(new(func(r simbucket.Request) simbucket.Fault {
+				if r.Op == simbucket.Read && strings.HasPrefix(r.Key, "log/") && !cutOff.Swap(true) {
+					m.outages.silent.Add(1)
+				}
+				return simbucket.None
+			}))
+		}
 		return e.cycle(5*time.Second, true)
 	}},
 	"a replica that has missed writes": {withoutRepair, func(e *episode) error {

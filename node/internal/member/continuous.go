@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"kai/backup"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/limits"
@@ -72,19 +71,15 @@ func (m *Member) closeLog(
 	for p := range ring.Partition(d.Founding.Partitions) {
 		loading = loading || d.Replica.Unloaded(p)
 	}
-	err = d.Continuous.Close(ctx, continuous.Closing{
+	return d.Continuous.Close(ctx, continuous.Closing{
 		Number: t.Number, Suspended: t.Suspended, Own: t.Own, StepIn: t.StepIn, Base: d.Archiver.NewestName(),
 		Loading: loading, Compacted: m.upgrade.Reached(upgrade.V4)(),
 		Era: func(p ring.Partition) (uint32, error) {
 			err := m.Keys.LearnEra(p)
 			return m.Keys.Era(), err
 		},
-		Record: func(ctx context.Context, name string) error {
-			base = backup.BaseOf(name)
-			return h.CompleteWithTail(ctx, t.Number, name)
-		},
+		Record: func(ctx context.Context, name string) error { return h.CompleteWithTail(ctx, t.Number, name) },
 	})
-	return base, err
 }
 
 // purgeAge is the purge age of a node with a bucket.

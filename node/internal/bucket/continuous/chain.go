@@ -1,6 +1,7 @@
 package continuous
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -8,17 +9,16 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"kai/backup"
 )
 
 const (
-	// maxChain bounds the objects of a tail, and with that the memory and the time to prove and to load it.
-	maxChain = 20_000
-	// maxChainBits lowers that bound for clusters with very many partitions: each object has a bit for each.
-	maxChainBits = 1 << 28
-	// headerDownloads is high because a hibernation waits for an hour's worth of small requests.
-	headerDownloads = 128
+	// chainBytes bounds the memory of a proof. Each object takes chainLinkBytes, and a bit for each partition.
+	chainBytes, chainLinkBytes = 64 << 20, 512
+	// A hibernation waits for 720 small requests for each node and hour. S3 allows 5,500 reads a second for a prefix.
+	headerDownloads, headersPerSecond = 512, 4_900
 )
 
 // chain proves that the log leads from a snapshot to the closing round of a hibernation.
@@ -30,36 +30,37 @@ type chain struct {
 	known  map[string]*object
 }
 
-// refresh lists the log and reads the headers of new objects. A damaged object stays without one.
-func (c *chain) refresh(ctx context.Context) error {
-	listed, err := backup.ListLog(ctx, c.bucket, c.o.Cluster, c.cut.Add(-backup.LogOverlap))
-	if err != nil {
-		return err
-	}
-	if limit := min(maxChain, maxChainBits/c.o.Partitions); len(listed) > limit {
-		return fmt.Errorf("the log has more than %d objects since the newest snapshot", limit)
-	}
-	known := make(map[string]*object, len(listed))
+// read lists the log from since on, and reads the headers of new objects. A damaged object stays without one. An error
+// of proceed, which is called before each download, ends the read. After an error, the chain must be discarded.
+func (c *chain) read(ctx context.Context, since time.Time, proceed func() error) error {
+	limit := chainBytes / (chainLinkBytes + c.o.Partitions/8)
+	pace := rate.NewLimiter(headersPerSecond, headerDownloads)
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(headerDownloads)
-	for _, l := range listed {
-		if known[l.Name] = c.known[l.Name]; known[l.Name] != nil {
-			continue
+	var stopped error
+	err := backup.WalkLog(ctx, c.bucket, c.o.Cluster, since, func(listed backup.LogObject) bool {
+		if c.known[listed.Name] != nil {
+			return true
 		}
-		o := &object{LogObject: l}
-		known[l.Name] = o
+		if len(c.known) == limit {
+			stopped = fmt.Errorf("the log has more than %d objects since the newest snapshot", limit)
+		} else {
+			stopped = cmp.Or(pace.Wait(ctx), proceed())
+		}
+		if stopped != nil {
+			return false
+		}
+		o := &object{LogObject: listed}
+		c.known[o.Name] = o
 		group.Go(func() (err error) {
 			if err = o.readHeader(ctx, c.bucket); backup.IsDamage(err) {
 				return nil
 			}
 			return err
 		})
-	}
-	if err := group.Wait(); err != nil {
-		return err
-	}
-	c.known = known
-	return nil
+		return true
+	})
+	return cmp.Or(group.Wait(), err, stopped)
 }
 
 // step is a watermark with the objects that hold its records.

@@ -42,7 +42,8 @@ func TestReadersHoldLessThanAByteForEachPartitionOfAnObject(t *testing.T) {
 		func() (any, error) {
 			// Number 0 makes every round a closing one.
 			c := &chain{Log: New(Options{Cluster: "c", Partitions: partitions}), bucket: h.bucket, cut: cut}
-			if err := c.refresh(ctx); err != nil {
+			c.known = map[string]*object{}
+			if err := c.read(ctx, cut.Add(-backup.LogOverlap), ctx.Err); err != nil {
 				return nil, err
 			}
 			all, err := c.objects()

@@ -40,20 +40,21 @@ type Closing struct {
 	Record func(ctx context.Context, tail string) error
 }
 
-// closingLook is the pause between two looks for the other nodes' objects.
+// closingLook is the pause between two looks for the other nodes' objects, or for their proof.
 const closingLook = 50 * time.Millisecond
 
-// Close uploads the changes that the log lacks, proves that it holds every acknowledged write, and records its tail.
+// Close uploads the changes that the log lacks, and returns once this node or another has proven that the log holds
+// every acknowledged write, and has recorded its tail. base is the snapshot that this node has checked.
 // It ends Run for good, without waiting for its round, whose reads may hang until they time out. After an error it may
 // be called again, but not concurrently.
 //
 // The upload does not depend on the proof, because a recovery needs it most when there is no tail. The error is
 // backup.ErrDamaged if what the log extends is. A tail may have been recorded all the same; see Closing.Loading.
-func (l *Log) Close(ctx context.Context, c Closing) error {
+func (l *Log) Close(ctx context.Context, c Closing) (base string, err error) {
 	l.stop()
 	b, err := l.o.Bucket(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	k := &closer{Log: l, Closing: c, bucket: b.Unlimited()}
 	began, unpin := time.Now(), func() {}
@@ -72,7 +73,6 @@ func (l *Log) Close(ctx context.Context, c Closing) error {
 	})
 	unusable := k.openBase(ctx)
 	if opened <- unusable; unusable == nil {
-		group.Go(func() error { return k.chain.refresh(ctx) })
 		group.Go(func() error { return k.readFlush(ctx) })
 		group.Go(func() error {
 			release, err := backup.Pin(ctx, k.bucket, k.base, "hibernation-"+string(l.o.Self))
@@ -84,16 +84,12 @@ func (l *Log) Close(ctx context.Context, c Closing) error {
 		})
 	}
 	if err := cmp.Or(group.Wait(), unusable); err != nil {
-		return err
+		return "", err
 	}
-	if err := k.awaitOthers(ctx, max(c.StepIn, time.Since(began))); err != nil {
-		return err
+	if err := k.proveOrFollow(ctx, time.Now().Add(max(c.StepIn, time.Since(began)))); err != nil {
+		return "", err
 	}
-	name, err := k.putTail(ctx)
-	if err != nil {
-		return err
-	}
-	return cmp.Or(c.Record(ctx, name), k.damage)
+	return k.base.Snapshot, k.damage
 }
 
 // closer is one call of Close.
@@ -105,11 +101,12 @@ type closer struct {
 	// This generation's log extends base, and earlier unless that is nil.
 	base    *backup.Manifest
 	earlier *source.Tail
-	chain   *chain
 	damage  error // of base, if the tail is recorded despite it
 
 	era     uint32
 	pending record.Cutoff // zero unless a delayed flush has yet to run
+
+	announced time.Time // when this node last told the others that it is proving
 }
 
 func (k *closer) openBase(ctx context.Context) (err error) {
@@ -120,7 +117,6 @@ func (k *closer) openBase(ctx context.Context) (err error) {
 	if k.base, err = backup.Open(ctx, k.bucket, backup.BaseOf(start)); err != nil {
 		return err
 	}
-	k.chain = &chain{Log: k.Log, bucket: k.bucket, cut: k.base.Cut, number: k.Number}
 	if slices.ContainsFunc(k.base.Entries, func(e backup.Entry) bool { return e.Unavailable != "" }) {
 		return fmt.Errorf("snapshot %s lacks partitions", k.base.Snapshot)
 	}
@@ -192,25 +188,46 @@ func (k *closer) upload(ctx context.Context, cut time.Time, want func(int) bool)
 	return failed
 }
 
+// prove records the tail, unless the log has a gap or another node takes over. At stepIn, it uploads the partitions
+// that are still open.
+func (k *closer) prove(ctx context.Context, stepIn time.Time) error {
+	c := &chain{Log: k.Log, bucket: k.bucket, cut: k.base.Cut, number: k.Number, known: map[string]*object{}}
+	first := c.cut.Add(-backup.LogOverlap)
+	// Closing rounds that the first listing misses have recent names. If an older object arrives late, the proof fails.
+	recent := later(first, k.o.Wall().Add(-backup.LogOverlap))
+	if err := c.read(ctx, first, k.claim); err != nil {
+		return err
+	}
+	if err := k.awaitOthers(ctx, c, recent, stepIn); err != nil {
+		return err
+	}
+	name, err := k.putTail(ctx, c)
+	if err != nil {
+		return err
+	}
+	return k.Record(ctx, name)
+}
+
 // awaitOthers returns once every partition has a closing watermark.
-func (k *closer) awaitOthers(ctx context.Context, patience time.Duration) error {
-	for since, steppedIn := time.Now(), false; ; {
-		if err := k.chain.refresh(ctx); err != nil {
-			return err
-		}
-		closed := k.chain.closed()
+func (k *closer) awaitOthers(ctx context.Context, c *chain, recent, stepIn time.Time) error {
+	for steppedIn := false; ; {
+		_ = k.claim() // the rest is too short to leave it to another node
+		closed := c.closed()
 		switch open := slices.Index(closed, false); {
 		case open < 0:
 			return nil
 		case steppedIn:
 			return fmt.Errorf("the last objects of partition %d are missing or damaged", open)
-		case time.Since(since) >= patience:
+		case !time.Now().Before(stepIn):
 			if err := k.upload(ctx, k.base.Cut, func(p int) bool { return !closed[p] }); err != nil {
 				return err
 			}
 			steppedIn = true
 		case !cluster.Sleep(ctx, closingLook):
 			return ctx.Err()
+		}
+		if err := c.read(ctx, recent, ctx.Err); err != nil {
+			return err
 		}
 	}
 }
@@ -237,8 +254,8 @@ func (k *closer) readFlush(ctx context.Context) (err error) {
 	return nil
 }
 
-func (k *closer) putTail(ctx context.Context) (name string, err error) {
-	objects, err := k.chain.objects()
+func (k *closer) putTail(ctx context.Context, c *chain) (name string, err error) {
+	objects, err := c.objects()
 	if err != nil {
 		return "", err
 	}

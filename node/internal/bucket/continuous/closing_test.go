@@ -88,6 +88,7 @@ func newStoppedCluster(t *testing.T) *stoppedCluster {
 				return append(dst, enc...), found, nil
 			},
 			Newest: func() time.Time { return cut },
+			Nodes:  func() []ring.NodeID { return members },
 			Peers:  func(id ring.NodeID) quorum.Replica { return c.nodes[id] },
 			Bucket: func(context.Context) (*backup.Bucket, error) { return c.bucket, nil },
 		})
@@ -99,7 +100,7 @@ func newStoppedCluster(t *testing.T) *stoppedCluster {
 
 // tryClose has b close the log with a and b suspended, and returns the tail that it has recorded, if any.
 func (c *stoppedCluster) tryClose(loading bool) (name string, err error) {
-	err = c.nodes["b"].log.Close(c.t.Context(), Closing{
+	_, err = c.nodes["b"].log.Close(c.t.Context(), Closing{
 		Number: 1, Suspended: map[ring.NodeID]bool{"a": true, "b": true}, Base: "base", Loading: loading,
 		Own:    func(int) bool { return true },
 		Era:    func(ring.Partition) (uint32, error) { return 0, nil },

@@ -99,9 +99,11 @@ type Log struct {
 	problem    string
 	objectTime time.Time // of the last object
 	doubt      doubt
+	prover     prover
 
-	// closed is the hibernation for which this node has uploaded each partition. Only Close uses it.
-	closed map[int]uint32
+	// Only Close uses these.
+	closed      map[int]uint32 // the hibernation for which this node has uploaded each partition
+	proofFailed bool
 
 	// Only Run, or one of its rounds under that round's lock, uses the rest.
 	uploaded      time.Time          // when the last watermarks were uploaded

@@ -32,6 +32,8 @@ func (l *Log) Serve(call *message.Call) {
 			call.Reply = l.answerConfirm(body)
 		case op == opDiscard:
 			call.Reply = l.answerDiscard(body)
+		case op == opProof:
+			call.Reply = l.answerProof(ring.NodeID(call.Request.Key), body)
 		case op == opScan && len(body) == 8 && l.exists(call.Partition):
 			since := time.Unix(0, int64(binary.LittleEndian.Uint64(body)))
 			answerLater(call, l.scans, func(q *message.Request) message.Reply {

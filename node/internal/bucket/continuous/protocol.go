@@ -22,6 +22,8 @@ const (
 	// opRead carries entries of Request.Partition. The reply has a record without a key for each of the first few:
 	// the member's state if its ballot is above the entry's, and otherwise nothing. It needs cluster version 3.
 	opRead
+	// opProof carries one proofNews, and Request.Key is its sender. Older builds refuse it, and all prove the log.
+	opProof
 )
 
 const (
