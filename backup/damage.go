@@ -77,6 +77,9 @@ func ReportDamage(ctx context.Context, b *Bucket, faults []Fault) error {
 			}
 		}
 	}
+	if len(marked) > 0 {
+		Notify(ctx, b)
+	}
 	return nil
 }
 

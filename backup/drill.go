@@ -22,7 +22,11 @@ type Drill struct {
 // RecordDrill replaces the result of the last drill.
 func RecordDrill(ctx context.Context, b *Bucket, d Drill) error {
 	d.Format = Format
-	return putDocument(ctx, b, drillKey, d, false)
+	err := putDocument(ctx, b, drillKey, d, false)
+	if err == nil {
+		Notify(ctx, b)
+	}
+	return err
 }
 
 // LastDrill returns the result of the last drill, or nil if there is none.

@@ -56,6 +56,38 @@ func WalkLog(ctx context.Context, b *Bucket, cluster string, since time.Time, vi
 	return err
 }
 
+// readsPerListing is the number of reads that the clouds bill like one listing.
+const readsPerListing = 12
+
+// FindLost returns the name of an object that the bucket does not hold with its size, or "". objects are not empty, and
+// are of one cluster's log, oldest first.
+func FindLost(ctx context.Context, b *Bucket, cluster string, objects []LogObject) (name string, err error) {
+	sizes := map[string]int64{}
+	if len(objects) > readsPerListing {
+		err = WalkLog(ctx, b, cluster, objects[0].Time, func(o LogObject) bool {
+			sizes[o.Name] = o.Size
+			return true
+		})
+		if err != nil {
+			return "", err
+		}
+	} else {
+		for _, o := range objects {
+			if there, err := stat(ctx, b, o.Name); err == nil {
+				sizes[o.Name] = there.Size
+			} else if !missing(err) {
+				return "", fmt.Errorf("backup: stat %s: %w", o.Name, err)
+			}
+		}
+	}
+	for _, o := range objects {
+		if sizes[o.Name] != o.Size {
+			return o.Name, nil
+		}
+	}
+	return "", nil
+}
+
 // ReadLogHeader reads and authenticates the header of a listed object, and checks the object's size.
 func ReadLogHeader(ctx context.Context, b *Bucket, o LogObject) (*LogHeader, error) {
 	damaged := func(why string) error { return fmt.Errorf("backup: %s: %w: %s", o.Name, ErrDamaged, why) }

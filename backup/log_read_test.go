@@ -29,7 +29,21 @@ func TestContractOfLogListings(t *testing.T) {
 		listed, err := ListLog(t.Context(), b, "c", since)
 		named := func(o LogObject, name string) bool { return o.Name == name }
 		if err != nil || !slices.EqualFunc(listed, names[skipped:], named) {
-			t.Errorf("listed %d objects, want %d: %v", len(listed), objects-skipped, err)
+			t.Fatalf("listed %d objects, want %d: %v", len(listed), objects-skipped, err)
+		}
+		for _, n := range []int{readsPerListing, readsPerListing + 1} {
+			written := slices.Clone(listed[:n])
+			if name, err := FindLost(t.Context(), b, "c", written); name != "" || err != nil {
+				t.Errorf("%q of %d intact objects is lost: %v", name, n, err)
+			}
+			written[n-1].Name += "-deleted"
+			if name, err := FindLost(t.Context(), b, "c", written); name != written[n-1].Name {
+				t.Errorf("found %q instead of the deleted object: %v", name, err)
+			}
+			written[1].Size++
+			if name, err := FindLost(t.Context(), b, "c", written); name != written[1].Name {
+				t.Errorf("found %q instead of the truncated object: %v", name, err)
+			}
 		}
 		if strings.HasSuffix(t.Name(), "/mem") || strings.HasSuffix(t.Name(), "/fault") {
 			return // these drivers always start at the beginning

@@ -3,7 +3,9 @@ package backup
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +16,7 @@ import (
 // The objects of an unattended recovery are below recoveries/<name>/<generation>-<cluster>/:
 //
 //	calls/<node>            rewritten by a node that considers the generation lost, or is recovering it
+//	CALLED                  exists while calls do, so that idle nodes need not list; releases up to 0.3.0 omit it
 //	answers/<node>          rewritten by every node of the generation that sees a new call
 //	DECIDED                 written conditionally: the generation must never serve again
 //	uploaded/<node>-<era>   the node has stopped serving, and the log has what it held
@@ -25,6 +28,7 @@ const (
 	callsDir         = "calls/"
 	answersDir       = "answers/"
 	uploadedDir      = "uploaded/"
+	calledName       = "CALLED"
 	decidedName      = "DECIDED"
 	acknowledgedName = "ACKNOWLEDGED"
 )
@@ -104,7 +108,23 @@ func (g Generation) mark(ctx context.Context, b *Bucket, what string) error {
 
 // Call asks the generation's nodes to answer.
 func (g Generation) Call(ctx context.Context, b *Bucket, node string) error {
+	called, err := g.Called(ctx, b)
+	if err == nil && !called { // not each time, because GCS allows one write a second to an object
+		err = putFirst(ctx, b, g.recoveryKey(calledName), mark{Format, b.Now()})
+	}
+	if err != nil {
+		return err
+	}
 	return g.mark(ctx, b, callsDir+node)
+}
+
+// Called reports, with one read, whether the generation may have calls.
+func (g Generation) Called(ctx context.Context, b *Bucket) (bool, error) {
+	_, err := get(ctx, b, g.recoveryKey(calledName))
+	if missing(err) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // Answer shows that a node of the generation is running.
@@ -136,6 +156,12 @@ func (g Generation) AcknowledgeLoss(ctx context.Context, b *Bucket) error {
 
 // DropRollCall deletes the calls and answers that were last written before a time.
 func (r Recovery) DropRollCall(ctx context.Context, b *Bucket, before time.Time) error {
+	calls := slices.Collect(maps.Values(r.Calls))
+	if len(calls) > 0 && slices.MaxFunc(calls, time.Time.Compare).Before(before) { // a new call writes it again
+		if err := drop(ctx, b, r.recoveryKey(calledName)); err != nil {
+			return err
+		}
+	}
 	for dir, nodes := range map[string]map[string]time.Time{callsDir: r.Calls, answersDir: r.Answers} {
 		for node, written := range nodes {
 			if !written.Before(before) {

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/bucket/lost"
 	"kai/node/internal/fleet/simbucket"
 	"kai/node/ring"
 )
@@ -125,5 +128,90 @@ func TestRequestsToCloseTheLog(t *testing.T) {
 				return e.replaceAll()
 			})
 		})
+	}
+}
+
+func (e *episode) beginOf(name string) backup.Begin {
+	f := e.all()[0].running().Data().Founding
+	return backup.Begin{Cluster: f.ClusterID, Snapshot: name, Partitions: f.Partitions, Leaves: archive.Leaves}
+}
+
+// requestAsReleased begins a snapshot as the commands of 0.3.0 do, which write only BEGIN.
+func (e *episode) requestAsReleased(name string) error {
+	return backup.Announce(e.ctx, e.refereeBucket.bucket, new(e.beginOf(name)), time.Hour)
+}
+
+// idle has no clients. It has enough partitions for every node to upload some.
+func idle(p *Plan) {
+	p.Quiet, p.Partitions, p.AutoRecover, p.Pace, p.Tune = true, 16, 5*time.Minute, time.Minute, unhurried
+}
+
+// The hour has a scheduled snapshot and a prune, in a bucket that keeps the default of 24 snapshots.
+func TestCostOfThreeIdleNodes(t *testing.T) {
+	const hoursPerMonth, perWrite, perRead, limit = 730, 5e-6, 0.4e-6, 1.50 // S3's list prices in dollars
+	tell(t, idle, func(e *episode) error {
+		e.setAll(e.all()[0])
+		for i := range 24 {
+			if err := e.requestAsReleased(fmt.Sprint("manual-", i)); err != nil {
+				return err
+			}
+		}
+		e.sleep(30*time.Minute - e.now())
+		m := e.startMeter()
+		e.sleep(time.Hour)
+		e.stopMeter()
+		writes, lists := m.count(simbucket.Write), m.count(simbucket.List)
+		reads := m.count(simbucket.Read, simbucket.Stat)
+		cost := hoursPerMonth * (float64(writes+lists)*perWrite + float64(reads)*perRead)
+		t.Logf("$%.2f a month for %d writes, %d listings and %d reads an hour: %s", cost, writes, lists, reads, m)
+		if cost > limit {
+			return fmt.Errorf("the requests cost $%.2f a month", cost)
+		}
+		return nil
+	})
+}
+
+// requestsToIdleNodes requests snapshots at several points of the nodes' rest. Each node must show within a limit that
+// it is running, although no pack can be uploaded.
+func requestsToIdleNodes(limit time.Duration, request func(e *episode, name string) error) func(*episode) error {
+	return func(e *episode) error {
+		for i := range 5 {
+			e.setAll(e.all()[0])
+			e.sleep(2*time.Minute + time.Duration(i)*17*time.Second)
+			name, heal := fmt.Sprint("manual-", i), during(&e.outages.slowPacks)
+			if err := request(e, name); err != nil {
+				return err
+			}
+			e.sleep(limit)
+			for _, m := range e.all() {
+				if len(e.bucket.Keys(fmt.Sprint("snapshots/", name, "/parts/", m.running().id))) == 0 {
+					return fmt.Errorf("%s %w", m, errUnnoticed)
+				}
+			}
+			heal()
+		}
+		return nil
+	}
+}
+
+var errUnnoticed = errors.New("has not answered the request for a snapshot")
+
+func (e *episode) requestWithNotice(name string) error {
+	return catalog.Announce(e.ctx, e.refereeBucket.bucket, e.beginOf(name), time.Hour)
+}
+
+func TestIdleNodesNoticeRequests(t *testing.T) {
+	t.Run("current", func(t *testing.T) {
+		tell(t, idle, requestsToIdleNodes(35*time.Second, (*episode).requestWithNotice))
+	})
+	t.Run("released", func(t *testing.T) {
+		tell(t, idle, requestsToIdleNodes(lost.ProbeWait-10*time.Second, (*episode).requestAsReleased))
+	})
+}
+
+func TestIdleNodesNoticeRequestsMutants(t *testing.T) {
+	story := requestsToIdleNodes(lost.ProbeWait, (*episode).requestAsReleased)
+	for _, name := range []string{"archive.ListsAtRest", "archive.AnswersAtOnce"} {
+		t.Run(name, func(t *testing.T) { catch(t, errUnnoticed.Error(), idle, story, name) })
 	}
 }

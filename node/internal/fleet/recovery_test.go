@@ -282,7 +282,8 @@ var recoveryStories = []recoveryStory{{
 		return s.undecided(85*time.Second, "unless they return")
 	},
 }, {
-	name: "a node is cut off", mutants: []string{"recovery.RollCall"}, symptom: errDecided.Error(),
+	name: "a node is cut off", mutants: []string{"recovery.RollCall", "recovery.Called"},
+	symptom: errDecided.Error(),
 	tell: func(s *stage) error {
 		defer s.split(s.all()[:1])()
 		return s.undecided(3*time.Minute, "has answered through the bucket")

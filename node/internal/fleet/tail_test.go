@@ -224,8 +224,7 @@ var tailStories = map[string]tailStory{
 		defer during(&e.all()[2].outages.silent)()
 		return e.cycle(5*time.Second, true)
 	}},
-	"a prover that stalls": {func(p *Plan) { p.Size, p.BucketLatency = 5, 100*time.Millisecond }, func(e *episode) error {
-		e.sleep(time.Minute) // the last machines receive their partitions
+	"a prover that stalls": {func(p *Plan) { p.BucketLatency = 100 * time.Millisecond }, func(e *episode) error {
 		e.setAll(e.all()[0])
 		// The first node that reads the log is the prover. The bucket never answers it again.
 		var cutOff atomic.Bool

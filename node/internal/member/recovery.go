@@ -31,7 +31,8 @@ func (m *Member) newRecoverer() *recovery.Recoverer {
 			}
 			return nil
 		},
-		Wall: m.clocks.Now, Logger: m.log, MemoryBytes: min(m.o.Budget.Limit/8, 128<<20),
+		MarksCalls: m.upgrade.Reached(upgrade.V4),
+		Wall:       m.clocks.Now, Logger: m.log, MemoryBytes: min(m.o.Budget.Limit/8, 128<<20),
 	}
 	if strings.HasPrefix(m.cfg.BackupURL, "file:") { // its polls cost nothing
 		o.Poll = 5 * time.Second

@@ -27,7 +27,7 @@ const (
 	Leaves = message.Leaves
 
 	directoryPoll = 5 * time.Second
-	cloudPoll     = 30 * time.Second // each poll costs two list requests
+	cloudPoll     = 30 * time.Second // unless the node rests; see rest.go
 	leaveTimeout  = 15 * time.Second
 )
 
@@ -79,6 +79,7 @@ type Options struct {
 // Archiver is one node's part in its cluster's backups. Its methods are safe for concurrent use.
 type Archiver struct {
 	o        Options
+	rests    bool // polls cost money
 	counters counters
 	wake     chan struct{}
 	leaving  chan struct{}
@@ -101,7 +102,9 @@ type Archiver struct {
 	health       health
 	registration *backup.Founded
 	acknowledged map[string]bool
-	scheduled    bool // schedule has run before
+	scheduled    bool      // schedule has run before
+	notice       time.Time // see backup.LastNotice
+	awakeUntil   time.Time
 }
 
 // New returns an Archiver. It starts nothing.
@@ -112,8 +115,8 @@ func New(o Options) *Archiver {
 	if strings.HasPrefix(o.URL, "file:") {
 		o.Poll = cmp.Or(o.Poll, directoryPoll)
 	}
-	o.Poll = cmp.Or(o.Poll, cloudPoll)
 	a := &Archiver{o: o, wake: make(chan struct{}, 1), leaving: make(chan struct{}), jobs: map[string]*job{}}
+	a.o.Poll, a.rests = cmp.Or(o.Poll, cloudPoll), o.Poll == 0
 	a.o.Bucket = func(ctx context.Context) (*backup.Bucket, error) {
 		b, err := o.Bucket(ctx)
 		if err != nil {
@@ -134,14 +137,11 @@ func (a *Archiver) Run(ctx context.Context) error {
 	defer a.workers.Wait()
 	defer cancel()
 	for ctx.Err() == nil && !a.o.Ended() {
+		began := time.Now()
 		if a.report(ctx, pollProblem, a.poll(ctx)); a.o.Ended() {
 			break
 		}
-		select {
-		case <-ctx.Done():
-		case <-a.wake:
-		case <-time.After(a.o.Poll):
-		}
+		a.pause(ctx, began)
 	}
 	return nil
 }

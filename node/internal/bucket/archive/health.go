@@ -16,7 +16,8 @@ const auditPolls = 6
 type health struct {
 	newest    backup.Listed // State is Absent if there is none
 	trusted   bool
-	unusable  int // missing or damaged packs at the last audit
+	unusable  int  // missing or damaged packs at the last audit
+	partial   bool // it lacked partitions at the last audit
 	nextAudit time.Time
 	// lost is the cut of a snapshot that was deleted or damaged and has no usable successor yet; zero if none.
 	lost time.Time
@@ -39,9 +40,10 @@ func (a *Archiver) observe(ctx context.Context, b *backup.Bucket) error {
 	if err := a.catalog.Refresh(ctx, b); err != nil {
 		return err
 	}
+	a.report(ctx, answerProblem, a.acknowledge(ctx, b))
 	h.newest, h.trusted = a.selectNewest(b)
 	if !sameSnapshot(before, h.newest) {
-		h.unusable, h.nextAudit = 0, time.Time{}
+		h.unusable, h.partial, h.nextAudit = 0, false, time.Time{}
 	}
 	if h.newest.Cut.Before(before.Cut) && a.catalog.State(before.Snapshot) != backup.Complete {
 		a.noteLoss(before, "was deleted from the bucket or is unreadable")
@@ -118,6 +120,7 @@ func (a *Archiver) audit(ctx context.Context, b *backup.Bucket) error {
 		a.noteLoss(h.newest, fmt.Sprintf("has missing or damaged packs (%d)", len(unusable)))
 	}
 	h.unusable = len(unusable)
+	h.partial = slices.ContainsFunc(m.Entries, func(e backup.Entry) bool { return e.Unavailable != "" })
 	h.nextAudit = time.Now().Add(auditPolls * a.o.Poll * time.Duration(1+len(m.Packs())/1000))
 	return a.replaceIfServed(ctx, m)
 }

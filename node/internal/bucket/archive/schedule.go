@@ -17,6 +17,8 @@ const (
 	pruneJob = "/prune"
 	// maxUrgent bounds the urgent snapshots that run at once, and with that their memory.
 	maxUrgent = 2
+	// acknowledgeTimeout keeps writes that hang from delaying the discovery of a seal.
+	acknowledgeTimeout = 15 * time.Second
 
 	pruneInterval = time.Hour
 	pruneRetry    = 10 * time.Minute // often enough for the alert KaiBackupFails
@@ -74,13 +76,11 @@ func (a *Archiver) start(ctx context.Context, name string, work func(context.Con
 // schedule starts the snapshots and the prune that are due.
 func (a *Archiver) schedule(ctx context.Context, b *backup.Bucket, running map[string]*job) (err error) {
 	var queue []request
-	var waiting []string
 	urgent := 0
 	for _, s := range slices.Backward(a.catalog.Select(a.o.Founding.ClusterID, backup.InProgress)) {
 		r := request{name: s.Snapshot, joinOnly: true}
 		switch {
 		case !b.Key.Writes(s.Key):
-			waiting = append(waiting, r.name)
 			if !a.health.newest.Cut.After(s.Cut) { // once it is superseded, nobody needs it
 				err = fmt.Errorf("%w: snapshot %s was started with key %q, but this node has %q: "+
 					"set the same KAI_BACKUP_KEY on all nodes", backup.ErrKey, r.name, s.Key, b.Key.ID())
@@ -94,9 +94,6 @@ func (a *Archiver) schedule(ctx context.Context, b *backup.Bucket, running map[s
 			running[r.name].cancel()
 		default:
 			queue = slices.Insert(queue, 0, r)
-			if running[queueJob] != nil {
-				waiting = append(waiting, r.name)
-			}
 		}
 	}
 	if name := a.due(len(queue)+urgent == 0); name != "" {
@@ -115,7 +112,7 @@ func (a *Archiver) schedule(ctx context.Context, b *backup.Bucket, running map[s
 		}
 	}
 	a.scheduled = true
-	return errors.Join(err, a.acknowledge(ctx, b, waiting))
+	return err
 }
 
 // Slot returns the time of the last scheduled snapshot up to now.
@@ -148,11 +145,14 @@ func (a *Archiver) due(idle bool) string {
 	}
 }
 
-// acknowledge writes an empty part, once, into each snapshot that may have to wait for this node.
-// "kai backup seal --lost" would otherwise take a cluster that is stuck in another snapshot for lost.
-func (a *Archiver) acknowledge(ctx context.Context, b *backup.Bucket, names []string) (failed error) {
+// acknowledge writes an empty part, once, into each snapshot in progress. "kai backup seal --lost" takes a node for
+// lost unless it sees a part, and a rest, an audit or another snapshot may delay the first real one.
+func (a *Archiver) acknowledge(ctx context.Context, b *backup.Bucket) (failed error) {
+	ctx, cancel := context.WithTimeout(ctx, acknowledgeTimeout)
+	defer cancel()
 	done := map[string]bool{}
-	for _, name := range names {
+	for _, s := range a.catalog.Select(a.o.Founding.ClusterID, backup.InProgress) {
+		name := s.Snapshot
 		var err error
 		if !a.acknowledged[name] {
 			err = backup.Acknowledge(ctx, b, name, string(a.o.Self))

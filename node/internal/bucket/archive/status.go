@@ -16,6 +16,7 @@ type problem int
 const (
 	pollProblem problem = iota
 	snapshotProblem
+	answerProblem
 	lossProblem
 	registryProblem
 	pruneProblem

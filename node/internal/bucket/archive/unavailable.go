@@ -99,12 +99,11 @@ func (a *Archiver) postponePrune() {
 
 // replaceIfServed asks for a new snapshot if the newest one lacks a partition that the cluster serves by now.
 func (a *Archiver) replaceIfServed(ctx context.Context, newest *backup.Manifest) error {
-	lacks := func(e backup.Entry) bool { return e.Unavailable != "" }
-	if a.o.Quarantine == nil || !slices.ContainsFunc(newest.Entries, lacks) {
+	if a.o.Quarantine == nil || !a.health.partial {
 		return nil
 	}
 	unavailable, err := a.o.Quarantine.Refresh(ctx)
-	served := func(e backup.Entry) bool { return lacks(e) && unavailable[e.Partition] == 0 }
+	served := func(e backup.Entry) bool { return e.Unavailable != "" && unavailable[e.Partition] == 0 }
 	if after := newest.Cut.Add(time.Nanosecond); err == nil && slices.ContainsFunc(newest.Entries, served) &&
 		after.After(a.health.lost) {
 		a.health.lost = after

@@ -56,7 +56,11 @@ func NodesKey(b *backup.Bucket, st api.Status) string {
 
 // Announce requests a snapshot with exactly the key that begin names, even if that is none.
 func Announce(ctx context.Context, b *backup.Bucket, begin backup.Begin, patience time.Duration) error {
-	return backup.Announce(ctx, WithoutKey(b), &begin, patience)
+	err := backup.Announce(ctx, WithoutKey(b), &begin, patience)
+	if err == nil {
+		backup.Notify(ctx, b)
+	}
+	return err
 }
 
 // WithoutKey returns a view of b that neither encrypts nor decrypts.

@@ -25,19 +25,10 @@ func (l *Log) audit(ctx context.Context, base time.Time) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
-	listed, err := backup.ListLog(ctx, b, l.o.Cluster, l.written[0].Time)
-	if err != nil {
+	name, err := backup.FindLost(ctx, b, l.o.Cluster, l.written)
+	if name == "" {
 		return err
 	}
-	sizes := map[string]int64{}
-	for _, o := range listed {
-		sizes[o.Name] = o.Size
-	}
-	i := slices.IndexFunc(l.written, func(o backup.LogObject) bool { return sizes[o.Name] != o.Size })
-	if i < 0 {
-		return nil
-	}
-	name := l.written[i].Name
 	l.written = nil
 	for p := range ring.Partition(l.o.Partitions) {
 		l.lost[p] = true

@@ -42,7 +42,7 @@ type prover struct {
 	id       ring.NodeID // empty once its proof has ended
 	heard    time.Time
 	failures int
-	recorded uint32 // the hibernation whose tail a prover has recorded
+	recorded uint32 // the hibernation whose tail another node has recorded
 }
 
 func (p prover) active() bool { return p.id != "" && time.Since(p.heard) < proverPatience }
@@ -55,7 +55,7 @@ func (l *Log) answerProof(from ring.NodeID, body []byte) message.Reply {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch p := &l.prover; {
-	case news[0].Stage == proofRecorded:
+	case news[0].Stage == proofRecorded && from != l.o.Self:
 		p.recorded = news[0].Hibernation
 	case news[0].Stage == proofFailed && from == p.id:
 		p.id = ""

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// ProbeWait spans three polls of the bucket by any surviving node.
+	// ProbeWait spans three looks of any surviving node at the notice, and one of its listings of the snapshots.
 	ProbeWait = 90 * time.Second
 	// maxClockLead keeps nodes whose clocks are ahead from treating a probe as expired.
 	maxClockLead = time.Hour

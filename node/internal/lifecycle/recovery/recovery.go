@@ -73,6 +73,8 @@ type Options struct {
 
 	// Poll is the interval at which an undisturbed node looks at the bucket.
 	Poll time.Duration
+	// MarksCalls reports whether every node of the cluster writes the object that backup.Generation.Called reads.
+	MarksCalls func() bool
 	// MemoryBytes bounds the records that are held while the log is applied.
 	MemoryBytes int64
 }

@@ -15,8 +15,8 @@ import (
 	"kai/node/ring"
 )
 
-// rollCallAge is the age at which calls and answers are deleted.
-const rollCallAge = 48 * time.Hour
+// rollCallAge is the age at which calls and answers are deleted. A node looks for such once in tidyEvery.
+const rollCallAge, tidyEvery = 48 * time.Hour, time.Hour
 
 // sight is the result of a poll. It is replaced, never modified. Its times are on this node's monotonic clock, so no
 // clock skew affects a decision.
@@ -40,6 +40,7 @@ type watcher struct {
 	// unanswered is true if a call has changed since this node last answered.
 	unanswered       bool
 	tidied, reminded time.Time
+	looked           time.Time // for calls, by a poll or by uncalled
 }
 
 // watch polls the bucket: it calls, answers, ends the node after a decision, and finds the losses to report.
@@ -47,6 +48,7 @@ func (r *Recoverer) watch(ctx context.Context) error {
 	w := &watcher{Recoverer: r, tidied: time.Now()}
 	failures := rate.Sometimes{Interval: time.Minute}
 	for {
+		w.looked = time.Now()
 		err := w.poll(ctx)
 		if errors.Is(err, ErrRecovered) {
 			return err
@@ -54,7 +56,7 @@ func (r *Recoverer) watch(ctx context.Context) error {
 		if w.failed = err != nil; w.failed && ctx.Err() == nil && r.o.After > 0 {
 			failures.Do(func() { r.o.Logger.Warn("unattended recovery cannot use the bucket", "error", err) })
 		}
-		for idle := true; idle; idle = w.idle() {
+		for idle := true; idle; idle = w.idle() && (time.Since(w.looked) < r.o.Poll || w.uncalled(ctx)) {
 			if !cluster.Sleep(ctx, busyPoll) {
 				return nil
 			}
@@ -62,7 +64,7 @@ func (r *Recoverer) watch(ctx context.Context) error {
 	}
 }
 
-// idle reports whether the next poll can wait.
+// idle reports whether this node knows of no reason to poll often.
 func (w *watcher) idle() bool {
 	s := w.sight.Load()
 	f, member := w.o.Founded()
@@ -72,7 +74,27 @@ func (w *watcher) idle() bool {
 		}
 	}
 	return member && generationOf(f) == s.Generation && !w.failed && s.decision == nil && s.suspected.IsZero() &&
-		time.Since(s.at) < w.o.Poll && !w.lacksQuorum(s.Generation, member)
+		!w.lacksQuorum(s.Generation, member)
+}
+
+// uncalled reports whether one read shows that a poll, with its listing, would find nothing new. An empty node of 0.3.0
+// calls without the mark, but then runs the probe. Only a node that was paused or has failed can have missed that.
+func (w *watcher) uncalled(ctx context.Context) bool {
+	s := w.sight.Load()
+	paused := time.Since(w.looked) > 2*w.o.Poll
+	marked := w.o.MarksCalls != nil && w.o.MarksCalls()
+	if !marked || paused || len(*w.losses.Load()) > 0 || time.Since(s.at) > tidyEvery {
+		return false
+	}
+	w.looked = time.Now()
+	ctx, cancel := context.WithTimeout(ctx, busyPoll)
+	defer cancel()
+	b, err := w.bucket(ctx)
+	if err != nil {
+		return false
+	}
+	called, err := s.Called(ctx, b)
+	return err == nil && !called
 }
 
 func (w *watcher) poll(ctx context.Context) error {
@@ -220,7 +242,7 @@ func sealed(ctx context.Context, b *backup.Bucket, g backup.Generation) (bool, e
 
 // tidy deletes the objects of past roll calls.
 func (w *watcher) tidy(ctx context.Context, b *backup.Bucket, all []backup.Recovery) {
-	if time.Since(w.tidied) < time.Hour {
+	if time.Since(w.tidied) < tidyEvery {
 		return
 	}
 	w.tidied = time.Now()
