@@ -119,7 +119,7 @@ func (i *incarnation) tuneBucket(options any) {
 // histories cheap and lets it perform the task's steps itself.
 func (c *Cluster) runs(task string) bool {
 	switch task {
-	case "links", "peers", "clients", "queries", "sampler", "zones", "disk space", "archive pacer":
+	case "links", "peers", "clients", "queries", "sampler", "zones", "disk space", "archive pacer", "first quorums":
 		return false // they need sockets, or watch what is not simulated
 	case "clock":
 		return c.KeepsTime
