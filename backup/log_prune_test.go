@@ -124,9 +124,11 @@ func TestRetentionSpansGenerations(t *testing.T) {
 	})
 }
 
-// tail records a hibernation from base and everything that the cluster has logged.
+// tail records a hibernation from base and all of the log that extends it.
 func (l *lineage) tail(base string) string {
-	listed, err := ListLog(l.t.Context(), l.b, l.g.Cluster, time.Time{})
+	m, err := Open(l.t.Context(), l.b, base)
+	check(l.t, err)
+	listed, err := ListLog(l.t.Context(), l.b, l.g.Cluster, m.Cut.Add(-LogOverlap))
 	check(l.t, err)
 	logged := TailLog{Cluster: l.g.Cluster}
 	for _, o := range listed {

@@ -14,10 +14,14 @@ func TestNoPruneBeforeTheOriginHasBeenRead(t *testing.T) {
 			r.check(r.node(0, r.bucket).Final(r.Context(), name, immediately))
 			time.Sleep(time.Minute)
 		}
+		_, err := backup.Seal(r.Context(), r.bucket, testFounding.Name,
+			backup.Sealed{Generation: 1, Cluster: testFounding.ClusterID, Snapshot: "origin"})
+		r.check(err)
 		r.interval = time.Hour
 		r.replica.stuck.Store(true)
 		a := r.node(0, r.bucket)
 		a.o.Keep, a.o.Founding.ClusterID, a.o.Founding.Snapshot = 1, "fedcba9876543210", "origin"
+		a.o.Founding.Generation = 2
 		a.scheduled = true // as after a first attempt that has failed
 		kept := func() bool {
 			complete, err := backup.IsComplete(r.Context(), r.bucket, "older")
