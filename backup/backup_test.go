@@ -747,7 +747,7 @@ func TestLostPacksAreWrittenAgain(t *testing.T) {
 		verify(t, b, next.Manifest)
 		same(t, restored(t, b, next.Manifest), h.clone())
 		f.objects[packKey(id)] = whole
-		if err := remove(t.Context(), b, "next"); err != nil {
+		if err := remove(t.Context(), b, "next", true); err != nil {
 			t.Fatal(err)
 		}
 	}

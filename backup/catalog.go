@@ -29,7 +29,12 @@ type Listed struct {
 
 // Catalog tracks the snapshots in a bucket. It reads each manifest once and, unlike Begun, notices when snapshots
 // disappear. The zero value is empty. It is not safe for concurrent use.
-type Catalog struct{ byName map[string]Listed }
+type Catalog struct {
+	// Cluster, unless empty, spares the manifests of other clusters. Their snapshots are Unavailable.
+	Cluster string
+
+	byName map[string]Listed
+}
 
 // Refresh lists the bucket again.
 func (c *Catalog) Refresh(ctx context.Context, b *Bucket) error {
@@ -43,6 +48,10 @@ func (c *Catalog) Refresh(ctx context.Context, b *Bucket) error {
 	all := make([]Listed, len(ids))
 	err = inParallel(ctx, 2*readers, len(ids), func(ctx context.Context, i int) error {
 		if all[i] = c.byName[ids[i]]; all[i].State != Absent && all[i].State != InProgress {
+			return nil
+		}
+		if all[i].State == Absent && c.Cluster != "" && isForeign(ctx, b, ids[i], c.Cluster) {
+			all[i].State = Unavailable
 			return nil
 		}
 		s, err := inspect(ctx, b, ids[i])
@@ -60,6 +69,13 @@ func (c *Catalog) Refresh(ctx context.Context, b *Bucket) error {
 		}
 	}
 	return err
+}
+
+// isForeign reports whether a snapshot's BEGIN, which is much smaller than its manifest, names another cluster. If it
+// cannot be read, the manifest must tell.
+func isForeign(ctx context.Context, b *Bucket, id, cluster string) bool {
+	var begin Begin
+	return document(ctx, b, beginKey(id), &begin) == nil && begin.Cluster != cluster
 }
 
 func inspect(ctx context.Context, b *Bucket, id string) (s Listed, err error) {

@@ -6,12 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/url"
 	"path"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"gocloud.dev/blob"
@@ -47,7 +45,12 @@ type Sealed struct {
 	Lost bool `json:"lost,omitempty"`
 	// Hibernated is true if empty nodes took over a hibernation. Any number of them may start the next generation.
 	Hibernated bool `json:"hibernated,omitempty"`
+	// Latest is true if Snapshot holds all that the bucket had of a lost generation, as after any unattended recovery.
+	Latest bool `json:"latest,omitempty"`
 }
+
+// givesUpData reports whether the generation's snapshots may hold data that the next generation has never had.
+func (s Sealed) givesUpData() bool { return s.Lost && !s.Hibernated && !s.Latest }
 
 func generationKey(name string, generation uint32, what string) string {
 	return fmt.Sprintf("%s%s/%08d/%s", clustersDir, url.PathEscape(name), generation, what)
@@ -83,107 +86,41 @@ func SealOf(ctx context.Context, b *Bucket, name string, generation uint32) (*Se
 	return optionalDocument[Sealed](ctx, b, generationKey(name, generation, "SEALED"))
 }
 
-// beginnings are the snapshots that generations begin with which are not sealed yet, or not founded: by the newest seal of each name. A founder may need its
-// snapshot days later. By snapshot, the cluster that ended so. The newest hibernation after that seal counts too,
-// unless the old disks have resumed from it.
-func beginnings(ctx context.Context, b *Bucket) (map[string]string, error) {
-	r, err := listRegistry(ctx, b)
-	if err != nil {
-		return nil, err
+// CheckNotPruned returns an error if the bucket holds a later generation of the name, but no seal of this one. The
+// absence of a seal then does not mean that the generation is open. Call it after reading or writing what the
+// generation would continue with. The bucket may also be another cluster's, so the caller must keep its data.
+func (g Generation) CheckNotPruned(ctx context.Context, b *Bucket) error {
+	newest, err := LastGeneration(ctx, b, g.Name) // first, because a successor is registered after the seal
+	if err != nil || newest <= g.Number {
+		return err
 	}
-	return r.beginnings(ctx, b)
+	if s, err := SealOf(ctx, b, g.Name, g.Number); err != nil || s != nil {
+		return err
+	}
+	return fmt.Errorf("generation %d of cluster %q has already ended, because the bucket holds generation %d: if "+
+		"KAI_BACKUP_URL and KAI_CLUSTER are right, restart this node with an empty data directory",
+		g.Number, g.Name, newest)
 }
 
-func (r registry) beginnings(ctx context.Context, b *Bucket) (map[string]string, error) {
-	newest := map[string]string{} // keys of seals, by name
-	hibernations := map[string]string{}
-	for _, o := range r {
-		switch name, _, _ := strings.Cut(strings.TrimPrefix(o.Key, clustersDir), "/"); path.Base(o.Key) {
-		case "SEALED":
-			newest[name] = max(newest[name], o.Key) // generations have as many digits
-		case enteredName:
-			hibernations[name] = max(hibernations[name], o.Key)
-		}
-	}
-	keys := slices.Collect(maps.Values(newest))
-	for name, key := range hibernations {
-		sealed := newest[name]
-		if key < sealed || sealed != "" && strings.HasPrefix(key, path.Dir(sealed)) {
-			continue
-		}
-		var claim resumed
-		if err := document(ctx, b, strings.TrimSuffix(key, enteredName)+resumedName, &claim); err != nil && !missing(err) {
-			return nil, err
-		}
-		if claim.By != byDisks {
-			keys = append(keys, key)
-			later := strings.TrimSuffix(key, enteredName) + snapshotName
-			if slices.ContainsFunc(r, func(o *blob.ListObject) bool { return o.Key == later }) {
-				keys = append(keys, later)
-			}
-		}
-	}
-	all := map[string]string{}
-	for _, key := range keys {
-		var s struct{ Cluster, Snapshot string }
-		if err := document(ctx, b, key, &s); err != nil {
-			return nil, err
-		}
-		all[s.Snapshot] = s.Cluster
-	}
-	return all, nil
-}
-
-// Heirs tells, for each cluster among has that a name had before, which is the newest that went on with what it had left, or itself. Of one that was lost
-// that may be less than it had: then the next counts only if lost says so.
+// Heirs returns, for each cluster among has that has held a name before, the newest cluster that has continued with its
+// data. That is the cluster itself if its seal gave up data, unless lost is true.
 func Heirs(ctx context.Context, b *Bucket, has map[string]bool, lost bool) (map[string]string, error) {
 	r, err := listRegistry(ctx, b)
 	if err != nil {
 		return nil, err
 	}
-	return r.heirs(ctx, b, has, lost)
-}
-
-func (r registry) heirs(ctx context.Context, b *Bucket, has map[string]bool, lost bool) (map[string]string, error) {
-	generations := map[string][]string{} // directories, by name, the oldest first
-	for _, o := range r {
-		if dir, what := path.Split(o.Key); what == "FOUNDED" {
-			name := path.Dir(path.Dir(o.Key))
-			generations[name] = append(generations[name], dir)
+	found, err := r.trace(ctx, b, has)
+	heirs := map[string]string{}
+	for cluster, g := range found {
+		switch {
+		case g.successor == cluster:
+		case lost:
+			heirs[cluster] = g.successor
+		default:
+			heirs[cluster] = g.heir
 		}
 	}
-	heir := map[string]string{}
-	// Retention by age keeps snapshots of generations that lie before others without any.
-	unplaced := maps.Clone(has)
-	maps.DeleteFunc(unplaced, func(_ string, present bool) bool { return !present })
-	for _, dirs := range generations {
-		if len(dirs) == 1 {
-			continue
-		}
-		last := len(dirs) - 1
-		var newest Founded
-		if err := document(ctx, b, dirs[last]+"FOUNDED", &newest); err != nil {
-			return nil, err
-		}
-		goesOn := newest.Cluster
-		delete(unplaced, goesOn)
-		for _, dir := range slices.Backward(dirs[:last]) {
-			var s Sealed
-			if err := document(ctx, b, dir+"SEALED", &s); missing(err) {
-				break
-			} else if err != nil {
-				return nil, err
-			}
-			if s.Lost && !lost {
-				goesOn = s.Cluster
-			}
-			heir[s.Cluster] = goesOn
-			if delete(unplaced, s.Cluster); len(unplaced) == 0 {
-				break
-			}
-		}
-	}
-	return heir, nil
+	return heirs, err
 }
 
 // Found registers f, and returns the cluster that holds its generation: f, or one that registered first.
@@ -194,7 +131,10 @@ func Found(ctx context.Context, b *Bucket, f Founded) (*Founded, error) {
 	if err := document(ctx, b, key, &there); !missing(err) {
 		return &there, err
 	}
-	if err := conditional(ctx, b); err != nil {
+	g := Generation{f.Name, f.Generation, f.Cluster}
+	checks := []func(context.Context, *Bucket) error{conditional, g.CheckNotPruned}
+	err := sideBySide(ctx, len(checks), func(ctx context.Context, i int) error { return checks[i](ctx, b) })
+	if err != nil {
 		return nil, err
 	}
 	return decideDocument(ctx, b, key, f)
@@ -247,7 +187,7 @@ func NewestRegistration(ctx context.Context, b *Bucket, cluster string) (*Founde
 	var names []name
 	var failed error
 	depth := 0
-	for _, all := range r.generations() {
+	for _, all := range r {
 		for _, g := range slices.Backward(all) {
 			if g.founded == nil {
 				continue
@@ -262,7 +202,10 @@ func NewestRegistration(ctx context.Context, b *Bucket, cluster string) (*Founde
 	}
 	for back := range depth { // seals name the earlier clusters, and recent ones are the most likely
 		for _, n := range names {
-			s, err := lastSeal(ctx, b, n.generations[:max(0, len(n.generations)-back)])
+			if back >= len(n.generations) {
+				continue
+			}
+			s, err := n.generations[len(n.generations)-1-back].end(ctx, b)
 			switch failed = cmp.Or(failed, err); {
 			case err != nil || s.Cluster != cluster:
 			case n.err != nil:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"gocloud.dev/blob"
@@ -13,75 +12,33 @@ import (
 // historyAge is how long an object below clustersDir stays at least.
 const historyAge = 7 * 24 * time.Hour
 
-// registry is a listing of clustersDir, in the order of the keys and so of each name's generations.
-type registry []*blob.ListObject
-
-func listRegistry(ctx context.Context, b *Bucket) (all registry, err error) {
-	err = list(ctx, b, clustersDir, false, func(o *blob.ListObject) error {
-		all = append(all, &blob.ListObject{Key: o.Key, ModTime: o.ModTime}) // without the driver's page
-		return nil
-	})
-	return all, err
-}
-
-// storedGeneration is the part of a registry that belongs to one generation.
-type storedGeneration struct {
-	dir             string
-	founded, sealed *blob.ListObject
-	hibernations    []*blob.ListObject
-}
-
-// generations returns the generations of each name, oldest first.
-func (r registry) generations() map[string][]*storedGeneration {
-	byName := map[string][]*storedGeneration{}
-	for _, o := range r {
-		parts := strings.SplitN(strings.TrimPrefix(o.Key, clustersDir), "/", 3)
-		if len(parts) < 3 {
-			continue
-		}
-		name, what := parts[0], parts[2]
-		dir, all := strings.TrimSuffix(o.Key, what), byName[name]
-		if len(all) == 0 || all[len(all)-1].dir != dir {
-			all = append(all, &storedGeneration{dir: dir})
-			byName[name] = all
-		}
-		switch g := all[len(all)-1]; {
-		case what == "FOUNDED":
-			g.founded = o
-		case what == "SEALED":
-			g.sealed = o
-		case strings.HasPrefix(what, hibernationsDir):
-			g.hibernations = append(g.hibernations, o)
-		}
-	}
-	return byName
-}
-
-// prune deletes the records of generations and hibernations that none of the retained snapshots needs. It never
-// deletes a seal, from which a node of any release learns that its generation has ended.
+// prune deletes the records of generations and hibernations that none of the retained snapshots needs.
 func (r registry) prune(ctx context.Context, b *Bucket, now time.Time, retained []Retained) error {
 	clusters, snapshots := map[string]bool{}, map[string]bool{}
 	for _, s := range retained {
 		clusters[s.Cluster], snapshots[s.Snapshot] = true, true
 	}
 	old := func(o *blob.ListObject) bool { return o != nil && now.Sub(o.ModTime) >= historyAge }
-	for _, all := range r.generations() {
-		err := sideBySide(ctx, len(all), func(ctx context.Context, i int) (err error) {
+	for _, all := range r {
+		err := inParallel(ctx, smallRequests, len(all), func(ctx context.Context, i int) (err error) {
 			g := all[i]
 			obsolete := g.earlierHibernations()
-			if i+2 < len(all) && old(g.sealed) { // the newest two stay whole
-				if obsolete, err = g.obsolete(ctx, b, all[:i], clusters, snapshots); err != nil {
-					return err
-				}
+			switch {
+			case i+2 >= len(all): // the newest two stay whole
+			case old(g.sealed):
+				obsolete, err = g.obsolete(ctx, b, clusters, snapshots)
+			case g.sealed == nil && g.founded == nil: // an interrupted prune has left the rest
+				obsolete = append(slices.Clone(g.hibernations), g.locked)
 			}
 			for _, o := range obsolete {
-				if old(o) {
-					if err := drop(ctx, b, o.Key); err != nil {
-						return err
-					}
+				if o != nil && o == g.founded && !old(o) {
+					break // a delayed claim has just written it, and loses to the seal
+				}
+				if err == nil && old(o) {
+					err = drop(ctx, b, o.Key)
 				}
 			}
-			return nil
+			return ifUnread(err)
 		})
 		if err != nil {
 			return err
@@ -97,28 +54,49 @@ func (g *storedGeneration) earlierHibernations() []*blob.ListObject {
 	})
 }
 
-// obsolete returns the objects of an ended generation that can be deleted, given the generations before it.
+// obsolete returns the objects of an ended generation that can be deleted, in the order in which they must be. Some may
+// be nil.
 func (g *storedGeneration) obsolete(
-	ctx context.Context, b *Bucket, before []*storedGeneration, clusters, snapshots map[string]bool,
+	ctx context.Context, b *Bucket, clusters, snapshots map[string]bool,
 ) ([]*blob.ListObject, error) {
-	if g.founded == nil {
+	if g.founded == nil && g.locked == nil {
 		return g.hibernations, nil
 	}
-	var end, start Sealed
-	if err := document(ctx, b, g.sealed.Key, &end); err != nil || clusters[end.Cluster] {
-		return g.earlierHibernations(), ifUnread(err)
+	end, err := g.end(ctx, b)
+	if err != nil || clusters[end.Cluster] {
+		return g.earlierHibernations(), err
 	}
-	if last := len(before) - 1; last >= 0 && before[last].sealed != nil {
-		if err := document(ctx, b, before[last].sealed.Key, &start); err != nil {
-			return g.hibernations, ifUnread(err)
-		}
+	start, err := g.start(ctx, b)
+	if err != nil {
+		return nil, err
 	}
-	// A loss separates the snapshots before it from those after it; see Heirs. And as long as the generation could
-	// be loaded again, its registration keeps a delayed node of an earlier release from bootstrapping it a second time.
-	if end.Lost || start.Snapshot == "" || snapshots[BaseOf(start.Snapshot)] {
-		return g.hibernations, nil
+	// As long as the generation could be loaded again, its registration keeps a delayed node of an earlier release from
+	// bootstrapping it a second time.
+	loadable := g.number == 1 || start.Format != 0 && start.Snapshot == "" || snapshots[BaseOf(start.Snapshot)]
+	locked, err := g.endedLocked(ctx, b, end)
+	switch rest := append(slices.Clone(g.hibernations), g.locked); {
+	case err != nil:
+		return nil, err
+	case locked && (snapshots[BaseOf(end.Snapshot)] || loadable && g.number > 1):
+		return g.earlierHibernations(), nil // the rest goes together with the seal
+	case loadable || end.givesUpData(): // trace must find the latter
+		return rest, nil
+	case locked:
+		return append([]*blob.ListObject{g.founded, g.sealed}, rest...), nil
+	default:
+		return append(rest, g.founded), nil
 	}
-	return append(slices.Clone(g.hibernations), g.founded), nil
+}
+
+// endedLocked reports whether a generation has ended with the hibernation that MarkLocked has recorded.
+func (g *storedGeneration) endedLocked(ctx context.Context, b *Bucket, end Sealed) (bool, error) {
+	last := g.hibernationObject(enteredName)
+	if g.locked == nil || last == nil || !end.Hibernated || end.Lost {
+		return false, nil
+	}
+	var l lockedDisks
+	err := document(ctx, b, g.locked.Key, &l)
+	return l.Cluster == end.Cluster && path.Base(path.Dir(last.Key)) == hibernationName(l.Hibernation), err
 }
 
 // ifUnread returns err unless it says that an object is missing or damaged.

@@ -18,12 +18,15 @@ import (
 //	clusters/<name>/<generation>/hibernations/<number>/RESUMED   who continues: the old disks or empty nodes
 //
 // The old disks may write RESUMED first, which cancels an attempt and voids a later ENTERED. The next number is used
-// only after they have resumed, so at most one hibernation is undecided.
+// only after they have resumed, so at most one hibernation is undecided. One more object is overwritten:
+//
+//	clusters/<name>/<generation>/LOCKED   the last hibernation whose disks do not depend on the seal; see MarkLocked
 const (
 	hibernationsDir = "hibernations/"
 	enteredName     = "ENTERED"
 	snapshotName    = "SNAPSHOT"
 	resumedName     = "RESUMED"
+	lockedName      = "LOCKED"
 
 	byDisks      = "disks"
 	byEmptyNodes = "empty nodes"
@@ -40,6 +43,12 @@ type resumed struct {
 	Format int       `json:"format"`
 	By     string    `json:"by"`
 	At     time.Time `json:"at"`
+}
+
+type lockedDisks struct {
+	Format      int    `json:"format"`
+	Cluster     string `json:"cluster"`
+	Hibernation uint32 `json:"hibernation"`
 }
 
 // Hibernation is the first hibernation of a generation from which its own nodes have not resumed.
@@ -61,8 +70,10 @@ type Generation struct {
 }
 
 func (g Generation) hibernationKey(number uint32, what string) string {
-	return generationKey(g.Name, g.Number, fmt.Sprintf("%s%08d/%s", hibernationsDir, number, what))
+	return generationKey(g.Name, g.Number, hibernationsDir+hibernationName(number)+"/"+what)
 }
+
+func hibernationName(number uint32) string { return fmt.Sprintf("%08d", number) }
 
 // Hibernation returns the generation's current hibernation. Usually nothing is stored for it yet.
 func (g Generation) Hibernation(ctx context.Context, b *Bucket) (Hibernation, error) {
@@ -112,6 +123,14 @@ func (g Generation) Hibernate(ctx context.Context, b *Bucket, number uint32, sna
 		return err
 	}
 	return putFirst(ctx, b, g.hibernationKey(number, snapshotName), e)
+}
+
+// MarkLocked lets Prune remove the generation's seal if empty nodes take this hibernation over. Enough nodes to block
+// every quorum must have stored their suspension in a form that only releases read which call CheckNotPruned before they
+// resume.
+func (g Generation) MarkLocked(ctx context.Context, b *Bucket, number uint32) error {
+	key := generationKey(g.Name, g.Number, lockedName)
+	return putDocument(ctx, b, key, lockedDisks{Format, g.Cluster, number}, false)
 }
 
 // Wake claims a hibernation for the generation's own nodes. Hibernation tells whether the claim won.

@@ -13,7 +13,9 @@ func TestFirstClaimDecidesHibernation(t *testing.T) {
 	expect := func(after error, want Hibernation, protected ...string) {
 		t.Helper()
 		got, err := g.Hibernation(ctx, b)
-		kept, listErr := beginnings(ctx, b)
+		r, listErr := listRegistry(ctx, b)
+		check(t, listErr)
+		kept, listErr := r.beginnings(ctx, b)
 		if err := errors.Join(after, err, listErr); err != nil || got != want {
 			t.Fatalf("got %+v, %v; want %+v", got, err, want)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,10 +19,11 @@ type KeyUse struct {
 	Configured bool   `json:"configured"` // it is in the bucket's ring
 	// Snapshots are complete or in progress, oldest first.
 	Snapshots []string `json:"snapshots"`
-	// Origin is the one among them that the current generation started from. Prune keeps it whatever its age.
-	// It is set only if a newer snapshot is complete: until then it is the only copy of the data.
+	// Origin is the snapshot that the current generation started from, if it or its tail needs the key. Prune keeps both
+	// whatever their age. It is set only if a newer snapshot is complete: until then they are the only copy of the data.
 	Origin string `json:"origin,omitempty"`
-	// LogObjects is nil if they were not counted, because snapshots need every key of the ring anyway.
+	// LogObjects leaves out the tail of Origin. It is nil if they were not counted, because snapshots need every key of
+	// the ring anyway.
 	LogObjects *int `json:"log_objects,omitempty"`
 	// Newest is the time of the last snapshot or counted log object.
 	Newest time.Time `json:"newest,omitzero"`
@@ -48,35 +50,76 @@ func KeyUsage(ctx context.Context, b *Bucket, progress func(done, of int)) ([]Ke
 	if err != nil {
 		return nil, err
 	}
-	origins, err := beginnings(ctx, b)
+	r, err := listRegistry(ctx, b)
 	if err != nil {
 		return nil, err
 	}
+	beginnings, err := r.beginnings(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	bases := map[string]bool{}
+	for name := range beginnings {
+		bases[BaseOf(name)] = true
+	}
+	var origins []Begin // that a newer snapshot has replaced
 	for i, s := range all {
 		if s.Err != nil && !missing(s.Err) {
 			return nil, fmt.Errorf("backup: the key of snapshot %s is unknown: %w", s.Snapshot, s.Err)
+		}
+		replaced := bases[s.Snapshot] && slices.ContainsFunc(all[i+1:], Summary.Complete)
+		if replaced {
+			origins = append(origins, s.Begin)
 		}
 		if s.Key == "" || !s.Complete() && b.Now().After(s.Expires) {
 			continue
 		}
 		u := use(s.Key, s.Cut)
 		u.Snapshots = append(u.Snapshots, s.Snapshot)
-		if origins[s.Snapshot] != "" && slices.ContainsFunc(all[i+1:], Summary.Complete) {
+		if replaced {
 			u.Origin = s.Snapshot
 		}
 	}
 	if !slices.ContainsFunc(uses, func(u KeyUse) bool { return u.Configured && !u.HasSnapshots() }) {
 		return uses, nil
 	}
+	originOf, err := r.originsOfLogs(ctx, b, origins)
+	if err != nil {
+		return nil, err
+	}
 	counts := map[string]int{}
-	err = logKeys(ctx, b, progress, func(id string, at time.Time) {
-		use(id, at)
-		counts[id]++
+	err = logKeys(ctx, b, progress, func(id, cluster string, at time.Time) {
+		u := use(id, at)
+		if base, ok := originOf[cluster]; ok && !at.Before(base.Cut.Add(-LogOverlap)) {
+			u.Origin = base.Snapshot
+		} else {
+			counts[id]++
+		}
 	})
 	for i := range uses {
 		uses[i].LogObjects = new(counts[uses[i].ID])
 	}
 	return uses, err
+}
+
+// originsOfLogs returns, by cluster, the one of origins that a generation has ended with, alone or as the base of a
+// tail. Prune keeps the log of such a generation, from the cut on, as long as that snapshot.
+func (r registry) originsOfLogs(ctx context.Context, b *Bucket, origins []Begin) (map[string]Begin, error) {
+	byCluster := map[string]Begin{}
+	for name := range r {
+		for g := r.newestSealed(name); g != nil; g = g.previous {
+			s, err := g.end(ctx, b)
+			if err != nil {
+				return nil, err
+			}
+			i := slices.IndexFunc(origins, func(o Begin) bool { return o.Snapshot == BaseOf(s.Snapshot) })
+			if i < 0 {
+				break
+			}
+			byCluster[s.Cluster] = origins[i]
+		}
+	}
+	return byCluster, nil
 }
 
 // HasSnapshots reports whether a snapshot other than Origin needs the key.
@@ -85,7 +128,9 @@ func (u KeyUse) HasSnapshots() bool {
 }
 
 // logKeys calls visit, one call at a time, with the key ID of each encrypted object of the log.
-func logKeys(ctx context.Context, b *Bucket, progress func(done, of int), visit func(id string, at time.Time)) error {
+func logKeys(
+	ctx context.Context, b *Bucket, progress func(done, of int), visit func(id, cluster string, at time.Time),
+) error {
 	var objects []LogObject
 	err := list(ctx, b, logDir, true, func(dir *blob.ListObject) error {
 		listed, err := ListLog(ctx, b, path.Base(dir.Key), time.Time{})
@@ -107,7 +152,8 @@ func logKeys(ctx context.Context, b *Bucket, progress func(done, of int), visit 
 		mu.Lock()
 		defer mu.Unlock()
 		if rest, ok := bytes.CutPrefix(start, objectMagic); ok && rest[0] > 0 && int(rest[0]) < len(rest) {
-			visit(string(rest[1:][:rest[0]]), o.Time)
+			cluster, _, _ := strings.Cut(strings.TrimPrefix(o.Name, logDir), "/")
+			visit(string(rest[1:][:rest[0]]), cluster, o.Time)
 		}
 		if done++; progress != nil {
 			progress(done, len(objects))

@@ -116,7 +116,7 @@ func TestLayersMatchTheSource(t *testing.T) {
 					clear(x.partitions[3])
 				}
 				done := takeWith(t, o, fmt.Sprint("s", i))
-				if err := remove(t.Context(), b, last.Snapshot); err != nil {
+				if err := remove(t.Context(), b, last.Snapshot, true); err != nil {
 					t.Fatal(err)
 				}
 				same(t, restored(t, b, done.Manifest), x.clone())

@@ -1,11 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"path"
 	"slices"
+	"sync"
 	"time"
 
 	"gocloud.dev/blob"
@@ -17,48 +16,35 @@ const LogOverlap = 30 * time.Second
 // LogPruner is the Dependent that prunes the log. It keeps a cluster's log back to its oldest recent snapshot.
 type LogPruner struct{}
 
-// Prune implements Dependent.
+// Prune implements Dependent. It needs no key.
 func (LogPruner) Prune(
 	ctx context.Context, b *Bucket, o PruneOptions, retained []Retained,
 ) (objects int, bytes int64, err error) {
-	recent, isRecent := map[string][]Begin{}, map[string]bool{} // by cluster, oldest first; by name
-	for _, s := range retained {
-		if s.Recent {
-			recent[s.Cluster], isRecent[s.Snapshot] = append(recent[s.Cluster], s.Begin), true
+	if o.uses == nil {
+		if o.uses, err = findUses(ctx, b, o, nil); err != nil {
+			return 0, 0, err
 		}
 	}
-	needed, err := objectsOfTails(ctx, b, *cmp.Or(o.tails, new([]string)), isRecent)
+	clusters, generations, err := prunableLogs(ctx, b, o.uses, retained)
 	if err != nil {
 		return 0, 0, err
 	}
-	var registered registrationFinder
+	recent := slices.DeleteFunc(slices.Clone(retained), func(s Retained) bool { return !s.Recent })
+	var mu sync.Mutex
 	var obsolete []string
-	err = list(ctx, b, logDir, true, func(dir *blob.ListObject) error {
-		cluster := path.Base(dir.Key)
-		if o.sources != nil && slices.Contains(*o.sources, cluster) ||
-			slices.ContainsFunc(retained, func(s Retained) bool { return SalvageLog(s.Snapshot) == cluster }) {
-			return nil
-		}
-		f, err := registered.find(ctx, b, cluster)
-		if err != nil {
+	err = inParallel(ctx, smallRequests, len(clusters), func(ctx context.Context, i int) error {
+		since, err := logNeededSince(ctx, b, o, clusters[i], generations[clusters[i]].storedGeneration, recent)
+		if err != nil || since.IsZero() {
 			return err
 		}
-		span, err := lifespanOf(ctx, b, f)
-		if err != nil {
-			return err
-		}
-		own, before := recent[cluster], time.Now().AddDate(100, 0, 0)
-		switch {
-		case len(own) < o.Keep && cluster != o.Forget && (span.open || isRecent[span.origin]):
-			return nil // the start of its log extends the snapshot that it was bootstrapped from
-		case len(own) > 0 && own[0].Snapshot != span.final:
-			before = own[0].Cut.Add(-LogOverlap)
-		}
-		return WalkLog(ctx, b, cluster, time.Time{}, func(o LogObject) bool {
-			if o.Time.Before(before) && !needed[o.Name] {
-				obsolete, bytes = append(obsolete, o.Name), bytes+o.Size
+		return WalkLog(ctx, b, clusters[i], time.Time{}, func(o LogObject) bool {
+			if !o.Time.Before(since) {
+				return false
 			}
-			return o.Time.Before(before)
+			mu.Lock()
+			defer mu.Unlock()
+			obsolete, bytes = append(obsolete, o.Name), bytes+o.Size
+			return true
 		})
 	})
 	if err == nil && !o.DryRun {
@@ -67,72 +53,83 @@ func (LogPruner) Prune(
 	return len(obsolete), bytes, err
 }
 
-// objectsOfTails returns the objects of those tails whose base is kept.
-func objectsOfTails(ctx context.Context, b *Bucket, tails []string, kept map[string]bool) (map[string]bool, error) {
-	objects := map[string]bool{}
-	for _, name := range tails {
-		if !kept[BaseOf(name)] {
-			continue
-		}
-		t, err := OpenTail(ctx, b, name)
-		if err != nil {
-			return nil, fmt.Errorf("the log was not pruned, because the objects of %s are unknown: %w", name, err)
-		}
-		for _, l := range t.Logs {
-			for _, o := range l.Objects {
-				objects[o.Name] = true
-			}
+// prunableLogs returns the clusters whose logs a prune may judge, and the generations of those that are registered.
+func prunableLogs(
+	ctx context.Context, b *Bucket, u *uses, retained []Retained,
+) (clusters []string, generations map[string]traced, err error) {
+	wanted := map[string]bool{}
+	err = list(ctx, b, logDir, true, func(dir *blob.ListObject) error {
+		cluster := path.Base(dir.Key)
+		salvaged := slices.ContainsFunc(retained, func(s Retained) bool { return SalvageLog(s.Snapshot) == cluster })
+		wanted[cluster] = !salvaged && !slices.Contains(u.sources, cluster)
+		return nil
+	})
+	if err == nil {
+		generations, err = u.trace(ctx, b, wanted)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	unknown := map[string]bool{}
+	for cluster, is := range wanted {
+		if _, registered := generations[cluster]; is && registered {
+			clusters = append(clusters, cluster)
+		} else if is {
+			unknown[cluster] = true
 		}
 	}
-	return objects, nil
+	if len(unknown) == 0 {
+		return clusters, generations, nil
+	}
+	// A generation that has begun since the prune did may depend on a snapshot that the prune has not seen.
+	r, err := listRegistry(ctx, b)
+	if err != nil {
+		return nil, nil, err
+	}
+	begun, err := r.trace(ctx, b, unknown)
+	for cluster := range unknown {
+		if _, registered := begun[cluster]; !registered {
+			clusters = append(clusters, cluster)
+		}
+	}
+	return clusters, generations, err
 }
 
-// registrationFinder reads registrations on demand, newest first, because only recent generations have a log.
-type registrationFinder struct {
-	unread    []string
-	byCluster map[string]*Founded // nil before the listing
-}
-
-// find returns nil for a cluster that is not registered.
-func (r *registrationFinder) find(ctx context.Context, b *Bucket, cluster string) (_ *Founded, err error) {
-	if r.byCluster == nil {
-		if r.unread, err = registrationKeys(ctx, b); err != nil {
-			return nil, err
+// logNeededSince returns the time before which a cluster's log is obsolete, or zero if all of it stays. g is nil if the
+// cluster is not registered.
+func logNeededSince(
+	ctx context.Context, b *Bucket, o PruneOptions, cluster string, g *storedGeneration, recent []Retained,
+) (since time.Time, err error) {
+	end, err := g.end(ctx, b)
+	if err != nil {
+		return since, err
+	}
+	start, err := g.start(ctx, b)
+	if err != nil {
+		return since, err
+	}
+	own := slices.DeleteFunc(slices.Clone(recent), func(s Retained) bool { return s.Cluster != cluster })
+	open := g != nil && g.sealed == nil
+	originStays := slices.ContainsFunc(recent, func(s Retained) bool { return s.Snapshot == BaseOf(start.Snapshot) })
+	since = time.Now().AddDate(100, 0, 0)
+	switch {
+	case len(own) < o.Keep && cluster != o.Forget && (open || originStays):
+		return time.Time{}, nil // the start of its log extends its origin
+	case len(own) > 0 && (end.Lost || own[0].Snapshot != end.Snapshot): // a final snapshot needs no log
+		since = own[0].Cut.Add(-LogOverlap)
+	}
+	// A tail has the cluster's log from its base on, even if the cluster has completed later snapshots.
+	tails := []string{end.Snapshot}
+	for name, by := range o.uses.origins {
+		if by == cluster {
+			tails = append(tails, name)
 		}
-		r.byCluster = map[string]*Founded{}
 	}
-	for ; r.byCluster[cluster] == nil && len(r.unread) > 0; r.unread = r.unread[:len(r.unread)-1] {
-		var f Founded
-		if err := document(ctx, b, r.unread[len(r.unread)-1], &f); err == nil {
-			r.byCluster[f.Cluster] = &f
-		} else if !missing(err) {
-			return nil, err
+	for _, s := range recent {
+		extends := func(name string) bool { return IsTail(name) && BaseOf(name) == s.Snapshot }
+		if from := s.Cut.Add(-LogOverlap); from.Before(since) && slices.ContainsFunc(tails, extends) {
+			since = from
 		}
 	}
-	return r.byCluster[cluster], nil
-}
-
-// lifespan is how a generation began and ended. It is zero for a cluster that is not registered.
-type lifespan struct {
-	open   bool   // it has not ended
-	origin string // the snapshot that it began with; set only if it has ended
-	final  string // the snapshot that it ended with, if that holds every write and so needs no log
-}
-
-func lifespanOf(ctx context.Context, b *Bucket, f *Founded) (span lifespan, err error) {
-	if f == nil {
-		return span, nil
-	}
-	end, err := SealOf(ctx, b, f.Name, f.Generation)
-	if end == nil {
-		return lifespan{open: true}, err
-	}
-	if !end.Lost {
-		span.final = end.Snapshot
-	}
-	start, err := SealOf(ctx, b, f.Name, f.Generation-1)
-	if start != nil {
-		span.origin = BaseOf(start.Snapshot)
-	}
-	return span, err
+	return since, nil
 }

@@ -4,7 +4,70 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 )
+
+// uses is what restores and generations need of a bucket, whatever the retention.
+type uses struct {
+	registry
+	snapshots map[string]bool
+	// origins are the snapshots and tails that generations start from, with the cluster that has ended with each.
+	origins map[string]string
+	// sources are the clusters whose snapshots and log all stay; see originSources.
+	sources []string
+	// stalePins are the keys of the pins that lost nodes of ended generations have left.
+	stalePins []string
+}
+
+// findUses leaves out the origins of the cluster to forget. It reads the pins first, because a seal releases its pin
+// after it is written.
+func findUses(ctx context.Context, b *Bucket, o PruneOptions, all []Summary) (*uses, error) {
+	u := &uses{snapshots: map[string]bool{}}
+	pins, err := pinned(ctx, b)
+	if err == nil {
+		u.registry, err = listRegistry(ctx, b)
+	}
+	if err == nil {
+		u.origins, err = u.beginnings(ctx, b)
+	}
+	if err == nil {
+		u.sources, err = u.originSources(ctx, b, all, o.Forget, u.origins)
+	}
+	if err == nil {
+		err = keepUnavailable(ctx, b, u.origins)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range pins {
+		if p.lapsed && u.allSealedAfter(p.written) {
+			u.stalePins = append(u.stalePins, p.key)
+		} else {
+			u.snapshots[p.Snapshot] = true
+		}
+	}
+	for id, cluster := range u.origins {
+		if cluster != o.Forget {
+			u.snapshots[BaseOf(id)] = true
+		}
+	}
+	for _, s := range all {
+		if s.Complete() && slices.Contains(u.sources, s.Cluster) {
+			u.snapshots[s.Snapshot] = true
+		}
+	}
+	return u, nil
+}
+
+// allSealedAfter reports whether every name has ended a generation after t. A pin does not say which name it is for.
+func (r registry) allSealedAfter(t time.Time) bool {
+	for name := range r {
+		if g := r.newestSealed(name); g == nil || !g.sealed.ModTime.After(t) {
+			return false
+		}
+	}
+	return len(r) > 0
+}
 
 // originSources returns the clusters that took the origin of an open generation without a snapshot of its own. Such a
 // generation may serve partitions that nobody has read yet. If one turns out damaged, it is rebuilt from that cluster's
@@ -21,21 +84,20 @@ func (r registry) originSources(
 			clusterOf[s.Snapshot], newestOf[s.Cluster] = s.Cluster, s.Snapshot
 		}
 	}
-	for _, generations := range r.generations() {
-		last := len(generations) - 1
-		newest, ended := generations[last], generations[:last]
-		if last == 0 || newest.founded == nil || newest.sealed != nil {
+	for name := range r {
+		newest := r.newest(name)
+		if newest.previous == nil || newest.founded == nil || newest.sealed != nil {
 			continue
 		}
-		var open Founded
-		if err := document(ctx, b, newest.founded.Key, &open); err != nil {
-			return nil, err
-		}
-		start, err := lastSeal(ctx, b, ended)
+		open, err := newest.cluster(ctx, b)
 		if err != nil {
 			return nil, err
 		}
-		own := newestOf[open.Cluster]
+		start, err := newest.previous.end(ctx, b)
+		if err != nil {
+			return nil, err
+		}
+		own := newestOf[open]
 		origins := map[string]string{cmp.Or(own, start.Snapshot): ""}
 		delete(origins, "") // a generation may start with nothing
 		if err := keepUnavailable(ctx, b, origins); err != nil {
@@ -48,7 +110,11 @@ func (r registry) originSources(
 				continue
 			}
 			sources = append(sources, source)
-			if start, err = startOf(ctx, b, ended, source); err != nil {
+			generations, err := r.trace(ctx, b, map[string]bool{source: true})
+			if err != nil {
+				return nil, err
+			}
+			if start, err = generations[source].start(ctx, b); err != nil {
 				return nil, err
 			}
 			if cluster, present := clusterOf[BaseOf(start.Snapshot)]; present {
@@ -57,24 +123,4 @@ func (r registry) originSources(
 		}
 	}
 	return sources, nil
-}
-
-// lastSeal returns the seal of the last of some generations. It is zero if there is none.
-func lastSeal(ctx context.Context, b *Bucket, generations []*storedGeneration) (s Sealed, err error) {
-	if last := len(generations) - 1; last >= 0 && generations[last].sealed != nil {
-		err = document(ctx, b, generations[last].sealed.Key, &s)
-	}
-	return s, err
-}
-
-// startOf returns the seal before that of a cluster. It is zero if there is none.
-func startOf(ctx context.Context, b *Bucket, ended []*storedGeneration, cluster string) (Sealed, error) {
-	for i := range slices.Backward(ended) {
-		if s, err := lastSeal(ctx, b, ended[:i+1]); err != nil {
-			return Sealed{}, err
-		} else if s.Cluster == cluster {
-			return lastSeal(ctx, b, ended[:i])
-		}
-	}
-	return Sealed{}, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -36,7 +37,9 @@ type pin struct {
 	// Lease, unless zero, is for how many seconds after it was written the pin stops purging.
 	Lease int64 `json:"lease,omitempty"`
 
+	key     string
 	written time.Time // by the bucket's clock
+	lapsed  bool      // its lease has ended
 }
 
 // Pin keeps m from being pruned, and what was deleted since its cut from being forgotten by nodes that look at
@@ -77,43 +80,46 @@ func Pin(ctx context.Context, b *Bucket, m *Manifest, who string) (release func(
 	}, nil
 }
 
-// pinned calls f with each pin that holds. It removes those that have expired for long.
-func pinned(ctx context.Context, b *Bucket, f func(pin)) error {
+// pinned returns the pins that hold. It removes those that have expired for long.
+func pinned(ctx context.Context, b *Bucket) (all []pin, err error) {
 	now := b.Now()
-	return list(ctx, b, pinsDir, false, func(o *blob.ListObject) error {
-		var p pin
-		err := document(ctx, b, o.Key, &p)
-		if by := o.ModTime.Add(pinLife); by.After(p.Expires) { // the clock of who restores is behind
-			p.Expires = by
-		}
+	err = list(ctx, b, pinsDir, false, func(o *blob.ListObject) error {
+		all = append(all, pin{key: o.Key, written: o.ModTime})
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = inParallel(ctx, smallRequests, len(all), func(ctx context.Context, i int) error {
+		p := &all[i]
+		err := document(ctx, b, p.key, p)
+		p.Expires = later(p.Expires, p.written.Add(pinLife)) // its holder's clock may be behind
+		p.lapsed = p.Lease > 0 && now.Sub(p.written) > time.Duration(p.Lease)*time.Second
 		switch {
 		case missing(err): // released meanwhile
-			return nil
+			p.Expires = time.Time{}
 		case errors.Is(err, ErrDamaged): // of which snapshot? it holds as long as it would
-			if now.Sub(o.ModTime) > pinLife {
-				return nil
+			if now.Before(p.Expires) {
+				return fmt.Errorf("%w: delete this pin if no restore is running", err)
 			}
-			return fmt.Errorf("%w: delete this pin if no restore is running", err)
 		case err != nil:
 			return err
 		case now.After(p.Expires.Add(pinLife)):
-			_ = drop(ctx, b, o.Key) // a bucket that lets nobody delete, for good or for a time, takes snapshots all the same
-		case now.Before(p.Expires):
-			p.written = o.ModTime
-			f(p)
+			_ = drop(ctx, b, p.key) // a bucket that forbids deletions takes snapshots all the same
 		}
 		return nil
 	})
+	return slices.DeleteFunc(all, func(p pin) bool { return !now.Before(p.Expires) }), err
 }
 
 // Pinned returns the oldest cut of snapshots that are pinned; the zero time if there is none. It ignores the pin of a
 // node that has not renewed it for three minutes, which still keeps its snapshot from being pruned.
 func Pinned(ctx context.Context, b *Bucket) (cut time.Time, err error) {
-	err = pinned(ctx, b, func(p pin) {
-		lapsed := p.Lease > 0 && b.Now().Sub(p.written) > time.Duration(p.Lease)*time.Second
-		if !lapsed && (cut.IsZero() || p.Cut.Before(cut)) {
+	pins, err := pinned(ctx, b)
+	for _, p := range pins {
+		if !p.lapsed && (cut.IsZero() || p.Cut.Before(cut)) {
 			cut = p.Cut
 		}
-	})
+	}
 	return cut, err
 }

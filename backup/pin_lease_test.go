@@ -27,8 +27,7 @@ func TestPinOfALostHolder(t *testing.T) {
 			if cut, err := Pinned(t.Context(), b); err != nil || cut.IsZero() == stopsPurging {
 				t.Errorf("%s is lost, and Pinned returns %v, %v", holder, cut, err)
 			}
-			kept := false
-			if err := pinned(t.Context(), b, func(pin) { kept = true }); err != nil || !kept {
+			if kept, err := pinned(t.Context(), b); err != nil || len(kept) == 0 {
 				t.Errorf("%s is lost, and a prune no longer sees its pin: %v", holder, err)
 			}
 		})

@@ -9,9 +9,11 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"gocloud.dev/blob"
+	"golang.org/x/sync/errgroup"
 )
 
 // condemnedKey is the list of packs that nothing names, and since when that is known.
@@ -24,8 +26,8 @@ type condemned struct {
 
 // PruneOptions of Prune.
 type PruneOptions struct {
-	// Keep is how many complete snapshots of each cluster stay, the newest; at least 1. A cluster that was lost and founded anew must not push
-	// out what it is to be restored from.
+	// Keep is how many complete snapshots of each cluster stay, the newest; at least 1. The generations of a name count
+	// as one cluster, except across a seal that gave up data: the new cluster must not push out the last copy of that.
 	Keep int
 	// Forget is the id of a cluster none of whose complete snapshots stay, or how it alone begins.
 	Forget string
@@ -39,10 +41,8 @@ type PruneOptions struct {
 	// Dependent, if not nil, prunes the objects that depend on snapshots.
 	Dependent Dependent
 
-	// tails are the names of the tails in use, which Prune passes to Dependent. The pointer keeps the type comparable.
-	tails *[]string
-	// sources are the clusters whose whole log stays; see originSources.
-	sources *[]string
+	// uses is what Prune passes on to Dependent.
+	uses *uses
 }
 
 // Pruned is what Prune did.
@@ -60,11 +60,13 @@ type Pruned struct {
 	ObjectBytes int64
 }
 
-// Prune removes complete snapshots but for the newest of each cluster, those that are pinned, and those that a generation begins with; those that were given up, and packs that nothing has named for the
-// grace. It is safe beside snapshots and restores, and beside itself. What cannot be read might name any pack: then nothing is
-// removed, and the error names it. A complete snapshot is removed only after its successor has been read back.
-// Of an ended generation without snapshots, only the seal stays. While a running generation has no snapshot of its own,
-// all snapshots and the log of the cluster that it started from stay.
+// Prune removes the complete snapshots that are beyond the retention, unless they are pinned or a generation starts from
+// them. It also removes abandoned snapshots, packs that nothing has named for the grace period, and the records of old
+// generations. It is safe beside snapshots, restores and other prunes, and may be interrupted at any point.
+//
+// What cannot be read might name any pack: then nothing is removed, and the error names it. A complete snapshot is
+// removed only after its successor has been read back. While a running generation has no snapshot of its own, all
+// snapshots and the log of the cluster that it started from stay.
 func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err error) {
 	if o.Keep < 1 || o.Grace <= 0 {
 		return done, fmt.Errorf("backup: cannot keep %d snapshots with a grace period of %v: both must be positive",
@@ -79,162 +81,163 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 		return done, err
 	}
 	now := b.Now()
-	stays := map[string]bool{}
-	has := map[string]bool{} // clusters, complete ones
+	has, wanted := map[string]bool{}, map[string]bool{} // clusters: with a complete snapshot, and with any
 	for _, s := range all {
-		has[s.Cluster] = has[s.Cluster] || s.Complete()
+		if s.Err != nil && !missing(s.Err) {
+			return done, unreadableSnapshot(s.Snapshot, s.Err)
+		}
+		has[s.Cluster], wanted[s.Cluster] = has[s.Cluster] || s.Complete(), s.Cluster != ""
 	}
 	if o.Forget, err = clusterOf(has, o.Forget); err != nil {
 		return done, err
 	}
-	inUse, sources, registered, err := snapshotsInUse(ctx, b, o, all)
-	if err != nil {
-		return done, fmt.Errorf("backup: nothing pruned: %w", err)
+	var stays, aged map[string]bool
+	var generations map[string]traced
+	o.uses, err = findUses(ctx, b, o, all)
+	if err == nil {
+		generations, err = o.uses.trace(ctx, b, wanted)
 	}
-	// One that is ended each night, and goes on in the morning, would leave as many as are kept each time, for ever.
-	heir, err := registered.heirs(ctx, b, has, false)
-	if err != nil {
-		return done, fmt.Errorf("backup: nothing pruned: %w", err)
+	if err == nil {
+		stays, aged, err = choose(ctx, b, o, all, generations, &done)
 	}
-	kept := map[string][]string{} // newest first, by cluster or by the generation that inherited its data
-	successors := succession{bucket: b, dryRun: o.DryRun, intact: map[PackID]bool{}}
-	unreadable := func(id string, err error) error {
-		return fmt.Errorf("backup: nothing pruned: snapshot %s cannot be read, so its packs are unknown; "+
-			"delete %s%s/ if it is lost: %w", id, snapshotsDir, id, err)
-	}
-	lineages := map[string][]Begin{} // oldest first
-	for _, s := range all {
-		if of := cmp.Or(heir[s.Cluster], s.Cluster); s.Complete() && s.Cluster != o.Forget {
-			lineages[of] = append(lineages[of], s.Begin)
+	goes := func(s Summary) bool { return !stays[s.Snapshot] && !aged[s.Snapshot] }
+	// A restore or a generation may have begun while successors were read back.
+	if err == nil && slices.ContainsFunc(all, goes) {
+		var latest *uses
+		if latest, err = findUses(ctx, b, o, all); err == nil {
+			o.uses.sources = append(o.uses.sources, latest.sources...)
+			maps.Copy(o.uses.origins, latest.origins)
+			maps.Copy(stays, latest.snapshots)
 		}
 	}
-	aged := map[string]bool{} // kept by age
+	if err != nil {
+		return done, fmt.Errorf("backup: nothing pruned: %w", err)
+	}
+	named, retained, err := readKept(ctx, b, slices.DeleteFunc(slices.Clone(all), goes))
+	if err != nil {
+		return done, err
+	}
+	for _, s := range retained {
+		done.Retained = append(done.Retained, Retained{s, stays[s.Snapshot]})
+	}
+	obsolete := slices.DeleteFunc(all, func(s Summary) bool { return !goes(s) })
+	for _, s := range obsolete {
+		done.Snapshots = append(done.Snapshots, s.Snapshot)
+	}
+	if !o.DryRun {
+		err := sideBySide(ctx, len(obsolete), func(ctx context.Context, i int) error {
+			return remove(ctx, b, obsolete[i].Snapshot, obsolete[i].Complete())
+		})
+		if err != nil {
+			return done, err
+		}
+	}
+	// These run side by side, so that each makes progress on a node that runs only for seconds.
+	var rest errgroup.Group
+	rest.Go(func() error { return sweep(ctx, b, o, now, named, &done) })
+	if o.Dependent != nil {
+		rest.Go(func() (err error) {
+			done.Objects, done.ObjectBytes, err = o.Dependent.Prune(ctx, b, o, done.Retained)
+			return err
+		})
+	}
+	if !o.DryRun {
+		rest.Go(func() error { return o.uses.prune(ctx, b, now, done.Retained) })
+		rest.Go(func() error {
+			_ = dropAll(ctx, b, smallRequests, o.uses.stalePins) // else they expire
+			return nil
+		})
+	}
+	err = rest.Wait()
+	return done, err
+}
+
+func unreadableSnapshot(id string, err error) error {
+	return fmt.Errorf("backup: nothing pruned: snapshot %s cannot be read, so its packs are unknown; "+
+		"delete %s%s/ if it is lost: %w", id, snapshotsDir, id, err)
+}
+
+// choose returns the snapshots that stay as recent ones, and those that stay for their age. It sets done.Held.
+func choose(
+	ctx context.Context, b *Bucket, o PruneOptions, all []Summary, generations map[string]traced, done *Pruned,
+) (stays, aged map[string]bool, err error) {
+	// A cluster and its heirs share one retention. Otherwise each generation would leave its snapshots for good.
+	lineage := func(s Summary) string { return cmp.Or(generations[s.Cluster].heir, s.Cluster) }
+	lineages := map[string][]Begin{} // oldest first
+	for _, s := range all {
+		if s.Complete() && s.Cluster != o.Forget {
+			lineages[lineage(s)] = append(lineages[lineage(s)], s.Begin)
+		}
+	}
+	stays, aged = maps.Clone(o.uses.snapshots), map[string]bool{}
 	for _, snapshots := range lineages {
 		o.Retention.selects(snapshots, aged)
 	}
+	kept := map[string][]string{} // newest first, by lineage
+	successors := succession{bucket: b, dryRun: o.DryRun, intact: map[PackID]bool{}}
 	for _, s := range slices.Backward(all) {
-		if s.Err != nil && !missing(s.Err) {
-			return done, unreadable(s.Snapshot, s.Err)
-		}
-		of := cmp.Or(heir[s.Cluster], s.Cluster)
-		switch {
-		case s.Complete() && s.Cluster != o.Forget:
-			if len(kept[of]) >= o.Keep {
-				if aged[s.Snapshot] || inUse[s.Snapshot] {
-					kept[of] = append(kept[of], s.Snapshot) // the closest successor of older ones
-					continue
-				}
-				superseded, err := successors.superseded(ctx, s.Snapshot, kept[of])
-				if err != nil {
-					return done, fmt.Errorf("backup: nothing pruned: %w", err)
-				}
-				if superseded {
-					continue
-				}
-				done.Held = append(done.Held, s.Snapshot)
+		switch of := lineage(s); {
+		case !s.Complete():
+			g, registered := generations[s.Cluster]
+			if ended := registered && g.sealed != nil; !ended && b.Now().Before(s.Expires) {
+				stays[s.Snapshot], stays[s.Parent] = true, true
 			}
-			kept[of] = append(kept[of], s.Snapshot)
-			stays[s.Snapshot] = true
-		case !s.Complete() && now.Before(s.Expires):
-			stays[s.Snapshot], stays[s.Parent] = true, true
+		case s.Cluster == o.Forget:
+		case len(kept[of]) < o.Keep:
+			kept[of], stays[s.Snapshot] = append(kept[of], s.Snapshot), true
+		case aged[s.Snapshot] || o.uses.snapshots[s.Snapshot]:
+			kept[of] = append(kept[of], s.Snapshot) // the closest successor of older ones
+		default:
+			superseded, err := successors.superseded(ctx, s.Snapshot, kept[of])
+			if err != nil {
+				return nil, nil, err
+			}
+			if !superseded {
+				done.Held = append(done.Held, s.Snapshot)
+				kept[of], stays[s.Snapshot] = append(kept[of], s.Snapshot), true
+			}
 		}
 	}
-	maps.Copy(stays, inUse)
-	// A restore or a generation may have begun while successors were read back.
-	if slices.ContainsFunc(all, func(s Summary) bool { return !stays[s.Snapshot] && !aged[s.Snapshot] }) {
-		if inUse, sources, _, err = snapshotsInUse(ctx, b, o, all); err != nil {
-			return done, fmt.Errorf("backup: nothing pruned: %w", err)
-		}
-		maps.Copy(stays, inUse)
-	}
-	named := map[string]bool{} // packs
+	return stays, aged, nil
+}
+
+// readKept returns the keys of the packs that some snapshots name, and those of the snapshots that are complete.
+func readKept(ctx context.Context, b *Bucket, kept []Summary) (named map[string]bool, complete []Begin, err error) {
+	named, complete = map[string]bool{}, make([]Begin, len(kept))
+	var mu sync.Mutex
 	name := func(entries []Entry) {
+		mu.Lock()
+		defer mu.Unlock()
 		for _, e := range entries {
 			for _, p := range e.Packs {
 				named[packKey(p.ID)] = true
 			}
 		}
 	}
-	for _, s := range all {
-		switch {
-		case !stays[s.Snapshot] && !aged[s.Snapshot]:
-			done.Snapshots = append(done.Snapshots, s.Snapshot)
-		case s.Complete():
-			m, err := Open(ctx, b, s.Snapshot)
-			if missing(err) { // somebody else prunes, too
-				continue
-			}
-			if err != nil {
-				return done, unreadable(s.Snapshot, err)
-			}
-			name(m.Entries)
-			done.Retained = append(done.Retained, Retained{m.Begin, stays[s.Snapshot]})
-		default:
-			err := list(ctx, b, partsDir(s.Snapshot), false, func(o *blob.ListObject) error {
+	err = sideBySide(ctx, len(kept), func(ctx context.Context, i int) error {
+		id := kept[i].Snapshot
+		if !kept[i].Complete() {
+			return list(ctx, b, partsDir(id), false, func(o *blob.ListObject) error {
 				var p Part
-				if err := document(ctx, b, o.Key, &p); err != nil && !errors.Is(err, ErrDamaged) { // damaged: nobody uses it
-					return err
+				err := document(ctx, b, o.Key, &p)
+				if errors.Is(err, ErrDamaged) { // nobody uses it
+					return nil
 				}
 				name(p.Entries)
-				return nil
+				return err
 			})
-			if err != nil {
-				return done, err
-			}
 		}
-	}
-	if !o.DryRun {
-		err := sideBySide(ctx, len(done.Snapshots), func(ctx context.Context, i int) error {
-			return remove(ctx, b, done.Snapshots[i])
-		})
-		if err != nil {
-			return done, err
+		m, err := Open(ctx, b, id)
+		if missing(err) { // another prune has removed it
+			return nil
+		} else if err != nil {
+			return unreadableSnapshot(id, err)
 		}
-	}
-	err = sweep(ctx, b, o, now, named, &done)
-	if err == nil && o.Dependent != nil {
-		o.tails = new(slices.DeleteFunc(slices.Collect(maps.Keys(inUse)), func(id string) bool { return !IsTail(id) }))
-		o.sources = &sources
-		done.Objects, done.ObjectBytes, err = o.Dependent.Prune(ctx, b, o, done.Retained)
-	}
-	if err == nil && !o.DryRun {
-		err = registered.prune(ctx, b, now, done.Retained)
-	}
-	return done, err
-}
-
-// snapshotsInUse returns the snapshots that are pinned or that a generation starts from, except those of the cluster
-// to forget, and the clusters that are kept whole. It reads the pins first, because a seal releases its pin after it
-// is written.
-func snapshotsInUse(
-	ctx context.Context, b *Bucket, o PruneOptions, all []Summary,
-) (inUse map[string]bool, sources []string, registered registry, err error) {
-	inUse = map[string]bool{}
-	if err := pinned(ctx, b, func(p pin) { inUse[p.Snapshot] = true }); err != nil {
-		return nil, nil, nil, err
-	}
-	if registered, err = listRegistry(ctx, b); err != nil {
-		return nil, nil, nil, err
-	}
-	first, err := registered.beginnings(ctx, b)
-	if err == nil {
-		sources, err = registered.originSources(ctx, b, all, o.Forget, first)
-	}
-	if err == nil {
-		delete(first, "") // a generation may start with nothing
-		err = keepUnavailable(ctx, b, first)
-	}
-	for id, cluster := range first {
-		if cluster != o.Forget {
-			inUse[id], inUse[BaseOf(id)] = true, true
-		}
-	}
-	for _, s := range all {
-		if s.Complete() && slices.Contains(sources, s.Cluster) {
-			inUse[s.Snapshot] = true
-		}
-	}
-	return inUse, sources, registered, err
+		name(m.Entries)
+		complete[i] = m.Begin
+		return nil
+	})
+	return named, slices.DeleteFunc(complete, func(s Begin) bool { return s.Snapshot == "" }), err
 }
 
 // clusterOf returns the id of has that begins with id, if that is not empty.
@@ -257,10 +260,13 @@ func clusterOf(has map[string]bool, id string) (string, error) {
 
 // remove deletes a snapshot, its manifest last. While the manifest exists the snapshot is complete, because its packs
 // stay. With BEGIN but no manifest, it would appear to be in progress, and nodes would continue it.
-func remove(ctx context.Context, b *Bucket, id string) error {
+func remove(ctx context.Context, b *Bucket, id string, complete bool) error {
 	keys, err := listKeys(ctx, b, snapshotsDir+id+"/")
 	if err != nil {
 		return err
+	}
+	if !complete && slices.Contains(keys, manifestKey(id)) {
+		return nil // it has just been completed; the next prune judges it
 	}
 	var stages [3][]string
 	for _, key := range keys {

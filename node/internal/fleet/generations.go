@@ -74,7 +74,7 @@ func (f *fleet) checkGeneration(m *machine, sent time.Duration) {
 func (f *fleet) followRecoveries() {
 	b, g := f.refereeBucket.bucket, &f.generations
 	var lost []int
-	for f.sleep(500 * time.Millisecond) {
+	for f.poll(500 * time.Millisecond) {
 		decided := f.decided()
 		if len(decided) == int(g.sealed.Load()) {
 			continue

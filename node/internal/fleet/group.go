@@ -26,7 +26,7 @@ func (f *fleet) outside(number byte) *simnet.Host {
 func (f *fleet) checkHealth() {
 	transport := &http.Transport{DialContext: f.outside(1).DialContext, IdleConnTimeout: time.Minute}
 	defer transport.CloseIdleConnections()
-	for f.sleep(2 * f.Pace) {
+	for f.poll(2 * f.Pace) {
 		var checks sync.WaitGroup
 		for _, m := range f.all() {
 			checks.Go(func() {

@@ -78,14 +78,27 @@ func pruneBelowANewerSnapshot(e *episode) error {
 		}
 	}
 	e.sleep(2 * time.Second)
+	founding, _ := e.newest()
 	_, err = backup.New(backup.Options{
-		Bucket: b, Cluster: base.Cluster, Node: "late", Partitions: base.Partitions, Leaves: base.Leaves,
+		Bucket: b, Cluster: founding.ClusterID, Node: "late", Partitions: base.Partitions, Leaves: base.Leaves,
 		Source: emptySource(base.Leaves), Patience: time.Hour, Look: time.Second, Logger: slog.New(slog.DiscardHandler),
 	}).Take(e.ctx, "unrecorded", func(int) time.Duration { return 0 })
 	if err = errors.Join(err, e.pruneHard()); err != nil {
 		return err
 	}
 	return e.replaceAll()
+}
+
+// pruneBelowALaterSnapshot does the same in a generation whose tail extends its origin.
+func pruneBelowALaterSnapshot(e *episode) error {
+	e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+	defer during(&e.outages.slowLoad)()
+	if err := e.replaceAll(); err != nil {
+		return err
+	}
+	e.setAll(e.all()[0])
+	e.sleep(2 * backup.LogOverlap)
+	return pruneBelowANewerSnapshot(e)
 }
 
 // emptySource is a backup.Source with so many leaves and no records.
@@ -101,6 +114,7 @@ func TestPruneKeepsWhatLaterGenerationsNeed(t *testing.T) {
 	t.Run("inherited packs", func(t *testing.T) { tell(t, quickLoads, pruneBetweenSnapshots) })
 	t.Run("a chain of tails", func(t *testing.T) { tell(t, quickLoads, pruneBetweenTails) })
 	t.Run("a tail's base", func(t *testing.T) { tell(t, quickLoads, pruneBelowANewerSnapshot) })
+	t.Run("a tail's log", func(t *testing.T) { tell(t, quickLoads, pruneBelowALaterSnapshot) })
 }
 
 func TestPruneMutants(t *testing.T) {
@@ -109,4 +123,5 @@ func TestPruneMutants(t *testing.T) {
 	}
 	run("backup.KeepInheritedPacks", pruneBetweenSnapshots)
 	run("backup.KeepBeginnings", pruneBelowANewerSnapshot)
+	run("backup.KeepLogOfTail", pruneBelowALaterSnapshot)
 }

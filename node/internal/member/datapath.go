@@ -121,6 +121,7 @@ func (m *Member) buildDataPath(ctx context.Context) (*DataPath, error) {
 		m.wireQuarantine(d)
 		m.wireArchiver(d)
 		m.wireContinuous(d)
+		sealable.Locks = func() bool { return f.Snapshot != "" && m.upgrade.Reached(upgrade.V4)() }
 		sealable.Ended = func(ctx context.Context) (bool, error) { return archive.Ended(ctx, m.bucket.Get, f) }
 	}
 	m.wireTopology(d)

@@ -41,6 +41,7 @@ func (m *Member) attachDrain(d *DataPath) {
 		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
 		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
 		hibernations := hibernation.Record{Bucket: m.bucket.Get, Founding: f, Room: m.room, Prepare: m.preserveFlush}
+		drainable.Backup.Locked, drainable.Backup.MarkLocked = m.Seal.Locked, hibernations.MarkLocked
 		if drainable.Hibernations = hibernations; d.Continuous != nil {
 			drainable.Backup.Tail = func(ctx context.Context, t drain.Tail) (string, error) {
 				return m.closeLog(ctx, d, hibernations, t)

@@ -117,6 +117,7 @@ func New(o Options) *Archiver {
 	}
 	a := &Archiver{o: o, wake: make(chan struct{}, 1), leaving: make(chan struct{}), jobs: map[string]*job{}}
 	a.o.Poll, a.rests = cmp.Or(o.Poll, cloudPoll), o.Poll == 0
+	a.catalog.Cluster = o.Founding.ClusterID
 	a.o.Bucket = func(ctx context.Context) (*backup.Bucket, error) {
 		b, err := o.Bucket(ctx)
 		if err != nil {
@@ -176,14 +177,17 @@ func (a *Archiver) PollSoon() {
 }
 
 // Leave makes the node take part only in urgent snapshots from now on. It waits until the other nodes can use what
-// this one has uploaded, for at most 15 seconds or until ctx ends.
+// this one has uploaded and a running prune has ended, for at most 15 seconds or until ctx ends.
 func (a *Archiver) Leave(ctx context.Context) {
 	a.leave.Do(func() { close(a.leaving) })
-	if j := a.running()[queueJob]; j != nil {
-		select {
-		case <-j.done:
-		case <-ctx.Done():
-		case <-time.After(leaveTimeout):
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	for _, name := range []string{queueJob, pruneJob} {
+		if j := a.running()[name]; j != nil {
+			select {
+			case <-j.done:
+			case <-ctx.Done():
+			}
 		}
 	}
 }

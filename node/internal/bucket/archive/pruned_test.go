@@ -61,3 +61,26 @@ func TestNodesOfAPrunedGenerationDoNotServe(t *testing.T) {
 		}
 	})
 }
+
+// A node of an earlier release that was away during the hibernation may have registered the generation again, and
+// claimed the hibernation.
+func TestGenerationWithoutASealDoesNotResumeAfterALaterOne(t *testing.T) {
+	ctx, b := t.Context(), &backup.Bucket{Bucket: memblob.OpenBucket(nil)}
+	open := func(context.Context) (*backup.Bucket, error) { return b, nil }
+	registry := Registry{Bucket: open, Name: "kai"}
+	old := ring.Founding{Name: "kai", Generation: 2, ClusterID: "old"}
+	_, registered := registry.Claim(ctx, old)
+	_, succeeded := registry.Claim(ctx, ring.Founding{Name: "kai", Generation: 9, ClusterID: "new"})
+	claimed := backup.Generation{Name: "kai", Number: 2, Cluster: "old"}.Wake(ctx, b, 1)
+	if err := errors.Join(registered, succeeded, claimed); err != nil {
+		t.Fatal(err)
+	}
+	disk := hibernation.Record{Bucket: open, Founding: old}
+	_, _, resuming := disk.Current(ctx)
+	_, claiming := registry.Claim(ctx, old)
+	for what, err := range map[string]error{"resume": resuming, "wake": disk.Wake(ctx, 2), "claim": claiming} {
+		if err == nil || !strings.Contains(err.Error(), "already ended") {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"kai/backup"
 	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/membership"
@@ -98,8 +100,13 @@ func (r Registry) Claim(ctx context.Context, f ring.Founding) (chosen ring.Found
 	if err != nil {
 		return chosen, r.failed(err)
 	}
-	// Prune removes the registrations of old generations, so a delayed claim can win one that has ended.
-	if s, err := backup.SealOf(ctx, b.Unlimited(), f.Name, f.Generation); err != nil {
+	// Prune removes the records of old generations, so a delayed claim can win one that has ended.
+	var pruned errgroup.Group
+	pruned.Go(func() error {
+		return backup.Generation{Name: f.Name, Number: f.Generation}.CheckNotPruned(ctx, b.Unlimited())
+	})
+	s, err := backup.SealOf(ctx, b.Unlimited(), f.Name, f.Generation)
+	if err = errors.Join(err, pruned.Wait()); err != nil {
 		return chosen, r.failed(err)
 	} else if s != nil && s.Cluster != holder.Cluster {
 		return chosen, fmt.Errorf("generation %d of cluster %q has already ended: restart this node with an empty "+

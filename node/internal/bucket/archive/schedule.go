@@ -106,10 +106,10 @@ func (a *Archiver) schedule(ctx context.Context, b *backup.Bucket, running map[s
 		} else if urgent == 0 {
 			a.setProblem(snapshotProblem, "")
 		}
-		// The first prune follows the first snapshot, which may make another one obsolete.
-		if (len(queue) == 0 || a.scheduled) && a.pruneDue() {
-			a.start(ctx, pruneJob, a.prune)
-		}
+	}
+	// The first prune waits for nothing, because a cluster may never run for longer than its load or a snapshot takes.
+	if (running[queueJob] == nil && !a.left() || !a.scheduled) && a.pruneDue() {
+		a.start(ctx, pruneJob, a.prune)
 	}
 	a.scheduled = true
 	return err
@@ -165,9 +165,6 @@ func (a *Archiver) acknowledge(ctx context.Context, b *backup.Bucket) (failed er
 
 // pruneDue reports whether this node should prune now. The first participating member of partition 0 does.
 func (a *Archiver) pruneDue() bool {
-	if a.AwaitsFirstSnapshot() { // backup.Prune would keep the most, and the next one is an hour later
-		return false
-	}
 	members, participants := a.o.Configuration(0).Members, a.participants()
 	for len(members) > 0 && !participants[members[0]] {
 		members = members[1:]
@@ -181,7 +178,15 @@ func (a *Archiver) pruneDue() bool {
 	return a.health.lost.IsZero() && !time.Now().Before(a.nextPrune)
 }
 
+// pruneAfter sets the time of the next prune.
+func (a *Archiver) pruneAfter(wait time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.nextPrune = time.Now().Add(wait)
+}
+
 func (a *Archiver) prune(ctx context.Context) bool {
+	a.pruneAfter(pruneInterval)
 	var done backup.Pruned
 	b, err := a.o.Bucket(ctx)
 	if err == nil {
@@ -189,9 +194,9 @@ func (a *Archiver) prune(ctx context.Context) bool {
 			Keep: a.o.Keep, Retention: a.o.Retention, Grace: pruneGrace, Dependent: backup.LogPruner{},
 		})
 	}
-	wait := pruneInterval
 	if err != nil {
-		wait, err = pruneRetry, fmt.Errorf("cannot remove old snapshots: %w", err)
+		a.pruneAfter(pruneRetry)
+		err = fmt.Errorf("cannot remove old snapshots: %w", err)
 	} else if len(done.Snapshots)+done.Packs > 0 {
 		a.o.Logger.Info("bucket pruned", "snapshots", done.Snapshots, "packs", done.Packs, "bytes", done.Bytes)
 	}
@@ -202,6 +207,5 @@ func (a *Archiver) prune(ctx context.Context) bool {
 	a.report(ctx, pruneProblem, err)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.nextPrune = time.Now().Add(wait)
-	return false
+	return !time.Now().Before(a.nextPrune) // the first snapshot was completed meanwhile
 }

@@ -189,7 +189,9 @@ func (a *Archiver) take(ctx context.Context, r request) (done backup.Done, err e
 	if err != nil {
 		return done, err
 	}
-	a.counters.snapshots.Add(1)
+	if a.counters.snapshots.Add(1) == 1 {
+		a.pruneAfter(0) // it may end the need for the origin's history
+	}
 	a.o.Logger.InfoContext(ctx, "snapshot complete", "snapshot", r.name, "partitions", done.Partitions,
 		"records", done.Records, "bytes", done.Bytes, "puts", done.Puts, "leaves", done.Leaves,
 		"unchanged", done.Unchanged, "scanned", done.Scanned, "took", time.Since(began).Round(time.Millisecond).String())

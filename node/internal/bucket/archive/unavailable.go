@@ -91,9 +91,7 @@ func (a *Archiver) postponePrune() {
 		return
 	}
 	if withheld, unavailable := a.o.Quarantine.Counts(); withheld+unavailable > 0 {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.nextPrune = time.Now().Add(pruneRetry)
+		a.pruneAfter(pruneRetry)
 	}
 }
 

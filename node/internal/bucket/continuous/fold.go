@@ -19,8 +19,8 @@ import (
 const FoldedPrefix = "recovered-"
 
 // Fold stores a point as an ordinary snapshot of its cluster, with Complete as the cut, so that a new generation can
-// start from it. The cluster must have stopped. It uploads only what differs from the cluster's newest snapshot.
-// If the base may be damaged, call CheckBase first.
+// start from it. The cluster must have stopped. It uploads only what differs from the cluster's newest snapshot, or
+// from its origin. If the base may be damaged, call CheckBase first.
 func (p *Point) Fold(ctx context.Context, name string, progress Progress) (*backup.Manifest, error) {
 	begin := backup.Begin{
 		Cluster: p.Cluster, Snapshot: name, Partitions: p.Base.Partitions, Leaves: archive.Leaves,
@@ -34,13 +34,22 @@ func (p *Point) Fold(ctx context.Context, name string, progress Progress) (*back
 	records := &foldSource{point: p.rebuildingBase(), fail: fail, progress: progress}
 	done, err := backup.New(backup.Options{
 		Bucket: p.bucket, Cluster: p.Cluster, Node: "recovery", Partitions: begin.Partitions, Leaves: begin.Leaves,
-		Source: records, Unavailable: p.unavailable, IsUserRecord: archive.IsUserRecord,
+		Source: records, Unavailable: p.unavailable, IsUserRecord: archive.IsUserRecord, Origin: p.reusableOrigin(),
 		Patience: archive.Patience, Look: time.Second, JoinOnly: true, Logger: slog.New(slog.DiscardHandler),
 	}).Take(ctx, name, func(int) time.Duration { return 0 })
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		err = cause
 	}
 	return done.Manifest, err
+}
+
+// reusableOrigin returns the base if it is an earlier generation's, and the nodes can read a snapshot that reuses its
+// packs. They can if the origin has that format already, as every tail does.
+func (p *Point) reusableOrigin() backup.Origin {
+	if p.Base.Cluster == p.Cluster || !backup.IsTail(p.origin) && p.Base.Format < backup.FormatInherited {
+		return backup.Origin{}
+	}
+	return backup.Origin{Snapshot: p.Base.Snapshot} // records are compared, because the log may hold a flush
 }
 
 // foldSource is a point as a backup.Source. It holds a range of partitions in memory. A partition that does not fit is

@@ -182,7 +182,11 @@ func (c Controller) checkTombstonesKept(ctx context.Context, st console.Status, 
 func (c Controller) isAncestor(ctx context.Context, id string, current console.Cluster) (bool, error) {
 	for g := current.Generation; g > 1; g-- {
 		seal, err := backup.SealOf(ctx, c.Bucket, current.Name, g-1)
-		if err != nil || seal == nil || seal.Snapshot == "" {
+		if err == nil && seal == nil { // it has been pruned
+			heirs, err := backup.Heirs(ctx, c.Bucket, map[string]bool{id: true}, true)
+			return heirs[id] == current.ID, err
+		}
+		if err != nil || seal.Snapshot == "" {
 			return false, err
 		}
 		if seal.Cluster == id {

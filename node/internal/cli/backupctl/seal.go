@@ -224,7 +224,7 @@ func (s *sealer) confirm(ctx context.Context) (sealPhase, error) {
 
 // commit writes the seal. If that fails the nodes stay sealed, because the write may have succeeded.
 func (s *sealer) commit(ctx context.Context) (SealResult, error) {
-	result, err := s.writeSeal(ctx, s.generation, s.manifest, s.start, s.count, false)
+	result, err := s.writeSeal(ctx, s.generation, s.manifest, s.count, backup.Sealed{Snapshot: s.start})
 	if err != nil {
 		return result, err
 	}
@@ -267,20 +267,19 @@ func (c Controller) confirmGeneration(ctx context.Context, name, confirm string)
 	return g, nil
 }
 
-// writeSeal ends g. start is the name of m, or of a tail of it.
+// writeSeal ends g with end, whose snapshot is m or a tail of it.
 func (c Controller) writeSeal(
-	ctx context.Context, g *backup.Founded, m *backup.Manifest, start string, count catalog.Count, lost bool,
+	ctx context.Context, g *backup.Founded, m *backup.Manifest, count catalog.Count, end backup.Sealed,
 ) (SealResult, error) {
-	seal, err := backup.Seal(ctx, c.Bucket, g.Name, backup.Sealed{
-		Generation: g.Generation, Cluster: g.Cluster, Snapshot: start, At: time.Now().UTC(), Lost: lost,
-	})
+	end.Generation, end.Cluster, end.At = g.Generation, g.Cluster, time.Now().UTC()
+	seal, err := backup.Seal(ctx, c.Bucket, g.Name, end)
 	switch {
 	case err != nil:
 		return SealResult{}, fmt.Errorf("the seal may or may not have been written: %w; run the command again", err)
-	case seal.Snapshot != start:
+	case seal.Snapshot != end.Snapshot:
 		return SealResult{}, fmt.Errorf("another command sealed the cluster first, with snapshot %s", seal.Snapshot)
 	}
-	return SealResult{g.Cluster, g.Generation, m.Snapshot, m.Cut, count, lost, "", nil}, nil
+	return SealResult{g.Cluster, g.Generation, m.Snapshot, m.Cut, count, end.Lost, "", nil}, nil
 }
 
 // UnsealResult is the result of Unseal.

@@ -88,7 +88,8 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 			return none, err
 		}
 	}
-	result, err := c.writeSeal(ctx, g, m, start, count, true)
+	end := backup.Sealed{Snapshot: start, Lost: true, Latest: named == nil && !opts.Partial}
+	result, err := c.writeSeal(ctx, g, m, count, end)
 	result.Gap = gap
 	return result, err
 }

@@ -155,7 +155,18 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 			break
 		}
 	}
+	s.markLocked(ctx)
 	return s.hibernation, nil
+}
+
+// markLocked lets the generation's seal be pruned if locked suspensions block every quorum. Nothing waits for it,
+// because a failure only leaves the seal in the bucket.
+func (s *stop) markLocked(ctx context.Context) {
+	number, answers, mark := s.hibernation, s.risk.answers, s.c.Backup.MarkLocked
+	locked := func(id ring.NodeID) bool { return answers[id].joined == number && answers[id].locked }
+	if mark != nil && number != 0 && blocks(s.c, locked) {
+		background(func() error { return mark(ctx, number) })
+	}
 }
 
 // hibernate takes a snapshot, has it verified and recorded, and returns the name of the snapshot that counts.

@@ -104,7 +104,10 @@ type Backup struct {
 	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, beginning with this node's turn, and
 	// reports whether any is damaged or missing.
 	ReadBack func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
-	// Leave withdraws from scheduled snapshots and waits until this node's uploads are published.
+	// Locked is seal.Seal.Locked, and MarkLocked is hibernation.Record.MarkLocked. Both may be nil.
+	Locked     func() bool
+	MarkLocked func(ctx context.Context, number uint32) error
+	// Leave withdraws from scheduled snapshots. It waits for this node's uploads to be published, and for its prune.
 	Leave func(context.Context)
 	// Newest returns the cut of the newest complete snapshot, or zero.
 	Newest func() time.Time

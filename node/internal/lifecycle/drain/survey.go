@@ -17,7 +17,7 @@ import (
 // A survey is a message.Report with a key. Builds without surveys ignore the key and send an ordinary report.
 //
 //	request key: surveyTag, flags (1 byte), hibernation to join or 0 (4), sender's node ID
-//	reply items: surveyTag, stance (1 byte), time of the freeze (8), may hibernate (1), hibernation joined (4)
+//	reply items: surveyTag, stance (1 byte), time of the freeze (8), hibernation flags (1), hibernation joined (4)
 const (
 	surveyTag    = "kai:stop"
 	surveyHeader = len(surveyTag) + 5
@@ -30,6 +30,12 @@ const (
 	flagBackedUp             // the sender's final snapshot is complete, and no partition could take writes during it
 	flagFrozen               // the sender accepts no writes
 	flagDeadline             // the sender is handing over under a hard deadline
+)
+
+// Hibernation flags of a reply. Releases up to 0.3.0 take any flag for the first.
+const (
+	flagHibernates = 1 << iota
+	flagLocked
 )
 
 // stance is what a node tells its peers about its stop. The values are sent on the wire.
@@ -55,6 +61,7 @@ type answer struct {
 	// hibernates is true if the node may join a hibernation. joined is the one for which it is durably suspended.
 	hibernates bool
 	joined     uint32
+	locked     bool // see Backup.Locked
 }
 
 // stopping reports whether the node answers and is on its way out.
@@ -72,7 +79,7 @@ func (d *Drainer) ownAnswer() answer {
 	}
 	if a.hibernates = d.o.Hibernate && c.Hibernations != nil; a.hibernates {
 		if number, durable := c.Gate.Suspended(); durable {
-			a.joined = number
+			a.joined, a.locked = number, c.Backup != nil && c.Backup.Locked != nil && c.Backup.Locked()
 		}
 	}
 	return a
@@ -91,7 +98,10 @@ func (d *Drainer) Answer(call *message.Call) {
 	a := d.ownAnswer()
 	items := binary.LittleEndian.AppendUint64(append([]byte(surveyTag), byte(a.stance)), uint64(a.frozenAt))
 	if items = append(items, 0); a.hibernates {
-		items[len(items)-1] = 1
+		items[len(items)-1] = flagHibernates
+	}
+	if a.locked {
+		items[len(items)-1] |= flagLocked
 	}
 	call.Reply = message.Reply{Status: message.OK, Items: binary.LittleEndian.AppendUint32(items, a.joined)}
 	call.Completion.Done(call)
@@ -186,7 +196,8 @@ func parseAnswer(reply *message.Reply, draining bool) answer {
 	case tagged && len(body) >= 14:
 		return answer{
 			stance: stance(body[0]), frozenAt: int64(binary.LittleEndian.Uint64(body[1:])),
-			hibernates: body[9] != 0, joined: binary.LittleEndian.Uint32(body[10:]),
+			hibernates: body[9] != 0, locked: body[9]&flagLocked != 0,
+			joined: binary.LittleEndian.Uint32(body[10:]),
 		}
 	case draining:
 		return answer{stance: oldDraining}

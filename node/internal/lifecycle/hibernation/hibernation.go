@@ -46,6 +46,9 @@ func (h Record) Current(ctx context.Context) (current backup.Hibernation, sealed
 	if current, err = g.Hibernation(ctx, b); sealed && s.Hibernated { // its hibernations may have been pruned
 		return backup.Hibernation{Number: max(1, current.Number), Snapshot: s.Snapshot, TakenOver: true}, true, nil
 	}
+	if err == nil && !sealed && current.Number > 1 { // this lets suspended nodes resume
+		err = g.CheckNotPruned(ctx, b)
+	}
 	return current, sealed, err
 }
 
@@ -98,7 +101,19 @@ func (h Record) Wake(ctx context.Context, number uint32) error {
 	if err != nil {
 		return err
 	}
+	if err := g.CheckNotPruned(ctx, b); err != nil {
+		return err
+	}
 	return g.Wake(ctx, b, number)
+}
+
+// MarkLocked records that nodes with locked suspensions block every quorum. See backup.Generation.MarkLocked.
+func (h Record) MarkLocked(ctx context.Context, number uint32) error {
+	b, g, err := h.open(ctx)
+	if err != nil {
+		return err
+	}
+	return g.MarkLocked(ctx, b, number)
 }
 
 // TakeOver claims a complete hibernation for empty nodes, and seals the generation if they win. It finishes a takeover

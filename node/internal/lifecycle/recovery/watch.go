@@ -45,7 +45,7 @@ type watcher struct {
 
 // watch polls the bucket: it calls, answers, ends the node after a decision, and finds the losses to report.
 func (r *Recoverer) watch(ctx context.Context) error {
-	w := &watcher{Recoverer: r, tidied: time.Now()}
+	w := &watcher{Recoverer: r}
 	failures := rate.Sometimes{Interval: time.Minute}
 	for {
 		w.looked = time.Now()

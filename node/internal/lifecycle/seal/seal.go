@@ -68,6 +68,8 @@ type Cluster struct {
 	// Loading reports whether the node is still loading the cluster's initial snapshot. Operator requests are refused
 	// until then. It may be nil.
 	Loading func() bool
+	// Locks reports whether a suspension may shut out earlier releases; see Locked. It may be nil.
+	Locks func() bool
 }
 
 // Seal changes the seal state in a safe order. It implements console.Sealer and is safe for concurrent use.
@@ -77,6 +79,7 @@ type Seal struct {
 	cluster atomic.Pointer[Cluster]
 	// suspended is the hibernation that the node waits for, or 0. promised is the same once it is durable.
 	suspended, promised atomic.Uint32
+	lockedDisk          atomic.Bool
 
 	// lock serializes transitions and guards the fields below. It is a channel because its holder waits for the disk.
 	lock        chan struct{}
@@ -101,7 +104,8 @@ func (s *Seal) Attach(c Cluster) error {
 	if err != nil {
 		return fmt.Errorf("cannot read the seal state: %w", err)
 	}
-	if number, ok := parseSuspension(stored); ok {
+	if number, locked, ok := parseSuspension(stored); ok {
+		s.lockedDisk.Store(locked)
 		if err := s.restoreSuspension(c.Replica, number); err != nil {
 			return fmt.Errorf("cannot restore hibernation %d: %w", number, err)
 		}

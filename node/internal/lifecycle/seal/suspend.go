@@ -3,6 +3,7 @@ package seal
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"kai/node/internal/data/cluster"
@@ -12,10 +13,17 @@ import (
 // suspensionFormat is stored in place of a seal state, so that a build without hibernation refuses to start.
 const suspensionFormat = "hibernating %d"
 
-func parseSuspension(stored []byte) (number uint32, ok bool) {
-	_, err := fmt.Sscanf(string(stored), suspensionFormat, &number)
-	return number, err == nil && number > 0
+// lockedPrefix makes releases up to 0.3.0 refuse a suspension. They would resume if the seal had been pruned.
+const lockedPrefix = "locked "
+
+func parseSuspension(stored []byte) (number uint32, locked, ok bool) {
+	text, locked := strings.CutPrefix(string(stored), lockedPrefix)
+	_, err := fmt.Sscanf(text, suspensionFormat, &number)
+	return number, locked, err == nil && number > 0
 }
+
+// Locked reports whether the suspension that Suspended has returned as durable is stored with lockedPrefix.
+func (s *Seal) Locked() bool { return s.lockedDisk.Load() }
 
 func (s *Seal) restoreSuspension(r Replica, number uint32) error {
 	s.suspended.Store(number)
@@ -47,9 +55,14 @@ func (s *Seal) Suspend(ctx context.Context, number uint32, grace time.Duration) 
 		if err := s.enforce(c.Replica, api.SealOpen); err != nil {
 			return err
 		}
-		if err := cluster.PutMeta(ctx, s.o.Meta, metaName, fmt.Appendf(nil, suspensionFormat, number)); err != nil {
+		stored, locked := fmt.Sprintf(suspensionFormat, number), s.Locked() || c.Locks != nil && c.Locks()
+		if locked {
+			stored = lockedPrefix + stored
+		}
+		if err := cluster.PutMeta(ctx, s.o.Meta, metaName, []byte(stored)); err != nil {
 			return err
 		}
+		s.lockedDisk.Store(locked)
 		s.promised.Store(number)
 		return nil
 	})
@@ -66,6 +79,7 @@ func (s *Seal) Resume(ctx context.Context, number uint32) error {
 		}
 		s.resumed = number
 		s.promised.Store(0)
+		s.lockedDisk.Store(false)
 		s.suspended.Store(0)
 		return s.enforce(c.Replica, api.SealOpen)
 	})

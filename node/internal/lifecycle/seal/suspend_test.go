@@ -2,6 +2,7 @@ package seal
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 
 	"kai/node/internal/ops/api"
@@ -41,4 +42,24 @@ func TestSuspension(t *testing.T) {
 	}
 	s = m.boot(t)
 	expect(nil, 3)
+}
+
+// Releases up to 0.3.0 scan for suspensionFormat, and refuse any other text.
+func TestEarlierReleasesRefuseALockedSuspension(t *testing.T) {
+	m := &machine{}
+	s := m.boot(t)
+	s.cluster.Load().Locks = func() bool { return true }
+	if err := s.Suspend(t.Context(), 2, 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := fmt.Sscanf(string(m.stored), suspensionFormat, new(uint32)); err == nil {
+		t.Errorf("an earlier release can read %q", m.stored)
+	}
+	s = m.boot(t)
+	if number, durable := s.Suspended(); number != 2 || !durable || !s.Locked() {
+		t.Errorf("after a restart: suspended for %d, durable %t, locked %t", number, durable, s.Locked())
+	}
+	if err := s.Resume(t.Context(), 2); err != nil || s.Locked() || len(m.stored) > 0 {
+		t.Errorf("%q is stored after the resume: %v", m.stored, err)
+	}
 }
