@@ -19,8 +19,8 @@ type KeyUse struct {
 	Configured bool   `json:"configured"` // it is in the bucket's ring
 	// Snapshots are complete or in progress, oldest first.
 	Snapshots []string `json:"snapshots"`
-	// Origin is the snapshot that the current generation started from, if it or its tail needs the key. Prune keeps both
-	// whatever their age. It is set only if a newer snapshot is complete: until then they are the only copy of the data.
+	// Origin is the snapshot that the current generation started from, if it or its tail needs the key. Prune keeps
+	// both whatever their age. It is set only if a newer snapshot is complete: until then they are the only copy.
 	Origin string `json:"origin,omitempty"`
 	// LogObjects leaves out the tail of Origin. It is nil if they were not counted, because snapshots need every key of
 	// the ring anyway.

@@ -24,7 +24,12 @@ func newLineage(t *testing.T) *lineage {
 func (l *lineage) found() {
 	l.g.Number++
 	l.g.Cluster = fmt.Sprint("c", l.g.Number)
-	_, err := Found(l.t.Context(), l.b, Founded{Name: l.g.Name, Generation: l.g.Number, Cluster: l.g.Cluster})
+	f := Founded{Name: l.g.Name, Generation: l.g.Number, Cluster: l.g.Cluster}
+	start, err := SealOf(l.t.Context(), l.b, f.Name, f.Generation-1)
+	if check(l.t, err); start != nil {
+		f.Founding = fmt.Appendf(nil, `{"snapshot":%q}`, start.Snapshot)
+	}
+	_, err = Found(l.t.Context(), l.b, f)
 	check(l.t, err)
 }
 

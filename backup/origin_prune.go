@@ -78,32 +78,17 @@ func (r registry) allSealedAfter(t time.Time) bool {
 func (r registry) originSources(
 	ctx context.Context, b *Bucket, all []Summary, forget string, keep map[string]string,
 ) (sources []string, err error) {
-	clusterOf, newestOf := map[string]string{}, map[string]string{}
+	clusterOf := map[string]string{}
 	for _, s := range all {
 		if s.Complete() {
-			clusterOf[s.Snapshot], newestOf[s.Cluster] = s.Cluster, s.Snapshot
+			clusterOf[s.Snapshot] = s.Cluster
 		}
 	}
 	for name := range r {
-		newest := r.newest(name)
-		if newest.previous == nil || newest.founded == nil || newest.sealed != nil {
-			continue
-		}
-		open, err := newest.cluster(ctx, b)
+		origins, err := r.newest(name).unreadOrigins(ctx, b, all)
 		if err != nil {
 			return nil, err
 		}
-		start, err := newest.previous.end(ctx, b)
-		if err != nil {
-			return nil, err
-		}
-		own := newestOf[open]
-		origins := map[string]string{cmp.Or(own, start.Snapshot): ""}
-		delete(origins, "") // a generation may start with nothing
-		if err := keepUnavailable(ctx, b, origins); err != nil {
-			return nil, err
-		}
-		delete(origins, own)
 		for origin := range origins {
 			source := clusterOf[BaseOf(origin)]
 			if source == "" || source == forget {
@@ -114,7 +99,8 @@ func (r registry) originSources(
 			if err != nil {
 				return nil, err
 			}
-			if start, err = generations[source].start(ctx, b); err != nil {
+			start, err := generations[source].start(ctx, b)
+			if err != nil {
 				return nil, err
 			}
 			if cluster, present := clusterOf[BaseOf(start.Snapshot)]; present {
@@ -123,4 +109,25 @@ func (r registry) originSources(
 		}
 	}
 	return sources, nil
+}
+
+// unreadOrigins returns, as keys, the backups of earlier generations that the data of an open one still depends on.
+func (g *storedGeneration) unreadOrigins(ctx context.Context, b *Bucket, all []Summary) (map[string]string, error) {
+	if g.number == 1 || g.founded == nil || g.sealed != nil {
+		return nil, nil
+	}
+	var f Founded
+	if err := document(ctx, b, g.founded.Key, &f); err != nil {
+		return nil, err
+	}
+	s, err := PlanSources(all, f, time.Time{})
+	if err != nil || s.Base == nil {
+		return nil, err
+	}
+	origins := map[string]string{cmp.Or(s.Origin, s.Base.Snapshot): ""}
+	err = keepUnavailable(ctx, b, origins)
+	if s.Origin == "" {
+		delete(origins, s.Base.Snapshot)
+	}
+	return origins, err
 }
