@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -170,5 +171,42 @@ func TestFirstRequestFailsWhileTheSnapshotIsDamaged(t *testing.T) {
 		err := e.refusedAtOnce(m)
 		repair()
 		return errors.Join(err, e.awaitReady(m))
+	})
+}
+
+// All nodes are stopped while the claim of one is under way. The cluster cannot hibernate again until another has
+// noticed the registration.
+func TestStopDuringTheRegistration(t *testing.T) {
+	const claimTakes = 2 * time.Second
+	tell(t, wakePlan(3), func(e *episode) error {
+		e.setAll(e.all()[0])
+		e.together(e.all(), 0, func(m *machine) { m.shutDown(e.ample()) })()
+		e.replaceDisks()
+		claiming := make(chan struct{})
+		claim := sync.OnceFunc(func() { close(claiming) })
+		e.outages.chosen.Store(new(func(r simbucket.Request) simbucket.Fault {
+			if r.Op == simbucket.Write && strings.HasSuffix(r.Key, "/FOUNDED") {
+				claim()
+				e.sleep(claimTakes)
+			}
+			return simbucket.None
+		}))
+		for _, m := range e.all() {
+			m.start(0)
+		}
+		e.together(e.all()[1:], 0, func(m *machine) {
+			for !strings.Contains(m.reasons(), "has loaded the snapshot") && e.sleep(time.Millisecond) {
+			}
+			defer during(&m.outages.silent)()
+			select {
+			case <-claiming:
+			case <-e.ctx.Done():
+			}
+		})()
+		if _, err := e.stopWithin(claimTakes + 2*time.Second); err != nil {
+			return err
+		}
+		e.outages.chosen.Store(nil)
+		return e.replaceAll()
 	})
 }

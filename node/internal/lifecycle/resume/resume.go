@@ -183,7 +183,7 @@ func (a *attempt) step(ctx context.Context) (registered bool, err error) {
 	ready := a.mayRegister()
 	hopeless := time.Since(a.viableAt) >= a.Patience
 	hopeless = hopeless || !a.withdrawn.IsZero() && time.Since(a.withdrawn) >= a.Patience
-	if urgent := (ready || hopeless) && !a.failed; !urgent && time.Since(a.polled) < a.Poll {
+	if urgent := (ready || hopeless) && !a.failed; !urgent && time.Since(a.polled) < a.pollInterval() {
 		return false, nil
 	}
 	registered, err = a.consult(ctx)
@@ -207,6 +207,15 @@ func (a *attempt) step(ctx context.Context) (registered bool, err error) {
 		}
 	}
 	return false, nil
+}
+
+// pollInterval is short just after a withdrawal. A peer's claim is then most likely to arrive, and a registered
+// cluster cannot hibernate until its nodes know of it.
+func (a *attempt) pollInterval() time.Duration {
+	if a.withdrawn.IsZero() {
+		return a.Poll
+	}
+	return min(a.Poll, time.Since(a.withdrawn)/4)
 }
 
 // consult reads the cluster's standing, and takes the next step toward its registration if it could serve.
