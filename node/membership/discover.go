@@ -53,6 +53,11 @@ func (m *Membership) discover(ctx context.Context) {
 		var unanswered error
 		hidden := m.hidden(last)
 		waits := hidden != nil && m.founding.Load() == nil
+		if err == nil && !waits {
+			m.seeds.Store(new(last))
+		} else {
+			m.seeds.Store(nil)
+		}
 		if !waits {
 			unanswered = m.joinAll(ctx, last)
 		}
@@ -78,7 +83,9 @@ func (m *Membership) discover(ctx context.Context) {
 		}
 		m.looked(last, err, unanswered, hidden)
 		m.shutOut.Store(waits)
-		m.lookedOnce.Store(true)
+		if !m.lookedOnce.Swap(true) {
+			signal(m.nudge)
+		}
 		round++
 		if waits && round%hopeful == 1 {
 			m.log.Error("cannot join or bootstrap a cluster", "error", hidden)
@@ -108,6 +115,13 @@ func (m *Membership) discover(ctx context.Context) {
 		case <-time.After(pause):
 		}
 	}
+}
+
+// searched reports whether no cluster within reach can have been overlooked. Seeds that started after this node have
+// joined it by themselves, so it need not wait for its own attempts to time out and be repeated.
+func (m *Membership) searched() bool {
+	seeds := m.seeds.Load()
+	return m.search.Load() || seeds != nil && len(*seeds) > 0 && len(m.members.wanted(*seeds)) == 0
 }
 
 // pause is how long to wait for the next round: short, ±50 %, until the first peer is met and all

@@ -44,6 +44,7 @@ type Membership struct {
 	claiming bool                   // one is under way; the loop's own
 
 	silent    atomic.Pointer[[]string] // discovered addresses that did not answer in the last round
+	seeds     atomic.Pointer[[]string] // the result of the last look-up; nil if that was of no use
 	confirms  chan struct{}            // see Confirm; room for one
 	confirmed chan struct{}            // closed once the node has a founding that is not provisional
 
@@ -241,6 +242,7 @@ func (m *Membership) loop(ctx context.Context, children *sync.WaitGroup) {
 		case g := <-m.grounds:
 			m.ground.Store(&g)
 			out, err = m.genesis.onGround(time.Now(), g)
+			m.hurry()
 		case f := <-m.claimed:
 			if m.claiming = false; f.ClusterID != "" {
 				out, err = m.genesis.onClaimed(time.Now(), &f)
@@ -248,6 +250,7 @@ func (m *Membership) loop(ctx context.Context, children *sync.WaitGroup) {
 		case <-m.confirms:
 			out, err = m.genesis.confirm()
 		case <-m.members.dirty:
+			m.hurry()
 		}
 		if err != nil {
 			m.fail(err)
@@ -271,6 +274,13 @@ func (m *Membership) loop(ctx context.Context, children *sync.WaitGroup) {
 			}
 		}
 		m.publish()
+	}
+}
+
+// hurry lets a node that is bound to no cluster act on news at once, instead of at the next tick.
+func (m *Membership) hurry() {
+	if s := m.genesis.state; s.Founded == nil && s.Vote == nil {
+		signal(m.nudge)
 	}
 }
 
@@ -341,7 +351,7 @@ func (m *Membership) tick() ([]outgoing, error) {
 	if m.ends.Load() || m.awaitsGround() {
 		return nil, nil
 	}
-	searched, looked := m.search.Load(), m.lookedOnce.Load() // first, so that live has what the search has found
+	searched, looked := m.searched(), m.lookedOnce.Load() // first, so that live has what the search has found
 	live := m.members.peers(m.options.Self.ID, m.clusterID())
 	if m.founding.Load() == nil {
 		m.genesis.sighting = m.members.sighting(*m.silent.Load())

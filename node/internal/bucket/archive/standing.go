@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"kai/backup"
 	"kai/node/ring"
 )
 
@@ -45,9 +46,14 @@ func (r Registry) Standing(ctx context.Context, f ring.Founding) (Standing, erro
 // Succeed ends the hibernated generation whose snapshot the provisional cluster f has loaded, unless its own nodes have
 // resumed first. Standing tells the outcome.
 func (r Registry) Succeed(ctx context.Context, f ring.Founding) error {
-	g, err := r.newest(ctx)
-	if err != nil || !g.Hibernated {
+	b, err := r.Bucket(ctx)
+	if err != nil {
 		return err
 	}
-	return r.failed(r.hibernations(*g.Founded).Succeed(ctx, f.Snapshot))
+	newest, sealed, err := backup.Generations(ctx, b.Unlimited(), r.Name)
+	if err != nil || newest == nil || sealed != nil || newest.Generation != f.Generation-1 {
+		return r.failed(err)
+	}
+	previous := ring.Founding{Name: r.Name, Generation: newest.Generation, ClusterID: newest.Cluster}
+	return r.failed(r.hibernations(previous).Succeed(ctx, f.Snapshot))
 }

@@ -41,7 +41,7 @@ func (d *Drainer) Run(ctx context.Context) error {
 	defer s.read.reset()
 	s.progress.Interval, s.failures.Interval = 2*progressInterval, 2*progressInterval
 	s.damage.Interval = 2 * progressInterval
-	for cluster.Sleep(ctx, d.o.Timing.Survey) {
+	for waking := d.Hibernating(); waking || cluster.Sleep(ctx, d.o.Timing.Survey); waking = false {
 		switch err := s.step(ctx); {
 		case errors.Is(err, ErrSuperseded):
 			return err

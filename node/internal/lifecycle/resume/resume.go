@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/replicas"
 	"kai/node/membership"
 	"kai/node/ring"
@@ -79,9 +78,14 @@ func Run(ctx context.Context, o Options) error {
 	defer func() { cancel(); <-done }()
 
 	a := &attempt{Options: o, viableAt: time.Now()}
+	loading := done
 	for registered := false; !registered; {
-		if !cluster.Sleep(ctx, lookEvery) {
+		select {
+		case <-ctx.Done():
 			return ctx.Err()
+		case <-loading:
+			loading = nil
+		case <-time.After(lookEvery):
 		}
 		err := a.withdraw()
 		select {
@@ -118,6 +122,8 @@ type attempt struct {
 
 	polled time.Time
 	failed bool // the last bucket request
+	// succeeded is set once this node has tried to end the hibernation.
+	succeeded bool
 }
 
 // withdraw takes a stopping node out of the resume. A registration would oblige it to upload a full snapshot before it
@@ -144,7 +150,7 @@ func (a *attempt) announce() error {
 	if !a.Voting() {
 		return fmt.Errorf("%w: this node's copy of the snapshot may be incomplete", membership.ErrAbandoned)
 	}
-	a.loaded = true
+	a.loaded, a.view = true, nil
 	a.Membership.SetSlot(uint16(slices.IndexFunc(a.Founding.Nodes, func(n ring.Node) bool { return n.ID == a.Self })))
 	a.Progress("has loaded the snapshot and is waiting for the other nodes to load it")
 	return nil
@@ -156,7 +162,7 @@ func (a *attempt) look() {
 		able, loaded := map[ring.NodeID]bool{}, map[ring.NodeID]bool{}
 		for _, n := range v.Nodes {
 			able[n.ID] = n.Alive && !n.Hung && !n.Draining
-			loaded[n.ID] = able[n.ID] && n.Slot >= 0
+			loaded[n.ID] = able[n.ID] && (n.Slot >= 0 || n.ID == a.Self && a.loaded)
 		}
 		a.view, a.viable, a.complete = v, a.quorums(able), a.quorums(loaded)
 	}
@@ -223,6 +229,13 @@ func (a *attempt) consult(ctx context.Context) (registered bool, err error) {
 	// Shorter than Patience, so that a claim does not arrive after the nodes on which it counted have given up.
 	ctx, cancel := context.WithTimeout(ctx, a.Patience*2/3)
 	defer cancel()
+	if a.mayRegister() && !a.succeeded {
+		// Succeed reads the bucket itself, and changes nothing unless the loaded hibernation is still undecided.
+		a.succeeded = true
+		if err := a.Registry.Succeed(ctx, a.Founding); err != nil {
+			return false, err
+		}
+	}
 	standing, err := a.Registry.Standing(ctx, a.Founding)
 	switch {
 	case err != nil:
