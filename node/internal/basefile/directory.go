@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -50,6 +51,9 @@ type Directory struct {
 	buffered atomic.Int64 // by all writers
 	written  atomic.Int64
 	prepared atomic.Bool
+	// sorting admits writers to half of the processors. A sort keeps its processor for whole time slices, so with all
+	// of them taken, every step of a client's request would wait that long.
+	sorting chan struct{}
 
 	mu     sync.RWMutex
 	sets   map[ring.Partition]*Set
@@ -58,7 +62,8 @@ type Directory struct {
 
 // New returns an empty Directory.
 func New(disk Disk, o Options) *Directory {
-	return &Directory{disk: disk, o: o, sets: map[ring.Partition]*Set{}}
+	sorting := make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
+	return &Directory{disk: disk, o: o, sorting: sorting, sets: map[ring.Partition]*Set{}}
 }
 
 // Open opens the files in the given results of Set.List, and removes all others. It precedes any other use of d.

@@ -88,24 +88,11 @@ func (w *Writer) key(s span) []byte { return w.buf[s.key:s.enc] }
 
 // spill writes the buffer's new keys to a file.
 func (w *Writer) spill() error {
-	spans, err := w.distinct()
-	if err != nil || len(spans) == 0 {
-		w.buf, w.spans = w.buf[:0], w.spans[:0]
+	f, data, err := w.encode()
+	w.buf, w.spans = w.buf[:0], w.spans[:0]
+	if err != nil || f == nil {
 		return err
 	}
-	b := newEncoder(len(spans), len(w.buf))
-	for _, s := range spans {
-		key, enc := w.key(s), w.buf[s.enc:s.end]
-		if b.add(key, enc); w.Written != nil {
-			w.Written(key, enc)
-		}
-	}
-	data, indexAt := b.finish()
-	f := &File{
-		id: rand.Uint64(), size: int64(len(data)), indexAt: int64(indexAt),
-		last: bytes.Clone(w.key(spans[len(spans)-1])),
-	}
-	w.buf, w.spans = w.buf[:0], w.spans[:0]
 	if err := w.dir.create(w.p, f, data); err != nil {
 		return err
 	}
@@ -113,6 +100,29 @@ func (w *Writer) spill() error {
 	w.set.Release()
 	w.set = grown
 	return nil
+}
+
+// encode returns a file of the buffer's new keys, or nil if there are none.
+func (w *Writer) encode() (*File, []byte, error) {
+	w.dir.sorting <- struct{}{}
+	defer func() { <-w.dir.sorting }()
+	spans, err := w.distinct()
+	if err != nil || len(spans) == 0 {
+		return nil, nil, err
+	}
+	b := newEncoder(len(spans), len(w.buf))
+	for _, s := range spans {
+		key, enc := w.key(s), w.buf[s.enc:s.end]
+		b.add(key, enc)
+		if w.Written != nil {
+			w.Written(key, enc)
+		}
+	}
+	data, indexAt := b.finish()
+	return &File{
+		id: rand.Uint64(), size: int64(len(data)), indexAt: int64(indexAt),
+		last: bytes.Clone(w.key(spans[len(spans)-1])),
+	}, data, nil
 }
 
 // distinct sorts the buffer, and drops the keys that were added before.

@@ -19,6 +19,9 @@ import (
 	"kai/node/store"
 )
 
+// yieldFor is how long the load leaves processors to clients after a lookup.
+const yieldFor = time.Second
+
 // Deferrer is the local replica. *replica.Replica implements it.
 type Deferrer interface {
 	CanDefer(context.Context) bool
@@ -36,6 +39,8 @@ type Background struct {
 	opened  chan struct{} // closed when leaves is set for the first time
 	leaves  atomic.Pointer[leaves]
 	stall   atomic.Pointer[stall]
+	// lookedUp is the time of the last lookup that succeeded. The start counts as one: a woken node has clients.
+	lookedUp atomic.Pointer[time.Time]
 
 	// These are set before loading becomes true.
 	o        Options
@@ -58,6 +63,7 @@ func (b *Background) start(o Options, d deferral) error {
 	if err := b.replica.Defer(b, b.own); err != nil {
 		return err
 	}
+	b.lookedUp.Store(new(time.Now()))
 	b.loading.Store(true)
 	return nil
 }
@@ -89,13 +95,21 @@ func (b *Background) Fetch(ctx context.Context, p ring.Partition, hash uint64) {
 	case <-b.life.Done():
 	case <-ctx.Done():
 	}
-	if l := b.leaves.Load(); l != nil && l.fetch(ctx, b.life, leafID{p, message.Leaf(hash)}) != nil {
-		b.Hurry(p) // its load reports the error, or rebuilds the leaf
+	l := b.leaves.Load()
+	if l == nil {
+		return
 	}
+	if l.fetch(ctx, b.life, leafID{p, message.Leaf(hash)}) != nil {
+		b.Hurry(p) // its load reports the error, or rebuilds the leaf
+		return
+	}
+	b.lookedUp.Store(new(time.Now()))
 }
 
 // Hurry implements replica.Origin.
 func (b *Background) Hurry(p ring.Partition) { b.queue.hurry(p) }
+
+func (b *Background) yielding() bool { return time.Since(*b.lookedUp.Load()) < yieldFor }
 
 // Status returns nil unless the load is under way.
 func (b *Background) Status() *api.Loading {
@@ -248,7 +262,7 @@ func (r *backgroundRun) pin(ctx context.Context) error {
 		r.open(m, a)
 	}
 	r.release, r.loader = release, loader{
-		attempt: r.leaves.Load().rules, manifest: m, queue: &r.queue, serving: true,
+		attempt: r.leaves.Load().rules, manifest: m, queue: &r.queue, yielding: r.yielding,
 		unloaded: r.replica.Unloaded, sink: r.replica.Fill, batchDone: r.batchDone,
 	}
 	return nil

@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
 	"kai/node/internal/basefile"
@@ -24,9 +26,9 @@ const (
 	// batchSiblings is how many new partitions of any size share a read of the snapshot's partition that they split.
 	// Each needs a buffer, so a partition that is split further is read several times.
 	batchSiblings = 16
-	// batchesAtOnce hides the latency of the bucket and the disk. More would only delay clients' requests.
+	// batchesAtOnce hides the latency of the bucket and the disk.
 	batchesAtOnce = 4
-	// attachesAtOnce bounds the partitions that are sorted and synced together. Hundreds stall requests for a second.
+	// attachesAtOnce bounds the partitions whose files are synced together. Hundreds stall requests for a second.
 	attachesAtOnce = 16
 )
 
@@ -92,13 +94,13 @@ type loader struct {
 	*attempt // prepared for manifest
 	manifest *backup.Manifest
 	queue    *queue
-	// serving is set if the node serves meanwhile. It has stored its registers already.
-	serving bool
 	// unloaded reports whether p has yet to be loaded, and sink is replica.Replica.Fill.
 	unloaded func(p ring.Partition) bool
 	sink     func(ctx context.Context, p ring.Partition, bytes int) basefile.Sink
-	// batchDone hears of each batch that met no damage. It is called concurrently.
+	// batchDone hears of each batch that met no damage.
 	batchDone func(error)
+	// yielding reports whether clients need the processors. It is nil unless the node serves.
+	yielding func() bool
 
 	attaches chan struct{} // a semaphore
 	tried    time.Time     // when the last rebuild ended
@@ -117,33 +119,46 @@ func (l *loader) pass(ctx context.Context) error {
 	var failure error
 	damaged := map[int]error{}
 	var workers sync.WaitGroup
-	for range batchesAtOnce {
+	turns := semaphore.NewWeighted(batchesAtOnce)
+	for {
+		weight := l.weight()
+		if turns.Acquire(ctx, weight) != nil {
+			break
+		}
+		batch := l.queue.next(l.manifest)
+		if len(batch) == 0 {
+			break
+		}
 		workers.Go(func() {
-			for ctx.Err() == nil {
-				batch := l.queue.next(l.manifest)
-				if len(batch) == 0 {
-					return
+			defer turns.Release(weight)
+			faults, err := l.fill(ctx, batch, l.restore)
+			mu.Lock()
+			defer mu.Unlock()
+			for source, fault := range faults {
+				if backup.IsDamage(fault) {
+					damaged[source] = fault
+				} else {
+					err = fault
 				}
-				faults, err := l.fill(ctx, batch, l.restore)
-				mu.Lock()
-				for source, fault := range faults {
-					if backup.IsDamage(fault) {
-						damaged[source] = fault
-					} else {
-						err = fault
-					}
-				}
-				failure = cmp.Or(failure, err)
-				mu.Unlock()
-				if err != nil || len(faults) == 0 {
-					l.batchDone(err)
-				}
+			}
+			failure = cmp.Or(failure, err)
+			if err != nil || len(faults) == 0 {
+				l.batchDone(err)
 			}
 		})
 	}
 	workers.Wait()
 	maps.Copy(l.damage.lost, damaged)
 	return cmp.Or(failure, l.repair(ctx, len(damaged) > 0), ctx.Err())
+}
+
+// weight is how many of batchesAtOnce the next batch counts for. While it yields, the load runs one batch for every
+// two processors.
+func (l *loader) weight() int64 {
+	if l.yielding == nil || !l.yielding() {
+		return 1
+	}
+	return int64(max(1, batchesAtOnce/max(1, runtime.GOMAXPROCS(0)/2)))
 }
 
 // repair rebuilds the unloaded partitions that have a damaged source, if that is fresh or another try is due.
@@ -249,8 +264,8 @@ func (l *loader) fill(ctx context.Context, batch []int, read batchReader) (fault
 func (l *loader) add(sinks []basefile.Sink, items []backup.Item) error {
 	var records, bytes int64
 	for _, item := range items {
-		if l.serving && record.Internal(item.Key) {
-			continue
+		if l.yielding != nil && record.Internal(item.Key) {
+			continue // a node that serves has stored its registers already
 		}
 		p, _, enc, err := l.admit(item.Key, item.Value)
 		if enc != nil && sinks[p] != nil {

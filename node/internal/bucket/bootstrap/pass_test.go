@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kai/backup"
@@ -180,5 +182,80 @@ func TestSmallPartitionsAreLoadedTogether(t *testing.T) {
 	check(t, Load(t.Context(), target.Options))
 	if n := counted.reads.Load(); n > 256/batchPartitions || !maps.Equal(target.contents(t), source.contents(t)) {
 		t.Errorf("%d reads loaded %d records", n, len(target.contents(t)))
+	}
+}
+
+// heldReplica holds each batch at its first partition until release is closed.
+type heldReplica struct {
+	Deferrer
+	batches atomic.Int64
+	release chan struct{}
+}
+
+func (*heldReplica) Defer(replica.Origin, []ring.Partition) error { return nil }
+
+func (*heldReplica) Unloaded(ring.Partition) bool { return true }
+
+func (r *heldReplica) Fill(context.Context, ring.Partition, int) basefile.Sink {
+	r.batches.Add(1)
+	<-r.release
+	runtime.Goexit()
+	return nil
+}
+
+func TestLoadYieldsToLookupsThatSucceed(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	n := newLazyNode(t, 10)
+	m := &backup.Manifest{Entries: slices.Repeat([]backup.Entry{{Bytes: batchBytes}}, n.Founding.Partitions)}
+	for lookup, want := range map[string]int64{"succeeds": 1, "fails": batchesAtOnce, "is not made": batchesAtOnce} {
+		synctest.Test(t, func(t *testing.T) {
+			r, a := &heldReplica{release: make(chan struct{})}, newAttempt(n.Options)
+			b := NewBackground(r)
+			check(t, b.start(a.Options, deferral{}))
+			b.open(m, a)
+			time.Sleep(yieldFor)
+			ctx, cancel := context.WithCancel(t.Context())
+			switch lookup {
+			case "succeeds":
+				cached := func() ([]backup.Item, int64, error) { return nil, 0, nil }
+				_, err := b.leaves.Load().records.get(ctx, leafID{}, cached)
+				check(t, err)
+				b.Fetch(ctx, 0, 0)
+			case "fails":
+				b.end()
+				b.Fetch(ctx, 0, 0)
+			}
+			l := &loader{
+				attempt: a, manifest: m, queue: &b.queue, yielding: b.yielding, unloaded: r.Unloaded, sink: r.Fill,
+			}
+			ended := make(chan error)
+			go func() { ended <- l.pass(ctx) }()
+			synctest.Wait()
+			if r.batches.Load() != want {
+				t.Errorf("if a lookup %s, %d batches are under way, want %d", lookup, r.batches.Load(), want)
+			}
+			cancel()
+			close(r.release)
+			<-ended
+		})
+	}
+}
+
+// The table of a partition is read once, and then each key takes one request for one frame.
+func TestCostOfAColdGet(t *testing.T) {
+	n := newLazyNode(t, 20_000)
+	check(t, Load(t.Context(), n.Options))
+	const gets = 100
+	_, _, before := n.objects.Usage()
+	n.requests.Store(0)
+	for i := range gets {
+		if key := fmt.Sprint("key96-", i); n.read(key) != n.want[key] {
+			t.Fatalf("%s is wrong", key)
+		}
+	}
+	_, _, after := n.objects.Usage()
+	requests := n.requests.Load() / 2 // replies are counted too
+	if requests > gets+int64(n.Founding.Partitions) || after-before > gets*128<<10 {
+		t.Errorf("%d gets took %d requests and %d bytes", gets, requests, after-before)
 	}
 }
