@@ -21,8 +21,8 @@ const (
 	resumeName = "resume"
 	// resumePatience bounds each phase.
 	resumePatience = 10 * time.Minute
-	// coldGets are sent over coldConns connections, one at a time on each.
-	coldGets, coldConns = 200, 8
+	// At least coldGets are sent over coldConns connections, one at a time on each.
+	coldGets, coldConns = 200, 32
 )
 
 // resumeRun is one cycle of one build: a resume on empty nodes, a load, and a hibernation.
@@ -147,11 +147,11 @@ func (r *resumeRun) resume(ctx context.Context) error {
 	}
 	replied := time.Since(began)
 	r.note("first reply, s", replied.Seconds())
-	l.Conns = coldConns
-	cold, err := l.each(ctx, coldGets, 1, func(i int) request { return request{key: uint32(1 + i*(r.count/coldGets))} })
+	cold, err := r.getWhileLoading(ctx, l)
 	if err != nil {
 		return err
 	}
+	r.note("cold gets a second", cold.OpsPerSecond)
 	r.note("cold get, median, ms", cold.Get.P50/1e3)
 	r.note("cold get, p99, ms", cold.Get.P99/1e3)
 	r.recordErrors(sizeName(r.count)+": cold gets", cold.Errors(), cold.FirstFault)
@@ -163,6 +163,31 @@ func (r *resumeRun) resume(ctx context.Context) error {
 		return fmt.Errorf("%d cold gets failed", r.failed)
 	}
 	return c.await(ctx, time.Minute, c.admins, isReady)
+}
+
+// getWhileLoading reads different keys until the first node has half of its partitions. Later gets would mostly come
+// from the disk, and be so many that they would hide the others.
+func (r *resumeRun) getWhileLoading(ctx context.Context, l Load) (Result, error) {
+	admin, err := r.adminClient()
+	if err != nil {
+		return Result{}, err
+	}
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	loading, cancel := context.WithTimeout(ctx, resumePatience)
+	defer cancel()
+	watcher.Go(func() {
+		defer cancel()
+		for ; loading.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			s, err := admin.Status(loading)
+			if err == nil && (s.Loading == nil || 2*s.Loading.LoadedPartitions >= s.Loading.Partitions) {
+				return
+			}
+		}
+	})
+	l.Conns = coldConns
+	return l.eachWhile(ctx, r.count-1, 1, func(i int) request { return request{key: uint32(1 + i)} },
+		func(i int) bool { return i < coldGets || loading.Err() == nil })
 }
 
 // hibernate stops all nodes while clients send as many requests as they can.
