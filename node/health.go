@@ -51,7 +51,7 @@ func (n *node) healthReport(r health.Report) health.Report {
 	if d == nil {
 		return r
 	}
-	r.Purging, r.Suspects = n.PurgingReport(d), d.Slow.Suspects()
+	r.Purging, r.Suspects, r.Load = n.PurgingReport(d), d.Slow.Suspects(), d.Background.Status()
 	if q := d.Quarantine; q.Problem() != "" {
 		r.Unloaded = &health.Unloaded{Problem: q.Problem(), Fix: q.Fix()}
 		_, r.Unloaded.Unavailable = q.Counts()

@@ -189,6 +189,9 @@ func (p printer) backup(b console.Backup, now time.Time) string {
 	line := p.bad("no complete snapshot") + " in " + b.URL
 	if b.Newest != nil {
 		line = fmt.Sprintf("newest snapshot %s old, in %s", now.Sub(*b.Newest).Round(time.Second), b.URL)
+	} else if s := b.Inherited; s != nil {
+		line = fmt.Sprintf("newest snapshot %s old (the cluster started from it), in %s",
+			now.Sub(s.Cut).Round(time.Second), b.URL)
 	}
 	if b.LastError != "" {
 		line += ", " + p.bad(b.LastError)

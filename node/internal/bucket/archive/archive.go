@@ -88,6 +88,7 @@ type Archiver struct {
 	warnings [problemKinds]rate.Sometimes
 	drill    atomic.Pointer[api.Drill]
 
+	inherited       atomic.Pointer[api.Inherited]
 	originCompleted atomic.Pointer[time.Time] // of the initial snapshot, once it was needed
 
 	mu         sync.Mutex
@@ -164,6 +165,7 @@ func (a *Archiver) poll(ctx context.Context) error {
 	if err := a.observe(ctx, b); err != nil {
 		return err
 	}
+	a.inherited.Store(a.findInherited(ctx, b))
 	a.postponePrune()
 	return a.schedule(ctx, b, running)
 }

@@ -1,7 +1,11 @@
 package archive
 
 import (
+	"context"
+	"time"
+
 	"kai/backup"
+	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 
@@ -17,6 +21,25 @@ func (a *Archiver) origin() backup.Origin {
 		Snapshot:       backup.BaseOf(a.o.Founding.Snapshot),
 		SumsComparable: func(p int) bool { return a.o.NeverFlushed(ring.Partition(p)) },
 	}
+}
+
+// findInherited returns the origin's snapshot if it is known to be complete and the cluster's newest. Once the cluster
+// has had one of its own, tombstones may have been purged, so the origin cannot replace that. It follows observe.
+func (a *Archiver) findInherited(ctx context.Context, b *backup.Bucket) *api.Inherited {
+	name := backup.BaseOf(a.o.Founding.Snapshot)
+	if a.catalog.State(name) == backup.Absent || a.health.newest.Snapshot != "" || !a.health.lost.IsZero() {
+		return nil
+	}
+	if known := a.inherited.Load(); known != nil { // a manifest is large, so it is read only once
+		if complete, _ := backup.IsComplete(ctx, b, name); complete {
+			return known
+		}
+	}
+	m, err := backup.Open(ctx, b, name)
+	if err != nil {
+		return nil
+	}
+	return &api.Inherited{Snapshot: name, Cut: m.Cut.UTC().Truncate(time.Second)}
 }
 
 // AwaitsFirstSnapshot reports whether the cluster started from a snapshot, and its first scheduled one is not known to

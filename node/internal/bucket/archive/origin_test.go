@@ -38,3 +38,34 @@ func TestNoPruneBeforeTheOriginHasBeenRead(t *testing.T) {
 		}
 	})
 }
+
+func TestStatusShowsTheOriginOnlyWhileItIsTheNewestSnapshot(t *testing.T) {
+	simulate(t, 1, func(r *rig) {
+		heir := func(origin string) *Archiver {
+			a := r.node(0, r.bucket)
+			a.o.Founding.ClusterID, a.o.Founding.Snapshot = "fedcba9876543210", origin
+			a.catalog.Cluster = a.o.Founding.ClusterID
+			r.run(a)
+			r.polls(2)
+			return a
+		}
+		r.check(r.node(0, r.bucket).Final(r.Context(), "origin", immediately))
+		if s := heir("missing").Status(); s.Inherited != nil {
+			r.Errorf("a snapshot that is not in the bucket: %+v", s.Inherited)
+		}
+		a := heir("origin")
+		if s := a.Status(); s.Newest != nil || s.Inherited == nil || s.Inherited.Snapshot != "origin" {
+			r.Errorf("before the first snapshot: %+v", s)
+		}
+		r.check(a.Final(r.Context(), "own", immediately))
+		r.polls(2)
+		if s := a.Status(); s.Newest == nil || s.Inherited != nil {
+			r.Errorf("after it: %+v", s)
+		}
+		r.check(r.bucket.Delete(r.Context(), "snapshots/own/MANIFEST"))
+		r.polls(2)
+		if s := a.Status(); s.Inherited != nil {
+			r.Errorf("after its loss: %+v", s)
+		}
+	})
+}

@@ -83,6 +83,8 @@ func (a *Archiver) Status() *api.Backup {
 	s := &api.Backup{URL: a.o.URL, Failures: a.counters.failures.Load(), Drill: a.drill.Load(), Key: a.WriteKey()}
 	if newest := a.Newest().UTC().Truncate(time.Second); !newest.IsZero() {
 		s.Newest = &newest
+	} else {
+		s.Inherited = a.inherited.Load()
 	}
 	mismatch := a.mismatch()
 	a.mu.Lock()

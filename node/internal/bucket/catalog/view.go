@@ -48,7 +48,10 @@ type View struct {
 	o        ViewOptions
 	wake     chan struct{}
 	starting chan struct{} // held while a snapshot is requested
-	timeline Timeline      // only Run uses it
+
+	// Only Run uses these. ancestors says of each other cluster in the bucket whether it is an earlier generation.
+	timeline  Timeline
+	ancestors map[string]bool
 
 	mu      sync.Mutex
 	listing listing
@@ -115,7 +118,10 @@ func (v *View) read(ctx context.Context) (l listing, err error) {
 	if err != nil {
 		return l, err
 	}
-	l = v.describe(infos)
+	if err := v.findAncestors(ctx, b, st.Cluster.ID, infos); err != nil {
+		return l, err
+	}
+	l = v.describe(infos, st.Backup)
 	// An unreadable result is left out, so that it does not hide the snapshots. The archiver reports it for a drill.
 	if verified, _ := backup.LastVerified(ctx, b); verified != nil {
 		l.verify = &api.Verify{
@@ -128,6 +134,29 @@ func (v *View) read(ctx context.Context) (l listing, err error) {
 		l.drill.Error = v.clean(d.Error)
 	}
 	return l, ctx.Err()
+}
+
+// findAncestors reads the registry only if a snapshot of an unknown cluster has appeared.
+func (v *View) findAncestors(ctx context.Context, b *backup.Bucket, own string, infos []Info) error {
+	others, unknown := map[string]bool{}, false
+	for _, s := range infos {
+		if s.Cluster != own && s.Cluster != "" {
+			_, known := v.ancestors[s.Cluster]
+			others[s.Cluster], unknown = true, unknown || !known
+		}
+	}
+	if !unknown {
+		return nil
+	}
+	heirs, err := backup.Heirs(ctx, b, others, true)
+	if err != nil {
+		return fmt.Errorf("cannot read the cluster's earlier generations: %w", err)
+	}
+	for cluster := range others {
+		others[cluster] = heirs[cluster] == own
+	}
+	v.ancestors = others
+	return nil
 }
 
 func recoveryPoint(b *api.Backup) time.Time {

@@ -38,13 +38,21 @@ func kindOf(snapshot string) string {
 	return "manual"
 }
 
-func (v *View) describe(infos []Info) listing {
+func (v *View) describe(infos []Info, status *api.Backup) listing {
 	l := listing{at: time.Now().UTC(), omitted: max(0, len(infos)-maxSnapshots)}
-	for _, s := range infos[l.omitted:] {
+	for i, s := range infos[l.omitted:] {
+		origin := status.Inherited != nil && s.Snapshot == status.Inherited.Snapshot
+		if until := recoveryPoint(status); origin && until.After(s.Completed) { // this cluster's log extends it
+			infos[l.omitted+i].RestorableFrom, infos[l.omitted+i].RestorableUntil = s.Completed, until
+		}
+		if v.ancestors[s.Cluster] && s.State == StateInProgress { // its nodes are gone
+			s.State = StateExpired
+		}
 		l.snapshots = append(l.snapshots, api.Snapshot{
 			ID: v.clean(s.Snapshot), State: states[s.State], Kind: kindOf(s.Snapshot), Cluster: v.clean(s.Cluster),
 			Cut: s.Cut, Completed: s.Completed, Partitions: s.Partitions, PartitionsDone: s.Done,
 			Records: s.Records, RecordsExact: s.Exact, Bytes: s.Bytes, Uploaded: s.Uploaded, Error: v.clean(s.Error),
+			Inherited: v.ancestors[s.Cluster] || origin,
 		})
 	}
 	windows := Windows(infos)

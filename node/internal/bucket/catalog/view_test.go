@@ -160,3 +160,49 @@ func TestKinds(t *testing.T) {
 		}
 	}
 }
+
+func TestSnapshotsOfEarlierGenerationsAreInherited(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		ctx := t.Context()
+		b, err := f.o.Bucket(ctx)
+		for i, cluster := range []string{"a", "b", "c", "stranger"} {
+			founded := backup.Founded{Name: "kai", Generation: uint32(i + 1), Cluster: cluster}
+			if cluster == "stranger" {
+				founded.Name, founded.Generation = "other", 1
+			}
+			if err == nil {
+				_, err = backup.Found(ctx, b, founded)
+			}
+			if err == nil && cluster < "c" {
+				_, err = backup.Seal(ctx, b, "kai", backup.Sealed{Generation: founded.Generation, Cluster: cluster})
+			}
+			st := api.Status{Now: time.Now(), Cluster: api.Cluster{ID: cluster, Partitions: 4}, Backup: &api.Backup{}}
+			if err == nil {
+				err = Announce(ctx, b, NewBegin(b, st, cluster), archive.Patience)
+			}
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		var inherited []string
+		for _, s := range f.Backups(ctx).Snapshots {
+			inherited = append(inherited, fmt.Sprint(s.ID, " ", s.Inherited, " ", s.State))
+		}
+		const want = "a true expired, b true expired, c false in_progress, stranger false in_progress"
+		if got := strings.Join(inherited, ", "); got != want {
+			t.Error(got)
+		}
+	})
+}
+
+func TestTheLogExtendsAnInheritedSnapshot(t *testing.T) {
+	completed := time.Unix(1760000000, 0).UTC()
+	point := completed.Add(time.Hour)
+	l := NewView(ViewOptions{}).describe(
+		[]Info{{Snapshot: "s", State: StateComplete, Cluster: "other", Completed: completed}},
+		&api.Backup{Inherited: &api.Inherited{Snapshot: "s"}, RecoveryPoint: &point})
+	want := api.RestoreWindow{From: completed, Until: point}
+	if !l.snapshots[0].Inherited || len(l.windows) != 1 || l.windows[0] != want {
+		t.Errorf("%+v", l)
+	}
+}

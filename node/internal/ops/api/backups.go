@@ -57,6 +57,8 @@ type Snapshot struct {
 	// Kind follows from the ID: scheduled, manual, repair, seal, hibernation or shutdown.
 	Kind    string `json:"kind"`
 	Cluster string `json:"cluster"`
+	// Inherited is set if Cluster is an earlier generation of the answering node's, or if that started from it.
+	Inherited bool `json:"inherited,omitempty"`
 	// Cut is when it began, and Completed when it became restorable. An unreadable snapshot may have neither.
 	Cut       time.Time `json:"cut,omitzero"`
 	Completed time.Time `json:"completed,omitzero"`

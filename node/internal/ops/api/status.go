@@ -98,6 +98,8 @@ type Backup struct {
 	Key string `json:"key,omitempty"`
 	// Newest is the cut of the newest complete snapshot that this node knows of.
 	Newest *time.Time `json:"newest,omitempty"`
+	// Inherited takes the place of Newest until a cluster that started from a snapshot has completed one itself.
+	Inherited *Inherited `json:"inherited,omitempty"`
 	// ContinuousSeconds is KAI_BACKUP_CONTINUOUS. With it, RecoveryPoint is a time such that the bucket holds every
 	// write of the cluster that was acknowledged before it.
 	ContinuousSeconds float64    `json:"continuous_seconds,omitempty"`
@@ -109,6 +111,12 @@ type Backup struct {
 	// Failures counts what went wrong since this node started, LastError is the last of it, empty once something went well.
 	Failures  uint64 `json:"failures"`
 	LastError string `json:"last_error,omitempty"`
+}
+
+// Inherited is the snapshot that a cluster started from.
+type Inherited struct {
+	Snapshot string    `json:"snapshot"`
+	Cut      time.Time `json:"cut"`
 }
 
 // PossibleLoss spans the intervals in which unattended recoveries may have lost acknowledged writes.

@@ -173,6 +173,9 @@ func (a *assessment) describeHealthy() (cause, nextStep string) {
 	if a.singleNode() {
 		cause = "A single node serves all keys, without redundancy"
 	}
+	if progress := a.loadProgress(); progress != "" {
+		cause = "Every partition accepts reads and writes, but " + progress
+	}
 	if a.partitions[moving] > 0 {
 		cause += "; rebalancing is in progress"
 	}

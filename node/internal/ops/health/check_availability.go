@@ -134,6 +134,9 @@ func checkPartitions(a *assessment) outcome {
 		a.note("rebalancing", api.SeverityInfo, some(n, "is", "are")+" moving to other nodes",
 			"No action is needed. `kai ring` shows the progress.")
 	}
+	if progress := a.loadProgress(); progress != "" {
+		return passed("%s in service; %s", count(total, "partition"), progress)
+	}
 	if a.singleNode() {
 		return passed("%s on one node", count(total, "partition"))
 	}

@@ -50,7 +50,7 @@ func checkBackups(a *assessment) outcome {
 		fix:    "Remove the cause that the error names. The nodes retry by themselves.",
 	})
 	const create = "Resolve any bucket or backup error, then run `kai backup create`."
-	if b.Newest == nil {
+	if b.Newest == nil && b.Inherited == nil {
 		severity, fix := api.SeverityWarning, create
 		switch scheduled := a.BackupInterval > 0; {
 		case scheduled && a.longestUptime() > firstSnapshotWithin:
@@ -61,8 +61,16 @@ func checkBackups(a *assessment) outcome {
 		a.note("no_snapshot", severity, "The bucket has no complete snapshot of this cluster", fix)
 		return outcome{}
 	}
-	age := now.Sub(*b.Newest)
-	if a.BackupInterval > 0 && age > staleIntervals*a.BackupInterval {
+	var age time.Duration
+	var stale bool
+	if b.Newest != nil {
+		age = now.Sub(*b.Newest)
+		stale = age > staleIntervals*a.BackupInterval
+	} else { // the time that the cluster has slept does not count
+		age = now.Sub(b.Inherited.Cut)
+		stale = a.longestUptime() > firstSnapshotWithin && age > staleIntervals*a.BackupInterval
+	}
+	if a.BackupInterval > 0 && stale {
 		a.note("backup_stale", api.SeverityError,
 			"The newest snapshot is "+span(age)+" old, but KAI_BACKUP_INTERVAL is "+span(a.BackupInterval), create)
 	}

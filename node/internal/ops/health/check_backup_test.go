@@ -18,3 +18,22 @@ func TestRecoveryPointInTheFutureIsAFinding(t *testing.T) {
 		}
 	}
 }
+
+func TestInheritedSnapshotCountsUntilTheClusterShouldHaveItsOwn(t *testing.T) {
+	for uptime, want := range map[time.Duration]string{time.Minute: "", 4 * time.Hour: "backup_stale"} {
+		f := flawless(3)
+		f.Status.Started = f.Status.Now.Add(-uptime)
+		f.Status.Backup.Newest = nil
+		f.Status.Backup.Inherited = &api.Inherited{Snapshot: "s", Cut: f.Status.Now.Add(-30 * 24 * time.Hour)}
+		for _, n := range f.Nodes {
+			n.Report.UptimeSeconds = uptime.Seconds()
+		}
+		got := ""
+		for _, finding := range Assess(*f).Findings {
+			got += finding.ID
+		}
+		if got != want {
+			t.Errorf("after %s, the findings are %q, want %q", uptime, got, want)
+		}
+	}
+}

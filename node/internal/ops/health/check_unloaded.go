@@ -14,13 +14,31 @@ type Unloaded struct {
 	Fix         string `json:"fix"`
 }
 
-// flagUnloaded adds a finding if any node reports such partitions, and one for this node's load while that goes well.
-func (a *assessment) flagUnloaded() {
-	if l := a.Status.Loading; l != nil && l.Problem == "" {
-		a.note("snapshot_loading", api.SeverityInfo,
-			fmt.Sprintf("This node has loaded %d of %s", l.LoadedPartitions, count(l.Partitions, "partition")),
-			"Nothing needs to be done. Other keys are read from the bucket meanwhile, which is slower.")
+// loadProgress describes the nodes that serve while they load. It is empty if there are none.
+func (a *assessment) loadProgress() string {
+	nodes := a.reportsWhere(func(r *Report) bool { return r.Load != nil })
+	if len(nodes) == 0 {
+		return ""
 	}
+	loaded, all := 0, 0
+	for _, n := range nodes {
+		loaded, all = loaded+n.Report.Load.LoadedPartitions, all+n.Report.Load.Partitions
+	}
+	return fmt.Sprintf("%s %s still loading from the bucket (%d%% done)",
+		count(len(nodes), "node"), choose(len(nodes), "is", "are"), 100*loaded/max(all, 1))
+}
+
+// flagUnloaded adds a finding if any node reports such partitions, and one for the loads that go well.
+func (a *assessment) flagUnloaded() {
+	a.flag(a.reportsWhere(func(r *Report) bool { return r.Load != nil && r.Load.Problem == "" }), problem{
+		id: "snapshot_loading", severity: api.SeverityInfo,
+		one: "serves while it loads a snapshot", many: "serve while they load a snapshot",
+		fix: "Nothing needs to be done. Other keys are read from the bucket meanwhile, which is slower.",
+		detail: func(n *Node) string {
+			l := n.Report.Load
+			return fmt.Sprintf("%d of %s", l.LoadedPartitions, count(l.Partitions, "partition"))
+		},
+	})
 	nodes := a.reportsWhere(func(r *Report) bool { return r.Unloaded != nil })
 	if len(nodes) == 0 {
 		return

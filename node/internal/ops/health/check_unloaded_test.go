@@ -1,6 +1,7 @@
 package health
 
 import (
+	"strings"
 	"testing"
 
 	"kai/node/internal/ops/api"
@@ -8,10 +9,17 @@ import (
 
 func TestLoadInProgressIsShownAndHealthy(t *testing.T) {
 	f := flawless(3)
-	f.Status.Loading = &api.Loading{Partitions: 64, LoadedPartitions: 10}
+	for i := range 2 {
+		f.Nodes[i].Report.Load = &api.Loading{Partitions: 64, LoadedPartitions: 32 * i}
+	}
 	h := Assess(*f)
-	const want = "This node has loaded 10 of 64 partitions"
-	if h.Verdict != api.Healthy || len(h.Findings) != 1 || h.Findings[0].Summary != want {
-		t.Errorf("%s: %+v", h.Verdict, h.Findings)
+	const want = "Every partition accepts reads and writes, but 2 nodes are still loading from the bucket (25% done)"
+	if h.Verdict != api.Healthy || h.Cause != want || len(h.Findings) != 1 || len(h.Findings[0].Details) != 2 {
+		t.Errorf("%s: %s: %+v", h.Verdict, h.Cause, h.Findings)
+	}
+	for _, c := range h.Checks {
+		if strings.Contains(c.Detail, "replicas each") {
+			t.Errorf("%s: %s", c.Name, c.Detail)
+		}
 	}
 }

@@ -25,6 +25,8 @@ type Report struct {
 	NoQuorum int `json:"no_quorum,omitempty"`
 	// LossAdvice says how the cluster comes back, if the node considers it lost.
 	LossAdvice string `json:"loss_advice,omitempty"`
+	// Load is nil unless the node serves while it loads the initial snapshot.
+	Load *api.Loading `json:"load,omitempty"`
 	// Unloaded is nil unless partitions of the initial snapshot could not be loaded.
 	Unloaded *Unloaded `json:"unloaded,omitempty"`
 	// DownLinks lists the first few peers to which the node has no link although gossip reports them alive.

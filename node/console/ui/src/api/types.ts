@@ -252,6 +252,7 @@ export interface Backup {
   url: string;
   key?: string;
   newest?: string;
+  inherited?: Inherited;
   continuous_seconds?: number;
   recovery_point?: string;
   possible_loss?: PossibleLoss;
@@ -431,6 +432,7 @@ export interface Snapshot {
   state: string;
   kind: string;
   cluster: string;
+  inherited?: boolean;
   cut?: string;
   completed?: string;
   partitions: number;
@@ -462,6 +464,11 @@ export interface Drill {
   snapshot?: string;
   records: number;
   error?: string;
+}
+
+export interface Inherited {
+  snapshot: string;
+  cut: string;
 }
 
 export interface PossibleLoss {

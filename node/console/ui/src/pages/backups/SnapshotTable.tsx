@@ -6,7 +6,7 @@ import { Meter } from "../../components/Meter";
 import { Prose } from "../../components/Prose";
 import { type Column, Table } from "../../components/Table";
 import { bytes, capitalize, count, dateTime, duration, none, plural, secondsBetween } from "../../lib/format";
-import { stateOf } from "./snapshots";
+import { isOwn, stateOf } from "./snapshots";
 
 /** A column whose values are known only for complete snapshots. */
 const total = (title: string, value: (s: Snapshot) => number, format: (n: number, s: Snapshot) => string) =>
@@ -37,7 +37,7 @@ export function SnapshotTable({ backups }: { backups: Backups }) {
             cell: (s) => (
               <>
                 <span class="mono">{s.id}</span>{" "}
-                {s.cluster && s.cluster !== backups.cluster && <span class="tag">other cluster</span>}
+                {s.cluster && !isOwn(s, backups) && <span class="tag">other cluster</span>}
               </>
             ),
           },

@@ -10,6 +10,9 @@ const states: Record<string, { label: string; tone: Tone }> = {
 
 export const stateOf = ({ state }: Snapshot) => states[state] ?? { label: state, tone: "neutral" };
 
+/** Reports whether a snapshot is this cluster's, which includes its earlier generations. */
+export const isOwn = (s: Snapshot, { cluster }: Backups) => s.cluster === cluster || Boolean(s.inherited);
+
 /** Returns the times of this cluster's complete snapshots, oldest first. The bucket may hold other clusters' too. */
-export const restorePoints = ({ snapshots, cluster }: Backups) =>
-  (snapshots ?? []).flatMap((s) => (s.state === "complete" && s.cluster === cluster && s.cut ? s.cut : []));
+export const restorePoints = (backups: Backups) =>
+  (backups.snapshots ?? []).flatMap((s) => (s.state === "complete" && isOwn(s, backups) && s.cut ? s.cut : []));

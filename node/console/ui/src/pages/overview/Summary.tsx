@@ -55,9 +55,10 @@ function backup({ backup, now, ready }: Status): Figure {
   const label = "Newest snapshot";
   // A node that is still starting reports no backup, even if it has a bucket.
   if (!backup) return ready ? { label, value: "None", note: "Backups are off" } : { label, value: none };
+  const newest = backup.newest ?? backup.inherited?.cut;
   return {
     label,
-    value: backup.newest ? roughlyAgo(backup.newest, now) : "None yet",
+    value: newest ? roughlyAgo(newest, now) : "None yet",
     note: backup.last_error
       ? "Backups are failing"
       : backup.recovery_point && `Recovery point ${ago(backup.recovery_point, now)}`,
