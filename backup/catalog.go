@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"gocloud.dev/blob"
 )
@@ -30,8 +31,9 @@ type Listed struct {
 // Catalog tracks the snapshots in a bucket. It reads each manifest once and, unlike Begun, notices when snapshots
 // disappear. The zero value is empty. It is not safe for concurrent use.
 type Catalog struct {
-	// Cluster, unless empty, spares the manifests of other clusters. Their snapshots are Unavailable.
-	Cluster string
+	// Cluster, unless empty, spares the manifests of other clusters, except that of its Origin. Their snapshots are
+	// Unavailable.
+	Cluster, Origin string
 
 	byName map[string]Listed
 }
@@ -50,7 +52,8 @@ func (c *Catalog) Refresh(ctx context.Context, b *Bucket) error {
 		if all[i] = c.byName[ids[i]]; all[i].State != Absent && all[i].State != InProgress {
 			return nil
 		}
-		if all[i].State == Absent && c.Cluster != "" && isForeign(ctx, b, ids[i], c.Cluster) {
+		spared := c.Cluster != "" && ids[i] != BaseOf(c.Origin)
+		if all[i].State == Absent && spared && isForeign(ctx, b, ids[i], c.Cluster) {
 			all[i].State = Unavailable
 			return nil
 		}
@@ -113,6 +116,20 @@ func (c *Catalog) Select(cluster string, state State) (all []Listed) {
 	}
 	slices.SortFunc(all, func(a, b Listed) int { return a.compare(b.Begin) })
 	return all
+}
+
+// Sources is PlanSources for the latest point of c.Cluster, among the snapshots that are complete. The manifest of the
+// result has no entries.
+func (c *Catalog) Sources() Sources {
+	var all []Summary
+	for _, s := range c.byName {
+		if s.State == Complete {
+			all = append(all, Summary{Begin: s.Begin, Manifest: &Manifest{Begin: s.Begin}})
+		}
+	}
+	slices.SortFunc(all, Summary.compare)
+	s, _ := planSources(all, Founded{Cluster: c.Cluster}, c.Origin, time.Time{}) // none of them is unreadable
+	return s
 }
 
 // IsComplete reports whether a snapshot has a manifest, without reading it.

@@ -31,6 +31,10 @@ func PlanSources(all []Summary, g Founded, at time.Time) (s Sources, err error) 
 	if err != nil {
 		return s, err
 	}
+	return planSources(all, g, origin, at)
+}
+
+func planSources(all []Summary, g Founded, origin string, at time.Time) (s Sources, err error) {
 	byThen := func(t time.Time) bool { return at.IsZero() || !t.After(at) }
 	for _, c := range all {
 		switch {

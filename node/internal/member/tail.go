@@ -17,11 +17,11 @@ func fromBase(f ring.Founding) ring.Founding {
 }
 
 // originTail returns nil unless f starts from a tail.
-func (m *Member) originTail(f ring.Founding) *bootstrap.Origin {
+func (m *Member) originTail(f ring.Founding) *bootstrap.TailOptions {
 	if !backup.IsTail(f.Snapshot) {
 		return nil
 	}
-	return new(tuned(m, bootstrap.Origin{
+	return new(tuned(m, bootstrap.TailOptions{
 		Open: func(ctx context.Context) (*source.Tail, error) {
 			b, err := m.bucket.Get(ctx)
 			if err != nil {

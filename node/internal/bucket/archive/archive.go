@@ -118,7 +118,7 @@ func New(o Options) *Archiver {
 	}
 	a := &Archiver{o: o, wake: make(chan struct{}, 1), leaving: make(chan struct{}), jobs: map[string]*job{}}
 	a.o.Poll, a.rests = cmp.Or(o.Poll, cloudPoll), o.Poll == 0
-	a.catalog.Cluster = o.Founding.ClusterID
+	a.catalog.Cluster, a.catalog.Origin = o.Founding.ClusterID, o.Founding.Snapshot
 	a.o.Bucket = func(ctx context.Context) (*backup.Bucket, error) {
 		b, err := o.Bucket(ctx)
 		if err != nil {

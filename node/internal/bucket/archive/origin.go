@@ -26,20 +26,14 @@ func (a *Archiver) origin() backup.Origin {
 // findInherited returns the origin's snapshot if it is known to be complete and the cluster's newest. Once the cluster
 // has had one of its own, tombstones may have been purged, so the origin cannot replace that. It follows observe.
 func (a *Archiver) findInherited(ctx context.Context, b *backup.Bucket) *api.Inherited {
-	name := backup.BaseOf(a.o.Founding.Snapshot)
-	if a.catalog.State(name) == backup.Absent || a.health.newest.Snapshot != "" || !a.health.lost.IsZero() {
+	s := a.catalog.Sources()
+	if s.Origin == "" || !a.health.lost.IsZero() {
 		return nil
 	}
-	if known := a.inherited.Load(); known != nil { // a manifest is large, so it is read only once
-		if complete, _ := backup.IsComplete(ctx, b, name); complete {
-			return known
-		}
-	}
-	m, err := backup.Open(ctx, b, name)
-	if err != nil {
+	if complete, _ := backup.IsComplete(ctx, b, s.Base.Snapshot); !complete { // the catalog reads a manifest only once
 		return nil
 	}
-	return &api.Inherited{Snapshot: name, Cut: m.Cut.UTC().Truncate(time.Second)}
+	return &api.Inherited{Snapshot: s.Base.Snapshot, Cut: s.Base.Cut.UTC().Truncate(time.Second)}
 }
 
 // AwaitsFirstSnapshot reports whether the cluster started from a snapshot, and its first scheduled one is not known to

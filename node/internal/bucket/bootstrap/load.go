@@ -60,7 +60,7 @@ type Options struct {
 	// Resumed reports whether the cluster continues a hibernated one, whose delayed flush it then inherits.
 	Resumed func(context.Context) (bool, error)
 	// Tail is nil unless the cluster starts from the snapshot and a tail of the log.
-	Tail *Origin
+	Tail *TailOptions
 	// Quarantine makes the load rebuild damaged partitions and go on without lost ones. Otherwise damage fails it.
 	Quarantine *Quarantine
 	// Background lets Load return before the records are stored, if this node's share has at least LazyFrom bytes

@@ -12,8 +12,8 @@ import (
 	"kai/node/ring"
 )
 
-// Origin is the tail of the log that completes the snapshot from which a cluster starts.
-type Origin struct {
+// TailOptions locate the tail that completes the snapshot from which a cluster starts.
+type TailOptions struct {
 	// Open returns the tail.
 	Open func(context.Context) (*source.Tail, error)
 	// Stored reports whether the local store has a record of key, even a damaged one.

@@ -68,7 +68,7 @@ func tailWithEarlierTimestamps(t *testing.T) func(func(context.Context, Options)
 	return func(load func(context.Context, Options) error, partitions int, memory int64) error {
 		n := newNode(t, old.bucket, partitions)
 		defer n.stop()
-		n.Tail = &Origin{
+		n.Tail = &TailOptions{
 			Open: func(ctx context.Context) (*source.Tail, error) {
 				opened, err := source.OpenTail(ctx, n.bucket, name)
 				if err == nil {
