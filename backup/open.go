@@ -88,12 +88,6 @@ func Begun(ctx context.Context, b *Bucket, cluster string, known map[string]bool
 	var mu sync.Mutex
 	err = inParallel(ctx, 2*readers, len(ids), func(ctx context.Context, i int) error {
 		id := ids[i]
-		if isForeign(ctx, b, id, cluster) {
-			mu.Lock()
-			defer mu.Unlock()
-			known[id] = true
-			return nil
-		}
 		var begin Begin
 		m, err := Open(ctx, b, id)
 		if missing(err) {

@@ -206,8 +206,8 @@ func (l *Log) findOrigin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, own, err := backup.Begun(ctx, b, l.o.Cluster, map[string]bool{})
-	if err != nil || own != nil {
+	own := backup.Catalog{Cluster: l.o.Cluster}
+	if err := own.Refresh(ctx, b); err != nil || len(own.Select(l.o.Cluster, backup.Complete)) > 0 {
 		l.originChecked = err == nil
 		return err
 	}
