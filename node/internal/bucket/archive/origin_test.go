@@ -44,7 +44,7 @@ func TestStatusShowsTheOriginOnlyWhileItIsTheNewestSnapshot(t *testing.T) {
 		heir := func(origin string) *Archiver {
 			a := r.node(0, r.bucket)
 			a.o.Founding.ClusterID, a.o.Founding.Snapshot = "fedcba9876543210", origin
-			a.catalog.Cluster = a.o.Founding.ClusterID
+			a.catalog.Cluster, a.catalog.Origin = a.o.Founding.ClusterID, origin
 			r.run(a)
 			r.polls(2)
 			return a
