@@ -19,13 +19,13 @@ type sweepMutant struct {
 
 var sweepMutants = []sweepMutant{{
 	name: "a dropped listing is sealed", mutant: "backup.LastPage", scenario: "seal --lost",
-	trial: `list log/\w+/\d+/ #1 dropped`, via: "ListLog", symptom: errWrongData.Error(),
+	trial: `list log/\w+/ #1 dropped`, via: "ListLog", symptom: errWrongData.Error(),
 }, {
 	name: "a dropped listing is restored", mutant: "backup.LastPage", scenario: "restore",
-	trial: `list log/\w+/\d+/ #1 dropped`, via: "ListLog", symptom: errWrongData.Error(),
+	trial: `list log/\w+/ #1 dropped`, via: "ListLog", symptom: errWrongData.Error(),
 }, {
 	name: "a dropped listing is recovered", mutant: "backup.LastPage", scenario: "unattended recovery",
-	trial: `list log/\*/\*/ #1 dropped`, via: "ListLog complete", symptom: notLinearizable,
+	trial: `list log/\*/ #1 dropped`, via: "ListLog complete", symptom: notLinearizable,
 }, {
 	name: "a dropped listing hides a pin", mutant: "backup.LastPage", scenario: "prune",
 	trial: `list pins/ #1 dropped`, via: "pinned", symptom: errWrongData.Error(),
