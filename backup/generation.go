@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"path"
 	"slices"
@@ -109,6 +110,8 @@ func Heirs(ctx context.Context, b *Bucket, has map[string]bool, lost bool) (map[
 	if err != nil {
 		return nil, err
 	}
+	// A name with one generation has no heirs, so it does not matter whether its registration can be read.
+	maps.DeleteFunc(r, func(_ string, all []*storedGeneration) bool { return len(all) == 1 })
 	found, err := r.trace(ctx, b, has)
 	heirs := map[string]string{}
 	for cluster, g := range found {
