@@ -126,15 +126,20 @@ func TestDelayedFlushOutlivesTheDamageOfItsRegister(t *testing.T) {
 
 // damagePartition changes a byte of the packs that makes one partition unreadable.
 func (e *episode) damagePartition(m *backup.Manifest, partition int) (repair func()) {
-	only := func(p int) bool { return p == partition }
-	discard := func(context.Context, int, []backup.Item) error { return nil }
 	for {
 		repair = e.bucket.Damage(pick(e.random, e.bucket.Keys("packs/")...), e.random.Float64())
-		if _, err := backup.Restore(e.ctx, e.refereeBucket.bucket, m, only, false, discard); err != nil {
+		if !e.canRead(m, partition) {
 			return repair
 		}
 		repair()
 	}
+}
+
+func (e *episode) canRead(m *backup.Manifest, partition int) bool {
+	only := func(p int) bool { return p == partition }
+	discard := func(context.Context, int, []backup.Item) error { return nil }
+	_, err := backup.Restore(e.ctx, e.refereeBucket.bucket, m, only, false, discard)
+	return err == nil
 }
 
 // A node whose write gate is closed cannot run a flush. Its reads may still complete, also just after a resume.

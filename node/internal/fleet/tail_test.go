@@ -322,6 +322,10 @@ func damagedBase(e *episode) error {
 		}
 	}
 	repair := e.damagePartition(base, 0)
+	for !e.canRead(base, base.Partitions-1) { // small partitions may all share one frame
+		repair()
+		repair = e.damagePartition(base, 0)
+	}
 	for _, m := range e.all() {
 		m.destroy()
 	}
