@@ -17,6 +17,7 @@ func TestPlanSources(t *testing.T) {
 	}
 	const tail = "base/tails/t"
 	g := Founded{Cluster: "new", At: minute(10), Founding: []byte(`{"snapshot":"` + tail + `"}`)}
+	damaged := failed("new", 30, ErrDamaged)
 	base, first, timeout := complete("base", "old", 0), complete("first", "new", 20), errors.New("timeout")
 	for name, c := range map[string]struct {
 		all          []Summary
@@ -28,8 +29,8 @@ func TestPlanSources(t *testing.T) {
 		"its own snapshot":          {all: []Summary{base, first}, base: "first"},
 		"before its completion":     {all: []Summary{base, first}, at: minute(21), base: "base", origin: tail},
 		"before the generation":     {all: []Summary{base, first}, at: minute(9)},
-		"a damaged newest one":      {all: []Summary{first, failed("new", 30, ErrDamaged)}, base: "first", fails: true},
-		"the same, for a time":      {all: []Summary{first, failed("new", 30, ErrDamaged)}, at: minute(40), base: "first"},
+		"a damaged newest one":      {all: []Summary{first, damaged}, base: "first", fails: true},
+		"the same, for a time":      {all: []Summary{first, damaged}, at: minute(40), base: "first"},
 		"an unread one, for a time": {all: []Summary{failed("new", 30, timeout)}, at: minute(40), fails: true},
 		"an unread older one":       {all: []Summary{failed("new", 15, timeout), first}, base: "first"},
 		"one of another cluster":    {all: []Summary{first, failed("other", 30, timeout)}, base: "first"},

@@ -236,7 +236,9 @@ func TestLoadYieldsToLookupsThatSucceed(t *testing.T) {
 			}
 			cancel()
 			close(r.release)
-			<-ended
+			if err := <-ended; err == nil {
+				t.Error("the cancelled pass has succeeded")
+			}
 		})
 	}
 }

@@ -22,12 +22,6 @@ type Snapshots interface {
 	Backlog() time.Duration
 }
 
-// layerReader is an optional part of Snapshots.
-type layerReader interface {
-	// ReadLayers is Read with the contract of backup.RestoreLayers.
-	ReadLayers(ctx context.Context, m *backup.Manifest, want func(partition int) bool, sink backup.Sink) error
-}
-
 // FromBucket returns the snapshots in a bucket. It calls open for each operation and never closes the result.
 // It calls reopen when a manifest cannot be read, so that the next attempt picks up new credentials.
 func FromBucket(open func(context.Context) (*backup.Bucket, error), reopen func(), clusterID string) Snapshots {
@@ -91,16 +85,6 @@ func (s *bucketSnapshots) Read(ctx context.Context, m *backup.Manifest, want fun
 		s.readFailed.Store(true)
 	}
 	return err
-}
-
-func (s *bucketSnapshots) ReadLayers(
-	ctx context.Context, m *backup.Manifest, want func(int) bool, sink backup.Sink,
-) error {
-	b, err := s.open(ctx)
-	if err != nil {
-		return err
-	}
-	return backup.RestoreLayers(ctx, b, m, want, sink)
 }
 
 func (s *bucketSnapshots) Backlog() time.Duration { return s.pace.Load().Behind() }

@@ -25,7 +25,8 @@ func (p *Plan) CheckBase(ctx context.Context, point *continuous.Point, accept, s
 	}
 	var withheld []int
 	if survivors && p.founding.Snapshot != "" { // a generation that began empty withholds nothing
-		lists, err := backup.RecordedUnavailable(ctx, p.Bucket, backup.BaseOf(p.founding.Snapshot), p.generation.Cluster)
+		base := backup.BaseOf(p.founding.Snapshot)
+		lists, err := backup.RecordedUnavailable(ctx, p.Bucket, base, p.generation.Cluster)
 		if err != nil {
 			return fmt.Errorf("the cluster was not sealed: %w", err)
 		}

@@ -91,7 +91,8 @@ func (c Compaction) rewrite(ctx context.Context, name string, t *Tail) (objects 
 	}
 	expired := uint32(max(0, t.Cut.Add(-backup.LogOverlap).Unix()))
 	r := Reader{Bucket: c.Bucket, Partitions: m.Partitions, Tail: t, MemoryBytes: c.MemoryBytes}
-	_, err = r.Read(ctx, func(int) bool { return true }, false, func(ctx context.Context, p int, all []backup.Item) error {
+	every := func(int) bool { return true }
+	_, err = r.Read(ctx, every, false, func(ctx context.Context, p int, all []backup.Item) error {
 		for _, it := range all {
 			if dead, _ := record.Dead(it.Value, expired); dead && record.Holds(it.Key, it.Value) > 0 {
 				it.Value = tombstone(it.Key, it.Value) // the base may have an earlier value
