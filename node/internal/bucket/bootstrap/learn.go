@@ -52,10 +52,9 @@ func (a *attempt) holds(p ring.Partition) bool {
 func (a *attempt) learnAll(ctx context.Context, m *backup.Manifest, wanted []bool) error {
 	want := func(p int) bool { return wanted[p] }
 	// Writes outlive Read, so they do not use the sink's context.
-	err := a.Snapshots.Read(ctx, m, want, func(_ context.Context, source int, items []backup.Item) error {
-		stored := func(enc []byte) bool { return a.built != nil && a.built.has(source, enc) }
+	err := a.Snapshots.Read(ctx, m, want, func(_ context.Context, _ int, items []backup.Item) error {
 		for _, item := range items {
-			if err := a.learnUnless(ctx, item.Key, item.Value, stored); err != nil {
+			if err := a.learn(ctx, item.Key, item.Value); err != nil {
 				return err
 			}
 		}
@@ -75,13 +74,8 @@ func (a *attempt) wait() error {
 
 // learn starts the write of one record. It blocks while too many bytes are in flight.
 func (a *attempt) learn(ctx context.Context, key, enc []byte) error {
-	return a.learnUnless(ctx, key, enc, func([]byte) bool { return false })
-}
-
-// learnUnless is learn, but skips a record that is stored already.
-func (a *attempt) learnUnless(ctx context.Context, key, enc []byte, stored func(enc []byte) bool) error {
 	p, hash, enc, err := a.admit(key, enc)
-	if err != nil || enc == nil || stored(enc) {
+	if err != nil || enc == nil {
 		return err
 	}
 	return a.write(ctx, p, hash, key, enc)

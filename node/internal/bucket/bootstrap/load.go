@@ -169,9 +169,8 @@ type attempt struct {
 	resumed        bool
 	inherited      inheritance
 	tail           *source.Tail
-	deferred       bool // a successful run has left the records to the Background
-	everywhere     bool // admit takes no notice of moves, which the replica handles for a Background
-	built          *built
+	deferred       bool          // a successful run has left the records to the Background
+	everywhere     bool          // admit takes no notice of moves, which the replica handles for a Background
 	sortBytes      int64         // memory for reading the tail, or for lookups
 	filled         []atomic.Bool // by partition; the attempts of one Load share it
 
@@ -202,11 +201,6 @@ func newAttempt(o Options) *attempt {
 	}
 	return a
 }
-
-// built is always nil: no load bypasses the replica.
-type built struct{}
-
-func (*built) has(int, []byte) bool { return false }
 
 func (a *attempt) run(ctx context.Context) error {
 	if a.Snapshots == nil {
