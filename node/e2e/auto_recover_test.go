@@ -102,7 +102,7 @@ func TestUnattendedRecoveryOfAllNodes(t *testing.T) {
 	cloud.Terminate("i-b")
 	c.launch(cloud, fresh[0], zones, append(env[:len(env):len(env)], "KAI_AUTO_RECOVER=0"))
 	c.awaitReason(fresh[0], "kai backup seal --lost --confirm e2e")
-	c.doctorSays(fresh[0], "UNAVAILABLE Run kai backup seal --lost --confirm e2e", true)
+	c.doctorSays(fresh[0], "UNAVAILABLE No node of the bucket's cluster is in reach", true)
 	fresh[0].kill()
 	if err := fresh[0].start("KAI_AUTO_RECOVER=90s"); err != nil {
 		t.Fatal(err)
