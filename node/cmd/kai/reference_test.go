@@ -17,8 +17,12 @@ func TestCLIReference(t *testing.T) {
 		path := cmd.CommandPath()
 		fmt.Fprintf(&index, "| [`%s`](#%s) | %s |\n", path, strings.ReplaceAll(path, " ", "-"), cmd.Short)
 		fmt.Fprintf(&details, "\n## %s\n\n```text\n%s\n", path, cmd.UseLine())
+		if alias := cmd.LocalFlags().Lookup("json"); alias != nil {
+			alias.Hidden = true // the introduction has it, and the credentials
+		}
+		long := strings.Replace(cmd.Long, credentialsHelp, "", 1)
 		for _, part := range [][2]string{
-			{"", cmd.Long}, {"Examples:\n", cmd.Example}, {"Flags:\n", cmd.LocalFlags().FlagUsagesWrapped(120)},
+			{"", long}, {"Examples:\n", cmd.Example}, {"Flags:\n", cmd.LocalFlags().FlagUsagesWrapped(120)},
 		} {
 			if part[1] != "" {
 				fmt.Fprintf(&details, "\n%s%s\n", part[0], strings.TrimRight(part[1], "\n"))
@@ -34,8 +38,7 @@ func TestCLIReference(t *testing.T) {
 	describe(app{}.root())
 	reference.Check(t, "../../../docs/reference/cli.md", "# Command line\n\n"+
 		"Results go to stdout; progress and errors go to stderr. `NO_COLOR` turns colors off.\n"+
-		"`kai completion SHELL` prints a completion script.\n\n"+
-		"The [glossary](../glossary.md#commands-with-key-in-their-names) tells `kai key`, `kai keys`,\n"+
-		"`kai keygen` and `kai backup keys` apart.\n\n"+
+		"`kai completion SHELL` prints a completion script. `--json` is short for `-o json`.\n\n"+
+		"Commands with `--server` use the client port.\n"+strings.TrimSpace(credentialsHelp)+"\n\n"+
 		"| Command | Purpose |\n|---|---|\n"+index.String()+details.String())
 }
