@@ -62,6 +62,7 @@ type conn struct {
 	retriesSpent     bool          // see retryNoreply
 	storeStarted     bool          // see Options.AwaitStart
 	waitedForStore   bool          // the commands of this read have been held
+	blockPending     bool          // see expectBlock
 	writeErr         error         // of the first write that failed; nothing is written after it
 	// late: nobody waits for answers any more, and nothing more is to be asked of the Store; set by drain.
 	late atomic.Bool

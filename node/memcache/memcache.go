@@ -126,6 +126,9 @@ type Options struct {
 	Logger *slog.Logger
 	// Now is the clock; nil means time.Now.
 	Now func() time.Time
+	// NowChecked reports whether other nodes have confirmed Now, and then stays true. Until then, commands whose
+	// exptime depends on Now are refused. nil means true.
+	NowChecked func() bool
 	// Deprecated: Without has no effect.
 	Without Rule
 }

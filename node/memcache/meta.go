@@ -129,6 +129,7 @@ func (c *conn) metaSet(r *metaRequest, args []byte, end, size int) bool {
 		return true
 	}
 	var op record.Op
+	c.expectBlock(size, length)
 	fault := c.parseMetaFlags(r, flags, 3)
 	if fault == "" {
 		fault = cmp.Or(metaSetMode(&op, r), r.refusal)

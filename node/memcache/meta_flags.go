@@ -147,11 +147,10 @@ func (c *conn) parseMetaFlag(r *metaRequest, letter byte, token []byte) (fault s
 		if !ok {
 			return lineBadToken
 		}
-		r.recache, r.touchFirst = c.absolute(exptime), r.seen.has('T')
+		r.recache, fault = c.absolute(exptime)
+		r.touchFirst = r.seen.has('T')
 	case 'T', 'N':
-		if r.newExpiry, fault = c.expiry(token, lineBadToken); fault == lineNoExpiry {
-			r.refusal, fault = fault, ""
-		}
+		r.newExpiry, fault = c.expiry(token, lineBadToken)
 		if letter == 'T' {
 			r.expiry = r.newExpiry
 		} else {
@@ -159,6 +158,9 @@ func (c *conn) parseMetaFlag(r *metaRequest, letter byte, token []byte) (fault s
 		}
 	default:
 		return lineInvalidFlag
+	}
+	if fault == lineNoExpiry || fault == lineUnchecked {
+		r.refusal, fault = fault, ""
 	}
 	return fault
 }

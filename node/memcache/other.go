@@ -90,6 +90,10 @@ func (c *conn) flushAll(words [][]byte) {
 			return
 		}
 		if exptime > relativeMax { // absolute, as everywhere
+			if fault := c.awaitClock(); fault != "" {
+				c.say(fault, quiet)
+				return
+			}
 			exptime -= c.server.opt.Now().Unix()
 		}
 		delay = time.Duration(max(0, exptime)) * time.Second

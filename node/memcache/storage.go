@@ -43,6 +43,7 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 			return c.textLogin(size, int(length))
 		}
 	}
+	c.expectBlock(size, length)
 	var stored bool
 	switch op.Value, stored, ok = c.dataBlock(size, length, c.storageArgs(&op, words), quiet); {
 	case !stored:
@@ -54,9 +55,16 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 	return ok
 }
 
+// expectBlock notes until dataBlock whether the block behind a line is incomplete. The line is then parsed again later,
+// and is not held before that, so that leftWhileHeld applies to it.
+func (c *conn) expectBlock(size int, length uint64) {
+	c.blockPending = uint64(c.w-c.r-size) < length+2
+}
+
 // dataBlock consumes a line of size bytes and the data block behind it, unless more input is needed. It answers a
 // request that has a fault or a bad block itself; otherwise valid is true.
 func (c *conn) dataBlock(size int, length uint64, fault string, quiet bool) (value []byte, valid, consumed bool) {
+	c.blockPending = false
 	if fault == "" && length > uint64(c.server.opt.MaxValueBytes) {
 		fault = lineTooLarge
 		c.counts[storeTooLarge]++
@@ -147,23 +155,27 @@ func (c *conn) expiryAt(exptime int64) (at uint32, fault string) {
 	if exptime != 0 && !c.server.opt.Expiration {
 		return 0, lineNoExpiry
 	}
-	return c.absolute(exptime), ""
+	return c.absolute(exptime)
 }
 
 // absolute turns an exptime into Unix seconds, 0 for never.
-func (c *conn) absolute(exptime int64) uint32 {
+func (c *conn) absolute(exptime int64) (at uint32, fault string) {
 	switch {
 	case exptime == 0:
-		return 0
+		return 0, ""
 	case exptime < 0:
-		return expired
+		return expired, ""
+	case c.server.opt.Expiration:
+		if fault = c.awaitClock(); fault != "" {
+			return 0, fault
+		}
 	}
 	now := c.server.opt.Now().Unix()
 	if exptime <= relativeMax {
 		exptime += now
 	}
 	if exptime <= now || exptime > math.MaxUint32 {
-		return expired
+		return expired, ""
 	}
-	return uint32(exptime)
+	return uint32(exptime), ""
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"kai/node/internal/testwait"
 )
@@ -74,6 +75,39 @@ func TestCommandsWaitForTheStoreToStart(t *testing.T) {
 	}
 }
 
+func TestExptimeCountsFromTheEndOfTheHold(t *testing.T) {
+	now := int64(1_800_000_000)
+	c := newConn(NewServer(Options{
+		Expiration: true, Now: func() time.Time { return time.Unix(now, 0) },
+		AwaitStart: func(context.Context) (waited, started bool) {
+			now += 20
+			return true, true
+		},
+	}), nil)
+	c.owner = &listening{ctx: t.Context()}
+	if at, fault := c.expiryAt(5); at != 1_800_000_025 || fault != "" {
+		t.Errorf("got %d, %q", at, fault)
+	}
+}
+
+func TestNoExptimeIsConvertedByAnUncheckedClock(t *testing.T) {
+	o := permissive(newModel())
+	o.NowChecked = func() bool { return false }
+	_, addr := start(t, o)
+	if got := talk(t, addr, "set k 0 0 1\r\n1\r\n"); got != "STORED\r\n" {
+		t.Fatalf("a set without an exptime got %q", got)
+	}
+	for _, request := range []string{
+		"set k 0 60 1\r\n2", "set k 0 4000000000 1\r\n2", "touch k 60", "gat 60 k", "flush_all 1000000000",
+		"ms k 1 T60\r\n2", "mg k T60", "mg k N60", "mg k R60", "md k I T60", "ma k T60",
+		"set k 0 60 100000\r\n" + strings.Repeat("2", 100_000),
+	} {
+		if got := talk(t, addr, request+"\r\nget k\r\n"); got != lineUnchecked+"VALUE k 0 1\r\n1\r\nEND\r\n" {
+			t.Errorf("%.30q: got %.200q", request, got)
+		}
+	}
+}
+
 func TestAPipelineWaitsOnce(t *testing.T) {
 	o, calls := permissive(newModel()), new(atomic.Int32)
 	o.AwaitStart = func(context.Context) (waited, started bool) {
@@ -94,6 +128,8 @@ func TestAPipelineWaitsOnce(t *testing.T) {
 func TestHeldCommandsOfAClientThatHasLeft(t *testing.T) {
 	for _, c := range []struct{ request, reply, stored string }{
 		{"set k 0 0 1\r\nv\r\n", lineLeft, "END\r\n"},
+		{"set k 0 60 40000\r\n" + strings.Repeat("v", 40_000) + "\r\n", lineLeft, "END\r\n"}, // several reads
+		{"ms k 40000 T60\r\n" + strings.Repeat("v", 40_000) + "\r\n", lineLeft, "END\r\n"},
 		{"flush_all\r\n", lineLeft, "END\r\n"},
 		{"get k\r\n", "END\r\n", "END\r\n"},
 		{"set k 0 0 1 noreply\r\nv\r\n", "", "VALUE k 0 1\r\nv\r\nEND\r\n"},

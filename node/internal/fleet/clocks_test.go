@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -94,7 +95,47 @@ func joinWithAWrongClock(e *episode) error {
 	return e.checkAllReplicasWrite(false)
 }
 
+// startBehind restarts a machine whose clock is behind. It reaches its peers only after cutFor, and talk begins just
+// before that.
+func (e *episode) startBehind(cutFor time.Duration, talk func(*client) error) error {
+	m := e.all()[0]
+	e.setAll(m)
+	powerOn := m.losePower()
+	defer e.stepClocks([]*machine{m}, -4*time.Hour)()
+	for _, peer := range e.all()[1:] {
+		time.AfterFunc(cutFor, e.network.Cut(peer.ip, m.ip))
+	}
+	powerOn()
+	e.sleep(cutFor - 500*time.Millisecond)
+	return e.through(m, talk)
+}
+
+// holdExpiringWrite sends a write that the node holds until its peers have corrected its time.
+func holdExpiringWrite(e *episode) error {
+	return e.startBehind(time.Second, func(c *client) error {
+		if !c.set(keyName(0), time.Hour) {
+			return errors.New("a held write was not stored")
+		}
+		return c.get(keyName(0))
+	})
+}
+
+// touchAfterTheHold sends a command that the node no longer holds, but could retry until its time is corrected.
+// Whether or not it is applied, the value must remain.
+func touchAfterTheHold(e *episode) error {
+	return e.startBehind(9*time.Second, func(c *client) error {
+		if _, err := c.ask("touch " + keyName(0) + " 3600 noreply\r\nversion"); err != nil {
+			return err
+		}
+		return e.through(e.all()[1], getAll)
+	})
+}
+
+func noClients(p *Plan) { p.Quiet = true }
+
 func TestWrongClocks(t *testing.T) {
+	t.Run("an expiring write is held", func(t *testing.T) { tell(t, noClients, holdExpiringWrite) })
+	t.Run("a touch follows the hold", func(t *testing.T) { tell(t, noClients, touchAfterTheHold) })
 	t.Run("one joins ahead", func(t *testing.T) { tell(t, nil, joinWithAWrongClock) })
 	for _, s := range clockStories {
 		t.Run(s.name, func(t *testing.T) { tell(t, s.plan, s.play) })
@@ -102,6 +143,12 @@ func TestWrongClocks(t *testing.T) {
 }
 
 func TestClockMutants(t *testing.T) {
+	t.Run("memcache.AwaitClock", func(t *testing.T) {
+		catch(t, notLinearizable, noClients, holdExpiringWrite, "memcache.AwaitClock")
+	})
+	t.Run("memcache.NowChecked", func(t *testing.T) {
+		catch(t, notLinearizable, noClients, touchAfterTheHold, "memcache.NowChecked")
+	})
 	for _, name := range []string{"timekeeper.StayBlank", "topology.ClockChecked"} {
 		t.Run(name, func(t *testing.T) { catch(t, "has put the fence", nil, joinWithAWrongClock, name) })
 	}
