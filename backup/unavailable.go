@@ -93,8 +93,9 @@ func (m *Manifest) lacksPartitions() bool {
 }
 
 func (e Entry) errUnavailable() error {
-	return fmt.Errorf("%w: the cluster could not load this partition from snapshot %s; see kai backup salvage",
-		ErrDamaged, e.Unavailable)
+	return fmt.Errorf("%w: the cluster could not load this partition from snapshot %s; if that is intact again, "+
+		"restore it with --older --partition %d, and otherwise see kai backup salvage",
+		ErrDamaged, e.Unavailable, e.Partition)
 }
 
 // uploadUnavailable adds an entry without records if Options.Unavailable says so, and reports whether it did.
