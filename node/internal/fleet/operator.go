@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"time"
 
 	"kai/backup"
@@ -107,6 +108,9 @@ func (f *fleet) recoverPartitions(operator backupctl.Controller) error {
 	return nil
 }
 
+// restoreAdvice matches the refusal of a snapshot that refers to an earlier one for a partition.
+var restoreAdvice = regexp.MustCompile(`from snapshot (\S+); if that is intact again, restore it with --older`)
+
 func (f *fleet) restorePartition(operator backupctl.Controller, snapshot string, partition int) error {
 	o := backupctl.RestoreOptions{Snapshot: snapshot, Partition: &partition, Older: true}
 	o.Mode = api.RestoreMerge
@@ -114,6 +118,9 @@ func (f *fleet) restorePartition(operator backupctl.Controller, snapshot string,
 	if err == nil {
 		defer plan.Close()
 		_, err = operator.Restore(f.ctx, plan)
+	}
+	if advice := restoreAdvice.FindStringSubmatch(fmt.Sprint(err)); advice != nil {
+		return f.restorePartition(operator, advice[1], partition)
 	}
 	return err
 }

@@ -54,7 +54,37 @@ func writeDuringAMove(e *episode) error {
 	return e.awaitReady(m)
 }
 
+// loseQuorumAfterDamage loses two machines while the newest snapshot still lacks a partition that was loaded late.
+func loseQuorumAfterDamage(e *episode) error {
+	bucket := backupctl.Controller{Bucket: e.refereeBucket.bucket}
+	e.setAll(e.all()[0])
+	e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+	final, err := bucket.Find(e.ctx, "")
+	if err != nil {
+		return err
+	}
+	putBack := e.damagePartition(final, 0)
+	e.launch(e.size, time.Second)
+	err = e.await("a snapshot lacks the damaged partition", func() string {
+		if m, err := bucket.Find(e.ctx, ""); err != nil || m.Entries[0].Unavailable == "" {
+			return "there is none"
+		}
+		return ""
+	})
+	if err != nil {
+		return err
+	}
+	allowSnapshots := during(&e.outages.noParts)
+	putBack()
+	e.sleep(2 * time.Minute)
+	e.together(e.all()[1:], 0, (*machine).lose)()
+	allowSnapshots()
+	e.launch(2, time.Second)
+	return e.recover()
+}
+
 func TestRareFaults(t *testing.T) {
+	t.Run("a quorum is lost after damage", func(t *testing.T) { tell(t, onlySnapshots, loseQuorumAfterDamage) })
 	t.Run("the first node to resume is lost", func(t *testing.T) { tell(t, nil, loseFirstToResume) })
 	t.Run("a hibernation meets damage", func(t *testing.T) { tell(t, onlySnapshots, hibernateOverDamage) })
 	t.Run("keys change during a move", func(t *testing.T) { tell(t, nil, writeDuringAMove) })
