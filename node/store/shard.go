@@ -62,23 +62,29 @@ const noRef = ^ref(0)
 // holds mu; the entry's slices stay valid as long as that, or as the chunk is held.
 func (sh *shard) newest(w window, want *entry) (entry, ref) {
 	at, ok := sh.index.get(want.hash)
-	return sh.newestAt(w, want, at, ok)
+	var e entry
+	if r := sh.newestAt(&e, w, want, at, ok); r != noRef {
+		return e, r
+	}
+	return entry{}, noRef
 }
 
-// newestAt is newest for who has looked into the index.
-func (sh *shard) newestAt(w window, want *entry, at where, ok bool) (entry, ref) {
+// newestAt is newest after a lookup in the index. e is valid unless the result is noRef. Returning it by value would
+// take a get beyond 4 KiB of stack, which doubles the stack of its connection.
+func (sh *shard) newestAt(e *entry, w window, want *entry, at where, ok bool) ref {
 	if ok && at&inOverlay != 0 {
 		r := ref(at &^ inOverlay)
-		if e := w.at(r); e.is(want) {
-			return e, r
+		if w.load(e, r); e.is(want) {
+			return r
 		}
 	}
 	if len(sh.twins) > 0 {
 		if r, ok := sh.twins[string(want.tableKey(nil))]; ok {
-			return w.at(r), r
+			w.load(e, r)
+			return r
 		}
 	}
-	return entry{}, noRef
+	return noRef
 }
 
 // newestRef is newest for e, an entry of the overlay itself. The caller holds mu.
@@ -181,7 +187,8 @@ func (s *Store) peek(dst []byte, want *entry) ([]byte, lookup) {
 			return dst, l
 		}
 	}
-	if e, r := sh.newestAt(s.window, want, at, ok); r != noRef {
+	var e entry
+	if r := sh.newestAt(&e, s.window, want, at, ok); r != noRef {
 		l := lookup{e.kind != kindPurge, true, generation, sh.seq}
 		sh.hits++
 		if !l.found {
@@ -226,7 +233,8 @@ func (s *Store) PeekBallot(p ring.Partition, hash uint64, key []byte) (b record.
 			return record.Ballot{}, 0, true
 		}
 	}
-	if e, r := sh.newestAt(s.window, &want, at, ok); r != noRef {
+	var e entry
+	if sh.newestAt(&e, s.window, &want, at, ok) != noRef {
 		if e.kind == kindPurge {
 			return record.Ballot{}, 0, true
 		}
