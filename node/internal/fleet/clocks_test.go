@@ -2,13 +2,16 @@ package fleet
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/member"
 	"kai/node/internal/mutant"
+	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 
@@ -95,13 +98,13 @@ func joinWithAWrongClock(e *episode) error {
 	return e.checkAllReplicasWrite(false)
 }
 
-// startBehind restarts a machine whose clock is behind. It reaches its peers only after cutFor, and talk begins just
-// before that.
-func (e *episode) startBehind(cutFor time.Duration, talk func(*client) error) error {
+// restartOff restarts a machine with a wrong clock. It reaches its peers only after cutFor, and talk begins just before
+// that.
+func (e *episode) restartOff(by, cutFor time.Duration, talk func(*client) error) error {
 	m := e.all()[0]
 	e.setAll(m)
 	powerOn := m.losePower()
-	defer e.stepClocks([]*machine{m}, -4*time.Hour)()
+	defer e.stepClocks([]*machine{m}, by)()
 	for _, peer := range e.all()[1:] {
 		time.AfterFunc(cutFor, e.network.Cut(peer.ip, m.ip))
 	}
@@ -112,7 +115,7 @@ func (e *episode) startBehind(cutFor time.Duration, talk func(*client) error) er
 
 // holdExpiringWrite sends a write that the node holds until its peers have corrected its time.
 func holdExpiringWrite(e *episode) error {
-	return e.startBehind(time.Second, func(c *client) error {
+	return e.restartOff(-4*time.Hour, time.Second, func(c *client) error {
 		if !c.set(keyName(0), time.Hour) {
 			return errors.New("a held write was not stored")
 		}
@@ -123,11 +126,43 @@ func holdExpiringWrite(e *episode) error {
 // touchAfterTheHold sends a command that the node no longer holds, but could retry until its time is corrected.
 // Whether or not it is applied, the value must remain.
 func touchAfterTheHold(e *episode) error {
-	return e.startBehind(9*time.Second, func(c *client) error {
+	return e.restartOff(-4*time.Hour, 9*time.Second, func(c *client) error {
 		if _, err := c.ask("touch " + keyName(0) + " 3600 noreply\r\nversion"); err != nil {
 			return err
 		}
 		return e.through(e.all()[1], getAll)
+	})
+}
+
+// restoreAhead restores a value that has expired only by the node's own clock.
+func restoreAhead(e *episode) error {
+	operator := (&ledger{episode: e}).operator()
+	expect := func(command, want string) error {
+		return e.through(e.all()[1], func(c *client) error {
+			if got, err := c.ask(command); got != want {
+				return fmt.Errorf("%q has returned %q, %v", command, got, err)
+			}
+			return nil
+		})
+	}
+	stored := expect("ms "+markKey+" 1 T3600\r\nx", "HD")
+	create := backupctl.CreateOptions{Name: "expiring", URL: "s3://fleet", Wait: 5 * time.Minute}
+	_, err := operator.Create(e.ctx, create)
+	if err := errors.Join(stored, err, expect("md "+markKey, "HD")); err != nil {
+		return err
+	}
+	o := backupctl.RestoreOptions{Snapshot: create.Name, Key: markKey}
+	o.Mode = api.RestoreOverwrite
+	plan, err := operator.PlanRestore(e.ctx, o)
+	if err != nil {
+		return err
+	}
+	defer plan.Close()
+	return e.restartOff(4*time.Hour, 9*time.Second, func(*client) error {
+		if _, err := operator.Restore(e.ctx, plan); err != nil {
+			return err
+		}
+		return expect("mg "+markKey, "HD")
 	})
 }
 
@@ -136,6 +171,7 @@ func noClients(p *Plan) { p.Quiet = true }
 func TestWrongClocks(t *testing.T) {
 	t.Run("an expiring write is held", func(t *testing.T) { tell(t, noClients, holdExpiringWrite) })
 	t.Run("a touch follows the hold", func(t *testing.T) { tell(t, noClients, touchAfterTheHold) })
+	t.Run("a restore precedes the check", func(t *testing.T) { tell(t, noClients, restoreAhead) })
 	t.Run("one joins ahead", func(t *testing.T) { tell(t, nil, joinWithAWrongClock) })
 	for _, s := range clockStories {
 		t.Run(s.name, func(t *testing.T) { tell(t, s.plan, s.play) })
@@ -148,6 +184,9 @@ func TestClockMutants(t *testing.T) {
 	})
 	t.Run("memcache.NowChecked", func(t *testing.T) {
 		catch(t, notLinearizable, noClients, touchAfterTheHold, "memcache.NowChecked")
+	})
+	t.Run("keyspace.RestoreClock", func(t *testing.T) {
+		catch(t, `has returned "EN"`, noClients, restoreAhead, "keyspace.RestoreClock")
 	})
 	for _, name := range []string{"timekeeper.StayBlank", "topology.ClockChecked"} {
 		t.Run(name, func(t *testing.T) { catch(t, "has put the fence", nil, joinWithAWrongClock, name) })

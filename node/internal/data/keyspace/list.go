@@ -74,6 +74,9 @@ func (l *lister) retryPage(ctx context.Context, p ring.Partition, after []byte) 
 		if l.keys.opts.Gate.Refusal() == lifecycle.ErrEnded {
 			return listPage{}, backoff.Permanent(lifecycle.ErrEnded)
 		}
+		if l.keys.opts.Expiration && !l.keys.opts.WallChecked() {
+			return listPage{}, errors.New(whyUnchecked)
+		}
 		if !l.keys.trustsState() {
 			if err := l.keys.confirmState(l.cluster, p); err != nil {
 				return listPage{}, err

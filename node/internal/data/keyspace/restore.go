@@ -9,10 +9,12 @@ import (
 	"io"
 	"math"
 	"slices"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
+	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/api"
 	"kai/node/internal/session"
 	"kai/node/record"
@@ -91,7 +93,7 @@ type restore struct {
 
 func (r *restore) run(ctx context.Context, next recordReader) error {
 	for last := false; !last; {
-		ops, err := r.readBatch(next)
+		ops, err := r.readBatch(ctx, next)
 		last = err == io.EOF // a failure may wrap it
 		if err != nil && !last {
 			return err
@@ -117,13 +119,13 @@ func (r *restore) sort(ops []record.Op) {
 }
 
 // readBatch returns io.EOF along with the last batch.
-func (r *restore) readBatch(next recordReader) (ops []record.Op, err error) {
+func (r *restore) readBatch(ctx context.Context, next recordReader) (ops []record.Op, err error) {
 	for size := 0; len(ops) < restoreBatch && size < restoreBytes; {
 		key, enc, err := next()
 		if err != nil {
 			return ops, err
 		}
-		op, err := r.operation(key, enc)
+		op, err := r.operation(ctx, key, enc)
 		if err != nil {
 			return nil, err
 		}
@@ -138,13 +140,16 @@ func (r *restore) readBatch(next recordReader) (ops []record.Op, err error) {
 
 // operation returns the mutation that restores a record. An expired record is restored as a deletion that never
 // overwrites a newer value, because a client may have renewed it.
-func (r *restore) operation(key, enc []byte) (op record.Op, err error) {
+func (r *restore) operation(ctx context.Context, key, enc []byte) (op record.Op, err error) {
 	if len(key) == 0 || record.Internal(key) {
 		return op, fmt.Errorf("invalid key of %d bytes: keys have 1 to %d bytes", len(key), record.MaxKey)
 	}
 	var rec record.Record
 	if err := record.Decode(key, enc, &rec); err != nil {
 		return op, fmt.Errorf("key %q: %w", key, err)
+	}
+	if rec.Expiry != 0 && !r.awaitClock(ctx) {
+		return op, cmp.Or(ctx.Err(), errors.New(whyUnchecked+": check kai status, then try again"))
 	}
 	opts := &r.keys.opts
 	op = record.Op{Kind: record.Bury, Key: key, Delta: uint64(rec.Version)}
@@ -167,6 +172,18 @@ func (r *restore) operation(key, enc []byte) (op record.Op, err error) {
 		op.Kind, op.Delta = record.Add, 0
 	}
 	return op, nil
+}
+
+// awaitClock reports whether the clock is confirmed within about the time of restoreTries. A clock that is ahead would
+// turn a live record into a deletion, which a retry would apply after the clock's correction.
+func (r *restore) awaitClock(ctx context.Context) bool {
+	const limit, poll = 30 * time.Second, 100 * time.Millisecond
+	for waited := time.Duration(0); !r.keys.opts.WallChecked(); waited += poll {
+		if waited >= limit || !cluster.Sleep(ctx, poll) {
+			return false
+		}
+	}
+	return true
 }
 
 // apply runs ops and counts their outcomes. A retry may be refused merely because an earlier attempt with an unknown
