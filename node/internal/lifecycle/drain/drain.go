@@ -28,8 +28,10 @@ type Drainer struct {
 	shrinks  atomic.Bool  // even if partitions are left with fewer than N replicas
 	frozenAt atomic.Int64 // in Unix nanoseconds; zero while the replica accepts writes
 
-	// hung is what WatchDisk has last announced. abandoned is set, under mu, once that has lasted for ReplaceAfter.
-	hung, abandoned atomic.Bool
+	// hungSince is when WatchDisk announced the current hang, or nil. abandoned is set, under mu, once the hang has
+	// lasted for ReplaceAfter.
+	hungSince atomic.Pointer[time.Time]
+	abandoned atomic.Bool
 
 	// backedUp is set while a peer's final snapshot is known to hold every write of the cluster.
 	backedUp atomic.Bool

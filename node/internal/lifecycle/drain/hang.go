@@ -23,15 +23,18 @@ type Disk struct {
 // The node's process still answers, so its peers never declare it dead. After ReplaceAfter it therefore asks to be
 // drained, which the planners of all releases obey. It withdraws the request when the disk responds again.
 func (d *Drainer) WatchDisk(ctx context.Context, disk Disk) {
-	for hung := d.hung.Load(); beat.Wait(ctx, d.o.Timing.Survey); {
-		waiting := disk.Waiting()
-		hangs := waiting >= disk.Limit
-		// Two observations are needed, because a process that was paused sees a long wait once.
-		abandoned := hung && hangs && waiting >= d.o.ReplaceAfter
-		if hangs != hung {
-			hung = hangs
-			d.hung.Store(hung)
-			disk.SetHung(hung)
+	for beat.Wait(ctx, d.o.Timing.Survey) {
+		waiting, since := disk.Waiting(), d.hungSince.Load()
+		hung, hangs := since != nil, waiting >= disk.Limit
+		// A process that was paused sees a long wait until its commit ends, so the hang must outlast a whole period.
+		abandoned := hung && hangs && waiting >= d.o.ReplaceAfter && time.Since(*since) >= d.o.Timing.Survey
+		switch {
+		case hangs && !hung:
+			d.hungSince.Store(new(time.Now()))
+			disk.SetHung(true)
+		case hung && !hangs:
+			d.hungSince.Store(nil)
+			disk.SetHung(false)
 		}
 		if d.abandoned.Load() == abandoned {
 			continue
@@ -70,4 +73,4 @@ func (d *Drainer) announce() {
 }
 
 // DiskHangs reports whether WatchDisk last found the disk hung.
-func (d *Drainer) DiskHangs() bool { return d.hung.Load() }
+func (d *Drainer) DiskHangs() bool { return d.hungSince.Load() != nil }

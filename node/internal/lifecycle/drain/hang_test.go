@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/beat"
 	"kai/node/store"
 )
 
@@ -44,6 +45,40 @@ func TestHungDiskDrainsUntilItResponds(t *testing.T) {
 				t.Fatal(err)
 			}
 			expect(0, false, c.stays)
+		})
+	}
+}
+
+// A commit that spans a pause has waited long, and ends soon after it. The next beat may come sooner still.
+func TestPausedProcessDoesNotDrain(t *testing.T) {
+	for _, beforeBeat := range []time.Duration{time.Millisecond, 100 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			const pause, commit = 2 * time.Minute, 10 * time.Millisecond
+			var drained, sawHang bool
+			d := New(Options{
+				ReplaceAfter: time.Minute,
+				SetDraining:  func(draining bool) { drained = drained || draining },
+				Logger:       slog.New(slog.DiscardHandler),
+			})
+			var resumed time.Time
+			waiting := func() time.Duration {
+				if resumed.IsZero() {
+					time.Sleep(pause)
+					time.Sleep(beat.Until(d.o.Timing.Survey) - beforeBeat)
+					resumed = time.Now()
+				}
+				if time.Since(resumed) < commit {
+					return pause
+				}
+				return 0
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*pause)
+			defer cancel()
+			setHung := func(hung bool) { sawHang = sawHang || hung }
+			d.WatchDisk(ctx, Disk{Waiting: waiting, Limit: store.DiskHangs, SetHung: setHung})
+			if !sawHang || drained {
+				t.Errorf("resumed %s before a beat: saw the wait %t, drained %t", beforeBeat, sawHang, drained)
+			}
 		})
 	}
 }
