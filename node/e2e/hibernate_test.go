@@ -167,7 +167,8 @@ func TestHibernationOldDisks(t *testing.T) {
 // TestHibernationInterrupted kills the nodes while the bucket refuses their snapshot.
 func TestHibernationInterrupted(t *testing.T) {
 	dir := t.TempDir()
-	c := hibernating(t, 4, "file://"+dir)
+	// Without a delay, a node exits without hibernating if its signal arrives before those of its peers.
+	c := hibernating(t, 4, "file://"+dir, "KAI_SHUTDOWN_DELAY="+slow.String())
 	old, newcomer := c.nodes[:3], c.nodes[3]
 	keys := c.fill(0, "key", 100)
 	if err := os.WriteFile(filepath.Join(dir, "packs"), nil, 0o600); err != nil {
