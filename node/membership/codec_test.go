@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/memberlist"
+
 	"kai/node/ring"
 )
 
@@ -86,10 +88,15 @@ func TestMeta(t *testing.T) {
 func FuzzParseMeta(f *testing.F) {
 	f.Add(appendMeta(nil, testMeta()))
 	f.Add(appendMeta(nil, meta{}))
+	long := strings.Repeat("x", maxText)
+	f.Add(append(appendMeta(nil, meta{Zone: long, Version: long, Versions: clusterVersions{max: 3}}), "\x04name"...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := parseMeta(b)
 		if err != nil {
 			return
+		}
+		if len(b) > memberlist.MetaMaxSize {
+			m.Name = "" // no node sends this much, and the encoder drops a name that does not fit
 		}
 		if again, err := parseMeta(appendMeta(nil, m)); err != nil || again != m {
 			t.Fatalf("%+v, then %+v, %v", m, again, err)
