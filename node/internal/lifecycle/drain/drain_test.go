@@ -94,6 +94,18 @@ func TestStop(t *testing.T) {
 		"last of three after a peer was back": {size: 3, err: errUnreadable,
 			before: func(w *world) { w.stop("b"); w.stop("c"); w.node("a").PeerUp() }},
 
+		"a receiver crashes during the handover": {size: 4, after: drainTimeout, tune: noBucket, before: func(w *world) {
+			time.AfterFunc(second, func() { w.node("d").down.Store(true) })
+			shrinksAt := func(d time.Duration, want bool) {
+				time.AfterFunc(d, func() {
+					if got := w.node("a").Shrinks(); got != want {
+						w.t.Errorf("shrinks after %v: %v", d, got)
+					}
+				})
+			}
+			shrinksAt(drainTimeout/3, false)
+			shrinksAt(drainTimeout-second, true)
+		}},
 		"brief suspicion is no reason to shrink": {size: 4, after: drainTimeout,
 			tune: noBucket, before: func(w *world) {
 				time.AfterFunc(20*second, func() { w.node("d").down.Store(true) })
