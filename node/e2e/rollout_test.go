@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -64,14 +65,18 @@ func TestStopHandsOverTheLastQuorum(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.awaitUnready(spare, "KAI_REPLACE_AFTER")
-	eventually(t, slow, "the stopping node knows the spare", func() error {
+	// A node that still lists three live peers hands over everything, and waits for a replacement if one is then lost.
+	eventually(t, slow, "the stopping node knows of the spare and of the crash", func() error {
 		st, err := stopped.status()
-		for _, o := range st.Nodes {
-			if o.AdminAddr == spare.admin() && o.Slot >= 0 {
-				return nil
-			}
+		live := func(n *node) bool {
+			return slices.ContainsFunc(st.Nodes, func(o share) bool {
+				return o.AdminAddr == n.admin() && o.Alive && o.Slot >= 0
+			})
 		}
-		return errors.Join(err, errors.New("it does not"))
+		if !live(spare) || live(crashed) {
+			return errors.Join(err, fmt.Errorf("it lists %+v", st.Nodes))
+		}
+		return nil
 	})
 	if err := stopped.end(syscall.SIGTERM, 2*slow); err != nil {
 		t.Fatal(err)
