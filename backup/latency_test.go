@@ -190,12 +190,19 @@ func forDistances[T interface {
 
 func TestDistantServer(t *testing.T) {
 	forDistances(t, func(t *testing.T, b *Bucket, requests func() int64) {
+		// A snapshot exchanges its progress every second. Each exchange leaves a pack of records and a pack of tables,
+		// which cost the later steps up to three reads.
+		var earlier int64
 		for _, s := range steps(t, b) {
 			began := time.Now()
 			s.run()
 			n, exchanges := requests(), int64(time.Since(began)/urgentFlushEvery)
-			if t.Logf("%s: %d requests", s.name, n); n > int64(s.inAll)+10*exchanges {
-				t.Errorf("%s: %d requests, want at most %d and 10 for each second", s.name, n, s.inAll)
+			most := int64(s.inAll) + 10*exchanges + 3*earlier
+			if t.Logf("%s: %d requests", s.name, n); n > most {
+				t.Errorf("%s: %d requests, want at most %d", s.name, n, most)
+			}
+			if strings.Contains(s.name, "snapshot") {
+				earlier += exchanges
 			}
 		}
 	})
