@@ -12,7 +12,10 @@ import (
 // TestLargestValueIsTheClientPorts: while KAI_MAX_VALUE_BYTES changes from node to node, the others hold what one of them takes, however little their own clients may set.
 func TestLargestValueIsTheClientPorts(t *testing.T) {
 	addrs, _ := runNodes(t, 3, func(i int) map[string]string {
-		return map[string]string{"KAI_MAX_VALUE_BYTES": []string{"24MiB", "1KiB", "1MiB"}[i], "KAI_REQUEST_TIMEOUT": "10s"}
+		return map[string]string{
+			"KAI_MAX_VALUE_BYTES": []string{"24MiB", "1KiB", "1MiB"}[i],
+			"KAI_REQUEST_TIMEOUT": "1m", // replicating 20 MiB takes seconds under the race detector
+		}
 	})
 	value := strings.Repeat("large", 4<<20)
 	for i := range 4 {
