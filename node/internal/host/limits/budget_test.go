@@ -37,7 +37,10 @@ func TestLimitAndItsSource(t *testing.T) {
 		asked, limit  int64
 		source        string
 	}{
-		{"system.slice/kai.service/memory.max", "536870912\n", 0, 512 * mib, "cgroup"}, // MemoryMax of systemd
+		{"system.slice/kai.service/memory.max", "536870912\n", 0, 512 * mib, "cgroup"},  // MemoryMax of systemd
+		{"system.slice/kai.service/memory.high", "536870912\n", 0, 512 * mib, "cgroup"}, // MemoryHigh
+		{"memory.high", "536870912\n", 700 * mib, 512 * mib, "cgroup"},
+		{"memory.high", "max\n", 0, 6144 * mib, "machine"},
 		{"system.slice/memory.max", "536870912\n", 0, 512 * mib, "cgroup"},
 		{"memory.max", "536870912\n", 0, 512 * mib, "cgroup"},
 		{"memory/system.slice/kai.service/memory.limit_in_bytes", "536870912\n", 0, 512 * mib, "cgroup"},

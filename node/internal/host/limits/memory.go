@@ -22,6 +22,8 @@ func machineMemory(root string) int64 {
 
 // cgroupMemory returns the lowest limit of the process's cgroup (v1 or v2) and its ancestors, or 0 if there is none,
 // and the directory of that group. A container sees its own group as the root; a systemd service finds it in /proc.
+//
+// memory.high counts as a limit: above it, the kernel evicts the page cache and then stalls the process.
 func cgroupMemory(root string) (lowest int64, dir string) {
 	groups := map[string]bool{"/": true}
 	own, _ := os.ReadFile(filepath.Join(root, "proc/self/cgroup")) // id:controllers:path; v2 lists no controllers
@@ -34,11 +36,13 @@ func cgroupMemory(root string) (lowest int64, dir string) {
 		}
 	}
 	for group := range groups {
-		for _, name := range []string{group + "/memory.max", "memory/" + group + "/memory.limit_in_bytes"} {
+		for _, name := range []string{
+			group + "/memory.max", group + "/memory.high", "memory/" + group + "/memory.limit_in_bytes",
+		} {
 			name = filepath.Join(root, "sys/fs/cgroup", name)
 			text, err := os.ReadFile(name)
 			limit, parseErr := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-			if err == nil && parseErr == nil && (lowest == 0 || limit < lowest) { // else it is "max"
+			if err == nil && parseErr == nil && limit > 0 && (lowest == 0 || limit < lowest) { // else it is "max"
 				lowest, dir = limit, filepath.Dir(name)
 			}
 		}
