@@ -20,13 +20,15 @@ var allowedImports = map[string]string{
 	"node/message":    "record ring",
 	"node/memcache":   "beat caller histogram rawio record secure session users",
 	"node/membership": "lograte ring secure",
-	"node/store":      "beat basefile invariant limits lograte rawio record ring",
+	"node/store":      "badgertable beat basefile invariant limits lograte rawio record ring",
 	"node/flight":     "caller clock message record ring",
 	"node/peer":       "clock lograte message rawio record ring secure",
 	"node/replica":    "basefile clock decision deprecated invariant message receipt record ring",
 	"node/quorum":     "caller clock deprecated flight invariant message pace receipt record replicas ring session",
 	"node/placement":  "beat basefile decision flight invariant message record replicas ring",
 	"node/repair":     "beat flight message record replicas ring",
+
+	"node/internal/badgertable": "limits lograte record",
 
 	"node/internal/basefile":  "record ring",
 	"node/internal/decision":  "record ring",
@@ -113,6 +115,14 @@ func isCommand(name string) bool {
 		name == "node/internal/fleet" // it plays the operator
 }
 
+// mayImportBadger makes one exception. Base files share Badger's file format, and take from Badger the pure functions
+// that encode an index and a filter.
+func mayImportBadger(name, imported string) bool {
+	const badger = "github.com/dgraph-io/badger/v4"
+	return name == "node/internal/badgertable" ||
+		name == "node/internal/basefile" && (imported == badger+"/fb" || imported == badger+"/y")
+}
+
 func TestImportsPointDownward(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(),
 		"go", "list", "-e", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "kai/...").Output()
@@ -133,6 +143,9 @@ func TestImportsPointDownward(t *testing.T) {
 		for _, imported := range fields[1:] {
 			if imported == "github.com/caarlos0/env/v11" && name != "node/internal/host/config" {
 				t.Errorf("%s parses the environment; only package config may", name)
+			}
+			if strings.HasPrefix(imported, "github.com/dgraph-io/") && !mayImportBadger(name, imported) {
+				t.Errorf("%s imports %s; only package badgertable may know Badger", name, imported)
 			}
 			base := path.Base(imported)
 			ok := slices.Contains(allowed, base) || slices.Contains(allowed, anything) && !slices.Contains(restricted, base)

@@ -4,45 +4,26 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
-	"time"
 
-	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/pb"
-	"github.com/dgraph-io/ristretto/v2/z"
-
+	"kai/node/internal/badgertable"
 	"kai/node/ring"
 )
 
 // A node that begins with a snapshot has many records to store and nobody who asks for them meanwhile. Through the log, memtables and compactions each would be
 // written four times. Instead they are written once, in the order of keys, into tables of a database beside the one in use, which then takes its place.
 
-const (
-	// wholeName is a file in the directory of a database that was built: it was finished.
-	wholeName = "WHOLE"
-	// buildBuffer is how much of a stream is handed over at once.
-	buildBuffer = 1 << 20
-)
-
 // builder is a Table that can be built anew. It is optional.
 type builder interface {
-	build() (*Build, error)
+	build() (*badgertable.Build, error)
 	// replace has what was built, and rows, take the place of all the table had. Not called concurrently with itself or Apply.
-	replace(b *Build, rows []Row) error
+	replace(b *badgertable.Build, rows []Row) error
 }
 
 // Build is a table being built. Its user calls Finish or Discard in the end.
 type Build struct {
 	s            *Store
-	db           *badger.DB
-	w            *badger.StreamWriter
-	dir          string
-	pieceLen     int
+	table        *badgertable.Build
 	blobs        bool // large records go to blob files
 	*streamBlobs      // a pointer, so that Build stays comparable
 }
@@ -60,12 +41,11 @@ func (s *Store) Build() (*Build, error) {
 	if !ok || s.holdsRecords() {
 		return nil, nil
 	}
-	b, err := t.build()
+	table, err := t.build()
 	if err != nil {
 		return nil, fmt.Errorf("store: build table: %w", err)
 	}
-	b.s, b.blobs = s, s.blobsAllowed()
-	return b, nil
+	return &Build{s: s, table: table, blobs: s.blobsAllowed(), streamBlobs: new(streamBlobs)}, nil
 }
 
 var (
@@ -92,8 +72,7 @@ func (s *Store) holdsRecords() bool {
 // Stream is a part of what is built: records in the order of partitions and keys. Those of different streams must not interleave. It is for one goroutine.
 type Stream struct {
 	b     *Build
-	id    uint32
-	buf   *z.Buffer
+	rows  *badgertable.Stream
 	last  []byte // key in the table
 	blobs *blobWriter
 }
@@ -104,11 +83,11 @@ func (b *Build) Stream(id int) *Stream {
 	b.mu.Lock()
 	b.writers = append(b.writers, w)
 	b.mu.Unlock()
-	return &Stream{b: b, id: uint32(id), blobs: w, buf: z.NewBuffer(buildBuffer+buildBuffer/8, "store.Build")}
+	return &Stream{b: b, rows: b.table.Stream(id), blobs: w}
 }
 
 // Fits reports whether a record of n bytes can be built; larger ones are put once the build is finished.
-func (b *Build) Fits(n int) bool { return b.blobs || n <= b.pieceLen }
+func (b *Build) Fits(n int) bool { return b.blobs || n <= b.table.MaxValue() }
 
 // Put adds a record, which is valid and fits. It may wait for the disk. It keeps no slice.
 func (s *Stream) Put(p ring.Partition, key, enc []byte) error {
@@ -126,8 +105,7 @@ func (s *Stream) Put(p ring.Partition, key, enc []byte) error {
 			return fmt.Errorf("store: build table: %w", err)
 		}
 	}
-	badger.KVToBuffer(&pb.KV{Key: k, Value: enc, Version: 1, StreamId: s.id}, s.buf)
-	if s.buf.LenNoPadding() < buildBuffer {
+	if !s.rows.Add(k, enc) {
 		return nil
 	}
 	return s.write()
@@ -135,8 +113,8 @@ func (s *Stream) Put(p ring.Partition, key, enc []byte) error {
 
 // Close ends the stream. Whoever has failed need not.
 func (s *Stream) Close() error {
-	badger.KVToBuffer(&pb.KV{StreamId: s.id, StreamDone: true}, s.buf)
-	return errors.Join(s.write(), s.buf.Release(), s.blobs.finish())
+	s.rows.End()
+	return errors.Join(s.write(), s.rows.Release(), s.blobs.finish())
 }
 
 func (s *Stream) write() error {
@@ -147,9 +125,7 @@ func (s *Stream) write() error {
 	if err := fds.retry(fds.check); err != nil { // so would a table file that cannot be created
 		return fmt.Errorf("store: build table: %w", err)
 	}
-	err := s.b.w.Write(s.buf)
-	s.buf.Reset()
-	if err != nil {
+	if err := s.rows.Write(); err != nil {
 		return fmt.Errorf("store: build table: %w", err)
 	}
 	return nil
@@ -160,13 +136,7 @@ func (b *Build) Discard() {
 	for _, f := range b.scratch {
 		_ = f.Close()
 	}
-	if b.w != nil {
-		b.w.Cancel()
-	}
-	if b.db != nil {
-		_ = b.db.Close()
-	}
-	_ = os.RemoveAll(b.dir)
+	b.table.Discard()
 	for _, w := range b.writers {
 		_ = w.close()
 		for _, g := range w.grown {
@@ -195,13 +165,7 @@ func (b *Build) syncBlobs() (grown []growth, err error) {
 // was, or, if the store has failed, one or the other.
 func (b *Build) Finish() error {
 	s := b.s
-	if err := b.w.Flush(); err != nil {
-		return fmt.Errorf("store: build table: %w", err)
-	}
-	b.w = nil
-	err := b.db.Close()
-	b.db = nil
-	if err != nil {
+	if err := b.table.Finish(); err != nil {
 		return fmt.Errorf("store: build table: %w", err)
 	}
 	grown, err := b.syncBlobs()
@@ -226,113 +190,11 @@ func (b *Build) Finish() error {
 		rows = append(rows, row)
 	}
 	s.blobs.mu.Unlock()
-	if err := s.table.(builder).replace(b, rows); err != nil {
+	if err := s.table.(builder).replace(b.table, rows); err != nil {
 		return s.fail("replace the table", err)
 	}
 	for i := range s.shards {
 		s.shards[i].forget()
 	}
 	return nil
-}
-
-// tableDir returns the directory of the table that is in use, in dir, and removes those that are not.
-func tableDir(dir string) (string, error) {
-	current := filepath.Join(dir, "table")
-	files, err := os.ReadDir(dir) // not Glob: dir may have a name that is a pattern
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", err
-	}
-	number := func(name string) int {
-		after, ok := strings.CutPrefix(filepath.Base(name), "table.")
-		n, err := strconv.Atoi(after)
-		if !ok || err != nil {
-			return 0
-		}
-		return n
-	}
-	var all []string
-	for _, f := range files { // not a copy that somebody has put beside them, such as table.bak
-		if f.Name() == "table" || number(f.Name()) > 0 {
-			all = append(all, filepath.Join(dir, f.Name()))
-		}
-	}
-	for _, name := range all {
-		if _, err := os.Stat(filepath.Join(name, wholeName)); err == nil && number(name) > number(current) {
-			current = name
-		}
-	}
-	if err := os.MkdirAll(current, 0o700); err != nil {
-		return "", err
-	}
-	for _, name := range all {
-		if name != current {
-			if err := os.RemoveAll(name); err != nil {
-				return "", err
-			}
-		}
-	}
-	return current, nil
-}
-
-// build implements builder.
-func (t *BadgerTable) build() (*Build, error) {
-	old := t.current.Load().dir
-	n := 1
-	if v, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(old), "table.")); err == nil {
-		n = v + 1
-	}
-	dir := filepath.Join(t.opts.Dir, "table."+strconv.Itoa(n))
-	if err := os.RemoveAll(dir); err != nil {
-		return nil, err
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	bo := badgerOptions(dir, &t.opts)
-	b := &Build{dir: dir, pieceLen: pieceLen(bo), streamBlobs: new(streamBlobs)}
-	var err error
-	if b.db, err = badger.Open(bo); err != nil {
-		b.Discard()
-		return nil, err
-	}
-	b.w = b.db.NewStreamWriter()
-	if err := b.w.Prepare(); err != nil {
-		b.Discard()
-		return nil, err
-	}
-	return b, nil
-}
-
-// replace implements builder.
-func (t *BadgerTable) replace(b *Build, rows []Row) error {
-	built, err := openBadger(b.dir, t.opts)
-	if err != nil {
-		return err
-	}
-	if err := built.Apply(rows); err != nil {
-		return errors.Join(err, built.Close())
-	}
-	if err := writeWhole(b.dir); err != nil {
-		return errors.Join(err, built.Close())
-	}
-	old := t.current.Swap(built.current.Load())
-	t.pieces, t.last = built.pieces, built.last
-	for old.users.Load() > 0 {
-		time.Sleep(time.Millisecond) // readers of named values
-	}
-	// What cannot be removed now the next start removes.
-	_ = old.Close()
-	_ = os.RemoveAll(old.dir)
-	return nil
-}
-
-func writeWhole(dir string) error {
-	f, err := os.OpenFile(filepath.Join(dir, wholeName), os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return errors.Join(syncDir(dir), syncDir(filepath.Dir(dir)))
 }

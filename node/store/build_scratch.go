@@ -15,7 +15,7 @@ type Scratch struct {
 func (b *Build) Scratch() (*Scratch, error) {
 	f := &Scratch{store: b.s}
 	err := b.s.opts.fds.retry(func() (err error) {
-		f.file, err = os.CreateTemp(b.dir, "scratch-") // Open removes the directory of an unfinished build
+		f.file, err = os.CreateTemp(b.table.Dir(), "scratch-") // Open removes the directory of an unfinished build
 		return err
 	})
 	if err != nil {

@@ -27,7 +27,7 @@ func TestScratchLeavesNothingBehind(t *testing.T) {
 	if _, err := f.ReadAt(read, 8192); err != nil || !bytes.Equal(read, written[8192:]) {
 		t.Errorf("the range after a freed one has changed: %v", err)
 	}
-	if names, _ := filepath.Glob(filepath.Join(b.dir, "scratch*")); len(names) > 0 {
+	if names, _ := filepath.Glob(filepath.Join(b.table.Dir(), "scratch*")); len(names) > 0 {
 		t.Errorf("a crash would leave %q", names)
 	}
 	s.noSpace.Store(true)

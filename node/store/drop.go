@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/badgertable"
 	"kai/node/ring"
 )
 
@@ -38,7 +39,7 @@ func (s *Store) Drop(p ring.Partition, after []byte) (last []byte, changed bool,
 				return nil
 			}
 		}
-		rows, size = append(rows, Row{Key: bytes.Clone(key), Delete: true, present: true}), size+int64(len(key))
+		rows, size = append(rows, badgertable.DeletePresent(bytes.Clone(key))), size+int64(len(key))
 		if len(rows) == dropAtOnce {
 			return errEnough
 		}

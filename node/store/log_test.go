@@ -7,6 +7,8 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -234,4 +236,16 @@ func FuzzParseEntry(f *testing.F) {
 			t.Fatal("passes at another offset")
 		}
 	})
+}
+
+// Whose log cannot be read is told what to do.
+func TestUnreadableLog(t *testing.T) {
+	disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
+	opts := small(Options{Disk: disk, Table: table})
+	_, stop := running(t, opts)
+	stop()
+	disk.SetFaults(MemDiskFaults{Read: syscall.EIO})
+	if _, err := Open(opts); !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), whatToDo) {
+		t.Error(err)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	"kai/node/internal/badgertable"
 	"kai/node/internal/basefile"
 	"kai/node/record"
 )
@@ -126,7 +127,7 @@ func (o *Options) fill() error {
 		return fmt.Errorf("store: Options.SegmentBytes and MaxRecordBytes make segments of %d bytes, over 4 GiB", longest)
 	}
 	def(&o.TableMemoryBytes, 256<<20)
-	def(&o.MemTableBytes, memTableBytes(o.TableMemoryBytes))
+	def(&o.MemTableBytes, badgertable.MemTableBytes(o.TableMemoryBytes))
 	def(&o.MemTables, 2)
 	def(&o.BlobBytes, 4<<10)
 	def(&o.Bases.MinBytes, 32<<10)
@@ -142,9 +143,6 @@ func (o *Options) fill() error {
 	def(&o.chunkBytes, int(min(1<<20, max(o.OverlayBytes/32, 4<<10))))
 	return nil
 }
-
-// cachedTableBytes is the size up to which the table is assumed to fit into the page cache.
-func (o *Options) cachedTableBytes() int64 { return o.TableMemoryBytes / 2 }
 
 // lastReserve is the free space below which purges, too, are refused.
 func (o *Options) lastReserve() int64 { return o.ReserveBytes / 4 * 3 }

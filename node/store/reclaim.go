@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 	"time"
+
+	"kai/node/internal/badgertable"
 )
 
 // reclaimer is a Table that returns the space of purged records only as other rows arrive. It is optional.
@@ -14,17 +16,9 @@ type reclaimer interface {
 }
 
 // pass is the store's control over a reclaimer's work.
-type pass struct {
-	// apply is Table.Apply under the applier's lock.
-	apply func(...Row) error
-	// enough reports whether to end, with errEnough, before a step that reads so many bytes. fresh is set if the step
-	// would merge rows that arrived after the pass began.
-	enough func(fresh bool, bytes int64) bool
-	// rest follows each step, while no lock is held and Badger's own compactions run. It returns false to end.
-	rest func(bytes int64) bool
-}
+type pass = badgertable.Pass
 
-var errEnough = errors.New("store: compaction stopped")
+var errEnough = badgertable.ErrStopped
 
 const (
 	// reclaimEvery is how often a full disk is checked for space to return, and shrinkEvery any other disk.
@@ -98,7 +92,8 @@ func (k *shrinker) relieve(removed int64) {
 		return
 	}
 	started := time.Now()
-	if k.report(started, k.table.reclaim(pass{k.apply, enough, func(int64) bool { return true }})) {
+	p := pass{Apply: k.apply, Enough: enough, Rest: func(int64) bool { return true }}
+	if k.report(started, k.table.reclaim(p)) {
 		k.reclaimed = removed
 	}
 	k.sleep(reclaimRest*time.Since(started) - reclaimEvery)
@@ -148,7 +143,7 @@ func (k *shrinker) shrink(removed int64) {
 		enough := func(fresh bool, bytes int64) bool {
 			return fresh || !k.sleep(0) || s.opts.fds.check() != nil || s.admitBase(min(bytes, most)) != nil
 		}
-		err = k.table.reclaim(pass{k.apply, enough, k.rest})
+		err = k.table.reclaim(pass{Apply: k.apply, Enough: enough, Rest: k.rest})
 	}
 	k.report(started, err)
 	// The next sample shows whether the pass has helped. Passes that do not help become ever rarer.

@@ -18,7 +18,7 @@ func (r *oneStep) garbage(func(int64) bool) (garbage, size int64, err error) {
 }
 
 func (r *oneStep) reclaim(p pass) error {
-	if p.enough(false, r.read) {
+	if p.Enough(false, r.read) {
 		return errEnough
 	}
 	r.taken.Store(true)

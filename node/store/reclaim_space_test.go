@@ -1,9 +1,8 @@
 package store
 
 import (
+	"encoding/binary"
 	"errors"
-	"fmt"
-	"os"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -174,10 +173,15 @@ func TestLittleGarbageIsLeftAlone(t *testing.T) {
 		}
 		c.s.flush()
 		time.Sleep(time.Second)
-		transactions := func() uint64 {
-			c.s.applyMu.Lock()
-			defer c.s.applyMu.Unlock()
-			return c.table.last
+		transactions := func() (last uint64) { // each writes its number: see "Layouts" in DESIGN.md
+			err := c.table.Scan([]byte("n"), []byte("o"), func(_, number []byte) error {
+				last = max(last, binary.BigEndian.Uint64(number))
+				return nil
+			})
+			if err != nil || last == 0 {
+				t.Fatalf("transaction %d: %v", last, err)
+			}
+			return last
 		}
 		before := transactions()
 		time.Sleep(5 * time.Minute)
@@ -225,52 +229,6 @@ func TestShrinkIsPaced(t *testing.T) {
 		}
 		c.checkKept(10)
 	})
-}
-
-// The files of a table are copied before each step of a pass, as a killed process would leave them.
-func TestShrinkSurvivesKills(t *testing.T) {
-	table, opts := newBadger(t)
-	defer func() { _ = table.Close() }()
-	want := map[string]string{}
-	var purges []Row
-	for i := range 100 {
-		row := Row{Key: fmt.Appendf(nil, "rkey%d", i), Value: make([]byte, 20_000)}
-		if err := table.Apply([]Row{row}); err != nil {
-			t.Fatal(err)
-		}
-		if i%10 == 0 {
-			want[string(row.Key)] = string(row.Value)
-		} else {
-			purges = append(purges, Row{Key: row.Key, Delete: true})
-		}
-	}
-	if err := table.Apply(purges); err != nil {
-		t.Fatal(err)
-	}
-	p, copies := freePass(table), 0
-	p.enough = func(_ bool, bytes int64) bool {
-		// Only a step of Flatten is charged so. Badger's own compactions are suspended then.
-		if bytes == 0 || bytes == 2*opts.MemTableBytes {
-			return false
-		}
-		killed := opts
-		killed.Dir = t.TempDir()
-		if err := os.CopyFS(killed.Dir, os.DirFS(opts.Dir)); err != nil {
-			t.Fatal(err)
-		}
-		next := openedBadger(t, killed)
-		checkTable(t, next, want)
-		copies++
-		return next.Close() != nil
-	}
-	for range 2 { // the second pass has two levels to merge
-		if err := table.reclaim(p); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if checkTable(t, table, want); copies == 0 {
-		t.Error("no step was taken")
-	}
 }
 
 func TestShrinkerSchedule(t *testing.T) {

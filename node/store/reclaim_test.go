@@ -1,96 +1,10 @@
 package store
 
 import (
-	"fmt"
-	"os"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 )
-
-// freePass is a pass that never rests or stops.
-func freePass(table Table) pass {
-	return pass{
-		apply:  func(rows ...Row) error { return table.Apply(rows) },
-		enough: func(bool, int64) bool { return false }, rest: func(int64) bool { return true },
-	}
-}
-
-// What was purged gives its room back though nothing else is written.
-func TestBadgerReclaims(t *testing.T) {
-	table, opts := newBadger(t)
-	defer func() { table.Close() }()
-	var rows, purges []Row
-	for i := range 100 {
-		key := fmt.Appendf(nil, "rkey%d", i)
-		rows, purges = append(rows, Row{Key: key, Value: make([]byte, 20_000)}), append(purges, Row{Key: key, Delete: true})
-	}
-	bytes := func() (sum int64) {
-		files, err := table.files()
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range files {
-			if info, err := os.Stat(name); err == nil {
-				sum += info.Size()
-			}
-		}
-		return sum
-	}
-	for part := range slices.Chunk(rows, 7) { // so many files that they are brought together, into the lowest level
-		if err := table.Apply(part); err != nil {
-			t.Fatal(err)
-		}
-		table = reopened(t, table, opts)
-	}
-	if err := table.current.Load().Flatten(1); err != nil {
-		t.Fatal(err)
-	}
-	before := bytes()
-	if err := table.Apply(purges[1:]); err != nil {
-		t.Fatal(err)
-	}
-	if err := table.reclaim(freePass(table)); err != nil {
-		t.Fatal(err)
-	}
-	if after := bytes(); before < 2_000_000 || after > before/10 {
-		t.Errorf("%d bytes before, %d after", before, after)
-	}
-	checkTable(t, table, map[string]string{"rkey0": string(rows[0].Value)})
-}
-
-// Badger would go on for as long as others write, and nobody could stop the node meanwhile.
-func TestReclaimEnds(t *testing.T) {
-	table, opts := newBadger(t)
-	file := func(i int) {
-		if err := table.Apply([]Row{{Key: fmt.Appendf(nil, "r%d", i), Value: make([]byte, 20_000)}}); err != nil {
-			t.Fatal(err)
-		}
-		table = reopened(t, table, opts)
-	}
-	for i := range opts.level0Tables() + 2 { // so many that they go to a lower level
-		file(i)
-	}
-	if err := table.current.Load().Flatten(1); err != nil {
-		t.Fatal(err)
-	}
-	file(14)
-	defer func() { table.Close() }()
-	steps := 0
-	err := table.current.Load().flatten(func(fresh bool) bool {
-		if steps++; !fresh {
-			t.Error("nothing is said of the rows in level 0")
-		}
-		return true
-	})
-	if err != errEnough || steps != 1 {
-		t.Errorf("after %d steps: %v", steps, err)
-	}
-	if err := table.current.Load().flatten(func(bool) bool { return false }); err != nil {
-		t.Errorf("the next time: %v", err)
-	}
-}
 
 // reclaiming counts how often it was asked for room.
 type reclaiming struct {
@@ -108,7 +22,7 @@ func (r *reclaiming) garbage(func(int64) bool) (garbage, size int64, err error) 
 func (r *reclaiming) reclaim(p pass) error {
 	r.times.Add(1)
 	for r.long {
-		if time.Sleep(time.Second); p.enough(true, 0) {
+		if time.Sleep(time.Second); p.Enough(true, 0) {
 			return errEnough
 		}
 	}

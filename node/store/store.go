@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/badgertable"
 	"kai/node/internal/host/limits"
 	"kai/node/record"
 	"kai/node/ring"
@@ -28,7 +29,7 @@ var (
 	// under way is unknown.
 	ErrFailed = errors.New("store: disk failed")
 	// ErrClosed: the store is closing, closed or aborted; nothing was done.
-	ErrClosed = errors.New("store: closed")
+	ErrClosed = badgertable.ErrClosed
 	// ErrTooLarge: the key or the record is over the store's limits; nothing was done.
 	ErrTooLarge = errors.New("store: record too large")
 	// ErrLogCorrupt: the commit log is damaged where it was certainly once whole. The node must not

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"kai/node/internal/badgertable"
 	"kai/node/ring"
 )
 
@@ -22,13 +23,7 @@ type Table interface {
 }
 
 // Row is one key and value of a Table, or the removal of a key.
-type Row struct {
-	Key, Value []byte
-	// Delete: the key is to be removed, if it is there. Value is nil.
-	Delete bool
-	// present spares a deletion the lookup: the table is known to have the key.
-	present bool
-}
+type Row = badgertable.Row
 
 // Spaces are the first byte of a table's keys.
 const (

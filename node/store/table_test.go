@@ -4,21 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
-
-	"kai/node/internal/testwait"
 	"kai/node/record"
 )
 
@@ -120,16 +112,6 @@ func checkTable(t *testing.T, table Table, want map[string]string) {
 	}
 }
 
-// newBadger is a table in a directory of its own.
-func newBadger(t *testing.T) (*BadgerTable, Options) {
-	t.Helper()
-	opts := small(Options{Dir: t.TempDir()})
-	if err := opts.fill(); err != nil {
-		t.Fatal(err)
-	}
-	return openedBadger(t, opts), opts
-}
-
 func openedBadger(t *testing.T, opts Options) *BadgerTable {
 	t.Helper()
 	table, err := OpenBadger(opts)
@@ -137,72 +119,6 @@ func openedBadger(t *testing.T, opts Options) *BadgerTable {
 		t.Fatal(err)
 	}
 	return table
-}
-
-// reopened is the table in its next life. What was in memory is a file then.
-func reopened(t *testing.T, table *BadgerTable, opts Options) *BadgerTable {
-	t.Helper()
-	if err := table.Close(); err != nil {
-		t.Fatal(err)
-	}
-	return openedBadger(t, opts)
-}
-
-// A value that has shrunk leaves no pieces behind.
-func TestBadgerRemovesOldPieces(t *testing.T) {
-	table, _ := newBadger(t)
-	defer table.Close()
-	for _, c := range []struct{ size, pieces int }{{300000, 6}, {150000, 3}, {10, 0}, {60000, 2}, {-1, 0}, {400000, 8}, {-1, 0}, {-1, 0}} {
-		row := Row{Key: []byte("rk"), Delete: c.size < 0}
-		if !row.Delete {
-			row.Value = make([]byte, c.size)
-		}
-		if err := table.Apply([]Row{row}); err != nil {
-			t.Fatal(err)
-		}
-		n := 0
-		_ = table.Scan([]byte{spacePieces}, []byte{spacePieces + 1}, func(_, _ []byte) error { n++; return nil })
-		if n != c.pieces {
-			t.Fatalf("%d bytes: %d pieces, want %d", c.size, n, c.pieces)
-		}
-	}
-}
-
-// A record whose row is damaged is written over like any other, though Apply looks for its old pieces.
-func TestBadgerWritesOverDamage(t *testing.T) {
-	table, _ := newBadger(t)
-	defer table.Close()
-	if err := table.Apply([]Row{{Key: []byte("rlarge"), Value: make([]byte, 300000)}}); err != nil {
-		t.Fatal(err)
-	}
-	key := []byte("rk")
-	for _, length := range []string{"short", "\x00\x00\x00\x00\x00\x00\x04\x00"} { // the second says that there are 20 billion pieces
-		if err := table.current.Load().Update(func(txn *badger.Txn) error {
-			return txn.SetEntry(badger.NewEntry(key, []byte(length)).WithMeta(metaPieces))
-		}); err != nil {
-			t.Fatal(err)
-		}
-		if err := table.Apply([]Row{{Key: key, Value: []byte("new")}}); err != nil {
-			t.Fatalf("%q: %v", length, err)
-		}
-		if value, _, err := table.Get(nil, key); string(value) != "new" || err != nil {
-			t.Errorf("%q: %q, %v", length, value, err)
-		}
-	}
-}
-
-// A table whose disk refuses everything ends all the same: Badger alone would try for ever.
-func TestBadgerClosesWithoutItsDisk(t *testing.T) {
-	table, opts := newBadger(t)
-	if err := table.Apply([]Row{{Key: []byte("r"), Value: []byte("value")}}); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.RemoveAll(opts.Dir); err != nil {
-		t.Fatal(err)
-	}
-	if err := table.Close(); err == nil || !strings.Contains(err.Error(), "no such file") {
-		t.Errorf("closed without a disk: %v", err)
-	}
 }
 
 // large values in pieces that are overwritten while a scan runs.
@@ -241,63 +157,4 @@ func TestScanWhilePiecesAreWritten(t *testing.T) {
 	if bad > 0 {
 		t.Errorf("%d of %d scans of a whole table failed: %v (corrupt: %v)", bad, scans, first, errors.Is(first, record.ErrCorrupt))
 	}
-}
-
-// A compaction that fails is tried again twenty times a second, for as long as a file system is read-only, say. The log tells so now and then, and not whose keys it was about.
-func TestFailedCompactionsInTheLog(t *testing.T) {
-	table, opts := newBadger(t)
-	for range table.opts.level0Tables() { // files of level 0, which make it due
-		if err := table.Apply([]Row{{Key: []byte("rsecret"), Value: []byte("value")}}); err != nil {
-			t.Fatal(err)
-		}
-		if err := table.Close(); err != nil {
-			t.Fatal(err)
-		}
-		table = openedBadger(t, opts)
-	}
-	if err := table.Close(); err != nil {
-		t.Fatal(err)
-	}
-	var log sharedLog
-	opts.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	table = openedBadger(t, opts)
-	dir := filepath.Join(opts.Dir, "table")
-	if err := os.Rename(dir, dir+".away"); err != nil {
-		t.Fatal(err)
-	}
-	logger := table.current.Load().Opts().Logger.(badgerLogger)
-	testwait.Until(t, "a compaction fails", func() bool { return strings.Contains(log.String(), "msg=badger_") })
-	for range 100 { // as Badger's retries do
-		logger.Warningf("compaction failed again")
-	}
-	if err := os.Rename(dir+".away", dir); err != nil {
-		t.Fatal(err)
-	}
-	if err := table.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if lines := strings.Count(log.String(), "\n"); lines < 2 || lines > 4 {
-		t.Errorf("%d lines", lines)
-	}
-	if strings.Contains(log.String(), strings.Trim(fmt.Sprint([]byte("secret")), "[]")) {
-		t.Errorf("a key is in the log: %.1000s", log.String())
-	}
-}
-
-// sharedLog is a log that a test can read while it is written.
-type sharedLog struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *sharedLog) Write(line []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(line)
-}
-
-func (l *sharedLog) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"kai/node/internal/badgertable"
 	"kai/node/internal/host/limits"
 	"kai/node/record"
 )
@@ -93,4 +94,4 @@ func (s *Store) reverify(st state) error {
 }
 
 // ErrTableDamaged: the table failed its checksums. Records may be missing from it unseen.
-var ErrTableDamaged = errors.New("store: table damaged")
+var ErrTableDamaged = badgertable.ErrDamaged

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"encoding/binary"
@@ -15,7 +15,7 @@ import (
 // start. So when every commit is followed by a Sync before the next, all rotated memtables were
 // synced in full.
 type badgerWriter struct {
-	t   *BadgerTable
+	t   *Table
 	db  *database // of t; it stays while rows are applied
 	txn *badger.Txn
 	// rows and bytes are at least what txn holds, as Badger counts.
@@ -28,8 +28,8 @@ func (w *badgerWriter) tears() {
 	w.tearing = true
 }
 
-// Apply implements Table. A value in pieces is written pieces first, its row last.
-func (t *BadgerTable) Apply(rows []Row) error {
+// Apply implements store.Table. A value in pieces is written pieces first, its row last.
+func (t *Table) Apply(rows []Row) error {
 	db := t.use()
 	defer db.release()
 	w := badgerWriter{t: t, db: db}
@@ -146,7 +146,7 @@ func (w *badgerWriter) written() error {
 		case err := <-done:
 			return err
 		case err := <-w.db.refused:
-			if w.t.opts.fds.patient(err) {
+			if w.t.opts.patient(err) {
 				continue
 			}
 			if tries++; tries == applyTries {
@@ -157,8 +157,8 @@ func (w *badgerWriter) written() error {
 }
 
 func (w *badgerWriter) commit() error {
-	fds := w.t.opts.fds
-	if err := fds.retry(fds.check); err != nil { // Badger does not survive a memtable that it cannot create
+	o := &w.t.opts
+	if err := o.retry(o.CheckDescriptors); err != nil { // Badger does not survive a memtable that it cannot create
 		return err
 	}
 	if err := w.written(); err != nil {
@@ -171,5 +171,5 @@ func (w *badgerWriter) commit() error {
 	}
 	// Badger syncs its directory when it makes memtables' logs and flushes them only by chance of
 	// the file system.
-	return fds.retry(func() error { return syncDir(w.db.dir) })
+	return o.retry(func() error { return syncDir(w.db.dir) })
 }

@@ -1,6 +1,6 @@
 //go:build linux
 
-package store
+package badgertable
 
 import (
 	"bytes"
@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/dgraph-io/badger/v4"
@@ -63,16 +62,13 @@ func TestUnreadableTableFile(t *testing.T) {
 // that reads the whole table first, and says what is wrong.
 func TestCompactionMeetsUnreadableFile(t *testing.T) {
 	const name = "KAI_TEST_UNREADABLE"
-	compact := func(table *BadgerTable) {
+	compact := func(table *Table) {
 		if err := table.current.Load().Flatten(1); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if dir := os.Getenv(name); dir != "" { // the process that ends
-		opts := small(Options{Dir: dir})
-		if err := opts.fill(); err != nil {
-			t.Fatal(err)
-		}
+		opts := filled(Options{Dir: dir, MemTableBytes: 1 << 20})
 		table := openedBadger(t, opts)
 		files, _ := table.files()
 		for _, file := range files {
@@ -126,7 +122,7 @@ func TestCompactionMeetsUnreadableFile(t *testing.T) {
 		t.Error("nobody was blamed")
 	}
 	for range 2 {
-		if table, err := OpenBadger(opts); !errors.Is(err, ErrTableDamaged) || !strings.Contains(err.Error(), whatToDo) {
+		if table, err := Open(opts); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%v", err)
 			if err == nil {
 				_ = table.Close()
@@ -136,7 +132,7 @@ func TestCompactionMeetsUnreadableFile(t *testing.T) {
 	if err := os.WriteFile(files[0], whole[files[0]], 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenBadger(opts); !errors.Is(err, ErrTableDamaged) {
+	if _, err := Open(opts); !errors.Is(err, ErrDamaged) {
 		t.Error(err)
 	}
 	if words := lastWords(opts.Dir); !bytes.Contains(words, found(files[0])) || bytes.Contains(words, found(files[1])) {
@@ -167,18 +163,6 @@ func TestUnreadableMemtableLog(t *testing.T) {
 		return nil, fmt.Errorf("read %d", m.Data[5000])
 	}
 	if _, err := faultless(read, badger.Options{}); !errors.Is(err, record.ErrCorrupt) {
-		t.Error(err)
-	}
-}
-
-// Whose log cannot be read is told what to do.
-func TestUnreadableLog(t *testing.T) {
-	disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
-	opts := small(Options{Disk: disk, Table: table})
-	_, stop := running(t, opts)
-	stop()
-	disk.SetFaults(MemDiskFaults{Read: syscall.EIO})
-	if _, err := Open(opts); !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), whatToDo) {
 		t.Error(err)
 	}
 }

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"bytes"
@@ -18,14 +18,14 @@ import (
 )
 
 // uncached opens a table with small memtables and files that is always read with pread.
-func uncached(t testing.TB, dir string, compactors int) (*BadgerTable, *database) {
-	o := filled(t, Options{Dir: dir, MemTableBytes: 64 << 10, TableMemoryBytes: 1})
+func uncached(t testing.TB, dir string, compactors int) (*Table, *database) {
+	o := filled(Options{Dir: dir, MemTableBytes: 64 << 10, TableMemoryBytes: 1})
 	bo := badgerOptions(dir, &o).WithNumCompactors(compactors).WithBaseTableSize(32 << 10).WithBaseLevelSize(64 << 10)
 	db, err := badger.Open(bo)
 	if err != nil {
 		t.Fatal(err)
 	}
-	table := &BadgerTable{opts: o, pieceLen: pieceLen(bo)}
+	table := &Table{opts: o, pieceLen: pieceLen(bo)}
 	table.current.Store(&database{DB: db, dir: dir, writes: newRecentWrites(db)})
 	t.Cleanup(func() { _ = table.Close() })
 	return table, table.current.Load()
@@ -155,7 +155,7 @@ func TestLookupsDuringCompactions(t *testing.T) {
 }
 
 // inFiles returns a table whose rows are all in files.
-func inFiles(t *testing.T, rows []Row) (*BadgerTable, *database) {
+func inFiles(t *testing.T, rows []Row) (*Table, *database) {
 	dir := t.TempDir()
 	table, _ := uncached(t, dir, 0)
 	if err := errors.Join(table.Apply(rows), table.Close()); err != nil {

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"os"

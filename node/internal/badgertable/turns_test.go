@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"os"
@@ -67,7 +67,7 @@ func TestTurnsSkipAFileThatWasNeverFilled(t *testing.T) {
 // The turns depend on the text of a message of Badger's, and on the last byte of its files.
 func TestBadgerTakesTurns(t *testing.T) {
 	var synced atomic.Int64
-	o := filled(t, Options{Dir: t.TempDir(), MemTableBytes: 256 << 10})
+	o := filled(Options{Dir: t.TempDir(), MemTableBytes: 256 << 10})
 	turns := &fileTurns{dir: o.Dir, sync: func(*os.File) error { synced.Add(1); return nil }}
 	bo := badgerOptions(o.Dir, &o).WithLogger(badgerLogger{log: o.Logger, turns: turns}).
 		WithBaseTableSize(32 << 10).WithCompactL0OnClose(true)

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"math/bits"
@@ -16,9 +16,9 @@ const (
 	minTableFile, maxTableFile = 1 << 20, 32 << 20
 )
 
-// memTableBytes is the size of a memtable within a budget. Four memtables may exist, each with an arena of 1.3 times
+// MemTableBytes is the size of a memtable within a budget. Four memtables may exist, each with an arena of 1.3 times
 // that size, and Badger pools the buffers of the builders that flush them.
-func memTableBytes(budget int64) int64 {
+func MemTableBytes(budget int64) int64 {
 	return min(max(floorPowerOfTwo(budget/16), minMemTable), maxMemTable)
 }
 

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"bytes"
@@ -21,14 +21,14 @@ func numberedRows(from, to int) (rows []Row) {
 }
 
 // withoutCompactors opens a table with small memtables that is compacted only by Flatten.
-func withoutCompactors(t *testing.T) (*BadgerTable, *database) {
-	o := filled(t, Options{Dir: t.TempDir(), MemTableBytes: 256 << 10})
+func withoutCompactors(t *testing.T) (*Table, *database) {
+	o := filled(Options{Dir: t.TempDir(), MemTableBytes: 256 << 10})
 	bo := badgerOptions(o.Dir, &o).WithNumCompactors(0)
 	db, err := badger.Open(bo)
 	if err != nil {
 		t.Fatal(err)
 	}
-	table := &BadgerTable{opts: o, pieceLen: pieceLen(bo)}
+	table := &Table{opts: o, pieceLen: pieceLen(bo)}
 	table.current.Store(&database{DB: db, dir: o.Dir, writes: newRecentWrites(db)})
 	t.Cleanup(func() { _ = table.Close() })
 	return table, table.current.Load()

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"encoding/binary"
@@ -27,9 +27,9 @@ func (w *badgerWriter) begin() error {
 	return w.set(badger.NewEntry(key, binary.BigEndian.AppendUint64(nil, n)))
 }
 
-// checkNumbers finds the number of the last transaction. The error wraps ErrTableDamaged when one before it is missing. A table of a build that did not
+// checkNumbers finds the number of the last transaction. The error wraps ErrDamaged when one before it is missing. A table of a build that did not
 // count has none, and what such a build writes to this one is not counted.
-func (t *BadgerTable) checkNumbers() error {
+func (t *Table) checkNumbers() error {
 	have := map[uint64]bool{}
 	err := t.Scan([]byte{spaceNumber}, []byte{spaceNumber + 1}, func(_, value []byte) error {
 		if len(value) != 8 {
@@ -40,11 +40,11 @@ func (t *BadgerTable) checkNumbers() error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrTableDamaged, err)
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	for n := t.last; n > 0 && n+numbered > t.last; n-- {
 		if !have[n] {
-			return fmt.Errorf("%w: transaction %d is missing, but transaction %d exists", ErrTableDamaged, n, t.last)
+			return fmt.Errorf("%w: transaction %d is missing, but transaction %d exists", ErrDamaged, n, t.last)
 		}
 	}
 	return nil

@@ -1,15 +1,11 @@
-package store
+package badgertable
 
 import (
-	"cmp"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -17,18 +13,16 @@ import (
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/options"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
 
-	"kai/node/internal/host/limits"
 	"kai/node/internal/lograte"
 	"kai/node/record"
 )
 
-// BadgerTable is a Table in Badger. Values longer than pieceLen are kept in pieces, so that nothing
-// ever goes to Badger's value log (DESIGN.md, "Badger").
-type BadgerTable struct {
+// Table is a store.Table in Badger. Values longer than pieceLen are kept in pieces, so that nothing
+// ever goes to Badger's value log (DESIGN.md).
+type Table struct {
 	opts     Options
 	current  atomic.Pointer[database]
 	pieceLen int
@@ -55,7 +49,7 @@ type database struct {
 }
 
 // use returns the database that is current, and keeps it open until release.
-func (t *BadgerTable) use() *database {
+func (t *Table) use() *database {
 	for {
 		db := t.current.Load()
 		db.users.Add(1)
@@ -76,29 +70,20 @@ const (
 	piecesKey = "spieces"
 )
 
-// OpenBadger opens or creates a table in o.Dir: in table, or where one was built (see Build).
-func OpenBadger(o Options) (*BadgerTable, error) {
+// Open opens or creates the table in o.Dir. Badger does not say which of its errors are damage, so an error may be
+// damage even if it does not wrap ErrDamaged.
+func Open(o Options) (*Table, error) {
 	dir, err := tableDir(o.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("store: table directory: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
-	var t *BadgerTable
-	if err = checkAfterCrash(dir, o); err == nil {
-		t, err = openBadger(dir, o)
+	if err := checkAfterCrash(dir, o); err != nil {
+		return nil, err
 	}
-	if limits.OutOfFiles(err) {
-		return nil, fmt.Errorf("store: open table: %w", err)
-	}
-	if errors.Is(err, ErrTableDamaged) {
-		return nil, fmt.Errorf("store: open table: %w. %s", err, whatToDo)
-	}
-	if err != nil { // Badger does not say which of its errors are damage
-		return nil, fmt.Errorf("store: open table: %w. Unless space, permissions or memory are the cause, the table is damaged. %s", err, whatToDo)
-	}
-	return t, nil
+	return openBadger(dir, o)
 }
 
-func openBadger(dir string, o Options) (*BadgerTable, error) {
+func openBadger(dir string, o Options) (*Table, error) {
 	if err := removeEmpty(dir); err != nil {
 		return nil, err
 	}
@@ -121,7 +106,7 @@ func openBadger(dir string, o Options) (*BadgerTable, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &BadgerTable{opts: o, pieceLen: pieceLen(bo)}
+	t := &Table{opts: o, pieceLen: pieceLen(bo)}
 	t.current.Store(&database{DB: db, dir: dir, refused: refused, step: step, writes: newRecentWrites(db)})
 	_, t.pieces, err = t.Get(nil, []byte(piecesKey))
 	if err == nil {
@@ -193,50 +178,15 @@ func removeEmpty(dir string) error {
 	return nil
 }
 
-// pieceLen is part of the format: it must not depend on the memory budget. Only tests have smaller memtables.
-func pieceLen(bo badger.Options) int {
-	if bo.MemTableSize >= minMemTable {
-		return 512 << 10
-	}
-	return int(bo.ValueThreshold) / 2
+// Level is one level of the table.
+type Level struct {
+	Level, Tables int
+	Bytes         int64
+	Score         float64
 }
 
-func badgerOptions(dir string, o *Options) badger.Options {
-	bo := badger.DefaultOptions(dir).
-		WithLogger(badgerLogger{log: o.Logger}).
-		WithMetricsEnabled(false).
-		WithDetectConflicts(false).
-		WithNumVersionsToKeep(1).
-		WithSyncWrites(false).
-		WithMemTableSize(o.MemTableBytes).
-		WithNumMemtables(o.MemTables).
-		WithNumCompactors(2).
-		WithBaseTableSize(tableFileBytes(o.TableMemoryBytes)).
-		WithNumLevelZeroTables(o.level0Tables()).
-		WithNumLevelZeroTablesStall(o.level0Tables() + level0Slack).
-		// A compaction rewrites up to this many bytes for each new one. With less, level 1 of a large table would
-		// outgrow the disk reserve, because the number of levels is fixed.
-		WithLevelSizeMultiplier(6).
-		WithBaseLevelSize(o.baseLevelBytes()).
-		// Each new key is looked up first, and a false positive may read the disk.
-		WithBloomFalsePositive(0.001).
-		WithValueLogFileSize(1 << 20).
-		WithCompression(options.None).
-		WithBlockCacheSize(o.BlockCacheBytes).
-		WithIndexCacheSize(0).
-		// With verification on reads, Badger takes a damaged block for an empty one, and a record in
-		// it for absent, or for its older version further down (levelHandler.get drops the error).
-		// Without, damaged values come up and fail their own checksum; Verify finds the rest.
-		WithChecksumVerificationMode(options.NoVerification)
-	bo.TableSizeMultiplier = 1
-	// A transaction holds at most 15 % of a memtable, and a value must fit into one.
-	if o.MemTableBytes >= minMemTable {
-		return bo.WithValueThreshold(min(1<<20, o.MemTableBytes/7))
-	}
-	return bo.WithValueThreshold(o.MemTableBytes / 10)
-}
-
-func (t *BadgerTable) levels() (all []Level) {
+// Levels returns the table's levels.
+func (t *Table) Levels() (all []Level) {
 	db := t.use()
 	defer db.release()
 	for _, l := range db.Levels() {
@@ -245,8 +195,8 @@ func (t *BadgerTable) levels() (all []Level) {
 	return all
 }
 
-// Get implements Table.
-func (t *BadgerTable) Get(dst, key []byte) (value []byte, found bool, err error) {
+// Get implements store.Table.
+func (t *Table) Get(dst, key []byte) (value []byte, found bool, err error) {
 	db := t.use()
 	defer db.release()
 	if t.closed.Load() {
@@ -269,7 +219,7 @@ func (t *BadgerTable) Get(dst, key []byte) (value []byte, found bool, err error)
 }
 
 // askBadger is Badger's own lookup. A row counts only if its version is above after.
-func (t *BadgerTable) askBadger(db *database, dst, key []byte, after uint64) (value []byte, found bool, err error) {
+func (t *Table) askBadger(db *database, dst, key []byte, after uint64) (value []byte, found bool, err error) {
 	view := db.view()
 	defer view.release()
 	txn := view.txn
@@ -315,7 +265,7 @@ func panicked(cause any) error {
 }
 
 // value appends the value of an item, put together from its pieces if need be.
-func (t *BadgerTable) value(dst []byte, txn *badger.Txn, item *badger.Item) ([]byte, error) {
+func (t *Table) value(dst []byte, txn *badger.Txn, item *badger.Item) ([]byte, error) {
 	if item.UserMeta()&metaPieces == 0 {
 		err := item.Value(func(v []byte) error {
 			dst = append(dst, v...)
@@ -349,7 +299,7 @@ func (t *BadgerTable) value(dst []byte, txn *badger.Txn, item *badger.Item) ([]b
 	return dst, nil
 }
 
-func (t *BadgerTable) count(length int) int { return (length + t.pieceLen - 1) / t.pieceLen }
+func (t *Table) count(length int) int { return (length + t.pieceLen - 1) / t.pieceLen }
 
 func piecesLen(item *badger.Item) (n int, err error) {
 	err = item.Value(func(v []byte) error {
@@ -379,10 +329,10 @@ const (
 	applyTries = 10
 )
 
-// Close implements Table. It flushes, and takes as long as that takes; but if the disk refuses, it leaves the table as it is, and
+// Close implements store.Table. It flushes, and takes as long as that takes; but if the disk refuses, it leaves the table as it is, and
 // an error: nothing is lost by that, since Badger's logs have what its tables lack. The directory stays locked then, until the process ends.
 // Who reads still is waited for, though not for ever: what Badger has mapped is gone afterwards.
-func (t *BadgerTable) Close() error {
+func (t *Table) Close() error {
 	db, done := t.current.Load(), make(chan error, 1)
 	t.closed.Store(true)
 	for began := time.Now(); db.users.Load() > 0 && time.Since(began) < closeWait; {
@@ -402,59 +352,4 @@ func (t *BadgerTable) Close() error {
 		}
 	}
 	return fmt.Errorf("store: close table: the final flush failed; the next start recovers it from the logs: %w", err)
-}
-
-// badgerLogger turns Badger's talk into log records: its Info is about its insides, thus Debug.
-type badgerLogger struct {
-	log     *slog.Logger
-	refused chan error              // see database; nil: nobody's
-	step    *atomic.Pointer[func()] // likewise
-	said    *lograte.Limiter        // by format; nil disables throttling
-	turns   *fileTurns              // nil if compactions take none
-}
-
-// complain logs each kind of message at most once a minute. Badger retries a failing compaction twenty times a second
-// without end, for example on a file system that has become read-only.
-func (l badgerLogger) complain(level slog.Level, message, format string, a []any) {
-	if l.said == nil || l.said.Allow(format, time.Minute) {
-		l.log.Log(context.Background(), level, message, text(format, a))
-	}
-}
-
-func (l badgerLogger) Errorf(format string, a ...any) {
-	l.complain(slog.LevelError, "badger_error", format, a)
-	if strings.HasPrefix(format, "error flushing memtable") && len(a) > 0 {
-		err, _ := a[0].(error)
-		select {
-		case l.refused <- cmp.Or(err, errRefused):
-		default:
-		}
-	}
-}
-
-// errRefused stands for what Badger did not say.
-var errRefused = errors.New("not flushed")
-
-func (l badgerLogger) Warningf(format string, a ...any) {
-	l.complain(slog.LevelWarn, "badger_warning", format, a)
-}
-func (l badgerLogger) Infof(format string, a ...any) {
-	l.log.Debug("badger_info", text(format, a))
-	if l.step != nil && flattens(format) {
-		if step := l.step.Load(); step != nil {
-			(*step)()
-		}
-	}
-}
-func (l badgerLogger) Debugf(format string, a ...any) {
-	if l.turns != nil && builtFile(format, a) {
-		l.turns.take()
-	}
-}
-
-// keyRanges are the first and the last keys of what Badger fails to compact, byte by byte: logs hold no keys.
-var keyRanges = regexp.MustCompile(`(left|right):\[[0-9 ]+\]`)
-
-func text(format string, a []any) slog.Attr {
-	return slog.String("text", keyRanges.ReplaceAllString(strings.TrimSpace(fmt.Sprintf(format, a...)), "$1:[…]"))
 }

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"os"
@@ -20,14 +20,14 @@ func (o *Options) level0Tables() int { return int(min(max(maxBaseLevel/o.MemTabl
 
 func (o *Options) baseLevelBytes() int64 { return min(16*o.MemTableBytes, maxBaseLevel) }
 
-// compactionBytes is the most that a compaction of level 0 writes before it frees anything.
-func (o *Options) compactionBytes() int64 {
+// CompactionBytes is the most that a compaction of level 0 writes before it frees anything.
+func (o *Options) CompactionBytes() int64 {
 	return int64(o.level0Tables()+level0Slack)*o.MemTableBytes + o.baseLevelBytes()
 }
 
 // awaitBaseLevel holds the writer back, so that level 0 does not become due while the base level is over its target.
 // Like Badger's own stall, it lasts until compactions have caught up.
-func (t *BadgerTable) awaitBaseLevel(db *database) {
+func (t *Table) awaitBaseLevel(db *database) {
 	for db.level0MustWait(&t.opts) && !t.closed.Load() {
 		time.Sleep(10 * time.Millisecond)
 	}

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"bytes"
@@ -6,19 +6,10 @@ import (
 	"testing"
 )
 
-// filled returns o with its defaults.
-func filled(t testing.TB, o Options) Options {
-	t.Helper()
-	if err := o.fill(); err != nil {
-		t.Fatal(err)
-	}
-	return o
-}
-
 // The memtable log holds more than the smaller memtable, and the values are split into pieces.
 func TestSmallerMemoryBudgetOpensAfterCrash(t *testing.T) {
 	dir := t.TempDir()
-	table, err := OpenBadger(filled(t, Options{Dir: dir}))
+	table, err := Open(filled(Options{Dir: dir}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +21,7 @@ func TestSmallerMemoryBudgetOpensAfterCrash(t *testing.T) {
 	if err := table.Apply(rows); err != nil {
 		t.Fatal(err)
 	}
-	smaller, err := OpenBadger(filled(t, Options{Dir: copyDir(t, dir), TableMemoryBytes: MinTableMemoryBytes}))
+	smaller, err := Open(filled(Options{Dir: copyDir(t, dir), TableMemoryBytes: MinTableMemoryBytes}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"errors"
@@ -9,11 +9,8 @@ import (
 
 // TestCloseWaitsForReaders: a peer's request may still read the table when a node that stops closes it, or come later.
 func TestCloseWaitsForReaders(t *testing.T) {
-	opts := Options{Dir: t.TempDir()}
-	if err := opts.fill(); err != nil {
-		t.Fatal(err)
-	}
-	table, err := OpenBadger(opts)
+	opts := filled(Options{Dir: t.TempDir()})
+	table, err := Open(opts)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"bytes"
@@ -195,7 +195,7 @@ func (f *tableFile) readAt(buf []byte, offset int) (err error) {
 	return err
 }
 
-// blocks returns the file's index, whose pages it shares with Badger and the indexKeeper. Reading them may fault.
+// blocks returns the file's index, whose pages it shares with Badger and the IndexKeeper. Reading them may fault.
 func (f *tableFile) blocks() (*blockIndex, error) {
 	if index := f.index.Load(); index != nil {
 		return index, nil

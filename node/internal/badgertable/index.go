@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"time"
 
@@ -21,22 +20,35 @@ import (
 	"kai/node/internal/lograte"
 )
 
-// minListInterval is the least time between two passes of the indexKeeper.
-const minListInterval = time.Second
-
 // maxResidentFiles keeps these mappings, fileLister's and Badger's below Linux's default limit of 65,530.
 const maxResidentFiles = 12_000
 
-// indexKeeper keeps the indexes and filters of table and base files in memory. Badger reads them from its mappings of
+// IndexKeeper keeps the indexes and filters of table and base files in memory. Badger reads them from its mappings of
 // the files, so they share their pages with the keeper's mappings. It is for one goroutine.
-type indexKeeper struct {
-	store *Store
-	table *BadgerTable
+type IndexKeeper struct {
+	table *Table
+	share int64
+	bases func() []Index
+	lend  func(bytes int64)
 	lock  func(pages []byte) bool
 
 	manifest fs.FileInfo  // that files is complete for, or nil
 	files    []*indexFile // upper levels first
 	warnings lograte.Limiter
+}
+
+// Index is the part of a base file from Start to its end, at Size.
+type Index struct {
+	Name        string
+	Start, Size int64
+}
+
+// IndexUsage is the size of all indexes, of those that are kept in memory, and of those that are locked there.
+type IndexUsage struct{ Bytes, Resident, Locked int64 }
+
+// NewIndexKeeper returns a keeper of up to share bytes. It calls lend with the memory that it is about to use.
+func (t *Table) NewIndexKeeper(share int64, bases func() []Index, lend func(bytes int64)) *IndexKeeper {
+	return &IndexKeeper{table: t, share: share, bases: bases, lend: lend, lock: lockPages}
 }
 
 // indexFile is a table file, of which the pages from start on hold the index and the filter.
@@ -50,41 +62,20 @@ type indexFile struct {
 
 func (f *indexFile) bytes() int64 { return f.size - f.start }
 
-// indexLoop runs an indexKeeper, for at most a tenth of the time.
-func (s *Store) indexLoop(stop <-chan struct{}) {
-	t, ok := s.table.(*BadgerTable)
-	if !ok || runtime.GOOS != "linux" { // elsewhere it could neither lock nor touch pages
-		return
-	}
-	k := &indexKeeper{store: s, table: t, lock: lockPages}
-	defer k.close()
-	for {
-		began := time.Now()
-		k.pass(stop)
-		select {
-		case <-time.After(max(minListInterval, 10*time.Since(began))):
-		case <-s.abort:
-			return
-		case <-stop:
-			return
-		}
-	}
-}
-
-// pass follows the changes of the table, and touches the indexes that are not locked.
-func (k *indexKeeper) pass(stop <-chan struct{}) {
+// Pass follows the changes of the table, and touches the indexes that are not locked.
+func (k *IndexKeeper) Pass(stop <-chan struct{}) IndexUsage {
 	k.list()
 	k.listBases()
 	kept, keptBytes, all := k.choose()
 	for _, f := range k.files[kept:] {
 		f.unmap()
 	}
-	k.store.lendCache(keptBytes)
+	k.lend(keptBytes)
 	var resident, locked int64
 	for _, f := range k.files[:kept] {
 		select {
 		case <-stop:
-			return
+			return IndexUsage{all, resident, locked}
 		default:
 		}
 		if f.pages == nil && f.mapIndex() != nil {
@@ -98,33 +89,30 @@ func (k *indexKeeper) pass(stop <-chan struct{}) {
 			locked += f.bytes()
 		}
 	}
-	c := &k.store.counts
-	c.indexBytes.Store(all)
-	c.residentIndexBytes.Store(resident)
-	c.lockedIndexBytes.Store(locked)
+	return IndexUsage{all, resident, locked}
 }
 
 // choose returns how many of the first files are to be kept, the size of their indexes, and that of all indexes.
-func (k *indexKeeper) choose() (kept int, keptBytes, all int64) {
-	o, size := &k.store.opts, int64(0)
+func (k *IndexKeeper) choose() (kept int, keptBytes, all int64) {
+	o, size := &k.table.opts, int64(0)
 	for i, f := range k.files {
-		if size, all = size+f.size, all+f.bytes(); all <= o.IndexBytes && i < maxResidentFiles {
+		if size, all = size+f.size, all+f.bytes(); all <= k.share && i < maxResidentFiles {
 			kept, keptBytes = i+1, all
 		}
 	}
 	if size <= o.cachedTableBytes() {
 		return 0, 0, all
 	}
-	if o.IndexBytes > 0 && all > o.IndexBytes && k.warnings.Allow("share", 24*time.Hour) {
+	if k.share > 0 && all > k.share && k.warnings.Allow("share", 24*time.Hour) {
 		o.Logger.Warn("store_indexes_exceed_memory: some lookups will need several disk reads; "+
-			"raise KAI_MEMORY_LIMIT or KAI_CACHE_BYTES, or add nodes", "index_bytes", all, "share_bytes", o.IndexBytes)
+			"raise KAI_MEMORY_LIMIT or KAI_CACHE_BYTES, or add nodes", "index_bytes", all, "share_bytes", k.share)
 	}
 	return kept, keptBytes, all
 }
 
 // list updates files if the manifest has changed. It leaves errors to lookups and the daily check. Badger's own list
 // would fault in every index, with read-ahead and under a lock.
-func (k *indexKeeper) list() {
+func (k *IndexKeeper) list() {
 	db := k.table.current.Load()
 	info, err := os.Stat(filepath.Join(db.dir, badger.ManifestFilename))
 	if old := k.manifest; err != nil ||
@@ -168,12 +156,11 @@ func (k *indexKeeper) list() {
 const baseLevel = math.MaxUint8
 
 // listBases updates the base files at the end of files. Dropped ones must be unmapped, or their space stays in use.
-func (k *indexKeeper) listBases() {
+func (k *IndexKeeper) listBases() {
 	current := map[string]*indexFile{}
-	for _, f := range k.store.bases.Files() {
-		name, start, size := f.Index()
-		name = filepath.Join(k.store.opts.Dir, baseDir, name)
-		current[name] = &indexFile{name: name, level: baseLevel, start: start &^ int64(os.Getpagesize()-1), size: size}
+	for _, f := range k.bases() {
+		start := f.Start &^ int64(os.Getpagesize()-1)
+		current[f.Name] = &indexFile{name: f.Name, level: baseLevel, start: start, size: f.Size}
 	}
 	k.files = slices.DeleteFunc(k.files, func(f *indexFile) bool {
 		gone := f.level == baseLevel && current[f.name] == nil
@@ -185,7 +172,8 @@ func (k *indexKeeper) listBases() {
 	k.files = slices.AppendSeq(k.files, maps.Values(current))
 }
 
-func (k *indexKeeper) close() {
+// Close releases the indexes.
+func (k *IndexKeeper) Close() {
 	for _, f := range k.files {
 		f.unmap()
 	}

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"bytes"
@@ -9,8 +9,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// Scan implements Table. Badger's prefetching of values is off: it reduces the rate to a third.
-func (t *BadgerTable) Scan(from, to []byte, fn func(key, value []byte) error) error {
+// Scan implements store.Table. Badger's prefetching of values is off: it reduces the rate to a third.
+func (t *Table) Scan(from, to []byte, fn func(key, value []byte) error) error {
 	db := t.use()
 	defer db.release()
 	if t.closed.Load() {
@@ -39,7 +39,7 @@ func (t *BadgerTable) Scan(from, to []byte, fn func(key, value []byte) error) er
 
 // tableScan is the state of one Scan.
 type tableScan struct {
-	t          *BadgerTable
+	t          *Table
 	txn        *badger.Txn
 	it         *badger.Iterator
 	from, to   []byte

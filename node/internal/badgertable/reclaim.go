@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"bytes"
@@ -18,15 +18,30 @@ import (
 // An estimate of the garbage reads sampleBytes at the first keys of up to sampleFiles files.
 const sampleFiles, sampleBytes = 64, 128 << 10
 
-// garbage implements reclaimer. Keys are spread over partitions by their hash, so a few ranges represent the table.
-func (t *BadgerTable) garbage(rest func(bytes int64) bool) (garbage, size int64, err error) {
+// spaceRecord is the first byte of the keys of records. Pieces come before them, and only the store's state after.
+const spaceRecord = 'r'
+
+// Pass is the caller's control over Reclaim.
+type Pass struct {
+	// Apply is Table.Apply under the caller's lock.
+	Apply func(...Row) error
+	// Enough reports whether to end, with ErrStopped, before a step that reads so many bytes. fresh is set if the step
+	// would merge rows that arrived after the pass began.
+	Enough func(fresh bool, bytes int64) bool
+	// Rest follows each step, while no lock is held and Badger's own compactions run. It returns false to end.
+	Rest func(bytes int64) bool
+}
+
+// Garbage estimates how many bytes of the table are deleted or superseded rows. Keys are spread over partitions by
+// their hash, so a few ranges represent the table.
+func (t *Table) Garbage(rest func(bytes int64) bool) (garbage, size int64, err error) {
 	db := t.use()
 	defer db.release()
 	measure := func(from []byte, limit, represented int64) error {
 		share, err := db.deadShare(from, limit)
 		garbage, size = garbage+int64(share*float64(represented)), size+represented
 		if !rest(limit) {
-			return errEnough
+			return ErrStopped
 		}
 		return err
 	}
@@ -71,16 +86,16 @@ func (db *database) deadShare(from []byte, limit int64) (share float64, err erro
 	return float64(dead) / float64(max(all, 1)), nil
 }
 
-// reclaim implements reclaimer.
-func (t *BadgerTable) reclaim(p pass) error {
+// Reclaim returns the space of deleted and superseded rows, for which it may rewrite the whole table.
+func (t *Table) Reclaim(p Pass) error {
 	db := t.use()
 	defer db.release()
 	for again := true; again; again = db.onlyLevelZero() {
 		if err := t.flushMemTable(db, p); err != nil {
 			return err
 		}
-		if !p.rest(t.opts.MemTableBytes) {
-			return errEnough
+		if !p.Rest(t.opts.MemTableBytes) {
+			return ErrStopped
 		}
 	}
 	// Flatten suspends Badger's own compactions, so a rest inside it could stall writers. Each call takes one step.
@@ -92,10 +107,10 @@ func (t *BadgerTable) reclaim(p pass) error {
 				return true
 			}
 			read = db.nextStep()
-			stepped = !p.enough(fresh && !first, read)
+			stepped = !p.Enough(fresh && !first, read)
 			return !stepped
 		})
-		if !stepped || !p.rest(read) || !errors.Is(err, errEnough) {
+		if !stepped || !p.Rest(read) || !errors.Is(err, ErrStopped) {
 			return err
 		}
 	}
@@ -134,25 +149,25 @@ const fillKey = "sfill"
 
 // flushMemTable brings all rows into table files. Its commits also move the shared view past them, which would keep
 // their older versions alive.
-func (t *BadgerTable) flushMemTable(db *database, p pass) error {
-	if p.enough(false, 2*t.opts.MemTableBytes) {
-		return errEnough
+func (t *Table) flushMemTable(db *database, p Pass) error {
+	if p.Enough(false, 2*t.opts.MemTableBytes) {
+		return ErrStopped
 	}
 	fill := Row{Key: []byte(fillKey), Value: make([]byte, t.pieceLen)}
 	for range t.opts.MemTableBytes/int64(t.pieceLen) + 1 {
-		if err := p.apply(fill); err != nil {
+		if err := p.Apply(fill); err != nil {
 			return err
 		}
 	}
-	if err := p.apply(Row{Key: fill.Key, Delete: true}); err != nil {
+	if err := p.Apply(Row{Key: fill.Key, Delete: true}); err != nil {
 		return err
 	}
 	for logs, tries := 2, 0; logs > 1; tries++ { // of memtables: one is being filled, the others are on their way
 		if tries == 600 {
 			return fmt.Errorf("%d memtables are not written yet", logs-1)
 		}
-		if p.enough(false, 0) {
-			return errEnough
+		if p.Enough(false, 0) {
+			return ErrStopped
 		}
 		time.Sleep(100 * time.Millisecond)
 		all, err := filepath.Glob(filepath.Join(db.dir, "*.mem"))
@@ -169,15 +184,15 @@ func (t *BadgerTable) flushMemTable(db *database, p pass) error {
 // Between two steps it holds no lock and calls the logger, where a panic ends it.
 func (db *database) flatten(enough func(fresh bool) bool) (err error) {
 	defer func() {
-		if cause := recover(); cause == errEnough {
-			err = errEnough
+		if cause := recover(); cause == ErrStopped {
+			err = ErrStopped
 		} else if cause != nil {
 			panic(cause)
 		}
 	}()
 	step := func() {
 		if enough(db.Levels()[0].NumTables > 0) {
-			panic(errEnough)
+			panic(ErrStopped)
 		}
 	}
 	db.step.Store(&step)

@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"bytes"
@@ -25,6 +25,11 @@ const badgerDeleted, badgerInTransaction = 1 << 0, 1 << 6
 
 // errAskBadger says that the listed files cannot answer a lookup.
 var errAskBadger = errors.New("the listed files are not enough")
+
+// usualKeyLen is the length of the longest key of a record: its space, its partition and its own key.
+const usualKeyLen = 1 + 4 + record.MaxInternalKey
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var blockBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
@@ -140,7 +145,7 @@ func checksumMatches(block, checksum []byte) bool {
 func (l *fileLookup) searchBlock(block []byte) bool {
 	count := int(binary.BigEndian.Uint32(block[len(block)-4:]))
 	rows, offsets := block[:len(block)-4-4*count], block[len(block)-4-4*count:]
-	var room [recordPrefixLen + record.MaxInternalKey + 8]byte
+	var room [usualKeyLen + 8]byte
 	row := func(i int) (key, value []byte) {
 		end := len(rows)
 		if i+1 < count {

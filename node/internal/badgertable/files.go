@@ -1,4 +1,4 @@
-package store
+package badgertable
 
 import (
 	"bytes"
@@ -31,7 +31,7 @@ func checkFiles(dir string, bo badger.Options, check func(*table.Table) error) e
 		files.Go(func() error {
 			err := withTable(name, check)
 			if errors.Is(err, record.ErrCorrupt) {
-				return fmt.Errorf("%w: %w", ErrTableDamaged, err)
+				return fmt.Errorf("%w: %w", ErrDamaged, err)
 			}
 			return err
 		})
@@ -119,7 +119,7 @@ func withTable(name string, use func(*table.Table) error) (err error) {
 
 // Verify reads all table files and checks them. An error that wraps record.ErrCorrupt says that one is damaged; another one is pause's, which is called after each file
 // with the time that it took, or says that a file could not be looked at.
-func (t *BadgerTable) Verify(pause func(took time.Duration) error) error {
+func (t *Table) Verify(pause func(took time.Duration) error) error {
 	names, err := t.files()
 	if err != nil {
 		return err
@@ -145,7 +145,7 @@ func (t *BadgerTable) Verify(pause func(took time.Duration) error) error {
 }
 
 // files are the names of the files of the table as it is now. Badger's own list of them reads them, and holds a lock meanwhile.
-func (t *BadgerTable) files() ([]string, error) {
+func (t *Table) files() ([]string, error) {
 	db := t.use()
 	defer db.release()
 	return tableFiles(db.dir, db.Opts())

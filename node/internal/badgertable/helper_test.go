@@ -1,0 +1,93 @@
+package badgertable
+
+import (
+	"cmp"
+	"log/slog"
+	"maps"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// filled returns o with the store's defaults.
+func filled(o Options) Options {
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.TableMemoryBytes = cmp.Or(o.TableMemoryBytes, 256<<20)
+	o.MemTableBytes = cmp.Or(o.MemTableBytes, MemTableBytes(o.TableMemoryBytes))
+	o.MemTables = 2
+	return o
+}
+
+// newBadger opens a table with small memtables in a directory of its own.
+func newBadger(t *testing.T) (*Table, Options) {
+	t.Helper()
+	opts := filled(Options{Dir: t.TempDir(), MemTableBytes: 1 << 20})
+	return openedBadger(t, opts), opts
+}
+
+func openedBadger(t *testing.T, opts Options) *Table {
+	t.Helper()
+	table, err := Open(opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return table
+}
+
+// reopened is the table in its next life. What was in memory is a file then.
+func reopened(t *testing.T, table *Table, opts Options) *Table {
+	t.Helper()
+	if err := table.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return openedBadger(t, opts)
+}
+
+func copyDir(t *testing.T, from string) string {
+	t.Helper()
+	to := t.TempDir()
+	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
+		t.Fatal(err)
+	}
+	return to
+}
+
+func unpaced(time.Duration) error { return nil }
+
+// checkTable fails unless lookups and a scan find exactly the records in want.
+func checkTable(t *testing.T, table *Table, want map[string]string) {
+	t.Helper()
+	for key, value := range want {
+		if have, found, err := table.Get(nil, []byte(key)); err != nil || !found || string(have) != value {
+			t.Fatalf("%s: %d bytes, %v, %v; want %d", key, len(have), found, err, len(value))
+		}
+	}
+	have := map[string]string{}
+	err := table.Scan([]byte("r"), []byte("s"), func(key, value []byte) error {
+		have[string(key)] = string(value)
+		return nil
+	})
+	if err != nil || !maps.Equal(have, want) {
+		t.Fatalf("the scan has %d rows, want %d: %v", len(have), len(want), err)
+	}
+}
+
+// sharedLog is a log that a test can read while it is written.
+type sharedLog struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *sharedLog) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(line)
+}
+
+func (l *sharedLog) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
+}

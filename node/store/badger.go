@@ -1,0 +1,87 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"kai/node/internal/badgertable"
+	"kai/node/internal/host/limits"
+)
+
+// MinTableMemoryBytes is the least Options.TableMemoryBytes that has an effect.
+const MinTableMemoryBytes = badgertable.MinTableMemoryBytes
+
+// BadgerTable is a Table in Badger. It wraps the internal type, so that the methods which only the store needs do not
+// become public.
+type BadgerTable struct{ table *badgertable.Table }
+
+// OpenBadger opens or creates a table in o.Dir: in table, or where one was built (see Build).
+func OpenBadger(o Options) (*BadgerTable, error) {
+	table, err := badgertable.Open(*o.forTable())
+	switch {
+	case err == nil:
+		return &BadgerTable{table}, nil
+	case errors.Is(err, badgertable.ErrDirectory):
+		return nil, err
+	case limits.OutOfFiles(err):
+		return nil, fmt.Errorf("store: open table: %w", err)
+	case errors.Is(err, ErrTableDamaged):
+		return nil, fmt.Errorf("store: open table: %w. %s", err, whatToDo)
+	}
+	return nil, fmt.Errorf("store: open table: %w. Unless space, permissions or memory are the cause, "+
+		"the table is damaged. %s", err, whatToDo)
+}
+
+func (o *Options) forTable() *badgertable.Options {
+	return &badgertable.Options{
+		Dir: o.Dir, Logger: o.Logger, TableMemoryBytes: o.TableMemoryBytes, MemTableBytes: o.MemTableBytes,
+		MemTables: o.MemTables, BlockCacheBytes: o.BlockCacheBytes,
+		CheckDescriptors: o.fds.check, Patient: o.fds.patient,
+	}
+}
+
+// compactionBytes is the most that a compaction of level 0 writes before it frees anything.
+func (o *Options) compactionBytes() int64 { return o.forTable().CompactionBytes() }
+
+// Get implements Table.
+func (t *BadgerTable) Get(dst, key []byte) (value []byte, found bool, err error) {
+	return t.table.Get(dst, key)
+}
+
+// Apply implements Table.
+func (t *BadgerTable) Apply(rows []Row) error { return t.table.Apply(rows) }
+
+// Scan implements Table.
+func (t *BadgerTable) Scan(from, to []byte, fn func(key, value []byte) error) error {
+	return t.table.Scan(from, to, fn)
+}
+
+// Close implements Table. If the disk refuses the final flush, it returns an error, and the directory stays locked
+// until the process ends. The next start then recovers the rows from Badger's logs.
+func (t *BadgerTable) Close() error { return t.table.Close() }
+
+// Verify checks all table files, and calls pause after each with the time that it took. An error that wraps
+// record.ErrCorrupt means that a file is damaged. Any other is pause's, or means that a file could not be checked.
+func (t *BadgerTable) Verify(pause func(took time.Duration) error) error {
+	return t.table.Verify(pause)
+}
+
+func (t *BadgerTable) levels() (all []Level) {
+	for _, l := range t.table.Levels() {
+		all = append(all, Level(l))
+	}
+	return all
+}
+
+func (t *BadgerTable) garbage(rest func(bytes int64) bool) (garbage, size int64, err error) {
+	return t.table.Garbage(rest)
+}
+
+func (t *BadgerTable) reclaim(p pass) error { return t.table.Reclaim(p) }
+
+func (t *BadgerTable) build() (*badgertable.Build, error) { return t.table.Build() }
+
+func (t *BadgerTable) replace(b *badgertable.Build, rows []Row) error {
+	return t.table.Replace(b, rows)
+}
