@@ -200,6 +200,9 @@ func (d dissolver) dissolve(p ring.Partition, files *basefile.Set, f *basefile.F
 		id, marked := parseMarker(row.Key, now)
 		return !found || marked && id != f.ID()
 	})
+	if err == nil && len(rows) > 0 {
+		err = s.countDissolve()
+	}
 	if err != nil {
 		return err
 	}

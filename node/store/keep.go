@@ -19,6 +19,7 @@ const (
 // keepLoop keeps a spare segment ready and an eye on the disk's free space.
 func (s *Store) keepLoop(stop <-chan struct{}) {
 	var was error
+	var logEnd position
 	for {
 		s.checkSpace()
 		_ = s.opts.fds.check()
@@ -37,6 +38,7 @@ func (s *Store) keepLoop(stop <-chan struct{}) {
 		case <-wake:
 		case <-beat.Next(diskCheckEvery):
 			s.checkNames()
+			s.noteLogEnd(&logEnd)
 		case <-s.abort:
 			return
 		case <-stop:

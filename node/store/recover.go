@@ -46,6 +46,9 @@ func (s *Store) recover() error {
 	if err := s.reverifyBases(st); err != nil {
 		return err
 	}
+	if err := s.checkDissolves(st); err != nil {
+		return err
+	}
 	s.previousRun, s.run = st.Run, rand.Uint64()|1
 	s.cleanStop = !st.Known || st.Clean
 	s.amnesia.Store(st.Amnesia || !s.cleanStop && st.Interval && (st.BootID != s.opts.BootID || st.BootID == ""))
@@ -155,6 +158,9 @@ func (r *replay) run(seqs []uint64, st state) error {
 	}
 	if st.Logging && next == r.applied.segment {
 		return fmt.Errorf("%w: segment %s is missing. %s", ErrLogCorrupt, segmentName(next), whatToDo)
+	}
+	if err := r.s.checkLogEnd(st, r.end); err != nil {
+		return err
 	}
 	return r.apply()
 }

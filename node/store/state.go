@@ -25,6 +25,8 @@ type state struct {
 	Damaged bool `json:"damaged,omitempty"`
 	// Verified is when the table was last found whole, or made, in Unix seconds; 0: long ago.
 	Verified int64 `json:"verified,omitempty"`
+	// Dissolves counts the base files whose records this run has written to the table: see countDissolve.
+	Dissolves uint64 `json:"dissolves,omitempty"`
 	// Run is a random number that identifies the run. Releases up to d30f2ac drop it.
 	Run uint64 `json:"run,omitempty"`
 
