@@ -22,7 +22,7 @@ func (t *taking) upload(ctx context.Context, p int) (err error) {
 	ctx, span := otel.Tracer("kai").Start(ctx, "snapshot.partition", trace.WithAttributes(attribute.Int("kai.partition", p)))
 	defer func() {
 		if err != nil {
-			span.SetStatus(codes.Error, err.Error())
+			span.SetStatus(codes.Error, "snapshot.partition failed") // the error's text may quote a key
 		}
 		span.End()
 	}()

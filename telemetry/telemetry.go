@@ -28,6 +28,9 @@ type Options struct {
 	// Service and Version become service.name and service.version, unless OTEL_SERVICE_NAME or
 	// OTEL_RESOURCE_ATTRIBUTES say otherwise.
 	Service, Version string
+	// Tracer, if not empty, names the only tracer whose spans are recorded. Libraries then record nothing, and
+	// trace.SpanFromContext returns a span that has only IDs.
+	Tracer string
 	// Attributes are more of the resource's; what the environment says wins here, too.
 	Attributes []attribute.KeyValue
 	// Metrics, if not nil, are exported by OTLP, as Prometheus would read them, exemplars included.
@@ -93,7 +96,7 @@ func Start(ctx context.Context, o Options) (shutdown func(context.Context) error
 			o.Logger.Warn("telemetry error; check the collector and the OTEL_ settings", "error", err)
 		})
 	}))
-	otel.SetTracerProvider(provider)
+	otel.SetTracerProvider(restrict(provider, o.Tracer))
 	otel.SetTextMapPropagator(newPropagator(getenv))
 	stop := provider.Shutdown
 	if metrics != nil && o.Metrics != nil {

@@ -4,11 +4,16 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
+	"fmt"
+	"syscall"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
+
+	"kai/node/record"
 )
 
 // spanKey finds the ids of the span that is being made.
@@ -50,11 +55,26 @@ func Work(ctx context.Context, name, common string, links []trace.Link, of ...at
 	return Named(inner, trace.TraceID{}, 0), func(err error, also ...attribute.KeyValue) {
 		span.SetAttributes(also...)
 		if err != nil && ctx.Err() == nil {
-			span.RecordError(err)
-			span.SetStatus(codes.Error, err.Error())
+			failure := withoutText(name, err)
+			span.RecordError(failure)
+			span.SetStatus(codes.Error, failure.Error())
 		}
 		span.End()
 	}
+}
+
+// withoutText describes a failure of the named work by its kind only. An error's own text may quote a key, as those of
+// Badger and of a restore do, and spans must not contain keys.
+func withoutText(name string, err error) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return fmt.Errorf("%s failed: %w", name, errno)
+	}
+	for _, kind := range []error{record.ErrCorrupt, context.DeadlineExceeded} {
+		if errors.Is(err, kind) {
+			return fmt.Errorf("%s failed: %w", name, kind)
+		}
+	}
+	return errors.New(name + " failed")
 }
 
 // Of is the context of the span that ctx is in, for messages that are sent for it; zero if that is not recorded.

@@ -133,7 +133,7 @@ func (r *Repairer) tell(ctx context.Context, id ring.NodeID, batch []hint) bool 
 	if reply.Status != message.OK {
 		failed = fmt.Errorf("peer replied %s", reply.Status)
 	}
-	end(failed, attribute.Int("kai.hints.handed_off", taken))
+	end(failed, attribute.Int("kai.hints.handed_off", taken), attribute.String("kai.status", reply.Status.String()))
 	if left == len(batch) {
 		r.refused += left
 		return false

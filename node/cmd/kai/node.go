@@ -107,7 +107,7 @@ func (a app) runNode(ctx context.Context, c node.Config, socket *os.File, hints 
 		}
 		shutdown, err = telemetry.Start(ctx, telemetry.Options{
 			IDs: flight.SpanIDs, Spans: &spans, Service: "kai", Version: a.version, Attributes: describe(self), Metrics: self.Metrics,
-			Logger: logger, Getenv: getenv, Chosen: flight.Chosen, Queue: &queue,
+			Logger: logger, Getenv: getenv, Chosen: flight.Chosen, Queue: &queue, Tracer: "kai",
 		})
 		return err
 	}

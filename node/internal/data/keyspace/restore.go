@@ -29,9 +29,6 @@ const (
 	restoreTries = 12
 )
 
-// errNotRestored replaces a restore's error in traces, which must not contain keys.
-var errNotRestored = errors.New("restore incomplete; the cause was reported to the caller")
-
 // recordReader returns the next record of a restore request, or io.EOF.
 type recordReader = func() (key, enc []byte, err error)
 
@@ -74,11 +71,8 @@ func (to Restorer) RestoreWith(
 	if opts.DryRun {
 		r.execute = predictor{c, k.opts}.execute
 	}
-	var traced error
-	if err = r.run(ctx, next); err != nil {
-		traced = errNotRestored
-	}
-	finish(traced, attribute.Bool("kai.dry_run", opts.DryRun), attribute.Int64("kai.records.restored", r.counts.Restored),
+	err = r.run(ctx, next)
+	finish(err, attribute.Bool("kai.dry_run", opts.DryRun), attribute.Int64("kai.records.restored", r.counts.Restored),
 		attribute.Int64("kai.records.newer", r.counts.Newer))
 	return r.counts, err
 }
