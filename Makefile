@@ -16,7 +16,7 @@ SIMULATORS = ./node/nodetest ./node/internal/fleet
 # The packages whose tests contain a text.
 testing = $(sort $(dir $(shell grep -rlE --include='*_test.go' '$(1)' ./node)))
 # The released commit. node/e2e/upgrade_test.go names it too.
-RELEASED := 638aa25b
+RELEASED := 082f74d5
 
 # Variables to set on the command line.
 PORT        ?= 11211

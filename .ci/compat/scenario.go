@@ -31,10 +31,11 @@ var commandLines = []string{
 	"backup verify one --read-data -o json", "backup restore one --older -o json", "backup drill one -o json",
 	"backup prune --dry-run -o json", "backup keys -o json", "doctor -o json", "key inspect key0 -o json",
 	"key top -o json", "backup acknowledge -o json", "backup salvage one -o json", "backup show latest --json",
-	"status --json", "import -o json /dev/null",
+	"status --json", "usage -o json", "usage --prefix key --separator 1 --top 2 --json", "import -o json /dev/null",
 	"set cli value", "get cli", "keys", "delete cli", "get cli", "export", "import /dev/null", "keygen",
 	"delete --prefix key1 --dry-run", "delete --prefix key63 --yes", "doctor --bundle -", "delete --prefix key",
 	"backup salvage one --confirm other", "scale-in", "demo extra",
+	"usage", "passwd shop", "passwd", "rollout kai 1s --version", "rollout kai never", "backup seal --lagging-copy",
 	"version", "healthcheck", "drain --undo", "backup show absent", "backup seal", "status --unknown", "unknown",
 }
 
@@ -44,6 +45,7 @@ var memcacheCommands = []string{
 	"delete k", "delete absent", "incr key0 1", "set k 0 60 1\r\nx", "flush_all", "verbosity 1", "unknown",
 	"ms m 1 F3\r\n1", "mg m v f s k", "ma m v", "md m", "mg m v", "mn", "config get unknown",
 	"set q 0 0 1 noreply\r\n1\r\nincr q 1 noreply\r\nappend q 0 0 1 noreply\r\n3\r\nget q",
+	"kai_audit unknown",
 }
 
 // exercise runs a cluster of the build and records its answers.
@@ -136,6 +138,9 @@ func (c *cluster) runCommand(ctx context.Context, line string, optional map[stri
 	var stderr strings.Builder
 	cmd := c.build.command(ctx, c.env(0), strings.Fields(line)...)
 	cmd.Stderr = &stderr
+	if strings.HasPrefix(line, "passwd") {
+		cmd.Stdin = strings.NewReader("the password of a test\n")
+	}
 	out, err := cmd.Output()
 	if cmd.ProcessState == nil {
 		return err

@@ -90,7 +90,7 @@ func TestResumeServesWhileLoading(t *testing.T) {
 	for _, n := range c.nodes {
 		n.kill()
 	}
-	c.nodes[0].mustBeRefusedBy(t, older(t, secondRelease))
+	c.nodes[0].mustBeRefusedBy(t, older(t, secondRelease), 3)
 	c.startSlowly()
 	check()
 	c.mustBeLoading()
@@ -180,8 +180,8 @@ func TestResumeFromASnapshotOfSecondRelease(t *testing.T) {
 	c.checkLargeBallast(ballast)
 }
 
-// mustBeRefusedBy starts another release on the stopped node's directory.
-func (n *node) mustBeRefusedBy(t *testing.T, bin string) {
+// mustBeRefusedBy starts another release on the stopped node's directory, whose table has that format.
+func (n *node) mustBeRefusedBy(t *testing.T, bin string, format int) {
 	t.Helper()
 	n.bin = bin
 	defer func() { n.bin = ""; n.kill() }()
@@ -189,7 +189,7 @@ func (n *node) mustBeRefusedBy(t *testing.T, bin string) {
 		t.Fatal(err)
 	}
 	eventually(t, slow, "the release refuses the directory", func() error {
-		if !strings.Contains(n.logged(), "the table has format 3") {
+		if !strings.Contains(n.logged(), fmt.Sprint("the table has format ", format)) {
 			return errors.New(n.tail(3))
 		}
 		return nil

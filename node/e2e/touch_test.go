@@ -138,17 +138,17 @@ func (c *cluster) killAndStart() {
 
 // Touches leave a held cluster free to go back. Without the hold, release 0.3.0 refuses the directory and keeps it.
 func TestTouchesAcrossUpgrade(t *testing.T) {
-	released := older(t, releasedBuild)
+	released := older(t, thirdRelease)
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_EXPIRATION=true", "KAI_DRAIN_TIMEOUT=0s")
 	for _, n := range c.nodes {
-		n.use("", releasedBuild)
+		n.use("", thirdRelease)
 	}
 	c.found()
 	c.awaitVersion(3, 3)
 	s := c.storeSessions()
 	s.touch(c)
 	s.touch(c)
-	c.restartAll(func(n *node) { n.use(released, releasedBuild) })
+	c.restartAll(func(n *node) { n.use(released, thirdRelease) })
 	s.check(c)
 
 	c.restartAll(func(n *node) { n.bin = "" })
@@ -165,14 +165,14 @@ func TestTouchesAcrossUpgrade(t *testing.T) {
 	if err := first.start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "the released build exits", func() error {
+	eventually(t, slow, "release 0.3.0 exits", func() error {
 		if _, running := first.running(); running {
 			return errors.New("it runs")
 		}
 		return nil
 	})
 	if said := first.tail(1); !strings.Contains(said, "the table has format 4") {
-		t.Errorf("the released build does not refuse as documented: %s", said)
+		t.Errorf("release 0.3.0 does not refuse as documented: %s", said)
 	}
 	first.kill()
 	first.bin = ""

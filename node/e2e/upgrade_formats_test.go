@@ -3,28 +3,39 @@
 package e2e
 
 import (
+	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"kai/backup"
 )
 
-// TestUpgradeOpensFormats has the released build write its newest formats: a hibernation that reuses the packs of an
+// useBuild selects the build of all nodes: the given one, or this one if bin is empty.
+func (c *cluster) useBuild(bin string) {
+	for _, n := range c.nodes {
+		n.bin = bin
+	}
+}
+
+func TestUpgradeOpensFormats(t *testing.T) { upgradeFormats(t, releasedBuild) }
+
+func TestUpgradeOpensFormatsOfThirdRelease(t *testing.T) { upgradeFormats(t, thirdRelease) }
+
+// upgradeFormats has a release write the formats that 0.3.0 introduced: a hibernation that reuses the packs of an
 // earlier generation (snapshot 4), and disks whose base files are still being loaded (table 3). This build then starts
 // from those disks, and from a copy of that hibernation.
-func TestUpgradeOpensFormats(t *testing.T) {
-	released, bucket := older(t, releasedBuild), t.TempDir()
+func upgradeFormats(t *testing.T, commit string) {
+	released, bucket := older(t, commit), t.TempDir()
 	settings := withLog("KAI_HIBERNATE=true", "KAI_FLUSH_ALL=true")
 	c := prepare(t, 3, withBucket("file://"+bucket, settings...)...)
-	use := func(bin string) {
-		for _, n := range c.nodes {
-			n.bin = bin
-		}
-	}
-	use(released)
+	c.useBuild(released)
 	c.found()
-	c.awaitVersion(clusterVersions[releasedBuild], 0)
+	c.awaitVersion(clusterVersions[commit], 0)
 	flushed := c.fill(0, "flushed", 20)
 	c.flushAll(0)
 	ballast, old, deleted := c.withLargeBallast(), c.fill(0, "old", 100), c.fill(0, "deleted", 20)
@@ -48,7 +59,7 @@ func TestUpgradeOpensFormats(t *testing.T) {
 	for _, n := range c.nodes {
 		n.kill()
 	}
-	c.nodes[0].mustBeRefusedBy(t, older(t, secondRelease)) // which shows that the table has format 3
+	c.nodes[0].mustBeRefusedBy(t, older(t, secondRelease), 3)
 
 	check := func(present ...[]string) {
 		t.Helper()
@@ -57,7 +68,7 @@ func TestUpgradeOpensFormats(t *testing.T) {
 		c.checkLargeBallast(ballast)
 		c.destroy()
 	}
-	use("")
+	c.useBuild("")
 	c.mustStart(c.nodes...)
 	check(old, recent, late)
 	c = hibernating(t, 3, "file://"+copied, settings...)
@@ -82,5 +93,139 @@ func mustHaveSnapshotFormat(t *testing.T, dir string, format int) {
 	}
 	if newest.Manifest.Format != format {
 		t.Fatalf("snapshot %s has format %d, not %d", newest.Snapshot, newest.Manifest.Format, format)
+	}
+}
+
+// TestUpgradeOpensTouchedValues starts this build on disks of 0.4.0 where touches share large values (table 4). One
+// touch is in the table, and a later one only in the commit log.
+func TestUpgradeOpensTouchedValues(t *testing.T) {
+	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_EXPIRATION=true")
+	c.useBuild(older(t, fourthRelease))
+	c.found()
+	killAll := func() {
+		for _, n := range c.nodes {
+			n.kill()
+		}
+	}
+	s := c.storeSessions()
+	killAll()
+	c.mustStart(c.nodes...)
+	c.awaitVersion(clusterVersions[fourthRelease], 0)
+	eventually(t, slow, "every node takes a touch", func() error {
+		if s.touch(c); c.countLogged(touchesEnabled) < len(c.nodes) {
+			return errors.New("not logged")
+		}
+		return nil
+	})
+	killAll()
+	c.mustStart(c.nodes...)
+	c.awaitVersion(clusterVersions[fourthRelease], 0)
+	s.touch(c)
+	killAll()
+	c.nodes[0].mustBeRefusedBy(t, older(t, thirdRelease), 4)
+
+	c.useBuild("")
+	c.mustStart(c.nodes...)
+	s.check(c)
+	s.touch(c)
+	c.killAndStart()
+	s.check(c)
+}
+
+// TestUpgradeOpensCompactedTail has 0.4.0 wake and hibernate until it extends a compacted tail (snapshot 5), from which
+// this build then resumes. The wakes end while they are loading, so they take no snapshot.
+func TestUpgradeOpensCompactedTail(t *testing.T) {
+	bucket := t.TempDir()
+	c := prepare(t, 3, withBucket("file://"+bucket, withLog("KAI_HIBERNATE=true")...)...)
+	c.useBuild(older(t, fourthRelease))
+	c.found()
+	ballast, doomed := c.withLargeBallast(), c.fill(0, "doomed", 30)
+	c.hibernate(3)
+	c.destroy()
+
+	var kept []string
+	for wake := range 3 {
+		c.startSlowly()
+		c.awaitVersion(clusterVersions[fourthRelease], 0)
+		c.deleteAll(doomed[10*wake:][:10])
+		for upload := range 4 { // two wakes must leave more than 12 objects
+			kept = append(kept, c.fill(0, fmt.Sprintf("wake%d-%d-", wake, upload), 50)...)
+			c.awaitRecoveryPoint(c.nodes[0], time.Now())
+		}
+		eventually(t, slow, "the third wake has compacted the tail", func() error {
+			if wake == 2 && !c.anyLogged(`"msg":"log tail compacted"`) {
+				return errors.New("not logged")
+			}
+			return nil
+		})
+		c.killAfterSignal(slow, true)
+		forgetFinalSnapshots(t, bucket)
+	}
+	mustHaveTailFormat(t, bucket, 5)
+
+	c.useBuild("")
+	c.mustStart(c.nodes...)
+	c.mustBeGeneration(5)
+	mustHold(t, c.nodes[2], kept, doomed)
+	c.checkLargeBallast(ballast)
+}
+
+// TestUpgradeResumesHibernatedDisks starts this build on the disks of a generation that started from a snapshot and has
+// hibernated. From 0.4.0 on, those disks hold a locked suspension.
+func TestUpgradeResumesHibernatedDisks(t *testing.T) {
+	c := prepare(t, 3, withBucket("file://"+t.TempDir(), "KAI_HIBERNATE=true")...)
+	c.useBuild(older(t, fourthRelease))
+	c.found()
+	old := c.fill(0, "old", 50)
+	c.hibernate(3)
+	c.destroy()
+	c.mustStart(c.nodes...)
+	c.awaitVersion(clusterVersions[fourthRelease], 0)
+	c.deleteAll(old[:10])
+	recent := c.fill(1, "recent", 50)
+	c.hibernate(3)
+
+	c.useBuild("")
+	c.mustStart(c.nodes...)
+	c.mustBeGeneration(2)
+	mustHold(t, c.nodes[2], slices.Concat(old[10:], recent), old[:10])
+}
+
+// forgetFinalSnapshots leaves hibernations with only their tails, even if the nodes were killed too late for that.
+func forgetFinalSnapshots(t *testing.T, dir string) {
+	t.Helper()
+	records, _ := filepath.Glob(filepath.Join(dir, "clusters/*/*/hibernations/*/SNAPSHOT")) // the pattern is valid
+	for _, path := range records {
+		if err := os.Remove(path); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// mustHaveTailFormat fails unless the tail of the latest hibernation in the directory has that format.
+func mustHaveTailFormat(t *testing.T, dir string, format int) {
+	t.Helper()
+	opened, err := backup.OpenDir(dir, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = opened.Close() }()
+	var newest backup.Tail
+	snapshots := filepath.Join(dir, "snapshots") + "/"
+	paths, _ := filepath.Glob(snapshots + "*/tails/*") // the pattern is valid
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil && info.IsDir() {
+			continue // the objects of a compacted log
+		}
+		tail, err := backup.OpenTail(t.Context(), &backup.Bucket{Bucket: opened}, strings.TrimPrefix(path, snapshots))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if tail.Cut.After(newest.Cut) {
+			newest = *tail
+		}
+	}
+	if newest.Format != format {
+		t.Fatalf("the newest of %d tails has format %d, not %d", len(paths), newest.Format, format)
 	}
 }

@@ -21,11 +21,15 @@ const (
 	earlyBuild    = "70a8d06"
 	firstRelease  = "2f1a035"  // 0.1.0
 	secondRelease = "d30f2ac"  // 0.2.0
-	releasedBuild = "638aa25b" // 0.3.0; RELEASED in the Makefile
+	thirdRelease  = "638aa25b" // 0.3.0
+	fourthRelease = "082f74d5" // 0.4.0
+
+	// releasedBuild is RELEASED in the Makefile. A test of one release's formats names that release instead.
+	releasedBuild = fourthRelease
 )
 
 // clusterVersions has the highest cluster version that each commit supports.
-var clusterVersions = map[string]int{earlyBuild: 1, firstRelease: 1, secondRelease: 2, releasedBuild: 3}
+var clusterVersions = map[string]int{earlyBuild: 1, firstRelease: 1, secondRelease: 2, thirdRelease: 3, fourthRelease: 4}
 
 // older returns kai built from a commit of this repository. It skips the test if the clone lacks that commit.
 func older(t *testing.T, commit string) (bin string) {
@@ -117,6 +121,8 @@ func TestUpgrade(t *testing.T) {
 func TestUpgradeAndBack(t *testing.T) { upgradeAndBack(t, releasedBuild, 3, "always") }
 
 func TestUpgradeAndBackFiveNodes(t *testing.T) { upgradeAndBack(t, releasedBuild, 5, "interval") }
+
+func TestUpgradeFromThirdRelease(t *testing.T) { upgradeFrom(t, thirdRelease) }
 
 func TestUpgradeFromSecondRelease(t *testing.T) { upgradeFrom(t, secondRelease) }
 

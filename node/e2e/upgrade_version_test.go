@@ -76,6 +76,8 @@ func TestHoldClusterVersion(t *testing.T) {
 
 func TestUpgradeOpensDisks(t *testing.T) { upgradeDisks(t, releasedBuild) }
 
+func TestUpgradeOpensDisksOfThirdRelease(t *testing.T) { upgradeDisks(t, thirdRelease) }
+
 func TestUpgradeOpensDisksOfSecondRelease(t *testing.T) { upgradeDisks(t, secondRelease) }
 
 func TestUpgradeOpensDisksOfFirstRelease(t *testing.T) { upgradeDisks(t, firstRelease) }
@@ -97,7 +99,7 @@ func upgradeDisks(t *testing.T, commit string) {
 
 // Release 0.3.0 would let a node that has missed a move decide it again, once the decision is deleted.
 func TestEarlierReleaseRefusesPurgedDecisions(t *testing.T) {
-	released := older(t, releasedBuild)
+	released := older(t, thirdRelease)
 	c := start(t, 3, "KAI_PARTITIONS=16")
 	keys, n := c.fill(0, "key", 20), c.nodes[0]
 	c.join()
