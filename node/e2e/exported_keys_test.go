@@ -134,7 +134,8 @@ func TestNoKeyIsExported(t *testing.T) {
 	t.Setenv("KAI_BACKUP_URL", bucket)
 	c := start(t, 1, withBucket(bucket, withLog("KAI_MEMORY_LIMIT=256MiB", "KAI_REQUEST_TIMEOUT=30s",
 		"KAI_LOG_LEVEL=debug", "KAI_DRAIN_TIMEOUT=0s", "OTEL_EXPORTER_OTLP_ENDPOINT="+endpoint,
-		"OTEL_EXPORTER_OTLP_COMPRESSION=none", "OTEL_BSP_SCHEDULE_DELAY=100", "OTEL_METRIC_EXPORT_INTERVAL=1000")...)...)
+		"OTEL_EXPORTER_OTLP_COMPRESSION=none", "OTEL_BSP_SCHEDULE_DELAY=100",
+		"OTEL_METRIC_EXPORT_INTERVAL=1000")...)...)
 	n := c.nodes[0]
 	c.storeUntilCompacted()
 	mustGet(t, c.client(0), markedKey(0), fmt.Sprintf("%3000d", 0))

@@ -29,7 +29,9 @@ const (
 )
 
 // clusterVersions has the highest cluster version that each commit supports.
-var clusterVersions = map[string]int{earlyBuild: 1, firstRelease: 1, secondRelease: 2, thirdRelease: 3, fourthRelease: 4}
+var clusterVersions = map[string]int{
+	earlyBuild: 1, firstRelease: 1, secondRelease: 2, thirdRelease: 3, fourthRelease: 4,
+}
 
 // older returns kai built from a commit of this repository. It skips the test if the clone lacks that commit.
 func older(t *testing.T, commit string) (bin string) {
