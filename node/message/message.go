@@ -178,9 +178,9 @@ type Request struct {
 	// Next is the ballot to promise along with an Accept; zero for none. On a Prepare it names a state that the sender
 	// has, and which the reply may leave out.
 	Next record.Ballot
-	// Before may describe the state that an Accept replaces, whose ballot is Ballot. On a Prepare with Hold, its Holds
-	// is the most that the key may hold: beyond it the reply is Busy, with the size in Result.Number. Release 0.3.0
-	// ignores that limit.
+	// Before may describe the state that an Accept replaces, whose ballot is Ballot. On a Read, Prepare or Mutate,
+	// its Holds is the most that the key may hold: beyond it the reply is Busy, with the size in Result.Number. Release
+	// 0.3.0 ignores that limit, and 0.4.0 heeds it only with Hold.
 	Before Before
 	// Record is the encoded record of an Accept.
 	Record []byte

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"kai/node/message"
 )
 
@@ -23,6 +25,8 @@ type diskQueue struct {
 	queue   []*message.Call
 	bytes   int          // of queue
 	helpers atomic.Int32 // see answerCold
+
+	large *semaphore.Weighted // see getWithin
 }
 
 // brought is how many bytes a copy of call takes.

@@ -118,7 +118,7 @@ func holdLimit(call *message.Call) uint32 {
 	return maxHeldBytes
 }
 
-// refuseLarge refuses a hold if its key holds more bytes than the sender takes, and reports whether it did.
+// refuseLarge refuses a call if its key holds more bytes than the sender takes, and reports whether it did.
 func (r *Replica) refuseLarge(call *message.Call, bytes uint32) bool {
 	if bytes <= holdLimit(call) {
 		return false

@@ -19,16 +19,30 @@ func (r *Replica) read(call *message.Call, patient bool) {
 			return
 		}
 	}
-	enc, found, known, err := r.load(call.Partition, call.Hash, call.Key, call.Room[:0], patient)
+	local := patient && !r.Unloaded(call.Partition)
+	enc, found, known, err := r.load(call.Partition, call.Hash, call.Key, call.Room[:0], patient && !local)
 	call.Room = enc
 	switch {
-	case !known && call.InMemory:
+	case known:
+		r.answerRead(call, enc, found, patient, err)
+	case local:
+		r.readCold(call)
+	case call.InMemory:
 		call.Reply.Status = message.Busy
-	case !known:
+		r.tellEra(call)
+		call.Completion.Done(call)
+	default:
 		r.aside(call)
-		return
+	}
+}
+
+// answerRead answers a Read with the outcome of loading its key.
+func (r *Replica) answerRead(call *message.Call, enc []byte, found, patient bool, err error) {
+	call.Room = enc
+	switch {
 	case err != nil:
 		r.refuse(call, err)
+	case found && r.refuseBeyondLimit(call, enc):
 	case found:
 		call.Reply.Ballot = record.PeekBallot(enc)
 		if !call.Digest {
@@ -120,13 +134,4 @@ func (r *Replica) loadLocal(
 	r.counters.DiskReads.Add(1)
 	enc, found, err = r.opts.Storage.Get(dst, p, hash, key)
 	return enc, found, true, err
-}
-
-// preload brings a key into memory, so that the stripe's lock is not held while the disk works. Whatever goes wrong
-// here does so again where the key is read.
-func (r *Replica) preload(p ring.Partition, hash uint64, key []byte) {
-	if _, _, known := r.opts.Storage.PeekBallot(p, hash, key); !known {
-		r.counters.DiskReads.Add(1)
-		_, _, _ = r.opts.Storage.Get(nil, p, hash, key)
-	}
 }

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"kai/node/internal/deprecated"
 	"kai/node/internal/invariant"
 	"kai/node/internal/receipt"
@@ -74,6 +76,7 @@ type Options struct {
 	// ChangeIndexBytes is the memory for recent changes, which spare repair and snapshots a scan; 0 for none.
 	ChangeIndexBytes int
 	// QueueBytes bounds the calls that wait for the disk, and those that wait for the origin; 0 for 64 MiB.
+	// The large values that they read at a time take a quarter as much.
 	QueueBytes int
 	// Wall tells the time that ballots are held against.
 	Wall func() time.Time
@@ -104,6 +107,7 @@ type Replica struct {
 	disk      diskQueue
 	warmer    warmer  // Storage, if it is one
 	toucher   toucher // likewise
+	sizer     sizer   // likewise
 	transfers transfers
 	scanning  sync.Mutex // held by whoever scans a partition to learn the sums that an earlier life wrote
 	purges    purges
@@ -160,6 +164,8 @@ func New(opts Options) *Replica {
 	r.history.init(opts.Partitions, opts.ChangeIndexBytes)
 	r.warmer, _ = opts.Storage.(warmer)
 	r.toucher, _ = opts.Storage.(toucher)
+	r.sizer, _ = opts.Storage.(sizer)
+	r.disk.large = semaphore.NewWeighted(r.largeBudget())
 	r.commits.New = func() any { return &commit{r: r} }
 	r.answers.New = func() any { return new(message.Call) }
 	r.voting.Store(true)
@@ -218,7 +224,12 @@ func (r *Replica) send(call *message.Call, patient bool) {
 		return
 	}
 	if patient && (call.Kind == message.Prepare || call.Kind == message.Accept) {
-		r.preload(call.Partition, call.Hash, call.Key)
+		reserved, refused := r.preload(call)
+		if refused {
+			call.Completion.Done(call)
+			return
+		}
+		defer r.releaseLarge(reserved)
 	}
 	if !r.admit(call) {
 		call.Completion.Done(call)

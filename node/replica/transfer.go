@@ -381,7 +381,8 @@ func (r *Replica) learn(call *message.Call, serve func(p ring.Partition, epoch u
 	absent := r.neverWritten(call.Partition, call.Hash)
 	if !absent { // into memory first, so that the stripe's lock is not held while the disk works
 		st.mu.Unlock()
-		r.preload(call.Partition, call.Hash, call.Key)
+		reserved, _ := r.preload(call) // a copy has no limit
+		defer r.releaseLarge(reserved)
 		r.fetchKey(call.Partition, call.Hash, call.Key)
 		st.mu.Lock()
 	}

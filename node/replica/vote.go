@@ -96,6 +96,11 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 		call.Completion.Done(call)
 		return
 	}
+	if found && r.refuseBeyondLimit(call, enc) {
+		st.mu.Unlock()
+		call.Completion.Done(call)
+		return
+	}
 	if found {
 		acc := record.PeekBallot(enc)
 		if !acc.Less(call.Request.Ballot) {
