@@ -25,8 +25,9 @@ const (
 	// flushPage and flushPageTime bound one scan, in keys to delete and in time.
 	flushPage     = 4096
 	flushPageTime = time.Second
-	// flushBatch is how many keys are deleted concurrently.
-	flushBatch = 128
+	// flushBatch and flushBatchBytes bound the keys that are deleted concurrently, and the values that this reads.
+	flushBatch      = 128
+	flushBatchBytes = 1 << 20
 )
 
 var (
@@ -141,7 +142,7 @@ func (k *Keyspace) deleteAfter(ctx context.Context, c *Cluster, p ring.Partition
 		if err != nil {
 			return cursor, err
 		}
-		for batch := range slices.Chunk(deletes, flushBatch) {
+		for _, batch := range deletes.batches {
 			if err := deleteBatch(ctx, s, batch); err != nil {
 				return cursor, err
 			}
@@ -156,15 +157,15 @@ func (k *Keyspace) deleteAfter(ctx context.Context, c *Cluster, p ring.Partition
 }
 
 // scanPage returns deletions for the next page of p, and the cursor after that page: nil if it was the last.
-func scanPage(c *Cluster, p ring.Partition, after []byte) (deletes []record.Op, next []byte, err error) {
+func scanPage(c *Cluster, p ring.Partition, after []byte) (deletes deletions, next []byte, err error) {
 	began := time.Now()
 	err = c.Scan(p, after, func(key, enc []byte) error {
 		// A record that is corrupt here is found by another replica's scan.
 		var r record.Record
 		if record.Decode(key, enc, &r) == nil && r.Kind == record.Value && !record.Internal(key) {
-			deletes = append(deletes, record.Op{Kind: record.Delete, Key: slices.Clone(key)})
+			deletes.add(record.Delete, key, len(enc))
 		}
-		if len(deletes) == flushPage || time.Since(began) >= flushPageTime {
+		if deletes.keys == flushPage || time.Since(began) >= flushPageTime {
 			next = slices.Clone(key)
 			return errPageFull
 		}
@@ -174,6 +175,23 @@ func scanPage(c *Cluster, p ring.Partition, after []byte) (deletes []record.Op, 
 		err = nil
 	}
 	return deletes, next, err
+}
+
+// deletions gathers the deletions of a scan in batches. They pass no admission control, and each reads its key's value.
+type deletions struct {
+	batches [][]record.Op
+	keys    int
+	bytes   int // of the records of the last batch
+}
+
+// add appends the deletion of a key whose record has that size.
+func (d *deletions) add(kind record.OpKind, key []byte, size int) {
+	last := len(d.batches) - 1
+	if last < 0 || len(d.batches[last]) == flushBatch || d.bytes+size > flushBatchBytes {
+		d.batches, d.bytes, last = append(d.batches, nil), 0, last+1
+	}
+	d.batches[last] = append(d.batches[last], record.Op{Kind: kind, Key: slices.Clone(key)})
+	d.keys, d.bytes = d.keys+1, d.bytes+size
 }
 
 func deleteBatch(ctx context.Context, s session.Session, deletes []record.Op) (err error) {

@@ -111,3 +111,17 @@ func TestFlushWaitsForDeletionsInFlight(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletionsAreBatchedByKeysAndBytes(t *testing.T) {
+	var d deletions
+	for _, size := range append([]int{2 << 20, 600_000, 400_000, 100_000}, make([]int, flushBatch)...) {
+		d.add(record.Bury, []byte("k"), size)
+	}
+	var lengths []int
+	for _, batch := range d.batches {
+		lengths = append(lengths, len(batch))
+	}
+	if got, want := fmt.Sprint(lengths), fmt.Sprint([]int{1, 2, flushBatch, 1}); got != want {
+		t.Errorf("batches of %s keys, want %s", got, want)
+	}
+}

@@ -111,14 +111,14 @@ func (r *reclaimer) partition(ctx context.Context, s session.Session, p ring.Par
 		return ctx.Err()
 	}
 	for cursor, more := []byte(nil), true; more; more = cursor != nil {
-		var ops []record.Op
+		var page deletions
 		if err := paced(func() (err error) {
-			ops, cursor, err = r.scan(p, cursor)
+			page, cursor, err = r.scan(p, cursor)
 			return err
 		}); err != nil {
 			return values, err
 		}
-		for batch := range slices.Chunk(ops, flushBatch) {
+		for _, batch := range page.batches {
 			if err := paced(func() error { return deleteBatch(ctx, s, batch) }); err != nil {
 				return values, err
 			}
@@ -130,11 +130,11 @@ func (r *reclaimer) partition(ctx context.Context, s session.Session, p ring.Par
 
 // scan returns the operations for the next page of p, and the cursor after it: nil if it was the last. Any mutation
 // reclaims a flushed value. A Bury of version 0 does nothing else, so it spares a value that was written meanwhile.
-func (r *reclaimer) scan(p ring.Partition, after []byte) (ops []record.Op, next []byte, err error) {
+func (r *reclaimer) scan(p ring.Partition, after []byte) (page deletions, next []byte, err error) {
 	seen := 0
-	err = r.cluster.Heads(p, after, func(key, head []byte, _ int) error {
+	err = r.cluster.Heads(p, after, func(key, head []byte, omitted int) error {
 		if record.Flushed(key, head, r.era) {
-			ops = append(ops, record.Op{Kind: record.Bury, Key: slices.Clone(key)})
+			page.add(record.Bury, key, len(head)+omitted)
 		}
 		if seen++; seen < flushPage {
 			return nil
@@ -145,5 +145,5 @@ func (r *reclaimer) scan(p ring.Partition, after []byte) (ops []record.Op, next 
 	if errors.Is(err, errPageFull) {
 		err = nil
 	}
-	return ops, next, err
+	return page, next, err
 }
