@@ -6,7 +6,6 @@ import (
 
 	"kai/node/internal/session"
 	"kai/node/rawio"
-	"kai/node/record"
 )
 
 const (
@@ -268,16 +267,4 @@ func (c *conn) endSilentUpload(now int64) {
 	if heard := c.hold.heard.Load(); heard != 0 && now-heard >= int64(goneAfter) && !c.stalled.Swap(true) {
 		_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is closed
 	}
-}
-
-// admitted returns a group's results without those that the Session deferred, and counts those that it refused.
-func (c *conn) admitted(results []record.Result) []record.Result {
-	n := len(results)
-	for ; n > 1 && results[n-1].Cause == record.Deferred; n-- {
-		results[n-1] = record.Result{}
-	}
-	for i := n - 1; i >= 0 && results[i].Cause == record.Overloaded; i-- {
-		c.refused(causeOverloaded, lineOverloaded, false)
-	}
-	return results[:n]
 }

@@ -33,6 +33,7 @@ type work struct {
 	// ops and results grow with the batches that are seen, to maxBatch.
 	ops     []record.Op
 	results []record.Result
+	carried []record.Result // of the next operations, or nil; see carry
 	words   [maxWords][]byte
 }
 

@@ -28,6 +28,7 @@ func (c *conn) execute() bool {
 	}
 	ok := c.executeGroups(w.entries, w.ops)
 	c.caller.Reset()
+	c.carried = nil
 	clear(w.ops) // they must not keep a grown buffer alive
 	w.ops, w.entries = w.ops[:0], w.entries[:0]
 	return ok
@@ -45,16 +46,19 @@ func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
 		case c.get.failed: // an error line has ended the reply that this key belongs to
 			c.get.failed = !e.last
 			entries, ops = entries[1:], ops[1:]
+			if c.carried != nil {
+				c.carry(c.carried[1:])
+			}
 		default:
-			n := c.server.orderedLen(entries, ops)
-			if c.inOrder = n > 0; n == 0 {
-				n = c.server.groupLen(entries, ops)
+			var results []record.Result
+			var took time.Duration
+			if afterTimeout := failedFor > c.server.opt.RequestTimeout/2; c.carried != nil {
+				results, took = c.resumeGroup(entries, ops, afterTimeout)
+			} else {
+				n := c.nextGroup(entries, ops)
+				results = c.results[:n]
+				took = c.decide(entries[:n], ops[:n], results, afterTimeout)
 			}
-			if c.followsUp {
-				n = claimSafeLen(entries[:n], ops[:n])
-			}
-			results := c.results[:n]
-			took := c.decide(entries[:n], ops[:n], results, failedFor > c.server.opt.RequestTimeout/2)
 			n, took, failed, ok := c.finishGroup(entries, ops, results, took)
 			if !ok {
 				return false
@@ -71,6 +75,18 @@ func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
 		}
 	}
 	return true
+}
+
+// nextGroup returns the length of the group with which entries and ops begin, and sets c.inOrder for it.
+func (c *conn) nextGroup(entries []entry, ops []record.Op) int {
+	n := c.server.orderedLen(entries, ops)
+	if c.inOrder = n > 0; n == 0 {
+		n = c.server.groupLen(entries, ops)
+	}
+	if c.followsUp {
+		n = claimSafeLen(entries[:n], ops[:n])
+	}
+	return n
 }
 
 // finishGroup encodes the results of the group with which entries and ops begin. It returns how many commands that
@@ -142,7 +158,7 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 		var at []int
 		var again []record.Op
 		for i := range entries {
-			if entries[i].noreply && results[i].Status == record.Unavailable {
+			if entries[i].noreply && results[i].Status == record.Unavailable && results[i].Cause != record.Deferred {
 				at, again = append(at, i), append(again, ops[i])
 			}
 		}
@@ -151,12 +167,12 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 			return took
 		}
 		if took == 0 {
-			keepValues(results)
+			session.KeepValues(results)
 			c.flush() // earlier replies need not wait; a failure is reported again by the next write
 		}
 		time.Sleep(retryEvery)
 		retried := make([]record.Result, len(again))
-		took += retryEvery + c.session.Execute(again, retried)
+		took += retryEvery + session.Complete(c.session, again, retried)
 		for k, i := range at {
 			results[i] = retried[k]
 		}

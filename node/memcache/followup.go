@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"kai/node/internal/session"
 	"kai/node/record"
 )
 
@@ -117,22 +118,13 @@ func (c *conn) readTokens(entries []entry, ops []record.Op, results []record.Res
 // executeAgain runs ops while the results of their group are still needed.
 func (c *conn) executeAgain(ops []record.Op, group []record.Result) (results []record.Result, took time.Duration) {
 	results = make([]record.Result, len(ops))
-	for done, previous := 0, group; done < len(ops); done += len(previous) {
-		keepValues(previous)
-		took += c.session.Execute(ops[done:], results[done:])
-		previous = c.admitted(results[done:])
-	}
+	session.KeepValues(group)
+	took = session.Complete(c.session, ops, results)
+	c.countOverloaded(results)
 	size := 0
 	for i := range results {
 		size += len(results[i].Value)
 	}
 	c.held = max(c.held, size) // for releaseValues: these values may not appear in any reply
 	return results, took
-}
-
-// keepValues copies the values of results, which the next Execute invalidates.
-func keepValues(results []record.Result) {
-	for i := range results {
-		results[i].Value = bytes.Clone(results[i].Value)
-	}
 }

@@ -76,7 +76,7 @@ func (s *Server) orderedLen(entries []entry, ops []record.Op) int {
 		return 0
 	}
 	n := 0
-	// A retrieval with a touch is left out, because its values are not metered.
+	// A retrieval with a touch is left out, because a batch does not meter the values that it returns.
 	for n < len(entries) && entries[n].form != formText && (strict || entries[n].noreply) &&
 		ops[n].Mutates() && ops[n].Kind != record.GetAndTouch {
 		n++

@@ -27,6 +27,7 @@ func adapt(store Store) session.Opener {
 type adapted struct{ Session }
 
 func (a *adapted) Execute(ops []record.Op, results []record.Result) time.Duration {
+	clear(results) // deferred ones are passed back
 	took := a.Session.Execute(ops, results)
 	for i := range results {
 		switch r := &results[i]; {

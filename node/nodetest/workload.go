@@ -136,7 +136,11 @@ func (cl *client) execute(ins []input) (deferred []input) {
 	call := time.Since(cl.h.start)
 	done := make(chan struct{})
 	go func(s session.Session, results []record.Result) {
-		s.Execute(ops, results)
+		if cl.inOrder.Load() {
+			s.Execute(ops, results)
+		} else {
+			session.Complete(s, ops, results)
+		}
 		close(done)
 	}(cl.sess, results)
 	lost := false

@@ -47,7 +47,9 @@ func (s *Session) runJoined(ops []record.Op, results []record.Result) int {
 	for i := range parts {
 		results[i] = results[0]
 	}
-	s.c.counters.Mutations.Add(uint64(len(parts) - 1))
-	s.c.counters.Folded.Add(uint64(len(parts)))
+	if results[0].Cause != record.NoMemory { // otherwise they come again
+		s.c.counters.Mutations.Add(uint64(len(parts) - 1))
+		s.c.counters.Folded.Add(uint64(len(parts)))
+	}
 	return len(parts)
 }

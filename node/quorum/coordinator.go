@@ -97,6 +97,7 @@ type Coordinator struct {
 	self       atomic.Pointer[pace.Node] // nil before the first routes
 	budget     pace.Budget
 	heardStamp atomic.Uint64 // the last version that another coordinator reported
+	borrowed   atomic.Int64  // bytes; see forward.borrow
 	tail       tail
 	backlog    localBacklog
 	counters   Counters

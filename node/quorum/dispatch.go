@@ -46,6 +46,9 @@ type forward struct {
 	last record.Result
 	// version is that of the round that gave the final answer, or 0 if that is not known; see ownWrite.
 	version record.Version
+	// oversize is what the key holds, if a coordinator has refused the mutation for its limit while another may have it.
+	oversize int64
+	borrowed int64 // see borrow
 }
 
 // leg is the mutation at one coordinator.
@@ -79,9 +82,11 @@ func (s *Session) newForward(
 
 // start sends the mutation to the favoured coordinator of g outside tried.
 func (f *forward) start(g *Group, tried mask, now time.Duration, inline bool) {
-	f.s.c.counters.Mutations.Add(1)
+	if f.s.grant == 0 { // otherwise it was counted before its refusal
+		f.s.c.counters.Mutations.Add(1)
+	}
 	f.g, f.tried, f.unclear, f.ticket, f.last = g, tried, 0, receipt.Ticket{}, record.Result{}
-	f.moved, f.plain, f.doubt, f.finished = false, false, false, false
+	f.moved, f.plain, f.doubt, f.finished, f.oversize = false, false, false, false, 0
 	f.advance(now, inline)
 }
 
@@ -92,8 +97,8 @@ func (f *forward) untouched() bool { return f.open == 0 && !f.doubt }
 func (f *forward) repeatable() bool { return f.ticket.ID != 0 || !f.m.op.Mutates() }
 
 // advance sends the mutation to the next coordinator, or finishes it if there is none and no answer is due. It returns
-// true if it should be called again in a moment, when the partition's new members are known. With inline, the session
-// has nothing else to do meanwhile.
+// true if it should be called again in a moment, when the partition's new members are known or memory is free. With
+// inline, the session has nothing else to do meanwhile.
 func (f *forward) advance(now time.Duration, inline bool) (again bool) {
 	c := f.s.c
 	f.mu.Lock()
@@ -109,6 +114,15 @@ func (f *forward) advance(now time.Duration, inline bool) (again bool) {
 	}
 	late := !clock.Time(now).Before(f.m.deadline)
 	possible, i := !late && (f.untouched() || f.repeatable()), -1
+	switch {
+	case f.oversize == 0:
+	case f.untouched():
+		f.finish(noMemory(uint64(f.oversize)))
+		return false
+	case possible && !f.borrow():
+		f.mu.Unlock()
+		return true
+	}
 	if possible {
 		i = f.g.favoured(f.tried|c.downFor(f.g, &f.m.op), now, uint8(f.p))
 	}
@@ -194,7 +208,8 @@ func (f *forward) send(l *leg, flush bool) {
 	call.Completion = l
 	call.Request = message.Request{
 		Kind: message.Mutate, Partition: f.p, Epoch: f.g.conf.Epoch, Hash: f.m.hash, Key: f.m.op.Key, Op: f.m.op,
-		Items: f.ticket.Append(f.items[:0]), Timeout: max(left, time.Millisecond),
+		Items: f.ticket.Append(f.items[:0]), Timeout: max(left, time.Millisecond), Before: asBefore(f.m.limit),
+		Bulk: f.s.grant > 0 && f.m.op.Kind == record.GetAndTouch,
 	}
 	if c.opts.Flights != nil {
 		if f.m.context == (flight.Context{}) {
@@ -244,6 +259,8 @@ func (l *leg) Done(call *message.Call) {
 	switch {
 	case rep.Status == message.OK && res.Status != record.NoStatus:
 		l.to.pace.Decide(came(rep.Came))
+	case rep.Status == message.Busy && res.Number > 0:
+		res = noMemory(res.Number)
 	case !rep.Status.Refused():
 		res = record.Result{Status: record.Unknown, Detail: "the coordinator did not answer"}
 	default:
@@ -293,6 +310,9 @@ func (f *forward) end(l *leg, res record.Result, recorded bool) {
 		f.outrun(l)
 	case res.Status == record.Unknown:
 		f.doubt, f.last.Detail = true, res.Detail
+	case res.Cause == record.NoMemory: // it gets the mutation again with a higher limit
+		l.cleared, f.oversize = true, int64(res.Number)
+		f.tried &^= f.g.named(l.to.id)
 	default:
 		l.cleared, f.last.Detail = true, cmp.Or(res.Detail, f.last.Detail)
 		if answered { // it works, so it may get the mutation again
@@ -342,6 +362,7 @@ func (f *forward) failure(late bool) record.Result {
 func (f *forward) finish(res record.Result) {
 	s := f.s
 	f.finished, f.last = true, record.Result{}
+	f.repay()
 	f.m.keep(res)
 	f.mu.Unlock()
 	if s.pending.Add(-1) == 0 {

@@ -23,14 +23,21 @@ type express struct {
 	overdue bool
 }
 
-// tryExpress proposes m, which alone is in l, without waiting. False: it did not, and m is the
+// tryExpress proposes or refuses m, which alone is in l, without waiting. False: it did not, and m is the
 // caller's. s flushes the links it used; without s, who called does, when its batch ends.
 func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	_, g := c.group(l.hash)
 	if g == nil || g.self < 0 {
 		return false
 	}
+	l.batch = append(l.batch[:0], m)
+	l.limitTo(l.batch)
 	b, ok := c.fromSticky(l, g, false)
+	if l.oversize != 0 {
+		m.decide(noMemory(l.oversize))
+		c.goOn(l)
+		return true
+	}
 	if !ok || c.needsNotes(l, m) {
 		return false
 	}
@@ -43,7 +50,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	if !ok {
 		return false
 	}
-	l.batch, l.era = append(l.batch[:0], m), max(c.Era(), c.recordEra(l.state.Era))
+	l.era = max(c.Era(), c.recordEra(l.state.Era))
 	f := c.apply(l, l.batch, id)
 	if !f.wrote {
 		return false // a negative answer needs a quorum

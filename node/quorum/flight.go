@@ -254,6 +254,9 @@ func (fw *forwarded) keep() {
 
 // flight is newFlight for a decided mutation.
 func (m *mutation) flight(fl *flight.Recorder, internal bool, took time.Duration) *flight.Flight {
+	if m.res.Cause == record.NoMemory { // it is executed again
+		return nil
+	}
 	var besides flight.Class
 	if m.hinted {
 		besides = flight.Hinted

@@ -36,6 +36,7 @@ func (c *Coordinator) Forwarded(call *message.Call) {
 		f.done, f.index, f.p = call.Completion, call.Index, call.Partition
 		f.m = mutation{op: op, hash: call.Hash, deadline: deadline, attempts: f.m.attempts[:0], value: f.m.value[:0], done: f,
 			began: began, context: flight.Context(call.Trace), steps: f.m.steps[:0], ticket: ticket}
+		f.m.limit = call.Before.Holds
 		c.submit(p, &f.m, false, nil)
 		return
 	}
@@ -65,7 +66,7 @@ func (f *forwarded) mutated(m *mutation) {
 	switch {
 	case m.res.Status == record.NoStatus && m.unclear:
 		call.Reply.Status = message.ClockReject
-	case m.res.Status == record.NoStatus: // see refuse
+	case m.res.Status == record.NoStatus, m.res.Cause == record.NoMemory: // see refuse and refuseOversize
 		call.Reply.Status = message.Busy
 	}
 	if m.version.Ticks()%8 == 1 && m.heard != 0 { // a node without clients must know the usual latency too

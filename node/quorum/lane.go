@@ -25,6 +25,8 @@ type mutation struct {
 	done     recipient
 	decided  bool
 	rewrite  bool // the state is written even if nothing changes
+	// limit is the most that the key may hold, in bytes; 0 for no limit.
+	limit uint32
 	// sequenced says that it shares every round with the mutations that its client sent before and after it.
 	sequenced bool
 	// Of a mutation that other coordinators may have too:
@@ -61,6 +63,8 @@ type lane struct {
 	outbid   bool   // by the last round: a replica had promised more to somebody else
 	prepared bool   // the current round began with a prepare
 	wide     bool   // it uses a promise of the whole partition
+	limit    uint32 // of the current round; see limitTo
+	oversize uint64 // what the key holds, if a replica has refused the round for its limit
 	// unanimous says that all replies to the prepare, and a write quorum of them, had the same state.
 	unanimous bool
 	state     record.Record
@@ -246,20 +250,23 @@ func (c *Coordinator) runLane(l *lane, own *mutation) {
 // cas by that token would overwrite a value its client never saw.
 func foldable(waiting []*mutation) int {
 	n := min(len(waiting), maxFold)
-	wrote, shown := false, false
+	wrote, shown, brought := false, false, 0
 	for i, m := range waiting[:n] {
 		if m.op.ChoosesToken() { // later operations of a round recognize its writes by their token
 			return max(i, 1)
 		}
 		switch m.op.Kind {
 		case record.Get, record.GetAndTouch:
+			if uint64(brought) > uint64(m.bound()) { // it would return a value beyond its limit
+				return i
+			}
 			shown = shown || wrote
 		case record.Touch:
 		default:
 			if shown {
 				return i
 			}
-			wrote = true
+			wrote, brought = true, brought+len(m.op.Value)
 		}
 	}
 	return n
@@ -292,7 +299,7 @@ func (l *lane) recycle() {
 		l.local.room = nil
 	}
 	clear(l.res)
-	l.state, l.next = record.Record{}, record.Record{}
+	l.state, l.next, l.local.record = record.Record{}, record.Record{}, nil
 }
 
 // decide answers m. It is called once; m is not the caller's any more afterwards.

@@ -53,11 +53,7 @@ func (o *readOp) fetchLarge(i, estimate int) {
 // small.
 //
 //go:noinline
-func (o *readOp) noMemory(res *record.Result) {
-	*res = record.Result{
-		Status: record.Unavailable, Cause: record.NoMemory, Detail: DetailNoMemory, Number: uint64(o.size),
-	}
-}
+func (o *readOp) noMemory(res *record.Result) { *res = noMemory(uint64(o.size)) }
 
 // closer reports whether the read needs more than its first replies.
 func (s readState) closer() bool { return s == differs || s == failed }

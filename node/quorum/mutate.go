@@ -40,6 +40,10 @@ func (c *Coordinator) decide(l *lane, batch []*mutation) {
 			return
 		}
 		t := c.try(l, g, batch, useSticky)
+		if t.oversize != 0 {
+			batch, try = refuseOversize(batch, t.oversize), try-1
+			continue
+		}
 		if t.why != 0 {
 			why = t.why
 		}
@@ -152,15 +156,20 @@ func (c *Coordinator) roundTimeout(batch []*mutation) time.Duration {
 }
 
 type tried struct {
-	again bool // ask again at once, without the sticky state
-	why   failure
+	again    bool   // ask again at once, without the sticky state
+	oversize uint64 // see lane
+	why      failure
 }
 
 // try is one CASPaxos round for the batch: learn the state, apply, propose.
 func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) tried {
 	b, agreed, isSticky := record.Ballot{}, false, false
+	l.limitTo(batch)
 	if useSticky {
 		b, isSticky = c.fromSticky(l, g, true)
+	}
+	if l.oversize != 0 {
+		return tried{oversize: l.oversize}
 	}
 	if l.prepared = !isSticky; isSticky {
 		c.counters.StickyRounds.Add(1)
@@ -169,7 +178,7 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 		c.missedWide(l.p, g)
 		var why failure
 		if b, agreed, why = c.prepare(l, g, batch); why != 0 {
-			return tried{why: why}
+			return tried{why: why, oversize: l.oversize}
 		}
 	}
 	c.trace(l, g, batch)
@@ -200,7 +209,7 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 }
 
 // prepare asks for promises and fills l.state with the newest accepted state of a read quorum.
-// agreed means that a write quorum reported that state.
+// agreed means that a write quorum reported that state. If it fails because of l.limit, it sets l.oversize.
 func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ballot, agreed bool, why failure) {
 	stamp, err := c.opts.Stamps.Next(l.p, c.ownSlot())
 	if err != nil {
@@ -209,8 +218,12 @@ func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ba
 	b = record.Ballot{Epoch: g.conf.Epoch, Stamp: stamp}
 	l.era = c.Era()
 	req := message.Request{Kind: message.Prepare, Era: l.era, Hash: l.hash, Key: l.key, Ballot: b}
-	req.Next = c.offerState(l, g, &batch[0].op, true)
-	req.Bulk = len(batch[0].op.Value) >= BulkBytes // the reply has the old value, which is probably as large
+	req.Next, req.Before = c.offerState(l, g, &batch[0].op, true), asBefore(l.limit)
+	if l.oversize != 0 {
+		return b, false, failedDeadline
+	}
+	// The reply has the old value, which is probably as large as the new one, or else as its grant.
+	req.Bulk = len(batch[0].op.Value) >= BulkBytes || l.limit > freeBytes
 	c.counters.Rounds.Add(1)
 	r := c.round(l.p, g, &req, readQuorum, c.roundTimeout(batch), sampled(batch))
 	defer r.release()
@@ -220,6 +233,8 @@ func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ba
 	}
 	if !r.won() || r.outdated != 0 {
 		switch {
+		case l.limit != 0 && r.size > uint64(l.limit):
+			l.oversize = r.size
 		case r.clockRejected != 0 || !g.reads(g.all()&^r.beyond):
 			return b, false, failedClock
 		case g.damaged(r.corrupt):

@@ -185,7 +185,7 @@ func (b *batch) plan(ops []record.Op) int {
 		if at == len(b.keys) {
 			l := c.lanes.free.Get().(*lane)
 			l.key, l.hash, l.p, l.era, l.batch = append(l.key[:0], op.Key...), hash, p, b.era, l.batch[:0]
-			l.prepared = true
+			l.prepared, l.limit = true, uint32(b.limit)
 			b.keys = append(b.keys, heldKey{lane: l, g: g, first: i})
 		}
 		f, k := s.newForward(p, op, hash, b.deadline, s.begin(op)), &b.keys[at]

@@ -64,7 +64,8 @@ type round struct {
 	hold    record.Ballot // of the holds that the round places; key is set too
 	holders mask          // unless 0, only these count, and only if they still held the key
 	wanted  mask          // whose answers it waits for even when it has enough
-	size    uint64        // of the largest value that a member has refused to hold
+
+	size uint64 // of the largest value that a member has refused for the request's limit
 }
 
 func allocateRound(c *Coordinator) *round {
@@ -248,6 +249,9 @@ func (r *round) hurry() {
 		spoiled = r.nacked | r.refused
 	case r.kind != message.Accept: // see takeOutdated
 		spoiled |= r.outdated
+		if r.size != 0 { // they answer once the limit is raised
+			spoiled |= r.busy
+		}
 	}
 	if spoiled == 0 || r.enough == nil || r.wanted|r.holders != 0 || !r.enough(r.g, r.ok|spoiled) {
 		return

@@ -40,6 +40,9 @@ type Session struct {
 	apart         int  // appends to run one at a time, because together they were too large
 	large         bool // the first of the last gets returned BulkBytes or more
 
+	granted      func() int // see session.Client; may be nil
+	grant, share int        // of the current group; see limitFor
+
 	nearest   func() bool // see session.Client; may be nil
 	own       *ownWrites  // nil until a session with nearest has written
 	verifying bool        // the segment is that of retireWrites
@@ -69,7 +72,7 @@ func (c *Coordinator) Session() *Session {
 func (c *Coordinator) Open(client session.Client) session.Session {
 	s := c.Session()
 	s.caller, s.meter, s.inOrder, s.noreply = client.Caller, client.Meter, client.InOrder, client.Noreply
-	s.nearest = client.Nearest
+	s.nearest, s.granted = client.Nearest, client.Granted
 	return s
 }
 
@@ -116,6 +119,7 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 	s.recycle()
 	began := clock.Now()
 	s.ended, s.apart = began, 0
+	s.beginLimits(len(ops))
 	if s.own != nil && s.own.recent.full() {
 		s.retireWrites()
 	}
@@ -135,6 +139,11 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 			s.run(ops[:n], results[:n])
 		}
 		s.noteWrites(s.muts[noted:])
+		// A refused operation is executed again, and later ones on its key must not overtake it.
+		if n < len(ops) && s.granted != nil && lacksMemory(results[:n]) {
+			session.Refuse(results[n:], record.Deferred)
+			break
+		}
 		if s.ended-began > s.c.opts.Timeout/2 && s.failBehind(ops, results, n) {
 			break
 		}
@@ -235,6 +244,7 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 			s.failUnsent(&results[i], whyHung)
 		default:
 			sl.mut = s.newForward(p, op, sl.hash, deadline, s.begin(op))
+			sl.mut.m.limit = s.limitFor(op)
 			sl.mut.start(g, 0, s.began, len(ops) == 1)
 		}
 	}

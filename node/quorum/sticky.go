@@ -89,6 +89,7 @@ type localRead struct {
 	done   bool
 	status message.Status
 	ballot record.Ballot
+	size   uint64 // of a value beyond the request's limit
 	record []byte
 	room   []byte // backs record
 }
@@ -96,6 +97,7 @@ type localRead struct {
 // Done implements message.Completion.
 func (r *localRead) Done(call *message.Call) {
 	r.done, r.status, r.ballot, r.record = true, call.Reply.Status, call.Reply.Ballot, call.Reply.Record
+	r.size = call.Reply.Result.Number
 }
 
 // fromSticky reports whether the Prepare can be skipped. If so, it fills l.state and returns the ballot to propose
@@ -111,6 +113,9 @@ func (c *Coordinator) fromSticky(l *lane, g *Group, mayBlock bool) (record.Ballo
 		return c.fromWide(l, g, w, mayBlock)
 	}
 	if !c.readLocal(l, g, false) || l.local.ballot != acc || len(l.local.record) == 0 {
+		if l.oversize != 0 { // the mutation comes again, and the ballot is still unused
+			c.sticky.put(l.hash, acc, next)
+		}
 		return record.Ballot{}, false
 	}
 	record.View(l.local.record, &l.state)
@@ -118,13 +123,13 @@ func (c *Coordinator) fromSticky(l *lane, g *Group, mayBlock bool) (record.Ballo
 }
 
 // readLocal reads l's key from the local replica into l.local, which stays valid until the next read of l. It reports
-// whether that succeeded. It reads from the disk only if mayBlock is set.
+// whether that succeeded. It reads from the disk only if mayBlock is set. A value beyond l.limit sets l.oversize.
 func (c *Coordinator) readLocal(l *lane, g *Group, mayBlock bool) bool {
 	r, call := &l.local, c.call()
 	defer c.recycle(call)
 	r.done = false
 	call.Request = message.Request{Kind: message.Read, Partition: l.p, Epoch: g.conf.Epoch, Hash: l.hash, Key: l.key,
-		InMemory: true, Unborn: true}
+		InMemory: true, Unborn: true, Before: asBefore(l.limit)}
 	call.Completion, call.Room = r, r.room
 	local := g.members[g.self].replica
 	local.Send(call)
@@ -132,7 +137,7 @@ func (c *Coordinator) readLocal(l *lane, g *Group, mayBlock bool) bool {
 	if !r.done {
 		return false
 	}
-	if mayBlock && r.status == message.Busy {
+	if mayBlock && r.status == message.Busy && r.size == 0 {
 		w := diskRead{make(chan localRead, 1)}
 		call.Completion, call.InMemory = w, false
 		local.Send(call)
@@ -140,10 +145,13 @@ func (c *Coordinator) readLocal(l *lane, g *Group, mayBlock bool) bool {
 		defer timer.Stop()
 		select {
 		case read := <-w.done:
-			r.status, r.ballot, r.record = read.status, read.ballot, read.record
+			r.status, r.ballot, r.size, r.record = read.status, read.ballot, read.size, read.record
 		case <-timer.C:
 			return false
 		}
+	}
+	if r.size != 0 {
+		l.oversize, r.room = r.size, nil
 	}
 	return r.status == message.OK
 }
@@ -153,5 +161,6 @@ type diskRead struct{ done chan localRead }
 
 // Done implements message.Completion.
 func (w diskRead) Done(call *message.Call) {
-	w.done <- localRead{status: call.Reply.Status, ballot: call.Reply.Ballot, record: slices.Clone(call.Reply.Record)}
+	rep := &call.Reply
+	w.done <- localRead{status: rep.Status, ballot: rep.Ballot, size: rep.Result.Number, record: slices.Clone(rep.Record)}
 }

@@ -67,7 +67,7 @@ func (f *forward) hedge(now, patience time.Duration) time.Duration {
 	switch due := max(last.sent, progress) + allowed - max(progress-last.sent, 0)>>20; {
 	case now < due:
 		return due - now
-	case f.s.c.mayHedge(last.to, now, 1+len(f.m.op.Value)/hedgeBytes):
+	case f.s.c.mayHedge(last.to, now, 1+(len(f.m.op.Value)+f.s.grant)/hedgeBytes):
 		f.advance(now, false)
 		return max(4*allowed, waited/2)
 	}

@@ -20,7 +20,7 @@ func (s *Session) wait(deadline time.Time, reads []*readOp, muts []*forward) {
 	if len(muts) > 0 {
 		h.patience = s.c.opts.Pace.Tolerance()
 		for _, f := range muts {
-			h.patience += timePerOperation + timePerByte*time.Duration(len(f.m.op.Value))
+			h.patience += timePerOperation + timePerByte*time.Duration(len(f.m.op.Value)+s.grant)
 		}
 		h.patience = min(h.patience, s.c.opts.Timeout/4)
 		first = h.patience

@@ -9,7 +9,7 @@ const (
 	Deferred Cause = iota + 1
 	// Overloaded refuses an operation that waited in vain for admission.
 	Overloaded
-	// NoMemory refuses a get whose value the session may not hold. Result.Number estimates the value's size.
+	// NoMemory refuses an operation whose key holds more than the session may read. Result.Number estimates the size.
 	NoMemory
 	// NoQuorum refuses an operation before its deadline, because no coordinator can reach a quorum now.
 	NoQuorum

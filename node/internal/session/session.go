@@ -19,6 +19,9 @@ type Session interface {
 	// Execute runs ops and fills results, which has the same length and arrives zeroed. It blocks until all operations
 	// are decided, and returns how long that took. Operations on one key take effect in the order of ops.
 	//
+	// Any operation but the first may be Deferred, while later ones on other keys have taken effect. The caller then
+	// executes the deferred ones in their order, and should pass their results back in place of zeroed ones.
+	//
 	// Op.Key and Op.Value must stay valid until Execute returns. Result.Value stays valid until the next call of any
 	// method.
 	Execute(ops []record.Op, results []record.Result) time.Duration
@@ -47,6 +50,10 @@ type Client struct {
 	Nearest func() bool
 	// Meter is charged for the large values of gets; see quorum.Meter. It may be nil.
 	Meter interface{ Charge(bytes int) bool }
+	// Granted returns the size of the stored value that each mutation of the group has been admitted to read, or 0. A
+	// mutation that meets a larger value, other than a small one, is refused with NoMemory. Only Execute may call it.
+	// If it is nil, mutations read values of any size.
+	Granted func() int
 }
 
 // MinOrdered is the shortest group for which InOrder pays. Fewer mutations are as fast one at a time, and then hold no

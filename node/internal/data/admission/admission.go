@@ -1,4 +1,4 @@
-// Package admission slows clients to the rate at which the cluster commits, and bounds the memory of large replies.
+// Package admission slows clients to the rate at which the cluster commits, and bounds the memory of large values.
 // A connection waits here before its request's timeout starts, and its socket is not read meanwhile. See DESIGN.md.
 package admission
 

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"slices"
 	"time"
 
 	"kai/node/internal/session"
@@ -23,10 +22,10 @@ const (
 	maxPause = 50 * time.Millisecond
 )
 
-// Open is a session.Opener whose sessions wait for admission. It replaces the client's Meter with its own.
+// Open is a session.Opener whose sessions wait for admission. It sets the client's Meter and Granted.
 func (c *Controller) Open(client session.Client) session.Session {
 	s := &admitted{c: c, meter: meter{replies: &c.replies}, abandoned: client.Abandoned}
-	client.Meter = &s.meter
+	client.Meter, client.Granted = &s.meter, func() int { return s.grant }
 	s.inner = c.opts.Open(client)
 	return s
 }
@@ -40,6 +39,7 @@ type admitted struct {
 	// abandoned reports that the client has given up; it may be nil.
 	abandoned func() bool
 
+	grant      int       // see session.Client.Granted
 	valueBytes int64     // mean size of the values of the last gets, if they were large
 	written    int64     // in small groups, since writtenAt
 	writtenAt  time.Time // when written last reached lightBytes
@@ -51,35 +51,39 @@ func (s *admitted) Execute(ops []record.Op, results []record.Result) time.Durati
 	if s.meter.held > 0 {
 		s.Release() // a connection holds nothing while it waits
 	}
+	if len(results) > 0 && results[0].Cause == record.Deferred {
+		return s.resume(ops, results)
+	}
 	var writeBytes, gets int64
 	for i := range ops {
 		if op := &ops[i]; op.Mutates() {
-			writeBytes += int64(mutationBytes + len(op.Key) + len(op.Value))
+			writeBytes += weight(op)
 		} else {
 			gets++
 		}
 	}
-	// A get cannot be repeated later if a mutation behind it may have been applied.
-	s.meter.force = writeBytes > 0
 	var took time.Duration
 	switch readBytes := gets * s.valueBytes; {
 	case writeBytes >= smallWrite:
-		took = s.admit(causeWrites, writeBytes, ops, results)
+		took = s.admit(causeWrites, writeBytes, ops, results, time.Now())
 	case writeBytes > 0 && s.heavy(writeBytes):
-		took = s.admit(causeWrites, 0, ops, results)
+		took = s.admit(causeWrites, 0, ops, results, time.Now())
 	case readBytes >= smallRead:
-		took = s.admit(causeReads, min(readBytes, sessionBytes), ops, results)
+		took = s.admit(causeReads, min(readBytes, sessionBytes), ops, results, time.Now())
 	default:
 		took = s.inner.Execute(ops, results)
 	}
-	if s.meter.refused {
-		took += s.deferRest(ops, results)
+	if s.meter.refused || writeBytes > 0 && lacksMemory(results) {
+		took += s.deferLarge(ops, results)
 	}
 	if gets > 0 {
 		s.valueBytes = s.meter.settle(results)
 	}
 	return took
 }
+
+// weight is what a mutation counts as, without the stored value that it reads.
+func weight(op *record.Op) int64 { return int64(mutationBytes + len(op.Key) + len(op.Value)) }
 
 // Close implements session.Session.
 func (s *admitted) Close() {
@@ -104,8 +108,10 @@ func (s *admitted) heavy(bytes int64) bool {
 }
 
 // admit executes a group once its replicas are ready and bytes of k's window are free. bytes may be 0.
-func (s *admitted) admit(k cause, bytes int64, ops []record.Op, results []record.Result) time.Duration {
-	c, arrived := s.c, time.Now()
+func (s *admitted) admit(
+	k cause, bytes int64, ops []record.Op, results []record.Result, arrived time.Time,
+) time.Duration {
+	c := s.c
 	deadline, w := arrived.Add(c.opts.MaxWait), c.window(k)
 	for pause, holding, waitedFor := minPause, false, k; ; {
 		pressure := s.pressure(k, ops)
@@ -157,26 +163,4 @@ func (s *admitted) refuse(k cause, results []record.Result, arrived time.Time) t
 	s.c.tallies[k].refused.Add(int64(len(results)))
 	session.Refuse(results, record.Overloaded)
 	return time.Since(arrived)
-}
-
-// deferRest defers a group of gets from the first one whose value was refused. If that is the very first, it waits for
-// memory and executes that get alone, so that the connection always advances.
-func (s *admitted) deferRest(ops []record.Op, results []record.Result) time.Duration {
-	s.meter.refused = false
-	first := slices.IndexFunc(results, func(r record.Result) bool { return r.Cause == record.NoMemory })
-	if first != 0 {
-		if first > 0 {
-			session.Refuse(results[first:], record.Deferred)
-		}
-		return 0
-	}
-	bytes, arrived := int64(results[0].Number), time.Now()
-	session.Refuse(results, record.Deferred)
-	s.Release()
-	if !s.c.acquire(causeReplies, &s.flows[causeReplies], bytes, arrived.Add(s.c.opts.MaxWait)) {
-		return s.refuse(causeReplies, results, arrived)
-	}
-	s.meter.reserved, s.meter.force = bytes, true
-	results[0] = record.Result{}
-	return time.Since(arrived) + s.inner.Execute(ops[:1], results[:1])
 }

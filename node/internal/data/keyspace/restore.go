@@ -65,8 +65,9 @@ func (to Restorer) RestoreWith(
 		attribute.Bool("kai.overwrite", opts.Mode == api.RestoreOverwrite))
 	s := to.Open(session.Client{})
 	defer s.Close()
+	execute := func(ops []record.Op, results []record.Result) time.Duration { return session.Complete(s, ops, results) }
 	r := restore{
-		retrier: retrier{keys: k, execute: s.Execute, tries: restoreTries}, mode: opts.Mode, partitions: c.Partitions,
+		retrier: retrier{keys: k, execute: execute, tries: restoreTries}, mode: opts.Mode, partitions: c.Partitions,
 	}
 	if opts.DryRun {
 		r.execute = predictor{c, k.opts}.execute
