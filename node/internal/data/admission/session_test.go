@@ -321,7 +321,7 @@ func TestLargeRepliesAreDeferred(t *testing.T) {
 	}{
 		{gets(10, mb, mb, mb, mb, mb, 10), "+++++dd"},
 		{gets(8*mb, mb), "+d"},
-		{append(gets(mb, mb, mb, mb, mb), sets(1, 10)...), "++++++"}, // the set is applied, so nothing is repeated
+		{append(gets(mb, mb, mb, mb, mb), sets(1, 10)...), "++++d+"}, // the set is applied, and is not repeated
 	} {
 		if results, _ := execute(s, c.ops); outcomes(results) != c.want {
 			t.Errorf("got %s, want %s", outcomes(results), c.want)
