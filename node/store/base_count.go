@@ -26,7 +26,8 @@ func (s *Store) countDissolve() error {
 		return s.fail("write to the table", err)
 	}
 	done := make(outcome, 1)
-	s.PutMeta(dissolvesName, binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, s.run), count), done)
+	run := binary.LittleEndian.AppendUint64(nil, s.run)
+	s.PutMeta(dissolvesName, binary.LittleEndian.AppendUint64(run, count), done)
 	select {
 	case err = <-done:
 		return err

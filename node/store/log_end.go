@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 )
 
-// A log that has lost its end, or was replaced by an older copy, looks like that of an earlier crash. So the store notes
-// outside the log how far it is durable. The note is a lower bound and is never synced, which keeps it off the write
-// path. It counts only for the run that wrote it.
+// A log that has lost its end, or was replaced by an older copy, looks like that of an earlier crash. So the store
+// notes outside the log how far it is durable. The note is a lower bound and is never synced, which keeps it off the
+// write path. It counts only for the run that wrote it.
 //
 //	0 crc32c (4)   4 run (8)   12 position (16)
 const logEndName = "log-end"
