@@ -1,0 +1,166 @@
+//go:build linux && (amd64 || arm64)
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// diskImage is a data directory that a sweep prepares once, with the binary under test, and copies for each trial.
+type diskImage struct {
+	name  string
+	from  *diskImage       // nil: an empty directory
+	build func(*diskTrial) // leaves the node stopped
+}
+
+// restore gives the trial's first node a copy of the image, and the trial its ledger.
+func (tr *diskTrial) restore(image *diskImage) {
+	tr.t.Helper()
+	dir := tr.sweep.imageDir(image)
+	once, _ := tr.sweep.prepared.LoadOrStore(image, new(preparedImage))
+	p := once.(*preparedImage)
+	p.once.Do(func() {
+		builder := tr.sweep.newTrial(tr.t)
+		if image.from != nil {
+			builder.restore(image.from)
+		}
+		image.build(builder)
+		builder.must(copyTree(builder.dir, dir))
+		p.keys = builder.keys
+	})
+	if p.keys == nil {
+		tr.t.Fatalf("the data directory %q could not be prepared; the first trial that needed it says why", image.name)
+	}
+	tr.keys = p.keys.clone()
+	tr.must(copyTree(filepath.Join(dir, tr.nodes[0].name), tr.nodes[0].data))
+}
+
+type preparedImage struct {
+	once sync.Once
+	keys *keyLedger // nil if the preparation has failed
+}
+
+func (s *diskSweep) imageDir(image *diskImage) string { return filepath.Join(s.dir, image.name) }
+
+// session starts the node, writes, and stops it in order. The stop flushes a memtable.
+func (tr *diskTrial) session(write func() error) {
+	tr.t.Helper()
+	tr.mustStart(tr.victim)
+	tr.must(write())
+	tr.must(tr.victim.end(syscall.SIGTERM, slow))
+}
+
+// useBucket has the node hibernate to, and resume from, a bucket in the trial's directory.
+func (tr *diskTrial) useBucket() (dir string) {
+	dir = filepath.Join(tr.dir, "bucket")
+	tr.must(os.MkdirAll(dir, 0o750))
+	tr.victim.env = append(tr.victim.env, "KAI_HIBERNATE=true", "KAI_BACKUP_URL=file://"+dir, "KAI_BACKUP_INTERVAL=0")
+	return dir
+}
+
+// restoreBucket is for a trial that has restored hibernatedImage.
+func (tr *diskTrial) restoreBucket() {
+	tr.must(copyTree(filepath.Join(tr.sweep.imageDir(hibernatedImage), "bucket"), tr.useBucket()))
+}
+
+// hibernatedImage is an empty directory, beside the bucket of a hibernated cluster.
+var hibernatedImage = &diskImage{name: "hibernated", build: func(tr *diskTrial) {
+	tr.useBucket()
+	tr.session(func() error {
+		tr.must(tr.setAll("kept-", 300, 3500)) // without these, churn would have the base files dissolved
+		tr.must(tr.churn())
+		return tr.churn()
+	})
+	tr.must(os.RemoveAll(tr.victim.data))
+	tr.must(os.Mkdir(tr.victim.data, 0o750))
+}}
+
+// stoppedImage has records in base files, blob files and two table files. Some keys have a version in each.
+var stoppedImage = &diskImage{name: "stopped", from: hibernatedImage, build: func(tr *diskTrial) {
+	withoutBucket := tr.victim.env
+	tr.restoreBucket()
+	tr.mustStart(tr.victim)
+	tr.checkNothingLost("after the resume")
+	tr.victim.kill()
+	tr.victim.env = withoutBucket
+	tr.session(tr.churn)
+	tr.keepOlderCopy()
+	tr.session(tr.churn)
+}}
+
+// killedImage also has records in a memtable's log, and others only in the commit log.
+var killedImage = &diskImage{name: "killed", from: stoppedImage, build: func(tr *diskTrial) {
+	for run := range 2 {
+		tr.mustStart(tr.victim)
+		tr.must(tr.churn())
+		if run == 0 {
+			tr.victim.kill()
+		}
+	}
+	tr.keepOlderCopy()
+	tr.must(tr.churn())
+	tr.awaitLogEnd()
+	tr.victim.kill()
+}}
+
+// awaitLogEnd waits until the node has noted the end of its log once more. An older copy of a log is found only by
+// that note, which follows the writes within a second. Releases up to 0.4.0 write none.
+func (tr *diskTrial) awaitLogEnd() {
+	name, since := filepath.Join(tr.victim.data, "log-end"), time.Now()
+	tr.must(tr.setAll("last-", 1, 30))
+	within(slow, func() bool {
+		note, err := os.Stat(name)
+		return err == nil && note.ModTime().After(since) || err != nil && time.Since(since) > 5*time.Second
+	})
+}
+
+// keepOlderCopy copies the data directory as it is now, and returns the copy's path.
+func (tr *diskTrial) keepOlderCopy() string {
+	older := filepath.Join(tr.dir, "older")
+	tr.victim.pause()
+	defer tr.victim.resume()
+	tr.must(copyTree(tr.victim.data, older))
+	return older
+}
+
+// compactableImage has so many tables in level 0 that the next start compacts them, into several files.
+var compactableImage = &diskImage{name: "compactable", from: stoppedImage, build: func(tr *diskTrial) {
+	const level0Tables = 12
+	for len(tr.files("table/*.sst")) < level0Tables {
+		tr.session(func() error {
+			tr.must(tr.churn())
+			return tr.setAll("table-"+filepath.Base(tr.files("log/*.log")[0])+"-", 100, 3000)
+		})
+	}
+}}
+
+// blobGarbageImage has a blob file that is mostly garbage once the log has been replayed.
+var blobGarbageImage = &diskImage{name: "blob-garbage", from: stoppedImage, build: func(tr *diskTrial) {
+	tr.session(func() error { return tr.setAll("blob-", 200, 9000) })
+	tr.mustStart(tr.victim)
+	tr.must(tr.setAll("blob-", 170, 30))
+	tr.victim.kill()
+}}
+
+// baseGarbageImage has base files that are mostly garbage once the log has been replayed.
+var baseGarbageImage = &diskImage{name: "base-garbage", from: stoppedImage, build: func(tr *diskTrial) {
+	tr.mustStart(tr.victim)
+	tr.must(tr.setAll("kept-", 280, 30))
+	tr.victim.kill()
+}}
+
+// tableGarbageImage has a table in two levels, most of which is overwritten values.
+var tableGarbageImage = &diskImage{name: "table-garbage", from: compactableImage, build: func(tr *diskTrial) {
+	compacted := tr.gone("table/*.sst")
+	tr.session(func() error {
+		if !within(slow, compacted) {
+			tr.t.Fatal("level 0 was not compacted")
+		}
+		return tr.setAll("garbage-", 3500, 3500)
+	})
+	tr.session(func() error { return tr.setAll("garbage-", 3400, 30) })
+}}
