@@ -7,6 +7,7 @@ import (
 
 	"kai/node/internal/badgertable"
 	"kai/node/internal/host/limits"
+	"kai/node/record"
 )
 
 // MinTableMemoryBytes is the least Options.TableMemoryBytes that has an effect.
@@ -44,9 +45,33 @@ func (o *Options) forTable() *badgertable.Options {
 // compactionBytes is the most that a compaction of level 0 writes before it frees anything.
 func (o *Options) compactionBytes() int64 { return o.forTable().CompactionBytes() }
 
+// watchTable fails the store when the table can no longer be compacted. Damage counts as if the daily check had found
+// it.
+func (s *Store) watchTable(stop <-chan struct{}) {
+	t, ok := s.table.(*BadgerTable)
+	if !ok {
+		return
+	}
+	select {
+	case <-t.table.Failed():
+	case <-s.abort:
+		return
+	case <-stop:
+		return
+	}
+	err := t.table.Failure()
+	if _ = s.fail("compact the table", err); !errors.Is(err, record.ErrCorrupt) {
+		return
+	}
+	if err := s.condemn(); err != nil {
+		s.log.Error("store_table_not_condemned", "error", err, "fix", "the table is corrupt: replace this node")
+	}
+}
+
 // Get implements Table.
 func (t *BadgerTable) Get(dst, key []byte) (value []byte, found bool, err error) {
-	return t.table.Get(dst, key)
+	value, found, err = t.table.Get(dst, key)
+	return value, found, busyIfShort(err)
 }
 
 // Apply implements Table.
@@ -54,7 +79,15 @@ func (t *BadgerTable) Apply(rows []Row) error { return t.table.Apply(rows) }
 
 // Scan implements Table.
 func (t *BadgerTable) Scan(from, to []byte, fn func(key, value []byte) error) error {
-	return t.table.Scan(from, to, fn)
+	return busyIfShort(t.table.Scan(from, to, fn))
+}
+
+// busyIfShort turns a lack of file descriptors into ErrBusy.
+func busyIfShort(err error) error {
+	if err != nil && limits.OutOfFiles(err) && !errors.Is(err, ErrBusy) {
+		return fmt.Errorf("%w: %w; %s", ErrBusy, err, raiseFileLimit)
+	}
+	return err
 }
 
 // Close implements Table. If the disk refuses the final flush, it returns an error, and the directory stays locked

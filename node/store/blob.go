@@ -236,6 +236,9 @@ func (b *blobs) apply(rows []Row) (err error) {
 		}
 		// A damaged row must stay writable. The daily check finds the garbage that it hides.
 		old, ok, err := b.current(&buf, r.Key)
+		for b.fds.patient(err) {
+			old, ok, err = b.current(&buf, r.Key)
+		}
 		if err != nil && !errors.Is(err, record.ErrCorrupt) {
 			return err
 		}

@@ -76,7 +76,7 @@ type Options struct {
 	MemTableBytes int64
 	MemTables     int
 	// VerifyEvery is how often the whole table is read and checked while running, restarts or not; default a day,
-	// negative: never. Badger itself does not notice all damage when it reads.
+	// negative: never.
 	VerifyEvery time.Duration
 	// BlockCacheBytes is for Badger's blocks; default 0: the page cache and the record cache do it.
 	BlockCacheBytes int64

@@ -225,6 +225,7 @@ func (s *Store) Run(ctx context.Context) error {
 	s.verifying.Go(func() { s.verifyLoop(stopKeep) })
 	s.verifying.Go(func() { s.reclaimLoop(stopKeep) })
 	s.verifying.Go(func() { s.indexLoop(stopKeep) })
+	s.verifying.Go(func() { s.watchTable(stopKeep) })
 	s.commitLoop(ctx.Done()) // returns with the tail closed and empty
 	close(impatient)
 	close(stopApply)

@@ -32,6 +32,9 @@ func (w *badgerWriter) tears() {
 func (t *Table) Apply(rows []Row) error {
 	db := t.use()
 	defer db.release()
+	if err := db.unusable(); err != nil {
+		return fmt.Errorf("store: write table: %w", err)
+	}
 	w := badgerWriter{t: t, db: db}
 	defer func() { w.txn.Discard() }()
 	if err := w.begin(); err != nil {
@@ -136,8 +139,8 @@ func (w *badgerWriter) next() error {
 	return w.begin()
 }
 
-// written commits. Badger waits for ever when the disk refuses its full memtables: after applyTries that is an error. The transaction may
-// still be written then, so its rows must stay as they are.
+// written commits. Badger waits forever while the disk refuses its full memtables, so after applyTries that is an
+// error. The transaction may still be written later, so its rows must not change.
 func (w *badgerWriter) written() error {
 	done := make(chan error, 1)
 	w.txn.CommitWith(func(err error) { done <- err })
@@ -145,6 +148,8 @@ func (w *badgerWriter) written() error {
 		select {
 		case err := <-done:
 			return err
+		case <-w.t.Failed(): // level 0 may be full
+			return w.t.opts.failure.await(done)
 		case err := <-w.db.refused:
 			if w.t.opts.patient(err) {
 				continue
@@ -169,7 +174,6 @@ func (w *badgerWriter) commit() error {
 	if err := w.db.Sync(); err != nil {
 		return err
 	}
-	// Badger syncs its directory when it makes memtables' logs and flushes them only by chance of
-	// the file system.
+	// Badger does not sync the directory when it creates or removes the log of a memtable.
 	return o.retry(func() error { return syncDir(w.db.dir) })
 }

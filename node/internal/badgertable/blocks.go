@@ -3,7 +3,10 @@ package badgertable
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"sort"
@@ -40,11 +43,12 @@ type fileLister struct {
 	listing sync.Mutex
 }
 
-// fileList is the table files by level and in key order. Those of level 0 overlap, so each counts as a level, the newest
-// first. The list is empty while they all fit in memory.
+// fileList is the table files by level and in key order. Those of level 0 overlap, so each counts as a level, the
+// newest first.
 type fileList struct {
-	levels  [][]*tableFile
-	expires time.Time
+	levels   [][]*tableFile
+	expires  time.Time
+	manifest *tableSet // as it was before the listing
 	// complete is a version such that the files reflect every transaction up to it. newest is the highest in any file.
 	complete, newest uint64
 }
@@ -55,55 +59,78 @@ type tableFile struct {
 	name        string
 	kept        *os.File // nil if the file is opened for each read
 	index       atomic.Pointer[blockIndex]
+	transient   atomic.Bool // its index is mapped for each read
 	compacted   atomic.Bool // each further look at its index would cost a signal
 }
 
-// blockIndex is the mapped end of a table file. It is unmapped once it is garbage, so its readers keep it alive.
+// blockIndex is the mapped end of a table file. Its readers call release.
 type blockIndex struct {
 	fb.TableIndex
 	filter y.Filter
+	own    *indexFile // nil if the index is shared, and unmapped once it is garbage
+}
+
+func (x *blockIndex) release() {
+	if x.own != nil {
+		x.own.unmap()
+	}
+	runtime.KeepAlive(x)
 }
 
 // Close closes the descriptors of the listed files, and Badger.
 func (db *database) Close() error {
+	db.closing.Store(true)
 	db.blocks.listing.Lock()
 	if old := db.blocks.files.Swap(&fileList{expires: time.Now().AddDate(100, 0, 0)}); old != nil {
 		old.closeExcept(nil)
 	}
 	db.blocks.listing.Unlock()
+	defer manifests.CompareAndDelete(filepath.Clean(db.dir), db.manifest)
 	return db.DB.Close()
 }
 
-// uncachedFiles returns the table files if together they are larger than cached, and otherwise nil.
-func (db *database) uncachedFiles(cached int64) *fileList {
-	if db.blocks.files.Load().expired() && db.blocks.listing.TryLock() {
-		if old := db.blocks.files.Load(); old.expired() {
-			db.blocks.files.Store(db.listFiles(old, cached))
-		}
-		db.blocks.listing.Unlock()
-	}
-	if list := db.blocks.files.Load(); list != nil && len(list.levels) > 0 {
+// currentFiles returns the table files. While one caller renews the list, the others use the old one, unless that is so
+// old that they would miss files which have been on the disk for some time.
+func (db *database) currentFiles() *fileList {
+	l := &db.blocks
+	switch list := l.files.Load(); {
+	case !list.expiredFor(0):
+		return list
+	case list.expiredFor(minRelistInterval):
+		l.listing.Lock()
+	case !l.listing.TryLock():
 		return list
 	}
-	return nil
+	defer l.listing.Unlock()
+	if old := l.files.Load(); old.expiredFor(0) {
+		l.files.Store(db.listFiles(old))
+	}
+	return l.files.Load()
 }
 
-func (l *fileList) expired() bool { return l == nil || time.Until(l.expires) < 0 }
+// latestFiles is currentFiles for a scan, which uses its list for long. It also renews it after any flush or
+// compaction.
+func (db *database) latestFiles() *fileList {
+	if list := db.currentFiles(); list.manifest == db.manifest.tables.Load() {
+		return list
+	}
+	db.blocks.listing.Lock()
+	defer db.blocks.listing.Unlock()
+	if old := db.blocks.files.Load(); old.manifest != db.manifest.tables.Load() && !db.closing.Load() {
+		db.blocks.files.Store(db.listFiles(old))
+	}
+	return db.blocks.files.Load()
+}
+
+func (l *fileList) expiredFor(d time.Duration) bool { return l == nil || time.Since(l.expires) > d }
 
 // listFiles returns the current files. Those that are in old keep their indexes and descriptors.
-func (db *database) listFiles(old *fileList, cached int64) *fileList {
+func (db *database) listFiles(old *fileList) *fileList {
 	if old == nil {
 		old = &fileList{}
 	}
-	list := &fileList{complete: old.newest, newest: old.newest}
-	size, count := int64(0), 0
-	for _, l := range db.Levels() {
-		size, count = size+l.Size, count+l.NumTables
-	}
-	var tables []badger.TableInfo
-	if size > cached && count <= maxMappedFiles {
-		tables = db.Tables()
-	}
+	list := &fileList{complete: old.newest, newest: old.newest, manifest: db.manifest.tables.Load()}
+	tables := db.Tables()
 	list.add(db.dir, tables, old.closeExcept(tables))
 	list.expires = time.Now().Add(max(minRelistInterval, time.Duration(len(tables))*relistPerFile))
 	return list
@@ -128,7 +155,7 @@ func (l *fileList) closeExcept(tables []badger.TableInfo) map[uint64]*tableFile 
 func (l *fileList) add(dir string, tables []badger.TableInfo, known map[uint64]*tableFile) {
 	spare := spareDescriptors(known)
 	var level0, levels [][]*tableFile
-	for _, t := range tables {
+	for i, t := range tables {
 		f := known[t.ID]
 		if f == nil {
 			f = &tableFile{
@@ -139,6 +166,9 @@ func (l *fileList) add(dir string, tables []badger.TableInfo, known map[uint64]*
 				spare--
 				f.kept, _ = openRandom(f.name) // otherwise each read tries
 			}
+		}
+		if f.transient.Store(i >= maxMappedFiles); i >= maxMappedFiles {
+			f.index.Store(nil)
 		}
 		l.newest = max(l.newest, f.newest)
 		if t.Level == 0 {
@@ -182,17 +212,32 @@ func filesFrom(files []*tableFile, key []byte) []*tableFile {
 	return files[sort.Search(len(files), func(i int) bool { return bytes.Compare(files[i].last, key) >= 0 }):]
 }
 
-// readAt fills buf from the file, and reads no more of it.
-func (f *tableFile) readAt(buf []byte, offset int) (err error) {
-	file := f.kept
-	if file == nil {
-		if file, err = openRandom(f.name); err != nil {
+// use calls fn with a descriptor of the file. The kept one is closed when the file leaves the list.
+func (f *tableFile) use(fn func(*os.File) error) error {
+	if f.kept != nil {
+		if err := fn(f.kept); !errors.Is(err, fs.ErrClosed) {
 			return err
 		}
-		defer func() { _ = file.Close() }()
 	}
-	_, err = file.ReadAt(buf, int64(offset))
-	return err
+	return withFile(f.name, fn)
+}
+
+// withFile calls fn with a file that is open for reads without read-ahead.
+func withFile(name string, fn func(*os.File) error) error {
+	file, err := openRandom(name)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }()
+	return fn(file)
+}
+
+// readAt fills buf from the file, and reads no more of it.
+func (f *tableFile) readAt(buf []byte, offset int) error {
+	return f.use(func(file *os.File) error {
+		_, err := file.ReadAt(buf, int64(offset))
+		return err
+	})
 }
 
 // blocks returns the file's index, whose pages it shares with Badger and the IndexKeeper. Reading them may fault.
@@ -201,19 +246,27 @@ func (f *tableFile) blocks() (*blockIndex, error) {
 		return index, nil
 	}
 	end := &indexFile{name: f.name}
-	if err := end.findIndex(); err != nil {
+	if err := f.use(end.findIndexIn); err != nil {
 		return nil, err
 	}
-	if err := end.mapIndex(); err != nil {
+	if err := f.use(end.mapIndexIn); err != nil {
 		return nil, err
 	}
 	index := new(blockIndex)
 	runtime.AddCleanup(index, (*indexFile).unmap, end)
-	rest, _ := cutTail(end.pages) // the checksum, which Badger has verified
+	rest, checksum := cutTail(end.pages)
 	_, encoded := cutTail(rest)
+	if !checksumMatches(encoded, checksum) {
+		end.unmap()
+		return nil, y.ErrChecksumMismatch
+	}
 	index.TableIndex = *fb.GetRootAsTableIndex(encoded, 0)
 	index.filter = index.BloomFilterBytes()
-	f.index.Store(index)
+	if f.transient.Load() {
+		index.own = end
+	} else {
+		f.index.Store(index)
+	}
 	return index, nil
 }
 
@@ -224,8 +277,8 @@ func cutTail(b []byte) (rest, part []byte) {
 	return b[:start], b[start:end]
 }
 
-// blocksOf returns the blocks that may hold the newest version of key: the last one that starts before key, and the next
-// if that starts with key. Older versions may fill any number of blocks after them.
+// blocksOf returns the blocks that may hold the newest version of key: the last one that starts before key, and the
+// next if that starts with key. Older versions may fill any number of blocks after them.
 func (x *blockIndex) blocksOf(key []byte) (first, last int) {
 	count := x.OffsetsLength()
 	next := sort.Search(count, func(i int) bool { return bytes.Compare(x.firstKey(i), key) >= 0 })

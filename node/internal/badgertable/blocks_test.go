@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"kai/node/internal/testwait"
 )
 
@@ -24,14 +22,7 @@ func numberedRows(from, to int) (rows []Row) {
 func withoutCompactors(t *testing.T) (*Table, *database) {
 	o := filled(Options{Dir: t.TempDir(), MemTableBytes: 256 << 10})
 	bo := badgerOptions(o.Dir, &o).WithNumCompactors(0)
-	db, err := badger.Open(bo)
-	if err != nil {
-		t.Fatal(err)
-	}
-	table := &Table{opts: o, pieceLen: pieceLen(bo)}
-	table.current.Store(&database{DB: db, dir: o.Dir, writes: newRecentWrites(db)})
-	t.Cleanup(func() { _ = table.Close() })
-	return table, table.current.Load()
+	return started(t, o, bo)
 }
 
 // compactUntil compacts level 0 whenever it is full, until done delivers the result of an Apply.
@@ -77,11 +68,11 @@ func TestScansLoadOnlyTheirRange(t *testing.T) {
 	rows, done := numberedRows(0, 30_000), make(chan error, 1)
 	go func() { done <- table.Apply(rows) }()
 	compactUntil(t, db, done)
-	list := db.listFiles(nil, 0)
+	list := db.listFiles(nil)
 	for _, span := range [][2]int{{0, 1}, {700, 750}, {100, 22_000}, {5000, 9000}} {
 		loaded, size := map[string]bool{}, 0
-		ahead := newReadAhead(list, rows[span[1]].Key, func(f *tableFile, from, to int) {
-			pages := make([]byte, to-from)
+		ahead := newReadAhead(db, list, rows[span[0]].Key, rows[span[1]].Key)
+		ahead.read = func(f *tableFile, pages []byte, from int) error {
 			if err := f.readAt(pages, from); err != nil {
 				t.Fatal(err)
 			}
@@ -91,10 +82,11 @@ func TestScansLoadOnlyTheirRange(t *testing.T) {
 			for part := range bytes.SplitSeq(pages, []byte("value of ")) {
 				loaded["value of "+string(part[:min(len(part), 201)])] = true
 			}
-		})
+			return nil
+		}
 		for _, row := range rows[span[0]:span[1]] {
-			if ahead.reach(row.Key); !loaded[string(row.Value)] {
-				t.Fatalf("rows %v: %s is read before it is loaded", span, row.Key)
+			if err := ahead.reach(row.Key); err != nil || !loaded[string(row.Value)] {
+				t.Fatalf("rows %v: %s is read before it is loaded: %v", span, row.Key, err)
 			}
 		}
 		if most := 2*(span[1]-span[0])*len(rows[0].Value) + len(list.levels)*24<<10; size > most {

@@ -44,7 +44,7 @@ func (t *Table) Build() (*Build, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	bo := badgerOptions(dir, &t.opts)
+	bo := badgerOptions(dir, &t.opts).WithNumCompactors(0) // nothing would check their work
 	b := &Build{dir: dir, pieceLen: pieceLen(bo)}
 	var err error
 	if b.db, err = badger.Open(bo); err != nil {

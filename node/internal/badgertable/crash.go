@@ -11,9 +11,9 @@ import (
 // crashName is a file of the data directory with what Go says when this process ends by a panic or a fault.
 const crashName = "crash"
 
-// lastWords returns what a process before this one said if it ended in a goroutine of Badger's, else nothing; and has what this one may say kept, too. The
-// compaction that comes to damaged bytes, or to a part of a file that the disk cannot read, ends the process, and would end the next one some seconds after it began.
-// Each next start is told the same until forgetWords: one that reads a large table takes minutes, and may be killed meanwhile.
+// lastWords returns the previous process's crash report if it ended inside Badger, and has this one's saved too. A
+// compaction that meets an unreadable sector ends the process, and would end the next one within seconds. Each start
+// gets the same report until forgetWords, because verifying a large table takes minutes and may be interrupted.
 func lastWords(dir string) (inBadger []byte) {
 	name := filepath.Join(dir, crashName)
 	text, _ := os.ReadFile(name)
@@ -24,7 +24,7 @@ func lastWords(dir string) (inBadger []byte) {
 		text, how = nil, os.O_APPEND|os.O_TRUNC
 	}
 	if f, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY|how, 0o600); err == nil {
-		_ = errors.Join(debug.SetCrashOutput(f, debug.CrashOptions{}), f.Close()) // without, all is as it was before there was this
+		_ = errors.Join(debug.SetCrashOutput(f, debug.CrashOptions{}), f.Close()) // only the diagnosis is lost
 	}
 	return text
 }
@@ -35,7 +35,7 @@ func forgetWords(dir string) { _ = os.Truncate(filepath.Join(dir, crashName), 0)
 // found is the line that noteFound writes.
 func found(file string) []byte { return []byte("\nwhole: " + filepath.Base(file) + "\n") }
 
-// noteFound adds to the last words that a file of the table is whole, so that the next start need not read it again: whoever starts nodes may not wait for as long as it takes to read them all.
+// noteFound adds to the crash report that a file is sound, so that a start that is interrupted need not read it again.
 func noteFound(dir, file string) {
 	if f, err := os.OpenFile(filepath.Join(dir, crashName), os.O_APPEND|os.O_WRONLY, 0); err == nil {
 		_, err = f.Write(found(file))

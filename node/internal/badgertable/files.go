@@ -18,8 +18,8 @@ import (
 	"kai/node/record"
 )
 
-// checkFiles opens the table files in dir as Badger is about to, which ends the process with a panic when the end of one is damaged. What this reads
-// Badger finds in memory then. Each is given to check.
+// checkFiles opens each table file in dir and passes it to check. Badger would end the process if the end of one is
+// damaged.
 func checkFiles(dir string, bo badger.Options, check func(*table.Table) error) error {
 	names, err := tableFiles(dir, bo)
 	if err != nil {
@@ -53,12 +53,15 @@ func readManifest(dir string, bo badger.Options) (badger.Manifest, error) {
 	if err != nil {
 		return badger.Manifest{}, err
 	}
-	defer f.Close()
-	manifest, _, err := badger.ReplayManifestFile(f, bo.ExternalMagicVersion, bo)
+	defer func() { _ = f.Close() }()
+	manifest, valid, err := badger.ReplayManifestFile(f, bo.ExternalMagicVersion, bo)
+	if err == nil && valid <= int64(len(manifestHeader)) { // Badger would delete all table files
+		return manifest, fmt.Errorf("%w: %s is truncated", ErrDamaged, f.Name())
+	}
 	return manifest, err
 }
 
-// checkAfterCrash reads all table files if the last process ended in Badger. It comes before Badger opens, whose compactions begin at once.
+// checkAfterCrash verifies all table files if the last process ended inside Badger, before compactions can begin.
 func checkAfterCrash(dir string, o Options) error {
 	words := lastWords(o.Dir)
 	if words == nil {
@@ -82,7 +85,8 @@ func checkAfterCrash(dir string, o Options) error {
 	return err
 }
 
-// withTable calls use with a table file, opened beside Badger. An error that wraps record.ErrCorrupt says that the file is damaged; another one, that it could not be looked at.
+// withTable opens a table file beside Badger and passes it to use. An error that wraps record.ErrCorrupt means that the
+// file is damaged. Any other means that it could not be opened.
 func withTable(name string, use func(*table.Table) error) (err error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -117,8 +121,8 @@ func withTable(name string, use func(*table.Table) error) (err error) {
 	return use(t)
 }
 
-// Verify reads all table files and checks them. An error that wraps record.ErrCorrupt says that one is damaged; another one is pause's, which is called after each file
-// with the time that it took, or says that a file could not be looked at.
+// Verify checks all table files, and calls pause after each with the time that it took. An error that wraps
+// record.ErrCorrupt means that a file is damaged. Any other is pause's, or means that a file could not be checked.
 func (t *Table) Verify(pause func(took time.Duration) error) error {
 	names, err := t.files()
 	if err != nil {
@@ -127,8 +131,8 @@ func (t *Table) Verify(pause func(took time.Duration) error) error {
 	for _, name := range names {
 		began := time.Now()
 		if err := withTable(name, (*table.Table).VerifyChecksum); err != nil {
-			// A compaction takes files away meanwhile, and Badger cuts them to nothing before it removes them, which looks like damage. But first it
-			// takes them out of its manifest.
+			// A compaction takes files away meanwhile, and Badger cuts them to nothing before it removes them, which
+			// looks like damage. But first it takes them out of its manifest.
 			now, err2 := t.files()
 			if err2 != nil {
 				return err2
@@ -144,7 +148,7 @@ func (t *Table) Verify(pause func(took time.Duration) error) error {
 	return nil
 }
 
-// files are the names of the files of the table as it is now. Badger's own list of them reads them, and holds a lock meanwhile.
+// files returns the names of the current table files. Badger's own list would read them while it holds a lock.
 func (t *Table) files() ([]string, error) {
 	db := t.use()
 	defer db.release()

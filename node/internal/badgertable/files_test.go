@@ -24,13 +24,14 @@ func TestVerifyEndsWithTheStore(t *testing.T) {
 		t.Fatalf("%d files, %v", files, err)
 	}
 	files = 0
-	if err := table.Verify(func(time.Duration) error { files++; return ErrStopped }); !errors.Is(err, ErrStopped) || files != 1 {
+	stop := func(time.Duration) error { files++; return ErrStopped }
+	if err := table.Verify(stop); !errors.Is(err, ErrStopped) || files != 1 {
 		t.Errorf("%d files, %v", files, err)
 	}
 }
 
-// A compaction takes files away while the table is checked. Badger cuts them to nothing before it removes them, and whoever reads one then meets what looks like damage: a node
-// that wrote much could stop voting for it.
+// A compaction takes files away while the table is checked. Badger cuts them to nothing before it removes them, and
+// whoever reads one then meets what looks like damage: a node that wrote much could stop voting for it.
 func TestVerifyBesideCompactions(t *testing.T) {
 	table, opts := newBadger(t)
 	write := func() {

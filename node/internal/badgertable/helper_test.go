@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/dgraph-io/badger/v4"
 )
 
 // filled returns o with the store's defaults.
@@ -43,6 +45,37 @@ func reopened(t *testing.T, table *Table, opts Options) *Table {
 		t.Fatal(err)
 	}
 	return openedBadger(t, opts)
+}
+
+// started opens a table with other options for Badger, and closes it at the end of the test.
+func started(t testing.TB, o Options, bo badger.Options) (*Table, *database) {
+	t.Helper()
+	table, err := start(o, bo)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = table.Close() })
+	return table, table.current.Load()
+}
+
+// dropFiles removes all table files, as a compaction does with its inputs.
+func dropFiles(t *testing.T, table *Table) {
+	t.Helper()
+	db, rows := table.current.Load(), uint64(0)
+	for _, f := range db.Tables() {
+		rows += uint64(f.KeyCount)
+	}
+	announceHere(db, rows)
+	if err := db.DropAll(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// announceHere tells db that a compaction on this goroutine has skipped so many rows.
+func announceHere(db *database, rows uint64) {
+	var announcer sync.WaitGroup
+	announcer.Go(func() { db.compactions.announce(0, rows) })
+	announcer.Wait()
 }
 
 func copyDir(t *testing.T, from string) string {

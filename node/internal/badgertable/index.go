@@ -78,7 +78,7 @@ func (k *IndexKeeper) Pass(stop <-chan struct{}) IndexUsage {
 			return IndexUsage{all, resident, locked}
 		default:
 		}
-		if f.pages == nil && f.mapIndex() != nil {
+		if f.pages == nil && withFile(f.name, f.mapIndexIn) != nil {
 			continue // it was compacted, or the next pass succeeds
 		}
 		if !f.locked {
@@ -134,7 +134,7 @@ func (k *IndexKeeper) list() {
 		name := table.NewFilename(id, db.dir)
 		f := old[name]
 		if delete(old, name); f == nil {
-			if f = (&indexFile{name: name}); f.findIndex() != nil {
+			if f = (&indexFile{name: name}); withFile(name, f.findIndexIn) != nil {
 				k.manifest = nil
 				continue
 			}
@@ -179,13 +179,8 @@ func (k *IndexKeeper) Close() {
 	}
 }
 
-// findIndex reads the end of the file: the index, its length, a checksum and its length.
-func (f *indexFile) findIndex() error {
-	file, err := os.Open(f.name)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = file.Close() }()
+// findIndexIn reads the end of the file: the index, its length, a checksum and its length.
+func (f *indexFile) findIndexIn(file *os.File) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
@@ -204,13 +199,17 @@ func (f *indexFile) findIndex() error {
 	return nil
 }
 
-func (f *indexFile) mapIndex() error {
-	file, err := os.Open(f.name)
-	if err != nil {
-		return err
+func (f *indexFile) mapIndexIn(file *os.File) (err error) {
+	conn, closed := file.SyscallConn()
+	if closed == nil {
+		closed = conn.Control(func(fd uintptr) { // another goroutine may close the file
+			f.pages, err = unix.Mmap(int(fd), f.start, int(f.bytes()), unix.PROT_READ, unix.MAP_SHARED)
+		})
 	}
-	defer func() { _ = file.Close() }()
-	if f.pages, err = unix.Mmap(int(file.Fd()), f.start, int(f.bytes()), unix.PROT_READ, unix.MAP_SHARED); err == nil {
+	if closed != nil {
+		return fs.ErrClosed
+	}
+	if err == nil {
 		_ = z.Madvise(f.pages, false) // no read-ahead
 	}
 	return err

@@ -16,7 +16,8 @@ import (
 	"kai/node/internal/testwait"
 )
 
-// keeperOf returns a keeper that cannot lock, for a table of some 6 MiB. lent is what it last told the cache to give up.
+// keeperOf returns a keeper that cannot lock, for a table of some 6 MiB. lent is what it last told the cache to give
+// up.
 func keeperOf(t *testing.T, tableMemory, share int64) (k *IndexKeeper, lent *int64) {
 	table := openedBadger(t, filled(Options{Dir: t.TempDir(), MemTableBytes: 1 << 20, TableMemoryBytes: tableMemory}))
 	b, err := table.Build()
@@ -128,9 +129,7 @@ func TestIndexesOfRemovedFilesAreReleased(t *testing.T) {
 	if locks != len(old) || st.Locked != st.Bytes || *lent == 0 {
 		t.Fatalf("%d locks for %d files, %d bytes lent: %+v", locks, len(old), *lent, st)
 	}
-	if err := k.table.current.Load().DropAll(); err != nil {
-		t.Fatal(err)
-	}
+	dropFiles(t, k.table)
 	touchPages(old[0].pages) // Badger has truncated the file
 	if st := k.Pass(nil); st.Bytes != 0 || old[0].pages != nil || *lent != 0 {
 		t.Errorf("%d bytes lent: %+v", *lent, st)

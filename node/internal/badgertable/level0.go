@@ -26,9 +26,9 @@ func (o *Options) CompactionBytes() int64 {
 }
 
 // awaitBaseLevel holds the writer back, so that level 0 does not become due while the base level is over its target.
-// Like Badger's own stall, it lasts until compactions have caught up.
+// Like Badger's own stall, it lasts until compactions have caught up or the table has failed.
 func (t *Table) awaitBaseLevel(db *database) {
-	for db.level0MustWait(&t.opts) && !t.closed.Load() {
+	for db.level0MustWait(&t.opts) && !t.closed.Load() && t.Failure() == nil {
 		time.Sleep(10 * time.Millisecond)
 	}
 }

@@ -1,8 +1,9 @@
 package badgertable
 
 import (
-	"bytes"
 	"runtime"
+	"slices"
+	"strings"
 	"testing"
 
 	"kai/node/internal/testwait"
@@ -44,7 +45,13 @@ func TestLevel0WaitsForTheBaseLevel(t *testing.T) {
 	compactUntil(t, db, done)
 }
 
-func waitsIn(function string) bool {
+// waitsIn reports whether a goroutine has all these functions on its stack.
+func waitsIn(functions ...string) bool {
 	stacks := make([]byte, 1<<20)
-	return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte(function))
+	for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
+		if !slices.ContainsFunc(functions, func(f string) bool { return !strings.Contains(stack, f) }) {
+			return true
+		}
+	}
+	return false
 }

@@ -8,7 +8,6 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"slices"
 	"sort"
@@ -31,6 +30,11 @@ const usualKeyLen = 1 + 4 + record.MaxInternalKey
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// maxBlockBytes is more than any memtable holds.
+const maxBlockBytes = 2 * maxMemTable
+
+var errBlockLength = errors.New("invalid block length")
+
 var blockBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // fileLookup is the search for one key in the table files.
@@ -43,14 +47,23 @@ type fileLookup struct {
 	meta, userMeta byte
 }
 
-// readFiles looks key up in the listed files. The error is nil, errAskBadger, or wraps record.ErrCorrupt. Before it
-// refers to Badger, it reads every block that Badger will, which then finds them in the page cache.
+// unreadFile is the error of a lookup that could not search a file, whose rows have versions up to newest.
+type unreadFile struct {
+	error
+	newest uint64
+}
+
+func (e *unreadFile) Unwrap() error { return e.error }
+
+// readFiles looks key up in the listed files. The error is nil, errAskBadger, or an *unreadFile. Before it refers to
+// Badger, it verifies every block that Badger will read, which then finds them in the page cache.
 func (db *database) readFiles(list *fileList, dst, key []byte) (value []byte, found bool, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	l := fileLookup{key: key, hash: y.Hash(key), dst: dst}
 	if db.writes.since(l.hash, list.complete) {
 		err = errAskBadger
 	}
+	var unread *unreadFile
 	for _, files := range list.levels {
 		if files = filesFrom(files, key); len(files) == 0 || bytes.Compare(files[0].first, key) > 0 {
 			continue
@@ -62,8 +75,8 @@ func (db *database) readFiles(list *fileList, dst, key []byte) (value []byte, fo
 		if f.compacted.Load() {
 			err = errAskBadger
 		} else if failure := l.search(f); failure != nil {
-			if f.isDamaged(failure) {
-				return dst, false, fmt.Errorf("%w: %s: %w", record.ErrCorrupt, f.name, failure)
+			if failure = db.blame(f, failure); failure != nil && (unread == nil || f.newest > unread.newest) {
+				unread = &unreadFile{failure, f.newest}
 			}
 			err = errAskBadger
 		}
@@ -71,25 +84,30 @@ func (db *database) readFiles(list *fileList, dst, key []byte) (value []byte, fo
 			err = errAskBadger
 		}
 	}
+	if unread != nil && unread.newest > l.version {
+		return dst, false, unread
+	}
 	if err != nil || l.version == 0 || l.meta&badgerDeleted != 0 {
 		return dst, false, err
 	}
 	return l.buf, true, nil
 }
 
-// isDamaged reports whether the file's contents or the disk are to blame for a failed search.
-func (f *tableFile) isDamaged(failure error) bool {
-	var errno syscall.Errno
-	if errors.Is(failure, fs.ErrClosed) || errors.As(failure, &errno) && errno != syscall.EIO {
-		return false // such as a lack of descriptors
+// blame returns the error for a failed read of f. It is nil if Badger has compacted and truncated f.
+func (db *database) blame(f *tableFile, failure error) error {
+	if !db.manifest.has(f.id) { // a scan may still be reading it
+		if info, err := os.Stat(f.name); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+			f.compacted.Store(true)
+			return nil
+		}
 	}
-	// Badger truncates a file that it has compacted, and then removes it.
-	info, err := os.Stat(f.name)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
-		f.compacted.Store(true)
-		return false
+	// Such as a lack of descriptors or of memory, which says nothing about the file.
+	if errno, ok := errors.AsType[syscall.Errno](failure); ok && errno != syscall.ENOENT {
+		if e, ok := errors.AsType[*fs.PathError](failure); !ok || e.Op != "read" || errno != syscall.EIO {
+			return fmt.Errorf("store: cannot read %s: %w", f.name, failure)
+		}
 	}
-	return true
+	return fmt.Errorf("%w: %w: %s: %w", record.ErrCorrupt, ErrDamaged, f.name, failure)
 }
 
 // search takes the newest version of the key in f, unless it has a newer one.
@@ -103,7 +121,7 @@ func (l *fileLookup) search(f *tableFile) (err error) {
 	if err != nil {
 		return err
 	}
-	defer runtime.KeepAlive(index)
+	defer index.release()
 	if !index.filter.MayContain(l.hash) {
 		return nil
 	}
@@ -111,8 +129,8 @@ func (l *fileLookup) search(f *tableFile) (err error) {
 	defer blockBuffers.Put(buf)
 	for i, last := index.blocksOf(l.key); i <= last; i++ {
 		from, to := index.span(i, i)
-		if to-from > 2*maxMemTable { // no memtable holds such a row
-			return errors.New("invalid block length")
+		if to-from > maxBlockBytes {
+			return errBlockLength
 		}
 		*buf = slices.Grow((*buf)[:0], to-from)[:to-from]
 		if err := f.readAt(*buf, from); err != nil {

@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"kai/node/record"
 )
 
@@ -21,21 +19,14 @@ import (
 func uncached(t testing.TB, dir string, compactors int) (*Table, *database) {
 	o := filled(Options{Dir: dir, MemTableBytes: 64 << 10, TableMemoryBytes: 1})
 	bo := badgerOptions(dir, &o).WithNumCompactors(compactors).WithBaseTableSize(32 << 10).WithBaseLevelSize(64 << 10)
-	db, err := badger.Open(bo)
-	if err != nil {
-		t.Fatal(err)
-	}
-	table := &Table{opts: o, pieceLen: pieceLen(bo)}
-	table.current.Store(&database{DB: db, dir: dir, writes: newRecentWrites(db)})
-	t.Cleanup(func() { _ = table.Close() })
-	return table, table.current.Load()
+	return started(t, o, bo)
 }
 
 // relist lists the files now.
 func relist(db *database) *fileList {
 	db.blocks.listing.Lock()
 	defer db.blocks.listing.Unlock()
-	list := db.listFiles(db.blocks.files.Load(), 0)
+	list := db.listFiles(db.blocks.files.Load())
 	db.blocks.files.Store(list)
 	return list
 }
@@ -211,14 +202,12 @@ func TestDamagedBlockIsNotAbsent(t *testing.T) {
 // Badger truncates the files that it replaces, while a list still has them.
 func TestReplacedFileIsNotDamage(t *testing.T) {
 	rows := numberedRows(0, 500)
-	_, db := inFiles(t, rows)
+	table, db := inFiles(t, rows)
 	list := relist(db)
 	if _, found, err := db.readFiles(list, nil, rows[0].Key); !found {
 		t.Fatal(err)
 	}
-	if err := db.DropAll(); err != nil {
-		t.Fatal(err)
-	}
+	dropFiles(t, table)
 	for _, row := range []Row{rows[0], rows[499]} {
 		if _, _, err := db.readFiles(list, nil, row.Key); !errors.Is(err, errAskBadger) {
 			t.Errorf("%s: %v", row.Key, err)

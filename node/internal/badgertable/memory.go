@@ -30,31 +30,35 @@ func tableFileBytes(budget int64) int64 {
 
 func floorPowerOfTwo(n int64) int64 { return 1 << bits.Len64(uint64(max(n, 1))) >> 1 }
 
-// flushLargerMemTables flushes the memtable logs that a crashed process with a larger budget left in dir. Badger
-// exits if a log does not fit into its memtable.
-func flushLargerMemTables(dir string, o Options) error {
-	if o.MemTableBytes < minMemTable || o.MemTableBytes >= maxMemTable {
-		return nil
-	}
+// flushOversizedLogs flushes the memtable logs that a crashed process left in dir, if Badger could not open with them.
+// It exits if a log does not fit into its memtable. And with more logs than it can queue, it may wait for a compaction,
+// which waits for Open.
+func flushOversizedLogs(dir string, o Options) error {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
+	logs, size := 0, o.MemTableBytes
 	for _, f := range files {
+		if filepath.Ext(f.Name()) != ".mem" {
+			continue
+		}
 		info, err := f.Info()
 		if err != nil {
 			return err
 		}
 		// Badger creates a log at twice the size of its memtable, and truncates it on replay.
-		if filepath.Ext(f.Name()) != ".mem" || info.Size() == 2*o.MemTableBytes {
-			continue
+		if logs++; o.MemTableBytes >= minMemTable && info.Size() != 2*o.MemTableBytes {
+			size = max(size, maxMemTable)
 		}
-		o.MemTableBytes = maxMemTable
-		t, err := openBadger(dir, o)
-		if err != nil {
-			return err
-		}
-		return t.Close()
 	}
-	return nil
+	if size == o.MemTableBytes && logs <= o.MemTables+1 {
+		return nil
+	}
+	o.MemTableBytes, o.MemTables = size, max(o.MemTables, logs)
+	t, err := openBadger(dir, o)
+	if err != nil {
+		return err
+	}
+	return t.Close()
 }

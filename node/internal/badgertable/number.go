@@ -8,13 +8,14 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// Badger cuts a damaged log of a memtable without a word, and what a failed sync has not written may be missing from one. The store's own
-// log has let go of those rows by then. So each transaction has a number, and a row that says it: the last ones are there without gaps, or
-// the table is damaged.
+// Badger cuts a damaged log of a memtable without a word, and what a failed sync has not written may be missing from
+// one. The store's own log has let go of those rows by then. So each transaction has a number, and a row that says it:
+// the last ones are there without gaps, or the table is damaged.
 const (
 	spaceNumber = 'n'
-	// numbered is how many of the last transactions have their rows; older ones are written over. What a cut log has lost goes up to its end, so it is found
-	// while the memtables behind it, three at most, have fewer transactions. Full ones have seven or more, and small ones are rare.
+	// numbered is how many of the last transactions have their rows; older ones are written over. What a cut log has
+	// lost goes up to its end, so it is found while the memtables behind it, three at most, have fewer transactions.
+	// Full ones have seven or more, and small ones are rare.
 	numbered = 4096
 )
 
@@ -27,8 +28,8 @@ func (w *badgerWriter) begin() error {
 	return w.set(badger.NewEntry(key, binary.BigEndian.AppendUint64(nil, n)))
 }
 
-// checkNumbers finds the number of the last transaction. The error wraps ErrDamaged when one before it is missing. A table of a build that did not
-// count has none, and what such a build writes to this one is not counted.
+// checkNumbers finds the number of the last transaction. The error wraps ErrDamaged when one before it is missing. A
+// table of a build that did not count has none, and what such a build writes to this one is not counted.
 func (t *Table) checkNumbers() error {
 	have := map[uint64]bool{}
 	err := t.Scan([]byte{spaceNumber}, []byte{spaceNumber + 1}, func(_, value []byte) error {

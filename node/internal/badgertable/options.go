@@ -47,6 +47,8 @@ type Options struct {
 	// Patient reports whether an error is a shortage of descriptors that is worth waiting for, and pauses if so. It may
 	// be nil.
 	Patient func(error) bool
+
+	failure *failure // set by Open, and shared with the table that replaces this one
 }
 
 func (o *Options) patient(err error) bool { return o.Patient != nil && o.Patient(err) }
@@ -95,10 +97,9 @@ func badgerOptions(dir string, o *Options) badger.Options {
 		WithCompression(options.None).
 		WithBlockCacheSize(o.BlockCacheBytes).
 		WithIndexCacheSize(0).
-		// With verification on reads, Badger takes a damaged block for an empty one, and a record in
-		// it for absent, or for its older version further down (levelHandler.get drops the error).
-		// Without, damaged values come up and fail their own checksum; Verify finds the rest.
-		WithChecksumVerificationMode(options.NoVerification)
+		// Badger then returns no row of a damaged block, and copies none. But it reports no error either, so lookups
+		// and scans verify their blocks themselves, and the rows that a compaction reads are counted.
+		WithChecksumVerificationMode(options.OnBlockRead)
 	bo.TableSizeMultiplier = 1
 	// A transaction holds at most 15 % of a memtable, and a value must fit into one.
 	if o.MemTableBytes >= minMemTable {

@@ -55,7 +55,8 @@ func (w *badgerWriter) present(key []byte) (pieces int, found bool, err error) {
 		return 0, true, nil
 	}
 	n, err := piecesLen(item)
-	if pieces = w.t.count(n); isDamage(err) || pieces < 0 || int64(pieces)+2 >= w.db.MaxBatchCount() { // no record has so many
+	pieces = w.t.count(n)
+	if isDamage(err) || pieces < 0 || int64(pieces)+2 >= w.db.MaxBatchCount() { // no record has so many
 		return 0, true, nil
 	}
 	return pieces, true, err

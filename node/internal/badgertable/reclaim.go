@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -64,11 +63,11 @@ func (t *Table) Garbage(rest func(bytes int64) bool) (garbage, size int64, err e
 // deadShare reads all versions of about limit bytes of records, and returns the share that a compaction would drop.
 func (db *database) deadShare(from []byte, limit int64) (share float64, err error) {
 	txn := db.NewTransaction(false)
-	defer txn.Discard()
+	defer db.discard(txn)
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() { err = db.panicked(recover()) }()
 	it := txn.NewIterator(badger.IteratorOptions{AllVersions: true})
 	defer it.Close()
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() { err = panicked(recover()) }()
 	var key []byte
 	var dead, all int64
 	for it.Seek(from); it.Valid(); it.Next() {
@@ -199,6 +198,3 @@ func (db *database) flatten(enough func(fresh bool) bool) (err error) {
 	defer db.step.Store(nil)
 	return db.Flatten(1)
 }
-
-// flattens reports whether Badger says by format that a step of Flatten begins.
-func flattens(format string) bool { return strings.HasPrefix(format, "Attempting to compact") }

@@ -22,7 +22,8 @@ func TestBadgerReclaims(t *testing.T) {
 	var rows, purges []Row
 	for i := range 100 {
 		key := fmt.Appendf(nil, "rkey%d", i)
-		rows, purges = append(rows, Row{Key: key, Value: make([]byte, 20_000)}), append(purges, Row{Key: key, Delete: true})
+		rows = append(rows, Row{Key: key, Value: make([]byte, 20_000)})
+		purges = append(purges, Row{Key: key, Delete: true})
 	}
 	bytes := func() (sum int64) {
 		files, err := table.files()

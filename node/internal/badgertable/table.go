@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -13,10 +11,8 @@ import (
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
 
-	"kai/node/internal/lograte"
 	"kai/node/record"
 )
 
@@ -26,26 +22,32 @@ type Table struct {
 	opts     Options
 	current  atomic.Pointer[database]
 	pieceLen int
-	// pieces: there is, or was, a value in pieces; only then must Apply look for old ones.
+	// pieces is set once a value was written in pieces. Only then must Apply look for old ones.
 	pieces bool
 	last   uint64 // number of the last transaction
-	// torn is held while values in pieces are written, which may take several transactions: a scan begins before or after.
-	torn sync.RWMutex
-	// closed: nobody is to begin to read.
+	// torn is held while values in pieces are written, which may take several transactions. No scan begins meanwhile.
+	torn   sync.RWMutex
 	closed atomic.Bool
 }
 
-// database is a Badger in use. A table has one, and for a moment two, when one that was built takes the place of the other.
+// database is an open Badger. A table has one, and two while a Build replaces it.
 type database struct {
 	*badger.DB
 	dir   string
+	opts  *Options
 	users atomic.Int64
-	// refused has the error when Badger could not bring a full memtable to the disk. It tries again each second, for ever.
-	refused chan error
-	step    *atomic.Pointer[func()] // called before each step of flatten
-	blocks  fileLister
-	writes  *recentWrites
-	shared  atomic.Pointer[view] // nil before the first commit
+
+	manifest    *manifest
+	compactions compactions
+	// refused has the error when the disk has refused a flush or the manifest. That is retried each second, forever.
+	refused    chan error
+	noMemTable atomic.Pointer[error]
+	step       atomic.Pointer[func()] // called before each step of flatten
+	closing    atomic.Bool
+
+	blocks fileLister
+	writes *recentWrites
+	shared atomic.Pointer[view] // nil before the first commit
 }
 
 // use returns the database that is current, and keeps it open until release.
@@ -70,114 +72,6 @@ const (
 	piecesKey = "spieces"
 )
 
-// Open opens or creates the table in o.Dir. Badger does not say which of its errors are damage, so an error may be
-// damage even if it does not wrap ErrDamaged.
-func Open(o Options) (*Table, error) {
-	dir, err := tableDir(o.Dir)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
-	}
-	if err := checkAfterCrash(dir, o); err != nil {
-		return nil, err
-	}
-	return openBadger(dir, o)
-}
-
-func openBadger(dir string, o Options) (*Table, error) {
-	if err := removeEmpty(dir); err != nil {
-		return nil, err
-	}
-	if err := errors.Join(syncManifest(dir), checkDiscardFile(dir)); err != nil {
-		return nil, err
-	}
-	if err := flushLargerMemTables(dir, o); err != nil {
-		return nil, err
-	}
-	refused, step := make(chan error, 1), new(atomic.Pointer[func()])
-	logger := badgerLogger{log: o.Logger, refused: refused, step: step, said: new(lograte.Limiter)}
-	if o.TableMemoryBytes < turnsBelow {
-		logger.turns = &fileTurns{dir: dir, sync: (*os.File).Sync}
-	}
-	bo := badgerOptions(dir, &o).WithLogger(logger)
-	if err := checkFiles(dir, bo, func(*table.Table) error { return nil }); err != nil {
-		return nil, err
-	}
-	db, err := faultless(badger.Open, bo)
-	if err != nil {
-		return nil, err
-	}
-	t := &Table{opts: o, pieceLen: pieceLen(bo)}
-	t.current.Store(&database{DB: db, dir: dir, refused: refused, step: step, writes: newRecentWrites(db)})
-	_, t.pieces, err = t.Get(nil, []byte(piecesKey))
-	if err == nil {
-		err = t.checkNumbers()
-	}
-	if err != nil {
-		return nil, errors.Join(err, t.current.Load().Close())
-	}
-	return t, nil
-}
-
-// faultless is open, which reads the logs of memtables on this goroutine: see panicked.
-func faultless(open func(badger.Options) (*badger.DB, error), bo badger.Options) (db *badger.DB, err error) {
-	was := debug.SetPanicOnFault(true)
-	defer func() {
-		debug.SetPanicOnFault(was)
-		if err2 := panicked(recover()); err2 != nil {
-			db, err = nil, err2
-		}
-	}()
-	return open(bo)
-}
-
-// syncManifest: a process that was killed may have left the end of Badger's manifest in the page cache only. When Badger opens, it removes
-// the table files which that says are compacted, and without it would miss them.
-func syncManifest(dir string) error {
-	f, err := os.OpenFile(filepath.Join(dir, badger.ManifestFilename), os.O_RDWR, 0)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close(), syncDir(dir))
-}
-
-// checkDiscardFile fails if Badger's file of statistics cannot be opened, because Badger would end the process.
-func checkDiscardFile(dir string) error {
-	f, err := os.OpenFile(filepath.Join(dir, "DISCARD"), os.O_RDWR, 0)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return f.Close()
-}
-
-// removeEmpty removes Badger's logs that hold nothing: a process was killed between making one and giving it its size. Badger gives
-// them their size then, and refuses to open (its issue 2207).
-func removeEmpty(dir string) error {
-	files, err := os.ReadDir(dir)
-	if err != nil {
-		return err
-	}
-	for _, f := range files {
-		if ext := filepath.Ext(f.Name()); ext != ".mem" && ext != ".vlog" {
-			continue
-		}
-		if info, err := f.Info(); err != nil {
-			return err
-		} else if info.Size() > 0 {
-			continue
-		}
-		if err := os.Remove(filepath.Join(dir, f.Name())); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // Level is one level of the table.
 type Level struct {
 	Level, Tables int
@@ -195,27 +89,29 @@ func (t *Table) Levels() (all []Level) {
 	return all
 }
 
-// Get implements store.Table.
+// Get implements store.Table. It searches the files itself, because Badger takes a damaged block for an empty one.
 func (t *Table) Get(dst, key []byte) (value []byte, found bool, err error) {
 	db := t.use()
 	defer db.release()
 	if t.closed.Load() {
 		return dst, false, ErrClosed
 	}
-	list := db.uncachedFiles(t.opts.cachedTableBytes())
-	if list == nil {
-		return t.askBadger(db, dst, key, 0)
+	value, found, err = db.readFiles(db.currentFiles(), dst, key)
+	if db.closing.Load() { // the list may have been emptied
+		return dst, false, ErrClosed
 	}
-	value, found, err = db.readFiles(list, dst, key)
+	if err == nil {
+		return value, found, nil
+	}
 	if errors.Is(err, errAskBadger) {
 		return t.askBadger(db, dst, key, 0)
 	}
-	if err != nil { // a row that is newer than the damaged file replaces what that has lost
-		if value, found, _ := t.askBadger(db, dst, key, list.newest); found {
+	if unread, ok := errors.AsType[*unreadFile](err); ok { // a row that is newer than the file replaces what that has
+		if value, found, _ := t.askBadger(db, dst, key, unread.newest); found {
 			return value, true, nil
 		}
 	}
-	return value, found, err
+	return dst, false, err
 }
 
 // askBadger is Badger's own lookup. A row counts only if its version is above after.
@@ -226,7 +122,7 @@ func (t *Table) askBadger(db *database, dst, key []byte, after uint64) (value []
 	was := debug.SetPanicOnFault(true)
 	defer func() {
 		debug.SetPanicOnFault(was)
-		if err2 := panicked(recover()); err2 != nil {
+		if err2 := db.panicked(recover()); err2 != nil {
 			value, found, err = dst, false, err2
 		}
 	}()
@@ -243,7 +139,7 @@ func (t *Table) askBadger(db *database, dst, key []byte, after uint64) (value []
 
 // damage marks Badger's checksum errors as what they are to the caller.
 func damage(err error) error {
-	if errors.Is(err, y.ErrChecksumMismatch) || err != nil && strings.Contains(err.Error(), y.ErrChecksumMismatch.Error()) {
+	if err != nil && strings.Contains(err.Error(), y.ErrChecksumMismatch.Error()) { // Badger wraps only the text
 		return fmt.Errorf("%w: %w", record.ErrCorrupt, err)
 	}
 	return err
@@ -251,9 +147,8 @@ func damage(err error) error {
 
 func isDamage(err error) bool { return errors.Is(damage(err), record.ErrCorrupt) }
 
-// panicked turns the panic of a Badger that stumbles over damaged bytes into an error. It holds no
-// lock while it reads blocks, so it can go on. A part of a file that the disk cannot read at all is a SIGBUS, since files
-// are mapped: whoever reads them has it made a panic, too (SetPanicOnFault), or it would end the process.
+// panicked turns Badger's panic over damaged bytes into an error. Badger holds no lock while it reads blocks, so it can
+// continue. Files are mapped, so an unreadable sector raises SIGBUS, which readers turn into a panic (SetPanicOnFault).
 func panicked(cause any) error {
 	if cause == nil {
 		return nil
@@ -321,17 +216,15 @@ func pieceKey(key []byte, i int) []byte {
 	return binary.BigEndian.AppendUint32(k, uint32(i))
 }
 
-// A disk may refuse so often, once a second, what a table that is closed has in memory, and one that is written to: for that there may
-// be a passing reason, such as too many open files.
+// Close and Apply give up after the disk has refused so many flushes, one a second.
 const (
 	closeTries = 3
 	closeWait  = 3 * time.Second
 	applyTries = 10
 )
 
-// Close implements store.Table. It flushes, and takes as long as that takes; but if the disk refuses, it leaves the table as it is, and
-// an error: nothing is lost by that, since Badger's logs have what its tables lack. The directory stays locked then, until the process ends.
-// Who reads still is waited for, though not for ever: what Badger has mapped is gone afterwards.
+// Close implements store.Table. It waits briefly for readers, and then flushes. If the disk refuses that, it returns an
+// error and the directory stays locked until the process ends. Nothing is lost, because Badger's logs have the rows.
 func (t *Table) Close() error {
 	db, done := t.current.Load(), make(chan error, 1)
 	t.closed.Store(true)
@@ -344,12 +237,18 @@ func (t *Table) Close() error {
 	for tries := 0; tries < closeTries; tries++ {
 		select {
 		case err = <-done:
-			if err != nil {
-				return fmt.Errorf("store: close table: %w", err)
-			}
-			return nil
+			return closeError(err)
+		case <-t.Failed(): // the flush may wait for room in level 0
+			return closeError(t.opts.failure.await(done))
 		case err = <-db.refused:
 		}
 	}
 	return fmt.Errorf("store: close table: the final flush failed; the next start recovers it from the logs: %w", err)
+}
+
+func closeError(err error) error {
+	if err != nil {
+		return fmt.Errorf("store: close table: %w", err)
+	}
+	return nil
 }

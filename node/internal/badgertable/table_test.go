@@ -17,7 +17,9 @@ import (
 func TestBadgerRemovesOldPieces(t *testing.T) {
 	table, _ := newBadger(t)
 	defer table.Close()
-	for _, c := range []struct{ size, pieces int }{{300000, 6}, {150000, 3}, {10, 0}, {60000, 2}, {-1, 0}, {400000, 8}, {-1, 0}, {-1, 0}} {
+	for _, c := range []struct{ size, pieces int }{
+		{300000, 6}, {150000, 3}, {10, 0}, {60000, 2}, {-1, 0}, {400000, 8}, {-1, 0}, {-1, 0},
+	} {
 		row := Row{Key: []byte("rk"), Delete: c.size < 0}
 		if !row.Delete {
 			row.Value = make([]byte, c.size)
@@ -41,7 +43,7 @@ func TestBadgerWritesOverDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	key := []byte("rk")
-	for _, length := range []string{"short", "\x00\x00\x00\x00\x00\x00\x04\x00"} { // the second says that there are 20 billion pieces
+	for _, length := range []string{"short", "\x00\x00\x00\x00\x00\x00\x04\x00"} { // 20 billion pieces
 		if err := table.current.Load().Update(func(txn *badger.Txn) error {
 			return txn.SetEntry(badger.NewEntry(key, []byte(length)).WithMeta(metaPieces))
 		}); err != nil {
@@ -70,7 +72,8 @@ func TestBadgerClosesWithoutItsDisk(t *testing.T) {
 	}
 }
 
-// A compaction that fails is tried again twenty times a second, for as long as a file system is read-only, say. The log tells so now and then, and not whose keys it was about.
+// A compaction that fails is tried again twenty times a second, for as long as a file system is read-only, say. The log
+// tells so now and then, and not whose keys it was about.
 func TestFailedCompactionsInTheLog(t *testing.T) {
 	table, opts := newBadger(t)
 	for range table.opts.level0Tables() { // files of level 0, which make it due

@@ -2,7 +2,6 @@ package badgertable
 
 import (
 	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -19,18 +18,13 @@ const (
 // fileTurns has compactions write one file at a time. Badger builds files faster than a disk takes them, and lets each
 // compaction queue eight, with a buffer of twice the file's size each. A small heap has no room for them.
 //
-// It only delays. Badger syncs the files itself, and reports their errors.
+// It only delays. Badger syncs the files itself.
 type fileTurns struct {
 	dir  string
 	sync func(*os.File) error
 
 	mu      sync.Mutex
 	written uint64 // the number of the last file known to be on the disk; 0 before the first turn
-}
-
-// builtFile reports whether a debug message of Badger's announces a file, which its goroutine is about to queue.
-func builtFile(format string, a []any) bool {
-	return strings.HasPrefix(format, "[%d] LOG Compact. Added %d keys.") && len(a) > 1 && a[1] != uint64(0)
 }
 
 // take returns once the file of the previous turn is on the disk. Badger numbers its files consecutively.

@@ -68,13 +68,9 @@ func TestTurnsSkipAFileThatWasNeverFilled(t *testing.T) {
 func TestBadgerTakesTurns(t *testing.T) {
 	var synced atomic.Int64
 	o := filled(Options{Dir: t.TempDir(), MemTableBytes: 256 << 10})
-	turns := &fileTurns{dir: o.Dir, sync: func(*os.File) error { synced.Add(1); return nil }}
-	bo := badgerOptions(o.Dir, &o).WithLogger(badgerLogger{log: o.Logger, turns: turns}).
-		WithBaseTableSize(32 << 10).WithCompactL0OnClose(true)
-	db, err := badger.Open(bo)
-	if err != nil {
-		t.Fatal(err)
-	}
+	o.TableMemoryBytes = MinTableMemoryBytes
+	_, db := started(t, o, badgerOptions(o.Dir, &o).WithBaseTableSize(32<<10).WithCompactL0OnClose(true))
+	db.Opts().Logger.(badgerLogger).turns.sync = func(*os.File) error { synced.Add(1); return nil }
 	for _, row := range numberedRows(0, 3000) {
 		if err := db.Update(func(txn *badger.Txn) error { return txn.Set(row.Key, row.Value) }); err != nil {
 			t.Fatal(err)

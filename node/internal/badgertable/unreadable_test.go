@@ -18,12 +18,13 @@ import (
 	"kai/node/record"
 )
 
-// TestUnreadableTableFile: files are mapped, so a sector that the disk cannot read any more is a signal for whoever comes to it, not an error. It must not
-// end the process, or the daily check, which is to find it, would; and every start after that. A file cut while it is mapped gives the same signal.
+// TestUnreadableTableFile: files are mapped, so a sector that the disk cannot read any more is a signal for whoever
+// comes to it, not an error. It must not end the process, or the daily check, which is to find it, would; and every
+// start after that. A file cut while it is mapped gives the same signal.
 func TestUnreadableTableFile(t *testing.T) {
 	table, opts := newBadger(t)
 	key := []byte("rkey")
-	if err := table.Apply([]Row{{Key: key, Value: make([]byte, 100_000)}}); err != nil { // in pieces, so that Apply reads, too
+	if err := table.Apply([]Row{{Key: key, Value: make([]byte, 100_000)}}); err != nil { // split, so Apply reads
 		t.Fatal(err)
 	}
 	table = reopened(t, table, opts)
@@ -41,7 +42,8 @@ func TestUnreadableTableFile(t *testing.T) {
 	if _, _, err := table.Get(nil, key); !errors.Is(err, record.ErrCorrupt) {
 		t.Errorf("get: %v", err)
 	}
-	if err := table.Scan([]byte("r"), []byte("s"), func(_, _ []byte) error { return nil }); !errors.Is(err, record.ErrCorrupt) {
+	err = table.Scan([]byte("r"), []byte("s"), func(_, _ []byte) error { return nil })
+	if !errors.Is(err, record.ErrCorrupt) {
 		t.Errorf("scan: %v", err)
 	}
 	if err := table.Verify(unpaced); !errors.Is(err, record.ErrCorrupt) {
@@ -58,8 +60,9 @@ func TestUnreadableTableFile(t *testing.T) {
 	}
 }
 
-// TestCompactionMeetsUnreadableFile: a compaction of Badger's that comes to a sector that the disk cannot read ends the process, and after each start the next one. So a start after
-// that reads the whole table first, and says what is wrong.
+// TestCompactionMeetsUnreadableFile: a compaction of Badger's that comes to a sector that the disk cannot read ends the
+// process, and after each start the next one. So a start after that reads the whole table first, and says what is
+// wrong.
 func TestCompactionMeetsUnreadableFile(t *testing.T) {
 	const name = "KAI_TEST_UNREADABLE"
 	compact := func(table *Table) {
