@@ -80,6 +80,15 @@ func (db *database) checkCompaction(inputs, outputs []uint64) error {
 	if err := db.opts.failure.get(); err != nil {
 		return err
 	}
+	// Badger drops the error of an output that it could not create, fill or sync, and proposes the others.
+	if uint64(len(outputs)) != built.files {
+		err := fmt.Errorf("only %d of the %d files of a compaction could be written, so its input is kept; "+
+			"check the disk, its free space and its inodes", len(outputs), built.files)
+		if db.opts.CheckDescriptors != nil {
+			err = errors.Join(err, db.opts.CheckDescriptors())
+		}
+		return err
+	}
 	return db.checkRowsRead(inputs, built.rows)
 }
 
