@@ -97,17 +97,18 @@ func (c *Coordinator) failFast(g *Group, batch []*mutation) []*mutation {
 	return keep
 }
 
-// undecided fails the mutations that are past their deadline, and returns those that are still pending.
+// undecided fails the mutations that are past their deadline or have too few intact replicas, and
+// returns those that are still pending.
 func (c *Coordinator) undecided(batch []*mutation, why failure) []*mutation {
 	now := time.Now()
 	keep := batch[:0]
 	for _, m := range batch {
 		switch {
 		case m == nil:
+		case why == failedCorrupt && len(m.attempts) == 0: // a repair outlasts the request timeout
+			m.decide(record.Result{Status: record.Corrupt, Detail: why.String()})
 		case now.Before(m.deadline):
 			keep = append(keep, m)
-		case why == failedCorrupt && len(m.attempts) == 0:
-			m.decide(record.Result{Status: record.Corrupt, Detail: why.String()})
 		default:
 			c.give(m, why)
 		}

@@ -240,7 +240,11 @@ func TestNotAppliedOrUnknown(t *testing.T) {
 			begun := time.Now()
 			res := r.do(0, set("v"))
 			r.want(c.name, res, c.want, "")
-			if took := time.Since(begun); took < timeout || took > timeout+timeout/4 {
+			least, most := timeout, timeout+timeout/4
+			if c.want == record.Corrupt {
+				least, most = 0, 0
+			}
+			if took := time.Since(begun); took < least || took > most {
 				t.Errorf("%s: took %v", c.name, took)
 			}
 			if res.Detail == "" {

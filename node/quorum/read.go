@@ -414,13 +414,13 @@ func (s *Session) look(op *record.Op, sl *slot, res *record.Result) {
 // read quorum and returns it once a write quorum has accepted it at its original ballot, so that no later read can
 // return an older state. If a concurrent proposal prevents that, a round of the favoured coordinator decides.
 func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, context flight.Context) record.Result {
-	c, why := s.c, failedDeadline
+	c := s.c
 	var buf []byte
 	var tried mask
 	for try := 0; ; try++ {
 		left := time.Until(deadline)
 		if left <= 0 {
-			return undecidedRead(why)
+			return undecidedRead(failedDeadline)
 		}
 		if try > 0 {
 			time.Sleep(min(minBackoff<<min(try, 5), left))
@@ -435,7 +435,8 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		s.closer = r.answers.steps(s.closer, g, r.kind, g.all(), r.began, s.began)
 		won := r.won()
 		if !won && g.damaged(r.corrupt) {
-			why = failedCorrupt
+			r.release()
+			return undecidedRead(failedCorrupt) // a repair outlasts the request timeout
 		}
 		settled := won && g.writes(r.atMax)
 		buf = append(buf[:0], r.state...)
