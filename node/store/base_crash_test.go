@@ -354,6 +354,11 @@ func writeDuringDissolve(t *testing.T) (err error) {
 	s, table, stop := oneFile(t)
 	defer stop()
 	want := allKeys(1)
+	want[numberedKey(2)] = 2
+	if err := write(s, numberedKey(2), 2); err != nil { // the scan's view is fixed at the table's first row
+		t.Fatal(err)
+	}
+	settle(s)
 	table.afterScan <- func() {
 		want[numberedKey(0)] = 2
 		delete(want, numberedKey(1))
