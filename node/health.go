@@ -54,6 +54,7 @@ func (n *node) healthReport(r health.Report, thrashing *limits.Thrashing) health
 		return r
 	}
 	r.Purging, r.Suspects, r.Load = n.PurgingReport(d), d.Slow.Suspects(), d.Background.Status()
+	r.Damage = d.DamageReport()
 	if q := d.Quarantine; q.Problem() != "" {
 		r.Unloaded = &health.Unloaded{Problem: q.Problem(), Fix: q.Fix()}
 		_, r.Unloaded.Unavailable = q.Counts()

@@ -20,17 +20,18 @@ var allowedImports = map[string]string{
 	"node/message":    "record ring",
 	"node/memcache":   "beat caller histogram rawio record secure session users",
 	"node/membership": "lograte ring secure",
-	"node/store":      "badgertable beat basefile invariant limits lograte rawio record ring",
+	"node/store":      "badgertable beat basefile damage invariant limits lograte message rawio record ring",
 	"node/flight":     "caller clock message record ring",
 	"node/peer":       "clock lograte message rawio record ring secure",
-	"node/replica":    "basefile clock decision deprecated invariant message receipt record ring",
+	"node/replica":    "basefile clock damage decision deprecated invariant message receipt record ring",
 	"node/quorum":     "caller clock deprecated flight invariant message pace receipt record replicas ring session",
 	"node/placement":  "beat basefile decision flight invariant message record replicas ring",
-	"node/repair":     "beat flight message record replicas ring",
+	"node/repair":     "beat damage flight message record replicas ring",
 
 	"node/internal/badgertable": "limits lograte record",
 
 	"node/internal/basefile":  "record ring",
+	"node/internal/damage":    "message record ring",
 	"node/internal/decision":  "record ring",
 	"node/internal/beat":      "",
 	"node/internal/cgroup":    "",
@@ -77,7 +78,7 @@ var allowedImports = map[string]string{
 	"node/internal/bucket/source":       "backup record ring",
 	"node/internal/lifecycle/resume":    "archive cluster membership replicas ring",
 	"node/internal/lifecycle/seal":      "lifecycle cluster api ring",
-	"node/internal/data/topology":       "beat cluster api decision message placement quorum record replica replicas ring",
+	"node/internal/data/topology":       "beat cluster api damage decision message placement quorum record replica replicas ring",
 	"node/internal/bucket/continuous":   "archive backup cluster api message rebuild record replicas ring source",
 	"node/internal/ops/observe": "admission query limits " +
 		"cluster api datadir flight membership memcache message peer placement quorum " +

@@ -26,6 +26,7 @@ func (n *node) attachMetrics(d *member.DataPath) {
 		Coordinator: d.Coordinator.Counters(), Replica: d.Replica.Counters(), Repair: d.Repairer.Counters(),
 		Transfers: d.Topology.Counters(), Hints: d.Hints, Unreachable: d.Coordinator.Unreachable,
 		Held: d.Replica.Held, Backup: d.MeasureBackup, Slow: d.Slow.Slow, Avoided: d.Slow.Avoided,
+		Damaged: func() int { return len(d.Repairer.Damaged()) },
 		Purging: func() repair.Backlog { return n.PurgeBacklog(d) },
 	})
 }

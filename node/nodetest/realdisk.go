@@ -8,7 +8,10 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/damage"
+	"kai/node/internal/invariant"
 	"kai/node/internal/member"
+	"kai/node/record"
 	"kai/node/ring"
 	"kai/node/store"
 )
@@ -82,6 +85,23 @@ func (h *heard) Committed(err error) {
 	if first {
 		h.done.Committed(err)
 	}
+}
+
+// Replaces implements damage.Replacer.
+func (h *heard) Replaces() (record.Ballot, bool) {
+	if writer, ok := h.done.(damage.Replacer); ok {
+		return writer.Replaces()
+	}
+	return record.Ballot{}, false
+}
+
+// WatchDamage asserts that the store raises no alarm, since no scenario damages its records.
+func (v *realVolume) WatchDamage(func(ring.Partition, damage.Kind)) {
+	v.Store.WatchDamage(func(ring.Partition, damage.Kind) {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		invariant.Check(v.closed, "store: a partition is taken for damaged on a sound disk")
+	})
 }
 
 func (v *realVolume) hear(done interface{ Committed(error) }) (*heard, bool) {

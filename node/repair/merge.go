@@ -120,15 +120,34 @@ func (m *Merger) Records(
 			cursors[i].pages = m.r.source(replica.id, p, m.epoch).Pages(replicas.Leaves(wanted))
 		}
 	}
+	size := 0
+	failed, err := mergeCursors(ctx, cursors, func(newest *cursor) error {
+		if err := yield(ring.Hash(newest.key), newest.key, newest.enc); err != nil {
+			return err
+		}
+		if size += len(newest.key) + len(newest.enc); size < ownPage {
+			return nil
+		}
+		size = 0
+		return pause()
+	})
+	if failed != "" {
+		m.r.unreadable.Store(p, failed)
+	}
+	return err
+}
+
+// mergeCursors calls yield once for each key, with the first of the cursors that have its newest state. If a replica
+// cannot be read, it is returned with the error.
+func mergeCursors(ctx context.Context, cursors []cursor, yield func(newest *cursor) error) (ring.NodeID, error) {
 	var key []byte // the last one yielded
-	for size := 0; ; {
+	for {
 		var next *cursor
 		for i := range cursors {
 			c := &cursors[i]
 			if bytes.Equal(c.key, key) {
 				if err := c.advance(ctx); err != nil {
-					m.r.unreadable.Store(p, c.id)
-					return err
+					return c.id, err
 				}
 			}
 			if c.key != nil && (next == nil || c.before(next)) {
@@ -136,17 +155,11 @@ func (m *Merger) Records(
 			}
 		}
 		if next == nil {
-			return nil
+			return "", nil
 		}
 		key = next.key
-		if err := yield(ring.Hash(key), key, next.enc); err != nil {
-			return err
-		}
-		if size += len(key) + len(next.enc); size >= ownPage {
-			size = 0
-			if err := pause(); err != nil {
-				return err
-			}
+		if err := yield(next); err != nil {
+			return "", err
 		}
 	}
 }

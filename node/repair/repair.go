@@ -97,6 +97,7 @@ type Repairer struct {
 	learnt   bool                 // see learn
 	refused  int                  // hints that peers did not take, in all; HandOff's own
 
+	healing        healing
 	backlog        backlog
 	awaitsSnapshot bool // the pass could not purge for lack of a snapshot; the pass' own
 }
@@ -120,8 +121,10 @@ type Counters struct {
 
 // New makes a repairer; it starts nothing.
 func New(o Options) *Repairer {
+	local, _ := o.Local.(healable)
 	return &Repairer{
-		o: o, purges: make([]purgeState, o.Partitions), wake: make(chan struct{}, 1),
+		healing: healing{local: local, turn: make(chan struct{}, 1), obstacles: map[ring.Partition]error{}},
+		o:       o, purges: make([]purgeState, o.Partitions), wake: make(chan struct{}, 1),
 		backlog: backlog{parts: make([]waiting, o.Partitions)},
 	}
 }

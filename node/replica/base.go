@@ -17,6 +17,7 @@ type baseStorage interface {
 	Scanner
 	Receive(ctx context.Context, p ring.Partition, bytes int) *basefile.Writer
 	Attach(p ring.Partition, files *basefile.Set) error
+	AttachSummed(p ring.Partition, files *basefile.Set, sum uint64) error
 	PrepareDrop(p ring.Partition) bool
 	Drop(p ring.Partition, after []byte) (last []byte, changed bool, err error)
 }
@@ -53,6 +54,14 @@ func (t *totals) add(key, enc []byte, sign int64) {
 	}
 }
 
+// sum is that of all leaves.
+func (t *totals) sum() (sum uint64) {
+	for i := range t {
+		sum += t[i].sum
+	}
+	return sum
+}
+
 // Receive implements basefile.Receiver for a partition in whose joint configuration this node is new.
 func (r *Replica) Receive(ctx context.Context, p ring.Partition, epoch uint32, bytes int) basefile.Sink {
 	storage, ok := r.opts.Storage.(baseStorage)
@@ -71,7 +80,8 @@ func (r *Replica) Receive(ctx context.Context, p ring.Partition, epoch uint32, b
 // receives reports whether this node is new in p at that epoch, which it follows.
 func (r *Replica) receives(p ring.Partition, epoch uint32) bool {
 	c := r.opts.Configurations.Configuration(p)
-	return c.Epoch == epoch && r.newcomer(c) && r.cleans.done[p].Load() == epoch && !r.Withheld(p) && r.voting.Load()
+	return c.Epoch == epoch && r.newcomer(c) && r.cleans.done[p].Load() == epoch && !r.Withheld(p) &&
+		!r.hasLost(p) && r.voting.Load()
 }
 
 // Add implements basefile.Sink.
@@ -141,7 +151,7 @@ func (in *baseSink) Attach() (err error) {
 	}
 	r.untrackWrites(p)
 	r.beginOnAllLeaves(p)
-	err = in.storage.Attach(p, files)
+	err = in.storage.AttachSummed(p, files, visible.sum())
 	lost := false
 	if err != nil {
 		visible, lost = new(totals), r.fault(p, err) != message.Busy
@@ -236,9 +246,15 @@ func (r *Replica) dropInBulk(p ring.Partition, after []byte) ([]byte, error) {
 		return nil, nil
 	}
 	last, changed, err := storage.Drop(p, after)
-	if !changed {
-		return last, err
+	if changed {
+		r.forgetSums(p)
 	}
+	r.forgetDamage(p)
+	return last, err
+}
+
+// forgetSums makes the sums and counts of p unknown, so that the next comparison scans it.
+func (r *Replica) forgetSums(p ring.Partition) {
 	r.eachLeaf(p, func(_ int, l *leaf) {
 		if l.counted {
 			r.held.counted[p].Add(^uint32(0))
@@ -247,7 +263,6 @@ func (r *Replica) dropInBulk(p ring.Partition, after []byte) ([]byte, error) {
 	})
 	r.held.parts[p].records.Store(0)
 	r.held.parts[p].bytes.Store(0)
-	return last, err
 }
 
 // beginOnAllLeaves notes a write to each leaf of p. The caller ends them.

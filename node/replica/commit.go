@@ -25,6 +25,9 @@ type commit struct {
 	change uint64
 	lost   bool
 	term   uint64 // the key's part of that sum before the write
+	// replaced is the ballot of the key before the write. It is that of a record in the store if replacesLocal is set.
+	replaced      record.Ballot
+	replacesLocal bool
 	// undone: the store did not take the write, and none was staged on top of it.
 	undone bool
 	// held says that the write ends a hold.

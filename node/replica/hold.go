@@ -58,7 +58,7 @@ const (
 type holds struct {
 	count    atomic.Int32 // while it is 0, no request looks further
 	waiting  atomic.Int64 // bytes
-	changing atomic.Int32 // the number of callers that are entering an era
+	changing atomic.Int32 // the number of callers that are entering an era or ending holds for a repair
 	ticking  atomic.Bool
 	byStripe [stripes][]hold // guarded by the stripes' locks
 }

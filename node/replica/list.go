@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"kai/node/internal/damage"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -21,6 +22,9 @@ func (r *Replica) Heads(p ring.Partition, after []byte, visit func(key, head []b
 	scanner, ok := r.opts.Storage.(Scanner)
 	if !ok {
 		return errors.ErrUnsupported
+	}
+	if r.hasLost(p) {
+		return damage.ErrLost
 	}
 	if err := r.AwaitLoaded(p); err != nil {
 		return err

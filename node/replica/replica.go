@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"kai/node/internal/damage"
 	"kai/node/internal/deprecated"
 	"kai/node/internal/invariant"
 	"kai/node/internal/receipt"
@@ -112,6 +113,7 @@ type Replica struct {
 	scanning  sync.Mutex // held by whoever scans a partition to learn the sums that an earlier life wrote
 	purges    purges
 	cleans    cleans
+	damages   damages
 	deferred  atomic.Pointer[deferred] // nil unless Defer was called
 
 	confMu   sync.Mutex
@@ -130,6 +132,8 @@ type part struct {
 	changing atomic.Bool
 	// withheld: see Withhold.
 	withheld atomic.Bool
+	// damage is a damage.Kind.
+	damage atomic.Uint32
 	// unloaded: see Defer.
 	unloaded atomic.Bool
 	// noFiles is set once Fill could not write base files. Later tries put the records one by one.
@@ -169,6 +173,7 @@ func New(opts Options) *Replica {
 	r.commits.New = func() any { return &commit{r: r} }
 	r.answers.New = func() any { return new(message.Call) }
 	r.voting.Store(true)
+	r.watchDamage()
 	return r
 }
 
@@ -323,10 +328,13 @@ func (r *Replica) serve(p ring.Partition, epoch uint32, key int) message.Status 
 	if s == message.OK && r.Withheld(p) && key <= record.MaxKey {
 		return message.NotVoting
 	}
+	if s == message.OK && r.hasLost(p) {
+		return message.Corrupt
+	}
 	return s
 }
 
-// follows is serve without regard to Withhold.
+// follows is serve without regard to Withhold and Damage.
 func (r *Replica) follows(p ring.Partition, epoch uint32, key int) message.Status {
 	if !r.voting.Load() {
 		return message.NotVoting
@@ -379,12 +387,15 @@ func (r *Replica) refuse(call *message.Call, err error) {
 // fault is the status for a store error, and what follows from it.
 func (r *Replica) fault(p ring.Partition, err error) message.Status {
 	switch {
+	case errors.Is(err, damage.ErrLost): // the store has reported it
+		return message.Corrupt
 	case isCorrupt(err):
 		r.counters.Corrupt.Add(1)
-		r.opts.Logger.Error("corrupt record; repair or the next write replaces it, but check the disk",
+		r.opts.Logger.Error("corrupt record; it is repaired from other replicas, but check the disk",
 			"partition", p, "error", err)
 		return message.Corrupt
-	case r.opts.Refused(err) || errors.Is(err, errNotPurged) || errors.Is(err, errNotLoaded):
+	case r.opts.Refused(err) || errors.Is(err, errNotPurged) || errors.Is(err, errNotLoaded) ||
+		errors.Is(err, errNotPromised):
 		return message.Busy
 	}
 	// The write may or may not be on disk, and the store takes no more: whatever this replica would

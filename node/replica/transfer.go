@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/damage"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -176,7 +177,11 @@ func (r *Replica) fillPage(page []byte, call *message.Call, leaves *message.Leaf
 			return (scanned > maxDeltaScan || delta.Has(head)) && (wanted == nil || wanted(key, head))
 		}
 	}
-	err := r.scanWhere(call.Partition, call.Key, want, func(key, enc []byte) error {
+	scan := r.scanWhere
+	if damage.IsForRepair(&call.Request) && r.damages.storage != nil {
+		scan = r.scanRemains
+	}
+	err := scan(call.Partition, call.Key, want, func(key, enc []byte) error {
 		if call.Digest && !record.Internal(key) {
 			return nil
 		}

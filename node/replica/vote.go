@@ -321,6 +321,7 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	}
 	c.key, c.ballot, c.term = append(c.key[:0], call.Key...), b, message.Term(call.Hash, acc.ballot)
 	c.change, c.lost, c.undone = message.Term(call.Hash, b)-c.term, !readable, false
+	c.replaced, c.replacesLocal = acc.ballot, readable && !r.Unloaded(c.p)
 	c.before, c.after = acc.holds, now.holds
 	h := r.holds.of(call.Hash)
 	c.held = h != nil && call.Hold && h.ballot == b

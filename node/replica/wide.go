@@ -1,6 +1,9 @@
 package replica
 
 import (
+	"errors"
+
+	"kai/node/internal/damage"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -42,11 +45,7 @@ func (r *Replica) prepareAll(call *message.Call, patient bool) {
 		r.aside(call)
 		return
 	default:
-		r.raiseFloor(call.Partition, b)
-		err := r.flush()
-		if err == nil {
-			err = r.scanOnce(call.Partition)
-		}
+		err := r.promiseAll(call)
 		if err != nil {
 			r.refuse(call, err)
 			break
@@ -56,6 +55,27 @@ func (r *Replica) prepareAll(call *message.Call, patient bool) {
 	}
 	call.Completion.Done(call)
 }
+
+// promiseAll makes the promise of a PrepareAll, and returns when what was admitted before it is durable.
+func (r *Replica) promiseAll(call *message.Call) error {
+	p, forRepair := call.Partition, damage.IsForRepair(&call.Request)
+	if r.raiseFloor(p, call.Request.Ballot); forRepair {
+		r.endHolds(p)
+		if !r.opts.Fence.Staged(call.Request.Ballot.Stamp.Ticks()) { // a refusal below must imply the promise too
+			return errNotPromised
+		}
+	}
+	if err := r.flush(); err != nil {
+		return err
+	}
+	if forRepair && r.Damage(p) != damage.None {
+		return damage.ErrLost
+	}
+	return r.scanOnce(p)
+}
+
+// errNotPromised is reported as Busy.
+var errNotPromised = errors.New("replica: the store has refused the fence")
 
 // whenAll answers a PrepareAll once the promise is durable.
 func (r *Replica) whenAll(call *message.Call, b record.Ballot) {

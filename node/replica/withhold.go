@@ -43,6 +43,9 @@ func (r *Replica) Seed(call *message.Call) {
 // serveCall is serve for a request of any kind.
 func (r *Replica) serveCall(call *message.Call) message.Status {
 	s := r.follows(call.Partition, call.Epoch, len(call.Key))
+	if s == message.OK && r.hasLost(call.Partition) && !servesDespiteLoss(&call.Request) {
+		return message.Corrupt
+	}
 	if s != message.OK || !r.Withheld(call.Partition) {
 		return s
 	}

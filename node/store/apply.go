@@ -69,6 +69,9 @@ func (s *Store) applySome(least int64) bool {
 		s.checkApply(chunks)
 	}
 	started := time.Now()
+	s.liveMu.Lock()
+	s.applying = chunks[len(chunks)-1].end
+	s.liveMu.Unlock()
 	rows := s.collect(chunks, durable)
 	written := s.generations.copy() // the rows may be dropped as soon as they are in the table
 	if err := s.applyRows(rows); err != nil {
@@ -78,7 +81,7 @@ func (s *Store) applySome(least int64) bool {
 		signal(s.roomWake)
 		return false
 	}
-	s.counts.applied.Add(int64(len(rows) - 1))
+	s.counts.applied.Add(int64(len(rows) - 2))
 	s.counts.applyNanos.Add(int64(time.Since(started)))
 	s.bases.noteRows(rows)
 	s.drop(chunks, bytes, written)
@@ -108,7 +111,8 @@ func (s *Store) applicable() (chunks []*chunk, bytes, ready int64, durable uint6
 	return chunks, bytes, ready, durable
 }
 
-// collect returns the rows that chunks bring to the table, and last the mark that they did. An
+// collect returns the rows that chunks bring to the table, then the tallies, and last the mark that they did.
+// An
 // entry is left out when a newer one of its key is durable in the log, where it stays until it is in
 // the table itself. The rows are sorted, which keeps a partition's records together in blob files.
 func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
@@ -119,6 +123,7 @@ func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
 	rows := make([]Row, 0, entries)
 	for _, c := range chunks {
 		c.each(0, func(e entry, r ref) {
+			s.applied.follow(&e)
 			sh := s.shard(e.hash)
 			sh.mu.Lock()
 			newest := sh.newestRef(s.window, &e)
@@ -131,7 +136,8 @@ func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
 			}
 		})
 	}
-	return append(inOrder(rows), appliedRow(chunks[len(chunks)-1].end))
+	end := chunks[len(chunks)-1].end
+	return append(inOrder(rows), s.applied.row(end), appliedRow(end))
 }
 
 // each calls fn with the published records, purges and metas of c from an offset on, in order.
@@ -139,6 +145,7 @@ func (c *chunk) each(off int, fn func(entry, ref)) {
 	for end := int(c.published.Load()); off < end; {
 		e, size := entryAt(c.buf[off:])
 		if e.kind.ofRecord() || e.kind == kindMeta {
+			e.findHash()
 			fn(e, refOf(c, off))
 		}
 		off += size

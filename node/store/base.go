@@ -148,13 +148,29 @@ func (s *Store) enableBases() error {
 // Attach puts the files that Receive's writer has finished below the records of p, in the order of Put, and returns
 // when that is durable. A key that p holds already keeps its record, as does one that is being written.
 func (s *Store) Attach(p ring.Partition, files *basefile.Set) error {
+	return s.attach(p, files, effect{})
+}
+
+// AttachSummed is Attach for a caller that writes nothing to p meanwhile, and knows the sum of message.Term over the
+// records that become visible.
+func (s *Store) AttachSummed(p ring.Partition, files *basefile.Set, sum uint64) error {
+	return s.attach(p, files, effect{sum, true})
+}
+
+func (s *Store) attach(p ring.Partition, files *basefile.Set, fx effect) error {
 	if !s.bases.IsCurrent(p, nil) || s.hidesBase(p) {
 		return fmt.Errorf("%w: partition %d has changed since it began to receive files", ErrBusy, p)
 	}
-	if err := s.installBase(p, files); err != nil {
+	bulk, err := s.beginBulk(p, false) // the list follows it in the log
+	if err == nil {
+		err = s.installBase(p, files)
+	}
+	if err != nil {
+		bulk.end(effect{known: errors.Is(err, ErrBusy) || errors.Is(err, ErrFull)})
 		return err
 	}
 	s.invalidate(p)
+	bulk.end(fx)
 	s.bases.scanned(p, files.Records())
 	return nil
 }
@@ -174,12 +190,7 @@ func (s *Store) detach(p ring.Partition) (bool, error) {
 func (s *Store) installBase(p ring.Partition, files *basefile.Set) error {
 	name, done := basePrefix+strconv.FormatUint(uint64(p), 10), make(outcome, 1)
 	s.stage(metaEntry(name, sealMeta(name, files.List())), done)
-	var err error
-	select {
-	case err = <-done:
-	case <-s.abort:
-		err = ErrClosed
-	}
+	err := s.await(done)
 	if err == nil {
 		s.bases.Install(p, files)
 	} else if !errors.Is(err, ErrBusy) && !errors.Is(err, ErrFull) {

@@ -28,12 +28,7 @@ func (s *Store) countDissolve() error {
 	done := make(outcome, 1)
 	run := binary.LittleEndian.AppendUint64(nil, s.run)
 	s.PutMeta(dissolvesName, binary.LittleEndian.AppendUint64(run, count), done)
-	select {
-	case err = <-done:
-		return err
-	case <-s.abort:
-		return ErrClosed
-	}
+	return s.await(done)
 }
 
 // checkDissolves fails if the table lacks the records of a dissolved file. The log has been replayed.

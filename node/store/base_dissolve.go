@@ -131,7 +131,7 @@ func (d dissolver) paced(work func() error) {
 		return
 	}
 	began := time.Now()
-	if err := work(); errors.Is(err, record.ErrCorrupt) {
+	if err := work(); errors.Is(err, record.ErrCorrupt) && d.s.damage.Load() == nil {
 		d.s.log.Error("store_base_not_dissolved: a base file is kept because its partition cannot be read; "+
 			"replace this node", "error", err)
 	}
@@ -191,12 +191,18 @@ func (d dissolver) dissolve(p ring.Partition, files *basefile.Set, f *basefile.F
 	if err != nil && !errors.Is(err, errEnough) {
 		return err
 	}
+	return d.replace(p, files, f, rows, size)
+}
+
+// replace writes rows, which are records of f, to the table unless that has later ones, and removes f from files.
+func (d dissolver) replace(p ring.Partition, files *basefile.Set, f *basefile.File, rows []Row, size int64) error {
+	s := d.s
 	s.bases.shrinking.Lock()
 	defer s.bases.shrinking.Unlock()
 	if !s.bases.IsCurrent(p, files) {
 		return nil
 	}
-	err = d.rewrite(rows, size, func(row Row, now []byte, found bool) bool {
+	err := d.rewrite(rows, size, func(row Row, now []byte, found bool) bool {
 		id, marked := parseMarker(row.Key, now)
 		return !found || marked && id != f.ID()
 	})

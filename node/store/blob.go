@@ -192,9 +192,16 @@ func (b *blobs) get(dst, key []byte, limit int) ([]byte, bool, error) {
 	if size := int(p.length) - len(p.head); limit != anySize && size > limit {
 		return dst, false, tooLarge(size)
 	}
-	value, err = b.read(value[:len(dst)], key, p)
-	return value, err == nil, err
+	if value, err = b.read(value[:len(dst)], key, p); err != nil {
+		return value, false, blobError{err}
+	}
+	return value, true, nil
 }
+
+// blobError is the failure to read what an intact pointer leads to.
+type blobError struct{ error }
+
+func (e blobError) Unwrap() error { return e.error }
 
 // read appends the record that p points to. The caller has pinned the files since before it read p.
 func (b *blobs) read(dst, key []byte, p pointer) ([]byte, error) {

@@ -172,6 +172,9 @@ func (b *Build) Finish() error {
 	if err != nil {
 		return fmt.Errorf("store: build table: %w", err)
 	}
+	if err := s.distrustTallies(); err != nil {
+		return fmt.Errorf("store: build table: %w", err)
+	}
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	var rows []Row

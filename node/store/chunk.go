@@ -108,11 +108,12 @@ func newWindow(o Options) window {
 
 func (w window) slot(id uint64) *atomic.Pointer[chunk] { return &w[id&uint64(len(w)-1)] }
 
-// load is at into the caller's entry.
+// load is at into the caller's entry, without its hash.
 func (w window) load(e *entry, r ref) { *e, _ = entryAt(w.slot(r.chunk()).Load().buf[r.offset():]) }
 
 // at returns the entry of a ref that an index holds.
 func (w window) at(r ref) entry {
 	e, _ := entryAt(w.slot(r.chunk()).Load().buf[r.offset():])
+	e.findHash()
 	return e
 }

@@ -270,6 +270,7 @@ func (s *Store) addLive(b *batch) {
 		r.chunk.end = position{r.seg.seq, uint32(r.off) + uint32(r.to-r.from)}
 		r.chunk.published.Store(int64(r.to))
 	}
+	s.publishBalances(b)
 }
 
 // sealFinished gives the chunks that will not grow to the applier. It comes after the index, by

@@ -17,11 +17,27 @@ const dropAtOnce = 8192
 // rows behind the key after. It returns the last of those keys, or nil if there are none, and whether anything may have
 // been forgotten. The caller writes nothing else to p meanwhile, and purges what a scan still finds in the end.
 func (s *Store) Drop(p ring.Partition, after []byte) (last []byte, changed bool, err error) {
+	var bulk *bulkChange
+	begin := func() (err error) {
+		if bulk == nil {
+			s.amendAccount(p, func(a *account) { a.staged.revise(0) }) // what it has lost no longer matters
+			bulk, err = s.beginBulk(p, true)
+		}
+		return err
+	}
 	defer func() {
 		if changed {
 			s.invalidate(p)
 		}
+		if bulk != nil {
+			bulk.end(effect{})
+		}
 	}()
+	if s.HasLost(p) || !s.bases.IsCurrent(p, nil) {
+		if err := begin(); err != nil {
+			return nil, false, err
+		}
+	}
 	// The files go first, because the table's rows hide older records in them.
 	if changed, err = s.detach(p); err != nil {
 		return nil, changed, err
@@ -55,6 +71,9 @@ func (s *Store) Drop(p ring.Partition, after []byte) (last []byte, changed bool,
 		return nil, changed, ErrFull
 	case s.opts.fds.check() != nil:
 		return nil, changed, ErrBusy
+	}
+	if err := begin(); err != nil {
+		return nil, changed, err
 	}
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()

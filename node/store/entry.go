@@ -31,13 +31,18 @@ func (k kind) ofRecord() bool { return k == kindRecord || k == kindPurge }
 // entry is one entry of the log. An encoded entry, little endian, starts at a multiple of 8:
 //
 //	0 crc32c (4)  4 length of value (4)  8 own offset in the segment (4)  12 partition (4)
-//	16 hash (8)   24 kind (1)  25 length of key (1)  26 zero (2)  28 key, value, zeros up to 8
+//	16 hash or sum (8)   24 kind (1)  25 length of key (1)  26 flags (1)  27 zero (1)  28 key, value, zeros up to 8
+//
+// No replay needs the hash, and releases up to 0.4.0 ignore the flags, so those read an entry with a tally too.
 //
 // The checksum starts from the segment's seed, so that no entry of a former life of the file can
 // pass for one of this segment, and the offset keeps an entry from passing for one elsewhere in it.
 type entry struct {
-	kind  kind
+	kind kind
+	// flags and sum are the partition's tally after this entry, if flags has tallied.
+	flags tallyFlags
 	p     ring.Partition
+	sum   uint64
 	hash  uint64
 	key   []byte
 	value []byte
@@ -76,8 +81,12 @@ func (e *entry) put(buf []byte, seed uint32, off uint32) {
 	binary.LittleEndian.PutUint32(buf[4:], uint32(len(e.value)))
 	binary.LittleEndian.PutUint32(buf[8:], off)
 	binary.LittleEndian.PutUint32(buf[12:], uint32(e.p))
-	binary.LittleEndian.PutUint64(buf[16:], e.hash)
-	buf[24], buf[25], buf[26], buf[27] = byte(e.kind), byte(len(e.key)), 0, 0
+	if e.flags&tallied != 0 {
+		binary.LittleEndian.PutUint64(buf[16:], e.sum)
+	} else {
+		binary.LittleEndian.PutUint64(buf[16:], e.hash)
+	}
+	buf[24], buf[25], buf[26], buf[27] = byte(e.kind), byte(len(e.key)), byte(e.flags), 0
 	copy(buf[entryHeaderLen:], e.key)
 	end := entryHeaderLen + len(e.key) + copy(buf[entryHeaderLen+len(e.key):], e.value)
 	clear(buf[end:])
@@ -93,14 +102,27 @@ func entryAt(buf []byte) (e entry, size int) {
 	return e, size
 }
 
-// loggedAt reads the entry at the start of buf, which is known to be one, as the log has it.
+// findHash sets the hash of an entry that was read from a chunk, which has its tally in that place.
+func (e *entry) findHash() {
+	switch {
+	case e.flags&tallied == 0:
+		e.hash = e.sum
+	case e.kind == kindMeta:
+		e.hash = metaHash(e.key)
+	default:
+		e.hash = ring.Hash(e.key)
+	}
+}
+
+// loggedAt reads the entry at the start of buf, which is known to be one, as the log has it. See findHash.
 func loggedAt(buf []byte) (e entry, size int) {
 	keyEnd := entryHeaderLen + int(buf[25])
 	end := keyEnd + int(binary.LittleEndian.Uint32(buf[4:]))
 	return entry{
 		kind:  kind(buf[24]),
 		p:     ring.Partition(binary.LittleEndian.Uint32(buf[12:])),
-		hash:  binary.LittleEndian.Uint64(buf[16:]),
+		flags: tallyFlags(buf[26]),
+		sum:   binary.LittleEndian.Uint64(buf[16:]),
 		key:   buf[entryHeaderLen:keyEnd:keyEnd],
 		value: buf[keyEnd:end:end],
 	}, (end + 7) &^ 7

@@ -35,8 +35,9 @@ func (s *Store) get(dst []byte, want *entry, limit int) (enc []byte, found bool,
 			enc, found, err = s.blobs.get(dst, tableKey, limit)
 		}
 		value := enc[len(dst):]
+		_, inBlob := errors.AsType[blobError](err)
 		if err == nil && found && want.kind == kindRecord {
-			err = record.Check(want.key, value)
+			err, inBlob = record.Check(want.key, value), s.blobs.on.Load() && len(value) >= s.opts.BlobBytes
 		}
 		unchanged := s.keep(want, value, found, err == nil, l)
 		if err == nil {
@@ -46,6 +47,7 @@ func (s *Store) get(dst []byte, want *entry, limit int) (enc []byte, found bool,
 		// overlay, looked at before, has the record by now.
 		if unchanged || try == maxTorn || !errors.Is(err, record.ErrCorrupt) {
 			s.counts.corrupt(err)
+			s.noteDamage(want.p, err, inBlob)
 			return dst, false, fmt.Errorf("store: get from partition %d: %w", want.p, err)
 		}
 	}

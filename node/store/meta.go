@@ -5,7 +5,6 @@ import (
 	"math"
 
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // maxMetaName is the longest name of a meta value.
@@ -13,10 +12,12 @@ const maxMetaName = math.MaxUint8
 
 // metaEntry is a meta value in the terms of the log. It shares index and log with the records.
 func metaEntry(name string, value []byte) entry {
-	// Any hash does; ring.Hash is for keys.
-	h := crc32.Checksum([]byte(name), castagnoli)
-	return entry{kind: kindMeta, p: ring.Partition(math.MaxUint32), hash: uint64(h), key: []byte(name), value: value}
+	key := []byte(name)
+	return entry{kind: kindMeta, p: metaPartition, hash: metaHash(key), key: key, value: value}
 }
+
+// metaHash could be any hash; ring.Hash is for keys.
+func metaHash(name []byte) uint64 { return uint64(crc32.Checksum(name, castagnoli)) }
 
 // Meta returns the value of name as last committed, nil when it was never written. The caller owns
 // it. The error wraps record.ErrCorrupt when the value is damaged. It may read the disk.

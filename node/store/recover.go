@@ -36,10 +36,18 @@ func (s *Store) recover() error {
 	if err != nil {
 		return fmt.Errorf("store: list the log: %w", err)
 	}
+	if s.applied, err = readTallies(s.table, st); err != nil {
+		return err
+	}
 	r := replay{s: s, applied: st.applied, end: st.applied, interval: st.Interval && !st.Clean}
 	if err := r.run(seqs, st); err != nil {
 		return err
 	}
+	s.applied.settle(st)
+	if err := s.openNamed(); err != nil {
+		return err
+	}
+	s.tail.openAccounts(&s.applied)
 	if err := s.openBases(); err != nil {
 		return err
 	}
@@ -87,7 +95,8 @@ func (s *Store) begin(seqs []uint64, st state) error {
 		next = max(next, seqs[len(seqs)-1]+1)
 	}
 	st.Amnesia, st.Logging, st.Damaged = s.amnesia.Load(), false, false
-	if err := s.table.Apply([]Row{st.row(), appliedRow(position{segment: next})}); err != nil {
+	start := position{segment: next}
+	if err := s.table.Apply([]Row{s.applied.row(start), st.row(), appliedRow(start)}); err != nil {
 		return err
 	}
 	s.segments.last = next - 1
@@ -224,6 +233,7 @@ func (r *replay) entries(seq uint64, buf []byte) error {
 			return nil
 		case kindRecord, kindPurge, kindMeta, kindTouch:
 			if r.applied.less(r.end) {
+				r.s.applied.follow(&e)
 				if err := r.add(&e); err != nil {
 					return err
 				}
@@ -280,13 +290,13 @@ func (r *replay) apply() error {
 	if err := r.s.roomForTable(2*int64(r.bytes) + r.s.opts.MemTableBytes); err != nil {
 		return err
 	}
-	rows := make([]Row, 0, len(r.rows)+1)
+	rows := make([]Row, 0, len(r.rows)+2)
 	for _, row := range r.rows {
 		rows = append(rows, row)
 	}
 	slices.SortFunc(rows, func(a, b Row) int { return bytes.Compare(a.Key, b.Key) })
 	r.s.log.Info("store_log_replayed", "rows", len(rows), "bytes", r.bytes)
-	if err := r.s.blobs.apply(append(rows, appliedRow(r.end))); err != nil {
+	if err := r.s.blobs.apply(append(rows, r.s.applied.row(r.end), appliedRow(r.end))); err != nil {
 		return fmt.Errorf("store: replay the log: %w", err)
 	}
 	r.rows, r.bytes = map[string]Row{}, 0

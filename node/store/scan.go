@@ -15,6 +15,9 @@ import (
 // empty, in the order of keys, those not yet in the table included. All that was committed before Scan began is there; of what is committed before fn is
 // first called, some may be, and nothing of what is later. The slices are valid until fn returns. It ends with fn's first error, or with one that
 // wraps record.ErrCorrupt at a damaged record, and record.Damaged if its key is known.
+//
+// A scan that reaches the end of p, in one call or page by page, also compares what it has found with what was written.
+// If records have vanished or gone back, it ends with an error that wraps record.ErrCorrupt.
 func (s *Store) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) error) error {
 	return s.ScanWhere(p, after, nil, fn)
 }
@@ -32,19 +35,30 @@ func (s *Store) scan(p ring.Partition, after []byte, fn visitor) error {
 // layerVisitor is a visitor that also learns which base file a record is from, if any.
 type layerVisitor func(key, head []byte, rest *pointer, from *basefile.File) error
 
-// errBaseChanged restarts a scan that has not reported anything yet.
-var errBaseChanged = errors.New("store: the base files have changed")
+// errLayersChanged restarts a scan that has not reported anything yet.
+var errLayersChanged = errors.New("store: the table or the base files have changed")
+
+// maxScanTries bounds how often a scan starts over for the sake of its check alone.
+const maxScanTries = 3
 
 // scanLayers merges the overlay, the table and the base files.
 func (s *Store) scanLayers(p ring.Partition, after []byte, fn layerVisitor) error {
-	for {
-		files, err := s.bases.Acquire(p)
+	return s.runScan(merge{p: p, after: after, fn: fn})
+}
+
+func ignoreRecord(_, _ []byte, _ *pointer, _ *basefile.File) error { return nil }
+
+// runScan repeats a scan until its layers fit together.
+func (s *Store) runScan(scan merge) error {
+	for scan.s = s; ; scan.tries++ {
+		m := scan
+		files, err := s.bases.Acquire(m.p)
 		if err != nil {
 			return err
 		}
-		m := merge{s: s, p: p, after: after, files: files, fn: fn}
+		m.files, m.check = files, s.newCheck(m.p)
 		err = m.run()
-		if files.Release(); !errors.Is(err, errBaseChanged) {
+		if files.Release(); !errors.Is(err, errLayersChanged) {
 			return err
 		}
 	}
@@ -69,6 +83,10 @@ type merge struct {
 	after []byte
 	files *basefile.Set
 	fn    layerVisitor
+	// accept makes the partition's tally what the scan finds: see check.conclude.
+	accept bool
+	tries  int
+	check  check
 
 	fresh   []Row            // what is left of the overlay
 	base    *basefile.Cursor // nil until the table's view is fixed
@@ -82,12 +100,23 @@ func (m *merge) run() error {
 	// Overlay first, table second: what moves from the one to the other in between is seen twice,
 	// not missed. Which of the two is newer does not matter: both were current during the scan.
 	var release func()
-	m.fresh, release = s.overlayOf(m.p, m.after)
+	m.fresh, release = s.viewOverlay(m.p, m.after, &m.check)
 	defer release()
 	from, to := tableRange(m.p, m.after)
-	err := s.table.Scan(from, to, m.tableRow)
+	var rowErr error
+	err := s.table.Scan(from, to, func(key, value []byte) error {
+		rowErr = m.tableRow(key, value)
+		return rowErr
+	})
 	if err == nil {
 		err = m.reach(nil)
+	} else if rowErr == nil {
+		s.noteDamage(m.p, err, false)
+	}
+	if err == nil {
+		err = m.check.conclude(m.accept)
+	} else {
+		m.check.pause()
 	}
 	if m.litter {
 		s.bases.noteLitter(m.p)
@@ -120,21 +149,33 @@ func (m *merge) tableRow(tableKey, enc []byte) (err error) {
 	}
 	if isPointer(enc) {
 		if m.rest, err = parsePointer(tableKey, enc); err != nil {
-			return m.s.scanFailed(m.p, key, err)
+			return m.s.scanFailed(m.p, key, err, false)
 		}
-		return m.fn(key, m.rest.head, &m.rest, nil)
+		return m.report(key, m.rest.head, &m.rest, nil)
 	}
 	if err := record.Check(key, enc); err != nil {
-		return m.s.scanFailed(m.p, key, err)
+		return m.s.scanFailed(m.p, key, err, false)
 	}
-	return m.fn(key, enc, nil, nil)
+	return m.report(key, enc, nil, nil)
+}
+
+// report counts a record for the check, and passes it to the visitor.
+func (m *merge) report(key, head []byte, rest *pointer, from *basefile.File) error {
+	m.check.add(key, head)
+	return m.fn(key, head, rest, from)
 }
 
 // reach reports the records of the overlay and the base files that precede limit, or all if that is nil.
 func (m *merge) reach(limit []byte) (err error) {
 	if m.base == nil {
 		if !m.s.bases.IsCurrent(m.p, m.files) { // the table may have dropped their markers
-			return errBaseChanged
+			return errLayersChanged
+		}
+		if m.check.tableIsAhead() {
+			if m.tries < maxScanTries {
+				return errLayersChanged
+			}
+			m.check.abandon()
 		}
 		if m.base, err = m.files.Seek(m.after); err != nil {
 			return m.baseFailed(err)
@@ -146,7 +187,7 @@ func (m *merge) reach(limit []byte) (err error) {
 			return err
 		}
 		if err = m.hide(row.Key); err == nil && !row.Delete {
-			err = m.fn(row.Key, row.Value, nil, nil)
+			err = m.report(row.Key, row.Value, nil, nil)
 		}
 		if m.fresh = m.fresh[1:]; err != nil {
 			return err
@@ -163,7 +204,7 @@ func (m *merge) reachBase(limit []byte) error {
 			return nil
 		}
 		m.records++
-		if err := m.fn(key, enc, nil, f); err != nil {
+		if err := m.report(key, enc, nil, f); err != nil {
 			return err
 		}
 		if err := m.base.Next(false); err != nil {
@@ -187,12 +228,14 @@ func (m *merge) baseFailed(err error) error {
 		return nil
 	}
 	m.s.counts.corrupt(err)
+	m.s.noteDamage(m.p, err, false)
 	return fmt.Errorf("store: scan partition %d: %w", m.p, err)
 }
 
 // scanFailed is the error for a record that a scan cannot read.
-func (s *Store) scanFailed(p ring.Partition, key []byte, err error) error {
+func (s *Store) scanFailed(p ring.Partition, key []byte, err error, inBlob bool) error {
 	if errors.Is(err, record.ErrCorrupt) {
+		s.noteDamage(p, err, inBlob)
 		s.counts.corrupt(err)
 		err = &record.Damaged{Key: slices.Clone(key), Err: err}
 	}

@@ -37,7 +37,7 @@ func (s *Store) ScanWhere(
 			err = record.Check(key, enc)
 		}
 		if err != nil {
-			return s.scanFailed(p, key, err)
+			return s.scanFailed(p, key, err, true)
 		}
 		return fn(key, enc)
 	})

@@ -10,14 +10,23 @@ import (
 // overlayOf returns the newest entries of p's records behind after in the overlay, in the order of keys,
 // purges among them. They alias chunks, and are good until release.
 func (s *Store) overlayOf(p ring.Partition, after []byte) (rows []Row, release func()) {
+	return s.viewOverlay(p, after, nil)
+}
+
+// viewOverlay is overlayOf as of one position of the log, at which it begins check, unless that is nil.
+func (s *Store) viewOverlay(p ring.Partition, after []byte, check *check) (rows []Row, release func()) {
 	s.liveMu.Lock()
-	chunks := slices.Clone(s.live)
+	chunks, at, end := slices.Clone(s.live), s.applying, ref(0)
 	for _, c := range chunks {
 		c.hold()
+		at, end = c.end, refOf(c, 0)+ref(min(c.published.Load(), 1<<offsetBits))
+	}
+	if check != nil {
+		check.begin(after, at)
 	}
 	s.liveMu.Unlock()
-	take := func(e entry, _ ref) {
-		if e.kind.ofRecord() && e.p == p && bytes.Compare(e.key, after) > 0 {
+	take := func(e entry, r ref) {
+		if r < end && e.kind.ofRecord() && e.p == p && bytes.Compare(e.key, after) > 0 {
 			rows = append(rows, Row{Key: e.key, Value: e.value, Delete: e.kind == kindPurge})
 		}
 	}
@@ -29,7 +38,7 @@ func (s *Store) overlayOf(p ring.Partition, after []byte) (rows []Row, release f
 		d := c.directory(lag)
 		for _, off := range d.of(p) {
 			e, _ := entryAt(c.buf[uint32(off):])
-			take(e, 0)
+			take(e, refOf(c, int(uint32(off))))
 		}
 		c.each(d.upto, take)
 	}
@@ -57,7 +66,7 @@ func inOrder(rows []Row) []Row {
 		}
 		return b.at - a.at // the newest comes first, and stays
 	})
-	sorted := make([]Row, 0, len(rows)+1) // collect adds one
+	sorted := make([]Row, 0, len(rows)+2) // collect adds two
 	for i, p := range places {
 		if i == 0 || !bytes.Equal(p.key, places[i-1].key) {
 			sorted = append(sorted, rows[p.at])

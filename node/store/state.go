@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// The table holds two rows of the store's own, in spaceState.
+// The table holds three rows of the store's own, in spaceState: these, and talliesKey.
 const (
 	appliedKey = "sapplied"
 	stateKey   = "sstate"
@@ -29,6 +29,8 @@ type state struct {
 	Dissolves uint64 `json:"dissolves,omitempty"`
 	// Run is a random number that identifies the run. Releases up to d30f2ac drop it.
 	Run uint64 `json:"run,omitempty"`
+	// Tallied: the row of the tallies is current. Releases up to 0.4.0 drop it.
+	Tallied bool `json:"tallied,omitempty"`
 
 	applied position
 	// blobs: the table may point into blob files.
@@ -152,7 +154,7 @@ func (s *Store) writeState(clean bool) error {
 	s.liveMu.Unlock()
 	st := state{Known: true, Clean: clean, Logging: logging, Interval: s.opts.Interval, BootID: s.opts.BootID, Amnesia: s.amnesia.Load(), Verified: s.verified.Load()}
 	st.blobs, st.bases, st.Run = s.blobs.on.Load(), s.bases.on.Load(), s.run
-	st.touches = s.blobs.sharing.Load()
+	st.touches, st.Tallied = s.blobs.sharing.Load(), s.keepsTallies()
 	if err := s.table.Apply([]Row{st.row()}); err != nil {
 		return fmt.Errorf("store: write %s: %w", stateKey, err)
 	}

@@ -70,12 +70,17 @@ type Store struct {
 	live   []*chunk
 	sealed int64    // bytes of the sealed ones among them
 	synced position // the log is durable up to here
+	// applying is the position up to which the table may have the log.
+	applying position
 	// The chunks below appliedID are in the table; those below flushID should be soon.
 	appliedID, flushID atomic.Uint64
 
 	backlogged atomic.Bool // sealed has reached OverlayBytes; written under liveMu
 
 	segments segments // retained segment files
+
+	applied tallies // as of the table's position in the log; the applier's
+	damage  damageWatch
 
 	wake        chan struct{} // committer: there is a batch
 	applyWake   chan struct{} // applier: there may be enough to apply

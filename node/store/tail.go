@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kai/node/record"
+	"kai/node/ring"
 )
 
 // tail is the open end of the log: callers append entries to chunks in memory, in the place in the
@@ -23,6 +24,12 @@ type tail struct {
 	other *batch // the one before, free once the committer is done with it
 	// noMark is a mark not yet filled in.
 	noMark entry
+
+	accounts map[ring.Partition]*account
+	rest     tally // of the partitions without an account
+	named    namedTerms
+	// untallied: see distrustTallies.
+	untallied bool
 }
 
 // batch is what one swap hands to the committer. Its first entry is a mark, to be filled in.
@@ -48,6 +55,9 @@ type run struct {
 type item struct {
 	done interface{ Committed(error) }
 	ref  ref
+	// balance is that of the entry's account after it.
+	account *account
+	balance balance
 }
 
 func (t *tail) init(s *Store) {
@@ -57,6 +67,7 @@ func (t *tail) init(s *Store) {
 
 // append stages e; first says that the committer must be woken.
 func (t *tail) append(e *entry, done interface{ Committed(error) }) (first bool, err error) {
+	fx := effectOf(e, done)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := e.size()
@@ -67,9 +78,10 @@ func (t *tail) append(e *entry, done interface{ Committed(error) }) (first bool,
 	if first {
 		t.placeMark()
 	}
+	a := t.book(e, fx)
 	r := t.place(e, n)
 	b := t.batch
-	b.items = append(b.items, item{done, r})
+	b.items = append(b.items, item{done, r, a, a.staged})
 	b.bytes += int64(n)
 	b.kept += int64(e.kept())
 	switch e.kind {

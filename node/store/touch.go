@@ -40,7 +40,7 @@ func (c *chunk) keepWhole(e *entry, room []byte) entry {
 	logged := append(room, e.value[:len(e.value)-int(e.omitted)]...)
 	logged = binary.LittleEndian.AppendUint32(logged, e.omitted)
 	logged = binary.LittleEndian.AppendUint32(logged, uint32(c.kept))
-	return entry{kind: kindTouch, p: e.p, hash: e.hash, key: e.key, value: logged}
+	return entry{kind: kindTouch, flags: e.flags, p: e.p, sum: e.sum, hash: e.hash, key: e.key, value: logged}
 }
 
 // findWhole is the inverse of keepWhole. buf ends where the entry's chunk does.

@@ -25,7 +25,7 @@ var errStopping = errors.New("store: stopping")
 // verifyLoop checks the table every VerifyEvery. A damaged table can make a record seem absent, and
 // with it what the node has promised and accepted: it must not vote any more, nor after a restart.
 func (s *Store) verifyLoop(stop <-chan struct{}) {
-	if _, ok := s.table.(verifier); !ok || s.opts.VerifyEvery <= 0 {
+	if s.opts.VerifyEvery <= 0 {
 		return
 	}
 	wait := func(d time.Duration) error {
@@ -39,16 +39,13 @@ func (s *Store) verifyLoop(stop <-chan struct{}) {
 	}
 	for wait(s.untilVerify()) == nil {
 		started := time.Now()
-		err := s.verify(func(took time.Duration) error { return wait(verifyRest * took) })
+		err := s.checkAll(func(took time.Duration) error { return wait(verifyRest * took) })
 		switch {
 		case err == nil:
 			s.verified.Store(time.Now().Unix())
 			s.log.Info("store_table_verified", "duration", time.Since(started))
 		case errors.Is(err, record.ErrCorrupt):
-			s.fail("verify the table", err)
-			if err := s.condemn(); err != nil {
-				s.log.Error("store_table_not_condemned", "error", err, "fix", "the table is corrupt: replace this node")
-			}
+			s.failDamaged("verify the table", err)
 			return
 		case !errors.Is(err, errStopping) && s.failed() == nil:
 			s.log.Warn("store_table_not_verified: verification did not finish and will be retried", "error", err)
@@ -72,6 +69,14 @@ func (s *Store) untilVerify() time.Duration {
 	every := s.opts.VerifyEvery
 	due := time.Until(time.Unix(s.verified.Load(), 0).Add(every))
 	return min(max(due, every/24), every)
+}
+
+// failDamaged fails the store, and condemns it.
+func (s *Store) failDamaged(what string, err error) {
+	s.fail(what, err)
+	if err := s.condemn(); err != nil {
+		s.log.Error("store_table_not_condemned", "error", err, "fix", "the table is corrupt: replace this node")
+	}
 }
 
 // condemn makes the next Open verify the table before anything else.

@@ -2,6 +2,17 @@
 rule_files: [kai.rules.yml]
 evaluation_interval: 1m
 tests:
+  - name: one node repairs its partitions, and another cannot
+    interval: 1m
+    input_series:
+      - {series: 'kai_replica_damaged_partitions{job="kai",instance="a"}', values: '2+0x30'}
+      - {series: 'kai_replica_damaged_partitions{job="kai",instance="b"}', values: '0+0x12 5+0x2 0+0x15'}
+    promql_expr_test:
+      - expr: ALERTS{alertname="KaiPartitionsDamaged",alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KaiPartitionsDamaged",alertstate="firing",instance="a",job="kai",severity="page"}'
+            value: 1
   - name: one command of fifty fails, then none
     interval: 1m
     input_series:

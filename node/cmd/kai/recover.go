@@ -35,6 +35,9 @@ and deletions that only the lost nodes had are lost. You must ensure that those 
 never return; if they do, anything they acknowledged meanwhile is lost too. If their
 disks are still readable, start them instead.
 
+The command also covers the partitions of which this node's disk has lost records, if
+no other replica can supply them. With --confirm, they serve what is left.
+
 With KAI_BACKUP_CONTINUOUS on the nodes, the command then restores these partitions to
 the latest recovery point. It needs KAI_BACKUP_URL and KAI_BACKUP_KEY for that.
 
@@ -124,6 +127,8 @@ func recovered(r console.Recovery, confirmed bool) error {
 	switch {
 	case left == 0:
 		return nil
+	case !confirmed && !slices.ContainsFunc(r.Partitions, func(l console.LostPartition) bool { return !l.Damaged }):
+		return failed{exitFailure, errors.New("nothing was recovered: rerun with --confirm " + r.Cluster)}
 	case !confirmed:
 		return failed{exitFailure, errors.New("nothing was recovered: restart the missing nodes or, only if their " +
 			"disks are gone, rerun with --confirm " + r.Cluster)}
@@ -141,8 +146,11 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 		return
 	}
 	p.pending(r)
+	damaged := slices.DeleteFunc(slices.Clone(r.Partitions), func(l console.LostPartition) bool { return !l.Damaged })
+	p.damaged(r, damaged, confirmed)
+	r.Partitions = slices.DeleteFunc(slices.Clone(r.Partitions), func(l console.LostPartition) bool { return l.Damaged })
 	if len(r.Partitions) == 0 {
-		if r.Pending == 0 {
+		if r.Pending == 0 && len(damaged) == 0 {
 			p.line("no partition has lost its quorum")
 		}
 		return
@@ -188,6 +196,28 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 	p.line("If their disks are readable, restart these nodes and no data is lost: " + join(names, short) + " (kai ring has their addresses)")
 	p.line("If they are running, they cannot reach node " + short(r.NodeID) + ": repair the network and do not recover")
 	p.line("If they will never return:  kai recover --confirm " + r.Cluster)
+}
+
+// damaged prints the partitions of which the node's disk has lost records.
+func (p printer) damaged(r console.Recovery, all []console.LostPartition, confirmed bool) {
+	for _, g := range groupLost(all) {
+		facts := [][2]string{
+			{"partitions", fmt.Sprintf("%d: %s", len(g.numbers), ranges(g.numbers))},
+			{"damaged on", p.label(r.NodeID)}, {"may be lost", p.bad(g.Loss)},
+		}
+		switch {
+		case g.Recovered:
+			facts = append(facts, [2]string{"recovered", p.good("they serve what is left")})
+		case g.Refused != "":
+			facts = append(facts, [2]string{"blocked", p.bad(g.Refused)})
+		case !confirmed:
+			facts = append(facts, [2]string{"to accept that", "kai recover --confirm " + r.Cluster})
+		}
+		if g.RestoreCommand != "" && g.Refused == "" {
+			facts = append(facts, [2]string{"to restore each", g.RestoreCommand})
+		}
+		p.facts(facts)
+	}
 }
 
 // pending prints the partitions and nodes for which it is too early to recover.

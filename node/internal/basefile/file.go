@@ -188,6 +188,23 @@ func (r *reader) find(f *File, key []byte) ([]byte, error) {
 	return nil, nil
 }
 
+// EachReadable calls fn with the records of f, and passes over its damaged blocks. The slices are valid until fn returns.
+func (f *File) EachReadable(fn func(key, enc []byte)) error {
+	var r reader
+	for i := range f.blocks {
+		b, err := r.block(f, i, 0) // a read ahead would fail with the next block's sector
+		if errors.Is(err, record.ErrCorrupt) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		for k := range b.len() {
+			fn(b.entry(k, r.key[:]))
+		}
+	}
+	return nil
+}
+
 // Verify reads the whole file from the disk. An error that wraps record.ErrCorrupt means that it is damaged.
 func (f *File) Verify() error {
 	tail := make([]byte, f.size-f.indexAt)

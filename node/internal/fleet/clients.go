@@ -155,7 +155,7 @@ func (c *client) line() (string, error) {
 	line = strings.TrimSuffix(line, "\r\n")
 	switch {
 	case err != nil:
-	case strings.Contains(line, "(not applied)"):
+	case strings.Contains(line, "(not applied)"), strings.HasPrefix(line, "SERVER_ERROR corrupt") && c.fleet.damaged():
 		err = fmt.Errorf("%w: %s", errRefused, line)
 	case strings.Contains(line, "(outcome unknown)"):
 		err = errors.New(line)

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"kai/node/internal/damage"
 	"kai/node/internal/host/datadir"
 	"kai/node/membership"
 	"kai/node/ring"
@@ -27,6 +29,8 @@ type disk struct {
 	failed   bool
 	syncs    int
 	alarms   map[int]func() // by the number of a sync
+	// forgetful: a story has removed records from the table.
+	forgetful atomic.Bool
 }
 
 func newDisk(random dice) *disk {
@@ -115,6 +119,22 @@ func (d *disk) state() (id ring.NodeID, sound bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.identity.Node, !d.failed && d.hangs == 0
+}
+
+// watchedStore fails the run if it reports damage that nobody has done. The repair would hide such a false alarm.
+type watchedStore struct {
+	*store.Store
+	process *process
+}
+
+// WatchDamage overrides the store's.
+func (s watchedStore) WatchDamage(fn func(ring.Partition, damage.Kind)) {
+	s.Store.WatchDamage(func(p ring.Partition, kind damage.Kind) {
+		if m := s.process.machine; s.process.alive() && !m.disk.forgetful.Load() {
+			m.fleet.fail(fmt.Errorf("%s takes partition %d for damaged on a sound disk", m, p))
+		}
+		fn(p, kind)
+	})
 }
 
 // foundingFile is one process's membership.FoundingStore.

@@ -16,17 +16,21 @@ import (
 
 var errRestore = errors.New("the restore after a recovery failed")
 
+// operator returns the workflows behind the commands, on a host outside the group.
+func (f *fleet) operator() backupctl.Controller {
+	transport := &http.Transport{DialContext: f.outside(3).DialContext, DisableKeepAlives: true}
+	return backupctl.Controller{
+		Bucket: f.openBucket(f.ctx, new(bucketFaults)), Timeout: 30 * time.Second,
+		Client: backupctl.ClientsLike(console.Client{HTTP: &http.Client{Transport: transport}}),
+	}
+}
+
 // recover follows docs/disaster-recovery.md after the loss of a quorum, with the workflows behind the commands.
 func (f *fleet) recover() error {
 	f.storms.Wait()
 	f.paused.Store(true)
 	f.sleep(replyTimeout)
-	point := f.recoveryPoint()
-	transport := &http.Transport{DialContext: f.outside(3).DialContext, DisableKeepAlives: true}
-	operator := backupctl.Controller{
-		Bucket: f.openBucket(f.ctx, new(bucketFaults)), Timeout: 30 * time.Second,
-		Client: backupctl.ClientsLike(console.Client{HTTP: &http.Client{Transport: transport}}),
-	}
+	point, operator := f.recoveryPoint(), f.operator()
 	var err error
 	for attempt := 0; len(f.lostPartitions()) > 0; attempt++ {
 		if attempt == 20 || attempt > 0 && !f.sleep(15*time.Second) {

@@ -152,7 +152,7 @@ func (p *process) parts() (member.Options, error) {
 	}
 	return member.Options{
 		Config: cfg, Budget: budget, Identity: identity, Version: "fleet", Logger: log,
-		Store: p.store, Usage: func() datadir.Usage { return datadir.Usage{Room: math.MaxInt64} },
+		Store: watchedStore{p.store, p}, Usage: func() datadir.Usage { return datadir.Usage{Room: math.MaxInt64} },
 		Links: member.Links{Dialer: p.host}, Wall: m.wall, Cloud: &m.notice,
 		Bucket: openBucket{bucket}, Machines: machines, Tune: p.tune,
 		FreeSetAside: p.freeSetAside,

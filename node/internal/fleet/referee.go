@@ -82,6 +82,8 @@ func (f *fleet) unhealthy() string {
 			return m.name + " is not in the newest generation"
 		} else if p.Data().Background.Status() != nil {
 			return m.name + " is still loading: " + m.reasons()
+		} else if damaged := p.Data().Repairer.Damaged(); len(damaged) > 0 {
+			return fmt.Sprintf("%s has damaged partitions: %v", m, damaged)
 		} else if partition, wrong := p.wrongSums(); wrong {
 			return fmt.Sprintf("the sums of partition %d on %s do not match its records", partition, m.name)
 		}
@@ -110,6 +112,11 @@ func (f *fleet) unhealthy() string {
 		}
 	}
 	return ""
+}
+
+// damaged reports whether a story has removed records from a disk.
+func (f *fleet) damaged() bool {
+	return slices.ContainsFunc(f.all(), func(m *machine) bool { return m.disk.forgetful.Load() })
 }
 
 // reasons returns what the node's /readyz says.

@@ -66,7 +66,7 @@ type Cluster struct {
 	ClockProblem func() string
 	// Unreachable counts the partitions for which the node reaches no quorum.
 	Unreachable func() int
-	// Unloaded describes partitions that could not be loaded from the initial snapshot, if any.
+	// Unloaded describes partitions that could not be loaded from the initial snapshot or have lost records, if any.
 	Unloaded func() string
 	// Suffering reports whether the node is slow and its own clients suffer. It may be nil.
 	Suffering func() bool

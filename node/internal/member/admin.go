@@ -1,6 +1,7 @@
 package member
 
 import (
+	"kai/node/internal/data/topology"
 	"kai/node/internal/ops/admin"
 	"kai/node/internal/ops/api"
 )
@@ -20,8 +21,9 @@ func (m *Member) newAdmin() *admin.Admin {
 
 func (m *Member) attachAdmin(d *DataPath) {
 	m.Admin.Attach(admin.Cluster{
-		Founding: d.Founding, Table: d.Table, Topology: d.Topology, Backup: d.BackupStatus, Version: m.versionStatus,
-		Loading: d.Background.Status,
+		Founding: d.Founding, Table: d.Table, Backup: d.BackupStatus, Version: m.versionStatus,
+		Topology: topology.Operated{Topology: d.Topology, Healer: d.Repairer, RestoreCommand: d.restoreCommand},
+		Loading:  d.Background.Status,
 	})
 	d.add("zones", m.Admin.WatchZones)
 }

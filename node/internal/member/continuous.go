@@ -42,10 +42,19 @@ func (m *Member) wireContinuous(d *DataPath) {
 		MaxValueBytes: int(m.cfg.MaxValueBytes), ObjectBytes: int(objectBytes),
 		Journal: d.journal, Coordinator: d.Coordinator, Configuration: d.Table.Configuration,
 		Voting: d.Replica.Healthy, Peers: m.Mesh.Peer, Bucket: d.Archiver.Bucket, Newest: d.Archiver.Newest,
-		Get: m.store.Get, Logger: m.log, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
+		Logger: m.log, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		FlushDue: m.Keys.FlushDue,
 		Enabled:  func() bool { return upgraded() && !m.Seal.Ended() },
+		Get: func(dst []byte, p ring.Partition, hash uint64, key []byte) ([]byte, bool, error) {
+			if err := d.refuseLost(p); err != nil {
+				return dst, false, err
+			}
+			return m.store.Get(dst, p, hash, key)
+		},
 		Scan: func(p ring.Partition, after []byte, fn func(key, head []byte) error) error {
+			if err := d.refuseLost(p); err != nil {
+				return err
+			}
 			return m.store.ScanHeads(p, after, func(key, head []byte, _ int) error { return fn(key, head) })
 		},
 		Nodes: func() (alive []ring.NodeID) {

@@ -20,7 +20,7 @@ func (m *Member) attachLifecycle(d *DataPath) {
 	m.Lifecycle.Attach(lifecycle.Cluster{
 		Partitions: d.Founding.Partitions, Topology: d.Topology, Voting: m.votes(d), ClockProblem: m.Time.Problem,
 		Unreachable: d.Coordinator.Unreachable, Suffering: d.Slow.Suffering,
-		Unloaded: func() string { return cmp.Or(d.Quarantine.Reason(), d.Background.Reason()) },
+		Unloaded: func() string { return cmp.Or(d.Quarantine.Reason(), d.Background.Reason(), d.damageReason()) },
 	})
 	d.add("first quorums", func(ctx context.Context) error {
 		m.Lifecycle.AwaitQuorums(ctx, func(ctx context.Context) bool {

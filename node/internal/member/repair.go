@@ -44,6 +44,7 @@ func (m *Member) wireRepair(d *DataPath) {
 	}
 	d.Repairer = repair.New(tuned(m, o))
 	d.add("repair", d.Repairer.Run)
+	d.add("healing", func(ctx context.Context) error { return d.Repairer.Heal(ctx, d.Founding.Quorum) })
 	d.add("handoff", d.Repairer.HandOff)
 	d.add("pauses", d.watchPauses)
 }

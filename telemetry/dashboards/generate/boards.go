@@ -143,10 +143,11 @@ var node = board{title: "Node", about: "Disk, memory and processor of each node.
 		{rate("kai_store_refused_total", "instance"), "{{instance}} refused"},
 		{rate("kai_store_corrupt_total", "instance"), "{{instance}} damaged"},
 	}},
-	graph{title: "Disks that failed or are full", unit: "none", queries: []query{
+	graph{title: "Disks that failed, are full or are damaged", unit: "none", queries: []query{
 		{sum("kai_store_failed", "instance") + " > 0", "{{instance}} failed"},
 		{sum("kai_store_full", "instance") + " > 0", "{{instance}} full"},
 		{sum("kai_store_short_of_files", "instance") + " > 0", "{{instance}} out of file descriptors"},
+		{sum("kai_replica_damaged_partitions", "instance") + " > 0", "{{instance}} damaged partitions"},
 	}},
 	graph{title: "Processor", unit: "none",
 		about:   "Cores in use.",

@@ -258,10 +258,19 @@ groups:
         expr: increase(kai_store_corrupt_total[1h]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} read records with invalid checksums'
+          summary: '{{ $labels.instance }} found corrupt or missing records on its disk'
           runbook: >-
-            Other replicas serve these keys, which lack one replica until they are rewritten or the node restarts. The
-            machine's memory or disk is probably failing. Replace the node with one that has an empty disk.
+            Other replicas serve these keys, and the node repairs its copies from them. The machine's memory or disk is
+            probably failing. Replace the node with one that has an empty disk.
+      - alert: KaiPartitionsDamaged
+        expr: kai_replica_damaged_partitions > 0
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.instance }} cannot repair {{ $value }} damaged partitions'
+          runbook: >-
+            Run kai doctor, which names the obstacle. Bring back the other replicas of these partitions. If there are
+            none, requests for their keys fail until you follow the advice of kai doctor.
       - alert: KaiDiskNearlyFull
         expr: kai_disk_free_bytes / kai_disk_size_bytes < 0.15
         for: 10m

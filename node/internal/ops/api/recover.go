@@ -23,7 +23,7 @@ type AwaitedNode struct {
 	SecondsLeft int `json:"seconds_left"`
 }
 
-// LostPartition is a partition without a quorum for good.
+// LostPartition is a partition without a quorum for good, or one that is damaged beyond repair.
 type LostPartition struct {
 	Partition  int    `json:"partition"`
 	Epoch      uint32 `json:"epoch"`
@@ -43,4 +43,8 @@ type LostPartition struct {
 	Refused string `json:"refused,omitempty"`
 	// Recovered: it was, just now; Epoch and Generation are the new ones.
 	Recovered bool `json:"recovered,omitempty"`
+	// Damaged: the answering node's disk has lost records of it. Its recovery keeps the members and the generation.
+	Damaged bool `json:"damaged,omitempty"`
+	// RestoreCommand restores a Damaged partition from the newest snapshot, if there is one.
+	RestoreCommand string `json:"restore_command,omitempty"`
 }

@@ -73,6 +73,7 @@ func (a *assessment) singleNode() bool {
 
 func checkPartitions(a *assessment) outcome {
 	a.flagUnloaded()
+	a.flagDamage()
 	if !a.open() {
 		return notOpen
 	}

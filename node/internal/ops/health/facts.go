@@ -37,6 +37,8 @@ type Report struct {
 	DiskFailure string `json:"disk_failure,omitempty"`
 	DiskFull    bool   `json:"disk_full,omitempty"`
 	DiskHangs   bool   `json:"disk_hangs,omitempty"`
+	// Damage is nil unless the disk has lost or corrupted records.
+	Damage *Damage `json:"damage,omitempty"`
 	// DiskReserveBytes is the free space below which the disk counts as full.
 	DiskReserveBytes int64 `json:"disk_reserve_bytes,omitempty"`
 	// WantedConnections is KAI_MAX_CONNECTIONS. MaxConnections is lower if the limit of open files is.

@@ -153,6 +153,8 @@ var metrics = []metric{
 		help: "Requests refused because they used a different partition configuration."},
 	{name: "replica_corrupt_records_total", stat: "replica_corrupt_records", kind: counter,
 		help: "Requested records that failed their checksum."},
+	{name: "replica_damaged_partitions", kind: gauge,
+		help: "Partitions of which this node's disk has lost or corrupted records, and that are not repaired yet."},
 	{name: "replica_disk_reads_total", stat: "replica_disk_reads", kind: counter,
 		help: "Keys that reads, writes and repair had to look up on disk."},
 

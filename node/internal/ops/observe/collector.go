@@ -58,6 +58,7 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 		records, bytes := data.Held()
 		s.emit("replica_records", float64(records))
 		s.emit("replica_record_bytes", float64(bytes))
+		s.emit("replica_damaged_partitions", float64(data.Damaged()))
 		s.emit("slow", oneIf(data.Slow()))
 		for _, link := range c.o.Links() {
 			s.emit("peer_avoided_ratio", data.Avoided(link.Node()), string(link.Node()))

@@ -81,6 +81,8 @@ type Cluster struct {
 	Unreachable func() int
 	Held        func() (records, bytes uint64)
 	Purging     func() repair.Backlog
+	// Damaged counts the partitions that wait for their repair.
+	Damaged func() int
 	// Slow reports whether this node counts as slow, and Avoided for what share of the time it avoids a peer.
 	Slow    func() bool
 	Avoided func(ring.NodeID) float64

@@ -1,0 +1,61 @@
+// Package damage holds what the store, the replica and repair say to each other about a partition whose records the
+// disk has lost or corrupted. See "Damaged partitions" in node/repair/DESIGN.md.
+package damage
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"kai/node/message"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// Kind is how badly a partition is damaged on one node.
+type Kind uint32
+
+const (
+	// None means that no damage is known.
+	None Kind = iota
+	// Corrupt means that some records fail their checksums. Their keys are known, so the others are still served.
+	Corrupt
+	// Lost means that records have vanished, gone back or become unreadable, and nobody knows which.
+	Lost
+)
+
+// ErrLost is the error for a partition that is Lost. It wraps record.ErrCorrupt.
+var ErrLost = fmt.Errorf("%w: the disk has lost records of the partition", record.ErrCorrupt)
+
+// ErrNoReplica is the obstacle to a repair that only an operator can remove.
+var ErrNoReplica = errors.New("no intact replica of it exists")
+
+// Report describes a damaged partition.
+type Report struct {
+	Partition ring.Partition
+	Kind      Kind
+	// Obstacle is why the last attempt to repair it has failed, or nil before the first.
+	Obstacle error
+}
+
+// NoReplica reports whether the partition waits for an operator.
+func (r Report) NoReplica() bool { return errors.Is(r.Obstacle, ErrNoReplica) }
+
+// Replacer is the completion of a write whose writer knows what it replaces. The store keeps its tallies by that.
+type Replacer interface {
+	// Replaces returns the ballot of the key's newest staged or stored record, which is zero if there is none.
+	Replaces() (b record.Ballot, known bool)
+}
+
+// marker is a value of Request.Next that no release uses in a PrepareAll or a Transfer, and that all of them ignore.
+var marker = record.Ballot{Epoch: math.MaxUint32}
+
+// ForRepair marks a PrepareAll or a Transfer as part of the repair of a Lost partition. The PrepareAll then also ends
+// the partition's holds. The Transfer returns what is readable, even from a replica that is damaged itself.
+func ForRepair(q message.Request) message.Request {
+	q.Next = marker
+	return q
+}
+
+// IsForRepair reports whether q has the mark of ForRepair.
+func IsForRepair(q *message.Request) bool { return q.Next == marker }

@@ -1,0 +1,140 @@
+package store
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"kai/node/internal/damage"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// damageWatch holds the function of WatchDamage.
+type damageWatch struct {
+	atomic.Pointer[func(ring.Partition, damage.Kind)]
+}
+
+// WatchDamage has fn called for each partition that has lost records, now or later, and whenever a read meets a corrupt
+// one. fn must not block. The caller takes on their repair; without one, the daily check fails the whole store.
+func (s *Store) WatchDamage(fn func(ring.Partition, damage.Kind)) {
+	s.damage.Store(&fn)
+	for _, p := range s.accounted() {
+		if s.HasLost(p) {
+			fn(p, damage.Lost)
+		}
+	}
+}
+
+// accounted returns the partitions that have ever been written or scanned.
+func (s *Store) accounted() []ring.Partition {
+	s.tail.mu.Lock()
+	defer s.tail.mu.Unlock()
+	all := slices.Sorted(maps.Keys(s.tail.accounts))
+	return slices.DeleteFunc(all, func(p ring.Partition) bool { return p == metaPartition })
+}
+
+// HasLost reports whether p is known to have lost records. That lasts across restarts, until AcceptContents, until p
+// is dropped, or until a complete scan finds everything after all.
+func (s *Store) HasLost(p ring.Partition) (has bool) {
+	s.amendAccount(p, func(a *account) { has = a.staged.is(lost) })
+	return has
+}
+
+// reportLoss follows the change of p's tally to lost.
+func (s *Store) reportLoss(p ring.Partition, cause error) {
+	s.invalidate(p) // or repair would see records that only the cache has
+	s.counts.corrupt(damage.ErrLost)
+	s.log.Error("store_records_lost: the disk has lost records of a partition; check the disk and see kai doctor",
+		"partition", p, "error", cause)
+	if fn := s.damage.Load(); fn != nil {
+		(*fn)(p, damage.Lost)
+	}
+}
+
+// noteDamage handles an error of a read in p. Damage in a blob file concerns only the record that the table points to.
+// Any other leaves it open which keys are affected.
+func (s *Store) noteDamage(p ring.Partition, err error, inBlob bool) {
+	fn := s.damage.Load()
+	if fn == nil || p == metaPartition || !errors.Is(err, record.ErrCorrupt) {
+		return
+	}
+	if inBlob {
+		(*fn)(p, damage.Corrupt)
+		return
+	}
+	s.markLost(p, err)
+}
+
+// markLost sets HasLost.
+func (s *Store) markLost(p ring.Partition, cause error) {
+	known := false
+	s.amendAccount(p, func(a *account) {
+		if known = a.staged.is(lost); !known {
+			a.staged.revise(a.staged.flags | lost)
+		}
+	})
+	if !known {
+		s.logTally(p, unawaited{})
+		s.reportLoss(p, cause)
+	}
+}
+
+// ScanRemains is ScanWhere for a damaged partition. It passes over corrupt records, and does not report that others
+// are missing.
+func (s *Store) ScanRemains(
+	p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error,
+) error {
+	return s.scanPast(p, after, want, fn, func([]byte) {})
+}
+
+// scanPast is ScanRemains, and calls corrupt with each key that it passes over.
+func (s *Store) scanPast(
+	p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error,
+	corrupt func(key []byte),
+) error {
+	for {
+		err := s.ScanWhere(p, after, want, fn)
+		damaged, ok := errors.AsType[*record.Damaged](err)
+		if errors.Is(err, damage.ErrLost) {
+			return nil
+		} else if !ok {
+			return err
+		}
+		after = damaged.Key
+		corrupt(after)
+	}
+}
+
+// AcceptContents ends HasLost: what p holds now counts as what was written to it. It returns when that is durable. The
+// caller has discarded the damage, and writes nothing to p meanwhile.
+func (s *Store) AcceptContents(p ring.Partition) error {
+	if err := s.syncTally(p); err != nil { // so that the scan sees the current one
+		return err
+	}
+	if err := s.runScan(merge{p: p, accept: true, fn: ignoreRecord}); err != nil {
+		return err
+	}
+	return s.syncTally(p)
+}
+
+// distrustTallies precedes the replacement of the whole table. No stored tally counts at the next start.
+func (s *Store) distrustTallies() error {
+	s.tail.mu.Lock()
+	s.tail.rest, s.tail.untallied = tally{}, true
+	for p, a := range s.tail.accounts {
+		if p != metaPartition {
+			a.staged.revise(0)
+		}
+	}
+	s.tail.mu.Unlock()
+	return s.amend(func(st *state) { st.Tallied = false })
+}
+
+// keepsTallies is the value of state.Tallied.
+func (s *Store) keepsTallies() bool {
+	s.tail.mu.Lock()
+	defer s.tail.mu.Unlock()
+	return !s.tail.untallied
+}

@@ -1,0 +1,113 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"kai/node/internal/basefile"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// blockDiscarder is a Table that can give up its damaged blocks. It is optional.
+type blockDiscarder interface {
+	// discardDamage empties the damaged blocks that may hold keys from ≤ key < to. It first passes the range of each to
+	// consent, and stops at an error of that.
+	discardDamage(from, to []byte, consent func(first, last []byte) error) error
+}
+
+// DiscardDamage gives up the records of p that cannot be read, so that scans pass again. It returns when that is
+// durable. Older records that they hid may reappear, so the caller does not serve p, and repairs it next.
+//
+// Other partitions that share a damaged block of the table are reported as having lost records.
+func (s *Store) DiscardDamage(p ring.Partition) error {
+	if err := s.failed(); err != nil {
+		return err
+	}
+	if err := s.discardBlocks(p); errors.Is(err, ErrTableDamaged) {
+		if !s.opts.Alone() { // other nodes take over, whereas a single one keeps serving what it can
+			s.failDamaged("repair the table", err)
+		}
+		return fmt.Errorf("%w. %s", err, whatToDo)
+	} else if err != nil {
+		return err
+	}
+	if err := s.discardBaseBlocks(p); err != nil {
+		return err
+	}
+	var corrupt [][]byte
+	err := s.scanPast(p, nil, nil, func(_, _ []byte) error { return nil }, func(key []byte) {
+		corrupt = append(corrupt, key)
+	})
+	for _, key := range corrupt {
+		if err != nil {
+			break
+		}
+		done := make(outcome, 1)
+		s.Purge(p, ring.Hash(key), key, done)
+		err = s.await(done)
+	}
+	return err
+}
+
+var errNotOnlyRecords = fmt.Errorf("%w: a damaged block may hold the node's own state", ErrTableDamaged)
+
+// discardBlocks empties the table's damaged blocks in the range of p.
+func (s *Store) discardBlocks(p ring.Partition) error {
+	table, ok := s.table.(blockDiscarder)
+	if !ok {
+		return nil
+	}
+	from, to := tableRange(p, nil)
+	return table.discardDamage(from, to, func(first, last []byte) error {
+		isRecord := func(key []byte) bool { return len(key) >= recordPrefixLen && key[0] == spaceRecord }
+		if !isRecord(first) || !isRecord(last) {
+			return errNotOnlyRecords
+		}
+		// Their reads have failed so far, and would miss from now on.
+		for q := binary.BigEndian.Uint32(first[1:]); q <= binary.BigEndian.Uint32(last[1:]); q++ {
+			s.markLost(ring.Partition(q), errors.New("a block of the table is damaged"))
+			if err := s.syncTally(ring.Partition(q)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// discardBaseBlocks dissolves the damaged base files of p, without the blocks that cannot be read.
+func (s *Store) discardBaseBlocks(p ring.Partition) error {
+	for {
+		files, err := s.bases.Acquire(p)
+		if err != nil {
+			return err
+		}
+		found, err := s.discardBaseFile(p, files)
+		if files.Release(); !found || err != nil {
+			return err
+		}
+	}
+}
+
+// discardBaseFile dissolves the first of files that is damaged, and reports whether there was one.
+func (s *Store) discardBaseFile(p ring.Partition, files *basefile.Set) (bool, error) {
+	for _, f := range files.Files() {
+		if err := f.Verify(); err == nil {
+			continue
+		} else if !errors.Is(err, record.ErrCorrupt) {
+			return false, err
+		}
+		var rows []Row
+		var size int64
+		err := f.EachReadable(func(key, enc []byte) {
+			rows, size = append(rows, Row{Key: appendTableKey(nil, p, key), Value: bytes.Clone(enc)}), size+int64(len(enc))
+		})
+		if err != nil {
+			return false, err
+		}
+		return true, dissolver{s: s}.replace(p, files, f, rows, size)
+	}
+	return false, nil
+}
