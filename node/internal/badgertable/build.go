@@ -98,7 +98,7 @@ func (s *Stream) Release() error { return s.buf.Release() }
 // Finish makes the build durable. All its streams have ended.
 func (b *Build) Finish() error {
 	if err := b.w.Flush(); err != nil {
-		return err
+		return withoutKeys(err)
 	}
 	b.w = nil
 	err := b.db.Close()

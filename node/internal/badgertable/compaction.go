@@ -150,7 +150,7 @@ func (db *database) compactionFailed(err error) {
 		db.opts.failure.set(fmt.Errorf("%w: %w", ErrDamaged, err))
 	case !limits.OutOfFiles(err) && db.compactions.ended(false) >= compactionTries:
 		db.opts.failure.set(fmt.Errorf("%d compactions in a row have failed, without loss of data: %w",
-			compactionTries, withoutKeys(err)))
+			compactionTries, err))
 	}
 	// Close and Flatten both wait for the compactors.
 	for began := time.Now(); !db.closing.Load() && db.step.Load() == nil; time.Sleep(10 * time.Millisecond) {

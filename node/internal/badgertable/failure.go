@@ -21,7 +21,7 @@ type failure struct {
 
 func (f *failure) set(err error) {
 	f.once.Do(func() {
-		f.err = err
+		f.err = withoutKeys(err)
 		close(f.done)
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"regexp"
 	"strings"
 	"time"
 
@@ -101,15 +100,6 @@ func errorIn(a []any) error {
 	}
 	return errors.New("no reason was given")
 }
-
-// keyRanges matches the first and last keys of a failed compaction, which must not reach a log.
-var keyRanges = regexp.MustCompile(`(left|right):\[[0-9 ]+\]`)
-
-func hideKeys(text string) string {
-	return keyRanges.ReplaceAllString(strings.TrimSpace(text), "$1:[…]")
-}
-
-func withoutKeys(err error) error { return errors.New(hideKeys(err.Error())) }
 
 func text(format string, a []any) slog.Attr {
 	return slog.String("text", hideKeys(fmt.Sprintf(format, a...)))

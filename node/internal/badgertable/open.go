@@ -133,7 +133,8 @@ func faultless(open func(badger.Options) (*badger.DB, error), bo badger.Options)
 			db, err = nil, err2
 		}
 	}()
-	return open(bo)
+	db, err = open(bo)
+	return db, withoutKeys(err)
 }
 
 // syncManifest makes the manifest durable, which a killed process may have left in the page cache only. Badger is about

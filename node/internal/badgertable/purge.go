@@ -50,7 +50,7 @@ func (w *badgerWriter) present(key []byte) (pieces int, found bool, err error) {
 	case isDamage(err):
 		return 0, true, nil
 	case err != nil:
-		return 0, false, err
+		return 0, false, withoutKeys(err)
 	case item.UserMeta()&metaPieces == 0:
 		return 0, true, nil
 	}

@@ -139,6 +139,7 @@ func (t *Table) askBadger(db *database, dst, key []byte, after uint64) (value []
 
 // damage marks Badger's checksum errors as what they are to the caller.
 func damage(err error) error {
+	err = withoutKeys(err)
 	if err != nil && strings.Contains(err.Error(), y.ErrChecksumMismatch.Error()) { // Badger wraps only the text
 		return fmt.Errorf("%w: %w", record.ErrCorrupt, err)
 	}
@@ -156,7 +157,7 @@ func panicked(cause any) error {
 	if _, ok := cause.(interface{ Addr() uintptr }); ok {
 		return fmt.Errorf("%w: the disk cannot read a part of the table", record.ErrCorrupt)
 	}
-	return fmt.Errorf("%w: reading the table: %v", record.ErrCorrupt, cause)
+	return fmt.Errorf("%w: reading the table: %s", record.ErrCorrupt, hideKeys(fmt.Sprint(cause)))
 }
 
 // value appends the value of an item, put together from its pieces if need be.
