@@ -179,3 +179,37 @@ func TestLimitMutants(t *testing.T) {
 		t.Run(name, func(t *testing.T) { mutant.Catch(t, symptom, func() error { return playLimit(t, name) }, name) })
 	}
 }
+
+func TestAGetIsChargedBeforeItReadsALargeValueFromTheLocalDisk(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const affordable = 3
+		r, gets := newUpgradedRig(t), sets(10)
+		for i := range gets {
+			r.do(0, record.Op{Kind: record.Set, Key: gets[i].Key, Value: []byte(largeValue)})
+			gets[i] = record.Op{Kind: record.Get, Key: gets[i].Key}
+		}
+		read := 0
+		r.nodes[0].wires[0].setHook(func(call *message.Call) message.Status {
+			if call.Completion == nil { // ReadNow finds nothing in memory
+				return mute
+			}
+			if !call.Before.Known {
+				read++
+			}
+			return deliver
+		})
+		var meter allowance
+		meter.left.Store(int64(affordable*len(largeValue) + len(largeValue)/2))
+		s, results := r.nodes[0].Open(session.Client{Meter: &meter}), make([]record.Result, len(gets))
+		defer s.Close()
+		s.Execute(gets, results)
+		for i, res := range results {
+			if i < affordable && string(res.Value) != largeValue || i >= affordable && res.Cause != record.NoMemory {
+				t.Errorf("get %d: %.80v", i, res)
+			}
+		}
+		if read != affordable {
+			t.Errorf("%d values were read", read)
+		}
+	})
+}

@@ -16,6 +16,9 @@ const DetailNoMemory = "no memory for the value"
 const (
 	// meteredBytes is the size from which a value is charged.
 	meteredBytes = 4 << 10
+	// unchargedBytes is the largest value that a get reads from the local disk before it is charged, unless its session
+	// expects large ones.
+	unchargedBytes = 64 << 10
 	// BulkBytes is the size from which a value should travel apart from small messages: see message.Request.Bulk.
 	BulkBytes = 8 << 10
 )
@@ -33,7 +36,7 @@ func (o *readOp) afford(bytes int) bool {
 	return o.meter.Charge(more)
 }
 
-// fetchLarge asks member i for a value that did not fit into a reply with others, whose size suggests its own.
+// fetchLarge asks member i for a value that it has left out because of its size, once the Meter has taken the estimate.
 func (o *readOp) fetchLarge(i, estimate int) {
 	o.mu.Lock()
 	if o.state == reading && !o.afford(estimate) {

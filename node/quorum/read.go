@@ -168,6 +168,9 @@ func (o *readOp) send(i int, digest bool) {
 	}
 	call.Request = message.Request{Kind: message.Read, Digest: digest, Partition: o.p, Epoch: o.g.conf.Epoch, Hash: o.hash, Key: o.key,
 		Era: o.era, Bulk: o.large && !digest, Timeout: o.timeout, Trace: o.answers.tell(i, &o.context)}
+	if i == o.g.self && !digest && o.meter != nil && !o.large { // see Done
+		call.Before = asBefore(unchargedBytes)
+	}
 	to := o.g.members[i].replica
 	o.mu.Unlock()
 	call.Completion, call.Index = o, i<<1
@@ -181,6 +184,10 @@ func (o *readOp) send(i int, digest bool) {
 // Done takes the reply to a message of its own.
 func (o *readOp) Done(call *message.Call) {
 	rep := &call.Reply
+	if rep.Status == message.Busy && rep.Result.Number > 0 { // an unexpected large value is charged before it is read
+		o.fetchLarge(call.Index>>1, int(rep.Result.Number)+record.Overhead)
+		return
+	}
 	o.answered(call.Index>>1, call.Index&1 != 0, rep.Status, rep.Ballot, rep.Record, rep.LaterEra, rep.Timing, o.c.heard(rep))
 }
 

@@ -1,7 +1,9 @@
 package replica
 
 import (
+	"cmp"
 	"context"
+	"math"
 
 	"kai/node/message"
 	"kai/node/record"
@@ -19,12 +21,17 @@ type sizer interface {
 	) (enc []byte, found bool, skipped int, err error)
 }
 
-// limited reports whether the sender of call has named the most that its key may hold.
-func limited(call *message.Call) bool { return call.Before.Known && call.Kind != message.Accept }
+// limitOf returns the most that the key of call may hold, or 0 if its sender has named no limit.
+func limitOf(call *message.Call) int {
+	if !call.Before.Known || call.Kind == message.Accept {
+		return 0
+	}
+	return int(call.Before.Holds)
+}
 
 // refuseBeyondLimit refuses call if enc, the record of its key, holds more than its limit, and reports whether it did.
 func (r *Replica) refuseBeyondLimit(call *message.Call, enc []byte) bool {
-	return limited(call) && r.refuseLarge(call, record.Holds(call.Key, enc))
+	return limitOf(call) > 0 && r.refuseLarge(call, record.Holds(call.Key, enc))
 }
 
 // diskRead is the outcome of getWithin.
@@ -32,32 +39,30 @@ type diskRead struct {
 	enc   []byte
 	found bool
 	err   error
-	// refused says that the value exceeds the call's limit. It was not read, and the call has its reply.
-	refused bool
-	// reserved is to be passed to releaseLarge once the call has been answered.
+	// skipped is the size of a value that exceeds the limit, and was not read.
+	skipped uint32
+	// reserved is to be passed to releaseLarge once the value has been used.
 	reserved int64
 }
 
-// getWithin is Storage.Get for the key of call. It waits for memory before it reads a large value, so that a replica
-// that falls behind its coordinators does not load the values of all its queued calls at once.
-func (r *Replica) getWithin(dst []byte, call *message.Call) (read diskRead) {
+// getWithin is Storage.Get that may skip a value beyond limit, unless that is 0. It waits for memory before it reads a
+// large value, so that a replica that falls behind its coordinators does not load the values of all its calls at once.
+func (r *Replica) getWithin(dst []byte, p ring.Partition, hash uint64, key []byte, limit int) (read diskRead) {
 	r.counters.DiskReads.Add(1)
 	if r.sizer != nil {
-		limit, skipped := largeBytes, 0
-		if limited(call) {
-			limit = min(limit, int(call.Before.Holds))
-		}
-		read.enc, read.found, skipped, read.err = r.sizer.GetWithin(dst, call.Partition, call.Hash, call.Key, limit)
-		if skipped == 0 {
+		var size int
+		limit = cmp.Or(limit, math.MaxInt)
+		read.enc, read.found, size, read.err = r.sizer.GetWithin(dst, p, hash, key, min(limit, largeBytes))
+		if size == 0 {
 			return read
 		}
-		if limited(call) && r.refuseLarge(call, uint32(skipped)) {
-			return diskRead{refused: true}
+		if size > limit {
+			return diskRead{enc: dst, skipped: uint32(size)}
 		}
-		read.reserved = min(int64(skipped), r.largeBudget())
+		read.reserved = min(int64(size), r.largeBudget())
 		_ = r.disk.large.Acquire(context.Background(), read.reserved) // fails only if the context ends
 	}
-	read.enc, read.found, read.err = r.opts.Storage.Get(dst, call.Partition, call.Hash, call.Key)
+	read.enc, read.found, read.err = r.opts.Storage.Get(dst, p, hash, key)
 	return read
 }
 
@@ -76,15 +81,15 @@ func (r *Replica) preload(call *message.Call) (reserved int64, refused bool) {
 	if _, _, known := r.opts.Storage.PeekBallot(call.Partition, call.Hash, call.Key); known {
 		return 0, false
 	}
-	read := r.getWithin(nil, call)
-	return read.reserved, read.refused
+	read := r.getWithin(nil, call.Partition, call.Hash, call.Key, limitOf(call))
+	return read.reserved, read.skipped > 0 && r.refuseLarge(call, read.skipped)
 }
 
 // readCold answers a Read whose key is not in memory, in a partition that is loaded. It waits for the disk.
 func (r *Replica) readCold(call *message.Call) {
-	read := r.getWithin(call.Room[:0], call)
+	read := r.getWithin(call.Room[:0], call.Partition, call.Hash, call.Key, limitOf(call))
 	defer r.releaseLarge(read.reserved)
-	if read.refused {
+	if read.skipped > 0 && r.refuseLarge(call, read.skipped) {
 		call.Completion.Done(call)
 		return
 	}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -61,6 +62,25 @@ func TestAValueBeyondTheLimitIsRefusedWithItsSize(t *testing.T) {
 			// The lower ballot shows that the refusal has promised nothing.
 			r.want(name, ask(ballot(2), size), message.OK, ballot(1), encoded(ballot(1), value))
 		}
+	}
+}
+
+func TestValuesThatDoNotFitAReplyAreNotRead(t *testing.T) {
+	r := newRig(t, newDisk())
+	r.accept(ballot(1), record.Ballot{}, string(make([]byte, 2*enoughValues)))
+	d := r.useBlobs()
+	items := message.AppendItem(nil, message.Item{Epoch: 1, Key: []byte("missing")})
+	for range 8 {
+		items = message.AppendItem(items, message.Item{Epoch: 1, Key: key})
+	}
+	var got []message.Status
+	answers := r.ask(message.Request{Kind: message.ReadMany, Items: items}).Reply.Items
+	for a, rest, ok := message.NextAnswer(answers); ok; a, rest, ok = message.NextAnswer(rest) {
+		got = append(got, a.Status)
+	}
+	want := append([]message.Status{message.OK}, slices.Repeat([]message.Status{message.Busy}, 8)...)
+	if !slices.Equal(got, want) || d.reads.Load() != 0 {
+		t.Errorf("answered %v after %d reads", got, d.reads.Load())
 	}
 }
 

@@ -35,7 +35,7 @@ func (r *Replica) readMany(call *message.Call, patient bool) {
 			return
 		}
 		if waiting == nil {
-			answers, known = r.answer(answers, &it, hash, call.Digest, false)
+			answers, known = r.answer(answers, &it, hash, call.Digest, false, 0)
 		}
 		if !known && !patient {
 			r.aside(call)
@@ -63,7 +63,11 @@ func (r *Replica) answerCold(dst []byte, items []message.Item, sums bool) []byte
 			parts[i] = message.AppendAnswer(nil, message.Answer{Status: message.Busy})
 			return true
 		}
-		parts[i], known = r.answer(nil, &items[i], ring.Hash(items[i].Key), sums, patient)
+		limit := 0
+		if i > 0 && !items[i].Digest {
+			limit = enoughValues
+		}
+		parts[i], known = r.answer(nil, &items[i], ring.Hash(items[i].Key), sums, patient, limit)
 		bytes.Add(int64(len(parts[i])))
 		return known
 	}
@@ -99,8 +103,11 @@ func (r *Replica) answerCold(dst []byte, items []message.Item, sums bool) []byte
 }
 
 // answer appends the answer to one item; known=false: that takes the disk, and this goroutine is not patient. With
-// sums, a value comes with the sum of its leaf, and a digest that would take the disk is replaced by that sum.
-func (r *Replica) answer(dst []byte, it *message.Item, hash uint64, sums, patient bool) (answers []byte, known bool) {
+// sums, a value comes with the sum of its leaf, and a digest that would take the disk is replaced by that sum. A value
+// on the disk that exceeds limit, unless that is 0, is Busy.
+func (r *Replica) answer(
+	dst []byte, it *message.Item, hash uint64, sums, patient bool, limit int,
+) (answers []byte, known bool) {
 	at := len(dst)
 	dst = message.BeginAnswer(dst)
 	p := ring.PartitionOf(hash, len(r.parts))
@@ -116,7 +123,16 @@ func (r *Replica) answer(dst []byte, it *message.Item, hash uint64, sums, patien
 		}
 	}
 	// Peek and Get append, and answer what they appended.
-	enc, found, known, err := r.load(p, hash, it.Key, dst, patient)
+	local := patient && !r.Unloaded(p)
+	enc, found, known, err := r.load(p, hash, it.Key, dst, patient && !local)
+	if !known && local {
+		read := r.getWithin(dst, p, hash, it.Key, limit)
+		defer r.releaseLarge(read.reserved)
+		if read.skipped > 0 {
+			return message.EndAnswer(dst, at, message.Busy, record.Ballot{}), true
+		}
+		enc, found, known, err = read.enc, read.found, true, read.err
+	}
 	switch {
 	case !known:
 		return dst[:at], false
