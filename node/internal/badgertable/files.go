@@ -92,7 +92,7 @@ func withTable(name string, use func(*table.Table) error) (err error) {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	if stat, err := f.Stat(); err != nil {
 		return err
 	} else if stat.Size() == 0 { // it cannot be mapped

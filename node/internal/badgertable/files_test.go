@@ -17,7 +17,7 @@ func TestVerifyEndsWithTheStore(t *testing.T) {
 		}
 		table = reopened(t, table, opts)
 	}
-	defer table.Close()
+	defer func() { _ = table.Close() }()
 	files := 0
 	count := func(time.Duration) error { files++; return nil }
 	if err := table.Verify(count); err != nil || files != 2 {
@@ -50,7 +50,7 @@ func TestVerifyBesideCompactions(t *testing.T) {
 	}
 	compact()
 	write()
-	defer func() { table.Close() }()
+	defer func() { _ = table.Close() }()
 	was, err := table.files()
 	if err != nil || len(was) < 2 {
 		t.Fatal(was, err)

@@ -108,6 +108,9 @@ func (m *manifest) insist(write func() error) {
 			return
 		}
 		err = fmt.Errorf("cannot write the table's manifest: %w", err)
+		if tries == 1 {
+			m.db.opts.Logger.Error("store_manifest_not_written: retrying each second; check the disk", "error", err)
+		}
 		if m.db.refuse(err); tries >= applyTries && !m.db.opts.patient(err) {
 			m.db.opts.failure.set(err)
 		}

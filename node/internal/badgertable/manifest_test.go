@@ -51,7 +51,7 @@ func TestUncertainManifestKeepsAllFiles(t *testing.T) {
 	}
 	remove, done := obstruct(t, name), make(chan error, 1)
 	go func() { done <- db.Flatten(1) }()
-	<-db.refused
+	t.Log(<-db.refused)
 	for _, survivor := range []string{badger.ManifestFilename + ".old", nextManifestName} {
 		var dir string
 		testwait.Until(t, "a copy is made between two attempts", func() bool {

@@ -13,7 +13,7 @@ func TestSmallerMemoryBudgetOpensAfterCrash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer table.Close()
+	defer func() { _ = table.Close() }()
 	var rows []Row
 	for i := range 10 {
 		rows = append(rows, Row{Key: fmt.Appendf(nil, "r%d", i), Value: bytes.Repeat([]byte{byte(i)}, 1<<20)})
@@ -25,7 +25,7 @@ func TestSmallerMemoryBudgetOpensAfterCrash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer smaller.Close()
+	defer func() { _ = smaller.Close() }()
 	if size := smaller.current.Load().Opts().MemTableSize; size != minMemTable {
 		t.Errorf("memtables have %d bytes", size)
 	}

@@ -18,7 +18,7 @@ func freePass(table *Table) Pass {
 // What was purged gives its room back though nothing else is written.
 func TestBadgerReclaims(t *testing.T) {
 	table, opts := newBadger(t)
-	defer func() { table.Close() }()
+	defer func() { _ = table.Close() }()
 	var rows, purges []Row
 	for i := range 100 {
 		key := fmt.Appendf(nil, "rkey%d", i)
@@ -75,7 +75,7 @@ func TestReclaimEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	file(14)
-	defer func() { table.Close() }()
+	defer func() { _ = table.Close() }()
 	steps := 0
 	err := table.current.Load().flatten(func(fresh bool) bool {
 		if steps++; !fresh {

@@ -16,7 +16,7 @@ import (
 // A value that has shrunk leaves no pieces behind.
 func TestBadgerRemovesOldPieces(t *testing.T) {
 	table, _ := newBadger(t)
-	defer table.Close()
+	defer func() { _ = table.Close() }()
 	for _, c := range []struct{ size, pieces int }{
 		{300000, 6}, {150000, 3}, {10, 0}, {60000, 2}, {-1, 0}, {400000, 8}, {-1, 0}, {-1, 0},
 	} {
@@ -38,7 +38,7 @@ func TestBadgerRemovesOldPieces(t *testing.T) {
 // A record whose row is damaged is written over like any other, though Apply looks for its old pieces.
 func TestBadgerWritesOverDamage(t *testing.T) {
 	table, _ := newBadger(t)
-	defer table.Close()
+	defer func() { _ = table.Close() }()
 	if err := table.Apply([]Row{{Key: []byte("rlarge"), Value: make([]byte, 300000)}}); err != nil {
 		t.Fatal(err)
 	}

@@ -153,7 +153,7 @@ func TestUnreadableMemtableLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	read := func(badger.Options) (*badger.DB, error) {
 		m, err := z.OpenMmapFileUsing(f, 8192, true)
 		if !errors.Is(err, z.NewFile) {
