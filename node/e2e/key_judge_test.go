@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // keyVerdict is the result of reading every key of a ledger.
@@ -17,7 +18,7 @@ type keyVerdict struct {
 	wrong   []string // misses, older or deleted values, and anything else that is never allowed
 }
 
-// judge reads every key through n. If n does not listen, all keys count as refused.
+// judge reads every key through n. If n does not listen, or lets requests time out, the other keys count as refused.
 func (l *keyLedger) judge(n *node) keyVerdict {
 	v := keyVerdict{wrong: l.wrong}
 	l.wrong = nil
@@ -33,8 +34,12 @@ func (l *keyLedger) judge(n *node) keyVerdict {
 		for i, key := range batch {
 			gets[i] = command{verb: "get", key: key}
 		}
+		began, refused := time.Now(), len(v.refused)
 		for i, r := range cl.pipeline(gets) {
 			v.add(batch[i], l.keys[batch[i]], r)
+		}
+		if len(v.refused) > refused && time.Since(began) > patience {
+			cl.close()
 		}
 	}
 	return v
