@@ -59,12 +59,10 @@ func (s *Store) watchTable(stop <-chan struct{}) {
 	case <-stop:
 		return
 	}
-	err := t.table.Failure()
-	if _ = s.fail("compact the table", err); !errors.Is(err, record.ErrCorrupt) {
-		return
-	}
-	if err := s.condemn(); err != nil {
-		s.log.Error("store_table_not_condemned", "error", err, "fix", "the table is corrupt: replace this node")
+	if err := t.table.Failure(); errors.Is(err, record.ErrCorrupt) {
+		s.failDamaged("compact the table", err)
+	} else {
+		_ = s.fail("compact the table", err)
 	}
 }
 
@@ -98,6 +96,10 @@ func (t *BadgerTable) Close() error { return t.table.Close() }
 // record.ErrCorrupt means that a file is damaged. Any other is pause's, or means that a file could not be checked.
 func (t *BadgerTable) Verify(pause func(took time.Duration) error) error {
 	return t.table.Verify(pause)
+}
+
+func (t *BadgerTable) discardDamage(from, to []byte, consent func(first, last []byte) error) error {
+	return t.table.DiscardDamage(from, to, consent)
 }
 
 func (t *BadgerTable) levels() (all []Level) {
