@@ -1,9 +1,11 @@
 package quorum
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
+	"kai/node/internal/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -37,4 +39,35 @@ func TestChosenWithoutEverybody(t *testing.T) {
 			t.Error("chosen, by two of five")
 		}
 	})
+}
+
+// keepLastCopy has two replicas lose a record unnoticed, and answer before the third. A round of those two would decide
+// that the key is absent, and overwrite the last copy.
+func keepLastCopy(t *testing.T) (err error) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t, 3, majority)
+		r.want("set", r.do(2, set("1")), record.Stored, "")
+		time.Sleep(time.Second) // the third replica gets it too
+		clear(r.nodes[0].disk.records)
+		clear(r.nodes[1].disk.records)
+		r.nodes[0].wires[2].answer(near)
+		_, ok := r.nodes[0].Chosen(key)
+		time.Sleep(timeout)
+		for i := range r.nodes {
+			if state := r.state(i); !ok || string(state.Value) != "1" {
+				err = fmt.Errorf("the last copy is gone: node %d holds %+v", i, state)
+			}
+		}
+	})
+	return err
+}
+
+func TestChosenKeepsTheLastCopy(t *testing.T) {
+	if err := keepLastCopy(t); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestChosenMutant(t *testing.T) {
+	mutant.Catch(t, "the last copy is gone", func() error { return keepLastCopy(t) }, "quorum.Witness")
 }

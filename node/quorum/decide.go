@@ -37,14 +37,20 @@ func (c *Coordinator) Decide(ctx context.Context, key, value []byte) (chosen []b
 func (c *Coordinator) Rewrite(key []byte) { c.Renew(key) }
 
 // Renew is Rewrite, and reports whether that is certain.
-func (c *Coordinator) Renew(key []byte) bool {
+func (c *Coordinator) Renew(key []byte) bool { return c.renew(key, "", c.opts.Timeout) }
+
+// renew is Renew by a round in which witness takes part, unless that is empty.
+func (c *Coordinator) renew(key []byte, witness ring.NodeID, timeout time.Duration) bool {
 	hash := ring.Hash(key)
 	p, g := c.group(hash)
 	if g == nil || g.self < 0 {
 		return false
 	}
 	w := make(rewritten, 1)
-	c.submit(p, &mutation{op: record.Op{Kind: record.Get, Key: append([]byte(nil), key...)}, hash: hash, deadline: time.Now().Add(c.opts.Timeout), done: w, rewrite: true}, false, nil)
+	c.submit(p, &mutation{
+		op: record.Op{Kind: record.Get, Key: append([]byte(nil), key...)}, hash: hash,
+		deadline: time.Now().Add(timeout), done: w, rewrite: true, witness: witness,
+	}, false, nil)
 	return <-w
 }
 
@@ -60,9 +66,12 @@ func (w rewritten) mutated(m *mutation) {
 // three times the request timeout.
 func (c *Coordinator) Chosen(key []byte) (enc []byte, ok bool) {
 	hash := ring.Hash(key)
+	var holder ring.NodeID
 	for try := range 2 {
 		if try > 0 {
-			c.Rewrite(key)
+			// The other replicas may have lost the record. A quorum of theirs would then overwrite its last copy.
+			// The key's writers wait for this round, so it takes only a part of their time.
+			c.renew(key, holder, c.opts.Timeout/2)
 		}
 		p, g := c.group(hash)
 		if g == nil {
@@ -72,9 +81,11 @@ func (c *Coordinator) Chosen(key []byte) (enc []byte, ok bool) {
 		r := c.round(p, g, &message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: key}, nil, c.opts.Timeout, flight.Context{})
 		if ok = g.writes(r.atMax) && len(r.state) > 0; ok {
 			enc = append(enc, r.state...)
+		} else if !r.max.IsZero() {
+			holder = g.members[r.atMax.first()].id
 		}
 		r.release()
-		if ok {
+		if ok || holder == "" {
 			break
 		}
 	}

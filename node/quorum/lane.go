@@ -25,6 +25,8 @@ type mutation struct {
 	done     recipient
 	decided  bool
 	rewrite  bool // the state is written even if nothing changes
+	// witness, unless empty, is a replica without whose promise the round does not proceed.
+	witness ring.NodeID
 	// limit is the most that the key may hold, in bytes; 0 for no limit.
 	limit uint32
 	// sequenced says that it shares every round with the mutations that its client sent before and after it.

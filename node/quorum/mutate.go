@@ -166,7 +166,7 @@ type tried struct {
 func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) tried {
 	b, agreed, isSticky := record.Ballot{}, false, false
 	l.limitTo(batch)
-	if useSticky {
+	if useSticky && witnesses(g, batch) == 0 {
 		b, isSticky = c.fromSticky(l, g, true)
 	}
 	if l.oversize != 0 {
@@ -209,6 +209,16 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 	return c.propose(l, g, batch, f, b, id)
 }
 
+// witnesses returns the members of g that the batch's prepare must include.
+func witnesses(g *Group, batch []*mutation) (all mask) {
+	for _, m := range batch {
+		if m.witness != "" {
+			all |= g.named(m.witness)
+		}
+	}
+	return all
+}
+
 // prepare asks for promises and fills l.state with the newest accepted state of a read quorum.
 // agreed means that a write quorum reported that state. If it fails because of l.limit, it sets l.oversize.
 func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ballot, agreed bool, why failure) {
@@ -226,7 +236,11 @@ func (c *Coordinator) prepare(l *lane, g *Group, batch []*mutation) (b record.Ba
 	// The reply has the old value, which is probably as large as the new one, or else as its grant.
 	req.Bulk = len(batch[0].op.Value) >= BulkBytes || l.limit > freeBytes
 	c.counters.Rounds.Add(1)
-	r := c.round(l.p, g, &req, readQuorum, c.roundTimeout(batch), sampled(batch))
+	enough := readQuorum
+	if needed := witnesses(g, batch); needed != 0 {
+		enough = func(g *Group, m mask) bool { return g.reads(m) && m&needed == needed }
+	}
+	r := c.round(l.p, g, &req, enough, c.roundTimeout(batch), sampled(batch))
 	defer r.release()
 	l.outbid = r.nacked != 0
 	for _, m := range batch {
