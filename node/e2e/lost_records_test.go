@@ -1,0 +1,238 @@
+//go:build linux
+
+package e2e
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"kai/node/console"
+	"kai/node/ring"
+	kaistore "kai/node/store"
+)
+
+const victimKeys = 3000
+
+// writeVictims stores keys that the tests then damage. Every hundredth value is large enough for a blob file.
+func (c *cluster) writeVictims() *keyLedger {
+	c.t.Helper()
+	keys, changes := newKeyLedger(), make([]keyChange, victimKeys)
+	for i := range changes {
+		if changes[i] = (keyChange{"set", fmt.Sprint("victim-", i), 200}); i%100 == 0 {
+			changes[i].size = 9000
+		}
+	}
+	c.check(keys.write(c.nodes[0], 50, changes))
+	c.awaitRecords()
+	return keys
+}
+
+func (c *cluster) check(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// awaitRecords waits until every node holds all victims.
+func (c *cluster) awaitRecords() {
+	c.t.Helper()
+	eventually(c.t, 3*slow, "every node holds all records", func() error {
+		for _, n := range c.nodes {
+			held, err := n.metric("kai_replica_records")
+			if err != nil || held < victimKeys {
+				return fmt.Errorf("node %s holds %d: %v", n.name, held, err)
+			}
+		}
+		return nil
+	})
+}
+
+// victimRows counts the victims in the table of a stopped node. With drop, it removes a tenth of them first, as a
+// compaction of an earlier release does when one of its files cannot be written.
+func (c *cluster) victimRows(n *node, drop bool) (count int) {
+	c.t.Helper()
+	table, err := kaistore.OpenBadger(kaistore.Options{
+		Dir: n.data, Logger: slog.New(slog.DiscardHandler), TableMemoryBytes: 256 << 20, MemTableBytes: 16 << 20, MemTables: 2,
+	})
+	c.check(err)
+	var dropped []kaistore.Row
+	err = table.Scan([]byte("r"), []byte("s"), func(key, _ []byte) error {
+		if !bytes.Contains(key, []byte("victim-")) {
+			return nil
+		}
+		if drop && ring.Hash(key)%10 == 0 {
+			dropped = append(dropped, kaistore.Row{Key: bytes.Clone(key), Delete: true})
+		} else {
+			count++
+		}
+		return nil
+	})
+	c.check(errors.Join(err, table.Apply(dropped), table.Close()))
+	return count
+}
+
+// flipValue flips a bit of a key's value in the files that match a pattern.
+func (c *cluster) flipValue(n *node, pattern, key string) {
+	c.t.Helper()
+	names, err := filepath.Glob(filepath.Join(n.data, pattern))
+	c.check(err)
+	for _, name := range names {
+		content, err := os.ReadFile(name)
+		c.check(err)
+		if at := bytes.Index(content, []byte(key+"#")); at >= 0 {
+			f, err := os.OpenFile(name, os.O_WRONLY, 0)
+			c.check(err)
+			_, err = f.WriteAt([]byte{content[at] ^ 1}, int64(at))
+			c.check(errors.Join(err, f.Close()))
+			return
+		}
+	}
+	c.t.Fatalf("no file %s of node %s has the value of %s", pattern, n.name, key)
+}
+
+func (c *cluster) mustServeAll(keys *keyLedger, n *node) {
+	c.t.Helper()
+	if v := keys.judge(n); v.right != len(keys.keys) {
+		c.t.Fatalf("through node %s: %v", n.name, v)
+	}
+}
+
+// awaitRepairs waits until the node has repaired at least so many partitions, and has no damaged one left.
+func (c *cluster) awaitRepairs(n *node, least int) (repairs int) {
+	c.t.Helper()
+	eventually(c.t, slow, "the damage is repaired", func() error {
+		repairs = strings.Count(n.logged(), "a damaged partition is repaired")
+		if damaged, err := n.metric("kai_replica_damaged_partitions"); err != nil || damaged > 0 || repairs < least {
+			return fmt.Errorf("%d partitions are damaged after %d repairs: %v", damaged, repairs, err)
+		}
+		return nil
+	})
+	return repairs
+}
+
+// One node of three loses rows, a block of its table, a block of a base file and a large value in turn.
+func TestDamagedReplicaIsRepaired(t *testing.T) {
+	c := start(t, 3, "KAI_PARTITIONS=8", "KAI_CACHE_BYTES=0")
+	keys, n := c.writeVictims(), c.nodes[2]
+	c.check(n.stop())
+	c.mustStart(n)
+	c.awaitRecords()
+
+	c.flipValue(n, "table/*.sst", "victim-1501")
+	c.mustServeAll(keys, n)
+	repairs := c.awaitRepairs(n, 1)
+	c.flipValue(n, "blobs/*.blob", "victim-1500")
+	c.mustServeAll(keys, n)
+	repairs = c.awaitRepairs(n, repairs+1)
+
+	c.check(n.stop())
+	if left := c.victimRows(n, true); left == victimKeys {
+		t.Fatal("no row was dropped")
+	}
+	c.mustStart(n)
+	c.awaitRepairs(n, repairs+8)
+	c.mustServeAll(keys, n)
+	c.check(n.stop())
+	if held := c.victimRows(n, false); held != victimKeys {
+		t.Fatalf("the table has %d of %d records", held, victimKeys)
+	}
+
+	c.check(os.RemoveAll(n.data)) // its replacement receives base files
+	c.mustStart(n)
+	c.awaitRecords()
+	eventually(t, slow, "the moves have ended", func() error { return c.balanced(3 * 8) })
+	repairs = c.awaitRepairs(n, 0)
+	c.flipValue(n, "base/*.base", "victim-1502")
+	c.mustServeAll(keys, n)
+	c.awaitRepairs(n, repairs+1)
+	c.awaitRecords()
+}
+
+// The operator of a single node follows the finding of kai doctor to the letter.
+func TestOnlyCopyIsRestored(t *testing.T) {
+	for name, continuous := range map[string]string{"snapshots": "0", "continuous backup": "1s"} {
+		t.Run(name, func(t *testing.T) {
+			bucket := []string{"KAI_CLUSTER=e2e", "KAI_BACKUP_URL=file://" + t.TempDir()}
+			c := start(t, 1, append(bucket, "KAI_PARTITIONS=2", "KAI_BACKUP_CONTINUOUS="+continuous)...)
+			keys, n := c.writeVictims(), c.nodes[0]
+			run := func(command string) (string, error) {
+				cmd := exec.Command(os.Getenv("KAI_E2E_BIN"), append(strings.Fields(command)[1:], "--admin", n.admin())...)
+				cmd.Env = append(foreign(os.Environ()), bucket...)
+				out, err := cmd.CombinedOutput()
+				t.Logf("$ %s\n%s", command, out)
+				return string(out), err
+			}
+			c.check(n.stop()) // with a final snapshot
+			c.victimRows(n, true)
+			c.mustStart(n)
+
+			var finding console.Finding
+			eventually(t, slow, "kai doctor names both partitions and a snapshot", func() error {
+				finding = findingOf(c.awaitDoctor(n, 3, console.Unavailable, "records_lost"), "records_lost")
+				if !strings.Contains(finding.Details[0], "0, 1") || !strings.Contains(finding.Fix, "--partition") {
+					return fmt.Errorf("%+v", finding)
+				}
+				return nil
+			})
+			_, _ = run("kai doctor")
+			if v := keys.judge(n); len(v.refused) != victimKeys {
+				t.Fatalf("before the recovery: %v", v)
+			}
+			if _, err := run("kai backup create --wait 3s"); err == nil {
+				t.Fatal("a snapshot of the damaged partitions is complete")
+			}
+			if _, err := run("kai recover"); err == nil {
+				t.Fatal("kai recover finds nothing to do")
+			}
+			commands := regexp.MustCompile("`(kai [^`]+)`").FindAllStringSubmatch(finding.Fix, -1)
+			_, err := run(commands[0][1])
+			c.check(err)
+			for p := range 2 {
+				if restore := commands[1][1]; continuous == "0" {
+					_, err := run(regexp.MustCompile(`--partition \d`).ReplaceAllString(restore, fmt.Sprint("--partition ", p)))
+					c.check(err)
+				}
+			}
+			c.mustServeAll(keys, n)
+			_, err = run("kai backup create")
+			c.check(err)
+			eventually(t, slow, "the finding is gone", func() error {
+				if out, _ := run("kai doctor -o json"); strings.Contains(out, "records_lost") {
+					return errors.New(out)
+				}
+				return nil
+			})
+		})
+	}
+}
+
+// Two nodes of the released build have dropped the same records. The third one supplies them after the upgrade.
+func TestUpgradeHealsDroppedRecords(t *testing.T) {
+	released := older(t, fourthRelease)
+	c := prepare(t, 3, "KAI_PARTITIONS=8")
+	for _, n := range c.nodes {
+		n.bin = released
+	}
+	keys := c.found().writeVictims()
+	for i, n := range c.nodes {
+		c.check(n.stop())
+		c.victimRows(n, i < 2)
+		n.bin = ""
+		c.mustStart(n)
+		c.mustServe()
+	}
+	since := c.passes()
+	eventually(t, 3*slow, "the replicas are identical", func() error { return c.alike(since) })
+	for _, n := range c.nodes {
+		c.mustServeAll(keys, n)
+	}
+}
