@@ -36,6 +36,22 @@ type patient struct {
 	table *store.MemTable
 	stop  func()
 	down  bool
+	// failures is how many more lookups of records in the table fail.
+	failures int
+}
+
+// failingTable is the table of a patient.
+type failingTable struct {
+	*store.MemTable
+	n *patient
+}
+
+func (t failingTable) Get(dst, key []byte) ([]byte, bool, error) {
+	if key[0] == 'r' && t.n.failures > 0 {
+		t.n.failures--
+		return dst, false, record.ErrCorrupt
+	}
+	return t.MemTable.Get(dst, key)
 }
 
 func (n *patient) Healthy() bool { return !n.down }
@@ -65,7 +81,8 @@ func (w *ward) must(err error) {
 func (w *ward) start(id ring.NodeID) {
 	n, log := w.nodes[id], slog.New(slog.DiscardHandler)
 	s, err := store.Open(store.Options{
-		Disk: n.disk, Table: n.table, OverlayBytes: 1 << 20, SegmentBytes: 256 << 10, ReserveBytes: -1,
+		Disk: n.disk, Table: failingTable{n.table, n},
+		OverlayBytes: 1 << 20, SegmentBytes: 256 << 10, ReserveBytes: -1,
 	})
 	w.must(err)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -271,6 +288,21 @@ var healStories = map[string]func(*ward) error{
 		}
 		err := w.nodes["a"].AcceptLoss(context.Background(), 0, majorityOfThree)
 		return errors.Join(err, w.heal("b"), w.holds("a", "kept", kept), w.holds("b", "key", record.Ballot{}))
+	},
+	// Nobody else answers, so the replica can only find out by itself that it has everything.
+	"one read fails during writes": func(w *ward) error {
+		w.set("key", "a")
+		w.tamper("a", "other", nil) // the record is now only in the table
+		a := w.nodes["a"]
+		w.nodes["b"].down, a.failures = true, 2 // those of the accept
+		if reply := w.ask("a", acceptOf("key", w.next(), record.Value)); reply.Status != message.Corrupt {
+			return fmt.Errorf("a answers %s", reply.Status)
+		}
+		a.failures = 0
+		if err := w.heal("a"); err != nil {
+			return err
+		}
+		return w.holds("a", "key", w.set("key", "a"))
 	},
 	"a row is corrupt": func(w *ward) error {
 		b := w.set("key", "a", "b")

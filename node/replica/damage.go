@@ -110,6 +110,7 @@ func (r *Replica) DiscardDamage(p ring.Partition) error { return r.damages.stora
 // promises nor the purge fence. It follows BeginRepair, and may wait for the disk.
 func (r *Replica) Repair(call *message.Call) {
 	p, b := call.Partition, record.Ballot{}
+	call.Request = damage.ForRepair(call.Request)
 	if len(call.Request.Record) > 0 {
 		b = record.PeekBallot(call.Request.Record)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/damage"
 	"kai/node/internal/decision"
 	"kai/node/internal/invariant"
 	"kai/node/message"
@@ -187,6 +188,8 @@ func (r *Replica) accept(call *message.Call, patient bool) {
 		}
 	}
 	switch {
+	case !readable && r.hasLost(call.Partition): // overwriting would keep its tally from ever matching again
+		call.Reply.Status = message.Corrupt
 	case r.outdated(call):
 		if !readable {
 			acc.ballot = promised
@@ -322,6 +325,9 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	c.key, c.ballot, c.term = append(c.key[:0], call.Key...), b, message.Term(call.Hash, acc.ballot)
 	c.change, c.lost, c.undone = message.Term(call.Hash, b)-c.term, !readable, false
 	c.replaced, c.replacesLocal = acc.ballot, readable && !r.Unloaded(c.p)
+	if damage.IsForRepair(&call.Request) { // it brings back what the tally has already
+		c.replaced, c.replacesLocal = b, true
+	}
 	c.before, c.after = acc.holds, now.holds
 	h := r.holds.of(call.Hash)
 	c.held = h != nil && call.Hold && h.ballot == b

@@ -75,16 +75,11 @@ func (t *tail) book(e *entry, fx effect) *account {
 	if e.kind == kindMeta {
 		fx = t.named.book(e)
 	}
-	switch b := &a.staged; {
-	case b.is(lost) && e.kind != kindMeta:
-		b.revise(b.flags)
-	case fx.known:
+	if b := &a.staged; fx.known {
 		b.sum += fx.change
-	default:
+		e.sum, e.flags = b.sum, b.flags|tallied
+	} else {
 		b.revise(b.flags &^ exact)
-	}
-	if fx.known {
-		e.sum, e.flags = a.staged.sum, a.staged.flags|tallied
 	}
 	return a
 }
@@ -168,7 +163,7 @@ func (s *Store) beginBulk(p ring.Partition, wait bool) (*bulkChange, error) {
 func (c *bulkChange) end(fx effect) {
 	c.s.amendAccount(c.p, func(a *account) {
 		flags := a.staged.flags
-		if fx.known && a.staged.revision == c.during.revision && !c.before.is(lost) {
+		if fx.known && a.staged.revision == c.during.revision {
 			a.staged.sum += fx.change
 			flags |= c.before.flags & exact
 		}

@@ -160,7 +160,7 @@ func (c *check) conclude(accept bool) error {
 			b.revise(exact)
 		case found != c.expected.sum && !b.is(lost):
 			b.revise(exact | lost)
-		case found == c.expected.sum && b.is(exact) && b.is(lost):
+		case found == c.expected.sum && b.is(exact) && b.is(damaged):
 			b.revise(exact)
 		}
 		after = *b
@@ -171,9 +171,9 @@ func (c *check) conclude(accept bool) error {
 	switch {
 	case accept && !complete:
 		return errInconclusive
-	case !after.is(lost):
+	case !after.is(damaged):
 		return nil
-	case !before.is(lost):
+	case after.is(lost) && !before.is(lost):
 		c.s.reportLoss(c.p, errors.New("its records differ from those that were written"))
 	}
 	return fmt.Errorf("store: scan partition %d: %w", c.p, damage.ErrLost)

@@ -243,6 +243,23 @@ func TestLossEndsWhenTheRecordsAreBack(t *testing.T) {
 	})
 }
 
+// A failed read is no loss, whether or not the tally is exact, and whatever was written meanwhile.
+func TestFailedReadIsForgiven(t *testing.T) {
+	for _, isExact := range []bool{true, false} {
+		mustPass(t, func(t *testing.T) error {
+			c := newChecked(t, nil)
+			if c.fill(10); !isExact {
+				c.s.amendAccount(checkedPartition, func(a *account) { a.staged.revise(0) })
+			}
+			if c.s.noteDamage(checkedPartition, record.ErrCorrupt, false); !c.s.HasLost(checkedPartition) {
+				return errors.New("the partition is still served")
+			}
+			c.write("key001", 10)
+			return errors.Join(c.restart(), c.scan(1000, nil))
+		})
+	}
+}
+
 func TestDropEndsLoss(t *testing.T) {
 	mustPass(t, func(t *testing.T) error {
 		c := lose(t, "a record vanishes", nil)

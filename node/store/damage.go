@@ -35,19 +35,19 @@ func (s *Store) accounted() []ring.Partition {
 	return slices.DeleteFunc(all, func(p ring.Partition) bool { return p == metaPartition })
 }
 
-// HasLost reports whether p is known to have lost records. That lasts across restarts, until AcceptContents, until p
-// is dropped, or until a complete scan finds everything after all.
+// HasLost reports whether p lacks records, or has some that cannot be read. That lasts across restarts, until
+// AcceptContents, until p is dropped, or until a complete scan finds everything after all.
 func (s *Store) HasLost(p ring.Partition) (has bool) {
-	s.amendAccount(p, func(a *account) { has = a.staged.is(lost) })
+	s.amendAccount(p, func(a *account) { has = a.staged.is(damaged) })
 	return has
 }
 
-// reportLoss follows the change of p's tally to lost.
+// reportLoss follows the first mark of damage in p's tally.
 func (s *Store) reportLoss(p ring.Partition, cause error) {
 	s.invalidate(p) // or repair would see records that only the cache has
 	s.counts.corrupt(damage.ErrLost)
-	s.log.Error("store_records_lost: the disk has lost records of a partition; check the disk and see kai doctor",
-		"partition", p, "error", cause)
+	s.log.Error("store_records_lost: records of a partition are missing or unreadable; check the disk and see "+
+		"kai doctor", "partition", p, "error", cause)
 	if fn := s.damage.Load(); fn != nil {
 		(*fn)(p, damage.Lost)
 	}
@@ -64,19 +64,21 @@ func (s *Store) noteDamage(p ring.Partition, err error, inBlob bool) {
 		(*fn)(p, damage.Corrupt)
 		return
 	}
-	s.markLost(p, err)
+	s.markDamaged(p, unreadable, err)
 }
 
-// markLost sets HasLost.
-func (s *Store) markLost(p ring.Partition, cause error) {
-	known := false
+// markDamaged sets a flag of p's tally that makes HasLost true.
+func (s *Store) markDamaged(p ring.Partition, flag tallyFlags, cause error) {
+	var before tally
 	s.amendAccount(p, func(a *account) {
-		if known = a.staged.is(lost); !known {
-			a.staged.revise(a.staged.flags | lost)
+		if before = a.staged.tally; !before.is(flag) {
+			a.staged.revise(before.flags | flag)
 		}
 	})
-	if !known {
+	if !before.is(flag) {
 		s.logTally(p, unawaited{})
+	}
+	if !before.is(damaged) {
 		s.reportLoss(p, cause)
 	}
 }

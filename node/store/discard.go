@@ -26,6 +26,9 @@ func (s *Store) DiscardDamage(p ring.Partition) error {
 	if err := s.failed(); err != nil {
 		return err
 	}
+	if err := s.markLost(p); err != nil {
+		return err
+	}
 	if err := s.discardBlocks(p); errors.Is(err, ErrTableDamaged) {
 		if !s.opts.Alone() { // other nodes take over, whereas a single one keeps serving what it can
 			s.failDamaged("repair the table", err)
@@ -52,6 +55,13 @@ func (s *Store) DiscardDamage(p ring.Partition) error {
 	return err
 }
 
+// markLost precedes the discarding of records of p, after which a scan that passes would prove nothing. It returns when
+// the mark is durable.
+func (s *Store) markLost(p ring.Partition) error {
+	s.markDamaged(p, lost, errors.New("its unreadable records are given up"))
+	return s.syncTally(p)
+}
+
 var errNotOnlyRecords = fmt.Errorf("%w: a damaged block may hold the node's own state", ErrTableDamaged)
 
 // discardBlocks empties the table's damaged blocks in the range of p.
@@ -68,8 +78,7 @@ func (s *Store) discardBlocks(p ring.Partition) error {
 		}
 		// Their reads have failed so far, and would miss from now on.
 		for q := binary.BigEndian.Uint32(first[1:]); q <= binary.BigEndian.Uint32(last[1:]); q++ {
-			s.markLost(ring.Partition(q), errors.New("a block of the table is damaged"))
-			if err := s.syncTally(ring.Partition(q)); err != nil {
+			if err := s.markLost(ring.Partition(q)); err != nil {
 				return err
 			}
 		}

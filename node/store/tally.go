@@ -25,8 +25,12 @@ const (
 	tallied tallyFlags = 1 << iota
 	// exact: sum is the partition's. Otherwise only its changes mean something.
 	exact
-	// lost: the disk lacks what was written. The sum stays as it was then, so that it can still prove the opposite.
+	// lost: the disk lacks what was written. Only a scan that matches the sum proves the opposite.
 	lost
+	// unreadable: a read has failed for unknown keys. Any complete scan proves the opposite.
+	unreadable
+
+	damaged = lost | unreadable
 )
 
 func (t tally) is(f tallyFlags) bool { return t.flags&f != 0 }
@@ -51,7 +55,7 @@ func (all *tallies) get(p ring.Partition) tally {
 // follow moves all past a log entry.
 func (all *tallies) follow(e *entry) {
 	if e.flags&tallied == 0 { // its writer did not know what it replaced
-		all.of[e.p] = tally{flags: all.get(e.p).flags & lost}
+		all.of[e.p] = tally{flags: all.get(e.p).flags & damaged}
 		return
 	}
 	all.of[e.p] = tally{e.sum, e.flags &^ tallied}
@@ -67,11 +71,11 @@ func (all *tallies) settle(st state) {
 	}
 }
 
-// forget keeps only which partitions have lost records.
+// forget keeps only which partitions are damaged.
 func (all *tallies) forget() {
 	all.rest = tally{}
 	for p, t := range all.of {
-		all.of[p] = tally{flags: t.flags & lost}
+		all.of[p] = tally{flags: t.flags & damaged}
 	}
 }
 

@@ -50,8 +50,9 @@ type Replacer interface {
 // marker is a value of Request.Next that no release uses in a PrepareAll or a Transfer, and that all of them ignore.
 var marker = record.Ballot{Epoch: math.MaxUint32}
 
-// ForRepair marks a PrepareAll or a Transfer as part of the repair of a Lost partition. The PrepareAll then also ends
-// the partition's holds. The Transfer returns what is readable, even from a replica that is damaged itself.
+// ForRepair marks a request as part of the repair of a Lost partition. A PrepareAll then also ends the partition's
+// holds. A Transfer returns what is readable, even from a replica that is damaged itself. A local write leaves the
+// partition's tally as it is.
 func ForRepair(q message.Request) message.Request {
 	q.Next = marker
 	return q
