@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"unsafe"
@@ -18,26 +20,26 @@ import (
 // which installs a filter, passes the filter's listener back, and executes the node's unchanged binary. From then on
 // the kernel holds each of the node's system calls until the test has let it continue or has given it an error.
 
-// interceptArg makes the test binary that wrapper. The remaining arguments are the node's command.
+// interceptArg makes the test binary that wrapper. The calls to hold and the node's command follow.
 const interceptArg = "-intercept-system-calls"
 
 // interceptSocket is the wrapper's descriptor for passing the listener.
 const interceptSocket = 3
 
 func init() {
-	if len(os.Args) > 2 && os.Args[1] == interceptArg {
-		fmt.Fprintln(os.Stderr, "e2e: cannot intercept system calls:", execIntercepted(os.Args[2:]))
+	if len(os.Args) > 3 && os.Args[1] == interceptArg {
+		fmt.Fprintln(os.Stderr, "e2e: cannot intercept system calls:", execIntercepted(os.Args[2], os.Args[3:]))
 		os.Exit(1)
 	}
 }
 
 // execIntercepted returns only if it fails.
-func execIntercepted(command []string) error {
+func execIntercepted(only string, command []string) error {
 	runtime.LockOSThread() // the filter belongs to this thread
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return err
 	}
-	filter := interceptFilter()
+	filter := interceptFilter(strings.Fields(only))
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	// Without the second flag, one of Go's preemption signals could restart a call that the test has just failed.
 	const flags = unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
@@ -53,8 +55,8 @@ func execIntercepted(command []string) error {
 	return syscall.Exec(command[0], command, os.Environ())
 }
 
-// interceptFilter holds every call that may concern a file, including those that fileCallKinds does not know.
-func interceptFilter() (filter []unix.SockFilter) {
+// interceptFilter holds the named calls, or all of fileCallKinds if none is named. It also holds any unknown call.
+func interceptFilter(only []string) (filter []unix.SockFilter) {
 	load := func(offset uint32) unix.SockFilter {
 		return unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: offset}
 	}
@@ -69,6 +71,12 @@ func interceptFilter() (filter []unix.SockFilter) {
 	filter = append(filter, load(0))
 	for _, call := range callsWithoutFiles {
 		filter = append(filter, skipUnless(call, 1), allow)
+	}
+	for call, kind := range fileCallKinds {
+		named := slices.Contains(only, kind.name) || call == unix.SYS_OPENAT && slices.Contains(only, "create")
+		if len(only) > 0 && !named {
+			filter = append(filter, skipUnless(call, 1), allow)
+		}
 	}
 	// These two are how Go manages its heap.
 	filter = append(filter, allowIf(unix.SYS_MMAP, 4, 1<<32-1)...)
@@ -97,7 +105,8 @@ type heldCallReply struct {
 
 // startIntercepted starts a node, and asks decide about each of its system calls on the data directory. An error other
 // than 0 is returned to the node in place of the call. decide runs on one goroutine, until the process has ended.
-func (n *node) startIntercepted(t *testing.T, decide func(diskCall) syscall.Errno) {
+// If only names some calls, the other known ones are left alone, which is much faster.
+func (n *node) startIntercepted(t *testing.T, decide func(diskCall) syscall.Errno, only ...string) {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -109,7 +118,7 @@ func (n *node) startIntercepted(t *testing.T, decide func(diskCall) syscall.Errn
 	}
 	defer func() { _ = unix.Close(pair[0]) }()
 	theirs := os.NewFile(uintptr(pair[1]), "socket")
-	n.wrap, n.files = []string{self, interceptArg}, []*os.File{theirs}
+	n.wrap, n.files = []string{self, interceptArg, strings.Join(only, " ")}, []*os.File{theirs}
 	err = errors.Join(n.start(), theirs.Close())
 	n.wrap, n.files = nil, nil
 	if err != nil {

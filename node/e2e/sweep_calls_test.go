@@ -61,8 +61,12 @@ func (c *callCensus) repair() {}
 
 // inspects reports whether a point's call looks at a directory or at the size of a file.
 func inspects(point string) bool {
+	return slices.Contains([]string{"newfstatat", "getdents64", "fstat"}, callOf(point))
+}
+
+func callOf(point string) string {
 	call, _, _ := strings.Cut(point, "-")
-	return call == "newfstatat" || call == "getdents64" || call == "fstat"
+	return call
 }
 
 // census runs a phase without a fault, and returns how often the node made each call.
@@ -74,8 +78,9 @@ func (tr *phaseTrial) census() map[string]int {
 	tr.mu.Lock()
 	tr.repaired = true
 	tr.mu.Unlock()
+	points := slices.Collect(maps.Keys(census.counts))
 	for _, landmark := range tr.phase.landmarks {
-		if census.counts[landmark] == 0 {
+		if !slices.ContainsFunc(points, func(point string) bool { return strings.HasPrefix(point, landmark) }) {
 			tr.t.Errorf("the phase has no %s", landmark)
 		}
 	}
@@ -88,6 +93,7 @@ func (tr *phaseTrial) census() map[string]int {
 
 // failCall plays one fault. A trial in which the node never made the call has shown nothing, and does not pass.
 func (tr *phaseTrial) failCall(fault callFault, missed func()) {
+	tr.only = []string{callOf(fault.point), callOf(tr.phase.begins)}
 	if tr.play(&fault, fault.errno == syscall.ENOSPC) {
 		return
 	}

@@ -26,7 +26,8 @@ type diskPhase struct {
 	begins string
 	// ignores lists the prefixes of the files whose calls belong to other phases.
 	ignores []string
-	// landmarks are calls without which the activity has not taken place. The sample fails the first of them.
+	// landmarks are prefixes of the points without which the activity has not taken place. The first is a whole point,
+	// which the sample fails.
 	landmarks []string
 }
 
@@ -43,7 +44,8 @@ var diskPhases = []*diskPhase{
 		landmarks: []string{"fdatasync-log", "pwrite64-log", "renameat-log"}},
 	{name: "flush", image: stoppedImage, run: flushMemTable, begins: "create-newblob", ignores: []string{"log"},
 		landmarks: []string{"msync-sst", "create-mem", "write-MANIFEST", "pwrite64-blob"}},
-	{name: "compaction", image: compactableImage, run: compactTable, begins: "create-sst", ignores: []string{"log"},
+	{name: "compaction", image: compactableImage, run: compactTable, begins: "create-sst",
+		ignores:   []string{"log", "base", "blobs", "node.json", "founding.json"},
 		landmarks: []string{"ftruncate-sst", "msync-sst", "write-MANIFEST", "unlinkat-sst"}},
 	{name: "blobs", image: blobGarbageImage, run: collectBlobs, begins: "pread64-blob", ignores: []string{"log"},
 		landmarks: []string{"pwrite64-blob", "unlinkat-blob"}},
@@ -178,6 +180,7 @@ type phaseTrial struct {
 	phase    *diskPhase
 	fault    diskFault
 	open     atomic.Bool // the window for the fault
+	only     []string    // the calls that the fault and the window depend on; nil: all
 	restored func()      // unless nil, called once the image is in place
 
 	mu       sync.Mutex // of the fields below, and of calls to the fault
@@ -204,7 +207,7 @@ func newPhaseTrial(tr *diskTrial, phase *diskPhase) *phaseTrial {
 // point names a call and the kind of its file, such as msync-sst.
 func (c diskCall) point() string { return c.name + "-" + fileKind(c.file) }
 
-func (tr *phaseTrial) launch() { tr.victim.startIntercepted(tr.t, tr.decide) }
+func (tr *phaseTrial) launch() { tr.victim.startIntercepted(tr.t, tr.decide, tr.only...) }
 
 func (tr *phaseTrial) decide(call diskCall) syscall.Errno {
 	tr.mu.Lock()
