@@ -34,6 +34,7 @@ type patient struct {
 	*Repairer
 	disk  *store.MemDisk
 	table *store.MemTable
+	store *store.Store
 	stop  func()
 	down  bool
 	// failures is how many more lookups of records in the table fail.
@@ -85,6 +86,7 @@ func (w *ward) start(id ring.NodeID) {
 		OverlayBytes: 1 << 20, SegmentBytes: 256 << 10, ReserveBytes: -1,
 	})
 	w.must(err)
+	n.store = s
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run(ctx) }()
@@ -97,6 +99,7 @@ func (w *ward) start(id ring.NodeID) {
 	n.Replica = replica.New(replica.Options{
 		Self: id, Storage: s, Journal: s, Fence: fence, Configurations: w, Partitions: 1, PromiseSlots: 256,
 		Refused: func(err error) bool { return errors.Is(err, store.ErrBusy) }, Wall: time.Now, Logger: log,
+		ChangeIndexBytes: 1 << 20,
 	})
 	w.must(n.LoadPulled(s.Meta))
 	n.Repairer = New(Options{
@@ -141,8 +144,7 @@ func (w *ward) set(key string, to ...ring.NodeID) record.Ballot {
 // tamper replaces a key's row while the node is stopped, or removes it if enc is nil.
 func (w *ward) tamper(id ring.NodeID, key string, enc []byte) {
 	w.nodes[id].stop()
-	row := store.Row{Key: slices.Concat([]byte("r\x00\x00\x00\x00"), []byte(key)), Value: enc, Delete: enc == nil}
-	w.must(w.nodes[id].table.Apply([]store.Row{row}))
+	w.must(w.nodes[id].table.Apply([]store.Row{rowOf(key, enc)}))
 	w.start(id)
 }
 
@@ -150,6 +152,17 @@ func (w *ward) tamper(id ring.NodeID, key string, enc []byte) {
 func (w *ward) lose(id ring.NodeID, key string, enc []byte) {
 	w.tamper(id, key, enc)
 	w.ask(id, message.Request{Kind: message.Sums})
+}
+
+// loseUnnoticed removes a key's row from a running node.
+func (w *ward) loseUnnoticed(id ring.NodeID, key string) {
+	for !w.nodes[id].store.PrepareDrop(0) { // it brings the records into the table
+	}
+	w.must(w.nodes[id].table.Apply([]store.Row{rowOf(key, nil)}))
+}
+
+func rowOf(key string, enc []byte) store.Row {
+	return store.Row{Key: slices.Concat([]byte("r\x00\x00\x00\x00"), []byte(key)), Value: enc, Delete: enc == nil}
 }
 
 func (w *ward) heal(id ring.NodeID) error {
@@ -252,15 +265,22 @@ var healStories = map[string]func(*ward) error{
 		b := w.set("key", "a", "b")
 		w.lose("a", "key", nil)
 		w.ask("b", message.Request{Kind: message.Sums})
-		row := store.Row{Key: []byte("r\x00\x00\x00\x00key"), Delete: true}
-		w.nodes["b"].stop()
-		w.start("b")
-		w.ask("b", message.Request{Kind: message.Sums})
-		w.must(w.nodes["b"].table.Apply([]store.Row{row}))
+		w.loseUnnoticed("b", "key")
 		if w.heal("a") == nil {
 			return fmt.Errorf("a has taken the word of b: %w", w.holds("a", "key", b))
 		}
 		return w.refuses("b")
+	},
+	"a snapshot reads only the changes": func(w *ward) error {
+		w.ask("a", message.Request{Kind: message.Sums})
+		w.set("key", "a")
+		w.loseUnnoticed("a", "key")
+		since := []message.Question{{Leaf: message.Leaf(ring.Hash([]byte("key"))), Sums: []uint64{0}}}
+		ignore := func(message.Change, []byte) error { return nil }
+		if _, err := w.nodes["a"].OwnChanges(context.Background(), 0, since, ignore, nil); err == nil {
+			return errors.New("the snapshot takes the record for purged")
+		}
+		return w.refuses("a")
 	},
 	"two replicas have lost different records": func(w *ward) error {
 		x, y := w.set("x", "a", "b"), w.set("y", "a", "b")
@@ -343,6 +363,7 @@ func TestHealMutants(t *testing.T) {
 		{"heal.Holds", "the holder of a key writes late", "only one replica holds"},
 		{"heal.Leftovers", "a purged record has returned", "wrong state of key"},
 		{"heal.DamagedSources", "two replicas have lost different records", "wrong state of x"},
+		{"heal.Changes", "a snapshot reads only the changes", "for purged"},
 		{"heal.Proof", "all have lost the same record", "repaired without the record"},
 	} {
 		t.Run(m.name, func(t *testing.T) {

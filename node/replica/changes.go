@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kai/node/message"
+	"kai/node/record"
 	"kai/node/ring"
 )
 
@@ -95,6 +96,7 @@ func (r *Replica) fetch(call *message.Call, patient bool) {
 	}
 	var enc []byte
 	answers := call.Room[:0]
+	doubt := false
 	for rest, more := call.Request.Items, true; more && len(rest) > 0; {
 		key, next, ok := message.NextKey(rest)
 		hash := ring.Hash(key)
@@ -113,9 +115,39 @@ func (r *Replica) fetch(call *message.Call, patient bool) {
 		if !found {
 			enc = enc[:0]
 		}
+		doubt = doubt || r.contradictsIndex(call.Partition, hash, key, enc)
 		answers, more = message.AppendFetched(answers, enc)
 	}
+	// A snapshot would store a record that the disk has lost as purged. The partition's tally decides.
+	if doubt && r.damages.storage != nil {
+		if err := r.Heads(call.Partition, nil, func(_, _ []byte, _ int) error { return nil }); err != nil {
+			r.refuse(call, err)
+			call.Completion.Done(call)
+			return
+		}
+	}
 	r.answerIfServing(call, answers)
+}
+
+// contradictsIndex reports whether the key's last entry in the change index differs from enc, which was just read, and
+// from what memory has by now. An empty enc stands for no record.
+func (r *Replica) contradictsIndex(p ring.Partition, hash uint64, key, enc []byte) (differs bool) {
+	st := r.stripe(hash)
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.pending(hash) != nil {
+		return false
+	}
+	b, _, known := r.peekBallot(p, hash, key)
+	if !known && len(enc) > 0 {
+		b = record.PeekBallot(enc)
+	}
+	r.history.undo(p, message.Leaf(hash), func(e logged) bool {
+		last := bytes.Equal(e.Key, key)
+		differs = last && e.after != message.Term(hash, b)
+		return !last
+	})
+	return differs
 }
 
 // answerIfServing checks the epoch again. The records of a partition that has just moved away must not look purged.
