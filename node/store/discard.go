@@ -29,12 +29,7 @@ func (s *Store) DiscardDamage(p ring.Partition) error {
 	if err := s.markLost(p); err != nil {
 		return err
 	}
-	if err := s.discardBlocks(p); errors.Is(err, ErrTableDamaged) {
-		if !s.opts.Alone() { // other nodes take over, whereas a single one keeps serving what it can
-			s.failDamaged("repair the table", err)
-		}
-		return fmt.Errorf("%w. %s", err, whatToDo)
-	} else if err != nil {
+	if err := s.discardBlocks(p); err != nil {
 		return err
 	}
 	if err := s.discardBaseBlocks(p); err != nil {
@@ -71,7 +66,7 @@ func (s *Store) discardBlocks(p ring.Partition) error {
 		return nil
 	}
 	from, to := tableRange(p, nil)
-	return table.discardDamage(from, to, func(first, last []byte) error {
+	err := table.discardDamage(from, to, func(first, last []byte) error {
 		isRecord := func(key []byte) bool { return len(key) >= recordPrefixLen && key[0] == spaceRecord }
 		if !isRecord(first) || !isRecord(last) {
 			return errNotOnlyRecords
@@ -84,6 +79,13 @@ func (s *Store) discardBlocks(p ring.Partition) error {
 		}
 		return nil
 	})
+	if !errors.Is(err, ErrTableDamaged) {
+		return err
+	}
+	if !s.opts.Alone() { // other nodes take over, whereas a single one keeps serving what it can
+		s.failDamaged("repair the table", err)
+	}
+	return fmt.Errorf("%w. %s", err, whatToDo)
 }
 
 // discardBaseBlocks dissolves the damaged base files of p, without the blocks that cannot be read.

@@ -17,6 +17,20 @@ const dropAtOnce = 8192
 // rows behind the key after. It returns the last of those keys, or nil if there are none, and whether anything may have
 // been forgotten. The caller writes nothing else to p meanwhile, and purges what a scan still finds in the end.
 func (s *Store) Drop(p ring.Partition, after []byte) (last []byte, changed bool, err error) {
+	last, changed, err = s.dropBatch(p, after)
+	if !errors.Is(err, ErrTableDamaged) {
+		return last, changed, err
+	}
+	// Nobody repairs a partition that has moved away, and its damage would keep it from returning.
+	if err := s.discardBlocks(p); err != nil {
+		return nil, changed, err
+	}
+	last, _, err = s.dropBatch(p, after)
+	return last, true, err
+}
+
+// dropBatch is Drop for a table without damage.
+func (s *Store) dropBatch(p ring.Partition, after []byte) (last []byte, changed bool, err error) {
 	var bulk *bulkChange
 	begin := func() (err error) {
 		if bulk == nil {

@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"time"
 
+	"kai/node/internal/damage"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// errUnderRepair ends a daily check that has found damage in partitions, and has left it to WatchDamage's caller.
+// errUnderRepair ends a daily check that has found unreadable records, and has left it to WatchDamage's caller.
 var errUnderRepair = errors.New("store: damaged partitions await their repair")
 
 // checkAll is the daily check. An error that wraps record.ErrCorrupt means that the node must be replaced.
@@ -38,11 +39,12 @@ func (s *Store) checkPartitions(check func(ring.Partition) error, pause func(too
 	var owed time.Duration
 	for _, p := range s.accounted() {
 		began := time.Now()
-		err := check(p)
-		if errors.Is(err, record.ErrCorrupt) && s.damage.Load() != nil {
-			result = errUnderRepair
-		} else if err != nil {
+		switch err := check(p); {
+		case err == nil:
+		case !errors.Is(err, record.ErrCorrupt) || s.damage.Load() == nil:
 			return err
+		case !errors.Is(err, damage.ErrLost): // missing records do not keep the files from being verified
+			result = errUnderRepair
 		}
 		if owed += time.Since(began); owed >= time.Millisecond {
 			if err := pause(owed); err != nil {
