@@ -61,7 +61,8 @@ func (c *cluster) awaitRecords() {
 func (c *cluster) victimRows(n *node, drop bool) (count int) {
 	c.t.Helper()
 	table, err := kaistore.OpenBadger(kaistore.Options{
-		Dir: n.data, Logger: slog.New(slog.DiscardHandler), TableMemoryBytes: 256 << 20, MemTableBytes: 16 << 20, MemTables: 2,
+		Dir: n.data, Logger: slog.New(slog.DiscardHandler),
+		TableMemoryBytes: 256 << 20, MemTableBytes: 16 << 20, MemTables: 2,
 	})
 	c.check(err)
 	var dropped []kaistore.Row
@@ -165,7 +166,8 @@ func TestOnlyCopyIsRestored(t *testing.T) {
 			c := start(t, 1, append(bucket, "KAI_PARTITIONS=2", "KAI_BACKUP_CONTINUOUS="+continuous)...)
 			keys, n := c.writeVictims(), c.nodes[0]
 			run := func(command string) (string, error) {
-				cmd := exec.Command(os.Getenv("KAI_E2E_BIN"), append(strings.Fields(command)[1:], "--admin", n.admin())...)
+				args := append(strings.Fields(command)[1:], "--admin", n.admin())
+				cmd := exec.Command(os.Getenv("KAI_E2E_BIN"), args...)
 				cmd.Env = append(foreign(os.Environ()), bucket...)
 				out, err := cmd.CombinedOutput()
 				t.Logf("$ %s\n%s", command, out)
@@ -198,7 +200,7 @@ func TestOnlyCopyIsRestored(t *testing.T) {
 			c.check(err)
 			for p := range 2 {
 				if restore := commands[1][1]; continuous == "0" {
-					_, err := run(regexp.MustCompile(`--partition \d`).ReplaceAllString(restore, fmt.Sprint("--partition ", p)))
+					_, err := run(restore[:len(restore)-1] + fmt.Sprint(p)) // it ends with a partition's number
 					c.check(err)
 				}
 			}

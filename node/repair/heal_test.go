@@ -183,8 +183,9 @@ func (w *ward) holds(id ring.NodeID, key string, want record.Ballot) error {
 func (w *ward) refuses(id ring.NodeID) error {
 	key, b := []byte("other"), w.next()
 	for _, q := range []message.Request{
-		{Kind: message.Read, Key: key}, {Kind: message.Prepare, Key: key, Ballot: b}, acceptOf("other", b, record.Value),
-		{Kind: message.PrepareAll, Ballot: b}, {Kind: message.Sums}, {Kind: message.List},
+		{Kind: message.Read, Key: key}, {Kind: message.Prepare, Key: key, Ballot: b},
+		acceptOf("other", b, record.Value), {Kind: message.PrepareAll, Ballot: b},
+		{Kind: message.Sums}, {Kind: message.List},
 		{Kind: message.Transfer, Items: replicas.AllLeaves()[:]}, {Kind: message.Fetch, Items: []byte{1, 'k'}},
 	} {
 		if reply := w.ask(id, q); reply.Status != message.Corrupt {
@@ -228,7 +229,8 @@ var healStories = map[string]func(*ward) error{
 		old, kept := w.set("key", "a", "b", "c"), w.set("kept", "a", "b")
 		dead := w.next()
 		w.send(acceptOf("key", dead, record.Tombstone), "a", "b", "c")
-		purge := message.Request{Kind: message.Purge, Ballot: w.next(), Items: message.AppendDead(nil, []byte("key"), dead)}
+		items := message.AppendDead(nil, []byte("key"), dead)
+		purge := message.Request{Kind: message.Purge, Ballot: w.next(), Items: items}
 		for _, purge.Digest = range []bool{true, false} {
 			w.send(purge, "a", "b", "c")
 		}
@@ -249,7 +251,7 @@ var healStories = map[string]func(*ward) error{
 	},
 	"the holder of a key writes late": func(w *ward) error {
 		b := w.next()
-		w.send(message.Request{Kind: message.Prepare, Key: []byte("key"), Ballot: b, Hold: true, Timeout: time.Hour}, "b")
+		w.send(message.Request{Kind: message.Prepare, Key: []byte("key"), Ballot: b, Hold: true}, "b")
 		late := acceptOf("key", b, record.Value)
 		w.send(late, "a")
 		w.lose("a", "key", nil)
@@ -327,7 +329,8 @@ var healStories = map[string]func(*ward) error{
 	"a row is corrupt": func(w *ward) error {
 		b := w.set("key", "a", "b")
 		w.tamper("a", "key", []byte("not a record, and long enough to be taken for one"))
-		if reply := w.ask("a", message.Request{Kind: message.Read, Key: []byte("key")}); reply.Status != message.Corrupt {
+		reply := w.ask("a", message.Request{Kind: message.Read, Key: []byte("key")})
+		if reply.Status != message.Corrupt {
 			return fmt.Errorf("a answers %s", reply.Status)
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)

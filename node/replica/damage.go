@@ -63,7 +63,8 @@ func (r *Replica) DamageFound() <-chan struct{} { return r.damages.found }
 // servesDespiteLoss reports whether a request about a Lost partition is answered. None of these depends on its records
 // being complete.
 func servesDespiteLoss(q *message.Request) bool {
-	return q.Kind == message.Eras || (q.Kind == message.Transfer || q.Kind == message.PrepareAll) && damage.IsForRepair(q)
+	repairs := (q.Kind == message.Transfer || q.Kind == message.PrepareAll) && damage.IsForRepair(q)
+	return repairs || q.Kind == message.Eras
 }
 
 // scanRemains is scanWhere of what is readable in a damaged partition.

@@ -113,7 +113,8 @@ func (s *Store) discardBaseFile(p ring.Partition, files *basefile.Set) (bool, er
 		var rows []Row
 		var size int64
 		err := f.EachReadable(func(key, enc []byte) {
-			rows, size = append(rows, Row{Key: appendTableKey(nil, p, key), Value: bytes.Clone(enc)}), size+int64(len(enc))
+			rows = append(rows, Row{Key: appendTableKey(nil, p, key), Value: bytes.Clone(enc)})
+			size += int64(len(enc))
 		})
 		if err != nil {
 			return false, err

@@ -63,7 +63,8 @@ func (s *Store) checkHeads(p ring.Partition) error {
 		if rest == nil || s.blobs.file(rest.file) != nil {
 			return nil
 		}
-		return s.scanFailed(p, key, fmt.Errorf("%w: blob file %s is missing", record.ErrCorrupt, blobName(rest.file)), true)
+		err := fmt.Errorf("%w: blob file %s is missing", record.ErrCorrupt, blobName(rest.file))
+		return s.scanFailed(p, key, err, true)
 	})
 }
 

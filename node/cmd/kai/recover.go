@@ -124,10 +124,10 @@ func recovered(r console.Recovery, confirmed bool) error {
 			left++
 		}
 	}
-	switch {
+	switch _, withoutQuorum := splitDamaged(r.Partitions); {
 	case left == 0:
 		return nil
-	case !confirmed && !slices.ContainsFunc(r.Partitions, func(l console.LostPartition) bool { return !l.Damaged }):
+	case !confirmed && len(withoutQuorum) == 0:
 		return failed{exitFailure, errors.New("nothing was recovered: rerun with --confirm " + r.Cluster)}
 	case !confirmed:
 		return failed{exitFailure, errors.New("nothing was recovered: restart the missing nodes or, only if their " +
@@ -146,9 +146,9 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 		return
 	}
 	p.pending(r)
-	damaged := slices.DeleteFunc(slices.Clone(r.Partitions), func(l console.LostPartition) bool { return !l.Damaged })
+	var damaged []console.LostPartition
+	damaged, r.Partitions = splitDamaged(r.Partitions)
 	p.damaged(r, damaged, confirmed)
-	r.Partitions = slices.DeleteFunc(slices.Clone(r.Partitions), func(l console.LostPartition) bool { return l.Damaged })
 	if len(r.Partitions) == 0 {
 		if r.Pending == 0 && len(damaged) == 0 {
 			p.line("no partition has lost its quorum")
@@ -196,6 +196,17 @@ func (p printer) recovery(r console.Recovery, confirmed bool) {
 	p.line("If their disks are readable, restart these nodes and no data is lost: " + join(names, short) + " (kai ring has their addresses)")
 	p.line("If they are running, they cannot reach node " + short(r.NodeID) + ": repair the network and do not recover")
 	p.line("If they will never return:  kai recover --confirm " + r.Cluster)
+}
+
+func splitDamaged(all []console.LostPartition) (damaged, withoutQuorum []console.LostPartition) {
+	for _, l := range all {
+		if l.Damaged {
+			damaged = append(damaged, l)
+		} else {
+			withoutQuorum = append(withoutQuorum, l)
+		}
+	}
+	return damaged, withoutQuorum
 }
 
 // damaged prints the partitions of which the node's disk has lost records.

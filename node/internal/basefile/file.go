@@ -188,7 +188,8 @@ func (r *reader) find(f *File, key []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// EachReadable calls fn with the records of f, and passes over its damaged blocks. The slices are valid until fn returns.
+// EachReadable calls fn with the records of f, and passes over its damaged blocks. The slices are valid until fn
+// returns.
 func (f *File) EachReadable(fn func(key, enc []byte)) error {
 	var r reader
 	for i := range f.blocks {
