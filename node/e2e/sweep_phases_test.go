@@ -32,7 +32,7 @@ type diskPhase struct {
 }
 
 var diskPhases = []*diskPhase{
-	{name: "space", image: tableGarbageImage, run: returnSpace, begins: "create-mem", ignores: []string{"log"},
+	{name: "space", image: tableGarbageImage, run: returnSpace, begins: "create-mem", ignores: []string{"log", "base"},
 		landmarks: []string{"ftruncate-sst", "write-MANIFEST", "unlinkat-sst"}},
 	{name: "start", image: killedImage, run: startNode,
 		landmarks: []string{"pread64-log", "read-MANIFEST", "mmap-sst", "renameat-node.json.new"}},
