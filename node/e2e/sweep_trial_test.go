@@ -30,15 +30,19 @@ type diskSweep struct {
 	t        *testing.T
 	dir      string
 	slots    chan struct{}
-	prepared sync.Map // *diskImage to func() *keyLedger
+	prepared sync.Map // *diskImage to *preparedImage
 	finished atomic.Int64
 	failed   atomic.Int64
+	skipped  atomic.Int64
 }
 
 func newDiskSweep(t *testing.T) *diskSweep {
 	wanted(t)
 	s := &diskSweep{t: t, dir: t.TempDir(), slots: make(chan struct{}, concurrentTrials)}
-	t.Cleanup(func() { t.Logf("%d trials ran, and %d failed", s.finished.Load(), s.failed.Load()) })
+	t.Cleanup(func() {
+		t.Logf("%d trials ran, and %d failed; %d more had no fault injected",
+			s.finished.Load(), s.failed.Load(), s.skipped.Load())
+	})
 	return s
 }
 
@@ -47,9 +51,10 @@ func (s *diskSweep) run(t *testing.T, name string, body func(*diskTrial)) {
 	s.slots <- struct{}{}
 	defer func() { <-s.slots }()
 	t.Run(name, func(t *testing.T) {
-		var tr *diskTrial
+		tr := new(diskTrial)
 		t.Cleanup(func() {
 			if t.Skipped() {
+				s.skipped.Add(1)
 				return
 			}
 			if t.Failed() {
@@ -57,7 +62,7 @@ func (s *diskSweep) run(t *testing.T, name string, body func(*diskTrial)) {
 				t.Logf("again: KAI_E2E=1 go test ./node/e2e -count=1 -v -run '^%s$'",
 					strings.ReplaceAll(t.Name(), "/", "$/^"))
 			}
-			t.Logf("trial %d: %s", s.finished.Add(1), strings.Join(tr.story, "; "))
+			t.Logf("trial %d, %s: %s", s.finished.Add(1), t.Name(), strings.Join(tr.story, "; "))
 		})
 		tr = s.newTrial(t)
 		body(tr)
