@@ -361,6 +361,9 @@ func (f *forward) failure(late bool) record.Result {
 // finish gives the mutation back to its session, which may reuse it at once. f.mu is held, and is unlocked.
 func (f *forward) finish(res record.Result) {
 	s := f.s
+	for _, l := range f.legs { // the other coordinators' spans need a parent, whether they have answered or not
+		l.note(flight.Answer{})
+	}
 	f.finished, f.last = true, record.Result{}
 	f.repay()
 	f.m.keep(res)

@@ -218,3 +218,23 @@ func TestFlightOfAHintedSet(t *testing.T) {
 type hinter func(flight.Context)
 
 func (h hinter) Missed(_ ring.Partition, _ ring.NodeID, _ []byte, by flight.Context) { h(by) }
+
+// A coordinator names its step as the parent of its own span, so that step is needed even if its answer comes too late.
+func TestAFlightHasAStepForEachCoordinator(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUpgradedRig(t)
+		wires := r.nodes[3].wires[:3]
+		for _, w := range wires {
+			w.answer(keep)
+		}
+		time.AfterFunc(timeout/2, wires[0].release)
+		r.want("set", r.do(3, set("1")), record.Stored, "")
+		f := r.kept(3, flight.Slow)
+		for i, w := range wires {
+			sent, noted := w.count(message.Mutate), step(f, string(ids[i]), message.Mutate)
+			if sent != 1 || noted.Span == 0 {
+				t.Errorf("node %s has got %d mutations, and has the step %+v", ids[i], sent, noted)
+			}
+		}
+	})
+}
