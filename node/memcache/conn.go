@@ -61,7 +61,7 @@ type conn struct {
 	usesNoreply      bool          // the client has sent a noreply operation
 	retriesSpent     bool          // see retryNoreply
 	storeStarted     bool          // see Options.AwaitStart
-	waitedForStore   bool          // the commands of this read have been held
+	wait             waitFlags     // see awaitStore
 	blockPending     bool          // see expectBlock
 	writeErr         error         // of the first write that failed; nothing is written after it
 	// late: nobody waits for answers any more, and nothing more is to be asked of the Store; set by drain.
@@ -86,7 +86,7 @@ func (c *conn) answer(n int) bool {
 	c.w += n
 	c.counts[bytesRead] += uint64(n)
 	c.caller.Reads++
-	c.waitedForStore = false
+	c.wait &^= readWasHeld
 	for !c.late.Load() && c.parse() {
 		if !c.execute() {
 			return false
@@ -108,7 +108,7 @@ const keptEach = 1 << 10
 
 // releaseValues frees the session's last results if they are large, so that an idle client does not pin them.
 func (c *conn) releaseValues() {
-	if c.held >= direct {
+	if c.held >= direct && c.session != nil { // there is none if every command was refused
 		c.session.Release()
 	}
 	c.held = 0

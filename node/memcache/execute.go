@@ -122,7 +122,7 @@ func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result,
 	switch {
 	case afterTimeout && !c.noreply:
 		session.Fail(results, detailBehind)
-	case c.waitedForStore && c.leftWhileHeld(ops):
+	case c.wait != 0 && c.leftWhileHeld(ops):
 		session.Fail(results, detailLeft)
 	case c.gaveUp():
 		session.Refuse(results, record.Overloaded)

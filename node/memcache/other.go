@@ -78,7 +78,7 @@ func (c *conn) flushAll(words [][]byte) {
 		return
 	}
 	c.awaitStore()
-	if c.waitedForStore && !quiet && c.abandoned() {
+	if !quiet && c.clientLeft() {
 		c.say(lineLeft, false)
 		return
 	}

@@ -20,6 +20,15 @@ func peek(fd uintptr, p []byte) (int, error) {
 	return call(syscall.SYS_RECVFROM, fd, p, syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
 }
 
+func peerClosed(fd uintptr) bool {
+	fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}} // a reset is reported without being asked for
+	for {
+		if n, err := unix.Poll(fds, 0); err != syscall.EINTR {
+			return n > 0
+		}
+	}
+}
+
 // ShortIsAll: a read of a connection that has not filled its buffer has taken all bytes that were there,
 // and for what comes later the poller is told anew (epoll, edge-triggered).
 const ShortIsAll = true

@@ -21,6 +21,8 @@ func receive(fd uintptr, p []byte) (n int, err error) {
 // peek is not needed where ShortIsAll is false: it says that there is nothing.
 func peek(uintptr, []byte) (int, error) { return 0, syscall.EAGAIN }
 
+func peerClosed(uintptr) bool { return false }
+
 // ShortIsAll is not known here.
 const ShortIsAll = false
 

@@ -95,6 +95,14 @@ func (s *Source) Over() bool {
 	return s.over.is
 }
 
+// PeerClosed reports whether the peer has ended its side, or the connection is broken. Unlike Over, it also does so
+// while input is unread. It does not block, and is always false on other systems than Linux.
+func (s *Source) PeerClosed() bool {
+	closed := true // a closed connection is not looked at
+	_ = s.raw.Control(func(fd uintptr) { closed = peerClosed(fd) })
+	return closed
+}
+
 type looker struct {
 	fn func(fd uintptr)
 	p  [1]byte
