@@ -92,6 +92,41 @@ func TestIdleNodeKeepsServingWhileItsBucketFails(t *testing.T) {
 	})
 }
 
+func idleWithoutHibernation(p *Plan) {
+	idlePlan(p)
+	p.Hibernate = false
+}
+
+// awaitIdleExit waits for the only node to exit with 0.
+func (e *episode) awaitIdleExit() error {
+	m := e.all()[0]
+	for began := e.now(); !m.exited() && e.sleep(10*time.Millisecond); {
+		if e.now()-began > 2*idleStop+e.ample() {
+			return errors.New("the idle node does not stop")
+		}
+	}
+	return nil
+}
+
+// wakeOnItsDisk waits for the only node to exit, and starts it again.
+func (e *episode) wakeOnItsDisk() error {
+	if err := e.awaitIdleExit(); err != nil {
+		return err
+	}
+	_, err := e.wakeAll(time.Millisecond, getFirstKey)
+	return err
+}
+
+func TestFailingBucketKeepsANodeAwakeWithoutHibernation(t *testing.T) {
+	tell(t, idleWithoutHibernation, func(e *episode) error {
+		e.setAll(e.all()[0])
+		repair := during(&e.outages.down)
+		err := e.keepsRunning("its bucket fails", func() {})
+		repair()
+		return errors.Join(err, e.wakeOnItsDisk())
+	})
+}
+
 // bucketFailsDuringAnIdleStop lets the probe pass, and fails the hibernation for longer than the drain timeout.
 func bucketFailsDuringAnIdleStop(e *episode) error {
 	m := e.all()[0]

@@ -71,7 +71,7 @@ func (m *Member) idleOptions(l *idle.Listener) idle.Options {
 			return state == lifecycle.Serving && m.Data().Background.Status() == nil
 		},
 	}
-	if m.cfg.Hibernate {
+	if m.bucket != nil && m.cfg.DrainTimeout > 0 { // the stop takes a final snapshot, with or without a hibernation
 		o.Probe = m.ProbeBucket
 	}
 	return tuned(m, o)

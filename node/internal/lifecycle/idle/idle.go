@@ -32,7 +32,7 @@ type Options struct {
 	Alone func() bool
 	// Settled reports whether the node is serving, and has no work that a stop would have to wait for.
 	Settled func() bool
-	// Probe checks that the stop could save the data. It is nil if the data stays on the disk.
+	// Probe checks that the stop could save the data. It is nil if the stop does not use a bucket.
 	Probe  func(context.Context) error
 	Logger *slog.Logger
 }
