@@ -49,6 +49,16 @@ func (b *Bucket) Unlimited() *Bucket {
 	return &c
 }
 
+// WithPriority returns the same bucket, whose uploads do not wait for those without priority. They still keep to the
+// upload limit, and the others wait longer in return.
+func (b *Bucket) WithPriority() *Bucket {
+	c := *b
+	if b.Up != nil && b.Up.priority != nil {
+		c.Up = b.Up.priority
+	}
+	return &c
+}
+
 // Key encrypts frames and signs parts and manifests. Names, sizes and times stay readable without it. DESIGN.md
 // states what it guarantees against someone who can write to the bucket.
 type Key struct {
@@ -131,6 +141,8 @@ type Pace struct {
 	rate int64
 	mu   sync.Mutex
 	next time.Time
+	// priority is the queue of Bucket.WithPriority. In that queue it is nil, and shared is charged for its bytes too.
+	priority, shared *Pace
 }
 
 // NewPace limits to rate bytes a second; 0 is no limit, and nil.
@@ -138,7 +150,9 @@ func NewPace(rate int64) *Pace {
 	if rate <= 0 {
 		return nil
 	}
-	return &Pace{rate: rate}
+	p := &Pace{rate: rate}
+	p.priority = &Pace{rate: rate, shared: p}
+	return p
 }
 
 // Behind is how long the limit would keep the next bytes waiting.
@@ -156,18 +170,26 @@ func (p *Pace) wait(ctx context.Context, n int64) error {
 	if p == nil {
 		return nil
 	}
+	if p.shared != nil {
+		p.shared.reserve(n)
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(p.reserve(n)):
+		return nil
+	}
+}
+
+// reserve charges n bytes, and returns how long they must wait for the earlier ones.
+func (p *Pace) reserve(n int64) time.Duration {
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	now := time.Now()
 	if p.next.Before(now) {
 		p.next = now
 	}
 	pause := p.next.Sub(now)
 	p.next = p.next.Add(time.Duration(float64(n) / float64(p.rate) * float64(time.Second)))
-	p.mu.Unlock()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(pause):
-		return nil
-	}
+	return pause
 }

@@ -236,7 +236,7 @@ func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 			if r.closing != nil {
 				b = b.Unlimited()
 			}
-			o, err = r.object.Put(ctx, b, r.o.Cluster, string(r.o.Self), at, h)
+			o, err = r.object.Put(ctx, b.WithPriority(), r.o.Cluster, string(r.o.Self), at, h)
 		}
 		if err == nil {
 			if r.closing == nil {
