@@ -167,7 +167,7 @@ func (n *node) assemble(clientSecurity memcache.Security, started time.Time) (er
 func (n *node) run(ctx context.Context, l Listeners) error {
 	gossip := func(ctx context.Context) error { return n.id.RunMembership(ctx, n.membership, n.log) }
 	host := member.Host{
-		Clients: l.Clients, Peers: l.Peers, Stopped: n.metrics.Freeze,
+		Clients: l.Clients, Peers: l.Peers, ClientWaits: n.opts.ClientWaits, Stopped: n.metrics.Freeze,
 		Disk: []member.Task{{Name: "disk usage", Run: n.disk.Run}},
 		Gossip: []member.Task{
 			{Name: "membership", Run: gossip},

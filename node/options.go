@@ -25,6 +25,9 @@ type Options struct {
 	Ready func()
 	// Listeners are used instead of binding the addresses in the Config, which must still name them. Run closes them.
 	Listeners Listeners
+	// ClientWaits, if not nil, reports whether a connection waits in the backlog of a supervisor's client socket. An
+	// idle stop then omits optional work. It must not block, and must be safe for concurrent use.
+	ClientWaits func() bool
 }
 
 // Self describes a node for telemetry.

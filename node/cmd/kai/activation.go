@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"kai/node"
 )
 
@@ -62,4 +64,18 @@ func listenOn(socket *os.File, c node.Config) (net.Listener, node.Config, error)
 	addr := l.Addr().(*net.TCPAddr).AddrPort() //nolint:forcetypeassert // passedSocket has checked it
 	c.Listen = node.MakeListenAddr(netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()))
 	return l, c, nil
+}
+
+// hasBacklog reports whether a connection to a listening socket waits to be accepted. It is false after an error.
+func hasBacklog(socket *os.File) (waits bool) {
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return false
+	}
+	_ = raw.Control(func(fd uintptr) {
+		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
+		_, err := unix.Poll(fds, 0)
+		waits = err == nil && fds[0].Revents&unix.POLLIN != 0
+	})
+	return waits
 }

@@ -70,7 +70,9 @@ that systemd passes (LISTEN_FDS) takes the place of KAI_LISTEN.`,
 // runNode runs a node and telemetry around it. socket is nil unless a supervisor has passed one for clients.
 func (a app) runNode(ctx context.Context, c node.Config, socket *os.File, hints bool) (err error) {
 	var listeners node.Listeners
+	var clientWaits func() bool
 	if socket != nil {
+		clientWaits = func() bool { return hasBacklog(socket) }
 		if listeners.Clients, c, err = listenOn(socket, c); err != nil {
 			return failed{exitFailure, err}
 		}
@@ -117,6 +119,7 @@ func (a app) runNode(ctx context.Context, c node.Config, socket *os.File, hints 
 	}
 	err = a.run(ctx, c, node.Options{Logger: logger, Version: a.version, Ready: ready, Identified: identified,
 		Traces: traceExport(a.environ, &queue), Hostname: a.environ["HOSTNAME"], Listeners: listeners,
+		ClientWaits: clientWaits,
 		Spans: func() (ended, exported, failed uint64) {
 			return spans.Ended.Load(), spans.Exported.Load(), spans.Failed.Load()
 		}})

@@ -36,6 +36,8 @@ type machine struct {
 	process atomic.Pointer[process]
 	// stopping is true while the group stops the machine, and after that. A storm then leaves its power alone.
 	stopping atomic.Bool
+	// clientWaits stands for a connection in the backlog of the supervisor's socket.
+	clientWaits atomic.Bool
 }
 
 // boot is the time between a machine's start and its loss of power.

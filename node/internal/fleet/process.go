@@ -106,7 +106,7 @@ func (p *process) run(stop context.Context) error {
 	m.process.Store(p)
 	parts.Logger.Info("node started", "id", p.id, "boot", parts.Identity.Boot, "old", m.old.Load())
 	return p.Run(stop, member.Host{
-		Clients: p.host.Listen(clientPort), Peers: p.host.Listen(peerPort),
+		Clients: p.host.Listen(clientPort), Peers: p.host.Listen(peerPort), ClientWaits: m.clientWaits.Load,
 		Gossip: []member.Task{
 			{Name: "membership", Run: gossip.Run}, {Name: "console", Run: adminPort.Run},
 			{Name: "kill", Run: p.awaitKill},

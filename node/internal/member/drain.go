@@ -40,6 +40,7 @@ func (m *Member) attachDrain(d *DataPath) {
 	if a := d.Archiver; a != nil {
 		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
 		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
+		drainable.Backup.ReadBackDue = a.ReadBackDue
 		hibernations := hibernation.Record{Bucket: m.bucket.Get, Founding: f, Room: m.room, Prepare: m.preserveFlush}
 		drainable.Backup.Locked, drainable.Backup.MarkLocked = m.Seal.Locked, hibernations.MarkLocked
 		if drainable.Hibernations = hibernations; d.Continuous != nil {

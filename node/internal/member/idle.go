@@ -89,10 +89,10 @@ func (m *Member) alone() bool {
 }
 
 // stopIdle drains a node whose clients are being disconnected. signal ends when the process is told to exit.
-func (m *Member) stopIdle(ctx, signal context.Context, p *clientPort) error {
+func (m *Member) stopIdle(ctx, signal context.Context, p *clientPort, clientWaits func() bool) error {
 	m.log.Info("stopping because no client has sent a command", "for", m.cfg.IdleStop.String())
 	<-p.served
-	result := m.Drain.Stop(ctx, signal.Done())
+	result := m.Drain.StopIdle(ctx, signal.Done(), clientWaits)
 	if m.cfg.Hibernate && !result.Hibernated && signal.Err() == nil {
 		return ErrNotHibernated
 	}

@@ -24,6 +24,8 @@ type Task struct {
 // Host is what the process around a member adds to Run.
 type Host struct {
 	Clients, Peers net.Listener
+	// ClientWaits reports whether a connection waits for the next start, after Clients is closed. It may be nil.
+	ClientWaits func() bool
 	// Disk, Gossip and Background run in the stages of the store, of gossip and of the data path. Gossip must include
 	// the Membership.
 	Disk, Gossip, Background []Task
@@ -55,7 +57,7 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 	case <-m.o.Cloud.Noticed():
 	case <-failed.Done():
 	case <-port.idle:
-		unsaved := m.stopIdle(failed, ctx, port)
+		unsaved := m.stopIdle(failed, ctx, port, h.ClientWaits)
 		return cmp.Or(m.stop(h, clients, peers, links, gossip, disk), unsaved)
 	}
 	if failed.Err() == nil {

@@ -143,6 +143,8 @@ func (s *stop) snapshot(ctx context.Context) State {
 	case err != nil:
 	case hibernation != 0:
 		name, err = s.hibernate(ctx, hibernation, name, turn)
+	case s.idle != nil && !s.o.Hibernate:
+		err = s.supervise(ctx, func(ctx context.Context) error { return s.uploadWhileIdle(ctx, name, turn) })
 	default:
 		err = s.supervise(ctx, func(ctx context.Context) error { return s.upload(ctx, name, turn) })
 	}
@@ -150,7 +152,7 @@ func (s *stop) snapshot(ctx context.Context) State {
 		s.giveUp(ctx, err)
 		return Stopped
 	}
-	if backup.IsTail(name) { // empty nodes have not waited for the snapshot
+	if backup.IsTail(name) { // empty nodes or a client have not waited for the snapshot
 		s.reportCovered(ctx, nil)
 		return Lingering
 	}
@@ -159,7 +161,7 @@ func (s *stop) snapshot(ctx context.Context) State {
 	if s.result.Hibernated = s.hibernated(); s.result.Hibernated {
 		s.o.Logger.Info("cluster hibernated: start any number of nodes, empty or with these disks, to resume it",
 			"snapshot", name, "hibernation", hibernation)
-		if hibernation != 0 {
+		if hibernation != 0 && s.idle == nil {
 			s.readBackRest(ctx, hibernation, name, turn)
 		}
 	}
@@ -314,9 +316,11 @@ func (s *stop) giveUp(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
-	if errors.Is(err, errQuorumBack) {
-		s.o.Logger.Info("final snapshot cancelled", "reason", errQuorumBack.Error())
-		return
+	for _, reason := range []error{errQuorumBack, errClientWaits} {
+		if errors.Is(err, reason) {
+			s.o.Logger.Info("final snapshot cancelled", "reason", reason.Error())
+			return
+		}
 	}
 	// The deadline may have passed, so this read uses a part of the time that is reserved for the exit.
 	s.checkHibernationUntil(ctx, time.Now().Add(s.o.Timing.Exit/3))

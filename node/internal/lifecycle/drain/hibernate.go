@@ -183,7 +183,14 @@ func (s *stop) hibernate(
 			}
 			if h.Number != number || h.Snapshot == "" || backup.IsTail(h.Snapshot) && !h.TakenOver {
 				name = s.c.Hibernations.SnapshotName(final, number, attempt)
-				if err := s.c.Backup.FinalIncrement(ctx, name, turn); err != nil {
+				// A further attempt follows damage, which the tail's base may share.
+				optional := s.resumable && attempt == 1 && h.Number == number && backup.IsTail(h.Snapshot)
+				switch err := s.increment(ctx, name, turn, optional); {
+				case errors.Is(err, errClientWaits):
+					s.o.Logger.Info("final snapshot cancelled", "reason", err.Error())
+					recorded <- h.Snapshot
+					return nil
+				case err != nil:
 					return err
 				}
 				// A repair is recorded without another read-back, so that damage cannot use up the time.

@@ -104,6 +104,9 @@ type Backup struct {
 	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, beginning with this node's turn, and
 	// reports whether any is damaged or missing.
 	ReadBack func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
+	// ReadBackDue is ReadBack for the packs that have become due for the scrub since the snapshot's parent. Only
+	// StopIdle uses it.
+	ReadBackDue func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
 	// Locked is seal.Seal.Locked, and MarkLocked is hibernation.Record.MarkLocked. Both may be nil.
 	Locked     func() bool
 	MarkLocked func(ctx context.Context, number uint32) error

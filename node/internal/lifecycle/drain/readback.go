@@ -10,6 +10,9 @@ import (
 // readBackBriefly runs before a hibernation is recorded. It is short, because a node that is killed meanwhile leaves
 // a cluster that only an operator can resume.
 func (s *stop) readBackBriefly(ctx context.Context, name string, turn func(int) time.Duration) (damaged bool) {
+	if s.idle != nil {
+		return s.readBackDue(ctx, name, turn)
+	}
 	limit := s.o.Timing.StepIn
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/8)

@@ -36,6 +36,7 @@ type stop struct {
 	*Drainer
 	c         *Cluster
 	signal    <-chan struct{}
+	idle      *idleStop // nil unless the node stops for lack of commands
 	began     time.Time
 	signalled time.Time
 	delay     time.Duration
@@ -47,6 +48,7 @@ type stop struct {
 	handedOver  bool   // state HandingOver has been entered
 	rescuing    bool   // the handover is only for the partitions that would lose their quorum
 	complete    bool   // the final snapshot holds every write of the cluster
+	resumable   bool   // the hibernation has a tail, which this node has verified
 	hibernation uint32 // the one that surveys ask peers to join, or 0
 	// joined are the nodes that have suspended for it. A promise holds even if its node no longer answers.
 	joined   map[ring.NodeID]bool
@@ -59,9 +61,15 @@ type stop struct {
 // the process has been told to stop, as opposed to a notice from the cloud; it may be nil. Ending ctx abandons the
 // stop as a crash would. Call Stop once.
 func (d *Drainer) Stop(ctx context.Context, signal <-chan struct{}) Result {
+	return d.runStop(ctx, signal, nil)
+}
+
+func (d *Drainer) runStop(ctx context.Context, signal <-chan struct{}, idle *idleStop) Result {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s := &stop{Drainer: d, signal: signal, began: time.Now(), progress: rate.Sometimes{Interval: progressInterval}}
+	s := &stop{
+		Drainer: d, signal: signal, idle: idle, began: time.Now(), progress: rate.Sometimes{Interval: progressInterval},
+	}
 	if d.o.ShutdownDelay > 0 && d.o.WasReady != nil && d.o.WasReady() {
 		s.delay = d.o.ShutdownDelay
 		d.o.Logger.Info("serving until load balancers notice the shutdown", "for", s.delay.String())
@@ -282,6 +290,8 @@ func (s *stop) awaitLeave(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(leaveTimeout, time.Until(s.timeout())))
 	defer cancel()
+	ctx, release := s.optional(ctx)
+	defer release()
 	select {
 	case <-s.left:
 	case <-ctx.Done():

@@ -89,6 +89,7 @@ func (s *stop) recordTail(ctx context.Context) {
 		s.o.Logger.Warn("the log's tail is recorded, but not verified; keep the data directories unless the final "+
 			"snapshot completes", "hibernation", s.hibernation, "error", unsafe)
 	case s.hibernated():
+		s.resumable = true
 		s.o.Logger.Info("the cluster is resumable: the bucket holds every acknowledged write; "+
 			"taking a snapshot to speed up the resume", "hibernation", s.hibernation, "after", s.elapsed())
 	case err != nil && ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported):
