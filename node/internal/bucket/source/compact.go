@@ -89,7 +89,13 @@ func (c Compaction) rewrite(ctx context.Context, name string, t *Tail) (objects 
 		objects, builder = append(objects, o), backup.LogBuilder{}
 		return err
 	}
-	expired := uint32(max(0, t.Cut.Add(-backup.LogOverlap).Unix()))
+	// The cut is a cluster time, which stays ahead for hours after a clock was wrong. A tombstone cannot be undone, so
+	// the clock that clients' requests are judged by must have reached the expiry too.
+	expiredBy := t.Cut
+	if now := c.Bucket.Now(); now.Before(expiredBy) {
+		expiredBy = now
+	}
+	expired := uint32(max(0, expiredBy.Add(-backup.LogOverlap).Unix()))
 	r := Reader{Bucket: c.Bucket, Partitions: m.Partitions, Tail: t, MemoryBytes: c.MemoryBytes}
 	every := func(int) bool { return true }
 	_, err = r.Read(ctx, every, false, func(ctx context.Context, p int, all []backup.Item) error {
