@@ -29,6 +29,7 @@ func (LogPruner) Prune(
 	if err != nil {
 		return 0, 0, err
 	}
+	clusters = slices.DeleteFunc(clusters, func(id string) bool { return !o.uses.mayPrune(o, id, generations) })
 	recent := slices.DeleteFunc(slices.Clone(retained), func(s Retained) bool { return !s.Recent })
 	var mu sync.Mutex
 	var obsolete []string

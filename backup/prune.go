@@ -26,6 +26,9 @@ type condemned struct {
 
 // PruneOptions of Prune.
 type PruneOptions struct {
+	// Name, unless empty, limits the prune to the generations of that name, and the cluster to Forget. Packs belong to
+	// no name: one goes when no snapshot of any cluster uses it.
+	Name string
 	// Keep is how many complete snapshots of each cluster stay, the newest; at least 1. The generations of a name count
 	// as one cluster, except across a seal that gave up data: the new cluster must not push out the last copy of that.
 	Keep int
@@ -142,7 +145,7 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 		})
 	}
 	if !o.DryRun {
-		rest.Go(func() error { return o.uses.prune(ctx, b, now, done.Retained) })
+		rest.Go(func() error { return o.uses.named(o.Name).prune(ctx, b, now, done.Retained) })
 		rest.Go(func() error {
 			_ = dropAll(ctx, b, smallRequests, o.uses.stalePins) // else they expire
 			return nil
@@ -177,6 +180,8 @@ func choose(
 	successors := succession{bucket: b, dryRun: o.DryRun, intact: map[PackID]bool{}}
 	for _, s := range slices.Backward(all) {
 		switch of := lineage(s); {
+		case s.Cluster != "" && !o.uses.mayPrune(o, s.Cluster, generations):
+			stays[s.Snapshot] = true
 		case !s.Complete():
 			g, registered := generations[s.Cluster]
 			if ended := registered && g.sealed != nil; !ended && b.Now().Before(s.Expires) {

@@ -133,6 +133,7 @@ func (g *storedGeneration) hibernationObject(what string) *blob.ListObject {
 // traced is a registered generation whose cluster is known.
 type traced struct {
 	*storedGeneration
+	name string // as in the registry
 	// successor is the newest cluster of the name. heir is the newest one that has continued with all of this one's
 	// data, which may be this one.
 	successor, heir string
@@ -147,10 +148,10 @@ func (r registry) trace(ctx context.Context, b *Bucket, wanted map[string]bool) 
 			left++
 		}
 	}
-	for _, all := range r {
+	for name, all := range r {
 		all = slices.DeleteFunc(slices.Clone(all), func(g *storedGeneration) bool { return g.founded == nil })
 		slices.Reverse(all)
-		var t traced
+		t := traced{name: name}
 		for batch := range slices.Chunk(all, 2*readers) {
 			if left == 0 {
 				break

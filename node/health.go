@@ -34,7 +34,7 @@ func (n *node) newMonitor(started time.Time) *health.Monitor {
 		Report: func() health.Report { return n.healthReport(fixed, thrashing) }, Sample: thrashing.Sample,
 	}
 	if n.bucket != nil {
-		o.ProbeBucket = n.ProbeBucket
+		o.ProbeBucket, o.OtherClusters = n.ProbeBucket, n.OtherClusters
 	}
 	return health.New(o)
 }

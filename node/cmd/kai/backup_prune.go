@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -35,6 +36,9 @@ the grace period, and deleted one grace period later. Continuous backup is kept 
 newest snapshots. Until a resumed cluster has a snapshot of its own, the snapshots and
 the continuous backup of the cluster that it started from are all kept.
 
+Clusters with another name than KAI_CLUSTER are left alone, except the one to --forget.
+If KAI_CLUSTER is not set and the bucket has no cluster named kai, all are pruned.
+
 Nodes prune automatically. Pruning is safe while snapshots and restores are running.`,
 		Example: "  kai backup prune --keep 7 --keep-daily 14 --dry-run",
 	}
@@ -65,6 +69,14 @@ Nodes prune automatically. Pruning is safe while snapshots and restores are runn
 		}
 		if opts.Keep < 1 || opts.Grace <= 0 {
 			return &backupctl.UsageError{Reason: "--keep must be at least 1, and --grace must be positive"}
+		}
+		names, err := backup.ClusterNames(ctx, r.Bucket)
+		if err != nil {
+			return err
+		}
+		// A machine that only has the bucket's URL need not know the name.
+		if _, set := a.environ["KAI_CLUSTER"]; set || slices.Contains(names, r.config.Cluster) {
+			opts.Name = r.config.Cluster
 		}
 		done, err := backup.Prune(ctx, r.Bucket, opts)
 		if err != nil {

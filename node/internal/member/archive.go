@@ -1,6 +1,9 @@
 package member
 
 import (
+	"context"
+	"slices"
+
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/data/upgrade"
@@ -40,4 +43,14 @@ func (m *Member) wireArchiver(d *DataPath) {
 	}))
 	d.add("archiver", d.Archiver.Run)
 	d.add("archive pacer", pacer.Run)
+}
+
+// OtherClusters returns the names other than KAI_CLUSTER that are registered in the bucket. The member must have one.
+func (m *Member) OtherClusters(ctx context.Context) ([]string, error) {
+	b, err := m.bucket.Get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	names, err := backup.ClusterNames(ctx, b)
+	return slices.DeleteFunc(names, func(name string) bool { return name == m.cfg.Cluster }), err
 }

@@ -191,7 +191,8 @@ func (a *Archiver) prune(ctx context.Context) bool {
 	b, err := a.o.Bucket(ctx)
 	if err == nil {
 		done, err = backup.Prune(ctx, b, backup.PruneOptions{
-			Keep: a.o.Keep, Retention: a.o.Retention, Grace: pruneGrace, Dependent: backup.LogPruner{},
+			Name: a.o.Founding.Name, Keep: a.o.Keep, Retention: a.o.Retention,
+			Grace: pruneGrace, Dependent: backup.LogPruner{},
 		})
 	}
 	if err != nil {

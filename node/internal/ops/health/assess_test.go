@@ -281,6 +281,7 @@ func TestFindings(t *testing.T) {
 			"s3://b"},
 		{func(_ *Facts, r *Report) { r.BackupKeyID = "abcd" }, "settings_differ:error", "n1", "KAI_BACKUP_KEY differs"},
 		{func(_ *Facts, r *Report) { r.Bucket.Error = "denied" }, "bucket_access:error", "n1", "n1: denied"},
+		{func(_ *Facts, r *Report) { r.Bucket.OtherClusters = "test" }, "bucket_shared:warning", "n1", "n1: test"},
 		{func(_ *Facts, r *Report) { r.BackupError = "slow" }, "backup_errors:warning", "n1", "n1: slow"},
 		{func(f *Facts, _ *Report) { f.Status.Backup = nil }, "no_backups:warning", "", "KAI_BACKUP_URL"},
 		{func(f *Facts, _ *Report) { f.Status.Backup.Newest = nil }, "no_snapshot:warning", "", "Wait for the first"},

@@ -23,6 +23,14 @@ func checkBucket(a *assessment) outcome {
 		fix: "Check KAI_BACKUP_URL, that the bucket exists and is reachable, and that the nodes' credentials may " +
 			"list, read and write it.",
 	})
+	a.flag(a.reportsWhere(func(r *Report) bool { return r.Bucket != nil && r.Bucket.OtherClusters != "" }), problem{
+		id: "bucket_shared", severity: api.SeverityWarning, one: "finds another cluster's name in the bucket's prefix",
+		many:   "find another cluster's name in the bucket's prefix",
+		detail: func(n *Node) string { return n.Report.Bucket.OtherClusters },
+		fix: "Give each cluster its own prefix in KAI_BACKUP_URL: nodes of release 0.4.0 and earlier prune every " +
+			"cluster in theirs. If the other cluster is retired, run `kai backup prune --forget` with its IDs, and " +
+			"delete clusters/NAME/ once its disks are gone.",
+	})
 	having := a.reportsWhere(func(r *Report) bool { return r.Bucket != nil })
 	pending := a.reportsWhere(func(r *Report) bool { return r.Bucket != nil && r.Bucket.Pending })
 	switch {

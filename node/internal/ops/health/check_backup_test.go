@@ -1,8 +1,10 @@
 package health
 
 import (
+	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kai/node/internal/ops/api"
@@ -36,4 +38,17 @@ func TestInheritedSnapshotCountsUntilTheClusterShouldHaveItsOwn(t *testing.T) {
 			t.Errorf("after %s, the findings are %q, want %q", uptime, got, want)
 		}
 	}
+}
+
+func TestProbeReportsOtherClusters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newProber(Options{
+			ProbeBucket:   func(context.Context) error { return nil },
+			OtherClusters: func(context.Context) ([]string, error) { return []string{"staging", "test"}, nil },
+		})
+		go p.run(t.Context())
+		if got := *p.result(true); got != (BucketAccess{OtherClusters: "staging, test"}) {
+			t.Errorf("the result is %+v", got)
+		}
+	})
 }

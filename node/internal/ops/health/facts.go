@@ -91,6 +91,8 @@ type BucketAccess struct {
 	// Pending: there is no recent result.
 	Pending bool   `json:"pending,omitempty"`
 	Error   string `json:"error,omitempty"`
+	// OtherClusters lists the other cluster names in the bucket's prefix, as one line.
+	OtherClusters string `json:"other_clusters,omitempty"`
 }
 
 // Recent counts what happened on a node within recentWindow.

@@ -29,7 +29,7 @@ type Lifecycle interface {
 	WasReady() bool
 }
 
-// Options lists the sources of a Monitor. No function but ProbeBucket may wait for the disk or the network.
+// Options lists the sources of a Monitor. Only the functions for the bucket may wait for the disk or the network.
 type Options struct {
 	Self    ring.NodeID
 	Started time.Time
@@ -47,6 +47,8 @@ type Options struct {
 	Sample func()
 	// ProbeBucket is nil without a bucket.
 	ProbeBucket func(context.Context) error
+	// OtherClusters, if not nil, returns the other names that are registered in the bucket. It follows each probe.
+	OtherClusters func(context.Context) ([]string, error)
 }
 
 // Cluster lists the sources that exist once the data path is open.
@@ -89,7 +91,7 @@ type reportQuestion struct {
 // New returns a Monitor that answers other nodes' queries at once.
 func New(o Options) *Monitor {
 	m := &Monitor{
-		o: o, sampler: newSampler(o.Clients), prober: newProber(o.ProbeBucket),
+		o: o, sampler: newSampler(o.Clients), prober: newProber(o),
 		history: newSeries(), nodeHistory: map[string]*series{},
 	}
 	m.sampler.also = o.Sample

@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 )
@@ -18,6 +19,7 @@ const (
 // looking, or to see a failure end.
 type prober struct {
 	probe  func(context.Context) error
+	others func(context.Context) ([]string, error) // may be nil
 	wanted chan struct{}
 
 	mu      sync.Mutex
@@ -25,10 +27,11 @@ type prober struct {
 	done    chan struct{} // closed when the running probe ends; nil if none runs
 	ended   time.Time     // of the last probe
 	failure string
+	sharing string // see BucketAccess.OtherClusters
 }
 
-func newProber(probe func(context.Context) error) *prober {
-	return &prober{probe: probe, wanted: make(chan struct{}, 1)}
+func newProber(o Options) *prober {
+	return &prober{probe: o.ProbeBucket, others: o.OtherClusters, wanted: make(chan struct{}, 1)}
 }
 
 func (p *prober) run(ctx context.Context) {
@@ -40,8 +43,13 @@ func (p *prober) run(ctx context.Context) {
 		}
 		bounded, cancel := context.WithTimeout(ctx, probeTimeout)
 		err := p.probe(bounded)
+		var others []string
+		if err == nil && p.others != nil {
+			others, err = p.others(bounded)
+		}
 		cancel()
 		p.mu.Lock()
+		p.sharing = plain(strings.Join(others, ", "))
 		if p.failure = ""; err != nil {
 			p.failure = plain(err.Error())
 		}
@@ -64,7 +72,9 @@ func (p *prober) result(fresh bool) *BucketAccess {
 	if p.done != nil && time.Since(p.started) > probeTimeout+time.Second { // a file system ignores deadlines
 		return &BucketAccess{Error: "the bucket does not respond"}
 	}
-	return &BucketAccess{Error: p.failure, Pending: p.failure == "" && time.Since(p.ended) > passValid}
+	return &BucketAccess{
+		Error: p.failure, Pending: p.failure == "" && time.Since(p.ended) > passValid, OtherClusters: p.sharing,
+	}
 }
 
 func (p *prober) startIfDue(fresh bool) (done <-chan struct{}) {
