@@ -114,7 +114,7 @@ func logNeededSince(
 	originStays := slices.ContainsFunc(recent, func(s Retained) bool { return s.Snapshot == BaseOf(start.Snapshot) })
 	since = time.Now().AddDate(100, 0, 0)
 	switch {
-	case len(own) < o.Keep && cluster != o.Forget && (open || originStays):
+	case o.uses.wholeLogs[cluster], len(own) < o.Keep && cluster != o.Forget && (open || originStays):
 		return time.Time{}, nil // the start of its log extends its origin
 	case len(own) > 0 && (end.Lost || own[0].Snapshot != end.Snapshot): // a final snapshot needs no log
 		since = own[0].Cut.Add(-LogOverlap)

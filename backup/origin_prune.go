@@ -15,6 +15,8 @@ type uses struct {
 	origins map[string]string
 	// sources are the clusters whose snapshots and log all stay; see originSources.
 	sources []string
+	// wholeLogs are the clusters whose log stays from its start; see keepWindow.
+	wholeLogs map[string]bool
 	// stalePins are the keys of the pins that lost nodes of ended generations have left.
 	stalePins []string
 }

@@ -32,6 +32,8 @@ type PruneOptions struct {
 	// Keep is how many complete snapshots of each cluster stay, the newest; at least 1. The generations of a name count
 	// as one cluster, except across a seal that gave up data: the new cluster must not push out the last copy of that.
 	Keep int
+	// Window keeps, beyond Keep, the snapshots and the log that a restore to any time of so long a past needs.
+	Window time.Duration
 	// Forget is the id of a cluster none of whose complete snapshots stay, or how it alone begins.
 	Forget string
 	// Grace is how long a pack that nothing names any more stays, twice over. It must be longer than a snapshot or
@@ -99,6 +101,9 @@ func Prune(ctx context.Context, b *Bucket, o PruneOptions) (done Pruned, err err
 	o.uses, err = findUses(ctx, b, o, all)
 	if err == nil {
 		generations, err = o.uses.trace(ctx, b, wanted)
+	}
+	if err == nil {
+		err = o.uses.keepWindow(ctx, b, o, all)
 	}
 	if err == nil {
 		stays, aged, err = choose(ctx, b, o, all, generations, &done)

@@ -30,7 +30,8 @@ func (r Retention) selects(snapshots []Begin, keep map[string]bool) {
 type Retained struct {
 	Begin
 	// Recent is set for the newest PruneOptions.Keep snapshots of a cluster and those held in their place, and for
-	// snapshots that a restore has pinned or that start a generation. It is not set for those kept only by age.
+	// snapshots that a restore has pinned, that start a generation or that PruneOptions.Window needs. It is not set for
+	// those kept only by age.
 	Recent bool
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/backup"
+	"kai/node/internal/bucket/archive"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/cli/progress"
 )
@@ -35,6 +36,9 @@ Periods without a snapshot do not count. An unused pack is marked once it is old
 the grace period, and deleted one grace period later. Continuous backup is kept back to the oldest of the --keep
 newest snapshots. Until a resumed cluster has a snapshot of its own, the snapshots and
 the continuous backup of the cluster that it started from are all kept.
+
+If --keep times KAI_BACKUP_INTERVAL is a day or more, as it is by default, everything that
+a restore to a time of the last day needs is kept too.
 
 Clusters with another name than KAI_CLUSTER are left alone, except the one to --forget.
 If KAI_CLUSTER is not set and the bucket has no cluster named kai, all are pruned.
@@ -70,6 +74,7 @@ Nodes prune automatically. Pruning is safe while snapshots and restores are runn
 		if opts.Keep < 1 || opts.Grace <= 0 {
 			return &backupctl.UsageError{Reason: "--keep must be at least 1, and --grace must be positive"}
 		}
+		opts.Window = archive.RestoreWindow(opts.Keep, r.config.BackupInterval)
 		names, err := backup.ClusterNames(ctx, r.Bucket)
 		if err != nil {
 			return err

@@ -192,7 +192,7 @@ func (a *Archiver) prune(ctx context.Context) bool {
 	if err == nil {
 		done, err = backup.Prune(ctx, b, backup.PruneOptions{
 			Name: a.o.Founding.Name, Keep: a.o.Keep, Retention: a.o.Retention,
-			Grace: pruneGrace, Dependent: backup.LogPruner{},
+			Window: RestoreWindow(a.o.Keep, a.o.Interval), Grace: pruneGrace, Dependent: backup.LogPruner{},
 		})
 	}
 	if err != nil {

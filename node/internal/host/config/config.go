@@ -125,7 +125,7 @@ type Config struct {
 
 	AutoRecover time.Duration `env:"KAI_AUTO_RECOVER" envDefault:"0s" means:"How long a quorum or the whole cluster must be lost before the nodes continue from the bucket by themselves, giving up the writes after the last recovery point; below 90s counts as 90s; needs KAI_BACKUP_CONTINUOUS; 0 waits for an operator" want:"0, or a duration from 1s to 365d"`
 
-	BackupKeep int `env:"KAI_BACKUP_KEEP" envDefault:"24" means:"Number of complete snapshots to retain per cluster" want:"a number from 1 to 100000"`
+	BackupKeep int `env:"KAI_BACKUP_KEEP" envDefault:"24" means:"Number of complete snapshots to retain per cluster. If that many times KAI_BACKUP_INTERVAL is a day or more, all of the last day are retained too" want:"a number from 1 to 100000"`
 
 	BackupKeepHourly int `env:"KAI_BACKUP_KEEP_HOURLY" envDefault:"0" means:"Number of hours whose first snapshot is retained in addition to KAI_BACKUP_KEEP" want:"a number from 0 to 100000"`
 
