@@ -142,8 +142,8 @@ func (c Controller) findLatest(ctx context.Context, snapshot string) (contents, 
 	return ifLogged(p), p.Gap
 }
 
-// checkReachable refuses a point that lacks changes which the user expects.
-func (c Controller) checkReachable(p *continuous.Point, partial bool) error {
+// checkReachable refuses a point that lacks changes which the user expects. See checkAfterLog for asleep.
+func (c Controller) checkReachable(p *continuous.Point, asleep, partial bool) error {
 	if period, ambiguous := p.Ambiguous(); ambiguous {
 		why := fmt.Sprintf("the times from %s to %s are ambiguous in the log, because the nodes' clocks or the "+
 			"bucket's were wrong", continuous.FormatTime(period.From), continuous.FormatTime(period.To))
@@ -159,7 +159,7 @@ func (c Controller) checkReachable(p *continuous.Point, partial bool) error {
 		return fmt.Errorf("%w; use --time %s or earlier, or --partial to restore what is there", p.Gap, end)
 	case p.Gap != nil:
 		c.Progress.Notef("warning: %v", p.Gap)
-	case !p.Time.After(p.End):
+	case !p.Time.After(p.End) || asleep:
 	case objects == 0:
 		return usagef("the bucket has no continuous backup after snapshot %s (cut %s): restore that snapshot "+
 			"without --time, and set KAI_BACKUP_CONTINUOUS for the future", p.Base.Snapshot, end)

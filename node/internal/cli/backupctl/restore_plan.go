@@ -108,10 +108,14 @@ func (c Controller) findContents(ctx context.Context, opts RestoreOptions) (cont
 	if err == nil && opts.Snapshot == "" && (opts.Time.IsZero() || opts.Time.After(point.End)) {
 		err = c.extendToTail(ctx, point, opts.Partial)
 	}
+	asleep := false
+	if err == nil && opts.Time.After(point.End) {
+		asleep, err = c.checkAfterLog(ctx, point)
+	}
 	if err != nil {
 		return contents{}, err
 	}
-	return contents{Manifest: point.Base, point: point}, c.checkReachable(point, opts.Partial)
+	return contents{Manifest: point.Base, point: point}, c.checkReachable(point, asleep, opts.Partial)
 }
 
 // checkSupported sends an empty request, so that a node without the route gets a clear error.
