@@ -101,6 +101,8 @@ func put(ctx context.Context, b *Bucket, key string, content []byte, fresh bool)
 		case failed != nil && !missing(failed):
 			// Not wrapped, because a closed handle has the code FailedPrecondition too.
 			err = fmt.Errorf("it exists, perhaps through this write: %s", failed.Error())
+		case failed != nil:
+			err = fmt.Errorf("the server refused to replace it, but it does not exist; try again: %s", err.Error())
 		}
 	}
 	if err != nil {

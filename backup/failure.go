@@ -47,6 +47,16 @@ func unlessNoSuchKey(err error) error {
 	return fmt.Errorf("the server did not find the bucket; check its URL and any proxy: %s", err.Error())
 }
 
+// unlessConflict removes any code from S3's reply 409 to a conditional write, so that the write is repeated. The reply
+// means that another request for the key was under way, and neither may have written. gocloud since 0.51 gives it the
+// code FailedPrecondition, which callers take for an existing object.
+func unlessConflict(err error) error {
+	if reply, ok := errors.AsType[smithy.APIError](err); ok && reply.ErrorCode() == "ConditionalRequestConflict" {
+		return fmt.Errorf("another request for the object was under way: %s", err.Error())
+	}
+	return err
+}
+
 // attributesOf makes one attempt at the attributes of an object. S3's reply to HEAD does not say what was not found, so
 // a download must confirm that it is the object.
 func attributesOf(ctx context.Context, b *Bucket, key string) (*blob.Attributes, error) {

@@ -74,7 +74,7 @@ func attempt(ctx context.Context, timeout time.Duration, request requestFunc) er
 	defer cancel(nil)
 	timer := time.AfterFunc(timeout, func() { cancel(errUnanswered) })
 	defer timer.Stop()
-	err := unlessNoSuchKey(denied(request(ctx, func() { timer.Reset(timeout) })))
+	err := unlessConflict(unlessNoSuchKey(denied(request(ctx, func() { timer.Reset(timeout) }))))
 	answered := err == nil || final(err) && gcerrors.Code(err) != gcerrors.Canceled
 	if answered || !errors.Is(context.Cause(ctx), errUnanswered) {
 		return err
