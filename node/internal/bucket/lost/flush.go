@@ -29,8 +29,10 @@ func (p *Plan) applyDueFlush(ctx context.Context, point *continuous.Point) error
 		return fmt.Errorf("the cluster was not sealed: cannot check for a delayed flush_all: %w", err)
 	}
 	p.pending = flush
+	// The recovery point is a cluster time, which stays ahead for hours after a clock was wrong.
+	due := !flush.Due.After(point.Complete) && !flush.Due.After(p.Bucket.Now())
 	// A generation takes no command before its registration.
-	if flush.Next != 0 && (!flush.Due.After(point.Complete) || inherited && flush.Due.Before(p.generation.At)) {
+	if flush.Next != 0 && (due || inherited && flush.Due.Before(p.generation.At)) {
 		p.Era, p.pending = max(p.Era, flush.Next), record.Cutoff{}
 	}
 	return nil
