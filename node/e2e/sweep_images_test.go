@@ -130,11 +130,24 @@ func (tr *diskTrial) keepOlderCopy() string {
 // compactableImage has so many tables in level 0 that the next start compacts them, into several files.
 var compactableImage = &diskImage{name: "compactable", from: stoppedImage, build: func(tr *diskTrial) {
 	const level0Tables = 12
-	for len(tr.files("table/*.sst")) < level0Tables {
+	for len(tr.files("table/*.sst")) < level0Tables-1 {
 		tr.session(func() error {
 			tr.must(tr.churn())
 			return tr.setAll("table-"+filepath.Base(tr.files("log/*.log")[0])+"-", 100, 3000)
 		})
+	}
+	// The stop that flushes the last table races with Badger's compactor. If that wins, the session is undone.
+	before := filepath.Join(tr.t.TempDir(), "before")
+	tr.must(copyTree(tr.victim.data, before))
+	built := within(2*slow, func() bool {
+		tr.must(os.RemoveAll(tr.victim.data))
+		tr.must(copyTree(before, tr.victim.data))
+		compacted := tr.gone("table/*.sst")
+		tr.session(func() error { return tr.setAll("table-last-", 100, 3000) })
+		return !compacted()
+	})
+	if n := len(tr.files("table/*.sst")); !built || n != level0Tables {
+		tr.t.Fatalf("the image has %d table files, and needs %d in level 0", n, level0Tables)
 	}
 }}
 
