@@ -401,9 +401,13 @@ func TestTraces(t *testing.T) {
 
 	c.nodes[1].pause()
 	down.pause()
-	for i := range 3 {
-		_, _ = a.do(command{verb: "get", key: fmt.Sprint("traced-", i)})
+	// Only about half of the keys have a replica on both paused nodes.
+	for i := range 100 {
+		got, _ := a.do(command{verb: "get", key: fmt.Sprint("traced-", i)})
 		_, _ = a.do(command{verb: "set", key: fmt.Sprint("traced-", i), value: "late"})
+		if got.fate != definite {
+			break
+		}
 	}
 	late := func(x tree, phase string) bool {
 		waited := 0
