@@ -87,25 +87,6 @@ func (s *stop) wantsHibernation() bool {
 	return !slices.ContainsFunc(cluster.Configurations(s.c.Table), served) && !blocks(s.c, stays)
 }
 
-// awaitLoads lets a cluster that is still resuming finish, so that it can hibernate again.
-func (s *stop) awaitLoads(ctx context.Context) {
-	loading := func() bool {
-		c := s.cluster.Load()
-		if c == nil {
-			return s.o.Loading != nil && s.o.Loading()
-		}
-		// Without a snapshot to load, a missing slot only means that gossip has yet to deliver it.
-		return c.FromSnapshot && slices.ContainsFunc(s.o.View().Nodes, func(n ring.NodeInfo) bool {
-			return n.Alive && n.Slot < 0 && cluster.Held(c.Table, n.ID) > 0 // initial members get slots once loaded
-		})
-	}
-	for s.o.Hibernate && loading() && !passed(s.halfway(s.timeout())) && cluster.Sleep(ctx, s.o.Timing.Survey) {
-		s.progress.Do(func() {
-			s.o.Logger.Info("waiting for the cluster to load its snapshot, so that it can hibernate again")
-		})
-	}
-}
-
 // checkHibernation finds out whether other nodes have completed the hibernation for which this one is suspended.
 func (s *stop) checkHibernation(ctx context.Context) {
 	s.checkHibernationUntil(ctx, earliest(s.deadline(), time.Now().Add(s.o.Timing.Confirm)))
