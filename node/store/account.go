@@ -40,10 +40,17 @@ func (t *tail) openAccounts(all *tallies) {
 
 // account returns the account of p. The tail is locked.
 func (t *tail) account(p ring.Partition) *account {
+	indexed := p < ring.Partition(len(t.indexed))
+	if indexed && t.indexed[p] != nil {
+		return t.indexed[p]
+	}
 	a := t.accounts[p]
 	if a == nil {
 		a = &account{staged: balance{tally: t.rest}, published: balance{tally: t.rest}}
 		t.accounts[p] = a
+	}
+	if indexed {
+		t.indexed[p] = a
 	}
 	return a
 }

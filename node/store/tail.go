@@ -26,7 +26,8 @@ type tail struct {
 	noMark entry
 
 	accounts map[ring.Partition]*account
-	rest     tally // of the partitions without an account
+	indexed  [1024]*account // the first accounts again, because every write looks one up under the lock
+	rest     tally          // of the partitions without an account
 	named    namedTerms
 	// untallied: see distrustTallies.
 	untallied bool
