@@ -71,6 +71,34 @@ func Generations(ctx context.Context, b *Bucket, name string) (*Founded, *Sealed
 	return &f, s, err
 }
 
+// GenerationRecords is what the bucket stores about one generation.
+type GenerationRecords struct {
+	// Founded and Sealed are nil if they do not exist or could not be read.
+	Founded *Founded
+	Sealed  *Sealed
+	// Hibernation is valid if HibernationErr is nil.
+	Hibernation    Hibernation
+	HibernationErr error
+}
+
+// ReadGeneration reads the records of a generation at once. The error is that of the registration or the seal. The
+// result holds whatever could be read.
+func ReadGeneration(ctx context.Context, b *Bucket, name string, number uint32) (r GenerationRecords, err error) {
+	g := Generation{Name: name, Number: number}
+	var author string
+	var sealErr error
+	together(
+		func() { r.Founded, err = optionalDocument[Founded](ctx, b, generationKey(name, number, "FOUNDED")) },
+		func() { r.Sealed, sealErr = SealOf(ctx, b, name, number) },
+		func() { r.Hibernation, author, r.HibernationErr = g.readHibernation(ctx, b) },
+	)
+	if r.Founded != nil && r.HibernationErr == nil {
+		g.Cluster = r.Founded.Cluster
+		r.Hibernation, r.HibernationErr = g.ownHibernation(r.Hibernation, author)
+	}
+	return r, cmp.Or(sealErr, err)
+}
+
 // LastGeneration returns the highest generation of a name of which the bucket has any object, or 0.
 func LastGeneration(ctx context.Context, b *Bucket, name string) (newest uint32, err error) {
 	err = list(ctx, b, clustersDir+url.PathEscape(name)+"/", true, func(o *blob.ListObject) error {

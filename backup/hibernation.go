@@ -77,40 +77,60 @@ func hibernationName(number uint32) string { return fmt.Sprintf("%08d", number) 
 
 // Hibernation returns the generation's current hibernation. Usually nothing is stored for it yet.
 func (g Generation) Hibernation(ctx context.Context, b *Bucket) (Hibernation, error) {
+	h, author, err := g.readHibernation(ctx, b)
+	if err != nil {
+		return h, err
+	}
+	return g.ownHibernation(h, author)
+}
+
+// readHibernation also returns the cluster that has completed the hibernation, if one has.
+func (g Generation) readHibernation(ctx context.Context, b *Bucket) (h Hibernation, author string, err error) {
 	var newest uint32
-	err := list(ctx, b, generationKey(g.Name, g.Number, hibernationsDir), false, func(o *blob.ListObject) error {
+	err = list(ctx, b, generationKey(g.Name, g.Number, hibernationsDir), false, func(o *blob.ListObject) error {
 		if n, err := strconv.ParseUint(path.Base(path.Dir(o.Key)), 10, 32); err == nil {
 			newest = max(newest, uint32(n))
 		}
 		return nil
 	})
 	if err != nil || newest == 0 {
-		return Hibernation{Number: 1}, err
+		return Hibernation{Number: 1}, "", err
 	}
-	var r resumed
-	if err := document(ctx, b, g.hibernationKey(newest, resumedName), &r); err != nil && !missing(err) {
-		return Hibernation{}, err
+	// The order of these reads does not matter. The listing shows that ENTERED or RESUMED exists. So if RESUMED is
+	// missing, or is by empty nodes, ENTERED was there first.
+	var (
+		claim        resumed
+		first, later entered
+		errs         [3]error
+	)
+	together(
+		func() { errs[0] = document(ctx, b, g.hibernationKey(newest, resumedName), &claim) },
+		func() { errs[1] = document(ctx, b, g.hibernationKey(newest, enteredName), &first) },
+		func() { errs[2] = document(ctx, b, g.hibernationKey(newest, snapshotName), &later) },
+	)
+	switch {
+	case errs[0] != nil && !missing(errs[0]):
+		return h, "", errs[0]
+	case claim.By == byDisks:
+		return Hibernation{Number: newest + 1}, "", nil
+	case errs[1] != nil:
+		return h, "", errs[1]
+	case !IsTail(first.Snapshot):
+	case errs[2] == nil:
+		first.Snapshot = later.Snapshot
+	case !IsDamage(errs[2]):
+		return h, "", errs[2]
 	}
-	if r.By == byDisks {
-		return Hibernation{Number: newest + 1}, nil
-	}
-	var e entered
-	if err := document(ctx, b, g.hibernationKey(newest, enteredName), &e); err != nil {
-		return Hibernation{}, err
-	}
-	if e.Cluster != g.Cluster {
+	return Hibernation{Number: newest, Snapshot: first.Snapshot, TakenOver: claim.By != ""}, first.Cluster, nil
+}
+
+// ownHibernation returns h unless another cluster has completed it.
+func (g Generation) ownHibernation(h Hibernation, author string) (Hibernation, error) {
+	if h.Snapshot != "" && author != g.Cluster {
 		return Hibernation{}, fmt.Errorf("backup: cluster %s, not %s, has hibernated under the name %q: "+
-			"give each cluster its own bucket, prefix or KAI_CLUSTER", e.Cluster, g.Cluster, g.Name)
+			"give each cluster its own bucket, prefix or KAI_CLUSTER", author, g.Cluster, g.Name)
 	}
-	if IsTail(e.Snapshot) {
-		var later entered
-		if err := document(ctx, b, g.hibernationKey(newest, snapshotName), &later); err == nil {
-			e.Snapshot = later.Snapshot
-		} else if !IsDamage(err) {
-			return Hibernation{}, err
-		}
-	}
-	return Hibernation{Number: newest, Snapshot: e.Snapshot, TakenOver: r.By != ""}, nil
+	return h, nil
 }
 
 // Hibernate completes a hibernation, unless another node already has. Before the snapshot began, enough nodes to

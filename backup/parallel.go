@@ -13,6 +13,15 @@ const (
 	smallRequests = 32
 )
 
+// together calls the functions at once, and returns when all have.
+func together(functions ...func()) {
+	var wait sync.WaitGroup
+	for _, f := range functions {
+		wait.Go(f)
+	}
+	wait.Wait()
+}
+
 // sideBySide is inParallel with readers calls at a time.
 func sideBySide(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
 	return inParallel(ctx, readers, n, f)

@@ -53,20 +53,20 @@ var allowedImports = map[string]string{
 	"node/internal/ops/admin": "lifecycle api cluster console memcache query replicas ring store " +
 		"slow timekeeper topology",
 	"node/internal/data/admission":      "quorum record session",
-	"node/internal/bucket/archive":      "hibernation backup api flight membership message oneline placement record replica ring",
-	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl lost oneline progress record replicas ring source",
+	"node/internal/bucket/archive":      "generation backup api flight message oneline placement record replica ring",
+	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl generation lost oneline progress record replicas ring source",
 	"node/internal/bucket/bootstrap":    "api backup basefile cluster flight message placement rebuild record replica replicas ring store source",
 	"node/internal/data/cluster":        "message placement quorum ring",
 	"node/internal/host/config":         "datadir discovery memcache ring secure users",
 	"node/internal/cli/datactl":         "oneline placement record",
 	"node/internal/host/datadir":        "discovery membership ring store",
 	"node/internal/lifecycle/departure": "discovery",
-	"node/internal/lifecycle/drain":     "beat backup cluster api message query replicas ring",
+	"node/internal/lifecycle/drain":     "beat backup cluster api generation message query replicas ring",
 	"node/internal/ops/health":          "beat api cluster histogram lifecycle memcache oneline query replicas ring",
 	"node/internal/data/keyspace":       "beat api cluster flight hotkeys lifecycle memcache message quorum record replicas ring session",
 	"node/internal/ops/hotkeys":         "beat record",
 	"node/internal/ops/inspect":         "cluster api hotkeys message query record replicas ring",
-	"node/internal/bucket/catalog":      "api archive backup cluster continuous oneline record ring",
+	"node/internal/bucket/catalog":      "api archive backup cluster continuous generation oneline record ring",
 	"node/internal/data/mesh":           "cluster api message peer quorum ring",
 	"node/internal/data/quota":          "cluster query record ring secure users",
 	"node/internal/data/slow":           "beat clock cluster pace query ring",
@@ -74,9 +74,9 @@ var allowedImports = map[string]string{
 	"node/internal/security/trust":      "config secure",
 	"node/internal/data/timekeeper":     "beat clock query ring",
 	"node/internal/data/upgrade":        "beat cluster ring",
-	"node/internal/bucket/rebuild":      "backup message record ring source",
+	"node/internal/bucket/rebuild":      "backup generation message record ring source",
 	"node/internal/bucket/source":       "backup record ring",
-	"node/internal/lifecycle/resume":    "archive cluster membership replicas ring",
+	"node/internal/lifecycle/resume":    "cluster generation membership replicas ring",
 	"node/internal/lifecycle/seal":      "lifecycle cluster api ring",
 	"node/internal/data/topology":       "beat cluster api damage decision message placement quorum record replica replicas ring",
 	"node/internal/bucket/continuous":   "archive backup cluster api message rebuild record replicas ring source",
@@ -84,12 +84,12 @@ var allowedImports = map[string]string{
 		"cluster api datadir flight membership memcache message peer placement quorum " +
 		"record repair replica ring store",
 
-	"node/internal/lifecycle":             "beat api cluster ring store topology",
-	"node/internal/lifecycle/idle":        "cluster record session",
-	"node/internal/lifecycle/hibernation": "backup ring source",
+	"node/internal/lifecycle":      "beat api cluster ring store topology",
+	"node/internal/lifecycle/idle": "cluster record session",
 
-	"node/internal/bucket/lost":        "archive backup bootstrap catalog cluster continuous record ring",
-	"node/internal/lifecycle/recovery": "api backup cluster lost membership placement record replicas ring",
+	"node/internal/bucket/generation":  "backup cluster membership ring source",
+	"node/internal/bucket/lost":        "archive backup bootstrap catalog cluster continuous generation record ring",
+	"node/internal/lifecycle/recovery": "api backup cluster generation lost placement record replicas ring",
 
 	"node/internal/cli/bundle":      "console membership oneline",
 	"node/internal/cli/adminclient": "config console secure",
@@ -152,6 +152,9 @@ func TestImportsPointDownward(t *testing.T) {
 			ok := slices.Contains(allowed, base) || slices.Contains(allowed, anything) && !slices.Contains(restricted, base)
 			if strings.HasPrefix(imported, "kai/"+cliDir) && !isCommand(name) {
 				t.Errorf("%s imports %s, which is only for commands: move what a node needs out of it", name, imported)
+			}
+			if strings.HasPrefix(name, "node/internal/bucket/") && strings.Contains(imported, "/internal/lifecycle") {
+				t.Errorf("%s imports %s, but the lifecycle lies above the bucket", name, imported)
 			}
 			if strings.HasPrefix(imported, "kai/") && !ok {
 				t.Errorf("%s imports %s, but may import only %q", name, imported, allowed)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 )
 
 // BackupManager is a Source that describes its bucket and starts snapshots.
@@ -25,4 +26,23 @@ func serveStartSnapshot(m BackupManager, r *http.Request) (SnapshotStart, error)
 		return SnapshotStart{}, badRequest(errors.New("to start a snapshot, set confirm to the cluster's name"))
 	}
 	return m.StartSnapshot(r.Context(), confirm)
+}
+
+// registrar is a Source that can register its cluster in a bucket that lacks it.
+type registrar interface {
+	Register(ctx context.Context, confirm string) error
+}
+
+func serveRegister(s registrar, r *http.Request) (struct{}, error) {
+	confirm := r.FormValue("confirm")
+	if confirm == "" {
+		return struct{}{}, badRequest(errors.New("to register the cluster, set confirm to its name"))
+	}
+	return struct{}{}, s.Register(r.Context(), confirm)
+}
+
+// Register makes the node's cluster use the node's bucket although that lacks its records. confirm is its name.
+func (c Client) Register(ctx context.Context, confirm string) error {
+	_, err := postJSON[struct{}](ctx, c, "/api/backups/register?"+url.Values{"confirm": {confirm}}.Encode(), nil)
+	return err
 }

@@ -60,6 +60,8 @@ var routes = []route{
 	{"POST", "/api/backups/snapshot", roleAdmin, call(serveStartSnapshot),
 		"Starts a snapshot unless one is in progress, and returns `SnapshotStart`. " +
 			"`confirm` must be the cluster name."},
+	{"POST", "/api/backups/register", roleAdmin, call(serveRegister),
+		"Makes the cluster use the node's bucket although that lacks its records. `confirm` must be the cluster name."},
 	{"GET", "/api/recover", roleRead, query(Recoverer.Lost), "`Recovery`: the partitions that have lost their quorum."},
 	{"POST", "/api/recover", roleAdmin, call(serveRecover),
 		"Recovers those partitions and returns `Recovery`. `confirm` must be the cluster name."},

@@ -26,6 +26,8 @@ type genesis struct {
 	store    FoundingStore
 	log      *slog.Logger
 	newID    func() string
+	// requireData is Options.RequireData.
+	requireData bool
 
 	// registered: there is a registry. ground is what it told last, nil before that; claim is what it is to be asked for, nil for nothing.
 	registered bool
@@ -81,6 +83,7 @@ func newGenesis(o *Options) (*genesis, error) {
 	g := &genesis{
 		self: o.Self.Node, name: o.Cluster, settings: o.settings(), expect: o.Expect, store: o.Store, log: o.Logger, registered: o.Registry != nil,
 		newID: newClusterID, votes: map[ring.NodeID]bool{}, absent: map[ring.NodeID]time.Time{},
+		requireData: o.RequireData,
 	}
 	var err error
 	if g.state, err = o.Store.Load(); err != nil {
@@ -216,6 +219,9 @@ func (g *genesis) onPropose(m message) ([]outgoing, error) {
 		(g.ground == nil || g.ground.Founded != nil || f.Generation != g.ground.Generation+1) {
 		return nil, nil // it is told again
 	}
+	if g.state.Vote == nil && g.refusesEmpty(f.Snapshot) {
+		return nil, nil
+	}
 	vote := message{Kind: voted, Proposer: m.Proposer, ClusterID: f.ClusterID}
 	held, bound := g.state.Vote, FoundingState{Vote: &Vote{Proposer: m.Proposer, Founding: *f}, Provisional: provisional}
 	switch {
@@ -303,6 +309,7 @@ func (g *genesis) begin(f *ring.Founding) ([]outgoing, error) {
 	}
 	g.log.Info("cluster bootstrapped", "cluster_id", f.ClusterID, "nodes", len(f.Nodes),
 		"settings", g.settings.String())
+	g.logIfEmpty(f)
 	return g.announce(f, message{Kind: founded, Founding: f}), nil
 }
 
@@ -403,5 +410,6 @@ func (g *genesis) onFounded(m message) ([]outgoing, error) {
 func (g *genesis) logJoined(err error) {
 	if f := g.state.Founded; err == nil && f != nil {
 		g.log.Info("cluster joined", "cluster_id", f.ClusterID, "founder", isFounder(f, g.self.ID))
+		g.logIfEmpty(f)
 	}
 }

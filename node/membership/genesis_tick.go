@@ -190,7 +190,7 @@ func (g *genesis) maybePropose(live []peer, searched bool) ([]outgoing, error) {
 			"nodes", len(nodes), "expect", g.expect, "seeds_searched", searched)
 		return nil, nil
 	}
-	if g.defers() {
+	if g.defers() || g.refusesEmpty(ground.Snapshot) {
 		return nil, nil
 	}
 	nodes, provisional := g.choose(nodes)

@@ -103,6 +103,8 @@ type Options struct {
 	Registry Registry
 	// Expect is the number of nodes that found a cluster.
 	Expect int
+	// RequireData keeps the node from bootstrapping a cluster that starts from no snapshot. It may still join one.
+	RequireData bool
 	// Quorum, Partitions and VNodes are what this node would found a cluster with; a cluster
 	// founded with other values is refused.
 	Quorum             ring.Quorum

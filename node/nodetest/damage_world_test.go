@@ -19,11 +19,11 @@ import (
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
+	gen "kai/node/internal/bucket/generation"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/member"
 	"kai/node/record"
 	"kai/node/ring"
@@ -100,7 +100,7 @@ func (w *damageWorld) configure(cfg *Config) {
 	})
 	adjust(cfg, func(inc *incarnation, o *archive.Options) { o.Bucket = w.slowBucket(inc) })
 	adjust(cfg, func(inc *incarnation, o *drain.Cluster) {
-		h := o.Hibernations.(hibernation.Record)
+		h := o.Hibernations.(gen.Own)
 		h.Bucket = w.slowBucket(inc)
 		o.Hibernations = h
 	})
@@ -237,7 +237,7 @@ func (g *generation) stopAll() (*backup.Manifest, error) {
 		})
 	}
 	stops.Wait()
-	h, _, err := hibernation.Record{Bucket: opener(g.w.bucket), Founding: g.founding}.Current(context.Background())
+	h, err := gen.Read(context.Background(), g.w.bucket, g.founding.Name, g.founding.Generation)
 	if err != nil || h.Snapshot == "" {
 		return nil, errors.Join(err, errors.New("the cluster did not hibernate"))
 	}

@@ -15,6 +15,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
+	gen "kai/node/internal/bucket/generation"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/seal"
@@ -78,8 +79,8 @@ func (w *sleepyWorld) close() {
 	w.old.end()
 }
 
-func (w *sleepyWorld) registry(b *backup.Bucket) archive.Registry {
-	return archive.Registry{Bucket: opener(b), Name: clusterName}
+func (w *sleepyWorld) registry(b *backup.Bucket) gen.Registry {
+	return gen.Registry{Bucket: opener(b), Name: clusterName}
 }
 
 // hibernating sets KAI_HIBERNATE and KAI_DRAIN_TIMEOUT. A lone old node waits for the others for patience.

@@ -30,7 +30,7 @@ Exit codes: 0 success; 1 failure or damage; 2 invalid usage; 3 node unreachable.
 	}
 	cmd.AddCommand(a.backupListCommand(), a.backupShowCommand(), a.backupVerifyCommand(), a.backupPruneCommand(),
 		a.backupCreateCommand(), a.backupRestoreCommand(), a.backupDrillCommand(), a.backupSealCommand(),
-		a.backupKeysCommand(), a.backupSalvageCommand(), a.backupAcknowledgeCommand())
+		a.backupKeysCommand(), a.backupSalvageCommand(), a.backupAcknowledgeCommand(), a.backupRegisterCommand())
 	return cmd
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/lifecycle/recovery"
 )
 
@@ -27,9 +27,9 @@ stored. Nodes notice it within 30 seconds.`,
 	f := newBackupFlags(cmd)
 	cmd.RunE = a.withBucket(f, func(ctx context.Context, r backupRun) error {
 		name := r.config.Cluster
-		if g, _, err := backup.Generations(ctx, r.Bucket, name); err != nil {
+		if last, err := generation.LastNumber(ctx, r.Bucket, name); err != nil {
 			return err
-		} else if g == nil {
+		} else if last == 0 {
 			return fmt.Errorf("cluster %q is not registered in the bucket: use its nodes' KAI_CLUSTER and "+
 				"KAI_BACKUP_URL", name)
 		}

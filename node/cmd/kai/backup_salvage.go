@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/rebuild"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/host/config"
@@ -80,8 +81,8 @@ func checkSalvageName(ctx context.Context, r backupRun, m *backup.Manifest, name
 	if name == "" {
 		return nil
 	}
-	registered, err := backup.Registrations(ctx, r.Bucket)
-	named := func(f backup.Founded) bool { return f.Cluster == m.Cluster && f.Name == name }
+	registered, err := generation.Registrations(ctx, r.Bucket, name)
+	named := func(f backup.Founded) bool { return f.Cluster == m.Cluster }
 	if err != nil || name == r.config.Cluster || slices.ContainsFunc(registered, named) {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/generation"
 )
 
 const (
@@ -115,21 +115,23 @@ func (r *resumeRun) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	ground, err := r.registry().Ground(ctx)
-	if err != nil || ground.Founded == nil {
+	newest, err := r.registry().Newest(ctx)
+	if err != nil || newest.Phase != generation.Open {
 		return cmp.Or(err, errors.New("the cluster has not registered"))
 	}
-	f := ground.Founded
-	m, err := generateSnapshot(ctx, r.bucket, *f, r.count)
+	f, err := newest.Founding()
 	if err != nil {
 		return err
 	}
-	generation := backup.Generation{Name: resumeName, Number: f.Generation, Cluster: f.ClusterID}
-	return generation.Hibernate(ctx, r.bucket, 1, m.Snapshot)
+	m, err := generateSnapshot(ctx, r.bucket, f, r.count)
+	if err != nil {
+		return err
+	}
+	return newest.Hibernate(ctx, m.Snapshot)
 }
 
-func (r *resumeRun) registry() archive.Registry {
-	return archive.Registry{Name: resumeName, Bucket: func(context.Context) (*backup.Bucket, error) {
+func (r *resumeRun) registry() generation.Registry {
+	return generation.Registry{Name: resumeName, Bucket: func(context.Context) (*backup.Bucket, error) {
 		return r.bucket, nil
 	}}
 }

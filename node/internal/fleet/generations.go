@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/fleet/history"
 	"kai/node/ring"
 )
@@ -85,7 +86,7 @@ func (f *fleet) followRecoveries() {
 		}
 		lost = append(lost, f.lostPartitions()...)
 		d, err := r.Decision(f.ctx, b)
-		if seal, _ := backup.SealOf(f.ctx, b, clusterName, r.Number); seal == nil || err != nil {
+		if seal, _ := generation.SealOf(f.ctx, b, clusterName, r.Number); seal == nil || err != nil {
 			continue
 		}
 		partitions, all := lost, g.forsaken.Load()

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/member"
 	"kai/node/ring"
@@ -62,7 +62,7 @@ func (s *stage) tune(options any) {
 			}
 			return resumed(ctx)
 		}
-	case *archive.Registry:
+	case *generation.Registry:
 		room := o.Room
 		o.Room = func() int64 {
 			if s.cramped.Load() {

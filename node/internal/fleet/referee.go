@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/member"
 	"kai/node/placement"
@@ -168,7 +168,7 @@ func (f *fleet) lostPartitions() (lost []int) {
 		left := slices.DeleteFunc(slices.Clone(members), func(id ring.NodeID) bool { return !disks[id] })
 		return len(members) > 0 && len(left) < majority(len(members))
 	}
-	ground, err := archive.Registry{Bucket: f.refereeBucket.Get, Name: clusterName}.Ground(f.ctx)
+	ground, err := generation.Registry{Bucket: f.refereeBucket.Get, Name: clusterName}.Ground(f.ctx)
 	if err != nil || ground.Founded == nil || ground.Hibernated {
 		return nil
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/source"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/fleet/history"
@@ -118,7 +118,7 @@ func (r *region) recoverFrom(bucket *simbucket.Bucket, lacks func(key string) bo
 
 // nextStart returns the values that empty nodes would load.
 func (r *region) nextStart(b *backup.Bucket) (map[string]string, error) {
-	ground, err := archive.Registry{Bucket: openBucket{bucket: b}.Get, Name: clusterName}.Ground(r.ctx)
+	ground, err := generation.Registry{Bucket: openBucket{bucket: b}.Get, Name: clusterName}.Ground(r.ctx)
 	if err != nil || ground.Ended == "" {
 		return nil, errors.Join(err, errors.New("the copy is not sealed"))
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/fleet/history"
 	"kai/node/internal/fleet/simbucket"
 	"kai/node/internal/member"
@@ -22,7 +22,7 @@ var errNotResumable = errors.New("the cluster is not resumable")
 
 // hibernatedWith returns the snapshot or tail from which empty nodes would resume, or "".
 func (e *episode) hibernatedWith() string {
-	ground, err := archive.Registry{Bucket: e.refereeBucket.Get, Name: clusterName}.Ground(e.ctx)
+	ground, err := generation.Registry{Bucket: e.refereeBucket.Get, Name: clusterName}.Ground(e.ctx)
 	if err != nil || !ground.Hibernated {
 		return ""
 	}

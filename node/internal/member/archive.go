@@ -27,7 +27,8 @@ func (m *Member) wireArchiver(d *DataPath) {
 	})
 	d.Archiver = archive.New(tuned(m, archive.Options{
 		Self: m.self, Founding: d.Founding, Configuration: d.Table.Configuration, Logger: m.log,
-		Bucket: m.bucket.Get, Reopen: m.bucket.Reopen, URL: cfg.PublicBackupURL(),
+		Generation: m.own(d.Founding),
+		Bucket:     m.bucket.Get, Reopen: m.bucket.Reopen, URL: cfg.PublicBackupURL(),
 		Tag:      archive.Tag(BucketOptions(cfg)),
 		Interval: cfg.BackupInterval, Keep: cfg.BackupKeep, ScrubPeriod: cfg.BackupScrubPeriod,
 		Retention: backup.Retention{

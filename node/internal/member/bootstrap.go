@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/cluster"
 )
 
@@ -35,7 +35,13 @@ func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
 		Quarantine: d.Quarantine, Background: d.Background,
 		LoadFirst: !m.cfg.Hibernate, // only a hibernation closes the log
 		Progress:  m.Lifecycle.SetLoading, Wall: m.clocks.Cluster, Logger: m.log,
-		Resumed: func(ctx context.Context) (bool, error) { return archive.Resumed(ctx, m.bucket.Get, f) },
+		Resumed: func(ctx context.Context) (bool, error) {
+			b, err := m.bucket.Get(ctx)
+			if err != nil {
+				return false, err
+			}
+			return generation.Resumed(ctx, b, f)
+		},
 	}))
 }
 

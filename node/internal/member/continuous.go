@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/limits"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/internal/ops/api"
 	"kai/node/replica"
 	"kai/node/ring"
@@ -71,7 +71,7 @@ func (m *Member) wireContinuous(d *DataPath) {
 
 // closeLog implements drain.Backup.Tail.
 func (m *Member) closeLog(
-	ctx context.Context, d *DataPath, h hibernation.Record, t drain.Tail,
+	ctx context.Context, d *DataPath, h generation.Own, t drain.Tail,
 ) (base string, err error) {
 	if !m.upgrade.Reached(upgrade.V3)() {
 		return "", errors.ErrUnsupported

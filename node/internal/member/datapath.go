@@ -9,6 +9,7 @@ import (
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/mesh"
 	"kai/node/internal/data/slow"
 	"kai/node/internal/data/topology"
@@ -80,9 +81,12 @@ func (m *Member) RunDataPath(ctx context.Context) error {
 	}
 	d, err := m.buildDataPath(ctx)
 	if err == nil {
+		err = m.awaitGeneration(ctx, d)
+	}
+	if err == nil && ctx.Err() == nil {
 		err = m.lookForRecovery(ctx, d)
 	}
-	if err != nil {
+	if err != nil || ctx.Err() != nil {
 		return err
 	}
 	if err := m.loadAndRegister(ctx, d); err != nil || ctx.Err() != nil {
@@ -125,7 +129,13 @@ func (m *Member) buildDataPath(ctx context.Context) (*DataPath, error) {
 		m.wireArchiver(d)
 		m.wireContinuous(d)
 		sealable.Locks = func() bool { return f.Snapshot != "" && m.upgrade.Reached(upgrade.V4)() }
-		sealable.Ended = func(ctx context.Context) (bool, error) { return archive.Ended(ctx, m.bucket.Get, f) }
+		sealable.Ended = func(ctx context.Context) (bool, error) {
+			g, err := m.own(f).Read(ctx)
+			if errors.Is(err, generation.ErrHibernationUnknown) || errors.Is(err, generation.ErrShared) {
+				return false, nil
+			}
+			return g.Phase == generation.Sealed, err
+		}
 	}
 	m.wireTopology(d)
 	return d, errors.Join(m.checkVote(d), m.Seal.Attach(tuned(m, sealable)))

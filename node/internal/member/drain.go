@@ -8,7 +8,6 @@ import (
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/record"
 	"kai/node/store"
 )
@@ -41,7 +40,7 @@ func (m *Member) attachDrain(d *DataPath) {
 		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
 		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
 		drainable.Backup.ReadBackDue = a.ReadBackDue
-		hibernations := hibernation.Record{Bucket: m.bucket.Get, Founding: f, Room: m.room, Prepare: m.preserveFlush}
+		hibernations := m.own(f)
 		drainable.Backup.Locked, drainable.Backup.MarkLocked = m.Seal.Locked, hibernations.MarkLocked
 		if drainable.Hibernations = hibernations; d.Continuous != nil {
 			drainable.Backup.Tail = func(ctx context.Context, t drain.Tail) (string, error) {

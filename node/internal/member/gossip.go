@@ -3,6 +3,7 @@ package member
 import (
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/data/upgrade"
 	"kai/node/membership"
@@ -21,8 +22,9 @@ func (m *Member) MembershipOptions(o Options) membership.Options {
 			MaxClusterVersion: uint8(upgrade.Latest), HoldClusterVersion: uint8(cfg.HoldClusterVersion),
 		},
 		Cluster: cfg.Cluster, Quorum: cfg.Quorum, Partitions: cfg.Partitions, VNodes: cfg.VNodes,
-		Expect: cfg.BootstrapExpect, Backup: archive.Tag(BucketOptions(cfg)), Logger: o.Logger,
-		Keys: keys.Keys, AcceptPlaintext: keys.AcceptPlaintext, SendPlaintext: keys.SendPlaintext,
+		Expect: cfg.BootstrapExpect, RequireData: cfg.RequireData, Backup: archive.Tag(BucketOptions(cfg)),
+		Logger: o.Logger,
+		Keys:   keys.Keys, AcceptPlaintext: keys.AcceptPlaintext, SendPlaintext: keys.SendPlaintext,
 	}
 	if o.Bucket != nil {
 		options.Registry = o.registry()
@@ -30,8 +32,8 @@ func (m *Member) MembershipOptions(o Options) membership.Options {
 	return options
 }
 
-func (o Options) registry() archive.Registry {
-	r := archive.Registry{
+func (o Options) registry() generation.Registry {
+	r := generation.Registry{
 		Bucket: o.Bucket.Get, Name: o.Config.Cluster, Reopen: o.Bucket.Reopen, Replicas: o.Config.Quorum.N,
 		Room: func() int64 { return o.Usage().Room },
 	}

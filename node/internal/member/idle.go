@@ -99,8 +99,9 @@ func (m *Member) stopIdle(ctx, signal context.Context, p *clientPort, clientWait
 	return nil
 }
 
-// ProbeBucket checks that the member can write, read and list. The member must have a bucket.
+// ProbeBucket checks that the member can write, read and list its own bucket. The member must have a bucket.
 func (m *Member) ProbeBucket(ctx context.Context) error {
+	m.memory.Doubt() // so that Get verifies the bucket
 	b, err := m.bucket.Get(ctx)
 	if err == nil {
 		err = backup.Probe(ctx, b)

@@ -10,6 +10,7 @@ import (
 
 	"kai/backup"
 	"kai/node/flight"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/caller"
 	"kai/node/internal/data/admission"
 	"kai/node/internal/data/keyspace"
@@ -144,7 +145,8 @@ type Member struct {
 	log        *slog.Logger
 	store      Store
 	membership Membership
-	bucket     Bucket
+	bucket     Bucket // see ownBucket
+	memory     *generation.Memory
 	clocks     Clocks
 	started    time.Time
 	activity   *idle.Activity // nil without KAI_IDLE_STOP
@@ -160,9 +162,12 @@ func New() *Member { return &Member{Mesh: mesh.New(), started: time.Now()} }
 func (m *Member) Assemble(o Options) error {
 	o.Bucket = m.withClock(o.Bucket)
 	m.o, m.self, m.cfg, m.log = o, o.Identity.Node, o.Config, o.Logger
-	m.store, m.bucket, m.Lifecycle = o.Store, o.Bucket, m.newLifecycle()
+	m.store, m.Lifecycle = o.Store, m.newLifecycle()
 	m.membership = reportingMembership{o.Membership, m.Lifecycle}
 	if err := m.openFence(); err != nil {
+		return err
+	}
+	if err := m.wireBucket(); err != nil {
 		return err
 	}
 	m.Queries = query.New(query.Options{Self: m.self, View: m.membership.View, Peers: m.Mesh.Peer})

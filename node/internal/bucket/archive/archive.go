@@ -1,4 +1,4 @@
-// Package archive connects a node to its bucket. It owns the bucket handle, keeps the cluster registered, schedules
+// Package archive connects a node to its bucket. It owns the bucket handle, watches the cluster's generation, schedules
 // snapshots and prunes, replaces lost snapshots, and derives the tombstone purge horizon. Package backup implements
 // the format; backup/DESIGN.md states the invariants of both.
 package archive
@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/ops/api"
 	"kai/node/message"
 	"kai/node/ring"
@@ -42,7 +43,9 @@ type Options struct {
 	Self     ring.NodeID
 	Founding ring.Founding
 
-	Bucket Opener
+	Generation generation.Own
+
+	Bucket Opener // it must fail while Generation finds the bucket to be the wrong one
 	Reopen func() // optional; called after the bucket has failed
 	URL    string
 	Tag    string // see Tag
@@ -102,7 +105,6 @@ type Archiver struct {
 	// Only the goroutine of Run uses the rest.
 	catalog      backup.Catalog
 	health       health
-	registration *backup.Founded
 	acknowledged map[string]bool
 	scheduled    bool      // schedule has run before
 	notice       time.Time // see backup.LastNotice
@@ -150,7 +152,7 @@ func (a *Archiver) Run(ctx context.Context) error {
 }
 
 func (a *Archiver) poll(ctx context.Context) error {
-	if ended, err := Ended(ctx, a.o.Bucket, a.o.Founding); err != nil {
+	if ended, err := a.checkGeneration(ctx); err != nil {
 		return err
 	} else if ended {
 		return a.o.End(ctx)
@@ -160,7 +162,6 @@ func (a *Archiver) poll(ctx context.Context) error {
 		return err
 	}
 	b = b.Unlimited() // the limits may be minutes behind
-	a.report(ctx, registryProblem, a.keepRegistered(ctx, b))
 	a.observeDrill(ctx, b)
 	running := a.running() // first, so that a job that ends during the poll is not started again
 	if err := a.observe(ctx, b); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 )
 
 func TestLostBucketDoesNotFillTheLog(t *testing.T) {
@@ -162,7 +163,7 @@ func TestLostSnapshotIsReportedAndReplaced(t *testing.T) {
 							r.Errorf("after the repair: %+v", s)
 						}
 					}
-					g, err := Registry{Bucket: nodes[0].o.Bucket, Name: "kai"}.Ground(r.Context())
+					g, err := generation.Registry{Bucket: nodes[0].o.Bucket, Name: "kai"}.Ground(r.Context())
 					if err != nil || g.Founded == nil || g.Founded.ClusterID != testFounding.ClusterID {
 						r.Errorf("registration: %+v, %v", g, err)
 					}

@@ -7,12 +7,12 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 )
 
 func TestFailureLeavesTheBucketOpenForOthers(t *testing.T) {
@@ -26,7 +26,7 @@ func TestFailureLeavesTheBucketOpenForOthers(t *testing.T) {
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}
-	registry := Registry{Bucket: owner.Get, Name: "kai", Reopen: owner.Reopen}
+	registry := generation.Registry{Bucket: owner.Get, Name: "kai", Reopen: owner.Reopen}
 	if _, err := registry.Claim(t.Context(), testFounding); err == nil {
 		t.Fatal("registered in a deleted directory")
 	}
@@ -38,13 +38,6 @@ func TestFailureLeavesTheBucketOpenForOthers(t *testing.T) {
 	}
 	if b, err := owner.Get(t.Context()); err != nil || b.Down != shared.Down {
 		t.Errorf("the handles do not share their rate limit: %v", err)
-	}
-}
-
-func TestMismatchedRegistration(t *testing.T) {
-	_, err := decodeFounding(&backup.Founded{Cluster: "abc", Founding: []byte("{}")})
-	if err == nil || strings.Contains(err.Error(), "%!") || !strings.Contains(err.Error(), "names cluster abc") {
-		t.Error(err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 )
 
 // A damaged partition of the origin is rebuilt from older snapshots and their log.
@@ -22,6 +23,7 @@ func TestNoPruneBeforeTheOriginHasBeenRead(t *testing.T) {
 		a := r.node(0, r.bucket)
 		a.o.Keep, a.o.Founding.ClusterID, a.o.Founding.Snapshot = 1, "fedcba9876543210", "origin"
 		a.o.Founding.Generation = 2
+		a.o.Generation.Founding, a.o.Generation.Memory = a.o.Founding, new(generation.Memory)
 		a.scheduled = true // as after a first attempt that has failed
 		kept := func() bool {
 			complete, err := backup.IsComplete(r.Context(), r.bucket, "older")

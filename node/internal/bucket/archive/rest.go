@@ -67,7 +67,7 @@ func (a *Archiver) anyInProgress() bool {
 
 // sealedOrNotified also returns true after a failure, which the poll then reports.
 func (a *Archiver) sealedOrNotified(ctx context.Context) bool {
-	if ended, err := Ended(ctx, a.o.Bucket, a.o.Founding); ended || err != nil {
+	if ended, err := a.o.Generation.Ended(ctx); ended || err != nil {
 		return true
 	}
 	b, err := a.o.Bucket(ctx)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/mutant"
 )
 
@@ -37,7 +38,7 @@ func (r *rig) backUp(cluster, snapshot string) {
 // pruneBesideProduction has a node that keeps one snapshot prune a prefix that it shares with another name.
 func pruneBesideProduction(r *rig) error {
 	ctx, own := r.Context(), testFounding.ClusterID
-	_, err := register(ctx, r.bucket, testFounding, time.Now())
+	_, err := generation.Unregistered(r.bucket, "kai", 1).Register(ctx, testFounding)
 	r.check(err)
 	_, err = backup.Found(ctx, r.bucket, backup.Founded{Name: "production", Generation: 1, Cluster: "other"})
 	r.check(err)

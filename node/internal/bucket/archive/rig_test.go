@@ -18,6 +18,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -146,9 +147,13 @@ func (r *rig) node(i int, b *backup.Bucket) *Archiver {
 	for _, m := range r.view() {
 		c.Members = append(c.Members, m.ID)
 	}
+	own := generation.Own{
+		Bucket: func(context.Context) (*backup.Bucket, error) { return b, nil }, Founding: testFounding,
+		Memory: new(generation.Memory),
+	}
 	return New(Options{
 		Self: c.Members[i], Founding: testFounding, URL: "file:///bucket", Tag: b.Key.ID(),
-		Bucket:   func(context.Context) (*backup.Bucket, error) { return b, nil },
+		Generation: own, Bucket: own.Open,
 		Interval: r.interval, Keep: 24, Source: Source{Replica: &r.replica}, Members: r.view, Pacer: r,
 		Merger:        func() Merger { return &r.replica },
 		Configuration: func(ring.Partition) ring.Configuration { return c },

@@ -104,6 +104,9 @@ func (a *Archiver) final(ctx context.Context, r request) error {
 	waits := &backoff.ExponentialBackOff{InitialInterval: finalLook, Multiplier: 2, MaxInterval: urgentTurn}
 	_, err := backoff.Retry(ctx, func() (*backup.Manifest, error) {
 		done, err := a.take(ctx, r)
+		if err == nil { // there may be no further poll to notice a wrong bucket
+			_, err = a.checkGeneration(ctx)
+		}
 		if ctx.Err() == nil || cause == nil || done.Covered > 0 {
 			cause, covered = err, done.Covered
 		}
@@ -116,10 +119,6 @@ func (a *Archiver) final(ctx context.Context, r request) error {
 	if err != nil {
 		return fmt.Errorf("snapshot %s is incomplete, with %d of %d partitions uploaded: %w",
 			name, covered, a.o.Founding.Partitions, cause)
-	}
-	if b, err := a.o.Bucket(ctx); err == nil { // there may be no further poll to notice an emptied bucket
-		_, err = register(ctx, b.Unlimited(), a.o.Founding, a.o.Wall())
-		a.report(ctx, registryProblem, err)
 	}
 	a.PollSoon()
 	return nil

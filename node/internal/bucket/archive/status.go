@@ -40,10 +40,11 @@ func (c *counters) add(done backup.Done) {
 	c.damaged.Add(uint64(done.Damaged))
 }
 
-func (a *Archiver) setProblem(p problem, text string) {
+func (a *Archiver) setProblem(p problem, text string) (changed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.problems[p] = text
+	changed, a.problems[p] = a.problems[p] != text, text
+	return changed
 }
 
 // report records the outcome of an activity. It counts every failure and logs one a minute.

@@ -8,6 +8,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/api"
 )
@@ -29,7 +30,7 @@ func CheckTakesSnapshots(ctx context.Context, b *backup.Bucket, st api.Status) e
 		return fmt.Errorf("node %s has not confirmed its time with the other nodes yet: check kai doctor, and try "+
 			"again in a minute", st.NodeID)
 	}
-	seal, err := backup.SealOf(ctx, b, st.Cluster.Name, st.Cluster.Generation)
+	seal, err := generation.SealOf(ctx, b, st.Cluster.Name, st.Cluster.Generation)
 	if err == nil && seal != nil && seal.Cluster == st.Cluster.ID {
 		return fmt.Errorf("generation %d of cluster %q has ended, with snapshot %s: its nodes take no more snapshots",
 			seal.Generation, st.Cluster.Name, seal.Snapshot)

@@ -12,6 +12,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/ops/api"
 )
 
@@ -148,7 +149,7 @@ func (v *View) findAncestors(ctx context.Context, b *backup.Bucket, own string, 
 	if !unknown {
 		return nil
 	}
-	heirs, err := backup.Heirs(ctx, b, others, true)
+	heirs, err := generation.Successors(ctx, b, others)
 	if err != nil {
 		return fmt.Errorf("cannot read the cluster's earlier generations: %w", err)
 	}

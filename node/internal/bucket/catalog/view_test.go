@@ -14,7 +14,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/lifecycle/hibernation"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/ops/api"
 )
 
@@ -153,7 +153,7 @@ func TestKinds(t *testing.T) {
 	for name, want := range map[string]string{
 		"20261225T210000Z-0123abcd": "scheduled", "repair-20261225T210000Z-0123abcd-1": "repair",
 		"sealed-2-20261225T210000Z": "seal", final: "shutdown", "final-release": "manual",
-		hibernation.Record{}.SnapshotName(final, 3, 1): "hibernation",
+		generation.SnapshotName(final, 3, 1): "hibernation",
 	} {
 		if got := kindOf(name); got != want {
 			t.Errorf("%s is %s, want %s", name, got, want)

@@ -2,7 +2,6 @@ package lost
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/generation"
 )
 
 // logSilence is for how long before a snapshot a generation must have logged nothing to count as having no log.
@@ -26,12 +26,11 @@ type Copy struct {
 
 // OpenCopy lists the generations of a cluster's name, and the snapshots.
 func (w Workflow) OpenCopy(ctx context.Context, name string) (*Copy, error) {
-	all, err := backup.Registrations(ctx, w.Bucket)
+	all, err := generation.Registrations(ctx, w.Bucket, name)
 	if err != nil {
 		return nil, err
 	}
-	c := &Copy{Workflow: w, name: name}
-	c.generations = slices.DeleteFunc(all, func(g backup.Founded) bool { return g.Name != name })
+	c := &Copy{Workflow: w, name: name, generations: all}
 	if len(c.generations) == 0 {
 		return nil, fmt.Errorf("cluster %q is not registered in the bucket: use the URL of its bucket's copy", name)
 	}
@@ -107,11 +106,11 @@ func (c *Copy) try(ctx context.Context, g backup.Founded, s backup.Sources) (*Pl
 
 // standsAlone reports whether a snapshot was taken after its generation had stopped, or without continuous backup.
 func (c *Copy) standsAlone(ctx context.Context, g backup.Founded, m *backup.Manifest) (bool, error) {
-	end, err := catalog.EndOf(ctx, c.Bucket, g)
+	end, err := generation.Read(ctx, c.Bucket, g.Name, g.Generation)
 	if err != nil && !backup.IsDamage(err) {
 		return false, err
 	}
-	if end == m.Snapshot {
+	if end.Snapshot == m.Snapshot {
 		return true, nil
 	}
 	logged := false
@@ -124,14 +123,14 @@ func (c *Copy) standsAlone(ctx context.Context, g backup.Founded, m *backup.Mani
 
 // Seal ends every generation of the copy, so that the next one starts from start, and returns the last seal.
 func (c *Copy) Seal(ctx context.Context, start string) (*backup.Sealed, error) {
-	last, err := backup.LastGeneration(ctx, c.Bucket, c.name)
+	last, err := generation.LastNumber(ctx, c.Bucket, c.name)
 	if err != nil {
 		return nil, err
 	}
 	seal := func(g backup.Founded) (*backup.Sealed, error) {
-		return backup.Seal(ctx, c.Bucket, c.name, backup.Sealed{
-			Generation: g.Generation, Cluster: g.Cluster, Snapshot: start, At: time.Now().UTC(), Lost: true,
-		})
+		end := backup.Sealed{Snapshot: start, At: time.Now().UTC(), Lost: true}
+		ended, err := generation.AtRegistration(c.Bucket, &g).End(ctx, end)
+		return ended.Seal, err
 	}
 	var s *backup.Sealed
 	for _, g := range c.generations { // without its seal, a generation's snapshots would count as another cluster's
@@ -145,20 +144,17 @@ func (c *Copy) Seal(ctx context.Context, start string) (*backup.Sealed, error) {
 	// The last generation has a seal that names an incomplete backup, or no registration. Neither can be replaced, so
 	// one more generation, which never runs, passes start on.
 	g := c.generations[len(c.generations)-1]
-	founding, err := catalog.FoundingOf(&g)
+	founding, err := generation.FoundingOf(&g)
 	if err != nil {
 		return nil, err
 	}
-	g.Generation, g.Cluster, g.At = last+1, fmt.Sprintf("copy-%d-%s", last+1, catalog.Timestamp()), time.Now().UTC()
+	g.Generation, g.Cluster = last+1, fmt.Sprintf("copy-%d-%s", last+1, catalog.Timestamp())
 	founding.Generation, founding.ClusterID, founding.Snapshot = g.Generation, g.Cluster, start
-	if g.Founding, err = json.Marshal(founding); err != nil {
-		return nil, err
-	}
-	holder, err := backup.Found(ctx, c.Bucket, g)
+	holder, err := generation.Unregistered(c.Bucket, c.name, g.Generation).Register(ctx, founding)
 	if err != nil {
 		return nil, err
 	}
-	if holder.Cluster != g.Cluster {
+	if holder.ClusterID != g.Cluster {
 		return nil, fmt.Errorf("generation %d has just been registered; stop the replication and all nodes", last+1)
 	}
 	return seal(g)

@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"kai/backup"
-	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/generation"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -42,8 +42,7 @@ func (p *Plan) inheritedFlush(ctx context.Context) (record.Cutoff, error) {
 	if p.founding.Snapshot == "" {
 		return record.Cutoff{}, nil
 	}
-	open := func(context.Context) (*backup.Bucket, error) { return p.Bucket, nil }
-	resumed, err := archive.Resumed(ctx, open, p.founding)
+	resumed, err := generation.Resumed(ctx, p.Bucket, p.founding)
 	if err != nil {
 		return record.Cutoff{}, err
 	}

@@ -14,6 +14,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/generation"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -94,7 +95,7 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 
 // newPlan returns a plan that has no base yet.
 func (w Workflow) newPlan(g backup.Founded, all []backup.Summary) (*Plan, error) {
-	founding, err := catalog.FoundingOf(&g)
+	founding, err := generation.FoundingOf(&g)
 	p := &Plan{Workflow: w, generation: g, founding: founding}
 	for _, s := range all {
 		if s.Cluster == g.Cluster && (s.Complete() || s.Err != nil) {

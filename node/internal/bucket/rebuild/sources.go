@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/source"
 	"kai/node/record"
 )
@@ -144,7 +145,7 @@ func merged(from source.Reader, partitions []int, r rank) input {
 
 // addOrigin adds what the cluster started from, as the cluster loaded it, to partitions without a base.
 func (r *reader) addOrigin(ctx context.Context, u *union) error {
-	g, err := backup.RegistrationOf(ctx, r.bucket, r.manifest.Cluster)
+	g, err := generation.RegistrationOf(ctx, r.bucket, r.manifest.Cluster)
 	name, invalid := g.Origin()
 	if invalid != nil || name == "" {
 		return ignoreUnusable(err)

@@ -14,6 +14,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/lost"
 )
 
@@ -54,7 +55,7 @@ func (c Controller) findNewest(ctx context.Context) (*backup.Manifest, error) {
 	for _, s := range all {
 		present[s.Cluster] = true
 	}
-	heirs, err := backup.Heirs(ctx, c.Bucket, present, true)
+	heirs, err := generation.Successors(ctx, c.Bucket, present)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/source"
 )
 
@@ -83,7 +84,7 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 	if err != nil {
 		return nil, err
 	}
-	generations, _, err := catalog.Generations(ctx, c.Bucket, m.Cluster)
+	generations, _, err := generation.Lineage(ctx, c.Bucket, m.Cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +104,7 @@ func (c Controller) findPoint(ctx context.Context, snapshot string, t time.Time)
 // writerAfter returns the cluster whose log extends m at t. That is the next generation if m's own has ended with m
 // and has logged nothing that m lacks, or with a tail of m. A later tail of m includes the earlier ones.
 func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.Time) (string, error) {
-	all, i, err := catalog.Generations(ctx, c.Bucket, m.Cluster)
+	all, i, err := generation.Lineage(ctx, c.Bucket, m.Cluster)
 	extends := func(g backup.Founded) bool {
 		origin, invalid := g.Origin() // continuous.Open reports it
 		return (invalid != nil || backup.BaseOf(origin) == m.Snapshot) && (t.IsZero() || !g.At.After(t))
@@ -111,12 +112,12 @@ func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.
 	if err != nil || i+1 == len(all) || !extends(all[i+1]) {
 		return m.Cluster, err
 	}
-	seal, err := backup.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation)
+	seal, err := generation.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation)
 	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, continuous.FoldedPrefix) {
 		return m.Cluster, err
 	}
 	for i++; i+1 < len(all) && extends(all[i+1]); i++ {
-		if seal, err := backup.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation); seal == nil || seal.Lost {
+		if seal, err := generation.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation); seal == nil || seal.Lost {
 			return all[i].Cluster, err
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/source"
 )
 
@@ -15,11 +15,11 @@ import (
 // cluster slept, or that the backups of that time are gone; the last is an error. asleep is true if the generation had
 // stopped by then, and the point holds its last state.
 func (c Controller) checkAfterLog(ctx context.Context, p *continuous.Point) (asleep bool, err error) {
-	all, i, err := catalog.Generations(ctx, c.Bucket, p.Cluster)
+	all, i, err := generation.Lineage(ctx, c.Bucket, p.Cluster)
 	if err != nil || all[i].Generation == 0 {
 		return false, err
 	}
-	seal, err := backup.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation)
+	seal, err := generation.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation)
 	if err != nil {
 		return false, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/bucket/generation"
 	"kai/node/ring"
 )
 
@@ -185,9 +186,9 @@ func (c Controller) checkTombstonesKept(ctx context.Context, st console.Status, 
 // isAncestor reports whether current inherited its data from the cluster with that ID.
 func (c Controller) isAncestor(ctx context.Context, id string, current console.Cluster) (bool, error) {
 	for g := current.Generation; g > 1; g-- {
-		seal, err := backup.SealOf(ctx, c.Bucket, current.Name, g-1)
+		seal, err := generation.SealOf(ctx, c.Bucket, current.Name, g-1)
 		if err == nil && seal == nil { // it has been pruned
-			heirs, err := backup.Heirs(ctx, c.Bucket, map[string]bool{id: true}, true)
+			heirs, err := generation.Successors(ctx, c.Bucket, map[string]bool{id: true})
 			return heirs[id] == current.ID, err
 		}
 		if err != nil || seal.Snapshot == "" {

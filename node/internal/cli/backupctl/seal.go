@@ -11,6 +11,7 @@ import (
 	"kai/node/console"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/cluster"
 )
 
@@ -251,15 +252,16 @@ func (s *sealer) reopen(ctx context.Context) error {
 
 // confirmGeneration returns the current generation of a cluster if it has not ended and confirm is its name.
 func (c Controller) confirmGeneration(ctx context.Context, name, confirm string) (*backup.Founded, error) {
-	g, seal, err := backup.Generations(ctx, c.Bucket, name)
+	newest, err := generation.Newest(ctx, c.Bucket, name)
+	g := newest.Registration
 	switch {
-	case err != nil:
+	case err != nil && !errors.Is(err, generation.ErrHibernationUnknown): // a seal is the way on from that
 		return nil, err
-	case g == nil:
+	case newest.Phase == generation.Absent:
 		return nil, fmt.Errorf("cluster %q is not registered in the bucket: use its nodes' KAI_BACKUP_URL", name)
-	case seal != nil:
+	case newest.Phase == generation.Sealed:
 		return nil, fmt.Errorf("generation %d of cluster %q has already ended, with snapshot %q: start empty nodes "+
-			"to bootstrap the next one", g.Generation, name, seal.Snapshot)
+			"to bootstrap the next one", newest.Number, name, newest.Snapshot)
 	case confirm != name:
 		return nil, usagef("this permanently ends generation %d of cluster %q (%s, bootstrapped %s): rerun with "+
 			"--confirm %s", g.Generation, name, g.Cluster, g.At.Format(time.RFC3339), name)
@@ -271,13 +273,13 @@ func (c Controller) confirmGeneration(ctx context.Context, name, confirm string)
 func (c Controller) writeSeal(
 	ctx context.Context, g *backup.Founded, m *backup.Manifest, count catalog.Count, end backup.Sealed,
 ) (SealResult, error) {
-	end.Generation, end.Cluster, end.At = g.Generation, g.Cluster, time.Now().UTC()
-	seal, err := backup.Seal(ctx, c.Bucket, g.Name, end)
+	end.At = time.Now().UTC()
+	ended, err := generation.AtRegistration(c.Bucket, g).End(ctx, end)
 	switch {
 	case err != nil:
 		return SealResult{}, fmt.Errorf("the seal may or may not have been written: %w; run the command again", err)
-	case seal.Snapshot != end.Snapshot:
-		return SealResult{}, fmt.Errorf("another command sealed the cluster first, with snapshot %s", seal.Snapshot)
+	case ended.Snapshot != end.Snapshot:
+		return SealResult{}, fmt.Errorf("another command sealed the cluster first, with snapshot %s", ended.Snapshot)
 	}
 	return SealResult{g.Cluster, g.Generation, m.Snapshot, m.Cut, count, end.Lost, "", nil}, nil
 }

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"kai/backup"
-	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/lost"
 	"kai/node/internal/bucket/source"
 )
@@ -56,14 +56,11 @@ func (c Controller) tailAfter(ctx context.Context, cluster string) (string, erro
 // newestState returns the snapshot or tail with which the last generation of a cluster's name has ended or, if the
 // cluster is an earlier one, has begun. It returns "" if there is none.
 func (c Controller) newestState(ctx context.Context, cluster string) (string, error) {
-	last, err := backup.NewestRegistration(ctx, c.Bucket, cluster)
-	if last == nil {
-		return "", err
+	last, err := generation.NewestOf(ctx, c.Bucket, cluster)
+	if err != nil || last.Snapshot != "" || last.Registration == nil || last.Cluster == cluster {
+		return last.Snapshot, err
 	}
-	if name, err := catalog.EndOf(ctx, c.Bucket, *last); err != nil || name != "" || last.Cluster == cluster {
-		return name, err
-	}
-	return last.Origin()
+	return last.Registration.Origin()
 }
 
 func (c Controller) openWithBase(ctx context.Context, name string) (contents, error) {

@@ -35,6 +35,9 @@ type Config struct {
 	// BootstrapExpect is ignored once the data directory belongs to a cluster.
 	BootstrapExpect int `env:"KAI_BOOTSTRAP_EXPECT" envDefault:"1" means:"Number of nodes that bootstrap a new cluster together" want:"a number from 1 to 256, the same on all initial nodes"`
 
+	// RequireData does not affect a node that joins a cluster, or resumes one from the bucket.
+	RequireData bool `env:"KAI_REQUIRE_DATA" envDefault:"false" means:"Never bootstrap an empty cluster; set it once the cluster exists, so that a missing mount or a wrong prefix cannot look like a new store" want:"true or false"`
+
 	HoldClusterVersion int `env:"KAI_HOLD_CLUSTER_VERSION" envDefault:"0" means:"Cluster version above which this node does not let the cluster rise, so that a downgrade stays possible; 0 lets it rise once all nodes are upgraded" want:"0, or a cluster version from 1 to 255"`
 
 	Quorum ring.Quorum `env:"KAI_QUORUM" envDefault:"3:2:2" means:"N:R:W, the replicas per record, replies per read and acknowledgements per write; fixed at bootstrap" want:"N:R:W with R+W>N and W>N/2, such as 3:2:2"`

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/replicas"
 	"kai/node/ring"
@@ -45,21 +46,22 @@ func (d *Drainer) join(hibernation uint32) {
 	}
 }
 
-// current reads the hibernation state from the bucket.
-func (d *Drainer) current(ctx context.Context, c *Cluster) (h backup.Hibernation, sealed bool, err error) {
-	if h, sealed, err = c.Hibernations.Current(ctx); err != nil {
-		return h, sealed, fmt.Errorf("cannot read the hibernation state from the bucket: %w", err)
+// current reads the generation's state from the bucket.
+func (d *Drainer) current(ctx context.Context, c *Cluster) (generation.State, error) {
+	g, err := c.Hibernations.Current(ctx)
+	if err != nil {
+		return g, fmt.Errorf("cannot read the hibernation state from the bucket: %w", err)
 	}
 	var tail *string
-	if backup.IsTail(h.Snapshot) {
-		tail = new(h.Snapshot)
+	var completed uint32
+	if g.Resumable() {
+		if completed = g.Hibernation; backup.IsTail(g.Snapshot) {
+			tail = new(g.Snapshot)
+		}
 	}
-	if d.tail.Store(tail); h.Snapshot == "" {
-		d.completed.Store(0)
-	} else {
-		d.completed.Store(h.Number)
-	}
-	return h, sealed, nil
+	d.tail.Store(tail)
+	d.completed.Store(completed)
+	return g, nil
 }
 
 // blocks reports whether no partition has a quorum without the matching nodes. Reads need a write quorum too.
@@ -98,7 +100,7 @@ func (s *stop) checkHibernationUntil(ctx context.Context, until time.Time) {
 	}
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
-	_, _, _ = s.current(ctx, s.c) // after an error the last result counts
+	_, _ = s.current(ctx, s.c) // after an error the last result counts
 }
 
 // suspendCluster has enough replicas suspended to block every quorum, and returns the number of the hibernation. It
@@ -107,12 +109,12 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 	if !s.wantsHibernation() {
 		return 0, nil
 	}
-	found := make(chan uint32, 1)
+	found := make(chan generation.State, 1)
 	err := s.supervise(ctx, func(ctx context.Context) error {
 		return s.retry(ctx, "cannot begin the hibernation; retrying", func() error {
-			h, _, err := s.current(ctx, s.c)
+			g, err := s.current(ctx, s.c)
 			if err == nil {
-				found <- h.Number
+				found <- g
 			}
 			return err
 		})
@@ -120,7 +122,12 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	s.hibernation, s.joined = <-found, map[ring.NodeID]bool{}
+	g := <-found
+	if g.Phase == generation.Sealed && !g.Resumable() {
+		s.o.Logger.Warn("cannot hibernate, because an operator has sealed the cluster; taking a final snapshot")
+		return 0, nil
+	}
+	s.hibernation, s.joined = g.Hibernation, map[ring.NodeID]bool{}
 	s.o.Logger.Warn("no quorum remains after this stop: hibernating", "hibernation", s.hibernation)
 	until := earliest(time.Now().Add(s.o.Timing.Confirm), time.Now().Add(time.Until(s.deadline())/2))
 	joined := func(id ring.NodeID) bool { return s.joined[id] }
@@ -154,22 +161,23 @@ func (s *stop) markLocked(ctx context.Context) {
 func (s *stop) hibernate(
 	ctx context.Context, number uint32, final string, turn func(int) time.Duration,
 ) (string, error) {
+	isRecorded := func(g generation.State) bool { return g.Resumable() && g.Hibernation == number }
 	recorded := make(chan string, 1)
 	err := s.supervise(ctx, func(ctx context.Context) error {
 		attempt, name := 1, ""
 		return s.retry(ctx, "hibernation failed; retrying", func() error {
-			h, _, err := s.current(ctx, s.c)
+			g, err := s.current(ctx, s.c)
 			if err != nil {
 				return err
 			}
-			if h.Number != number || h.Snapshot == "" || backup.IsTail(h.Snapshot) && !h.TakenOver {
-				name = s.c.Hibernations.SnapshotName(final, number, attempt)
+			if !isRecorded(g) || backup.IsTail(g.Snapshot) && !g.Superseded() {
+				name = generation.SnapshotName(final, number, attempt)
 				// A further attempt follows damage, which the tail's base may share.
-				optional := s.resumable && attempt == 1 && h.Number == number && backup.IsTail(h.Snapshot)
+				optional := s.resumable && attempt == 1 && isRecorded(g) && backup.IsTail(g.Snapshot)
 				switch err := s.increment(ctx, name, turn, optional); {
 				case errors.Is(err, errClientWaits):
 					s.o.Logger.Info("final snapshot cancelled", "reason", err.Error())
-					recorded <- h.Snapshot
+					recorded <- g.Snapshot
 					return nil
 				case err != nil:
 					return err
@@ -186,12 +194,12 @@ func (s *stop) hibernate(
 				if err != nil {
 					return err
 				}
-				if h, _, err = s.current(ctx, s.c); err != nil {
+				if g, err = s.current(ctx, s.c); err != nil {
 					return err
 				}
 			}
-			if h.Number == number { // otherwise enough old nodes have returned and resumed
-				name = h.Snapshot
+			if isRecorded(g) { // otherwise enough old nodes have returned and resumed, or an operator has sealed it
+				name = g.Snapshot
 			}
 			recorded <- name
 			return nil

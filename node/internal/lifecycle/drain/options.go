@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 )
@@ -63,10 +63,10 @@ type Gate interface {
 	Ended() bool
 }
 
-// Hibernations is the bucket's record of this generation's hibernations. hibernation.Record implements it.
+// Hibernations is the bucket's record of this generation's hibernations. generation.Own implements it.
 type Hibernations interface {
-	// Current returns the undecided hibernation, and whether the generation is sealed.
-	Current(context.Context) (h backup.Hibernation, sealed bool, err error)
+	// Current returns the generation's state. It fails if the bucket is not this cluster's.
+	Current(context.Context) (generation.State, error)
 	// Complete verifies the snapshot and records it. The error is backup.ErrDamaged if another snapshot is needed.
 	Complete(ctx context.Context, number uint32, snapshot string) error
 	// Check returns nil if the bucket has all that a snapshot or tail needs, and backup.ErrDamaged if it does not.
@@ -74,8 +74,6 @@ type Hibernations interface {
 	// Wake and TakeOver claim a hibernation for the old disks and for empty nodes. Current tells who won.
 	Wake(ctx context.Context, number uint32) error
 	TakeOver(context.Context) error
-	// SnapshotName returns a name that only nodes use which have suspended the cluster for this hibernation.
-	SnapshotName(final string, number uint32, attempt int) string
 }
 
 // Topology is this node's part in partition moves.
@@ -107,7 +105,7 @@ type Backup struct {
 	// ReadBackDue is ReadBack for the packs that have become due for the scrub since the snapshot's parent. Only
 	// StopIdle uses it.
 	ReadBackDue func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
-	// Locked is seal.Seal.Locked, and MarkLocked is hibernation.Record.MarkLocked. Both may be nil.
+	// Locked is seal.Seal.Locked, and MarkLocked is generation.Own.MarkLocked. Both may be nil.
 	Locked     func() bool
 	MarkLocked func(ctx context.Context, number uint32) error
 	// Leave withdraws from scheduled snapshots. It waits for this node's uploads to be published, and for its prune.

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/node/internal/beat"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/replicas"
 	"kai/node/ring"
@@ -149,20 +150,20 @@ func (s *sleeper) wake(ctx context.Context) error { return s.c.Hibernations.Wake
 
 // poll reads the bucket and obeys it.
 func (s *sleeper) poll(ctx context.Context) error {
-	h, sealed, err := s.current(ctx, s.c)
+	g, err := s.current(ctx, s.c)
 	if err != nil {
 		return err
 	}
 	switch s.polled = time.Now(); {
-	case h.TakenOver && !s.Stopping():
+	case g.Superseded() && !s.Stopping():
 		return ErrSuperseded
-	case sealed || h.TakenOver:
+	case g.Phase == generation.Sealed || g.Phase == generation.TakenOver:
 		s.sealed = true
-	case h.Snapshot != "":
-		s.join(h.Number)
+	case g.Phase == generation.Hibernated:
+		s.join(g.Hibernation)
 		fallthrough
 	default:
-		if s.number != 0 && s.number < h.Number {
+		if s.number != 0 && s.number < g.Hibernation {
 			if err := s.c.Gate.Resume(ctx, s.number); err != nil {
 				return err
 			}

@@ -68,7 +68,7 @@ func (s *stop) recordTail(ctx context.Context) {
 			} else if !errors.Is(failed, backup.ErrDamaged) {
 				return failed
 			}
-			_, _, err := s.current(ctx, s.c)
+			_, err := s.current(ctx, s.c)
 			return cmp.Or(failed, err)
 		})
 		if err == nil || errors.Is(err, backup.ErrDamaged) || errors.Is(err, errQuorumBack) ||

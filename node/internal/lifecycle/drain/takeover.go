@@ -9,7 +9,7 @@ import (
 	"kai/backup"
 )
 
-// verifier is a Hibernations that can read the snapshot of a complete hibernation. hibernation.Record is one.
+// verifier is a Hibernations that can read the snapshot of a complete hibernation. generation.Own is one.
 type verifier interface {
 	// ReadAll returns backup.ErrDamaged if some of the snapshot's data is missing or corrupt.
 	ReadAll(ctx context.Context) error

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/lost"
 	"kai/node/internal/data/cluster"
 )
@@ -80,19 +81,19 @@ func (r *Recoverer) attempt(ctx context.Context, g backup.Generation) error {
 	if err != nil {
 		return err
 	}
-	registered, seal, err := backup.Generations(ctx, b, g.Name)
+	newest, err := generation.Newest(ctx, b, g.Name)
 	switch {
-	case err != nil:
+	case err != nil && !errors.Is(err, generation.ErrHibernationUnknown): // a decided recovery must still end
 		return err
-	case registered == nil || registered.Generation == g.Number && registered.Cluster != g.Cluster:
+	case newest.Phase == generation.Absent || newest.Number == g.Number && newest.Cluster != g.Cluster:
 		return errors.New("this cluster is not the one that is registered in the bucket")
-	case seal != nil || registered.Generation != g.Number:
+	case newest.Phase == generation.Sealed || newest.Number != g.Number:
 		return nil
 	}
 	w := lost.Workflow{
 		Bucket: b, Progress: logProgress{r.o.Logger}, Suffix: "-" + string(r.o.Self), MemoryBytes: r.o.MemoryBytes,
 	}
-	plan, err := w.Prepare(ctx, registered, nil)
+	plan, err := w.Prepare(ctx, newest.Registration, nil)
 	if err != nil {
 		return err
 	}
@@ -102,7 +103,7 @@ func (r *Recoverer) attempt(ctx context.Context, g backup.Generation) error {
 			return err
 		}
 	}
-	return r.complete(ctx, g, plan)
+	return r.complete(ctx, g, newest, plan)
 }
 
 // decide returns nil if this node has won the decision. Everything that could prevent the seal is checked before,
@@ -166,7 +167,7 @@ func (r *Recoverer) nextSight(ctx context.Context, g backup.Generation) (*sight,
 }
 
 // complete seals a generation whose recovery is decided. Any number of nodes may do so at once.
-func (r *Recoverer) complete(ctx context.Context, g backup.Generation, plan *lost.Plan) error {
+func (r *Recoverer) complete(ctx context.Context, g backup.Generation, state generation.State, plan *lost.Plan) error {
 	s := r.sight.Load()
 	for s.decision == nil || r.awaitsUploads(ctx, s) {
 		var err error
@@ -199,14 +200,11 @@ func (r *Recoverer) complete(ctx context.Context, g backup.Generation, plan *los
 		return err
 	}
 	// Hibernated makes the next generation gather, load and register as it does for a resume.
-	seal, err := backup.Seal(ctx, plan.Bucket, g.Name, backup.Sealed{
-		Generation: g.Number, Cluster: g.Cluster, Snapshot: start, At: r.o.Wall().UTC(),
-		Lost: true, Hibernated: true,
-	})
+	ended, err := state.End(ctx, backup.Sealed{Snapshot: start, At: r.o.Wall().UTC(), Lost: true, Hibernated: true})
 	if err != nil {
 		return fmt.Errorf("cannot write the seal: %w", err)
 	}
-	if seal.Snapshot == start {
+	if ended.Snapshot == start {
 		r.o.Logger.Warn("unattended recovery has sealed the lost generation",
 			"generation", g.Number, "snapshot", m.Snapshot, "records", count.Records)
 	}

@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/lost"
 	"kai/node/internal/ops/api"
-	"kai/node/membership"
 	"kai/node/ring"
 )
 
@@ -54,7 +54,8 @@ type Options struct {
 	After time.Duration
 
 	Bucket func(context.Context) (*backup.Bucket, error)
-	Ground func(context.Context) (membership.Ground, error)
+	// Newest reads the newest generation of Name.
+	Newest func(context.Context) (generation.State, error)
 	// Machines lists the gossip addresses of the machines that the cloud is running. It is nil without a cloud.
 	Machines func(context.Context) ([]string, error)
 

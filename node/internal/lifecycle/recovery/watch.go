@@ -9,6 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/backup"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/replicas"
 	"kai/node/placement"
@@ -147,14 +148,15 @@ func (w *watcher) generation(ctx context.Context, s *sight) (g backup.Generation
 			return g, true, nil
 		}
 	}
-	ground, err := w.o.Ground(ctx)
-	if err != nil || ground.Founded == nil {
+	newest, err := w.o.Newest(ctx)
+	if err != nil || newest.Phase == generation.Absent || newest.Phase == generation.Sealed {
 		return g, false, err
 	}
+	registered := backup.Generation{Name: newest.Name, Number: newest.Number, Cluster: newest.Cluster}
 	if !member {
-		g = generationOf(*ground.Founded)
+		g = registered
 	}
-	return g, g == generationOf(*ground.Founded) && !ground.Hibernated, nil
+	return g, g == registered && !newest.Resumable(), nil
 }
 
 // lacksQuorum reports whether some partition of g has no quorum in gossip. A node without a slot knows no partition,
@@ -236,7 +238,7 @@ func (w *watcher) answer(ctx context.Context, b *backup.Bucket, s, last *sight) 
 }
 
 func sealed(ctx context.Context, b *backup.Bucket, g backup.Generation) (bool, error) {
-	seal, err := backup.SealOf(ctx, b, g.Name, g.Number)
+	seal, err := generation.SealOf(ctx, b, g.Name, g.Number)
 	return seal != nil && seal.Cluster == g.Cluster, err
 }
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/replicas"
 	"kai/node/membership"
 	"kai/node/ring"
@@ -19,13 +19,6 @@ import (
 
 // ErrStopped means that the node is stopping and may exit at once, because no registered cluster depends on it.
 var ErrStopped = errors.New("the node was stopped before the resumed cluster was registered")
-
-// Registry is the bucket's record of generations. archive.Registry implements it.
-type Registry interface {
-	Standing(context.Context, ring.Founding) (archive.Standing, error)
-	Succeed(context.Context, ring.Founding) error
-	Claim(context.Context, ring.Founding) (ring.Founding, error)
-}
 
 // Membership is this node's part in gossip. *membership.Membership implements it.
 type Membership interface {
@@ -41,7 +34,7 @@ type Options struct {
 	Founding ring.Founding
 	// Initial is each partition's first configuration.
 	Initial    []ring.Configuration
-	Registry   Registry
+	Registry   generation.Registry
 	Membership Membership
 	// Load loads this node's share of the snapshot.
 	Load func(context.Context) error
@@ -122,8 +115,8 @@ type attempt struct {
 
 	polled time.Time
 	failed bool // the last bucket request
-	// succeeded is set once this node has tried to end the hibernation.
-	succeeded bool
+	// newest is the result of the last poll, unless that has failed or been used.
+	newest *generation.State
 }
 
 // withdraw takes a stopping node out of the resume. A registration would oblige it to upload a full snapshot before it
@@ -224,31 +217,26 @@ func (a *attempt) pollInterval() time.Duration {
 	return min(a.Poll, time.Since(a.withdrawn)/4)
 }
 
-// consult reads the cluster's standing, and takes the next step toward its registration if it could serve.
+// consult reads the bucket, and registers the cluster if it could serve.
 func (a *attempt) consult(ctx context.Context) (registered bool, err error) {
 	// Shorter than Patience, so that a claim does not arrive after the nodes on which it counted have given up.
 	ctx, cancel := context.WithTimeout(ctx, a.Patience*2/3)
 	defer cancel()
-	if a.mayRegister() && !a.succeeded {
-		// Succeed reads the bucket itself, and changes nothing unless the loaded hibernation is still undecided.
-		a.succeeded = true
-		if err := a.Registry.Succeed(ctx, a.Founding); err != nil {
+	// A short load need not be followed by another read: each step of a registration is conditional. Only a decision to
+	// wait or to give up needs the current state.
+	newest := a.newest
+	if a.newest = nil; newest == nil || !a.mayRegister() || time.Since(a.polled) > a.Poll/5 {
+		read, err := a.Registry.Newest(ctx)
+		if err != nil {
 			return false, err
 		}
+		if newest = &read; !a.mayRegister() {
+			a.newest = newest
+		}
 	}
-	standing, err := a.Registry.Standing(ctx, a.Founding)
-	switch {
-	case err != nil:
-		return false, err
-	case standing == archive.Registered:
-		return true, nil
-	case standing == archive.Overtaken:
+	standing, err := newest.Admit(ctx, a.Founding, a.mayRegister)
+	if standing == generation.Overtaken {
 		return false, fmt.Errorf("%w: other nodes were first, or an operator has sealed it", membership.ErrAbandoned)
-	case !a.mayRegister():
-		return false, nil
-	case standing == archive.Hibernating:
-		return false, a.Registry.Succeed(ctx, a.Founding)
 	}
-	chosen, err := a.Registry.Claim(ctx, a.Founding)
-	return err == nil && chosen.ClusterID == a.Founding.ClusterID, err
+	return standing == generation.Registered, err
 }

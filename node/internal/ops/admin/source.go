@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"net/http"
 
 	"kai/node/console"
@@ -26,8 +27,14 @@ type Source struct {
 	console.Tracer
 	console.ClusterTracer
 	console.SecurityReporter
+	Registrar
 	MetricsHandler http.Handler
 	Config         []api.Setting
+}
+
+// Registrar serves kai backup register.
+type Registrar interface {
+	Register(ctx context.Context, confirm string) error
 }
 
 var _ console.FullSource = Source{}

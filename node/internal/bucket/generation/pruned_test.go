@@ -1,4 +1,4 @@
-package archive
+package generation
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/internal/lifecycle/hibernation"
 	"kai/node/ring"
 )
 
@@ -42,15 +41,15 @@ func TestNodesOfAPrunedGenerationDoNotServe(t *testing.T) {
 			t.Fatalf("generation 2 was not pruned: %+v, %v", left, err)
 		}
 
-		if ended, err := Ended(ctx, open, founding(2)); err != nil || !ended {
+		disk := Own{Bucket: open, Founding: founding(2), Memory: new(Memory)}
+		if ended, err := disk.Ended(ctx); err != nil || !ended {
 			t.Errorf("an old node does not learn that its generation has ended: %v", err)
 		}
-		disk := hibernation.Record{Bucket: open, Founding: founding(2)}
 		if err := disk.Wake(ctx, 1); err != nil { // nothing is left to refuse the claim
 			t.Fatal(err)
 		}
-		if h, sealed, err := disk.Current(ctx); err != nil || !sealed || !h.TakenOver {
-			t.Errorf("an old disk finds %+v, sealed: %v, %v", h, sealed, err)
+		if s, err := disk.Current(ctx); err != nil || s.Phase != Sealed || !s.Superseded() {
+			t.Errorf("an old disk finds %+v, %v", s, err)
 		}
 		rival := founding(2)
 		rival.ClusterID = "delayed"
@@ -75,12 +74,19 @@ func TestGenerationWithoutASealDoesNotResumeAfterALaterOne(t *testing.T) {
 	if err := errors.Join(registered, succeeded, claimed); err != nil {
 		t.Fatal(err)
 	}
-	disk := hibernation.Record{Bucket: open, Founding: old}
-	_, _, resuming := disk.Current(ctx)
+	disk := Own{Bucket: open, Founding: old, Memory: new(Memory)}
+	_, resuming := disk.Current(ctx)
 	_, claiming := registry.Claim(ctx, old)
 	for what, err := range map[string]error{"resume": resuming, "wake": disk.Wake(ctx, 2), "claim": claiming} {
 		if err == nil || !strings.Contains(err.Error(), "already ended") {
 			t.Errorf("%s: %v", what, err)
 		}
+	}
+}
+
+func TestMismatchedRegistration(t *testing.T) {
+	_, err := State{Registration: &backup.Founded{Cluster: "abc", Founding: []byte("{}")}}.Founding()
+	if err == nil || strings.Contains(err.Error(), "%!") || !strings.Contains(err.Error(), "names cluster abc") {
+		t.Error(err)
 	}
 }

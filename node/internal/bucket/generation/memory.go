@@ -1,0 +1,84 @@
+package generation
+
+import (
+	"fmt"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"kai/node/internal/data/cluster"
+)
+
+// metaName is where a disk stores its progress, in decimal. Releases up to 0.4.0 ignore it.
+const metaName = "generation"
+
+// progress orders the states of a generation that is not sealed. It never falls in a bucket that keeps its objects.
+// It is 0 before the registration, 2n while hibernation n is not complete, and 2n+1 once it is.
+type progress uint64
+
+func openBefore(hibernation uint32) progress { return 2 * progress(hibernation) }
+
+func (s State) progress() progress {
+	switch s.Phase {
+	case Absent:
+		return 0
+	case Open:
+		return openBefore(s.Hibernation)
+	}
+	return openBefore(s.Hibernation) + 1
+}
+
+// Memory is what a disk knows to be in its bucket. The zero value keeps that in memory only. It is safe for concurrent
+// use.
+type Memory struct {
+	meta      cluster.Meta
+	suspended func() (hibernation uint32, durable bool)
+	// matches is true if the bucket had all of this when it was last read, and has not failed since.
+	matches atomic.Bool
+	// unsaved is true if the disk has refused the last write of seen.
+	unsaved atomic.Bool
+
+	mu   sync.Mutex
+	seen progress
+}
+
+// LoadMemory reads a disk's Memory. suspended returns the hibernation for which the node is suspended, or 0. That is
+// all that a disk of an earlier release knows about hibernations.
+func LoadMemory(meta cluster.Meta, suspended func() (uint32, bool)) (*Memory, error) {
+	stored, err := meta.Meta(metaName)
+	var seen uint64
+	if err == nil && len(stored) > 0 {
+		seen, err = strconv.ParseUint(string(stored), 10, 64)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot read what the data directory knows about its bucket: %w", err)
+	}
+	return &Memory{meta: meta, suspended: suspended, seen: progress(seen)}, nil
+}
+
+// Doubt makes the next Own.Open read the generation first. Call it when the bucket's handle is replaced.
+func (m *Memory) Doubt() { m.matches.Store(false) }
+
+func (m *Memory) known() progress {
+	var hibernation uint32
+	if m.suspended != nil {
+		hibernation, _ = m.suspended()
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return max(m.seen, openBefore(hibernation))
+}
+
+// remember does not wait for the disk, which may hang while the bucket is needed. The store commits in order, so p is
+// durable before any later write, such as the end of a suspension.
+func (m *Memory) remember(p progress) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if p <= m.seen && !m.unsaved.Swap(false) {
+		return
+	}
+	if m.seen = max(m.seen, p); m.meta != nil {
+		saved := cluster.CommitFunc(func(err error) { m.unsaved.Store(err != nil) })
+		m.meta.PutMeta(metaName, strconv.AppendUint(nil, uint64(m.seen), 10), saved)
+	}
+}

@@ -1,0 +1,176 @@
+package generation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	"kai/backup"
+	"kai/node/membership"
+	"kai/node/ring"
+)
+
+// Standing is the outcome of Admit.
+type Standing uint8
+
+const (
+	// Waiting means that the cluster can still be registered.
+	Waiting Standing = iota
+	// Registered means that the cluster holds its generation.
+	Registered
+	// Overtaken means that the cluster can never serve.
+	Overtaken
+)
+
+// Admit registers the provisional cluster f as the successor of s, which is a name's newest generation. It takes each
+// step only if ready reports that f has loaded its snapshot and could serve.
+func (s State) Admit(ctx context.Context, f ring.Founding, ready func() bool) (standing Standing, err error) {
+	for err == nil {
+		switch {
+		case s.Phase != Sealed && s.Cluster == f.ClusterID:
+			return Registered, nil
+		case s.Number < f.Generation-1 || s.Phase == Absent: // the loaded data may be the last copy, so it is kept
+			return Waiting, fmt.Errorf("the bucket has no record of generation %d of cluster %q, which this node is "+
+				"resuming; check KAI_BACKUP_URL, or restore the bucket's clusters/ directory", f.Generation-1, f.Name)
+		case s.Number >= f.Generation || !s.Resumable() || s.Snapshot != f.Snapshot:
+			return Overtaken, nil
+		case !ready():
+			return Waiting, nil
+		case s.Phase != Sealed:
+			s, err = s.TakeOver(ctx)
+		default:
+			holder, err := s.Next().Register(ctx, f)
+			if err != nil {
+				return Waiting, err
+			} else if holder.ClusterID != f.ClusterID {
+				return Overtaken, nil
+			}
+			return Registered, nil
+		}
+	}
+	return Waiting, err
+}
+
+// Resumed reports whether cluster f continues a hibernation, which it may not have taken over yet. A recovery does
+// not count: it may have lost the cancellation of a delayed flush, and no old disk can bring its generation back.
+func Resumed(ctx context.Context, b *backup.Bucket, f ring.Founding) (bool, error) {
+	if f.Generation < 2 {
+		return false, nil
+	}
+	previous, err := Read(ctx, b, f.Name, f.Generation-1)
+	return err == nil && previous.hibernatedWith(f.Snapshot), err
+}
+
+func (s State) hibernatedWith(snapshot string) bool {
+	return s.Resumable() && s.Snapshot == snapshot && (s.Seal == nil || !s.Seal.Lost)
+}
+
+// Registry is how a node without a cluster uses the generations of a name. It implements membership.Registry and
+// membership.Resumer.
+type Registry struct {
+	Bucket Opener
+	Name   string // KAI_CLUSTER
+	Reopen func() // optional; called after the bucket has failed
+	// Room returns the free bytes of this node's disk, and Replicas is N. Both are optional.
+	Room     func() int64
+	Replicas int
+}
+
+// Newest returns the state of the name's newest generation.
+func (r Registry) Newest(ctx context.Context) (State, error) {
+	b, err := r.Bucket(ctx)
+	if err != nil {
+		return State{}, err
+	}
+	s, err := Newest(ctx, b, r.Name)
+	return s, r.failed(err)
+}
+
+// Ground describes the newest generation to package membership.
+func (r Registry) Ground(ctx context.Context) (g membership.Ground, err error) {
+	s, err := r.Newest(ctx)
+	if err != nil || s.Phase == Absent {
+		return g, err
+	}
+	g.Generation, g.Snapshot = s.Number, s.Snapshot
+	if s.Phase == Sealed {
+		g.Ended, g.TakenOver = s.Cluster, s.Superseded()
+	} else {
+		founding, err := s.Founding()
+		if err != nil {
+			return membership.Ground{}, err
+		}
+		g.Founded, g.Hibernated = &founding, s.Resumable()
+	}
+	if s.Resumable() {
+		g.MinNodes = minNodes(ctx, s, r.Room, r.Replicas)
+		// To name another snapshot, an operator needs a generation that is not sealed. So if the sealed one's snapshot
+		// is damaged, the next generation is registered before its load.
+		g.Provisional = g.Hibernated || !errors.Is(backup.CheckResumable(ctx, s.bucket, s.Snapshot), backup.ErrDamaged)
+	}
+	return g, nil
+}
+
+// Claim registers f unless its generation is taken, and returns the cluster that holds it.
+func (r Registry) Claim(ctx context.Context, f ring.Founding) (holder ring.Founding, err error) {
+	b, err := r.Bucket(ctx)
+	if err != nil {
+		return holder, err
+	}
+	holder, err = Unregistered(b, f.Name, f.Generation).Register(ctx, f)
+	return holder, r.failed(err)
+}
+
+// TakeOver ends a hibernated generation before its snapshot is loaded, as a group with nodes of 0.2.0 must.
+func (r Registry) TakeOver(ctx context.Context) error {
+	s, err := r.Newest(ctx)
+	if err != nil {
+		return err
+	}
+	return r.failed(s.takeOverIfLoadable(ctx, nil, 0))
+}
+
+// failed reopens the bucket if err is not nil, and returns err.
+func (r Registry) failed(err error) error {
+	if err != nil && r.Reopen != nil {
+		r.Reopen()
+	}
+	return err
+}
+
+// takeOverIfLoadable is TakeOver for a node that has not loaded the snapshot. It claims nothing unless it could.
+func (s State) takeOverIfLoadable(ctx context.Context, room func() int64, replicas int) error {
+	if s.Phase == Hibernated {
+		if err := backup.CheckResumable(ctx, s.bucket, s.Snapshot); err != nil {
+			return err
+		}
+		if minNodes(ctx, s, room, replicas) > 1 {
+			return errors.New("this node has no room to load the snapshot beside its old data: " +
+				"start the other old nodes, or empty ones")
+		}
+	}
+	_, err := s.TakeOver(ctx)
+	return err
+}
+
+// minNodes returns how many nodes with this one's free space it takes to hold the snapshot of s. It returns 1 if that
+// is unknown: taking over or loading an unreadable snapshot reports the reason.
+func minNodes(ctx context.Context, s State, room func() int64, replicas int) int {
+	if room == nil {
+		return 1
+	}
+	m, err := backup.Open(ctx, s.bucket, backup.BaseOf(s.Snapshot))
+	if err != nil {
+		return 1
+	}
+	var bytes int64
+	for _, e := range m.Entries {
+		bytes += e.Bytes
+	}
+	free := max(room(), 1)
+	if bytes <= free {
+		return 1
+	}
+	return int(min(int64(replicas)*bytes/free+1, math.MaxInt32)) // up to N nodes each hold everything
+}
