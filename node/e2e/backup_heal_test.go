@@ -44,15 +44,19 @@ func TestBucketHeals(t *testing.T) {
 		if err := os.Rename(dir, dir+"-gone"); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, time.Minute, "the bucket is refilled", func() error {
-			if _, err := os.Stat(filepath.Join(dir, "clusters", "e2e", "00000001", "FOUNDED")); err != nil {
-				return err
-			}
+		eventually(t, time.Minute, "the nodes report the bucket", func() error {
 			for _, n := range c.nodes {
-				if !strings.Contains(n.logged(), "registration was deleted") {
+				if !strings.Contains(n.logged(), "the bucket is unavailable") {
 					return fmt.Errorf("node %s has not reported the loss", n.name)
 				}
 			}
+			return nil
+		})
+		if written, _ := filepath.Glob(filepath.Join(dir, "*")); len(written) > 0 {
+			t.Errorf("the nodes wrote %v to a bucket that lacks their cluster", written)
+		}
+		c.in(t).mustKai("backup", "register", "--confirm", "e2e", "--admin", c.nodes[0].admin())
+		eventually(t, time.Minute, "the bucket is refilled", func() error {
 			_, err := c.kai(verify...)
 			return err
 		})

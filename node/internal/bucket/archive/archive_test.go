@@ -122,7 +122,7 @@ func TestRemovedSnapshotIsNotBegunAgain(t *testing.T) {
 
 func TestLostSnapshotIsReportedAndReplaced(t *testing.T) {
 	for name, harm := range map[string]func(*rig, *backup.Manifest){
-		"bucket emptied":   func(r *rig, _ *backup.Manifest) { r.delete("") },
+		"backups deleted":  func(r *rig, _ *backup.Manifest) { r.delete("packs/"); r.delete("snapshots/") },
 		"packs deleted":    func(r *rig, _ *backup.Manifest) { r.delete("packs/") },
 		"manifest deleted": func(r *rig, m *backup.Manifest) { r.delete("snapshots/" + m.Snapshot + "/") },
 		"manifest damaged": func(r *rig, m *backup.Manifest) { r.corrupt("snapshots/" + m.Snapshot + "/MANIFEST") },
@@ -271,7 +271,6 @@ func TestFinal(t *testing.T) {
 		began := time.Now()
 		r.check(a.Final(r.Context(), "final-1", immediately))
 		r.corrupt("packs/")
-		r.delete("clusters/")
 		r.check(a.Final(r.Context(), "final-2", immediately))
 		r.restorable()
 		if time.Since(began) > time.Second || r.paced.Load() > 0 || len(r.objects("clusters/")) != 1 {
