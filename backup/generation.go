@@ -82,15 +82,18 @@ type GenerationRecords struct {
 }
 
 // ReadGeneration reads the records of a generation at once. The error is that of the registration or the seal. The
-// result holds whatever could be read.
-func ReadGeneration(ctx context.Context, b *Bucket, name string, number uint32) (r GenerationRecords, err error) {
+// result holds whatever could be read. claimed saves a round trip: it is a hibernation that the caller has just tried to
+// claim without an error, or 0.
+func ReadGeneration(
+	ctx context.Context, b *Bucket, name string, number, claimed uint32,
+) (r GenerationRecords, err error) {
 	g := Generation{Name: name, Number: number}
 	var author string
 	var sealErr error
 	together(
 		func() { r.Founded, err = optionalDocument[Founded](ctx, b, generationKey(name, number, "FOUNDED")) },
 		func() { r.Sealed, sealErr = SealOf(ctx, b, name, number) },
-		func() { r.Hibernation, author, r.HibernationErr = g.readHibernation(ctx, b) },
+		func() { r.Hibernation, author, r.HibernationErr = g.readHibernation(ctx, b, claimed) },
 	)
 	if r.Founded != nil && r.HibernationErr == nil {
 		g.Cluster = r.Founded.Cluster
@@ -159,13 +162,16 @@ func Found(ctx context.Context, b *Bucket, f Founded) (*Founded, error) {
 	f.Format = Format
 	key := generationKey(f.Name, f.Generation, "FOUNDED")
 	var there Founded
-	if err := document(ctx, b, key, &there); !missing(err) {
-		return &there, err
+	var read, unconditional, pruned error
+	together(
+		func() { read = document(ctx, b, key, &there) },
+		func() { unconditional = conditional(ctx, b) },
+		func() { pruned = Generation{f.Name, f.Generation, f.Cluster}.CheckNotPruned(ctx, b) },
+	)
+	if !missing(read) {
+		return &there, read
 	}
-	g := Generation{f.Name, f.Generation, f.Cluster}
-	checks := []func(context.Context, *Bucket) error{conditional, g.CheckNotPruned}
-	err := sideBySide(ctx, len(checks), func(ctx context.Context, i int) error { return checks[i](ctx, b) })
-	if err != nil {
+	if err := cmp.Or(unconditional, pruned); err != nil {
 		return nil, err
 	}
 	return decideDocument(ctx, b, key, f)

@@ -77,42 +77,66 @@ func hibernationName(number uint32) string { return fmt.Sprintf("%08d", number) 
 
 // Hibernation returns the generation's current hibernation. Usually nothing is stored for it yet.
 func (g Generation) Hibernation(ctx context.Context, b *Bucket) (Hibernation, error) {
-	h, author, err := g.readHibernation(ctx, b)
+	h, author, err := g.readHibernation(ctx, b, 0)
 	if err != nil {
 		return h, err
 	}
 	return g.ownHibernation(h, author)
 }
 
-// readHibernation also returns the cluster that has completed the hibernation, if one has.
-func (g Generation) readHibernation(ctx context.Context, b *Bucket) (h Hibernation, author string, err error) {
+// readHibernation also returns the cluster that has completed the hibernation, if one has. claimed is 0, or a
+// hibernation that is known to have a claim, which is then read beside the listing.
+func (g Generation) readHibernation(
+	ctx context.Context, b *Bucket, claimed uint32,
+) (h Hibernation, author string, err error) {
 	var newest uint32
+	var listed error
+	together(
+		func() { newest, listed = g.newestHibernation(ctx, b) },
+		func() {
+			if claimed > 0 {
+				h, author, err = g.readBegun(ctx, b, claimed)
+			}
+		},
+	)
+	switch {
+	case listed != nil || newest == 0:
+		return Hibernation{Number: 1}, "", listed
+	case newest != claimed:
+		return g.readBegun(ctx, b, newest)
+	}
+	return h, author, err
+}
+
+// newestHibernation returns the highest number that has any object, or 0.
+func (g Generation) newestHibernation(ctx context.Context, b *Bucket) (newest uint32, err error) {
 	err = list(ctx, b, generationKey(g.Name, g.Number, hibernationsDir), false, func(o *blob.ListObject) error {
 		if n, err := strconv.ParseUint(path.Base(path.Dir(o.Key)), 10, 32); err == nil {
 			newest = max(newest, uint32(n))
 		}
 		return nil
 	})
-	if err != nil || newest == 0 {
-		return Hibernation{Number: 1}, "", err
-	}
-	// The order of these reads does not matter. The listing shows that ENTERED or RESUMED exists. So if RESUMED is
-	// missing, or is by empty nodes, ENTERED was there first.
+	return newest, err
+}
+
+// readBegun reads a hibernation of which ENTERED or RESUMED is known to exist. The order of its reads therefore does not
+// matter: if RESUMED is missing, or is by empty nodes, ENTERED was there first.
+func (g Generation) readBegun(ctx context.Context, b *Bucket, number uint32) (h Hibernation, author string, err error) {
 	var (
 		claim        resumed
 		first, later entered
 		errs         [3]error
 	)
 	together(
-		func() { errs[0] = document(ctx, b, g.hibernationKey(newest, resumedName), &claim) },
-		func() { errs[1] = document(ctx, b, g.hibernationKey(newest, enteredName), &first) },
-		func() { errs[2] = document(ctx, b, g.hibernationKey(newest, snapshotName), &later) },
+		func() { errs[0] = document(ctx, b, g.hibernationKey(number, resumedName), &claim) },
+		func() { errs[1] = document(ctx, b, g.hibernationKey(number, enteredName), &first) },
+		func() { errs[2] = document(ctx, b, g.hibernationKey(number, snapshotName), &later) },
 	)
 	switch {
 	case errs[0] != nil && !missing(errs[0]):
 		return h, "", errs[0]
 	case claim.By == byDisks:
-		return Hibernation{Number: newest + 1}, "", nil
+		return Hibernation{Number: number + 1}, "", nil
 	case errs[1] != nil:
 		return h, "", errs[1]
 	case !IsTail(first.Snapshot):
@@ -121,7 +145,7 @@ func (g Generation) readHibernation(ctx context.Context, b *Bucket) (h Hibernati
 	case !IsDamage(errs[2]):
 		return h, "", errs[2]
 	}
-	return Hibernation{Number: newest, Snapshot: first.Snapshot, TakenOver: claim.By != ""}, first.Cluster, nil
+	return Hibernation{Number: number, Snapshot: first.Snapshot, TakenOver: claim.By != ""}, first.Cluster, nil
 }
 
 // ownHibernation returns h unless another cluster has completed it.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/backup"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
@@ -38,6 +39,8 @@ type machine struct {
 	stopping atomic.Bool
 	// clientWaits stands for a connection in the backlog of the supervisor's socket.
 	clientWaits atomic.Bool
+	// otherBucket, if set, is what the node finds in place of its bucket, as when a share is not mounted.
+	otherBucket atomic.Pointer[backup.Bucket]
 }
 
 // boot is the time between a machine's start and its loss of power.
@@ -47,6 +50,19 @@ type boot struct {
 	stop    context.Context // ends at SIGTERM
 	sigterm context.CancelFunc
 	exited  chan struct{} // the supervisor has ended
+}
+
+// mountedBucket is a machine's bucket, unless the machine has an otherBucket.
+type mountedBucket struct {
+	member.Bucket
+	machine *machine
+}
+
+func (b mountedBucket) Get(ctx context.Context) (*backup.Bucket, error) {
+	if other := b.machine.otherBucket.Load(); other != nil {
+		return other, nil
+	}
+	return b.Bucket.Get(ctx)
 }
 
 // notice is the cloud's announcement that it will reclaim a machine. It implements member.Cloud.

@@ -96,7 +96,7 @@ func (p *process) run(stop context.Context) error {
 		return errors.Join(err, parts.Store.Close())
 	}
 	source := admin.Source{
-		Admin: p.Admin, Drainer: p.Drain, Sealer: p.Seal, SelectiveRestorer: p.Restorer(),
+		Admin: p.Admin, Drainer: p.Drain, Sealer: p.Seal, SelectiveRestorer: p.Restorer(), Registrar: p.Member,
 		SecurityReporter: unprotected{}, MetricsHandler: http.NotFoundHandler(),
 	}
 	adminPort := console.New(console.Options{Listener: p.host.Listen(adminPort), Source: source, Logger: parts.Logger})
@@ -154,7 +154,7 @@ func (p *process) parts() (member.Options, error) {
 		Config: cfg, Budget: budget, Identity: identity, Version: "fleet", Logger: log,
 		Store: watchedStore{p.store, p}, Usage: func() datadir.Usage { return datadir.Usage{Room: math.MaxInt64} },
 		Links: member.Links{Dialer: p.host}, Wall: m.wall, Cloud: &m.notice,
-		Bucket: openBucket{bucket}, Machines: machines, Tune: p.tune,
+		Bucket: mountedBucket{openBucket{bucket}, m}, Machines: machines, Tune: p.tune,
 		FreeSetAside: p.freeSetAside,
 	}, err
 }

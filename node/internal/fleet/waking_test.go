@@ -27,6 +27,8 @@ func wakePlan(size int) func(*Plan) {
 func (e *episode) firstRequest(m *machine, command func(*client) error) (time.Duration, error) {
 	c, began := e.newClient(newDice(e.Seed, uint64(m.ip.As4()[3]))), e.now()
 	defer c.disconnect()
+	for m.running() == nil && e.sleep(time.Millisecond) { // a dial to a machine that is off would wait for its timeout
+	}
 	for c.connect(m); c.conn == nil && e.sleep(5*time.Millisecond); {
 		c.connect(m)
 	}
@@ -74,6 +76,10 @@ func (e *episode) replaceDisks() {
 	}
 }
 
+// maxWakeRounds bounds the bucket requests in sequence before a single node's first reply. They are counted by the
+// simulated time, of which all else takes less than one request.
+const maxWakeRounds = 18
+
 // TestFirstRequestIsServed logs how long the first reply takes. TIMELINE=1 adds the logs and the bucket's requests.
 func TestFirstRequestIsServed(t *testing.T) {
 	orderly := func(e *episode) error {
@@ -105,6 +111,9 @@ func TestFirstRequestIsServed(t *testing.T) {
 						show()
 						if err != nil {
 							return err
+						}
+						if rounds := took / e.BucketLatency; size == 1 && rounds > maxWakeRounds {
+							return fmt.Errorf("the first reply has waited for %d bucket requests in sequence", rounds)
 						}
 						t.Logf("first replies %s after the start", took.Round(time.Millisecond))
 						e.sleep(30 * time.Second)

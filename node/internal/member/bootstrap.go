@@ -36,6 +36,9 @@ func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
 		LoadFirst: !m.cfg.Hibernate, // only a hibernation closes the log
 		Progress:  m.Lifecycle.SetLoading, Wall: m.clocks.Cluster, Logger: m.log,
 		Resumed: func(ctx context.Context) (bool, error) {
+			if m.membership.Provisional() && m.registry(m.o).Invited(f) {
+				return true, nil
+			}
 			b, err := m.bucket.Get(ctx)
 			if err != nil {
 				return false, err

@@ -27,15 +27,16 @@ func (m *Member) MembershipOptions(o Options) membership.Options {
 		Keys:   keys.Keys, AcceptPlaintext: keys.AcceptPlaintext, SendPlaintext: keys.SendPlaintext,
 	}
 	if o.Bucket != nil {
-		options.Registry = o.registry()
+		options.Registry = m.registry(o)
 	}
 	return options
 }
 
-func (o Options) registry() generation.Registry {
+// registry takes the options because membership needs it before Assemble.
+func (m *Member) registry(o Options) generation.Registry {
 	r := generation.Registry{
 		Bucket: o.Bucket.Get, Name: o.Config.Cluster, Reopen: o.Bucket.Reopen, Replicas: o.Config.Quorum.N,
-		Room: func() int64 { return o.Usage().Room },
+		Room: func() int64 { return o.Usage().Room }, Last: &m.newest,
 	}
 	if o.Tune != nil {
 		o.Tune(&r)

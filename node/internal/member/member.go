@@ -147,6 +147,7 @@ type Member struct {
 	membership Membership
 	bucket     Bucket // see ownBucket
 	memory     *generation.Memory
+	newest     atomic.Pointer[generation.State] // see generation.Registry.Last
 	clocks     Clocks
 	started    time.Time
 	activity   *idle.Activity // nil without KAI_IDLE_STOP

@@ -24,7 +24,7 @@ func (m *Member) newRecoverer() *recovery.Recoverer {
 	}
 	o := recovery.Options{
 		Self: m.self, Name: m.cfg.Cluster, After: m.cfg.AutoRecover,
-		Bucket: m.bucket.Get, Newest: m.o.registry().Newest, Machines: m.o.Machines,
+		Bucket: m.bucket.Get, Newest: m.registry(m.o).Newest, Machines: m.o.Machines,
 		View: m.membership.View, Founded: m.membership.Founded, End: m.Seal.Abandon, Stopping: m.Drain.Stopping,
 		Node: func() recovery.Node {
 			if d := m.data.Load(); d != nil {

@@ -19,10 +19,13 @@ func (m *Member) loadAndRegister(ctx context.Context, d *DataPath) error {
 	}
 	err := resume.Run(ctx, tuned(m, resume.Options{
 		Self: m.self, Founding: d.Founding, Initial: d.initial,
-		Registry: m.o.registry(), Membership: m.membership, Voting: d.Replica.Healthy, Stopping: m.Drain.Stopping,
+		Registry: m.registry(m.o), Membership: m.membership, Voting: d.Replica.Healthy, Stopping: m.Drain.Stopping,
 		Load:     func(ctx context.Context) error { return m.loadSnapshot(ctx, d) },
 		Progress: m.Lifecycle.SetLoading, Logger: m.log,
 	}))
+	if err == nil {
+		m.memory.Registered()
+	}
 	if errors.Is(err, resume.ErrStopped) {
 		m.log.Info("stopping before the resumed cluster is registered; the hibernation needs no new snapshot")
 		return context.Canceled // this ends the drain, and the node stops cleanly

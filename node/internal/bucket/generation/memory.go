@@ -59,6 +59,9 @@ func LoadMemory(meta cluster.Meta, suspended func() (uint32, bool)) (*Memory, er
 // Doubt makes the next Own.Open read the generation first. Call it when the bucket's handle is replaced.
 func (m *Memory) Doubt() { m.matches.Store(false) }
 
+// Registered records that this process has just found its new cluster in the bucket, which is all that the disk knows.
+func (m *Memory) Registered() { m.matches.Store(true) }
+
 func (m *Memory) known() progress {
 	var hibernation uint32
 	if m.suspended != nil {

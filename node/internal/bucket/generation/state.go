@@ -62,8 +62,13 @@ var ErrHibernationUnknown = errors.New("cannot read the cluster's hibernations")
 
 // Read returns the state of one generation of a name.
 func Read(ctx context.Context, b *backup.Bucket, name string, number uint32) (State, error) {
+	return read(ctx, b, name, number, 0)
+}
+
+// read is Read with the argument claimed of backup.ReadGeneration.
+func read(ctx context.Context, b *backup.Bucket, name string, number, claimed uint32) (State, error) {
 	s := Unregistered(b, name, number)
-	r, err := backup.ReadGeneration(ctx, s.bucket, name, number)
+	r, err := backup.ReadGeneration(ctx, s.bucket, name, number, claimed)
 	switch {
 	case r.Sealed != nil: // a seal is final, so it does not matter what else could be read
 		s.Registration, s.Hibernation = r.Founded, max(1, r.Hibernation.Number)

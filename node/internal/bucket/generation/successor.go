@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync/atomic"
 
 	"kai/backup"
 	"kai/node/membership"
@@ -75,6 +76,8 @@ type Registry struct {
 	// Room returns the free bytes of this node's disk, and Replicas is N. Both are optional.
 	Room     func() int64
 	Replicas int
+	// Last, if not nil, receives each state that Newest has read, so that one start need not repeat the lookup.
+	Last *atomic.Pointer[State]
 }
 
 // Newest returns the state of the name's newest generation.
@@ -84,7 +87,20 @@ func (r Registry) Newest(ctx context.Context) (State, error) {
 		return State{}, err
 	}
 	s, err := Newest(ctx, b, r.Name)
+	if err == nil && r.Last != nil {
+		r.Last.Store(&s)
+	}
 	return s, r.failed(err)
+}
+
+// Invited reports whether the last read showed the hibernation that the provisional cluster f continues. Resumed
+// cannot differ from that unless f is overtaken.
+func (r Registry) Invited(f ring.Founding) bool {
+	if r.Last == nil {
+		return false
+	}
+	s := r.Last.Load()
+	return s != nil && s.Number == f.Generation-1 && s.hibernatedWith(f.Snapshot)
 }
 
 // Ground describes the newest generation to package membership.

@@ -70,7 +70,7 @@ func (s State) TakeOver(ctx context.Context) (after State, err error) {
 			return s, err
 		}
 		// The write alone proves nothing: Prune may have removed an earlier claim of the same number.
-		if after, err = Read(ctx, s.bucket, s.Name, s.Number); err != nil {
+		if after, err = read(ctx, s.bucket, s.Name, s.Number, s.Hibernation); err != nil {
 			return s, err
 		}
 	}
