@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/lifecycle/resume"
 )
 
@@ -17,8 +18,12 @@ func (m *Member) loadAndRegister(ctx context.Context, d *DataPath) error {
 		return errors.New("this node was resuming a hibernated cluster and cannot continue without its bucket; " +
 			"set KAI_BACKUP_URL")
 	}
-	err := resume.Run(ctx, tuned(m, resume.Options{
-		Self: m.self, Founding: d.Founding, Initial: d.initial,
+	loaded, err := bootstrap.Loaded(m.store, d.Founding, m.self)
+	if err != nil {
+		return err
+	}
+	err = resume.Run(ctx, tuned(m, resume.Options{
+		Self: m.self, Founding: d.Founding, Initial: d.initial, LoadedBefore: loaded,
 		Registry: m.registry(m.o), Membership: m.membership, Voting: d.Replica.Healthy, Stopping: m.Drain.Stopping,
 		Load:     func(ctx context.Context) error { return m.loadSnapshot(ctx, d) },
 		Progress: m.Lifecycle.SetLoading, Logger: m.log,

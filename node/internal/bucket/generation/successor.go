@@ -22,6 +22,8 @@ const (
 	Registered
 	// Overtaken means that the cluster can never serve.
 	Overtaken
+	// InDoubt comes with the error of a registration, which may have reached the bucket or may yet do so.
+	InDoubt
 )
 
 // Admit registers the provisional cluster f as the successor of s, which is a name's newest generation. It takes each
@@ -43,7 +45,7 @@ func (s State) Admit(ctx context.Context, f ring.Founding, ready func() bool) (s
 		default:
 			holder, err := s.Next().Register(ctx, f)
 			if err != nil {
-				return Waiting, err
+				return InDoubt, err
 			} else if holder.ClusterID != f.ClusterID {
 				return Overtaken, nil
 			}

@@ -38,6 +38,8 @@ type Options struct {
 	Membership Membership
 	// Load loads this node's share of the snapshot.
 	Load func(context.Context) error
+	// LoadedBefore is true if an earlier process has finished the load, so that the cluster may be registered already.
+	LoadedBefore bool
 	// Voting reports whether the local replica is intact.
 	Voting func() bool
 	// Stopping reports whether the node has begun an orderly stop.
@@ -117,6 +119,8 @@ type attempt struct {
 	failed bool // the last bucket request
 	// newest is the result of the last poll, unless that has failed or been used.
 	newest *generation.State
+	// claimed is set once a registration has failed in a way that leaves its outcome open.
+	claimed bool
 }
 
 // withdraw takes a stopping node out of the resume. A registration would oblige it to upload a full snapshot before it
@@ -125,15 +129,16 @@ func (a *attempt) withdraw() error {
 	if !a.Stopping() || !a.withdrawn.IsZero() {
 		return nil
 	}
-	// A node that has restarted after its load gossips its slot from the start.
-	announced := func(n ring.NodeInfo) bool { return n.ID == a.Self && n.Slot >= 0 }
-	if !a.loaded && !slices.ContainsFunc(a.Membership.View().Nodes, announced) {
+	if !a.LoadedBefore && (!a.loaded || a.noClaimUnderWay()) {
 		return ErrStopped
 	}
 	a.withdrawn = time.Now()
 	a.Membership.SetDraining(true)
 	return nil
 }
+
+// noClaimUnderWay is true if no peer exists that could register the cluster, and this process has not tried to.
+func (a *attempt) noClaimUnderWay() bool { return len(a.Founding.Nodes) == 1 && !a.claimed }
 
 // announce gossips this node's slot, which tells the other nodes that it has loaded.
 func (a *attempt) announce() error {
@@ -181,7 +186,7 @@ func (a *attempt) mayRegister() bool {
 func (a *attempt) step(ctx context.Context) (registered bool, err error) {
 	ready := a.mayRegister()
 	hopeless := time.Since(a.viableAt) >= a.Patience
-	hopeless = hopeless || !a.withdrawn.IsZero() && time.Since(a.withdrawn) >= a.Patience
+	hopeless = hopeless || !a.withdrawn.IsZero() && (time.Since(a.withdrawn) >= a.Patience || a.noClaimUnderWay())
 	if urgent := (ready || hopeless) && !a.failed; !urgent && time.Since(a.polled) < a.pollInterval() {
 		return false, nil
 	}
@@ -238,5 +243,6 @@ func (a *attempt) consult(ctx context.Context) (registered bool, err error) {
 	if standing == generation.Overtaken {
 		return false, fmt.Errorf("%w: other nodes were first, or an operator has sealed it", membership.ErrAbandoned)
 	}
+	a.claimed = a.claimed || standing == generation.InDoubt
 	return standing == generation.Registered, err
 }
