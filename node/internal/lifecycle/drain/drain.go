@@ -43,6 +43,11 @@ type Drainer struct {
 	tail        atomic.Pointer[string]
 	// unresumable is the last hibernation from which this node has found that it cannot resume by itself.
 	unresumable atomic.Uint32
+	// claim is this node's last attempt to resume with its disk. woken is the last hibernation that the old disks have
+	// ended or are about to end, and takenOver is set once empty nodes have won one. See claim.go.
+	claim     atomic.Pointer[wakeClaim]
+	woken     atomic.Uint32
+	takenOver atomic.Bool
 
 	mu sync.Mutex
 	// Until when each peer wants unthrottled handovers, and until when any wants unthrottled snapshot reads.

@@ -70,6 +70,10 @@ func (s *stop) quorumBack() bool { return len(s.risk.critical) == 0 && s.c.Votin
 // least one sees the other.
 func (s *stop) check(ctx context.Context) State {
 	s.refresh(ctx)
+	if err := s.finishWake(ctx); err != nil {
+		s.giveUp(ctx, err)
+		return Stopped
+	}
 	s.checkHibernation(ctx)
 	s.awaitAbsentPeers(ctx)
 	err := s.cannotSnapshot()

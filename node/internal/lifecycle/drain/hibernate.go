@@ -52,6 +52,7 @@ func (d *Drainer) current(ctx context.Context, c *Cluster) (generation.State, er
 	if err != nil {
 		return g, fmt.Errorf("cannot read the hibernation state from the bucket: %w", err)
 	}
+	d.noteDecisions(g)
 	var tail *string
 	var completed uint32
 	if g.Resumable() {

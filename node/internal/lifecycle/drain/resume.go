@@ -146,7 +146,7 @@ func (s *sleeper) decide(answers map[ring.NodeID]answer) func(context.Context) e
 	return nil
 }
 
-func (s *sleeper) wake(ctx context.Context) error { return s.c.Hibernations.Wake(ctx, s.number) }
+func (s *sleeper) wake(ctx context.Context) error { return s.claimWake(ctx, s.c, s.number) }
 
 // poll reads the bucket and obeys it.
 func (s *sleeper) poll(ctx context.Context) error {

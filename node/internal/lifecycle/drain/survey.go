@@ -36,6 +36,7 @@ const (
 const (
 	flagHibernates = 1 << iota
 	flagLocked
+	flagWaking
 )
 
 // stance is what a node tells its peers about its stop. The values are sent on the wire.
@@ -62,6 +63,7 @@ type answer struct {
 	hibernates bool
 	joined     uint32
 	locked     bool // see Backup.Locked
+	waking     bool // see Drainer.waking
 }
 
 // stopping reports whether the node answers and is on its way out.
@@ -80,6 +82,7 @@ func (d *Drainer) ownAnswer() answer {
 	if a.hibernates = d.o.Hibernate && c.Hibernations != nil; a.hibernates {
 		if number, durable := c.Gate.Suspended(); durable {
 			a.joined, a.locked = number, c.Backup != nil && c.Backup.Locked != nil && c.Backup.Locked()
+			a.waking = d.waking()
 		}
 	}
 	return a
@@ -102,6 +105,9 @@ func (d *Drainer) Answer(call *message.Call) {
 	}
 	if a.locked {
 		items[len(items)-1] |= flagLocked
+	}
+	if a.waking {
+		items[len(items)-1] |= flagWaking
 	}
 	call.Reply = message.Reply{Status: message.OK, Items: binary.LittleEndian.AppendUint32(items, a.joined)}
 	call.Completion.Done(call)
@@ -196,7 +202,7 @@ func parseAnswer(reply *message.Reply, draining bool) answer {
 	case tagged && len(body) >= 14:
 		return answer{
 			stance: stance(body[0]), frozenAt: int64(binary.LittleEndian.Uint64(body[1:])),
-			hibernates: body[9] != 0, locked: body[9]&flagLocked != 0,
+			hibernates: body[9] != 0, locked: body[9]&flagLocked != 0, waking: body[9]&flagWaking != 0,
 			joined: binary.LittleEndian.Uint32(body[10:]),
 		}
 	case draining:
