@@ -41,7 +41,7 @@ func (n *node) newMembership(parts member.Options) (*membership.Membership, erro
 	o := n.MembershipOptions(parts)
 	o.Bind, o.Sockets, o.Advertise = cfg.GossipListen.String(), n.opts.Listeners.Gossip, advertise.String()
 	o.Self.Name = n.name
-	o.Store = datadir.FoundingStore(cfg.DataDir)
+	o.Store = n.WatchFounding(datadir.FoundingStore(cfg.DataDir))
 	if cfg.Discovery != "" {
 		o.Find = addresses(finder)
 	}

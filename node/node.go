@@ -73,6 +73,9 @@ var ErrSuperseded = drain.ErrSuperseded
 // Run runs a node until ctx ends, its cloud terminates the instance, or it has been idle for KAI_IDLE_STOP. It returns
 // nil after a clean stop. It waits for everything that it started. If that takes over a minute, as with a hung disk,
 // it returns an error and the process must exit. After ErrSuperseded, call it again.
+//
+// With KAI_HIBERNATE, a stop that should have hibernated and has not is an error, and the data directory must be kept.
+// If that belongs to a cluster, Run starts the node in order to hibernate even if ctx has already ended.
 func Run(ctx context.Context, cfg Config, opts Options) error {
 	l := opts.Listeners
 	defer func() { l.Close() }()
@@ -107,13 +110,17 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	if err := n.openStore(); err != nil { // first, because the store locks the data directory
 		return err
 	}
-	if err := n.identify(ctx); err != nil {
+	starting := ctx
+	if n.mayNeedToHibernate() {
+		starting = context.WithoutCancel(ctx)
+	}
+	if err := n.identify(starting); err != nil {
 		return errors.Join(n.adviseChown(err), n.closeUnusedStore())
 	}
 	if err := n.assemble(clientSecurity, started); err != nil {
 		return errors.Join(n.adviseChown(err), n.closeUnusedStore())
 	}
-	if ctx.Err() != nil {
+	if starting.Err() != nil {
 		n.log.Info("node stopped")
 		return n.closeUnusedStore()
 	}
@@ -131,6 +138,16 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		return errors.Join(err, n.closeUnusedStore())
 	}
 	return n.run(ctx, l.guarded(n.log))
+}
+
+// mayNeedToHibernate reports whether a signal must not cut the start short, because the disk may hold the only copy of
+// acknowledged writes, or the bucket may list a cluster for which empty nodes would wait.
+func (n *node) mayNeedToHibernate() bool {
+	if !n.cfg.Hibernate {
+		return false
+	}
+	state, err := datadir.FoundingStore(n.cfg.DataDir).Load()
+	return err != nil || member.MayBeRegistered(state) // membership reports the error
 }
 
 // assemble builds the member, and around it the components that report on it.

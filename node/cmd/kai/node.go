@@ -37,6 +37,9 @@ The node serves clients once its cluster is bootstrapped: at once if
 KAI_BOOTSTRAP_EXPECT is 1, otherwise when that many nodes have found each other
 through KAI_DISCOVERY. "kai healthcheck --wait 1m" waits for that.
 
+With KAI_HIBERNATE, a node whose stop should have hibernated and has not exits with 1.
+Keep its data directory, and start it again.
+
 A single node also stops after KAI_IDLE_STOP without a client command. A client socket
 that systemd passes (LISTEN_FDS) takes the place of KAI_LISTEN.`,
 		Example: `  # one node
@@ -57,7 +60,8 @@ that systemd passes (LISTEN_FDS) takes the place of KAI_LISTEN.`,
 		if err != nil {
 			return failed{exitUsage, err}
 		}
-		for cmd.Context().Err() == nil || err == nil {
+		// With KAI_HIBERNATE, a signal does not cancel a restart: only a running node can save what its disk holds.
+		for cmd.Context().Err() == nil || err == nil || c.Hibernate {
 			if err = a.runNode(cmd.Context(), c, socket, hints); !errors.Is(err, node.ErrSuperseded) {
 				return err
 			}

@@ -41,6 +41,8 @@ type machine struct {
 	clientWaits atomic.Bool
 	// otherBucket, if set, is what the node finds in place of its bucket, as when a share is not mounted.
 	otherBucket atomic.Pointer[backup.Bucket]
+	// keepsDisk is true if the node's last exit said that it should have hibernated and has not.
+	keepsDisk atomic.Bool
 }
 
 // boot is the time between a machine's start and its loss of power.
@@ -128,7 +130,10 @@ func (m *machine) supervise(b *boot) (again bool) {
 	_, _, noticed := m.notice.Notice()
 	_, sound := m.disk.state()
 	empties := errors.Is(err, drain.ErrSuperseded) || errors.Is(err, membership.ErrAbandoned)
-	failed := err != nil && !empties && !errors.Is(err, errKilled) && !errors.Is(err, member.ErrNotHibernated)
+	unsaved := errors.Is(err, member.ErrKeepDisk)
+	expected := empties || unsaved || errors.Is(err, errKilled) || errors.Is(err, member.ErrNotHibernated)
+	failed := err != nil && !expected
+	m.keepsDisk.Store(unsaved)
 	m.fleet.excuses(failedOnBadDisk, failed && !sound)
 	switch {
 	case empties:
@@ -140,7 +145,7 @@ func (m *machine) supervise(b *boot) (again bool) {
 		m.fleet.note("exit 0", "machine", m)
 	case failed && sound:
 		m.fleet.fail(fmt.Errorf("%s failed on a sound disk: %w", m, err))
-	case failed:
+	case failed || unsaved:
 		m.fleet.note("exit 1", "machine", m, "error", err)
 	}
 	return err != nil

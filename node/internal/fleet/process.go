@@ -161,8 +161,8 @@ func (p *process) parts() (member.Options, error) {
 
 func (p *process) membershipOptions(parts member.Options) membership.Options {
 	m, o := p.machine, p.MembershipOptions(parts)
-	o.Transport, o.Advertise, o.Store = p.host.Gossip(gossipPort), at(m.ip, gossipPort), foundingFile{m.disk, p}
-	o.Find = m.fleet.listMachines
+	o.Transport, o.Advertise = p.host.Gossip(gossipPort), at(m.ip, gossipPort)
+	o.Store, o.Find = p.WatchFounding(foundingFile{m.disk, p}), m.fleet.listMachines
 	if m.old.Load() {
 		o.Self.MaxClusterVersion, o.Self.HoldClusterVersion = 2, 0
 	}

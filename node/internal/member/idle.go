@@ -96,7 +96,7 @@ func (m *Member) stopIdle(ctx, signal context.Context, p *clientPort, clientWait
 	if m.cfg.Hibernate && !result.Hibernated && signal.Err() == nil {
 		return ErrNotHibernated
 	}
-	return nil
+	return m.reportStop(result)
 }
 
 // ProbeBucket checks that the member can write, read and list its own bucket. The member must have a bucket.

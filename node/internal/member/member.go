@@ -154,6 +154,7 @@ type Member struct {
 	upgrade    upgrade.Tracker
 	table      atomic.Pointer[placement.Table] // set before the data path opens
 	data       atomic.Pointer[DataPath]
+	claiming   atomic.Bool // see WatchFounding
 }
 
 // New returns a member without parts. It exists before its store does, because the store calls it; see StoreOptions.

@@ -35,7 +35,7 @@ type Host struct {
 
 // Run runs the member until ctx ends, the cloud terminates the machine, the node is idle, or a task fails. It starts
 // the stages from the bottom up and stops them from the top down, so that each outlives those that use it. It closes
-// the store. After ErrNotHibernated, run a new member on the same disk.
+// the store. After ErrNotHibernated, run a new member on the same disk. After ErrKeepDisk, exit with a failure.
 func (m *Member) Run(ctx context.Context, h Host) error {
 	failed, fail := context.WithCancel(context.Background())
 	defer fail()
@@ -49,6 +49,9 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 		Task{"peers", func(ctx context.Context) error { return m.Peers.Serve(ctx, h.Peers) }},
 		Task{"queries", m.Queries.Run})
 	port := m.newClientPort(h.Clients)
+	if ctx.Err() != nil {
+		port.withdraw() // this run only hibernates, and must not take the clients that wait for the next one
+	}
 	clients := m.startStage("clients", fail, Task{"clients", port.serve},
 		Task{"admission", m.Admission.Run}, Task{"keyspace", m.Keys.Run}, Task{"sampler", m.Sampler.Run},
 		Task{"readiness", m.Lifecycle.Run})
@@ -60,14 +63,15 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 		unsaved := m.stopIdle(failed, ctx, port, h.ClientWaits)
 		return cmp.Or(m.stop(h, clients, peers, links, gossip, disk), unsaved)
 	}
+	var unsaved error
 	if failed.Err() == nil {
 		port.withdraw()
-		// A failure ends the drain: a node that a copy has superseded must not keep voting. Stop logs its own errors.
-		m.Drain.Stop(failed, ctx.Done())
+		// A failure ends the drain: a node that a copy has superseded must not keep voting.
+		unsaved = m.reportStop(m.Drain.Stop(failed, ctx.Done()))
 	} else {
 		m.Lifecycle.SetStopping("a part of the node has ended")
 	}
-	return m.stop(h, clients, peers, links, gossip, disk)
+	return cmp.Or(m.stop(h, clients, peers, links, gossip, disk), unsaved)
 }
 
 // stop ends the stages in order. The wait is bounded because peers do not replace a node while its process runs.

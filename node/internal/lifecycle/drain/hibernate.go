@@ -85,9 +85,7 @@ func (s *stop) wantsHibernation() bool {
 			return false
 		}
 	}
-	stays := func(id ring.NodeID) bool { return answers[id].stance == staying }
-	served := func(conf ring.Configuration) bool { return replicas.ReadWrite.Met(s.c.Quorum, conf.Members, stays) }
-	return !slices.ContainsFunc(cluster.Configurations(s.c.Table), served) && !blocks(s.c, stays)
+	return s.endsService()
 }
 
 // checkHibernation finds out whether other nodes have completed the hibernation for which this one is suspended.

@@ -2,6 +2,7 @@ package drain
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"kai/backup"
@@ -47,6 +48,7 @@ func (s *stop) readBackRest(ctx context.Context, number uint32, snapshot string,
 	select {
 	case err := <-done:
 		if err != nil && ctx.Err() == nil && s.suspension() == number {
+			s.unrepaired = fmt.Errorf("cannot replace the damaged packs of snapshot %s: %w", snapshot, err)
 			s.o.Logger.Error("cannot replace the damaged packs of the hibernation's snapshot; "+
 				"keep the data directories until the cluster has resumed", "snapshot", snapshot, "error", err)
 		}

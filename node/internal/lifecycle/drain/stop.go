@@ -30,6 +30,11 @@ type Result struct {
 	// Err explains why acknowledged writes of partitions without a quorum may be missing from the bucket.
 	// It has been logged.
 	Err error
+	// NotHibernated explains why empty nodes cannot resume the cluster, although KAI_HIBERNATE is set and this stop has
+	// ended all service. It has not been logged.
+	NotHibernated error
+	// NotAttached is true if KAI_HIBERNATE is set, but the stop has ended before Attach and so could check nothing.
+	NotAttached bool
 }
 
 // stop is one run of Stop. Each state has a method that blocks and returns the next state.
@@ -52,10 +57,12 @@ type stop struct {
 	resumable   bool   // the hibernation has a tail, which this node has verified
 	hibernation uint32 // the one that surveys ask peers to join, or 0
 	// joined are the nodes that have suspended for it. A promise holds even if its node no longer answers.
-	joined   map[ring.NodeID]bool
-	verdict  *error // the last answer to checkTail that the bucket has given
-	progress rate.Sometimes
-	result   Result
+	joined  map[ring.NodeID]bool
+	verdict *error // the last answer to checkTail that the bucket has given
+	// unrepaired is why damage that was found after the hibernation is still in its snapshot.
+	unrepaired error
+	progress   rate.Sometimes
+	result     Result
 }
 
 // Stop returns when the process may exit. The rest of the node must keep running until then. signal is closed once
@@ -85,6 +92,7 @@ func (d *Drainer) runStop(ctx context.Context, signal <-chan struct{}, idle *idl
 		d.mu.Unlock()
 		if state == Stopped {
 			s.awaitLeave(ctx)
+			s.result.NotHibernated, s.result.NotAttached = s.missedHibernation(ctx), d.o.Hibernate && s.c == nil
 			break
 		}
 	}
@@ -154,7 +162,7 @@ func (s *stop) wait(ctx context.Context) State {
 	}
 }
 
-// awaitLoads lets a cluster that is still resuming finish, so that it can hibernate again.
+// awaitLoads lets a cluster that is still starting or resuming finish, so that it can hibernate.
 func (s *stop) awaitLoads(ctx context.Context) {
 	loading := func() bool {
 		c := s.cluster.Load()
@@ -168,7 +176,7 @@ func (s *stop) awaitLoads(ctx context.Context) {
 	}
 	for s.o.Hibernate && loading() && !passed(s.halfway(s.timeout())) && cluster.Sleep(ctx, s.o.Timing.Survey) {
 		s.progress.Do(func() {
-			s.o.Logger.Info("waiting for the cluster to load its snapshot, so that it can hibernate again")
+			s.o.Logger.Info("waiting for the cluster to finish its start or load its snapshot, so that it can hibernate")
 		})
 	}
 }

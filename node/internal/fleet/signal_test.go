@@ -1,0 +1,142 @@
+package fleet
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"kai/node/internal/fleet/simbucket"
+)
+
+// These stories hold a stopping node to its exit code. node/e2e sweeps the signals over all requests of a single node.
+
+var errDiskDeleted = errors.New("every node has exited with 0, but empty nodes cannot resume the cluster")
+
+// stopAll sends SIGTERM to all machines, and returns how many of them ask to keep their disks.
+func (e *episode) stopAll() (kept int) {
+	e.together(e.all(), 0, func(m *machine) { m.shutDown(e.ample()) })()
+	for _, m := range e.all() {
+		if m.keepsDisk.Load() {
+			kept++
+		}
+	}
+	return kept
+}
+
+// stopDuringAWake stops all nodes while the first one's claim for the old disks is on its way to the bucket.
+func stopDuringAWake(e *episode) error {
+	const claimTakes = 2 * time.Second
+	machines := e.all()
+	e.setAll(machines[0])
+	e.stopAll()
+	claiming := make(chan struct{})
+	var first sync.Once
+	machines[0].outages.chosen.Store(new(func(r simbucket.Request) simbucket.Fault {
+		if r.Op == simbucket.Write && strings.HasSuffix(r.Key, "/RESUMED") {
+			first.Do(func() { close(claiming) })
+			e.sleep(claimTakes)
+		}
+		return simbucket.None
+	}))
+	var heal []func()
+	for _, m := range machines[1:] {
+		heal = append(heal, during(&m.outages.down)) // so that it makes no claim of its own
+	}
+	for _, m := range machines {
+		m.restart(0)
+	}
+	select {
+	case <-claiming:
+	case <-e.ctx.Done():
+	}
+	for _, f := range heal {
+		f()
+	}
+	if kept := e.stopAll(); kept > 0 {
+		return fmt.Errorf("%w: %d nodes have exited with 1 although their bucket works", errNotResumable, kept)
+	}
+	if e.sleep(claimTakes); e.hibernatedWith() == "" {
+		return errDiskDeleted
+	}
+	return e.replaceAll()
+}
+
+func stopWithoutABucket(e *episode) error {
+	e.setAll(e.all()[0])
+	return e.stopDuringAnOutage()
+}
+
+// stopDuringAnOutage plays a platform that deletes the disks after exit code 0, and otherwise starts the nodes again.
+func (e *episode) stopDuringAnOutage() error {
+	repair := during(&e.outages.down)
+	kept := e.stopAll()
+	if repair(); kept == 0 {
+		return errDiskDeleted
+	}
+	for _, m := range e.all() {
+		m.restart(0)
+	}
+	if err := e.awaitReady(e.all()...); err != nil {
+		return err
+	}
+	if kept := e.stopAll(); kept > 0 {
+		return fmt.Errorf("%d nodes have exited with 1 although their bucket works", kept)
+	}
+	return e.replaceAll()
+}
+
+// stopIdleWithoutABucket signals a node whose idle stop cannot hibernate. It must not start again, nor exit with 0.
+func stopIdleWithoutABucket(e *episode) error {
+	e.setAll(e.all()[0])
+	e.awaitIdleStop()
+	return e.stopDuringAnOutage()
+}
+
+func TestStopDuringAWake(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) { tell(t, wakePlan(size), stopDuringAWake) })
+	}
+}
+
+func TestFailedHibernationKeepsTheDisks(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) { tell(t, wakePlan(size), stopWithoutABucket) })
+	}
+	t.Run("idle", func(t *testing.T) { tell(t, idlePlan, stopIdleWithoutABucket) })
+}
+
+func TestRollingRestartWithoutABucketExitsWithZero(t *testing.T) {
+	tell(t, wakePlan(3), func(e *episode) error {
+		defer during(&e.outages.down)()
+		for _, m := range e.all() {
+			if m.shutDown(e.ample()); m.keepsDisk.Load() {
+				return fmt.Errorf("%s has exited with 1", m)
+			}
+			m.restart(0)
+			if err := e.awaitReady(m); err != nil {
+				return err
+			}
+			e.sleep(10 * time.Second)
+		}
+		return nil
+	})
+}
+
+func TestSignalMutants(t *testing.T) {
+	for _, m := range []struct {
+		name    string
+		change  func(*Plan)
+		story   func(*episode) error
+		symptom error
+	}{
+		{"drain.OwnClaim", wakePlan(1), stopDuringAWake, errDiskDeleted},
+		{"drain.PeersClaim", wakePlan(3), stopDuringAWake, errNotResumable},
+		{"drain.MissedHibernation", wakePlan(1), stopWithoutABucket, errDiskDeleted},
+		{"member.SignalDuringIdleStop", idlePlan, stopIdleWithoutABucket, errDiskDeleted},
+	} {
+		t.Run(m.name, func(t *testing.T) { catch(t, m.symptom.Error(), m.change, m.story, m.name) })
+	}
+}
