@@ -41,7 +41,7 @@ func (m *Member) wireContinuous(d *DataPath) {
 		Skew: replica.MaxLead, Margin: replica.MaxLead + 2*m.cfg.RequestTimeout,
 		MaxValueBytes: int(m.cfg.MaxValueBytes), ObjectBytes: int(objectBytes),
 		Journal: d.journal, Coordinator: d.Coordinator, Configuration: d.Table.Configuration,
-		Voting: d.Replica.Healthy, Peers: m.Mesh.Peer, Bucket: d.Archiver.Bucket, Newest: d.Archiver.Newest,
+		Voting: d.Replica.Healthy, Peers: m.Mesh.Peer, Bucket: m.logBucket(d), Newest: d.Archiver.Newest,
 		Logger: m.log, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		FlushDue: m.Keys.FlushDue,
 		Enabled:  func() bool { return upgraded() && !m.Seal.Ended() },

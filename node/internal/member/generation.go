@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"kai/backup"
@@ -51,6 +52,20 @@ func (b ownBucket) Get(ctx context.Context) (*backup.Bucket, error) {
 func (b ownBucket) Reopen() {
 	b.m.memory.Doubt()
 	b.m.o.Bucket.Reopen()
+}
+
+// logBucket returns the Opener for the log. It verifies a directory before each use, which costs next to nothing. An
+// object that went below a missing mount would leave a gap behind the recovery point.
+func (m *Member) logBucket(d *DataPath) generation.Opener {
+	if !strings.HasPrefix(m.cfg.BackupURL, "file:") {
+		return d.Archiver.Bucket
+	}
+	return func(ctx context.Context) (*backup.Bucket, error) {
+		if err := m.own(d.Founding).Verify(ctx); err != nil {
+			return nil, err
+		}
+		return d.Archiver.Bucket(ctx)
+	}
 }
 
 // awaitGeneration keeps a restarted node from serving until it has read that its generation is open. A suspended node
