@@ -112,8 +112,7 @@ func (s *Store) applicable() (chunks []*chunk, bytes, ready int64, durable uint6
 }
 
 // collect returns the rows that chunks bring to the table, then the tallies, and last the mark that they did.
-// An
-// entry is left out when a newer one of its key is durable in the log, where it stays until it is in
+// An entry is left out when a newer one of its key is durable in the log, where it stays until it is in
 // the table itself. The rows are sorted, which keeps a partition's records together in blob files.
 func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
 	entries := 0

@@ -173,7 +173,10 @@ func tableDir(dir string) (string, error) {
 		}
 	}
 	for _, name := range all {
-		if _, err := os.Stat(filepath.Join(name, wholeName)); err == nil && number(name) > number(current) {
+		switch _, err := os.Stat(filepath.Join(name, wholeName)); {
+		case err != nil && !errors.Is(err, fs.ErrNotExist): // this may be the table in use, which must not be removed
+			return "", err
+		case err == nil && number(name) > number(current):
 			current = name
 		}
 	}
