@@ -67,6 +67,10 @@ func (i *incarnation) tune(options any) {
 		if c.Snapshots || c.Begins > 0 {
 			o.Snapshots = snapshotReader{i}
 		}
+	case *member.GenerationWait:
+		if c.Snapshots { // the modelled bucket has no registry
+			o.Patience = 0
+		}
 	case *replica.Options:
 		o.PromiseSlots, o.ChangeIndexBytes = 256, 1 // the index keeps 18 writes a leaf
 	case *quorum.Options:

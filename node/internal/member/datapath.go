@@ -80,13 +80,13 @@ func (m *Member) RunDataPath(ctx context.Context) error {
 	case <-m.membership.WhenFounded():
 	}
 	d, err := m.buildDataPath(ctx)
-	if err == nil {
-		err = m.awaitGeneration(ctx, d)
+	if err != nil {
+		return err
 	}
-	if err == nil && ctx.Err() == nil {
-		err = m.lookForRecovery(ctx, d)
+	if m.awaitGeneration(ctx, d); ctx.Err() != nil {
+		return nil
 	}
-	if err != nil || ctx.Err() != nil {
+	if err := m.lookForRecovery(ctx, d); err != nil {
 		return err
 	}
 	if err := m.loadAndRegister(ctx, d); err != nil || ctx.Err() != nil {

@@ -13,10 +13,17 @@ import (
 )
 
 const (
-	// generationPatience is how long a restarted node waits for a bucket that fails, unless it is one that sleeps.
 	generationPatience = 10 * time.Second
 	generationRetry    = time.Second
+	// keptRunningMeta is set from a failed idle stop until the start that follows it in the same process.
+	keptRunningMeta = "kept running"
 )
+
+// GenerationWait is how a restarted node waits for a bucket that fails. Only Options.Tune sees it.
+type GenerationWait struct {
+	// Patience is the time after which the node serves anyway, unless it is one that sleeps.
+	Patience time.Duration
+}
 
 // wireBucket sets m.bucket if there is one.
 func (m *Member) wireBucket() (err error) {
@@ -73,46 +80,63 @@ func (m *Member) logBucket(d *DataPath) generation.Opener {
 //
 // An outage of the bucket must not stop a rolling restart, so the wait is bounded. That does not hold for a node that
 // sleeps: any client can start it, long after an operator has given it up.
-func (m *Member) awaitGeneration(ctx context.Context, d *DataPath) error {
+func (m *Member) awaitGeneration(ctx context.Context, d *DataPath) {
 	_, registered := m.registered()
 	suspension, _ := m.Seal.Suspended()
-	if m.bucket == nil || !registered || m.o.Identity.Boot == 1 || suspension != 0 || m.Seal.Ended() {
-		return nil
+	if m.bucket == nil || m.keptRunning(ctx) || !registered {
+		return
 	}
-	for began := time.Now(); ctx.Err() == nil; cluster.Sleep(ctx, generationRetry) {
-		g, err := m.readGeneration(ctx, d.Founding, began)
-		switch {
+	if m.o.Identity.Boot == 1 || suspension != 0 || m.Seal.Ended() {
+		return
+	}
+	deadline := time.Now().Add(tuned(m, GenerationWait{generationPatience}).Patience)
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, generationRetry) {
+		g, err := m.readGeneration(ctx, d.Founding, deadline)
+		switch late := !time.Now().Before(deadline); {
 		case ctx.Err() != nil:
 		case errors.Is(err, generation.ErrShared):
-			return nil
+			return
 		case err == nil:
 			m.obeyGeneration(ctx, g)
-			return nil
-		case m.cfg.IdleStop == 0 && time.Since(began) >= generationPatience:
-			m.log.Warn("serving although the bucket cannot confirm that this cluster has not been sealed", "error", err)
-			return nil
-		case time.Since(began) >= generationPatience:
-			m.Lifecycle.SetLoading("cannot confirm in the bucket that its cluster has not been sealed: " + err.Error())
-		default:
+			return
+		case !late:
 			m.Lifecycle.SetLoading("is waiting for the bucket to confirm that its cluster has not been sealed")
+		case m.cfg.IdleStop == 0:
+			m.log.Warn("serving although the bucket cannot confirm that this cluster has not been sealed", "error", err)
+			return
+		default:
+			m.Lifecycle.SetLoading("cannot confirm in the bucket that its cluster has not been sealed: " + err.Error())
 		}
 	}
-	return nil
 }
 
-// readGeneration gives the first attempts what is left of the patience, and later ones all of it.
-func (m *Member) readGeneration(ctx context.Context, f ring.Founding, began time.Time) (generation.State, error) {
-	limit := generationPatience - time.Since(began)
-	if limit <= 0 && m.cfg.IdleStop > 0 {
+// readGeneration gives up at the deadline, unless the node would only go on waiting.
+func (m *Member) readGeneration(ctx context.Context, f ring.Founding, deadline time.Time) (generation.State, error) {
+	limit := max(time.Until(deadline), generationRetry)
+	if m.cfg.IdleStop > 0 {
 		limit = generationPatience
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(limit, generationRetry))
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	g, err := m.own(f).Read(ctx)
 	if err != nil {
 		m.bucket.Reopen()
 	}
 	return g, err
+}
+
+// keepRunning tells the next start that the node has not been away, so that it need not wait for the bucket that has
+// just failed its idle stop.
+func (m *Member) keepRunning(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, generationPatience)
+	defer cancel()
+	_ = cluster.PutMeta(ctx, m.store, keptRunningMeta, []byte{1}) // without it, the start waits
+}
+
+// keptRunning reports whether keepRunning preceded this start. It is true at most once.
+func (m *Member) keptRunning(ctx context.Context) bool {
+	mark, err := m.store.Meta(keptRunningMeta)
+	return err == nil && len(mark) > 0 && cluster.PutMeta(ctx, m.store, keptRunningMeta, nil) == nil
 }
 
 // obeyGeneration restricts the node if its generation has ended or hibernated while it was down. The restriction is in

@@ -94,6 +94,7 @@ func (m *Member) stopIdle(ctx, signal context.Context, p *clientPort, clientWait
 	<-p.served
 	result := m.Drain.StopIdle(ctx, signal.Done(), clientWaits)
 	if m.cfg.Hibernate && !result.Hibernated && signal.Err() == nil {
+		m.keepRunning(ctx)
 		return ErrNotHibernated
 	}
 	return m.reportStop(result)
