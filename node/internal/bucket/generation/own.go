@@ -61,7 +61,7 @@ func (o Own) Read(ctx context.Context) (State, error) {
 		o.Memory.Doubt()
 		return s, o.explainMismatch(ctx, s)
 	}
-	if s.Phase != Sealed {
+	if s.Phase != Sealed || s.Superseded() { // a stopping node may learn from the seal that its hibernation is complete
 		o.Memory.remember(s.progress())
 	}
 	o.Memory.matches.Store(true)
