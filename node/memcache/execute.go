@@ -115,7 +115,7 @@ func unavailableOrUnknown(r record.Result) bool {
 
 // decide fills the results of one group and returns how long that took. afterTimeout says that an earlier group of
 // the batch timed out. Commands that ask for a reply then fail at once, so that their client does not wait one
-// timeout for each. A noreply command is always tried, because its client would not learn of the failure.
+// timeout for each. A noreply command is still tried, because its client would not learn of the failure.
 func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result, afterTimeout bool) time.Duration {
 	c.noreply = c.usesNoreply && anyNoreply(entries)
 	var took time.Duration
@@ -124,6 +124,8 @@ func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result,
 		session.Fail(results, detailBehind)
 	case c.wait != 0 && c.leftWhileHeld(ops):
 		session.Fail(results, detailLeft)
+		c.inOrder = false
+		return 0 // a noreply command is not retried either
 	case c.gaveUp():
 		session.Refuse(results, record.Overloaded)
 	default:

@@ -78,8 +78,8 @@ func (c *conn) flushAll(words [][]byte) {
 		return
 	}
 	c.awaitStore()
-	if !quiet && c.clientLeft() {
-		c.say(lineLeft, false)
+	if c.clientLeft() {
+		c.say(lineLeft, quiet)
 		return
 	}
 	var delay time.Duration

@@ -59,7 +59,7 @@ func (c *conn) awaitClock() (fault string) {
 //
 //go:noinline
 func (c *conn) leftWhileHeld(ops []record.Op) bool {
-	return !c.noreply && slices.ContainsFunc(ops, func(op record.Op) bool { return op.Mutates() }) && c.clientLeft()
+	return slices.ContainsFunc(ops, func(op record.Op) bool { return op.Mutates() }) && c.clientLeft()
 }
 
 // clientLeft reports whether the client closed during awaitStore, or has abandoned the commands that were held. It is

@@ -60,7 +60,6 @@ func closeDuringWait(t *testing.T, request string, encrypted bool) (replies, sto
 
 func abandonPipelines(t *testing.T) error {
 	const set, quietSet = "set k 0 0 1\r\nv\r\n", "set k 0 0 1 noreply\r\nq\r\n"
-	const quietValue = "VALUE k 0 1\r\nq\r\nEND\r\n"
 	sets, nSets := longPipeline(set)
 	metaSets, nMetaSets := longPipeline("ms k 1\r\nv\r\n")
 	gets, nGets := longPipeline("get k\r\n")
@@ -69,8 +68,8 @@ func abandonPipelines(t *testing.T) error {
 		{"sets", sets, strings.Repeat(lineLeft, nSets), lineEnd},
 		{"meta sets", metaSets, strings.Repeat(lineLeft, nMetaSets), lineEnd},
 		{"a set behind gets", gets + "mn\r\n" + set, strings.Repeat(lineEnd, nGets) + "MN\r\n" + lineLeft, lineEnd},
-		{"noreply sets", quietSets, "", quietValue},
-		{"others behind noreply sets", quietSets + set + "flush_all\r\n", lineLeft + lineLeft, quietValue},
+		{"noreply sets", quietSets, "", lineEnd},
+		{"others behind noreply sets", quietSets + set + "flush_all\r\n", lineLeft + lineLeft, lineEnd},
 	} {
 		for _, encrypted := range []bool{false, true} {
 			replies, stored := closeDuringWait(t, c.request, encrypted)
@@ -110,5 +109,25 @@ func TestHalfCloseAfterTheWaitRefusesNothing(t *testing.T) {
 	}
 	if got, err := io.ReadAll(nc); err != nil || string(got) != strings.Repeat(lineStored, n) {
 		t.Errorf("got %.200q, %v", got, err)
+	}
+}
+
+func TestQuietCommandsOfAClientThatHasLeftAreCounted(t *testing.T) {
+	store, m := &starting{started: make(chan struct{})}, newModel()
+	o := permissive(m)
+	o.AwaitStart = store.await
+	s, addr := start(t, o)
+	nc := dial(t, addr)
+	sendText(t, nc, "flush_all noreply\r\ndelete k noreply\r\nmd k q\r\n")
+	if err := nc.CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
+	testwait.Until(t, "the command is held", func() bool { return store.calls.Load() == 1 })
+	close(store.started)
+	if got, err := io.ReadAll(nc); err != nil || string(got) != lineLeft {
+		t.Errorf("got %q, %v; want the error of md alone", got, err)
+	}
+	if got := s.refusals[causeNoreplyFailed].count.Load(); got != 2 {
+		t.Errorf("%d commands are counted as noreply_failed, want 2", got)
 	}
 }
