@@ -70,7 +70,9 @@ type conn struct {
 	stalled atomic.Bool
 	hold    hold
 	caller  caller.Caller
-	profile profile // guarded by Server.mu
+	early   earlyInput
+	backlog *backlog // nil except after a wait for the Store
+	profile profile  // guarded by Server.mu
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -191,6 +193,7 @@ func (c *conn) close() {
 	if c.long != nil {
 		c.releaseLongGet()
 	}
+	c.releaseBacklog()
 	c.addCounts()
 	c.chargeTo(nil, 0) // before the client can see the end and connect again
 	if c.tls != nil && c.writeErr == nil {

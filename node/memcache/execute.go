@@ -123,7 +123,7 @@ func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result,
 	case afterTimeout && !c.noreply:
 		session.Fail(results, detailBehind)
 	case c.wait != 0 && c.leftWhileHeld(ops):
-		session.Fail(results, detailLeft)
+		session.Fail(results, c.whyLeft())
 		c.inOrder = false
 		return 0 // a noreply command is not retried either
 	case c.gaveUp():
@@ -173,6 +173,9 @@ func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.R
 			c.flush() // earlier replies need not wait; a failure is reported again by the next write
 		}
 		time.Sleep(retryEvery)
+		if c.leftBeforeRetry() {
+			return took
+		}
 		retried := make([]record.Result, len(again))
 		took += retryEvery + session.Complete(c.session, again, retried)
 		for k, i := range at {

@@ -96,7 +96,7 @@ type Options struct {
 	BufferBytes int64
 	// SpoolDir is a directory for the requests that are still arriving when no read buffer is free, so that slow
 	// clients delay nobody else. SpoolBytes returns how large their file may grow now, and must not block. Unless both
-	// are set, such requests wait for a buffer.
+	// are set, such requests wait for a buffer. The file also takes the pipelines that have waited in AwaitStart.
 	SpoolDir   string
 	SpoolBytes func() int64
 	// Starved reports that requests are waiting for memory that the Store holds for unwritten replies. It may be nil.
@@ -175,7 +175,8 @@ type Server struct {
 
 	refusals [numCauses]refusals
 	lines    lineBudget
-	dumps    atomic.Int32 // listings under way
+	dumps    atomic.Int32  // listings under way
+	waits    atomic.Uint32 // calls of Options.AwaitStart that have waited
 	large    bufferBudget
 	spool    spool
 	guard    *guard // nil without Options.Security

@@ -79,7 +79,7 @@ func (c *conn) flushAll(words [][]byte) {
 	}
 	c.awaitStore()
 	if c.clientLeft() {
-		c.say(lineLeft, quiet)
+		c.say(notApplied+c.whyLeft()+"\r\n", quiet)
 		return
 	}
 	var delay time.Duration

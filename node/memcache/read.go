@@ -90,8 +90,14 @@ func (c *conn) step() rawio.Then {
 	}
 	full := n == len(space)
 	if err != nil {
+		if errors.Is(err, errBacklog) {
+			c.closeWith(causeOverloaded, lineBacklog)
+		}
 		c.countStall(err)
 		return rawio.End
+	}
+	if !c.storeStarted {
+		c.early.readAt = monotonic()
 	}
 	if c.spooling() {
 		if !c.answerSpooled(n) {
@@ -100,7 +106,7 @@ func (c *conn) step() rawio.Then {
 	} else if !c.answer(n) {
 		return rawio.End
 	}
-	if !rawio.ShortIsAll || full || c.tls != nil && c.tls.pending() || !c.trust.wait() {
+	if !rawio.ShortIsAll || full || c.backlog != nil || c.tls != nil && c.tls.pending() || !c.trust.wait() {
 		return rawio.Again
 	}
 	c.rest()
@@ -111,7 +117,7 @@ func (c *conn) receive(p []byte) (int, error) {
 	if c.tls != nil {
 		return c.tls.receive(p)
 	}
-	return c.source.Receive(p)
+	return c.receiveSocket(p)
 }
 
 // errDone ends a connection that has no descriptor, and nothing to say.
@@ -138,6 +144,9 @@ func (c *conn) read() error {
 func (c *conn) ready() bool {
 	if c.work == nil {
 		c.work = c.server.buffers.get()
+		if !c.storeStarted {
+			c.early.waits = c.server.waits.Load()
+		}
 	}
 	if c.need > 0 || c.w == len(c.in) || c.hold.class != nil {
 		if !c.fitBuffer() {
@@ -157,6 +166,7 @@ func (c *conn) ready() bool {
 // rest gives the buffer back if no request is under way.
 func (c *conn) rest() {
 	if c.r == c.w && !c.spooling() && (c.tls == nil || !c.tls.records.partial()) {
+		c.early.queued = false
 		c.putWork()
 	}
 }

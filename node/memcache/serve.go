@@ -35,7 +35,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		ln.Close()
 		close(closed)
 	})
-	l := &listening{server: s, ctx: ctx}
+	l := &listening{server: s, ctx: ctx, began: time.Now()}
 	sweeping, stopSweep := context.WithCancel(ctx)
 	defer stopSweep()
 	l.wg.Go(func() { l.sweep(sweeping) })
@@ -54,9 +54,11 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 
 // listening is one run of Serve.
 type listening struct {
-	server *Server
-	ctx    context.Context //nolint:containedctx // Serve's
-	wg     sync.WaitGroup
+	server   *Server
+	ctx      context.Context //nolint:containedctx // Serve's
+	wg       sync.WaitGroup
+	began    time.Time
+	caughtUp bool // see noteQueued
 }
 
 // accept hands connections to their goroutines. Errors such as EMFILE pass when connections close,
@@ -90,6 +92,7 @@ func (l *listening) accept(ctx context.Context, ln net.Listener) error {
 func (l *listening) start(nc net.Conn) {
 	s := l.server
 	c := newConn(s, nc)
+	l.noteQueued(c)
 	s.mu.Lock()
 	refused := !s.makeRoom()
 	if !refused {

@@ -159,12 +159,20 @@ func (s *spool) open(e *spooled) error {
 
 // read fills p with whole blocks of e, beginning with block first.
 func (s *spool) read(e *spooled, first int, p []byte) error {
-	for i, block := range e.blocks[first : first+len(p)/spoolBlock] {
-		if _, err := e.file.ReadAt(p[i*spoolBlock:][:spoolBlock], int64(block)*spoolBlock); err != nil {
+	return s.readAt(e, first*spoolBlock, p)
+}
+
+// readAt fills p with the bytes of e from offset on.
+func (s *spool) readAt(e *spooled, offset int, p []byte) error {
+	for len(p) > 0 {
+		block, within := e.blocks[offset/spoolBlock], offset%spoolBlock
+		n, err := e.file.ReadAt(p[:min(len(p), spoolBlock-within)], int64(block)*spoolBlock+int64(within))
+		if err != nil {
 			s.logger.Error("cannot read a request back from disk, so its connection is closed; check the disk",
 				"dir", s.dir, "error", err)
 			return err
 		}
+		p, offset = p[n:], offset+n
 	}
 	return nil
 }

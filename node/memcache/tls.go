@@ -82,6 +82,7 @@ func (c *conn) negotiate() bool {
 	}
 	layer.established, layer.handshakeLeft = true, maxHandshakeBytes
 	c.tls, c.access.transport = layer, transportTLS
+	c.early.queued = false // only the start of the handshake was
 	state := layer.tls.ConnectionState()
 	if len(state.PeerCertificates) > 0 {
 		c.access.transport = transportMutualTLS
@@ -128,7 +129,7 @@ func (l *tlsLayer) Read(p []byte) (n int, err error) {
 	case l.handshakeLeft <= 0:
 		return 0, errHandshakeTooLong
 	case l.established:
-		if n, err = l.c.source.Receive(p); err == syscall.EAGAIN {
+		if n, err = l.c.receiveSocket(p); err == syscall.EAGAIN {
 			return 0, wouldBlock{}
 		}
 		l.emptied = n < len(p)

@@ -2,16 +2,17 @@ package memcache
 
 import (
 	"slices"
+	"time"
 
 	"kai/node/record"
 )
 
 const (
-	detailLeft = "the client closed its connection while the node was starting"
-	lineLeft   = "SERVER_ERROR unavailable (not applied): " + detailLeft + "\r\n"
+	notApplied = "SERVER_ERROR unavailable (not applied): "
 
-	lineUnchecked = "SERVER_ERROR unavailable (not applied): " +
-		"no quorum has confirmed this node's clock since it started\r\n"
+	detailLeft = "the client closed its connection while the node was starting"
+
+	lineUnchecked = notApplied + "no quorum has confirmed this node's clock since it started\r\n"
 )
 
 // waitFlags is what a connection remembers of awaitStore. It is zero for ordinary requests.
@@ -21,8 +22,36 @@ const (
 	// readWasHeld means that the commands of the current read have waited.
 	readWasHeld waitFlags = 1 << iota
 	// closedDuringWait is final: whatever the connection still delivers was sent before the wait ended.
+	// It is also set if a close cannot be ruled out; see backlog.failed.
 	closedDuringWait
 )
+
+// earlyInput shows whether input has waited for the Store elsewhere than in awaitStore. A connection keeps it up to
+// date only until it knows that the Store has started.
+type earlyInput struct {
+	// queued means that the input waited in the listener's backlog before the server accepted connections.
+	queued bool
+	// waits is Server.waits when the connection was last idle. If a wait has ended since, the input may have been
+	// delayed by a held connection, for example because that one had the only large buffer.
+	waits uint32
+	// readAt is when the socket was last read, by monotonic.
+	readAt int64
+}
+
+// noteQueued marks a new connection whose input is older than Serve, as after a socket activation. Connections are
+// accepted in the order of their arrival, so the kernel is asked only until one is younger.
+func (l *listening) noteQueued(c *conn) {
+	if l.caughtUp || c.storeStarted {
+		return
+	}
+	serving := time.Since(l.began)
+	age, hasInput := queuedFor(c.nc)
+	l.caughtUp = age < serving-queueTick
+	c.early.queued = hasInput && age > serving
+}
+
+// queueTick is the longest tick of the kernel's clock, and so the error of queuedFor.
+const queueTick = 10 * time.Millisecond
 
 // awaitStore runs Options.AwaitStart. The commands of one read share one wait, so that a pipeline is not held once for
 // each. Nothing is read meanwhile, which bounds the memory of held commands.
@@ -32,13 +61,37 @@ func (c *conn) awaitStore() {
 	}
 	c.hold.resume() // the client is not the one that stalls
 	var waited bool
-	if waited, c.storeStarted = c.server.opt.AwaitStart(c.owner.ctx); !waited {
-		return
+	if waited, c.storeStarted = c.server.opt.AwaitStart(c.owner.ctx); waited {
+		c.server.waits.Add(1)
+	} else if c.storeStarted {
+		waited = c.early.queued || c.early.waits != c.server.waits.Load()
 	}
-	c.wait |= readWasHeld
-	if c.source != nil && c.source.PeerClosed() {
+	if waited {
+		c.wait |= readWasHeld
+		c.lookForClose()
+	}
+}
+
+// lookForClose ends a wait for the Store, and reports whether the client has closed its connection by then.
+func (c *conn) lookForClose() bool {
+	if c.wait&closedDuringWait == 0 && c.source != nil && (c.source.PeerClosed() || c.readBacklog()) {
 		c.wait |= closedDuringWait
 	}
+	return c.wait&closedDuringWait != 0
+}
+
+// leftBeforeRetry reports that the client has closed while its held noreply commands were retried, because the wait
+// had ended before the Store started.
+func (c *conn) leftBeforeRetry() bool {
+	return !c.storeStarted && c.wait&readWasHeld != 0 && c.lookForClose()
+}
+
+// whyLeft returns the detail with which a mutation is refused if clientLeft.
+func (c *conn) whyLeft() string {
+	if c.backlog != nil && c.backlog.failed {
+		return detailBacklog
+	}
+	return detailLeft
 }
 
 // awaitClock precedes the conversion of an exptime, and returns a fault if Options.Now may still be wrong. The Store

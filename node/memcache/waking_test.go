@@ -11,6 +11,8 @@ import (
 	"kai/node/internal/testwait"
 )
 
+const lineLeft = notApplied + detailLeft + "\r\n"
+
 // starting is a Store that starts when the test says so.
 type starting struct {
 	started chan struct{}
