@@ -7,9 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"kai/backup"
+	"kai/node/internal/bucket/source"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/record"
+	"kai/node/replica"
 	"kai/node/ring"
 )
 
@@ -116,5 +119,13 @@ func TestInheritedFlushSparesWritesThatFollowedIt(t *testing.T) {
 	}
 	if got := record.ParseCutoff(loaded[string(record.CutoffKey())].Value); got.Next != next || got.Sequence != 1 {
 		t.Errorf("the register is %+v", got)
+	}
+}
+
+func TestLoadKeepsValuesThatAnotherClockMayTakeForLive(t *testing.T) {
+	cut := time.Unix(1760000000, 0)
+	got := source.ExpiredAtLoad(&backup.Manifest{Begin: backup.Begin{Cut: cut}})
+	if want := cut.Add(-replica.MaxLead).Unix(); int64(got) != want {
+		t.Errorf("values are dropped up to %d, want %d", got, want)
 	}
 }

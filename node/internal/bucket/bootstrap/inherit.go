@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/source"
 	"kai/node/internal/data/cluster"
 	"kai/node/record"
-	"kai/node/replica"
 	"kai/node/ring"
 )
 
@@ -23,7 +23,7 @@ type inheritance struct {
 // inherit precedes any load of m. A cluster inherits a pending flush from a tail, or from a hibernation's snapshot.
 // A snapshot that an operator chose passes none on: it may have been chosen to undo that very flush.
 func (a *attempt) inherit(ctx context.Context, m *backup.Manifest) error {
-	a.inherited = inheritance{expired: uint32(max(0, m.Cut.Add(-replica.MaxLead).Unix()))}
+	a.inherited = inheritance{expired: source.ExpiredAtLoad(m)}
 	var decided bool
 	if a.inherited.flush, decided = a.tailFlush(); decided || !a.resumed {
 		return nil

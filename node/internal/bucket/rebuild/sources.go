@@ -155,9 +155,15 @@ func (r *reader) addOrigin(ctx context.Context, u *union) error {
 		return ignoreUnusable(err)
 	}
 	var inputs []input
+	// The load has dropped expired values of the snapshot, but kept the tail's tombstones, which may be older. The
+	// proof cannot take that for a purge. Without a tail it can, which also fits early releases that dropped nothing.
+	var expired uint32
+	if origin.Tail != nil {
+		expired = source.ExpiredAtLoad(m)
+	}
 	wanted := u.withoutBase()
 	for _, p := range overlapping(wanted, r.manifest.Partitions, m.Partitions) {
-		origin.Base = r.liveRemains(m, p)
+		origin.Base = r.liveRemains(m, p, expired)
 		read := merged(origin, []int{p}, foreign)
 		inputs = append(inputs, func(ctx context.Context, visit visitor) error {
 			return read(ctx, func(key, enc []byte, _ rank) error {
@@ -173,11 +179,15 @@ func (r *reader) addOrigin(ctx context.Context, u *union) error {
 	return u.add(ctx, inputs)
 }
 
-// liveRemains reads what is left of one partition of a snapshot. Like a load, it drops the tombstones.
-func (r *reader) liveRemains(m *backup.Manifest, p int) source.ReadFunc {
+// liveRemains reads what is left of one partition of a snapshot. Like a load, it drops the tombstones, and the values
+// that have expired by a time in Unix seconds.
+func (r *reader) liveRemains(m *backup.Manifest, p int, expired uint32) source.ReadFunc {
 	return func(ctx context.Context, _ func(int) bool, _ bool, sink backup.Sink) (none backup.Restored, _ error) {
 		return none, r.snapshotInput(m, p, nil)(ctx, func(key, enc []byte, _ rank) error {
 			if record.Check(key, enc) != nil || record.Holds(key, enc) == 0 {
+				return nil
+			}
+			if dead, _ := record.Dead(enc, expired); dead {
 				return nil
 			}
 			return sink(ctx, p, []backup.Item{{Key: key, Value: enc}})

@@ -1,5 +1,6 @@
 // Package source merges what backup.PlanSources names: a snapshot, the tail that may follow it, and a generation's own
-// log. Every restore, resume, recovery and rebuild reads logged records through its Reader. See DESIGN.md.
+// log. Resumes and rebuilds read logged records through its Reader too, but merge the snapshot by rules of their own.
+// See DESIGN.md.
 package source
 
 import (
@@ -19,6 +20,8 @@ const (
 	MemoryBytes = 128 << 20
 	// HeldBytes is what a record takes in memory besides its key and state.
 	HeldBytes = 80
+	// expiryMargin is how far a snapshot's cut may be ahead of a node's clock: replica.MaxLead.
+	expiryMargin = 10 * time.Second
 )
 
 // ReadFunc reads the wanted partitions of a snapshot, like backup.Restore.
@@ -70,6 +73,12 @@ func Open(ctx context.Context, b *backup.Bucket, name string) (Reader, *backup.M
 	}
 	t, err := OpenTail(ctx, b, name)
 	return Reader{Bucket: b, Partitions: m.Partitions, Base: Snapshot(b, m), Tail: t}, m, err
+}
+
+// ExpiredAtLoad returns the time, in Unix seconds, up to which a generation drops the expired values of the snapshot
+// that it loads. It does not depend on the node or its clock.
+func ExpiredAtLoad(m *backup.Manifest) uint32 {
+	return uint32(max(0, m.Cut.Add(-expiryMargin).Unix()))
 }
 
 // Read passes the newest state of each key of the wanted partitions to sink, one call at a time. A value that a flush
