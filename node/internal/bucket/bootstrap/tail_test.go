@@ -68,19 +68,7 @@ func tailWithEarlierTimestamps(t *testing.T) func(func(context.Context, Options)
 	return func(load func(context.Context, Options) error, partitions int, memory int64) error {
 		n := newNode(t, old.bucket, partitions)
 		defer n.stop()
-		n.Tail = &TailOptions{
-			Open: func(ctx context.Context) (*source.Tail, error) {
-				opened, err := source.OpenTail(ctx, n.bucket, name)
-				if err == nil {
-					opened.MemoryBytes = memory
-				}
-				return opened, err
-			},
-			Stored: func(p ring.Partition, hash uint64, key []byte) bool {
-				_, found, _ := n.store.Get(nil, p, hash, key)
-				return found
-			},
-		}
+		n.Tail = n.tailOptions(name, memory)
 		n.Quarantine = NewQuarantine(QuarantineOptions{
 			Self: n.Self, Founding: n.Founding, Table: n.Table, Replica: n.replica, Logger: discard,
 			Bucket: func(context.Context) (*backup.Bucket, error) { return n.bucket, nil },
@@ -96,5 +84,22 @@ func tailWithEarlierTimestamps(t *testing.T) func(func(context.Context, Options)
 			return fmt.Errorf("%d partitions: the records by the length of their values are %v", partitions, byLength)
 		}
 		return nil
+	}
+}
+
+// tailOptions has the node read the named tail within that much memory.
+func (n *testNode) tailOptions(name string, memory int64) *TailOptions {
+	return &TailOptions{
+		Open: func(ctx context.Context) (*source.Tail, error) {
+			opened, err := source.OpenTail(ctx, n.bucket, name)
+			if err == nil {
+				opened.MemoryBytes = memory
+			}
+			return opened, err
+		},
+		Stored: func(p ring.Partition, hash uint64, key []byte) bool {
+			_, found, _ := n.store.Get(nil, p, hash, key)
+			return found
+		},
 	}
 }
