@@ -91,6 +91,20 @@ func (m *Member) closeLog(
 	})
 }
 
+// finalSnapshot is the type of drain.Backup.Final.
+type finalSnapshot = func(ctx context.Context, name string, turn func(partition int) time.Duration) error
+
+// thenLog returns a function that takes a final snapshot, and then extends the log past its cut.
+func (d *DataPath) thenLog(take finalSnapshot) finalSnapshot {
+	return func(ctx context.Context, name string, turn func(int) time.Duration) error {
+		err := take(ctx, name, turn)
+		if err == nil {
+			d.Continuous.PassSnapshot(ctx)
+		}
+		return err
+	}
+}
+
 // purgeAge is the purge age of a node with a bucket.
 func (d *DataPath) purgeAge() time.Duration { return d.Continuous.LimitPurge(d.horizon.PurgeAge()) }
 

@@ -52,11 +52,16 @@ const closingLook = 50 * time.Millisecond
 // backup.ErrDamaged if what the log extends is. A tail may have been recorded all the same; see Closing.Loading.
 func (l *Log) Close(ctx context.Context, c Closing) (base string, err error) {
 	l.stop()
+	if err := l.closeLock.Acquire(ctx, 1); err != nil {
+		return "", err
+	}
+	defer l.closeLock.Release(1)
 	b, err := l.o.Bucket(ctx)
 	if err != nil {
 		return "", err
 	}
 	k := &closer{Log: l, Closing: c, bucket: b.Unlimited()}
+	l.closer = k
 	began, unpin := time.Now(), func() {}
 	defer func() { unpin() }()
 	opened := make(chan error, 1)

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"kai/backup"
@@ -102,11 +103,14 @@ type Log struct {
 	doubt      doubt
 	prover     prover
 
-	// Only Close uses these.
+	// Only the holder of closeLock uses these.
+	closeLock   *semaphore.Weighted
+	closer      *closer        // of the last Close
 	closed      map[int]uint32 // the hibernation for which this node has uploaded each partition
 	proofFailed bool
 
-	// Only Run, or one of its rounds under that round's lock, uses the rest.
+	// Only the holder of stepping, or one of its rounds under that round's lock, uses the rest.
+	stepping      *semaphore.Weighted
 	uploaded      time.Time          // when the last watermarks were uploaded
 	written       []backup.LogObject // since the newest snapshot
 	audited       time.Time
@@ -128,6 +132,7 @@ func New(o Options) *Log {
 	stopped, stop := context.WithCancel(context.Background())
 	return &Log{
 		stopped: stopped, stop: stop, reads: make(chan struct{}, maxReads),
+		stepping: semaphore.NewWeighted(1), closeLock: semaphore.NewWeighted(1),
 		o: o, scans: make(chan struct{}, maxScans), warning: rate.Sometimes{Interval: time.Minute},
 		marks: make([]mark, o.Partitions), advanced: slices.Repeat([]time.Time{time.Now()}, o.Partitions),
 		audited: time.Now(), lost: map[ring.Partition]bool{}, closed: map[int]uint32{},
@@ -156,8 +161,9 @@ func (l *Log) Run(ctx context.Context) error {
 	defer cancel()
 	defer context.AfterFunc(l.stopped, cancel)()
 	for began := time.Now(); cluster.Sleep(ctx, l.o.Interval-time.Since(began)); {
-		if began = time.Now(); l.o.Enabled() {
+		if began = time.Now(); l.o.Enabled() && l.stepping.Acquire(ctx, 1) == nil {
 			l.report(ctx, l.step(ctx))
+			l.stepping.Release(1)
 		}
 	}
 	return nil

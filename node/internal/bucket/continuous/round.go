@@ -28,6 +28,7 @@ type round struct {
 	silent  map[ring.NodeID]bool // nodes that are not asked again
 	catchUp *catchUp             // nil for an ordinary round, which scans nothing
 	closing *Closing             // nil unless the cluster is suspended
+	last    bool                 // it follows a final snapshot, so it uploads even if nothing has changed
 	pending int                  // bytes of the keys that wait to be read
 
 	adding chan struct{} // a lock for the rest, which is held during an upload
@@ -130,7 +131,8 @@ func (r *round) finish(ctx context.Context, done []*duty) error {
 	r.mu.Lock()
 	r.doubt.observe(r.o.Wall(), r.o.Clock(), r.o.Skew)
 	unsure := r.doubt.period
-	due := changed || r.changed || time.Since(r.uploaded) >= r.o.Heartbeat
+	due := changed || r.changed || time.Since(r.uploaded) >= r.o.Heartbeat || r.last ||
+		slices.ContainsFunc(done, r.passesCut)
 	if r.catchUp == nil {
 		r.changed = false
 	} else { // it has only some of the node's partitions, so the others are due in the next ordinary round
@@ -167,6 +169,12 @@ func (r *round) passesFlush(d *duty) bool {
 	}
 	due := r.o.FlushDue()
 	return due.After(time.Unix(0, d.mark.Logged)) && !due.After(r.began)
+}
+
+// passesCut reports whether the newest snapshot was cut after the partition's last watermark. A restarted cluster
+// continues the log from that cut, so a log that has not reached it by then has a gap.
+func (r *round) passesCut(d *duty) bool {
+	return r.base.After(time.Unix(0, d.mark.Logged)) && !r.base.After(r.began)
 }
 
 func (r *round) watermarks(done []*duty) (all []backup.Watermark) {
