@@ -107,8 +107,9 @@ func abandonLargePipeline(t *testing.T, command string, encrypted bool, change f
 }
 
 func TestAbandonedPipelineBeyondTheReceiveBuffer(t *testing.T) {
-	order := func(order Order) func(*Options) {
-		return func(o *Options) { o.Order, o.OrderedGroups = order, func() bool { return true } }
+	yes := func() bool { return true }
+	shared := func(order Order) func(*Options) { // a single server would apply noreply commands first
+		return func(o *Options) { o.Order, o.OrderedGroups, o.Shared = order, yes, yes }
 	}
 	set, quiet := oldSet(1000, ""), oldSet(1000, " noreply")
 	mixed := "set other 0 0 1 noreply\r\nq\r\n" + set
@@ -121,9 +122,9 @@ func TestAbandonedPipelineBeyondTheReceiveBuffer(t *testing.T) {
 		"small writes":   {command: oldSet(10, "")},
 		"large values":   {command: oldSet(300_000, "")},
 		"TLS":            {command: set, encrypted: true},
-		"noreply":        {command: quiet},
-		"key order":      {command: mixed, change: order(OrderKey)},
-		"strict order":   {command: mixed, change: order(OrderStrict)},
+		"noreply":        {command: quiet, change: shared(Options{}.Order)},
+		"key order":      {command: mixed, change: shared(OrderKey)},
+		"strict order":   {command: mixed, change: shared(OrderStrict)},
 		"a full spool":   {command: set, change: func(o *Options) { o.SpoolBytes = func() int64 { return 64 << 10 } }},
 		"no spool":       {command: quiet, change: func(o *Options) { o.SpoolBytes = nil }},
 		"a claiming get": {command: "mg k N60\r\n" + strings.Repeat("mn\r\n", 250)},

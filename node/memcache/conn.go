@@ -194,6 +194,7 @@ func (c *conn) close() {
 		c.releaseLongGet()
 	}
 	c.releaseBacklog()
+	c.server.order.leave(c)
 	c.addCounts()
 	c.chargeTo(nil, 0) // before the client can see the end and connect again
 	if c.tls != nil && c.writeErr == nil {

@@ -74,6 +74,9 @@ type Options struct {
 	// AwaitStart delays commands on keys, flush_all and listings while the Store is starting. It returns when they
 	// should be tried. A connection stops calling it once it has reported started. It may be nil.
 	AwaitStart func(context.Context) (waited, started bool)
+	// Shared reports whether other servers write to the Store too. If so, the noreply commands of a client that has
+	// closed its connection during AwaitStart are refused instead of being applied first. It may be nil.
+	Shared func() bool
 	// Admin may be nil: no further statistics, and flush_all fails.
 	Admin Admin
 	// Lister may be nil: keys cannot be dumped.
@@ -177,6 +180,7 @@ type Server struct {
 	lines    lineBudget
 	dumps    atomic.Int32  // listings under way
 	waits    atomic.Uint32 // calls of Options.AwaitStart that have waited
+	order    startOrder
 	large    bufferBudget
 	spool    spool
 	guard    *guard // nil without Options.Security

@@ -79,8 +79,11 @@ func (c *conn) flushAll(words [][]byte) {
 	}
 	c.awaitStore()
 	if c.clientLeft() {
-		c.say(notApplied+c.whyLeft()+"\r\n", quiet)
-		return
+		if !quiet || !c.takeTurn() {
+			c.say(notApplied+c.whyLeft()+"\r\n", quiet)
+			return
+		}
+		defer c.endTurn()
 	}
 	var delay time.Duration
 	if args := len(words); args > 1 || args == 1 && !quiet {

@@ -92,6 +92,7 @@ func (l *listening) accept(ctx context.Context, ln net.Listener) error {
 func (l *listening) start(nc net.Conn) {
 	s := l.server
 	c := newConn(s, nc)
+	c.early.number = s.order.accepted.Add(1)
 	l.noteQueued(c)
 	s.mu.Lock()
 	refused := !s.makeRoom()

@@ -29,6 +29,9 @@ const (
 // earlyInput shows whether input has waited for the Store elsewhere than in awaitStore. A connection keeps it up to
 // date only until it knows that the Store has started.
 type earlyInput struct {
+	// number orders the connections by their acceptance. entered is true while it is in startOrder.undone.
+	number  uint64
+	entered bool
 	// queued means that the input waited in the listener's backlog before the server accepted connections.
 	queued bool
 	// waits is Server.waits when the connection was last idle. If a wait has ended since, the input may have been
@@ -60,6 +63,7 @@ func (c *conn) awaitStore() {
 		return
 	}
 	c.hold.resume() // the client is not the one that stalls
+	c.server.order.enter(c)
 	var waited bool
 	if waited, c.storeStarted = c.server.opt.AwaitStart(c.owner.ctx); waited {
 		c.server.waits.Add(1)
@@ -69,6 +73,9 @@ func (c *conn) awaitStore() {
 	if waited {
 		c.wait |= readWasHeld
 		c.lookForClose()
+	}
+	if c.wait&closedDuringWait == 0 {
+		c.server.order.admit(c)
 	}
 }
 

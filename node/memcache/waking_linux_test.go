@@ -64,12 +64,13 @@ func abandonPipelines(t *testing.T) error {
 	metaSets, nMetaSets := longPipeline("ms k 1\r\nv\r\n")
 	gets, nGets := longPipeline("get k\r\n")
 	quietSets, _ := longPipeline(quietSet)
+	const quietValue = "VALUE k 0 1\r\nq\r\n" + lineEnd
 	for _, c := range []struct{ name, request, replies, stored string }{
 		{"sets", sets, strings.Repeat(lineLeft, nSets), lineEnd},
 		{"meta sets", metaSets, strings.Repeat(lineLeft, nMetaSets), lineEnd},
 		{"a set behind gets", gets + "mn\r\n" + set, strings.Repeat(lineEnd, nGets) + "MN\r\n" + lineLeft, lineEnd},
-		{"noreply sets", quietSets, "", lineEnd},
-		{"others behind noreply sets", quietSets + set + "flush_all\r\n", lineLeft + lineLeft, lineEnd},
+		{"noreply sets", quietSets, "", quietValue},
+		{"others behind noreply sets", quietSets + set + "flush_all\r\n", lineLeft + lineLeft, quietValue},
 	} {
 		for _, encrypted := range []bool{false, true} {
 			replies, stored := closeDuringWait(t, c.request, encrypted)
@@ -112,10 +113,10 @@ func TestHalfCloseAfterTheWaitRefusesNothing(t *testing.T) {
 	}
 }
 
-func TestQuietCommandsOfAClientThatHasLeftAreCounted(t *testing.T) {
+func TestQuietCommandsOfAClientThatHasLeftASharedStoreAreCounted(t *testing.T) {
 	store, m := &starting{started: make(chan struct{})}, newModel()
 	o := permissive(m)
-	o.AwaitStart = store.await
+	o.AwaitStart, o.Shared = store.await, func() bool { return true }
 	s, addr := start(t, o)
 	nc := dial(t, addr)
 	sendText(t, nc, "flush_all noreply\r\ndelete k noreply\r\nmd k q\r\n")

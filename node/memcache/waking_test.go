@@ -134,7 +134,7 @@ func TestHeldCommandsOfAClientThatHasLeft(t *testing.T) {
 		{"ms k 40000 T60\r\n" + strings.Repeat("v", 40_000) + "\r\n", lineLeft, "END\r\n"},
 		{"flush_all\r\n", lineLeft, "END\r\n"},
 		{"get k\r\n", "END\r\n", "END\r\n"},
-		{"set k 0 0 1 noreply\r\nv\r\n", "", "END\r\n"},
+		{"set k 0 0 1 noreply\r\nv\r\n", "", "VALUE k 0 1\r\nv\r\nEND\r\n"},
 		{"mg k N60\r\n", "EN\r\n", "END\r\n"},
 	} {
 		store, addr := startWaking(t)

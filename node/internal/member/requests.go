@@ -52,7 +52,8 @@ func (m *Member) wireRequests() {
 	}
 	m.Clients = memcache.NewServer(tuned(m, memcache.Options{
 		Open: m.activity.Count(m.Admission.Open), AwaitStart: m.Lifecycle.AwaitStart, Admin: memcacheAdmin{m},
-		Now: m.clocks.Now, NowChecked: m.clocks.Checked, Logger: m.log,
+		Shared: func() bool { return !m.alone() },
+		Now:    m.clocks.Now, NowChecked: m.clocks.Checked, Logger: m.log,
 		Lister: lister{m.Keys, m.activity}, Endpoints: endpoints.List, Client: client, Security: m.o.ClientSecurity,
 		BufferBytes: m.o.Budget.Requests, Starved: m.Admission.Starved,
 		SpoolDir: cfg.DataDir, SpoolBytes: m.spoolBytes,

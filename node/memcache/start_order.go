@@ -1,0 +1,100 @@
+package memcache
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// maxFirstTurns bounds how long connected clients wait for the commands of those that have left.
+	maxFirstTurns = 5 * time.Second
+	turnPoll      = time.Millisecond
+)
+
+// startOrder runs the noreply commands of clients that have left during the Store's start before those of any client
+// that is still connected, and in the order of their connections. They then cannot overwrite a later write. A script
+// that wakes a node, sends such a command and exits has no other way to learn of a refusal.
+type startOrder struct {
+	accepted atomic.Uint64
+	// over is set, under applying, before the first command of a connected client is tried.
+	over     atomic.Bool
+	applying sync.Mutex
+
+	mu sync.Mutex
+	// undone has the numbers of the connections that wait for the Store, or have left and are still being served.
+	undone []uint64
+}
+
+func (o *startOrder) enter(c *conn) {
+	if o.over.Load() {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if i, found := slices.BinarySearch(o.undone, c.early.number); !found {
+		o.undone, c.early.entered = slices.Insert(o.undone, i, c.early.number), true
+	}
+}
+
+func (o *startOrder) leave(c *conn) {
+	if !c.early.entered {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if i, found := slices.BinarySearch(o.undone, c.early.number); found {
+		o.undone, c.early.entered = slices.Delete(o.undone, i, i+1), false
+	}
+}
+
+// awaitEarlier waits for the connections whose number is below limit, and reports whether they are done.
+func (o *startOrder) awaitEarlier(c *conn, limit uint64) bool {
+	for began := time.Now(); !o.over.Load(); time.Sleep(turnPoll) {
+		o.mu.Lock()
+		done := len(o.undone) == 0 || o.undone[0] >= limit
+		o.mu.Unlock()
+		if done {
+			return true
+		}
+		if time.Since(began) > maxFirstTurns || c.owner.ctx.Err() != nil {
+			break
+		}
+	}
+	return false
+}
+
+// admit returns when a client that is still connected may be served.
+func (o *startOrder) admit(c *conn) {
+	if o.leave(c); o.over.Load() {
+		return
+	}
+	if c.storeStarted { // otherwise the others are still held, and the command is about to fail
+		o.awaitEarlier(c, ^uint64(0))
+	}
+	o.applying.Lock()
+	defer o.applying.Unlock()
+	o.over.Store(true)
+}
+
+// takeTurn reports whether a client that has left may still have noreply commands applied. If so, the caller applies
+// them and calls endTurn.
+func (c *conn) takeTurn() bool {
+	o, shared := &c.server.order, c.server.opt.Shared
+	switch {
+	case !c.storeStarted || c.backlog != nil && c.backlog.failed:
+		return false
+	case shared != nil && shared(): // the later write may have gone through another server
+		return false
+	case !o.awaitEarlier(c, c.early.number):
+		return false
+	}
+	if o.applying.Lock(); o.over.Load() {
+		o.applying.Unlock()
+		return false
+	}
+	return true
+}
+
+func (c *conn) endTurn() { c.server.order.applying.Unlock() }
