@@ -187,6 +187,30 @@ func (s *stage) stallFold() (heal func(), err error) {
 	return heal, nil
 }
 
+// startOldNodes has new machines recover a cluster that has lost power. Once progress has returned, it starts the old
+// ones where they see only each other and a slow bucket. They must not serve.
+func (s *stage) startOldNodes(progress func(fresh []*machine) error) error {
+	s.generations.forsaken.Store(true)
+	old, powers := s.all(), []func(){}
+	for _, m := range old {
+		powers = append(powers, m.losePower())
+	}
+	if err := progress(s.launch(3, time.Second)); err != nil {
+		return err
+	}
+	defer s.split(old)()
+	for i, m := range old {
+		time.AfterFunc(3500*time.Millisecond, during(&m.outages.silent))
+		powers[i]()
+	}
+	for range 60 {
+		if s.sleep(100 * time.Millisecond); s.stores(old[0], keyName(0)) {
+			return errServed
+		}
+	}
+	return nil
+}
+
 // restartAfterDecision leaves the survivors only their disks to tell that their intact partitions must not serve.
 func restartAfterDecision(s *stage) error {
 	if err := s.loseSomePartitions(); err != nil {

@@ -392,30 +392,26 @@ var recoveryStories = []recoveryStory{{
 		return errors.Join(err, s.recovered())
 	},
 }, {
-	name: "old nodes start after the recovery", mutants: []string{"recovery.LookFirst"},
+	name: "old nodes start after the recovery",
+	tell: func(s *stage) error {
+		return s.startOldNodes(func(fresh []*machine) error {
+			return errors.Join(s.awaitAutoRecovery(0), s.awaitReady(fresh...))
+		})
+	},
+}, {
+	name: "old nodes start between the decision and the seal", mutants: []string{"recovery.LookFirst"},
 	symptom: errServed.Error(),
 	tell: func(s *stage) error {
-		s.generations.forsaken.Store(true)
-		old, powers := s.all(), []func(){}
-		for _, m := range old {
-			powers = append(powers, m.losePower())
-		}
-		fresh := s.launch(3, time.Second)
-		if err := errors.Join(s.awaitAutoRecovery(0), s.awaitReady(fresh...)); err != nil {
+		var fold func()
+		err := s.startOldNodes(func([]*machine) (err error) {
+			fold, err = s.stallFold()
+			return err
+		})
+		if err != nil {
 			return err
 		}
-		heal := s.split(old)
-		for i, m := range old {
-			time.AfterFunc(3500*time.Millisecond, during(&m.outages.silent))
-			powers[i]()
-		}
-		for range 60 {
-			if s.sleep(100 * time.Millisecond); s.stores(old[0], keyName(0)) {
-				return errServed
-			}
-		}
-		heal()
-		return nil
+		fold()
+		return s.recovered()
 	},
 }, {
 	name: "a new node waits for founders that are loading", mutants: []string{"recovery.Founders"},

@@ -310,6 +310,8 @@ func TestOldDisksOfAPrunedGeneration(t *testing.T) {
 	tell(t, serverless(3, 1), returnAfterTheSealIsPruned)
 }
 
+// Either rule alone keeps the old disks from serving.
 func TestPrunedSealMutant(t *testing.T) {
-	catch(t, errServed.Error(), serverless(3, 1), returnAfterTheSealIsPruned, "backup.SealMayBePruned")
+	catch(t, errServed.Error(), serverless(3, 1), returnAfterTheSealIsPruned,
+		"backup.SealMayBePruned", "generation.KnownBucket")
 }
