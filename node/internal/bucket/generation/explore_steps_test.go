@@ -100,6 +100,9 @@ func (t turn) choose() {
 		if t.excused { // it finds the seal, or is restarted
 			t.exit()
 		}
+		if t.role == minority && t.actors.at(t.w.actors[0].actor).cluster != t.cluster { // gossip shows no quorum
+			t.poll()
+		}
 	case deciding:
 		wake := t.own(ownWake)
 		wake.hibernation = t.number
