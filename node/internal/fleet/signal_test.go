@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"kai/node/internal/bucket/generation"
 	"kai/node/internal/fleet/simbucket"
 )
 
@@ -63,6 +65,43 @@ func stopDuringAWake(e *episode) error {
 	}
 	return e.replaceAll()
 }
+
+// stopAfterACrashedWake has the claim of a process that has crashed arrive after the next one has stopped.
+func stopAfterACrashedWake(e *episode) error {
+	m := e.all()[0]
+	e.setAll(m)
+	e.stopAll()
+	hibernated, err := generation.Newest(e.ctx, e.refereeBucket.bucket, clusterName)
+	if err != nil {
+		return err
+	}
+	var sent atomic.Bool
+	m.outages.chosen.Store(new(func(r simbucket.Request) simbucket.Fault {
+		if r.Op == simbucket.Write && strings.HasSuffix(r.Key, "/RESUMED") {
+			sent.Store(true)
+			return simbucket.Throttled
+		}
+		return simbucket.None
+	}))
+	for m.restart(0); !sent.Load() && e.sleep(time.Millisecond); {
+	}
+	m.powerOff()
+	m.outages.chosen.Store(nil)
+	for m.start(0); !m.running().opened() && e.sleep(time.Millisecond); {
+	}
+	if kept := e.stopAll(); kept > 0 {
+		return errors.New("the node has exited with 1 although its bucket works")
+	}
+	if err := hibernated.Wake(e.ctx); err != nil {
+		return err
+	}
+	if e.hibernatedWith() == "" {
+		return errDiskDeleted
+	}
+	return e.replaceAll()
+}
+
+func TestStopAfterACrashedWake(t *testing.T) { tell(t, wakePlan(1), stopAfterACrashedWake) }
 
 func stopWithoutABucket(e *episode) error {
 	e.setAll(e.all()[0])
@@ -133,6 +172,7 @@ func TestSignalMutants(t *testing.T) {
 		symptom error
 	}{
 		{"drain.OwnClaim", wakePlan(1), stopDuringAWake, errDiskDeleted},
+		{"drain.StoredClaim", wakePlan(1), stopAfterACrashedWake, errDiskDeleted},
 		{"drain.PeersClaim", wakePlan(3), stopDuringAWake, errNotResumable},
 		{"drain.MissedHibernation", wakePlan(1), stopWithoutABucket, errDiskDeleted},
 		{"member.SignalDuringIdleStop", idlePlan, stopIdleWithoutABucket, errDiskDeleted},

@@ -19,7 +19,7 @@ import (
 )
 
 // queries are the methods of State that write nothing, or only through its transitions.
-var queries = []string{"Admit", "Founding", "Next", "Resumable", "Superseded"}
+var queries = []string{"Admit", "Founding", "Next", "Resumable", "Saved", "Superseded"}
 
 var diagramFounding = ring.Founding{Name: "kai", Generation: 1, ClusterID: "c1"}
 

@@ -321,7 +321,7 @@ func (t turn) suspendCluster(r result) {
 		return
 	}
 	t.stops--
-	if g.Phase == generation.Sealed && !g.Resumable() || !t.suspend(g.Hibernation) {
+	if g.Phase == generation.Sealed && !g.Saved() || !t.suspend(g.Hibernation) {
 		t.exit()
 		return
 	}
@@ -368,7 +368,7 @@ func (t turn) hibernate(r result) {
 		return
 	}
 	g := r.state
-	recorded := g.Resumable() && g.Hibernation == t.number
+	recorded := g.Saved() && g.Hibernation == t.number
 	if recorded {
 		t.report(g)
 	}
@@ -384,7 +384,7 @@ func (t turn) hibernate(r result) {
 
 // report is the moment at which a node says that its disk is no longer needed.
 func (t *turn) report(g *generation.State) {
-	t.w.falseReport = t.void && !g.Superseded()
+	t.w.falseReport = t.void && !g.Superseded() || g.Seal != nil && g.Seal.Lost
 	if old := t.w.reported; old.generation < g.Number || old.generation == g.Number && old.number < t.number {
 		t.w.reported = hibernationID{g.Number, t.number}
 	}

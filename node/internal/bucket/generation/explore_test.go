@@ -15,9 +15,8 @@ package generation_test
 // A fault is a crash, a lost reply, a 409, or a write that times out and arrives at any later time. At most one write
 // is delayed at once. Scenarios add requests that fail for good, lost disks and wrong buckets.
 //
-// The second property does not say that a node's report is true in two cases. A claim that a crashed process has sent
-// may arrive after the next process has reported that hibernation. And a stopping node takes a recovery's seal for the
-// record of its own hibernation, although the seal's snapshot may lack its writes.
+// The second property ends with a claim of the old disks, even if a crashed process has sent that before the report.
+// Package drain rules that out by storing its claims, which the fleet simulator tests.
 //
 // The model leaves out Prune, damaged objects, the contents of snapshots, gossip, and the seal of a running cluster.
 

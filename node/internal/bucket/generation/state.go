@@ -132,6 +132,9 @@ func (s State) Superseded() bool {
 // Resumable reports whether empty nodes can continue from Snapshot without an operator, or have done so.
 func (s State) Resumable() bool { return s.Phase == Hibernated || s.Superseded() }
 
+// Saved is Resumable, but false after a recovery: only a hibernation's Snapshot has every acknowledged write.
+func (s State) Saved() bool { return s.Resumable() && (s.Seal == nil || !s.Seal.Lost) }
+
 // Founding decodes the registration, which the state must have, for a node that may join its cluster.
 func (s State) Founding() (founding ring.Founding, err error) {
 	f := s.Registration

@@ -62,11 +62,7 @@ func Resumed(ctx context.Context, b *backup.Bucket, f ring.Founding) (bool, erro
 		return false, nil
 	}
 	previous, err := Read(ctx, b, f.Name, f.Generation-1)
-	return err == nil && previous.hibernatedWith(f.Snapshot), err
-}
-
-func (s State) hibernatedWith(snapshot string) bool {
-	return s.Resumable() && s.Snapshot == snapshot && (s.Seal == nil || !s.Seal.Lost)
+	return err == nil && previous.Saved() && previous.Snapshot == f.Snapshot, err
 }
 
 // Registry is how a node without a cluster uses the generations of a name. It implements membership.Registry and
@@ -102,7 +98,7 @@ func (r Registry) Invited(f ring.Founding) bool {
 		return false
 	}
 	s := r.Last.Load()
-	return s != nil && s.Number == f.Generation-1 && s.hibernatedWith(f.Snapshot)
+	return s != nil && s.Number == f.Generation-1 && s.Saved() && s.Snapshot == f.Snapshot
 }
 
 // Ground describes the newest generation to package membership.

@@ -61,12 +61,11 @@ func (p *Plan) StartAlone(ctx context.Context, m *backup.Manifest, partial bool)
 	if p.pending.Delay == 0 || partial {
 		return p.Start(ctx, m, false)
 	}
-	g := backup.Generation{Name: p.generation.Name, Number: p.founding.Generation, Cluster: p.generation.Cluster}
-	h, err := g.Hibernation(ctx, p.Bucket)
+	g, err := generation.Read(ctx, p.Bucket, p.generation.Name, p.founding.Generation)
 	if err != nil && !backup.IsDamage(err) {
 		return "", fmt.Errorf("cannot tell whether the cluster has hibernated: %w", err)
 	}
-	return p.Start(ctx, m, err == nil && h.Snapshot != "")
+	return p.Start(ctx, m, err == nil && g.Saved())
 }
 
 // StartAfter is Plan.Start for a final snapshot, which has every acknowledged write.

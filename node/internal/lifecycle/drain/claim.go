@@ -2,14 +2,19 @@ package drain
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/data/cluster"
 )
 
 // A claim for the old disks ends a hibernation, and a request cannot be taken back once it is sent. A stop that read
 // the bucket just before the claim arrived would report a hibernation that empty nodes can no longer resume. So a node
-// remembers its claim and states it in surveys, and a stop trusts no hibernation that has such a claim.
+// stores its claim and states it in surveys, and a stop trusts no hibernation that has such a claim.
+
+// claimMeta is the last hibernation that this disk has claimed, in decimal. The request may outlive the process.
+const claimMeta = "wake claim"
 
 // wakeClaim is an attempt to claim a hibernation for the old disks.
 type wakeClaim struct {
@@ -28,7 +33,23 @@ func (d *Drainer) claimWake(ctx context.Context, c *Cluster, number uint32) erro
 	if stopping {
 		return errPostponed
 	}
+	if c.Meta != nil {
+		if err := cluster.PutMeta(ctx, c.Meta, claimMeta, fmt.Append(nil, number)); err != nil {
+			return fmt.Errorf("cannot store the claim of hibernation %d: %w", number, err)
+		}
+	}
 	return c.Hibernations.Wake(ctx, number)
+}
+
+// restoreClaim takes over the claim of the previous process. One that cannot be read counts as made.
+func (d *Drainer) restoreClaim(c *Cluster) {
+	if c.Meta == nil || c.Gate == nil {
+		return
+	}
+	number, _ := c.Gate.Suspended()
+	if stored, err := c.Meta.Meta(claimMeta); number != 0 && (err != nil || string(stored) == fmt.Sprint(number)) {
+		d.claim.Store(&wakeClaim{number, time.Now()})
+	}
 }
 
 // waking reports whether this node's claim on its current hibernation may have reached the bucket, or still can.

@@ -74,7 +74,10 @@ func New(o Options) *Drainer {
 }
 
 // Attach connects the Drainer to the cluster. Call it once, when the data path opens.
-func (d *Drainer) Attach(c Cluster) { d.cluster.Store(&c) }
+func (d *Drainer) Attach(c Cluster) {
+	d.restoreClaim(&c)
+	d.cluster.Store(&c)
+}
 
 // Draining reports whether this node has asked to hold no partitions.
 func (d *Drainer) Draining() bool { return d.draining.Load() }

@@ -55,7 +55,7 @@ func (d *Drainer) current(ctx context.Context, c *Cluster) (generation.State, er
 	d.noteDecisions(g)
 	var tail *string
 	var completed uint32
-	if g.Resumable() {
+	if g.Saved() {
 		if completed = g.Hibernation; backup.IsTail(g.Snapshot) {
 			tail = new(g.Snapshot)
 		}
@@ -122,8 +122,9 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 		return 0, err
 	}
 	g := <-found
-	if g.Phase == generation.Sealed && !g.Resumable() {
-		s.o.Logger.Warn("cannot hibernate, because an operator has sealed the cluster; taking a final snapshot")
+	if g.Phase == generation.Sealed && !g.Saved() {
+		s.o.Logger.Warn("cannot hibernate, because an operator or a recovery has sealed the cluster; " +
+			"taking a final snapshot")
 		return 0, nil
 	}
 	s.hibernation, s.joined = g.Hibernation, map[ring.NodeID]bool{}
@@ -160,7 +161,7 @@ func (s *stop) markLocked(ctx context.Context) {
 func (s *stop) hibernate(
 	ctx context.Context, number uint32, final string, turn func(int) time.Duration,
 ) (string, error) {
-	isRecorded := func(g generation.State) bool { return g.Resumable() && g.Hibernation == number }
+	isRecorded := func(g generation.State) bool { return g.Saved() && g.Hibernation == number }
 	recorded := make(chan string, 1)
 	err := s.supervise(ctx, func(ctx context.Context) error {
 		attempt, name := 1, ""

@@ -53,6 +53,8 @@ type Cluster struct {
 	// Gate may be nil if Backup is. Hibernations is nil if there is no bucket.
 	Gate         Gate
 	Hibernations Hibernations
+	// Meta stores the claims of the old disks. It may be nil.
+	Meta cluster.Meta
 }
 
 // Gate suspends the local replica for a hibernation. *seal.Seal implements it.
