@@ -159,7 +159,19 @@ func TestHibernationOldDisks(t *testing.T) {
 	for _, n := range old[1:] {
 		n.data, n.env = filepath.Join(n.data, "superseded"), append(n.env, rescue)
 	}
-	c.mustStart(old[1:]...)
+	for _, n := range old[1:] {
+		c.mustLaunch(n)
+	}
+	for _, n := range old[1:] { // the disks may have seen different states of their hibernation
+		eventually(t, slow, "the node reports its bucket", func() error {
+			if ready, _ := n.readyz(); !ready && !strings.Contains(n.logged(), "kai backup register") {
+				return errors.New("it has not")
+			}
+			return nil
+		})
+		c.mustKai("backup", "register", "--confirm", "e2e", "--admin", n.admin())
+	}
+	c.mustBecomeReady(old[1:]...)
 	c.mustBeGeneration(1)
 	c.holds(keys)
 }
