@@ -23,5 +23,5 @@ func TestHibernationFromTheLogMutants(t *testing.T) {
 }
 
 func TestIdleStopMutant(t *testing.T) {
-	catch(t, errNotResumable.Error(), idlePlan, bucketFailsDuringAnIdleStop, "member.IdleStopSaves")
+	catch(t, "does not serve after its stop has failed", idlePlan, bucketFailsDuringAnIdleStop, "member.IdleStopSaves")
 }
