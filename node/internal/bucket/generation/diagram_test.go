@@ -48,7 +48,8 @@ func TestDiagram(t *testing.T) {
 				t.Fatalf("the bucket is %s, not %s", s.Phase, from)
 			}
 			apply(t.Context(), s)
-			written := slices.DeleteFunc(generationKeys(t, b), func(key string) bool { return slices.Contains(before, key) })
+			existed := func(key string) bool { return slices.Contains(before, key) }
+			written := slices.DeleteFunc(generationKeys(t, b), existed)
 			// Each object is one step, and the seal is always the last.
 			if len(written) > 1 {
 				i := slices.IndexFunc(written, func(key string) bool { return path.Base(key) == "SEALED" })
