@@ -9,8 +9,8 @@ import (
 	"kai/node/console"
 )
 
-// playSeal seals two of three nodes; the third was away and stays open. After the snapshot is recorded as the seal,
-// one sealed node restarts and the other is asked to reopen. No later write may be acknowledged through any node.
+// playSeal seals two of three nodes; the third was away and stays open. One sealed node restarts after the snapshot,
+// and the other is asked to reopen once that is recorded as the seal. No later write may be acknowledged.
 func playSeal(seed uint64) error {
 	var writes ledger
 	cfg := stoppingConfig(seed, 3)
@@ -31,13 +31,14 @@ func playSeal(seed uint64) error {
 	}
 	time.Sleep(cfg.Timeout)
 	must(c.nodes[0].current().Archiver.Final(context.Background(), "sealed", atOnce))
+	c.crash(0) // before the bucket has the seal, so that only its disk can tell the node
+	c.start(0)
+	go writes.write(c.nodes[0].current())
+	time.Sleep(time.Second)
 	_, err := backup.Seal(context.Background(), bucket.Bucket, clusterName,
 		backup.Sealed{Generation: 1, Cluster: c.founding.ClusterID, Snapshot: "sealed"})
 	must(err)
 
-	c.crash(0)
-	c.start(0)
-	go writes.write(c.nodes[0].current())
 	_ = request(1, console.SealOpen) // judged by its effect
 	time.Sleep(2 * time.Second)
 	return bucket.holds(c, &writes)
