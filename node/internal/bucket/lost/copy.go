@@ -149,7 +149,7 @@ func (c *Copy) Seal(ctx context.Context, start string) (*backup.Sealed, error) {
 		return nil, err
 	}
 	g.Generation, g.Cluster = last+1, fmt.Sprintf("copy-%d-%s", last+1, catalog.Timestamp())
-	founding.Generation, founding.ClusterID, founding.Snapshot = g.Generation, g.Cluster, start
+	founding.Name, founding.Generation, founding.ClusterID, founding.Snapshot = c.name, g.Generation, g.Cluster, start
 	holder, err := generation.Unregistered(c.Bucket, c.name, g.Generation).Register(ctx, founding)
 	if err != nil {
 		return nil, err
