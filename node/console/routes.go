@@ -82,7 +82,8 @@ var routes = []route{
 	{"GET", "/debug/pprof/trace", roleAdmin, fixed(pprof.Trace), "An execution trace."},
 }
 
-// FullSource supports every route. A node asserts it at compile time, so a changed signature cannot drop a route.
+// FullSource supports every route of release 0.4.0. A node asserts it at compile time, so a changed signature cannot
+// drop a route. It cannot grow, because other programs may implement it.
 type FullSource interface {
 	Source
 	SecurityReporter

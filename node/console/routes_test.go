@@ -14,7 +14,10 @@ import (
 )
 
 // untouchable supports every route and panics if a handler calls it.
-type untouchable struct{ FullSource }
+type untouchable struct {
+	FullSource
+	registrar
+}
 
 func (untouchable) Metrics() http.Handler { return http.NotFoundHandler() }
 
