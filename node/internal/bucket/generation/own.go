@@ -73,15 +73,16 @@ func (o Own) explainMismatch(ctx context.Context, s State) error {
 		"kai backup register"
 	f := o.Founding
 	if s.Phase != Absent && s.Cluster != f.ClusterID {
-		return fmt.Errorf("%w: generation %d of cluster %q is registered for cluster %s, not %s; check KAI_BACKUP_URL, "+
-			"and give each cluster its own bucket, prefix or KAI_CLUSTER",
+		return fmt.Errorf("%w: generation %d of cluster %q is registered for cluster %s, not %s; "+
+			"check KAI_BACKUP_URL, and give each cluster its own bucket, prefix or KAI_CLUSTER",
 			ErrWrongBucket, s.Number, s.Name, s.Cluster, f.ClusterID)
 	}
 	if err := s.stored().CheckNotPruned(ctx, s.bucket); err != nil {
 		return fmt.Errorf("%w: %w", ErrWrongBucket, err)
 	}
 	if s.Phase == Absent {
-		return fmt.Errorf("%w: generation %d of cluster %q is not registered; %s", ErrWrongBucket, s.Number, s.Name, fix)
+		return fmt.Errorf("%w: generation %d of cluster %q is not registered; %s",
+			ErrWrongBucket, s.Number, s.Name, fix)
 	}
 	return fmt.Errorf("%w: the latest hibernation of cluster %q is missing; %s", ErrWrongBucket, s.Name, fix)
 }
