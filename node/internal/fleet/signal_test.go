@@ -108,9 +108,10 @@ func stopWithoutABucket(e *episode) error {
 	return e.stopDuringAnOutage()
 }
 
-// stopDuringAnOutage plays a platform that deletes the disks after exit code 0, and otherwise starts the nodes again.
-func (e *episode) stopDuringAnOutage() error {
-	repair := during(&e.outages.down)
+func (e *episode) stopDuringAnOutage() error { return e.stopAndRepair(during(&e.outages.down)) }
+
+// stopAndRepair plays a platform that deletes the disks after exit code 0, and otherwise starts the nodes again.
+func (e *episode) stopAndRepair(repair func()) error {
 	kept := e.stopAll()
 	if repair(); kept == 0 {
 		return errDiskDeleted
@@ -132,6 +133,68 @@ func stopIdleWithoutABucket(e *episode) error {
 	e.setAll(e.all()[0])
 	e.awaitIdleStop()
 	return e.stopDuringAnOutage()
+}
+
+// resumePlan gives a stop less time than a node waits for the claim of a peer.
+func resumePlan(p *Plan) {
+	wakePlan(3)(p)
+	p.DrainTimeout = 20 * time.Second
+}
+
+// resumeWithFault starts empty nodes after a hibernation. It returns once fail has chosen a fault for a request.
+func (e *episode) resumeWithFault(fail func(simbucket.Request) simbucket.Fault) {
+	e.setAll(e.all()[0])
+	e.stopAll()
+	e.replaceDisks()
+	var failed atomic.Bool
+	e.outages.chosen.Store(new(func(r simbucket.Request) simbucket.Fault {
+		fault := fail(r)
+		failed.CompareAndSwap(false, fault != simbucket.None)
+		return fault
+	}))
+	for _, m := range e.all() {
+		m.start(0)
+	}
+	for !failed.Load() && e.sleep(time.Millisecond) {
+	}
+}
+
+// stopWithARegistrationInDoubt has the bucket store the registration of a resumed cluster, and fail before it replies.
+func stopWithARegistrationInDoubt(e *episode) error {
+	var stored atomic.Bool
+	e.resumeWithFault(func(r simbucket.Request) simbucket.Fault {
+		switch {
+		case stored.Load():
+			return simbucket.Throttled
+		case r.Op == simbucket.Write && strings.HasSuffix(r.Key, "/FOUNDED"):
+			stored.Store(true)
+			return simbucket.Unanswered
+		}
+		return simbucket.None
+	})
+	repair := during(&e.outages.down)
+	e.outages.chosen.Store(nil)
+	return e.stopAndRepair(repair)
+}
+
+// stopBeforeTheRegistration stops a resumed cluster that has loaded its snapshot, and whose bucket works again.
+func stopBeforeTheRegistration(e *episode) error {
+	e.resumeWithFault(func(r simbucket.Request) simbucket.Fault {
+		if r.Op == simbucket.Write && strings.HasSuffix(r.Key, "/RESUMED") {
+			return simbucket.Throttled
+		}
+		return simbucket.None
+	})
+	time.AfterFunc(time.Second, func() { e.outages.chosen.Store(nil) })
+	if kept := e.stopAll(); kept > 0 {
+		return fmt.Errorf("%w: %d nodes have exited with 1 although their bucket works", errNotResumable, kept)
+	}
+	return e.replaceAll()
+}
+
+func TestStopDuringAResume(t *testing.T) {
+	t.Run("not registered", func(t *testing.T) { tell(t, resumePlan, stopBeforeTheRegistration) })
+	t.Run("in doubt", func(t *testing.T) { tell(t, resumePlan, stopWithARegistrationInDoubt) })
 }
 
 func TestStopDuringAWake(t *testing.T) {
@@ -175,6 +238,7 @@ func TestSignalMutants(t *testing.T) {
 		{"drain.StoredClaim", wakePlan(1), stopAfterACrashedWake, errDiskDeleted},
 		{"drain.PeersClaim", wakePlan(3), stopDuringAWake, errNotResumable},
 		{"drain.MissedHibernation", wakePlan(1), stopWithoutABucket, errDiskDeleted},
+		{"member.RegistrationInDoubt", resumePlan, stopWithARegistrationInDoubt, errDiskDeleted},
 		{"member.SignalDuringIdleStop", idlePlan, stopIdleWithoutABucket, errDiskDeleted},
 	} {
 		t.Run(m.name, func(t *testing.T) { catch(t, m.symptom.Error(), m.change, m.story, m.name) })

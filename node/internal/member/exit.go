@@ -34,7 +34,7 @@ func (m *Member) reportStop(result drain.Result) error {
 // lastOfItsCluster reports, for a node whose data path has not opened, whether the bucket may list its cluster and no
 // other node is left to hibernate it. Such a node cannot survey its peers, so gossip must do.
 func (m *Member) lastOfItsCluster() bool {
-	f, founded := m.membership.Founded()
+	_, founded := m.membership.Founded()
 	loaded := func(n ring.NodeInfo) bool { return n.Alive && n.Slot >= 0 }
 	nodes := m.membership.View().Nodes
 	switch {
@@ -42,9 +42,8 @@ func (m *Member) lastOfItsCluster() bool {
 		return m.claiming.Load()
 	case m.Seal.Ended():
 		return false
-	case m.membership.Provisional():
-		// A single node that has not tried to register its cluster would have stopped without a wait.
-		return len(f.Nodes) == 1 && slices.ContainsFunc(nodes, loaded)
+	case m.membership.Provisional() && (m.unregistered.Load() || !slices.ContainsFunc(nodes, loaded)):
+		return false // the hibernation from which it resumes is intact
 	}
 	return !slices.ContainsFunc(nodes, func(n ring.NodeInfo) bool { return n.ID != m.self && loaded(n) && !n.Draining })
 }

@@ -155,6 +155,8 @@ type Member struct {
 	table      atomic.Pointer[placement.Table] // set before the data path opens
 	data       atomic.Pointer[DataPath]
 	claiming   atomic.Bool // see WatchFounding
+
+	unregistered atomic.Bool // see resume.Options.Unregistered
 }
 
 // New returns a member without parts. It exists before its store does, because the store calls it; see StoreOptions.

@@ -25,8 +25,8 @@ func (m *Member) loadAndRegister(ctx context.Context, d *DataPath) error {
 	err = resume.Run(ctx, tuned(m, resume.Options{
 		Self: m.self, Founding: d.Founding, Initial: d.initial, LoadedBefore: loaded,
 		Registry: m.registry(m.o), Membership: m.membership, Voting: d.Replica.Healthy, Stopping: m.Drain.Stopping,
-		Load:     func(ctx context.Context) error { return m.loadSnapshot(ctx, d) },
-		Progress: m.Lifecycle.SetLoading, Logger: m.log,
+		Load:         func(ctx context.Context) error { return m.loadSnapshot(ctx, d) },
+		Unregistered: m.unregistered.Store, Progress: m.Lifecycle.SetLoading, Logger: m.log,
 	}))
 	if err == nil {
 		m.memory.Registered()

@@ -44,6 +44,8 @@ type Options struct {
 	Voting func() bool
 	// Stopping reports whether the node has begun an orderly stop.
 	Stopping func() bool
+	// Unregistered receives, after each poll, whether a stopping node knows that no registered cluster depends on it.
+	Unregistered func(bool)
 	// Progress receives the state after the load, as a phrase that follows "this node".
 	Progress func(string)
 	Logger   *slog.Logger
@@ -192,6 +194,7 @@ func (a *attempt) step(ctx context.Context) (registered bool, err error) {
 	}
 	registered, err = a.consult(ctx)
 	a.polled, a.failed = time.Now(), err != nil
+	a.Unregistered(!registered && !a.failed && !a.claimed && !a.withdrawn.IsZero())
 	switch {
 	case registered || errors.Is(err, membership.ErrAbandoned):
 		return registered, err
