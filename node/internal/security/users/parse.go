@@ -18,12 +18,13 @@ const (
 	ruleReadOnly = "read-only"
 	rulePrefix   = "prefix"
 	ruleReads    = "reads"
+	ruleErrors   = "errors"
 	ruleLimit    = "limit"
 	ruleHashed   = "hashed"
 
 	blank = " \t"
 	forms = `write "USER:PASSWORD", "hashed USER HASH", "read-only USER", "prefix USER PREFIX", ` +
-		`"reads USER nearest" or "limit USER KIND AMOUNT"`
+		`"reads USER nearest", "errors USER close" or "limit USER KIND AMOUNT"`
 )
 
 var errAmbiguous = errors.New("is ambiguous: it may be a rule, or a user with a password; " + forms)
@@ -35,6 +36,7 @@ var errAmbiguous = errors.New("is ambiguous: it may be a rule, or a user with a 
 //	read-only app
 //	prefix app session:
 //	reads app nearest
+//	errors app close
 //	limit app connections 100
 //	hashed other pbkdf2-sha256:ITERATIONS:SALT:KEY
 //
@@ -146,12 +148,14 @@ func (t *Table) addRule(line string) error {
 	name, rest := cutWord(rest)
 	u := t.byName[name]
 	switch {
-	case rule != ruleReadOnly && rule != rulePrefix && rule != ruleReads && rule != ruleLimit:
+	case !slices.Contains([]string{ruleReadOnly, rulePrefix, ruleReads, ruleErrors, ruleLimit}, rule):
 		return errors.New("is neither a user nor a rule; " + forms + ", with no space in or before a user's name")
 	case u == nil:
 		return errors.New("has a rule for a user who has no password; correct the name or remove the rule")
 	case rule == ruleLimit:
 		return u.addLimit(rest)
+	case rule == ruleErrors:
+		return u.setErrors(rest)
 	case rule == ruleReadOnly && rest != "":
 		return errors.New(`has text after the user; write "read-only USER", with one rule on each line`)
 	case rule == ruleReadOnly:
@@ -168,6 +172,17 @@ func (t *Table) addRule(line string) error {
 	prefix, err := parsePrefix(rest)
 	u.prefixes = append(u.prefixes, []byte(prefix))
 	return err
+}
+
+func (u *User) setErrors(value string) error {
+	switch {
+	case value != errorsClose && value != errorsReply:
+		return errors.New(`has no valid handling of errors; write "errors USER close" or "errors USER reply"`)
+	case u.onError != "" && u.onError != value:
+		return errors.New("contradicts an earlier rule for the user's errors; remove one of them")
+	}
+	u.onError = strings.Clone(value)
+	return nil
 }
 
 func cutWord(text string) (word, rest string) {

@@ -25,6 +25,12 @@ const (
 	ReadsNearest = "nearest"
 )
 
+// The values of the rule "errors".
+const (
+	errorsReply = "reply"
+	errorsClose = "close"
+)
+
 // User is one name of the file. Its rules do not change once it is parsed.
 type User struct {
 	Name     string
@@ -36,6 +42,7 @@ type User struct {
 	Rate    *rate.Limiter
 	Account *Account
 
+	onError   string   // the value of the rule "errors", or empty
 	prefixes  [][]byte // empty means all keys
 	passwords []secure.Digest
 	hashes    []*hash
@@ -46,6 +53,15 @@ type User struct {
 
 // Restricted reports whether there is a key that u may not write.
 func (u *User) Restricted() bool { return u.ReadOnly || len(u.prefixes) > 0 }
+
+// ClosesOnError reports whether a command that Kai cannot carry out closes u's connection instead of getting an error
+// reply. byDefault is the node's setting, which applies unless u has a rule.
+func (u *User) ClosesOnError(byDefault bool) bool {
+	if u.onError == "" {
+		return byDefault
+	}
+	return u.onError == errorsClose
+}
 
 // Covers reports whether u may use key.
 func (u *User) Covers(key []byte) bool {
@@ -106,6 +122,9 @@ func (t *Table) computeDigest() secure.Digest {
 	for _, u := range t.byName {
 		if u.Reads != "" {
 			facts = append(facts, fmt.Sprintf("reads %s %s", u.Name, u.Reads))
+		}
+		if u.onError != "" {
+			facts = append(facts, fmt.Sprintf("errors %s %s", u.Name, u.onError))
 		}
 		if u.Limits != (api.UserLimits{}) {
 			facts = append(facts, fmt.Sprintf("limits %s %d", u.Name, u.Limits))

@@ -67,6 +67,24 @@ func TestReadsRule(t *testing.T) {
 	}
 }
 
+func TestErrorsRule(t *testing.T) {
+	const entries = "php:1\njava:2\nerrors:close\n" // the last is a user, as it was before the rule existed
+	table := mustParse(t, "errors\tphp  close \r\n"+entries+"errors java reply\nerrors php close\n")
+	for name, want := range map[string][2]bool{"php": {true, true}, "java": {false, false}, "errors": {false, true}} {
+		u := table.byName[name]
+		if got := [2]bool{u.ClosesOnError(false), u.ClosesOnError(true)}; got != want || u.Restricted() {
+			t.Errorf("%s closes by default and otherwise: %v, want %v", name, got, want)
+		}
+	}
+	closes, replies := mustParse(t, entries+"errors php close"), mustParse(t, entries+"errors php reply")
+	if closes.Digest().Equal(replies.Digest()) || replies.Digest().Equal(mustParse(t, entries).Digest()) {
+		t.Error("the rule makes no difference to the digest")
+	}
+	if _, err := Parse([]byte(entries + "errors php close\nerrors php reply")); err == nil {
+		t.Error("contradicting rules are accepted")
+	}
+}
+
 func TestUserNamedReadonly(t *testing.T) {
 	if _, ok, _ := mustParse(t, "app:1\nreadonly:app2\n").Check(t.Context(), []byte("readonly"), []byte("app2")); !ok {
 		t.Error("the user is not accepted")
@@ -81,6 +99,7 @@ func TestMistakesFailClosed(t *testing.T) {
 		"prefix app 'a'", "prefix a: app", "prefix app " + strings.Repeat("a", 251), "prefix\u00a0app\u00a0a:b",
 		"readonly:app", "READ_ONLY:ap,other", "readonly: ap", "read-only:ap", "app:readonly",
 		"reads app", "reads app near", "reads nearest", "reads ap nearest", "reads app nearest # note",
+		"errors app", "errors app closed", "errors close", "errors ap close", "errors app close # note",
 		"#old:hunter2", " new:hunter2", "new :hunter2", "new hunter2", "new:", ":hunter2",
 		"new:hunter2" + strings.Repeat("x", MaxCredential),
 	} {
