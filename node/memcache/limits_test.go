@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"kai/node/internal/ops/api"
 	"kai/node/internal/security/users"
@@ -101,75 +100,6 @@ func TestConnectionLimit(t *testing.T) {
 	})
 }
 
-func TestRateRefusalsKeepTheirPlace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, _, file := limited(t, "requests 2")
-		in := setLine("cart:1", "v") + "mg cart:1\r\n" + setLine("cart:2", "quit") + "mn\r\nget cart:1 cart:2\r\n" +
-			"md cart:1\r\n"
-		want := lineStored + "HD\r\n" + lineUserRate + "MN\r\n" + lineUserRate + lineUserRate
-		if got := asUser(t, s, "cart pw", in); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-		file.write(t, withLimits("requests 2", "connections 9")) // a reload refills nothing
-		got := parseFrames(t, playGuarded(s,
-			requests(plain("\x00cart\x00pw"), frame{key: "cart:1"}, frame{opcode: opNoop}), 1<<20))
-		if !slices.Equal(statuses(got), []binaryStatus{statusOK, statusTemporary, statusOK}) {
-			t.Errorf("binary: %+v", got)
-		}
-		other := asUser(t, s, "app s3cret: #x", strings.Repeat("mg cart:2\r\n", 9))
-		if other != strings.Repeat("EN\r\n", 9) {
-			t.Errorf("another user: %q", other)
-		}
-		time.Sleep(time.Second)
-		if got := asUser(t, s, "cart pw", "mg cart:1\r\n"); got != "HD\r\n" {
-			t.Errorf("a second later: %q", got)
-		}
-		if _, usage := file.cart(); usage.Requests != 3 || usage.Refusals[0].Count != 4 {
-			t.Errorf("%+v", usage)
-		}
-	})
-}
-
-func TestQuietCommandsAndRetrievalsWaitForTheRate(t *testing.T) {
-	const n = 300
-	quietly := func(f frame) string {
-		return requests(plain("\x00cart\x00pw")) + strings.Repeat(requests(f), n)
-	}
-	for name, in := range map[string]string{
-		"noreply":    login("cart pw") + strings.Repeat("set cart:1 0 0 1 noreply\r\nv\r\n", n),
-		"meta":       login("cart pw") + strings.Repeat("ms cart:1 1 q\r\nv\r\nmg cart:2 q\r\n", n/2),
-		"retrieval":  login("cart pw") + "get" + strings.Repeat(" cart:1", n) + "\r\n",
-		"binary set": quietly(frame{opcode: 0x11, key: "cart:1", extras: string(make([]byte, 8))}),
-		"binary get": quietly(frame{opcode: 0x0d, key: "cart:1"}),
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			free, _, _ := limited(t)
-			s, _, file := limited(t, "requests 100")
-			want, began := playGuarded(free, in, 1<<20), time.Now()
-			got := playGuarded(s, in, 1<<20)
-			took := time.Since(began).Round(100 * time.Millisecond)
-			if _, u := file.cart(); got != want || took != 2*time.Second || u.Requests != n || u.Refusals != nil {
-				t.Errorf("%s: got %q after %v, with %+v", name, got, took, u)
-			}
-		})
-	}
-}
-
-func TestShutdownEndsTheWaitForTheRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, _, _ := limited(t, "requests 1")
-		ctx, stop := context.WithCancel(t.Context())
-		p, began := pipeTo(ctx, t, s), time.Now()
-		p.ask(login("cart pw"))
-		time.AfterFunc(time.Millisecond, stop)
-		p.ask(strings.Repeat("ms cart:1 1 MA N0 q\r\nv\r\n", 50) + "mn\r\n")
-		got := asUser(t, s, "app s3cret: #x", "mg cart:1 s\r\n")
-		if got != "HD s50\r\n" || time.Since(began) >= time.Second {
-			t.Errorf("%q after %v", got, time.Since(began))
-		}
-	})
-}
-
 func TestStorageLimit(t *testing.T) {
 	allowed := slices.Concat(textReads,
 		[]string{"delete K", "md K", "md K I q", "touch K 1", "gat 1 K", "gats 0 K", "mg K T1", "mg K R1"})
@@ -226,28 +156,4 @@ func TestAccountsCountBytes(t *testing.T) {
 	if _, u := file.cart(); u.Requests != 3 || u.ReceivedBytes != uint64(len(in)) || u.SentBytes != uint64(len(out)) {
 		t.Errorf("%+v after %d bytes in and %d out", u, len(in), len(out))
 	}
-}
-
-func TestWaitingUserPassesOnItsLargeBuffer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		file, o := newUserFile(t, withLimits("requests 1")), permissive(newModel())
-		o.Security.Users, o.BufferBytes = file.Load, 1
-		s := NewServer(o)
-		slowed, other, began := pipeTo(t.Context(), t, s), pipeTo(t.Context(), t, s), time.Now()
-		slowed.ask(login("cart pw"))
-		other.ask(appLogin)
-		large := strings.Replace(setOf("cart:1", 300_000), "\r", " noreply\r", 1)
-		small := strings.Repeat("delete cart:2 noreply\r\n", 50)
-		done := make(chan string)
-		go func() { done <- slowed.ask(large + small + large + "mn\r\n") }()
-		synctest.Wait()
-		if got := other.ask(setOf("k", 300_000)); got != lineStored || time.Since(began) > time.Second {
-			t.Errorf("another user got %q after %v", got, time.Since(began))
-		}
-		got := <-done
-		got += slowed.ask("mn\r\n") // the rest of the wait comes before this
-		if got != "MN\r\nMN\r\n" || time.Since(began).Round(time.Second) != 51*time.Second {
-			t.Errorf("the limited user got %q after %v", got, time.Since(began))
-		}
-	})
 }

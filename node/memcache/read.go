@@ -154,7 +154,7 @@ func (c *conn) ready() bool {
 		}
 	}
 	if c.account != nil && c.hold.class == nil && !c.spooling() {
-		c.awaitDue()
+		c.awaitOwed()
 	}
 	if !c.server.buffers.room(c.work) {
 		c.closeWith(causeLineTooLong, lineTooLong)

@@ -14,6 +14,8 @@ const (
 // getState is a retrieval command whose keys are spread over batches.
 type getState struct {
 	active, cas, touch bool
+	// first: no key has been asked for yet.
+	first bool
 	// failed: an earlier key was undecided and its error line is sent, which ends the reply.
 	failed bool
 	expiry uint32
@@ -74,15 +76,9 @@ func (c *conn) startGet(rest []byte, size int, g getState) bool {
 			return true
 		}
 	}
-	if c.account != nil && c.overRate() {
-		c.say(lineUserRate, false)
-		return true
-	}
-	g.active, g.keys = true, rest
+	g.active, g.first, g.keys = true, true, rest
 	c.get = g
-	begin := len(c.entries)
 	c.continueGet()
-	c.entries[begin].first = true
 	return true
 }
 
@@ -108,6 +104,7 @@ func (c *conn) continueGet() {
 			g.keys = c.nextChunk()
 			g.active = g.keys != nil
 		}
-		c.op(record.Op{Kind: kind, Key: key, Expiry: g.expiry}, entry{form: form, last: !g.active})
+		c.op(record.Op{Kind: kind, Key: key, Expiry: g.expiry}, entry{form: form, first: g.first, last: !g.active})
+		g.first = false
 	}
 }

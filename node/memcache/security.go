@@ -93,7 +93,7 @@ type access struct {
 	table     *users.Table // that login belongs to
 	counted   *tally
 	requests  uint64 // that the user's account lacks
-	due       int64  // monotonic, or 0: see awaitDue
+	pacing    pacing
 }
 
 // watch puts a new connection under the server's guard. The caller holds Server.mu.

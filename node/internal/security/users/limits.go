@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
-	"golang.org/x/time/rate"
 
 	"kai/node/internal/ops/api"
 )
@@ -43,7 +42,7 @@ func (u *User) addLimit(text string) error {
 		return errors.New("contradicts an earlier limit of the user; remove one of them")
 	}
 	if *limit = int64(n); kind == "requests" {
-		u.Rate = rate.NewLimiter(rate.Limit(n), int(n))
+		u.Rate = newRate(int(n))
 	}
 	return nil
 }

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"golang.org/x/sync/semaphore"
-	"golang.org/x/time/rate"
 
 	"kai/node/internal/ops/api"
 	"kai/node/internal/security/secure"
@@ -39,7 +38,7 @@ type User struct {
 	Reads  string
 	Limits api.UserLimits
 	// Rate is nil without a limit of requests. It holds up to one second's worth.
-	Rate    *rate.Limiter
+	Rate    *Rate
 	Account *Account
 
 	onError   string   // the value of the rule "errors", or empty
