@@ -5,8 +5,10 @@ import (
 	"context"
 	"math"
 	"slices"
+	"time"
 
 	"kai/node/internal/security/secure"
+	"kai/node/internal/security/users"
 )
 
 const (
@@ -14,6 +16,8 @@ const (
 	maxToken = 2048
 	// maxStrangerRefusals is how many refused requests end a stranger's connection.
 	maxStrangerRefusals = 8
+	// slowLogin is the wait for a password's check at which clients begin to time out.
+	slowLogin = time.Second
 	// loginKey is the key that clients conventionally use in a text login.
 	loginKey = "auth"
 
@@ -158,41 +162,75 @@ func (c *conn) repeatsLogin(value []byte) bool {
 	return c.access.login.User != nil && c.access.login.Is(value)
 }
 
-// logIn checks a password for each of names and makes the connection that user's, or refuses the request. A source
-// that keeps failing waits before every verdict, because a prompt reply would give the verdict away.
+// logIn checks a password for each of names and makes the connection that user's, or refuses the request.
 func (c *conn) logIn(password []byte, names ...[]byte) bool {
-	a, g := c.access, c.server.guard
-	source := secure.Source(c.clientAddr().String())
-	if g.throttle.Wait(a.ctx, source) != nil {
-		c.closing = true
-		return false
-	}
-	c.totals.n[authCmds].Add(1)
-	table := c.server.opt.Security.Users()
-	for _, name := range names {
-		login, ok, err := table.Check(a.ctx, name, password)
-		switch {
-		case err != nil:
-			c.closing = true
-			return false
-		case !ok:
-			continue
-		case !c.chargeTo(login.User.Account, login.User.Limits.Connections):
-			c.turnAwayUser(login.User)
-			return false
-		case !c.admit():
-			c.closing = true
-			return false
-		}
+	a := c.access
+	a.awaitsVerdict.Store(true)
+	defer a.awaitsVerdict.Store(false)
+	login, table, err := c.checkPassword(password, names)
+	switch {
+	case err != nil:
+		c.dropLogin()
+	case login.User == nil:
+		c.refuseLogin(lineAuthFailed)
+	case !c.chargeTo(login.User.Account, login.User.Limits.Connections):
+		c.turnAwayUser(login.User)
+	case !c.admit():
+		c.dropLogin()
+	default:
 		c.become(login, table)
 		c.publish()
-		a.countAs(&g.census[a.transport][1])
+		a.countAs(&c.server.guard.census[a.transport][1])
 		return true
 	}
-	c.totals.n[authErrors].Add(1)
-	g.throttle.Fail(source)
-	c.refuseLogin(lineAuthFailed)
 	return false
+}
+
+// checkPassword returns the login of the first name that has the password, or one without a user. It fails if the
+// connection is expelled or the server stops first. A source that keeps failing waits before every verdict, because a
+// prompt reply would give the verdict away.
+func (c *conn) checkPassword(password []byte, names [][]byte) (users.Login, *users.Table, error) {
+	ctx, throttle := c.access.ctx, &c.server.guard.throttle
+	source := secure.Source(c.clientAddr().String())
+	if err := throttle.Wait(ctx, source); err != nil {
+		return users.Login{}, nil, err
+	}
+	c.totals.n[authCmds].Add(1)
+	defer c.reportSlowLogin(time.Now())
+	table := c.server.opt.Security.Users()
+	for _, name := range names {
+		if login, ok, err := table.Check(ctx, name, password); ok || err != nil {
+			return login, table, err
+		}
+	}
+	c.totals.n[authErrors].Add(1)
+	throttle.Fail(source)
+	return users.Login{}, nil, nil
+}
+
+// reportSlowLogin explains, once, why clients time out after a start although Kai refuses none of them.
+func (c *conn) reportSlowLogin(began time.Time) {
+	if waited := time.Since(began); waited >= slowLogin {
+		c.server.guard.slowLogins.Do(func() {
+			c.server.opt.Logger.Warn("logins are waiting for slow password hashes", "wait", waited,
+				"fix", "use passwords from kai keygen, and hash them with kai passwd --fast")
+		})
+	}
+}
+
+// dropLogin ends a connection whose login was interrupted. The client gets no reply, because it would take an error
+// for a verdict on its password.
+func (c *conn) dropLogin() {
+	const dropped = "a login was dropped: "
+	switch a := c.access; {
+	case a.replaced.Load():
+		c.refused(causeTooManyConnections, dropped+"a newer connection took its place", false)
+	case a.expelled.Load():
+		c.refused(causeUnauthenticated, dropped+"its client was late, or left while the password was checked", false)
+	default:
+		c.refused(causeShuttingDown, dropped+"the node is stopping", false)
+	}
+	c.closing = true
 }
 
 // precedesLogin reports whether a binary client may send an opcode before it has authenticated.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,7 +31,7 @@ func (s *Security) tlsRequired() bool  { return s.Certificate != nil && !s.TLSOp
 func (s *Security) authRequired() bool { return s.Users != nil && !s.AuthOptional }
 
 const (
-	// admitWithin is how long a stranger has to complete its handshake and to authenticate.
+	// admitWithin is how long a stranger has to complete its handshake and to send a valid login.
 	admitWithin = 10 * time.Second
 	// maxReplaced bounds the connections beyond MaxConnections while the strangers that they replace are closing.
 	maxReplaced = 16
@@ -43,6 +44,7 @@ type guard struct {
 	throttle    secure.Throttle
 	admitWithin time.Duration
 	strangers   list.List // of *conn, oldest first; guarded by Server.mu
+	slowLogins  sync.Once // see reportSlowLogin
 	census      [numTransports][2]tally
 }
 
@@ -85,6 +87,10 @@ type access struct {
 	place    *list.Element
 	since    time.Time
 	expelled atomic.Bool
+	// replaced means that it was expelled to make room, and not for its deadline.
+	replaced atomic.Bool
+	// awaitsVerdict is true while the server works on a login.
+	awaitsVerdict atomic.Bool
 
 	transport transport
 	lacksTLS  bool // and needs it
@@ -129,28 +135,33 @@ func (c *conn) admit() bool {
 	return !c.stranger
 }
 
-// expelOldest ends the oldest stranger if it arrived at least age ago. The caller holds Server.mu.
-func (g *guard) expelOldest(age time.Duration) bool {
-	oldest := g.strangers.Front()
-	if oldest == nil || time.Since(oldest.Value.(*conn).access.since) < age {
-		return false
-	}
-	c := g.strangers.Remove(oldest).(*conn)
+// expel ends a stranger. The caller holds Server.mu.
+func (g *guard) expel(c *conn) {
+	g.strangers.Remove(c.access.place)
 	c.access.place = nil
 	c.access.expelled.Store(true)
 	c.access.cancel()
 	c.nc.SetDeadline(time.Unix(1, 0))
-	return true
 }
 
-// expelOverdue ends the strangers that have missed their deadline.
+// expelOverdue ends the strangers that have missed their deadline. One that waits for the verdict on its login is not
+// to blame, and stays for as long as its client does: after a start, many slow hashes may be ahead of it.
 func (s *Server) expelOverdue() {
-	if s.guard == nil {
+	g := s.guard
+	if g == nil {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.guard.expelOldest(s.guard.admitWithin) {
+	for next := g.strangers.Front(); next != nil; {
+		c := next.Value.(*conn)
+		if time.Since(c.access.since) < g.admitWithin {
+			return
+		}
+		next = next.Next()
+		if !c.access.awaitsVerdict.Load() || c.source != nil && c.source.PeerClosed() {
+			g.expel(c)
+		}
 	}
 }
 
@@ -158,7 +169,16 @@ func (s *Server) expelOverdue() {
 // so that strangers cannot keep clients out. The caller holds Server.mu.
 func (s *Server) makeRoom() bool {
 	excess := len(s.conns) - s.opt.MaxConnections
-	return excess < 0 || s.guard != nil && excess < maxReplaced && s.guard.expelOldest(0)
+	if excess < 0 {
+		return true
+	}
+	if s.guard == nil || excess >= maxReplaced || s.guard.strangers.Len() == 0 {
+		return false
+	}
+	oldest := s.guard.strangers.Front().Value.(*conn)
+	oldest.access.replaced.Store(true)
+	s.guard.expel(oldest)
+	return true
 }
 
 // answerExpelled tells a stranger why its connection ends. One that has sent nothing may be a health check, and is

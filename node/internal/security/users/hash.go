@@ -5,14 +5,19 @@ import (
 	"crypto/pbkdf2"
 	"crypto/rand"
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"unicode/utf8"
+
+	"golang.org/x/sync/semaphore"
 
 	"kai/node/internal/security/secure"
 )
@@ -20,8 +25,11 @@ import (
 const (
 	// Iterations is the cost of a new hash: OWASP's figure for PBKDF2 with SHA-256.
 	Iterations = 600_000
-	// maxIterations keeps one verification well within the deadline of a login.
-	minIterations, maxIterations = 1000, 5_000_000
+	// fastIterations is the cost of a hash of a generated password, which nobody can guess at any speed. It is the
+	// least that release 0.4.0 accepts.
+	fastIterations = 1000
+	// maxIterations keeps one verification within seconds.
+	minIterations, maxIterations = fastIterations, 5_000_000
 	saltBytes                    = 16
 	// maxRejected is how many wrong passwords are remembered for each user.
 	maxRejected = 16
@@ -52,6 +60,29 @@ func HashedLine(name, password string, iterations int) (string, error) {
 	_, _ = rand.Read(h.salt) // never fails
 	key, err := h.derive(digestOf([]byte(name), []byte(password)))
 	return fmt.Sprintf("%s %s pbkdf2-sha256:%d:%x:%x", ruleHashed, name, iterations, h.salt, key), err
+}
+
+// FastHashedLine is HashedLine with a hash that delays no login. It refuses a password that is not Generated, because
+// whoever reads the file could guess that one quickly.
+func FastHashedLine(name, password string) (string, error) {
+	if !Generated(password) {
+		return "", errors.New("a fast hash would not protect this password; use the output of kai keygen as the " +
+			"password, or omit --fast")
+	}
+	return HashedLine(name, password, fastIterations)
+}
+
+// Generated reports whether a password looks like the output of kai keygen: 32 random bytes in base64. No test can
+// prove randomness. This one rejects encoded text and repetition, and almost no random password.
+func Generated(password string) bool {
+	const secretBytes, minDistinct = 32, 18
+	secret, err := base64.StdEncoding.Strict().DecodeString(password)
+	if err != nil || len(secret) != secretBytes || utf8.Valid(secret) {
+		return false
+	}
+	slices.Sort(secret)
+	mixedCase := password != strings.ToLower(password) && password != strings.ToUpper(password)
+	return mixedCase && len(slices.Compact(secret)) >= minDistinct
 }
 
 var nameForm = regexp.MustCompile(`^[^#:\pZ\pC][^:\pZ\pC]*$`)
@@ -94,6 +125,16 @@ func (t *Table) addHash(line string) error {
 	return nil
 }
 
+// matches derives the key of digest, and remembers a digest that matches.
+func (h *hash) matches(digest secure.Digest) (bool, error) {
+	key, err := h.derive(digest)
+	if err != nil || !secure.Digest(key).Equal(secure.Digest(h.key)) {
+		return false, err
+	}
+	h.verified.Store(new(digest))
+	return true, nil
+}
+
 // recall reports whether digest has matched one of u's hashes, and otherwise whether it still could.
 func (u *User) recall(digest secure.Digest) (matches, open bool) {
 	for _, h := range u.hashes {
@@ -106,38 +147,78 @@ func (u *User) recall(digest secure.Digest) (matches, open bool) {
 	return false, open
 }
 
-// verify reports whether digest matches one of u's hashes. It fails if ctx ends while it waits.
-//
-// A user's connections take turns, so a pool that connects at once derives one key. Only the one whose turn it is
-// queues for the table's single slot, so wrong passwords take at most one core, and delay the first login of another
-// user by one derivation for each user that they name.
+// unverified returns u's fast or slow hashes that no login has matched yet.
+func (u *User) unverified(fast bool) (all []*hash) {
+	for _, h := range u.hashes {
+		if h.verified.Load() == nil && (h.iterations <= fastIterations) == fast {
+			all = append(all, h)
+		}
+	}
+	return all
+}
+
+// cores bounds the processor time of slow hashes, so that connections that are logged in keep theirs.
+type cores struct {
+	// all is held while a slow hash is checked.
+	all *semaphore.Weighted
+	// retries is held as well if the user has had a wrong password.
+	retries *semaphore.Weighted
+	derived atomic.Int64 // counts the slow keys
+}
+
+func coresForHashes() int64 { return int64(max(1, runtime.GOMAXPROCS(0)/2)) }
+
+func newCores() *cores {
+	return &cores{all: semaphore.NewWeighted(coresForHashes()), retries: semaphore.NewWeighted(1)}
+}
+
+// verify reports whether digest matches one of u's hashes. It fails if ctx ends while it waits. A fast hash never
+// waits.
 func (t *Table) verify(ctx context.Context, u *User, digest secure.Digest) (bool, error) {
+	// Another login may verify a hash at any moment. In this order, that hash is in a list or known to recall.
+	fast, slow := u.unverified(true), u.unverified(false)
 	if matches, open := u.recall(digest); !open {
 		return matches, nil
 	}
+	for _, h := range fast {
+		if ok, err := h.matches(digest); ok || err != nil {
+			return ok, err
+		}
+	}
+	if len(slow) == 0 {
+		return false, nil
+	}
+	return t.verifySlow(ctx, u, digest)
+}
+
+// verifySlow is verify for the slow hashes.
+//
+// A user's connections take turns, so a pool that connects at once derives one key. Only the one whose turn it is
+// queues for a core. After its first wrong password a user shares one core with all others that have had one, so
+// guessing takes at most that core, and has one place in the queue of first logins.
+func (t *Table) verifySlow(ctx context.Context, u *User, digest secure.Digest) (bool, error) {
 	if err := u.turn.Acquire(ctx, 1); err != nil {
 		return false, err
 	}
 	defer u.turn.Release(1)
+	slow := u.unverified(false)
 	if matches, open := u.recall(digest); !open || digest.Index(u.rejected) >= 0 {
 		return matches, nil
 	}
-	if err := t.deriving.Acquire(ctx, 1); err != nil {
-		return false, err
-	}
-	defer t.deriving.Release(1)
-	for _, h := range u.hashes {
-		if h.verified.Load() != nil {
-			continue
-		}
-		t.derived++
-		key, err := h.derive(digest)
-		if err != nil {
+	if len(u.rejected) > 0 {
+		if err := t.cores.retries.Acquire(ctx, 1); err != nil {
 			return false, err
 		}
-		if secure.Digest(key).Equal(secure.Digest(h.key)) {
-			h.verified.Store(new(digest))
-			return true, nil
+		defer t.cores.retries.Release(1)
+	}
+	if err := t.cores.all.Acquire(ctx, 1); err != nil {
+		return false, err
+	}
+	defer t.cores.all.Release(1)
+	for _, h := range slow {
+		t.cores.derived.Add(1)
+		if ok, err := h.matches(digest); ok || err != nil {
+			return ok, err
 		}
 	}
 	u.rejected = append(slices.Delete(u.rejected, 0, max(0, len(u.rejected)+1-maxRejected)), digest)

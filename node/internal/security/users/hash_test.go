@@ -2,15 +2,19 @@ package users
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func hashed(t *testing.T, name, password string) string {
 	t.Helper()
-	line, err := HashedLine(name, password, minIterations)
+	line, err := HashedLine(name, password, fastIterations+1) // the cheapest slow hash
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,15 +77,15 @@ func TestRepeatedLoginsDeriveOneKey(t *testing.T) {
 			})
 		}
 		logins.Wait()
-		if table.derived != i+1 {
-			t.Errorf("%d keys were derived after the logins with %q", table.derived, password)
+		if n := table.cores.derived.Load(); n != int64(i+1) {
+			t.Errorf("%d keys were derived after the logins with %q", n, password)
 		}
 	}
 	reloaded := mustParse(t, text+"limit app requests 5\n")
 	reloaded.Inherit(table)
 	if !accepts(t, reloaded, "app", "right") || accepts(t, reloaded, "app", "guess") ||
-		accepts(t, reloaded, "nobody", "right") || reloaded.derived != 0 {
-		t.Errorf("after a reload, %d keys were derived", reloaded.derived)
+		accepts(t, reloaded, "nobody", "right") || reloaded.cores.derived.Load() != 2 {
+		t.Errorf("after a reload, %d keys were derived in all", reloaded.cores.derived.Load())
 	}
 }
 
@@ -94,7 +98,7 @@ func TestGuessesAreBounded(t *testing.T) {
 		t.Errorf("%d wrong passwords are remembered", n)
 	}
 	accepts(t, table, "known", "right")
-	table.deriving.TryAcquire(1)
+	table.cores.all.TryAcquire(coresForHashes())
 	ctx, cancel := context.WithCancel(t.Context())
 	go cancel()
 	if _, ok, err := table.Check(ctx, []byte("app"), []byte("right")); ok || err == nil {
@@ -102,6 +106,64 @@ func TestGuessesAreBounded(t *testing.T) {
 	}
 	if !accepts(t, table, "known", "right") {
 		t.Error("a verified password is refused while another key is derived")
+	}
+}
+
+func TestWrongPasswordsShareOneCore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := mustParse(t, hashed(t, "guessed", "right")+hashed(t, "app", "right"))
+		accepts(t, table, "guessed", "1")
+		table.cores.retries.TryAcquire(1)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, _, err := table.Check(ctx, []byte("guessed"), []byte("2")); err == nil {
+			t.Error("a second guess is checked beside another")
+		}
+		if !accepts(t, table, "app", "right") {
+			t.Error("a first login is refused")
+		}
+	})
+}
+
+const generated = "mJ3v0Yq8+Zr1uXc5/Tn7bKe2WgHs9LdA4oPiC6fRxUE="
+
+func TestFastHashWaitsForNoSlowOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var text string
+		for _, name := range []string{"app", "rotating"} {
+			line, err := FastHashedLine(name, generated)
+			if err != nil {
+				t.Fatal(err)
+			}
+			text += line + "\n"
+		}
+		table := mustParse(t, hashed(t, "rotating", "old")+text)
+		table.cores.all.TryAcquire(coresForHashes()) // a wait would be a deadlock
+		if accepts(t, table, "app", "wrong") || !accepts(t, table, "app", generated) ||
+			accepts(t, table, "app", "wrong") || !accepts(t, table, "rotating", generated) {
+			t.Error("wrong verdict")
+		}
+	})
+}
+
+func TestFastHashNeedsAGeneratedPassword(t *testing.T) {
+	encode := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
+	for _, password := range []string{
+		"", "hunter2", "secret-of-application-17", generated[:24], generated + " ", generated + generated,
+		"CorrectHorseBatteryStapleCorrectHorseBattery", "thequickbrownfoxjumpsoverthelazydogandrests=",
+		encode("The quick brown fox jumps over a"), encode(strings.Repeat("\xde\xad\xbe\xef", 8)),
+		encode(string(make([]byte, 32))), strings.Repeat("0123456789abcdef", 4),
+	} {
+		if line, err := FastHashedLine("app", password); err == nil {
+			t.Errorf("%q gets the line %q", password, line)
+		}
+	}
+	source, secret := rand.NewChaCha8([32]byte{}), make([]byte, 32)
+	for range 10_000 {
+		_, _ = source.Read(secret)
+		if password := encode(string(secret)); !Generated(password) {
+			t.Errorf("%q is refused", password)
+		}
 	}
 }
 
@@ -119,7 +181,7 @@ func TestBadHashes(t *testing.T) {
 	line := strings.TrimSpace(hashed(t, "app", "right"))
 	for _, bad := range []string{
 		"hashed", "hashed app", "hashed app hunter2", "hashed app $2b$12$hunter2", line[:len(line)-1], line + " # note",
-		strings.Replace(line, ":1000:", ":1:", 1), strings.Replace(line, ":1000:", ":999999999:", 1),
+		strings.Replace(line, ":1001:", ":1:", 1), strings.Replace(line, ":1001:", ":999999999:", 1),
 		strings.Replace(line, "app", "a:b", 1), strings.Replace(line, "hashed", "hash", 1),
 	} {
 		_, err := Parse([]byte("app:1\n" + bad))

@@ -51,7 +51,7 @@ func (u *User) addLimit(text string) error {
 type Account struct {
 	Requests, ReceivedBytes, SentBytes atomic.Uint64
 
-	connections atomic.Int64
+	connections connections
 	stored      atomic.Pointer[int64] // nil until it has been measured
 
 	mu       sync.Mutex
@@ -62,22 +62,6 @@ type refusals struct {
 	count  uint64
 	latest time.Time
 }
-
-// Connect counts a connection, unless the account has limit of them already. A limit of 0 is none.
-func (a *Account) Connect(limit int64) bool {
-	for {
-		n := a.connections.Load()
-		if limit > 0 && n >= limit {
-			return false
-		}
-		if a.connections.CompareAndSwap(n, n+1) {
-			return true
-		}
-	}
-}
-
-// Disconnect undoes Connect.
-func (a *Account) Disconnect() { a.connections.Add(-1) }
 
 // Refused counts a refusal.
 func (a *Account) Refused(cause string) {
@@ -100,7 +84,7 @@ func (t *Table) Usage() (all []api.UserUsage) {
 	for _, u := range t.All() {
 		a := u.Account
 		usage := api.UserUsage{
-			Name: printable(u.Name), Limits: u.Limits, Connections: a.connections.Load(), Requests: a.Requests.Load(),
+			Name: printable(u.Name), Limits: u.Limits, Connections: a.connections.count(), Requests: a.Requests.Load(),
 			ReceivedBytes: a.ReceivedBytes.Load(), SentBytes: a.SentBytes.Load(),
 		}
 		if u.Limits.StoredBytes > 0 {
@@ -131,6 +115,7 @@ func (t *Table) Inherit(old *Table) {
 	if old == nil {
 		return
 	}
+	t.cores = old.cores // logins may still be waiting in the old table
 	for name, u := range t.byName {
 		before := old.byName[name]
 		if before == nil {

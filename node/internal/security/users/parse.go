@@ -47,7 +47,7 @@ func Parse(text []byte) (*Table, error) {
 	if bytes.IndexByte(text, 0) >= 0 {
 		return nil, errors.New("the file is binary or UTF-16; save it as UTF-8")
 	}
-	t := &Table{byName: map[string]*User{}, deriving: semaphore.NewWeighted(1)}
+	t := &Table{byName: map[string]*User{}, cores: newCores()}
 	lines := splitLines(text)
 	for _, rules := range []bool{false, true} { // a rule may precede its user
 		for i, line := range lines {

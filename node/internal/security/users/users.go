@@ -45,7 +45,7 @@ type User struct {
 	prefixes  [][]byte // empty means all keys
 	passwords []secure.Digest
 	hashes    []*hash
-	// turn guards rejected, the latest digests that matched none of hashes. See Table.verify.
+	// turn guards rejected, the latest digests that matched none of hashes. See Table.verifySlow.
 	turn     *semaphore.Weighted
 	rejected []secure.Digest
 }
@@ -97,9 +97,7 @@ type Table struct {
 	digest   secure.Digest
 	nearest  bool
 
-	// deriving is held while a key is derived from a password. It guards derived, which counts those keys.
-	deriving *semaphore.Weighted
-	derived  int
+	cores *cores
 }
 
 // All returns the users, sorted by name.
