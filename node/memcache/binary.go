@@ -124,15 +124,16 @@ func (c *conn) nextBinary(have []byte) bool {
 		c.turnAway()
 		return false
 	case command.action == actionUnknown, command.action >= actionMechanisms && c.server.opt.Security.Users == nil:
-		c.r, c.swallow = c.r+headerBytes, uint64(body)
-		c.unsupported(lineError)
+		c.r += headerBytes
+		c.refused(causeUnsupported, lineError, false)
+		c.replyAfter(uint64(body), lineError)
 		return true
 	case !command.fits(extras, key, value), command.action == actionLogin && value > maxToken:
 		return c.closeBinary(statusInvalid)
 	case value > c.server.opt.MaxValueBytes && command.action != actionLogin:
-		c.r, c.swallow = c.r+headerBytes, uint64(body)
+		c.r += headerBytes
 		c.counts[storeTooLarge]++
-		c.say(lineTooLarge, false)
+		c.refuseBlock(uint64(body), lineTooLarge, false)
 		return true
 	}
 	total := headerBytes + int(body)

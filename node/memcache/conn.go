@@ -43,8 +43,11 @@ type conn struct {
 	scanned int
 	// swallow counts the bytes that are still to be thrown away, before the next request.
 	swallow uint64
-	get     getState
-	long    *longGet // nil unless a line longer than maxLine is being read or answered
+	// lateReply is the refusal that follows those bytes.
+	lateReply string
+
+	get  getState
+	long *longGet // nil unless a line longer than maxLine is being read or answered
 	// from is where in out the reply to a retrieval begins; below 0: some of it has been written.
 	from int
 	// expect estimates the bytes of a value that a get will return: see getLimit.
@@ -63,6 +66,8 @@ type conn struct {
 	storeStarted     bool          // see Options.AwaitStart
 	wait             waitFlags     // see awaitStore
 	blockPending     bool          // see expectBlock
+	noreplyOnly      bool          // see awaitDelivery
+	resets           bool          // see awaitDelivery
 	writeErr         error         // of the first write that failed; nothing is written after it
 	// late: nobody waits for answers any more, and nothing more is to be asked of the Store; set by drain.
 	late atomic.Bool
@@ -197,10 +202,7 @@ func (c *conn) close() {
 	c.server.order.leave(c)
 	c.addCounts()
 	c.chargeTo(nil, 0) // before the client can see the end and connect again
-	if c.tls != nil && c.writeErr == nil {
-		c.tls.closeWrite()
-	}
-	c.linger()
+	c.hangUp()
 	if c.access != nil {
 		c.unwatch()
 	}

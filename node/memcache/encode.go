@@ -51,6 +51,9 @@ func (c *conn) encode(entries []entry, ops []record.Op, results []record.Result)
 	for i := range entries {
 		e, op, res := &entries[i], &ops[i], &results[i]
 		c.tally(op.Kind, res.Status)
+		if e.failsWith(res) && c.closesOnError() {
+			return c.closeAtResult(res)
+		}
 		switch e.form {
 		case formStatus:
 			c.countFailure(res, e.noreply)
@@ -97,7 +100,9 @@ func (c *conn) undecided(entries []entry, results []record.Result) {
 			if c.from >= 0 {
 				c.out = c.out[:c.from]
 			}
-			c.out = appendStatus(c.out, &results[i])
+			if !c.closesOnError() { // otherwise encode ends the connection when it reaches that key
+				c.out = appendStatus(c.out, &results[i])
+			}
 			c.get.failed = true
 			return
 		}

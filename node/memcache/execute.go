@@ -41,8 +41,15 @@ func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
 	for len(entries) > 0 && !c.late.Load() {
 		switch e := &entries[0]; {
 		case e.form == formText:
+			if e.failsFixed() && c.closesOnError() {
+				return c.closeInsteadOf(e.text)
+			}
 			c.appendFixed(e)
 			entries = entries[1:]
+		case c.noreplyOnly && !e.noreply && c.carried == nil:
+			c.flush()
+			c.closing = true
+			return false
 		case c.get.failed: // an error line has ended the reply that this key belongs to
 			c.get.failed = !e.last
 			entries, ops = entries[1:], ops[1:]

@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"kai/node/internal/session"
 	"kai/node/record"
 )
@@ -118,6 +120,11 @@ type Options struct {
 	// NearestReads sets session.Client.Nearest for users without a rule of their own (KAI_READS). Other programs leave
 	// it false.
 	NearestReads bool
+	// CloseOnError closes a connection in the place of a SERVER_ERROR, other than that for a value's size (KAI_ERRORS).
+	// A user's own rule overrides it.
+	CloseOnError bool
+	// ShortStats omits most kai_ lines from stats, for monitors with a small buffer (KAI_STATS).
+	ShortStats bool
 	// RequestTimeout is the Store's request timeout; 0 means 2 s. Once commands of a batch have spent half of it
 	// failing, the later ones that ask for a reply are not tried.
 	RequestTimeout time.Duration
@@ -176,6 +183,8 @@ type Server struct {
 	// resetAt is what the totals were at the last stats reset.
 	resetAt [numCounters]atomic.Uint64
 
+	closedOnError rate.Sometimes // limits the log lines of closeInsteadOf
+
 	refusals [numCauses]refusals
 	lines    lineBudget
 	dumps    atomic.Int32  // listings under way
@@ -206,6 +215,7 @@ func NewServer(o Options) *Server {
 	if security := &s.opt.Security; security.enabled() {
 		s.guard = &guard{tls: security.tlsConfig(), admitWithin: admitWithin}
 	}
+	s.closedOnError.Interval = time.Minute
 	for k := range s.refusals {
 		s.refusals[k].log.Interval = time.Minute
 	}

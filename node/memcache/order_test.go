@@ -202,7 +202,7 @@ func TestDrainFinishesNoreplyPipeline(t *testing.T) {
 	<-started
 	stop()
 	expect(t, nc, "2400\r\n")
-	eof(t, nc)
+	reset(t, nc)
 	<-done
 }
 

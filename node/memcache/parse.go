@@ -66,9 +66,8 @@ func (c *conn) next() bool {
 		return c.readLongGet()
 	}
 	if c.swallow > 0 {
-		n := min(c.swallow, uint64(c.w-c.r))
-		c.r += int(n)
-		c.swallow -= n
+		c.discard()
+		return c.swallow == 0 // the batch may be full now
 	}
 	have := c.in[c.r:c.w]
 	if len(have) == 0 || len(have) < c.need {

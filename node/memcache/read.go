@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"syscall"
-	"time"
 
 	"kai/node/rawio"
 )
@@ -45,31 +44,6 @@ func (c *conn) serve() {
 	default: // drained
 		c.last()
 		c.closing = true
-	}
-}
-
-// lastFor is how long a connection that is to end waits for the rest of what its client is sending.
-const lastFor = time.Second
-
-// last answers what has arrived already, though nobody has read it, and the request that is just arriving: its client would never know what became of it. Who
-// goes on sending may do so for lastFor; a noreply pipeline is read until DrainTimeout.
-func (c *conn) last() {
-	if c.source == nil {
-		return
-	}
-	c.nc.SetReadDeadline(time.Now().Add(lastFor))
-	err := c.source.Serve(func() rawio.Then {
-		then := c.step()
-		if c.work == nil || c.late.Load() { // nothing is left, also not behind a read that has filled the buffer
-			return rawio.End
-		}
-		if c.usesNoreply {
-			c.nc.SetReadDeadline(time.Now().Add(lastFor))
-		}
-		return then
-	})
-	if errors.Is(err, os.ErrDeadlineExceeded) && c.work != nil {
-		c.closeWith(causeShuttingDown, lineShuttingDown)
 	}
 }
 
@@ -176,32 +150,4 @@ func (c *conn) putWork() {
 	c.server.spool.truncate(&c.upload, 0)
 	c.server.buffers.put(c.work)
 	c.work = nil
-}
-
-// lingerFor and lingerBytes bound linger.
-const (
-	lingerFor   = 200 * time.Millisecond
-	lingerBytes = 1 << 20
-)
-
-// linger lets the client read its last replies: closing a socket that has unread input resets the
-// connection, which throws away what the client has not read yet. So it ends the sending side, and
-// reads on until the client closes too, for a short while.
-func (c *conn) linger() {
-	half, ok := c.nc.(interface{ CloseWrite() error })
-	if !ok || half.CloseWrite() != nil {
-		return
-	}
-	if !c.closing {
-		return // the client has closed, or the connection has failed
-	}
-	c.nc.SetReadDeadline(time.Now().Add(lingerFor))
-	var discard [512]byte
-	for n := 0; n < lingerBytes; {
-		m, err := c.nc.Read(discard[:])
-		if err != nil {
-			return
-		}
-		n += m
-	}
 }

@@ -178,7 +178,7 @@ func (c *conn) countStall(err error) {
 // no error, because it would take any reply for that of a particular request.
 func (c *conn) closeWith(k cause, line string) {
 	c.refused(k, line, false)
-	if !c.binary {
+	if !c.binary && !(isServerError(line) && c.closesOnError()) {
 		c.out = append(c.out, line...)
 	}
 	c.nc.SetWriteDeadline(time.Now().Add(lingerFor))

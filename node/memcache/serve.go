@@ -112,13 +112,16 @@ func (l *listening) start(nc net.Conn) {
 		c.refused(causeTooManyConnections, tooMany, false)
 		// A fresh socket has room for one line; the deadline is for the one that has not. A TLS client gets it in
 		// plaintext too: a handshake must not run in the accept loop.
-		nc.SetWriteDeadline(time.Now().Add(time.Second))
-		nc.Write([]byte(tooMany))
+		if !s.opt.CloseOnError {
+			nc.SetWriteDeadline(time.Now().Add(time.Second))
+			nc.Write([]byte(tooMany))
+		}
 		nc.Close()
 		return
 	}
 	c.totals.n[totalConnections].Add(1)
 	rawio.GiveUpAfter(nc, goneAfter)
+	c.resetOnClose(true)
 	l.wg.Go(func() {
 		defer s.forget(c)
 		c.serve()

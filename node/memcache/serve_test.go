@@ -60,6 +60,15 @@ func eof(t *testing.T, nc net.Conn) {
 	nc.Close()
 }
 
+// reset expects the end of an idle connection at a stop.
+func reset(t *testing.T, nc net.Conn) {
+	t.Helper()
+	if rest, err := io.ReadAll(nc); !errors.Is(err, syscall.ECONNRESET) || len(rest) > 0 {
+		t.Errorf("got %q, %v, want a reset", rest, err)
+	}
+	nc.Close()
+}
+
 // TestUnheardRefusals: the log has, once, what a client that wants no reply is not told.
 func TestUnheardRefusals(t *testing.T) {
 	var log bytes.Buffer
@@ -87,7 +96,7 @@ func TestDrain(t *testing.T) {
 	io.WriteString(busy, "set a 0 0 1\r\n1\r\nget a\r\n")
 	<-g.entered
 	stop()
-	eof(t, idle)
+	reset(t, idle)
 	expect(t, half, lineShuttingDown)
 	eof(t, half)
 	select {
@@ -101,7 +110,7 @@ func TestDrain(t *testing.T) {
 	}()
 	close(g.open)
 	expect(t, busy, "STORED\r\nVALUE a 0 1\r\n1\r\nEND\r\n")
-	eof(t, busy)
+	reset(t, busy)
 	if err := <-done; err != nil {
 		t.Errorf("Serve: %v", err)
 	}
@@ -141,7 +150,7 @@ func TestDrainAnswersWhatHasArrived(t *testing.T) {
 		}()
 		close(g.open)
 		expect(t, nc, "STORED\r\n"+c.reply)
-		eof(t, nc)
+		reset(t, nc)
 		if err := <-done; err != nil {
 			t.Errorf("Serve: %v", err)
 		}
@@ -289,7 +298,7 @@ func TestListenerFailureDrains(t *testing.T) {
 	io.WriteString(nc, "version\r\n")
 	expect(t, nc, "VERSION 1.6.27\r\n")
 	ln.Close()
-	eof(t, nc)
+	reset(t, nc)
 	if err := <-done; !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Serve: %v", err)
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"strconv"
+	"strings"
 	"syscall"
 )
 
@@ -20,7 +21,11 @@ func (c *conn) stats(words [][]byte) {
 	}
 	switch what {
 	case "":
-		c.server.general(c.stat)
+		c.server.general(func(name, value string) {
+			if !c.server.opt.ShortStats || inShortStats(name) {
+				c.stat(name, value)
+			}
+		})
 	case "settings":
 		c.server.settings(c.stat)
 	case "items":
@@ -49,6 +54,15 @@ func (c *conn) stats(words [][]byte) {
 		return
 	}
 	c.say(lineEnd, false)
+}
+
+// inShortStats reports whether Options.ShortStats keeps a line. Of Kai's own, it keeps those that kai commands read.
+func inShortStats(name string) bool {
+	switch name {
+	case "kai_version", "kai_starting", "kai_latency_budget_us":
+		return true
+	}
+	return !strings.HasPrefix(name, "kai_")
 }
 
 // statsDetail accepts the switch, and has nothing to tell.

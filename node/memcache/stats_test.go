@@ -3,6 +3,7 @@ package memcache
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -33,4 +34,23 @@ func TestStatsDuringReset(t *testing.T) {
 	}
 	done.Store(true)
 	others.Wait()
+}
+
+func TestShortStatsOmitKaisLines(t *testing.T) {
+	names := func(short bool) (kept []string, own int) {
+		o := permissive(newModel())
+		o.ShortStats = short
+		for line := range strings.Lines(pipeline(NewServer(o), "stats;")) {
+			if strings.HasPrefix(line, "STAT kai_") {
+				own++
+			} else if words := strings.Fields(line); len(words) > 1 {
+				kept = append(kept, words[1])
+			}
+		}
+		return kept, own
+	}
+	full, ownInFull := names(false)
+	if short, own := names(true); !slices.Equal(short, full) || own > 0 || ownInFull == 0 {
+		t.Errorf("the short form has %q and %d of %d kai_ lines; want %q and none", short, own, ownInFull, full)
+	}
 }

@@ -71,8 +71,7 @@ func (c *conn) dataBlock(size int, length uint64, fault string, quiet bool) (val
 	}
 	if fault != "" {
 		c.r += size
-		c.swallow = length + 2
-		c.say(fault, quiet)
+		c.refuseBlock(length+2, fault, quiet)
 		return nil, false, true
 	}
 	total := size + int(length) + 2

@@ -232,7 +232,7 @@ func TestDrainUnderTLS(t *testing.T) {
 	below.Conn.Write(below.held[:first+10]) // half of the second record never arrives
 	expect(t, half, versionLine)
 	stop()
-	eof(t, idle)
+	reset(t, idle)
 	expect(t, half, lineShuttingDown)
 	eof(t, half)
 	if err := <-done; err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/host/config"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/idle"
 	"kai/node/internal/replicas"
@@ -24,12 +25,14 @@ type clientPort struct {
 	listener net.Listener
 	// pausable is listener with KAI_IDLE_STOP, and nil without.
 	pausable *idle.Listener
+	// supervised is true if a supervisor keeps the socket open for the next start.
+	supervised bool
 	// idle is closed when the node should stop for lack of commands, and served when all connections are closed.
 	idle, served chan struct{}
 }
 
-func (m *Member) newClientPort(l net.Listener) *clientPort {
-	p := &clientPort{m: m, listener: l, idle: make(chan struct{}), served: make(chan struct{})}
+func (m *Member) newClientPort(l net.Listener, supervised bool) *clientPort {
+	p := &clientPort{m: m, listener: l, supervised: supervised, idle: make(chan struct{}), served: make(chan struct{})}
 	if socket, ok := l.(idle.Socket); ok && m.cfg.IdleStop > 0 {
 		p.pausable = idle.NewListener(socket)
 		p.listener = p.pausable
@@ -43,7 +46,7 @@ func (p *clientPort) serve(ctx context.Context) error {
 	}
 	ctx, dismiss := context.WithCancel(ctx)
 	group, _ := p.m.startAll(ctx, Task{"idle stop", func(ctx context.Context) error {
-		if idle.Await(ctx, p.m.idleOptions(p.pausable)) {
+		if idle.Await(ctx, p.m.idleOptions(p)) {
 			close(p.idle)
 			dismiss()
 		}
@@ -62,14 +65,17 @@ func (p *clientPort) withdraw() {
 	}
 }
 
-func (m *Member) idleOptions(l *idle.Listener) idle.Options {
+func (m *Member) idleOptions(p *clientPort) idle.Options {
 	o := idle.Options{
-		After: m.cfg.IdleStop, Activity: m.activity, Listener: l, Connections: m.Clients.Connections,
-		Alone: m.alone, Logger: m.log,
+		After: m.cfg.IdleStop, Activity: m.activity, Connections: m.Clients.Connections,
+		AwaitClose: m.cfg.KeepAwake == config.KeepAwakeConnections, Alone: m.alone, Logger: m.log,
 		Settled: func() bool {
 			state, _ := m.Lifecycle.State()
 			return state == lifecycle.Serving && m.Data().Background.Status() == nil
 		},
+	}
+	if p.supervised {
+		o.Listener = p.pausable
 	}
 	if m.bucket != nil && m.cfg.DrainTimeout > 0 { // the stop takes a final snapshot, with or without a hibernation
 		o.Probe = m.ProbeBucket

@@ -61,6 +61,7 @@ func (m *Member) wireRequests() {
 		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
 		NearestReads: cfg.Reads == config.ReadsNearest,
 		Upgraded:     m.upgrade.Reached(upgrade.V2), OrderedGroups: m.upgrade.Reached(upgrade.V3),
+		CloseOnError: cfg.Errors == config.ErrorsClose, ShortStats: cfg.Stats == config.StatsShort,
 		RequestTimeout: cfg.RequestTimeout, DrainTimeout: cfg.RequestTimeout + 3*time.Second,
 	}))
 }

@@ -74,6 +74,8 @@ type Config struct {
 
 	IdleStop time.Duration `env:"KAI_IDLE_STOP" envDefault:"0s" means:"Time without a client command after which a node stops in order and exits with 0; only for a cluster of one node; 0 keeps it running" want:"0, or a duration from 1s to 365d"`
 
+	KeepAwake KeepAwake `env:"KAI_KEEP_AWAKE" envDefault:"requests" means:"What prevents the stop after KAI_IDLE_STOP: only commands (requests), or open client connections too (connections)" want:"requests or connections"`
+
 	ShutdownDelay time.Duration `env:"KAI_SHUTDOWN_DELAY" envDefault:"0s" means:"Minimum time, including the drain, that a stopping node keeps serving while /readyz fails, for load balancers to react" want:"a duration from 0 to 1h"`
 
 	Moves int `env:"KAI_MOVES" envDefault:"8" means:"Maximum number of concurrent partition moves" want:"a number from 1 to 1000"`
@@ -114,6 +116,10 @@ type Config struct {
 	PipelineOrder memcache.Order `env:"KAI_PIPELINE_ORDER" envDefault:"batch" means:"Order of pipelined commands: connection order except within a batch (batch), without exception (strict), or per key only (key)" want:"batch, strict or key"`
 
 	Reads Reads `env:"KAI_READS" envDefault:"quorum" means:"Whether retrievals are linearizable (quorum), or come from the nearest replica and may be out of date (nearest); a rule in KAI_AUTH_FILE overrides it for one user" want:"quorum or nearest"`
+
+	Errors Errors `env:"KAI_ERRORS" envDefault:"reply" means:"Whether a command that cannot be carried out gets SERVER_ERROR (reply), or closes its connection, for libraries that take that error for a miss (close); a rule in KAI_AUTH_FILE overrides it for one user" want:"reply or close"`
+
+	Stats Stats `env:"KAI_STATS" envDefault:"full" means:"Whether the stats command has all of Kai's own lines (full), or fits into the 4 KiB that collectd reads (short)" want:"full or short"`
 
 	MemoryLimit Bytes `env:"KAI_MEMORY_LIMIT" envDefault:"0" means:"Memory for the whole node, divided among cache, write buffer, compaction and requests; 0 means the cgroup's limit, or three quarters of the machine's memory" want:"0, or a size from 128MiB to 16TiB, such as 2GiB; at least 256MiB for production"`
 

@@ -105,6 +105,72 @@ func (r Reads) String() string {
 // UnmarshalText accepts quorum and nearest.
 func (r *Reads) UnmarshalText(text []byte) error { return oneOf(r, text, ReadsQuorum, ReadsNearest) }
 
+// Errors says how a client learns that a command cannot be carried out.
+type Errors uint8
+
+const (
+	// ErrorsReply sends an error reply.
+	ErrorsReply Errors = iota
+	// ErrorsClose closes the connection.
+	ErrorsClose
+)
+
+func (e Errors) String() string {
+	if e == ErrorsClose {
+		return "close"
+	}
+	return "reply"
+}
+
+// UnmarshalText accepts reply and close.
+func (e *Errors) UnmarshalText(text []byte) error {
+	return oneOf(e, text, ErrorsReply, ErrorsClose)
+}
+
+// Stats selects the lines of the stats command.
+type Stats uint8
+
+const (
+	// StatsFull has all lines.
+	StatsFull Stats = iota
+	// StatsShort omits most of Kai's own lines.
+	StatsShort
+)
+
+func (s Stats) String() string {
+	if s == StatsShort {
+		return "short"
+	}
+	return "full"
+}
+
+// UnmarshalText accepts full and short.
+func (s *Stats) UnmarshalText(text []byte) error {
+	return oneOf(s, text, StatsFull, StatsShort)
+}
+
+// KeepAwake says what prevents an idle stop.
+type KeepAwake uint8
+
+const (
+	// KeepAwakeRequests counts only commands on the data.
+	KeepAwakeRequests KeepAwake = iota
+	// KeepAwakeConnections counts open client connections too.
+	KeepAwakeConnections
+)
+
+func (k KeepAwake) String() string {
+	if k == KeepAwakeConnections {
+		return "connections"
+	}
+	return "requests"
+}
+
+// UnmarshalText accepts requests and connections.
+func (k *KeepAwake) UnmarshalText(text []byte) error {
+	return oneOf(k, text, KeepAwakeRequests, KeepAwakeConnections)
+}
+
 // LogFormat is the format of log lines.
 type LogFormat uint8
 

@@ -25,9 +25,12 @@ type Options struct {
 	// After is KAI_IDLE_STOP.
 	After    time.Duration
 	Activity *Activity
+	// Listener is nil unless a supervisor keeps the socket open. Without one, a connection that waited in the backlog
+	// would be lost together with what its client has sent.
 	Listener *Listener
-	// Connections counts the open client connections.
+	// Connections counts the open client connections. With AwaitClose, any of them prevents a stop.
 	Connections func() int
+	AwaitClose  bool
 	// Alone reports whether the cluster has no other node.
 	Alone func() bool
 	// Settled reports whether the node is serving, and has no work that a stop would have to wait for.
@@ -37,7 +40,7 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Await returns true once the node should stop, and leaves the listener paused. It returns false when ctx ends.
+// Await returns true once the node should stop, and leaves any listener paused. It returns false when ctx ends.
 func Await(ctx context.Context, o Options) bool {
 	tick := min(o.After/10, time.Second)
 	refusal := rate.Sometimes{Interval: time.Hour}
@@ -52,13 +55,17 @@ func Await(ctx context.Context, o Options) bool {
 			})
 		case !o.Activity.quietSince(seen):
 			seen, since = o.Activity.mark(), time.Now()
-		case time.Since(since) < o.After || !o.Settled():
+		case time.Since(since) < o.After || !o.Settled() || o.connected():
 		case o.canSave(ctx) && o.staysQuiet(ctx, seen):
 			return true
 		}
 	}
 	return false
 }
+
+// connected reports whether an open connection prevents the stop. It does not restart the idle time, so that the brief
+// connections of health checks only delay a stop by one tick.
+func (o Options) connected() bool { return o.AwaitClose && o.Connections() > 0 }
 
 // canSave keeps a node serving whose stop would make clients wait for a failing bucket.
 func (o Options) canSave(ctx context.Context) bool {
@@ -77,17 +84,20 @@ func (o Options) canSave(ctx context.Context) bool {
 
 // staysQuiet pauses the listener, and resumes it unless the connections that are open stay without a command.
 func (o Options) staysQuiet(ctx context.Context, seen uint64) bool {
-	if !o.Activity.quietSince(seen) || !o.Listener.pause(ctx) {
+	quiet := func() bool { return o.Activity.quietSince(seen) && !o.connected() }
+	if !quiet() || o.Listener != nil && !o.Listener.pause(ctx) {
 		return false
 	}
-	for began := time.Now(); o.Connections() > 0 && o.Activity.quietSince(seen) && time.Since(began) < grace; {
+	for began := time.Now(); o.Connections() > 0 && quiet() && time.Since(began) < grace; {
 		if !cluster.Sleep(ctx, grace/100) {
 			return false
 		}
 	}
-	if o.Activity.quietSince(seen) {
+	if quiet() {
 		return true
 	}
-	o.Listener.resume()
+	if o.Listener != nil {
+		o.Listener.resume()
+	}
 	return false
 }

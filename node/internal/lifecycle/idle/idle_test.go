@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -79,5 +80,22 @@ func TestARunningCommandIsActivity(t *testing.T) {
 	a.End()
 	if a.quietSince(seen) || !a.quietSince(a.mark()) {
 		t.Error("the idle time does not begin at the end of the command")
+	}
+}
+
+func TestOpenConnectionsPreventAStopOnlyIfAsked(t *testing.T) {
+	for _, awaitClose := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			open := func() bool { return time.Since(began) < time.Hour }
+			stops := Await(t.Context(), Options{
+				After: time.Minute, Activity: &Activity{}, AwaitClose: awaitClose, Logger: slog.New(slog.DiscardHandler),
+				Alone: func() bool { return true }, Settled: func() bool { return true },
+				Connections: func() int { return map[bool]int{true: 1}[open()] },
+			})
+			if !stops || open() == awaitClose {
+				t.Errorf("AwaitClose %t: stops %t after %s", awaitClose, stops, time.Since(began))
+			}
+		})
 	}
 }

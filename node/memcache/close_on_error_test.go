@@ -1,0 +1,113 @@
+package memcache
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"kai/node/internal/mutant"
+	"kai/node/record"
+)
+
+// failingAt returns a store with the key "k", in which every operation on the key "bad" ends with status.
+func failingAt(status record.Status) *model {
+	m := newModel()
+	m.fail = func(op *record.Op) (record.Result, bool) {
+		return record.Result{Status: status}, string(op.Key) == "bad"
+	}
+	m.Session().Execute([]record.Op{{Kind: record.Set, Key: []byte("k"), Value: []byte("v")}}, make([]record.Result, 1))
+	return m
+}
+
+func closesOnEveryFailure(t *testing.T) (err error) {
+	const first, reply = "get k\r\nversion\r\n", "VALUE k 0 1\r\nv\r\nEND\r\n" + versionLine
+	for _, status := range []record.Status{record.Unavailable, record.Unknown, record.Corrupt} {
+		m := failingAt(status)
+		o := permissive(m)
+		o.CloseOnError = true
+		_, addr := start(t, o)
+		for _, command := range []string{
+			"get bad\r\n", "get k bad k\r\n", "gats 0 bad\r\n", "mg bad v\r\n", "mg bad v q\r\n", setLine("bad", "1"),
+			"delete bad\r\n", "incr bad 1\r\n", "md bad\r\n",
+		} {
+			got := talk(t, addr, first+command+"version\r\n"+setLine("later", "1"))
+			if got != reply || m.records["later"] != nil {
+				err = errors.Join(err, fmt.Errorf("%q with %v is answered with %q", command, status, got))
+			}
+		}
+		for _, f := range []frame{{opcode: opGet, key: "bad"}, {opcode: opGetKQ, key: "bad"}, setFrame(opSet, "bad", "1")} {
+			got := statuses(talkBinary(t, addr, requests(frame{opcode: opGet, key: "k"}, f, frame{opcode: opNoop})))
+			if !slices.Equal(got, []binaryStatus{statusOK}) {
+				err = errors.Join(err, fmt.Errorf("opcode %#x with %v is answered with %v", f.opcode, status, got))
+			}
+		}
+	}
+	return err
+}
+
+func TestCloseOnError(t *testing.T) {
+	if err := closesOnEveryFailure(t); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestMutantOfCloseOnError(t *testing.T) {
+	mutant.Catch(t, "is answered with", func() error { return closesOnEveryFailure(t) }, "memcache.CloseOnError")
+}
+
+func TestCloseOnErrorKeepsOtherReplies(t *testing.T) {
+	o := permissive(failingAt(record.Unknown))
+	o.CloseOnError, o.MaxValueBytes, o.Expiration = true, 4, false
+	_, addr := start(t, o)
+	got := talk(t, addr, "get absent\r\n"+setLine("k", "large")+"touch k 9\r\nadd k 0 0 1\r\n1\r\n"+
+		"set bad 0 0 1 noreply\r\n1\r\nversion\r\n")
+	if want := lineEnd + lineTooLarge + lineNoExpiry + "NOT_STORED\r\n" + versionLine; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestCloseOnErrorReplacesFixedRefusals(t *testing.T) {
+	o := permissive(newModel())
+	o.CloseOnError, o.NowChecked, o.MaxConnections = true, func() bool { return false }, 1
+	s, addr := start(t, o)
+	if got := pipeline(s, "version;gat 9 k;version;"); got != versionLine {
+		t.Errorf("an unchecked clock: got %q", got)
+	}
+	open := dial(t, addr)
+	sendText(t, open, "version\r\n")
+	expect(t, open, versionLine)
+	eof(t, dial(t, addr)) // beyond the limit
+	sendText(t, open, "gat 9 k\r\n")
+	eof(t, open)
+}
+
+func TestCloseOnErrorAtAStop(t *testing.T) {
+	o := permissive(newModel())
+	o.CloseOnError = true
+	addr, stop, done := serving(t, o)
+	nc := dial(t, addr)
+	sendText(t, nc, "version\r\nget incomple")
+	expect(t, nc, versionLine)
+	stop()
+	if rest, _ := io.ReadAll(nc); len(rest) > 0 {
+		t.Errorf("got %q, want the end", rest)
+	}
+	<-done
+}
+
+func TestAUsersRuleOverridesCloseOnError(t *testing.T) {
+	for _, byDefault := range []bool{false, true} {
+		o := permissive(failingAt(record.Unavailable))
+		o.CloseOnError = byDefault
+		o.Security.Users = newUserFile(t, "a:pw\nb:pw\nc:pw\nerrors a close\nerrors b reply\n").Load
+		_, addr := start(t, o)
+		for user, closes := range map[string]bool{"a": true, "b": false, "c": byDefault} {
+			if got := talk(t, addr, login(user+" pw")+"get bad\r\n"); strings.Contains(got, "SERVER_ERROR") == closes {
+				t.Errorf("user %s on a node with CloseOnError %t: got %q", user, byDefault, got)
+			}
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package memcache
+
+import (
+	"errors"
+	"os"
+	"time"
+
+	"kai/node/rawio"
+)
+
+// This file ends connections. After an orderly close, a client's next send still succeeds, so it would take a noreply
+// write for done. A reset makes that send fail, but it destroys replies that are still on their way. A connection that
+// the server ends is therefore reset, but only once its replies have been delivered.
+
+const (
+	// lastFor is how long a connection that is to end waits for the rest of what its client is sending.
+	lastFor = time.Second
+	// lingerFor is the time that a client gets to read its last replies. lingerBytes bounds the input that is discarded
+	// meanwhile.
+	lingerFor   = 200 * time.Millisecond
+	lingerBytes = 1 << 20
+	// deliveryPoll is the interval at which an idle connection of a stopping server is checked for its reset.
+	deliveryPoll = 20 * time.Millisecond
+)
+
+// resetOnClose selects between a reset and an orderly close. Connections start with a reset, so that the end of the
+// process, even by SIGKILL, does not leave them half open.
+func (c *conn) resetOnClose(on bool) {
+	socket, ok := c.nc.(interface{ SetLinger(int) error })
+	if !ok {
+		return
+	}
+	seconds := -1
+	if on {
+		seconds = 0
+	}
+	_ = socket.SetLinger(seconds) // it fails only if the connection has ended
+}
+
+// last answers what has arrived at a stopping server, and the request that is just arriving, whose client would
+// otherwise never learn its outcome. A client that keeps sending may do so for lastFor, and a noreply pipeline is read
+// until DrainTimeout.
+func (c *conn) last() {
+	if c.source == nil {
+		return
+	}
+	c.nc.SetReadDeadline(time.Now().Add(lastFor))
+	idle := false
+	err := c.source.Serve(func() rawio.Then {
+		then := c.step()
+		// Without a buffer nothing is left, not even behind a read that has filled it.
+		if idle = c.work == nil; idle || c.late.Load() {
+			return rawio.End
+		}
+		if c.usesNoreply {
+			c.nc.SetReadDeadline(time.Now().Add(lastFor))
+		}
+		return then
+	})
+	if errors.Is(err, os.ErrDeadlineExceeded) && c.work != nil {
+		c.closeWith(causeShuttingDown, lineShuttingDown)
+	} else if idle {
+		c.awaitDelivery()
+	}
+}
+
+// awaitDelivery sets c.resets once the client of an idle connection has had time to read its replies. Until then the
+// client cannot know of the stop, so its noreply writes are still carried out. A command that has a reply ends the
+// connection instead, because its client notices that.
+func (c *conn) awaitDelivery() {
+	c.noreplyOnly = true
+	began := time.Now()
+	heard := began
+	for overdue := false; !c.late.Load() && (!overdue || c.work != nil && c.usesNoreply); {
+		overdue = time.Since(began) >= lastFor
+		c.nc.SetReadDeadline(time.Now().Add(deliveryPoll))
+		err := c.source.Serve(func() rawio.Then {
+			reads := c.caller.Reads
+			then := c.step()
+			switch {
+			case then == rawio.End || c.work != nil:
+			case c.caller.Reads != reads: // more may have arrived while those commands ran
+				heard, then = time.Now(), rawio.Again
+			case (overdue || time.Since(heard) >= deliveryPoll) && c.delivered(began): // between bursts, if possible
+				c.resets, then = true, rawio.End
+			}
+			return then
+		})
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			return
+		}
+	}
+	if c.work != nil {
+		c.closeWith(causeShuttingDown, lineShuttingDown)
+	}
+}
+
+// delivered reports whether the client's system has acknowledged all replies, and the last is at least lingerFor old.
+// If the kernel cannot tell, the replies count as sent at the given time.
+func (c *conn) delivered(latest time.Time) bool {
+	age, pending, known := lastSent(c.nc)
+	if !known {
+		age = time.Since(latest)
+	}
+	return !pending && age >= lingerFor
+}
+
+// hangUp precedes the close of the socket.
+func (c *conn) hangUp() {
+	if c.resets {
+		return
+	}
+	if c.tls != nil && c.writeErr == nil {
+		c.tls.closeWrite()
+	}
+	if !c.linger() {
+		c.resetOnClose(false)
+	}
+}
+
+// linger lets the client read its last replies, which a close with unread input would destroy. It ends the sending
+// side, and discards input until the client closes too. It reports true if the client has its replies and stays.
+func (c *conn) linger() (stays bool) {
+	half, ok := c.nc.(interface{ CloseWrite() error })
+	if !ok || half.CloseWrite() != nil {
+		return false
+	}
+	if !c.closing {
+		return false // the client has closed, or the connection has failed
+	}
+	c.nc.SetReadDeadline(time.Now().Add(lingerFor))
+	var discard [512]byte
+	for n := 0; n < lingerBytes; {
+		m, err := c.nc.Read(discard[:])
+		if err != nil {
+			_, pending, _ := lastSent(c.nc)
+			return errors.Is(err, os.ErrDeadlineExceeded) && !pending
+		}
+		n += m
+	}
+	return false
+}

@@ -1,0 +1,138 @@
+package memcache
+
+import (
+	"errors"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"kai/node/internal/mutant"
+	"kai/node/internal/testwait"
+)
+
+const noreplySet = "set k 0 0 1 noreply\r\n1\r\n"
+
+var errSendSucceeds = errors.New("a send succeeds after the connection has ended")
+
+// sendAfterEnd waits until the end of the connection has reached the client, and then sends a write.
+func sendAfterEnd(nc net.Conn) error {
+	_, _ = io.Copy(io.Discard, nc)
+	if _, err := io.WriteString(nc, noreplySet); err == nil {
+		return errSendSucceeds
+	}
+	return nil
+}
+
+func sendAfterAStop(t *testing.T) error {
+	addr, stop, done := serving(t, permissive(newModel()))
+	nc := dial(t, addr)
+	sendText(t, nc, "get k\r\n")
+	expect(t, nc, lineEnd)
+	stop()
+	if err := <-done; err != nil {
+		return err
+	}
+	return sendAfterEnd(nc)
+}
+
+func TestSendFailsAfterAStop(t *testing.T) {
+	if err := sendAfterAStop(t); err != nil {
+		t.Error(err)
+	}
+}
+
+// The end of a process closes its sockets without any preparation.
+func TestSendFailsAfterACrash(t *testing.T) {
+	s, addr := start(t, permissive(newModel()))
+	nc := dial(t, addr)
+	sendText(t, nc, "get k\r\n")
+	expect(t, nc, lineEnd)
+	s.mu.Lock()
+	open := slices.Collect(maps.Values(s.conns))
+	s.mu.Unlock()
+	if err := errors.Join(open[0].nc.Close(), sendAfterEnd(nc)); err != nil {
+		t.Error(err)
+	}
+}
+
+// A pooled connection that the server has ended must not take a later write either.
+func TestSendFailsAfterAFatalError(t *testing.T) {
+	const closed = 7 // TCP_CLOSE
+	_, addr := start(t, permissive(newModel()))
+	nc := dial(t, addr)
+	sendText(t, nc, strings.Repeat("x", 2*maxShortLine))
+	testwait.Until(t, "the connection is reset", func() bool { return tcpInfo(nc).State == closed })
+	expect(t, nc, lineTooLong)
+	if err := sendAfterEnd(nc); err != nil {
+		t.Error(err)
+	}
+}
+
+// readAfterAStop leaves a reply in the server's send buffer until the server has stopped.
+func readAfterAStop(t *testing.T) error {
+	value := strings.Repeat("v", 200_000)
+	addr, stop, done := serving(t, permissive(newModel()))
+	nc := dial(t, addr)
+	if err := nc.SetReadBuffer(32 << 10); err != nil {
+		return err
+	}
+	sendText(t, nc, setLine("k", value)+"get k\r\n")
+	expect(t, nc, "STORED\r\nVALUE k 0 200000\r\n")
+	stop()
+	if err := <-done; err != nil {
+		return err
+	}
+	if rest, _ := io.ReadAll(nc); string(rest) != value+"\r\n"+lineEnd {
+		return errors.New("the reply is cut short")
+	}
+	return nil
+}
+
+func TestAStopDeliversTheLastReply(t *testing.T) {
+	if err := readAfterAStop(t); err != nil {
+		t.Error(err)
+	}
+}
+
+// sendBeforeTheReset has input arrive at an idle connection of a stopping server, and returns the stored keys.
+func sendBeforeTheReset(t *testing.T, input string) (c *conn, keys []string) {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	sendText(t, dial(t, ln.Addr().String()), input)
+	accepted, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := newModel()
+	c = newConn(NewServer(permissive(m)), accepted)
+	defer c.close()
+	testwait.Until(t, "the input has arrived", func() bool { return tcpInfo(accepted).Bytes_received > 0 })
+	c.awaitDelivery()
+	return c, slices.Sorted(maps.Keys(m.records))
+}
+
+func TestNoreplyWriteBeforeTheResetIsApplied(t *testing.T) {
+	if _, keys := sendBeforeTheReset(t, noreplySet); !slices.Equal(keys, []string{"k"}) {
+		t.Errorf("stored %q, want k", keys)
+	}
+	c, keys := sendBeforeTheReset(t, noreplySet+"add later 0 0 1\r\n1\r\n")
+	if !slices.Equal(keys, []string{"k"}) || !c.closing {
+		t.Errorf("stored %q, closing %t; want k, and the end at the command that has a reply", keys, c.closing)
+	}
+}
+
+func TestMutantsOfTheHangUp(t *testing.T) {
+	t.Run("Reset", func(t *testing.T) {
+		mutant.Catch(t, errSendSucceeds.Error(), func() error { return sendAfterAStop(t) }, "memcache.Reset")
+	})
+	t.Run("Delivered", func(t *testing.T) {
+		mutant.Catch(t, "cut short", func() error { return readAfterAStop(t) }, "memcache.Delivered")
+	})
+}
