@@ -181,6 +181,7 @@ func (c *conn) logIn(password []byte, names ...[]byte) bool {
 		c.become(login, table)
 		c.publish()
 		a.countAs(&c.server.guard.census[a.transport][1])
+		c.awaitDebt()
 		return true
 	}
 	return false
