@@ -107,6 +107,9 @@ func (t *Table) addHash(line string) error {
 	_, rest := cutWord(line)
 	name, text := cutWord(rest)
 	parts := hashForm.FindStringSubmatch(strings.Clone(text))
+	if parts == nil && strings.Contains(text, "#") {
+		return errors.New("has a comment after its hash; move the comment to its own line")
+	}
 	if parts == nil {
 		return errors.New("has no valid password hash; copy the whole line that kai passwd USER prints")
 	}

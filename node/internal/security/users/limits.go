@@ -2,8 +2,8 @@ package users
 
 import (
 	"errors"
+	"fmt"
 	"maps"
-	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -11,40 +11,55 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/dustin/go-humanize"
-
+	"kai/node/internal/amount"
 	"kai/node/internal/ops/api"
 )
 
-// amountForm has no unit such as G or Gb, which readers take for different amounts.
-var amountForm = regexp.MustCompile(`^([0-9]+|[0-9.]+ ?[KMGT]i?B)$`)
+const limitForms = `write "limit USER connections 100", "limit USER requests 5000" (per second) or ` +
+	`"limit USER storage 10GiB"`
 
-func (u *User) addLimit(text string) error {
+var (
+	quoted    = regexp.MustCompile(`^(?:"(.*)"|'(.*)')$`)
+	perSecond = regexp.MustCompile(` ?/(s|sec|second)$`)
+)
+
+// addLimit parses the KIND AMOUNT of a rule. It returns a warning if the limit is probably too small.
+func (u *User) addLimit(text string) (Warning, error) {
+	kind, text := cutWord(text)
+	text = quoted.ReplaceAllString(text, "$1$2")
 	var limit *int64
-	kind, amount := cutWord(text)
-	n, err := strconv.ParseUint(amount, 10, 31)
+	var n int64
+	var err error
 	switch kind {
 	case "connections":
 		limit = &u.Limits.Connections
+		n, err = parseCount(text)
 	case "requests":
 		limit = &u.Limits.RequestsPerSecond
+		n, err = parseCount(perSecond.ReplaceAllString(text, ""))
 	case "storage":
 		limit = &u.Limits.StoredBytes
-		n, err = humanize.ParseBytes(amount)
+		n, err = amount.ParseSize(text)
+	default:
+		return Warning{}, errors.New("has no valid kind of limit; " + limitForms)
 	}
 	switch {
-	case limit == nil || err != nil || !amountForm.MatchString(amount) || n > math.MaxInt64:
-		return errors.New(`has no valid limit; write "limit USER connections 100", "limit USER requests 5000" ` +
-			`(per second) or "limit USER storage 10GiB"`)
-	case n == 0:
-		return errors.New("has a limit of 0; remove the rule for no limit, or the user for no access")
-	case *limit != 0 && *limit != int64(n):
-		return errors.New("contradicts an earlier limit of the user; remove one of them")
+	case err != nil:
+		return Warning{}, fmt.Errorf("has a limit that %w; %s", err, limitForms)
+	case n <= 0:
+		return Warning{}, errors.New("has a limit of 0 or less; remove the rule for no limit, or the user for no access")
+	case *limit != 0 && *limit != n:
+		return Warning{}, errors.New("contradicts an earlier limit of the user; remove one of them")
 	}
-	if *limit = int64(n); kind == "requests" {
+	if *limit = n; kind == "requests" {
 		u.Rate = newRate(int(n))
 	}
-	return nil
+	return reviewLimit(kind, n), nil
+}
+
+func parseCount(text string) (int64, error) {
+	n, err := amount.ParseInt(text)
+	return int64(n), err
 }
 
 // Account is what a user has consumed on this node. It lasts for as long as the name stays in the file.

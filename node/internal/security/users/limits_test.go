@@ -26,13 +26,29 @@ func TestLimitRules(t *testing.T) {
 	}
 	for _, bad := range []string{
 		"app", "app 5", "app requests", "ap requests 5", "app request 5", "app requests 0", "app requests -1",
-		"app requests 5/s", "app requests 1.5", "app requests 5KB", "app requests 99999999999", "app storage 10G",
-		"app storage 10Gb", "app storage 1,5GB", "app storage 1.5", "app storage 1.2.3GB", "app storage 0GB",
+		"app requests 5/m", "app requests 1.5", "app requests 5.000", "app requests 5KB", "app requests 99999999999",
+		"app storage 10Gbit", "app storage 1,5GB", "app storage 1.5", "app storage 1.2.3GB", "app storage 0GB",
 		"app storage 99999999TiB", "app storage 1GB # note", "app connections 11",
 	} {
 		_, err := Parse([]byte("app:1\nlimit app connections 10\nlimit " + bad))
 		if err == nil || !strings.HasPrefix(err.Error(), "line 3 ") {
 			t.Errorf("%q: %v", bad, err)
+		}
+	}
+}
+
+func TestLimitsAreReadAsVariablesAre(t *testing.T) {
+	for rule, want := range map[string]int64{
+		"storage 10G": 10 << 30, "storage 10Gi": 10 << 30, "storage 10gib": 10 << 30, "storage 10 gb": 10e9,
+		`storage "512m"`: 512 << 20, "storage 5,000,000": 5e6, "storage 10\u00a0MiB": 10 << 20,
+		"requests 5,000": 5000, "requests 5_000/s": 5000, "connections '1,000'": 1000,
+		// Release 0.4.0 accepted these.
+		"storage .5GB": 5e8, "storage 2.GB": 2e9, "storage 010MB": 10e6, "storage 010000000": 10e6,
+		"storage 1.0001KiB": 1024, "connections 010": 10, "requests 2147483647": 1<<31 - 1,
+	} {
+		l := mustParse(t, twoUsers+"limit app "+rule).byName["app"].Limits
+		if got := l.StoredBytes + l.RequestsPerSecond + l.Connections; got != want {
+			t.Errorf("%q is %d, want %d", rule, got, want)
 		}
 	}
 }

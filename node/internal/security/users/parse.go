@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,7 +28,10 @@ const (
 		`"reads USER nearest", "errors USER close" or "limit USER KIND AMOUNT"`
 )
 
-var errAmbiguous = errors.New("is ambiguous: it may be a rule, or a user with a password; " + forms)
+var (
+	errAmbiguous   = errors.New("is ambiguous: it may be a rule, or a user with a password; " + forms)
+	errUnknownUser = errors.New("has a rule for a user who has no password; correct the name or remove the rule")
+)
 
 // Parse reads memcached's user:password lines, and Kai's rules and comments:
 //
@@ -42,31 +46,17 @@ var errAmbiguous = errors.New("is ambiguous: it may be a rule, or a user with a 
 //
 // A rule or comment has a space before any colon. No such line is a usable entry for memcached, whose clients end the
 // name at the first space. Anything unclear is an error, because ignoring a rule would grant access. Errors name the
-// line and never quote it.
+// line and never quote a password.
 func Parse(text []byte) (*Table, error) {
 	if bytes.IndexByte(text, 0) >= 0 {
 		return nil, errors.New("the file is binary or UTF-16; save it as UTF-8")
 	}
 	t := &Table{byName: map[string]*User{}, cores: newCores()}
 	lines := splitLines(text)
-	for _, rules := range []bool{false, true} { // a rule may precede its user
+	for _, pass := range []func(int, string) error{t.readPassword, t.readRule} { // a rule may precede its user
 		for i, line := range lines {
-			var err error
-			switch {
-			case isComment(line), isHashed(line) && rules:
-			case isHashed(line):
-				err = t.addHash(line)
-			case isEntry(line) && !rules:
-				err = t.addEntry(line)
-			case !isEntry(line) && rules:
-				err = t.addRule(line)
-			case rules && t.resemblesRule(line):
-				err = errAmbiguous
-			case rules:
-				t.review(i+1, line)
-			}
-			if err != nil {
-				return nil, fmt.Errorf("line %d %w", i+1, err)
+			if err := pass(i+1, line); err != nil {
+				return nil, fmt.Errorf("line %d %w%s", i+1, err, joinedHint(err, lines))
 			}
 		}
 	}
@@ -75,6 +65,35 @@ func Parse(text []byte) (*Table, error) {
 	}
 	t.digest = t.computeDigest()
 	return t, nil
+}
+
+// readPassword is the first pass over a line, which adds the users.
+func (t *Table) readPassword(_ int, line string) error {
+	switch {
+	case isComment(line):
+	case isHashed(line):
+		return t.addHash(line)
+	case isEntry(line):
+		return t.addEntry(line)
+	}
+	return nil
+}
+
+// readRule is the second pass over a line, which adds the rules and looks for mistakes.
+func (t *Table) readRule(number int, line string) error {
+	switch {
+	case isComment(line):
+		t.warn(number, t.reviewComment(line))
+	case isHashed(line):
+	case !isEntry(line):
+		return t.addRule(number, line)
+	case t.resemblesRule(line):
+		return errAmbiguous
+	default:
+		_, password, _ := strings.Cut(line, ":")
+		t.warn(number, t.reviewPassword(password))
+	}
+	return nil
 }
 
 // splitLines also ends a line at a lone CR, where memcached ends a password.
@@ -143,7 +162,10 @@ func (t *Table) resemblesRule(entry string) bool {
 		slices.ContainsFunc(words, func(word string) bool { return t.byName[word] != nil }))
 }
 
-func (t *Table) addRule(line string) error {
+// commentAfterPrefix matches a prefix, which may contain #, and a comment behind it.
+var commentAfterPrefix = regexp.MustCompile(`^("([^"\\]|\\.)*"|[^" \t]+)[ \t]+#`)
+
+func (t *Table) addRule(number int, line string) error {
 	rule, rest := cutWord(line)
 	name, rest := cutWord(rest)
 	u := t.byName[name]
@@ -151,9 +173,13 @@ func (t *Table) addRule(line string) error {
 	case !slices.Contains([]string{ruleReadOnly, rulePrefix, ruleReads, ruleErrors, ruleLimit}, rule):
 		return errors.New("is neither a user nor a rule; " + forms + ", with no space in or before a user's name")
 	case u == nil:
-		return errors.New("has a rule for a user who has no password; correct the name or remove the rule")
+		return errUnknownUser
+	case rule != rulePrefix && strings.Contains(rest, "#"), rule == rulePrefix && commentAfterPrefix.MatchString(rest):
+		return errors.New("has a comment after its rule; move the comment to its own line")
 	case rule == ruleLimit:
-		return u.addLimit(rest)
+		warning, err := u.addLimit(rest)
+		t.warn(number, warning)
+		return err
 	case rule == ruleErrors:
 		return u.setErrors(rest)
 	case rule == ruleReadOnly && rest != "":

@@ -1,7 +1,10 @@
 package users
 
 import (
+	"errors"
+	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"kai/node/internal/security/secure"
@@ -10,11 +13,19 @@ import (
 const (
 	// shortPassword is the length below which a password is more likely an abbreviated rule than a secret.
 	shortPassword = 8
+	// A new password is weak with fewer bytes, or fewer different characters, than these.
+	strongLength, strongDistinct = 12, 6
+	// Smaller limits than these are more likely a missing unit or digit than intended.
+	plausibleStorage, plausibleRequests = 1 << 20, 10
 	// maxWarnings bounds the warnings about one file. Later lines are reported once the first ones are corrected.
 	maxWarnings = 10
+
+	fixGenerate = "use a password from kai keygen"
+	fixRule     = `write a rule as "read-only USER" or "prefix USER PREFIX", or ` + fixGenerate
+	fixSplit    = "move it to its own line"
 )
 
-// Warning describes a valid USER:PASSWORD line that is probably a mistake. It does not quote the line.
+// Warning describes a valid line that is probably a mistake. It never quotes a password. The zero value is no warning.
 type Warning struct {
 	Line         int
 	Problem, Fix string
@@ -23,38 +34,149 @@ type Warning struct {
 // Warnings returns the first lines that are probably mistakes. The caller must not change the slice.
 func (t *Table) Warnings() []Warning { return t.warnings }
 
+func (t *Table) warn(line int, w Warning) {
+	if w.Line = line; w.Problem != "" && len(t.warnings) < maxWarnings {
+		t.warnings = append(t.warnings, w)
+	}
+}
+
+const (
+	// wholeRule matches a rule up to the end of a line. One of its groups is the user.
+	wholeRule = `(?:read-only\s+(\S+)|prefix\s+(\S+)\s+(?:\S+|".*")|reads\s+(\S+)\s+(?:nearest|quorum)|` +
+		`errors\s+(\S+)\s+(?:close|reply)|limit\s+(\S+)\s+(?:connections|requests|storage)\s.*)\s*$`
+	wholeHash = `hashed\s+\S+\s+pbkdf2-sha256:`
+)
+
 var (
 	ruleLike = regexp.MustCompile(`(?i)^\s*(r[ow]|read|write|read.?(only|write)|prefix(es)?|limits?)([\s:=,;]|$)`)
 	// hashLike matches the formats of crypt(3), htpasswd, LDAP and Django, and Kai's own.
 	hashLike = regexp.MustCompile(`(?i)^\s*(\$(2[abxy]?|[1567y]|apr1|argon2\w+|scrypt|pbkdf2[\w-]*)\$|` +
 		`\{(s?sha\d*|s?md5|crypt)\}|hashed\s|(\S+[\s:])?pbkdf2[-_]sha)`)
 	separator = regexp.MustCompile(`[\s:,]`)
+
+	// These match what follows a password on its line, mostly because a newline was missing when it was appended.
+	hashInPassword    = regexp.MustCompile(`\S\s*` + wholeHash)
+	ruleInPassword    = regexp.MustCompile(`\S\s*` + wholeRule)
+	commentInPassword = regexp.MustCompile(`\S(\s+(#|//|;)|#\s)`)
+	// optionInPassword matches a rule that was written as a further field of the entry.
+	optionInPassword = regexp.MustCompile(`(?i)\S[\s:,;]+((r[ow]|read.?(only|write))\s*$|prefix[=:]|prefix\s+\S+\s*$|` +
+		`(connections|requests|storage)[\s=:]+\d|reads[\s=:]+(nearest|quorum)|errors[\s=:]+(close|reply))`)
+
+	// A line that was commented out on purpose has a space or a # before it.
+	hashInComment = regexp.MustCompile(`[^\s#]` + wholeHash)
+	ruleInComment = regexp.MustCompile(`[^\s#]` + wholeRule)
 )
 
-// review records a warning if an entry is probably a mistake. All users must have been added.
-func (t *Table) review(line int, entry string) {
-	const generate = "use a password from kai keygen"
-	const writeRule = `write a rule as "read-only USER" or "prefix USER PREFIX", or ` + generate
-	_, password, _ := strings.Cut(entry, ":")
-	w := Warning{Line: line}
-	switch placeholder := secure.Placeholder(password); {
+// endsWithRule reports whether form, which contains wholeRule, finds a rule for one of the table's users.
+func (t *Table) endsWithRule(form *regexp.Regexp, text string) bool {
+	return slices.ContainsFunc(form.FindStringSubmatch(text), func(name string) bool { return t.byName[name] != nil })
+}
+
+// reviewJoined finds a password that has swallowed what was meant to be another line. All users must have been added.
+func (t *Table) reviewJoined(password string) Warning {
+	const generatedLength = 44
+	switch {
+	case hashInPassword.MatchString(password):
+		return Warning{Problem: "has a password hash that has become part of the password before it", Fix: fixSplit}
+	case t.endsWithRule(ruleInPassword, password) || optionInPassword.MatchString(password):
+		return Warning{
+			Problem: "has a rule that has become part of the password, and has no effect",
+			Fix:     `move it to its own line, in a form such as "read-only USER"`,
+		}
+	case commentInPassword.MatchString(password):
+		return Warning{Problem: "has a comment that has become part of the password", Fix: fixSplit}
+	case len(strings.TrimSpace(password)) > generatedLength && Generated(password[:generatedLength]):
+		return Warning{Problem: "has text after a generated password, which has become part of it", Fix: fixSplit}
+	}
+	return Warning{}
+}
+
+// reviewPassword finds the mistakes of a USER:PASSWORD line. All users must have been added.
+func (t *Table) reviewPassword(password string) Warning {
+	switch joined := t.reviewJoined(password); {
+	case joined.Problem != "":
+		return joined
 	case hashLike.MatchString(password):
-		w.Problem = "looks like a password hash, but that text itself is the password"
-		w.Fix = "replace the whole line with the output of kai passwd USER"
+		return Warning{
+			Problem: "looks like a password hash, but that text itself is the password",
+			Fix:     "replace the whole line with the output of kai passwd USER",
+		}
 	case ruleLike.MatchString(password) || t.byName[separator.Split(password, 2)[0]] != nil:
-		w.Problem, w.Fix = "looks like a mistyped rule, but is a user with a guessable password", writeRule
+		return Warning{Problem: "looks like a mistyped rule, but is a user with a guessable password", Fix: fixRule}
+	}
+	w := reviewText(password)
+	if w.Problem == "" && len(password) < shortPassword {
+		return Warning{Problem: "has a very short password, or is a mistyped rule", Fix: fixRule}
+	}
+	return w
+}
+
+// reviewText finds a password that is probably not the text that clients will send.
+func reviewText(password string) Warning {
+	switch placeholder := secure.Placeholder(password); {
 	case placeholder != "":
-		w.Problem, w.Fix = "has a password that looks like "+placeholder, generate
+		return Warning{Problem: "has a password that looks like " + placeholder, Fix: fixGenerate}
 	case Padded(password):
-		w.Problem = "has white space at the start or end of its password"
-		w.Fix = "remove it, unless clients send it too"
-	case len(password) < shortPassword:
-		w.Problem, w.Fix = "has a very short password, or is a mistyped rule", writeRule
+		return Warning{
+			Problem: "has white space at the start or end of its password", Fix: "remove it, unless clients send it too",
+		}
+	case quoted.MatchString(password):
+		return Warning{Problem: "has quotes that are part of its password", Fix: "remove them, unless clients send them too"}
 	}
-	if w.Problem != "" && len(t.warnings) < maxWarnings {
-		t.warnings = append(t.warnings, w)
-	}
+	return Warning{}
 }
 
 // Padded reports whether a password starts or ends with white space, which is part of it but invisible in a file.
 func Padded(password string) bool { return password != strings.TrimSpace(password) }
+
+// ReviewNewPassword returns the probable mistakes in a password that is about to be hashed, after which no node can
+// find them. The warnings have no line.
+func ReviewNewPassword(name, password string) (all []Warning) {
+	if strings.HasPrefix(password, name+":") {
+		all = append(all, Warning{Problem: "starts with USER:, which is part of its password", Fix: "give only the password"})
+	}
+	if w := reviewText(password); w.Problem != "" {
+		all = append(all, w)
+	}
+	distinct := slices.Compact(slices.Sorted(slices.Values([]rune(password))))
+	if len(password) < strongLength || len(distinct) < strongDistinct {
+		all = append(all, Warning{Problem: "has a short or repetitive password, which can be guessed", Fix: fixGenerate})
+	}
+	return all
+}
+
+// reviewComment finds a line that was appended to a comment without a newline. All users must have been added.
+func (t *Table) reviewComment(line string) Warning {
+	switch {
+	case hashInComment.MatchString(line):
+		return Warning{Problem: "has a password hash that has become part of a comment", Fix: fixSplit}
+	case t.endsWithRule(ruleInComment, line):
+		return Warning{Problem: "has a rule that has become part of a comment, and has no effect", Fix: fixSplit}
+	}
+	return Warning{}
+}
+
+// reviewLimit finds a limit that would stop nearly any application.
+func reviewLimit(kind string, n int64) Warning {
+	switch {
+	case kind == "storage" && n < plausibleStorage:
+		return Warning{Problem: fmt.Sprintf("limits storage to only %d bytes", n), Fix: "use a unit such as MiB or GiB"}
+	case kind == "requests" && n < plausibleRequests:
+		return Warning{
+			Problem: fmt.Sprintf("limits requests to only %d per second", n), Fix: "allow for every key of every command",
+		}
+	case kind == "connections" && n == 1:
+		return Warning{Problem: "allows only one connection", Fix: "allow for every pool and process of the application"}
+	}
+	return Warning{}
+}
+
+// joinedHint continues the error for a rule without a user, if a user's hash has become part of another line.
+func joinedHint(err error, lines []string) string {
+	if errors.Is(err, errUnknownUser) {
+		if i := slices.IndexFunc(lines, hashInComment.MatchString); i >= 0 {
+			return fmt.Sprintf("; line %d has a password hash that belongs on its own line", i+1)
+		}
+	}
+	return ""
+}
