@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -12,33 +13,97 @@ import (
 )
 
 func (a app) passwdCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "passwd USER", Short: "Print a line for KAI_AUTH_FILE with a password's hash", Args: cobra.ExactArgs(1),
-		Long: `Read a password from stdin, and print a line with its salted hash for KAI_AUTH_FILE.
-The line replaces USER:PASSWORD, and is valid only for that name. Give all nodes the same
-line, once all are upgraded: release 0.3.0 refuses a file that has one.`,
-		Example: "  (umask 077; kai keygen > shop.password)\n  kai passwd shop < shop.password >> users",
+	var file string
+	var fast, keep bool
+	cmd := &cobra.Command{
+		Use: "passwd USER", Short: "Hash a password for KAI_AUTH_FILE", Args: cobra.ExactArgs(1),
+		Long: `Read a password from stdin, and make a line with its salted hash for KAI_AUTH_FILE.
+The line replaces USER:PASSWORD, and is valid only for that name.
+
+With --file, the line replaces the user's passwords in that file, or adds the user. The file
+is replaced atomically, and only if a node would load the result. Otherwise the line is
+printed after an empty one, so that it can be appended to a file without a final newline.
+
+A node checks a hash at the user's first login after each start, which takes a fraction of a
+second for each user. --fast avoids that, and accepts only a password from kai keygen.
+
+Give all nodes the same line, once all are upgraded: release 0.3.0 refuses a file that has one.`,
+		Example: "  (umask 077; kai keygen > shop.password)\n  kai passwd shop --fast --file users < shop.password",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			password, err := a.readPassword(cmd.Context())
+			if keep && file == "" {
+				return failed{exitUsage, errors.New("--keep needs --file")}
+			}
+			line, err := a.hashPassword(cmd.Context(), args[0], fast)
 			if err != nil {
 				return err
 			}
-			line, err := users.HashedLine(args[0], password, users.Iterations)
-			if err != nil {
-				return failed{exitUsage, err}
+			if file != "" {
+				return a.setPassword(cmd.Context(), file, line, keep)
 			}
-			if strings.HasPrefix(password, args[0]+":") {
-				_, _ = fmt.Fprintln(a.stderr, "warning: the USER: at the start of the input is part of the password")
-			}
-			if users.Padded(password) {
-				_, _ = fmt.Fprintln(a.stderr, "warning: the password starts or ends with white space")
-			}
-			if _, err := fmt.Fprintln(a.stdout, line); err != nil {
+			if _, err := fmt.Fprintf(a.stdout, "\n%s\n", line); err != nil {
 				return failed{exitFailure, fmt.Errorf("cannot write the line: %w", err)}
 			}
 			return nil
 		},
 	}
+	cmd.Flags().StringVar(&file, "file", "", "update or create this user file instead of printing the line")
+	cmd.Flags().BoolVar(&fast, "fast", false, "make a hash that delays no login; needs a password from kai keygen")
+	cmd.Flags().BoolVar(&keep, "keep", false, "keep the user's other passwords in the file, to rotate them")
+	return cmd
+}
+
+// hashPassword returns the user's line for the password on stdin, and warns about that password.
+func (a app) hashPassword(ctx context.Context, name string, fast bool) (line string, err error) {
+	password, err := a.readPassword(ctx)
+	if err != nil {
+		return "", err
+	}
+	if fast {
+		line, err = users.FastHashedLine(name, password)
+	} else {
+		line, err = users.HashedLine(name, password, users.Iterations)
+	}
+	if err != nil {
+		return "", failed{exitUsage, err}
+	}
+	for _, w := range users.ReviewNewPassword(name, password) {
+		_, _ = fmt.Fprintf(a.stderr, "warning: the input %s; %s\n", w.Problem, w.Fix)
+	}
+	if !fast && users.Generated(password) {
+		_, _ = fmt.Fprintln(a.stderr, "hint: if this password is from kai keygen, add --fast for a hash that delays no login")
+	}
+	return line, nil
+}
+
+// setPassword puts a hashed line into the user file at path, and reports what has changed.
+func (a app) setPassword(ctx context.Context, path, line string, keep bool) error {
+	var edit users.Edit
+	created, err := updateFile(ctx, path, func(old []byte) (text []byte, err error) {
+		edit, err = users.SetPassword(old, line, keep)
+		return edit.Text, err
+	})
+	if err != nil {
+		return failed{exitFailure, fmt.Errorf("cannot update %s: %w", path, err)}
+	}
+	if created {
+		_, _ = fmt.Fprintf(a.stderr, "created %s, which only its owner can read\n", path)
+	}
+	done := "replaced the password of user %s"
+	switch {
+	case edit.Earlier == 0 && !edit.User.Restricted():
+		done = "added user %s, who can read and write all keys"
+	case edit.Earlier == 0:
+		done = "added user %s"
+	case keep:
+		done = "added a password for user %s"
+	case edit.Earlier > 1:
+		done = "replaced all passwords of user %s"
+	}
+	_, _ = fmt.Fprintf(a.stderr, done+"\n", edit.User.Name)
+	for _, w := range edit.Table.Warnings() {
+		_, _ = fmt.Fprintf(a.stderr, "warning: line %d %s; %s\n", w.Line, w.Problem, w.Fix)
+	}
+	return nil
 }
 
 // readPassword returns stdin without a byte order mark and a final line end.
