@@ -237,7 +237,7 @@ func (c *conn) openSession() {
 	c.session = c.server.opt.Open(session.Client{
 		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.inOrder },
 		Noreply: func() bool { return c.noreply && !c.late.Load() },
-		Nearest: c.nearest(),
+		Nearest: c.unlessQuorumReads(c.nearest()),
 	})
 }
 

@@ -65,6 +65,7 @@ type conn struct {
 	retriesSpent     bool          // see retryNoreply
 	storeStarted     bool          // see Options.AwaitStart
 	wait             waitFlags     // see awaitStore
+	quorumReads      bool          // see bulk
 	blockPending     bool          // see expectBlock
 	noreplyOnly      bool          // see awaitDelivery
 	resets           bool          // see awaitDelivery

@@ -2,7 +2,12 @@ package memcache
 
 import "kai/node/record"
 
-const lineUserStorage = notApplied + "the user has reached its storage limit; delete keys or raise the limit\r\n"
+// limitState is what a connection keeps for its user's limits.
+type limitState struct {
+	pacing pacing
+	// measureFailedAt is when measure last failed, by monotonic, or 0.
+	measureFailedAt int64
+}
 
 // withinLimits reports whether the user's limits allow op, and refuses it otherwise.
 func (c *conn) withinLimits(op *record.Op, e *entry) bool {
@@ -10,20 +15,13 @@ func (c *conn) withinLimits(op *record.Op, e *entry) bool {
 	if u.Rate != nil && !c.withinRate(u.Rate, op, e) {
 		return false
 	}
-	if stores(op) && u.Full() {
-		c.refuseOp(lineUserStorage, op, e)
-		return false
+	if u.Full() {
+		if line := c.storageRefusal(op, e.noreply); line != "" {
+			c.refuseOp(line, op, e)
+			return false
+		}
 	}
 	c.access.requests++
-	return true
-}
-
-// stores reports whether op may create or change a value.
-func stores(op *record.Op) bool {
-	switch op.Kind {
-	case record.Get, record.GetAndTouch, record.Touch, record.Delete:
-		return op.Mode&record.Vivify != 0
-	}
 	return true
 }
 

@@ -3,17 +3,14 @@ package memcache
 import (
 	"bufio"
 	"context"
-	"fmt"
 	"io"
 	"net"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 
 	"kai/node/internal/ops/api"
 	"kai/node/internal/security/users"
-	"kai/node/record"
 )
 
 // limited returns a server whose user cart has the given limits.
@@ -98,54 +95,6 @@ func TestConnectionLimit(t *testing.T) {
 			t.Errorf("%d connections are left", usage.Connections)
 		}
 	})
-}
-
-func TestStorageLimit(t *testing.T) {
-	allowed := slices.Concat(textReads,
-		[]string{"delete K", "md K", "md K I q", "touch K 1", "gat 1 K", "gats 0 K", "mg K T1", "mg K R1"})
-	full := func() (*Server, *spy, *userFile) {
-		s, store, file := limited(t, "storage 1KiB")
-		u, _ := file.cart()
-		u.Account.SetStored(1024)
-		return s, store, file
-	}
-	for _, command := range slices.Concat(textReads, textWrites) {
-		s, store, _ := full()
-		got := asUser(t, s, "cart pw", strings.ReplaceAll(command, "K", "cart:1")+"\r\nmn\r\n")
-		reached := len(store.groups) > 0
-		if reached != slices.Contains(allowed, command) || !reached && got != lineUserStorage+"MN\r\n" {
-			t.Errorf("%q: got %q, and the Store %q", command, got, store.groups)
-		}
-	}
-	for opcode, command := range binaryCommands {
-		if command.action != actionOperation {
-			continue
-		}
-		s, store, _ := full()
-		request := frame{opcode: byte(opcode), key: "cart:1", extras: string(make([]byte, command.extras))}
-		got := parseFrames(t, playGuarded(s, requests(plain("\x00cart\x00pw"), request, frame{opcode: opNoop}), 1<<20))
-		refused := command.hasValue || command.kind == record.Incr || command.kind == record.Decr
-		if refused != (len(store.groups) == 0) || refused && got[1].status != statusTemporary {
-			t.Errorf("opcode %#x: got %+v, and the Store %q", opcode, got, store.groups)
-		}
-	}
-
-	s, _, file := full()
-	if got := asUser(t, s, "cart pw", "set cart:1 0 0 4 noreply\r\nquit\r\nmg cart:1\r\n"); got != "EN\r\n" {
-		t.Errorf("noreply: %q", got)
-	}
-	if got := asUser(t, s, "app s3cret: #x", setLine("cart:1", "v")); got != lineStored {
-		t.Errorf("another user: %q", got)
-	}
-	for limit, want := range map[int]string{1024: lineUserStorage, 1025: lineStored} {
-		file.write(t, withLimits(fmt.Sprint("storage ", limit)))
-		if got := asUser(t, s, "cart pw", setLine("cart:1", "v")); got != want {
-			t.Errorf("after a reload with a limit of %d: %q", limit, got)
-		}
-	}
-	if _, u := file.cart(); len(u.Refusals) != 1 || u.Refusals[0].Cause != "user_storage" || u.Refusals[0].Count != 2 {
-		t.Errorf("%+v", u)
-	}
 }
 
 func TestAccountsCountBytes(t *testing.T) {

@@ -21,6 +21,8 @@ func (c *conn) other(verb []byte, words [][]byte) {
 		c.crawler(words)
 	case "kai_audit":
 		c.audit(words)
+	case "kai_bulk":
+		c.bulk(words)
 	case "config":
 		c.config(words)
 	case "quit":

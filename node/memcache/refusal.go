@@ -141,7 +141,7 @@ func causeOf(line string, noreply bool) (cause, bool) {
 		return causeAccessDenied, true
 	case lineUserRate:
 		return causeUserRate, true
-	case lineUserStorage:
+	case lineUserStorage, lineUnmeasured:
 		return causeUserStorage, true
 	}
 	if strings.HasPrefix(line, "SERVER_ERROR") {

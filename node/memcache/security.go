@@ -99,7 +99,7 @@ type access struct {
 	table     *users.Table // that login belongs to
 	counted   *tally
 	requests  uint64 // that the user's account lacks
-	pacing    pacing
+	limitState
 }
 
 // watch puts a new connection under the server's guard. The caller holds Server.mu.

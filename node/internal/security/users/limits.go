@@ -66,6 +66,8 @@ func parseCount(text string) (int64, error) {
 type Account struct {
 	Requests, ReceivedBytes, SentBytes atomic.Uint64
 
+	Locks Locks
+
 	connections connections
 	stored      atomic.Pointer[int64] // nil until it has been measured
 
