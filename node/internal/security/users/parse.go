@@ -56,7 +56,7 @@ func Parse(text []byte) (*Table, error) {
 	for _, pass := range []func(int, string) error{t.readPassword, t.readRule} { // a rule may precede its user
 		for i, line := range lines {
 			if err := pass(i+1, line); err != nil {
-				return nil, fmt.Errorf("line %d %w%s", i+1, err, joinedHint(err, lines))
+				return nil, fmt.Errorf("line %d %w", i+1, explain(err, line, lines))
 			}
 		}
 	}
@@ -84,15 +84,19 @@ func (t *Table) readRule(number int, line string) error {
 	switch {
 	case isComment(line):
 		t.warn(number, t.reviewComment(line))
+		return nil
 	case isHashed(line):
 	case !isEntry(line):
-		return t.addRule(number, line)
+		if err := t.addRule(number, line); err != nil {
+			return err
+		}
 	case t.resemblesRule(line):
 		return errAmbiguous
 	default:
 		_, password, _ := strings.Cut(line, ":")
 		t.warn(number, t.reviewPassword(password))
 	}
+	t.warn(number, reviewCharacters(line))
 	return nil
 }
 

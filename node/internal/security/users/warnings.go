@@ -1,11 +1,13 @@
 package users
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"kai/node/internal/security/secure"
 )
@@ -34,8 +36,10 @@ type Warning struct {
 // Warnings returns the first lines that are probably mistakes. The caller must not change the slice.
 func (t *Table) Warnings() []Warning { return t.warnings }
 
+// warn records the first warning about a line. Lines must come in order.
 func (t *Table) warn(line int, w Warning) {
-	if w.Line = line; w.Problem != "" && len(t.warnings) < maxWarnings {
+	n := len(t.warnings)
+	if w.Line = line; w.Problem != "" && n < maxWarnings && (n == 0 || t.warnings[n-1].Line != line) {
 		t.warnings = append(t.warnings, w)
 	}
 }
@@ -135,7 +139,7 @@ func ReviewNewPassword(name, password string) (all []Warning) {
 	if strings.HasPrefix(password, name+":") {
 		all = append(all, Warning{Problem: "starts with USER:, which is part of its password", Fix: "give only the password"})
 	}
-	if w := reviewText(password); w.Problem != "" {
+	if w := cmp.Or(reviewText(password), reviewCharacters(password)); w.Problem != "" {
 		all = append(all, w)
 	}
 	distinct := slices.Compact(slices.Sorted(slices.Values([]rune(password))))
@@ -171,12 +175,25 @@ func reviewLimit(kind string, n int64) Warning {
 	return Warning{}
 }
 
-// joinedHint continues the error for a rule without a user, if a user's hash has become part of another line.
-func joinedHint(err error, lines []string) string {
-	if errors.Is(err, errUnknownUser) {
-		if i := slices.IndexFunc(lines, hashInComment.MatchString); i >= 0 {
-			return fmt.Sprintf("; line %d has a password hash that belongs on its own line", i+1)
-		}
+// reviewCharacters finds what a web page, a word processor or a terminal leaves in text that was copied from it.
+func reviewCharacters(line string) Warning {
+	if !strings.ContainsFunc(line, isInvisible) {
+		return Warning{}
 	}
-	return ""
+	return Warning{Problem: "has an invisible character, such as a no-break space", Fix: "type the text again"}
+}
+
+func isInvisible(r rune) bool {
+	return !strings.ContainsRune(blank, r) && unicode.In(r, unicode.Z, unicode.Cc, unicode.Cf)
+}
+
+// explain adds to the error about a line a cause that is hard to see in the file.
+func explain(err error, line string, lines []string) error {
+	if w := reviewCharacters(line); w.Problem != "" {
+		return fmt.Errorf("%s, and %w", w.Problem, err)
+	}
+	if i := slices.IndexFunc(lines, hashInComment.MatchString); i >= 0 && errors.Is(err, errUnknownUser) {
+		return fmt.Errorf("%w; line %d has a password hash that belongs on its own line", err, i+1)
+	}
+	return err
 }

@@ -25,7 +25,8 @@ func TestWarnings(t *testing.T) {
 		"app:$(kai keygen)": "not expanded", "app:/run/secrets/app": "path",
 		"app:Zq1xk4mVtJ0c ": "white space", "app:\tZq1xk4mVtJ0c": "white space",
 		"app:Zq1xk4mVtJ0c\u00a0": "white space",
-		"app:Zq1xk4mVtJ0c\r":     "", "app:rockets are ready": "", "read-only app ": "",
+		"app:Zq1xk4mVtJ0c\u200b": "invisible", "prefix app a:\u00a0": "invisible", "# a\u00a0note": "",
+		"app:Zq1xk4mVtJ0c\r": "", "app:rockets are ready": "", "read-only app ": "",
 	} {
 		got := parsed(t, twoUsers+line+"\n").Warnings()
 		if want == "" && len(got) > 0 ||
@@ -83,6 +84,7 @@ func TestErrorsNameTheirCause(t *testing.T) {
 		"read-only new\nother:Zq1xk4mVtJ0c" + hash: "line 4 has a password hash",
 		"read-only app # note":                     "comment", "limit app storage 1GB#note": "comment",
 		"prefix app a: # note": "comment", `prefix app "a #" # note`: "comment", hash + " # note": "comment",
+		"read-only\u00a0app": "invisible", "\x1b[32mread-only app\x1b[0m": "invisible",
 		"limit app storage 1,5GB": "comma", "limit app storage 10GBB": "unit", "limit app requests 5k": "whole number",
 	} {
 		_, err := Parse([]byte(twoUsers + text))
