@@ -72,6 +72,7 @@ func TestStorageLimitOfAHashedUser(t *testing.T) {
 	file := textFile(t, line+"prefix shop shop:\nlimit shop storage 1KiB\n\xff:other\n")
 	environ := runDataNode(t, map[string]string{"KAI_AUTH_FILE": file})
 	writes := func() bool {
+		asUser(t, environ, shop, "delete", "shop:2") // replacing it would add nothing
 		code, out := asUser(t, environ, shop, "set", "shop:2", "", "--timeout", "1s")
 		if code != exitOK && !strings.Contains(out, "storage limit") {
 			t.Fatal(out)
