@@ -112,7 +112,7 @@ func TestDataCommands(t *testing.T) {
 	} {
 		commands.Go(func() {
 			_, stderr, code := data(t, a, "", args...)
-			if code != 1 || !noQuorumAdvice.MatchString(stderr) || strings.Contains(stderr, "upgrade") {
+			if code != 3 || !noQuorumAdvice.MatchString(stderr) || strings.Contains(stderr, "upgrade") {
 				t.Errorf("kai %v without a quorum: exit code %d: %s", args, code, stderr)
 			}
 		})
