@@ -24,7 +24,10 @@ type dataFlags struct {
 	base64  bool
 }
 
-const credentialsHelp = `
+const dataHelp = `
+
+The exit code is 3 if the cluster cannot answer: it lacks a quorum, times out, or refuses
+or closes the connection. A write may then have been applied or not.
 
 To authenticate, set KAI_CLI_AUTH to USER:PASSWORD, or KAI_CLI_AUTH_FILE to a file with
 that line. KAI_CLI_TLS_CA_FILE, KAI_CLI_TLS_NAME, KAI_CLI_TLS_CERT_FILE and
@@ -34,7 +37,7 @@ func newDataFlags(cmd *cobra.Command, timeout time.Duration) *dataFlags {
 	f := &dataFlags{}
 	cmd.Flags().StringVar(&f.server, "server", "",
 		"host:port or tls://host:port of a node or load balancer (default: KAI_LISTEN)")
-	cmd.Long += credentialsHelp
+	cmd.Long += dataHelp
 	durationFlag(cmd, &f.timeout, "timeout", timeout, "maximum time to wait for a response")
 	return f
 }
@@ -57,6 +60,8 @@ func dataExit(err error) error {
 		return failed{exitNotReady, err}
 	case errors.Is(err, datactl.ErrUnreachable):
 		return failed{exitNotReady, fmt.Errorf("%w; check the address, and that the server is running", err)}
+	case datactl.Unanswered(err):
+		return failed{exitNotReady, err}
 	}
 	return failed{exitFailure, err}
 }

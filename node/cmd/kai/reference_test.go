@@ -20,7 +20,7 @@ func TestCLIReference(t *testing.T) {
 		if alias := cmd.LocalFlags().Lookup("json"); alias != nil {
 			alias.Hidden = true // the introduction has it, and the credentials
 		}
-		long := strings.Replace(cmd.Long, credentialsHelp, "", 1)
+		long := strings.Replace(cmd.Long, dataHelp, "", 1)
 		for _, part := range [][2]string{
 			{"", long}, {"Examples:\n", cmd.Example}, {"Flags:\n", cmd.LocalFlags().FlagUsagesWrapped(120)},
 		} {
@@ -39,6 +39,6 @@ func TestCLIReference(t *testing.T) {
 	reference.Check(t, "../../../docs/reference/cli.md", "# Command line\n\n"+
 		"Results go to stdout; progress and errors go to stderr. `NO_COLOR` turns colors off.\n"+
 		"`kai completion SHELL` prints a completion script. `--json` is short for `-o json`.\n\n"+
-		"Commands with `--server` use the client port.\n"+strings.TrimSpace(credentialsHelp)+"\n\n"+
+		"Commands with `--server` use the client port.\n"+strings.TrimSpace(dataHelp)+"\n\n"+
 		"| Command | Purpose |\n|---|---|\n"+index.String()+details.String())
 }

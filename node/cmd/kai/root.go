@@ -35,7 +35,7 @@ Exit codes:
   0    success
   1    failure; the last line on stderr gives the cause
   2    invalid usage or configuration; nothing was started
-  3    the node is unreachable or not ready
+  3    the node is unreachable or not ready, or the cluster cannot answer
   4    the node refused the credentials, or requires some
   130  stopped at once by a second SIGINT (143: SIGTERM)`
 

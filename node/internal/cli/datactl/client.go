@@ -42,6 +42,7 @@ type Server struct {
 	// IsSource means that the flags of kai import --from-memcached configure the server, so errors name those.
 	IsSource bool
 	traits
+	allowance allowance // see Greet
 }
 
 // ErrUnreachable means that no connection could be opened.
@@ -86,11 +87,20 @@ func temporary(err error) bool {
 	var reply *ReplyError
 	if errors.As(err, &reply) {
 		return strings.HasPrefix(reply.Line, "BUSY") ||
+			strings.HasPrefix(reply.Line, "ERROR Too many open connections") ||
 			strings.HasPrefix(reply.Line, "ERROR locked") || // memcached is growing its hash table
 			strings.Contains(reply.Line, "(not applied)") || strings.Contains(reply.Line, "(outcome unknown)")
 	}
 	var broken *brokenError
 	return errors.As(err, &broken) || errors.Is(err, ErrUnreachable)
+}
+
+// Unanswered reports whether err means that the cluster could not answer, rather than that its answer was negative.
+func Unanswered(err error) bool {
+	if reply, ok := errors.AsType[*ReplyError](err); ok && strings.HasPrefix(reply.Line, "SERVER_ERROR") {
+		return !reply.says("too large", "storage limit; ")
+	}
+	return temporary(err)
 }
 
 // brokenError is a failure of the connection.
@@ -103,7 +113,7 @@ func (e *brokenError) Error() string {
 	if errors.Is(e.err, os.ErrDeadlineExceeded) {
 		return e.addr + " did not answer in time; if it is a Kai node, restart any missing nodes, and see kai doctor"
 	}
-	return fmt.Sprintf("the connection to %s failed: %v", e.addr, e.err)
+	return fmt.Sprintf("the connection to %s failed: %v; if it is a Kai node, see kai doctor", e.addr, e.err)
 }
 
 func (e *brokenError) Unwrap() error { return e.err }
@@ -115,12 +125,16 @@ type conn struct {
 	release func() bool
 	r       *bufio.Reader
 	w       *bufio.Writer
+	reads   readMode
+	// progressed means that the current attempt has done part of its work.
+	progressed bool
 }
 
-func (s Server) dial(ctx context.Context) (*conn, error) {
+// unconnected returns a conn that connects in its first retry.
+func (s Server) unconnected() *conn {
 	c := &conn{server: s}
 	c.r, c.w = bufio.NewReaderSize(c, 64<<10), bufio.NewWriterSize(c, 64<<10)
-	return c, c.connect(ctx)
+	return c
 }
 
 // connect opens a connection and authenticates. A server without users is used without a login, so that one set of
@@ -145,6 +159,7 @@ func (c *conn) open(ctx context.Context) error {
 		return fmt.Errorf("%w at %s: %w", ErrUnreachable, c.server.Addr, err)
 	}
 	c.nc, c.release = nc, context.AfterFunc(ctx, func() { nc.Close() })
+	c.reads = readsUnknown
 	c.r.Reset(c)
 	c.w.Reset(c)
 	if c.server.TLS != nil {
@@ -173,14 +188,15 @@ func (c *conn) transfer(call func([]byte) (int, error), p []byte) (int, error) {
 	return n, err
 }
 
-// retry repeats attempt on a new connection while it fails temporarily.
+// retry repeats attempt on a new connection while it fails temporarily, until it has made no progress for the
+// server's Timeout.
 func (c *conn) retry(ctx context.Context, attempt func() error) error {
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval, pauses.MaxInterval = 50*time.Millisecond, 2*time.Second
 	var firstFailure time.Time
 	for {
 		var err error
-		if c.nc == nil {
+		if c.progressed = false; c.nc == nil {
 			err = c.connect(ctx)
 		}
 		if err == nil {
@@ -190,8 +206,9 @@ func (c *conn) retry(ctx context.Context, attempt func() error) error {
 			return nil
 		}
 		c.close()
-		if firstFailure.IsZero() {
+		if firstFailure.IsZero() || c.progressed {
 			firstFailure = time.Now()
+			pauses.Reset()
 		}
 		if ctx.Err() == nil && (!temporary(err) || time.Since(firstFailure) >= c.server.Timeout) {
 			return c.server.explainTimeout(ctx, err)

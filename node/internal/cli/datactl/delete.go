@@ -18,15 +18,15 @@ func (s Server) Matching(ctx context.Context, prefix string, yield func(key []by
 		return err
 	}
 	defer p.stop()
-	return s.matching(ctx, p, prefix, yield)
+	return s.matching(ctx, p, prefix, func(l listed) error { return yield(l.key) })
 }
 
-func (s Server) matching(ctx context.Context, p *pacer, prefix string, yield func(key []byte) error) error {
-	return s.Keys(ctx, "", func(key []byte) error {
-		if err := p.spend(ctx, listCost); err != nil || !bytes.HasPrefix(key, []byte(prefix)) {
+func (s Server) matching(ctx context.Context, p *pacer, prefix string, yield func(listed) error) error {
+	return s.list(ctx, "", func(l listed) error {
+		if err := p.spend(ctx, listCost); err != nil || !bytes.HasPrefix(l.key, []byte(prefix)) {
 			return err
 		}
-		return yield(key)
+		return yield(l)
 	})
 }
 
@@ -61,11 +61,9 @@ func (s Server) DeletePrefix(ctx context.Context, prefix string, progress func(d
 		return 0, err
 	}
 	defer p.stop()
-	c, err := s.dial(ctx)
-	if err != nil {
-		return 0, err
-	}
+	c := s.unconnected()
 	defer c.close()
+	list := func(yield func(listed) error) error { return s.matching(ctx, p, prefix, yield) }
 	d := deleter{conn: c}
 	flush := func() error {
 		if err := p.spend(ctx, len(d.keys)*deleteCost); err != nil {
@@ -78,8 +76,8 @@ func (s Server) DeletePrefix(ctx context.Context, prefix string, progress func(d
 	for {
 		before := d.deleted
 		var failure error
-		err := s.matching(ctx, p, prefix, func(key []byte) error {
-			if d.keys = append(d.keys, key); len(d.keys) == deleteKeys {
+		err := s.pipe(list, func(l listed) error {
+			if d.keys = append(d.keys, l.key); len(d.keys) == deleteKeys {
 				failure = flush()
 			}
 			return failure
@@ -116,7 +114,9 @@ func (d *deleter) send() (failure error) {
 		switch err := d.conn.readDeleted(); {
 		case err == nil:
 			d.deleted++
+			d.conn.progressed = true
 		case errors.Is(err, ErrNotFound):
+			d.conn.progressed = true
 		case temporary(err) && errors.As(err, new(*ReplyError)):
 			again, failure = append(again, key), err
 		default:

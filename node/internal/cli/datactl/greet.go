@@ -32,10 +32,11 @@ type traits struct {
 	isKai         bool
 	starting      bool // it holds requests until it can serve them
 	latencyBudget time.Duration
+	nearestGets   int64
 }
 
-// Greet connects to the server, and returns s with the server's clock and latency budget. Without it, or if the
-// server has no statistics, s assumes this machine's clock.
+// Greet connects to the server, and returns s with the server's clock, its latency budget and the user's limits.
+// Without it, or if the server has no statistics, s assumes this machine's clock and no limits.
 func (s Server) Greet(ctx context.Context) (Server, error) {
 	c, err := s.dial(ctx)
 	if err != nil {
@@ -43,7 +44,9 @@ func (s Server) Greet(ctx context.Context) (Server, error) {
 	}
 	defer c.close()
 	err = c.retry(ctx, func() (err error) {
-		s.traits, err = c.readTraits()
+		if s.traits, err = c.readTraits(); err == nil && s.isKai && s.User != "" {
+			s.allowance, err = c.findAllowance(ctx)
+		}
 		return s.diagnose(ctx, err)
 	})
 	return s, err
@@ -66,6 +69,8 @@ func (c *conn) readTraits() (traits, error) {
 			t.isKai = true
 		case name == "kai_starting":
 			t.starting = true
+		case name == "kai_nearest_gets":
+			t.nearestGets = n
 		case name == "time" && err == nil:
 			t.ahead = n - time.Now().Unix()
 		case name == "kai_latency_budget_us" && err == nil:

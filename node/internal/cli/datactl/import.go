@@ -14,6 +14,7 @@ import (
 )
 
 const (
+	// importConns is the number of connections, unless the user's limits allow fewer.
 	importConns = 16
 	// batchRecords and batchBytes bound one pipeline. Its replies fit in a socket buffer, so it is sent before any is read.
 	batchRecords = 256
@@ -76,7 +77,7 @@ type importer struct {
 func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imported, error) {
 	im := &importer{ImportOptions: o, target: s, memory: semaphore.NewWeighted(importMemory)}
 	group, ctx := errgroup.WithContext(ctx)
-	var queues [importConns]chan batch
+	queues := make([]chan batch, s.allowance.senders())
 	for i := range queues {
 		queue := make(chan batch, 2)
 		queues[i] = queue
@@ -88,8 +89,8 @@ func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imp
 	return im.counts, err
 }
 
-func (im *importer) distribute(ctx context.Context, source Source, queues [importConns]chan batch) error {
-	var open [importConns]batch
+func (im *importer) distribute(ctx context.Context, source Source, queues []chan batch) error {
+	open := make([]batch, len(queues))
 	enqueue := func(i int) error {
 		b := open[i]
 		open[i] = batch{}
@@ -115,7 +116,7 @@ func (im *importer) distribute(ctx context.Context, source Source, queues [impor
 		case im.DropExpiry:
 			r.Expires = 0
 		}
-		i := int(maphash.Bytes(seed, r.Key) % importConns)
+		i := int(maphash.Bytes(seed, r.Key) % uint64(len(queues)))
 		b := &open[i]
 		b.items, b.bytes = append(b.items, item{r, line}), b.bytes+int64(len(r.Key)+len(r.Value))
 		if len(b.items) < batchRecords && b.bytes < batchBytes {
@@ -133,10 +134,7 @@ func (im *importer) distribute(ctx context.Context, source Source, queues [impor
 }
 
 func (im *importer) send(ctx context.Context, queue <-chan batch) error {
-	c, err := im.target.dial(ctx)
-	if err != nil {
-		return err
-	}
+	c := im.target.unconnected()
 	defer c.close()
 	for {
 		select {
@@ -164,7 +162,10 @@ func (im *importer) store(c *conn, b *batch) (failure error) {
 		return err
 	}
 	var counts Imported
-	defer func() { im.count(counts) }()
+	defer func() {
+		im.count(counts)
+		c.progressed = counts != Imported{}
+	}()
 	var again []item
 	repeated := map[string]bool{}
 	for i, it := range b.items {

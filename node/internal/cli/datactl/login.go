@@ -78,8 +78,12 @@ func (c *conn) startTLS(ctx context.Context) error {
 		return fmt.Errorf("cannot trust %s: %w; set %s to its authority, and %s to a name in its certificate",
 			c.server.Addr, err, c.server.settings().authority, c.server.settings().name)
 	}
-	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-		return fmt.Errorf("%s answered without TLS: it has no certificate, or is at its connection limit", c.server.Addr)
+	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok {
+		if string(plain.RecordHeader[:]) == "ERROR" { // a node without a certificate sends CLIENT_ERROR
+			return fmt.Errorf("%w with TLS at %s: it is at its connection limit, or has no certificate",
+				ErrUnreachable, c.server.Addr)
+		}
+		return fmt.Errorf("%s answered without TLS: give it a certificate, or connect without TLS", c.server.Addr)
 	}
 	if err != nil {
 		return c.connectionError(err)

@@ -20,6 +20,7 @@ const (
 	listCost   = 64
 	// chargeEvery is the work that is paid for at once. A job that is smaller is never paced.
 	chargeEvery = deleteKeys * deleteCost
+	slowestRate = 4 << 20
 	fastestRate = 4 << 30
 )
 
@@ -42,6 +43,13 @@ type pacer struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	probes  probes
+}
+
+// slowestPacer keeps the lowest rate, and uses no connection.
+func (s Server) slowestPacer() *pacer {
+	return &pacer{
+		conn: s.unconnected(), cancel: func() {}, rate: placement.NewPacer(placement.PacerOptions{Most: slowestRate}),
+	}
 }
 
 // newPacer fails with ErrDenied unless the user may read every key that starts with prefix. The caller must call stop.
@@ -68,6 +76,10 @@ func (s Server) newPacer(ctx context.Context, prefix string) (*pacer, error) {
 	if err != nil {
 		c.close()
 		return nil, fmt.Errorf("prefix %q: %w", prefix, err)
+	}
+	if s.allowance.scarce() {
+		c.close()
+		return s.slowestPacer(), nil
 	}
 	return p, nil
 }
@@ -98,7 +110,7 @@ func (p *pacer) spend(ctx context.Context, cost int) error {
 func (p *pacer) start(ctx context.Context) {
 	ctx, p.cancel = context.WithCancel(ctx)
 	p.rate = placement.NewPacer(placement.PacerOptions{
-		Most: fastestRate, Least: 4 << 20, Budget: p.conn.server.latencyBudget,
+		Most: fastestRate, Least: slowestRate, Budget: p.conn.server.latencyBudget,
 		Latency: func() (time.Duration, bool) { return max(p.probes.slowest()-p.network, time.Microsecond), true },
 	})
 	p.running.Go(func() { _ = p.rate.Run(ctx) }) // it ends only with ctx

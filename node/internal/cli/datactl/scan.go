@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -113,14 +115,13 @@ func parseListed(line []byte) (l listed, err error) {
 
 // Records calls yield with each live record whose key starts with prefix. Each is a state that its key had during the
 // call; together they are no snapshot. Expiry times follow the server's clock. The record belongs to yield.
+// After Greet, no record relies on one replica.
 func (s Server) Records(ctx context.Context, prefix string, yield func(Record) error) error {
-	c, err := s.dial(ctx)
-	if err != nil {
-		return err
-	}
+	c := s.unconnected()
 	defer c.close()
 	f := fetcher{conn: c, yield: yield, plain: map[string]listed{}}
-	err = s.list(ctx, prefix, func(l listed) error {
+	list := func(yield func(listed) error) error { return s.list(ctx, prefix, yield) }
+	err := s.pipe(list, func(l listed) error {
 		if f.add(l); len(f.plain)+len(f.single) < fetchKeys {
 			return nil
 		}
@@ -170,12 +171,15 @@ func (f *fetcher) add(l listed) {
 }
 
 func (f *fetcher) fetch() error {
+	if err := f.conn.requireQuorum(); err != nil {
+		return err
+	}
 	if err := f.fetchPlain(); err != nil {
 		return err
 	}
-	for ; len(f.single) > 0; f.single = f.single[1:] {
+	for ; len(f.single) > 0; f.single, f.conn.progressed = f.single[1:], true {
 		l := f.single[0]
-		r, err := f.conn.metaGet(l.key, l.expires)
+		r, err := f.conn.quorumGet(l)
 		switch {
 		case errors.Is(err, ErrNotFound):
 			continue
@@ -214,14 +218,19 @@ func (f *fetcher) fetchPlain() error {
 			return err
 		}
 		delete(f.plain, string(l.key))
+		f.conn.progressed = true
 		if rewritten { // the listed expiry belongs to another value
 			f.single = append(f.single, l)
 		} else if err := f.yield(Record{Key: l.key, Value: value, Flags: uint32(flags), Expires: l.expires}); err != nil {
 			return err
 		}
 	}
-	if err == nil {
-		clear(f.plain) // the rest were deleted or have expired
+	if err != nil {
+		return err
 	}
-	return err
+	if f.conn.reads != readsQuorum { // the misses may be those of one replica
+		f.single = slices.AppendSeq(f.single, maps.Values(f.plain))
+	}
+	clear(f.plain) // the rest were deleted or have expired
+	return nil
 }

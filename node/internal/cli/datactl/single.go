@@ -68,7 +68,7 @@ func (s Server) Value(ctx context.Context, key []byte) (value []byte, err error)
 
 func (c *conn) value(key []byte) ([]byte, error) {
 	if needsBase64(key) {
-		r, err := c.metaGet(key, 0)
+		r, err := c.metaGet(key, 0, "")
 		return r.Value, err
 	}
 	line, err := c.ask("get %s", key)
@@ -90,7 +90,7 @@ func (c *conn) value(key []byte) ([]byte, error) {
 // Get returns the record of a key, or ErrNotFound.
 func (s Server) Get(ctx context.Context, key []byte) (r Record, err error) {
 	err = s.once(ctx, func(c *conn) error {
-		r, err = c.metaGet(key, 0)
+		r, err = c.metaGet(key, 0, "")
 		return err
 	})
 	return r, err
@@ -181,12 +181,12 @@ func (c *conn) readStored() (stored bool, err error) {
 
 // metaGet reads a value, its flags and its expiry at one instant. The reply has the time to live, which is rounded,
 // so listedExpiry is used if it agrees.
-func (c *conn) metaGet(key []byte, listedExpiry int64) (Record, error) {
+func (c *conn) metaGet(key []byte, listedExpiry int64, moreFlags string) (Record, error) {
 	name := string(key)
 	if needsBase64(key) {
 		name = encode(key) + " b"
 	}
-	line, err := c.ask("mg %s f t v", name)
+	line, err := c.ask("mg %s f t v%s", name, moreFlags)
 	if err != nil {
 		return Record{}, err
 	}

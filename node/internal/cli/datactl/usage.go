@@ -42,6 +42,9 @@ type Usage struct {
 // groups. Keys without that separator form the group of prefix itself. It keeps the pace of Matching.
 func (s Server) Usage(ctx context.Context, prefix, separator string, top int, progress func(int64)) (Usage, error) {
 	var p *pacer
+	if s.allowance.scarce() {
+		p = s.slowestPacer()
+	}
 	u, index, seen := Usage{Groups: []Group{}}, map[string]int{}, int64(0)
 	err := s.list(ctx, "", func(l listed) (err error) {
 		if p == nil { // the user may read whatever starts with a listed key

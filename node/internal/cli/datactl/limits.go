@@ -1,0 +1,140 @@
+package datactl
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"time"
+)
+
+const (
+	// jobConns is what a deletion by prefix uses at once: a listing, the deletions and the pacer's probes.
+	jobConns = 3
+	// ampleRequests is the rate of which a pacer's probes take a tenth. Far below it, a listing that waits for the use
+	// of its keys could also stall until the node closes it.
+	ampleRequests = int(10 * time.Second / probePause)
+	// requestsPerConn is the part of a user's rate that justifies another connection. Each has a place in the user's
+	// queue on the node, and so delays the user's applications.
+	requestsPerConn = 500
+	// closingFor is how long a node may take to notice that a connection has closed, and retryDialEvery the pause
+	// between logins meanwhile.
+	closingFor     = 2 * time.Second
+	retryDialEvery = 100 * time.Millisecond
+)
+
+// allowance is what a user's limits leave to a command. 0 is no limit.
+type allowance struct{ connections, requests int }
+
+// share returns how many connections a command may use: half of those that are free, so that applications keep some.
+func (a allowance) share() int {
+	if a.connections == 0 {
+		return importConns
+	}
+	return min(max(1, a.connections/2), importConns)
+}
+
+// scarce reports that a job must use one connection at a time, and do without probes.
+func (a allowance) scarce() bool {
+	return a.share() < jobConns || a.requests > 0 && a.requests < ampleRequests
+}
+
+// senders returns the number of an import's connections.
+func (a allowance) senders() int {
+	if a.requests == 0 {
+		return a.share()
+	}
+	return min(max(1, a.requests/requestsPerConn), a.share())
+}
+
+// askBulk makes the connection read from a quorum, and returns its allowance. known is false for releases up to 0.4.0.
+func (c *conn) askBulk() (a allowance, known bool, err error) {
+	line, err := c.ask("kai_bulk")
+	if err != nil || string(line) == "ERROR" {
+		return a, false, err
+	}
+	if _, err := fmt.Sscanf(string(line), "OK %d %d", &a.connections, &a.requests); err != nil {
+		return a, false, &ReplyError{string(line)}
+	}
+	return a, true, nil
+}
+
+// findAllowance asks for the user's limits. A node that cannot report them shows how many connections it accepts.
+func (c *conn) findAllowance(ctx context.Context) (allowance, error) {
+	a, known, err := c.askBulk()
+	if known || err != nil {
+		return a, err
+	}
+	for open := 1; open < 2*importConns; open++ {
+		another := c.server.unconnected()
+		if another.connect(ctx) != nil {
+			return allowance{connections: open}, nil
+		}
+		defer another.close()
+	}
+	return a, nil
+}
+
+func atConnectionLimit(err error) bool {
+	reply, ok := errors.AsType[*ReplyError](err)
+	return ok && reply.says("limit of connections")
+}
+
+// dial connects. A user's previous connection may still count towards its limit, so that refusal is retried briefly.
+func (s Server) dial(ctx context.Context) (*conn, error) {
+	c := s.unconnected()
+	for began := time.Now(); ; sleep(ctx, retryDialEvery) {
+		if err := c.connect(ctx); !atConnectionLimit(err) || time.Since(began) >= min(closingFor, s.Timeout) {
+			return c, err
+		}
+	}
+}
+
+// pipe passes the keys of a listing to use, which needs a connection of its own. If the allowance is scarce, the keys
+// wait in a temporary file until the listing has closed its connection.
+func (s Server) pipe(list func(yield func(listed) error) error, use func(listed) error) error {
+	if !s.allowance.scarce() {
+		return list(use)
+	}
+	file, err := os.CreateTemp("", "kai-keys-")
+	if err != nil {
+		return spoolError(err)
+	}
+	_ = os.Remove(file.Name()) // now, so that no keys are left behind if the command is killed
+	defer func() { _ = file.Close() }()
+	w := bufio.NewWriter(file)
+	err = list(func(l listed) error {
+		_, err := fmt.Fprintf(w, "key=%s exp=%d cas=%s\n", url.PathEscape(string(l.key)), l.expires, l.cas)
+		return spoolError(err)
+	})
+	if err != nil {
+		return err
+	}
+	if err := w.Flush(); err != nil {
+		return spoolError(err)
+	}
+	if _, err := file.Seek(0, 0); err != nil {
+		return spoolError(err)
+	}
+	lines := bufio.NewScanner(file)
+	for lines.Scan() {
+		l, err := parseListed(lines.Bytes())
+		if err != nil {
+			return spoolError(errors.New("it is damaged"))
+		}
+		if err := use(l); err != nil {
+			return err
+		}
+	}
+	return spoolError(lines.Err())
+}
+
+func spoolError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("cannot keep the list of keys in a temporary file: %w; set TMPDIR to a directory with space",
+		err)
+}
