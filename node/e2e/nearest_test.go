@@ -79,7 +79,13 @@ func nearestReads(t *testing.T, reads, rule string) {
 
 	c.nodes[0].kill()
 	c.nodes[1].kill()
-	talk(app, "get k absent\r\nmg k v\r\n", "VALUE k 0 1\r\nv\r\nEND\r\nVA 1\r\nv\r\n")
+	// The last node cannot tell this from being cut off, so its replica stops answering alone.
+	eventually(t, slow, "nearest reads end without a quorum", func() error {
+		if r, err := app.try(command{verb: "get", key: "k"}); err != nil || r.fate == definite {
+			return fmt.Errorf("got %+v, %v", r, err)
+		}
+		return nil
+	})
 	for cl, q := range map[*client]command{app: {verb: "set", key: "k", value: "w"}, bank: {verb: "get", key: "k"}} {
 		if r, err := cl.try(q); err != nil || r.fate == definite {
 			t.Errorf("%s without a quorum: %+v, %v", q.verb, r, err)
