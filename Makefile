@@ -197,7 +197,7 @@ screenshot: build $(UI_TOOLS) ## Take docs/console.png from a cluster under load
 	cd $(UI) && npm run --silent screenshot
 
 ##@ Measure
-.PHONY: bench bench-peers bench-released bench-telemetry bench-scale bench-resume bench-tls bench-faults floor cost study
+.PHONY: bench bench-peers bench-released bench-nearest bench-telemetry bench-scale bench-resume bench-tls bench-faults floor cost study
 
 bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
@@ -212,6 +212,12 @@ bench-released: ## Compare Kai with the released build; fails below 0.95 of its 
 	$(MAKE) bench BENCH="compare -check -earlier bin/kai-$(RELEASED) \
 	  -systems kai-1-always,kai-1-always-earlier,kai-3-always,kai-3-always-earlier \
 	  -rounds 24 -anew 8 -duration 300ms -warmup 50ms -stop=false -wake 4s -shares 0"
+
+bench-nearest: ## The same for nearest reads
+	@.dev/build-commit $(RELEASED) >/dev/null
+	$(MAKE) bench BENCH="compare -check -earlier bin/kai-$(RELEASED) \
+	  -systems kai-3-always-nearest,kai-3-always-nearest-earlier \
+	  -rounds 24 -anew 8 -duration 300ms -warmup 50ms -stop=false -wake 12s -shares 0"
 
 bench-tls: ## Measure the share of throughput that peer TLS and client TLS cost, beside memcached (about 6 minutes)
 	$(MAKE) bench BENCH="compare -keys 50000 -rounds 60 -anew 12 -duration 400ms -warmup 50ms -stop=false -shares 0 \

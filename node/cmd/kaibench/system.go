@@ -114,6 +114,9 @@ const floor = "-floor"
 
 // plain is the name without what is special about the system.
 func plain(name string) string {
+	if kai, ok := strings.CutSuffix(name, nearest+earlier); ok {
+		return kai
+	}
 	for _, suffix := range []string{floor, nearest} {
 		if kai, ok := strings.CutSuffix(name, suffix); ok {
 			return kai
@@ -228,7 +231,7 @@ func (s *system) kai(ctx context.Context, binary string) error {
 	if strings.HasSuffix(s.name, untraced) {
 		env = append(env, "KAI_TRACE_SLOW=0", "OTEL_SDK_DISABLED=true")
 	}
-	if strings.HasSuffix(s.name, nearest) {
+	if strings.HasSuffix(strings.TrimSuffix(s.name, earlier), nearest) {
 		env = append(env, "KAI_READS=nearest")
 	}
 	for n := range nodes {
