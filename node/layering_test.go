@@ -23,14 +23,16 @@ var allowedImports = map[string]string{
 	"node/store":      "badgertable beat basefile damage invariant limits lograte message rawio record ring",
 	"node/flight":     "caller clock message record ring",
 	"node/peer":       "clock lograte message rawio record ring secure",
-	"node/replica":    "basefile clock damage decision deprecated invariant message receipt record ring",
-	"node/quorum":     "caller clock deprecated flight invariant message pace receipt record replicas ring session",
-	"node/placement":  "beat basefile decision flight invariant message record replicas ring",
-	"node/repair":     "beat damage flight message record replicas ring",
+	"node/replica":    "basefile clock confirmed damage decision deprecated invariant message receipt record ring",
+	"node/quorum": "caller clock confirmed deprecated flight invariant message pace receipt record replicas ring " +
+		"session",
+	"node/placement": "beat basefile decision flight invariant message record replicas ring",
+	"node/repair":    "beat damage flight message record replicas ring",
 
 	"node/internal/badgertable": "limits lograte record",
 
 	"node/internal/basefile":  "record ring",
+	"node/internal/confirmed": "clock message record ring",
 	"node/internal/damage":    "message record ring",
 	"node/internal/decision":  "record ring",
 	"node/internal/beat":      "",

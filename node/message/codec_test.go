@@ -109,6 +109,7 @@ func randAnswer(r *rand.Rand) Answer {
 	a := Answer{Status: Status(1 + r.IntN(int(numStatus)-1))}
 	if a.Status == OK {
 		a.Ballot, a.Record = randBallot(r), randBytes(r, 0, 300)
+		a.Confirmed = r.IntN(2) == 0
 	}
 	return a
 }

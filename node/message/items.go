@@ -24,6 +24,9 @@ type Answer struct {
 	// only if the ReadMany has Digest set.
 	Summed bool
 	Sum    uint64
+	// Confirmed says that the replica may answer a nearest read alone with Record. A replica sets it only if the
+	// ReadMany asks for that: see node/internal/confirmed.
+	Confirmed bool
 }
 
 const (
@@ -65,18 +68,31 @@ func NextItem(b []byte) (it Item, rest []byte, ok bool) {
 func AppendAnswer(dst []byte, a Answer) []byte {
 	at := len(dst)
 	dst = EndAnswer(append(BeginAnswer(dst), a.Record...), at, a.Status, a.Ballot)
+	if a.Confirmed {
+		ConfirmAnswer(dst, at)
+	}
 	if a.Summed {
 		dst = AddSum(dst, at, a.Sum)
 	}
 	return dst
 }
 
-// hasSum in an answer's status says that a sum (8) follows its record.
-const hasSum = 0x80
+// Flags in the status of an answer that is OK.
+const (
+	isConfirmed = 0x40
+	hasSum      = 0x80 // a sum (8) follows the record
+)
+
+// ConfirmAnswer sets Confirmed in the answer that begins at dst[at], if that is OK.
+func ConfirmAnswer(dst []byte, at int) {
+	if Status(dst[at]&^hasSum) == OK {
+		dst[at] |= isConfirmed
+	}
+}
 
 // AddSum adds a sum to the last answer, which begins at dst[at], if that is OK.
 func AddSum(dst []byte, at int, sum uint64) []byte {
-	if Status(dst[at]) != OK {
+	if Status(dst[at]&^isConfirmed) != OK {
 		return dst
 	}
 	dst[at] |= hasSum
@@ -108,8 +124,8 @@ func EndAnswer(dst []byte, at int, s Status, b record.Ballot) []byte {
 // NextAnswer reads the first answer of b. It aliases b.
 func NextAnswer(b []byte) (a Answer, rest []byte, ok bool) {
 	c := cursor{b: b}
-	if a.Status = Status(c.u8()); a.Status == OK|hasSum {
-		a.Status, a.Summed = OK, true
+	if a.Status = Status(c.u8()); a.Status&^(hasSum|isConfirmed) == OK {
+		a.Status, a.Summed, a.Confirmed = OK, a.Status&hasSum != 0, a.Status&isConfirmed != 0
 	}
 	if a.Status == OK {
 		a.Ballot = c.ballot()

@@ -29,8 +29,9 @@ const (
 	Configure
 	// Flush asks a member of Partition to delete, by mutations, every live record that it holds of it (flush_all).
 	Flush
-	// ReadMany is a Read of several keys, whatever their partitions: see Items. The partition, epoch
-	// and key of the request itself mean nothing. With Digest, answers may have sums: see Answer.
+	// ReadMany is a Read of several keys, whatever their partitions: see Items. The partition and epoch
+	// of the request itself mean nothing. With Digest, answers may have sums: see Answer. A Key is the ID of a sender
+	// that probes its contact; a node that has no link to that sender is Busy.
 	ReadMany
 	// Transfer asks a replica for a page of Partition's records: those behind Key, from the first on if
 	// that is empty. Items of the reply is a page. With Items, a LeafSet, only records of those leaves are
@@ -275,7 +276,8 @@ type Reply struct {
 	Status Status
 	// Held tells the holder of a key that its hold lasted until this Accept or Release.
 	Held bool
-	// Recorded says that a receipt of a Mutate's Result is part of the key's chosen history.
+	// Recorded says that a receipt of a Mutate's Result is part of the key's chosen history. On a Read it is
+	// Answer.Confirmed.
 	Recorded bool
 	// LaterEra is the replica's era if that is later than the request's, and otherwise 0.
 	LaterEra uint32

@@ -3,9 +3,8 @@ package nodetest
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/record"
+	"kai/node/ring"
 )
 
 // nearestConn is a connection that reads from the nearest replica.
@@ -73,7 +73,31 @@ func readNearest(cfg *Config) {
 	adjust(cfg, func(_ *incarnation, o *member.Options) { o.Config.Reads = config.ReadsNearest })
 }
 
-// nearestStage plays a scene on nodes that are in touch and repaired. Nodes 0 to 2 hold "key" with the value "old".
+// catchUp is long enough for a probe and a comparison.
+const catchUp = 5 * time.Second
+
+// forgiven is long enough for a node to stop avoiding a replica that has left requests unanswered.
+const forgiven = 30 * time.Second
+
+// lose loses the requests for which lost returns true, from now on.
+func (s *stage) lose(lost func(from, to int, call *message.Call) bool) {
+	s.delay(func(from, to int, call *message.Call) time.Duration {
+		if lost(from, to, call) {
+			return forever
+		}
+		return 0
+	})
+}
+
+// missWrites loses the proposals and takeovers for a node, which does not notice that.
+func (s *stage) missWrites(node int) {
+	time.Sleep(10 * time.Millisecond)
+	s.lose(func(_, to int, call *message.Call) bool {
+		return to == node && (call.Kind == message.Accept || call.Kind == message.Mutate)
+	})
+}
+
+// nearestStage plays a scene on nodes that have caught up. Nodes 0 to 2 hold "key" with the value "old".
 func nearestStage(change func(*Config), scene func(*stage) error) script {
 	return onStage(func(cfg *Config) {
 		readNearest(cfg)
@@ -82,8 +106,7 @@ func nearestStage(change func(*Config), scene func(*stage) error) script {
 		}
 	}, func(s *stage) error {
 		s.set(s.t, 0, "key", "old")
-		time.Sleep(3 * time.Second)
-		s.repair(0, 1, 2)
+		time.Sleep(catchUp + 300*time.Millisecond) // between two probes
 		return scene(s)
 	})
 }
@@ -101,11 +124,10 @@ const (
 
 // ownWritesOnLaggingReplica writes through a node whose replica gets nothing. Other connections may see the old value.
 func ownWritesOnLaggingReplica(s *stage) error {
-	for _, key := range []string{"deleted", "quiet0", "piped", "swapped"} {
+	for _, key := range []string{"deleted", "piped", "swapped"} {
 		s.set(s.t, 0, key, "old")
 	}
-	time.Sleep(100 * time.Millisecond)
-	s.disks[2].busy.Store(true)
+	s.missWrites(2)
 	c, other := s.node(2).nearestConn(), s.node(2).nearestConn()
 	c.do(setOp("key", "new"), record.Op{Kind: record.Delete, Key: []byte("deleted")})
 	if err := other.expect("key", "old", needsQuorum); err != nil {
@@ -120,34 +142,79 @@ func ownWritesOnLaggingReplica(s *stage) error {
 	if status := c.do(swap)[0].Status; status != record.Exists {
 		return fmt.Errorf("a cas with a stale token is answered %v", status)
 	}
-	c.inOrder = true
-	c.do(setOp("quiet0", "new"), setOp("quiet1", "new"), setOp("quiet2", "new"), setOp("quiet3", "new"))
-	c.inOrder = false
 	return errors.Join(c.expect("key", "new", ownWriteLost), c.expect("deleted", "miss", ownWriteLost),
-		c.expect("quiet0", "new", ownWriteLost), c.expect("swapped", "new", ownWriteLost))
+		c.expect("swapped", "new", ownWriteLost))
+}
+
+// ownOrderedWrites writes a batch that the nearest replica misses. The node that sends it has no replica.
+func ownOrderedWrites(s *stage) error {
+	s.missWrites(0)
+	c := s.node(3).nearestConn()
+	c.inOrder = true
+	c.do(setOp("key", "new"), setOp("quiet1", "new"), setOp("quiet2", "new"), setOp("quiet3", "new"))
+	c.inOrder = false
+	time.Sleep(forgiven)
+	return c.expect("key", "new", ownWriteLost)
 }
 
 // ownWriteOfLongAgo follows a write that the replica never gets with more than a connection remembers.
 func ownWriteOfLongAgo(s *stage) error {
-	s.disks[2].busy.Store(true)
-	c := s.node(2).nearestConn()
+	s.missWrites(1)
+	c := s.node(3).nearestConn()
 	c.do(setOp("key", "new"))
 	c.write(s.t, "later", 200)
+	time.Sleep(forgiven)
 	return c.expect("key", "new", ownWriteLost)
 }
 
-// ownWriteAfterAMove has a node without a replica check a write on one replica, and then makes another the nearest.
-func ownWriteAfterAMove(s *stage) error {
-	s.disks[1].busy.Store(true)
-	c := s.node(3).nearestConn()
-	c.do(setOp("key", "new"))
-	if err := c.expect("key", "new", ownWriteLost); err != nil {
-		return err
+// zoned is a membership that puts node 0 into a zone of its own once apart is set.
+type zoned struct {
+	membership
+	apart *atomic.Bool
+}
+
+func (z zoned) View() *ring.View {
+	v := z.membership.View()
+	for i := range v.Nodes {
+		if v.Nodes[i].Zone = "a"; i == 0 && z.apart.Load() {
+			v.Nodes[i].Zone = "b"
+		}
 	}
-	time.Sleep(time.Second)
-	s.disks[1].busy.Store(false)
-	s.move(1, 0, 2)
-	return errors.Join(s.node(3).nearestConn().expect("key", "old", needsQuorum), c.expect("key", "new", ownWriteLost))
+	return v
+}
+
+func withZones(cfg *Config, apart *atomic.Bool) {
+	withSpareNode(cfg)
+	adjust(cfg, func(inc *incarnation, o *member.Options) { o.Membership = zoned{membership{inc}, apart} })
+}
+
+// nearNodeOne makes node 1 the nearest replica of node 3. It is not the coordinator.
+func nearNodeOne(cfg *Config) {
+	var apart atomic.Bool
+	apart.Store(true)
+	withZones(cfg, &apart)
+}
+
+// ownWriteOnAnotherReplica has a node without a replica check a write on one replica, and then makes another the
+// nearest.
+func ownWriteOnAnotherReplica() (func(*Config), func(*stage) error) {
+	var apart atomic.Bool
+	change := func(cfg *Config) {
+		apart.Store(false)
+		withZones(cfg, &apart)
+	}
+	return change, func(s *stage) error {
+		s.missWrites(1)
+		c := s.node(3).nearestConn()
+		c.do(setOp("key", "new"))
+		if err := c.expect("key", "new", ownWriteLost); err != nil {
+			return err
+		}
+		apart.Store(true)
+		time.Sleep(forgiven)
+		other := s.node(3).nearestConn()
+		return errors.Join(other.expect("key", "old", needsQuorum), c.expect("key", "new", ownWriteLost))
+	}
 }
 
 // readsStayNearest requires that a connection's writes cost none of its reads a quorum, on a replica and elsewhere.
@@ -166,32 +233,6 @@ func readsStayNearest(s *stage) error {
 		}
 	}
 	return nil
-}
-
-// missAfterAnAbsence reads a key that was written while the replica was cut off, or down.
-func missAfterAnAbsence(s *stage) error {
-	s.without(2, func() {
-		s.set(s.t, 0, "first", "new")
-		time.Sleep(10 * time.Second)
-	})
-	time.Sleep(5 * time.Second)
-	cutOff := s.node(2).nearestConn().expect("first", "new", falseMiss)
-	s.crash(2)
-	s.set(s.t, 0, "second", "new")
-	time.Sleep(time.Second)
-	s.start(2)
-	time.Sleep(3 * time.Second)
-	return errors.Join(cutOff, s.node(2).nearestConn().expect("second", "new", falseMiss))
-}
-
-// missAfterARefusal reads a key that the coordinator's own replica has refused. No hint brings it there.
-func missAfterARefusal(s *stage) error {
-	s.disks[0].busy.Store(true)
-	s.node(0).nearestConn().do(setOp("refused", "new"))
-	time.Sleep(100 * time.Millisecond)
-	s.disks[0].busy.Store(false)
-	time.Sleep(2 * time.Second)
-	return s.node(0).nearestConn().expect("refused", "new", falseMiss)
 }
 
 // missDuringAMove reads through a node that joins but gets no records, and through one that has left.
@@ -219,14 +260,16 @@ func missDuringAMove(s *stage) error {
 
 // missOfAWithheldPartition reads through a replica that was whole, and then withholds the partition.
 func missOfAWithheldPartition(s *stage) error {
-	s.without(2, func() { s.set(s.t, 0, "other", "new") })
+	s.missWrites(2)
+	s.set(s.t, 0, "other", "new")
 	s.node(2).Replica.Withhold(0, 0)
 	return s.node(2).nearestConn().expect("other", "new", falseMiss)
 }
 
 // claimOnLaggingReplica sends the read with which mg begins when it may create the key.
 func claimOnLaggingReplica(s *stage) error {
-	s.without(2, func() { s.remove(0) })
+	s.missWrites(2)
+	s.remove(0)
 	get := record.Op{Key: []byte("key"), Mode: record.Describe}
 	claim := record.Op{Key: get.Key, Mode: record.Describe | record.Vivify}
 	if got := seen(s.node(2).nearestConn().do(get, claim)[1]); got != "miss" {
@@ -235,24 +278,22 @@ func claimOnLaggingReplica(s *stage) error {
 	return nil
 }
 
-// quorumIsLost leaves the coordinator alone. Its writes are never taken over, so it knows their versions.
+// quorumIsLost leaves a node alone. It cannot tell that from being cut off.
 func quorumIsLost(s *stage) error {
-	c, brief := s.node(0).nearestConn(), setOp("brief", "new")
-	brief.Expiry = uint32(time.Now().Add(10 * time.Second).Unix())
-	c.do(brief, setOp("own", "new"))
-	time.Sleep(time.Second)
 	s.crash(1)
 	s.crash(2)
-	lost := time.Now()
-	if c.do(setOp("refused", "new"))[0].Status == record.Stored {
-		return errors.New("a write succeeds without a quorum")
-	}
-	err := c.expect("brief", "new", needsQuorum)
-	time.Sleep(time.Until(lost.Add(24 * time.Second)))
-	err = errors.Join(err, c.expect("key", "old", needsQuorum), c.expect("own", "new", needsQuorum),
-		c.expect("absent", "miss", needsQuorum), c.expect("brief", "miss", "an expired value is returned"))
-	time.Sleep(time.Until(lost.Add(30 * time.Second)))
-	return errors.Join(err, c.expect("key", "error", answersLate))
+	time.Sleep(2 * time.Second)
+	return s.node(0).nearestConn().expect("key", "error", answersLate)
+}
+
+func valueExpires(s *stage) error {
+	brief := setOp("brief", "new")
+	brief.Expiry = uint32(time.Now().Add(2 * time.Second).Unix())
+	s.ask(s.t, 0, brief)
+	time.Sleep(100 * time.Millisecond)
+	err := s.expectAlone(2, "brief", "new")
+	time.Sleep(2 * time.Second)
+	return errors.Join(err, s.expectAlone(2, "brief", "miss"))
 }
 
 // generationEnds ends it on two nodes. The third is not told, but still reaches them.
@@ -261,7 +302,7 @@ func generationEnds(s *stage) error {
 		must(s.node(i).Seal.End(s.t.Context()))
 	}
 	err := s.node(0).nearestConn().expect("key", "error", answersLate)
-	time.Sleep(30 * time.Second)
+	time.Sleep(2 * time.Second)
 	return errors.Join(err, s.node(2).nearestConn().expect("key", "error", answersLate))
 }
 
@@ -280,12 +321,7 @@ func flushMissesANode(s *stage) error {
 	if err := c.expect("key", "old", needsQuorum); err != nil {
 		return err
 	}
-	s.delay(func(from, to int, _ *message.Call) time.Duration {
-		if from == 2 || to == 2 {
-			return forever
-		}
-		return 0
-	})
+	s.lose(func(from, to int, _ *message.Call) bool { return from == 2 || to == 2 })
 	must(s.node(0).Keys.FlushAll(s.t.Context(), 0))
 	if c.see("key") == "old" {
 		return errors.New("a flushed value is returned")
@@ -293,27 +329,59 @@ func flushMissesANode(s *stage) error {
 	return nil
 }
 
-// nearestScenes each have the mutants that must cause their symptom.
-var nearestScenes = []struct {
+// nearestScene is a scene, and the mutants that must cause its symptom.
+type nearestScene struct {
 	name    string
 	change  func(*Config)
 	scene   func(*stage) error
 	symptom string
 	mutants []string
-}{
-	{"own writes", nil, ownWritesOnLaggingReplica, ownWriteLost, []string{"quorum.OwnWrite", "quorum.OwnOrderedWrite"}},
-	{"own write of long ago", nil, ownWriteOfLongAgo, ownWriteLost, []string{"quorum.MissedWrite"}},
-	{"own write after a move", withSpareNode, ownWriteAfterAMove, ownWriteLost, []string{"quorum.SameReplica"}},
-	{"reads stay nearest", withSpareNode, readsStayNearest, "", nil},
-	{"absence", nil, missAfterAnAbsence, falseMiss, []string{"quorum.WholePartition", "quorum.Absence"}},
-	{"refusal", onlyHints, missAfterARefusal, falseMiss, []string{"quorum.OwnRefusal"}},
+}
+
+// sceneOf is for a scene that shares state with its configuration.
+func sceneOf(name string, both func() (func(*Config), func(*stage) error), symptom, mutant string) nearestScene {
+	change, scene := both()
+	return nearestScene{name, change, scene, symptom, []string{mutant}}
+}
+
+var nearestScenes = []nearestScene{
+	{"restart", withSpareNode, throughGap(whileDown), staleAnswer,
+		[]string{"quorum.Unconfirmed", "quorum.ConfirmingQuorum", "replica.AnswersAlone"}},
+	{"cut off", withSpareNode, throughGap(whileCutOff), "", nil},
+	{"half cut off", withSpareNode, throughGap(whileHalfCutOff), staleAnswer, []string{"quorum.EveryLiveMember"}},
+	sceneOf("one-way cut", oneWayCut, staleAnswer, "replica.LinkBack"),
+	{"paused", withSpareNode, throughGap(whilePaused), staleAnswer, []string{"confirmed.ContactLife"}},
+	{"after a pause", withSpareNode, throughGap(afterAPause), staleAnswer, []string{"confirmed.Gap"}},
+	{"flushed record", flushable, flushedAndWrittenAgain, "", nil},
+	{"disk refuses", nil, diskRefuses, staleAnswer, []string{"replica.RefusedWrite"}},
+	{"own replica refuses", onlyHints, ownReplicaRefuses, staleAnswer, []string{"quorum.OwnRefusal"}},
+	{"hint", onlyHints, hintWithoutRecord, staleAnswer, []string{"repair.Hinted"}},
+	sceneOf("damage", briefDamage, staleAnswer, "replica.DamageEndsContact"),
 	{"move", withSpareNode, missDuringAMove, "", nil},
 	{"withheld", nil, missOfAWithheldPartition, falseMiss, []string{"quorum.NearestRefusal"}},
+	{"earlier release", withSpareNode, earlierRelease, "", nil},
+
+	{"refused cas", withSpareNode, refusedCAS, refusedIsRead, []string{"replica.Doubt", "quorum.OnlySets"}},
+	{"compared during a write", nil, comparedDuringAWrite, refusedIsRead, []string{"replica.WriteInFlight"}},
+	{"void set", nil, voidSet, refusedIsRead, []string{"quorum.ExposedSet"}},
+
+	{"own writes", nil, ownWritesOnLaggingReplica, ownWriteLost, []string{"quorum.OwnWrite"}},
+	{"own ordered writes", withSpareNode, ownOrderedWrites, ownWriteLost, []string{"quorum.OwnOrderedWrite"}},
+	{"own write of long ago", nearNodeOne, ownWriteOfLongAgo, ownWriteLost, []string{"quorum.MissedWrite"}},
+	sceneOf("own write on another replica", ownWriteOnAnotherReplica, ownWriteLost, "quorum.SameReplica"),
+
 	{"claim", nil, claimOnLaggingReplica, "a read that may write", []string{"quorum.NearestClaim"}},
-	{"lost quorum", nil, quorumIsLost, answersLate, []string{"quorum.ContactLife", "quorum.ContactQuorum"}},
-	{"ended", nil, generationEnds, answersLate, []string{"quorum.ContactRefusal"}},
+	{"expiry", nil, valueExpires, "", nil},
+	{"lost quorum", nil, quorumIsLost, "", nil},
+	{"ended", nil, generationEnds, answersLate, []string{"quorum.ContactQuorum", "quorum.ContactRefusal"}},
 	{"hibernating", nil, hibernatesAlone, answersLate, []string{"keyspace.NearestGate"}},
 	{"flush", flushable, flushMissesANode, "a flushed value", []string{"keyspace.NearestFlush"}},
+
+	{"reads stay nearest", withSpareNode, readsStayNearest, "", nil},
+	{"conditional writes", nil, conditionalWritesAreConfirmed, "", nil},
+	{"large values", withSpareNode, largeRemoteValues, "", nil},
+	{"member is gone", nil, memberIsGone, "", nil},
+	{"idle", nil, idleClusterOnlyProbes, "", nil},
 }
 
 func TestNearestReads(t *testing.T) {
@@ -329,59 +397,4 @@ func TestNearestReadMutants(t *testing.T) {
 			t.Run(name, func(t *testing.T) { catchScript(t, s.symptom, nearestStage(s.change, s.scene), name) })
 		}
 	}
-}
-
-// playNearest has connections increment shared counters while the nemesis cuts links, restarts nodes and moves
-// partitions. None may read less than it has counted itself.
-func playNearest(seed uint64) error {
-	scenario := base("")
-	cfg, trouble := scenario.Config, scenario.Trouble
-	cfg.Seed, cfg.Nodes, cfg.Founders, cfg.Moving, cfg.Gossiping, cfg.Repairing = seed, 5, 4, true, true, true
-	trouble.Moves = true
-	readNearest(&cfg)
-	c := NewCluster(cfg)
-	defer c.end()
-	time.Sleep(time.Second)
-	stop, faults := make(chan struct{}), make([]error, len(c.nodes))
-	var clients, nemesis sync.WaitGroup
-	nemesis.Go(func() { c.nemesis(trouble, stop) })
-	alone := make([]uint64, len(c.nodes))
-	for i := range c.nodes {
-		clients.Go(func() { alone[i], faults[i] = c.countAndRead(i, rng{seed: mix(seed, 79, uint64(i))}) })
-	}
-	clients.Wait()
-	close(stop)
-	nemesis.Wait()
-	if slices.Max(alone) == 0 {
-		return errors.New("no get was answered by one replica")
-	}
-	return errors.Join(faults...)
-}
-
-// countAndRead is one client of playNearest. It returns the highest count of nearest gets on its node.
-func (c *Cluster) countAndRead(node int, r rng) (alone uint64, err error) {
-	var inc *incarnation
-	var conn *nearestConn
-	var counted map[string]uint64
-	for range 300 {
-		time.Sleep(r.between(0, 8*time.Millisecond))
-		if now := c.nodes[node].current(); now != inc {
-			inc, conn, counted = now, now.nearestConn(), map[string]uint64{}
-		}
-		if !inc.alive() {
-			continue
-		}
-		key := fmt.Sprint("key", r.intn(40))
-		if r.chance(50) {
-			res := conn.do(record.Op{Kind: record.Incr, Key: []byte(key), Delta: 1, Mode: record.Vivify, Initial: 1})[0]
-			counted[key] = max(counted[key], res.Number)
-			continue
-		}
-		got := conn.see(key)
-		if n, _ := strconv.ParseUint(got, 10, 64); got != "error" && n < counted[key] && inc.alive() {
-			return 0, fmt.Errorf("%s: node %d reads %s as %s after %d", ownWriteLost, node, key, got, counted[key])
-		}
-		alone = max(alone, inc.Coordinator.Counters().NearestGets.Load())
-	}
-	return alone, nil
 }

@@ -4,67 +4,49 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/confirmed"
 	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
 
-const (
-	// contactLife is how long a replica answers alone after it was last seen together with a quorum.
-	contactLife = 30 * time.Second
-	// probeEvery is the age at which a contact is renewed, and probeTick the pause between attempts.
-	probeEvery = 5 * time.Second
-	probeTick  = 500 * time.Millisecond
-	// contactGap is the time between two contacts from which the replica counts as having been away.
-	contactGap = probeEvery + 4*probeTick
-)
-
-// contacts says, by partition, which replica is nearest and whether it may answer alone.
-type contacts struct {
-	nearest []ring.NodeID // immutable; empty for a partition without a replica in this zone
-	parts   []contact     // shared with earlier and later versions
-}
-
-// contact holds times of clock.Now.
-type contact struct {
-	until    atomic.Int64 // the replica may answer alone before this
-	since    atomic.Int64 // it has been in touch, and has refused no write of its node, from then on
-	repaired atomic.Int64 // it has what the other replicas had then
-	stalled  bool         // its disk takes no writes; only KeepInTouch uses this
-}
-
-// Repaired reports that the local replica has what the other members of p held at the given time.
-func (c *Coordinator) Repaired(p ring.Partition, at time.Time) {
-	if t := c.contacts.Load(); t != nil {
-		t.parts[p].repaired.Store(int64(clock.Now() - time.Since(at)))
-	}
-}
-
-// lacksWrite reports that the local replica has missed a write in p that only repair will bring.
-func (c *Coordinator) lacksWrite(p ring.Partition) {
-	if t := c.contacts.Load(); t != nil {
-		t.parts[p].since.Store(int64(clock.Now()) + 1) // a comparison of this instant may not have seen it
-	}
-}
+// probeEvery is the time between two probes, and the timeout of one. A contact outlasts both.
+const probeEvery = confirmed.Life / 3
 
 // KeepInTouch makes nearest reads possible until ctx ends. It sends nothing unless wanted reports that clients may use
 // them. The coordinator must have its routes.
 func (c *Coordinator) KeepInTouch(ctx context.Context, wanted func() bool, view func() *ring.View) {
+	// Comparisons have their own goroutine, because a slow one must not delay a renewal.
+	probed := make(chan struct{}, 1)
+	var comparer sync.WaitGroup
+	defer comparer.Wait()
+	defer close(probed)
+	comparer.Go(func() {
+		for range probed {
+			c.compareLeaves(ctx)
+		}
+	})
 	var keys [][]byte
 	for ctx.Err() == nil {
+		next := time.Now().Add(probeEvery)
 		if routes := c.routes.Load(); wanted() && c.opts.Upgraded() {
 			if keys == nil {
 				keys = probeKeys(routes.len)
 			}
-			c.probe(ctx, routes, c.chooseNearest(routes, view()), keys)
+			c.chooseNearest(routes, view())
+			c.probe(ctx, routes, view(), keys)
+			select {
+			case probed <- struct{}{}:
+			default:
+			}
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(probeTick):
+		case <-time.After(time.Until(next)):
 		}
 	}
 }
@@ -83,104 +65,100 @@ func probeKeys(partitions int) [][]byte {
 	return keys
 }
 
-// chooseNearest publishes the nearest replica of each partition. The choice ignores health, because a connection that
-// has written keeps to one replica.
-func (c *Coordinator) chooseNearest(routes *Routes, view *ring.View) *contacts {
-	self, _ := view.Find(view.Self)
-	remote, full := map[ring.NodeID]bool{}, map[ring.NodeID]bool{}
-	for _, n := range view.Nodes {
-		remote[n.ID] = self.Zone != "" && n.Zone != "" && n.Zone != self.Zone
-		full[n.ID] = n.Full || n.Hung
-	}
-	t := c.contacts.Load()
-	if t == nil {
-		t = &contacts{nearest: make([]ring.NodeID, routes.len), parts: make([]contact, routes.len)}
-	}
-	nearest := make([]ring.NodeID, routes.len)
-	for p := range nearest {
-		// An incoming member is not among these: it may have only a part of the partition.
-		members := routes.group(ring.Partition(p)).conf.Members
-		if slices.Contains(members, routes.self) {
-			nearest[p] = routes.self
-		} else if i := slices.IndexFunc(members, func(id ring.NodeID) bool { return !remote[id] }); i >= 0 {
-			nearest[p] = members[i] // the first members are balanced, because they coordinate
-		}
-		t.parts[p].stalled = full[nearest[p]]
-		if nearest[p] != t.nearest[p] || t.parts[p].stalled {
-			t.parts[p].until.Store(0)
-		}
-	}
-	if !slices.Equal(nearest, t.nearest) {
-		t = &contacts{nearest, t.parts}
-	}
-	c.contacts.Store(t)
-	return t
+// probing is one probe of all local partitions.
+type probing struct {
+	c      *Coordinator
+	routes *Routes
+	began  time.Duration
+	// By partition: who has yet to answer, and who serves it in this node's epoch.
+	awaited, serving []mask
 }
 
-// probe renews the contacts that are due. A contact needs the nearest replica and both quorums in this node's epoch.
-func (c *Coordinator) probe(ctx context.Context, routes *Routes, t *contacts, keys [][]byte) {
-	began := clock.Now()
-	var nodes []*member
-	due := map[ring.NodeID][]ring.Partition{}
-	for p := range ring.Partition(routes.len) {
-		if t.nearest[p] == "" || t.parts[p].stalled || t.parts[p].age(began) < probeEvery {
-			continue
-		}
-		g := routes.group(p)
-		for i, m := range g.members {
-			if due[m.id] == nil {
-				nodes = append(nodes, &g.members[i])
-			}
-			due[m.id] = append(due[m.id], p)
-		}
+// probed is one node's answer about some partitions.
+type probed struct {
+	from       ring.NodeID
+	partitions []ring.Partition
+	reply      message.Reply
+}
+
+// probe renews or drops the contact of each local partition. A contact needs an answer from every live member, because
+// any of them may coordinate writes. Those that serve the partition must include this node and both quorums.
+func (c *Coordinator) probe(ctx context.Context, routes *Routes, view *ring.View, keys [][]byte) {
+	if c.opts.Confirmed == nil {
+		return
 	}
-	type answer struct {
-		from       ring.NodeID
-		partitions []ring.Partition
-		reply      message.Reply
-	}
-	var calls replicas.Calls[answer]
+	pr := probing{c, routes, clock.Now(), make([]mask, routes.len), make([]mask, routes.len)}
+	nodes, shared := pr.plan(view)
+	var calls replicas.Calls[probed]
 	for _, m := range nodes {
-		for some := range slices.Chunk(due[m.id], message.MaxItems) {
-			q := message.Request{Kind: message.ReadMany, Digest: true, Era: c.Era(), Timeout: c.opts.Timeout}
+		for some := range slices.Chunk(shared[m.id], message.MaxItems) {
+			q := message.Request{
+				Kind: message.ReadMany, Key: []byte(routes.self), Digest: true, Era: c.Era(), Timeout: probeEvery,
+			}
 			for _, p := range some {
 				item := message.Item{Epoch: routes.group(p).conf.Epoch, Digest: true, Key: keys[p]}
 				q.Items = message.AppendItem(q.Items, item)
 			}
-			read := func(reply *message.Reply) answer { return answer{m.id, some, replicas.Copy(reply)} }
+			read := func(reply *message.Reply) probed { return probed{m.id, some, replicas.Copy(reply)} }
 			calls.Queue(m.id, m.replica, q, read)
 		}
 	}
-	confirmed := map[ring.Partition]mask{}
-	for a := range calls.Results(ctx) {
-		c.EnterEra(a.reply.LaterEra)
-		items := a.reply.Items
-		for _, p := range a.partitions {
-			item, rest, valid := message.NextAnswer(items)
-			items = rest
-			if a.reply.Status != message.OK || !valid || item.Status != message.OK {
+	for answer := range calls.Results(ctx) {
+		pr.take(answer)
+	}
+}
+
+// plan returns the nodes to ask, and the partitions for each. It drops the contacts that no answer could renew.
+func (pr *probing) plan(view *ring.View) (nodes []*member, shared map[ring.NodeID][]ring.Partition) {
+	alive := map[ring.NodeID]bool{pr.routes.self: true}
+	for _, n := range view.Nodes {
+		alive[n.ID] = alive[n.ID] || n.Alive
+	}
+	self, _ := view.Find(view.Self)
+	shared = map[ring.NodeID][]ring.Partition{}
+	for p := range ring.Partition(pr.routes.len) {
+		g := pr.routes.group(p)
+		if g.self < 0 || g.new != 0 || self.Full || self.Hung {
+			pr.c.opts.Confirmed.Drop(p)
+			continue
+		}
+		for i, m := range g.members {
+			if !alive[m.id] && !m.replica.Healthy() {
 				continue
 			}
-			g := routes.group(p)
-			confirmed[p] |= g.named(a.from)
-			if bothQuorums(g, confirmed[p]) && confirmed[p]&g.named(t.nearest[p]) != 0 {
-				t.parts[p].renew(began)
+			if shared[m.id] == nil {
+				nodes = append(nodes, &g.members[i])
 			}
+			shared[m.id] = append(shared[m.id], p)
+			pr.awaited[p] |= 1 << i
 		}
 	}
+	return nodes, shared
 }
 
-// age is the time since the last contact.
-func (t *contact) age(now time.Duration) time.Duration {
-	if until := time.Duration(t.until.Load()); until != 0 {
-		return now - (until - contactLife)
+// take decides the partitions for which an answer is the last one, or is a failure of the link.
+func (pr *probing) take(a probed) {
+	pr.c.EnterEra(a.reply.LaterEra)
+	status, items, table := a.reply.Status, a.reply.Items, pr.c.opts.Confirmed
+	cutOff := status == message.Unreachable || status == message.TimedOut || status == message.Busy
+	for _, p := range a.partitions {
+		if cutOff {
+			table.Drop(p) // the member stays awaited, so no other answer renews the contact
+			continue
+		}
+		g := pr.routes.group(p)
+		item, rest, valid := message.NextAnswer(items)
+		items = rest
+		if status == message.OK && valid && item.Status == message.OK {
+			pr.serving[p] |= g.named(a.from)
+		}
+		pr.awaited[p] &^= g.named(a.from)
+		switch {
+		case pr.awaited[p] != 0:
+		case pr.serving[p].has(g.self) && bothQuorums(g, pr.serving[p]):
+			table.Renew(p, g.conf.Epoch, pr.began)
+		default:
+			table.Drop(p)
+		}
 	}
-	return never
-}
-
-func (t *contact) renew(now time.Duration) {
-	if t.age(now) > contactGap {
-		t.since.Store(int64(now))
-	}
-	t.until.Store(int64(now + contactLife))
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/confirmed"
 	"kai/node/internal/deprecated"
 	"kai/node/internal/pace"
 	"kai/node/message"
@@ -62,6 +63,8 @@ type Options struct {
 	Flights *flight.Recorder
 	// Pace, if not nil, is where the coordinator keeps the speed of the replicas, for a Kai node to share.
 	Pace *pace.Table
+	// Confirmed is shared with the local replica. If it is nil, that replica never answers alone.
+	Confirmed *confirmed.Table
 	// Upgraded reports whether every node knows takeovers and ordered batches. The default is never.
 	Upgraded func() bool
 	// Touches reports whether every node takes proposals that leave out an unchanged value. The default is never.
@@ -101,7 +104,7 @@ type Coordinator struct {
 	tail       tail
 	backlog    localBacklog
 	counters   Counters
-	contacts   atomic.Pointer[contacts] // nil until nearest reads are wanted
+	nearest    atomic.Pointer[[]ring.NodeID] // see chooseNearest; nil until nearest reads are wanted
 }
 
 // Counters count what the coordinator did since start.

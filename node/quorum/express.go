@@ -84,6 +84,7 @@ func (r *round) proposeAll(note []byte, timeout time.Duration, s *Session) {
 		Era: r.era, Key: x.l.key, Record: x.l.enc, Items: note, Next: x.next, Timeout: timeout, Came: r.began}
 	r.c.describeBefore(x.l, g, &call.Request)
 	r.c.markTouch(x.l, &call.Request)
+	r.c.markUnconditional(x.l, x.l.batch, &call.Request)
 	for i, m := range g.members {
 		if i != g.self {
 			r.ask(call, i)
@@ -133,6 +134,7 @@ func (r *round) arrive() {
 		return
 	}
 	c.refusedWide(l.p, r.g, x.b)
+	r.noteExposure(l, l.batch)
 	if !r.harmless() && !r.void(l.key, x.b, x.id) && l.did[0] {
 		x.res.Value = slices.Clone(x.res.Value)
 		m.attempts = append(m.attempts, attempt{x.id, r.attemptEra(l), x.res})

@@ -33,7 +33,7 @@ func (r *round) missed() {
 		switch {
 		case r.acked.has(i):
 		case i == r.g.self:
-			r.c.lacksWrite(r.p)
+			r.c.opts.Confirmed.Drop(r.p)
 		default:
 			r.c.opts.Hinter.Missed(r.p, m.id, r.key, r.context)
 		}

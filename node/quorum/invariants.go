@@ -10,8 +10,8 @@ import (
 
 // checkResult asserts that a mutation with an attempt is never reported as not applied, or handed back.
 func (m *mutation) checkResult(res record.Result) {
-	notApplied := res.Status == record.NoStatus || res.Status == record.Unavailable || res.Status == record.Corrupt
-	invariant.Check(!notApplied || len(m.attempts) == 0, "a mutation with an attempt is reported as not applied")
+	invariant.Check(!notApplied(res.Status) || len(m.attempts) == 0,
+		"a mutation with an attempt is reported as not applied")
 }
 
 // checkLeg asserts that member i may get the mutation: every coordinator before it has refused, or there is a ticket

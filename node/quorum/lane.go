@@ -25,6 +25,8 @@ type mutation struct {
 	done     recipient
 	decided  bool
 	rewrite  bool // the state is written even if nothing changes
+	// exposed says that a nearest read may have returned its value, so it cannot be reported as not applied.
+	exposed bool
 	// witness, unless empty, is a replica without whose promise the round does not proceed.
 	witness ring.NodeID
 	// limit is the most that the key may hold, in bytes; 0 for no limit.
@@ -306,12 +308,20 @@ func (l *lane) recycle() {
 
 // decide answers m. It is called once; m is not the caller's any more afterwards.
 func (m *mutation) decide(res record.Result) {
+	if m.exposed && notApplied(res.Status) {
+		res = record.Result{Status: record.Unknown, Detail: whyFlushed}
+	}
 	if invariant.Enabled {
 		m.checkResult(res)
 	}
 	m.keep(res)
 	m.decided = true
 	m.done.mutated(m)
+}
+
+// notApplied reports whether a status says that a mutation was not tried, or was handed back.
+func notApplied(s record.Status) bool {
+	return s == record.NoStatus || s == record.Unavailable || s == record.Corrupt
 }
 
 // keep copies a result into m.

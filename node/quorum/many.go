@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"kai/node/flight"
+	"kai/node/internal/confirmed"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -14,6 +15,7 @@ type manyRead struct {
 	asks    []ask
 	context flight.Context
 	large   bool // it asks for a value that is expected to be large
+	nearest bool // it has a nearest read
 }
 
 // ask is one read's part of it.
@@ -43,6 +45,7 @@ func (s *Session) ask(o *readOp, i int, digest bool) {
 	}
 	m.items = message.AppendItem(m.items, message.Item{Epoch: o.g.conf.Epoch, Digest: digest, Key: o.key})
 	m.large = m.large || !digest && s.large
+	m.nearest = m.nearest || o.nearest.asked != 0
 	m.asks = append(m.asks, ask{o, i, digest})
 }
 
@@ -79,6 +82,9 @@ func (m *manyRead) send() {
 		call.Trace = m.context
 	}
 	call.Bulk, call.Digest = m.large, c.opts.Upgraded()
+	if m.nearest {
+		confirmed.Ask(&call.Request)
+	}
 	call.Completion = m
 	m.replica.Send(call)
 	c.recycle(call)
@@ -121,7 +127,7 @@ func (m *manyRead) Done(call *message.Call) {
 				continue
 			}
 		}
-		x.o.answered(x.member, x.digest, a.Status, a.Ballot, a.Record, call.LaterEra, call.Reply.Timing, now)
+		x.o.answered(x.member, x.digest, a, call.LaterEra, call.Reply.Timing, now)
 	}
 	if alone {
 		m.replica.Flush()
@@ -131,7 +137,7 @@ func (m *manyRead) Done(call *message.Call) {
 
 func (m *manyRead) release() {
 	clear(m.asks)
-	m.large = false
+	m.large, m.nearest = false, false
 	m.asks, m.items, m.replica, m.context = m.asks[:0], m.items[:0], nil, flight.Context{}
 	m.c.manies.Put(m)
 }

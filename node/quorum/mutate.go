@@ -384,6 +384,7 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 		c.describeBefore(l, g, &req)
 	}
 	c.markTouch(l, &req)
+	c.markUnconditional(l, batch, &req)
 	r := c.round(l.p, g, &req, writeQuorum, c.roundTimeout(batch), sampled(batch))
 	defer r.release()
 	l.outbid = r.nacked != 0
@@ -396,6 +397,7 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 		return tried{}
 	}
 	c.refusedWide(l.p, g, b)
+	r.noteExposure(l, batch)
 	var why failure
 	switch {
 	case !g.writes(g.all() &^ r.full):

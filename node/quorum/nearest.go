@@ -4,7 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/confirmed"
 	"kai/node/record"
+	"kai/node/ring"
 )
 
 // A nearest read is a get that asks one replica, and continues as a quorum read unless that replica's answer suffices.
@@ -20,9 +22,31 @@ type nearestRead struct {
 	// write is the session's last write of the key if the replica may lack it. Only the session uses the pointer.
 	write    *ownWrite
 	version  record.Version // write.version
-	contact  *contact
-	caughtUp bool // the replica has that write
-	alone    bool // its answer has decided the get
+	began    time.Duration  // by clock.Now
+	hasWrite bool           // the replica has that write
+	alone    bool           // its answer has decided the get
+}
+
+// chooseNearest publishes the nearest replica of each partition, or no name for one without a replica in this zone. The
+// choice ignores health, because a connection that has written keeps to one replica.
+func (c *Coordinator) chooseNearest(routes *Routes, view *ring.View) {
+	self, _ := view.Find(view.Self)
+	remote := map[ring.NodeID]bool{}
+	for _, n := range view.Nodes {
+		remote[n.ID] = self.Zone != "" && n.Zone != "" && n.Zone != self.Zone
+	}
+	nearest := make([]ring.NodeID, routes.len)
+	for p := range nearest {
+		members := routes.group(ring.Partition(p)).conf.Members
+		if slices.Contains(members, routes.self) {
+			nearest[p] = routes.self
+		} else if i := slices.IndexFunc(members, func(id ring.NodeID) bool { return !remote[id] }); i >= 0 {
+			nearest[p] = members[i] // the first members are balanced, because they coordinate
+		}
+	}
+	if old := c.nearest.Load(); old == nil || !slices.Equal(*old, nearest) {
+		c.nearest.Store(&nearest)
+	}
 }
 
 // readsNearest reports whether the gets of a segment may be nearest reads. A get that may turn into a write needs a
@@ -33,27 +57,30 @@ func (s *Session) readsNearest(ops []record.Op) bool {
 }
 
 // startNearest asks only the nearest replica, if that one may be able to answer alone.
-func (o *readOp) startNearest(s *Session, op *record.Op) bool {
-	t, n, g := o.c.contacts.Load(), &o.nearest, o.g
-	if t == nil || s.own != nil && !s.own.allows(t, o.p, o.hash) {
+func (o *readOp) startNearest(s *Session) bool {
+	nearest, n, g := o.c.nearest.Load(), &o.nearest, o.g
+	if nearest == nil || s.own != nil && !s.own.allows(*nearest, o.p, o.hash) {
 		return false
 	}
-	n.replica, n.contact = g.named(t.nearest[o.p])&g.old&^o.bad, &t.parts[o.p]
+	n.replica, n.began = g.named((*nearest)[o.p])&^o.bad, s.began
 	if s.own != nil {
 		n.write = s.own.find(o.hash, o.key)
 	}
 	if n.write != nil {
 		n.version = n.write.version
 	}
-	if n.replica == 0 || o.state != reading || int64(s.began) >= n.contact.until.Load() {
+	if n.replica == 0 || o.state != reading {
 		return false
 	}
 	i := n.replica.first()
+	if i == g.self && !o.contact(s.began).CaughtUp(o.hash) {
+		return false // the quorum reads of a segment share their messages, unless they begin as nearest reads
+	}
 	m := &g.members[i]
 	// The local replica is worth more patience: even when it lags, it saves a round trip.
 	sick := m.pace.HandedOver.Load() || m.pace.Lag(s.began) > maxNearestLag ||
 		i != g.self && m.pace.Avoided(s.began, uint8(o.hash>>16))
-	if !m.replica.Healthy() || sick && !o.c.quorumDown(g, op) {
+	if !m.replica.Healthy() || sick {
 		return false
 	}
 	n.asked, o.valued = n.replica, i
@@ -65,15 +92,21 @@ func (o *readOp) startNearest(s *Session, op *record.Op) bool {
 	return true
 }
 
-// suffices reports whether the state that the nearest replica holds may answer the get. o.mu is held.
-func (o *readOp) suffices(b record.Ballot, enc []byte) bool {
+// contact returns the local replica's contact for the key's partition, or nil.
+func (o *readOp) contact(now time.Duration) *confirmed.Contact {
+	return o.c.opts.Confirmed.Contact(o.p, o.g.conf.Epoch, now)
+}
+
+// suffices reports whether the nearest replica's record may answer the get. Only the replica knows whether the record
+// is confirmed. o.mu is held.
+func (o *readOp) suffices(enc []byte, isConfirmed bool) bool {
 	n := &o.nearest
 	if n.write != nil {
-		if n.caughtUp = descends(enc, n.version); !n.caughtUp {
+		if n.hasWrite = descends(enc, n.version); !n.hasWrite {
 			return false
 		}
 	}
-	return !b.IsZero() || o.holdsPartition()
+	return isConfirmed
 }
 
 // descends reports whether an encoded record is the state of that version, or a later one.
@@ -84,15 +117,6 @@ func descends(enc []byte, version record.Version) bool {
 	var state record.Record
 	record.View(enc, &state)
 	return state.Lineage(version) == record.IsFolded
-}
-
-// holdsPartition reports whether the nearest replica has the whole partition, so that a key that it lacks is a miss.
-// That is known only of the local one: repair has compared it since it joined, started or was last away.
-func (o *readOp) holdsPartition() bool {
-	n := &o.nearest
-	_, now := o.c.group(o.hash) // the partition may have moved away, and been dropped, during the read
-	return o.g.self >= 0 && n.asked.has(o.g.self) && now.conf.Epoch == o.g.conf.Epoch &&
-		n.contact.repaired.Load() >= n.contact.since.Load()
 }
 
 // endNearest counts the gets of a decided segment, and forgets the own writes that the nearest replica has.
@@ -110,7 +134,7 @@ func (s *Session) endNearest() {
 		}
 		// A quorum read returns the write or a later state, which is chosen. A replica that holds it cannot lose it.
 		n := &o.nearest
-		if n.write != nil && (n.caughtUp || o.state == agreed && !n.alone && o.ok&n.replica != 0) {
+		if n.write != nil && (n.hasWrite || o.state == agreed && !n.alone && o.ok&n.replica != 0) {
 			n.write.settled = true
 		}
 	}

@@ -5,17 +5,34 @@ import (
 	"runtime/debug"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"kai/node/internal/confirmed"
+	"kai/node/internal/replicas"
 	"kai/node/internal/session"
+	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// nearestSession opens a session on node 1, whose replica is in touch with a quorum.
+// ConfirmLeaves implements confirmer.
+func (w localWire) ConfirmLeaves(p ring.Partition, c *confirmed.Contact, agreed func(int, uint64) bool) {
+	w.to.replica.ConfirmLeaves(p, c, agreed)
+}
+
+// nearestSession opens a session on node 1, whose replica has caught up.
 func nearestSession(t *testing.T, r *rig) *Session {
 	c := r.nodes[1].Coordinator
 	routes := c.Routes()
-	c.probe(t.Context(), routes, c.chooseNearest(routes, &ring.View{}), probeKeys(partitions))
+	for _, n := range r.nodes { // a comparison needs sums that are in memory
+		for p := range ring.Partition(partitions) {
+			replicas.Ask(t.Context(), n.replica, message.Request{Kind: message.Sums, Partition: p, Epoch: 1})
+		}
+	}
+	c.chooseNearest(routes, &ring.View{})
+	c.probe(t.Context(), routes, &ring.View{}, probeKeys(partitions))
+	c.compareLeaves(t.Context())
+	time.Sleep(time.Millisecond)
 	return c.Open(session.Client{Nearest: func() bool { return true }}).(*Session)
 }
 

@@ -21,7 +21,7 @@ const (
 // then either found on its replica or added to missed. So its size is bounded, and time alone never ends a doubt.
 type ownWrites struct {
 	recent, older writeList
-	// nearest is contacts.nearest as of the first read after a write. Other replicas were never checked.
+	// nearest is Coordinator.nearest as of the first read after a write. Other replicas were never checked.
 	nearest []ring.NodeID
 	// missed has a bit for each range of hashes in which a replica lacked a write. Gets there need a quorum.
 	missed *[missedBits / 64]uint64
@@ -86,12 +86,12 @@ func (w *ownWrites) find(hash uint64, key []byte) *ownWrite {
 }
 
 // allows reports whether the nearest replica has every write of a key that find does not return.
-func (w *ownWrites) allows(t *contacts, p ring.Partition, hash uint64) bool {
+func (w *ownWrites) allows(nearest []ring.NodeID, p ring.Partition, hash uint64) bool {
 	if w.nearest == nil {
-		w.nearest = t.nearest
+		w.nearest = nearest
 	}
 	bit := ring.PartitionOf(hash, missedBits)
-	return w.nearest[p] == t.nearest[p] && (w.missed == nil || w.missed[bit/64]&(1<<(bit%64)) == 0)
+	return w.nearest[p] == nearest[p] && (w.missed == nil || w.missed[bit/64]&(1<<(bit%64)) == 0)
 }
 
 // retireWrites reads the older writes back from the nearest replicas, and starts a new generation.

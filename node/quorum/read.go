@@ -1,13 +1,13 @@
 package quorum
 
 import (
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/confirmed"
 	"kai/node/internal/invariant"
 	"kai/node/message"
 	"kai/node/record"
@@ -89,7 +89,7 @@ func (o *readOp) start(p ring.Partition, g *Group, op *record.Op, hash uint64, s
 		o.settle()
 	}
 	o.nearest = nearestRead{}
-	if nearest && o.startNearest(s, op) {
+	if nearest && o.startNearest(s) {
 		return
 	}
 	near := s.near(g)
@@ -149,7 +149,9 @@ func (o *readOp) readHere(now time.Duration) {
 		return
 	}
 	o.value = enc
-	o.answered(g.self, false, s, b, enc, o.c.localEra(), message.Timing{}, now)
+	alone := o.nearest.asked != 0 && o.contact(now).Covers(o.hash, b, o.nearest.began)
+	o.answered(g.self, false, message.Answer{Status: s, Ballot: b, Record: enc, Confirmed: alone},
+		o.c.localEra(), message.Timing{}, now)
 	if len(enc) > keepBuffer {
 		o.mu.Lock()
 		if o.state == unaffordable {
@@ -171,6 +173,9 @@ func (o *readOp) send(i int, digest bool) {
 	if i == o.g.self && !digest && o.meter != nil && !o.large { // see Done
 		call.Before = asBefore(unchargedBytes)
 	}
+	if o.nearest.asked.has(i) {
+		confirmed.Ask(&call.Request)
+	}
 	to := o.g.members[i].replica
 	o.mu.Unlock()
 	call.Completion, call.Index = o, i<<1
@@ -188,17 +193,17 @@ func (o *readOp) Done(call *message.Call) {
 		o.fetchLarge(call.Index>>1, int(rep.Result.Number)+record.Overhead)
 		return
 	}
-	o.answered(call.Index>>1, call.Index&1 != 0, rep.Status, rep.Ballot, rep.Record, rep.LaterEra, rep.Timing, o.c.heard(rep))
+	a := message.Answer{Status: rep.Status, Ballot: rep.Ballot, Record: rep.Record, Confirmed: rep.Recorded}
+	o.answered(call.Index>>1, call.Index&1 != 0, a, rep.LaterEra, rep.Timing, o.c.heard(rep))
 }
 
-// answered takes one answer, which came at now. It copies what it keeps of enc, the encoded record, which is verified,
+// answered takes one answer, which came at now. It copies what it keeps of the encoded record, which is verified,
 // or o.value itself. era is the replica's, or 0 if that is not later than the read's.
-func (o *readOp) answered(
-	i int, digest bool, s message.Status, b record.Ballot, enc []byte, era uint32, t message.Timing, now time.Duration,
-) {
+func (o *readOp) answered(i int, digest bool, a message.Answer, era uint32, t message.Timing, now time.Duration) {
+	s, b, enc := a.Status, a.Ballot, a.Record
 	o.mu.Lock()
 	// First, because a value that the Meter refuses still shows that the replica has the session's write.
-	suffices := o.state == reading && o.nearest.asked.has(i) && !digest && s == message.OK && o.suffices(b, enc)
+	suffices := o.state == reading && o.nearest.asked.has(i) && !digest && s == message.OK && o.suffices(enc, a.Confirmed)
 	if o.state == reading && !o.afford(len(enc)) {
 		o.finish(unaffordable)
 	}
@@ -358,140 +363,4 @@ func (o *readOp) drop() {
 		}
 		o.c.reads.Put(o)
 	}
-}
-
-// lookCloser decides the gets that the first replies left open, and ends the segment. They run concurrently, because
-// each may have to wait for a disk or for a hung replica.
-func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
-	var others sync.WaitGroup
-	last, batch := -1, s.batchID()
-	for i, sl := range s.slots {
-		if sl.read == nil || !sl.read.state.closer() || s.isTwin(&sl) {
-			continue
-		}
-		if k := last; k >= 0 {
-			others.Go(func() {
-				x := s.c.Session()
-				defer x.Close()
-				x.began, x.slots, x.caller, x.batch, x.batchOf = s.began, s.slots, s.caller, batch, s.batchOf
-				x.spans = uint32(flight.Span()) // apart from those of s
-				x.look(&ops[k], &s.slots[k], &results[k])
-			})
-		}
-		last = i
-	}
-	s.look(&ops[last], &s.slots[last], &results[last])
-	others.Wait()
-	s.ended = clock.Now()
-	for i, sl := range s.slots {
-		if s.isTwin(&sl) && sl.read.state.closer() {
-			results[i] = results[sl.twin-1]
-			if results[i].Cause != record.NoMemory {
-				s.keepRead(&sl, &ops[i], &results[i], s.ended-s.began)
-			}
-		}
-	}
-}
-
-// look decides one get.
-func (s *Session) look(op *record.Op, sl *slot, res *record.Result) {
-	o, timeout := sl.read, s.c.opts.Timeout
-	if o.state == failed { // at once, perhaps: a link that broke, or whose node has just been started again, is there in a moment
-		timeout /= 4
-	} else {
-		s.c.counters.UnreconciledGets.Add(1)
-	}
-	switch {
-	case o.state == failed && o.g.damaged(o.corrupt):
-		*res = undecidedRead(failedCorrupt)
-	case !o.stale && s.c.quorumDown(o.g, op):
-		s.c.counters.FailedFast.Add(1)
-		*res = undecidedRead(failedDown)
-	default:
-		*res = s.readSlow(op, sl.hash, clock.Time(s.began+timeout), o.context)
-	}
-	s.keepRead(sl, op, res, clock.Now()-s.began)
-	s.closer = s.closer[:0]
-	if !o.afford(len(res.Value)) {
-		o.noMemory(res)
-	}
-}
-
-// readSlow reads a key whose replicas differ, or of whose replicas too few answered. It takes the newest state of a
-// read quorum and returns it once a write quorum has accepted it at its original ballot, so that no later read can
-// return an older state. If a concurrent proposal prevents that, a round of the favoured coordinator decides.
-func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, context flight.Context) record.Result {
-	c := s.c
-	var buf []byte
-	var tried mask
-	for try := 0; ; try++ {
-		left := time.Until(deadline)
-		if left <= 0 {
-			return undecidedRead(failedDeadline)
-		}
-		if try > 0 {
-			time.Sleep(min(minBackoff<<min(try, 5), left))
-		}
-		p, g := c.group(hash)
-		if try > 1 && c.quorumDown(g, op) {
-			return undecidedRead(failedDown)
-		}
-		timeout, now := min(left, c.opts.Timeout/4), c.now()
-		req := message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: op.Key}
-		r := c.round(p, g, &req, readQuorum, timeout, context)
-		s.closer = r.answers.steps(s.closer, g, r.kind, g.all(), r.began, s.began)
-		won := r.won()
-		if !won && g.damaged(r.corrupt) {
-			r.release()
-			return undecidedRead(failedCorrupt) // a repair outlasts the request timeout
-		}
-		settled := won && g.writes(r.atMax)
-		buf = append(buf[:0], r.state...)
-		empty := r.max.IsZero()
-		r.release()
-		if !won {
-			continue
-		}
-		if !settled && !empty {
-			c.counters.WriteBacks.Add(1)
-			req.Kind, req.Record = message.Accept, buf
-			w := c.round(p, g, &req, writeQuorum, timeout, context)
-			settled = w.won()
-			s.closer = w.answers.steps(s.closer, g, w.kind, g.all(), w.began, s.began)
-			w.release()
-		}
-		if settled {
-			return c.result(op, buf, now, req.Era)
-		}
-		// A coordinator may be hung, so the first ones get little time and later ones more.
-		wait := min(timeout, c.opts.Timeout>>max(4-try, 2))
-		if res, ok := s.readByRound(op, hash, time.Now().Add(wait), &tried, context); ok {
-			res.Value = slices.Clone(res.Value)
-			return res
-		}
-	}
-}
-
-func undecidedRead(why failure) record.Result {
-	status := record.Unavailable
-	if why == failedCorrupt {
-		status = record.Corrupt
-	}
-	return record.Result{Status: status, Detail: why.String()}
-}
-
-// now is the time that records expire by.
-func (c *Coordinator) now() uint32 { return uint32(c.opts.Clock().Unix()) }
-
-// result reads an encoded record, checked by the codec or the store, as the answer to a get at now and in era; its value
-// aliases enc.
-func (c *Coordinator) result(op *record.Op, enc []byte, now, era uint32) record.Result {
-	if len(enc) == 0 {
-		return record.Result{Status: record.NotFound}
-	}
-	var rec record.Record
-	record.View(enc, &rec)
-	rec.Flush(op.Key, era)
-	res, _ := op.Apply(&rec, 0, now, c.opts.MaxValue)
-	return res
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/confirmed"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/repair"
@@ -152,16 +153,17 @@ func newRig(t testing.TB, n int, q ring.Quorum) *rig {
 			t.Fatal(err)
 		}
 		nd.stamps.Fence = fence
+		contacts := confirmed.New(partitions)
 		nd.replica = replica.New(replica.Options{
 			Self: nd.id, Storage: nd.disk, Journal: nd.disk, Fence: fence, Configurations: &nd.table,
 			EncodeConfiguration: func(ring.Configuration) []byte { return nil },
 			Partitions:          partitions, PromiseSlots: 1024, Refused: func(error) bool { return false },
-			Wall: wall, Logger: slog.New(slog.DiscardHandler),
+			Wall: wall, Logger: slog.New(slog.DiscardHandler), Confirmed: contacts,
 		})
 		nd.Coordinator = New(Options{
 			Slot: uint16(i), Stamps: &nd.stamps, Wall: wall, Timeout: timeout, MaxValue: 1 << 20, StickyKeys: 64, Seed: uint64(i),
 			Adopt:   func(_ ring.Partition, c ring.Configuration) { nd.adopted = append(nd.adopted, c) },
-			Flights: flight.New(flight.Options{Slow: timeout / 20, Rate: 1 << 20}),
+			Flights: flight.New(flight.Options{Slow: timeout / 20, Rate: 1 << 20}), Confirmed: contacts,
 		})
 		r.nodes = append(r.nodes, nd)
 	}

@@ -282,7 +282,9 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 	s.askAll()
 	s.flush()
 	asked := s.began
-	if gets < len(ops) { // starting mutations may have taken a while
+	// Starting mutations may have taken a while. A contact must have lasted until s.now was read, or a record that has
+	// been touched elsewhere during a pause would count as expired.
+	if gets < len(ops) || nearest {
 		asked = clock.Now()
 	}
 	s.readHere(s.reads[firstRead:], asked)

@@ -51,6 +51,8 @@ type Options struct {
 	Full func() bool
 	// Repaired, if not nil, hears that the local replica has what the other healthy members of p held at a time.
 	Repaired func(p ring.Partition, at time.Time)
+	// Hinted, if not nil, hears that a peer reports a write in p that the local replica has missed. It must not block.
+	Hinted func(p ring.Partition)
 	// Hints are those that HandOff hands off.
 	Hints *Hints
 	// Timeout of one message.

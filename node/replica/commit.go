@@ -54,6 +54,9 @@ func (c *commit) finish() {
 	if r.opts.Stored != nil && err == nil && !c.ballot.IsZero() {
 		r.opts.Stored(c.p, c.key, c.ballot)
 	}
+	if err != nil { // the other replicas may have stored the write
+		r.opts.Confirmed.Drop(c.p)
+	}
 	now := clock.Now()
 	if now-c.start >= slowCommit && err == nil && !c.ballot.IsZero() {
 		r.noteSlowCommit(c.p, c.ballot)

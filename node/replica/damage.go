@@ -46,6 +46,7 @@ func (r *Replica) noteDamage(p ring.Partition, kind damage.Kind) {
 		return
 	}
 	r.parts[p].damage.Store(uint32(kind))
+	r.opts.Confirmed.Drop(p)
 	select {
 	case r.damages.found <- struct{}{}:
 	default:

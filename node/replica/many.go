@@ -20,6 +20,7 @@ const (
 
 // readMany answers each item as read would.
 func (r *Replica) readMany(call *message.Call, patient bool) {
+	beginRead(call)
 	r.warmItems(call.Request.Items)
 	answers, reads := call.Room[:0], uint64(0)
 	var waiting []message.Item // from the first cold one on
@@ -35,7 +36,7 @@ func (r *Replica) readMany(call *message.Call, patient bool) {
 			return
 		}
 		if waiting == nil {
-			answers, known = r.answer(answers, &it, hash, call.Digest, false, 0)
+			answers, known = r.answer(answers, &call.Request, &it, hash, false, 0)
 		}
 		if !known && !patient {
 			r.aside(call)
@@ -45,7 +46,7 @@ func (r *Replica) readMany(call *message.Call, patient bool) {
 		}
 	}
 	if waiting != nil {
-		answers = r.answerCold(answers, waiting, call.Digest)
+		answers = r.answerCold(answers, &call.Request, waiting)
 	}
 	r.counters.Reads.Add(reads)
 	r.tellEra(call)
@@ -54,7 +55,7 @@ func (r *Replica) readMany(call *message.Call, patient bool) {
 }
 
 // answerCold appends the answers to items, and reads those that are not in memory concurrently.
-func (r *Replica) answerCold(dst []byte, items []message.Item, sums bool) []byte {
+func (r *Replica) answerCold(dst []byte, q *message.Request, items []message.Item) []byte {
 	parts := make([][]byte, len(items))
 	var cold []int
 	var next, bytes atomic.Int64
@@ -67,7 +68,7 @@ func (r *Replica) answerCold(dst []byte, items []message.Item, sums bool) []byte
 		if i > 0 && !items[i].Digest {
 			limit = enoughValues
 		}
-		parts[i], known = r.answer(nil, &items[i], ring.Hash(items[i].Key), sums, patient, limit)
+		parts[i], known = r.answer(nil, q, &items[i], ring.Hash(items[i].Key), patient, limit)
 		bytes.Add(int64(len(parts[i])))
 		return known
 	}
@@ -102,13 +103,13 @@ func (r *Replica) answerCold(dst []byte, items []message.Item, sums bool) []byte
 	return dst
 }
 
-// answer appends the answer to one item; known=false: that takes the disk, and this goroutine is not patient. With
-// sums, a value comes with the sum of its leaf, and a digest that would take the disk is replaced by that sum. A value
-// on the disk that exceeds limit, unless that is 0, is Busy.
+// answer appends the answer to one item of q; known=false: that takes the disk, and this goroutine is not patient.
+// With q.Digest, a value comes with the sum of its leaf, and a digest that would take the disk is replaced by that sum.
+// A value on the disk that exceeds limit, unless that is 0, is Busy.
 func (r *Replica) answer(
-	dst []byte, it *message.Item, hash uint64, sums, patient bool, limit int,
+	dst []byte, q *message.Request, it *message.Item, hash uint64, patient bool, limit int,
 ) (answers []byte, known bool) {
-	at := len(dst)
+	at, sums := len(dst), q.Digest
 	dst = message.BeginAnswer(dst)
 	p := ring.PartitionOf(hash, len(r.parts))
 	if s := r.serve(p, it.Epoch, len(it.Key)); s != message.OK {
@@ -152,6 +153,9 @@ func (r *Replica) answer(
 		enc = dst
 	}
 	enc = message.EndAnswer(enc, at, message.OK, b)
+	if r.answersAlone(q, it.Epoch, hash, b) {
+		message.ConfirmAnswer(enc, at)
+	}
 	if sum, ok := r.sumFor(sums && !it.Digest, p, hash, it.Key, b); ok {
 		enc = message.AddSum(enc, at, sum)
 	}

@@ -8,6 +8,7 @@ import (
 
 // read answers with the durable state; it neither waits for nor looks at staged writes.
 func (r *Replica) read(call *message.Call, patient bool) {
+	beginRead(call)
 	if r.readAwaitsHold(call, call.Hash) {
 		return
 	}
@@ -53,6 +54,9 @@ func (r *Replica) answerRead(call *message.Call, enc []byte, found, patient bool
 		if enc = r.unborn(enc, call.Partition, call.Key); enc != nil {
 			call.Reply.Record, call.Room = enc, enc
 		}
+	}
+	if call.Reply.Status == message.OK {
+		call.Recorded = r.answersAlone(&call.Request, call.Epoch, call.Hash, call.Reply.Ballot)
 	}
 	r.tellEra(call)
 	call.Completion.Done(call)

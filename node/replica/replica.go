@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"kai/node/internal/confirmed"
 	"kai/node/internal/damage"
 	"kai/node/internal/deprecated"
 	"kai/node/internal/invariant"
@@ -74,6 +75,10 @@ type Options struct {
 	Stored func(p ring.Partition, key []byte, b record.Ballot)
 	// Attached, if not nil, hears of records that were stored together, unseen by Stored. It must not block.
 	Attached func(p ring.Partition)
+	// Confirmed says which records may answer a nearest read; nil for none.
+	Confirmed *confirmed.Table
+	// Reaches, if not nil, reports whether this node's link to another one works. It must not block.
+	Reaches func(ring.NodeID) bool
 	// ChangeIndexBytes is the memory for recent changes, which spare repair and snapshots a scan; 0 for none.
 	ChangeIndexBytes int
 	// QueueBytes bounds the calls that wait for the disk, and those that wait for the origin; 0 for 64 MiB.
@@ -216,6 +221,10 @@ func (r *Replica) send(call *message.Call, patient bool) {
 	switch {
 	case call.Kind == message.Receipts: // notes are facts, whatever the state of this replica
 		call.Reply = message.Reply{Status: message.OK, Items: r.notes.Answer(call.Hash, call.Request.Items)}
+		call.Completion.Done(call)
+		return
+	case r.cannotReach(&call.Request):
+		call.Reply = message.Reply{Status: message.Busy}
 		call.Completion.Done(call)
 		return
 	case call.Kind == message.Accept && !patient: // even if it is refused, another replica may accept it

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/confirmed"
 	"kai/node/internal/damage"
 	"kai/node/internal/decision"
 	"kai/node/internal/invariant"
@@ -245,6 +246,9 @@ func (r *Replica) take(st *stripe, call *message.Call, top, b record.Ballot, acc
 	r.promise(call.Partition, call.Hash, top)
 	if newest, t := &r.parts[call.Partition].newest, b.Stamp.Ticks(); t > newest.Load()+newestStep {
 		newest.Store(t)
+	}
+	if !confirmed.IsUnconditional(&call.Request) {
+		r.opts.Confirmed.Doubt(call.Partition, call.Hash, b)
 	}
 	answered := r.stage(st, call, b, acc, readable)
 	st.mu.Unlock()

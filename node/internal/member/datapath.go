@@ -10,6 +10,7 @@ import (
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/confirmed"
 	"kai/node/internal/data/mesh"
 	"kai/node/internal/data/slow"
 	"kai/node/internal/data/topology"
@@ -53,6 +54,7 @@ type DataPath struct {
 	journal    *continuous.Journal
 
 	initial   []ring.Configuration // each partition's first configuration
+	confirmed *confirmed.Table
 	pacer     *placement.Pacer
 	settleEra func(context.Context) error
 	tasks     []Task // started when the data path opens
@@ -158,11 +160,13 @@ func (m *Member) wireReplication(d *DataPath) error {
 	if err != nil {
 		return err
 	}
+	d.confirmed = confirmed.New(d.Founding.Partitions)
 	o := replica.Options{
 		Self: m.self, Storage: m.store, Journal: m.store, Fence: m.Fence, Configurations: d.Table,
 		Partitions: d.Founding.Partitions, PromiseSlots: promiseSlots, Logger: m.log,
 		Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		Refused: notWritten, NoRoom: func(err error) bool { return errors.Is(err, store.ErrFull) },
+		Confirmed: d.confirmed, Reaches: func(id ring.NodeID) bool { return m.Mesh.Peer(id).Healthy() },
 		EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
 		ChangeIndexBytes:    int(min(m.background().ChangeIndex, 128<<20)),
 		QueueBytes:          int(m.o.Budget.Buffer(64 << 20)),
@@ -180,7 +184,7 @@ func (m *Member) wireReplication(d *DataPath) error {
 		Timeout: m.cfg.RequestTimeout, MaxValue: int(m.cfg.MaxValueBytes),
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,
 		Backlogged: m.store.Backlogged, Pace: d.Pace, Upgraded: m.upgrade.Reached(upgrade.V3),
-		Touches: m.upgrade.Reached(upgrade.V4), StickyKeys: int(m.o.Budget.Buffer(1 << 18)),
+		Touches: m.upgrade.Reached(upgrade.V4), StickyKeys: int(m.o.Budget.Buffer(1 << 18)), Confirmed: d.confirmed,
 		Adopt: func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },
 	}))
 	return d.Replica.LoadPulled(m.store.Meta)

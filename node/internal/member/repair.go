@@ -23,7 +23,7 @@ func (m *Member) wireRepair(d *DataPath) {
 		Self: m.self, Partitions: d.Founding.Partitions, Configuration: d.Table.Configuration,
 		Chosen: d.Coordinator.Chosen, Rewrite: d.Coordinator.Rewrite, Local: d.Replica, Drop: d.Replica.Drop,
 		Hints: d.Hints, Timeout: repairTimeout, Pause: repairInterval, Rest: repairRestRatio, Logger: m.log,
-		Repaired: d.Coordinator.Repaired,
+		Hinted:   d.confirmed.Drop,
 		Peer:     func(id ring.NodeID) repair.Replica { return m.Mesh.Peer(id) },
 		PurgeAge: func() time.Duration { return m.cfg.PurgeAfter },
 		Full: func() bool {
@@ -49,8 +49,8 @@ func (m *Member) wireRepair(d *DataPath) {
 	d.add("pauses", d.watchPauses)
 }
 
-// watchPauses tells the coordinator that the process is running, and starts a repair pass after a pause. It uses the
-// wall clock because the monotonic one stops while a machine is suspended.
+// watchPauses tells the coordinator that the process is running, and has the replica catch up after a pause. It uses
+// the wall clock because the monotonic one stops while a machine is suspended.
 func (d *DataPath) watchPauses(ctx context.Context) error {
 	for {
 		before := time.Now().Round(0)
@@ -59,6 +59,7 @@ func (d *DataPath) watchPauses(ctx context.Context) error {
 			return nil
 		}
 		if time.Since(before) > beatInterval+pauseThreshold {
+			d.confirmed.DropAll()
 			d.Repairer.Wake()
 		}
 	}

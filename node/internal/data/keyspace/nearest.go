@@ -7,7 +7,6 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
-	"kai/node/record"
 	"kai/node/ring"
 )
 
@@ -32,12 +31,4 @@ func (k *Keyspace) awaitNearestReaders(ctx context.Context, c *Cluster) error {
 		return ctx.Err()
 	}
 	return nil
-}
-
-// needsNoState reports whether ops are nearest reads in a cluster that cannot be flushed any more. It has a flush state
-// after a recovery too, and confirming that would take a quorum.
-func (s *gated) needsNoState(ops []record.Op) bool {
-	k := s.keys
-	return s.client.Nearest != nil && !k.opts.FlushAll && s.client.Nearest() && k.flushes.get().Delay == 0 &&
-		!slices.ContainsFunc(ops, func(op record.Op) bool { return op.Mutates() })
 }

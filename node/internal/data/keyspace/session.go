@@ -74,9 +74,6 @@ func (k *Keyspace) cannotExpire(key []byte) bool {
 // confirm confirms the flush state, or refuses ops and returns false. It is separate from Execute to keep that frame
 // small, because every connection has a stack.
 func (s *gated) confirm(ops []record.Op, results []record.Result) bool {
-	if s.needsNoState(ops) {
-		return true
-	}
 	err := s.keys.confirmFor(s.keys.cluster.Load(), ops)
 	switch why := s.keys.opts.Gate.Refusal(); {
 	case err == nil:

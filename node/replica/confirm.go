@@ -1,0 +1,47 @@
+package replica
+
+import (
+	"kai/node/clock"
+	"kai/node/internal/confirmed"
+	"kai/node/message"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// This is the replica's part of nearest reads. See "Nearest reads" in ../quorum/DESIGN.md.
+
+// ConfirmLeaves confirms the leaves of p for which agreed reports that a quorum has the same sum. agreed must not
+// block.
+func (r *Replica) ConfirmLeaves(p ring.Partition, c *confirmed.Contact, agreed func(leaf int, sum uint64) bool) {
+	leaves := r.leaves(p)
+	for i := range leaves {
+		if c.IsConfirmed(i) {
+			continue
+		}
+		r.stripes[i].mu.Lock()
+		// A write in flight is not in the sum yet, and would lose its doubt.
+		if l := &leaves[i]; l.known && l.writes == 0 && agreed(i, l.sum) {
+			c.Confirm(i)
+		}
+		r.stripes[i].mu.Unlock()
+	}
+}
+
+// beginRead notes the time of a nearest read before any record is read, unless the link has done so.
+func beginRead(call *message.Call) {
+	if confirmed.IsAsked(&call.Request) && call.Request.Came == 0 {
+		call.Request.Came = clock.Now()
+	}
+}
+
+// answersAlone reports whether q is a nearest read that the record at ballot b may decide.
+func (r *Replica) answersAlone(q *message.Request, epoch uint32, hash uint64, b record.Ballot) bool {
+	p := ring.PartitionOf(hash, len(r.parts))
+	return confirmed.IsAsked(q) && r.opts.Confirmed.Contact(p, epoch, clock.Now()).Covers(hash, b, q.Came)
+}
+
+// cannotReach reports whether q is the probe of a node to which this one has no link. The prober then misses the
+// writes that this node coordinates, although its own link works.
+func (r *Replica) cannotReach(q *message.Request) bool {
+	return q.Kind == message.ReadMany && len(q.Key) > 0 && r.opts.Reaches != nil && !r.opts.Reaches(ring.NodeID(q.Key))
+}
