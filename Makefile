@@ -197,7 +197,8 @@ screenshot: build $(UI_TOOLS) ## Take docs/console.png from a cluster under load
 	cd $(UI) && npm run --silent screenshot
 
 ##@ Measure
-.PHONY: bench bench-peers bench-released bench-nearest bench-telemetry bench-scale bench-resume bench-tls bench-faults floor cost study
+.PHONY: bench bench-peers bench-released bench-nearest bench-telemetry bench-scale bench-resume bench-tls
+.PHONY: bench-faults floor cost study
 
 bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench

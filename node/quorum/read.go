@@ -203,7 +203,8 @@ func (o *readOp) answered(i int, digest bool, a message.Answer, era uint32, t me
 	s, b, enc := a.Status, a.Ballot, a.Record
 	o.mu.Lock()
 	// First, because a value that the Meter refuses still shows that the replica has the session's write.
-	suffices := o.state == reading && o.nearest.asked.has(i) && !digest && s == message.OK && o.suffices(enc, a.Confirmed)
+	suffices := o.state == reading && o.nearest.asked.has(i) && !digest && s == message.OK &&
+		o.suffices(enc, a.Confirmed)
 	if o.state == reading && !o.afford(len(enc)) {
 		o.finish(unaffordable)
 	}

@@ -47,7 +47,7 @@ func (s *Session) lookCloser(ops []record.Op, results []record.Result) {
 // look decides one get.
 func (s *Session) look(op *record.Op, sl *slot, res *record.Result) {
 	o, timeout := sl.read, s.c.opts.Timeout
-	if o.state == failed { // at once, perhaps: a link that broke, or whose node has just been started again, is there in a moment
+	if o.state == failed { // perhaps at once, but a broken link or a restarted node may be back in a moment
 		timeout /= 4
 	} else {
 		s.c.counters.UnreconciledGets.Add(1)
@@ -134,8 +134,8 @@ func undecidedRead(why failure) record.Result {
 // now is the time that records expire by.
 func (c *Coordinator) now() uint32 { return uint32(c.opts.Clock().Unix()) }
 
-// result reads an encoded record, checked by the codec or the store, as the answer to a get at now and in era; its value
-// aliases enc.
+// result reads an encoded record, checked by the codec or the store, as the answer to a get at now and in era. Its
+// value aliases enc.
 func (c *Coordinator) result(op *record.Op, enc []byte, now, era uint32) record.Result {
 	if len(enc) == 0 {
 		return record.Result{Status: record.NotFound}
