@@ -140,7 +140,8 @@ func TestDroppedLoginsAreCountedAndLogged(t *testing.T) {
 				t.Errorf("%s: got %q", cause, got)
 			}
 			wantRefusals(t, h.Server, map[string]uint64{cause: 1})
-			if said := h.log.String(); !strings.Contains(said, "a login was dropped") || !strings.Contains(said, cause) {
+			said := h.log.String()
+			if !strings.Contains(said, "a login was dropped") || !strings.Contains(said, cause) {
 				t.Errorf("%s: the log has %q", cause, said)
 			}
 		})

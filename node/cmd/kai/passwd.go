@@ -70,7 +70,7 @@ func (a app) hashPassword(ctx context.Context, name string, fast bool) (line str
 		_, _ = fmt.Fprintf(a.stderr, "warning: the input %s; %s\n", w.Problem, w.Fix)
 	}
 	if !fast && users.Generated(password) {
-		_, _ = fmt.Fprintln(a.stderr, "hint: if this password is from kai keygen, add --fast for a hash that delays no login")
+		_, _ = fmt.Fprintln(a.stderr, "hint: add --fast for a password from kai keygen, so that no login waits")
 	}
 	return line, nil
 }

@@ -58,7 +58,7 @@ func SetPassword(text []byte, hashedLine string, keep bool) (Edit, error) {
 		e.Text = append(e.Text, hashedLine+newline...)
 	}
 	if len(e.Text) > secure.MaxFileBytes {
-		return Edit{}, fmt.Errorf("the file would exceed the %d bytes that a node reads; remove lines", secure.MaxFileBytes)
+		return Edit{}, fmt.Errorf("the file would exceed the limit of %d bytes; remove lines", secure.MaxFileBytes)
 	}
 	if e.Table, err = Parse(e.Text); err != nil {
 		return Edit{}, err

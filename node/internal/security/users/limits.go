@@ -47,7 +47,7 @@ func (u *User) addLimit(text string) (Warning, error) {
 	case err != nil:
 		return Warning{}, fmt.Errorf("has a limit that %w; %s", err, limitForms)
 	case n <= 0:
-		return Warning{}, errors.New("has a limit of 0 or less; remove the rule for no limit, or the user for no access")
+		return Warning{}, errors.New("has a limit below 1; remove the rule for no limit, or the user for no access")
 	case *limit != 0 && *limit != n:
 		return Warning{}, errors.New("contradicts an earlier limit of the user; remove one of them")
 	}

@@ -122,10 +122,14 @@ func reviewText(password string) Warning {
 		return Warning{Problem: "has a password that looks like " + placeholder, Fix: fixGenerate}
 	case Padded(password):
 		return Warning{
-			Problem: "has white space at the start or end of its password", Fix: "remove it, unless clients send it too",
+			Problem: "has white space at the start or end of its password",
+			Fix:     "remove it, unless clients send it too",
 		}
 	case quoted.MatchString(password):
-		return Warning{Problem: "has quotes that are part of its password", Fix: "remove them, unless clients send them too"}
+		return Warning{
+			Problem: "has quotes that are part of its password",
+			Fix:     "remove them, unless clients send them too",
+		}
 	}
 	return Warning{}
 }
@@ -137,14 +141,14 @@ func Padded(password string) bool { return password != strings.TrimSpace(passwor
 // find them. The warnings have no line.
 func ReviewNewPassword(name, password string) (all []Warning) {
 	if strings.HasPrefix(password, name+":") {
-		all = append(all, Warning{Problem: "starts with USER:, which is part of its password", Fix: "give only the password"})
+		all = append(all, Warning{Problem: "has USER: at the start of its password", Fix: "give only the password"})
 	}
 	if w := cmp.Or(reviewText(password), reviewCharacters(password)); w.Problem != "" {
 		all = append(all, w)
 	}
 	distinct := slices.Compact(slices.Sorted(slices.Values([]rune(password))))
 	if len(password) < strongLength || len(distinct) < strongDistinct {
-		all = append(all, Warning{Problem: "has a short or repetitive password, which can be guessed", Fix: fixGenerate})
+		all = append(all, Warning{Problem: "has a weak password, which can be guessed", Fix: fixGenerate})
 	}
 	return all
 }
@@ -167,10 +171,11 @@ func reviewLimit(kind string, n int64) Warning {
 		return Warning{Problem: fmt.Sprintf("limits storage to only %d bytes", n), Fix: "use a unit such as MiB or GiB"}
 	case kind == "requests" && n < plausibleRequests:
 		return Warning{
-			Problem: fmt.Sprintf("limits requests to only %d per second", n), Fix: "allow for every key of every command",
+			Problem: fmt.Sprintf("limits requests to only %d per second", n),
+			Fix:     "allow for every key of every command",
 		}
 	case kind == "connections" && n == 1:
-		return Warning{Problem: "allows only one connection", Fix: "allow for every pool and process of the application"}
+		return Warning{Problem: "allows only one connection", Fix: "allow for all pools of the application"}
 	}
 	return Warning{}
 }
