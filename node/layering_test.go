@@ -31,6 +31,7 @@ var allowedImports = map[string]string{
 
 	"node/internal/badgertable": "limits lograte record",
 
+	"node/internal/amount":    "",
 	"node/internal/basefile":  "record ring",
 	"node/internal/confirmed": "clock message record ring",
 	"node/internal/damage":    "message record ring",
@@ -50,7 +51,7 @@ var allowedImports = map[string]string{
 	"node/internal/invariant": "", "node/internal/deprecated": "",
 	"node/internal/cli/progress": "", "node/internal/reference": "", "node/internal/testwait": "",
 	"node/internal/security/secure": "", "node/internal/security/secure/securetest": "",
-	"node/internal/security/users": "api record secure",
+	"node/internal/security/users": "amount api record secure",
 	"node/internal/security/proxy": "secure",
 	"node/internal/ops/admin": "lifecycle api cluster console memcache query replicas ring store " +
 		"slow timekeeper topology",
@@ -59,7 +60,7 @@ var allowedImports = map[string]string{
 	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl generation lost oneline progress record replicas ring source",
 	"node/internal/bucket/bootstrap":    "api backup basefile cluster flight message placement rebuild record replica replicas ring store source",
 	"node/internal/data/cluster":        "message placement quorum ring",
-	"node/internal/host/config":         "datadir discovery memcache ring secure users",
+	"node/internal/host/config":         "amount datadir discovery memcache ring secure users",
 	"node/internal/cli/datactl":         "oneline placement record",
 	"node/internal/host/datadir":        "discovery membership ring store",
 	"node/internal/lifecycle/departure": "discovery",

@@ -12,6 +12,7 @@ import (
 
 	"github.com/caarlos0/env/v11"
 
+	"kai/node/internal/amount"
 	"kai/node/ring"
 )
 
@@ -24,35 +25,14 @@ var parsers = map[reflect.Type]env.ParserFunc{
 	reflect.TypeFor[time.Duration](): func(text string) (any, error) { return ParseDuration(text) },
 }
 
-var errComma = errors.New("is ambiguous: a comma may separate decimals or thousands; " +
-	"use a decimal point and no thousands separator")
-
-var grouped = regexp.MustCompile(`^[1-9][0-9]{0,2}([,_][0-9]{3})+$`)
-
-// ungroup removes thousands separators from an integer.
-func ungroup(text string) string {
-	if grouped.MatchString(text) {
-		return strings.NewReplacer(",", "", "_", "").Replace(text)
-	}
-	return text
-}
-
-func parseInt(text string) (any, error) {
-	n, err := strconv.ParseInt(ungroup(text), 10, 32)
-	if errors.Is(err, strconv.ErrRange) {
-		return nil, errors.New("is out of range")
-	} else if err != nil {
-		return nil, errors.New("is not a whole number")
-	}
-	return int(n), nil
-}
+func parseInt(text string) (any, error) { return amount.ParseInt(text) }
 
 func parseRatio(text string) (any, error) {
 	number, percent := strings.CutSuffix(text, "%")
 	f, err := strconv.ParseFloat(trim(number), 64)
 	switch {
 	case strings.Contains(text, ","):
-		return nil, errComma
+		return nil, amount.ErrComma
 	case err != nil:
 		return nil, errors.New("is not a number")
 	case percent:
@@ -64,7 +44,7 @@ func parseRatio(text string) (any, error) {
 func parseWeight(text string) (any, error) {
 	w, err := ring.ParseWeight(text)
 	if strings.Contains(text, ",") {
-		return nil, errComma
+		return nil, amount.ErrComma
 	}
 	return w, err
 }
@@ -113,7 +93,7 @@ func ParseDuration(text string) (time.Duration, error) {
 		return d, nil
 	}
 	if strings.Contains(text, ",") {
-		return 0, errComma
+		return 0, amount.ErrComma
 	}
 	var total float64
 	for rest := text; ; {
