@@ -1,15 +1,6 @@
 package memcache
 
-import (
-	"fmt"
-	"maps"
-	"net"
-	"sync"
-	"time"
-)
-
-// afterListing is how long after a listing a connection from the same host may still be that of an export.
-const afterListing = 10 * time.Second
+import "fmt"
 
 // bulk is kai_bulk, which Kai's own data commands send. The connection then reads from a quorum, whatever KAI_READS and
 // its user's rule say. The reply is OK <connections> <requests>: how many connections the user may still have on this
@@ -36,45 +27,4 @@ func (c *conn) unlessQuorumReads(nearest func() bool) func() bool {
 		return nil
 	}
 	return func() bool { return !c.quorumReads && nearest() }
-}
-
-// recentListers has the hosts whose listings are under way or have just ended. kai export of release 0.4.0 does not
-// send kai_bulk. It lists on one connection, and reads on another whose first command is gets.
-type recentListers struct {
-	mu     sync.Mutex
-	byHost map[string]listings
-}
-
-type listings struct {
-	running   int
-	changedAt time.Time
-}
-
-func (l listings) recent() bool { return l.running > 0 || time.Since(l.changedAt) <= afterListing }
-
-func (c *conn) host() string {
-	host, _, _ := net.SplitHostPort(c.clientAddr().String())
-	return host
-}
-
-// countListing records the start (1) or the end (-1) of the connection's listing.
-func (c *conn) countListing(change int) {
-	l, host := &c.server.listers, c.host()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.byHost == nil {
-		l.byHost = map[string]listings{}
-	}
-	l.byHost[host] = listings{l.byHost[host].running + change, time.Now()}
-	maps.DeleteFunc(l.byHost, func(_ string, of listings) bool { return !of.recent() })
-}
-
-// noteFirstGets makes a connection read from a quorum if it may belong to such an export.
-func (c *conn) noteFirstGets() {
-	l := &c.server.listers
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.byHost) > 0 && l.byHost[c.host()].recent() {
-		c.quorumReads = true
-	}
 }

@@ -1,7 +1,6 @@
 package memcache
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -29,7 +28,6 @@ func TestDataCommandsReadFromAQuorum(t *testing.T) {
 		var alone bool
 		open := adapt(o.Store)
 		o.Security.Users, o.NearestReads = file.Load, true
-		o.Lister = listerFunc(func(context.Context, func([]Item) error) error { return nil })
 		o.Open = func(client session.Client) session.Session { return nearestSpy{open(client), client, &alone} }
 		s := NewServer(o)
 		check := func(in string, want bool) {
@@ -43,12 +41,6 @@ func TestDataCommandsReadFromAQuorum(t *testing.T) {
 		}
 		check("gets cart:1\r\n", true)
 		check("kai_bulk\r\nget cart:1\r\n", false)
-
-		asUser(t, s, "cart pw", "lru_crawler metadump all\r\n")
-		check("gets cart:1\r\nmg cart:1 f t v\r\ngets cart:2\r\n", false) // the export of release 0.4.0
-		check("get cart:1\r\ngets cart:1\r\n", true)
-		time.Sleep(afterListing + time.Second)
-		check("gets cart:1\r\n", true)
 	})
 }
 

@@ -119,8 +119,6 @@ func (c *conn) dump(lister Lister, format func([]byte, *Item) []byte, limit uint
 		c.say(lineDumpBusy, false)
 		return
 	}
-	c.countListing(1)
-	defer c.countListing(-1)
 	var lines uint64
 	flushed := time.Now()
 	err := lister.List(c.owner.ctx, func(items []Item) error {

@@ -189,7 +189,6 @@ type Server struct {
 	lines    lineBudget
 	dumps    atomic.Int32  // listings under way
 	waits    atomic.Uint32 // calls of Options.AwaitStart that have waited
-	listers  recentListers
 	order    startOrder
 	large    bufferBudget
 	spool    spool

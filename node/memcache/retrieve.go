@@ -76,9 +76,6 @@ func (c *conn) startGet(rest []byte, size int, g getState) bool {
 			return true
 		}
 	}
-	if g.cas && c.session == nil && len(c.ops) == 0 {
-		c.noteFirstGets()
-	}
 	g.active, g.first, g.keys = true, true, rest
 	c.get = g
 	c.continueGet()
