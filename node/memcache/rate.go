@@ -143,7 +143,8 @@ func (c *conn) awaitDebt() {
 // awaitOwed makes up for the waits that the connection skipped in order to pass on its large buffer.
 func (c *conn) awaitOwed() {
 	for p := &c.access.pacing; p.owed > 0; p.owed-- {
-		if rate := c.access.login.User.Rate; rate != nil && c.awaitToken(rate, unbounded, c.clientClosed) != waitGranted {
+		rate := c.access.login.User.Rate
+		if rate != nil && c.awaitToken(rate, unbounded, c.clientClosed) != waitGranted {
 			c.borrow(rate)
 		}
 	}

@@ -133,3 +133,20 @@ func TestLongPipelineLeavesTurnsToOtherConnections(t *testing.T) {
 		bulk.Wait()
 	})
 }
+
+func TestLoginWaitsForTheDebtOfClosedConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, file := limited(t, "requests 10")
+		u, _ := file.cart()
+		for range 15 {
+			u.Rate.Borrow(time.Second)
+		}
+		began := time.Now()
+		asUser(t, s, "app s3cret: #x", "")
+		other := time.Since(began)
+		asUser(t, s, "cart pw", "")
+		if took := time.Since(began).Round(time.Millisecond); other != 0 || took != time.Second/2 {
+			t.Errorf("the login took %v, and another user's %v", took, other)
+		}
+	})
+}

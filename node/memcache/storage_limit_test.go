@@ -36,7 +36,8 @@ func (m *model) liveBytes() (bytes int) {
 func TestWhatAddsNothingWorksAtTheStorageLimit(t *testing.T) {
 	commands := slices.Concat(textReads, textWrites, []string{
 		"set K 0 0 1\r\nv", "append K 0 0 0\r\n", "incr cart:2 1", "set cart:2 0 -1 1\r\nv", "md K x",
-		"add cart:2 0 30 1\r\n1", "add cart:memc.sess.key.lock.a1 0 0 1\r\n1", "mg cart:2 N30", "ms cart:2 1 ME T30\r\n1",
+		"add cart:2 0 30 1\r\n1", "add cart:memc.sess.key.lock.a1 0 0 1\r\n1",
+		"mg cart:2 N30", "ms cart:2 1 ME T30\r\n1",
 	})
 	for _, command := range commands {
 		if strings.Contains(command, "pend K 0 0 4") {

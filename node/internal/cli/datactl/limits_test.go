@@ -7,12 +7,13 @@ import (
 )
 
 func TestConnectionsOfAnEarlierReleaseAreCounted(t *testing.T) {
+	const refusal = "SERVER_ERROR unavailable (not applied): the user has reached its limit of connections\r\n"
 	logins := 0
 	s := serve(t, func(words []string) string {
 		switch words[0] {
 		case "set":
 			if logins++; logins > 10 {
-				return "SERVER_ERROR unavailable (not applied): the user has reached its limit of connections\r\n" + hangUp
+				return refusal + hangUp
 			}
 			return "STORED\r\n"
 		case "stats":

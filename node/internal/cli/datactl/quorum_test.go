@@ -31,7 +31,10 @@ func (n *laggingNode) reply(words []string) string {
 		if n.nearestGets++; words[0] == "gets" {
 			return "VALUE same 0 3 1\r\nnew\r\nVALUE outdated 0 3 3\r\nold\r\nEND\r\n"
 		}
-		return map[string]string{"outdated": "VA 3 f0 t-1\r\nold\r\n", "missed": "EN\r\n", "deleted": "EN\r\n"}[words[1]]
+		if words[1] == "outdated" {
+			return "VA 3 f0 t-1\r\nold\r\n"
+		}
+		return "EN\r\n"
 	case words[0] == "gets":
 		return "VALUE same 0 3 1\r\nnew\r\nVALUE missed 0 3 2\r\nnew\r\nVALUE outdated 0 3 4\r\nnew\r\nEND\r\n"
 	case words[1] == "deleted":

@@ -131,7 +131,7 @@ func checkUsers(a *assessment) outcome {
 	}
 	if len(full) > 0 {
 		a.note("user_storage", api.SeverityWarning, "A user's storage limit is reached or close",
-			"Writes are refused at the limit. Delete keys (see `kai usage`), or raise it in KAI_AUTH_FILE.", full...)
+			"Growth is refused at the limit. Delete keys (see `kai usage`), or raise it in KAI_AUTH_FILE.", full...)
 	}
 	if len(crowded) > 0 {
 		a.note("user_connections", api.SeverityWarning, "A user's connection limit is reached or close",
