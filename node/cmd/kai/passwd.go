@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,7 +23,8 @@ The line replaces USER:PASSWORD, and is valid only for that name.
 
 With --file, the line replaces the user's passwords in that file, or adds the user. The file
 is replaced atomically, and only if a node would load the result. Otherwise the line is
-printed after an empty one, so that it can be appended to a file without a final newline.
+printed. If stdout is a file that is not empty, a newline comes first, in case that file lacks
+its last one. A pipe, such as one to tee -a, gets no such newline.
 
 A node checks a hash at the user's first login after each start, which takes a fraction of a
 second for each user. --fast avoids that, and accepts only a password from kai keygen.
@@ -40,7 +42,10 @@ Give all nodes the same line, once all are upgraded: release 0.3.0 refuses a fil
 			if file != "" {
 				return a.setPassword(cmd.Context(), file, line, keep)
 			}
-			if _, err := fmt.Fprintf(a.stdout, "\n%s\n", line); err != nil {
+			if holdsText(a.stdout) {
+				line = "\n" + line
+			}
+			if _, err := fmt.Fprintln(a.stdout, line); err != nil {
 				return failed{exitFailure, fmt.Errorf("cannot write the line: %w", err)}
 			}
 			return nil
@@ -50,6 +55,17 @@ Give all nodes the same line, once all are upgraded: release 0.3.0 refuses a fil
 	cmd.Flags().BoolVar(&fast, "fast", false, "make a hash that delays no login; needs a password from kai keygen")
 	cmd.Flags().BoolVar(&keep, "keep", false, "keep the user's other passwords in the file, to rotate them")
 	return cmd
+}
+
+// holdsText reports whether w is a regular file that is not empty. A shell opens it for writing only, so its last byte
+// is unknown.
+func holdsText(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode().IsRegular() && info.Size() > 0
 }
 
 // hashPassword returns the user's line for the password on stdin, and warns about that password.

@@ -51,11 +51,20 @@ func canLogIn(t *testing.T, path, name, password string) bool {
 }
 
 func TestPasswdOutputCanBeAppended(t *testing.T) {
-	password := newSecret()
+	password, path := newSecret(), textFile(t, "reports:b7Wn2eLs9aQd")
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = f.Close() }()
+	a := app{stdin: strings.NewReader(password), stdout: f, stderr: t.Output()}
+	a.main(t.Context(), []string{"passwd", "shop", "--fast"})
+	if !canLogIn(t, path, "reports", "b7Wn2eLs9aQd") || !canLogIn(t, path, "shop", password) {
+		t.Error("a user is locked out")
+	}
 	_, out, stderr := runPasswd(t.Context(), password, "shop", "--fast")
-	path := textFile(t, "reports:b7Wn2eLs9aQd"+out)
-	if !canLogIn(t, path, "reports", "b7Wn2eLs9aQd") || !canLogIn(t, path, "shop", password) || stderr != "" {
-		t.Errorf("%q, %q", out, stderr)
+	if !strings.HasPrefix(out, "hashed shop ") || strings.Count(out, "\n") != 1 || stderr != "" {
+		t.Errorf("a pipe gets %q, with %q", out, stderr)
 	}
 }
 
