@@ -117,10 +117,10 @@ func whileHalfCutOff(s *stage, write func()) {
 func (s *stage) pause(d time.Duration) {
 	until := time.Now().Add(d)
 	s.delay(func(from, to int, call *message.Call) time.Duration {
-		switch {
-		case from == 0 && call.Kind == message.ReadMany && len(call.Key) > 0:
+		if from == 0 && call.Kind == message.ReadMany && len(call.Key) > 0 {
 			time.Sleep(time.Until(until))
-		case to == 0 && time.Now().Before(until) && (call.Kind == message.Accept || call.Kind == message.Mutate):
+		}
+		if to == 0 && time.Now().Before(until) && (call.Kind == message.Accept || call.Kind == message.Mutate) {
 			return forever
 		}
 		return 0
