@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,28 +27,27 @@ import (
 const sessionsPerSite = 20
 
 // TestClientsKeepSessions runs a site with each framework's settings from docs/clients.md, behind the balancer of
-// docs/load-balancers.md. Users keep visiting during a rolling restart, and every visit must be counted.
+// docs/load-balancers.md. Users keep visiting during a rolling restart, and every visit must be counted. The balancer
+// must also not swallow a write on a connection that was idle meanwhile.
 func TestClientsKeepSessions(t *testing.T) {
 	clientsBuild(t)
 	delay := strings.TrimSpace(printed(t, "load-balancers.md", "sh"))
-	c := start(t, 3, "KAI_EXPIRATION=true", delay)
-	c.mustServe()
+	c := prepare(t, 3, "KAI_EXPIRATION=true", delay)
+	c.nodes[1].env = append(slices.Clone(c.nodes[1].env), "KAI_ERRORS=close") // the recipes must work in both modes
+	c.found().mustServe()
 	front := strings.TrimSuffix(c.nodes[0].ip, ".1") + ".200"
 	// Only the hosts differ from the manual.
-	hosts := strings.NewReplacer("bind :", "bind "+front+":", "kai:", front+":",
+	hosts := strings.NewReplacer("bind :", "bind "+front+":",
 		"kai-1:", c.nodes[0].ip+":", "kai-2:", c.nodes[1].ip+":", "kai-3:", c.nodes[2].ip+":")
-	recipe := func(page, language string) string {
-		path := filepath.Join(t.TempDir(), "recipe")
-		replaceFile(t, path, hosts.Replace(printed(t, page, language)))
-		return path
-	}
-	startServer(t, front+":11211", "haproxy", "-db", "-f", recipe("load-balancers.md", "haproxy"))
-	django, rails, php := front+":8001", front+":8002", front+":8003"
-	startServer(t, django, "/usr/bin/python3", "clients/django_site.py", recipe("clients.md", "python"), django)
-	startServer(t, rails, "ruby", "clients/rails_site.rb", recipe("clients.md", "ruby"), rails)
-	startServer(t, php, "php", "-q", "-c", recipe("clients.md", "ini"), "-S", php, "clients/php_site.php")
+	balancer := savedRecipe(t, hosts.Replace(printed(t, "load-balancers.md", "haproxy")))
+	startServer(t, front+":11211", "haproxy", "-db", "-f", balancer)
 
-	sites := []*site{{name: "Django", addr: django}, {name: "Rails", addr: rails}, {name: "PHP", addr: php}}
+	pooled := startProbes(t, []library{pymemcacheDefaults})
+	inEach(t, pooled, func(p *libraryProbe) error {
+		_, err := p.connect(p.key("restart"), front+":11211", longTimeout)
+		return err
+	})
+	sites := startSites(t, front)
 	ctx, cancel := context.WithCancel(t.Context())
 	var browsing sync.WaitGroup
 	defer browsing.Wait()
@@ -66,6 +66,28 @@ func TestClientsKeepSessions(t *testing.T) {
 		eventually(t, slow, "the node has its replicas", func() error { return c.balanced(3 * 1024) })
 	}
 	awaitVisits(t, sites)
+	writeOnOldConnections(t, c.nodes[0], pooled, "restart")
+}
+
+// startSites runs a site with each framework's settings from docs/clients.md. They listen on ip, and find Kai there.
+func startSites(t *testing.T, ip string) []*site {
+	t.Helper()
+	recipe := func(language string) string {
+		return savedRecipe(t, strings.ReplaceAll(printed(t, "clients.md", language), "kai:", ip+":"))
+	}
+	django, rails, php := ip+":8001", ip+":8002", ip+":8003"
+	startServer(t, django, "/usr/bin/python3", "clients/django_site.py", recipe("python"), django)
+	startServer(t, rails, "ruby", "clients/rails_site.rb", recipe("ruby"), rails)
+	startServer(t, php, "php", "-q", "-c", recipe("ini"), "-S", php, "clients/php_site.php")
+	return []*site{{name: "Django", addr: django}, {name: "Rails", addr: rails}, {name: "PHP", addr: php}}
+}
+
+// savedRecipe returns the path of a new file with the text.
+func savedRecipe(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "recipe")
+	replaceFile(t, path, text)
+	return path
 }
 
 // printed returns the only code block of a language on a page of the manual.
@@ -75,7 +97,7 @@ func printed(t *testing.T, page, language string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks := regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllSubmatch(text, -1)
+	blocks := regexp.MustCompile("(?ms)^ *```"+language+"\n(.*?)^ *```$").FindAllSubmatch(text, -1)
 	if len(blocks) != 1 {
 		t.Fatalf("%s has %d blocks of %s, want 1", page, len(blocks), language)
 	}
