@@ -41,8 +41,7 @@ func (c *conn) closeInsteadOf(line string) bool {
 		c.server.opt.Logger.Warn("closed a client connection in the place of an error reply",
 			"reply", strings.TrimSpace(line), "client", c.clientAddr().String())
 	})
-	c.flush()
-	c.closing = true
+	c.abort()
 	return false
 }
 

@@ -3,9 +3,10 @@ package memcache
 import (
 	"errors"
 	"fmt"
-	"io"
+	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"kai/node/internal/mutant"
@@ -28,19 +29,19 @@ func closesOnEveryFailure(t *testing.T) (err error) {
 		m := failingAt(status)
 		o := permissive(m)
 		o.CloseOnError = true
-		_, addr := start(t, o)
+		s := NewServer(o)
 		for _, command := range []string{
 			"get bad\r\n", "get k bad k\r\n", "gats 0 bad\r\n", "mg bad v\r\n", "mg bad v q\r\n", setLine("bad", "1"),
 			"delete bad\r\n", "incr bad 1\r\n", "md bad\r\n",
 		} {
-			got := talk(t, addr, first+command+"version\r\n"+setLine("later", "1"))
+			got := play(s, []byte(first+command+"version\r\n"+setLine("later", "1")), 1<<20)
 			if got != reply || m.records["later"] != nil {
 				err = errors.Join(err, fmt.Errorf("%q with %v is answered with %q", command, status, got))
 			}
 		}
 		for _, f := range []frame{{opcode: opGet, key: "bad"}, {opcode: opGetKQ, key: "bad"}, setFrame(opSet, "bad", "1")} {
-			got := statuses(talkBinary(t, addr, requests(frame{opcode: opGet, key: "k"}, f, frame{opcode: opNoop})))
-			if !slices.Equal(got, []binaryStatus{statusOK}) {
+			input := requests(frame{opcode: opGet, key: "k"}, f, frame{opcode: opNoop})
+			if got := statuses(parseFrames(t, play(s, []byte(input), 1<<20))); !slices.Equal(got, []binaryStatus{statusOK}) {
 				err = errors.Join(err, fmt.Errorf("opcode %#x with %v is answered with %v", f.opcode, status, got))
 			}
 		}
@@ -52,6 +53,16 @@ func TestCloseOnError(t *testing.T) {
 	if err := closesOnEveryFailure(t); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestCloseOnErrorDeliversEarlierRepliesAndResets(t *testing.T) {
+	o := permissive(failingAt(record.Unavailable))
+	o.CloseOnError = true
+	_, addr := start(t, o)
+	nc := dial(t, addr)
+	sendText(t, nc, "version\r\nget bad\r\n")
+	expect(t, nc, versionLine)
+	reset(t, nc)
 }
 
 func TestMutantOfCloseOnError(t *testing.T) {
@@ -79,9 +90,13 @@ func TestCloseOnErrorReplacesFixedRefusals(t *testing.T) {
 	open := dial(t, addr)
 	sendText(t, open, "version\r\n")
 	expect(t, open, versionLine)
-	eof(t, dial(t, addr)) // beyond the limit
+	if beyond, err := net.Dial("tcp", addr); err == nil {
+		reset(t, beyond)
+	} else if !errors.Is(err, syscall.ECONNRESET) {
+		t.Error(err)
+	}
 	sendText(t, open, "gat 9 k\r\n")
-	eof(t, open)
+	reset(t, open)
 }
 
 func TestCloseOnErrorAtAStop(t *testing.T) {
@@ -92,9 +107,7 @@ func TestCloseOnErrorAtAStop(t *testing.T) {
 	sendText(t, nc, "version\r\nget incomple")
 	expect(t, nc, versionLine)
 	stop()
-	if rest, _ := io.ReadAll(nc); len(rest) > 0 {
-		t.Errorf("got %q, want the end", rest)
-	}
+	reset(t, nc)
 	<-done
 }
 

@@ -47,8 +47,7 @@ func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
 			c.appendFixed(e)
 			entries = entries[1:]
 		case c.noreplyOnly && !e.noreply && c.carried == nil:
-			c.flush()
-			c.closing = true
+			c.abort()
 			return false
 		case c.get.failed: // an error line has ended the reply that this key belongs to
 			c.get.failed = !e.last

@@ -105,8 +105,22 @@ func (c *conn) delivered(latest time.Time) bool {
 	return !pending && age >= lingerFor
 }
 
+// abort sends the finished replies, and marks the connection to end in the place of the next. It ends with a reset,
+// because some libraries wait forever for a reply after an orderly close.
+func (c *conn) abort() {
+	c.flush()
+	c.closing, c.aborted = true, true
+}
+
 // hangUp precedes the close of the socket.
 func (c *conn) hangUp() {
+	if c.aborted && c.source != nil && c.writeErr == nil {
+		for began := time.Now(); time.Since(began) < lastFor; time.Sleep(deliveryPoll) {
+			if c.delivered(began) {
+				return
+			}
+		}
+	}
 	if c.resets {
 		return
 	}

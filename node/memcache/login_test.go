@@ -278,7 +278,7 @@ func TestReloadedUsersApplyToOpenConnections(t *testing.T) {
 	file.write(t, "app:old\napp:new\nread-only app\n")
 	say(setLine("a", "1"), lineReadOnly)
 	io.WriteString(binary, requests(frame{opcode: opGet, key: "a"}))
-	eof(t, binary)
+	reset(t, binary)
 	file.write(t, "app:new\napp:old\n")
 	say(setLine("a", "1"), lineStored)
 	file.write(t, "app:new\n")

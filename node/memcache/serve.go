@@ -112,7 +112,7 @@ func (l *listening) start(nc net.Conn) {
 		c.refused(causeTooManyConnections, tooMany, false)
 		// A fresh socket has room for one line; the deadline is for the one that has not. A TLS client gets it in
 		// plaintext too: a handshake must not run in the accept loop.
-		if !s.opt.CloseOnError {
+		if c.resetOnClose(s.opt.CloseOnError); !s.opt.CloseOnError {
 			nc.SetWriteDeadline(time.Now().Add(time.Second))
 			nc.Write([]byte(tooMany))
 		}
