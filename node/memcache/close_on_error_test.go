@@ -34,14 +34,16 @@ func closesOnEveryFailure(t *testing.T) (err error) {
 			"get bad\r\n", "get k bad k\r\n", "gats 0 bad\r\n", "mg bad v\r\n", "mg bad v q\r\n", setLine("bad", "1"),
 			"delete bad\r\n", "incr bad 1\r\n", "md bad\r\n",
 		} {
-			got := play(s, []byte(first+command+"version\r\n"+setLine("later", "1")), 1<<20)
+			got := send(s, first+command+"version\r\n"+setLine("later", "1"))
 			if got != reply || m.records["later"] != nil {
 				err = errors.Join(err, fmt.Errorf("%q with %v is answered with %q", command, status, got))
 			}
 		}
-		for _, f := range []frame{{opcode: opGet, key: "bad"}, {opcode: opGetKQ, key: "bad"}, setFrame(opSet, "bad", "1")} {
+		for _, f := range []frame{
+			{opcode: opGet, key: "bad"}, {opcode: opGetKQ, key: "bad"}, setFrame(opSet, "bad", "1"),
+		} {
 			input := requests(frame{opcode: opGet, key: "k"}, f, frame{opcode: opNoop})
-			if got := statuses(parseFrames(t, play(s, []byte(input), 1<<20))); !slices.Equal(got, []binaryStatus{statusOK}) {
+			if got := statuses(parseFrames(t, send(s, input))); !slices.Equal(got, []binaryStatus{statusOK}) {
 				err = errors.Join(err, fmt.Errorf("opcode %#x with %v is answered with %v", f.opcode, status, got))
 			}
 		}
@@ -108,7 +110,9 @@ func TestCloseOnErrorAtAStop(t *testing.T) {
 	expect(t, nc, versionLine)
 	stop()
 	reset(t, nc)
-	<-done
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
 }
 
 func TestAUsersRuleOverridesCloseOnError(t *testing.T) {

@@ -28,6 +28,7 @@ func (s *spy) Execute(ops []record.Op, results []record.Result) time.Duration {
 		results[len(ops)-1] = record.Result{Status: record.Unavailable, Detail: DetailDeferred}
 	}
 	var group []string
+	s.mu.Lock()
 	for i := range ops {
 		group = append(group, fmt.Sprintf("%s %s", ops[i].Kind, ops[i].Key))
 		s.extended = s.extended || ops[i].Mutates() && ops[i].Extended()
@@ -35,6 +36,7 @@ func (s *spy) Execute(ops []record.Op, results []record.Result) time.Duration {
 	if len(group) > 0 {
 		s.groups = append(s.groups, strings.Join(group, ", "))
 	}
+	s.mu.Unlock()
 	return s.modelSession.Execute(ops, results)
 }
 

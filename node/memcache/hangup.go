@@ -37,6 +37,9 @@ func (c *conn) resetOnClose(on bool) {
 	_ = socket.SetLinger(seconds) // it fails only if the connection has ended
 }
 
+// readFor sets the read deadline. That fails only if the connection is closed, which the next read reports.
+func (c *conn) readFor(d time.Duration) { _ = c.nc.SetReadDeadline(time.Now().Add(d)) }
+
 // last answers what has arrived at a stopping server, and the request that is just arriving, whose client would
 // otherwise never learn its outcome. A client that keeps sending may do so for lastFor, and a noreply pipeline is read
 // until DrainTimeout.
@@ -44,7 +47,7 @@ func (c *conn) last() {
 	if c.source == nil {
 		return
 	}
-	c.nc.SetReadDeadline(time.Now().Add(lastFor))
+	c.readFor(lastFor)
 	idle := false
 	err := c.source.Serve(func() rawio.Then {
 		then := c.step()
@@ -53,7 +56,7 @@ func (c *conn) last() {
 			return rawio.End
 		}
 		if c.usesNoreply {
-			c.nc.SetReadDeadline(time.Now().Add(lastFor))
+			c.readFor(lastFor)
 		}
 		return then
 	})
@@ -73,7 +76,7 @@ func (c *conn) awaitDelivery() {
 	heard := began
 	for overdue := false; !c.late.Load() && (!overdue || c.work != nil && c.usesNoreply); {
 		overdue = time.Since(began) >= lastFor
-		c.nc.SetReadDeadline(time.Now().Add(deliveryPoll))
+		c.readFor(deliveryPoll)
 		err := c.source.Serve(func() rawio.Then {
 			reads := c.caller.Reads
 			then := c.step()
@@ -142,7 +145,7 @@ func (c *conn) linger() (stays bool) {
 	if !c.closing {
 		return false // the client has closed, or the connection has failed
 	}
-	c.nc.SetReadDeadline(time.Now().Add(lingerFor))
+	c.readFor(lingerFor)
 	var discard [512]byte
 	for n := 0; n < lingerBytes; {
 		m, err := c.nc.Read(discard[:])

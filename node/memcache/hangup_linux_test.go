@@ -104,7 +104,7 @@ func sendBeforeTheReset(t *testing.T, input string) (c *conn, keys []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer ln.Close()
+	defer func() { _ = ln.Close() }()
 	sendText(t, dial(t, ln.Addr().String()), input)
 	accepted, err := ln.Accept()
 	if err != nil {

@@ -190,7 +190,8 @@ func ownReplicaRefuses(s *stage) error {
 // hintWithoutRecord lets a replica hear of a write that it cannot fetch yet.
 func hintWithoutRecord(s *stage) error {
 	s.lose(func(from, to int, call *message.Call) bool {
-		return to == 2 && call.Kind == message.Accept || from == 2 && call.Kind == message.ReadMany && len(call.Key) == 0
+		return to == 2 && call.Kind == message.Accept ||
+			from == 2 && call.Kind == message.ReadMany && len(call.Key) == 0
 	})
 	s.set(s.t, 0, "key", "new")
 	time.Sleep(catchUp)

@@ -89,8 +89,9 @@ func TestOpenConnectionsPreventAStopOnlyIfAsked(t *testing.T) {
 			began := time.Now()
 			open := func() bool { return time.Since(began) < time.Hour }
 			stops := Await(t.Context(), Options{
-				After: time.Minute, Activity: &Activity{}, AwaitClose: awaitClose, Logger: slog.New(slog.DiscardHandler),
-				Alone: func() bool { return true }, Settled: func() bool { return true },
+				After: time.Minute, Activity: &Activity{}, AwaitClose: awaitClose,
+				Logger: slog.New(slog.DiscardHandler),
+				Alone:  func() bool { return true }, Settled: func() bool { return true },
 				Connections: func() int { return map[bool]int{true: 1}[open()] },
 			})
 			if !stops || open() == awaitClose {
