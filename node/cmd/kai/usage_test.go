@@ -79,7 +79,9 @@ func TestStorageLimitOfAHashedUser(t *testing.T) {
 		}
 		return code == exitOK
 	}
-	if code, out := asUser(t, environ, shop, "set", "shop:1", strings.Repeat("x", 2042)); code != exitOK {
+	// The first login derives the slow hash, whose time depends on the machine.
+	code, out := asUser(t, environ, shop, "set", "shop:1", strings.Repeat("x", 2042), "--timeout", "5m")
+	if code != exitOK {
 		t.Fatal(out)
 	}
 	testwait.Until(t, "writes are refused", func() bool { return !writes() })
