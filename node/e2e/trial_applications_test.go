@@ -124,7 +124,7 @@ func (a application) open(key, address string) {
 
 func (tr *trial) pymemcache(t *turn) {
 	app := tr.startApplication(libraries(""), "pymemcache")
-	tr.useLibrary(t, app, func(i int) string { return trialKey("library", i) })
+	tr.useLibrary(t, app, 0, func(i int) string { return trialKey("library", i) })
 }
 
 // counterReplies translates a probe's command and answer.
@@ -165,14 +165,18 @@ func (tr *trial) counters(t *turn) {
 // phpSessionPrefix marks the registers of sessions, which PHP stores under other keys and in its own format.
 const phpSessionPrefix = "php"
 
+// phpSessionTTL is the default of session.gc_maxlifetime, with which PHP stores a session.
+const phpSessionTTL = 1440
+
 // phpSessions locks a session, reads it, and writes it back, as each page of a site does.
 func (tr *trial) phpSessions(t *turn) {
 	app := tr.startApplication(frameworks(tr.t), "PHP sessions")
-	tr.useLibrary(t, app, func(i int) string { return fmt.Sprint(phpSessionPrefix, i, keyMark) })
+	tr.useLibrary(t, app, phpSessionTTL, func(i int) string { return fmt.Sprint(phpSessionPrefix, i, keyMark) })
 }
 
 // useLibrary reads and writes keys in turn with a real library, and records what an application would conclude.
-func (tr *trial) useLibrary(t *turn, app application, key func(int) string) {
+// The library gives its values a lifetime of ttl seconds.
+func (tr *trial) useLibrary(t *turn, app application, ttl int, key func(int) string) {
 	defer app.stop()
 	opened := map[string]bool{}
 	tr.inParallel(app.name, t, 1, func(c *trialClient, _ int) {
@@ -190,7 +194,7 @@ func (tr *trial) useLibrary(t *turn, app application, key func(int) string) {
 				continue
 			}
 			c.record(command{verb: "get", key: k}, answers[result], period{call, tr.now()})
-			set, r := command{verb: "set", key: k, value: c.newValue(40)}, reply{fate: unknown}
+			set, r := command{verb: "set", key: k, value: c.newValue(40), ttl: ttl}, reply{fate: unknown}
 			call = tr.now()
 			if result, _ = app.run("set", k, set.value); result == "stored" {
 				r = successOf(set)
