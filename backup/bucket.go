@@ -24,9 +24,10 @@ const (
 	maxRaw    = 1 << 30
 )
 
-// recordFrameSize bounds a snapshot's frames of records, unless one record is larger. A lookup of one key reads whole
-// frames. Each frame adds about 30 bytes to a table. Half this size would compress repetitive values a tenth worse.
-const recordFrameSize = 128 << 10
+// A lookup of one key reads the whole frames of its leaf. A snapshot's frame of records therefore ends with the first
+// leaf that brings it to leafFrameSize. Smaller frames would compress worse, and each adds about 30 bytes to a table.
+// A frame within a large leaf ends at recordFrameSize, unless one record is larger.
+const leafFrameSize, recordFrameSize = 12 << 10, 128 << 10
 
 const (
 	packsDir     = "packs/"

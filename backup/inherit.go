@@ -20,7 +20,7 @@ func goneFrames(frames []frame, used []int64) (gone []bool) {
 			bytes += used[i]
 		}
 	}
-	most := fewFrames + 2*int(bytes/recordFrameSize)
+	most := fewFrames + 2*int(bytes/leafFrameSize)
 	if len(kept) <= most {
 		return gone
 	}

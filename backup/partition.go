@@ -176,9 +176,9 @@ func (t *taking) spill(ctx context.Context, b *built) error {
 
 // endPartition writes the held records, and leaves their last frame open only if it is small.
 func (t *taking) endPartition(ctx context.Context, b *built) error {
-	small := sharedSize
+	small := leafFrameSize
 	if b.layer > 0 {
-		small /= 8 // a restore reads the other partitions' share once for each layer
+		small = sharedLayerSize
 	}
 	if err := t.writeHeld(ctx, b); err != nil || len(t.open.raw) < small {
 		return err
@@ -190,7 +190,8 @@ func (t *taking) endPartition(ctx context.Context, b *built) error {
 func (t *taking) writeHeld(ctx context.Context, b *built) error {
 	of := int32(-1) // the leaf of the piece that grows; -1: none
 	for _, r := range t.held.byLeaf(t.o.Leaves) {
-		if len(t.open.raw) > 0 && len(t.open.raw)+int(r.length) > recordFrameSize {
+		full := len(t.open.raw) > 0 && len(t.open.raw)+int(r.length) > recordFrameSize
+		if full || r.leaf != of && len(t.open.raw) >= leafFrameSize {
 			if err := t.endFrame(ctx); err != nil {
 				return err
 			}
@@ -224,9 +225,9 @@ func (t *taking) charge(ctx context.Context, bytes int) {
 	}
 }
 
-// sharedSize is how large a frame must be for the next partition to begin another one. Alone, a few records compress badly, and most changes are few in each of
-// many partitions; with more, whoever restores one partition would read too much of others.
-const sharedSize = 32 << 10
+// sharedLayerSize is the size below which a frame of an upper layer stays open for the next partition. A few records
+// compress badly alone, but a restore of one partition reads the others' share once for each layer.
+const sharedLayerSize = 4 << 10
 
 // endFrame hands the open frame to the packer, if there is one.
 func (t *taking) endFrame(ctx context.Context) error {
