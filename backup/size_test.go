@@ -58,7 +58,7 @@ func (s *sized) Records(_ context.Context, p int, leaves []int, yield func(Recor
 	})
 }
 
-// compressed is how long all records are as zstd makes them, each partition for itself.
+// compressed is how long all records are as zstd makes them, in pieces of the size of a frame.
 func (s *sized) compressed(t *testing.T) (n int64) {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest))
 	if err != nil {
@@ -77,7 +77,9 @@ func (s *sized) compressed(t *testing.T) (n int64) {
 		for _, r := range records {
 			b = append(b, r[3:]...)
 		}
-		n += int64(len(z.EncodeAll(b, nil)))
+		for piece := range slices.Chunk(b, leafFrameSize) {
+			n += int64(len(z.EncodeAll(piece, nil)))
+		}
 	}
 	return n
 }
@@ -118,7 +120,7 @@ func TestSizes(t *testing.T) {
 				return done
 			}
 			one := next("one")
-			if most := s.compressed(t) * 115 / 100; one.Bytes > most { // each small frame repeats the common text
+			if most := s.compressed(t) * 115 / 100; one.Bytes > most {
 				t.Errorf("the first has %d bytes, more than %d", one.Bytes, most)
 			}
 			for range len(s.versions) / 100 {
