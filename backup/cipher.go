@@ -31,7 +31,8 @@ type Bucket struct {
 	// Clock, if not nil, replaces the system clock for the times that are stored in the bucket or compared with those.
 	Clock interface{ Now() time.Time }
 
-	unsigned bool // frames are read on behalf of an unsigned manifest; see reader
+	unsigned bool  // frames are read on behalf of an unsigned manifest; see reader
+	copy     *Copy // see WithCopy
 }
 
 // Now returns the time by Clock, in UTC.

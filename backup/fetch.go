@@ -87,6 +87,9 @@ func fetchRun(ctx context.Context, b *Bucket, refs []Ref, run []int, have prefet
 		}
 		return r
 	}
+	if frames := b.copy.read(refs, run); frames != nil {
+		return fetchedRun{run: run, frames: frames}
+	}
 	first := refs[run[0]]
 	content, err := getRange(ctx, b, packKey(first.Pack), first.Offset, span(refs, run))
 	if half := len(run) / 2; errors.Is(err, ErrDamaged) && half > 0 {

@@ -158,7 +158,7 @@ func (n *node) assemble(clientSecurity memcache.Security, started time.Time) (er
 		Config: n.cfg, Budget: n.budget, Identity: n.id, Version: n.opts.Version, Logger: n.log,
 		Store: n.store, Usage: n.disk.Usage, Links: member.Links{Trust: n.trust}, Wall: time.Now, Cloud: n.cloud,
 		ClientSecurity: clientSecurity, Flights: n.tracer.Recorder(), Served: n.tracer.Served,
-		Ready: n.opts.Ready, FreeSetAside: n.freeSetAside, Audit: n.auditErasure,
+		Ready: n.opts.Ready, FreeSetAside: n.freeSetAside, Scratch: n.scratch, Audit: n.auditErasure,
 		Stats:  func(emit func(name, value string)) { n.metrics.Stats(emit) },
 		Opened: func(d *member.DataPath) { n.attachMetrics(d); n.attachMonitor(d) },
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/host/limits"
 	"kai/node/store"
@@ -68,6 +69,8 @@ func (n *node) closeUnusedStore() error {
 func (n *node) freeSetAside(needed func() bool) {
 	datadir.FreeSetAside(n.cfg.DataDir, n.disk.Usage().Room, needed, n.log)
 }
+
+func (n *node) scratch() (bootstrap.Scratch, error) { return datadir.Scratch(n.cfg.DataDir) }
 
 // discard empties the directory of a stopped node that has abandoned a resume, so that it can start again.
 func (n *node) discard(cause error) error {

@@ -32,6 +32,12 @@ type Plan struct {
 	Quiet bool
 	// LoadTime, unless zero, makes nodes serve while they load a snapshot, and bounds the time for one partition.
 	LoadTime time.Duration
+	// Copies gives those nodes a file for a local copy of the snapshot. CopyFaults is the percentage of its reads that
+	// fail or return a wrong bit.
+	Copies     bool
+	CopyFaults int
+	// Cached gives the stores a record cache. Replicas need one to agree on a key of the snapshot without reading it.
+	Cached bool
 	// BucketLatency is the time that a request to the bucket takes. Zero means 20 to 60 ms.
 	BucketLatency time.Duration
 	// Pace is the mean pause between a client's commands, and between two health checks.
@@ -79,6 +85,8 @@ func NewPlan(seed uint64) Plan {
 		p.Episodes = append(p.Episodes, Episode{pick(d, names...), d.chance(50)})
 	}
 	p.LoadTime = pick(newDice(seed, 99), 0, time.Millisecond, 2*time.Second, 10*time.Second)
+	copies := newDice(seed, 98)
+	p.Copies, p.CopyFaults, p.Cached = copies.chance(75), pick(copies, 0, 0, 10), copies.chance(50)
 	return p
 }
 

@@ -141,6 +141,9 @@ func (p *process) parts() (member.Options, error) {
 	o.Disk, o.Table, o.Logger = files, table, log
 	o.MaxRecordBytes, o.SegmentBytes, o.BlobBytes, o.ReserveBytes = 8<<10, 32<<10, 256, -1
 	o.Bases.MinBytes, o.Bases.FileBytes = 1, 1<<10
+	if f.Cached {
+		o.CacheBytes = 1 << 20
+	}
 	f.tune(&o)
 	p.store, err = store.Open(o)
 	p.id = identity.Node
@@ -155,7 +158,7 @@ func (p *process) parts() (member.Options, error) {
 		Store: watchedStore{p.store, p}, Usage: func() datadir.Usage { return datadir.Usage{Room: math.MaxInt64} },
 		Links: member.Links{Dialer: p.host}, Wall: m.wall, Cloud: &m.notice,
 		Bucket: mountedBucket{openBucket{bucket}, m}, Machines: machines, Tune: p.tune,
-		FreeSetAside: p.freeSetAside,
+		FreeSetAside: p.freeSetAside, Scratch: p.scratch,
 	}, err
 }
 

@@ -32,7 +32,7 @@ func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
 		Self: m.self, Founding: fromBase(f), Tail: m.originTail(f), Initial: d.initial, Table: d.Table,
 		Replica: d.Replica, Meta: m.store, DiskFailure: m.store.Failure, Snapshots: d.snapshots,
 		Fill: d.Replica.Fill, CacheBytes: int64(m.cfg.CacheBytes), BufferBytes: m.o.Budget.Buffer(32 << 20),
-		Quarantine: d.Quarantine, Background: d.Background,
+		Quarantine: d.Quarantine, Background: d.Background, Scratch: m.o.Scratch, Room: m.room,
 		LoadFirst: !m.cfg.Hibernate, // only a hibernation closes the log
 		Progress:  m.Lifecycle.SetLoading, Wall: m.clocks.Cluster, Logger: m.log,
 		Resumed: func(ctx context.Context) (bool, error) {

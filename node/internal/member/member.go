@@ -10,6 +10,7 @@ import (
 
 	"kai/backup"
 	"kai/node/flight"
+	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/caller"
 	"kai/node/internal/data/admission"
@@ -78,6 +79,8 @@ type Options struct {
 	Ready func()
 	// FreeSetAside may delete the data of an earlier generation to make room, unless that data is still needed.
 	FreeSetAside func(needed func() bool)
+	// Scratch creates a temporary file on the disk of Usage.
+	Scratch func() (bootstrap.Scratch, error)
 	// Tune receives a pointer to the options of each component before it is built, and to each Task before it starts.
 	// The simulators use it to change intervals and to replace dependencies.
 	Tune func(options any)

@@ -49,12 +49,14 @@ type Background struct {
 	own      []ring.Partition
 	loading  atomic.Bool
 
-	queue queue
+	queue    queue
+	download download
 }
 
 // NewBackground starts nothing.
 func NewBackground(r Deferrer) *Background {
 	b := &Background{replica: r, opened: make(chan struct{})}
+	b.queue.hurried = make(chan struct{}, 1)
 	b.life, b.end = context.WithCancel(context.Background())
 	return b
 }
@@ -77,7 +79,7 @@ func (b *Background) open(m *backup.Manifest, prepared *attempt) {
 		tail := *prepared.Tail
 		tail.Stored, prepared.Tail = func(ring.Partition, uint64, []byte) bool { return false }, &tail
 	}
-	b.leaves.Store(newLeaves(b.o.Quarantine.o.Bucket, m, prepared, prepared.sortBytes/2))
+	b.leaves.Store(newLeaves(b.download.cached(b.o.Quarantine.o.Bucket), m, prepared, prepared.sortBytes/2))
 	close(b.opened)
 }
 
@@ -102,6 +104,7 @@ func (b *Background) Fetch(ctx context.Context, p ring.Partition, hash uint64) {
 	}
 	b.lookups.Add(1)
 	defer b.lookups.Add(-1)
+	defer b.download.watchLookup()()
 	if l.fetch(ctx, b.life, leafID{p, message.Leaf(hash)}) != nil {
 		b.Hurry(p) // its load reports the error, or rebuilds the leaf
 		return
@@ -210,7 +213,11 @@ func (b *Background) describe(err error) *stall {
 
 func (b *Background) logProgress(ctx context.Context) (stop func()) {
 	return everySecond(ctx, func(logs bool) {
-		if s := b.Status(); logs && s != nil && s.Problem == "" {
+		switch s := b.Status(); {
+		case !logs || s == nil || s.Problem != "":
+		case b.download.running.Load():
+			b.o.Logger.Info("downloading snapshot", "snapshot", s.Snapshot, "bytes", b.download.bytes.Load())
+		default:
 			b.o.Logger.Info("loading snapshot", "snapshot", s.Snapshot, "partitions", s.LoadedPartitions,
 				"of_partitions", s.Partitions, "bytes", s.LoadedBytes, "of_at_most", s.Bytes)
 		}
@@ -246,7 +253,7 @@ func (r *backgroundRun) step(ctx context.Context) error {
 	return cluster.PutMeta(ctx, r.o.Meta, deferredMeta, nil)
 }
 
-// pin keeps the snapshot in the bucket. After a restart it also enables lookups.
+// pin keeps the snapshot in the bucket, and starts its download. After a restart it also enables lookups.
 func (r *backgroundRun) pin(ctx context.Context) error {
 	if r.loader.manifest != nil {
 		return nil
@@ -264,8 +271,14 @@ func (r *backgroundRun) pin(ctx context.Context) error {
 		}
 		r.open(m, a)
 	}
-	r.release, r.loader = release, loader{
+	downloaded, dropCopy := r.startDownload(ctx, m)
+	r.release = func() {
+		dropCopy()
+		release()
+	}
+	r.loader = loader{
 		attempt: r.leaves.Load().rules, manifest: m, queue: &r.queue, yielding: r.yielding, lookups: &r.lookups,
+		download: &r.download, downloaded: downloaded,
 		unloaded: r.replica.Unloaded, sink: r.replica.Fill, batchDone: r.batchDone,
 	}
 	return nil

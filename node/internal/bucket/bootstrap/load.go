@@ -69,6 +69,10 @@ type Options struct {
 	// (default 32 MiB). It requires Quarantine, and continuous backup: snapshots wait for the load.
 	Background *Background
 	LazyFrom   int64
+	// Scratch creates the file for Background's local copy of the snapshot. It requires Room, which returns how many
+	// bytes the disk still takes.
+	Scratch func() (Scratch, error)
+	Room    func() int64
 	// LoadFirst leaves to Background only a load that an earlier run has begun.
 	LoadFirst bool
 	// DiskFailure returns the error after which the store accepts no writes until a restart, or nil.

@@ -43,6 +43,7 @@ type queue struct {
 	mu      sync.Mutex
 	waiting []bool
 	urgent  []ring.Partition
+	hurried chan struct{} // has a token after a call of hurry; nil unless the node serves
 }
 
 func (q *queue) reset(waiting []bool) {
@@ -57,6 +58,31 @@ func (q *queue) hurry(p ring.Partition) {
 	if !slices.Contains(q.urgent, p) {
 		q.urgent = append(q.urgent, p)
 	}
+	select {
+	case q.hurried <- struct{}{}:
+	default:
+	}
+}
+
+// await blocks until a request waits for a partition of the pass, or until released is closed or ctx ends.
+func (q *queue) await(ctx context.Context, released <-chan struct{}) {
+	for q.canWait() {
+		select {
+		case <-q.hurried:
+		case <-released:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// canWait reports whether the pass has partitions left, of which none is urgent.
+func (q *queue) canWait() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	waits := func(p ring.Partition) bool { return q.waiting[p] }
+	return !slices.ContainsFunc(q.urgent, waits) && slices.Contains(q.waiting, true)
 }
 
 // next returns a batch, which is empty at the end of the pass.
@@ -106,6 +132,9 @@ type loader struct {
 	// yielding reports whether clients need the processors. It is nil unless the node serves.
 	yielding func() bool
 	lookups  *atomic.Int64 // that requests are waiting for; set with yielding
+	// download is nil unless the node serves. Until downloaded is closed, only urgent partitions are loaded.
+	download   *download
+	downloaded <-chan struct{}
 
 	attaches chan struct{} // a semaphore
 	tried    time.Time     // when the last rebuild ended
@@ -126,6 +155,9 @@ func (l *loader) pass(ctx context.Context) error {
 	var workers sync.WaitGroup
 	turns := semaphore.NewWeighted(batchesAtOnce)
 	for {
+		if l.download != nil {
+			l.queue.await(ctx, l.downloaded)
+		}
 		weight := l.weight()
 		if turns.Acquire(ctx, weight) != nil {
 			break
@@ -232,6 +264,9 @@ func (l *loader) restore(ctx context.Context, want func(int) bool, sink backup.S
 	b, err := l.Quarantine.o.Bucket(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if l.download != nil {
+		b = b.WithCopy(l.download.copy.Load())
 	}
 	done, err := backup.Restore(ctx, b, l.manifest, want, true, sink)
 	faults := map[int]error{}
