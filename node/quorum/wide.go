@@ -75,6 +75,9 @@ func (c *Coordinator) wideOf(p ring.Partition, g *Group) *wide {
 	return nil
 }
 
+// usable reports whether any key may be proposed under w, which may be nil.
+func (w *wide) usable() bool { return w != nil && w.clean != message.LeafSet{} }
+
 // use claims the ballot for a key; once.
 func (w *wide) use(hash uint64) bool {
 	bit := hash % wideBits
@@ -127,16 +130,21 @@ func (c *Coordinator) missedWide(p ring.Partition, g *Group) {
 		c.wides.widening.Add(-1)
 		return
 	}
-	part.cold.Store(0)
-	part.last.Store(time.Now().UnixNano())
 	go func() {
-		if w := c.widen(p, g); w != nil {
-			part.now.Store(w)
-			part.cold.Store(0) // misses during the attempt say nothing about the new promise
-		}
-		part.busy.Store(false)
+		c.renewWide(part, p, g)
 		c.wides.widening.Add(-1)
 	}()
+}
+
+// renewWide replaces the promise for p. The caller has set part.busy.
+func (c *Coordinator) renewWide(part *widePart, p ring.Partition, g *Group) {
+	defer part.busy.Store(false)
+	part.cold.Store(0)
+	part.last.Store(time.Now().UnixNano())
+	if w := c.widen(p, g); w != nil {
+		part.now.Store(w)
+		part.cold.Store(0) // misses during the attempt say nothing about the new promise
+	}
 }
 
 // widen asks all members of p for a promise.

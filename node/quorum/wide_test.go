@@ -187,3 +187,24 @@ func TestPromiseOfAPartition(t *testing.T) {
 		})
 	})
 }
+
+func TestPromisesPrecedeTheFirstWrite(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t, 3, ring.Quorum{N: 3, R: 2, W: 2})
+		asked := func() (sum uint64) {
+			for _, nd := range r.nodes {
+				sum += nd.Counters().Wides.Load()
+			}
+			return sum
+		}
+		for _, nd := range r.nodes {
+			go nd.KeepPromises(t.Context())
+		}
+		if time.Sleep(time.Hour); asked() != partitions {
+			t.Errorf("an idle cluster has asked for %d promises of %d partitions", asked(), partitions)
+		}
+		if n := r.cold(1, "first", 100); n > 3*10 { // of 3 replicas
+			t.Errorf("%d prepares for the first 100 keys", n)
+		}
+	})
+}

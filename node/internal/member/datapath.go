@@ -120,6 +120,10 @@ func (m *Member) buildDataPath(ctx context.Context) (*DataPath, error) {
 	m.wireRepair(d)
 	m.wireSlow(d)
 	m.wireNearest(d)
+	d.add("promises", func(ctx context.Context) error {
+		d.Coordinator.KeepPromises(ctx)
+		return nil
+	})
 	m.wireQuota(d)
 	m.wireFlushSettlement(d)
 	sealable := seal.Cluster{
