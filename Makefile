@@ -210,9 +210,9 @@ bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
 	bin/kaibench $(BENCH)
 
-bench-peers: ## Compare Kai with memcached and etcd: the table in docs/benchmarks.md
+bench-peers: ## Compare Kai with memcached, Redis and etcd: the table in docs/benchmarks.md
 	$(MAKE) bench BENCH="compare -keys 50000 -rounds 5 -duration 1500ms -stop=false -shares 0 \
-	  -systems memcached,kai-1-always,kai-3-always,kai-3-always-nearest,etcd-3,etcd-3-serializable"
+	  -systems memcached,kai-1-always,kai-3-always,kai-3-always-nearest,redis-3,redis-3-wait,etcd-3,etcd-3-serializable"
 
 bench-released: ## Compare Kai with the released build; fails below 0.95 of its throughput
 	@.dev/build-commit $(RELEASED) >/dev/null

@@ -46,6 +46,8 @@ type client struct {
 	hit    bool   // gets must hit
 	half   bool   // see Load.Compressible
 
+	dialect dialect
+
 	out  []byte // requests being gathered
 	in   []byte // in[r:w] was read and not consumed
 	r, w int
@@ -69,7 +71,7 @@ func (l Load) clients() []*client {
 			filler: filler,
 			in:     make([]byte, 16<<10),
 			base:   time.Now(),
-			tally:  newTally(),
+			tally:  newTally(), dialect: l.dialect,
 		}
 		clients = append(clients, c)
 	}
@@ -128,6 +130,10 @@ func (c *client) draw() request {
 
 // add gathers the bytes of q in c.out.
 func (c *client) add(q request) {
+	if c.dialect != speaksMemcache {
+		c.addRedis(q)
+		return
+	}
 	if !q.set {
 		c.out = append(c.out, "get "...)
 		c.out = appendKey(c.out, q.key)
@@ -219,6 +225,9 @@ var errProtocol = errors.New("reply is not the memcache protocol")
 
 // reply reads one reply, which belongs to q. After an error the connection is of no more use.
 func (c *client) reply(q request) (outcome, error) {
+	if c.dialect != speaksMemcache {
+		return c.redisReply(q)
+	}
 	line, err := c.line()
 	if err != nil {
 		return broken, err

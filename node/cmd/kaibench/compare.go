@@ -22,6 +22,7 @@ type plan struct {
 	earlier string // another build
 	floor   string // kaifloor
 	etcd    string
+	redis   string
 	dir     string
 	systems []string
 	depths  []int
@@ -73,6 +74,9 @@ func compareCommand(ctx context.Context, args []string, out, note io.Writer) err
 	if slices.ContainsFunc(p.systems, isEtcd) {
 		r.Machine += ", " + etcdVersion(p.etcd)
 	}
+	if slices.ContainsFunc(p.systems, isRedis) {
+		r.Machine += ", " + redisVersion(p.redis)
+	}
 	if p.call > 0 {
 		took, err := makeDear(p.call)
 		if err != nil {
@@ -101,6 +105,7 @@ func parsePlan(args []string, note io.Writer) (*plan, error) {
 	loadFlags(fs, &p.load)
 	fs.StringVar(&p.kai, "kai", "bin/kai", "path of the kai binary")
 	fs.StringVar(&p.etcd, "etcd", "etcd", "path of the etcd binary, for the system etcd-3")
+	fs.StringVar(&p.redis, "redis", "redis-server", "path of redis-server, for the system redis-3")
 	fs.StringVar(&p.floor, "floor", "bin/kaifloor", "path of kaifloor, for systems with the suffix -floor")
 	fs.StringVar(&p.earlier, "earlier", "bin/kai-earlier",
 		"path of another kai binary, for systems with the suffix -earlier")
@@ -118,7 +123,8 @@ func parsePlan(args []string, note io.Writer) (*plan, error) {
 		"exit with 1 if throughput is below 0.95 of an -earlier system or 0.97 of an -untraced one, "+
 			"if -peertls keeps less than 0.9, or if -tls keeps a smaller share than memcached-tls")
 	systems := fs.String("systems", strings.Join(systemNames(), ","),
-		"systems to measure; also etcd-3, etcd-3-serializable, memcached-tls, and kai names with the suffix "+
+		"systems to measure; also etcd-3, etcd-3-serializable, redis-3, redis-3-wait, memcached-tls, "+
+			"and kai names with the suffix "+
 			"-earlier, -floor, -nearest, -nearest-earlier, -untraced, -tls (client TLS) or -peertls (cluster secret)")
 	depths := fs.String("depths", "1,16", "pipeline depths of the closed loops")
 	rates := fs.String("rates", "", "rates of the open loops, requests per second; overrides -shares")
@@ -230,6 +236,9 @@ func (p *plan) binary(name string) string {
 	if isEtcd(name) {
 		return p.etcd
 	}
+	if isRedis(name) {
+		return p.redis
+	}
 	if strings.HasSuffix(strings.TrimSuffix(name, untraced), earlier) {
 		return p.earlier
 	}
@@ -256,7 +265,7 @@ func (p *plan) start(ctx context.Context, name string, note io.Writer) (*system,
 // fill stores every key, through every node.
 func (p *plan) fill(ctx context.Context, s *system) error {
 	l := p.load
-	l.Targets = s.targets
+	l.Targets, l.dialect = s.targets, dialectOf(s.name)
 	if isEtcd(s.name) {
 		return l.preloadEtcd(ctx)
 	}
@@ -275,6 +284,7 @@ func (p *plan) column(ctx context.Context, r *report, all []*system, cell Cell, 
 		c.System = s.name
 		l := p.load
 		l.Targets, l.MustHit, l.Rate, l.Depth = s.targets, true, c.Rate, max(1, c.Depth)
+		l.dialect = dialectOf(s.name)
 		if p.stop {
 			if err := s.wake(ctx, p.wake); err != nil {
 				return fmt.Errorf("%s: %w", s.name, err)

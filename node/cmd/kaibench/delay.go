@@ -21,6 +21,7 @@ type delayProxy struct {
 	ln      net.Listener
 	cancel  context.CancelFunc
 	running sync.WaitGroup
+	traffic packTraffic
 }
 
 func startDelayProxy(listen, target string, roundTrip time.Duration) (*delayProxy, error) {
@@ -36,7 +37,7 @@ func startDelayProxy(listen, target string, roundTrip time.Duration) (*delayProx
 			if err != nil {
 				return
 			}
-			p.running.Go(func() { relay(ctx, from, target, roundTrip/2) })
+			p.running.Go(func() { relay(ctx, countedConn{from, &p.traffic}, target, roundTrip/2) })
 		}
 	})
 	return p, nil

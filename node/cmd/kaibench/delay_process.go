@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -21,6 +22,7 @@ func delayCommand(ctx context.Context, args []string, out, note io.Writer) error
 	fs := flag.NewFlagSet("kaibench delay", flag.ContinueOnError)
 	roundTrip := fs.Duration("round-trip", time.Millisecond, "time to add to a round trip")
 	addrs := fs.String("listen", "", "loopback addresses; each is relayed to the same port of the next IP address")
+	counts := fs.String("counts", "", "an address at which to report the traffic of the only relayed one")
 	if err := parse(fs, args, note); err != nil {
 		return err
 	}
@@ -33,6 +35,14 @@ func delayCommand(ctx context.Context, args []string, out, note io.Writer) error
 			return err
 		}
 		defer p.close()
+		if *counts != "" {
+			ln, err := net.Listen("tcp", *counts)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = ln.Close() }()
+			go p.traffic.report(ln)
+		}
 	}
 	_, _ = fmt.Fprintln(out, delayReady)
 	<-ctx.Done()
@@ -55,7 +65,8 @@ func (s *system) delayPeers(ctx context.Context, addrs []string) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self, "delay", "-round-trip", s.roundTrip.String(), "-listen", strings.Join(addrs, ","))
+	cmd := exec.Command(self, "delay", "-round-trip", s.roundTrip.String(), "-listen", strings.Join(addrs, ","),
+		"-counts", s.counts)
 	cmd.Env = []string{"GOMAXPROCS=1"}
 	if s.proxy, err = startProcess("proxy", cmd, s.dir); err != nil {
 		return err

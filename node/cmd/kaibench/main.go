@@ -1,7 +1,7 @@
 // Command kaibench loads memcache servers over the text protocol and measures what they give.
 //
 //	kaibench run       one load against one system
-//	kaibench compare   Kai, memcached and etcd, in one interleaved run
+//	kaibench compare   Kai, memcached, Redis and etcd, in one interleaved run
 //	kaibench scale     large values, many records, snapshots and rebalancing
 //	kaibench resume    hibernation and resume, with a distant S3 server
 //	kaibench faults    latency and errors while one of three nodes is sick, and the rate of quiet sets

@@ -62,6 +62,8 @@ func parseResume(args []string, note io.Writer) (p resumePlan, err error) {
 		return nil
 	})
 	fs.DurationVar(&p.window, "duration", 15*time.Second, "time under load before SIGTERM")
+	fs.IntVar(&p.nodes, "nodes", scaleNodes, "number of nodes, 1 or 3")
+	fs.Float64Var(&p.rate, "rate", 0, "gets a second during the load; 0 for as many as possible")
 	fs.BoolVar(&p.keep, "keep", false, "keep the nodes' logs and the bucket")
 	if err := parse(fs, args, note); err != nil {
 		return p, err
@@ -72,6 +74,10 @@ func parseResume(args []string, note io.Writer) (p resumePlan, err error) {
 	switch {
 	case p.delay < 0 || p.delay > time.Second:
 		return p, usagef("-delay %v: must be from 0 to 1s", p.delay)
+	case p.nodes != 1 && p.nodes != scaleNodes:
+		return p, usagef("-nodes %d: must be 1 or 3", p.nodes)
+	case p.rate < 0:
+		return p, usagef("-rate %v: must not be negative", p.rate)
 	case p.window <= 0:
 		return p, usagef("-duration %v: must be positive", p.window)
 	}

@@ -21,9 +21,10 @@ func (s *system) startS3(ctx context.Context, binary, dir string) (settings []st
 	if _, err := exec.LookPath(binary); err != nil {
 		return nil, fmt.Errorf("%s was not found; run make servers or set -server", binary)
 	}
-	addrs, err := s.reserve(1)
+	addrs, err := s.reserve(2)
 	if err == nil {
-		err = s.delayPeers(ctx, addrs)
+		s.counts = addrs[1]
+		err = s.delayPeers(ctx, addrs[:1])
 	}
 	if err != nil {
 		return nil, err

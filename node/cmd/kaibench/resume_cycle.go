@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -21,8 +20,6 @@ const (
 	resumeName = "resume"
 	// resumePatience bounds each phase.
 	resumePatience = 10 * time.Minute
-	// At least coldGets are sent over coldConns connections, one at a time on each.
-	coldGets, coldConns = 200, 32
 )
 
 var hibernating = []string{"KAI_HIBERNATE=true", "KAI_CLUSTER=" + resumeName}
@@ -32,6 +29,7 @@ type resumeRun struct {
 	scaleRun
 	count  int
 	bucket *backup.Bucket // the S3 server's directory, which is read and written without the delay
+	server *system        // nil unless a proxy counts its traffic
 }
 
 func (r *resumeRun) note(name string, value float64) { r.record(sizeName(r.count)+": "+name, value) }
@@ -57,7 +55,13 @@ func (p resumePlan) measure(ctx context.Context, report reporter, count int) err
 		return err
 	}
 	defer func() { _ = dir.Close() }()
-	r := &resumeRun{scaleRun{scalePlan: p.scalePlan, cluster: c, reporter: report}, count, &backup.Bucket{Bucket: dir}}
+	r := &resumeRun{
+		scaleRun: scaleRun{scalePlan: p.scalePlan, cluster: c, reporter: report},
+		count:    count, bucket: &backup.Bucket{Bucket: dir},
+	}
+	if p.delay > 0 { // otherwise there is no proxy that counts
+		r.server = server
+	}
 	if err := r.prepare(ctx); err != nil {
 		return fmt.Errorf("prepare the bucket: %w", err)
 	}
@@ -84,7 +88,7 @@ func (r *scaleRun) sleepAndWake(ctx context.Context, count int) error {
 		return err
 	}
 	defer func() { _ = dir.Close() }()
-	cycle := &resumeRun{*r, count, &backup.Bucket{Bucket: dir}}
+	cycle := &resumeRun{scaleRun: *r, count: count, bucket: &backup.Bucket{Bucket: dir}}
 	if err := cycle.hibernate(ctx); err != nil {
 		return err
 	}
@@ -134,83 +138,6 @@ func (r *resumeRun) registry() generation.Registry {
 	return generation.Registry{Name: resumeName, Bucket: func(context.Context) (*backup.Bucket, error) {
 		return r.bucket, nil
 	}}
-}
-
-// resume starts empty nodes, and reads keys that nobody has read yet from the first reply on.
-func (r *resumeRun) resume(ctx context.Context) error {
-	c, began := r.cluster, time.Now()
-	if err := c.addNodes(); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	var loading sync.WaitGroup
-	defer loading.Wait()
-	defer cancel()
-	var loaded time.Duration
-	var loadErr error
-	loading.Go(func() {
-		var logs []string
-		for _, p := range c.procs {
-			logs = append(logs, p.log)
-		}
-		loadErr = c.await(ctx, resumePatience, logs, func(_ context.Context, path string) bool {
-			log, _ := os.ReadFile(path)
-			return bytes.Contains(log, []byte(`"snapshot loaded"`))
-		})
-		loaded = time.Since(began)
-	})
-	l := r.load(r.count, smallValue)
-	l.Targets, l.Conns, l.MustHit = l.Targets[:1], 1, true
-	err := c.procs[0].await(ctx, resumePatience, func() bool {
-		result, err := l.each(ctx, 1, 1, func(int) request { return request{} })
-		return err == nil && result.Hits == 1
-	})
-	if err != nil {
-		return err
-	}
-	replied := time.Since(began)
-	r.note("first reply, s", replied.Seconds())
-	cold, err := r.getWhileLoading(ctx, l)
-	if err != nil {
-		return err
-	}
-	r.note("cold gets a second", cold.OpsPerSecond)
-	r.note("cold get, median, ms", cold.Get.P50/1e3)
-	r.note("cold get, p99, ms", cold.Get.P99/1e3)
-	r.recordErrors(sizeName(r.count)+": cold gets", cold.Errors(), cold.FirstFault)
-	if loading.Wait(); loadErr != nil {
-		return loadErr
-	}
-	r.note("fully loaded and serving, s", max(loaded, replied).Seconds())
-	if cold.Errors() > 0 {
-		return fmt.Errorf("%d cold gets failed", cold.Errors())
-	}
-	return c.await(ctx, time.Minute, c.admins, isReady)
-}
-
-// getWhileLoading reads different keys until the first node has half of its partitions. Later gets would mostly come
-// from the disk, and be so many that they would hide the others.
-func (r *resumeRun) getWhileLoading(ctx context.Context, l Load) (Result, error) {
-	admin, err := r.adminClient()
-	if err != nil {
-		return Result{}, err
-	}
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	loading, cancel := context.WithTimeout(ctx, resumePatience)
-	defer cancel()
-	watcher.Go(func() {
-		defer cancel()
-		for ; loading.Err() == nil; time.Sleep(100 * time.Millisecond) {
-			s, err := admin.Status(loading)
-			if err == nil && (s.Loading == nil || 2*s.Loading.LoadedPartitions >= s.Loading.Partitions) {
-				return
-			}
-		}
-	})
-	l.Conns = coldConns
-	return l.eachWhile(ctx, r.count-1, 1, func(i int) request { return request{key: uint32(1 + i)} },
-		func(i int) bool { return i < coldGets || loading.Err() == nil })
 }
 
 // hibernate stops all nodes while clients send as many requests as they can.

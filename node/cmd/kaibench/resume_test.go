@@ -15,7 +15,9 @@ import (
 )
 
 func TestResumeRejectsBadFlags(t *testing.T) {
-	for _, args := range []string{"-records 10", "-memory lots", "-delay -1ms", "-delay 1m", "-duration 0s"} {
+	for _, args := range []string{
+		"-records 10", "-memory lots", "-delay -1ms", "-delay 1m", "-duration 0s", "-nodes 2", "-rate -1",
+	} {
 		name, _, _ := strings.Cut(args, " ")
 		_, err := parseResume(strings.Fields(args), io.Discard)
 		if !errors.As(err, new(usageError)) || !strings.HasPrefix(err.Error(), name) {

@@ -83,6 +83,8 @@ type Load struct {
 	Compressible bool `json:"compressible,omitempty"`
 	// Serializable lets one etcd member answer a get alone.
 	Serializable bool `json:"serializable,omitempty"`
+
+	dialect dialect
 }
 
 func defaultLoad() Load {

@@ -20,6 +20,8 @@ import (
 
 // scalePlan is what "kaibench scale" was asked to do.
 type scalePlan struct {
+	nodes         int     // 0 for scaleNodes
+	rate          float64 // of the gets during a resume; 0 for as many as possible
 	dir           string
 	binaries      [3]string     // by column; empty for a build that is left out
 	redis         string        // path of redis-server

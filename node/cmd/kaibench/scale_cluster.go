@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 
 // scaleNodes is the size of a cluster before a node joins.
 const scaleNodes = 3
+
+func (p scalePlan) size() int { return cmp.Or(p.nodes, scaleNodes) }
 
 // scaleCluster is three durable nodes with a directory as their bucket, and addresses for a fourth.
 type scaleCluster struct {
@@ -59,7 +62,7 @@ func newScaleCluster(p scalePlan, binary string) (c *scaleCluster, err error) {
 
 // addNodes starts the first nodes without waiting for them.
 func (c *scaleCluster) addNodes() error {
-	for range scaleNodes {
+	for range c.plan.size() {
 		if err := c.addNode(); err != nil {
 			return err
 		}
@@ -103,7 +106,7 @@ func (c *scaleCluster) addNode() error {
 		c.cgroups = append(c.cgroups, group)
 		cmd = exec.Command("sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$1" node`, string(group), c.binary)
 	}
-	return c.runNode(name, cmd, c.ports, append(bootstrapEnv(c.ports, scaleNodes), c.settings()...))
+	return c.runNode(name, cmd, c.ports, append(bootstrapEnv(c.ports, c.plan.size()), c.settings()...))
 }
 
 func (c *scaleCluster) close() {

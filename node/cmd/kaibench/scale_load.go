@@ -22,13 +22,6 @@ func (l Load) bulk(ctx context.Context, count int, key func(int) int) (Result, e
 
 // each sends the requests nth(0) to nth(count-1) once each, in pipelines of up to depth.
 func (l Load) each(ctx context.Context, count, depth int, nth func(int) request) (Result, error) {
-	return l.eachWhile(ctx, count, depth, nth, func(int) bool { return true })
-}
-
-// eachWhile is each, but a connection stops before request i unless more(i) holds.
-func (l Load) eachWhile(
-	ctx context.Context, count, depth int, nth func(int) request, more func(int) bool,
-) (Result, error) {
 	clients, err := l.dial(ctx)
 	if err != nil {
 		return Result{}, err
@@ -44,7 +37,7 @@ func (l Load) eachWhile(
 			c.base = w.base
 			for batch := []request(nil); ; batch = batch[:0] {
 				from := int(next.Add(int64(depth))) - depth
-				for i := from; i < min(from+depth, count) && more(i); i++ {
+				for i := from; i < min(from+depth, count); i++ {
 					q := nth(i)
 					q.due = time.Since(w.base)
 					batch = append(batch, q)

@@ -25,7 +25,7 @@ type scaleRun struct {
 // load describes requests to three members for keys 0 to keys-1.
 func (r *scaleRun) load(keys, value int) Load {
 	l := defaultLoad()
-	l.Targets = r.cluster.targets[r.cluster.drained:][:scaleNodes]
+	l.Targets = r.cluster.targets[r.cluster.drained:][:r.size()]
 	l.Keys, l.ValueBytes, l.Duration = keys, value, r.window
 	l.Compressible, l.Seed = true, rand.Uint64()
 	return l

@@ -19,7 +19,7 @@ import (
 // memcachedName is the system all ratios refer to.
 const memcachedName = "memcached"
 
-// system is one thing under test: memcached, etcd, or Kai with one or three nodes.
+// system is one thing under test: memcached, etcd, Redis, or Kai with one or three nodes.
 type system struct {
 	name    string
 	procs   []*process
@@ -33,6 +33,7 @@ type system struct {
 
 	roundTrip time.Duration // added between its nodes, by proxy
 	proxy     *process
+	counts    string // the address at which proxy reports its packTraffic, if it does
 }
 
 // signal sends sig to all processes of the system.
@@ -66,6 +67,8 @@ func (s *system) wake(ctx context.Context, d time.Duration) error {
 	writable := stores
 	if isEtcd(s.name) {
 		writable = etcdStores
+	} else if isRedis(s.name) {
+		writable = redisStores
 	}
 	if err := s.await(ctx, 30*time.Second, s.targets, writable); err != nil {
 		return err
@@ -130,7 +133,7 @@ func plain(name string) string {
 
 // known reports whether there is a system of that name.
 func known(name string) bool {
-	return isEtcd(name) || withoutTLS(name) == memcachedName ||
+	return isEtcd(name) || isRedis(name) || withoutTLS(name) == memcachedName ||
 		slices.Contains(systemNames(), plain(name)) && plain(name) != memcachedName
 }
 
@@ -148,6 +151,9 @@ func (s *system) launch(ctx context.Context, binary, dir string) (err error) {
 	}
 	if isEtcd(s.name) {
 		return s.etcd(ctx, binary)
+	}
+	if isRedis(s.name) {
+		return s.redis(ctx, binary)
 	}
 	return s.kai(ctx, binary)
 }
@@ -308,6 +314,8 @@ func missing(name, binary string) string {
 		return ""
 	case isEtcd(name):
 		return binary + " was not found; install it (apt-get install etcd-server) or set -etcd"
+	case isRedis(name):
+		return binary + " was not found; install it (apt-get install redis-server) or set -redis"
 	case strings.HasSuffix(name, floor):
 		return binary + " was not found; run make floor or set -floor"
 	case strings.Contains(name, earlier):
