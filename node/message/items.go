@@ -77,6 +77,10 @@ func AppendAnswer(dst []byte, a Answer) []byte {
 	return dst
 }
 
+// OriginSum takes the place of a leaf's sum while a replica has not loaded the key's partition. It says that the replica
+// holds the key as the cluster's initial snapshot has it. Two replicas that report it therefore agree, as with any sum.
+const OriginSum uint64 = 0x9e3779b97f4a7c15
+
 // Flags in the status of an answer that is OK.
 const (
 	isConfirmed = 0x40

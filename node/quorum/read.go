@@ -49,9 +49,10 @@ type readOp struct {
 	size  int   // of the largest record that meter was asked for
 	large bool  // the value is expected to be large
 
-	sums   leafSums
-	hedged bool
-	outrun mask // see pace.Node.Outrun
+	sums      leafSums
+	hedged    bool
+	hedgeFrom time.Duration // see awaitsBucket
+	outrun    mask          // see pace.Node.Outrun
 
 	nearest nearestRead
 }
@@ -78,7 +79,7 @@ func (o *readOp) start(p ring.Partition, g *Group, op *record.Op, hash uint64, s
 	o.equal, o.have, o.stale, o.valued, o.state = true, false, false, -1, reading
 	o.ballot = record.Ballot{}
 	o.value = o.value[:0]
-	o.here, o.hedged, o.sums.pending, o.sums.told = false, false, 0, 0
+	o.here, o.hedged, o.sums.pending, o.sums.told, o.hedgeFrom = false, false, 0, 0, 0
 	o.meter, o.size, o.large = s.meter, 0, s.large
 	o.refs.Store(1)
 	o.answers.reset(o.c.opts.Flights, len(g.members))
@@ -324,6 +325,10 @@ func (o *readOp) finish(s readState) {
 // another configuration, or none was asked for the value. The one that has not answered may be gone, so the session looks closer.
 func (o *readOp) hedge(now time.Duration) {
 	o.mu.Lock()
+	if o.awaitsBucket(now) {
+		o.mu.Unlock()
+		return
+	}
 	if !o.have {
 		o.valued = -1
 	}

@@ -119,7 +119,11 @@ func (r *Replica) answer(
 		if b, _, known := r.peekBallot(p, hash, it.Key); known {
 			return message.EndAnswer(dst, at, message.OK, b), true
 		}
-		if sum, ok := r.sumFor(sums, p, hash, nil, record.Ballot{}); ok {
+		sum, ok := r.sumFor(sums, p, hash, nil, record.Ballot{})
+		if sums && r.holdsOriginal(p, hash, it.Key, patient) {
+			sum, ok = message.OriginSum, true
+		}
+		if ok {
 			return message.AddSum(message.EndAnswer(dst, at, message.OK, record.Ballot{}), at, sum), true
 		}
 	}
@@ -172,6 +176,10 @@ func (r *Replica) SumWith(p ring.Partition, hash uint64, key []byte, b record.Ba
 func (r *Replica) sumFor(wanted bool, p ring.Partition, hash uint64, key []byte, b record.Ballot) (uint64, bool) {
 	if !wanted {
 		return 0, false
+	}
+	if r.holdsOriginal(p, hash, key, false) {
+		original, known := r.deferred.Load().origin.Peek(p, hash, key)
+		return message.OriginSum, known && ballotOf(original) == b
 	}
 	st := r.stripe(hash)
 	if !st.mu.TryLock() { // its holder may be reading a large value from the disk

@@ -182,6 +182,24 @@ func (r *Replica) peekBallot(p ring.Partition, hash uint64, key []byte) (b recor
 	return record.PeekBallot(enc), record.Holds(key, enc), true
 }
 
+// holdsOriginal reports whether the key's state is certain to be that of the origin, without reading the origin. It
+// reads the disk only if patient is set.
+func (r *Replica) holdsOriginal(p ring.Partition, hash uint64, key []byte, patient bool) bool {
+	if !r.Unloaded(p) || key == nil || record.Internal(key) {
+		return false
+	}
+	_, found, known, err := r.loadLocal(p, hash, key, nil, patient)
+	return known && !found && err == nil && r.Unloaded(p) // after the load, the key may have been purged
+}
+
+// ballotOf returns the ballot of a record, or zero for nil.
+func ballotOf(enc []byte) (b record.Ballot) {
+	if enc != nil {
+		b = record.PeekBallot(enc)
+	}
+	return b
+}
+
 // needsOrigin reports whether the key must be fetched before it can be read. It reads the disk.
 func (r *Replica) needsOrigin(p ring.Partition, hash uint64, key []byte) bool {
 	if !r.Unloaded(p) || len(key) > record.MaxKey {
@@ -228,7 +246,8 @@ func (r *Replica) divert(call *message.Call) bool {
 		}
 	case message.ReadMany:
 		for it, rest, ok := message.NextItem(call.Request.Items); ok; it, rest, ok = message.NextItem(rest) {
-			if hash := ring.Hash(it.Key); r.needsOrigin(ring.PartitionOf(hash, len(r.parts)), hash, it.Key) {
+			hash, summed := ring.Hash(it.Key), it.Digest && call.Digest // message.OriginSum answers that
+			if !summed && r.needsOrigin(ring.PartitionOf(hash, len(r.parts)), hash, it.Key) {
 				cold = append(cold, hash)
 			}
 		}

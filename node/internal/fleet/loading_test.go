@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"kai/backup"
 	"kai/node/internal/fleet/history"
+	"kai/node/internal/fleet/simbucket"
 )
 
 // loadingStory happens to a resumed cluster that serves, but has loaded nothing until it calls load.
@@ -17,24 +19,31 @@ type loadingStory struct {
 	tell func(e *episode, load func()) error
 	// Each of these mutants makes the history not linearizable.
 	mutants []string
+	// uncopied: the story depends on reads of the bucket, which a local copy would spare.
+	uncopied bool
 }
 
 var loadingStories = []loadingStory{
 	{name: "clients use it", tell: useWhileLoading, mutants: []string{"origin.OriginRead", "origin.OriginBelow"}},
-	{name: "the bucket fails", tell: failBucketWhileLoading, mutants: []string{"origin.OriginUnavailable"}},
+	{name: "the bucket fails", tell: failBucketWhileLoading, mutants: []string{"origin.OriginUnavailable"},
+		uncopied: true},
+	{name: "a machine misses writes", tell: missWritesWhileLoading},
 	{name: "all machines lose power", tell: crashWhileLoading, mutants: []string{"bootstrap.StayDeferred"}},
 	{name: "it hibernates", tell: hibernateWhileLoading, mutants: []string{"origin.OriginScan"}},
 	{name: "it hibernates from its log", tell: cycleWhileLoading},
 	{name: "machines are replaced", tell: replaceWhileLoading, mutants: []string{"origin.OriginScan"}},
 	{name: "all keys are flushed", tell: flushWhileLoading},
-	{name: "a pack turns out damaged", tell: damageWhileLoading},
-	{name: "a machine is lost while a pack is damaged", tell: replaceOverDamage},
+	{name: "a pack turns out damaged", tell: damageWhileLoading, uncopied: true},
+	{name: "a machine is lost while a pack is damaged", tell: replaceOverDamage, uncopied: true},
 	{name: "an old disk returns", tell: keepOldDiskWhileLoading},
 }
 
 func TestServingWhileLoading(t *testing.T) {
 	for _, s := range loadingStories {
 		t.Run(s.name, func(t *testing.T) { tell(t, quickLoads, s.play) })
+		if !s.uncopied {
+			t.Run(s.name+" with a faulty copy", func(t *testing.T) { tell(t, faultyCopies, s.play) })
+		}
 	}
 }
 
@@ -85,6 +94,72 @@ func TestShortNoticeAfterARecoveryWithoutHibernation(t *testing.T) {
 
 // quickLoads makes resumed nodes serve before they load, and leaves it to the story to hold the load back.
 func quickLoads(p *Plan) { p.LoadTime = time.Millisecond }
+
+func faultyCopies(p *Plan) { quickLoads(p); p.Copies, p.CopyFaults, p.Cached = true, 50, true }
+
+func TestCopyServesWithoutTheBucket(t *testing.T) {
+	story := loadingStory{tell: func(e *episode, load func()) error {
+		e.sleep(5 * time.Second)
+		defer during(&e.outages.down)()
+		err := errors.Join(e.through(e.all()[0], changeHalf), e.through(e.all()[1], getAll))
+		load()
+		return errors.Join(err, e.await("the load ends", func() string {
+			if e.all()[0].running().Admin.LocalStatus().Loading != nil {
+				return "it is under way"
+			}
+			return ""
+		}))
+	}}
+	tell(t, func(p *Plan) { quickLoads(p); p.Copies = true }, story.play)
+}
+
+// quietLoads has no other clients, whose reads would fill caches and repair replicas.
+func quietLoads(p *Plan) { quickLoads(p); p.Quiet, p.Cached = true, true }
+
+func TestColdGetTakesOneBucketRequest(t *testing.T) {
+	story := loadingStory{tell: func(e *episode, load func()) error {
+		defer load()
+		const gets = 40
+		var reads atomic.Int64
+		e.outages.chosen.Store(new(func(r simbucket.Request) simbucket.Fault {
+			if r.Op == simbucket.Read && strings.HasPrefix(r.Key, "packs/") {
+				reads.Add(1)
+			}
+			return simbucket.None
+		}))
+		e.sleep(5 * time.Second)
+		before := reads.Load()
+		err := e.through(e.all()[0], func(c *client) (err error) {
+			for i := range gets {
+				err = errors.Join(err, c.get(keyName(i)))
+			}
+			return err
+		})
+		if n := reads.Load() - before; n == 0 || n > gets*12/10 {
+			return fmt.Errorf("%d gets took %d reads of packs", gets, n)
+		}
+		return err
+	}}
+	tell(t, quietLoads, story.play)
+}
+
+func TestOriginDigestMutant(t *testing.T) {
+	catchForced(t, notLinearizable, quietLoads, loadingStory{tell: missWritesWhileLoading}.play, "origin.OriginDigest")
+}
+
+func TestUncheckedCopyMutant(t *testing.T) {
+	const broken = "a faulty copy fails requests"
+	story := loadingStory{tell: func(e *episode, load func()) error {
+		defer load()
+		if e.sleep(5 * time.Second); e.through(e.all()[1], getAll) != nil {
+			return errors.New(broken)
+		}
+		return nil
+	}}
+	allWrong := func(p *Plan) { faultyCopies(p); p.CopyFaults, p.Quiet = 100, true }
+	t.Run("without it", func(t *testing.T) { tell(t, allWrong, story.play) })
+	catchForced(t, broken, allWrong, story.play, "backup.TrustsCopy")
+}
 
 func (s loadingStory) play(e *episode) error {
 	e.setAll(e.all()[0])
@@ -148,6 +223,17 @@ func crashWhileLoading(e *episode, load func()) error {
 	e.together(e.all(), 0, func(m *machine) { m.losePower()() })()
 	e.sleep(20 * time.Second)
 	return errors.Join(err, e.through(e.all()[1], getAll))
+}
+
+// missWritesWhileLoading reads through a replica that still has the snapshot's values, beside two that have newer ones.
+func missWritesWhileLoading(e *episode, load func()) error {
+	defer load()
+	restart := e.all()[0].losePower()
+	err := e.through(e.all()[1], changeHalf)
+	e.together(e.all()[1:], 0, func(m *machine) { m.losePower()() })() // they forget their hints
+	restart()
+	e.sleep(20 * time.Second)
+	return errors.Join(err, e.through(e.all()[0], getAll))
 }
 
 func hibernateWhileLoading(e *episode, load func()) error {
