@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// earlyPause follows a pass over the partitions, or a failed attempt. It doubles up to maxEarlyPause while they fail.
+	// earlyPause follows a pass, or a failed attempt. It doubles up to maxEarlyPause while attempts fail.
 	earlyPause, maxEarlyPause = time.Second, 30 * time.Second
 	// quickWidening is what an attempt takes without a scan. Each moment beyond it is followed by scanRest of rest.
 	quickWidening, scanRest = 50 * time.Millisecond, 9

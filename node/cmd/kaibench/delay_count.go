@@ -20,7 +20,8 @@ type countedConn struct {
 // Read counts the requests for packs. A request without a body arrives in one piece.
 func (c countedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if line, _, _ := bytes.Cut(p[:n], crlf); bytes.HasPrefix(line, []byte("GET ")) && bytes.Contains(line, []byte(".kp")) {
+	line, _, _ := bytes.Cut(p[:n], crlf)
+	if bytes.HasPrefix(line, []byte("GET ")) && bytes.Contains(line, []byte(".kp")) {
 		c.traffic.requests.Add(1)
 	}
 	return n, err

@@ -48,7 +48,8 @@ func (r *resumeRun) resume(ctx context.Context) error {
 	ended := make(chan struct{})
 	watcher.Go(func() {
 		defer close(ended)
-		loadErr = c.procs[0].await(ctx, resumePatience, func() bool { return c.logged("snapshot loaded") == len(c.procs) })
+		allLoaded := func() bool { return c.logged("snapshot loaded") == len(c.procs) }
+		loadErr = c.procs[0].await(ctx, resumePatience, allLoaded)
 		if loaded = time.Since(began); loadErr == nil {
 			_, bytesAfter, loadErr = r.traffic(ctx)
 		}
