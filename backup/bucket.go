@@ -193,7 +193,8 @@ func (b *Bucket) open(f Ref, frame []byte) (raw []byte, h header, err error) {
 	if h.signedOnly && b.unsigned {
 		return nil, h, errStripped
 	}
-	raw, err = unzip.DecodeAll(frame, make([]byte, 0, min(f.Raw, frameSize*2)))
+	const slack = 32 // lets the decoder copy in whole words
+	raw, err = unzip.DecodeAll(frame, make([]byte, 0, min(f.Raw, frameSize*2)+slack))
 	if err != nil {
 		return nil, h, fmt.Errorf("%w frame at %d of pack %s: %w", ErrDamaged, f.Offset, f.Pack, err)
 	}

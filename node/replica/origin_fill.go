@@ -44,6 +44,9 @@ func (r *Replica) Fill(ctx context.Context, p ring.Partition, bytes int) basefil
 	if ok && (r.deferred.Load() == nil || r.Unloaded(p)) && !r.parts[p].noFiles.Load() {
 		f.writer = storage.Receive(ctx, p, bytes)
 	}
+	if f.writer != nil {
+		f.writer.Expected = bytes
+	}
 	return f
 }
 

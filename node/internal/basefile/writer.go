@@ -2,7 +2,9 @@ package basefile
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/binary"
 	"math/rand/v2"
 	"slices"
 
@@ -36,6 +38,8 @@ type Receiver interface {
 type Writer struct {
 	// Written, if not nil, is called with each record that becomes part of the Set.
 	Written func(key, enc []byte)
+	// Expected estimates the bytes of all keys and records, so that the buffer need not grow. It may be zero.
+	Expected int
 
 	dir   *Directory
 	p     ring.Partition
@@ -46,7 +50,10 @@ type Writer struct {
 }
 
 // span locates a key and its record in Writer.buf.
-type span struct{ key, enc, end int32 }
+type span struct {
+	key, enc, end int32
+	head          uint64 // set by sort
+}
 
 // NewWriter returns a Writer for p.
 func (d *Directory) NewWriter(p ring.Partition) *Writer { return &Writer{dir: d, p: p} }
@@ -62,7 +69,8 @@ func (w *Writer) Add(key, enc []byte) error {
 	full, n := w.dir.o.FileBytes, len(key)+len(enc)
 	if len(w.buf)+n > cap(w.buf) {
 		// No writer waits for memory, because an urgent move must not queue behind a throttled one.
-		size := max(min(max(2*cap(w.buf), 64<<10), full), n)
+		first := max(min(w.Expected+w.Expected/16, full/4), 64<<10)
+		size := max(min(max(2*cap(w.buf), first), full), n)
 		scarce := w.dir.buffered.Load()+int64(size-cap(w.buf)) > int64(buffersInMemory*full) && cap(w.buf) >= full/4
 		if len(w.buf)+n > size || scarce {
 			if w.err = w.spill(); w.err != nil {
@@ -75,7 +83,7 @@ func (w *Writer) Add(key, enc []byte) error {
 	}
 	at := len(w.buf)
 	w.buf = append(append(w.buf, key...), enc...)
-	w.spans = append(w.spans, span{int32(at), int32(at + len(key)), int32(len(w.buf))})
+	w.spans = append(w.spans, span{key: int32(at), enc: int32(at + len(key)), end: int32(len(w.buf))})
 	return nil
 }
 
@@ -125,14 +133,34 @@ func (w *Writer) encode() (*File, []byte, error) {
 	}, data, nil
 }
 
+// sort orders the spans by key, and then by arrival. The eight bytes after the keys' common prefix decide most
+// comparisons, without a look at the buffer.
+func (w *Writer) sort() {
+	if len(w.spans) == 0 {
+		return
+	}
+	prefix := w.key(w.spans[0])
+	for _, s := range w.spans {
+		for !bytes.HasPrefix(w.key(s), prefix) {
+			prefix = prefix[:len(prefix)-1]
+		}
+	}
+	for i, s := range w.spans {
+		var head [8]byte
+		copy(head[:], w.key(s)[len(prefix):])
+		w.spans[i].head = binary.BigEndian.Uint64(head[:])
+	}
+	slices.SortFunc(w.spans, func(a, b span) int {
+		if a.head != b.head {
+			return cmp.Compare(a.head, b.head)
+		}
+		return cmp.Or(bytes.Compare(w.key(a), w.key(b)), int(a.key-b.key))
+	})
+}
+
 // distinct sorts the buffer, and drops the keys that were added before.
 func (w *Writer) distinct() ([]span, error) {
-	slices.SortFunc(w.spans, func(a, b span) int {
-		if c := bytes.Compare(w.key(a), w.key(b)); c != 0 {
-			return c
-		}
-		return int(a.key - b.key)
-	})
+	w.sort()
 	spans := slices.CompactFunc(w.spans, func(a, b span) bool { return bytes.Equal(w.key(a), w.key(b)) })
 	if w.set == nil {
 		return spans, nil
