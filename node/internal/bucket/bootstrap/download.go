@@ -35,6 +35,7 @@ type download struct {
 	copy    atomic.Pointer[backup.Copy] // nil while there is none
 	bytes   atomic.Int64                // of the requests that have ended
 	running atomic.Bool
+	whole   atomic.Bool // the download has succeeded
 	// delayed counts the lookups that have been waiting for longer than slowLookup.
 	delayed atomic.Int64
 }
@@ -49,6 +50,9 @@ func (d *download) cached(open opener) opener {
 		return b.WithCopy(d.copy.Load()), nil
 	}
 }
+
+// complete reports whether the load can expect to find everything in the copy.
+func (d *download) complete() bool { return d.whole.Load() && d.copy.Load() != nil }
 
 // watchLookup counts a lookup as delayed from slowLookup on, until end is called.
 func (d *download) watchLookup() (end func()) {
@@ -152,6 +156,7 @@ func (b *Background) fillCopy(ctx context.Context, local *backup.Copy, m *backup
 		unloaded := func(p int) bool { return b.replica.Unloaded(ring.Partition(p)) }
 		err = local.Download(ctx, bucket, m, unloaded, b.download.turns(b.o.BufferBytes, room))
 	}
+	b.download.whole.Store(err == nil)
 	switch {
 	case err == nil:
 		b.o.Logger.Info("snapshot downloaded", "snapshot", m.Snapshot, "bytes", b.download.bytes.Load(),

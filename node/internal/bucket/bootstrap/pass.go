@@ -25,6 +25,8 @@ const (
 	// A batch is a run of partitions that is read together, in few requests.
 	batchBytes      = 8 << 20
 	batchPartitions = 64
+	// yieldingBatchBytes is small enough for one goroutine to decode, which leaves a processor for requests.
+	yieldingBatchBytes = 2 << 20
 	// batchSiblings is how many new partitions of any size share a read of the snapshot's partition that they split.
 	// Each needs a buffer, so a partition that is split further is read several times.
 	batchSiblings = 16
@@ -85,8 +87,8 @@ func (q *queue) canWait() bool {
 	return !slices.ContainsFunc(q.urgent, waits) && slices.Contains(q.waiting, true)
 }
 
-// next returns a batch, which is empty at the end of the pass.
-func (q *queue) next(m *backup.Manifest) (batch []int) {
+// next returns a batch of about limit bytes, which is empty at the end of the pass.
+func (q *queue) next(m *backup.Manifest, limit int64) (batch []int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	from := 0
@@ -98,7 +100,7 @@ func (q *queue) next(m *backup.Manifest) (batch []int) {
 			continue
 		}
 		bytes += bytesOf(m, p, len(q.waiting))
-		if len(batch) > 0 && bytes > batchBytes {
+		if len(batch) > 0 && bytes > limit {
 			split := max(len(q.waiting)/len(m.Entries), 1)
 			if len(batch) >= batchSiblings || p/split != batch[0]/split {
 				break
@@ -162,7 +164,7 @@ func (l *loader) pass(ctx context.Context) error {
 		if turns.Acquire(ctx, weight) != nil {
 			break
 		}
-		batch := l.queue.next(l.manifest)
+		batch := l.queue.next(l.manifest, l.batchLimit())
 		if len(batch) == 0 {
 			break
 		}
@@ -200,7 +202,16 @@ func (l *loader) weight() int64 {
 	if l.yielding == nil || !l.yielding() {
 		return int64(least)
 	}
-	return int64(max(least, batchesAtOnce/max(1, runtime.GOMAXPROCS(0)/2)))
+	cores := min(runtime.GOMAXPROCS(0), runtime.NumCPU()) // the node adds processors while threads wait for the disk
+	return int64(max(least, batchesAtOnce/max(1, cores/2)))
+}
+
+// batchLimit is the size of the next batch. Small ones would slow a load that pays the bucket's latency for each.
+func (l *loader) batchLimit() int64 {
+	if l.download != nil && l.download.complete() && l.yielding() {
+		return yieldingBatchBytes
+	}
+	return batchBytes
 }
 
 // rest follows a batch. If the load is down to one at a time and lookups still queue, it pauses for as long as that

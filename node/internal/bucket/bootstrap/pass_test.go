@@ -154,7 +154,7 @@ func TestBatchesBoundBuffersAndRepeatedReads(t *testing.T) {
 		var q queue
 		q.reset(slices.Repeat([]bool{true}, partitions))
 		for range partitions / want {
-			if batch := q.next(m); len(batch) != want {
+			if batch := q.next(m, batchBytes); len(batch) != want {
 				t.Errorf("%d partitions: a batch has %d, want %d", partitions, len(batch), want)
 			}
 		}
