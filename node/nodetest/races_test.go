@@ -82,8 +82,14 @@ func (s *stage) restartAfterAPromise() error {
 	return nil
 }
 
-// promisingWidely has node 0 ask for the whole partition at its first prepare, and remember only four writes.
+// promisingWidely has node 0 ask for the whole partition at its first prepare and no sooner, and remember only four
+// writes.
 func promisingWidely(cfg *Config) {
+	adjust(cfg, func(_ *incarnation, t *member.Task) {
+		if t.Name == "promises" {
+			t.Run = nil
+		}
+	})
 	adjust(cfg, func(inc *incarnation, o *quorum.Options) {
 		if inc.index == 0 {
 			o.WideAfter, o.StickyKeys = 1, 4
