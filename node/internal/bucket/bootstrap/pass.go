@@ -38,6 +38,9 @@ const (
 	manyLookups = 8
 )
 
+// machineCores is a variable for tests.
+var machineCores = runtime.NumCPU()
+
 var errInterrupted = errors.New("the load was interrupted")
 
 // queue hands out the partitions of one pass, starting with those that a request is waiting for.
@@ -202,7 +205,7 @@ func (l *loader) weight() int64 {
 	if l.yielding == nil || !l.yielding() {
 		return int64(least)
 	}
-	cores := min(runtime.GOMAXPROCS(0), runtime.NumCPU()) // the node adds processors while threads wait for the disk
+	cores := min(runtime.GOMAXPROCS(0), machineCores) // the node adds processors while threads wait for the disk
 	return int64(max(least, batchesAtOnce/max(1, cores/2)))
 }
 

@@ -246,6 +246,8 @@ func TestLoadYieldsToLookupsThatSucceed(t *testing.T) {
 
 func TestSmallBuffersHalveTheBatches(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(16))
+	defer func(cores int) { machineCores = cores }(machineCores)
+	machineCores = 16
 	for bytes, want := range map[int64]int64{maxInFlightBytes: batchesAtOnce, maxInFlightBytes / 4: 2} {
 		for _, yields := range []bool{false, true} {
 			l := &loader{attempt: &attempt{Options: Options{BufferBytes: bytes}}}
@@ -254,6 +256,17 @@ func TestSmallBuffersHalveTheBatches(t *testing.T) {
 				t.Errorf("with %d bytes, %d batches run at once, want %d", bytes, got, want)
 			}
 		}
+	}
+}
+
+func TestAddedProcessorsDoNotWidenAYieldingLoad(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(16))
+	defer func(cores int) { machineCores = cores }(machineCores)
+	machineCores = 2
+	l := &loader{attempt: &attempt{Options: Options{BufferBytes: maxInFlightBytes}}}
+	l.yielding = func() bool { return true }
+	if got := batchesAtOnce / l.weight(); got != 1 {
+		t.Errorf("%d batches run at once on two cores, want 1", got)
 	}
 }
 
