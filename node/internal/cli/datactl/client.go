@@ -1,5 +1,5 @@
-// Package datactl implements the commands that move data in and out of a cluster: get, set, delete, keys, export and
-// import. It speaks the memcache protocol, so it works through a load balancer, and reads from memcached too.
+// Package datactl implements the commands that move data in and out of a cluster: get, set, delete, keys, export,
+// import and compare. It speaks the memcache protocol, so it works through a load balancer, and reads from memcached.
 package datactl
 
 import (
@@ -41,6 +41,8 @@ type Server struct {
 	User, Password string
 	// IsSource means that the flags of kai import --from-memcached configure the server, so errors name those.
 	IsSource bool
+	// exactListing makes a listing fail if the server has only a method that can miss keys.
+	exactListing bool
 	traits
 	allowance allowance // see Greet
 }
@@ -246,6 +248,14 @@ func (c *conn) ask(format string, args ...any) ([]byte, error) {
 // needsBase64 reports whether key cannot be written in a classic command.
 func needsBase64(key []byte) bool {
 	return slices.ContainsFunc(key, func(b byte) bool { return b <= ' ' || b == 0x7f })
+}
+
+// metaKey returns the words that name key in a meta command without a data block.
+func metaKey(key []byte) string {
+	if needsBase64(key) {
+		return encode(key) + " b"
+	}
+	return string(key)
 }
 
 func encode(key []byte) string { return base64.StdEncoding.EncodeToString(key) }

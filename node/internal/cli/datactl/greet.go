@@ -30,10 +30,15 @@ type traits struct {
 	// ahead is the server's clock minus this machine's, in seconds.
 	ahead         int64
 	isKai         bool
+	hasLibevent   bool
+	isProxy       bool // memcached's own, which lists none of its backends' keys
 	starting      bool // it holds requests until it can serve them
 	latencyBudget time.Duration
 	nearestGets   int64
 }
+
+// isMemcached reports whether the server is a memcached that stores keys itself.
+func (t traits) isMemcached() bool { return t.hasLibevent && !t.isKai && !t.isProxy }
 
 // Greet connects to the server, and returns s with the server's clock, its latency budget and the user's limits.
 // Without it, or if the server has no statistics, s assumes this machine's clock and no limits.
@@ -67,6 +72,10 @@ func (c *conn) readTraits() (traits, error) {
 		switch n, err := strconv.ParseInt(value, 10, 64); {
 		case name == "kai_version":
 			t.isKai = true
+		case name == "libevent":
+			t.hasLibevent = true
+		case name == "proxy_conn_requests":
+			t.isProxy = true
 		case name == "kai_starting":
 			t.starting = true
 		case name == "kai_nearest_gets":

@@ -55,11 +55,18 @@ func (s Server) list(ctx context.Context, prefix string, yield func(listed) erro
 			if err = (&ReplyError{string(line)}); temporary(err) || !refusesCommand(line) {
 				return err
 			}
+			if s.exactListing {
+				return fmt.Errorf("%w; a comparison needs an upgraded Kai cluster, and memcached 1.6.10 or later "+
+					"without -X", err)
+			}
 		}
 		return fmt.Errorf("%w; listing needs an upgraded Kai cluster, or memcached 1.4.31 or later without -X", err)
 	})
 	for ; err == nil && string(line) != "END"; line, err = c.line() {
 		l, err := parseListed(line)
+		if bytes.LastIndex(line, []byte("key=")) > 0 { // a part of one line, followed by another; see confirmEnd
+			err = &ReplyError{string(line)}
+		}
 		if err != nil {
 			return fmt.Errorf("the listing of %s is incomplete: %w", s.Addr, err)
 		}
@@ -69,10 +76,23 @@ func (s Server) list(ctx context.Context, prefix string, yield func(listed) erro
 			}
 		}
 	}
+	if err == nil && s.isMemcached() {
+		err = c.confirmEnd()
+	}
 	if err != nil {
 		return fmt.Errorf("cannot list the keys of %s: %w", s.Addr, cause(ctx, err))
 	}
 	return nil
+}
+
+// confirmEnd checks that nothing follows the END of a listing. If its reader stalls for a second, memcached 1.6.38
+// loses track of its output buffer: it sends a part of it again, or writes END over the start of the unsent lines.
+func (c *conn) confirmEnd() error {
+	line, err := c.ask("version")
+	if err == nil && !bytes.HasPrefix(line, []byte("VERSION ")) {
+		return errors.New("the listing is incomplete, because more data follows its end; run the command again")
+	}
+	return err
 }
 
 // refusesCommand reports whether a reply means that the server does not know or allow the command.

@@ -182,11 +182,7 @@ func (c *conn) readStored() (stored bool, err error) {
 // metaGet reads a value, its flags and its expiry at one instant. The reply has the time to live, which is rounded,
 // so listedExpiry is used if it agrees.
 func (c *conn) metaGet(key []byte, listedExpiry int64, moreFlags string) (Record, error) {
-	name := string(key)
-	if needsBase64(key) {
-		name = encode(key) + " b"
-	}
-	line, err := c.ask("mg %s f t v%s", name, moreFlags)
+	line, err := c.ask("mg %s f t v%s", metaKey(key), moreFlags)
 	if err != nil {
 		return Record{}, err
 	}
