@@ -36,6 +36,7 @@ with its number, the others are still imported, and the exit code is 1. An impor
 was interrupted can be run again.
 
 With --from-memcached, each record keeps the time that it has left by the source's clock.
+With --missing too, a key that memcached deletes during the import is not brought back.
 The --from flags configure the source, and the variables below the target.`,
 		Example: `  kai import all.jsonl.gz
   memcached-tool cache1:11211 dump | kai import
@@ -44,6 +45,8 @@ The --from flags configure the source, and the variables below the target.`,
 	f, from := newDataFlags(cmd, time.Minute), newSourceFlags(cmd)
 	var opts datactl.ImportOptions
 	out := newOutput(cmd)
+	cmd.Flags().StringVar(&from.addr, "from-memcached", "",
+		"copy the memcached at this host:port or tls://host:port instead of reading a file")
 	cmd.Flags().BoolVar(&opts.Missing, "missing", false, "leave keys alone that already have a value")
 	cmd.Flags().BoolVar(&opts.DropExpiry, "drop-expiry", false, "store records without their expiry")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

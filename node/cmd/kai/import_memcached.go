@@ -13,20 +13,19 @@ import (
 	"kai/node/internal/security/secure"
 )
 
-// sourceFlags configure the server from which kai import reads.
+// sourceFlags configure the server from which kai import or kai compare reads.
 type sourceFlags struct {
 	addr, authFile string
 	tls            tlsSettings
 }
 
+// newSourceFlags adds all flags but --from-memcached itself.
 func newSourceFlags(cmd *cobra.Command) *sourceFlags {
 	f, flags := &sourceFlags{}, cmd.Flags()
 	file := func(file *secure.File, name, usage string) {
 		file.Variable = "--" + name
 		flags.StringVar(&file.Path, name, "", usage)
 	}
-	flags.StringVar(&f.addr, "from-memcached", "",
-		"copy the memcached at this host:port or tls://host:port instead of reading a file")
 	flags.StringVar(&f.authFile, "from-auth-file", "", "file with the USER:PASSWORD line for --from-memcached")
 	file(&f.tls.authority, "from-tls-ca-file", "certificate authorities to trust for --from-memcached")
 	file(&f.tls.certificate, "from-tls-cert-file", "client certificate for --from-memcached")
@@ -48,8 +47,8 @@ func (f *sourceFlags) check(args []string) error {
 	return nil
 }
 
-// sourceServer returns the server from which kai import reads. It never gets the target's password. With tls:// and
-// no TLS flag of its own, it uses the target's TLS files.
+// sourceServer returns the server that from describes. It never gets the target's password. With tls:// and no TLS
+// flag of its own, it uses the target's TLS files.
 func (a app) sourceServer(f *dataFlags, from *sourceFlags, target datactl.Server) (s datactl.Server, err error) {
 	addr, useTLS, err := parseServer("--from-memcached", from.addr)
 	if err != nil {
@@ -86,6 +85,7 @@ func (a app) importMemcached(
 	if target, err = target.Greet(ctx); err != nil {
 		return counts, err
 	}
+	opts.From = source
 	shift := source.ShiftTo(target)
 	a.noteShift(shift, source.Addr, target.Addr)
 	records := func(ctx context.Context, yield func(int64, datactl.Record, error) error) error {

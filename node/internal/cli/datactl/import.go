@@ -27,6 +27,9 @@ const (
 type ImportOptions struct {
 	// Missing leaves keys alone that already have a value.
 	Missing bool
+	// From is the server that the records come from, if any, after Greet. With Missing and a memcached, a key that is
+	// deleted there during the import does not stay in the target.
+	From Server
 	// DropExpiry stores records without their expiry. Those that have expired are still skipped.
 	DropExpiry bool
 	// Rejected is told of each record that cannot be imported, one call at a time.
@@ -61,12 +64,17 @@ func (it item) where() string {
 type batch struct {
 	items []item
 	bytes int64
+	// sent means that the items have been sent before, so the import itself may have stored one that exists.
+	sent bool
+	// written has the records that the import has stored, or may have.
+	written []Record
 }
 
 type importer struct {
 	ImportOptions
 	target Server
 	memory *semaphore.Weighted
+	origin *origin // nil unless deletions are followed
 	mu     sync.Mutex
 	counts Imported
 }
@@ -76,6 +84,10 @@ type importer struct {
 // an error, the counts say how far it got.
 func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imported, error) {
 	im := &importer{ImportOptions: o, target: s, memory: semaphore.NewWeighted(importMemory)}
+	if o.Missing && o.From.isMemcached() {
+		im.origin = &origin{reader: Reader{o.From.unconnected()}}
+		defer im.origin.reader.Close()
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	queues := make([]chan batch, s.allowance.senders())
 	for i := range queues {
@@ -147,6 +159,11 @@ func (im *importer) send(ctx context.Context, queue <-chan batch) error {
 			if err := c.retry(ctx, func() error { return im.store(c, &b) }); err != nil {
 				return err
 			}
+			if im.origin != nil {
+				if err := im.origin.followDeletions(ctx, c, b.written); err != nil {
+					return err
+				}
+			}
 			im.memory.Release(min(b.bytes, importMemory))
 		}
 	}
@@ -155,6 +172,7 @@ func (im *importer) send(ctx context.Context, queue <-chan batch) error {
 // store sends a batch and leaves in it what must be repeated: the records that failed temporarily, and later ones of
 // the same keys.
 func (im *importer) store(c *conn, b *batch) (failure error) {
+	defer func() { b.sent = true }()
 	for _, it := range b.items {
 		c.writeStore(it.Record, im.Missing)
 	}
@@ -170,6 +188,9 @@ func (im *importer) store(c *conn, b *batch) (failure error) {
 	repeated := map[string]bool{}
 	for i, it := range b.items {
 		stored, err := c.readStored()
+		if im.origin != nil && err == nil && (stored || b.sent) {
+			b.written = append(b.written, it.Record)
+		}
 		var reply *ReplyError
 		switch {
 		case err != nil && !errors.As(err, &reply):
