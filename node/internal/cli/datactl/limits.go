@@ -98,6 +98,11 @@ func (s Server) pipe(list func(yield func(listed) error) error, use func(listed)
 	if !s.allowance.scarce() {
 		return list(use)
 	}
+	return spool(list, use)
+}
+
+// spool writes a whole listing to a temporary file, and then passes its keys to use.
+func spool(list func(yield func(listed) error) error, use func(listed) error) error {
 	file, err := os.CreateTemp("", "kai-keys-")
 	if err != nil {
 		return spoolError(err)
