@@ -181,6 +181,7 @@ var irrelevantCommands = map[string][]string{
 	},
 	"it needs no cluster": {"version", "keygen", "passwd", "demo"},
 	"it needs Kubernetes": {"rollout", "scale-in"},
+	"it only reads, and needs memcached; TestClientsMoveIn runs it": {"compare"},
 }
 
 func prefixed(prefix string, names ...string) (all []string) {
