@@ -26,6 +26,7 @@ const (
 	readFromKai
 	goBack
 	leaveMemcached
+	forgetMemcached
 	moveBlocks
 )
 
@@ -83,8 +84,10 @@ func TestClientsMoveIn(t *testing.T) {
 	})
 	m.mustRun(compareAndRepair)
 
-	m.onProxies(leaveMemcached)
+	load.paused(func() { m.mustRun(leaveMemcached) }) // TestClientsLeaveMemcached has writes under way
 	m.awaitStage("gets", true)
+	load.await()
+	m.onProxies(forgetMemcached)
 	load.await()
 	load.stop()
 	if out, err := m.run(m.proxies[0], m.steps[compareAndRepair].command); err == nil ||
