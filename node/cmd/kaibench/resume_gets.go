@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-
 	"sync"
 	"time"
 )
