@@ -12,7 +12,7 @@ updates:
         patterns: ["go.opentelemetry.io/*", "github.com/prometheus/*"]
       others:
         patterns: ["*"]
-        exclude-patterns: ["github.com/dgraph-io/*", "github.com/hashicorp/memberlist"]
+        exclude-patterns: ["github.com/dgraph-io/*", "github.com/google/flatbuffers", "github.com/hashicorp/memberlist"]
 
   # These modules hold only checks and their tools.
   - package-ecosystem: gomod

@@ -75,7 +75,7 @@ services:
       - prometheus:/prometheus
   jaeger:
     <<: *monitoring
-    image: jaegertracing/all-in-one:1.75.0
+    image: jaegertracing/all-in-one:1.76.0
     command: [--memory.max-traces=20000]
     environment:
       OTEL_TRACES_SAMPLER: always_off # Jaeger would otherwise trace its own queries

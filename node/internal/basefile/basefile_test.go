@@ -189,6 +189,26 @@ func TestDamageIsNeverAbsence(t *testing.T) {
 	}
 }
 
+// An index is verified only when it is mapped. This relies on a panic of flatbuffers, which version 26.12 has removed.
+func TestDamagedKeyLengthInAMappedIndexIsAnError(t *testing.T) {
+	path := Path(t.TempDir())
+	keys := numbered(900)
+	s, _ := install(t, newDirectory(t, path, 1<<20), keys)
+	name, start, _ := s.Files()[0].Index()
+	data, err := os.ReadFile(path.of(name))
+	must(t, err)
+	length := []byte{byte(len(keys[0]) + versionLen), 0, 0, 0}
+	index := bytes.ReplaceAll(data[start:], append(length, "key-"...), []byte("\xff\xff\xff\x0fkey-"))
+	file, err := os.OpenFile(path.of(name), os.O_WRONLY, 0)
+	must(t, err)
+	_, err = file.WriteAt(index, start)
+	must(t, errors.Join(err, file.Close()))
+
+	if enc, _, err := s.Get(nil, []byte(keys[0])); !errors.Is(err, record.ErrCorrupt) {
+		t.Errorf("the lookup returned %q, %v", enc, err)
+	}
+}
+
 func TestFilesOutliveTheirReadersOnly(t *testing.T) {
 	path := Path(t.TempDir())
 	d := newDirectory(t, path, 16<<10)
