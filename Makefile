@@ -179,7 +179,7 @@ packages: ## Install from the .deb, the archive and a git clone, and serve a req
 check-full: ## Run the slow checks that .ci/run leaves out (SHARD=name; .ci/full --list names them)
 	@.ci/full $(SHARD)
 
-##@ Console (needs Node.js 18.18 or later and npm; the tests also need Linux and Chromium)
+##@ Console (needs Node.js 20.19 or later and npm; the tests also need Linux and Chromium)
 .PHONY: console-tools console console-lint console-test screenshot
 
 UI       := node/console/ui
