@@ -63,17 +63,33 @@ func TestReleasesCarryTheNotices(t *testing.T) {
 	if err := os.WriteFile(binary, nil, 0o755); err != nil { // spares compressing it
 		t.Fatal(err)
 	}
-	artifacts := must(release{version: "v1"}.artifacts("linux", "amd64", binary))
-	deb := artifacts[1].data
-	const arHeader = 60
-	data := deb[bytes.Index(deb, []byte("data.tar.gz"))+arHeader:]
-	if member(t, artifacts[0].data, noticesName) != text || member(t, data, noticesName) != text {
-		t.Error("the archive or the package has other notices")
+	archives := must(release{version: "v1"}.artifacts("darwin", "arm64", binary))
+	if member(t, archives[0].data, noticesName) != text {
+		t.Error("the archive has other notices")
 	}
 
 	dockerfile := string(must(os.ReadFile("Dockerfile")))
 	if !regexp.MustCompile(`COPY --from=binaries (.|\\\n)*/LICENSE (.|\\\n)*/` + noticesName).MatchString(dockerfile) {
 		t.Error("the image lacks the license or the notices")
+	}
+}
+
+func TestPackageCarriesTheNotices(t *testing.T) {
+	if os.Getenv("KAI_PACKAGES") == "" {
+		t.Skip("KAI_PACKAGES is not set: make packages runs this test, which downloads nfpm")
+	}
+	t.Chdir("../../..")
+	const text = "the notices\n"
+	dir := t.TempDir()
+	for _, name := range []string{"kai", noticesName} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	deb := must(release{version: "v1"}.artifacts("linux", "amd64", filepath.Join(dir, "kai")))[1].data
+	const arHeader = 60
+	if member(t, deb[bytes.Index(deb, []byte("data.tar.gz"))+arHeader:], noticesName) != text {
+		t.Error("the package has other notices")
 	}
 }
 
