@@ -2,8 +2,9 @@
 
 SHELL := /bin/sh
 export CGO_ENABLED := 0
-# -trimpath is part of the build cache's key. With it set everywhere, each dependency is compiled only once.
-override GOFLAGS := $(filter-out -trimpath,$(or $(GOFLAGS),$(shell go env GOFLAGS 2>/dev/null))) -trimpath
+# These flags are part of the build cache's key. With them set everywhere, each dependency is compiled only once.
+SHARED_FLAGS := -tags=disable_grpc_modules -trimpath
+override GOFLAGS := $(SHARED_FLAGS) $(filter-out $(SHARED_FLAGS),$(or $(GOFLAGS),$(shell go env GOFLAGS 2>/dev/null)))
 export GOFLAGS
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)

@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 
 # The same flags as in the Makefile, so that every step shares one build cache.
-GOFLAGS="$(go env GOFLAGS) -trimpath"
+GOFLAGS="-tags=disable_grpc_modules -trimpath $(go env GOFLAGS)"
 CI_RESULTS=$(mktemp -d) # bin/testrun records every test's result here
 export CGO_ENABLED=0 GOFLAGS CI_RESULTS
 lane=

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"cloud.google.com/go/storage"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"gocloud.dev/blob"
 )
@@ -32,15 +31,14 @@ type listStart string
 func startAfter(rest string) func(as func(any) bool) error {
 	return func(as func(any) bool) error {
 		var amazon *s3.ListObjectsV2Input
-		var google *storage.Query
 		var dir *listStart
 		switch {
 		case as(&amazon) && amazon.ContinuationToken == nil:
 			amazon.StartAfter = new(*amazon.Prefix + rest)
-		case as(&google):
-			google.StartOffset = google.Prefix + rest
 		case as(&dir):
 			*dir = listStart(rest)
+		default:
+			startGCSListing(as, rest)
 		}
 		return nil
 	}

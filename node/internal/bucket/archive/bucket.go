@@ -4,15 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"strings"
 	"sync"
 
-	"cloud.google.com/go/compute/metadata"
 	"gocloud.dev/blob"
-	"gocloud.dev/blob/gcsblob"
-	"gocloud.dev/blob/s3blob"
-	"golang.org/x/oauth2/google"
 
 	"kai/backup"
 )
@@ -55,22 +50,6 @@ func Open(ctx context.Context, o BucketOptions, create bool) (*backup.Bucket, er
 		Bucket: b, Key: key, Up: backup.NewPace(o.UploadRate), Down: backup.NewPace(o.DownloadRate),
 		AllowUnauthenticated: o.AllowUnauthenticated, RequireSigned: o.RequireSigned,
 	}, nil
-}
-
-func openRemote(ctx context.Context, text string) (*blob.Bucket, error) {
-	u, err := url.Parse(text)
-	if err != nil {
-		return nil, err
-	}
-	switch u.Scheme {
-	case gcsblob.Scheme:
-		mux := new(blob.URLMux) // it applies the prefix
-		mux.RegisterBucket(u.Scheme, gcsOpener{google.FindDefaultCredentialsWithParams, metadata.OnGCE})
-		return mux.OpenBucketURL(ctx, u)
-	case s3blob.Scheme:
-		u = withChecksumDefaults(u)
-	}
-	return blob.DefaultURLMux().OpenBucketURL(ctx, u)
 }
 
 // Bucket owns a node's bucket handle and opens it on first use. It is safe for concurrent use.
