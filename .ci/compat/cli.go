@@ -28,7 +28,8 @@ func (f facts) addVariables(kai cli) error {
 }
 
 // flagLine matches a flag in cobra's help: shorthand, name, type and default.
-var flagLine = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)(?: (\S+))?  .*?(?:\(default ([^()]*)\))?$`)
+var flagLine = regexp.MustCompile(
+	`(?m)^  (?:(-\w), |    )(--[\w-]+)(?:\[=true\|false])?(?: (\S+))?  .*?(?:\(default ([^()]*)\))?$`)
 
 // addCommands records the command at path, its flags and, recursively, whatever shell completion offers after it.
 func (f facts) addCommands(kai cli, path ...string) error {

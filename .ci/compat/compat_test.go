@@ -174,6 +174,7 @@ func TestCommands(t *testing.T) {
 		},
 		edit{"prose", "reworded (at length)", ""},
 		edit{"trace", "requests", "kai trace: removed"},
+		edit{"--older", "--older[=true|false]", ""},
 		edit{"--older", "--force", "kai trace --older: removed"},
 		edit{"-n,", "   ", "kai trace -n: removed"},
 		edit{"int", "duration", "--number: changed"},
