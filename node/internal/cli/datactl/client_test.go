@@ -29,7 +29,7 @@ func serve(t *testing.T, reply func(words []string) string) Server {
 		defer nc.Close()
 		for lines := bufio.NewScanner(nc); lines.Scan(); {
 			words := strings.Fields(lines.Text())
-			if (words[0] == "set" || words[0] == "add") && lines.Scan() {
+			if (words[0] == "set" || words[0] == "add" || words[0] == "ms") && lines.Scan() {
 				words = append(words, lines.Text())
 			}
 			mu.Lock()

@@ -78,6 +78,8 @@ func (f *fakeStore) reply(words []string) (reply string) {
 	switch words[0] {
 	case "version":
 		return "VERSION 1.6.38\r\n"
+	case "mn":
+		return "MN\r\n"
 	case "kai_bulk":
 		return "OK 0 0\r\n"
 	case "lru_crawler":
@@ -102,6 +104,12 @@ func (f *fakeStore) reply(words []string) (reply string) {
 	case words[0] == "add":
 		f.put(words[1], fakeItem{value: words[5], ttl: -1})
 		return "STORED\r\n"
+	case words[0] == "ms" && found && slices.Contains(words, "ME"):
+		return "NS\r\n"
+	case words[0] == "ms":
+		f.put(words[1], fakeItem{value: words[len(words)-1], ttl: -1})
+		it, _ = f.get(words[1])
+		return fmt.Sprintf("HD c%d\r\n", it.token)
 	case words[0] == "md" && words[2] != fmt.Sprint("C", it.token):
 		return "EX\r\n"
 	case words[0] == "md":

@@ -64,16 +64,14 @@ func (it item) where() string {
 type batch struct {
 	items []item
 	bytes int64
-	// sent means that the items have been sent before, so the import itself may have stored one that exists.
-	sent bool
-	// written has the records that the import has stored, or may have.
-	written []Record
+	added []added
 }
 
 type importer struct {
 	ImportOptions
 	target Server
 	memory *semaphore.Weighted
+	mode   storeMode
 	origin *origin // nil unless deletions are followed
 	mu     sync.Mutex
 	counts Imported
@@ -84,9 +82,18 @@ type importer struct {
 // an error, the counts say how far it got.
 func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imported, error) {
 	im := &importer{ImportOptions: o, target: s, memory: semaphore.NewWeighted(importMemory)}
+	if o.Missing {
+		im.mode = storeAdd
+	}
 	if o.Missing && o.From.isMemcached() {
-		im.origin = &origin{reader: Reader{o.From.unconnected()}}
-		defer im.origin.reader.Close()
+		known, err := s.knowsMeta(ctx)
+		if err != nil {
+			return Imported{}, err
+		}
+		if known {
+			im.mode, im.origin = storeAddForToken, &origin{reader: Reader{o.From.unconnected()}}
+			defer im.origin.reader.Close()
+		}
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	queues := make([]chan batch, s.allowance.senders())
@@ -160,7 +167,7 @@ func (im *importer) send(ctx context.Context, queue <-chan batch) error {
 				return err
 			}
 			if im.origin != nil {
-				if err := im.origin.followDeletions(ctx, c, b.written); err != nil {
+				if err := im.origin.followDeletions(ctx, c, b.added); err != nil {
 					return err
 				}
 			}
@@ -172,9 +179,8 @@ func (im *importer) send(ctx context.Context, queue <-chan batch) error {
 // store sends a batch and leaves in it what must be repeated: the records that failed temporarily, and later ones of
 // the same keys.
 func (im *importer) store(c *conn, b *batch) (failure error) {
-	defer func() { b.sent = true }()
 	for _, it := range b.items {
-		c.writeStore(it.Record, im.Missing)
+		c.writeStore(it.Record, im.mode)
 	}
 	if err := c.w.Flush(); err != nil {
 		return err
@@ -187,9 +193,9 @@ func (im *importer) store(c *conn, b *batch) (failure error) {
 	var again []item
 	repeated := map[string]bool{}
 	for i, it := range b.items {
-		stored, err := c.readStored()
-		if im.origin != nil && err == nil && (stored || b.sent) {
-			b.written = append(b.written, it.Record)
+		stored, token, err := c.readStored()
+		if token != "" {
+			b.added = append(b.added, added{it.Record, token})
 		}
 		var reply *ReplyError
 		switch {

@@ -3,10 +3,8 @@ package datactl
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 )
 
@@ -15,40 +13,48 @@ import (
 // While a proxy writes to both servers, add keeps the import from undoing a later write, with one exception: a key
 // that is deleted between the import's read and its add is absent, and the add brings it back. So the import looks at
 // the origin again after each add. A deletion that comes later still finds the record in the target, and removes it.
+//
+// The import knows its own record only by the cas token in the reply to its add. An equal value proves nothing, because
+// a client may have stored it. If that reply is lost, the record stays, and a comparison finds it.
 type origin struct {
 	mu     sync.Mutex
 	reader Reader
 }
 
-// followDeletions deletes from the target those of the written records whose keys the origin no longer has.
-func (o *origin) followDeletions(ctx context.Context, target *conn, written []Record) error {
-	gone, err := o.lacks(ctx, written)
-	if err != nil || len(gone) == 0 {
-		return err
+// added is a record that the import has stored.
+type added struct {
+	Record
+	token string
+}
+
+// knowsMeta reports whether s is a node that has the meta commands, which release 0.1.0 lacks.
+func (s Server) knowsMeta(ctx context.Context) (known bool, err error) {
+	if !s.isKai {
+		return false, nil
 	}
-	keys := make([][]byte, len(gone))
-	for i, r := range gone {
-		keys[i] = r.Key
-	}
-	states, err := target.observe(ctx, keys, true)
+	c := s.unconnected()
+	defer c.close()
+	err = c.retry(ctx, func() error {
+		line, err := c.ask("mn")
+		if known = string(line) == "MN"; err != nil || known || refusesCommand(line) {
+			return err
+		}
+		return &ReplyError{string(line)}
+	})
+	return known, err
+}
+
+// followDeletions deletes from the target those of the records whose keys the origin no longer has.
+func (o *origin) followDeletions(ctx context.Context, target *conn, records []added) error {
+	gone, err := o.lacks(ctx, records)
 	if err != nil {
 		return err
 	}
-	tokens := map[string]string{}
-	var unchanged []Record
-	for i, r := range gone {
-		if s := states[i]; s.exists() && s.digest == sha256.Sum256(r.Value) && s.flags == r.Flags {
-			tokens[string(r.Key)], unchanged = s.token, append(unchanged, r)
-		}
-	}
-	// A client may have stored the same value again. If it did so before the token was read, the origin has the key
-	// now. If it does so later, the token no longer matches.
-	if gone, err = o.lacks(ctx, unchanged); err != nil {
-		return err
-	}
 	for _, r := range gone {
-		err := target.retry(ctx, func() error { return target.deleteVersion(r.Key, tokens[string(r.Key)]) })
-		if err != nil {
+		if r.Expires != 0 && r.Expires <= target.server.now()+expirySlack {
+			continue // it expires in the target too, unless a client has touched it there, which keeps the token
+		}
+		if err := target.retry(ctx, func() error { return target.deleteVersion(r.Key, r.token) }); err != nil {
 			return fmt.Errorf("cannot delete key %q, which memcached no longer has: %w", r.Key, err)
 		}
 	}
@@ -56,8 +62,8 @@ func (o *origin) followDeletions(ctx context.Context, target *conn, written []Re
 }
 
 // lacks returns the records whose keys have no value in the origin.
-func (o *origin) lacks(ctx context.Context, records []Record) ([]Record, error) {
-	absent := make(map[string]Record, len(records))
+func (o *origin) lacks(ctx context.Context, records []added) (map[string]added, error) {
+	absent := make(map[string]added, len(records))
 	for _, r := range records {
 		absent[string(r.Key)] = r
 	}
@@ -70,7 +76,7 @@ func (o *origin) lacks(ctx context.Context, records []Record) ([]Record, error) 
 	if err != nil {
 		return nil, fmt.Errorf("cannot check %s for deleted keys: %w", o.reader.conn.server.Addr, err)
 	}
-	return slices.Collect(maps.Values(absent)), nil
+	return absent, nil
 }
 
 // deleteVersion deletes a key if it still has the given cas token.

@@ -2,56 +2,97 @@ package datactl
 
 import (
 	"context"
-	"strings"
 	"testing"
+	"time"
 )
 
-// In each case, memcached has k=old, and deletes it between the import's read and its add.
+func importMissing(t *testing.T, memcached, kai *fakeStore, expires int64) error {
+	source, target := greet(t, memcached.serve(t, memcachedStats)), greet(t, kai.serve(t, kaiStats))
+	records := func(ctx context.Context, yield func(int64, Record, error) error) error {
+		return source.Records(ctx, "", func(r Record) error {
+			r.Expires = expires
+			return yield(0, r, nil)
+		})
+	}
+	_, err := target.Import(t.Context(), records, ImportOptions{Missing: true, From: source, Progress: func(int64) {}})
+	return err
+}
+
+// In each case, memcached has k=old, and loses it between the import's read and its add.
 func TestImportUndoesNoLaterWrite(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		// A client writes value to both servers just before the cluster gets the command when.
+		// A client writes value to the cluster at the moment when.
 		when, value string
-		// direct means that it writes only to the cluster. lost means that the reply to the first add is lost.
-		direct, lost bool
+		// failure is the reply to the first add, which is not applied.
+		failure string
 	}{
 		{name: "nothing follows"},
-		{name: "the reply to add is lost", lost: true},
-		{name: "a set before the add", when: "add", value: "new"},
-		{name: "a set after the add", when: "mg", value: "new"},
-		{name: "the same value after the add", when: "mg", value: "old"},
-		{name: "the same value before the deletion", when: "md", value: "old"},
-		{name: "the cluster had the same value", when: "add", value: "old", direct: true},
-		{name: "a set in the cluster only", when: "mg", value: "new", direct: true},
+		{name: "the add is repeated", failure: "SERVER_ERROR no quorum (not applied)\r\n"},
+		{name: "a set before the add", when: "before add", value: "new"},
+		{name: "a set after the add", when: "after add", value: "new"},
+		{name: "the same value before the add", when: "before add", value: "old"},
+		{name: "the same value before an add that is repeated", when: "before add", value: "old", failure: hangUp},
+		{name: "the same value after the add", when: "after add", value: "old"},
+		{name: "the same value before the deletion", when: "before md", value: "old"},
 	} {
 		memcached, kai, adds := newStore("k=old", "stays=1"), newStore(), 0
+		reach := func(moment string) {
+			if moment == c.when {
+				kai.put("k", fakeItem{value: c.value, ttl: -1})
+			}
+		}
 		kai.before = func(words []string) string {
 			if len(words) < 2 || words[1] != "k" {
 				return ""
 			}
-			if words[0] == "add" {
-				adds++
-				memcached.remove("k")
+			if words[0] != "add" && words[0] != "ms" {
+				reach("before " + words[0])
+				return ""
 			}
-			if it := (fakeItem{value: c.value, ttl: -1}); words[0] == c.when {
-				if kai.put("k", it); !c.direct {
-					memcached.put("k", it)
-				}
+			memcached.remove("k")
+			reach("before add")
+			defer reach("after add")
+			if adds++; adds == 1 && c.failure != "" {
+				return c.failure
 			}
-			if words[0] == "add" && adds == 1 && c.lost {
-				return strings.Replace(kai.reply(words), "STORED", "SERVER_ERROR timeout (outcome unknown)", 1)
-			}
-			return ""
+			return kai.reply(words)
 		}
-		source, target := greet(t, memcached.serve(t, memcachedStats)), greet(t, kai.serve(t, kaiStats))
-		records := func(ctx context.Context, yield func(int64, Record, error) error) error {
-			return source.Records(ctx, "", func(r Record) error { return yield(0, r, nil) })
-		}
-		options := ImportOptions{Missing: true, From: source, Progress: func(int64) {}}
-		_, err := target.Import(t.Context(), records, options)
+		err := importMissing(t, memcached, kai, 0)
 		got, _ := kai.get("k")
 		if other, _ := kai.get("stays"); err != nil || got.value != c.value || other.value != "1" {
 			t.Errorf("%s: got %q and %q, want %q and 1: %v", c.name, got.value, other.value, c.value, err)
 		}
+	}
+}
+
+// A client may have touched the cluster's record, which does not change its token.
+func TestImportLeavesExpiryToTheCluster(t *testing.T) {
+	memcached, kai := newStore("k=old"), newStore()
+	kai.before = func(words []string) string {
+		if len(words) > 1 && words[1] == "k" {
+			memcached.remove("k")
+		}
+		if words[0] == "md" {
+			t.Error("the import deleted a key that has only expired in memcached")
+		}
+		return ""
+	}
+	if err := importMissing(t, memcached, kai, time.Now().Unix()+expirySlack); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestImportMissingWithoutMetaCommands(t *testing.T) {
+	kai := newStore()
+	kai.before = func(words []string) string {
+		if words[0] == "mn" || words[0] == "ms" {
+			return "ERROR\r\n"
+		}
+		return ""
+	}
+	err := importMissing(t, newStore("k=old"), kai, 0)
+	if got, _ := kai.get("k"); err != nil || got.value != "old" {
+		t.Errorf("got %q, %v", got.value, err)
 	}
 }

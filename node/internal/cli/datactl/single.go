@@ -99,11 +99,11 @@ func (s Server) Get(ctx context.Context, key []byte) (r Record, err error) {
 // Set stores a record.
 func (s Server) Set(ctx context.Context, r Record) error {
 	return s.once(ctx, func(c *conn) error {
-		c.writeStore(r, false)
+		c.writeStore(r, storeSet)
 		if err := c.w.Flush(); err != nil {
 			return err
 		}
-		_, err := c.readStored()
+		_, _, err := c.readStored()
 		return err
 	})
 }
@@ -142,17 +142,26 @@ func (c *conn) readDeleted() error {
 	return &ReplyError{string(line)}
 }
 
+// storeMode says how a record is stored. Its value is the flags that ms needs for that.
+type storeMode string
+
+const (
+	storeSet         storeMode = ""
+	storeAdd         storeMode = " ME"
+	storeAddForToken storeMode = " ME c"
+)
+
 // writeStore buffers a set, or an add. A write error is reported by the next Flush.
-func (c *conn) writeStore(r Record, add bool) {
+func (c *conn) writeStore(r Record, mode storeMode) {
 	b := c.w.AvailableBuffer()
-	if needsBase64(r.Key) {
-		b = fmt.Appendf(b, "ms %s %d b F%d T%d", encode(r.Key), len(r.Value), r.Flags, r.Expires)
-		if add {
-			b = append(b, " ME"...)
-		}
-	} else {
+	switch {
+	case needsBase64(r.Key):
+		b = fmt.Appendf(b, "ms %s %d b F%d T%d%s", encode(r.Key), len(r.Value), r.Flags, r.Expires, mode)
+	case mode == storeAddForToken:
+		b = fmt.Appendf(b, "ms %s %d F%d T%d%s", r.Key, len(r.Value), r.Flags, r.Expires, mode)
+	default:
 		command := "set "
-		if add {
+		if mode == storeAdd {
 			command = "add "
 		}
 		b = append(append(b, command...), r.Key...)
@@ -165,18 +174,24 @@ func (c *conn) writeStore(r Record, add bool) {
 	c.w.WriteString("\r\n")
 }
 
-func (c *conn) readStored() (stored bool, err error) {
+// readStored reads the reply to writeStore. It returns the new record's cas token if the reply has one.
+func (c *conn) readStored() (stored bool, token string, err error) {
 	line, err := c.line()
 	if err != nil {
-		return false, err
+		return false, "", err
 	}
-	switch word, _, _ := bytes.Cut(line, []byte(" ")); string(word) {
+	switch word, flags, _ := bytes.Cut(line, []byte(" ")); string(word) {
 	case "STORED", "HD":
-		return true, nil
+		for flag := range bytes.FieldsSeq(flags) {
+			if flag[0] == 'c' {
+				token = string(flag[1:])
+			}
+		}
+		return true, token, nil
 	case "NOT_STORED", "NS":
-		return false, nil
+		return false, "", nil
 	}
-	return false, &ReplyError{string(line)}
+	return false, "", &ReplyError{string(line)}
 }
 
 // metaGet reads a value, its flags and its expiry at one instant. The reply has the time to live, which is rounded,
