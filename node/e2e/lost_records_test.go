@@ -107,11 +107,27 @@ func (c *cluster) mustServeAll(keys *keyLedger, n *node) {
 	}
 }
 
+func (n *node) repairs() int { return strings.Count(n.logged(), "a damaged partition is repaired") }
+
+// damageAndRead damages a value on a node, and reads all keys through it until that causes a repair. Every read must
+// be right. One pass may miss the damage, because gets avoid a replica that has just lagged, even the node's own.
+func (c *cluster) damageAndRead(keys *keyLedger, n *node, pattern, key string) {
+	c.t.Helper()
+	before := n.repairs()
+	c.flipValue(n, pattern, key)
+	eventually(c.t, slow, "a get causes a repair", func() error {
+		if c.mustServeAll(keys, n); n.repairs() == before {
+			return fmt.Errorf("node %s has not repaired the damage in %s", n.name, pattern)
+		}
+		return nil
+	})
+}
+
 // awaitRepairs waits until the node has repaired at least so many partitions, and has no damaged one left.
 func (c *cluster) awaitRepairs(n *node, least int) (repairs int) {
 	c.t.Helper()
 	eventually(c.t, slow, "the damage is repaired", func() error {
-		repairs = strings.Count(n.logged(), "a damaged partition is repaired")
+		repairs = n.repairs()
 		if damaged, err := n.metric("kai_replica_damaged_partitions"); err != nil || damaged > 0 || repairs < least {
 			return fmt.Errorf("%d partitions are damaged after %d repairs: %v", damaged, repairs, err)
 		}
@@ -128,11 +144,9 @@ func TestDamagedReplicaIsRepaired(t *testing.T) {
 	c.mustStart(n)
 	c.awaitRecords()
 
-	c.flipValue(n, "table/*.sst", "victim-1501")
-	c.mustServeAll(keys, n)
+	c.damageAndRead(keys, n, "table/*.sst", "victim-1501")
 	repairs := c.awaitRepairs(n, 1)
-	c.flipValue(n, "blobs/*.blob", "victim-1500")
-	c.mustServeAll(keys, n)
+	c.damageAndRead(keys, n, "blobs/*.blob", "victim-1500")
 	repairs = c.awaitRepairs(n, repairs+1)
 
 	c.check(n.stop())
@@ -152,8 +166,7 @@ func TestDamagedReplicaIsRepaired(t *testing.T) {
 	c.awaitRecords()
 	eventually(t, slow, "the moves have ended", func() error { return c.balanced(3 * 8) })
 	repairs = c.awaitRepairs(n, 0)
-	c.flipValue(n, "base/*.base", "victim-1502")
-	c.mustServeAll(keys, n)
+	c.damageAndRead(keys, n, "base/*.base", "victim-1502")
 	c.awaitRepairs(n, repairs+1)
 	c.awaitRecords()
 }
