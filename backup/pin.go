@@ -21,11 +21,11 @@ const (
 )
 
 // leased reports whether a holder may lose its hold on purging while it still runs. A restore may not, because only
-// tombstones keep it from bringing deleted keys back. A loading replica refuses purges itself, and a hibernation or a
-// seal needs only the snapshot.
+// tombstones keep it from bringing deleted keys back. A loading replica refuses purges itself, and a hibernation, a
+// seal or "kai backup create" needs only the snapshot.
 func leased(holder string) bool {
 	kind, _, _ := strings.Cut(holder, "-")
-	return kind == "founder" || kind == "hibernation" || kind == "seal"
+	return kind == "founder" || kind == "hibernation" || kind == "seal" || kind == "create"
 }
 
 // pin is the content of pins/<name>: somebody reads a snapshot.

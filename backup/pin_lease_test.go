@@ -9,6 +9,7 @@ import (
 func TestPinOfALostHolder(t *testing.T) {
 	for holder, stopsPurging := range map[string]bool{
 		"founder-a": false, "hibernation-a": false, "seal-a": false, "seal": false, "restore": true, "recover": true,
+		"create": false,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f, b := newFaultBucket(1)

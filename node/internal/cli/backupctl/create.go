@@ -41,6 +41,11 @@ func (c Controller) Create(ctx context.Context, opts CreateOptions) (catalog.Inf
 			"this snapshot", st.NodeID, st.Backup.URL, opts.URL)
 	}
 	begin := catalog.NewBegin(c.Bucket, st, cmp.Or(opts.Name, catalog.ManualName()))
+	unpin, err := c.pin(ctx, &backup.Manifest{Begin: begin}, "create", false)
+	if err != nil {
+		return catalog.Info{}, err
+	}
+	defer unpin()
 	err = catalog.Announce(ctx, c.Bucket, begin, archive.Patience)
 	if gcerrors.Code(err) == gcerrors.FailedPrecondition {
 		err = fmt.Errorf("snapshot %q already exists: choose another --name", begin.Snapshot)
@@ -55,6 +60,8 @@ func (c Controller) Create(ctx context.Context, opts CreateOptions) (catalog.Inf
 	return catalog.Describe(m), nil
 }
 
+// awaitSnapshot polls until a snapshot is complete. The caller must pin it before announcing it, because a later
+// snapshot and a prune can remove it between two polls.
 func (c Controller) awaitSnapshot(ctx context.Context, b backup.Begin, wait time.Duration) (*backup.Manifest, error) {
 	task := c.Progress.Start("uploading", "partitions")
 	defer task.Finish()

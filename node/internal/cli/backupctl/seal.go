@@ -163,6 +163,12 @@ func (s *sealer) snapshot(ctx context.Context) (next sealPhase, err error) {
 	if s.full {
 		begin.Snapshot += "-full"
 	}
+	unpin, err := s.pin(ctx, &backup.Manifest{Begin: begin}, "seal", false)
+	if err != nil {
+		return next, err
+	}
+	s.unpin()
+	s.unpin = unpin
 	if err := catalog.Announce(ctx, s.Bucket, begin, archive.Patience); err != nil {
 		return next, err
 	}
@@ -174,12 +180,6 @@ func (s *sealer) snapshot(ctx context.Context) (next sealPhase, err error) {
 		return next, fmt.Errorf("snapshot %s has another cluster or key than requested: check who else writes to "+
 			"the bucket", begin.Snapshot)
 	}
-	unpin, err := s.pin(ctx, s.manifest, "seal", false)
-	if err != nil {
-		return next, err
-	}
-	s.unpin()
-	s.unpin = unpin
 	return phaseReadBack, nil
 }
 
