@@ -25,6 +25,7 @@ need() {
     echo "$log" >&2
     return 1
   }
+  go clean -testcache # go test would repeat the results of tests that skipped for lack of these packages
 }
 
 # step COMMAND...: runs a command and records its result and times. A failure does not stop later steps.
