@@ -61,6 +61,8 @@ func TestNearestGetsAskNobodyAndAllocateNothing(t *testing.T) {
 func TestOwnWritesAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := steady(t)
+		// Every replica must get every write, but a wide promise can overtake the write that asks for it.
+		r.nodes[0].opts.WideAfter = -1
 		s, results := nearestSession(t, r), make([]record.Result, 1)
 		for i := range 20 * ownKeys {
 			s.Execute([]record.Op{{Kind: record.Set, Key: fmt.Append(nil, "key", i)}}, results)
