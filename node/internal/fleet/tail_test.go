@@ -104,10 +104,15 @@ func (e *episode) change(m *machine, first, end int) {
 // fillSnapshot writes every key and waits until a snapshot has them. It needs a short KAI_BACKUP_INTERVAL.
 func (e *episode) fillSnapshot() error {
 	e.setAll(e.all()[0])
-	written := time.Now()
-	return e.await("a snapshot has every key", func() string {
+	return e.awaitKnownSnapshot(time.Now())
+}
+
+// awaitKnownSnapshot waits until every node knows a snapshot with a later cut. A story begins when the bucket has the
+// first snapshot, but a node can close the log only once it has seen one there.
+func (e *episode) awaitKnownSnapshot(after time.Time) error {
+	return e.await("every node knows a snapshot", func() string {
 		for _, m := range e.all() {
-			if !m.running().Data().Archiver.Newest().After(written) {
+			if !m.running().Data().Archiver.Newest().After(after) {
 				return m.name + " knows none"
 			}
 		}
@@ -115,7 +120,22 @@ func (e *episode) fillSnapshot() error {
 	})
 }
 
+// stallProver makes the bucket stop answering the first node that reads the log, which is the prover.
+func (e *episode) stallProver() {
+	var cutOff atomic.Bool
+	for _, m := range e.all() {
+		m.outages.chosen.Store(new(func(r simbucket.Request) simbucket.Fault {
+			if r.Op == simbucket.Read && strings.HasPrefix(r.Key, "log/") && !cutOff.Swap(true) {
+				m.outages.silent.Add(1)
+			}
+			return simbucket.None
+		}))
+	}
+}
+
 func frequentSnapshots(p *Plan) { p.BackupInterval = time.Minute }
+
+func distantBucket(p *Plan) { p.BucketLatency = 100 * time.Millisecond }
 
 // slowLoads makes resumed nodes serve, and hibernate again, before they have loaded the base.
 func slowLoads(p *Plan) { p.LoadTime = 20 * time.Second }
@@ -220,23 +240,29 @@ var tailStories = map[string]tailStory{
 		})
 	}},
 	"a node that cannot upload": {rareRounds, func(e *episode) error {
+		if err := e.awaitKnownSnapshot(time.Time{}); err != nil {
+			return err
+		}
 		e.setAll(e.all()[0])
 		defer during(&e.all()[2].outages.silent)()
 		return e.cycle(5*time.Second, true)
 	}},
-	"a prover that stalls": {func(p *Plan) { p.BucketLatency = 100 * time.Millisecond }, func(e *episode) error {
-		e.setAll(e.all()[0])
-		// The first node that reads the log is the prover. The bucket never answers it again.
-		var cutOff atomic.Bool
-		for _, m := range e.all() {
-			m.outages.chosen.Store(new(func(r simbucket.Request) simbucket.Fault {
-				if r.Op == simbucket.Read && strings.HasPrefix(r.Key, "log/") && !cutOff.Swap(true) {
-					m.outages.silent.Add(1)
-				}
-				return simbucket.None
-			}))
+	"a prover that stalls": {distantBucket, func(e *episode) error {
+		if err := e.awaitKnownSnapshot(time.Time{}); err != nil {
+			return err
 		}
+		e.setAll(e.all()[0])
+		e.stallProver()
 		return e.cycle(5*time.Second, true)
+	}},
+	// With this seed, only the prover has seen the first snapshot, so the others need a final one.
+	"a stall in a new cluster": {func(p *Plan) { distantBucket(p); p.Seed = 20 }, func(e *episode) error {
+		e.setAll(e.all()[0])
+		e.stallProver()
+		if _, err := e.stopWithin(e.DrainTimeout); err != nil {
+			return err
+		}
+		return e.replaceAll()
 	}},
 	"a replica that has missed writes": {withoutRepair, func(e *episode) error {
 		m := e.all()
