@@ -146,9 +146,15 @@ func idle(p *Plan) {
 	p.Quiet, p.Partitions, p.AutoRecover, p.Pace, p.Tune = true, 16, 5*time.Minute, time.Minute, unhurried
 }
 
-// The hour has a scheduled snapshot and a prune, in a bucket that keeps the default of 24 snapshots.
+// Each hour has a scheduled snapshot and a prune, in a bucket that keeps the default of 24 snapshots. One hour is not
+// representative of a month: about once in nine, a node sees 30 s after the others that the snapshot is due, and they
+// poll until it is complete. LARGE=1 measures the second day, when each prune also deletes.
 func TestCostOfThreeIdleNodes(t *testing.T) {
 	const hoursPerMonth, perWrite, perRead, limit = 730, 5e-6, 0.4e-6, 1.50 // S3's list prices in dollars
+	start, period := 30*time.Minute, 3*time.Hour
+	if os.Getenv("LARGE") != "" {
+		start, period = start+24*time.Hour, 24*time.Hour
+	}
 	tell(t, idle, func(e *episode) error {
 		e.setAll(e.all()[0])
 		for i := range 24 {
@@ -156,14 +162,15 @@ func TestCostOfThreeIdleNodes(t *testing.T) {
 				return err
 			}
 		}
-		e.sleep(30*time.Minute - e.now())
+		e.sleep(start - e.now())
 		m := e.startMeter()
-		e.sleep(time.Hour)
+		e.sleep(period)
 		e.stopMeter()
-		writes, lists := m.count(simbucket.Write), m.count(simbucket.List)
-		reads := m.count(simbucket.Read, simbucket.Stat)
-		cost := hoursPerMonth * (float64(writes+lists)*perWrite + float64(reads)*perRead)
-		t.Logf("$%.2f a month for %d writes, %d listings and %d reads an hour: %s", cost, writes, lists, reads, m)
+		hourly := func(ops ...simbucket.Op) float64 { return float64(m.count(ops...)) / period.Hours() }
+		writes, lists, reads := hourly(simbucket.Write), hourly(simbucket.List), hourly(simbucket.Read, simbucket.Stat)
+		cost := hoursPerMonth * ((writes+lists)*perWrite + reads*perRead)
+		t.Logf("$%.2f a month for %.0f writes, %.0f listings and %.0f reads an hour; in %s: %s",
+			cost, writes, lists, reads, period, m)
 		if cost > limit {
 			return fmt.Errorf("the requests cost $%.2f a month", cost)
 		}
