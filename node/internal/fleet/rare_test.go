@@ -29,6 +29,42 @@ func loseFirstToResume(e *episode) error {
 	return nil
 }
 
+// loseReplacementAfterOutage loses a replacement as soon as it is ready. The survivors share a zone, so it first takes
+// its replicas from them and not from the lost machine. Both are then down for a while, so no node can add a replica.
+func loseReplacementAfterOutage(e *episode) error {
+	launchIn := func(zone string) *machine {
+		m := e.newMachine()
+		m.zone = zone
+		m.start(time.Second)
+		return m
+	}
+	first := e.all()
+	e.setAll(first[0])
+	survivors := []*machine{first[0], launchIn(first[0].zone)}
+	if err := e.awaitReady(survivors...); err != nil {
+		return err
+	}
+	first[1].terminate(e.ample())
+	if err := e.awaitHealthy(); err != nil {
+		return err
+	}
+	first[2].lose()
+	replacement := launchIn(first[1].zone)
+	e.sleep(20 * time.Second)
+	for _, m := range survivors {
+		m.powerOff()
+		m.start(20 * time.Second)
+	}
+	if err := e.awaitReady(replacement); err != nil {
+		return err
+	}
+	replacement.lose()
+	e.launch(1, time.Second)
+	return nil
+}
+
+func lateReplacement(p *Plan) { p.ReplaceAfter = 2 * time.Minute }
+
 // onlySnapshots leaves nothing from which a damaged partition could be rebuilt, and no write that would replace a pack.
 func onlySnapshots(p *Plan) { p.BackupContinuous, p.Quiet = 0, true }
 
@@ -137,6 +173,7 @@ func loseQuorumAfterDamage(e *episode) error {
 func TestRareFaults(t *testing.T) {
 	t.Run("a quorum is lost after damage", func(t *testing.T) { tell(t, onlySnapshots, loseQuorumAfterDamage) })
 	t.Run("the first node to resume is lost", func(t *testing.T) { tell(t, nil, loseFirstToResume) })
+	t.Run("a replacement is briefly alone", func(t *testing.T) { tell(t, lateReplacement, loseReplacementAfterOutage) })
 	t.Run("a hibernation meets damage", func(t *testing.T) { tell(t, onlySnapshots, hibernateOverDamage) })
 	t.Run("a resume meets damage", func(t *testing.T) { tell(t, onlySnapshots, resumeOverDamage) })
 	t.Run("keys change during a move", func(t *testing.T) { tell(t, nil, writeDuringAMove) })
@@ -145,6 +182,9 @@ func TestRareFaults(t *testing.T) {
 func TestRareFaultMutants(t *testing.T) {
 	t.Run("membership.Gather", func(t *testing.T) {
 		catch(t, errQuorumLost.Error(), nil, loseFirstToResume, "membership.Gather")
+	})
+	t.Run("topology.CensusQuorum", func(t *testing.T) {
+		catchForced(t, errQuorumLost.Error(), lateReplacement, loseReplacementAfterOutage, "topology.CensusQuorum")
 	})
 	t.Run("a hibernation reads nothing back", func(t *testing.T) {
 		catchForced(t, "until every key is read", onlySnapshots, hibernateOverDamage, "drain.ReadBack")

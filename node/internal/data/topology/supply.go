@@ -116,10 +116,16 @@ func (t *Topology) shortfall(staying, leaving map[ring.NodeID]bool) string {
 
 // lacksReplica reports whether fewer than n members stay although one of takers could become a member, or whether the
 // partition is moving to a node that does not stay. Incoming members do not count, because they are still copying.
+// A partition also lacks one unless a majority of its members has answered: the wait must not end during an outage
+// merely because the nodes that could add a replica are down.
 func lacksReplica(c ring.Configuration, n int, staying, leaving replicas.Set, takers []ring.NodeID) bool {
 	if replicas.Count(c.Members, leaving.Has) == len(c.Members) {
 		// A rollout has no member left to stop, and none of them is ready. The clients need their successors.
 		return false
+	}
+	answered := replicas.Count(c.Members, func(id ring.NodeID) bool { return staying[id] || leaving[id] })
+	if answered <= len(c.Members)/2 {
+		return true
 	}
 	outside := func(id ring.NodeID) bool { return !slices.Contains(c.Members, id) }
 	return replicas.Count(c.Members, staying.Has) < n && slices.ContainsFunc(takers, outside) ||

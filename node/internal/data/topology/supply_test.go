@@ -30,6 +30,8 @@ func TestLacksReplica(t *testing.T) {
 		{"its replacement is still copying", "abc", "abx", "abx", "", true},
 		{"another member could be added", "axc", "", "abx", "", true},
 		{"every running node is a member", "axc", "", "ax", "", false},
+		{"the new member is alone", "axc", "", "x", "", true},
+		{"a stopping member completes the majority", "axc", "", "x", "a", false},
 		{"a member is stopping", "abc", "", "abx", "c", true},
 		{"all members are stopping", "abc", "", "x", "abc", false},
 		{"one replica", "a", "", "ax", "", true},
