@@ -34,7 +34,7 @@ func TestShards(t *testing.T) {
 		[ "$call" != "$FAIL" ]`
 	files := map[string]string{"stubs/id": "#!/bin/sh\necho 0"}
 	for _, name := range []string{
-		"stubs/make", "stubs/go", "stubs/apt-get", "bin/testrun", ".dev/with-docker", ".dev/prove-test",
+		"stubs/make", "stubs/go", "stubs/apt-get", "stubs/flake8", "bin/testrun", ".dev/with-docker", ".dev/prove-test",
 	} {
 		files[name] = stub
 	}

@@ -2,13 +2,14 @@
 
 import sys
 import time
+from typing import Any
 
 import boto3
 import jmespath
 from botocore.config import Config
 
 
-def client(service):
+def client(service: str) -> Any:
     return boto3.client(service, endpoint_url=sys.argv[1], region_name="eu-central-1", config=Config(read_timeout=None))
 
 
@@ -16,12 +17,12 @@ ec2, s3, ecr, logs = map(client, ["ec2", "s3", "ecr", "logs"])
 ZONE = "eu-central-1a"
 
 
-def image(repository):
+def image(repository: str) -> None:
     manifest = '{"schemaVersion":2,"mediaType":"application/vnd.docker.distribution.manifest.v2+json","layers":[]}'
     ecr.put_image(repositoryName=repository, imageTag="proof", imageManifest=manifest)
 
 
-def bystanders(name):
+def bystanders(name: str) -> None:
     """Creates resources that look like those of another run."""
     tags = [{"Key": "kai-prove", "Value": name}]
     ami = ec2.describe_images()["Images"][0]["ImageId"]
@@ -43,7 +44,7 @@ def bystanders(name):
     client("secretsmanager").create_secret(Name=name + "/KAI_ADMIN_TOKEN", SecretString="1", Tags=tags)
 
 
-def tag_volumes(name):
+def tag_volumes(name: str) -> None:
     """Gives a group's data volumes the tags of its launch template. AWS does that at launch, but moto does not."""
     [template] = [t["LaunchTemplateId"] for t in ec2.describe_launch_templates()["LaunchTemplates"]
                   if t["LaunchTemplateName"].startswith(name)]
@@ -52,7 +53,7 @@ def tag_volumes(name):
     ec2.create_tags(Tags=tags, Resources=[v["VolumeId"] for v in ec2.describe_volumes()["Volumes"] if v["Size"] == 10])
 
 
-def use(name):
+def use(name: str) -> None:
     """Leaves what Docker and real nodes would: an image, versions of objects, and logs."""
     image(name)
     [bucket] = [b["Name"] for b in s3.list_buckets()["Buckets"] if b["Name"].startswith(name + "-kai-")]
@@ -66,7 +67,7 @@ def use(name):
     logs.put_log_events(**stream, logEvents=[{"timestamp": int(time.time() * 1000), "message": "a line of a node"}])
 
 
-def inventory():
+def inventory() -> None:
     """Prints everything that exists."""
     for service, call, query in [
         ("ec2", "describe_instances", "Reservations[].Instances[] | [?State.Name!='terminated'].InstanceId"),
