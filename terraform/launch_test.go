@@ -68,6 +68,8 @@ func checkFailedLaunches(t *testing.T, script string) {
 		"pulling 123456789012.dkr.": {"docker": login + `[ "$1" != pull ]`},
 		// The node refuses a setting, and each restart takes five seconds.
 		"keeps exiting": {"docker": login + `[ "$1" != exec ]`, "systemctl": `echo $(($(cat "$CLOCK") / 5))`},
+		// The node has another secret than its peers.
+		"cannot join": {"docker": login + `[ "$1" != exec ] || exit 7`},
 	} {
 		commands["sleep"] = strings.Replace(standIns["sleep"], " * 60", "", 1)
 		root, called, _ := run(t, script, commands)

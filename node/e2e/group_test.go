@@ -36,16 +36,21 @@ type testGroup struct {
 	t      *testing.T
 	ctx    context.Context
 	bucket string
+	secret string // the name of the one that the next template reads
 }
 
 func newTestGroup(t *testing.T) *testGroup {
 	wanted(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 8*slow)
 	t.Cleanup(cancel)
-	g := &testGroup{t: t, ctx: ctx, bucket: buckettest.S3(t)}
-	secret, err := exec.Command(os.Getenv("KAI_E2E_BIN"), "keygen").Output()
-	g.must(err)
-	g.Group = grouptest.New(t, grouptest.Options{Secrets: map[string]string{"arn": string(secret)}})
+	g := &testGroup{t: t, ctx: ctx, bucket: buckettest.S3(t), secret: "right"}
+	secrets := map[string]string{}
+	for _, name := range []string{"right", "wrong"} {
+		secret, err := exec.Command(os.Getenv("KAI_E2E_BIN"), "keygen").Output()
+		g.must(err)
+		secrets[name] = string(secret)
+	}
+	g.Group = grouptest.New(t, grouptest.Options{Secrets: secrets})
 	t.Cleanup(func() {
 		for _, i := range g.Launched() {
 			if t.Failed() {
@@ -68,7 +73,7 @@ func (g *testGroup) use(binary, commit string, more map[string]string) {
 	settings := map[string]string{"KAI_BACKUP_URL": g.bucket, "KAI_PARTITIONS": "16", "KAI_MEMORY_LIMIT": "256MiB"}
 	maps.Copy(settings, more)
 	variables := grouptest.Variables(settings)
-	variables["secrets"] = map[string]string{"KAI_CLUSTER_SECRET_FILE": "arn"}
+	variables["secrets"] = map[string]string{"KAI_CLUSTER_SECRET_FILE": g.secret}
 	script, err := grouptest.Render(userDataOf(g.t, commit), variables)
 	g.must(err)
 	g.SetTemplate(grouptest.Template{UserData: script, Binary: binary})
@@ -106,26 +111,37 @@ func TestGroupKeepsReleasedUserData(t *testing.T) {
 	}
 }
 
-// TestGroupAbandonsWrongSetting refreshes onto a mistyped setting. The launch must fail by itself, not by join_timeout,
-// and leave the group as it was. The corrected template then replaces an instance.
+// TestGroupAbandonsWrongSetting refreshes onto a mistyped setting, and onto another secret. Each launch must fail by
+// itself, not by join_timeout, and leave the group as it was. The corrected template then replaces an instance.
 func TestGroupAbandonsWrongSetting(t *testing.T) {
 	g, binary := newTestGroup(t), os.Getenv("KAI_E2E_BIN")
 	g.use(binary, "", nil)
 	g.must(g.Scale(g.ctx, 3))
 	g.eachKey("set")
 
-	g.use(binary, "", map[string]string{"KAI_EXPIRATON": "true"})
-	promised, cancel := context.WithTimeout(g.ctx, 2*slow)
-	defer cancel()
-	if err := g.Refresh(promised); !errors.Is(err, grouptest.ErrAbandoned) || len(g.Instances()) != 3 {
-		t.Fatalf("the refresh leaves %d instances: %v", len(g.Instances()), err)
-	}
-	failed := g.Launched()[3]
-	logs := strings.Join(failed.Reports(), "\n") + "\n" + failed.Log()
-	if !strings.Contains(logs, "instance setup failed") || !strings.Contains(logs, "KAI_EXPIRATON") {
-		t.Errorf("the logs must raise the alarm, and name the setting:\n%s", logs)
+	for i, wrong := range []struct {
+		name, secret string
+		settings     map[string]string
+	}{
+		{"KAI_EXPIRATON", "right", map[string]string{"KAI_EXPIRATON": "true"}},
+		{"KAI_CLUSTER_SECRET", "wrong", nil},
+	} {
+		g.secret = wrong.secret
+		g.use(binary, "", wrong.settings)
+		promised, cancel := context.WithTimeout(g.ctx, 2*slow)
+		err := g.Refresh(promised)
+		cancel()
+		if !errors.Is(err, grouptest.ErrAbandoned) || len(g.Instances()) != 3 {
+			t.Fatalf("%s: the refresh leaves %d instances: %v", wrong.name, len(g.Instances()), err)
+		}
+		failed := g.Launched()[3+i]
+		logs := strings.Join(failed.Reports(), "\n") + "\n" + failed.Log()
+		if !strings.Contains(logs, "instance setup failed") || !strings.Contains(logs, wrong.name) {
+			t.Errorf("the logs must raise the alarm, and name %s:\n%s", wrong.name, logs)
+		}
 	}
 
+	g.secret = "right"
 	g.use(binary, "", map[string]string{"KAI_EXPIRATION": "true"})
 	g.must(g.Replace(g.ctx, g.Instances()[0]))
 	g.eachKey("get")

@@ -36,6 +36,9 @@ func (m *Membership) Blocked() bool {
 	return m.founding.Load() == nil && (m.stalled.Load() || m.shutOut.Load() || m.bucketFails.Load())
 }
 
+// ShutOut reports whether the node has no cluster, and its own settings keep it from the peers that it has discovered.
+func (m *Membership) ShutOut() bool { return m.founding.Load() == nil && m.shutOut.Load() }
+
 // looked takes note of how the search for peers went: who was found, why that failed, why one of them did not answer, and why none can.
 func (m *Membership) looked(found []string, failed, unanswered, hidden error) {
 	var t *trouble

@@ -131,6 +131,7 @@ func (membership) Confirm(context.Context) error           { return nil }
 func (membership) Admit(ring.NodeID, uint64, uint64) error { return nil }
 func (membership) Changed() <-chan struct{}                { return nil }
 func (membership) Trouble() string                         { return "" }
+func (membership) ShutOut() bool                           { return false }
 func (membership) Blocked() bool                           { return false }
 func (membership) SetSlow(bool)                            {}
 

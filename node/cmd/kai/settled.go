@@ -16,8 +16,9 @@ import (
 
 // The exit codes that only kai settled has.
 const (
-	exitUnsettled = 5
-	exitStarting  = 6
+	exitUnsettled  = 5
+	exitStarting   = 6
+	exitCannotJoin = 7
 )
 
 func (a app) settledCommand() *cobra.Command {
@@ -34,7 +35,8 @@ Exit codes:
   1  no verdict, as from a node of release 0.5.0 or earlier
   3  the node is unreachable, or is not ready and may need an operator
   5  the node is ready, but the cluster has not settled
-  6  the node is not ready while it loads, recovers or receives replicas`,
+  6  the node is not ready while it loads, recovers or receives replicas
+  7  the node's settings, such as its secret, keep it from joining its peers`,
 		Example: `  kai settled --wait 1h
   kai settled --admin 10.0.0.5:11214 -o json`,
 		Args: cobra.NoArgs,
@@ -90,6 +92,8 @@ func unsettledCode(reason string) int {
 	switch reason {
 	case api.UnsettledNotReady, "":
 		return exitNotReady
+	case api.UnsettledCannotJoin:
+		return exitCannotJoin
 	case api.UnsettledLoading, api.UnsettledRecovering, api.UnsettledReceiving:
 		return exitStarting
 	}

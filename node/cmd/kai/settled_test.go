@@ -20,7 +20,7 @@ func runSettled(t *testing.T, node http.HandlerFunc, args ...string) (code int, 
 func TestSettledExitCodes(t *testing.T) {
 	for reason, want := range map[string]int{
 		"": 0, "not_ready": 3, "under_replicated": 5, "moving": 5, "uninformed": 5, "of_a_later_release": 5,
-		"loading": 6, "recovering": 6, "receiving": 6,
+		"loading": 6, "recovering": 6, "receiving": 6, "cannot_join": 7,
 	} {
 		sent := api.Settlement{Settled: reason == "", Reason: reason, Message: "\x1b[2J"}
 		node := func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(sent) }

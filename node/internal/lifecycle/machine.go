@@ -54,6 +54,8 @@ type Options struct {
 	Recovering func() bool
 	// Blocked reports whether the node cannot join or resume its cluster until an operator acts. It may be nil.
 	Blocked func() bool
+	// ShutOut reports whether the node's own settings keep it from joining its peers. It may be nil.
+	ShutOut func() bool
 	// OnReady is called once, when the node first becomes ready. It may be nil.
 	OnReady func()
 	// OnTransition is called for each transition, in order. It may read the Machine, but must not block or report to

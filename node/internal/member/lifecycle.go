@@ -13,6 +13,7 @@ func (m *Member) newLifecycle() *lifecycle.Machine {
 		PeerAddr: m.cfg.PeerAddr(), Expect: m.cfg.BootstrapExpect, Membership: m.o.Membership, Store: m.o.Store,
 		Links: m.Mesh.Status, LossAdvice: m.lossAdvice, OnReady: m.o.Ready, Logger: m.log,
 		Blocked:    func() bool { return m.membership.Blocked() || m.Drain.Blocked() },
+		ShutOut:    func() bool { return m.membership.ShutOut() },
 		Recovering: func() bool { return m.Recoverer.Recovering() },
 	}))
 }

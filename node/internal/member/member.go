@@ -104,6 +104,7 @@ type Membership interface {
 	WhenFounded() <-chan struct{}
 	Provisional() bool
 	Blocked() bool
+	ShutOut() bool
 	Confirm(context.Context) error
 	SetFull(bool)
 	SetHung(bool)

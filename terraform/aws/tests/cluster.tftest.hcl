@@ -223,7 +223,7 @@ run "hooks" {
     error_message = "an instance of which nothing is heard is given up; the hook is the same for whatever join_timeout, as a change of it would replace the group"
   }
   assert {
-    condition     = strcontains(base64decode(aws_launch_template.node["main"].user_data), "((now - active >= 1200))")
+    condition     = strcontains(base64decode(aws_launch_template.node["main"].user_data), "((now - active >= (code == 7 ? 40 : 1200)))")
     error_message = "an instance that never gets ready is given up after join_timeout"
   }
   assert {

@@ -9,9 +9,10 @@ type Settlement struct {
 	Message string `json:"message,omitempty"`
 }
 
-// The values of Settlement.Reason. With the first four, the node itself is not ready.
+// The values of Settlement.Reason. With the first five, the node itself is not ready.
 const (
 	UnsettledNotReady   = "not_ready"
+	UnsettledCannotJoin = "cannot_join"
 	UnsettledLoading    = "loading"
 	UnsettledRecovering = "recovering"
 	UnsettledReceiving  = "receiving"
