@@ -97,7 +97,7 @@ type Archiver struct {
 	gapEnd          atomic.Pointer[time.Time] // see RequireSnapshot
 
 	mu         sync.Mutex
-	jobs       map[string]*job // by snapshot name, or queueJob or pruneJob
+	jobs       map[string]*job // by snapshot name, or by one of the names in schedule.go
 	problems   [problemKinds]string
 	newest     time.Time
 	newestName string
@@ -187,7 +187,7 @@ func (a *Archiver) Leave(ctx context.Context) {
 	a.leave.Do(func() { close(a.leaving) })
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	for _, name := range []string{queueJob, pruneJob} {
+	for _, name := range []string{queueJob, oldestJob, pruneJob} {
 		if j := a.running()[name]; j != nil {
 			select {
 			case <-j.done:

@@ -14,7 +14,12 @@ import (
 const (
 	// queueJob takes ordinary snapshots one at a time. Snapshot names cannot contain a slash.
 	queueJob = "/queue"
-	pruneJob = "/prune"
+	// oldestJob takes the oldest ordinary snapshot while queueJob is at a later one. Nodes that have begun them in
+	// different orders, or have skipped one after a failure, would otherwise wait for each other's partitions.
+	oldestJob = "/oldest"
+	// takingPrefix and a snapshot's name are claimed by whichever of those two takes it.
+	takingPrefix = "/taking/"
+	pruneJob     = "/prune"
 	// maxUrgent bounds the urgent snapshots that run at once, and with that their memory.
 	maxUrgent = 2
 	// acknowledgeTimeout keeps writes that hang from delaying the discovery of a seal.
@@ -95,6 +100,11 @@ func (a *Archiver) schedule(ctx context.Context, b *backup.Bucket, running map[s
 		default:
 			queue = slices.Insert(queue, 0, r)
 		}
+	}
+	taking := slices.IndexFunc(queue, func(r request) bool { return running[takingPrefix+r.name] != nil })
+	if taking > 0 && !a.left() {
+		oldest := queue[0]
+		a.start(ctx, oldestJob, func(ctx context.Context) bool { return a.takeAll(ctx, oldest) })
 	}
 	if name := a.due(len(queue)+urgent == 0); name != "" {
 		// Older nodes ignore damage markers and would inherit the damage into one repair after another.

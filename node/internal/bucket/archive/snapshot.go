@@ -128,9 +128,9 @@ func (a *Archiver) final(ctx context.Context, r request) error {
 func (a *Archiver) takeAll(ctx context.Context, requests ...request) (completed bool) {
 	var failed error
 	for _, r := range requests {
-		switch _, err := a.take(ctx, r); {
+		switch taken, err := a.takeOnce(ctx, r); {
 		case err == nil:
-			completed = true
+			completed = completed || taken
 		case errors.Is(err, backup.ErrLeft):
 			a.o.Logger.Info("leaving the snapshot in progress to the other nodes", "snapshot", r.name)
 			return completed
@@ -142,6 +142,20 @@ func (a *Archiver) takeAll(ctx context.Context, requests ...request) (completed 
 	}
 	a.report(ctx, snapshotProblem, failed)
 	return completed
+}
+
+// takeOnce is take, unless another job is at the same ordinary snapshot. It then waits for that job.
+func (a *Archiver) takeOnce(ctx context.Context, r request) (taken bool, err error) {
+	if !r.urgent {
+		release, holder := a.claim(takingPrefix+r.name, func() {})
+		if holder != nil {
+			<-holder.done // it ends with Run's context too
+			return false, nil
+		}
+		defer release()
+	}
+	_, err = a.take(ctx, r)
+	return true, err
 }
 
 // take makes one attempt at a snapshot.
