@@ -25,6 +25,7 @@ func startKai(t *testing.T) (memcache, admin string) {
 	settings["KAI_DATA_DIR"] = t.TempDir()
 	settings["KAI_QUORUM"] = "1:1:1"
 	settings["KAI_PARTITIONS"] = "16"
+	settings["KAI_EXPIRATION"] = "true" // sessions and caches send expiry times
 	config, err := node.Load(settings)
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +65,7 @@ func TestExample(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
-	if _, err := fmt.Fprint(conn, "set greeting 0 0 5\r\nhello\r\n"); err != nil {
+	if _, err := fmt.Fprint(conn, "set greeting 0 3600 5\r\nhello\r\n"); err != nil {
 		t.Fatal(err)
 	}
 	if reply, err := bufio.NewReader(conn).ReadString('\n'); reply != "STORED\r\n" {
