@@ -60,7 +60,7 @@ func eof(t *testing.T, nc net.Conn) {
 	nc.Close()
 }
 
-// reset expects the end of an idle connection at a stop.
+// reset expects a reset that no orderly close precedes.
 func reset(t *testing.T, nc net.Conn) {
 	t.Helper()
 	if rest, err := io.ReadAll(nc); !errors.Is(err, syscall.ECONNRESET) || len(rest) > 0 {
@@ -96,7 +96,7 @@ func TestDrain(t *testing.T) {
 	io.WriteString(busy, "set a 0 0 1\r\n1\r\nget a\r\n")
 	<-g.entered
 	stop()
-	reset(t, idle)
+	eof(t, idle)
 	expect(t, half, lineShuttingDown)
 	eof(t, half)
 	select {
@@ -110,7 +110,7 @@ func TestDrain(t *testing.T) {
 	}()
 	close(g.open)
 	expect(t, busy, "STORED\r\nVALUE a 0 1\r\n1\r\nEND\r\n")
-	reset(t, busy)
+	eof(t, busy)
 	if err := <-done; err != nil {
 		t.Errorf("Serve: %v", err)
 	}
@@ -150,7 +150,7 @@ func TestDrainAnswersWhatHasArrived(t *testing.T) {
 		}()
 		close(g.open)
 		expect(t, nc, "STORED\r\n"+c.reply)
-		reset(t, nc)
+		eof(t, nc)
 		if err := <-done; err != nil {
 			t.Errorf("Serve: %v", err)
 		}
@@ -298,7 +298,7 @@ func TestListenerFailureDrains(t *testing.T) {
 	io.WriteString(nc, "version\r\n")
 	expect(t, nc, "VERSION 1.6.27\r\n")
 	ln.Close()
-	reset(t, nc)
+	eof(t, nc)
 	if err := <-done; !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Serve: %v", err)
 	}

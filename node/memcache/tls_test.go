@@ -232,7 +232,7 @@ func TestDrainUnderTLS(t *testing.T) {
 	below.Conn.Write(below.held[:first+10]) // half of the second record never arrives
 	expect(t, half, versionLine)
 	stop()
-	reset(t, idle)
+	eof(t, idle)
 	expect(t, half, lineShuttingDown)
 	eof(t, half)
 	if err := <-done; err != nil {

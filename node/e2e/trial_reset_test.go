@@ -1,0 +1,17 @@
+//go:build linux && (amd64 || arm64)
+
+package e2e
+
+import "time"
+
+// awaitReset reports whether a reset follows the orderly close that the client has read. An empty write fails after a
+// reset, but sends nothing that could cause one.
+func (c *client) awaitReset() bool {
+	_ = c.nc.SetDeadline(time.Time{}) // the write fails too
+	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		if _, err := c.nc.Write(nil); err != nil {
+			return true
+		}
+	}
+	return false
+}
