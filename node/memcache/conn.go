@@ -69,6 +69,7 @@ type conn struct {
 	blockPending     bool          // see expectBlock
 	noreplyOnly      bool          // see awaitDelivery
 	aborted          bool          // see abort
+	halfClosed       bool          // see endReplies
 	resets           bool          // see awaitDelivery
 	writeErr         error         // of the first write that failed; nothing is written after it
 	// late: nobody waits for answers any more, and nothing more is to be asked of the Store; set by drain.

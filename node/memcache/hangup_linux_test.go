@@ -1,6 +1,7 @@
 package memcache
 
 import (
+	"crypto/tls"
 	"errors"
 	"io"
 	"maps"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kai/node/internal/mutant"
 	"kai/node/internal/testwait"
@@ -97,19 +99,26 @@ func TestAStopDeliversTheLastReply(t *testing.T) {
 	}
 }
 
-// sendBeforeTheReset has input arrive at an idle connection of a stopping server, and returns the stored keys.
-func sendBeforeTheReset(t *testing.T, input string) (c *conn, keys []string) {
+func socketPair(t *testing.T) (client net.Conn, server *net.TCPConn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = ln.Close() }()
-	sendText(t, dial(t, ln.Addr().String()), input)
+	client = dial(t, ln.Addr().String())
 	accepted, err := ln.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
+	return client, accepted.(*net.TCPConn)
+}
+
+// sendBeforeTheReset has input arrive at an idle connection of a stopping server, and returns the stored keys.
+func sendBeforeTheReset(t *testing.T, input string) (c *conn, keys []string) {
+	t.Helper()
+	nc, accepted := socketPair(t)
+	sendText(t, nc, input)
 	m := newModel()
 	c = newConn(NewServer(permissive(m)), accepted)
 	defer c.close()
@@ -128,9 +137,86 @@ func TestNoreplyWriteBeforeTheResetIsApplied(t *testing.T) {
 	}
 }
 
+// A client may send a noreply write between the orderly close and the reset, because it has not looked at its socket.
+func TestNoreplyWriteAfterTheCloseIsApplied(t *testing.T) {
+	for _, secure := range []bool{false, true} {
+		if err := writeAfterTheClose(t, secure); err != nil {
+			t.Errorf("TLS %t: %v", secure, err)
+		}
+	}
+}
+
+// pausingConn stops after its CloseWrite until resume is closed, so that a test can send before the reset.
+type pausingConn struct {
+	*net.TCPConn
+	resume chan struct{}
+}
+
+func (c pausingConn) CloseWrite() error {
+	defer func() { <-c.resume }()
+	return c.TCPConn.CloseWrite()
+}
+
+func writeAfterTheClose(t *testing.T, secure bool) error {
+	m := newModel()
+	o := permissive(m)
+	var config *tls.Config
+	if secure {
+		config = withTLS(t, &o)
+	}
+	nc, accepted := socketPair(t)
+	c, resume, done := newConn(NewServer(o), accepted), make(chan struct{}), make(chan struct{})
+	c.nc = pausingConn{accepted, resume}
+	c.resetOnClose(true)
+	if secure {
+		nc = tls.Client(nc, config)
+		c.watch(t.Context())
+	}
+	go func() {
+		defer close(done)
+		c.serve()
+	}()
+	sendText(t, nc, "get k\r\n")
+	expect(t, nc, lineEnd)
+	c.readFor(-time.Second) // as a stop does
+	_, err := io.ReadAll(nc)
+	sendText(t, nc, noreplySet)
+	close(resume)
+	<-done
+	if m.records["k"] == nil {
+		return errors.New("the write is lost")
+	}
+	return errors.Join(err, sendAfterEnd(nc))
+}
+
+// endOfANoreplyClient requires a reset without an orderly close, which a proxy could pass on alone.
+func endOfANoreplyClient(t *testing.T) error {
+	addr, stop, done := serving(t, permissive(newModel()))
+	nc := dial(t, addr)
+	sendText(t, nc, noreplySet+"version\r\n")
+	expect(t, nc, versionLine)
+	stop()
+	if _, err := io.ReadAll(nc); err == nil {
+		return errors.Join(<-done, errors.New("the close is orderly"))
+	}
+	return <-done
+}
+
+func TestAStopOnlyResetsANoreplyClient(t *testing.T) {
+	if err := endOfANoreplyClient(t); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestMutantsOfTheHangUp(t *testing.T) {
 	t.Run("Reset", func(t *testing.T) {
 		mutant.Catch(t, errSendSucceeds.Error(), func() error { return sendAfterAStop(t) }, "memcache.Reset")
+	})
+	t.Run("AfterClose", func(t *testing.T) {
+		mutant.Catch(t, "is lost", func() error { return writeAfterTheClose(t, false) }, "memcache.AfterClose")
+	})
+	t.Run("NoreplyClose", func(t *testing.T) {
+		mutant.Catch(t, "is orderly", func() error { return endOfANoreplyClient(t) }, "memcache.NoreplyClose")
 	})
 	t.Run("Delivered", func(t *testing.T) {
 		mutant.Catch(t, "cut short", func() error { return readAfterAStop(t) }, "memcache.Delivered")
