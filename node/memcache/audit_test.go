@@ -32,7 +32,7 @@ func TestOnlyPermittedErasuresAreAudited(t *testing.T) {
 		{app, "flush_all 5", "SERVER_ERROR flush_all failed (outcome unknown)\r\n", `app 5s "" 0`},
 		{app, "flush_all noreply", "", `app 0s "" 0`},
 		{app, "flush_all soon", lineBadExpiry, ""},
-		{"cart pw", "flush_all", lineRestricted, ""},
+		{"cart pw", "flush_all", lineFlushDenied, ""},
 		{"cart pw", announce + "Y2FydDo= 7", "OK TIME\r\n", `cart 0s "cart:" 7`},
 		{"cart pw", announce + "Y2FydA== 7", lineForeignKey, ""},
 		{"reader ro", announce + "Y2FydDo= 7", lineReadOnly, ""},

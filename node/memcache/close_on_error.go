@@ -25,7 +25,16 @@ func isServerError(line string) bool {
 
 // failsFixed reports whether the reply of an entry without an operation is such an error.
 func (e *entry) failsFixed() bool {
-	return e.status == statusTemporary || e.status == statusInternal || e.status == statusOK && isServerError(e.text)
+	return e.unnoticed || e.status == statusTemporary || e.status == statusInternal ||
+		e.status == statusOK && isServerError(e.text)
+}
+
+// refuseFlush refuses flush_all. In the text protocol that counts as such an error, because python-memcached ignores
+// the reply but reports a reset. In the binary protocol a reset would only hide it from python-binary-memcached:
+// libmemcached ignores both.
+func (c *conn) refuseFlush(line string, noreply bool) {
+	c.say(line, noreply)
+	c.entries[len(c.entries)-1].unnoticed = !noreply && !c.binary
 }
 
 // failsWith reports whether the reply to an operation is such an error. A noreply command of the text protocol has no

@@ -101,6 +101,27 @@ func TestCloseOnErrorReplacesFixedRefusals(t *testing.T) {
 	reset(t, open)
 }
 
+func TestCloseOnErrorReplacesARefusedTextFlush(t *testing.T) {
+	for user, why := range map[string]cause{"all": causeFlushDisabled, "shop": causeAccessDenied} {
+		o := permissive(newModel())
+		o.CloseOnError, o.FlushAll = true, false
+		o.Security.Users = newUserFile(t, "all:pw\nshop:pw\nprefix shop shop:\n").Load
+		s, addr := start(t, o)
+		nc := dial(t, addr)
+		sendText(t, nc, login(user+" pw")+"flush_all noreply\r\nversion\r\nflush_all\r\n")
+		expect(t, nc, "STORED\r\n"+versionLine)
+		reset(t, nc)
+		if got := refusalsOf(s, why); got != 2 {
+			t.Errorf("user %s: counted %d refusals, want 2", user, got)
+		}
+	}
+	s := NewServer(Options{Store: newModel(), CloseOnError: true})
+	got := statuses(parseFrames(t, send(s, requests(frame{opcode: opFlush}))))
+	if !slices.Equal(got, []binaryStatus{statusForbidden}) {
+		t.Errorf("a binary flush is answered with %v", got)
+	}
+}
+
 func TestCloseOnErrorAtAStop(t *testing.T) {
 	o := permissive(newModel())
 	o.CloseOnError = true

@@ -41,6 +41,7 @@ type entry struct {
 	// A binary request without an operation is answered with status and text.
 	status    binaryStatus
 	textIsKey bool
+	unnoticed bool // a text client may ignore this refusal; see refuseFlush
 	request   binaryRequest
 }
 

@@ -121,6 +121,7 @@ type Options struct {
 	// it false.
 	NearestReads bool
 	// CloseOnError closes a connection in the place of a SERVER_ERROR, other than that for a value's size (KAI_ERRORS).
+	// It does the same when it refuses flush_all in the text protocol.
 	// A user's own rule overrides it.
 	CloseOnError bool
 	// ShortStats omits most kai_ lines from stats, for monitors with a small buffer (KAI_STATS).

@@ -72,11 +72,12 @@ func (c *conn) flushAll(words [][]byte) {
 		return
 	}
 	c.counts[cmdFlush]++
-	if !c.mayChangeServer(quiet) {
+	if c.restricted != nil {
+		c.refuseFlush(lineFlushDenied, quiet)
 		return
 	}
 	if !c.server.opt.FlushAll {
-		c.say(lineNoFlush, quiet)
+		c.refuseFlush(lineNoFlush, quiet)
 		return
 	}
 	c.awaitStore()

@@ -47,7 +47,7 @@ const (
 var causes = [numCauses]struct{ name, fix string }{
 	causeExpiryDisabled: {"expiry_disabled", "set KAI_EXPIRATION=true on every node, or send an expiry of 0"},
 	causeTooLarge:       {"too_large", "raise KAI_MAX_VALUE_BYTES on every node, or store smaller values"},
-	causeFlushDisabled:  {"flush_disabled", "set KAI_FLUSH_ALL=true to let clients delete all records"},
+	causeFlushDisabled:  {"flush_disabled", "use kai delete --prefix, or set KAI_FLUSH_ALL=true to delete all records"},
 	causeUnsupported:    {"unsupported_command", "use the commands listed in docs/reference/protocol.md"},
 	causeMalformed:      {"malformed", "check the client's arguments; a key has at most 250 bytes and no spaces"},
 	causeNoreplyFailed:  {"noreply_failed", "turn noreply off in the client so that it sees errors and can retry"},
@@ -137,7 +137,7 @@ func causeOf(line string, noreply bool) (cause, bool) {
 		return causeUnauthenticated, true
 	case lineAuthFailed:
 		return causeAuthFailed, true
-	case lineReadOnly, lineForeignKey, lineRestricted:
+	case lineReadOnly, lineForeignKey, lineRestricted, lineFlushDenied:
 		return causeAccessDenied, true
 	case lineUserRate:
 		return causeUserRate, true

@@ -9,6 +9,9 @@ const (
 	lineReadOnly   = "CLIENT_ERROR access denied: the user is read-only\r\n"
 	lineForeignKey = "CLIENT_ERROR access denied: the key is outside the user's prefixes\r\n"
 	lineRestricted = "CLIENT_ERROR access denied: the command needs a user without restrictions\r\n"
+
+	lineFlushDenied = "CLIENT_ERROR access denied: flush_all needs a user without restrictions; " +
+		"use kai delete --prefix\r\n"
 )
 
 // become gives the connection the rights of a login.

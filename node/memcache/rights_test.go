@@ -88,8 +88,8 @@ func TestRestrictionsOfWholeCommands(t *testing.T) {
 		{"cart pw", "get cart:1 a cart:2\r\n", lineForeignKey},
 		{"cart pw", many + " a\r\n", lineForeignKey},
 		{"cart pw", "mg " + b64("a") + " b\r\n", lineForeignKey},
-		{"cart pw", "flush_all\r\nstats reset\r\n", lineRestricted + lineRestricted},
-		{"reader ro", "flush_all 5\r\nflush_all noreply\r\n", lineRestricted},
+		{"cart pw", "flush_all\r\nstats reset\r\n", lineFlushDenied + lineRestricted},
+		{"reader ro", "flush_all 5\r\nflush_all noreply\r\n", lineFlushDenied},
 		{"reader ro", "set a 0 0 4 noreply\r\nquit\r\ndelete a noreply\r\n", ""},
 	} {
 		s, store := spied(t)
