@@ -223,24 +223,14 @@ func exceedLimit(n *node, p *libraryProbe, relay *loginRelay, failure, verb, sto
 	return "", fmt.Errorf("no %s was refused", verb)
 }
 
-// table has a row for each library, and one for each protocol only where they differ.
 func (tr *errorTrial) table() string {
 	cells := func(i int) string {
 		s := tr.seen[i]
 		return strings.Join([]string{s.cell(noQuorum, overLimit), s.cell(noQuorumClose, limitClose),
 			s.cell(timedOut), s.cell(crashed)}, " | ")
 	}
-	text := "| Library | No quorum, or a limit | The same with `close` | Its own timeout | Node crashed |\n" +
-		"|---|---|---|---|---|\n"
-	for i := 0; i < len(tr.probes); i++ {
-		p, name := tr.probes[i], tr.probes[i].library.String()
-		if i+1 < len(tr.probes) && tr.probes[i+1].name == p.name && cells(i+1) == cells(i) {
-			name = p.name
-			i++
-		}
-		text += fmt.Sprintf("| %s | %s |\n", name, cells(i))
-	}
-	return text
+	return "| Library | No quorum, or a limit | The same with `close` | Its own timeout | Node crashed |\n" +
+		"|---|---|---|---|---|\n" + libraryRows(tr.probes, cells)
 }
 
 // checkRecipes holds the manual to its advice, which a regenerated table must not contradict.
@@ -251,6 +241,7 @@ func (tr *errorTrial) checkRecipes() {
 		"Django cache": replies, "Rails sessions": replies,
 		"PHP memcached text": closes, "PHP memcached binary": closes, "spymemcached binary": closes,
 		"PHP sessions": closes,
+		"Laravel text": slices.Concat(replies, closes), "Laravel binary": slices.Concat(replies, closes),
 	}
 	singleGets := map[string][]string{
 		"Dalli": replies, "pylibmc text": closes, "pylibmc binary": closes,

@@ -22,8 +22,8 @@ import (
 )
 
 // pymemcacheDefaults sends its writes with noreply, so only a failing send can tell it of a stop.
-var pymemcacheDefaults = library{name: "pymemcache with its defaults",
-	command: []string{"/usr/bin/python3", "clients/python_probe.py", "pymemcache-defaults"}}
+var pymemcacheDefaults = library{name: "pymemcache", defaults: true,
+	command: []string{"/usr/bin/python3", "clients/python_probe.py", "pymemcache"}}
 
 // prepareSleeper returns a node with the settings of docs/sleep-and-wake.md, a directory as its bucket, and an idle
 // time of a second.
@@ -166,12 +166,12 @@ func writeOnOldConnections(t *testing.T, n *node, probes []*libraryProbe, purpos
 	})
 	names := map[string][]string{}
 	for i, p := range probes {
-		if p.name == pymemcacheDefaults.name {
+		if p.defaults {
 			continue // the manual lists the library once
 		}
 		name := p.name
 		if slices.ContainsFunc(probes, func(q *libraryProbe) bool {
-			return q.name == p.name && results[q.index] != results[i]
+			return q.name == p.name && !q.defaults && results[q.index] != results[i]
 		}) {
 			name = p.library.String()
 		}
@@ -189,11 +189,11 @@ func duringWake(c *cluster, all []library, purpose, want string, request func(*l
 	c.hibernate(1)
 	inEach(t, startProbes(t, all), func(p *libraryProbe) error {
 		defer p.stop()
-		if _, err := p.expect("ok", "open", p.key(purpose), n.client(), shortTimeout); err != nil {
+		if _, err := p.expect("ok", "open", p.key(purpose), n.client(), min(shortTimeout, p.timeout())); err != nil {
 			return err
 		}
 		result, _, err := p.ask("set", p.key(purpose), "abandoned")
-		if err == nil && result == "stored" && p.name != pymemcacheDefaults.name {
+		if err == nil && result == "stored" && !p.defaults {
 			err = fmt.Errorf("a write to a sleeping node was reported as %s", result)
 		}
 		return err
@@ -208,7 +208,11 @@ func duringWake(c *cluster, all []library, purpose, want string, request func(*l
 	defer requests.Wait()
 	for _, p := range probes {
 		requests.Go(func() {
-			_, err := p.expect("ok", "open", p.key(purpose), n.client(), longTimeout)
+			timeout := longTimeout
+			if p.defaults {
+				timeout = p.timeout()
+			}
+			_, err := p.expect("ok", "open", p.key(purpose), n.client(), timeout)
 			if err == nil {
 				err = request(p)
 			}
@@ -276,7 +280,7 @@ func TestClientsKeepTheNodeAwake(t *testing.T) {
 	supervisor := startActivator(t, n)
 	probes := startProbes(t, []library{pymemcacheDefaults})
 	inEach(t, probes, func(p *libraryProbe) error {
-		if _, err := p.connect("key", n.client(), longTimeout); err != nil {
+		if _, err := p.connect("key", n.client(), p.timeout()); err != nil {
 			return err
 		}
 		time.Sleep(3 * time.Second) // three times KAI_IDLE_STOP

@@ -22,12 +22,15 @@ import (
 // A probe is a program in ./clients that runs commands with a real library, and prints what an application would
 // conclude. It reads a command from each line of its input, and answers with one line:
 //
-//	open KEY ADDRESS SECONDS  ok STORED_KEY    creates a client with that timeout for the later commands on KEY
+//	open KEY ADDRESS SECONDS  ok STORED_KEY    creates a client with that timeout for the later commands on KEY;
+//	                                           with 0 seconds, the library keeps all its defaults
 //	get KEY                   hit VALUE, miss
 //	multi KEY                 hit VALUE, miss  uses the library's multi-get
-//	set KEY VALUE             stored
-//	add KEY VALUE             stored, hit      only for Python's libraries, like incr
-//	incr KEY                  hit NUMBER, miss
+//	set KEY VALUE [EXPIRY]    stored
+//	flush KEY                 ok
+//	pool KEY                  ok               runs several gets at once; only for libraries that watch
+//	add KEY VALUE             stored, hit      only for Python's libraries
+//	incr KEY                  hit NUMBER, miss for those and Laravel
 //
 // Any command may also end with "error DETAIL", with "hangs" if the library would never return, or with "resends" if
 // it keeps sending the command again.
@@ -40,17 +43,28 @@ type library struct {
 	noMulti  bool
 	quiet    string // the verbs that it sends as quiet gets, which wait at a request limit and are never refused
 	stalls   bool   // after some failures, it waits for its timeout before it returns
+	watches  bool   // it notices the close of an idle connection, and connects again for the next command
+	defaults bool   // see withDefaults
 }
 
 // timeout returns the library's timeout for a test whose subject is not that timeout.
 func (l library) timeout() int {
+	if l.defaults {
+		return 0
+	}
 	if l.stalls {
 		return 3 * shortTimeout
 	}
 	return longTimeout
 }
 
-func (l library) String() string { return strings.TrimSpace(l.name + " " + l.protocol) }
+func (l library) String() string {
+	name := strings.TrimSpace(l.name + " " + l.protocol)
+	if l.defaults {
+		name += " with its defaults"
+	}
+	return name
+}
 
 func libraries(build string) []library {
 	python := func(name string) []string { return []string{"/usr/bin/python3", "clients/python_probe.py", name} }
@@ -81,8 +95,8 @@ func libraries(build string) []library {
 			quiet: "get multi"},
 		{name: "spymemcached", protocol: "text", command: java("TEXT")},
 		{name: "spymemcached", protocol: "binary", command: java("BINARY"), quiet: "multi"},
-		{name: "npm memcached", command: npm("memcached")},
-		{name: "memjs", command: npm("memjs"), noMulti: true},
+		{name: "npm memcached", command: npm("memcached"), watches: true},
+		{name: "memjs", command: npm("memjs"), watches: true, noMulti: true},
 		{name: "gomemcache", command: []string{filepath.Join(build, "gomemcache-probe")}},
 	}
 }
@@ -90,7 +104,7 @@ func libraries(build string) []library {
 func frameworks(t *testing.T) []library {
 	recipe := func(language string) string { return savedRecipe(t, printed(t, "clients.md", language)) }
 	django := []string{"/usr/bin/python3", "clients/python_probe.py"}
-	return []library{
+	return append([]library{
 		{name: "Django cache", command: append(django, "django-cache", recipe("python"))},
 		{name: "Django sessions", command: append(django, "django-session", recipe("python")), noMulti: true},
 		{name: "Rails sessions", command: []string{"ruby", "clients/ruby_probe.rb", "rails", recipe("ruby")},
@@ -99,7 +113,7 @@ func frameworks(t *testing.T) []library {
 		{name: "PHP sessions", noMulti: true, command: []string{"php", "-c", recipe("ini"),
 			"-d", "memcached.sess_lock_retries=0", "-d", "memcached.sess_lock_expire=2",
 			"clients/php_probe.php", "session"}},
-	}
+	}, laravel(t)...)
 }
 
 // libraryProbe is a running probe. One goroutine uses it at a time.
@@ -235,7 +249,21 @@ func storedValue(n *node, key string) (string, error) {
 	}
 }
 
-// matchManual compares the generated part of a page with text. With UPDATE_DOCS it rewrites that part.
+// libraryRows returns a table row for each library, and one for each protocol only where they differ.
+func libraryRows(probes []*libraryProbe, cells func(index int) string) (text string) {
+	for i := 0; i < len(probes); i++ {
+		p, name := probes[i], probes[i].library.String()
+		if i+1 < len(probes) && probes[i+1].name == p.name && cells(i+1) == cells(i) {
+			name = p.name
+			i++
+		}
+		text += fmt.Sprintf("| %s | %s |\n", name, cells(i))
+	}
+	return text
+}
+
+// matchManual compares text with the generated part of a page that has the same first line. With UPDATE_DOCS it
+// rewrites that part.
 func matchManual(t *testing.T, page, text string) {
 	t.Helper()
 	path := filepath.Join("../../docs", page)
@@ -243,11 +271,13 @@ func matchManual(t *testing.T, page, text string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	generated := regexp.MustCompile(`(?s)<!-- Generated by UPDATE_DOCS=1 make clients -->\n\n(.*?)\n<!-- End -->`)
+	header, _, _ := strings.Cut(text, "\n")
+	generated := regexp.MustCompile(`(?s)<!-- Generated by UPDATE_DOCS=1 make clients -->\n\n(` +
+		regexp.QuoteMeta(header) + `.*?)\n<!-- End -->`)
 	at := generated.FindSubmatchIndex(old)
 	switch {
 	case at == nil:
-		t.Fatalf("%s has no generated part", page)
+		t.Fatalf("%s has no generated part that starts with %q", page, header)
 	case string(old[at[2]:at[3]]) == text:
 	case os.Getenv("UPDATE_DOCS") == "":
 		t.Errorf("%s is out of date; run UPDATE_DOCS=1 make clients, and review the text around this:\n%s", page, text)

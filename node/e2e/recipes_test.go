@@ -39,7 +39,7 @@ func TestClientsKeepSessions(t *testing.T) {
 
 	pooled := startProbes(t, []library{pymemcacheDefaults})
 	inEach(t, pooled, func(p *libraryProbe) error {
-		_, err := p.connect(p.key("restart"), front+":11311", longTimeout)
+		_, err := p.connect(p.key("restart"), front+":11311", p.timeout())
 		return err
 	})
 	sites := startSites(t, front)
@@ -64,12 +64,12 @@ func TestClientsKeepSessions(t *testing.T) {
 	writeOnOldConnections(t, c.nodes[0], pooled, "restart")
 }
 
-// startPrintedBalancer runs the balancer of docs/load-balancers.md for three nodes, and returns its IP address.
+// startPrintedBalancer runs the balancer of docs/load-balancers.md for up to three nodes, and returns its IP address.
 func startPrintedBalancer(t *testing.T, c *cluster) (front string) {
 	front = strings.TrimSuffix(c.nodes[0].ip, ".1") + ".200"
 	// Only the hosts differ from the manual.
-	hosts := strings.NewReplacer("bind :", "bind "+front+":",
-		"kai-1:", c.nodes[0].ip+":", "kai-2:", c.nodes[1].ip+":", "kai-3:", c.nodes[2].ip+":")
+	host := func(i int) string { return c.nodes[i%len(c.nodes)].ip + ":" }
+	hosts := strings.NewReplacer("bind :", "bind "+front+":", "kai-1:", host(0), "kai-2:", host(1), "kai-3:", host(2))
 	balancer := savedRecipe(t, hosts.Replace(printed(t, "load-balancers.md", "haproxy")))
 	startServer(t, front+":11211", "haproxy", "-db", "-f", balancer)
 	return front
@@ -121,11 +121,14 @@ func startSites(t *testing.T, ip string) []*site {
 	recipe := func(language string) string {
 		return savedRecipe(t, strings.ReplaceAll(printed(t, "clients.md", language), "kai:", ip+":"))
 	}
-	django, rails, php := ip+":8001", ip+":8002", ip+":8003"
+	django, rails, php, laravel := ip+":8001", ip+":8002", ip+":8003", ip+":8004"
 	startServer(t, django, "/usr/bin/python3", "clients/django_site.py", recipe("python"), django)
 	startServer(t, rails, "ruby", "clients/rails_site.rb", recipe("ruby"), rails)
 	startServer(t, php, "php", "-q", "-c", recipe("ini"), "-S", php, "clients/php_site.php")
-	return []*site{{name: "Django", addr: django}, {name: "Rails", addr: rails}, {name: "PHP", addr: php}}
+	startServer(t, laravel, "env", "RECIPE="+recipe("php"), "SERVER="+ip+":11211",
+		"php", "-q", "-S", laravel, "clients/laravel_site.php")
+	return []*site{{name: "Django", addr: django}, {name: "Rails", addr: rails}, {name: "PHP", addr: php},
+		{name: "Laravel", addr: laravel}}
 }
 
 // savedRecipe returns the path of a new file with the text.

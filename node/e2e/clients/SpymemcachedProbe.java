@@ -34,11 +34,16 @@ final class SpymemcachedProbe {
     switch (words[0]) {
       case "open":
         var factory = new ConnectionFactoryBuilder().setProtocol(protocol).setDaemon(true);
-        factory.setOpTimeout(1000 * Long.parseLong(words[3])).setMaxReconnectDelay(1);
+        if (!words[3].equals("0")) {
+          factory.setOpTimeout(1000 * Long.parseLong(words[3])).setMaxReconnectDelay(1);
+        }
         CLIENTS.put(key, new MemcachedClient(factory.build(), AddrUtil.getAddresses(words[2])));
         return "ok " + key;
       case "set":
-        return client.set(key, 0, words[2]).get() ? "stored" : "error false";
+        int expiry = words.length > 3 ? Integer.parseInt(words[3]) : 0;
+        return client.set(key, expiry, words[2]).get() ? "stored" : "error false";
+      case "flush":
+        return client.flush().get() ? "ok" : "error false";
       default:
         Object value = words[0].equals("get") ? client.get(key) : client.getBulk(key).get(key);
         return value == null ? "miss" : "hit " + value;

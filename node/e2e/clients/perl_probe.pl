@@ -18,11 +18,12 @@ sub new_client {
     if ( !$libmemcached ) {
         Cache::Memcached->forget_dead_hosts;    # the list is shared by all clients
         my $option = $class =~ /Fast/x ? 'io_timeout' : 'select_timeout';
-        return $class->new( { servers => [$server], $option => $timeout, connect_timeout => $timeout } );
+        my %timeouts = $timeout ? ( $option => $timeout, connect_timeout => $timeout ) : ();
+        return $class->new( { servers => [$server], %timeouts } );
     }
     my $client = $class->new;
     $client->memcached_behavior_set( MEMCACHED_BEHAVIOR_BINARY_PROTOCOL, $protocol eq 'binary' ? 1 : 0 );
-    $client->memcached_behavior_set( MEMCACHED_BEHAVIOR_POLL_TIMEOUT,    $timeout * 1000 );
+    $client->memcached_behavior_set( MEMCACHED_BEHAVIOR_POLL_TIMEOUT,    $timeout * 1000 ) if $timeout;
     $client->memcached_server_add( split /:/x, $server );
     return $client;
 }
@@ -37,6 +38,11 @@ sub run {
     if ( $verb eq 'set' ) {
         my $stored = $libmemcached ? $client->memcached_set( $key, @args ) : $client->set( $key, @args );
         return $stored ? 'stored' : 'error false';
+    }
+    if ( $verb eq 'flush' ) {
+        my $done = $libmemcached ? $client->memcached_flush(0) : $client->flush_all;
+        ($done) = values %{$done} if ref $done;    # a result for each server
+        return $done ? 'ok' : 'error false';
     }
     my $get   = $libmemcached  ? 'memcached_get'     : 'get';
     my $value = $verb eq 'get' ? $client->$get($key) : $client->get_multi($key)->{$key};

@@ -10,20 +10,26 @@ function connect(string $library, string $protocol, string $server, int $timeout
     if ($library === 'memcache') {
         ini_set('memcache.protocol', $protocol);
         $client = new Memcache();
-        $client->addServer($host, (int) $port, false, 1, $timeout);
+        $client->addServer($host, (int) $port, ...($timeout ? [false, 1, $timeout] : []));
         return $client;
     }
     $client = new Memcached();
     $client->setOption(Memcached::OPT_BINARY_PROTOCOL, $protocol === 'binary');
-    $client->setOption(Memcached::OPT_POLL_TIMEOUT, $timeout * 1000);
+    if ($timeout) {
+        $client->setOption(Memcached::OPT_POLL_TIMEOUT, $timeout * 1000);
+    }
     $client->addServer($host, (int) $port);
     return $client;
 }
 
-function run(Memcached|Memcache $client, string $verb, string $key, string $value = ''): string
+function run(Memcached|Memcache $client, string $verb, string $key, string $value = '', string $expiry = '0'): string
 {
     if ($verb === 'set') {
-        return $client->set($key, $value) ? 'stored' : 'error false';
+        $options = $client instanceof Memcached ? [(int) $expiry] : [0, (int) $expiry];
+        return $client->set($key, $value, ...$options) ? 'stored' : 'error false';
+    }
+    if ($verb === 'flush') {
+        return $client->flush() ? 'ok' : 'error false';
     }
     $found = match (true) {
         $verb === 'get' => $client->get($key),

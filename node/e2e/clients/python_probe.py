@@ -10,7 +10,7 @@ LIBRARY = sys.argv[1]
 def pymemcache_client(server: str, timeout: int) -> Any:
     import pymemcache
 
-    if LIBRARY == "pymemcache-defaults":
+    if not timeout:
         return pymemcache.Client(server)
     return pymemcache.Client(server, default_noreply=False, timeout=timeout)
 
@@ -18,19 +18,20 @@ def pymemcache_client(server: str, timeout: int) -> Any:
 def memcache_client(server: str, timeout: int) -> Any:
     import memcache
 
-    return memcache.Client([server], socket_timeout=timeout)
+    return memcache.Client([server], socket_timeout=timeout) if timeout else memcache.Client([server])
 
 
 def pylibmc_client(server: str, timeout: int) -> Any:
     import pylibmc
 
-    return pylibmc.Client([server], binary=LIBRARY.endswith("binary"), behaviors={"_poll_timeout": timeout * 1000})
+    behaviors = {"_poll_timeout": timeout * 1000} if timeout else None
+    return pylibmc.Client([server], binary=LIBRARY.endswith("binary"), behaviors=behaviors)
 
 
 def bmemcached_client(server: str, timeout: int) -> Any:
     import bmemcached
 
-    return bmemcached.Client([server], socket_timeout=timeout)
+    return bmemcached.Client([server], socket_timeout=timeout) if timeout else bmemcached.Client([server])
 
 
 class DjangoCache:
@@ -54,9 +55,12 @@ class DjangoCache:
     def get_multi(self, keys: list[str]) -> Any:
         return self.cache.get_many(keys)
 
-    def set(self, key: str, value: str) -> bool:
-        self.cache.set(key, value)
+    def set(self, key: str, value: str, *expiry: int) -> bool:
+        self.cache.set(key, value, *expiry)
         return True  # only an exception reports a failure
+
+    def flush_all(self) -> None:
+        self.cache.clear()
 
 
 class DjangoSession(DjangoCache):
@@ -77,7 +81,7 @@ class DjangoSession(DjangoCache):
         self.open(key)
         return self.session.get("value")
 
-    def set(self, key: str, value: str) -> bool:
+    def set(self, key: str, value: str, *expiry: int) -> bool:
         if not hasattr(self, "session"):  # Django would choose another key for a new session
             self.cache.set("django.contrib.sessions.cache" + key, {})
             self.open(key)
@@ -88,7 +92,6 @@ class DjangoSession(DjangoCache):
 
 CONNECT: dict[str, Callable[[str, int], Any]] = {
     "pymemcache": pymemcache_client,
-    "pymemcache-defaults": pymemcache_client,
     "python-memcached": memcache_client,
     "pylibmc-text": pylibmc_client,
     "pylibmc-binary": pylibmc_client,
@@ -104,7 +107,9 @@ def run(verb: str, key: str, *args: str) -> str:
         clients[key] = CONNECT[LIBRARY](args[0], int(args[1]))
         return f"ok {getattr(clients[key], 'prefix', '')}{key}"
     if verb == "set":
-        return "stored" if clients[key].set(key, args[0]) else "error false"
+        return "stored" if clients[key].set(key, args[0], *map(int, args[1:])) else "error false"
+    if verb == "flush":
+        return "error false" if clients[key].flush_all() is False else "ok"  # some return nothing
     if verb == "add":
         return "stored" if clients[key].add(key, args[0]) else "hit"
     if verb == "incr":

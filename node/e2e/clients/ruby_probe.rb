@@ -17,13 +17,14 @@ end
 # Dalli by itself.
 class Library
   def initialize(server, timeout)
-    @client = Dalli::Client.new(server, socket_timeout: timeout)
+    @client = Dalli::Client.new(server, timeout.zero? ? {} : { socket_timeout: timeout })
   end
 
   def stored_key(key) = key
   def get(key) = @client.get(key)
   def multi(key) = @client.get_multi([key])[key]
-  def set(key, value) = @client.set(key, value)
+  def set(key, value, expiry = nil) = @client.set(key, value, expiry&.to_i)
+  def flush(_key) = @client.flush.all?
 end
 
 # A Rails session with the manual's settings. A get loads it, and a set saves the one that was loaded last.
@@ -37,20 +38,21 @@ class Session
 
   def initialize(server, timeout)
     recipe = Session.config.cache_store
-    cache = recipe.class.new(server, recipe.options.merge(socket_timeout: timeout))
-    @store = ActionDispatch::Session::CacheStore.new(nil, cache:)
+    @cache = recipe.class.new(server, recipe.options.merge(socket_timeout: timeout))
+    @store = ActionDispatch::Session::CacheStore.new(nil, cache: @cache)
     @request = ActionDispatch::Request.new({})
   end
 
   def stored_key(key) = "_session_id:#{id(key).private_id}"
+  def flush(_key) = @cache.clear.all?
 
   def get(key)
     @request = ActionDispatch::Request.new({})
     @store.find_session(@request, id(key)).last['value']
   end
 
-  def set(key, value)
-    @store.write_session(@request, id(key), { 'value' => value }, {})
+  def set(key, value, expiry = nil)
+    @store.write_session(@request, id(key), { 'value' => value }, { expire_after: expiry&.to_i })
     true # only an exception fails the page
   end
 
@@ -70,8 +72,12 @@ def run(clients, verb, key, *args)
     clients[key] = (ARGV[0] == 'rails' ? Session : Library).new(args[0], Integer(args[1]))
     return "ok #{clients[key].stored_key(key)}"
   end
-  result = clients[key].public_send(verb, key, *args)
+  describe(verb, clients[key].public_send(verb, key, *args))
+end
+
+def describe(verb, result)
   return result ? 'stored' : 'error false' if verb == 'set'
+  return result ? 'ok' : 'error false' if verb == 'flush'
 
   result.nil? ? 'miss' : "hit #{result}"
 end

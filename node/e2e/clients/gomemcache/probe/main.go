@@ -22,7 +22,15 @@ func run(verb, key string, args []string) (result string, err error) {
 		clients[key].Timeout, err = time.ParseDuration(args[1] + "s")
 		return "ok " + key, err
 	case "set":
-		return "stored", clients[key].Set(&memcache.Item{Key: key, Value: []byte(args[0])})
+		item = &memcache.Item{Key: key, Value: []byte(args[0])}
+		if len(args) > 1 {
+			if _, err := fmt.Sscan(args[1], &item.Expiration); err != nil {
+				return "", err
+			}
+		}
+		return "stored", clients[key].Set(item)
+	case "flush":
+		return "ok", clients[key].FlushAll()
 	case "get":
 		if item, err = clients[key].Get(key); errors.Is(err, memcache.ErrCacheMiss) {
 			err = nil
