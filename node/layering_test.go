@@ -99,6 +99,7 @@ var allowedImports = map[string]string{
 	"node/internal/cli/bundle":      "console membership oneline",
 	"node/internal/cli/adminclient": "config console secure",
 	"node/internal/host/systemd":    "",
+	"node/internal/cli/offline":     "bootstrap cluster datadir placement progress record replica replicas ring store",
 	"node/internal/cli/kube":        "",
 	"node/internal/cli/demo":        "console",
 

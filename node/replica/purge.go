@@ -43,18 +43,12 @@ func newPurges(partitions int) purges {
 func PurgeFenceName(p ring.Partition) string { return fmt.Sprintf("purge/%d", p) }
 
 func (r *Replica) loadPurgeFence(meta func(name string) ([]byte, error), p ring.Partition) error {
-	b, err := meta(PurgeFenceName(p))
-	switch {
-	case err != nil:
-		return fmt.Errorf("replica: purge fence of partition %d: %w", p, err)
-	case len(b) == 12:
-		f := record.Ballot{Epoch: binary.BigEndian.Uint32(b), Stamp: record.Stamp(binary.BigEndian.Uint64(b[4:]))}
+	f, err := StoredPurgeFence(meta, p)
+	if !f.IsZero() {
 		r.purges.fences[p].Store(&f)
 		r.raiseFloor(p, f)
-	case b != nil:
-		return fmt.Errorf("replica: purge fence of partition %d has %d bytes: %w", p, len(b), record.ErrCorrupt)
 	}
-	return nil
+	return err
 }
 
 // PurgeFence is the ballot up to which dead records of p may have been purged; zero for none.

@@ -6,14 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"kai/node/internal/cli/datactl"
+	"kai/node/internal/cli/offline"
 	"kai/node/internal/cli/progress"
 	"kai/node/record"
 )
@@ -22,21 +25,30 @@ func (a app) exportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export [FILE]", Short: "Write records as JSON Lines", Args: cobra.MaximumNArgs(1),
 		Long: `Write every record, with its flags and expiry, to FILE or to stdout. FILE is replaced
-only when the export is complete, and is compressed with gzip if its name ends in .gz.
+only when the export has ended, and is compressed with gzip if its name ends in .gz.
 kai import reads the format.
 
 An export of a running cluster is not a snapshot: each record is a state that its key
-had meanwhile. With --snapshot, the records come from the bucket and no node is needed.`,
+had meanwhile. With --snapshot, the records come from the bucket and no node is needed.
+
+With --from, they come from the data directories of stopped nodes, which are not changed.
+Repeat it for each node of the cluster: the newest state of each key is taken. Damage is
+skipped. If partitions may be incomplete or stale, FILE has what could be read, the
+partitions are listed, and the exit code is 1.`,
 		Example: `  kai export all.jsonl
   kai export --prefix user: users.jsonl.gz
-  kai export --snapshot latest --url s3://backups all.jsonl`,
+  kai export --snapshot latest --url s3://backups all.jsonl
+  kai export --from /mnt/a --from /mnt/b all.jsonl`,
 	}
 	f, bucket := newDataFlags(cmd, time.Minute), &backupFlags{ask: &ask{}}
 	prefix := cmd.Flags().String("prefix", "", "export only keys that start with this text")
 	snapshot := cmd.Flags().String("snapshot", "", `read this snapshot, or the newest with "latest"`)
 	cmd.Flags().StringVar(&bucket.url, "url", "", "bucket URL for --snapshot (default: KAI_BACKUP_URL)")
 	bucket.addAllowUnauthenticated(cmd)
+	dirs := cmd.Flags().StringArray("from", nil, "read this data directory of a stopped node; may be repeated")
 	cmd.MarkFlagsMutuallyExclusive("server", "snapshot")
+	cmd.MarkFlagsMutuallyExclusive("server", "from")
+	cmd.MarkFlagsMutuallyExclusive("snapshot", "from")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if bucket.url != "" && *snapshot == "" {
 			return errors.New("--url needs --snapshot; use --snapshot latest for the newest")
@@ -45,7 +57,7 @@ had meanwhile. With --snapshot, the records come from the bucket and no node is 
 		if len(args) > 0 {
 			file = args[0]
 		}
-		reporter := a.progressBeside(file == "-")
+		reporter, report := a.progressBeside(file == "-"), new(offline.Report)
 		err := a.writeFile(file, a.compressing(file, func(out io.Writer) error {
 			w := datactl.NewWriter(out)
 			write := func(r datactl.Record) error {
@@ -53,9 +65,13 @@ had meanwhile. With --snapshot, the records come from the bucket and no node is 
 				return w.Record(r)
 			}
 			var err error
-			if *snapshot != "" {
+			switch {
+			case len(*dirs) > 0:
+				origin = strings.Join(*dirs, ", ")
+				report, err = exportDirectories(cmd.Context(), *dirs, *prefix, reporter, write)
+			case *snapshot != "":
 				origin, err = a.exportSnapshot(cmd, bucket, *snapshot, *prefix, reporter, write)
-			} else {
+			default:
 				origin, err = a.exportCluster(cmd.Context(), f, *prefix, reporter, write)
 			}
 			if err != nil {
@@ -66,11 +82,14 @@ had meanwhile. With --snapshot, the records come from the bucket and no node is 
 		if err != nil {
 			return dataExit(err)
 		}
+		for _, warning := range report.Warnings() {
+			progress.New(a.stderr).Notef("warning: %s", warning)
+		}
 		if count == 0 {
 			a.warnOfPattern(*prefix)
 		}
 		progress.New(a.stderr).Notef("exported %s from %s", recordCount(count), origin)
-		return nil
+		return dataExit(report.Err())
 	}
 	return cmd
 }
@@ -111,6 +130,23 @@ func (a app) exportSnapshot(
 		return err
 	})(cmd, nil)
 	return "snapshot " + name, err
+}
+
+// offlineHeapBytes makes the collector keep an export of directories within the memory of the smallest node.
+const offlineHeapBytes = 160 << 20
+
+func exportDirectories(
+	ctx context.Context, dirs []string, prefix string, reporter progress.Reporter, write func(datactl.Record) error,
+) (*offline.Report, error) {
+	if debug.SetMemoryLimit(-1) == math.MaxInt64 { // GOMEMLIMIT is not set
+		defer debug.SetMemoryLimit(debug.SetMemoryLimit(offlineHeapBytes))
+	}
+	return offline.Export(ctx, offline.Options{
+		Dirs: dirs, Prefix: []byte(prefix), Now: time.Now(), Progress: reporter,
+		Yield: func(key []byte, r *record.Record) error {
+			return write(datactl.Record{Key: key, Value: r.Value, Flags: r.Flags, Expires: int64(r.Expiry)})
+		},
+	})
 }
 
 // compressing makes write compress its output if the name of the file asks for gzip.

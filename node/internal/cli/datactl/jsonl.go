@@ -81,6 +81,9 @@ func NewWriter(w io.Writer) Writer {
 func (w Writer) Record(r Record) error {
 	j := jsonRecord{Flags: r.Flags, Expires: r.Expires}
 	j.Key, j.KeyBase64 = textOrBase64(r.Key)
+	if len(r.Value) > partBytes {
+		return w.largeRecord(j, r.Value)
+	}
 	j.Value, j.ValueBase64 = textOrBase64(r.Value)
 	return w.encoder.Encode(j)
 }
@@ -96,11 +99,15 @@ func (w Writer) Key(key []byte, encode bool) error {
 	return w.encoder.Encode(j)
 }
 
-func textOrBase64(b []byte) (text, encoded *string) {
+func isText(b []byte) bool {
 	control := func(r rune) bool { return r < ' ' && r != '\n' && r != '\r' && r != '\t' || r == 0x7f }
 	// Escapes at most double the text, or triple it if it has hidden characters.
 	fits := len(b) <= MaxValue/3 || len(b) <= MaxValue/2 && !bytes.ContainsFunc(b, oneline.Hidden)
-	if fits && utf8.Valid(b) && !bytes.ContainsFunc(b, control) {
+	return fits && utf8.Valid(b) && !bytes.ContainsFunc(b, control)
+}
+
+func textOrBase64(b []byte) (text, encoded *string) {
+	if isText(b) {
 		return new(string(b)), nil
 	}
 	return nil, new(base64.StdEncoding.EncodeToString(b))

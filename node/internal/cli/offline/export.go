@@ -1,0 +1,132 @@
+// Package offline merges the records in the data directories of stopped nodes, for kai export. See DESIGN.md.
+package offline
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/cli/progress"
+	"kai/node/placement"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// Options of Export.
+type Options struct {
+	// Dirs are data directories of one cluster.
+	Dirs   []string
+	Prefix []byte
+	// Now decides which records have expired, and whether a delayed flush is due.
+	Now      time.Time
+	Progress progress.Reporter
+	// Yield receives each live record. Its arguments are valid until it returns.
+	Yield func(key []byte, r *record.Record) error
+}
+
+// export is the state of one Export.
+type export struct {
+	Options
+	dirs     []*directory
+	founding ring.Founding // zero if no directory names its cluster
+	initial  []ring.Configuration
+	era      uint32
+	report   Report
+	buf      []byte
+}
+
+// Export yields the newest state of each key that is neither deleted, expired nor flushed. Damage is no error: the
+// report says which partitions may be incomplete or stale.
+func Export(ctx context.Context, o Options) (*Report, error) {
+	x := &export{Options: o}
+	defer func() {
+		for _, d := range x.dirs {
+			d.Close()
+		}
+	}()
+	if err := x.open(ctx); err != nil {
+		return nil, err
+	}
+	if err := x.findCluster(); err != nil {
+		return nil, err
+	}
+	x.findEra()
+	partitions := x.partitions()
+	x.report.Partitions = len(partitions)
+	task := o.Progress.Start("exporting", "partitions")
+	defer task.Finish()
+	for i, p := range partitions {
+		if err := x.newMerge(p).run(ctx); err != nil {
+			return nil, err
+		}
+		for _, d := range x.dirs {
+			if err := d.Err(); err != nil {
+				return nil, unreadable(d.path, err)
+			}
+		}
+		task.Step(i+1, len(partitions))
+	}
+	if len(partitions) == 0 {
+		return nil, fmt.Errorf("%s has no records and names no cluster; check the path", o.Dirs[0])
+	}
+	return &x.report, nil
+}
+
+func (x *export) open(ctx context.Context) error {
+	task := x.Progress.Start("opening", "directories")
+	defer task.Finish()
+	for i, path := range x.Dirs {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		d, err := openDirectory(path)
+		if err != nil {
+			return unreadable(path, err)
+		}
+		x.dirs = append(x.dirs, d)
+		if aside := d.setAside(); aside != "" {
+			x.report.notef("%s is not included: it holds an earlier generation, and needs an export of its own", aside)
+		}
+		task.Step(i+1, len(x.Dirs))
+	}
+	return nil
+}
+
+// findCluster refuses directories of different clusters or generations, whose ballots cannot be compared.
+func (x *export) findCluster() error {
+	first := slices.IndexFunc(x.dirs, func(d *directory) bool { return d.founding != nil })
+	if first < 0 {
+		return nil
+	}
+	x.founding = *x.dirs[first].founding
+	x.initial = placement.Configurations(x.founding)
+	for _, d := range x.dirs {
+		if d.founding != nil && d.founding.ClusterID != x.founding.ClusterID {
+			return fmt.Errorf("%s and %s belong to different clusters or generations; export them separately",
+				x.dirs[first].path, d.path)
+		}
+		if d.founding == nil {
+			return fmt.Errorf("cannot tell whether %s belongs to the same cluster: %w; leave it out, "+
+				"or give a copy of it the founding.json of %s", d.path, d.doubt, x.dirs[first].path)
+		}
+		var err error
+		d.unloaded, err = bootstrap.Unloaded(d.Meta, x.founding, x.initial, d.node)
+		d.distrust(err)
+	}
+	return nil
+}
+
+// partitions returns those of the cluster, and any others that a directory has.
+func (x *export) partitions() (all []ring.Partition) {
+	for p := range x.initial {
+		all = append(all, ring.Partition(p))
+	}
+	for _, d := range x.dirs {
+		all = append(all, d.Partitions()...)
+		slices.Sort(all)
+		all = slices.Compact(all)
+	}
+	return all
+}

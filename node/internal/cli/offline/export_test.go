@@ -1,0 +1,177 @@
+package offline
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/host/datadir"
+	"kai/node/internal/mutant"
+	"kai/node/membership"
+	"kai/node/record"
+	"kai/node/replica"
+	"kai/node/ring"
+	"kai/node/store"
+)
+
+var now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// disk describes a data directory in a cluster of the nodes a, b and c, which has one partition and one key.
+type disk struct {
+	node     string
+	state    record.Record
+	meta     map[string][]byte
+	cluster  string
+	snapshot string
+	removed  string // a file that is lost
+}
+
+func value(stamp record.Stamp, text string) record.Record {
+	ballot := record.Ballot{Epoch: 1, Stamp: stamp}
+	return record.Record{Ballot: ballot, Version: stamp, Kind: record.Value, Value: []byte(text)}
+}
+
+func (d disk) create(t *testing.T) string {
+	dir := t.TempDir()
+	s, err := store.Open(store.Options{
+		Dir: dir, Logger: slog.New(slog.DiscardHandler), ReserveBytes: -1, MaxRecordBytes: 4 << 10,
+		SegmentBytes: 16 << 10, MemTableBytes: 1 << 20, OverlayBytes: 1 << 20,
+		Blobs: func() bool { return true }, BlobBytes: 1,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	done := make(chan error, 1)
+	go func() { done <- s.Run(ctx) }()
+	if d.state.Kind != record.Absent {
+		key, stored := []byte("key"), cluster.CommitFunc(func(err error) { done <- err })
+		s.Put(0, ring.Hash(key), key, record.Append(nil, key, &d.state), stored)
+		err = <-done
+	}
+	for name, v := range d.meta {
+		err = errors.Join(err, cluster.PutMeta(ctx, s, name, v))
+	}
+	stop()
+	err = errors.Join(err, <-done, s.Close(),
+		os.WriteFile(filepath.Join(dir, "node.json"), fmt.Appendf(nil, `{"format":1,"node_id":%q}`, d.node), 0o600),
+		datadir.FoundingStore(dir).Save(membership.FoundingState{Founded: &ring.Founding{
+			ClusterID: "id" + d.cluster, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, VNodes: 1,
+			Nodes: []ring.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}}, Snapshot: d.snapshot,
+		}}))
+	if d.removed != "" {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, d.removed)))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+type story struct {
+	name, mutant string
+	disks        []disk
+	want         string // the exported value, and "?" if the partition is in doubt
+}
+
+func stories() []story {
+	older, newer, deleted, expired := value(1, "older"), value(2, "newer"), value(2, ""), value(2, "expired")
+	deleted.Kind, expired.Expiry = record.Tombstone, uint32(now.Unix())
+	purged := map[string][]byte{replica.PurgeFenceName(0): {3: 1, 11: 9}}
+	flushed := map[string][]byte{"fence": binary.LittleEndian.AppendUint32(make([]byte, 8), 1)}
+	register := func(c record.Cutoff) map[string][]byte { return map[string][]byte{cluster.FlushMeta: c.Encode()} }
+	delayed := func(due time.Time) map[string][]byte {
+		return register(record.Cutoff{Delay: time.Hour, Due: due, Next: record.EraAfter(due), Sequence: 1})
+	}
+	recovered, cancelled := register(record.Cutoff{Sequence: 1 << 32}), register(record.Cutoff{Sequence: 2})
+	a, b := disk{node: "a", state: older}, disk{node: "b", state: newer}
+	return []story{
+		{"the newest state", "", []disk{a, b}, "newer"},
+		{"a missed write", "", []disk{{node: "a"}, b}, "newer"},
+		{"a deletion", "", []disk{a, {node: "b", state: deleted}}, ""},
+		{"an expiry", "", []disk{a, {node: "b", state: expired}}, ""},
+		{"one of three", "", []disk{a}, "older?"},
+		{"one node twice", "", []disk{a, a}, "older?"},
+		{"a damaged copy", "offline.Intact", []disk{a, {node: "b", state: newer, removed: "table"}}, "older?"},
+		{"a damaged third copy", "", []disk{a, b, {node: "c", removed: "table"}}, "newer"},
+		{"a lost value", "", []disk{a, {node: "b", state: newer, removed: "blobs"}}, "?"},
+		{"a lost value with a copy", "", []disk{{node: "a", state: newer, removed: "blobs"}, b}, "newer"},
+		{"no cluster", "", []disk{{node: "a", state: older, removed: "founding.json"}}, "older?"},
+		{"a former member", "offline.Members", []disk{{node: "a"}, {node: "b"}, {node: "d", state: older}}, ""},
+		{"an old copy", "offline.Purged", []disk{a, {node: "b", meta: purged}, {node: "c", meta: purged}}, ""},
+		{"an old copy of two", "", []disk{a, {node: "b", meta: purged}}, "older?"},
+		{"a write missed before a purge", "",
+			[]disk{{node: "a", state: older, meta: purged}, {node: "b", meta: purged}}, "older"},
+		{"a missed flush", "offline.Era", []disk{{node: "b", meta: flushed}, a}, ""},
+		{"a flush before a recovery", "",
+			[]disk{a, {node: "b", meta: flushed}, {node: "c", meta: recovered}}, "older"},
+		{"a due flush", "", []disk{a, {node: "b", meta: delayed(now)}}, ""},
+		{"a pending flush", "", []disk{a, {node: "b", meta: delayed(now.Add(time.Minute))}}, "older"},
+		{"a cancelled flush", "",
+			[]disk{a, {node: "b", meta: cancelled}, {node: "c", meta: delayed(now)}}, "older"},
+		{"an unloaded snapshot", "", []disk{{node: "a", snapshot: "s"}, {node: "b", snapshot: "s"}}, "?"},
+	}
+}
+
+func (s story) play(t *testing.T) error {
+	got := ""
+	o := Options{Now: now, Yield: func(_ []byte, r *record.Record) error {
+		got += string(r.Value)
+		return nil
+	}}
+	for _, d := range s.disks {
+		o.Dirs = append(o.Dirs, d.create(t))
+	}
+	report, err := Export(t.Context(), o)
+	if err != nil {
+		return err
+	}
+	if report.Err() != nil {
+		got += "?"
+	}
+	if got != s.want {
+		return fmt.Errorf("the export is %q, want %q: %q", got, s.want, report.Warnings())
+	}
+	return nil
+}
+
+func TestExport(t *testing.T) {
+	for _, s := range stories() {
+		if err := s.play(t); err != nil {
+			t.Errorf("%s: %v", s.name, err)
+		}
+	}
+}
+
+func TestMutants(t *testing.T) {
+	for _, s := range stories() {
+		if s.mutant != "" {
+			t.Run(s.mutant, func(t *testing.T) {
+				mutant.Catch(t, "the export is", func() error { return s.play(t) }, s.mutant)
+			})
+		}
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	first := disk{node: "a"}.create(t)
+	for want, other := range map[string]string{
+		"different clusters":   disk{node: "b", cluster: "other"}.create(t),
+		"cannot tell whether":  disk{node: "b", removed: "founding.json"}.create(t),
+		"not a data directory": t.TempDir(),
+		"no such file":         filepath.Join(first, "absent"),
+	} {
+		_, err := Export(t.Context(), Options{Dirs: []string{first, other}})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

@@ -1,0 +1,209 @@
+package offline
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"kai/node/internal/replicas"
+	"kai/node/placement"
+	"kai/node/record"
+	"kai/node/replica"
+	"kai/node/ring"
+	"kai/node/store"
+)
+
+// source is one directory's copy of a partition.
+type source struct {
+	dir   *directory
+	scan  *store.OfflineScan
+	doubt error // why the copy may lack what its node has acknowledged
+	// purged is the ballot up to which the node may have purged tombstones.
+	purged record.Ballot
+}
+
+func (s *source) ballot() record.Ballot { return record.PeekBallot(s.scan.Head()) }
+
+// merge exports one partition.
+type merge struct {
+	*export
+	p       ring.Partition
+	conf    ring.Configuration // the latest that any directory knows
+	sources []*source
+	// doubtful is set once the result for some key may be wrong.
+	doubtful bool
+}
+
+var errUnloaded = errors.New("the node was still loading a snapshot; kai export --snapshot has the older records")
+
+func (x *export) newMerge(p ring.Partition) *merge {
+	m := &merge{export: x, p: p}
+	if int(p) < len(x.initial) {
+		m.conf = x.initial[p]
+	}
+	for _, d := range x.dirs {
+		var conf ring.Configuration
+		stored, err := d.Meta(replica.ConfigurationName(p))
+		if err == nil && stored != nil {
+			conf, err = placement.DecodeConfiguration(stored)
+		}
+		if err == nil && conf.Epoch > m.conf.Epoch {
+			m.conf = conf
+		}
+		purged, fenceErr := replica.StoredPurgeFence(d.Meta, p)
+		s := &source{dir: d, purged: purged, doubt: cmp.Or(d.doubt, err, fenceErr)}
+		if d.unloaded[p] {
+			s.doubt = errUnloaded
+		}
+		m.sources = append(m.sources, s)
+	}
+	return m
+}
+
+func (m *merge) run(ctx context.Context) error {
+	// What the absence of a key means depends on which copies are intact, and only a complete scan shows that.
+	if len(m.sources) > 1 {
+		if err := m.eachKey(ctx, func([]byte, []*source) error { return nil }); err != nil {
+			return err
+		}
+	}
+	if m.covered(nil) { // former members may still have keys that were deleted since
+		m.sources = slices.DeleteFunc(m.sources, func(s *source) bool { return !m.conf.Has(s.dir.node) })
+	}
+	if err := m.eachKey(ctx, m.exportKey); err != nil {
+		return err
+	}
+	for _, s := range m.sources {
+		if s.doubt != nil {
+			m.report.add(m.p, fmt.Sprintf("%s: %v", s.dir.path, s.doubt))
+		}
+	}
+	if !m.covered(nil) {
+		m.doubtful = true
+		m.noteMissingMembers()
+	}
+	if m.doubtful {
+		m.report.Doubtful = append(m.report.Doubtful, m.p)
+	}
+	return nil
+}
+
+// eachKey scans all sources, and calls fn with each key and the sources that have it.
+func (m *merge) eachKey(ctx context.Context, fn func(key []byte, holders []*source) error) error {
+	for _, s := range m.sources {
+		s.scan = s.dir.Scan(m.p)
+	}
+	var holders []*source
+	for ctx.Err() == nil {
+		var least []byte
+		for _, s := range m.sources {
+			switch key := s.scan.Key(); {
+			case key == nil:
+			case least == nil || bytes.Compare(key, least) < 0:
+				least, holders = key, append(holders[:0], s)
+			case bytes.Equal(key, least):
+				holders = append(holders, s)
+			}
+		}
+		if least == nil {
+			for _, s := range m.sources {
+				s.doubt = cmp.Or(s.doubt, s.scan.Doubt())
+			}
+			return nil
+		}
+		if err := fn(least, holders); err != nil {
+			return err
+		}
+		for _, s := range holders {
+			s.scan.Next()
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// covered reports whether every acknowledged write is in one of the intact copies that match. A nil match is any.
+func (m *merge) covered(match func(*source) bool) bool {
+	return len(m.conf.Members) > 0 && replicas.Cover.MetJointly(m.founding.Quorum, m.conf, func(id ring.NodeID) bool {
+		return slices.ContainsFunc(m.sources, func(s *source) bool {
+			return s.dir.node == id && s.doubt == nil && (match == nil || match(s))
+		})
+	})
+}
+
+func (m *merge) exportKey(key []byte, holders []*source) error {
+	slices.SortFunc(holders, func(a, b *source) int { return b.ballot().Compare(a.ballot()) })
+	var r record.Record
+	if record.Internal(key) {
+		if bytes.Equal(key, record.CutoffKey()) && m.readValue(holders, &r) {
+			m.notePendingFlush(record.ParseCutoff(r.Value))
+		}
+		return nil
+	}
+	head := holders[0].scan.Head()
+	dead, _ := record.Dead(head, uint32(m.Now.Unix()))
+	if dead || record.Flushed(key, head, m.era) || !bytes.HasPrefix(key, m.Prefix) {
+		return nil
+	}
+	if m.wasPurged(holders) || !m.readValue(holders, &r) {
+		return nil
+	}
+	return m.Yield(key, &r)
+}
+
+// wasPurged reports whether a value has been deleted, although no directory has its tombstone any more. Such a value
+// survives in an old copy of a directory, and reappears where damage has removed the row that hid it.
+func (m *merge) wasPurged(holders []*source) bool {
+	if len(holders) == len(m.sources) {
+		return false
+	}
+	ballot := holders[0].ballot()
+	mayHavePurged := func(s *source) bool {
+		return !slices.Contains(holders, s) && (!s.purged.Less(ballot) || ballot.Epoch < m.conf.Epoch)
+	}
+	if m.covered(mayHavePurged) {
+		return true
+	}
+	// Too few copies lack the key to decide. All members raise their fences before any of them purges, so a holder
+	// whose fence is not behind shows that the others have only missed the write.
+	for _, s := range m.sources {
+		if m.doubtful || slices.Contains(holders, s) || s.purged.Less(ballot) {
+			continue
+		}
+		if !slices.ContainsFunc(holders, func(h *source) bool { return !h.purged.Less(s.purged) }) {
+			m.doubtful = true
+			m.report.add(m.p, fmt.Sprintf("%s may be an older copy than %s, with keys that were deleted since",
+				holders[0].dir.path, s.dir.path))
+		}
+	}
+	return false
+}
+
+// readValue reads the newest state from the first holder that can, and reports whether one could.
+func (m *merge) readValue(holders []*source, r *record.Record) bool {
+	newest := record.PeekVersion(holders[0].scan.Head())
+	for _, s := range holders {
+		if record.PeekVersion(s.scan.Head()) != newest {
+			continue
+		}
+		var err error
+		if m.buf, err = s.scan.Record(m.buf); err == nil {
+			record.View(m.buf, r)
+			return true
+		}
+		m.report.add(m.p, s.dir.path+": large values are damaged or missing")
+	}
+	m.doubtful = true
+	m.report.Skipped++
+	return false
+}
+
+func (m *merge) noteMissingMembers() {
+	for _, id := range replicas.Nodes(m.conf) {
+		if !slices.ContainsFunc(m.dirs, func(d *directory) bool { return d.node == id }) {
+			m.report.add(m.p, fmt.Sprintf("node %s may have newer writes; add its directory with --from", id))
+		}
+	}
+}
