@@ -82,6 +82,11 @@ func (r *Repairer) healLost(ctx context.Context, p ring.Partition, quorum ring.Q
 		}
 		return nil
 	}
+	if !covered {
+		if err := b.purgeBySnapshot(ctx); err != nil {
+			return err
+		}
+	}
 	if err := local.AcceptContents(p); err != nil {
 		return err
 	}

@@ -237,6 +237,31 @@ var healStories = map[string]func(*ward) error{
 		w.lose("a", "key", acceptOf("key", old, record.Value).Record)
 		return errors.Join(w.heal("a"), w.holds("a", "key", record.Ballot{}), w.holds("a", "kept", kept))
 	},
+	"a purged record has returned to the only replica": func(w *ward) error {
+		w.members.Members = []ring.NodeID{"a"}
+		old, kept, dead := w.set("key", "a"), w.set("kept", "a"), w.next()
+		w.send(acceptOf("key", dead, record.Tombstone), "a")
+		cut, later := time.Now(), w.set("later", "a")
+		items := message.AppendDead(nil, []byte("key"), dead)
+		purge := message.Request{Kind: message.Purge, Ballot: w.next(), Items: items}
+		for _, purge.Digest = range []bool{true, false} {
+			w.send(purge, "a")
+		}
+		w.lose("a", "key", acceptOf("key", old, record.Value).Record)
+		a, outage := w.nodes["a"], errors.New("the bucket does not answer")
+		a.o.Snapshot = func(_ context.Context, _ ring.Partition, fn func([]byte)) (time.Time, error) {
+			if outage == nil {
+				fn([]byte("kept"))
+			}
+			return cut, outage
+		}
+		if err := a.AcceptLoss(context.Background(), 0, majorityOfThree); !errors.Is(err, outage) {
+			return fmt.Errorf("a is recovered without its snapshot: %v", err)
+		}
+		outage = nil
+		return errors.Join(a.AcceptLoss(context.Background(), 0, majorityOfThree),
+			w.holds("a", "key", record.Ballot{}), w.holds("a", "kept", kept), w.holds("a", "later", later))
+	},
 	// The coordinator still counts the acknowledgement of a, so one from b would make the write chosen.
 	"the rest of a round arrives late": func(w *ward) error {
 		late := acceptOf("key", w.set("key", "a"), record.Value)
@@ -366,6 +391,8 @@ func TestHealMutants(t *testing.T) {
 		{"heal.Holds", "the holder of a key writes late", "only one replica holds"},
 		{"heal.Leftovers", "a purged record has returned", "wrong state of key"},
 		{"heal.DamagedSources", "two replicas have lost different records", "wrong state of x"},
+		{"heal.Snapshot", "a purged record has returned to the only replica", "without its snapshot"},
+		{"heal.SnapshotAge", "a purged record has returned to the only replica", "wrong state of later"},
 		{"heal.Changes", "a snapshot reads only the changes", "for purged"},
 		{"heal.Proof", "all have lost the same record", "repaired without the record"},
 	} {

@@ -47,6 +47,9 @@ type Options struct {
 	Drop func(p ring.Partition) (more bool, err error)
 	// PurgeAge tells how long records must have been dead before they are purged; nil, 0 or less: they are not.
 	PurgeAge func() time.Duration
+	// Snapshot, if not nil, calls fn with the keys of p in the newest snapshot. That has every record which was written
+	// before the returned time, unless it was purged. The time is zero if there is no such snapshot.
+	Snapshot func(ctx context.Context, p ring.Partition, fn func(key []byte)) (time.Time, error)
 	// Full tells whether the disk of a node is full: then purges do not wait until they are worth it. Nil: none is.
 	Full func() bool
 	// Repaired, if not nil, hears that the local replica has what the other healthy members of p held at a time.

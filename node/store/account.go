@@ -13,6 +13,8 @@ type account struct {
 	staged balance
 	// bulk counts the changes under way that bypass the log.
 	bulk int
+	// setAside says that blocks were given up since the last DiscardDamage. It is guarded by tail.mu.
+	setAside bool
 	// published holds after the last entry that is visible. It and walks are guarded by Store.liveMu.
 	published balance
 	walks     []*walk

@@ -136,7 +136,7 @@ func (s *Store) collect(chunks []*chunk, durable uint64) []Row {
 		})
 	}
 	end := chunks[len(chunks)-1].end
-	return append(inOrder(rows), s.applied.row(end), appliedRow(end))
+	return append(append(inOrder(rows), s.applied.rows(end)...), appliedRow(end))
 }
 
 // each calls fn with the published records, purges and metas of c from an offset on, in order.

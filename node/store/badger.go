@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kai/node/internal/badgertable"
@@ -15,14 +16,17 @@ const MinTableMemoryBytes = badgertable.MinTableMemoryBytes
 
 // BadgerTable is a Table in Badger. It wraps the internal type, so that the methods which only the store needs do not
 // become public.
-type BadgerTable struct{ table *badgertable.Table }
+type BadgerTable struct {
+	table   *badgertable.Table
+	salvage bool
+}
 
 // OpenBadger opens or creates a table in o.Dir: in table, or where one was built (see Build).
 func OpenBadger(o Options) (*BadgerTable, error) {
 	table, err := badgertable.Open(*o.forTable())
 	switch {
 	case err == nil:
-		return &BadgerTable{table}, nil
+		return &BadgerTable{table, o.Salvage}, nil
 	case errors.Is(err, badgertable.ErrDirectory):
 		return nil, err
 	case limits.OutOfFiles(err):
@@ -38,15 +42,23 @@ func (o *Options) forTable() *badgertable.Options {
 	return &badgertable.Options{
 		Dir: o.Dir, Logger: o.Logger, TableMemoryBytes: o.TableMemoryBytes, MemTableBytes: o.MemTableBytes,
 		MemTables: o.MemTables, BlockCacheBytes: o.BlockCacheBytes,
-		CheckDescriptors: o.fds.check, Patient: o.fds.patient,
+		CheckDescriptors: o.fds.check, Patient: o.fds.patient, Salvage: o.Salvage,
 	}
 }
 
 // compactionBytes is the most that a compaction of level 0 writes before it frees anything.
 func (o *Options) compactionBytes() int64 { return o.forTable().CompactionBytes() }
 
-// watchTable fails the store when the table can no longer be compacted. Damage counts as if the daily check had found
-// it.
+// badger returns the table if it is in Badger, and otherwise nil.
+func (s *Store) badger() *badgertable.Table {
+	if t, ok := s.table.(*BadgerTable); ok {
+		return t.table
+	}
+	return nil
+}
+
+// watchTable fails the store when the table can no longer be compacted. Damage that could not be set aside counts as if
+// the daily check had found it.
 func (s *Store) watchTable(stop <-chan struct{}) {
 	t, ok := s.table.(*BadgerTable)
 	if !ok {
@@ -69,6 +81,12 @@ func (s *Store) watchTable(stop <-chan struct{}) {
 // Get implements Table.
 func (t *BadgerTable) Get(dst, key []byte) (value []byte, found bool, err error) {
 	value, found, err = t.table.Get(dst, key)
+	// No repair takes care of the node's own rows, so their reader cannot leave the damage for later.
+	if t.salvage && errors.Is(err, ErrTableDamaged) && key[0] != spaceRecord {
+		if t.table.DiscardDamage(key, append(slices.Clip(key), 0)) == nil {
+			value, found, err = t.table.Get(dst, key)
+		}
+	}
 	return value, found, busyIfShort(err)
 }
 
@@ -96,10 +114,6 @@ func (t *BadgerTable) Close() error { return t.table.Close() }
 // record.ErrCorrupt means that a file is damaged. Any other is pause's, or means that a file could not be checked.
 func (t *BadgerTable) Verify(pause func(took time.Duration) error) error {
 	return t.table.Verify(pause)
-}
-
-func (t *BadgerTable) discardDamage(from, to []byte, consent func(first, last []byte) error) error {
-	return t.table.DiscardDamage(from, to, consent)
 }
 
 func (t *BadgerTable) levels() (all []Level) {

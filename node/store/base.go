@@ -51,7 +51,7 @@ func (s *Store) newBases() *bases {
 	return &bases{
 		Directory: basefile.New(disk, basefile.Options{
 			FileBytes: s.opts.Bases.FileBytes, RecordBytes: s.opts.BlobBytes, Admit: s.admitBase,
-			Busy: ErrBusy, Closed: ErrClosed, Logger: s.log,
+			Busy: ErrBusy, Closed: ErrClosed, Logger: s.log, Salvage: s.opts.Salvage,
 		}),
 		shrinking: make(slowLock, 1), wake: make(chan struct{}, 1),
 		unscanned: map[ring.Partition]int64{}, littered: map[ring.Partition]bool{},
@@ -279,7 +279,12 @@ func (s *Store) verifyBases(pause func(took time.Duration) error) error {
 			if more = i < len(all); more {
 				err = all[i].Verify()
 			}
-			if files.Release(); err == nil {
+			files.Release()
+			if s.opts.Salvage && errors.Is(err, record.ErrCorrupt) {
+				s.noteDamage(p, err, false)
+				err = nil
+			}
+			if err == nil {
 				err = pause(time.Since(began))
 			}
 			if err != nil {
@@ -292,7 +297,7 @@ func (s *Store) verifyBases(pause func(took time.Duration) error) error {
 
 // reverifyBases checks the base files of a condemned table.
 func (s *Store) reverifyBases(st state) error {
-	if !st.Damaged {
+	if !st.Damaged || s.opts.Salvage {
 		return nil
 	}
 	err := s.verifyBases(func(time.Duration) error { return nil })

@@ -133,7 +133,7 @@ func (d dissolver) paced(work func() error) {
 	began := time.Now()
 	if err := work(); errors.Is(err, record.ErrCorrupt) && d.s.damage.Load() == nil {
 		d.s.log.Error("store_base_not_dissolved: a base file is kept because its partition cannot be read; "+
-			"replace this node", "error", err)
+			"check the disk", "error", err)
 	}
 	if took := time.Since(began); took > 100*time.Microsecond {
 		d.rest(dissolveRest * took)

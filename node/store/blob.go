@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -23,6 +24,9 @@ type blobs struct {
 	fileBytes int64 // a file ends with the entry that reaches this size
 	handles   blobHandles
 	fds       *descriptors
+	log       *slog.Logger
+	salvage   bool                             // see Options.Salvage
+	report    func(key []byte, err error) bool // see Store.reportCorrupt
 
 	// on is set once the table's state bars older builds from the directory.
 	on      atomic.Bool
@@ -57,7 +61,7 @@ func newBlobs(disk Disk, table Table, o *Options) *blobs {
 	b := &blobs{
 		disk: disk, table: table, least: o.BlobBytes, fileBytes: min(2*o.SegmentBytes, 64<<20),
 		files: map[uint64]*blobFile{}, handles: blobHandles{disk: disk, most: maxOpenBlobs(limits.FileLimit())},
-		fds: o.fds,
+		fds: o.fds, log: o.Logger, salvage: o.Salvage,
 	}
 	b.writer.blobs = b
 	b.readers.Store(new(atomic.Int64))
@@ -89,7 +93,14 @@ func (b *blobs) open() error {
 		id, size := binary.BigEndian.Uint64(key[1:]), int64(binary.LittleEndian.Uint64(value))
 		f := b.files[id]
 		if f == nil || f.torn < size {
-			return fmt.Errorf("%w: blob file %s is missing or truncated. %s", ErrTableDamaged, blobName(id), whatToDo)
+			err := fmt.Errorf("%w: blob file %s is missing or truncated", ErrTableDamaged, blobName(id))
+			if !b.salvage {
+				return fmt.Errorf("%w. %s", err, whatToDo)
+			}
+			f = &blobFile{id: id, handles: &b.handles, torn: size}
+			b.files[id] = f
+			b.lastID.Store(max(b.lastID.Load(), id))
+			b.taint(f, err)
 		}
 		f.size, f.torn, f.live = size, f.torn-size, int64(binary.LittleEndian.Uint64(value[8:]))
 		return nil
@@ -276,7 +287,7 @@ func (b *blobs) commit(rows []Row, freed map[uint64]int64) error {
 	b.mu.Lock()
 	for id, bytes := range freed {
 		if f := b.files[id]; f != nil {
-			f.live = max(f.live-bytes, 0)
+			f.live, f.stuck = max(f.live-bytes, 0), false
 			before = append(before, f.usageRow())
 		}
 	}

@@ -129,7 +129,7 @@ func (c *collector) choose() (victims []*victim) {
 	files := s.blobs.all()
 	s.blobs.mu.RLock()
 	for _, f := range files {
-		if n := f.size + f.torn; !f.damaged && !f.retired && float64(f.live) <= share*float64(n) {
+		if n := f.size + f.torn; !f.stuck && !f.retired && (f.tainted || float64(f.live) <= share*float64(n)) {
 			all = append(all, candidate{f, f.live, max(n, 1)})
 		}
 	}
@@ -190,16 +190,24 @@ func (b *blobs) eachLive(f *blobFile, stopped func() bool, fn func(key []byte, p
 	size := f.size
 	b.mu.RUnlock()
 	var buf []byte
-	return f.each(size, func(key []byte, offset uint32) error {
+	var next int64 // is beyond the start of every entry that was passed
+	var failure error
+	err := f.each(size, func(key []byte, offset uint32) error {
 		if stopped() {
 			return errStopping
 		}
 		p, ok, err := b.current(&buf, key)
-		if !ok || p.file != f.id || p.offset != offset {
-			return err
+		if ok && p.file == f.id && p.offset == offset {
+			err = fn(key, p)
 		}
-		return fn(key, p)
+		next, failure = int64(offset)+1, err
+		return err
 	})
+	if !b.salvage || failure != nil || !errors.Is(err, record.ErrCorrupt) {
+		return err
+	}
+	b.taint(f, err)
+	return b.eachPointer(f, next, stopped, fn)
 }
 
 // move copies the victims' live records to the newest file, and deletes the rows of those that it could read in full.
@@ -225,6 +233,7 @@ func (b *blobs) move(victims []*victim) (err error) {
 			}
 			if err != nil {
 				v.err = err
+				b.leaveToRepair(v.blobFile, key, err)
 				continue
 			}
 			moved, err := b.writer.append(key, enc)
@@ -253,14 +262,14 @@ func (c *collector) retire(victims []*victim) (done bool) {
 			continue
 		}
 		b.mu.Lock()
-		v.damaged, v.retired = v.err != nil, v.err == nil
+		v.stuck, v.retired = v.err != nil, v.err == nil
 		b.mu.Unlock()
 		if v.err == nil {
 			files = append(files, v.blobFile)
 			continue
 		}
 		c.s.counts.corrupt(v.err)
-		c.s.log.Error("store_blob_not_collected: a blob file is kept because it cannot be read; replace this node",
+		c.s.log.Error("store_blob_not_collected: a blob file is kept until its damaged records are replaced",
 			"error", v.err)
 	}
 	c.retired = append(c.retired, retirement{files, b.readers.Swap(new(atomic.Int64))})
@@ -272,7 +281,7 @@ func (c *collector) removeRetired() {
 	s := c.s
 	for len(c.retired) > 0 && c.retired[0].readers.Load() == 0 {
 		for _, f := range c.retired[0].files {
-			if err := s.blobs.remove(f); err != nil && !s.aborted() {
+			if err := s.blobs.remove(f); err != nil && !errors.Is(err, fs.ErrNotExist) && !s.aborted() {
 				s.log.Warn("store_blob_not_removed: check the disk; the next start tries again", "error", err)
 			}
 		}
@@ -296,9 +305,10 @@ func (b *blobs) Verify(pause func(took time.Duration) error) error {
 
 func (b *blobs) verifyFile(f *blobFile) error {
 	defer b.pin().Add(-1)
-	b.mu.RLock()
+	b.mu.Lock()
 	size, retired := f.size, f.retired
-	b.mu.RUnlock()
+	f.stuck = false // the obstacle may have been damage to the table
+	b.mu.Unlock()
 	if retired {
 		return nil
 	}
@@ -307,6 +317,9 @@ func (b *blobs) verifyFile(f *blobFile) error {
 	err := b.eachLive(f, func() bool { return false }, func(key []byte, p pointer) (err error) {
 		live += p.entrySize(key)
 		enc, err = f.readChecked(enc, key, p)
+		if b.leaveToRepair(f, key, err) {
+			return nil
+		}
 		return err
 	})
 	if err != nil {
@@ -315,8 +328,13 @@ func (b *blobs) verifyFile(f *blobFile) error {
 	// An open descriptor still reads a file that somebody has removed.
 	file, err := b.disk.Open(blobName(f.id))
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: blob file %s has been removed", record.ErrCorrupt, blobName(f.id))
-	} else if err != nil {
+		err = fmt.Errorf("%w: blob file %s has been removed", record.ErrCorrupt, blobName(f.id))
+		if b.salvage {
+			b.taint(f, err)
+			return nil
+		}
+	}
+	if err != nil {
 		return err
 	}
 	b.mu.Lock()

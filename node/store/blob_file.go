@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"kai/node/durable"
 	"kai/node/record"
 )
 
@@ -27,7 +28,8 @@ type blobFile struct {
 	size    int64 // bytes of synced entries
 	torn    int64 // bytes after them, left by a crash
 	live    int64 // bytes of the entries that the table points to; a crash may leave it too low
-	damaged bool  // the collector could not read it
+	tainted bool  // it has damage
+	stuck   bool  // the collector could not read a live record, and waits for a change
 	retired bool  // collected, and kept only for readers
 }
 
@@ -297,7 +299,7 @@ func (d blobDisk) Create(name string, _ int64) (File, error) {
 	if err := os.Mkdir(d.dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return nil, err
 	}
-	if err := syncDir(filepath.Dir(d.dir)); err != nil {
+	if err := durable.SyncDir(filepath.Dir(d.dir)); err != nil {
 		return nil, err
 	}
 	return d.open(name, os.O_CREATE|os.O_EXCL|os.O_RDWR)

@@ -153,6 +153,9 @@ func (c *check) conclude(accept bool) error {
 	c.s.amendAccount(c.p, func(a *account) {
 		b := &a.staged
 		complete = complete && a.bulk == 0 && b.revision == c.expected.revision
+		if accept && a.setAside { // the repair may have overlooked what those blocks held
+			complete = false
+		}
 		switch before = *b; {
 		case !complete:
 		case accept, !b.is(exact) && !b.is(lost):

@@ -55,6 +55,9 @@ func (s *Store) openNamed() error {
 	if t := s.applied.get(metaPartition); t.is(exact) && t.sum != sum {
 		return fmt.Errorf("%w: the node's metadata differs from what was written. %s", ErrTableDamaged, whatToDo)
 	}
+	if !s.applied.get(metaPartition).is(exact) && s.lostIn(spaceMeta) {
+		return errOwnState
+	}
 	s.applied.of[metaPartition] = tally{sum, exact}
 	return nil
 }

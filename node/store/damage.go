@@ -42,12 +42,14 @@ func (s *Store) HasLost(p ring.Partition) (has bool) {
 	return has
 }
 
+const recordsLost = "store_records_lost: records of a partition are missing or unreadable; check the disk and see " +
+	"kai doctor"
+
 // reportLoss follows the first mark of damage in p's tally.
 func (s *Store) reportLoss(p ring.Partition, cause error) {
 	s.invalidate(p) // or repair would see records that only the cache has
 	s.counts.corrupt(damage.ErrLost)
-	s.log.Error("store_records_lost: records of a partition are missing or unreadable; check the disk and see "+
-		"kai doctor", "partition", p, "error", cause)
+	s.log.Error(recordsLost, "partition", p, "error", cause)
 	if fn := s.damage.Load(); fn != nil {
 		(*fn)(p, damage.Lost)
 	}
@@ -65,6 +67,7 @@ func (s *Store) noteDamage(p ring.Partition, err error, inBlob bool) {
 		return
 	}
 	s.markDamaged(p, unreadable, err)
+	s.suspect(p)
 }
 
 // markDamaged sets a flag of p's tally that makes HasLost true.

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -10,13 +9,6 @@ import (
 	"kai/node/record"
 	"kai/node/ring"
 )
-
-// blockDiscarder is a Table that can give up its damaged blocks. It is optional.
-type blockDiscarder interface {
-	// discardDamage empties the damaged blocks that may hold keys from ≤ key < to. It first passes the range of each to
-	// consent, and stops at an error of that.
-	discardDamage(from, to []byte, consent func(first, last []byte) error) error
-}
 
 // DiscardDamage gives up the records of p that cannot be read, so that scans pass again. It returns when that is
 // durable. Older records that they hid may reappear, so the caller does not serve p, and repairs it next.
@@ -26,15 +18,18 @@ func (s *Store) DiscardDamage(p ring.Partition) error {
 	if err := s.failed(); err != nil {
 		return err
 	}
+	s.salvage.discarding.Lock()
+	defer s.salvage.discarding.Unlock()
 	if err := s.markLost(p); err != nil {
 		return err
 	}
 	if err := s.discardBlocks(p); err != nil {
 		return err
 	}
-	if err := s.discardBaseBlocks(p); err != nil {
+	if err := s.discardBaseBlocks(p, func(*basefile.File, error) error { return nil }); err != nil {
 		return err
 	}
+	s.amendAccount(p, func(a *account) { a.setAside = false })
 	var corrupt [][]byte
 	err := s.scanPast(p, nil, nil, func(_, _ []byte) error { return nil }, func(key []byte) {
 		corrupt = append(corrupt, key)
@@ -57,28 +52,13 @@ func (s *Store) markLost(p ring.Partition) error {
 	return s.syncTally(p)
 }
 
-var errNotOnlyRecords = fmt.Errorf("%w: a damaged block may hold the node's own state", ErrTableDamaged)
-
 // discardBlocks empties the table's damaged blocks in the range of p.
 func (s *Store) discardBlocks(p ring.Partition) error {
-	table, ok := s.table.(blockDiscarder)
-	if !ok {
+	table := s.badger()
+	if table == nil {
 		return nil
 	}
-	from, to := tableRange(p, nil)
-	err := table.discardDamage(from, to, func(first, last []byte) error {
-		isRecord := func(key []byte) bool { return len(key) >= recordPrefixLen && key[0] == spaceRecord }
-		if !isRecord(first) || !isRecord(last) {
-			return errNotOnlyRecords
-		}
-		// Their reads have failed so far, and would miss from now on.
-		for q := binary.BigEndian.Uint32(first[1:]); q <= binary.BigEndian.Uint32(last[1:]); q++ {
-			if err := s.markLost(ring.Partition(q)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	err := table.DiscardDamage(tableRange(p, nil))
 	if !errors.Is(err, ErrTableDamaged) {
 		return err
 	}
@@ -88,14 +68,15 @@ func (s *Store) discardBlocks(p ring.Partition) error {
 	return fmt.Errorf("%w. %s", err, whatToDo)
 }
 
-// discardBaseBlocks dissolves the damaged base files of p, without the blocks that cannot be read.
-func (s *Store) discardBaseBlocks(p ring.Partition) error {
+// discardBaseBlocks dissolves the damaged base files of p, without the blocks that cannot be read. It first passes
+// each file and its damage to consent, and stops at an error of that.
+func (s *Store) discardBaseBlocks(p ring.Partition, consent func(*basefile.File, error) error) error {
 	for {
 		files, err := s.bases.Acquire(p)
 		if err != nil {
 			return err
 		}
-		found, err := s.discardBaseFile(p, files)
+		found, err := s.discardBaseFile(p, files, consent)
 		if files.Release(); !found || err != nil {
 			return err
 		}
@@ -103,11 +84,15 @@ func (s *Store) discardBaseBlocks(p ring.Partition) error {
 }
 
 // discardBaseFile dissolves the first of files that is damaged, and reports whether there was one.
-func (s *Store) discardBaseFile(p ring.Partition, files *basefile.Set) (bool, error) {
+func (s *Store) discardBaseFile(
+	p ring.Partition, files *basefile.Set, consent func(*basefile.File, error) error,
+) (bool, error) {
 	for _, f := range files.Files() {
 		if err := f.Verify(); err == nil {
 			continue
 		} else if !errors.Is(err, record.ErrCorrupt) {
+			return false, err
+		} else if err := consent(f, err); err != nil {
 			return false, err
 		}
 		var rows []Row

@@ -18,12 +18,17 @@ import (
 
 const flippedKey = "key-1000"
 
-// flippedTable returns a running store whose table has a flipped bit in the row with the given text.
+// flippedTable returns a running store whose table has two flipped bits in the row with the given text.
 func flippedTable(t *testing.T, text string, verifyEvery time.Duration) *Store {
 	opts := Options{Dir: t.TempDir(), ReserveBytes: -1, Interval: true, VerifyEvery: verifyEvery}
 	s, stop := running(t, opts)
 	for i := range 2000 {
 		put(t, s, fmt.Sprintf("key-%04d", i), uint64(1e6+i), 100)
+	}
+	promised := make(waiter, 1)
+	s.PutMeta("fence", []byte("a promise"), promised)
+	if err := <-promised; err != nil {
+		t.Fatal(err)
 	}
 	stop()
 	s, err := Open(opts)
@@ -39,7 +44,7 @@ func flippedTable(t *testing.T, text string, verifyEvery time.Duration) *Store {
 	f, err := os.OpenFile(names[0], os.O_WRONLY, 0)
 	if err == nil {
 		at := bytes.Index(content, []byte(text))
-		_, err = f.WriteAt([]byte{content[at] ^ 1}, int64(at))
+		_, err = f.WriteAt([]byte{content[at] ^ 3}, int64(at))
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
@@ -89,8 +94,8 @@ func TestDropPassesADamagedBlock(t *testing.T) {
 }
 
 func TestBlockWithTheNodesStateIsNotDiscarded(t *testing.T) {
-	s := flippedTable(t, `"boot_id"`, -1)
-	if err := s.DiscardDamage(testPartitions - 1); !errors.Is(err, ErrTableDamaged) || s.Failure() == nil {
+	s := flippedTable(t, "a promise", -1)
+	if err := s.DiscardDamage(0); !errors.Is(err, ErrTableDamaged) || s.Failure() == nil {
 		t.Fatalf("discard: %v; failure: %v", err, s.Failure())
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kai/node/durable"
 	"kai/node/rawio"
 )
 
@@ -23,7 +24,7 @@ type OSDisk struct {
 // creating both. The error wraps ErrInUse when another process has it.
 func OpenDisk(dir string) (*OSDisk, error) {
 	d := &OSDisk{dir: filepath.Join(dir, "log")}
-	if err := os.MkdirAll(d.dir, 0o700); err != nil {
+	if err := durable.MkdirAll(d.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("store: create data directory: %w", err)
 	}
 	lock, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_CREATE|os.O_RDWR, 0o600)
@@ -45,8 +46,8 @@ func OpenDisk(dir string) (*OSDisk, error) {
 	}
 	d.lock = lock
 	d.direct.probe(d.dir)
-	_ = syncDir(filepath.Dir(dir)) // for a directory just made; its parent may not be ours to open
-	return d, syncDir(dir)
+	_ = durable.SyncDir(filepath.Dir(dir)) // for a directory just made; its parent may not be ours to open
+	return d, durable.SyncDir(dir)
 }
 
 // Close gives the data directory free.
@@ -108,10 +109,7 @@ func (d *OSDisk) List() ([]string, error) {
 
 // Rename implements Disk.
 func (d *OSDisk) Rename(from, to string) error {
-	if err := os.Rename(d.path(from), d.path(to)); err != nil {
-		return err
-	}
-	return syncDir(d.dir)
+	return durable.Rename(d.path(from), d.path(to))
 }
 
 // Remove implements Disk.
@@ -181,12 +179,4 @@ func (f *osFile) Close() error {
 		return f.File.Close()
 	}
 	return errors.Join(f.direct.Close(), f.File.Close())
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }

@@ -11,10 +11,16 @@ import (
 	"time"
 
 	"kai/node/internal/invariant"
+	"kai/node/ring"
 )
 
 // recover brings what a former run left in the log into the table, then begins the log anew.
 func (s *Store) recover() error {
+	for _, l := range s.losses() { // openNamed checks the named values
+		if err := s.checkOwnRows(l, nil); err != nil {
+			return err
+		}
+	}
 	st, err := readState(s.table)
 	if err != nil {
 		return err
@@ -24,6 +30,9 @@ func (s *Store) recover() error {
 	s.blobs.sharing.Store(st.touches)
 	if err := s.blobs.open(); err != nil {
 		return fmt.Errorf("store: open blob files: %w", err)
+	}
+	if s.lostIn(spaceBlob) {
+		s.blobs.distrustRows()
 	}
 	if err := s.reverify(st); err != nil {
 		return err
@@ -63,6 +72,7 @@ func (s *Store) recover() error {
 	if err := s.begin(seqs, st); err != nil {
 		return fmt.Errorf("store: initialize the log: %w", err)
 	}
+	s.watchLosses()
 	return nil
 }
 
@@ -96,7 +106,7 @@ func (s *Store) begin(seqs []uint64, st state) error {
 	}
 	st.Amnesia, st.Logging, st.Damaged = s.amnesia.Load(), false, false
 	start := position{segment: next}
-	if err := s.table.Apply([]Row{s.applied.row(start), st.row(), appliedRow(start)}); err != nil {
+	if err := s.table.Apply(append(s.applied.rows(start), st.row(), appliedRow(start))); err != nil {
 		return err
 	}
 	s.segments.last = next - 1
@@ -144,14 +154,16 @@ type replay struct {
 	cut      bool           // end is where the log breaks off; nothing later counts
 	rows     map[string]Row // by table key, the newest
 	bytes    int
-	interval bool // what was acknowledged need not have been synced
+	lost     []ring.Partition // those of the damaged records
+	unneeded bool             // the table has all of the log
+	interval bool             // what was acknowledged need not have been synced
 }
 
 // replayBytes is how much is gathered before it is applied.
 const replayBytes = 8 << 20
 
 func (r *replay) run(seqs []uint64, st state) error {
-	r.rows = map[string]Row{}
+	r.rows, r.unneeded = map[string]Row{}, r.s.opts.Salvage && st.Clean && !st.Logging
 	next := r.applied.segment
 	for _, seq := range seqs {
 		if seq < r.applied.segment {
@@ -171,12 +183,14 @@ func (r *replay) run(seqs []uint64, st state) error {
 	if err := r.s.checkLogEnd(st, r.end); err != nil {
 		return err
 	}
+	r.markLost()
 	return r.apply()
 }
 
-// whatToDo ends every message about a damaged log.
-const whatToDo = "Acknowledged writes may be lost: do not delete individual files. " +
-	"Move the whole data directory away and start the node empty; its peers or a backup hold the data"
+// whatToDo ends every message about damage with which the store cannot go on.
+const whatToDo = "Keep the data directory and all its files: it may hold the only copy of some writes. " +
+	"Move it aside and start the node with a new one. Unless other replicas hold its data, save that with " +
+	"`kai export --from DIR FILE` and load it with `kai import FILE`; see docs/disaster-recovery.md"
 
 // segment replays one segment.
 func (r *replay) segment(seq uint64) (err error) {
@@ -204,7 +218,11 @@ func (r *replay) segment(seq uint64) (err error) {
 		return fmt.Errorf("store: read log segment %s: %w. If the error persists, the log is damaged. %s",
 			name, err, whatToDo)
 	}
-	if err := checkHeader(buf, seq); err != nil {
+	if err := checkHeader(buf, seq); err != nil && !r.correctHeader(seq, buf) {
+		if r.unneeded {
+			r.s.log.Warn(unneededLog, "file", name, "error", err)
+			return nil
+		}
 		return fmt.Errorf("%w: segment %s: %w. %s", ErrLogCorrupt, name, err, whatToDo)
 	}
 	if !r.cut {
@@ -223,8 +241,12 @@ func (r *replay) entries(seq uint64, buf []byte) error {
 	for off := segmentHeaderLen; ; {
 		e, n, ok := parseEntry(buf[off:], seed, uint32(off))
 		if !ok {
-			r.end, r.cut = position{seq, uint32(off)}, true
-			return r.doubt(seq, buf, off)
+			next, err := r.invalid(seq, buf, off)
+			if r.cut {
+				return err
+			}
+			off = next
+			continue
 		}
 		off += n
 		r.end = position{seq, uint32(off)}
@@ -240,6 +262,25 @@ func (r *replay) entries(seq uint64, buf []byte) error {
 			}
 		}
 	}
+}
+
+const unneededLog = "store_damage_removed: an unneeded part of the log was damaged; nothing is lost, but check the disk"
+
+// invalid handles bytes that are no entry. It returns the offset at which the log goes on, or sets cut.
+func (r *replay) invalid(seq uint64, buf []byte, off int) (next int, err error) {
+	r.end = position{seq, uint32(off)}
+	if r.s.opts.Salvage && r.end.less(r.applied) && int(r.applied.offset) <= len(buf) {
+		r.s.log.Warn(unneededLog, "file", segmentName(seq), "offset", off)
+		return int(r.applied.offset), nil
+	}
+	err = r.doubt(seq, buf, off)
+	if r.s.opts.Salvage && (err != nil || r.continues(seq)) {
+		if next, ok := r.passDamage(seq, buf, off); ok {
+			return next, nil
+		}
+	}
+	r.cut = true
+	return 0, err
 }
 
 // doubt looks behind the end of the good entries for a mark which says that the log was durable
@@ -296,7 +337,10 @@ func (r *replay) apply() error {
 	}
 	slices.SortFunc(rows, func(a, b Row) int { return bytes.Compare(a.Key, b.Key) })
 	r.s.log.Info("store_log_replayed", "rows", len(rows), "bytes", r.bytes)
-	if err := r.s.blobs.apply(append(rows, r.s.applied.row(r.end), appliedRow(r.end))); err != nil {
+	if len(r.lost) == 0 { // otherwise a crash must not skip the damage: begin stores the position with the marks
+		rows = append(append(rows, r.s.applied.rows(r.end)...), appliedRow(r.end))
+	}
+	if err := r.s.blobs.apply(rows); err != nil {
 		return fmt.Errorf("store: replay the log: %w", err)
 	}
 	r.rows, r.bytes = map[string]Row{}, 0

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// The table holds three rows of the store's own, in spaceState: these, and talliesKey.
+// The table holds the store's own rows in spaceState: these, and those of the tallies.
 const (
 	appliedKey = "sapplied"
 	stateKey   = "sstate"

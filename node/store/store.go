@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -81,6 +82,7 @@ type Store struct {
 
 	applied tallies // as of the table's position in the log; the applier's
 	damage  damageWatch
+	salvage salvage
 
 	wake        chan struct{} // committer: there is a batch
 	applyWake   chan struct{} // applier: there may be enough to apply
@@ -140,6 +142,9 @@ func Open(opts Options) (*Store, error) {
 		roomWake: make(chan struct{}, 1), spareWake: make(chan struct{}, 1),
 		abort: make(chan struct{}), failing: make(chan struct{}), opened: time.Now(),
 		collectWake: make(chan struct{}, 1), applyMu: make(slowLock, 1),
+		salvage: salvage{
+			wake: make(chan struct{}, 1), discarding: make(slowLock, 1), suspects: map[ring.Partition]bool{},
+		},
 	}
 	// Without spares for all that one batch releases, new segments would be zeroed all the time.
 	s.segments.maxSpares = 2 + int(s.applyAt()/opts.SegmentBytes)
@@ -197,13 +202,18 @@ func (s *Store) open() error {
 		blobDisk = newBlobDisk(s.opts.Dir)
 	}
 	s.blobs = newBlobs(blobDisk, s.table, &s.opts)
+	s.blobs.report = s.reportCorrupt
 	s.bases = s.newBases()
 	s.owned = append([]interface{ Close() error }{s.blobs, s.bases}, s.owned...)
 	s.chunks = chunks{arena: memory, size: s.opts.chunkBytes}
 	s.shards, s.loan = newShards(s.opts.CacheBytes, memory), cacheLoan{memory: memory}
 	s.window = newWindow(s.opts)
 	s.tail.init(s)
-	return s.recover()
+	err := s.recover()
+	if errors.Is(err, record.ErrCorrupt) && !strings.Contains(err.Error(), whatToDo) {
+		return fmt.Errorf("%w. %s", err, whatToDo)
+	}
+	return err
 }
 
 // Run commits and applies until ctx ends, then takes no more writes, commits what is staged, brings
@@ -227,6 +237,9 @@ func (s *Store) Run(ctx context.Context) error {
 	keeper.Go(func() { s.answersLoop(stopKeep) })
 	keeper.Go(func() { s.collectLoop(stopKeep) })
 	keeper.Go(func() { s.dissolveLoop(stopKeep) })
+	if t := s.badger(); t != nil {
+		keeper.Go(func() { s.salvageLoop(t, stopKeep) })
+	}
 	s.verifying.Go(func() { s.verifyLoop(stopKeep) })
 	s.verifying.Go(func() { s.reclaimLoop(stopKeep) })
 	s.verifying.Go(func() { s.indexLoop(stopKeep) })
@@ -244,7 +257,8 @@ func (s *Store) Run(ctx context.Context) error {
 		if s.lost() {
 			if err2 := s.forget(); err2 != nil { // a file system that has failed as a whole
 				s.log.Error("store_writes_lost: acknowledged writes may be missing, and the loss could not be "+
-					"recorded on disk; restart this node only with an empty data directory", "error", err2)
+					"recorded on disk; do not restart this node on this data directory",
+					"error", err2, "fix", whatToDo)
 				err = errors.Join(err, err2)
 			}
 		}

@@ -86,17 +86,56 @@ const (
 	talliesKey    = appliedKey + "-tallies"
 	talliesHeader = 17
 	tallyLen      = 13
+
+	// A row above 512 KiB would be written in pieces, and a crash could leave it torn. So if there are more than
+	// maxRowTallies, the partitions from upperTallies on have a second row of the same layout.
+	upperTalliesKey = talliesKey + "-upper"
+	upperTallies    = 1 << 15
+	maxRowTallies   = 40_000
 )
 
-// row stores the tallies that hold at pos. It must precede the appliedRow of pos.
-func (all *tallies) row(pos position) Row {
-	b := append(pos.append(make([]byte, 0, talliesHeader+tallyLen*len(all.of))), byte(all.rest.flags))
-	for _, p := range slices.Sorted(maps.Keys(all.of)) {
+// rows stores the tallies that hold at pos. They must precede the appliedRow of pos. Each row is valid by itself: one
+// that is ahead of the table's position does no harm, because the replay sets the same tallies again.
+func (all *tallies) rows(pos position) []Row {
+	partitions := slices.Sorted(maps.Keys(all.of))
+	if len(partitions) <= maxRowTallies {
+		return []Row{all.row(talliesKey, pos, all.rest, partitions)}
+	}
+	// Release 0.5.0 reads only the first row. It learns which other partitions are damaged, and that the rest is unknown.
+	var lower, upper []ring.Partition
+	for _, p := range partitions {
+		isUpper := p >= upperTallies && p != metaPartition
+		if isUpper {
+			upper = append(upper, p)
+		}
+		if !isUpper || all.of[p].is(damaged) && len(lower) < maxRowTallies {
+			lower = append(lower, p)
+		}
+	}
+	return []Row{all.row(upperTalliesKey, pos, all.rest, upper), all.row(talliesKey, pos, tally{}, lower)}
+}
+
+func (all *tallies) row(key string, pos position, rest tally, partitions []ring.Partition) Row {
+	b := append(pos.append(make([]byte, 0, talliesHeader+tallyLen*len(partitions))), byte(rest.flags))
+	for _, p := range partitions {
 		t := all.of[p]
 		b = append(binary.LittleEndian.AppendUint32(b, uint32(p)), byte(t.flags))
 		b = binary.LittleEndian.AppendUint64(b, t.sum)
 	}
-	return Row{Key: []byte(talliesKey), Value: sealMeta(talliesKey, b)}
+	return Row{Key: []byte(key), Value: sealMeta(key, b)}
+}
+
+// addRow takes the tallies of a row, and reports whether it is one.
+func (all *tallies) addRow(b []byte) bool {
+	if len(b) < talliesHeader || (len(b)-talliesHeader)%tallyLen != 0 {
+		return false
+	}
+	all.rest.flags = tallyFlags(b[16])
+	for rest := b[talliesHeader:]; len(rest) > 0; rest = rest[tallyLen:] {
+		p := ring.Partition(binary.LittleEndian.Uint32(rest))
+		all.of[p] = tally{binary.LittleEndian.Uint64(rest[5:]), tallyFlags(rest[4])}
+	}
+	return true
 }
 
 // readTallies returns the tallies from which the log is replayed.
@@ -106,13 +145,13 @@ func readTallies(t Table, st state) (tallies, error) {
 	if err != nil {
 		return all, err
 	}
-	present := len(b) >= talliesHeader && (len(b)-talliesHeader)%tallyLen == 0
-	if present {
-		all.rest.flags = tallyFlags(b[16])
-		for rest := b[talliesHeader:]; len(rest) > 0; rest = rest[tallyLen:] {
-			p := ring.Partition(binary.LittleEndian.Uint32(rest))
-			all.of[p] = tally{binary.LittleEndian.Uint64(rest[5:]), tallyFlags(rest[4])}
-		}
+	upper, err := readRow(t, upperTalliesKey)
+	if err != nil {
+		return all, err
+	}
+	present := all.addRow(b)
+	if len(upper) >= talliesHeader && !positionOf(upper).less(st.applied) { // otherwise 0.5.0 has run since
+		all.addRow(upper)
 	}
 	if st.Tallied && (!present || positionOf(b).less(st.applied)) {
 		return all, fmt.Errorf("%w: the sums of its partitions are out of date. If an earlier release was killed "+

@@ -22,8 +22,8 @@ const verifyRest = 3
 
 var errStopping = errors.New("store: stopping")
 
-// verifyLoop checks the table every VerifyEvery. A damaged table can make a record seem absent, and
-// with it what the node has promised and accepted: it must not vote any more, nor after a restart.
+// verifyLoop checks the table every VerifyEvery. Damage that cannot be confined to partitions may hide what the node
+// has promised, so it ends the node's vote, also after a restart.
 func (s *Store) verifyLoop(stop <-chan struct{}) {
 	if s.opts.VerifyEvery <= 0 {
 		return
@@ -40,6 +40,9 @@ func (s *Store) verifyLoop(stop <-chan struct{}) {
 	for wait(s.untilVerify()) == nil {
 		started := time.Now()
 		err := s.checkAll(func(took time.Duration) error { return wait(verifyRest * took) })
+		if err == nil {
+			err = s.removeSetAside()
+		}
 		switch {
 		case err == nil:
 			s.verified.Store(time.Now().Unix())
@@ -73,9 +76,9 @@ func (s *Store) untilVerify() time.Duration {
 
 // failDamaged fails the store, and condemns it.
 func (s *Store) failDamaged(what string, err error) {
-	s.fail(what, err)
+	_ = s.fail(what, fmt.Errorf("%w. Restart the node. If it does not start: %s", err, whatToDo))
 	if err := s.condemn(); err != nil {
-		s.log.Error("store_table_not_condemned", "error", err, "fix", "the table is corrupt: replace this node")
+		s.log.Error("store_table_not_condemned", "error", err, "fix", whatToDo)
 	}
 }
 
@@ -84,13 +87,17 @@ func (s *Store) condemn() error { return s.amend(func(st *state) { st.Damaged = 
 
 // reverify checks a condemned table. It may be whole after all: the fault may have been in memory.
 func (s *Store) reverify(st state) error {
-	_, ok := s.table.(verifier)
+	table, ok := s.table.(verifier)
 	if !st.Damaged || !ok {
 		return nil
 	}
 	s.log.Warn("store_table_condemned: the table failed its daily check; verifying it before starting, which may " +
 		"take minutes")
-	if err := s.verify(func(time.Duration) error { return nil }); limits.OutOfFiles(err) {
+	verify := s.verify
+	if s.opts.Salvage { // damage to other files concerns only records
+		verify = table.Verify
+	}
+	if err := verify(func(time.Duration) error { return nil }); limits.OutOfFiles(err) {
 		return err
 	} else if err != nil {
 		return fmt.Errorf("%w: %w. %s", ErrTableDamaged, err, whatToDo)

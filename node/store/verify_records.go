@@ -13,7 +13,7 @@ import (
 // errUnderRepair ends a daily check that has found unreadable records, and has left it to WatchDamage's caller.
 var errUnderRepair = errors.New("store: damaged partitions await their repair")
 
-// checkAll is the daily check. An error that wraps record.ErrCorrupt means that the node must be replaced.
+// checkAll is the daily check. An error that wraps record.ErrCorrupt means that the store cannot go on.
 func (s *Store) checkAll(pause func(took time.Duration) error) error {
 	if err := s.checkNamed(); err != nil {
 		return err

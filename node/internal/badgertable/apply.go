@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/dgraph-io/badger/v4"
+
+	"kai/node/durable"
 )
 
 // badgerWriter fills transactions with rows, and makes each durable before the next.
@@ -175,5 +177,5 @@ func (w *badgerWriter) commit() error {
 		return err
 	}
 	// Badger does not sync the directory when it creates or removes the log of a memtable.
-	return o.retry(func() error { return syncDir(w.db.dir) })
+	return o.retry(func() error { return durable.SyncDir(w.db.dir) })
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/pb"
 	"github.com/dgraph-io/ristretto/v2/z"
+
+	"kai/node/durable"
 )
 
 const (
@@ -41,7 +43,7 @@ func (t *Table) Build() (*Build, error) {
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	bo := badgerOptions(dir, &t.opts).WithNumCompactors(0) // nothing would check their work
@@ -148,7 +150,7 @@ func writeWhole(dir string) error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(dir), syncDir(filepath.Dir(dir)))
+	return errors.Join(durable.SyncDir(dir), durable.SyncDir(filepath.Dir(dir)))
 }
 
 // tableDir returns the directory of the table that is in use, in dir, and removes those that are not.
@@ -180,7 +182,7 @@ func tableDir(dir string) (string, error) {
 			current = name
 		}
 	}
-	if err := os.MkdirAll(current, 0o700); err != nil {
+	if err := durable.MkdirAll(current, 0o700); err != nil {
 		return "", err
 	}
 	for _, name := range all {
@@ -191,12 +193,4 @@ func tableDir(dir string) (string, error) {
 		}
 	}
 	return current, nil
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }

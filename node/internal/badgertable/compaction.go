@@ -2,6 +2,7 @@ package badgertable
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -93,7 +94,7 @@ func (db *database) checkCompaction(inputs, outputs []uint64) error {
 }
 
 // checkRowsRead returns an error unless the inputs have so many rows. Badger takes a block that fails its checksum for
-// the end of its file.
+// the end of its file. Such a block is set aside, so that the next attempt succeeds.
 func (db *database) checkRowsRead(inputs []uint64, read uint64) error {
 	var names []string
 	var rows uint64
@@ -103,6 +104,9 @@ func (db *database) checkRowsRead(inputs []uint64, read uint64) error {
 			rows += uint64(t.KeyCount())
 			return nil
 		})
+		if errors.Is(err, record.ErrCorrupt) {
+			err = cmp.Or(db.opts.verifyFile(names[len(names)-1], true), errors.New("a compaction has met damage"))
+		}
 		if err != nil {
 			return err
 		}
@@ -111,7 +115,7 @@ func (db *database) checkRowsRead(inputs []uint64, read uint64) error {
 		return nil
 	}
 	for _, name := range names {
-		if err := withTable(name, (*table.Table).VerifyChecksum); err != nil {
+		if err := db.opts.verifyFile(name, true); err != nil {
 			return err
 		}
 	}

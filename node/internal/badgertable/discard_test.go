@@ -30,11 +30,13 @@ func TestDiscardDamage(t *testing.T) {
 			flipInValue(t, table, want[fmt.Sprintf("r%05d", int(place*3000))])
 
 			from, to, refused := []byte("r"), []byte("s"), errors.New("refused")
-			err := table.DiscardDamage(from, to, func(_, _ []byte) error { return refused })
+			table.WatchLosses(func(Loss) error { return refused })
+			err := table.DiscardDamage(from, to)
 			if !errors.Is(err, refused) || !errors.Is(table.Verify(unpaced), record.ErrCorrupt) {
 				t.Fatalf("without consent: %v, and the block must stay as it is", err)
 			}
-			err = table.DiscardDamage(from, to, func(first, last []byte) error {
+			table.WatchLosses(func(l Loss) error {
+				first, last := l.Range()
 				for key := range want {
 					// The range ends with the next block's first key, if there is one.
 					if key >= string(first) && (key < string(last) || place > 0.9) {
@@ -43,6 +45,7 @@ func TestDiscardDamage(t *testing.T) {
 				}
 				return nil
 			})
+			err = table.DiscardDamage(from, to)
 			if err = errors.Join(err, table.Verify(unpaced)); err != nil || len(want) < 2900 || len(want) == 3000 {
 				t.Fatalf("%d rows are left: %v", len(want), err)
 			}
@@ -67,7 +70,7 @@ func TestDiscardDamage(t *testing.T) {
 	}
 }
 
-// flipInValue flips a bit of a value in the table's only file.
+// flipInValue flips two bits of a value in the table's only file.
 func flipInValue(t *testing.T, table *Table, value string) {
 	t.Helper()
 	names, err := table.files()
@@ -81,7 +84,7 @@ func flipInValue(t *testing.T, table *Table, value string) {
 	f, err := os.OpenFile(names[0], os.O_WRONLY, 0)
 	if err == nil {
 		at := strings.Index(string(content), value)
-		_, err = f.WriteAt([]byte{content[at] ^ 1}, int64(at))
+		_, err = f.WriteAt([]byte{content[at] ^ 3}, int64(at))
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)

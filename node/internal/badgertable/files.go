@@ -18,9 +18,8 @@ import (
 	"kai/node/record"
 )
 
-// checkFiles opens each table file in dir and passes it to check. Badger would end the process if the end of one is
-// damaged.
-func checkFiles(dir string, bo badger.Options, check func(*table.Table) error) error {
+// checkFiles passes each table file in dir to check. Badger would end the process if the end of one is damaged.
+func checkFiles(dir string, bo badger.Options, check func(name string) error) error {
 	names, err := tableFiles(dir, bo)
 	if err != nil {
 		return nil // there is none yet, or Badger says why
@@ -29,8 +28,8 @@ func checkFiles(dir string, bo badger.Options, check func(*table.Table) error) e
 	files.SetLimit(8)
 	for _, name := range names {
 		files.Go(func() error {
-			err := withTable(name, check)
-			if errors.Is(err, record.ErrCorrupt) {
+			err := check(name)
+			if errors.Is(err, record.ErrCorrupt) && !errors.Is(err, ErrDamaged) {
 				return fmt.Errorf("%w: %w", ErrDamaged, err)
 			}
 			return err
@@ -69,13 +68,13 @@ func checkAfterCrash(dir string, o Options) error {
 	}
 	o.Logger.Warn("store_table_suspect: the previous process crashed while accessing the table; " +
 		"verifying all table files before starting")
-	err := checkFiles(dir, badgerOptions(dir, &o), func(t *table.Table) error {
-		if bytes.Contains(words, found(t.Filename())) {
+	err := checkFiles(dir, badgerOptions(dir, &o), func(name string) error {
+		if bytes.Contains(words, found(name)) {
 			return nil
 		}
-		err := t.VerifyChecksum()
+		err := o.verifyFile(name, false)
 		if err == nil {
-			noteFound(o.Dir, t.Filename())
+			noteFound(o.Dir, name)
 		}
 		return err
 	})
@@ -130,7 +129,7 @@ func (t *Table) Verify(pause func(took time.Duration) error) error {
 	}
 	for _, name := range names {
 		began := time.Now()
-		if err := withTable(name, (*table.Table).VerifyChecksum); err != nil {
+		if err := t.opts.verifyFile(name, true); err != nil {
 			// A compaction takes files away meanwhile, and Badger cuts them to nothing before it removes them, which
 			// looks like damage. But first it takes them out of its manifest.
 			now, err2 := t.files()

@@ -101,13 +101,18 @@ func (db *database) blame(f *tableFile, failure error) error {
 			return nil
 		}
 	}
+	return readError(f.name, failure)
+}
+
+// readError returns the error for a failed read of a file that the table has.
+func readError(name string, failure error) error {
 	// Such as a lack of descriptors or of memory, which says nothing about the file.
 	if errno, ok := errors.AsType[syscall.Errno](failure); ok && errno != syscall.ENOENT {
 		if e, ok := errors.AsType[*fs.PathError](failure); !ok || e.Op != "read" || errno != syscall.EIO {
-			return fmt.Errorf("store: cannot read %s: %w", f.name, failure)
+			return fmt.Errorf("store: cannot read %s: %w", name, failure)
 		}
 	}
-	return fmt.Errorf("%w: %w: %s: %w", record.ErrCorrupt, ErrDamaged, f.name, failure)
+	return fmt.Errorf("%w: %w: %s: %w", record.ErrCorrupt, ErrDamaged, name, failure)
 }
 
 // search takes the newest version of the key in f, unless it has a newer one.

@@ -15,6 +15,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/pb"
 	"google.golang.org/protobuf/proto"
+
+	"kai/node/durable"
 )
 
 const (
@@ -82,7 +84,7 @@ func (m *manifest) review(f *os.File) error {
 	if len(inputs) > 0 {
 		err = m.db.checkCompaction(inputs, outputs)
 	} else {
-		err = syncDir(m.db.dir) // a flush does not sync the name of its file
+		err = durable.SyncDir(m.db.dir) // a flush does not sync the name of its file
 	}
 	if err != nil {
 		return err
@@ -126,7 +128,7 @@ func (m *manifest) adopt(f *os.File) error {
 	}
 	list, _, err := badger.ReplayManifestFile(f, 0, badger.Options{})
 	if err == nil {
-		err = syncDir(m.db.dir)
+		err = durable.SyncDir(m.db.dir)
 	}
 	if err == nil {
 		_, err = m.write(list.Tables)
@@ -179,11 +181,8 @@ func (m *manifest) write(tables tableSet) (renamed bool, err error) {
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return false, err
 	}
-	if err := os.Rename(f.Name(), filepath.Join(m.db.dir, badger.ManifestFilename)); err != nil {
+	if err := durable.Rename(f.Name(), filepath.Join(m.db.dir, badger.ManifestFilename)); err != nil {
 		return true, err // an I/O error leaves the outcome open
-	}
-	if err := syncDir(m.db.dir); err != nil {
-		return true, err
 	}
 	m.tables.Store(&tables)
 	return true, nil

@@ -24,8 +24,11 @@ func (w *badgerWriter) begin() error {
 	w.t.awaitBaseLevel(w.db)
 	w.txn, w.rows, w.bytes = w.db.NewTransaction(true), 0, 0
 	n := w.t.last + 1
-	key := binary.BigEndian.AppendUint16([]byte{spaceNumber}, uint16(n%numbered))
-	return w.set(badger.NewEntry(key, binary.BigEndian.AppendUint64(nil, n)))
+	return w.set(badger.NewEntry(numberKey(n), binary.BigEndian.AppendUint64(nil, n)))
+}
+
+func numberKey(n uint64) []byte {
+	return binary.BigEndian.AppendUint16([]byte{spaceNumber}, uint16(n%numbered))
 }
 
 // checkNumbers finds the number of the last transaction. The error wraps ErrDamaged when one before it is missing. A
@@ -44,7 +47,7 @@ func (t *Table) checkNumbers() error {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	for n := t.last; n > 0 && n+numbered > t.last; n-- {
-		if !have[n] {
+		if !have[n] && !t.mayHaveLost(numberKey(n)) {
 			return fmt.Errorf("%w: transaction %d is missing, but transaction %d exists", ErrDamaged, n, t.last)
 		}
 	}

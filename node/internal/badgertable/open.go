@@ -1,6 +1,7 @@
 package badgertable
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 
+	"kai/node/durable"
 	"kai/node/internal/lograte"
 )
 
@@ -20,6 +22,15 @@ func Open(o Options) (*Table, error) {
 	dir, err := tableDir(o.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
+	}
+	o.salvager = &salvager{log: o.Logger}
+	if o.salvager.losses, err = readLosses(dir); err != nil {
+		return nil, err
+	}
+	if o.Salvage {
+		if err := cmp.Or(removeEmpty(dir), o.salvager.salvageLogs(dir)); err != nil {
+			return nil, err
+		}
 	}
 	if err := checkAfterCrash(dir, o); err != nil {
 		return nil, err
@@ -38,7 +49,7 @@ func openBadger(dir string, o Options) (*Table, error) {
 		return nil, err
 	}
 	bo := badgerOptions(dir, &o)
-	if err := checkFiles(dir, bo, func(*table.Table) error { return nil }); err != nil {
+	if err := checkFiles(dir, bo, o.prepareFile); err != nil {
 		return nil, err
 	}
 	t, err := start(o, bo)
@@ -46,6 +57,7 @@ func openBadger(dir string, o Options) (*Table, error) {
 		return nil, err
 	}
 	_, t.pieces, err = t.Get(nil, []byte(piecesKey))
+	t.pieces = t.pieces || t.mayHaveLost([]byte(piecesKey))
 	if err == nil {
 		err = t.checkNumbers()
 	}
@@ -60,6 +72,7 @@ func start(o Options, bo badger.Options) (*Table, error) {
 	if o.failure == nil {
 		o.failure = &failure{done: make(chan struct{})}
 	}
+	o.salvager = cmp.Or(o.salvager, &salvager{log: o.Logger})
 	db := &database{dir: bo.Dir, opts: &o, refused: make(chan error, 1)}
 	db.compactions.tallies = map[string]tally{}
 	db.manifest = &manifest{db: db, diverted: make(chan struct{})}
@@ -147,7 +160,7 @@ func syncManifest(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close(), syncDir(dir))
+	return errors.Join(f.Sync(), f.Close(), durable.SyncDir(dir))
 }
 
 // checkDiscardFile fails if Badger's file of statistics cannot be opened, because Badger would end the process.

@@ -48,7 +48,12 @@ type Options struct {
 	// be nil.
 	Patient func(error) bool
 
-	failure *failure // set by Open, and shared with the table that replaces this one
+	// Salvage lets Open, Verify and compactions remove the damage that they meet. The caller handles the Losses.
+	Salvage bool
+
+	// These are set by Open, and shared with the table that replaces this one.
+	failure  *failure
+	salvager *salvager
 }
 
 func (o *Options) patient(err error) bool { return o.Patient != nil && o.Patient(err) }

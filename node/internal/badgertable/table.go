@@ -177,7 +177,7 @@ func (t *Table) value(dst []byte, txn *badger.Txn, item *badger.Item) ([]byte, e
 	for i := range t.count(length) {
 		piece, err := txn.Get(pieceKey(item.Key(), i))
 		if errors.Is(err, badger.ErrKeyNotFound) {
-			return dst[:start], fmt.Errorf("%w: piece %d is missing", record.ErrCorrupt, i)
+			return dst[:start], fmt.Errorf("%w: piece %d is missing", errPieces, i)
 		}
 		if err == nil {
 			err = piece.Value(func(v []byte) error {
@@ -190,10 +190,12 @@ func (t *Table) value(dst []byte, txn *badger.Txn, item *badger.Item) ([]byte, e
 		}
 	}
 	if len(dst)-start != length {
-		return dst[:start], fmt.Errorf("%w: the pieces of a value have the wrong length", record.ErrCorrupt)
+		return dst[:start], fmt.Errorf("%w: its pieces have the wrong length", errPieces)
 	}
 	return dst, nil
 }
+
+var errPieces = fmt.Errorf("%w: a split value is incomplete", record.ErrCorrupt)
 
 func (t *Table) count(length int) int { return (length + t.pieceLen - 1) / t.pieceLen }
 

@@ -3,7 +3,9 @@
 package basefile
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"runtime"
@@ -29,7 +31,7 @@ type Policy struct {
 	FileBytes int
 }
 
-// Options of a Directory. All are required.
+// Options of a Directory. All but Salvage are required.
 type Options struct {
 	// FileBytes bounds the keys and records of one file. Writers hold a few times as much in memory together.
 	FileBytes int
@@ -40,6 +42,8 @@ type Options struct {
 	// Busy is wrapped by errors that a shortage of descriptors causes. Closed is returned after Close.
 	Busy, Closed error
 	Logger       *slog.Logger
+	// Salvage lets Open accept a file that is missing or has a damaged index: see File.Failure.
+	Salvage bool
 }
 
 // Directory holds the current Set of each partition. Its owner keeps their lists durable.
@@ -96,7 +100,12 @@ func (d *Directory) openList(p ring.Partition, list []byte) (err error) {
 	}
 	for i, f := range files {
 		f.dir, f.name = d, fileName(p, f.id)
-		if err = f.open(); err != nil {
+		err = f.open()
+		if d.o.Salvage && (errors.Is(err, ErrChecksum) || errors.Is(err, fs.ErrNotExist)) {
+			f.failure, f.first, f.unmap = err, []byte{0}, func() {} // it may hold any key up to its last
+			err = nil
+		}
+		if err != nil {
 			files = files[:i] // Close unmaps them
 			break
 		}
@@ -132,7 +141,7 @@ func (d *Directory) create(p ring.Partition, f *File, data []byte) error {
 }
 
 func (d *Directory) remove(name string) {
-	if err := d.disk.Remove(name); err != nil {
+	if err := d.disk.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		d.o.Logger.Warn("store_base_not_removed: check the disk; the next start tries again", "error", err)
 	}
 }

@@ -30,6 +30,7 @@ type File struct {
 	filter          y.Filter       // likewise
 	unmap           func()
 	blocks, records int
+	failure         error // of open
 
 	sets atomic.Int32
 	// kept is set while a durable list may name the file. Otherwise it is removed with its last Set.
@@ -86,6 +87,9 @@ func (f *File) release() {
 
 // guard runs fn, which reads the mapped index, and turns a fault or a panic over damaged bytes into an error.
 func (f *File) guard(fn func()) (err error) {
+	if f.failure != nil {
+		return f.failure
+	}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if recover() != nil {
@@ -97,7 +101,7 @@ func (f *File) guard(fn func()) (err error) {
 }
 
 func (f *File) damagedAt(off int64) error {
-	return fmt.Errorf("%w: base file %s is damaged at offset %d", record.ErrCorrupt, f.name, off)
+	return fmt.Errorf("%w: base file %s is damaged at offset %d: %w", record.ErrCorrupt, f.name, off, ErrChecksum)
 }
 
 // unreadable classifies an error of the disk. Only a shortage of descriptors or mappings is no damage.
@@ -191,6 +195,11 @@ func (r *reader) find(f *File, key []byte) ([]byte, error) {
 // EachReadable calls fn with the records of f, and passes over its damaged blocks. The slices are valid until fn
 // returns.
 func (f *File) EachReadable(fn func(key, enc []byte)) error {
+	if err := f.verifyIndex(); errors.Is(err, record.ErrCorrupt) {
+		return f.eachWithoutIndex(fn)
+	} else if err != nil {
+		return err
+	}
 	var r reader
 	for i := range f.blocks {
 		b, err := r.block(f, i, 0) // a read ahead would fail with the next block's sector
@@ -206,14 +215,21 @@ func (f *File) EachReadable(fn func(key, enc []byte)) error {
 	return nil
 }
 
-// Verify reads the whole file from the disk. An error that wraps record.ErrCorrupt means that it is damaged.
-func (f *File) Verify() error {
+func (f *File) verifyIndex() error {
 	tail := make([]byte, f.size-f.indexAt)
 	if err := f.dir.disk.ReadAt(f.name, tail, f.indexAt); err != nil {
 		return f.unreadable(err)
 	}
 	if _, ok := parseIndex(tail); !ok {
 		return f.damagedAt(f.indexAt)
+	}
+	return f.failure
+}
+
+// Verify reads the whole file from the disk. An error that wraps record.ErrCorrupt means that it is damaged.
+func (f *File) Verify() error {
+	if err := f.verifyIndex(); err != nil {
+		return err
 	}
 	var r reader
 	for i := range f.blocks {

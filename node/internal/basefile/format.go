@@ -77,6 +77,12 @@ func (b block) len() int { return len(b.offsets) / 4 }
 
 // entry returns entry i. Its key is built in buf.
 func (b block) entry(i int, buf []byte) (key, enc []byte) {
+	key, value := b.row(i, buf)
+	return key[:len(key)-versionLen], value[valueHeaderLen:]
+}
+
+// row is entry with the key's version and the value's header.
+func (b block) row(i int, buf []byte) (key, value []byte) {
 	end := len(b.entries)
 	if i+1 < b.len() {
 		end = int(binary.NativeEndian.Uint32(b.offsets[4*(i+1):]))
@@ -84,7 +90,7 @@ func (b block) entry(i int, buf []byte) (key, enc []byte) {
 	e := b.entries[binary.NativeEndian.Uint32(b.offsets[4*i:]):end:end]
 	shared, keyEnd := int(binary.NativeEndian.Uint16(e)), entryHeaderLen+int(binary.NativeEndian.Uint16(e[2:]))
 	key = append(append(buf[:0], b.entries[entryHeaderLen:entryHeaderLen+shared]...), e[entryHeaderLen:keyEnd]...)
-	return key[:len(key)-versionLen], e[keyEnd+valueHeaderLen:]
+	return key, e[keyEnd:]
 }
 
 // search returns the first entry whose key is not less than key.

@@ -1,8 +1,10 @@
 package member
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"kai/node/internal/damage"
 	"kai/node/internal/ops/health"
@@ -33,6 +35,14 @@ func (d *DataPath) restoreCommand(p ring.Partition) string {
 		command += " --time latest"
 	}
 	return command
+}
+
+// snapshotKeys implements repair.Options.Snapshot.
+func (d *DataPath) snapshotKeys(ctx context.Context, p ring.Partition, fn func(key []byte)) (time.Time, error) {
+	if d.Archiver == nil {
+		return time.Time{}, nil
+	}
+	return d.Archiver.NewestKeys(ctx, p, fn)
 }
 
 // damageReason is the lifecycle's description of partitions that this node does not serve, or nothing.

@@ -39,6 +39,7 @@ func (m *Member) wireRepair(d *DataPath) {
 			return d.purgeAge()
 		}
 	}
+	o.Snapshot = d.snapshotKeys
 	if err := d.Replica.ResumeArrivals(m.store.Runs()); err != nil {
 		m.log.Warn("purging waits for the next snapshot; check the disk", "error", err)
 	}

@@ -48,6 +48,7 @@ func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Opt
 		Blobs:          m.upgrade.Reached(upgrade.V2),
 		Bases:          basefile.Policy{Allowed: m.upgrade.Reached(upgrade.V3)},
 		Alone:          func() bool { return m.Mesh.Len() == 0 },
+		Salvage:        true,
 		Pace:           m.paceStore,
 	}
 }

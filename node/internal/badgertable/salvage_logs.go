@@ -1,0 +1,138 @@
+package badgertable
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"os"
+
+	"github.com/dgraph-io/badger/v4"
+
+	"kai/node/internal/bitflip"
+)
+
+const (
+	// A log of Badger's begins with the number of its encryption key, which is zero, and an unused IV.
+	logKeyLen, logStart = 8, 20
+	// maxLogRowHeader is two bytes of flags, and the varints of two lengths and an expiry of zero.
+	maxLogRowHeader = 2 + 2*binary.MaxVarintLen32 + 1
+	// commitKey is the key of the row that ends a transaction.
+	commitKey = "!badger!txn"
+)
+
+// salvageLogs deals with damage to the files beside the table files, before Badger opens them.
+func (s *salvager) salvageLogs(dir string) error {
+	// Badger insists on three kinds of file for features that are not used, and creates them if they are missing.
+	removeUnless := func(suffix string, intact func([]byte) bool) error {
+		return eachFile(dir, suffix, func(name string) error {
+			b, err := os.ReadFile(name)
+			if err != nil || intact(b) {
+				return err
+			}
+			s.log.Warn("store_damage_removed: an unused file was damaged; nothing is lost, but check the disk",
+				"file", name)
+			return os.Remove(name)
+		})
+	}
+	return errors.Join(
+		removeUnless(".vlog", func(b []byte) bool {
+			return len(b) >= logStart && allZero(b[:logKeyLen]) && allZero(b[logStart:])
+		}),
+		removeUnless("DISCARD", func(b []byte) bool { return len(b)%(1<<20) == 0 && allZero(b) }),
+		removeUnless(badger.KeyRegistryFileName, func(b []byte) bool {
+			return len(b) > 16 && string(b[16:]) == "Hello Badger" // after an IV
+		}),
+		eachFile(dir, ".mem", s.salvageMemTable),
+		eachFile(dir, badger.ManifestFilename, s.salvageManifest),
+	)
+}
+
+func allZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
+
+// salvageManifest undoes a flipped bit in a manifest that this package has written.
+func (s *salvager) salvageManifest(name string) error {
+	const header = len(manifestHeader) + frameHeaderLen
+	b, err := os.ReadFile(name)
+	if err != nil || len(b) < header {
+		return err
+	}
+	intact := func() bool { return bytes.Equal(appendFrame([]byte(manifestHeader), b[header:]), b) }
+	if intact() {
+		return nil
+	}
+	sum := binary.BigEndian.Uint32(b[header-4:])
+	// The header is left alone, because one bit may be all that distinguishes a later format.
+	if bitflip.Search(b[len(manifestHeader):header], intact) || bitflip.Correct(b[header:], sum, intact) {
+		s.log.Warn(BitCorrected, "file", name)
+		return writeInPlace(name, b, 0)
+	}
+	return nil
+}
+
+// salvageMemTable undoes flipped bits in the log of a memtable. Badger cuts the log at any other damage, so it is set
+// aside first if later transactions follow. The store then replays them from its own log, or refuses to start.
+func (s *salvager) salvageMemTable(name string) error {
+	log, err := os.ReadFile(name)
+	if err != nil || len(log) < logStart {
+		return err
+	}
+	if !allZero(log[:logKeyLen]) {
+		s.log.Warn("store_damage_removed: an unused header was damaged; check the disk", "file", name)
+		if err := writeInPlace(name, make([]byte, logKeyLen), 0); err != nil {
+			return err
+		}
+	}
+	for at := logStart; ; at += len(logRow(log[at:])) {
+		rest := log[at:]
+		switch {
+		case logRowIsIntact(rest):
+		case correctLogRow(rest):
+			s.log.Warn(BitCorrected, "file", name, "offset", at)
+			if err := writeInPlace(name, logRow(rest), at); err != nil {
+				return err
+			}
+		case bytes.Count(rest, []byte(commitKey)) > 1: // a crash tears only the last transaction
+			s.log.Warn("store_damage_set_aside: the log of a memtable is damaged; check the disk",
+				"file", name, "offset", at)
+			return setAside(name, name, 0, int64(len(bytes.TrimRight(log, "\x00"))+crc32.Size))
+		default:
+			return nil
+		}
+	}
+}
+
+// logRow returns the row at the start of b by its header: flags, lengths, expiry, key, value and checksum. It is nil if
+// the header is invalid.
+func logRow(b []byte) []byte {
+	var fields [3]uint64
+	at := 2
+	for i := range fields {
+		field, n := binary.Uvarint(b[min(at, len(b)):])
+		if n <= 0 || field > uint64(len(b)) {
+			return nil
+		}
+		fields[i], at = field, at+n
+	}
+	if end := at + int(fields[0]+fields[1]) + crc32.Size; fields[0] > 0 && end <= len(b) {
+		return b[:end]
+	}
+	return nil
+}
+
+func logRowIsIntact(b []byte) bool {
+	row := logRow(b)
+	end := len(row) - crc32.Size
+	return row != nil && crc32.Checksum(row[:end], castagnoli) == binary.BigEndian.Uint32(row[end:])
+}
+
+func correctLogRow(b []byte) bool {
+	intact := func() bool { return logRowIsIntact(b) }
+	if bitflip.Search(b[:min(len(b), maxLogRowHeader)], intact) {
+		return true
+	}
+	row := logRow(b)
+	end := len(row) - crc32.Size
+	return row != nil &&
+		(bitflip.Search(row[end:], intact) || bitflip.Correct(row[:end], binary.BigEndian.Uint32(row[end:]), intact))
+}
