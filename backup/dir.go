@@ -17,6 +17,8 @@ import (
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/driver"
 	"gocloud.dev/gcerrors"
+
+	"kai/node/durable"
 )
 
 // OpenDir opens a directory as a bucket, whose objects are its files. What is written is on its disk, and appears as a whole; of many
@@ -24,7 +26,7 @@ import (
 // have hard links. create: the directory is made if there is none.
 func OpenDir(dir string, create bool) (*blob.Bucket, error) {
 	if create {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
+		if err := durable.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
 	}
@@ -43,7 +45,7 @@ type dirBucket struct{ root string }
 
 const (
 	// hidden begins the names of files that are not objects (yet).
-	hidden = ".kai-"
+	hidden = durable.TempPrefix
 	// staleAfter is when such a file is what a writer left that was killed: whoever lists it removes it.
 	staleAfter = 24 * time.Hour
 )
@@ -293,20 +295,10 @@ func (w *dirWriter) Close() error {
 	}
 }
 
-func (w *dirWriter) write() (err error) {
-	dir := filepath.Dir(w.path)
-	if err := w.d.makeDir(dir); err != nil {
+func (w *dirWriter) write() error {
+	if err := w.d.makeDir(filepath.Dir(w.path)); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(dir, hidden)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		_ = f.Close()
-		_ = os.Remove(f.Name()) // there is none any more after a rename
-	}()
-	w.d.give(f.Name())
 	content := w.whole
 	if content == nil {
 		content = bytes.NewReader(w.Bytes())
@@ -314,21 +306,15 @@ func (w *dirWriter) write() (err error) {
 	if _, err := content.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	if _, err := content.WriteTo(f); err != nil {
-		return err
-	}
-	if err := f.Sync(); err != nil {
-		return err
-	}
+	install := durable.Replace
 	if w.fresh {
-		err = os.Link(f.Name(), w.path)
-	} else {
-		err = os.Rename(f.Name(), w.path)
+		install = durable.Publish
 	}
-	if err != nil {
+	return install(w.path, 0o600, func(f *os.File) error {
+		w.d.give(f.Name())
+		_, err := content.WriteTo(f)
 		return err
-	}
-	return syncDir(dir)
+	})
 }
 
 // makeDir makes a directory, and those above it as far as the root, on disk.
@@ -344,7 +330,7 @@ func (d dirBucket) makeDir(dir string) error {
 	} else if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return syncDir(filepath.Dir(dir))
+	return durable.SyncDir(filepath.Dir(dir))
 }
 
 // give has what root has made belong to whom the bucket does: commands are run by root, and nodes by others, who must read it.
@@ -357,15 +343,6 @@ func (d dirBucket) give(path string) {
 			_ = os.Lchown(path, int(owner.Uid), int(owner.Gid)) // a file server may forbid it
 		}
 	}
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return f.Sync()
 }
 
 // Copy implements driver.Bucket.
@@ -385,6 +362,10 @@ func (d dirBucket) Delete(_ context.Context, key string, _ *driver.DeleteOptions
 		return fs.ErrNotExist
 	}
 	if err := os.Remove(path); err != nil {
+		return err
+	}
+	// Otherwise a power cut could bring back a manifest whose packs were deleted after it.
+	if err := durable.SyncDir(filepath.Dir(path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for dir := filepath.Dir(path); len(dir) > len(d.root); dir = filepath.Dir(dir) {

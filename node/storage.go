@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"kai/node/durable"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/host/limits"
@@ -30,7 +31,7 @@ func (n *node) planMemory() {
 func (n *node) openStore() (err error) {
 	n.planMemory()
 	cfg := n.cfg
-	if err := os.MkdirAll(cfg.DataDir, 0o750); err != nil {
+	if err := durable.MkdirAll(cfg.DataDir, 0o750); err != nil {
 		return fmt.Errorf("data directory: %w; set KAI_DATA_DIR to a writable directory", err)
 	}
 	// Without a boot ID (outside Linux), every unclean stop counts as a power failure.

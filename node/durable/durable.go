@@ -20,20 +20,32 @@ const TempPrefix = ".kai-"
 // Replace creates or replaces the file at path with what write produces. A reader, or a start after a crash, finds
 // either the old file or the complete new one. write must not close the file.
 func Replace(path string, perm fs.FileMode, write func(*os.File) error) error {
-	return install(path, perm, write, os.Rename)
+	return install(uniqueTemp(path), path, perm, write, os.Rename)
 }
 
-// WriteFile is Replace for content that is in memory.
+// WriteFile is Replace for a file with only one writer, in a directory that belongs to Kai. Its temporary file is
+// always path + ".new", so crashes leave at most one behind.
 func WriteFile(path string, data []byte, perm fs.FileMode) error {
-	return Replace(path, perm, func(f *os.File) error {
+	temp := path + ".new"
+	if _, err := os.Lstat(temp); err == nil {
+		_ = os.Remove(temp) // install fails if it stays
+	}
+	write := func(f *os.File) error {
 		_, err := f.Write(data)
 		return err
-	})
+	}
+	return install(temp, path, perm, write, os.Rename)
 }
 
 // Publish is like Replace, but fails with fs.ErrExist if path exists. The file system must support hard links.
 func Publish(path string, perm fs.FileMode, write func(*os.File) error) error {
-	return install(path, perm, write, os.Link)
+	return install(uniqueTemp(path), path, perm, write, func(from, to string) error {
+		err := os.Link(from, to)
+		if err == nil {
+			_ = os.Remove(from) // a second name only wastes an entry
+		}
+		return err
+	})
 }
 
 // Create writes a new file under its final name, and fails with fs.ErrExist before it calls write if path exists.
@@ -50,10 +62,13 @@ func Create(path string, perm fs.FileMode, write func(*os.File) error) error {
 	return syncName(path)
 }
 
-// install writes a temporary file beside path, and calls name to give it its final name.
-func install(path string, perm fs.FileMode, write func(*os.File) error, name func(from, to string) error) error {
+func uniqueTemp(path string) string {
 	dir, _ := filepath.Split(path)
-	temp := dir + TempPrefix + rand.Text()
+	return dir + TempPrefix + rand.Text()
+}
+
+// install writes the file temp, and calls name to give it its final name.
+func install(temp, path string, perm fs.FileMode, write func(*os.File) error, name func(from, to string) error) error {
 	f, err := os.OpenFile(temp, os.O_RDWR|os.O_CREATE|os.O_EXCL, perm)
 	if err != nil {
 		return fmt.Errorf("cannot write %s: %w", path, errors.Unwrap(err))
@@ -62,8 +77,8 @@ func install(path string, perm fs.FileMode, write func(*os.File) error, name fun
 	if err == nil {
 		err = name(temp, path)
 	}
-	_ = os.Remove(temp) // it is already gone after a rename
 	if err != nil {
+		_ = os.Remove(temp) // err is the failure that matters
 		return err
 	}
 	return syncName(path)

@@ -31,7 +31,7 @@ func wantOnly(t *testing.T, path, content string) {
 
 func TestReplaceKeepsTheOldFileUntilTheNewOneIsComplete(t *testing.T) {
 	path := filepath.Join(t.TempDir(), strings.Repeat("n", 255))
-	if err := WriteFile(path, []byte("old"), 0o600); err != nil {
+	if err := Replace(path, 0o600, text("old", nil)); err != nil {
 		t.Fatal(err)
 	}
 	if err := Replace(path, 0o600, text("half", fs.ErrInvalid)); !errors.Is(err, fs.ErrInvalid) {
@@ -72,4 +72,13 @@ func TestRelativePathsAndMissingParents(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantOnly(t, "a/b/file", "x")
+}
+
+func TestWriteFileRemovesWhatACrashHasLeft(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	err := errors.Join(os.WriteFile(path+".new", []byte("half"), 0o600), WriteFile(path, []byte("x"), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantOnly(t, path, "x")
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,30 +10,31 @@ import (
 	"strings"
 
 	"kai/node/console"
+	"kai/node/durable"
 	"kai/node/internal/cli/bundle"
 )
 
 // writeBundle writes the archive to path, or to stdout for "-". It leaves no incomplete file behind.
 func (a app) writeBundle(ctx context.Context, path string, o bundle.Options) (err error) {
-	var to io.Writer = a.stdout
-	finish := func() error { return nil }
-	if path != "-" {
-		file, createErr := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		if errors.Is(createErr, fs.ErrExist) {
-			return failed{exitUsage, fmt.Errorf("--bundle: %s exists; choose another name or remove it", path)}
-		} else if createErr != nil {
-			return failed{exitUsage, fmt.Errorf("--bundle: %w", createErr)}
-		}
-		to, finish = file, file.Close
-		defer func() {
-			if err != nil {
-				_ = os.Remove(path) // err already says that the bundle failed
-			}
-		}()
+	var m bundle.Manifest
+	opened := false
+	write := func(to io.Writer) (err error) {
+		opened = true
+		_, _ = fmt.Fprintln(a.stderr, "\nCollecting the bundle…")
+		m, err = bundle.Write(ctx, to, o)
+		return err
 	}
-	_, _ = fmt.Fprintln(a.stderr, "\nCollecting the bundle…")
-	m, err := bundle.Write(ctx, to, o)
-	if err = cmp.Or(err, finish()); err != nil {
+	if path == "-" {
+		err = a.writeFile(path, write)
+	} else {
+		err = durable.Create(path, 0o600, func(f *os.File) error { return write(f) })
+	}
+	switch {
+	case !opened && errors.Is(err, fs.ErrExist):
+		return failed{exitUsage, fmt.Errorf("--bundle: %s exists; choose another name or remove it", path)}
+	case !opened:
+		return failed{exitUsage, fmt.Errorf("--bundle: %w", err)}
+	case err != nil:
 		return failed{exitFailure, fmt.Errorf("the bundle was not written: %w", err)}
 	}
 	p := printer{w: a.stderr}

@@ -4,7 +4,6 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"os"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kai/node/durable"
 	"kai/node/internal/cli/datactl"
 	"kai/node/internal/cli/offline"
 	"kai/node/internal/cli/progress"
@@ -170,7 +170,10 @@ func (a app) compressing(path string, write func(io.Writer) error) func(io.Write
 // replaces path once it is complete and durable.
 func (a app) writeFile(path string, write func(io.Writer) error) error {
 	if path == "-" {
-		return write(a.stdout)
+		if err := write(a.stdout); err != nil {
+			return err
+		}
+		return syncOutput(a.stdout)
 	}
 	if path == "" {
 		return failed{exitUsage, errors.New("the file name is empty: give one, or omit it for stdout")}
@@ -180,22 +183,10 @@ func (a app) writeFile(path string, write func(io.Writer) error) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(write(f), f.Close())
+		return errors.Join(write(f), syncOutput(f), f.Close())
 	}
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return fmt.Errorf("cannot write %s: %w", path, errors.Unwrap(err))
-	}
-	defer os.Remove(f.Name())
-	defer f.Close()
-	if err := write(f); err != nil {
-		return err
-	}
-	if err := f.Sync(); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return durable.Replace(path, 0o600, func(f *os.File) error { return write(f) })
 }

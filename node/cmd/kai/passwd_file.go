@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kai/node/durable"
 	"kai/node/internal/security/secure"
 )
 
@@ -47,9 +48,6 @@ func updateFile(ctx context.Context, path string, change func(old []byte) ([]byt
 	}
 	if err := replaceFile(path, info, text); err != nil {
 		return false, err
-	}
-	if err := dir.Sync(); err != nil {
-		return false, fmt.Errorf("the file is replaced, but a crash could undo that: %w", err)
 	}
 	return info == nil, nil
 }
@@ -112,29 +110,24 @@ func readForUpdate(path string) (text []byte, info fs.FileInfo, err error) {
 }
 
 // replaceFile renames a complete new file over path. old describes the existing file, and is nil if there is none.
-func replaceFile(path string, old fs.FileInfo, text []byte) (err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
+func replaceFile(path string, old fs.FileInfo, text []byte) error {
+	created := false
+	err := durable.Replace(path, 0o600, func(f *os.File) error {
+		created = true
+		if old != nil {
+			if err := copyAccess(f, path, old); err != nil {
+				return fmt.Errorf("cannot keep its owner and permissions: %w; run the command as its owner or as root",
+					err)
+			}
+		}
+		_, err := f.Write(text)
+		return err
+	})
+	switch {
+	case !created:
 		return fmt.Errorf("cannot create a file in its directory: %w; check the permissions, or update a copy",
 			errors.Unwrap(err))
-	}
-	defer func() {
-		if _ = f.Close(); err != nil {
-			_ = os.Remove(f.Name())
-		}
-	}()
-	if old != nil {
-		if err := copyAccess(f, path, old); err != nil {
-			return fmt.Errorf("cannot keep its owner and permissions: %w; run the command as its owner or as root", err)
-		}
-	}
-	if _, err := f.Write(text); err != nil {
-		return err
-	}
-	if err := f.Sync(); err != nil {
-		return err
-	}
-	if err = os.Rename(f.Name(), path); errors.Is(err, unix.EBUSY) {
+	case errors.Is(err, unix.EBUSY):
 		return errors.New("it is mounted by itself and cannot be replaced; mount its directory instead")
 	}
 	return err

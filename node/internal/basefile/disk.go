@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"kai/node/durable"
 )
 
 // Disk is a flat directory of files that are written once.
@@ -33,17 +35,10 @@ func (d Path) of(name string) string { return filepath.Join(string(d), name) }
 
 // Write implements Disk.
 func (d Path) Write(name string, data []byte) error {
-	f, err := os.OpenFile(d.of(name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
+	return durable.Create(d.of(name), 0o600, func(f *os.File) error {
+		_, err := f.Write(data)
 		return err
-	}
-	if _, err = f.Write(data); err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	return syncDir(string(d))
+	})
 }
 
 // Prepare implements Disk.
@@ -51,15 +46,7 @@ func (d Path) Prepare() error {
 	if err := os.Mkdir(string(d), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return syncDir(filepath.Dir(string(d)))
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return durable.SyncDir(filepath.Dir(string(d)))
 }
 
 // open avoids package os, whose attempt to register the file with the poller costs more than a cached read.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"kai/node/durable"
 )
 
 // discardingName marks a data directory whose node files are being deleted, and which must not be opened.
@@ -31,13 +33,13 @@ func FinishDiscard(dir string) error {
 		}
 	}
 	if err == nil {
-		err = syncDir(dir)
+		err = durable.SyncDir(dir)
 	}
 	if err == nil {
 		err = os.Remove(marker)
 	}
 	if err == nil {
-		err = syncDir(dir) // a marker that came back would delete the next node
+		err = durable.SyncDir(dir) // a marker that came back would delete the next node
 	}
 	if err != nil {
 		return discardError(err)

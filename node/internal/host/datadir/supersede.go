@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"kai/node/durable"
 )
 
 const (
@@ -31,11 +33,7 @@ func isNodeFile(name string) bool {
 // deletes the files that were set aside before, whose successor has since served and hibernated, unless it lacked some
 // of their partitions.
 func SetAside(dir string, log *slog.Logger) error {
-	err := os.MkdirAll(filepath.Join(dir, supersedingName), 0o750)
-	if err == nil {
-		err = syncDir(dir)
-	}
-	if err != nil {
+	if err := durable.MkdirAll(filepath.Join(dir, supersedingName), 0o750); err != nil {
 		return fmt.Errorf("cannot set the node's old data aside: %w; empty the data directory", err)
 	}
 	return FinishSetAside(dir, log)
@@ -50,7 +48,7 @@ func FinishSetAside(dir string, log *slog.Logger) error {
 	if needed, _ := exists(filepath.Join(kept, neededName)); needed {
 		err := writeJSON(filepath.Join(moving, neededName), neededText)
 		if err == nil {
-			err = os.Rename(kept, filepath.Join(moving, earlierName))
+			err = durable.Rename(kept, filepath.Join(moving, earlierName))
 		}
 		if err != nil {
 			return fmt.Errorf("cannot set the node's old data aside: %w; move %s elsewhere", err, kept)
@@ -75,24 +73,15 @@ func moveNodeFiles(dir, moving, kept string) error {
 	}
 	for _, e := range entries {
 		if isNodeFile(e.Name()) {
-			if err := os.Rename(filepath.Join(dir, e.Name()), filepath.Join(moving, e.Name())); err != nil {
+			if err := durable.Rename(filepath.Join(dir, e.Name()), filepath.Join(moving, e.Name())); err != nil {
 				return err
 			}
 		}
 	}
-	if err := syncDir(moving); err != nil {
-		return err
-	}
-	if err := syncDir(dir); err != nil {
-		return err
-	}
 	if err := os.RemoveAll(kept); err != nil {
 		return err
 	}
-	if err := os.Rename(moving, kept); err != nil {
-		return err
-	}
-	return syncDir(dir)
+	return durable.Rename(moving, kept)
 }
 
 // FreeSetAside deletes the data that was set aside if it is larger than room, because the node could not take its
