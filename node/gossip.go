@@ -42,6 +42,7 @@ func (n *node) newMembership(parts member.Options) (*membership.Membership, erro
 	o.Bind, o.Sockets, o.Advertise = cfg.GossipListen.String(), n.opts.Listeners.Gossip, advertise.String()
 	o.Self.Name = n.name
 	o.Store = n.WatchFounding(datadir.FoundingStore(cfg.DataDir))
+	o.Starts = datadir.StartsFile(cfg.DataDir)
 	if cfg.Discovery != "" {
 		o.Find = addresses(finder)
 	}

@@ -60,6 +60,23 @@ func TestSetBackDiskStaysOut(t *testing.T) {
 	}
 }
 
+// Nor must starts that fail before the node meets its peers, as when its port is taken.
+func TestFailedStartIsNotCounted(t *testing.T) {
+	t.Parallel()
+	cfg, err := Load(map[string]string{"KAI_DATA_DIR": t.TempDir(), "KAI_PARTITIONS": "16"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	failure := errors.New("failure")
+	opts := Options{Logger: slog.New(slog.DiscardHandler), Identified: func(Self) error { return failure }}
+	if err := Run(t.Context(), cfg, opts); !errors.Is(err, failure) {
+		t.Fatal(err)
+	}
+	if id, err := datadir.OpenIdentity(cfg.DataDir); err != nil || id.Boot != 1 {
+		t.Errorf("the next start has boot count %d, want 1: %v", id.Boot, err)
+	}
+}
+
 func TestQuotedDataDirStartsTheSameNode(t *testing.T) {
 	t.Chdir(t.TempDir())
 	id, err := datadir.OpenIdentity(".")

@@ -117,14 +117,14 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		starting = context.WithoutCancel(ctx)
 	}
 	if err := n.identify(starting); err != nil {
-		return errors.Join(n.adviseChown(err), n.closeUnusedStore())
+		return errors.Join(n.adviseChown(err), n.abortStart())
 	}
 	if err := n.assemble(clientSecurity, started); err != nil {
-		return errors.Join(n.adviseChown(err), n.closeUnusedStore())
+		return errors.Join(n.adviseChown(err), n.abortStart())
 	}
 	if starting.Err() != nil {
 		n.log.Info("node stopped")
-		return n.closeUnusedStore()
+		return n.abortStart()
 	}
 	if opts.Identified != nil {
 		err = opts.Identified(Self{
@@ -137,9 +137,17 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 	}
 	if err != nil {
 		n.metrics.Freeze()
-		return errors.Join(err, n.closeUnusedStore())
+		return errors.Join(err, n.abortStart())
 	}
 	return n.run(ctx, l.guarded(n.log))
+}
+
+// abortStart ends a start that has not contacted any peer.
+func (n *node) abortStart() error {
+	if err := n.id.Uncount(); err != nil {
+		n.log.Warn("cannot take back the boot count of this start; check the disk", "error", err)
+	}
+	return n.closeUnusedStore()
 }
 
 // mayNeedToHibernate reports whether a signal must not cut the start short, because the disk may hold the only copy of

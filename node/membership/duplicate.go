@@ -13,14 +13,17 @@ import (
 
 // This file keeps rolled-back and copied data directories out of the cluster. DESIGN.md lists the rules.
 
-// ErrDirectory is wrapped by the errors of Run that a rolled-back or copied data directory causes. The caller must
-// not count that start: with a higher boot count, a later one would be admitted.
+// ErrDirectory is wrapped by the errors of New and Run that a rolled-back or copied data directory causes. The caller
+// must not count that start: with a higher boot count, a later one would be admitted.
 var ErrDirectory = errors.New("start this node with its current data directory or with an empty one")
 
 var (
 	errOldBoot    = errors.New("stale boot count")
 	errContested  = errors.New("gossip still lists an earlier process of this node as alive")
 	errSuperseded = errors.New("only one process may use a node id; give this one an empty data directory")
+	errRolledBack = fmt.Errorf("the data directory was rolled back or is a copy, and may lack acknowledged writes; "+
+		"%w. Keep this one until the cluster is healthy: kai export --from DIR can read it. If too few current "+
+		"directories are left for a quorum, run kai recover on a node that has one", ErrDirectory)
 )
 
 // newcomer is the age below which a process blames its own data directory when peers reject it.
@@ -62,7 +65,7 @@ func (s *members) admit(id ring.NodeID, claimed start, addr string, holdBack boo
 		}
 		return seen, errContested
 	case !known || claimed.boot > seen.boot || claimed.process != 0:
-		s.starts[id] = claimed
+		s.recordStart(id, claimed)
 	}
 	return seen, nil
 }
@@ -70,6 +73,9 @@ func (s *members) admit(id ring.NodeID, claimed start, addr string, holdBack boo
 // Admit decides whether to accept a connection to or from a peer process. It rejects rolled-back and copied data
 // directories. Both ends must call it, the accepting end first.
 func (m *Membership) Admit(id ring.NodeID, boot, process uint64) error {
+	if id == m.options.Self.ID { // its start would be stored as a rejection of this directory
+		return errors.New("the peer has this node's own id")
+	}
 	_, err := m.members.admit(id, start{boot, process}, "", true)
 	if errors.Is(err, errContested) {
 		m.recheck(id, process)
@@ -98,11 +104,12 @@ func (m *Membership) checkStart(seen start) error {
 	id, own := m.options.Self.ID, start{m.boot.Load(), m.options.Self.Process}
 	switch {
 	case !own.before(seen):
-	case time.Since(m.born) < newcomer:
+	case time.Since(m.born) < newcomer || m.standing.Load() != linked: // it may have waited long for its peers
+		m.recordRejection(seen)
 		return fmt.Errorf("membership: node %s has boot count %d, but peers have seen another process with count %d: "+
-			"the data directory was rolled back or is a copy, and may lack acknowledged writes; %w",
-			id, own.boot, seen.boot, ErrDirectory)
+			"%w", id, own.boot, seen.boot, errRolledBack)
 	case own.boot < seen.boot:
+		m.recordRejection(seen)
 		return fmt.Errorf("membership: node %s has boot count %d, but peers have admitted a copy of its data "+
 			"directory with count %d: %w", id, own.boot, seen.boot, errSuperseded)
 	default:

@@ -20,6 +20,9 @@ type members struct {
 	known map[ring.NodeID]*member
 	// starts is the latest start of every node that was heard of; unlike known it forgets nobody.
 	starts map[ring.NodeID]start
+	// recent lists the starts to store, the oldest first. unsaved has room for one, and is full after a change.
+	recent  []ring.NodeID
+	unsaved chan struct{}
 	// away has the gossip addresses of nodes that left or died, and when: see wanted.
 	away map[string]time.Time
 	// departed has the nodes that left and are not in known.
@@ -50,7 +53,7 @@ const forgetAfter = time.Minute
 func newMembers() *members {
 	return &members{
 		known: map[ring.NodeID]*member{}, starts: map[ring.NodeID]start{}, away: map[string]time.Time{},
-		departed: map[ring.NodeID]departure{}, dirty: make(chan struct{}, 1),
+		departed: map[ring.NodeID]departure{}, dirty: make(chan struct{}, 1), unsaved: make(chan struct{}, 1),
 	}
 }
 

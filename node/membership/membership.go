@@ -120,6 +120,9 @@ func New(o Options) (*Membership, error) {
 			InitialInterval: 2 * o.Timing.Founding, MaxInterval: 5 * o.Timing.Survey, Multiplier: 2, RandomizationFactor: 0.2,
 		},
 	}
+	if err := m.loadStarts(); err != nil {
+		return nil, err
+	}
 	self := o.Self
 	self.Alive, self.ClusterID, self.Slot, self.Backup = true, "", -1, o.Backup
 	m.slot.Store(-1)
@@ -193,6 +196,9 @@ func (m *Membership) Run(ctx context.Context) error {
 		children.Go(func() { m.sendAll(ctx) })
 	}
 	children.Go(func() { m.loop(ctx, &children) })
+	if m.options.Starts != nil {
+		children.Go(func() { m.storeStarts(ctx) })
+	}
 	if m.options.Registry != nil {
 		children.Go(func() { m.survey(ctx) })
 	}

@@ -103,6 +103,8 @@ type Options struct {
 	// Sockets, if not nil, are used instead of binding to Bind. Run closes them.
 	Sockets *Sockets
 	Store   FoundingStore
+	// Starts keeps the boot counts of other nodes across restarts. If it is nil, they are kept in memory only.
+	Starts StartsFile
 	// Registry, if not nil, decides which founding counts; then all nodes must have it.
 	Registry Registry
 	// Announce returns what to send with each state exchange, or nil. Hear receives that from every node of the same

@@ -3,6 +3,7 @@ package fleet
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,7 @@ type disk struct {
 	table    *store.MemTable
 	identity datadir.Identity
 	founding membership.FoundingState
+	starts   []byte
 	hangs    int
 	answers  chan struct{} // closed when the last hang ends
 	failed   bool
@@ -45,7 +47,7 @@ func (d *disk) empty() {
 	defer d.mu.Unlock()
 	d.log, d.table = store.NewMemDisk(store.MemDiskOptions{SyncLatency: d.sync}), store.NewMemTable()
 	d.identity = datadir.Identity{Node: ring.NodeID(fmt.Sprintf("%016x", d.random.Uint64()))}
-	d.founding = membership.FoundingState{}
+	d.founding, d.starts = membership.FoundingState{}, nil
 }
 
 // open counts a start.
@@ -159,5 +161,27 @@ func (f foundingFile) Save(s membership.FoundingState) error {
 		s.Vote = new(*s.Vote)
 	}
 	f.disk.founding = s
+	return nil
+}
+
+// startsFile is one process's membership.StartsFile.
+type startsFile foundingFile
+
+func (f startsFile) Load() ([]byte, error) {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	if f.disk.starts == nil {
+		return nil, fs.ErrNotExist
+	}
+	return f.disk.starts, nil
+}
+
+func (f startsFile) Save(content []byte) error {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	if !f.process.alive() || f.disk.failed {
+		return errDisk
+	}
+	f.disk.starts = content
 	return nil
 }

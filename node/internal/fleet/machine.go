@@ -45,6 +45,8 @@ type machine struct {
 	keepsDisk atomic.Bool
 	// released is true once the node has completed its termination hook.
 	released atomic.Bool
+	// rolledBack is true while a story has put an old copy of the disk in place. No other disk may be rejected.
+	rolledBack atomic.Bool
 }
 
 // boot is the time between a machine's start and its loss of power.
@@ -130,6 +132,10 @@ func (m *machine) start(delay time.Duration) {
 // supervise runs the node once, and reports whether to start it again.
 func (m *machine) supervise(b *boot) (again bool) {
 	err := m.runNode(b)
+	if m.rolledBack.Load() && errors.Is(err, membership.ErrDirectory) {
+		m.fleet.note("old disk rejected", "machine", m, "error", err)
+		return false
+	}
 	_, _, noticed := m.notice.Notice()
 	_, sound := m.disk.state()
 	empties := errors.Is(err, drain.ErrSuperseded) || errors.Is(err, membership.ErrAbandoned)

@@ -170,6 +170,7 @@ func (p *process) membershipOptions(parts member.Options) membership.Options {
 	m, o := p.machine, p.MembershipOptions(parts)
 	o.Transport, o.Advertise = p.host.Gossip(gossipPort), at(m.ip, gossipPort)
 	o.Store, o.Find = p.WatchFounding(foundingFile{m.disk, p}), m.fleet.listMachines
+	o.Starts = startsFile{m.disk, p}
 	if m.old.Load() {
 		o.Self.MaxClusterVersion, o.Self.HoldClusterVersion = 2, 0
 	}

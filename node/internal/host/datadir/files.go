@@ -15,6 +15,7 @@ import (
 const (
 	identityName = "node.json"
 	foundingName = "founding.json"
+	startsName   = "starts.json"
 )
 
 // HoldsNode reports whether a node has been started in dir. A directory that may not be read counts as one.
@@ -57,6 +58,14 @@ type provisionalFile struct {
 	Guard string                    `json:"founded"`
 	State *membership.FoundingState `json:"state"`
 }
+
+// StartsFile returns the file in dir for the boot counts of other nodes.
+func StartsFile(dir string) membership.StartsFile { return startsFile(filepath.Join(dir, startsName)) }
+
+type startsFile string
+
+func (f startsFile) Load() ([]byte, error)     { return os.ReadFile(string(f)) }
+func (f startsFile) Save(content []byte) error { return durable.WriteFile(string(f), content, 0o640) }
 
 func exists(path string) (bool, error) {
 	_, err := os.Stat(path)

@@ -64,6 +64,16 @@ func OpenIdentity(dir string) (Identity, error) {
 	return id, writeJSON(id.path, id)
 }
 
+// Uncount takes back a start that no peer has admitted. Otherwise a supervisor's restarts would raise the count of a
+// rolled-back directory until peers admitted it, and it would vote with data that it has lost.
+func (id Identity) Uncount() error {
+	if id.Process == 0 { // OpenIdentity has failed before it counted
+		return nil
+	}
+	id.Boot--
+	return writeJSON(id.path, id)
+}
+
 // Membership is the part of *membership.Membership that depends on the boot count.
 type Membership interface {
 	Run(context.Context) error
@@ -72,9 +82,7 @@ type Membership interface {
 }
 
 // RunMembership runs m and maintains the boot count on disk until m stops.
-//
-// A start that peers reject is not counted. Otherwise a supervisor's restarts would raise the count until the node
-// was admitted, and it would vote with data that it has lost.
+// A start that peers reject is not counted.
 func (id Identity) RunMembership(ctx context.Context, m Membership, log *slog.Logger) error {
 	stopped := make(chan error, 1)
 	go func() { stopped <- m.Run(ctx) }()
@@ -84,8 +92,7 @@ func (id Identity) RunMembership(ctx context.Context, m Membership, log *slog.Lo
 		select {
 		case err := <-stopped:
 			if errors.Is(err, membership.ErrDirectory) {
-				id.Boot--
-				err = errors.Join(err, writeJSON(id.path, id))
+				err = errors.Join(err, id.Uncount())
 			}
 			return err
 		case <-tick.C:
