@@ -19,6 +19,9 @@ func (a app) backupAcknowledgeCommand() *cobra.Command {
 lost: in their logs, in a metric and in kai doctor. This command prints those intervals
 and ends the reports. It restores nothing.
 
+Until then, old nodes keep superseded/ in their data directories, which may hold the lost
+writes. Run kai export --from on those first: afterwards, nodes may delete them.
+
 It needs KAI_CLUSTER and write access to the bucket, where the acknowledgement is
 stored. Nodes notice it within 30 seconds.`,
 		Example: "  kai backup acknowledge",

@@ -2,11 +2,13 @@ package member
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/host/datadir"
 )
 
 // wireQuarantine needs a bucket, and follows wireReplication.
@@ -50,18 +52,33 @@ func (m *Member) loadSnapshot(ctx context.Context, d *DataPath) error {
 
 // freeSetAside makes room for this node's partitions once it has a slot. It cannot wait until the node is ready, which
 // may take those partitions. The data stays while the cluster may have partitions that it could not load,
-// or that nobody has read yet. This node's own load says nothing about those.
+// or that nobody has read yet. This node's own load says nothing about those. It also stays until an operator has
+// acknowledged a recovery, whose lost writes it may hold.
 func (m *Member) freeSetAside(ctx context.Context) error {
 	d, needed := m.data.Load(), true
+	advise := sync.OnceFunc(func() {
+		m.log.Warn("keeping the data that was set aside until kai backup acknowledge, because it may hold writes that "+
+			"a recovery has lost; export it first", "command", datadir.ExportSetAside(m.cfg.DataDir))
+	})
+	mayHoldLostWrites := func() bool {
+		awaits, err := m.Recoverer.AwaitsAcknowledgement(ctx)
+		if awaits {
+			advise()
+		}
+		return awaits || err != nil
+	}
 	lacksPartitions := func() bool {
 		_, err := d.Quarantine.Refresh(ctx)
-		needed = err != nil || d.Quarantine.Problem() != "" || d.Background != nil && d.Archiver.AwaitsFirstSnapshot()
+		return err != nil || d.Quarantine.Problem() != "" || d.Background != nil && d.Archiver.AwaitsFirstSnapshot()
+	}
+	isNeeded := func() bool {
+		needed = lacksPartitions() || mayHoldLostWrites()
 		return needed
 	}
 	for pause := 100 * time.Millisecond; needed && cluster.Sleep(ctx, pause); {
 		if d.Topology.HasSlot() {
 			needed, pause = false, min(max(2*pause, time.Second), 30*time.Second)
-			m.o.FreeSetAside(lacksPartitions)
+			m.o.FreeSetAside(isNeeded)
 		}
 	}
 	return nil

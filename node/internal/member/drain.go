@@ -46,6 +46,7 @@ func (m *Member) attachDrain(d *DataPath) {
 			drainable.Backup.Tail = func(ctx context.Context, t drain.Tail) (string, error) {
 				return m.closeLog(ctx, d, hibernations, t)
 			}
+			drainable.Backup.FinishLog = d.Continuous.Finish
 			drainable.Backup.Final, drainable.Backup.FinalIncrement = d.thenLog(a.Final), d.thenLog(a.FinalIncrement)
 		}
 	}

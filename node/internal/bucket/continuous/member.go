@@ -125,14 +125,19 @@ func answerLater(call *message.Call, slots chan struct{}, answer func(*message.R
 	}()
 }
 
-// scanPage lists the records that were proposed since a time, in place of a journal that lacks them. The ballot alone
-// would not do, because a promise may be used long after it was given.
-func (l *Log) scanPage(p ring.Partition, epoch uint32, after []byte, since time.Time) message.Reply {
-	var entries, last []byte
+// proposal returns when a state was proposed. The ballot alone would not do, because a promise may be used long after
+// it was given.
+func proposal(head []byte) record.Stamp {
+	return max(record.PeekBallot(head).Stamp, record.PeekVersion(head))
+}
+
+// scanLocal lists one page of the records that were proposed since a time, in place of a journal that lacks them. last
+// is the key to continue after, or nil at the end.
+func (l *Log) scanLocal(p ring.Partition, after []byte, since time.Time) (entries, last []byte, err error) {
 	examined, ticks := 0, record.Ticks(since)
-	err := l.o.Scan(p, after, func(key, head []byte) error {
-		if b := record.PeekBallot(head); max(b.Stamp, record.PeekVersion(head)).Ticks() >= ticks {
-			entries = appendEntry(entries, key, b)
+	err = l.o.Scan(p, after, func(key, head []byte) error {
+		if proposal(head).Ticks() >= ticks {
+			entries = appendEntry(entries, key, record.PeekBallot(head))
 		}
 		if examined++; examined < scanRecords && len(entries) < pageBytes {
 			return nil
@@ -140,7 +145,16 @@ func (l *Log) scanPage(p ring.Partition, epoch uint32, after []byte, since time.
 		last = slices.Clone(key)
 		return errPageFull
 	})
-	if err != nil && !errors.Is(err, errPageFull) {
+	if errors.Is(err, errPageFull) {
+		err = nil
+	}
+	return entries, last, err
+}
+
+// scanPage answers opScan.
+func (l *Log) scanPage(p ring.Partition, epoch uint32, after []byte, since time.Time) message.Reply {
+	entries, last, err := l.scanLocal(p, after, since)
+	if err != nil {
 		return message.Reply{Status: message.Corrupt}
 	}
 	if _, member := l.follows(p, epoch); !member { // the partition may have been dropped during the scan

@@ -50,7 +50,7 @@ func (r Remains) Upload(ctx context.Context, b *backup.Bucket) (records int, err
 		ticks := record.Ticks(since.Add(-r.Margin))
 		for after := []byte(nil); ; { // no scan stays open during an upload
 			err := r.Scan(p, after, func(key, enc []byte) error {
-				if max(record.PeekBallot(enc).Stamp, record.PeekVersion(enc)).Ticks() < ticks {
+				if proposal(enc).Ticks() < ticks {
 					return ctx.Err()
 				}
 				object.Add(int(p), read, key, enc)

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// supersededName holds the files of the last node that lost a resume from hibernation in this directory.
+	// supersededName holds the files of the last node in this directory whose cluster has continued from the bucket.
 	supersededName = "superseded"
 	// supersedingName has them while they are moved. Its presence means that the directory must not be opened.
 	supersedingName = "superseded.new"
-	// neededName marks data that was set aside and may be the only copy of some partitions.
+	// neededName marks data that was set aside and may hold the only copy of some writes. All data starts with the mark,
+	// because the node can be superseded again before it has learned whether that is so.
 	neededName = "needed"
-	neededText = "kai backup salvage --from may need this data"
 	// earlierName holds such data inside the data that was set aside next.
 	earlierName = "earlier"
 )
@@ -30,11 +30,10 @@ func isNodeFile(name string) bool {
 }
 
 // SetAside moves a stopped node's files into a subdirectory, so that the next start is that of an empty node. It
-// deletes the files that were set aside before, whose successor has since served and hibernated, unless it lacked some
-// of their partitions.
+// deletes the files that were set aside before, but only if FreeSetAside has found that they are not needed.
 func SetAside(dir string, log *slog.Logger) error {
 	if err := durable.MkdirAll(filepath.Join(dir, supersedingName), 0o750); err != nil {
-		return fmt.Errorf("cannot set the node's old data aside: %w; empty the data directory", err)
+		return setAsideError(err)
 	}
 	return FinishSetAside(dir, log)
 }
@@ -45,25 +44,49 @@ func FinishSetAside(dir string, log *slog.Logger) error {
 	if begun, _ := exists(moving); !begun { // an unreadable directory fails later, with a better message
 		return nil
 	}
-	if needed, _ := exists(filepath.Join(kept, neededName)); needed {
-		err := writeJSON(filepath.Join(moving, neededName), neededText)
-		if err == nil {
-			err = durable.Rename(kept, filepath.Join(moving, earlierName))
-		}
-		if err != nil {
+	if err := markNeeded(moving); err != nil {
+		return setAsideError(err)
+	}
+	needed, err := exists(filepath.Join(kept, neededName))
+	if err != nil {
+		return setAsideError(err)
+	}
+	if needed {
+		if err := durable.Rename(kept, filepath.Join(moving, earlierName)); err != nil {
 			return fmt.Errorf("cannot set the node's old data aside: %w; move %s elsewhere", err, kept)
 		}
-		log.Warn("keeping the data that was set aside after an earlier hibernation, for kai backup salvage",
+		log.Warn("keeping the data that was set aside earlier, for kai export --from or kai backup salvage --from",
 			"path", filepath.Join(kept, earlierName))
 	} else if found, _ := exists(kept); found {
-		log.Warn("deleting the data that was set aside after an earlier hibernation", "path", kept)
+		log.Warn("deleting the data that was set aside earlier", "path", kept)
 	}
 	if err := moveNodeFiles(dir, moving, kept); err != nil {
-		return fmt.Errorf("cannot set the node's old data aside: %w; empty the data directory", err)
+		return setAsideError(err)
 	}
-	log.Warn("the cluster has resumed from the bucket, so this node starts again as an empty one; "+
-		"its old data is set aside and can be deleted once the cluster is ready and has a new snapshot", "path", kept)
+	log.Warn("the cluster has resumed from the bucket, so this node starts again as an empty one; its old data is "+
+		"set aside. If a recovery may have lost writes, export that data before you run kai backup acknowledge",
+		"path", kept, "command", ExportSetAside(dir))
 	return nil
+}
+
+// ExportSetAside returns the command that exports the data that is set aside in dir.
+func ExportSetAside(dir string) string {
+	quoted := strings.ReplaceAll(filepath.Join(dir, supersededName), "'", `'\''`)
+	return "kai export --from '" + quoted + "' superseded.jsonl.gz"
+}
+
+func setAsideError(err error) error {
+	return fmt.Errorf("cannot set the node's old data aside: %w; check the disk's space and permissions, and start "+
+		"the node again. Keep the data directory, which may hold writes that the bucket lacks", err)
+}
+
+// markNeeded creates an empty file, which needs no free block.
+func markNeeded(kept string) error {
+	mark := filepath.Join(kept, neededName)
+	if found, _ := exists(mark); found {
+		return nil
+	}
+	return durable.WriteFile(mark, nil, 0o640)
 }
 
 func moveNodeFiles(dir, moving, kept string) error {
@@ -85,23 +108,22 @@ func moveNodeFiles(dir, moving, kept string) error {
 }
 
 // FreeSetAside deletes the data that was set aside if it is larger than room, because the node could not take its
-// share of the partitions beside it. Call it only once the new generation serves. If needed reports that this lacks
-// some partitions, the data stays, also at the next SetAside.
+// share of the partitions beside it. Call it only once the new generation serves. If needed reports that this may lack
+// some of its writes, the data stays, also at the next SetAside.
 func FreeSetAside(dir string, room int64, needed func() bool, log *slog.Logger) {
 	kept := filepath.Join(dir, supersededName)
 	if found, _ := exists(kept); !found {
 		return
 	}
-	mark := filepath.Join(kept, neededName)
 	if needed() {
-		if err := writeJSON(mark, neededText); err != nil {
+		if err := markNeeded(kept); err != nil {
 			log.Warn("cannot mark the data that was set aside as needed; copy it elsewhere", "path", kept, "error", err)
 		}
 		return
 	}
-	_ = os.Remove(mark) // a mark that stays only costs space
+	_ = os.Remove(filepath.Join(kept, neededName)) // a mark that stays only costs space
 	if size := allocatedBytes(kept); size > max(room, 0) {
-		log.Warn("deleting the data that was set aside after a hibernation: the resumed cluster needs the space",
+		log.Warn("deleting the data that was set aside: the resumed cluster needs the space",
 			"path", kept, "bytes", size)
 		if err := os.RemoveAll(kept); err != nil {
 			log.Warn("cannot delete the data that was set aside", "error", err)

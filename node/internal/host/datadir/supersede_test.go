@@ -39,6 +39,10 @@ func TestSetAside(t *testing.T) {
 		t.Errorf("after the interruption, node %s is set aside; want %s with all its files", kept.Node, second.Node)
 	}
 
+	if !has("superseded/earlier/table.3") {
+		t.Error("the first node's data was deleted before anyone had found that it is not needed")
+	}
+
 	needed, needless := func() bool { return true }, func() bool { return false }
 	if FreeSetAside(dir, 1, needed, log); !has("superseded/node.json") {
 		t.Error("the data was deleted although the cluster lacks some of it")
@@ -53,6 +57,10 @@ func TestSetAside(t *testing.T) {
 
 	if FreeSetAside(dir, 1<<30, needless, log); !has("superseded/node.json") {
 		t.Error("the data was deleted although there is room")
+	}
+	populate("table")
+	if err := SetAside(dir, log); err != nil || has("superseded/earlier") {
+		t.Errorf("the next loss has kept data that is not needed: %v", err)
 	}
 	if FreeSetAside(dir, 1, needless, log); has(supersededName) {
 		t.Error("the data was kept although there is no room")

@@ -148,6 +148,9 @@ func (s *stop) snapshot(ctx context.Context) State {
 	if err == nil && hibernation != 0 {
 		s.recordTail(ctx)
 	}
+	if !s.resumable {
+		s.beginFinish(ctx)
+	}
 	if err == nil {
 		err = s.quiesce(ctx)
 	}
@@ -311,7 +314,7 @@ func (s *stop) linger(ctx context.Context) State {
 // failure is why the snapshot has failed, if it was tried.
 func (s *stop) reportCovered(ctx context.Context, failure error) {
 	if err := s.checkTail(ctx); err != nil {
-		s.reportUnsaved(errors.Join(failure, err))
+		s.reportUnsaved(ctx, errors.Join(failure, err))
 		return
 	}
 	if failure != nil && s.hibernated() && s.tail.Load() != nil {
@@ -340,17 +343,23 @@ func (s *stop) giveUp(ctx context.Context, err error) {
 	if s.covered() || s.hibernated() {
 		s.reportCovered(ctx, err)
 	} else {
-		s.reportUnsaved(err)
+		s.reportUnsaved(ctx, err)
 	}
 }
 
-func (s *stop) reportUnsaved(err error) {
+// reportUnsaved ends a stop that has no final snapshot. It first saves what it can in the log.
+func (s *stop) reportUnsaved(ctx context.Context, err error) {
+	s.result.Err = err
+	if s.awaitFinish(ctx) && errors.Is(err, errNoTimeout) {
+		s.o.Logger.Warn("stopping without a final snapshot; keep the data directories and restart the nodes on them",
+			"reason", err)
+		return
+	}
 	missing := "all writes (no snapshot is known)"
 	if b := s.c.Backup; b != nil && !b.Newest().IsZero() {
 		missing = "writes since " + b.Newest().UTC().Format(time.RFC3339)
 	}
 	critical := s.risk.critical
-	s.result.Err = err
 	log := s.o.Logger.Error
 	if errors.Is(err, errNoBucket) && len(replicas.Nodes(cluster.Configurations(s.c.Table)...)) == 1 {
 		log = s.o.Logger.Warn // every stop of a single node without a bucket ends this way

@@ -105,6 +105,8 @@ type Backup struct {
 	// extends is, whether or not the tail was recorded. After a success, base is the snapshot that this node has
 	// verified. Another node's tail may have been recorded first. Tail may be nil.
 	Tail func(context.Context, Tail) (base string, err error)
+	// FinishLog uploads the records of the frozen replica that the continuous backup may lack. It may be nil.
+	FinishLog func(context.Context) (records int, err error)
 	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, beginning with this node's turn, and
 	// reports whether any is damaged or missing.
 	ReadBack func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)

@@ -50,6 +50,7 @@ type stop struct {
 	signalled time.Time
 	delay     time.Duration
 	left      <-chan error // ready once the node has left scheduled snapshots
+	finished  <-chan error // the result of beginFinish
 
 	risk        risk
 	surveyed    time.Time

@@ -90,6 +90,18 @@ func (r *Recoverer) Unacknowledged() *api.PossibleLoss {
 	return &api.PossibleLoss{Recoveries: len(losses), From: losses[0].From, To: losses[len(losses)-1].To}
 }
 
+// AwaitsAcknowledgement reports whether a recovery may have lost writes, and no operator has acknowledged that. Unlike
+// Unacknowledged, it asks the bucket before it says no, because the first poll may be outstanding.
+func (r *Recoverer) AwaitsAcknowledgement(ctx context.Context) (bool, error) {
+	if r.Unacknowledged() != nil {
+		return true, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	_, all, err := r.list(ctx)
+	return slices.ContainsFunc(all, func(r backup.Recovery) bool { return r.Decided && !r.Acknowledged }), err
+}
+
 // Measure emits Unacknowledged, unless r is nil.
 func (r *Recoverer) Measure(emit func(name string, v uint64)) {
 	if r == nil {

@@ -44,7 +44,8 @@ func (a *assessment) flagPossibleLoss(l *api.PossibleLoss) {
 	a.note("possible_loss", api.SeverityError,
 		fmt.Sprintf("%s may have lost writes from %s to %s", subject,
 			l.From.Format(time.RFC3339), l.To.Format(time.RFC3339)),
-		"Check or repeat the application's writes of that interval, then run `kai backup acknowledge`.")
+		"Check or repeat the application's writes of that interval, then run `kai backup acknowledge`. Until then, "+
+			"old nodes keep their data in superseded/, which `kai export --from` reads.")
 }
 
 func upperFirst(s string) string {
