@@ -8,12 +8,18 @@ import (
 
 	"kai/discovery"
 	"kai/node/internal/host/datadir"
+	"kai/node/internal/lifecycle"
 	"kai/node/internal/member"
 	"kai/node/membership"
 )
 
 // identify loads the node's identity and zone from the data directory, and chooses its name.
 func (n *node) identify(ctx context.Context) (err error) {
+	if lifecycle.HasBeenReady(n.store) {
+		if err := datadir.CheckFounded(n.cfg.DataDir); err != nil {
+			return err
+		}
+	}
 	if n.id, err = datadir.OpenIdentity(n.cfg.DataDir); err != nil {
 		return err
 	}

@@ -77,6 +77,33 @@ func TestFailedStartIsNotCounted(t *testing.T) {
 	}
 }
 
+func TestNodeThatHasServedNeedsItsFoundingFile(t *testing.T) {
+	t.Parallel()
+	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	env, path := map[string]string{"KAI_DATA_DIR": dir}, filepath.Join(dir, "founding.json")
+	at := bindAddrs(t, 4)
+	env["KAI_PARTITIONS"] = "16"
+	for i, name := range []string{"KAI_LISTEN", "KAI_GOSSIP_LISTEN", "KAI_PEER_LISTEN", "KAI_ADMIN_LISTEN"} {
+		env[name] = at[i]
+	}
+	cfg, err := Load(env)
+	if err != nil {
+		t.Fatal(err)
+	}
+	untilReady, stop := context.WithCancel(t.Context())
+	defer stop()
+	err = Run(untilReady, cfg, Options{Logger: log, Listeners: takeListeners(cfg), Ready: stop})
+	if err := errors.Join(err, os.Rename(path, path+".kept")); err != nil {
+		t.Fatal(err)
+	}
+	if err := runUntil(t, env, log, stores); err == nil || !strings.Contains(err.Error(), "kai export --from") {
+		t.Errorf("without the file: %v", err)
+	}
+	if err := errors.Join(os.Rename(path+".kept", path), runUntil(t, env, log, stores)); err != nil {
+		t.Errorf("with the file restored: %v", err)
+	}
+}
+
 func TestQuotedDataDirStartsTheSameNode(t *testing.T) {
 	t.Chdir(t.TempDir())
 	id, err := datadir.OpenIdentity(".")

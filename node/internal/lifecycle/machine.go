@@ -125,8 +125,7 @@ func (m *Machine) Closed() bool { return m.Refusal() != nil }
 
 // Attach reports that the data path is open.
 func (m *Machine) Attach(c Cluster) {
-	mark, _ := m.o.Store.Meta(readyMark) // without the mark, the stricter rule for new nodes applies
-	c.attached, c.readyBefore = time.Now(), len(mark) > 0
+	c.attached, c.readyBefore = time.Now(), HasBeenReady(m.o.Store) // if not, the stricter rule for new nodes applies
 	m.cluster.Store(&c)
 	m.report(func(f *Facts) { f.Open = true })
 }

@@ -80,3 +80,9 @@ func (m *Machine) logReadiness(s Status, last loggedReadiness) loggedReadiness {
 	}
 	return now
 }
+
+// HasBeenReady reports whether a node is known to have been ready with this store.
+func HasBeenReady(store cluster.Meta) bool {
+	mark, _ := store.Meta(readyMark) // the store reports its own failures
+	return len(mark) > 0
+}

@@ -48,5 +48,5 @@ func FinishDiscard(dir string) error {
 }
 
 func discardError(err error) error {
-	return fmt.Errorf("cannot delete the files of an abandoned resume: %w; empty the data directory", err)
+	return fmt.Errorf("cannot delete the files of an abandoned resume: %w; check the disk, and start again", err)
 }

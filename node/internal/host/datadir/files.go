@@ -18,6 +18,20 @@ const (
 	startsName   = "starts.json"
 )
 
+const lostFileAdvice = "restore the file from a copy, or move the data directory aside to start as a new node. " +
+	"Keep the directory if it may hold the only copy of some data: kai export --from DIR FILE reads it"
+
+// CheckFounded fails unless dir names its cluster. Call it for a node that has served, which would otherwise bootstrap
+// another cluster on top of its records.
+func CheckFounded(dir string) error {
+	state, err := FoundingStore(dir).Load()
+	if err == nil && state.Founded == nil {
+		return fmt.Errorf("%s is missing or names no cluster, although this node has served one; %s",
+			filepath.Join(dir, foundingName), lostFileAdvice)
+	}
+	return err
+}
+
 // HoldsNode reports whether a node has been started in dir. A directory that may not be read counts as one.
 func HoldsNode(dir string) bool {
 	for _, name := range []string{identityName, foundingName} {
@@ -84,8 +98,7 @@ func readJSON(path string, v any) (found bool, err error) {
 		return false, err
 	}
 	if err := json.Unmarshal(b, v); err != nil {
-		return false, fmt.Errorf("%s is damaged: %w; restore it from a copy, "+
-			"or empty the data directory to start as a new node", path, err)
+		return false, fmt.Errorf("%s is damaged: %w; %s", path, err, lostFileAdvice)
 	}
 	return true, nil
 }

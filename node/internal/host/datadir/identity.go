@@ -40,7 +40,6 @@ type Identity struct {
 
 // OpenIdentity reads or creates the identity in dir and durably counts this start. The caller holds the store's lock.
 func OpenIdentity(dir string) (Identity, error) {
-	const fix = "restore the file, or empty the data directory to start as a new node"
 	id := Identity{path: filepath.Join(dir, identityName)}
 	switch found, err := readJSON(id.path, &id); {
 	case err != nil:
@@ -48,7 +47,7 @@ func OpenIdentity(dir string) (Identity, error) {
 	case !found:
 		if found, err := exists(filepath.Join(dir, foundingName)); found || err != nil {
 			return id, fmt.Errorf("%s is missing but %s exists: the data directory lost its identity; %s",
-				id.path, foundingName, fix)
+				id.path, foundingName, lostFileAdvice)
 		}
 		var b [8]byte
 		_, _ = rand.Read(b[:]) // never fails
@@ -57,7 +56,7 @@ func OpenIdentity(dir string) (Identity, error) {
 		return id, fmt.Errorf("%s has format %d, but this build reads format %d; use the build that wrote it",
 			id.path, id.Format, identityFormat)
 	case len(id.Node) != 16:
-		return id, fmt.Errorf("%s holds no valid node id; %s", id.path, fix)
+		return id, fmt.Errorf("%s holds no valid node id; %s", id.path, lostFileAdvice)
 	}
 	id.Boot++
 	id.Process = 1 + mathrand.Uint64N(math.MaxUint64)
