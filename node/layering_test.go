@@ -64,7 +64,7 @@ var allowedImports = map[string]string{
 	"node/internal/bucket/bootstrap":    "api backup basefile cluster flight message placement rebuild record replica replicas ring store source",
 	"node/internal/data/cluster":        "message placement quorum ring",
 	"node/internal/host/config":         "amount datadir discovery memcache ring secure users",
-	"node/internal/cli/datactl":         "oneline placement record",
+	"node/internal/cli/datactl":         "moveplan oneline placement record",
 	"node/internal/host/datadir":        "discovery membership ring store",
 	"node/internal/lifecycle/departure": "discovery",
 	"node/internal/lifecycle/drain":     "beat backup cluster api generation message query replicas ring",
@@ -101,6 +101,7 @@ var allowedImports = map[string]string{
 	"node/internal/cli/adminclient": "config console secure",
 	"node/internal/host/systemd":    "",
 	"node/internal/cli/offline":     "bootstrap cluster datadir placement progress record replica replicas ring store",
+	"node/internal/cli/moveplan":    "",
 	"node/internal/cli/kube":        "",
 	"node/internal/cli/demo":        "console",
 

@@ -20,24 +20,29 @@ const movePage = "moving-in.md"
 
 // The shell blocks of movePage, in their order.
 const (
-	startProxy = iota
+	printPlan = iota
+	startProxy
+	checkProxies
 	importRest
 	compareAndRepair
-	readFromKai
+	switchToKai
 	goBack
-	leaveMemcached
-	forgetMemcached
+	finishMove
 	moveBlocks
 )
 
 // move is the set-up of movePage: two memcached servers, two proxies and a node.
 type move struct {
-	t       *testing.T
-	steps   []pageStep
-	kai     *node
-	caches  []string
-	proxies []moveProxy
-	path    string
+	t            *testing.T
+	steps        []pageStep
+	kai          *node
+	caches       []string
+	proxies      []moveProxy
+	path         string
+	library      string
+	cacheFlags   []string
+	stopCache    [2]func()
+	spareProxies int
 }
 
 // moveProxy is a machine that runs a proxy. Only the hosts differ from the manual.
@@ -49,8 +54,9 @@ type moveProxy struct {
 // TestClientsMoveIn follows the page while applications write, delete and let keys expire. Whenever they pause, it
 // reads every key from both sides itself.
 func TestClientsMoveIn(t *testing.T) {
-	m := newMove(t)
-	m.onProxies(startProxy)
+	m := newMove(t, "pymemcache")
+	m.begin()
+	m.kai.kill()
 	load := newMoveLoad(t, m.proxies[0].addr, m.proxies[1].addr) // the node is down, so these keys are not copied
 	m.startKai()
 	load.start()
@@ -72,46 +78,43 @@ func TestClientsMoveIn(t *testing.T) {
 	load.paused(func() { m.mustBeEqual("after the repair", load.keys()) })
 
 	failures = m.failedCopies()
-	for _, step := range []int{readFromKai, goBack, readFromKai} {
-		m.onProxies(step)
-		m.awaitStage("get", step == readFromKai)
+	for _, step := range []int{switchToKai, goBack, switchToKai} {
+		load.paused(func() { m.mustRun(step) }) // TestClientsLeaveMemcached has writes under way
+		m.mustReadFrom(step == switchToKai)
 		load.await()
 	}
 	m.mustCopyAll(failures)
 	load.paused(func() {
-		m.mustBeEqual("after the reads have switched", load.keys())
+		m.mustBeEqual("after the switch", load.keys())
 		m.mustRefuseWritesWithoutKai()
 	})
-	m.mustRun(compareAndRepair)
+	m.mustRunOn(m.proxies[0], m.comparison())
 
-	load.paused(func() { m.mustRun(leaveMemcached) }) // TestClientsLeaveMemcached has writes under way
-	m.awaitStage("gets", true)
-	load.await()
-	m.onProxies(forgetMemcached)
+	m.mustRun(finishMove)
 	load.await()
 	load.stop()
-	if out, err := m.run(m.proxies[0], m.steps[compareAndRepair].command); err == nil ||
-		!strings.Contains(out, " 0 repaired") {
-		t.Errorf("a repair from the outdated memcached: %v\n%s", err, out)
-	}
+	m.mustRefuse(m.steps[compareAndRepair].command, `stage "finished"`)
 	load.mustFindAll(m.kai.client())
 }
 
-func newMove(t *testing.T) *move {
+// newMove starts the node and the sources.
+func newMove(t *testing.T, library string, cacheFlags ...string) *move {
 	build := clientsBuild(t)
 	c := prepare(t, 1, "KAI_PARTITIONS=16", "KAI_EXPIRATION=true", "KAI_REQUEST_TIMEOUT=8s")
 	m := &move{t: t, steps: stepsOf(t, movePage), kai: c.nodes[0], path: t.TempDir()}
 	if len(m.steps) != moveBlocks {
 		t.Fatalf("%s has %d shell blocks, want %d", movePage, len(m.steps), moveBlocks)
 	}
+	m.library, m.cacheFlags = library, cacheFlags
+	m.steps[printPlan].command = strings.Replace(m.steps[printPlan].command, "pymemcache", library, 1)
+	startAlone(t, m.kai)
 	host := func(i int) string { return fmt.Sprint(strings.TrimSuffix(m.kai.ip, "1"), i) }
 	for i := range 2 {
 		m.caches = append(m.caches, host(2+i)+":11211")
-		startServer(t, m.caches[i], filepath.Join(build, "memcached"), "-u", "root", "-t", "2", "-l", m.caches[i])
+		m.startCache(i)
 		p := moveProxy{addr: host(4+i) + ":11211", dir: t.TempDir()}
 		p.hosts = strings.NewReplacer("cache1", host(2), "cache2", host(3), "proxy:11211", p.addr,
-			"kai:11211", m.kai.client(), `"kai", 11211`, fmt.Sprintf("%q, 11211", m.kai.ip))
-		replaceFile(t, filepath.Join(p.dir, "move.lua"), p.hosts.Replace(printed(t, movePage, "lua")))
+			"kai:11211", m.kai.client(), "proxy1", host(4), "proxy2", host(5))
 		m.proxies = append(m.proxies, p)
 	}
 	for name, command := range map[string]string{
@@ -123,6 +126,40 @@ func newMove(t *testing.T) *move {
 		}
 	}
 	return m
+}
+
+// startCache starts an empty source. The first is Debian's package, and the second a later release.
+func (m *move) startCache(i int) {
+	m.t.Helper()
+	program := []string{"memcached", filepath.Join(clientsBuild(m.t), "memcached")}[i]
+	cmd := exec.Command(program, append([]string{"-u", "root", "-t", "2", "-l", m.caches[i]}, m.cacheFlags...)...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		m.t.Fatal(err)
+	}
+	m.stopCache[i] = func() {
+		_ = cmd.Process.Kill() // it may have been stopped before
+		_ = cmd.Wait()
+	}
+	m.t.Cleanup(m.stopCache[i])
+	mustConnect(m.t, m.caches[i])
+}
+
+// begin takes the steps after which clients may use the proxies.
+func (m *move) begin() {
+	m.t.Helper()
+	for _, p := range m.proxies {
+		m.mustRunOn(p, m.steps[printPlan].command+m.steps[startProxy].command)
+		mustConnect(m.t, p.addr)
+	}
+	m.mustRun(checkProxies)
+	m.awaitProxies()
+}
+
+// comparison returns the page's comparison without its repair.
+func (m *move) comparison() string {
+	command, _, _ := strings.Cut(m.steps[compareAndRepair].command, "--repair-through")
+	return command
 }
 
 // run runs commands on a proxy's machine. What they leave running is killed when the test ends.
@@ -153,20 +190,16 @@ func (m *move) run(p moveProxy, commands string) (output string, failure error) 
 
 func (m *move) mustRun(step int) string {
 	m.t.Helper()
-	out, err := m.run(m.proxies[0], m.steps[step].command)
+	return m.mustRunOn(m.proxies[0], m.steps[step].command)
+}
+
+func (m *move) mustRunOn(p moveProxy, commands string) string {
+	m.t.Helper()
+	out, err := m.run(p, commands)
 	if err != nil {
 		m.t.Fatalf("%v:\n%s", err, out)
 	}
 	return out
-}
-
-func (m *move) onProxies(step int) {
-	m.t.Helper()
-	for _, p := range m.proxies {
-		if out, err := m.run(p, m.steps[step].command); err != nil {
-			m.t.Fatalf("%v:\n%s", err, out)
-		}
-	}
 }
 
 // ask sends a request on a new connection, and returns the first line of the reply.
@@ -196,41 +229,55 @@ func (m *move) inEveryThread(what string, check func(addr string) error) {
 func (m *move) startKai() {
 	m.t.Helper()
 	startAlone(m.t, m.kai)
-	m.inEveryThread("the proxies reach the node", func(addr string) error {
-		flags := fmt.Sprint(uint32(time.Now().UnixMicro()))
-		m.ask(addr, "set probe "+flags+" 0 0\r\n\r\n")
-		if got := m.ask(m.kai.client(), "mg probe f\r\n"); got != "HD f"+flags {
-			return fmt.Errorf("the node has %q", got)
+	m.awaitProxies()
+}
+
+// awaitProxies waits until the proxies reach the node and both sources.
+func (m *move) awaitProxies() {
+	m.t.Helper()
+	m.inEveryThread("the proxies reach all servers", func(addr string) error {
+		cl := mustConnect(m.t, addr)
+		defer cl.close()
+		for i := range 20 {
+			key, flags := fmt.Sprint("probe", i), fmt.Sprint(uint32(time.Now().UnixMicro()))
+			reply := sendLine(cl, "set "+key+" "+flags+" 0 0\r\n\r\n")
+			if got := m.ask(m.kai.client(), "mg "+key+" f\r\n"); reply != "STORED" || got != "HD f"+flags {
+				return fmt.Errorf("after %q, the node has %q", reply, got)
+			}
 		}
 		return nil
 	})
 }
 
-// awaitStage waits until the proxies send a retrieval to Kai, or to memcached.
-func (m *move) awaitStage(verb string, toKai bool) {
+// mustReadFrom checks that every thread of the proxies reads from Kai at once, or from memcached.
+func (m *move) mustReadFrom(kai bool) {
 	m.t.Helper()
 	m.ask(m.kai.client(), "set only-in-kai 0 0 0\r\n\r\n")
-	m.inEveryThread("the proxies have reloaded", func(addr string) error {
-		if got := m.ask(addr, verb+" only-in-kai\r\n"); toKai && !strings.HasPrefix(got, "VALUE") ||
-			!toKai && got != "END" {
-			return fmt.Errorf("got %q", got)
+	for _, p := range slices.Repeat(m.proxies, 2) {
+		got := m.ask(p.addr, "gets only-in-kai\r\n")
+		if kai && !strings.HasPrefix(got, "VALUE") || !kai && got != "END" {
+			m.t.Errorf("%s answers %q", p.addr, got)
 		}
-		return nil
-	})
+	}
 	m.ask(m.kai.client(), "delete only-in-kai\r\n")
+}
+
+func (m *move) stat(addr, command, name string) int {
+	m.t.Helper()
+	cl, count := mustConnect(m.t, addr), -1
+	for line := sendLine(cl, command+"\r\n"); strings.HasPrefix(line, "STAT "); line = sendLine(cl, "") {
+		_, _ = fmt.Sscanf(line, "STAT "+name+" %d", &count) // other lines do not match
+	}
+	if count < 0 {
+		m.t.Fatalf("%s has no %s", command, name)
+	}
+	return count
 }
 
 func (m *move) failedCopies() (sum int) {
 	m.t.Helper()
 	for _, p := range m.proxies {
-		cl, count := mustConnect(m.t, p.addr), -1
-		for line := sendLine(cl, "stats proxy\r\n"); strings.HasPrefix(line, "STAT "); line = sendLine(cl, "") {
-			_, _ = fmt.Sscanf(line, "STAT user_failed_copies %d", &count) // other lines do not match
-		}
-		if count < 0 {
-			m.t.Fatal("stats proxy has no user_failed_copies")
-		}
-		sum += count
+		sum += m.stat(p.addr, "stats proxy", "user_failed_copies")
 	}
 	return sum
 }
@@ -257,8 +304,7 @@ func (m *move) mustFindDamage() {
 		}
 		m.ask(m.kai.client(), fmt.Sprintf(request, key))
 	}
-	command, _, _ := strings.Cut(m.steps[compareAndRepair].command, "--repair-through")
-	out, failure := m.run(m.proxies[0], command+"--json 2>errors")
+	out, failure := m.run(m.proxies[0], m.comparison()+"--json 2>errors")
 	var result struct {
 		Equal       bool
 		Differences []struct{ Key, Kind string }

@@ -207,13 +207,15 @@ var trialCommands = slices.Concat(
 )
 
 var irrelevantCommands = map[string][]string{
-	"it only groups other commands": {"backup", "key"},
+	"it only groups other commands": {"backup", "key", "move"},
 	"it only describes the cluster": {
 		"status", "healthcheck", "ring", "ring plan", "trace", "usage", "key inspect", "key top", "backup show",
 	},
 	"it needs no cluster": {"version", "keygen", "passwd", "demo"},
 	"it needs Kubernetes": {"rollout", "scale-in"},
 	"it only reads, and needs memcached; TestClientsMoveIn runs it": {"compare"},
+	"it needs memcached's proxy; TestClientsMoveIn runs it": prefixed("move ",
+		"plan", "check", "switch", "back", "finish", "status"),
 }
 
 func prefixed(prefix string, names ...string) (all []string) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,8 +31,9 @@ that is written during the comparison may be left out. The keys are listed into 
 temporary file in TMPDIR. With -o json, only the first 1000 differences are named.
 
 The command never writes. With --repair-through, it asks the proxy of docs/moving-in.md
-to copy each key that differs from memcached to Kai, which deletes the extra ones. That
-has no effect once the proxy has stopped using memcached.
+to copy each key that differs from memcached to Kai, which deletes the extra ones. It
+stops if they are more than 20 and exceed --max-extra-percent. After kai move switch,
+a repair is refused, and extra keys are no difference until kai move finish.
 
 The --from flags configure memcached, and the variables below Kai.`
 
@@ -50,6 +52,7 @@ type shownDifference struct {
 	api.KeyName
 	Kind     datactl.Kind `json:"kind"`
 	Repaired bool         `json:"repaired"`
+	Source   string       `json:"source,omitempty"`
 }
 
 // compareFlags are the flags of kai compare.
@@ -72,6 +75,8 @@ func (a app) compareCommand() *cobra.Command {
 	cmd.Flags().StringArrayVar(&f.sources, "from-memcached", nil,
 		"host:port or tls://host:port of a memcached; repeat it for each server")
 	cmd.Flags().StringVar(&f.proxy, "repair-through", "", "have the proxy at this host:port copy the keys that differ")
+	var options datactl.CompareOptions
+	maxExtraFlag(cmd, &options.MaxExtraPercent)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(f.sources) == 0 {
 			return errors.New("name each memcached server with --from-memcached")
@@ -84,7 +89,8 @@ func (a app) compareCommand() *cobra.Command {
 		if err != nil {
 			return failed{exitUsage, err}
 		}
-		return dataExit(a.compare(cmd.Context(), target, sources, proxy, f.out.isJSON()))
+		options.Proxy = proxy
+		return dataExit(a.compare(cmd.Context(), target, sources, options, f.out.isJSON()))
 	}
 	return cmd
 }
@@ -106,36 +112,16 @@ func (a app) comparedServers(
 	if f.proxy == "" {
 		return sources, nil, nil
 	}
-	addr, useTLS, err := parseServer("--repair-through", f.proxy)
-	if err == nil && useTLS {
-		err = errors.New("--repair-through needs a port of the proxy without TLS")
-	}
+	addr, err := plainAddress("--repair-through", f.proxy)
 	return sources, &datactl.Server{Addr: addr, Timeout: f.data.timeout}, err
 }
 
 func (a app) compare(
-	ctx context.Context, target datactl.Server, sources []datactl.Server, proxy *datactl.Server, asJSON bool,
+	ctx context.Context, target datactl.Server, sources []datactl.Server, options datactl.CompareOptions, asJSON bool,
 ) error {
 	steps := &stepProgress{reporter: progress.New(a.stderr)}
 	shown := shownComparison{Differences: []shownDifference{}}
-	found := func(d datactl.Difference) error {
-		if asJSON {
-			if len(shown.Differences) < maxShownDifferences {
-				shown.Differences = append(shown.Differences, shownDifference{api.NameKey(d.Key), d.Kind, d.Repaired})
-			}
-			return nil
-		}
-		if a.terminal {
-			steps.finish()
-		}
-		line := fmt.Sprintf("%s %s", d.Kind, keyText(d.Key))
-		if d.Repaired {
-			line = "repaired " + line
-		}
-		_, err := fmt.Fprintln(a.stdout, line)
-		return err
-	}
-	options := datactl.CompareOptions{Proxy: proxy, Found: found, Progress: steps.count}
+	options.Progress, options.Found = steps.count, a.showDifferences(steps, asJSON, &shown.Differences)
 	counts, err := target.Compare(ctx, sources, options)
 	steps.finish()
 	shown.Compared, shown.Equal = counts, err == nil && counts.Different == 0
@@ -150,12 +136,55 @@ func (a app) compare(
 		return fmt.Errorf("the comparison is incomplete: %w", err)
 	case shown.Equal:
 		return nil
-	case proxy == nil:
-		return fmt.Errorf("the cluster differs from memcached in %s; to repair that, add --repair-through",
-			keyCount(counts.Different))
+	case options.Proxy == nil:
+		return fmt.Errorf("the cluster differs from memcached in %s; to repair that while memcached is in charge, "+
+			"add --repair-through", keyCount(counts.Different))
 	}
 	return fmt.Errorf("%s could not be repaired; check that the proxy still copies from these servers to this "+
 		"cluster, and that the cluster accepts the values", keyCount(counts.Different))
+}
+
+// showDifferences returns a function that prints a difference, or adds it to kept for the JSON output.
+func (a app) showDifferences(steps *stepProgress, asJSON bool, kept *[]shownDifference) func(datactl.Difference) error {
+	return func(d datactl.Difference) error {
+		if asJSON {
+			if len(*kept) < maxShownDifferences {
+				*kept = append(*kept, shownDifference{api.NameKey(d.Key), d.Kind, d.Repaired, d.Source})
+			}
+			return nil
+		}
+		if a.terminal {
+			steps.finish()
+		}
+		line := fmt.Sprintf("%s %s", d.Kind, keyText(d.Key))
+		if d.Repaired {
+			line = "repaired " + line
+		}
+		if d.Source != "" {
+			line += " on " + d.Source
+		}
+		_, err := fmt.Fprintln(a.stdout, line)
+		return err
+	}
+}
+
+func maxExtraFlag(cmd *cobra.Command, value *int) {
+	*value = datactl.DefaultMaxExtraPercent
+	cmd.Flags().Var((*percentFlag)(value), "max-extra-percent",
+		"largest share of Kai's keys that may be given up because memcached lacks them")
+}
+
+type percentFlag int
+
+func (p *percentFlag) String() string { return strconv.Itoa(int(*p)) }
+func (p *percentFlag) Type() string   { return "int" }
+func (p *percentFlag) Set(text string) error {
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 0 || n > 100 {
+		return errors.New("must be a whole number from 0 to 100")
+	}
+	*p = percentFlag(n)
+	return nil
 }
 
 // stepProgress shows the progress of steps that follow each other.

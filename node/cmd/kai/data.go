@@ -185,6 +185,9 @@ With -o json, each line is an object with "key" or "key_base64", as in kai expor
 		if err != nil {
 			return err
 		}
+		if s, err = s.Greet(cmd.Context()); err != nil {
+			return dataExit(err)
+		}
 		out, count := datactl.NewWriter(a.stdout), int64(0)
 		task := a.progressBeside(true).Start("listing", "keys")
 		defer task.Finish()

@@ -37,6 +37,7 @@ was interrupted can be run again.
 
 With --from-memcached, each record keeps the time that it has left by the source's clock.
 With --missing too, a key that memcached deletes during the import is not brought back.
+During kai move, this needs --missing, and is refused from kai move switch on.
 The --from flags configure the source, and the variables below the target.`,
 		Example: `  kai import all.jsonl.gz
   memcached-tool cache1:11211 dump | kai import

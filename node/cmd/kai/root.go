@@ -129,7 +129,7 @@ func (a app) root() *cobra.Command {
 	root.AddCommand(a.keyCommand(), a.usageCommand(), a.passwdCommand())
 	root.AddCommand(a.demoCommand(), a.scaleInCommand(), a.rolloutCommand())
 	root.AddCommand(a.exportCommand(), a.importCommand(), a.keygenCommand())
-	root.AddCommand(a.compareCommand(), a.settledCommand())
+	root.AddCommand(a.compareCommand(), a.moveCommand(), a.settledCommand())
 	selectOnce(root)
 	suggestCommands(root)
 	explainArguments(root)

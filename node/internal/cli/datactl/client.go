@@ -1,5 +1,6 @@
 // Package datactl implements the commands that move data in and out of a cluster: get, set, delete, keys, export,
-// import and compare. It speaks the memcache protocol, so it works through a load balancer, and reads from memcached.
+// import, compare and move. It speaks the memcache protocol, so it works through a load balancer, and reads from
+// memcached.
 package datactl
 
 import (

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"kai/node/internal/cli/moveplan"
 )
 
 const (
@@ -21,6 +23,8 @@ const (
 type Difference struct {
 	Key  []byte
 	Kind Kind
+	// Source is the server that has a Misplaced key.
+	Source string
 	// Repaired means that the key matched after the proxy had been asked to copy it.
 	Repaired bool
 }
@@ -29,6 +33,8 @@ type Difference struct {
 type CompareOptions struct {
 	// Proxy, if not nil, is the proxy of docs/moving-in.md. It is asked to copy each key that differs.
 	Proxy *Server
+	// MaxExtraPercent is the share of the cluster's keys that a repair may delete.
+	MaxExtraPercent int
 	// Found is told of each difference. Its error ends the comparison.
 	Found func(Difference) error
 	// Progress is told the current step, and how many keys that has handled.
@@ -49,6 +55,8 @@ type comparison struct {
 	target, proxy *conn
 	suspects      []*suspect
 	counts        Compared
+	// held is the number of the cluster's keys before a repair, and deletions how many the repair has found extra.
+	held, deletions int64
 }
 
 // Compare finds the keys in which the cluster s differs from the memcached servers, which together hold one set of
@@ -62,13 +70,42 @@ func (s Server) Compare(ctx context.Context, sources []Server, o CompareOptions)
 	if err := c.greet(ctx, s, sources); err != nil {
 		return c.counts, err
 	}
+	stage, err := c.admit(ctx)
+	if err == nil && c.proxy != nil {
+		err = c.limitExtra(ctx)
+	}
+	switch {
+	case err != nil:
+	case stage == moveplan.Switched: // Kai rightly keeps what memcached evicts
+		err = c.compareSources(ctx)
+	default:
+		err = c.compareAll(ctx)
+	}
+	return c.counts, err
+}
+
+func (c *comparison) compareSources(ctx context.Context) error {
 	for _, source := range c.sources {
 		if err := c.walk(ctx, source.server, c.inspect); err != nil {
-			return c.counts, err
+			return err
 		}
 	}
-	err := c.walk(ctx, c.target.server, c.inspectExtra)
-	return c.counts, err
+	return nil
+}
+
+func (c *comparison) compareAll(ctx context.Context) error {
+	if err := c.compareSources(ctx); err != nil {
+		return err
+	}
+	return c.walk(ctx, c.target.server, c.inspectExtra)
+}
+
+func (s Server) greetKai(ctx context.Context) (Server, error) {
+	s, err := s.Greet(ctx)
+	if err == nil && !s.isKai {
+		err = fmt.Errorf("%s is not a Kai node; give --server the address of a node or its load balancer", s.Addr)
+	}
+	return s, err
 }
 
 // greet refuses servers with which a comparison would find nothing, such as a cluster and itself.
@@ -84,12 +121,9 @@ func (c *comparison) greet(ctx context.Context, target Server, sources []Server)
 		}
 		c.sources = append(c.sources, source.unconnected())
 	}
-	target, err := target.Greet(ctx)
+	target, err := target.greetKai(ctx)
 	if err != nil {
 		return err
-	}
-	if !target.isKai {
-		return fmt.Errorf("%s is not a Kai node; give --server the address of a node or its load balancer", target.Addr)
 	}
 	c.target = target.unconnected()
 	if c.Proxy == nil {
@@ -100,7 +134,7 @@ func (c *comparison) greet(ctx context.Context, target Server, sources []Server)
 		return err
 	}
 	if !proxy.isProxy {
-		return fmt.Errorf("%s is not memcached's proxy; give --repair-through the address that clients use", proxy.Addr)
+		return fmt.Errorf("%s is not memcached's proxy; give the address that clients use during the move", proxy.Addr)
 	}
 	c.proxy = proxy.unconnected()
 	return nil
@@ -115,16 +149,20 @@ func (c *comparison) disconnect() {
 	}
 }
 
-// walk passes the keys of a server to inspect, and resolves the suspects. The listing is read to its end first, because
-// a slow reader keeps memcached from growing its hash table and from reclaiming expired items.
+// walk passes the keys of a server to inspect, and resolves the suspects. The listing is read to its end first.
 func (c *comparison) walk(ctx context.Context, s Server, inspect func(context.Context, [][]byte) error) error {
 	c.disconnect() // the user may have only one connection
 	s.exactListing = true
 	var total, done int64
 	list := func(yield func(listed) error) error {
-		return s.list(ctx, "", func(l listed) error {
+		return s.stream(ctx, "", func(l listed) error {
+			if isMoveKey(l.key) {
+				return nil
+			}
 			total++
-			c.Progress("listing "+s.Addr, total)
+			if !s.isMemcached() { // memcached must not wait for a terminal; see list
+				c.Progress("listing "+s.Addr, total)
+			}
 			return yield(l)
 		})
 	}
@@ -167,17 +205,21 @@ func (c *comparison) inspect(ctx context.Context, keys [][]byte) error {
 
 // inspectExtra inspects those of the cluster's keys that no source has. The others have been compared already.
 func (c *comparison) inspectExtra(ctx context.Context, keys [][]byte) error {
-	originals, err := c.readSources(ctx, keys, false)
+	extra, err := c.absentFromSources(ctx, keys)
 	if err != nil {
 		return err
 	}
-	var extra [][]byte
-	for i, key := range keys {
-		if !originals[i].exists() {
-			extra = append(extra, key)
+	return c.inspect(ctx, extra)
+}
+
+func (c *comparison) absentFromSources(ctx context.Context, keys [][]byte) (absent [][]byte, err error) {
+	originals, err := c.readSources(ctx, keys, false)
+	for i, o := range originals {
+		if !o.exists() {
+			absent = append(absent, keys[i])
 		}
 	}
-	return c.inspect(ctx, extra)
+	return absent, err
 }
 
 func (c *comparison) readSources(ctx context.Context, keys [][]byte, withValues bool) ([]original, error) {
@@ -249,6 +291,9 @@ func (c *comparison) resolve(ctx context.Context) error {
 	c.suspects = nil
 	repaired := map[string]bool{}
 	if c.proxy != nil {
+		if err := c.limitDeletions(different); err != nil {
+			return err
+		}
 		if repaired, err = c.repair(ctx, keysOf(different)); err != nil {
 			return err
 		}

@@ -106,6 +106,11 @@ func (f *fakeStore) reply(words []string) (reply string) {
 		return "STORED\r\n"
 	case words[0] == "ms" && found && slices.Contains(words, "ME"):
 		return "NS\r\n"
+	case words[0] == "ms" && words[3][0] == 'C' && words[3] != fmt.Sprint("C", it.token):
+		return "EX\r\n"
+	case words[0] == "delete":
+		f.remove(words[1])
+		return "DELETED\r\n"
 	case words[0] == "ms":
 		f.put(words[1], fakeItem{value: words[len(words)-1], ttl: -1})
 		it, _ = f.get(words[1])
@@ -195,7 +200,7 @@ func TestCompareRepairsOnlyThroughTheProxy(t *testing.T) {
 	t.Parallel()
 	source, kai := newStore("a=1", "refused=1"), newStore("b=1")
 	kai.before = func(words []string) string {
-		if !slices.Contains([]string{"stats", "kai_bulk", "lru_crawler", "mg"}, words[0]) {
+		if !slices.Contains([]string{"stats", "kai_bulk", "lru_crawler", "mg", "gets"}, words[0]) {
 			t.Errorf("the cluster got %q", words)
 		}
 		return ""

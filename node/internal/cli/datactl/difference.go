@@ -29,6 +29,8 @@ const (
 	Ambiguous Kind = "ambiguous"
 	// Changing means that the key was written all the time, and was never seen to match.
 	Changing Kind = "changing"
+	// Misplaced means that the proxy looks for the key on another memcached server.
+	Misplaced Kind = "misplaced"
 )
 
 // differenceOf compares a key's state in memcached with that of its copy. A record that is about to expire matches an

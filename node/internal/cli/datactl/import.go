@@ -72,6 +72,7 @@ type importer struct {
 	target Server
 	memory *semaphore.Weighted
 	mode   storeMode
+	moving bool    // a move is under way, so its stage is checked before each batch
 	origin *origin // nil unless deletions are followed
 	mu     sync.Mutex
 	counts Imported
@@ -84,6 +85,15 @@ func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imp
 	im := &importer{ImportOptions: o, target: s, memory: semaphore.NewWeighted(importMemory)}
 	if o.Missing {
 		im.mode = storeAdd
+	}
+	if s.isKai && o.From.isMemcached() {
+		c := s.unconnected()
+		moving, err := c.admitImport(ctx, o)
+		c.close()
+		if err != nil {
+			return Imported{}, err
+		}
+		im.moving = moving
 	}
 	if o.Missing && o.From.isMemcached() {
 		known, err := s.knowsMeta(ctx)
@@ -162,6 +172,11 @@ func (im *importer) send(ctx context.Context, queue <-chan batch) error {
 		case b, more := <-queue:
 			if !more {
 				return nil
+			}
+			if im.moving {
+				if _, err := c.admitImport(ctx, im.ImportOptions); err != nil {
+					return err
+				}
 			}
 			if err := c.retry(ctx, func() error { return im.store(c, &b) }); err != nil {
 				return err

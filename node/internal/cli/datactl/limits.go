@@ -1,12 +1,9 @@
 package datactl
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
-	"os"
 	"time"
 )
 
@@ -99,47 +96,4 @@ func (s Server) pipe(list func(yield func(listed) error) error, use func(listed)
 		return list(use)
 	}
 	return spool(list, use)
-}
-
-// spool writes a whole listing to a temporary file, and then passes its keys to use.
-func spool(list func(yield func(listed) error) error, use func(listed) error) error {
-	file, err := os.CreateTemp("", "kai-keys-")
-	if err != nil {
-		return spoolError(err)
-	}
-	_ = os.Remove(file.Name()) // now, so that no keys are left behind if the command is killed
-	defer func() { _ = file.Close() }()
-	w := bufio.NewWriter(file)
-	err = list(func(l listed) error {
-		_, err := fmt.Fprintf(w, "key=%s exp=%d cas=%s\n", url.PathEscape(string(l.key)), l.expires, l.cas)
-		return spoolError(err)
-	})
-	if err != nil {
-		return err
-	}
-	if err := w.Flush(); err != nil {
-		return spoolError(err)
-	}
-	if _, err := file.Seek(0, 0); err != nil {
-		return spoolError(err)
-	}
-	lines := bufio.NewScanner(file)
-	for lines.Scan() {
-		l, err := parseListed(lines.Bytes())
-		if err != nil {
-			return spoolError(errors.New("it is damaged"))
-		}
-		if err := use(l); err != nil {
-			return err
-		}
-	}
-	return spoolError(lines.Err())
-}
-
-func spoolError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("cannot keep the list of keys in a temporary file: %w; set TMPDIR to a directory with space",
-		err)
 }

@@ -32,7 +32,23 @@ func (s Server) Keys(ctx context.Context, prefix string, yield func(key []byte) 
 	return s.list(ctx, prefix, func(l listed) error { return yield(l.key) })
 }
 
+// list calls yield with each key that starts with prefix. After Greet, a memcached's listing is read to its end first:
+// while it waits for its reader, memcached before 1.6.19 holds a lock that blocks applications, and later releases
+// neither grow their hash table nor reclaim expired items.
 func (s Server) list(ctx context.Context, prefix string, yield func(listed) error) error {
+	if !s.isMemcached() {
+		return s.stream(ctx, prefix, yield)
+	}
+	return spool(func(keep func(listed) error) error { return s.stream(ctx, prefix, keep) }, func(l listed) error {
+		if ctx.Err() != nil || isMoveKey(l.key) {
+			return context.Cause(ctx)
+		}
+		return yield(l)
+	})
+}
+
+// stream is list while the server sends the listing. The server waits for yield.
+func (s Server) stream(ctx context.Context, prefix string, yield func(listed) error) error {
 	c, err := s.dial(ctx)
 	if err != nil {
 		return err
