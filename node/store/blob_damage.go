@@ -20,7 +20,7 @@ func (b *blobs) taint(f *blobFile, cause error) {
 	}
 }
 
-// leaveToRepair reports a record of f that cannot be read. It returns false unless that is damage, and will be repaired.
+// leaveToRepair reports a record of f that cannot be read. The result says whether repair will replace it.
 func (b *blobs) leaveToRepair(f *blobFile, key []byte, err error) bool {
 	if !errors.Is(err, record.ErrCorrupt) || !b.report(key, err) {
 		return false
@@ -29,7 +29,7 @@ func (b *blobs) leaveToRepair(f *blobFile, key []byte, err error) bool {
 	return true
 }
 
-// reportCorrupt tells WatchDamage's caller about the record of a table key, and reports whether there is such a caller.
+// reportCorrupt tells WatchDamage's caller about the record of a table key, and reports whether there is one.
 func (s *Store) reportCorrupt(key []byte, err error) bool {
 	s.noteDamage(partitionOfRow(key), err, true)
 	return s.damage.Load() != nil

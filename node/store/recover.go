@@ -66,6 +66,11 @@ func (s *Store) recover() error {
 	if err := s.checkDissolves(st); err != nil {
 		return err
 	}
+	if t := s.badger(); t != nil {
+		if err := t.RemoveCutLogs(); err != nil {
+			return err
+		}
+	}
 	s.previousRun, s.run = st.Run, rand.Uint64()|1
 	s.cleanStop = !st.Known || st.Clean
 	s.amnesia.Store(st.Amnesia || !s.cleanStop && st.Interval && (st.BootID != s.opts.BootID || st.BootID == ""))
@@ -264,7 +269,8 @@ func (r *replay) entries(seq uint64, buf []byte) error {
 	}
 }
 
-const unneededLog = "store_damage_removed: an unneeded part of the log was damaged; nothing is lost, but check the disk"
+const unneededLog = "store_damage_removed: an unneeded part of the log was damaged; nothing is lost, but " +
+	"check the disk"
 
 // invalid handles bytes that are no entry. It returns the offset at which the log goes on, or sets cut.
 func (r *replay) invalid(seq uint64, buf []byte, off int) (next int, err error) {

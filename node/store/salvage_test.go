@@ -282,7 +282,7 @@ func TestUnneededBytesCostNothing(t *testing.T) {
 				v := newSalvaged(t)
 				v.write("old", 100, 300)
 				for i := 0; len(v.stamps) < 103; i++ {
-					if p, _ := place(fmt.Append(nil, i, "0000")); p == 4 { // its pointer is in none of the damaged blocks
+					if p, _ := place(fmt.Append(nil, i, "0000")); p == 4 { // which is in no damaged block
 						v.write(fmt.Sprint(i), 1, 3000)
 					}
 				}

@@ -101,7 +101,7 @@ func (all *tallies) rows(pos position) []Row {
 	if len(partitions) <= maxRowTallies {
 		return []Row{all.row(talliesKey, pos, all.rest, partitions)}
 	}
-	// Release 0.5.0 reads only the first row. It learns which other partitions are damaged, and that the rest is unknown.
+	// Release 0.5.0 reads only the first row. For it, the upper partitions are unknown unless they are damaged.
 	var lower, upper []ring.Partition
 	for _, p := range partitions {
 		isUpper := p >= upperTallies && p != metaPartition

@@ -295,16 +295,16 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has a failed disk and no longer takes part in quorums'
           runbook: >-
-            Replace the node with one that has an empty disk. Its earlier acknowledgements remain valid. Do not restart
-            it on the same disk until you have checked that disk.
+            Check the disk before you restart the node on it, or replace the node. Keep its data directory until other
+            replicas serve all partitions; kai export --from reads it if it has the only copy.
       - alert: KaiRecordsCorrupt
         expr: increase(kai_store_corrupt_total[1h]) > 0
         labels: {severity: ticket}
         annotations:
           summary: '{{ $labels.instance }} found corrupt or missing records on its disk'
           runbook: >-
-            Other replicas serve these keys, and the node repairs its copies from them. The machine's memory or disk is
-            probably failing. Replace the node with one that has an empty disk.
+            The node repairs its copies from other replicas, if there are any: see kai doctor. The machine's memory or
+            disk is probably failing. Add a node, and then drain this one.
       - alert: KaiPartitionsDamaged
         expr: kai_replica_damaged_partitions > 0
         for: 10m

@@ -67,12 +67,16 @@ func (o *Options) verifyFile(name string, inUse bool) error {
 
 // prepareFile checks the parts of a file that a start reads: its index, its last block, and the node's own state.
 func (o *Options) prepareFile(name string) error {
-	if o.Salvage {
-		if err := o.salvager.salvage(name, false, func(l Loss) bool { return !l.onlyRecords() }); err != nil {
-			return err
-		}
+	open := func() error { return withTable(name, func(*table.Table) error { return nil }) }
+	failure := open() // first, because it loads the index with read-ahead
+	if !o.Salvage {
+		return failure
 	}
-	return withTable(name, func(*table.Table) error { return nil })
+	err := o.salvager.salvage(name, false, func(l Loss) bool { return !l.onlyRecords() })
+	if err != nil || failure == nil {
+		return err
+	}
+	return open()
 }
 
 // salvage removes the damage from the index of a file, and from the blocks whose ranges wanted selects.

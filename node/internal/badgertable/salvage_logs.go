@@ -36,9 +36,7 @@ func (s *salvager) salvageLogs(dir string) error {
 		})
 	}
 	return errors.Join(
-		removeUnless(".vlog", func(b []byte) bool {
-			return len(b) >= logStart && allZero(b[:logKeyLen]) && allZero(b[logStart:])
-		}),
+		removeUnless(".vlog", func(b []byte) bool { return len(b) >= logStart && allZero(b[:logKeyLen]) }),
 		removeUnless("DISCARD", func(b []byte) bool { return len(b)%(1<<20) == 0 && allZero(b) }),
 		removeUnless(badger.KeyRegistryFileName, func(b []byte) bool {
 			return len(b) > 16 && string(b[16:]) == "Hello Badger" // after an IV
@@ -100,6 +98,12 @@ func (s *salvager) salvageMemTable(name string) error {
 			return nil
 		}
 	}
+}
+
+// RemoveCutLogs deletes the logs that salvageMemTable has set aside. The caller has found that it needs none of their
+// rows, whose versions new transactions will use again.
+func (t *Table) RemoveCutLogs() error {
+	return eachFile(t.current.Load().dir, ".mem"+asideSuffix, os.Remove)
 }
 
 // logRow returns the row at the start of b by its header: flags, lengths, expiry, key, value and checksum. It is nil if

@@ -1,7 +1,7 @@
 // Package bitflip undoes a single flipped bit in data that has a CRC-32C.
 //
-// Other damage to n bits passes for one flipped bit with a probability of n/2³². So the store corrects only short data
-// that it cannot start without, and gives up other damaged records to repair.
+// Other damage to n bits passes for one flipped bit with a probability of n/2³². So the store corrects only short
+// data that it cannot start without, and gives up other damaged records to repair.
 package bitflip
 
 import "hash/crc32"

@@ -232,7 +232,7 @@ func (t *Topology) checkCanRecover() error {
 	case t.o.Store.Amnesia():
 		return errors.New(DataLossHint)
 	case !t.o.Replica.Healthy():
-		return errors.New("this node does not vote; use another node")
+		return errors.New("this node's store has failed; follow the advice of kai doctor, or use another node")
 	case !t.Informed():
 		return errNotInformed
 	}

@@ -45,7 +45,7 @@ func (d *Drainer) WatchDisk(ctx context.Context, disk Disk) {
 		d.mu.Unlock()
 		if abandoned {
 			d.o.Logger.Error("the disk has not responded for KAI_REPLACE_AFTER: other nodes take over this node's "+
-				"partitions; repair the disk or replace the node", "waiting", waiting.Round(time.Second).String())
+				"partitions; check the disk and see kai doctor", "waiting", waiting.Round(time.Second).String())
 		} else {
 			d.o.Logger.Info("the disk responds again: this node may hold partitions")
 		}

@@ -21,6 +21,10 @@ type Damage struct {
 	Continuous bool `json:"continuous,omitempty"`
 }
 
+// keepTheOnlyCopy ends the advice for a node that cannot go on with its disk.
+const keepTheOnlyCopy = "replace the node but keep its data directory. If that has the only copy, save it with " +
+	"`kai export --from DIR FILE`."
+
 // flagDamage adds a finding for the nodes with damaged partitions.
 func (a *assessment) flagDamage() {
 	detail := func(n *Node) string {

@@ -44,12 +44,12 @@ func checkDisks(a *assessment) outcome {
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.DiskFailure != "" }), problem{
 		id: "disk_failed", severity: api.SeverityError, one: "has a failed disk", many: "have failed disks",
 		cause: true, detail: func(n *Node) string { return n.Report.DiskFailure },
-		fix: "Repair the disk and restart the node, or replace the node with one that has an empty disk.",
+		fix: "Repair the disk and restart the node. If it does not start, " + keepTheOnlyCopy,
 	})
 	a.flag(a.reportsWhere(func(r *Report) bool { return r.DiskHangs }), problem{
 		id: "disk_hangs", severity: api.SeverityError, cause: true,
 		one: "has a disk that does not respond", many: "have disks that do not respond",
-		fix: "Check the volume and the kernel log. If the disk does not recover, replace the node.",
+		fix: "Check the volume and the kernel log. If the disk does not recover, " + keepTheOnlyCopy,
 	})
 	a.flag(a.nodesWhere(full), problem{
 		id: "disk_full", severity: api.SeverityError, one: "has a full disk", many: "have full disks",
