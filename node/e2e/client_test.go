@@ -25,7 +25,8 @@ type command struct {
 	value string
 	token uint64 // of cas
 	delta uint64 // of incr and decr
-	ttl   int    // in seconds
+	ttl   int    // in seconds; beyond 30 days, a Unix time
+	flags uint32
 }
 
 // fate is what is known about a command's effect.
@@ -47,6 +48,14 @@ type reply struct {
 	token  uint64
 	number uint64
 	why    string // of fates other than definite: the line, or the error
+	metadata
+}
+
+// metadata is what a hit has shown of a record besides its value.
+type metadata struct {
+	hasFlags, hasExpiry bool
+	flags               uint32
+	expires             int64 // a Unix time, or 0 for never
 }
 
 // client is one connection to one node, used by one goroutine.
@@ -90,9 +99,9 @@ func (q command) wire() string {
 	case "incr", "decr":
 		return fmt.Sprintf("%s %s %d\r\n", q.verb, q.key, q.delta)
 	case "cas":
-		return fmt.Sprintf("cas %s 0 %d %d %d\r\n%s\r\n", q.key, q.ttl, len(q.value), q.token, q.value)
+		return fmt.Sprintf("cas %s %d %d %d %d\r\n%s\r\n", q.key, q.flags, q.ttl, len(q.value), q.token, q.value)
 	}
-	return fmt.Sprintf("%s %s 0 %d %d\r\n%s\r\n", q.verb, q.key, q.ttl, len(q.value), q.value)
+	return fmt.Sprintf("%s %s %d %d %d\r\n%s\r\n", q.verb, q.key, q.flags, q.ttl, len(q.value), q.value)
 }
 
 // do sends one command and awaits its reply. When the fate is unknown because the connection broke,
@@ -137,7 +146,11 @@ func (c *client) block(q command, line string) (reply, error) {
 	if err != nil {
 		return reply{fate: senseless, why: line}, nil
 	}
-	r := reply{word: "VALUE"}
+	flags, err := strconv.ParseUint(f[2], 10, 32)
+	if err != nil {
+		return reply{fate: senseless, why: line}, nil
+	}
+	r := reply{word: "VALUE", metadata: metadata{hasFlags: true, flags: uint32(flags)}}
 	if q.verb == "gets" {
 		if r.token, err = strconv.ParseUint(f[4], 10, 64); err != nil {
 			return reply{fate: senseless, why: line}, nil

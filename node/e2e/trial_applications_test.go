@@ -48,8 +48,8 @@ func (tr *trial) scripts(t *turn) {
 			}
 			run := kaiRun{command: q.verb, args: []string{q.key, "--server", c.address()}, quiet: true}
 			if q.verb == "set" {
-				q.value = c.newValue(50)
-				run.stdin = q.value
+				q.value, q.flags = c.newValue(50), c.Uint32()
+				run.stdin, run.args = q.value, append(run.args, fmt.Sprint("--flags=", q.flags))
 			}
 			run, r := tr.execute(run), reply{fate: unknown}
 			switch {

@@ -24,6 +24,8 @@ type trialClient struct {
 	user string // empty: it does not log in
 	// direct keeps it from the balancer and the proxy, and textOnly from the other protocols.
 	direct, textOnly bool
+	// metaOnly makes it use the only protocol that shows expiry times.
+	metaOnly bool
 	// early lets it end the lull of a sleeping node before the other clients do.
 	early time.Duration
 
@@ -131,6 +133,8 @@ func (c *trialClient) connect() bool {
 	c.protocol, c.connID = oneOf(c.turn, textProtocol, metaProtocol, binaryProtocol), int(c.tr.serial.Add(1))
 	if c.textOnly {
 		c.protocol = textProtocol
+	} else if c.metaOnly {
+		c.protocol = metaProtocol
 	}
 	if address == c.tr.proxy {
 		c.connID = 0
@@ -206,10 +210,16 @@ func (c *trialClient) record(q command, r reply, during period) {
 		if kind == readNearest && !c.tr.upgraded.Load() {
 			return // the previous release does not keep the promise
 		}
-		c.tr.registers.add(q.key, access{
-			kind: kind, call: during.from, ret: during.to, fate: f, value: value,
-			ttl: time.Duration(q.ttl) * time.Second, by: c.name, conn: c.connID,
-		})
+		a := access{
+			kind: kind, call: during.from, ret: during.to, fate: f, value: value, ttl: q.lifetime(), by: c.name,
+			conn: c.connID,
+		}
+		if kind == touched || kind == wrote && value != absent {
+			a.attributes = c.tr.attributesSet(q, a)
+		} else {
+			a.attributes = c.tr.attributesShown(r.metadata, during.to-during.from)
+		}
+		c.tr.registers.add(q.key, a)
 	}
 	touches, miss := q.verb == "touch" || q.verb == "gat", r.word == "END" || r.word == "NOT_FOUND"
 	kind := readByQuorum // mutations are linearizable in any case
@@ -222,7 +232,7 @@ func (c *trialClient) record(q command, r reply, during period) {
 		add(kind, definite, valueID(r.value))
 	}
 	switch {
-	case touches && !miss && r.fate != notApplied && q.ttl > 0:
+	case touches && !miss && r.fate != notApplied:
 		add(touched, r.fate, absent)
 	case touches || q.retrieves():
 	case q.verb == "delete" && !miss:
@@ -240,7 +250,7 @@ func (c *trialClient) readAll(keys []string) (unread []string, why string) {
 	for from := 0; from < len(keys); from += depth {
 		var gets []command
 		for _, key := range keys[from:min(from+depth, len(keys))] {
-			gets = append(gets, command{verb: "get", key: key})
+			gets = append(gets, command{verb: "gets", key: key})
 		}
 		answered, began := map[string]bool{}, c.tr.now()
 		for i, r := range c.run(gets...) {

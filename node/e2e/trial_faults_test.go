@@ -268,6 +268,7 @@ func (tr *trial) wrongClock(t *turn) {
 	if 2*len(members) >= len(tr.present()) {
 		tr.registers.change(func() { tr.registers.wrongClocks = true })
 	}
+	tr.registers.change(func() { tr.registers.clockError = max(tr.registers.clockError, offset.Abs()) })
 	step := func(offset time.Duration) {
 		for _, m := range members {
 			tr.logf("the clock of node %s is off by %v", m.name, offset)

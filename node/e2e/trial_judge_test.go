@@ -27,6 +27,9 @@ type rule string
 const (
 	ruleLatest       rule = "a read has every acknowledged write"
 	ruleValues       rule = "a read has the value of a write that was not refused"
+	ruleDeleted      rule = "a deleted key stays deleted"
+	ruleFlags        rule = "a record has the flags of its write"
+	ruleExpiryTime   rule = "a record has the expiry of its last write or touch"
 	ruleLinearizable rule = "commands are linearizable"
 	ruleReplies      rule = "replies are those of the manual"
 	ruleCrash        rule = "no process crashes"
@@ -272,7 +275,7 @@ func (tr *trial) finalAudit() {
 func (tr *trial) audit() {
 	c := tr.newClient("the audit", tr.turnOf("audit"))
 	defer c.disconnect()
-	c.user, c.direct = "auditor", true
+	c.user, c.direct, c.metaOnly = "auditor", true, true
 	unread, why := tr.auditedKeys(""), ""
 	for began := tr.now(); len(unread) > 0; time.Sleep(250 * time.Millisecond) {
 		progress := len(unread)
@@ -286,7 +289,7 @@ func (tr *trial) audit() {
 	tr.readContended(c)
 	if tr.plan.has("nearest") {
 		c.disconnect()
-		c.user = ""
+		c.user, c.metaOnly = "", false
 		c.readAll(tr.auditedKeys(""))
 	}
 }

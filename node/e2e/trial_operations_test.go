@@ -200,7 +200,8 @@ func (tr *trial) flushInDoubt() bool {
 // export reads the running cluster with kai export and kai keys.
 func (tr *trial) export(*turn) {
 	path := filepath.Join(tr.dir, "export.jsonl")
-	tr.judgeExport("kai export", path, tr.insist("export", path).period)
+	run := tr.insist("export", path)
+	tr.judgeExport("kai export", path, run.period, run.to-run.from)
 
 	// Only the absence of a key says something about its value.
 	listing := tr.insist("keys", "--prefix", "ledger:")
@@ -212,23 +213,30 @@ func (tr *trial) export(*turn) {
 	}
 }
 
-// judgeExport counts a file as a read of every key, and removes it.
-func (tr *trial) judgeExport(by, path string, during period) {
+// judgeExport counts a file as a read of every key, and removes it. See attributesShown for the delay.
+func (tr *trial) judgeExport(by, path string, during period, delay time.Duration) {
 	file, err := os.Open(path)
 	tr.must(err)
-	values := map[string]string{}
+	hits := map[string]access{}
 	for records := json.NewDecoder(file); ; {
-		var record struct{ Key, Value string }
+		var record struct {
+			Key, Value string
+			Flags      uint32
+			Expires    int64
+		}
 		if err := records.Decode(&record); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
 			tr.giveUp(ruleReplies, "%s has written an invalid file: %v", by, err)
 		}
-		values[record.Key] = valueID(record.Value)
+		shown := tr.attributesShown(metadata{true, true, record.Flags, record.Expires}, delay)
+		hits[record.Key] = access{value: valueID(record.Value), attributes: shown}
 	}
 	tr.must(errors.Join(file.Close(), os.Remove(path)))
 	for _, key := range tr.auditedKeys("") {
-		tr.registers.add(key, access{kind: readCopy, call: during.from, ret: during.to, value: values[key], by: by})
+		read := hits[key]
+		read.kind, read.call, read.ret, read.by = readCopy, during.from, during.to, by
+		tr.registers.add(key, read)
 	}
 }
 
@@ -237,9 +245,16 @@ func (tr *trial) newRecords(c *trialClient, class string) (prefix string, sets [
 	prefix = fmt.Sprint(class, tr.serial.Add(1))
 	for i := range 40 {
 		value := c.newValue(oneOf(c.turn, 30, 30, 10_000))
-		sets = append(sets, command{verb: "set", key: trialKey(prefix, i), value: value})
+		sets = append(sets, c.withAttributes(command{verb: "set", key: trialKey(prefix, i), value: value}))
 	}
 	return prefix + ":", sets
+}
+
+// readBack reads the whole records of the keys with a prefix. It leaves those without an answer to the final audit.
+func (tr *trial) readBack(name string, t *turn, prefix string) {
+	c := tr.newClient(name, t)
+	c.user, c.direct, c.metaOnly = "auditor", true, true
+	c.readAll(tr.auditedKeys(prefix))
 }
 
 // importAndDelete stores records with kai import, and may delete them again with kai delete --prefix.
@@ -248,7 +263,7 @@ func (tr *trial) importAndDelete(t *turn) {
 	prefix, sets := tr.newRecords(c, "import")
 	var lines strings.Builder
 	for _, q := range sets {
-		fmt.Fprintf(&lines, `{"key":%q,"value":%q}`+"\n", q.key, q.value)
+		fmt.Fprintf(&lines, `{"key":%q,"value":%q,"flags":%d,"expires":%d}`+"\n", q.key, q.value, q.flags, q.ttl)
 	}
 	recordAll := func(verb string, run kaiRun) {
 		for _, q := range sets {
@@ -261,6 +276,7 @@ func (tr *trial) importAndDelete(t *turn) {
 		}
 	}
 	recordAll("set", tr.execute(kaiRun{command: "import", stdin: lines.String()}))
+	tr.readBack("the check of an import", t, prefix)
 	if t.chance(.5) {
 		c.name = "kai delete"
 		recordAll("delete", tr.kai("delete", "--prefix", prefix, "--yes"))
@@ -307,7 +323,7 @@ func (tr *trial) snapshot(t *turn) {
 	tr.withSnapshot(name, "backup verify", name, "--read-data")
 	run, read := tr.withSnapshot(name, "export", "--snapshot", name, path)
 	if t.void = !read; read {
-		tr.judgeExport("a snapshot", path, period{asked, run.to})
+		tr.judgeExport("a snapshot", path, period{asked, run.to}, 0)
 	}
 }
 
@@ -323,72 +339,6 @@ func (tr *trial) prune(*turn) {
 	tr.createSnapshot()
 	tr.insist("backup prune", "--keep", "1")
 	tr.retained = nil
-}
-
-// undoMistake restores some keys from a snapshot.
-func (tr *trial) undoMistake(t *turn) {
-	tr.undo(t, func() (snapshot string, args []string) {
-		name, _ := tr.createSnapshot()
-		return name, []string{name}
-	})
-}
-
-// undoMistakeByTime restores them from the continuous backup.
-func (tr *trial) undoMistakeByTime(t *turn) {
-	if t.void = tr.registers.wrongClocks; t.void {
-		return
-	}
-	tr.undo(t, func() (snapshot string, args []string) {
-		// A time is restored up to the last upload before it, and needs a snapshot that was complete by then.
-		name, _ := tr.createSnapshot()
-		written := tr.now()
-		tr.awaitRecoveryPoint(written)
-		time.Sleep(time.Second) // for the nodes' clocks
-		moment := time.Now()
-		time.Sleep(time.Second)
-		args = []string{"--time", moment.UTC().Format(time.RFC3339Nano)}
-		if tr.plan.has("shared-bucket") {
-			args = append(args, name) // which says whose log is meant
-		}
-		return name, args
-	})
-}
-
-// undo stores some keys, lets backUp say how to restore them, changes them, and restores them.
-func (tr *trial) undo(t *turn, backUp func() (snapshot string, args []string)) {
-	c := tr.newClient("the operator", t)
-	defer c.disconnect()
-	c.user, c.direct = "auditor", true
-	prefix, sets := tr.newRecords(c, "undo")
-	if t.void = tr.flushInDoubt() || !c.acknowledged(sets...); t.void {
-		return
-	}
-	c.disconnect()
-	snapshot, args := backUp()
-	mistakes := slices.Clone(sets)
-	for i := range mistakes {
-		mistakes[i].verb, mistakes[i].value = pick(c.Rand, "set", "delete"), c.newValue(30)
-	}
-	if t.void = !c.acknowledged(mistakes...); t.void {
-		return
-	}
-	c.disconnect()
-	if args[0] == "--time" {
-		tr.awaitRecoveryPoint(tr.now())
-	}
-	mode, began := pick(c.Rand, "--overwrite", "--missing"), tr.now()
-	run, restored := tr.withSnapshot(snapshot, "backup restore", append(args, "--prefix", prefix, mode)...)
-	c.name = "kai backup restore " + mode
-	for i, q := range sets {
-		if r := successOf(q); mode == "--overwrite" || mistakes[i].verb == "delete" {
-			if !restored {
-				r = reply{fate: unknown}
-			}
-			c.record(q, r, period{began, run.to})
-		}
-	}
-	c.name = "the operator"
-	c.readAll(tr.auditedKeys(prefix))
 }
 
 // backupStatus returns what a member says about the backups.

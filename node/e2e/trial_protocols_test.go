@@ -102,11 +102,11 @@ func missOf(q command) reply {
 func (q command) metaWire() string {
 	switch q.verb {
 	case "get":
-		return "mg " + q.key + " v\r\n"
+		return "mg " + q.key + " v f\r\n"
 	case "gets":
-		return "mg " + q.key + " v c\r\n"
+		return "mg " + q.key + " v f c t\r\n"
 	case "gat":
-		return fmt.Sprintf("mg %s v T%d\r\n", q.key, q.ttl)
+		return fmt.Sprintf("mg %s v f T%d\r\n", q.key, q.ttl)
 	case "touch":
 		return fmt.Sprintf("mg %s T%d\r\n", q.key, q.ttl)
 	case "delete":
@@ -117,7 +117,7 @@ func (q command) metaWire() string {
 	modes := map[string]string{
 		"set": "MS", "add": "ME", "replace": "MR", "append": "MA", "prepend": "MP", "cas": fmt.Sprint("C", q.token),
 	}
-	return fmt.Sprintf("ms %s %d T%d %s\r\n%s\r\n", q.key, len(q.value), q.ttl, modes[q.verb], q.value)
+	return fmt.Sprintf("ms %s %d F%d T%d %s\r\n%s\r\n", q.key, len(q.value), q.flags, q.ttl, modes[q.verb], q.value)
 }
 
 func (c *client) metaReply(q command) (reply, error) {
@@ -135,9 +135,14 @@ func (c *client) metaReply(q command) (reply, error) {
 		return reply{word: "EXISTS"}, nil
 	}
 	var size int
-	r := reply{word: "VALUE"}
-	if fields, _ := fmt.Sscanf(line, "VA %d c%d", &size, &r.token); fields == 0 {
+	var left int64
+	r := reply{word: "VALUE", metadata: metadata{hasFlags: q.retrieves(), hasExpiry: q.verb == "gets"}}
+	fields, _ := fmt.Sscanf(line, "VA %d f%d c%d t%d", &size, &r.flags, &r.token, &left)
+	if fields == 0 || r.hasFlags && fields < 2 || r.hasExpiry && fields < 4 {
 		return errorReply(q, line), nil
+	}
+	if r.hasExpiry && left != -1 {
+		r.expires = time.Now().Unix() + left
 	}
 	data := make([]byte, size+len("\r\n"))
 	if _, err := io.ReadFull(c.in, data); err != nil {
@@ -166,7 +171,7 @@ func (q command) binaryWire() string {
 		token = q.token
 		fallthrough
 	case "set", "add", "replace":
-		extras, value = order.AppendUint64(nil, uint64(q.ttl)), q.value // the flags are zero
+		extras, value = order.AppendUint32(order.AppendUint32(nil, q.flags), uint32(q.ttl)), q.value
 	case "append", "prepend", "login":
 		value = q.value
 	case "incr", "decr":
@@ -198,8 +203,11 @@ func (c *client) binaryReply(q command) (reply, error) {
 	}
 	value := body[skipped:]
 	switch status := order.Uint16(header[6:]); {
+	case status == 0 && q.retrieves() && header[4] != 4:
+		return reply{fate: senseless, why: "a hit without flags"}, nil
 	case status == 0 && q.retrieves():
-		return reply{word: "VALUE", value: string(value), token: order.Uint64(header[16:])}, nil
+		shown := metadata{hasFlags: true, flags: order.Uint32(body)}
+		return reply{word: "VALUE", value: string(value), token: order.Uint64(header[16:]), metadata: shown}, nil
 	case status == 0 && (q.verb == "incr" || q.verb == "decr") && len(value) == 8:
 		return reply{word: "NUMBER", number: order.Uint64(value)}, nil
 	case status == 0:

@@ -20,6 +20,13 @@ func TestRegisters(t *testing.T) {
 	brief := func(a *access) { a.ttl = 10 * time.Second }
 	onOne := func(a *access) { a.conn = 1 }
 	one, two := at(1, wrote, "1"), at(10, wrote, "2")
+	record := func(second int, kind accessKind, flags uint32, expiry time.Duration) access {
+		a := at(second, kind, "1")
+		a.attributes = attributes{true, true, flags, period{expiry, expiry}}
+		return a
+	}
+	const hour, day = time.Hour, 24 * time.Hour
+	stored, touch := record(1, wrote, 7, hour), record(10, touched, 0, day)
 	lost := []loss{{from: 5 * time.Second, struck: 20 * time.Second, ended: 30 * time.Second}}
 	for name, c := range map[string]struct {
 		accesses []access
@@ -51,7 +58,7 @@ func TestRegisters(t *testing.T) {
 		"one that misses its own write": {want: ruleNearest,
 			accesses: []access{one, with(two, onOne), with(at(11, readNearest, "1"), onOne)}},
 
-		"a flushed value": {want: ruleLatest, flushes: []access{at(5, wrote, absent)},
+		"a flushed value": {want: ruleDeleted, flushes: []access{at(5, wrote, absent)},
 			accesses: []access{one, at(6, readByQuorum, "1")}},
 		"a miss after a flush": {flushes: []access{at(5, wrote, absent)},
 			accesses: []access{one, at(6, readByQuorum, absent)}},
@@ -65,6 +72,25 @@ func TestRegisters(t *testing.T) {
 			accesses: []access{with(one, brief), with(at(9, touched, absent), brief), at(16, readByQuorum, "1")}},
 		"a lost touch": {want: ruleLatest,
 			accesses: []access{with(one, brief), with(at(9, touched, absent), brief), at(14, readByQuorum, absent)}},
+
+		"a whole record": {accesses: []access{stored, record(2, readCopy, 7, hour+time.Second)}},
+		"only its value": {accesses: []access{stored, at(2, readCopy, "1")}},
+		"other flags":    {accesses: []access{stored, record(2, readNearest, 0, hour)}, want: ruleFlags},
+		"no expiry":      {accesses: []access{stored, record(2, readNearest, 7, forever)}, want: ruleExpiryTime},
+		"a later expiry": {accesses: []access{stored, record(2, readCopy, 7, hour+5e9)}, want: ruleExpiryTime},
+		"a new expiry":   {accesses: []access{stored, touch, record(11, readCopy, 7, day)}},
+		"the old expiry": {accesses: []access{stored, touch, record(11, readCopy, 7, hour)}, want: ruleExpiryTime},
+		"a future touch": {accesses: []access{stored, touch, record(5, readCopy, 7, day)}, want: ruleExpiryTime},
+		"a touch in doubt": {accesses: []access{
+			stored, with(touch, doubtful), record(11, readCopy, 7, hour), record(12, readCopy, 7, day)}},
+		"the expiry of an earlier value": {want: ruleExpiryTime,
+			accesses: []access{touch, record(11, wrote, 7, hour), record(12, readCopy, 7, day)}},
+		"an expiry that lags": {accesses: []access{stored, touch, record(12, readNearest, 7, hour)}},
+		"an expiry that lags too far": {want: ruleNearest,
+			accesses: []access{stored, touch, record(20, readNearest, 7, hour)}},
+		"a touch in an announced loss": {losses: lost,
+			accesses: []access{stored, touch, record(31, readCopy, 7, hour)}},
+		"a revived value": {accesses: []access{one, at(2, wrote, absent), at(3, readCopy, "1")}, want: ruleDeleted},
 
 		"an announced loss": {losses: lost, accesses: []access{one, two, at(31, readByQuorum, "1")}},
 		"a larger loss":     {losses: lost, accesses: []access{one, at(31, readByQuorum, absent)}, want: ruleLatest},

@@ -30,6 +30,8 @@ type registers struct {
 	disturbances []period
 	// wrongClocks is set once most nodes have had a wrong time. Values then expire by that.
 	wrongClocks bool
+	// clockError is the largest error that any node's clock has had.
+	clockError time.Duration
 }
 
 const (
@@ -63,11 +65,12 @@ const (
 type access struct {
 	kind      accessKind
 	call, ret time.Duration
-	fate      fate   // of a write or a touch; a write that was refused for its condition is notApplied
-	value     string // see valueID
-	ttl       time.Duration
+	fate      fate          // of a write or a touch; a write that was refused for its condition is notApplied
+	value     string        // see valueID
+	ttl       time.Duration // 0 unless the expiry counts from the command
 	by        string
 	conn      int // identifies the connection, or is 0
+	attributes
 }
 
 // loss is a loss that Kai has announced. Between struck and ended, reads may return any earlier state.
@@ -130,6 +133,7 @@ func (r *registers) judge(report func(broken rule, by, text string)) (reads int)
 func (r *registers) judgeRead(all []access, read access) (broken rule, why string) {
 	other := r.latestBefore(all, read, func(a access) bool { return a.value != read.value })
 	broken, why = ruleValues, "nobody wrote that value"
+	var sources []access // the writes that explain the value
 	for _, w := range all {
 		switch {
 		case w.kind != wrote || w.value != read.value || w.call > read.ret:
@@ -141,15 +145,22 @@ func (r *registers) judgeRead(all []access, read access) (broken rule, why strin
 			broken, why = ruleLatest, fmt.Sprintf("%v came later", other)
 		case w.ttl > 0 && !r.wrongClocks && read.call > latestExpiry(all, w, read):
 			broken, why = ruleExpiry, fmt.Sprintf("%v had expired", w)
-		default:
+		case read.value == absent:
 			return "", ""
+		default:
+			sources = append(sources, w)
 		}
+	}
+	if len(sources) > 0 {
+		return r.judgeAttributes(all, sources, read)
 	}
 	if read.value == absent && r.mayHaveExpired(all, read) {
 		return "", ""
 	}
 	if broken == ruleLatest && read.kind == readNearest {
 		broken = ruleNearest
+	} else if broken == ruleLatest && other.value == absent {
+		broken = ruleDeleted
 	}
 	return broken, why
 }
@@ -240,13 +251,13 @@ func (r *registers) mayHaveExpired(all []access, read access) bool {
 func (a access) String() string {
 	value := a.value
 	if a.kind == touched {
-		value = a.ttl.String()
+		value = "the key"
 	} else if value == absent {
 		value = "nothing"
 	}
 	outcome := map[fate]string{notApplied: ", refused", unknown: ", outcome unknown"}[a.fate]
-	return fmt.Sprintf("the %s of %s by %s (%.3f to %.3f s%s)",
-		a.kind, value, a.by, a.call.Seconds(), a.ret.Seconds(), outcome)
+	return fmt.Sprintf("the %s of %s%v by %s (%.3f to %.3f s%s)",
+		a.kind, value, a.attributes, a.by, a.call.Seconds(), a.ret.Seconds(), outcome)
 }
 
 // dump writes a line for each access.

@@ -19,7 +19,10 @@ func (c *trialClient) drawCommand(key string) command {
 	if !q.retrieves() && q.verb != "delete" && q.verb != "touch" {
 		q.value = c.newValue(oneOf(c.turn, 0, 20, 20, 100, 100, 1000, 5000, 20_000))
 	}
-	return q
+	if q.verb == "touch" && !c.textOnly && c.chance(.3) { // the proxy lacks gat
+		q.verb = "gat"
+	}
+	return c.withAttributes(q)
 }
 
 // ledger sends single commands to a few hot keys and to many that are rarely written.
@@ -41,7 +44,7 @@ func (tr *trial) contention(t *turn) {
 	tr.inParallel("the contenders", t, 4, func(c *trialClient, index int) {
 		a := actor{workload: w, rng: c.Rand, number: index, tokens: map[string]uint64{}}
 		for c.next(10 * time.Millisecond) {
-			c.send([]command{a.draw()}, func(q command, r reply, during period) {
+			c.send([]command{c.withAttributes(a.draw())}, func(q command, r reply, during period) {
 				if r.word == "VALUE" && q.verb == "gets" {
 					a.tokens[q.key] = r.token
 				}
@@ -63,10 +66,8 @@ func (c *trialClient) recordContended(q command, r reply, during period) {
 		switch {
 		case q.retrieves():
 			return
-		case q.verb == "cas" && r.word == "EXISTS":
-			q.verb, r.word = "touch", "TOUCHED"
-		case q.verb == "cas" && r.word == "NOT_FOUND":
-			q.verb = "touch"
+		case q.verb == "cas" && (r.word == "EXISTS" || r.word == "NOT_FOUND"):
+			q.verb = "failed-cas"
 		case q.verb == "cas":
 			q.verb = "replace"
 		}
@@ -79,7 +80,7 @@ func (c *trialClient) recordContended(q command, r reply, during period) {
 func (tr *trial) readContended(c *trialClient) {
 	var gets []command
 	for _, key := range slices.Sorted(maps.Keys(tr.contended.byKey())) {
-		gets = append(gets, command{verb: "get", key: key})
+		gets = append(gets, command{verb: "gets", key: key})
 	}
 	if len(gets) > 0 {
 		c.send(gets, c.recordContended)
@@ -119,7 +120,7 @@ func (c *trialClient) raceForTokens() {
 			if r.word == "VALUE" {
 				write.verb, write.token = "cas", r.token
 			}
-			writes = append(writes, write)
+			writes = append(writes, c.withAttributes(write))
 		}
 	}
 	if len(writes) > 0 {
@@ -202,7 +203,7 @@ func (tr *trial) bulk(t *turn) {
 				if loaded >= keys {
 					q.verb, q.key = pick(c.Rand, "set", "delete", "get"), trialKey("bulk", c.IntN(keys))
 				}
-				batch = append(batch, q)
+				batch = append(batch, c.withAttributes(q))
 			}
 			if c.acknowledged(batch...) {
 				loaded += depth
@@ -222,7 +223,7 @@ func (tr *trial) largeValues(t *turn) {
 		class := fmt.Sprint("large", index)
 		for written := 0; c.next(20 * time.Second / time.Duration(keys)); written++ {
 			value := c.newSparseValue(oneOf(c.turn, largest, largest, largest, c.IntN(largest)))
-			c.run(command{verb: "set", key: trialKey(class, written%keys), value: value})
+			c.run(c.withAttributes(command{verb: "set", key: trialKey(class, written%keys), value: value}))
 			if written < keys || !tr.upgraded.Load() {
 				continue
 			}
@@ -246,8 +247,9 @@ func (tr *trial) sessions(t *turn) {
 		ttl := []int{8, 3600}[index]
 		for c.next(15 * time.Millisecond) {
 			q := command{key: trialKey(fmt.Sprint("session", ttl), c.IntN(150)), ttl: ttl}
-			if q.verb = pick(c.Rand, "get", "get", "touch", "gat", "add", "set"); q.verb == "add" || q.verb == "set" {
-				q.value = c.newValue(200)
+			q.verb = pick(c.Rand, "get", "gets", "touch", "gat", "add", "set")
+			if q.verb == "add" || q.verb == "set" {
+				q.value, q.flags = c.newValue(200), c.Uint32()
 			}
 			if c.run(q); c.chance(.05) {
 				c.disconnect()
