@@ -42,6 +42,9 @@ func (tr *trial) deploy(t *testing.T) {
 		spares = mostFullDisks
 	}
 	tr.cluster, tr.host = prepare(t, size+spares+1), "127.0.0.1" // with a neighbor in the bucket
+	if tr.plan.has("power-cut") {
+		tr.shareMounts()
+	}
 	if tr.plan.has("wired") {
 		tr.links, tr.host = wire(t, tr.cluster), "10.213.0.254"
 	}
@@ -105,6 +108,9 @@ func (tr *trial) newMember(n *node, index int) *member {
 		tr.check(err)
 		n.passSocket(t, listener.(*net.TCPListener))
 		m.own = append(m.own, "LISTEN_FDS=1")
+	}
+	if tr.plan.has("power-cut") {
+		tr.giveBootID(m)
 	}
 	if tr.plan.has("confined") {
 		group, err := cgroup.LimitMemory(fmt.Sprint("kai-trial-", os.Getpid(), "-", n.name), 256<<20)

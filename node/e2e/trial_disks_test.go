@@ -31,12 +31,16 @@ type trialDisks struct {
 
 // mountDisk moves the data directory of a node that has not started yet onto a file system of its own.
 func (tr *trial) mountDisk(n *node) {
-	if !tr.plan.has("small-disks") {
+	if !tr.plan.meets("small-disks|power-cut") {
 		return
 	}
 	kept, disk := n.data, n.data+".disk"
 	tr.must(os.MkdirAll(disk, 0o700))
-	tr.must(unix.Mount("trial", disk, "tmpfs", 0, fmt.Sprint("size=", roomyDisk)))
+	if tr.plan.has("power-cut") {
+		tr.createDrive(disk)
+	} else {
+		tr.must(unix.Mount("trial", disk, "tmpfs", 0, fmt.Sprint("size=", roomyDisk)))
+	}
 	n.data = filepath.Join(disk, n.name)
 	tr.t.Cleanup(func() { // the mount ends with the process
 		if len(tr.result.Findings)+len(tr.result.Excused) > 0 {

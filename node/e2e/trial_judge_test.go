@@ -36,6 +36,7 @@ const (
 	ruleMemory       rule = "no node is killed for memory"
 	ruleSecrecy      rule = "logs and traces have no keys or values"
 	ruleRetention    rule = "snapshots are retained"
+	ruleOldVolume    rule = "a disk that was rolled back is rejected"
 	ruleReleased     rule = "a termination hook is completed only when the disk is not needed"
 
 	// These rules have a time limit.
@@ -263,6 +264,7 @@ func (tr *trial) finalAudit() {
 	}
 	members := tr.present()
 	tr.stop(syscall.SIGKILL, members...)
+	tr.exportDisks(members)
 	if tr.plan.meets(redundant) && tr.damaged == nil {
 		members = members[1:] // which the verdict "healthy" allows
 		tr.change(func() { tr.members = members })

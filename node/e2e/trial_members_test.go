@@ -26,6 +26,8 @@ type member struct {
 	failing   armedFaults
 	// faulty is set once its disk has had a fault. It may then exit or crash.
 	faulty atomic.Bool
+	// rolledBack is set while it runs on an old copy of its disk. It must then exit with 1.
+	rolledBack atomic.Bool
 	// hosted is set for an instance of a group, and terminated once the group has removed that.
 	hosted     *hosting
 	terminated atomic.Bool
@@ -163,8 +165,10 @@ func (tr *trial) noteExit(m *member, p *process, logged int64) (failed bool) {
 		if tr.plan.has("ephemeral") {
 			tr.logf("node %s loses its disk", m.name)
 			tr.must(os.RemoveAll(m.data))
+			tr.syncDisk(m)
 		}
 		return false
+	case code == 1 && m.rolledBack.Load():
 	case !mayFail:
 		tr.report(ruleCrash, "", fmt.Sprintf("node %s exits by itself with %d: %s", m.name, code, m.tail(1)))
 	}
@@ -235,6 +239,7 @@ func (tr *trial) takeDisk(m *member) (aside string) {
 	tr.logf("node %s loses its disk, which is now %s", m.name, filepath.Base(aside))
 	tr.must(os.MkdirAll(m.data, 0o700))
 	tr.must(os.Rename(m.data, aside))
+	tr.syncDisk(m)
 	m.locked(func() { m.failures = 0 })
 	return aside
 }
@@ -250,4 +255,5 @@ func (tr *trial) returnDisk(m *member, aside string) {
 	tr.logf("node %s gets %s back", m.name, filepath.Base(aside))
 	tr.must(os.RemoveAll(m.data))
 	tr.must(runQuietly("mv", aside, m.data)) // it may come from another file system
+	tr.syncDisk(m)
 }

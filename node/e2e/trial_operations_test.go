@@ -213,6 +213,40 @@ func (tr *trial) export(*turn) {
 	}
 }
 
+// diskExport is the reader of an export of data directories.
+const diskExport = "kai export --from"
+
+// exportStopped stops a whole cluster under load, and exports its disks.
+func (tr *trial) exportStopped(t *turn) {
+	defer tr.calm()()
+	tr.settle()
+	members := tr.present()
+	tr.stop(oneOf(t, syscall.SIGKILL, syscall.SIGTERM), members...)
+	t.void = !tr.exportDisks(members)
+	tr.start(members...)
+}
+
+// exportDisks reads every key from the disks of all members, which have stopped, and reports whether it could. Only a
+// damaged disk allows the command to announce an incomplete result.
+func (tr *trial) exportDisks(members []*member) bool {
+	help := tr.execute(kaiRun{command: "export", args: []string{"--help"}, quiet: true})
+	if !strings.Contains(help.stdout, "--from ") {
+		return false // an earlier release
+	}
+	path := filepath.Join(tr.dir, "disks.jsonl")
+	args := []string{path}
+	for _, m := range members {
+		args = append(args, "--from", m.data)
+	}
+	run := tr.kai("export", args...)
+	if run.code == 0 {
+		tr.judgeExport(diskExport, path, run.period, 0)
+	} else if run.code != 1 || tr.damaged == nil {
+		tr.report(ruleCommands, diskExport, run.String())
+	}
+	return run.code == 0
+}
+
 // judgeExport counts a file as a read of every key, and removes it. See attributesShown for the delay.
 func (tr *trial) judgeExport(by, path string, during period, delay time.Duration) {
 	file, err := os.Open(path)

@@ -122,6 +122,10 @@ func faults() []option {
 		{name: "lose-node", chance: 3, needs: redundant + " !group", run: (*trial).loseNode},
 		{name: "damage-file", chance: 1.5, needs: "several|!nodes !fragile", run: (*trial).damageFile},
 		{name: "fail-calls", chance: 2, run: (*trial).failCalls, beside: true},
+		// A drive's cache would count as memory. With interval durability, a bucket may keep writes that a disk loses.
+		{name: "power-cut", chance: 7, run: (*trial).powerCut,
+			needs: "!small-disks !confined !group !interval-durability|!bucket"},
+		{name: "old-volume", chance: 2, needs: redundant + " !group", run: (*trial).oldVolume},
 		{name: "wrong-clock", chance: 1, run: (*trial).wrongClock},
 		{name: "full-disks=enlarge", chance: 2, needs: fillable, run: (*trial).cureByEnlarging},
 		{name: "full-disks=add-nodes", chance: 6, needs: fillable + " !sleep !group", run: (*trial).cureByAddingNodes},
@@ -150,6 +154,7 @@ func operations() []option {
 		{name: "to-zero", chance: 14, needs: "group", run: (*trial).toZero},
 		{name: "flush", chance: 3, needs: "flushes", run: (*trial).flush},
 		{name: "export", chance: 1, run: (*trial).export},
+		{name: "export-disks", chance: 1, run: (*trial).exportStopped},
 		{name: "import", chance: .7, run: (*trial).importAndDelete},
 		{name: "snapshot", chance: 1, needs: "bucket", run: (*trial).snapshot},
 		{name: "drill", chance: .5, needs: "bucket", run: (*trial).drill},
@@ -173,6 +178,7 @@ func secondFaults() []option {
 		{name: "then-terminate", chance: 1.5, run: (*trial).thenTerminate},
 		{name: "then-restart", chance: 5, needs: "group", run: (*trial).thenRestart},
 		{name: "then-pause", chance: 1, run: (*trial).thenPause},
+		{name: "then-cut-power", chance: 4, needs: "power-cut !interval-durability", run: (*trial).thenCutPower},
 		{name: "then-fill", chance: 2, needs: "small-disks", run: (*trial).thenFill},
 		{name: "then-cut-bucket", chance: 1, needs: "bucket", run: (*trial).thenCutBucket},
 	}
