@@ -15,11 +15,25 @@ import (
 // switchPackage exists only in the overlay. It is not internal, because packages outside node have mutants too.
 const switchPackage = `package mutated
 
-import "sync/atomic"
+import (
+	"os"
+	"slices"
+	"sync/atomic"
+)
 
 var Names = %#v
 
 var On [%d]atomic.Bool
+
+// The trials select the mutant of a real process.
+func init() {
+	name := os.Getenv("TRIAL_MUTANT")
+	if i := slices.Index(Names, name); i >= 0 {
+		On[i].Store(true)
+	} else if name != "" {
+		panic("unknown mutant " + name + ": no *.mutants file has it")
+	}
+}
 `
 
 // switchHook is added to package mutant.

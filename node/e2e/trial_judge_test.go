@@ -209,7 +209,7 @@ func (tr *trial) followAdvice() {
 			tr.takeDisk(m)
 			tr.start(m)
 		case strings.Contains(reasons, intervalAdvice):
-			tr.regainVotes(m)
+			tr.regainVotes(m, -forever)
 		case strings.Contains(reasons, "does not vote"):
 			tr.stop(syscall.SIGTERM, m)
 			tr.start(m)
@@ -224,8 +224,9 @@ func (tr *trial) followAdvice() {
 // intervalAdvice is how a node says that it may have lost writes which it had not synced.
 const intervalAdvice = "KAI_DURABILITY=interval"
 
-// regainVotes follows "Power failed with interval durability" in docs/disaster-recovery.md.
-func (tr *trial) regainVotes(m *member) {
+// regainVotes follows "Power failed with interval durability" in docs/disaster-recovery.md. The writes before
+// synced must remain.
+func (tr *trial) regainVotes(m *member, synced time.Duration) {
 	defer tr.calm()()
 	var silent, others []*member
 	for _, other := range tr.present() {
@@ -247,7 +248,7 @@ func (tr *trial) regainVotes(m *member) {
 		tr.succeeded(tr.kai("recover", "--confirm", "e2e", "--admin", m.admin()))
 	}
 	tr.stop(syscall.SIGTERM, silent...)
-	tr.announceLoss(-forever, struck)
+	tr.announceLoss(synced, struck)
 	tr.start(silent...)
 }
 

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -45,18 +46,16 @@ func (tr *trial) oldVolume(t *turn) {
 	tr.readBackLedger(t)
 }
 
-// restartPeers restarts the running members in turn.
+// restartPeers restarts the other members at once, so that none can learn by gossip what it has forgotten.
 func (tr *trial) restartPeers(t *turn, stopped *member) {
-	for _, peer := range tr.present() {
-		if peer == stopped {
-			continue
-		}
-		if tr.plan.meets("power-cut !interval-durability") {
-			tr.cutPower(t, peer)
-		} else {
-			tr.stop(oneOf(t, syscall.SIGKILL, syscall.SIGTERM), peer)
-		}
-		tr.start(peer)
+	peers := slices.DeleteFunc(tr.present(), func(m *member) bool { return m == stopped })
+	if tr.plan.meets("power-cut !interval-durability") {
+		tr.cutPower(t, peers...)
+	} else {
+		tr.stop(syscall.SIGKILL, peers...)
+	}
+	tr.start(peers...)
+	for _, peer := range peers {
 		tr.await(func() error { _, err := peer.status(); return err })
 	}
 }

@@ -291,6 +291,9 @@ func (tr *trial) readBack(name string, t *turn, prefix string) {
 	c.readAll(tr.auditedKeys(prefix))
 }
 
+// importCheck is the client that reads the keys after an import.
+const importCheck = "the check of an import"
+
 // importAndDelete stores records with kai import, and may delete them again with kai delete --prefix.
 func (tr *trial) importAndDelete(t *turn) {
 	c := tr.newClient("kai import", t)
@@ -310,7 +313,7 @@ func (tr *trial) importAndDelete(t *turn) {
 		}
 	}
 	recordAll("set", tr.execute(kaiRun{command: "import", stdin: lines.String()}))
-	tr.readBack("the check of an import", t, prefix)
+	tr.readBack(importCheck, t, prefix)
 	if t.chance(.5) {
 		c.name = "kai delete"
 		recordAll("delete", tr.kai("delete", "--prefix", prefix, "--yes"))

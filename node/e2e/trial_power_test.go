@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// intervalLoss is how many of its last seconds a single node with interval durability may lose in a power cut.
+// intervalLoss is how many of its last seconds a node with interval durability may lose in a power cut.
 const intervalLoss = 10 * time.Second
 
 func (m *member) drive() drive       { return drive{filepath.Dir(m.data)} }
@@ -105,7 +105,7 @@ func (tr *trial) cutUnsyncedMembers(t *turn, members []*member) {
 				tr.giveUp(ruleRecovery, "node %s does not say that it may have lost writes: %s", m.name, reasons)
 			}
 		}
-		tr.regainVotes(members[0])
+		tr.regainVotes(members[0], struck-intervalLoss)
 	}
 	tr.readBackLedger(t)
 }

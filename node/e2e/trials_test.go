@@ -38,6 +38,7 @@ type trialRunner struct {
 	dir   string // has a directory for each trial that has failed
 	build string // identifies the binary
 	began time.Time
+	env   []string // for the trials and their nodes
 
 	mu      sync.Mutex
 	results []trialResult
@@ -98,6 +99,7 @@ func (r *trialRunner) playIn(dir string, p plan) (result trialResult, err error)
 	test, _, _ := strings.Cut(r.t.Name(), "/")
 	cmd := exec.Command(self, "-test.run=^"+test+"$", "-test.v", "-test.timeout="+trialLimit.String())
 	cmd.Env = append(os.Environ(), trialPlanVariable+"="+p.String(), "TMPDIR="+dir, "KAI_E2E_KEEP=1")
+	cmd.Env = append(cmd.Env, r.env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: syscall.CLONE_NEWNET, Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL,
@@ -208,8 +210,7 @@ func TestTrials(t *testing.T) {
 	}
 }
 
-// TestTrialSample plays fixed plans. It excuses nothing: each rule must hold however slow the machine is, and each
-// fault and operation must have taken place.
+// TestTrialSample plays fixed plans.
 func TestTrialSample(t *testing.T) {
 	r := newTrialRunner(t)
 	if r == nil {
@@ -219,7 +220,7 @@ func TestTrialSample(t *testing.T) {
 	t.Setenv("KAI_E2E_SECONDS", "15")
 	var running sync.WaitGroup
 	for _, text := range []string{
-		"1 nodes=3 contention pipelines kill terminate pause",
+		"1 nodes=3 expiry contention pipelines kill terminate pause",
 		"2 nodes=3 interval-durability nearest contention cut-links lossy-links",
 		"3 expiry bucket=s3 continuous=1s key hibernate ephemeral sleep " +
 			"sessions impatient pool terminate failing-bucket",
@@ -230,19 +231,23 @@ func TestTrialSample(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		running.Go(func() {
-			result, dir := r.play(p)
-			t.Logf("%v: %d reads in %.0f s", p, result.Reads, result.Seconds)
-			for _, f := range slices.Concat(result.Findings, result.Excused) {
-				t.Errorf("%s: %s\nfiles: %s\nagain: %s", f.Rule, f.Text, dir, repeatCommand(p))
-			}
-			planned := p.ofKind(faultOption, operationOption, secondFaultOption)
-			if result.Doubt != "" || len(result.Played) < len(planned) {
-				t.Errorf("%v is incomplete: it has played %v; %s", p, result.Played, result.Doubt)
-			}
-		})
+		running.Go(func() { r.requirePass(t, p) })
 	}
 	running.Wait()
+}
+
+// requirePass plays a plan, and excuses nothing: each rule must hold however slow the machine is, and each fault and
+// operation must have taken place.
+func (r *trialRunner) requirePass(t *testing.T, p plan) {
+	result, dir := r.play(p)
+	t.Logf("%v: %d reads in %.0f s", p, result.Reads, result.Seconds)
+	for _, f := range slices.Concat(result.Findings, result.Excused) {
+		t.Errorf("%s: %s\nfiles: %s\nagain: %s", f.Rule, f.Text, dir, repeatCommand(p))
+	}
+	planned := p.ofKind(faultOption, operationOption, secondFaultOption)
+	if result.Doubt != "" || len(result.Played) < len(planned) {
+		t.Errorf("%v is incomplete: it has played %v; %s", p, result.Played, result.Doubt)
+	}
 }
 
 func trialSetting[T any](t *testing.T, name string, parse func(string) (T, error)) T {
