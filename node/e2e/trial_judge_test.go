@@ -37,6 +37,7 @@ const (
 	ruleSecrecy      rule = "logs and traces have no keys or values"
 	ruleRetention    rule = "snapshots are retained"
 	ruleOldVolume    rule = "a disk that was rolled back is rejected"
+	rulePower        rule = "a power cut damages no disk"
 	ruleReleased     rule = "a termination hook is completed only when the disk is not needed"
 
 	// These rules have a time limit.
@@ -324,6 +325,7 @@ func (tr *trial) announceLoss(from, struck time.Duration) {
 func (tr *trial) judge(dir string) {
 	tr.result.Reads = tr.registers.judge(tr.report)
 	undecided := tr.judgeContended(dir)
+	tr.judgeAlarms()
 	for _, leak := range tr.traces.take() {
 		tr.report(ruleSecrecy, "the collector", leak)
 	}

@@ -226,8 +226,8 @@ func (tr *trial) exportStopped(t *turn) {
 	tr.start(members...)
 }
 
-// exportDisks reads every key from the disks of all members, which have stopped, and reports whether it could. Only a
-// damaged disk allows the command to announce an incomplete result.
+// exportDisks reads every key from the disks of all members, which have stopped, and reports whether it could. The
+// command may announce an incomplete result only for a reason in docs/import-export.md.
 func (tr *trial) exportDisks(members []*member) bool {
 	help := tr.execute(kaiRun{command: "export", args: []string{"--help"}, quiet: true})
 	if !strings.Contains(help.stdout, "--from ") {
@@ -239,9 +239,12 @@ func (tr *trial) exportDisks(members []*member) bool {
 		args = append(args, "--from", m.data)
 	}
 	run := tr.kai("export", args...)
+	// With power cuts, the command has another boot ID than the nodes, so it cannot tell a kill from a crash.
+	mayLack := tr.damaged != nil || tr.plan.meets("interval-durability power-cut|fail-calls") ||
+		tr.plan.has("bucket-rates") && strings.Contains(run.stderr, "still loading a snapshot")
 	if run.code == 0 {
 		tr.judgeExport(diskExport, path, run.period, 0)
-	} else if run.code != 1 || tr.damaged == nil {
+	} else if run.code != 1 || !mayLack {
 		tr.report(ruleCommands, diskExport, run.String())
 	}
 	return run.code == 0

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -78,7 +79,37 @@ func (tr *trial) powerCut(t *turn) {
 		time.Sleep(t.upTo(time.Second))
 	}
 	tr.secondFault("start after a power cut", 3*time.Second)
+	tr.requireStarts(members)
 	tr.readBackLedger(t)
+}
+
+// requireStarts waits for a whole cluster, but not for a member that refuses a disk which has only lost power.
+func (tr *trial) requireStarts(members []*member) {
+	tr.await(func() error {
+		for _, m := range members {
+			var failures int
+			m.locked(func() { failures = m.failures })
+			if failures >= 3 && !m.faulty.Load() {
+				tr.giveUp(rulePower, "node %s refuses to start: %s", m.name, m.tail(1))
+			}
+		}
+		return tr.whole()
+	})
+}
+
+// damageAlarm matches a line in which a node reports damage.
+var damageAlarm = regexp.MustCompile(`store_(records_lost|failed|damage|blob_damaged|index_rebuilt|table_condemned).*`)
+
+// judgeAlarms finds damage by power cuts that the repair from other replicas would hide.
+func (tr *trial) judgeAlarms() {
+	if !tr.plan.meets("power-cut !damage-file !fail-calls") {
+		return
+	}
+	for _, n := range tr.nodes {
+		if alarm := damageAlarm.FindString(n.logged()); alarm != "" {
+			tr.report(rulePower, "the log", fmt.Sprintf("node %s: %s", n.name, alarm))
+		}
+	}
 }
 
 // readBackLedger looks for lost writes before clients overwrite them.

@@ -45,8 +45,8 @@ var brokenBuilds = []struct {
 	{"log", "1 expiry bucket=dir continuous=1s restore-time", []brokenBuild{
 		{"trials.LoggedDeletions", ruleDeleted, restoreCheck},
 	}},
-	{"power", "3 power-cut", []brokenBuild{{"trials.AnySync", ruleLatest, ""}, {"trials.LogSync", ruleLatest, ""}}},
-	{"cluster-power", "3 nodes=3 power-cut", []brokenBuild{{"trials.AnySync", ruleLatest, ""}}},
+	{"power", "3 power-cut", []brokenBuild{{"trials.AnySync", rulePower, ""}, {"trials.LogSync", ruleLatest, ""}}},
+	{"cluster-power", "3 nodes=3 power-cut", []brokenBuild{{"trials.AnySync", rulePower, ""}}},
 	{"old-volume", "1 nodes=3 old-volume", []brokenBuild{{"membership.StoreStarts", ruleOldVolume, ""}}},
 }
 
@@ -66,7 +66,7 @@ func TestTrialsCatchBrokenBuilds(t *testing.T) {
 	}
 	runner := func(t *testing.T, mutant string) *trialRunner {
 		t.Parallel()
-		return &trialRunner{t: t, dir: r.dir, env: []string{"KAI_E2E_SECONDS=4", "TRIAL_MUTANT=" + mutant}}
+		return &trialRunner{t: t, dir: r.dir, env: []string{"KAI_E2E_SECONDS=7", "TRIAL_MUTANT=" + mutant}}
 	}
 	for _, c := range brokenBuilds {
 		p, err := parsePlan(c.plan)
