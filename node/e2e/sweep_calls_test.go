@@ -85,9 +85,7 @@ func (tr *phaseTrial) census() map[string]int {
 		}
 	}
 	tr.t.Logf("the calls of this phase are %v", census.counts)
-	for _, n := range tr.nodes {
-		n.kill()
-	}
+	tr.killAll()
 	return census.counts
 }
 
@@ -122,8 +120,12 @@ func callFaults(counts map[string]int) (faults []callFault) {
 }
 
 // TestDiskSweepCalls fails each system call that the node makes on each kind of file, in each phase.
-func TestDiskSweepCalls(t *testing.T) {
-	s := newDiskSweep(t)
+func TestDiskSweepCalls(t *testing.T) { sweepCalls(t, 1) }
+
+func TestDiskSweepOnThreeCalls(t *testing.T) { sweepCalls(t, 3) }
+
+func sweepCalls(t *testing.T, nodes int) {
+	s := newDiskSweep(t, nodes)
 	eachPhase(t, func(t *testing.T, phase *diskPhase) {
 		// The census is no subtest, so that -run can select a single fault.
 		s.slots <- struct{}{}

@@ -139,8 +139,9 @@ func (f *damagedFile) damages() []string {
 }
 
 // damage plays one damage. The node may refuse to start or give errors, because a record's only copy may be gone.
+// Its advice must then lead to a node that lives on.
 func (tr *diskTrial) damage(state *damageState, kind, how string) {
-	tr.faultyLog()
+	healthyLog := tr.faultyLog()
 	file, found := tr.reach(state)[kind]
 	if !found || !slices.Contains(file.damages(), how) {
 		if found && state.running && how == "older" {
@@ -150,6 +151,9 @@ func (tr *diskTrial) damage(state *damageState, kind, how string) {
 	}
 	compacted := tr.gone("table/*.sst")
 	tr.must(fileDamages[how](file))
+	if !state.running && tr.peers == nil {
+		tr.note("an export loses %d records", tr.exportDirectories(tr.victim.data).lost)
+	}
 	// A start may change the files, so a refusal must also hold at the next one.
 	for run, orderly := range []bool{state.orderly, false} {
 		when := []string{"with the damage", "after a restart"}[run]
@@ -172,7 +176,9 @@ func (tr *diskTrial) damage(state *damageState, kind, how string) {
 		}
 		tr.end(orderly)
 	}
-	tr.note("nothing is wrong")
+	tr.followAdvice()
+	healthyLog()
+	tr.liveOn()
 }
 
 // awaitOutcomeOfStart waits until the node is ready, has ended, or has been reporting for a while that it is not ready.
@@ -192,15 +198,19 @@ func (tr *diskTrial) awaitOutcomeOfStart() {
 }
 
 // TestDiskSweepDamage damages each kind of file and directory that the node has, in each way and each state.
-func TestDiskSweepDamage(t *testing.T) {
-	s := newDiskSweep(t)
+func TestDiskSweepDamage(t *testing.T) { sweepDamage(t, 1) }
+
+func TestDiskSweepOnThreeDamage(t *testing.T) { sweepDamage(t, 3) }
+
+func sweepDamage(t *testing.T, nodes int) {
+	s := newDiskSweep(t, nodes)
 	var states sync.WaitGroup
 	for _, state := range damageStates {
 		states.Go(func() {
 			t.Run(state.name, func(t *testing.T) {
 				survey := s.newTrial(t)
 				files := survey.reach(state)
-				survey.victim.kill()
+				survey.killAll()
 				var trials sync.WaitGroup
 				for _, kind := range slices.Sorted(maps.Keys(files)) {
 					file := files[kind]

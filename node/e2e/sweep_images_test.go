@@ -15,20 +15,27 @@ type diskImage struct {
 	name  string
 	from  *diskImage       // nil: an empty directory
 	build func(*diskTrial) // leaves the node stopped
+	// empty images have their records only in a bucket, which a single node has written.
+	empty bool
 }
 
-// restore gives the trial's first node a copy of the image, and the trial its ledger.
+// restore gives the trial's nodes a copy of the image, and the trial its ledger. It starts the peers that have data.
 func (tr *diskTrial) restore(image *diskImage) {
 	tr.t.Helper()
 	dir := tr.sweep.imageDir(image)
 	once, _ := tr.sweep.prepared.LoadOrStore(image, new(preparedImage))
 	p := once.(*preparedImage)
 	p.once.Do(func() {
-		builder := tr.sweep.newTrial(tr.t)
+		nodes := tr.sweep.nodes
+		if image.empty {
+			nodes = 1
+		}
+		builder := tr.sweep.newTrialOf(tr.t, nodes)
 		if image.from != nil {
 			builder.restore(image.from)
 		}
 		image.build(builder)
+		builder.killAll()
 		builder.must(copyTree(builder.dir, dir))
 		p.keys = builder.keys
 	})
@@ -37,6 +44,12 @@ func (tr *diskTrial) restore(image *diskImage) {
 	}
 	tr.keys = p.keys.clone()
 	tr.must(copyTree(filepath.Join(dir, tr.nodes[0].name), tr.nodes[0].data))
+	if !image.empty {
+		for _, n := range tr.peers {
+			tr.must(copyTree(filepath.Join(dir, n.name), n.data))
+		}
+		tr.launchPeers()
+	}
 }
 
 type preparedImage struct {
@@ -58,17 +71,18 @@ func (tr *diskTrial) session(write func() error) {
 func (tr *diskTrial) useBucket() (dir string) {
 	dir = filepath.Join(tr.dir, "bucket")
 	tr.must(os.MkdirAll(dir, 0o750))
-	tr.victim.env = append(tr.victim.env, "KAI_HIBERNATE=true", "KAI_BACKUP_URL=file://"+dir, "KAI_BACKUP_INTERVAL=0")
+	tr.setOnAll("KAI_HIBERNATE=true", "KAI_BACKUP_URL=file://"+dir, "KAI_BACKUP_INTERVAL=0")
 	return dir
 }
 
-// restoreBucket is for a trial that has restored hibernatedImage or sealedImage.
+// restoreBucket is for a trial that has restored hibernatedImage or sealedImage. It starts the peers.
 func (tr *diskTrial) restoreBucket(image *diskImage) {
 	tr.must(copyTree(filepath.Join(tr.sweep.imageDir(image), "bucket"), tr.useBucket()))
+	tr.launchPeers()
 }
 
 // hibernatedImage is an empty directory, beside the bucket of a hibernated cluster.
-var hibernatedImage = &diskImage{name: "hibernated", build: func(tr *diskTrial) {
+var hibernatedImage = &diskImage{name: "hibernated", empty: true, build: func(tr *diskTrial) {
 	tr.useBucket()
 	tr.session(func() error {
 		tr.must(tr.setAll("kept-", 300, 3500)) // without these, churn would have the base files dissolved
@@ -80,7 +94,7 @@ var hibernatedImage = &diskImage{name: "hibernated", build: func(tr *diskTrial) 
 }}
 
 // sealedImage is the same with a sealed cluster, from which an empty node starts the next one at once.
-var sealedImage = &diskImage{name: "sealed", from: hibernatedImage, build: func(tr *diskTrial) {
+var sealedImage = &diskImage{name: "sealed", empty: true, from: hibernatedImage, build: func(tr *diskTrial) {
 	tr.restoreBucket(hibernatedImage)
 	tr.session(func() error {
 		bucket := "file://" + tr.useBucket()
@@ -97,8 +111,13 @@ var stoppedImage = &diskImage{name: "stopped", from: hibernatedImage, build: fun
 	tr.restoreBucket(hibernatedImage)
 	tr.mustStart(tr.victim)
 	tr.checkNothingLost("after the resume")
-	tr.victim.kill()
-	tr.victim.env = withoutBucket
+	tr.mustBeReady()
+	eventually(tr.t, slow, "every node has its partitions", func() error { return tr.balanced(tr.replicas()) })
+	tr.killAll()
+	for _, n := range tr.nodes {
+		n.env = withoutBucket
+	}
+	tr.launchPeers()
 	tr.session(tr.churn)
 	tr.keepOlderCopy()
 	tr.session(tr.churn)
@@ -150,10 +169,15 @@ var compactableImage = &diskImage{name: "compactable", from: stoppedImage, build
 	}
 	// The stop that flushes the last table races with Badger's compactor. If that wins, the session is undone.
 	before := filepath.Join(tr.t.TempDir(), "before")
-	tr.must(copyTree(tr.victim.data, before))
+	tr.killAll()
+	tr.must(copyTree(tr.dir, before))
 	built := within(2*slow, func() bool {
-		tr.must(os.RemoveAll(tr.victim.data))
-		tr.must(copyTree(before, tr.victim.data))
+		tr.killAll()
+		for _, n := range tr.nodes {
+			tr.must(os.RemoveAll(n.data))
+			tr.must(copyTree(filepath.Join(before, n.name), n.data))
+		}
+		tr.launchPeers()
 		compacted := tr.gone("table/*.sst")
 		tr.session(func() error { return tr.setAll("table-last-", 100, 3000) })
 		return !compacted()

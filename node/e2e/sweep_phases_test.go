@@ -157,14 +157,14 @@ func stopNode(tr *phaseTrial) error {
 // addJoiner adds an empty node that cannot bootstrap a cluster by itself. Neither node hands over when it stops.
 func (tr *phaseTrial) addJoiner() *node {
 	n := tr.add()
-	n.env = append([]string{"KAI_BOOTSTRAP_EXPECT=2"}, n.env...)
+	n.env = append(slices.Clip(n.env), fmt.Sprint("KAI_BOOTSTRAP_EXPECT=", len(tr.nodes)))
 	return n
 }
 
 // moved also writes, so that the moves have changes to catch up with.
 func (tr *phaseTrial) moved() bool {
 	_ = tr.setAll("moving-", 8, 5000) // the ledger knows which writes have failed
-	return len(tr.live()) == 2 && tr.balanced(8) == nil
+	return len(tr.live()) == len(tr.nodes) && tr.balanced(tr.replicas()) == nil
 }
 
 // diskFault is what a phase's trial does to the node.
@@ -307,7 +307,8 @@ func (tr *phaseTrial) play(fault diskFault, orderly bool) (struck bool) {
 	tr.must(tr.revive())
 	tr.mustBeReady()
 	tr.checkNothingLost("after a restart")
-	eventually(tr.t, slow, "after a restart, writes succeed", tr.churn)
 	tr.note("nothing is lost")
+	eventually(tr.t, 2*slow, "all moves have ended", func() error { return tr.balanced(tr.replicas()) })
+	tr.liveOn()
 	return true
 }

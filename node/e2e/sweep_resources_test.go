@@ -146,8 +146,12 @@ func (tr *phaseTrial) exhaust(resource string) {
 }
 
 // TestDiskSweepResources exhausts each resource of a file system in each phase.
-func TestDiskSweepResources(t *testing.T) {
-	s := newDiskSweep(t)
+func TestDiskSweepResources(t *testing.T) { sweepResources(t, 1) }
+
+func TestDiskSweepOnThreeResources(t *testing.T) { sweepResources(t, 3) }
+
+func sweepResources(t *testing.T, nodes int) {
+	s := newDiskSweep(t, nodes)
 	eachPhase(t, func(t *testing.T, phase *diskPhase) {
 		var trials sync.WaitGroup
 		for resource := range diskResources {

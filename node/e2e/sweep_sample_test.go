@@ -12,7 +12,7 @@ import (
 // TestDiskSample plays a few trials of each sweep: a failed call in each phase, two shortages, and a damage of each
 // kind of file that holds records.
 func TestDiskSample(t *testing.T) {
-	s := newDiskSweep(t)
+	s := newDiskSweep(t, 1)
 	var trials sync.WaitGroup
 	run := func(name string, body func(*diskTrial)) { trials.Go(func() { s.run(t, name, body) }) }
 	for i, phase := range diskPhases {

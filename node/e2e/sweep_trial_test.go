@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,9 +17,11 @@ import (
 	"time"
 )
 
-// sweepSettings make each record have one copy, so that no replica hides a loss, and make every read reach the files.
+const sweepPartitions = 8
+
+// sweepSettings make every read reach the files.
 var sweepSettings = []string{
-	"KAI_CLUSTER=e2e", "KAI_QUORUM=1:1:1", "KAI_PARTITIONS=8", "KAI_MEMORY_LIMIT=256MiB", "KAI_CACHE_BYTES=0",
+	"KAI_CLUSTER=e2e", fmt.Sprint("KAI_PARTITIONS=", sweepPartitions), "KAI_MEMORY_LIMIT=256MiB", "KAI_CACHE_BYTES=0",
 	"KAI_REQUEST_TIMEOUT=10s",
 }
 
@@ -29,6 +32,8 @@ const concurrentTrials = 10
 type diskSweep struct {
 	t        *testing.T
 	dir      string
+	nodes    int    // with one, no replica hides a loss; with three, nothing may be lost
+	hasty    string // see buildHasty
 	slots    chan struct{}
 	prepared sync.Map // *diskImage to *preparedImage
 	finished atomic.Int64
@@ -36,9 +41,13 @@ type diskSweep struct {
 	skipped  atomic.Int64
 }
 
-func newDiskSweep(t *testing.T) *diskSweep {
+func newDiskSweep(t *testing.T, nodes int) *diskSweep {
 	wanted(t)
-	s := &diskSweep{t: t, dir: t.TempDir(), slots: make(chan struct{}, concurrentTrials)}
+	s := &diskSweep{t: t, dir: t.TempDir(), nodes: nodes, slots: make(chan struct{}, 2*concurrentTrials/(nodes+1))}
+	var err error
+	if s.hasty, err = buildHasty(s.dir); err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(func() {
 		t.Logf("%d trials ran, and %d failed; %d more had no fault injected",
 			s.finished.Load(), s.failed.Load(), s.skipped.Load())
@@ -75,15 +84,50 @@ type diskTrial struct {
 	sweep  *diskSweep
 	keys   *keyLedger
 	victim *node
+	peers  []*node  // the other nodes of the image
 	rounds int      // of churn
 	story  []string // what the node did
+	// newCluster is set once an empty single node has replaced that of the image.
+	newCluster bool
 }
 
-func (s *diskSweep) newTrial(t *testing.T) *diskTrial {
-	c := prepare(t, 1, sweepSettings...)
-	first := c.nodes[0]
-	first.env = append([]string{"KAI_DISCOVERY=static:" + first.gossip()}, first.env...)
-	return &diskTrial{cluster: c, sweep: s, keys: newKeyLedger(), victim: first}
+func (s *diskSweep) newTrial(t *testing.T) *diskTrial { return s.newTrialOf(t, s.nodes) }
+
+func (s *diskSweep) newTrialOf(t *testing.T, nodes int) *diskTrial {
+	c := prepare(t, nodes, sweepSettings...)
+	var seeds []string
+	for _, n := range c.nodes {
+		seeds = append(seeds, n.gossip())
+	}
+	tr := &diskTrial{cluster: c, sweep: s, keys: newKeyLedger(), victim: c.nodes[0]}
+	tr.setOnAll("KAI_DISCOVERY=static:"+strings.Join(seeds, ","), fmt.Sprint("KAI_BOOTSTRAP_EXPECT=", nodes),
+		fmt.Sprintf("KAI_QUORUM=%d:%[2]d:%[2]d", s.nodes, s.nodes/2+1))
+	if nodes > 1 {
+		tr.peers = c.nodes[1:]
+	}
+	return tr
+}
+
+// setOnAll adds settings for the next start of each node.
+func (tr *diskTrial) setOnAll(env ...string) {
+	for _, n := range tr.nodes {
+		n.env = slices.Concat(n.env, env)
+	}
+}
+
+// replicas is the number of copies of all partitions together.
+func (tr *diskTrial) replicas() int { return tr.sweep.nodes * sweepPartitions }
+
+func (tr *diskTrial) launchPeers() {
+	for _, n := range tr.peers {
+		tr.mustLaunch(n)
+	}
+}
+
+func (tr *diskTrial) killAll() {
+	for _, n := range tr.nodes {
+		n.kill()
+	}
 }
 
 func (tr *diskTrial) note(format string, a ...any) {

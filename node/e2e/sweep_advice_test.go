@@ -1,0 +1,158 @@
+//go:build linux && (amd64 || arm64)
+
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"kai/node/console"
+	"kai/node/ring"
+)
+
+// adviceOutcome is what damage has cost once the operator has followed the advice.
+type adviceOutcome struct {
+	replaced bool // the node could not go on with its directory
+	lost     int  // records that are missing, older or back after their deletion
+}
+
+// followAdvice starts the victim, and does what its log and kai doctor say until every key is served. Only a single
+// node may lose records, and only those for which it has given errors, or that its export has announced.
+func (tr *diskTrial) followAdvice() (outcome adviceOutcome) {
+	tr.mustLaunch(tr.victim)
+	tr.awaitOutcomeOfStart()
+	restarted := false
+	eventually(tr.t, 2*slow, "the advice leads to a node that serves every key", func() error {
+		if tr.ended() && !outcome.replaced {
+			outcome.replaced = true
+			outcome.lost += tr.replaceDirectory()
+		}
+		v := tr.keys.judge(tr.victim)
+		if len(v.wrong) > 0 {
+			tr.t.Fatalf("while following the advice: %v", v)
+		}
+		damaged, err := tr.victim.metric("kai_replica_damaged_partitions")
+		if err == nil && damaged == 0 && len(v.refused) == 0 && tr.ready() {
+			return nil
+		}
+		var health console.Health
+		report, _, _ := data(tr.t, "", "", "doctor", "--admin", tr.victim.admin(), "-o", "json")
+		_ = json.Unmarshal([]byte(report), &health) // a node that has ended gives none
+		if lost := findingOf(health, "records_lost"); lost.ID != "" && tr.peers == nil {
+			outcome.lost += tr.acceptLoss(lost)
+		} else if !restarted && strings.Contains(tr.lastRun(), "Restart the node") {
+			restarted = true
+			tr.end(true)
+			tr.mustLaunch(tr.victim)
+			tr.awaitOutcomeOfStart()
+		}
+		return fmt.Errorf("%v; kai doctor says: %s. %s", v, health.Cause, health.NextStep)
+	})
+	return outcome
+}
+
+// lastRun returns what the victim has logged since its last start.
+func (tr *diskTrial) lastRun() string {
+	log := tr.victim.logged()
+	return log[strings.LastIndex(log, "---- start"):]
+}
+
+// acceptLoss runs the first command of a finding. The images have no snapshot for the restore that may follow.
+func (tr *diskTrial) acceptLoss(finding console.Finding) (lost int) {
+	command := regexp.MustCompile("`kai ([^`]+)`").FindStringSubmatch(finding.Fix)
+	if command == nil {
+		tr.t.Fatalf("the advice has no command: %s", finding.Fix)
+	}
+	refused := keysOf(tr.keys.judge(tr.victim).refused)
+	tr.mustKai(append(strings.Fields(command[1]), "--admin", tr.victim.admin())...)
+	tr.note("ran %s", command[0])
+	return tr.rewriteLost(func(key string) bool { return slices.Contains(refused, key) })
+}
+
+// replaceDirectory follows the advice of a node that refuses to start.
+func (tr *diskTrial) replaceDirectory() (lost int) {
+	tr.victim.kill()
+	if tr.peers == nil && !strings.Contains(tr.lastRun(), "kai export --from") {
+		tr.t.Errorf("the node ends without saying how to save the only copy: %s", tr.victim.tail(1))
+	}
+	aside := filepath.Join(tr.dir, "aside")
+	tr.must(os.Rename(tr.victim.data, aside))
+	tr.killAll()
+	tr.setOnAll("KAI_REPLACE_AFTER=5s") // the default would only make the trial wait
+	tr.mustStart(tr.nodes...)
+	tr.note("replaced the directory")
+	if tr.peers != nil {
+		eventually(tr.t, 3*slow, "the new node has its partitions", func() error { return tr.balanced(tr.replicas()) })
+		return 0
+	}
+	tr.newCluster = true
+	export := tr.exportDirectories(aside)
+	mustData(tr.t, tr.victim.client(), export.lines, "import", "-")
+	return tr.rewriteLost(export.announces)
+}
+
+// rewriteLost writes the keys again that have a wrong state, and returns their number. Each must be announced.
+func (tr *diskTrial) rewriteLost(announced func(key string) bool) int {
+	var changes []keyChange
+	v := tr.keys.judge(tr.victim)
+	for i, key := range keysOf(v.wrong) {
+		if !announced(key) {
+			tr.t.Fatalf("a loss was not announced: %s", v.wrong[i])
+		}
+		changes = append(changes, keyChange{"set", key, 30})
+	}
+	tr.must(tr.keys.write(tr.victim, 200, changes))
+	tr.note("%d records are lost", len(changes))
+	return len(changes)
+}
+
+// keysOf returns the keys of the entries of a keyVerdict.
+func keysOf(entries []string) (keys []string) {
+	for _, entry := range entries {
+		key, _, _ := strings.Cut(entry, ": ")
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+// directoryExport is the result of kai export --from.
+type directoryExport struct {
+	lines    string
+	doubtful [sweepPartitions]bool
+	lost     int
+}
+
+func (e directoryExport) announces(key string) bool {
+	return e.doubtful[ring.PartitionOf(ring.Hash([]byte(key)), sweepPartitions)]
+}
+
+// exportDirectories also checks the export: a key may be wrong only in a partition that the command has listed.
+func (tr *diskTrial) exportDirectories(dirs ...string) (e directoryExport) {
+	lines, messages, code := exportFrom(tr.t, dirs...)
+	listed := regexp.MustCompile(`may be incomplete or stale: ([0-9,-]+)`).FindStringSubmatch(messages)
+	if (code == 0) != (listed == nil) {
+		tr.t.Fatalf("kai export exits with %d: %s", code, messages)
+	}
+	if listed != nil {
+		for span := range strings.SplitSeq(listed[1], ",") {
+			var first, last int
+			_, _ = fmt.Sscanf(span, "%d-%d", &first, &last) // a single partition has no last
+			for p := first; p <= max(first, last); p++ {
+				e.doubtful[p] = true
+			}
+		}
+	}
+	v := tr.keys.judgeExport(tr.t, lines)
+	for i, key := range keysOf(v.wrong) {
+		if !e.announces(key) {
+			tr.t.Fatalf("the export has not announced %s: %s", v.wrong[i], messages)
+		}
+	}
+	e.lines, e.lost = lines, len(v.wrong)
+	return e
+}
