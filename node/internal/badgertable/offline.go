@@ -38,12 +38,12 @@ func OpenOffline(dataDir string, summaries byte) (*Offline, error) {
 	o.noteDamage(err)
 	var tables []string
 	for _, e := range entries {
-		switch name := filepath.Join(dir, e.Name()); filepath.Ext(name) {
-		case ".sst":
+		switch name := filepath.Join(dir, e.Name()); {
+		case strings.HasSuffix(name, ".sst"):
 			tables = append(tables, name)
-		case ".loss":
+		case strings.HasSuffix(name, lossSuffix):
 			o.noteDamage(fmt.Errorf("the node stopped while it was removing damage: see %s", name))
-		case ".mem":
+		case strings.HasSuffix(name, ".mem"), strings.HasSuffix(name, ".mem"+asideSuffix): // a start has cut that log
 			log, err := openMemLog(name, summaries)
 			o.noteDamage(err)
 			if log != nil {

@@ -4,6 +4,7 @@ package offline
 import (
 	"context"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -86,6 +87,7 @@ func (x *export) open(ctx context.Context) error {
 			return unreadable(path, err)
 		}
 		x.dirs = append(x.dirs, d)
+		debug.FreeOSMemory() // the buffer for its log segments may have taken 128 MiB
 		if aside := d.setAside(); aside != "" {
 			x.report.notef("%s is not included: it holds an earlier generation, and needs an export of its own", aside)
 		}

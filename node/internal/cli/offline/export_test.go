@@ -100,7 +100,7 @@ func stories() []story {
 		{"an expiry", "", []disk{a, {node: "b", state: expired}}, ""},
 		{"one of three", "", []disk{a}, "older?"},
 		{"one node twice", "", []disk{a, a}, "older?"},
-		{"a damaged copy", "offline.Intact", []disk{a, {node: "b", state: newer, removed: "table"}}, "older?"},
+		{"a damaged copy", "offline.Intact", []disk{a, {node: "b", state: newer, removed: "table"}}, "newer?"},
 		{"a damaged third copy", "", []disk{a, b, {node: "c", removed: "table"}}, "newer"},
 		{"a lost value", "", []disk{a, {node: "b", state: newer, removed: "blobs"}}, "?"},
 		{"a lost value with a copy", "", []disk{{node: "a", state: newer, removed: "blobs"}, b}, "newer"},
