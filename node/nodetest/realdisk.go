@@ -51,6 +51,7 @@ func (d *realDisk) open(o store.Options, m *mood) (*realVolume, error) {
 	o.MaxRecordBytes, o.CacheBytes, o.OverlayBytes, o.HeadroomBytes, o.QueueBytes = 4<<10, 64<<10, 32<<10, 0, 64<<10
 	o.SegmentBytes, o.MemTableBytes, o.MemTables, o.ReserveBytes, o.BlobBytes = 16<<10, 16<<10, 1, -1, 64
 	o.Bases.MinBytes, o.Bases.FileBytes = 1, 512
+	o.Salvage = false // no scenario damages the disk, so a start must not pass over what a crash has left
 	s, err := store.Open(o)
 	if err != nil {
 		return nil, err
