@@ -60,6 +60,7 @@ func (tr *diskTrial) flipBit(file string, offset, bit int) {
 func TestDiskSweepBitFlips(t *testing.T) {
 	const flips = 300
 	s, rng := newDiskSweep(t, 1), rand.New(rand.NewPCG(seed(t), 0))
+	s.slots = make(chan struct{}, 2*concurrentTrials) // these trials write little
 	var (
 		trials       sync.WaitGroup
 		mu           sync.Mutex

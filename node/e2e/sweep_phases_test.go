@@ -304,6 +304,9 @@ func (tr *phaseTrial) play(fault diskFault, orderly bool) (struck bool) {
 
 	tr.end(orderly)
 	healthyLog()
+	if tr.phase.image == sealedImage {
+		tr.setOnAll("KAI_DRAIN_TIMEOUT=1m") // the next stop must have the time to hibernate
+	}
 	tr.must(tr.revive())
 	tr.mustBeReady()
 	tr.checkNothingLost("after a restart")
