@@ -67,10 +67,13 @@ func TestDiskSweepBitFlips(t *testing.T) {
 		ran, serving int
 	)
 	byKind, nodeCosts, exportCosts := map[string]int{}, map[int]int{}, map[int]int{}
-	for _, image := range []*diskImage{stoppedImage, killedImage} {
-		used := s.newTrial(t).usedBytesOf(image)
+	images, used := []*diskImage{stoppedImage, killedImage}, map[*diskImage]usedBytes{}
+	for _, image := range images {
+		used[image] = s.newTrial(t).usedBytesOf(image)
+	}
+	for _, image := range images {
 		for i := range flips / 2 {
-			file, offset := used.pick(rng)
+			file, offset := used[image].pick(rng)
 			bit := rng.IntN(8)
 			trial := func(tr *diskTrial) {
 				tr.faultyLog()
