@@ -23,8 +23,8 @@ func (e *episode) recoverWithoutLoss() error {
 	return e.awaitReady(e.launch(e.Size, time.Second)...)
 }
 
-// rareRounds leaves a story's last writes to the stop.
-func rareRounds(p *Plan) {
+// lateLog leaves a story's last writes to the stop.
+func lateLog(p *Plan) {
 	persistentDisks(p)
 	p.BackupContinuous, p.Quiet = time.Minute, true
 }
@@ -79,11 +79,11 @@ var orderlyStops = []struct {
 	story  func(*episode) error
 	mutant string
 }{
-	{"in turn", rareRounds, stopInTurn, "drain.FinishLog"},
-	{"five nodes", func(p *Plan) { rareRounds(p); fiveMachines(p) }, stopInTurn, "drain.FinishLog"},
-	{"under load", rareRounds, stopUnderLoad, "drain.FreezeBeforeFinish"},
-	{"after a crash", rareRounds, stopAfterACrash, "continuous.FinishScans"},
-	{"killed", func(p *Plan) { rareRounds(p); p.DrainTimeout = time.Minute }, killDuringTheFinalSnapshot,
+	{"in turn", lateLog, stopInTurn, "drain.FinishLog"},
+	{"five nodes", func(p *Plan) { lateLog(p); fiveMachines(p) }, stopInTurn, "drain.FinishLog"},
+	{"under load", lateLog, stopUnderLoad, "drain.FreezeBeforeFinish"},
+	{"after a crash", lateLog, stopAfterACrash, "continuous.FinishScans"},
+	{"killed", func(p *Plan) { lateLog(p); p.DrainTimeout = time.Minute }, killDuringTheFinalSnapshot,
 		"drain.FinishFirst"},
 }
 
@@ -100,7 +100,7 @@ func TestMutantsOfOrderlyStops(t *testing.T) {
 }
 
 func TestOrderlyStopDoesNotWaitForABucketThatHangs(t *testing.T) {
-	tell(t, rareRounds, func(e *episode) error {
+	tell(t, lateLog, func(e *episode) error {
 		e.setAll(e.all()[0])
 		heal, began := during(&e.outages.silent), e.now()
 		e.stopAll()
