@@ -29,7 +29,8 @@ func (c *stoppedCluster) finish(snapshotCut time.Time) (keys []string, finishErr
 		c.t.Fatal(err)
 	}
 	var mu sync.Mutex
-	_, err = p.Read(ctx, func(int) bool { return true }, false, func(_ context.Context, _ int, all []backup.Item) error {
+	every := func(int) bool { return true }
+	_, err = p.Read(ctx, every, false, func(_ context.Context, _ int, all []backup.Item) error {
 		mu.Lock()
 		defer mu.Unlock()
 		for _, it := range all {

@@ -16,8 +16,8 @@ const (
 	supersededName = "superseded"
 	// supersedingName has them while they are moved. Its presence means that the directory must not be opened.
 	supersedingName = "superseded.new"
-	// neededName marks data that was set aside and may hold the only copy of some writes. All data starts with the mark,
-	// because the node can be superseded again before it has learned whether that is so.
+	// neededName marks data that was set aside and may hold the only copy of some writes. All data starts with the
+	// mark, because the node can be superseded again before it has learned whether that is so.
 	neededName = "needed"
 	// earlierName holds such data inside the data that was set aside next.
 	earlierName = "earlier"
