@@ -124,6 +124,11 @@ func (tr *errorTrial) meet(failure string, n *node, timeout int, cause func()) {
 				return err
 			}
 		}
+		if failure == noQuorumClose && p.name == "PHP memcache" {
+			// At a reset, its binary protocol parses the previous reply again. That matters if it was a write's.
+			_, err := p.expect("stored", "set", p.key(failure+"set"), "old")
+			return err
+		}
 		return nil
 	})
 	cause()
