@@ -18,8 +18,8 @@ const (
 	startsName   = "starts.json"
 )
 
-const lostFileAdvice = "restore the file from a copy, or move the data directory aside to start as a new node. " +
-	"Keep the directory if it may hold the only copy of some data: kai export --from DIR FILE reads it"
+const lostFileAdvice = "restore this node's own file from a copy, or move the data directory aside to start as a " +
+	"new node. Keep the directory if it may hold the only copy of some data: kai export --from DIR FILE reads it"
 
 // CheckFounded fails unless dir names its cluster. Call it for a node that has served, which would otherwise bootstrap
 // another cluster on top of its records.
@@ -97,7 +97,10 @@ func readJSON(path string, v any) (found bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if err := json.Unmarshal(b, v); err != nil {
+	if _, err = verifyChecksum(b); err == nil {
+		err = json.Unmarshal(b, v)
+	}
+	if err != nil {
 		return false, fmt.Errorf("%s is damaged: %w; %s", path, err, lostFileAdvice)
 	}
 	return true, nil
@@ -105,7 +108,10 @@ func readJSON(path string, v any) (found bool, err error) {
 
 // writeJSON replaces the file atomically and durably.
 func writeJSON(path string, v any) error {
-	b, err := json.MarshalIndent(v, "", "  ")
+	b, err := json.Marshal(v)
+	if err == nil {
+		b, err = json.MarshalIndent(json.RawMessage(withChecksum(b)), "", "  ")
+	}
 	if err != nil {
 		return err
 	}

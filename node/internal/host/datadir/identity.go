@@ -58,6 +58,9 @@ func OpenIdentity(dir string) (Identity, error) {
 	case len(id.Node) != 16:
 		return id, fmt.Errorf("%s holds no valid node id; %s", id.path, lostFileAdvice)
 	}
+	if err := protectFounding(dir, id.Node); err != nil {
+		return id, err
+	}
 	id.Boot++
 	id.Process = 1 + mathrand.Uint64N(math.MaxUint64)
 	return id, writeJSON(id.path, id)
