@@ -191,9 +191,7 @@ func eachValidEntry(seq uint64, buf []byte, fn func(e *entry, offset uint32) boo
 	if len(buf) < segmentHeaderLen {
 		return
 	}
-	header := [segmentHeaderLen]byte(buf)
-	binary.LittleEndian.PutUint64(header[16:], seq) // so that no entry of another segment is valid
-	seed := seedOf(header[:])
+	seed := offlineSeed(seq, buf)
 	for at := segmentHeaderLen; at+entryHeaderLen <= len(buf); at += 8 {
 		if binary.LittleEndian.Uint32(buf[at+8:]) != uint32(at) {
 			continue

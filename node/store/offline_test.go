@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -24,7 +25,13 @@ func layeredDirectory(t *testing.T) (dir string, want partitionRecords) {
 	withBlobs(&opts)
 	rng, n := rand.New(rand.NewPCG(1, 2)), uint64(1)
 	for run := range 3 {
-		s, stop := running(t, opts)
+		s, err := Open(opts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		ran := make(chan error, 1)
+		go func() { ran <- s.Run(ctx) }()
 		if run == 0 {
 			moved := map[string]uint64{}
 			for i := range 60 {
@@ -65,11 +72,15 @@ func layeredDirectory(t *testing.T) (dir string, want partitionRecords) {
 			meta(t, s, "last", "its batch marks the others as durable")
 			s.noteLogEnd(new(position))
 			s.Abort()
-			s.applyMu.Lock()
-			dir = copyDir(t, opts.Dir)
-			s.applyMu.Unlock()
 		}
 		stop()
+		err = <-ran
+		if run == 2 { // nothing renames files any more, and Close has not flushed the table yet
+			dir = copyDir(t, opts.Dir)
+		}
+		if err := errors.Join(err, s.Close()); err != nil {
+			t.Fatal(err)
+		}
 	}
 	return dir, want
 }
@@ -165,6 +176,22 @@ func TestOfflineAnnouncesEveryLoss(t *testing.T) {
 		check("removed", os.Remove(name))
 		if cost := check("restored", os.WriteFile(name, content, 0o600)); cost > 0 {
 			t.Fatalf("%d records are lost without damage", cost)
+		}
+	}
+}
+
+func TestOfflineReadsASegmentWithoutItsHeader(t *testing.T) {
+	dir, want := layeredDirectory(t)
+	for name, content := range contentsOfFiles(t, filepath.Join(dir, "log")) {
+		clear(content[:min(len(content), segmentHeaderLen)])
+		if err := os.WriteFile(name, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	found, _ := readOffline(t, dir)
+	for p := range want {
+		if !maps.Equal(found[p], want[p]) {
+			t.Errorf("partition %d differs, with %d of %d records", p, len(found[p]), len(want[p]))
 		}
 	}
 }
