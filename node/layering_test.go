@@ -100,10 +100,11 @@ var allowedImports = map[string]string{
 	"node/internal/cli/bundle":      "console membership oneline",
 	"node/internal/cli/adminclient": "config console secure",
 	"node/internal/host/systemd":    "",
-	"node/internal/cli/offline":     "bootstrap cluster datadir placement progress record replica replicas ring store",
-	"node/internal/cli/moveplan":    "",
-	"node/internal/cli/kube":        "",
-	"node/internal/cli/demo":        "console",
+	"node/internal/cli/offline": "bootstrap cluster datadir membership placement progress record replica replicas " +
+		"ring store",
+	"node/internal/cli/moveplan": "",
+	"node/internal/cli/kube":     "",
+	"node/internal/cli/demo":     "console",
 
 	"node":                        anything,
 	"node/internal/member":        anything,

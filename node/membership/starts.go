@@ -79,6 +79,17 @@ func readStarts(file StartsFile) (list []storedStart, err error) {
 	return list, nil
 }
 
+// StoredBoots returns the latest boot count that a data directory knows of each node. It has one for its own node only
+// if peers have rejected it.
+func StoredBoots(file StartsFile) (map[ring.NodeID]uint64, error) {
+	list, err := readStarts(file)
+	boots := make(map[ring.NodeID]uint64, len(list))
+	for _, s := range list {
+		boots[s.Node] = s.Boot
+	}
+	return boots, err
+}
+
 // loadStarts restores the stored starts. It fails if peers have rejected this directory before: they may all be down
 // now, and further starts would raise its count above theirs.
 func (m *Membership) loadStarts() error {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"kai/node/internal/host/datadir"
+	"kai/node/membership"
 	"kai/node/ring"
 	"kai/node/store"
 )
@@ -22,6 +23,9 @@ type directory struct {
 	node     ring.NodeID    // empty if unknown
 	founding *ring.Founding // nil if unknown
 	unloaded map[ring.Partition]bool
+	// boot is the node's boot count, and seen has those that it has stored of its peers.
+	boot uint64
+	seen map[ring.NodeID]uint64
 	// doubt is why none of its partitions counts as intact.
 	doubt error
 }
@@ -49,9 +53,11 @@ func openDirectory(path string) (*directory, error) {
 
 // readIdentity finds the node and its cluster. The records are readable without them.
 func (d *directory) readIdentity() error {
-	node, nodeErr := datadir.ReadNodeID(d.path)
+	id, nodeErr := datadir.ReadIdentity(d.path)
 	state, err := datadir.FoundingStore(d.path).Load()
-	for _, err := range []error{nodeErr, err} {
+	seen, seenErr := membership.StoredBoots(datadir.StartsFile(d.path)) // as for a node, a damaged file is empty
+	d.seen = seen
+	for _, err := range []error{nodeErr, err, seenErr} {
 		if errors.Is(err, fs.ErrPermission) {
 			return err
 		}
@@ -62,7 +68,7 @@ func (d *directory) readIdentity() error {
 		d.distrust(errors.New("founding.json is damaged or names no cluster"))
 	}
 	if nodeErr == nil {
-		d.node = node
+		d.node, d.boot = id.Node, id.Boot
 	} else {
 		d.distrust(errors.New("node.json is damaged or missing"))
 	}
@@ -77,6 +83,12 @@ func isUsable(f *ring.Founding) bool {
 	return f.Partitions > 0 && f.Partitions <= 1<<16 && f.Partitions&(f.Partitions-1) == 0
 }
 
+// isRolledBack reports whether peers have rejected d, or whether one of all knows a later start of its node.
+func (d *directory) isRolledBack(all []*directory) bool {
+	_, rejected := d.seen[d.node]
+	return rejected || slices.ContainsFunc(all, func(other *directory) bool { return other.seen[d.node] > d.boot })
+}
+
 func (d *directory) distrust(why error) { d.doubt = cmp.Or(d.doubt, why) }
 
 // PutMeta refuses the write. It lets the node's own code read the directory's named values.
@@ -86,8 +98,10 @@ func (d *directory) PutMeta(_ string, _ []byte, done interface{ Committed(error)
 
 // setAside returns the directory with the data that the node has set aside, or "".
 func (d *directory) setAside() string {
-	if path := filepath.Join(d.path, "superseded"); datadir.HoldsNode(path) {
-		return path
+	for _, name := range []string{"superseded", "earlier"} {
+		if path := filepath.Join(d.path, name); datadir.HoldsNode(path) {
+			return path
+		}
 	}
 	return ""
 }

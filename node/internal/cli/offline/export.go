@@ -3,6 +3,7 @@ package offline
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"slices"
@@ -112,6 +113,9 @@ func (x *export) findCluster() error {
 		if d.founding == nil {
 			return fmt.Errorf("cannot tell whether %s belongs to the same cluster: %w; leave it out, "+
 				"or give a copy of it the founding.json of %s", d.path, d.doubt, x.dirs[first].path)
+		}
+		if d.isRolledBack(x.dirs) {
+			d.distrust(errors.New("it was rolled back or is an old copy, and may lack later writes and deletions"))
 		}
 		var err error
 		d.unloaded, err = bootstrap.Unloaded(d.Meta, x.founding, x.initial, d.node)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"kai/node/internal/host/datadir"
 	"kai/node/internal/mutant"
 	"kai/node/membership"
+	"kai/node/placement"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"
@@ -32,6 +34,7 @@ type disk struct {
 	cluster  string
 	snapshot string
 	removed  string // a file that is lost
+	seen     string // a node of which it knows a later start than the one on that node's disk
 }
 
 func value(stamp record.Stamp, text string) record.Record {
@@ -67,6 +70,11 @@ func (d disk) create(t *testing.T) string {
 			ClusterID: "id" + d.cluster, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, VNodes: 1,
 			Nodes: []ring.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}}, Snapshot: d.snapshot,
 		}}))
+	if d.seen != "" {
+		starts := fmt.Appendf(nil, `[{"node_id":%q,"boot":1}]`, d.seen)
+		content := fmt.Appendf(nil, `{"starts":%s,"crc32":%d}`, starts, crc32.ChecksumIEEE(starts))
+		err = errors.Join(err, datadir.StartsFile(dir).Save(content))
+	}
 	if d.removed != "" {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, d.removed)))
 	}
@@ -107,6 +115,9 @@ func stories() []story {
 		{"no cluster", "", []disk{{node: "a", state: older, removed: "founding.json"}}, "older?"},
 		{"a former member", "offline.Members", []disk{{node: "a"}, {node: "b"}, {node: "d", state: older}}, ""},
 		{"an old copy", "offline.Purged", []disk{a, {node: "b", meta: purged}, {node: "c", meta: purged}}, ""},
+		{"a rejected directory", "", []disk{a, {node: "b", seen: "b"}}, "older?"},
+		{"a rolled-back directory", "offline.RolledBack", []disk{a, {node: "b", seen: "a"}}, "older?"},
+		{"a rolled-back third directory", "", []disk{a, b, {node: "c", seen: "a"}}, "newer"},
 		{"an old copy of two", "", []disk{a, {node: "b", meta: purged}}, "older?"},
 		{"a write missed before a purge", "",
 			[]disk{{node: "a", state: older, meta: purged}, {node: "b", meta: purged}}, "older"},
@@ -157,6 +168,25 @@ func TestMutants(t *testing.T) {
 			t.Run(s.mutant, func(t *testing.T) {
 				mutant.Catch(t, "the export is", func() error { return s.play(t) }, s.mutant)
 			})
+		}
+	}
+}
+
+func TestExportNamesWhatItLeavesOut(t *testing.T) {
+	epoch, _ := placement.RecoveredEpoch(1, 0)
+	recovered := placement.AppendConfiguration(nil, ring.Configuration{Epoch: epoch, Members: []ring.NodeID{"a"}})
+	survivor := disk{node: "a", meta: map[string][]byte{replica.ConfigurationName(0): recovered}}.create(t)
+	lost, earlier := disk{node: "b", state: value(1, "lost")}.create(t), filepath.Join(survivor, "earlier")
+	if err := os.Rename(disk{node: "c"}.create(t), earlier); err != nil {
+		t.Fatal(err)
+	}
+	report, err := Export(t.Context(), Options{Dirs: []string{survivor, lost}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, dir := range []string{lost, earlier} {
+		if got := strings.Join(report.Warnings(), "\n"); !strings.Contains(got, dir+" is not included") {
+			t.Errorf("the warnings do not name %s: %q", dir, got)
 		}
 	}
 }

@@ -23,6 +23,8 @@ type source struct {
 	doubt error // why the copy may lack what its node has acknowledged
 	// purged is the ballot up to which the node may have purged tombstones.
 	purged record.Ballot
+	// epoch is that of the configuration which the node has stored, or 0.
+	epoch uint32
 }
 
 func (s *source) ballot() record.Ballot { return record.PeekBallot(s.scan.Head()) }
@@ -54,7 +56,7 @@ func (x *export) newMerge(p ring.Partition) *merge {
 			m.conf = conf
 		}
 		purged, fenceErr := replica.StoredPurgeFence(d.Meta, p)
-		s := &source{dir: d, purged: purged, doubt: cmp.Or(d.doubt, err, fenceErr)}
+		s := &source{dir: d, purged: purged, epoch: conf.Epoch, doubt: cmp.Or(d.doubt, err, fenceErr)}
 		if d.unloaded[p] {
 			s.doubt = errUnloaded
 		}
@@ -71,6 +73,7 @@ func (m *merge) run(ctx context.Context) error {
 		}
 	}
 	if m.covered(nil) { // former members may still have keys that were deleted since
+		m.noteGivenUp()
 		m.sources = slices.DeleteFunc(m.sources, func(s *source) bool { return !m.conf.Has(s.dir.node) })
 	}
 	if err := m.eachKey(ctx, m.exportKey); err != nil {
@@ -198,6 +201,19 @@ func (m *merge) readValue(holders []*source, r *record.Record) bool {
 	m.doubtful = true
 	m.report.Skipped++
 	return false
+}
+
+// noteGivenUp names the copies that a recovery has done without. Unlike a move, it may have lost their last writes.
+func (m *merge) noteGivenUp() {
+	for _, s := range m.sources {
+		if m.conf.Has(s.dir.node) || ring.Generation(s.epoch) == ring.Generation(m.conf.Epoch) {
+			continue
+		}
+		if s.dir.Scan(m.p).Key() != nil {
+			m.report.add(m.p, s.dir.path+" is not included: kai recover has given it up; export it separately for "+
+				"the writes that the recovery may have lost")
+		}
+	}
 }
 
 func (m *merge) noteMissingMembers() {
