@@ -165,4 +165,11 @@ func TestClientsMoveChecksTheSetUp(t *testing.T) {
 	m.mustRefuse(m.steps[switchToKai].command, "a server has restarted")
 	m.mustApply("get", "session", 200, m.kai.client())
 	m.mustRunOn(m.proxies[0], strings.TrimSpace(m.steps[switchToKai].command)+" --max-extra-percent 70")
+
+	m.mustApply("set", "bypass", 10, m.caches...)
+	m.mustRefuse(m.steps[finishMove].command, "bypassed the proxies")
+	for _, step := range []int{goBack, switchToKai, finishMove} {
+		m.mustRun(step)
+	}
+	m.mustApply("get", "bypass", 10, m.kai.client())
 }

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 )
 
 // TestClientsLeaveMemcached switches back and forth while clients of both proxies increment one counter. An
@@ -74,25 +76,29 @@ func TestClientsLeaveMemcached(t *testing.T) {
 	}
 }
 
-// TestClientsMoveKeepsPipelinesInOrder has a source lose the cached stage in the middle of pipelines, so that some
-// requests must ask Kai for it while later ones need not.
+// TestClientsMoveKeepsPipelinesInOrder makes one write wait for the stage from Kai, while the next finds it cached.
 func TestClientsMoveKeepsPipelinesInOrder(t *testing.T) {
 	m := newMove(t, "pymemcache")
 	m.begin()
-	cl := mustConnect(t, m.proxies[0].addr)
-	for round := range 20 {
-		key, want := fmt.Sprint("list", round), ""
-		sendLine(cl, "set "+key+" 0 0 0\r\n\r\n")
-		for i := range 50 {
-			want += fmt.Sprint(i % 10)
-			if _, err := fmt.Fprintf(cl.nc, "append %s 0 0 1 noreply\r\n%d\r\n", key, i%10); err != nil {
-				t.Fatal(err)
-			}
-			m.ask(m.caches[i%2], "delete kai-move:copying\r\n")
-			m.ask(m.proxies[1].addr, "mg "+key+" s\r\n") // caches the stage again
+	cl, source := mustConnect(t, m.proxies[0].addr), mustConnect(t, m.caches[0])
+	if !readRecord(t, source, "probe0").exists {
+		source = mustConnect(t, m.caches[1])
+	}
+	write := func(value string) {
+		if _, err := fmt.Fprintf(cl.nc, "append probe0 0 0 1 noreply\r\n%s\r\n", value); err != nil {
+			t.Fatal(err)
 		}
-		if got := readRecord(t, cl, key); got.value != want {
-			t.Fatalf("%s is %q", key, got.value)
-		}
+		time.Sleep(200 * time.Millisecond) // if the proxy is slower, the test only misses the race
+	}
+	const cacheKey = "kai-move:copying"
+	cached := readRecord(t, source, cacheKey).value
+	sendLine(source, "delete "+cacheKey+"\r\n")
+	m.kai.signal(syscall.SIGSTOP)
+	write("1")
+	sendLine(source, fmt.Sprintf("set %s 0 0 %d\r\n%s\r\n", cacheKey, len(cached), cached))
+	write("2")
+	m.kai.signal(syscall.SIGCONT)
+	if got := readRecord(t, cl, "probe0"); got.value != "12" {
+		t.Errorf("the value is %v", got)
 	}
 }

@@ -92,6 +92,9 @@ If the comparison fails, memcached stays in charge.`,
 	})
 	s.needProxies("host:port of any one proxy")
 	return s.runs(func(ctx context.Context, m *datactl.Move) error {
+		if len(s.proxies) > 1 {
+			return failed{exitUsage, errors.New("give one --proxy: the switch acts on all of them")}
+		}
 		s.options.Proxy = &s.proxies[0]
 		return m.Switch(ctx, s.options)
 	})
@@ -108,10 +111,13 @@ a restart, so those are counted first, unless --max-extra-percent is 100.`,
 }
 
 func (a app) moveFinishCommand() *cobra.Command {
-	return a.newMoveStep(&cobra.Command{
+	s := a.newMoveStep(&cobra.Command{
 		Use: "finish", Short: "Stop writing to memcached", Example: "  kai move finish",
-		Long: "Make the proxies use Kai alone. Clients may then connect to Kai. There is no way back.",
-	}).runs(func(ctx context.Context, m *datactl.Move) error { return m.Finish(ctx) })
+		Long: `Check that Kai has every record of memcached, and make the proxies use Kai alone.
+Clients may then connect to Kai. There is no way back.`,
+	})
+	force := s.cmd.Flags().Bool("force", false, "do not read memcached, and give up what only it has")
+	return s.runs(func(ctx context.Context, m *datactl.Move) error { return m.Finish(ctx, s.options, *force) })
 }
 
 func (a app) moveStatusCommand() *cobra.Command {

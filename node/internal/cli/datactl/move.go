@@ -79,7 +79,7 @@ func (m *Move) Check(ctx context.Context, proxies []Server, o CompareOptions) er
 // Switch puts Kai in charge once it has every acknowledged write. It repairs through o.Proxy.
 func (m *Move) Switch(ctx context.Context, o CompareOptions) error {
 	if m.State.Stage == moveplan.Switched {
-		return nil
+		return m.requireNoBypass(ctx, o)
 	}
 	if err := m.require("a switch", moveplan.Copying, moveplan.Switching); err != nil {
 		return err
@@ -138,12 +138,33 @@ func (m *Move) Back(ctx context.Context, o CompareOptions) error {
 	return m.enter(ctx, moveplan.Copying)
 }
 
-// Finish ends the copies to memcached. It does not need the sources.
-func (m *Move) Finish(ctx context.Context) error {
+// Finish ends the copies to memcached. With force, it does not read the sources.
+func (m *Move) Finish(ctx context.Context, o CompareOptions, force bool) error {
 	if err := m.require("finishing", moveplan.Switched, moveplan.Finished); err != nil {
 		return err
 	}
+	if m.State.Stage == moveplan.Switched && !force {
+		if err := m.requireNoBypass(ctx, o); err != nil {
+			return err
+		}
+	}
 	return m.enter(ctx, moveplan.Finished)
+}
+
+// requireNoBypass fails if memcached has a record that Kai lacks although it is in charge.
+func (m *Move) requireNoBypass(ctx context.Context, o CompareOptions) error {
+	o.Proxy = nil // a repair would erase that record
+	err := m.with(ctx, o, func(ctx context.Context, c *comparison) error {
+		if err := c.compareSources(ctx); err != nil || c.counts.Different == 0 {
+			return err
+		}
+		return fmt.Errorf("memcached differs in %d of its keys, because a client has bypassed the proxies or a write "+
+			"has failed; run kai move back, point all clients at the proxies, and switch again", c.counts.Different)
+	})
+	if err != nil {
+		return fmt.Errorf("%w; to give up what only memcached has, run kai move finish --force", err)
+	}
+	return nil
 }
 
 func (m *Move) require(step string, stages ...moveplan.Stage) error {

@@ -103,6 +103,19 @@ var moveStories = map[string]struct {
 		switchNow := func(f *fakeMove) { f.setStage(moveplan.Switched) }
 		return newFakeMove(t, moveplan.Copying, switchNow).refusesImport(true, `stage "switched"`)
 	}},
+	"datactl.IgnoreBypass": {"not refused", func(t *testing.T) error {
+		f := newFakeMove(t, moveplan.Switched, nil)
+		f.source.put("a", fakeItem{value: "2", ttl: -1})
+		m, err := f.to.OpenMove(t.Context())
+		if err != nil {
+			return err
+		}
+		defer m.Close()
+		if m.Switch(t.Context(), f.options) == nil || m.Finish(t.Context(), f.options, false) == nil {
+			return errors.New("a step was not refused")
+		}
+		return m.Finish(t.Context(), f.options, true)
+	}},
 	"datactl.DeleteAnyShare": {"the repair went on", func(t *testing.T) error {
 		const keys = 100
 		f := newFakeMove(t, "", func(f *fakeMove) { // the source restarts after the count

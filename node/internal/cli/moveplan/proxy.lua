@@ -41,7 +41,7 @@ function Call.new(context, handles, r)
   local number, affinity = locate(encoded and decode_base64(key) or key)
   return setmetatable({
     context = context, handles = handles, used = {}, key = key, key_flag = encoded and " b" or "",
-    source = "source" .. number, affinity = affinity, is_probe = key:find("^kai%-move:probe"),
+    source = "source" .. number, affinity = affinity, attempts = attempts, is_probe = key:find("^kai%-move:probe"),
   }, Call)
 end
 
@@ -105,7 +105,8 @@ function Call:still_in(epoch) return select(2, self:state_in_kai()) == epoch end
 -- reads the target's cas token first, so it cannot overwrite a newer copy, or a write of the next epoch.
 function Call:copy(from, to, epoch)
   local conflicts = 0
-  for _ = 1, attempts do
+  while self.attempts > 0 do
+    self.attempts = self.attempts - 1
     local held = self:meta(to, "mg", "c u")
     local token = held:match("^HD c(%d+)")
     if not token and not held:find("^EN") then return false end
@@ -173,6 +174,9 @@ function Call:route(r)
   mcp.stat(1, 1)
   local stage_now, epoch_now = self:state()
   if stage_now == "copying" and epoch_now == epoch then return reply end -- a switch will find and repair the key
+  if stage_now == "switched" and epoch_now ~= epoch then -- or the write would look as if it had bypassed the proxies
+    self:copy("kai", self.source, epoch_now)
+  end
   return "SERVER_ERROR the write has not reached both memcached and Kai (outcome unknown)\r\n"
 end
 
