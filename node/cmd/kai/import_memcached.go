@@ -85,6 +85,7 @@ func (a app) importMemcached(
 	if target, err = target.Greet(ctx); err != nil {
 		return counts, err
 	}
+	source.KeepLRU = opts.Missing // the way to import while applications write, and so cause evictions
 	opts.From = source
 	shift := source.ShiftTo(target)
 	a.noteShift(shift, source.Addr, target.Addr)

@@ -42,6 +42,9 @@ type Server struct {
 	User, Password string
 	// IsSource means that the flags of kai import --from-memcached configure the server, so errors name those.
 	IsSource bool
+	// KeepLRU makes bulk reads leave the eviction order of a memcached alone, if its release allows that. Such a read
+	// claims the recache of a stale value, which a classic get does not.
+	KeepLRU bool
 	// exactListing makes a listing fail if the server has only a method that can miss keys.
 	exactListing bool
 	traits

@@ -31,6 +31,7 @@ type traits struct {
 	ahead         int64
 	isKai         bool
 	hasLibevent   bool
+	canPeek       bool
 	isProxy       bool // memcached's own, which lists none of its backends' keys
 	starting      bool // it holds requests until it can serve them
 	latencyBudget time.Duration
@@ -72,6 +73,8 @@ func (c *conn) readTraits() (traits, error) {
 		switch n, err := strconv.ParseInt(value, 10, 64); {
 		case name == "kai_version":
 			t.isKai = true
+		case name == "version":
+			t.canPeek = releaseCanPeek(value)
 		case name == "libevent":
 			t.hasLibevent = true
 		case name == "proxy_conn_requests":

@@ -199,7 +199,7 @@ type fetcher struct {
 }
 
 func (f *fetcher) add(l listed) {
-	if needsBase64(l.key) {
+	if needsBase64(l.key) || f.conn.server.peeks() {
 		f.single = append(f.single, l)
 	} else {
 		f.plain[string(l.key)] = l
@@ -207,15 +207,23 @@ func (f *fetcher) add(l listed) {
 }
 
 func (f *fetcher) fetch() error {
+	if f.conn.server.peeks() {
+		return f.peek()
+	}
 	if err := f.conn.requireQuorum(); err != nil {
 		return err
 	}
 	if err := f.fetchPlain(); err != nil {
 		return err
 	}
-	for ; len(f.single) > 0; f.single, f.conn.progressed = f.single[1:], true {
+	return f.fetchSingle(len(f.single), f.conn.quorumGet)
+}
+
+// fetchSingle reads the first n keys of f.single with get.
+func (f *fetcher) fetchSingle(n int, get func(listed) (Record, error)) error {
+	for ; n > 0; n, f.single, f.conn.progressed = n-1, f.single[1:], true {
 		l := f.single[0]
-		r, err := f.conn.quorumGet(l)
+		r, err := get(l)
 		switch {
 		case errors.Is(err, ErrNotFound):
 			continue

@@ -201,6 +201,11 @@ func (c *conn) metaGet(key []byte, listedExpiry int64, moreFlags string) (Record
 	if err != nil {
 		return Record{}, err
 	}
+	return c.readRecord(line, key, listedExpiry)
+}
+
+// readRecord reads the reply to a meta get that starts with line.
+func (c *conn) readRecord(line, key []byte, listedExpiry int64) (r Record, err error) {
 	words := bytes.Split(line, []byte(" "))
 	if string(words[0]) == "EN" {
 		return Record{}, ErrNotFound
@@ -208,7 +213,7 @@ func (c *conn) metaGet(key []byte, listedExpiry int64, moreFlags string) (Record
 	if string(words[0]) != "VA" || len(words) < 4 {
 		return Record{}, &ReplyError{string(line)}
 	}
-	r := Record{Key: key}
+	r.Key = key
 	for _, word := range words[2:] {
 		n, _ := strconv.ParseInt(string(word[min(1, len(word)):]), 10, 64)
 		switch {
