@@ -159,7 +159,8 @@ func (m *Move) requireNoBypass(ctx context.Context, o CompareOptions) error {
 			return err
 		}
 		return fmt.Errorf("memcached differs in %d of its keys, because a client has bypassed the proxies or a write "+
-			"has failed; run kai move back, point all clients at the proxies, and switch again", c.counts.Different)
+			"has failed; only after a bypass, run kai move back, which gives up the keys that memcached has evicted, "+
+			"point all clients at the proxies, and switch again", c.counts.Different)
 	})
 	if err != nil {
 		return fmt.Errorf("%w; to give up what only memcached has, run kai move finish --force", err)
