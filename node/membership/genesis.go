@@ -394,7 +394,8 @@ func (g *genesis) onFounded(m message) ([]outgoing, error) {
 	case isFounder(f, g.self.ID):
 		// It cannot have been founded without this node's vote, and the vote is not on the disk.
 		return nil, fmt.Errorf("membership: cluster %s was bootstrapped with a vote of this node (%s) that is no "+
-			"longer on disk: the data directory was rolled back; give the node an empty data directory",
+			"longer on disk: the data directory was rolled back; give the node an empty data directory, "+
+			"and keep this one",
 			f.ClusterID, g.self.ID)
 	case held != nil && held.Proposer != g.self.ID:
 		// RULE: still bound. The proposer will adopt the founding, and then release this node.

@@ -207,7 +207,8 @@ func (m *Member) Register(ctx context.Context, name string) error {
 	case name != f.Name:
 		return errors.New("confirm must be the cluster's name")
 	case m.Seal.Ended() && !m.Seal.Halted():
-		return errors.New("this cluster has ended: restart the node with an empty data directory")
+		return errors.New("this cluster has ended: restart the node with an empty data directory, " +
+			"and keep the old one")
 	}
 	m.bucket.Reopen()
 	if err := m.own(f).Adopt(ctx); err != nil {

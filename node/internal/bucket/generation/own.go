@@ -150,7 +150,7 @@ func (o Own) Adopt(ctx context.Context) error {
 			err = ErrShared
 		case s.Phase == Sealed || s.Phase == TakenOver:
 			err = fmt.Errorf("generation %d of cluster %q has ended in this bucket: restart the node with an empty "+
-				"data directory", s.Number, s.Name)
+				"data directory, and keep the old one", s.Number, s.Name)
 		case s.progress() >= known:
 			if _, err := o.Read(ctx); err != nil {
 				return err

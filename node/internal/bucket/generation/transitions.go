@@ -36,7 +36,7 @@ func (s State) Register(ctx context.Context, f ring.Founding) (holder ring.Found
 		return holder, err
 	} else if seal != nil && seal.Cluster != first.Cluster {
 		return holder, fmt.Errorf("generation %d of cluster %q has already ended: restart this node with an empty "+
-			"data directory", s.Number, s.Name)
+			"data directory, and keep the old one", s.Number, s.Name)
 	}
 	return AtRegistration(s.bucket, first).Founding()
 }
