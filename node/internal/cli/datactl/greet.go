@@ -36,6 +36,8 @@ type traits struct {
 	starting      bool // it holds requests until it can serve them
 	latencyBudget time.Duration
 	nearestGets   int64
+	// nearestFallbacks counts the gets that one replica was allowed to answer, but could not.
+	nearestFallbacks int64
 }
 
 // isMemcached reports whether the server is a memcached that stores keys itself.
@@ -83,6 +85,8 @@ func (c *conn) readTraits() (traits, error) {
 			t.starting = true
 		case name == "kai_nearest_gets":
 			t.nearestGets = n
+		case name == "kai_nearest_fallbacks":
+			t.nearestFallbacks = n
 		case name == "time" && err == nil:
 			t.ahead = n - time.Now().Unix()
 		case name == "kai_latency_budget_us" && err == nil:

@@ -20,7 +20,7 @@ func (m *Move) requireQuorumReads(ctx context.Context) error {
 			return err
 		}
 		after, err := m.kai.readTraits()
-		if err == nil && after.nearestGets != before.nearestGets {
+		if err == nil && after.nearestGets+after.nearestFallbacks != before.nearestGets+before.nearestFallbacks {
 			return errors.New("the cluster serves nearest reads, which may be outdated; " +
 				"set KAI_READS=quorum until the move has finished")
 		}
