@@ -153,8 +153,12 @@ func (tr *diskTrial) awaitLogEnd() {
 func (tr *diskTrial) keepOlderCopy() string {
 	older := filepath.Join(tr.dir, "older")
 	tr.victim.pause()
-	defer tr.victim.resume()
-	tr.must(copyTree(tr.victim.data, older))
+	err := copyTree(tr.victim.data, older)
+	tr.victim.resume()
+	tr.must(err)
+	if !tr.ended() { // after a long pause, a node refuses the writes that may have waited for it
+		eventually(tr.t, slow, "the node takes writes again", func() error { return tr.setAll("last-", 1, 30) })
+	}
 	return older
 }
 
