@@ -25,7 +25,8 @@ func (tr *trial) pool(t *turn) {
 				_ = c.conn.nc.SetDeadline(time.Now().Add(time.Millisecond)) // the read fails too
 				_, err := c.conn.in.Peek(1)
 				if errors.Is(err, io.EOF) && !c.conn.awaitReset() {
-					tr.report(ruleResets, "", fmt.Sprintf("%v has not reset an idle connection", c.conn.nc.RemoteAddr()))
+					tr.report(ruleResets, "",
+						fmt.Sprintf("%v has not reset an idle connection", c.conn.nc.RemoteAddr()))
 				}
 				if !errors.Is(err, os.ErrDeadlineExceeded) {
 					c.disconnect()
