@@ -130,7 +130,8 @@ func (g Generation) CheckNotPruned(ctx context.Context, b *Bucket) error {
 		return err
 	}
 	return fmt.Errorf("generation %d of cluster %q has already ended, because the bucket holds generation %d: if "+
-		"KAI_BACKUP_URL and KAI_CLUSTER are right, restart this node with an empty data directory, and keep the old one",
+		"KAI_BACKUP_URL and KAI_CLUSTER are right, restart this node with an empty data directory, "+
+		"and keep the old one",
 		g.Number, g.Name, newest)
 }
 

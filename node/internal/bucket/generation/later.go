@@ -165,6 +165,7 @@ func (o Own) checkNoLater(ctx context.Context, s State) error {
 		o.Later.Hear(o.Founding, seen)
 	}
 	return fmt.Errorf("generation %d of cluster %q has already ended, because the bucket holds generation %d: if "+
-		"KAI_BACKUP_URL and KAI_CLUSTER are right, restart this node with an empty data directory, and keep the old one",
+		"KAI_BACKUP_URL and KAI_CLUSTER are right, restart this node with an empty data directory, "+
+		"and keep the old one",
 		s.Number, s.Name, last)
 }
