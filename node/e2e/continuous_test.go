@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"kai/backup/buckettest"
 	"kai/node/console"
 )
@@ -277,11 +279,18 @@ func TestContinuousBackupAfterHibernation(t *testing.T) {
 func TestContinuousBackupOutage(t *testing.T) {
 	dir := t.TempDir()
 	bucket, log := "file://"+dir, filepath.Join(dir, "log")
-	if err := os.WriteFile(log, nil, 0o600); err != nil {
+	c := start(t, 3, continuousEnv(bucket)...)    // nodes do not bootstrap beside a log that they cannot list
+	c.awaitRecoveryPoint(c.nodes[0], time.Time{}) // by the first snapshot
+	file := filepath.Join(t.TempDir(), "file")
+	if err := errors.Join(os.MkdirAll(log, 0o700), os.WriteFile(file, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	c := start(t, 3, continuousEnv(bucket)...)
-	c.awaitRecoveryPoint(c.nodes[0], time.Time{}) // by the first snapshot
+	swap := func() {
+		if err := unix.Renameat2(unix.AT_FDCWD, log, unix.AT_FDCWD, file, unix.RENAME_EXCHANGE); err != nil {
+			t.Fatal(err)
+		}
+	}
+	swap()
 	keys := c.fill(0, "kept", 100)
 	written := time.Now()
 	eventually(t, slow, "the status shows the failure", func() error {
@@ -294,9 +303,7 @@ func TestContinuousBackupOutage(t *testing.T) {
 	if point := c.awaitRecoveryPoint(c.nodes[0], time.Time{}); point.After(written) {
 		t.Errorf("the recovery point has advanced to %v without an upload", point)
 	}
-	if err := os.Remove(log); err != nil {
-		t.Fatal(err)
-	}
+	swap()
 	c.awaitRecoveryPoint(c.nodes[0], time.Now())
 	c = c.replaceFromBucket(bucket, 1)
 	mustHold(t, c.nodes[0], keys, nil)
