@@ -2,7 +2,6 @@ package badgertable
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -12,6 +11,8 @@ import (
 	"sort"
 
 	"github.com/dgraph-io/badger/v4/y"
+
+	"kai/node/internal/basefile"
 )
 
 // offlineFile is a table file of an Offline. Only the files that cursors are reading have their indexes in memory.
@@ -52,7 +53,7 @@ func openOfflineFile(name string, size int64) (*offlineFile, error) {
 	}
 	f.first = places[0].firstKey
 	if block, err := new(blockWindow).read(f, places[len(places)-1:]); err == nil {
-		f.last = block.key(block.len() - 1)
+		f.last = keyOfRow(block, block.Len()-1)
 	}
 	return f, nil
 }
@@ -89,70 +90,33 @@ func (f *offlineFile) places() (places []blockPlace, err error) {
 
 // placesWithoutIndex finds the blocks of a file by their checksums, up to the first damaged one.
 func placesWithoutIndex(data []byte) (places []blockPlace) {
-	const longestBlock, longestChecksum = 2 << 20, 1 + binary.MaxVarintLen32
-	var last offlineBlock
+	var last basefile.Block
 	from := 0
-	for to := 4; to <= min(len(data), from+longestBlock); to++ {
-		if n := binary.BigEndian.Uint32(data[to-4:]); n < 2 || n > longestChecksum {
-			continue
+	for {
+		block, length := basefile.LeadingBlock(data[from:])
+		if length == 0 {
+			break
 		}
-		if block, ok := parseOfflineBlock(data[from:to]); ok {
-			places = append(places, blockPlace{block.key(0), from, to})
-			last, from = block, to
-		}
+		places = append(places, blockPlace{keyOfRow(block, 0), from, from + length})
+		last, from = block, from+length
 	}
-	// The footer has the lengths of the index and its checksum. If they account for the rest, no block is missing.
-	indexAt := len(data)
-	for range 2 {
-		if indexAt >= 4 {
-			indexAt -= 4 + int(binary.BigEndian.Uint32(data[indexAt-4:]))
-		}
-	}
-	if places != nil && indexAt != from {
-		places = append(places, blockPlace{last.key(last.len() - 1), from, from})
+	if places != nil && indexOffset(data) != from { // the walk has ended at damage
+		places = append(places, blockPlace{keyOfRow(last, last.Len()-1), from, from})
 	}
 	return places
 }
 
-// offlineBlock is a verified block. See searchBlock for the layout.
-type offlineBlock struct{ rows, offsets []byte }
-
-func parseOfflineBlock(b []byte) (offlineBlock, bool) {
-	if !blockIsIntact(b) {
-		return offlineBlock{}, false
-	}
-	b, _ = cutTail(b)
-	end := len(b) - 4
-	if end < 0 {
-		return offlineBlock{}, false
-	}
-	start := end - 4*int(binary.BigEndian.Uint32(b[end:]))
-	if start < 0 || start == end {
-		return offlineBlock{}, false
-	}
-	return offlineBlock{b[:start], b[start:end]}, true
-}
-
-func (b offlineBlock) len() int { return len(b.offsets) / 4 }
-
-// decode reads row i into r, and reuses the memory of its key.
-func (b offlineBlock) decode(i int, r *offlineRow) {
-	end := len(b.rows)
-	if i+1 < b.len() {
-		end = int(binary.NativeEndian.Uint32(b.offsets[4*i+4:]))
-	}
-	row := b.rows[binary.NativeEndian.Uint32(b.offsets[4*i:]):end]
-	shared, rest := int(binary.NativeEndian.Uint16(row)), int(binary.NativeEndian.Uint16(row[2:]))
-	key := append(append(r.key[:0], b.rows[4:4+shared]...), row[4:4+rest]...)
+// decode reads row i of a block, and reuses the memory of the previous key.
+func (r *offlineRow) decode(b basefile.Block, i int) {
+	key, value := b.Row(i, r.key)
 	var v y.ValueStruct
-	v.Decode(row[4+rest:])
+	v.Decode(value)
 	r.key, r.version, r.value, r.meta, r.userMeta = y.ParseKey(key), y.ParseTs(key), v.Value, v.Meta, v.UserMeta
 }
 
-func (b offlineBlock) key(i int) []byte {
-	var r offlineRow
-	b.decode(i, &r)
-	return r.key
+func keyOfRow(b basefile.Block, i int) []byte {
+	key, _ := b.Row(i, nil)
+	return y.ParseKey(key)
 }
 
 // blockWindow holds the part of a file that was read last.
@@ -163,7 +127,7 @@ type blockWindow struct {
 }
 
 // read returns the first of the given blocks, and reads some of the others ahead.
-func (w *blockWindow) read(f *offlineFile, places []blockPlace) (offlineBlock, error) {
+func (w *blockWindow) read(f *offlineFile, places []blockPlace) (basefile.Block, error) {
 	const ahead = 64 << 10
 	at := places[0]
 	if w.file != f || at.from < w.from || at.to > w.from+len(w.data) {
@@ -172,10 +136,10 @@ func (w *blockWindow) read(f *offlineFile, places []blockPlace) (offlineBlock, e
 			err = w.fill(f, at.from, at.to)
 		}
 		if err != nil {
-			return offlineBlock{}, fmt.Errorf("cannot read %s at offset %d: %w", f.name, at.from, err)
+			return basefile.Block{}, fmt.Errorf("cannot read %s at offset %d: %w", f.name, at.from, err)
 		}
 	}
-	block, ok := parseOfflineBlock(w.data[at.from-w.from : at.to-w.from])
+	block, ok := basefile.ParseBlock(w.data[at.from-w.from : at.to-w.from])
 	if !ok {
 		return block, fmt.Errorf("%s is damaged at offset %d", f.name, at.from)
 	}
@@ -199,7 +163,7 @@ type runSource struct {
 	file   *offlineFile // the last one that was entered
 	places []blockPlace // of that file
 	window blockWindow
-	block  offlineBlock
+	block  basefile.Block
 	row    offlineRow
 
 	nextFile, nextBlock, nextRow int
@@ -207,7 +171,7 @@ type runSource struct {
 
 func (s *runSource) seek(key []byte) {
 	s.nextFile = sort.Search(len(s.files), func(i int) bool { return !s.files[i].endsBefore(key) })
-	s.nextBlock, s.nextRow = len(s.places), s.block.len()
+	s.nextBlock, s.nextRow = len(s.places), s.block.Len()
 	if s.enterFile() {
 		later := sort.Search(len(s.places), func(i int) bool { return bytes.Compare(s.places[i].firstKey, key) >= 0 })
 		s.nextBlock = max(0, later-1)
@@ -232,7 +196,7 @@ func (s *runSource) enterFile() bool {
 }
 
 func (s *runSource) next() *offlineRow {
-	for s.nextRow == s.block.len() {
+	for s.nextRow == s.block.Len() {
 		for s.nextBlock == len(s.places) {
 			if !s.enterFile() {
 				return nil
@@ -247,7 +211,7 @@ func (s *runSource) next() *offlineRow {
 		}
 		s.block, s.nextBlock, s.nextRow = block, s.nextBlock+1, 0
 	}
-	s.block.decode(s.nextRow, &s.row)
+	s.row.decode(s.block, s.nextRow)
 	s.nextRow++
 	return &s.row
 }

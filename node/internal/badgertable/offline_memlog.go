@@ -3,9 +3,7 @@ package badgertable
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"os"
 	"slices"
@@ -14,9 +12,7 @@ import (
 	"github.com/dgraph-io/badger/v4/y"
 )
 
-// memLog is the log of a memtable that was not flushed. After its header, each entry is:
-//
-//	flags 1 | user's flags 1 | lengths of key and value, and expiry, as varints | key | version 8 | value | CRC-32C 4
+// memLog is the log of a memtable that was not flushed.
 type memLog struct {
 	file *os.File
 	rows []memLogPlace // in the order of offlineRow.compare
@@ -25,12 +21,6 @@ type memLog struct {
 }
 
 type memLogPlace struct{ offset, length uint32 }
-
-const (
-	memLogHeaderLen = 20
-	// badgerCommit is the flag of the entry that ends a transaction.
-	badgerCommit = 1 << 7
-)
 
 // openMemLog indexes a log. It may return the part that it could read together with an error.
 func openMemLog(name string, summaries byte) (*memLog, error) {
@@ -70,7 +60,7 @@ func (l *memLog) transactions(data []byte, summaries byte) (rows []loggedRow) {
 		}
 		rows, pending = append(rows, pending...), pending[:0]
 	}
-	for at, end := memLogHeaderLen, len(bytes.TrimRight(data, "\x00")); at < end; {
+	for at, end := logStart, len(bytes.TrimRight(data, "\x00")); at < end; {
 		row, length := parseMemLogEntry(data[at:])
 		if length == 0 {
 			at, skipped = at+1, true
@@ -94,30 +84,16 @@ func (l *memLog) transactions(data []byte, summaries byte) (rows []loggedRow) {
 
 // parseMemLogEntry returns the entry at the start of b and its length, which is 0 if there is no valid one.
 func parseMemLogEntry(b []byte) (row offlineRow, length int) {
-	if len(b) < 2 || b[0] != badgerCommit && b[0]&^badgerDeleted != badgerInTransaction {
+	if len(b) == 0 || b[0] != badgerCommit && b[0]&^badgerDeleted != badgerInTransaction {
 		return row, 0
 	}
-	var fields [3]int
-	at := 2
-	for i := range fields {
-		value, n := binary.Uvarint(b[at:])
-		if n <= 0 || value > uint64(len(b)) {
-			return row, 0
-		}
-		fields[i], at = int(value), at+n
-	}
-	keyLen, valueLen, expiry := fields[0], fields[1], fields[2]
-	end := at + keyLen + valueLen
-	if keyLen <= 8 || expiry != 0 || end+4 > len(b) {
+	e := splitLogEntry(b)
+	if !e.intact() {
 		return row, 0
 	}
-	if binary.BigEndian.Uint32(b[end:]) != crc32.Checksum(b[:end], castagnoli) {
-		return row, 0
-	}
-	key := b[at : at+keyLen]
 	return offlineRow{
-		key: y.ParseKey(key), version: y.ParseTs(key), value: b[at+keyLen : end], meta: b[0], userMeta: b[1],
-	}, end + 4
+		key: y.ParseKey(e.key), version: y.ParseTs(e.key), value: e.value, meta: b[0], userMeta: b[1],
+	}, len(e.whole)
 }
 
 // memLogSource is the rowSource of a memLog.

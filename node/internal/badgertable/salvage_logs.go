@@ -12,15 +12,6 @@ import (
 	"kai/node/internal/bitflip"
 )
 
-const (
-	// A log of Badger's begins with the number of its encryption key, which is zero, and an unused IV.
-	logKeyLen, logStart = 8, 20
-	// maxLogRowHeader is two bytes of flags, and the varints of two lengths and an expiry of zero.
-	maxLogRowHeader = 2 + 2*binary.MaxVarintLen32 + 1
-	// commitKey is the key of the row that ends a transaction.
-	commitKey = "!badger!txn"
-)
-
 // salvageLogs deals with damage to the files beside the table files, before Badger opens them.
 func (s *salvager) salvageLogs(dir string) error {
 	// Badger insists on three kinds of file for features that are not used, and creates them if they are missing.
@@ -81,13 +72,13 @@ func (s *salvager) salvageMemTable(name string) error {
 			return err
 		}
 	}
-	for at := logStart; ; at += len(logRow(log[at:])) {
+	for at := logStart; ; at += len(splitLogEntry(log[at:]).whole) {
 		rest := log[at:]
 		switch {
-		case logRowIsIntact(rest):
-		case correctLogRow(rest):
+		case splitLogEntry(rest).intact():
+		case correctLogEntry(rest):
 			s.log.Warn(BitCorrected, "file", name, "offset", at)
-			if err := writeInPlace(name, logRow(rest), at); err != nil {
+			if err := writeInPlace(name, splitLogEntry(rest).whole, at); err != nil {
 				return err
 			}
 		case bytes.Count(rest, []byte(commitKey)) > 1: // a crash tears only the last transaction
@@ -106,37 +97,13 @@ func (t *Table) RemoveCutLogs() error {
 	return eachFile(t.current.Load().dir, ".mem"+asideSuffix, os.Remove)
 }
 
-// logRow returns the row at the start of b by its header: flags, lengths, expiry, key, value and checksum. It is nil if
-// the header is invalid.
-func logRow(b []byte) []byte {
-	var fields [3]uint64
-	at := 2
-	for i := range fields {
-		field, n := binary.Uvarint(b[min(at, len(b)):])
-		if n <= 0 || field > uint64(len(b)) {
-			return nil
-		}
-		fields[i], at = field, at+n
-	}
-	if end := at + int(fields[0]+fields[1]) + crc32.Size; fields[0] > 0 && end <= len(b) {
-		return b[:end]
-	}
-	return nil
-}
-
-func logRowIsIntact(b []byte) bool {
-	row := logRow(b)
-	end := len(row) - crc32.Size
-	return row != nil && crc32.Checksum(row[:end], castagnoli) == binary.BigEndian.Uint32(row[end:])
-}
-
-func correctLogRow(b []byte) bool {
-	intact := func() bool { return logRowIsIntact(b) }
-	if bitflip.Search(b[:min(len(b), maxLogRowHeader)], intact) {
+func correctLogEntry(b []byte) bool {
+	intact := func() bool { return splitLogEntry(b).intact() }
+	if bitflip.Search(b[:min(len(b), maxLogEntryHeader)], intact) {
 		return true
 	}
-	row := logRow(b)
-	end := len(row) - crc32.Size
-	return row != nil &&
-		(bitflip.Search(row[end:], intact) || bitflip.Correct(row[:end], binary.BigEndian.Uint32(row[end:]), intact))
+	e := splitLogEntry(b).whole
+	end := len(e) - crc32.Size
+	return e != nil &&
+		(bitflip.Search(e[end:], intact) || bitflip.Correct(e[:end], binary.BigEndian.Uint32(e[end:]), intact))
 }

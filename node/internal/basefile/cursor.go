@@ -19,7 +19,7 @@ type tally struct{ all, superseded int64 }
 type runCursor struct {
 	files        []*File // the first is being read
 	reader       reader
-	block        block
+	block        Block
 	number, next int // of block in its file; of the next entry in block
 	ahead, most  int
 	key, enc     []byte
@@ -123,7 +123,7 @@ func (r *runCursor) load() (err error) {
 
 // advance moves to the next record, and reports whether there is one.
 func (r *runCursor) advance() (bool, error) {
-	if r.next == r.block.len() {
+	if r.next == r.block.Len() {
 		if r.number++; r.number == r.files[0].blocks {
 			if r.files, r.number, r.tally = r.files[1:], 0, nil; len(r.files) == 0 {
 				return false, nil

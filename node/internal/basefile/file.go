@@ -143,13 +143,13 @@ type reader struct {
 }
 
 // block returns block i of f, which is valid until the next call. If it reads, it reads ahead so many bytes.
-func (r *reader) block(f *File, i, ahead int) (block, error) {
+func (r *reader) block(f *File, i, ahead int) (Block, error) {
 	var from, to int64
 	if err := f.guard(func() { from, to = f.offset(i), f.offset(i+1) }); err != nil {
-		return block{}, err
+		return Block{}, err
 	}
 	if from >= to || to > f.indexAt {
-		return block{}, f.damagedAt(f.indexAt)
+		return Block{}, f.damagedAt(f.indexAt)
 	}
 	if r.file != f || from < r.start || to > r.start+int64(len(r.buf)) {
 		n := int(min(to+int64(ahead), f.indexAt) - from)
@@ -158,13 +158,13 @@ func (r *reader) block(f *File, i, ahead int) (block, error) {
 		}
 		r.buf = r.buf[:n]
 		if err := f.dir.disk.ReadAt(f.name, r.buf, from); err != nil {
-			return block{}, f.unreadable(err)
+			return Block{}, f.unreadable(err)
 		}
 		r.file, r.start = f, from
 	}
-	b, ok := parseBlock(r.buf[from-r.start : to-r.start])
+	b, ok := ParseBlock(r.buf[from-r.start : to-r.start])
 	if !ok {
-		return block{}, f.damagedAt(from)
+		return Block{}, f.damagedAt(from)
 	}
 	return b, nil
 }
@@ -184,7 +184,7 @@ func (r *reader) find(f *File, key []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if i := b.search(key, r.key[:]); i < b.len() {
+	if i := b.search(key, r.key[:]); i < b.Len() {
 		if k, enc := b.entry(i, r.key[:]); bytes.Equal(k, key) {
 			return enc, nil
 		}
@@ -208,7 +208,7 @@ func (f *File) EachReadable(fn func(key, enc []byte)) error {
 		} else if err != nil {
 			return err
 		}
-		for k := range b.len() {
+		for k := range b.Len() {
 			fn(b.entry(k, r.key[:]))
 		}
 	}

@@ -57,34 +57,36 @@ func parseIndex(tail []byte) ([]byte, bool) {
 	return index, ok && len(before) == 0 && matches(index, sum)
 }
 
-// block is a verified block.
-type block struct{ entries, offsets []byte }
+// Block is a verified block of a file in Badger's table format.
+type Block struct{ entries, offsets []byte }
 
-func parseBlock(b []byte) (block, bool) {
+// ParseBlock reports whether b is exactly one intact block.
+func ParseBlock(b []byte) (Block, bool) {
 	b, sum, ok := cutLast(b)
 	if !ok || len(b) < 4 || !matches(b, sum) {
-		return block{}, false
+		return Block{}, false
 	}
 	end := len(b) - 4
 	start := end - 4*int(binary.BigEndian.Uint32(b[end:]))
 	if start < 0 || start == end {
-		return block{}, false
+		return Block{}, false
 	}
-	return block{b[:start], b[start:end]}, true
+	return Block{b[:start], b[start:end]}, true
 }
 
-func (b block) len() int { return len(b.offsets) / 4 }
+// Len returns the number of rows.
+func (b Block) Len() int { return len(b.offsets) / 4 }
 
 // entry returns entry i. Its key is built in buf.
-func (b block) entry(i int, buf []byte) (key, enc []byte) {
-	key, value := b.row(i, buf)
+func (b Block) entry(i int, buf []byte) (key, enc []byte) {
+	key, value := b.Row(i, buf)
 	return key[:len(key)-versionLen], value[valueHeaderLen:]
 }
 
-// row is entry with the key's version and the value's header.
-func (b block) row(i int, buf []byte) (key, value []byte) {
+// Row returns row i, with the key's version and the value's header. The key is built in buf.
+func (b Block) Row(i int, buf []byte) (key, value []byte) {
 	end := len(b.entries)
-	if i+1 < b.len() {
+	if i+1 < b.Len() {
 		end = int(binary.NativeEndian.Uint32(b.offsets[4*(i+1):]))
 	}
 	e := b.entries[binary.NativeEndian.Uint32(b.offsets[4*i:]):end:end]
@@ -94,8 +96,8 @@ func (b block) row(i int, buf []byte) (key, value []byte) {
 }
 
 // search returns the first entry whose key is not less than key.
-func (b block) search(key, buf []byte) int {
-	return sort.Search(b.len(), func(i int) bool {
+func (b Block) search(key, buf []byte) int {
+	return sort.Search(b.Len(), func(i int) bool {
 		k, _ := b.entry(i, buf)
 		return bytes.Compare(k, key) >= 0
 	})

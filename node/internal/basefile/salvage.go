@@ -15,19 +15,19 @@ var ErrChecksum = errors.New("checksum mismatch")
 // that is no intact block, and returns the offset of that. A key has its version, and a value its header.
 func WalkBlocks(file []byte, fn func(key, value []byte)) (end int) {
 	for {
-		b, length := leadingBlock(file[end:])
+		b, length := LeadingBlock(file[end:])
 		if length == 0 {
 			return end
 		}
-		for i := range b.len() {
-			fn(b.row(i, nil))
+		for i := range b.Len() {
+			fn(b.Row(i, nil))
 		}
 		end += length
 	}
 }
 
-// leadingBlock finds the end of the block at the start of data by its checksum. The length is zero if there is none.
-func leadingBlock(data []byte) (b block, length int) {
+// LeadingBlock finds the end of the block at the start of data by its checksum. The length is zero if there is none.
+func LeadingBlock(data []byte) (b Block, length int) {
 	var crc uint32
 	for at, summed := 0, 0; at < len(data); at++ {
 		if data[at] != 2<<3 {
@@ -36,12 +36,12 @@ func leadingBlock(data []byte) (b block, length int) {
 		crc, summed = crc32.Update(crc, castagnoli, data[summed:at]), at
 		stored, n := binary.Uvarint(data[at+1:])
 		if end := at + 1 + n + 4; n > 0 && stored == uint64(crc) && end <= len(data) {
-			if b, ok := parseBlock(data[:end]); ok {
+			if b, ok := ParseBlock(data[:end]); ok {
 				return b, end
 			}
 		}
 	}
-	return block{}, 0
+	return Block{}, 0
 }
 
 // Failure returns why the index of f could not be opened, or nil. Every read of such a file fails.
