@@ -192,15 +192,15 @@ func (b *blobs) eachLive(f *blobFile, stopped func() bool, fn func(key []byte, p
 	var buf []byte
 	var next int64 // is beyond the start of every entry that was passed
 	var failure error
-	err := f.each(size, func(key []byte, offset uint32) error {
+	err := f.each(size, func(key []byte, entry pointer) error {
 		if stopped() {
 			return errStopping
 		}
 		p, ok, err := b.current(&buf, key)
-		if ok && p.file == f.id && p.offset == offset {
+		if ok && p.file == f.id && p.offset == entry.offset {
 			err = fn(key, p)
 		}
-		next, failure = int64(offset)+1, err
+		next, failure = int64(entry.offset)+1, err
 		return err
 	})
 	if !b.salvage || failure != nil || !errors.Is(err, record.ErrCorrupt) {
@@ -314,7 +314,9 @@ func (b *blobs) verifyFile(f *blobFile) error {
 	}
 	var live int64
 	var enc []byte
+	checked := map[uint32]bool{}
 	err := b.eachLive(f, func() bool { return false }, func(key []byte, p pointer) (err error) {
+		checked[p.offset] = !p.shared // a shared pointer leaves the head of its entry unread
 		live += p.entrySize(key)
 		enc, err = f.readChecked(enc, key, p)
 		if b.leaveToRepair(f, key, err) {
@@ -322,6 +324,9 @@ func (b *blobs) verifyFile(f *blobFile) error {
 		}
 		return err
 	})
+	if err == nil && b.salvage {
+		err = b.verifyGarbage(f, size, checked)
+	}
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,22 @@ func (b *blobs) taint(f *blobFile, cause error) {
 	}
 }
 
+// verifyGarbage reads the entries at the offsets that checked lacks. Their damage costs no record, but shows a bad disk.
+func (b *blobs) verifyGarbage(f *blobFile, size int64, checked map[uint32]bool) error {
+	var enc []byte
+	err := f.each(size, func(key []byte, entry pointer) (err error) {
+		if !checked[entry.offset] {
+			enc, err = f.readChecked(enc, key, entry)
+		}
+		return err
+	})
+	if errors.Is(err, record.ErrCorrupt) {
+		b.taint(f, err)
+		return nil
+	}
+	return err
+}
+
 // leaveToRepair reports a record of f that cannot be read. The result says whether repair will replace it.
 func (b *blobs) leaveToRepair(f *blobFile, key []byte, err error) bool {
 	if !errors.Is(err, record.ErrCorrupt) || !b.report(key, err) {

@@ -154,8 +154,9 @@ func (f *blobFile) damagedAt(off int64) error {
 	return fmt.Errorf("%w: blob file %s is damaged at offset %d", record.ErrCorrupt, blobName(f.id), off)
 }
 
-// each calls fn with the table key and offset of the entries in the first size bytes. fn must not keep the key.
-func (f *blobFile) each(size int64, fn func(key []byte, offset uint32) error) error {
+// each calls fn with the table key of each entry in the first size bytes, and a pointer to it that has no head. fn must
+// not keep the key.
+func (f *blobFile) each(size int64, fn func(key []byte, entry pointer) error) error {
 	const longest = blobHeaderLen + recordPrefixLen + record.MaxInternalKey
 	buf := make([]byte, min(size, 64<<10)) // one read covers several small entries
 	var ahead []byte                       // the bytes from off on that buf holds
@@ -174,10 +175,12 @@ func (f *blobFile) each(size int64, fn func(key []byte, offset uint32) error) er
 			binary.LittleEndian.Uint32(ahead) != crc32.Checksum(ahead[4:keyEnd], castagnoli) {
 			return f.damagedAt(off)
 		}
-		if err := fn(ahead[blobHeaderLen:keyEnd], uint32(off)); err != nil {
+		length := binary.LittleEndian.Uint32(ahead[4:])
+		entry := pointer{file: f.id, offset: uint32(off), length: length, stored: length}
+		if err := fn(ahead[blobHeaderLen:keyEnd], entry); err != nil {
 			return err
 		}
-		n := int64(keyEnd) + int64(binary.LittleEndian.Uint32(ahead[4:]))
+		n := int64(keyEnd) + int64(length)
 		off, ahead = off+n, ahead[min(n, int64(len(ahead))):]
 	}
 	return nil

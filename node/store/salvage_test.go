@@ -307,6 +307,24 @@ func TestUnneededBytesCostNothing(t *testing.T) {
 	}
 }
 
+func TestDamagedGarbageLeavesItsBlobFile(t *testing.T) {
+	v := newSalvaged(t)
+	v.write("large", 10, 3000)
+	v.restart()
+	v.write("large", 1, 300) // too little garbage for an ordinary collection
+	v.restart()
+	damaged := v.files("blobs/*.blob")[0]
+	id, _ := parseBlobName(filepath.Base(damaged))
+	v.must(v.verify(unpaced))
+	if v.blobs.file(id).tainted {
+		t.Fatal("sound garbage counts as damage")
+	}
+	v.change(damaged, 1, func(b []byte) int { return atText("large0000")(b) + 1000 })
+	v.must(v.verify(unpaced))
+	v.awaitRemoval(damaged)
+	v.mustBeSound(0)
+}
+
 func (v *salvaged) awaitRemoval(blob string) {
 	v.t.Helper()
 	testwait.Until(v.t, "the damaged file is removed", func() bool {
