@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -62,16 +63,31 @@ func (tr *diskTrial) lastRun() string {
 	return log[strings.LastIndex(log, "---- start"):]
 }
 
-// acceptLoss runs the first command of a finding. The images have no snapshot for the restore that may follow.
+// acceptLoss runs the first command of a finding, and the restores that it prints. Those must bring back every key
+// that has not changed since the snapshot.
 func (tr *diskTrial) acceptLoss(finding console.Finding) (lost int) {
 	command := regexp.MustCompile("`kai ([^`]+)`").FindStringSubmatch(finding.Fix)
 	if command == nil {
 		tr.t.Fatalf("the advice has no command: %s", finding.Fix)
 	}
 	refused := keysOf(tr.keys.judge(tr.victim).refused)
-	tr.mustKai(append(strings.Fields(command[1]), "--admin", tr.victim.admin())...)
+	admin := "--admin=" + tr.victim.admin()
+	out, messages, code := data(tr.t, "", "", append(strings.Fields(command[1]), admin, "-o", "json")...)
+	var recovery console.Recovery
+	if err := json.Unmarshal([]byte(out), &recovery); err != nil || code != 0 {
+		tr.t.Fatalf("%s exits with %d: %v\n%s%s", command[0], code, err, out, messages)
+	}
 	tr.note("ran %s", command[0])
-	return tr.rewriteLost(func(key string) bool { return slices.Contains(refused, key) })
+	for _, p := range recovery.Partitions {
+		if p.RestoreCommand != "" {
+			tr.mustKai(append(strings.Fields(p.RestoreCommand)[1:], admin, "--url", tr.addBucket())...)
+			tr.note("restored partition %d", p.Partition)
+		}
+	}
+	return tr.rewriteLost(func(key string) bool {
+		restorable := tr.saved != nil && tr.saved.keys[key].acknowledged == tr.keys.keys[key].acknowledged
+		return slices.Contains(refused, key) && !restorable
+	})
 }
 
 // replaceDirectory follows the advice of a node that refuses to start.
@@ -84,6 +100,9 @@ func (tr *diskTrial) replaceDirectory() (lost int) {
 	tr.must(os.Rename(tr.victim.data, aside))
 	tr.killAll()
 	tr.setOnAll("KAI_REPLACE_AFTER=5s") // the default would only make the trial wait
+	if tr.peers == nil && tr.saved != nil {
+		tr.sealLost()
+	}
 	tr.mustStart(tr.nodes...)
 	tr.note("replaced the directory")
 	if tr.peers != nil {
@@ -94,6 +113,21 @@ func (tr *diskTrial) replaceDirectory() (lost int) {
 	export := tr.exportDirectories(aside)
 	mustData(tr.t, tr.victim.client(), export.lines, "import", "-")
 	return tr.rewriteLost(export.announces)
+}
+
+// sealLost starts the empty node beside the bucket of its old cluster, and runs the command that it names.
+func (tr *diskTrial) sealLost() {
+	const command = "backup seal --lost --confirm e2e"
+	tr.mustLaunch(tr.victim)
+	eventually(tr.t, slow, "the empty node names the seal", func() error {
+		if _, why := tr.victim.readyz(); !strings.Contains(why, command) {
+			return errors.New(why)
+		}
+		return nil
+	})
+	tr.mustKai(append(strings.Fields(command), "--admin", tr.victim.admin(), "--url", tr.addBucket(), "--wait=1s")...)
+	tr.mustBeReady()
+	tr.victim.kill()
 }
 
 // rewriteLost writes the keys again that have a wrong state, and returns their number. Each must be announced.

@@ -65,6 +65,8 @@ type damageState struct {
 	running bool
 	orderly bool     // whether the first run with the damage ends with a stop, or with a kill
 	kinds   []string // of the files to damage; nil: all
+	// snapshot gives the node a bucket with a snapshot, so that its advice includes a restore.
+	snapshot bool
 }
 
 var damageStates = []*damageState{
@@ -76,6 +78,7 @@ var damageStates = []*damageState{
 	{name: "dissolved", image: baseGarbageImage, running: true, kinds: []string{"mem", "log"}},
 	// A compaction must not turn damaged input into output with valid checksums.
 	{name: "before-compaction", image: compactableImage, orderly: true, kinds: []string{"sst"}},
+	{name: "with-snapshot", image: stoppedImage, snapshot: true, kinds: []string{"sst", "blob", "base"}},
 }
 
 // reach brings the node into a state, and returns the files to damage by their kinds.
@@ -84,6 +87,14 @@ func (tr *diskTrial) reach(state *damageState) map[string]damagedFile {
 	tr.restore(state.image)
 	image := tr.sweep.imageDir(state.image)
 	older := filepath.Join(image, "older")
+	if state.snapshot {
+		bucket := tr.addBucket()
+		tr.must(tr.revive())
+		tr.mustBeReady()
+		tr.mustKai("backup", "create", "--admin", tr.victim.admin(), "--url", bucket)
+		tr.saved = tr.keys.clone()
+		tr.victim.kill()
+	}
 	if state.running {
 		dissolved := tr.gone("base/*.base")
 		tr.mustStart(tr.victim)

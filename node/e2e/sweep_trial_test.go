@@ -89,6 +89,8 @@ type diskTrial struct {
 	story  []string // what the node did
 	// newCluster is set once an empty single node has replaced that of the image.
 	newCluster bool
+	// saved is what the newest snapshot has, or nil without one.
+	saved *keyLedger
 }
 
 func (s *diskSweep) newTrial(t *testing.T) *diskTrial { return s.newTrialOf(t, s.nodes) }
