@@ -111,8 +111,9 @@ func TestGroupKeepsReleasedUserData(t *testing.T) {
 	}
 }
 
-// TestGroupAbandonsWrongSetting refreshes onto a mistyped setting, and onto another secret. Each launch must fail by
-// itself, not by join_timeout, and leave the group as it was. The corrected template then replaces an instance.
+// TestGroupAbandonsWrongSetting refreshes onto a mistyped setting, another secret and a missing bucket. Each launch
+// must fail by itself, not by join_timeout, and leave the group as it was. The corrected template then replaces an
+// instance.
 func TestGroupAbandonsWrongSetting(t *testing.T) {
 	g, binary := newTestGroup(t), os.Getenv("KAI_E2E_BIN")
 	g.use(binary, "", nil)
@@ -125,6 +126,7 @@ func TestGroupAbandonsWrongSetting(t *testing.T) {
 	}{
 		{"KAI_EXPIRATON", "right", map[string]string{"KAI_EXPIRATON": "true"}},
 		{"KAI_CLUSTER_SECRET", "wrong", nil},
+		{"KAI_BACKUP_URL", "right", map[string]string{"KAI_BACKUP_URL": strings.Replace(g.bucket, "?", "-typo?", 1)}},
 	} {
 		g.secret = wrong.secret
 		g.use(binary, "", wrong.settings)

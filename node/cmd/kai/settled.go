@@ -36,7 +36,7 @@ Exit codes:
   3  the node is unreachable, or is not ready and may need an operator
   5  the node is ready, but the cluster has not settled
   6  the node is not ready while it loads, recovers or receives replicas
-  7  the node's settings, such as its secret, keep it from joining its peers`,
+  7  the node's settings, such as its secret or bucket, keep it from joining its peers`,
 		Example: `  kai settled --wait 1h
   kai settled --admin 10.0.0.5:11214 -o json`,
 		Args: cobra.NoArgs,

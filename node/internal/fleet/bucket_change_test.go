@@ -11,7 +11,10 @@ import (
 	"kai/node/internal/ops/api"
 )
 
-var errSettledWithoutBackups = errors.New("a rollout may continue onto a bucket that takes no backups")
+var (
+	errSettledWithoutBackups = errors.New("a rollout may continue onto a bucket that takes no backups")
+	errJoinedWithoutBackups  = errors.New("a new node with a mistyped bucket does not fail its launch")
+)
 
 // settlesWith waits until m gives that reason, which is empty if the cluster has settled.
 func (e *episode) settlesWith(m *machine, reason string) error {
@@ -40,8 +43,9 @@ func refreshOntoANewBucket() (func(*Plan), func(*episode) error) {
 		suffix = "-mistyped"
 		mistyped := e.launch(1, 0)[0]
 		during(&mistyped.outages.down)
-		if err := e.settlesWith(mistyped, api.UnsettledBucket); err != nil {
-			return err
+		e.sleep(time.Minute)
+		if s := mistyped.running().Lifecycle.Settled(e.ctx); s.Reason != api.UnsettledCannotJoin {
+			return fmt.Errorf("%w: %+v", errJoinedWithoutBackups, s)
 		}
 		suffix = ""
 		if err := e.settlesWith(e.launch(1, 0)[0], ""); err != nil {
@@ -54,6 +58,9 @@ func refreshOntoANewBucket() (func(*Plan), func(*episode) error) {
 		moved := e.launch(1, 0)[0]
 		moved.findInstead(new(simbucket.Bucket))
 		defer moved.terminate(e.ample())
+		repair := during(&moved.outages.down) // its permissions arrive late
+		e.sleep(time.Minute)
+		repair()
 		if err := e.settlesWith(moved, api.UnsettledBucket); err != nil {
 			return err
 		}
@@ -70,4 +77,9 @@ func TestRefreshOntoANewBucket(t *testing.T) {
 func TestNewBucketMutant(t *testing.T) {
 	plan, story := refreshOntoANewBucket()
 	catchForced(t, errSettledWithoutBackups.Error(), plan, story, "member.BucketChange")
+}
+
+func TestMistypedBucketMutant(t *testing.T) {
+	plan, story := refreshOntoANewBucket()
+	catchForced(t, errJoinedWithoutBackups.Error(), plan, story, "member.MistypedBucket")
 }

@@ -136,6 +136,9 @@ func (m *Machine) SetLoading(progress string) {
 	m.report(func(f *Facts) { f.Resumed, f.Progress = true, progress })
 }
 
+// SetRefusal reports why the node's settings keep it out of the cluster that it has found, or that they no longer do.
+func (m *Machine) SetRefusal(reason string) { m.report(func(f *Facts) { f.Refusal = reason }) }
+
 // SetDraining reports whether the node has asked to hold no partitions.
 func (m *Machine) SetDraining(on bool) { m.report(func(f *Facts) { f.Draining = on }) }
 

@@ -82,8 +82,11 @@ const Bootstrapped = "founded"
 
 // Bootstrap describes what a node whose data path is not open waits for.
 func (m *Machine) Bootstrap() string {
-	if progress := m.Facts().Progress; progress != "" {
-		return Bootstrapped + "; this node " + progress
+	switch f := m.Facts(); {
+	case f.Refusal != "":
+		return f.Refusal
+	case f.Progress != "":
+		return Bootstrapped + "; this node " + f.Progress
 	}
 	alive := 0
 	for _, node := range m.o.Membership.View().Nodes {

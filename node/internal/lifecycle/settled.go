@@ -24,7 +24,7 @@ func (m *Machine) Settled(ctx context.Context) api.Settlement {
 func (m *Machine) whyUnready(s Status) string {
 	switch {
 	case s.Stop != "" || s.DiskFailure != nil:
-	case m.o.ShutOut != nil && m.o.ShutOut():
+	case s.Refusal != "", m.o.ShutOut != nil && m.o.ShutOut():
 		return api.UnsettledCannotJoin
 	case m.o.Recovering != nil && m.o.Recovering():
 		return api.UnsettledRecovering

@@ -61,6 +61,8 @@ type Facts struct {
 	Resumed bool
 	// Progress describes that load, as a phrase that follows "this node".
 	Progress string
+	// Refusal is why the node stays out of the cluster that it has found.
+	Refusal string
 	// Draining is what the node gossips.
 	Draining bool
 	// Stop describes the current step of a stop. It is empty until the stop begins.
@@ -103,6 +105,8 @@ func (f Facts) State() (state State, reason string) {
 		return Resuming, "it " + f.Progress
 	case f.Open:
 		return Joining, "it has not been ready since it started"
+	case f.Refusal != "":
+		return Joining, f.Refusal
 	}
 	return Joining, "waiting for the cluster to be bootstrapped"
 }

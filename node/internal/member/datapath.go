@@ -86,6 +86,9 @@ func (m *Member) RunDataPath(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := m.awaitOwnBucket(ctx, d.Founding); err != nil || ctx.Err() != nil {
+		return err
+	}
 	if err := m.awaitGeneration(ctx, d); err != nil || ctx.Err() != nil {
 		return err
 	}
