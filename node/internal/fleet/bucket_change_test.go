@@ -48,10 +48,18 @@ func refreshOntoANewBucket() (func(*Plan), func(*episode) error) {
 			return fmt.Errorf("%w: %+v", errJoinedWithoutBackups, s)
 		}
 		suffix = ""
-		if err := e.settlesWith(e.launch(1, 0)[0], ""); err != nil {
+		corrected := e.launch(1, 0)[0]
+		grant := during(&corrected.outages.down) // as with wrong credentials
+		err := e.settlesWith(corrected, api.UnsettledBucket)
+		grant()
+		if err := errors.Join(err, e.settlesWith(corrected, "")); err != nil {
 			return err
 		}
+		began := e.now()
 		mistyped.terminate(e.ample())
+		if took := e.now() - began; took > 20*time.Second {
+			return fmt.Errorf("a node that has not joined takes %s to stop", took)
+		}
 		e.all()[0].terminate(e.ample())
 
 		suffix = "-new"
@@ -64,7 +72,7 @@ func refreshOntoANewBucket() (func(*Plan), func(*episode) error) {
 		if err := e.settlesWith(moved, api.UnsettledBucket); err != nil {
 			return err
 		}
-		err := e.operator().Client(at(moved.ip, adminPort)).Register(e.ctx, clusterName)
+		err = e.operator().Client(at(moved.ip, adminPort)).Register(e.ctx, clusterName)
 		return errors.Join(err, e.settlesWith(moved, ""))
 	}
 }

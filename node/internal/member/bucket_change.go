@@ -27,36 +27,46 @@ type bucketLocation struct {
 	URL     string `json:"url"`
 	Failing bool   `json:"failing"`
 	Joined  bool   `json:"joined"`
+	// Answers means that a read has succeeded just now. Failing lags behind the start of an outage.
+	Answers bool `json:"answers"`
 }
 
-func (m *Member) answerBucketLocation(context.Context, struct{}) (bucketLocation, error) {
+// answerBucketLocation reads from the bucket. Only a node whose own bucket fails asks.
+func (m *Member) answerBucketLocation(ctx context.Context, _ struct{}) (bucketLocation, error) {
 	d := m.data.Load()
-	failing := d == nil || d.Archiver == nil || d.Archiver.Status().LastError != ""
-	return bucketLocation{URL: m.cfg.PublicBackupURL(), Failing: failing, Joined: d != nil}, nil
+	l := bucketLocation{URL: m.cfg.PublicBackupURL(), Joined: d != nil}
+	l.Failing = d == nil || d.Archiver == nil || d.Archiver.Status().LastError != ""
+	if !l.Failing {
+		ctx, cancel := context.WithTimeout(ctx, bucketChangeTimeout/2)
+		defer cancel()
+		_, err := m.own(d.Founding).Ended(ctx)
+		l.Answers = err == nil
+	}
+	return l, nil
 }
 
-// awaitOwnBucket keeps a new node out of the cluster while it cannot reach a bucket that no member uses, although the
-// members' bucket works. Its URL is then probably mistyped, and a group can abandon it only before it has replicas.
+// awaitOwnBucket keeps a new node out of the cluster while it cannot reach its bucket, unless the members show that its
+// URL is not to blame. A group can abandon a node with a mistyped URL only before that node has replicas.
 func (m *Member) awaitOwnBucket(ctx context.Context, f ring.Founding) error {
 	slot, err := topology.StoredSlot(m.store, f, m.self)
-	if err != nil || slot != topology.NoSlot || m.bucket == nil {
+	if err != nil || slot != topology.NoSlot || m.bucket == nil || m.membership.Provisional() {
 		return err
 	}
-	failure := m.probeBucket(ctx)
-	if failure == nil {
-		return nil
-	}
-	peer := m.peerWithOtherBucket(ctx)
-	if peer == "" {
-		return nil
-	}
 	defer m.Lifecycle.SetRefusal("")
-	reason := fmt.Sprintf("this node does not join until it can reach its KAI_BACKUP_URL; "+
-		"compare it with that of node %s", peer)
-	m.log.Error(reason, "error", failure)
-	for ; failure != nil && ctx.Err() == nil; failure = m.probeBucket(ctx) {
-		m.Lifecycle.SetRefusal(fmt.Sprintf("%s: %v", reason, failure))
-		cluster.Sleep(ctx, bucketProbeTimeout)
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, bucketProbeTimeout) {
+		failure := m.probeBucket(ctx)
+		if failure == nil {
+			break
+		}
+		doubt := m.doubtAboutBucket(ctx)
+		if doubt == "" {
+			break
+		}
+		reason := "this node does not join while it cannot reach its KAI_BACKUP_URL, " + doubt
+		if m.Lifecycle.Facts().Refusal != reason {
+			m.log.Error(reason, "error", failure)
+			m.Lifecycle.SetRefusal(reason)
+		}
 		m.bucket.Reopen()
 	}
 	return nil
@@ -72,20 +82,28 @@ func (m *Member) probeBucket(ctx context.Context) error {
 	return nil
 }
 
-// peerWithOtherBucket returns a member that backs up to another bucket, or nothing if any member has this node's URL.
-func (m *Member) peerWithOtherBucket(ctx context.Context) (found ring.NodeID) {
+// doubtAboutBucket compares this node's URL with those of the members. It returns nothing if one has the same URL, or
+// if none of those that answer is known to have a working bucket.
+func (m *Member) doubtAboutBucket(ctx context.Context) (doubt string) {
 	ctx, cancel := context.WithTimeout(ctx, bucketProbeTimeout)
 	defer cancel()
+	answered := false
 	for _, peer := range query.AskAll[bucketLocation](ctx, m.Queries, topicBucket, struct{}{}) {
 		switch {
+		case errors.Is(peer.Err, query.ErrUnsupported): // releases up to 0.5.0 do not say
 		case peer.Err != nil || !peer.Value.Joined:
+			continue
 		case peer.Value.URL == m.cfg.PublicBackupURL():
 			return ""
 		case !peer.Value.Failing:
-			found = peer.Node
+			doubt = fmt.Sprintf("which differs from that of node %s", peer.Node)
 		}
+		answered = true
 	}
-	return found
+	if !answered {
+		return "and no member answers"
+	}
+	return doubt
 }
 
 // unsettledByBucket stops a rollout that is moving the nodes to a bucket which they cannot use, and after which nothing
@@ -107,9 +125,10 @@ func (m *Member) unsettledByBucket(ctx context.Context) (reason, message string)
 	for _, peer := range query.AskAll[bucketLocation](asking, m.Queries, topicBucket, struct{}{}) {
 		mayDiffer := peer.Node != m.self && peer.Value.URL != m.cfg.PublicBackupURL() // releases up to 0.5.0 do not say
 		mayWork := peer.Err != nil || !peer.Value.Failing
-		if mayDiffer && (wrong || mayWork) {
+		worksThere := peer.Node != m.self && peer.Value.Answers && !wrong
+		if mayDiffer && (wrong || mayWork) || worksThere {
 			return api.UnsettledBucket, fmt.Sprintf("this node cannot back up to its KAI_BACKUP_URL; "+
-				"compare it with that of node %s: %v", peer.Node, err)
+				"compare it and the credentials with those of node %s: %v", peer.Node, err)
 		}
 	}
 	return "", ""

@@ -85,6 +85,9 @@ func (m *Member) lastOfItsCluster() bool {
 
 // joining reports whether the node has a cluster, or the bucket is about to tell it that it has.
 func (m *Member) joining() bool {
+	if m.Lifecycle.Facts().Refusal != "" {
+		return false
+	}
 	_, founded := m.membership.Founded()
 	return founded || m.claiming.Load()
 }

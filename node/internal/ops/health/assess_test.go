@@ -154,6 +154,11 @@ func TestVerdict(t *testing.T) {
 			unavailable, "3 nodes are loading a snapshot", "Wait", "loading:critical"},
 		{"only this node still loads", 3, func(f *Facts) { unopened(f); loading(f.Nodes[0].Report) },
 			degraded, "1 node is loading a snapshot", "Wait", "loading:error"},
+		{"this node has a mistyped bucket", 3, func(f *Facts) {
+			unopened(f)
+			loading(f.Nodes[0].Report)
+			f.Nodes[0].Report.Refused = true
+		}, degraded, "1 node cannot join", "KAI_BACKUP_URL", "cannot_join:error"},
 		{"another node still loads", 3, func(f *Facts) { loading(f.Nodes[1].Report) },
 			degraded, "under-replicated because 1 node is loading", "Wait", "under_replicated:error loading:info"},
 		{"quiet", 3, func(f *Facts) { each(f, func(r *Report) { r.Seal = api.SealQuiet }) },

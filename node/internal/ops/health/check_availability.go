@@ -29,7 +29,12 @@ func checkCluster(a *assessment) outcome {
 			severity = api.SeverityError
 		}
 	}
-	a.flag(loading, problem{
+	a.flag(a.reportsWhere(func(r *Report) bool { return r.Refused }), problem{
+		id: "cannot_join", severity: severity, cause: true, detail: reasons,
+		one: "cannot join without its bucket", many: "cannot join without their bucket",
+		fix: "Correct KAI_BACKUP_URL, or the access to that bucket. The node's log has the bucket's error.",
+	})
+	a.flag(a.reportsWhere(func(r *Report) bool { return r.Loading && !r.Refused }), problem{
 		id: "loading", severity: severity, one: "is loading a snapshot", many: "are loading a snapshot", cause: true,
 		fix:    "Wait for the load to finish. If it makes no progress, check the nodes' logs and their bucket access.",
 		detail: reasons,

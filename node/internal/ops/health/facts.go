@@ -21,6 +21,8 @@ type Report struct {
 	Voting      bool          `json:"voting,omitempty"`
 	Seal        api.SealState `json:"seal,omitempty"`
 	Hibernating bool          `json:"hibernating,omitempty"`
+	// Refused means that the node is Loading only because its bucket keeps it from joining.
+	Refused bool `json:"refused,omitempty"`
 	// NoQuorum counts the partitions for which the node reaches no quorum.
 	NoQuorum int `json:"no_quorum,omitempty"`
 	// LossAdvice says how the cluster comes back, if the node considers it lost.
@@ -81,6 +83,7 @@ type Report struct {
 func (r *Report) setLifecycle(s lifecycle.Status) {
 	r.Lifecycle, r.Ready, r.Reasons, r.LossAdvice = s.Lifecycle, s.Ready, s.Reasons, s.LossAdvice
 	r.Loading, r.Voting, r.Seal, r.Hibernating, r.NoQuorum = s.Loading, s.Voting, s.Seal, s.Suspended, s.NoQuorum
+	r.Refused = s.Refusal != ""
 	if r.DiskFull, r.DiskHangs = s.DiskFull, s.DiskHang > 0; s.DiskFailure != nil {
 		r.DiskFailure = s.DiskFailure.Error()
 	}
