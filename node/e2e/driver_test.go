@@ -94,8 +94,8 @@ func TestDriverDies(t *testing.T) {
 	l.verify(t, c)
 }
 
-// finished reports why moves still go on, or why the newcomer has not its share. A move to the dead node itself, if there is one, waits until that is
-// back: it is to be a member, and has not pulled.
+// finished reports why moves still go on, or that the dead node still has more than its share. The live nodes keep
+// their surplus until it is back. A move to the dead node itself may also wait until then.
 func (c *cluster) finished(newcomer *node, partitions int, dead string) error {
 	var errs []error
 	waits := map[string]bool{} // partitions
@@ -113,9 +113,12 @@ func (c *cluster) finished(newcomer *node, partitions int, dead string) error {
 		}
 		errs = append(errs, err)
 	}
-	own, err := newcomer.own()
-	if least := 3 * partitions / len(c.nodes) * 9 / 10; err == nil && own.Partitions < least {
-		err = fmt.Errorf("the newcomer holds %d partitions, its share is %d", own.Partitions, least)
+	st, err := newcomer.status()
+	most := 3 * partitions / len(c.nodes) * 11 / 10
+	for _, n := range st.Nodes {
+		if n.ID == dead && n.Partitions > most {
+			err = fmt.Errorf("the dead node holds %d partitions, and its share is at most %d", n.Partitions, most)
+		}
 	}
 	return errors.Join(append(errs, err)...)
 }
