@@ -125,7 +125,9 @@ func (tr *diskTrial) sealLost() {
 		}
 		return nil
 	})
-	tr.mustKai(append(strings.Fields(command), "--admin", tr.victim.admin(), "--url", tr.addBucket(), "--wait=1s")...)
+	onNode := []string{"KAI_CLUSTER=e2e", "KAI_BACKUP_URL=" + tr.addBucket(), os.Getenv("KAI_E2E_BIN")}
+	flags := []string{"--admin", tr.victim.admin(), "--wait=1s"}
+	tr.must(runQuietly("env", slices.Concat(onNode, strings.Fields(command), flags)...))
 	tr.mustBeReady()
 	tr.victim.kill()
 }
