@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"kai/node/console"
 	"kai/node/ring"
@@ -63,8 +64,7 @@ func (tr *diskTrial) lastRun() string {
 	return log[strings.LastIndex(log, "---- start"):]
 }
 
-// acceptLoss runs the first command of a finding, and the restores that it prints. Those must bring back every key
-// that has not changed since the snapshot.
+// acceptLoss runs the first command of a finding, and the restores that it prints.
 func (tr *diskTrial) acceptLoss(finding console.Finding) (lost int) {
 	command := regexp.MustCompile("`kai ([^`]+)`").FindStringSubmatch(finding.Fix)
 	if command == nil {
@@ -84,10 +84,7 @@ func (tr *diskTrial) acceptLoss(finding console.Finding) (lost int) {
 			tr.note("restored partition %d", p.Partition)
 		}
 	}
-	return tr.rewriteLost(func(key string) bool {
-		restorable := tr.saved != nil && tr.saved.keys[key].acknowledged == tr.keys.keys[key].acknowledged
-		return slices.Contains(refused, key) && !restorable
-	})
+	return tr.rewriteLost(func(key string) bool { return slices.Contains(refused, key) })
 }
 
 // replaceDirectory follows the advice of a node that refuses to start.
@@ -111,8 +108,13 @@ func (tr *diskTrial) replaceDirectory() (lost int) {
 	}
 	tr.newCluster = true
 	export := tr.exportDirectories(aside)
+	unreadable := keysOf(tr.keys.judgeExport(tr.t, export.lines).wrong)
+	if tr.saved != nil { // the image is too young for the advised minute
+		since := tr.savedAt.Add(-100 * time.Millisecond).Format(time.RFC3339Nano)
+		export.lines, _, _ = data(tr.t, "", "", "export", "--from", aside, "--since", since)
+	}
 	mustData(tr.t, tr.victim.client(), export.lines, "import", "-")
-	return tr.rewriteLost(export.announces)
+	return tr.rewriteLost(func(key string) bool { return export.announces(key) && slices.Contains(unreadable, key) })
 }
 
 // sealLost starts the empty node beside the bucket of its old cluster, and runs the command that it names.
@@ -132,13 +134,17 @@ func (tr *diskTrial) sealLost() {
 	tr.victim.kill()
 }
 
-// rewriteLost writes the keys again that have a wrong state, and returns their number. Each must be announced.
+// rewriteLost writes the keys again that have a wrong state, and returns their number. Each must be announced,
+// and must have changed since the snapshot.
 func (tr *diskTrial) rewriteLost(announced func(key string) bool) int {
 	var changes []keyChange
 	v := tr.keys.judge(tr.victim)
 	for i, key := range keysOf(v.wrong) {
 		if !announced(key) {
 			tr.t.Fatalf("a loss was not announced: %s", v.wrong[i])
+		}
+		if tr.saved != nil && tr.saved.keys[key].acknowledged == tr.keys.keys[key].acknowledged {
+			tr.t.Fatalf("a state that the snapshot has is lost: %s", v.wrong[i])
 		}
 		changes = append(changes, keyChange{"set", key, 30})
 	}

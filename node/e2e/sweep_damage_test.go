@@ -92,7 +92,8 @@ func (tr *diskTrial) reach(state *damageState) map[string]damagedFile {
 		tr.must(tr.revive())
 		tr.mustBeReady()
 		tr.mustKai("backup", "create", "--admin", tr.victim.admin(), "--url", bucket)
-		tr.saved = tr.keys.clone()
+		tr.saved, tr.savedAt = tr.keys.clone(), time.Now()
+		tr.must(tr.setAll("later-", 40, 30))
 		tr.victim.kill()
 	}
 	if state.running {

@@ -90,7 +90,8 @@ type diskTrial struct {
 	// newCluster is set once an empty single node has replaced that of the image.
 	newCluster bool
 	// saved is what the newest snapshot has, or nil without one.
-	saved *keyLedger
+	saved   *keyLedger
+	savedAt time.Time
 }
 
 func (s *diskSweep) newTrial(t *testing.T) *diskTrial { return s.newTrialOf(t, s.nodes) }

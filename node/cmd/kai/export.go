@@ -34,7 +34,8 @@ had meanwhile. With --snapshot, the records come from the bucket and no node is 
 With --from, they come from the data directories of stopped nodes, which are not changed.
 Repeat it for each node of the cluster: the newest state of each key is taken. Damage is
 skipped. If partitions may be incomplete or stale, FILE has what could be read, the
-partitions are listed, and the exit code is 1.`,
+partitions are listed, and the exit code is 1. Its records may then be older than those
+of a backup. To import it over one, set --since to a minute before that backup.`,
 		Example: `  kai export all.jsonl
   kai export --prefix user: users.jsonl.gz
   kai export --snapshot latest --url s3://backups all.jsonl
@@ -46,12 +47,21 @@ partitions are listed, and the exit code is 1.`,
 	cmd.Flags().StringVar(&bucket.url, "url", "", "bucket URL for --snapshot (default: KAI_BACKUP_URL)")
 	bucket.addAllowUnauthenticated(cmd)
 	dirs := cmd.Flags().StringArray("from", nil, "read this data directory of a stopped node; may be repeated")
+	since := cmd.Flags().String("since", "", "with --from, export only what was written from this time on")
 	cmd.MarkFlagsMutuallyExclusive("server", "snapshot")
 	cmd.MarkFlagsMutuallyExclusive("server", "from")
 	cmd.MarkFlagsMutuallyExclusive("snapshot", "from")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if bucket.url != "" && *snapshot == "" {
 			return errors.New("--url needs --snapshot; use --snapshot latest for the newest")
+		}
+		selection := offline.Options{Dirs: *dirs, Prefix: []byte(*prefix)}
+		if cmd.Flags().Changed("since") {
+			t, err := time.Parse(time.RFC3339, *since)
+			if err != nil || t.After(time.Now()) || len(*dirs) == 0 {
+				return errors.New("--since needs --from, and a past time with its zone, such as 2026-03-01T12:00:00Z")
+			}
+			selection.Since = t
 		}
 		file, origin, count := "-", "", int64(0)
 		if len(args) > 0 {
@@ -68,7 +78,7 @@ partitions are listed, and the exit code is 1.`,
 			switch {
 			case len(*dirs) > 0:
 				origin = strings.Join(*dirs, ", ")
-				report, err = exportDirectories(cmd.Context(), *dirs, *prefix, reporter, write)
+				report, err = exportDirectories(cmd.Context(), selection, reporter, write)
 			case *snapshot != "":
 				origin, err = a.exportSnapshot(cmd, bucket, *snapshot, *prefix, reporter, write)
 			default:
@@ -84,6 +94,10 @@ partitions are listed, and the exit code is 1.`,
 		}
 		for _, warning := range report.Warnings() {
 			progress.New(a.stderr).Notef("warning: %s", warning)
+		}
+		if report.Err() != nil && selection.Since.IsZero() {
+			progress.New(a.stderr).Notef("warning: this export may be older than a backup; to import it over one, " +
+				"repeat it with --since set to a minute before that backup")
 		}
 		if count == 0 {
 			a.warnOfPattern(*prefix)
@@ -136,17 +150,16 @@ func (a app) exportSnapshot(
 const offlineHeapBytes = 160 << 20
 
 func exportDirectories(
-	ctx context.Context, dirs []string, prefix string, reporter progress.Reporter, write func(datactl.Record) error,
+	ctx context.Context, o offline.Options, reporter progress.Reporter, write func(datactl.Record) error,
 ) (*offline.Report, error) {
 	if debug.SetMemoryLimit(-1) == math.MaxInt64 { // GOMEMLIMIT is not set
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(offlineHeapBytes))
 	}
-	return offline.Export(ctx, offline.Options{
-		Dirs: dirs, Prefix: []byte(prefix), Now: time.Now(), Progress: reporter,
-		Yield: func(key []byte, r *record.Record) error {
-			return write(datactl.Record{Key: key, Value: r.Value, Flags: r.Flags, Expires: int64(r.Expiry)})
-		},
-	})
+	o.Now, o.Progress = time.Now(), reporter
+	o.Yield = func(key []byte, r *record.Record) error {
+		return write(datactl.Record{Key: key, Value: r.Value, Flags: r.Flags, Expires: int64(r.Expiry)})
+	}
+	return offline.Export(ctx, o)
 }
 
 // compressing makes write compress its output if the name of the file asks for gzip.

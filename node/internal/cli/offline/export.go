@@ -21,6 +21,8 @@ type Options struct {
 	// Dirs are data directories of one cluster.
 	Dirs   []string
 	Prefix []byte
+	// Since, unless zero, leaves out the records that were last written before it.
+	Since time.Time
 	// Now decides which records have expired, and whether a delayed flush is due.
 	Now      time.Time
 	Progress progress.Reporter

@@ -191,6 +191,23 @@ func TestExportNamesWhatItLeavesOut(t *testing.T) {
 	}
 }
 
+func TestExportSince(t *testing.T) {
+	state := value(1, "value")
+	state.Version = record.NewStamp(record.Ticks(now), 0) // its ballot is older
+	dirs := []string{disk{node: "a", state: state}.create(t)}
+	for since, want := range map[time.Duration]bool{-time.Second: true, time.Second: false} {
+		got := false
+		yield := func([]byte, *record.Record) error {
+			got = true
+			return nil
+		}
+		_, err := Export(t.Context(), Options{Dirs: dirs, Since: now.Add(since), Yield: yield})
+		if err != nil || got != want {
+			t.Errorf("since %s after the write: exported=%v, %v", since, got, err)
+		}
+	}
+}
+
 func TestRefusals(t *testing.T) {
 	first := disk{node: "a"}.create(t)
 	for want, other := range map[string]string{

@@ -150,6 +150,9 @@ func (m *merge) exportKey(key []byte, holders []*source) error {
 	if dead || record.Flushed(key, head, m.era) || !bytes.HasPrefix(key, m.Prefix) {
 		return nil
 	}
+	if written := max(record.PeekBallot(head).Stamp, record.PeekVersion(head)); written.Time().Before(m.Since) {
+		return nil
+	}
 	if m.wasPurged(holders) || !m.readValue(holders, &r) {
 		return nil
 	}
