@@ -20,7 +20,7 @@ func (b *blobs) taint(f *blobFile, cause error) {
 	}
 }
 
-// verifyGarbage reads the entries at the offsets that checked lacks. Their damage costs no record, but shows a bad disk.
+// verifyGarbage reads the entries that are not yet checked. Their damage costs no record, but shows a bad disk.
 func (b *blobs) verifyGarbage(f *blobFile, size int64, checked map[uint32]bool) error {
 	var enc []byte
 	err := f.each(size, func(key []byte, entry pointer) (err error) {
