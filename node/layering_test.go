@@ -60,7 +60,7 @@ var allowedImports = map[string]string{
 		"slow timekeeper topology",
 	"node/internal/data/admission":      "quorum record session",
 	"node/internal/bucket/archive":      "generation backup api flight message oneline placement record replica ring",
-	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl generation lost oneline progress record replicas ring source",
+	"node/internal/cli/backupctl":       "archive backup catalog cluster console continuous datactl generation lost offline oneline progress record replicas ring source",
 	"node/internal/bucket/bootstrap":    "api backup basefile cluster flight message placement rebuild record replica replicas ring store source",
 	"node/internal/data/cluster":        "message placement quorum ring",
 	"node/internal/host/config":         "amount datadir discovery memcache ring secure users",

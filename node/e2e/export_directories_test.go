@@ -22,9 +22,15 @@ func (l *keyLedger) judgeExport(t *testing.T, lines string) (v keyVerdict) {
 	t.Helper()
 	seen := map[string]bool{}
 	for line := range strings.Lines(lines) {
-		var r struct{ Key, Value string }
+		var r struct {
+			Key, Value string
+			Deleted    bool
+		}
 		if err := json.Unmarshal([]byte(line), &r); err != nil || seen[r.Key] {
 			t.Fatalf("a line of the export is invalid or repeats its key: %.80q: %v", line, err)
+		}
+		if r.Deleted { // the key is absent unless its value follows
+			continue
 		}
 		seen[r.Key] = true
 		v.add(r.Key, l.keys[r.Key], reply{word: "VALUE", value: r.Value})

@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"kai/node/console"
 	"kai/node/ring"
@@ -95,6 +94,10 @@ func (tr *diskTrial) replaceDirectory() (lost int) {
 	}
 	aside := filepath.Join(tr.dir, "aside")
 	tr.must(os.Rename(tr.victim.data, aside))
+	var export directoryExport
+	if tr.peers == nil {
+		export = tr.exportDirectory(aside, tr.advisedExportFlags()...)
+	}
 	tr.killAll()
 	tr.setOnAll("KAI_REPLACE_AFTER=5s") // the default would only make the trial wait
 	if tr.peers == nil && tr.saved != nil {
@@ -107,14 +110,21 @@ func (tr *diskTrial) replaceDirectory() (lost int) {
 		return 0
 	}
 	tr.newCluster = true
-	export := tr.exportDirectories(aside)
 	unreadable := keysOf(tr.keys.judgeExport(tr.t, export.lines).wrong)
-	if tr.saved != nil { // the image is too young for the advised minute
-		since := tr.savedAt.Add(-100 * time.Millisecond).Format(time.RFC3339Nano)
-		export.lines, _, _ = data(tr.t, "", "", "export", "--from", aside, "--since", since)
-	}
 	mustData(tr.t, tr.victim.client(), export.lines, "import", "-")
 	return tr.rewriteLost(func(key string) bool { return export.announces(key) && slices.Contains(unreadable, key) })
+}
+
+// advisedExportFlags returns what the victim's last run has told a cluster with a bucket to add to the export.
+func (tr *diskTrial) advisedExportFlags() []string {
+	if tr.saved == nil {
+		return nil
+	}
+	advice := regexp.MustCompile("with a bucket, add `([^`]+)`").FindStringSubmatch(tr.lastRun())
+	if advice == nil {
+		tr.t.Fatalf("the node ends without saying how to merge its backup: %s", tr.victim.tail(1))
+	}
+	return append(strings.Fields(advice[1]), "--url", tr.addBucket())
 }
 
 // sealLost starts the empty node beside the bucket of its old cluster, and runs the command that it names.
@@ -173,9 +183,9 @@ func (e directoryExport) announces(key string) bool {
 	return e.doubtful[ring.PartitionOf(ring.Hash([]byte(key)), sweepPartitions)]
 }
 
-// exportDirectories also checks the export: a key may be wrong only in a partition that the command has listed.
-func (tr *diskTrial) exportDirectories(dirs ...string) (e directoryExport) {
-	lines, messages, code := exportFrom(tr.t, dirs...)
+// exportDirectory also checks the export: a key may be wrong only in a partition that the command has listed.
+func (tr *diskTrial) exportDirectory(dir string, flags ...string) (e directoryExport) {
+	lines, messages, code := data(tr.t, "", "", append([]string{"export", "--from", dir}, flags...)...)
 	listed := regexp.MustCompile(`may be incomplete or stale: ([0-9,-]+)`).FindStringSubmatch(messages)
 	if (code == 0) != (listed == nil) {
 		tr.t.Fatalf("kai export exits with %d: %s", code, messages)

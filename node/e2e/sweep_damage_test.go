@@ -92,8 +92,9 @@ func (tr *diskTrial) reach(state *damageState) map[string]damagedFile {
 		tr.must(tr.revive())
 		tr.mustBeReady()
 		tr.mustKai("backup", "create", "--admin", tr.victim.admin(), "--url", bucket)
-		tr.saved, tr.savedAt = tr.keys.clone(), time.Now()
+		tr.saved = tr.keys.clone()
 		tr.must(tr.setAll("later-", 40, 30))
+		tr.must(tr.churn())
 		tr.victim.kill()
 	}
 	if state.running {
@@ -164,7 +165,7 @@ func (tr *diskTrial) damage(state *damageState, kind, how string) {
 	compacted := tr.gone("table/*.sst")
 	tr.must(fileDamages[how](file))
 	if !state.running && tr.peers == nil {
-		tr.note("an export loses %d records", tr.exportDirectories(tr.victim.data).lost)
+		tr.note("an export loses %d records", tr.exportDirectory(tr.victim.data).lost)
 	}
 	// A start may change the files, so a refusal must also hold at the next one.
 	for run, orderly := range []bool{state.orderly, false} {

@@ -79,7 +79,7 @@ func TestDiskSweepBitFlips(t *testing.T) {
 				tr.faultyLog()
 				tr.restore(image)
 				tr.flipBit(file, offset, bit)
-				export := tr.exportDirectories(tr.victim.data)
+				export := tr.exportDirectory(tr.victim.data)
 				outcome := tr.followAdvice()
 				mu.Lock()
 				defer mu.Unlock()

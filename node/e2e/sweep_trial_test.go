@@ -90,8 +90,7 @@ type diskTrial struct {
 	// newCluster is set once an empty single node has replaced that of the image.
 	newCluster bool
 	// saved is what the newest snapshot has, or nil without one.
-	saved   *keyLedger
-	savedAt time.Time
+	saved *keyLedger
 }
 
 func (s *diskSweep) newTrial(t *testing.T) *diskTrial { return s.newTrialOf(t, s.nodes) }

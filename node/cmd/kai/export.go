@@ -4,6 +4,7 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"os"
@@ -34,12 +35,16 @@ had meanwhile. With --snapshot, the records come from the bucket and no node is 
 With --from, they come from the data directories of stopped nodes, which are not changed.
 Repeat it for each node of the cluster: the newest state of each key is taken. Damage is
 skipped. If partitions may be incomplete or stale, FILE has what could be read, the
-partitions are listed, and the exit code is 1. Its records may then be older than those
-of a backup. To import it over one, set --since to a minute before that backup.`,
+partitions are listed, and the exit code is 1.
+
+With both, the snapshot and its log count as a further copy, and FILE also has the
+deletions. Use both if the cluster has a bucket: otherwise an import over the backup
+brings back deleted keys, and old values that the damage has uncovered.`,
 		Example: `  kai export all.jsonl
   kai export --prefix user: users.jsonl.gz
   kai export --snapshot latest --url s3://backups all.jsonl
-  kai export --from /mnt/a --from /mnt/b all.jsonl`,
+  kai export --from /mnt/a --from /mnt/b all.jsonl
+  kai export --from /mnt/a --snapshot latest --url s3://backups all.jsonl`,
 	}
 	f, bucket := newDataFlags(cmd, time.Minute), &backupFlags{ask: &ask{}}
 	prefix := cmd.Flags().String("prefix", "", "export only keys that start with this text")
@@ -47,23 +52,13 @@ of a backup. To import it over one, set --since to a minute before that backup.`
 	cmd.Flags().StringVar(&bucket.url, "url", "", "bucket URL for --snapshot (default: KAI_BACKUP_URL)")
 	bucket.addAllowUnauthenticated(cmd)
 	dirs := cmd.Flags().StringArray("from", nil, "read this data directory of a stopped node; may be repeated")
-	since := cmd.Flags().String("since", "", "with --from, export only what was written from this time on")
 	cmd.MarkFlagsMutuallyExclusive("server", "snapshot")
 	cmd.MarkFlagsMutuallyExclusive("server", "from")
-	cmd.MarkFlagsMutuallyExclusive("snapshot", "from")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if bucket.url != "" && *snapshot == "" {
 			return errors.New("--url needs --snapshot; use --snapshot latest for the newest")
 		}
-		selection := offline.Options{Dirs: *dirs, Prefix: []byte(*prefix)}
-		if cmd.Flags().Changed("since") {
-			t, err := time.Parse(time.RFC3339, *since)
-			if err != nil || t.After(time.Now()) || len(*dirs) == 0 {
-				return errors.New("--since needs --from, and a past time with its zone, such as 2026-03-01T12:00:00Z")
-			}
-			selection.Since = t
-		}
-		file, origin, count := "-", "", int64(0)
+		file, origin, count, deletions := "-", "", int64(0), int64(0)
 		if len(args) > 0 {
 			file = args[0]
 		}
@@ -71,14 +66,18 @@ of a backup. To import it over one, set --since to a minute before that backup.`
 		err := a.writeFile(file, a.compressing(file, func(out io.Writer) error {
 			w := datactl.NewWriter(out)
 			write := func(r datactl.Record) error {
-				count++
+				if r.Deleted {
+					deletions++
+				} else {
+					count++
+				}
 				return w.Record(r)
 			}
 			var err error
 			switch {
 			case len(*dirs) > 0:
-				origin = strings.Join(*dirs, ", ")
-				report, err = exportDirectories(cmd.Context(), selection, reporter, write)
+				selection := offline.Options{Dirs: *dirs, Prefix: []byte(*prefix), Progress: reporter}
+				report, origin, err = a.exportDirectories(cmd, bucket, *snapshot, selection, write)
 			case *snapshot != "":
 				origin, err = a.exportSnapshot(cmd, bucket, *snapshot, *prefix, reporter, write)
 			default:
@@ -95,14 +94,14 @@ of a backup. To import it over one, set --since to a minute before that backup.`
 		for _, warning := range report.Warnings() {
 			progress.New(a.stderr).Notef("warning: %s", warning)
 		}
-		if report.Err() != nil && selection.Since.IsZero() {
+		if report.Err() != nil && *snapshot == "" {
 			progress.New(a.stderr).Notef("warning: this export may be older than a backup; to import it over one, " +
-				"repeat it with --since set to a minute before that backup")
+				"repeat it with --snapshot latest")
 		}
 		if count == 0 {
 			a.warnOfPattern(*prefix)
 		}
-		progress.New(a.stderr).Notef("exported %s from %s", recordCount(count), origin)
+		progress.New(a.stderr).Notef("exported %s from %s", recordsAndDeletions(count, deletions), origin)
 		return dataExit(report.Err())
 	}
 	return cmd
@@ -149,17 +148,41 @@ func (a app) exportSnapshot(
 // offlineHeapBytes makes the collector keep an export of directories within the memory of the smallest node.
 const offlineHeapBytes = 160 << 20
 
-func exportDirectories(
-	ctx context.Context, o offline.Options, reporter progress.Reporter, write func(datactl.Record) error,
-) (*offline.Report, error) {
+func (a app) exportDirectories(
+	cmd *cobra.Command, f *backupFlags, snapshot string, o offline.Options, write func(datactl.Record) error,
+) (report *offline.Report, origin string, err error) {
 	if debug.SetMemoryLimit(-1) == math.MaxInt64 { // GOMEMLIMIT is not set
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(offlineHeapBytes))
 	}
-	o.Now, o.Progress = time.Now(), reporter
+	origin, o.Now = strings.Join(o.Dirs, ", "), time.Now()
 	o.Yield = func(key []byte, r *record.Record) error {
 		return write(datactl.Record{Key: key, Value: r.Value, Flags: r.Flags, Expires: int64(r.Expiry)})
 	}
-	return offline.Export(ctx, o)
+	if snapshot == "" {
+		report, err = offline.Export(cmd.Context(), o)
+		return report, origin, err
+	}
+	if snapshot == "latest" {
+		snapshot = ""
+	}
+	o.Delete = func(key []byte) error { return write(datactl.Record{Key: key, Deleted: true}) }
+	err = a.withBucket(f, func(ctx context.Context, r backupRun) (err error) {
+		r.Progress = o.Progress
+		report, snapshot, err = r.ExportDirectories(ctx, snapshot, o)
+		return err
+	})(cmd, nil)
+	return report, origin + " and snapshot " + snapshot, err
+}
+
+// recordsAndDeletions mentions deletions only if there are any.
+func recordsAndDeletions(records, deletions int64) string {
+	switch deletions {
+	case 0:
+		return recordCount(records)
+	case 1:
+		return recordCount(records) + " and 1 deletion"
+	}
+	return fmt.Sprintf("%s and %d deletions", recordCount(records), deletions)
 }
 
 // compressing makes write compress its output if the name of the file asks for gzip.

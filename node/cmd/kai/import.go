@@ -29,7 +29,8 @@ func (a app) importCommand() *cobra.Command {
 
 key_base64 and value_base64 hold binary data; flags and expires (Unix seconds) are
 optional. The output of memcached-tool dump is read too, and either may be compressed
-with gzip. Nothing is stored from a file in another format.
+with gzip. Nothing is stored from a file in another format. {"key":"k","deleted":true}
+deletes a key, except with --missing.
 
 Records replace existing values, and expired ones are skipped. A bad line is reported
 with its number, the others are still imported, and the exit code is 1. An import that
@@ -77,7 +78,7 @@ The --from flags configure the source, and the variables below the target.`,
 			err = errors.Join(err, printJSON(a.stdout, counts))
 		} else if err == nil || counts != (datactl.Imported{}) {
 			a.printer().line(fmt.Sprintf("stored %s; skipped %d existing and %d expired; rejected %d",
-				recordCount(counts.Stored), counts.Existing, counts.Expired, counts.Rejected))
+				recordsAndDeletions(counts.Stored, counts.Deleted), counts.Existing, counts.Expired, counts.Rejected))
 		}
 		if err == nil && counts.Rejected > 0 {
 			err = fmt.Errorf("%s could not be imported: correct the errors above and run the import again",

@@ -21,14 +21,17 @@ func (a *Archiver) NewestKeys(ctx context.Context, p ring.Partition, fn func(key
 	if err != nil {
 		return time.Time{}, err
 	}
-	cut, err := a.readKeys(ctx, b, name, p, fn)
+	complete, err := a.readKeys(ctx, b, name, p, fn)
 	if errors.Is(err, errNoSnapshot) || backup.IsDamage(err) { // waiting would not help
 		a.o.Logger.Warn("deleted keys may be back in a damaged partition, because no snapshot of it can be read",
 			"partition", p, "error", err)
 		return time.Time{}, nil
 	}
-	return cut.Add(-defaultMargin), err
+	return complete, err
 }
+
+// CompleteBefore returns a time such that m has every record with an earlier stamp, unless that was purged.
+func CompleteBefore(m *backup.Manifest) time.Time { return m.Cut.Add(-defaultMargin) }
 
 var errNoSnapshot = errors.New("the bucket has no usable snapshot of it")
 
@@ -51,18 +54,18 @@ func (a *Archiver) findNewest(ctx context.Context, b *backup.Bucket) (string, er
 
 func (a *Archiver) readKeys(
 	ctx context.Context, b *backup.Bucket, name string, p ring.Partition, fn func(key []byte),
-) (cut time.Time, err error) {
+) (complete time.Time, err error) {
 	if name == "" {
-		return cut, errNoSnapshot
+		return complete, errNoSnapshot
 	}
 	m, err := backup.Open(ctx, b, name)
 	if err != nil {
-		return cut, err
+		return complete, err
 	}
 	ours := m.Cluster == a.o.Founding.ClusterID && m.Partitions == a.o.Founding.Partitions
 	authentic := b.Key == nil || b.Signed(m) || a.trusts(b, m.Key, false)
 	if !ours || !authentic || m.Entries[p].Unavailable != "" {
-		return cut, errNoSnapshot
+		return complete, errNoSnapshot
 	}
 	wanted := func(partition int) bool { return partition == int(p) }
 	_, err = backup.Restore(ctx, b, m, wanted, false, func(_ context.Context, _ int, items []backup.Item) error {
@@ -71,5 +74,5 @@ func (a *Archiver) readKeys(
 		}
 		return nil
 	})
-	return m.Cut, err
+	return CompleteBefore(m), err
 }

@@ -29,6 +29,8 @@ type Record struct {
 	Flags      uint32
 	// Expires is in Unix seconds; 0 means never. As in the protocol, up to 30 days count from the time of storing.
 	Expires int64
+	// Deleted makes the record the deletion of its key. Only files have such records.
+	Deleted bool
 }
 
 // Server is a memcache server, or a load balancer in front of several.

@@ -96,11 +96,45 @@ func TestImportAccountsForEveryRecord(t *testing.T) {
 		{"key":"future","value":"","expires":4000000000}`
 	counts, rejected, err := importText(t, s, file, ImportOptions{Missing: true, DropExpiry: true})
 	slices.Sort(rejected)
-	if err != nil || counts != (Imported{1, 1, 1, 2}) || fmt.Sprint(rejected) != "[line 2 line 3]" {
+	if err != nil || counts != (Imported{1, 1, 1, 2, 0}) || fmt.Sprint(rejected) != "[line 2 line 3]" {
 		t.Errorf("counts %+v, rejected %v, error %v", counts, rejected, err)
 	}
 	if _, _, err := importText(t, s, file, ImportOptions{}); !strings.Contains(fmt.Sprint(err), "line 5 has an expiry") {
 		t.Errorf("with expiry off: %v", err)
+	}
+}
+
+func TestImportDeletes(t *testing.T) {
+	const file = `{"key":"a","deleted":true}
+		{"key":"a","value":"new","deleted":false}
+		{"key":"absent","deleted":true}`
+	for missing, want := range map[bool]string{false: "delete delete set", true: "add"} {
+		var mu sync.Mutex
+		var commands []string
+		s := serve(t, func(words []string) string {
+			mu.Lock()
+			defer mu.Unlock()
+			if words[1] == "absent" {
+				return "NOT_FOUND\r\n"
+			}
+			switch commands = append(commands, words[0]); {
+			case words[0] != "delete":
+				return "STORED\r\n"
+			case len(commands) == 1:
+				return hangUp
+			}
+			return "DELETED\r\n"
+		})
+		counts, _, err := importText(t, s, file, ImportOptions{Missing: missing})
+		wantCounts := Imported{Stored: 1, Deleted: 2}
+		if missing {
+			wantCounts.Deleted = 0
+		}
+		mu.Lock()
+		if got := strings.Join(commands, " "); err != nil || got != want || counts != wantCounts {
+			t.Errorf("missing=%v: commands %q, counts %+v, error %v", missing, got, counts, err)
+		}
+		mu.Unlock()
 	}
 }
 

@@ -25,7 +25,7 @@ const (
 
 // ImportOptions are the options of Import.
 type ImportOptions struct {
-	// Missing leaves keys alone that already have a value.
+	// Missing leaves keys alone that already have a value, and so ignores deletions.
 	Missing bool
 	// From is the server that the records come from, if any, after Greet. With Missing and a memcached, a key that is
 	// deleted there during the import does not stay in the target.
@@ -44,6 +44,8 @@ type Imported struct {
 	Existing int64 `json:"existing"`
 	Expired  int64 `json:"expired"`
 	Rejected int64 `json:"rejected"`
+	// Deleted counts the deletions, whether or not their keys had values.
+	Deleted int64 `json:"deleted"`
 }
 
 // Source calls yield with each record, or with what is wrong with it. line is 0 where there are no lines.
@@ -59,6 +61,17 @@ func (it item) where() string {
 		return fmt.Sprintf("key %q", it.Key)
 	}
 	return fmt.Sprintf("line %d", it.line)
+}
+
+// readReply is conn.readStored for an item that may be a deletion.
+func (it item) readReply(c *conn) (stored bool, token string, err error) {
+	if !it.Deleted {
+		return c.readStored()
+	}
+	if err := c.readDeleted(); !errors.Is(err, ErrNotFound) {
+		return false, "", err
+	}
+	return false, "", nil
 }
 
 type batch struct {
@@ -139,6 +152,8 @@ func (im *importer) distribute(ctx context.Context, source Source, queues []chan
 		case bad != nil:
 			im.reject(item{r, line}, bad)
 			return ctx.Err()
+		case r.Deleted && im.Missing:
+			return ctx.Err()
 		case r.Expires >= longAgo && r.Expires <= im.target.now():
 			im.count(Imported{Expired: 1})
 			return ctx.Err()
@@ -195,7 +210,11 @@ func (im *importer) send(ctx context.Context, queue <-chan batch) error {
 // the same keys.
 func (im *importer) store(c *conn, b *batch) (failure error) {
 	for _, it := range b.items {
-		c.writeStore(it.Record, im.mode)
+		if it.Deleted {
+			c.writeDelete(it.Key)
+		} else {
+			c.writeStore(it.Record, im.mode)
+		}
 	}
 	if err := c.w.Flush(); err != nil {
 		return err
@@ -208,7 +227,7 @@ func (im *importer) store(c *conn, b *batch) (failure error) {
 	var again []item
 	repeated := map[string]bool{}
 	for i, it := range b.items {
-		stored, token, err := c.readStored()
+		stored, token, err := it.readReply(c)
 		if token != "" {
 			b.added = append(b.added, added{it.Record, token})
 		}
@@ -224,6 +243,8 @@ func (im *importer) store(c *conn, b *batch) (failure error) {
 			again = append(again, it)
 		case err == nil && repeated[string(it.Key)] && !im.Missing:
 			again = append(again, it)
+		case err == nil && it.Deleted:
+			counts.Deleted++
 		case err == nil && stored:
 			counts.Stored++
 		case err == nil:
@@ -254,5 +275,6 @@ func (im *importer) count(more Imported) {
 	c := &im.counts
 	c.Stored, c.Existing = c.Stored+more.Stored, c.Existing+more.Existing
 	c.Expired, c.Rejected = c.Expired+more.Expired, c.Rejected+more.Rejected
-	im.Progress(c.Stored + c.Existing + c.Expired + c.Rejected)
+	c.Deleted += more.Deleted
+	im.Progress(c.Stored + c.Existing + c.Expired + c.Rejected + c.Deleted)
 }

@@ -35,6 +35,7 @@ type jsonRecord struct {
 	ValueBase64 *string `json:"value_base64,omitempty"`
 	Flags       uint32  `json:"flags,omitempty"`
 	Expires     int64   `json:"expires,omitempty"`
+	Deleted     bool    `json:"deleted,omitempty"`
 }
 
 // inputRecord is a jsonRecord as other programs write it, with numbers in any form.
@@ -45,6 +46,7 @@ type inputRecord struct {
 	ValueBase64 *string `json:"value_base64"`
 	Flags       number  `json:"flags"`
 	Expires     number  `json:"expires"`
+	Deleted     bool    `json:"deleted"`
 }
 
 // number is a JSON number, which may be in quotes. Any other value is read as NaN. It holds 53 bits exactly.
@@ -79,8 +81,11 @@ func NewWriter(w io.Writer) Writer {
 
 // Record writes one line.
 func (w Writer) Record(r Record) error {
-	j := jsonRecord{Flags: r.Flags, Expires: r.Expires}
+	j := jsonRecord{Flags: r.Flags, Expires: r.Expires, Deleted: r.Deleted}
 	j.Key, j.KeyBase64 = textOrBase64(r.Key)
+	if r.Deleted {
+		return w.encoder.Encode(j)
+	}
 	if len(r.Value) > partBytes {
 		return w.largeRecord(j, r.Value)
 	}
@@ -163,6 +168,13 @@ func parseLine(line []byte) (r Record, err error) {
 	if r.Key, err = decodeField("key", j.Key, j.KeyBase64); err != nil {
 		return r, err
 	}
+	if j.Deleted {
+		if j != (inputRecord{Key: j.Key, KeyBase64: j.KeyBase64, Deleted: true}) {
+			return r, errors.New(`a deletion has only a key; remove "deleted" or the other fields`)
+		}
+		r.Deleted = true
+		return r, CheckKey(r.Key)
+	}
 	if r.Value, err = decodeField("value", j.Value, j.ValueBase64); err != nil {
 		return r, err
 	}
@@ -201,10 +213,12 @@ func hasLoneSurrogate(line []byte) bool {
 func explainJSON(err error) error {
 	var mistyped *json.UnmarshalTypeError
 	switch {
+	case errors.As(err, &mistyped) && mistyped.Field == "deleted":
+		return errors.New(`"deleted" must be true or false, without quotes`)
 	case errors.As(err, &mistyped):
 		return fmt.Errorf("%q must be a string; quote it", mistyped.Field)
 	case strings.HasPrefix(err.Error(), "json: unknown field"):
-		return fmt.Errorf("%s; the fields are key, key_base64, value, value_base64, flags and expires",
+		return fmt.Errorf("%s; the fields are key, key_base64, value, value_base64, flags, expires and deleted",
 			strings.TrimPrefix(err.Error(), "json: "))
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("the object is incomplete; the file is truncated, or needs one object per line (jq -c .)")

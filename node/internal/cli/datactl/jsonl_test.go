@@ -50,6 +50,9 @@ func TestBadLinesAreNumberedAndSkipped(t *testing.T) {
 		`{"key":"a","value":"b`:                           "incomplete",
 		`{"key":"a"}`:                                     `either "value" or "value_base64"`,
 		`{"key":"a","val":"b"}`:                           `unknown field "val"`,
+		`{"key":"a","value":"","deleted":true}`:           "a deletion has only a key",
+		`{"key":"a","deleted":"true"}`:                    "true or false",
+		`{"key":"a","deleted":false}`:                     `either "value" or "value_base64"`,
 		`{"key":"a","value":5}`:                           `"value" must be a string`,
 		`{"key":"","value":"b"}`:                          "1 to 250",
 		`{"key":"a","value":"\ud800"}`:                    "invalid UTF-8",
@@ -102,7 +105,7 @@ func FuzzRoundTrip(f *testing.F) {
 		}
 		var file bytes.Buffer
 		w := NewWriter(&file)
-		if w.Record(Record{key, value, flags, lastExpiry}) != nil || w.Flush() != nil {
+		if w.Record(Record{key, value, flags, lastExpiry, false}) != nil || w.Flush() != nil {
 			t.Fatal("cannot write")
 		}
 		if strings.ContainsFunc(strings.TrimSpace(file.String()), func(r rune) bool { return !strconv.IsGraphic(r) }) {

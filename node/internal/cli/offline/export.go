@@ -21,13 +21,16 @@ type Options struct {
 	// Dirs are data directories of one cluster.
 	Dirs   []string
 	Prefix []byte
-	// Since, unless zero, leaves out the records that were last written before it.
-	Since time.Time
+	// OpenBackup, if not nil, returns a backup of the cluster with that ID, which counts as a further copy.
+	OpenBackup func(ctx context.Context, cluster string) (*Backup, error)
 	// Now decides which records have expired, and whether a delayed flush is due.
 	Now      time.Time
 	Progress progress.Reporter
 	// Yield receives each live record. Its arguments are valid until it returns.
 	Yield func(key []byte, r *record.Record) error
+	// Delete receives the keys that a cluster which starts from the backup must lose. Yield may follow for the same
+	// key. It is called only with a backup.
+	Delete func(key []byte) error
 }
 
 // export is the state of one Export.
@@ -36,6 +39,7 @@ type export struct {
 	dirs     []*directory
 	founding ring.Founding // zero if no directory names its cluster
 	initial  []ring.Configuration
+	saved    savedIndex
 	era      uint32
 	report   Report
 	buf      []byte
@@ -56,6 +60,9 @@ func Export(ctx context.Context, o Options) (*Report, error) {
 	if err := x.findCluster(); err != nil {
 		return nil, err
 	}
+	if err := x.openBackup(ctx); err != nil {
+		return nil, err
+	}
 	x.findEra()
 	partitions := x.partitions()
 	x.report.Partitions = len(partitions)
@@ -74,6 +81,9 @@ func Export(ctx context.Context, o Options) (*Report, error) {
 	}
 	if len(partitions) == 0 {
 		return nil, fmt.Errorf("%s has no records and names no cluster; check the path", o.Dirs[0])
+	}
+	if err := x.saved.exportRest(ctx); err != nil {
+		return nil, err
 	}
 	return &x.report, nil
 }

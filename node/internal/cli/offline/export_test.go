@@ -26,7 +26,8 @@ import (
 
 var now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// disk describes a data directory in a cluster of the nodes a, b and c, which has one partition and one key.
+// disk describes a data directory in a cluster of the nodes a, b and c, which by default has one partition and
+// one key.
 type disk struct {
 	node     string
 	state    record.Record
@@ -35,6 +36,9 @@ type disk struct {
 	snapshot string
 	removed  string // a file that is lost
 	seen     string // a node of which it knows a later start than the one on that node's disk
+
+	partitions int
+	records    map[string]record.Record // instead of state
 }
 
 func value(stamp record.Stamp, text string) record.Record {
@@ -55,10 +59,14 @@ func (d disk) create(t *testing.T) string {
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
+	d.partitions = max(1, d.partitions)
 	if d.state.Kind != record.Absent {
-		key, stored := []byte("key"), cluster.CommitFunc(func(err error) { done <- err })
-		s.Put(0, ring.Hash(key), key, record.Append(nil, key, &d.state), stored)
-		err = <-done
+		d.records = map[string]record.Record{"key": d.state}
+	}
+	for key, r := range d.records {
+		key, stored := []byte(key), cluster.CommitFunc(func(err error) { done <- err })
+		s.Put(ring.PartitionOf(ring.Hash(key), d.partitions), ring.Hash(key), key, record.Append(nil, key, &r), stored)
+		err = errors.Join(err, <-done)
 	}
 	for name, v := range d.meta {
 		err = errors.Join(err, cluster.PutMeta(ctx, s, name, v))
@@ -67,7 +75,7 @@ func (d disk) create(t *testing.T) string {
 	err = errors.Join(err, <-done, s.Close(),
 		os.WriteFile(filepath.Join(dir, "node.json"), fmt.Appendf(nil, `{"format":1,"node_id":%q}`, d.node), 0o600),
 		datadir.FoundingStore(dir).Save(membership.FoundingState{Founded: &ring.Founding{
-			ClusterID: "id" + d.cluster, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 1, VNodes: 1,
+			ClusterID: "id" + d.cluster, Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: d.partitions, VNodes: 1,
 			Nodes: []ring.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}}, Snapshot: d.snapshot,
 		}}))
 	if d.seen != "" {
@@ -87,7 +95,7 @@ func (d disk) create(t *testing.T) string {
 type story struct {
 	name, mutant string
 	disks        []disk
-	want         string // the exported value, and "?" if the partition is in doubt
+	want         string // the exported value, "-" for a deletion, and "?" if the partition is in doubt
 }
 
 func stories() []story {
@@ -132,12 +140,19 @@ func stories() []story {
 	}
 }
 
-func (s story) play(t *testing.T) error {
+func (s story) play(t *testing.T) error { return s.playWith(t, Options{}) }
+
+func (s story) playWith(t *testing.T, o Options) error {
 	got := ""
-	o := Options{Now: now, Yield: func(_ []byte, r *record.Record) error {
+	o.Now = now
+	o.Yield = func(_ []byte, r *record.Record) error {
 		got += string(r.Value)
 		return nil
-	}}
+	}
+	o.Delete = func([]byte) error {
+		got += "-"
+		return nil
+	}
 	for _, d := range s.disks {
 		o.Dirs = append(o.Dirs, d.create(t))
 	}
@@ -187,23 +202,6 @@ func TestExportNamesWhatItLeavesOut(t *testing.T) {
 	for _, dir := range []string{lost, earlier} {
 		if got := strings.Join(report.Warnings(), "\n"); !strings.Contains(got, dir+" is not included") {
 			t.Errorf("the warnings do not name %s: %q", dir, got)
-		}
-	}
-}
-
-func TestExportSince(t *testing.T) {
-	state := value(1, "value")
-	state.Version = record.NewStamp(record.Ticks(now), 0) // its ballot is older
-	dirs := []string{disk{node: "a", state: state}.create(t)}
-	for since, want := range map[time.Duration]bool{-time.Second: true, time.Second: false} {
-		got := false
-		yield := func([]byte, *record.Record) error {
-			got = true
-			return nil
-		}
-		_, err := Export(t.Context(), Options{Dirs: dirs, Since: now.Add(since), Yield: yield})
-		if err != nil || got != want {
-			t.Errorf("since %s after the write: exported=%v, %v", since, got, err)
 		}
 	}
 }

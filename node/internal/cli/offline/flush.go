@@ -14,6 +14,10 @@ func (x *export) findEra() {
 	var latest record.Cutoff
 	eras := map[uint64]uint32{} // by the number of recoveries that a node knows
 	recoveries := func(c record.Cutoff) uint64 { return c.Sequence >> 32 }
+	// A counted era has no time. If a recovery has undone its flush, it would remove all later writes too.
+	if b := x.saved.Backup; b != nil && (b.Flush.Era == 0 || record.TimedEra(b.Flush.Era)) {
+		latest, eras[recoveries(b.Flush)] = b.Flush, b.Flush.Era
+	}
 	for _, d := range x.dirs {
 		stored, err := d.Meta(cluster.FlushMeta)
 		d.distrust(err)

@@ -39,7 +39,7 @@ type merge struct {
 	doubtful bool
 }
 
-var errUnloaded = errors.New("the node was still loading a snapshot; kai export --snapshot has the older records")
+var errUnloaded = errors.New("the node was still loading a snapshot; --snapshot latest adds the older records")
 
 func (x *export) newMerge(p ring.Partition) *merge {
 	m := &merge{export: x, p: p}
@@ -67,7 +67,7 @@ func (x *export) newMerge(p ring.Partition) *merge {
 
 func (m *merge) run(ctx context.Context) error {
 	// What the absence of a key means depends on which copies are intact, and only a complete scan shows that.
-	if len(m.sources) > 1 {
+	if len(m.sources) > 1 || m.saved.Backup != nil {
 		if err := m.eachKey(ctx, func([]byte, []*source) error { return nil }); err != nil {
 			return err
 		}
@@ -76,7 +76,14 @@ func (m *merge) run(ctx context.Context) error {
 		m.noteGivenUp()
 		m.sources = slices.DeleteFunc(m.sources, func(s *source) bool { return !m.conf.Has(s.dir.node) })
 	}
-	if err := m.eachKey(ctx, m.exportKey); err != nil {
+	err := m.saved.during(ctx, m.p, func() error {
+		err := m.eachKey(ctx, m.exportKey)
+		if m.saved.hasMore(m.p) {
+			m.noteBehindBackup()
+		}
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	for _, s := range m.sources {
@@ -137,26 +144,89 @@ func (m *merge) covered(match func(*source) bool) bool {
 }
 
 func (m *merge) exportKey(key []byte, holders []*source) error {
+	if !m.saved.inRange(key) {
+		return nil
+	}
 	slices.SortFunc(holders, func(a, b *source) int { return b.ballot().Compare(a.ballot()) })
 	var r record.Record
 	if record.Internal(key) {
-		if bytes.Equal(key, record.CutoffKey()) && m.readValue(holders, &r) {
+		if !bytes.Equal(key, record.CutoffKey()) {
+			return nil
+		}
+		if m.readValue(holders, &r) {
 			m.notePendingFlush(record.ParseCutoff(r.Value))
+		} else {
+			m.skip()
 		}
 		return nil
 	}
-	head := holders[0].scan.Head()
-	dead, _ := record.Dead(head, uint32(m.Now.Unix()))
-	if dead || record.Flushed(key, head, m.era) || !bytes.HasPrefix(key, m.Prefix) {
+	if !bytes.HasPrefix(key, m.Prefix) {
 		return nil
 	}
-	if written := max(record.PeekBallot(head).Stamp, record.PeekVersion(head)); written.Time().Before(m.Since) {
+	// Until it is removed from m.saved, the backup's state of the key is the one to export.
+	head, ballot := holders[0].scan.Head(), holders[0].ballot()
+	saved, isSaved := m.saved.get(key)
+	if isSaved && ballot.Less(saved.ballot) {
+		m.noteBehindBackup()
 		return nil
 	}
-	if m.wasPurged(holders) || !m.readValue(holders, &r) {
+	dead, expires := record.Dead(head, uint32(m.Now.Unix()))
+	if dead || record.Flushed(key, head, m.era) {
+		record.View(head, &r)
+		if m.saved.Backup == nil || r.Kind == record.Absent { // no client has deleted an absent key
+			return nil
+		}
+		m.saved.remove(key)
+		return m.Delete(key)
+	}
+	if m.wasPurged(holders) || !isSaved && m.wasDeletedBeforeBackup(holders) {
 		return nil
+	}
+	replaces := !isSaved || saved.ballot != ballot
+	if !m.readValue(holders, &r) {
+		if replaces {
+			m.skip()
+		}
+		if isSaved {
+			saved.unreadable = true
+			m.saved.put(key, saved)
+		}
+		return nil
+	}
+	m.saved.remove(key)
+	if saved.live && replaces && expires != 0 { // an import after the expiry would skip the value, and keep the backup's
+		if err := m.Delete(key); err != nil {
+			return err
+		}
 	}
 	return m.Yield(key, &r)
+}
+
+// skip counts a key whose newest value is lost.
+func (m *merge) skip() {
+	m.doubtful = true
+	m.report.Skipped++
+}
+
+// noteBehindBackup distrusts the directories even if they look intact: they may be old copies.
+func (m *merge) noteBehindBackup() {
+	m.doubtful = true
+	m.report.add(m.p, "the backup has changes that the directories lack, and the export takes those")
+}
+
+// wasDeletedBeforeBackup is wasPurged for a value that the backup lacks. It does not ask for a purge fence, which the
+// same damage may have removed.
+func (m *merge) wasDeletedBeforeBackup(holders []*source) bool {
+	if !m.saved.mustHave(holders[0].scan.Head()) {
+		return false
+	}
+	if !slices.ContainsFunc(holders, func(s *source) bool { return s.doubt == nil }) {
+		return true
+	}
+	// No damage has uncovered the value. It was never acknowledged, or its directory is an old copy, or a clock was wrong.
+	m.doubtful = true
+	m.report.add(m.p, "the directories have old keys that the backup lacks, and that may have been deleted")
+	return false
 }
 
 // wasPurged reports whether a value has been deleted, although no directory has its tombstone any more. Such a value
@@ -201,8 +271,6 @@ func (m *merge) readValue(holders []*source, r *record.Record) bool {
 		}
 		m.report.add(m.p, s.dir.path+": large values are damaged or missing")
 	}
-	m.doubtful = true
-	m.report.Skipped++
 	return false
 }
 

@@ -19,7 +19,8 @@ const (
 )
 
 const lostFileAdvice = "restore this node's own file from a copy, or move the data directory aside to start as a " +
-	"new node. Keep the directory if it may hold the only copy of some data: kai export --from DIR FILE reads it"
+	"new node. Keep the directory if it may hold the only copy of some data: kai export --from DIR FILE reads it; " +
+	"see docs/disaster-recovery.md"
 
 // CheckFounded fails unless dir names its cluster. Call it for a node that has served, which would otherwise bootstrap
 // another cluster on top of its records.

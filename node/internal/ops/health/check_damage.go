@@ -23,7 +23,7 @@ type Damage struct {
 
 // keepTheOnlyCopy ends the advice for a node that cannot go on with its disk.
 const keepTheOnlyCopy = "replace the node but keep its data directory. If that has the only copy, save it with " +
-	"`kai export --from DIR FILE`."
+	"`kai export --from DIR FILE`; with a bucket, add `--snapshot latest`."
 
 // flagDamage adds a finding for the nodes with damaged partitions.
 func (a *assessment) flagDamage() {

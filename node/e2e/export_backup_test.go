@@ -1,0 +1,74 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestExportDirectoriesWithBackup follows the manual for a single node that cannot start, three times in a row: with a
+// snapshot of its own, with only the one that it has started from, and after a flush.
+func TestExportDirectoriesWithBackup(t *testing.T) {
+	for name, continuous := range map[string][]string{
+		"snapshots": nil, "continuous backup": {"KAI_BACKUP_CONTINUOUS=1s", "KAI_BACKUP_INTERVAL=1h"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bucket := "file://" + t.TempDir()
+			env := append(withBucket(bucket, "KAI_FLUSH_ALL=true"), continuous...)
+			c := start(t, 1, env...)
+			kept, deleted, later := c.fill(0, "kept", 30), c.fill(0, "deleted", 30), c.fill(0, "later", 30)
+			c.mustKai("backup", "create", "--admin", c.nodes[0].admin(), "--url", bucket)
+			if continuous != nil {
+				kept = append(kept, c.fill(0, "logged", 30)...)
+				c.awaitRecoveryPoint(c.nodes[0], time.Now())
+			}
+			for round, gone := range [][]string{deleted, later, nil} {
+				c.deleteAll(gone)
+				if gone == nil {
+					c.flushAll(0)
+					kept = nil
+				}
+				kept = append(kept, c.fill(0, fmt.Sprint("new", round), 30)...)
+				c.nodes[0].kill()
+				c.check(os.Remove(filepath.Join(c.nodes[0].data, "table", "MANIFEST")))
+				lines, messages, _ := data(t, "", "", "export", "--from", c.nodes[0].data, "--snapshot", "latest",
+					"--url", bucket)
+				if !strings.Contains(messages, "exported ") {
+					t.Fatalf("round %d: %s", round, messages)
+				}
+				t.Setenv("KAI_CLUSTER", "e2e")
+				c.destroy()
+				c.mustKai("backup", "seal", "--lost", "--url", bucket, "--confirm", "e2e", "--wait", "0s")
+				c = start(t, 1, append(env, fmt.Sprint("KAI_PARTITIONS=", 4<<(3*round)))...)
+				t.Logf("%s%s", messages, mustData(t, c.nodes[0].client(), lines, "import", "-"))
+				if round == 0 {
+					c.holdsOnly(kept, later)
+				} else {
+					c.holdsOnly(kept)
+				}
+				c.holds(kept)
+			}
+		})
+	}
+}
+
+func TestExportDirectoriesRefusesAnotherBackup(t *testing.T) {
+	bucket := "file://" + t.TempDir()
+	own, other := start(t, 1, "KAI_PARTITIONS=4"), start(t, 1, withBucket(bucket)...)
+	other.mustKai("backup", "create", "--name", "other", "--admin", other.nodes[0].admin(), "--url", bucket)
+	own.nodes[0].kill()
+	for snapshot, want := range map[string]string{
+		"latest": "no complete snapshot of cluster", "other": "another cluster or generation",
+	} {
+		lines, messages, code := data(t, "", "", "export", "--from", own.nodes[0].data, "--snapshot", snapshot,
+			"--url", bucket)
+		if code == 0 || lines != "" || !strings.Contains(messages, want) {
+			t.Errorf("--snapshot %q exits with %d: %s", snapshot, code, messages)
+		}
+	}
+}
