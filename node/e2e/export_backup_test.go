@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -55,6 +56,56 @@ func TestExportDirectoriesWithBackup(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestExportDirectoriesWithOlderSnapshot loses the directory's records. A seal that names a snapshot applies no log, so
+// the export must repeat the deletions and the flush that only the log has.
+func TestExportDirectoriesWithOlderSnapshot(t *testing.T) {
+	for _, removal := range []string{"delete", "flush"} {
+		t.Run(removal, func(t *testing.T) {
+			bucket := "file://" + t.TempDir()
+			env := withBucket(bucket, "KAI_FLUSH_ALL=true", "KAI_BACKUP_CONTINUOUS=1s", "KAI_BACKUP_INTERVAL=1h")
+			c := start(t, 1, env...)
+			n, removed := c.nodes[0], c.fill(0, "key", 60)
+			c.mustKai("backup", "create", "--name", "older", "--admin", n.admin(), "--url", bucket)
+			if removal == "flush" {
+				c.flushAll(0)
+			} else {
+				c.deleteAll(removed)
+			}
+			kept := c.fill(0, "key", 20)
+			c.awaitRecoveryPoint(n, time.Now())
+			n.kill()
+			c.check(errors.Join(os.RemoveAll(filepath.Join(n.data, "log")), os.RemoveAll(filepath.Join(n.data, "table"))))
+			lines, messages, _ := data(t, "", "", "export", "--from", n.data, "--snapshot", "older", "--url", bucket)
+			t.Log(messages)
+			t.Setenv("KAI_CLUSTER", "e2e")
+			c.destroy()
+			c.mustKai("backup", "seal", "--lost", "older", "--url", bucket, "--confirm", "e2e", "--wait", "0s")
+			c = start(t, 1, env...)
+			mustData(t, c.nodes[0].client(), lines, "import", "-")
+			c.holdsOnly(kept)
+		})
+	}
+}
+
+// TestExportDirectoriesWithoutFounding follows the refusal of a directory that names no cluster.
+func TestExportDirectoriesWithoutFounding(t *testing.T) {
+	bucket := "file://" + t.TempDir()
+	c := start(t, 1, withBucket(bucket)...)
+	n, keys := c.nodes[0], c.fill(0, "key", 60)
+	c.mustKai("backup", "create", "--admin", n.admin(), "--url", bucket)
+	c.deleteAll(keys[20:])
+	n.kill()
+	c.check(os.Truncate(filepath.Join(n.data, "founding.json"), 10))
+	_, messages, code := data(t, "", "", "export", "--from", n.data, "--snapshot", "latest", "--url", bucket)
+	if code != 1 || !strings.Contains(messages, "another KAI_CLUSTER") {
+		t.Fatalf("the export exits with %d: %s", code, messages)
+	}
+	lines, _, _ := exportFrom(t, n.data)
+	c = start(t, 1, withBucket(bucket, "KAI_CLUSTER=other")...)
+	mustData(t, c.nodes[0].client(), lines, "import", "-")
+	c.holdsOnly(keys[:20])
 }
 
 func TestExportDirectoriesRefusesAnotherBackup(t *testing.T) {

@@ -94,9 +94,9 @@ brings back deleted keys, and old values that the damage has uncovered.`,
 		for _, warning := range report.Warnings() {
 			progress.New(a.stderr).Notef("warning: %s", warning)
 		}
-		if report.Err() != nil && *snapshot == "" {
-			progress.New(a.stderr).Notef("warning: this export may be older than a backup; to import it over one, " +
-				"repeat it with --snapshot latest")
+		if len(*dirs) > 0 && *snapshot == "" && (report.Err() != nil || a.environ["KAI_BACKUP_URL"] != "") {
+			progress.New(a.stderr).Notef("warning: only an export with --snapshot can be imported over a backup; " +
+				"import this one into an empty cluster, or with --missing")
 		}
 		if count == 0 {
 			a.warnOfPattern(*prefix)

@@ -7,12 +7,18 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/cli/offline"
 	"kai/node/record"
 )
 
-// exportLogBytes bounds the logged records in memory, so that an export of directories fits the smallest node.
-const exportLogBytes = 16 << 20
+// These bounds let an export of directories fit the smallest node.
+const (
+	// exportLogBytes bounds the logged records in memory.
+	exportLogBytes = 16 << 20
+	// aloneBytes is the size from which a partition is not read beside others, because it may have a huge value.
+	aloneBytes = 4 << 20
+)
 
 // ExportDirectories is offline.Export with a backup as a further copy: the named snapshot of the directories' cluster,
 // by default the newest, and the log that follows it. It returns the snapshot's name.
@@ -44,7 +50,7 @@ func (c Controller) findBase(ctx context.Context, snapshot, cluster string) (*ba
 		s, err := c.latestSources(ctx, cluster)
 		if err == nil && s.Base == nil {
 			err = fmt.Errorf("the bucket has no complete snapshot of cluster %s, which the directories belong to; "+
-				"check its URL, or export without --snapshot", cluster)
+				"check its URL, or %s", cluster, offline.WithoutBackup)
 		}
 		return s.Base, err
 	}
@@ -82,30 +88,74 @@ func (c Controller) openBackup(ctx context.Context, base *backup.Manifest, clust
 	if base.Cluster == cluster { // a cluster purges nothing before its own first snapshot
 		b.Complete = archive.CompleteBefore(base)
 	}
-	warned := map[string]bool{}
-	b.Read = func(ctx context.Context, want func(int) bool, visit func(key, enc []byte) error) error {
-		read, err := point.Read(ctx, want, true, func(_ context.Context, _ int, items []backup.Item) error {
-			for _, it := range items {
-				if err := record.Check(it.Key, it.Value); err != nil {
-					return fmt.Errorf("key %q: %w", it.Key, err)
-				}
-				if err := visit(it.Key, it.Value); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-		for _, f := range read.Faults {
-			if f.Partition >= 0 {
-				return fmt.Errorf("cannot read snapshot %s: %v; name an older one from kai backup list, or export "+
-					"without --snapshot", base.Snapshot, f)
-			}
-			if !warned[f.Object] {
-				warned[f.Object] = true
-				c.Progress.Notef("warning: a part of the log is left out: %v", f.Err)
-			}
-		}
-		return err
-	}
+	b.Read = (&pointReader{Controller: c, point: point, era: b.Flush.Era, warned: map[string]bool{}}).read
 	return b, nil
+}
+
+// pointReader implements offline.Backup.Read.
+type pointReader struct {
+	Controller
+	point  *continuous.Point
+	era    uint32
+	warned map[string]bool // objects of the log
+}
+
+func (r *pointReader) read(ctx context.Context, want func(int) bool, visit func(key, enc []byte) error) error {
+	// The point leaves out the values that a logged flush has removed, but a seal that names the snapshot keeps them.
+	r.point.ReadBase = func(ctx context.Context, want func(int) bool, _ bool, sink backup.Sink) (backup.Restored, error) {
+		return backup.Restored{}, r.readSnapshot(ctx, want, func(ctx context.Context, p int, items []backup.Item) error {
+			if err := visitValid(items, r.isFlushed, visit); err != nil {
+				return err
+			}
+			return sink(ctx, p, items)
+		})
+	}
+	read, err := r.point.Read(ctx, want, true, func(_ context.Context, _ int, items []backup.Item) error {
+		return visitValid(items, func(backup.Item) bool { return true }, visit)
+	})
+	for _, f := range read.Faults {
+		if !r.warned[f.Object] {
+			r.warned[f.Object] = true
+			r.Progress.Notef("warning: a part of the log is left out: %v", f.Err)
+		}
+	}
+	return err
+}
+
+// isFlushed is false for the records of an earlier generation, whose eras and ballots are not the cluster's.
+func (r *pointReader) isFlushed(it backup.Item) bool {
+	return r.point.Base.Cluster == r.point.Cluster && record.TimedEra(r.era) && record.Flushed(it.Key, it.Value, r.era)
+}
+
+// readSnapshot reads the large partitions in turn, and the others together.
+func (r *pointReader) readSnapshot(ctx context.Context, want func(int) bool, sink backup.Sink) error {
+	m := r.point.Base
+	isLarge := func(p int) bool { return m.Entries[p].Bytes >= aloneBytes }
+	_, err := backup.Restore(ctx, r.Bucket, m, func(p int) bool { return want(p) && !isLarge(p) }, false, sink)
+	for large := 0; large < len(m.Entries) && err == nil; large++ {
+		if want(large) && isLarge(large) {
+			_, err = backup.Restore(ctx, r.Bucket, m, func(p int) bool { return p == large }, false, sink)
+		}
+	}
+	if backup.IsDamage(err) {
+		return fmt.Errorf("cannot read snapshot %s: %w; name an older one from kai backup list, or %s",
+			m.Snapshot, err, offline.WithoutBackup)
+	}
+	return err
+}
+
+// visitValid visits the items that match, and fails at an invalid one.
+func visitValid(items []backup.Item, match func(backup.Item) bool, visit func(key, enc []byte) error) error {
+	for _, it := range items {
+		if err := record.Check(it.Key, it.Value); err != nil {
+			return fmt.Errorf("key %q: %w", it.Key, err)
+		}
+		if !match(it) {
+			continue
+		}
+		if err := visit(it.Key, it.Value); err != nil {
+			return err
+		}
+	}
+	return nil
 }

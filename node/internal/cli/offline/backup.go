@@ -23,9 +23,12 @@ type Backup struct {
 	// Flush is the flush register.
 	Flush record.Cutoff
 	// Read calls visit with the valid record of each key of the wanted partitions, one call at a time. It may repeat
-	// a key.
+	// a key, with the same state or a newer one.
 	Read func(ctx context.Context, want func(partition int) bool, visit func(key, enc []byte) error) error
 }
+
+// WithoutBackup is the advice for an export that cannot merge the backup.
+const WithoutBackup = "export without --snapshot, and import that into an empty cluster with another KAI_CLUSTER"
 
 // maxSavedKeys bounds the keys of a backup that are in memory at once, which take about 24 MiB. Tests lower it.
 var maxSavedKeys int64 = 1 << 18
@@ -36,8 +39,8 @@ type fingerprint [2]uint64
 // savedState is what the merge needs to know of a record in the backup.
 type savedState struct {
 	ballot record.Ballot
-	// live is set for a value that has not expired, even if a flush has removed it since the backup.
-	live, flushed bool
+	// live is set for a value that is neither expired nor flushed. deleted means that its deletion has been exported.
+	live, deleted bool
 	// unreadable is set if the directories have the key, but cannot supply its value.
 	unreadable bool
 }
@@ -50,7 +53,7 @@ type savedIndex struct {
 	// ranges is a power of two, so a range is a whole number of partitions or an equal share of one.
 	ranges, current int
 	seeds           [2]maphash.Seed
-	states          map[ring.Partition]map[fingerprint]savedState // nil before the first range
+	states          map[ring.Partition]map[fingerprint]savedState
 }
 
 func (x *export) openBackup(ctx context.Context) error {
@@ -58,8 +61,7 @@ func (x *export) openBackup(ctx context.Context) error {
 		return nil
 	}
 	if x.founding.ClusterID == "" {
-		return fmt.Errorf("cannot tell which backup belongs to %s: %w; export it without --snapshot",
-			x.dirs[0].path, x.dirs[0].doubt)
+		return fmt.Errorf("cannot tell which backup belongs to %s: %w; %s", x.dirs[0].path, x.dirs[0].doubt, WithoutBackup)
 	}
 	b, err := x.OpenBackup(ctx, x.founding.ClusterID)
 	if err != nil {
@@ -81,8 +83,8 @@ func (s *savedIndex) during(ctx context.Context, p ring.Partition, merge func() 
 		return merge()
 	}
 	if int(p) >= s.x.founding.Partitions {
-		return fmt.Errorf("a directory has records of partition %d, which its founding.json does not know; "+
-			"export it without --snapshot", p)
+		return fmt.Errorf("a directory has records of partition %d, which its founding.json does not know; %s",
+			p, WithoutBackup)
 	}
 	first, last := overlap(int(p), s.x.founding.Partitions, s.ranges)
 	for i := first; i <= last; i++ {
@@ -96,24 +98,48 @@ func (s *savedIndex) during(ctx context.Context, p ring.Partition, merge func() 
 	return nil
 }
 
+// start loads the first range, which may be the whole backup.
+func (s *savedIndex) start(ctx context.Context) error {
+	if s.Backup == nil {
+		return nil
+	}
+	task := s.x.Progress.Start("reading the backup", "entries")
+	defer task.Finish()
+	return s.load(ctx, 0, task.Count)
+}
+
 // enter ends the current range, and loads range i.
 func (s *savedIndex) enter(ctx context.Context, i int) error {
-	if s.states != nil && i == s.current {
+	if i == s.current {
 		return nil
 	}
 	if err := s.exportRest(ctx); err != nil {
 		return err
 	}
+	return s.load(ctx, i, func(int64) {})
+}
+
+// load exports the deletions of a range at once, because a later value from a directory can follow them.
+func (s *savedIndex) load(ctx context.Context, i int, progress func(entries int64)) error {
 	s.current, s.states = i, map[ring.Partition]map[fingerprint]savedState{}
 	first, last := overlap(i, s.ranges, s.Partitions)
 	want := func(partition int) bool { return first <= partition && partition <= last }
+	var entries int64
 	return s.Read(ctx, want, func(key, enc []byte) error {
+		entries++
+		progress(entries)
 		if record.Internal(key) || !s.inRange(key) || !bytes.HasPrefix(key, s.x.Prefix) {
 			return nil
 		}
-		dead, _ := record.Dead(enc, uint32(s.x.Now.Unix()))
-		s.put(key, savedState{ballot: record.PeekBallot(enc), live: !dead, flushed: record.Flushed(key, enc, s.x.era)})
-		return nil
+		before, _ := s.get(key)
+		state := savedState{ballot: record.PeekBallot(enc), live: s.x.isLive(key, enc), deleted: before.deleted}
+		if state.live || state.deleted || isAbsent(enc) {
+			s.put(key, state)
+			return nil
+		}
+		state.deleted = true
+		s.put(key, state)
+		return s.x.Delete(key)
 	})
 }
 
@@ -141,19 +167,27 @@ func (s *savedIndex) exportRest(ctx context.Context) error {
 		if !state.live || state.ballot != record.PeekBallot(enc) {
 			return nil
 		}
-		s.remove(key)
 		left--
-		if state.flushed {
-			return s.x.Delete(key)
-		}
 		var r record.Record
 		record.View(enc, &r)
-		return s.x.Yield(key, &r)
+		return s.replace(key, &r, state)
 	})
 	if err == nil && left > 0 {
 		return errors.New("the backup has changed while it was read; run the export again")
 	}
 	return err
+}
+
+// replace exports r as the value of a key that the backup has. If r expires, a deletion precedes it: a later import
+// would skip r, and leave any older value that the cluster has started with.
+func (s *savedIndex) replace(key []byte, r *record.Record, saved savedState) error {
+	s.remove(key)
+	if r.Expiry != 0 && !saved.deleted {
+		if err := s.x.Delete(key); err != nil {
+			return err
+		}
+	}
+	return s.x.Yield(key, r)
 }
 
 func (s *savedIndex) inRange(key []byte) bool {
@@ -183,16 +217,14 @@ func (s *savedIndex) put(key []byte, state savedState) {
 }
 
 func (s *savedIndex) remove(key []byte) {
-	if s.Backup != nil {
-		p, id := s.locate(key)
-		delete(s.states[p], id)
-	}
+	p, id := s.locate(key)
+	delete(s.states[p], id)
 }
 
 // hasMore reports whether the backup has a value of p that the directories lack. The merge must have passed p.
 func (s *savedIndex) hasMore(p ring.Partition) bool {
 	for _, state := range s.states[p] {
-		if state.live && !state.flushed && !state.unreadable {
+		if state.live && !state.unreadable {
 			return true
 		}
 	}

@@ -64,6 +64,9 @@ func Export(ctx context.Context, o Options) (*Report, error) {
 		return nil, err
 	}
 	x.findEra()
+	if err := x.saved.start(ctx); err != nil {
+		return nil, err
+	}
 	partitions := x.partitions()
 	x.report.Partitions = len(partitions)
 	task := o.Progress.Start("exporting", "partitions")
@@ -147,4 +150,17 @@ func (x *export) partitions() (all []ring.Partition) {
 		all = slices.Compact(all)
 	}
 	return all
+}
+
+// isLive reports whether a record, or its head, has a value that is neither expired nor flushed.
+func (x *export) isLive(key, head []byte) bool {
+	dead, _ := record.Dead(head, uint32(x.Now.Unix()))
+	return !dead && !record.Flushed(key, head, x.era)
+}
+
+// isAbsent reports whether a record only holds a ballot for a key that was never written. That is no deletion.
+func isAbsent(head []byte) bool {
+	var r record.Record
+	record.View(head, &r)
+	return r.Kind == record.Absent
 }

@@ -170,21 +170,21 @@ func (m *merge) exportKey(key []byte, holders []*source) error {
 		m.noteBehindBackup()
 		return nil
 	}
-	dead, expires := record.Dead(head, uint32(m.Now.Unix()))
-	if dead || record.Flushed(key, head, m.era) {
-		record.View(head, &r)
-		if m.saved.Backup == nil || r.Kind == record.Absent { // no client has deleted an absent key
+	if !m.isLive(key, head) {
+		if m.saved.Backup == nil || isAbsent(head) {
 			return nil
 		}
 		m.saved.remove(key)
+		if saved.deleted {
+			return nil
+		}
 		return m.Delete(key)
 	}
 	if m.wasPurged(holders) || !isSaved && m.wasDeletedBeforeBackup(holders) {
 		return nil
 	}
-	replaces := !isSaved || saved.ballot != ballot
 	if !m.readValue(holders, &r) {
-		if replaces {
+		if !isSaved || saved.ballot != ballot {
 			m.skip()
 		}
 		if isSaved {
@@ -193,11 +193,8 @@ func (m *merge) exportKey(key []byte, holders []*source) error {
 		}
 		return nil
 	}
-	m.saved.remove(key)
-	if saved.live && replaces && expires != 0 { // an import after the expiry would skip the value, and keep the backup's
-		if err := m.Delete(key); err != nil {
-			return err
-		}
+	if isSaved {
+		return m.saved.replace(key, &r, saved)
 	}
 	return m.Yield(key, &r)
 }
@@ -221,6 +218,8 @@ func (m *merge) wasDeletedBeforeBackup(holders []*source) bool {
 		return false
 	}
 	if !slices.ContainsFunc(holders, func(s *source) bool { return s.doubt == nil }) {
+		m.report.add(m.p, "old values that the backup lacks are left out as deleted; if kai recover has lost them "+
+			"instead, export without --snapshot")
 		return true
 	}
 	// No damage has uncovered the value. It was never acknowledged, or its directory is an old copy, or a clock was wrong.
