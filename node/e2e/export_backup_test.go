@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -64,8 +63,10 @@ func TestExportDirectoriesWithOlderSnapshot(t *testing.T) {
 	for _, removal := range []string{"delete", "flush"} {
 		t.Run(removal, func(t *testing.T) {
 			bucket := "file://" + t.TempDir()
-			env := withBucket(bucket, "KAI_FLUSH_ALL=true", "KAI_BACKUP_CONTINUOUS=1s", "KAI_BACKUP_INTERVAL=1h")
+			env := withBucket(bucket, "KAI_FLUSH_ALL=true", "KAI_BACKUP_CONTINUOUS=1s", "KAI_BACKUP_INTERVAL=1h",
+				"KAI_PARTITIONS=2")
 			c := start(t, 1, env...)
+			c.withBallast() // such large partitions are read in turn
 			n, removed := c.nodes[0], c.fill(0, "key", 60)
 			c.mustKai("backup", "create", "--name", "older", "--admin", n.admin(), "--url", bucket)
 			if removal == "flush" {
@@ -73,10 +74,12 @@ func TestExportDirectoriesWithOlderSnapshot(t *testing.T) {
 			} else {
 				c.deleteAll(removed)
 			}
-			kept := c.fill(0, "key", 20)
+			c.fill(0, "key", 20)
+			kept := c.listKeys(0)
 			c.awaitRecoveryPoint(n, time.Now())
 			n.kill()
-			c.check(errors.Join(os.RemoveAll(filepath.Join(n.data, "log")), os.RemoveAll(filepath.Join(n.data, "table"))))
+			c.check(os.RemoveAll(filepath.Join(n.data, "log")))
+			c.check(os.RemoveAll(filepath.Join(n.data, "table")))
 			lines, messages, _ := data(t, "", "", "export", "--from", n.data, "--snapshot", "older", "--url", bucket)
 			t.Log(messages)
 			t.Setenv("KAI_CLUSTER", "e2e")

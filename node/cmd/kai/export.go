@@ -37,9 +37,9 @@ Repeat it for each node of the cluster: the newest state of each key is taken. D
 skipped. If partitions may be incomplete or stale, FILE has what could be read, the
 partitions are listed, and the exit code is 1.
 
-With both, the snapshot and its log count as a further copy, and FILE also has the
-deletions. Use both if the cluster has a bucket: otherwise an import over the backup
-brings back deleted keys, and old values that the damage has uncovered.`,
+With --from and --snapshot, the snapshot and its log count as a further copy, and FILE
+also has the deletions. Use both to import over a backup, which otherwise brings back
+deleted keys, and old values that the damage has uncovered.`,
 		Example: `  kai export all.jsonl
   kai export --prefix user: users.jsonl.gz
   kai export --snapshot latest --url s3://backups all.jsonl

@@ -101,9 +101,11 @@ type pointReader struct {
 }
 
 func (r *pointReader) read(ctx context.Context, want func(int) bool, visit func(key, enc []byte) error) error {
-	// The point leaves out the values that a logged flush has removed, but a seal that names the snapshot keeps them.
-	r.point.ReadBase = func(ctx context.Context, want func(int) bool, _ bool, sink backup.Sink) (backup.Restored, error) {
-		return backup.Restored{}, r.readSnapshot(ctx, want, func(ctx context.Context, p int, items []backup.Item) error {
+	r.point.ReadBase = func(
+		ctx context.Context, want func(int) bool, _ bool, sink backup.Sink,
+	) (none backup.Restored, _ error) {
+		return none, r.readSnapshot(ctx, want, func(ctx context.Context, p int, items []backup.Item) error {
+			// The point leaves out what a logged flush has removed, but a seal that names the snapshot keeps it.
 			if err := visitValid(items, r.isFlushed, visit); err != nil {
 				return err
 			}

@@ -61,7 +61,8 @@ func (x *export) openBackup(ctx context.Context) error {
 		return nil
 	}
 	if x.founding.ClusterID == "" {
-		return fmt.Errorf("cannot tell which backup belongs to %s: %w; %s", x.dirs[0].path, x.dirs[0].doubt, WithoutBackup)
+		d := x.dirs[0]
+		return fmt.Errorf("cannot tell which backup belongs to %s: %w; %s", d.path, d.doubt, WithoutBackup)
 	}
 	b, err := x.OpenBackup(ctx, x.founding.ClusterID)
 	if err != nil {

@@ -222,7 +222,7 @@ func (m *merge) wasDeletedBeforeBackup(holders []*source) bool {
 			"instead, export without --snapshot")
 		return true
 	}
-	// No damage has uncovered the value. It was never acknowledged, or its directory is an old copy, or a clock was wrong.
+	// No damage has uncovered the value. It was never acknowledged, or is in an old copy, or a clock was wrong.
 	m.doubtful = true
 	m.report.add(m.p, "the directories have old keys that the backup lacks, and that may have been deleted")
 	return false
