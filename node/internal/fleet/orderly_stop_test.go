@@ -42,9 +42,10 @@ func stopInTurn(e *episode) error {
 
 // stopUnderLoad stops all machines at once, while a client writes without a pause.
 func stopUnderLoad(e *episode) error {
+	random := e.random.fork()
 	writer := e.together(e.all()[:1], 0, func(m *machine) {
 		for m.running() != nil && e.sleep(time.Millisecond) {
-			e.change(m, 0, allKeys)
+			e.changeWith(random, m, 0, allKeys)
 		}
 	})
 	e.sleep(200 * time.Millisecond)

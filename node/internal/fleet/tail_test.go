@@ -88,12 +88,15 @@ func (e *episode) cycle(limit time.Duration, fromLog bool) error {
 }
 
 // change sets two thirds of the keys through a machine and deletes the others.
-func (e *episode) change(m *machine, first, end int) {
-	c := e.newClient(e.random.fork())
+func (e *episode) change(m *machine, first, end int) { e.changeWith(e.random, m, first, end) }
+
+// changeWith is change for a goroutine that has dice of its own.
+func (e *episode) changeWith(random dice, m *machine, first, end int) {
+	c := e.newClient(random.fork())
 	defer c.disconnect()
 	c.connect(m)
 	for _, key := range keyNames(first, end) {
-		if e.random.chance(33) {
+		if random.chance(33) {
 			c.write(history.Op{Kind: history.Deleted, Key: key})
 		} else {
 			c.set(key, 0)
