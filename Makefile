@@ -13,7 +13,7 @@ GOBUILD  = go build -buildvcs=false -tags disable_grpc_modules -ldflags "-s -w -
 GOTEST   = bin/testrun watch go test -json -vet=off
 # The same on the simulators' build, which has assertions and mutants, and in which a seed replays.
 SIMTEST  = bin/testrun watch .dev/simtest -json
-SIMULATORS = ./node/nodetest ./node/internal/fleet
+SIMULATORS = ./node/nodetest ./node/internal/test/fleet
 # The packages whose tests contain a text.
 testing = $(sort $(dir $(shell grep -rlE --include='*_test.go' '$(1)' ./node)))
 # The released commit. node/e2e/upgrade_test.go names it too.
@@ -123,7 +123,7 @@ sim: ## Check simulated histories for linearizability (SEEDS=1000; SEED is the f
 	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/nodetest -run '^TestSim' -v -count=1 -timeout 0
 
 fleet: ## Simulate an autoscaling group of whole nodes under faults (SEED=1; SEEDS=1000, or FOR=20m)
-	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/internal/fleet -run '^TestFleet$$' -v -count=1 -timeout 0
+	SEEDS=$(SEEDS) SHARDS=$(SHARDS) $(SIMTEST) ./node/internal/test/fleet -run '^TestFleet$$' -v -count=1 -timeout 0
 
 fuzz: ## Run every fuzz target (FUZZTIME=10s each)
 	@.dev/fuzz $(FUZZTIME)

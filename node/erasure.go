@@ -7,10 +7,10 @@ import (
 	"log/slog"
 	"time"
 
+	"kai/node/internal/base/oneline"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/internal/caller"
-	"kai/node/internal/oneline"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
+	"kai/node/internal/contract/caller"
 )
 
 // maxEventUser bounds a user's name in an event, so that the text has room for the time.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 	"kai/node/membership"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/limits"
 	"kai/node/internal/member"
 	"kai/node/internal/ops/health"
 )

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"kai/node/internal/member"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // TestSignalBeforeTheStart stops a node whose disk has writes that the bucket lacks, before it has made any request.

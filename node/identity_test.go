@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"kai/node/internal/host/datadir"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 	"kai/node/membership"
 )
 

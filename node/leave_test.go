@@ -11,7 +11,7 @@ import (
 
 	"kai/discovery/cloudtest"
 	"kai/node/console"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // exitMargin is how long before the cloud's deadline a node stops.

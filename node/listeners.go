@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"net"
 
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/limits"
 	"kai/node/membership"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 func scrape(t *testing.T, admin string) string {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"kai/node/console"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // TestClosedPeerPort: nodes that reach each other's gossip, but not the port for replica messages, found a cluster that serves nobody. They say which port it is.

@@ -2,8 +2,8 @@ package node
 
 import (
 	"kai/node/console"
+	"kai/node/internal/host/trust"
 	"kai/node/internal/ops/health"
-	"kai/node/internal/security/trust"
 	"kai/node/memcache"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // TestStopLeavesNothingUnknown: one of three nodes stops under load. Clients of the others hear of each write that it is stored, or not applied.

@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"kai/node/durable"
+	"kai/node/internal/base/limits"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/host/datadir"
-	"kai/node/internal/host/limits"
 	"kai/node/store"
 )
 

@@ -110,7 +110,7 @@ type Client struct{}
 -- node/store/a.go
 package store
 type Store struct{ Size int }
--- node/internal/pace/a.go
+-- node/internal/contract/pace/a.go
 package pace
 type Pacer int`
 	old := load(t, module)

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// edit is one change that a mutant makes to one file. node/internal/mutant/DESIGN.md describes the format.
+// edit is one change that a mutant makes to one file. node/internal/test/mutant/DESIGN.md describes the format.
 type edit struct {
 	mutant string
 	source string // the *.mutants file

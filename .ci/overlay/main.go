@@ -44,7 +44,7 @@ func run(root string, stock, check bool) error {
 		log.Printf("The simulators run on the stock runtime, where a seed does not replay: %v.", err)
 	} else {
 		maps.Copy(files, library)
-		files[filepath.Join(root, "node/internal/simtest/replay_hook.go")] = replayHook
+		files[filepath.Join(root, "node/internal/test/simtest/replay_hook.go")] = replayHook
 		dir = filepath.Join(root, "bin", "overlay", "replay")
 	}
 	path, err := write(dir, files)

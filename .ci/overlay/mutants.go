@@ -53,8 +53,8 @@ func init() {
 func mutate(root string, edits []*edit) (map[string]string, error) {
 	all := names(edits)
 	files := map[string]string{
-		filepath.Join(root, "mutated/mutated.go"):                  fmt.Sprintf(switchPackage, all, len(all)),
-		filepath.Join(root, "node/internal/mutant/switch_hook.go"): switchHook,
+		filepath.Join(root, "mutated/mutated.go"):                       fmt.Sprintf(switchPackage, all, len(all)),
+		filepath.Join(root, "node/internal/test/mutant/switch_hook.go"): switchHook,
 	}
 	byFile := map[string][]*edit{}
 	for _, e := range edits {

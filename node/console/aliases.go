@@ -1,6 +1,6 @@
 package console
 
-import "kai/node/internal/ops/api"
+import "kai/node/internal/contract/api"
 
 // The objects of the HTTP API. docs/reference/http.md lists their fields.
 type (

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"kai/node/internal/security/proxy"
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 // protected runs a server with both tokens until the test ends. headerWait replaces headerTimeout.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kai/node/internal/security/proxy"
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 const (

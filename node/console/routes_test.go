@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/reference"
+	"kai/node/internal/test/reference"
 )
 
 // untouchable supports every route and panics if a handler calls it.

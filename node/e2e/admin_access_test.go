@@ -16,7 +16,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/adminclient"
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 // runWith runs a command with env as its only KAI_ variables.

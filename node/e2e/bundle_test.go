@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 // readBundle returns the files of an archive, with the profiles decompressed.

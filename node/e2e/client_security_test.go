@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 // replaceFile changes a file in one step, as an operator should.

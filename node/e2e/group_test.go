@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"kai/backup/buckettest"
-	"kai/node/internal/grouptest"
+	"kai/node/internal/test/grouptest"
 )
 
 // userDataOf returns the template of the AWS user data at a commit, or in the working tree if that is empty.

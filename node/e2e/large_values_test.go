@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"kai/node/internal/cgroup"
+	"kai/node/internal/test/cgroup"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 // TestClients runs the programs in ./clients against three nodes. Each gets the nodes' addresses as its arguments.

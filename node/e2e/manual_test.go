@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"kai/node/internal/host/config"
-	"kai/node/internal/security/trust"
+	"kai/node/internal/host/trust"
 )
 
 // manualHost is the address that the manual's examples give to a node.

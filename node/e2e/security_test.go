@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 func keygen(t *testing.T) string {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/cgroup"
+	"kai/node/internal/test/cgroup"
 )
 
 const (

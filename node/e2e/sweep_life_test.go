@@ -20,7 +20,7 @@ var hastyEdits = map[string][][2]string{
 		{"collectEvery = 5 * time.Second", "collectEvery = time.Second / 4"},
 		{"collectIdle = time.Minute", "collectIdle = time.Second / 2"},
 	},
-	"../internal/badgertable/options.go": {{"WithNumLevelZeroTables(o.level0Tables())", "WithNumLevelZeroTables(1)"}},
+	"../internal/storage/badgertable/options.go": {{"WithNumLevelZeroTables(o.level0Tables())", "WithNumLevelZeroTables(1)"}},
 }
 
 // buildHasty builds the checkout with hastyEdits in dir, unless KAI_E2E_HASTY_BIN names such a binary.

@@ -25,7 +25,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/cgroup"
+	"kai/node/internal/test/cgroup"
 )
 
 // trialUsers is the user file. Other clients do not log in.

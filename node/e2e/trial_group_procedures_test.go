@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/grouptest"
+	"kai/node/internal/test/grouptest"
 )
 
 // troubledFor is how long faults continue beside a procedure of the group.

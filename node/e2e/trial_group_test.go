@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"kai/node/internal/grouptest"
+	"kai/node/internal/test/grouptest"
 )
 
 // trialGroup is the state of the word group. Each instance is a member. Its kai.service takes the supervisor's place,

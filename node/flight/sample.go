@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/caller"
+	"kai/node/internal/contract/caller"
 	"kai/node/record"
 )
 

@@ -8,7 +8,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"kai/node/clock"
-	"kai/node/internal/caller"
+	"kai/node/internal/contract/caller"
 	"kai/node/record"
 )
 

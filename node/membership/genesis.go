@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/lograte"
+	"kai/node/internal/base/lograte"
 	"kai/node/ring"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"github.com/hashicorp/memberlist"
 
-	"kai/node/internal/lograte"
+	"kai/node/internal/base/lograte"
 	"kai/node/ring"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/ring"
 )
 

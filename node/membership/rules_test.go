@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/mutant"
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/simtest"
 )
 
 // ruleScenarios lists for each rule a scenario, the mutant that breaks the rule, and what the scenario then reports.

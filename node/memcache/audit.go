@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"kai/node/internal/caller"
+	"kai/node/internal/contract/caller"
 	"kai/node/record"
 )
 

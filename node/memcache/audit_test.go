@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/caller"
+	"kai/node/internal/contract/caller"
 )
 
 // auditingAdmin lists erasures. Its flushes end with an unknown outcome.

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/mutant"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/testwait"
 	"kai/node/record"
 )
 

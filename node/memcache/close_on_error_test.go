@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/record"
 )
 

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"kai/node/internal/caller"
+	"kai/node/internal/contract/caller"
+	"kai/node/internal/contract/session"
 	"kai/node/internal/security/users"
-	"kai/node/internal/session"
 	"kai/node/rawio"
 	"kai/node/record"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 

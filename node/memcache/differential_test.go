@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // memcached starts Debian's memcached on a free port until the test ends, or skips.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/mutant"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/testwait"
 )
 
 const noreplySet = "set k 0 0 1 noreply\r\n1\r\n"

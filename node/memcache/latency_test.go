@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/histogram"
+	"kai/node/internal/base/histogram"
 	"kai/node/record"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/security/users"
 )
 

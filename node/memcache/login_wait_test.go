@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kai/node/internal/security/users"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // heldLogins is a server whose logins wait for their verdict until release is called, as they do behind slow hashes.

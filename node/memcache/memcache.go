@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 

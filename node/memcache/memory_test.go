@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 	"kai/node/record"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 

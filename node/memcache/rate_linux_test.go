@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/mutant"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/testwait"
 )
 
 // slowedUser is a server on a socket, whose user cart has a limit of requests.

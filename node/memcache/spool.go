@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 )
 
 // spoolBlock is the unit in which the spool is allocated. Every read buffer but the largest holds whole blocks.

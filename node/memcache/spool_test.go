@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // frozenFile neither writes nor closes until thaw is closed.

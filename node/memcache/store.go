@@ -3,8 +3,8 @@ package memcache
 import (
 	"time"
 
-	"kai/node/internal/caller"
-	"kai/node/internal/session"
+	"kai/node/internal/contract/caller"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 

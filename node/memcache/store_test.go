@@ -3,7 +3,7 @@ package memcache
 import (
 	"testing"
 
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 	"kai/node/rawio"
 )
 

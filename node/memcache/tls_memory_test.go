@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 func TestStalledTLSClientLosesItsBuffer(t *testing.T) {

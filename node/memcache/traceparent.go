@@ -1,6 +1,6 @@
 package memcache
 
-import "kai/node/internal/caller"
+import "kai/node/internal/contract/caller"
 
 // traceFlags may carry a W3C traceparent. memcached reserves them for proxies and ignores their tokens.
 var traceFlags = flagsOf("PL")

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/caller"
+	"kai/node/internal/contract/caller"
 	"kai/node/record"
 )
 

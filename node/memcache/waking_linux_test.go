@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/mutant"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/testwait"
 	"kai/node/rawio"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 const lineLeft = notApplied + detailLeft + "\r\n"

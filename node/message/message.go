@@ -87,7 +87,7 @@ const (
 	Query
 	// FlushState exchanges what two nodes know about flush_all. Package node/internal/data/keyspace defines its Items.
 	FlushState
-	// Receipts asks for the notes that a replica has of proposals for Key. Package node/internal/receipt defines its Items.
+	// Receipts asks for the notes that a replica has of proposals for Key. Package node/internal/contract/receipt defines its Items.
 	Receipts
 	// Release ends the hold on Key at Ballot without a write.
 	Release
@@ -185,7 +185,7 @@ type Request struct {
 	Before Before
 	// Record is the encoded record of an Accept.
 	Record []byte
-	// Items of a ReadMany, by AppendItem. A Mutate may have a ticket here, and an Accept a note: see node/internal/receipt.
+	// Items of a ReadMany, by AppendItem. A Mutate may have a ticket here, and an Accept a note: see node/internal/contract/receipt.
 	Items []byte
 	// Op of a Mutate; Op.Key equals Key.
 	Op record.Op

@@ -8,8 +8,8 @@ import (
 
 	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/member"
-	"kai/node/internal/mutant"
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/simtest"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -3,7 +3,7 @@ package nodetest
 import (
 	"testing"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 )
 
 func TestContinuousBackupMutants(t *testing.T) {

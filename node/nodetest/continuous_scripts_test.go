@@ -7,7 +7,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

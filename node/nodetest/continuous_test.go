@@ -20,7 +20,7 @@ import (
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/member"
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"

@@ -10,7 +10,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 	"kai/node/record"
 	"kai/node/ring"
 )

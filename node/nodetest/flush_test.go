@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 	"kai/node/memcache"
 	"kai/node/record"
 	"kai/node/ring"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -12,7 +12,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"

@@ -9,8 +9,8 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/internal/simtest"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/simtest"
+	"kai/node/internal/test/testwait"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 	"kai/node/ring"
 )
 

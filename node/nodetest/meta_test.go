@@ -17,7 +17,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"kai/node/internal/member"
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 	"kai/node/memcache"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

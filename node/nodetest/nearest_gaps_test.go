@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/damage"
+	"kai/node/internal/contract/damage"
 	"kai/node/internal/member"
 	"kai/node/message"
 	"kai/node/record"

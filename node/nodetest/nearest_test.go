@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/contract/session"
 	"kai/node/internal/host/config"
 	"kai/node/internal/member"
-	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

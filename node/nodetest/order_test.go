@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/session"
-	"kai/node/internal/simtest"
+	"kai/node/internal/contract/session"
+	"kai/node/internal/test/simtest"
 	"kai/node/memcache"
 	"kai/node/record"
 )

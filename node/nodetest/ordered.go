@@ -3,7 +3,7 @@ package nodetest
 import (
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 

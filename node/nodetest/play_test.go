@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/mutant"
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/simtest"
 )
 
 // story plays one history inside a bubble, and returns what went wrong.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/replica"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/member"
-	"kai/node/internal/simtest"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/simtest"
+	"kai/node/internal/test/testwait"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/replica"

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/member"
-	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/quorum"
 	"kai/node/record"

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/damage"
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/damage"
 	"kai/node/internal/member"
 	"kai/node/record"
 	"kai/node/ring"

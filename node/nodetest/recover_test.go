@@ -11,8 +11,8 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"kai/node/console"
-	"kai/node/internal/simtest"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/simtest"
+	"kai/node/internal/test/testwait"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/record"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 	"kai/node/memcache"
 )
 

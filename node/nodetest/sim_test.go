@@ -12,7 +12,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/simtest"
 )
 
 // illegal is the symptom of a history that no order of its operations explains.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 

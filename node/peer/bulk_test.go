@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 	"kai/node/message"
 	"kai/node/record"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
-	"kai/node/internal/lograte"
+	"kai/node/internal/base/lograte"
 	"kai/node/message"
 	"kai/node/rawio"
 	"kai/node/ring"

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 	"kai/node/message"
 	"kai/node/record"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/lograte"
+	"kai/node/internal/base/lograte"
 	"kai/node/internal/security/secure"
 	"kai/node/message"
 	"kai/node/rawio"

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/security/secure/securetest"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/securetest"
+	"kai/node/internal/test/testwait"
 	"kai/node/message"
 	"kai/node/record"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kai/node/internal/decision"
+	"kai/node/internal/contract/decision"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/invariant"
-	"kai/node/internal/replicas"
+	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 )
 
 // Pacer spreads work over time, so that clients keep their latency: bytes leave a bucket that fills at a rate,

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )

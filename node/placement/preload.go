@@ -10,8 +10,8 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
-	"kai/node/internal/invariant"
-	"kai/node/internal/replicas"
+	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/replica"

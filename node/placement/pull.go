@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kai/node/flight"
-	"kai/node/internal/invariant"
-	"kai/node/internal/replicas"
+	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

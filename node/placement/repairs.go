@@ -3,7 +3,7 @@ package placement
 import (
 	"slices"
 
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/ring"
 )
 

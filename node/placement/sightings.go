@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 	"kai/node/ring"
 )
 

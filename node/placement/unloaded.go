@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/record"
 	"kai/node/ring"
 )

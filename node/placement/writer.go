@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"kai/node/internal/basefile"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
+	"kai/node/internal/storage/basefile"
 	"kai/node/message"
 	"kai/node/ring"
 )

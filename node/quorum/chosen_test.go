@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"kai/node/clock"
-	"kai/node/internal/confirmed"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

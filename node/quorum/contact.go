@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kai/node/clock"
-	"kai/node/internal/confirmed"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"kai/node/flight"
-	"kai/node/internal/confirmed"
-	"kai/node/internal/deprecated"
-	"kai/node/internal/pace"
+	"kai/node/internal/base/deprecated"
+	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/pace"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kai/node/flight"
-	"kai/node/internal/caller"
+	"kai/node/internal/contract/caller"
 	"kai/node/record"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/invariant"
-	"kai/node/internal/receipt"
+	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/receipt"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

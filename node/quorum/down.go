@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kai/node/internal/pace"
+	"kai/node/internal/contract/pace"
 	"kai/node/record"
 	"kai/node/ring"
 )

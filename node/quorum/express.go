@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"kai/node/clock"
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 	"kai/node/message"
 	"kai/node/record"
 )

@@ -6,7 +6,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/caller"
+	"kai/node/internal/contract/caller"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

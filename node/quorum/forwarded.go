@@ -3,7 +3,7 @@ package quorum
 import (
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/receipt"
+	"kai/node/internal/contract/receipt"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

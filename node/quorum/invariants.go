@@ -1,7 +1,7 @@
 package quorum
 
 import (
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 	"kai/node/message"
 	"kai/node/record"
 )

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"kai/node/flight"
-	"kai/node/internal/invariant"
-	"kai/node/internal/receipt"
+	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/receipt"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/mutant"
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
+	"kai/node/internal/test/mutant"
 	"kai/node/message"
 	"kai/node/record"
 )

@@ -2,7 +2,7 @@ package quorum
 
 import (
 	"kai/node/flight"
-	"kai/node/internal/confirmed"
+	"kai/node/internal/contract/confirmed"
 	"kai/node/message"
 	"kai/node/record"
 )

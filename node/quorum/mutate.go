@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

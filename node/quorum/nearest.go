@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/confirmed"
+	"kai/node/internal/contract/confirmed"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/confirmed"
-	"kai/node/internal/replicas"
-	"kai/node/internal/session"
+	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/replicas"
+	"kai/node/internal/contract/session"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"kai/node/clock"
-	"kai/node/internal/invariant"
-	"kai/node/internal/session"
+	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/session"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -7,8 +7,8 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/confirmed"
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/confirmed"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kai/node/flight"
-	"kai/node/internal/confirmed"
+	"kai/node/internal/contract/confirmed"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/repair"

@@ -7,7 +7,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/pace"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/pace"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

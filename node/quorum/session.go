@@ -8,8 +8,8 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/caller"
-	"kai/node/internal/session"
+	"kai/node/internal/contract/caller"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -6,7 +6,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

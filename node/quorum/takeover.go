@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kai/node/clock"
-	"kai/node/internal/receipt"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/receipt"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kai/node/flight"
-	"kai/node/internal/caller"
+	"kai/node/internal/contract/caller"
 	"kai/node/message"
 	"kai/node/record"
 )

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 func pair(t testing.TB) (near, far net.Conn) {

@@ -10,7 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"kai/node/flight"
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 	"kai/node/message"
 	"kai/node/ring"
 )

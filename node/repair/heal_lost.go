@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"kai/node/internal/damage"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/damage"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )

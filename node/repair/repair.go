@@ -15,7 +15,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 )
 
 // settle is the time from a Wake to the pass it asks for, and thereby between two passes that are asked for: hints are

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/basefile"
+	"kai/node/internal/storage/basefile"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// baseStorage is a Storage that can keep an incoming partition in base files (../internal/basefile/DESIGN.md).
+// baseStorage is a Storage that can keep an incoming partition in base files (../internal/storage/basefile/DESIGN.md).
 type baseStorage interface {
 	Scanner
 	Receive(ctx context.Context, p ring.Partition, bytes int) *basefile.Writer

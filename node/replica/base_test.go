@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/basefile"
-	"kai/node/internal/mutant"
-	"kai/node/internal/simtest"
+	"kai/node/internal/storage/basefile"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/simtest"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

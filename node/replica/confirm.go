@@ -2,7 +2,7 @@ package replica
 
 import (
 	"kai/node/clock"
-	"kai/node/internal/confirmed"
+	"kai/node/internal/contract/confirmed"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"kai/node/internal/damage"
+	"kai/node/internal/contract/damage"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

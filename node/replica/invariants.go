@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

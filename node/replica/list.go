@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"kai/node/internal/damage"
+	"kai/node/internal/contract/damage"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/basefile"
-	"kai/node/internal/mutant"
+	"kai/node/internal/storage/basefile"
+	"kai/node/internal/test/mutant"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -14,11 +14,11 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"kai/node/internal/confirmed"
-	"kai/node/internal/damage"
-	"kai/node/internal/deprecated"
-	"kai/node/internal/invariant"
-	"kai/node/internal/receipt"
+	"kai/node/internal/base/deprecated"
+	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/damage"
+	"kai/node/internal/contract/receipt"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

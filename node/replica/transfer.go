@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/damage"
+	"kai/node/internal/contract/damage"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -1,7 +1,7 @@
 package store
 
 import (
-	"kai/node/internal/damage"
+	"kai/node/internal/contract/damage"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

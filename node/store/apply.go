@@ -3,7 +3,7 @@ package store
 import (
 	"time"
 
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 )
 
 // applyLoop moves sealed chunks from the overlay into the table. After stop, all of them.

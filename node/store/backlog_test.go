@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // pausedTable applies nothing that holds records until resume is closed.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/badgertable"
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/limits"
+	"kai/node/internal/storage/badgertable"
 	"kai/node/record"
 )
 

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // Nothing reads the damaged block but a compaction, which must neither copy nor drop it.

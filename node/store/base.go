@@ -12,13 +12,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/basefile"
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/limits"
+	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 	"kai/node/ring"
 )
 
-// bases is the store's state of the base files, which lie below the table (../internal/basefile/DESIGN.md).
+// bases is the store's state of the base files, which lie below the table (../internal/storage/basefile/DESIGN.md).
 type bases struct {
 	*basefile.Directory
 	// on is set once the table's state bars older builds from the directory.

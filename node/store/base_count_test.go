@@ -5,7 +5,7 @@ import (
 	"maps"
 	"testing"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 )
 
 // loseDissolvedRows crashes a store after a dissolve. It must open with its table, but not with that table as it was

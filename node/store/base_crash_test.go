@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/basefile"
+	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 	"kai/node/ring"
 )

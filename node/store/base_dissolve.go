@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/basefile"
+	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kai/node/internal/host/limits"
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
+	"kai/node/internal/base/limits"
 	"kai/node/record"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/limits"
 	"kai/node/record"
 )
 

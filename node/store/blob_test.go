@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync"
 
-	"kai/node/internal/badgertable"
+	"kai/node/internal/storage/badgertable"
 	"kai/node/ring"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/damage"
+	"kai/node/internal/contract/damage"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/damage"
-	"kai/node/internal/mutant"
+	"kai/node/internal/contract/damage"
+	"kai/node/internal/test/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 )
 
 // chunk is a piece of the log in memory: log entries one behind the other, exactly as they are

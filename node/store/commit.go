@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"time"
 
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 )
 
 // commitLoop writes what Put stages until stop, then what is staged by then; or until a failure. One batch is on its way

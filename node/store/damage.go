@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"kai/node/internal/damage"
+	"kai/node/internal/contract/damage"
 	"kai/node/record"
 	"kai/node/ring"
 )

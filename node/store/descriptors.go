@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/limits"
 )
 
 const (

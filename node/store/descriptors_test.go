@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // withFileLimit runs the test again in a process that may open so many files, and reports whether this is it.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"kai/node/internal/basefile"
+	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/damage"
-	"kai/node/internal/testwait"
+	"kai/node/internal/contract/damage"
+	"kai/node/internal/test/testwait"
 	"kai/node/record"
 	"kai/node/ring"
 )

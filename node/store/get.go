@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 	"kai/node/record"
 	"kai/node/ring"
 )

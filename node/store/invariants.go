@@ -1,6 +1,6 @@
 package store
 
-import "kai/node/internal/invariant"
+import "kai/node/internal/base/invariant"
 
 // These functions assert the invariants of DESIGN.md in simulator builds. They read neither the disk nor the table.
 

@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"time"
 
-	"kai/node/internal/beat"
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/beat"
+	"kai/node/internal/base/limits"
 )
 
 const (

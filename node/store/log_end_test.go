@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 )
 
 // copyWithOlderLog returns the directory of a store that crashed after two writes, with the log as of the first.

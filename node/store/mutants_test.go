@@ -3,8 +3,8 @@ package store
 import (
 	"testing"
 
-	"kai/node/internal/mutant"
-	"kai/node/internal/simtest"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/simtest"
 )
 
 // simulate returns the error of a story that is played in a bubble.

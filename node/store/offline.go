@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kai/node/internal/badgertable"
-	"kai/node/internal/basefile"
+	"kai/node/internal/storage/badgertable"
+	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"kai/node/internal/badgertable"
-	"kai/node/internal/basefile"
+	"kai/node/internal/storage/badgertable"
+	"kai/node/internal/storage/basefile"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -8,8 +8,8 @@ import (
 	"math"
 	"time"
 
-	"kai/node/internal/badgertable"
-	"kai/node/internal/basefile"
+	"kai/node/internal/storage/badgertable"
+	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 )
 

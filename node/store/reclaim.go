@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"kai/node/internal/badgertable"
+	"kai/node/internal/storage/badgertable"
 )
 
 // reclaimer is a Table that returns the space of purged records only as other rows arrive. It is optional.

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/basefile"
+	"kai/node/internal/storage/basefile"
 	"kai/node/ring"
 )
 

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"kai/node/internal/invariant"
+	"kai/node/internal/base/invariant"
 	"kai/node/ring"
 )
 

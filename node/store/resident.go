@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"time"
 
-	"kai/node/internal/badgertable"
+	"kai/node/internal/storage/badgertable"
 )
 
 // minListInterval is the least time between two passes of indexLoop.

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // absentPages counts the pages of a mapping that are not in memory.

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/badgertable"
-	"kai/node/internal/basefile"
-	"kai/node/internal/lograte"
+	"kai/node/internal/base/lograte"
+	"kai/node/internal/storage/badgertable"
+	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -3,8 +3,8 @@ package store
 import (
 	"encoding/binary"
 
-	"kai/node/internal/badgertable"
-	"kai/node/internal/bitflip"
+	"kai/node/internal/base/bitflip"
+	"kai/node/internal/storage/badgertable"
 	"kai/node/record"
 )
 

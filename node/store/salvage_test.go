@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/damage"
-	"kai/node/internal/mutant"
-	"kai/node/internal/testwait"
+	"kai/node/internal/contract/damage"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/testwait"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/basefile"
+	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/limits"
 )
 
 // A segment is a file of fixed size, longer only if that is too small for its first record: a header, then entries

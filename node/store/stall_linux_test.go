@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // TestHeaderThatWaits: while the file system is frozen, for a copy of its volume, whoever writes the header of a segment waits. The garbage collector must not

@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/badgertable"
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/limits"
+	"kai/node/internal/storage/badgertable"
 	"kai/node/record"
 	"kai/node/ring"
 )

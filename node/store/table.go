@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"kai/node/internal/badgertable"
+	"kai/node/internal/storage/badgertable"
 	"kai/node/ring"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/record"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/internal/badgertable"
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/limits"
+	"kai/node/internal/storage/badgertable"
 	"kai/node/record"
 )
 

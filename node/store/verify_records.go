@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/internal/damage"
+	"kai/node/internal/contract/damage"
 	"kai/node/record"
 	"kai/node/ring"
 )

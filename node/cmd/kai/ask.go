@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node/console"
+	"kai/node/internal/base/oneline"
 	"kai/node/internal/cli/adminclient"
-	"kai/node/internal/oneline"
 )
 
 const adminUsage = "host:port or https:// URL of a node's admin port"

@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 func TestBacklogIsVisibleAfterTheListenerIsClosed(t *testing.T) {

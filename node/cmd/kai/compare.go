@@ -12,7 +12,7 @@ import (
 
 	"kai/node/internal/cli/datactl"
 	"kai/node/internal/cli/progress"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 const compareHelp = `Compare the values, flags and expiry times of all keys in memcached and in Kai, while

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kai/node"
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 // runDataNode runs a node until the test ends, and returns its environment.

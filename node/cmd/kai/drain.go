@@ -12,7 +12,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/progress"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 func (a app) drainCommand() *cobra.Command {

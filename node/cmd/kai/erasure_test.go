@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // erasureLine is an audit line about an erasure.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 func TestTheSourceHasItsOwnTLSSettings(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/membership"
 )
 

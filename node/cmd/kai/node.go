@@ -17,7 +17,7 @@ import (
 	"kai/node"
 	"kai/node/console"
 	"kai/node/flight"
-	"kai/node/internal/host/limits"
+	"kai/node/internal/base/limits"
 	"kai/telemetry"
 )
 

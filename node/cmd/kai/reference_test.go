@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"kai/node/internal/reference"
+	"kai/node/internal/test/reference"
 )
 
 // commonFlags are described once, as "kai backup restore" or "kai get" has them. A command's section has only their

@@ -11,9 +11,9 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/kube"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/host/config"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 )
 
 const (

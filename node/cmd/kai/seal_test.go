@@ -15,7 +15,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // A cluster that took writes again while its last snapshot was taken does not end with that: it lacks them.

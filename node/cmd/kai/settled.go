@@ -10,8 +10,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/node/console"
-	"kai/node/internal/oneline"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/base/oneline"
+	"kai/node/internal/contract/api"
 )
 
 // The exit codes that only kai settled has.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 func runSettled(t *testing.T, node http.HandlerFunc, args ...string) (code int, stdout, stderr string) {

@@ -12,8 +12,8 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/progress"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/timekeeper"
-	"kai/node/internal/ops/api"
 )
 
 func (a app) statusCommand() *cobra.Command {

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"kai/node/console"
-	"kai/node/internal/oneline"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/base/oneline"
+	"kai/node/internal/contract/api"
 )
 
 // maxUnreadyShown bounds the lines with reasons. The table marks all unready nodes.

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"testing"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 func TestStatusShowsTheStateIfTheNodeReportsOne(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // clusterVersion states the cluster version and what keeps it from rising.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // asUser runs a command with a credential, and returns its exit code and its output with single spaces.

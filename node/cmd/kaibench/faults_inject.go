@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"kai/node/internal/cgroup"
+	"kai/node/internal/test/cgroup"
 )
 
 // fault is one row of the table of "kaibench faults".

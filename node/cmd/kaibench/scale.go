@@ -15,7 +15,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"kai/node/internal/cgroup"
+	"kai/node/internal/test/cgroup"
 )
 
 // scalePlan is what "kaibench scale" was asked to do.

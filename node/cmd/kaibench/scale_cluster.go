@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"kai/node/internal/cgroup"
+	"kai/node/internal/test/cgroup"
 )
 
 // scaleNodes is the size of a cluster before a node joins.

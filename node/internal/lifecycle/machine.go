@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 	"kai/node/ring"
 	"kai/node/store"
 )

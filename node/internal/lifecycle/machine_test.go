@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 func healthy() *fake { return &fake{missing: func() int { return 0 }} }

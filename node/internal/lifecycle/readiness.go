@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/topology"
-	"kai/node/internal/ops/api"
 	"kai/node/store"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // Settled is the verdict on whether a group may now take another node away. Unlike readiness, it is about the whole

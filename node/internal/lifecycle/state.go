@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // State is a state of a node. The values are part of the HTTP API.

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // waking is a node that has just started, and what can happen to it.

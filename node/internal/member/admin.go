@@ -1,9 +1,9 @@
 package member
 
 import (
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/ops/admin"
-	"kai/node/internal/ops/api"
 )
 
 func (m *Member) newAdmin() *admin.Admin {

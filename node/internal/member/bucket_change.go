@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/topology"
-	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )

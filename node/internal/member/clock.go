@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/timekeeper"
-	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"time"
 
+	"kai/node/internal/base/limits"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/upgrade"
-	"kai/node/internal/host/limits"
 	"kai/node/internal/lifecycle/drain"
-	"kai/node/internal/ops/api"
 	"kai/node/replica"
 	"kai/node/ring"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/damage"
+	"kai/node/internal/contract/damage"
 	"kai/node/internal/ops/health"
 	"kai/node/ring"
 )

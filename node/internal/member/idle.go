@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	"kai/backup"
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/host/config"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/idle"
-	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 

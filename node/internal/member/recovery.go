@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"kai/node/internal/bucket/continuous"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/recovery"
-	"kai/node/internal/ops/api"
 	"kai/node/replica"
 	"kai/node/ring"
 )

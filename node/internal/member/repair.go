@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 	"kai/node/repair"
 	"kai/node/ring"
 )

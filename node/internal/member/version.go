@@ -1,8 +1,8 @@
 package member
 
 import (
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/upgrade"
-	"kai/node/internal/ops/api"
 )
 
 // watchVersion sets the cluster version and keeps it current.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"kai/backup/buckettest"
-	"kai/node/internal/grouptest"
+	"kai/node/internal/test/grouptest"
 )
 
 // mockGroup is a cluster of real nodes in the trials' Auto Scaling group, whose procedures block until they are done.

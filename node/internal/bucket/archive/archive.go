@@ -16,7 +16,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/message"
 	"kai/node/ring"
 )

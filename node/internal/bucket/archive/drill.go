@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"kai/backup"
-	"kai/node/internal/oneline"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/base/oneline"
+	"kai/node/internal/contract/api"
 )
 
 // maxDrillText bounds the texts of a drill's result, which any writer of the bucket can set.

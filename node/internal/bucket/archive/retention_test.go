@@ -10,7 +10,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 )
 
 // story runs a test in a rig of one node, and returns its error.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // problem identifies an activity whose last failure is reported until it succeeds. Status shows the first one.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/basefile"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/storage/basefile"
 	"kai/node/message"
 	"kai/node/replica"
 	"kai/node/ring"

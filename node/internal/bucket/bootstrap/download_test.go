@@ -13,9 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/basefile"
 	"kai/node/internal/host/datadir"
-	"kai/node/internal/testwait"
+	"kai/node/internal/storage/basefile"
+	"kai/node/internal/test/testwait"
 	"kai/node/ring"
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/basefile"
 	"kai/node/internal/bucket/archive"
+	"kai/node/internal/storage/basefile"
 	"kai/node/placement"
 	"kai/node/record"
 	"kai/node/repair"

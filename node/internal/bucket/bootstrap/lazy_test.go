@@ -13,7 +13,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/fleet/simbucket"
+	"kai/node/internal/test/fleet/simbucket"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

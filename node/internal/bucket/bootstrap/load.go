@@ -18,9 +18,9 @@ import (
 
 	"kai/backup"
 	"kai/node/flight"
-	"kai/node/internal/basefile"
 	"kai/node/internal/bucket/source"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/storage/basefile"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/ring"

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
-	"kai/node/internal/basefile"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/basefile"
 	"kai/node/internal/data/cluster"
+	"kai/node/internal/storage/basefile"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/replica"

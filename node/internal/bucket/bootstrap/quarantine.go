@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

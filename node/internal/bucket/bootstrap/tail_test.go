@@ -8,7 +8,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/source"
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -9,8 +9,8 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 )
 
 // Timestamp returns the current time as it appears in the names of snapshots.

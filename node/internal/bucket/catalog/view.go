@@ -13,7 +13,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/internal/oneline"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/base/oneline"
+	"kai/node/internal/contract/api"
 )
 
 var states = map[string]string{

@@ -15,7 +15,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 const secretURL = "s3://user:secret@bucket?prefix=kai/&endpoint=https://user:secret@host"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 func TestLogThatHasNotBegunIsReported(t *testing.T) {

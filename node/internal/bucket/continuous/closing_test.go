@@ -17,7 +17,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/source"
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/message"
 	"kai/node/quorum"
 	"kai/node/record"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 )
 
 // finish has node a finish its log, and returns the keys that a recovery adds to a snapshot with the given cut.

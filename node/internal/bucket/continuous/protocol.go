@@ -3,7 +3,7 @@ package continuous
 import (
 	"encoding/binary"
 
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )

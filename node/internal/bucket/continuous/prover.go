@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // report records the outcome of a round.

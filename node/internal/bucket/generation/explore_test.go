@@ -27,7 +27,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 )
 
 // beginning is the state in which a scenario begins.

@@ -11,7 +11,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/record"
 )
 

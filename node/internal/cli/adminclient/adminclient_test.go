@@ -17,7 +17,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/host/config"
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 const adminToken, readToken = "admin-0123456789abcdef", "read-0123456789abcdef"

@@ -11,10 +11,10 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/base/oneline"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/oneline"
 )
 
 // CreateOptions are the options of Create.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 )
 
 // With KAI_BACKUP_KEEP=1, a scheduled snapshot and a prune can follow the requested snapshot between two polls.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 )
 
 // sealAt ends a generation with a snapshot or a tail.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/record"
 )
 

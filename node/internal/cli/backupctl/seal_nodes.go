@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/ring"
 )
 

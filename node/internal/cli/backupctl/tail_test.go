@@ -14,7 +14,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/cli/progress"
-	"kai/node/internal/fleet/simbucket"
+	"kai/node/internal/test/fleet/simbucket"
 	"kai/node/record"
 )
 

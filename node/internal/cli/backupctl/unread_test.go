@@ -13,7 +13,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
-	"kai/node/internal/fleet/simbucket"
+	"kai/node/internal/test/fleet/simbucket"
 )
 
 // simulatedFixture has no node. fail makes all reads of the objects whose names end in a suffix fail.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"kai/node/console"
-	"kai/node/internal/oneline"
+	"kai/node/internal/base/oneline"
 )
 
 // root is the archive's only top-level directory.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
-	"kai/node/internal/oneline"
+	"kai/node/internal/base/oneline"
 )
 
 // Record is a key with its value.

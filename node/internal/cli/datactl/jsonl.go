@@ -15,7 +15,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"kai/node/internal/oneline"
+	"kai/node/internal/base/oneline"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"unicode/utf8"
 
-	"kai/node/internal/oneline"
+	"kai/node/internal/base/oneline"
 )
 
 // partBytes is the longest value that is encoded at once. Encoding takes several times a value's size in memory.

@@ -8,7 +8,7 @@ import (
 	"net"
 	"strings"
 
-	"kai/node/internal/oneline"
+	"kai/node/internal/base/oneline"
 )
 
 // ErrDenied means that the server refused the credentials, requires some, or does not let the user make the request.

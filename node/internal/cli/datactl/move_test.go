@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kai/node/internal/cli/moveplan"
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 )
 
 // fakeMove has one source, and a proxy whose repairs only delete.

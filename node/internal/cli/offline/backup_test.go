@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/record"
 	"kai/node/replica"
 	"kai/node/ring"

@@ -15,7 +15,7 @@ import (
 
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/host/datadir"
-	"kai/node/internal/mutant"
+	"kai/node/internal/test/mutant"
 	"kai/node/membership"
 	"kai/node/placement"
 	"kai/node/record"

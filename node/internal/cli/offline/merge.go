@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/placement"
 	"kai/node/record"
 	"kai/node/replica"

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
 	"kai/node/quorum"
 )
 

@@ -3,7 +3,7 @@ package admission
 import (
 	"time"
 
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
 	"kai/node/quorum"
 	"kai/node/record"
 )

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
 	"kai/node/quorum"
 	"kai/node/record"
 )

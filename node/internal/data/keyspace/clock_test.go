@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/memcache"
 )
 

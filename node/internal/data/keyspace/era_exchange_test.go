@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/session"
+	"kai/node/internal/contract/session"
 	"kai/node/message"
 	"kai/node/quorum"
 	"kai/node/record"

@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"kai/node/internal/contract/replicas"
+	"kai/node/internal/contract/session"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/replicas"
-	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

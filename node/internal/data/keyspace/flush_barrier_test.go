@@ -5,8 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/caller"
-	"kai/node/internal/session"
+	"kai/node/internal/contract/caller"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/hotkeys"
-	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/session"
 	"kai/node/message"
 	"kai/node/quorum"
 	"kai/node/record"

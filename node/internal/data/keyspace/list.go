@@ -11,10 +11,10 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"kai/node/internal/contract/replicas"
+	"kai/node/internal/contract/session"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/replicas"
-	"kai/node/internal/session"
 	"kai/node/memcache"
 	"kai/node/message"
 	"kai/node/record"

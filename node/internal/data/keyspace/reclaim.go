@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
+	"kai/node/internal/contract/session"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/session"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -14,9 +14,9 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
+	"kai/node/internal/contract/api"
+	"kai/node/internal/contract/session"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
-	"kai/node/internal/session"
 	"kai/node/record"
 	"kai/node/ring"
 )

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/ops/api"
-	"kai/node/internal/session"
+	"kai/node/internal/contract/api"
+	"kai/node/internal/contract/session"
 	"kai/node/record"
 	"kai/node/ring"
 )

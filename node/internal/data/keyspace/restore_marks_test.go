@@ -3,7 +3,7 @@ package keyspace
 import (
 	"testing"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/record"
 )
 

@@ -13,8 +13,8 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 	"kai/node/message"
 	"kai/node/record"
 )

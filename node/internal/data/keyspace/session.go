@@ -4,10 +4,10 @@ import (
 	"errors"
 	"time"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/ops/hotkeys"
-	"kai/node/internal/session"
 	"kai/node/record"
 )
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"testing"
 
-	"kai/node/internal/caller"
+	"kai/node/internal/contract/caller"
+	"kai/node/internal/contract/session"
 	"kai/node/internal/ops/hotkeys"
-	"kai/node/internal/session"
 	"kai/node/record"
 )
 

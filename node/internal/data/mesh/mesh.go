@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 	"kai/node/peer"
 	"kai/node/quorum"
 	"kai/node/ring"

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/contract/pace"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/query"
-	"kai/node/internal/pace"
 	"kai/node/ring"
 )
 

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
+	"kai/node/internal/contract/pace"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/query"
-	"kai/node/internal/pace"
 	"kai/node/ring"
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/contract/pace"
 	"kai/node/internal/ops/query"
-	"kai/node/internal/pace"
 	"kai/node/message"
 	"kai/node/quorum"
 	"kai/node/ring"

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kai/node/clock"
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )

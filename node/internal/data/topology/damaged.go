@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/damage"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
+	"kai/node/internal/contract/damage"
 	"kai/node/ring"
 )
 

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"kai/node/internal/contract/decision"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/decision"
 	"kai/node/record"
 	"kai/node/ring"
 )

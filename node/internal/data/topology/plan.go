@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"kai/node/internal/contract/api"
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
-	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/ring"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/ring"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/contract/api"
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
-	"kai/node/internal/replicas"
 	"kai/node/placement"
 	"kai/node/ring"
 )

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/quorum"

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
+	"kai/node/internal/contract/api"
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
-	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/ring"

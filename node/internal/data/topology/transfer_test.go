@@ -5,8 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/ring"

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 )

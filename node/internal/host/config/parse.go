@@ -12,7 +12,7 @@ import (
 
 	"github.com/caarlos0/env/v11"
 
-	"kai/node/internal/amount"
+	"kai/node/internal/base/amount"
 	"kai/node/ring"
 )
 

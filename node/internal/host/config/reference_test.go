@@ -8,7 +8,7 @@ import (
 	"testing"
 	"text/template"
 
-	"kai/node/internal/reference"
+	"kai/node/internal/test/reference"
 )
 
 // listedDefault is the default that the reference shows for a variable. It is empty if setting the variable to the

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"strconv"
 
-	"kai/node/internal/amount"
+	"kai/node/internal/base/amount"
 )
 
 // Bytes is a size in bytes.

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 

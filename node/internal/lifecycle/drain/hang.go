@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/data/cluster"
 )
 

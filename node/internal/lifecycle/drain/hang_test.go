@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 	"kai/node/store"
 )
 

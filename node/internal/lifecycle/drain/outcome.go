@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )

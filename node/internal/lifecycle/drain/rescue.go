@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 

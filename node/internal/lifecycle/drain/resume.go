@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 

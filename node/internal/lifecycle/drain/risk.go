@@ -3,8 +3,8 @@ package drain
 import (
 	"slices"
 
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/replicas"
 	"kai/node/ring"
 )
 

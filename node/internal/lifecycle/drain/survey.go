@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )

@@ -17,7 +17,7 @@ import (
 	"kai/backup"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/lost"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/ring"
 )
 

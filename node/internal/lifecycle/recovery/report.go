@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/replicas"
 	"kai/node/placement"
 	"kai/node/ring"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/membership"
 	"kai/node/ring"
 )

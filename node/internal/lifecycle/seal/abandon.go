@@ -3,8 +3,8 @@ package seal
 import (
 	"context"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 )
 
 // Abandon ends the node before its generation is sealed, because an unattended recovery has been decided. When it

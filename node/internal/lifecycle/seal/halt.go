@@ -3,7 +3,7 @@ package seal
 import (
 	"context"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // Halt ends the node until the process exits, because it has heard of a later generation. It stores nothing: without a

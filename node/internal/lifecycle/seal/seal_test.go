@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 )
 
 // suspensionFormat is stored in place of a seal state, so that a build without hibernation refuses to start.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 func TestSuspension(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 	"kai/node/ring"
 	"kai/node/store"
 )

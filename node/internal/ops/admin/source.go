@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"kai/node/console"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // Drainer is the operator's control over a drain.

@@ -3,11 +3,11 @@ package admin
 import (
 	"fmt"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/slow"
 	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 )
 
 // checks lists the checks in the order in which they are shown. Of equally severe findings, the earlier one decides the

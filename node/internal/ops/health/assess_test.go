@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/host/config"
-	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 

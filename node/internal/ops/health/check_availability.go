@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 )
 
 // checkCluster covers the states in which a cluster does not serve by design.

@@ -3,7 +3,7 @@ package health
 import (
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // The limits follow the alerts KaiBackupTooOld, KaiBackupMissing, KaiRecoveryPointTooOld and KaiDrillOverdue.

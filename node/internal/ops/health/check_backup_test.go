@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 func TestRecoveryPointInTheFutureIsAFinding(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 const (

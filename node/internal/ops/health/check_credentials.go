@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // comparedCredentials are the variables whose contents should be the same on all nodes.

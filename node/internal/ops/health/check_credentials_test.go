@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // withUsers returns a cluster whose nodes have these users. A node with "" runs a release that gives no digests.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // Damage describes the partitions of which a node's disk has lost or corrupted records.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // Purging is a node's backlog of tombstones and expired values.

@@ -6,7 +6,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // ownReport returns the answering node's report, or an empty one.

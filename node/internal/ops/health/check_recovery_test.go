@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 func TestVerdictOfALostClusterBeginsWithTheAdvice(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 func TestAFullDiskNamesItsReserve(t *testing.T) {

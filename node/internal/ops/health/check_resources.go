@@ -7,7 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 const (

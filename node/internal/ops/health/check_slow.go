@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 )
 
 // maxJudgesNamed bounds the peers that a finding names for one slow node.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 )
 
 func TestASlowNodeIsNamed(t *testing.T) {

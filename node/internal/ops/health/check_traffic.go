@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 const (

@@ -3,7 +3,7 @@ package health
 import (
 	"fmt"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // Unloaded describes partitions that could not be loaded from the cluster's initial snapshot.

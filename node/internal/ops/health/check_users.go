@@ -10,7 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 )
 
 // maxUserBytes bounds the users in a report, which must fit into the answer to a query.

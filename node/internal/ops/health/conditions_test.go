@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 

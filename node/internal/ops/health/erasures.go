@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/oneline"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/base/oneline"
+	"kai/node/internal/contract/api"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/oneline"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/base/oneline"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )

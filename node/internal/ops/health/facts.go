@@ -5,8 +5,8 @@ package health
 import (
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 

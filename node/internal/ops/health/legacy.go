@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 )
 
 // lifecycle returns the state of a node that has a Report. Release 0.2.0 reports only the facts behind it.

@@ -3,8 +3,8 @@ package health
 import (
 	"testing"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 )
 
 // A node of release 0.2.0 reports no state. It must be shown and judged like a current node with the same facts.

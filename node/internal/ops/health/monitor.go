@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )

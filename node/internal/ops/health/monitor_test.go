@@ -13,10 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/base/histogram"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/histogram"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/query"
 	"kai/node/memcache"
 	"kai/node/message"

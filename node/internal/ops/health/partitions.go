@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"math"
 
-	"kai/node/internal/ops/api"
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/api"
+	"kai/node/internal/contract/replicas"
 	"kai/node/ring"
 )
 

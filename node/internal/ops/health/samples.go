@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/base/histogram"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/histogram"
-	"kai/node/internal/ops/api"
 	"kai/node/memcache"
 )
 

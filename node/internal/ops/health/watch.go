@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
-	"kai/node/internal/ops/api"
 	"kai/node/ring"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/beat"
+	"kai/node/internal/base/beat"
 	"kai/node/record"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/ops/query"
 	"kai/node/record"

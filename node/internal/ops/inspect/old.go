@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/contract/replicas"
 	"kai/node/internal/ops/query"
-	"kai/node/internal/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/memcache"
 	"kai/node/ring"
 	"kai/node/store"

@@ -13,7 +13,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/testwait"
+	"kai/node/internal/test/testwait"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/telemetry"

@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"kai/node/internal/base/limits"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/admission"
 	"kai/node/internal/host/datadir"
-	"kai/node/internal/host/limits"
-	"kai/node/internal/ops/api"
 	"kai/node/membership"
 	"kai/node/peer"
 	"kai/node/placement"

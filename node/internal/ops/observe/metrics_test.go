@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"kai/node/internal/reference"
+	"kai/node/internal/test/reference"
 	"kai/node/placement"
 	"kai/node/quorum"
 	"kai/node/repair"

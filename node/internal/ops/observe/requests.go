@@ -8,7 +8,7 @@ import (
 	"fmt"
 
 	"kai/node/flight"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"

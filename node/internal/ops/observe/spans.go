@@ -15,7 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"kai/node/flight"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/message"
 	"kai/node/ring"
 )

@@ -9,8 +9,8 @@ import (
 	"unsafe"
 
 	"kai/node/flight"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
-	"kai/node/internal/ops/api"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/contract/api"
 	"kai/node/internal/ops/query"
 	"kai/node/message"
 	"kai/node/peer"

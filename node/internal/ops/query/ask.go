@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"kai/node/internal/replicas"
+	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kai/node/internal/security/secure/securetest"
+	"kai/node/internal/test/securetest"
 )
 
 func write(t *testing.T, path string, content []byte) {

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/amount"
-	"kai/node/internal/ops/api"
+	"kai/node/internal/base/amount"
+	"kai/node/internal/contract/api"
 )
 
 const limitForms = `write "limit USER connections 100", "limit USER requests 5000" (per second) or ` +

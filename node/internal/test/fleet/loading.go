@@ -1,0 +1,51 @@
+package fleet
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/data/cluster"
+	"kai/node/internal/storage/basefile"
+	"kai/node/ring"
+)
+
+// tune lets a node serve while it loads, however little data there is, if the plan says so.
+func (p *process) tune(options any) {
+	f := p.machine.fleet
+	switch o := options.(type) {
+	case *bootstrap.Options:
+		if f.LoadTime > 0 {
+			o.LazyFrom = 1
+		}
+	case *bootstrap.Deferrer:
+		*o = slowLoader{*o, p.machine}
+	}
+	f.tune(options)
+}
+
+// freedEvent, followed by a machine's name, counts how often it would have deleted data that it had set aside.
+const freedEvent = "old data freed on "
+
+// freeSetAside is member.Options.FreeSetAside in plans that serve while loading.
+func (p *process) freeSetAside(needed func() bool) {
+	if f := p.machine.fleet; f.LoadTime > 0 && !needed() {
+		f.count(freedEvent + p.machine.name)
+	}
+}
+
+// slowLoader makes a partition of a few records take as long to load as a large one.
+type slowLoader struct {
+	bootstrap.Deferrer
+	machine *machine
+}
+
+func (l slowLoader) Fill(ctx context.Context, p ring.Partition, bytes int) basefile.Sink {
+	f := l.machine.fleet
+	f.count("partitions loaded while serving")
+	cluster.Sleep(ctx, rand.N(f.LoadTime))
+	for f.outages.slowLoad.Load()+l.machine.outages.slowLoad.Load() > 0 && cluster.Sleep(ctx, time.Second) {
+	}
+	return l.Deferrer.Fill(ctx, p, bytes)
+}
