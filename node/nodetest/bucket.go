@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -162,12 +162,12 @@ func (r snapshotReader) Read(ctx context.Context, m *backup.Manifest, want func(
 		}
 		random := rng{seed: mix(c.seed, 1818, uint64(r.index), uint64(p), uint64(time.Since(c.begun)))}
 		if c.SlowLoads {
-			cluster.Sleep(ctx, 2*time.Second)
+			beat.Sleep(ctx, 2*time.Second)
 		}
-		cluster.Sleep(ctx, random.between(time.Millisecond, 30*time.Millisecond))
+		beat.Sleep(ctx, random.between(time.Millisecond, 30*time.Millisecond))
 		for _, row := range rows {
 			if random.chance(10) {
-				cluster.Sleep(ctx, random.between(time.Millisecond, 10*time.Millisecond))
+				beat.Sleep(ctx, random.between(time.Millisecond, 10*time.Millisecond))
 			}
 			if ctx.Err() != nil || random.chance(2) && !c.SlowLoads {
 				return errNoSnapshot

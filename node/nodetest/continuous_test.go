@@ -16,9 +16,9 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/member"
 	"kai/node/internal/test/simtest"
 	"kai/node/record"
@@ -119,7 +119,7 @@ func (r *logRun) configure(cfg *Config) {
 		o.Budget.Background = 4 * r.journalBytes // the journal gets a quarter
 		o.Bucket = bucketHandle(func(ctx context.Context) (*backup.Bucket, error) {
 			random := rng{seed: mix(inc.c.seed, 2121, uint64(inc.index), uint64(time.Since(inc.c.begun)))}
-			cluster.Sleep(ctx, random.between(0, 5*time.Millisecond))
+			beat.Sleep(ctx, random.between(0, 5*time.Millisecond))
 			if ctx.Err() != nil || r.down.Load()>>inc.index&1 != 0 || r.outages && random.chance(5) {
 				return nil, errors.New("the bucket is down")
 			}
@@ -151,7 +151,7 @@ func (r *logRun) tuneLog(inc *incarnation, o *continuous.Options) {
 	o.ObjectBytes = r.objectBytes
 	scan := o.Scan
 	o.Scan = func(p ring.Partition, after []byte, visit func(key, head []byte) error) error {
-		cluster.Sleep(inc.ctx, r.scanTime)
+		beat.Sleep(inc.ctx, r.scanTime)
 		return scan(p, after, visit)
 	}
 	o.Newest = func() (cut time.Time) {
@@ -376,7 +376,7 @@ func (s logScenario) play(t *testing.T, seed uint64) (r *logRun) {
 		var clients, background sync.WaitGroup
 		repeat := func(subject uint64, low, high time.Duration, f func(*rng)) {
 			background.Go(func() {
-				for random := (rng{seed: mix(seed, subject)}); cluster.Sleep(ctx, random.between(low, high)); {
+				for random := (rng{seed: mix(seed, subject)}); beat.Sleep(ctx, random.between(low, high)); {
 					f(&random)
 				}
 			})

@@ -26,8 +26,11 @@ func newDisk(latency func() time.Duration) *disk {
 	return &disk{records: map[string][]byte{}, of: map[string]ring.Partition{}, meta: map[string][]byte{}, latency: latency}
 }
 
-// volume is the simplest member.Store: writes become durable in order, one sync later. Config.RealStore replaces it by
-// the real store on a simulated disk.
+// blobBytes is the size from which a simulated store treats a value as large.
+const blobBytes = 64
+
+// volume is the simplest complete member.Store: writes become durable in order, one sync later. Config.RealStore
+// replaces it by the real store on a simulated disk.
 type volume struct {
 	d    *disk
 	mood *mood
@@ -41,18 +44,20 @@ type volume struct {
 	failed  bool
 	forgets bool // the mutant ForgetsExpired
 
+	basesAllowed  func() bool
 	previous, run uint64 // see Runs
 	syncBegan     time.Time
 	failure       chan struct{} // closed when a write has failed
 }
 
 type staged struct {
-	name string
-	meta bool
-	gone bool // purged
-	p    ring.Partition
-	data []byte
-	done interface{ Committed(error) }
+	name  string
+	meta  bool
+	gone  bool // purged
+	p     ring.Partition
+	data  []byte
+	apply func() // replaces all of the above; it is called with the disk locked
+	done  interface{ Committed(error) }
 }
 
 var (
@@ -105,27 +110,70 @@ func (v *volume) Get(dst []byte, p ring.Partition, hash uint64, key []byte) ([]b
 	return dst, found, nil
 }
 
-// Scan implements replica.Scanner.
-func (v *volume) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) error) error {
+func (v *volume) GetWithin(
+	dst []byte, p ring.Partition, hash uint64, key []byte, limit int,
+) (enc []byte, found bool, skipped int, err error) {
+	enc, found, err = v.Get(dst, p, hash, key)
+	if size := omittedOf(enc[len(dst):]); limit > 0 && size > limit {
+		return dst, false, size, nil
+	}
+	return enc, found, 0, err
+}
+
+// omittedOf is the size of a value that the real store would keep in a blob file, and otherwise zero.
+func omittedOf(enc []byte) int {
+	if len(enc) < blobBytes {
+		return 0
+	}
+	return len(enc) - record.HeadLen(enc)
+}
+
+func (v *volume) Preload(p ring.Partition, hash uint64, key []byte, limit int) (skipped int) {
+	_, _, skipped, _ = v.GetWithin(nil, p, hash, key, limit)
+	return skipped
+}
+
+func (*volume) WarmIndex(uint64) {}
+func (*volume) WarmEntry(uint64) {}
+
+// behind returns the records of p whose keys are greater than after.
+func (d *disk) behind(p ring.Partition, after []byte) map[string][]byte {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	records := map[string][]byte{}
-	v.d.mu.Lock()
-	for key, enc := range v.d.records {
-		if v.d.of[key] == p && key > string(after) {
+	for key, enc := range d.records {
+		if d.of[key] == p && key > string(after) {
 			records[key] = enc
 		}
 	}
-	v.d.mu.Unlock()
+	return records
+}
+
+func (v *volume) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) error) error {
+	return v.ScanWhere(p, after, nil, fn)
+}
+
+func (v *volume) ScanWhere(
+	p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error,
+) error {
+	records := v.d.behind(p, after)
 	for _, key := range slices.Sorted(maps.Keys(records)) {
-		if err := fn([]byte(key), records[key]); err != nil {
+		enc := records[key]
+		if want != nil && !want([]byte(key), enc[:len(enc)-omittedOf(enc)]) {
+			continue
+		}
+		if err := fn([]byte(key), enc); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ScanHeads implements replica.HeadScanner.
 func (v *volume) ScanHeads(p ring.Partition, after []byte, fn func(key, head []byte, omitted int) error) error {
-	return v.Scan(p, after, func(key, enc []byte) error { return fn(key, enc, 0) })
+	return v.Scan(p, after, func(key, enc []byte) error {
+		omitted := omittedOf(enc)
+		return fn(key, enc[:len(enc)-omitted], omitted)
+	})
 }
 
 func (v *volume) Runs() (previous, current uint64) { return v.previous, v.run }
@@ -160,7 +208,10 @@ func (v *volume) Put(p ring.Partition, hash uint64, key, enc []byte, done interf
 	v.stage(staged{name: string(key), p: p, data: append([]byte(nil), enc...), done: done})
 }
 
-// Purge implements replica.Purger.
+func (v *volume) Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
+	v.Put(p, hash, key, enc, done)
+}
+
 func (v *volume) Purge(p ring.Partition, hash uint64, key []byte, done interface{ Committed(error) }) {
 	v.stage(staged{name: string(key), p: p, gone: true, done: done})
 }
@@ -228,6 +279,8 @@ func (v *volume) sync() {
 	v.d.mu.Lock()
 	for _, s := range batch {
 		switch {
+		case s.apply != nil:
+			s.apply()
 		case s.meta:
 			v.d.meta[s.name] = s.data
 		case s.gone:

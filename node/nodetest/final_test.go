@@ -14,7 +14,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
 	"kai/node/record"
@@ -42,7 +42,7 @@ func (l *ledger) put(inc *incarnation, key string, size int) {
 
 // write writes through a node until it exits.
 func (l *ledger) write(inc *incarnation) {
-	for k := 0; cluster.Sleep(inc.ctx, 20*time.Millisecond+time.Duration(inc.index)); k++ {
+	for k := 0; beat.Sleep(inc.ctx, 20*time.Millisecond+time.Duration(inc.index)); k++ {
 		go l.put(inc, fmt.Sprintf("key-%d-%d-%d", inc.index, inc.life, k), 1)
 	}
 }
@@ -82,7 +82,7 @@ func newFinals(cfg *Config) *finals {
 			if call.done && path.Base(call.key) == "BEGIN" {
 				f.begun.Store(true)
 			} else if call.write && !call.done && strings.HasPrefix(call.key, "packs/") {
-				cluster.Sleep(inc.ctx, uploadTime)
+				beat.Sleep(inc.ctx, uploadTime)
 			}
 			return inc.ctx.Err()
 		})))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/record"
 )
 
@@ -17,7 +17,7 @@ import (
 func (c *Cluster) flusher(h *history, id int, load Load) {
 	r := rng{seed: mix(c.seed, 5151, uint64(id))}
 	for range load.Flushes {
-		cluster.Sleep(context.Background(), r.between(5*time.Millisecond, 200*time.Millisecond))
+		beat.Sleep(context.Background(), r.between(5*time.Millisecond, 200*time.Millisecond))
 		inc := c.nodes[r.intn(len(c.nodes))].current()
 		if inc == nil || !inc.alive() {
 			continue

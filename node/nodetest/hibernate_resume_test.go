@@ -13,8 +13,8 @@ import (
 	"gocloud.dev/blob"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/bootstrap"
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/resume"
 	"kai/node/internal/member"
 	gossip "kai/node/membership"
@@ -216,7 +216,7 @@ func (w *resumeWorld) onlyServer(winner *candidate) error {
 func (w *resumeWorld) hold(at string) (before stepFunc, reached func() bool, release func()) {
 	var there, released atomic.Bool
 	return func(ctx context.Context, _ *candidate, _ int, step string) {
-		for step == at && !released.Load() && cluster.Sleep(ctx, 10*time.Millisecond) {
+		for step == at && !released.Load() && beat.Sleep(ctx, 10*time.Millisecond) {
 			there.Store(true)
 		}
 	}, there.Load, func() { released.Store(true) }
@@ -269,7 +269,7 @@ func (w *resumeWorld) oldDisksReturn(again bool) error {
 	stalled.Store(true)
 	c := w.propose(3, func(ctx context.Context, c *candidate, node int, step string) {
 		c.founders[node].cutOff.Store(step == "load" && again) // so that it misses the first resume
-		for step == "load" && stalled.Load() && cluster.Sleep(ctx, 10*time.Millisecond) {
+		for step == "load" && stalled.Load() && beat.Sleep(ctx, 10*time.Millisecond) {
 		}
 		c.founders[node].cutOff.Store(false)
 	})

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/lifecycle/drain"
 )
 
@@ -20,7 +20,7 @@ func holdLoads(nodes ...int) (before stepFunc, release func()) {
 	var released atomic.Bool
 	return func(ctx context.Context, _ *candidate, node int, step string) {
 		for step == "load" && slices.Contains(nodes, node) && !released.Load() &&
-			cluster.Sleep(ctx, 10*time.Millisecond) {
+			beat.Sleep(ctx, 10*time.Millisecond) {
 		}
 	}, func() { released.Store(true) }
 }
@@ -30,7 +30,7 @@ func holdLoads(nodes ...int) (before stepFunc, release func()) {
 func (w *resumeWorld) stoppedDuringTheLoad(slow, stopped []int) error {
 	before, release := holdLoads(slow...)
 	c := w.propose(3, func(ctx context.Context, c *candidate, node int, step string) {
-		for step == "load" && node == 2 && cluster.Sleep(ctx, time.Second) { // it never finishes
+		for step == "load" && node == 2 && beat.Sleep(ctx, time.Second) { // it never finishes
 		}
 		before(ctx, c, node, step)
 	})
@@ -63,7 +63,7 @@ func (w *resumeWorld) stoppedWhileCountedOn() error {
 			c.founders[0].slowGossip.Store(true)
 		case step == "before FOUNDED" && !claims.Swap(true):
 			c.founders[0].stop()
-			cluster.Sleep(ctx, resumePatience/3)
+			beat.Sleep(ctx, resumePatience/3)
 		}
 	})
 	return w.resumedBy(c)

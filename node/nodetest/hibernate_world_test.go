@@ -14,9 +14,9 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
 	gen "kai/node/internal/bucket/generation"
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/lifecycle/seal"
 	"kai/node/internal/member"
@@ -167,7 +167,7 @@ func (w *sleepyWorld) tap(ctx context.Context, call bucketCall, crash func()) er
 			w.sealedAt.CompareAndSwap(0, time.Now().UnixNano())
 		}
 		w.reach("after "+object, crash)
-	case !cluster.Sleep(ctx, r.between(time.Millisecond, 20*time.Millisecond)):
+	case !beat.Sleep(ctx, r.between(time.Millisecond, 20*time.Millisecond)):
 	case call.write:
 		if object == "MANIFEST" && w.losesPack && !w.lostPack.Swap(true) {
 			w.deletePacks()
@@ -183,7 +183,7 @@ func (w *sleepyWorld) tap(ctx context.Context, call bucketCall, crash func()) er
 // run starts an old node's clients.
 func (w *sleepyWorld) run(inc *incarnation) {
 	go func() {
-		for k := 0; cluster.Sleep(inc.ctx, 100*time.Millisecond+time.Duration(inc.index)); k++ {
+		for k := 0; beat.Sleep(inc.ctx, 100*time.Millisecond+time.Duration(inc.index)); k++ {
 			go w.writes.put(inc, fmt.Sprintf("key-%d-%d-%d", inc.index, inc.life, k), 1)
 			go func() {
 				if began := time.Now(); getStatus(inc, "probe") == record.NotFound && inc.alive() {
@@ -225,7 +225,7 @@ func (w *sleepyWorld) restart(i int) {
 // supervise keeps an old node running from after a delay on, until it is superseded.
 func (w *sleepyWorld) supervise(i int, delay time.Duration) {
 	w.tasks.Go(func() {
-		for ; cluster.Sleep(w.ctx, delay); delay = 300 * time.Millisecond {
+		for ; beat.Sleep(w.ctx, delay); delay = 300 * time.Millisecond {
 			if w.old.nodes[i].current().superseded.Load() {
 				return
 			}
@@ -241,11 +241,11 @@ func (w *sleepyWorld) supervise(i int, delay time.Duration) {
 func (w *sleepyWorld) launch(nodes int, delay time.Duration) {
 	w.tasks.Go(func() {
 		pending := func() bool { return w.next.Load() == nil && w.failure.Load() == nil }
-		for ; pending() && cluster.Sleep(w.ctx, delay); delay = 300 * time.Millisecond {
+		for ; pending() && beat.Sleep(w.ctx, delay); delay = 300 * time.Millisecond {
 			life, crash := context.WithCancel(w.ctx)
 			_ = w.bootstrapNext(life, nodes, tapped(w.shared, func(call bucketCall) error {
 				for w.slowNew && call.write && path.Base(call.key) == "RESUMED" && !w.exists(call.key) &&
-					cluster.Sleep(life, retryPause) {
+					beat.Sleep(life, retryPause) {
 				}
 				return w.tap(life, call, crash)
 			}))

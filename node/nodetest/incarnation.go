@@ -9,6 +9,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/base/limits"
+	"kai/node/internal/contract"
 	"kai/node/internal/contract/session"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/config"
@@ -17,7 +18,6 @@ import (
 	"kai/node/internal/member"
 	gossip "kai/node/membership"
 	"kai/node/message"
-	"kai/node/quorum"
 	"kai/node/ring"
 )
 
@@ -118,7 +118,7 @@ func (i *incarnation) supports() upgrade.Version {
 
 // options returns the member's settings and its environment, apart from the store.
 func (i *incarnation) options() member.Options {
-	c, links := i.c, make(map[ring.NodeID]quorum.Replica, len(i.links))
+	c, links := i.c, make(map[ring.NodeID]contract.Link, len(i.links))
 	for k, l := range i.links {
 		if k != i.index {
 			links[c.nodes[k].id] = l
@@ -147,8 +147,9 @@ func (i *incarnation) openVolume(settings config.Config) medium {
 	c := i.c
 	mood := newMood(c.Disks, mix(c.seed, 71, uint64(i.index), uint64(i.life)), c.begun)
 	mood.full = &i.full
+	o := i.StoreOptions(settings, budget)
 	if c.RealStore {
-		v, err := i.real.open(i.StoreOptions(settings, budget), mood)
+		v, err := i.real.open(o, mood)
 		must(err)
 		return v
 	}
@@ -160,6 +161,7 @@ func (i *incarnation) openVolume(settings config.Config) medium {
 	return &volume{
 		d: i.disk, mood: mood, ordered: c.LongSyncs, forgets: c.Mutant&ForgetsExpired != 0,
 		previous: uint64(i.life - 1), run: uint64(i.life), failure: make(chan struct{}),
+		basesAllowed: o.Bases.Allowed,
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/record"
 	"kai/node/ring"
@@ -73,7 +73,7 @@ func (r *rollout) until(within time.Duration, done func() bool) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
 	for !done() {
-		if !cluster.Sleep(ctx, 5*time.Millisecond) {
+		if !beat.Sleep(ctx, 5*time.Millisecond) {
 			return false
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/placement"
 	"kai/node/record"
+	"kai/node/ring"
 )
 
 // scaleIn terminates three of six nodes. Throttled transfers would take far longer than the drain timeout. The other
@@ -35,7 +36,7 @@ func (s scaleIn) play(seed uint64) error {
 	})
 	adjust(&cfg, func(inc *incarnation, o *topology.Options) {
 		if unthrottled := o.Unthrottled; s.throttleSender {
-			o.Unthrottled = nil
+			o.Unthrottled = func(ring.Partition) bool { return false }
 			o.Tune = func(m *placement.Options) { inc.tuneMover(m); m.Unthrottled = unthrottled }
 		}
 		if s.throttleReceiver {

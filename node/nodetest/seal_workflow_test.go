@@ -14,9 +14,9 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/cli/backupctl"
-	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 )
 
@@ -104,7 +104,7 @@ func (a *archivedCluster) damage(name string) {
 // damageFinals damages the next count snapshots of a seal, after the nodes have checked and completed them.
 func (a *archivedCluster) damageFinals(ctx context.Context, count int) {
 	var catalog backup.Catalog
-	for done := map[string]bool{}; len(done) < count && cluster.Sleep(ctx, 10*time.Millisecond); {
+	for done := map[string]bool{}; len(done) < count && beat.Sleep(ctx, 10*time.Millisecond); {
 		must(catalog.Refresh(context.Background(), a.store))
 		for _, s := range catalog.Select(a.founding.ClusterID, backup.Complete) {
 			if strings.HasPrefix(s.Snapshot, "sealed-") && !done[s.Snapshot] {

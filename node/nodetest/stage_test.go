@@ -79,9 +79,9 @@ type stagedVolume struct {
 	faults *stagedDisk
 }
 
-type committed func(error)
-
-func (f committed) Committed(err error) { f(err) }
+func (v stagedVolume) Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
+	v.Put(p, hash, key, enc, done)
+}
 
 func (v stagedVolume) Put(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
 	switch {

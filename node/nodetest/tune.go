@@ -5,9 +5,9 @@ import (
 	"context"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/keyspace"
 	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/data/topology"
@@ -87,7 +87,8 @@ func (i *incarnation) tune(options any) {
 		o.Least = c.transferRate
 	case *topology.Options:
 		o.Tick, o.Timeout, o.SlotRetry, o.Tune = c.Tick+offset, c.Timeout/2, retryPause, i.tuneMover
-		if o.Connected = nil; c.transferRate == 0 { // simulated links have no connections
+		o.Connected = func() bool { return true } // simulated links have no connections
+		if c.transferRate == 0 {
 			o.Pacer = nil
 		}
 	case *keyspace.Options:
@@ -153,7 +154,7 @@ func (i *incarnation) tuneTask(t *member.Task) {
 		t.Run = func(context.Context) error { return cmp.Or(run(i.ctx), i.ctx.Err()) }
 	case t.Name == "topology": // a real node exits and is restarted if its disk refuses to store the slot
 		t.Run = func(ctx context.Context) error {
-			for run(ctx) != nil && cluster.Sleep(ctx, retryPause) {
+			for run(ctx) != nil && beat.Sleep(ctx, retryPause) {
 			}
 			return nil
 		}

@@ -47,7 +47,7 @@ func (m *Mover) agree(ctx context.Context, p ring.Partition, c ring.Configuratio
 		}
 		noteDiffering(doubtful, own, theirs)
 	}
-	anyFull := m.o.DiskFull != nil && slices.ContainsFunc(c.Members, m.o.DiskFull)
+	anyFull := slices.ContainsFunc(c.Members, m.o.DiskFull)
 	if anyFull && len(doubtful) > 0 && !slices.Contains(c.Members, m.o.Self) {
 		m.spareChosen(ctx, p, c, leaves, own, doubtful)
 	}

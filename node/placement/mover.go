@@ -15,6 +15,7 @@ import (
 
 	"kai/node/flight"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/contract"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -108,6 +109,7 @@ type Options struct {
 // one at any moment: another finishes (DESIGN.md). Safe for concurrent use.
 type Mover struct {
 	o       Options
+	local   contract.Receiver // o.Local, completed
 	mu      sync.Mutex
 	busy    map[ring.Partition]bool          // driven here
 	pulls   map[ring.Partition]bool          // pulled here
@@ -151,10 +153,8 @@ type Mover struct {
 
 // NewMover makes a mover; it starts nothing.
 func NewMover(o Options) *Mover {
-	if o.ReadSnapshot == nil && o.Preload != nil {
-		o.ReadSnapshot = withoutCut(o.Preload)
-	}
-	return &Mover{o: o, yielding: newWindow(), hurried: newWindow(), ended: map[ring.Partition]uint32{},
+	local := o.adapt()
+	return &Mover{o: o, local: local, yielding: newWindow(), hurried: newWindow(), ended: map[ring.Partition]uint32{},
 		busy: map[ring.Partition]bool{}, pulls: map[ring.Partition]bool{}, undone: map[ring.Partition]bool{},
 		failing: map[ring.Partition]setback{}, blocked: map[ring.Partition]setback{},
 		gathers: map[ring.Partition]*gathering{},
@@ -365,11 +365,11 @@ func (m *Mover) start(ctx context.Context) {
 	// Faster moves do not queue behind the slower ones that are under way.
 	moving, yielding := m.moving()
 	extra, pressed := 0, 0
-	if anyOf(m.critical, m.pressing) || anyOf(m.urgent, m.pressing) {
+	if anyOf(m.critical, m.o.Pressing) || anyOf(m.urgent, m.o.Pressing) {
 		pressed = min(yielding, m.o.Moves)
 		extra = pressed
 	}
-	if anyOf(m.critical, m.unthrottled) {
+	if anyOf(m.critical, m.o.Unthrottled) {
 		extra = m.o.Moves
 	}
 	room := m.startSome(ctx, m.critical, m.o.Moves+extra-moving) - extra
@@ -399,18 +399,12 @@ func (m *Mover) isCritical(c ring.Configuration) bool {
 	return !replicas.ReadWrite.Met(m.o.Quorum, c.Members, staying)
 }
 
-func (m *Mover) unthrottled(p ring.Partition) bool {
-	return m.o.Unthrottled != nil && m.o.Unthrottled(p)
-}
-
-func (m *Mover) pressing(p ring.Partition) bool { return m.o.Pressing != nil && m.o.Pressing(p) }
-
 // pacer returns the Pacer for transfers of p. A nil Pacer never waits.
 func (m *Mover) pacer(p ring.Partition) *Pacer {
 	switch {
-	case m.unthrottled(p):
+	case m.o.Unthrottled(p):
 		return nil
-	case m.pressing(p):
+	case m.o.Pressing(p):
 		return m.o.Pacer.Unbudgeted()
 	}
 	return m.o.Pacer

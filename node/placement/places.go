@@ -50,7 +50,7 @@ func (m *Mover) there(ctx context.Context, p ring.Partition, c ring.Configuratio
 func (m *Mover) moving() (count, yielding int) {
 	for p := range m.joint {
 		if m.decidable(m.o.Configuration(p)) {
-			if count++; !m.pressing(p) {
+			if count++; !m.o.Pressing(p) {
 				yielding++
 			}
 		}
@@ -69,7 +69,7 @@ func (m *Mover) moving() (count, yielding int) {
 // has to wait for it. A move that replaces one such member continues, because there may be no substitute for another.
 // An optional move is also undone once a member that it keeps has been down for longer than a restart takes.
 func (m *Mover) inVain(c ring.Configuration) bool {
-	away := func(id ring.NodeID) bool { return m.o.Full != nil && m.o.Full(id) && !m.healthy(id) }
+	away := func(id ring.NodeID) bool { return m.o.Full(id) && !m.healthy(id) }
 	if m.precedesRepair(c, away) {
 		return true
 	}
@@ -79,7 +79,7 @@ func (m *Mover) inVain(c ring.Configuration) bool {
 		if slices.Contains(c.Members, id) {
 			return gone(id) && !slices.ContainsFunc(c.Members, replaced)
 		}
-		return gone(id) || m.o.Full != nil && m.o.Full(id)
+		return gone(id) || m.o.Full(id)
 	})
 }
 

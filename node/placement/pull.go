@@ -26,7 +26,7 @@ const moveCost = 8 << 10
 // A member that stays copies nothing, because that would bypass its promises. The keys on which it differs from the
 // others are rewritten instead (see agree), which brings them to a write quorum of the new members.
 func (m *Mover) pull(ctx context.Context, p ring.Partition, c ring.Configuration) error {
-	if m.o.Unavailable != nil && m.o.Unavailable(p) {
+	if m.o.Unavailable(p) {
 		if done, err := m.pullRegisters(ctx, p, c); done {
 			return err
 		}

@@ -49,7 +49,7 @@ type writer struct {
 // newWriter returns a writer for a transfer (Accept) or a Gather.
 func (m *Mover) newWriter(kind message.Kind, p ring.Partition, epoch uint32) *writer {
 	w := &writer{m: m, request: message.Request{Kind: kind, Partition: p, Epoch: epoch}, window: m.yielding}
-	if m.unthrottled(p) || m.pressing(p) {
+	if m.o.Unthrottled(p) || m.o.Pressing(p) {
 		w.window = m.hurried
 	}
 	return w
@@ -77,9 +77,7 @@ func (w *writer) reserve(ctx context.Context) error {
 
 // useFiles sends the small records of a whole partition, which has at least so many bytes, to base files if possible.
 func (w *writer) useFiles(ctx context.Context, bytes int) {
-	if r, ok := w.m.o.Local.(basefile.Receiver); ok {
-		w.files = r.Receive(ctx, w.request.Partition, w.request.Epoch, bytes)
-	}
+	w.files = w.m.local.Receive(ctx, w.request.Partition, w.request.Epoch, bytes)
 }
 
 // divert adds rows to the base files, and returns those that they do not take.

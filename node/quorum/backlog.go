@@ -38,8 +38,8 @@ func (c *Coordinator) Pressure(key []byte) Pressure {
 		var backlog time.Duration
 		if i == g.self {
 			backlog = c.backlog.age(c.opts.Backlogged)
-		} else if link, ok := m.replica.(interface{ Backlog() time.Duration }); ok {
-			backlog = link.Backlog()
+		} else {
+			backlog = m.link.Backlog()
 		}
 		if backlog == 0 {
 			ready |= 1 << i

@@ -21,11 +21,6 @@ const (
 	comparedTogether = 64
 )
 
-// confirmer is a local replica that can compare its leaves with a quorum's.
-type confirmer interface {
-	ConfirmLeaves(p ring.Partition, c *confirmed.Contact, agreed func(leaf int, sum uint64) bool)
-}
-
 // comparison is that of one partition's leaf sums.
 type comparison struct {
 	p ring.Partition
@@ -51,7 +46,7 @@ func (c *Coordinator) compareLeaves(ctx context.Context) {
 	for some := range slices.Chunk(due, comparedTogether) {
 		gatherSums(ctx, some, probeEvery)
 		for _, x := range some {
-			if local, ok := x.g.members[x.g.self].replica.(confirmer); ok && x.sums[x.g.self] != nil {
+			if local := x.g.members[x.g.self].local; local != nil && x.sums[x.g.self] != nil {
 				local.ConfirmLeaves(x.p, x.contact, x.agreed)
 			}
 			x.sums = nil

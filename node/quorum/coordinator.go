@@ -134,18 +134,7 @@ type Counters struct {
 
 // New makes a coordinator without routes: until SetRoutes everything is unavailable.
 func New(opts Options) *Coordinator {
-	if opts.Clock == nil {
-		opts.Clock = opts.Wall
-	}
-	if opts.Pace == nil {
-		opts.Pace = new(pace.Table)
-	}
-	if opts.Upgraded == nil {
-		opts.Upgraded = func() bool { return false }
-	}
-	if opts.Touches == nil {
-		opts.Touches = func() bool { return false }
-	}
+	opts.adapt()
 	opts.TouchBytes = cmp.Or(opts.TouchBytes, 4<<10)
 	c := &Coordinator{opts: opts}
 	c.SetSlot(opts.Slot)
@@ -193,7 +182,7 @@ func (c *Coordinator) group(hash uint64) (ring.Partition, *Group) {
 
 // learn takes a configuration that a replica reported.
 func (c *Coordinator) learn(p ring.Partition, g *Group, conf ring.Configuration) {
-	if conf.Epoch > g.conf.Epoch && c.opts.Adopt != nil {
+	if conf.Epoch > g.conf.Epoch {
 		c.opts.Adopt(p, conf)
 	}
 }

@@ -21,12 +21,7 @@ func (c *Coordinator) recordEra(era uint32) uint32 {
 	return era
 }
 
-func (c *Coordinator) localEra() uint32 {
-	if c.opts.LocalEra == nil {
-		return 0
-	}
-	return c.opts.LocalEra()
-}
+func (c *Coordinator) localEra() uint32 { return c.opts.LocalEra() }
 
 // EnterEra has later operations run in era, unless a later one is known. Each takes it to a write quorum.
 func (c *Coordinator) EnterEra(era uint32) {

@@ -99,7 +99,7 @@ func (o *readOp) start(p ring.Partition, g *Group, op *record.Op, hash uint64, s
 		if i < 0 {
 			break
 		}
-		if i == g.self && !digest && g.members[i].reader != nil {
+		if i == g.self && !digest && g.members[i].local != nil {
 			o.here = true
 		} else {
 			s.ask(o, i, digest)
@@ -144,7 +144,7 @@ func (o *readOp) readHere(now time.Duration) {
 		o.send(g.self, false)
 		return
 	}
-	s, b, enc, known := g.members[g.self].reader.ReadNow(o.value[:0], o.p, g.conf.Epoch, o.hash, o.key)
+	s, b, enc, known := g.members[g.self].local.ReadNow(o.value[:0], o.p, g.conf.Epoch, o.hash, o.key)
 	if !known {
 		o.send(g.self, false)
 		return
@@ -346,8 +346,8 @@ func (o *readOp) hedge(now time.Duration) {
 	if i, digest := o.next(true); i >= 0 {
 		o.c.counters.Hedges.Add(1)
 		for k := range o.g.members {
-			if r, ok := o.g.members[k].replica.(interface{ Hedged() }); ok && slow.has(k) {
-				r.Hedged()
+			if slow.has(k) {
+				o.g.members[k].link.Hedged()
 			}
 		}
 		o.send(i, digest)

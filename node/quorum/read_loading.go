@@ -4,13 +4,7 @@ import (
 	"time"
 
 	"kai/node/message"
-	"kai/node/ring"
 )
-
-// loader is a local replica that may serve a partition before it has loaded it.
-type loader interface {
-	Unloaded(ring.Partition) bool
-}
 
 // awaitsBucket reports whether a hedge should wait, because the value probably comes from the cluster's initial
 // snapshot. Another replica would only read the same bytes from the same bucket. o.mu is held.
@@ -34,6 +28,6 @@ func (o *readOp) isLoading() bool {
 	if o.valued < 0 {
 		return false
 	}
-	local, ok := o.g.members[o.valued].replica.(loader)
-	return ok && local.Unloaded(o.p)
+	local := o.g.members[o.valued].local
+	return local != nil && local.Unloaded(o.p)
 }

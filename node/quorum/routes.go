@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/contract"
 	"kai/node/internal/contract/pace"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
@@ -55,7 +56,8 @@ func sizesOf(q ring.Quorum, members []ring.NodeID) sizes {
 type member struct {
 	id      ring.NodeID
 	replica Replica
-	reader  Reader // replica, if it can
+	link    contract.Link  // replica, completed
+	local   contract.Voter // replica if it is in this process, and otherwise nil
 	pace    *pace.Node
 }
 
@@ -184,9 +186,7 @@ func newGroup(conf ring.Configuration, q ring.Quorum, self ring.NodeID, link fun
 		if id == self {
 			g.self = len(g.members)
 		}
-		m := member{id: id, replica: link(id), pace: unbound}
-		m.reader, _ = m.replica.(Reader)
-		g.members = append(g.members, m)
+		g.members = append(g.members, newMember(id, link(id)))
 		return 1 << (len(g.members) - 1)
 	}
 	for _, id := range conf.Members {

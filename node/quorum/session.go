@@ -325,12 +325,12 @@ func (s *Session) readHere(reads []*readOp, now time.Duration) {
 	if len(reads) > 1 {
 		for _, o := range reads {
 			if o.here {
-				o.g.members[o.g.self].reader.WarmIndex(o.hash)
+				o.g.members[o.g.self].local.WarmIndex(o.hash)
 			}
 		}
 		for _, o := range reads {
 			if o.here {
-				o.g.members[o.g.self].reader.WarmEntry(o.hash)
+				o.g.members[o.g.self].local.WarmEntry(o.hash)
 			}
 		}
 	}

@@ -8,19 +8,14 @@ import (
 	"kai/node/ring"
 )
 
-// summer is a local replica that can vouch for a ballot with its leaf's sum.
-type summer interface {
-	SumWith(p ring.Partition, hash uint64, key []byte, b record.Ballot) (sum uint64, ok bool)
-}
-
 // describeBefore tells the replicas which state the lane's proposal replaces, so that they need not look it up. That
 // pays for a proposal under a wide promise: no prepare or recent write has brought the key into their memory.
 func (c *Coordinator) describeBefore(l *lane, g *Group, req *message.Request) {
 	if !l.wide || len(g.members) == 1 || !c.opts.Upgraded() {
 		return
 	}
-	local, ok := g.members[g.self].replica.(summer)
-	if !ok {
+	local := g.members[g.self].local
+	if local == nil {
 		return
 	}
 	if sum, ok := local.SumWith(l.p, l.hash, l.key, l.local.ballot); ok {
@@ -67,7 +62,7 @@ func (o *readOp) compareSums() (differ mask) {
 		return 0
 	}
 	sum, known := s.of[s.valueOf], s.told.has(s.valueOf)
-	if local, ok := o.g.members[s.valueOf].replica.(summer); ok && !known {
+	if local := o.g.members[s.valueOf].local; local != nil && !known {
 		sum, known = local.SumWith(o.p, o.hash, o.key, o.ballot)
 	}
 	for ; s.pending != 0; s.pending &= s.pending - 1 {

@@ -136,6 +136,8 @@ func (w *wire) Send(call *message.Call) {
 // localWire is a node's way to its own replica, which can be asked directly.
 type localWire struct{ *wire }
 
+func (w localWire) Unloaded(ring.Partition) bool { return false }
+
 // WarmIndex implements Reader.
 func (w localWire) WarmIndex(uint64) {}
 

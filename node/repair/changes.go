@@ -15,11 +15,6 @@ import (
 	"kai/node/ring"
 )
 
-// historian is a Local with a change index; see replica.Replica.
-type historian interface {
-	EarlierSums(p ring.Partition, leaf int) []uint64
-}
-
 // changes returns the changes of each leaf that the replica's index can answer for. A failure, such as that of a
 // peer of an earlier release, only makes it return fewer leaves.
 func (f *fetcher) changes(ctx context.Context, questions []message.Question) map[int][]message.Change {
@@ -86,13 +81,9 @@ func (f *fetcher) next(ctx context.Context) (key, enc []byte, err error) {
 func (r *Repairer) takeChanges(
 	ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID, leaves []int,
 ) (unknown []int, err error) {
-	local, ok := r.o.Local.(historian)
-	if !ok {
-		return leaves, nil
-	}
 	questions := make([]message.Question, len(leaves))
 	for i, leaf := range leaves {
-		questions[i] = message.Question{Leaf: leaf, Sums: local.EarlierSums(p, leaf)}
+		questions[i] = message.Question{Leaf: leaf, Sums: r.local.EarlierSums(p, leaf)}
 	}
 	f := fetcher{Source: r.source(id, p, c.Epoch)}
 	byLeaf := f.changes(ctx, questions)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kai/node/internal/contract/damage"
-	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -21,21 +20,9 @@ const (
 	maxHealPause = 15 * time.Second
 )
 
-// healable is a Local that notices damage to its records. See the methods of replica.Replica.
-type healable interface {
-	Damage(ring.Partition) damage.Kind
-	DamageFound() <-chan struct{}
-	BeginRepair(p ring.Partition, epoch uint32) (record.Ballot, error)
-	DiscardDamage(ring.Partition) error
-	Repair(*message.Call)
-	AcceptContents(ring.Partition) error
-	Recheck(ring.Partition) error
-}
-
 // healing is the state of the repair of damaged partitions.
 type healing struct {
-	local healable      // nil if the Local is none
-	turn  chan struct{} // held while a partition is worked on
+	turn chan struct{} // held while a partition is worked on
 
 	mu        sync.Mutex
 	obstacles map[ring.Partition]error // why the last attempt has failed
@@ -44,15 +31,12 @@ type healing struct {
 // Heal repairs the partitions that the local replica reports as damaged, until ctx ends. It does not rest as a pass
 // does, because they lack a replica meanwhile.
 func (r *Repairer) Heal(ctx context.Context, quorum ring.Quorum) error {
-	if r.healing.local == nil {
-		return nil
-	}
 	var retry <-chan time.Time
 	for pause := minHealPause; ; pause = min(2*pause, maxHealPause) {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.healing.local.DamageFound():
+		case <-r.local.DamageFound():
 			pause = minHealPause
 		case <-retry:
 		}
@@ -74,13 +58,10 @@ func (r *Repairer) AcceptLoss(ctx context.Context, p ring.Partition, quorum ring
 // Damaged lists this node's damaged partitions, in order.
 func (r *Repairer) Damaged() (all []damage.Report) {
 	h := &r.healing
-	if h.local == nil {
-		return nil
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for p := range ring.Partition(r.o.Partitions) {
-		if kind := h.local.Damage(p); kind != damage.None && r.o.Configuration(p).Has(r.o.Self) {
+		if kind := r.local.Damage(p); kind != damage.None && r.o.Configuration(p).Has(r.o.Self) {
 			all = append(all, damage.Report{Partition: p, Kind: kind, Obstacle: h.obstacles[p]})
 		} else {
 			delete(h.obstacles, p)
@@ -98,7 +79,7 @@ func (r *Repairer) heal(ctx context.Context, p ring.Partition, quorum ring.Quoru
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	switch kind := h.local.Damage(p); {
+	switch kind := r.local.Damage(p); {
 	case kind == damage.None:
 		return nil
 	case kind == damage.Corrupt && !force:
@@ -133,7 +114,7 @@ func (r *Repairer) healCorrupt(ctx context.Context, p ring.Partition) error {
 			return err
 		}
 	}
-	err := r.healing.local.Recheck(p)
+	err := r.local.Recheck(p)
 	if errors.Is(err, record.ErrCorrupt) {
 		return cmp.Or(r.unreachable(others), damage.ErrNoReplica)
 	}

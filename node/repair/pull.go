@@ -59,9 +59,7 @@ func (r *Repairer) pull(ctx context.Context, from ring.NodeID, items []byte, unt
 			return nil, false
 		}
 		x := &pulled{p: ring.PartitionOf(ring.Hash(it.Key), r.o.Partitions), key: it.Key}
-		if r.o.Hinted != nil {
-			r.o.Hinted(x.p)
-		}
+		r.o.Hinted(x.p)
 		// The peer answers only if it follows the same epoch as this node.
 		x.c = r.o.Configuration(x.p)
 		asked = message.AppendItem(asked, message.Item{Epoch: x.c.Epoch, Key: x.key})

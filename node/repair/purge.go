@@ -39,7 +39,7 @@ func (r *Repairer) purge(ctx context.Context, p ring.Partition, c ring.Configura
 		st.obstacle = NoSnapshot
 		return nil
 	}
-	full := r.o.Full != nil && r.o.Full()
+	full := r.o.Full()
 	if !st.ready(age, full) {
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
+	"kai/node/internal/contract"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -91,6 +92,7 @@ type Repairer struct {
 	unreadable sync.Map
 
 	o        Options
+	local    contract.Repairable // o.Local, completed
 	counters Counters
 	purges   []purgeState         // by partition; Pass's own
 	wake     chan struct{}        // capacity 1
@@ -126,10 +128,10 @@ type Counters struct {
 
 // New makes a repairer; it starts nothing.
 func New(o Options) *Repairer {
-	local, _ := o.Local.(healable)
+	local := o.adapt()
 	return &Repairer{
-		healing: healing{local: local, turn: make(chan struct{}, 1), obstacles: map[ring.Partition]error{}},
-		o:       o, purges: make([]purgeState, o.Partitions), wake: make(chan struct{}, 1),
+		local: local, healing: healing{turn: make(chan struct{}, 1), obstacles: map[ring.Partition]error{}},
+		o: o, purges: make([]purgeState, o.Partitions), wake: make(chan struct{}, 1),
 		backlog: backlog{parts: make([]waiting, o.Partitions)},
 	}
 }

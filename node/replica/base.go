@@ -12,23 +12,12 @@ import (
 	"kai/node/ring"
 )
 
-// baseStorage is a Storage that can keep an incoming partition in base files (../internal/storage/basefile/DESIGN.md).
-type baseStorage interface {
-	Scanner
-	Receive(ctx context.Context, p ring.Partition, bytes int) *basefile.Writer
-	Attach(p ring.Partition, files *basefile.Set) error
-	AttachSummed(p ring.Partition, files *basefile.Set, sum uint64) error
-	PrepareDrop(p ring.Partition) bool
-	Drop(p ring.Partition, after []byte) (last []byte, changed bool, err error)
-}
-
 // baseSink implements basefile.Sink. Attaching it equals calling Learn for each of its records.
 type baseSink struct {
-	r       *Replica
-	storage baseStorage
-	p       ring.Partition
-	epoch   uint32
-	writer  *basefile.Writer
+	r      *Replica
+	p      ring.Partition
+	epoch  uint32
+	writer *basefile.Writer
 
 	totals totals
 	top    record.Ballot // the highest ballot
@@ -64,12 +53,10 @@ func (t *totals) sum() (sum uint64) {
 
 // Receive implements basefile.Receiver for a partition in whose joint configuration this node is new.
 func (r *Replica) Receive(ctx context.Context, p ring.Partition, epoch uint32, bytes int) basefile.Sink {
-	storage, ok := r.opts.Storage.(baseStorage)
-	if !ok || r.follows(p, epoch, 0) != message.OK || !r.receives(p, epoch) ||
-		r.transfers.unattached[p].Load() == epoch {
+	if r.follows(p, epoch, 0) != message.OK || !r.receives(p, epoch) || r.transfers.unattached[p].Load() == epoch {
 		return nil
 	}
-	in := &baseSink{r: r, storage: storage, p: p, epoch: epoch, writer: storage.Receive(ctx, p, bytes)}
+	in := &baseSink{r: r, p: p, epoch: epoch, writer: r.storage.Receive(ctx, p, bytes)}
 	if in.writer == nil {
 		return nil
 	}
@@ -151,14 +138,12 @@ func (in *baseSink) Attach() (err error) {
 	}
 	r.untrackWrites(p)
 	r.beginOnAllLeaves(p)
-	err = in.storage.AttachSummed(p, files, visible.sum())
+	err = r.storage.AttachSummed(p, files, visible.sum())
 	lost := false
 	if err != nil {
 		visible, lost = new(totals), r.fault(p, err) != message.Busy
 	}
-	if r.opts.Attached != nil {
-		r.opts.Attached(p)
-	}
+	r.opts.Attached(p)
 	r.eachLeaf(p, func(i int, l *leaf) {
 		l.ended(visible[i].sum, lost)
 		if l.counted {
@@ -210,7 +195,7 @@ func (in *baseSink) cover() bool {
 func (in *baseSink) reconcile(files *basefile.Set) (*totals, error) {
 	r, visible, w := in.r, in.totals, &purging{}
 	var enc []byte
-	err := scanHeads(in.storage, in.p, nil, func(key, head []byte, omitted int) (err error) {
+	err := r.storage.ScanHeads(in.p, nil, func(key, head []byte, omitted int) (err error) {
 		var f *basefile.File
 		if enc, f, err = files.Get(enc[:0], key); f == nil {
 			return err
@@ -241,11 +226,7 @@ func (in *baseSink) reconcile(files *basefile.Set) (*totals, error) {
 // dropInBulk forgets the base files of p, which is not served, and a batch of its other records behind after. It
 // returns the last key of that batch, if any. The sums and counts of p are unknown afterwards.
 func (r *Replica) dropInBulk(p ring.Partition, after []byte) ([]byte, error) {
-	storage, ok := r.opts.Storage.(baseStorage)
-	if !ok {
-		return nil, nil
-	}
-	last, changed, err := storage.Drop(p, after)
+	last, changed, err := r.storage.Drop(p, after)
 	if changed {
 		r.forgetSums(p)
 	}

@@ -116,9 +116,7 @@ var errEnough = errors.New("enough")
 // forget has up to limit records of p behind the key after forgotten, whatever they are, and waits for that. It goes on behind last: from the
 // beginning each time, a scan would pass all that was forgotten before. There is no more when nothing is left from the beginning on. Nothing may be served of p.
 func (r *Replica) forget(p ring.Partition, after []byte, limit int) (last []byte, more bool, err error) {
-	scanner, ok := r.opts.Storage.(Scanner)
-	_, can := r.opts.Storage.(Purger)
-	if !ok || !can {
+	if r.lacks.scans || r.lacks.purges {
 		return nil, false, nil
 	}
 	if err := r.abandonLoad(p); err != nil {
@@ -134,7 +132,7 @@ func (r *Replica) forget(p ring.Partition, after []byte, limit int) (last []byte
 		s   state
 	}
 	var rows []row
-	err = scanHeads(scanner, p, after, func(key, head []byte, omitted int) error {
+	err = r.storage.ScanHeads(p, after, func(key, head []byte, omitted int) error {
 		rows = append(rows, row{slices.Clone(key), state{record.PeekBallot(head), headHolds(key, head, omitted)}})
 		if len(rows) == limit {
 			return errEnough
@@ -202,7 +200,7 @@ func (r *Replica) Drop(p ring.Partition) (more bool, err error) {
 	if stays, err := r.leftBehind(p, c); stays || err != nil {
 		return false, err
 	}
-	if storage, ok := r.opts.Storage.(baseStorage); ok && !storage.PrepareDrop(p) {
+	if !r.storage.PrepareDrop(p) {
 		return true, nil
 	}
 	r.confMu.Lock()

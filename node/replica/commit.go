@@ -51,7 +51,7 @@ func (c *commit) Committed(err error) {
 // finish answers the write and whoever waited for it.
 func (c *commit) finish() {
 	r, err := c.r, c.err
-	if r.opts.Stored != nil && err == nil && !c.ballot.IsZero() {
+	if err == nil && !c.ballot.IsZero() {
 		r.opts.Stored(c.p, c.key, c.ballot)
 	}
 	if err != nil { // the other replicas may have stored the write

@@ -43,5 +43,5 @@ func (r *Replica) answersAlone(q *message.Request, epoch uint32, hash uint64, b 
 // cannotReach reports whether q is the probe of a node to which this one has no link. The prober then misses the
 // writes that this node coordinates, although its own link works.
 func (r *Replica) cannotReach(q *message.Request) bool {
-	return q.Kind == message.ReadMany && len(q.Key) > 0 && r.opts.Reaches != nil && !r.opts.Reaches(ring.NodeID(q.Key))
+	return q.Kind == message.ReadMany && len(q.Key) > 0 && !r.opts.Reaches(ring.NodeID(q.Key))
 }

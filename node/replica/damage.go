@@ -15,27 +15,15 @@ import (
 // Corrupt to everything about that partition until repair has brought them back. Its promises are still intact. See
 // "Damaged partitions" in ../repair/DESIGN.md.
 
-// checkedStorage is a Storage that notices when records are lost. See the methods of store.Store.
-type checkedStorage interface {
-	WatchDamage(func(ring.Partition, damage.Kind))
-	HasLost(ring.Partition) bool
-	ScanRemains(p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error) error
-	DiscardDamage(ring.Partition) error
-	AcceptContents(ring.Partition) error
-}
-
 // damages orders the changes of part.damage.
 type damages struct {
-	storage checkedStorage // nil if the Storage is none
-	mu      sync.Mutex
-	found   chan struct{} // capacity 1
+	mu    sync.Mutex
+	found chan struct{} // capacity 1
 }
 
 func (r *Replica) watchDamage() {
 	r.damages.found = make(chan struct{}, 1)
-	if r.damages.storage, _ = r.opts.Storage.(checkedStorage); r.damages.storage != nil {
-		r.damages.storage.WatchDamage(r.noteDamage)
-	}
+	r.storage.WatchDamage(r.noteDamage)
 }
 
 // noteDamage raises the damage of p to kind.
@@ -75,13 +63,13 @@ func (r *Replica) scanRemains(
 	if err := r.AwaitLoaded(p); err != nil {
 		return err
 	}
-	return r.damages.storage.ScanRemains(p, after, want, fn)
+	return r.storage.ScanRemains(p, after, want, fn)
 }
 
 // BeginRepair stops serving p, and returns a ballot that is at least every promise that this replica has made in it.
 // From now on the replica accepts nothing below that. It waits for the disk.
 func (r *Replica) BeginRepair(p ring.Partition, epoch uint32) (record.Ballot, error) {
-	if r.damages.storage == nil {
+	if r.lacks.repairs {
 		return record.Ballot{}, errors.ErrUnsupported
 	}
 	r.noteDamage(p, damage.Lost)
@@ -106,7 +94,7 @@ func (r *Replica) endHolds(p ring.Partition) {
 }
 
 // DiscardDamage gives up what cannot be read of p. It follows BeginRepair, and waits for the disk.
-func (r *Replica) DiscardDamage(p ring.Partition) error { return r.damages.storage.DiscardDamage(p) }
+func (r *Replica) DiscardDamage(p ring.Partition) error { return r.storage.DiscardDamage(p) }
 
 // Repair stores the record of an Accept in a Lost partition, or purges its key if the call has none. It obeys neither
 // promises nor the purge fence. It follows BeginRepair, and may wait for the disk.
@@ -147,7 +135,7 @@ func (r *Replica) AcceptContents(p ring.Partition) error {
 	if err := r.flush(); err != nil {
 		return err
 	}
-	return r.damages.storage.AcceptContents(p)
+	return r.storage.AcceptContents(p)
 }
 
 // Recheck reads all records of a damaged partition, and ends its Damage if none is corrupt or missing. The error wraps
@@ -170,7 +158,7 @@ func (r *Replica) Recheck(p ring.Partition) error {
 	}
 	r.damages.mu.Lock()
 	defer r.damages.mu.Unlock()
-	if r.damages.storage.HasLost(p) || r.Damage(p) != kind {
+	if r.storage.HasLost(p) || r.Damage(p) != kind {
 		return fmt.Errorf("replica: partition %d: %w", p, damage.ErrLost)
 	}
 	r.parts[p].damage.Store(uint32(damage.None))
@@ -181,11 +169,13 @@ func (r *Replica) Recheck(p ring.Partition) error {
 func (r *Replica) forgetDamage(p ring.Partition) {
 	r.damages.mu.Lock()
 	defer r.damages.mu.Unlock()
-	if r.Damage(p) != damage.None && !r.damages.storage.HasLost(p) {
+	if r.Damage(p) != damage.None && !r.storage.HasLost(p) {
 		r.forgetSums(p)
 		r.parts[p].damage.Store(uint32(damage.None))
 	}
 }
+
+var _ damage.Replacer = (*commit)(nil)
 
 // Replaces implements damage.Replacer.
 func (c *commit) Replaces() (record.Ballot, bool) { return c.replaced, c.replacesLocal }

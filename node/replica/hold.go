@@ -106,11 +106,6 @@ func (t *holds) end(h *hold) (waiting []*message.Call) {
 	return waiting
 }
 
-// preloader is a Storage that can tell the size of a large value without reading it: see store.Store.Preload.
-type preloader interface {
-	Preload(p ring.Partition, hash uint64, key []byte, limit int) (skipped int)
-}
-
 func holdLimit(call *message.Call) uint32 {
 	if call.Before.Known {
 		return call.Before.Holds
@@ -132,10 +127,10 @@ func (r *Replica) refuseLargeUnread(call *message.Call, patient bool) bool {
 	if int(call.Partition) >= len(r.parts) {
 		return false
 	}
-	_, bytes, known := r.opts.Storage.PeekBallot(call.Partition, call.Hash, call.Key)
-	if storage, ok := r.opts.Storage.(preloader); ok && patient && !known {
+	_, bytes, known := r.storage.PeekBallot(call.Partition, call.Hash, call.Key)
+	if patient && !known {
 		r.counters.DiskReads.Add(1)
-		bytes = uint32(storage.Preload(call.Partition, call.Hash, call.Key, int(holdLimit(call))))
+		bytes = uint32(r.storage.Preload(call.Partition, call.Hash, call.Key, int(holdLimit(call))))
 	}
 	return r.refuseLarge(call, bytes)
 }

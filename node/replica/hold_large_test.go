@@ -24,7 +24,8 @@ func TestAHoldOnALargeValueIsRefusedWithItsSize(t *testing.T) {
 		"in memory": func(*rig) {},
 		"on disk":   func(r *rig) { r.disk.cold = true },
 		"on disk, unread": func(r *rig) {
-			r.disk.cold, r.disk.broken, r.opts.Storage = true, errDisk, sizing{r.disk}
+			r.disk.cold, r.disk.broken = true, errDisk
+			r.use(sizing{r.disk})
 		},
 	} {
 		// A coordinator of release 0.3.0 names no limit.

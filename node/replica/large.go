@@ -14,13 +14,6 @@ import (
 // goroutines bounds the smaller ones.
 const largeBytes = 64 << 10
 
-// sizer is a Storage that can leave a large value unread: see store.Store.GetWithin.
-type sizer interface {
-	GetWithin(
-		dst []byte, p ring.Partition, hash uint64, key []byte, limit int,
-	) (enc []byte, found bool, skipped int, err error)
-}
-
 // limitOf returns the most that the key of call may hold, or 0 if its sender has named no limit.
 func limitOf(call *message.Call) int {
 	if !call.Before.Known || call.Kind == message.Accept {
@@ -49,20 +42,18 @@ type diskRead struct {
 // large value, so that a replica that falls behind its coordinators does not load the values of all its calls at once.
 func (r *Replica) getWithin(dst []byte, p ring.Partition, hash uint64, key []byte, limit int) (read diskRead) {
 	r.counters.DiskReads.Add(1)
-	if r.sizer != nil {
-		var size int
-		limit = cmp.Or(limit, math.MaxInt)
-		read.enc, read.found, size, read.err = r.sizer.GetWithin(dst, p, hash, key, min(limit, largeBytes))
-		if size == 0 {
-			return read
-		}
-		if size > limit {
-			return diskRead{enc: dst, skipped: uint32(size)}
-		}
-		read.reserved = min(int64(size), r.largeBudget())
-		_ = r.disk.large.Acquire(context.Background(), read.reserved) // fails only if the context ends
+	var size int
+	limit = cmp.Or(limit, math.MaxInt)
+	read.enc, read.found, size, read.err = r.storage.GetWithin(dst, p, hash, key, min(limit, largeBytes))
+	if size == 0 {
+		return read
 	}
-	read.enc, read.found, read.err = r.opts.Storage.Get(dst, p, hash, key)
+	if size > limit {
+		return diskRead{enc: dst, skipped: uint32(size)}
+	}
+	read.reserved = min(int64(size), r.largeBudget())
+	_ = r.disk.large.Acquire(context.Background(), read.reserved) // fails only if the context ends
+	read.enc, read.found, read.err = r.storage.Get(dst, p, hash, key)
 	return read
 }
 
@@ -78,7 +69,7 @@ func (r *Replica) releaseLarge(reserved int64) {
 // preload brings the key of call into memory, so that the stripe's lock is not held while the disk works. Whatever
 // goes wrong here does so again where the key is read.
 func (r *Replica) preload(call *message.Call) (reserved int64, refused bool) {
-	if _, _, known := r.opts.Storage.PeekBallot(call.Partition, call.Hash, call.Key); known {
+	if _, _, known := r.storage.PeekBallot(call.Partition, call.Hash, call.Key); known {
 		return 0, false
 	}
 	read := r.getWithin(nil, call.Partition, call.Hash, call.Key, limitOf(call))

@@ -22,7 +22,8 @@ type blobs struct {
 // useBlobs has the replica find all keys on such a disk.
 func (r *rig) useBlobs() *blobs {
 	d := &blobs{disk: r.disk}
-	r.disk.cold, r.opts.Storage, r.sizer = true, d, d
+	r.disk.cold = true
+	r.use(d)
 	return d
 }
 

@@ -19,17 +19,13 @@ const (
 // Heads visits, in key order, the local records of p whose keys are greater than after. Large values may be left out;
 // see store.Store.ScanHeads. It reads the disk.
 func (r *Replica) Heads(p ring.Partition, after []byte, visit func(key, head []byte, omitted int) error) error {
-	scanner, ok := r.opts.Storage.(Scanner)
-	if !ok {
-		return errors.ErrUnsupported
-	}
 	if r.hasLost(p) {
 		return damage.ErrLost
 	}
 	if err := r.AwaitLoaded(p); err != nil {
 		return err
 	}
-	return scanHeads(scanner, p, after, visit)
+	return r.storage.ScanHeads(p, after, visit)
 }
 
 // readsKeys reports whether the reply to a request about one partition reaches a client.

@@ -57,11 +57,7 @@ func loadedName(p ring.Partition) string { return fmt.Sprintf("loaded/%d", p) }
 
 // CanDefer reports whether Defer may be used. If so, releases that would overlook it now refuse the data directory.
 func (r *Replica) CanDefer(ctx context.Context) bool {
-	storage, ok := r.opts.Storage.(baseStorage)
-	if !ok {
-		return false
-	}
-	w := storage.Receive(ctx, 0, math.MaxInt)
+	w := r.storage.Receive(ctx, 0, math.MaxInt)
 	if w != nil {
 		w.Close()
 	}
@@ -172,7 +168,7 @@ func (r *Replica) coverStamp(p ring.Partition, ticks uint64) bool {
 // peekBallot is Storage.PeekBallot for the replica's whole state.
 func (r *Replica) peekBallot(p ring.Partition, hash uint64, key []byte) (b record.Ballot, holds uint32, known bool) {
 	unloaded := r.Unloaded(p)
-	if b, holds, known = r.opts.Storage.PeekBallot(p, hash, key); !unloaded || !known || !b.IsZero() {
+	if b, holds, known = r.storage.PeekBallot(p, hash, key); !unloaded || !known || !b.IsZero() {
 		return b, holds, known
 	}
 	enc, found, known, err := r.loadThrough(p, hash, key, nil, false)

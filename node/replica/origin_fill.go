@@ -40,9 +40,8 @@ type original struct{ key, enc []byte }
 // be attached before the replica answers any message, because it does not update the sums.
 func (r *Replica) Fill(ctx context.Context, p ring.Partition, bytes int) basefile.Sink {
 	f := &filling{r: r, p: p, limit: record.Ticks(r.opts.Wall().Add(MaxLead))}
-	storage, ok := r.opts.Storage.(baseStorage)
-	if ok && (r.deferred.Load() == nil || r.Unloaded(p)) && !r.parts[p].noFiles.Load() {
-		f.writer = storage.Receive(ctx, p, bytes)
+	if (r.deferred.Load() == nil || r.Unloaded(p)) && !r.parts[p].noFiles.Load() {
+		f.writer = r.storage.Receive(ctx, p, bytes)
 	}
 	if f.writer != nil {
 		f.writer.Expected = bytes
@@ -107,7 +106,7 @@ func (f *filling) Attach() (err error) {
 	return f.whileOpen(func() error {
 		err := f.storeBatch()
 		if err == nil && files != nil {
-			err = f.r.opts.Storage.(baseStorage).Attach(f.p, files)
+			err = f.r.storage.Attach(f.p, files)
 		}
 		if err != nil || !f.r.Unloaded(f.p) {
 			return err
@@ -130,8 +129,7 @@ func (f *filling) storeBatch() (err error) {
 		if err = errNotAttached; f.r.coverStamp(f.p, f.ticks) {
 			err = f.putBatch()
 		}
-		full := f.r.opts.NoRoom != nil && f.r.opts.NoRoom(err)
-		if err == nil || full || !errors.Is(err, errNotAttached) && !f.r.opts.Refused(err) {
+		if err == nil || f.r.opts.NoRoom(err) || !errors.Is(err, errNotAttached) && !f.r.opts.Refused(err) {
 			break
 		}
 		time.Sleep(fillPause)
@@ -166,7 +164,7 @@ func (f *filling) putIfAbsent(o original, done committed) {
 	_, found, _, err := r.loadLocal(f.p, hash, o.key, nil, true)
 	switch {
 	case !found && err == nil && st.pending(hash) == nil:
-		r.opts.Storage.Put(f.p, hash, o.key, o.enc, done)
+		r.storage.Put(f.p, hash, o.key, o.enc, done)
 	case found, isCorrupt(err): // a damaged record is a local state too, and repair replaces it
 		done(nil)
 	case err != nil:

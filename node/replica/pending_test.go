@@ -220,7 +220,7 @@ func TestHungDiskKeepsSoManyCalls(t *testing.T) {
 	r := newRig(t, newDisk())
 	r.disk.cold = true
 	h := hung{r.disk, make(chan struct{})}
-	r.opts.Storage = h
+	r.use(h)
 	var answered answers
 	const reads = 2 * maxQueued
 	answered.Add(reads)
@@ -287,7 +287,7 @@ func TestReadsDoNotWaitForScans(t *testing.T) {
 	r.accept(ballot(3), record.Ballot{}, "v")
 	r.disk.cold = true
 	s := scanned{r.disk, make(chan struct{})}
-	r.opts.Storage = s
+	r.use(s)
 	var promised answers
 	promised.Add(2 * maxDisk)
 	for i := range 2 * maxDisk {
@@ -318,7 +318,7 @@ func TestHungDiskKeepsSoManyBytes(t *testing.T) {
 func hungDiskKeeps(t *testing.T, r *rig, bytes int) {
 	r.disk.cold = true
 	h := hung{r.disk, make(chan struct{})}
-	r.opts.Storage = h
+	r.use(h)
 	large := encoded(ballot(3), strings.Repeat("v", 1<<20))
 	var answered answers
 	writes := maxDisk + 2*bytes>>20

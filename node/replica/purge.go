@@ -98,9 +98,8 @@ func (r *Replica) unborn(dst []byte, p ring.Partition, key []byte) []byte {
 func (r *Replica) purge(call *message.Call, patient bool) {
 	f := call.Request.Ballot
 	conf := r.opts.Configurations.Configuration(call.Partition)
-	_, ok := r.opts.Storage.(Purger)
 	switch {
-	case !ok || conf.Epoch != call.Epoch || len(conf.Next) > 0:
+	case r.lacks.purges || conf.Epoch != call.Epoch || len(conf.Next) > 0:
 		call.Reply.Status = message.NotReplica
 	case f.Epoch > call.Epoch || r.tooFarAhead(call, f):
 		call.Reply.Status = message.Invalid
@@ -226,15 +225,14 @@ func (r *Replica) Mortals(p ring.Partition) uint32 { return r.parts[p].mortals.L
 // Purge. It reads the disk.
 func (r *Replica) Dead(p ring.Partition, after []byte, age time.Duration, limit int) (message.Dead, error) {
 	dead := message.Dead{Due: -1}
-	scanner, ok := r.opts.Storage.(Scanner)
-	if !ok {
+	if r.lacks.scans {
 		return dead, nil
 	}
 	if r.Unloaded(p) {
 		return dead, errNotLoaded
 	}
 	now, expiredBy := r.opts.Wall(), r.expiredBy()
-	err := scanHeads(scanner, p, after, func(key, enc []byte, omitted int) error {
+	err := r.storage.ScanHeads(p, after, func(key, enc []byte, omitted int) error {
 		dead.Records++
 		dead.Bytes += int64(len(key) + len(enc) + omitted)
 		b, version := record.PeekBallot(enc), record.PeekVersion(enc)

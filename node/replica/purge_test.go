@@ -326,11 +326,11 @@ func TestRefusedClearing(t *testing.T) {
 		r.Send(&message.Call{Request: message.Request{Kind: message.Configure, Configuration: back}, Completion: completion(func(c *message.Call) { answer <- c.Reply.Status })})
 		return <-answer
 	}
-	r.opts.Storage = refusing{d}
+	r.use(refusing{d})
 	if s := again(); s != message.Busy || !r.Healthy() {
 		t.Fatalf("%s, votes: %v", s, r.Healthy())
 	}
-	r.opts.Storage = d
+	r.use(d)
 	if s := again(); s != message.OK || len(d.records) > 0 || r.table.conf.Epoch != 4 {
 		t.Errorf("again: %s, %d records left, epoch %d", s, len(d.records), r.table.conf.Epoch)
 	}
@@ -353,7 +353,7 @@ func TestDropGoesOn(t *testing.T) {
 	}
 	r.configure(ring.Configuration{Epoch: 3, Members: []ring.NodeID{"other"}})
 	s := &starting{disk: d}
-	r.opts.Storage = s
+	r.use(s)
 	for more := true; more; {
 		var err error
 		if more, err = r.Drop(0); err != nil {
@@ -373,7 +373,7 @@ func TestNewMemberClearsQuickly(t *testing.T) {
 	}
 	r.configure(ring.Configuration{Epoch: 3, Members: []ring.NodeID{"other"}})
 	s := &starting{disk: r.disk}
-	r.opts.Storage = s
+	r.use(s)
 	done := make(chan message.Status, 1)
 	r.Send(&message.Call{Request: message.Request{Kind: message.Configure, Configuration: ring.Configuration{Epoch: 4, Members: []ring.NodeID{"other"}, Next: []ring.NodeID{"other", self}}},
 		Completion: completion(func(c *message.Call) { done <- c.Reply.Status })})

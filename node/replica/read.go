@@ -72,7 +72,7 @@ func (r *Replica) ReadNow(dst []byte, p ring.Partition, epoch uint32, hash uint6
 		return s, b, dst, false // Send refuses it, or waits
 	}
 	unloaded := r.Unloaded(p)
-	enc, found, known, err := r.opts.Storage.Peek(dst, p, hash, key)
+	enc, found, known, err := r.storage.Peek(dst, p, hash, key)
 	if unloaded && known && !found {
 		enc, found, known, err = r.loadThrough(p, hash, key, dst, false)
 	}
@@ -88,34 +88,23 @@ func (r *Replica) ReadNow(dst []byte, p ring.Partition, epoch uint32, hash uint6
 
 // WarmIndex and WarmEntry say that a key of that hash is about to be read: before a batch of reads it
 // pays to say so, first the one for all of them, then the other.
-func (r *Replica) WarmIndex(hash uint64) {
-	if r.warmer != nil {
-		r.warmer.WarmIndex(hash)
-	}
-}
+func (r *Replica) WarmIndex(hash uint64) { r.storage.WarmIndex(hash) }
 
 // WarmEntry follows WarmIndex.
-func (r *Replica) WarmEntry(hash uint64) {
-	if r.warmer != nil {
-		r.warmer.WarmEntry(hash)
-	}
-}
+func (r *Replica) WarmEntry(hash uint64) { r.storage.WarmEntry(hash) }
 
 // warmItems warms the keys of a ReadMany.
 func (r *Replica) warmItems(items []byte) {
-	if r.warmer == nil {
-		return
-	}
 	first, rest, ok := message.NextItem(items)
 	if !ok || len(rest) == 0 {
 		return
 	}
-	r.warmer.WarmIndex(ring.Hash(first.Key))
+	r.storage.WarmIndex(ring.Hash(first.Key))
 	for it, rest, ok := message.NextItem(rest); ok; it, rest, ok = message.NextItem(rest) {
-		r.warmer.WarmIndex(ring.Hash(it.Key))
+		r.storage.WarmIndex(ring.Hash(it.Key))
 	}
 	for it, rest, ok := message.NextItem(items); ok; it, rest, ok = message.NextItem(rest) {
-		r.warmer.WarmEntry(ring.Hash(it.Key))
+		r.storage.WarmEntry(ring.Hash(it.Key))
 	}
 }
 
@@ -131,11 +120,11 @@ func (r *Replica) load(p ring.Partition, hash uint64, key, dst []byte, patient b
 func (r *Replica) loadLocal(
 	p ring.Partition, hash uint64, key, dst []byte, patient bool,
 ) (enc []byte, found, known bool, err error) {
-	enc, found, known, err = r.opts.Storage.Peek(dst, p, hash, key)
+	enc, found, known, err = r.storage.Peek(dst, p, hash, key)
 	if known || err != nil || !patient {
 		return enc, found, known || err != nil, err
 	}
 	r.counters.DiskReads.Add(1)
-	enc, found, err = r.opts.Storage.Get(dst, p, hash, key)
+	enc, found, err = r.storage.Get(dst, p, hash, key)
 	return enc, found, true, err
 }

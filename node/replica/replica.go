@@ -16,6 +16,7 @@ import (
 
 	"kai/node/internal/base/deprecated"
 	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract"
 	"kai/node/internal/contract/confirmed"
 	"kai/node/internal/contract/damage"
 	"kai/node/internal/contract/receipt"
@@ -35,13 +36,6 @@ type Storage interface {
 	// Put stages a write and copies what it needs. done hears exactly once, perhaps before Put
 	// returns: nil when the write is durable. Until then Get and Peek answer without it.
 	Put(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) })
-}
-
-// warmer is a Storage that can be told which keys are about to be looked up in it.
-type warmer interface {
-	// WarmIndex comes first, for all of them, then WarmEntry. They do not block.
-	WarmIndex(hash uint64)
-	WarmEntry(hash uint64)
 }
 
 // Configurations holds the configuration of every partition.
@@ -101,6 +95,8 @@ type Replica struct {
 	notes     receipt.Log
 	holds     holds
 	opts      Options
+	storage   contract.Storage // opts.Storage, completed
+	lacks     lacks
 	parts     []part
 	voting    atomic.Bool
 	sealed    atomic.Bool
@@ -111,9 +107,6 @@ type Replica struct {
 	held      held
 	history   history
 	disk      diskQueue
-	warmer    warmer  // Storage, if it is one
-	toucher   toucher // likewise
-	sizer     sizer   // likewise
 	transfers transfers
 	scanning  sync.Mutex // held by whoever scans a partition to learn the sums that an earlier life wrote
 	purges    purges
@@ -159,9 +152,6 @@ func New(opts Options) *Replica {
 	if n := opts.PromiseSlots; n != message.Leaves && n != 2*message.Leaves && n != leafSlots*message.Leaves {
 		panic(fmt.Sprintf("replica: PromiseSlots is %d; it must be %d, %d or %d", n, message.Leaves, 2*message.Leaves, leafSlots*message.Leaves))
 	}
-	if opts.Clock == nil {
-		opts.Clock = opts.Wall
-	}
 	r := &Replica{opts: opts, parts: make([]part, opts.Partitions), adopting: map[ring.Partition]struct{}{},
 		transfers: newTransfers(opts.Partitions), purges: newPurges(opts.Partitions), cleans: newCleans(opts.Partitions), held: newHeld(opts.Partitions)}
 	if opts.PurgeAge != nil {
@@ -171,9 +161,7 @@ func New(opts Options) *Replica {
 	}
 	r.opts.QueueBytes = cmp.Or(opts.QueueBytes, maxQueuedBytes)
 	r.history.init(opts.Partitions, opts.ChangeIndexBytes)
-	r.warmer, _ = opts.Storage.(warmer)
-	r.toucher, _ = opts.Storage.(toucher)
-	r.sizer, _ = opts.Storage.(sizer)
+	r.storage, r.lacks = r.opts.adapt()
 	r.disk.large = semaphore.NewWeighted(r.largeBudget())
 	r.commits.New = func() any { return &commit{r: r} }
 	r.answers.New = func() any { return new(message.Call) }
@@ -385,7 +373,7 @@ func (r *Replica) follows(p ring.Partition, epoch uint32, key int) message.Statu
 
 // refuse turns a store error into a status.
 func (r *Replica) refuse(call *message.Call, err error) {
-	if r.opts.NoRoom != nil && r.opts.NoRoom(err) {
+	if r.opts.NoRoom(err) {
 		call.Reply.SayNoRoom()
 		return
 	}

@@ -168,6 +168,12 @@ func newRig(t *testing.T, d *disk) *rig {
 	return r
 }
 
+// use replaces the storage.
+func (r *rig) use(s Storage) {
+	r.opts.Storage = s
+	r.storage, r.lacks = r.opts.adapt()
+}
+
 // ballot of epoch 1, n ticks from the start of the test's clock.
 func ballot(n int) record.Ballot { return ballotIn(1, n) }
 

@@ -11,15 +11,7 @@ type HeadScanner interface {
 	ScanHeads(p ring.Partition, after []byte, fn func(key, head []byte, omitted int) error) error
 }
 
-// scanHeads uses ScanHeads if s has it.
-func scanHeads(s Scanner, p ring.Partition, after []byte, fn func(key, head []byte, omitted int) error) error {
-	if heads, ok := s.(HeadScanner); ok {
-		return heads.ScanHeads(p, after, fn)
-	}
-	return s.Scan(p, after, func(key, enc []byte) error { return fn(key, enc, 0) })
-}
-
-// headHolds is record.Holds of a record that scanHeads found.
+// headHolds is record.Holds of a record that ScanHeads found.
 func headHolds(key, head []byte, omitted int) uint32 {
 	if n := record.Holds(key, head); n > 0 {
 		return n + uint32(omitted)

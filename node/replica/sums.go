@@ -173,7 +173,7 @@ func (r *Replica) scan(p ring.Partition) (all [message.Leaves]uint64, err error)
 	}
 	begun, mortals := false, uint32(0)
 	var records, bytes [message.Leaves]int64
-	err = scanHeads(r.opts.Storage.(Scanner), p, nil, func(key, enc []byte, omitted int) error {
+	err = r.storage.ScanHeads(p, nil, func(key, enc []byte, omitted int) error {
 		if !begun {
 			begun = true
 			r.view(t)

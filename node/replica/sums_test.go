@@ -148,17 +148,17 @@ func TestSumsThoughWritten(t *testing.T) {
 	}
 	r := heldRig(t, d)
 	n := 1
-	r.opts.Storage = written{d, func() {
+	r.use(written{d, func() {
 		for _, k := range []string{"old7", "old290", fmt.Sprintf("new%d", n)} {
 			n++
 			rec := record.Record{Ballot: ballot(n), Kind: record.Value, Version: 1, CAS: 1, Value: make([]byte, n%9)}
 			call(r, message.Request{Kind: message.Accept, Key: []byte(k), Record: record.Append(nil, []byte(k), &rec)})
 		}
-	}}
+	}})
 	if _, scan := r.sumsNow(); !scan {
 		t.Fatal("not scanned")
 	}
-	r.opts.Storage = d
+	r.use(d)
 	if all, scan := r.sumsNow(); all != d.scanned() || scan {
 		t.Errorf("the sums are wrong or not known (scanned: %v)", scan)
 	}
@@ -170,7 +170,7 @@ func TestSumsAreFoundOnce(t *testing.T) {
 	s := &slowly{disk: newDisk(), scanned: make(chan struct{}), goOn: make(chan struct{})}
 	r := newRig(t, s.disk)
 	r.putAt("a", ballot(1))
-	r.opts.Storage = s
+	r.use(s)
 	var answered sync.WaitGroup
 	ask := func() {
 		answered.Go(func() {

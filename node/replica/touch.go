@@ -5,13 +5,7 @@ import (
 
 	"kai/node/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
-
-// toucher is a Storage that need not write an unchanged value again: see store.Store.Touch.
-type toucher interface {
-	Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) })
-}
 
 // touch is accept for a record that keeps the value of the state at call.Ballot. It refuses one that came without that
 // value, unless this replica holds that very state.
@@ -55,9 +49,9 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 
 // put stages the record of call in the place of the state at the given ballot. Its stripe is locked.
 func (r *Replica) put(call *message.Call, replaced record.Ballot, c *commit) {
-	if call.Touch && replaced == call.Request.Ballot && r.toucher != nil {
-		r.toucher.Touch(call.Partition, call.Hash, call.Key, call.Request.Record, c)
+	if call.Touch && replaced == call.Request.Ballot {
+		r.storage.Touch(call.Partition, call.Hash, call.Key, call.Request.Record, c)
 		return
 	}
-	r.opts.Storage.Put(call.Partition, call.Hash, call.Key, call.Request.Record, c)
+	r.storage.Put(call.Partition, call.Hash, call.Key, call.Request.Record, c)
 }

@@ -106,7 +106,7 @@ func (r *Replica) MarkPulled(p ring.Partition, epoch uint32, fence record.Ballot
 // scannable reports whether call may scan the storage now. If not, it is answered, or will be on a
 // goroutine that may wait for the disk.
 func (r *Replica) scannable(call *message.Call, patient bool) bool {
-	if _, ok := r.opts.Storage.(Scanner); !ok {
+	if r.lacks.scans {
 		call.Reply.Status = message.NotReplica
 		call.Completion.Done(call)
 		return false
@@ -178,7 +178,7 @@ func (r *Replica) fillPage(page []byte, call *message.Call, leaves *message.Leaf
 		}
 	}
 	scan := r.scanWhere
-	if damage.IsForRepair(&call.Request) && r.damages.storage != nil {
+	if damage.IsForRepair(&call.Request) {
 		scan = r.scanRemains
 	}
 	err := scan(call.Partition, call.Key, want, func(key, enc []byte) error {
@@ -202,11 +202,6 @@ func (r *Replica) fillPage(page []byte, call *message.Call, leaves *message.Leaf
 	return page, err
 }
 
-// selectiveScanner is a Scanner that reads large values only for the records that want accepts.
-type selectiveScanner interface {
-	ScanWhere(p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error) error
-}
-
 // inLeaves returns a filter for scanWhere. Nil leaves stand for all.
 func inLeaves(leaves *message.LeafSet) func(key, head []byte) bool {
 	if leaves == nil {
@@ -215,30 +210,21 @@ func inLeaves(leaves *message.LeafSet) func(key, head []byte) bool {
 	return func(key, _ []byte) bool { return leaves.Has(message.Leaf(ring.Hash(key))) }
 }
 
-// scanWhere scans the records that want accepts, or all records if want is nil. The storage is a Scanner.
+// scanWhere scans the records that want accepts, or all records if want is nil.
 func (r *Replica) scanWhere(
 	p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error,
 ) error {
 	if err := r.AwaitLoaded(p); err != nil {
 		return err
 	}
-	if s, ok := r.opts.Storage.(selectiveScanner); ok && want != nil {
-		return s.ScanWhere(p, after, want, fn)
-	}
-	return r.opts.Storage.(Scanner).Scan(p, after, func(key, enc []byte) error {
-		if want != nil && !want(key, enc) {
-			return nil
-		}
-		return fn(key, enc)
-	})
+	return r.storage.ScanWhere(p, after, want, fn)
 }
 
 // Page calls fn with the records of p behind the key after that lie in leaves, until they have limit bytes. Then it returns the last one's key, since there may be
 // others; else nil. It is a Transfer to this node itself: it reads the disk once for many of a transfer's pages, and blocks for that; fn must not block. What is on
 // its way to the disk may be missing. It ends with fn's first error.
 func (r *Replica) Page(p ring.Partition, epoch uint32, after []byte, leaves *message.LeafSet, limit int, fn func(hash uint64, key, enc []byte) error) (last []byte, err error) {
-	_, ok := r.opts.Storage.(Scanner)
-	if s := r.serve(p, epoch, len(after)); s != message.OK || !ok {
+	if s := r.serve(p, epoch, len(after)); s != message.OK {
 		return nil, fmt.Errorf("replica: cannot read records of partition %d: %s", p, s)
 	}
 	size := 0

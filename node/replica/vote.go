@@ -343,7 +343,7 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	l.touched = true
 	c.inPut.Store(true)
 	if b.IsZero() {
-		r.opts.Storage.(Purger).Purge(call.Partition, call.Hash, call.Key, c)
+		r.storage.Purge(call.Partition, call.Hash, call.Key, c)
 	} else {
 		r.put(call, acc.ballot, c)
 	}

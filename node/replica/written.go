@@ -25,8 +25,7 @@ func writtenBitsOf(hash uint64) [2]uint64 {
 
 // trackWrites gives p a filter. p was just cleared and has none, and nobody can write to it.
 func (r *Replica) trackWrites(p ring.Partition) {
-	_, scans := r.opts.Storage.(Scanner)
-	if _, purges := r.opts.Storage.(Purger); !scans || !purges {
+	if r.lacks.scans || r.lacks.purges {
 		return // it could not be cleared
 	}
 	if r.transfers.filters.Add(1) > maxWrittenFilters {

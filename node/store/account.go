@@ -1,7 +1,6 @@
 package store
 
 import (
-	"kai/node/internal/contract/damage"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -65,11 +64,10 @@ type effect struct {
 
 // effectOf returns the effect of a record or a purge, if its writer says what it replaces.
 func effectOf(e *entry, done Completion) effect {
-	writer, ok := done.(damage.Replacer)
-	if !ok || e.hash != ring.Hash(e.key) { // the entry gives up its hash, so that must follow from its key
+	before, known := replacedBy(done)
+	if !known || e.hash != ring.Hash(e.key) { // the entry gives up its hash, so that must follow from its key
 		return effect{}
 	}
-	before, known := writer.Replaces()
 	change := -message.Term(e.hash, before)
 	if e.kind == kindRecord {
 		change += message.Term(e.hash, record.PeekBallot(e.value))

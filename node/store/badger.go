@@ -49,29 +49,20 @@ func (o *Options) forTable() *badgertable.Options {
 // compactionBytes is the most that a compaction of level 0 writes before it frees anything.
 func (o *Options) compactionBytes() int64 { return o.forTable().CompactionBytes() }
 
-// badger returns the table if it is in Badger, and otherwise nil.
-func (s *Store) badger() *badgertable.Table {
-	if t, ok := s.table.(*BadgerTable); ok {
-		return t.table
-	}
-	return nil
-}
-
 // watchTable fails the store when the table can no longer be compacted. Damage that could not be set aside counts as if
 // the daily check had found it.
 func (s *Store) watchTable(stop <-chan struct{}) {
-	t, ok := s.table.(*BadgerTable)
-	if !ok {
+	if s.badger == nil {
 		return
 	}
 	select {
-	case <-t.table.Failed():
+	case <-s.badger.Failed():
 	case <-s.abort:
 		return
 	case <-stop:
 		return
 	}
-	if err := t.table.Failure(); errors.Is(err, record.ErrCorrupt) {
+	if err := s.badger.Failure(); errors.Is(err, record.ErrCorrupt) {
 		s.failDamaged("compact the table", err)
 	} else {
 		_ = s.fail("compact the table", err)
@@ -116,21 +107,8 @@ func (t *BadgerTable) Verify(pause func(took time.Duration) error) error {
 	return t.table.Verify(pause)
 }
 
-func (t *BadgerTable) levels() (all []Level) {
-	for _, l := range t.table.Levels() {
-		all = append(all, Level(l))
-	}
-	return all
-}
-
 func (t *BadgerTable) garbage(rest func(bytes int64) bool) (garbage, size int64, err error) {
 	return t.table.Garbage(rest)
 }
 
 func (t *BadgerTable) reclaim(p pass) error { return t.table.Reclaim(p) }
-
-func (t *BadgerTable) build() (*badgertable.Build, error) { return t.table.Build() }
-
-func (t *BadgerTable) replace(b *badgertable.Build, rows []Row) error {
-	return t.table.Replace(b, rows)
-}

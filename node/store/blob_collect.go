@@ -289,7 +289,7 @@ func (c *collector) removeRetired() {
 	}
 }
 
-// Verify implements verifier for the records that the table points to. It also corrects live counts that are too high.
+// Verify is verifiedTable.Verify for the records that the table points to. It also corrects live counts that are too high.
 func (b *blobs) Verify(pause func(took time.Duration) error) error {
 	for _, f := range b.all() {
 		began := time.Now()

@@ -13,13 +13,6 @@ import (
 // A node that begins with a snapshot has many records to store and nobody who asks for them meanwhile. Through the log, memtables and compactions each would be
 // written four times. Instead they are written once, in the order of keys, into tables of a database beside the one in use, which then takes its place.
 
-// builder is a Table that can be built anew. It is optional.
-type builder interface {
-	build() (*badgertable.Build, error)
-	// replace has what was built, and rows, take the place of all the table had. Not called concurrently with itself or Apply.
-	replace(b *badgertable.Build, rows []Row) error
-}
-
 // Build is a table being built. Its user calls Finish or Discard in the end.
 type Build struct {
 	s            *Store
@@ -37,11 +30,10 @@ type streamBlobs struct {
 // Build begins to build a table. It is nil if that cannot be done: there are records already, or the table is of another kind. Until Finish has returned nobody else
 // may put or get records; named values may be.
 func (s *Store) Build() (*Build, error) {
-	t, ok := s.table.(builder)
-	if !ok || s.holdsRecords() {
+	if s.badger == nil || s.holdsRecords() {
 		return nil, nil
 	}
-	table, err := t.build()
+	table, err := s.badger.Build()
 	if err != nil {
 		return nil, fmt.Errorf("store: build table: %w", err)
 	}
@@ -193,7 +185,7 @@ func (b *Build) Finish() error {
 		rows = append(rows, row)
 	}
 	s.blobs.mu.Unlock()
-	if err := s.table.(builder).replace(b.table, rows); err != nil {
+	if err := s.badger.Replace(b.table, rows); err != nil {
 		return s.fail("replace the table", err)
 	}
 	for i := range s.shards {

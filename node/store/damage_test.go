@@ -155,7 +155,7 @@ func opensWhole(t *testing.T, dir, what string, want map[string]uint64) {
 			lost++
 		}
 	}
-	if lost > 0 && s.table.(verifier).Verify(unpaced) == nil { // which finds it within VerifyEvery
+	if lost > 0 && s.table.Verify(unpaced) == nil { // which finds it within VerifyEvery
 		t.Errorf("%s: %d records are absent or old, and nobody says why", what, lost)
 	}
 }

@@ -54,11 +54,10 @@ func (s *Store) markLost(p ring.Partition) error {
 
 // discardBlocks empties the table's damaged blocks in the range of p.
 func (s *Store) discardBlocks(p ring.Partition) error {
-	table := s.badger()
-	if table == nil {
+	if s.badger == nil {
 		return nil
 	}
-	err := table.DiscardDamage(tableRange(p, nil))
+	err := s.badger.DiscardDamage(tableRange(p, nil))
 	if !errors.Is(err, ErrTableDamaged) {
 		return err
 	}

@@ -7,14 +7,6 @@ import (
 	"kai/node/internal/storage/badgertable"
 )
 
-// reclaimer is a Table that returns the space of purged records only as other rows arrive. It is optional.
-type reclaimer interface {
-	// garbage estimates how many bytes of the table are deleted or superseded rows.
-	garbage(rest func(bytes int64) bool) (garbage, size int64, err error)
-	// reclaim returns that space now, for which it may rewrite the whole table.
-	reclaim(p pass) error
-}
-
 // pass is the store's control over a reclaimer's work.
 type pass = badgertable.Pass
 
@@ -49,11 +41,10 @@ type shrinker struct {
 }
 
 func (s *Store) reclaimLoop(stop <-chan struct{}) {
-	table, ok := s.table.(reclaimer)
-	if !ok {
+	if s.reclaimer == nil {
 		return
 	}
-	k := &shrinker{s: s, table: table, stop: stop, reclaimed: -1, sampled: -1}
+	k := &shrinker{s: s, table: s.reclaimer, stop: stop, reclaimed: -1, sampled: -1}
 	for checked := time.Now(); k.sleep(reclaimEvery); {
 		removed := s.counts.purged.Load() + s.counts.deleted.Load()
 		if s.noSpace.Load() {

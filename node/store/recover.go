@@ -66,7 +66,7 @@ func (s *Store) recover() error {
 	if err := s.checkDissolves(st); err != nil {
 		return err
 	}
-	if t := s.badger(); t != nil {
+	if t := s.badger; t != nil {
 		if err := t.RemoveCutLogs(); err != nil {
 			return err
 		}

@@ -13,11 +13,10 @@ const minListInterval = time.Second
 
 // indexLoop keeps the indexes of table files and base files in memory, and works for at most a tenth of the time.
 func (s *Store) indexLoop(stop <-chan struct{}) {
-	t, ok := s.table.(*BadgerTable)
-	if !ok || runtime.GOOS != "linux" { // elsewhere it could neither lock nor touch pages
+	if s.badger == nil || runtime.GOOS != "linux" { // elsewhere it could neither lock nor touch pages
 		return
 	}
-	k := t.table.NewIndexKeeper(s.opts.IndexBytes, s.baseIndexes, s.lendCache)
+	k := s.badger.NewIndexKeeper(s.opts.IndexBytes, s.baseIndexes, s.lendCache)
 	defer k.Close()
 	for {
 		began := time.Now()

@@ -119,7 +119,7 @@ func (s *Store) markSetAside(p ring.Partition) {
 
 // losses returns the table's losses that are not settled.
 func (s *Store) losses() []badgertable.Loss {
-	if t := s.badger(); t != nil {
+	if t := s.badger; t != nil {
 		return t.Losses()
 	}
 	return nil
@@ -136,7 +136,7 @@ func (s *Store) checkOwnRows(l badgertable.Loss, names []string) error {
 	for _, name := range names {
 		keys = append(keys, string(spaceMeta)+name)
 	}
-	if slices.ContainsFunc(keys, func(key string) bool { return s.badger().MayLose(l, []byte(key)) }) {
+	if slices.ContainsFunc(keys, func(key string) bool { return s.badger.MayLose(l, []byte(key)) }) {
 		return errOwnState
 	}
 	return nil
@@ -154,7 +154,7 @@ func (s *Store) watchLosses() {
 		}
 		files.Release()
 	}
-	if t := s.badger(); t != nil {
+	if t := s.badger; t != nil {
 		t.WatchLosses(s.admitLoss)
 	}
 	for _, l := range s.losses() {
@@ -249,7 +249,7 @@ func (s *Store) settleLoss(t *badgertable.Table, l badgertable.Loss) error {
 
 // removeSetAside deletes the copies of damaged bytes once no partition waits for repair. They may hold deleted values.
 func (s *Store) removeSetAside() error {
-	if t := s.badger(); t != nil && !slices.ContainsFunc(s.accounted(), s.HasLost) {
+	if t := s.badger; t != nil && !slices.ContainsFunc(s.accounted(), s.HasLost) {
 		return t.RemoveSetAside()
 	}
 	return nil

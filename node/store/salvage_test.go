@@ -175,7 +175,7 @@ func stopBeforeTheMarks(t *testing.T) error {
 	v.stop()
 	v.change(v.files("table/*.sst")[0], 1, inTheMiddle)
 	v.must(v.open())
-	v.must(errors.Join(v.badger().Verify(unpaced), v.Close()))
+	v.must(errors.Join(v.badger.Verify(unpaced), v.Close()))
 	v.must(v.start())
 	_, err := v.missing()
 	return err
@@ -190,7 +190,7 @@ func damageDuringRepair(t *testing.T) error {
 		v.must(v.DiscardDamage(p))
 	}
 	v.change(v.files("table/*.sst")[0], 1, inTheMiddle)
-	v.must(v.badger().Verify(unpaced))
+	v.must(v.badger.Verify(unpaced))
 	for p := range ring.Partition(testPartitions) {
 		_ = v.AcceptContents(p)
 	}

@@ -87,11 +87,14 @@ type Level struct {
 }
 
 // Levels are the table's; nil if it has none.
-func (s *Store) Levels() []Level {
-	if t, ok := s.table.(interface{ levels() []Level }); ok {
-		return t.levels()
+func (s *Store) Levels() (all []Level) {
+	if s.badger == nil {
+		return nil
 	}
-	return nil
+	for _, l := range s.badger.Levels() {
+		all = append(all, Level(l))
+	}
+	return all
 }
 
 func (c *counts) corrupt(err error) {

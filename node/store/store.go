@@ -52,7 +52,7 @@ type Store struct {
 	opts   Options
 	log    *slog.Logger
 	disk   Disk
-	table  Table
+	table  verifiedTable
 	blobs  *blobs // reads and writes the table's records
 	bases  *bases
 	owned  []interface{ Close() error } // what Close must close: only what Open opened
@@ -60,6 +60,10 @@ type Store struct {
 	loan   cacheLoan
 	window window
 	chunks chunks
+
+	// These are the table too, or nil if it is not in Badger.
+	badger    *badgertable.Table
+	reclaimer reclaimer
 
 	// generations invalidates the cache by partition: an entry counts only in the generation in which it was read.
 	generations generations
@@ -137,7 +141,7 @@ func Open(opts Options) (*Store, error) {
 		opts.fds = newDescriptors(opts.Logger)
 	}
 	s := &Store{
-		opts: opts, log: opts.Logger, disk: opts.Disk, table: opts.Table,
+		opts: opts, log: opts.Logger, disk: opts.Disk,
 		wake: make(chan struct{}, 1), applyWake: make(chan struct{}, 1),
 		roomWake: make(chan struct{}, 1), spareWake: make(chan struct{}, 1),
 		abort: make(chan struct{}), failing: make(chan struct{}), opened: time.Now(),
@@ -159,8 +163,8 @@ func Open(opts Options) (*Store, error) {
 
 // SyncsAside reports whether no thread waits for the log's disk in a store without Options.Interval.
 func (s *Store) SyncsAside() bool {
-	d, ok := s.disk.(*OSDisk)
-	return ok && d.SyncsAside()
+	d := s.osDisk()
+	return d != nil && d.SyncsAside()
 }
 
 // noteWaits says, once, that threads wait for the log's disk, though its syncs were to be made aside.
@@ -181,19 +185,21 @@ func (s *Store) open() error {
 		s.disk = disk
 		s.owned = append(s.owned, disk)
 	}
-	if _, ok := s.disk.(*OSDisk); ok && !s.opts.Interval {
+	if s.osDisk() != nil && !s.opts.Interval {
 		s.aside = true
 		s.noteWaits()
 	}
 	if err := s.roomForTable(s.opts.MemTableBytes); err != nil {
 		return err
 	}
-	if s.table == nil {
+	if s.opts.Table != nil {
+		s.useTable(s.opts.Table)
+	} else {
 		table, err := OpenBadger(s.opts)
 		if err != nil {
 			return err
 		}
-		s.table = table
+		s.useTable(table)
 		s.owned = append([]interface{ Close() error }{table}, s.owned...)
 	}
 	memory := newArena(s.opts.CacheBytes + s.opts.OverlayBytes + s.opts.HeadroomBytes + 2*s.opts.QueueBytes)
@@ -237,7 +243,7 @@ func (s *Store) Run(ctx context.Context) error {
 	keeper.Go(func() { s.answersLoop(stopKeep) })
 	keeper.Go(func() { s.collectLoop(stopKeep) })
 	keeper.Go(func() { s.dissolveLoop(stopKeep) })
-	if t := s.badger(); t != nil {
+	if t := s.badger; t != nil {
 		keeper.Go(func() { s.salvageLoop(t, stopKeep) })
 	}
 	s.verifying.Go(func() { s.verifyLoop(stopKeep) })
@@ -288,7 +294,7 @@ func (s *Store) Close() error {
 func (s *Store) closeOwned() error {
 	var errs []error
 	if len(s.owned) > 0 && s.roomForTable(s.opts.MemTableBytes) != nil { // Badger would write a table file, and end the process; the next start finds all in its logs, as after a crash
-		s.owned = slices.DeleteFunc(s.owned, func(c interface{ Close() error }) bool { _, ok := c.(Table); return ok })
+		s.owned = slices.DeleteFunc(s.owned, func(c interface{ Close() error }) bool { return c == s.table })
 	}
 	for _, c := range s.owned {
 		errs = append(errs, c.Close())

@@ -10,13 +10,6 @@ import (
 	"kai/node/record"
 )
 
-// verifier is a Table that can check all that it holds. It is optional.
-type verifier interface {
-	// Verify reads everything, a part at a time, and calls pause after each with the time that it took. It ends with pause's error, or with one that wraps
-	// record.ErrCorrupt if something is damaged; another one says that it could not look.
-	Verify(pause func(took time.Duration) error) error
-}
-
 // verifyRest is how many times as long as it reads a check rests, so that clients' requests have the disk for most of the time.
 const verifyRest = 3
 
@@ -56,9 +49,9 @@ func (s *Store) verifyLoop(stop <-chan struct{}) {
 	}
 }
 
-// verify checks the table, which is a verifier, and then the blob files and the base files that are open.
+// verify checks the table, and then the blob files and the base files that are open.
 func (s *Store) verify(pause func(took time.Duration) error) error {
-	if err := s.table.(verifier).Verify(pause); err != nil {
+	if err := s.table.Verify(pause); err != nil {
 		return err
 	}
 	if err := s.blobs.Verify(pause); err != nil {
@@ -87,15 +80,14 @@ func (s *Store) condemn() error { return s.amend(func(st *state) { st.Damaged = 
 
 // reverify checks a condemned table. It may be whole after all: the fault may have been in memory.
 func (s *Store) reverify(st state) error {
-	table, ok := s.table.(verifier)
-	if !st.Damaged || !ok {
+	if !st.Damaged {
 		return nil
 	}
 	s.log.Warn("store_table_condemned: the table failed its daily check; verifying it before starting, which may " +
 		"take minutes")
 	verify := s.verify
 	if s.opts.Salvage { // damage to other files concerns only records
-		verify = table.Verify
+		verify = s.table.Verify
 	}
 	if err := verify(func(time.Duration) error { return nil }); limits.OutOfFiles(err) {
 		return err

@@ -21,9 +21,6 @@ func (s *Store) checkAll(pause func(took time.Duration) error) error {
 	if err := s.checkPartitions(s.checkHeads, pause); err != nil {
 		return err
 	}
-	if _, ok := s.table.(verifier); !ok {
-		return nil
-	}
 	err := s.verify(pause)
 	if errors.Is(err, record.ErrCorrupt) && s.damage.Load() != nil { // repair can replace it if it is a record
 		if err := s.checkPartitions(s.checkValues, pause); err != nil {

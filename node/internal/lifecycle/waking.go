@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 )
 
 const (
@@ -45,7 +45,7 @@ func (m *Machine) Holding() bool { return m.hold.Load().released != nil }
 // that. A link that is up proves too little: the peer may open its data path a moment later than this node.
 func (m *Machine) AwaitQuorums(ctx context.Context, serve func(context.Context) bool) {
 	for !m.hold.Load().awake && !serve(ctx) {
-		if !cluster.Sleep(ctx, quorumPoll) {
+		if !beat.Sleep(ctx, quorumPoll) {
 			return
 		}
 	}

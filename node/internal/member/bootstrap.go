@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/host/datadir"
 )
 
@@ -75,7 +75,7 @@ func (m *Member) freeSetAside(ctx context.Context) error {
 		needed = lacksPartitions() || mayHoldLostWrites()
 		return needed
 	}
-	for pause := 100 * time.Millisecond; needed && cluster.Sleep(ctx, pause); {
+	for pause := 100 * time.Millisecond; needed && beat.Sleep(ctx, pause); {
 		if d.Topology.HasSlot() {
 			needed, pause = false, min(max(2*pause, time.Second), 30*time.Second)
 			m.o.FreeSetAside(isNeeded)

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/contract/api"
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
@@ -53,7 +53,7 @@ func (m *Member) awaitOwnBucket(ctx context.Context, f ring.Founding) error {
 		return err
 	}
 	defer m.Lifecycle.SetRefusal("")
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, bucketProbeTimeout) {
+	for ; ctx.Err() == nil; beat.Sleep(ctx, bucketProbeTimeout) {
 		failure := m.probeBucket(ctx)
 		if failure == nil {
 			break

@@ -187,9 +187,9 @@ func (m *Member) wireReplication(d *DataPath) error {
 	if d.journal = m.newJournal(d.Founding.Partitions); d.journal != nil {
 		o.Stored, o.Attached = d.journal.Record, d.journal.Interrupt
 	}
-	d.Replica = replica.New(tuned(m, o))
+	d.Replica = replica.New(required(m, o, "PurgeAge", "Stored", "Attached")) // they serve backups
 	d.Pace = new(pace.Table)
-	d.Coordinator = quorum.New(tuned(m, quorum.Options{
+	d.Coordinator = quorum.New(required(m, quorum.Options{
 		Slot: slot, Stamps: m.Fence, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		Timeout: m.cfg.RequestTimeout, MaxValue: int(m.cfg.MaxValueBytes),
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,

@@ -6,6 +6,7 @@ import (
 
 	"kai/backup"
 	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/contract"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/record"
@@ -14,7 +15,7 @@ import (
 
 func (m *Member) newDrainer() *drain.Drainer {
 	cfg := m.cfg
-	return drain.New(tuned(m, drain.Options{
+	return drain.New(required(m, drain.Options{
 		Self: m.self, View: m.membership.View, SetDraining: m.setDraining, Notice: m.o.Cloud.Notice,
 		Timeout: cfg.DrainTimeout, ShutdownDelay: cfg.ShutdownDelay, RequestTimeout: cfg.RequestTimeout,
 		Hibernate: cfg.Hibernate, ReplaceAfter: cfg.ReplaceAfter,
@@ -49,8 +50,9 @@ func (m *Member) attachDrain(d *DataPath) {
 			drainable.Backup.FinishLog = d.Continuous.Finish
 			drainable.Backup.Final, drainable.Backup.FinalIncrement = d.thenLog(a.Final), d.thenLog(a.FinalIncrement)
 		}
+		contract.Require(*drainable.Backup, "Tail", "FinishLog")
 	}
-	m.Drain.Attach(tuned(m, drainable))
+	m.Drain.Attach(required(m, drainable, "Hibernations"))
 	d.add("drain", m.Drain.Run)
 	d.add("hung disk", m.watchDisk)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle/drain"
@@ -96,7 +97,7 @@ func (m *Member) awaitGeneration(ctx context.Context, d *DataPath) error {
 	}
 	deadline := time.Now().Add(tuned(m, GenerationWait{generationPatience}).Patience)
 	limit := max(time.Until(deadline), generationRetry)
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, generationRetry) {
+	for ; ctx.Err() == nil; beat.Sleep(ctx, generationRetry) {
 		decided, err := m.lookAtGeneration(ctx, d.Founding, limit)
 		left, later := time.Until(deadline), m.laterReason()
 		limit = generationPatience

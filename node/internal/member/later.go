@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/cluster"
 )
 
 // This file stops a node that hears of a later generation, and tells other nodes of this one.
@@ -58,7 +58,7 @@ func (m *Member) hearGeneration(announcement json.RawMessage) {
 // findPredecessor reads which cluster this one has replaced.
 func (m *Member) findPredecessor(ctx context.Context) error {
 	f, _ := m.registered()
-	for ; m.bucket != nil && f.Generation > 1 && ctx.Err() == nil; cluster.Sleep(ctx, laterPoll) {
+	for ; m.bucket != nil && f.Generation > 1 && ctx.Err() == nil; beat.Sleep(ctx, laterPoll) {
 		b, err := m.bucket.Get(ctx)
 		if err != nil {
 			continue // the archiver reports failures of the bucket

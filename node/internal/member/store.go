@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/limits"
+	"kai/node/internal/contract"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/host/config"
@@ -18,10 +19,7 @@ import (
 
 // Store holds the member's records. *store.Store implements it.
 type Store interface {
-	replica.Storage
-	replica.Scanner
-	replica.HeadScanner
-	replica.Purger
+	contract.Storage
 	topology.Store
 	lifecycle.Store
 	Backlogged() bool
@@ -35,7 +33,7 @@ type Store interface {
 // StoreOptions returns the options of this member's store, apart from where its files are.
 func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Options {
 	overlay, headroom, queue := budget.Store()
-	return store.Options{
+	o := store.Options{
 		Interval:   cfg.Durability == config.DurabilityInterval,
 		CacheBytes: budget.Cache, IndexBytes: budget.Index, TableMemoryBytes: budget.Table,
 		OverlayBytes: overlay, HeadroomBytes: headroom, QueueBytes: queue,
@@ -51,6 +49,8 @@ func (m *Member) StoreOptions(cfg config.Config, budget limits.Budget) store.Opt
 		Salvage:        true,
 		Pace:           m.paceStore,
 	}
+	contract.Require(o, "Disk", "Table")
+	return o
 }
 
 // paceStore has the store's background work share the latency budget with transfers.

@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"kai/node/internal/base/beat"
 )
 
 type caller struct{ Account, Arn string }
@@ -111,7 +113,7 @@ func copyModule(from, to string) error {
 func patient(ctx context.Context) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancel(context.Background())
 	context.AfterFunc(ctx, func() {
-		sleep(later, 10*time.Minute)
+		beat.Sleep(later, 10*time.Minute)
 		cancel()
 	})
 	return later, cancel

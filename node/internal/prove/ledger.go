@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"kai/node/internal/base/beat"
 )
 
 const (
@@ -67,7 +69,7 @@ func (l *ledger) keepWriting(ctx context.Context) {
 			_ = l.write() // it counts the failure
 		}
 		l.mu.Unlock()
-		sleep(ctx, 50*time.Millisecond)
+		beat.Sleep(ctx, 50*time.Millisecond)
 	}
 }
 
@@ -127,7 +129,7 @@ func persist(ctx context.Context, request func() error) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		sleep(ctx, 200*time.Millisecond)
+		beat.Sleep(ctx, 200*time.Millisecond)
 	}
 }
 

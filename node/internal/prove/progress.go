@@ -8,6 +8,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"kai/node/internal/base/beat"
 )
 
 // progress prints what a run is doing, and copies it to the log.
@@ -54,13 +56,6 @@ func (p *progress) await(ctx context.Context, limit time.Duration, pending func(
 			reason, shown = err.Error(), time.Now()
 			p.say("  %s", reason)
 		}
-		sleep(ctx, pause)
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
+		beat.Sleep(ctx, pause)
 	}
 }

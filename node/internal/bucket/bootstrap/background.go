@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/storage/basefile"
@@ -193,7 +194,7 @@ func (b *Background) Run(ctx context.Context) error {
 			logged = time.Now()
 			b.o.Logger.Error("cannot finish loading the initial snapshot; retrying", "problem", s.problem, "fix", s.fix)
 		}
-		if !cluster.Sleep(ctx, pause) {
+		if !beat.Sleep(ctx, pause) {
 			break
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/rebuild"
-	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 )
 
@@ -115,7 +115,7 @@ func (l *loader) awaitRepair(ctx context.Context) (lost []int, cause, err error)
 			l.Logger.Error("cannot load or rebuild some partitions of the initial snapshot; retrying",
 				"snapshot", m.Snapshot, "partitions", len(lost), "error", cause, "fix", fix)
 		}
-		if !cluster.Sleep(ctx, l.Quarantine.o.Poll) {
+		if !beat.Sleep(ctx, l.Quarantine.o.Poll) {
 			return nil, nil, ctx.Err()
 		}
 		if err := l.pass(ctx); err != nil {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/ring"
 )
 
@@ -122,7 +122,7 @@ func (b *Background) startDownload(ctx context.Context, m *backup.Manifest) (end
 		b.fillCopy(ctx, local, m, room)
 	})
 	tasks.Go(func() {
-		for cluster.Sleep(ctx, roomEvery) && b.o.Room() >= share {
+		for beat.Sleep(ctx, roomEvery) && b.o.Room() >= share {
 		}
 		if ctx.Err() == nil {
 			b.o.Logger.Info("deleting the local copy of the snapshot, because the disk is filling up")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/test/fleet/simbucket"
 	"kai/node/message"
@@ -131,7 +132,7 @@ func (willing) CanDefer(context.Context) bool { return true }
 func TestLoadBlocksUnlessAllPacksAreKnownToExist(t *testing.T) {
 	for name, listing := range map[string]func(context.Context) error{
 		"slow listing": func(ctx context.Context) error {
-			cluster.Sleep(ctx, time.Second)
+			beat.Sleep(ctx, time.Second)
 			return ctx.Err()
 		},
 		"failed listing": func(context.Context) error { return errors.New("no listing") },

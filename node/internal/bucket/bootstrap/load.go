@@ -18,6 +18,7 @@ import (
 
 	"kai/backup"
 	"kai/node/flight"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/source"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/storage/basefile"
@@ -150,7 +151,7 @@ func Load(ctx context.Context, o Options) error {
 		a.Progress(fmt.Sprintf("cannot load snapshot %s: %v", f.Snapshot, err))
 		o.Logger.Error("cannot load the initial snapshot; this node does not vote and will retry",
 			"snapshot", f.Snapshot, "error", err)
-		if !cluster.Sleep(ctx, a.Retry) {
+		if !beat.Sleep(ctx, a.Retry) {
 			return ctx.Err()
 		}
 	}
@@ -165,7 +166,7 @@ func while(ctx context.Context, canSucceed func() bool, run func(context.Context
 	defer cancel()
 	watcher.Go(func() {
 		defer cancel()
-		for cluster.Sleep(ctx, time.Second) && canSucceed() {
+		for beat.Sleep(ctx, time.Second) && canSucceed() {
 		}
 	})
 	return run(ctx)
@@ -304,7 +305,7 @@ func everySecond(ctx context.Context, report func(logs bool)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var reporter sync.WaitGroup
 	reporter.Go(func() {
-		for tick := 0; tick == 0 || cluster.Sleep(ctx, time.Second); tick++ {
+		for tick := 0; tick == 0 || beat.Sleep(ctx, time.Second); tick++ {
 			report(tick > 0 && tick%logEvery == 0)
 		}
 	})

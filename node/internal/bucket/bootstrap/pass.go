@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 	"kai/node/ring"
@@ -221,7 +221,7 @@ func (l *loader) batchLimit() int64 {
 // batch took.
 func (l *loader) rest(ctx context.Context, began time.Time) {
 	if l.weight() == batchesAtOnce && l.lookups.Load() >= manyLookups {
-		cluster.Sleep(ctx, min(time.Since(began), yieldFor))
+		beat.Sleep(ctx, min(time.Since(began), yieldFor))
 	}
 }
 

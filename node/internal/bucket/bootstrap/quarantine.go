@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
@@ -258,7 +259,7 @@ func (q *Quarantine) Run(ctx context.Context) error {
 		}
 		// A move may bring this node a partition, or show that others withhold one, at any time.
 		for until := time.Now().Add(pause); ; {
-			if !cluster.Sleep(ctx, q.o.Poll) {
+			if !beat.Sleep(ctx, q.o.Poll) {
 				return nil
 			} else if !time.Now().Before(until) || q.Problem() != "" {
 				break

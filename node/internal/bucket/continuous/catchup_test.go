@@ -16,7 +16,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/quorum"
 	"kai/node/record"
 	"kai/node/ring"
@@ -126,7 +126,7 @@ func (n *busyNode) start(t *testing.T, partitions int) {
 	t.Cleanup(func() { running.Wait(); time.Sleep(time.Minute) }) // for the last scan to end
 	running.Go(func() { _ = n.log.Run(t.Context()) })
 	running.Go(func() {
-		for i := 0; cluster.Sleep(t.Context(), time.Second/10); i++ {
+		for i := 0; beat.Sleep(t.Context(), time.Second/10); i++ {
 			n.write(fmt.Appendf(nil, "key%05d", i))
 		}
 	})

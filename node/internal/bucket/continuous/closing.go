@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/source"
-	"kai/node/internal/data/cluster"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -228,7 +228,7 @@ func (k *closer) awaitOthers(ctx context.Context, c *chain, recent, stepIn time.
 				return err
 			}
 			steppedIn = true
-		case !cluster.Sleep(ctx, closingLook):
+		case !beat.Sleep(ctx, closingLook):
 			return ctx.Err()
 		}
 		if err := c.read(ctx, recent, ctx.Err); err != nil {

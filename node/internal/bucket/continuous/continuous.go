@@ -18,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 )
@@ -181,7 +182,7 @@ func (l *Log) Run(ctx context.Context) error {
 	var verifier sync.WaitGroup
 	defer verifier.Wait()
 	verifier.Go(func() { l.runVerifier(ctx) })
-	for began := time.Now(); cluster.Sleep(ctx, l.o.Interval-time.Since(began)); {
+	for began := time.Now(); beat.Sleep(ctx, l.o.Interval-time.Since(began)); {
 		if began = time.Now(); l.o.Enabled() && l.stepping.Acquire(ctx, 1) == nil {
 			l.report(ctx, l.step(ctx))
 			l.stepping.Release(1)

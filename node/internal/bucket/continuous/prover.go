@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -100,7 +100,7 @@ func (k *closer) claim() error {
 func (k *closer) proveOrFollow(ctx context.Context, stepIn time.Time) error {
 	before := k.currentProver()
 	if k.proofFailed && len(k.Suspended) > 1 { // the cause may be this node's, so the others go first
-		cluster.Sleep(ctx, proverPatience/2)
+		beat.Sleep(ctx, proverPatience/2)
 	}
 	for {
 		switch p := k.currentProver(); {
@@ -119,7 +119,7 @@ func (k *closer) proveOrFollow(ctx context.Context, stepIn time.Time) error {
 				k.announce(proofFailed)
 				return err
 			}
-		case !cluster.Sleep(ctx, closingLook):
+		case !beat.Sleep(ctx, closingLook):
 			return fmt.Errorf("node %s is still proving the log complete: %w", p.id, ctx.Err())
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -104,7 +104,7 @@ func recentEnough(state []byte, reported record.Ballot) bool {
 // settle adds the state of a key on which the replicas differ. An older chosen state does not do: the reported one
 // may be chosen a moment later, when its journal entry is gone. A new round either includes it or rules it out.
 func (r *round) settle(ctx context.Context, d *duty, key []byte, reported record.Ballot) bool {
-	for try := 0; try < settleTries && cluster.Sleep(ctx, time.Duration(try)*r.o.Timeout/1000); try++ {
+	for try := 0; try < settleTries && beat.Sleep(ctx, time.Duration(try)*r.o.Timeout/1000); try++ {
 		if try >= renewAfter {
 			r.o.Coordinator.Renew(key)
 		}

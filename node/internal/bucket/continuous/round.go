@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -256,7 +256,7 @@ func (r *round) upload(ctx context.Context, h backup.LogHeader) error {
 			r.failed = err
 			return err
 		}
-		if r.report(ctx, err); !cluster.Sleep(ctx, r.o.Interval) {
+		if r.report(ctx, err); !beat.Sleep(ctx, r.o.Interval) {
 			return ctx.Err()
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 )
 
 const (
@@ -46,7 +46,7 @@ func (l *Log) verifyAndPause(ctx context.Context) (verified bool) {
 			next = time.Now().Add(min(time.Duration(objects)*retryPerObject, l.o.Heartbeat))
 		}
 	}
-	for cluster.Sleep(ctx, l.o.Interval) && time.Now().Before(next) && l.base().Equal(base) {
+	for beat.Sleep(ctx, l.o.Interval) && time.Now().Before(next) && l.base().Equal(base) {
 	}
 	return verified
 }

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
-	"kai/node/internal/data/cluster"
 )
 
 const (
@@ -43,7 +43,7 @@ func (p *Plan) Probe(ctx context.Context, wait time.Duration) error {
 	defer finish()
 	for began := time.Now(); ; {
 		step(int(time.Since(began)/pollInterval), int(wait/pollInterval))
-		if !cluster.Sleep(ctx, min(wait, pollInterval)) {
+		if !beat.Sleep(ctx, min(wait, pollInterval)) {
 			return fmt.Errorf("the cluster was not sealed: %w", ctx.Err())
 		}
 		switch parts, completed, err := p.activity(ctx, probe.Cluster, known); {

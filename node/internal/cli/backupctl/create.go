@@ -11,10 +11,10 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/base/oneline"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
-	"kai/node/internal/data/cluster"
 )
 
 // CreateOptions are the options of Create.
@@ -77,7 +77,7 @@ func (c Controller) awaitSnapshot(ctx context.Context, b backup.Begin, wait time
 		if done, err := backup.Progress(ctx, c.Bucket, b.Snapshot); err == nil {
 			task.Step(done, b.Partitions)
 		}
-		if !cluster.Sleep(ctx, min(pollInterval, time.Until(deadline))) {
+		if !beat.Sleep(ctx, min(pollInterval, time.Until(deadline))) {
 			return nil, fmt.Errorf("stopped waiting for snapshot %s: %w", b.Snapshot, ctx.Err())
 		}
 	}

@@ -15,8 +15,8 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
-	"kai/node/internal/data/cluster"
 	"kai/node/record"
 )
 
@@ -129,7 +129,7 @@ func (f *fixture) takeRequestedSnapshots() {
 	var running sync.WaitGroup
 	f.t.Cleanup(running.Wait)
 	running.Go(func() {
-		for known := map[string]bool{}; cluster.Sleep(f.t.Context(), 10*time.Millisecond); {
+		for known := map[string]bool{}; beat.Sleep(f.t.Context(), 10*time.Millisecond); {
 			begun, _, _ := backup.Begun(f.t.Context(), f.bucket, "c", known) // after an error, poll again
 			for _, name := range begun {
 				f.take(name)

@@ -9,10 +9,10 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/generation"
-	"kai/node/internal/data/cluster"
 )
 
 // SealOptions are the options of Seal.
@@ -114,7 +114,7 @@ func (s *sealer) prepare(ctx context.Context) (next sealPhase, err error) {
 		if time.Now().After(s.deadline) {
 			return next, fmt.Errorf("%d partitions are still moving: try again later, or raise --wait", st.Moving)
 		}
-		if !cluster.Sleep(ctx, pollInterval) {
+		if !beat.Sleep(ctx, pollInterval) {
 			return next, ctx.Err()
 		}
 	}

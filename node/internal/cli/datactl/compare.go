@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/cli/moveplan"
 )
 
@@ -260,9 +261,9 @@ func (c *comparison) look(ctx context.Context, suspects []*suspect) (left []*sus
 // settle tells differences from writes in flight. It returns the suspects that never matched, each with its kind.
 func (c *comparison) settle(ctx context.Context, suspects []*suspect) (different []*suspect, err error) {
 	if len(suspects) > 0 {
-		sleep(ctx, settleTime)
+		beat.Sleep(ctx, settleTime)
 	}
-	for end := time.Now().Add(watchTime); len(suspects) > 0; sleep(ctx, watchPause) {
+	for end := time.Now().Add(watchTime); len(suspects) > 0; beat.Sleep(ctx, watchPause) {
 		began := time.Now()
 		if suspects, err = c.look(ctx, suspects); err != nil {
 			return nil, err

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"kai/node/internal/base/beat"
 )
 
 const (
@@ -82,7 +84,7 @@ func atConnectionLimit(err error) bool {
 // dial connects. A user's previous connection may still count towards its limit, so that refusal is retried briefly.
 func (s Server) dial(ctx context.Context) (*conn, error) {
 	c := s.unconnected()
-	for began := time.Now(); ; sleep(ctx, retryDialEvery) {
+	for began := time.Now(); ; beat.Sleep(ctx, retryDialEvery) {
 		if err := c.connect(ctx); !atConnectionLimit(err) || time.Since(began) >= min(closingFor, s.Timeout) {
 			return c, err
 		}

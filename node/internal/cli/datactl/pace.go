@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/placement"
 	"kai/node/record"
 )
@@ -100,7 +101,7 @@ func (p *pacer) spend(ctx context.Context, cost int) error {
 	}
 	if p.rate == nil {
 		p.start(ctx)
-		sleep(ctx, idleProbing)
+		beat.Sleep(ctx, idleProbing)
 	}
 	p.rate.Spend(ctx, p.owed)
 	p.owed = 0
@@ -116,7 +117,7 @@ func (p *pacer) start(ctx context.Context) {
 	p.running.Go(func() { _ = p.rate.Run(ctx) }) // it ends only with ctx
 	p.running.Go(func() {
 		p.conn.close() // the next connection ends with ctx
-		for ; ctx.Err() == nil; sleep(ctx, probePause) {
+		for ; ctx.Err() == nil; beat.Sleep(ctx, probePause) {
 			// A probe that fails counts with the time of its retries. The work itself reports lasting failures.
 			p.probes.time(func() { _ = p.conn.retry(ctx, p.probe) })
 		}
@@ -155,11 +156,4 @@ func (p *probes) slowest() time.Duration {
 		longest = max(longest, time.Since(p.began))
 	}
 	return longest
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

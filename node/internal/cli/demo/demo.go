@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"kai/node/internal/base/beat"
 )
 
 const (
@@ -115,7 +117,7 @@ func (c *cluster) supervise(ctx context.Context, n *node) {
 		case <-n.exited:
 		}
 		c.printf("%s has stopped (%s). It restarts in %s.\n", n.name, n.process.ProcessState, restartAfter)
-		if !sleep(ctx, restartAfter) {
+		if !beat.Sleep(ctx, restartAfter) {
 			return
 		}
 		if err := n.start(); err != nil {
@@ -133,14 +135,4 @@ func (c *cluster) remove() error {
 	}
 	c.nodes = nil
 	return os.RemoveAll(c.dir)
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -8,6 +8,8 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"kai/node/internal/base/beat"
 )
 
 const (
@@ -18,7 +20,7 @@ const (
 
 // load sends sample traffic to one node until ctx ends. It reconnects after any failure.
 func load(ctx context.Context, addr string) {
-	for ok := true; ok; ok = sleep(ctx, time.Second) {
+	for ok := true; ok; ok = beat.Sleep(ctx, time.Second) {
 		if conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr); err == nil {
 			send(ctx, conn)
 		}
@@ -32,7 +34,7 @@ func send(ctx context.Context, conn net.Conn) {
 	defer context.AfterFunc(ctx, hangUp)()
 	replies := bufio.NewScanner(conn)
 	popularity := rand.NewZipf(rand.New(rand.NewPCG(rand.Uint64(), 0)), 1.2, 1, users-1)
-	for i := 0; sleep(ctx, pause); i++ {
+	for i := 0; beat.Sleep(ctx, pause); i++ {
 		user := 1 + popularity.Uint64()
 		request := fmt.Sprintf("get user:%d\r\n", user)
 		if i%4 == 0 {

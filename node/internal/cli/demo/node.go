@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/base/beat"
 )
 
 var errExited = errors.New("exited during startup")
@@ -127,7 +128,7 @@ func awaitReady(ctx context.Context, nodes []*node) error {
 				problem = n.unready(ctx)
 			}
 		}
-		if problem == nil || !sleep(ctx, 100*time.Millisecond) {
+		if problem == nil || !beat.Sleep(ctx, 100*time.Millisecond) {
 			return problem
 		}
 	}

@@ -4,7 +4,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"time"
 
 	"kai/node/message"
 	"kai/node/placement"
@@ -72,17 +71,5 @@ func PutMeta(ctx context.Context, m Meta, name string, value []byte) error {
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	}
-}
-
-// Sleep waits for d. It returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

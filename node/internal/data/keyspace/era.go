@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -119,7 +119,7 @@ func (k *Keyspace) nextEra(ctx context.Context, c *Cluster, due time.Time) (uint
 	}
 	cutoff := now.Add(max(0, due.Sub(k.opts.Wall())) + cutoffMargin)
 	// Each flush takes one era, so a burst of them runs ahead of the clock. The pause keeps that lead bounded.
-	if latest > record.EraAfter(cutoff.Add(maxEraLead)) && !cluster.Sleep(ctx, record.EraUnit) {
+	if latest > record.EraAfter(cutoff.Add(maxEraLead)) && !beat.Sleep(ctx, record.EraUnit) {
 		return 0, ctx.Err()
 	}
 	return max(record.EraAfter(cutoff), latest+1), nil

@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/contract/session"
-	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -79,7 +79,7 @@ func (k *Keyspace) flushPartition(ctx context.Context, c *Cluster, p ring.Partit
 		case try == flushTries:
 			return fmt.Errorf("too few replicas of partition %d responded: check kai status, then try again", p)
 		}
-		cluster.Sleep(ctx, time.Second)
+		beat.Sleep(ctx, time.Second)
 	}
 }
 
@@ -93,7 +93,7 @@ func (k *Keyspace) flushMember(ctx context.Context, c *Cluster, id ring.NodeID, 
 	for {
 		reply := replicas.Ask(ctx, peers(id), request)
 		if reply.Status == message.TimedOut {
-			cluster.Sleep(ctx, inFlightLimit) // the member, or a request that it sent, may still delete
+			beat.Sleep(ctx, inFlightLimit) // the member, or a request that it sent, may still delete
 		}
 		if request.Key = reply.Result.Value; reply.Status != message.Busy || len(request.Key) == 0 {
 			return reply.Status == message.OK

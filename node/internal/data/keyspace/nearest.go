@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -27,7 +27,7 @@ func (k *Keyspace) awaitNearestReaders(ctx context.Context, c *Cluster) error {
 	_, informed := k.exchange(c, slices.Clone(nodes), false, k.opts.Tick, func(a *answers) bool {
 		return !slices.ContainsFunc(nodes, func(id ring.NodeID) bool { return a.status[id] != message.OK })
 	})
-	if !informed && !cluster.Sleep(ctx, time.Until(distrusted)) {
+	if !informed && !beat.Sleep(ctx, time.Until(distrusted)) {
 		return ctx.Err()
 	}
 	return nil

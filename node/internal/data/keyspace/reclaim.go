@@ -107,7 +107,7 @@ func (r *reclaimer) partition(ctx context.Context, s session.Session, p ring.Par
 		if err := work(); err != nil {
 			return err
 		}
-		cluster.Sleep(ctx, min(reclaimRest*time.Since(began), r.keys.opts.Tick))
+		beat.Sleep(ctx, min(reclaimRest*time.Since(began), r.keys.opts.Tick))
 		return ctx.Err()
 	}
 	for cursor, more := []byte(nil), true; more; more = cursor != nil {

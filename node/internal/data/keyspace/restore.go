@@ -14,9 +14,9 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node/flight"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/api"
 	"kai/node/internal/contract/session"
-	"kai/node/internal/data/cluster"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -174,7 +174,7 @@ func (r *restore) operation(ctx context.Context, key, enc []byte) (op record.Op,
 func (r *restore) awaitClock(ctx context.Context) bool {
 	const limit, poll = 30 * time.Second, 100 * time.Millisecond
 	for waited := time.Duration(0); !r.keys.opts.WallChecked(); waited += poll {
-		if waited >= limit || !cluster.Sleep(ctx, poll) {
+		if waited >= limit || !beat.Sleep(ctx, poll) {
 			return false
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/record"
 )
 
@@ -62,7 +62,7 @@ func (r *retrier) decide(
 
 // awaitInFlight waits until no attempt with an unknown outcome can still take effect.
 func (r *retrier) awaitInFlight(ctx context.Context) error {
-	if !r.lastUnknown.IsZero() && !cluster.Sleep(ctx, time.Until(r.lastUnknown.Add(inFlightLimit))) {
+	if !r.lastUnknown.IsZero() && !beat.Sleep(ctx, time.Until(r.lastUnknown.Add(inFlightLimit))) {
 		return ctx.Err()
 	}
 	return nil

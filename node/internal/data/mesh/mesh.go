@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/contract"
 	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/peer"
-	"kai/node/quorum"
 	"kai/node/ring"
 )
 
@@ -29,7 +29,7 @@ type Membership interface {
 type Mesh struct {
 	links   atomic.Pointer[map[ring.NodeID]link] // replaced, never modified
 	local   atomic.Pointer[Local]                // nil until Attach
-	fixed   map[ring.NodeID]quorum.Replica       // see Fix
+	fixed   map[ring.NodeID]contract.Link        // see Fix
 	routing sync.Mutex                           // held while routes are computed and installed
 	zones   zoneMeter
 }
@@ -47,7 +47,7 @@ func New() *Mesh {
 }
 
 // Fix gives a mesh that never runs its links. Call it before Attach.
-func (m *Mesh) Fix(links map[ring.NodeID]quorum.Replica) { m.fixed = links }
+func (m *Mesh) Fix(links map[ring.NodeID]contract.Link) { m.fixed = links }
 
 // Run follows the views until ctx ends. newClient returns an unstarted client for a node.
 func (m *Mesh) Run(ctx context.Context, members Membership, newClient func(ring.NodeInfo) *peer.Client) error {

@@ -8,6 +8,7 @@ import (
 	"kai/node/peer"
 	"kai/node/placement"
 	"kai/node/quorum"
+	"kai/node/replica"
 	"kai/node/ring"
 )
 
@@ -23,7 +24,7 @@ func attached(t testing.TB) (*Mesh, *quorum.Coordinator) {
 		t.Fatal(err)
 	}
 	c := quorum.New(quorum.Options{Wall: time.Now, Timeout: time.Second})
-	m.Attach(Local{Self: "self", Quorum: f.Quorum, Table: table, Replica: unknownNode{}, Router: c})
+	m.Attach(Local{Self: "self", Quorum: f.Quorum, Table: table, Replica: new(replica.Replica), Router: c})
 	return m, c
 }
 

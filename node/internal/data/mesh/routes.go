@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"kai/node/internal/contract"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/quorum"
@@ -18,7 +19,7 @@ type Local struct {
 	Self    ring.NodeID
 	Quorum  ring.Quorum
 	Table   cluster.Table
-	Replica quorum.Replica
+	Replica contract.Voter
 	Router  Router
 }
 
@@ -59,7 +60,7 @@ func (m *Mesh) Peer(id ring.NodeID) quorum.Replica {
 		return local.Replica
 	}
 	if l, ok := (*m.links.Load())[id]; ok {
-		return l.Client
+		return contract.Link(l.Client)
 	}
 	if l, ok := m.fixed[id]; ok {
 		return l

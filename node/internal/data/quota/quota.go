@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/query"
 	"kai/node/internal/security/secure"
@@ -91,7 +92,7 @@ func (m *Meter) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	for _, step := range []func(context.Context){m.scan, m.sum} {
 		tasks.Go(func() {
-			for again := true; again; again = cluster.Sleep(ctx, interval) {
+			for again := true; again; again = beat.Sleep(ctx, interval) {
 				step(ctx)
 			}
 		})
@@ -190,7 +191,7 @@ func (m *Meter) scanPartition(
 func (m *Meter) pause(ctx context.Context, worked time.Duration) bool {
 	m.owed += rest * worked
 	if m.owed >= minRest {
-		cluster.Sleep(ctx, min(m.owed, interval)) // one stall of the disk must not hold the limits back for long
+		beat.Sleep(ctx, min(m.owed, interval)) // one stall of the disk must not hold the limits back for long
 		m.owed = 0
 	}
 	return ctx.Err() == nil

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/pace"
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/ops/query"
 	"kai/node/ring"
 )
@@ -99,7 +99,7 @@ func (d *Detector) complain(ctx context.Context, id ring.NodeID, o *observed) {
 		if answer.Declined || errors.Is(err, query.ErrUnsupported) {
 			pause = declinedInterval
 		}
-		if !cluster.Sleep(ctx, pause/2+time.Duration(random.Int64N(int64(pause)))) {
+		if !beat.Sleep(ctx, pause/2+time.Duration(random.Int64N(int64(pause)))) {
 			return
 		}
 	}

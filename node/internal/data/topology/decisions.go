@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/decision"
-	"kai/node/internal/data/cluster"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -19,7 +19,7 @@ const purgeTicks = 25
 // node. Repair purges the tombstones. See "Purging decisions" in node/placement/DESIGN.md.
 func (t *Topology) purgeDecisions(ctx context.Context) {
 	purged := make([]uint32, t.o.Founding.Partitions) // the epoch at which each partition was last purged
-	for t.o.PurgesDecisions != nil && cluster.Sleep(ctx, purgeTicks*t.o.Tick) {
+	for beat.Sleep(ctx, purgeTicks*t.o.Tick) {
 		for p := range ring.Partition(len(purged)) {
 			c := t.o.Table.Configuration(p)
 			due := c.Epoch > max(purged[p], 1) && len(c.Next) == 0 && c.Members[0] == t.o.Self

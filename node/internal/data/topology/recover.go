@@ -260,7 +260,7 @@ func (t *Topology) Recover(ctx context.Context) (api.Recovery, error) {
 	defer cancel()
 	lost, r := t.planRecovery(t.silentNodes(ctx))
 	recoverable := func(l lostPartition) bool { return l.refusal() == "" }
-	if t.o.BeforeRecovery != nil && slices.ContainsFunc(lost, recoverable) {
+	if slices.ContainsFunc(lost, recoverable) {
 		if err := t.o.BeforeRecovery(ctx); err != nil {
 			return api.Recovery{}, fmt.Errorf("nothing was recovered: %w", err)
 		}

@@ -68,7 +68,7 @@ func pageCost(q *message.Request, page []byte) int {
 func (t *Topology) pacer(p ring.Partition) *placement.Pacer {
 	switch {
 	case int64(p) >= int64(t.o.Founding.Partitions): // the replica rejects it
-	case t.o.Unthrottled != nil && t.o.Unthrottled(p):
+	case t.o.Unthrottled(p):
 		return nil
 	case len(t.o.Table.Configuration(p).Next) > 0 && t.pressing(p):
 		return t.o.Pacer.Unbudgeted()
@@ -85,6 +85,6 @@ func (t *Topology) pressing(p ring.Partition) bool {
 			return false
 		}
 		info, _ := view.Find(id)
-		return !info.Alive || info.Hung || t.o.HasDeadline != nil && t.o.HasDeadline(id)
+		return !info.Alive || info.Hung || t.o.HasDeadline(id)
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/data/cluster"
 	"kai/node/placement"
 	"kai/node/ring"
@@ -40,7 +41,7 @@ func StoredSlot(meta cluster.Meta, f ring.Founding, self ring.NodeID) (uint16, e
 
 // Reachable reports whether a peer has connected to this node, or no peer exists that should have.
 func (t *Topology) Reachable() bool {
-	if t.o.Connected == nil || t.o.Connected() {
+	if t.o.Connected() {
 		return true
 	}
 	return !slices.ContainsFunc(t.o.Membership.View().Nodes, func(n ring.NodeInfo) bool {
@@ -74,8 +75,8 @@ func (t *Topology) acquireSlot(ctx context.Context) error {
 func (t *Topology) claimSlot(ctx context.Context) (uint16, error) {
 	// A node with a slot is assigned partitions. Moves to an unreachable node could neither finish nor be undone.
 	// The claim is also the node's first ballot, and the cluster time would follow one from a clock that is ahead.
-	for !t.Reachable() || t.o.ClockChecked != nil && !t.o.ClockChecked() {
-		if !cluster.Sleep(ctx, t.o.SlotRetry/10) {
+	for !t.Reachable() || !t.o.ClockChecked() {
+		if !beat.Sleep(ctx, t.o.SlotRetry/10) {
 			return NoSlot, ctx.Err()
 		}
 	}
@@ -93,7 +94,7 @@ func (t *Topology) claimSlot(ctx context.Context) (uint16, error) {
 			if slot, skipped = slot+1, skipped+1; skipped > maxSkippedSlots {
 				slot, skipped = first, 0 // this node may be cut off, and must not use up the slots
 			}
-			if !cluster.Sleep(ctx, t.o.SlotRetry) {
+			if !beat.Sleep(ctx, t.o.SlotRetry) {
 				return NoSlot, ctx.Err()
 			}
 		case ring.NodeID(owner) == t.o.Self:

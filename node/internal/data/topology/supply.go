@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
@@ -69,7 +70,7 @@ func (t *Topology) AwaitReplicas(ctx context.Context, served bool, census Census
 				pause *= censusPause
 			}
 		}
-		cluster.Sleep(ctx, pause)
+		beat.Sleep(ctx, pause)
 	}
 }
 

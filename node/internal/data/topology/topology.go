@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"kai/node/internal/contract"
 	"kai/node/internal/data/cluster"
 	"kai/node/placement"
 	"kai/node/quorum"
@@ -20,8 +21,8 @@ import (
 
 // Replica is the local replica. *replica.Replica implements it.
 type Replica interface {
-	placement.Replica
-	placement.Local
+	contract.Sender
+	contract.Receiver
 	Held() (records, bytes uint64)
 	Heads(p ring.Partition, after []byte, visit func(key, head []byte, omitted int) error) error
 	Unloaded(ring.Partition) bool
@@ -53,7 +54,7 @@ type Membership interface {
 	Departed(ring.NodeID) bool
 }
 
-// Options configures New.
+// Options configures New. Every function is required, unless its comment says otherwise.
 type Options struct {
 	Self        ring.NodeID
 	Founding    ring.Founding
@@ -68,8 +69,6 @@ type Options struct {
 	Moves int
 	// ReplaceAfter is how long a node must be down before it counts as permanently lost.
 	ReplaceAfter time.Duration
-
-	// The remaining fields are optional.
 
 	// ViewChanged is placement.Options.Changed.
 	ViewChanged func() <-chan struct{}
@@ -96,14 +95,14 @@ type Options struct {
 	Route func(ring.Partition, ring.Configuration)
 	// BeforeRecovery runs before lost partitions are recovered. If it fails, none is.
 	BeforeRecovery func(context.Context) error
-	// ClockChecked reports whether other nodes have confirmed this node's clock. The default is always.
+	// ClockChecked reports whether other nodes have confirmed this node's clock.
 	ClockChecked func() bool
 	// PurgesDecisions reports whether the cluster version allows the decisions of past moves to be deleted.
 	PurgesDecisions func() bool
 	// Tick is the mover's planning interval (default 200 ms), Timeout bounds one message of a move (5 s), and
 	// SlotRetry is the pause between attempts to claim a slot (500 ms).
 	Tick, Timeout, SlotRetry time.Duration
-	// Tune adjusts the mover's options before it is built.
+	// Tune adjusts the mover's options before it is built. It may be nil.
 	Tune func(*placement.Options)
 }
 
@@ -143,6 +142,7 @@ func New(o Options) *Topology {
 		DiskFull:      func(id ring.NodeID) bool { return t.seen().Node(id).Full },
 		Everybody:     func() []ring.NodeID { return t.seen().Alive() },
 	}
+	contract.Require(moves, "ReadSnapshot", "Preload")
 	if o.Tune != nil {
 		o.Tune(&moves)
 	}
@@ -177,7 +177,7 @@ func (t *Topology) resetSightings() {
 
 // adopt stores a newer configuration. A hung disk never lets the table follow it, but requests can still use it.
 func (t *Topology) adopt(p ring.Partition, c ring.Configuration) {
-	if t.o.Route != nil && t.seen().Hung(t.o.Self) {
+	if t.seen().Hung(t.o.Self) {
 		t.o.Route(p, c)
 	}
 	Adopt(t.o.Replica, p, c)

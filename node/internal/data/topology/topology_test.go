@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -81,10 +82,18 @@ func build(t *testing.T, members ...ring.NodeID) (*Topology, *fakeNode) {
 	if n.table, err = placement.New(f, placement.Configurations(f), nil); err != nil {
 		t.Fatal(err)
 	}
+	always, never := func() bool { return true }, func() bool { return false }
+	none := func(ring.Partition) bool { return false }
 	return New(Options{
 		Self: "a", Founding: f, Table: n.table, Replica: n, Coordinator: n, Store: n, Membership: n,
 		Peers:        func(ring.NodeID) quorum.Replica { return n },
 		ReplaceAfter: replaceAfter, Logger: slog.New(slog.DiscardHandler),
+
+		Connected: always, ClockChecked: always, Leaves: never, Backlogged: never, PurgesDecisions: never,
+		Unavailable: none, Unthrottled: none, HasDeadline: func(ring.NodeID) bool { return false },
+		JoinUnloaded:   func(context.Context, ring.Partition, ring.Configuration) (bool, error) { return false, nil },
+		BeforeRecovery: func(context.Context) error { return nil }, Route: func(ring.Partition, ring.Configuration) {},
+		ViewChanged: func() <-chan struct{} { return nil }, DataBytes: func() int64 { return math.MaxInt64 },
 	}), n
 }
 

@@ -119,9 +119,7 @@ func (t *Topology) localReport() report {
 		stored:     size + recordOverhead*records,
 		held:       uint64(cluster.Held(t.o.Table, t.o.Self)),
 	}
-	if t.o.DataBytes != nil {
-		r.stored = min(r.stored, uint64(t.o.DataBytes()))
-	}
+	r.stored = min(r.stored, uint64(t.o.DataBytes()))
 	return r
 }
 

@@ -124,7 +124,7 @@ func (w *watcher) run(ctx context.Context) error {
 				continue
 			}
 		}
-		cluster.Sleep(ctx, cmp.Or(w.Poll, pollInterval))
+		beat.Sleep(ctx, cmp.Or(w.Poll, pollInterval))
 	}
 	return nil
 }

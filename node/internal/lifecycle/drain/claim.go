@@ -33,19 +33,14 @@ func (d *Drainer) claimWake(ctx context.Context, c *Cluster, number uint32) erro
 	if stopping {
 		return errPostponed
 	}
-	if c.Meta != nil {
-		if err := cluster.PutMeta(ctx, c.Meta, claimMeta, fmt.Append(nil, number)); err != nil {
-			return fmt.Errorf("cannot store the claim of hibernation %d: %w", number, err)
-		}
+	if err := cluster.PutMeta(ctx, c.Meta, claimMeta, fmt.Append(nil, number)); err != nil {
+		return fmt.Errorf("cannot store the claim of hibernation %d: %w", number, err)
 	}
 	return c.Hibernations.Wake(ctx, number)
 }
 
 // restoreClaim takes over the claim of the previous process. One that cannot be read counts as made.
 func (d *Drainer) restoreClaim(c *Cluster) {
-	if c.Meta == nil || c.Gate == nil {
-		return
-	}
 	number, _ := c.Gate.Suspended()
 	if stored, err := c.Meta.Meta(claimMeta); number != 0 && (err != nil || string(stored) == fmt.Sprint(number)) {
 		d.claim.Store(&wakeClaim{number, time.Now()})

@@ -61,12 +61,6 @@ type Drainer struct {
 // New returns a Drainer in state Running.
 func New(o Options) *Drainer {
 	o.Timing = o.Timing.withDefaults()
-	if o.Wall == nil {
-		o.Wall = time.Now
-	}
-	if o.Notice == nil {
-		o.Notice = func() (by, heldUntil time.Time, noticed bool) { return }
-	}
 	return &Drainer{
 		o: o, urgentUntil: map[ring.NodeID]time.Time{}, pressedUntil: map[ring.NodeID]time.Time{},
 		undisturbed: map[ring.NodeID]bool{}, suspensions: make(chan uint32, 1),

@@ -11,6 +11,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
@@ -221,7 +222,7 @@ func (s *stop) retry(ctx context.Context, warning string, attempt func() error) 
 			return err
 		}
 		s.o.Logger.Warn(warning, "error", err)
-		if !cluster.Sleep(ctx, pause.NextBackOff()) {
+		if !beat.Sleep(ctx, pause.NextBackOff()) {
 			return err
 		}
 	}

@@ -58,7 +58,7 @@ const probeMeta = "probe"
 // ProbeDisk commits a value every second until ctx ends. WatchDisk sees a hang only while a commit waits, and a bulk
 // load makes no commits.
 func ProbeDisk(ctx context.Context, meta cluster.Meta) {
-	for cluster.Sleep(ctx, time.Second) {
+	for beat.Sleep(ctx, time.Second) {
 		_ = cluster.PutMeta(ctx, meta, probeMeta, nil) // the store reports its own failures
 	}
 }

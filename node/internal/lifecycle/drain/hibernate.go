@@ -24,7 +24,7 @@ func (d *Drainer) Blocked() bool {
 }
 
 func (d *Drainer) suspension() (number uint32) {
-	if c := d.cluster.Load(); c != nil && c.Gate != nil {
+	if c := d.cluster.Load(); c != nil {
 		number, _ = c.Gate.Suspended()
 	}
 	return number
@@ -155,7 +155,7 @@ func (s *stop) suspendCluster(ctx context.Context) (uint32, error) {
 func (s *stop) markLocked(ctx context.Context) {
 	number, answers, mark := s.hibernation, s.risk.answers, s.c.Backup.MarkLocked
 	locked := func(id ring.NodeID) bool { return answers[id].joined == number && answers[id].locked }
-	if mark != nil && number != 0 && blocks(s.c, locked) {
+	if number != 0 && blocks(s.c, locked) {
 		background(func() error { return mark(ctx, number) })
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 )
 
 var errClientWaits = errors.New("a client is waiting for the next start")
@@ -50,7 +50,7 @@ func (s *stop) cancelWhen(ctx context.Context, condition func() bool, cause erro
 		cancel(cause)
 	}
 	go func() {
-		for cluster.Sleep(ctx, s.o.Timing.Tick) {
+		for beat.Sleep(ctx, s.o.Timing.Tick) {
 			if condition() {
 				cancel(cause)
 			}

@@ -11,7 +11,7 @@ import (
 	"kai/node/ring"
 )
 
-// Options configures a Drainer.
+// Options configures a Drainer. Every function is required.
 type Options struct {
 	Self ring.NodeID
 	View func() *ring.View
@@ -21,21 +21,21 @@ type Options struct {
 	SetStopping func(step string)
 	// Timeout, ShutdownDelay and RequestTimeout are KAI_DRAIN_TIMEOUT, KAI_SHUTDOWN_DELAY and KAI_REQUEST_TIMEOUT.
 	Timeout, ShutdownDelay, RequestTimeout time.Duration
-	// WasReady reports whether the node has ever been ready. If not, or if it is nil, there is no shutdown delay.
+	// WasReady reports whether the node has ever been ready. If not, there is no shutdown delay.
 	WasReady func() bool
 	// Notice reports whether the cloud will terminate this instance, its deadline, and how long a lifecycle hook can
-	// postpone the termination. Either time may be zero. Notice may be nil.
+	// postpone the termination. Either time may be zero.
 	Notice func() (by, heldUntil time.Time, noticed bool)
 	// Hibernate is KAI_HIBERNATE. ReplaceAfter is KAI_REPLACE_AFTER: how long a hibernating node waits for the other
 	// old nodes before it resumes from the bucket instead, and how long a hung disk keeps its partitions.
 	Hibernate    bool
 	ReplaceAfter time.Duration
-	// Loading reports whether the node, before Attach, is loading the cluster's initial snapshot. It may be nil.
+	// Loading reports whether the node, before Attach, is loading the cluster's initial snapshot.
 	Loading func() bool
-	// MayHoldWrites reports, before Attach, whether the disk may hold acknowledged writes. It is required with Notice.
+	// MayHoldWrites reports, before Attach, whether the disk may hold acknowledged writes.
 	MayHoldWrites func() bool
 	Timing        Timing
-	// Wall names final snapshots. It defaults to time.Now.
+	// Wall names final snapshots.
 	Wall   func() time.Time
 	Logger *slog.Logger
 }
@@ -54,10 +54,10 @@ type Cluster struct {
 	FromSnapshot bool
 	// Backup is nil if there is no bucket.
 	Backup *Backup
-	// Gate may be nil if Backup is. Hibernations is nil if there is no bucket.
-	Gate         Gate
+	// Hibernations is nil if there is no bucket.
 	Hibernations Hibernations
-	// Meta stores the claims of the old disks. It may be nil.
+	Gate         Gate
+	// Meta stores the claims of the old disks.
 	Meta cluster.Meta
 }
 
@@ -77,6 +77,8 @@ type Hibernations interface {
 	Complete(ctx context.Context, number uint32, snapshot string) error
 	// Check returns nil if the bucket has all that a snapshot or tail needs, and backup.ErrDamaged if it does not.
 	Check(ctx context.Context, name string) error
+	// ReadAll reads the snapshot of a complete hibernation, and returns backup.ErrDamaged if some of it is.
+	ReadAll(ctx context.Context) error
 	// Wake and TakeOver claim a hibernation for the old disks and for empty nodes. Current tells who won.
 	Wake(ctx context.Context, number uint32) error
 	TakeOver(context.Context) error
@@ -103,9 +105,9 @@ type Backup struct {
 	// Tail uploads what the continuous backup lacks, and records a hibernation that resumes from the log. The error is
 	// errors.ErrUnsupported if the cluster cannot use that. It is backup.ErrDamaged if the snapshot that the log
 	// extends is, whether or not the tail was recorded. After a success, base is the snapshot that this node has
-	// verified. Another node's tail may have been recorded first. Tail may be nil.
+	// verified. Another node's tail may have been recorded first. Tail is nil without continuous backup.
 	Tail func(context.Context, Tail) (base string, err error)
-	// FinishLog uploads the records of the frozen replica that the continuous backup may lack. It may be nil.
+	// FinishLog uploads the records of the frozen replica that the continuous backup may lack. It is nil if Tail is.
 	FinishLog func(context.Context) (records int, err error)
 	// ReadBack reads the packs that a complete snapshot reuses until ctx ends, beginning with this node's turn, and
 	// reports whether any is damaged or missing.
@@ -113,7 +115,7 @@ type Backup struct {
 	// ReadBackDue is ReadBack for the packs that have become due for the scrub since the snapshot's parent. Only
 	// StopIdle uses it.
 	ReadBackDue func(ctx context.Context, name string, turn func(partition int) time.Duration) (damaged bool)
-	// Locked is seal.Seal.Locked, and MarkLocked is generation.Own.MarkLocked. Both may be nil.
+	// Locked is seal.Seal.Locked, and MarkLocked is generation.Own.MarkLocked.
 	Locked     func() bool
 	MarkLocked func(ctx context.Context, number uint32) error
 	// Leave withdraws from scheduled snapshots. It waits for this node's uploads to be published, and for its prune.

@@ -49,7 +49,7 @@ func (d *Drainer) Run(ctx context.Context) error {
 			return err
 		case err != nil && ctx.Err() == nil && !errors.Is(err, errPostponed):
 			s.failures.Do(func() { d.o.Logger.Warn("hibernation check failed; retrying", "error", err) })
-			cluster.Sleep(ctx, d.o.Timing.Poll)
+			beat.Sleep(ctx, d.o.Timing.Poll)
 		}
 	}
 	return nil

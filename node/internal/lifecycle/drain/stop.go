@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
 )
@@ -84,7 +85,7 @@ func (d *Drainer) runStop(ctx context.Context, signal <-chan struct{}, idle *idl
 	s := &stop{
 		Drainer: d, signal: signal, idle: idle, began: time.Now(), progress: rate.Sometimes{Interval: progressInterval},
 	}
-	if d.o.ShutdownDelay > 0 && d.o.WasReady != nil && d.o.WasReady() {
+	if d.o.ShutdownDelay > 0 && d.o.WasReady() {
 		s.delay = d.o.ShutdownDelay
 		d.o.Logger.Info("serving until load balancers notice the shutdown", "for", s.delay.String())
 	}
@@ -107,7 +108,7 @@ func (d *Drainer) runStop(ctx context.Context, signal <-chan struct{}, idle *idl
 
 // tick sleeps for one polling interval and keeps the survey fresh. It returns false when ctx has ended.
 func (s *stop) tick(ctx context.Context) bool {
-	if cluster.Sleep(ctx, s.o.Timing.Tick) && time.Since(s.surveyed) >= s.o.Timing.Survey {
+	if beat.Sleep(ctx, s.o.Timing.Tick) && time.Since(s.surveyed) >= s.o.Timing.Survey {
 		s.refresh(ctx)
 	}
 	return ctx.Err() == nil
@@ -179,7 +180,7 @@ func (s *stop) wait(ctx context.Context) State {
 // save its writes nor prove that others have them. The drain timeout counts from then.
 func (s *stop) awaitAttach(ctx context.Context) {
 	for s.cluster.Load() == nil && s.Hooked() && s.o.MayHoldWrites() && !s.noteSignal() &&
-		cluster.Sleep(ctx, s.o.Timing.Survey) {
+		beat.Sleep(ctx, s.o.Timing.Survey) {
 		s.began = time.Now()
 		s.progress.Do(func() {
 			s.o.Logger.Info("keeping the lifecycle hook alive until the node has started, because its disk holds data")
@@ -192,14 +193,14 @@ func (s *stop) awaitLoads(ctx context.Context) {
 	loading := func() bool {
 		c := s.cluster.Load()
 		if c == nil {
-			return s.o.Loading != nil && s.o.Loading()
+			return s.o.Loading()
 		}
 		// Without a snapshot to load, a missing slot only means that gossip has yet to deliver it.
 		return c.FromSnapshot && slices.ContainsFunc(s.o.View().Nodes, func(n ring.NodeInfo) bool {
 			return n.Alive && n.Slot < 0 && cluster.Held(c.Table, n.ID) > 0 // initial members get slots once loaded
 		})
 	}
-	for s.o.Hibernate && loading() && !passed(s.halfway(s.timeout())) && cluster.Sleep(ctx, s.o.Timing.Survey) {
+	for s.o.Hibernate && loading() && !passed(s.halfway(s.timeout())) && beat.Sleep(ctx, s.o.Timing.Survey) {
 		s.progress.Do(func() {
 			s.o.Logger.Info("waiting for the cluster to finish its start or load its snapshot, so that it can hibernate")
 		})

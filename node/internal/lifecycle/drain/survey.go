@@ -85,7 +85,7 @@ func (d *Drainer) ownAnswer() answer {
 	a.damaged = c.Damaged()
 	if a.hibernates = d.o.Hibernate && c.Hibernations != nil; a.hibernates {
 		if number, durable := c.Gate.Suspended(); durable {
-			a.joined, a.locked = number, c.Backup != nil && c.Backup.Locked != nil && c.Backup.Locked()
+			a.joined, a.locked = number, c.Backup != nil && c.Backup.Locked()
 			a.waking = d.waking()
 		}
 	}

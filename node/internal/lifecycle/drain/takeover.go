@@ -9,12 +9,6 @@ import (
 	"kai/backup"
 )
 
-// verifier is a Hibernations that can read the snapshot of a complete hibernation. generation.Own is one.
-type verifier interface {
-	// ReadAll returns backup.ErrDamaged if some of the snapshot's data is missing or corrupt.
-	ReadAll(ctx context.Context) error
-}
-
 // readThrough is the background read of one hibernation's snapshot. It must not block the sleeper, which keeps looking
 // for returning nodes meanwhile.
 type readThrough struct {
@@ -30,14 +24,14 @@ type readThrough struct {
 // result starts the read if necessary, and reports whether it has ended. A read that failed for another reason than
 // damage starts again at the next call. An operator may repair damage, so such a read is repeated too, but after at
 // least pause and for at most a twentieth of the time.
-func (r *readThrough) result(ctx context.Context, v verifier, pause time.Duration) (ended bool, err error) {
+func (r *readThrough) result(ctx context.Context, h Hibernations, pause time.Duration) (ended bool, err error) {
 	if r.done == nil {
 		ctx, r.cancel = context.WithCancel(context.WithoutCancel(ctx))
 		r.done = make(chan struct{})
 		r.workers.Go(func() {
 			defer close(r.done)
 			began := time.Now()
-			r.err = v.ReadAll(ctx)
+			r.err = h.ReadAll(ctx)
 			r.ended, r.took = time.Now(), time.Since(began)
 		})
 	}
@@ -94,11 +88,7 @@ func (s *sleeper) takeOver(ctx context.Context) error {
 
 // readFirst returns nil once the whole snapshot has been read without damage.
 func (s *sleeper) readFirst(ctx context.Context) error {
-	v, ok := s.c.Hibernations.(verifier)
-	if !ok {
-		return nil
-	}
-	ended, err := s.read.result(ctx, v, s.o.Timing.Confirm)
+	ended, err := s.read.result(ctx, s.c.Hibernations, s.o.Timing.Confirm)
 	if !ended {
 		s.progress.Do(func() { s.o.Logger.Info("reading the hibernation snapshot before resuming from it") })
 		return errPostponed

@@ -36,6 +36,20 @@ type fakeNode struct {
 	took                           time.Duration
 }
 
+func never() bool { return false }
+
+func noNotice() (by, heldUntil time.Time, noticed bool) { return by, heldUntil, false }
+
+// openGate is the Gate and the Meta of a node that never hibernates.
+type openGate struct{ Gate }
+
+func (openGate) Suspended() (number uint32, durable bool) { return 0, false }
+func (openGate) Meta(string) ([]byte, error)              { return nil, nil }
+
+func (openGate) PutMeta(_ string, _ []byte, done interface{ Committed(error) }) {
+	done.Committed(errors.ErrUnsupported)
+}
+
 func newWorld(t *testing.T, size int, tune func(*Options, *Cluster)) *world {
 	w, q := &world{t: t}, ring.Quorum{N: 3, R: 2, W: 2}
 	first := []ring.Configuration{{Epoch: 1, Members: nodeIDs("abc")[:min(size, 3)]}}
@@ -48,12 +62,12 @@ func newWorld(t *testing.T, size int, tune func(*Options, *Cluster)) *world {
 		n := &fakeNode{signal: make(chan struct{})}
 		o := Options{
 			Self: id, View: w.view, SetDraining: func(bool) {}, Timeout: drainTimeout, RequestTimeout: time.Second,
-			SetStopping: func(string) {},
-			WasReady:    func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
+			SetStopping: func(string) {}, Notice: noNotice, Loading: never, Wall: time.Now,
+			WasReady: func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
 		}
 		c := Cluster{
-			Damaged: func() bool { return false },
-			Quorum:  q, Table: w.table, Peers: func(id ring.NodeID) quorum.Replica { return w.node(id) },
+			Damaged: never, Gate: openGate{}, Meta: openGate{},
+			Quorum: q, Table: w.table, Peers: func(id ring.NodeID) quorum.Replica { return w.node(id) },
 			Voting: func() bool { return !n.failed.Load() }, Topology: n,
 			Backup: &Backup{
 				Freeze: func(context.Context, time.Duration) error { n.frozen.Store(true); return nil },

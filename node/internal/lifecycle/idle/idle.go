@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 )
 
 const (
@@ -45,7 +45,7 @@ func Await(ctx context.Context, o Options) bool {
 	tick := min(o.After/10, time.Second)
 	refusal := rate.Sometimes{Interval: time.Hour}
 	seen, since := o.Activity.mark(), time.Now()
-	for cluster.Sleep(ctx, tick) {
+	for beat.Sleep(ctx, tick) {
 		switch {
 		case !o.Alone():
 			since = time.Now()
@@ -77,7 +77,7 @@ func (o Options) canSave(ctx context.Context) bool {
 	err := o.Probe(probing)
 	if err != nil && ctx.Err() == nil {
 		o.Logger.Warn("the node is idle but keeps running, because its bucket fails", "error", err)
-		cluster.Sleep(ctx, min(o.After, retryAfter))
+		beat.Sleep(ctx, min(o.After, retryAfter))
 	}
 	return err == nil
 }
@@ -89,7 +89,7 @@ func (o Options) staysQuiet(ctx context.Context, seen uint64) bool {
 		return false
 	}
 	for began := time.Now(); o.Connections() > 0 && quiet() && time.Since(began) < grace; {
-		if !cluster.Sleep(ctx, grace/100) {
+		if !beat.Sleep(ctx, grace/100) {
 			return false
 		}
 	}

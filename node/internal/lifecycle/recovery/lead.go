@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/bucket/lost"
-	"kai/node/internal/data/cluster"
 )
 
 // takeOverAfter is how long the node that decided may stop calling before others complete the recovery.
@@ -22,7 +22,7 @@ var errWaiting = errors.New("waiting")
 // lead decides and completes recoveries until ctx ends.
 func (r *Recoverer) lead(ctx context.Context) {
 	var finished backup.Generation
-	for cluster.Sleep(ctx, busyPoll) {
+	for beat.Sleep(ctx, busyPoll) {
 		s := r.sight.Load()
 		if s.Generation == finished || !r.isDue(ctx, s) {
 			continue
@@ -34,7 +34,7 @@ func (r *Recoverer) lead(ctx context.Context) {
 		case ctx.Err() == nil && !errors.Is(err, errWaiting):
 			r.setObstacle(err)
 			// An attempt reads all data. The pause also lets another node take over.
-			cluster.Sleep(ctx, max(2*takeOverAfter, 2*time.Since(began)))
+			beat.Sleep(ctx, max(2*takeOverAfter, 2*time.Since(began)))
 		}
 	}
 }
@@ -155,7 +155,7 @@ func (r *Recoverer) decide(ctx context.Context, g backup.Generation, plan *lost.
 
 // nextSight waits for a poll that begins after the call. It fails if the node has turned to another generation.
 func (r *Recoverer) nextSight(ctx context.Context, g backup.Generation) (*sight, error) {
-	for began := time.Now(); cluster.Sleep(ctx, lookEvery); {
+	for began := time.Now(); beat.Sleep(ctx, lookEvery); {
 		switch s := r.sight.Load(); {
 		case s.Generation != g:
 			return nil, errWaiting

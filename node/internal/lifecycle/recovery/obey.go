@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 )
 
 // lookEvery is the interval at which the result of the last poll is examined.
@@ -16,7 +16,7 @@ const lookEvery = time.Second
 // because it waits for the disk, and the node must keep answering meanwhile.
 func (r *Recoverer) obey(ctx context.Context) {
 	failures := rate.Sometimes{Interval: time.Minute}
-	for cluster.Sleep(ctx, lookEvery) {
+	for beat.Sleep(ctx, lookEvery) {
 		s := r.sight.Load()
 		if !s.member || s.decision == nil {
 			continue
@@ -30,7 +30,7 @@ func (r *Recoverer) obey(ctx context.Context) {
 				r.o.Logger.Error("cannot upload this node's data for the unattended recovery, which waits for it; "+
 					"to give that data up, stop this node", "error", err)
 			})
-			cluster.Sleep(ctx, busyPoll)
+			beat.Sleep(ctx, busyPoll)
 		}
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"kai/backup"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/generation"
 	"kai/node/internal/contract/replicas"
-	"kai/node/internal/data/cluster"
 	"kai/node/placement"
 	"kai/node/ring"
 )
@@ -58,7 +58,7 @@ func (r *Recoverer) watch(ctx context.Context) error {
 			failures.Do(func() { r.o.Logger.Warn("unattended recovery cannot use the bucket", "error", err) })
 		}
 		for idle := true; idle; idle = w.idle() && (time.Since(w.looked) < r.o.Poll || w.uncalled(ctx)) {
-			if !cluster.Sleep(ctx, busyPoll) {
+			if !beat.Sleep(ctx, busyPoll) {
 				return nil
 			}
 		}

@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
@@ -137,7 +138,7 @@ func (s *Seal) Freeze(ctx context.Context, grace time.Duration) error {
 	return s.locked(ctx, func(c *Cluster) error {
 		s.frozen = true
 		s.o.Lifecycle.Freeze()
-		if !cluster.Sleep(ctx, grace) {
+		if !beat.Sleep(ctx, grace) {
 			return ctx.Err()
 		}
 		return s.enforce(c.Replica, s.State())

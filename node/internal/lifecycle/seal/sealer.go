@@ -9,6 +9,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"golang.org/x/sync/errgroup"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
@@ -77,7 +78,7 @@ func (c *Cluster) settle(ctx context.Context, p ring.Partition) error {
 		if err == nil && diverged == 0 {
 			return nil
 		}
-		if !cluster.Sleep(ctx, retry.NextBackOff()) {
+		if !beat.Sleep(ctx, retry.NextBackOff()) {
 			return fmt.Errorf("replicas of partition %d have not converged (%d leaves differ): %w",
 				p, diverged, errors.Join(err, ctx.Err()))
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/api"
 	"kai/node/internal/data/cluster"
 )
@@ -49,7 +50,7 @@ func (s *Seal) Suspend(ctx context.Context, number uint32, grace time.Duration) 
 		}
 		admitted := !s.o.Lifecycle.Closed()
 		if s.o.Lifecycle.SetSeal(api.SealOpen, true); admitted {
-			cluster.Sleep(ctx, grace)
+			beat.Sleep(ctx, grace)
 		}
 		s.suspended.Store(number)
 		if err := s.enforce(c.Replica, api.SealOpen); err != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
 	"kai/node/ring"
@@ -13,7 +14,7 @@ import (
 // WatchZones logs a warning each minute while a quorum depends on one zone, until ctx ends. The AWS module's alarm
 // matches the start of the message and relies on its repetition.
 func (a *Admin) WatchZones(ctx context.Context) error {
-	for cluster.Sleep(ctx, time.Minute) {
+	for beat.Sleep(ctx, time.Minute) {
 		c := a.cluster.Load()
 		if c == nil {
 			continue

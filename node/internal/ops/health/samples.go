@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/base/histogram"
 	"kai/node/internal/contract/api"
-	"kai/node/internal/data/cluster"
 	"kai/node/memcache"
 )
 
@@ -130,7 +130,7 @@ func (s *sampler) read() (t totals) {
 func (s *sampler) run(ctx context.Context) {
 	for {
 		end := time.Now().Truncate(step).Add(step)
-		if !cluster.Sleep(ctx, time.Until(end)) {
+		if !beat.Sleep(ctx, time.Until(end)) {
 			return
 		}
 		if now := time.Now(); !now.Before(end) { // otherwise the clock was set back

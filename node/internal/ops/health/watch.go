@@ -9,7 +9,6 @@ import (
 
 	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/api"
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/lifecycle"
 	"kai/node/ring"
 )
@@ -187,7 +186,7 @@ var verdictSeverities = map[string]string{
 // open.
 func (m *Monitor) observe(ctx context.Context) {
 	last := ""
-	for cluster.Sleep(ctx, observeInterval+lifetime(len(m.o.View().Nodes))) {
+	for beat.Sleep(ctx, observeInterval+lifetime(len(m.o.View().Nodes))) {
 		if m.cluster.Load() == nil || !slices.Contains(m.observers(), m.o.Self) {
 			last = ""
 			continue

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 )
 
 // failures counts the requests that this node could not serve since it started.
@@ -30,7 +30,7 @@ func (m *Metrics) failures() (f failures) {
 
 // LogFailures summarizes each minute's failures until ctx ends, for operators who have only the log.
 func (m *Metrics) LogFailures(ctx context.Context) error {
-	for before := m.failures(); cluster.Sleep(ctx, time.Minute); {
+	for before := m.failures(); beat.Sleep(ctx, time.Minute); {
 		now := m.failures()
 		now.logSince(before, m.o.Logger)
 		before = now

@@ -9,8 +9,8 @@ import (
 	"unsafe"
 
 	"kai/node/flight"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/api"
-	"kai/node/internal/data/cluster"
 )
 
 const (
@@ -125,7 +125,7 @@ func (t *Tracer) logLosses(ctx context.Context) {
 	var logged api.TraceExport
 	var loggedAt time.Time
 	for running := true; running; {
-		running = cluster.Sleep(ctx, lossCheckEvery)
+		running = beat.Sleep(ctx, lossCheckEvery)
 		e := t.Export()
 		requests, spans, failed := e.RequestsDropped-logged.RequestsDropped, e.SpansDropped-logged.SpansDropped,
 			e.SpansFailed-logged.SpansFailed

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/test/fleet/history"
 	"kai/node/internal/test/fleet/simbucket"
 	"kai/node/internal/test/fleet/simnet"
@@ -139,7 +139,7 @@ func (f *fleet) bootstrap() error {
 func (f *fleet) now() time.Duration { return time.Since(f.began) }
 
 // sleep returns false if the run ends first.
-func (f *fleet) sleep(d time.Duration) bool { return cluster.Sleep(f.ctx, d) }
+func (f *fleet) sleep(d time.Duration) bool { return beat.Sleep(f.ctx, d) }
 
 // poll is sleep for loops that watch the machines. It skips the days in which a story has none.
 func (f *fleet) poll(d time.Duration) bool {

@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/bootstrap"
-	"kai/node/internal/data/cluster"
 	"kai/node/internal/storage/basefile"
 	"kai/node/ring"
 )
@@ -44,8 +44,8 @@ type slowLoader struct {
 func (l slowLoader) Fill(ctx context.Context, p ring.Partition, bytes int) basefile.Sink {
 	f := l.machine.fleet
 	f.count("partitions loaded while serving")
-	cluster.Sleep(ctx, rand.N(f.LoadTime))
-	for f.outages.slowLoad.Load()+l.machine.outages.slowLoad.Load() > 0 && cluster.Sleep(ctx, time.Second) {
+	beat.Sleep(ctx, rand.N(f.LoadTime))
+	for f.outages.slowLoad.Load()+l.machine.outages.slowLoad.Load() > 0 && beat.Sleep(ctx, time.Second) {
 	}
 	return l.Deferrer.Fill(ctx, p, bytes)
 }

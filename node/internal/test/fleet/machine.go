@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
 	"kai/node/membership"
@@ -124,7 +124,7 @@ func (m *machine) start(delay time.Duration) {
 	m.boot.Store(b)
 	m.fleet.tasks.Go(func() {
 		defer close(b.exited)
-		for ; cluster.Sleep(b.stop, delay) && m.supervise(b); delay = restartDelay {
+		for ; beat.Sleep(b.stop, delay) && m.supervise(b); delay = restartDelay {
 		}
 	})
 }

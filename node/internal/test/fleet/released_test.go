@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/member"
 )
 
@@ -165,7 +165,7 @@ func slowHealing(p *Plan) {
 	p.Tune = tune(func(t *member.Task) {
 		if heal := t.Run; t.Name == "healing" {
 			t.Run = func(ctx context.Context) error {
-				cluster.Sleep(ctx, time.Minute)
+				beat.Sleep(ctx, time.Minute)
 				return heal(ctx)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
-	"kai/node/internal/data/cluster"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/test/fleet/simbucket"
 )
 
@@ -110,12 +110,12 @@ var errBucket = simbucket.Throttled.Err()
 // openBucket returns a handle that works until life ends, and suffers the bucket's faults as well as its own.
 func (f *fleet) openBucket(life context.Context, own *bucketFaults) *backup.Bucket {
 	carry := func(ctx context.Context, key string) error {
-		cluster.Sleep(ctx, cmp.Or(f.BucketLatency/2, 10*time.Millisecond+rand.N(20*time.Millisecond))) // each way
+		beat.Sleep(ctx, cmp.Or(f.BucketLatency/2, 10*time.Millisecond+rand.N(20*time.Millisecond))) // each way
 		stalls := func() bool {
 			return own.silent.Load() > 0 || f.outages.slowPacks.Load() > 0 && strings.HasPrefix(key, "packs/") ||
 				f.outages.noParts.Load() > 0 && strings.Contains(key, "/parts/")
 		}
-		for stalls() && life.Err() == nil && cluster.Sleep(ctx, time.Second) {
+		for stalls() && life.Err() == nil && beat.Sleep(ctx, time.Second) {
 			own.felt.Store(int64(f.now()))
 		}
 		switch {

@@ -1,0 +1,77 @@
+package quorum
+
+import (
+	"time"
+
+	"kai/node/internal/contract"
+	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/pace"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+// This file completes what other programs pass through the released API. A member needs only newMember.
+
+// adapt fills in the options that may be nil.
+func (o *Options) adapt() {
+	if o.Clock == nil {
+		o.Clock = o.Wall
+	}
+	if o.Pace == nil {
+		o.Pace = new(pace.Table)
+	}
+	if o.Adopt == nil {
+		o.Adopt = func(ring.Partition, ring.Configuration) {}
+	}
+	if o.LocalEra == nil {
+		o.LocalEra = func() uint32 { return 0 }
+	}
+	for _, f := range []*func() bool{&o.Upgraded, &o.Touches} {
+		if *f == nil {
+			*f = func() bool { return false }
+		}
+	}
+}
+
+// newMember finds out whether r is a link or a local replica.
+func newMember(id ring.NodeID, r Replica) member {
+	m := member{id: id, replica: r, link: narrowLink{r}, pace: unbound}
+	if link, ok := r.(contract.Link); ok {
+		m.link = link
+	}
+	switch local := r.(type) {
+	case contract.Voter:
+		m.local = local
+	case Reader:
+		m.local = narrowVoter{r, local}
+	}
+	return m
+}
+
+// narrowLink calls each further method that a Replica has.
+type narrowLink struct{ Replica }
+
+func (r narrowLink) Backlog() time.Duration {
+	if own, ok := r.Replica.(interface{ Backlog() time.Duration }); ok {
+		return own.Backlog()
+	}
+	return 0
+}
+
+func (r narrowLink) Hedged() {
+	if own, ok := r.Replica.(interface{ Hedged() }); ok {
+		own.Hedged()
+	}
+}
+
+// narrowVoter has no sums, and so never spares a lookup or confirms a leaf.
+type narrowVoter struct {
+	Replica
+	Reader
+}
+
+func (narrowVoter) SumWith(ring.Partition, uint64, []byte, record.Ballot) (uint64, bool) {
+	return 0, false
+}
+func (narrowVoter) ConfirmLeaves(ring.Partition, *confirmed.Contact, func(int, uint64) bool) {}
+func (narrowVoter) Unloaded(ring.Partition) bool                                             { return false }

@@ -1,0 +1,41 @@
+package store
+
+import (
+	"time"
+
+	"kai/node/internal/contract/damage"
+	"kai/node/record"
+)
+
+// This file finds out what lies behind the released interfaces Table, Disk and Completion.
+
+// useTable sets the fields through which the store reaches its table.
+func (s *Store) useTable(t Table) {
+	var ok bool
+	if s.table, ok = t.(verifiedTable); !ok {
+		s.table = uncheckedTable{t}
+	}
+	s.reclaimer, _ = t.(reclaimer)
+	if b, ok := t.(*BadgerTable); ok {
+		s.badger = b.table
+	}
+}
+
+// uncheckedTable has no checksums of its own.
+type uncheckedTable struct{ Table }
+
+func (uncheckedTable) Verify(func(time.Duration) error) error { return nil }
+
+// osDisk returns nil unless the log is in the file system.
+func (s *Store) osDisk() *OSDisk {
+	d, _ := s.disk.(*OSDisk)
+	return d
+}
+
+// replacedBy returns the ballot of the record that a write replaces, if its writer knows it.
+func replacedBy(done Completion) (b record.Ballot, known bool) {
+	if writer, ok := done.(damage.Replacer); ok {
+		return writer.Replaces()
+	}
+	return b, false
+}
