@@ -13,7 +13,7 @@ import (
 // This file completes what other programs pass through the released API. A member needs none of it.
 
 // adapt fills in the functions that may be nil, and returns the local replica with all methods of its contract.
-func (o *Options) adapt() contract.Repairable {
+func (o *Options) adapt() (local contract.Repairable, hasHistory bool) {
 	if o.Full == nil {
 		o.Full = func() bool { return false }
 	}
@@ -21,12 +21,12 @@ func (o *Options) adapt() contract.Repairable {
 		o.Hinted = func(ring.Partition) {}
 	}
 	if complete, ok := o.Local.(contract.Repairable); ok {
-		return complete
+		return complete, true
 	}
 	if healable, ok := o.Local.(contract.Healable); ok {
-		return narrowLocal{o.Local, healable}
+		return narrowLocal{o.Local, healable}, false
 	}
-	return narrowLocal{o.Local, undamaged{}}
+	return narrowLocal{o.Local, undamaged{}}, false
 }
 
 type narrowLocal struct {
@@ -34,7 +34,7 @@ type narrowLocal struct {
 	contract.Healable
 }
 
-// EarlierSums remembers no state, so the leaves that differ are compared in full.
+// EarlierSums is not called: without a history, the leaves that differ are compared in full.
 func (narrowLocal) EarlierSums(ring.Partition, int) []uint64 { return nil }
 
 // undamaged stands in for a replica that does not notice damage.

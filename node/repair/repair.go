@@ -91,18 +91,19 @@ type Repairer struct {
 	// unreadable maps a partition to the member whose records a Merger last failed to read. A retry avoids it.
 	unreadable sync.Map
 
-	o        Options
-	local    contract.Repairable // o.Local, completed
-	counters Counters
-	purges   []purgeState         // by partition; Pass's own
-	wake     chan struct{}        // capacity 1
-	pulls    atomic.Int32         // Hints that are worked on
-	away     map[ring.NodeID]bool // members that the pass could not ask; the pass' own
-	missed   int64                // as Counters.Missed, of the pass that goes on
-	asked    time.Time            // when the comparison of the current partitions began; the pass' own
-	rested   time.Duration        // between pages of purges, in all; the pass' own
-	learnt   bool                 // see learn
-	refused  int                  // hints that peers did not take, in all; HandOff's own
+	o          Options
+	local      contract.Repairable // o.Local, completed
+	hasHistory bool                // see adapt
+	counters   Counters
+	purges     []purgeState         // by partition; Pass's own
+	wake       chan struct{}        // capacity 1
+	pulls      atomic.Int32         // Hints that are worked on
+	away       map[ring.NodeID]bool // members that the pass could not ask; the pass' own
+	missed     int64                // as Counters.Missed, of the pass that goes on
+	asked      time.Time            // when the comparison of the current partitions began; the pass' own
+	rested     time.Duration        // between pages of purges, in all; the pass' own
+	learnt     bool                 // see learn
+	refused    int                  // hints that peers did not take, in all; HandOff's own
 
 	healing        healing
 	backlog        backlog
@@ -128,10 +129,11 @@ type Counters struct {
 
 // New makes a repairer; it starts nothing.
 func New(o Options) *Repairer {
-	local := o.adapt()
+	local, hasHistory := o.adapt()
 	return &Repairer{
-		local: local, healing: healing{turn: make(chan struct{}, 1), obstacles: map[ring.Partition]error{}},
-		o: o, purges: make([]purgeState, o.Partitions), wake: make(chan struct{}, 1),
+		local: local, hasHistory: hasHistory,
+		healing: healing{turn: make(chan struct{}, 1), obstacles: map[ring.Partition]error{}},
+		o:       o, purges: make([]purgeState, o.Partitions), wake: make(chan struct{}, 1),
 		backlog: backlog{parts: make([]waiting, o.Partitions)},
 	}
 }
