@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io"
 	"path/filepath"
 	"slices"
@@ -34,10 +35,11 @@ func TestRequire(t *testing.T) {
 	}
 }
 
-// asksForAbility reports whether n is a type assertion or a type switch. Taking a value from a sync.Pool is neither.
+// asksForAbility reports whether n is a type assertion or a type switch, other than for a number from JSON or a
+// value from a sync.Pool.
 func asksForAbility(n ast.Node) bool {
 	assertion, ok := n.(*ast.TypeAssertExpr)
-	if !ok {
+	if !ok || assertion.Type != nil && types.ExprString(assertion.Type) == "float64" {
 		return false
 	}
 	_, concrete := assertion.Type.(*ast.StarExpr)
