@@ -16,6 +16,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/cli/adminclient"
+	"kai/node/internal/test/rig"
 	"kai/node/internal/test/securetest"
 )
 
@@ -23,7 +24,7 @@ import (
 func runWith(t *testing.T, env []string, args ...string) (code int, output string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Getenv("KAI_E2E_BIN"), args...)
-	cmd.Env = append(foreign(os.Environ()), env...)
+	cmd.Env = append(rig.Foreign(os.Environ()), env...)
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.As(err, new(*exec.ExitError)) {
 		t.Fatal(err)
@@ -42,8 +43,8 @@ func expectExit(t *testing.T, want int, part string, env []string, command strin
 }
 
 // ownEnvironment is what a command on the node's machine sees.
-func (n *node) ownEnvironment() []string {
-	return append(slices.Clone(n.env), "KAI_ADMIN_LISTEN="+n.admin(), "KAI_LISTEN="+n.client())
+func ownEnvironment(n *rig.Node) []string {
+	return append(slices.Clone(n.Env), "KAI_ADMIN_LISTEN="+n.Admin(), "KAI_LISTEN="+n.Client())
 }
 
 func adminClientOf(t *testing.T, env []string) console.Client {
@@ -67,21 +68,21 @@ func TestAdminCommandsAuthenticate(t *testing.T) {
 	bucket := "KAI_BACKUP_URL=file://" + t.TempDir()
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_DRAIN_TIMEOUT=0", "KAI_BACKUP_INTERVAL=0", "KAI_LOG_LEVEL=warn", bucket,
 		"KAI_ADMIN_TOKEN="+rand.Text()+","+admin, "KAI_ADMIN_READ_TOKEN="+read, "KAI_ADMIN_TLS_CA_FILE="+ca.CertFile)
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		own := ca.Issue(t, "kai.internal")
-		n.env = append(slices.Clone(n.env), "KAI_ADMIN_TLS_CERT_FILE="+own.CertFile, "KAI_ADMIN_TLS_KEY_FILE="+own.KeyFile)
+		n.Env = append(slices.Clone(n.Env), "KAI_ADMIN_TLS_CERT_FILE="+own.CertFile, "KAI_ADMIN_TLS_KEY_FILE="+own.KeyFile)
 	}
 	c.found()
-	a, b := c.nodes[0], c.nodes[1]
+	a, b := c.Nodes[0], c.Nodes[1]
 	remote := func(more ...string) []string {
 		return append([]string{bucket, "KAI_ADMIN_TLS_CA_FILE=" + ca.CertFile, "KAI_ADMIN_TLS_NAME=kai.internal"}, more...)
 	}
-	at := " --admin https://" + a.admin()
+	at := " --admin https://" + a.Admin()
 	reader, operator := remote("KAI_ADMIN_READ_TOKEN="+read), remote("KAI_ADMIN_TOKEN="+admin)
 
 	expectExit(t, 0, "", remote(), "healthcheck --wait 1m"+at)
-	expectExit(t, 0, "", nil, "healthcheck --wait 1m --admin "+a.admin())
-	expectExit(t, 1, "requires TLS", nil, "status --admin "+a.admin())
+	expectExit(t, 0, "", nil, "healthcheck --wait 1m --admin "+a.Admin())
+	expectExit(t, 1, "requires TLS", nil, "status --admin "+a.Admin())
 	expectExit(t, 1, "KAI_ADMIN_TLS_CA_FILE", nil, "status"+at)
 	expectExit(t, denied, "does not accept the token", remote("KAI_ADMIN_TOKEN="+rand.Text()), "status"+at)
 	for _, command := range []string{"status", "ring", "trace slow", "doctor", "drain --undo", "backup create"} {
@@ -89,14 +90,14 @@ func TestAdminCommandsAuthenticate(t *testing.T) {
 	}
 	for _, command := range []string{"status", "ring", "ring plan --with 1", "trace slow", "recover"} {
 		expectExit(t, 0, "", reader, command+at)
-		expectExit(t, 0, "", a.ownEnvironment(), command)
+		expectExit(t, 0, "", ownEnvironment(a), command)
 	}
 
-	eventually(t, slow, "the cluster serves", c.serves)
-	expectExit(t, 0, "", a.ownEnvironment(), "set greeting hello")
-	expectExit(t, 0, "", a.ownEnvironment(), "backup create")
-	expectExit(t, 0, "all records match", a.ownEnvironment(), "backup drill")
-	expectExit(t, 0, "", a.ownEnvironment(), "delete greeting")
+	rig.Eventually(t, rig.Slow, "the cluster serves", c.Serves)
+	expectExit(t, 0, "", ownEnvironment(a), "set greeting hello")
+	expectExit(t, 0, "", ownEnvironment(a), "backup create")
+	expectExit(t, 0, "all records match", ownEnvironment(a), "backup drill")
+	expectExit(t, 0, "", ownEnvironment(a), "delete greeting")
 	expectExit(t, 0, "greeting", operator, "key inspect greeting"+at)
 	for _, command := range []string{
 		"key inspect greeting", "key top", "drain --undo", "backup restore --missing", "backup seal --confirm e2e",
@@ -104,18 +105,18 @@ func TestAdminCommandsAuthenticate(t *testing.T) {
 		expectExit(t, denied, "the read token does not allow this", reader, command+at)
 	}
 	expectExit(t, 0, "", operator, "backup restore --missing"+at)
-	expectExit(t, 0, "hello", a.ownEnvironment(), "get greeting")
+	expectExit(t, 0, "hello", ownEnvironment(a), "get greeting")
 
 	// These contact other nodes at their advertised addresses.
-	expectExit(t, 0, "accepts partitions again", a.ownEnvironment(), "drain --undo --node "+b.admin())
+	expectExit(t, 0, "accepts partitions again", ownEnvironment(a), "drain --undo --node "+b.Admin())
 	expectExit(t, 0, "", operator, "backup seal --confirm e2e"+at)
 
-	for n, want := range map[*node]string{
+	for n, want := range map[*rig.Node]string{
 		a: `"action":"POST /api/restore/missing","parameters":"","role":"admin","token":"KAI_ADMIN_TOKEN[2]"`,
 		b: `"action":"POST /api/drain"`,
 	} {
-		if log := n.logged(); !strings.Contains(log, want) || !strings.Contains(log, "state=sealed") {
-			t.Errorf("the log of node %s lacks %s or the seal", n.name, want)
+		if log := n.Logged(); !strings.Contains(log, want) || !strings.Contains(log, "state=sealed") {
+			t.Errorf("the log of node %s lacks %s or the seal", n.Name, want)
 		}
 	}
 }
@@ -126,14 +127,14 @@ func TestAdminCertificateRenewal(t *testing.T) {
 	files := ca.IssueUntil(t, time.Now().Add(-time.Hour), "kai.internal")
 	c := start(t, 1, "KAI_QUORUM=1:1:1", "KAI_PARTITIONS=16", "KAI_ADMIN_TOKEN="+rand.Text(),
 		"KAI_ADMIN_TLS_CERT_FILE="+files.CertFile, "KAI_ADMIN_TLS_KEY_FILE="+files.KeyFile)
-	n := c.nodes[0]
+	n := c.Nodes[0]
 	remote := []string{"KAI_ADMIN_TLS_CA_FILE=" + ca.CertFile, "KAI_ADMIN_TLS_NAME=kai.internal"}
-	check := "healthcheck --timeout 1m --admin " + n.admin()
+	check := "healthcheck --timeout 1m --admin " + n.Admin()
 	awaitStatus := func(part string) {
 		t.Helper()
-		eventually(t, slow, "kai status shows "+part, func() error {
-			expectExit(t, 0, "", n.ownEnvironment(), "healthcheck --timeout 1m")
-			if out := expectExit(t, 0, "", n.ownEnvironment(), "status --timeout 1m"); !strings.Contains(out, part) {
+		rig.Eventually(t, rig.Slow, "kai status shows "+part, func() error {
+			expectExit(t, 0, "", ownEnvironment(n), "healthcheck --timeout 1m")
+			if out := expectExit(t, 0, "", ownEnvironment(n), "status --timeout 1m"); !strings.Contains(out, part) {
 				return errors.New(out)
 			}
 			return nil
@@ -152,7 +153,7 @@ func TestAdminCertificateRenewal(t *testing.T) {
 	}
 	awaitStatus("reload failed")
 	expectExit(t, 0, "", remote, check)
-	_, metrics := fetchAdmin(t, adminClientOf(t, n.ownEnvironment()), "/metrics")
+	_, metrics := fetchAdmin(t, adminClientOf(t, ownEnvironment(n)), "/metrics")
 	for _, want := range []string{
 		`kai_file_reload_failing{variable="KAI_ADMIN_TLS_CERT_FILE"} 1`,
 		fmt.Sprintf(`kai_certificate_expiry_timestamp_seconds{variable="KAI_ADMIN_TLS_CERT_FILE"} %g`,

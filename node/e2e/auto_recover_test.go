@@ -12,26 +12,27 @@ import (
 	"time"
 
 	"kai/discovery/cloudtest"
+	"kai/node/internal/test/rig"
 )
 
 // recoveryTakes covers the shortest KAI_AUTO_RECOVER and the resume that follows.
 const recoveryTakes = 4 * time.Minute
 
-func (c *cluster) awaitReason(n *node, text string) {
-	c.t.Helper()
-	eventually(c.t, recoveryTakes, "/readyz says "+text, func() error {
-		if _, reasons := n.readyz(); !strings.Contains(reasons, text) {
+func (c *cluster) awaitReason(n *rig.Node, text string) {
+	c.T.Helper()
+	rig.Eventually(c.T, recoveryTakes, "/readyz says "+text, func() error {
+		if _, reasons := n.Readyz(); !strings.Contains(reasons, text) {
 			return errors.New(reasons)
 		}
 		return nil
 	})
 }
 
-func (c *cluster) mustRecover(nodes ...*node) {
-	c.t.Helper()
-	eventually(c.t, recoveryTakes, "the nodes are ready", func() error {
+func (c *cluster) mustRecover(nodes ...*rig.Node) {
+	c.T.Helper()
+	rig.Eventually(c.T, recoveryTakes, "the nodes are ready", func() error {
 		for _, n := range nodes {
-			if ready, reasons := n.readyz(); !ready {
+			if ready, reasons := n.Readyz(); !ready {
 				return errors.New(reasons)
 			}
 		}
@@ -40,10 +41,10 @@ func (c *cluster) mustRecover(nodes ...*node) {
 }
 
 // doctorSays waits until the report of kai doctor has a text, or lacks it, however its lines are wrapped.
-func (c *cluster) doctorSays(n *node, text string, want bool) {
-	c.t.Helper()
-	eventually(c.t, slow, "kai doctor changes its report of "+text, func() error {
-		out, _ := c.kai("doctor", "--admin", n.admin()) // its exit code is the verdict
+func (c *cluster) doctorSays(n *rig.Node, text string, want bool) {
+	c.T.Helper()
+	rig.Eventually(c.T, rig.Slow, "kai doctor changes its report of "+text, func() error {
+		out, _ := c.Kai("doctor", "--admin", n.Admin()) // its exit code is the verdict
 		if strings.Contains(strings.Join(strings.Fields(out), " "), text) != want {
 			return errors.New(out)
 		}
@@ -60,7 +61,7 @@ func TestUnattendedRecoveryOfAllNodes(t *testing.T) {
 	t.Setenv("KAI_BACKUP_URL", bucket)
 	env := continuousEnv(bucket, "KAI_CLUSTER=e2e", "KAI_BOOTSTRAP_EXPECT=3", "KAI_DISCOVERY=aws:asg="+cloud.Group,
 		"KAI_HIBERNATE=true", "KAI_AUTO_RECOVER=90s")
-	old, fresh, zones := c.nodes[:3], c.nodes[3:], []string{"a", "b", "c"}
+	old, fresh, zones := c.Nodes[:3], c.Nodes[3:], []string{"a", "b", "c"}
 	for _, n := range old {
 		c.launch(cloud, n, zones, env)
 	}
@@ -70,7 +71,7 @@ func TestUnattendedRecoveryOfAllNodes(t *testing.T) {
 	var stopping sync.WaitGroup
 	for _, n := range old {
 		stopping.Go(func() {
-			if err := n.stop(); err != nil {
+			if err := n.Stop(); err != nil {
 				t.Error(err)
 			}
 		})
@@ -78,15 +79,15 @@ func TestUnattendedRecoveryOfAllNodes(t *testing.T) {
 	stopping.Wait()
 	c.destroy()
 	for _, n := range old {
-		if err := n.start(); err != nil {
+		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, n := range old {
-		eventually(t, slow, "node "+n.name+" listens", func() error {
-			cl, err := dial(n.client())
+		rig.Eventually(t, rig.Slow, "node "+n.Name+" listens", func() error {
+			cl, err := rig.Dial(n.Client())
 			if err == nil {
-				cl.close()
+				cl.Close()
 			}
 			return err
 		})
@@ -103,26 +104,26 @@ func TestUnattendedRecoveryOfAllNodes(t *testing.T) {
 	c.launch(cloud, fresh[0], zones, append(env[:len(env):len(env)], "KAI_AUTO_RECOVER=0"))
 	c.awaitReason(fresh[0], "kai backup seal --lost --confirm e2e")
 	c.doctorSays(fresh[0], "UNAVAILABLE No node of the bucket's cluster is in reach", true)
-	fresh[0].kill()
-	if err := fresh[0].start("KAI_AUTO_RECOVER=90s"); err != nil {
+	fresh[0].Kill()
+	if err := fresh[0].Start("KAI_AUTO_RECOVER=90s"); err != nil {
 		t.Fatal(err)
 	}
 	c.launch(cloud, fresh[1], zones, env)
 	c.launch(cloud, fresh[2], zones, env)
-	c.awaitReason(fresh[0], "the cloud is still running the machine at "+old[2].gossip())
+	c.awaitReason(fresh[0], "the cloud is still running the machine at "+old[2].Gossip())
 	cloud.Terminate("i-c")
 	c.mustRecover(fresh...)
 	mustHold(t, fresh[1], append(before, kept...), gone)
 
 	const loss = "may have lost writes from"
 	c.doctorSays(fresh[2], loss, true)
-	if !strings.Contains(fresh[2].logged(), "may have lost the writes of an interval") {
+	if !strings.Contains(fresh[2].Logged(), "may have lost the writes of an interval") {
 		t.Error("the log does not report the loss")
 	}
-	if count, err := fresh[2].metric("kai_backup_unacknowledged_recoveries"); err != nil || count != 1 {
+	if count, err := fresh[2].Metric("kai_backup_unacknowledged_recoveries"); err != nil || count != 1 {
 		t.Errorf("the metric reports %d recoveries: %v", count, err)
 	}
-	if out := c.mustKai("backup", "acknowledge"); !strings.Contains(out, "generation 2 "+loss) {
+	if out := c.MustKai("backup", "acknowledge"); !strings.Contains(out, "generation 2 "+loss) {
 		t.Error(out)
 	}
 	c.doctorSays(fresh[2], loss, false)
@@ -132,19 +133,19 @@ func TestUnattendedRecoveryOfAllNodes(t *testing.T) {
 func TestUnattendedRecoveryOfAQuorum(t *testing.T) {
 	c := start(t, 3, continuousEnv("file://"+t.TempDir(), "KAI_BACKUP_CONTINUOUS=20s", "KAI_AUTO_RECOVER=90s",
 		"KAI_REPLACE_AFTER=30s")...)
-	survivor := c.nodes[0]
+	survivor := c.Nodes[0]
 	c.awaitRecoveryPoint(survivor, time.Now().Add(5*time.Second))
-	c.nodes[2].kill() // every write now needs the survivor
+	c.Nodes[2].Kill() // every write now needs the survivor
 	recent := c.fill(0, "recent", 200)
-	c.nodes[1].kill()
-	for _, n := range c.nodes[1:] {
-		if err := errors.Join(os.RemoveAll(n.data), n.start()); err != nil {
+	c.Nodes[1].Kill()
+	for _, n := range c.Nodes[1:] {
+		if err := errors.Join(os.RemoveAll(n.Data), n.Start()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.mustRecover(c.nodes...)
-	mustHold(t, c.nodes[1], recent, nil)
-	if _, err := os.Stat(filepath.Join(survivor.data, "superseded")); err != nil {
+	c.mustRecover(c.Nodes...)
+	mustHold(t, c.Nodes[1], recent, nil)
+	if _, err := os.Stat(filepath.Join(survivor.Data, "superseded")); err != nil {
 		t.Errorf("the survivor's data was not set aside: %v", err)
 	}
 }

@@ -13,12 +13,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestBackupIsKilled kills at random moments: a node amid a snapshot; a node, or the command, amid a restore; the command amid a prune. What was
 // begun goes on, or is done again; each snapshot that is complete is whole, and all that was acknowledged before is restored.
 func TestBackupIsKilled(t *testing.T) {
-	s := seed(t)
+	s := rig.Seed(t)
 	r := rand.New(rand.NewPCG(s, 7))
 	rounds, count := 2, 5_000
 	if os.Getenv("KAI_E2E_SOAK") != "" {
@@ -45,43 +47,43 @@ func TestBackupIsKilled(t *testing.T) {
 	for round := range rounds {
 		keys := c.fill(round%3, fmt.Sprint("round", round), 300)
 		name := fmt.Sprintf("s%03d", round)
-		victim := c.nodes[r.IntN(3)]
-		var asked *node // whom create asks stays alive
-		for _, n := range c.nodes {
+		victim := c.Nodes[r.IntN(3)]
+		var asked *rig.Node // whom create asks stays alive
+		for _, n := range c.Nodes {
 			if n != victim {
 				asked = n
 			}
 		}
 		out, err := during(2*time.Second, func(*exec.Cmd) {
-			victim.kill()
+			victim.Kill()
 			died["snapshot"]++
 			time.Sleep(time.Duration(r.Int64N(int64(2 * time.Second))))
-			if err := victim.start(); err != nil {
+			if err := victim.Start(); err != nil {
 				t.Fatal(err)
 			}
-		}, "backup", "create", "--url", url, "--name", name, "--admin", asked.admin(), "--wait", "3m")
+		}, "backup", "create", "--url", url, "--name", name, "--admin", asked.Admin(), "--wait", "3m")
 		if err != nil {
 			t.Fatalf("round %d: %v\n%s", round, err, out)
 		}
-		if err := victim.awaitReady(slow); err != nil {
+		if err := victim.AwaitReady(rig.Slow); err != nil {
 			t.Fatal(err)
 		}
-		c.mustKai("backup", "verify", "--read-data", "--url", url)
+		c.MustKai("backup", "verify", "--read-data", "--url", url)
 
-		restore := []string{"backup", "restore", "--url", url, "--admin", into.nodes[0].admin(), "--overwrite"}
+		restore := []string{"backup", "restore", "--url", url, "--admin", into.Nodes[0].Admin(), "--overwrite"}
 		_, err = during(time.Second, func(cmd *exec.Cmd) {
 			died["restore"]++
 			if round%2 == 0 {
 				_ = cmd.Process.Kill()
 				return
 			}
-			into.nodes[0].kill()
+			into.Nodes[0].Kill()
 		}, restore...)
 		if err != nil {
 			failed["restore"]++
 		}
-		into.again()
-		into.mustKai(restore...)
+		into.Again()
+		into.MustKai(restore...)
 		into.checkRecords(count)
 		into.holds(keys)
 
@@ -89,8 +91,8 @@ func TestBackupIsKilled(t *testing.T) {
 		if _, err = during(100*time.Millisecond, func(cmd *exec.Cmd) { died["prune"]++; _ = cmd.Process.Kill() }, prune...); err != nil {
 			failed["prune"]++
 		}
-		into.mustKai(prune...)
-		c.mustKai("backup", "verify", name, "--read-data", "--url", url)
+		into.MustKai(prune...)
+		c.MustKai("backup", "verify", name, "--read-data", "--url", url)
 	}
 	t.Logf("killed %v, of which commands ended by it %v", died, failed)
 	c.checkRecords(count)
@@ -102,7 +104,7 @@ func TestBucketOutage(t *testing.T) {
 	url := "file://" + dir
 	c := start(t, 3, "KAI_PARTITIONS=64", "KAI_BACKUP_URL="+url, "KAI_BACKUP_INTERVAL=0")
 	c.loadRecords(2000)
-	c.mustKai("backup", "create", "--url", url, "--name", "before", "--admin", c.nodes[0].admin())
+	c.MustKai("backup", "create", "--url", url, "--name", "before", "--admin", c.Nodes[0].Admin())
 	away := dir + "-away"
 	if err := os.Rename(dir, away); err != nil {
 		t.Fatal(err)
@@ -110,33 +112,33 @@ func TestBucketOutage(t *testing.T) {
 	if err := os.WriteFile(dir, nil, 0o600); err != nil { // so that it cannot be made anew
 		t.Fatal(err)
 	}
-	l := c.load(seed(t), c.nodes...)
-	eventually(t, time.Minute, "all nodes tell of the outage", func() error {
-		for _, n := range c.nodes {
-			if failures, err := n.metric("kai_backup_failures_total"); err != nil || failures < 2 {
-				return fmt.Errorf("node %s: %d failures, %v", n.name, failures, err)
+	l := c.load(rig.Seed(t), c.Nodes...)
+	rig.Eventually(t, time.Minute, "all nodes tell of the outage", func() error {
+		for _, n := range c.Nodes {
+			if failures, err := n.Metric("kai_backup_failures_total"); err != nil || failures < 2 {
+				return fmt.Errorf("node %s: %d failures, %v", n.Name, failures, err)
 			}
-			if out, err := c.kai("status", "--admin", n.admin()); err != nil || !strings.Contains(out, "not a directory") {
-				return fmt.Errorf("node %s: status does not tell: %v", n.name, err)
+			if out, err := c.Kai("status", "--admin", n.Admin()); err != nil || !strings.Contains(out, "not a directory") {
+				return fmt.Errorf("node %s: status does not tell: %v", n.Name, err)
 			}
 		}
 		return nil
 	})
 	l.stop()
-	for fate, n := range l.h.fates {
-		if fate != int(definite) && n > 0 {
+	for fate, n := range l.History.Fates {
+		if fate != int(rig.Definite) && n > 0 {
 			t.Errorf("%d operations of fate %d during the outage", n, fate)
 		}
 	}
 	if err := errors.Join(os.Remove(dir), os.Rename(away, dir)); err != nil {
 		t.Fatal(err)
 	}
-	c.mustKai("backup", "create", "--url", url, "--name", "after", "--admin", c.nodes[1].admin(), "--wait", "1m")
-	c.mustKai("backup", "verify", "after", "--read-data", "--url", url)
-	eventually(t, time.Minute, "no node tells of an outage any more", func() error {
-		for _, n := range c.nodes {
-			if out, err := c.kai("status", "--admin", n.admin()); err != nil || strings.Contains(out, "not a directory") {
-				return fmt.Errorf("node %s: %v", n.name, err)
+	c.MustKai("backup", "create", "--url", url, "--name", "after", "--admin", c.Nodes[1].Admin(), "--wait", "1m")
+	c.MustKai("backup", "verify", "after", "--read-data", "--url", url)
+	rig.Eventually(t, time.Minute, "no node tells of an outage any more", func() error {
+		for _, n := range c.Nodes {
+			if out, err := c.Kai("status", "--admin", n.Admin()); err != nil || strings.Contains(out, "not a directory") {
+				return fmt.Errorf("node %s: %v", n.Name, err)
 			}
 		}
 		return nil
@@ -154,16 +156,16 @@ func TestStopsWithoutItsBucket(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "a")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "b")
 	c := start(t, 3, "KAI_PARTITIONS=64")
-	n := c.nodes[1]
-	n.kill()
-	if err := n.start("KAI_BACKUP_URL=s3://b?region=xx-test-1&use_path_style=true&endpoint=http://" + hole.Addr().String()); err != nil {
+	n := c.Nodes[1]
+	n.Kill()
+	if err := n.Start("KAI_BACKUP_URL=s3://b?region=xx-test-1&use_path_style=true&endpoint=http://" + hole.Addr().String()); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.awaitReady(slow); err != nil {
+	if err := n.AwaitReady(rig.Slow); err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	if err := n.stop(); err != nil {
+	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("stopped after %.1f s", time.Since(began).Seconds())

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestBackupOutlastsAMissingMount replaces a running node's bucket with an empty directory for a while, as an unmount
@@ -17,14 +19,14 @@ func TestBackupOutlastsAMissingMount(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "bucket")
 	url := "file://" + dir
 	c := start(t, 1, continuousEnv(url)...)
-	n := c.nodes[0]
+	n := c.Nodes[0]
 	c.awaitRecoveryPoint(n, time.Now())
 	if err := errors.Join(os.Rename(dir, dir+"-share"), os.Mkdir(dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	stop := c.timedWrites("unmounted")
-	eventually(t, time.Minute, "the node reports the bucket", func() error {
-		if !strings.Contains(n.logged(), "the bucket is unavailable") {
+	rig.Eventually(t, time.Minute, "the node reports the bucket", func() error {
+		if !strings.Contains(n.Logged(), "the bucket is unavailable") {
 			return errors.New("it has not")
 		}
 		return nil
@@ -35,7 +37,7 @@ func TestBackupOutlastsAMissingMount(t *testing.T) {
 	}
 	point := c.awaitRecoveryPoint(n, time.Now())
 	into := start(t, 1, "KAI_PARTITIONS=16")
-	into.mustKai("backup", "restore", "--url", url, "--admin", into.nodes[0].admin(),
+	into.MustKai("backup", "restore", "--url", url, "--admin", into.Nodes[0].Admin(),
 		"--time", point.Format(time.RFC3339Nano))
-	mustHold(t, into.nodes[0], keysBetween(written, time.Time{}, point), nil)
+	mustHold(t, into.Nodes[0], keysBetween(written, time.Time{}, point), nil)
 }

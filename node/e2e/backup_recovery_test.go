@@ -8,14 +8,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // backupJSON runs kai backup and decodes its result, skipping any progress lines before it.
 func (c *cluster) backupJSON(into any, args ...string) {
-	c.t.Helper()
-	out := c.mustKai(append(append([]string{"backup"}, args...), "-o", "json")...)
+	c.T.Helper()
+	out := c.MustKai(append(append([]string{"backup"}, args...), "-o", "json")...)
 	if err := json.NewDecoder(strings.NewReader(out[max(0, strings.IndexAny(out, "[{")):])).Decode(into); err != nil {
-		c.t.Fatalf("kai backup %s: %v in %s", args[0], err, out)
+		c.T.Fatalf("kai backup %s: %v in %s", args[0], err, out)
 	}
 }
 
@@ -26,7 +28,7 @@ func TestSealOverDamagedPacks(t *testing.T) {
 	env := []string{"KAI_PARTITIONS=16", "KAI_BACKUP_URL=" + url, "KAI_BACKUP_INTERVAL=0"}
 	old := start(t, 3, env...)
 	old.loadRecords(count)
-	old.mustKai("backup", "create", "--url", url, "--admin", old.nodes[0].admin())
+	old.MustKai("backup", "create", "--url", url, "--admin", old.Nodes[0].Admin())
 	packs, err := filepath.Glob(filepath.Join(dir, "packs", "*", "*.kp"))
 	if err != nil || len(packs) == 0 {
 		t.Fatal(packs, err)
@@ -44,9 +46,9 @@ func TestSealOverDamagedPacks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	old.mustKai("backup", "seal", "--url", url, "--admin", old.nodes[0].admin(), "--confirm", "e2e")
+	old.MustKai("backup", "seal", "--url", url, "--admin", old.Nodes[0].Admin(), "--confirm", "e2e")
 	old.destroy()
-	old.mustKai("backup", "verify", "--read-data", "--url", url)
+	old.MustKai("backup", "verify", "--read-data", "--url", url)
 	start(t, 3, env...).checkRecords(count)
 }
 
@@ -57,7 +59,7 @@ func TestRestoreMissingAndRecordCounts(t *testing.T) {
 	c := start(t, 3, "KAI_PARTITIONS=16", "KAI_BACKUP_URL="+url, "KAI_BACKUP_INTERVAL=0", "KAI_FLUSH_ALL=true")
 	c.fill(0, "gone", 30)
 	c.flushAll(0) // leaves tombstones and an internal record
-	keys, cl, admin := c.fill(0, "user", live), c.client(1), "--admin="+c.nodes[0].admin()
+	keys, cl, admin := c.fill(0, "user", live), c.Client(1), "--admin="+c.Nodes[0].Admin()
 	type counts struct{ Records, Restored, Newer, Compared int }
 	expect := func(want counts, args ...string) {
 		t.Helper()
@@ -77,17 +79,17 @@ func TestRestoreMissingAndRecordCounts(t *testing.T) {
 	}
 
 	for _, key := range keys[:lost] {
-		must(t, cl, "DELETED", command{verb: "delete", key: key})
+		must(t, cl, "DELETED", rig.Command{Verb: "delete", Key: key})
 	}
-	must(t, cl, "STORED", command{verb: "set", key: keys[lost], value: "updated"})
+	must(t, cl, "STORED", rig.Command{Verb: "set", Key: keys[lost], Value: "updated"})
 	expect(counts{Newer: live}, "restore", admin, "--dry-run")
 	expect(counts{Restored: live}, "restore", admin, "--dry-run", "--overwrite")
 	expect(counts{Restored: lost, Newer: live - lost}, "restore", admin, "--dry-run", "--missing")
-	must(t, cl, "END", command{verb: "get", key: keys[0]})
+	must(t, cl, "END", rig.Command{Verb: "get", Key: keys[0]})
 	expect(counts{Restored: lost, Newer: live - lost}, "restore", admin, "--missing")
 	c.holds(keys[:lost])
-	if r, _ := cl.do(command{verb: "get", key: keys[lost]}); r.value != "updated" {
-		t.Errorf("the updated key holds %q", r.value)
+	if r, _ := cl.Do(rig.Command{Verb: "get", Key: keys[lost]}); r.Value != "updated" {
+		t.Errorf("the updated key holds %q", r.Value)
 	}
 	expect(counts{}, "seal", admin, "--confirm", "e2e")
 }

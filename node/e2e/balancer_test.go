@@ -10,11 +10,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 func TestProxyProtocol(t *testing.T) {
 	c := start(t, 1, "KAI_PARTITIONS=16", "KAI_PROXY_PROTOCOL_FROM=127.0.0.0/8")
-	stalled, err := net.Dial("tcp", c.nodes[0].client())
+	stalled, err := net.Dial("tcp", c.Nodes[0].Client())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,11 +31,11 @@ func TestProxyProtocol(t *testing.T) {
 		}
 	}
 	for _, client := range []string{"203.0.113.7:999", "198.51.100.9:1000"} { // each was refused something
-		if !strings.Contains(c.nodes[0].logged(), client) {
+		if !strings.Contains(c.Nodes[0].Logged(), client) {
 			t.Errorf("the log does not name the client %s", client)
 		}
 	}
-	check, err := net.Dial("tcp", net.JoinHostPort(c.nodes[0].ip, "11214"))
+	check, err := net.Dial("tcp", net.JoinHostPort(c.Nodes[0].IP, "11214"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,13 +51,13 @@ func TestProxyProtocol(t *testing.T) {
 
 func TestAutoDiscovery(t *testing.T) {
 	c := start(t, 4, "KAI_PARTITIONS=16")
-	await := func(via int, nodes []*node) (version int) {
+	await := func(via int, nodes []*rig.Node) (version int) {
 		t.Helper()
 		var want []string
 		for _, n := range nodes {
-			want = append(want, n.ip+"|"+n.ip+"|11211")
+			want = append(want, n.IP+"|"+n.IP+"|11211")
 		}
-		eventually(t, slow, "config get cluster lists the serving nodes", func() (err error) {
+		rig.Eventually(t, rig.Slow, "config get cluster lists the serving nodes", func() (err error) {
 			lines := strings.Split(c.ask(via, "config get cluster", "END\r\n"), "\n")
 			if got := slices.Sorted(strings.FieldsSeq(lines[2])); !slices.Equal(got, want) {
 				return fmt.Errorf("got %v, want %v", got, want)
@@ -65,14 +67,14 @@ func TestAutoDiscovery(t *testing.T) {
 		})
 		return version
 	}
-	before := await(0, c.nodes)
-	eventually(t, slow, "every node knows who can take its partitions", func() error { return c.balanced(3 * 16) })
-	c.leave(c.nodes[3], slow)
-	if after := await(0, c.nodes[:3]); after <= before {
+	before := await(0, c.Nodes)
+	rig.Eventually(t, rig.Slow, "every node knows who can take its partitions", func() error { return c.Balanced(3 * 16) })
+	c.leave(c.Nodes[3], rig.Slow)
+	if after := await(0, c.Nodes[:3]); after <= before {
 		t.Errorf("the version went from %d to %d", before, after)
 	}
-	eventually(t, slow, "all nodes give the list one version", func() error {
-		versions := []int{await(0, c.nodes[:3]), await(1, c.nodes[:3]), await(2, c.nodes[:3])}
+	rig.Eventually(t, rig.Slow, "all nodes give the list one version", func() error {
+		versions := []int{await(0, c.Nodes[:3]), await(1, c.Nodes[:3]), await(2, c.Nodes[:3])}
 		if slices.Min(versions) != slices.Max(versions) {
 			return fmt.Errorf("the versions are %v", versions)
 		}

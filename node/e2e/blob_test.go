@@ -8,47 +8,49 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestLargeValuesAcrossUpgrade checks that large values go to blob files only once all nodes are upgraded. Until then
 // a node can be rolled back; afterwards the released build refuses its directory and leaves it intact.
 func TestLargeValuesAcrossUpgrade(t *testing.T) {
-	released := older(t, firstRelease)
+	released := rig.Older(t, rig.FirstRelease)
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_DRAIN_TIMEOUT=0s")
-	for _, n := range c.nodes {
-		n.bin = released
+	for _, n := range c.Nodes {
+		n.Bin = released
 	}
 	c.found()
-	first := c.nodes[0]
+	first := c.Nodes[0]
 	values := map[string]string{}
 	write := func(prefix, fill string) {
 		t.Helper()
-		cl := c.client(0)
+		cl := c.Client(0)
 		for _, size := range []int{10_000, 100_000, 1_000_000} {
 			key := fmt.Sprint(prefix, size)
 			values[key] = strings.Repeat(fill, size)
-			must(t, cl, "STORED", command{verb: "set", key: key, value: values[key]})
+			must(t, cl, "STORED", rig.Command{Verb: "set", Key: key, Value: values[key]})
 		}
 	}
-	stop := func(n *node) { // which writes the overlay to the table
+	stop := func(n *rig.Node) { // which writes the overlay to the table
 		t.Helper()
-		if err := n.stop(); err != nil {
+		if err := n.Stop(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	resume := func(n *node, bin string) {
+	resume := func(n *rig.Node, bin string) {
 		t.Helper()
-		n.bin = bin
-		c.mustStart(n)
-		c.mustServe()
-		cl := c.client(0)
+		n.Bin = bin
+		c.MustStart(n)
+		c.MustServe()
+		cl := c.Client(0)
 		for key, want := range values {
-			if r, _ := cl.do(command{verb: "get", key: key}); r.value != want {
-				t.Fatalf("%s: %d bytes, %s %s", key, len(r.value), r.word, r.why)
+			if r, _ := cl.Do(rig.Command{Verb: "get", Key: key}); r.Value != want {
+				t.Fatalf("%s: %d bytes, %s %s", key, len(r.Value), r.Word, r.Why)
 			}
 		}
 	}
-	change := func(n *node, bin string) {
+	change := func(n *rig.Node, bin string) {
 		t.Helper()
 		stop(n)
 		resume(n, bin)
@@ -59,36 +61,36 @@ func TestLargeValuesAcrossUpgrade(t *testing.T) {
 	change(first, "")
 	write("mixed-", "c")
 	change(first, released)
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		change(n, "")
 	}
-	eventually(t, slow, "the cluster is upgraded", func() error {
-		if !strings.Contains(first.logged(), "all nodes are upgraded") {
+	rig.Eventually(t, rig.Slow, "the cluster is upgraded", func() error {
+		if !strings.Contains(first.Logged(), "all nodes are upgraded") {
 			return errors.New("not logged")
 		}
 		return nil
 	})
 	write("replaced-", "d")
 	stop(first)
-	if files, _ := filepath.Glob(filepath.Join(first.data, "blobs", "*.blob")); len(files) == 0 {
+	if files, _ := filepath.Glob(filepath.Join(first.Data, "blobs", "*.blob")); len(files) == 0 {
 		t.Fatal("there is no blob file")
 	}
 
-	first.bin = released
-	if err := first.start(); err != nil {
+	first.Bin = released
+	if err := first.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "the released build exits", func() error {
-		if _, ok := first.running(); ok {
+	rig.Eventually(t, rig.Slow, "the released build exits", func() error {
+		if _, ok := first.Running(); ok {
 			return errors.New("it runs")
 		}
 		return nil
 	})
-	if said := first.tail(3); !strings.Contains(said, "read sstate: json: cannot unmarshal number") {
+	if said := first.Tail(3); !strings.Contains(said, "read sstate: json: cannot unmarshal number") {
 		t.Errorf("the released build does not refuse as documented: %s", said)
 	}
-	first.kill()
+	first.Kill()
 	resume(first, "")
-	first.kill()
+	first.Kill()
 	resume(first, "")
 }

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 
+	"kai/node/internal/test/rig"
 	"kai/node/internal/test/securetest"
 )
 
@@ -52,7 +53,7 @@ func readBundle(t *testing.T, path string) map[string]string {
 
 // TestBundle plants secrets, keys and values in a protected cluster, and finds none of them in its bundles.
 func TestBundle(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	planted := map[string]string{}
 	plant := func(name, text string) string {
 		planted[name], planted[name+" in hexadecimal"] = text, hex.EncodeToString([]byte(text))
@@ -80,7 +81,7 @@ func TestBundle(t *testing.T) {
 		"KAI_ADMIN_TOKEN="+secret("admin token"), "KAI_ADMIN_READ_TOKEN="+secret("read token"),
 		"OTEL_EXPORTER_OTLP_HEADERS=authorization="+plant("collector token", rand.Text()))
 	c.found()
-	env := c.nodes[0].ownEnvironment()
+	env := ownEnvironment(c.Nodes[0])
 	key, value := plant("key", rand.Text()), plant("value", rand.Text())
 	use := func() { // in an outage these fail, which leaves other traces
 		for _, command := range []string{"set " + key + " " + value, "set " + key + " " + value + " --ttl 1h",
@@ -115,7 +116,7 @@ func TestBundle(t *testing.T) {
 		}
 	}
 	check("healthy.tar.gz", "from 3 of 3 nodes", 3)
-	c.nodes[1].kill()
-	c.nodes[2].kill()
+	c.Nodes[1].Kill()
+	c.Nodes[2].Kill()
 	check("outage.tar.gz", "from 1 of 3 nodes", 1)
 }

@@ -12,17 +12,19 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // churnBytes is how large the values are that come and go.
 const churnBytes = 1000
 
 // churnAll stores values under the keys of a round, and deletes them.
-func (c *client) churnAll(round int, batch []int) error {
-	if err := c.nc.SetDeadline(time.Now().Add(5 * patience)); err != nil {
+func churnAll(c *rig.Client, round int, batch []int) error {
+	if err := c.Conn.SetDeadline(time.Now().Add(5 * rig.Patience)); err != nil {
 		return err
 	}
-	out := bufio.NewWriter(c.nc)
+	out := bufio.NewWriter(c.Conn)
 	value := strings.Repeat("c", churnBytes)
 	for _, i := range batch {
 		fmt.Fprintf(out, "set churn-%d-%d 0 0 %d\r\n%s\r\n", round, i, churnBytes, value)
@@ -35,7 +37,7 @@ func (c *client) churnAll(round int, batch []int) error {
 	}
 	var failed error
 	for range 2 * len(batch) {
-		line, err := c.line()
+		line, err := c.Line()
 		if err != nil {
 			return err
 		}
@@ -48,8 +50,8 @@ func (c *client) churnAll(round int, batch []int) error {
 
 // purged is how many dead records the cluster has forgotten.
 func (c *cluster) purged() (sum int64, err error) {
-	for _, n := range c.live() {
-		v, err := n.metric("kai_repair_purged_total")
+	for _, n := range c.Live() {
+		v, err := n.Metric("kai_repair_purged_total")
 		if err != nil {
 			return 0, err
 		}
@@ -69,11 +71,11 @@ func TestChurn(t *testing.T) {
 	const kept = 10_000
 	c.loadRecords(kept)
 	churn := func(round int) {
-		c.shareOut(keys, func(cl *client, batch []int) error { return cl.churnAll(round, batch) })
+		c.shareOut(keys, func(cl *rig.Client, batch []int) error { return churnAll(cl, round, batch) })
 	}
 	forgotten := func(want int) {
 		began := time.Now()
-		eventually(t, 3*slow, "all that was deleted is forgotten", func() error {
+		rig.Eventually(t, 3*rig.Slow, "all that was deleted is forgotten", func() error {
 			n, err := c.purged()
 			if err == nil && n < int64(want) {
 				err = fmt.Errorf("%d of %d", n, want)
@@ -83,8 +85,8 @@ func TestChurn(t *testing.T) {
 		t.Logf("%d deleted records forgotten after %.0f s", want, time.Since(began).Seconds())
 	}
 	size := func() (sum int64) {
-		for _, n := range c.live() {
-			sum += diskUse(t, n.data)
+		for _, n := range c.Live() {
+			sum += diskUse(t, n.Data)
 		}
 		return sum
 	}
@@ -102,11 +104,11 @@ func TestChurn(t *testing.T) {
 		t.Errorf("the disks hold %d bytes, at most %d wanted", after, limit)
 	}
 	since := c.passes()
-	eventually(t, 2*slow, "nothing differs", func() error { return c.alike(since) })
+	rig.Eventually(t, 2*rig.Slow, "nothing differs", func() error { return c.alike(since) })
 	c.checkRecords(kept)
-	cl := c.client(1)
+	cl := c.Client(1)
 	for i := 0; i < keys; i += keys / 100 {
-		must(t, cl, "END", command{verb: "get", key: fmt.Sprintf("churn-0-%d", i)})
+		must(t, cl, "END", rig.Command{Verb: "get", Key: fmt.Sprintf("churn-0-%d", i)})
 	}
 }
 

@@ -16,26 +16,16 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/test/rig"
 	"kai/node/internal/test/securetest"
 )
 
-// replaceFile changes a file in one step, as an operator should.
-func replaceFile(t *testing.T, path, text string) {
+func startAlone(t *testing.T, n *rig.Node, settings ...string) {
 	t.Helper()
-	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
+	if err := n.Start(settings...); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(path+".new", path); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func startAlone(t *testing.T, n *node, settings ...string) {
-	t.Helper()
-	if err := n.start(settings...); err != nil {
-		t.Fatal(err)
-	}
-	if err := n.awaitReady(slow); err != nil {
+	if err := n.AwaitReady(rig.Slow); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -46,9 +36,9 @@ type tlsSession struct {
 	replies *bufio.Reader
 }
 
-func dialThroughBalancer(t *testing.T, n *node, config *tls.Config) tlsSession {
+func dialThroughBalancer(t *testing.T, n *rig.Node, config *tls.Config) tlsSession {
 	t.Helper()
-	nc, err := net.Dial("tcp", n.client())
+	nc, err := net.Dial("tcp", n.Client())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +50,7 @@ func dialThroughBalancer(t *testing.T, n *node, config *tls.Config) tlsSession {
 
 // ask reports an error unless the first line of the reply, or the failure of the connection, contains want.
 func (s tlsSession) ask(request, want string) error {
-	s.SetDeadline(time.Now().Add(slow))
+	s.SetDeadline(time.Now().Add(rig.Slow))
 	fmt.Fprintf(s, "%s\r\n", request)
 	if line, err := s.replies.ReadString('\n'); !strings.Contains(fmt.Sprint(line, err), want) {
 		return fmt.Errorf("got %q, %v; want %q", line, err, want)
@@ -77,9 +67,9 @@ func (s tlsSession) logIn(token, want string) error {
 func TestClientCredentials(t *testing.T) {
 	c := prepare(t, 1, "KAI_PARTITIONS=16", "KAI_PROXY_PROTOCOL_FROM=127.0.0.0/8", "KAI_LOG_LEVEL=debug",
 		"KAI_TRACE_RATIO=1")
-	n, ca := c.nodes[0], securetest.NewCA(t)
-	cert, users := ca.Issue(t, n.ip), filepath.Join(t.TempDir(), "users")
-	replaceFile(t, users, "app:hunter-old\n")
+	n, ca := c.Nodes[0], securetest.NewCA(t)
+	cert, users := ca.Issue(t, n.IP), filepath.Join(t.TempDir(), "users")
+	rig.ReplaceFile(t, users, "app:hunter-old\n")
 	startAlone(t, n, "KAI_AUTH_FILE="+users, "KAI_TLS_CERT_FILE="+cert.CertFile, "KAI_TLS_KEY_FILE="+cert.KeyFile,
 		"KAI_TLS_CLIENT_CA_FILE="+ca.CertFile)
 	must := func(err error) {
@@ -89,10 +79,10 @@ func TestClientCredentials(t *testing.T) {
 		}
 	}
 	connect := func(certs ...tls.Certificate) tlsSession {
-		return dialThroughBalancer(t, n, &tls.Config{RootCAs: ca.Pool(), ServerName: n.ip, Certificates: certs})
+		return dialThroughBalancer(t, n, &tls.Config{RootCAs: ca.Pool(), ServerName: n.IP, Certificates: certs})
 	}
 	page := func(path string) string {
-		r, err := http.Get("http://" + n.admin() + path)
+		r, err := http.Get("http://" + n.Admin() + path)
 		must(err)
 		defer r.Body.Close()
 		body, _ := io.ReadAll(r.Body)
@@ -100,7 +90,7 @@ func TestClientCredentials(t *testing.T) {
 	}
 	shows := func(path, want string) {
 		t.Helper()
-		eventually(t, slow, path+" shows "+want, func() error {
+		rig.Eventually(t, rig.Slow, path+" shows "+want, func() error {
 			if !strings.Contains(page(path), want) {
 				return fs.ErrNotExist
 			}
@@ -108,7 +98,7 @@ func TestClientCredentials(t *testing.T) {
 		})
 	}
 
-	stalled, err := net.Dial("tcp", n.client())
+	stalled, err := net.Dial("tcp", n.Client())
 	must(err)
 	defer stalled.Close()
 	fmt.Fprint(stalled, "\x16\x03\x01")
@@ -124,15 +114,15 @@ func TestClientCredentials(t *testing.T) {
 	must(open.ask("ms a 1\r\n1", "HD"))
 	shows("/metrics", `kai_client_connections{auth="password",transport="mtls"} 1`)
 
-	replaceFile(t, users, "app:hunter-new\nreadonly app\n")
-	replaceFile(t, cert.CertFile, "broken")
+	rig.ReplaceFile(t, users, "app:hunter-new\nreadonly app\n")
+	rig.ReplaceFile(t, cert.CertFile, "broken")
 	shows("/api/status", "KAI_AUTH_FILE: line 2")
 	shows("/metrics", `kai_file_reload_failing{variable="KAI_TLS_CERT_FILE"} 1`)
 	must(connect(right).logIn("app hunter-old", "STORED"))
 
-	renewed := ca.Issue(t, n.ip)
+	renewed := ca.Issue(t, n.IP)
 	renewed.CopyTo(t, cert)
-	replaceFile(t, users, "app:hunter-old\napp:hunter-new\nread-only app\n")
+	rig.ReplaceFile(t, users, "app:hunter-old\napp:hunter-new\nread-only app\n")
 	shows("/metrics", `kai_file_reload_failing{variable="KAI_TLS_CERT_FILE"} 0`)
 	shows("/metrics", `kai_file_reload_failing{variable="KAI_AUTH_FILE"} 0`)
 	must(open.ask("md a", "CLIENT_ERROR access denied"))
@@ -141,17 +131,17 @@ func TestClientCredentials(t *testing.T) {
 	if !fresh.ConnectionState().PeerCertificates[0].Equal(renewed.TLS.Leaf) {
 		t.Error("a new connection got the old certificate")
 	}
-	replaceFile(t, users, "app:hunter-new\n")
-	eventually(t, slow, "the old password ends its connection", func() error { return open.ask("mn", "has been removed") })
+	rig.ReplaceFile(t, users, "app:hunter-new\n")
+	rig.Eventually(t, rig.Slow, "the old password ends its connection", func() error { return open.ask("mn", "has been removed") })
 	must(fresh.ask("md a", "HD"))
 
 	shown := page("/api/status") + page("/api/config") + page("/api/requests") + page("/metrics")
-	must(n.stop())
-	log := n.logged()
+	must(n.Stop())
+	log := n.Logged()
 	if !strings.Contains(log, "203.0.113.7:999") || !strings.Contains(log, "cannot reload a file") {
 		t.Error("the log lacks the client's address or the broken file")
 	}
-	must(filepath.WalkDir(n.data, func(path string, entry fs.DirEntry, err error) error {
+	must(filepath.WalkDir(n.Data, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}

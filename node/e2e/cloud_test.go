@@ -16,15 +16,16 @@ import (
 	"time"
 
 	"kai/discovery/cloudtest"
+	"kai/node/internal/test/rig"
 )
 
 // launch starts a node as an instance of a cloud's group.
-func (c *cluster) launch(cloud *cloudtest.AWS, n *node, zones, env []string) {
-	c.t.Helper()
-	i := slices.Index(c.nodes, n)
-	n.env = append(slices.Clone(env), cloud.Launch("i-"+n.name, n.ip, zones[i%len(zones)])...)
-	if err := n.start(); err != nil {
-		c.t.Fatal(err)
+func (c *cluster) launch(cloud *cloudtest.AWS, n *rig.Node, zones, env []string) {
+	c.T.Helper()
+	i := slices.Index(c.Nodes, n)
+	n.Env = append(slices.Clone(env), cloud.Launch("i-"+n.Name, n.IP, zones[i%len(zones)])...)
+	if err := n.Start(); err != nil {
+		c.T.Fatal(err)
 	}
 }
 
@@ -46,14 +47,14 @@ func TestFoundedByGroup(t *testing.T) {
 				}
 				c := prepare(t, 5)
 				began := time.Now()
-				for _, n := range c.nodes {
+				for _, n := range c.Nodes {
 					c.launch(cloud, n, []string{"a", "b", "c"}, env)
 				}
-				c.mustBeReady()
+				c.MustBeReady()
 				t.Logf("ready after %.1f s", time.Since(began).Seconds())
 				ids := map[string]bool{}
-				for _, n := range c.nodes {
-					st, err := n.status()
+				for _, n := range c.Nodes {
+					st, err := n.Status()
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -74,16 +75,16 @@ func TestAutoscaling(t *testing.T) { autoscaling(t, prepare(t, 5), "127.0.0.1") 
 
 // TestAutoscalingContainers is TestAutoscaling with containers for instances.
 func TestAutoscalingContainers(t *testing.T) {
-	b := boxes(t)
+	b := rig.Boxes(t)
 	c := prepare(t, 5)
-	b.into(c)
-	autoscaling(t, c, b.host())
+	b.Into(c.Cluster)
+	autoscaling(t, c, b.Host())
 }
 
 // autoscaling has a cloud at an address of this machine that the nodes reach.
 func autoscaling(t *testing.T, c *cluster, host string) {
 	const partitions = 64
-	s := seed(t)
+	s := rig.Seed(t)
 	cloud := cloudtest.NewAWSAt(host)
 	defer cloud.Close()
 	f := &fleet{
@@ -92,12 +93,12 @@ func autoscaling(t *testing.T, c *cluster, host string) {
 	}
 	addrs := f.balance(26)
 	began := time.Now()
-	for _, n := range f.nodes {
+	for _, n := range f.Nodes {
 		f.launch(cloud, n, f.zones, f.env)
 	}
-	f.mustBeReady()
+	f.MustBeReady()
 	t.Logf("five nodes found each other by their group: ready after %.1f s", time.Since(began).Seconds())
-	st, err := f.nodes[0].status()
+	st, err := f.Nodes[0].Status()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,33 +110,33 @@ func autoscaling(t *testing.T, c *cluster, host string) {
 		t.Errorf("%d nodes in zones %v", len(st.Nodes), spread)
 	}
 	if len(addrs) == 0 {
-		addrs = []string{f.nodes[0].client(), f.nodes[1].client()}
+		addrs = []string{f.Nodes[0].Client(), f.Nodes[1].Client()}
 	}
-	eventually(t, slow, "clients are served", func() error { // the load balancer has seen who is ready
-		cl, err := dial(addrs[0])
+	rig.Eventually(t, rig.Slow, "clients are served", func() error { // the load balancer has seen who is ready
+		cl, err := rig.Dial(addrs[0])
 		if err != nil {
 			return err
 		}
-		defer cl.close()
-		if r, _ := cl.do(command{verb: "get", key: "nobody"}); r.word != "END" {
-			return fmt.Errorf("get: %s%s", r.word, r.why)
+		defer cl.Close()
+		if r, _ := cl.Do(rig.Command{Verb: "get", Key: "nobody"}); r.Word != "END" {
+			return fmt.Errorf("get: %s%s", r.Word, r.Why)
 		}
 		return nil
 	})
 	l := f.loadAt(s, addrs...)
 
 	f.grow("from 5 to 8", 3)
-	f.scaleIn("from 8 to 4", f.nodes[2:6]...)
+	f.scaleIn("from 8 to 4", f.Nodes[2:6]...)
 	f.grow("from 4 to 6", 2)
-	spot := f.live()[2:4]
+	spot := f.Live()[2:4]
 	for _, n := range spot {
-		cloud.Interrupt("i-"+n.name, time.Now().Add(2*time.Minute))
+		cloud.Interrupt("i-"+n.Name, time.Now().Add(2*time.Minute))
 	}
 	f.ends("two spot interruptions at once", false, spot...)
 
-	killed := f.live()[3]
-	killed.kill()
-	cloud.Terminate("i-" + killed.name)
+	killed := f.Live()[3]
+	killed.Kill()
+	cloud.Terminate("i-" + killed.Name)
 	died := time.Now()
 	f.settle("one that was killed without notice is not missed")
 	t.Logf("one killed without notice: the others hold everything after %.1f s", time.Since(died).Seconds())
@@ -147,10 +148,10 @@ func autoscaling(t *testing.T, c *cluster, host string) {
 		outage = 5 * time.Minute
 	}
 	cloud.Outage(true)
-	late := f.add()
+	late := f.Add()
 	f.launch(cloud, late, f.zones, f.env)
 	time.Sleep(outage)
-	if ready, _ := late.readyz(); ready {
+	if ready, _ := late.Readyz(); ready {
 		t.Error("a new node is ready that can know nobody")
 	}
 	f.settle("the others hold everything while the API is out")
@@ -159,7 +160,7 @@ func autoscaling(t *testing.T, c *cluster, host string) {
 	f.arrived(late)
 	t.Logf("an outage of %s: the late one has its share %.1f s after its end", outage, time.Since(began).Seconds())
 
-	for i, old := range f.live() {
+	for i, old := range f.Live() {
 		what := fmt.Sprintf("instance refresh, %d", i+1)
 		f.grow(what, 1)
 		f.scaleIn(what, old)
@@ -179,33 +180,33 @@ type fleet struct {
 }
 
 // settled: with three replicas in three zones shares depend on the zones; what counts is that those who are there hold everything.
-func (f *fleet) settled() error { return holdAll(f.live(), f.partitions) }
+func (f *fleet) settled() error { return holdAll(f.Live(), f.partitions) }
 
 // holdAll reports why these nodes do not hold three replicas of each partition, or why not all that are ready say so.
-func holdAll(nodes []*node, partitions int) error {
+func holdAll(nodes []*rig.Node, partitions int) error {
 	running := map[string]bool{}
 	for _, n := range nodes {
-		running[n.admin()] = true
+		running[n.Admin()] = true
 	}
 	ready := 0
 	for _, n := range nodes {
-		if ok, _ := n.readyz(); !ok {
+		if ok, _ := n.Readyz(); !ok {
 			continue // it has not joined
 		}
 		ready++
-		st, err := n.status()
+		st, err := n.Status()
 		if err != nil {
 			return err
 		}
 		held := 0
 		for _, o := range st.Nodes {
 			if o.Partitions > 0 && !running[o.AdminAddr] {
-				return fmt.Errorf("node %s: %+v", n.name, o)
+				return fmt.Errorf("node %s: %+v", n.Name, o)
 			}
 			held += o.Partitions
 		}
 		if st.Moving > 0 || held != 3*partitions {
-			return fmt.Errorf("node %s: %d partitions move, %d replicas are held", n.name, st.Moving, held)
+			return fmt.Errorf("node %s: %d partitions move, %d replicas are held", n.Name, st.Moving, held)
 		}
 	}
 	if ready < 3 {
@@ -215,37 +216,37 @@ func holdAll(nodes []*node, partitions int) error {
 }
 
 func (f *fleet) settle(what string) {
-	f.t.Helper()
-	eventually(f.t, 2*slow, what, f.settled)
+	f.T.Helper()
+	rig.Eventually(f.T, 2*rig.Slow, what, f.settled)
 }
 
 // grow has the group launch instances at the same moment, and waits until they have their share.
 func (f *fleet) grow(what string, by int) {
-	f.t.Helper()
+	f.T.Helper()
 	began := time.Now()
-	var fresh []*node
+	var fresh []*rig.Node
 	for range by {
-		n := f.add()
+		n := f.Add()
 		f.launch(f.cloud, n, f.zones, f.env)
 		fresh = append(fresh, n)
 	}
 	f.arrived(fresh...)
-	f.t.Logf("%s: launched, ready and balanced after %.1f s", what, time.Since(began).Seconds())
+	f.T.Logf("%s: launched, ready and balanced after %.1f s", what, time.Since(began).Seconds())
 }
 
-func (f *fleet) arrived(nodes ...*node) {
-	f.t.Helper()
+func (f *fleet) arrived(nodes ...*rig.Node) {
+	f.T.Helper()
 	for _, n := range nodes {
-		if err := n.awaitReady(slow); err != nil {
-			f.t.Fatal(err)
+		if err := n.AwaitReady(rig.Slow); err != nil {
+			f.T.Fatal(err)
 		}
 	}
 	for _, n := range nodes {
-		eventually(f.t, 2*slow, "node "+n.name+" has its share", func() error {
-			own, err := n.own()
+		rig.Eventually(f.T, 2*rig.Slow, "node "+n.Name+" has its share", func() error {
+			own, err := n.Own()
 			if err == nil && own.Partitions == 0 {
-				ring, err := f.kai("ring", "--admin", f.live()[0].admin())
-				plan, err2 := f.kai("ring", "plan", "--admin", f.live()[0].admin())
+				ring, err := f.Kai("ring", "--admin", f.Live()[0].Admin())
+				plan, err2 := f.Kai("ring", "plan", "--admin", f.Live()[0].Admin())
 				return fmt.Errorf("it holds nothing (%v)\n%s\n%s", errors.Join(err, err2), ring, plan)
 			}
 			return err
@@ -255,38 +256,38 @@ func (f *fleet) arrived(nodes ...*node) {
 }
 
 // scaleIn has the group end instances, all at once.
-func (f *fleet) scaleIn(what string, nodes ...*node) {
-	f.t.Helper()
+func (f *fleet) scaleIn(what string, nodes ...*rig.Node) {
+	f.T.Helper()
 	for _, n := range nodes {
-		f.cloud.ScaleIn("i-" + n.name)
+		f.cloud.ScaleIn("i-" + n.Name)
 	}
 	f.ends(what, true, nodes...)
 }
 
 // ends waits until nodes have handed over and ended by themselves; hooked, the group has heard of it.
-func (f *fleet) ends(what string, hooked bool, nodes ...*node) {
-	f.t.Helper()
+func (f *fleet) ends(what string, hooked bool, nodes ...*rig.Node) {
+	f.T.Helper()
 	notice := time.Now()
 	for _, n := range nodes {
-		eventually(f.t, 2*slow, "node "+n.name+" ends", func() error {
-			if _, ok := n.running(); ok {
+		rig.Eventually(f.T, 2*rig.Slow, "node "+n.Name+" ends", func() error {
+			if _, ok := n.Running(); ok {
 				return errors.New("it runs")
 			}
 			return nil
 		})
-		if err := n.end(0, time.Second); err != nil {
-			f.t.Errorf("node %s: %v", n.name, err)
+		if err := n.End(0, time.Second); err != nil {
+			f.T.Errorf("node %s: %v", n.Name, err)
 		}
-		if !strings.Contains(n.logged(), `"msg":"drained"`) {
-			f.t.Errorf("node %s has not handed over", n.name)
+		if !strings.Contains(n.Logged(), `"msg":"drained"`) {
+			f.T.Errorf("node %s has not handed over", n.Name)
 		}
-		f.t.Logf("%s: node %s gone %.1f s after the notice", what, n.name, time.Since(notice).Seconds())
+		f.T.Logf("%s: node %s gone %.1f s after the notice", what, n.Name, time.Since(notice).Seconds())
 	}
 	for _, n := range nodes {
-		if beats, completed := f.cloud.Lifecycle("i-" + n.name); hooked && (beats == 0 || completed.IsZero()) {
-			f.t.Errorf("node %s: %d heartbeats, completed at %s", n.name, beats, completed)
+		if beats, completed := f.cloud.Lifecycle("i-" + n.Name); hooked && (beats == 0 || completed.IsZero()) {
+			f.T.Errorf("node %s: %d heartbeats, completed at %s", n.Name, beats, completed)
 		}
-		f.cloud.Terminate("i-" + n.name)
+		f.cloud.Terminate("i-" + n.Name)
 	}
 	f.settle("the others hold everything")
 }
@@ -294,17 +295,17 @@ func (f *fleet) ends(what string, hooked bool, nodes ...*node) {
 // balance starts haproxy before as many nodes as the fleet may have in its life, and returns its address; nothing if it is not installed. It asks each
 // node twice a second whether it is ready, as a cloud's load balancer does more slowly.
 func (f *fleet) balance(most int) []string {
-	f.t.Helper()
+	f.T.Helper()
 	haproxy, err := exec.LookPath("haproxy")
 	if err != nil {
-		f.t.Log("haproxy is not installed: clients connect to nodes that stay, without a load balancer")
+		f.T.Log("haproxy is not installed: clients connect to nodes that stay, without a load balancer")
 		return nil
 	}
-	first := f.nodes[0]
-	net := first.ip[:strings.LastIndex(first.ip, ".")]
+	first := f.Nodes[0]
+	net := first.IP[:strings.LastIndex(first.IP, ".")]
 	addr := net + ".200:11211"
-	if first.box != nil {
-		addr = first.box.host() + ":11211"
+	if first.Box != nil {
+		addr = first.Box.Host() + ":11211"
 	}
 	config := fmt.Sprintf(`defaults
   mode tcp
@@ -320,26 +321,26 @@ listen kai
   option httpchk GET /readyz
   http-check expect status 200
   default-server check port %s inter 500ms fastinter 200ms fall 2 rise 2
-`, addr, first.admin()[strings.LastIndex(first.admin(), ":")+1:])
+`, addr, first.Admin()[strings.LastIndex(first.Admin(), ":")+1:])
 	for i := range most {
 		config += fmt.Sprintf("  server n%d %s.%d:11211\n", i+1, net, i+1)
 	}
-	file := filepath.Join(f.dir, "haproxy.cfg")
+	file := filepath.Join(f.Dir, "haproxy.cfg")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
 	var said bytes.Buffer // which nodes it takes for up and down, and why
 	cmd := exec.Command(haproxy, "-db", "-f", file)
 	cmd.Stderr = &said
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
-	f.t.Cleanup(func() {
+	f.T.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
-		if f.t.Failed() {
-			f.t.Logf("---- log of haproxy\n%s", said.String())
+		if f.T.Failed() {
+			f.T.Logf("---- log of haproxy\n%s", said.String())
 		}
 	})
 	return []string{addr}

@@ -11,16 +11,18 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // converse sends request to n on a new connection and returns all replies, or the error.
-func converse(n *node, request string) string {
-	nc, err := net.Dial("tcp", n.client())
+func converse(n *rig.Node, request string) string {
+	nc, err := net.Dial("tcp", n.Client())
 	if err != nil {
 		return err.Error()
 	}
 	defer nc.Close()
-	_ = nc.SetDeadline(time.Now().Add(slow))
+	_ = nc.SetDeadline(time.Now().Add(rig.Slow))
 	_, _ = io.WriteString(nc, request)
 	_ = nc.(*net.TCPConn).CloseWrite()
 	replies, _ := io.ReadAll(nc)
@@ -29,9 +31,9 @@ func converse(n *node, request string) string {
 
 // awaitUpgraded waits until every node accepts the operations that need an upgraded cluster.
 func (c *cluster) awaitUpgraded() {
-	c.t.Helper()
-	for _, n := range c.nodes {
-		eventually(c.t, slow, "node "+n.name+" knows that the cluster is upgraded", func() error {
+	c.T.Helper()
+	for _, n := range c.Nodes {
+		rig.Eventually(c.T, rig.Slow, "node "+n.Name+" knows that the cluster is upgraded", func() error {
 			if got := converse(n, "md never-written I\r\n"); got != "NF\r\n" {
 				return fmt.Errorf("got %q", got)
 			}
@@ -41,10 +43,10 @@ func (c *cluster) awaitUpgraded() {
 }
 
 // mustReply expects the replies to a request. Like decided, it waits only while n cannot decide.
-func (c *cluster) mustReply(n *node, request, want string) {
-	c.t.Helper()
+func (c *cluster) mustReply(n *rig.Node, request, want string) {
+	c.T.Helper()
 	var got string
-	eventually(c.t, slow, fmt.Sprintf("node %s decides %q", n.name, request), func() error {
+	rig.Eventually(c.T, rig.Slow, fmt.Sprintf("node %s decides %q", n.Name, request), func() error {
 		got = converse(n, request)
 		if strings.Contains(got, "(not applied)") || strings.Contains(got, "(outcome unknown)") {
 			return errors.New(got)
@@ -52,20 +54,20 @@ func (c *cluster) mustReply(n *node, request, want string) {
 		return nil
 	})
 	if got != want {
-		c.t.Fatalf("node %s answers %q with %q, want %q", n.name, request, got, want)
+		c.T.Fatalf("node %s answers %q with %q, want %q", n.Name, request, got, want)
 	}
 }
 
 // TestMetaAndBinaryAcrossUpgrade uses both protocols beside nodes of the released build, then finishes the upgrade and
 // follows a stale value through contending clients, a restore and a restart.
 func TestMetaAndBinaryAcrossUpgrade(t *testing.T) {
-	released := older(t, firstRelease)
+	released := rig.Older(t, rig.FirstRelease)
 	env := encryptedBucket(t)
 	c := prepare(t, 3, append(env, "KAI_PARTITIONS=64", "KAI_DRAIN_TIMEOUT=0s", "KAI_BACKUP_INTERVAL=0s",
 		"KAI_EXPIRATION=true", "KAI_REQUEST_TIMEOUT=10s")...)
-	c.nodes[1].bin, c.nodes[2].bin = released, released
-	c.found().mustServe()
-	first := c.nodes[0]
+	c.Nodes[1].Bin, c.Nodes[2].Bin = released, released
+	c.found().MustServe()
+	first := c.Nodes[0]
 	for i := range 20 { // nodes of both builds coordinate these keys
 		key := fmt.Sprintf("k%02d", i)
 		c.mustReply(first, "ms "+key+" 1\r\n1\r\nma "+key+" v\r\nmg "+key+" v t\r\n",
@@ -83,34 +85,34 @@ func TestMetaAndBinaryAcrossUpgrade(t *testing.T) {
 		t.Fatalf("md I in a mixed cluster: %q", got)
 	}
 
-	for _, n := range c.nodes[1:] {
-		if err := n.stop(); err != nil {
+	for _, n := range c.Nodes[1:] {
+		if err := n.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		n.bin = ""
-		c.mustStart(n)
+		n.Bin = ""
+		c.MustStart(n)
 	}
-	c.mustServe()
+	c.MustServe()
 	c.awaitUpgraded()
 	const key = "IA0KAA== b" // a space, a line break and NUL
 	c.mustReply(first, "ms IA0KAA== 1 b\r\n1\r\nmd "+key+" I\r\n", "HD\r\nHD\r\n")
 	replies := make([]string, 30)
 	var clients sync.WaitGroup
 	for i := range replies {
-		clients.Go(func() { replies[i] = converse(c.nodes[i%3], "mg "+key+"\r\n") })
+		clients.Go(func() { replies[i] = converse(c.Nodes[i%3], "mg "+key+"\r\n") })
 	}
 	clients.Wait()
 	if all := strings.Join(replies, ""); strings.Count(all, "HD X W") != 1 || strings.Count(all, "HD Z X") != 29 {
 		t.Fatalf("want one winner: %q", replies)
 	}
 
-	commandOf(t, "", env, "backup", "create", "--name", "marked", "--admin", first.admin(), "--wait", "2m")
+	commandOf(t, "", env, "backup", "create", "--name", "marked", "--admin", first.Admin(), "--wait", "2m")
 	commandOf(t, "", env, "backup", "drill", "marked")
 	c.mustReply(first, "md "+key+" q\r\nmg "+key+"\r\n", "EN\r\n")
-	commandOf(t, "", env, "backup", "restore", "marked", "--overwrite", "--admin", first.admin())
-	for _, n := range c.nodes {
-		n.kill()
+	commandOf(t, "", env, "backup", "restore", "marked", "--overwrite", "--admin", first.Admin())
+	for _, n := range c.Nodes {
+		n.Kill()
 	}
-	c.again()
-	c.mustReply(c.nodes[2], "mg "+key+" v\r\n", "VA 1 Z X\r\n1\r\n")
+	c.Again()
+	c.mustReply(c.Nodes[2], "mg "+key+" v\r\n", "VA 1 Z X\r\n1\r\n")
 }

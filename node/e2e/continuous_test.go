@@ -19,6 +19,8 @@ import (
 
 	"kai/backup/buckettest"
 	"kai/node/console"
+	"kai/node/internal/test/judge"
+	"kai/node/internal/test/rig"
 )
 
 func continuousEnv(bucket string, more ...string) []string {
@@ -26,10 +28,10 @@ func continuousEnv(bucket string, more ...string) []string {
 }
 
 // awaitRecoveryPoint returns the first recovery point after t that the node reports.
-func (c *cluster) awaitRecoveryPoint(n *node, t time.Time) (point time.Time) {
-	c.t.Helper()
-	eventually(c.t, slow, "the recovery point advances", func() error {
-		st, err := console.Client{Addr: n.admin(), HTTP: &http.Client{Timeout: slow}}.Status(c.t.Context())
+func (c *cluster) awaitRecoveryPoint(n *rig.Node, t time.Time) (point time.Time) {
+	c.T.Helper()
+	rig.Eventually(c.T, rig.Slow, "the recovery point advances", func() error {
+		st, err := console.Client{Addr: n.Admin(), HTTP: &http.Client{Timeout: rig.Slow}}.Status(c.T.Context())
 		if err != nil || st.Backup == nil || st.Backup.RecoveryPoint == nil {
 			return errors.Join(err, errors.New("there is none"))
 		}
@@ -43,20 +45,20 @@ func (c *cluster) awaitRecoveryPoint(n *node, t time.Time) (point time.Time) {
 
 // timedWrites writes new keys through every live node until stop, which returns when each was acknowledged.
 func (c *cluster) timedWrites(prefix string) (stop func() map[string]time.Time) {
-	ctx, cancel := context.WithCancel(c.t.Context())
+	ctx, cancel := context.WithCancel(c.T.Context())
 	var writers sync.WaitGroup
 	var mu sync.Mutex
 	acknowledged := map[string]time.Time{}
-	for i, n := range c.nodes {
-		if _, ok := n.running(); !ok {
+	for i, n := range c.Nodes {
+		if _, ok := n.Running(); !ok {
 			continue
 		}
-		cl := c.client(i)
+		cl := c.Client(i)
 		writers.Go(func() {
 			for k, connected := 0, true; connected && ctx.Err() == nil; k++ {
-				key := fmt.Sprintf("%s-%s-%d", prefix, n.name, k)
-				var r reply
-				if r, connected = cl.do(command{verb: "set", key: key, value: valueOf(key)}); r.word == "STORED" {
+				key := fmt.Sprintf("%s-%s-%d", prefix, n.Name, k)
+				var r rig.Reply
+				if r, connected = cl.Do(rig.Command{Verb: "set", Key: key, Value: judge.ValueOf(key)}); r.Word == "STORED" {
 					mu.Lock()
 					acknowledged[key] = time.Now()
 					mu.Unlock()
@@ -82,18 +84,18 @@ func keysBetween(acknowledged map[string]time.Time, from, to time.Time) (keys []
 }
 
 // mustHold expects the values that fill and timedWrites store, and no value for the absent keys.
-func mustHold(t *testing.T, n *node, present, absent []string) {
+func mustHold(t *testing.T, n *rig.Node, present, absent []string) {
 	t.Helper()
 	if len(present) == 0 {
 		t.Fatal("there is nothing to check")
 	}
-	eventually(t, slow, "node "+n.name+" answers", func() error {
-		found, err := n.readBack(append(present[:len(present):len(present)], absent...))
+	rig.Eventually(t, rig.Slow, "node "+n.Name+" answers", func() error {
+		found, err := n.ReadBack(append(present[:len(present):len(present)], absent...))
 		if err != nil {
 			return err
 		}
 		for _, key := range present {
-			if found[key] != valueOf(key) {
+			if found[key] != judge.ValueOf(key) {
 				t.Fatalf("%s is %q; %d of %d keys were found", key, found[key], len(found), len(present))
 			}
 		}
@@ -105,22 +107,22 @@ func mustHold(t *testing.T, n *node, present, absent []string) {
 }
 
 func (c *cluster) deleteAll(keys []string) {
-	c.t.Helper()
-	cl := c.client(0)
+	c.T.Helper()
+	cl := c.Client(0)
 	for _, key := range keys {
-		must(c.t, cl, "DELETED", command{verb: "delete", key: key})
+		must(c.T, cl, "DELETED", rig.Command{Verb: "delete", Key: key})
 	}
 }
 
 func TestContinuousBackupS3(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	const key = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
 	t.Setenv("KAI_BACKUP_KEY", key)
 	surviveTotalLoss(t, buckettest.S3(t), "KAI_BACKUP_KEY="+key)
 }
 
 func TestContinuousBackupGCS(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	surviveTotalLoss(t, buckettest.GCS(t))
 }
 
@@ -129,35 +131,35 @@ func surviveTotalLoss(t *testing.T, bucket string, env ...string) {
 	t.Setenv("KAI_CLUSTER", "e2e")
 	t.Setenv("KAI_BACKUP_URL", bucket)
 	c := start(t, 3, continuousEnv(bucket, env...)...)
-	admin := c.nodes[1].admin()
-	c.awaitRecoveryPoint(c.nodes[0], time.Time{}) // the only snapshot is empty
+	admin := c.Nodes[1].Admin()
+	c.awaitRecoveryPoint(c.Nodes[0], time.Time{}) // the only snapshot is empty
 	stop := c.timedWrites("load")
 	users, gone := c.fill(0, "user", 200), c.fill(1, "gone", 20)
 	c.deleteAll(gone)
-	c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c.awaitRecoveryPoint(c.Nodes[0], time.Now())
 
 	mistake := time.Now()
 	c.deleteAll(users)
-	must(t, c.client(2), "STORED", command{verb: "set", key: users[0], value: "later"})
-	c.awaitRecoveryPoint(c.nodes[0], time.Now())
-	if out := c.mustKai("backup", "list"); !strings.Contains(out, "restorable with --time from") {
+	must(t, c.Client(2), "STORED", rig.Command{Verb: "set", Key: users[0], Value: "later"})
+	c.awaitRecoveryPoint(c.Nodes[0], time.Now())
+	if out := c.MustKai("backup", "list"); !strings.Contains(out, "restorable with --time from") {
 		t.Error("the list shows no window")
 	}
-	c.mustKai("backup", "restore", "--admin", admin, "--time", mistake.Format(time.RFC3339Nano), "--missing")
-	mustHold(t, c.nodes[2], users[1:], gone)
+	c.MustKai("backup", "restore", "--admin", admin, "--time", mistake.Format(time.RFC3339Nano), "--missing")
+	mustHold(t, c.Nodes[2], users[1:], gone)
 	mustKeepLater := func() {
-		if found, err := c.nodes[0].readBack(users[:1]); found[users[0]] != "later" {
+		if found, err := c.Nodes[0].ReadBack(users[:1]); found[users[0]] != "later" {
 			t.Errorf("the write after the mistake was replaced: %q, %v", found, err)
 		}
 	}
 	mustKeepLater()
-	c.mustKai("backup", "verify", "--read-data")
+	c.MustKai("backup", "verify", "--read-data")
 
-	c.nodes[0].kill() // a coordinator crashes, and its journal with it
-	c.awaitRecoveryPoint(c.nodes[1], time.Now())
-	c.mustStart(c.nodes[0])
-	c.nodes[1].kill() // now the restarted node must be scanned
-	point := c.awaitRecoveryPoint(c.nodes[2], time.Now())
+	c.Nodes[0].Kill() // a coordinator crashes, and its journal with it
+	c.awaitRecoveryPoint(c.Nodes[1], time.Now())
+	c.MustStart(c.Nodes[0])
+	c.Nodes[1].Kill() // now the restarted node must be scanned
+	point := c.awaitRecoveryPoint(c.Nodes[2], time.Now())
 	c.destroy()
 	before := keysBetween(stop(), time.Time{}, point)
 	t.Logf("%d writes were acknowledged before the recovery point", len(before))
@@ -169,22 +171,22 @@ func surviveTotalLoss(t *testing.T, bucket string, env ...string) {
 	if c.backupJSON(&drill, "drill"); drill.Compared < len(before) || drill.Log.Records == 0 {
 		t.Errorf("the drill does not cover the log: %+v", drill)
 	}
-	c.mustKai("backup", "seal", "--lost", "--confirm", "e2e", "--wait", "0s")
+	c.MustKai("backup", "seal", "--lost", "--confirm", "e2e", "--wait", "0s")
 	c = start(t, 2, continuousEnv(bucket, append(env, "KAI_PARTITIONS=32")...)...)
-	mustHold(t, c.nodes[1], append(before, users[1:]...), gone)
+	mustHold(t, c.Nodes[1], append(before, users[1:]...), gone)
 	mustKeepLater()
 
 	// The next generation is protected too, and earlier times stay restorable.
 	next := c.fill(0, "next", 50)
 	c.deleteAll(users[1:100])
-	c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c.awaitRecoveryPoint(c.Nodes[0], time.Now())
 	c.destroy()
 	c = start(t, 1, "KAI_PARTITIONS=4")
-	c.mustKai("backup", "restore", "--admin", c.nodes[0].admin(), "--time", "latest")
-	mustHold(t, c.nodes[0], append(next, users[100:]...), users[1:100])
-	c.mustKai("backup", "restore", "--admin", c.nodes[0].admin(), "--time", mistake.Format(time.RFC3339Nano),
+	c.MustKai("backup", "restore", "--admin", c.Nodes[0].Admin(), "--time", "latest")
+	mustHold(t, c.Nodes[0], append(next, users[100:]...), users[1:100])
+	c.MustKai("backup", "restore", "--admin", c.Nodes[0].Admin(), "--time", mistake.Format(time.RFC3339Nano),
 		"--key", users[0], "--overwrite")
-	mustHold(t, c.nodes[0], users[:1], users[1:100])
+	mustHold(t, c.Nodes[0], users[:1], users[1:100])
 }
 
 // TestPointInTimePrecision restores a time in the middle of a load, before a flush_all, and then the latest one.
@@ -192,65 +194,65 @@ func TestPointInTimePrecision(t *testing.T) {
 	bucket := "file://" + t.TempDir()
 	t.Setenv("KAI_BACKUP_URL", bucket)
 	c := start(t, 3, continuousEnv(bucket, "KAI_FLUSH_ALL=true")...)
-	c.awaitRecoveryPoint(c.nodes[0], time.Time{})
+	c.awaitRecoveryPoint(c.Nodes[0], time.Time{})
 	stop := c.timedWrites("load")
-	c.awaitRecoveryPoint(c.nodes[0], time.Now().Add(time.Second))
-	reported := c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c.awaitRecoveryPoint(c.Nodes[0], time.Now().Add(time.Second))
+	reported := c.awaitRecoveryPoint(c.Nodes[0], time.Now())
 	at := time.Now()
 	late := c.fill(1, "late", 20)
 	acknowledged := stop()
 	c.flushAll(0)
 	flushed := c.fill(2, "flushed", 20)
-	c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c.awaitRecoveryPoint(c.Nodes[0], time.Now())
 	c.destroy()
 
 	c = start(t, 1, "KAI_PARTITIONS=4")
-	c.mustKai("backup", "restore", "--admin", c.nodes[0].admin(), "--time", "latest")
-	mustHold(t, c.nodes[0], flushed, append(keysBetween(acknowledged, time.Time{}, time.Now()), late...))
+	c.MustKai("backup", "restore", "--admin", c.Nodes[0].Admin(), "--time", "latest")
+	mustHold(t, c.Nodes[0], flushed, append(keysBetween(acknowledged, time.Time{}, time.Now()), late...))
 
 	var result struct {
 		Log struct {
 			Complete time.Time `json:"complete_until"`
 		}
 	}
-	c.backupJSON(&result, "restore", "--admin", c.nodes[0].admin(), "--time", at.Format(time.RFC3339Nano))
+	c.backupJSON(&result, "restore", "--admin", c.Nodes[0].Admin(), "--time", at.Format(time.RFC3339Nano))
 	if complete := result.Log.Complete; complete.Before(reported) || complete.After(at) {
 		t.Errorf("the restore is complete until %v, not between %v and %v", complete, reported, at)
 	}
 	t.Logf("complete until %v before the requested time", at.Sub(result.Log.Complete))
-	mustHold(t, c.nodes[0], keysBetween(acknowledged, time.Time{}, result.Log.Complete), late)
+	mustHold(t, c.Nodes[0], keysBetween(acknowledged, time.Time{}, result.Log.Complete), late)
 }
 
 // TestRecoverRestoresLatestPoint loses partitions with all of their replicas.
 func TestRecoverRestoresLatestPoint(t *testing.T) {
 	bucket := "file://" + t.TempDir()
 	c := start(t, 3, continuousEnv(bucket, "KAI_QUORUM=1:1:1", "KAI_REPLACE_AFTER=2s")...)
-	c.awaitRecoveryPoint(c.nodes[0], time.Time{})
+	c.awaitRecoveryPoint(c.Nodes[0], time.Time{})
 	keys := c.fill(0, "kept", 200)
 	c.deleteAll(keys[:50])
-	c.awaitRecoveryPoint(c.nodes[0], time.Now())
-	c.nodes[2].kill()
-	admin := c.nodes[0].admin()
-	eventually(t, slow, "partitions count as lost", func() error {
-		out, _ := c.kai("recover", "--admin", admin)
+	c.awaitRecoveryPoint(c.Nodes[0], time.Now())
+	c.Nodes[2].Kill()
+	admin := c.Nodes[0].Admin()
+	rig.Eventually(t, rig.Slow, "partitions count as lost", func() error {
+		out, _ := c.Kai("recover", "--admin", admin)
 		if !strings.Contains(out, "kai recover --confirm") {
 			return errors.New(out)
 		}
 		return nil
 	})
-	out, err := c.kai("recover", "--admin", admin, "--confirm", "e2e")
+	out, err := c.Kai("recover", "--admin", admin, "--confirm", "e2e")
 	if err == nil || !strings.Contains(out, "--no-restore") {
 		t.Fatalf("without the bucket: %v\n%s", err, out)
 	}
 	t.Setenv("KAI_BACKUP_URL", bucket)
 	var result struct{ Restore struct{ Restored int } }
-	out = c.mustKai("recover", "--admin", admin, "--confirm", "e2e", "-o", "json")
+	out = c.MustKai("recover", "--admin", admin, "--confirm", "e2e", "-o", "json")
 	if err := json.NewDecoder(strings.NewReader(out[strings.Index(out, "{"):])).Decode(&result); err != nil ||
 		result.Restore.Restored == 0 || result.Restore.Restored >= 150 {
 		t.Errorf("%d records were restored, but only the lost partitions should be: %v", result.Restore.Restored, err)
 	}
-	mustHold(t, c.nodes[1], keys[50:], keys[:50])
-	c.awaitRecoveryPoint(c.nodes[1], time.Now())
+	mustHold(t, c.Nodes[1], keys[50:], keys[:50])
+	c.awaitRecoveryPoint(c.Nodes[1], time.Now())
 }
 
 // TestContinuousBackupAfterHibernation combines the two settings that the Terraform modules turn on.
@@ -259,20 +261,20 @@ func TestContinuousBackupAfterHibernation(t *testing.T) {
 	c := hibernating(t, 3, bucket, continuousEnv(bucket, "KAI_BACKUP_INTERVAL=1h")...)
 	keys := c.fill(0, "first", 50)
 	c.hibernate(3)
-	c.mustStart(c.nodes...) // with their disks, but without their journals
+	c.MustStart(c.Nodes...) // with their disks, but without their journals
 	keys = append(keys, c.fill(1, "second", 50)...)
-	c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c.awaitRecoveryPoint(c.Nodes[0], time.Now())
 	c.hibernate(3)
 	c.destroy()
-	c.resumeAlone(c.nodes[0])
+	c.resumeAlone(c.Nodes[0])
 	keys = append(keys, c.fill(0, "third", 50)...)
 	c.deleteAll(keys[:10])
-	c.mustKai("backup", "create", "--url", bucket, "--admin", c.nodes[0].admin()) // the log extends an increment
+	c.MustKai("backup", "create", "--url", bucket, "--admin", c.Nodes[0].Admin()) // the log extends an increment
 	keys = append(keys, c.fill(0, "fourth", 50)...)
 	c.deleteAll(keys[10:20])
-	c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c.awaitRecoveryPoint(c.Nodes[0], time.Now())
 	c = c.replaceFromBucket(bucket, 1)
-	mustHold(t, c.nodes[0], keys[20:], keys[:20])
+	mustHold(t, c.Nodes[0], keys[20:], keys[:20])
 }
 
 // TestContinuousBackupOutage puts a file in the place of the log's directory.
@@ -280,7 +282,7 @@ func TestContinuousBackupOutage(t *testing.T) {
 	dir := t.TempDir()
 	bucket, log := "file://"+dir, filepath.Join(dir, "log")
 	c := start(t, 3, continuousEnv(bucket)...)    // nodes do not bootstrap beside a log that they cannot list
-	c.awaitRecoveryPoint(c.nodes[0], time.Time{}) // by the first snapshot
+	c.awaitRecoveryPoint(c.Nodes[0], time.Time{}) // by the first snapshot
 	file := filepath.Join(t.TempDir(), "file")
 	if err := errors.Join(os.MkdirAll(log, 0o700), os.WriteFile(file, nil, 0o600)); err != nil {
 		t.Fatal(err)
@@ -293,18 +295,18 @@ func TestContinuousBackupOutage(t *testing.T) {
 	swap()
 	keys := c.fill(0, "kept", 100)
 	written := time.Now()
-	eventually(t, slow, "the status shows the failure", func() error {
-		if out, _ := c.kai("status", "--admin", c.nodes[0].admin()); !strings.Contains(out, "continuous backup: ") {
+	rig.Eventually(t, rig.Slow, "the status shows the failure", func() error {
+		if out, _ := c.Kai("status", "--admin", c.Nodes[0].Admin()); !strings.Contains(out, "continuous backup: ") {
 			return errors.New(out)
 		}
 		return nil
 	})
 	keys = append(keys, c.fill(1, "more", 100)...)
-	if point := c.awaitRecoveryPoint(c.nodes[0], time.Time{}); point.After(written) {
+	if point := c.awaitRecoveryPoint(c.Nodes[0], time.Time{}); point.After(written) {
 		t.Errorf("the recovery point has advanced to %v without an upload", point)
 	}
 	swap()
-	c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c.awaitRecoveryPoint(c.Nodes[0], time.Now())
 	c = c.replaceFromBucket(bucket, 1)
-	mustHold(t, c.nodes[0], keys, nil)
+	mustHold(t, c.Nodes[0], keys, nil)
 }

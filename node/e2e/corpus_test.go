@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // largest is the largest file of the corpus, Kai's default KAI_MAX_VALUE_BYTES.
@@ -76,13 +78,13 @@ func TestCorpus(t *testing.T) {
 	bucket := "file://" + t.TempDir()
 	c := start(t, 3, "KAI_BACKUP_URL="+bucket, "KAI_BACKUP_INTERVAL=0")
 	docs := corpus(t)
-	through, victim, witness := c.nodes[0], c.nodes[1], c.nodes[2]
+	through, victim, witness := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	var bytes, retries atomic.Int64
 	var half sync.Once
 	begun := time.Now()
-	each(t, docs, func(at int, d *document, cl **client) error {
+	each(t, docs, func(at int, d *document, cl **rig.Client) error {
 		if at == len(docs)/2 {
-			half.Do(victim.kill)
+			half.Do(victim.Kill)
 		}
 		data, err := os.ReadFile(filepath.Join(d.root, d.rel))
 		if err != nil {
@@ -93,30 +95,30 @@ func TestCorpus(t *testing.T) {
 		return store(cl, through, d.key, string(data), &retries)
 	})
 	loaded := time.Since(begun)
-	if _, alive := victim.running(); alive {
+	if _, alive := victim.Running(); alive {
 		t.Fatal("nobody was killed")
 	}
 	verifyCorpus(t, docs, witness)
 	t.Logf("%d files, %d bytes: loaded through node %s in %.1f s (%d writes tried again) while node %s was killed, verified through node %s in %.1f s",
-		len(docs), bytes.Load(), through.name, loaded.Seconds(), retries.Load(), victim.name, witness.name, (time.Since(begun) - loaded).Seconds())
+		len(docs), bytes.Load(), through.Name, loaded.Seconds(), retries.Load(), victim.Name, witness.Name, (time.Since(begun) - loaded).Seconds())
 	t.Run("libmemcached", func(t *testing.T) { outsideClient(t, docs, through, witness) })
-	c.again()
+	c.Again()
 	verifyCorpus(t, docs, victim)
 
-	c.stopTogether(c.nodes...)
-	verifyCorpus(t, docs, c.replaceFromBucket(bucket, 3).nodes[0])
+	c.stopTogether(c.Nodes...)
+	verifyCorpus(t, docs, c.replaceFromBucket(bucket, 3).Nodes[0])
 }
 
 // each runs f on all documents, in order of their start, on a few connections; f makes and breaks
 // its connection itself.
-func each(t *testing.T, docs []*document, f func(at int, d *document, cl **client) error) {
+func each(t *testing.T, docs []*document, f func(at int, d *document, cl **rig.Client) error) {
 	t.Helper()
 	const connections = 4
 	var next atomic.Int64
 	var wg sync.WaitGroup
 	for range connections {
 		wg.Go(func() {
-			var cl *client
+			var cl *rig.Client
 			for !t.Failed() {
 				at := int(next.Add(1)) - 1
 				if at >= len(docs) {
@@ -127,7 +129,7 @@ func each(t *testing.T, docs []*document, f func(at int, d *document, cl **clien
 				}
 			}
 			if cl != nil {
-				cl.close()
+				cl.Close()
 			}
 		})
 	}
@@ -139,78 +141,78 @@ func each(t *testing.T, docs []*document, f func(at int, d *document, cl **clien
 
 // store sets a key and tries again until it is stored, as a client does that wants its data safe:
 // nobody else writes the key, so an unknown outcome may simply be written again.
-func store(cl **client, n *node, key, data string, retries *atomic.Int64) error {
-	r, err := persist(cl, n, command{verb: "set", key: key, value: data}, retries)
-	if err == nil && r.word != "STORED" {
-		err = errors.New(r.word)
+func store(cl **rig.Client, n *rig.Node, key, data string, retries *atomic.Int64) error {
+	r, err := persist(cl, n, rig.Command{Verb: "set", Key: key, Value: data}, retries)
+	if err == nil && r.Word != "STORED" {
+		err = errors.New(r.Word)
 	}
 	return err
 }
 
 // persist repeats a command until its reply is definite.
-func persist(cl **client, n *node, q command, retries *atomic.Int64) (reply, error) {
-	for end := time.Now().Add(slow); ; retries.Add(1) {
-		var r reply
+func persist(cl **rig.Client, n *rig.Node, q rig.Command, retries *atomic.Int64) (rig.Reply, error) {
+	for end := time.Now().Add(rig.Slow); ; retries.Add(1) {
+		var r rig.Reply
 		ok := true
 		if *cl == nil {
 			var err error
-			if *cl, err = dial(n.client()); err != nil {
-				return reply{}, err
+			if *cl, err = rig.Dial(n.Client()); err != nil {
+				return rig.Reply{}, err
 			}
 		}
-		if r, ok = (*cl).do(q); !ok {
-			(*cl).close()
+		if r, ok = (*cl).Do(q); !ok {
+			(*cl).Close()
 			*cl = nil
 		}
 		switch {
-		case r.fate == definite:
+		case r.Fate == rig.Definite:
 			return r, nil
-		case r.fate == senseless, time.Now().After(end):
-			return r, errors.New(r.why)
+		case r.Fate == rig.Senseless, time.Now().After(end):
+			return r, errors.New(r.Why)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
 // verifyCorpus reads every document through one node and compares its checksum.
-func verifyCorpus(t *testing.T, docs []*document, n *node) {
+func verifyCorpus(t *testing.T, docs []*document, n *rig.Node) {
 	t.Helper()
 	var missing, different, retries atomic.Int64
-	each(t, docs, func(_ int, d *document, cl **client) error {
-		r, err := persist(cl, n, command{verb: "get", key: d.key}, &retries)
+	each(t, docs, func(_ int, d *document, cl **rig.Client) error {
+		r, err := persist(cl, n, rig.Command{Verb: "get", Key: d.key}, &retries)
 		switch {
 		case err != nil:
 			return err
-		case r.word != "VALUE":
+		case r.Word != "VALUE":
 			missing.Add(1)
-		case sha256.Sum256([]byte(r.value)) != d.sum:
+		case sha256.Sum256([]byte(r.Value)) != d.sum:
 			different.Add(1)
 		}
 		return nil
 	})
 	if missing.Load()+different.Load() > 0 {
-		t.Fatalf("through node %s: of %d files %d are missing, %d different", n.name, len(docs), missing.Load(), different.Load())
+		t.Fatalf("through node %s: of %d files %d are missing, %d different", n.Name, len(docs), missing.Load(), different.Load())
 	}
 }
 
 // outsideClient copies a sample of the corpus once more with somebody else's client: written by
 // memccp through one node, read by memccat through another.
-func outsideClient(t *testing.T, docs []*document, to, from *node) {
-	memccp, memccat := needsTool(t, "memccp", "libmemcached-tools"), needsTool(t, "memccat", "libmemcached-tools")
+func outsideClient(t *testing.T, docs []*document, to, from *rig.Node) {
+	memccp, memccat := rig.NeedsTool(t, "memccp", "libmemcached-tools"), rig.NeedsTool(t, "memccat", "libmemcached-tools")
 	var sample []*document
-	args := []string{"--servers=" + to.client(), "--relative"}
-	cl, err := dial(to.client())
+	args := []string{"--servers=" + to.Client(), "--relative"}
+	cl, err := rig.Dial(to.Client())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer cl.close()
+	defer cl.Close()
 	for at := 0; at < len(docs); at += len(docs)/50 + 1 {
 		d := docs[at]
 		if d.key != d.rel { // memccp has its own idea of a long path's key
 			continue
 		}
-		if r, _ := cl.do(command{verb: "delete", key: d.key}); r.word != "DELETED" {
-			t.Fatalf("delete %s: %s%s", d.key, r.word, r.why)
+		if r, _ := cl.Do(rig.Command{Verb: "delete", Key: d.key}); r.Word != "DELETED" {
+			t.Fatalf("delete %s: %s%s", d.key, r.Word, r.Why)
 		}
 		sample, args = append(sample, d), append(args, d.rel)
 	}
@@ -221,7 +223,7 @@ func outsideClient(t *testing.T, docs []*document, to, from *node) {
 	}
 	file := filepath.Join(t.TempDir(), "file")
 	for _, d := range sample {
-		if out, err := exec.Command(memccat, "--servers="+from.client(), "--file="+file, d.key).CombinedOutput(); err != nil {
+		if out, err := exec.Command(memccat, "--servers="+from.Client(), "--file="+file, d.key).CombinedOutput(); err != nil {
 			t.Fatalf("memccat %s: %v\n%s", d.key, err, out)
 		}
 		if data, err := os.ReadFile(file); err != nil || sha256.Sum256(data) != d.sum {

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestHotCounter has 64 clients, spread over three nodes, increment one key: the sum is exact, but for increments whose outcome nobody
@@ -23,7 +25,7 @@ func TestHotCounter(t *testing.T) {
 		for i := range clients {
 			if key := keyOf(i); !seen[key] {
 				seen[key] = true
-				must(t, c.client(0), "STORED", command{verb: "set", key: key, value: "0"})
+				must(t, c.Client(0), "STORED", rig.Command{Verb: "set", Key: key, Value: "0"})
 			}
 		}
 		unsure.Store(0)
@@ -31,20 +33,20 @@ func TestHotCounter(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range clients {
 			wg.Go(func() {
-				cl, err := dial(c.nodes[i%3].client())
+				cl, err := rig.Dial(c.Nodes[i%3].Client())
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				defer cl.close()
+				defer cl.Close()
 				for done := 0; done < each; {
-					switch r, ok := cl.do(command{verb: "incr", key: keyOf(i), delta: 1}); {
-					case !ok || r.fate == senseless:
-						t.Errorf("incr %s: %s", keyOf(i), r.why)
+					switch r, ok := cl.Do(rig.Command{Verb: "incr", Key: keyOf(i), Delta: 1}); {
+					case !ok || r.Fate == rig.Senseless:
+						t.Errorf("incr %s: %s", keyOf(i), r.Why)
 						return
-					case r.fate == definite:
+					case r.Fate == rig.Definite:
 						done++
-					case r.fate == unknown:
+					case r.Fate == rig.Unknown:
 						unsure.Add(1)
 					}
 				}
@@ -56,10 +58,10 @@ func TestHotCounter(t *testing.T) {
 	spread := count(func(i int) string { return fmt.Sprintf("own-%d", i) })
 	hot := count(func(int) string { return "hot" })
 	t.Logf("%.0f increments a second of one key, %.0f of %d keys: %.2f ×", hot, spread, clients, hot/spread)
-	for _, n := range c.nodes {
-		there, err := n.readBack([]string{"hot"})
+	for _, n := range c.Nodes {
+		there, err := n.ReadBack([]string{"hot"})
 		if sum, e := strconv.Atoi(there["hot"]); err != nil || e != nil || sum < clients*each || sum > clients*each+int(unsure.Load()) {
-			t.Errorf("through node %s: %q increments of %d, %d unknown; %v", n.name, there["hot"], clients*each, unsure.Load(), err)
+			t.Errorf("through node %s: %q increments of %d, %d unknown; %v", n.Name, there["hot"], clients*each, unsure.Load(), err)
 		}
 	}
 	if hot < spread/3 {

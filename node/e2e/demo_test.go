@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // demo is a running kai demo.
@@ -46,7 +48,7 @@ func startDemo(t *testing.T) *demo {
 // await waits until the output contains text, and returns all of it.
 func (d *demo) await(text string) (output string) {
 	d.t.Helper()
-	eventually(d.t, slow, "the demo prints "+text, func() error {
+	rig.Eventually(d.t, rig.Slow, "the demo prints "+text, func() error {
 		content, err := os.ReadFile(d.output)
 		if output = string(content); !strings.Contains(output, text) {
 			return fmt.Errorf("%v:\n%s", err, output)
@@ -64,7 +66,7 @@ func (d *demo) stop(signal syscall.Signal) error {
 		d.t.Fatalf("%d nodes: %v", len(nodes), err)
 	}
 	result := d.Wait()
-	eventually(d.t, slow, "nothing is left", func() error {
+	rig.Eventually(d.t, rig.Slow, "nothing is left", func() error {
 		for _, n := range nodes {
 			if args, _ := os.ReadFile("/proc/" + n[1] + "/cmdline"); strings.Contains(string(args), "demo") {
 				return fmt.Errorf("process %s is running", n[1])
@@ -80,7 +82,7 @@ func (d *demo) stop(signal syscall.Signal) error {
 
 // TestDemo runs the commands that the demo prints, and stops it with Ctrl-C.
 func TestDemo(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	t.Parallel()
 	d := startDemo(t)
 	guide := d.await("")
@@ -97,7 +99,7 @@ func TestDemo(t *testing.T) {
 	}
 	d.await("node-3 has stopped")
 	server := regexp.MustCompile(`node-1  memcache (127\.0\.0\.1:\d+)`).FindStringSubmatch(guide)[1]
-	eventually(t, slow, "two nodes serve the sample data", func() error {
+	rig.Eventually(t, rig.Slow, "two nodes serve the sample data", func() error {
 		out, err := shell("env -i " + strconv.Quote(d.Path) + " get user:1 --server " + server)
 		if !strings.Contains(out, `"id":1,`) {
 			return fmt.Errorf("%v: %s", err, out)
@@ -110,7 +112,7 @@ func TestDemo(t *testing.T) {
 }
 
 func TestDemoKilled(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	t.Parallel()
 	if err := startDemo(t).stop(syscall.SIGKILL); err == nil {
 		t.Error("the demo exited by itself")

@@ -18,8 +18,8 @@
 // (package nodetest is). Tests that need root, or a tool, skip with a line that starts "SKIPPED:" and
 // names it.
 //
-// The random trials (trial*_test.go) and the sweep of disk faults (sweep_*_test.go) are described in .ci/DESIGN.md.
-// The sweep's injector (intercept*_test.go), ledger and judge (key_*_test.go) do not depend on it.
+// The packages trials, disk and signals are described in .ci/DESIGN.md. All four run their nodes with
+// node/internal/test/rig, and check what clients heard with node/internal/test/judge.
 //
 // Each cluster listens on loopback addresses of its own, 127.a.b.1 to 127.a.b.n with the default
 // ports, so that no port is ever lost to a connection while a node is down, and tests of two checkouts

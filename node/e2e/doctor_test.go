@@ -13,22 +13,23 @@ import (
 	"testing"
 
 	"kai/node/console"
+	"kai/node/internal/test/rig"
 )
 
 const doctorToken = "a-read-token-for-doctor"
 
 // awaitDoctor waits until kai doctor, asking n with the read token, exits with code and has all the findings.
-func (c *cluster) awaitDoctor(n *node, code int, verdict string, findings ...string) (h console.Health) {
-	c.t.Helper()
-	eventually(c.t, slow, fmt.Sprint("kai doctor says ", verdict, findings), func() error {
-		cmd := exec.Command(os.Getenv("KAI_E2E_BIN"), "doctor", "--admin", n.admin(), "-o", "json")
-		cmd.Env = append(foreign(os.Environ()), "KAI_ADMIN_READ_TOKEN="+doctorToken)
+func (c *cluster) awaitDoctor(n *rig.Node, code int, verdict string, findings ...string) (h console.Health) {
+	c.T.Helper()
+	rig.Eventually(c.T, rig.Slow, fmt.Sprint("kai doctor says ", verdict, findings), func() error {
+		cmd := exec.Command(os.Getenv("KAI_E2E_BIN"), "doctor", "--admin", n.Admin(), "-o", "json")
+		cmd.Env = append(rig.Foreign(os.Environ()), "KAI_ADMIN_READ_TOKEN="+doctorToken)
 		out, runErr := cmd.Output()
 		h = console.Health{}
 		if err := json.Unmarshal(out, &h); err != nil {
 			return fmt.Errorf("%v: %q", runErr, out)
 		}
-		missing := slices.ContainsFunc(findings, func(id string) bool { return findingOf(h, id).ID == "" })
+		missing := slices.ContainsFunc(findings, func(id string) bool { return rig.FindingOf(h, id).ID == "" })
 		if missing || h.Verdict != verdict || cmd.ProcessState.ExitCode() != code {
 			return fmt.Errorf("exit code %d: %s", cmd.ProcessState.ExitCode(), out)
 		}
@@ -37,28 +38,21 @@ func (c *cluster) awaitDoctor(n *node, code int, verdict string, findings ...str
 	return h
 }
 
-func findingOf(h console.Health, id string) console.Finding {
-	if i := slices.IndexFunc(h.Findings, func(f console.Finding) bool { return f.ID == id }); i >= 0 {
-		return h.Findings[i]
-	}
-	return console.Finding{}
-}
-
 func TestDoctor(t *testing.T) {
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_ADMIN_READ_TOKEN="+doctorToken)
-	for _, n := range c.nodes {
-		n.env = append(slices.Clone(n.env), "KAI_BACKUP_URL=file://"+filepath.Join(c.dir, "bucket"))
+	for _, n := range c.Nodes {
+		n.Env = append(slices.Clone(n.Env), "KAI_BACKUP_URL=file://"+filepath.Join(c.Dir, "bucket"))
 	}
-	c.found().mustServe()
-	a, b, other := c.nodes[0], c.nodes[1], c.nodes[2]
+	c.found().MustServe()
+	a, b, other := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	c.awaitDoctor(a, 0, console.Healthy)
-	eventually(t, slow, "the overview has all nodes and their traffic", func() error {
+	rig.Eventually(t, rig.Slow, "the overview has all nodes and their traffic", func() error {
 		var nodes console.Nodes
 		var history console.History
 		var owners console.Ownership
 		routes := map[string]any{"/api/nodes": &nodes, "/api/history": &history, "/api/ring/ownership": &owners}
 		for path, into := range routes {
-			if err := a.adminGet(path, doctorToken, into); err != nil {
+			if err := a.AdminGet(path, doctorToken, into); err != nil {
 				return err
 			}
 		}
@@ -77,23 +71,23 @@ func TestDoctor(t *testing.T) {
 		return nil
 	})
 
-	other.kill()
+	other.Kill()
 	c.awaitDoctor(a, 1, console.Degraded, "under_replicated", "node_down")
 	c.awaitEvent(a, console.EventNodeFailed)
-	b.kill()
+	b.Kill()
 	c.awaitDoctor(a, 3, console.Unavailable, "no_quorum")
 
-	notADirectory := filepath.Join(other.log, "bucket")
-	changed := map[*node]string{b: "KAI_EXPIRATION=true", other: "KAI_BACKUP_URL=file://" + notADirectory}
+	notADirectory := filepath.Join(other.Log, "bucket")
+	changed := map[*rig.Node]string{b: "KAI_EXPIRATION=true", other: "KAI_BACKUP_URL=file://" + notADirectory}
 	for n, setting := range changed {
-		if err := n.start(setting); err != nil {
+		if err := n.Start(setting); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.mustBeReady()
-	eventually(t, slow, "doctor names the node that cannot use its bucket, and both settings", func() error {
+	c.MustBeReady()
+	rig.Eventually(t, rig.Slow, "doctor names the node that cannot use its bucket, and both settings", func() error {
 		h := c.awaitDoctor(a, 1, console.Degraded, "bucket_access", "settings_differ")
-		if text := fmt.Sprint(h); len(findingOf(h, "bucket_access").Nodes) != 1 ||
+		if text := fmt.Sprint(h); len(rig.FindingOf(h, "bucket_access").Nodes) != 1 ||
 			strings.Contains(text, doctorToken) ||
 			!strings.Contains(text, "KAI_EXPIRATION differs") || !strings.Contains(text, "KAI_BACKUP_URL differs") {
 			return fmt.Errorf("got %s", text)
@@ -103,11 +97,11 @@ func TestDoctor(t *testing.T) {
 	c.awaitEvent(other, console.EventNodeFailed) // which it did not witness
 }
 
-func (c *cluster) awaitEvent(n *node, kind string) {
-	c.t.Helper()
-	eventually(c.t, slow, "node "+n.name+" has an event "+kind, func() error {
+func (c *cluster) awaitEvent(n *rig.Node, kind string) {
+	c.T.Helper()
+	rig.Eventually(c.T, rig.Slow, "node "+n.Name+" has an event "+kind, func() error {
 		var got console.Events
-		err := n.adminGet("/api/events", doctorToken, &got)
+		err := n.AdminGet("/api/events", doctorToken, &got)
 		if err == nil && !slices.ContainsFunc(got.Events, func(e console.Event) bool { return e.Kind == kind }) {
 			err = fmt.Errorf("got %+v", got)
 		}
@@ -117,14 +111,14 @@ func (c *cluster) awaitEvent(n *node, kind string) {
 
 func TestDoctorDuringAnUpgrade(t *testing.T) {
 	c := prepare(t, 3, "KAI_PARTITIONS=16")
-	old := c.nodes[2]
-	old.bin = older(t, firstRelease)
+	old := c.Nodes[2]
+	old.Bin = rig.Older(t, rig.FirstRelease)
 	c.found()
-	for _, n := range []*node{c.nodes[0], old} {
+	for _, n := range []*rig.Node{c.Nodes[0], old} {
 		c.awaitDoctor(n, 0, console.Healthy, "not_checked")
 	}
-	c.nodes[0].kill()
+	c.Nodes[0].Kill()
 	c.awaitDoctor(old, 1, console.Degraded)
-	c.nodes[1].kill()
+	c.Nodes[1].Kill()
 	c.awaitDoctor(old, 3, console.Unavailable, "no_quorum")
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestDrillResultIsReported finds a passed and a failed drill in the status and the metrics of a node.
@@ -16,22 +18,22 @@ func TestDrillResultIsReported(t *testing.T) {
 	bucket := "file://" + dir
 	c := start(t, 1, withBucket(bucket)...)
 	c.fill(0, "key", 100)
-	c.mustKai("backup", "create", "--url", bucket, "--admin", c.nodes[0].admin())
+	c.MustKai("backup", "create", "--url", bucket, "--admin", c.Nodes[0].Admin())
 	reported := func(line string, success int64) {
 		t.Helper()
-		eventually(t, slow, "the node reports the drill", func() error {
-			if out := c.mustKai("status", "--admin", c.nodes[0].admin()); !strings.Contains(out, line) {
+		rig.Eventually(t, rig.Slow, "the node reports the drill", func() error {
+			if out := c.MustKai("status", "--admin", c.Nodes[0].Admin()); !strings.Contains(out, line) {
 				return errors.New(out)
 			}
 			return nil
 		})
-		got, err := c.nodes[0].metrics("kai_backup_drill_")
+		got, err := c.Nodes[0].Metrics("kai_backup_drill_")
 		if value, ok := got["kai_backup_drill_success"]; err != nil || !ok || value != success {
 			t.Errorf("kai_backup_drill_success is %v (present: %t), want %v: %v", value, ok, success, err)
 		}
 	}
-	c.mustKai("backup", "drill", "--url", bucket)
-	if _, err := c.kai("backup", "drill", "mistyped", "--url", bucket); err == nil {
+	c.MustKai("backup", "drill", "--url", bucket)
+	if _, err := c.Kai("backup", "drill", "mistyped", "--url", bucket); err == nil {
 		t.Error("a drill of an unknown snapshot passed")
 	}
 	reported("100 records of snapshot", 1)
@@ -43,7 +45,7 @@ func TestDrillResultIsReported(t *testing.T) {
 			t.Fatalf("cannot damage %s: %v", pack, err)
 		}
 	}
-	if _, err := c.kai("backup", "drill", "--url", bucket); err == nil {
+	if _, err := c.Kai("backup", "drill", "--url", bucket); err == nil {
 		t.Error("a drill of a damaged snapshot passed")
 	}
 	reported("failed ", 0)
@@ -54,9 +56,9 @@ func TestDrillThatCannotStartRecordsNothing(t *testing.T) {
 	bucket, key := "file://"+dir, "KAI_BACKUP_KEY="+keygen(t)
 	c := start(t, 1, append(withBucket(bucket), key, "KAI_BACKUP_INTERVAL=1h", "KAI_BACKUP_CONTINUOUS=100ms")...)
 	c.fill(0, "key", 10)
-	expectExit(t, 0, "complete", []string{key}, "backup create --url "+bucket+" --admin "+c.nodes[0].admin())
+	expectExit(t, 0, "complete", []string{key}, "backup create --url "+bucket+" --admin "+c.Nodes[0].Admin())
 	c.fill(0, "logged", 10)
-	if err := c.nodes[0].stop(); err != nil {
+	if err := c.Nodes[0].Stop(); err != nil {
 		t.Fatal(err)
 	}
 	drill, empty := "backup drill --url "+bucket, t.TempDir()

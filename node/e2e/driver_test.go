@@ -11,24 +11,26 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // planner is the node whose turn it is to plan: the first of the live ones by id.
-func (c *cluster) planner() *node {
-	c.t.Helper()
-	return slices.MinFunc(c.live(), func(a, b *node) int {
+func (c *cluster) planner() *rig.Node {
+	c.T.Helper()
+	return slices.MinFunc(c.Live(), func(a, b *rig.Node) int {
 		return strings.Compare(c.mustOwn(a).ID, c.mustOwn(b).ID)
 	})
 }
 
 // moves counts the configurations that a node has had decided, if it logs at debug.
-func (n *node) moves() int { return strings.Count(n.logged(), `"msg":"partition moves"`) }
+func moves(n *rig.Node) int { return strings.Count(n.Logged(), `"msg":"partition moves"`) }
 
 // amid waits until partitions move to a node that joins, some have arrived, and most have not.
-func (c *cluster) amid(newcomer *node) {
-	c.t.Helper()
-	for end := time.Now().Add(slow); ; time.Sleep(5 * time.Millisecond) {
-		if s, err := newcomer.status(); err == nil && s.Moving > 0 {
+func (c *cluster) amid(newcomer *rig.Node) {
+	c.T.Helper()
+	for end := time.Now().Add(rig.Slow); ; time.Sleep(5 * time.Millisecond) {
+		if s, err := newcomer.Status(); err == nil && s.Moving > 0 {
 			for _, o := range s.Nodes {
 				if o.ID == s.NodeID && o.Partitions > 3 {
 					return
@@ -36,7 +38,7 @@ func (c *cluster) amid(newcomer *node) {
 			}
 		}
 		if time.Now().After(end) {
-			c.t.Fatalf("no partition moves to node %s", newcomer.name)
+			c.T.Fatalf("no partition moves to node %s", newcomer.Name)
 		}
 	}
 }
@@ -48,73 +50,73 @@ var waitsFor = regexp.MustCompile(`node (\w+) has not pulled partition (\d+): un
 // in a second go one that drives moves. The others finish without it, and it comes back.
 func TestDriverDies(t *testing.T) {
 	const partitions = 128
-	s := seed(t)
+	s := rig.Seed(t)
 	// Not replaced meanwhile: who is dead stays a member of what does not move away from it.
 	c := start(t, 3, fmt.Sprintf("KAI_PARTITIONS=%d", partitions), "KAI_MOVES=2", "KAI_LOG_LEVEL=debug",
 		"KAI_TRANSFER_RATE=1MiB") // so that the moves last until the kill
-	l := c.load(s, c.nodes...)
+	l := c.load(s, c.Nodes...)
 	for _, part := range []string{"planner", "driver"} {
 		planner := c.planner()
-		newcomer := c.add()
-		if err := newcomer.start(); err != nil {
+		newcomer := c.Add()
+		if err := newcomer.Start(); err != nil {
 			t.Fatal(err)
 		}
 		c.amid(newcomer)
 		victim := planner
 		if part == "driver" {
 			// The one that has most moves behind it, but the planner, has one before it.
-			victim = slices.MaxFunc(c.nodes[:3], func(a, b *node) int {
+			victim = slices.MaxFunc(c.Nodes[:3], func(a, b *rig.Node) int {
 				if a == planner || b == planner {
 					return map[bool]int{true: -1, false: 1}[a == planner]
 				}
-				return a.moves() - b.moves()
+				return moves(a) - moves(b)
 			})
 		}
-		dead, err := victim.status()
+		dead, err := victim.Status()
 		if err != nil {
 			t.Fatal(err)
 		}
-		from := l.h.now()
-		victim.kill()
+		from := l.History.Now()
+		victim.Kill()
 		died := time.Now()
-		st, err := newcomer.status()
+		st, err := newcomer.Status()
 		if err != nil {
 			t.Fatal(err)
 		}
 		own := c.mustOwn(newcomer).Partitions
-		if least := 3 * partitions / len(c.nodes) * 9 / 10; own >= least {
+		if least := 3 * partitions / len(c.Nodes) * 9 / 10; own >= least {
 			t.Fatalf("the newcomer held %d of its %d partitions when the %s died: too late to show anything", own, least, part)
 		}
-		eventually(t, slow, "the others finish", func() error { return c.finished(newcomer, partitions, dead.NodeID) })
+		rig.Eventually(t, rig.Slow, "the others finish", func() error { return c.finished(newcomer, partitions, dead.NodeID) })
 		t.Logf("the %s dies with %d partitions on their way and %d arrived; the others finish in %.1f s", part, st.Moving, own, time.Since(died).Seconds())
-		l.h.fault(from, "kill -9 the %s", part)
-		c.mustStart(victim)
-		eventually(t, slow, "shares", func() error { return c.balanced(3 * partitions) })
+		l.History.Fault(from, "kill -9 the %s", part)
+		c.MustStart(victim)
+		rig.Eventually(t, rig.Slow, "shares", func() error { return c.Balanced(3 * partitions) })
 	}
 	l.verify(t, c)
 }
 
 // finished reports why moves still go on, or that the dead node still has more than its share. The live nodes keep
 // their surplus until it is back. A move to the dead node itself may also wait until then.
-func (c *cluster) finished(newcomer *node, partitions int, dead string) error {
+func (c *cluster) finished(newcomer *rig.Node, partitions int, dead string) error {
 	var errs []error
 	waits := map[string]bool{} // partitions
-	for _, n := range c.live() {
-		for _, word := range waitsFor.FindAllStringSubmatch(n.logged(), -1) {
+	for _, n := range c.Live() {
+		for _, word := range waitsFor.FindAllStringSubmatch(n.Logged(), -1) {
 			if word[1] == dead {
 				waits[word[2]] = true
 			}
 		}
 	}
-	for _, n := range c.live() {
-		st, err := n.status()
+	for _, n := range c.Live() {
+		st, err := n.Status()
 		if err == nil && st.Moving > len(waits) {
-			err = fmt.Errorf("node %s: %d partitions move", n.name, st.Moving)
+			err = fmt.Errorf("node %s: %d partitions move", n.Name, st.Moving)
 		}
 		errs = append(errs, err)
 	}
-	st, err := newcomer.status()
-	most := 3 * partitions / len(c.nodes) * 11 / 10
+	st, err := newcomer.Status()
+	most := 3 * partitions / len(c.Nodes) * 11 / 10
 	for _, n := range st.Nodes {
 		if n.ID == dead && n.Partitions > most {
 			err = fmt.Errorf("the dead node holds %d partitions, and its share is at most %d", n.Partitions, most)
@@ -130,16 +132,16 @@ func TestRollingRestart(t *testing.T) {
 	for _, nodes := range []int{3, 4} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			const partitions = 64
-			s := seed(t)
+			s := rig.Seed(t)
 			c := start(t, nodes, fmt.Sprintf("KAI_PARTITIONS=%d", partitions))
-			eventually(t, slow, "shares", func() error { return c.balanced(3 * partitions) })
-			l := c.load(s, c.nodes...)
+			rig.Eventually(t, rig.Slow, "shares", func() error { return c.Balanced(3 * partitions) })
+			l := c.load(s, c.Nodes...)
 			began := time.Now()
-			c.roll(l, 3*partitions, slow)
-			t.Logf("all %d nodes restarted after %.1f s; %d connections broke in the middle of a command", nodes, time.Since(began).Seconds(), len(l.h.broken))
+			c.roll(l, 3*partitions, rig.Slow)
+			t.Logf("all %d nodes restarted after %.1f s; %d connections broke in the middle of a command", nodes, time.Since(began).Seconds(), len(l.History.Broken))
 			l.verify(t, c)
-			if most := nodes * l.clients; len(l.h.broken) > most {
-				t.Errorf("%d commands got no reply, but a client has one at a time and meets %d restarts: %q", len(l.h.broken), nodes, l.h.broken)
+			if most := nodes * l.Clients; len(l.History.Broken) > most {
+				t.Errorf("%d commands got no reply, but a client has one at a time and meets %d restarts: %q", len(l.History.Broken), nodes, l.History.Broken)
 			}
 		})
 	}
@@ -147,17 +149,17 @@ func TestRollingRestart(t *testing.T) {
 
 // roll restarts all nodes, each when the one before has its share again.
 func (c *cluster) roll(l *load, replicas int, limit time.Duration) {
-	c.t.Helper()
-	for _, n := range c.live() {
-		from, before := l.h.now(), len(n.logged())
-		if err := n.end(syscall.SIGTERM, limit); err != nil {
-			c.t.Fatalf("node %s stops: %v", n.name, err)
+	c.T.Helper()
+	for _, n := range c.Live() {
+		from, before := l.History.Now(), len(n.Logged())
+		if err := n.End(syscall.SIGTERM, limit); err != nil {
+			c.T.Fatalf("node %s stops: %v", n.Name, err)
 		}
-		if drained := strings.Contains(n.logged()[before:], `"msg":"drained"`); drained != (len(c.live()) >= 3) {
-			c.t.Errorf("node %s handed over: %v, with %d others", n.name, drained, len(c.live()))
+		if drained := strings.Contains(n.Logged()[before:], `"msg":"drained"`); drained != (len(c.Live()) >= 3) {
+			c.T.Errorf("node %s handed over: %v, with %d others", n.Name, drained, len(c.Live()))
 		}
-		c.mustStart(n)
-		eventually(c.t, limit, "shares", func() error { return c.balanced(replicas) })
-		l.h.fault(from, "restart %s", n.name)
+		c.MustStart(n)
+		rig.Eventually(c.T, limit, "shares", func() error { return c.Balanced(replicas) })
+		l.History.Fault(from, "restart %s", n.Name)
 	}
 }

@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 const (
@@ -37,7 +39,7 @@ type exactLoad struct {
 
 // exactClient repeats one step on its own connection, until the load stops or the step fails.
 type exactClient struct {
-	*client
+	*rig.Client
 	load   *exactLoad
 	name   string
 	rng    *rand.Rand
@@ -47,18 +49,18 @@ type exactClient struct {
 
 // startExactLoad starts the same set of clients on each of two nodes.
 func (c *cluster) startExactLoad(a, b int) *exactLoad {
-	l := &exactLoad{t: c.t, numbers: map[string][]uint64{}, tokens: map[string][]string{}}
-	ctx, cancel := context.WithCancel(c.t.Context())
+	l := &exactLoad{t: c.T, numbers: map[string][]uint64{}, tokens: map[string][]string{}}
+	ctx, cancel := context.WithCancel(c.T.Context())
 	var running sync.WaitGroup
 	l.stop = func() {
 		cancel()
 		running.Wait()
 	}
-	setup, s := c.client(a), seed(c.t)
+	setup, s := c.Client(a), rig.Seed(c.T)
 	family := func(prefix, value string) (keys []string) {
 		for i := range exactKeys {
 			keys = append(keys, fmt.Sprint(prefix, "-", i))
-			must(c.t, setup, "STORED", command{verb: "set", key: keys[i], value: value})
+			must(c.T, setup, "STORED", rig.Command{Verb: "set", Key: keys[i], Value: value})
 		}
 		return keys
 	}
@@ -66,7 +68,7 @@ func (c *cluster) startExactLoad(a, b int) *exactLoad {
 	ordered := map[int][]string{a: family("ordered-a", "0"), b: family("ordered-b", "0")}
 	for _, pair := range [][2]int{{a, b}, {b, a}} {
 		own, other := pair[0], pair[1]
-		name := c.nodes[own].name
+		name := c.Nodes[own].Name
 		for _, role := range []struct {
 			name string
 			step func(*exactClient, []string) error
@@ -83,10 +85,10 @@ func (c *cluster) startExactLoad(a, b int) *exactLoad {
 			{"quiet-reader", (*exactClient).readInReverse, ordered[other]},
 		} {
 			e := &exactClient{
-				client: c.client(own), load: l, name: role.name + "@" + name,
+				Client: c.Client(own), load: l, name: role.name + "@" + name,
 				rng: rand.New(rand.NewPCG(s, uint64(len(l.clients)))),
 			}
-			c.t.Cleanup(l.stop) // before the connection is closed
+			c.T.Cleanup(l.stop) // before the connection is closed
 			l.clients = append(l.clients, e)
 			running.Go(func() { e.repeat(ctx, func() error { return role.step(e, role.keys) }) })
 		}
@@ -113,7 +115,7 @@ func (l *exactLoad) run(d time.Duration) {
 		goals = append(goals, e.steps.Load()+5)
 	}
 	time.Sleep(d)
-	eventually(l.t, slow, "the clients make progress", func() error {
+	rig.Eventually(l.t, rig.Slow, "the clients make progress", func() error {
 		for i, e := range l.clients {
 			if e.steps.Load() < goals[i] && !e.failed.Load() {
 				return fmt.Errorf("client %s is stuck", e.name)
@@ -124,14 +126,14 @@ func (l *exactLoad) run(d time.Duration) {
 }
 
 // verify compares the stored values with the acknowledged mutations. The load must have stopped.
-func (l *exactLoad) verify(cl *client) {
+func (l *exactLoad) verify(cl *rig.Client) {
 	l.t.Helper()
 	read := func(key string) string {
-		r, _ := cl.do(command{verb: "get", key: key})
-		if r.word != "VALUE" {
-			l.t.Fatalf("get %s: %s%s", key, r.word, r.why)
+		r, _ := cl.Do(rig.Command{Verb: "get", Key: key})
+		if r.Word != "VALUE" {
+			l.t.Fatalf("get %s: %s%s", key, r.Word, r.Why)
 		}
-		return r.value
+		return r.Value
 	}
 	for key, numbers := range l.numbers {
 		if got := read(key); got != strconv.Itoa(len(numbers)) {
@@ -173,23 +175,23 @@ func (e *exactClient) pick(keys []string) string { return keys[e.rng.IntN(len(ke
 func (e *exactClient) unique() string { return fmt.Sprint(e.name, "-", e.steps.Load()) }
 
 // expect sends q, and fails unless the reply is one of words.
-func (e *exactClient) expect(q command, words ...string) (reply, error) {
-	r, _ := e.do(q)
-	if !slices.Contains(words, r.word) {
-		return r, fmt.Errorf("%s %s: %s%s", q.verb, q.key, r.word, r.why)
+func (e *exactClient) expect(q rig.Command, words ...string) (rig.Reply, error) {
+	r, _ := e.Do(q)
+	if !slices.Contains(words, r.Word) {
+		return r, fmt.Errorf("%s %s: %s%s", q.Verb, q.Key, r.Word, r.Why)
 	}
 	return r, nil
 }
 
 // expectLine sends request as it is, and fails unless the first line of the reply starts with prefix.
 func (e *exactClient) expectLine(request, prefix string) error {
-	if err := e.nc.SetDeadline(time.Now().Add(slow)); err != nil {
+	if err := e.Conn.SetDeadline(time.Now().Add(rig.Slow)); err != nil {
 		return err
 	}
-	if _, err := io.WriteString(e.nc, request); err != nil {
+	if _, err := io.WriteString(e.Conn, request); err != nil {
 		return err
 	}
-	if line, err := e.line(); err != nil || !strings.HasPrefix(line, prefix) {
+	if line, err := e.Line(); err != nil || !strings.HasPrefix(line, prefix) {
 		return fmt.Errorf("%.60q: got %q, %v; want %s", request, line, err, prefix)
 	}
 	return nil
@@ -197,18 +199,18 @@ func (e *exactClient) expectLine(request, prefix string) error {
 
 // number reads a key that holds a number. verb is get or gets.
 func (e *exactClient) number(verb, key string) (n, token uint64, err error) {
-	r, err := e.expect(command{verb: verb, key: key}, "VALUE")
+	r, err := e.expect(rig.Command{Verb: verb, Key: key}, "VALUE")
 	if err == nil {
-		n, err = strconv.ParseUint(r.value, 10, 64)
+		n, err = strconv.ParseUint(r.Value, 10, 64)
 	}
-	return n, r.token, err
+	return n, r.Token, err
 }
 
 func (e *exactClient) incr(keys []string) error {
 	key := e.pick(keys)
-	r, err := e.expect(command{verb: "incr", key: key, delta: 1}, "NUMBER")
+	r, err := e.expect(rig.Command{Verb: "incr", Key: key, Delta: 1}, "NUMBER")
 	if err == nil {
-		e.load.counted(key, r.number)
+		e.load.counted(key, r.Number)
 	}
 	return err
 }
@@ -218,7 +220,7 @@ func (e *exactClient) metaIncr(keys []string) error {
 	if err := e.expectLine("ma "+key+" v\r\n", "VA "); err != nil {
 		return err
 	}
-	line, err := e.line()
+	line, err := e.Line()
 	if err != nil {
 		return err
 	}
@@ -237,8 +239,8 @@ func (e *exactClient) casIncr(keys []string) error {
 	if err != nil {
 		return err
 	}
-	r, err := e.expect(command{verb: "cas", key: key, value: fmt.Sprint(n + 1), token: token}, "STORED", "EXISTS")
-	if r.word == "STORED" {
+	r, err := e.expect(rig.Command{Verb: "cas", Key: key, Value: fmt.Sprint(n + 1), Token: token}, "STORED", "EXISTS")
+	if r.Word == "STORED" {
 		e.load.counted(key, n+1)
 	}
 	return err
@@ -248,7 +250,7 @@ func (e *exactClient) casIncr(keys []string) error {
 func (e *exactClient) appendToken(keys []string) (err error) {
 	key, token := e.pick(keys), e.unique()
 	if e.rng.IntN(2) == 0 {
-		_, err = e.expect(command{verb: "append", key: key, value: token + " "}, "STORED")
+		_, err = e.expect(rig.Command{Verb: "append", Key: key, Value: token + " "}, "STORED")
 	} else {
 		err = e.expectLine(fmt.Sprintf("ms %s %d MA\r\n%s \r\n", key, len(token)+1, token), "HD")
 	}
@@ -266,9 +268,9 @@ func (e *exactClient) addAndGet([]string) error {
 	if err := e.expectLine(fmt.Sprintf("ms %s %d ME\r\n%s\r\n", key, len(key), key), "HD"); err != nil {
 		return err
 	}
-	r, err := e.expect(command{verb: "get", key: key}, "VALUE")
-	if err == nil && r.value != key {
-		err = fmt.Errorf("get %s: %q", key, r.value)
+	r, err := e.expect(rig.Command{Verb: "get", Key: key}, "VALUE")
+	if err == nil && r.Value != key {
+		err = fmt.Errorf("get %s: %q", key, r.Value)
 	}
 	return err
 }
@@ -285,7 +287,7 @@ func (e *exactClient) writeInOrder(keys []string) error {
 	if err := e.expectLine(pipeline.String()+"mn\r\n", "MN"); err != nil {
 		return err
 	}
-	values, err := e.values(keys)
+	values, err := e.Values(keys)
 	if err != nil {
 		return fmt.Errorf("get after quiet sets: %w", err)
 	}

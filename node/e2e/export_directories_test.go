@@ -3,9 +3,10 @@
 package e2e
 
 import (
-	"encoding/json"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 func exportFrom(t *testing.T, dirs ...string) (lines, messages string, code int) {
@@ -14,40 +15,15 @@ func exportFrom(t *testing.T, dirs ...string) (lines, messages string, code int)
 	for _, dir := range dirs {
 		args = append(args, "--from", dir)
 	}
-	return data(t, "", "", args...)
-}
-
-// judgeExport is judge for the output of kai export.
-func (l *keyLedger) judgeExport(t *testing.T, lines string) (v keyVerdict) {
-	t.Helper()
-	seen := map[string]bool{}
-	for line := range strings.Lines(lines) {
-		var r struct {
-			Key, Value string
-			Deleted    bool
-		}
-		if err := json.Unmarshal([]byte(line), &r); err != nil || seen[r.Key] {
-			t.Fatalf("a line of the export is invalid or repeats its key: %.80q: %v", line, err)
-		}
-		if r.Deleted { // the key is absent unless its value follows
-			continue
-		}
-		seen[r.Key] = true
-		v.add(r.Key, l.keys[r.Key], reply{word: "VALUE", value: r.Value})
-	}
-	for key, state := range l.keys {
-		if !seen[key] {
-			v.add(key, state, reply{word: "END"})
-		}
-	}
-	return v
+	return rig.Run(t, "", "", args...)
 }
 
 func TestExportDirectories(t *testing.T) { exportDirectoriesOf(t, "") }
 
 func TestExportDirectoriesOfReleases(t *testing.T) {
-	for _, commit := range []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease} {
-		t.Run(commit, func(t *testing.T) { exportDirectoriesOf(t, older(t, commit)) })
+	for _, commit := range []string{rig.FirstRelease, rig.SecondRelease, rig.ThirdRelease, rig.FourthRelease,
+		rig.FifthRelease} {
+		t.Run(commit, func(t *testing.T) { exportDirectoriesOf(t, rig.Older(t, commit)) })
 	}
 }
 
@@ -57,28 +33,28 @@ func exportDirectoriesOf(t *testing.T, bin string) {
 	c := prepare(t, 3, "KAI_PARTITIONS=8", "KAI_FLUSH_ALL=true", "KAI_EXPIRATION=true", "KAI_DRAIN_TIMEOUT=0s")
 	c.useBuild(bin)
 	c.found()
-	stopped, killed, behind := c.nodes[0], c.nodes[1], c.nodes[2]
+	stopped, killed, behind := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	c.fill(0, "flushed", 50)
-	behind.kill()
-	c.mustServe()
+	behind.Kill()
+	c.MustServe()
 	c.flushAll(0)
 	want := `{"key":"whole","value":"v","flags":7,"expires":4000000000}` + "\n" +
 		`{"key":"large","value":"` + strings.Repeat("x", 700_000) + `"}` + "\n"
-	mustData(t, stopped.client(), want, "import", "-")
-	cl := c.client(0)
+	rig.MustRun(t, stopped.Client(), want, "import", "-")
+	cl := c.Client(0)
 	for _, key := range c.fill(0, "deleted", 20) {
-		must(t, cl, "DELETED", command{verb: "delete", key: key})
+		must(t, cl, "DELETED", rig.Command{Verb: "delete", Key: key})
 	}
-	if _, messages, code := exportFrom(t, killed.data); code != 1 || !strings.Contains(messages, "is running") {
+	if _, messages, code := exportFrom(t, killed.Data); code != 1 || !strings.Contains(messages, "is running") {
 		t.Errorf("the export of a running node's directory exits with %d: %s", code, messages)
 	}
-	killed.kill()
-	c.check(stopped.stop())
-	for _, other := range []*node{stopped, killed} {
-		got := mustData(t, "", "", "export", "--from", behind.data, "--from", other.data)
-		sameLines(t, "with node "+other.name, got, want)
+	killed.Kill()
+	c.Check(stopped.Stop())
+	for _, other := range []*rig.Node{stopped, killed} {
+		got := rig.MustRun(t, "", "", "export", "--from", behind.Data, "--from", other.Data)
+		sameLines(t, "with node "+other.Name, got, want)
 	}
-	got, messages, code := exportFrom(t, stopped.data)
+	got, messages, code := exportFrom(t, stopped.Data)
 	sameLines(t, "one directory", got, want)
 	if code != 1 || !strings.Contains(messages, "8 of 8 partitions may be incomplete or stale: 0-7") {
 		t.Errorf("the export of one directory of three exits with %d: %s", code, messages)

@@ -19,41 +19,13 @@ import (
 
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	"google.golang.org/protobuf/proto"
+
+	"kai/node/internal/test/judge"
+	"kai/node/internal/test/rig"
 )
 
-// keyMark is part of every key of TestNoKeyIsExported. It has only characters that no escaping needs to change.
-const keyMark = "Zq7xK2wV"
-
 // markedKey repeats keyMark, so that it also appears whole where a key is cut off or wrapped, as in a hex dump.
-func markedKey(i int) string { return fmt.Sprintf(`s/<é"%s:%d`, strings.Repeat(keyMark, 4), i) }
-
-// encodingsOfKeys returns the encodings in which text contains keyMark.
-func encodingsOfKeys(text []byte) (found []string) {
-	each := func(format, separator string) string {
-		var all []string
-		for _, b := range []byte(keyMark) {
-			all = append(all, fmt.Sprintf(format, b))
-		}
-		return strings.Join(all, separator)
-	}
-	forms := map[string]string{
-		"raw": keyMark, "hex": each("%02x", ""), "spaced hex": each("%02x", " "), "Go bytes": each("%#x", ", "),
-		"decimal": each("%d", " "), "JSON array": each("%d", ","), "decimal list": each("%d", ", "),
-		"URL escapes": each("%%%02x", ""), "JSON escapes": each(`\u%04x`, ""), "Go escapes": each(`\x%02x`, ""),
-	}
-	for skip := range 3 { // whole groups of three bytes are encoded alike, whatever surrounds them
-		groups := []byte(keyMark)[skip:][:6]
-		forms[fmt.Sprint("base64 at offset ", skip)] = base64.StdEncoding.EncodeToString(groups)
-		forms[fmt.Sprint("URL base64 at offset ", skip)] = base64.URLEncoding.EncodeToString(groups)
-	}
-	text = bytes.ToLower(text)
-	for name, form := range forms {
-		if bytes.Contains(text, []byte(strings.ToLower(form))) {
-			found = append(found, name)
-		}
-	}
-	return found
-}
+func markedKey(i int) string { return fmt.Sprintf(`s/<é"%s:%d`, strings.Repeat(judge.KeyMark, 4), i) }
 
 // mustFindEncodedKeys checks the search itself, with the output of real encoders.
 func mustFindEncodedKeys(t *testing.T) {
@@ -63,13 +35,14 @@ func mustFindEncodedKeys(t *testing.T) {
 		quoted, _ := json.Marshal(string(key))
 		texts := []string{
 			string(quoted), hex.Dump(key), url.QueryEscape(string(key)),
-			base64.StdEncoding.EncodeToString(key[:offset+6+len(keyMark)]), base64.RawURLEncoding.EncodeToString(key),
+			base64.StdEncoding.EncodeToString(key[:offset+6+len(judge.KeyMark)]),
+			base64.RawURLEncoding.EncodeToString(key),
 		}
 		for _, verb := range []string{"%s", "%q", "%+q", "%x", "%X", "% x", "%v", "%#v"} {
 			texts = append(texts, fmt.Sprintf(verb, key))
 		}
 		for _, text := range texts {
-			if encodingsOfKeys([]byte(text)) == nil {
+			if judge.EncodingsOfKeys([]byte(text)) == nil {
 				t.Fatalf("the search overlooks the key in %s", text)
 			}
 		}
@@ -101,7 +74,7 @@ func collectBytes(t *testing.T) (endpoint string, received func(path string) []b
 // storeUntilCompacted stores marked keys until the first node has compacted level 5 of its table into level 6.
 // Earlier compactions are from level 0, and their key ranges show no client's key.
 func (c *cluster) storeUntilCompacted() {
-	c.t.Helper()
+	c.T.Helper()
 	const batch, most = 1000, 300_000
 	var before float64 // the size of level 6 when level 5 came into use
 	for from := 0; from < most; from += batch {
@@ -109,25 +82,25 @@ func (c *cluster) storeUntilCompacted() {
 		for i := from; i < from+batch; i++ {
 			fmt.Fprintf(&records, `{"key":%q,"value":"%3000d"}`+"\n", markedKey(i), i)
 		}
-		mustData(c.t, c.nodes[0].client(), records.String(), "import", "-")
-		sizes, err := c.nodes[0].labelled("kai_store_level_bytes")
+		rig.MustRun(c.T, c.Nodes[0].Client(), records.String(), "import", "-")
+		sizes, err := c.Nodes[0].Labelled("kai_store_level_bytes")
 		switch last := sizes[`level="6"`]; {
 		case err != nil:
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		case before == 0 && sizes[`level="5"`] > 0:
 			before = last
 		case before > 0 && last > before:
-			c.t.Logf("level 5 is compacted after %d records", from+batch)
+			c.T.Logf("level 5 is compacted after %d records", from+batch)
 			return
 		}
 	}
-	c.t.Fatalf("%d records have caused no compaction of level 5", most)
+	c.T.Fatalf("%d records have caused no compaction of level 5", most)
 }
 
 // TestNoKeyIsExported searches a node's spans, metrics and debug log for keys, after compactions, backups, a restore
 // that fails because of one key, and the commands that name keys.
 func TestNoKeyIsExported(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	mustFindEncodedKeys(t)
 	endpoint, received := collectBytes(t)
 	bucket := "file://" + t.TempDir()
@@ -136,24 +109,24 @@ func TestNoKeyIsExported(t *testing.T) {
 		"KAI_LOG_LEVEL=debug", "KAI_DRAIN_TIMEOUT=0s", "OTEL_EXPORTER_OTLP_ENDPOINT="+endpoint,
 		"OTEL_EXPORTER_OTLP_COMPRESSION=none", "OTEL_BSP_SCHEDULE_DELAY=100",
 		"OTEL_METRIC_EXPORT_INTERVAL=1000")...)...)
-	n := c.nodes[0]
+	n := c.Nodes[0]
 	c.storeUntilCompacted()
-	mustGet(t, c.client(0), markedKey(0), fmt.Sprintf("%3000d", 0))
-	c.mustKai("backup", "create", "--name", "one", "--admin", n.admin())
-	c.mustKai("key", "inspect", markedKey(0), "--admin", n.admin())
-	c.mustKai("key", "top", "--admin", n.admin())
-	mustData(t, n.client(), "", "delete", "--prefix", markedKey(999), "--yes")
-	c.mustKai("backup", "restore", "one", "--older", "--overwrite", "--key", markedKey(999), "--admin", n.admin())
-	if err := n.stop(); err != nil {
+	mustGet(t, c.Client(0), markedKey(0), fmt.Sprintf("%3000d", 0))
+	c.MustKai("backup", "create", "--name", "one", "--admin", n.Admin())
+	c.MustKai("key", "inspect", markedKey(0), "--admin", n.Admin())
+	c.MustKai("key", "top", "--admin", n.Admin())
+	rig.MustRun(t, n.Client(), "", "delete", "--prefix", markedKey(999), "--yes")
+	c.MustKai("backup", "restore", "one", "--older", "--overwrite", "--key", markedKey(999), "--admin", n.Admin())
+	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	c.mustLaunch(n, "KAI_MAX_VALUE_BYTES=2999")
+	c.MustLaunch(n, "KAI_MAX_VALUE_BYTES=2999")
 	c.mustBecomeReady(n)
-	out, err := c.kai("backup", "restore", "one", "--older", "--overwrite", "--key", markedKey(0), "--admin", n.admin())
-	if err == nil || !strings.Contains(out, keyMark) {
+	out, err := c.Kai("backup", "restore", "one", "--older", "--overwrite", "--key", markedKey(0), "--admin", n.Admin())
+	if err == nil || !strings.Contains(out, judge.KeyMark) {
 		t.Fatalf("the restore of a value above the limit must fail and name its key: %v: %s", err, out)
 	}
-	if err := n.stop(); err != nil {
+	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
 
@@ -164,12 +137,12 @@ func TestNoKeyIsExported(t *testing.T) {
 	}{
 		"spans":   {received("/v1/traces"), "kai.key_hash"},
 		"metrics": {received("/v1/metrics"), "kai_store_level_files"},
-		"log":     {[]byte(n.logged()), "badger_info"},
+		"log":     {[]byte(n.Logged()), "badger_info"},
 	} {
 		if !bytes.Contains(content.text, []byte(content.sample)) {
 			t.Errorf("%s: %s is missing", place, content.sample)
 		}
-		if found := encodingsOfKeys(content.text); found != nil {
+		if found := judge.EncodingsOfKeys(content.text); found != nil {
 			t.Errorf("%s: keys appear as %q", place, found)
 		}
 	}

@@ -12,17 +12,19 @@ import (
 	"testing"
 
 	"kai/discovery/cloudtest"
+	"kai/node/internal/test/judge"
+	"kai/node/internal/test/rig"
 )
 
 const notBackedUp = `"msg":"stopping without a final snapshot`
 
 // stopTogether sends SIGTERM to the nodes and waits until all have exited with 0.
-func (c *cluster) stopTogether(nodes ...*node) {
+func (c *cluster) stopTogether(nodes ...*rig.Node) {
 	var all sync.WaitGroup
 	for _, n := range nodes {
 		all.Go(func() {
-			if err := n.end(syscall.SIGTERM, 3*slow); err != nil {
-				c.t.Errorf("node %s: %v", n.name, err)
+			if err := n.End(syscall.SIGTERM, 3*rig.Slow); err != nil {
+				c.T.Errorf("node %s: %v", n.Name, err)
 			}
 		})
 	}
@@ -31,11 +33,11 @@ func (c *cluster) stopTogether(nodes ...*node) {
 
 // replaceFromBucket destroys the disks and starts a new cluster from the newest snapshot.
 func (c *cluster) replaceFromBucket(bucket string, size int) *cluster {
-	c.t.Helper()
+	c.T.Helper()
 	c.destroy()
-	c.t.Setenv("KAI_CLUSTER", "e2e")
-	c.mustKai("backup", "seal", "--lost", "--url", bucket, "--confirm", "e2e", "--wait", "0s")
-	return start(c.t, size, withBucket(bucket)...)
+	c.T.Setenv("KAI_CLUSTER", "e2e")
+	c.MustKai("backup", "seal", "--lost", "--url", bucket, "--confirm", "e2e", "--wait", "0s")
+	return start(c.T, size, withBucket(bucket)...)
 }
 
 func withBucket(bucket string, more ...string) []string {
@@ -43,26 +45,26 @@ func withBucket(bucket string, more ...string) []string {
 }
 
 func (c *cluster) anyLogged(text string) bool {
-	return slices.ContainsFunc(c.nodes, func(n *node) bool { return strings.Contains(n.logged(), text) })
+	return slices.ContainsFunc(c.Nodes, func(n *rig.Node) bool { return strings.Contains(n.Logged(), text) })
 }
 
 // writeUntilStopped writes new keys through every live node until it exits. wait returns the acknowledged ones.
 func (c *cluster) writeUntilStopped() (wait func() []string) {
 	var all sync.WaitGroup
-	acknowledged := make([][]string, len(c.nodes))
-	for i, n := range c.nodes {
-		if _, ok := n.running(); !ok {
+	acknowledged := make([][]string, len(c.Nodes))
+	for i, n := range c.Nodes {
+		if _, ok := n.Running(); !ok {
 			continue
 		}
-		cl := c.client(i)
+		cl := c.Client(i)
 		all.Go(func() {
 			for k := range 1_000_000 {
-				key := fmt.Sprintf("late-%s-%d", n.name, k)
-				r, ok := cl.do(command{verb: "set", key: key, value: valueOf(key)})
+				key := fmt.Sprintf("late-%s-%d", n.Name, k)
+				r, ok := cl.Do(rig.Command{Verb: "set", Key: key, Value: judge.ValueOf(key)})
 				if !ok {
 					return
 				}
-				if r.word == "STORED" {
+				if r.Word == "STORED" {
 					acknowledged[i] = append(acknowledged[i], key)
 				}
 			}
@@ -88,13 +90,13 @@ func TestFinalSnapshot(t *testing.T) {
 			bucket := "file://" + t.TempDir()
 			c := start(t, tt.size, withBucket(bucket)...)
 			keys := c.fill(0, "old", 200)
-			c.mustKai("backup", "create", "--url", bucket, "--admin", c.nodes[0].admin())
+			c.MustKai("backup", "create", "--url", bucket, "--admin", c.Nodes[0].Admin())
 			late := c.writeUntilStopped()
 			keys = append(keys, c.fill(0, "recent", 200)...)
-			for _, n := range c.nodes[:tt.dead] {
-				n.kill()
+			for _, n := range c.Nodes[:tt.dead] {
+				n.Kill()
 			}
-			for nodes := range slices.Chunk(c.live(), tt.atOnce) {
+			for nodes := range slices.Chunk(c.Live(), tt.atOnce) {
 				c.stopTogether(nodes...)
 			}
 			keys = append(keys, late()...)
@@ -111,22 +113,22 @@ func TestRestartsAndFinalSnapshots(t *testing.T) {
 	dir := t.TempDir() + "/bucket"
 	c := start(t, 3, withBucket("file://"+dir)...)
 	keys := c.fill(0, "key", 200)
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		c.stopTogether(n)
-		c.again()
+		c.Again()
 	}
 	if c.anyLogged("final snapshot") {
 		t.Error("a rolling restart triggered a final snapshot")
 	}
 
-	c.stopTogether(c.nodes...)
+	c.stopTogether(c.Nodes...)
 	if !c.anyLogged("final snapshot complete") || c.anyLogged(notBackedUp) {
 		t.Error("a full stop took no final snapshot")
 	}
-	for _, n := range c.nodes {
-		n.env = append(n.env, "KAI_DRAIN_TIMEOUT=3s")
+	for _, n := range c.Nodes {
+		n.Env = append(n.Env, "KAI_DRAIN_TIMEOUT=3s")
 	}
-	c.again()
+	c.Again()
 
 	if err := os.Rename(dir, dir+".away"); err != nil {
 		t.Fatal(err)
@@ -134,11 +136,11 @@ func TestRestartsAndFinalSnapshots(t *testing.T) {
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.stopTogether(c.nodes...)
+	c.stopTogether(c.Nodes...)
 	if !c.anyLogged(notBackedUp) || !c.anyLogged(`"not_backed_up":"writes since`) {
 		t.Error("no node reports what is missing from the broken bucket")
 	}
-	c.again()
+	c.Again()
 	c.readThrough(t, 1, keys)
 }
 
@@ -154,34 +156,34 @@ func TestScaleInKeepsQuorums(t *testing.T) {
 			cloud := cloudtest.NewAWS()
 			defer cloud.Close()
 			c := prepare(t, 6)
-			for _, n := range c.nodes {
+			for _, n := range c.Nodes {
 				c.launch(cloud, n, []string{"a", "b", "c"}, []string{
 					"KAI_PARTITIONS=16", "KAI_CLUSTER=e2e", "KAI_BOOTSTRAP_EXPECT=6", "KAI_DISCOVERY=aws:asg=" + cloud.Group,
 					"KAI_TRANSFER_RATE=1MiB", "KAI_DRAIN_TIMEOUT=" + tt.timeout,
 				})
 			}
-			c.mustBeReady()
-			cl, value := c.client(0), strings.Repeat("x", 100_000)
+			c.MustBeReady()
+			cl, value := c.Client(0), strings.Repeat("x", 100_000)
 			for i := range tt.values {
-				must(t, cl, "STORED", command{verb: "set", key: fmt.Sprint("large-", i), value: value})
+				must(t, cl, "STORED", rig.Command{Verb: "set", Key: fmt.Sprint("large-", i), Value: value})
 			}
-			if leaving := c.nodes[3:]; !tt.hook {
+			if leaving := c.Nodes[3:]; !tt.hook {
 				c.stopTogether(leaving...)
 			} else {
 				for _, n := range leaving {
-					cloud.ScaleIn("i-" + n.name)
+					cloud.ScaleIn("i-" + n.Name)
 				}
 				for _, n := range leaving {
-					err := n.end(0, 3*slow)
-					if _, completed := cloud.Lifecycle("i-" + n.name); err != nil || completed.IsZero() {
-						t.Errorf("node %s: %v, hook completed at %v", n.name, err, completed)
+					err := n.End(0, 3*rig.Slow)
+					if _, completed := cloud.Lifecycle("i-" + n.Name); err != nil || completed.IsZero() {
+						t.Errorf("node %s: %v, hook completed at %v", n.Name, err, completed)
 					}
 				}
 			}
 			for i := range tt.values {
 				mustGet(t, cl, fmt.Sprint("large-", i), value)
 			}
-			c.mustServe()
+			c.MustServe()
 		})
 	}
 }

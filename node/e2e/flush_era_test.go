@@ -9,15 +9,17 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // awaitEras waits until every node uses this release's formats, and so flushes by eras.
 func (c *cluster) awaitEras() {
-	c.t.Helper()
-	eventually(c.t, slow, "all nodes know that the cluster is upgraded", func() error {
-		for _, n := range c.nodes {
-			if !strings.Contains(n.logged(), "all nodes are upgraded") {
-				return fmt.Errorf("node %s does not", n.name)
+	c.T.Helper()
+	rig.Eventually(c.T, rig.Slow, "all nodes know that the cluster is upgraded", func() error {
+		for _, n := range c.Nodes {
+			if !strings.Contains(n.Logged(), "all nodes are upgraded") {
+				return fmt.Errorf("node %s does not", n.Name)
 			}
 		}
 		return nil
@@ -26,10 +28,10 @@ func (c *cluster) awaitEras() {
 
 // holdsOnly fails the test unless the cluster lists exactly keys.
 func (c *cluster) holdsOnly(keys ...[]string) {
-	c.t.Helper()
+	c.T.Helper()
 	want := slices.Sorted(slices.Values(slices.Concat(keys...)))
 	if got := c.listKeys(0); !slices.Equal(got, want) {
-		c.t.Fatalf("the cluster lists %d keys, want %d: %.10q", len(got), len(want), got[:min(len(got), 10)])
+		c.T.Fatalf("the cluster lists %d keys, want %d: %.10q", len(got), len(want), got[:min(len(got), 10)])
 	}
 }
 
@@ -48,8 +50,8 @@ func TestFlushAllTime(t *testing.T) {
 	}
 	flushed := time.Now()
 	c.holdsOnly(kept)
-	eventually(t, slow+time.Duration(count)*time.Millisecond, "the flushed values are reclaimed", func() error {
-		for i := range c.nodes {
+	rig.Eventually(t, rig.Slow+time.Duration(count)*time.Millisecond, "the flushed values are reclaimed", func() error {
+		for i := range c.Nodes {
 			stats := c.ask(i, "stats", "END\r\n")
 			if !strings.Contains(stats, fmt.Sprintf("STAT curr_items %d\r\n", len(kept))) {
 				return fmt.Errorf("node %d holds more", i)
@@ -66,21 +68,21 @@ func TestDelayedFlushSurvivesRestart(t *testing.T) {
 	c.awaitEras()
 	c.fill(0, "early", 20)
 	c.flushAllIn(0, 3)
-	for _, n := range c.nodes {
-		n.kill()
+	for _, n := range c.Nodes {
+		n.Kill()
 	}
-	c.mustStart(c.nodes...)
-	eventually(t, slow, "the flush runs", func() error {
+	c.MustStart(c.Nodes...)
+	rig.Eventually(t, rig.Slow, "the flush runs", func() error {
 		if len(c.listKeys(1)) > 0 {
 			return errors.New("keys are left")
 		}
 		return nil
 	})
 	kept := c.fill(1, "late", 20)
-	for _, n := range c.nodes {
-		n.kill()
+	for _, n := range c.Nodes {
+		n.Kill()
 	}
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	c.holdsOnly(kept)
 }
 
@@ -97,7 +99,7 @@ func TestBackupsHonourFlush(t *testing.T) {
 		c.backupJSON(&got, append(args, "--url", url)...)
 		return got
 	}
-	admin := "--admin=" + c.nodes[0].admin()
+	admin := "--admin=" + c.Nodes[0].Admin()
 	backup("create", admin, "--name", "before")
 	c.flushAll(1)
 	late := c.fill(2, "late", 10)
@@ -131,8 +133,8 @@ func TestBackupsHonourFlush(t *testing.T) {
 
 // An earlier release would misjudge which values are flushed, so it must not open the data directory.
 func TestEarlierReleaseRefusesFlushedData(t *testing.T) {
-	for _, commit := range []string{firstRelease, secondRelease} {
-		t.Run(commit, func(t *testing.T) { refusesFlushedData(t, older(t, commit)) })
+	for _, commit := range []string{rig.FirstRelease, rig.SecondRelease} {
+		t.Run(commit, func(t *testing.T) { refusesFlushedData(t, rig.Older(t, commit)) })
 	}
 }
 
@@ -141,28 +143,28 @@ func refusesFlushedData(t *testing.T, released string) {
 	c.awaitEras()
 	c.fill(0, "key", 5)
 	c.flushAll(0)
-	c.mustRefuse(c.nodes[0], released, 13)
-	c.mustStart(c.nodes[0])
+	c.mustRefuse(c.Nodes[0], released, 13)
+	c.MustStart(c.Nodes[0])
 	c.holdsOnly()
 }
 
 // mustRefuse checks that an earlier release exits because of the size of n's fence. It leaves n stopped.
-func (c *cluster) mustRefuse(n *node, released string, size int) {
-	c.t.Helper()
-	n.kill()
-	n.bin = released
-	if err := n.start(); err != nil {
-		c.t.Fatal(err)
+func (c *cluster) mustRefuse(n *rig.Node, released string, size int) {
+	c.T.Helper()
+	n.Kill()
+	n.Bin = released
+	if err := n.Start(); err != nil {
+		c.T.Fatal(err)
 	}
-	eventually(c.t, slow, "the earlier release exits", func() error {
-		if _, running := n.running(); running {
+	rig.Eventually(c.T, rig.Slow, "the earlier release exits", func() error {
+		if _, running := n.Running(); running {
 			return errors.New("it runs")
 		}
 		return nil
 	})
-	if said := n.tail(1); !strings.Contains(said, fmt.Sprintf("fence of %d bytes", size)) {
-		c.t.Errorf("it exited for another reason: %s", said)
+	if said := n.Tail(1); !strings.Contains(said, fmt.Sprintf("fence of %d bytes", size)) {
+		c.T.Errorf("it exited for another reason: %s", said)
 	}
-	n.kill()
-	n.bin = ""
+	n.Kill()
+	n.Bin = ""
 }

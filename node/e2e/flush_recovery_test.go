@@ -7,27 +7,29 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // missFlush has the last node miss a flush_all, and then loses the other two. It returns the flushed keys, which the
 // survivor still holds. beforeLoss runs after the flush.
-func (c *cluster) missFlush(beforeLoss func()) (survivor *node, flushed []string) {
-	c.t.Helper()
-	survivor = c.nodes[2]
+func (c *cluster) missFlush(beforeLoss func()) (survivor *rig.Node, flushed []string) {
+	c.T.Helper()
+	survivor = c.Nodes[2]
 	c.awaitEras()
 	flushed = c.fill(2, "old", 200)
 	c.holds(flushed)
-	survivor.kill()
-	eventually(c.t, slow, "the other nodes serve", c.serves)
+	survivor.Kill()
+	rig.Eventually(c.T, rig.Slow, "the other nodes serve", c.Serves)
 	c.flushAll(0)
 	beforeLoss()
-	c.nodes[0].kill()
-	c.nodes[1].kill()
-	if err := survivor.start(); err != nil {
-		c.t.Fatal(err)
+	c.Nodes[0].Kill()
+	c.Nodes[1].Kill()
+	if err := survivor.Start(); err != nil {
+		c.T.Fatal(err)
 	}
-	eventually(c.t, slow, "the partitions count as lost", func() error {
-		if out, _ := c.kai("recover", "--admin", survivor.admin()); !strings.Contains(out, "kai recover --confirm") {
+	rig.Eventually(c.T, rig.Slow, "the partitions count as lost", func() error {
+		if out, _ := c.Kai("recover", "--admin", survivor.Admin()); !strings.Contains(out, "kai recover --confirm") {
 			return errors.New(out)
 		}
 		return nil
@@ -41,25 +43,25 @@ func TestRecoveryTakesFlushFromBucket(t *testing.T) {
 	t.Setenv("KAI_CLUSTER", "e2e")
 	t.Setenv("KAI_BACKUP_URL", bucket)
 	c := start(t, 3, continuousEnv(bucket, "KAI_FLUSH_ALL=true", "KAI_REPLACE_AFTER=2s")...)
-	c.awaitRecoveryPoint(c.nodes[0], time.Time{})
-	survivor, flushed := c.missFlush(func() { c.awaitRecoveryPoint(c.nodes[0], time.Now()) })
-	c.mustKai("recover", "--admin", survivor.admin(), "--confirm", "e2e")
+	c.awaitRecoveryPoint(c.Nodes[0], time.Time{})
+	survivor, flushed := c.missFlush(func() { c.awaitRecoveryPoint(c.Nodes[0], time.Now()) })
+	c.MustKai("recover", "--admin", survivor.Admin(), "--confirm", "e2e")
 	later := c.fill(2, "later", 50)
 	mustHold(t, survivor, later, flushed)
 	c.awaitRecoveryPoint(survivor, time.Now())
 	c.destroy()
-	c.mustKai("backup", "seal", "--lost", "--confirm", "e2e", "--wait", "0s")
+	c.MustKai("backup", "seal", "--lost", "--confirm", "e2e", "--wait", "0s")
 	c = start(t, 1, continuousEnv(bucket)...)
-	mustHold(t, c.nodes[0], later, flushed)
+	mustHold(t, c.Nodes[0], later, flushed)
 }
 
 func TestLostNodeBringsNoFlush(t *testing.T) {
 	c := start(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true", "KAI_REPLACE_AFTER=2s")
 	survivor, _ := c.missFlush(func() {})
-	c.mustKai("recover", "--admin", survivor.admin(), "--confirm", "e2e")
+	c.MustKai("recover", "--admin", survivor.Admin(), "--confirm", "e2e")
 	later := c.fill(2, "later", 50)
-	c.mustStart(c.nodes[0], c.nodes[1])
-	eventually(t, 2*slow, "the partitions have grown back", func() error { return c.balanced(3 * 16) })
+	c.MustStart(c.Nodes[0], c.Nodes[1])
+	rig.Eventually(t, 2*rig.Slow, "the partitions have grown back", func() error { return c.Balanced(3 * 16) })
 	c.holds(later)
 	c.flushAll(0)
 	c.holdsOnly()
@@ -67,10 +69,10 @@ func TestLostNodeBringsNoFlush(t *testing.T) {
 
 // That release would not keep the era's limit, and would ignore the flushes of nodes that do.
 func TestEarlierReleaseRefusesRecoveredData(t *testing.T) {
-	released := older(t, secondRelease)
+	released := rig.Older(t, rig.SecondRelease)
 	c := start(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true", "KAI_REPLACE_AFTER=2s")
 	survivor, _ := c.missFlush(func() {})
-	c.mustKai("recover", "--admin", survivor.admin(), "--confirm", "e2e")
+	c.MustKai("recover", "--admin", survivor.Admin(), "--confirm", "e2e")
 	c.mustRefuse(survivor, released, 13)
 }
 
@@ -83,14 +85,14 @@ func TestFlushDueDuringHibernation(t *testing.T) {
 		early := c.fill(0, "early", 20)
 		c.flushAllIn(0, delay)
 		due := time.Now().Add(delay * time.Second)
-		c.hibernate(len(c.nodes))
+		c.hibernate(len(c.Nodes))
 		if !keepDisks {
 			c.destroy()
 		}
 		time.Sleep(time.Until(due.Add(time.Second)))
-		c.mustStart(c.nodes...)
+		c.MustStart(c.Nodes...)
 		later := c.fill(1, "later", 20)
-		mustHold(t, c.nodes[2], later, early)
+		mustHold(t, c.Nodes[2], later, early)
 		time.Sleep(3 * time.Second) // every node has read the register by now
 		c.holdsOnly(later)
 	}

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // syncs are the calls that make something durable; io_submit is how the log does it.
@@ -19,22 +21,22 @@ const syncs = "io_submit,fsync,fdatasync,msync,sync_file_range,syncfs"
 
 // failSyncs makes every flush to disk of a running node fail with EIO, until the returned function
 // is called.
-func failSyncs(t *testing.T, n *node) (restore func()) {
+func failSyncs(t *testing.T, n *rig.Node) (restore func()) {
 	t.Helper()
 	return tamperSyncs(t, n, "error=EIO")
 }
 
 // tamperSyncs has strace do something to every flush to disk of a running node, until the returned function is called.
-func tamperSyncs(t *testing.T, n *node, how string) (restore func()) {
+func tamperSyncs(t *testing.T, n *rig.Node, how string) (restore func()) {
 	t.Helper()
 	return tamper(t, n, syncs, how)
 }
 
 // tamper is tamperSyncs for a comma-separated list of system calls.
-func tamper(t *testing.T, n *node, calls, how string) (restore func()) {
+func tamper(t *testing.T, n *rig.Node, calls, how string) (restore func()) {
 	t.Helper()
-	strace := needsTool(t, "strace", "strace")
-	pid, _ := n.running()
+	strace := rig.NeedsTool(t, "strace", "strace")
+	pid, _ := n.Running()
 	cmd := exec.Command(strace, "-f", "-qq", "-o", "/dev/null", "-e", "trace="+calls,
 		"-e", "inject="+calls+":"+how, "-p", strconv.Itoa(pid))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM} // it detaches
@@ -84,60 +86,60 @@ func traced(pid int) bool {
 // succeed without having written anything. So the node must stop voting, say so, and stay so until
 // it was restarted; the others go on.
 func TestFsyncErrors(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	c := start(t, 3)
-	a, b, bad := c.nodes[0], c.nodes[1], c.nodes[2]
+	a, b, bad := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	keys := c.fill(2, "before", 200)
 	restore := failSyncs(t, bad)
-	cl := c.client(0)
-	eventually(t, slow, "the node with the bad disk says so in /readyz", func() error {
-		cl.do(command{verb: "set", key: "prod", value: "1"})
-		if ready, why := bad.readyz(); ready {
+	cl := c.Client(0)
+	rig.Eventually(t, rig.Slow, "the node with the bad disk says so in /readyz", func() error {
+		cl.Do(rig.Command{Verb: "set", Key: "prod", Value: "1"})
+		if ready, why := bad.Readyz(); ready {
 			return fmt.Errorf("ready: %s", why)
 		}
 		return nil
 	})
-	_, why := bad.readyz()
+	_, why := bad.Readyz()
 	if !strings.Contains(why, "vote") && !strings.Contains(why, "disk") {
 		t.Errorf("/readyz does not say that the node has stopped voting: %s", why)
 	}
-	if log := strings.ToLower(bad.logged()); !strings.Contains(log, "sync") || !strings.Contains(log, "input/output error") {
-		t.Errorf("the log says nothing of a failed fsync:\n%s", bad.tail(5))
+	if log := strings.ToLower(bad.Logged()); !strings.Contains(log, "sync") || !strings.Contains(log, "input/output error") {
+		t.Errorf("the log says nothing of a failed fsync:\n%s", bad.Tail(5))
 	}
 	keys = append(keys, c.fill(0, "during", 200)...)
 	keys = append(keys, c.fill(1, "during-b", 200)...)
 	restore()
-	if ready, _ := bad.readyz(); ready {
+	if ready, _ := bad.Readyz(); ready {
 		t.Error("the node is ready again although it cannot know what is on its disk")
 	}
 	votesNot(t, c, a, b)
-	bad.kill()
-	c.again()
+	bad.Kill()
+	c.Again()
 	c.holds(keys)
-	a.kill()
-	eventually(t, slow, "the restarted node votes", func() error {
-		return (&cluster{nodes: []*node{b, bad}}).serves()
+	a.Kill()
+	rig.Eventually(t, rig.Slow, "the restarted node votes", func() error {
+		return (&rig.Cluster{Nodes: []*rig.Node{b, bad}}).Serves()
 	})
 }
 
 // A node whose disk hangs ends when it is told to: as long as it runs, the others hold it for alive, and do not replace it.
 func TestNodeWithAHungDiskEnds(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	c := start(t, 3)
 	c.fill(0, "before", 20)
-	bad := c.nodes[2]
+	bad := c.Nodes[2]
 	own := c.mustOwn(bad)
 	restore := tamperSyncs(t, bad, "delay_enter=600000000")
-	eventually(t, slow, "the node notices that its disk hangs", func() error {
-		_, _ = c.client(0).do(command{verb: "set", key: "prod", value: "1"})
-		if !strings.Contains(bad.logged(), "store_disk_hangs") {
-			return fmt.Errorf("it did not say so:\n%s", bad.tail(3))
+	rig.Eventually(t, rig.Slow, "the node notices that its disk hangs", func() error {
+		_, _ = c.Client(0).Do(rig.Command{Verb: "set", Key: "prod", Value: "1"})
+		if !strings.Contains(bad.Logged(), "store_disk_hangs") {
+			return fmt.Errorf("it did not say so:\n%s", bad.Tail(3))
 		}
 		return nil
 	})
-	bad.signal(syscall.SIGTERM)
-	eventually(t, 3*slow, "the others hold it for dead", func() error {
-		s, err := c.nodes[0].status()
+	bad.Signal(syscall.SIGTERM)
+	rig.Eventually(t, 3*rig.Slow, "the others hold it for dead", func() error {
+		s, err := c.Nodes[0].Status()
 		for _, o := range s.Nodes {
 			if o.ID == own.ID && o.Alive {
 				return errors.New("it is alive to them")
@@ -146,27 +148,27 @@ func TestNodeWithAHungDiskEnds(t *testing.T) {
 		return err
 	})
 	restore()
-	bad.kill()
+	bad.Kill()
 }
 
 // votesNot stops node b: with a good node and one that must not vote, no write may be acknowledged.
-func votesNot(t *testing.T, c *cluster, a, b *node) {
+func votesNot(t *testing.T, c *cluster, a, b *rig.Node) {
 	t.Helper()
-	b.kill()
-	cl, err := dial(a.client())
+	b.Kill()
+	cl, err := rig.Dial(a.Client())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer cl.close()
+	defer cl.Close()
 	for i := range 5 {
-		if r, _ := cl.do(command{verb: "set", key: fmt.Sprintf("vote-%d", i), value: "1"}); r.word == "STORED" {
+		if r, _ := cl.Do(rig.Command{Verb: "set", Key: fmt.Sprintf("vote-%d", i), Value: "1"}); r.Word == "STORED" {
 			t.Error("a write was acknowledged with one good replica: the node with the bad disk voted")
 		}
 	}
-	if err := b.start(); err != nil {
+	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.awaitReady(slow); err != nil {
+	if err := b.AwaitReady(rig.Slow); err != nil {
 		t.Fatal(err)
 	}
 }

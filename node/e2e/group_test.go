@@ -14,21 +14,8 @@ import (
 
 	"kai/backup/buckettest"
 	"kai/node/internal/test/grouptest"
+	"kai/node/internal/test/rig"
 )
-
-// userDataOf returns the template of the AWS user data at a commit, or in the working tree if that is empty.
-func userDataOf(t *testing.T, commit string) string {
-	t.Helper()
-	const path = "terraform/aws/user-data.sh.tftpl"
-	text, err := os.ReadFile("../../" + path)
-	if commit != "" {
-		text, err = exec.Command("git", "show", commit+":"+path).Output()
-	}
-	if err != nil {
-		t.Fatalf("cannot read %s at %q: %v; a shallow clone needs git fetch --unshallow", path, commit, err)
-	}
-	return string(text)
-}
 
 // testGroup is a group with a bucket and a cluster secret.
 type testGroup struct {
@@ -40,8 +27,8 @@ type testGroup struct {
 }
 
 func newTestGroup(t *testing.T) *testGroup {
-	wanted(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 8*slow)
+	rig.Wanted(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 8*rig.Slow)
 	t.Cleanup(cancel)
 	g := &testGroup{t: t, ctx: ctx, bucket: buckettest.S3(t), secret: "right"}
 	secrets := map[string]string{}
@@ -54,7 +41,7 @@ func newTestGroup(t *testing.T) *testGroup {
 	t.Cleanup(func() {
 		for _, i := range g.Launched() {
 			if t.Failed() {
-				t.Logf("---- instance %s\n%s\n%s", i.ID, i.Journal(), (&node{log: i.LogFile}).tail(25))
+				t.Logf("---- instance %s\n%s\n%s", i.ID, i.Journal(), (&rig.Node{Log: i.LogFile}).Tail(25))
 			}
 		}
 	})
@@ -74,7 +61,7 @@ func (g *testGroup) use(binary, commit string, more map[string]string) {
 	maps.Copy(settings, more)
 	variables := grouptest.Variables(settings)
 	variables["secrets"] = map[string]string{"KAI_CLUSTER_SECRET_FILE": g.secret}
-	script, err := grouptest.Render(userDataOf(g.t, commit), variables)
+	script, err := grouptest.Render(rig.UserDataOf(g.t, commit), variables)
 	g.must(err)
 	g.SetTemplate(grouptest.Template{UserData: script, Binary: binary})
 }
@@ -82,12 +69,12 @@ func (g *testGroup) use(binary, commit string, more map[string]string) {
 // eachKey sets or gets the same keys through the oldest instance.
 func (g *testGroup) eachKey(verb string) {
 	g.t.Helper()
-	cl, err := dial(g.Instances()[0].IP + ":11211")
+	cl, err := rig.Dial(g.Instances()[0].IP + ":11211")
 	g.must(err)
-	defer cl.close()
+	defer cl.Close()
 	for n := range 200 {
 		key := fmt.Sprint("key-", n)
-		if r, _ := cl.do(command{verb: verb, key: key, value: key}); r.word != "STORED" && r.value != key {
+		if r, _ := cl.Do(rig.Command{Verb: verb, Key: key, Value: key}); r.Word != "STORED" && r.Value != key {
 			g.t.Fatalf("%s %s: %+v", verb, key, r)
 		}
 	}
@@ -95,13 +82,13 @@ func (g *testGroup) eachKey(verb string) {
 
 // TestGroupKeepsReleasedUserData changes only the image of a group that the module of 0.5.0 has created.
 func TestGroupKeepsReleasedUserData(t *testing.T) {
-	released := older(t, fifthRelease)
+	released := rig.Older(t, rig.FifthRelease)
 	g := newTestGroup(t)
-	g.use(released, fifthRelease, nil)
+	g.use(released, rig.FifthRelease, nil)
 	g.must(g.Scale(g.ctx, 3))
 	g.eachKey("set")
 
-	g.use(os.Getenv("KAI_E2E_BIN"), fifthRelease, nil)
+	g.use(os.Getenv("KAI_E2E_BIN"), rig.FifthRelease, nil)
 	g.must(g.Refresh(g.ctx))
 	g.eachKey("get")
 	for _, size := range []int{3, 1} { // the script has a rule of its own for fewer nodes than replicas
@@ -130,7 +117,7 @@ func TestGroupAbandonsWrongSetting(t *testing.T) {
 	} {
 		g.secret = wrong.secret
 		g.use(binary, "", wrong.settings)
-		promised, cancel := context.WithTimeout(g.ctx, 2*slow)
+		promised, cancel := context.WithTimeout(g.ctx, 2*rig.Slow)
 		err := g.Refresh(promised)
 		cancel()
 		if !errors.Is(err, grouptest.ErrAbandoned) || len(g.Instances()) != 3 {

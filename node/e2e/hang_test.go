@@ -9,12 +9,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // soak skips the test unless the long tests were asked for.
 func soak(t *testing.T) {
 	t.Helper()
-	wanted(t)
+	rig.Wanted(t)
 	if os.Getenv("KAI_E2E_SOAK") == "" {
 		t.Skip("SKIPPED: takes minutes; set KAI_E2E_SOAK=1 (make soak)")
 	}
@@ -39,17 +41,17 @@ func TestHungNode(t *testing.T) {
 
 func hang(t *testing.T, replaceAfter time.Duration) {
 	const partitions = 64
-	s := seed(t)
+	s := rig.Seed(t)
 	c := start(t, 4, fmt.Sprintf("KAI_PARTITIONS=%d", partitions), "KAI_REPLACE_AFTER="+replaceAfter.String())
-	eventually(t, slow, "shares", func() error { return c.balanced(3 * partitions) })
-	l := c.load(s, c.nodes...)
+	rig.Eventually(t, rig.Slow, "shares", func() error { return c.Balanced(3 * partitions) })
+	l := c.load(s, c.Nodes...)
 	l.advance(t, enough)
-	hung := c.nodes[1]
+	hung := c.Nodes[1]
 	before := c.mustOwn(hung)
-	from := l.h.now()
-	hung.pause()
+	from := l.History.Now()
+	hung.Pause()
 	time.Sleep(forgotten)
-	st, err := c.nodes[0].status()
+	st, err := c.Nodes[0].Status()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,8 +61,8 @@ func hang(t *testing.T, replaceAfter time.Duration) {
 			t.Errorf("after %v without a sign: %+v", forgotten, o)
 		}
 	}
-	hung.resume()
-	l.h.fault(from, "hang %s", hung.name)
+	hung.Resume()
+	l.History.Fault(from, "hang %s", hung.Name)
 	began := time.Now()
 	l.advance(t, enough) // clients meet the node that has just woken
 	l.stop()
@@ -74,60 +76,60 @@ func hang(t *testing.T, replaceAfter time.Duration) {
 // heals waits until, within healing since began, all nodes that run are members to each other, hold their
 // shares, and hold the same.
 func (c *cluster) heals(began time.Time, partitions int) {
-	c.t.Helper()
+	c.T.Helper()
 	since := c.passes()
 	left := func() time.Duration { return healing - time.Since(began) }
-	eventually(c.t, left(), "one membership, and shares", func() error { return c.balanced(3 * partitions) })
-	c.t.Logf("one membership, and shares, after %.1f s", time.Since(began).Seconds())
-	c.t.Cleanup(func() {
-		for _, n := range c.live() {
-			if all, err := n.metrics("kai_repair"); err == nil && c.t.Failed() {
-				c.t.Logf("node %s: %v", n.name, all)
+	rig.Eventually(c.T, left(), "one membership, and shares", func() error { return c.Balanced(3 * partitions) })
+	c.T.Logf("one membership, and shares, after %.1f s", time.Since(began).Seconds())
+	c.T.Cleanup(func() {
+		for _, n := range c.Live() {
+			if all, err := n.Metrics("kai_repair"); err == nil && c.T.Failed() {
+				c.T.Logf("node %s: %v", n.Name, all)
 			}
 		}
 	})
-	eventually(c.t, left(), "nothing differs", func() error { return c.alike(since) })
-	c.t.Logf("nothing differs after %.1f s", time.Since(began).Seconds())
+	rig.Eventually(c.T, left(), "nothing differs", func() error { return c.alike(since) })
+	c.T.Logf("nothing differs after %.1f s", time.Since(began).Seconds())
 }
 
 // What clients have asked of a node that did not run, and have given up, does not overwrite what they wrote through others meanwhile when it goes on.
 func TestHungNodeTakesNothingOld(t *testing.T) {
 	c := start(t, 3)
-	hung, other := c.nodes[0], c.nodes[1]
-	old, err := dial(hung.client())
+	hung, other := c.Nodes[0], c.Nodes[1]
+	old, err := rig.Dial(hung.Client())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer old.close()
+	defer old.Close()
 	const keys = 50
 	key := func(i int) string { return fmt.Sprintf("given-up-%d", i) }
-	must(t, old, "STORED", command{verb: "set", key: key(0), value: "first"})
-	hung.pause()
+	must(t, old, "STORED", rig.Command{Verb: "set", Key: key(0), Value: "first"})
+	hung.Pause()
 	for i := range keys {
-		if _, err := io.WriteString(old.nc, (command{verb: "set", key: key(i), value: "old"}).wire()); err != nil {
+		if _, err := io.WriteString(old.Conn, (rig.Command{Verb: "set", Key: key(i), Value: "old"}).Wire()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	time.Sleep(3 * time.Second) // longer than any client waits for an answer, and than a busy machine keeps a process from running
-	now, err := dial(other.client())
+	now, err := rig.Dial(other.Client())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer now.close()
+	defer now.Close()
 	for i := range keys {
-		must(t, now, "STORED", command{verb: "set", key: key(i), value: "new"})
+		must(t, now, "STORED", rig.Command{Verb: "set", Key: key(i), Value: "new"})
 	}
-	hung.resume()
-	if err := old.nc.SetDeadline(time.Now().Add(slow)); err != nil {
+	hung.Resume()
+	if err := old.Conn.SetDeadline(time.Now().Add(rig.Slow)); err != nil {
 		t.Fatal(err)
 	}
 	for i := range keys { // it has gone through all of them then
-		if line, err := old.line(); err != nil || !strings.Contains(line, "(not applied)") {
+		if line, err := old.Line(); err != nil || !strings.Contains(line, "(not applied)") {
 			t.Errorf("%s: %q, %v", key(i), line, err)
 		}
 	}
 	for i := range keys {
-		if r, ok := now.do(command{verb: "get", key: key(i)}); !ok || r.value != "new" {
+		if r, ok := now.Do(rig.Command{Verb: "get", Key: key(i)}); !ok || r.Value != "new" {
 			t.Errorf("%s: %+v", key(i), r)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestLongPartition cuts four nodes apart for longer than gossip remembers the dead, and heals the network:
@@ -14,50 +16,50 @@ import (
 // meanwhile is so through every node.
 func TestLongPartition(t *testing.T) {
 	soak(t)
-	needsRoot(t, "make network namespaces")
-	needsTool(t, "ip", "iproute2")
-	needsTool(t, "nsenter", "util-linux")
-	if os.Getenv(insideNamespace) == "" {
-		inNamespace(t)
+	rig.NeedsRoot(t, "make network namespaces")
+	rig.NeedsTool(t, "ip", "iproute2")
+	rig.NeedsTool(t, "nsenter", "util-linux")
+	if os.Getenv(rig.InsideNamespace) == "" {
+		rig.InNamespace(t)
 		return
 	}
 	const partitions = 64
-	s := seed(t)
+	s := rig.Seed(t)
 	c := prepare(t, 4, fmt.Sprintf("KAI_PARTITIONS=%d", partitions), "KAI_REPLACE_AFTER=20s")
-	w := wire(t, c)
+	w := rig.Wire(t, c.Cluster)
 	c.found()
-	t.Run("one alone", func(t *testing.T) { partitioned(c.in(t), w, s, partitions, c.nodes[:3], c.nodes[3:]) })
-	t.Run("two and two", func(t *testing.T) { partitioned(c.in(t), w, s, partitions, c.nodes[:2], c.nodes[2:]) })
+	t.Run("one alone", func(t *testing.T) { partitioned(c.in(t), w, s, partitions, c.Nodes[:3], c.Nodes[3:]) })
+	t.Run("two and two", func(t *testing.T) { partitioned(c.in(t), w, s, partitions, c.Nodes[:2], c.Nodes[2:]) })
 }
 
-func partitioned(c *cluster, w *network, seed uint64, partitions int, here, there []*node) {
-	name := c.t.Name()[len("TestLongPartition/"):]
-	eventually(c.t, 2*slow, "shares", func() error { return c.balanced(3 * partitions) })
+func partitioned(c *cluster, w *rig.Network, seed uint64, partitions int, here, there []*rig.Node) {
+	name := c.T.Name()[len("TestLongPartition/"):]
+	rig.Eventually(c.T, 2*rig.Slow, "shares", func() error { return c.Balanced(3 * partitions) })
 	key := func(i int) string { return fmt.Sprintf("%s-%d", name, i) }
-	all := c.client(0)
+	all := c.Client(0)
 	for i := range 40 {
-		must(c.t, all, "STORED", command{verb: "set", key: key(i), value: "old"})
+		must(c.T, all, "STORED", rig.Command{Verb: "set", Key: key(i), Value: "old"})
 	}
-	l := c.load(seed, c.nodes...)
-	from := l.h.now()
+	l := c.load(seed, c.Nodes...)
+	from := l.History.Now()
 	for _, a := range here {
-		if err := w.cut(a, there...); err != nil {
-			c.t.Fatal(err)
+		if err := w.Cut(a, there...); err != nil {
+			c.T.Fatal(err)
 		}
 	}
 	cut := time.Now()
 	if len(here) > len(there) { // whoever is alone serves nothing; of two and two each half serves a half
-		eventually(c.t, slow, "the majority serves", (&cluster{nodes: here}).serves)
+		rig.Eventually(c.T, rig.Slow, "the majority serves", (&rig.Cluster{Nodes: here}).Serves)
 		for i := range 20 {
-			must(c.t, all, "DELETED", command{verb: "delete", key: key(i)})
-			must(c.t, all, "STORED", command{verb: "set", key: key(20 + i), value: "new"})
+			must(c.T, all, "DELETED", rig.Command{Verb: "delete", Key: key(i)})
+			must(c.T, all, "STORED", rig.Command{Verb: "set", Key: key(20 + i), Value: "new"})
 		}
 	}
 	time.Sleep(time.Until(cut.Add(forgotten)))
-	for _, n := range c.nodes {
-		st, err := n.status()
+	for _, n := range c.Nodes {
+		st, err := n.Status()
 		if err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 		alive := 0
 		for _, o := range st.Nodes {
@@ -65,32 +67,32 @@ func partitioned(c *cluster, w *network, seed uint64, partitions int, here, ther
 				alive++
 			}
 		}
-		if alive >= len(c.nodes) {
-			c.t.Errorf("node %s, cut off, holds %d nodes for alive", n.name, alive)
+		if alive >= len(c.Nodes) {
+			c.T.Errorf("node %s, cut off, holds %d nodes for alive", n.Name, alive)
 		}
 	}
-	if err := w.heal(c); err != nil {
-		c.t.Fatal(err)
+	if err := w.Heal(c.Cluster); err != nil {
+		c.T.Fatal(err)
 	}
-	l.h.fault(from, "%s", name)
+	l.History.Fault(from, "%s", name)
 	began := time.Now()
-	l.advance(c.t, enough)
+	l.advance(c.T, enough)
 	l.stop()
 	c.heals(began, partitions)
 	if len(here) > len(there) {
 		c.overwritten(key)
 	}
-	l.verify(c.t, c)
+	l.verify(c.T, c)
 }
 
 // overwritten checks, through every node, that of 40 keys the first half is deleted, the other written over.
 func (c *cluster) overwritten(key func(int) string) {
-	c.t.Helper()
-	for _, n := range c.nodes {
+	c.T.Helper()
+	for _, n := range c.Nodes {
 		for i := range 40 {
-			found, err := n.readBack([]string{key(i)})
+			found, err := n.ReadBack([]string{key(i)})
 			if v, ok := found[key(i)]; err != nil || ok != (i >= 20) || ok && v != "new" {
-				c.t.Errorf("through node %s: %s is %q, %v", n.name, key(i), v, err)
+				c.T.Errorf("through node %s: %s is %q, %v", n.Name, key(i), v, err)
 			}
 		}
 	}

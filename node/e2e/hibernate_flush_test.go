@@ -6,6 +6,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 func TestDelayedFlushSurvivesHibernation(t *testing.T) {
@@ -14,12 +16,12 @@ func TestDelayedFlushSurvivesHibernation(t *testing.T) {
 	c.flushAll(0)
 	c.fill(0, "early", 20)
 	c.flushAllIn(0, 8)
-	c.hibernate(len(c.nodes))
+	c.hibernate(len(c.Nodes))
 	c.destroy()
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	c.mustBeGeneration(2)
 	t.Logf("%d keys await the flush", len(c.listKeys(1)))
-	eventually(t, slow+20*time.Second, "the flush runs", func() error {
+	rig.Eventually(t, rig.Slow+20*time.Second, "the flush runs", func() error {
 		if len(c.listKeys(1)) > 0 {
 			return errors.New("keys are left")
 		}

@@ -12,38 +12,40 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestWipedDisk: a node whose disk is emptied comes back as another node, at the same address. The old id
 // is dead, the new one has no vote until it was let in and has pulled its share; nothing is lost.
 func TestWipedDisk(t *testing.T) {
 	const partitions = 64
-	s := seed(t)
+	s := rig.Seed(t)
 	c := start(t, 4, fmt.Sprintf("KAI_PARTITIONS=%d", partitions), "KAI_REPLACE_AFTER=3s")
-	l := c.load(s, c.nodes...)
+	l := c.load(s, c.Nodes...)
 	time.Sleep(time.Second)
-	victim := c.nodes[3]
+	victim := c.Nodes[3]
 	before := c.mustOwn(victim)
-	victim.kill()
-	if err := os.RemoveAll(victim.data); err != nil {
+	victim.Kill()
+	if err := os.RemoveAll(victim.Data); err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	c.mustStart(victim)
-	eventually(t, slow, "the new node has its share, the old one nothing", func() error { return c.balanced(3 * partitions) })
+	c.MustStart(victim)
+	rig.Eventually(t, rig.Slow, "the new node has its share, the old one nothing", func() error { return c.Balanced(3 * partitions) })
 	t.Logf("balanced after %.1f s", time.Since(began).Seconds())
 	after := c.mustOwn(victim)
 	if after.ID == before.ID || after.Slot == before.Slot || after.Partitions == 0 {
 		t.Errorf("before %+v, after %+v", before, after)
 	}
-	for _, n := range c.nodes {
-		st, err := n.status()
+	for _, n := range c.Nodes {
+		st, err := n.Status()
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, o := range st.Nodes {
 			if o.ID == before.ID && (o.Alive || o.Partitions > 0) {
-				t.Errorf("node %s holds the old id for alive: %+v", n.name, o)
+				t.Errorf("node %s holds the old id for alive: %+v", n.Name, o)
 			}
 		}
 	}
@@ -51,21 +53,21 @@ func TestWipedDisk(t *testing.T) {
 }
 
 // copyOf copies a data directory of a node that does not run.
-func (c *cluster) copyOf(n *node, to string) {
-	c.t.Helper()
+func (c *cluster) copyOf(n *rig.Node, to string) {
+	c.T.Helper()
 	if err := os.RemoveAll(to); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	if err := os.CopyFS(to, os.DirFS(n.data)); err != nil {
-		c.t.Fatal(err)
+	if err := os.CopyFS(to, os.DirFS(n.Data)); err != nil {
+		c.T.Fatal(err)
 	}
 }
 
 // putBack replaces the data directory of a node by a copy.
-func (c *cluster) putBack(n *node, from string) {
-	c.t.Helper()
-	if err := errors.Join(os.RemoveAll(n.data), os.CopyFS(n.data, os.DirFS(from))); err != nil {
-		c.t.Fatal(err)
+func (c *cluster) putBack(n *rig.Node, from string) {
+	c.T.Helper()
+	if err := errors.Join(os.RemoveAll(n.Data), os.CopyFS(n.Data, os.DirFS(from))); err != nil {
+		c.T.Fatal(err)
 	}
 }
 
@@ -76,11 +78,11 @@ func TestRolledBackDisk(t *testing.T) {
 	for name, starts := range map[string]int{"two starts back": 2, "one start back": 1} {
 		t.Run(name, func(t *testing.T) {
 			c := start(t, 3, "KAI_PARTITIONS=64")
-			n := c.nodes[2]
-			older, newer := filepath.Join(c.dir, "older"), filepath.Join(c.dir, "newer")
+			n := c.Nodes[2]
+			older, newer := filepath.Join(c.Dir, "older"), filepath.Join(c.Dir, "newer")
 			stop := func() {
 				t.Helper()
-				if err := n.stop(); err != nil {
+				if err := n.Stop(); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -88,7 +90,7 @@ func TestRolledBackDisk(t *testing.T) {
 			stop()
 			c.copyOf(n, older)
 			for i := range starts {
-				c.mustStart(n)
+				c.MustStart(n)
 				keys = append(keys, c.fill(2, fmt.Sprintf("after-%d", i), 50)...)
 				stop()
 			}
@@ -98,8 +100,8 @@ func TestRolledBackDisk(t *testing.T) {
 			c.refused(n, "rolled back")
 			keys = append(keys, c.fill(0, "meanwhile", 50)...)
 			c.putBack(n, newer)
-			c.mustStart(n)
-			c.mustServe()
+			c.MustStart(n)
+			c.MustServe()
 			c.holds(keys)
 		})
 	}
@@ -111,92 +113,92 @@ func TestCopiedDirectory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := start(t, 3, "KAI_PARTITIONS=16")
 			keys := c.fill(0, "before", 50)
-			original, twin := c.nodes[2], c.add()
+			original, twin := c.Nodes[2], c.Add()
 			if live {
-				original.pause()
-				c.copyOf(original, twin.data)
-				original.resume()
+				original.Pause()
+				c.copyOf(original, twin.Data)
+				original.Resume()
 			} else {
-				if err := original.stop(); err != nil {
+				if err := original.Stop(); err != nil {
 					t.Fatal(err)
 				}
-				c.copyOf(original, twin.data)
-				c.mustStart(original)
+				c.copyOf(original, twin.Data)
+				c.MustStart(original)
 			}
 			id := c.mustOwn(original).ID
-			eventually(t, slow, "peers see the original", func() error { return c.knownAt(id, original.admin()) })
+			rig.Eventually(t, rig.Slow, "peers see the original", func() error { return c.knownAt(id, original.Admin()) })
 			c.refused(twin, "copy")
 			keys = append(keys, c.fill(2, "after", 50)...)
-			if err := original.stop(); err != nil {
+			if err := original.Stop(); err != nil {
 				t.Fatal(err)
 			}
 			c.refused(twin, "copy")
-			c.mustStart(original)
+			c.MustStart(original)
 			c.holds(keys)
 		})
 	}
 }
 
 // refused starts a node that must end with a clear error, and must not answer for the cluster before.
-func (c *cluster) refused(n *node, reason string) {
-	c.t.Helper()
-	before := len(n.logged())
-	if err := n.start(); err != nil {
-		c.t.Fatal(err)
+func (c *cluster) refused(n *rig.Node, reason string) {
+	c.T.Helper()
+	before := len(n.Logged())
+	if err := n.Start(); err != nil {
+		c.T.Fatal(err)
 	}
 	served := 0
-	eventually(c.t, 30*time.Second, "the rolled-back node ends", func() error {
-		if _, ok := n.running(); !ok {
+	rig.Eventually(c.T, 30*time.Second, "the rolled-back node ends", func() error {
+		if _, ok := n.Running(); !ok {
 			return nil
 		}
-		if cl, err := dial(n.client()); err == nil {
-			defer cl.close()
-			if r, _ := cl.do(command{verb: "get", key: "after-0-1"}); r.fate == definite {
+		if cl, err := rig.Dial(n.Client()); err == nil {
+			defer cl.Close()
+			if r, _ := cl.Do(rig.Command{Verb: "get", Key: "after-0-1"}); r.Fate == rig.Definite {
 				served++
 			}
 		}
 		return errors.New("it runs")
 	})
 	var exit *exec.ExitError
-	if err := n.end(0, time.Second); !errors.As(err, &exit) || exit.ExitCode() != 1 {
-		c.t.Errorf("it ended with %v, wanted is exit code 1", err)
+	if err := n.End(0, time.Second); !errors.As(err, &exit) || exit.ExitCode() != 1 {
+		c.T.Errorf("it ended with %v, wanted is exit code 1", err)
 	}
-	last := strings.Split(strings.TrimSpace(n.logged()[before:]), "\n")
+	last := strings.Split(strings.TrimSpace(n.Logged()[before:]), "\n")
 	if said := last[len(last)-1]; !strings.Contains(said, reason) {
-		c.t.Errorf("the last line of its log does not say why: %s", said)
+		c.T.Errorf("the last line of its log does not say why: %s", said)
 	}
 	if served > 0 {
-		c.t.Errorf("it answered %d reads before it ended", served)
+		c.T.Errorf("it answered %d reads before it ended", served)
 	}
 }
 
 // TestNewAddress: the same disk at another address is the same node, and its peers follow.
 func TestNewAddress(t *testing.T) {
-	for how, end := range map[string]func(*node) error{
-		"kill -9":    func(n *node) error { n.kill(); return nil },
-		"clean stop": (*node).stop,
+	for how, end := range map[string]func(*rig.Node) error{
+		"kill -9":    func(n *rig.Node) error { n.Kill(); return nil },
+		"clean stop": (*rig.Node).Stop,
 	} {
 		t.Run(how, func(t *testing.T) {
 			const partitions = 64
-			s := seed(t)
+			s := rig.Seed(t)
 			c := start(t, 3, fmt.Sprintf("KAI_PARTITIONS=%d", partitions))
-			l := c.load(s, c.nodes[:2]...)
-			n := c.nodes[2]
+			l := c.load(s, c.Nodes[:2]...)
+			n := c.Nodes[2]
 			before := c.mustOwn(n)
 			if err := end(n); err != nil {
 				t.Fatal(err)
 			}
-			n.ip = fmt.Sprintf("%s.%d", n.ip[:strings.LastIndex(n.ip, ".")], 100+rand.IntN(100))
+			n.IP = fmt.Sprintf("%s.%d", n.IP[:strings.LastIndex(n.IP, ".")], 100+rand.IntN(100))
 			began := time.Now()
-			c.mustStart(n)
-			eventually(t, slow, "all know the new address", func() error {
-				return errors.Join(c.balanced(3*partitions), c.knownAt(before.ID, n.admin()))
+			c.MustStart(n)
+			rig.Eventually(t, rig.Slow, "all know the new address", func() error {
+				return errors.Join(c.Balanced(3*partitions), c.knownAt(before.ID, n.Admin()))
 			})
 			t.Logf("back at another address after %.1f s", time.Since(began).Seconds())
 			// A quorum needs the moved node now.
-			c.nodes[0].pause()
-			eventually(t, slow, "the moved node votes at its new address", (&cluster{nodes: []*node{n}}).serves)
-			c.nodes[0].resume()
+			c.Nodes[0].Pause()
+			rig.Eventually(t, rig.Slow, "the moved node votes at its new address", (&rig.Cluster{Nodes: []*rig.Node{n}}).Serves)
+			c.Nodes[0].Resume()
 			if after := c.mustOwn(n); after.ID != before.ID || after.Slot != before.Slot || after.Partitions != before.Partitions || after.Boot != before.Boot+1 {
 				t.Errorf("before %+v, after %+v", before, after)
 			}
@@ -207,14 +209,14 @@ func TestNewAddress(t *testing.T) {
 
 // knownAt reports which node does not hold the node with that id for alive at that address.
 func (c *cluster) knownAt(id, admin string) error {
-	for _, n := range c.live() {
-		st, err := n.status()
+	for _, n := range c.Live() {
+		st, err := n.Status()
 		if err != nil {
 			return err
 		}
 		for _, o := range st.Nodes {
 			if o.ID == id && (o.AdminAddr != admin || !o.Alive) {
-				return fmt.Errorf("node %s: %+v", n.name, o)
+				return fmt.Errorf("node %s: %+v", n.Name, o)
 			}
 		}
 	}
@@ -225,37 +227,37 @@ func (c *cluster) knownAt(id, admin string) error {
 // Two of one slot would make ballots and versions that are taken for each other's.
 func TestSlotsAreDistinct(t *testing.T) {
 	c := start(t, 3, "KAI_PARTITIONS=64")
-	c.mustStart(c.add(), c.add(), c.add())
-	eventually(t, slow, "every node has a slot of its own", func() error {
-		for _, n := range c.nodes {
-			st, err := n.status()
+	c.MustStart(c.Add(), c.Add(), c.Add())
+	rig.Eventually(t, rig.Slow, "every node has a slot of its own", func() error {
+		for _, n := range c.Nodes {
+			st, err := n.Status()
 			if err != nil {
 				return err
 			}
 			owner := map[int]string{}
 			for _, o := range st.Nodes {
 				if o.Slot < 0 {
-					return fmt.Errorf("node %s: %s has no slot yet", n.name, o.ID)
+					return fmt.Errorf("node %s: %s has no slot yet", n.Name, o.ID)
 				}
 				if other, taken := owner[o.Slot]; taken {
-					t.Fatalf("node %s: slot %d is of %s and of %s", n.name, o.Slot, other, o.ID)
+					t.Fatalf("node %s: slot %d is of %s and of %s", n.Name, o.Slot, other, o.ID)
 				}
 				owner[o.Slot] = o.ID
 			}
-			if len(owner) != len(c.nodes) {
-				return fmt.Errorf("node %s knows %d nodes of %d", n.name, len(owner), len(c.nodes))
+			if len(owner) != len(c.Nodes) {
+				return fmt.Errorf("node %s knows %d nodes of %d", n.Name, len(owner), len(c.Nodes))
 			}
 		}
 		return nil
 	})
-	for _, n := range c.nodes[3:] { // for good
+	for _, n := range c.Nodes[3:] { // for good
 		slot := c.mustOwn(n).Slot
-		n.kill()
-		c.mustStart(n)
-		eventually(t, slow, "a slot outlives its process", func() error {
-			own, err := n.own()
+		n.Kill()
+		c.MustStart(n)
+		rig.Eventually(t, rig.Slow, "a slot outlives its process", func() error {
+			own, err := n.Own()
 			if err == nil && own.Slot != slot {
-				err = fmt.Errorf("node %s had slot %d, and has %d", n.name, slot, own.Slot)
+				err = fmt.Errorf("node %s had slot %d, and has %d", n.Name, slot, own.Slot)
 			}
 			return err
 		})
@@ -265,42 +267,42 @@ func TestSlotsAreDistinct(t *testing.T) {
 // TestFoundingRace: three nodes that start in any order, one of them killed and started again while they
 // found a cluster, found exactly one.
 func TestFoundingRace(t *testing.T) {
-	s := seed(t)
+	s := rig.Seed(t)
 	rng := rand.New(rand.NewPCG(s, 7))
 	for round := range 5 {
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
 			c := prepare(t, 3, "KAI_PARTITIONS=64")
 			expect := 3 - round%2 // two of three suffice in every other round: any two may be the founders
-			c.configure(expect)
-			victim := c.nodes[rng.IntN(3)]
+			c.Configure(expect)
+			victim := c.Nodes[rng.IntN(3)]
 			for _, i := range rng.Perm(3) {
-				if err := c.nodes[i].start(); err != nil {
+				if err := c.Nodes[i].Start(); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Duration(rng.IntN(800)) * time.Millisecond)
 			}
 			if round >= 2 {
 				time.Sleep(time.Duration(rng.IntN(2000)) * time.Millisecond)
-				victim.kill()
+				victim.Kill()
 				time.Sleep(time.Duration(rng.IntN(1000)) * time.Millisecond)
-				if err := victim.start(); err != nil {
+				if err := victim.Start(); err != nil {
 					t.Fatal(err)
 				}
 			}
-			c.mustBeReady()
+			c.MustBeReady()
 			ids, founded := map[string]bool{}, 0
-			for _, n := range c.nodes {
-				st, err := n.status()
+			for _, n := range c.Nodes {
+				st, err := n.Status()
 				if err != nil {
 					t.Fatal(err)
 				}
 				ids[st.Cluster.ID] = true
-				founded += strings.Count(n.logged(), `"msg":"cluster bootstrapped"`)
+				founded += strings.Count(n.Logged(), `"msg":"cluster bootstrapped"`)
 			}
 			if len(ids) != 1 || founded > 1 {
 				t.Errorf("%d cluster ids, %d foundings: %v", len(ids), founded, ids)
 			}
-			c.mustServe()
+			c.MustServe()
 		})
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // jaeger is a real Jaeger with memory storage, on a loopback address of its own.
@@ -22,12 +24,12 @@ func (j jaeger) otlpHTTP() string { return "http://" + j.ip + ":4318" }
 
 func startJaeger(t *testing.T) jaeger {
 	t.Helper()
-	wanted(t)
+	rig.Wanted(t)
 	const bin = "../../bin/jaeger"
 	if _, err := os.Stat(bin); err != nil {
 		t.Skip("SKIPPED: bin/jaeger is missing; make jaeger builds it")
 	}
-	j := jaeger{claimNet(t) + ".1"}
+	j := jaeger{rig.ClaimNet(t) + ".1"}
 	cmd := exec.Command(bin, "--log-level=warn")
 	for listener, port := range map[string]int{
 		"collector.otlp.grpc": 4317, "collector.otlp.http": 4318, "collector.grpc-server": 14250,
@@ -57,7 +59,7 @@ func runServer(t *testing.T, cmd *exec.Cmd, ready string) {
 			t.Logf("---- log of %s\n%s", filepath.Base(cmd.Path), &log)
 		}
 	})
-	eventually(t, slow, ready+" answers", func() error { return askJSON(ready, nil) })
+	rig.Eventually(t, rig.Slow, ready+" answers", func() error { return rig.AskJSON(ready, nil) })
 }
 
 type jaegerTags []struct {
@@ -122,7 +124,7 @@ func (tr jaegerTrace) spansNodes(root string, want int) error {
 
 func (j jaeger) traces(suffix string) ([]jaegerTrace, error) {
 	var answer struct{ Data []jaegerTrace }
-	err := askJSON("http://"+j.ip+":16686/api/traces"+suffix, &answer)
+	err := rig.AskJSON("http://"+j.ip+":16686/api/traces"+suffix, &answer)
 	return answer.Data, err
 }
 

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // fileCalls change what a killed process leaves behind.
@@ -23,15 +25,15 @@ const pause = 2 * time.Millisecond
 // TestKilledWhileItStarts: whatever call a node is killed after, while it makes its data directory or
 // opens it again, it starts from what is there, without help, and with all that it had.
 func TestKilledWhileItStarts(t *testing.T) {
-	strace := needsTool(t, "strace", "strace")
+	strace := rig.NeedsTool(t, "strace", "strace")
 	points := 12
 	if os.Getenv("KAI_E2E_SOAK") != "" {
 		points = 1 << 20
 	}
 	c := prepare(t, 1)
-	c.configure(1)
-	n := c.nodes[0]
-	pipe := filepath.Join(c.dir, "calls")
+	c.Configure(1)
+	n := c.Nodes[0]
+	pipe := filepath.Join(c.Dir, "calls")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -42,8 +44,8 @@ func TestKilledWhileItStarts(t *testing.T) {
 	// until starts the node and kills it after so many calls; calls are those seen, fewer if it was ready before.
 	until := func(t *testing.T, limit int) (calls []string) {
 		t.Helper()
-		n.wrap = wrap
-		defer func() { n.wrap = nil }()
+		n.Wrap = wrap
+		defer func() { n.Wrap = nil }()
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
@@ -55,30 +57,30 @@ func TestKilledWhileItStarts(t *testing.T) {
 			for lines := bufio.NewScanner(f); lines.Scan(); {
 				if len(calls) < limit {
 					if calls = append(calls, lines.Text()); len(calls) == limit {
-						n.signal(syscall.SIGKILL)
+						n.Signal(syscall.SIGKILL)
 					}
 				}
 			}
 		}()
-		if err := n.start(); err != nil {
+		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.awaitReady(slow); err != nil {
-			if _, ok := n.running(); ok { // otherwise it was killed, as intended
+		if err := n.AwaitReady(rig.Slow); err != nil {
+			if _, ok := n.Running(); ok { // otherwise it was killed, as intended
 				t.Error(err)
 			}
 		}
-		n.kill()
+		n.Kill()
 		<-done
 		return calls
 	}
 	// goesOn starts the node as it is.
 	goesOn := func(t *testing.T, after, keys []string) {
 		t.Helper()
-		if err := n.start(); err != nil {
+		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.awaitReady(slow); err != nil {
+		if err := n.AwaitReady(rig.Slow); err != nil {
 			t.Fatalf("killed after\n%s\n%v", strings.Join(after[max(0, len(after)-3):], "\n"), err)
 		}
 		if len(keys) > 0 {
@@ -89,14 +91,14 @@ func TestKilledWhileItStarts(t *testing.T) {
 		t.Run(which, func(t *testing.T) {
 			var keys []string
 			begin := func() {
-				if err := os.RemoveAll(n.data); err != nil {
+				if err := os.RemoveAll(n.Data); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if which == "again" {
 				goesOn(t, nil, nil)
 				keys = c.fill(0, "kept", 50)
-				n.kill()
+				n.Kill()
 				begin = func() {}
 			}
 			begin()
@@ -110,7 +112,7 @@ func TestKilledWhileItStarts(t *testing.T) {
 				begin()
 				calls := until(t, 1+limit)
 				goesOn(t, calls, keys)
-				n.kill()
+				n.Kill()
 				tried++
 			}
 			t.Logf("killed after %d of %d calls", tried, len(whole))

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestKubernetesArgo applies the chart in the order of Argo CD, which runs every hook at every sync, the first too.
@@ -76,7 +78,7 @@ func (k *kubernetes) sync(values string) error {
 			continue
 		}
 		var conditions string
-		eventually(k.t, 5*slow, task.name+" ends", func() error {
+		rig.Eventually(k.t, 5*rig.Slow, task.name+" ends", func() error {
 			conditions = k.run("kubectl", "get", "job", task.name, "-o", "jsonpath={.status.conditions[*].type}")
 			if !strings.Contains(conditions, "Complete") && !strings.Contains(conditions, "Failed") {
 				return errors.New("it runs")

@@ -9,11 +9,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestKubernetesHelm installs, repairs, scales, upgrades and rolls back the chart while clients keep one history.
 func TestKubernetesHelm(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	if os.Getenv("KAI_E2E_KUBERNETES") == "" {
 		t.Skip("SKIPPED: make kubernetes runs this beside a Kubernetes of its own")
 	}
@@ -39,7 +41,7 @@ func TestKubernetesHelm(t *testing.T) {
 		return k.run("kubectl", "get", "secret", "kai", "-o", "jsonpath={.data.KAI_ADMIN_TOKEN}")
 	}
 	// Without a drain, the partitions of the removed pods would lack replicas for KAI_REPLACE_AFTER.
-	scaledIn := func(what string) map[string]share {
+	scaledIn := func(what string) map[string]rig.Share {
 		k.run("kubectl", "wait", "--for=delete", "pod/kai-3", "pod/kai-4", "--timeout=3m")
 		return k.settle(what)
 	}
@@ -61,7 +63,7 @@ func TestKubernetesHelm(t *testing.T) {
 	rollout()
 	k.settle("three pods have bootstrapped a cluster")
 	service := k.run("kubectl", "get", "service", "kai", "-o", "jsonpath={.spec.clusterIP}") + ":11211"
-	l := (&cluster{t: t, loads: new(atomic.Int64)}).loadAt(seed(t), service)
+	l := (&cluster{&rig.Cluster{T: t, Loads: new(atomic.Int64)}}).loadAt(rig.Seed(t), service)
 
 	k.run("helm", upgrade("replicas=5")...)
 	k.settle("five pods have their shares")

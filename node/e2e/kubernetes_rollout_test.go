@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 const (
@@ -24,7 +26,7 @@ const (
 // forChart returns an installation whose commands run in the chart's directory. Its Secret exists.
 func forChart(t *testing.T) *kubernetes {
 	t.Helper()
-	wanted(t)
+	rig.Wanted(t)
 	if os.Getenv("KAI_E2E_KUBERNETES") == "" {
 		t.Skip("SKIPPED: make kubernetes runs this beside a Kubernetes of its own")
 	}
@@ -124,7 +126,7 @@ func TestKubernetesRollout(t *testing.T) {
 func (k *kubernetes) load() *load {
 	k.t.Helper()
 	service := k.run("kubectl", "get", "service", "kai", "-o", "jsonpath={.spec.clusterIP}") + ":11211"
-	return (&cluster{t: k.t, loads: new(atomic.Int64)}).loadAt(seed(k.t), service)
+	return (&cluster{&rig.Cluster{T: k.t, Loads: new(atomic.Int64)}}).loadAt(rig.Seed(k.t), service)
 }
 
 func (k *kubernetes) jobLog(job string) string {

@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 const (
@@ -31,11 +33,11 @@ type kubernetes struct {
 
 // TestKubernetes does to a StatefulSet what terraform/kubernetes/README.md says, while clients work through its service: nothing acknowledged is lost, and in the end all is where it should be.
 func TestKubernetes(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	if os.Getenv("KAI_E2E_KUBERNETES") == "" {
 		t.Skip("SKIPPED: make kubernetes runs this beside a Kubernetes of its own")
 	}
-	s := seed(t)
+	s := rig.Seed(t)
 	k := &kubernetes{t: t, dir: t.TempDir(), token: podToken}
 	if err := os.CopyFS(k.dir, os.DirFS("../../terraform/kubernetes")); err != nil {
 		t.Fatal(err)
@@ -56,7 +58,7 @@ func TestKubernetes(t *testing.T) {
 		t.Errorf("a client of the namespace heard %q", out)
 	}
 	service := k.run("kubectl", "get", "service", "kai", "-o", "jsonpath={.spec.clusterIP}") + ":11211"
-	clients := &cluster{t: t, loads: new(atomic.Int64)}
+	clients := &cluster{&rig.Cluster{T: t, Loads: new(atomic.Int64)}}
 	l := clients.loadAt(s, service)
 
 	k.apply("replicas", "kai=4")
@@ -128,7 +130,7 @@ func (k *kubernetes) apply(what, value string) {
 }
 
 // pods are those of Kai that have an address and are not about to end.
-func (k *kubernetes) pods() (nodes []*node) {
+func (k *kubernetes) pods() (nodes []*rig.Node) {
 	k.t.Helper()
 	var list struct {
 		Items []struct {
@@ -144,19 +146,19 @@ func (k *kubernetes) pods() (nodes []*node) {
 	}
 	for _, p := range list.Items {
 		if p.Status.PodIP != "" && p.Metadata.DeletionTimestamp == nil {
-			nodes = append(nodes, &node{name: p.Metadata.Name, ip: p.Status.PodIP, env: []string{k.token}})
+			nodes = append(nodes, &rig.Node{Name: p.Metadata.Name, IP: p.Status.PodIP, Env: []string{k.token}})
 		}
 	}
 	return nodes
 }
 
 // settle waits until as many pods as the set wants are ready, each holds something, and all together everything. It returns what each says of itself, by its name.
-func (k *kubernetes) settle(what string) (shares map[string]share) {
+func (k *kubernetes) settle(what string) (shares map[string]rig.Share) {
 	k.t.Helper()
 	began := time.Now()
-	var last map[string]share
+	var last map[string]rig.Share
 	var since time.Time
-	eventually(k.t, 4*slow, what, func() error {
+	rig.Eventually(k.t, 4*rig.Slow, what, func() error {
 		var set struct {
 			Metadata struct{ Generation int }
 			Spec     struct{ Replicas int }
@@ -172,13 +174,13 @@ func (k *kubernetes) settle(what string) (shares map[string]share) {
 		if len(pods) != set.Spec.Replicas {
 			return errors.New("pods come or go")
 		}
-		shares = map[string]share{}
+		shares = map[string]rig.Share{}
 		for _, n := range pods {
-			own, err := n.own()
-			if ready, why := n.readyz(); err != nil || !ready || own.Partitions == 0 {
-				return fmt.Errorf("%s holds %d partitions, and says %q: %v", n.name, own.Partitions, why, err)
+			own, err := n.Own()
+			if ready, why := n.Readyz(); err != nil || !ready || own.Partitions == 0 {
+				return fmt.Errorf("%s holds %d partitions, and says %q: %v", n.Name, own.Partitions, why, err)
 			}
-			shares[n.name] = own
+			shares[n.Name] = own
 		}
 		if err := holdAll(pods, defaultPartitions); err != nil {
 			return err
@@ -197,7 +199,7 @@ func (k *kubernetes) settle(what string) (shares map[string]share) {
 }
 
 // restarted is settle, after which these pods must be the nodes that they were before, started again.
-func (k *kubernetes) restarted(before map[string]share, what string, pods ...string) map[string]share {
+func (k *kubernetes) restarted(before map[string]rig.Share, what string, pods ...string) map[string]rig.Share {
 	k.t.Helper()
 	now := k.settle(what)
 	for _, pod := range pods {

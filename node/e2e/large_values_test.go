@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/node/internal/test/cgroup"
+	"kai/node/internal/test/rig"
 )
 
 const (
@@ -29,8 +30,8 @@ const (
 
 // startConfined starts each node in a memory cgroup of its own.
 func startConfined(t *testing.T, nodes int, env ...string) *cluster {
-	wanted(t)
-	needsRoot(t, "make a cgroup")
+	rig.Wanted(t)
+	rig.NeedsRoot(t, "make a cgroup")
 	groups := make([]cgroup.Group, nodes)
 	for i := range groups { // first, so that they are removed after the nodes have ended
 		group, err := cgroup.LimitMemory(fmt.Sprint("kai-e2e-", os.Getpid(), "-", t.Name(), "-", i), littleMemory)
@@ -41,8 +42,8 @@ func startConfined(t *testing.T, nodes int, env ...string) *cluster {
 		groups[i] = group
 	}
 	c := prepare(t, nodes, env...)
-	for i, n := range c.nodes {
-		n.wrap = []string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(string(groups[i]), "cgroup.procs")}
+	for i, n := range c.Nodes {
+		n.Wrap = []string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(string(groups[i]), "cgroup.procs")}
 	}
 	c.found()
 	c.awaitVersion(latestVersion, 0)
@@ -55,7 +56,7 @@ type exchange struct{ request, reply string }
 
 // pipelineAll has a few connections pipeline e for all keys, each followed by last.
 func (c *cluster) pipelineAll(value []byte, e, last exchange) {
-	c.t.Helper()
+	c.T.Helper()
 	var all errgroup.Group
 	for conn := range largeConnections {
 		expand := func(each, end string) (parts net.Buffers) {
@@ -69,30 +70,30 @@ func (c *cluster) pipelineAll(value []byte, e, last exchange) {
 			return append(parts, []byte(end))
 		}
 		all.Go(func() error {
-			n := c.nodes[conn%len(c.nodes)]
+			n := c.Nodes[conn%len(c.Nodes)]
 			return expectReplies(n, expand(e.request, last.request), expand(e.reply, last.reply))
 		})
 	}
 	if err := all.Wait(); err != nil {
-		c.t.Fatalf("%q: %v", e.request, err)
+		c.T.Fatalf("%q: %v", e.request, err)
 	}
 }
 
 // expectReplies sends requests without waiting, and compares the replies.
-func expectReplies(n *node, requests, replies net.Buffers) error {
-	nc, err := net.DialTimeout("tcp", n.client(), patience)
+func expectReplies(n *rig.Node, requests, replies net.Buffers) error {
+	nc, err := net.DialTimeout("tcp", n.Client(), rig.Patience)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = nc.Close() }()
-	_ = nc.SetDeadline(time.Now().Add(5 * slow))
+	_ = nc.SetDeadline(time.Now().Add(5 * rig.Slow))
 	go func() { _, _ = requests.WriteTo(nc) }() // the reader reports failures
 	in := bufio.NewReader(nc)
 	for _, want := range replies {
 		got := make([]byte, len(want))
 		if _, err := io.ReadFull(in, got); err != nil || !bytes.Equal(got, want) {
 			rest, _ := in.Peek(in.Buffered())
-			return errors.Join(fmt.Errorf("node %s: got %.120q, want %.40q", n.name, append(got, rest...), want), err)
+			return errors.Join(fmt.Errorf("node %s: got %.120q, want %.40q", n.Name, append(got, rest...), want), err)
 		}
 	}
 	return nil
@@ -144,22 +145,23 @@ func smallCommandsOnLargeValues(t *testing.T, nodes int) {
 	run(missing, load)
 
 	flushes := net.Buffers{[]byte("flush_all\r\nflush_all\r\n")}
-	if err := expectReplies(c.nodes[0], flushes, net.Buffers{[]byte("OK\r\nOK\r\n")}); err != nil {
+	if err := expectReplies(c.Nodes[0], flushes, net.Buffers{[]byte("OK\r\nOK\r\n")}); err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range c.nodes {
-		eventually(t, 2*slow, "node "+n.name+" reclaims the flushed values", func() error { return holdsNothing(n) })
+	for _, n := range c.Nodes {
+		rig.Eventually(t, 2*rig.Slow, "node "+n.Name+" reclaims the flushed values",
+			func() error { return holdsNothing(n) })
 	}
 	run(missing)
 }
 
-func holdsNothing(n *node) error {
-	nc, err := net.DialTimeout("tcp", n.client(), patience)
+func holdsNothing(n *rig.Node) error {
+	nc, err := net.DialTimeout("tcp", n.Client(), rig.Patience)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = nc.Close() }()
-	_ = nc.SetDeadline(time.Now().Add(patience))
+	_ = nc.SetDeadline(time.Now().Add(rig.Patience))
 	_, _ = io.WriteString(nc, "stats\r\nquit\r\n") // the read reports failures
 	if stats, err := io.ReadAll(nc); err != nil || !bytes.Contains(stats, []byte("STAT curr_items 0\r\n")) {
 		return errors.Join(errors.New("curr_items is not 0"), err)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"kai/node/internal/test/rig"
 	"kai/node/internal/test/securetest"
 )
 
@@ -18,11 +19,11 @@ import (
 func TestClients(t *testing.T) {
 	build := clientsBuild(t)
 	c := start(t, 3, "KAI_EXPIRATION=true", "KAI_FLUSH_ALL=true")
-	c.mustServe()
+	c.MustServe()
 	c.awaitUpgraded()
 	var servers []string
-	for _, n := range c.nodes {
-		servers = append(servers, n.client())
+	for _, n := range c.Nodes {
+		servers = append(servers, n.Client())
 	}
 	for _, program := range [][]string{
 		{"python", "/usr/bin/python3", "clients/python_libraries.py"},
@@ -40,7 +41,7 @@ func TestClients(t *testing.T) {
 		runClient(t, program[0], "ok ", append(program[1:], servers...)...)
 	}
 	for _, protocol := range []string{"-a", "-b"} {
-		runClient(t, "memccapable "+protocol, "All tests passed", "memccapable", "-h", c.nodes[0].ip, "-t", "10", protocol)
+		runClient(t, "memccapable "+protocol, "All tests passed", "memccapable", "-h", c.Nodes[0].IP, "-t", "10", protocol)
 	}
 }
 
@@ -48,9 +49,9 @@ func TestClients(t *testing.T) {
 func TestClientsWithCredentials(t *testing.T) {
 	build := clientsBuild(t)
 	c := prepare(t, 1, "KAI_PARTITIONS=16")
-	n, ca := c.nodes[0], securetest.NewCA(t)
-	cert, users := ca.Issue(t, n.ip), filepath.Join(t.TempDir(), "users")
-	replaceFile(t, users, "app:right\nprefix app app:\n")
+	n, ca := c.Nodes[0], securetest.NewCA(t)
+	cert, users := ca.Issue(t, n.IP), filepath.Join(t.TempDir(), "users")
+	rig.ReplaceFile(t, users, "app:right\nprefix app app:\n")
 	startAlone(t, n, "KAI_AUTH_FILE="+users, "KAI_TLS_CERT_FILE="+cert.CertFile, "KAI_TLS_KEY_FILE="+cert.KeyFile,
 		"KAI_TLS_MODE=optional") // libmemcached, spymemcached and memjs have no TLS
 	for _, program := range [][]string{
@@ -61,7 +62,7 @@ func TestClientsWithCredentials(t *testing.T) {
 		{"java", "java", "-cp", build + ":/usr/share/java/spymemcached.jar", "SpymemcachedSasl"},
 		{"node", "node", filepath.Join(build, "node_secure.js")},
 	} {
-		runClient(t, program[0], "ok ", append(program[1:], n.client(), ca.CertFile)...)
+		runClient(t, program[0], "ok ", append(program[1:], n.Client(), ca.CertFile)...)
 	}
 }
 
@@ -76,7 +77,7 @@ func clientsBuild(t *testing.T) string {
 // runClient runs a program as a subtest, which passes if the program succeeds and prints success.
 func runClient(t *testing.T, name, success string, command ...string) {
 	t.Run(name, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*slow)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*rig.Slow)
 		defer cancel()
 		out, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput()
 		if t.Logf("\n%s", out); err != nil || !strings.Contains(string(out), success) {

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // The failures that each library meets.
@@ -54,57 +56,57 @@ func (s sightings) cell(failures ...string) string {
 // errorTrial lets every library meet each failure. Node a replies with errors, and node b closes the connection.
 type errorTrial struct {
 	*cluster
-	probes []*libraryProbe
+	probes []*rig.LibraryProbe
 	seen   []sightings // by the index of the probe
 }
 
 // TestClientsSeeErrors records what an application concludes when a command fails, and compares that with the table
 // in docs/clients.md.
 func TestClientsSeeErrors(t *testing.T) {
-	all := append(libraries(clientsBuild(t)), frameworks(t)...)
+	all := append(rig.Libraries(clientsBuild(t)), rig.Frameworks(t)...)
 	users := filepath.Join(t.TempDir(), "users")
-	replaceFile(t, users, limitedUsers(len(all)))
+	rig.ReplaceFile(t, users, limitedUsers(len(all)))
 	c := prepare(t, 2, "KAI_PARTITIONS=16", "KAI_EXPIRATION=true", "KAI_REQUEST_TIMEOUT=500ms",
 		"KAI_AUTH_FILE="+users, "KAI_AUTH_MODE=optional")
-	a, b := c.nodes[0], c.nodes[1]
-	b.env = append(slices.Clone(b.env), "KAI_ERRORS=close")
-	tr := &errorTrial{cluster: c, probes: startProbes(t, all)}
+	a, b := c.Nodes[0], c.Nodes[1]
+	b.Env = append(slices.Clone(b.Env), "KAI_ERRORS=close")
+	tr := &errorTrial{cluster: c, probes: rig.StartProbes(t, all)}
 	for range all {
 		tr.seen = append(tr.seen, sightings{})
 	}
-	c.found().mustServe()
+	c.found().MustServe()
 
 	tr.meetLimit(overLimit, "reply")
 	tr.meetLimit(limitClose, "close")
-	tr.meet(timedOut, a, shortTimeout, a.pause)
-	c.again()
-	tr.meet(noQuorum, a, longTimeout, b.kill)
-	c.again()
-	tr.meet(noQuorumClose, b, longTimeout, a.kill)
-	c.again()
-	tr.meet(crashed, a, 3*shortTimeout, a.kill)
+	tr.meet(timedOut, a, rig.ShortTimeout, a.Pause)
+	c.Again()
+	tr.meet(noQuorum, a, rig.LongTimeout, b.Kill)
+	c.Again()
+	tr.meet(noQuorumClose, b, rig.LongTimeout, a.Kill)
+	c.Again()
+	tr.meet(crashed, a, 3*rig.ShortTimeout, a.Kill)
 
 	matchManual(t, "clients.md", tr.table())
 	tr.checkRecipes()
 }
 
 // verbs returns the commands to try. The write is last, so that a framework still has that session open afterwards.
-func (p *libraryProbe) verbs() []string {
-	if p.noMulti {
+func verbs(p *rig.LibraryProbe) []string {
+	if p.NoMulti {
 		return []string{"get", "set"}
 	}
 	return []string{"get", "multi", "set"}
 }
 
 // try runs a verb on its key. A set stores value.
-func (p *libraryProbe) try(failure, verb, value string) (result string, err error) {
-	words := []any{verb, p.key(failure + verb)}
+func try(p *rig.LibraryProbe, failure, verb, value string) (result string, err error) {
+	words := []any{verb, p.Key(failure + verb)}
 	if verb == "set" {
 		words = append(words, value)
 	}
-	result, detail, err := p.ask(words...)
+	result, detail, err := p.Ask(words...)
 	if result != "hit" {
-		p.t.Logf("%s, %s, %s: %s %.150s", p.library, failure, verb, result, detail)
+		p.T.Logf("%s, %s, %s: %s %.150s", p.Library, failure, verb, result, detail)
 	}
 	if result == "hit" && detail == "" {
 		return "empty", nil
@@ -117,33 +119,33 @@ func (p *libraryProbe) try(failure, verb, value string) (result string, err erro
 
 // meet connects every library to n, and then causes a failure that no command can survive. Each command runs twice,
 // because some libraries report only the first failure, and then skip the server.
-func (tr *errorTrial) meet(failure string, n *node, timeout int, cause func()) {
-	inEach(tr.t, tr.probes, func(p *libraryProbe) error {
-		for _, verb := range p.verbs() {
-			if _, err := p.connect(p.key(failure+verb), n.client(), min(timeout, p.timeout())); err != nil {
+func (tr *errorTrial) meet(failure string, n *rig.Node, timeout int, cause func()) {
+	inEach(tr.T, tr.probes, func(p *rig.LibraryProbe) error {
+		for _, verb := range verbs(p) {
+			if _, err := p.Connect(p.Key(failure+verb), n.Client(), min(timeout, p.Timeout())); err != nil {
 				return err
 			}
 		}
-		if failure == noQuorumClose && p.name == "PHP memcache" {
+		if failure == noQuorumClose && p.Name == "PHP memcache" {
 			// At a reset, its binary protocol parses the previous reply again. That matters if it was a write's.
-			_, err := p.expect("stored", "set", p.key(failure+"set"), "old")
+			_, err := p.Expect("stored", "set", p.Key(failure+"set"), "old")
 			return err
 		}
 		return nil
 	})
 	cause()
-	inEach(tr.t, tr.probes, func(p *libraryProbe) error {
+	inEach(tr.T, tr.probes, func(p *rig.LibraryProbe) error {
 		tries := 2
-		if failure == timedOut && p.name == "PHP sessions" { // its timeout is fixed at 5 s, and it keeps no connection
+		if failure == timedOut && p.Name == "PHP sessions" { // its timeout is fixed at 5 s, and it keeps no connection
 			tries = 1
 		}
-		for _, verb := range slices.Backward(p.verbs()) {
+		for _, verb := range slices.Backward(verbs(p)) {
 			for range tries {
-				result, err := p.try(failure, verb, "new")
+				result, err := try(p, failure, verb, "new")
 				if err != nil || result == "hit" {
 					return errors.Join(err, fmt.Errorf("%s during %s: got %q", verb, failure, result))
 				}
-				tr.seen[p.index].add(failure, verb, result)
+				tr.seen[p.Index].add(failure, verb, result)
 			}
 		}
 		return nil
@@ -167,15 +169,15 @@ func limitedUsers(count int) string {
 // meetLimit repeats each command as a user with a request limit, until the node has refused it. Quiet gets,
 // which wait instead, run three times.
 func (tr *errorTrial) meetLimit(failure, mode string) {
-	n := tr.nodes[0]
-	inEach(tr.t, tr.probes, func(p *libraryProbe) error {
-		relay, err := startLoginRelay(n, limitedUser(p.index, mode))
+	n := tr.Nodes[0]
+	inEach(tr.T, tr.probes, func(p *rig.LibraryProbe) error {
+		relay, err := startLoginRelay(n, limitedUser(p.Index, mode))
 		if err != nil {
 			return err
 		}
 		defer relay.close()
-		for _, verb := range p.verbs() {
-			storedKey, err := p.connect(p.key(failure+verb), n.client(), longTimeout)
+		for _, verb := range verbs(p) {
+			storedKey, err := p.Connect(p.Key(failure+verb), n.Client(), rig.LongTimeout)
 			if err != nil {
 				return err
 			}
@@ -183,7 +185,7 @@ func (tr *errorTrial) meetLimit(failure, mode string) {
 			if err != nil {
 				return err
 			}
-			tr.seen[p.index].add(failure, verb, result)
+			tr.seen[p.Index].add(failure, verb, result)
 		}
 		return nil
 	})
@@ -191,9 +193,9 @@ func (tr *errorTrial) meetLimit(failure, mode string) {
 
 // exceedLimit returns the result of the first command that the node refuses. A write that is reported as stored, and
 // is, gives "ok".
-func exceedLimit(n *node, p *libraryProbe, relay *loginRelay, failure, verb, storedKey string) (string, error) {
+func exceedLimit(n *rig.Node, p *rig.LibraryProbe, relay *loginRelay, failure, verb, storedKey string) (string, error) {
 	refusals := func() (float64, error) {
-		all, err := n.labelled("kai_user_refusals_total")
+		all, err := n.Labelled("kai_user_refusals_total")
 		return all[fmt.Sprintf(`cause="user_requests",user=%q`, relay.user)], err
 	}
 	before, err := refusals()
@@ -201,14 +203,14 @@ func exceedLimit(n *node, p *libraryProbe, relay *loginRelay, failure, verb, sto
 		return "", err
 	}
 	result, hits := "", 0
-	for i, end := 0, time.Now().Add(slow); time.Now().Before(end); i++ {
+	for i, end := 0, time.Now().Add(rig.Slow); time.Now().Before(end); i++ {
 		if result != "hit" && result != "ok" { // at first, and after a timeout on a busy machine
-			if _, err := p.expect("ok", "open", p.key(failure+verb), relay.addr(), p.timeout()); err != nil {
+			if _, err := p.Expect("ok", "open", p.Key(failure+verb), relay.addr(), p.Timeout()); err != nil {
 				return "", err
 			}
 		}
 		value := fmt.Sprint("new", i)
-		if result, err = p.try(failure, verb, value); err != nil {
+		if result, err = try(p, failure, verb, value); err != nil {
 			return "", err
 		}
 		if result == "stored" {
@@ -221,7 +223,7 @@ func exceedLimit(n *node, p *libraryProbe, relay *loginRelay, failure, verb, sto
 		if result == "hit" {
 			hits++
 		}
-		if now, err := refusals(); err != nil || now > before || hits == 3 && strings.Contains(p.quiet, verb) {
+		if now, err := refusals(); err != nil || now > before || hits == 3 && strings.Contains(p.Quiet, verb) {
 			return result, err
 		}
 	}
@@ -253,14 +255,14 @@ func (tr *errorTrial) checkRecipes() {
 		"Memcached::libmemcached text": closes, "Memcached::libmemcached binary": closes,
 	}
 	for _, p := range tr.probes {
-		name := p.library.String()
+		name := p.Library.String()
 		if advice[name] == nil && singleGets[name] == nil {
 			continue
 		}
 		for _, failure := range slices.Concat(advice[name], singleGets[name], []string{timedOut, crashed}) {
-			for _, seen := range tr.seen[p.index][failure] {
+			for _, seen := range tr.seen[p.Index][failure] {
 				if advice[name] != nil || !strings.HasPrefix(seen, "multi-get") {
-					tr.t.Errorf("with the manual's settings, %s hides a failure (%s): %s", name, failure, seen)
+					tr.T.Errorf("with the manual's settings, %s hides a failure (%s): %s", name, failure, seen)
 				}
 			}
 		}

@@ -7,57 +7,59 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestClientsSeeRefusals records what an application concludes when a node with default settings refuses an expiry or
 // flush_all, and compares that with the table in docs/clients.md.
 func TestClientsSeeRefusals(t *testing.T) {
-	recipes := libraries(clientsBuild(t))
-	caches := slices.DeleteFunc(frameworks(t), func(l library) bool {
-		return l.name == "Django sessions" || l.name == "PHP sessions" // they cannot flush
+	recipes := rig.Libraries(clientsBuild(t))
+	caches := slices.DeleteFunc(rig.Frameworks(t), func(l rig.Library) bool {
+		return l.Name == "Django sessions" || l.Name == "PHP sessions" // they cannot flush
 	})
-	probes := startProbes(t, slices.Concat(recipes, caches, withDefaults(recipes)))
+	probes := rig.StartProbes(t, slices.Concat(recipes, caches, withDefaults(recipes)))
 	c := prepare(t, 2, "KAI_PARTITIONS=16")
-	c.nodes[1].env = append(slices.Clone(c.nodes[1].env), "KAI_ERRORS=close")
-	c.found().mustServe()
+	c.Nodes[1].Env = append(slices.Clone(c.Nodes[1].Env), "KAI_ERRORS=close")
+	c.found().MustServe()
 
 	rows := make([]string, len(probes))
 	for _, p := range probes { // one at a time, because some default timeouts are short
 		var cells []string
-		for _, command := range [][]any{{"set", p.key("expiry"), "new", 3600}, {"flush", p.key("flush")}} {
-			for _, n := range c.nodes {
+		for _, command := range [][]any{{"set", p.Key("expiry"), "new", 3600}, {"flush", p.Key("flush")}} {
+			for _, n := range c.Nodes {
 				cells = append(cells, meetRefusal(p, n, command))
 			}
 		}
-		rows[p.index] = strings.Join(cells, " | ")
+		rows[p.Index] = strings.Join(cells, " | ")
 	}
 
 	listed := len(recipes) + len(caches)
 	text := "| Library | Refused expiry | The same with `close` | Refused `flush_all` | The same with `close` |\n" +
 		"|---|---|---|---|---|\n" + libraryRows(probes[:listed], func(i int) string { return rows[i] })
 	for i, p := range probes[listed:] {
-		if rows[p.index] != rows[i] {
-			text += fmt.Sprintf("| %s | %s |\n", p.library, rows[p.index])
+		if rows[p.Index] != rows[i] {
+			text += fmt.Sprintf("| %s | %s |\n", p.Library, rows[p.Index])
 		}
 	}
 	matchManual(t, "clients.md", text)
 }
 
 // meetRefusal runs a command on a new client, and returns its cell of the table.
-func meetRefusal(p *libraryProbe, n *node, command []any) string {
+func meetRefusal(p *rig.LibraryProbe, n *rig.Node, command []any) string {
 	key := command[1]
-	eventually(p.t, slow, p.library.String()+" connects", func() error {
-		_, err := p.expect("ok", "open", key, n.client(), p.timeout())
+	rig.Eventually(p.T, rig.Slow, p.Library.String()+" connects", func() error {
+		_, err := p.Expect("ok", "open", key, n.Client(), p.Timeout())
 		if err == nil {
-			_, err = p.expect("miss", "get", key)
+			_, err = p.Expect("miss", "get", key)
 		}
 		return err
 	})
-	result, detail, err := p.ask(command...)
+	result, detail, err := p.Ask(command...)
 	if err != nil {
-		p.t.Fatalf("%s: %v", p.library, err)
+		p.T.Fatalf("%s: %v", p.Library, err)
 	}
-	p.t.Logf("%s, %s on node %s: %s %.150s", p.library, command[0], n.name, result, detail)
+	p.T.Logf("%s, %s on node %s: %s %.150s", p.Library, command[0], n.Name, result, detail)
 	switch result {
 	case "error":
 		return result

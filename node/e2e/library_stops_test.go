@@ -19,32 +19,34 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"kai/node/internal/test/rig"
 )
 
 // pymemcacheDefaults sends its writes with noreply, so only a failing send can tell it of a stop.
-var pymemcacheDefaults = library{name: "pymemcache", defaults: true,
-	command: []string{"/usr/bin/python3", "clients/python_probe.py", "pymemcache"}}
+var pymemcacheDefaults = rig.Library{Name: "pymemcache", Defaults: true,
+	Command: []string{"/usr/bin/python3", "clients/python_probe.py", "pymemcache"}}
 
 // prepareSleeper returns a node with the settings of docs/sleep-and-wake.md, a directory as its bucket, and an idle
 // time of a second.
 func prepareSleeper(t *testing.T, env ...string) *cluster {
 	t.Helper()
 	c := prepare(t, 1)
-	recipe := printed(t, "sleep-and-wake.md", "ini")
+	recipe := rig.Printed(t, "sleep-and-wake.md", "ini")
 	recipe = regexp.MustCompile(`s3://.*`).ReplaceAllLiteralString(recipe, "file://"+t.TempDir())
-	c.nodes[0].env = slices.Concat(strings.Fields(recipe),
+	c.Nodes[0].Env = slices.Concat(strings.Fields(recipe),
 		[]string{"KAI_IDLE_STOP=1s", "KAI_PARTITIONS=16", "KAI_REQUEST_TIMEOUT=30s"}, env)
 	return c
 }
 
 // holdSocket opens the node's client port on its behalf, as systemd does.
-func (n *node) holdSocket(t *testing.T) {
+func holdSocket(n *rig.Node, t *testing.T) {
 	t.Helper()
-	listener, err := net.Listen("tcp", n.client())
+	listener, err := net.Listen("tcp", n.Client())
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.passSocket(t, listener.(*net.TCPListener))
+	n.PassSocket(t, listener.(*net.TCPListener))
 }
 
 // activator starts a node on an empty disk for each connection that finds it asleep.
@@ -54,11 +56,11 @@ type activator struct {
 	stop  func() // also stops the node
 }
 
-func startActivator(t *testing.T, n *node) *activator {
+func startActivator(t *testing.T, n *rig.Node) *activator {
 	a := &activator{t: t}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- n.activate(ctx, &a.exits) }()
+	go func() { done <- n.Activate(ctx, &a.exits) }()
 	a.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil {
@@ -70,12 +72,12 @@ func startActivator(t *testing.T, n *node) *activator {
 }
 
 // awaitSleep waits until the node has exited at least once since the call, or is not running.
-func (a *activator) awaitSleep(n *node) {
+func (a *activator) awaitSleep(n *rig.Node) {
 	a.t.Helper()
 	before := a.exits.Load()
-	eventually(a.t, slow, "the node falls asleep", func() error {
-		if _, running := n.running(); running && a.exits.Load() == before {
-			return fmt.Errorf("node %s is running", n.name)
+	rig.Eventually(a.t, rig.Slow, "the node falls asleep", func() error {
+		if _, running := n.Running(); running && a.exits.Load() == before {
+			return fmt.Errorf("node %s is running", n.Name)
 		}
 		return nil
 	})
@@ -84,12 +86,12 @@ func (a *activator) awaitSleep(n *node) {
 // TestClientsAcrossStops lets every library write on a connection that it has kept through a restart or a sleep, and
 // send requests to a node that is waking.
 func TestClientsAcrossStops(t *testing.T) {
-	all := append(libraries(clientsBuild(t)), pymemcacheDefaults)
+	all := append(rig.Libraries(clientsBuild(t)), pymemcacheDefaults)
 	c := prepareSleeper(t)
-	n, probes := c.nodes[0], startProbes(t, all)
+	n, probes := c.Nodes[0], rig.StartProbes(t, all)
 	connectAll := func(purpose string) {
-		inEach(t, probes, func(p *libraryProbe) error {
-			_, err := p.connect(p.key(purpose), n.client(), p.timeout())
+		inEach(t, probes, func(p *rig.LibraryProbe) error {
+			_, err := p.Connect(p.Key(purpose), n.Client(), p.Timeout())
 			return err
 		})
 	}
@@ -103,7 +105,7 @@ func TestClientsAcrossStops(t *testing.T) {
 	afterRestart := writeOnOldConnections(t, n, probes, "restart")
 
 	c.stopTogether(n)
-	n.holdSocket(t)
+	holdSocket(n, t)
 	supervisor := startActivator(t, n)
 	connectAll("sleep")
 	supervisor.awaitSleep(n)
@@ -115,20 +117,20 @@ func TestClientsAcrossStops(t *testing.T) {
 	}
 	matchManual(t, "sleep-and-wake.md", afterSleep)
 	for _, p := range probes {
-		p.stop()
+		p.Stop()
 	}
 
 	t.Run("a read during a wake", func(t *testing.T) {
-		duringWake(c.in(t), libraries(clientsBuild(t)), "read", "old", func(p *libraryProbe) error {
-			_, err := p.expect("hit old", "get", p.key("read"))
+		duringWake(c.in(t), rig.Libraries(clientsBuild(t)), "read", "old", func(p *rig.LibraryProbe) error {
+			_, err := p.Expect("hit old", "get", p.Key("read"))
 			return err
 		})
 	})
 	t.Run("a write during a wake", func(t *testing.T) {
-		duringWake(c.in(t), all, "overwrite", "later", func(p *libraryProbe) error {
-			_, err := p.expect("stored", "set", p.key("overwrite"), "later")
+		duringWake(c.in(t), all, "overwrite", "later", func(p *rig.LibraryProbe) error {
+			_, err := p.Expect("stored", "set", p.Key("overwrite"), "later")
 			if err == nil {
-				_, err = p.expect("hit later", "get", p.key("overwrite"))
+				_, err = p.Expect("hit later", "get", p.Key("overwrite"))
 			}
 			return err
 		})
@@ -136,26 +138,26 @@ func TestClientsAcrossStops(t *testing.T) {
 }
 
 // wakeEmpty starts the node on an empty disk, and keeps it awake.
-func wakeEmpty(t *testing.T, n *node) {
+func wakeEmpty(t *testing.T, n *rig.Node) {
 	t.Helper()
-	if err := os.RemoveAll(n.data); err != nil {
+	if err := os.RemoveAll(n.Data); err != nil {
 		t.Fatal(err)
 	}
 	startAlone(t, n, "KAI_IDLE_STOP=0")
 }
 
 // writeOnOldConnections requires that each library's write is stored or fails visibly, and lists which do which.
-func writeOnOldConnections(t *testing.T, n *node, probes []*libraryProbe, purpose string) string {
+func writeOnOldConnections(t *testing.T, n *rig.Node, probes []*rig.LibraryProbe, purpose string) string {
 	t.Helper()
 	results := make([]string, len(probes))
-	inEach(t, probes, func(p *libraryProbe) error {
-		key := p.key(purpose)
-		result, detail, err := p.ask("set", key, "new")
-		t.Logf("%s, after a %s: %s %.150s", p.library, purpose, result, detail)
-		if results[p.index] = result; err != nil || result == "error" {
+	inEach(t, probes, func(p *rig.LibraryProbe) error {
+		key := p.Key(purpose)
+		result, detail, err := p.Ask("set", key, "new")
+		t.Logf("%s, after a %s: %s %.150s", p.Library, purpose, result, detail)
+		if results[p.Index] = result; err != nil || result == "error" {
 			return err
 		}
-		if _, _, err := p.ask("get", key); err != nil { // waits for a noreply write
+		if _, _, err := p.Ask("get", key); err != nil { // waits for a noreply write
 			return err
 		}
 		stored, err := storedValue(n, key)
@@ -166,14 +168,14 @@ func writeOnOldConnections(t *testing.T, n *node, probes []*libraryProbe, purpos
 	})
 	names := map[string][]string{}
 	for i, p := range probes {
-		if p.defaults {
+		if p.Defaults {
 			continue // the manual lists the library once
 		}
-		name := p.name
-		if slices.ContainsFunc(probes, func(q *libraryProbe) bool {
-			return q.name == p.name && !q.defaults && results[q.index] != results[i]
+		name := p.Name
+		if slices.ContainsFunc(probes, func(q *rig.LibraryProbe) bool {
+			return q.Name == p.Name && !q.Defaults && results[q.Index] != results[i]
 		}) {
-			name = p.library.String()
+			name = p.Library.String()
 		}
 		names[results[i]] = slices.Compact(append(names[results[i]], name))
 	}
@@ -184,45 +186,46 @@ func writeOnOldConnections(t *testing.T, n *node, probes []*libraryProbe, purpos
 
 // duringWake hibernates the node. Each library then sends a write, gives up and closes its connection. A new client of
 // each library runs request, and only then does the node start. Afterwards the key must hold want.
-func duringWake(c *cluster, all []library, purpose, want string, request func(*libraryProbe) error) {
-	t, n := c.t, c.nodes[0]
+func duringWake(c *cluster, all []rig.Library, purpose, want string, request func(*rig.LibraryProbe) error) {
+	t, n := c.T, c.Nodes[0]
 	c.hibernate(1)
-	inEach(t, startProbes(t, all), func(p *libraryProbe) error {
-		defer p.stop()
-		if _, err := p.expect("ok", "open", p.key(purpose), n.client(), min(shortTimeout, p.timeout())); err != nil {
+	inEach(t, rig.StartProbes(t, all), func(p *rig.LibraryProbe) error {
+		defer p.Stop()
+		if _, err := p.Expect("ok", "open", p.Key(purpose), n.Client(),
+			min(rig.ShortTimeout, p.Timeout())); err != nil {
 			return err
 		}
-		result, _, err := p.ask("set", p.key(purpose), "abandoned")
-		if err == nil && result == "stored" && !p.defaults {
+		result, _, err := p.Ask("set", p.Key(purpose), "abandoned")
+		if err == nil && result == "stored" && !p.Defaults {
 			err = fmt.Errorf("a write to a sleeping node was reported as %s", result)
 		}
 		return err
 	})
-	abandoned := n.waitingConnections(t)
+	abandoned := waitingConnections(n, t)
 	if abandoned < len(all) {
 		t.Fatalf("%d libraries have left only %d connections", len(all), abandoned)
 	}
 
-	probes := startProbes(t, all)
+	probes := rig.StartProbes(t, all)
 	var requests sync.WaitGroup
 	defer requests.Wait()
 	for _, p := range probes {
 		requests.Go(func() {
-			timeout := longTimeout
-			if p.defaults {
-				timeout = p.timeout()
+			timeout := rig.LongTimeout
+			if p.Defaults {
+				timeout = p.Timeout()
 			}
-			_, err := p.expect("ok", "open", p.key(purpose), n.client(), timeout)
+			_, err := p.Expect("ok", "open", p.Key(purpose), n.Client(), timeout)
 			if err == nil {
 				err = request(p)
 			}
 			if err != nil {
-				t.Errorf("%s: %v", p.library, err)
+				t.Errorf("%s: %v", p.Library, err)
 			}
 		})
 	}
-	eventually(t, slow, "every library connects", func() error {
-		if got := n.waitingConnections(t) - abandoned; got < len(all) {
+	rig.Eventually(t, rig.Slow, "every library connects", func() error {
+		if got := waitingConnections(n, t) - abandoned; got < len(all) {
 			return fmt.Errorf("%d of %d have", got, len(all))
 		}
 		return nil
@@ -230,12 +233,12 @@ func duringWake(c *cluster, all []library, purpose, want string, request func(*l
 	wakeEmpty(t, n)
 	requests.Wait()
 	for _, p := range probes {
-		p.stop()
+		p.Stop()
 	}
 	c.hibernate(1) // finishes whatever the node still holds
 	wakeEmpty(t, n)
-	inEach(t, probes, func(p *libraryProbe) error {
-		stored, err := storedValue(n, p.key(purpose))
+	inEach(t, probes, func(p *rig.LibraryProbe) error {
+		stored, err := storedValue(n, p.Key(purpose))
 		if err == nil && !strings.Contains(stored, want) {
 			err = fmt.Errorf("the key holds %q, want %q", stored, want)
 		}
@@ -244,9 +247,9 @@ func duringWake(c *cluster, all []library, purpose, want string, request func(*l
 }
 
 // waitingConnections returns the number of connections in the supervisor's socket.
-func (n *node) waitingConnections(t *testing.T) int {
+func waitingConnections(n *rig.Node, t *testing.T) int {
 	t.Helper()
-	info, err := unix.GetsockoptTCPInfo(int(n.files[0].Fd()), unix.IPPROTO_TCP, unix.TCP_INFO)
+	info, err := unix.GetsockoptTCPInfo(int(n.Files[0].Fd()), unix.IPPROTO_TCP, unix.TCP_INFO)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -257,12 +260,12 @@ func (n *node) waitingConnections(t *testing.T) int {
 // asleep and its disk deleted, and must be counted.
 func TestClientsWakeTheNode(t *testing.T) {
 	clientsBuild(t)
-	n := prepareSleeper(t, "KAI_EXPIRATION=true", "KAI_ERRORS=close").nodes[0]
-	n.holdSocket(t)
+	n := prepareSleeper(t, "KAI_EXPIRATION=true", "KAI_ERRORS=close").Nodes[0]
+	holdSocket(n, t)
 	supervisor := startActivator(t, n)
-	for _, s := range startSites(t, n.ip) {
+	for _, s := range startSites(t, n.IP) {
 		jar, _ := cookiejar.New(nil) // never fails
-		user := &http.Client{Jar: jar, Timeout: slow, Transport: &http.Transport{DisableKeepAlives: true}}
+		user := &http.Client{Jar: jar, Timeout: rig.Slow, Transport: &http.Transport{DisableKeepAlives: true}}
 		for visit := 1; visit <= 2; visit++ {
 			supervisor.awaitSleep(n)
 			if got := s.visit(user); got != strconv.Itoa(visit) {
@@ -275,21 +278,21 @@ func TestClientsWakeTheNode(t *testing.T) {
 // TestClientsKeepTheNodeAwake leaves a connection idle for longer than KAI_IDLE_STOP, with KAI_KEEP_AWAKE=connections.
 func TestClientsKeepTheNodeAwake(t *testing.T) {
 	clientsBuild(t)
-	n := prepareSleeper(t, "KAI_KEEP_AWAKE=connections").nodes[0]
-	n.holdSocket(t)
+	n := prepareSleeper(t, "KAI_KEEP_AWAKE=connections").Nodes[0]
+	holdSocket(n, t)
 	supervisor := startActivator(t, n)
-	probes := startProbes(t, []library{pymemcacheDefaults})
-	inEach(t, probes, func(p *libraryProbe) error {
-		if _, err := p.connect("key", n.client(), p.timeout()); err != nil {
+	probes := rig.StartProbes(t, []rig.Library{pymemcacheDefaults})
+	inEach(t, probes, func(p *rig.LibraryProbe) error {
+		if _, err := p.Connect("key", n.Client(), p.Timeout()); err != nil {
 			return err
 		}
 		time.Sleep(3 * time.Second) // three times KAI_IDLE_STOP
-		if _, err := p.expect("stored", "set", "key", "new"); err != nil {
+		if _, err := p.Expect("stored", "set", "key", "new"); err != nil {
 			return err
 		}
-		_, err := p.expect("hit new", "get", "key")
+		_, err := p.Expect("hit new", "get", "key")
 		return err
 	})
-	probes[0].stop()
+	probes[0].Stop()
 	supervisor.awaitSleep(n)
 }

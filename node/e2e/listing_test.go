@@ -13,17 +13,19 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // ask sends node i one request and returns the reply, up to its last line.
 func (c *cluster) ask(i int, request, last string) string {
-	c.t.Helper()
-	conn, err := net.Dial("tcp", c.nodes[i].client())
+	c.T.Helper()
+	conn, err := net.Dial("tcp", c.Nodes[i].Client())
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(slow))
+	_ = conn.SetDeadline(time.Now().Add(rig.Slow))
 	fmt.Fprintf(conn, "%s\r\n", request)
 	var reply strings.Builder
 	for r := bufio.NewReader(conn); ; {
@@ -32,18 +34,18 @@ func (c *cluster) ask(i int, request, last string) string {
 			return reply.String()
 		}
 		if err != nil || strings.Contains(line, "ERROR") {
-			c.t.Fatalf("%q: %q, %v", request, line, err)
+			c.T.Fatalf("%q: %q, %v", request, line, err)
 		}
 	}
 }
 
 // listKeys returns the sorted keys of a metadump through node i.
 func (c *cluster) listKeys(i int) (keys []string) {
-	c.t.Helper()
+	c.T.Helper()
 	for line := range strings.Lines(strings.TrimSuffix(c.ask(i, "lru_crawler metadump all", "END\r\n"), "END\r\n")) {
 		key, err := url.PathUnescape(strings.TrimPrefix(strings.Fields(line)[0], "key="))
 		if err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 		keys = append(keys, key)
 	}
@@ -58,13 +60,13 @@ func TestKeyListing(t *testing.T) {
 	c.awaitEras()
 	c.loadRecords(count)
 	c.ask(0, "ms YSBiCg== 1 b\r\nx", "HD\r\n")
-	must(t, c.client(0), "DELETED", command{verb: "delete", key: recordKey(0)})
+	must(t, c.Client(0), "DELETED", rig.Command{Verb: "delete", Key: recordKey(0)})
 	var text []string
 	for i := 1; i < count; i++ {
 		text = append(text, recordKey(i))
 	}
 	slices.Sort(text)
-	c.nodes[3].kill()
+	c.Nodes[3].Kill()
 	c.holdsOnly(text, []string{"a b\n"})
 	dump := c.ask(1, "lru_crawler mgdump all", "EN\r\n")
 	if strings.Count(dump, "mg ") != count || !strings.Contains(dump, "mg YSBiCg== b\r\n") {
@@ -88,13 +90,13 @@ func TestKeyListing(t *testing.T) {
 		return string(out)
 	}
 	t.Run("memcdump", func(t *testing.T) {
-		got := strings.Fields(tool(t, "memcdump", "--servers="+c.nodes[2].client()))
+		got := strings.Fields(tool(t, "memcdump", "--servers="+c.Nodes[2].Client()))
 		if slices.Sort(got); !slices.Equal(got, text) {
 			t.Errorf("printed %d keys, want %d", len(got), len(text))
 		}
 	})
 	t.Run("memcached-tool", func(t *testing.T) {
-		got := tool(t, "/usr/share/memcached/scripts/memcached-tool", c.nodes[2].client(), "dump")
+		got := tool(t, "/usr/share/memcached/scripts/memcached-tool", c.Nodes[2].Client(), "dump")
 		want := fmt.Sprintf("add %s 0 0 100\r\n%s\r\n", recordKey(7), recordValue(7))
 		if strings.Count(got, "add ") != len(text) || !strings.Contains(got, want) {
 			t.Errorf("dumped %d records, want %d with %q", strings.Count(got, "add "), len(text), want)

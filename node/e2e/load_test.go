@@ -8,43 +8,42 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/judge"
+	"kai/node/internal/test/rig"
 )
 
 // load is clients at work while a test does something to the cluster: some run all commands on a few keys,
 // whose history is checked, others insert keys that must all be there in the end.
 type load struct {
-	*workload
-	ledger ledger
+	*judge.Workload
+	ledger judge.Ledger
 	cancel context.CancelFunc
 	done   sync.WaitGroup
 }
 
-// writers insert keys in a load.
-const writers = 4
-
 // load starts clients on the nodes. Keys are told apart by a number, so that one cluster may bear several
 // loads, one after the other.
-func (c *cluster) load(seed uint64, on ...*node) *load {
-	c.t.Helper()
+func (c *cluster) load(seed uint64, on ...*rig.Node) *load {
+	c.T.Helper()
 	var addrs []string
 	for _, n := range on {
-		addrs = append(addrs, n.client())
+		addrs = append(addrs, n.Client())
 	}
 	return c.loadAt(seed, addrs...)
 }
 
 // loadAt is load, on addresses: a load balancer's.
 func (c *cluster) loadAt(seed uint64, addrs ...string) *load {
-	c.t.Helper()
-	prefix := fmt.Sprintf("load-%d-", c.loads.Add(1))
-	l := &load{workload: &workload{clients: 8, keys: 2, pause: 6 * time.Millisecond, turn: 2 * time.Second, h: newHistory(), seed: seed, prefix: prefix}}
-	l.ledger.prefix = prefix
-	l.addrs = addrs
-	ctx, cancel := context.WithCancel(c.t.Context())
+	c.T.Helper()
+	prefix := fmt.Sprintf("load-%d-", c.Loads.Add(1))
+	l := &load{Workload: &judge.Workload{Clients: 8, Keys: 2, Pause: 6 * time.Millisecond, Turn: 2 * time.Second, History: judge.NewHistory(), Seed: seed, Prefix: prefix}}
+	l.Addrs = addrs
+	ctx, cancel := context.WithCancel(c.T.Context())
 	l.cancel = cancel
-	l.done.Go(func() { l.workload.run(ctx) })
-	l.done.Go(func() { l.ledger.insert(ctx, l.addrs, writers, seed, 10*time.Millisecond) })
-	c.t.Cleanup(l.stop)
+	l.done.Go(func() { l.Workload.Run(ctx) })
+	l.done.Go(func() { l.ledger.Insert(ctx, addrs, prefix, seed) })
+	c.T.Cleanup(l.stop)
 	return l
 }
 
@@ -62,14 +61,14 @@ const enough = 200
 func (l *load) verify(t *testing.T, c *cluster) {
 	t.Helper()
 	l.finish(t)
-	c.mustServe()
-	l.verifyThrough(t, c.live())
+	c.MustServe()
+	l.verifyThrough(t, c.Live())
 }
 
 func (l *load) finish(t *testing.T) {
 	t.Helper()
-	eventually(t, slow, "the clients have heard enough to show something", func() error {
-		if ops, sets := l.h.count(definite), l.ledger.count(definite); ops < enough || sets < enough {
+	rig.Eventually(t, rig.Slow, "the clients have heard enough to show something", func() error {
+		if ops, sets := l.History.Count(rig.Definite), l.ledger.Count(rig.Definite); ops < enough || sets < enough {
 			return fmt.Errorf("%d and %d definite replies, and %d of each are wanted: the cluster hardly served", ops, sets, enough)
 		}
 		return nil
@@ -77,16 +76,16 @@ func (l *load) finish(t *testing.T) {
 	l.stop()
 }
 
-func (l *load) verifyThrough(t *testing.T, nodes []*node) {
+func (l *load) verifyThrough(t *testing.T, nodes []*rig.Node) {
 	t.Helper()
-	l.addrs = nil
+	l.Addrs = nil
 	for _, n := range nodes {
-		l.addrs = append(l.addrs, n.client())
+		l.Addrs = append(l.Addrs, n.Client())
 	}
-	answered, want := l.readAll(), len(l.h.byKey())*len(l.addrs)
-	l.h.verify(t)
+	answered, want := l.ReadAll(), len(l.History.ByKey())*len(l.Addrs)
+	l.History.Verify(t)
 	if answered < want {
 		t.Errorf("%d of %d reads were answered", answered, want)
 	}
-	l.ledger.verifyThrough(t, nodes)
+	l.ledger.Verify(t, nodes)
 }

@@ -10,6 +10,8 @@ import (
 	"io"
 	"net"
 	"syscall"
+
+	"kai/node/internal/test/rig"
 )
 
 const relayPassword = "J0cZq1xk4mVtb7Wn2eLs9aQd"
@@ -21,8 +23,8 @@ type loginRelay struct {
 	user     string
 }
 
-func startLoginRelay(n *node, user string) (*loginRelay, error) {
-	listener, err := net.Listen("tcp", n.ip+":0")
+func startLoginRelay(n *rig.Node, user string) (*loginRelay, error) {
+	listener, err := net.Listen("tcp", n.IP+":0")
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +34,7 @@ func startLoginRelay(n *node, user string) (*loginRelay, error) {
 			if err != nil {
 				return
 			}
-			go relayAs(user, conn.(*net.TCPConn), n.client())
+			go relayAs(user, conn.(*net.TCPConn), n.Client())
 		}
 	}()
 	return &loginRelay{listener, user}, nil

@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"kai/node/console"
+	"kai/node/internal/test/judge"
+	"kai/node/internal/test/rig"
 	"kai/node/ring"
 	kaistore "kai/node/store"
 )
@@ -22,34 +24,27 @@ import (
 const victimKeys = 3000
 
 // writeVictims stores keys that the tests then damage. Every hundredth value is large enough for a blob file.
-func (c *cluster) writeVictims() *keyLedger {
-	c.t.Helper()
-	keys, changes := newKeyLedger(), make([]keyChange, victimKeys)
+func (c *cluster) writeVictims() *judge.Ledger {
+	c.T.Helper()
+	keys, changes := new(judge.Ledger), make([]judge.Change, victimKeys)
 	for i := range changes {
-		if changes[i] = (keyChange{"set", fmt.Sprint("victim-", i), 200}); i%100 == 0 {
-			changes[i].size = 9000
+		if changes[i] = (judge.Change{"set", fmt.Sprint("victim-", i), 200}); i%100 == 0 {
+			changes[i].Size = 9000
 		}
 	}
-	c.check(keys.write(c.nodes[0], 50, changes))
+	c.Check(keys.Write(c.Nodes[0], 50, changes))
 	c.awaitRecords()
 	return keys
 }
 
-func (c *cluster) check(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 // awaitRecords waits until every node holds all victims.
 func (c *cluster) awaitRecords() {
-	c.t.Helper()
-	eventually(c.t, 3*slow, "every node holds all records", func() error {
-		for _, n := range c.nodes {
-			held, err := n.metric("kai_replica_records")
+	c.T.Helper()
+	rig.Eventually(c.T, 3*rig.Slow, "every node holds all records", func() error {
+		for _, n := range c.Nodes {
+			held, err := n.Metric("kai_replica_records")
 			if err != nil || held < victimKeys {
-				return fmt.Errorf("node %s holds %d: %v", n.name, held, err)
+				return fmt.Errorf("node %s holds %d: %v", n.Name, held, err)
 			}
 		}
 		return nil
@@ -58,13 +53,13 @@ func (c *cluster) awaitRecords() {
 
 // victimRows counts the victims in the table of a stopped node. With drop, it removes a tenth of them first, as a
 // compaction of an earlier release does when one of its files cannot be written.
-func (c *cluster) victimRows(n *node, drop bool) (count int) {
-	c.t.Helper()
+func (c *cluster) victimRows(n *rig.Node, drop bool) (count int) {
+	c.T.Helper()
 	table, err := kaistore.OpenBadger(kaistore.Options{
-		Dir: n.data, Logger: slog.New(slog.DiscardHandler),
+		Dir: n.Data, Logger: slog.New(slog.DiscardHandler),
 		TableMemoryBytes: 256 << 20, MemTableBytes: 16 << 20, MemTables: 2,
 	})
-	c.check(err)
+	c.Check(err)
 	var dropped []kaistore.Row
 	err = table.Scan([]byte("r"), []byte("s"), func(key, _ []byte) error {
 		if !bytes.Contains(key, []byte("victim-")) {
@@ -77,58 +72,58 @@ func (c *cluster) victimRows(n *node, drop bool) (count int) {
 		}
 		return nil
 	})
-	c.check(errors.Join(err, table.Apply(dropped), table.Close()))
+	c.Check(errors.Join(err, table.Apply(dropped), table.Close()))
 	return count
 }
 
 // flipValue flips a bit of a key's value in the files that match a pattern.
-func (c *cluster) flipValue(n *node, pattern, key string) {
-	c.t.Helper()
-	names, err := filepath.Glob(filepath.Join(n.data, pattern))
-	c.check(err)
+func (c *cluster) flipValue(n *rig.Node, pattern, key string) {
+	c.T.Helper()
+	names, err := filepath.Glob(filepath.Join(n.Data, pattern))
+	c.Check(err)
 	for _, name := range names {
 		content, err := os.ReadFile(name)
-		c.check(err)
+		c.Check(err)
 		if at := bytes.Index(content, []byte(key+"#")); at >= 0 {
 			f, err := os.OpenFile(name, os.O_WRONLY, 0)
-			c.check(err)
+			c.Check(err)
 			_, err = f.WriteAt([]byte{content[at] ^ 1}, int64(at))
-			c.check(errors.Join(err, f.Close()))
+			c.Check(errors.Join(err, f.Close()))
 			return
 		}
 	}
-	c.t.Fatalf("no file %s of node %s has the value of %s", pattern, n.name, key)
+	c.T.Fatalf("no file %s of node %s has the value of %s", pattern, n.Name, key)
 }
 
-func (c *cluster) mustServeAll(keys *keyLedger, n *node) {
-	c.t.Helper()
-	if v := keys.judge(n); v.right != len(keys.keys) {
-		c.t.Fatalf("through node %s: %v", n.name, v)
+func (c *cluster) mustServeAll(keys *judge.Ledger, n *rig.Node) {
+	c.T.Helper()
+	if v := keys.Judge(n); v.Right != len(keys.Keys) {
+		c.T.Fatalf("through node %s: %v", n.Name, v)
 	}
 }
 
-func (n *node) repairs() int { return strings.Count(n.logged(), "a damaged partition is repaired") }
+func repairsOf(n *rig.Node) int { return strings.Count(n.Logged(), "a damaged partition is repaired") }
 
 // damageAndRead damages a value on a node, and reads all keys through it until that causes a repair. Every read must
 // be right. One pass may miss the damage, because gets avoid a replica that has just lagged, even the node's own.
-func (c *cluster) damageAndRead(keys *keyLedger, n *node, pattern, key string) {
-	c.t.Helper()
-	before := n.repairs()
+func (c *cluster) damageAndRead(keys *judge.Ledger, n *rig.Node, pattern, key string) {
+	c.T.Helper()
+	before := repairsOf(n)
 	c.flipValue(n, pattern, key)
-	eventually(c.t, slow, "a get causes a repair", func() error {
-		if c.mustServeAll(keys, n); n.repairs() == before {
-			return fmt.Errorf("node %s has not repaired the damage in %s", n.name, pattern)
+	rig.Eventually(c.T, rig.Slow, "a get causes a repair", func() error {
+		if c.mustServeAll(keys, n); repairsOf(n) == before {
+			return fmt.Errorf("node %s has not repaired the damage in %s", n.Name, pattern)
 		}
 		return nil
 	})
 }
 
 // awaitRepairs waits until the node has repaired at least so many partitions, and has no damaged one left.
-func (c *cluster) awaitRepairs(n *node, least int) (repairs int) {
-	c.t.Helper()
-	eventually(c.t, slow, "the damage is repaired", func() error {
-		repairs = n.repairs()
-		if damaged, err := n.metric("kai_replica_damaged_partitions"); err != nil || damaged > 0 || repairs < least {
+func (c *cluster) awaitRepairs(n *rig.Node, least int) (repairs int) {
+	c.T.Helper()
+	rig.Eventually(c.T, rig.Slow, "the damage is repaired", func() error {
+		repairs = repairsOf(n)
+		if damaged, err := n.Metric("kai_replica_damaged_partitions"); err != nil || damaged > 0 || repairs < least {
 			return fmt.Errorf("%d partitions are damaged after %d repairs: %v", damaged, repairs, err)
 		}
 		return nil
@@ -139,9 +134,9 @@ func (c *cluster) awaitRepairs(n *node, least int) (repairs int) {
 // One node of three loses rows, a block of its table, a block of a base file and a large value in turn.
 func TestDamagedReplicaIsRepaired(t *testing.T) {
 	c := start(t, 3, "KAI_PARTITIONS=8", "KAI_CACHE_BYTES=0")
-	keys, n := c.writeVictims(), c.nodes[2]
-	c.check(n.stop())
-	c.mustStart(n)
+	keys, n := c.writeVictims(), c.Nodes[2]
+	c.Check(n.Stop())
+	c.MustStart(n)
 	c.awaitRecords()
 
 	c.damageAndRead(keys, n, "table/*.sst", "victim-1501")
@@ -149,22 +144,22 @@ func TestDamagedReplicaIsRepaired(t *testing.T) {
 	c.damageAndRead(keys, n, "blobs/*.blob", "victim-1500")
 	repairs = c.awaitRepairs(n, repairs+1)
 
-	c.check(n.stop())
+	c.Check(n.Stop())
 	if left := c.victimRows(n, true); left == victimKeys {
 		t.Fatal("no row was dropped")
 	}
-	c.mustStart(n)
+	c.MustStart(n)
 	c.awaitRepairs(n, repairs+8)
 	c.mustServeAll(keys, n)
-	c.check(n.stop())
+	c.Check(n.Stop())
 	if held := c.victimRows(n, false); held != victimKeys {
 		t.Fatalf("the table has %d of %d records", held, victimKeys)
 	}
 
-	c.check(os.RemoveAll(n.data)) // its replacement receives base files
-	c.mustStart(n)
+	c.Check(os.RemoveAll(n.Data)) // its replacement receives base files
+	c.MustStart(n)
 	c.awaitRecords()
-	eventually(t, slow, "the moves have ended", func() error { return c.balanced(3 * 8) })
+	rig.Eventually(t, rig.Slow, "the moves have ended", func() error { return c.Balanced(3 * 8) })
 	repairs = c.awaitRepairs(n, 0)
 	c.damageAndRead(keys, n, "base/*.base", "victim-1502")
 	c.awaitRepairs(n, repairs+1)
@@ -177,29 +172,29 @@ func TestOnlyCopyIsRestored(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bucket := []string{"KAI_CLUSTER=e2e", "KAI_BACKUP_URL=file://" + t.TempDir()}
 			c := start(t, 1, append(bucket, "KAI_PARTITIONS=2", "KAI_BACKUP_CONTINUOUS="+continuous)...)
-			keys, n := c.writeVictims(), c.nodes[0]
+			keys, n := c.writeVictims(), c.Nodes[0]
 			run := func(command string) (string, error) {
-				args := append(strings.Fields(command)[1:], "--admin", n.admin())
+				args := append(strings.Fields(command)[1:], "--admin", n.Admin())
 				cmd := exec.Command(os.Getenv("KAI_E2E_BIN"), args...)
-				cmd.Env = append(foreign(os.Environ()), bucket...)
+				cmd.Env = append(rig.Foreign(os.Environ()), bucket...)
 				out, err := cmd.CombinedOutput()
 				t.Logf("$ %s\n%s", command, out)
 				return string(out), err
 			}
-			c.check(n.stop()) // with a final snapshot
+			c.Check(n.Stop()) // with a final snapshot
 			c.victimRows(n, true)
-			c.mustStart(n)
+			c.MustStart(n)
 
 			var finding console.Finding
-			eventually(t, slow, "kai doctor names both partitions and a snapshot", func() error {
-				finding = findingOf(c.awaitDoctor(n, 3, console.Unavailable, "records_lost"), "records_lost")
+			rig.Eventually(t, rig.Slow, "kai doctor names both partitions and a snapshot", func() error {
+				finding = rig.FindingOf(c.awaitDoctor(n, 3, console.Unavailable, "records_lost"), "records_lost")
 				if !strings.Contains(finding.Details[0], "0, 1") || !strings.Contains(finding.Fix, "--partition") {
 					return fmt.Errorf("%+v", finding)
 				}
 				return nil
 			})
 			_, _ = run("kai doctor")
-			if v := keys.judge(n); len(v.refused) != victimKeys {
+			if v := keys.Judge(n); len(v.Refused) != victimKeys {
 				t.Fatalf("before the recovery: %v", v)
 			}
 			if _, err := run("kai backup create --wait 3s"); err == nil {
@@ -210,17 +205,17 @@ func TestOnlyCopyIsRestored(t *testing.T) {
 			}
 			commands := regexp.MustCompile("`(kai [^`]+)`").FindAllStringSubmatch(finding.Fix, -1)
 			_, err := run(commands[0][1])
-			c.check(err)
+			c.Check(err)
 			for p := range 2 {
 				if restore := commands[1][1]; continuous == "0" {
 					_, err := run(restore[:len(restore)-1] + fmt.Sprint(p)) // it ends with a partition's number
-					c.check(err)
+					c.Check(err)
 				}
 			}
 			c.mustServeAll(keys, n)
 			_, err = run("kai backup create")
-			c.check(err)
-			eventually(t, slow, "the finding is gone", func() error {
+			c.Check(err)
+			rig.Eventually(t, rig.Slow, "the finding is gone", func() error {
 				if out, _ := run("kai doctor -o json"); strings.Contains(out, "records_lost") {
 					return errors.New(out)
 				}
@@ -232,22 +227,22 @@ func TestOnlyCopyIsRestored(t *testing.T) {
 
 // Two nodes of the released build have dropped the same records. The third one supplies them after the upgrade.
 func TestUpgradeHealsDroppedRecords(t *testing.T) {
-	released := older(t, fourthRelease)
+	released := rig.Older(t, rig.FourthRelease)
 	c := prepare(t, 3, "KAI_PARTITIONS=8")
-	for _, n := range c.nodes {
-		n.bin = released
+	for _, n := range c.Nodes {
+		n.Bin = released
 	}
 	keys := c.found().writeVictims()
-	for i, n := range c.nodes {
-		c.check(n.stop())
+	for i, n := range c.Nodes {
+		c.Check(n.Stop())
 		c.victimRows(n, i < 2)
-		n.bin = ""
-		c.mustStart(n)
-		c.mustServe()
+		n.Bin = ""
+		c.MustStart(n)
+		c.MustServe()
 	}
 	since := c.passes()
-	eventually(t, 3*slow, "the replicas are identical", func() error { return c.alike(since) })
-	for _, n := range c.nodes {
+	rig.Eventually(t, 3*rig.Slow, "the replicas are identical", func() error { return c.alike(since) })
+	for _, n := range c.Nodes {
 		c.mustServeAll(keys, n)
 	}
 }

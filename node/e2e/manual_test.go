@@ -15,6 +15,7 @@ import (
 
 	"kai/node/internal/host/config"
 	"kai/node/internal/host/trust"
+	"kai/node/internal/test/rig"
 )
 
 // manualHost is the address that the manual's examples give to a node.
@@ -73,7 +74,7 @@ func follow(t *testing.T, dir, page string) {
 		}
 		script += "\n"
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 4*slow)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*rig.Slow)
 	defer cancel()
 	shell := exec.CommandContext(ctx, "bash", "-c", script, scratch)
 	shell.Dir, shell.Env = dir, []string{"PATH=" + scratch + ":" + os.Getenv("PATH")}
@@ -103,18 +104,18 @@ func follow(t *testing.T, dir, page string) {
 // If not, it has run the test in one.
 func onManualHost(t *testing.T) bool {
 	t.Helper()
-	wanted(t)
-	needsRoot(t, "make a network namespace")
-	needsTool(t, "ip", "iproute2")
-	if os.Getenv(insideNamespace) == "" {
-		inNamespace(t)
+	rig.Wanted(t)
+	rig.NeedsRoot(t, "make a network namespace")
+	rig.NeedsTool(t, "ip", "iproute2")
+	if os.Getenv(rig.InsideNamespace) == "" {
+		rig.InNamespace(t)
 		return false
 	}
-	w := network{t: t}
-	w.need("ip", "link", "set", "lo", "up")
-	w.need("ip", "link", "add", "eth0", "type", "bridge")
-	w.need("ip", "address", "add", manualHost+"/24", "dev", "eth0")
-	w.need("ip", "link", "set", "eth0", "up")
+	w := rig.Network{T: t}
+	w.Need("ip", "link", "set", "lo", "up")
+	w.Need("ip", "link", "add", "eth0", "type", "bridge")
+	w.Need("ip", "address", "add", manualHost+"/24", "dev", "eth0")
+	w.Need("ip", "link", "set", "eth0", "up")
 	return true
 }
 
@@ -129,8 +130,8 @@ func TestSecurityGuide(t *testing.T) {
 	if !onManualHost(t) {
 		return
 	}
-	needsTool(t, "openssl", "openssl")
-	needsTool(t, "curl", "curl")
+	rig.NeedsTool(t, "openssl", "openssl")
+	rig.NeedsTool(t, "curl", "curl")
 	dir := t.TempDir()
 	follow(t, dir, "security.md")
 	follow(t, dir, "security-clients.md")
@@ -144,7 +145,7 @@ func TestSecurityGuide(t *testing.T) {
 	t.Chdir(dir)
 	for token, want := range map[string]int{"KAI_ADMIN_TOKEN=" + string(old): 4, "KAI_ADMIN_TOKEN_FILE=new.token": 0} {
 		env := []string{token, "KAI_ADMIN_TLS_CA_FILE=tls.crt", "KAI_ADMIN_TLS_NAME=kai.internal"}
-		eventually(t, slow, "the rotation takes effect", func() error {
+		rig.Eventually(t, rig.Slow, "the rotation takes effect", func() error {
 			if code, out := runWith(t, env, "status", "--admin", manualHost+":11214"); code != want {
 				return fmt.Errorf("exit code %d, want %d: %s", code, want, out)
 			}

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // allowFiles raises this process's limit of open files, which its children inherit.
@@ -32,11 +34,11 @@ func allowFiles(t *testing.T, n uint64) {
 }
 
 // growth samples a node's resident memory for some time and returns the most it grew above before.
-func growth(t *testing.T, n *node, before int64, during time.Duration) int64 {
+func growth(t *testing.T, n *rig.Node, before int64, during time.Duration) int64 {
 	t.Helper()
 	var most int64
 	for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		now, err := n.rss()
+		now, err := n.RSS()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +53,7 @@ func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<2
 // node more memory than it can have.
 func TestMemory(t *testing.T) {
 	const idle = 10_000
-	wanted(t)
+	rig.Wanted(t)
 	allowFiles(t, idle+2000)
 	warm := func(t *testing.T, env ...string) *cluster {
 		c := start(t, 1, append(env, "KAI_DURABILITY=interval")...)
@@ -61,17 +63,17 @@ func TestMemory(t *testing.T) {
 	t.Run("idle connections", func(t *testing.T) {
 		// By default, the garbage may grow as large as all stacks, and how much has gathered depends on the time.
 		c := warm(t, fmt.Sprint("KAI_MAX_CONNECTIONS=", idle+500), "GOGC=10")
-		idleConnections(t, c, c.nodes[0], idle)
+		idleConnections(t, c, c.Nodes[0], idle)
 	})
 	t.Run("slow readers", func(t *testing.T) {
 		c := warm(t)
-		slowReaders(t, c, c.nodes[0])
+		slowReaders(t, c, c.Nodes[0])
 	})
 }
 
 // idleConnections opens connections that ask once and then stay.
-func idleConnections(t *testing.T, c *cluster, n *node, count int) {
-	before, err := n.rss()
+func idleConnections(t *testing.T, c *cluster, n *rig.Node, count int) {
+	before, err := n.RSS()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,12 +85,12 @@ func idleConnections(t *testing.T, c *cluster, n *node, count int) {
 	}()
 	answer := make([]byte, 64)
 	for range count {
-		nc, err := net.DialTimeout("tcp", n.client(), patience)
+		nc, err := net.DialTimeout("tcp", n.Client(), rig.Patience)
 		if err != nil {
 			t.Fatalf("connection %d: %v", len(conns), err)
 		}
 		conns = append(conns, nc)
-		_ = nc.SetDeadline(time.Now().Add(patience))
+		_ = nc.SetDeadline(time.Now().Add(rig.Patience))
 		if _, err := io.WriteString(nc, "get warm-1\r\n"); err != nil {
 			t.Fatal(err)
 		}
@@ -102,13 +104,13 @@ func idleConnections(t *testing.T, c *cluster, n *node, count int) {
 	if grown > 100<<20 {
 		t.Errorf("%d idle connections cost %s, at most 100 MiB are allowed", count, mebibytes(grown))
 	}
-	if err := c.serves(); err != nil {
+	if err := c.Serves(); err != nil {
 		t.Errorf("beside %d idle connections: %v", count, err)
 	}
 }
 
 // slowReaders asks for 1,000 values at a time, again and again, and reads none of them.
-func slowReaders(t *testing.T, c *cluster, n *node) {
+func slowReaders(t *testing.T, c *cluster, n *rig.Node) {
 	const (
 		readers = 64
 		keys    = 1000
@@ -116,22 +118,22 @@ func slowReaders(t *testing.T, c *cluster, n *node) {
 		size    = 10 << 10
 		allowed = 256 << 20 // all that was asked for would be 12 GiB; one answer for each reader 625 MiB
 	)
-	cl := c.client(0)
+	cl := c.Client(0)
 	var request strings.Builder
 	request.WriteString("get")
 	for k := range keys {
 		key := fmt.Sprintf("slow-%d", k)
-		must(t, cl, "STORED", command{verb: "set", key: key, value: strings.Repeat("z", size)})
+		must(t, cl, "STORED", rig.Command{Verb: "set", Key: key, Value: strings.Repeat("z", size)})
 		request.WriteString(" " + key)
 	}
 	request.WriteString("\r\n")
-	before, err := n.rss()
+	before, err := n.RSS()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var conns []net.Conn
 	for range readers {
-		nc, err := net.DialTimeout("tcp", n.client(), patience)
+		nc, err := net.DialTimeout("tcp", n.Client(), rig.Patience)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -145,7 +147,7 @@ func slowReaders(t *testing.T, c *cluster, n *node) {
 	if grown > allowed {
 		t.Errorf("slow readers cost %s, at most %s are allowed", mebibytes(grown), mebibytes(allowed))
 	}
-	if err := c.serves(); err != nil {
+	if err := c.Serves(); err != nil {
 		t.Errorf("beside %d slow readers: %v", readers, err)
 	}
 	patient(t, conns[0], keys, size)
@@ -154,7 +156,7 @@ func slowReaders(t *testing.T, c *cluster, n *node) {
 // patient reads one answer to the end after all: slow is not broken.
 func patient(t *testing.T, nc net.Conn, keys, size int) {
 	t.Helper()
-	_ = nc.SetReadDeadline(time.Now().Add(slow))
+	_ = nc.SetReadDeadline(time.Now().Add(rig.Slow))
 	in := bufio.NewReaderSize(nc, 64<<10)
 	for k := range keys {
 		line, err := in.ReadString('\n')

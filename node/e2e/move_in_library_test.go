@@ -72,11 +72,11 @@ func moveFullSources(t *testing.T, m *move) {
 	m.mustRefuse("kai compare --server kai:11211 --from-memcached cache1:11211", "add --from-memcached")
 	m.mustRun(compareAndRepair)
 
-	m.kai.kill()
+	m.kai.Kill()
 	m.mustApply("set", "uncopied", hot, idle)
 	m.startKai()
 	m.mustRun(switchToKai)
-	m.kai.kill()
+	m.kai.Kill()
 	m.mustRefuseWrite(idle, "Kai does not answer") // it has not seen the switch
 	m.startKai()
 
@@ -103,7 +103,7 @@ func moveFullSources(t *testing.T, m *move) {
 	for prefix, want := range map[string]int{
 		"session": sessions - loggedOut, "hot": hot, "uncopied": hot, "late": hot, "cold0": 700, "cold4": 700 - hot,
 	} {
-		if got := m.app("get", prefix, 700, m.kai.client()); got != want {
+		if got := m.app("get", prefix, 700, m.kai.Client()); got != want {
 			t.Errorf("Kai has %d %s keys, want %d", got, prefix, want)
 		}
 	}
@@ -146,15 +146,15 @@ func TestClientsMoveChecksTheSetUp(t *testing.T) {
 	for _, c := range [][2]string{
 		{"KAI_EXPIRATION=false", "KAI_EXPIRATION=true"}, {"KAI_READS=nearest", "KAI_READS=quorum"},
 	} {
-		m.kai.kill()
+		m.kai.Kill()
 		startAlone(t, m.kai, c[0])
 		m.mustFailCheck(c[1])
 	}
-	m.kai.kill()
+	m.kai.Kill()
 	startAlone(t, m.kai, "KAI_EXPIRATION=true", "KAI_READS=quorum")
-	m.mustApply("set", "foreign", 50, m.kai.client())
+	m.mustApply("set", "foreign", 50, m.kai.Client())
 	m.mustFailCheck("holds other data")
-	m.mustApply("delete", "foreign", 50, m.kai.client())
+	m.mustApply("delete", "foreign", 50, m.kai.Client())
 
 	m.begin()
 	m.mustRun(importRest)
@@ -163,7 +163,7 @@ func TestClientsMoveChecksTheSetUp(t *testing.T) {
 	m.awaitProxies()
 	m.mustRefuse(m.steps[compareAndRepair].command, "a server has restarted")
 	m.mustRefuse(m.steps[switchToKai].command, "a server has restarted")
-	m.mustApply("get", "session", 200, m.kai.client())
+	m.mustApply("get", "session", 200, m.kai.Client())
 	m.mustRunOn(m.proxies[0], strings.TrimSpace(m.steps[switchToKai].command)+" --max-extra-percent 70")
 
 	m.mustApply("set", "bypass", 10, m.caches...)
@@ -171,5 +171,5 @@ func TestClientsMoveChecksTheSetUp(t *testing.T) {
 	for _, step := range []int{goBack, switchToKai, finishMove} {
 		m.mustRun(step)
 	}
-	m.mustApply("get", "bypass", 10, m.kai.client())
+	m.mustApply("get", "bypass", 10, m.kai.Client())
 }

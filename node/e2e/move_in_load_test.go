@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 const (
@@ -37,20 +39,20 @@ type moveLoad struct {
 // moveWriter is one connection to a proxy.
 type moveWriter struct {
 	id     int
-	client *client
+	client *rig.Client
 	values map[string]string
 	rounds atomic.Int64
 }
 
 func ownKey(writer, i int) string { return fmt.Sprintf("own:%d:%d", writer, i) }
 
-func mustConnect(t *testing.T, addr string) (cl *client) {
+func mustConnect(t *testing.T, addr string) (cl *rig.Client) {
 	t.Helper()
-	eventually(t, slow, addr+" listens", func() (err error) {
-		cl, err = dial(addr)
+	rig.Eventually(t, rig.Slow, addr+" listens", func() (err error) {
+		cl, err = rig.Dial(addr)
 		return err
 	})
-	t.Cleanup(cl.close)
+	t.Cleanup(cl.Close)
 	return cl
 }
 
@@ -124,7 +126,7 @@ func (l *moveLoad) await() {
 	l.t.Helper()
 	for _, w := range l.writers {
 		goal := w.rounds.Load() + 10
-		eventually(l.t, slow, "the writers proceed", func() error {
+		rig.Eventually(l.t, rig.Slow, "the writers proceed", func() error {
 			if l.stopped.Load() {
 				l.t.FailNow()
 			}
@@ -168,29 +170,29 @@ func (w *moveWriter) store(t *testing.T, key, flags, value string) {
 }
 
 // do sends a command whose reply must be definite.
-func (w *moveWriter) do(q command) (r reply, err error) {
-	line := sendLine(w.client, q.wire())
+func (w *moveWriter) do(q rig.Command) (r rig.Reply, err error) {
+	line := sendLine(w.client, q.Wire())
 	if strings.HasPrefix(line, "VALUE ") {
-		r, err = w.client.block(q, line)
+		r, err = w.client.Block(q, line)
 	} else {
-		r = q.judge(line)
+		r = q.Judge(line)
 	}
-	if err == nil && r.fate != definite {
-		err = fmt.Errorf("%s %s: %s", q.verb, q.key, r.why)
+	if err == nil && r.Fate != rig.Definite {
+		err = fmt.Errorf("%s %s: %s", q.Verb, q.Key, r.Why)
 	}
 	return r, err
 }
 
 // change sends a random mutation. Values are numbers that do not start with 0, so incr never fails or pads them.
-func (w *moveWriter) change(key string, ttl int) (q command, r reply, err error) {
+func (w *moveWriter) change(key string, ttl int) (q rig.Command, r rig.Reply, err error) {
 	verbs := []string{"set", "set", "add", "replace", "append", "incr", "cas", "touch", "gat", "delete", "delete"}
-	q = command{verb: verbs[rand.N(len(verbs))], key: key, value: strconv.Itoa(1 + rand.N(9)), delta: 1, ttl: ttl}
-	if q.verb == "cas" || q.verb == "append" {
-		if r, err = w.do(command{verb: "gets", key: key}); err != nil {
+	q = rig.Command{Verb: verbs[rand.N(len(verbs))], Key: key, Value: strconv.Itoa(1 + rand.N(9)), Delta: 1, TTL: ttl}
+	if q.Verb == "cas" || q.Verb == "append" {
+		if r, err = w.do(rig.Command{Verb: "gets", Key: key}); err != nil {
 			return q, r, err
 		}
-		if q.token = r.token; len(r.value) > 5 {
-			q.verb = "cas"
+		if q.Token = r.Token; len(r.Value) > 5 {
+			q.Verb = "cas"
 		}
 	}
 	r, err = w.do(q)
@@ -211,18 +213,18 @@ func (w *moveWriter) round() error {
 	switch {
 	case err != nil:
 		return err
-	case r.word == "STORED" && q.verb == "append":
-		w.values[key] += q.value
-	case r.word == "STORED":
-		w.values[key] = q.value
-	case r.word == "NUMBER":
+	case r.Word == "STORED" && q.Verb == "append":
+		w.values[key] += q.Value
+	case r.Word == "STORED":
+		w.values[key] = q.Value
+	case r.Word == "NUMBER":
 		before, _ := strconv.Atoi(w.values[key]) // a wrong number fails the check below
 		w.values[key] = strconv.Itoa(before + 1)
-	case r.word == "DELETED":
+	case r.Word == "DELETED":
 		delete(w.values, key)
 	}
-	if r, err = w.do(command{verb: "get", key: key}); err == nil && r.value != w.values[key] {
-		err = fmt.Errorf("after %s, %s is %q, want %q", q.verb, key, r.value, w.values[key])
+	if r, err = w.do(rig.Command{Verb: "get", Key: key}); err == nil && r.Value != w.values[key] {
+		err = fmt.Errorf("after %s, %s is %q, want %q", q.Verb, key, r.Value, w.values[key])
 	}
 	return err
 }
@@ -241,7 +243,7 @@ func (r heldRecord) String() string {
 	return fmt.Sprintf("%.40q with flags %d and %d s left", r.value, r.flags, r.ttl)
 }
 
-func readRecord(t *testing.T, cl *client, key string) (r heldRecord) {
+func readRecord(t *testing.T, cl *rig.Client, key string) (r heldRecord) {
 	t.Helper()
 	line, size := sendLine(cl, "mg "+key+" f t v\r\n"), 0
 	if line == "EN" {
@@ -251,7 +253,7 @@ func readRecord(t *testing.T, cl *client, key string) (r heldRecord) {
 		t.Fatalf("mg %s: %s", key, line)
 	}
 	block := make([]byte, size+len("\r\n"))
-	if _, err := io.ReadFull(cl.in, block); err != nil {
+	if _, err := io.ReadFull(cl.In, block); err != nil {
 		t.Fatal(err)
 	}
 	r.exists, r.value = true, string(block[:size])

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 const sourceKeys = 1_000_000
@@ -27,12 +29,12 @@ func TestClientsLargeSource(t *testing.T) {
 		"debian": "memcached", "current": filepath.Join(build, "memcached-next"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			kai := prepare(t, 1, "KAI_PARTITIONS=16", "KAI_EXPIRATION=true", "KAI_REQUEST_TIMEOUT=8s").nodes[0]
+			kai := prepare(t, 1, "KAI_PARTITIONS=16", "KAI_EXPIRATION=true", "KAI_REQUEST_TIMEOUT=8s").Nodes[0]
 			startAlone(t, kai)
-			source := kai.ip + ":11311"
-			startServer(t, source, program, "-u", "root", "-m", "512", "-l", source)
+			source := kai.IP + ":11311"
+			rig.StartServer(t, source, program, "-u", "root", "-m", "512", "-l", source)
 			app := mustConnect(t, source)
-			w := bufio.NewWriter(app.nc)
+			w := bufio.NewWriter(app.Conn)
 			for i := range sourceKeys {
 				_, _ = fmt.Fprintf(w, "set %s 0 7200 5 noreply\r\nvalue\r\n", sourceKey(i)) // Flush reports the error
 			}
@@ -40,7 +42,7 @@ func TestClientsLargeSource(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Log(sendLine(app, "version\r\n"))
-			servers := fmt.Sprintf(" --json --server %s --from-memcached %s", kai.client(), source)
+			servers := fmt.Sprintf(" --json --server %s --from-memcached %s", kai.Client(), source)
 			runBesideGets(t, app, "import --missing"+servers, fmt.Sprintf(`"stored": %d,`, sourceKeys))
 			runBesideGets(t, app, "compare"+servers, fmt.Sprintf(`"compared": %d,`, sourceKeys))
 		})
@@ -48,7 +50,7 @@ func TestClientsLargeSource(t *testing.T) {
 }
 
 // runBesideGets runs a command while an application reads, and reports the longest wait.
-func runBesideGets(t *testing.T, app *client, args, want string) {
+func runBesideGets(t *testing.T, app *rig.Client, args, want string) {
 	t.Helper()
 	// frozen is far above the delays of a busy machine, and far below the command's timeout.
 	const frozen = 10 * time.Second

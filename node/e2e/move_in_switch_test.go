@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestClientsLeaveMemcached switches back and forth while clients of both proxies increment one counter. An
@@ -18,7 +20,7 @@ import (
 func TestClientsLeaveMemcached(t *testing.T) {
 	m := newMove(t, "pymemcache")
 	m.begin()
-	var clients []*client
+	var clients []*rig.Client
 	for i := range 8 {
 		clients = append(clients, mustConnect(t, m.proxies[i%2].addr))
 	}
@@ -53,7 +55,7 @@ func TestClientsLeaveMemcached(t *testing.T) {
 	}
 	proceed := func() {
 		goal := acknowledged.Load() + 200
-		eventually(t, slow, "the clients proceed", func() error {
+		rig.Eventually(t, rig.Slow, "the clients proceed", func() error {
 			if n := acknowledged.Load(); n < goal && !t.Failed() {
 				return fmt.Errorf("%d of %d increments", n, goal)
 			}
@@ -69,7 +71,7 @@ func TestClientsLeaveMemcached(t *testing.T) {
 	m.mustRun(finishMove)
 	proceed()
 	stop()
-	total, err := strconv.ParseInt(readRecord(t, mustConnect(t, m.kai.client()), "counter").value, 10, 64)
+	total, err := strconv.ParseInt(readRecord(t, mustConnect(t, m.kai.Client()), "counter").value, 10, 64)
 	least, failed := acknowledged.Load(), unknown.Load()
 	if err != nil || total < least || total > least+failed || failed > int64(len(clients)*len(switches)) {
 		t.Errorf("the counter is %d (%v) after %d increments and %d errors", total, err, least, failed)
@@ -85,7 +87,7 @@ func TestClientsMoveKeepsPipelinesInOrder(t *testing.T) {
 		source = mustConnect(t, m.caches[1])
 	}
 	write := func(value string) {
-		if _, err := fmt.Fprintf(cl.nc, "append probe0 0 0 1 noreply\r\n%s\r\n", value); err != nil {
+		if _, err := fmt.Fprintf(cl.Conn, "append probe0 0 0 1 noreply\r\n%s\r\n", value); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(200 * time.Millisecond) // if the proxy is slower, the test only misses the race
@@ -93,11 +95,11 @@ func TestClientsMoveKeepsPipelinesInOrder(t *testing.T) {
 	const cacheKey = "kai-move:copying"
 	cached := readRecord(t, source, cacheKey).value
 	sendLine(source, "delete "+cacheKey+"\r\n")
-	m.kai.signal(syscall.SIGSTOP)
+	m.kai.Signal(syscall.SIGSTOP)
 	write("1")
 	sendLine(source, fmt.Sprintf("set %s 0 0 %d\r\n%s\r\n", cacheKey, len(cached), cached))
 	write("2")
-	m.kai.signal(syscall.SIGCONT)
+	m.kai.Signal(syscall.SIGCONT)
 	if got := readRecord(t, cl, "probe0"); got.value != "12" {
 		t.Errorf("the value is %v", got)
 	}

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 const movePage = "moving-in.md"
@@ -35,7 +37,7 @@ const (
 type move struct {
 	t            *testing.T
 	steps        []pageStep
-	kai          *node
+	kai          *rig.Node
 	caches       []string
 	proxies      []moveProxy
 	path         string
@@ -56,7 +58,7 @@ type moveProxy struct {
 func TestClientsMoveIn(t *testing.T) {
 	m := newMove(t, "pymemcache")
 	m.begin()
-	m.kai.kill()
+	m.kai.Kill()
 	load := newMoveLoad(t, m.proxies[0].addr, m.proxies[1].addr) // the node is down, so these keys are not copied
 	m.startKai()
 	load.start()
@@ -70,7 +72,7 @@ func TestClientsMoveIn(t *testing.T) {
 	})
 	m.mustCopyAll(failures)
 
-	m.kai.kill()
+	m.kai.Kill()
 	load.await()
 	load.paused(m.startKai)
 	m.mustFindDamage()
@@ -94,27 +96,27 @@ func TestClientsMoveIn(t *testing.T) {
 	load.await()
 	load.stop()
 	m.mustRefuse(m.steps[compareAndRepair].command, `stage "finished"`)
-	load.mustFindAll(m.kai.client())
+	load.mustFindAll(m.kai.Client())
 }
 
 // newMove starts the node and the sources.
 func newMove(t *testing.T, library string, cacheFlags ...string) *move {
 	build := clientsBuild(t)
 	c := prepare(t, 1, "KAI_PARTITIONS=16", "KAI_EXPIRATION=true", "KAI_REQUEST_TIMEOUT=8s")
-	m := &move{t: t, steps: stepsOf(t, movePage), kai: c.nodes[0], path: t.TempDir()}
+	m := &move{t: t, steps: stepsOf(t, movePage), kai: c.Nodes[0], path: t.TempDir()}
 	if len(m.steps) != moveBlocks {
 		t.Fatalf("%s has %d shell blocks, want %d", movePage, len(m.steps), moveBlocks)
 	}
 	m.library, m.cacheFlags = library, cacheFlags
 	m.steps[printPlan].command = strings.Replace(m.steps[printPlan].command, "pymemcache", library, 1)
 	startAlone(t, m.kai)
-	host := func(i int) string { return fmt.Sprint(strings.TrimSuffix(m.kai.ip, "1"), i) }
+	host := func(i int) string { return fmt.Sprint(strings.TrimSuffix(m.kai.IP, "1"), i) }
 	for i := range 2 {
 		m.caches = append(m.caches, host(2+i)+":11211")
 		m.startCache(i)
 		p := moveProxy{addr: host(4+i) + ":11211", dir: t.TempDir()}
 		p.hosts = strings.NewReplacer("cache1", host(2), "cache2", host(3), "proxy:11211", p.addr,
-			"kai:11211", m.kai.client(), "proxy1", host(4), "proxy2", host(5))
+			"kai:11211", m.kai.Client(), "proxy1", host(4), "proxy2", host(5))
 		m.proxies = append(m.proxies, p)
 	}
 	for name, command := range map[string]string{
@@ -204,18 +206,18 @@ func (m *move) mustRunOn(p moveProxy, commands string) string {
 
 // ask sends a request on a new connection, and returns the first line of the reply.
 func (m *move) ask(addr, request string) string {
-	cl, err := dial(addr)
+	cl, err := rig.Dial(addr)
 	if err != nil {
 		return err.Error()
 	}
-	defer cl.close()
+	defer cl.Close()
 	return sendLine(cl, request)
 }
 
 // inEveryThread waits until check passes in each thread of each proxy. The threads take new connections in turn.
 func (m *move) inEveryThread(what string, check func(addr string) error) {
 	m.t.Helper()
-	eventually(m.t, slow, what, func() error {
+	rig.Eventually(m.t, rig.Slow, what, func() error {
 		for _, p := range slices.Repeat(m.proxies, 2) {
 			if err := check(p.addr); err != nil {
 				return err
@@ -237,11 +239,11 @@ func (m *move) awaitProxies() {
 	m.t.Helper()
 	m.inEveryThread("the proxies reach all servers", func(addr string) error {
 		cl := mustConnect(m.t, addr)
-		defer cl.close()
+		defer cl.Close()
 		for i := range 20 {
 			key, flags := fmt.Sprint("probe", i), fmt.Sprint(uint32(time.Now().UnixMicro()))
 			reply := sendLine(cl, "set "+key+" "+flags+" 0 0\r\n\r\n")
-			if got := m.ask(m.kai.client(), "mg "+key+" f\r\n"); reply != "STORED" || got != "HD f"+flags {
+			if got := m.ask(m.kai.Client(), "mg "+key+" f\r\n"); reply != "STORED" || got != "HD f"+flags {
 				return fmt.Errorf("after %q, the node has %q", reply, got)
 			}
 		}
@@ -252,14 +254,14 @@ func (m *move) awaitProxies() {
 // mustReadFrom checks that every thread of the proxies reads from Kai at once, or from memcached.
 func (m *move) mustReadFrom(kai bool) {
 	m.t.Helper()
-	m.ask(m.kai.client(), "set only-in-kai 0 0 0\r\n\r\n")
+	m.ask(m.kai.Client(), "set only-in-kai 0 0 0\r\n\r\n")
 	for _, p := range slices.Repeat(m.proxies, 2) {
 		got := m.ask(p.addr, "gets only-in-kai\r\n")
 		if kai && !strings.HasPrefix(got, "VALUE") || !kai && got != "END" {
 			m.t.Errorf("%s answers %q", p.addr, got)
 		}
 	}
-	m.ask(m.kai.client(), "delete only-in-kai\r\n")
+	m.ask(m.kai.Client(), "delete only-in-kai\r\n")
 }
 
 func (m *move) stat(addr, command, name string) int {
@@ -302,7 +304,7 @@ func (m *move) mustFindDamage() {
 		if want[key] = kind; kind != "extra" {
 			m.ask(m.proxies[0].addr, "set "+key+" 1 900 1\r\nx\r\n")
 		}
-		m.ask(m.kai.client(), fmt.Sprintf(request, key))
+		m.ask(m.kai.Client(), fmt.Sprintf(request, key))
 	}
 	out, failure := m.run(m.proxies[0], m.comparison()+"--json 2>errors")
 	var result struct {
@@ -327,7 +329,7 @@ func (m *move) mustFindDamage() {
 // mustRefuseWritesWithoutKai checks that a write is not acknowledged if reads would miss it.
 func (m *move) mustRefuseWritesWithoutKai() {
 	m.t.Helper()
-	m.kai.kill()
+	m.kai.Kill()
 	if got := m.ask(m.proxies[0].addr, "set probe 0 0 0\r\n\r\n"); !strings.HasPrefix(got, "SERVER_ERROR") {
 		m.t.Errorf("a write without the node: %q", got)
 	}
@@ -339,7 +341,7 @@ func (m *move) mustBeEqual(when string, keys []string) {
 	m.t.Helper()
 	time.Sleep((briefTTL + ttlSlack) * time.Second) // the brief keys must now be gone from both sides
 	first, second := mustConnect(m.t, m.caches[0]), mustConnect(m.t, m.caches[1])
-	kai, present, different := mustConnect(m.t, m.kai.client()), 0, 0
+	kai, present, different := mustConnect(m.t, m.kai.Client()), 0, 0
 	for _, key := range keys {
 		want := readRecord(m.t, first, key)
 		if !want.exists {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/test/judge"
+	"kai/node/internal/test/rig"
 )
 
 // TestOperator drains a node and takes that back, drains it again and stops it; then it kills two of three for good,
@@ -19,8 +21,8 @@ func TestOperator(t *testing.T) {
 	const partitions = 64
 	c := start(t, 3, fmt.Sprintf("KAI_PARTITIONS=%d", partitions), "KAI_REPLACE_AFTER=3s")
 	d := c.join()
-	eventually(t, slow, "four nodes share", func() error { return c.balanced(3 * partitions) })
-	admin := console.Client{Addr: d.admin()}
+	rig.Eventually(t, rig.Slow, "four nodes share", func() error { return c.Balanced(3 * partitions) })
+	admin := console.Client{Addr: d.Admin()}
 	drained := func() error {
 		got, err := admin.Drain(t.Context())
 		if err == nil && (!got.Asked || got.Partitions > 0) {
@@ -35,31 +37,31 @@ func TestOperator(t *testing.T) {
 		}
 	}
 	drain(true)
-	eventually(t, slow, "the node is drained", drained)
-	if ok, why := d.readyz(); !ok {
+	rig.Eventually(t, rig.Slow, "the node is drained", drained)
+	if ok, why := d.Readyz(); !ok {
 		t.Errorf("a drained node does not serve: %s", why)
 	}
-	if _, err := (console.Client{Addr: c.nodes[0].admin()}).SetDrain(t.Context(), "", true, false); !errors.Is(err, console.ErrRefused) || !strings.Contains(err.Error(), "2 other nodes for 3 replicas") {
+	if _, err := (console.Client{Addr: c.Nodes[0].Admin()}).SetDrain(t.Context(), "", true, false); !errors.Is(err, console.ErrRefused) || !strings.Contains(err.Error(), "2 other nodes for 3 replicas") {
 		t.Errorf("another drain with too few nodes: %v", err)
 	}
 	keys := c.fill(3, "first", 200)
 	drain(false)
-	eventually(t, slow, "the node has its share again", func() error { return c.balanced(3 * partitions) })
+	rig.Eventually(t, rig.Slow, "the node has its share again", func() error { return c.Balanced(3 * partitions) })
 	drain(true)
-	eventually(t, slow, "the node is drained again", drained)
+	rig.Eventually(t, rig.Slow, "the node is drained again", drained)
 	began := time.Now()
-	if err := d.end(syscall.SIGTERM, slow); err != nil {
+	if err := d.End(syscall.SIGTERM, rig.Slow); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("a drained node stops within %.1f s", time.Since(began).Seconds())
-	if strings.Contains(d.logged(), "drain is not complete") {
+	if strings.Contains(d.Logged(), "drain is not complete") {
 		t.Error("it had something to hand over")
 	}
-	c.nodes = c.nodes[:3]
+	c.Nodes = c.Nodes[:3]
 
 	keys = append(keys, c.fill(0, "second", 200)...)
 	time.Sleep(time.Second) // all three have them
-	asked := console.Client{Addr: c.nodes[0].admin()}
+	asked := console.Client{Addr: c.Nodes[0].Admin()}
 	if _, err := asked.Recover(t.Context(), "nonsense"); !errors.Is(err, console.ErrRefused) {
 		t.Errorf("recovered without the name: %v", err)
 	}
@@ -71,19 +73,19 @@ func TestOperator(t *testing.T) {
 	if r, err := asked.Recover(t.Context(), name); err != nil || len(r.Partitions) != 0 {
 		t.Errorf("recovered though all is well: %+v, %v", r, err)
 	}
-	c.nodes[1].kill()
-	c.nodes[2].kill()
+	c.Nodes[1].Kill()
+	c.Nodes[2].Kill()
 	if r, err := asked.Recover(t.Context(), name); err != nil || len(r.Partitions) != 0 {
 		t.Errorf("recovered at once: %+v, %v", r, err)
 	}
-	eventually(t, slow, "all is lost", func() error {
+	rig.Eventually(t, rig.Slow, "all is lost", func() error {
 		r, err := asked.Lost(t.Context())
 		if err == nil && len(r.Partitions) != partitions {
 			err = fmt.Errorf("%d partitions", len(r.Partitions))
 		}
 		return err
 	})
-	if ok, _ := c.nodes[0].readyz(); ok {
+	if ok, _ := c.Nodes[0].Readyz(); ok {
 		t.Error("it serves without a quorum")
 	}
 	r, err := asked.Recover(t.Context(), name)
@@ -95,18 +97,18 @@ func TestOperator(t *testing.T) {
 			t.Fatalf("%+v", p)
 		}
 	}
-	if err := c.nodes[0].awaitReady(slow); err != nil {
+	if err := c.Nodes[0].AwaitReady(rig.Slow); err != nil {
 		t.Fatal(err)
 	}
 	c.readThrough(t, 0, keys)
 	keys = append(keys, c.fill(0, "third", 200)...)
 	for _, i := range []int{1, 2} {
-		if err := c.nodes[i].start(); err != nil {
+		if err := c.Nodes[i].Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, 2*slow, "three replicas again", func() error { return c.balanced(3 * partitions) })
-	eventually(t, slow, "coordinators are balanced again", func() error {
+	rig.Eventually(t, 2*rig.Slow, "three replicas again", func() error { return c.Balanced(3 * partitions) })
+	rig.Eventually(t, rig.Slow, "coordinators are balanced again", func() error {
 		r, err := asked.Ring(t.Context())
 		for _, n := range r.Nodes {
 			if n.Partitions > 0 && (n.Favoured < partitions/3-3 || n.Favoured > partitions/3+3) {
@@ -116,11 +118,11 @@ func TestOperator(t *testing.T) {
 		return err
 	})
 	c.readThrough(t, 1, keys)
-	c.mustServe()
-	for _, n := range c.nodes {
-		s, err := (console.Client{Addr: n.admin()}).Status(t.Context())
+	c.MustServe()
+	for _, n := range c.Nodes {
+		s, err := (console.Client{Addr: n.Admin()}).Status(t.Context())
 		if err != nil || s.Recoveries.Partitions != partitions || s.Recoveries.Generation != 1 || s.Lost != 0 {
-			t.Errorf("node %s: %+v, %d lost, %v", n.name, s.Recoveries, s.Lost, err)
+			t.Errorf("node %s: %+v, %d lost, %v", n.Name, s.Recoveries, s.Lost, err)
 		}
 	}
 }
@@ -128,13 +130,13 @@ func TestOperator(t *testing.T) {
 // readThrough reads all keys back through node i.
 func (c *cluster) readThrough(t *testing.T, i int, keys []string) {
 	t.Helper()
-	got, err := c.nodes[i].readBack(keys)
+	got, err := c.Nodes[i].ReadBack(keys)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, key := range keys {
-		if got[key] != valueOf(key) {
-			t.Errorf("%s is %q at node %s", key, got[key], c.nodes[i].name)
+		if got[key] != judge.ValueOf(key) {
+			t.Errorf("%s is %q at node %s", key, got[key], c.Nodes[i].Name)
 		}
 	}
 }

@@ -28,6 +28,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"kai/node/console"
+	"kai/node/internal/test/rig"
 )
 
 // receiver takes spans and metrics over OTLP, as a collector does: by HTTP, and by gRPC.
@@ -209,16 +210,16 @@ func TestTraces(t *testing.T) {
 	url := "file://" + t.TempDir()
 	c := start(t, 3, "KAI_PARTITIONS=64", "KAI_TRACE_RATIO=1", "KAI_REQUEST_TIMEOUT=1s", "KAI_ZONE=z1", "KAI_BACKUP_URL="+url, "KAI_BACKUP_INTERVAL=0")
 	ids := map[string]string{}
-	for _, n := range c.nodes {
-		st, err := n.own()
+	for _, n := range c.Nodes {
+		st, err := n.Own()
 		if err != nil {
 			t.Fatal(err)
 		}
-		ids[st.ID] = n.name
+		ids[st.ID] = n.Name
 	}
 	find := func(what, op, outcome string, ok func(tree) bool) {
 		t.Helper()
-		eventually(t, slow, what, func() error {
+		rig.Eventually(t, rig.Slow, what, func() error {
 			all := to.trees(op, outcome)
 			for _, x := range all {
 				if ok(x) {
@@ -235,7 +236,7 @@ func TestTraces(t *testing.T) {
 	// every waits for the traces of that many requests, all of which must pass the check.
 	every := func(count int, op, outcome string, check func(tree) error) {
 		t.Helper()
-		eventually(t, slow, "the traces of every "+op, func() error {
+		rig.Eventually(t, rig.Slow, "the traces of every "+op, func() error {
 			all := slices.DeleteFunc(to.trees(op, outcome), func(x tree) bool { return len(x.root.ParentSpanId) > 0 })
 			if len(all) < count {
 				return fmt.Errorf("%d of %d have arrived", len(all), count)
@@ -250,9 +251,9 @@ func TestTraces(t *testing.T) {
 	}
 	const keys = 12 // some of their coordinators are other nodes
 	c.awaitLinks()  // a node serves as soon as a quorum is linked
-	a := c.client(0)
+	a := c.Client(0)
 	for i := range keys {
-		must(t, a, "STORED", command{verb: "set", key: fmt.Sprint("traced-", i), value: "v"})
+		must(t, a, "STORED", rig.Command{Verb: "set", Key: fmt.Sprint("traced-", i), Value: "v"})
 	}
 	every(keys, "set", "stored", func(x tree) error {
 		nodes, err := to.nodes(x.root.TraceId)
@@ -263,12 +264,12 @@ func TestTraces(t *testing.T) {
 	})
 	for i := range keys {
 		key := fmt.Sprint("traced-", i)
-		c.awaitReplicas(c.nodes[0], key, console.KeyAgreed, "present", "present", "present")
-		if r := decided(t, a, command{verb: "get", key: key}); r.value != "v" {
+		c.awaitReplicas(c.Nodes[0], key, console.KeyAgreed, "present", "present", "present")
+		if r := decided(t, a, rig.Command{Verb: "get", Key: key}); r.Value != "v" {
 			t.Fatal(r)
 		}
 	}
-	hedges, err := c.nodes[0].metric("kai_hedged_reads_total")
+	hedges, err := c.Nodes[0].Metric("kai_hedged_reads_total")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -294,7 +295,7 @@ func TestTraces(t *testing.T) {
 		}
 		return false
 	})
-	if r, _ := a.do(command{verb: "cas", key: "traced-1", value: "w", token: 7}); r.word != "EXISTS" {
+	if r, _ := a.Do(rig.Command{Verb: "cas", Key: "traced-1", Value: "w", Token: 7}); r.Word != "EXISTS" {
 		t.Fatal(r)
 	}
 	find("a cas that fails", "cas", "exists", func(x tree) bool {
@@ -304,7 +305,7 @@ func TestTraces(t *testing.T) {
 	// What all nodes do together is one trace.
 	together := func(what, name string, more int) {
 		t.Helper()
-		eventually(t, slow, what, func() error {
+		rig.Eventually(t, rig.Slow, what, func() error {
 			for _, s := range to.named(name) {
 				if nodes, err := to.nodes(s.TraceId); err == nil && len(nodes) >= more && s.EndTimeUnixNano >= s.StartTimeUnixNano {
 					t.Logf("%s: %x, %d nodes", what, s.TraceId, len(nodes))
@@ -314,16 +315,16 @@ func TestTraces(t *testing.T) {
 			return fmt.Errorf("%d spans %s, none with a trace of %d nodes", len(to.named(name)), name, more)
 		})
 	}
-	c.mustKai("backup", "create", "--url", url, "--name", "one", "--admin", c.nodes[0].admin())
+	c.MustKai("backup", "create", "--url", url, "--name", "one", "--admin", c.Nodes[0].Admin())
 	together("a snapshot", "snapshot.partition", 3)
 	named := false
 	for _, s := range to.named("snapshot") {
-		named = named || strings.Contains(c.nodes[0].linesWith(t, "snapshot complete"), `"trace_id":"`+hex.EncodeToString(s.TraceId)+`"`)
+		named = named || strings.Contains(linesWith(c.Nodes[0], t, "snapshot complete"), `"trace_id":"`+hex.EncodeToString(s.TraceId)+`"`)
 	}
 	if !named {
-		t.Errorf("no snapshot's trace is in %s", c.nodes[0].linesWith(t, "snapshot complete"))
+		t.Errorf("no snapshot's trace is in %s", linesWith(c.Nodes[0], t, "snapshot complete"))
 	}
-	eventually(t, slow, "metrics", func() error {
+	rig.Eventually(t, rig.Slow, "metrics", func() error {
 		to.mu.Lock()
 		defer to.mu.Unlock()
 		for id, name := range ids {
@@ -342,45 +343,45 @@ func TestTraces(t *testing.T) {
 		}
 		return errors.New("no exemplar names a trace")
 	})
-	body, err := fetch("http://"+c.nodes[0].admin()+"/metrics", "application/openmetrics-text; version=1.0.0")
+	body, err := fetch("http://"+c.Nodes[0].Admin()+"/metrics", "application/openmetrics-text; version=1.0.0")
 	if err != nil || !strings.Contains(body, `trace_id="`) {
 		t.Errorf("%v; OpenMetrics without exemplars, in %d bytes", err, len(body))
 	}
 
-	down := c.nodes[2]
-	down.kill()
+	down := c.Nodes[2]
+	down.Kill()
 	c.awaitLinks()
 	for i := range 3000 {
-		_, _ = a.do(command{verb: "set", key: fmt.Sprint("traced-", i), value: "newer"})
+		_, _ = a.Do(rig.Command{Verb: "set", Key: fmt.Sprint("traced-", i), Value: "newer"})
 	}
 	find("a set with one replica down", "set", "stored", func(x tree) bool {
 		for _, s := range x.phases["quorum.write"] {
-			if ids[s.text("kai.peer.id")] == down.name && s.text("kai.status") == "unreachable" && s.Status.GetCode() == v1.Status_STATUS_CODE_ERROR {
+			if ids[s.text("kai.peer.id")] == down.Name && s.text("kai.status") == "unreachable" && s.Status.GetCode() == v1.Status_STATUS_CODE_ERROR {
 				return len(x.phases["quorum.write"]) >= 3 && strings.Contains(x.root.list("kai.kept_for"), "hinted")
 			}
 		}
 		return false
 	})
-	if err := down.start(); err != nil {
+	if err := down.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := down.awaitReady(slow); err != nil {
+	if err := down.AwaitReady(rig.Slow); err != nil {
 		t.Fatal(err)
 	}
-	back := c.client(2)
+	back := c.Client(2)
 	for i := 2999; i > 2000; i-- {
-		_, _ = back.do(command{verb: "get", key: fmt.Sprint("traced-", i)})
+		_, _ = back.Do(rig.Command{Verb: "get", Key: fmt.Sprint("traced-", i)})
 	}
 	find("a get that found replicas to differ", "get", "found", func(x tree) bool {
 		stale := 0
 		for _, s := range x.phases["quorum.read"] {
-			if s.text("kai.stale") == "true" && ids[s.text("kai.peer.id")] == down.name {
+			if s.text("kai.stale") == "true" && ids[s.text("kai.peer.id")] == down.Name {
 				stale++
 			}
 		}
 		return stale > 0 && strings.Contains(x.root.list("kai.kept_for"), "diverged")
 	})
-	eventually(t, slow, "a hint is linked to the set it comes of", func() error {
+	rig.Eventually(t, rig.Slow, "a hint is linked to the set it comes of", func() error {
 		sets := map[string]bool{}
 		for _, s := range to.named("set") {
 			sets[string(s.SpanId)] = true
@@ -388,7 +389,7 @@ func TestTraces(t *testing.T) {
 		all := to.named("hints")
 		for _, h := range all {
 			for _, l := range h.Links {
-				if sets[string(l.SpanId)] && ids[h.text("kai.peer.id")] == down.name {
+				if sets[string(l.SpanId)] && ids[h.text("kai.peer.id")] == down.Name {
 					return nil
 				}
 			}
@@ -399,13 +400,13 @@ func TestTraces(t *testing.T) {
 	c.join()
 	together("a move", "pull", 2)
 
-	c.nodes[1].pause()
-	down.pause()
+	c.Nodes[1].Pause()
+	down.Pause()
 	// Only about half of the keys have a replica on both paused nodes.
 	for i := range 100 {
-		got, _ := a.do(command{verb: "get", key: fmt.Sprint("traced-", i)})
-		_, _ = a.do(command{verb: "set", key: fmt.Sprint("traced-", i), value: "late"})
-		if got.fate != definite {
+		got, _ := a.Do(rig.Command{Verb: "get", Key: fmt.Sprint("traced-", i)})
+		_, _ = a.Do(rig.Command{Verb: "set", Key: fmt.Sprint("traced-", i), Value: "late"})
+		if got.Fate != rig.Definite {
 			break
 		}
 	}
@@ -419,8 +420,8 @@ func TestTraces(t *testing.T) {
 		return x.root.Status.GetCode() == v1.Status_STATUS_CODE_ERROR && x.root.EndTimeUnixNano-x.root.StartTimeUnixNano >= uint64(900*time.Millisecond) && waited > 0
 	}
 	find("a get that timed out", "get", "unavailable", func(x tree) bool { return x.root.text("error.type") == "unavailable" && late(x, "quorum.read") })
-	c.nodes[1].resume()
-	down.resume()
+	c.Nodes[1].Resume()
+	down.Resume()
 	// What clients store under which name is nobody's business.
 	to.mu.Lock()
 	for _, s := range to.spans {
@@ -429,17 +430,17 @@ func TestTraces(t *testing.T) {
 		}
 	}
 	to.mu.Unlock()
-	for _, n := range c.nodes {
-		if line := n.linesWith(t, "traced-"); line != "" {
+	for _, n := range c.Nodes {
+		if line := linesWith(n, t, "traced-"); line != "" {
 			t.Errorf("a key is in a log: %s", line)
 		}
 	}
 }
 
 // linesWith are the lines of the node's log that contain text.
-func (n *node) linesWith(t *testing.T, text string) (lines string) {
+func linesWith(n *rig.Node, t *testing.T, text string) (lines string) {
 	t.Helper()
-	all, err := os.ReadFile(n.log)
+	all, err := os.ReadFile(n.Log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -461,8 +462,8 @@ func TestTracesByGRPC(t *testing.T) {
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "200")
 	t.Setenv("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment.name=test")
 	c := start(t, 1, "KAI_TRACE_RATIO=1")
-	must(t, c.client(0), "STORED", command{verb: "set", key: "k", value: "v"})
-	eventually(t, slow, "a span and a metric", func() error {
+	must(t, c.Client(0), "STORED", rig.Command{Verb: "set", Key: "k", Value: "v"})
+	rig.Eventually(t, rig.Slow, "a span and a metric", func() error {
 		spans := to.named("set")
 		to.mu.Lock()
 		defer to.mu.Unlock()
@@ -524,8 +525,8 @@ func TestStopsWithoutItsCollector(t *testing.T) {
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "100")
 	t.Setenv("OTEL_METRIC_EXPORT_INTERVAL", "100")
 	c := start(t, 1, "KAI_TRACE_RATIO=1")
-	must(t, c.client(0), "STORED", command{verb: "set", key: "k", value: "v"})
-	_ = ln.(*net.TCPListener).SetDeadline(time.Now().Add(slow))
+	must(t, c.Client(0), "STORED", rig.Command{Verb: "set", Key: "k", Value: "v"})
+	_ = ln.(*net.TCPListener).SetDeadline(time.Now().Add(rig.Slow))
 	for range 2 { // the exports of metrics and of traces
 		conn, err := ln.Accept()
 		if err != nil {
@@ -533,7 +534,7 @@ func TestStopsWithoutItsCollector(t *testing.T) {
 		}
 		defer conn.Close()
 	}
-	if err := c.nodes[0].stop(); err != nil {
+	if err := c.Nodes[0].Stop(); err != nil {
 		t.Error(err)
 	}
 }

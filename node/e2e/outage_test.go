@@ -10,15 +10,16 @@ import (
 	"testing"
 
 	"kai/node/console"
+	"kai/node/internal/test/rig"
 )
 
 // foundNamed starts a cluster with a bucket, whose nodes are named host-a, host-b and so on.
 func (c *cluster) foundNamed() {
-	for _, n := range c.nodes {
-		n.env = append(slices.Clone(n.env),
-			"KAI_BACKUP_URL=file://"+filepath.Join(c.dir, "bucket"), "HOSTNAME=host-"+n.name)
+	for _, n := range c.Nodes {
+		n.Env = append(slices.Clone(n.Env),
+			"KAI_BACKUP_URL=file://"+filepath.Join(c.Dir, "bucket"), "HOSTNAME=host-"+n.Name)
 	}
-	c.found().mustServe()
+	c.found().MustServe()
 }
 
 // TestAdviceInAnOutage runs every admin command with a node down and with the quorum lost.
@@ -26,8 +27,8 @@ func TestAdviceInAnOutage(t *testing.T) {
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_REPLACE_AFTER=5s",
 		"KAI_ADMIN_READ_TOKEN="+doctorToken, "KAI_ADMIN_TOKEN=an-admin-token-for-outages")
 	c.foundNamed()
-	a := c.nodes[0]
-	env := a.ownEnvironment()
+	a := c.Nodes[0]
+	env := ownEnvironment(a)
 	expectExit(t, 0, "is complete", env, "backup create --name first")
 	expectExit(t, 0, "snapshot", env, "backup show latest")
 	expectExit(t, 0, "restored", env, "backup restore latest")
@@ -58,25 +59,25 @@ func TestAdviceInAnOutage(t *testing.T) {
 		"trace failed": "", "backup create --wait 1s": "", "backup restore --dry-run --prefix none": "",
 		"backup seal": "--confirm",
 	}
-	c.nodes[2].kill()
+	c.Nodes[2].Kill()
 	expectAdvice(c.awaitDoctor(a, 1, console.Degraded, "node_down"), commands)
 
-	c.nodes[1].kill()
+	c.Nodes[1].Kill()
 	commands["healthcheck"], commands["recover"] = "not ready", "(host-b) gone"
 	commands["backup create --wait 1s"] = "the cluster is unavailable"
 	commands["backup restore --dry-run --prefix none"] = "retries for about 30 seconds"
 	expectAdvice(c.awaitDoctor(a, 3, console.Unavailable, "quorum_lost"), commands)
-	eventually(t, slow, "the log names the nodes", func() error {
+	rig.Eventually(t, rig.Slow, "the log names the nodes", func() error {
 		for _, attribute := range []string{`"self_name":"host-a"`, `"node_name":"host-b"`} {
-			if !strings.Contains(a.logged(), attribute) {
+			if !strings.Contains(a.Logged(), attribute) {
 				return fmt.Errorf("no %s", attribute)
 			}
 		}
 		return nil
 	})
 
-	if err := c.revive(); err != nil { // the advice was right
+	if err := c.Revive(); err != nil { // the advice was right
 		t.Fatal(err)
 	}
-	c.mustServe()
+	c.MustServe()
 }

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"kai/node/internal/test/rig"
 )
 
 const (
@@ -34,13 +36,13 @@ func (f flood) key(conn, i int) string { return fmt.Sprintf("%s-%d-%d", f.name, 
 
 func (f flood) value(key string) []byte { return bytes.Repeat([]byte(key), f.size/len(key)+1)[:f.size] }
 
-func (f flood) set(nodes []*node) error {
+func (f flood) set(nodes []*rig.Node) error {
 	return f.pipeline(nodes,
 		func(key string) []byte { return fmt.Appendf(nil, "set %s 0 0 %d\r\n%s\r\n", key, f.size, f.value(key)) },
 		func(string) []byte { return []byte("STORED\r\n") })
 }
 
-func (f flood) get(nodes []*node) error {
+func (f flood) get(nodes []*rig.Node) error {
 	return f.pipeline(nodes,
 		func(key string) []byte { return fmt.Appendf(nil, "get %s\r\n", key) },
 		func(key string) []byte {
@@ -49,14 +51,14 @@ func (f flood) get(nodes []*node) error {
 }
 
 // pipeline sends a request for every key, and returns the first reply that is not the expected one.
-func (f flood) pipeline(nodes []*node, request, reply func(key string) []byte) error {
+func (f flood) pipeline(nodes []*rig.Node, request, reply func(key string) []byte) error {
 	var all errgroup.Group
 	for conn := range floodConnections {
-		nc, err := net.DialTimeout("tcp", nodes[conn%len(nodes)].client(), patience)
+		nc, err := net.DialTimeout("tcp", nodes[conn%len(nodes)].Client(), rig.Patience)
 		if err != nil {
 			return errors.Join(err, all.Wait())
 		}
-		_ = nc.SetDeadline(time.Now().Add(5 * slow))
+		_ = nc.SetDeadline(time.Now().Add(5 * rig.Slow))
 		all.Go(func() error {
 			out := bufio.NewWriter(nc)
 			for i := range f.each {
@@ -95,14 +97,14 @@ func startFlooded(t *testing.T, nodes int) *cluster {
 var anonymous = regexp.MustCompile(`RssAnon:\s+(\d+) kB`)
 
 // watchMemory fails the test if a node's anonymous memory ever exceeds its budget.
-func watchMemory(t *testing.T, nodes []*node) {
+func watchMemory(t *testing.T, nodes []*rig.Node) {
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	var peak int64
 	go func() {
 		defer close(stopped)
 		for {
 			for _, n := range nodes {
-				pid, _ := n.running()
+				pid, _ := n.Running()
 				status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 				if m := anonymous.FindSubmatch(status); m != nil {
 					kb, _ := strconv.ParseInt(string(m[1]), 10, 64)
@@ -128,14 +130,14 @@ func watchMemory(t *testing.T, nodes []*node) {
 // TestFlood uses four nodes, so that some values are read over a peer link.
 func TestFlood(t *testing.T) {
 	c := startFlooded(t, 4)
-	watchMemory(t, c.nodes)
+	watchMemory(t, c.Nodes)
 	for _, f := range []flood{
 		{"tiny", 1000, 100}, {"small", 128, 10_000}, {"large", 16, 100_000}, {"huge", 10, 1_000_000},
 	} {
-		if err := f.set(c.nodes); err != nil {
+		if err := f.set(c.Nodes); err != nil {
 			t.Fatalf("storing: %v", err)
 		}
-		if err := f.get(c.nodes[:1]); err != nil {
+		if err := f.get(c.Nodes[:1]); err != nil {
 			t.Fatalf("reading: %v", err)
 		}
 	}
@@ -144,13 +146,13 @@ func TestFlood(t *testing.T) {
 // TestFloodWithLaggingReplica lets one node run for a third of the time.
 func TestFloodWithLaggingReplica(t *testing.T) {
 	c := startFlooded(t, 3)
-	watchMemory(t, c.nodes)
+	watchMemory(t, c.Nodes)
 	f, done := flood{"huge", 6, 1_000_000}, make(chan error, 1)
-	go func() { done <- errors.Join(f.set(c.nodes[:2]), f.get(c.nodes[:2])) }()
+	go func() { done <- errors.Join(f.set(c.Nodes[:2]), f.get(c.Nodes[:2])) }()
 	for {
-		c.nodes[2].signal(syscall.SIGSTOP)
+		c.Nodes[2].Signal(syscall.SIGSTOP)
 		time.Sleep(100 * time.Millisecond)
-		c.nodes[2].resume()
+		c.Nodes[2].Resume()
 		select {
 		case err := <-done:
 			if err != nil {
@@ -166,25 +168,25 @@ func TestFloodWithLaggingReplica(t *testing.T) {
 // through the third node, which learns of the stall only from its peers.
 func TestFloodThroughTableStall(t *testing.T) {
 	c := startFlooded(t, 3)
-	watchMemory(t, c.nodes)
+	watchMemory(t, c.Nodes)
 	var restores []func()
-	for _, n := range c.nodes[1:] {
+	for _, n := range c.Nodes[1:] {
 		restores = append(restores, tamper(t, n, "msync", "delay_enter=600s")) // only Badger uses msync
 	}
 	f, done := flood{"large", 32, 100_000}, make(chan error, 1)
-	go func() { done <- f.set(c.nodes[:1]) }()
-	eventually(t, 2*slow, "the flood has waited for three request timeouts", func() error {
-		waited, err := c.nodes[0].labelled("kai_admission_wait_seconds_total")
+	go func() { done <- f.set(c.Nodes[:1]) }()
+	rig.Eventually(t, 2*rig.Slow, "the flood has waited for three request timeouts", func() error {
+		waited, err := c.Nodes[0].Labelled("kai_admission_wait_seconds_total")
 		if seconds := waited[`cause="backlog"`]; err == nil && seconds < 6*floodConnections {
 			err = fmt.Errorf("%v", waited)
 		}
 		return err
 	})
-	must(t, c.client(0), "STORED", command{verb: "set", key: "light", value: "not held"})
+	must(t, c.Client(0), "STORED", rig.Command{Verb: "set", Key: "light", Value: "not held"})
 	for _, restore := range restores {
 		restore()
 	}
-	if err := errors.Join(<-done, f.get(c.nodes)); err != nil {
+	if err := errors.Join(<-done, f.get(c.Nodes)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -192,14 +194,14 @@ func TestFloodThroughTableStall(t *testing.T) {
 // TestFloodWithReleasedPeer has a node of the first release on the other end of bulk connections.
 func TestFloodWithReleasedPeer(t *testing.T) {
 	c := prepare(t, 3, "KAI_PARTITIONS=64")
-	c.nodes[2].bin = older(t, firstRelease)
+	c.Nodes[2].Bin = rig.Older(t, rig.FirstRelease)
 	c.found().awaitLinks()
 	f := flood{"huge", 2, 1_000_000}
-	if err := errors.Join(f.set(c.nodes[:2]), f.get(c.nodes)); err != nil {
+	if err := errors.Join(f.set(c.Nodes[:2]), f.get(c.Nodes)); err != nil {
 		t.Fatal(err)
 	}
-	lane := regexp.MustCompile(`peer link up.*"lane":"bulk".*` + c.nodes[2].ip)
-	if !lane.MatchString(c.nodes[0].logged()) {
+	lane := regexp.MustCompile(`peer link up.*"lane":"bulk".*` + c.Nodes[2].IP)
+	if !lane.MatchString(c.Nodes[0].Logged()) {
 		t.Error("there was no bulk connection to the older node")
 	}
 }

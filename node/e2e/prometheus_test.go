@@ -11,20 +11,22 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // composePrometheus returns the command that starts Prometheus as the compose file does, with the script and the
 // configuration moved from their containers to this machine, and the URL of the server.
 func composePrometheus(t *testing.T, c *cluster, env ...string) (*exec.Cmd, string) {
 	t.Helper()
-	dir, addr := t.TempDir(), claimNet(t)+".1:9090"
+	dir, addr := t.TempDir(), rig.ClaimNet(t)+".1:9090"
 	rules, err := filepath.Abs("../../telemetry/alerts/kai.rules.yml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	moves := []string{"/etc/kai/kai.rules.yml", rules, "/tmp/kai-read-token", dir + "/token"}
-	for i, n := range c.nodes {
-		moves = append(moves, fmt.Sprintf("kai-%d:11214", i+1), n.admin())
+	for i, n := range c.Nodes {
+		moves = append(moves, fmt.Sprintf("kai-%d:11214", i+1), n.Admin())
 	}
 	for _, name := range []string{"prometheus.sh", "prometheus.yml"} {
 		text, err := os.ReadFile("../../terraform/compose/monitoring/" + name)
@@ -51,7 +53,7 @@ func TestJaegerWithPrometheus(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			j := startJaeger(t)
-			needsTool(t, "prometheus", "prometheus")
+			rig.NeedsTool(t, "prometheus", "prometheus")
 			c := startExporting(t, j, tokens...)
 			env := []string{"NODES_EXPORT_TRACES=yes"}
 			if tokens != nil {
@@ -67,22 +69,22 @@ func TestJaegerWithPrometheus(t *testing.T) {
 func checkPrometheus(t *testing.T, server string, c *cluster, j jaeger) {
 	boards, interval := grafanaBoards(t), map[string]string{"__rate_interval": "1m"}
 	ask := func(route, expr string, answer any) error {
-		return askJSON(server+"/api/v1/"+route+"?query="+url.QueryEscape(expr), answer)
+		return rig.AskJSON(server+"/api/v1/"+route+"?query="+url.QueryEscape(expr), answer)
 	}
-	eventually(t, slow, "the Replica variable offers every node", func() error {
+	rig.Eventually(t, rig.Slow, "the Replica variable offers every node", func() error {
 		var ids struct{ Data []string }
-		if err := askJSON(server+"/api/v1/label/node_id/values?match[]=kai_node_info", &ids); len(ids.Data) != 3 {
+		if err := rig.AskJSON(server+"/api/v1/label/node_id/values?match[]=kai_node_info", &ids); len(ids.Data) != 3 {
 			return fmt.Errorf("it offers %q (%v)", ids.Data, err)
 		}
 		return nil
 	})
 
-	latency, a := boards["traces"].query(t, "Latency"), c.client(0)
+	latency, a := boards["traces"].query(t, "Latency"), c.Client(0)
 	if !latency.Exemplar {
 		t.Error("the latency panel does not ask for exemplars")
 	}
-	eventually(t, slow, "an exemplar of the latency panel leads to Jaeger", func() error {
-		a.do(command{verb: "set", key: "k", value: "v"})
+	rig.Eventually(t, rig.Slow, "an exemplar of the latency panel leads to Jaeger", func() error {
+		a.Do(rig.Command{Verb: "set", Key: "k", Value: "v"})
 		var answer struct {
 			Data []struct {
 				Exemplars []struct{ Labels map[string]string }
@@ -110,7 +112,7 @@ func checkPrometheus(t *testing.T, server string, c *cluster, j jaeger) {
 		}
 	}
 	var rules struct{ Data struct{ Groups []any } }
-	if err := askJSON(server+"/api/v1/rules", &rules); err != nil || len(rules.Data.Groups) == 0 {
+	if err := rig.AskJSON(server+"/api/v1/rules", &rules); err != nil || len(rules.Data.Groups) == 0 {
 		t.Errorf("no alert rules are loaded (%v)", err)
 	}
 }

@@ -6,13 +6,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/cookiejar"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // sessionsPerSite is enough for every node to get some, if a client hashes its keys over the nodes.
@@ -31,15 +28,15 @@ const sessionsPerSite = 20
 // must also not swallow a write on a connection that was idle meanwhile.
 func TestClientsKeepSessions(t *testing.T) {
 	clientsBuild(t)
-	delay := strings.TrimSpace(printed(t, "load-balancers.md", "sh"))
+	delay := strings.TrimSpace(rig.Printed(t, "load-balancers.md", "sh"))
 	c := prepare(t, 3, "KAI_EXPIRATION=true", delay)
-	c.nodes[1].env = append(slices.Clone(c.nodes[1].env), "KAI_ERRORS=close") // the recipes must work in both modes
-	c.found().mustServe()
+	c.Nodes[1].Env = append(slices.Clone(c.Nodes[1].Env), "KAI_ERRORS=close") // the recipes must work in both modes
+	c.found().MustServe()
 	front := startPrintedBalancer(t, c)
 
-	pooled := startProbes(t, []library{pymemcacheDefaults})
-	inEach(t, pooled, func(p *libraryProbe) error {
-		_, err := p.connect(p.key("restart"), front+":11311", p.timeout())
+	pooled := rig.StartProbes(t, []rig.Library{pymemcacheDefaults})
+	inEach(t, pooled, func(p *rig.LibraryProbe) error {
+		_, err := p.Connect(p.Key("restart"), front+":11311", p.Timeout())
 		return err
 	})
 	sites := startSites(t, front)
@@ -51,27 +48,27 @@ func TestClientsKeepSessions(t *testing.T) {
 		browsing.Go(func() { s.browse(ctx, t) })
 	}
 	awaitVisits(t, sites)
-	for _, n := range c.nodes {
-		t.Logf("restarting node %s", n.name)
-		if err := n.end(syscall.SIGTERM, slow); err != nil {
+	for _, n := range c.Nodes {
+		t.Logf("restarting node %s", n.Name)
+		if err := n.End(syscall.SIGTERM, rig.Slow); err != nil {
 			t.Fatal(err)
 		}
 		awaitVisits(t, sites)
-		c.again()
-		eventually(t, slow, "the node has its replicas", func() error { return c.balanced(3 * 1024) })
+		c.Again()
+		rig.Eventually(t, rig.Slow, "the node has its replicas", func() error { return c.Balanced(3 * 1024) })
 	}
 	awaitVisits(t, sites)
-	writeOnOldConnections(t, c.nodes[0], pooled, "restart")
+	writeOnOldConnections(t, c.Nodes[0], pooled, "restart")
 }
 
 // startPrintedBalancer runs the balancer of docs/load-balancers.md for up to three nodes, and returns its IP address.
 func startPrintedBalancer(t *testing.T, c *cluster) (front string) {
-	front = strings.TrimSuffix(c.nodes[0].ip, ".1") + ".200"
+	front = strings.TrimSuffix(c.Nodes[0].IP, ".1") + ".200"
 	// Only the hosts differ from the manual.
-	host := func(i int) string { return c.nodes[i%len(c.nodes)].ip + ":" }
+	host := func(i int) string { return c.Nodes[i%len(c.Nodes)].IP + ":" }
 	hosts := strings.NewReplacer("bind :", "bind "+front+":", "kai-1:", host(0), "kai-2:", host(1), "kai-3:", host(2))
-	balancer := savedRecipe(t, hosts.Replace(printed(t, "load-balancers.md", "haproxy")))
-	startServer(t, front+":11211", "haproxy", "-db", "-f", balancer)
+	balancer := rig.SavedRecipe(t, hosts.Replace(rig.Printed(t, "load-balancers.md", "haproxy")))
+	rig.StartServer(t, front+":11211", "haproxy", "-db", "-f", balancer)
 	return front
 }
 
@@ -79,20 +76,20 @@ func startPrintedBalancer(t *testing.T, c *cluster) (front string) {
 // connection in the place of each error, and the balancer must not turn that into what libmemcached takes for a miss.
 func TestClientsSeeErrorsThroughTheBalancer(t *testing.T) {
 	const keys = 60
-	all := slices.DeleteFunc(libraries(clientsBuild(t)), func(l library) bool {
-		return l.name != "PHP memcached" && l.name != "pylibmc"
+	all := slices.DeleteFunc(rig.Libraries(clientsBuild(t)), func(l rig.Library) bool {
+		return l.Name != "PHP memcached" && l.Name != "pylibmc"
 	})
 	c := start(t, 3, "KAI_QUORUM=1:1:1", "KAI_ERRORS=close")
-	front, probes := startPrintedBalancer(t, c), startProbes(t, all)
+	front, probes := startPrintedBalancer(t, c), rig.StartProbes(t, all)
 	// onNewConnections runs a command for each key, and counts the answers.
-	onNewConnections := func(p *libraryProbe, verb string, args ...any) (map[string]int, error) {
+	onNewConnections := func(p *rig.LibraryProbe, verb string, args ...any) (map[string]int, error) {
 		answers := map[string]int{}
 		for i := range keys {
-			key := p.key(fmt.Sprint("balanced", i))
-			if _, err := p.expect("ok", "open", key, front+":11211", longTimeout); err != nil {
+			key := p.Key(fmt.Sprint("balanced", i))
+			if _, err := p.Expect("ok", "open", key, front+":11211", rig.LongTimeout); err != nil {
 				return nil, err
 			}
-			answer, _, err := p.ask(append([]any{verb, key}, args...)...)
+			answer, _, err := p.Ask(append([]any{verb, key}, args...)...)
 			if err != nil {
 				return nil, err
 			}
@@ -100,14 +97,14 @@ func TestClientsSeeErrorsThroughTheBalancer(t *testing.T) {
 		}
 		return answers, nil
 	}
-	inEach(t, probes, func(p *libraryProbe) error {
+	inEach(t, probes, func(p *rig.LibraryProbe) error {
 		if answers, err := onNewConnections(p, "set", "value"); answers["stored"] != keys {
 			return fmt.Errorf("the sets are answered with %v (error: %v)", answers, err)
 		}
 		return nil
 	})
-	c.nodes[2].kill()
-	inEach(t, probes, func(p *libraryProbe) error {
+	c.Nodes[2].Kill()
+	inEach(t, probes, func(p *rig.LibraryProbe) error {
 		if answers, err := onNewConnections(p, "get"); answers["miss"] > 0 || answers["error"] == 0 {
 			return fmt.Errorf("the gets are answered with %v (error: %v)", answers, err)
 		}
@@ -119,63 +116,16 @@ func TestClientsSeeErrorsThroughTheBalancer(t *testing.T) {
 func startSites(t *testing.T, ip string) []*site {
 	t.Helper()
 	recipe := func(language string) string {
-		return savedRecipe(t, strings.ReplaceAll(printed(t, "clients.md", language), "kai:", ip+":"))
+		return rig.SavedRecipe(t, strings.ReplaceAll(rig.Printed(t, "clients.md", language), "kai:", ip+":"))
 	}
 	django, rails, php, laravel := ip+":8001", ip+":8002", ip+":8003", ip+":8004"
-	startServer(t, django, "/usr/bin/python3", "clients/django_site.py", recipe("python"), django)
-	startServer(t, rails, "ruby", "clients/rails_site.rb", recipe("ruby"), rails)
-	startServer(t, php, "php", "-q", "-c", recipe("ini"), "-S", php, "clients/php_site.php")
-	startServer(t, laravel, "env", "RECIPE="+recipe("php"), "SERVER="+ip+":11211",
+	rig.StartServer(t, django, "/usr/bin/python3", "clients/django_site.py", recipe("python"), django)
+	rig.StartServer(t, rails, "ruby", "clients/rails_site.rb", recipe("ruby"), rails)
+	rig.StartServer(t, php, "php", "-q", "-c", recipe("ini"), "-S", php, "clients/php_site.php")
+	rig.StartServer(t, laravel, "env", "RECIPE="+recipe("php"), "SERVER="+ip+":11211",
 		"php", "-q", "-S", laravel, "clients/laravel_site.php")
 	return []*site{{name: "Django", addr: django}, {name: "Rails", addr: rails}, {name: "PHP", addr: php},
 		{name: "Laravel", addr: laravel}}
-}
-
-// savedRecipe returns the path of a new file with the text.
-func savedRecipe(t *testing.T, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "recipe")
-	replaceFile(t, path, text)
-	return path
-}
-
-// printed returns the only code block of a language on a page of the manual.
-func printed(t *testing.T, page, language string) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../../docs", page))
-	if err != nil {
-		t.Fatal(err)
-	}
-	blocks := regexp.MustCompile("(?ms)^ *```"+language+"\n(.*?)^ *```$").FindAllSubmatch(text, -1)
-	if len(blocks) != 1 {
-		t.Fatalf("%s has %d blocks of %s, want 1", page, len(blocks), language)
-	}
-	return string(blocks[0][1])
-}
-
-// startServer runs a command until the test ends, and waits until it listens on addr.
-func startServer(t *testing.T, addr string, command ...string) {
-	t.Helper()
-	var output strings.Builder
-	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
-	cmd.Stdout, cmd.Stderr = &output, &output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Wait() // the end of the context has killed it
-		if text := output.String(); t.Failed() {
-			t.Logf("---- output of %s\n%s", command[0], text[max(0, len(text)-3000):])
-		}
-	})
-	eventually(t, slow, command[0]+" listens", func() error {
-		conn, err := net.Dial("tcp", addr)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
 }
 
 // site is a web server that answers with the number of visits in the caller's session.
@@ -189,7 +139,7 @@ func (s *site) browse(ctx context.Context, t *testing.T) {
 	users := map[int]*http.Client{}
 	for i := range sessionsPerSite {
 		jar, _ := cookiejar.New(nil) // never fails
-		users[i] = &http.Client{Jar: jar, Timeout: slow, Transport: &http.Transport{DisableKeepAlives: true}}
+		users[i] = &http.Client{Jar: jar, Timeout: rig.Slow, Transport: &http.Transport{DisableKeepAlives: true}}
 	}
 	for ; ctx.Err() == nil; s.rounds.Add(1) {
 		want := strconv.FormatInt(s.rounds.Load()+1, 10)
@@ -223,7 +173,7 @@ func awaitVisits(t *testing.T, sites []*site) {
 	t.Helper()
 	for _, s := range sites {
 		want := s.rounds.Load() + 2
-		eventually(t, 2*slow, "the users of "+s.name+" visit", func() error {
+		rig.Eventually(t, 2*rig.Slow, "the users of "+s.name+" visit", func() error {
 			if got := s.rounds.Load(); got < want {
 				return fmt.Errorf("%d rounds, want %d", got, want)
 			}

@@ -17,6 +17,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // records is how many records the tests that move data load first: RECORDS, or few enough for make e2e.
@@ -47,23 +49,23 @@ const (
 
 // loadRecords stores records 0 … count-1, pipelined, through all nodes; what is refused is sent again.
 func (c *cluster) loadRecords(count int) {
-	c.t.Helper()
+	c.T.Helper()
 	began := time.Now()
-	c.shareOut(count, func(cl *client, batch []int) error { return cl.storeAll(batch) })
-	c.t.Logf("%d records loaded in %.1f s, %.0f a second", count, time.Since(began).Seconds(), float64(count)/time.Since(began).Seconds())
+	c.shareOut(count, func(cl *rig.Client, batch []int) error { return storeAll(cl, batch) })
+	c.T.Logf("%d records loaded in %.1f s, %.0f a second", count, time.Since(began).Seconds(), float64(count)/time.Since(began).Seconds())
 }
 
 // checkRecords reads them all back, and fails the test unless each is there as it was stored.
 func (c *cluster) checkRecords(count int) {
-	c.t.Helper()
+	c.T.Helper()
 	began := time.Now()
 	var wrong atomic.Int64
-	c.shareOut(count, func(cl *client, batch []int) error {
+	c.shareOut(count, func(cl *rig.Client, batch []int) error {
 		keys := make([]string, len(batch))
 		for at, i := range batch {
 			keys[at] = recordKey(i)
 		}
-		found, err := cl.values(keys)
+		found, err := cl.Values(keys)
 		if err != nil {
 			return err
 		}
@@ -75,38 +77,38 @@ func (c *cluster) checkRecords(count int) {
 		return nil
 	})
 	if wrong.Load() > 0 {
-		c.t.Errorf("%d of %d records are missing or different", wrong.Load(), count)
+		c.T.Errorf("%d of %d records are missing or different", wrong.Load(), count)
 	}
-	c.t.Logf("all %d records checked in %.1f s", count, time.Since(began).Seconds())
+	c.T.Logf("all %d records checked in %.1f s", count, time.Since(began).Seconds())
 }
 
 // shareOut has loaders clients, on all nodes that run, do something to all records, in batches. A batch that
 // fails is tried again.
-func (c *cluster) shareOut(count int, do func(*client, []int) error) {
-	c.t.Helper()
-	live := c.live()
+func (c *cluster) shareOut(count int, do func(*rig.Client, []int) error) {
+	c.T.Helper()
+	live := c.Live()
 	var next atomic.Int64
 	var wg sync.WaitGroup
 	failed := make(chan error, loaders)
 	for k := range loaders {
 		wg.Go(func() {
-			cl, err := dial(live[k%len(live)].client())
+			cl, err := rig.Dial(live[k%len(live)].Client())
 			for err == nil {
 				from := int(next.Add(pipeline)) - pipeline
 				if from >= count {
-					cl.close()
+					cl.Close()
 					return
 				}
 				var batch []int
 				for i := from; i < min(from+pipeline, count); i++ {
 					batch = append(batch, i)
 				}
-				for end := time.Now().Add(slow); ; time.Sleep(100 * time.Millisecond) {
+				for end := time.Now().Add(rig.Slow); ; time.Sleep(100 * time.Millisecond) {
 					if err = do(cl, batch); err == nil || time.Now().After(end) {
 						break
 					}
-					cl.close() // what is in it still is nobody's
-					if cl, err = dial(live[k%len(live)].client()); err != nil {
+					cl.Close() // what is in it still is nobody's
+					if cl, err = rig.Dial(live[k%len(live)].Client()); err != nil {
 						break
 					}
 				}
@@ -117,16 +119,16 @@ func (c *cluster) shareOut(count int, do func(*client, []int) error) {
 	wg.Wait()
 	close(failed)
 	for err := range failed {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
 // storeAll stores records with all commands on their way at once.
-func (c *client) storeAll(batch []int) error {
-	if err := c.nc.SetDeadline(time.Now().Add(5 * patience)); err != nil {
+func storeAll(c *rig.Client, batch []int) error {
+	if err := c.Conn.SetDeadline(time.Now().Add(5 * rig.Patience)); err != nil {
 		return err
 	}
-	out := bufio.NewWriter(c.nc)
+	out := bufio.NewWriter(c.Conn)
 	for _, i := range batch {
 		fmt.Fprintf(out, "set %s 0 0 100\r\n%s\r\n", recordKey(i), recordValue(i))
 	}
@@ -135,7 +137,7 @@ func (c *client) storeAll(batch []int) error {
 	}
 	var failed error
 	for range batch {
-		line, err := c.line()
+		line, err := c.Line()
 		if err != nil {
 			return err
 		}
@@ -170,13 +172,13 @@ const (
 // probe starts one. Like what stands behind a load balancer, each get is from any of the nodes that it was told of last.
 func (c *cluster) probe(count int) *probe {
 	p := &probe{stop: make(chan struct{})}
-	p.on(c.live())
+	p.on(c.Live())
 	for k := range probes {
 		p.done.Go(func() {
-			conns := map[string]*client{}
+			conns := map[string]*rig.Client{}
 			defer func() {
 				for _, cl := range conns {
-					cl.close()
+					cl.Close()
 				}
 			}()
 			tick := time.NewTicker(probeEvery)
@@ -191,24 +193,24 @@ func (c *cluster) probe(count int) *probe {
 			}
 		})
 	}
-	c.t.Cleanup(p.end)
+	c.T.Cleanup(p.end)
 	return p
 }
 
 // get gets one record. Connections that cannot be made are a load balancer's to avoid, and do not count.
-func (p *probe) get(conns map[string]*client, i int) {
+func (p *probe) get(conns map[string]*rig.Client, i int) {
 	addrs := *p.addrs.Load()
 	addr := addrs[rand.IntN(len(addrs))]
 	cl := conns[addr]
 	if cl == nil {
-		if cl, _ = dial(addr); cl == nil {
+		if cl, _ = rig.Dial(addr); cl == nil {
 			return
 		}
 		conns[addr] = cl
 	}
 	began := time.Now()
-	if _, ok := cl.do(command{verb: "get", key: recordKey(i)}); !ok {
-		cl.close()
+	if _, ok := cl.Do(rig.Command{Verb: "get", Key: recordKey(i)}); !ok {
+		cl.Close()
 		delete(conns, addr)
 	}
 	p.mu.Lock()
@@ -217,10 +219,10 @@ func (p *probe) get(conns map[string]*client, i int) {
 }
 
 // on has the gets go to these nodes from now on.
-func (p *probe) on(nodes []*node) {
+func (p *probe) on(nodes []*rig.Node) {
 	addrs := make([]string, len(nodes))
 	for i, n := range nodes {
-		addrs[i] = n.client()
+		addrs[i] = n.Client()
 	}
 	p.addrs.Store(&addrs)
 }
@@ -269,15 +271,15 @@ type tally struct {
 // tally sums up over the nodes that run.
 func (c *cluster) tally() tally {
 	s := tally{held: map[string]int{}, moved: map[string]int64{}}
-	for _, n := range c.live() {
-		if st, err := n.status(); err == nil {
+	for _, n := range c.Live() {
+		if st, err := n.Status(); err == nil {
 			for _, o := range st.Nodes {
 				s.held[o.ID] = o.Partitions
 			}
 		}
-		all, _ := n.metrics("kai_transfer")
+		all, _ := n.Metrics("kai_transfer")
 		for name, v := range all {
-			s.moved[name+" of "+n.name] = v
+			s.moved[name+" of "+n.Name] = v
 		}
 	}
 	return s

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // withLog adds the settings without which a node does not serve while loading.
@@ -17,8 +19,8 @@ func withLog(more ...string) []string {
 
 // withLargeBallast stores enough for a resume to serve before it has loaded, and returns the keys and values.
 func (c *cluster) withLargeBallast() map[string]string {
-	c.t.Helper()
-	cl, values := c.client(0), map[string]string{}
+	c.T.Helper()
+	cl, values := c.Client(0), map[string]string{}
 	for i := range 600 {
 		var value strings.Builder
 		for value.Len() < 64<<10 {
@@ -26,34 +28,34 @@ func (c *cluster) withLargeBallast() map[string]string {
 		}
 		key := fmt.Sprint("ballast", i)
 		values[key] = value.String()
-		must(c.t, cl, "STORED", command{verb: "set", key: key, value: values[key]})
+		must(c.T, cl, "STORED", rig.Command{Verb: "set", Key: key, Value: values[key]})
 	}
 	return values
 }
 
 func (c *cluster) checkLargeBallast(values map[string]string) {
-	c.t.Helper()
-	cl := c.client(1)
+	c.T.Helper()
+	cl := c.Client(1)
 	for key, value := range values {
-		mustGet(c.t, cl, key, value)
+		mustGet(c.T, cl, key, value)
 	}
 }
 
 // startSlowly starts all nodes with a load that takes minutes.
 func (c *cluster) startSlowly() {
-	c.t.Helper()
-	for _, n := range c.nodes {
-		c.mustLaunch(n, withLog(slowLoad)...)
+	c.T.Helper()
+	for _, n := range c.Nodes {
+		c.MustLaunch(n, withLog(slowLoad)...)
 	}
-	c.mustBecomeReady(c.nodes...)
+	c.mustBecomeReady(c.Nodes...)
 	c.mustBeLoading()
 }
 
 func (c *cluster) mustBeLoading() {
-	c.t.Helper()
-	for _, n := range c.live() {
-		if out, err := c.kai("status", "--admin", n.admin()); !strings.Contains(out, "keys are read from the bucket") {
-			c.t.Fatalf("node %s is not loading: %v\n%s", n.name, err, out)
+	c.T.Helper()
+	for _, n := range c.Live() {
+		if out, err := c.Kai("status", "--admin", n.Admin()); !strings.Contains(out, "keys are read from the bucket") {
+			c.T.Fatalf("node %s is not loading: %v\n%s", n.Name, err, out)
 		}
 	}
 }
@@ -66,42 +68,42 @@ func TestResumeServesWhileLoading(t *testing.T) {
 	const records = 6000
 	c.loadRecords(records)
 	ballast, doomed := c.withLargeBallast(), c.fill(0, "doomed", 50)
-	l := c.load(seed(t), c.nodes...)
+	l := c.load(rig.Seed(t), c.Nodes...)
 	l.advance(t, enough)
 	c.hibernate(3)
 	c.destroy()
 
 	c.startSlowly()
-	cl := c.client(0)
+	cl := c.Client(0)
 	for _, key := range doomed {
-		must(t, cl, "DELETED", command{verb: "delete", key: key})
+		must(t, cl, "DELETED", rig.Command{Verb: "delete", Key: key})
 	}
 	ballast["ballast0"] = "replaced"
-	must(t, cl, "STORED", command{verb: "set", key: "ballast0", value: "replaced"})
+	must(t, cl, "STORED", rig.Command{Verb: "set", Key: "ballast0", Value: "replaced"})
 	check := func() {
 		c.checkRecords(records)
-		if back, err := c.nodes[0].readBack(doomed); err != nil || len(back) > 0 {
+		if back, err := c.Nodes[0].ReadBack(doomed); err != nil || len(back) > 0 {
 			t.Errorf("%d deleted keys are back: %v", len(back), err)
 		}
 		c.checkLargeBallast(ballast)
 		l.advance(t, enough)
 	}
 	l.advance(t, enough)
-	for _, n := range c.nodes {
-		n.kill()
+	for _, n := range c.Nodes {
+		n.Kill()
 	}
-	c.nodes[0].mustBeRefusedBy(t, older(t, secondRelease), 3)
+	mustBeRefusedBy(c.Nodes[0], t, rig.Older(t, rig.SecondRelease), 3)
 	c.startSlowly()
 	check()
 	c.mustBeLoading()
 
-	for _, n := range c.nodes {
-		n.kill()
+	for _, n := range c.Nodes {
+		n.Kill()
 	}
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	c.hibernate(3)
 	c.destroy()
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	c.mustBeGeneration(3)
 	check()
 	l.verify(t, c)
@@ -110,17 +112,17 @@ func TestResumeServesWhileLoading(t *testing.T) {
 // TestResumeFromASnapshotOfSecondRelease serves a snapshot of 0.2.0 while loading it. The next generations reuse its
 // packs, so that release refuses their snapshots, and leaves the hibernation to this build.
 func TestResumeFromASnapshotOfSecondRelease(t *testing.T) {
-	release := older(t, secondRelease)
+	release := rig.Older(t, rig.SecondRelease)
 	bucket := "file://" + t.TempDir()
 	c := prepare(t, 3, withBucket(bucket, "KAI_HIBERNATE=true")...)
-	c.configure(3)
+	c.Configure(3)
 	use := func(bin string) {
-		for _, n := range c.nodes {
-			n.bin = bin
+		for _, n := range c.Nodes {
+			n.Bin = bin
 		}
 	}
 	use(release)
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	const records = 2000
 	c.loadRecords(records)
 	ballast := c.withLargeBallast()
@@ -132,35 +134,35 @@ func TestResumeFromASnapshotOfSecondRelease(t *testing.T) {
 	c.checkRecords(records)
 	c.checkLargeBallast(ballast)
 	c.mustBeLoading()
-	for _, n := range c.nodes {
-		n.kill()
+	for _, n := range c.Nodes {
+		n.Kill()
 	}
-	for _, n := range c.nodes {
-		c.mustLaunch(n, withLog()...)
+	for _, n := range c.Nodes {
+		c.MustLaunch(n, withLog()...)
 	}
-	c.mustBecomeReady(c.nodes...)
+	c.mustBecomeReady(c.Nodes...)
 	c.hibernate(3)
 	c.destroy()
-	c.mustStart(c.nodes...) // without a log, so that only the manifest has the new format
+	c.MustStart(c.Nodes...) // without a log, so that only the manifest has the new format
 	c.hibernate(3)
 	c.destroy()
 
 	use(release)
-	for _, n := range c.nodes {
-		c.mustLaunch(n)
+	for _, n := range c.Nodes {
+		c.MustLaunch(n)
 	}
-	for _, n := range c.nodes {
-		eventually(t, slow, "the release refuses the snapshot", func() error {
-			if !strings.Contains(n.logged(), "format 4") {
-				return errors.New(n.tail(3))
+	for _, n := range c.Nodes {
+		rig.Eventually(t, rig.Slow, "the release refuses the snapshot", func() error {
+			if !strings.Contains(n.Logged(), "format 4") {
+				return errors.New(n.Tail(3))
 			}
 			return nil
 		})
 	}
-	t.Log(c.nodes[0].tail(2))
+	t.Log(c.Nodes[0].Tail(2))
 	c.destroy()
 	use("")
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	c.mustBeGeneration(4)
 	c.checkRecords(records)
 	c.checkLargeBallast(ballast)
@@ -168,29 +170,29 @@ func TestResumeFromASnapshotOfSecondRelease(t *testing.T) {
 
 	// The way back that the manual describes.
 	file := t.TempDir() + "/all.jsonl"
-	c.mustKai("export", "--snapshot", "latest", "--url", bucket, file)
+	c.MustKai("export", "--snapshot", "latest", "--url", bucket, file)
 	use(release)
 	fresh := "KAI_BACKUP_URL=file://" + t.TempDir()
-	for _, n := range c.nodes {
-		c.mustLaunch(n, fresh)
+	for _, n := range c.Nodes {
+		c.MustLaunch(n, fresh)
 	}
-	c.mustBecomeReady(c.nodes...)
-	mustData(t, c.nodes[0].client(), "", "import", file)
+	c.mustBecomeReady(c.Nodes...)
+	rig.MustRun(t, c.Nodes[0].Client(), "", "import", file)
 	c.checkRecords(records)
 	c.checkLargeBallast(ballast)
 }
 
 // mustBeRefusedBy starts another release on the stopped node's directory, whose table has that format.
-func (n *node) mustBeRefusedBy(t *testing.T, bin string, format int) {
+func mustBeRefusedBy(n *rig.Node, t *testing.T, bin string, format int) {
 	t.Helper()
-	n.bin = bin
-	defer func() { n.bin = ""; n.kill() }()
-	if err := n.start(); err != nil {
+	n.Bin = bin
+	defer func() { n.Bin = ""; n.Kill() }()
+	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "the release refuses the directory", func() error {
-		if !strings.Contains(n.logged(), fmt.Sprint("the table has format ", format)) {
-			return errors.New(n.tail(3))
+	rig.Eventually(t, rig.Slow, "the release refuses the directory", func() error {
+		if !strings.Contains(n.Logged(), fmt.Sprint("the table has format ", format)) {
+			return errors.New(n.Tail(3))
 		}
 		return nil
 	})

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestKeyRotation replaces the backup key node by node under load, with a restorable snapshot after each restart.
@@ -18,25 +20,25 @@ func TestKeyRotation(t *testing.T) {
 	c := prepare(t, 3, append(slices.Clone(bucket), oldKey, "KAI_PARTITIONS=16", "KAI_DRAIN_TIMEOUT=0s",
 		"KAI_BACKUP_INTERVAL=0s")...)
 	c.found()
-	l := c.load(seed(t), c.nodes...)
-	snapshot := func(name string, asked *node, reader string) {
+	l := c.load(rig.Seed(t), c.Nodes...)
+	snapshot := func(name string, asked *rig.Node, reader string) {
 		t.Helper()
 		l.advance(t, 50)
-		commandOf(t, "", bucket, "backup", "create", "--name", name, "--admin", asked.admin(), "--wait", "2m")
+		commandOf(t, "", bucket, "backup", "create", "--name", name, "--admin", asked.Admin(), "--wait", "2m")
 		commandOf(t, "", append(slices.Clone(bucket), reader), "backup", "drill", name)
 	}
-	snapshot("before", c.nodes[0], oldKey)
-	for i, n := range c.nodes {
-		from := l.h.now()
-		if err := n.stop(); err != nil {
+	snapshot("before", c.Nodes[0], oldKey)
+	for i, n := range c.Nodes {
+		from := l.History.Now()
+		if err := n.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		n.env = append(slices.Clone(n.env), both)
-		c.mustStart(n)
-		c.mustServe()
-		l.h.fault(from, "node %s gets the new key", n.name)
+		n.Env = append(slices.Clone(n.Env), both)
+		c.MustStart(n)
+		c.MustServe()
+		l.History.Fault(from, "node %s gets the new key", n.Name)
 		snapshot(fmt.Sprint("restarted-", i), n, both)
 	}
-	snapshot("rotated", c.nodes[0], newKey)
+	snapshot("rotated", c.Nodes[0], newKey)
 	l.verify(t, c)
 }

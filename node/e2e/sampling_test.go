@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/test/rig"
 )
 
 // requests returns the spans of the client requests called name, by trace.
@@ -46,16 +47,16 @@ func TestAlwaysOnTracesEveryRequest(t *testing.T) {
 			t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "100")
 			c := start(t, nodes, "KAI_PARTITIONS=64")
 			c.awaitLinks()
-			a := c.client(0)
+			a := c.Client(0)
 			for _, key := range numberedKeys(300) {
-				if _, ok := a.do(command{verb: "get", key: key}); !ok {
+				if _, ok := a.Do(rig.Command{Verb: "get", Key: key}); !ok {
 					t.Fatal("get failed")
 				}
 			}
-			if _, err := a.values(append(numberedKeys(999), "key-998")); err != nil {
+			if _, err := a.Values(append(numberedKeys(999), "key-998")); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, slow, "a trace for each get", func() error {
+			rig.Eventually(t, rig.Slow, "a trace for each get", func() error {
 				traces, alone, example := to.requests("get"), 0, ""
 				for _, s := range traces {
 					if ids, err := to.nodes(s.TraceId); err != nil || len(ids) < min(nodes, 2) {
@@ -80,23 +81,23 @@ func TestDefaultTracing(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", strings.Replace(to.URL, "://", "://user:secret@", 1))
 	c := start(t, 3, "KAI_PARTITIONS=64", "OTEL_TRACES_SAMPLER=sometimes")
 	c.awaitLinks()
-	a, began := c.client(0), time.Now()
-	must(t, a, "STORED", command{verb: "set", key: "first", value: "v"})
-	if _, err := a.values(numberedKeys(1000)); err != nil {
+	a, began := c.Client(0), time.Now()
+	must(t, a, "STORED", rig.Command{Verb: "set", Key: "first", Value: "v"})
+	if _, err := a.Values(numberedKeys(1000)); err != nil {
 		t.Fatal(err)
 	}
 	allowed := 10 + int(2*time.Since(began).Seconds())
 
 	var traces [][]byte
-	for _, n := range c.nodes { // two of them forward the write
-		out, err := exec.CommandContext(t.Context(), "go", "run", "kai/telemetry/example", n.client()).CombinedOutput()
+	for _, n := range c.Nodes { // two of them forward the write
+		out, err := exec.CommandContext(t.Context(), "go", "run", "kai/telemetry/example", n.Client()).CombinedOutput()
 		id, _ := hex.DecodeString(strings.TrimSpace(string(out)))
 		if err != nil || len(id) != 16 {
 			t.Fatalf("the example: %v\n%s", err, out)
 		}
 		traces = append(traces, id)
 	}
-	eventually(t, slow, "the example's traces", func() error {
+	rig.Eventually(t, rig.Slow, "the example's traces", func() error {
 		for _, id := range traces {
 			// Kai's spans are connected to the application's, which has no instance ID.
 			if ids, err := to.nodes(id); err != nil || len(ids) < 3 || !ids[""] {
@@ -124,8 +125,8 @@ func TestDefaultTracing(t *testing.T) {
 		t.Errorf("%d sets and %d gets were sampled, want 1 and 10 to %d", sets, gets, allowed)
 	}
 
-	eventually(t, slow, "exemplars", func() error {
-		body, err := fetch("http://"+c.nodes[0].admin()+"/metrics", "application/openmetrics-text; version=1.0.0")
+	rig.Eventually(t, rig.Slow, "exemplars", func() error {
+		body, err := fetch("http://"+c.Nodes[0].Admin()+"/metrics", "application/openmetrics-text; version=1.0.0")
 		named := regexp.MustCompile(`trace_id="(\w+)"`).FindAllStringSubmatch(body, -1)
 		for _, match := range named {
 			id, _ := hex.DecodeString(match[1])
@@ -140,7 +141,7 @@ func TestDefaultTracing(t *testing.T) {
 	})
 
 	var all console.ClusterRequests
-	body, err := fetch("http://"+c.nodes[1].admin()+"/api/requests/cluster?class=sampled", "application/json")
+	body, err := fetch("http://"+c.Nodes[1].Admin()+"/api/requests/cluster?class=sampled", "application/json")
 	if err := errors.Join(err, json.Unmarshal([]byte(body), &all)); err != nil || all.Answered != 3 {
 		t.Fatalf("%v: %s", err, body)
 	}
@@ -155,11 +156,11 @@ func TestDefaultTracing(t *testing.T) {
 		t.Errorf("%d batches of %d nodes, %d forwarded: %s", len(all.Batches), len(nodes), remotes, body)
 	}
 
-	n := c.nodes[0]
-	if line := n.linesWith(t, `"traced"`); !strings.Contains(line, to.URL) || n.linesWith(t, "secret@") != "" {
+	n := c.Nodes[0]
+	if line := linesWith(n, t, `"traced"`); !strings.Contains(line, to.URL) || linesWith(n, t, "secret@") != "" {
 		t.Errorf("the start-up line is %q", line)
 	}
-	if !strings.Contains(n.linesWith(t, "OTEL_TRACES_SAMPLER"), "is ignored") {
+	if !strings.Contains(linesWith(n, t, "OTEL_TRACES_SAMPLER"), "is ignored") {
 		t.Error("the unknown sampler caused no warning")
 	}
 }
@@ -178,15 +179,15 @@ func TestSamplerSettings(t *testing.T) {
 			to := receive(t)
 			env := []string{"KAI_PARTITIONS=64", "KAI_TRACE_SLOW=1m", "OTEL_EXPORTER_OTLP_ENDPOINT=" + to.URL}
 			c := start(t, 1, append(env, strings.Fields(settings)...)...)
-			a := c.client(0)
-			if _, err := a.values(numberedKeys(300)); err != nil {
+			a := c.Client(0)
+			if _, err := a.Values(numberedKeys(300)); err != nil {
 				t.Fatal(err)
 			}
-			fmt.Fprint(a.nc, "mg k P00-0123456789abcdef0123456789abcdef-0123456789abcdef-01\r\n")
-			if reply, err := a.line(); reply != "EN" {
+			fmt.Fprint(a.Conn, "mg k P00-0123456789abcdef0123456789abcdef-0123456789abcdef-01\r\n")
+			if reply, err := a.Line(); reply != "EN" {
 				t.Fatalf("%q, %v", reply, err)
 			}
-			if err := c.nodes[0].stop(); err != nil {
+			if err := c.Nodes[0].Stop(); err != nil {
 				t.Fatal(err)
 			}
 			if got := len(to.named("get")); got != want {

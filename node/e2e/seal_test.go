@@ -11,15 +11,17 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 // destroy kills all nodes and their disks.
 func (c *cluster) destroy() {
-	c.t.Helper()
-	for _, n := range c.nodes {
-		n.kill()
-		if err := os.RemoveAll(n.data); err != nil {
-			c.t.Fatal(err)
+	c.T.Helper()
+	for _, n := range c.Nodes {
+		n.Kill()
+		if err := os.RemoveAll(n.Data); err != nil {
+			c.T.Fatal(err)
 		}
 	}
 }
@@ -27,7 +29,7 @@ func (c *cluster) destroy() {
 // TestScaleToZero ends a cluster while clients write, and begins the next with another number of nodes and partitions: one history, through both. Then
 // all is lost, and begins once more with the newest snapshot.
 func TestScaleToZero(t *testing.T) {
-	s, count := seed(t), records(t)
+	s, count := rig.Seed(t), records(t)
 	dir := t.TempDir()
 	url := "file://" + dir
 	env := func(partitions int) []string {
@@ -36,64 +38,64 @@ func TestScaleToZero(t *testing.T) {
 	t.Setenv("KAI_CLUSTER", "e2e") // for the command line
 	old := start(t, 3, env(64)...)
 	old.loadRecords(count)
-	l := old.load(s, old.nodes...)
+	l := old.load(s, old.Nodes...)
 	l.advance(t, enough)
-	if out, err := old.kai("backup", "seal", "--url", url, "--admin", old.nodes[0].admin()); err == nil || !strings.Contains(out, "--confirm e2e") {
+	if out, err := old.Kai("backup", "seal", "--url", url, "--admin", old.Nodes[0].Admin()); err == nil || !strings.Contains(out, "--confirm e2e") {
 		t.Fatalf("%v: %s", err, out)
 	}
 	// One that is interrupted is taken back.
-	cmd := exec.Command(os.Getenv("KAI_E2E_BIN"), "backup", "seal", "--url", url, "--admin", old.nodes[1].admin(), "--confirm", "e2e")
+	cmd := exec.Command(os.Getenv("KAI_E2E_BIN"), "backup", "seal", "--url", url, "--admin", old.Nodes[1].Admin(), "--confirm", "e2e")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "a node is sealed", func() error {
-		if _, text := old.nodes[0].readyz(); !strings.Contains(text, "sealed") {
+	rig.Eventually(t, rig.Slow, "a node is sealed", func() error {
+		if _, text := old.Nodes[0].Readyz(); !strings.Contains(text, "sealed") {
 			return errors.New(text)
 		}
 		return nil
 	})
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait()
-	old.nodes[0].kill() // that it is sealed outlasts the process
-	if err := old.nodes[0].start(); err != nil {
+	old.Nodes[0].Kill() // that it is sealed outlasts the process
+	if err := old.Nodes[0].Start(); err != nil {
 		t.Fatal(err)
 	}
 	old.awaitLinks()
-	eventually(t, slow, "the restarted node is seen", func() error {
-		own, err := old.nodes[0].own()
+	rig.Eventually(t, rig.Slow, "the restarted node is seen", func() error {
+		own, err := old.Nodes[0].Own()
 		if err != nil {
 			return err
 		}
-		seen, err := old.nodes[1].status()
-		isBack := func(s share) bool { return s.ID == own.ID && s.Boot == own.Boot && s.Alive }
+		seen, err := old.Nodes[1].Status()
+		isBack := func(s rig.Share) bool { return s.ID == own.ID && s.Boot == own.Boot && s.Alive }
 		if err == nil && !slices.ContainsFunc(seen.Nodes, isBack) {
 			err = fmt.Errorf("%+v", seen.Nodes)
 		}
 		return err
 	})
-	old.mustKai("backup", "seal", "--undo", "--url", url, "--admin", old.nodes[1].admin())
-	old.mustBeReady()
-	old.mustServe()
-	old.mustKai("backup", "create", "--url", url, "--name", "first", "--admin", old.nodes[0].admin())
-	if out, err := old.kai("backup", "seal", "--lost", "--url", url, "--confirm", "e2e"); err == nil || !strings.Contains(out, "is not lost") {
+	old.MustKai("backup", "seal", "--undo", "--url", url, "--admin", old.Nodes[1].Admin())
+	old.MustBeReady()
+	old.MustServe()
+	old.MustKai("backup", "create", "--url", url, "--name", "first", "--admin", old.Nodes[0].Admin())
+	if out, err := old.Kai("backup", "seal", "--lost", "--url", url, "--confirm", "e2e"); err == nil || !strings.Contains(out, "is not lost") {
 		t.Fatalf("a cluster that serves is taken for lost: %v: %s", err, out)
 	}
 	began := time.Now()
-	old.mustKai("backup", "seal", "--url", url, "--admin", old.nodes[0].admin(), "--confirm", "e2e")
+	old.MustKai("backup", "seal", "--url", url, "--admin", old.Nodes[0].Admin(), "--confirm", "e2e")
 	t.Logf("sealed in %.1f s", time.Since(began).Seconds())
 	l.stop()
-	for _, n := range old.nodes {
-		if ready, text := n.readyz(); ready || !strings.Contains(text, "has ended") {
-			t.Errorf("node %s after the seal: %v %s", n.name, ready, text)
+	for _, n := range old.Nodes {
+		if ready, text := n.Readyz(); ready || !strings.Contains(text, "has ended") {
+			t.Errorf("node %s after the seal: %v %s", n.Name, ready, text)
 		}
 	}
 	// One that is started again with its disk serves no more.
-	old.nodes[1].kill()
-	if err := old.nodes[1].start(); err != nil {
+	old.Nodes[1].Kill()
+	if err := old.Nodes[1].Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "a node of the old generation says so", func() error {
-		if ready, text := old.nodes[1].readyz(); ready || !strings.Contains(text, "has ended") {
+	rig.Eventually(t, rig.Slow, "a node of the old generation says so", func() error {
+		if ready, text := old.Nodes[1].Readyz(); ready || !strings.Contains(text, "has ended") {
 			return errors.New(text)
 		}
 		return nil
@@ -105,9 +107,9 @@ func TestScaleToZero(t *testing.T) {
 	t.Logf("five nodes serve after %.1f s", time.Since(began).Seconds())
 	generation := func(c *cluster, want uint32) {
 		t.Helper()
-		for _, n := range c.nodes {
-			if st, err := n.status(); err != nil || st.Cluster.Generation != want || st.Cluster.ID == "" {
-				t.Errorf("node %s: %+v, %v", n.name, st.Cluster, err)
+		for _, n := range c.Nodes {
+			if st, err := n.Status(); err != nil || st.Cluster.Generation != want || st.Cluster.ID == "" {
+				t.Errorf("node %s: %+v, %v", n.Name, st.Cluster, err)
 			}
 		}
 	}
@@ -116,59 +118,59 @@ func TestScaleToZero(t *testing.T) {
 	l.verify(t, fresh)
 	kept := fresh.fill(0, "kept", 200)
 	gone := fresh.fill(0, "gone", 50)
-	cl := fresh.client(0)
+	cl := fresh.Client(0)
 	for _, k := range gone {
-		must(t, cl, "DELETED", command{verb: "delete", key: k})
+		must(t, cl, "DELETED", rig.Command{Verb: "delete", Key: k})
 	}
-	fresh.mustKai("backup", "create", "--url", url, "--name", "last", "--admin", fresh.nodes[0].admin())
+	fresh.MustKai("backup", "create", "--url", url, "--name", "last", "--admin", fresh.Nodes[0].Admin())
 	fresh.destroy()
 
 	// Nodes that find nobody found nothing as long as nobody says that the others are lost.
 	third := prepare(t, 2, env(16)...)
-	third.configure(2)
-	for _, n := range third.nodes {
-		if err := n.start(); err != nil {
+	third.Configure(2)
+	for _, n := range third.Nodes {
+		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, slow, "nodes say what they wait for", func() error {
-		for _, n := range third.nodes {
-			if !strings.Contains(n.logged(), "kai backup seal --lost") {
-				return fmt.Errorf("node %s does not", n.name)
+	rig.Eventually(t, rig.Slow, "nodes say what they wait for", func() error {
+		for _, n := range third.Nodes {
+			if !strings.Contains(n.Logged(), "kai backup seal --lost") {
+				return fmt.Errorf("node %s does not", n.Name)
 			}
 		}
 		return nil
 	})
-	third.mustKai("backup", "seal", "--lost", "--url", url, "--confirm", "e2e", "--wait", "5s")
-	third.mustBeReady()
+	third.MustKai("backup", "seal", "--lost", "--url", url, "--confirm", "e2e", "--wait", "5s")
+	third.MustBeReady()
 	generation(third, 3)
 	third.checkRecords(count)
 	third.holds(kept)
-	cl = third.client(1)
+	cl = third.Client(1)
 	for _, k := range gone {
-		must(t, cl, "END", command{verb: "get", key: k})
+		must(t, cl, "END", rig.Command{Verb: "get", Key: k})
 	}
 	// A founder that dies while it loads begins again.
-	if out, err := third.kai("backup", "seal", "--url", url, "--admin", third.nodes[0].admin(), "--confirm", "e2e"); err != nil {
+	if out, err := third.Kai("backup", "seal", "--url", url, "--admin", third.Nodes[0].Admin(), "--confirm", "e2e"); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	third.destroy()
 	fourth := prepare(t, 3, env(64)...)
-	fourth.configure(3)
-	for _, n := range fourth.nodes {
-		if err := n.start(); err != nil {
+	fourth.Configure(3)
+	for _, n := range fourth.Nodes {
+		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for k := range 5 {
 		time.Sleep(time.Duration(100+150*k) * time.Millisecond)
-		n := fourth.nodes[k%3]
-		n.kill()
-		if err := n.start(); err != nil {
+		n := fourth.Nodes[k%3]
+		n.Kill()
+		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	fourth.mustBeReady()
+	fourth.MustBeReady()
 	generation(fourth, 4)
 	fourth.checkRecords(count)
 	fourth.holds(kept)
@@ -181,18 +183,18 @@ func TestTwoHalves(t *testing.T) {
 			env := []string{"KAI_PARTITIONS=16", "KAI_BACKUP_URL=file://" + t.TempDir(), "KAI_BACKUP_INTERVAL=0"}
 			halves := []*cluster{prepare(t, 2, env...), prepare(t, 2, env...)}
 			for _, h := range halves {
-				h.configure(2)
-				for _, n := range h.nodes {
-					if err := n.start(); err != nil {
+				h.Configure(2)
+				for _, n := range h.Nodes {
+					if err := n.Start(); err != nil {
 						t.Fatal(err)
 					}
 				}
 			}
 			ready := func(h *cluster) bool {
-				ready, _ := h.nodes[0].readyz()
+				ready, _ := h.Nodes[0].Readyz()
 				return ready
 			}
-			eventually(t, slow, "one half serves", func() error {
+			rig.Eventually(t, rig.Slow, "one half serves", func() error {
 				if ready(halves[0]) || ready(halves[1]) {
 					return nil
 				}
@@ -202,10 +204,10 @@ func TestTwoHalves(t *testing.T) {
 			if ready(loser) {
 				loser = halves[1]
 			}
-			eventually(t, slow, "the other half knows of it", func() error {
-				for _, n := range loser.nodes {
-					if !strings.Contains(n.logged(), "kai backup seal --lost") {
-						return fmt.Errorf("node %s does not", n.name)
+			rig.Eventually(t, rig.Slow, "the other half knows of it", func() error {
+				for _, n := range loser.Nodes {
+					if !strings.Contains(n.Logged(), "kai backup seal --lost") {
+						return fmt.Errorf("node %s does not", n.Name)
 					}
 				}
 				return nil
@@ -214,20 +216,20 @@ func TestTwoHalves(t *testing.T) {
 			if ready(loser) {
 				t.Fatal("both halves serve")
 			}
-			all := append(append([]*node{}, halves[0].nodes...), halves[1].nodes...)
-			seeds := "KAI_DISCOVERY=static:" + all[0].gossip() + "," + all[2].gossip()
-			for _, n := range loser.nodes {
-				n.kill()
-				if err := n.start(seeds); err != nil {
+			all := append(append([]*rig.Node{}, halves[0].Nodes...), halves[1].Nodes...)
+			seeds := "KAI_DISCOVERY=static:" + all[0].Gossip() + "," + all[2].Gossip()
+			for _, n := range loser.Nodes {
+				n.Kill()
+				if err := n.Start(seeds); err != nil {
 					t.Fatal(err)
 				}
 			}
 			ids := map[string]bool{}
 			for _, n := range all {
-				if err := n.awaitReady(slow); err != nil {
+				if err := n.AwaitReady(rig.Slow); err != nil {
 					t.Fatal(err)
 				}
-				st, err := n.status()
+				st, err := n.Status()
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -21,13 +21,14 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"kai/node/internal/test/rig"
 	"kai/node/internal/test/securetest"
 )
 
 // TestNoSecretLeaks uses right and wrong credentials on every port of a protected cluster that logs and traces
 // everything, and then searches all that the nodes show, export and store.
 func TestNoSecretLeaks(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	secrets := map[string]string{}
 	secret := func(name string) string {
 		raw := make([]byte, 32)
@@ -57,23 +58,23 @@ func TestNoSecretLeaks(t *testing.T) {
 		"KAI_TLS_CERT_FILE="+files.CertFile, "KAI_TLS_KEY_FILE="+files.KeyFile,
 		"KAI_ADMIN_TLS_CERT_FILE="+files.CertFile, "KAI_ADMIN_TLS_KEY_FILE="+files.KeyFile,
 		"KAI_ADMIN_TOKEN="+secret("admin token"), "KAI_ADMIN_READ_TOKEN="+secret("read token"))
-	c.configure(2)
-	a, b, stranger := c.nodes[0], c.nodes[1], c.nodes[2]
-	stranger.env = append(stranger.env, "KAI_CLUSTER_SECRET="+secret("wrong cluster secret"))
-	if err := errors.Join(a.start(), b.start(), a.awaitReady(slow), b.awaitReady(slow), stranger.start()); err != nil {
+	c.Configure(2)
+	a, b, stranger := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	stranger.Env = append(stranger.Env, "KAI_CLUSTER_SECRET="+secret("wrong cluster secret"))
+	if err := errors.Join(a.Start(), b.Start(), a.AwaitReady(rig.Slow), b.AwaitReady(rig.Slow), stranger.Start()); err != nil {
 		t.Fatal(err)
 	}
 	shown := map[string]string{}
 
 	// The client port. Without authentication, a password arrives as the value of an ordinary set.
 	for _, login := range []string{"app " + secret("wrong password"), password + " app", "app " + password} {
-		eventually(t, slow, "the client port answers", func() error {
-			conn, err := tls.Dial("tcp", a.client(), &tls.Config{RootCAs: ca.Pool(), ServerName: "kai.internal"})
+		rig.Eventually(t, rig.Slow, "the client port answers", func() error {
+			conn, err := tls.Dial("tcp", a.Client(), &tls.Config{RootCAs: ca.Pool(), ServerName: "kai.internal"})
 			if err != nil {
 				return err
 			}
 			defer conn.Close()
-			_ = conn.SetDeadline(time.Now().Add(slow))
+			_ = conn.SetDeadline(time.Now().Add(rig.Slow))
 			_, _ = fmt.Fprintf(conn, "set auth 0 0 %d\r\n%s\r\nset k 0 0 1\r\nv\r\nstats\r\nstats settings\r\nquit\r\n",
 				len(login), login)
 			var replies strings.Builder
@@ -88,11 +89,11 @@ func TestNoSecretLeaks(t *testing.T) {
 
 	// The peer and gossip ports.
 	impostor := &tls.Config{Certificates: []tls.Certificate{files.TLS}, InsecureSkipVerify: true}
-	if conn, err := tls.Dial("tcp", a.ip+":11212", impostor); err == nil {
+	if conn, err := tls.Dial("tcp", a.IP+":11212", impostor); err == nil {
 		defer conn.Close()
 	}
-	admin := adminClientOf(t, a.ownEnvironment())
-	eventually(t, slow, "the peer and gossip ports have refused someone", func() error {
+	admin := adminClientOf(t, ownEnvironment(a))
+	rig.Eventually(t, rig.Slow, "the peer and gossip ports have refused someone", func() error {
 		_, metrics := fetchAdmin(t, admin, "/metrics")
 		for _, name := range []string{"kai_peer_handshakes_refused_total", "kai_gossip_refused_total"} {
 			if !strings.Contains(metrics, "\n"+name+" ") || strings.Contains(metrics, "\n"+name+" 0\n") {
@@ -103,15 +104,15 @@ func TestNoSecretLeaks(t *testing.T) {
 	})
 
 	// The admin port, also with tokens where they do not belong.
-	wrong := append(a.ownEnvironment(), "KAI_ADMIN_TOKEN="+secret("wrong token"))
+	wrong := append(ownEnvironment(a), "KAI_ADMIN_TOKEN="+secret("wrong token"))
 	shown["a refused command"] = expectExit(t, 4, "does not accept", wrong, "drain --undo")
-	shown["an audited command"] = expectExit(t, 0, "", a.ownEnvironment(), "drain --undo")
+	shown["an audited command"] = expectExit(t, 0, "", ownEnvironment(a), "drain --undo")
 	misplaced := "/api/status?access_token=" + secrets["admin token"]
 	if status, _ := fetchAdmin(t, adminClientOf(t, wrong), misplaced); status != http.StatusUnauthorized {
 		t.Errorf("a token in the query: %d", status)
 	}
 	for _, command := range []string{"config", "config -o json", "status", "trace sampled"} {
-		shown["kai "+command] = expectExit(t, 0, "", a.ownEnvironment(), command)
+		shown["kai "+command] = expectExit(t, 0, "", ownEnvironment(a), command)
 	}
 	for _, path := range []string{
 		"/readyz", "/metrics", "/api/session", "/api/status", "/api/config", "/api/ring", "/api/requests?class=sampled",
@@ -123,13 +124,13 @@ func TestNoSecretLeaks(t *testing.T) {
 			t.Errorf("%s: %d %s", path, status, body)
 		}
 	}
-	_, shown["the stranger's status"] = fetchAdmin(t, adminClientOf(t, stranger.ownEnvironment()), "/api/status")
+	_, shown["the stranger's status"] = fetchAdmin(t, adminClientOf(t, ownEnvironment(stranger)), "/api/status")
 
 	// A broken user file is reported without its contents.
 	if err := os.WriteFile(users, []byte(secret("line without a user")+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "the broken file is reported", func() error {
+	rig.Eventually(t, rig.Slow, "the broken file is reported", func() error {
 		_, status := fetchAdmin(t, admin, "/api/status")
 		if shown["status with a broken file"] = status; !strings.Contains(status, `"error": "KAI_AUTH_FILE`) {
 			return errors.New(status)
@@ -137,12 +138,12 @@ func TestNoSecretLeaks(t *testing.T) {
 		return nil
 	})
 
-	for _, n := range c.nodes {
-		if err := n.stop(); err != nil {
+	for _, n := range c.Nodes {
+		if err := n.Stop(); err != nil {
 			t.Error(err)
 		}
-		shown["the log of node "+n.name] = n.logged()
-		if err := filepath.WalkDir(n.data, func(path string, d fs.DirEntry, err error) error {
+		shown["the log of node "+n.Name] = n.Logged()
+		if err := filepath.WalkDir(n.Data, func(path string, d fs.DirEntry, err error) error {
 			if err == nil && d.Type().IsRegular() {
 				shown[path], err = readStart(path)
 			}
@@ -158,7 +159,7 @@ func TestNoSecretLeaks(t *testing.T) {
 		shown["spans"] += string(encoded) + fmt.Sprint(span.resource)
 	}
 	shown["exported metrics"] = fmt.Sprint(collector.metrics)
-	if log := a.logged(); shown["spans"] == "" || !strings.Contains(log, `"DEBUG"`) || !strings.Contains(log, `"audit"`) {
+	if log := a.Logged(); shown["spans"] == "" || !strings.Contains(log, `"DEBUG"`) || !strings.Contains(log, `"audit"`) {
 		t.Error("there are no spans, debug lines or audit lines to search")
 	}
 	for place, text := range shown {

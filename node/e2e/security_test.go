@@ -21,12 +21,13 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/test/rig"
 	"kai/node/internal/test/securetest"
 )
 
 func keygen(t *testing.T) string {
 	t.Helper()
-	wanted(t)
+	rig.Wanted(t)
 	out, err := exec.Command(os.Getenv("KAI_E2E_BIN"), "keygen").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -36,12 +37,12 @@ func keygen(t *testing.T) string {
 
 // awaitWhole waits until every node sees all others alive and has links to them.
 func (c *cluster) awaitWhole(token string) {
-	c.t.Helper()
-	for _, n := range c.nodes {
-		eventually(c.t, slow, "node "+n.name+" is connected to all others", func() error {
+	c.T.Helper()
+	for _, n := range c.Nodes {
+		rig.Eventually(c.T, rig.Slow, "node "+n.Name+" is connected to all others", func() error {
 			var s console.Status
-			err := n.adminGet("/api/status", token, &s)
-			if err == nil && (!s.Ready || len(s.Links) != len(c.nodes)-1 ||
+			err := n.AdminGet("/api/status", token, &s)
+			if err == nil && (!s.Ready || len(s.Links) != len(c.Nodes)-1 ||
 				slices.ContainsFunc(s.Links, func(l console.Link) bool { return !l.Up }) ||
 				slices.ContainsFunc(s.Nodes, func(o console.Node) bool { return !o.Alive })) {
 				err = fmt.Errorf("reasons %q, links %+v, nodes %+v", s.Reasons, s.Links, s.Nodes)
@@ -53,26 +54,26 @@ func (c *cluster) awaitWhole(token string) {
 
 // serveWhile requires the nodes to serve every request while change runs, and counts the requests in served. It mixes
 // small and large values, which take different connections between nodes.
-func serveWhile(t *testing.T, nodes []*node, served *atomic.Int64, change func()) {
+func serveWhile(t *testing.T, nodes []*rig.Node, served *atomic.Int64, change func()) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	for _, n := range nodes {
 		probes.Go(func() {
-			cl, err := dial(n.client())
+			cl, err := rig.Dial(n.Client())
 			if err != nil {
-				t.Errorf("node %s: %v", n.name, err)
+				t.Errorf("node %s: %v", n.Name, err)
 				return
 			}
-			defer cl.close()
+			defer cl.Close()
 			for i := 0; ctx.Err() == nil; i++ {
-				key := fmt.Sprintf("probe-%s-%d", n.name, i%32)
+				key := fmt.Sprintf("probe-%s-%d", n.Name, i%32)
 				value := strings.Repeat(fmt.Sprintf("%07d,", i), 1+i%8/7*20_000)
-				stored, _ := cl.do(command{verb: "set", key: key, value: value})
-				read, _ := cl.do(command{verb: "get", key: key})
-				if stored.word != "STORED" || read.value != value {
-					t.Errorf("node %s did not serve: set %q, get %q", n.name, stored.word+stored.why, read.word+read.why)
+				stored, _ := cl.Do(rig.Command{Verb: "set", Key: key, Value: value})
+				read, _ := cl.Do(rig.Command{Verb: "get", Key: key})
+				if stored.Word != "STORED" || read.Value != value {
+					t.Errorf("node %s did not serve: set %q, get %q", n.Name, stored.Word+stored.Why, read.Word+read.Why)
 					return
 				}
 				served.Add(2)
@@ -84,13 +85,13 @@ func serveWhile(t *testing.T, nodes []*node, served *atomic.Int64, change func()
 }
 
 // logIn returns a greeting that starts TLS and authenticates as the user app.
-func logIn(ca securetest.CA, password string) greeting {
+func logIn(ca securetest.CA, password string) rig.Greeting {
 	return func(nc net.Conn) (net.Conn, error) {
 		conn := tls.Client(nc, &tls.Config{RootCAs: ca.Pool(), ServerName: "kai"})
-		_ = conn.SetDeadline(time.Now().Add(patience))
-		cl := client{nc: conn, in: bufio.NewReader(conn)}
-		if r, _ := cl.do(command{verb: "set", key: "auth", value: "app " + password}); r.word != "STORED" {
-			return nil, fmt.Errorf("authentication: %s", r.why)
+		_ = conn.SetDeadline(time.Now().Add(rig.Patience))
+		cl := rig.Client{Conn: conn, In: bufio.NewReader(conn)}
+		if r, _ := cl.Do(rig.Command{Verb: "set", Key: "auth", Value: "app " + password}); r.Word != "STORED" {
+			return nil, fmt.Errorf("authentication: %s", r.Why)
 		}
 		return conn, nil
 	}
@@ -99,14 +100,14 @@ func logIn(ca securetest.CA, password string) greeting {
 // TestProtectRunningCluster takes a cluster of the released build to protection on every port and then rotates its
 // secret, by rolling restarts under load. Nodes that are not being restarted serve every request.
 func TestProtectRunningCluster(t *testing.T) {
-	released := older(t, firstRelease)
+	released := rig.Older(t, rig.FirstRelease)
 	c := prepare(t, 3, "KAI_PARTITIONS=64")
-	for _, n := range c.nodes {
-		n.bin = released
+	for _, n := range c.Nodes {
+		n.Bin = released
 	}
 	c.found().awaitWhole("")
-	base := c.nodes[0].env
-	l := c.load(seed(t), c.nodes...)
+	base := c.Nodes[0].Env
+	l := c.load(rig.Seed(t), c.Nodes...)
 	l.advance(t, enough)
 
 	old, next, token, password := keygen(t), keygen(t), keygen(t), keygen(t)
@@ -118,28 +119,28 @@ func TestProtectRunningCluster(t *testing.T) {
 	roll := func(name string, settings ...string) {
 		t.Helper()
 		began, served := time.Now(), new(atomic.Int64)
-		for i, n := range c.nodes {
-			from := l.h.now()
-			serveWhile(t, slices.Concat(c.nodes[:i], c.nodes[i+1:]), served, func() {
-				if err := n.stop(); err != nil {
+		for i, n := range c.Nodes {
+			from := l.History.Now()
+			serveWhile(t, slices.Concat(c.Nodes[:i], c.Nodes[i+1:]), served, func() {
+				if err := n.Stop(); err != nil {
 					t.Fatal(err)
 				}
-				n.bin, n.env = "", slices.Concat(base, settings, []string{"KAI_ADMIN_TOKEN=" + token,
+				n.Bin, n.Env = "", slices.Concat(base, settings, []string{"KAI_ADMIN_TOKEN=" + token,
 					"KAI_TLS_CERT_FILE=" + certificate.CertFile, "KAI_TLS_KEY_FILE=" + certificate.KeyFile,
 					"KAI_AUTH_FILE=" + users})
-				c.mustStart(n)
+				c.MustStart(n)
 				c.awaitWhole(token)
 				l.advance(t, enough)
 			})
-			l.h.fault(from, "node %s restarts for step %s", n.name, name)
+			l.History.Fault(from, "node %s restarts for step %s", n.Name, name)
 		}
 		t.Logf("step %s: %.1f s, %d probes served", name, time.Since(began).Seconds(), served.Load())
 	}
 	const secret = "KAI_CLUSTER_SECRET="
 	roll("accept", secret+old, "KAI_CLUSTER_TLS_MODE=accept", "KAI_TLS_MODE=optional", "KAI_AUTH_MODE=optional")
-	for _, n := range c.nodes {
-		greetings.Store(n.client(), logIn(ca, password))
-		t.Cleanup(func() { greetings.Delete(n.client()) })
+	for _, n := range c.Nodes {
+		rig.Greetings.Store(n.Client(), logIn(ca, password))
+		t.Cleanup(func() { rig.Greetings.Delete(n.Client()) })
 	}
 	roll("send", secret+old, "KAI_CLUSTER_TLS_MODE=send")
 	roll("require", secret+old)
@@ -148,29 +149,29 @@ func TestProtectRunningCluster(t *testing.T) {
 	roll("new", secret+next)
 	l.verify(t, c)
 
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		var status console.Status
 		var settings json.RawMessage
-		err := errors.Join(n.adminGet("/api/status", token, &status), n.adminGet("/api/config", token, &settings))
+		err := errors.Join(n.AdminGet("/api/status", token, &status), n.AdminGet("/api/config", token, &settings))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, port := range status.Security.Ports {
 			if !port.Protected {
-				t.Errorf("node %s: the %s port is not protected", n.name, port.Name)
+				t.Errorf("node %s: the %s port is not protected", n.Name, port.Name)
 			}
 		}
-		if err := n.adminGet("/api/status", "", &status); err == nil {
-			t.Errorf("node %s serves its status without a token", n.name)
+		if err := n.AdminGet("/api/status", "", &status); err == nil {
+			t.Errorf("node %s serves its status without a token", n.Name)
 		}
-		shown := fmt.Sprintf("%s %s %+v", n.logged(), settings, status)
+		shown := fmt.Sprintf("%s %s %+v", n.Logged(), settings, status)
 		for _, hidden := range []string{old, next, token, password} {
 			if strings.Contains(shown, hidden[:16]) {
-				t.Errorf("node %s shows a secret", n.name)
+				t.Errorf("node %s shows a secret", n.Name)
 			}
 		}
 		if strings.Contains(shown, "refused gossip") || strings.Contains(shown, `"WARN","msg":"peer refused"`) {
-			t.Errorf("node %s refused another during a step", n.name)
+			t.Errorf("node %s refused another during a step", n.Name)
 		}
 	}
 }
@@ -179,55 +180,55 @@ func TestProtectRunningCluster(t *testing.T) {
 func TestNodesWithoutTheSecretStayOut(t *testing.T) {
 	c := start(t, 3, "KAI_PARTITIONS=64", "KAI_CLUSTER_SECRET="+keygen(t))
 	c.awaitWhole("")
-	member := c.nodes[2]
+	member := c.Nodes[2]
 	for _, wrong := range []struct{ secret, link string }{
 		{keygen(t), "a KAI_CLUSTER_SECRET that this node does not have"}, {"", "has no KAI_CLUSTER_SECRET"},
 	} {
-		member.kill()
-		empty := c.add()
-		for _, n := range []*node{member, empty} {
-			before := len(n.logged())
-			if err := n.start("KAI_CLUSTER_SECRET="+wrong.secret, "KAI_BOOTSTRAP_EXPECT=1",
-				"KAI_DISCOVERY=static:"+c.nodes[0].gossip()); err != nil {
+		member.Kill()
+		empty := c.Add()
+		for _, n := range []*rig.Node{member, empty} {
+			before := len(n.Logged())
+			if err := n.Start("KAI_CLUSTER_SECRET="+wrong.secret, "KAI_BOOTSTRAP_EXPECT=1",
+				"KAI_DISCOVERY=static:"+c.Nodes[0].Gossip()); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, slow, "node "+n.name+" names the secret as its problem", func() error {
-				ready, why := n.readyz()
-				if ready || !strings.Contains(why, "KAI_CLUSTER_SECRET") || !strings.Contains(n.logged()[before:], `"ERROR"`) {
+			rig.Eventually(t, rig.Slow, "node "+n.Name+" names the secret as its problem", func() error {
+				ready, why := n.Readyz()
+				if ready || !strings.Contains(why, "KAI_CLUSTER_SECRET") || !strings.Contains(n.Logged()[before:], `"ERROR"`) {
 					return fmt.Errorf("ready %t: %s", ready, why)
 				}
 				return nil
 			})
 		}
-		eventually(t, slow, "the other nodes say why the link is down", func() error {
+		rig.Eventually(t, rig.Slow, "the other nodes say why the link is down", func() error {
 			var s console.Status
-			err := c.nodes[0].adminGet("/api/status", "", &s)
+			err := c.Nodes[0].AdminGet("/api/status", "", &s)
 			if !slices.ContainsFunc(s.Links, func(l console.Link) bool { return strings.Contains(l.Detail, wrong.link) }) ||
 				len(s.Nodes) != 3 {
 				return fmt.Errorf("%d nodes, links %+v, %v", len(s.Nodes), s.Links, err)
 			}
 			return nil
 		})
-		if refused, err := c.nodes[0].metric("kai_gossip_refused_total"); refused == 0 {
+		if refused, err := c.Nodes[0].Metric("kai_gossip_refused_total"); refused == 0 {
 			t.Errorf("no refused gossip was counted: %v", err)
 		}
-		empty.kill()
-		c.nodes = c.nodes[:3]
+		empty.Kill()
+		c.Nodes = c.Nodes[:3]
 	}
-	member.kill()
-	c.mustStart(member)
+	member.Kill()
+	c.MustStart(member)
 	c.awaitWhole("")
-	c.mustServe()
+	c.MustServe()
 }
 
 // TestDoctorFindsAMistypedSecret covers the first step of turning protection on, in which no link uses the secret.
 func TestDoctorFindsAMistypedSecret(t *testing.T) {
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_CLUSTER_TLS_MODE=accept", "KAI_CLUSTER_SECRET="+keygen(t))
-	odd := c.nodes[2]
-	odd.env = append(slices.Clone(odd.env), "KAI_CLUSTER_SECRET="+keygen(t))
+	odd := c.Nodes[2]
+	odd.Env = append(slices.Clone(odd.Env), "KAI_CLUSTER_SECRET="+keygen(t))
 	c.found().awaitWhole("")
-	eventually(t, slow, "kai doctor names the node", func() error {
-		f := findingOf(c.awaitDoctor(c.nodes[0], 0, console.Healthy, "settings_differ"), "settings_differ")
+	rig.Eventually(t, rig.Slow, "kai doctor names the node", func() error {
+		f := rig.FindingOf(c.awaitDoctor(c.Nodes[0], 0, console.Healthy, "settings_differ"), "settings_differ")
 		if f.Summary != "KAI_CLUSTER_SECRET differs between nodes" || len(f.Nodes) != 1 || len(f.Details) != 2 {
 			return fmt.Errorf("%+v", f)
 		}
@@ -241,18 +242,18 @@ func TestOwnAuthority(t *testing.T) {
 	c := prepare(t, 2, "KAI_PARTITIONS=64", "KAI_QUORUM=2:2:2", "KAI_GOSSIP_KEY="+keygen(t), "KAI_DRAIN_TIMEOUT=0s",
 		"KAI_CLUSTER_TLS_CA_FILE="+ca.CertFile, "KAI_CLUSTER_TLS_NAME=kai.internal")
 	var files securetest.Certificate
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		files = ca.Issue(t, "kai.internal")
-		n.env = append(slices.Clone(n.env),
+		n.Env = append(slices.Clone(n.Env),
 			"KAI_CLUSTER_TLS_CERT_FILE="+files.CertFile, "KAI_CLUSTER_TLS_KEY_FILE="+files.KeyFile)
 	}
-	c.found().mustServe()
-	a, b := c.nodes[0], c.nodes[1]
+	c.found().MustServe()
+	a, b := c.Nodes[0], c.Nodes[1]
 
 	// A node does not load a certificate that has expired, so this one has to expire in use.
 	var expires time.Time
-	eventually(t, slow, "the short-lived certificate is in use", func() error {
-		if strings.Contains(b.logged(), "reloaded a file") {
+	rig.Eventually(t, rig.Slow, "the short-lived certificate is in use", func() error {
+		if strings.Contains(b.Logged(), "reloaded a file") {
 			return nil
 		}
 		if time.Now().After(expires) {
@@ -262,22 +263,22 @@ func TestOwnAuthority(t *testing.T) {
 		return errors.New("not reloaded")
 	})
 	time.Sleep(time.Until(expires))
-	a.kill() // established links outlast their certificates
-	if err := a.start(); err != nil {
+	a.Kill() // established links outlast their certificates
+	if err := a.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "the expired certificate is refused", func() error {
+	rig.Eventually(t, rig.Slow, "the expired certificate is refused", func() error {
 		var s console.Status
-		err := a.adminGet("/api/status", "", &s)
+		err := a.AdminGet("/api/status", "", &s)
 		if len(s.Links) != 1 || !strings.Contains(s.Links[0].Detail, "certificate expired at") {
 			return fmt.Errorf("links %+v, %v", s.Links, err)
 		}
-		if refused, err := a.metric("kai_peer_handshakes_refused_total"); refused == 0 {
+		if refused, err := a.Metric("kai_peer_handshakes_refused_total"); refused == 0 {
 			return fmt.Errorf("no refused handshake was counted: %v", err)
 		}
 		return nil
 	})
 	ca.Issue(t, "kai.internal").CopyTo(t, files)
 	c.awaitWhole("")
-	c.mustServe()
+	c.MustServe()
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kai/node/internal/test/cgroup"
+	"kai/node/internal/test/rig"
 )
 
 const (
@@ -24,73 +25,73 @@ const (
 // TestSickNode checks that clients of two healthy nodes see no error, and that every mutation is applied exactly once,
 // whatever happens to the third node. Each fault meets a new cluster, in which that node still coordinates its share.
 func TestSickNode(t *testing.T) {
-	wanted(t)
+	rig.Wanted(t)
 	for _, f := range []struct {
 		name  string
-		begin func(*testing.T, *node) (end func() error)
+		begin func(*testing.T, *rig.Node) (end func() error)
 	}{
 		{"stutter", stutter},
 		{"starved", starve},
-		{"paused", func(_ *testing.T, n *node) func() error {
-			n.pause()
+		{"paused", func(_ *testing.T, n *rig.Node) func() error {
+			n.Pause()
 			return func() error {
-				n.resume()
+				n.Resume()
 				return nil
 			}
 		}},
-		{"frozen disk", func(t *testing.T, n *node) func() error {
+		{"frozen disk", func(t *testing.T, n *rig.Node) func() error {
 			restore := tamperSyncs(t, n, fmt.Sprint("delay_enter=", (sickFor+time.Second/2).Microseconds()))
 			return func() error {
 				restore()
 				return nil
 			}
 		}},
-		{"killed", func(_ *testing.T, n *node) func() error {
-			n.kill()
-			return func() error { return n.start() }
+		{"killed", func(_ *testing.T, n *rig.Node) func() error {
+			n.Kill()
+			return func() error { return n.Start() }
 		}},
 	} {
 		t.Run(f.name, func(t *testing.T) {
 			c := start(t, 3)
-			c.staysExact(func() func() error { return f.begin(t, c.nodes[2]) })
+			c.staysExact(func() func() error { return f.begin(t, c.Nodes[2]) })
 		})
 	}
 	t.Run("outgoing loss", func(t *testing.T) {
-		oneWayLoss(t, func(w *network, sick, other *node) error { return w.drop(other, sick) })
+		oneWayLoss(t, func(w *rig.Network, sick, other *rig.Node) error { return w.Drop(other, sick) })
 	})
 	t.Run("incoming loss", func(t *testing.T) {
-		oneWayLoss(t, func(w *network, sick, other *node) error { return w.drop(sick, other) })
+		oneWayLoss(t, func(w *rig.Network, sick, other *rig.Node) error { return w.Drop(sick, other) })
 	})
 }
 
 // staysExact runs clients on the first two nodes before, during and after a fault, and verifies their results.
 func (c *cluster) staysExact(begin func() (end func() error)) {
 	c.awaitLinks()
-	c.mustServe()
+	c.MustServe()
 	l := c.startExactLoad(0, 1)
 	l.run(time.Second / 2)
 	end := begin()
 	l.run(sickFor)
 	if err := end(); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	l.run(recoveryFor)
 	l.stop()
-	if !c.t.Failed() { // after an error, the expected values are unknown
-		l.verify(c.client(0))
-		l.verify(c.client(1))
+	if !c.T.Failed() { // after an error, the expected values are unknown
+		l.verify(c.Client(0))
+		l.verify(c.Client(1))
 	}
 }
 
 // stutter stops the node for 200 ms of every 500.
-func stutter(t *testing.T, n *node) (end func() error) {
+func stutter(t *testing.T, n *rig.Node) (end func() error) {
 	done := make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() {
 		for {
-			n.pause()
+			n.Pause()
 			time.Sleep(200 * time.Millisecond)
-			n.resume()
+			n.Resume()
 			select {
 			case <-done:
 				return
@@ -108,9 +109,9 @@ func stutter(t *testing.T, n *node) (end func() error) {
 }
 
 // starve limits the node to 2% of a core.
-func starve(t *testing.T, n *node) (end func() error) {
-	needsRoot(t, "make a cgroup")
-	pid, _ := n.running()
+func starve(t *testing.T, n *rig.Node) (end func() error) {
+	rig.NeedsRoot(t, "make a cgroup")
+	pid, _ := n.Running()
 	group, err := cgroup.LimitCPU(fmt.Sprint("kai-e2e-", pid), 2)
 	if err != nil {
 		t.Skipf("SKIPPED: this machine cannot limit processor time with a cgroup: %v", err)
@@ -123,21 +124,21 @@ func starve(t *testing.T, n *node) (end func() error) {
 }
 
 // oneWayLoss has drop cut one direction between the third node and each of the others.
-func oneWayLoss(t *testing.T, drop func(w *network, sick, other *node) error) {
-	needsRoot(t, "make network namespaces")
-	needsTool(t, "ip", "iproute2")
-	needsTool(t, "nsenter", "util-linux")
-	if os.Getenv(insideNamespace) == "" {
-		inNamespace(t)
+func oneWayLoss(t *testing.T, drop func(w *rig.Network, sick, other *rig.Node) error) {
+	rig.NeedsRoot(t, "make network namespaces")
+	rig.NeedsTool(t, "ip", "iproute2")
+	rig.NeedsTool(t, "nsenter", "util-linux")
+	if os.Getenv(rig.InsideNamespace) == "" {
+		rig.InNamespace(t)
 		return
 	}
 	c := prepare(t, 3)
-	w := wire(t, c)
+	w := rig.Wire(t, c.Cluster)
 	c.found().staysExact(func() func() error {
-		if err := errors.Join(drop(w, c.nodes[2], c.nodes[0]), drop(w, c.nodes[2], c.nodes[1])); err != nil {
+		if err := errors.Join(drop(w, c.Nodes[2], c.Nodes[0]), drop(w, c.Nodes[2], c.Nodes[1])); err != nil {
 			t.Fatal(err)
 		}
-		return func() error { return w.heal(c) }
+		return func() error { return w.Heal(c.Cluster) }
 	})
 }
 
@@ -146,25 +147,26 @@ func oneWayLoss(t *testing.T, drop func(w *network, sick, other *node) error) {
 func TestWritesFailFastWithoutQuorum(t *testing.T) {
 	c := start(t, 3)
 	keys := c.fill(0, "before", 30)
-	c.nodes[1].kill()
-	c.nodes[2].kill()
-	cl := c.client(0)
-	failsFast := func(q command) error {
-		if r, _ := cl.do(q); r.fate != notApplied || !strings.Contains(r.why, "quorum is down") {
-			return fmt.Errorf("%s %s: %s%s", q.verb, q.key, r.word, r.why)
+	c.Nodes[1].Kill()
+	c.Nodes[2].Kill()
+	cl := c.Client(0)
+	failsFast := func(q rig.Command) error {
+		if r, _ := cl.Do(q); r.Fate != rig.NotApplied || !strings.Contains(r.Why, "quorum is down") {
+			return fmt.Errorf("%s %s: %s%s", q.Verb, q.Key, r.Word, r.Why)
 		}
 		return nil
 	}
 	c.awaitLinks()
-	eventually(t, slow, "the node reports that the quorum is down", func() error {
-		return failsFast(command{verb: "set", key: "probe", value: "1"})
+	rig.Eventually(t, rig.Slow, "the node reports that the quorum is down", func() error {
+		return failsFast(rig.Command{Verb: "set", Key: "probe", Value: "1"})
 	})
 	verbs := []string{"set", "replace", "append", "cas", "incr", "delete"}
 	for i, key := range keys {
-		if err := failsFast(command{verb: verbs[i%len(verbs)], key: key, value: "x", token: 1, delta: 1}); err != nil {
+		if err := failsFast(rig.Command{Verb: verbs[i%len(verbs)], Key: key, Value: "x", Token: 1,
+			Delta: 1}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.again()
+	c.Again()
 	c.holds(keys)
 }

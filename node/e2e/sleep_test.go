@@ -9,58 +9,16 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"kai/node/internal/test/rig"
 )
 
 const idleStopLine = `"msg":"stopping because no client has sent a command"`
-
-// passSocket makes n's starts receive a socket as from systemd.
-func (n *node) passSocket(t *testing.T, socket interface {
-	io.Closer
-	File() (*os.File, error)
-}) {
-	t.Helper()
-	file, err := socket.File()
-	if err = errors.Join(err, socket.Close()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = file.Close() })
-	n.files, n.wrap = []*os.File{file}, []string{"sh", "-c", `LISTEN_PID=$$ exec "$@"`, "sh"}
-	n.env = append(n.env, "LISTEN_FDS=1", "KAI_LISTEN=192.0.2.1:1") // an address that it could not bind
-}
-
-// awaitExit waits until the node exits by itself, or ctx ends.
-func (n *node) awaitExit(ctx context.Context) error {
-	for _, running := n.running(); running && ctx.Err() == nil; _, running = n.running() {
-		time.Sleep(5 * time.Millisecond)
-	}
-	return n.stop()
-}
-
-// activate starts n on an empty disk whenever a connection waits and n does not run, until ctx ends.
-func (n *node) activate(ctx context.Context, exits *atomic.Int32) error {
-	socket := []unix.PollFd{{Fd: int32(n.files[0].Fd()), Events: unix.POLLIN}}
-	for ctx.Err() == nil {
-		if waiting, _ := unix.Poll(socket, 100); waiting <= 0 { // an error is an interruption
-			continue
-		}
-		if err := errors.Join(os.RemoveAll(n.data), n.start()); err != nil {
-			return err
-		}
-		if err := n.awaitExit(ctx); err != nil {
-			return fmt.Errorf("the node has not exited with 0: %w", err)
-		}
-		exits.Add(1)
-	}
-	return nil
-}
 
 // visit checks every acknowledged write, and makes two more: it stores the next key, and deletes every third one.
 // values has the value of each key so far, or "" if it was deleted.
@@ -83,7 +41,7 @@ func visit(conn net.Conn, values []string) ([]string, error) {
 		want.WriteString("DELETED\r\n")
 	}
 	_, err := io.WriteString(conn, request.String())
-	if err = errors.Join(err, conn.SetDeadline(time.Now().Add(2*slow))); err != nil {
+	if err = errors.Join(err, conn.SetDeadline(time.Now().Add(2*rig.Slow))); err != nil {
 		return nil, err
 	}
 	got := make([]byte, want.Len())
@@ -98,17 +56,17 @@ func visit(conn net.Conn, values []string) ([]string, error) {
 func TestSleepAndWake(t *testing.T) {
 	const cycles = 50
 	c := prepare(t, 1, "KAI_IDLE_STOP=1s", "KAI_HIBERNATE=true", "KAI_BACKUP_CONTINUOUS=5s", "KAI_PARTITIONS=16")
-	n, random := c.nodes[0], rand.New(rand.NewPCG(seed(t), 0))
-	n.env = append(n.env, "KAI_BACKUP_URL=file://"+t.TempDir())
-	listener, err := net.Listen("tcp", n.client())
+	n, random := c.Nodes[0], rand.New(rand.NewPCG(rig.Seed(t), 0))
+	n.Env = append(n.Env, "KAI_BACKUP_URL=file://"+t.TempDir())
+	listener, err := net.Listen("tcp", n.Client())
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.passSocket(t, listener.(*net.TCPListener))
+	n.PassSocket(t, listener.(*net.TCPListener))
 	var exits atomic.Int32
 	ctx, cancel := context.WithCancel(t.Context())
 	supervised := make(chan error, 1)
-	go func() { supervised <- n.activate(ctx, &exits) }()
+	go func() { supervised <- n.Activate(ctx, &exits) }()
 	defer func() {
 		cancel()
 		if err := <-supervised; err != nil {
@@ -123,11 +81,11 @@ func TestSleepAndWake(t *testing.T) {
 			t.Fatalf("the node has stopped only %d times", exits.Load())
 		}
 		stopping := c.countLogged(idleStopLine) > int(exits.Load())
-		conn, err := net.Dial("tcp", n.client())
+		conn, err := net.Dial("tcp", n.Client())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, running := n.running(); stopping && running {
+		if _, running := n.Running(); stopping && running {
 			duringStop++
 		}
 		if values, err = visit(conn, values); err != nil {
@@ -148,20 +106,20 @@ func TestSleepAndWake(t *testing.T) {
 
 func TestUnusablePassedSocket(t *testing.T) {
 	for setting, fix := range map[string]string{"LISTEN_FDS=1": "Accept=no", "LISTEN_FDS=2": "exactly one"} {
-		n := prepare(t, 1).nodes[0]
-		datagrams, err := net.ListenPacket("udp", n.client())
+		n := prepare(t, 1).Nodes[0]
+		datagrams, err := net.ListenPacket("udp", n.Client())
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.passSocket(t, datagrams.(*net.UDPConn))
-		if err := n.start(setting); err != nil {
+		n.PassSocket(t, datagrams.(*net.UDPConn))
+		if err := n.Start(setting); err != nil {
 			t.Fatal(err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), slow)
-		err = n.awaitExit(ctx)
+		ctx, cancel := context.WithTimeout(t.Context(), rig.Slow)
+		err = n.AwaitExit(ctx)
 		cancel()
-		if fmt.Sprint(err) != "exit status 2" || !strings.Contains(n.logged(), fix) {
-			t.Errorf("%s: got %v and the log:\n%s", setting, err, n.logged())
+		if fmt.Sprint(err) != "exit status 2" || !strings.Contains(n.Logged(), fix) {
+			t.Errorf("%s: got %v and the log:\n%s", setting, err, n.Logged())
 		}
 	}
 }

@@ -9,18 +9,20 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestTools holds Kai to Debian's libmemcached tools: what they do with memcached works with Kai.
 func TestTools(t *testing.T) {
 	c := start(t, 1, "KAI_FLUSH_ALL=true", "KAI_EXPIRATION=true")
-	host, port, err := net.SplitHostPort(c.nodes[0].client())
+	host, port, err := net.SplitHostPort(c.Nodes[0].Client())
 	if err != nil {
 		t.Fatal(err)
 	}
-	servers := "--servers=" + c.nodes[0].client()
+	servers := "--servers=" + c.Nodes[0].Client()
 	t.Run("memccapable", func(t *testing.T) {
-		memccapable := needsTool(t, "memccapable", "libmemcached-tools")
+		memccapable := rig.NeedsTool(t, "memccapable", "libmemcached-tools")
 		for _, protocol := range []string{"-a", "-b"} {
 			out, err := exec.Command(memccapable, "-h", host, "-p", port, protocol).CombinedOutput()
 			if err != nil || !strings.Contains(string(out), "All tests passed") {
@@ -29,7 +31,7 @@ func TestTools(t *testing.T) {
 		}
 	})
 	t.Run("memccp, memccat", func(t *testing.T) {
-		memccp, memccat := needsTool(t, "memccp", "libmemcached-tools"), needsTool(t, "memccat", "libmemcached-tools")
+		memccp, memccat := rig.NeedsTool(t, "memccp", "libmemcached-tools"), rig.NeedsTool(t, "memccat", "libmemcached-tools")
 		dir := t.TempDir()
 		for name, data := range map[string]string{"empty": "", "text": "two\r\nlines\r\n", "binary": "\x00\xff\r\nEND\r\n", "large": strings.Repeat("0123456789abcdef", 60<<10)} {
 			path, back := filepath.Join(dir, name), filepath.Join(dir, "back")
@@ -51,7 +53,7 @@ func TestTools(t *testing.T) {
 		}
 	})
 	t.Run("memcstat", func(t *testing.T) {
-		out, err := exec.Command(needsTool(t, "memcstat", "libmemcached-tools"), servers).CombinedOutput()
+		out, err := exec.Command(rig.NeedsTool(t, "memcstat", "libmemcached-tools"), servers).CombinedOutput()
 		if err != nil {
 			t.Fatalf("memcstat: %v\n%s", err, out)
 		}

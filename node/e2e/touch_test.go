@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
 
 const touchesEnabled = "store_touches_enabled"
@@ -20,8 +22,8 @@ type sessions struct {
 }
 
 func (c *cluster) storeSessions() *sessions {
-	c.t.Helper()
-	s, cl := &sessions{values: map[string]string{}}, c.client(0)
+	c.T.Helper()
+	s, cl := &sessions{values: map[string]string{}}, c.Client(0)
 	for _, size := range []int{4 << 10, 100_000, 1_000_000} {
 		var value strings.Builder
 		for value.Len() < size {
@@ -29,23 +31,23 @@ func (c *cluster) storeSessions() *sessions {
 		}
 		key := fmt.Sprint("session", size)
 		s.values[key] = value.String()
-		must(c.t, cl, "STORED", command{verb: "set", key: key, value: s.values[key]})
+		must(c.T, cl, "STORED", rig.Command{Verb: "set", Key: key, Value: s.values[key]})
 	}
 	return s
 }
 
 // ask sends a request that may be repeated, until its reply is a line with the prefix. It returns the rest.
 func (s *sessions) ask(c *cluster, request, prefix string) (rest string) {
-	c.t.Helper()
-	cl := c.client(0)
-	eventually(c.t, slow, request, func() error {
-		if err := cl.nc.SetDeadline(time.Now().Add(patience)); err != nil {
+	c.T.Helper()
+	cl := c.Client(0)
+	rig.Eventually(c.T, rig.Slow, request, func() error {
+		if err := cl.Conn.SetDeadline(time.Now().Add(rig.Patience)); err != nil {
 			return err
 		}
-		if _, err := fmt.Fprintf(cl.nc, "%s\r\n", request); err != nil {
+		if _, err := fmt.Fprintf(cl.Conn, "%s\r\n", request); err != nil {
 			return err
 		}
-		line, err := cl.line()
+		line, err := cl.Line()
 		var ok bool
 		if rest, ok = strings.CutPrefix(line, prefix); !ok {
 			return errors.Join(err, errors.New(line))
@@ -57,7 +59,7 @@ func (s *sessions) ask(c *cluster, request, prefix string) (rest string) {
 
 // touch extends the sessions by an hour.
 func (s *sessions) touch(c *cluster) {
-	c.t.Helper()
+	c.T.Helper()
 	s.hours++
 	for key := range s.values {
 		s.ask(c, fmt.Sprint("touch ", key, " ", s.hours*3600), "TOUCHED")
@@ -66,12 +68,12 @@ func (s *sessions) touch(c *cluster) {
 
 // check expects the values, and the expiry of the last touch.
 func (s *sessions) check(c *cluster) {
-	c.t.Helper()
+	c.T.Helper()
 	for key, value := range s.values {
-		mustGet(c.t, c.client(0), key, value)
+		mustGet(c.T, c.Client(0), key, value)
 		left, err := time.ParseDuration(s.ask(c, "mg "+key+" t", "HD t") + "s")
 		if want := time.Duration(s.hours) * time.Hour; err != nil || left.Round(time.Hour) != want {
-			c.t.Fatalf("%s expires in %v, want %v: %v", key, left, want, err)
+			c.T.Fatalf("%s expires in %v, want %v: %v", key, left, want, err)
 		}
 	}
 }
@@ -85,7 +87,7 @@ func TestBackupOfTouchedValues(t *testing.T) {
 	restores := func(s *sessions, from ...string) {
 		t.Helper()
 		other := start(t, 1, "KAI_PARTITIONS=4", "KAI_EXPIRATION=true", "KAI_BACKUP_URL=")
-		other.mustKai(append([]string{"backup", "restore", "--admin", other.nodes[0].admin()}, from...)...)
+		other.MustKai(append([]string{"backup", "restore", "--admin", other.Nodes[0].Admin()}, from...)...)
 		s.check(other)
 		other.destroy()
 	}
@@ -95,7 +97,7 @@ func TestBackupOfTouchedValues(t *testing.T) {
 		s.touch(c)
 		c.killAndStart()
 		s.check(c)
-		c.mustKai("backup", "create", "--admin", c.nodes[0].admin())
+		c.MustKai("backup", "create", "--admin", c.Nodes[0].Admin())
 		restores(s, "latest")
 	}
 	if c.countLogged(touchesEnabled) < 2 {
@@ -103,7 +105,7 @@ func TestBackupOfTouchedValues(t *testing.T) {
 	}
 
 	s.touch(c)
-	c.awaitRecoveryPoint(c.nodes[0], time.Now())
+	c.awaitRecoveryPoint(c.Nodes[0], time.Now())
 	restores(s, "--time", "latest")
 
 	c.withLargeBallast()
@@ -120,62 +122,62 @@ func TestBackupOfTouchedValues(t *testing.T) {
 	s.touch(c)
 	c.hibernate(3)
 	c.destroy()
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	c.mustBeGeneration(3)
 	s.check(c)
 }
 
 // killAndStart has all nodes replay their logs into their tables, where a touched record is a shared pointer.
 func (c *cluster) killAndStart() {
-	c.t.Helper()
-	for _, n := range c.nodes {
-		n.kill()
+	c.T.Helper()
+	for _, n := range c.Nodes {
+		n.Kill()
 	}
-	c.mustStart(c.nodes...)
-	c.mustServe()
+	c.MustStart(c.Nodes...)
+	c.MustServe()
 	c.awaitVersion(latestVersion, 0)
 }
 
 // Touches leave a held cluster free to go back. Without the hold, release 0.3.0 refuses the directory and keeps it.
 func TestTouchesAcrossUpgrade(t *testing.T) {
-	released := older(t, thirdRelease)
+	released := rig.Older(t, rig.ThirdRelease)
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_EXPIRATION=true", "KAI_DRAIN_TIMEOUT=0s")
-	for _, n := range c.nodes {
-		n.use("", thirdRelease)
+	for _, n := range c.Nodes {
+		n.Use("", rig.ThirdRelease)
 	}
 	c.found()
 	c.awaitVersion(3, 3)
 	s := c.storeSessions()
 	s.touch(c)
 	s.touch(c)
-	c.restartAll(func(n *node) { n.use(released, thirdRelease) })
+	c.restartAll(func(n *rig.Node) { n.Use(released, rig.ThirdRelease) })
 	s.check(c)
 
-	c.restartAll(func(n *node) { n.bin = "" })
+	c.restartAll(func(n *rig.Node) { n.Bin = "" })
 	c.awaitVersion(latestVersion, 0)
-	first := c.nodes[0]
-	eventually(t, slow, "the first node takes a touch", func() error {
-		if s.touch(c); !strings.Contains(first.logged(), touchesEnabled) {
+	first := c.Nodes[0]
+	rig.Eventually(t, rig.Slow, "the first node takes a touch", func() error {
+		if s.touch(c); !strings.Contains(first.Logged(), touchesEnabled) {
 			return errors.New("not logged")
 		}
 		return nil
 	})
-	first.kill()
-	first.bin = released
-	if err := first.start(); err != nil {
+	first.Kill()
+	first.Bin = released
+	if err := first.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "release 0.3.0 exits", func() error {
-		if _, running := first.running(); running {
+	rig.Eventually(t, rig.Slow, "release 0.3.0 exits", func() error {
+		if _, running := first.Running(); running {
 			return errors.New("it runs")
 		}
 		return nil
 	})
-	if said := first.tail(1); !strings.Contains(said, "the table has format 4") {
+	if said := first.Tail(1); !strings.Contains(said, "the table has format 4") {
 		t.Errorf("release 0.3.0 does not refuse as documented: %s", said)
 	}
-	first.kill()
-	first.bin = ""
+	first.Kill()
+	first.Bin = ""
 	c.killAndStart()
 	s.check(c)
 }

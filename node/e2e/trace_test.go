@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/test/rig"
 )
 
 // TestSlowReplicaIsFound: a replica that hangs for moments under load is named by kai trace slow, and by the metric that the Quorum dashboard shows first.
@@ -16,27 +17,27 @@ func TestSlowReplicaIsFound(t *testing.T) {
 	// Long enough that a busy disk takes no part in it.
 	const request, hang = 200 * time.Millisecond, 400 * time.Millisecond
 	c := start(t, 3, "KAI_PARTITIONS=64", fmt.Sprint("KAI_TRACE_SLOW=", request))
-	a, b := c.nodes[0], c.nodes[1]
-	own, err := b.status()
+	a, b := c.Nodes[0], c.Nodes[1]
+	own, err := b.Status()
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Beside two healthy replicas, hedges and takeovers would hide the hang, and no request would be slow.
-	c.nodes[2].kill()
+	c.Nodes[2].Kill()
 	c.awaitLinks()
-	c.mustServe()
-	before, err := a.labelled("kai_peer_hedged_total")
+	c.MustServe()
+	before, err := a.Labelled("kai_peer_hedged_total")
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, cl := c.load(seed(t), a), c.client(0)
+	l, cl := c.load(rig.Seed(t), a), c.Client(0)
 	l.advance(t, enough)
-	b.pause()
-	time.AfterFunc(hang, b.resume)
-	must(t, cl, "END", command{verb: "get", key: "absent"})
+	b.Pause()
+	time.AfterFunc(hang, b.Resume)
+	must(t, cl, "END", rig.Command{Verb: "get", Key: "absent"})
 	l.advance(t, enough)
 	var all []console.Request
-	out := c.mustKai("trace", "slow", "-n", "100", "-o", "json", "--admin", a.admin())
+	out := c.MustKai("trace", "slow", "-n", "100", "-o", "json", "--admin", a.Admin())
 	if err := json.Unmarshal([]byte(out), &all); err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +57,7 @@ func TestSlowReplicaIsFound(t *testing.T) {
 	if most != own.NodeID {
 		t.Errorf("%d requests were slow; they waited for %v, and it was %s", len(all), waited, own.NodeID)
 	}
-	hedged, err := a.labelled("kai_peer_hedged_total")
+	hedged, err := a.Labelled("kai_peer_hedged_total")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,6 +71,6 @@ func TestSlowReplicaIsFound(t *testing.T) {
 		t.Errorf("no read was hedged for %s", own.NodeID)
 	}
 	t.Logf("%d requests were slow, and waited for %v; reads were hedged for %v", len(all), waited, hedged)
-	c.again()
+	c.Again()
 	l.verify(t, c)
 }

@@ -5,54 +5,56 @@ package e2e
 import (
 	"fmt"
 	"testing"
+
+	"kai/node/internal/test/rig"
 )
 
 // TestUpgradeKeepsBucket checks that this build uses an encrypted bucket of the released build without any option.
-func TestUpgradeKeepsBucket(t *testing.T) { upgradeBucket(t, releasedBuild) }
+func TestUpgradeKeepsBucket(t *testing.T) { upgradeBucket(t, rig.ReleasedBuild) }
 
-func TestUpgradeKeepsBucketOfFourthRelease(t *testing.T) { upgradeBucket(t, fourthRelease) }
+func TestUpgradeKeepsBucketOfFourthRelease(t *testing.T) { upgradeBucket(t, rig.FourthRelease) }
 
-func TestUpgradeKeepsBucketOfThirdRelease(t *testing.T) { upgradeBucket(t, thirdRelease) }
+func TestUpgradeKeepsBucketOfThirdRelease(t *testing.T) { upgradeBucket(t, rig.ThirdRelease) }
 
-func TestUpgradeKeepsBucketOfSecondRelease(t *testing.T) { upgradeBucket(t, secondRelease) }
+func TestUpgradeKeepsBucketOfSecondRelease(t *testing.T) { upgradeBucket(t, rig.SecondRelease) }
 
-func TestUpgradeKeepsBucketOfFirstRelease(t *testing.T) { upgradeBucket(t, firstRelease) }
+func TestUpgradeKeepsBucketOfFirstRelease(t *testing.T) { upgradeBucket(t, rig.FirstRelease) }
 
-func TestUpgradeKeepsBucketOfEarlyBuild(t *testing.T) { upgradeBucket(t, earlyBuild) }
+func TestUpgradeKeepsBucketOfEarlyBuild(t *testing.T) { upgradeBucket(t, rig.EarlyBuild) }
 
 // upgradeBucket seals a cluster of an earlier build under load, bootstraps one of this build from the bucket, and
 // takes a snapshot that the next generation starts from. One history is checked across all three.
 func upgradeBucket(t *testing.T, commit string) {
-	earlier := older(t, commit)
+	earlier := rig.Older(t, commit)
 	bucket := encryptedBucket(t)
 	env := append([]string{"KAI_PARTITIONS=16", "KAI_BACKUP_INTERVAL=0s"}, bucket...)
 	c := prepare(t, 3, env...)
-	for _, n := range c.nodes {
-		n.bin = earlier
+	for _, n := range c.Nodes {
+		n.Bin = earlier
 	}
 	c.found()
 	keys := c.fill(0, "before", 200)
-	l := c.load(seed(t), c.nodes...)
-	commandOf(t, earlier, bucket, "backup", "create", "--name", "first", "--admin", c.nodes[0].admin())
+	l := c.load(rig.Seed(t), c.Nodes...)
+	commandOf(t, earlier, bucket, "backup", "create", "--name", "first", "--admin", c.Nodes[0].Admin())
 	deleted := keys[0]
 	keys = keys[1:]
-	must(t, c.client(0), "DELETED", command{verb: "delete", key: deleted})
+	must(t, c.Client(0), "DELETED", rig.Command{Verb: "delete", Key: deleted})
 	l.advance(t, enough)
 
 	for i, bin := range []string{earlier, ""} {
-		commandOf(t, bin, bucket, "backup", "seal", "--confirm", "e2e", "--admin", c.nodes[0].admin())
+		commandOf(t, bin, bucket, "backup", "seal", "--confirm", "e2e", "--admin", c.Nodes[0].Admin())
 		l.stop()
 		c.destroy()
 		c = start(t, 3, env...)
-		c.mustServe()
+		c.MustServe()
 		c.holds(keys)
-		must(t, c.client(0), "END", command{verb: "get", key: deleted})
+		must(t, c.Client(0), "END", rig.Command{Verb: "get", Key: deleted})
 		l.verify(t, c)
 		keys = append(keys, c.fill(0, fmt.Sprint("after", i), 20)...)
 	}
 
 	commandOf(t, "", bucket, "backup", "verify", "first", "--read-data")
 	commandOf(t, "", bucket, "backup", "restore", "first", "--older", "--overwrite", "--key", deleted,
-		"--admin", c.nodes[0].admin())
+		"--admin", c.Nodes[0].Admin())
 	c.holds([]string{deleted})
 }

@@ -13,38 +13,39 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/test/rig"
 )
 
 // useBuild selects the build of all nodes: the given one, or this one if bin is empty.
 func (c *cluster) useBuild(bin string) {
-	for _, n := range c.nodes {
-		n.bin = bin
+	for _, n := range c.Nodes {
+		n.Bin = bin
 	}
 }
 
-func TestUpgradeOpensFormats(t *testing.T) { upgradeFormats(t, releasedBuild) }
+func TestUpgradeOpensFormats(t *testing.T) { upgradeFormats(t, rig.ReleasedBuild) }
 
-func TestUpgradeOpensFormatsOfFourthRelease(t *testing.T) { upgradeFormats(t, fourthRelease) }
+func TestUpgradeOpensFormatsOfFourthRelease(t *testing.T) { upgradeFormats(t, rig.FourthRelease) }
 
-func TestUpgradeOpensFormatsOfThirdRelease(t *testing.T) { upgradeFormats(t, thirdRelease) }
+func TestUpgradeOpensFormatsOfThirdRelease(t *testing.T) { upgradeFormats(t, rig.ThirdRelease) }
 
 // upgradeFormats has a release write the formats that 0.3.0 introduced: a hibernation that reuses the packs of an
 // earlier generation (snapshot 4), and disks whose base files are still being loaded (table 3). This build then starts
 // from those disks, and from a copy of that hibernation.
 func upgradeFormats(t *testing.T, commit string) {
-	released, bucket := older(t, commit), t.TempDir()
+	released, bucket := rig.Older(t, commit), t.TempDir()
 	settings := withLog("KAI_HIBERNATE=true", "KAI_FLUSH_ALL=true")
 	c := prepare(t, 3, withBucket("file://"+bucket, settings...)...)
 	c.useBuild(released)
 	c.found()
-	c.awaitVersion(clusterVersions[commit], 0)
+	c.awaitVersion(rig.ClusterVersions[commit], 0)
 	flushed := c.fill(0, "flushed", 20)
 	c.flushAll(0)
 	ballast, old, deleted := c.withLargeBallast(), c.fill(0, "old", 100), c.fill(0, "deleted", 20)
 	c.hibernate(3)
 	c.destroy()
 
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	c.deleteAll(deleted)
 	recent := c.fill(1, "recent", 100)
 	c.hibernate(3)
@@ -58,20 +59,20 @@ func upgradeFormats(t *testing.T, commit string) {
 	c.startSlowly()
 	late := c.fill(2, "late", 100)
 	c.mustBeLoading()
-	for _, n := range c.nodes {
-		n.kill()
+	for _, n := range c.Nodes {
+		n.Kill()
 	}
-	c.nodes[0].mustBeRefusedBy(t, older(t, secondRelease), 3)
+	mustBeRefusedBy(c.Nodes[0], t, rig.Older(t, rig.SecondRelease), 3)
 
 	check := func(present ...[]string) {
 		t.Helper()
 		c.mustBeGeneration(3)
-		mustHold(t, c.nodes[2], slices.Concat(present...), slices.Concat(flushed, deleted))
+		mustHold(t, c.Nodes[2], slices.Concat(present...), slices.Concat(flushed, deleted))
 		c.checkLargeBallast(ballast)
 		c.destroy()
 	}
 	c.useBuild("")
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	check(old, recent, late)
 	c = hibernating(t, 3, "file://"+copied, settings...)
 	check(old, recent)
@@ -102,32 +103,32 @@ func mustHaveSnapshotFormat(t *testing.T, dir string, format int) {
 // touch is in the table, and a later one only in the commit log.
 func TestUpgradeOpensTouchedValues(t *testing.T) {
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_EXPIRATION=true")
-	c.useBuild(older(t, fourthRelease))
+	c.useBuild(rig.Older(t, rig.FourthRelease))
 	c.found()
 	killAll := func() {
-		for _, n := range c.nodes {
-			n.kill()
+		for _, n := range c.Nodes {
+			n.Kill()
 		}
 	}
 	s := c.storeSessions()
 	killAll()
-	c.mustStart(c.nodes...)
-	c.awaitVersion(clusterVersions[fourthRelease], 0)
-	eventually(t, slow, "every node takes a touch", func() error {
-		if s.touch(c); c.countLogged(touchesEnabled) < len(c.nodes) {
+	c.MustStart(c.Nodes...)
+	c.awaitVersion(rig.ClusterVersions[rig.FourthRelease], 0)
+	rig.Eventually(t, rig.Slow, "every node takes a touch", func() error {
+		if s.touch(c); c.countLogged(touchesEnabled) < len(c.Nodes) {
 			return errors.New("not logged")
 		}
 		return nil
 	})
 	killAll()
-	c.mustStart(c.nodes...)
-	c.awaitVersion(clusterVersions[fourthRelease], 0)
+	c.MustStart(c.Nodes...)
+	c.awaitVersion(rig.ClusterVersions[rig.FourthRelease], 0)
 	s.touch(c)
 	killAll()
-	c.nodes[0].mustBeRefusedBy(t, older(t, thirdRelease), 4)
+	mustBeRefusedBy(c.Nodes[0], t, rig.Older(t, rig.ThirdRelease), 4)
 
 	c.useBuild("")
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	s.check(c)
 	s.touch(c)
 	c.killAndStart()
@@ -139,7 +140,7 @@ func TestUpgradeOpensTouchedValues(t *testing.T) {
 func TestUpgradeOpensCompactedTail(t *testing.T) {
 	bucket := t.TempDir()
 	c := prepare(t, 3, withBucket("file://"+bucket, withLog("KAI_HIBERNATE=true")...)...)
-	c.useBuild(older(t, fourthRelease))
+	c.useBuild(rig.Older(t, rig.FourthRelease))
 	c.found()
 	ballast, doomed := c.withLargeBallast(), c.fill(0, "doomed", 30)
 	c.hibernate(3)
@@ -148,27 +149,27 @@ func TestUpgradeOpensCompactedTail(t *testing.T) {
 	var kept []string
 	for wake := range 3 {
 		c.startSlowly()
-		c.awaitVersion(clusterVersions[fourthRelease], 0)
+		c.awaitVersion(rig.ClusterVersions[rig.FourthRelease], 0)
 		c.deleteAll(doomed[10*wake:][:10])
 		for upload := range 4 { // two wakes must leave more than 12 objects
 			kept = append(kept, c.fill(0, fmt.Sprintf("wake%d-%d-", wake, upload), 50)...)
-			c.awaitRecoveryPoint(c.nodes[0], time.Now())
+			c.awaitRecoveryPoint(c.Nodes[0], time.Now())
 		}
-		eventually(t, slow, "the third wake has compacted the tail", func() error {
+		rig.Eventually(t, rig.Slow, "the third wake has compacted the tail", func() error {
 			if wake == 2 && !c.anyLogged(`"msg":"log tail compacted"`) {
 				return errors.New("not logged")
 			}
 			return nil
 		})
-		c.killAfterSignal(slow, true)
+		c.killAfterSignal(rig.Slow, true)
 		forgetFinalSnapshots(t, bucket)
 	}
 	mustHaveTailFormat(t, bucket, 5)
 
 	c.useBuild("")
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	c.mustBeGeneration(5)
-	mustHold(t, c.nodes[2], kept, doomed)
+	mustHold(t, c.Nodes[2], kept, doomed)
 	c.checkLargeBallast(ballast)
 }
 
@@ -176,21 +177,21 @@ func TestUpgradeOpensCompactedTail(t *testing.T) {
 // hibernated. From 0.4.0 on, those disks hold a locked suspension.
 func TestUpgradeResumesHibernatedDisks(t *testing.T) {
 	c := prepare(t, 3, withBucket("file://"+t.TempDir(), "KAI_HIBERNATE=true")...)
-	c.useBuild(older(t, fourthRelease))
+	c.useBuild(rig.Older(t, rig.FourthRelease))
 	c.found()
 	old := c.fill(0, "old", 50)
 	c.hibernate(3)
 	c.destroy()
-	c.mustStart(c.nodes...)
-	c.awaitVersion(clusterVersions[fourthRelease], 0)
+	c.MustStart(c.Nodes...)
+	c.awaitVersion(rig.ClusterVersions[rig.FourthRelease], 0)
 	c.deleteAll(old[:10])
 	recent := c.fill(1, "recent", 50)
 	c.hibernate(3)
 
 	c.useBuild("")
-	c.mustStart(c.nodes...)
+	c.MustStart(c.Nodes...)
 	c.mustBeGeneration(2)
-	mustHold(t, c.nodes[2], slices.Concat(old[10:], recent), old[:10])
+	mustHold(t, c.Nodes[2], slices.Concat(old[10:], recent), old[:10])
 }
 
 // forgetFinalSnapshots leaves hibernations with only their tails, even if the nodes were killed too late for that.
@@ -236,20 +237,20 @@ func mustHaveTailFormat(t *testing.T, dir string, format int) {
 // its tallies is only in the commit log. Another has lost rows since, which only its tallies reveal.
 func TestUpgradeOpensTallies(t *testing.T) {
 	c := prepare(t, 3, "KAI_PARTITIONS=8")
-	c.useBuild(older(t, fifthRelease))
+	c.useBuild(rig.Older(t, rig.FifthRelease))
 	keys := c.found().writeVictims()
-	c.nodes[0].kill()
-	c.check(errors.Join(c.nodes[1].stop(), c.nodes[2].stop()))
-	c.victimRows(c.nodes[2], true)
+	c.Nodes[0].Kill()
+	c.Check(errors.Join(c.Nodes[1].Stop(), c.Nodes[2].Stop()))
+	c.victimRows(c.Nodes[2], true)
 
 	c.useBuild("")
-	c.mustStart(c.nodes...)
-	c.awaitRepairs(c.nodes[2], 8)
+	c.MustStart(c.Nodes...)
+	c.awaitRepairs(c.Nodes[2], 8)
 	c.awaitRecords()
-	for i, n := range c.nodes {
+	for i, n := range c.Nodes {
 		c.mustServeAll(keys, n)
 		if i < 2 && c.awaitRepairs(n, 0) > 0 {
-			t.Errorf("node %s has reported damage on a sound disk", n.name)
+			t.Errorf("node %s has reported damage on a sound disk", n.Name)
 		}
 	}
 }

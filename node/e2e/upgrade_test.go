@@ -9,47 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/test/rig"
 )
-
-// Commits whose disks, buckets and peers this build must work with.
-const (
-	firstBuild    = "20c0f14" // protocol 1, log format 1, no partition moves
-	earlyBuild    = "70a8d06"
-	firstRelease  = "2f1a035"  // 0.1.0
-	secondRelease = "d30f2ac"  // 0.2.0
-	thirdRelease  = "638aa25b" // 0.3.0
-	fourthRelease = "082f74d5" // 0.4.0
-	fifthRelease  = "8183720f" // 0.5.0
-
-	// releasedBuild is RELEASED in the Makefile. A test of one release's formats names that release instead.
-	releasedBuild = fifthRelease
-)
-
-// clusterVersions has the highest cluster version that each commit supports.
-var clusterVersions = map[string]int{
-	earlyBuild: 1, firstRelease: 1, secondRelease: 2, thirdRelease: 3, fourthRelease: 4, fifthRelease: 4,
-}
-
-// older returns kai built from a commit of this repository. It skips the test if the clone lacks that commit.
-func older(t *testing.T, commit string) (bin string) {
-	t.Helper()
-	wanted(t)
-	out, err := exec.Command("../../.dev/build-commit", commit).Output()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		if exit.ExitCode() == 3 {
-			t.Skipf("SKIPPED: %s", exit.Stderr)
-		}
-		t.Logf("%s", exit.Stderr)
-	}
-	if err != nil {
-		t.Fatalf("cannot build commit %s: %v", commit, err)
-	}
-	return strings.TrimSpace(string(out))
-}
 
 // encryptedBucket returns the settings that give nodes and commands a new, encrypted bucket.
 func encryptedBucket(t *testing.T) []string {
@@ -60,37 +25,37 @@ func encryptedBucket(t *testing.T) []string {
 // TestUpgrade upgrades a cluster of the first build node by node under load, killing a node of each build on the
 // way, and then grows it. The first build refuses an upgraded disk and leaves it intact.
 func TestUpgrade(t *testing.T) {
-	s := seed(t)
-	first := older(t, firstBuild)
+	s := rig.Seed(t)
+	first := rig.Older(t, rig.FirstBuild)
 	c := prepare(t, 3, "KAI_PARTITIONS=64")
-	for _, n := range c.nodes {
-		n.bin = first
+	for _, n := range c.Nodes {
+		n.Bin = first
 	}
 	c.found()
-	l := c.load(s, c.nodes...)
+	l := c.load(s, c.Nodes...)
 	l.advance(t, enough)
-	for i, n := range c.nodes {
+	for i, n := range c.Nodes {
 		began := time.Now()
-		if err := n.stop(); err != nil {
+		if err := n.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		n.bin = ""
-		c.mustStart(n)
-		c.mustServe()
-		t.Logf("node %s is of this build, and serves, %.1f s after it was stopped", n.name, time.Since(began).Seconds())
+		n.Bin = ""
+		c.MustStart(n)
+		c.MustServe()
+		t.Logf("node %s is of this build, and serves, %.1f s after it was stopped", n.Name, time.Since(began).Seconds())
 		l.advance(t, enough)
 		if i == 0 { // one of the first build, then one of this build
-			for _, n := range []*node{c.nodes[1], c.nodes[0]} {
-				n.kill()
+			for _, n := range []*rig.Node{c.Nodes[1], c.Nodes[0]} {
+				n.Kill()
 				l.advance(t, 50) // writes that the node misses
-				c.mustStart(n)
+				c.MustStart(n)
 			}
-			c.mustServe()
+			c.MustServe()
 		}
 	}
 	fourth := c.join()
-	eventually(t, 2*slow, "the fourth node has its share", func() error {
-		own, err := fourth.own()
+	rig.Eventually(t, 2*rig.Slow, "the fourth node has its share", func() error {
+		own, err := fourth.Own()
 		if err == nil && (own.Partitions < 40 || own.Partitions > 56) {
 			return fmt.Errorf("it holds %d of 64 partitions", own.Partitions)
 		}
@@ -98,42 +63,42 @@ func TestUpgrade(t *testing.T) {
 	})
 	l.verify(t, c)
 
-	n := c.nodes[0]
-	if err := n.stop(); err != nil {
+	n := c.Nodes[0]
+	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	n.bin = first
-	if err := n.start(); err != nil {
+	n.Bin = first
+	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "the first build refuses what this one wrote", func() error {
-		if _, ok := n.running(); ok {
+	rig.Eventually(t, rig.Slow, "the first build refuses what this one wrote", func() error {
+		if _, ok := n.Running(); ok {
 			return errors.New("it runs")
 		}
 		return nil
 	})
-	if said := n.tail(3); !strings.Contains(said, "format 2, this build reads 1") {
+	if said := n.Tail(3); !strings.Contains(said, "format 2, this build reads 1") {
 		t.Errorf("the first build does not say why it refuses: %s", said)
 	}
-	n.kill() // forgets it
-	n.bin = ""
-	c.mustStart(n)
-	l.ledger.verify(t, c)
+	n.Kill() // forgets it
+	n.Bin = ""
+	c.MustStart(n)
+	l.ledger.Verify(t, c.Live())
 }
 
-func TestUpgradeAndBack(t *testing.T) { upgradeAndBack(t, releasedBuild, 3, "always") }
+func TestUpgradeAndBack(t *testing.T) { upgradeAndBack(t, rig.ReleasedBuild, 3, "always") }
 
-func TestUpgradeAndBackFiveNodes(t *testing.T) { upgradeAndBack(t, releasedBuild, 5, "interval") }
+func TestUpgradeAndBackFiveNodes(t *testing.T) { upgradeAndBack(t, rig.ReleasedBuild, 5, "interval") }
 
-func TestUpgradeFromFourthRelease(t *testing.T) { upgradeFrom(t, fourthRelease) }
+func TestUpgradeFromFourthRelease(t *testing.T) { upgradeFrom(t, rig.FourthRelease) }
 
-func TestUpgradeFromThirdRelease(t *testing.T) { upgradeFrom(t, thirdRelease) }
+func TestUpgradeFromThirdRelease(t *testing.T) { upgradeFrom(t, rig.ThirdRelease) }
 
-func TestUpgradeFromSecondRelease(t *testing.T) { upgradeFrom(t, secondRelease) }
+func TestUpgradeFromSecondRelease(t *testing.T) { upgradeFrom(t, rig.SecondRelease) }
 
-func TestUpgradeFromFirstRelease(t *testing.T) { upgradeFrom(t, firstRelease) }
+func TestUpgradeFromFirstRelease(t *testing.T) { upgradeFrom(t, rig.FirstRelease) }
 
-func TestUpgradeFromEarlyBuild(t *testing.T) { upgradeFrom(t, earlyBuild) }
+func TestUpgradeFromEarlyBuild(t *testing.T) { upgradeFrom(t, rig.EarlyBuild) }
 
 func upgradeFrom(t *testing.T, commit string) {
 	t.Run("three nodes", func(t *testing.T) { upgradeAndBack(t, commit, 3, "always") })
@@ -141,72 +106,61 @@ func upgradeFrom(t *testing.T, commit string) {
 	t.Run("by replacement", func(t *testing.T) { upgradeByReplacement(t, commit) })
 }
 
-// use selects the node's build: the given one, or this one if bin is empty. This build holds the cluster at the version
-// of commit, as an operator does who wants to keep a downgrade possible.
-func (n *node) use(bin, commit string) {
-	const hold = "KAI_HOLD_CLUSTER_VERSION="
-	n.bin = bin
-	n.env = slices.DeleteFunc(slices.Clone(n.env), func(v string) bool { return strings.HasPrefix(v, hold) })
-	if bin == "" {
-		n.env = append(n.env, fmt.Sprint(hold, clusterVersions[commit]))
-	}
-}
-
 // upgradeAndBack upgrades a cluster node by node under load, keeping its disks and its encrypted bucket, and then
 // downgrades it. While the builds are mixed, a node of each is killed, a node of each joins, and one drains.
 // Snapshots are taken at every stage, and each build restores the other's.
 func upgradeAndBack(t *testing.T, commit string, nodes int, durability string) {
-	released := older(t, commit)
-	s := seed(t)
+	released := rig.Older(t, commit)
+	s := rig.Seed(t)
 	env := encryptedBucket(t)
 	c := prepare(t, nodes, append(env, "KAI_PARTITIONS=64", "KAI_DURABILITY="+durability,
 		"KAI_DRAIN_TIMEOUT=0s", "KAI_BACKUP_INTERVAL=0s")...)
-	for _, n := range c.nodes {
-		n.bin = released
+	for _, n := range c.Nodes {
+		n.Bin = released
 	}
 	c.found()
-	l := c.load(s, c.nodes...)
-	snapshot := func(name, taker string, asked *node, reader string) {
+	l := c.load(s, c.Nodes...)
+	snapshot := func(name, taker string, asked *rig.Node, reader string) {
 		t.Helper()
-		commandOf(t, taker, env, "backup", "create", "--name", name, "--admin", asked.admin(), "--wait", "2m")
+		commandOf(t, taker, env, "backup", "create", "--name", name, "--admin", asked.Admin(), "--wait", "2m")
 		commandOf(t, reader, env, "backup", "drill", name)
 	}
 	l.advance(t, enough)
-	snapshot("before", released, c.nodes[0], "")
-	change := func(n *node, bin string) {
+	snapshot("before", released, c.Nodes[0], "")
+	change := func(n *rig.Node, bin string) {
 		t.Helper()
-		from := l.h.now()
-		if err := n.stop(); err != nil {
+		from := l.History.Now()
+		if err := n.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		n.use(bin, commit)
-		c.mustStart(n)
-		c.mustServe()
-		l.h.fault(from, "node %s gets another build", n.name)
+		n.Use(bin, commit)
+		c.MustStart(n)
+		c.MustServe()
+		l.History.Fault(from, "node %s gets another build", n.Name)
 	}
-	first, last := c.nodes[0], c.nodes[nodes-1]
-	for _, n := range c.nodes[:nodes/2+1] {
+	first, last := c.Nodes[0], c.Nodes[nodes-1]
+	for _, n := range c.Nodes[:nodes/2+1] {
 		change(n, "")
 	}
-	for _, n := range []*node{first, last} {
-		from := l.h.now()
-		n.kill()
+	for _, n := range []*rig.Node{first, last} {
+		from := l.History.Now()
+		n.Kill()
 		l.advance(t, 50) // writes that the node misses
-		c.mustStart(n)
-		c.mustServe()
-		l.h.fault(from, "kill -9 %s", n.name)
+		c.MustStart(n)
+		c.MustServe()
+		l.History.Fault(from, "kill -9 %s", n.Name)
 	}
 	snapshot("mixed-1", "", last, released)
 	snapshot("mixed-2", released, first, "")
 	for _, bin := range []string{released, ""} {
-		n := c.add()
-		n.use(bin, commit)
-		c.mustStart(n)
-		eventually(t, 2*slow, "the node that joined has its share", func() error { return c.balanced(3 * 64) })
+		n := c.Add()
+		n.Use(bin, commit)
+		c.MustStart(n)
+		rig.Eventually(t, 2*rig.Slow, "the node that joined has its share", func() error { return c.Balanced(3 * 64) })
 	}
-	commandOf(t, "", nil, "drain", "--admin", c.nodes[nodes].admin())
-	for _, n := range c.nodes {
-		if n.bin != "" {
+	commandOf(t, "", nil, "drain", "--admin", c.Nodes[nodes].Admin())
+	for _, n := range c.Nodes {
+		if n.Bin != "" {
 			change(n, "")
 		}
 	}
@@ -214,17 +168,17 @@ func upgradeAndBack(t *testing.T, commit string, nodes int, durability string) {
 	commandOf(t, "", env, "backup", "drill", "before")
 	l.verify(t, c)
 
-	l = c.load(s+1, c.nodes...)
-	for _, n := range c.nodes {
+	l = c.load(s+1, c.Nodes...)
+	for _, n := range c.Nodes {
 		if n == last {
-			n.kill() // a downgrade often follows a crash
+			n.Kill() // a downgrade often follows a crash
 		}
 		change(n, released)
 	}
 	snapshot("downgraded", released, first, "")
 	l.verify(t, c)
 	change(first, "") // and forward again, on a disk that both have written to
-	l.ledger.verify(t, c)
+	l.ledger.Verify(t, c.Live())
 }
 
 // commandOf runs a command of the given build, or of this build if bin is empty.
@@ -232,41 +186,41 @@ func commandOf(t *testing.T, bin string, env []string, args ...string) {
 	t.Helper()
 	bin = cmp.Or(bin, os.Getenv("KAI_E2E_BIN"))
 	cmd := exec.Command(bin, args...)
-	cmd.Env = append(foreign(os.Environ()), env...)
+	cmd.Env = append(rig.Foreign(os.Environ()), env...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %s: %v: %s", filepath.Base(bin), strings.Join(args, " "), err, out)
 	}
 }
 
-func TestUpgradeByReplacement(t *testing.T) { upgradeByReplacement(t, releasedBuild) }
+func TestUpgradeByReplacement(t *testing.T) { upgradeByReplacement(t, rig.ReleasedBuild) }
 
 // upgradeByReplacement upgrades as an instance refresh does: a new node joins before each old one drains and stops.
 // It then downgrades in the same way.
 func upgradeByReplacement(t *testing.T, commit string) {
-	released := older(t, commit)
-	s := seed(t)
-	const limit = 2 * slow
+	released := rig.Older(t, commit)
+	s := rig.Seed(t)
+	const limit = 2 * rig.Slow
 	c := prepare(t, 3, "KAI_PARTITIONS=64", "KAI_DRAIN_TIMEOUT="+limit.String())
-	for _, n := range c.nodes {
-		n.bin = released
+	for _, n := range c.Nodes {
+		n.Bin = released
 	}
 	c.found()
 	for _, bin := range []string{"", released} {
-		l := c.load(s, c.nodes...)
-		for _, old := range c.live() {
-			from := l.h.now()
-			n := c.add()
-			n.use(bin, commit)
-			n.env = append(n.env, "KAI_DISCOVERY=static:"+old.gossip()) // the founders are gone in the end
-			c.mustStart(n)
-			eventually(t, limit, "the node that joined has its share", func() error { return c.balanced(3 * 64) })
-			l.h.fault(from, "node %s joins", n.name)
-			from = l.h.now()
+		l := c.load(s, c.Nodes...)
+		for _, old := range c.Live() {
+			from := l.History.Now()
+			n := c.Add()
+			n.Use(bin, commit)
+			n.Env = append(n.Env, "KAI_DISCOVERY=static:"+old.Gossip()) // the founders are gone in the end
+			c.MustStart(n)
+			rig.Eventually(t, limit, "the node that joined has its share", func() error { return c.Balanced(3 * 64) })
+			l.History.Fault(from, "node %s joins", n.Name)
+			from = l.History.Now()
 			c.leave(old, limit)
-			l.h.fault(from, "node %s leaves", old.name)
-			if len(c.live()) != 3 {
-				t.Fatalf("%d nodes are left", len(c.live()))
+			l.History.Fault(from, "node %s leaves", old.Name)
+			if len(c.Live()) != 3 {
+				t.Fatalf("%d nodes are left", len(c.Live()))
 			}
 		}
 		l.verify(t, c)

@@ -9,6 +9,7 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/data/upgrade"
+	"kai/node/internal/test/rig"
 )
 
 // latestVersion is the cluster version that nodes of this build reach without a hold.
@@ -16,15 +17,15 @@ const latestVersion = int(upgrade.Latest)
 
 // awaitVersion waits until every node reports the cluster version, held by so many nodes.
 func (c *cluster) awaitVersion(version, holders int) {
-	c.t.Helper()
-	eventually(c.t, slow, fmt.Sprint("the cluster version is ", version), func() error {
-		for _, n := range c.nodes {
-			st, err := console.Client{Addr: n.admin()}.Status(c.t.Context())
+	c.T.Helper()
+	rig.Eventually(c.T, rig.Slow, fmt.Sprint("the cluster version is ", version), func() error {
+		for _, n := range c.Nodes {
+			st, err := console.Client{Addr: n.Admin()}.Status(c.T.Context())
 			if err != nil {
 				return err
 			}
 			if v := st.ClusterVersion; v == nil || v.Current != version || len(v.HeldBy) != holders {
-				return fmt.Errorf("node %s reports %+v", n.name, v)
+				return fmt.Errorf("node %s reports %+v", n.Name, v)
 			}
 		}
 		return nil
@@ -32,24 +33,24 @@ func (c *cluster) awaitVersion(version, holders int) {
 }
 
 // restartAll restarts the nodes in turn, each after change.
-func (c *cluster) restartAll(change func(*node)) {
-	c.t.Helper()
-	for _, n := range c.nodes {
-		if err := n.stop(); err != nil {
-			c.t.Fatal(err)
+func (c *cluster) restartAll(change func(*rig.Node)) {
+	c.T.Helper()
+	for _, n := range c.Nodes {
+		if err := n.Stop(); err != nil {
+			c.T.Fatal(err)
 		}
 		change(n)
-		c.mustStart(n)
-		c.mustServe()
+		c.MustStart(n)
+		c.MustServe()
 	}
 }
 
 // A held cluster is flushed, which would otherwise rule out the downgrade.
 func TestHoldClusterVersion(t *testing.T) {
-	released := older(t, secondRelease)
+	released := rig.Older(t, rig.SecondRelease)
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_FLUSH_ALL=true", "KAI_DRAIN_TIMEOUT=0s")
-	for _, n := range c.nodes {
-		n.use("", secondRelease)
+	for _, n := range c.Nodes {
+		n.Use("", rig.SecondRelease)
 	}
 	c.found()
 	c.awaitVersion(2, 3)
@@ -57,85 +58,85 @@ func TestHoldClusterVersion(t *testing.T) {
 	c.flushAll(1)
 	kept := c.fill(2, "held", 10)
 
-	c.restartAll(func(n *node) { n.use(released, secondRelease) })
-	mustHold(t, c.nodes[0], kept, flushed)
+	c.restartAll(func(n *rig.Node) { n.Use(released, rig.SecondRelease) })
+	mustHold(t, c.Nodes[0], kept, flushed)
 	c.flushAllIn(0, 3600)
 
-	c.restartAll(func(n *node) { n.bin = "" })
+	c.restartAll(func(n *rig.Node) { n.Bin = "" })
 	c.awaitVersion(latestVersion, 0)
-	mustHold(t, c.nodes[0], kept, flushed)
+	mustHold(t, c.Nodes[0], kept, flushed)
 	c.flushAll(2)
 	c.holdsOnly()
 
-	c.restartAll(func(n *node) { n.use("", secondRelease) })
+	c.restartAll(func(n *rig.Node) { n.Use("", rig.SecondRelease) })
 	c.awaitVersion(latestVersion, 0)
-	if log := c.nodes[0].logged(); !strings.Contains(log, "already past KAI_HOLD_CLUSTER_VERSION") {
+	if log := c.Nodes[0].Logged(); !strings.Contains(log, "already past KAI_HOLD_CLUSTER_VERSION") {
 		t.Error("a hold that came too late is not reported")
 	}
 }
 
-func TestUpgradeOpensDisks(t *testing.T) { upgradeDisks(t, releasedBuild) }
+func TestUpgradeOpensDisks(t *testing.T) { upgradeDisks(t, rig.ReleasedBuild) }
 
-func TestUpgradeOpensDisksOfFourthRelease(t *testing.T) { upgradeDisks(t, fourthRelease) }
+func TestUpgradeOpensDisksOfFourthRelease(t *testing.T) { upgradeDisks(t, rig.FourthRelease) }
 
-func TestUpgradeOpensDisksOfThirdRelease(t *testing.T) { upgradeDisks(t, thirdRelease) }
+func TestUpgradeOpensDisksOfThirdRelease(t *testing.T) { upgradeDisks(t, rig.ThirdRelease) }
 
-func TestUpgradeOpensDisksOfSecondRelease(t *testing.T) { upgradeDisks(t, secondRelease) }
+func TestUpgradeOpensDisksOfSecondRelease(t *testing.T) { upgradeDisks(t, rig.SecondRelease) }
 
-func TestUpgradeOpensDisksOfFirstRelease(t *testing.T) { upgradeDisks(t, firstRelease) }
+func TestUpgradeOpensDisksOfFirstRelease(t *testing.T) { upgradeDisks(t, rig.FirstRelease) }
 
 // upgradeDisks upgrades a cluster node by node under load. Nothing holds it, so its version rises under that load.
 func upgradeDisks(t *testing.T, commit string) {
-	earlier := older(t, commit)
+	earlier := rig.Older(t, commit)
 	c := prepare(t, 3, "KAI_PARTITIONS=16", "KAI_DRAIN_TIMEOUT=0s")
-	for _, n := range c.nodes {
-		n.bin = earlier
+	for _, n := range c.Nodes {
+		n.Bin = earlier
 	}
 	c.found()
-	l := c.load(seed(t), c.nodes...)
+	l := c.load(rig.Seed(t), c.Nodes...)
 	l.advance(t, enough)
-	c.restartAll(func(n *node) { n.bin = "" })
+	c.restartAll(func(n *rig.Node) { n.Bin = "" })
 	c.awaitVersion(latestVersion, 0)
 	l.verify(t, c)
 }
 
 // Release 0.3.0 would let a node that has missed a move decide it again, once the decision is deleted.
 func TestEarlierReleaseRefusesPurgedDecisions(t *testing.T) {
-	released := older(t, thirdRelease)
+	released := rig.Older(t, rig.ThirdRelease)
 	c := start(t, 3, "KAI_PARTITIONS=16")
-	keys, n := c.fill(0, "key", 20), c.nodes[0]
+	keys, n := c.fill(0, "key", 20), c.Nodes[0]
 	c.join()
-	eventually(t, slow, "a decision is deleted", func() error {
-		for _, n := range c.nodes {
-			if !strings.Contains(n.logged(), "move_decisions_purged") {
-				return fmt.Errorf("node %s has logged none", n.name)
+	rig.Eventually(t, rig.Slow, "a decision is deleted", func() error {
+		for _, n := range c.Nodes {
+			if !strings.Contains(n.Logged(), "move_decisions_purged") {
+				return fmt.Errorf("node %s has logged none", n.Name)
 			}
 		}
 		return nil
 	})
-	if err := n.stop(); err != nil {
+	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	c.mustStart(n) // the mark outlives a run that deletes nothing
+	c.MustStart(n) // the mark outlives a run that deletes nothing
 	c.holds(append(keys, c.fill(0, "later", 20)...))
 
-	empty := c.add()
-	empty.bin = released
-	if err := empty.start(); err != nil {
+	empty := c.Add()
+	empty.Bin = released
+	if err := empty.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, slow, "the earlier release is refused with an empty disk too", func() error {
-		if !strings.Contains(empty.logged(), "upgrade the older node") {
-			return fmt.Errorf("it logged %s", empty.tail(1))
+	rig.Eventually(t, rig.Slow, "the earlier release is refused with an empty disk too", func() error {
+		if !strings.Contains(empty.Logged(), "upgrade the older node") {
+			return fmt.Errorf("it logged %s", empty.Tail(1))
 		}
 		return nil
 	})
 	keys = append(keys, c.fill(0, "beside", 20)...)
-	if ready, _ := empty.readyz(); ready || strings.Contains(empty.logged(), "peer link up") {
-		t.Errorf("the earlier release has joined: %s", empty.tail(10))
+	if ready, _ := empty.Readyz(); ready || strings.Contains(empty.Logged(), "peer link up") {
+		t.Errorf("the earlier release has joined: %s", empty.Tail(10))
 	}
-	empty.kill()
-	c.nodes = c.nodes[:len(c.nodes)-1]
+	empty.Kill()
+	c.Nodes = c.Nodes[:len(c.Nodes)-1]
 	c.holds(keys)
 	c.mustRefuse(n, released, 14)
 }

@@ -1,0 +1,2 @@
+// Package disk sweeps disk faults over real processes; see "Disk faults" in .ci/DESIGN.md.
+package disk

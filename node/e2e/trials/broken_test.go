@@ -1,0 +1,93 @@
+//go:build linux && (amd64 || arm64)
+
+package trials
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// brokenBuild is a mutant, and the finding that it must cause.
+type brokenBuild struct {
+	mutant string
+	broken rule
+	by     string // the reader that must notice it, if that matters
+}
+
+// brokenBuilds has short plans, each with the mutants that it must catch. Most are in trials.mutants.
+var brokenBuilds = []struct {
+	name, plan string
+	builds     []brokenBuild
+}{
+	{"commands", "1 expiry contention pipelines", []brokenBuild{
+		{"trials.ReplaceFlags", ruleFlags, ""},
+		{"trials.CasExpiry", ruleExpiryTime, ""},
+		{"trials.TouchFlags", ruleFlags, ""},
+		{"trials.TouchExpiry", ruleExpiryTime, ""},
+		{"trials.AppendFlags", ruleLinearizable, ""},
+		{"trials.CountExpiry", ruleLinearizable, ""},
+	}},
+	{"lifetimes", "1 expiry sessions", []brokenBuild{{"trials.Lifetime", ruleExpiryTime, ""}}},
+	{"import", "1 expiry import", []brokenBuild{
+		{"trials.ImportFlags", ruleFlags, importCheck},
+		{"trials.ImportExpiry", ruleExpiryTime, importCheck},
+	}},
+	{"export", "1 expiry export", brokenExports("kai export")},
+	{"snapshot", "1 expiry bucket=dir", brokenExports("a snapshot")},
+	{"disks", "1 nodes=3 expiry export-disks", brokenExports(diskExport)},
+	{"restore", "1 expiry bucket=dir restore", []brokenBuild{
+		{"trials.RestoreFlags", ruleFlags, restoreCheck},
+		{"trials.RestoreExpiry", ruleExpiryTime, restoreCheck},
+		{"trials.RestoreKeepsDeletions", ruleDeleted, restoreCheck},
+	}},
+	{"log", "1 expiry bucket=dir continuous=1s restore-time", []brokenBuild{
+		{"trials.LoggedDeletions", ruleDeleted, restoreCheck},
+	}},
+	{"power", "3 power-cut", []brokenBuild{{"trials.AnySync", rulePower, ""}, {"trials.LogSync", ruleLatest, ""}}},
+	{"cluster-power", "3 nodes=3 power-cut", []brokenBuild{{"trials.AnySync", rulePower, ""}}},
+	{"old-volume", "1 nodes=3 old-volume", []brokenBuild{{"membership.StoreStarts", ruleOldVolume, ""}}},
+}
+
+func brokenExports(by string) []brokenBuild {
+	return []brokenBuild{{"trials.ExportFlags", ruleFlags, by}, {"trials.ExportExpiry", ruleExpiryTime, by}}
+}
+
+// TestTrialsCatchBrokenBuilds is make trials BROKEN=PATTERN, which builds one binary with all mutants. Each plan must
+// pass while they are off.
+func TestTrialsCatchBrokenBuilds(t *testing.T) {
+	if os.Getenv("TRIALS_BROKEN") == "" {
+		t.Skip("SKIPPED: make trials BROKEN=. runs this test")
+	}
+	r := newTrialRunner(t)
+	if r == nil {
+		return
+	}
+	runner := func(t *testing.T, mutant string) *trialRunner {
+		t.Parallel()
+		return &trialRunner{t: t, dir: r.dir, env: []string{"KAI_E2E_SECONDS=7", "TRIAL_MUTANT=" + mutant}}
+	}
+	for _, c := range brokenBuilds {
+		p, err := parsePlan(c.plan)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Run(c.name+"-sound", func(t *testing.T) { runner(t, "").requirePass(t, p) })
+		for _, b := range c.builds {
+			t.Run(c.name+"-"+strings.TrimPrefix(b.mutant, "trials."), func(t *testing.T) {
+				result, dir := runner(t, b.mutant).play(p)
+				i := slices.IndexFunc(result.Findings, b.shownBy)
+				if i < 0 {
+					t.Fatalf("%v does not catch %+v\nresult: %+v\nfiles: %s", p, b, result, dir)
+				}
+				t.Logf("caught %d times: %s", result.Findings[i].Count, result.Findings[i].Text)
+				_ = os.RemoveAll(dir) // it only takes space
+			})
+		}
+	}
+}
+
+func (b brokenBuild) shownBy(f finding) bool {
+	return f.Rule == b.broken && (b.by == "" || f.By == b.by)
+}
