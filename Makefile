@@ -9,14 +9,14 @@ export GOFLAGS
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 GOBUILD  = go build -buildvcs=false -tags disable_grpc_modules -ldflags "-s -w -buildid= -X main.version=$(VERSION)"
-# go test, with a report of skipped tests and a record of the results for CI. make test and make lint run go vet.
+# go test, with a report of skipped tests and a record of the results for CI. make lint runs go vet.
 GOTEST   = bin/testrun watch go test -json -vet=off
 # The same on the simulators' build, which has assertions and mutants, and in which a seed replays.
 SIMTEST  = bin/testrun watch .dev/simtest -json
 SIMULATORS = ./node/nodetest ./node/internal/test/fleet
 # The packages whose tests contain a text.
 testing = $(sort $(dir $(shell grep -rlE --include='*_test.go' '$(1)' ./node)))
-# The released commit. node/e2e/upgrade_test.go names it too.
+# The released commit. node/internal/test/rig/releases.go names it too.
 RELEASED := 8183720f
 
 # Variables to set on the command line.
@@ -60,9 +60,9 @@ down: ## Stop the local cluster and keep its data
 observe: ## Run Prometheus with Kai's alerts against the local cluster (OBSERVE_PORT=9090)
 	@PORT=$(PORT) .dev/observe
 
-docs: ## Regenerate docs/reference
-	UPDATE_DOCS=1 go test -count=1 -run Reference \
-	  ./node/internal/host/config ./node/internal/ops/observe ./node/console ./node/cmd/kai
+docs: ## Regenerate docs/reference and the protocol's transcripts
+	UPDATE_DOCS=1 go test -count=1 -run 'Reference|Transcripts' \
+	  ./node/quorum ./node/internal/host/config ./node/internal/ops/observe ./node/console ./node/cmd/kai
 
 dashboards: ## Regenerate the Grafana dashboards in telemetry/dashboards
 	go run -C telemetry/dashboards/generate .
@@ -76,25 +76,21 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 
 ##@ Test
 .PHONY: test race lint compat sim fleet fuzz servers e2e trials jaeger clients soak containers kubernetes infra packages
-.PHONY: test-units test-simulators mutants seeds contract check-full vulncheck
+.PHONY: stories mutants seeds contract check-full vulncheck
 
 test race compat sim fleet mutants seeds contract e2e jaeger clients kubernetes infra packages: bin/testrun
-test-units test-simulators: bin/testrun
+stories: bin/testrun
 bin/testrun: $(wildcard .ci/testrun/*)
 	go build -C .ci/testrun -buildvcs=false -o "$(CURDIR)/$@" . && touch $@
 
-test: ## Run go vet, the unit tests and the simulators' stories
-	go vet ./...
+test: ## Run the unit tests
 	.dev/simtest -check
 	cd .ci/testrun && ../../$(GOTEST) -count=1 .
 	cd .ci/overlay && ../../$(GOTEST) .
 	cd telemetry/dashboards/generate && ../../../$(GOTEST) .
-	@$(MAKE) --no-print-directory -j2 -k test-units test-simulators
-
-# The unit tests mostly wait and the simulators only compute, so make test runs them side by side.
-test-units:
 	$(GOTEST) -skip Mutant -p $(TEST_JOBS) -timeout 20m $$(go list ./... | grep -vxF $(SIMULATORS:./%=-e kai/%))
-test-simulators:
+
+stories: ## Play the simulators' stories and first seeds; their build compiles the dependencies a second time
 	$(SIMTEST) -skip Mutant -timeout 20m $(SIMULATORS)
 
 mutants: ## Check that the tests catch each mutant

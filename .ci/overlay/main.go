@@ -19,8 +19,15 @@ func main() {
 	root := flag.String("root", "", "the absolute path of the repository")
 	stock := flag.Bool("stock", false, "leave the runtime unchanged")
 	check := flag.Bool("check", false, "only check that each mutant applies and has a test")
+	replays := flag.Bool("replays", false, "only check that the runtime's edits fit the installed Go release")
 	flag.Parse()
 	log.SetFlags(0)
+	if *replays {
+		if _, err := replayingLibrary(false); err != nil {
+			log.Fatalf("Seeds cannot replay: %v.", err)
+		}
+		return
+	}
 	if err := run(*root, *stock, *check); err != nil {
 		log.Fatal(err)
 	}
