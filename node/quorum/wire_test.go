@@ -43,6 +43,8 @@ const (
 	far message.Status = 104
 	// near delivers the call after 0.3 ms.
 	near message.Status = 105
+	// taken says that the hook has kept the call, and will answer it.
+	taken message.Status = 106
 )
 
 func newWire(to *node, local bool) *wire {
@@ -106,6 +108,7 @@ func (w *wire) Send(call *message.Call) {
 		}
 	}
 	switch action {
+	case taken:
 	case deliver:
 		w.pass(call)
 	case keep:
