@@ -26,6 +26,7 @@ var errBacklog = errors.New(detailBacklog)
 
 // backlog is input that was taken from the socket ahead of its turn. It is still encrypted if the connection uses TLS.
 type backlog struct {
+	spool *spool
 	front spooled
 	rest  []byte // follows front; its capacity is one block
 	next  int    // the offset of the first byte that the connection has not received
@@ -39,17 +40,17 @@ func (b *backlog) len() int { return b.front.len() + len(b.rest) }
 // delivers a close only behind the data, so a full receive buffer hides it. If readBacklog cannot find out, it marks
 // the backlog as failed and reports true.
 func (c *conn) readBacklog() (closed bool) {
-	if c.backlog == nil {
-		c.backlog = &backlog{rest: make([]byte, 0, spoolBlock)}
+	if c.socket.backlog == nil {
+		c.socket.backlog = &backlog{spool: &c.server.spool, rest: make([]byte, 0, spoolBlock)}
 	}
-	b, began := c.backlog, time.Now()
+	b, began := c.socket.backlog, time.Now()
 	// The quiet period starts again whenever the backlog reaches this length.
 	busyAt := b.len() + smallBacklog
 	for {
-		quiet := monotonic()-c.early.readAt >= int64(backlogQuiet) // first, because this goroutine may be delayed
-		n, err := c.source.Receive(b.rest[len(b.rest):spoolBlock])
+		quiet := monotonic()-c.waking.readAt >= int64(backlogQuiet) // first, because this goroutine may be delayed
+		n, err := c.socket.source.Receive(b.rest[len(b.rest):spoolBlock])
 		if b.rest = b.rest[:len(b.rest)+n]; b.len() >= busyAt {
-			busyAt, c.early.readAt = b.len()+spoolBlock, monotonic()
+			busyAt, c.waking.readAt = b.len()+spoolBlock, monotonic()
 		}
 		switch {
 		case err == syscall.EAGAIN:
@@ -61,48 +62,40 @@ func (c *conn) readBacklog() (closed bool) {
 		case err != nil:
 			return true
 		case len(b.rest) == spoolBlock:
-			b.failed = b.len() > maxBacklog || !c.server.spool.append(&b.front, b.rest)
+			b.failed = b.len() > maxBacklog || !b.spool.append(&b.front, b.rest)
 			b.rest = b.rest[:0]
 		}
 		if b.failed || time.Since(began) > maxBacklogTime {
 			b.failed = true
-			c.server.spool.truncate(&b.front, 0)
+			b.spool.truncate(&b.front, 0)
 			return true
 		}
 	}
 }
 
-// receiveSocket is rawio.Source.Receive, but returns the backlog first. The backlog remains until a call has reached
-// the socket, so that a short read from it is not mistaken for an empty socket.
-func (c *conn) receiveSocket(p []byte) (int, error) {
-	if c.backlog != nil {
-		return c.receiveBacklog(p)
-	}
-	return c.source.Receive(p)
-}
-
-func (c *conn) receiveBacklog(p []byte) (n int, err error) {
-	switch b := c.backlog; {
+// read returns the next bytes of the backlog.
+func (b *backlog) read(p []byte) (n int, err error) {
+	switch {
 	case b.failed:
 		return 0, errBacklog
-	case b.next == b.len():
-		c.releaseBacklog()
-		return c.source.Receive(p)
 	case b.next >= b.front.len():
 		n = copy(p, b.rest[b.next-b.front.len():])
 	default:
 		n = min(len(p), b.front.len()-b.next)
-		if c.server.spool.readAt(&b.front, b.next, p[:n]) != nil {
+		if b.spool.readAt(&b.front, b.next, p[:n]) != nil {
 			return 0, errBacklog
 		}
 	}
-	c.backlog.next += n
+	b.next += n
 	return n, nil
 }
 
-func (c *conn) releaseBacklog() {
-	if c.backlog != nil {
-		c.server.spool.truncate(&c.backlog.front, 0)
-		c.backlog = nil
+// backlogFailed reports whether the end of the socket's input is unknown.
+func (s *socket) backlogFailed() bool { return s.backlog != nil && s.backlog.failed }
+
+func (s *socket) releaseBacklog() {
+	if b := s.backlog; b != nil {
+		b.spool.truncate(&b.front, 0)
+		s.backlog = nil
 	}
 }

@@ -34,12 +34,12 @@ func (c *conn) identify() bool {
 	if c.server.opt.Client == nil {
 		return true
 	}
-	client, err := c.server.opt.Client(c.nc)
+	client, err := c.server.opt.Client(c.socket.nc)
 	if err != nil && !errors.Is(err, io.EOF) {
 		line := "CLIENT_ERROR " + err.Error() + "\r\n"
 		c.refused(causeProxyHeader, line, false)
 		c.write([]byte(line))
-		c.closing = true
+		c.life.on(eventClose)
 	}
 	c.client = client
 	return err == nil
@@ -50,5 +50,5 @@ func (c *conn) clientAddr() net.Addr {
 	if c.client != nil {
 		return c.client
 	}
-	return c.nc.RemoteAddr()
+	return c.socket.nc.RemoteAddr()
 }

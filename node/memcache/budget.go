@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kai/node/internal/contract/session"
-	"kai/node/rawio"
 )
 
 const (
@@ -92,8 +91,11 @@ type hold struct {
 	// monotonic; 0 while it does not. It is negated for a request that left the reserve alone: see awaitRequest.
 	since atomic.Int64
 	// heard is when an incomplete large request last made progress, by monotonic; 0 without one.
-	heard   atomic.Int64
-	evicted atomic.Bool
+	heard atomic.Int64
+	// evicted and stalled say why another goroutine has interrupted the connection: others needed its memory, or a
+	// large request missed its deadline.
+	evicted, stalled atomic.Bool
+
 	overdue bool // the next request has waited for its buffer for longer than the request timeout
 	waited  bool // the slot came from awaitSlot, so it may be a reserved one
 	// deferReply keeps flush from writing, and so from waiting for the client; see answerSpooled.
@@ -152,7 +154,7 @@ func (c *conn) fitBuffer() bool {
 		}
 	case c.hold.contended() && pending == 0:
 		c.shrink()
-	case next == nil || c.stranger:
+	case next == nil || c.isStranger():
 	case pending == len(c.in):
 		if next.tryAcquire() {
 			c.hold.exchange(next)
@@ -218,11 +220,7 @@ func (c *conn) awaitSlot(class *bufferClass, complete bool) bool {
 // abandoned reports that the client has closed its connection, though it expects replies. It has probably timed out,
 // and may have written newer values since, which a request that waited long must not overwrite.
 func (c *conn) abandoned() bool {
-	if c.tls != nil {
-		return !c.usesNoreply && c.tls.ended()
-	}
-	source := rawio.NewSource(c.nc) // the sweep looks at c.source
-	return !c.usesNoreply && source != nil && source.Over()
+	return !c.uses.noreply && c.socket.exhausted()
 }
 
 // gaveUp reports that the client abandoned the next request while it waited for a read buffer.
@@ -233,10 +231,10 @@ func (c *conn) gaveUp() bool {
 }
 
 func (c *conn) openSession() {
-	c.caller.Peer, c.caller.Client = c.nc.RemoteAddr(), c.client
+	c.caller.Peer, c.caller.Client = c.socket.nc.RemoteAddr(), c.client
 	c.session = c.server.opt.Open(session.Client{
-		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.inOrder },
-		Noreply: func() bool { return c.noreply && !c.late.Load() },
+		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.group.ordered },
+		Noreply: func() bool { return c.group.noreply && !c.life.late.Load() },
 		Nearest: c.unlessQuorumReads(c.nearest()),
 	})
 }
@@ -256,7 +254,7 @@ func (l *listening) evictStalled() {
 		}
 		if since > 0 && now-since >= int64(s.large.evictAfter) {
 			c.hold.evicted.Store(true)
-			c.nc.SetDeadline(time.Unix(1, 0))
+			c.socket.interrupt()
 		}
 	})
 }
@@ -264,7 +262,8 @@ func (l *listening) evictStalled() {
 // endSilentUpload closes the connection if its client has sent nothing of an incomplete large request for goneAfter,
 // even if nobody waits: the request holds memory or disk space.
 func (c *conn) endSilentUpload(now int64) {
-	if heard := c.hold.heard.Load(); heard != 0 && now-heard >= int64(goneAfter) && !c.stalled.Swap(true) {
-		_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is closed
+	heard := c.hold.heard.Load()
+	if heard != 0 && now-heard >= int64(goneAfter) && !c.hold.stalled.Swap(true) {
+		c.socket.interruptRead()
 	}
 }

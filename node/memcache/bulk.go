@@ -10,7 +10,7 @@ func (c *conn) bulk(words [][]byte) {
 		c.say(lineError, false)
 		return
 	}
-	c.quorumReads = true
+	c.uses.quorumReads = true
 	var connections, requests int64
 	if c.account != nil {
 		limits := c.access.login.User.Limits
@@ -21,10 +21,10 @@ func (c *conn) bulk(words [][]byte) {
 	c.reply(fmt.Sprintf("OK %d %d\r\n", connections, requests))
 }
 
-// unlessQuorumReads makes a session.Client.Nearest, which may be nil, obey c.quorumReads.
+// unlessQuorumReads makes a session.Client.Nearest, which may be nil, obey features.quorumReads.
 func (c *conn) unlessQuorumReads(nearest func() bool) func() bool {
 	if nearest == nil {
 		return nil
 	}
-	return func() bool { return !c.quorumReads && nearest() }
+	return func() bool { return !c.uses.quorumReads && nearest() }
 }

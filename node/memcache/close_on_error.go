@@ -34,7 +34,7 @@ func (e *entry) failsFixed() bool {
 // libmemcached ignores both.
 func (c *conn) refuseFlush(line string, noreply bool) {
 	c.say(line, noreply)
-	c.entries[len(c.entries)-1].unnoticed = !noreply && !c.binary
+	c.entries[len(c.entries)-1].unnoticed = !noreply && c.protocol != protocolBinary
 }
 
 // failsWith reports whether the reply to an operation is such an error. A noreply command of the text protocol has no

@@ -48,18 +48,18 @@ func (c *conn) statsConns() {
 			continue
 		}
 		if p.client == nil {
-			p.client = other.nc.RemoteAddr()
+			p.client = other.socket.nc.RemoteAddr()
 		}
 		id := strconv.Itoa(p.id) + ":"
 		c.stat(id+"addr", socketName(p.client))
-		c.stat(id+"listen_addr", socketName(other.nc.LocalAddr()))
+		c.stat(id+"listen_addr", socketName(other.socket.nc.LocalAddr()))
 		c.stat(id+"kai_secs_connected", strconv.FormatInt((monotonic()-p.opened)/int64(time.Second), 10))
 		c.stat(id+"kai_transport", transportNames[p.transport])
 		if p.user != "" && c.access.login.User != nil {
 			c.stat(id+"kai_user", p.user)
 		}
 		if len(c.out) >= flushAt && !c.flush() {
-			c.closing = true
+			c.life.on(eventClose)
 			return
 		}
 	}

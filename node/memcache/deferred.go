@@ -2,7 +2,6 @@ package memcache
 
 import (
 	"slices"
-	"time"
 
 	"kai/node/internal/contract/session"
 	"kai/node/record"
@@ -44,17 +43,4 @@ func (c *conn) carry(rest []record.Result) {
 		session.KeepValues(c.carried)
 	}
 	clear(rest)
-}
-
-// resumeGroup executes the deferred operations with which the carried results begin, and returns all of those results.
-//
-//go:noinline
-func (c *conn) resumeGroup(entries []entry, ops []record.Op, afterTimeout bool) ([]record.Result, time.Duration) {
-	results, n := c.carried, session.DeferredLen(c.carried)
-	if n == 0 { // the keys of a failed retrieval before them were skipped
-		return results, 0
-	}
-	took := c.decide(entries[:n], ops[:n], results[:n], afterTimeout)
-	session.KeepValues(results[session.FirstDeferred(results[:n]):n])
-	return results, took
 }

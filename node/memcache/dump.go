@@ -123,7 +123,8 @@ func (c *conn) dump(lister Lister, format func([]byte, *Item) []byte, limit uint
 	flushed := time.Now()
 	err := lister.List(c.owner.ctx, func(items []Item) error {
 		if c.access != nil {
-			if c.renewLogin(); c.closing {
+			c.renewLogin()
+			if c.life.ending() {
 				return errDumpDone
 			}
 		}
@@ -147,7 +148,7 @@ func (c *conn) dump(lister Lister, format func([]byte, *Item) []byte, limit uint
 		return nil
 	})
 	switch {
-	case c.closing:
+	case c.life.ending():
 	case err == nil || errors.Is(err, errDumpDone):
 		c.say(end, false)
 	case c.owner.ctx.Err() != nil:
@@ -160,9 +161,9 @@ func (c *conn) dump(lister Lister, format func([]byte, *Item) []byte, limit uint
 // flushDump writes the reply buffer and reports whether anybody still reads it.
 func (c *conn) flushDump() bool {
 	if !c.flush() {
-		c.closing = true
+		c.life.on(eventClose)
 	}
-	return !c.closing && c.writeErr == nil
+	return !c.life.ending() && c.socket.writeErr == nil
 }
 
 func appendMetadump(dst []byte, item *Item) []byte {

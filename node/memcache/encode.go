@@ -155,7 +155,7 @@ func (c *conn) appendValue(value []byte) bool {
 // appendFixed appends the reply of an entry that has no operation.
 func (c *conn) appendFixed(e *entry) {
 	switch {
-	case !c.binary:
+	case c.protocol != protocolBinary:
 		c.out = append(c.out, e.text...)
 	case e.textIsKey:
 		c.appendFrame(e.request, e.status, e.text, "")

@@ -11,147 +11,150 @@ import (
 const (
 	// slow is how long finished replies wait for the rest of their batch before they are written.
 	slow = 100 * time.Millisecond
-	// retryFor is how long a noreply command that was not applied is retried. It outlasts a reconnection between
-	// nodes, and the two seconds for which a node refuses writes after a pause.
-	retryFor   = 5 * time.Second
-	retryEvery = 50 * time.Millisecond
 
 	detailBehind = "earlier pipelined request timed out"
 )
 
-// execute runs the parsed batch and encodes the replies. It reports false when the client is gone.
-func (c *conn) execute() bool {
-	w := c.work
-	c.hold.resume()
-	if len(w.results) < len(w.ops) {
-		w.results = make([]record.Result, cap(w.ops))
-	}
-	ok := c.executeGroups(w.entries, w.ops)
-	c.caller.Reset()
-	c.carried = nil
-	clear(w.ops) // they must not keep a grown buffer alive
-	w.ops, w.entries = w.ops[:0], w.entries[:0]
-	return ok
+// This file is the path of a command, from top to bottom. answer parses the input into batches, execute divides a batch
+// into groups, and executeGroup passes each group through its steps. No step calls an earlier one.
+
+// batch is the progress of execute through the parsed commands.
+type batch struct {
+	// entries and ops are the commands that are still to be answered. The current group is at their front.
+	entries []entry
+	ops     []record.Op
+	results []record.Result // of the current group, whose length they define
+	took    time.Duration   // by the current group
+	inTurn  bool            // the current group has taken a turn in startOrder
+
+	sinceFlush time.Duration // taken by groups whose replies may be unwritten
+	failedFor  time.Duration // taken by groups that have failed
 }
 
-// executeGroups runs one group of concurrent operations after the other. Each is encoded before the next one starts,
-// because its values are valid only until then.
-func (c *conn) executeGroups(entries []entry, ops []record.Op) bool {
-	var sinceFlush, failedFor time.Duration
-	for len(entries) > 0 && !c.late.Load() {
-		switch e := &entries[0]; {
-		case e.form == formText:
-			if e.failsFixed() && c.closesOnError() {
-				return c.closeInsteadOf(e.text)
-			}
-			c.appendFixed(e)
-			entries = entries[1:]
-		case c.noreplyOnly && !e.noreply && c.carried == nil:
-			c.abort()
+func (b *batch) group() ([]entry, []record.Op, []record.Result) {
+	return b.entries[:len(b.results)], b.ops[:len(b.results)], b.results
+}
+
+// groupMode says how the current group is executed. The Store reads it through session.Client.
+type groupMode struct {
+	ordered      bool // the Store applies the operations in order, and stops at the first that is not applied
+	noreply      bool // the group has a noreply command
+	retriesSpent bool // the last group with such a command ran out of retries
+}
+
+// answer takes the n bytes that were read behind in[w], and answers all that is complete. It reports false when the
+// connection ends.
+func (c *conn) answer(n int) bool {
+	c.w += n
+	c.counts[bytesRead] += uint64(n)
+	c.caller.Reads++
+	c.waking.wait &^= readWasHeld
+	for !c.life.late.Load() && c.parse() {
+		if !c.execute() {
 			return false
-		case c.get.failed: // an error line has ended the reply that this key belongs to
-			c.get.failed = !e.last
-			entries, ops = entries[1:], ops[1:]
-			if c.carried != nil {
-				c.carry(c.carried[1:])
-			}
-		default:
-			var results []record.Result
-			var took time.Duration
-			if afterTimeout := failedFor > c.server.opt.RequestTimeout/2; c.carried != nil {
-				results, took = c.resumeGroup(entries, ops, afterTimeout)
-			} else {
-				n := c.nextGroup(entries, ops)
-				results = c.results[:n]
-				took = c.decide(entries[:n], ops[:n], results, afterTimeout)
-			}
-			n, took, failed, ok := c.finishGroup(entries, ops, results, took)
-			if !ok {
-				return false
-			}
-			if sinceFlush += took; failed {
-				failedFor += took
-			}
-			entries, ops = entries[n:], ops[n:]
-		}
-		if (sinceFlush >= slow || len(c.out) >= flushAt) && !c.late.Load() {
-			if sinceFlush = 0; !c.flush() {
-				return false
-			}
 		}
 	}
+	if c.life.late.Load() {
+		c.closeWith(causeShuttingDown, lineShuttingDown)
+		return false
+	}
+	if !c.flush() || c.life.ending() {
+		return false
+	}
+	c.releaseValues()
 	return true
 }
 
-// nextGroup returns the length of the group with which entries and ops begin, and sets c.inOrder for it.
-func (c *conn) nextGroup(entries []entry, ops []record.Op) int {
-	n := c.server.orderedLen(entries, ops)
-	if c.inOrder = n > 0; n == 0 {
-		n = c.server.groupLen(entries, ops)
+// execute runs the parsed batch and encodes the replies. It reports false when the connection ends.
+func (c *conn) execute() bool {
+	c.hold.resume()
+	if len(c.results) < len(c.ops) {
+		c.results = make([]record.Result, cap(c.ops))
 	}
-	if c.followsUp {
-		n = claimSafeLen(entries[:n], ops[:n])
+	b, ok := batch{entries: c.entries, ops: c.ops}, true
+	for ok && len(b.entries) > 0 && !c.life.late.Load() {
+		switch e := &b.entries[0]; {
+		case e.form == formText:
+			ok = c.answerFixed(&b)
+		case c.life.noreplyOnly() && !e.noreply && c.carried == nil:
+			c.abort()
+			ok = false
+		case c.get.failed:
+			c.skipKey(&b)
+		default:
+			ok = c.executeGroup(&b)
+		}
+		if ok && (b.sinceFlush >= slow || len(c.out) >= flushAt) && !c.life.late.Load() {
+			b.sinceFlush = 0
+			ok = c.flush()
+		}
 	}
-	return n
+	c.caller.Reset()
+	c.carried = nil
+	clear(c.ops) // they must not keep a grown buffer alive
+	c.ops, c.entries = c.ops[:0], c.entries[:0]
+	return ok
 }
 
-// finishGroup encodes the results of the group with which entries and ops begin. It returns how many commands that
-// answered, their time, whether one failed with others behind it, and false when the client is gone.
+// answerFixed answers a command that has no operation. It reports false when the connection ends instead.
+func (c *conn) answerFixed(b *batch) bool {
+	e := &b.entries[0]
+	if e.failsFixed() && c.closesOnError() {
+		return c.closeInsteadOf(e.text)
+	}
+	c.appendFixed(e)
+	b.entries = b.entries[1:]
+	return true
+}
+
+// skipKey drops a key of a retrieval whose reply has ended with an error line.
+func (c *conn) skipKey(b *batch) {
+	c.get.failed = !b.entries[0].last
+	b.entries, b.ops = b.entries[1:], b.ops[1:]
+	if c.carried != nil {
+		c.carry(c.carried[1:])
+	}
+}
+
+// executeGroup runs the next group of concurrent operations, and reports false when the connection ends. A group is
+// encoded before the next one starts, because its values are valid only until then.
 //
-// It is apart from executeGroups to keep the stack small during Execute: a get should fit into 4 KiB, or every idle
-// connection keeps twice that.
-func (c *conn) finishGroup(
-	entries []entry, ops []record.Op, results []record.Result, took time.Duration,
-) (n int, total time.Duration, failed, ok bool) {
-	results = c.admitted(results)
-	n = len(results)
-	if c.followsUp {
-		took += c.followUp(entries[:n], ops[:n], results)
+// Each step is a function of its own to keep the stack small while the Store runs: a get should fit into 4 KiB, or
+// every idle connection keeps twice that.
+func (c *conn) executeGroup(b *batch) bool {
+	c.selectGroup(b)
+	admitted := c.screenGroup(b)
+	if admitted {
+		c.applyGroup(b)
 	}
-	c.totals.latencies.add(ops[:n], results, took)
-	failed = n < len(entries) && slices.ContainsFunc(results, unavailableOrUnknown)
-	ok = c.encode(entries[:n], ops[:n], results)
-	clear(results) // they must not keep the Store's values alive
-	return n, took, failed, ok
+	tried := c.endOrder(b)
+	if admitted && c.group.noreply {
+		b.took += c.retryNoreply(b.entries[:tried], b.ops[:tried], b.results[:tried])
+	}
+	c.settleGroup(b)
+	return c.answerGroup(b)
 }
 
-func unavailableOrUnknown(r record.Result) bool {
-	return r.Status == record.Unavailable || r.Status == record.Unknown
-}
-
-// decide fills the results of one group and returns how long that took. afterTimeout says that an earlier group of
-// the batch timed out. Commands that ask for a reply then fail at once, so that their client does not wait one
-// timeout for each. A noreply command is still tried, because its client would not learn of the failure.
-func (c *conn) decide(entries []entry, ops []record.Op, results []record.Result, afterTimeout bool) time.Duration {
-	c.noreply = c.usesNoreply && anyNoreply(entries)
-	if c.wait != 0 && c.leftWhileHeld(ops) && (c.noreply || !afterTimeout) {
-		if !c.noreply || !c.takeTurn() {
-			session.Fail(results, c.whyLeft())
-			c.inOrder = false
-			return 0 // a noreply command is not retried either
+// selectGroup chooses the operations that run together. While results are carried, those are the deferred operations
+// at their front. There are none if the keys of a failed retrieval before them were skipped.
+func (c *conn) selectGroup(b *batch) {
+	b.took = 0
+	if c.carried != nil {
+		b.results = c.carried[:session.DeferredLen(c.carried)]
+	} else {
+		n := c.server.orderedLen(b.entries, b.ops)
+		c.group.ordered = n > 0
+		if n == 0 {
+			n = c.server.groupLen(b.entries, b.ops)
 		}
-		defer c.endTurn()
-	}
-	var took time.Duration
-	switch {
-	case afterTimeout && !c.noreply:
-		session.Fail(results, detailBehind)
-	case c.gaveUp():
-		session.Refuse(results, record.Overloaded)
-	default:
-		if c.session == nil {
-			c.openSession()
+		if c.uses.followUp {
+			n = claimSafeLen(b.entries[:n], b.ops[:n])
 		}
-		took = c.session.Execute(ops, results)
+		b.results = c.results[:n]
 	}
-	if c.inOrder {
-		n := triedInOrder(results)
-		entries, ops, results, c.inOrder = entries[:n], ops[:n], results[:n], false
+	if n := len(b.results); n > 0 {
+		c.group.noreply = c.uses.noreply && anyNoreply(b.entries[:n])
 	}
-	if c.noreply {
-		took += c.retryNoreply(entries, ops, results)
-	}
-	return took
 }
 
 func anyNoreply(entries []entry) bool {
@@ -163,50 +166,84 @@ func anyNoreply(entries []entry) bool {
 	return false
 }
 
-// retryNoreply repeats the group's noreply commands that were definitely not applied, as their client would if it
-// knew, and returns how long that took. An unknown outcome is never retried: the command could be applied twice.
-func (c *conn) retryNoreply(entries []entry, ops []record.Op, results []record.Result) (took time.Duration) {
-	for {
-		var at []int
-		var again []record.Op
-		for i := range entries {
-			if entries[i].noreply && results[i].Status == record.Unavailable && results[i].Cause != record.Deferred {
-				at, again = append(at, i), append(again, ops[i])
-			}
+// screenGroup reports whether the group goes to the Store. Otherwise it fills the results with a refusal, which is not
+// retried. Every rule that drops a command because it has waited, or because its client has gone, belongs here.
+func (c *conn) screenGroup(b *batch) bool {
+	_, ops, results := b.group()
+	if len(ops) == 0 {
+		return false
+	}
+	left := c.waking.wait != 0 && c.leftWhileHeld(ops)
+	// After a timeout in the batch, commands fail at once, so that their client does not wait one timeout for each. A
+	// noreply command is still tried, because its client would not learn of the failure.
+	if b.failedFor > c.server.opt.RequestTimeout/2 && !c.group.noreply {
+		session.Fail(results, detailBehind)
+		return false
+	}
+	if left {
+		b.inTurn = c.group.noreply && c.takeTurn()
+		if !b.inTurn {
+			session.Fail(results, c.whyLeft())
+			c.group.ordered = false // the refusal holds for all of the group, so nothing is deferred
+			return false
 		}
-		if len(at) == 0 || !c.worthRetrying(&entries[at[0]], results[at[0]].Cause, took) || c.late.Load() {
-			c.retriesSpent = len(at) > 0
-			return took
-		}
-		if took == 0 {
-			session.KeepValues(results)
-			c.flush() // earlier replies need not wait; a failure is reported again by the next write
-		}
-		time.Sleep(retryEvery)
-		if c.leftBeforeRetry() {
-			return took
-		}
-		retried := make([]record.Result, len(again))
-		took += retryEvery + session.Complete(c.session, again, retried)
-		for k, i := range at {
-			results[i] = retried[k]
-		}
+	}
+	if c.gaveUp() {
+		session.Refuse(results, record.Overloaded)
+		return false
+	}
+	return true
+}
+
+// applyGroup has the Store execute the group.
+func (c *conn) applyGroup(b *batch) {
+	if c.session == nil {
+		c.openSession()
+	}
+	b.took = c.session.Execute(b.ops[:len(b.results)], b.results)
+}
+
+// endOrder defers what follows the first failure in an ordered group, and returns the number of the other operations.
+func (c *conn) endOrder(b *batch) (tried int) {
+	if !c.group.ordered {
+		return len(b.results)
+	}
+	c.group.ordered = false
+	return triedInOrder(b.results)
+}
+
+// settleGroup makes the results final. It ends the group before its first deferred operation, carries the results
+// behind that, and runs the second operation that some commands need.
+func (c *conn) settleGroup(b *batch) {
+	if b.inTurn {
+		b.inTurn = false
+		c.endTurn()
+	}
+	if c.carried != nil { // the group is their front, and those behind it may be ready too
+		session.KeepValues(b.results[session.FirstDeferred(b.results):])
+		b.results = c.carried
+	}
+	b.results = c.admitted(b.results)
+	if c.uses.followUp {
+		b.took += c.followUp(b.group())
 	}
 }
 
-// worthRetrying reports whether a noreply command that has been retried for that long gets another attempt. Once
-// retries have run out, the connection makes single attempts until one succeeds, so that a lasting condition such as
-// a full disk does not delay every command.
-func (c *conn) worthRetrying(e *entry, cause record.Cause, took time.Duration) bool {
-	timeout := c.server.opt.RequestTimeout
-	switch {
-	case cause == record.Overloaded: // waiting is no reason to drop a command
-		return true
-	case cause == record.NoQuorum && c.retriesSpent:
-		// Such attempts fail at once, and would drop the whole backlog. Only the text protocol hides those errors.
-		return e.form == formStatus && took < timeout
-	case cause == record.NoQuorum:
-		return took < retryFor+2*timeout
+// answerGroup counts and encodes the results, and removes the group from the batch. It reports false when the
+// connection ends.
+func (c *conn) answerGroup(b *batch) bool {
+	entries, ops, results := b.group()
+	b.entries, b.ops = b.entries[len(results):], b.ops[len(results):]
+	c.totals.latencies.add(ops, results, b.took)
+	b.sinceFlush += b.took
+	if len(b.entries) > 0 && slices.ContainsFunc(results, unavailableOrUnknown) {
+		b.failedFor += b.took
 	}
-	return !c.retriesSpent && took < retryFor
+	ok := c.encode(entries, ops, results)
+	clear(results) // they must not keep the Store's values alive
+	return ok
+}
+
+func unavailableOrUnknown(r record.Result) bool {
+	return r.Status == record.Unavailable || r.Status == record.Unknown
 }

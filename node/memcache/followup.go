@@ -20,7 +20,7 @@ func (c *conn) askForToken(op *record.Op, e *entry) {
 	if op.Extended() || c.server.opt.Upgraded() {
 		op.Mode |= record.Describe
 	} else {
-		e.readsToken, c.followsUp = true, true
+		e.readsToken, c.uses.followUp = true, true
 	}
 }
 
@@ -55,7 +55,7 @@ func (c *conn) claim(entries []entry, ops []record.Op, results []record.Result) 
 	if c.restricted != nil && c.restricted.ReadOnly {
 		return 0 // a stale value is served, and the win is left to a client that can replace it
 	}
-	if c.wait&closedDuringWait != 0 {
+	if c.waking.wait&closedDuringWait != 0 {
 		return 0 // a claim is a mutation; see leftWhileHeld
 	}
 	var at []int

@@ -3,7 +3,6 @@ package memcache
 import (
 	"errors"
 	"os"
-	"syscall"
 	"time"
 
 	"kai/node/rawio"
@@ -31,30 +30,13 @@ const (
 	pausePoll = 5 * time.Millisecond
 )
 
-// resetOnClose selects between a reset and an orderly close. Connections start with a reset, so that the end of the
-// process, even by SIGKILL, does not leave them half open.
-func (c *conn) resetOnClose(on bool) {
-	socket, ok := c.nc.(interface{ SetLinger(int) error })
-	if !ok {
-		return
-	}
-	seconds := -1
-	if on {
-		seconds = 0
-	}
-	_ = socket.SetLinger(seconds) // it fails only if the connection has ended
-}
-
-// readFor sets the read deadline. That fails only if the connection is closed, which the next read reports.
-func (c *conn) readFor(d time.Duration) { _ = c.nc.SetReadDeadline(time.Now().Add(d)) }
-
 // last serves a connection of a stopping server until it can be reset.
 //
 // The orderly close waits for a pause, because some libraries never complete a request that crosses it. A client that
 // does not pause within lingerFor gets the reset in the place of a reply. A client that has used noreply gets only the
 // reset too: a proxy might pass on the close without the reset, and then accept a write that it cannot deliver.
 func (c *conn) last() {
-	if c.source == nil {
+	if !c.socket.pollable() {
 		return
 	}
 	began := time.Now()
@@ -62,15 +44,17 @@ func (c *conn) last() {
 		if !c.answerArrived() {
 			return
 		}
-		if c.usesNoreply || c.late.Load() {
+		if c.uses.noreply || c.life.late.Load() {
 			break
 		}
-		if c.delivered(began, pauseFor) {
-			c.endReplies()
+		if c.socket.delivered(began, pauseFor) {
+			c.socket.closeWrite()
 			break
 		}
 		time.Sleep(pausePoll)
-		c.noreplyOnly = time.Since(began) >= lingerFor
+		if time.Since(began) >= lingerFor {
+			c.life.on(eventRestrict)
+		}
 	}
 	c.awaitDelivery()
 }
@@ -79,15 +63,15 @@ func (c *conn) last() {
 // learn its outcome. A client that keeps sending may do so for lastFor, and a noreply pipeline is read until
 // DrainTimeout. It reports whether the connection is then open and idle.
 func (c *conn) answerArrived() (idle bool) {
-	c.readFor(lastFor)
-	err := c.source.Serve(func() rawio.Then {
+	c.socket.readFor(lastFor)
+	err := c.socket.poll(func() rawio.Then {
 		then := c.step()
 		// Without a buffer nothing is left, not even behind a read that has filled it.
-		if idle = c.work == nil; idle || c.late.Load() {
+		if idle = c.work == nil; idle || c.life.late.Load() {
 			return rawio.End
 		}
-		if c.usesNoreply {
-			c.readFor(lastFor)
+		if c.uses.noreply {
+			c.socket.readFor(lastFor)
 		}
 		return then
 	})
@@ -97,40 +81,29 @@ func (c *conn) answerArrived() (idle bool) {
 	return idle
 }
 
-// endReplies closes the sending side in order, and reports whether it could. The connection can still be read.
-func (c *conn) endReplies() bool {
-	if c.writeErr == nil {
-		if c.tls != nil {
-			c.tls.closeWrite()
-		}
-		c.writeErr = syscall.EPIPE // as the socket would report, so that survives also holds under TLS
-	}
-	half, ok := c.nc.(interface{ CloseWrite() error })
-	c.halfClosed = ok && half.CloseWrite() == nil
-	return c.halfClosed
-}
-
-// awaitDelivery sets c.resets once the client of an idle connection has had time to read its replies and any orderly
-// close. Until then its sends succeed, so its noreply writes are still carried out. A command that has a reply ends
-// the connection instead, because its client notices that.
+// awaitDelivery moves an idle connection to stateDelivered once its client has had time to read its replies and any
+// orderly close. Until then its sends succeed, so its noreply writes are still carried out. A command that has a reply
+// ends the connection instead, because its client notices that.
 func (c *conn) awaitDelivery() {
-	c.noreplyOnly = true
+	c.life.on(eventRestrict)
 	began := time.Now()
 	heard := began
-	for overdue := false; !c.late.Load() && (!overdue || c.work != nil && c.usesNoreply); {
+	for overdue := false; !c.life.late.Load() && (!overdue || c.work != nil && c.uses.noreply); {
 		overdue = time.Since(began) >= lastFor
-		c.readFor(deliveryPoll)
-		err := c.source.Serve(func() rawio.Then {
+		c.socket.readFor(deliveryPoll)
+		err := c.socket.poll(func() rawio.Then {
 			reads := c.caller.Reads
 			then := c.step()
 			switch {
 			case then == rawio.End || c.work != nil:
 			case c.caller.Reads != reads: // more may have arrived while those commands ran
 				heard, then = time.Now(), rawio.Again
-			case c.halfClosed && time.Since(began) < lingerFor: // libmemcached takes a close with a reset for a miss
+			case c.socket.halfClosed && time.Since(began) < lingerFor:
+				// libmemcached takes a close with a reset for a miss.
 			case !overdue && time.Since(heard) < deliveryPoll: // reset between bursts, if possible
-			case c.delivered(began, lingerFor):
-				c.resets, then = true, rawio.End
+			case c.socket.delivered(began, lingerFor):
+				c.life.on(eventDeliver)
+				then = rawio.End
 			}
 			return then
 		})
@@ -143,58 +116,38 @@ func (c *conn) awaitDelivery() {
 	}
 }
 
-// delivered reports whether the client's system has acknowledged all replies, and the last is at least minAge old.
-// If the kernel cannot tell, the replies count as sent at the given time.
-func (c *conn) delivered(latest time.Time, minAge time.Duration) bool {
-	age, pending, known := lastSent(c.nc)
-	if !known {
-		age = time.Since(latest)
-	}
-	return !pending && age >= minAge
-}
-
 // abort sends the finished replies, and marks the connection to end in the place of the next. It ends with a reset,
 // because some libraries wait forever for a reply after an orderly close.
 func (c *conn) abort() {
 	c.flush()
-	c.closing, c.aborted = true, true
+	c.life.on(eventAbort)
 }
 
-// hangUp precedes the close of the socket.
+// hangUp precedes the close of the socket, which is a reset unless hangUp makes it an orderly one.
 func (c *conn) hangUp() {
-	if c.aborted && c.source != nil && c.writeErr == nil {
-		for began := time.Now(); time.Since(began) < lastFor; time.Sleep(deliveryPoll) {
-			if c.delivered(began, lingerFor) {
-				return
-			}
-		}
-	}
-	if c.resets {
+	state := c.life.state
+	// An expelled stranger of the binary protocol was aborted, because it cannot be sent an error.
+	aborted := state == stateAborted || state == stateExpelled && c.protocol == protocolBinary
+	if state == stateDelivered || aborted && c.awaitLastReply() {
 		return
 	}
-	if !c.linger() {
-		c.resetOnClose(false)
+	// A connection that is not ending has failed, or its client has closed it.
+	lingers := c.life.ending() && state != stateExpelled
+	if c.socket.closeWrite() && lingers && c.socket.linger() {
+		return
 	}
+	c.socket.resetOnClose(false)
 }
 
-// linger lets the client read its last replies, which a close with unread input would destroy. It ends the sending
-// side, and discards input until the client closes too. It reports true if the client has its replies and stays.
-func (c *conn) linger() (stays bool) {
-	if !c.endReplies() {
+// awaitLastReply waits until a reset would destroy no reply, and reports false if that does not happen in time.
+func (c *conn) awaitLastReply() bool {
+	if !c.socket.pollable() || c.socket.writeErr != nil {
 		return false
 	}
-	if !c.closing {
-		return false // the client has closed, or the connection has failed
-	}
-	c.readFor(lingerFor)
-	var discard [512]byte
-	for n := 0; n < lingerBytes; {
-		m, err := c.nc.Read(discard[:])
-		if err != nil {
-			_, pending, _ := lastSent(c.nc)
-			return errors.Is(err, os.ErrDeadlineExceeded) && !pending
+	for began := time.Now(); time.Since(began) < lastFor; time.Sleep(deliveryPoll) {
+		if c.socket.delivered(began, lingerFor) {
+			return true
 		}
-		n += m
 	}
 	return false
 }

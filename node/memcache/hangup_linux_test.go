@@ -55,7 +55,7 @@ func TestSendFailsAfterACrash(t *testing.T) {
 	s.mu.Lock()
 	open := slices.Collect(maps.Values(s.conns))
 	s.mu.Unlock()
-	if err := errors.Join(open[0].nc.Close(), sendAfterEnd(nc)); err != nil {
+	if err := errors.Join(open[0].socket.nc.Close(), sendAfterEnd(nc)); err != nil {
 		t.Error(err)
 	}
 }
@@ -132,8 +132,16 @@ func TestNoreplyWriteBeforeTheResetIsApplied(t *testing.T) {
 		t.Errorf("stored %q, want k", keys)
 	}
 	c, keys := sendBeforeTheReset(t, noreplySet+"add later 0 0 1\r\n1\r\n")
-	if !slices.Equal(keys, []string{"k"}) || !c.closing {
-		t.Errorf("stored %q, closing %t; want k, and the end at the command that has a reply", keys, c.closing)
+	if !slices.Equal(keys, []string{"k"}) || c.life.state != stateAborted {
+		t.Errorf("stored %q in state %d; want k, and the end at the command that has a reply", keys, c.life.state)
+	}
+}
+
+// The parser closes the connection before the batch runs, which must not lift the stop's restriction.
+func TestAFatalRequestBeforeTheResetAdmitsNoOtherWrite(t *testing.T) {
+	_, keys := sendBeforeTheReset(t, noreplySet+"add later 0 0 1\r\n1\r\nPOST / HTTP/1.1\r\n")
+	if !slices.Equal(keys, []string{"k"}) {
+		t.Errorf("stored %q, want k", keys)
 	}
 }
 
@@ -166,8 +174,8 @@ func writeAfterTheClose(t *testing.T, secure bool) error {
 	}
 	nc, accepted := socketPair(t)
 	c, resume, done := newConn(NewServer(o), accepted), make(chan struct{}), make(chan struct{})
-	c.nc = pausingConn{accepted, resume}
-	c.resetOnClose(true)
+	c.socket.nc = pausingConn{accepted, resume}
+	c.socket.resetOnClose(true)
 	if secure {
 		nc = tls.Client(nc, config)
 		c.watch(t.Context())
@@ -178,7 +186,7 @@ func writeAfterTheClose(t *testing.T, secure bool) error {
 	}()
 	sendText(t, nc, "get k\r\n")
 	expect(t, nc, lineEnd)
-	c.readFor(-time.Second) // as a stop does
+	c.socket.readFor(-time.Second) // as a stop does
 	_, err := io.ReadAll(nc)
 	sendText(t, nc, noreplySet)
 	close(resume)

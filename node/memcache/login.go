@@ -47,7 +47,7 @@ func (c *conn) nextFromStranger(have []byte) bool {
 	refusal := lineUnauthenticated
 	switch {
 	case string(verb) == "quit":
-		c.closing = true
+		c.life.on(eventClose)
 		return false
 	case string(verb) == "set" && hasBlock && length <= maxToken:
 		return c.textLogin(size, int(length))
@@ -84,7 +84,7 @@ func (c *conn) turnAway() {
 		line = lineTLSRequired
 	}
 	c.say(line, false)
-	c.closing = true
+	c.life.on(eventClose)
 }
 
 // refuseLogin refuses a login, or a request in its place. Only a stranger may try again: any other connection would
@@ -96,8 +96,10 @@ func (c *conn) refuseLogin(line string) {
 
 func (c *conn) failLogin() {
 	c.access.refusals++
-	c.closing = !c.stranger || c.access.refusals >= maxStrangerRefusals
-	c.stranger = true
+	if !c.access.stranger || c.access.refusals >= maxStrangerRefusals {
+		c.life.on(eventClose)
+	}
+	c.access.stranger = true
 }
 
 // textLogin consumes a set whose line has size bytes and whose value is "USER PASSWORD" (protocol.txt,
@@ -231,7 +233,7 @@ func (c *conn) dropLogin() {
 	default:
 		c.refused(causeShuttingDown, dropped+"the node is stopping", false)
 	}
-	c.closing = true
+	c.life.on(eventClose)
 }
 
 // precedesLogin reports whether a binary client may send an opcode before it has authenticated.

@@ -53,8 +53,8 @@ type chunk struct {
 // because setting and clearing a read deadline could undo the one that drain sets.
 func (c *conn) newLongGet() *longGet {
 	return &longGet{deadline: time.AfterFunc(goneAfter, func() {
-		c.stalled.Store(true)
-		c.nc.SetReadDeadline(time.Unix(1, 0))
+		c.hold.stalled.Store(true)
+		c.socket.interruptRead()
 	})}
 }
 
@@ -187,7 +187,8 @@ func (c *conn) chunkAt(i int) []byte {
 	if words == nil {
 		words = make([]byte, spoolBlock) // not reused: a batch may refer to several chunks
 		if err := c.server.spool.read(&l.spooled, l.chunks[i].block, words); err != nil {
-			c.writeErr, c.closing = err, true
+			c.socket.writeErr = err
+			c.life.on(eventClose)
 			return nil
 		}
 	}

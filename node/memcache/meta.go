@@ -62,7 +62,7 @@ func (c *conn) metaOp(op *record.Op, r *metaRequest, e entry) {
 	switch e.form {
 	case formMetaGet, formMetaDebug:
 		c.gets++
-		c.followsUp = true
+		c.uses.followUp = true
 	case formMetaDelete:
 		e.noreply = e.quiet
 	default:

@@ -26,7 +26,7 @@ func (c *conn) other(verb []byte, words [][]byte) {
 	case "config":
 		c.config(words)
 	case "quit":
-		c.closing = true
+		c.life.on(eventClose)
 	case "shutdown":
 		c.unsupported("ERROR: shutdown not enabled\r\n")
 	case "", "\r":
@@ -34,7 +34,7 @@ func (c *conn) other(verb []byte, words [][]byte) {
 	default:
 		if isHTTP(verb, words) {
 			c.refused(causeWrongProtocol, "HTTP request", false)
-			c.closing = true
+			c.life.on(eventClose)
 			return
 		}
 		c.unsupported(lineError)

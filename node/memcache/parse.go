@@ -38,6 +38,31 @@ const (
 	lineShuttingDown = "SERVER_ERROR unavailable (not applied): the node is shutting down; use another node\r\n"
 )
 
+// wireProtocol is the family of a connection's requests, which its first byte decides.
+type wireProtocol uint8
+
+const (
+	protocolUnknown wireProtocol = iota // nothing has been parsed
+	protocolText                        // includes the meta commands
+	protocolBinary
+)
+
+// parser is what a connection knows about the request at in[r].
+type parser struct {
+	// need is the length that the request is known to have; 0 when not known.
+	need int
+	// scanned counts the bytes behind in[r] that are known to hold no newline.
+	scanned int
+	// swallow counts the bytes that are still to be thrown away, before the next request.
+	swallow uint64
+	// lateReply is the refusal that follows those bytes.
+	lateReply string
+
+	request      binaryRequest // the binary request that is being parsed
+	protocol     wireProtocol
+	blockPending bool // the data block behind the line that is being parsed is incomplete
+}
+
 // parse fills the batch with the complete requests in the buffer, until the batch is full, a command
 // must wait for the replies before it, or no complete request is left. It reports whether there is
 // anything to execute.
@@ -46,7 +71,7 @@ func (c *conn) parse() bool {
 	if c.access != nil {
 		c.renewLogin()
 	}
-	for !c.closing && len(c.entries) < maxBatch && c.gets < c.getLimit() {
+	for !c.life.ending() && len(c.entries) < maxBatch && c.gets < c.getLimit() {
 		if c.get.active {
 			c.continueGet()
 		} else if !c.next() {
@@ -73,18 +98,21 @@ func (c *conn) next() bool {
 	if len(have) == 0 || len(have) < c.need {
 		return false
 	}
-	if !c.started {
-		c.started, c.binary = true, have[0] == magicRequest
-		if have[0] == handshakeRecord && c.tls == nil {
+	if c.protocol == protocolUnknown {
+		c.protocol = protocolText
+		if have[0] == magicRequest {
+			c.protocol = protocolBinary
+		}
+		if have[0] == handshakeRecord && c.socket.tls == nil {
 			c.say(lineTLSOff, false)
-			c.closing = true
+			c.life.on(eventClose)
 			return false
 		}
 	}
-	if c.binary {
+	if c.protocol == protocolBinary {
 		return c.nextBinary(have)
 	}
-	if c.stranger {
+	if c.isStranger() {
 		return c.nextFromStranger(have)
 	}
 	end := bytes.IndexByte(have[c.scanned:], '\n')
@@ -93,7 +121,7 @@ func (c *conn) next() bool {
 		switch {
 		case overlong(have):
 			c.say(lineTooLong, false)
-			c.closing = true
+			c.life.on(eventClose)
 		case len(have) >= maxLine && len(c.entries) == 0: // earlier commands must not wait for memory with it
 			c.long, c.scanned = c.newLongGet(), 0
 			return true

@@ -116,7 +116,7 @@ func (c *conn) awaitToken(rate *users.Rate, bound time.Duration, gone func() boo
 // clientClosed reports whether the client has closed its connection, or at least its sending half.
 func (c *conn) clientClosed() bool {
 	p := &c.access.pacing
-	if !p.closed && (c.writeErr != nil || c.source != nil && c.source.PeerClosed()) {
+	if !p.closed && (c.socket.writeErr != nil || c.socket.peerClosed()) {
 		p.closed, p.servedAt = true, monotonic()
 	}
 	return p.closed
@@ -126,7 +126,7 @@ func (c *conn) clientClosed() bool {
 // still reads. The two look the same until a reply is written, and misses write nothing, so that needs a time limit.
 func (c *conn) readerGone() bool {
 	return c.clientClosed() &&
-		(c.writeErr != nil || monotonic()-c.access.pacing.servedAt > int64(c.server.opt.RequestTimeout))
+		(c.socket.writeErr != nil || monotonic()-c.access.pacing.servedAt > int64(c.server.opt.RequestTimeout))
 }
 
 // borrow counts a command that runs without a token. The debt is bounded so that it gets no other command refused.

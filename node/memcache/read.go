@@ -14,12 +14,12 @@ func (c *conn) serve() {
 	if !c.identify() || !c.negotiate() {
 		return
 	}
-	if c.client != nil || c.tls != nil {
+	if c.client != nil || c.socket.tls != nil {
 		c.publish()
 	}
 	var err error
-	if c.source != nil {
-		err = c.source.Serve(c.step)
+	if c.socket.pollable() {
+		err = c.socket.poll(c.step)
 	} else {
 		for err == nil {
 			err = c.read()
@@ -27,13 +27,13 @@ func (c *conn) serve() {
 	}
 	switch {
 	case !errors.Is(err, os.ErrDeadlineExceeded):
-	case c.stranger && c.access.expelled.Load():
+	case c.isStranger() && c.access.expelled.Load():
 		c.answerExpelled()
 	case c.hold.evicted.Load():
 		if c.work != nil {
 			c.closeWith(causeClientStalled, lineEvicted)
 		}
-	case c.stalled.Load():
+	case c.hold.stalled.Load():
 		line := lineUploadStalled
 		if c.long != nil {
 			line = lineGetStalled
@@ -43,7 +43,7 @@ func (c *conn) serve() {
 		}
 	default: // drained
 		c.last()
-		c.closing = true
+		c.life.on(eventClose)
 	}
 }
 
@@ -57,7 +57,7 @@ func (c *conn) step() rawio.Then {
 		return rawio.End
 	}
 	space := c.space()
-	n, err := c.receive(space)
+	n, err := c.socket.receive(space)
 	if err == syscall.EAGAIN {
 		c.rest()
 		return rawio.Wait
@@ -70,8 +70,8 @@ func (c *conn) step() rawio.Then {
 		c.countStall(err)
 		return rawio.End
 	}
-	if !c.storeStarted {
-		c.early.readAt = monotonic()
+	if !c.waking.storeStarted {
+		c.waking.readAt = monotonic()
 	}
 	if c.spooling() {
 		if !c.answerSpooled(n) {
@@ -80,18 +80,11 @@ func (c *conn) step() rawio.Then {
 	} else if !c.answer(n) {
 		return rawio.End
 	}
-	if !rawio.ShortIsAll || full || c.backlog != nil || c.tls != nil && c.tls.pending() || !c.trust.wait() {
+	if !rawio.ShortIsAll || full || c.socket.buffered() || !c.trust.wait() {
 		return rawio.Again
 	}
 	c.rest()
 	return rawio.Wait
-}
-
-func (c *conn) receive(p []byte) (int, error) {
-	if c.tls != nil {
-		return c.tls.receive(p)
-	}
-	return c.receiveSocket(p)
 }
 
 // errDone ends a connection that has no descriptor, and nothing to say.
@@ -102,7 +95,7 @@ func (c *conn) read() error {
 	if !c.ready() {
 		return errDone
 	}
-	n, err := c.nc.Read(c.space())
+	n, err := c.socket.nc.Read(c.space())
 	answer := c.answer
 	if c.spooling() {
 		answer = c.answerSpooled
@@ -118,8 +111,8 @@ func (c *conn) read() error {
 func (c *conn) ready() bool {
 	if c.work == nil {
 		c.work = c.server.buffers.get()
-		if !c.storeStarted {
-			c.early.waits = c.server.waits.Load()
+		if !c.waking.storeStarted {
+			c.waking.waits = c.server.waits.Load()
 		}
 	}
 	if c.need > 0 || c.w == len(c.in) || c.hold.class != nil {
@@ -139,8 +132,8 @@ func (c *conn) ready() bool {
 
 // rest gives the buffer back if no request is under way.
 func (c *conn) rest() {
-	if c.r == c.w && !c.spooling() && (c.tls == nil || !c.tls.records.partial()) {
-		c.early.queued = false
+	if c.r == c.w && !c.spooling() && !c.socket.midRecord() {
+		c.waking.queued = false
 		c.putWork()
 	}
 }

@@ -178,12 +178,12 @@ func (c *conn) countStall(err error) {
 // no error, because it would take any reply for that of a particular request.
 func (c *conn) closeWith(k cause, line string) {
 	c.refused(k, line, false)
-	c.nc.SetWriteDeadline(time.Now().Add(lingerFor))
-	if c.binary || isServerError(line) && c.closesOnError() {
+	c.socket.writeUntil(time.Now().Add(lingerFor))
+	if c.protocol == protocolBinary || isServerError(line) && c.closesOnError() {
 		c.abort()
 		return
 	}
 	c.out = append(c.out, line...)
 	c.flush()
-	c.closing = true
+	c.life.on(eventClose)
 }

@@ -92,6 +92,7 @@ type access struct {
 	// awaitsVerdict is true while the server works on a login.
 	awaitsVerdict atomic.Bool
 
+	stranger  bool // the client may only authenticate
 	transport transport
 	lacksTLS  bool // and needs it
 	refusals  int  // before authentication
@@ -101,6 +102,8 @@ type access struct {
 	requests  uint64 // that the user's account lacks
 	limitState
 }
+
+func (c *conn) isStranger() bool { return c.access != nil && c.access.stranger }
 
 // watch puts a new connection under the server's guard. The caller holds Server.mu.
 func (c *conn) watch(ctx context.Context) {
@@ -113,8 +116,8 @@ func (c *conn) watch(ctx context.Context) {
 
 // enlist makes c a stranger and starts its deadline. The caller holds Server.mu.
 func (c *conn) enlist() {
-	if a := c.access; !c.stranger {
-		c.stranger, a.place, a.since = true, c.server.guard.strangers.PushBack(c), time.Now()
+	if a := c.access; !a.stranger {
+		a.stranger, a.place, a.since = true, c.server.guard.strangers.PushBack(c), time.Now()
 	}
 }
 
@@ -131,8 +134,8 @@ func (c *conn) delist() {
 // admit lets a stranger make requests. It reports false if the stranger has been expelled meanwhile.
 func (c *conn) admit() bool {
 	c.delist()
-	c.stranger = c.access.expelled.Load()
-	return !c.stranger
+	c.access.stranger = c.access.expelled.Load()
+	return !c.access.stranger
 }
 
 // expel ends a stranger. The caller holds Server.mu.
@@ -141,7 +144,7 @@ func (g *guard) expel(c *conn) {
 	c.access.place = nil
 	c.access.expelled.Store(true)
 	c.access.cancel()
-	c.nc.SetDeadline(time.Unix(1, 0))
+	c.socket.interrupt()
 }
 
 // expelOverdue ends the strangers that have missed their deadline. One that waits for the verdict on its login is not
@@ -159,7 +162,7 @@ func (s *Server) expelOverdue() {
 			return
 		}
 		next = next.Next()
-		if !c.access.awaitsVerdict.Load() || c.source != nil && c.source.PeerClosed() {
+		if !c.access.awaitsVerdict.Load() || c.socket.peerClosed() {
 			g.expel(c)
 		}
 	}
@@ -184,16 +187,16 @@ func (s *Server) makeRoom() bool {
 // answerExpelled tells a stranger why its connection ends. One that has sent nothing may be a health check, and is
 // not counted.
 func (c *conn) answerExpelled() {
-	if c.started && c.ready() {
+	if c.protocol != protocolUnknown && c.ready() {
 		c.closeWith(causeUnauthenticated, lineLoginLate)
-		c.closing = false // no lingering: another client may be waiting for this place
+		c.life.on(eventExpel)
 	}
 }
 
 // enterCensus counts a connection once it has made a request other than those that lead up to a binary login.
 func (c *conn) enterCensus() {
 	a := c.access
-	if a.counted == nil && !c.stranger && !(c.binary && precedesLogin(c.request.opcode)) {
+	if a.counted == nil && !a.stranger && !(c.protocol == protocolBinary && precedesLogin(c.request.opcode)) {
 		a.countAs(&c.server.guard.census[a.transport][0])
 	}
 }

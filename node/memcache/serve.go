@@ -92,7 +92,7 @@ func (l *listening) accept(ctx context.Context, ln net.Listener) error {
 func (l *listening) start(nc net.Conn) {
 	s := l.server
 	c := newConn(s, nc)
-	c.early.number = s.order.accepted.Add(1)
+	c.waking.number = s.order.accepted.Add(1)
 	l.noteQueued(c)
 	s.mu.Lock()
 	refused := !s.makeRoom()
@@ -112,8 +112,9 @@ func (l *listening) start(nc net.Conn) {
 		c.refused(causeTooManyConnections, tooMany, false)
 		// A fresh socket has room for one line; the deadline is for the one that has not. A TLS client gets it in
 		// plaintext too: a handshake must not run in the accept loop.
-		if c.resetOnClose(s.opt.CloseOnError); !s.opt.CloseOnError {
-			nc.SetWriteDeadline(time.Now().Add(time.Second))
+		c.socket.resetOnClose(s.opt.CloseOnError)
+		if !s.opt.CloseOnError {
+			c.socket.writeUntil(time.Now().Add(time.Second))
 			nc.Write([]byte(tooMany))
 		}
 		nc.Close()
@@ -121,7 +122,7 @@ func (l *listening) start(nc net.Conn) {
 	}
 	c.totals.n[totalConnections].Add(1)
 	rawio.GiveUpAfter(nc, goneAfter)
-	c.resetOnClose(true)
+	c.socket.resetOnClose(true)
 	l.wg.Go(func() {
 		defer s.forget(c)
 		c.serve()
@@ -151,10 +152,10 @@ func (l *listening) each(f func(*conn)) {
 func (l *listening) drain() {
 	limit := time.Now().Add(l.server.opt.DrainTimeout)
 	l.each(func(c *conn) {
-		c.nc.SetWriteDeadline(limit)
-		c.nc.SetReadDeadline(time.Unix(1, 0))
+		c.socket.writeUntil(limit)
+		c.socket.interruptRead()
 	})
-	late := time.AfterFunc(l.server.opt.DrainTimeout, func() { l.each(func(c *conn) { c.late.Store(true) }) })
+	late := time.AfterFunc(l.server.opt.DrainTimeout, func() { l.each(func(c *conn) { c.life.late.Store(true) }) })
 	defer late.Stop()
 	l.wg.Wait()
 }

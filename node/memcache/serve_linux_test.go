@@ -18,7 +18,7 @@ func TestVanishedClientsAreGivenUp(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.conns {
-		raw, err := c.nc.(syscall.Conn).SyscallConn()
+		raw, err := c.socket.nc.(syscall.Conn).SyscallConn()
 		if err != nil {
 			t.Fatal(err)
 		}

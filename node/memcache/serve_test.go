@@ -202,7 +202,7 @@ func TestDrainEndsWithASlowStore(t *testing.T) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, c := range s.conns {
-			late = c.late.Load()
+			late = c.life.late.Load()
 		}
 		return late
 	})

@@ -33,19 +33,19 @@ func (o *startOrder) enter(c *conn) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if i, found := slices.BinarySearch(o.undone, c.early.number); !found {
-		o.undone, c.early.entered = slices.Insert(o.undone, i, c.early.number), true
+	if i, found := slices.BinarySearch(o.undone, c.waking.number); !found {
+		o.undone, c.waking.entered = slices.Insert(o.undone, i, c.waking.number), true
 	}
 }
 
 func (o *startOrder) leave(c *conn) {
-	if !c.early.entered {
+	if !c.waking.entered {
 		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if i, found := slices.BinarySearch(o.undone, c.early.number); found {
-		o.undone, c.early.entered = slices.Delete(o.undone, i, i+1), false
+	if i, found := slices.BinarySearch(o.undone, c.waking.number); found {
+		o.undone, c.waking.entered = slices.Delete(o.undone, i, i+1), false
 	}
 }
 
@@ -70,7 +70,7 @@ func (o *startOrder) admit(c *conn) {
 	if o.leave(c); o.over.Load() {
 		return
 	}
-	if c.storeStarted { // otherwise the others are still held, and the command is about to fail
+	if c.waking.storeStarted { // otherwise the others are still held, and the command is about to fail
 		o.awaitEarlier(c, ^uint64(0))
 	}
 	o.applying.Lock()
@@ -83,11 +83,11 @@ func (o *startOrder) admit(c *conn) {
 func (c *conn) takeTurn() bool {
 	o, shared := &c.server.order, c.server.opt.Shared
 	switch {
-	case !c.storeStarted || c.backlog != nil && c.backlog.failed:
+	case !c.waking.storeStarted || c.socket.backlogFailed():
 		return false
 	case shared != nil && shared(): // the later write may have gone through another server
 		return false
-	case !o.awaitEarlier(c, c.early.number):
+	case !o.awaitEarlier(c, c.waking.number):
 		return false
 	}
 	if o.applying.Lock(); o.over.Load() {

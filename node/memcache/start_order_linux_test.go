@@ -38,7 +38,7 @@ func scriptsAroundAClient(t *testing.T) error {
 		defer s.mu.Unlock()
 		closed := 0
 		for _, c := range s.conns {
-			if rawio.NewSource(c.nc).PeerClosed() {
+			if rawio.NewSource(c.socket.nc).PeerClosed() {
 				closed++
 			}
 		}

@@ -84,7 +84,7 @@ func (c *conn) stat(name, value string) {
 	if value == "" {
 		value = "NULL"
 	}
-	if c.binary {
+	if c.protocol == protocolBinary {
 		c.appendFrame(c.request, statusOK, name, value)
 		return
 	}

@@ -99,8 +99,8 @@ func (c *conn) measure(key []byte, noreply bool) (status record.Status, size int
 	if c.session == nil {
 		c.openSession()
 	}
-	defer func(before bool) { c.quorumReads = before }(c.quorumReads)
-	c.quorumReads = true
+	defer func(before bool) { c.uses.quorumReads = before }(c.uses.quorumReads)
+	c.uses.quorumReads = true
 	for began := time.Now(); ; time.Sleep(retryEvery) {
 		results := make([]record.Result, 1)
 		c.session.Execute([]record.Op{{Kind: record.Get, Key: key}}, results)
@@ -109,7 +109,7 @@ func (c *conn) measure(key []byte, noreply bool) (status record.Status, size int
 		if status == record.Found || status == record.NotFound {
 			return status, size
 		}
-		if !noreply || time.Since(began) >= retryFor || c.late.Load() {
+		if !noreply || time.Since(began) >= retryFor || c.life.late.Load() {
 			a.measureFailedAt = monotonic()
 			return status, 0
 		}

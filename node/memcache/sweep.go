@@ -63,8 +63,8 @@ func (l *listening) sweep(ctx context.Context) {
 			now := monotonic()
 			l.each(func(c *conn) {
 				c.endSilentUpload(now)
-				if rawio.ShortIsAll && c.trust.overdue() && c.source.Over() {
-					c.nc.SetReadDeadline(time.Unix(1, 0))
+				if rawio.ShortIsAll && c.trust.overdue() && c.socket.source.Over() {
+					c.socket.interruptRead()
 				}
 			})
 		}

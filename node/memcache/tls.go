@@ -60,7 +60,7 @@ func (c *conn) negotiate() bool {
 	if s.guard == nil || s.guard.tls == nil {
 		return true
 	}
-	switch isTLS, err := secure.StartsWithTLS(c.nc); {
+	switch isTLS, err := secure.StartsWithTLS(c.socket.nc); {
 	case err != nil: // such as a health check
 		return false
 	case !isTLS:
@@ -70,19 +70,21 @@ func (c *conn) negotiate() bool {
 	s.mu.Lock()
 	c.enlist()
 	s.mu.Unlock()
-	layer := &tlsLayer{Conn: c.nc, c: c, handshakeLeft: maxHandshakeBytes}
+	layer := &tlsLayer{Conn: c.socket.nc, socket: &c.socket, handshakeLeft: maxHandshakeBytes}
 	layer.tls = tls.Server(layer, s.guard.tls)
 	if err := layer.tls.Handshake(); err != nil {
 		if c.owner.ctx.Err() == nil {
 			c.totals.n[sslHandshakeErrors].Add(1)
 			c.refused(causeTLSHandshake, fmt.Sprintf("TLS handshake failed: %.200s", err), false)
 		}
-		c.closing = !c.access.expelled.Load() // linger, so that the client reads the alert
+		if !c.access.expelled.Load() {
+			c.life.on(eventClose) // linger, so that the client reads the alert
+		}
 		return false
 	}
 	layer.established, layer.handshakeLeft = true, maxHandshakeBytes
-	c.tls, c.access.transport = layer, transportTLS
-	c.early.queued = false // only the start of the handshake was
+	c.socket.tls, c.access.transport = layer, transportTLS
+	c.waking.queued = false // only the start of the handshake was
 	state := layer.tls.ConnectionState()
 	if len(state.PeerCertificates) > 0 {
 		c.access.transport = transportMutualTLS
@@ -97,8 +99,8 @@ func (c *conn) negotiate() bool {
 // deadlines, and calls receive and send in place of the socket's. tlsLayer is also the net.Conn below crypto/tls.
 type tlsLayer struct {
 	net.Conn
-	c   *conn
-	tls *tls.Conn
+	socket *socket
+	tls    *tls.Conn
 
 	established   bool
 	handshakeLeft int // of maxHandshakeBytes
@@ -129,7 +131,7 @@ func (l *tlsLayer) Read(p []byte) (n int, err error) {
 	case l.handshakeLeft <= 0:
 		return 0, errHandshakeTooLong
 	case l.established:
-		if n, err = l.c.receiveSocket(p); err == syscall.EAGAIN {
+		if n, err = l.socket.receiveRaw(p); err == syscall.EAGAIN {
 			return 0, wouldBlock{}
 		}
 		l.emptied = n < len(p)
@@ -187,7 +189,7 @@ func (l *tlsLayer) send(replies, value []byte) (n int, err error) {
 		return l.tls.Write(replies)
 	}
 	l.sealed = sealedPool.Get().(*[]byte)
-	l.c.hold.awaitClient()
+	l.socket.hold.awaitClient()
 	if n, err = l.tls.Write(replies); err == nil {
 		var more int
 		more, err = l.tls.Write(value)
@@ -196,7 +198,7 @@ func (l *tlsLayer) send(replies, value []byte) (n int, err error) {
 	if err == nil {
 		err = l.writeSealed()
 	}
-	l.c.hold.resume()
+	l.socket.hold.resume()
 	sealedPool.Put(l.sealed)
 	l.sealed = nil
 	return n, err
@@ -206,7 +208,7 @@ func (l *tlsLayer) send(replies, value []byte) (n int, err error) {
 func (l *tlsLayer) Write(p []byte) (int, error) {
 	record := l.ticket.arrange(p)
 	if l.sealed == nil {
-		if _, err := l.c.writeSocket(record); err != nil {
+		if _, err := l.socket.sendRaw(record); err != nil {
 			return 0, err
 		}
 		return len(p), nil

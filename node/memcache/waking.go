@@ -26,12 +26,18 @@ const (
 	closedDuringWait
 )
 
-// earlyInput shows whether input has waited for the Store elsewhere than in awaitStore. A connection keeps it up to
-// date only until it knows that the Store has started.
-type earlyInput struct {
+// waking is a connection's state for a Store that is starting.
+type waking struct {
+	storeStarted bool // Options.AwaitStart has reported the start, or is nil
+	wait         waitFlags
+
 	// number orders the connections by their acceptance. entered is true while it is in startOrder.undone.
 	number  uint64
 	entered bool
+
+	// The other fields show whether input has waited for the Store elsewhere than in awaitStore. They are kept up to
+	// date only until storeStarted.
+
 	// queued means that the input waited in the listener's backlog before the server accepted connections.
 	queued bool
 	// waits is Server.waits when the connection was last idle. If a wait has ended since, the input may have been
@@ -44,13 +50,13 @@ type earlyInput struct {
 // noteQueued marks a new connection whose input is older than Serve, as after a socket activation. Connections are
 // accepted in the order of their arrival, so the kernel is asked only until one is younger.
 func (l *listening) noteQueued(c *conn) {
-	if l.caughtUp || c.storeStarted {
+	if l.caughtUp || c.waking.storeStarted {
 		return
 	}
 	serving := time.Since(l.began)
-	age, hasInput := queuedFor(c.nc)
+	age, hasInput := c.socket.queuedFor()
 	l.caughtUp = age < serving-queueTick
-	c.early.queued = hasInput && age > serving
+	c.waking.queued = hasInput && age > serving
 }
 
 // queueTick is the longest tick of the kernel's clock, and so the error of queuedFor.
@@ -59,43 +65,45 @@ const queueTick = 10 * time.Millisecond
 // awaitStore runs Options.AwaitStart. The commands of one read share one wait, so that a pipeline is not held once for
 // each. Nothing is read meanwhile, which bounds the memory of held commands.
 func (c *conn) awaitStore() {
-	if c.storeStarted || c.wait&readWasHeld != 0 {
+	if c.waking.storeStarted || c.waking.wait&readWasHeld != 0 {
 		return
 	}
 	c.hold.resume() // the client is not the one that stalls
 	c.server.order.enter(c)
-	var waited bool
-	if waited, c.storeStarted = c.server.opt.AwaitStart(c.owner.ctx); waited {
+	waited, started := c.server.opt.AwaitStart(c.owner.ctx)
+	c.waking.storeStarted = started
+	if waited {
 		c.server.waits.Add(1)
-	} else if c.storeStarted {
-		waited = c.early.queued || c.early.waits != c.server.waits.Load()
+	} else if started {
+		waited = c.waking.queued || c.waking.waits != c.server.waits.Load()
 	}
 	if waited {
-		c.wait |= readWasHeld
+		c.waking.wait |= readWasHeld
 		c.lookForClose()
 	}
-	if c.wait&closedDuringWait == 0 {
+	if c.waking.wait&closedDuringWait == 0 {
 		c.server.order.admit(c)
 	}
 }
 
 // lookForClose ends a wait for the Store, and reports whether the client has closed its connection by then.
 func (c *conn) lookForClose() bool {
-	if c.wait&closedDuringWait == 0 && c.source != nil && (c.source.PeerClosed() || c.readBacklog()) {
-		c.wait |= closedDuringWait
+	w := &c.waking
+	if w.wait&closedDuringWait == 0 && c.socket.pollable() && (c.socket.peerClosed() || c.readBacklog()) {
+		w.wait |= closedDuringWait
 	}
-	return c.wait&closedDuringWait != 0
+	return w.wait&closedDuringWait != 0
 }
 
 // leftBeforeRetry reports that the client has closed while its held noreply commands were retried, because the wait
 // had ended before the Store started.
 func (c *conn) leftBeforeRetry() bool {
-	return !c.storeStarted && c.wait&readWasHeld != 0 && c.lookForClose()
+	return !c.waking.storeStarted && c.waking.wait&readWasHeld != 0 && c.lookForClose()
 }
 
 // whyLeft returns the detail with which a mutation is refused if clientLeft.
 func (c *conn) whyLeft() string {
-	if c.backlog != nil && c.backlog.failed {
+	if c.socket.backlogFailed() {
 		return detailBacklog
 	}
 	return detailLeft
@@ -125,5 +133,5 @@ func (c *conn) leftWhileHeld(ops []record.Op) bool {
 // clientLeft reports whether the client closed during awaitStore, or has abandoned the commands that were held. It is
 // false for the later commands of a client that closes its sending half after the wait.
 func (c *conn) clientLeft() bool {
-	return c.wait&closedDuringWait != 0 || c.wait&readWasHeld != 0 && c.abandoned()
+	return c.waking.wait&closedDuringWait != 0 || c.waking.wait&readWasHeld != 0 && c.abandoned()
 }

@@ -46,7 +46,7 @@ func closeDuringWait(t *testing.T, request string, encrypted bool) (replies, sto
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, c := range s.conns {
-			closed = rawio.NewSource(c.nc).PeerClosed()
+			closed = rawio.NewSource(c.socket.nc).PeerClosed()
 		}
 		return closed
 	})
