@@ -12,7 +12,7 @@ func TestChartFilesAreCurrent(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "helm/generate-files", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, name := range []string{"variables.yaml", "alerts.yaml"} {
+	for _, name := range []string{"variables.yaml", "fixed.yaml", "alerts.yaml"} {
 		if read(t, filepath.Join(dir, name)) != read(t, "helm/files/"+name) {
 			t.Errorf("helm/files/%s is out of date; run make manifests", name)
 		}

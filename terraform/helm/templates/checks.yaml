@@ -49,10 +49,12 @@
 
 {{- /* The remaining checks read the cluster, so helm template skips them. */}}
 {{- with lookup "v1" "ConfigMap" .Release.Namespace $name }}
-  {{- $defaults := dict "KAI_PARTITIONS" "1024" "KAI_VNODES" "128" }}
+  {{- $fixed := $.Files.Get "files/fixed.yaml" | fromYaml }}
+  {{- /* The chart always sets these two. If a ConfigMap lacks them, the nodes may get them from elsewhere. */}}
+  {{- $defaults := omit $fixed "KAI_CLUSTER" "KAI_QUORUM" }}
   {{- $old := merge (dict) (.data | default dict) $defaults }}
   {{- $new := merge (include "kai.settings" $ | fromYaml) $defaults }}
-  {{- range $key := list "KAI_CLUSTER" "KAI_QUORUM" "KAI_PARTITIONS" "KAI_VNODES" }}
+  {{- range $key, $_ := $fixed }}
     {{- if and (get $old $key) (ne (get $old $key) (get $new $key)) }}
       {{- fail (printf "%s is %s and cannot change to %s, because restarted nodes would not join: %s" $key
         (get $old $key) (get $new $key) "keep the value, or restore a backup into a new release") }}

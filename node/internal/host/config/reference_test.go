@@ -2,7 +2,7 @@ package config
 
 import (
 	"fmt"
-	"path"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -21,35 +21,43 @@ func listedDefault(variable, tagged string) string {
 	return "`" + tagged + "`"
 }
 
+func TestEverySettingSaysWhetherNodesMustAgree(t *testing.T) {
+	marks := []Agreement{AgreeNo, AgreeFixed, AgreeBootstrap, AgreeValue, AgreeID, AgreeContents, AgreePresence}
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[Config]()) {
+		switch mark := Agreement(field.Tag.Get("agree")); {
+		case field.IsExported() && !slices.Contains(marks, mark):
+			t.Errorf("Config.%s needs an agree tag with one of %q", field.Name, marks)
+		case mark == AgreeValue && isSecret(field):
+			t.Errorf("Config.%s is secret, so nodes cannot compare its value", field.Name)
+		}
+	}
+}
+
 func TestConfigurationReference(t *testing.T) {
 	listed := map[string]bool{}
-	// table lists the variables that match one of the patterns and are not in an earlier table.
-	table := func(patterns string) string {
+	table := func(topic string) string {
 		var rows strings.Builder
 		rows.WriteString("| Variable | Default | Meaning | Values |\n|---|---|---|---|\n")
-		for pattern := range strings.FieldsSeq(patterns) {
-			before := len(listed)
-			for _, field := range fields {
-				name, tag := field.Tag.Get("env"), field.Tag.Get
-				if matches, _ := path.Match(pattern, name); matches && !listed[name] {
-					listed[name] = true
-					fmt.Fprintf(&rows, "| `%s` | %s | %s | %s |\n",
-						name, listedDefault(name, tag("envDefault")), tag("means"), tag("want"))
-				}
+		for _, field := range fields {
+			if name, tag := field.Tag.Get("env"), field.Tag.Get; tag("topic") == topic {
+				listed[name] = true
+				fmt.Fprintf(&rows, "| `%s` | %s | %s | %s |\n",
+					name, listedDefault(name, tag("envDefault")), tag("means"), tag("want"))
 			}
-			if len(listed) == before {
-				t.Errorf("%s in reference.tmpl adds no variable", pattern)
-			}
+		}
+		if !strings.Contains(rows.String(), prefix) {
+			t.Errorf("no setting has the topic %s of reference.tmpl", topic)
 		}
 		return rows.String()
 	}
-	source := template.New("reference.tmpl").Funcs(template.FuncMap{"table": table})
+	agreeing := func(mark Agreement) string { return "`" + strings.Join(Marked(mark), "`, `") + "`" }
+	source := template.New("reference.tmpl").Funcs(template.FuncMap{"table": table, "agreeing": agreeing})
 	var page strings.Builder
 	if err := template.Must(source.ParseFiles("testdata/reference.tmpl")).Execute(&page, nil); err != nil {
 		t.Fatal(err)
 	}
 	if missing := slices.DeleteFunc(variables(), func(name string) bool { return listed[name] }); len(missing) > 0 {
-		t.Errorf("add %v to a table in reference.tmpl", missing)
+		t.Errorf("%v need a topic tag that names a table in reference.tmpl", missing)
 	}
 	reference.Check(t, "../../../../docs/reference/configuration.md", page.String())
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 )
 
@@ -13,6 +14,30 @@ const (
 	sourceFile    = "file"
 	sourceDerived = "derived"
 )
+
+// Agreement is the value of a setting's agree tag. It says whether nodes must agree on the setting, and what checks it.
+type Agreement string
+
+const (
+	AgreeNo        Agreement = "no"        // nodes may differ
+	AgreeFixed     Agreement = "fixed"     // package membership refuses a node that differs, and the chart a change
+	AgreeBootstrap Agreement = "bootstrap" // package membership compares it, but only during a bootstrap
+	AgreeValue     Agreement = "value"     // doctor compares the value
+	AgreeID        Agreement = "id"        // doctor compares the key's public ID, which the node must add to its report
+	AgreeContents  Agreement = "contents"  // doctor compares presence, and the digest from Credentials.Digests
+	AgreePresence  Agreement = "presence"  // doctor compares only whether it is set
+)
+
+// Marked lists the variables that have one of the marks, in the order of Config.
+func Marked(marks ...Agreement) []string {
+	var names []string
+	for _, field := range fields {
+		if slices.Contains(marks, Agreement(field.Tag.Get("agree"))) {
+			names = append(names, field.Tag.Get("env"))
+		}
+	}
+	return names
+}
 
 // Setting describes the effective value of one variable.
 type Setting struct {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kai/node/internal/contract/api"
-	"kai/node/internal/host/config"
 	"kai/node/ring"
 )
 
@@ -423,11 +422,21 @@ func TestOwnership(t *testing.T) {
 	}
 }
 
-func TestComparedSettingsExist(t *testing.T) {
-	all := config.Config{}.Settings()
-	for _, name := range slices.Concat(sharedValues, sharedSwitches) {
-		if !slices.ContainsFunc(all, func(s config.Setting) bool { return s.Name == name }) {
-			t.Errorf("%s is not a setting", name)
+// A node skips a setting that another does not report, so a changed mark would silently end a comparison with 0.5.0.
+func TestReleasedSettingsAreStillCompared(t *testing.T) {
+	for released, compared := range map[string][]string{
+		`BACKUP_URL BACKUP_INTERVAL BACKUP_CONTINUOUS AUTO_RECOVER BACKUP_KEEP BACKUP_KEEP_HOURLY BACKUP_KEEP_DAILY
+		BACKUP_KEEP_WEEKLY BACKUP_ALLOW_UNAUTHENTICATED BACKUP_REQUIRE_SIGNED HIBERNATE DURABILITY EXPIRATION FLUSH_ALL
+		MAX_VALUE_BYTES PIPELINE_ORDER REQUEST_TIMEOUT REPLACE_AFTER PURGE_AFTER READS CLUSTER_TLS_MODE TLS_MODE
+		TLS_CLIENT_CERT_MODE AUTH_MODE`: sharedValues,
+		`GOSSIP_KEY CLUSTER_SECRET ADMIN_TOKEN ADMIN_READ_TOKEN ADMIN_TLS_CERT_FILE AUTH_FILE TLS_CERT_FILE
+		TLS_CLIENT_CA_FILE`: sharedSwitches,
+		`AUTH_FILE ADMIN_TOKEN ADMIN_READ_TOKEN`: comparedCredentials,
+	} {
+		for name := range strings.FieldsSeq(released) {
+			if !slices.Contains(compared, "KAI_"+name) {
+				t.Errorf("KAI_%s is not among %v", name, compared)
+			}
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/node/internal/contract/api"
+	"kai/node/internal/host/config"
 )
 
 const (
@@ -18,22 +19,14 @@ const (
 	expiryNotice = 14 * 24 * time.Hour
 )
 
+// The settings that nodes put in Report.Settings, by what is compared. The backup key has Report.BackupKeyID instead.
 var (
 	// sharedValues should have the same value on all nodes.
-	sharedValues = []string{
-		"KAI_BACKUP_URL", "KAI_BACKUP_INTERVAL", "KAI_BACKUP_CONTINUOUS", "KAI_AUTO_RECOVER",
-		"KAI_BACKUP_KEEP", "KAI_BACKUP_KEEP_HOURLY", "KAI_BACKUP_KEEP_DAILY", "KAI_BACKUP_KEEP_WEEKLY",
-		"KAI_BACKUP_ALLOW_UNAUTHENTICATED", "KAI_BACKUP_REQUIRE_SIGNED", "KAI_HIBERNATE",
-		"KAI_DURABILITY", "KAI_EXPIRATION", "KAI_FLUSH_ALL", "KAI_MAX_VALUE_BYTES", "KAI_PIPELINE_ORDER",
-		"KAI_REQUEST_TIMEOUT", "KAI_REPLACE_AFTER", "KAI_PURGE_AFTER", "KAI_READS",
-		"KAI_CLUSTER_TLS_MODE", "KAI_TLS_MODE", "KAI_TLS_CLIENT_CERT_MODE", "KAI_AUTH_MODE",
-	}
+	sharedValues = config.Marked(config.AgreeValue)
 	// sharedSwitches should be set on all nodes or on none. The node replaces "set" with the public IDs of its
 	// cluster secrets. compareCredentials covers the contents of the users and tokens.
-	sharedSwitches = []string{
-		"KAI_GOSSIP_KEY", "KAI_CLUSTER_SECRET", "KAI_ADMIN_TOKEN", "KAI_ADMIN_READ_TOKEN", "KAI_ADMIN_TLS_CERT_FILE",
-		"KAI_AUTH_FILE", "KAI_TLS_CERT_FILE", "KAI_TLS_CLIENT_CA_FILE",
-	}
+	sharedSwitches = slices.DeleteFunc(config.Marked(config.AgreeID, config.AgreeContents, config.AgreePresence),
+		func(name string) bool { return name == backupKey })
 )
 
 // setting returns what is compared of a setting, or "" if the node does not report it.

@@ -7,10 +7,11 @@ import (
 	"slices"
 
 	"kai/node/internal/contract/api"
+	"kai/node/internal/host/config"
 )
 
 // comparedCredentials are the variables whose contents should be the same on all nodes.
-var comparedCredentials = []string{"KAI_AUTH_FILE", "KAI_ADMIN_TOKEN", "KAI_ADMIN_READ_TOKEN"}
+var comparedCredentials = config.Marked(config.AgreeContents)
 
 // CredentialWarning describes a token or password that a node accepts, but that is probably a mistake.
 type CredentialWarning struct {
