@@ -67,129 +67,67 @@ func (a *ListenAddr) UnmarshalText(text []byte) error {
 type Durability uint8
 
 const (
-	// DurabilityAlways flushes before a write is acknowledged.
-	DurabilityAlways Durability = iota
-	// DurabilityInterval flushes a moment later.
-	DurabilityInterval
+	DurabilityAlways   Durability = iota // before the write is acknowledged
+	DurabilityInterval                   // a moment later
 )
 
-func (d Durability) String() string {
-	if d == DurabilityInterval {
-		return "interval"
-	}
-	return "always"
-}
-
-// UnmarshalText accepts always and interval.
-func (d *Durability) UnmarshalText(text []byte) error {
-	return oneOf(d, text, DurabilityAlways, DurabilityInterval)
-}
+func (d Durability) String() string                   { return either(d, "always", "interval") }
+func (d *Durability) UnmarshalText(text []byte) error { return oneOf(d, text, 0, 1) }
 
 // Reads says how many replicas answer a retrieval.
 type Reads uint8
 
 const (
-	// ReadsQuorum makes retrievals linearizable.
-	ReadsQuorum Reads = iota
-	// ReadsNearest lets the nearest replica answer alone.
-	ReadsNearest
+	ReadsQuorum  Reads = iota // a quorum, which makes retrievals linearizable
+	ReadsNearest              // the nearest replica alone
 )
 
-func (r Reads) String() string {
-	if r == ReadsNearest {
-		return "nearest"
-	}
-	return "quorum"
-}
-
-// UnmarshalText accepts quorum and nearest.
-func (r *Reads) UnmarshalText(text []byte) error { return oneOf(r, text, ReadsQuorum, ReadsNearest) }
+func (r Reads) String() string                   { return either(r, "quorum", "nearest") }
+func (r *Reads) UnmarshalText(text []byte) error { return oneOf(r, text, 0, 1) }
 
 // Errors says how a client learns that a command cannot be carried out.
 type Errors uint8
 
 const (
-	// ErrorsReply sends an error reply.
-	ErrorsReply Errors = iota
-	// ErrorsClose closes the connection.
-	ErrorsClose
+	ErrorsReply Errors = iota // it gets an error reply
+	ErrorsClose               // its connection is closed
 )
 
-func (e Errors) String() string {
-	if e == ErrorsClose {
-		return "close"
-	}
-	return "reply"
-}
-
-// UnmarshalText accepts reply and close.
-func (e *Errors) UnmarshalText(text []byte) error {
-	return oneOf(e, text, ErrorsReply, ErrorsClose)
-}
+func (e Errors) String() string                   { return either(e, "reply", "close") }
+func (e *Errors) UnmarshalText(text []byte) error { return oneOf(e, text, 0, 1) }
 
 // Stats selects the lines of the stats command.
 type Stats uint8
 
 const (
-	// StatsFull has all lines.
-	StatsFull Stats = iota
-	// StatsShort omits most of Kai's own lines.
-	StatsShort
+	StatsFull  Stats = iota // all lines
+	StatsShort              // without most of Kai's own lines
 )
 
-func (s Stats) String() string {
-	if s == StatsShort {
-		return "short"
-	}
-	return "full"
-}
-
-// UnmarshalText accepts full and short.
-func (s *Stats) UnmarshalText(text []byte) error {
-	return oneOf(s, text, StatsFull, StatsShort)
-}
+func (s Stats) String() string                   { return either(s, "full", "short") }
+func (s *Stats) UnmarshalText(text []byte) error { return oneOf(s, text, 0, 1) }
 
 // KeepAwake says what prevents an idle stop.
 type KeepAwake uint8
 
 const (
-	// KeepAwakeRequests counts only commands on the data.
-	KeepAwakeRequests KeepAwake = iota
-	// KeepAwakeConnections counts open client connections too.
-	KeepAwakeConnections
+	KeepAwakeRequests    KeepAwake = iota // only commands on the data
+	KeepAwakeConnections                  // open client connections too
 )
 
-func (k KeepAwake) String() string {
-	if k == KeepAwakeConnections {
-		return "connections"
-	}
-	return "requests"
-}
-
-// UnmarshalText accepts requests and connections.
-func (k *KeepAwake) UnmarshalText(text []byte) error {
-	return oneOf(k, text, KeepAwakeRequests, KeepAwakeConnections)
-}
+func (k KeepAwake) String() string                   { return either(k, "requests", "connections") }
+func (k *KeepAwake) UnmarshalText(text []byte) error { return oneOf(k, text, 0, 1) }
 
 // LogFormat is the format of log lines.
 type LogFormat uint8
 
 const (
-	// LogJSON writes one JSON object per line.
-	LogJSON LogFormat = iota
-	// LogText writes key=value pairs.
-	LogText
+	LogJSON LogFormat = iota // one JSON object per line
+	LogText                  // key=value pairs
 )
 
-func (f LogFormat) String() string {
-	if f == LogText {
-		return "text"
-	}
-	return "json"
-}
-
-// UnmarshalText accepts json and text.
-func (f *LogFormat) UnmarshalText(text []byte) error { return oneOf(f, text, LogJSON, LogText) }
+func (f LogFormat) String() string                   { return either(f, "json", "text") }
+func (f *LogFormat) UnmarshalText(text []byte) error { return oneOf(f, text, 0, 1) }
 
 // LogLevel is one of the four standard slog levels.
 type LogLevel slog.Level
@@ -209,6 +147,14 @@ func (l *LogLevel) UnmarshalText(text []byte) error {
 	}
 	return oneOf(l, text,
 		LogLevel(slog.LevelDebug), LogLevel(slog.LevelInfo), LogLevel(slog.LevelWarn), LogLevel(slog.LevelError))
+}
+
+// either returns the name of a two-valued setting, whose constants are 0 and 1.
+func either[T ~uint8](value T, zero, one string) string {
+	if value == 1 {
+		return one
+	}
+	return zero
 }
 
 // oneOf stores the value whose name is text, ignoring case.
