@@ -47,8 +47,9 @@ func componentImports(file *ast.File) map[string]bool {
 	for _, spec := range file.Imports {
 		path := strings.Trim(spec.Path.Value, `"`)
 		name := filepath.Base(path)
-		if !strings.HasPrefix(path, "kai/node/") || slices.Contains([]string{"member", "record", "store"}, name) {
-			continue // the store is part of the environment
+		if !strings.HasPrefix(path, "kai/node/") ||
+			slices.Contains([]string{"member", "record", "store", "basefile"}, name) {
+			continue // the store and its files are part of the environment
 		}
 		if spec.Name != nil {
 			name = spec.Name.Name
