@@ -58,7 +58,8 @@ func (i *incarnation) tune(options any) {
 		i.tuneTask(o)
 	case *member.Clocks:
 		if !c.KeepsTime {
-			*o = member.Clocks{Now: i.wall, Cluster: i.wall, Await: func(context.Context, bool) {}}
+			o.Now, o.Cluster = i.wall, i.wall
+			o.Checked, o.Await = func() bool { return true }, func(context.Context, bool) {}
 		}
 	case *timekeeper.Options:
 		o.Tick, o.Poll, o.Delay = c.Timeout/50+offset, c.Timeout/10, c.Timeout/2
