@@ -10,7 +10,7 @@ import net.spy.memcached.ConnectionFactoryBuilder;
 import net.spy.memcached.ConnectionFactoryBuilder.Protocol;
 import net.spy.memcached.MemcachedClient;
 
-/** Runs commands with spymemcached; see probes_test.go. The argument is the protocol. */
+/** Runs commands with spymemcached; see rig/probes.go. The argument is the protocol. */
 final class SpymemcachedProbe {
   private static final Map<String, MemcachedClient> CLIENTS = new HashMap<>();
 

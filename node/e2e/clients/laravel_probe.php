@@ -1,6 +1,6 @@
 <?php
 
-// Runs commands with Laravel's cache; see probes_test.go. The argument is the protocol. An incr is a visit in the
+// Runs commands with Laravel's cache; see rig/probes.go. The argument is the protocol. An incr is a visit in the
 // session of that name. As in a worker, each command has a new application and a persistent connection.
 
 declare(strict_types=1);

@@ -1,4 +1,4 @@
-// Runs commands with one of npm's clients; see probes_test.go. The argument is the client.
+// Runs commands with one of npm's clients; see rig/probes.go. The argument is the client.
 
 import { Socket } from "node:net";
 import { createInterface } from "node:readline";

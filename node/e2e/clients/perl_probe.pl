@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Runs commands with one of Perl's clients; see probes_test.go. Arguments: the client's class, and its protocol.
+# Runs commands with one of Perl's clients; see rig/probes.go. Arguments: the client's class, and its protocol.
 
 use strict;
 use warnings;

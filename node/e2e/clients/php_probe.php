@@ -1,6 +1,6 @@
 <?php
 
-// Runs commands with one of PHP's clients; see probes_test.go. Arguments: the client, and its protocol.
+// Runs commands with one of PHP's clients; see rig/probes.go. Arguments: the client, and its protocol.
 
 declare(strict_types=1);
 

@@ -1,4 +1,4 @@
-"""Runs commands with one of Python's clients; see probes_test.go. Arguments: the client, and Django's settings file."""
+"""Runs commands with one of Python's clients; see rig/probes.go. Arguments: the client, and Django's settings file."""
 
 import runpy
 import sys

@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# Runs commands with Dalli or Rails; see probes_test.go. Arguments: the client, and Rails' settings file.
+# Runs commands with Dalli or Rails; see rig/probes.go. Arguments: the client, and Rails' settings file.
 
 require 'logger'
 require 'dalli'

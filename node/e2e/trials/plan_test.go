@@ -226,12 +226,12 @@ func mustCover(t *testing.T, page, pattern string, used []string, excused map[st
 	var documented []string
 	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1) {
 		if documented = append(documented, match[1]); !slices.Contains(used, match[1]) {
-			t.Errorf("no trial uses %s: add it in trial_options_test.go, or list it there as irrelevant", match[1])
+			t.Errorf("no trial uses %s: add it in options_test.go, or list it there as irrelevant", match[1])
 		}
 	}
 	for _, name := range used {
 		if !slices.Contains(documented, name) {
-			t.Errorf("%s has no %s: remove it from trial_options_test.go", page, name)
+			t.Errorf("%s has no %s: remove it from options_test.go", page, name)
 		}
 	}
 }

@@ -36,8 +36,10 @@ type fault struct {
 	what     string
 }
 
+// NewHistory returns an empty history whose time begins now.
 func NewHistory() *History { return &History{Base: time.Now()} }
 
+// Now is the time of the history, in nanoseconds.
 func (h *History) Now() int64 { return int64(time.Since(h.Base)) }
 
 // Identity numbers a client. A client that does not know what became of its command goes on as

@@ -125,6 +125,7 @@ func (a *Actor) Draw() rig.Command {
 	return q
 }
 
+// Pick returns one of the words.
 func Pick(rng *rand.Rand, words ...string) string { return words[rng.IntN(len(words))] }
 
 // ReadAll reads every key of the history once through every node, as part of the history: what was

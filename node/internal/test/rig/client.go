@@ -69,6 +69,7 @@ type Greeting func(net.Conn) (net.Conn, error)
 // Greetings holds a greeting for each address that needs one.
 var Greetings sync.Map
 
+// Dial connects to an address, and sends its greeting if it has one.
 func Dial(addr string) (*Client, error) {
 	nc, err := net.DialTimeout("tcp", addr, Patience)
 	if err != nil {
@@ -113,6 +114,7 @@ func (c *Client) Do(q Command) (r Reply, ok bool) {
 	return r, true
 }
 
+// Try is Do, but returns the error of a broken connection.
 func (c *Client) Try(q Command) (Reply, error) {
 	if err := c.Conn.SetDeadline(time.Now().Add(Patience)); err != nil {
 		return Reply{}, err
@@ -130,6 +132,7 @@ func (c *Client) Try(q Command) (Reply, error) {
 	return q.Judge(line), nil
 }
 
+// Line reads one line of a reply, without its end.
 func (c *Client) Line() (string, error) {
 	line, err := c.In.ReadString('\n')
 	return strings.TrimSuffix(line, "\r\n"), err

@@ -21,6 +21,7 @@ func (c *Cluster) Kai(args ...string) (string, error) {
 	return string(out), err
 }
 
+// MustKai is Kai, and ends the test if the command fails.
 func (c *Cluster) MustKai(args ...string) string {
 	c.T.Helper()
 	out, err := c.Kai(args...)
@@ -46,6 +47,7 @@ func Run(t *testing.T, server, stdin string, args ...string) (stdout, stderr str
 	return out.String(), errs.String(), cmd.ProcessState.ExitCode()
 }
 
+// MustRun is Run, and ends the test if the command fails.
 func MustRun(t *testing.T, server, stdin string, args ...string) string {
 	t.Helper()
 	stdout, stderr, code := Run(t, server, stdin, args...)
@@ -55,6 +57,7 @@ func MustRun(t *testing.T, server, stdin string, args ...string) string {
 	return stdout
 }
 
+// FindingOf returns doctor's finding with that ID, or the zero Finding.
 func FindingOf(h console.Health, id string) console.Finding {
 	if i := slices.IndexFunc(h.Findings, func(f console.Finding) bool { return f.ID == id }); i >= 0 {
 		return h.Findings[i]
@@ -62,6 +65,7 @@ func FindingOf(h console.Health, id string) console.Finding {
 	return console.Finding{}
 }
 
+// Check ends the test if err is not nil.
 func (c *Cluster) Check(err error) {
 	c.T.Helper()
 	if err != nil {
@@ -69,6 +73,7 @@ func (c *Cluster) Check(err error) {
 	}
 }
 
+// RunQuietly runs a program. Its output appears only in the error.
 func RunQuietly(name string, args ...string) error {
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, out)

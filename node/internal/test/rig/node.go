@@ -57,6 +57,7 @@ func (p *Process) Send(s syscall.Signal) {
 	}
 }
 
+// Client, Gossip and Admin return the addresses of the node's ports.
 func (n *Node) Client() string { return n.IP + ":11211" }
 func (n *Node) Gossip() string { return n.IP + ":11213" }
 func (n *Node) Admin() string  { return n.IP + ":11214" }
@@ -145,6 +146,7 @@ func (n *Node) Kill() { _ = n.End(syscall.SIGKILL, time.Minute) }
 // Stop asks the node to end and waits; it fails when the node does not exit with 0 in time.
 func (n *Node) Stop() error { return n.End(syscall.SIGTERM, 20*time.Second) }
 
+// End sends a signal and waits for the exit. After limit, it kills the node and fails.
 func (n *Node) End(s syscall.Signal, limit time.Duration) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -243,9 +245,11 @@ func (n *Node) RSS() (int64, error) {
 	return 0, errors.New("no VmRSS")
 }
 
-const ResumableLine = `"msg":"the cluster is resumable`
-
-const HibernatedLine = `"msg":"cluster hibernated`
+// The log lines with which a node reports a hibernation.
+const (
+	ResumableLine  = `"msg":"the cluster is resumable`
+	HibernatedLine = `"msg":"cluster hibernated`
+)
 
 // PassSocket makes n's starts receive a socket as from systemd.
 func (n *Node) PassSocket(t *testing.T, socket interface {

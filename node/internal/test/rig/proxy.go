@@ -11,6 +11,7 @@ import (
 	"net/url"
 )
 
+// NewUpstream returns a reverse proxy for an S3 server, and a function that closes its idle connections.
 func NewUpstream(endpoint string) (_ http.Handler, closeIdle func(), _ error) {
 	target, err := url.Parse(endpoint)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Command probe runs commands with gomemcache; see probes_test.go.
+// Command probe runs commands with gomemcache; see rig/probes.go.
 package main
 
 import (
