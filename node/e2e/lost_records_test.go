@@ -28,7 +28,7 @@ func (c *cluster) writeVictims() *judge.Ledger {
 	c.T.Helper()
 	keys, changes := new(judge.Ledger), make([]judge.Change, victimKeys)
 	for i := range changes {
-		if changes[i] = (judge.Change{"set", fmt.Sprint("victim-", i), 200}); i%100 == 0 {
+		if changes[i] = (judge.Change{Verb: "set", Key: fmt.Sprint("victim-", i), Size: 200}); i%100 == 0 {
 			changes[i].Size = 9000
 		}
 	}

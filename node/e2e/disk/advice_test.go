@@ -159,7 +159,7 @@ func (tr *diskTrial) rewriteLost(announced func(key string) bool) int {
 		if tr.saved != nil && tr.saved.Keys[key].Acknowledged == tr.keys.Keys[key].Acknowledged {
 			tr.T.Fatalf("a state that the snapshot has is lost: %s", v.Wrong[i])
 		}
-		changes = append(changes, judge.Change{"set", key, 30})
+		changes = append(changes, judge.Change{Verb: "set", Key: key, Size: 30})
 	}
 	tr.must(tr.keys.Write(tr.victim, 200, changes))
 	tr.note("%d records are lost", len(changes))

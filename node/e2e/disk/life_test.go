@@ -124,7 +124,7 @@ func (tr *diskTrial) shrinkLargeValues() error {
 	for _, key := range slices.Sorted(maps.Keys(tr.keys.Keys)) {
 		value := tr.keys.Keys[key].Acknowledged
 		if spared := value.Size < 10_000 && value.Write%11 == 0; value.Size > 4096 && !spared {
-			changes = append(changes, judge.Change{"set", key, 30})
+			changes = append(changes, judge.Change{Verb: "set", Key: key, Size: 30})
 		}
 	}
 	return tr.keys.Write(tr.Nodes[0], 200, changes)

@@ -170,7 +170,7 @@ func (tr *diskTrial) churn() error {
 		draw := crc32.ChecksumIEEE(fmt.Append(nil, key, "/", tr.keys.Writes, "/", tr.rounds)) % 100
 		switch size := []int{30, 300, 1500, 3000, 9000}[i%5]; {
 		case !known || draw < 15:
-			changes = append(changes, judge.Change{"set", key, size})
+			changes = append(changes, judge.Change{Verb: "set", Key: key, Size: size})
 		case draw < 20:
 			changes = append(changes, judge.Change{Verb: "delete", Key: key})
 		case draw < 25:
@@ -185,7 +185,7 @@ func (tr *diskTrial) churn() error {
 func (tr *diskTrial) setAll(prefix string, count, size int) error {
 	changes := make([]judge.Change, count)
 	for i := range changes {
-		changes[i] = judge.Change{"set", fmt.Sprint(prefix, i), size}
+		changes[i] = judge.Change{Verb: "set", Key: fmt.Sprint(prefix, i), Size: size}
 	}
 	return tr.keys.Write(tr.Nodes[0], 200, changes)
 }

@@ -153,9 +153,10 @@ func (tr *signalTrial) wake(env ...string) {
 // write overwrites, adds and deletes keys, and leaves others as they are.
 func (tr *signalTrial) write() error {
 	round := tr.keys.Writes
-	changes := []judge.Change{{"set", "overwritten", 30}, {Verb: "delete", Key: fmt.Sprint("key-", round-1)}}
+	changes := []judge.Change{{Verb: "set", Key: "overwritten", Size: 30},
+		{Verb: "delete", Key: fmt.Sprint("key-", round-1)}}
 	for i := range 9 {
-		changes = append(changes, judge.Change{"set", fmt.Sprint("key-", round+1+i), 100})
+		changes = append(changes, judge.Change{Verb: "set", Key: fmt.Sprint("key-", round+1+i), Size: 100})
 	}
 	return tr.keys.Write(tr.node, len(changes), changes)
 }

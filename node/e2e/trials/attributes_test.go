@@ -44,7 +44,8 @@ func (c *trialClient) withAttributes(q rig.Command) rig.Command {
 
 // attributesSet returns those that a write or a touch gives its record.
 func (tr *trial) attributesSet(q rig.Command, a access) attributes {
-	set := tr.attributesShown(rig.Metadata{a.kind == wrote, true, q.Flags, int64(q.TTL)}, 0)
+	given := rig.Metadata{HasFlags: a.kind == wrote, HasExpiry: true, Flags: q.Flags, Expires: int64(q.TTL)}
+	set := tr.attributesShown(given, 0)
 	if a.ttl > 0 {
 		set.expiry = period{a.call + a.ttl, a.ret + a.ttl}
 		if a.fate == rig.Unknown {

@@ -267,7 +267,8 @@ func (tr *trial) judgeExport(by, path string, during period, delay time.Duration
 		} else if err != nil {
 			tr.giveUp(ruleReplies, "%s has written an invalid file: %v", by, err)
 		}
-		shown := tr.attributesShown(rig.Metadata{true, true, record.Flags, record.Expires}, delay)
+		exported := rig.Metadata{HasFlags: true, HasExpiry: true, Flags: record.Flags, Expires: record.Expires}
+		shown := tr.attributesShown(exported, delay)
 		hits[record.Key] = access{value: valueID(record.Value), attributes: shown}
 	}
 	tr.must(errors.Join(file.Close(), os.Remove(path)))
