@@ -78,14 +78,14 @@ func Dial(addr string) (*Client, error) {
 	if greet, ok := Greetings.Load(addr); ok {
 		socket := nc
 		if nc, err = greet.(Greeting)(socket); err != nil {
-			socket.Close()
+			_ = socket.Close()
 			return nil, err
 		}
 	}
 	return &Client{Conn: nc, In: bufio.NewReader(nc)}, nil
 }
 
-func (c *Client) Close() { c.Conn.Close() }
+func (c *Client) Close() { _ = c.Conn.Close() }
 
 // Wire is the command as bytes.
 func (q Command) Wire() string {

@@ -191,7 +191,7 @@ func (c *Cluster) cleanup() {
 		c.T.Log("kept:", c.Dir)
 		return
 	}
-	os.RemoveAll(c.Dir)
+	_ = os.RemoveAll(c.Dir)
 }
 
 // Add prepares one more node of a founded cluster; started, it finds the founders as they found each other.

@@ -34,7 +34,7 @@ func NewestManifest(t *testing.T, dir string) *backup.Manifest {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer raw.Close()
+	defer func() { _ = raw.Close() }()
 	all, err := backup.List(t.Context(), &backup.Bucket{Bucket: raw})
 	if all = slices.DeleteFunc(all, func(s backup.Summary) bool { return !s.Complete() }); len(all) == 0 {
 		t.Fatalf("the bucket has no snapshot: %v", err)

@@ -26,13 +26,16 @@ func Main(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		return 1
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	bin := filepath.Join(dir, "kai")
 	if out, err := exec.Command("go", "build", "-o", bin, "kai/node/cmd/kai").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "e2e: go build: %v\n%s", err, out)
 		return 1
 	}
-	os.Setenv("KAI_E2E_BIN", bin)
+	if err := os.Setenv("KAI_E2E_BIN", bin); err != nil {
+		fmt.Fprintln(os.Stderr, "e2e:", err)
+		return 1
+	}
 	return m.Run()
 }
 

@@ -73,7 +73,7 @@ func (n *Node) Start(more ...string) error {
 	if err != nil {
 		return err
 	}
-	defer log.Close()
+	defer func() { _ = log.Close() }()
 	p := &Process{Done: make(chan struct{})}
 	if n.Box != nil {
 		p.Cmd, p.Box = n.Box.command(n, slices.Concat(n.Env, more)), n.Box.named(n)
@@ -87,7 +87,7 @@ func (n *Node) Start(more ...string) error {
 	p.Cmd.Stdout, p.Cmd.Stderr, p.Cmd.ExtraFiles = log, log, n.Files
 	// Killed with the test, also when the test itself is killed; not reached by Ctrl-C before it.
 	p.Cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	fmt.Fprintf(log, "---- start %s %q\n", time.Now().Format(time.StampMilli), more)
+	_, _ = fmt.Fprintf(log, "---- start %s %q\n", time.Now().Format(time.StampMilli), more)
 	if err := p.Cmd.Start(); err != nil {
 		return fmt.Errorf("node %s: %w", n.Name, err)
 	}
@@ -193,7 +193,7 @@ func (n *Node) Readyz() (ready bool, text string) {
 	if err != nil {
 		return false, err.Error()
 	}
-	defer res.Body.Close()
+	defer func() { _ = res.Body.Close() }()
 	body, _ := io.ReadAll(io.LimitReader(res.Body, 1<<16))
 	return res.StatusCode == http.StatusOK, string(body)
 }

@@ -19,7 +19,7 @@ func (n *Node) Metrics(prefix string) (map[string]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer res.Body.Close()
+	defer func() { _ = res.Body.Close() }()
 	all := map[string]int64{}
 	lines := bufio.NewScanner(res.Body)
 	for lines.Scan() {
@@ -37,7 +37,7 @@ func (n *Node) Labelled(metric string) (map[string]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer res.Body.Close()
+	defer func() { _ = res.Body.Close() }()
 	if res.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("GET /metrics: %s", res.Status)
 	}
@@ -103,7 +103,7 @@ func (n *Node) Status() (s Status, err error) {
 	if err != nil {
 		return s, err
 	}
-	defer res.Body.Close()
+	defer func() { _ = res.Body.Close() }()
 	return s, json.NewDecoder(res.Body).Decode(&s)
 }
 
