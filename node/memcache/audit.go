@@ -1,7 +1,6 @@
 package memcache
 
 import (
-	"context"
 	"encoding/base64"
 	"math"
 	"net"
@@ -10,14 +9,6 @@ import (
 	"kai/node/internal/contract/caller"
 	"kai/node/record"
 )
-
-// auditor is the Admin of a Kai node, which leaves a trace of each erasure.
-type auditor interface {
-	// Audit returns the time for a restore that undoes the erasure.
-	Audit(caller.Erasure) (restoreTime string)
-	// AuditedFlush takes the place of Admin.FlushAll.
-	AuditedFlush(context.Context, caller.Erasure) error
-}
 
 // identified adds the client's identity to e.
 func (c *conn) identified(e caller.Erasure) caller.Erasure {
@@ -29,7 +20,7 @@ func (c *conn) identified(e caller.Erasure) caller.Erasure {
 }
 
 func (c *conn) runFlush(admin Admin, delay time.Duration) error {
-	if a, ok := admin.(auditor); ok {
+	if a, ok := admin.(caller.Auditor); ok {
 		return a.AuditedFlush(c.owner.ctx, c.identified(caller.Erasure{Delay: delay}))
 	}
 	return admin.FlushAll(c.owner.ctx, delay)
@@ -38,7 +29,7 @@ func (c *conn) runFlush(admin Admin, delay time.Duration) error {
 // audit is kai_audit delete_prefix <prefix in base64> <keys>. It deletes nothing. kai delete --prefix sends it first,
 // because a node cannot tell the deletions that follow from any others.
 func (c *conn) audit(words [][]byte) {
-	a, audits := c.server.opt.Admin.(auditor)
+	a, audits := c.server.opt.Admin.(caller.Auditor)
 	if !audits || len(words) != 3 || string(words[0]) != "delete_prefix" {
 		c.unsupported(lineError)
 		return

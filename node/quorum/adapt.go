@@ -64,14 +64,24 @@ func (r narrowLink) Hedged() {
 	}
 }
 
-// narrowVoter has no sums, and so never spares a lookup or confirms a leaf.
+// narrowVoter does the same for a Reader. It confirms no leaf, which takes an internal type.
 type narrowVoter struct {
 	Replica
 	Reader
 }
 
-func (narrowVoter) SumWith(ring.Partition, uint64, []byte, record.Ballot) (uint64, bool) {
+func (narrowVoter) ConfirmLeaves(ring.Partition, *confirmed.Contact, func(int, uint64) bool) {}
+
+func (r narrowVoter) SumWith(p ring.Partition, hash uint64, key []byte, b record.Ballot) (sum uint64, ok bool) {
+	if own, ok := r.Replica.(interface {
+		SumWith(ring.Partition, uint64, []byte, record.Ballot) (uint64, bool)
+	}); ok {
+		return own.SumWith(p, hash, key, b)
+	}
 	return 0, false
 }
-func (narrowVoter) ConfirmLeaves(ring.Partition, *confirmed.Contact, func(int, uint64) bool) {}
-func (narrowVoter) Unloaded(ring.Partition) bool                                             { return false }
+
+func (r narrowVoter) Unloaded(p ring.Partition) bool {
+	own, ok := r.Replica.(interface{ Unloaded(ring.Partition) bool })
+	return ok && own.Unloaded(p)
+}

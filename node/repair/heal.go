@@ -31,6 +31,9 @@ type healing struct {
 // Heal repairs the partitions that the local replica reports as damaged, until ctx ends. It does not rest as a pass
 // does, because they lack a replica meanwhile.
 func (r *Repairer) Heal(ctx context.Context, quorum ring.Quorum) error {
+	if r.local.DamageFound() == nil { // see undamaged
+		return nil
+	}
 	var retry <-chan time.Time
 	for pause := minHealPause; ; pause = min(2*pause, maxHealPause) {
 		select {

@@ -49,7 +49,7 @@ func (o *Options) adapt() (contract.Storage, lacks) {
 	return s, lacks{!scans, !purges, !repairs}
 }
 
-// narrowStorage substitutes the methods that a Storage lacks.
+// narrowStorage calls each further method that a Storage has, and substitutes the others.
 type narrowStorage struct {
 	Storage
 	contract.Bases
@@ -77,11 +77,30 @@ func (s narrowStorage) Preload(p ring.Partition, hash uint64, key []byte, limit 
 	return 0
 }
 
-// WarmIndex and WarmEntry only save time.
-func (narrowStorage) WarmIndex(uint64) {}
-func (narrowStorage) WarmEntry(uint64) {}
+type warmer interface {
+	WarmIndex(hash uint64)
+	WarmEntry(hash uint64)
+}
+
+func (s narrowStorage) WarmIndex(hash uint64) {
+	if own, ok := s.Storage.(warmer); ok {
+		own.WarmIndex(hash)
+	}
+}
+
+func (s narrowStorage) WarmEntry(hash uint64) {
+	if own, ok := s.Storage.(warmer); ok {
+		own.WarmEntry(hash)
+	}
+}
 
 func (s narrowStorage) Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
+	if own, ok := s.Storage.(interface {
+		Touch(ring.Partition, uint64, []byte, []byte, interface{ Committed(error) })
+	}); ok {
+		own.Touch(p, hash, key, enc, done)
+		return
+	}
 	s.Put(p, hash, key, enc, done)
 }
 
@@ -107,6 +126,11 @@ func (s narrowStorage) ScanHeads(p ring.Partition, after []byte, fn func(key, he
 func (s narrowStorage) ScanWhere(
 	p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error,
 ) error {
+	if own, ok := s.Storage.(interface {
+		ScanWhere(ring.Partition, []byte, func(key, head []byte) bool, func(key, enc []byte) error) error
+	}); ok && want != nil {
+		return own.ScanWhere(p, after, want, fn)
+	}
 	return s.Scan(p, after, func(key, enc []byte) error {
 		if want != nil && !want(key, enc) {
 			return nil

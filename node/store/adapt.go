@@ -16,6 +16,9 @@ func (s *Store) useTable(t Table) {
 		s.table = uncheckedTable{t}
 	}
 	s.reclaimer, _ = t.(reclaimer)
+	if b, ok := t.(badgerOwner); ok {
+		s.underlying = b.badger()
+	}
 	if b, ok := t.(*BadgerTable); ok {
 		s.badger = b.table
 	}

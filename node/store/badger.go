@@ -112,3 +112,5 @@ func (t *BadgerTable) garbage(rest func(bytes int64) bool) (garbage, size int64,
 }
 
 func (t *BadgerTable) reclaim(p pass) error { return t.table.Reclaim(p) }
+
+func (t *BadgerTable) badger() *badgertable.Table { return t.table }

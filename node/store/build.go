@@ -30,10 +30,10 @@ type streamBlobs struct {
 // Build begins to build a table. It is nil if that cannot be done: there are records already, or the table is of another kind. Until Finish has returned nobody else
 // may put or get records; named values may be.
 func (s *Store) Build() (*Build, error) {
-	if s.badger == nil || s.holdsRecords() {
+	if s.underlying == nil || s.holdsRecords() {
 		return nil, nil
 	}
-	table, err := s.badger.Build()
+	table, err := s.underlying.Build()
 	if err != nil {
 		return nil, fmt.Errorf("store: build table: %w", err)
 	}
@@ -185,7 +185,7 @@ func (b *Build) Finish() error {
 		rows = append(rows, row)
 	}
 	s.blobs.mu.Unlock()
-	if err := s.badger.Replace(b.table, rows); err != nil {
+	if err := s.underlying.Replace(b.table, rows); err != nil {
 		return s.fail("replace the table", err)
 	}
 	for i := range s.shards {

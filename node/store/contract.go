@@ -1,10 +1,15 @@
 package store
 
-import "time"
+import (
+	"time"
+
+	"kai/node/internal/storage/badgertable"
+)
 
 var _ interface {
 	verifiedTable
 	reclaimer
+	badgerOwner
 } = (*BadgerTable)(nil)
 
 // verifiedTable is what the store needs from every table. The upkeep of Badger's files uses Store.badger.
@@ -23,3 +28,6 @@ type reclaimer interface {
 	// reclaim returns that space now, for which it may rewrite the whole table.
 	reclaim(p pass) error
 }
+
+// badgerOwner is a BadgerTable, or a table that embeds one.
+type badgerOwner interface{ badger() *badgertable.Table }

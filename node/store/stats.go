@@ -88,10 +88,10 @@ type Level struct {
 
 // Levels are the table's; nil if it has none.
 func (s *Store) Levels() (all []Level) {
-	if s.badger == nil {
+	if s.underlying == nil {
 		return nil
 	}
-	for _, l := range s.badger.Levels() {
+	for _, l := range s.underlying.Levels() {
 		all = append(all, Level(l))
 	}
 	return all

@@ -61,9 +61,9 @@ type Store struct {
 	window window
 	chunks chunks
 
-	// These are the table too, or nil if it is not in Badger.
-	badger    *badgertable.Table
-	reclaimer reclaimer
+	// badger is nil unless the table is a BadgerTable. The other two are also set for a table that embeds one.
+	badger, underlying *badgertable.Table
+	reclaimer          reclaimer
 
 	// generations invalidates the cache by partition: an entry counts only in the generation in which it was read.
 	generations generations

@@ -181,13 +181,18 @@ func (m *Member) wireReplication(d *DataPath) error {
 		ChangeIndexBytes:    int(min(m.background().ChangeIndex, 128<<20)),
 		QueueBytes:          int(m.o.Budget.Buffer(64 << 20)),
 	}
+	var absent []string
 	if d.horizon != nil {
 		o.PurgeAge = d.purgeAge
+	} else {
+		absent = append(absent, "PurgeAge")
 	}
 	if d.journal = m.newJournal(d.Founding.Partitions); d.journal != nil {
 		o.Stored, o.Attached = d.journal.Record, d.journal.Interrupt
+	} else {
+		absent = append(absent, "Stored", "Attached")
 	}
-	d.Replica = replica.New(required(m, o, "PurgeAge", "Stored", "Attached")) // they serve backups
+	d.Replica = replica.New(required(m, o, absent...))
 	d.Pace = new(pace.Table)
 	d.Coordinator = quorum.New(required(m, quorum.Options{
 		Slot: slot, Stamps: m.Fence, Wall: m.clocks.Cluster, Clock: m.clocks.Now,

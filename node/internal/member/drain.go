@@ -37,6 +37,7 @@ func (m *Member) attachDrain(d *DataPath) {
 		Quorum: f.Quorum, Table: d.Table, Peers: m.Mesh.Peer, Voting: m.votes(d), Topology: d.Topology,
 		Gate: m.Seal, Meta: m.store, FromSnapshot: f.Snapshot != "", Damaged: d.hasDamage,
 	}
+	var absent []string
 	if a := d.Archiver; a != nil {
 		drainable.Backup = &drain.Backup{Freeze: m.Seal.Freeze, Final: a.Final, Leave: a.Leave, Newest: a.Newest}
 		drainable.Backup.FinalIncrement, drainable.Backup.ReadBack = a.FinalIncrement, a.ReadBack
@@ -49,10 +50,14 @@ func (m *Member) attachDrain(d *DataPath) {
 			}
 			drainable.Backup.FinishLog = d.Continuous.Finish
 			drainable.Backup.Final, drainable.Backup.FinalIncrement = d.thenLog(a.Final), d.thenLog(a.FinalIncrement)
+		} else {
+			absent = []string{"Tail", "FinishLog"}
 		}
-		contract.Require(*drainable.Backup, "Tail", "FinishLog")
+		contract.Require(*drainable.Backup, absent...)
+	} else {
+		absent = []string{"Hibernations"}
 	}
-	m.Drain.Attach(required(m, drainable, "Hibernations"))
+	m.Drain.Attach(required(m, drainable, absent...))
 	d.add("drain", m.Drain.Run)
 	d.add("hung disk", m.watchDisk)
 }

@@ -110,6 +110,8 @@ func (a memcacheAdmin) FlushAll(ctx context.Context, delay time.Duration) error 
 	return a.AuditedFlush(ctx, caller.Erasure{Delay: delay})
 }
 
+var _ caller.Auditor = memcacheAdmin{}
+
 func (a memcacheAdmin) AuditedFlush(ctx context.Context, e caller.Erasure) error {
 	a.m.activity.Begin()
 	defer a.m.activity.End()

@@ -13,6 +13,8 @@ import (
 type changeReader = func(ctx context.Context, p ring.Partition, since []message.Question,
 	yield func(c message.Change, enc []byte) error, pause func() error) (unknown []int, err error)
 
+var _, _, _ backup.ChangeSource = Source{}, mergedSource{}, flushedSource{}
+
 // Changes implements backup.ChangeSource.
 func (s Source) Changes(ctx context.Context, p int, since []backup.LeafSum, yield func(backup.Change) error,
 	pause func() error) (unknown []int, err error) {

@@ -171,3 +171,5 @@ func (s State) takeOverIfLoadable(ctx context.Context, room func() int64) error 
 	_, err := s.TakeOver(ctx)
 	return err
 }
+
+var _ membership.Resumer = Registry{}
