@@ -91,7 +91,7 @@ test: ## Run the unit tests
 	$(GOTEST) -skip Mutant -p $(TEST_JOBS) -timeout 20m $$(go list ./... | grep -vxF $(SIMULATORS:./%=-e kai/%))
 
 stories: ## Play the simulators' stories and first seeds; their build compiles the dependencies a second time
-	$(SIMTEST) -skip Mutant -timeout 20m $(SIMULATORS)
+	$(SIMTEST) -skip Mutant -timeout 30m $(SIMULATORS)
 
 mutants: ## Check that the tests catch each mutant
 	.dev/simtest -check
