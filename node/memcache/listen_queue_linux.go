@@ -8,51 +8,60 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listenQueue is the kernel's queue of connections that have not been accepted. While it is closed, the kernel ignores
-// attempts to connect, and clients repeat them after a second. The zero value does nothing.
+// listenQueue is the kernel's queue of connections that have not been accepted. It admits a share of the attempts to
+// connect. The kernel ignores the others, and their clients repeat them after a second. The zero value does nothing.
 //
-// A filter closes it. A shorter backlog would let some handshakes succeed for the client and then drop them, together
-// with the noreply writes that the client has sent.
+// A filter chooses the attempts. A shorter backlog would let some handshakes succeed for the client and then drop
+// them, together with the noreply writes that the client has sent.
 type listenQueue struct {
-	raw    syscall.RawConn
-	closed bool
+	raw   syscall.RawConn
+	share float64
 }
 
-// dropSYN is a socket filter that drops the first segment of each handshake.
-var dropSYN = []unix.SockFilter{
-	{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: 13},          // TCP's flags
-	{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: 0x12},       // SYN and ACK
-	{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: 0x2, Jf: 1}, // only SYN
-	{Code: unix.BPF_RET | unix.BPF_K, K: 0},
-	{Code: unix.BPF_RET | unix.BPF_K, K: math.MaxUint32},
+// loadRandom is the address from which a socket filter reads a random number (SKF_AD_OFF + SKF_AD_RANDOM).
+const loadRandom = 0xfffff000 + 56
+
+// synFilter returns a socket filter that lets a share of the handshakes begin, and passes all other segments.
+func synFilter(share float64) []unix.SockFilter {
+	return []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: 13},          // TCP's flags
+		{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: 0x12},       // SYN and ACK
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: 0x2, Jf: 3}, // only SYN
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: loadRandom},
+		{Code: unix.BPF_JMP | unix.BPF_JGE | unix.BPF_K, K: uint32(share * math.MaxUint32), Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: 0},
+		{Code: unix.BPF_RET | unix.BPF_K, K: math.MaxUint32},
+	}
 }
 
-// newListenQueue returns an open queue, even if a process that has crashed left a supervisor's socket closed.
+// newListenQueue returns an open queue, even if a process that has crashed left a filter on a supervisor's socket.
 func newListenQueue(ln net.Listener) listenQueue {
 	raw := rawConnOf(ln)
 	if tcpInfo(raw) == nil {
 		return listenQueue{}
 	}
-	q := listenQueue{raw: raw, closed: true}
+	q := listenQueue{raw: raw}
 	q.open()
 	return q
 }
 
-// open lets clients connect again.
-func (q *listenQueue) open() { _ = q.setClosed(false) } // only closing fails
+// open admits all attempts.
+func (q *listenQueue) open() { _ = q.admit(1) } // only a filter can fail
 
-// setClosed keeps the connections that are queued. It fails if the kernel refuses the filter, as it does for Multipath
-// TCP. The queue then stays open, and later calls do nothing.
-func (q *listenQueue) setClosed(closed bool) (err error) {
-	if q.raw == nil || closed == q.closed {
+// admit sets the share, from 0 to 1, and keeps the connections that are queued. It fails if the kernel refuses the
+// filter, as it does for Multipath TCP. The queue is then open, and later calls do nothing.
+func (q *listenQueue) admit(share float64) (err error) {
+	if q.raw == nil || share == q.share {
 		return nil
 	}
-	q.closed = closed
+	q.share = share
 	_ = q.raw.Control(func(fd uintptr) { // fails only if the listener is closed
-		if closed {
-			filter := unix.SockFprog{Len: uint16(len(dropSYN)), Filter: &dropSYN[0]}
+		if share < 1 {
+			code := synFilter(share)
+			filter := unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}
 			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &filter)
-		} else {
+		}
+		if share == 1 || err != nil {
 			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) // fails only without a filter
 		}
 	})

@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 	"unsafe"
@@ -81,11 +83,36 @@ func TestListenQueueBehindANodesWrappers(t *testing.T) {
 func TestListenQueueIsOpenedAfterACrash(t *testing.T) {
 	ln, closed := listenLocally(t)
 	q := newListenQueue(ln)
-	if err := q.setClosed(true); err != nil || !closed() {
+	if err := q.admit(0); err != nil || !closed() {
 		t.Fatalf("the queue is not closed: %v", err)
 	}
 	if newListenQueue(ln); closed() {
 		t.Error("the queue stays closed")
+	}
+}
+
+// Chance fails this test less than once in 10^12 runs.
+func TestListenQueueAdmitsAShare(t *testing.T) {
+	ln, _ := listenLocally(t)
+	q := newListenQueue(ln)
+	if err := q.admit(0.25); err != nil {
+		t.Fatal(err)
+	}
+	const attempts = 200
+	var connected atomic.Int32
+	var wg sync.WaitGroup
+	for range attempts {
+		wg.Go(func() {
+			// TCP repeats an attempt after a second.
+			if nc, err := net.DialTimeout("tcp", ln.Addr().String(), 900*time.Millisecond); err == nil {
+				connected.Add(1)
+				_ = nc.Close()
+			}
+		})
+	}
+	wg.Wait()
+	if n := connected.Load(); n == 0 || n > attempts/2 {
+		t.Errorf("%d of %d attempts succeeded", n, attempts)
 	}
 }
 
@@ -116,7 +143,7 @@ func TestStopOpensASupervisorsListenQueue(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	shedder, done := startShedding(ctx, t, ln)
 	shedder.mu.Lock()
-	err := shedder.queue.setClosed(true)
+	err := shedder.queue.admit(0)
 	shedder.mu.Unlock()
 	if err != nil {
 		t.Error(err)

@@ -8,5 +8,5 @@ type listenQueue struct{}
 
 func newListenQueue(net.Listener) listenQueue { return listenQueue{} }
 func (*listenQueue) open()                    {}
-func (*listenQueue) setClosed(bool) error     { return nil }
+func (*listenQueue) admit(float64) error      { return nil }
 func (*listenQueue) length() int              { return 0 }

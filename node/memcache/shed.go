@@ -22,8 +22,6 @@ const (
 	// targetWait is the average wait of established connections up to which a node that sheds load takes more.
 	targetWait = 40 * time.Millisecond
 
-	// While the node sheds load, the listen queue closes at longQueue connections, and opens again at shortQueue.
-	shortQueue, longQueue = 4, 16
 	// maxQueueWait is the age at which a connection is served although the node is behind.
 	maxQueueWait = time.Second
 	// grantEvery is the interval at which new connections are granted.
@@ -67,6 +65,7 @@ type shedder struct {
 
 	mu           sync.Mutex
 	queue        listenQueue
+	valve        valve
 	reads        trend // of established connections
 	arrivals     trend // of first input, which includes the listen queue
 	lateReads    int   // since the last grant
@@ -114,15 +113,18 @@ func (s *shedder) press(now int64) {
 
 // regulate closes a long listen queue, which prolongs the shedding, and opens a short one. The caller holds mu.
 func (s *shedder) regulate(now int64) {
-	switch length := s.queue.length(); {
-	case length <= shortQueue || !s.active():
+	if !s.active() {
+		s.valve = valve{}
 		s.queue.open()
-	case length >= longQueue:
-		if err := s.queue.setClosed(true); err != nil {
-			s.log.Warn("cannot turn new client connections away, so overload may last longer",
-				"error", err, "fix", "listen with plain TCP, not Multipath TCP")
-		}
+		return
+	}
+	s.valve.see(s.queue.length())
+	if s.valve.length >= longQueue {
 		s.pressedAt = max(s.pressedAt, now)
+	}
+	if err := s.queue.admit(s.valve.share()); err != nil {
+		s.log.Warn("cannot turn new client connections away, so overload may last longer",
+			"error", err, "fix", "listen with plain TCP, not Multipath TCP")
 	}
 }
 
@@ -146,11 +148,12 @@ func (s *shedder) review(now int64) (seconds uint64) {
 	for ; now-s.countedUntil >= int64(time.Second); s.countedUntil += int64(time.Second) {
 		seconds++
 	}
+	s.valve.widen()
 	s.regulate(now)
 	if now-s.pressedAt >= int64(calmFor) {
 		s.shedding.Store(false)
 		s.reads, s.arrivals = trend{}, trend{}
-		s.queue.open()
+		s.regulate(now)
 		s.log.Info("the node is no longer overloaded")
 	}
 	return seconds
