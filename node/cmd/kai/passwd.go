@@ -29,7 +29,7 @@ its last one. A pipe, such as one to tee -a, gets no such newline.
 A node checks a hash at the user's first login after each start, which takes a fraction of a
 second for each user. --fast avoids that, and accepts only a password from kai keygen.
 
-Give all nodes the same line, once all are upgraded: release 0.3.0 refuses a file that has one.`,
+Give all nodes the same line. During an upgrade, wait until all nodes run the new release.`,
 		Example: "  (umask 077; kai keygen > shop.password)\n  kai passwd shop --fast --file users < shop.password",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if keep && file == "" {

@@ -32,7 +32,7 @@ wait for this on each new or restarted node before you stop the next one.
 
 Exit codes:
   0  settled
-  1  no verdict, as from a node of release 0.5.0 or earlier
+  1  no verdict, as from a node that is too old to give one
   3  the node is unreachable, or is not ready and may need an operator
   5  the node is ready, but the cluster has not settled
   6  the node is not ready while it loads, recovers or receives replicas
