@@ -126,7 +126,8 @@ groups:
         expr: >-
           kai:node:last_seen > time() - 180 and on (job, instance) kai_node_info unless on (job, instance) up == 0
       - alert: KaiAllNodesDown
-        expr: count by (job, cluster) (last_over_time(kai_node_info[1d])) unless on (job, cluster) kai:node:reporting
+        # A job is one cluster, whatever it was called earlier. KaiClustersShareJob reports a job that is not.
+        expr: count by (job) (last_over_time(kai_node_info[1d])) unless on (job) kai:node:reporting
         for: 1m
         labels: {severity: page}
         annotations:

@@ -3,18 +3,24 @@
 rule_files: [kai.rules.yml]
 evaluation_interval: 1m
 tests:
-  - name: two clusters push under one job; one stops, and the other is upgraded
+  - name: two clusters push under one job
     interval: 1m
     input_series:
       - {series: 'kai_node_info{job="kai",instance="a",cluster="shop"}', values: '1x20'}
-      - {series: 'kai_node_info{job="kai",instance="b",cluster="blog",version="1"}', values: '1x10'}
-      - {series: 'kai_node_info{job="kai",instance="b",cluster="blog",version="2"}', values: '_x11 1x30'}
+      - {series: 'kai_node_info{job="kai",instance="b",cluster="blog"}', values: '1x20'}
     promql_expr_test:
-      - {expr: 'count_over_time(ALERTS{severity="page"}[20m])', eval_time: 20m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 18m,
          exp_samples: [{labels: '{alertname="KaiClustersShareJob"}', value: 1}]}
-      - {expr: 'count by (alertname, cluster, severity) (ALERTS{alertstate="firing"})', eval_time: 24m,
-         exp_samples: [{labels: '{alertname="KaiAllNodesDown",cluster="shop",severity="page"}', value: 1}]}
+  - name: a node runs briefly with a mistyped KAI_CLUSTER; the real cluster is upgraded, and later stops
+    interval: 1m
+    input_series:
+      - {series: 'kai_node_info{job="kai",instance="a",cluster="shpo"}', values: '1x2'}
+      - {series: 'kai_node_info{job="kai",instance="b",cluster="shop",version="1"}', values: '1x10'}
+      - {series: 'kai_node_info{job="kai",instance="b",cluster="shop",version="2"}', values: '_x11 1x19'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: []}
+      - {expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', eval_time: 35m,
+         exp_samples: [{labels: '{alertname="KaiAllNodesDown",severity="page"}', value: 1}]}
   - name: node b dies; node c is drained and removed
     interval: 1m
     input_series:
