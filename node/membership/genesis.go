@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/lograte"
+	"kai/node/internal/contract/damage"
 	"kai/node/ring"
 )
 
@@ -80,9 +81,7 @@ const (
 )
 
 const damagedStateAdvice = "keep the data directory. On a single node, restore the node's own file from a copy " +
-	"(founding.json). Otherwise move the directory aside and start the node with a new one. Unless other replicas " +
-	"hold its data, save that with `kai export --from DIR FILE` and load it with `kai import FILE`; " +
-	"see docs/disaster-recovery.md"
+	"(founding.json). Otherwise move the directory aside. " + damage.Rescue
 
 // newGenesis loads what the node is bound to, and refuses a founding its settings disagree with.
 func newGenesis(o *Options) (*genesis, error) {

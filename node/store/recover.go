@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/damage"
 	"kai/node/ring"
 )
 
@@ -194,9 +195,7 @@ func (r *replay) run(seqs []uint64, st state) error {
 
 // whatToDo ends every message about damage with which the store cannot go on.
 const whatToDo = "Keep the data directory and all its files: it may hold the only copy of some writes. " +
-	"Move it aside and start the node with a new one. Unless other replicas hold its data, save that with " +
-	"`kai export --from DIR FILE` (with a bucket, add `--snapshot latest`) and load it with `kai import FILE`; " +
-	"see docs/disaster-recovery.md"
+	"Move it aside. " + damage.Rescue
 
 // segment replays one segment.
 func (r *replay) segment(seq uint64) (err error) {

@@ -155,7 +155,7 @@ func TestFindingOnlyDiskIsReplacedWithBucket(t *testing.T) {
 	c.write("key", 5, 20)
 	c.delete("key-9")
 	begin()
-	c.expect(advice{"disk_failed", "with a bucket, add"})
+	c.expect(advice{"disk_failed", "replace the node but keep its data directory"})
 	n.Kill()
 	c.kai(c.printed("kai export", "DIR", old, "FILE", "all.jsonl") + " " + c.printed("--snapshot"))
 	load := c.printed("kai import", "FILE", "all.jsonl")

@@ -291,7 +291,8 @@ func (m *merge) noteGivenUp() {
 func (m *merge) noteMissingMembers() {
 	for _, id := range replicas.Nodes(m.conf) {
 		if !slices.ContainsFunc(m.dirs, func(d *directory) bool { return d.node == id }) {
-			m.report.add(m.p, fmt.Sprintf("node %s may have newer writes; add its directory with --from", id))
+			m.report.add(m.p, fmt.Sprintf("node %s may have newer writes; unless its data is lost, stop it and add "+
+				"its directory with --from, or an import will replace those writes", id))
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"kai/node/durable"
+	"kai/node/internal/contract/damage"
 	"kai/node/membership"
 )
 
@@ -20,9 +21,7 @@ const (
 
 // lostFileAdvice offers a copy only to a single node, because peers reject the boot count in an old node.json.
 const lostFileAdvice = "keep the data directory, which may hold the only copy of some writes. On a single node, " +
-	"restore the node's own file from a copy. Otherwise move the directory aside and start the node with a new one. " +
-	"Unless other replicas hold its data, save that with `kai export --from DIR FILE` (with a bucket, add " +
-	"`--snapshot latest`) and load it with `kai import FILE`; see docs/disaster-recovery.md"
+	"restore the node's own file from a copy. Otherwise move the directory aside. " + damage.Rescue
 
 // CheckFounded fails unless dir names its cluster. Call it for a node that has served, which would otherwise bootstrap
 // another cluster on top of its records.

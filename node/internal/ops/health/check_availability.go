@@ -120,13 +120,13 @@ func checkPartitions(a *assessment) outcome {
 	switch n, live := a.partitions[underReplicated], len(a.alive()); {
 	case a.singleNode():
 		severity := api.SeverityWarning
-		fix := fmt.Sprintf("This suits development. For redundancy, add nodes until there are %d, with KAI_QUORUM=%s.",
-			a.Quorum.N, a.Quorum)
+		fix := fmt.Sprintf("This suits development. For redundancy, add nodes until there are %d, with KAI_QUORUM=%s "+
+			"and a KAI_DISCOVERY that finds this node.", a.Quorum.N, a.Quorum)
 		if a.Quorum.N == 1 {
 			severity = api.SeverityInfo
 			fix = "This suits development. KAI_QUORUM cannot change, so redundancy needs a new cluster of three " +
-				"nodes with KAI_QUORUM=3:2:2. Stop the clients, run `kai export FILE` here, and " +
-				"`kai import FILE` there."
+				"nodes with KAI_QUORUM=3:2:2, KAI_BOOTSTRAP_EXPECT=3 and KAI_DISCOVERY. Stop the clients, run " +
+				"`kai export FILE` here, and `kai import FILE` there."
 		}
 		a.note("single_node", severity, "The cluster is a single node, so every key has one copy", fix)
 	case n > 0:

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kai/node/internal/contract/api"
+	"kai/node/internal/contract/damage"
 )
 
 // Damage describes the partitions of which a node's disk has lost or corrupted records.
@@ -22,9 +23,7 @@ type Damage struct {
 }
 
 // keepTheOnlyCopy ends the advice for a node that cannot go on with its disk.
-const keepTheOnlyCopy = "replace the node but keep its data directory. If that has the only copy, save it with " +
-	"`kai export --from DIR FILE`; with a bucket, add `--snapshot latest`. Run `kai import FILE` on the new node " +
-	"before clients return."
+const keepTheOnlyCopy = "replace the node but keep its data directory. " + damage.Rescue
 
 // flagDamage adds a finding for the nodes with damaged partitions.
 func (a *assessment) flagDamage() {
