@@ -109,7 +109,7 @@ func hibernated(t *testing.T, dir string, ballast int, env ...string) *scene {
 func TestStartOfAHibernatedNodeWithoutItsBucket(t *testing.T) {
 	dir := t.TempDir()
 	s := hibernated(t, dir, 0)
-	s.logs(says("has hibernated and cannot resume without its bucket; set KAI_BACKUP_URL"), withoutBucket...)
+	s.waits(says("has hibernated and cannot resume without its bucket; set KAI_BACKUP_URL"), withoutBucket...)
 	s.node.Kill()
 
 	s.logs(says("the bucket lacks what this node's disk knows", "check KAI_BACKUP_URL and its mount"),

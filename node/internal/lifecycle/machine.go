@@ -79,6 +79,8 @@ type Cluster struct {
 	Unsettled func(context.Context) (reason, message string)
 	// Suffering reports whether the node is slow and its own clients suffer. It may be nil.
 	Suffering func() bool
+	// NoBucket is set if the node has no KAI_BACKUP_URL, so that it cannot learn how a hibernation ends.
+	NoBucket bool
 
 	attached    time.Time
 	readyBefore bool // the node was ready in an earlier run

@@ -161,6 +161,8 @@ func (m *Machine) localObstacles(s *Status, c *Cluster) (reasons []string) {
 		reasons = append(reasons, "this node's cluster has ended, and will not serve again")
 	case state == Sealed:
 		reasons = append(reasons, "this node is sealed and refuses writes")
+	case state == Hibernating && c.NoBucket:
+		reasons = append(reasons, "this node has hibernated and cannot resume without its bucket; set KAI_BACKUP_URL")
 	case state == Hibernating:
 		reasons = append(reasons,
 			"the cluster is hibernating; it resumes when enough old nodes or any empty node starts")

@@ -21,7 +21,7 @@ func (m *Member) newLifecycle() *lifecycle.Machine {
 func (m *Member) attachLifecycle(d *DataPath) {
 	m.Lifecycle.Attach(lifecycle.Cluster{
 		Partitions: d.Founding.Partitions, Topology: d.Topology, Voting: m.votes(d), ClockProblem: m.Time.Problem,
-		Unreachable: d.Coordinator.Unreachable, Suffering: d.Slow.Suffering,
+		Unreachable: d.Coordinator.Unreachable, Suffering: d.Slow.Suffering, NoBucket: m.bucket == nil,
 		Unloaded: func() string { return cmp.Or(d.Quarantine.Reason(), d.Background.Reason(), d.damageReason()) },
 		Unsettled: func(ctx context.Context) (string, string) {
 			if reason, message := d.Topology.Unsettled(m.Drain.Unfit(ctx)); reason != "" {
