@@ -92,6 +92,13 @@ func (g *genesis) pursue(live []peer) ([]outgoing, error) {
 	if settingsOf(f) != g.settings || !g.state.Provisional && !g.fits(f) || f.Claimed != g.registered {
 		return g.abandon(FoundingState{}, "this node's settings changed")
 	}
+	// An earlier release may have left a proposal of too few nodes on this disk. Only the registry knows the size.
+	if g.registered && g.ground == nil {
+		return nil, nil
+	}
+	if g.overfull(f.Nodes) {
+		return g.abandon(FoundingState{}, "the cluster's data does not fit on its nodes")
+	}
 	var out []outgoing
 	var missing []ring.NodeID
 	for _, n := range f.Nodes {
