@@ -3,9 +3,7 @@
 package refusals
 
 import (
-	"crypto/rand"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -90,6 +88,9 @@ func TestStartOfANewcomerWithAnotherBucket(t *testing.T) {
 	s.set("KAI_DISCOVERY=static:" + first.Gossip())
 	s.waits(says("does not join while it cannot reach its KAI_BACKUP_URL", "differs from that of node"),
 		"KAI_BACKUP_URL=file://"+filepath.Join(first.Log, "below-a-file"))
+	first.Pause()
+	s.awaitReason(says("and no member answers"))
+	first.Resume()
 	s.stop()
 	s.startsIntact()
 }
@@ -97,11 +98,7 @@ func TestStartOfANewcomerWithAnotherBucket(t *testing.T) {
 // hibernated returns a single node that has hibernated, with that many incompressible values of 512 KiB.
 func hibernated(t *testing.T, dir string, ballast int, env ...string) *scene {
 	s := serving(t, 1, bucketIn(dir, append(env, "KAI_HIBERNATE=true")...)...)
-	for i := range ballast {
-		value := make([]byte, 512<<10)
-		_, _ = rand.Read(value) // never fails
-		s.put(fmt.Sprint("ballast", i), string(value))
-	}
+	s.addBallast(ballast)
 	s.stop()
 	return s
 }
@@ -154,7 +151,7 @@ func TestStartOnADamagedSnapshotWithoutTheBucket(t *testing.T) {
 	salvage := func() (command string) {
 		rig.Eventually(t, rig.Slow, "the node serves the other partitions", func() error {
 			ready, reason := s.node.Readyz()
-			if err := says("kai backup salvage").check(reason); err != nil || !ready {
+			if err := says("Put the damaged pack back", "kai backup salvage").check(reason); err != nil || !ready {
 				return errors.New(reason)
 			}
 			command = find(t, reason, `(kai backup salvage [\w.@-]*\w)`)

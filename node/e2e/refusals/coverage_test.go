@@ -28,17 +28,20 @@ var startPath = []string{
 
 	"store/store.go Open open", "store/disk_os.go OpenDisk", "store/badger.go OpenBadger", "store/recover.go",
 	"store/recover.go whatToDo", "store/descriptors.go raiseFileLimit", "store/state.go", "store/log_end.go",
+	"store/tally.go",
 	"store/segment.go checkHeader", "store/check_named.go openNamed",
 	"replica/fence.go OpenFence", "internal/lifecycle/seal/seal.go Attach",
 
-	"membership/genesis.go newGenesis onGround onFounded", "membership/document.go disagreement",
-	"membership/genesis_tick.go maybePropose", "membership/empty.go refusesEmpty", "membership/discover.go discover",
+	"membership/genesis*.go", "membership/founders.go", "membership/document.go disagreement",
+	"membership/empty.go refusesEmpty", "membership/discover.go discover hidden",
 	"membership/delegate.go admit", "membership/membership.go Run", "membership/starts.go loadStarts",
 	"membership/duplicate.go ErrDirectory errSuperseded errRolledBack checkStart onTwin",
 
-	"internal/member/resume.go", "internal/bucket/generation/orphan.go Error",
-	"internal/bucket/bootstrap/lazy.go continueDeferred",
-	"internal/bucket/bootstrap/quarantine.go restoreWithheld",
+	"internal/member/resume.go", "internal/member/later.go", "internal/member/later.go laterReason",
+	"internal/member/bucket_change.go doubtAboutBucket unsettledByBucket",
+	"internal/bucket/generation/*.go", "internal/bucket/generation/orphan.go Error",
+	"internal/bucket/bootstrap/load.go", "internal/bucket/bootstrap/preload.go", "internal/bucket/bootstrap/lazy.go",
+	"internal/bucket/bootstrap/quarantine.go", "internal/bucket/bootstrap/quarantine.go Fix",
 }
 
 // followedElsewhere has the refusals that tests outside this package follow, as a directory below node/ and a name.
@@ -46,11 +49,14 @@ var followedElsewhere = map[string]string{
 	"Keep the data directory and all its files":       "e2e/disk TestDiskSweepDamage",
 	"the data directory was rolled back or is a copy": "e2e TestRolledBackDisk",
 	"the bucket lists an existing cluster":            "e2e TestScaleToZero",
+	"cannot back up to its KAI_BACKUP_URL":            "internal/test/fleet TestRefreshOntoANewBucket",
 }
 
 const (
 	aboutAPeer = "it refuses a peer, while this node goes on"
 	onReload   = "it occurs only when a running node reloads the file"
+	aMistake   = "only a mistake in a program causes it"
+	onPreload  = "it holds up nothing and names no step, because peers supply the partition"
 )
 
 // notFollowed has the messages of startPath that need no test, with the reason.
@@ -65,10 +71,27 @@ var notFollowed = map[string]string{
 	"the text in the file":                     onReload,
 	"is missing or holds no node id":           "only commands that read a stopped node's directory report it",
 	"must hold exactly one USER:PASSWORD line": "only commands read KAI_CLI_AUTH",
-	"Run was called twice":                     "only a mistake in a program causes it",
+	"Run was called twice":                     aMistake,
 	"conflicting bootstrap records":            "it takes two clusters with the same random 128-bit ID",
 	"only one process may use a node id": "it stops a node that is running, or the loser of a race between two " +
 		"copies that no peer has admitted; TestStartOnACopiedDirectory takes the same step",
+
+	"another cluster with the same name is reachable": aboutAPeer,
+	"is not generation":                      aMistake,
+	"is not registered in the bucket":        aMistake,
+	"the bucket failed recently":             onPreload,
+	"the download stalled":                   onPreload,
+	"packs are missing or damaged":           "it names no step, and only makes the node load before it serves",
+	"a partition has moved here meanwhile":   "it names no step, and the node tries again by itself",
+	"which proposed it, is unreachable":      "it names no step, and the node starts over by itself",
+	"cannot read the cluster's hibernations": "it names no step, and only says where another error has occurred",
+	"has just been registered":               "only kai backup seal reports it, after a race with another cluster",
+	"a peer proposes different cluster settings": "a proposer asks only nodes that gossip its own settings, so it " +
+		"takes a race with a restart; TestStartOfFoundersThatDiffer takes the same step",
+	"has ended in this bucket": "only kai backup register reports it, in a race with the node's own reading of " +
+		"the seal; TestStartAfterALaterGeneration takes the same step",
+	"has already ended: restart this node": "it takes a registration that is delayed until its generation has been " +
+		"sealed and pruned; TestStartAfterALaterGeneration takes the same step",
 }
 
 // TestEveryRefusalIsFollowed compares the messages in the product's source with the calls of says in this package.
@@ -179,6 +202,10 @@ func messageOf(n ast.Node, withPlainTexts bool) string {
 			return textOf(n.Args[1:]...)
 		case "g.block":
 			return textOf(n.Args[1])
+		case "g.say":
+			if level, ok := n.Args[1].(*ast.SelectorExpr); ok && level.Sel.Name == "LevelError" {
+				return textOf(n.Args[2])
+			}
 		case "append":
 			list, _ := n.Args[0].(*ast.SelectorExpr)
 			if fault, ok := n.Args[len(n.Args)-1].(*ast.CompositeLit); ok && list != nil && list.Sel.Name == "faults" {

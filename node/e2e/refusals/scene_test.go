@@ -138,6 +138,12 @@ func (s *scene) refuses(code int, want phrases, env ...string) string {
 	s.T.Helper()
 	before := len(s.node.Logged())
 	s.MustLaunch(s.node, env...)
+	return s.exits(code, want, before)
+}
+
+// exits is refuses for a node that has been started. It ignores that many bytes of the log.
+func (s *scene) exits(code int, want phrases, before int) string {
+	s.T.Helper()
 	ctx, cancel := context.WithTimeout(s.T.Context(), rig.Slow)
 	defer cancel()
 	err := s.node.AwaitExit(ctx)
@@ -154,6 +160,12 @@ func (s *scene) refuses(code int, want phrases, env ...string) string {
 func (s *scene) waits(want phrases, env ...string) (reason string) {
 	s.T.Helper()
 	s.MustLaunch(s.node, env...)
+	return s.awaitReason(want)
+}
+
+// awaitReason is waits for a node that runs.
+func (s *scene) awaitReason(want phrases) (reason string) {
+	s.T.Helper()
 	rig.Eventually(s.T, rig.Slow, "the node says why it waits", func() error {
 		var ready bool
 		ready, reason = s.node.Readyz()
@@ -171,6 +183,12 @@ func (s *scene) logs(want phrases, env ...string) {
 	s.T.Helper()
 	before := len(s.node.Logged())
 	s.MustLaunch(s.node, env...)
+	s.awaitLogged(want, before)
+}
+
+// awaitLogged is logs for a node that runs. It ignores that many bytes of the log.
+func (s *scene) awaitLogged(want phrases, before int) {
+	s.T.Helper()
 	rig.Eventually(s.T, rig.Slow, "the node logs why it waits", func() error {
 		return want.check(s.node.Logged()[before:])
 	})
