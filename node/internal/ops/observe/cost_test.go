@@ -19,7 +19,7 @@ import (
 	"kai/telemetry"
 )
 
-// BenchmarkCostOfSpans reports how many times as long it takes to record a get of three replicas and export its five
+// BenchmarkCostOfSpans reports how many times as long it takes to record a get of three replicas and export its seven
 // spans over OTLP as only to record it. It uses one processor, so that the exporter's work counts.
 func BenchmarkCostOfSpans(b *testing.B) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
@@ -56,7 +56,7 @@ func BenchmarkCostOfSpans(b *testing.B) {
 		n.tree(b.Context(), keep(), false)
 		requests++
 	}
-	testwait.Until(b, "all spans are exported", func() bool { return spans.Exported.Load() == 5*requests })
+	testwait.Until(b, "all spans are exported", func() bool { return spans.Exported.Load() == 7*requests })
 	exported := time.Since(began)
 	if err := stop(b.Context()); err != nil {
 		b.Fatal(err)
