@@ -190,6 +190,9 @@ func eachCell(table *ast.CompositeLit, columns []string, visit func(string, ast.
 	}
 }
 
+// endsASentence also matches words that a constant continues after their period.
+var endsASentence = regexp.MustCompile(`\.\s*$|\pL\. …$`)
+
 // product returns the IDs of doctor's findings and the texts of their remedies. In package health, a remedy is any
 // text that is given as a fix or that ends a sentence, which no summary or detail does.
 func product(t *testing.T) (findings, remedies []string) {
@@ -201,7 +204,7 @@ func product(t *testing.T) (findings, remedies []string) {
 	}
 	for _, file := range health {
 		for _, text := range texts(file) {
-			if strings.HasSuffix(strings.TrimSpace(text), ".") && text != reviewWarnings {
+			if endsASentence.MatchString(text) && text != reviewWarnings {
 				remedies = append(remedies, text)
 			}
 		}
