@@ -14,12 +14,20 @@ func TestDamageThatACompactionMeetsEndsTheVote(t *testing.T) {
 	opts := small(Options{Dir: t.TempDir()})
 	opts.MemTableBytes = 128 << 10
 	s, stop := running(t, opts)
+	const rowBytes = 3000
 	written := 0
-	write := func() error {
-		written++
-		return tryPut(s, numberedKey(written), 1, 3000)
+	fill := func(memTables int) {
+		for ; written*rowBytes < memTables*int(opts.MemTableBytes); written++ {
+			insist(t, "put", func() error {
+				if err := tryPut(s, numberedKey(written), 1, rowBytes); !errors.Is(err, ErrFailed) {
+					return err
+				}
+				return nil // the cause is checked below
+			})
+		}
 	}
-	testwait.Until(t, "a file is flushed", func() bool { return write() == nil && s.Levels()[0].Tables > 0 })
+	fill(2)
+	testwait.Until(t, "a file is flushed", func() bool { return s.Levels()[0].Tables > 0 })
 	f, err := os.OpenFile(filepath.Join(opts.Dir, "table", "000001.sst"), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -27,9 +35,8 @@ func TestDamageThatACompactionMeetsEndsTheVote(t *testing.T) {
 	if _, err := f.WriteAt([]byte("damage"), 40_000); errors.Join(err, f.Close()) != nil {
 		t.Fatal(err)
 	}
-	testwait.Until(t, "level 0 is due", func() bool {
-		return errors.Is(write(), ErrFailed) || s.Levels()[0].Tables >= 12
-	})
+	// Level 0 is due at 12 tables and full at 15. With more rows, a flush could wait for room, and Close would fail.
+	fill(13)
 	testwait.Until(t, "the store fails", func() bool { return s.Failure() != nil })
 	if !errors.Is(s.Failure(), ErrTableDamaged) {
 		t.Error(s.Failure())
