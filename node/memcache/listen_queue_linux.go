@@ -62,13 +62,25 @@ func (q *listenQueue) admit(share float64) (err error) {
 			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &filter)
 		}
 		if share == 1 || err != nil {
-			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) // fails only without a filter
+			detachFilter(fd)
 		}
 	})
 	if err != nil {
 		*q = listenQueue{}
 	}
 	return err
+}
+
+func detachFilter(fd uintptr) {
+	_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) // fails only without a filter
+}
+
+// removeFilter removes the filter that a connection inherits from its listener. It would drop the handshake of a client
+// that has lost its socket and connects from the same port, so that this connection would never be replaced.
+func (s *socket) removeFilter() {
+	if raw := rawConnOf(s.nc); raw != nil {
+		_ = raw.Control(detachFilter) // fails only if the connection is closed
+	}
 }
 
 // length returns the number of queued connections, which Linux reports as Unacked for a listener.

@@ -2,8 +2,10 @@ package memcache
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -35,17 +37,20 @@ func listenLocally(t *testing.T) (ln net.Listener, closed func() bool) {
 		_ = ln.Close()
 		_ = supervisor.Close()
 	})
-	return ln, func() bool {
-		var instructions uint32 // a length of 0 asks for that of the filter
-		_ = rawConnOf(supervisor).Control(func(fd uintptr) {
-			_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, fd, unix.SOL_SOCKET, unix.SO_GET_FILTER, 0,
-				uintptr(unsafe.Pointer(&instructions)), 0)
-			if errno != 0 {
-				t.Error(errno)
-			}
-		})
-		return instructions > 0
-	}
+	return ln, func() bool { return hasFilter(t, supervisor) }
+}
+
+func hasFilter(t *testing.T, socket any) bool {
+	t.Helper()
+	var instructions uint32 // a length of 0 asks for that of the filter
+	_ = rawConnOf(socket).Control(func(fd uintptr) {
+		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, fd, unix.SOL_SOCKET, unix.SO_GET_FILTER, 0,
+			uintptr(unsafe.Pointer(&instructions)), 0)
+		if errno != 0 {
+			t.Error(errno)
+		}
+	})
+	return instructions > 0
 }
 
 // A long queue closes. No connect succeeds from then on, and the clients that are queued keep what they send.
@@ -170,5 +175,116 @@ func TestServerShedsLoadAndRecovers(t *testing.T) {
 	stop()
 	if err := <-done; err != nil {
 		t.Error(err)
+	}
+}
+
+// An inherited filter would drop the handshake of a client that has lost its socket, and uses the same port again.
+func TestConnectionsDoNotKeepTheFilter(t *testing.T) {
+	ln, _ := listenLocally(t)
+	q := newListenQueue(ln)
+	if err := q.admit(0.999); err != nil {
+		t.Fatal(err)
+	}
+	nc := dial(t, ln.Addr().String())
+	testwait.Until(t, "the connection is queued", func() bool { return q.length() == 1 })
+	ctx, stop := context.WithCancel(t.Context())
+	s, done := NewServer(permissive(newModel())), make(chan error, 1)
+	go func() { done <- s.Serve(ctx, ln) }()
+	sendText(t, nc, "get k\r\n")
+	expect(t, nc, lineEnd)
+	s.mu.Lock()
+	if hasFilter(t, s.conns[1].socket.nc) {
+		t.Error("the accepted connection has the listener's filter")
+	}
+	s.mu.Unlock()
+	stop()
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}
+
+// queueWrites fills the listen queue with clients that each send a noreply write and leave.
+func queueWrites(t *testing.T, ln net.Listener, clients int) {
+	t.Helper()
+	for i := range clients {
+		nc := dial(t, ln.Addr().String())
+		sendText(t, nc, fmt.Sprintf("set k%d 0 0 1 noreply\r\nv\r\n", i))
+		_ = nc.Close()
+	}
+	q := listenQueue{raw: rawConnOf(ln)}
+	testwait.Until(t, "all clients are queued", func() bool { return q.length() == clients })
+}
+
+func TestStopServesTheListenQueue(t *testing.T) {
+	const clients = 100
+	ln, closed := listenLocally(t)
+	queueWrites(t, ln, clients)
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	m := newModel()
+	o := permissive(m)
+	o.DrainTimeout = time.Hour
+	if err := NewServer(o).Serve(ctx, ln); err != nil {
+		t.Error(err)
+	}
+	if len(m.records) != clients || closed() {
+		t.Errorf("%d of %d writes are applied; the supervisor's queue is closed: %t", len(m.records), clients, closed())
+	}
+}
+
+// deafListener accepts nothing.
+type deafListener struct {
+	*net.TCPListener
+	closed chan struct{}
+}
+
+func (l deafListener) Accept() (net.Conn, error) {
+	<-l.closed
+	return nil, net.ErrClosed
+}
+
+func (l deafListener) Close() error {
+	close(l.closed)
+	return l.TCPListener.Close()
+}
+
+func TestStopReportsTheConnectionsThatItCouldNotAccept(t *testing.T) {
+	ln, _ := listenLocally(t)
+	queueWrites(t, ln, 3)
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	var log strings.Builder
+	o := permissive(newModel())
+	o.DrainTimeout, o.Logger = time.Millisecond, slog.New(slog.NewTextHandler(&log, nil))
+	if err := NewServer(o).Serve(ctx, deafListener{ln.(*net.TCPListener), make(chan struct{})}); err != nil {
+		t.Error(err)
+	}
+	if !strings.Contains(log.String(), "connections=3") {
+		t.Errorf("the log says: %s", &log)
+	}
+}
+
+// Overload takes a while to show, in which a flood would fill the kernel's queue with many seconds of work.
+func TestFloodClosesTheQueueBeforeTheSheddingBegins(t *testing.T) {
+	ln, closed := listenLocally(t)
+	var s shedder
+	s.init(slog.New(slog.DiscardHandler), newListenQueue(ln))
+	queueWrites(t, ln, floodedQueue)
+	if s.lookForFlood(standingWait / 2); closed() {
+		t.Error("a burst has closed the queue")
+	}
+	if s.lookForFlood(standingWait); !closed() || s.active() {
+		t.Errorf("closed: %t; shedding: %t", closed(), s.active())
+	}
+	if s.review(monotonic()); !closed() {
+		t.Error("a sweep has opened the flooded queue")
+	}
+	nc, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = nc.Close()
+	if s.review(monotonic()); closed() {
+		t.Error("the queue stays closed")
 	}
 }

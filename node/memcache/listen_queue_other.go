@@ -10,3 +10,4 @@ func newListenQueue(net.Listener) listenQueue { return listenQueue{} }
 func (*listenQueue) open()                    {}
 func (*listenQueue) admit(float64) error      { return nil }
 func (*listenQueue) length() int              { return 0 }
+func (*socket) removeFilter()                 {}

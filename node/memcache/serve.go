@@ -25,18 +25,23 @@ const (
 	acceptBackoffMax = time.Second
 )
 
-// Serve accepts connections on ln until ctx ends, then closes ln, lets every connection answer the
-// requests that have arrived, and closes it. It returns when all connections are gone: after at most
-// DrainTimeout plus the Store's request timeout. It returns nil then, or the error that made
-// accepting impossible. Serve may be called once for each of several listeners.
+// Serve accepts connections on ln until ctx ends. It then accepts those that are queued (on Linux), closes ln, lets
+// every connection answer the requests that have arrived, and closes it. It returns when all connections are gone:
+// after at most DrainTimeout plus the Store's request timeout. It returns nil then, or the error that made accepting
+// impossible. Serve may be called once for each of several listeners.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	l := &listening{server: s, ctx: ctx, began: time.Now()}
 	l.shedder.init(s.opt.Logger, newListenQueue(ln))
-	closed := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
+	closed := make(chan time.Time, 1)
+	closeListener := func(limit time.Time) {
 		l.shedder.release()
 		ln.Close()
-		close(closed)
+		closed <- limit
+	}
+	stop := context.AfterFunc(ctx, func() {
+		limit := time.Now().Add(s.opt.DrainTimeout)
+		l.awaitQueue(limit.Add(-s.opt.DrainTimeout / 2)) // the other half is for the replies
+		closeListener(limit)
 	})
 	sweeping, stopSweep := context.WithCancel(ctx)
 	defer stopSweep()
@@ -45,12 +50,9 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	err := l.accept(ctx, ln)
 	stopSweep()
 	if stop() {
-		l.shedder.release()
-		ln.Close()
-	} else {
-		<-closed // the port is free when Serve returns
+		closeListener(time.Now().Add(s.opt.DrainTimeout))
 	}
-	l.drain()
+	l.drain(<-closed) // the port is free when Serve returns
 	s.spool.trim()
 	return err
 }
@@ -93,11 +95,25 @@ func (l *listening) accept(ctx context.Context, ln net.Listener) error {
 	}
 }
 
+// awaitQueue gives the accept loop until limit to empty the listen queue. Closing the listener would discard those
+// connections, whose clients may have sent noreply writes and left.
+func (l *listening) awaitQueue(limit time.Time) {
+	for queued := l.shedder.stopAdmitting(); queued > 0; queued = l.shedder.stopAdmitting() {
+		if !time.Now().Before(limit) {
+			l.server.opt.Logger.Warn("the node stops before it has accepted all client connections; "+
+				"their noreply writes may be lost", "connections", queued)
+			return
+		}
+		time.Sleep(queueTick)
+	}
+}
+
 // start serves nc in its own goroutine, or turns it away.
 func (l *listening) start(nc net.Conn) {
 	s := l.server
 	c := newConn(s, nc)
 	c.waking.number = s.order.accepted.Add(1)
+	c.socket.removeFilter()
 	l.noteQueued(c)
 	l.pace(c)
 	c.arrival.idleSince = monotonic()
@@ -156,13 +172,12 @@ func (l *listening) each(f func(*conn)) {
 // drain ends l's connections. A read deadline in the past wakes the idle ones and stops the busy
 // ones after the requests they have read; the write deadline is for clients that do not read, late for
 // those that have sent more than the Store answers by then.
-func (l *listening) drain() {
-	limit := time.Now().Add(l.server.opt.DrainTimeout)
+func (l *listening) drain(limit time.Time) {
 	l.each(func(c *conn) {
 		c.socket.writeUntil(limit)
 		c.socket.interruptRead()
 	})
-	late := time.AfterFunc(l.server.opt.DrainTimeout, func() { l.each(func(c *conn) { c.life.late.Store(true) }) })
+	late := time.AfterFunc(time.Until(limit), func() { l.each(func(c *conn) { c.life.late.Store(true) }) })
 	defer late.Stop()
 	l.wg.Wait()
 }

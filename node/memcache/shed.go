@@ -26,6 +26,11 @@ const (
 	maxQueueWait = time.Second
 	// grantEvery is the interval at which new connections are granted.
 	grantEvery = 10 * time.Millisecond
+
+	// floodedQueue is the length from which a late listen queue closes even before the node sheds load.
+	floodedQueue = 128
+	// floodLook is the shortest interval at which the accept loop looks for that.
+	floodLook = time.Millisecond
 )
 
 // trend follows the waits in one queue. It averages them, because a CPU quota makes a node work in bursts, at the end
@@ -62,10 +67,14 @@ type shedder struct {
 
 	// The accept loop may take granted more connections, of the allowance of the current interval.
 	granted, allowance int
+	// lookAt is when the accept loop next looks for a flood.
+	lookAt int64
 
 	mu           sync.Mutex
 	queue        listenQueue
 	valve        valve
+	flooded      bool  // see lookForFlood
+	stopping     bool  // see stopAdmitting
 	reads        trend // of established connections
 	arrivals     trend // of first input, which includes the listen queue
 	lateReads    int   // since the last grant
@@ -113,16 +122,21 @@ func (s *shedder) press(now int64) {
 
 // regulate closes a long listen queue, which prolongs the shedding, and opens a short one. The caller holds mu.
 func (s *shedder) regulate(now int64) {
-	if !s.active() {
+	s.flooded = s.flooded && s.queue.length() >= floodedQueue
+	share := 1.0
+	if s.active() {
+		s.valve.see(s.queue.length())
+		if s.valve.length >= longQueue {
+			s.pressedAt = max(s.pressedAt, now)
+		}
+		share = s.valve.share()
+	} else {
 		s.valve = valve{}
-		s.queue.open()
-		return
 	}
-	s.valve.see(s.queue.length())
-	if s.valve.length >= longQueue {
-		s.pressedAt = max(s.pressedAt, now)
+	if s.flooded || s.stopping {
+		share = 0
 	}
-	if err := s.queue.admit(s.valve.share()); err != nil {
+	if err := s.queue.admit(share); err != nil {
 		s.log.Warn("cannot turn new client connections away, so overload may last longer",
 			"error", err, "fix", "listen with plain TCP, not Multipath TCP")
 	}
@@ -135,6 +149,15 @@ func (s *shedder) lookAtQueue() {
 	s.regulate(monotonic())
 }
 
+// lookForFlood takes the time for which a connection was queued, and closes a listen queue that is both late and very
+// long. Overload takes half a second to recognize, in which a flood would queue many seconds of work.
+func (s *shedder) lookForFlood(age time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.flooded = s.flooded || age >= standingWait
+	s.regulate(monotonic())
+}
+
 const fixOverload = "give the nodes more CPU, add nodes, or send fewer requests"
 
 // review ends the shedding once the node has been calm. It returns the seconds of shedding that have begun since the
@@ -143,6 +166,7 @@ func (s *shedder) review(now int64) (seconds uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.active() {
+		s.regulate(now) // a flood may have ended without an accepted connection
 		return 0
 	}
 	for ; now-s.countedUntil >= int64(time.Second); s.countedUntil += int64(time.Second) {
@@ -157,6 +181,17 @@ func (s *shedder) review(now int64) (seconds uint64) {
 		s.log.Info("the node is no longer overloaded")
 	}
 	return seconds
+}
+
+// stopAdmitting closes the listen queue until release, unless it is empty. It returns the queue's length.
+func (s *shedder) stopAdmitting() (queued int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if queued = s.queue.length(); queued > 0 {
+		s.stopping = true
+		s.regulate(monotonic())
+	}
+	return queued
 }
 
 // release opens the listen queue for good, because a supervisor may keep the socket for the next start.
@@ -223,6 +258,11 @@ func (l *listening) pace(c *conn) {
 	s := &l.shedder
 	if !s.active() {
 		s.granted, s.allowance = 0, 0
+		if now := monotonic(); now >= s.lookAt {
+			s.lookAt = now + int64(floodLook)
+			age, _ := c.socket.queuedFor()
+			s.lookForFlood(age)
+		}
 		return
 	}
 	s.lookAtQueue()

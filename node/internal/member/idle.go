@@ -47,6 +47,9 @@ func (p *clientPort) serve(ctx context.Context) error {
 	ctx, dismiss := context.WithCancel(ctx)
 	group, _ := p.m.startAll(ctx, Task{"idle stop", func(ctx context.Context) error {
 		if idle.Await(ctx, p.m.idleOptions(p)) {
+			if p.supervised {
+				p.pausable.Withdraw() // it is paused, so the server would wait in vain for its queue to empty
+			}
 			close(p.idle)
 			dismiss()
 		}
