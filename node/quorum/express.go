@@ -43,7 +43,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	}
 	m.traced, l.prepared = nil, false
 	id, ok := c.opts.Stamps.TryNext(l.p, c.ownSlot())
-	if !ok {
+	if !ok || id <= l.state.Version { // see nextVersion
 		return false
 	}
 	stamp, ok := c.opts.Stamps.TryNext(l.p, c.ownSlot())

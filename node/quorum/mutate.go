@@ -156,7 +156,7 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 		}
 	}
 	c.trace(l, g, batch)
-	id, err := c.opts.Stamps.Next(l.p, c.ownSlot())
+	id, err := c.nextVersion(l)
 	if err != nil {
 		return tried{why: failedStamp}
 	}

@@ -271,7 +271,7 @@ func (b *batch) apply(n int) int {
 	c := b.s.c
 	for i := 0; i < len(b.keys) && b.keys[i].first < n; i++ {
 		var err error
-		if b.keys[i].version, err = c.opts.Stamps.Next(b.keys[i].p, c.ownSlot()); err != nil {
+		if b.keys[i].version, err = c.nextVersion(b.keys[i].lane); err != nil {
 			n = b.keys[i].first
 		}
 	}
