@@ -86,7 +86,7 @@ func (tr *trial) pauseSome(t *turn) {
 func (tr *trial) whilePaused(members []*member, do func()) {
 	tr.paused = members
 	for _, m := range members {
-		m.Pause()
+		m.locked(m.Pause) // a launch holds that lock until the interceptor's wrapper has answered, so it must end first
 		defer m.Resume()
 	}
 	do()
