@@ -35,7 +35,7 @@ func (c *conn) identify() bool {
 		return true
 	}
 	client, err := c.server.opt.Client(c.socket.nc)
-	if err != nil && !errors.Is(err, io.EOF) {
+	if err != nil && !errors.Is(err, io.EOF) && c.owner.ctx.Err() == nil { // a stop may have interrupted the header
 		line := "CLIENT_ERROR " + err.Error() + "\r\n"
 		c.refused(causeProxyHeader, line, false)
 		c.write([]byte(line))

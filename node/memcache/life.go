@@ -12,6 +12,8 @@ type life struct {
 	// late means that DrainTimeout has passed: nobody waits for replies, and the Store is asked for nothing more. It is
 	// not a state, because another goroutine sets it and it can coincide with any of them.
 	late atomic.Bool
+	// opened means that any PROXY header and TLS handshake have been read. A stop's goroutine reads it.
+	opened atomic.Bool
 }
 
 // state is a stage of a connection's life. A connection never returns to an earlier one.

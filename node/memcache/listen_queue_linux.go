@@ -16,6 +16,9 @@ import (
 type listenQueue struct {
 	raw   syscall.RawConn
 	share float64
+	// spare is a second descriptor while there is a filter, and otherwise 0. It can remove the filter from a supervisor's
+	// socket after the node has closed its listener.
+	spare int
 }
 
 // loadRandom is the address from which a socket filter reads a random number (SKF_AD_OFF + SKF_AD_RANDOM).
@@ -60,11 +63,20 @@ func (q *listenQueue) admit(share float64) (err error) {
 			code := synFilter(share)
 			filter := unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}
 			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &filter)
+			if q.spare == 0 {
+				spare, _ := unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 3) // -1 if descriptors have run out
+				q.spare = max(spare, 0)
+			}
 		}
 		if share == 1 || err != nil {
 			detachFilter(fd)
 		}
 	})
+	if (share == 1 || err != nil) && q.spare != 0 {
+		detachFilter(uintptr(q.spare))
+		_ = unix.Close(q.spare)
+		q.spare = 0
+	}
 	if err != nil {
 		*q = listenQueue{}
 	}

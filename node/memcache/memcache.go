@@ -86,7 +86,7 @@ type Options struct {
 	// Endpoints answers config get cluster, with a version that grows whenever the nodes change. It may be nil.
 	Endpoints func() (version uint64, nodes []Endpoint)
 	// Client, if not nil, runs first on each connection's goroutine. It consumes a load balancer's header and returns
-	// the client's address. An error ends the connection, and is sent to it unless it is io.EOF.
+	// the client's address. An error ends the connection, and is sent to it unless it is io.EOF or Serve is ending.
 	Client func(net.Conn) (net.Addr, error)
 	// Security turns on TLS and authentication.
 	Security Security

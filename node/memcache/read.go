@@ -11,7 +11,8 @@ import (
 // serve answers requests until the client ends the connection, an error does, or Serve drains.
 func (c *conn) serve() {
 	defer c.close()
-	if !c.identify() || !c.negotiate() {
+	ok := c.identify() && c.negotiate()
+	if c.life.opened.Store(true); !ok {
 		return
 	}
 	if c.client != nil || c.socket.tls != nil {

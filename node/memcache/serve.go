@@ -40,7 +40,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	}
 	stop := context.AfterFunc(ctx, func() {
 		limit := time.Now().Add(s.opt.DrainTimeout)
-		l.awaitQueue(limit.Add(-s.opt.DrainTimeout / 2)) // the other half is for the replies
+		l.awaitNewcomers(limit, l.shedder.stopAdmitting)
 		closeListener(limit)
 	})
 	sweeping, stopSweep := context.WithCancel(ctx)
@@ -52,7 +52,9 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	if stop() {
 		closeListener(time.Now().Add(s.opt.DrainTimeout))
 	}
-	l.drain(<-closed) // the port is free when Serve returns
+	limit := <-closed // the port is free when Serve returns
+	l.awaitNewcomers(limit, l.opening)
+	l.drain(limit)
 	s.spool.trim()
 	return err
 }
@@ -95,17 +97,27 @@ func (l *listening) accept(ctx context.Context, ln net.Listener) error {
 	}
 }
 
-// awaitQueue gives the accept loop until limit to empty the listen queue. Closing the listener would discard those
-// connections, whose clients may have sent noreply writes and left.
-func (l *listening) awaitQueue(limit time.Time) {
-	for queued := l.shedder.stopAdmitting(); queued > 0; queued = l.shedder.stopAdmitting() {
-		if !time.Now().Before(limit) {
-			l.server.opt.Logger.Warn("the node stops before it has accepted all client connections; "+
-				"their noreply writes may be lost", "connections", queued)
+// awaitNewcomers waits until count, a number of connections that a stop would discard unread, is 0. Their clients may
+// have sent noreply writes and left. The second half of the DrainTimeout that ends at limit is left for the replies.
+func (l *listening) awaitNewcomers(limit time.Time, count func() int) {
+	for n := count(); n > 0; n = count() {
+		if time.Until(limit) <= l.server.opt.DrainTimeout/2 {
+			l.server.opt.Logger.Warn("the node stops before it has read from all new client connections; "+
+				"their noreply writes may be lost", "connections", n)
 			return
 		}
 		time.Sleep(queueTick)
 	}
+}
+
+// opening counts the connections that have input and are not opened yet. An interrupted read would end them.
+func (l *listening) opening() (n int) {
+	l.each(func(c *conn) {
+		if !c.life.opened.Load() && c.socket.unread() {
+			n++
+		}
+	})
+	return n
 }
 
 // start serves nc in its own goroutine, or turns it away.

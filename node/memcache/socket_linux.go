@@ -64,6 +64,16 @@ func (s *socket) inputAge() time.Duration {
 	return time.Duration(info.Last_data_recv) * time.Millisecond
 }
 
+// unread reports whether the kernel holds input that has not been read.
+func (s *socket) unread() bool {
+	var n int
+	if raw := rawConnOf(s.nc); raw != nil {
+		// Both calls fail only if the connection is closed.
+		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCINQ) })
+	}
+	return n > 0
+}
+
 // broken reports whether the connection has been reset, which is how a closed socket answers a reply.
 func (s *socket) broken() bool {
 	info := tcpInfo(rawConnOf(s.nc))

@@ -8,9 +8,12 @@ import (
 )
 
 const (
-	// maxFirstTurns bounds how long connected clients wait for the commands of those that have left.
+	// maxFirstTurns bounds how long a connected client waits for the commands of all that have left, and how long one
+	// that has left waits for those of each earlier one.
 	maxFirstTurns = 5 * time.Second
 	turnPoll      = time.Millisecond
+	// allConnections is above the number of any connection.
+	allConnections = ^uint64(0)
 )
 
 // startOrder runs the noreply commands of clients that have left during the Store's start before those of any client
@@ -51,9 +54,13 @@ func (o *startOrder) leave(c *conn) {
 
 // awaitEarlier waits for the connections whose number is below limit, and reports whether they are done.
 func (o *startOrder) awaitEarlier(c *conn, limit uint64) bool {
+	var first uint64
 	for began := time.Now(); !o.over.Load(); time.Sleep(turnPoll) {
 		o.mu.Lock()
 		done := len(o.undone) == 0 || o.undone[0] >= limit
+		if !done && limit != allConnections && o.undone[0] != first {
+			first, began = o.undone[0], time.Now()
+		}
 		o.mu.Unlock()
 		if done {
 			return true
@@ -71,7 +78,7 @@ func (o *startOrder) admit(c *conn) {
 		return
 	}
 	if c.waking.storeStarted { // otherwise the others are still held, and the command is about to fail
-		o.awaitEarlier(c, ^uint64(0))
+		o.awaitEarlier(c, allConnections)
 	}
 	o.applying.Lock()
 	defer o.applying.Unlock()
