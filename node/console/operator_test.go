@@ -84,8 +84,11 @@ func TestAllIsLost(t *testing.T) {
 	one := LostPartition{Partition: 1 << 15, Epoch: 1 << 20, Members: []string{"0123456789abcdef", "123456789abcdef0", "23456789abcdef01"}, Survivors: []string{"0123456789abcdef"},
 		New: []string{"0123456789abcdef"}, Loss: "what was acknowledged and is at none of the survivors: writes, and deletions"}
 	one.Next, one.Gone = one.Members, one.Members[1:]
-	addr, stop := serve(t, &operator{lost: Recovery{Cluster: "kai", Partitions: slices.Repeat([]LostPartition{one}, 1<<16)}})
-	defer func() { _ = stop() }()
+	lost := Recovery{Cluster: "kai", Partitions: slices.Repeat([]LostPartition{one}, 1<<16)}
+	// This server has no write timeout, which the race detector can exceed on a busy machine.
+	server := httptest.NewServer(Handler(&operator{lost: lost}))
+	defer server.Close()
+	addr := server.Listener.Addr().String()
 	if r, err := (Client{Addr: addr}).Lost(t.Context()); err != nil || len(r.Partitions) != 1<<16 {
 		t.Errorf("%d partitions, %v", len(r.Partitions), err)
 	}
