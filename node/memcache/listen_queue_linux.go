@@ -16,8 +16,8 @@ import (
 type listenQueue struct {
 	raw   syscall.RawConn
 	share float64
-	// spare is a second descriptor while there is a filter, and otherwise 0. It can remove the filter from a supervisor's
-	// socket after the node has closed its listener.
+	// spare is a second descriptor while there is a filter, and otherwise 0. It can remove the filter from a
+	// supervisor's socket after the node has closed its listener.
 	spare int
 }
 
