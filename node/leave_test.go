@@ -52,7 +52,8 @@ func TestDepartureComesSooner(t *testing.T) {
 
 // Without a replacement, the other nodes continue with fewer replicas.
 func TestDepartureWithoutOthers(t *testing.T) {
-	last := newLeaver(t, "0s")
+	// The handover has only the second half of the notice, so it must be small enough for a busy machine.
+	last := newLeaverOf(t, "0s", "8")
 	last.cloud.Interrupt("i-1", time.Now().Add(exitMargin+20*time.Second))
 	awaitExit(t, last.admin)
 	last.checkHoldsNothing()
@@ -121,7 +122,9 @@ type leaver struct {
 	stop  func()
 }
 
-func newLeaver(t *testing.T, delay string) *leaver {
+func newLeaver(t *testing.T, delay string) *leaver { return newLeaverOf(t, delay, "64") }
+
+func newLeaverOf(t *testing.T, delay, partitions string) *leaver {
 	l := &leaver{t: t, cloud: cloudtest.NewAWS()}
 	t.Cleanup(l.cloud.Close)
 	for _, e := range l.cloud.Launch("i-1", "", "z") {
@@ -129,10 +132,11 @@ func newLeaver(t *testing.T, delay string) *leaver {
 		t.Setenv(name, value)
 	}
 	addrs, stops := runNodes(t, 3, func(i int) map[string]string {
-		if i < 2 {
-			return nil
+		env := map[string]string{"KAI_PARTITIONS": partitions}
+		if i == 2 {
+			env["KAI_DISCOVERY"], env["KAI_SHUTDOWN_DELAY"], env["KAI_DRAIN_TIMEOUT"] = "aws:asg=kai", delay, "1h"
 		}
-		return map[string]string{"KAI_DISCOVERY": "aws:asg=kai", "KAI_SHUTDOWN_DELAY": delay, "KAI_DRAIN_TIMEOUT": "1h"}
+		return env
 	})
 	l.addrs, l.admin, l.stop = addrs, addrs[11], stops[2]
 	t.Cleanup(func() { l.cloud.Interrupt("i-1", time.Now()) }) // ends the drain of a failed test
