@@ -190,8 +190,11 @@ func (p *scalePlan) confine() string {
 		err = group.Remove()
 	}
 	if p.confined = err == nil; p.confined {
-		return fmt.Sprintf("Each node runs in a cgroup of %s, or of %s in the column small.",
-			humanize.IBytes(p.memory), humanize.IBytes(p.smallMemory))
+		limit := humanize.IBytes(p.memory)
+		if p.binaries[smallBuild] != "" {
+			limit += ", or of " + humanize.IBytes(p.smallMemory) + " in the column small"
+		}
+		return "Each node runs in a cgroup of " + limit + "."
 	}
 	return fmt.Sprintf("WARNING: cgroups are unavailable (%v); they need root and a memory controller.\n"+
 		"The nodes run with KAI_MEMORY_LIMIT=%s, but their page cache is unlimited, so times and rates are too good.",
