@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -127,7 +128,21 @@ func (tr *trial) loseQuorum(t *turn) {
 func (tr *trial) recoverPartitions(struck, point time.Duration) {
 	defer tr.calm()()
 	defer func() { tr.announceLoss(point, struck) }()
-	tr.succeeded(tr.kai("recover", "--confirm", "e2e"))
+	tr.confirmRecovery()
+}
+
+// uninformedAdvice is how a node refuses a recovery until it has heard from all live nodes since its start.
+const uninformedAdvice = "have sent their partition configurations yet; retry shortly"
+
+// confirmRecovery runs kai recover --confirm, and follows the advice of a node that has only just started. Any other
+// failure breaks the rule at once.
+func (tr *trial) confirmRecovery(args ...string) {
+	var r kaiRun
+	rig.Within(rig.Slow, func() bool {
+		r = tr.kai("recover", append([]string{"--confirm", "e2e"}, args...)...)
+		return r.code == 0 || !strings.Contains(r.stderr, uninformedAdvice)
+	})
+	tr.succeeded(r)
 }
 
 // loseUnattended loses all nodes or all but one, and waits for the recovery of docs/disaster-recovery.md.

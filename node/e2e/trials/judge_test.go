@@ -241,7 +241,7 @@ func (tr *trial) regainVotes(m *member, synced time.Duration) {
 	}
 	struck := tr.now()
 	for _, m := range silent {
-		tr.succeeded(tr.kai("recover", "--confirm", "e2e", "--admin", m.Admin()))
+		tr.confirmRecovery("--admin", m.Admin())
 	}
 	tr.stop(syscall.SIGTERM, silent...)
 	tr.announceLoss(synced, struck)
