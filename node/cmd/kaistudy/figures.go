@@ -5,6 +5,7 @@ import (
 	"encoding/csv"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 )
 
@@ -20,6 +21,23 @@ type figures []figure
 
 func (f *figures) add(measure string, nodes, partitions int, value float64, unit string) {
 	*f = append(*f, figure{measure, nodes, partitions, value, unit})
+}
+
+// medians replaces the figures of repeated runs with their median, in the order of the first run.
+func (f figures) medians() (merged figures) {
+	runs := map[figure][]float64{}
+	for _, g := range f {
+		value := g.value
+		if g.value = 0; runs[g] == nil {
+			merged = append(merged, g)
+		}
+		runs[g] = append(runs[g], value)
+	}
+	for i, g := range merged {
+		slices.Sort(runs[g])
+		merged[i].value = runs[g][len(runs[g])/2]
+	}
+	return merged
 }
 
 func (f figures) write(path string) error {

@@ -60,14 +60,18 @@ func studyLinks(f *figures, nodes int) error {
 	}
 	time.Sleep(time.Second)
 	f.add("links_memory", nodes, 0, memory()-before, "B")
-	const watch = 8 * time.Second
-	used, sent := cpu(), frames(links)
-	time.Sleep(watch)
-	f.add("links_cpu", nodes, 0, (cpu()-used)/watch.Seconds(), "cores")
+	const watch = 3 * time.Second
+	sent := frames(links)
+	cores := median(func() float64 {
+		used := cpu()
+		time.Sleep(watch)
+		return (cpu() - used) / watch.Seconds()
+	})
+	f.add("links_cpu", nodes, 0, cores, "cores")
 	// A ping is answered by a frame as large, each in a packet with 40 bytes of headers, and a node sends
 	// as many pongs as pings.
-	f.add("links_idle", nodes, 0, 2*(frames(links)-sent)*(20+40)/watch.Seconds(), "B/s a node")
-	f.add("links_flush", nodes, 0, best(func() {
+	f.add("links_idle", nodes, 0, 2*(frames(links)-sent)*(20+40)/(attempts*watch).Seconds(), "B/s a node")
+	f.add("links_flush", nodes, 0, medianTime(func() {
 		for range 1000 {
 			for _, l := range links {
 				l.Flush()

@@ -25,7 +25,7 @@ func main() { os.Exit(run(os.Args[1:])) }
 func run(args []string) int {
 	flags := flag.NewFlagSet("kaistudy", flag.ContinueOnError)
 	path := flags.String("figures", "figures.csv", "CSV file for the results")
-	gossip := flags.String("gossip", "", "CSV file from TestStudyGossip to include")
+	gossip := flags.String("gossip", "", "CSV file from runs of TestStudyGossip, whose medians to include")
 	plot := flags.String("plot", "study.svg", "SVG file for the chart")
 	draw := flags.Bool("draw", false, "draw the chart from existing results without measuring")
 	if err := flags.Parse(args); err != nil {
@@ -46,7 +46,7 @@ func study(path, gossip, plot string, draw bool) error {
 			if err != nil {
 				return err
 			}
-			all = told
+			all = told.medians()
 		}
 		for _, nodes := range []int{3, 10, 30, 100, 300, 1000} {
 			for _, partitions := range []int{1024, 4096, 16384, 65536} {

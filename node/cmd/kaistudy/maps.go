@@ -14,7 +14,7 @@ import (
 
 const (
 	vnodes   = 128 // KAI_VNODES, unless set
-	attempts = 3   // the best counts: the machine has other work
+	attempts = 3   // for each measurement of time
 )
 
 var rw = ring.Quorum{N: 3, R: 2, W: 2}
@@ -28,15 +28,23 @@ func makeNodes(n int, zones int) []ring.Weighted {
 	return nodes
 }
 
-// best is the shortest time of some attempts, in seconds.
-func best(f func()) float64 {
-	shortest := time.Duration(1<<63 - 1)
-	for range attempts {
+// median returns the median of several measurements.
+func median(measure func() float64) float64 {
+	values := make([]float64, attempts)
+	for i := range values {
+		values[i] = measure()
+	}
+	slices.Sort(values)
+	return values[attempts/2]
+}
+
+// medianTime returns the median duration of several calls of f, in seconds.
+func medianTime(f func()) float64 {
+	return median(func() float64 {
 		began := time.Now()
 		f()
-		shortest = min(shortest, time.Since(began))
-	}
-	return shortest.Seconds()
+		return time.Since(began).Seconds()
+	})
 }
 
 // heap is the memory that what build returns takes, in bytes.
@@ -56,7 +64,7 @@ func studyMap(f *figures, nodes, partitions int) {
 	add := func(measure string, value float64, unit string) { f.add(measure, nodes, partitions, value, unit) }
 	all := makeNodes(nodes+10, 1)
 	lists := ring.WeightedLists(all[:nodes], partitions, rw.N, vnodes)
-	add("ring_time", best(func() { ring.WeightedLists(all[:nodes], partitions, rw.N, vnodes) })*1e3, "ms")
+	add("ring_time", medianTime(func() { ring.WeightedLists(all[:nodes], partitions, rw.N, vnodes) })*1e3, "ms")
 	add("ring_spread", spread(lists, nodes), "most by mean")
 
 	confs := configurations(lists)
@@ -128,7 +136,7 @@ func studyChanges(add func(string, float64, string), confs []ring.Configuration,
 	old := ring.WeightedLists(all[:nodes], len(confs), rw.N, vnodes)
 	add("ring_moved_join1", float64(moved(old, ring.WeightedLists(all[:nodes+1], len(confs), rw.N, vnodes)))/replicas*float64(nodes+1), "by ideal")
 	preferred := ring.WeightedLists(all[:nodes+1], len(confs), rw.N, vnodes)
-	add("plan_time", best(func() { placement.Plan(confs, preferred, all[:nodes+1], rw.N) })*1e3, "ms")
+	add("plan_time", medianTime(func() { placement.Plan(confs, preferred, all[:nodes+1], rw.N) })*1e3, "ms")
 	if nodes > rw.N {
 		dead := all[nodes/2].ID
 		lost := 0
@@ -144,7 +152,7 @@ func studyChanges(add func(string, float64, string), confs []ring.Configuration,
 	zoned := makeNodes(nodes+1, 3)
 	inZones := configurations(plan(configurations(ring.WeightedLists(zoned[:nodes], len(confs), rw.N, vnodes)), zoned[:nodes]))
 	preferred = ring.WeightedLists(zoned, len(confs), rw.N, vnodes)
-	add("plan_time_zones", best(func() { placement.Plan(inZones, preferred, zoned, rw.N) })*1e3, "ms")
+	add("plan_time_zones", medianTime(func() { placement.Plan(inZones, preferred, zoned, rw.N) })*1e3, "ms")
 }
 
 // studyTable measures the table and the coordinator's routes: memory, a look-up, a change.
@@ -165,7 +173,7 @@ func studyTable(add func(string, float64, string), confs []ring.Configuration) {
 	routes := func() *quorum.Routes { return quorum.NewRoutes(confs, rw, confs[0].Members[0], link) }
 	add("table_memory", heap(build), "B")
 	add("routes_memory", heap(routes), "B")
-	add("routes_time", best(func() { routes() })*1e3, "ms")
+	add("routes_time", medianTime(func() { routes() })*1e3, "ms")
 
 	t, r := build(), routes()
 	keys := make([][]byte, 1<<16)
@@ -173,7 +181,7 @@ func studyTable(add func(string, float64, string), confs []ring.Configuration) {
 		keys[i] = fmt.Appendf(nil, "a key of thirty bytes %08x", i*2654435761)
 	}
 	found := 0
-	took := best(func() {
+	took := medianTime(func() {
 		for range 16 {
 			for _, key := range keys {
 				found += len(t.Configuration(ring.PartitionOf(ring.Hash(key), partitions)).Members)
@@ -187,7 +195,7 @@ func studyTable(add func(string, float64, string), confs []ring.Configuration) {
 
 	const changes = 2000
 	n := 0
-	took = best(func() {
+	took = medianTime(func() {
 		for range changes {
 			p := ring.Partition(n * 7919 % partitions)
 			n++
@@ -199,7 +207,7 @@ func studyTable(add func(string, float64, string), confs []ring.Configuration) {
 	})
 	add("adopt", took/changes*1e6, "µs")
 	epoch := uint32(0)
-	add("decision_key", best(func() {
+	add("decision_key", medianTime(func() {
 		for range 20 {
 			epoch++
 			placement.DecisionKey(ring.Partition(int(epoch)*31%partitions), epoch, partitions)
@@ -220,7 +228,7 @@ func studyExchange(add func(string, float64, string), confs []ring.Configuration
 	digests := placement.AppendDigests(nil, partitions, known)
 	add("exchange_digests", frame(message.Request{Kind: message.Digests, Items: digests})+empty, "B")
 	add("exchange_epochs", frame(message.Request{Kind: message.Configurations, Items: make([]byte, 4*partitions)})+empty, "B")
-	add("digests_time", best(func() { placement.AppendDigests(nil, partitions, known) })*1e6, "µs")
+	add("digests_time", medianTime(func() { placement.AppendDigests(nil, partitions, known) })*1e6, "µs")
 	joint := confs[0]
 	joint.Next = joint.Members
 	add("tell", frame(message.Request{Kind: message.Configure, Configuration: joint})+empty, "B")

@@ -71,6 +71,19 @@ func TestFiguresAreKept(t *testing.T) {
 	}
 }
 
+func TestRepeatedFiguresBecomeTheirMedian(t *testing.T) {
+	var runs, want figures
+	for _, value := range []float64{9, 1, 4} {
+		runs.add("gossip_join", 3, 0, value, "s")
+		runs.add("gossip_join", 10, 0, 2*value, "s")
+	}
+	want.add("gossip_join", 3, 0, 4, "s")
+	want.add("gossip_join", 10, 0, 8, "s")
+	if got := runs.medians(); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 // The study runs the real code; a small map has the figures that are known beforehand.
 func TestStudyMap(t *testing.T) {
 	var all figures
