@@ -219,7 +219,7 @@ screenshot-trace: ## Take docs/waterfall.png in Jaeger, and more pictures in bin
 
 ##@ Measure
 .PHONY: bench bench-peers bench-released bench-nearest bench-telemetry bench-scale bench-resume bench-tls
-.PHONY: bench-faults bench-zones bench-backup bench-order bench-write floor cost study
+.PHONY: bench-sets bench-faults bench-zones bench-backup bench-order bench-write floor cost study
 
 bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
@@ -228,6 +228,10 @@ bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists
 bench-peers: ## Compare Kai with memcached, Redis and etcd: the table in docs/benchmarks.md
 	$(MAKE) bench BENCH="compare -keys 50000 -rounds 5 -duration 1500ms -stop=false -shares 0 \
 	  -systems memcached,kai-1-always,kai-3-always,kai-3-always-nearest,redis-3,redis-3-wait,etcd-3,etcd-3-serializable"
+
+bench-sets: ## The same with 50% sets, for the systems of the README (about 2 minutes)
+	$(MAKE) bench BENCH="compare -keys 50000 -gets 50 -rounds 5 -duration 1500ms -stop=false -shares 0 \
+	  -systems memcached,kai-3-always,redis-3,etcd-3"
 
 bench-released: ## Compare Kai with the released build; fails below 0.95 of its throughput
 	@.dev/build-commit $(RELEASED) >/dev/null
@@ -287,9 +291,9 @@ floor: ## Compare Kai with the cost of its messages and syncs alone (17 minutes;
 cost: ## Measure the per-request cost of telemetry (needs an idle machine)
 	go test -vet=off -run '^$$' -bench Cost -p 1 $(call testing,^func BenchmarkCost)
 
-study: ## Measure scaling to 1,000 nodes and update node/study.csv and node/study.svg (30 minutes)
+study: ## Measure scaling to 1,000 nodes and update node/study.csv and node/study.svg (20 minutes)
 	rm -f bin/gossip.csv && mkdir -p bin
-	STUDY="$(CURDIR)/bin/gossip.csv" go test ./node/membership -run TestStudyGossip -v -count=1 -timeout 2h
+	STUDY="$(CURDIR)/bin/gossip.csv" go test ./node/membership -run TestStudyGossip -v -count=3 -timeout 2h
 	$(GOBUILD) -o bin/kaistudy ./node/cmd/kaistudy
 	bin/kaistudy -figures node/study.csv -gossip bin/gossip.csv -plot node/study.svg
 
