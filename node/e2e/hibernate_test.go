@@ -159,12 +159,14 @@ func TestHibernationOldDisks(t *testing.T) {
 	for _, n := range old[1:] {
 		n.Data, n.Env = filepath.Join(n.Data, "superseded"), append(n.Env, rescue)
 	}
+	before := map[*rig.Node]int{} // an earlier start may have logged the same advice
 	for _, n := range old[1:] {
+		before[n] = len(n.Logged())
 		c.MustLaunch(n)
 	}
 	for _, n := range old[1:] { // the disks may have seen different states of their hibernation
 		rig.Eventually(t, rig.Slow, "the node reports its bucket", func() error {
-			if ready, _ := n.Readyz(); !ready && !strings.Contains(n.Logged(), "kai backup register") {
+			if ready, _ := n.Readyz(); !ready && !strings.Contains(n.Logged()[before[n]:], "kai backup register") {
 				return errors.New("it has not")
 			}
 			return nil
