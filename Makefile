@@ -251,10 +251,10 @@ bench-tls: ## Measure the share of throughput that peer TLS and client TLS cost,
 	$(MAKE) bench BENCH="compare -keys 50000 -rounds 18 -anew 6 -duration 500ms -warmup 50ms -stop=false -shares 0 \
 	  -systems memcached,memcached-tls,kai-1-always,kai-1-always-tls,kai-3-always,kai-3-always-tls"
 
-bench-telemetry: ## Compare default telemetry, exported over OTLP, with none; fails below 0.97 (about 4 minutes)
+bench-telemetry: ## Compare default telemetry, exported over OTLP, with none; fails below 0.97 (about 15 minutes)
 	$(MAKE) bench BENCH="compare -check -otlp -keys 50000 \
 	  -systems kai-1-always,kai-1-always-untraced,kai-3-always,kai-3-always-untraced \
-	  -rounds 48 -anew 12 -duration 500ms -warmup 50ms -stop=false -wake 4s -shares 0"
+	  -rounds 144 -anew 12 -duration 500ms -warmup 50ms -stop=false -wake 4s -shares 0"
 
 bench-backup: ## Measure the share of throughput that continuous backup costs (about 6 minutes)
 	$(MAKE) bench BENCH="compare -keys 50000 -rounds 5 -duration 15s -stop=false -shares 0 \
