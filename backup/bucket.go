@@ -61,7 +61,8 @@ func final(err error) bool {
 	case gcerrors.NotFound, gcerrors.FailedPrecondition, gcerrors.InvalidArgument, gcerrors.PermissionDenied, gcerrors.Unimplemented, gcerrors.Canceled:
 		return true
 	}
-	return errors.Is(err, ErrDamaged) || errors.Is(err, ErrDenied) || errors.Is(err, errNoBucket)
+	return errors.Is(err, ErrDamaged) || errors.Is(err, ErrDenied) || errors.Is(err, errNoBucket) ||
+		errors.Is(err, errReplaced)
 }
 
 // timeout returns the timeout of a first attempt, given the one for a server. A directory has no connection to

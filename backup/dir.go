@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -21,9 +22,9 @@ import (
 	"kai/node/durable"
 )
 
-// OpenDir opens a directory as a bucket, whose objects are its files. What is written is on its disk, and appears as a whole; of many
-// processes, and machines that mount it, which write what must not be there, one does. The file system must
-// have hard links. create: the directory is made if there is none.
+// OpenDir opens a directory as a bucket, whose objects are its files. With create, it creates a missing directory.
+// Writes are durable and atomic, and only one of several conditional writes succeeds, also among machines that mount
+// the directory. The file system must have hard links. Requests fail while the path leads to another directory.
 func OpenDir(dir string, create bool) (*blob.Bucket, error) {
 	if create {
 		if err := durable.MkdirAll(dir, 0o700); err != nil {
@@ -37,11 +38,20 @@ func OpenDir(dir string, create bool) (*blob.Bucket, error) {
 	if !info.IsDir() {
 		return nil, fmt.Errorf("%s is not a directory", dir)
 	}
-	return blob.NewBucket(dirBucket{filepath.Clean(dir)}), nil
+	root := filepath.Clean(dir)
+	opened, err := statRoot(root)
+	if err != nil {
+		return nil, err
+	}
+	return blob.NewBucket(dirBucket{root: root, opened: opened, replaced: new(atomic.Bool)}), nil
 }
 
 // dirBucket is why gocloud's fileblob is not used: that never syncs, and of two that write what must not be there, both may, even in one process.
-type dirBucket struct{ root string }
+type dirBucket struct {
+	root     string
+	opened   fs.FileInfo  // the directory that root led to at first
+	replaced *atomic.Bool // root has led to another one since
+}
 
 const (
 	// hidden begins the names of files that are not objects (yet).
@@ -58,17 +68,6 @@ func (d dirBucket) path(key string) (string, error) {
 		return "", fmt.Errorf("%w: %q", errName, key)
 	}
 	return filepath.Join(d.root, filepath.FromSlash(key)), nil
-}
-
-// absent returns err, unless it says that a file does not exist and the reason is that the whole directory is gone.
-func (d dirBucket) absent(err error) error {
-	if !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if _, failed := os.Stat(d.root); failed != nil {
-		return fmt.Errorf("%w: %s", errNoBucket, failed.Error())
-	}
-	return err
 }
 
 // ErrorCode implements driver.Bucket.
@@ -113,9 +112,13 @@ func (d dirBucket) Attributes(_ context.Context, key string) (*driver.Attributes
 	if err != nil {
 		return nil, err
 	}
-	info, err := os.Stat(path)
+	var info fs.FileInfo
+	err = d.inRoot(func() (err error) {
+		info, err = os.Stat(path)
+		return err
+	})
 	if err != nil {
-		return nil, d.absent(err)
+		return nil, err
 	}
 	if info.IsDir() {
 		return nil, fs.ErrNotExist
@@ -141,7 +144,7 @@ func (d dirBucket) ListPaged(ctx context.Context, o *driver.ListOptions) (*drive
 			return nil, err
 		}
 	}
-	if err := d.list(ctx, dir, o.Prefix+string(start), o, page); err != nil {
+	if err := d.inRoot(func() error { return d.list(ctx, dir, o.Prefix+string(start), o, page) }); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(page.Objects, func(a, b *driver.ListObject) int { return strings.Compare(a.Key, b.Key) })
@@ -193,7 +196,7 @@ func (d dirBucket) list(ctx context.Context, dir, start string, o *driver.ListOp
 			continue
 		}
 		info, err := e.Info()
-		if errors.Is(err, fs.ErrNotExist) {
+		if err = d.absent(err); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
@@ -231,9 +234,14 @@ func (d dirBucket) NewRangeReader(_ context.Context, key string, offset, length 
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open(path)
+	var f *os.File
+	err = d.inRoot(func() (err error) {
+		f, err = os.Open(path)
+		return err
+	})
 	if err != nil {
-		return nil, d.absent(err)
+		_ = f.Close() // it is nil, unless the last check has failed
+		return nil, err
 	}
 	info, err := f.Stat()
 	if err == nil && info.IsDir() {
@@ -289,7 +297,7 @@ func (w *dirWriter) Close() error {
 			return err
 		}
 		// Who deletes the last object of a directory takes that away, perhaps between two steps here.
-		if err := w.write(); !errors.Is(err, fs.ErrNotExist) || try == 100 {
+		if err := w.d.inRoot(w.write); !errors.Is(err, fs.ErrNotExist) || try == 100 {
 			return err
 		}
 	}
@@ -311,6 +319,10 @@ func (w *dirWriter) write() error {
 		install = durable.Publish
 	}
 	return install(w.path, 0o600, func(f *os.File) error {
+		// The file can get its name only in the directory that it is in, so no object appears below a mount point.
+		if err := w.d.checkRoot(); err != nil {
+			return err
+		}
 		w.d.give(f.Name())
 		_, err := content.WriteTo(f)
 		return err
@@ -356,8 +368,12 @@ func (d dirBucket) Delete(_ context.Context, key string, _ *driver.DeleteOptions
 	if err != nil {
 		return err
 	}
+	return d.inRoot(func() error { return d.remove(path) })
+}
+
+func (d dirBucket) remove(path string) error {
 	if info, err := os.Stat(path); err != nil {
-		return d.absent(err)
+		return err
 	} else if info.IsDir() {
 		return fs.ErrNotExist
 	}

@@ -148,7 +148,8 @@ func TestDirectoryThatIsGoneIsNotEmpty(t *testing.T) {
 
 func TestDirectoryThatCannotBeReadIsNotEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := dirBucket{t.TempDir()}
+		var d dirBucket
+		newMountedDir(t).As(&d)
 		if err := os.Symlink("loop", filepath.Join(d.root, "loop")); err != nil { // unlike permissions, it stops root
 			t.Fatal(err)
 		}

@@ -67,8 +67,8 @@ func (b ownBucket) Reopen() {
 	b.m.o.Bucket.Reopen()
 }
 
-// logBucket returns the Opener for the log. It verifies a directory before each use, which costs next to nothing. An
-// object that went below a missing mount would leave a gap behind the recovery point.
+// logBucket returns the Opener for the log. It verifies a directory before each use, which costs next to nothing. The
+// handle notices a missing mount, but not a directory that was emptied in place.
 func (m *Member) logBucket(d *DataPath) generation.Opener {
 	if !strings.HasPrefix(m.cfg.BackupURL, "file:") {
 		return d.Archiver.Bucket

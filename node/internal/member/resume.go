@@ -22,14 +22,16 @@ func (m *Member) loadAndRegister(ctx context.Context, d *DataPath) error {
 	if err != nil {
 		return err
 	}
+	// If this is still the node's handle afterwards, the registration went through it. Run reports a failing bucket.
+	handle, _ := m.o.Bucket.Get(ctx)
 	err = resume.Run(ctx, tuned(m, resume.Options{
 		Self: m.self, Founding: d.Founding, Initial: d.initial, LoadedBefore: loaded,
 		Registry: m.registry(m.o), Membership: m.membership, Voting: d.Replica.Healthy, Stopping: m.Drain.Stopping,
 		Load:         func(ctx context.Context) error { return m.loadSnapshot(ctx, d) },
 		Unregistered: m.unregistered.Store, Progress: m.Lifecycle.SetLoading, Logger: m.log,
 	}))
-	if err == nil {
-		m.memory.Registered()
+	if err == nil && handle != nil {
+		m.memory.Registered(handle)
 	}
 	if errors.Is(err, resume.ErrStopped) {
 		m.log.Info("stopping before the resumed cluster is registered; the hibernation needs no new snapshot")

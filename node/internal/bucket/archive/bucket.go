@@ -71,7 +71,7 @@ func (b *Bucket) Get(ctx context.Context) (*backup.Bucket, error) {
 	if b.closed {
 		return nil, errors.New("the bucket is closed because the node is stopping")
 	}
-	if b.handle == nil || b.stale {
+	if b.handle == nil || b.stale || b.handle.Replaced() {
 		fresh, err := Open(ctx, b.o, true)
 		if err != nil {
 			return nil, err

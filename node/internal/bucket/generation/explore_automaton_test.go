@@ -168,13 +168,16 @@ func (a *automata) run(c call, history []exchange) *point {
 	if err != nil {
 		panic(err)
 	}
-	m.SetVerified(c.memory.verified)
+	b := &backup.Bucket{Bucket: blob.NewBucket(held), Clock: c.clock}
+	if c.memory.verified {
+		m.Registered(b)
+	}
 
 	ctx, cancel := context.WithCancel(context.Background())
 	returned := make(chan result, 1)
 	go func() {
 		defer close(returned)
-		returned <- c.run(ctx, &backup.Bucket{Bucket: blob.NewBucket(held), Clock: c.clock}, m, a.states)
+		returned <- c.run(ctx, b, m, a.states)
 	}()
 	defer func() { cancel(); <-returned }()
 	synctest.Wait()

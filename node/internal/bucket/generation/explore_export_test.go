@@ -11,7 +11,4 @@ func Through(s State, b *backup.Bucket) State {
 }
 
 // Verified reports whether Own.Open would skip its verification.
-func (m *Memory) Verified() bool { return m.matches.Load() }
-
-// SetVerified restores the result of Verified.
-func (m *Memory) SetVerified(verified bool) { m.matches.Store(verified) }
+func (m *Memory) Verified() bool { return m.verified.Load() != nil }

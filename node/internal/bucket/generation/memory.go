@@ -6,6 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"gocloud.dev/blob"
+
+	"kai/backup"
 	"kai/node/internal/data/cluster"
 )
 
@@ -33,8 +36,9 @@ func (s State) progress() progress {
 type Memory struct {
 	meta      cluster.Meta
 	suspended func() (hibernation uint32, durable bool)
-	// matches is true if the bucket had all of this when it was last read, and has not failed since.
-	matches atomic.Bool
+	// verified is the handle whose bucket had all of this when it was last read, and has not failed since. That says
+	// nothing about the next handle, which may lead to the directory below a missing mount.
+	verified atomic.Pointer[blob.Bucket]
 	// unsaved is true if the disk has refused the last write of seen.
 	unsaved atomic.Bool
 
@@ -56,11 +60,11 @@ func LoadMemory(meta cluster.Meta, suspended func() (uint32, bool)) (*Memory, er
 	return &Memory{meta: meta, suspended: suspended, seen: progress(seen)}, nil
 }
 
-// Doubt makes the next Own.Open read the generation first. Call it when the bucket's handle is replaced.
-func (m *Memory) Doubt() { m.matches.Store(false) }
+// Doubt makes the next Own.Open read the generation first. Call it when the bucket has failed.
+func (m *Memory) Doubt() { m.verified.Store(nil) }
 
-// Registered records that this process has just found its new cluster in the bucket, which is all that the disk knows.
-func (m *Memory) Registered() { m.matches.Store(true) }
+// Registered records that this process has just found its new cluster in b, which is all that the disk knows.
+func (m *Memory) Registered(b *backup.Bucket) { m.verified.Store(b.Bucket) }
 
 func (m *Memory) known() progress {
 	var hibernation uint32

@@ -66,7 +66,7 @@ func (o Own) Read(ctx context.Context) (State, error) {
 	if s.Phase != Sealed || s.Superseded() { // a stopping node may learn from the seal that its hibernation is complete
 		o.Memory.remember(s.progress())
 	}
-	o.Memory.matches.Store(true)
+	o.Memory.verified.Store(s.bucket.Bucket)
 	return s, nil
 }
 
@@ -103,14 +103,17 @@ func (o Own) Verify(ctx context.Context) error {
 	return err
 }
 
-// Open is the Opener for all other users of a node's bucket. It verifies the bucket unless the last Read has.
+// Open is the Opener for all other users of a node's bucket. It verifies the handle unless the last Read has.
 func (o Own) Open(ctx context.Context) (*backup.Bucket, error) {
-	if !o.Memory.matches.Load() {
-		if err := o.Verify(ctx); err != nil {
-			return nil, err
-		}
+	b, err := o.Bucket(ctx)
+	if err != nil || o.Memory.verified.Load() == b.Bucket {
+		return b, err
 	}
-	return o.Bucket(ctx)
+	o.Bucket = func(context.Context) (*backup.Bucket, error) { return b, nil } // the node may get a new one meanwhile
+	if err := o.Verify(ctx); err != nil {
+		return nil, err
+	}
+	return b, nil
 }
 
 // Ended reports with one request whether the generation is sealed. It does not verify the bucket.

@@ -19,6 +19,7 @@ import (
 
 var (
 	errServedWrongBucket = errors.New("the node has resumed from a bucket that lacks its hibernation")
+	errWroteBelowMount   = errors.New("the node has written below its missing mount")
 	errServedAfterSeal   = errors.New("the node has served after its generation was sealed")
 )
 
@@ -94,6 +95,26 @@ func TestIdleNodeStaysAwakeWhileItsMountIsGone(t *testing.T) {
 		mount()
 		return errors.Join(err, e.awaitSleep())
 	})
+}
+
+// loseTheMountBriefly takes each node's mount away in turn, and later recovers from the bucket alone.
+func loseTheMountBriefly(b *bucketMove) error {
+	mountPoint := new(simbucket.Bucket)
+	for _, m := range b.all() {
+		mount := m.findInstead(mountPoint)
+		b.setAll(m)
+		b.sleep(2 * b.BackupContinuous)
+		mount()
+	}
+	if strays := mountPoint.Keys(""); len(strays) > 0 {
+		return fmt.Errorf("%w: %v", errWroteBelowMount, strays)
+	}
+	return b.loseAll()
+}
+
+func TestLogWaitsForItsMount(t *testing.T) {
+	plan, story := moveStory(nil, loseTheMountBriefly)
+	tell(t, plan, story)
 }
 
 // The bucket is emptied while the cluster hibernates for the second time, so only the disks have its data.
@@ -215,6 +236,10 @@ func TestOwnBucketMutants(t *testing.T) {
 	})
 	t.Run("generation.Remember", func(t *testing.T) {
 		catch(t, errServedWrongBucket.Error(), idlePlan, wakeOnAnOlderCopy, "generation.Remember")
+	})
+	t.Run("generation.EachHandle", func(t *testing.T) {
+		plan, story := moveStory(nil, loseTheMountBriefly)
+		catchForced(t, errWroteBelowMount.Error(), plan, story, "generation.EachHandle")
 	})
 	t.Run("member.AwaitGeneration", func(t *testing.T) {
 		catch(t, errServedAfterSeal.Error(), wakePlan(1), returnAfterTheSeal(5*time.Second), "member.AwaitGeneration")
