@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -43,14 +42,13 @@ func OpenDir(dir string, create bool) (*blob.Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	return blob.NewBucket(dirBucket{root: root, opened: opened, replaced: new(atomic.Bool)}), nil
+	return blob.NewBucket(dirBucket{root: root, opened: opened}), nil
 }
 
 // dirBucket is why gocloud's fileblob is not used: that never syncs, and of two that write what must not be there, both may, even in one process.
 type dirBucket struct {
-	root     string
-	opened   fs.FileInfo  // the directory that root led to at first
-	replaced *atomic.Bool // root has led to another one since
+	root   string
+	opened fs.FileInfo // the directory that root led to at first
 }
 
 const (

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
-	"syscall"
 )
 
 // A path leads to another directory whenever a mount comes or goes. This file binds a handle to the directory that it
@@ -16,11 +14,11 @@ import (
 
 var errReplaced = errors.New("is no longer the directory that was opened; check its mount, and try again")
 
-// Replaced reports whether a request has found another directory at the path of a directory bucket. Only a new handle
-// can use that directory.
+// Replaced reports whether the path of a directory bucket now leads to another directory, which only a new handle can
+// use. A share that was mounted again may count as another.
 func (b *Bucket) Replaced() bool {
 	var d dirBucket
-	return b.As(&d) && d.replaced.Load()
+	return b.As(&d) && errors.Is(d.checkRoot(), errReplaced)
 }
 
 // statRoot looks inside the directory, because a stat of the mount point itself does not trigger an automount.
@@ -34,21 +32,10 @@ func (d dirBucket) checkRoot() error {
 		return fmt.Errorf("%w: %s", errNoBucket, err.Error()) // not wrapped: it must not look like a missing object
 	case err != nil:
 		return err
-	case os.SameFile(d.opened, now) || d.remounted(now):
-		return nil
+	case !os.SameFile(d.opened, now):
+		return fmt.Errorf("%s %w", d.root, errReplaced)
 	}
-	d.replaced.Store(true)
-	return fmt.Errorf("%s %w", d.root, errReplaced)
-}
-
-// remounted recognizes a share that was mounted again, which keeps its inode numbers but not its device number. The
-// roots of unrelated file systems can have the same inode number too, so the directory must also have registrations.
-func (d dirBucket) remounted(now fs.FileInfo) bool {
-	if now.Sys().(*syscall.Stat_t).Ino != d.opened.Sys().(*syscall.Stat_t).Ino {
-		return false
-	}
-	_, err := os.Stat(filepath.Join(d.root, clustersDir))
-	return err == nil
+	return nil
 }
 
 // inRoot runs a request, whose result counts only if the directory was in place before and after it.

@@ -84,7 +84,8 @@ func TestDirLosesItsMountDuringARequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	unmount := func(func(any) bool) error { m.show(m.mountPoint); return nil }
-	if _, _, err := m.ListPage(t.Context(), blob.FirstPageToken, 1, &blob.ListOptions{BeforeList: unmount}); err == nil {
+	_, _, err = m.ListPage(t.Context(), blob.FirstPageToken, 1, &blob.ListOptions{BeforeList: unmount})
+	if err == nil {
 		t.Error("the listing has succeeded")
 	}
 	if err := w.Close(); err == nil {
@@ -92,18 +93,16 @@ func TestDirLosesItsMountDuringARequest(t *testing.T) {
 	}
 }
 
-func TestDirRecognizesAShareThatIsMountedAgain(t *testing.T) {
+// The roots of two file systems often have the same inode number.
+func TestDirTellsFileSystemsApart(t *testing.T) {
 	m := newMountedDir(t)
+	if err := put(t.Context(), m.Bucket, clustersDir+"kai/1/FOUNDED", nil, true); err != nil {
+		t.Fatal(err)
+	}
 	var d dirBucket
 	m.As(&d)
 	d.opened.Sys().(*syscall.Stat_t).Dev++
 	if _, err := Names(t.Context(), m.Bucket); !errors.Is(err, errReplaced) {
-		t.Errorf("an empty file system with the same inode number: %v", err)
-	}
-	if err := put(t.Context(), m.open(m.share), clustersDir+"kai/1/FOUNDED", nil, true); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Names(t.Context(), m.Bucket); err != nil {
-		t.Errorf("the share with another device number: %v", err)
+		t.Errorf("a listing on another device: %v", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"gocloud.dev/blob"
+	"golang.org/x/sync/singleflight"
 
 	"kai/backup"
 )
@@ -54,7 +55,8 @@ func Open(ctx context.Context, o BucketOptions, create bool) (*backup.Bucket, er
 
 // Bucket owns a node's bucket handle and opens it on first use. It is safe for concurrent use.
 type Bucket struct {
-	o BucketOptions
+	o          BucketOptions
+	mountCheck singleflight.Group
 
 	mu            sync.Mutex
 	handle        *backup.Bucket
@@ -66,12 +68,15 @@ func NewBucket(o BucketOptions) *Bucket { return &Bucket{o: o} }
 
 // Get is an Opener.
 func (b *Bucket) Get(ctx context.Context) (*backup.Bucket, error) {
+	if err := b.followMount(ctx); err != nil {
+		return nil, err
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
 		return nil, errors.New("the bucket is closed because the node is stopping")
 	}
-	if b.handle == nil || b.stale || b.handle.Replaced() {
+	if b.handle == nil || b.stale {
 		fresh, err := Open(ctx, b.o, true)
 		if err != nil {
 			return nil, err
@@ -82,6 +87,29 @@ func (b *Bucket) Get(ctx context.Context) (*backup.Bucket, error) {
 		b.handle, b.stale = fresh, false
 	}
 	return b.handle, nil
+}
+
+// followMount calls Reopen if the bucket's path leads to another directory than its handle. A share that hangs blocks
+// one goroutine, and the callers only until their contexts end.
+func (b *Bucket) followMount(ctx context.Context) error {
+	if !strings.HasPrefix(b.o.URL, "file://") {
+		return nil
+	}
+	checked := b.mountCheck.DoChan("", func() (any, error) {
+		b.mu.Lock()
+		handle := b.handle
+		b.mu.Unlock()
+		if handle != nil && handle.Replaced() {
+			b.Reopen()
+		}
+		return nil, nil
+	})
+	select {
+	case <-checked:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("bucket %s: %w", b.o.URL, ctx.Err())
+	}
 }
 
 // Reopen makes the next Get open a new handle, which reloads credentials and recreates a deleted directory. The old

@@ -9,7 +9,7 @@ import (
 	"kai/backup"
 )
 
-// Not every user of the bucket calls Reopen after a failure.
+// The first request must succeed, because the last upload of a stop is not repeated.
 func TestBucketFollowsALateMount(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "bucket")
 	owner := NewBucket(BucketOptions{URL: "file://" + path})
@@ -23,9 +23,6 @@ func TestBucketFollowsALateMount(t *testing.T) {
 	}
 	if err := errors.Join(list(), os.Rename(path, path+".covered"), os.Mkdir(path, 0o700)); err != nil {
 		t.Fatal(err)
-	}
-	if list() == nil {
-		t.Error("the old handle has listed another directory")
 	}
 	if err := list(); err != nil {
 		t.Errorf("the bucket was not opened again: %v", err)

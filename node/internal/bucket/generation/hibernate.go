@@ -111,7 +111,7 @@ func (o Own) ReadAll(ctx context.Context) error {
 	if err := backup.CheckResumable(ctx, s.bucket, s.Snapshot); err != nil {
 		return err
 	}
-	b, err := o.Bucket(ctx) // with its rate limit
+	b, err := o.Open(ctx) // with its rate limit
 	if err != nil {
 		return err
 	}
