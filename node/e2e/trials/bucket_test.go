@@ -149,9 +149,9 @@ func (tr *trial) checkRetention() {
 	if !tr.plan.meets("!keep !snapshots=1m") || tr.ledger.WrongClocks {
 		return
 	}
-	listing := tr.insist("backup list", "-o", "json")
+	listed := tr.listSnapshots()
 	for _, name := range tr.retained {
-		if !strings.Contains(listing.stdout, `"`+name+`"`) {
+		if !listed[name] {
 			tr.report(ruleRetention, "", name+" is gone")
 		}
 	}

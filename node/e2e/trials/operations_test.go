@@ -355,7 +355,18 @@ func (tr *trial) createSnapshot() (name string, asked time.Duration) {
 
 // mayBePruned reports whether a command may have failed because the nodes have pruned the snapshot that it names.
 func (tr *trial) mayBePruned(name string) bool {
-	return tr.plan.has("keep") && !strings.Contains(tr.insist("backup list", "-o", "json").stdout, `"`+name+`"`)
+	return tr.plan.has("keep") && !tr.listSnapshots()[name]
+}
+
+// listSnapshots returns the names of the snapshots in the bucket. The listing also names parents that are gone.
+func (tr *trial) listSnapshots() map[string]bool {
+	var listed []struct{ Snapshot string }
+	tr.decode(tr.insist("backup list", "-o", "json"), &listed)
+	names := map[string]bool{}
+	for _, s := range listed {
+		names[s.Snapshot] = true
+	}
+	return names
 }
 
 // withSnapshot is insist for a command that names a snapshot. It reports whether that was still there.
