@@ -198,6 +198,19 @@ func (c *cluster) add(count int, env ...string) (added []*rig.Node) {
 	return added
 }
 
+// knownTo waits until n has heard that every node has a slot. Before that, it may refuse to drain for lack of nodes.
+func (c *cluster) knownTo(n *rig.Node) {
+	c.T.Helper()
+	c.await("the node has heard of the new ones", func() error {
+		lacksSlot := func(s rig.Share) bool { return s.Slot < 0 }
+		s, err := n.Status()
+		if err == nil && (len(s.Nodes) < len(c.Nodes) || slices.ContainsFunc(s.Nodes, lacksSlot)) {
+			err = fmt.Errorf("it knows %+v", s.Nodes)
+		}
+		return err
+	})
+}
+
 // balanced waits until the running nodes hold three replicas of each partition.
 func (c *cluster) balanced() {
 	c.T.Helper()

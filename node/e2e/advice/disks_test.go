@@ -52,6 +52,7 @@ func TestFindingDiskFullIsReplaced(t *testing.T) {
 		for _, c.asked = range c.add(4 - nodes) {
 			c.ready(c.asked)
 		}
+		c.knownTo(full)
 		c.run("kai drain", "NODE", c.id(full))
 		c.stop(full)
 		c.resolved()

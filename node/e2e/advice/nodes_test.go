@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -193,14 +192,7 @@ func TestFindingNodeSlow(t *testing.T) {
 	c.run("kai trace slow")
 	if strings.Contains(c.advised, "add a node") { // otherwise the drain must work without one
 		c.ready(c.add(1)[0])
-		c.await("the slow node has heard of the new one", func() error {
-			lacksSlot := func(s rig.Share) bool { return s.Slot < 0 }
-			s, err := slow.Status()
-			if err == nil && (len(s.Nodes) < 4 || slices.ContainsFunc(s.Nodes, lacksSlot)) {
-				err = fmt.Errorf("it knows %+v", s.Nodes)
-			}
-			return err
-		})
+		c.knownTo(slow)
 	}
 	c.run("kai drain", "NODE", id)
 	c.stop(slow)
