@@ -146,11 +146,25 @@ func TestFindingNotVoting(t *testing.T) {
 		return err
 	})
 	for _, c.asked = range c.Nodes {
-		c.kai(strings.Replace(command, "NAME", "e2e", 1))
+		c.restoreVote(strings.Replace(command, "NAME", "e2e", 1))
 	}
 	c.stop(c.Nodes...)
 	c.launch(c.Nodes...)
 	c.resolved()
+}
+
+// restoreVote runs kai recover, and follows the advice of a node that has only just started. Any other failure ends
+// the test.
+func (c *cluster) restoreVote(line string) {
+	c.T.Helper()
+	c.await("the node has heard from its peers", func() error {
+		out, err := c.command(strings.Fields(line)[1:]...).CombinedOutput()
+		c.T.Logf("$ %s\n%s", line, out)
+		if !strings.Contains(string(out), "have sent their partition configurations yet; retry shortly") {
+			c.Check(err)
+		}
+		return err
+	})
 }
 
 // repeat calls step until the returned function is called, or the test ends.
