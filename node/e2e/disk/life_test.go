@@ -66,7 +66,7 @@ func (tr *diskTrial) liveOn() {
 	n := tr.victim
 	rig.Eventually(tr.T, rig.Slow, "after the repair, writes succeed", tr.churn)
 	tr.must(tr.setAll("life-", 40, 9000))
-	tr.must(n.End(syscall.SIGTERM, rig.Slow)) // this leaves a table in level 0, and a blob file
+	tr.stopWithTableInLevel0() // this also leaves a blob file
 	compacted, collected := tr.gone("table/*.sst"), tr.gone("blobs/*.blob")
 
 	bucket := tr.addBucket()
@@ -85,6 +85,19 @@ func (tr *diskTrial) liveOn() {
 	tr.MustStart(n)
 	tr.checkNothingLost("after living on")
 	tr.note("it lives on")
+}
+
+// stopWithTableInLevel0 stops the victim in order, and leaves the hasty build something to compact.
+//
+// A stop flushes one table. If that makes level 0 due, Badger may compact all of it before the process ends. This
+// happens after a full disk, on which the node flushes many memtables to return space. The next stop then leaves one.
+func (tr *diskTrial) stopWithTableInLevel0() {
+	compacted := tr.gone("table/*.sst")
+	tr.must(tr.victim.End(syscall.SIGTERM, rig.Slow))
+	if compacted() {
+		tr.note("a stop has compacted level 0")
+		tr.session(func() error { return nil })
+	}
 }
 
 // addBucket gives the nodes a bucket, unless they have one, and returns its URL. It stops those that need a restart.
