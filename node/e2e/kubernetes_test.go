@@ -54,9 +54,14 @@ func TestKubernetes(t *testing.T) {
 	k.run("timeout", "2m", "bash", "rollout")
 	k.settle("three pods have founded a cluster")
 
-	if out := k.run("kubectl", "run", "-i", "--rm", "try", "--image=kai-try-client:1", "--restart=Never", "--", "sh", "-c", `printf 'version\r\nquit\r\n' | nc kai 11211`); !strings.Contains(out, "VERSION") {
+	// kubectl run -i would miss what the pod prints before kubectl has attached, so the reply is read from its log.
+	k.run("kubectl", "run", "try", "--image=kai-try-client:1", "--restart=Never", "--",
+		"sh", "-c", `printf 'version\r\nquit\r\n' | nc kai 11211`)
+	k.run("kubectl", "wait", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=1m", "pod/try")
+	if out := k.run("kubectl", "logs", "try"); !strings.Contains(out, "VERSION") {
 		t.Errorf("a client of the namespace heard %q", out)
 	}
+	k.run("kubectl", "delete", "pod", "try")
 	service := k.run("kubectl", "get", "service", "kai", "-o", "jsonpath={.spec.clusterIP}") + ":11211"
 	clients := &cluster{&rig.Cluster{T: t, Loads: new(atomic.Int64)}}
 	l := clients.loadAt(s, service)
