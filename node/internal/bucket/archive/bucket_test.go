@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -23,15 +24,25 @@ func TestFailureLeavesTheBucketOpenForOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(dir); err != nil {
+	// The directory is moved, because a new one could get the inode number of a deleted one.
+	if err := os.Rename(dir, dir+".away"); err != nil {
 		t.Fatal(err)
 	}
 	registry := generation.Registry{Bucket: owner.Get, Name: "kai", Reopen: owner.Reopen}
 	if _, err := registry.Claim(t.Context(), testFounding); err == nil {
-		t.Fatal("registered in a deleted directory")
+		t.Fatal("registered in a missing directory")
 	}
 	if _, err := registry.Claim(t.Context(), testFounding); err != nil {
 		t.Errorf("the directory was not recreated: %v", err)
+	}
+	if _, _, err := backup.Generations(t.Context(), shared, "kai"); err == nil {
+		t.Error("the earlier handle reads a directory that it has not opened")
+	}
+	if err := errors.Join(os.RemoveAll(dir), os.Rename(dir+".away", dir)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := registry.Claim(t.Context(), testFounding); err != nil {
+		t.Errorf("after the first directory is back: %v", err)
 	}
 	if f, _, err := backup.Generations(t.Context(), shared, "kai"); f == nil {
 		t.Errorf("the earlier handle is unusable: %v", err)
