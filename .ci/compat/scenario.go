@@ -20,7 +20,7 @@ var routes = []string{
 	"GET /api/events?limit=0", "GET /api/ring/ownership", "GET /api/requests/cluster", "GET /api/keys/inspect?key=key0",
 	"GET /api/keys/inspect", "GET /api/keys/top", "GET /api/backups", "POST /api/nodes/drain?node=other&confirm=other",
 	"POST /api/backups/snapshot?confirm=other", "POST /api/restore/missing", "POST /api/restore/dry-run?mode=merge",
-	"POST /api/backups/register?confirm=other",
+	"POST /api/backups/register?confirm=other", "GET /settledz",
 	"GET /debug/pprof/", "GET /debug/pprof/cmdline", "GET /debug/pprof/symbol", "GET /debug/pprof/heap",
 	"GET /debug/pprof/profile?seconds=1", "GET /debug/pprof/trace?seconds=0.01",
 }
@@ -38,6 +38,7 @@ var commandLines = []string{
 	"backup salvage one --confirm other", "scale-in", "demo extra",
 	"usage", "passwd shop", "passwd", "rollout kai 1s --version", "rollout kai never", "backup seal --lagging-copy",
 	"backup register", "backup register --confirm other", "backup register --confirm kai -o json", "compare",
+	"settled", "move status", "move plan", "move check", "move switch", "move back", "move finish",
 	"version", "healthcheck", "drain --undo", "backup show absent", "backup seal", "status --unknown", "unknown",
 }
 

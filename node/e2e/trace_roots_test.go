@@ -113,15 +113,15 @@ func TestTracesHaveRootsUnderLoad(t *testing.T) {
 	}
 }
 
-// A released node sends no claims and refuses them. What this build exports has a root all the same, and it still
+// A node of 0.5.0 sends no claims and refuses them. What this build exports has a root all the same, and it still
 // joins the parts that a released coordinator exports.
 func TestTracesWithAReleasedNode(t *testing.T) {
 	to := receive(t)
 	c := prepare(t, 3, exportingTo(to)...)
 	for _, n := range c.Nodes {
-		n.Use("", rig.ReleasedBuild)
+		n.Use("", rig.FifthRelease)
 	}
-	c.Nodes[0].Use(rig.Older(t, rig.ReleasedBuild), rig.ReleasedBuild)
+	c.Nodes[0].Use(rig.Older(t, rig.FifthRelease), rig.FifthRelease)
 	c.found().awaitLinks()
 	released := c.mustOwn(c.Nodes[0]).ID
 	c.pipelines(2*time.Second, 0, 1)

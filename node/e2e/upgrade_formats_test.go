@@ -25,6 +25,8 @@ func (c *cluster) useBuild(bin string) {
 
 func TestUpgradeOpensFormats(t *testing.T) { upgradeFormats(t, rig.ReleasedBuild) }
 
+func TestUpgradeOpensFormatsOfFifthRelease(t *testing.T) { upgradeFormats(t, rig.FifthRelease) }
+
 func TestUpgradeOpensFormatsOfFourthRelease(t *testing.T) { upgradeFormats(t, rig.FourthRelease) }
 
 func TestUpgradeOpensFormatsOfThirdRelease(t *testing.T) { upgradeFormats(t, rig.ThirdRelease) }
@@ -233,11 +235,16 @@ func mustHaveTailFormat(t *testing.T, dir string, format int) {
 	}
 }
 
-// TestUpgradeOpensTallies starts this build on disks whose tallies 0.5.0 wrote. One node was killed, so that a part of
+func TestUpgradeOpensTallies(t *testing.T) { upgradeTallies(t, rig.FifthRelease) }
+
+// Release 0.6.0 added checksums to the JSON files of a data directory, and the file starts.json.
+func TestUpgradeOpensTalliesOfSixthRelease(t *testing.T) { upgradeTallies(t, rig.SixthRelease) }
+
+// upgradeTallies starts this build on disks whose tallies a release wrote. One node was killed, so that a part of
 // its tallies is only in the commit log. Another has lost rows since, which only its tallies reveal.
-func TestUpgradeOpensTallies(t *testing.T) {
+func upgradeTallies(t *testing.T, commit string) {
 	c := prepare(t, 3, "KAI_PARTITIONS=8")
-	c.useBuild(rig.Older(t, rig.FifthRelease))
+	c.useBuild(rig.Older(t, commit))
 	keys := c.found().writeVictims()
 	c.Nodes[0].Kill()
 	c.Check(errors.Join(c.Nodes[1].Stop(), c.Nodes[2].Stop()))

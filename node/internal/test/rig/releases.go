@@ -20,14 +20,16 @@ const (
 	ThirdRelease  = "638aa25b" // 0.3.0
 	FourthRelease = "082f74d5" // 0.4.0
 	FifthRelease  = "8183720f" // 0.5.0
+	SixthRelease  = "62546079" // 0.6.0
 
 	// ReleasedBuild is RELEASED in the Makefile. A test of one release's formats names that release instead.
-	ReleasedBuild = FifthRelease
+	ReleasedBuild = SixthRelease
 )
 
 // ClusterVersions has the highest cluster version that each commit supports.
 var ClusterVersions = map[string]int{
 	EarlyBuild: 1, FirstRelease: 1, SecondRelease: 2, ThirdRelease: 3, FourthRelease: 4, FifthRelease: 4,
+	SixthRelease: 5,
 }
 
 // Older returns kai built from a commit of this repository. It skips the test if the clone lacks that commit.
