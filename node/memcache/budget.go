@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/clock"
 	"kai/node/internal/contract/session"
 )
 
@@ -101,10 +102,8 @@ type hold struct {
 	deferReply bool
 }
 
-var processStart = time.Now()
-
-// monotonic returns a positive time in nanoseconds that never goes back.
-func monotonic() int64 { return int64(time.Since(processStart)) | 1 }
+// monotonic is clock.Now in nanoseconds.
+func monotonic() int64 { return int64(clock.Now()) }
 
 func (h *hold) awaitClient() {
 	if h.since.Load() == 0 {
@@ -198,16 +197,13 @@ func (c *conn) awaitSlot(class *bufferClass, complete bool) bool {
 		c.server.large.blocked.Add(1)
 		defer c.server.large.blocked.Add(-1)
 	}
-	began, stopping := time.Now(), c.owner.ctx.Done()
+	stopping := c.owner.ctx.Done()
 	var drained <-chan time.Time
 	for {
 		select {
 		case class.slots <- struct{}{}:
 			c.hold.exchange(class)
 			c.hold.waited = true
-			if time.Since(began) > c.server.opt.RequestTimeout {
-				c.noteWait(waitBuffer)
-			}
 			return true
 		case <-stopping:
 			stopping, drained = nil, time.After(c.server.opt.DrainTimeout)
@@ -223,7 +219,8 @@ func (c *conn) openSession() {
 	c.session = c.server.opt.Open(session.Client{
 		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.group.ordered },
 		Noreply: func() bool { return c.group.noreply && !c.life.late.Load() },
-		Nearest: c.unlessQuorumReads(c.nearest()),
+		Arrival: func() (time.Duration, bool) { return time.Duration(c.arrival.at), c.group.noreply },
+		Nearest: c.unlessQuorumReads(c.nearest()), Closed: c.closed,
 	})
 }
 

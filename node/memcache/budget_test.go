@@ -151,7 +151,7 @@ func TestNoreplyIsNotDroppedForWaiting(t *testing.T) {
 	wantRefusals(t, s, nil)
 }
 
-func TestAbandonedWriteIsNotAppliedLate(t *testing.T) {
+func TestWriteOfAClosedClientWaitsForABuffer(t *testing.T) {
 	s, addr := start(t, Options{Store: newModel(), BufferBytes: 1, RequestTimeout: time.Nanosecond})
 	holder, late, set := dial(t, addr), dial(t, addr), setOf("held", 20_000)
 	io.WriteString(holder, set[:19_000])
@@ -161,8 +161,8 @@ func TestAbandonedWriteIsNotAppliedLate(t *testing.T) {
 	testwait.Until(t, "the second client waits", func() bool { _, waiting := s.Buffers(); return waiting > 0 })
 	io.WriteString(holder, set[19_000:])
 	expect(t, holder, "STORED\r\n")
-	expect(t, late, lineOverloaded)
-	if got := talk(t, addr, "get late\r\n"); got != lineEnd {
+	expect(t, late, lineStored)
+	if got := talk(t, addr, "get late\r\n"); !strings.HasPrefix(got, "VALUE late 0 20000") {
 		t.Errorf("got %.20q", got)
 	}
 }

@@ -11,6 +11,9 @@ import (
 
 // closesOnError reports whether the connection ends in the place of a SERVER_ERROR.
 func (c *conn) closesOnError() bool {
+	if c.socket.writeErr != nil { // nobody gets the reply
+		return false
+	}
 	if c.access != nil && c.access.login.User != nil {
 		return c.access.login.User.ClosesOnError(c.server.opt.CloseOnError)
 	}
@@ -38,9 +41,10 @@ func (c *conn) refuseFlush(line string, noreply bool) {
 }
 
 // failsWith reports whether the reply to an operation is such an error. A noreply command of the text protocol has no
-// reply to replace, and a close would lose the commands behind it.
+// reply to replace, and a close would lose the commands behind it. So would a close for an overtaken write.
 func (e *entry) failsWith(res *record.Result) bool {
-	return outcomeOf(res.Status) >= endUnavailable && !(e.noreply && e.form == formStatus)
+	return outcomeOf(res.Status) >= endUnavailable && !(e.noreply && e.form == formStatus) &&
+		res.Cause != record.Overtaken
 }
 
 // closeInsteadOf sends the replies so far, and ends the connection in the place of an error. No further command is

@@ -32,7 +32,6 @@ type conn struct {
 	waking   waking
 	presence presence
 	arrival  arrival
-	expired  bool // the input has waited for longer than the request timeout on an overloaded node
 	uses     features
 	group    groupMode
 
@@ -106,14 +105,14 @@ func (c *conn) writeWith(v []byte) bool {
 	return err == nil || c.survives(err)
 }
 
-// survives records a failed write and reports whether the connection continues without replies. It does if a client
-// that uses noreply has closed its socket: that client considers everything it sent to be done.
+// survives records a failed write and reports whether the connection continues without replies. It does if the client
+// has closed its socket, because the writes that it has sent are still carried out.
 func (c *conn) survives(err error) bool {
 	if c.socket.writeErr == nil {
 		c.socket.writeErr = err
 		c.countStall(err)
 	}
-	return c.uses.noreply && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET))
+	return errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
 }
 
 func (c *conn) close() {

@@ -57,8 +57,7 @@ func (c *conn) answer(n int) bool {
 		}
 	}
 	if executed { // otherwise the request that has waited is still incomplete
-		c.presence.waited &= waitEarlier
-		c.expired = false
+		c.presence.waited = 0
 	}
 	if c.life.late.Load() {
 		c.closeWith(causeShuttingDown, lineShuttingDown)
@@ -86,7 +85,10 @@ func (c *conn) execute() bool {
 			c.abort()
 			ok = false
 		case c.get.failed:
-			c.skipKey(&b)
+			c.get.failed = !e.last // the retrieval's reply has ended with an error line
+			c.skip(&b)
+		case c.socket.writeErr != nil && !b.ops[0].Mutates(): // no reply can reach the client
+			c.skip(&b)
 		default:
 			ok = c.executeGroup(&b)
 		}
@@ -113,9 +115,8 @@ func (c *conn) answerFixed(b *batch) bool {
 	return true
 }
 
-// skipKey drops a key of a retrieval whose reply has ended with an error line.
-func (c *conn) skipKey(b *batch) {
-	c.get.failed = !b.entries[0].last
+// skip drops the next operation without a reply.
+func (c *conn) skip(b *batch) {
 	b.entries, b.ops = b.entries[1:], b.ops[1:]
 	if c.carried != nil {
 		c.carry(c.carried[1:])
@@ -187,9 +188,8 @@ func (c *conn) screenGroup(b *batch) bool {
 	if c.presence != (presence{}) && !c.screenGone(b) {
 		return false
 	}
-	if c.expired && c.cutToDemand(b) != demandNoreply {
-		session.Refuse(b.results, record.Overloaded)
-		return false
+	if c.arrival.late && c.group.noreply { // only noreply commands are exempt from the rule for late writes
+		c.cutToDemand(b)
 	}
 	return true
 }
@@ -235,17 +235,10 @@ func (c *conn) answerGroup(b *batch) bool {
 	b.entries, b.ops = b.entries[len(results):], b.ops[len(results):]
 	c.totals.latencies.add(ops, results, b.took)
 	b.sinceFlush += b.took
-	if b.took >= longWait {
-		c.noteWait(waitEarlier)
-	}
-	if len(b.entries) > 0 && slices.ContainsFunc(results, unavailableOrUnknown) {
+	if len(b.entries) > 0 && slices.ContainsFunc(results, session.Failed) {
 		b.failedFor += b.took
 	}
 	ok := c.encode(entries, ops, results)
 	clear(results) // they must not keep the Store's values alive
 	return ok
-}
-
-func unavailableOrUnknown(r record.Result) bool {
-	return r.Status == record.Unavailable || r.Status == record.Unknown
 }

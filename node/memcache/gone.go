@@ -1,40 +1,25 @@
 package memcache
 
 import (
-	"time"
-
 	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
 
-// This file holds the one rule for a client that has gone: a command that asks for a reply, has waited unusually long,
-// and whose connection is closed, is not applied. Its client has probably timed out, and may have written a newer value
-// through another connection. Each place in which a command can wait only reports that wait here.
-//
-// A close looks the same as the half-close of a client that still reads, such as nc. The rule therefore never counts
-// the time for which commands wait behind those of their own connection, unless the connection has been reset. For the
-// same reason it asks the client of a bulk load that has waited in the socket whether it still reads.
+// A close looks the same as the half-close of a client that still reads, so it cancels nothing by itself: the Store
+// lets a late write yield to a newer one. This file holds the exceptions, the waits that Kai imposes on purpose and
+// that may outlast the Store's evidence. If one of them ends with the connection closed, the mutations that ask for a
+// reply are not applied.
 
-// waits is a set of the places in which commands have waited unusually long.
+// waits is a set of those waits.
 type waits uint8
 
 const (
-	waitStart   waits = 1 << iota // for a Store that is starting, however briefly (waking.go)
-	waitRate                      // for the user's rate, however briefly (rate.go)
-	waitSocket                    // unread or unaccepted for longWait, during a pause or overload (lag.go)
-	waitLogin                     // behind a login, for the request timeout (login.go)
-	waitBuffer                    // for a large read buffer, for the request timeout (budget.go)
-	waitEarlier                   // behind a group that took longWait, since the connection was last idle
+	waitStart waits = 1 << iota // for a Store that is starting, however briefly (waking.go)
+	waitRate                    // for the user's rate, however briefly (rate.go)
+	waitLogin                   // behind a login, for the request timeout (login.go)
 )
 
-const (
-	// longWait is far above the latency of a healthy node, and below the timeouts of common client libraries.
-	longWait = 250 * time.Millisecond
-	// bulkCommands is the number of commands from which a pipeline may be a bulk load.
-	bulkCommands = 16
-
-	detailGone = "the client closed its connection while the command was waiting"
-)
+const detailGone = "the client closed its connection while the command was waiting"
 
 // presence is what a connection knows about its client's patience. It is zero for ordinary requests.
 type presence struct {
@@ -43,13 +28,9 @@ type presence struct {
 	// closedIn holds the waits that ended with the connection closed. It is final: whatever the connection still
 	// delivers was sent before.
 	closedIn waits
-	// screened counts the commands since then, and probed says that the client was asked; see resumesLoad.
-	screened int
-	probed   bool
 }
 
-// noteWait records a wait that may occur in the middle of a half-closed load. A close then counts only for the last
-// commands of the input.
+// noteWait records a wait. A close after its end counts only for the last commands of the input.
 func (c *conn) noteWait(w waits) { c.presence.waited |= w }
 
 // endWait records a wait that has held up all of the client's unanswered input, and looks for its close.
@@ -58,17 +39,19 @@ func (c *conn) endWait(w waits) {
 	c.closedDuring(w)
 }
 
-// closedDuring reports whether the client has closed its connection, or its sending half, by this point of a wait.
+// closed reports whether the client has closed its connection, or its sending half.
+func (c *conn) closed() bool { return c.socket.writeErr != nil || c.socket.peerClosed() }
+
+// closedDuring reports whether the client has closed by this point of a wait.
 func (c *conn) closedDuring(w waits) bool {
 	p := &c.presence
-	if p.closedIn&w == 0 && (c.socket.writeErr != nil || c.socket.peerClosed() || w == waitStart && c.readBacklog()) {
+	if p.closedIn&w == 0 && (c.closed() || w == waitStart && c.readBacklog()) {
 		p.closedIn |= w
 	}
 	return p.closedIn&w != 0
 }
 
 // abandoned reports that the client has closed behind the commands that are being answered, and expects their replies.
-// The Store asks this after its own waits.
 func (c *conn) abandoned() bool {
 	return !c.uses.noreply && c.socket.exhausted()
 }
@@ -76,11 +59,8 @@ func (c *conn) abandoned() bool {
 // goneIn returns the waits after which the client counts as gone, or 0 if it is still there.
 func (c *conn) goneIn() waits {
 	p := &c.presence
-	switch {
-	case p.waited&^waitEarlier&^p.closedIn != 0 && c.abandoned():
+	if p.waited&^p.closedIn != 0 && c.abandoned() {
 		return p.closedIn | p.waited
-	case p.closedIn == 0 && p.waited&waitEarlier != 0 && c.socket.broken():
-		p.closedIn = waitEarlier
 	}
 	return p.closedIn
 }
@@ -125,18 +105,9 @@ func (c *conn) screenGone(b *batch) bool {
 	if gone == 0 {
 		return true
 	}
-	demand := c.cutToDemand(b)
-	commands := c.presence.screened + len(b.entries)
-	c.presence.screened += len(b.results)
-	switch demand {
-	case demandRead: // harmless, and nc still wants the values; but an overloaded node has better things to do
-		if gone&waitBuffer == 0 && !c.owner.shedder.active() {
-			return true
-		}
-	case demandReply:
-		if c.resumesLoad(gone, commands) {
-			return true
-		}
+	switch c.cutToDemand(b) {
+	case demandRead: // harmless, and nc still wants the values
+		return true
 	case demandNoreply:
 		if gone&waitStart == 0 {
 			return true
@@ -147,28 +118,8 @@ func (c *conn) screenGone(b *batch) bool {
 		}
 	}
 	c.group.ordered = false // the refusal holds for all of the group, so nothing is deferred
-	if gone&(waitStart|waitBuffer) == waitBuffer {
-		session.Refuse(b.results, record.Overloaded)
-	} else {
-		session.Fail(b.results, c.countGone(gone, len(b.results)))
-	}
+	session.Fail(b.results, c.countGone(gone, len(b.results)))
 	return false
-}
-
-// resumesLoad reports whether the client has half-closed behind a bulk load that waited in the socket, and still reads.
-// It then counts as present. Its input has at least the given number of commands. A short request gets no such benefit,
-// because a proxy would answer the probe for a client that has gone.
-func (c *conn) resumesLoad(gone waits, commands int) bool {
-	p := &c.presence
-	if p.probed || gone&^waitEarlier != waitSocket {
-		return false
-	}
-	p.probed = true
-	if commands < bulkCommands && c.socket.exhausted() || !c.socket.stillReads() {
-		return false
-	}
-	*p = presence{}
-	return true
 }
 
 // countGone counts commands that are refused because their client has gone, and returns the detail of their error.

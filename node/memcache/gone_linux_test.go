@@ -121,11 +121,11 @@ func (s *stepped) finish(replies, value string) error {
 
 func TestCommandsThatWaitedInTheSocket(t *testing.T) {
 	for _, c := range []struct{ name, request, replies, value string }{
-		{"set", olderSet, lineGone, ""},
-		{"flush_all", quietSet + "flush_all\r\n", lineGone, "quiet"},
+		{"set", olderSet, lineStored, "older"},
+		{"flush_all", quietSet + "flush_all\r\n", lineOK, ""},
 		{"noreply", quietSet, "", "quiet"},
-		{"mixed", quietSet + olderSet + "get k\r\n", lineGone + "VALUE k 0 5\r\nquiet\r\n" + lineEnd, "quiet"},
-		{"get beside a set", "get k\r\n" + olderSet, lineEnd + lineGone, ""},
+		{"mixed", quietSet + olderSet + "get k\r\n", lineStored + "VALUE k 0 5\r\nolder\r\n" + lineEnd, "older"},
+		{"buffered", "get k\r\n" + olderSet + "quit\r\n", lineEnd + lineStored, "older"},
 	} {
 		for _, transport := range transports {
 			for _, established := range []bool{false, true} {
@@ -140,33 +140,13 @@ func TestCommandsThatWaitedInTheSocket(t *testing.T) {
 					if err := s.finish(c.replies, c.value); err != nil {
 						t.Error(err)
 					}
-					want := strings.Count(c.replies, lineGone)
-					if got := refusalsOf(s.server, causeClientGone); got != uint64(want) {
-						t.Errorf("%d commands are counted as client_gone, want %d", got, want)
-					}
 				})
 			}
 		}
 	}
 }
 
-func abandonInSocket(t *testing.T, request, replies, value string) error {
-	s := newStepped(t, "plaintext", func(o *Options) { o.Shared = func() bool { return true } })
-	s.establish(t)
-	s.age(t, request)
-	s.halfClose(t)
-	return s.finish(replies, value)
-}
-
-func TestMutantsOfTheWaitInTheSocket(t *testing.T) {
-	mutant.Catch(t, "the Store holds", func() error { return abandonInSocket(t, olderSet, lineGone, "") },
-		"memcache.SocketWait")
-	mutant.Catch(t, "the Store holds", func() error { return abandonInSocket(t, quietSet, "", "quiet") },
-		"memcache.NoreplyOfGoneClient")
-	mutant.Catch(t, "the Store holds", func() error { return abandonLoad(t, "plaintext") }, "memcache.Probe")
-}
-
-// A load of several reads is carried out after a pause if its client still reads, and not if it has closed.
+// A load of several reads is carried out after a pause, whether its client still reads or has closed.
 func TestLoadThatWaitedInTheSocket(t *testing.T) {
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
@@ -179,39 +159,11 @@ func TestLoadThatWaitedInTheSocket(t *testing.T) {
 			if err := s.finish(strings.Repeat(lineStored, n), "older"); err != nil {
 				t.Errorf("half-closed: %v", err)
 			}
-			if err := abandonLoad(t, transport); err != nil {
+			if err := closeBehindLoad(t, transport); err != nil {
 				t.Errorf("closed: %v", err)
 			}
 		})
 	}
-}
-
-func TestShortLoadsThatWaitedInTheSocket(t *testing.T) {
-	sets, stored := strings.Repeat(olderSet, bulkCommands), strings.Repeat(lineStored, bulkCommands)
-	for name, c := range map[string]struct{ request, replies string }{
-		"sets":          {sets, stored},
-		"after a flush": {"flush_all\r\n" + sets, lineOK + stored},
-		"after noreply": {strings.Repeat(quietSet, bulkCommands) + olderSet, lineStored},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			if err := abandonInSocket(t, c.request, c.replies, "older"); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-}
-
-func abandonLoad(t *testing.T, transport string) error {
-	sets, _ := longPipeline(olderSet)
-	s := newStepped(t, transport, nil)
-	s.establish(t)
-	s.age(t, sets)
-	if err := s.tcp.Close(); err != nil {
-		t.Fatal(err)
-	}
-	testwait.Until(t, "the close has arrived", s.socket.peerClosed)
-	return s.finish("", "")
 }
 
 func TestPatientClientIsServedAfterAPause(t *testing.T) {
@@ -223,30 +175,9 @@ func TestPatientClientIsServedAfterAPause(t *testing.T) {
 	}
 }
 
-// closeJustBeforeResuming ends with TLS's announcement of the close, so the kernel reports young input.
-func closeJustBeforeResuming(t *testing.T) error {
-	s := newStepped(t, "TLS", nil)
-	s.establish(t)
-	s.owner.lag.noteSweep(monotonic() - int64(time.Second))
-	s.owner.lag.trustedUntil.Store(0)
-	sendText(t, s.client, olderSet)
-	if err := s.client.(*tls.Conn).CloseWrite(); err != nil {
-		t.Fatal(err)
-	}
-	s.halfClose(t)
-	return s.finish(lineGone, "")
-}
-
-func TestPauseIsSeenBehindYoungInput(t *testing.T) {
-	if err := closeJustBeforeResuming(t); err != nil {
-		t.Error(err)
-	}
-}
-
 func TestHalfClosedLoadIsNotJudgedByItsOwnCommands(t *testing.T) {
 	sets, n := longPipeline(olderSet)
 	s := newStepped(t, "plaintext", func(o *Options) { o.Store = sluggish{o.Store} })
-	s.server.longWait = time.Hour
 	sendText(t, s.client, sets)
 	s.halfClose(t)
 	if err := s.finish(strings.Repeat(lineStored, n), "older"); err != nil {
@@ -266,8 +197,7 @@ func (s sluggishSession) Execute(ops []record.Op, results []record.Result) time.
 	return longWait
 }
 
-// resetBehindSlowCommand has a client give up on a pipeline while its first command runs.
-func resetBehindSlowCommand(t *testing.T) error {
+func TestPipelineContinuesAfterAReset(t *testing.T) {
 	var s *stepped
 	s = newStepped(t, "plaintext", func(o *Options) {
 		o.Store = sluggish{hooked{o.Store.(*model), func([]record.Op, []record.Result) {
@@ -276,52 +206,30 @@ func resetBehindSlowCommand(t *testing.T) error {
 			testwait.Until(t, "the reset has arrived", s.socket.broken)
 		}}}
 	})
-	s.server.longWait = time.Hour
 	sendText(t, s.client, quietSet+"append k 0 0 1\r\n!\r\n")
 	testwait.Until(t, "the request is read", func() bool { s.resume(); return s.session != nil })
-	return s.finish("", "quiet")
-}
-
-func TestPipelineEndsWithAResetBehindASlowCommand(t *testing.T) {
-	if err := resetBehindSlowCommand(t); err != nil {
+	if err := s.finish("", "quiet!"); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestMutantOfTheResetBehindASlowCommand(t *testing.T) {
-	mutant.Catch(t, "the Store holds", func() error { return resetBehindSlowCommand(t) }, "memcache.ResetInPipeline")
-}
-
-func TestOverloadedNodeRefusesWhatHasExpired(t *testing.T) {
-	s := newStepped(t, "plaintext", func(o *Options) { o.RequestTimeout = time.Nanosecond })
-	s.establish(t)
-	s.owner.shedder.shedding.Store(true)
-	s.age(t, "get k\r\n"+quietSet+olderSet)
-	if err := s.finish(lineOverloaded+lineOverloaded, "quiet"); err != nil {
-		t.Error(err)
-	}
-}
-
-func TestOverloadedNodeReadsNothingForAClientThatHasGone(t *testing.T) {
-	s := newStepped(t, "plaintext", nil)
-	s.establish(t)
-	s.owner.shedder.shedding.Store(true)
-	s.age(t, "get k\r\n")
-	s.halfClose(t)
-	if err := s.finish(lineGone, ""); err != nil {
-		t.Error(err)
-	}
-}
-
-func TestCommandsBehindASlowLogin(t *testing.T) {
+func closeBehindASlowLogin(t *testing.T) error {
 	file := newUserFile(t, "app:pw\n")
 	s := newStepped(t, "plaintext", func(o *Options) {
 		o.Security.Users, o.RequestTimeout = file.Load, time.Nanosecond
+		o.Shared = func() bool { return true }
 	})
-	s.server.longWait = time.Hour
 	sendText(t, s.client, "set auth 0 0 6\r\napp pw\r\n"+quietSet+olderSet)
 	s.halfClose(t)
-	if err := s.finish(lineStored+lineGone, "quiet"); err != nil {
+	return s.finish(lineStored+lineGone, "quiet")
+}
+
+func TestCommandsBehindASlowLogin(t *testing.T) {
+	if err := closeBehindASlowLogin(t); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestMutantOfNoreplyBehindASlowLogin(t *testing.T) {
+	mutant.Catch(t, "the Store holds", func() error { return closeBehindASlowLogin(t) }, "memcache.NoreplyOfGoneClient")
 }

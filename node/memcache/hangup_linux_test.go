@@ -121,6 +121,7 @@ func sendBeforeTheReset(t *testing.T, input string) (c *conn, keys []string) {
 	sendText(t, nc, input)
 	m := newModel()
 	c = newConn(NewServer(permissive(m)), accepted)
+	c.owner = &listening{server: c.server, ctx: t.Context()}
 	defer c.close()
 	testwait.Until(t, "the input has arrived", func() bool { return tcpInfo(rawConnOf(accepted)).Bytes_received > 0 })
 	c.awaitDelivery()

@@ -1,6 +1,7 @@
 package memcache
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 )
@@ -8,6 +9,8 @@ import (
 const (
 	// promptWithin is the longest time for which a node that keeps up leaves input unread.
 	promptWithin = 20 * time.Millisecond
+	// longWait is far above the latency of a healthy node, and below the timeouts of common client libraries.
+	longWait = 250 * time.Millisecond
 	// sampleEvery is the interval at which a node that keeps up asks the kernel for the age of some input.
 	sampleEvery = 10 * time.Millisecond
 	// waryFor is how long the age of all input is measured after a late read, or after as long without any read.
@@ -21,22 +24,6 @@ type lag struct {
 	trustedUntil atomic.Int64 // reads are not measured before this time
 	waryUntil    atomic.Int64 // no read is trusted before this time
 	measuredAt   atomic.Int64
-
-	sweptAt   atomic.Int64 // 0 while no sweep runs
-	resumedAt atomic.Int64 // the end of the last pause that delayed a sweep
-}
-
-// noteSweep records that the process runs.
-func (g *lag) noteSweep(now int64) {
-	g.lookForPause(now)
-	g.sweptAt.Store(now)
-}
-
-// lookForPause notices a pause by the sweep that it has delayed. After a pause, reads may run before that sweep.
-func (g *lag) lookForPause(now int64) {
-	if swept := g.sweptAt.Load(); swept != 0 && now-swept > int64(lookEvery+longWait) {
-		g.resumedAt.Store(now)
-	}
 }
 
 // note decides from one measured wait whether the next reads are measured too.
@@ -56,48 +43,50 @@ type arrival struct {
 	idleSince int64
 	// later is false until the connection's first input, which may also have waited in the listen queue.
 	later bool
+	// at is a time by which all input that has been read had arrived. late says that it was not read promptly.
+	at   int64
+	late bool
 }
 
-// noteInput follows a read. Only input that ends a wait for the client is measured: any other has waited behind the
-// connection's own commands.
-func (c *conn) noteInput() {
-	if c.arrival.idleSince == 0 {
-		return
-	}
-	if now := monotonic(); now >= c.owner.lag.trustedUntil.Load() {
-		c.measureInput(now)
-	}
-	c.arrival = arrival{later: true}
+// expectInput precedes a read, and reports whether its input is to be measured: because the node may be lagging, or
+// because it may have waited behind slow commands of its own connection.
+func (c *conn) expectInput() (measure bool) {
+	now, a := monotonic(), &c.arrival
+	measure = now >= c.owner.lag.trustedUntil.Load() || cmp.Or(a.idleSince, now)-a.at >= int64(promptWithin)
+	c.socket.source.Stamp(measure)
+	return measure
 }
 
-// measureInput reports the wait of the input that was just read to the rule for clients that have gone, and to the
-// shedder.
+// noteInput follows a read.
+func (c *conn) noteInput(measure bool) {
+	now := monotonic()
+	at := now
+	if measure {
+		at = c.measureInput(now)
+	}
+	c.arrival = arrival{later: true, at: at, late: now-at >= int64(promptWithin)}
+}
+
+// measureInput returns a time by which the input that was just read had arrived. If the connection was waiting for
+// it, that also shows the node's lag.
 //
 //go:noinline
-func (c *conn) measureInput(now int64) {
-	g, s := &c.owner.lag, &c.owner.shedder
-	shedding, first := s.active(), !c.arrival.later
-	wait := time.Duration(now - c.arrival.idleSince)
-	switch {
-	case first:
-		wait = c.socket.inputAge()
-	case wait >= promptWithin:
-		wait = min(wait, c.socket.inputAge())
+func (c *conn) measureInput(now int64) (at int64) {
+	at = int64(c.socket.source.Arrived())
+	if at == 0 {
+		age := max(c.socket.inputAge()-queueTick, 0)
+		at = min(monotonic()-int64(age), now)
 	}
-	g.note(now, wait, shedding)
-	if first {
-		s.noteArrival(now, wait)
-	} else {
+	if c.arrival.idleSince == 0 {
+		return at
+	}
+	s, wait := &c.owner.shedder, time.Duration(now-at)
+	if c.arrival.later {
+		wait = min(wait, time.Duration(now-c.arrival.idleSince))
 		s.noteRead(now, wait)
+	} else {
+		s.noteArrival(now, wait)
 	}
-	// The kernel knows only the age of the newest input, which may be TLS's announcement of the close.
-	g.lookForPause(now)
-	resumed := g.resumedAt.Load()
-	if (first || c.arrival.idleSince < resumed) && now-int64(wait) <= resumed+int64(queueTick) {
-		wait = max(wait, longWait)
-	}
-	if wait >= c.server.longWait {
-		c.endWait(waitSocket)
-	}
-	c.expired = shedding && wait > c.server.opt.RequestTimeout
+	c.owner.lag.note(now, wait, s.active())
+	return at
 }

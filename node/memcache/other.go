@@ -82,9 +82,6 @@ func (c *conn) flushAll(words [][]byte) {
 	}
 	c.awaitStore()
 	gone := c.goneIn()
-	if !quiet && c.resumesLoad(gone, c.presence.screened+bytes.Count(c.in[c.r:c.w], []byte{'\n'})/2) {
-		gone = 0
-	}
 	if gone != 0 && (!quiet || gone&waitStart != 0) {
 		if !quiet || !c.takeTurn() {
 			c.say(notApplied+c.countGone(gone, 1)+"\r\n", quiet)

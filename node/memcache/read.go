@@ -57,7 +57,7 @@ func (c *conn) step() rawio.Then {
 	if !c.ready() {
 		return rawio.End
 	}
-	space := c.space()
+	space, measure := c.space(), c.expectInput()
 	n, err := c.socket.receive(space)
 	if err == syscall.EAGAIN {
 		c.rest()
@@ -71,7 +71,7 @@ func (c *conn) step() rawio.Then {
 		c.countStall(err)
 		return rawio.End
 	}
-	c.noteInput()
+	c.noteInput(measure)
 	if !c.waking.storeStarted {
 		c.waking.readAt = monotonic()
 	}
@@ -98,6 +98,7 @@ func (c *conn) read() error {
 		return errDone
 	}
 	n, err := c.socket.nc.Read(c.space())
+	c.noteInput(false)
 	answer := c.answer
 	if c.spooling() {
 		answer = c.answerSpooled

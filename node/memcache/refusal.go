@@ -163,6 +163,8 @@ func (c *conn) countFailure(res *record.Result, noreply bool) {
 	switch {
 	case res.Status == record.TooLarge:
 		c.refused(causeTooLarge, lineTooLarge, noreply)
+	case res.Cause == record.Overtaken:
+		c.refused(causeClientGone, string(appendStatus(nil, res)), false)
 	case noreply && (res.Status == record.NotNumeric || outcomeOf(res.Status) >= endUnavailable):
 		c.refused(causeNoreplyFailed, string(appendStatus(nil, res)), true)
 	}

@@ -31,6 +31,7 @@ const (
 // impossible. Serve may be called once for each of several listeners.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	l := &listening{server: s, ctx: ctx, began: time.Now()}
+	rawio.StampInput(ln)
 	l.shedder.init(s.opt.Logger, newListenQueue(ln))
 	closed := make(chan time.Time, 1)
 	closeListener := func(limit time.Time) {

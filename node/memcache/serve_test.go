@@ -359,16 +359,16 @@ func (s wearySession) Execute(ops []record.Op, results []record.Result) time.Dur
 	return time.Second
 }
 
-// TestSlowBatches: replies of a slow batch do not wait for the next one, and a client that has given up is noticed before all that it sent is done.
+// TestSlowBatches: replies of a slow batch do not wait for the next one, and a client that has given up is noticed before all of its reads are done.
 func TestSlowBatches(t *testing.T) {
 	g := gate{newModel(), make(chan struct{}), make(chan struct{})}
 	addr, stop, done := serving(t, permissive(g.model).with(weary{g}))
 	nc := dial(t, addr)
 	const batches = 10
-	io.WriteString(nc, strings.Repeat("touch a 0\r\n", batches*maxBatch))
+	io.WriteString(nc, strings.Repeat("get a\r\n", batches*maxBatch))
 	<-g.entered
 	g.open <- struct{}{}
-	expect(t, nc, strings.Repeat("NOT_FOUND\r\n", maxBatch))
+	expect(t, nc, lineEnd)
 	nc.Close()
 	asked := 1
 	for ended := false; !ended; {

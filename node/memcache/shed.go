@@ -283,5 +283,5 @@ func (c *conn) worthHandshake() bool {
 	age := c.socket.inputAge()
 	s.noteArrival(now, age)
 	s.noteRead(now, min(age, time.Duration(now-c.arrival.idleSince)))
-	return age < c.server.longWait || !c.closedDuring(waitSocket)
+	return age < c.server.longWait || !c.closed()
 }

@@ -79,30 +79,3 @@ func (s *socket) broken() bool {
 	info := tcpInfo(rawConnOf(s.nc))
 	return info != nil && info.State == unix.BPF_TCP_CLOSE
 }
-
-// probeWait outlasts a delayed acknowledgement.
-const probeWait = time.Second
-
-// stillReads tells a half-close from a close, without a reply. It sends one byte of urgent data, which TCP keeps out of
-// the stream that the client reads. An open socket acknowledges it, and a closed one answers with a reset.
-func (s *socket) stillReads() bool {
-	raw := rawConnOf(s.nc)
-	if raw == nil {
-		return false
-	}
-	var err error
-	send := func(fd uintptr) { err = unix.Send(int(fd), []byte{'\n'}, unix.MSG_OOB|unix.MSG_NOSIGNAL) }
-	if raw.Control(send) != nil || err != nil {
-		return false
-	}
-	for end := time.Now().Add(probeWait); time.Now().Before(end); time.Sleep(queueTick) {
-		info := tcpInfo(raw)
-		if info == nil || info.State == unix.BPF_TCP_CLOSE {
-			return false
-		}
-		if info.Unacked == 0 && info.Notsent_bytes == 0 {
-			return true
-		}
-	}
-	return false
-}

@@ -53,15 +53,12 @@ func (t *trust) overdue() bool {
 // sweep ends connections whose clients left unseen, until ctx ends. One that is not waiting at all when
 // it is looked at may be taken for one that is; its client is gone in either case.
 func (l *listening) sweep(ctx context.Context) {
-	defer l.lag.sweptAt.Store(0)
-	l.lag.noteSweep(monotonic())
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-beat.Next(lookEvery):
 			now := monotonic()
-			l.lag.noteSweep(now)
 			l.server.totals[0].n[sheddingSeconds].Add(l.shedder.review(now))
 			l.evictStalled()
 			l.server.expelOverdue()

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"kai/node/internal/base/arrival"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -16,7 +17,7 @@ import (
 //
 // Body of a request: partition (4) epoch (4) timeout in ms (4) key (1+n)
 // [trace 25] [ballot 12] [next 12] [configuration] [op] [record (4+n)] [items (4+n)] [era 4] [op extension 23]
-// [before: holds 4, sum 8] [origins (4+n)].
+// [before: holds 4, sum 8] [origins (4+n)] [arrival 14].
 const (
 	hasTrace = 1 << iota
 	isDigest // a fact, not a field
@@ -32,11 +33,12 @@ const (
 	hasBefore
 	isTouch // a fact: the record ends before its value
 	hasOrigins
+	hasArrival
 	requestFlags = 1<<iota - 1
 )
 
 // Flags of a reply. Body: status (1) queue µs (4) store µs (4)
-// [ballot 12] [configuration] [result] [record (4+n)] [items (4+n)] [era 4] [result extension 5].
+// [ballot 12] [configuration] [result] [record (4+n)] [items (4+n)] [era 4] [result extension 5] [replaced 14].
 const (
 	replyBallot = 1 << iota
 	replyConfiguration
@@ -47,7 +49,8 @@ const (
 	replyResultExtension
 	replyHeld     // a fact
 	replyRecorded // a fact
-	replyFlags    = 1<<iota - 1
+	replyReplaced
+	replyFlags = 1<<iota - 1
 )
 
 // itemsFit reports whether the kind has items if q has, and the other way round.
@@ -153,6 +156,9 @@ func AppendRequest(dst []byte, id uint64, q *Request) []byte {
 	if flags&hasOrigins != 0 {
 		dst = appendLong(dst, q.Origins)
 	}
+	if flags&hasArrival != 0 {
+		dst = q.Arrival.Append(dst)
+	}
 	return seal(dst, at)
 }
 
@@ -198,6 +204,9 @@ func (q *Request) flags() (f uint16) {
 	}
 	if len(q.Origins) != 0 {
 		f |= hasOrigins
+	}
+	if q.Arrival != (arrival.Mark{}) {
+		f |= hasArrival
 	}
 	return f
 }
@@ -260,6 +269,9 @@ func DecodeRequest(h Head, body []byte, q *Request) error {
 	if h.Flags&hasOrigins != 0 {
 		q.Origins = c.long()
 	}
+	if h.Flags&hasArrival != 0 {
+		q.Arrival = arrival.Parse(c.take(arrival.Len))
+	}
 	if err := c.end(); err != nil {
 		return err
 	}
@@ -307,6 +319,9 @@ func AppendReply(dst []byte, id uint64, r *Reply) []byte {
 	if flags&replyResultExtension != 0 {
 		dst = appendResultExtension(dst, &r.Result)
 	}
+	if flags&replyReplaced != 0 {
+		dst = r.Replaced.Append(dst)
+	}
 	return seal(dst, at)
 }
 
@@ -338,6 +353,9 @@ func (r *Reply) flags() (f uint16) {
 	}
 	if r.Recorded {
 		f |= replyRecorded
+	}
+	if r.Replaced != (arrival.Mark{}) {
+		f |= replyReplaced
 	}
 	return f
 }
@@ -380,6 +398,9 @@ func DecodeReply(h Head, body, key []byte, r *Reply) error {
 	}
 	if h.Flags&replyResultExtension != 0 {
 		c.resultExtension(&r.Result)
+	}
+	if h.Flags&replyReplaced != 0 {
+		r.Replaced = arrival.Parse(c.take(arrival.Len))
 	}
 	if err := c.end(); err != nil {
 		return err

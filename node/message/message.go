@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/arrival"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -125,11 +126,15 @@ const (
 	Newest = unattended
 	// Voting adds Vote and Origins. The version before it adds no request.
 	Voting uint8 = 7
+	// Yielding adds Arrival and Replaced, and a reading of the clock in each pong.
+	Yielding uint8 = 8
 )
 
 // Since is the oldest version of the protocol in which a node understands the request.
 func (q *Request) Since() uint8 {
 	switch {
+	case q.Arrival.Known():
+		return Yielding
 	case q.Kind == Vote || len(q.Origins) > 0:
 		return Voting
 	case q.Kind >= FlushState || q.Hold || q.Touch || q.Before.Known ||
@@ -196,6 +201,9 @@ type Request struct {
 	Items []byte
 	// Origins of a Mutate or an Accept ask for a Vote: see node/internal/contract/receipt. They need cluster version 5.
 	Origins []byte
+	// Arrival says when a write reached Kai: on a Mutate its own, and on an Accept the one that last replaced or deleted
+	// the value. A Prepare with any Arrival asks for Reply.Replaced. It needs cluster version 6.
+	Arrival arrival.Mark
 	// Op of a Mutate; Op.Key equals Key.
 	Op record.Op
 	// Configuration of a Configure.
@@ -296,6 +304,8 @@ type Reply struct {
 	Configuration ring.Configuration
 	// Items of a ReadMany, by AppendAnswer, in the order of the request's; of a Transfer, a page.
 	Items []byte
+	// Replaced is the Arrival with which the state of a Prepare was accepted, if the replica remembers it.
+	Replaced arrival.Mark
 	// Result of a Mutate.
 	Result record.Result
 	// Timing is the replica's own account of the request, for traces.

@@ -94,7 +94,9 @@ type Config struct {
 	transferRate int64           // in bytes per second; 0 for no limit
 	archives     bool            // archivers poll the bucket
 	zones        int             // node i is in zone i mod zones; 0 for no zones
-	upgrading    bool            // each life of a node is of this build or of release 0.5.0
+	// heartbeat is the time between two readings of the other monotonic clocks; 0 for none.
+	heartbeat time.Duration
+	upgrading bool // each life of a node is of this build or of release 0.5.0
 	origin
 }
 

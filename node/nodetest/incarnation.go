@@ -40,6 +40,8 @@ type incarnation struct {
 	die        context.CancelFunc
 	died       <-chan struct{}
 	superseded atomic.Bool // it has exited because other nodes resumed its hibernated cluster
+
+	unsuspended atomic.Int64 // see monotonic
 }
 
 // budget is large enough that no history waits for memory. Nothing of it is allocated in advance.
@@ -75,6 +77,9 @@ func (c *Cluster) start(i int) {
 	inc.down.Store(0)
 	inc.loading.Store(inc)
 	go inc.run()
+	if c.heartbeat > 0 {
+		go inc.heartbeats()
+	}
 	if c.founding.Snapshot == "" || c.awaitsLoad {
 		select {
 		case <-opened:
@@ -90,7 +95,7 @@ func (n *node) newIncarnation() *incarnation {
 	n.boots++
 	inc := &incarnation{
 		node: n, Member: member.New(), life: n.boots, born: time.Since(c.begun),
-		protocol: message.Voting, hold: c.hold, adjusted: c.adjustments,
+		protocol: message.Yielding, hold: c.hold, adjusted: c.adjustments,
 	}
 	inc.ctx, inc.die = context.WithCancel(context.Background())
 	inc.died = inc.ctx.Done()
@@ -120,6 +125,8 @@ func (i *incarnation) supports() upgrade.Version {
 		return upgrade.V1
 	case i.protocol == withoutVotes:
 		return upgrade.V4
+	case i.protocol == message.Voting:
+		return upgrade.V5
 	}
 	return upgrade.Latest
 }

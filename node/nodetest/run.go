@@ -104,6 +104,7 @@ func (s Scenario) Run(seed uint64) Outcome {
 		out.Counters["write_backs"] += q.WriteBacks.Load()
 		out.Counters["hedges"] += q.Hedges.Load()
 		out.Counters["takeovers"] += q.Takeovers.Load()
+		out.Counters["yielded"] += q.Yielded.Load()
 		out.Counters["tallied"] += q.Tallied.Load()
 		out.Counters["ordered"] += q.OrderedMutations.Load()
 		out.Counters["out_of_order"] += q.OutOfOrder.Load()

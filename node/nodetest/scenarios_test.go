@@ -318,5 +318,5 @@ func largeScenarios() []Scenario {
 // allScenarios are those of TestSim.
 func allScenarios() []Scenario {
 	return slices.Concat(scenarios(), flushScenarios(), orderedScenarios(), sumScenarios(), clockScenarios(),
-		zoneScenarios())
+		zoneScenarios(), lateScenarios())
 }

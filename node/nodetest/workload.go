@@ -13,6 +13,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"kai/node/clock"
 	"kai/node/internal/contract/session"
 	"kai/node/record"
 )
@@ -35,6 +36,7 @@ type Load struct {
 	Counters     bool          // every key is a counter
 	Ordered      bool          // groups of mutations take effect in order: see chooseOrdered
 	Gap          time.Duration // longest rest between two batches; 0: 12 ms
+	unread       time.Duration // longest wait of a batch in its socket; 0: arrivals are unknown
 }
 
 // history gathers what the clients saw.
@@ -60,8 +62,9 @@ type client struct {
 	sess    session.Session
 	seen    map[string]record.Version // tokens by key
 	count   int
-	avoids  int         // how many of the last nodes it never connects to
-	inOrder atomic.Bool // see session.Client; the session of a crashed node may still read it
+	avoids  int          // how many of the last nodes it never connects to
+	inOrder atomic.Bool  // see session.Client; the session of a crashed node may still read it
+	arrived atomic.Int64 // likewise
 }
 
 func (cl *client) run() {
@@ -101,7 +104,12 @@ func (cl *client) connect() bool {
 	if inc == nil || !inc.alive() {
 		return false
 	}
-	cl.inc, cl.sess = inc, inc.Admission.Open(session.Client{InOrder: cl.inOrder.Load})
+	client := session.Client{InOrder: cl.inOrder.Load}
+	if cl.load.unread > 0 {
+		client.Arrival = func() (time.Duration, bool) { return time.Duration(cl.arrived.Load()), false }
+		client.Closed = func() bool { return cl.id%2 == 0 }
+	}
+	cl.inc, cl.sess = inc, inc.Admission.Open(client)
 	return true
 }
 
@@ -134,6 +142,10 @@ func (cl *client) execute(ins []input) (deferred []input) {
 	}
 	results := make([]record.Result, n)
 	call := time.Since(cl.h.start)
+	cl.arrived.Store(int64(clock.Now()))
+	if cl.load.unread > 0 && cl.r.chance(40) {
+		time.Sleep(cl.r.between(0, cl.load.unread))
+	}
 	done := make(chan struct{})
 	go func(s session.Session, results []record.Result) {
 		if cl.inOrder.Load() {
@@ -216,6 +228,9 @@ func (cl *client) choose() input {
 		record.AppendTo, record.Prepend, record.Add, record.Replace, record.Delete, record.CompareAndSwap, record.CompareAndSwap)
 	if cl.load.Conditional {
 		in.kind = pick(record.Get, record.Get, record.Add, record.Add, record.Delete, record.Delete, record.Replace, record.AppendTo)
+	}
+	if cl.load.unread > 0 && cl.r.chance(30) {
+		in.kind = pick(record.Set, record.Delete)
 	}
 	if cl.load.Restoring && cl.r.chance(30) {
 		in.kind = pick(record.Restore, record.Restore, record.Bury)

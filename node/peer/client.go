@@ -13,6 +13,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/lograte"
 	"kai/node/message"
 	"kai/node/rawio"
@@ -35,6 +36,8 @@ type ClientOptions struct {
 	Admit func(Identity) error
 	// Floor may exclude earlier releases; nil admits all.
 	Floor Floor
+	// Clocks, if not nil, gets a reading of the peer's clock at each heartbeat.
+	Clocks *arrival.Clocks
 
 	// TLS, if not nil, protects every connection and must verify the peer. There is no fallback to plaintext.
 	TLS *tls.Config

@@ -103,7 +103,7 @@ type hello struct {
 }
 
 // versions this build speaks, oldest and newest.
-var versions = [2]uint8{message.Oldest, message.Voting}
+var versions = [2]uint8{message.Oldest, message.Yielding}
 
 func appendHello(dst []byte, h *hello) []byte {
 	b := append(make([]byte, 0, 128), magic...)

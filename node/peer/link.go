@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/base/arrival"
 	"kai/node/message"
 )
 
@@ -105,7 +106,7 @@ func (l *link) send(call *message.Call) message.Status {
 	if call.Request.Check() != nil {
 		return message.Invalid
 	}
-	if l.version < message.Voting && call.Since() > l.version {
+	if l.version < message.Yielding && call.Since() > l.version {
 		return message.Unsupported
 	}
 	o := &l.out
@@ -207,6 +208,7 @@ func (l *link) handle(frame []byte, now int64) error {
 		l.reply(h, frame, now)
 	case h.Type == typePong:
 		l.c.observe(time.Duration(now - int64(h.ID)))
+		l.c.opts.Clocks.Observe(arrival.Parse(message.Body(frame)), time.Duration(h.ID), clock.Now())
 	case h.Type == typeBacklog:
 		l.backlog.heard(h, now)
 	case h.Type == typeLeave:

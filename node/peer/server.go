@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/lograte"
 	"kai/node/internal/security/secure"
 	"kai/node/message"
@@ -39,6 +40,8 @@ type ServerOptions struct {
 	Logger *slog.Logger
 	// Floor may exclude earlier releases; nil admits all.
 	Floor Floor
+	// Clocks, if not nil, is read for each heartbeat of a peer.
+	Clocks *arrival.Clocks
 	// TLS, if not nil, authenticates every connection before its hello is read. It must require and verify client
 	// certificates. AcceptPlaintext also admits connections that do not start with TLS.
 	TLS             *tls.Config

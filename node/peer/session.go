@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/base/arrival"
 	"kai/node/message"
 )
 
@@ -137,7 +138,7 @@ func (x *session) handle(frame []byte, start, now time.Duration) error {
 		if err := heedPing(x.s.opts.Floor, x.version, message.Body(frame)); err != nil {
 			return err
 		}
-		x.append(func(dst []byte) []byte { return message.AppendControl(x.appendBacklog(dst), typePong, h.ID, nil) })
+		x.append(func(dst []byte) []byte { return x.appendPong(x.appendBacklog(dst), h.ID) })
 	case h.Type == typeRefuse:
 		body := message.Body(frame)
 		return fmt.Errorf("peer: refused by the peer: %q", body[min(1, len(body)):])
@@ -237,4 +238,13 @@ func (x *session) drain() {
 	}
 	_ = x.out.conn.SetReadDeadline(time.Now().Add(x.s.opts.DrainTimeout))
 	_, _ = io.Copy(io.Discard, x.out.conn)
+}
+
+// appendPong answers the ping with the given ID.
+func (x *session) appendPong(dst []byte, id uint64) []byte {
+	body := make([]byte, 0, arrival.Len)
+	if x.version >= message.Yielding && x.s.opts.Clocks != nil {
+		body = x.s.opts.Clocks.Mark(clock.Now()).Append(body)
+	}
+	return message.AppendControl(dst, typePong, id, body)
 }

@@ -29,7 +29,7 @@ func (o *Options) adapt() {
 	if o.LocalEra == nil {
 		o.LocalEra = func() uint32 { return 0 }
 	}
-	for _, f := range []*func() bool{&o.Upgraded, &o.Touches, &o.Votes} {
+	for _, f := range []*func() bool{&o.Upgraded, &o.Touches, &o.Votes, &o.Yields} {
 		if *f == nil {
 			*f = func() bool { return false }
 		}

@@ -114,7 +114,7 @@ func (c *Coordinator) unconditionalWrite(l *lane, batch []*mutation) *mutation {
 		if !l.did[i] {
 			continue
 		}
-		if m.op.Kind == record.Set && m.op.Mode&record.Vivify == 0 {
+		if m.op.Kind == record.Set && m.op.Mode&record.Vivify == 0 && l.res[i].Status == record.Stored && !m.yielded {
 			return m
 		}
 		break

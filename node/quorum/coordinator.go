@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/deprecated"
 	"kai/node/internal/contract/confirmed"
 	"kai/node/internal/contract/pace"
@@ -73,6 +74,11 @@ type Options struct {
 	TouchBytes int
 	// Votes reports whether every node sends and counts votes. The default is never.
 	Votes func() bool
+	// Yields reports whether every node knows the rule for late writes. The default is never. Clocks and Arrivals hold
+	// the rule's evidence, and are shared with the links and the local replica.
+	Yields   func() bool
+	Clocks   *arrival.Clocks
+	Arrivals *arrival.Table
 	// Peer returns the way to the node with that ID, for votes. It may return nil, and must not keep id.
 	Peer func(id []byte) Replica
 	// Deprecated: Without has no effect.
@@ -129,6 +135,8 @@ type Counters struct {
 	// Tallied counts the forwarded mutations that were answered from the replicas' votes, before their coordinator's
 	// reply.
 	Tallied atomic.Uint64
+	// Yielded counts the late sets and deletes that have left a newer write in place.
+	Yielded atomic.Uint64
 	// SummedDigests counts the digests that a leaf's sum took the place of, each of which spared a disk read.
 	SummedDigests atomic.Uint64
 	// FailedFast counts operations that were refused at once because their quorum was known to be down.

@@ -83,7 +83,7 @@ func (s *Session) newForward(
 	s.muts = append(s.muts, f)
 	f.m = mutation{
 		op: *op, hash: hash, deadline: deadline, attempts: f.m.attempts[:0], value: f.m.value[:0], done: f,
-		began: s.began, context: context, steps: f.m.steps[:0],
+		began: s.began, context: context, steps: f.m.steps[:0], arrival: s.markFor(op, hash),
 	}
 	f.s, f.p, f.legs, f.version = s, p, f.legs[:0], 0
 	f.stalled.Store(false)
@@ -143,7 +143,7 @@ func (f *forward) advance(now time.Duration, inline bool) (again bool) {
 		f.tried, f.unclear = f.tried&^f.unclear, 0
 	}
 	late := !clock.Time(now).Before(f.m.deadline)
-	possible, i := !late && (f.untouched() || f.repeatable()) && !f.abandonedForDisks(), -1
+	possible, i := !late && (f.untouched() || f.repeatable()), -1
 	switch {
 	case f.oversize == 0:
 	case f.untouched():
@@ -248,7 +248,7 @@ func (f *forward) send(l *leg, origins receipt.Origins, flush bool) {
 	call.Request = message.Request{
 		Kind: message.Mutate, Partition: f.p, Epoch: f.g.conf.Epoch, Hash: f.m.hash, Key: f.m.op.Key, Op: f.m.op,
 		Items: f.ticket.Append(f.items[:0]), Timeout: max(left, time.Millisecond), Before: asBefore(f.m.limit),
-		Bulk: f.s.grant > 0 && f.m.op.Kind == record.GetAndTouch, Origins: origins,
+		Bulk: f.s.grant > 0 && f.m.op.Kind == record.GetAndTouch, Origins: origins, Arrival: c.sendable(f.m.arrival),
 	}
 	if c.opts.Flights != nil {
 		if f.m.context == (flight.Context{}) {

@@ -38,7 +38,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 		c.goOn(l)
 		return true
 	}
-	if !ok || c.needsNotes(l, m) {
+	if !ok || c.needsNotes(l, m) || !c.recallReplaced(l, l.batch) {
 		return false
 	}
 	m.traced, l.prepared = nil, false
@@ -83,7 +83,7 @@ func (r *round) proposeAll(note, origins []byte, timeout time.Duration, s *Sessi
 	call := r.c.call()
 	call.Request = message.Request{Kind: message.Accept, Partition: r.p, Epoch: g.conf.Epoch, Hash: x.l.hash,
 		Era: r.era, Key: x.l.key, Record: x.l.enc, Items: note, Origins: origins, Next: x.next, Timeout: timeout,
-		Came: r.began}
+		Came: r.began, Arrival: r.c.sendable(x.l.nextReplaced)}
 	r.c.describeBefore(x.l, g, &call.Request)
 	r.c.markTouch(x.l, &call.Request)
 	r.c.markUnconditional(x.l, x.l.batch, &call.Request)

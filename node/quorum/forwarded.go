@@ -36,6 +36,7 @@ func (c *Coordinator) Forwarded(call *message.Call) {
 		f.done, f.index, f.p = call.Completion, call.Index, call.Partition
 		f.m = mutation{op: op, hash: call.Hash, deadline: deadline, attempts: f.m.attempts[:0], value: f.m.value[:0], done: f,
 			began: began, context: flight.Context(call.Trace), steps: f.m.steps[:0], ticket: ticket}
+		f.m.arrival = call.Arrival
 		f.origins = append(f.origins[:0], call.Origins...)
 		f.m.limit, f.m.origins = call.Before.Holds, f.origins
 		c.submit(p, &f.m, false, nil)

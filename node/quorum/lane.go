@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/invariant"
 	"kai/node/internal/contract/receipt"
 	"kai/node/record"
@@ -33,6 +34,8 @@ type mutation struct {
 	limit uint32
 	// sequenced says that it shares every round with the mutations that its client sent before and after it.
 	sequenced bool
+	arrival   arrival.Mark
+	yielded   bool // in the current round; see applyOne
 	// Of a mutation that other coordinators may have too:
 	ticket   receipt.Ticket
 	origins  receipt.Origins // who counts the votes for it
@@ -81,6 +84,8 @@ type lane struct {
 	note      []byte          // see writeNote
 	origins   receipt.Origins // see askForVotes
 	key       []byte
+	// replaced and nextReplaced mark the last write that has replaced or deleted the value, as of state and of next.
+	replaced, nextReplaced arrival.Mark
 	// What follows only saves allocations.
 	local localRead
 	batch []*mutation
@@ -281,6 +286,7 @@ func foldable(waiting []*mutation) int {
 
 // readState takes the newest state that a round of prepares has found.
 func (l *lane) readState(r *round) error {
+	l.replaced = r.replaced
 	l.unanimous = r.atMax == r.ok && r.g.writes(r.atMax)
 	if len(r.state) == 0 && !r.max.IsZero() { // see recall
 		return record.ErrCorrupt

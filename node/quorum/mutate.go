@@ -142,6 +142,7 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 	l.limitTo(batch)
 	if useSticky && witnesses(g, batch) == 0 {
 		b, isSticky = c.fromSticky(l, g, true)
+		isSticky = isSticky && c.recallReplaced(l, batch)
 	}
 	if l.oversize != 0 {
 		return tried{oversize: l.oversize}
@@ -161,7 +162,7 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 		return tried{why: failedStamp}
 	}
 	f := c.apply(l, batch, id)
-	f.supersede(id, b.Stamp)
+	f.supersede(batch, id, b.Stamp)
 	if !f.wrote && !f.seal && agreed {
 		if invariant.Enabled {
 			l.checkUnwritten(batch, f)
@@ -208,6 +209,7 @@ func (c *Coordinator) prepare(
 	l.era = c.Era()
 	req := message.Request{Kind: message.Prepare, Era: l.era, Hash: l.hash, Key: l.key, Ballot: b}
 	req.Next, req.Before = c.offerState(l, g, &batch[0].op, first), asBefore(l.limit)
+	req.Arrival = c.askForMark()
 	if l.oversize != 0 {
 		return b, false, failedDeadline
 	}
@@ -259,10 +261,10 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 	clear(l.did)
 	f := fold{res: l.res, did: l.did}
 	now := c.now()
-	l.next = l.state
+	l.next, l.nextReplaced = l.state, l.replaced
 	flushed := l.next.Flush(l.key, l.era)
 	for i, m := range batch {
-		m.recorded, m.unclear, m.version = false, false, id
+		m.recorded, m.unclear, m.yielded, m.version = false, false, false, id
 		if len(m.attempts) > 0 || m.ticket.ID != 0 {
 			var known bool
 			if f.res[i], known = c.earlier(l, m); known {
@@ -274,7 +276,7 @@ func (c *Coordinator) apply(l *lane, batch []*mutation, id record.Version) fold 
 		}
 		var wrote bool
 		f.seal = f.seal || m.rewrite
-		f.res[i], wrote = m.op.Apply(&l.next, id, now, c.opts.MaxValue)
+		f.res[i], wrote = c.applyOne(l, m, id, now)
 		// Even a takeover that changes nothing leaves a version, or an earlier coordinator could still apply it.
 		wrote = wrote || m.ticket.Takeover
 		f.did[i], m.recorded = wrote, wrote
@@ -357,6 +359,7 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	l.next.Ballot = b
 	l.enc = record.Append(l.enc[:0], l.key, &l.next)
 	req := message.Request{Kind: message.Accept, Era: l.era, Hash: l.hash, Key: l.key, Record: l.enc, Next: next}
+	req.Arrival = c.sendable(l.nextReplaced)
 	req.Items = c.writeNote(l, g, batch, f, id)
 	req.Origins = c.askForVotes(l, batch, f, req.Items)
 	if !l.prepared {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/invariant"
 	"kai/node/internal/contract/session"
 	"kai/node/message"
@@ -80,6 +81,7 @@ func (s *Session) executeInOrder(ops []record.Op, results []record.Result) {
 			n = s.segment(ops[:1])
 			s.run(ops[:1], results[:1])
 		}
+		s.settleLate(ops[:n], results[:n])
 		if results[n-1].Status == record.Unavailable || s.ended-began > s.c.opts.Timeout/orderedShare {
 			session.Refuse(results[n:], record.Deferred)
 			return
@@ -190,6 +192,9 @@ func (b *batch) plan(ops []record.Op) int {
 		}
 		f, k := s.newForward(p, op, hash, b.deadline, s.begin(op)), &b.keys[at]
 		f.m.done, f.m.sequenced = b, true
+		if len(k.batch) > 0 && f.m.arrival.Policy == arrival.Yield { // it must not precede those
+			f.m.arrival.Policy = arrival.Report
+		}
 		shared := append(k.batch, &f.m)
 		if foldable(shared) < len(shared) {
 			break
@@ -210,7 +215,7 @@ func (b *batch) hold(life time.Duration) int {
 		}
 		k.ballot = record.Ballot{Epoch: k.g.conf.Epoch, Stamp: stamp}
 		b.ask(k, &message.Request{
-			Kind: message.Prepare, Hold: true, Ballot: k.ballot,
+			Kind: message.Prepare, Hold: true, Ballot: k.ballot, Arrival: b.s.c.askForMark(),
 			Before: message.Before{Known: true, Holds: uint32(b.limit)}, Bulk: b.limit > BulkBytes,
 			Next: b.s.c.offerState(k.lane, k.g, &k.batch[0].op, false),
 		}, bothQuorums, life)
@@ -269,6 +274,12 @@ func (b *batch) stampFor(i int) (record.Stamp, error) {
 // apply computes the new states from the first n mutations, and returns for how many of them that was possible.
 func (b *batch) apply(n int) int {
 	c := b.s.c
+	for i, m := range b.members[:n] {
+		if overtaken, _ := c.overtaken(&m.m, b.keys[m.key].replaced); overtaken { // it runs alone
+			n = i
+			break
+		}
+	}
 	for i := 0; i < len(b.keys) && b.keys[i].first < n; i++ {
 		var err error
 		if b.keys[i].version, err = c.nextVersion(b.keys[i].lane); err != nil {
@@ -279,7 +290,7 @@ func (b *batch) apply(n int) int {
 	for i := 0; i < len(b.keys) && b.keys[i].first < n; i++ {
 		k := &b.keys[i]
 		k.fold = c.apply(k.lane, k.batch, k.version)
-		k.fold.supersede(k.version, k.ballot.Stamp)
+		k.fold.supersede(k.batch, k.version, k.ballot.Stamp)
 	}
 	return n
 }
@@ -311,6 +322,7 @@ func (b *batch) write(n int) {
 			k.enc = record.Append(k.enc[:0], k.key, &k.next)
 			note := c.writeNote(k.lane, k.g, k.batch, k.fold, k.version)
 			accept := message.Request{Kind: message.Accept, Hold: true, Record: k.enc, Items: note}
+			accept.Arrival = c.sendable(k.nextReplaced)
 			c.markTouch(k.lane, &accept)
 			b.ask(k, &accept, writeQuorum, timeout)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/invariant"
 	"kai/node/internal/contract/receipt"
 	"kai/node/message"
@@ -33,6 +34,7 @@ type round struct {
 	max                                  record.Ballot // highest accepted ballot reported
 	atMax                                mask          // who reported it
 	state                                []byte        // encoded record at max; empty if never written
+	replaced                             arrival.Mark  // of that state, if a member remembers it
 	outbidBy                             record.Ballot // the highest ballot of a refusal
 	clockRejected                        mask
 	beyond                               mask // of nacked: who promised what this node's stamps will not reach
@@ -198,7 +200,7 @@ func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool
 	r.ok, r.refused, r.nacked, r.failed, r.corrupt, r.clockRejected, r.beyond, r.full = 0, 0, 0, 0, 0, 0, 0, 0
 	r.max, r.atMax, r.outbidBy = record.Ballot{}, 0, record.Ballot{}
 	r.outdated, r.outdatedAt, r.outdatedBy = 0, record.Ballot{}, math.MaxUint32
-	r.key, r.acked = r.key[:0], 0
+	r.key, r.acked, r.replaced = r.key[:0], 0, arrival.Mark{}
 	r.busy, r.otherEpoch, r.ignored = 0, 0, 0
 	r.judged, r.hold, r.holders, r.wanted, r.size = false, record.Ballot{}, 0, 0, 0
 	if cap(r.state) > keepBuffer {
@@ -374,10 +376,13 @@ func (r *round) take(call *message.Call) {
 		r.c.opts.Stamps.Observe(r.p, rep.Ballot.Stamp)
 		switch c := rep.Ballot.Compare(r.max); {
 		case c > 0:
-			r.max, r.atMax = rep.Ballot, bit
+			r.max, r.atMax, r.replaced = rep.Ballot, bit, rep.Replaced
 			r.state = append(r.state[:0], rep.Record...)
 		case c == 0:
 			r.atMax |= bit
+			if rep.Replaced.Known() {
+				r.replaced = rep.Replaced
+			}
 			if rep.Ballot.IsZero() && record.PeekFloor(rep.Record) > record.PeekFloor(r.state) {
 				r.state = append(r.state[:0], rep.Record...) // nothing, but of an age: see replica's unborn
 			}

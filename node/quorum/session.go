@@ -36,7 +36,7 @@ type Session struct {
 	meter         Meter         // may be nil
 	inOrder       func() bool   // see session.Client; may be nil
 	noreply       func() bool   // likewise
-	abandoned     func() bool   // likewise
+	late          lateness
 	ordering      ordering
 	apart         int  // appends to run one at a time, because together they were too large
 	large         bool // the first of the last gets returned BulkBytes or more
@@ -73,7 +73,8 @@ func (c *Coordinator) Session() *Session {
 func (c *Coordinator) Open(client session.Client) session.Session {
 	s := c.Session()
 	s.caller, s.meter, s.inOrder, s.noreply = client.Caller, client.Meter, client.InOrder, client.Noreply
-	s.nearest, s.granted, s.abandoned = client.Nearest, client.Granted, client.Abandoned
+	s.nearest, s.granted = client.Nearest, client.Granted
+	s.late.arrival, s.late.closed = client.Arrival, client.Closed
 	return s
 }
 
@@ -115,6 +116,9 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 		return 0
 	}
 	s.recycle()
+	if s.late.arrival != nil {
+		s.late.begin(s.ended)
+	}
 	began := clock.Now()
 	s.ended, s.apart = began, 0
 	s.beginLimits(len(ops))
@@ -136,6 +140,7 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 			n = s.segment(ops)
 			s.run(ops[:n], results[:n])
 		}
+		s.settleLate(ops[:n], results[:n])
 		s.noteWrites(s.muts[noted:])
 		// A refused operation is executed again, and later ones on its key must not overtake it.
 		if n < len(ops) && s.granted != nil && lacksMemory(results[:n]) {
@@ -158,7 +163,7 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 //
 //go:noinline
 func (s *Session) failBehind(ops []record.Op, results []record.Result, n int) bool {
-	if !slices.ContainsFunc(results[:n], undecided) {
+	if !slices.ContainsFunc(results[:n], session.Failed) {
 		return false
 	}
 	for i := n; i < len(results); i++ {
@@ -238,7 +243,7 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 		switch p, g := c.group(sl.hash); {
 		case g == nil:
 			s.failUnsent(&results[i], whyNotBootstrapped)
-		case c.pulse.stale(s.began):
+		case c.pulse.stale(s.began) && !s.timesArrivals():
 			s.failUnsent(&results[i], whyHung)
 		default:
 			sl.mut = s.newForward(p, op, sl.hash, deadline, s.begin(op))

@@ -19,9 +19,3 @@ func (f *forward) awaitDisks(now time.Duration) bool {
 	}
 	return true
 }
-
-// abandonedForDisks reports that a slow disk has delayed the mutation, and that its client has gone meanwhile. That
-// client may have written a newer value, so no further coordinator gets the mutation. f.mu is held.
-func (f *forward) abandonedForDisks() bool {
-	return f.last.Detail == failedStamp.String() && f.s.abandoned != nil && f.s.abandoned()
-}

@@ -1,12 +1,10 @@
 package quorum
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
 	"kai/node/internal/contract/session"
-	"kai/node/internal/test/mutant"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -64,8 +62,7 @@ func TestCoordinatorsWithoutStampsAreAskedRarely(t *testing.T) {
 	})
 }
 
-// abandonDuringSlowSyncs has a client give up on a set while all disks are slow.
-func abandonDuringSlowSyncs(t *testing.T) (err error) {
+func TestWriteOfAClosedClientWaitsForDisks(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const patience, sync = 2 * time.Second, 1200 * time.Millisecond
 		r := newRig(t, 3, majority)
@@ -78,19 +75,7 @@ func abandonDuringSlowSyncs(t *testing.T) (err error) {
 		res := make([]record.Result, 1)
 		s.Execute([]record.Op{set("older")}, res)
 		time.Sleep(2 * sync)
-		if got := r.do(0, get()); res[0].Status != record.Unavailable || got.Status != record.NotFound {
-			err = fmt.Errorf("the abandoned set returns %v, and the key holds %q", res[0].Status, got.Value)
-		}
+		r.want("set", res[0], record.Stored, "")
+		r.want("get", r.do(0, get()), record.Found, "older")
 	})
-	return err
-}
-
-func TestAbandonedWriteDoesNotWaitForDisks(t *testing.T) {
-	if err := abandonDuringSlowSyncs(t); err != nil {
-		t.Error(err)
-	}
-}
-
-func TestMutantOfTheWaitForDisks(t *testing.T) {
-	mutant.Catch(t, "the abandoned set", func() error { return abandonDuringSlowSyncs(t) }, "quorum.AbandonedForDisks")
 }

@@ -4,6 +4,7 @@ package rawio
 
 import (
 	"errors"
+	"net"
 	"os"
 	"syscall"
 	"time"
@@ -16,6 +17,14 @@ func receive(fd uintptr, p []byte) (n int, err error) {
 			return max(n, 0), err
 		}
 	}
+}
+
+// StampInput has no effect here.
+func StampInput(net.Listener) {}
+
+func receiveStamped(fd uintptr, p []byte) (int, time.Duration, error) {
+	n, err := receive(fd, p)
+	return n, 0, err
 }
 
 // peek is not needed where ShortIsAll is false: it says that there is nothing.

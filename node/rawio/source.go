@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"syscall"
+	"time"
 )
 
 // Then is what a step of Source.Serve wants next.
@@ -35,6 +36,9 @@ type Source struct {
 	fd   uintptr // during a step
 	then Then
 	over looker
+
+	stamp   bool
+	arrived time.Duration
 }
 
 // NewSource returns nil if conn is not the kernel's.
@@ -75,7 +79,12 @@ func (s *Source) once(fd uintptr) bool {
 // Receive reads what is there, up to len(p) > 0 bytes; only to be called by a step. Nothing there is
 // syscall.EAGAIN, after which the step should say Wait; the end of the peer's side is io.EOF.
 func (s *Source) Receive(p []byte) (n int, err error) {
-	n, err = receive(s.fd, p)
+	var arrived time.Duration
+	if s.stamp {
+		n, arrived, err = receiveStamped(s.fd, p)
+	} else {
+		n, err = receive(s.fd, p)
+	}
 	switch {
 	case err == syscall.EAGAIN:
 		return 0, err
@@ -84,8 +93,15 @@ func (s *Source) Receive(p []byte) (n int, err error) {
 	case n == 0:
 		return 0, io.EOF
 	}
+	s.arrived = arrived
 	return n, nil
 }
+
+// Stamp sets whether Receive asks the kernel when the input arrived, which costs some time. It needs StampInput.
+func (s *Source) Stamp(on bool) { s.stamp = on }
+
+// Arrived returns a time by which all that Receive has returned had arrived, by clock.Now, or 0 if it knows none.
+func (s *Source) Arrived() time.Duration { return s.arrived }
 
 // Over reports that all has been read that will ever come: the peer has ended its side, or the
 // connection is broken. It does not block. For one goroutine, which may be another than Serve's.

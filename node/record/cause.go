@@ -13,11 +13,15 @@ const (
 	NoMemory
 	// NoQuorum refuses an operation before its deadline, because no coordinator can reach a quorum now.
 	NoQuorum
+	// Overtaken refuses a set or delete whose client has closed, because a write that arrived later has replaced or
+	// deleted the value. It says nothing about the operations behind it.
+	Overtaken
 )
 
 var causeDetails = [...]string{
 	Deferred: "deferred", Overloaded: "overloaded; retry later", NoMemory: "no memory for the value",
-	NoQuorum: "no replica of the partition can be reached",
+	NoQuorum:  "no replica of the partition can be reached",
+	Overtaken: "a newer write has overtaken this one",
 }
 
 // Result returns the Unavailable result of c, with the text that clients see.

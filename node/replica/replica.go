@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/deprecated"
 	"kai/node/internal/base/invariant"
 	"kai/node/internal/contract"
@@ -71,6 +72,8 @@ type Options struct {
 	Attached func(p ring.Partition)
 	// Confirmed says which records may answer a nearest read; nil for none.
 	Confirmed *confirmed.Table
+	// Arrivals keeps the Arrival of accepted proposals for later prepares; nil for none.
+	Arrivals *arrival.Table
 	// Reaches, if not nil, reports whether this node's link to another one works. It must not block.
 	Reaches func(ring.NodeID) bool
 	// ChangeIndexBytes is the memory for recent changes, which spare repair and snapshots a scan; 0 for none.

@@ -112,6 +112,9 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 			return
 		}
 		call.Reply.Ballot, call.Reply.Record = acc, enc
+		if call.Arrival.Known() {
+			call.Replaced = r.opts.Arrivals.Get(call.Hash, record.PeekVersion(enc))
+		}
 	} else if enc = r.unborn(enc, call.Partition, call.Key); enc != nil {
 		call.Reply.Record, call.Room = enc, enc
 	}
@@ -315,6 +318,7 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	now := state{ballot: b}
 	if !b.IsZero() {
 		now.holds = record.Holds(call.Key, call.Request.Record)
+		r.opts.Arrivals.Put(call.Hash, record.PeekVersion(call.Request.Record), call.Arrival)
 	}
 	if !readable { // what is damaged was counted, if at all, as something like this
 		acc.holds = now.holds

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/bucket/archive"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/continuous"
@@ -180,6 +181,7 @@ func (m *Member) wireReplication(d *DataPath) error {
 		EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
 		ChangeIndexBytes:    int(min(m.background().ChangeIndex, 128<<20)),
 		QueueBytes:          int(m.o.Budget.Buffer(64 << 20)),
+		Arrivals:            arrival.NewTable(tuned(m, arrival.TableOptions{Bytes: min(m.o.Budget.Limit/128, 32<<20)})),
 	}
 	var absent []string
 	if d.horizon != nil {
@@ -200,6 +202,7 @@ func (m *Member) wireReplication(d *DataPath) error {
 		Seed: uint64(time.Now().UnixNano()), Hinter: d.Hints, LocalEra: d.Replica.Era, Flights: m.o.Flights,
 		Backlogged: m.store.Backlogged, Pace: d.Pace, Upgraded: m.upgrade.Reached(upgrade.V3),
 		Touches: m.upgrade.Reached(upgrade.V4), Votes: m.upgrade.Reached(upgrade.V5),
+		Yields: m.upgrade.Reached(upgrade.V6), Clocks: m.Monotonic, Arrivals: o.Arrivals,
 		StickyKeys: int(m.o.Budget.Buffer(1 << 18)), Confirmed: d.confirmed,
 		Peer:  func(id []byte) quorum.Replica { return m.Mesh.Peer(ring.NodeID(id)) },
 		Adopt: func(p ring.Partition, c ring.Configuration) { topology.Adopt(d.Replica, p, c) },

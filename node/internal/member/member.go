@@ -4,12 +4,14 @@ package member
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
 
 	"kai/backup"
 	"kai/node/flight"
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/limits"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/bucket/generation"
@@ -130,6 +132,7 @@ type Member struct {
 	Mesh      *mesh.Mesh
 	Fence     *replica.Fence
 	Time      *timekeeper.Keeper
+	Monotonic *arrival.Clocks
 	Peers     *peer.Server
 	Queries   *query.Service
 	Clients   *memcache.Server
@@ -185,6 +188,7 @@ func (m *Member) Assemble(o Options) error {
 	m.Queries = query.New(query.Options{Self: m.self, View: m.membership.View, Peers: m.Mesh.Peer})
 	query.Handle(m.Queries, topicBucket, m.answerBucketLocation)
 	m.wireClocks()
+	m.Monotonic = arrival.NewClocks(ring.Hash(fmt.Append(nil, m.self, o.Identity.Boot, o.Identity.Process)))
 	m.announceSlot()
 	m.Mesh.Fix(o.Links.Fixed)
 	m.wireRequests()

@@ -42,7 +42,7 @@ func (m *Member) newPeerClient(info ring.NodeInfo) *peer.Client {
 		BatchBegin: m.Peers.Hold, BatchEnd: m.endBatch, Up: m.peerUp, Floor: releaseFloor{m},
 		MaxValue: config.ValueLimit, DefaultTimeout: m.cfg.RequestTimeout,
 		BulkBytes: quorum.BulkBytes, MaxQueueBytes: int(m.o.Budget.LinkQueue),
-		TLS: m.o.Links.Trust.Dial, Dialer: m.o.Links.Dialer,
+		TLS: m.o.Links.Trust.Dial, Dialer: m.o.Links.Dialer, Clocks: m.Monotonic,
 	}))
 }
 

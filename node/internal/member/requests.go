@@ -38,7 +38,7 @@ func (m *Member) wireRequests() {
 	}))
 	m.Peers = peer.NewServer(tuned(m, peer.ServerOptions{
 		Handler: m, Identity: m.peerIdentity, Admit: m.admitPeer, Floor: releaseFloor{m}, Logger: m.log,
-		BatchEnd: m.Mesh.Flush, Sampled: m.o.Served, MaxValue: config.ValueLimit,
+		BatchEnd: m.Mesh.Flush, Sampled: m.o.Served, MaxValue: config.ValueLimit, Clocks: m.Monotonic,
 		TLS: m.o.Links.Trust.Accept, AcceptPlaintext: m.o.Links.Trust.AcceptPlaintext,
 		Backlogged: m.store.Backlogged, MaxQueueBytes: int(m.o.Budget.LinkQueue),
 		DrainTimeout: max(2*time.Second, cfg.RequestTimeout), // other nodes' clients wait for forwarded requests

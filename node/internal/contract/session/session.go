@@ -38,6 +38,11 @@ type Client struct {
 	Caller *caller.Caller
 	// Abandoned reports that the client has given up on its request. Only Execute may call it. It may be nil.
 	Abandoned func() bool
+	// Arrival returns a time by which the group had reached this machine, by clock.Now. Unless the group is exempt, its
+	// sets and deletes yield to writes that arrived later. Only Execute may call it. If it is nil, none does.
+	Arrival func() (at time.Duration, exempt bool)
+	// Closed reports that the client has closed at least its sending half. It is needed if Arrival is set.
+	Closed func() bool
 	// InOrder reports that the group is mutations that must take effect in the order of ops. The session may then
 	// defer all but the first. No mutation after an Unavailable one has any effect, so that one can be retried in its
 	// place. Only Execute may call it. It may be nil.
@@ -77,4 +82,9 @@ func Fail(results []record.Result, detail string) {
 	for i := range results {
 		results[i] = record.Result{Status: record.Unavailable, Detail: detail}
 	}
+}
+
+// Failed reports whether a result shows trouble that the operations behind it would probably meet too.
+func Failed(r record.Result) bool {
+	return (r.Status == record.Unavailable || r.Status == record.Unknown) && r.Cause != record.Overtaken
 }

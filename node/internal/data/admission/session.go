@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"slices"
 	"time"
 
 	"kai/node/internal/contract/session"
@@ -115,13 +116,13 @@ func (s *admitted) admit(
 	deadline, w := arrived.Add(c.opts.MaxWait), c.window(k)
 	for pause, holding, waitedFor := minPause, false, k; ; {
 		pressure := s.pressure(k, ops)
-		stale := s.abandoned != nil && time.Since(arrived) > c.opts.RequestTimeout && s.abandoned()
+		stale := time.Since(arrived) > c.opts.RequestTimeout && s.unwanted(ops)
 		if holding && (stale || pressure != quorum.Ready) { // others can use the window
 			w.release(bytes)
 			holding = false
 		}
 		switch {
-		case stale: // its client may have written newer values since
+		case stale:
 			return s.refuse(waitedFor, results, arrived)
 		case pressure == quorum.Backlogged:
 			if waitedFor = causeBacklog; !c.wait(causeBacklog, nil, time.After(pause), deadline) {
@@ -142,6 +143,12 @@ func (s *admitted) admit(
 			return began.Sub(arrived) + took
 		}
 	}
+}
+
+// unwanted reports that a group only reads, and that its client has given up.
+func (s *admitted) unwanted(ops []record.Op) bool {
+	writes := slices.ContainsFunc(ops, func(op record.Op) bool { return op.Mutates() })
+	return !writes && s.abandoned != nil && s.abandoned()
 }
 
 // pressure returns Backlogged if a bulk write should wait, otherwise NoQuorum if any operation lacks a quorum.

@@ -257,9 +257,8 @@ func TestLastingOverloadIsRefusedUnapplied(t *testing.T) {
 	})
 }
 
-func TestAbandonedWriteIsNotAppliedLate(t *testing.T) {
-	stalls := map[time.Duration]record.Status{timeout / 2: record.Stored, 2 * timeout: record.Unavailable}
-	for stall, want := range stalls {
+func TestWriteOfAClosedClientIsAdmitted(t *testing.T) {
+	for _, stall := range []time.Duration{timeout / 2, 2 * timeout} {
 		synctest.Test(t, func(t *testing.T) {
 			store := &cluster{}
 			store.pressure.Store(uint32(quorum.Backlogged))
@@ -268,7 +267,7 @@ func TestAbandonedWriteIsNotAppliedLate(t *testing.T) {
 			gate := store.controller()
 			s := gate.Open(session.Client{Abandoned: func() bool { return true }})
 			results, _ := execute(s, sets(1, mb))
-			if applied := store.executed.Load() > 0; results[0].Status != want || applied != (want == record.Stored) {
+			if applied := store.executed.Load() > 0; results[0].Status != record.Stored || !applied {
 				t.Errorf("after a stall of %v: %+v, applied=%v", stall, results[0], applied)
 			}
 			wantIdle(t, gate)

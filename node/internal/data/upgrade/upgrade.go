@@ -29,9 +29,11 @@ const (
 	V4
 	// V5 lets the origin of a forwarded write count the replicas' votes.
 	V5
+	// V6 sends the time of arrival with each write, so that a late one can yield to a newer one.
+	V6
 
 	// Latest is the highest version that this build supports.
-	Latest = V5
+	Latest = V6
 )
 
 const (

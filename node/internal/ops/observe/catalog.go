@@ -82,6 +82,8 @@ var metrics = []metric{
 	{name: "mutations_total", stat: "mutations", kind: counter, help: "Mutations that clients sent to this node."},
 	{name: "forwarded_total", stat: "forwarded", kind: counter,
 		help: "Mutations that this node forwarded to the partition's first live member."},
+	{name: "late_writes_yielded_total", stat: "late_writes_yielded", kind: counter,
+		help: "Late sets and deletes that left the value of a newer write in place."},
 	{name: "decided_by_votes_total", stat: "decided_by_votes", kind: counter,
 		help: "Forwarded mutations that were answered from the replicas' votes, which saves a round trip between zones."},
 	{name: "unreconciled_gets_total", stat: "unreconciled_get", kind: counter,

@@ -59,6 +59,7 @@ func measureRequests(c *Cluster, failed failures, emit func(name string, v uint6
 	emit("mutations", q.Mutations.Load())
 	emit("forwarded", q.Forwarded.Load())
 	emit("decided_by_votes", q.Tallied.Load())
+	emit("late_writes_yielded", q.Yielded.Load())
 	emit("unreconciled_get", q.UnreconciledGets.Load())
 	emit("write_backs", q.WriteBacks.Load())
 	emit("hedged_reads", q.Hedges.Load())

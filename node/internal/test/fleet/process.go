@@ -10,6 +10,7 @@ import (
 
 	"kai/backup"
 	"kai/node/console"
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/limits"
 	"kai/node/internal/contract/api"
 	"kai/node/internal/host/config"
@@ -222,6 +223,8 @@ func (p *process) wrongSums() (ring.Partition, bool) {
 
 func (f *fleet) tune(options any) {
 	switch o := options.(type) {
+	case *arrival.TableOptions:
+		o.Bytes = 32 << 10
 	case *quorum.Options:
 		o.StickyKeys = 256 // the default takes megabytes
 	case *replica.Options:

@@ -1,0 +1,79 @@
+package arrival
+
+import (
+	"sync"
+	"time"
+
+	"kai/node/record"
+)
+
+const (
+	ways        = 5
+	bucketBytes = 128
+)
+
+// Table remembers, for the keys that a replica has written last, the mark of the write that last replaced or deleted
+// the value. A mark is a fact about a version, so it is never out of date, only missing. A Table is safe for concurrent
+// use, and a nil Table remembers nothing.
+type Table struct{ buckets []bucket }
+
+type bucket struct {
+	mu      sync.Mutex
+	entries [ways]entry // the newest first
+}
+
+type entry struct {
+	state  uint64 // the key's hash combined with its version
+	at     time.Duration
+	clock  uint32
+	key    uint16 // a part of the hash, so that a hot key takes only one entry
+	effect Effect
+}
+
+// TableOptions configure a Table.
+type TableOptions struct {
+	// Bytes is its size. A key takes 26.
+	Bytes int64
+}
+
+// NewTable returns an empty Table.
+func NewTable(o TableOptions) *Table {
+	return &Table{make([]bucket, max(o.Bytes/bucketBytes, 64))}
+}
+
+// bucket uses the low half of the hash, because the high bits select the partition, and a node has only some.
+func (t *Table) bucket(hash uint64) *bucket {
+	return &t.buckets[uint64(uint32(hash))*uint64(len(t.buckets))>>32]
+}
+
+// Put notes the mark of a key's version.
+func (t *Table) Put(hash uint64, version record.Version, m Mark) {
+	if t == nil || !m.Known() {
+		return
+	}
+	b, key := t.bucket(hash), uint16(hash>>32)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	drop := 0
+	for drop < ways-1 && b.entries[drop].key != key {
+		drop++
+	}
+	copy(b.entries[1:], b.entries[:drop])
+	b.entries[0] = entry{hash ^ uint64(version), m.At, m.Clock, key, m.Effect}
+}
+
+// Get returns the mark of a key's version, or the zero Mark.
+func (t *Table) Get(hash uint64, version record.Version) Mark {
+	if t == nil || version == 0 {
+		return Mark{}
+	}
+	b := t.bucket(hash)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i := range b.entries {
+		if e := &b.entries[i]; e.state == hash^uint64(version) {
+			return Mark{At: e.at, Clock: e.clock, Effect: e.effect}
+		}
+	}
+	return Mark{}
+}

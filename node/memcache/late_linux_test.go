@@ -1,0 +1,97 @@
+package memcache
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"kai/node/clock"
+	"kai/node/internal/contract/session"
+	"kai/node/internal/test/mutant"
+	"kai/node/internal/test/testwait"
+	"kai/node/record"
+)
+
+// watchArrivals reports what the Store is told about each group.
+func watchArrivals(see func(at time.Duration, exempt bool)) func(*Options) {
+	return func(o *Options) {
+		m := o.Store.(*model)
+		o.Open = func(client session.Client) session.Session {
+			return adapt(hooked{m, func([]record.Op, []record.Result) { see(client.Arrival()) }})(client)
+		}
+	}
+}
+
+// timeInTheSocket checks that a request is dated between its sending and the start of its wait.
+func timeInTheSocket(t *testing.T, transport string) error {
+	var arrived time.Duration
+	s := newStepped(t, transport, watchArrivals(func(at time.Duration, _ bool) { arrived = at }))
+	s.establish(t)
+	sent := clock.Now()
+	s.age(t, olderSet)
+	if err := s.finish(lineStored, "older"); err != nil {
+		return err
+	}
+	if age := time.Duration(s.arrival.idleSince) - arrived; arrived < sent || age < longWait/2 {
+		return fmt.Errorf("the request is dated %v after it was sent, and %v before its reply", arrived-sent, age)
+	}
+	return nil
+}
+
+func TestTimeInTheSocketCounts(t *testing.T) {
+	for _, transport := range transports {
+		if err := timeInTheSocket(t, transport); err != nil {
+			t.Errorf("%s: %v", transport, err)
+		}
+	}
+}
+
+func TestMutantsOfTheWaitInTheSocket(t *testing.T) {
+	mutant.Catch(t, "is dated", func() error { return timeInTheSocket(t, "plaintext") }, "memcache.SocketWait")
+	mutant.Catch(t, "the Store holds", func() error { return closeBehindLoad(t, "plaintext") }, "memcache.Survives")
+}
+
+func TestOnlyNoreplyIsExempt(t *testing.T) {
+	var exempt []bool
+	s := newStepped(t, "plaintext", func(o *Options) {
+		o.Order = OrderKey
+		watchArrivals(func(_ time.Duration, e bool) { exempt = append(exempt, e) })(o)
+	})
+	s.age(t, "set other 0 0 0 noreply\r\n\r\n"+olderSet)
+	if err := s.finish(lineStored, "older"); err != nil || fmt.Sprint(exempt) != "[true false]" {
+		t.Errorf("exempt groups: %v; %v", exempt, err)
+	}
+}
+
+// closeBehindLoad has the client's system answer the first replies with a reset, while most of the load is unread.
+func closeBehindLoad(t *testing.T, transport string) error {
+	appends, n := longPipeline("get k k\r\nmg k v\r\nappend k 0 0 1\r\n!\r\n")
+	s := newStepped(t, transport, nil)
+	s.establish(t)
+	s.age(t, olderSet+appends)
+	if err := s.tcp.Close(); err != nil {
+		t.Fatal(err)
+	}
+	testwait.Until(t, "the close has arrived", s.socket.peerClosed)
+	return s.finish("", "older"+strings.Repeat("!", n))
+}
+
+func TestOvertakenWriteDoesNotEndItsPipeline(t *testing.T) {
+	s := newStepped(t, "plaintext", func(o *Options) {
+		o.CloseOnError, o.RequestTimeout = true, time.Nanosecond
+		o.Store = sluggish{hooked{o.Store.(*model), func(ops []record.Op, results []record.Result) {
+			if ops[0].Kind == record.Delete {
+				results[0] = record.Overtaken.Result()
+			}
+		}}}
+	})
+	sendText(t, s.client, "delete other\r\n"+olderSet)
+	s.halfClose(t)
+	if err := s.finish(notApplied+record.Overtaken.Result().Detail+"\r\n"+lineStored, "older"); err != nil {
+		t.Error(err)
+	}
+	if got := refusalsOf(s.server, causeClientGone); got != 1 {
+		t.Errorf("%d commands are counted as client_gone, want 1", got)
+	}
+}

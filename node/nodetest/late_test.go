@@ -1,0 +1,240 @@
+package nodetest
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"kai/node/clock"
+	"kai/node/internal/contract/session"
+	"kai/node/internal/data/upgrade"
+	"kai/node/message"
+	"kai/node/record"
+)
+
+// lateScenarios are part of TestSim. Their requests wait in sockets, and their wall clocks jump.
+func lateScenarios() (all []Scenario) {
+	for _, s := range []Scenario{
+		base("cuts and restarts"),
+		with(base("keys that come and go"), func(s *Scenario) { s.Load.Conditional, s.Load.Expiring = true, true }),
+		with(base("zones, touches"), func(s *Scenario) { touching(s); s.Config.zones = 3 }),
+		with(base("partitions move"), moving),
+		with(base("purge"), purging),
+		with(base("flush_all"), flushing),
+	} {
+		s.Name = "late writes, " + s.Name
+		s.Config.heartbeat, s.Config.Faults = 25*time.Millisecond, Faults{Drop: 1, Duplicate: 2, Slow: 3, Doubt: 5}
+		s.Load.unread, s.Load.Keys = 300*time.Millisecond, 1
+		s.Trouble.Pauses, s.Trouble.Jumps = true, s.Config.FlushTick == 0 && s.Config.PurgeAge == 0
+		all = append(all, s)
+	}
+	return all
+}
+
+// lateInput is a pipeline on the key "key" that has arrived at a node.
+type lateInput struct {
+	node                     int
+	commands                 string // such as "set old, delete"
+	closed, noreply, ordered bool
+}
+
+// receive notes the arrival of in, and returns the function that executes it and describes its results.
+func (s *stage) receive(in lateInput) func() string {
+	arrived := clock.Now()
+	return func() string {
+		client := s.node(in.node).Admission.Open(session.Client{
+			Arrival: func() (time.Duration, bool) { return arrived, in.noreply },
+			Closed:  func() bool { return in.closed }, InOrder: func() bool { return in.ordered },
+		})
+		defer client.Close()
+		var ops []record.Op
+		for command := range strings.SplitSeq(in.commands, ", ") {
+			name, value, _ := strings.Cut(command, " ")
+			op := record.Op{Key: []byte("key"), Value: []byte(value), Delta: 1, Expiry: 4e9 + uint32(len(value))}
+			for op.Kind.String() != name {
+				op.Kind++
+			}
+			if op.Kind == record.CompareAndSwap {
+				op.CAS = s.current().CAS
+			}
+			ops = append(ops, op)
+		}
+		results := make([]record.Result, len(ops))
+		session.Complete(client, ops, results)
+		var statuses []string
+		for _, res := range results {
+			statuses = append(statuses, res.Status.String())
+		}
+		return strings.Join(statuses, " ")
+	}
+}
+
+// current reads the key through node 2.
+func (s *stage) current() record.Result {
+	results := make([]record.Result, 1)
+	s.node(2).session().Execute([]record.Op{{Key: []byte("key")}}, results)
+	return results[0]
+}
+
+const wrongOutcome = "the replies and the value are"
+
+// outcome compares replies, an equals sign and the key's value with want.
+func (s *stage) outcome(replies, want string) error {
+	if got := replies + " = " + string(s.current().Value); got != want {
+		return fmt.Errorf("%s %q, want %q", wrongOutcome, got, want)
+	}
+	return nil
+}
+
+// withWrongClocks plays a scene through each node, with that node's wall clock ahead of the others and behind them.
+// The key holds 1 at first.
+func withWrongClocks(change func(*Config), scene func(s *stage, node, other int) error) script {
+	timed := func(cfg *Config) {
+		cfg.heartbeat, cfg.Timeout = 250*time.Millisecond, 2*time.Second
+		if change != nil {
+			change(cfg)
+		}
+	}
+	return func(t *testing.T) error {
+		for node := range 2 {
+			for _, skew := range []time.Duration{-4 * time.Second, 4 * time.Second} {
+				err := onStage(timed, func(s *stage) error {
+					s.nodes[node].skew.Store(int64(skew))
+					s.receive(lateInput{node: node, commands: "set 1"})()
+					time.Sleep(time.Second)
+					return scene(s, node, node+1)
+				})(t)
+				if err != nil {
+					return fmt.Errorf("through node %d, whose clock is off by %v: %w", node, skew, err)
+				}
+			}
+		}
+		return nil
+	}
+}
+
+// inSocket has the input wait unread while another node carries out the newer commands.
+func inSocket(in lateInput, newer, want string) script {
+	return withWrongClocks(nil, func(s *stage, node, other int) error {
+		in.node = node
+		late := s.receive(in)
+		time.Sleep(500 * time.Millisecond)
+		s.receive(lateInput{node: other, commands: newer})()
+		return s.outcome(late(), want)
+	})
+}
+
+// bothLate has two writes wait, and carries them out in the order of their arrival.
+func bothLate(s *stage, node, other int) error {
+	first := s.receive(lateInput{node: other, commands: "set first", closed: true})
+	time.Sleep(30 * time.Millisecond)
+	second := s.receive(lateInput{node: node, commands: "set second", closed: true})
+	time.Sleep(time.Second)
+	return s.outcome(first()+" "+second(), "stored stored = second")
+}
+
+func twoLateDeletes(s *stage, node, other int) error {
+	in := lateInput{node: node, commands: "delete"}
+	first, second := s.receive(in), s.receive(in)
+	time.Sleep(time.Second)
+	s.receive(lateInput{node: other, commands: "set new"})()
+	return s.outcome(first()+" "+second(), "deleted not_found = new")
+}
+
+// alreadyRunning holds up all messages of a node that has begun a set, so that the set is retried or forwarded late.
+func alreadyRunning(s *stage, node, other int) error {
+	s.net.hold(node, 1200*time.Millisecond)
+	var running sync.WaitGroup
+	var replies string
+	running.Go(func() { replies = s.receive(lateInput{node: node, commands: "set old"})() })
+	time.Sleep(300 * time.Millisecond)
+	s.receive(lateInput{node: other, commands: "set new"})()
+	running.Wait()
+	time.Sleep(3 * time.Second)
+	return s.outcome(replies, "stored = new")
+}
+
+// missedByTheCoordinator leaves the evidence only at the other two replicas.
+func missedByTheCoordinator(s *stage, node, _ int) error {
+	late := s.receive(lateInput{node: node, commands: "set old"})
+	time.Sleep(500 * time.Millisecond)
+	s.without(0, func() { s.receive(lateInput{node: 2, commands: "set new"})() })
+	s.repair(0)
+	time.Sleep(time.Second)
+	return s.outcome(late(), "stored = new")
+}
+
+// afterASuspension has the monotonic clock of node 1 stand still for five seconds. Its next write looks that much older
+// to the coordinator, but follows an acknowledged one.
+func afterASuspension(s *stage, _, _ int) error {
+	s.node(1).unsuspended.Store(int64(5 * time.Second))
+	time.Sleep(10 * time.Second)
+	s.net.setCut(1, 0, true)
+	time.Sleep(5 * time.Second)
+	s.receive(lateInput{node: 0, commands: "set first"})()
+	time.Sleep(50 * time.Millisecond)
+	s.node(1).unsuspended.Store(0)
+	s.net.setCut(1, 0, false)
+	s.patient(1)
+	return s.outcome(s.receive(lateInput{node: 1, commands: "set second", closed: true})(), "stored = second")
+}
+
+func sendsNoMarks(s *stage, node, _ int) (err error) {
+	s.delay(func(_, _ int, call *message.Call) time.Duration {
+		if call.Since() > message.Voting {
+			err = fmt.Errorf("a mark is sent with %v", call.Kind)
+		}
+		return 0
+	})
+	s.receive(lateInput{node: node, commands: "add 2, set 3"})()
+	return err
+}
+
+func lateScripts() map[string]scriptedTale {
+	open := func(commands string) lateInput { return lateInput{commands: commands} }
+	closed := func(commands string) lateInput { return lateInput{commands: commands, closed: true} }
+	tale := func(play script, mutant string) scriptedTale { return scriptedTale{play, mutant, wrongOutcome} }
+	run := lateInput{commands: "set a, set b, set c, set d", ordered: true}
+	quiet := lateInput{commands: "set old", noreply: true}
+	held := func(cfg *Config) { cfg.hold = upgrade.V5 }
+	return map[string]scriptedTale{
+		"set before set":       tale(inSocket(closed("set old"), "set new", "stored = new"), "late.Yield"),
+		"set before delete":    tale(inSocket(open("set old"), "delete", "stored = "), ""),
+		"set before set, incr": tale(inSocket(open("set old"), "set 5, incr, touch", "stored = 6"), ""),
+		"delete before set":    tale(inSocket(open("delete"), "set new", "deleted = new"), ""),
+		"delete before add":    tale(inSocket(open("delete"), "delete, add new", "not_found = new"), ""),
+		"a pipeline":           tale(inSocket(open("delete, set a, set b"), "set c", "deleted stored stored = c"), ""),
+		"an ordered run":       tale(inSocket(run, "set new", "stored stored stored stored = new"), "late.Ordered"),
+		"two deletes":          tale(withWrongClocks(nil, twoLateDeletes), "late.OneDelete"),
+		"already running":      tale(withWrongClocks(nil, alreadyRunning), "late.Yield"),
+		"evidence elsewhere":   tale(withWrongClocks(nil, missedByTheCoordinator), "late.Prepare"),
+		"cas, client closed":   tale(inSocket(closed("set old"), "cas new", "unavailable = new"), ""),
+
+		"not to a cas while open": tale(inSocket(open("set old"), "cas new", "stored = old"), "late.Open"),
+		"not to a read":           tale(inSocket(closed("set a, set b"), "get", "stored stored = b"), ""),
+		"not to a modification":   tale(inSocket(closed("set old"), "incr, append 0, touch", "stored = old"), ""),
+		"not to an older write":   tale(withWrongClocks(nil, bothLate), "late.WallClock"),
+		"not after a suspension":  tale(withWrongClocks(nil, afterASuspension), "late.Proof"),
+		"not with noreply":        tale(inSocket(quiet, "set new", "stored = old"), ""),
+		"no incr or append":       tale(inSocket(closed("incr, append 0"), "set 5", "counted stored = 60"), ""),
+		"not before its own incr": tale(inSocket(closed("incr, set 9"), "set 5", "counted stored = 9"), "late.Own"),
+		"not before its own get":  tale(inSocket(open("get, set 9"), "set 5", "found stored = 9"), "late.Own"),
+		"not before the version":  {withWrongClocks(held, sendsNoMarks), "late.Version", "a mark is sent"},
+	}
+}
+
+func TestLateWrites(t *testing.T) {
+	for name, tale := range lateScripts() {
+		t.Run(name, func(t *testing.T) { checkScript(t, tale.play) })
+	}
+}
+
+func TestLateWriteMutants(t *testing.T) {
+	for name, tale := range lateScripts() {
+		if tale.mutant != "" {
+			t.Run(name, func(t *testing.T) { catchScript(t, tale.symptom, tale.play, tale.mutant) })
+		}
+	}
+}

@@ -1,0 +1,162 @@
+package quorum
+
+import (
+	"time"
+
+	"kai/node/clock"
+	"kai/node/internal/base/arrival"
+	"kai/node/record"
+	"kai/node/ring"
+)
+
+const (
+	// proofWait bounds the wait of a late input for fresh readings of the clocks. Links take one every 250 ms.
+	proofWait = 600 * time.Millisecond
+	proofPoll = 50 * time.Millisecond
+	// maxEarlier bounds lateness.earlier.
+	maxEarlier = 1024
+)
+
+// lateness is the origin's part of the rule for late writes. A write that yields moves into the past, and lateness
+// keeps it from moving before an earlier command of its own connection on the same key.
+type lateness struct {
+	arrival func() (at time.Duration, exempt bool) // see session.Client; may be nil
+	closed  func() bool                            // likewise, but not nil if arrival is set
+
+	arrived time.Duration // of the current group, by clock.Now
+	exempt  bool
+	// since is the time in the group's marks. The connection's commands that ended after it are in earlier, unless
+	// that is full.
+	since   time.Duration
+	earlier []earlierOp
+	waited  time.Duration // for proofs, since then
+}
+
+// earlierOp restricts the later writes of a connection to one key.
+type earlierOp struct {
+	hash        uint64
+	set, delete arrival.Policy
+}
+
+// begin precedes a group. The one before it has ended at the given time.
+func (l *lateness) begin(ended time.Duration) {
+	l.arrived, l.exempt = l.arrival()
+	l.since = max(l.since, l.arrived)
+	if l.since >= ended {
+		l.earlier, l.waited = nil, 0
+	}
+}
+
+// timesArrivals reports whether the rule for late writes covers this session.
+func (s *Session) timesArrivals() bool { return s.late.arrival != nil && s.c.opts.Yields() }
+
+// markFor returns the mark of one of the current group's operations.
+func (s *Session) markFor(op *record.Op, hash uint64) arrival.Mark {
+	if !s.timesArrivals() {
+		return arrival.Mark{}
+	}
+	mark := s.c.opts.Clocks.Mark(s.late.since)
+	if !s.late.exempt && blind(op) {
+		mark.Policy = s.late.policy(op.Kind, hash)
+	}
+	return mark
+}
+
+// policy returns the strictest policy that the connection's earlier commands demand of a set or delete.
+func (l *lateness) policy(kind record.OpKind, hash uint64) arrival.Policy {
+	policy := arrival.Yield
+	if len(l.earlier) == maxEarlier {
+		policy = arrival.Report
+	}
+	for _, e := range l.earlier {
+		demand := e.set
+		if kind == record.Delete {
+			demand = e.delete
+		}
+		switch {
+		case e.hash != hash:
+		case demand == arrival.Apply:
+			return demand
+		case demand == arrival.Report:
+			policy = demand
+		}
+	}
+	return policy
+}
+
+// settleLate follows a segment or an ordered batch. It decides the writes that were handed back, and notes what later
+// writes of the connection must not precede.
+//
+//go:noinline
+func (s *Session) settleLate(ops []record.Op, results []record.Result) {
+	l := &s.late
+	if l.arrival == nil {
+		return
+	}
+	for i := range ops {
+		if results[i].Status == record.NotStored && blind(&ops[i]) {
+			s.decideOvertaken(ops[i:i+1], results[i:i+1])
+		}
+	}
+	prompt := s.ended-l.arrived < concurrent
+	if prompt { // cheaper than a list of keys, and nearly as exact
+		l.since, l.earlier = s.ended, nil
+	}
+	for i := range ops {
+		op, res := &ops[i], &results[i]
+		yielded := res.Number == cameFirst && blind(op) && !undecided(*res)
+		if yielded {
+			res.Number = 0
+			s.c.counters.Yielded.Add(1)
+		}
+		if !prompt && len(l.earlier) < maxEarlier {
+			l.note(op, res, yielded)
+		}
+	}
+}
+
+// note adds an operation to l.earlier if later writes of its key depend on it.
+func (l *lateness) note(op *record.Op, res *record.Result, yielded bool) {
+	e := earlierOp{set: arrival.Report, delete: arrival.Report} // its reply may have shown the newer write
+	switch {
+	case undecided(*res), yielded && op.Kind == record.Delete:
+		return
+	case yielded: // late deletes count as having come before late sets
+		e.set = arrival.Yield
+	case res.Replaced() && effectOf(op, true) != 0: // the key's mark is now its own, or that of a write after it
+		return
+	case res.Replaced(): // it may have modified the newer value, which must not outlast the write behind it
+		e.set, e.delete = arrival.Apply, arrival.Apply
+	}
+	e.hash = ring.Hash(op.Key)
+	l.earlier = append(l.earlier, e)
+}
+
+// decideOvertaken decides one write that a newer one has overtaken, and that cannot count as having come first. If its
+// client still waits, the two are concurrent, and it is applied. Otherwise it is refused.
+func (s *Session) decideOvertaken(op []record.Op, result []record.Result) {
+	l, res := &s.late, &result[0]
+	wasProposed := false
+	for res.Status == record.NotStored && !l.exempt {
+		wasProposed = wasProposed || res.Number&proposed != 0
+		closed := l.closed()
+		switch {
+		case res.Number&unproven != 0 && l.waited < proofWait && (closed || s.ended-l.arrived >= overdue):
+			time.Sleep(proofPoll)
+			l.waited += proofPoll
+			s.ended = clock.Now()
+		case closed:
+			*res = record.Overtaken.Result()
+			s.c.counters.Yielded.Add(1)
+			continue
+		default:
+			l.exempt = true
+		}
+		s.segment(op)
+		s.run(op, result)
+	}
+	l.exempt = false
+	if wasProposed && res.Status == record.Unavailable && res.Cause != record.NoMemory {
+		res.Status = record.Unknown
+	}
+}

@@ -1,0 +1,158 @@
+package quorum
+
+import (
+	"cmp"
+	"time"
+
+	"kai/node/clock"
+	"kai/node/internal/base/arrival"
+	"kai/node/record"
+)
+
+// This file is the coordinator's part of the rule for late writes, and late.go is the origin's. See "Late writes" in
+// DESIGN.md.
+
+const (
+	// Writes that arrive within concurrent of each other are applied in any order, unless one has waited for overdue.
+	// The rule would otherwise cost a hot key extra rounds all the time.
+	concurrent = 20 * time.Millisecond
+	overdue    = 250 * time.Millisecond
+	// versionLag is how far a version's time can be behind this node's: twice what a clock may be off.
+	versionLag = 20 * time.Second
+)
+
+// The result of an overtaken write has these bits in its Number, which the origin removes. If the coordinator leaves
+// the decision to the origin, the status is NotStored, which a set or delete never has otherwise.
+const (
+	// cameFirst says that the write counts as having come before the newer one.
+	cameFirst = 1 << iota
+	// unproven says that the next readings of the clocks may settle the order.
+	unproven
+	// proposed says that a replica may have stored the write for a while, so that a nearest read could return it.
+	proposed
+)
+
+// blind reports whether op replaces or deletes a value without regard to what it is.
+func blind(op *record.Op) bool {
+	return (op.Kind == record.Set || op.Kind == record.Delete) && op.Mode&^record.Describe == 0
+}
+
+// overtaken reports whether the write with the mark last arrived after m, and m is subject to the rule.
+func (c *Coordinator) overtaken(m *mutation, last arrival.Mark) (overtaken, proven bool) {
+	if m.arrival.Policy == arrival.Apply || !last.Known() || c.opts.Clocks == nil {
+		return false, false
+	}
+	lead, proven := c.opts.Clocks.Lead(m.arrival, last)
+	return lead >= concurrent || lead > 0 && c.opts.Clocks.Age(m.arrival, clock.Now()) >= overdue, proven
+}
+
+// applyOne runs m on l.next unless a newer write has overtaken it, and keeps l.nextReplaced up to date. A write that
+// yields leaves the value alone but counts as a change, so that its answer is chosen and given only once.
+func (c *Coordinator) applyOne(l *lane, m *mutation, id record.Version, now uint32) (res record.Result, wrote bool) {
+	overtaken, proven := c.overtaken(m, l.nextReplaced)
+	if overtaken && proven && m.arrival.Policy == arrival.Yield {
+		res, m.yielded = precede(&m.op, &l.nextReplaced.Effect, id, now)
+		if m.yielded {
+			return res, true
+		}
+	}
+	if overtaken && !m.sequenced {
+		return m.handBack(proven), false
+	}
+	live := l.next.Live(now)
+	res, wrote = m.op.Apply(&l.next, id, now, c.opts.MaxValue)
+	if effect := effectOf(&m.op, live); wrote && effect != 0 {
+		l.nextReplaced = arrival.Mark{At: m.arrival.At, Clock: m.arrival.Clock, Effect: effect}
+	}
+	return res, wrote
+}
+
+// precede returns the result that op would have had just before a write with the given effect. It fails if that write
+// would then have had another result. Of several late writes, the deletes count as having come before the sets.
+func precede(op *record.Op, effect *arrival.Effect, id record.Version, now uint32) (res record.Result, ok bool) {
+	if op.Kind == record.Set {
+		res = record.Result{Status: record.Stored, Number: cameFirst}
+		if op.Mode&record.Describe != 0 {
+			res.CAS = cmp.Or(op.Token, id) // see supersede
+		}
+		needsValue := *effect == arrival.Replaced || *effect == arrival.Deleted
+		leavesValue := op.Expiry == 0 || op.Expiry > now
+		return res, *effect == arrival.Overwrote || *effect == arrival.Created || needsValue && leavesValue
+	}
+	switch *effect {
+	case arrival.Overwrote:
+		*effect = arrival.Created // only one delete can have found the old value
+		return record.Result{Status: record.Deleted, Number: cameFirst}, true
+	case arrival.Created, arrival.Added:
+		return record.Result{Status: record.NotFound, Number: cameFirst}, true
+	case arrival.Deleted: // the other delete has found the value, so this one comes just after it
+		return record.Result{Status: record.NotFound}, true
+	}
+	return res, false
+}
+
+// handBack returns the result that leaves an overtaken write to its origin.
+func (m *mutation) handBack(proven bool) record.Result {
+	res := record.Result{Status: record.NotStored}
+	if !proven {
+		res.Number |= unproven
+	}
+	if len(m.attempts) > 0 || m.exposed || m.ticket.Takeover {
+		res.Number |= proposed
+	}
+	return res
+}
+
+// effectOf classifies an operation that has changed a key, which had a value if live is set. It returns 0 if the value
+// was only modified, as by incr, append or touch.
+func effectOf(op *record.Op, live bool) arrival.Effect {
+	switch op.Kind {
+	case record.Set:
+		if live {
+			return arrival.Overwrote
+		}
+		return arrival.Created
+	case record.Add:
+		return arrival.Added
+	case record.Replace:
+		return arrival.Replaced
+	case record.Delete:
+		if blind(op) {
+			return arrival.Deleted
+		}
+		return arrival.Swapped
+	case record.CompareAndSwap, record.Restore, record.Bury:
+		return arrival.Swapped
+	}
+	return 0
+}
+
+// recallReplaced looks up the mark of a state that came from the local replica. It reports false if the round should
+// prepare instead: a replica that got a recent state by repair lacks the mark, and a late write needs it.
+func (c *Coordinator) recallReplaced(l *lane, batch []*mutation) bool {
+	l.replaced = c.opts.Arrivals.Get(l.hash, l.state.Version)
+	if l.replaced.Known() || l.state.Version == 0 || c.opts.Clocks == nil {
+		return true
+	}
+	for _, m := range batch {
+		if m.arrival.Policy == arrival.Apply {
+			continue
+		}
+		age := c.opts.Clocks.Age(m.arrival, clock.Now())
+		if age >= concurrent && c.opts.Wall().Sub(l.state.Version.Time()) < age+versionLag {
+			return false
+		}
+	}
+	return true
+}
+
+// sendable returns m if it is known and every node understands marks, and otherwise the zero Mark.
+func (c *Coordinator) sendable(m arrival.Mark) arrival.Mark {
+	if !m.Known() || !c.opts.Yields() {
+		return arrival.Mark{}
+	}
+	return m
+}
+
+// askForMark returns the Arrival of a prepare.
+func (c *Coordinator) askForMark() arrival.Mark { return c.sendable(c.opts.Clocks.Mark(clock.Now())) }
