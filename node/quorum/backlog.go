@@ -35,12 +35,7 @@ func (c *Coordinator) Pressure(key []byte) Pressure {
 			continue
 		}
 		healthy |= 1 << i
-		var backlog time.Duration
-		if i == g.self {
-			backlog = c.backlog.age(c.opts.Backlogged)
-		} else {
-			backlog = m.link.Backlog()
-		}
+		backlog := c.backlogOf(g, i)
 		if backlog == 0 {
 			ready |= 1 << i
 		}
@@ -53,6 +48,14 @@ func (c *Coordinator) Pressure(key []byte) Pressure {
 		return Backlogged
 	}
 	return Ready
+}
+
+// backlogOf returns for how long member i has had a backlog, or 0 if it has none.
+func (c *Coordinator) backlogOf(g *Group, i int) time.Duration {
+	if i == g.self {
+		return c.backlog.age(c.opts.Backlogged)
+	}
+	return g.members[i].link.Backlog()
 }
 
 // localBacklog times the backlog of this node's store.

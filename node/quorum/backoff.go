@@ -36,6 +36,7 @@ func (l *lane) noteOutcome(r *round, b record.Ballot) {
 		roundTrip = max(roundTrip, l.rival.roundTrip)
 	}
 	l.outbid, l.rival = r.nacked != 0, rivalry{roundTrip: roundTrip}
+	l.refusing = r.refusing()
 	if r.won() || !b.Less(r.outbidBy) || theirs.Slot() == r.c.ownSlot() {
 		return
 	}

@@ -39,7 +39,8 @@ type Options struct {
 	Wall func() time.Time
 	// Clock tells the time for expiry. It differs from Wall only after clocks have stepped. The default is Wall.
 	Clock func() time.Time
-	// Timeout of a request: what is undecided then is answered as unavailable or unknown.
+	// Timeout of a request: what is undecided then is answered as unavailable or unknown. If Beat is called, a client's
+	// request whose quorum is alive but slow gets up to four timeouts more, and at most 8 s more.
 	Timeout time.Duration
 	// MaxValue bounds values in bytes.
 	MaxValue int

@@ -142,7 +142,7 @@ func (f *forward) advance(now time.Duration, inline bool) (again bool) {
 	if f.untouched() {
 		f.tried, f.unclear = f.tried&^f.unclear, 0
 	}
-	late := !clock.Time(now).Before(f.m.deadline)
+	late := f.late(now)
 	possible, i := !late && (f.untouched() || f.repeatable()), -1
 	switch {
 	case f.oversize == 0:
@@ -237,7 +237,11 @@ func (f *forward) addLeg(i int, now time.Duration) *leg {
 func (f *forward) send(l *leg, origins receipt.Origins, flush bool) {
 	c, call := f.s.c, f.s.c.call()
 	defer c.recycle(call)
-	left := time.Until(f.m.deadline)
+	now := clock.Now()
+	left := f.m.deadline.Sub(clock.Time(now))
+	if !f.m.cutoff.IsZero() && !c.pulse.stale(now) {
+		left = f.m.cutoff.Sub(clock.Time(now))
+	}
 	if left <= 0 { // this process did not run for a while, and the other node would take the mutation for new
 		call.Reply = message.Reply{Status: message.Unreachable}
 		l.Done(call)
@@ -324,7 +328,7 @@ func (l *leg) Done(call *message.Call) {
 	case rep.Status == message.Busy && res.Number > 0:
 		res = noMemory(res.Number)
 	case !rep.Status.Refused():
-		res = record.Result{Status: record.Unknown, Detail: "the coordinator did not answer"}
+		res = record.Result{Status: record.Unknown, Detail: whySilent}
 	default:
 		res = record.Result{Detail: res.Detail}
 		newer = rep.Configuration.Epoch > g.conf.Epoch

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"kai/node/clock"
 	"kai/node/internal/base/invariant"
 	"kai/node/message"
 	"kai/node/record"
@@ -61,7 +60,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	}
 	l.next.Ballot = b
 	l.enc = record.Append(l.enc[:0], l.key, &l.next)
-	timeout := max(min(m.deadline.Sub(clock.Time(m.began)), c.opts.Timeout/4), time.Millisecond) // it began just now
+	timeout := c.roundTime(g, m.began, m.began, m.deadline, m.cutoff) // it began just now
 	r := c.rounds.Get().(*round)
 	r.reset(l.p, g, writeQuorum, message.Accept, m.began, timeout)
 	r.era = l.era

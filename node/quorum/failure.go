@@ -7,6 +7,7 @@ const (
 	whyFlushed         = "flush_all ran while the write was under way"
 	whyBehind          = "earlier pipelined request timed out"
 	whyOrder           = "this node or a replica stalled during a pipeline, so the write may be out of order"
+	whySilent          = "the coordinator did not answer"
 	whyHung            = "this node was paused and the request may be stale; retry"
 )
 

@@ -21,7 +21,7 @@ func (b *batch) settle(n int) int {
 	b.cut(n)
 	var open []*heldKey
 	for i := range b.keys {
-		if k := &b.keys[i]; k.inOrder {
+		if k := &b.keys[i]; k.inOrder && !k.overdue {
 			k.fold.answer(k.batch)
 		} else if k.first < n {
 			open = append(open, k)

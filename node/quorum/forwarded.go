@@ -39,6 +39,9 @@ func (c *Coordinator) Forwarded(call *message.Call) {
 		f.m.arrival = call.Arrival
 		f.origins = append(f.origins[:0], call.Origins...)
 		f.m.limit, f.m.origins = call.Before.Holds, f.origins
+		if call.Timeout > timeout && c.getsOvertime(&op) { // the origin waits that long
+			f.m.cutoff = deadline.Add(min(call.Timeout-timeout, c.overtime()))
+		}
 		c.submit(p, &f.m, false, nil)
 		return
 	}

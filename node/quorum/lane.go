@@ -18,6 +18,7 @@ type mutation struct {
 	op       record.Op
 	hash     uint64
 	deadline time.Time
+	cutoff   time.Time // the latest that deadline may become; zero if it gets no overtime
 	// attempts are the proposals that may have been accepted somewhere, with what they answer if
 	// they turn out to be part of the state.
 	attempts []attempt
@@ -69,6 +70,7 @@ type lane struct {
 	seed     uint64
 	era      uint32 // of the current round
 	outbid   bool   // by the last round: a replica had promised more to somebody else
+	refusing mask   // of the last round; see round.refusing
 	rival    rivalry
 	prepared bool   // the current round began with a prepare
 	wide     bool   // it uses a promise of the whole partition

@@ -4,19 +4,22 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/clock"
 	"kai/node/internal/base/invariant"
 	"kai/node/message"
 	"kai/node/record"
 )
 
 // lineageAge is how many request timeouts a version stays in a record's lineage: no operation
-// looks for itself after its own deadline.
+// looks for itself after its own cutoff.
 const lineageAge = 10
 
 // decide runs CASPaxos rounds until every mutation of the batch is decided.
 func (c *Coordinator) decide(l *lane, batch []*mutation) {
 	why := failedDeadline
 	useSticky := true
+	_, first := c.group(l.hash)
+	c.extend(first, 0, batch) // for the time in the lane's queue
 	for try := 0; ; try++ {
 		if batch = c.undecided(batch, why); len(batch) == 0 {
 			return
@@ -36,7 +39,9 @@ func (c *Coordinator) decide(l *lane, batch []*mutation) {
 		if batch = c.failFast(g, batch); len(batch) == 0 {
 			return
 		}
+		l.refusing = 0
 		t := c.try(l, g, batch, useSticky)
+		c.extend(g, l.refusing, batch)
 		if t.oversize != 0 {
 			batch, try = refuseOversize(batch, t.oversize), try-1
 			continue
@@ -116,15 +121,13 @@ func (c *Coordinator) undecided(batch []*mutation, why failure) []*mutation {
 	return keep
 }
 
-// roundTimeout leaves time for other rounds, should a replica hang.
-func (c *Coordinator) roundTimeout(batch []*mutation) time.Duration {
-	latest := batch[0].deadline
+// roundTimeout is the most time that any mutation of the batch has for a round.
+func (c *Coordinator) roundTimeout(g *Group, batch []*mutation) (d time.Duration) {
+	now := clock.Now()
 	for _, m := range batch {
-		if m.deadline.After(latest) {
-			latest = m.deadline
-		}
+		d = max(d, c.roundTime(g, m.began, now, m.deadline, m.cutoff))
 	}
-	return max(min(time.Until(latest), c.opts.Timeout/4), time.Millisecond)
+	return d
 }
 
 type tried struct {
@@ -163,6 +166,7 @@ func (c *Coordinator) try(l *lane, g *Group, batch []*mutation, useSticky bool) 
 	}
 	f := c.apply(l, batch, id)
 	f.supersede(batch, id, b.Stamp)
+	f.seal = f.seal || !f.wrote && c.foundLate(l, batch)
 	if !f.wrote && !f.seal && agreed {
 		if invariant.Enabled {
 			l.checkUnwritten(batch, f)
@@ -220,7 +224,7 @@ func (c *Coordinator) prepare(
 	if needed := witnesses(g, batch); needed != 0 {
 		enough = func(g *Group, m mask) bool { return g.reads(m) && m&needed == needed }
 	}
-	r := c.round(l.p, g, &req, enough, c.roundTimeout(batch), sampled(batch))
+	r := c.round(l.p, g, &req, enough, c.roundTimeout(g, batch), sampled(batch))
 	defer r.release()
 	l.noteOutcome(r, b)
 	for _, m := range batch {
@@ -367,7 +371,7 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	}
 	c.markTouch(l, &req)
 	c.markUnconditional(l, batch, &req)
-	r := c.round(l.p, g, &req, writeQuorum, c.roundTimeout(batch), sampled(batch))
+	r := c.round(l.p, g, &req, writeQuorum, c.roundTimeout(g, batch), sampled(batch))
 	defer r.release()
 	l.noteOutcome(r, b)
 	for _, m := range batch {

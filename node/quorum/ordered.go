@@ -103,6 +103,7 @@ type batch struct {
 	s        *Session
 	era      uint32
 	deadline time.Time
+	cutoff   time.Time // zero if it gets no overtime
 	keys     []heldKey // in the order of their first mutations
 	members  []batchMember
 	limit    int // see ordering.holdLimit
@@ -128,6 +129,8 @@ type heldKey struct {
 	// inOrder says that a quorum of holders finished the key. effect says that its mutations cannot be run again.
 	inOrder, effect bool
 	late            bool // see finishKey
+	// overdue says that the quorum took longer than a round may (see roundTime), so another round must confirm it.
+	overdue bool
 	// unsent is the holders whose links had no room for request.
 	unsent  mask
 	request *message.Request
@@ -140,6 +143,7 @@ func (s *Session) runBatch(ops []record.Op, results []record.Result) int {
 	c, b := s.c, batches.Get().(*batch)
 	s.began = s.ended
 	b.s, b.era, b.deadline = s, c.Era(), clock.Time(s.began+c.opts.Timeout)
+	b.cutoff = c.cutoff(&ops[0], b.deadline)
 	b.limit = s.ordering.holdLimit()
 	planned := b.plan(ops)
 	life := min(c.opts.Timeout/holdShare, maxHoldLife)
@@ -195,6 +199,7 @@ func (b *batch) plan(ops []record.Op) int {
 		if len(k.batch) > 0 && f.m.arrival.Policy == arrival.Yield { // it must not precede those
 			f.m.arrival.Policy = arrival.Report
 		}
+		f.m.cutoff = b.cutoff
 		shared := append(k.batch, &f.m)
 		if foldable(shared) < len(shared) {
 			break
@@ -308,6 +313,10 @@ func (b *batch) cut(n int) {
 func (b *batch) write(n int) {
 	c := b.s.c
 	timeout := time.Until(b.deadline) - c.opts.Timeout/4 // the rest is for settle
+	until := clock.Now() + timeout
+	if !b.cutoff.IsZero() {
+		timeout += c.overtime()
+	}
 	for i := range b.keys {
 		switch k := &b.keys[i]; {
 		case k.first >= n:
@@ -328,13 +337,12 @@ func (b *batch) write(n int) {
 		}
 	}
 	b.s.flush()
-	until := clock.Now() + timeout
 	for b.resend() && clock.Now() < until {
 		time.Sleep(minBackoff)
 	}
 	for i := 0; i < len(b.keys) && b.keys[i].first < n; i++ {
 		k := &b.keys[i]
-		k.round.await(until)
+		b.awaitAccepts(k, until)
 		k.round.close()
 		k.inOrder = k.round.won()
 		if invariant.Enabled {
@@ -343,7 +351,9 @@ func (b *batch) write(n int) {
 		if k.unsent != 0 { // nothing else would end these holds
 			c.release(k.p, k.g, k.unsent, k.key, k.ballot, nil)
 		}
-		if k.effect = k.inOrder || k.fold.wrote && !k.round.harmless(); k.effect && !k.inOrder {
+		k.overdue = k.inOrder && k.fold.wrote && k.round.heard-k.round.began > c.opts.Timeout
+		k.effect = k.inOrder || k.fold.wrote && !k.round.harmless()
+		if k.effect && !k.inOrder || k.overdue {
 			k.fold.remember(k.batch, k.version, anyEra)
 		}
 		k.endRound()

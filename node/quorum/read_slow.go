@@ -74,8 +74,11 @@ func (s *Session) look(op *record.Op, sl *slot, res *record.Result) {
 func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, context flight.Context) record.Result {
 	c := s.c
 	var buf []byte
-	var tried mask
+	var tried, refusing mask
+	cutoff := c.cutoff(op, clock.Time(s.began+c.opts.Timeout))
+	_, last := c.group(hash)
 	for try := 0; ; try++ {
+		deadline = c.extended(last, refusing, deadline, cutoff)
 		left := time.Until(deadline)
 		if left <= 0 {
 			return undecidedRead(failedDeadline)
@@ -87,11 +90,12 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 		if try > 1 && c.quorumDown(g, op) {
 			return undecidedRead(failedDown)
 		}
-		timeout, now := min(left, c.opts.Timeout/4), c.now()
+		timeout, now := c.roundTime(g, s.began, clock.Now(), deadline, cutoff), c.now()
 		req := message.Request{Kind: message.Read, Era: c.Era(), Hash: hash, Key: op.Key}
 		r := c.round(p, g, &req, readQuorum, timeout, context)
 		s.closer = r.steps(s.closer, s.began)
 		won := r.won()
+		last, refusing = g, r.refusing()
 		if !won && g.damaged(r.corrupt) {
 			r.release()
 			return undecidedRead(failedCorrupt) // a repair outlasts the request timeout
@@ -107,7 +111,7 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 			c.counters.WriteBacks.Add(1)
 			req.Kind, req.Record = message.Accept, buf
 			w := c.round(p, g, &req, writeQuorum, timeout, context)
-			settled = w.won()
+			settled, refusing = w.won(), w.refusing()
 			s.closer = w.steps(s.closer, s.began)
 			w.release()
 		}
@@ -115,9 +119,10 @@ func (s *Session) readSlow(op *record.Op, hash uint64, deadline time.Time, conte
 			return c.result(op, buf, now, req.Era)
 		}
 		// A coordinator may be hung, so the first ones get little time and later ones more.
-		wait := min(timeout, c.opts.Timeout>>max(4-try, 2))
+		wait := min(timeout, c.opts.Timeout>>max(4-try, 0))
 		res, ok := s.readByRound(op, hash, time.Now().Add(wait), &tried, context)
 		if !ok && res.Detail == failedFull.String() {
+			refusing = g.all()
 			res, ok = s.readAround(op, hash, deadline, context)
 		}
 		if ok {

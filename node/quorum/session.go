@@ -103,10 +103,10 @@ func (s *Session) recycle() {
 	s.muts = s.muts[:0]
 }
 
-// Execute runs ops and fills results, of the same length. It blocks until all are decided, each at
-// most the request timeout. Operations on different keys may take effect in any order, those on one
-// key take effect in the order of ops. Result.Value stays valid until the next Execute; the ops'
-// slices must stay valid until Execute returns. It returns how long it took.
+// Execute runs ops and fills results, of the same length. It blocks until all are decided, each for at most the request
+// timeout and its overtime (see Options.Timeout). Operations on different keys may take effect in any order,
+// those on one key take effect in the order of ops. Result.Value stays valid until the next Execute;
+// the ops' slices must stay valid until Execute returns. It returns how long it took.
 //
 // Once the batch has spent half of the timeout and an operation has failed, the later segments are not tried, so that
 // the whole batch roughly keeps to one timeout. An empty batch has the effect of Release.
@@ -247,6 +247,7 @@ func (s *Session) run(ops []record.Op, results []record.Result) {
 			s.failUnsent(&results[i], whyHung)
 		default:
 			sl.mut = s.newForward(p, op, sl.hash, deadline, s.begin(op))
+			sl.mut.m.cutoff = c.cutoff(op, deadline)
 			sl.mut.m.limit = s.limitFor(op)
 			sl.mut.start(g, 0, s.began, len(ops) == 1)
 		}

@@ -100,7 +100,7 @@ func (c *Coordinator) trace(l *lane, g *Group, batch []*mutation) {
 		return
 	}
 	history := receipt.History{}
-	c.gatherNotes(l, g, receipt.Query(tickets), c.roundTimeout(batch), func(answer []byte) bool {
+	c.gatherNotes(l, g, receipt.Query(tickets), c.roundTimeout(g, batch), func(answer []byte) bool {
 		history.Add(answer)
 		open = slices.DeleteFunc(open, func(m *mutation) bool {
 			*m.traced = m.search(history, &l.state, c.ownSlot())

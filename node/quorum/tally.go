@@ -128,11 +128,12 @@ func (f *forward) count(vote *message.Call, outcome *receipt.Outcome) {
 		t.ballot, t.votes = b, 0
 	}
 	t.votes |= f.g.named(ring.NodeID(vote.Key))
-	if !f.g.writes(t.votes) {
+	c, now := f.s.c, came(vote.Request.Came)
+	// Votes must be as fresh as the replies to a round: see roundTime.
+	if !f.g.writes(t.votes) || now-t.leg.sent > c.opts.Timeout {
 		f.mu.Unlock()
 		return
 	}
-	c, now := f.s.c, came(vote.Request.Came)
 	c.counters.Tallied.Add(1)
 	c.hear(outcome.Version)
 	f.version = outcome.Version

@@ -47,8 +47,9 @@ func (s *Session) wait(deadline time.Time, reads []*readOp, muts []*forward) {
 //
 //go:noinline
 func (s *Session) attend(h *hedging, deadline time.Time, reads []*readOp, muts []*forward) time.Duration {
-	next, now := s.c.opts.Timeout, clock.Now() // mutations end at their deadline by themselves
+	now := clock.Now()
 	left := deadline.Sub(clock.Time(now))
+	next := max(left, s.c.opts.Timeout/8)
 	if h.readsAt == 0 {
 		h.readsAt = s.began + h.readsGap
 	}
@@ -73,8 +74,11 @@ func (s *Session) attend(h *hedging, deadline time.Time, reads []*readOp, muts [
 			f.stalled.Store(true)
 			next = min(next, minBackoff)
 		}
-		if left > 0 {
+		if left > 0 || clock.Time(now).Before(f.m.cutoff) {
 			next = min(next, f.hedge(now, h.patience))
+		}
+		if left <= 0 {
+			f.expire(now)
 		}
 	}
 	s.flush()

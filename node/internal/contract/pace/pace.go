@@ -89,6 +89,24 @@ type Node struct {
 	penalty atomic.Int64 // the length of the ramp that follows
 	tracked atomic.Int64 // when a call was last tracked
 	decided atomic.Int64
+	hung    atomic.Int64 // since when the node reports a hung disk; 0: it does not
+}
+
+// SetHung notes whether the node reports a hung disk.
+func (n *Node) SetHung(hung bool, now time.Duration) {
+	if hung {
+		n.hung.CompareAndSwap(0, cmp.Or(int64(now), 1))
+	} else {
+		n.hung.Store(0)
+	}
+}
+
+// HungFor returns for how long the node has reported a hung disk, or 0.
+func (n *Node) HungFor(now time.Duration) time.Duration {
+	if since := n.hung.Load(); since != 0 {
+		return now - time.Duration(since)
+	}
+	return 0
 }
 
 // Decide notes that the node has reported the result of a forwarded mutation.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/clock"
 	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/pace"
 	"kai/node/internal/data/cluster"
@@ -41,8 +42,9 @@ type Detector struct {
 	abstains bool // this node avoids half of the nodes or more, so the fault is its own or everyone's
 	clients  meter
 	own      verdict
-	view     *ring.View // from which alive, remote, zones and slow are derived
+	view     *ring.View // from which the maps below are derived
 	alive    map[ring.NodeID]bool
+	hung     map[ring.NodeID]bool
 	remote   map[ring.NodeID]bool
 	zones    map[ring.NodeID]uint64
 	slow     map[ring.NodeID]bool
@@ -55,7 +57,7 @@ func New(o Options) *Detector {
 	return d
 }
 
-// Run keeps the verdict and the table's HandedOver and Remote flags current until ctx ends. It returns nil.
+// Run keeps the verdict and the table's flags current until ctx ends. It returns nil.
 func (d *Detector) Run(ctx context.Context) error {
 	var complaining sync.WaitGroup
 	defer complaining.Wait()
@@ -88,6 +90,7 @@ func (d *Detector) step(now time.Time) (suspects map[ring.NodeID]*observed, slow
 		n.HandedOver.Store(d.slow[n.ID])
 		n.Remote.Store(d.remote[n.ID])
 		n.Zone.Store(d.zones[n.ID])
+		n.SetHung(d.hung[n.ID], clock.Now())
 	}
 	d.sample(nodes)
 	if active = len(d.peers) > 0 || len(d.own.complaints) > 0; active {
@@ -106,9 +109,9 @@ func (d *Detector) follow(v *ring.View) {
 	}
 	before := d.slow
 	d.view, d.slow, d.remote, d.alive = v, Nodes(v), cluster.Remote(v), map[ring.NodeID]bool{}
-	d.zones = cluster.Zones(v)
+	d.zones, d.hung = cluster.Zones(v), map[ring.NodeID]bool{}
 	for _, n := range v.Nodes {
-		d.alive[n.ID] = n.Alive
+		d.alive[n.ID], d.hung[n.ID] = n.Alive, n.Hung
 	}
 	for id := range d.slow {
 		if !before[id] {
