@@ -64,6 +64,9 @@ func (r *roster) look() {
 		unhealthy := !e.replica.Healthy()
 		down := unhealthy && e.unhealthy
 		e.pace.Down.Store(down)
+		if unhealthy {
+			e.pace.WasAbsent.Store(true)
+		}
 		e.unhealthy, anyDown = unhealthy, anyDown || down
 	}
 	r.anyDown.Store(anyDown)

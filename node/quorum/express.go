@@ -63,7 +63,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	timeout := c.roundTime(g, m.began, m.began, m.deadline, m.cutoff) // it began just now
 	r := c.rounds.Get().(*round)
 	r.reset(l.p, g, writeQuorum, message.Accept, m.began, timeout)
-	r.era = l.era
+	r.era, r.proposed = l.era, b
 	r.keep(l.key)
 	if m.context.Sampled() {
 		r.context = m.context

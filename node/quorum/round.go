@@ -60,6 +60,9 @@ type round struct {
 	// whose answer came when nobody waited any more.
 	key   []byte
 	acked mask
+	// proposed is the ballot of an Accept. rivalled says that a member has refused it for a rival's, however late.
+	proposed record.Ballot
+	rivalled bool
 
 	outrun mask // see pace.Node.Outrun
 	judged bool // outrun has been set
@@ -108,6 +111,7 @@ func (c *Coordinator) newRound(
 	r.context, r.era = context, req.Era
 	if req.Kind == message.Accept {
 		r.keep(req.Key)
+		r.proposed = record.PeekBallot(req.Record)
 	}
 	req.Partition, req.Epoch, req.Timeout, req.Came = p, g.conf.Epoch, timeout, r.began
 	return r
@@ -201,6 +205,7 @@ func (r *round) reset(p ring.Partition, g *Group, enough func(*Group, mask) bool
 	r.max, r.atMax, r.outbidBy = record.Ballot{}, 0, record.Ballot{}
 	r.outdated, r.outdatedAt, r.outdatedBy = 0, record.Ballot{}, math.MaxUint32
 	r.key, r.acked, r.replaced = r.key[:0], 0, arrival.Mark{}
+	r.proposed, r.rivalled = record.Ballot{}, false
 	r.busy, r.otherEpoch, r.ignored = 0, 0, 0
 	r.judged, r.hold, r.holders, r.wanted, r.size = false, record.Ballot{}, 0, 0, 0
 	if cap(r.state) > keepBuffer {
@@ -328,6 +333,9 @@ func (r *round) Done(call *message.Call) {
 	if call.Reply.Status == message.OK {
 		r.acked |= 1 << i
 	}
+	if call.Reply.Status == message.Nack && r.kind == message.Accept {
+		r.rivalled = r.c.noteRefusal(p, &g.members[i], call.Reply.Ballot.Stamp) || r.rivalled
+	}
 	if r.outrun.has(i) {
 		r.outrun = g.answered(r.outrun, 1<<i, came(call.Reply.Came))
 	}
@@ -441,6 +449,9 @@ func (r *round) drop() {
 	if last {
 		if len(r.key) > 0 && r.kind == message.Accept && r.acked != r.g.all() {
 			r.missed()
+		}
+		if r.rivalled && r.won() { // the proposer reports a round that it has lost
+			r.c.refusedWide(r.p, r.g, r.proposed)
 		}
 		r.c.rounds.Put(r)
 	}

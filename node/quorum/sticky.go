@@ -130,7 +130,8 @@ func (c *Coordinator) fromSticky(l *lane, g *Group, mayBlock bool) (record.Ballo
 		return record.Ballot{}, false
 	}
 	w, next := c.wideOf(l.p, g), record.Ballot{Epoch: e.epoch, Stamp: e.next}
-	if !ok || next.Epoch != g.conf.Epoch || w != nil && next.Less(w.ballot) { // a promise given since is above it
+	outbid := g.fenced(next.Stamp) || w != nil && next.Less(w.ballot)
+	if !ok || next.Epoch != g.conf.Epoch || outbid {
 		return c.fromWide(l, g, w, mayBlock)
 	}
 	read := c.readLocal(l, g, false)

@@ -69,7 +69,7 @@ func (c *Coordinator) wideOf(p ring.Partition, g *Group) *wide {
 	if parts == nil {
 		return nil
 	}
-	if w := (*parts)[p].now.Load(); w != nil && w.ballot.Epoch == g.conf.Epoch {
+	if w := (*parts)[p].now.Load(); w != nil && w.ballot.Epoch == g.conf.Epoch && !g.fenced(w.ballot.Stamp) {
 		return w
 	}
 	return nil

@@ -16,16 +16,20 @@ const (
 )
 
 // KeepPromises obtains a wide promise for each partition whose writes this node coordinates, until ctx ends. The first
-// write of a key then needs no prepare. It sends nothing once it has them: only a write or a move ends a promise.
-// The coordinator must have its routes.
+// write of a key then needs no prepare. It sends nothing once it has them: only a write, a move or a replica's
+// restart ends a promise. The coordinator must have its routes.
 func (c *Coordinator) KeepPromises(ctx context.Context) {
 	if c.opts.WideAfter < 0 {
 		return
 	}
 	backoff := earlyPause
 	for sleep(ctx, earlyPause) {
+		asked := map[ring.NodeID]bool{}
 		for p := range ring.Partition(c.routes.Load().len) {
 			g, began := c.routes.Load().group(p), clock.Now()
+			if c.wideOf(p, g).usable() {
+				c.askForFences(p, g, asked)
+			}
 			if !c.wantsPromise(p, g, began) {
 				continue
 			}

@@ -82,6 +82,10 @@ type Node struct {
 	HandedOver atomic.Bool
 	// Down says that the node has been unreachable for a while.
 	Down atomic.Bool
+	// WasAbsent says that the node has been unreachable since it was last asked for its Fence.
+	WasAbsent atomic.Bool
+	// Fence is the stamp below which the node is known to refuse all ballots, because it has restarted.
+	Fence atomic.Uint64
 
 	table   *Table
 	owed    atomic.Int64 // since when a call that others have outrun is unanswered; 0: none is tracked
