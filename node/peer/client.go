@@ -128,6 +128,7 @@ type Client struct {
 	bulk    *bulkLane            // nil without BulkBytes
 	healthy atomic.Bool
 	rtt     atomic.Int64
+	minRTT  atomic.Int64                 // see TakeMinRTT
 	refusal atomic.Pointer[RefusedError] // of the last attempt to connect
 	retry   chan struct{}
 	count   counters
@@ -194,6 +195,9 @@ func (c *Client) Hedged() { c.count.hedged.Add(1) }
 
 // RTT is a moving average of round trips of reads and heartbeats; 0 before the first.
 func (c *Client) RTT() time.Duration { return time.Duration(c.rtt.Load()) }
+
+// TakeMinRTT returns the shortest of those round trips since the last call, or 0 if there was none.
+func (c *Client) TakeMinRTT() time.Duration { return time.Duration(c.minRTT.Swap(0)) }
 
 // Node is the id of the peer.
 func (c *Client) Node() ring.NodeID { return c.opts.Node }
@@ -324,8 +328,11 @@ func (c *Client) report(err error) {
 	}
 }
 
-// observe folds one round trip into the average.
+// observe folds one round trip into the average and the minimum.
 func (c *Client) observe(d time.Duration) {
+	if least := c.minRTT.Load(); d > 0 && (least == 0 || int64(d) < least) {
+		c.minRTT.Store(int64(d))
+	}
 	old := c.rtt.Load()
 	if old == 0 {
 		old = int64(d)

@@ -242,6 +242,7 @@ const (
 	costMessage = 1 << iota // the segment has no other message for it
 	costZone
 	costNetwork
+	costDistant
 	costLagging
 	costHandedOver
 	costUnhealthy
@@ -289,6 +290,9 @@ func (g *Group) pick(asked, near mask, spread uint64, now time.Duration) int {
 		}
 		if g.members[i].pace.Remote.Load() {
 			cost += costZone
+		}
+		if g.members[i].pace.Distant.Load() {
+			cost += costDistant
 		}
 		if !near.has(i) {
 			cost += costMessage

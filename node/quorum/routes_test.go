@@ -235,3 +235,22 @@ func TestUnreachable(t *testing.T) {
 		t.Errorf("%d partitions, want 2", n)
 	}
 }
+
+func TestDistantAndFarMembers(t *testing.T) {
+	g := newRig(t, 4, majority).nodes[3].Routes().group(0)
+	first := g.members[0].pace
+	first.Distant.Store(true)
+	if i := g.pick(0, 1, 0, 1); i == 0 {
+		t.Error("a read prefers the distant member")
+	}
+	if i := g.favoured(0, 1, 0); i != 0 {
+		t.Errorf("member %d coordinates although the first is only distant", i)
+	}
+	first.Far.Store(true)
+	if i := g.favoured(0, 1, 0); i != 1 {
+		t.Errorf("member %d coordinates while the first is far", i)
+	}
+	if i := g.pick(0b110, 0, 0, 1); i != 0 {
+		t.Error("the far member is not asked when no other is left")
+	}
+}

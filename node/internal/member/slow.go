@@ -5,7 +5,7 @@ import "kai/node/internal/data/slow"
 func (m *Member) wireSlow(d *DataPath) {
 	d.Slow = slow.New(slow.Options{
 		Self: m.self, View: m.membership.View, Pace: d.Pace, Queries: m.Queries, Announce: m.membership.SetSlow,
-		Clients: m.clientTotals, Logger: m.log,
+		Clients: m.clientTotals, ShortestTrip: m.Mesh.ShortestTrip, Logger: m.log,
 	})
 	d.add("slow nodes", d.Slow.Run)
 }

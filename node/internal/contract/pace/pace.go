@@ -78,6 +78,11 @@ type Node struct {
 	Remote atomic.Bool
 	// Zone is a hash of the node's zone, or 0 if it has none.
 	Zone atomic.Uint64
+	// Distant says that the round trip to the node's zone is several times the usual one, so reads prefer other zones.
+	Distant atomic.Bool
+	// Far says that it is so long that the node is always avoided. Lag cannot show that: the writes that the node
+	// coordinates raise the tolerance.
+	Far atomic.Bool
 	// HandedOver says that the node has given up its coordinator role, because it has been slow for a while.
 	HandedOver atomic.Bool
 	// Down says that the node has been unreachable for a while.
@@ -161,7 +166,7 @@ func (n *Node) Overdue(now time.Duration) bool {
 // Avoided reports whether a request should go to another node if it can. spread identifies a key or a partition:
 // as the penalty runs out, more and more of its values return to the node, beginning with 0 and ending with 255.
 func (n *Node) Avoided(now time.Duration, spread uint8) bool {
-	return n.Overdue(now) || int64(now) < n.until.Load()+n.penalty.Load()*int64(spread)/256
+	return n.Far.Load() || n.Overdue(now) || int64(now) < n.until.Load()+n.penalty.Load()*int64(spread)/256
 }
 
 // Latency is a moving average that single outliers barely move.

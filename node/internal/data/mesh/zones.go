@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"sync"
+	"time"
 
 	"kai/node/peer"
 	"kai/node/ring"
@@ -59,6 +60,14 @@ func (z *zoneMeter) read(l counted) {
 		z.sent += stats.BytesOut - before.sent
 		z.received += stats.BytesIn - before.received
 	}
+}
+
+// ShortestTrip returns the shortest round trip to a node since the last call, or 0 if there was none.
+func (m *Mesh) ShortestTrip(id ring.NodeID) time.Duration {
+	if l, ok := (*m.links.Load())[id]; ok {
+		return l.TakeMinRTT()
+	}
+	return 0
 }
 
 // CrossZoneBytes returns the bytes of this node's requests to other zones, and of their replies. Each connection is

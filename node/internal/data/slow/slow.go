@@ -30,24 +30,27 @@ type Options struct {
 	Announce func(slow bool)
 	// Clients returns the number of this node's client requests so far, and the sum of their latencies in seconds.
 	Clients func() (requests uint64, seconds float64)
-	Logger  *slog.Logger
+	// ShortestTrip returns the shortest round trip to a node since the last call, or 0 if there was none.
+	ShortestTrip func(ring.NodeID) time.Duration
+	Logger       *slog.Logger
 }
 
 // Detector is one node's part: it judges its peers, and is judged by them. It is safe for concurrent use.
 type Detector struct {
 	o Options
 
-	mu       sync.Mutex
-	peers    map[ring.NodeID]*observed
-	abstains bool // this node avoids half of the nodes or more, so the fault is its own or everyone's
-	clients  meter
-	own      verdict
-	view     *ring.View // from which the maps below are derived
-	alive    map[ring.NodeID]bool
-	hung     map[ring.NodeID]bool
-	remote   map[ring.NodeID]bool
-	zones    map[ring.NodeID]uint64
-	slow     map[ring.NodeID]bool
+	mu        sync.Mutex
+	peers     map[ring.NodeID]*observed
+	abstains  bool // this node avoids half of the nodes or more, so the fault is its own or everyone's
+	clients   meter
+	own       verdict
+	distances distances
+	view      *ring.View // from which the maps below are derived
+	alive     map[ring.NodeID]bool
+	hung      map[ring.NodeID]bool
+	remote    map[ring.NodeID]bool
+	zones     map[ring.NodeID]uint64
+	slow      map[ring.NodeID]bool
 }
 
 // New returns a Detector that accepts complaints at once.
@@ -92,6 +95,7 @@ func (d *Detector) step(now time.Time) (suspects map[ring.NodeID]*observed, slow
 		n.Zone.Store(d.zones[n.ID])
 		n.SetHung(d.hung[n.ID], clock.Now())
 	}
+	d.measureZones(now, nodes)
 	d.sample(nodes)
 	if active = len(d.peers) > 0 || len(d.own.complaints) > 0; active {
 		d.clients.update(d.o.Clients())

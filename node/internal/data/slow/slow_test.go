@@ -99,6 +99,9 @@ func (w *world) build(id ring.NodeID) {
 		Self: id, View: n.view.Load, Pace: &n.table, Queries: n.queries,
 		Logger:   slog.New(slog.NewTextHandler(w, nil)),
 		Announce: func(slow bool) { w.gossip(id, func(info *ring.NodeInfo) { info.Slow = slow }) },
+		ShortestTrip: func(to ring.NodeID) time.Duration {
+			return time.Duration(max(n.distance.Load(), w.nodes[to].distance.Load()))
+		},
 		Clients: func() (uint64, float64) {
 			if latency := time.Duration(n.latency.Load()); latency > 0 {
 				requests, seconds = requests+1, seconds+latency.Seconds()
