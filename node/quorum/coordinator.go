@@ -40,7 +40,7 @@ type Options struct {
 	// Clock tells the time for expiry. It differs from Wall only after clocks have stepped. The default is Wall.
 	Clock func() time.Time
 	// Timeout of a request: what is undecided then is answered as unavailable or unknown. If Beat is called, a client's
-	// request whose quorum is alive but slow gets up to four timeouts more, and at most 8 s more.
+	// request whose quorum is alive but slow gets up to four timeouts more, and at most 7 s more.
 	Timeout time.Duration
 	// MaxValue bounds values in bytes.
 	MaxValue int

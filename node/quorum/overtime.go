@@ -12,8 +12,9 @@ import (
 // quorum is alive and merely slow, the deadline is extended in small steps, up to its cutoff. See "Overtime" in
 // DESIGN.md.
 
-// maxOvertime keeps a long request timeout from being multiplied.
-const maxOvertime = 8 * time.Second
+// maxOvertime keeps a long request timeout from being multiplied. By default, the answer then precedes the timeout of
+// 10 s that the manual recommends for clients.
+const maxOvertime = 7 * time.Second
 
 // overtime is the time from a request's first deadline to its cutoff. A request thus takes at most half of the time
 // for which the lineage keeps its attempts.
