@@ -23,9 +23,10 @@ func (c *Coordinator) overtime() time.Duration {
 }
 
 // getsOvertime reports whether op has a cutoff. Kai's own operations have retries instead. Without Beat no operation
-// has one, because no replica would ever count as down.
+// has one, because no replica would ever count as down. Writes have none until the rule for late writes applies,
+// because their clients may give up and write newer values meanwhile.
 func (c *Coordinator) getsOvertime(op *record.Op) bool {
-	return isClients(op) && c.pulse.beat.Load() != 0
+	return isClients(op) && c.pulse.beat.Load() != 0 && (!op.Mutates() || c.opts.Yields())
 }
 
 // cutoff returns the cutoff of an operation with the given first deadline, or the zero time.

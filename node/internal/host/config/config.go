@@ -64,7 +64,7 @@ type Config struct {
 
 	TraceRatio float64 `env:"KAI_TRACE_RATIO" envDefault:"0" agree:"no" topic:"telemetry" means:"Fraction of requests to record and export in addition to slow, failed, diverged and hinted ones; if unset, OTEL_TRACES_SAMPLER decides, or 4 a second are sampled" want:"a number from 0 to 1, or a percentage"`
 
-	RequestTimeout time.Duration `env:"KAI_REQUEST_TIMEOUT" envDefault:"2s" agree:"value" topic:"clients" means:"Time limit for one client request" want:"a duration from 10ms to 1m"`
+	RequestTimeout time.Duration `env:"KAI_REQUEST_TIMEOUT" envDefault:"2s" agree:"value" topic:"clients" means:"Time limit for one client request. While its quorum is alive but slow, it gets up to four times that in addition, and at most 7 s" want:"a duration from 10ms to 1m"`
 
 	ReplaceAfter time.Duration `env:"KAI_REPLACE_AFTER" envDefault:"2m" agree:"value" topic:"scaling" means:"How long a node may be down before other nodes take over its partitions" want:"a duration from 1s to 24h"`
 
