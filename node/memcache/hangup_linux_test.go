@@ -13,6 +13,7 @@ import (
 
 	"kai/node/internal/test/mutant"
 	"kai/node/internal/test/testwait"
+	"kai/node/rawio"
 )
 
 const noreplySet = "set k 0 0 1 noreply\r\n1\r\n"
@@ -106,6 +107,7 @@ func socketPair(t *testing.T) (client net.Conn, server *net.TCPConn) {
 		t.Fatal(err)
 	}
 	defer func() { _ = ln.Close() }()
+	rawio.StampInput(ln)
 	client = dial(t, ln.Addr().String())
 	accepted, err := ln.Accept()
 	if err != nil {

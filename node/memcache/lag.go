@@ -72,10 +72,10 @@ func (c *conn) noteInput(measure bool) {
 //
 //go:noinline
 func (c *conn) measureInput(now int64) (at int64) {
-	at = int64(c.socket.source.Arrived())
-	if at == 0 {
-		age := max(c.socket.inputAge()-queueTick, 0)
-		at = min(monotonic()-int64(age), now)
+	at = cmp.Or(int64(c.socket.source.Arrived()), now)
+	if now-c.arrival.at >= int64(promptWithin) { // that stamp is exact, but a close renews it
+		age := c.socket.inputAge() - queueTick
+		at = min(at, monotonic()-int64(age))
 	}
 	if c.arrival.idleSince == 0 {
 		return at

@@ -30,11 +30,13 @@ func timeInTheSocket(t *testing.T, transport string) error {
 	s.establish(t)
 	sent := clock.Now()
 	s.age(t, olderSet)
+	closed := clock.Now()
+	s.halfClose(t)
 	if err := s.finish(lineStored, "older"); err != nil {
 		return err
 	}
-	if age := time.Duration(s.arrival.idleSince) - arrived; arrived < sent || age < longWait/2 {
-		return fmt.Errorf("the request is dated %v after it was sent, and %v before its reply", arrived-sent, age)
+	if age := closed - arrived; arrived < sent || age < longWait/2 {
+		return fmt.Errorf("the request is dated %v after it was sent, and %v before the close", arrived-sent, age)
 	}
 	return nil
 }
