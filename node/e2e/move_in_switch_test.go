@@ -104,3 +104,28 @@ func TestClientsMoveKeepsPipelinesInOrder(t *testing.T) {
 		t.Errorf("the value is %v", got)
 	}
 }
+
+// TestClientsMoveKeepsWritesToKai has a client use Kai before the move has finished.
+func TestClientsMoveKeepsWritesToKai(t *testing.T) {
+	m := newMove(t, "pymemcache")
+	m.begin()
+	m.mustRun(switchToKai)
+	proxy := m.proxies[1].addr
+	for _, c := range []struct{ before, direct, difference string }{
+		{"set k 0 0 3\r\nold\r\n", "delete k\r\n", "missing k"},
+		{"delete k\r\n", "set k 0 0 3\r\nnew\r\n", "extra k"},
+		{"set k 0 0 3\r\nold\r\n", "set k 0 0 3\r\nnew\r\n", "value k"},
+	} {
+		m.ask(proxy, c.before)
+		m.ask(m.kai.Client(), c.direct)
+		m.mustRefuse(m.steps[goBack].command, c.difference)
+	}
+	m.mustRefuse(`printf 'add k 0 0 3\r\nold\r\n' | kai import --server kai:11211`, `stage "switched"`)
+	m.ask(proxy, "me k\r\n")
+	for _, step := range []int{goBack, switchToKai, finishMove} {
+		m.mustRun(step)
+	}
+	if got := readRecord(t, mustConnect(t, m.kai.Client()), "k"); got.value != "new" {
+		t.Errorf("the value is %v", got)
+	}
+}

@@ -38,8 +38,10 @@ was interrupted can be run again.
 
 With --from-memcached, each record keeps the time that it has left by the source's clock.
 With --missing too, a key that memcached deletes during the import is not brought back.
-During kai move, this needs --missing, and is refused from kai move switch on.
-The --from flags configure the source, and the variables below the target.`,
+The --from flags configure the source, and the variables below the target.
+
+During kai move, an import from memcached or from its dump needs --missing, and is
+refused from kai move switch on.`,
 		Example: `  kai import all.jsonl.gz
   memcached-tool cache1:11211 dump | kai import
   kai import --from-memcached cache1:11211 --missing`,

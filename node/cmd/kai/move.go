@@ -104,7 +104,9 @@ func (a app) moveBackCommand() *cobra.Command {
 	s := a.newMoveStep(&cobra.Command{
 		Use: "back", Short: "Put memcached in charge again", Example: "  kai move back",
 		Long: `Put memcached in charge again. Applications lose the keys that it has evicted or lost in
-a restart, so those are counted first, unless --max-extra-percent is 100.`,
+a restart, so those are counted first, unless --max-extra-percent is 100. Then all keys
+are compared: going back is refused if it could undo a write that only Kai has, and
+those keys are printed.`,
 	})
 	maxExtraFlag(s.cmd, &s.options.MaxExtraPercent)
 	return s.runs(func(ctx context.Context, m *datactl.Move) error { return m.Back(ctx, s.options) })

@@ -31,6 +31,8 @@ type Record struct {
 	Expires int64
 	// Deleted makes the record the deletion of its key. Only files have such records.
 	Deleted bool
+	// dumped means that the record comes from a dump of a memcached.
+	dumped bool
 }
 
 // Server is a memcache server, or a load balancer in front of several.

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxSuspects bounds the keys that wait for a second look, and so the memory of a comparison to about 32 MiB.
+	// maxSuspects bounds the keys that wait for a second look, and so the memory of a comparison to about 64 MiB.
 	maxSuspects = 8192
 	// settleTime is how long a key must differ without changing. Until then, a write may be on its way to the cluster.
 	settleTime = time.Second
@@ -58,6 +58,10 @@ type comparison struct {
 	counts        Compared
 	// held is the number of the cluster's keys before a repair, and deletions how many the repair has found extra.
 	held, deletions int64
+	// skipEvicted makes a key match as soon as memcached lacks it.
+	skipEvicted bool
+	// narrow, if not nil, selects the differences that count.
+	narrow func(context.Context, []*suspect) ([]*suspect, error)
 }
 
 // Compare finds the keys in which the cluster s differs from the memcached servers, which together hold one set of
@@ -77,8 +81,8 @@ func (s Server) Compare(ctx context.Context, sources []Server, o CompareOptions)
 	}
 	switch {
 	case err != nil:
-	case stage == moveplan.Switched: // Kai rightly keeps what memcached evicts
-		err = c.compareSources(ctx)
+	case stage == moveplan.Switched:
+		err = c.compareRetained(ctx)
 	default:
 		err = c.compareAll(ctx)
 	}
@@ -92,6 +96,14 @@ func (c *comparison) compareSources(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// compareRetained compares the keys that memcached still has. While Kai is in charge, it rightly keeps what memcached
+// evicts, also between the listing of a key and its comparison.
+func (c *comparison) compareRetained(ctx context.Context) error {
+	c.skipEvicted = true
+	defer func() { c.skipEvicted = false }()
+	return c.compareSources(ctx)
 }
 
 func (c *comparison) compareAll(ctx context.Context) error {
@@ -225,13 +237,13 @@ func (c *comparison) absentFromSources(ctx context.Context, keys [][]byte) (abse
 
 func (c *comparison) readSources(ctx context.Context, keys [][]byte, withValues bool) ([]original, error) {
 	originals := make([]original, len(keys))
-	for _, source := range c.sources {
+	for n, source := range c.sources {
 		states, err := source.observe(ctx, keys, withValues)
 		if err != nil {
 			return nil, err
 		}
 		for i, s := range states {
-			originals[i].add(s)
+			originals[i].add(n, s)
 		}
 	}
 	return originals, nil
@@ -250,6 +262,9 @@ func (c *comparison) look(ctx context.Context, suspects []*suspect) (left []*sus
 			return nil, err
 		}
 		for i, s := range chunk {
+			if c.skipEvicted && !originals[i].exists() {
+				continue
+			}
 			if !s.matches(originals[i], copies[i]) {
 				left = append(left, s)
 			}
@@ -286,6 +301,9 @@ func (c *comparison) settle(ctx context.Context, suspects []*suspect) (different
 // resolve reports the suspects that differ, after their repair if there is a proxy.
 func (c *comparison) resolve(ctx context.Context) error {
 	different, err := c.settle(ctx, c.suspects)
+	if err == nil && c.narrow != nil {
+		different, err = c.narrow(ctx, different)
+	}
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,8 @@ type fakeStore struct {
 	mu     sync.Mutex
 	items  map[string]fakeItem
 	tokens int
+	// evictions is what a switchedMove reports in its statistics.
+	evictions int
 	// before, if not nil, sees each command first. A reply from it replaces the usual one.
 	before func(words []string) string
 }

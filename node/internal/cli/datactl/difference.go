@@ -9,8 +9,8 @@ const (
 	// expirySlack is the largest difference in seconds between two expiry times that count as the same. Each server
 	// rounds to seconds, once for the copy and once for the comparison.
 	expirySlack = 5
-	// recentOriginals is how many of a key's last states in memcached its copy is compared with.
-	recentOriginals = 32
+	// recentStates is how many of a key's last states on one side the other side is compared with.
+	recentStates = 32
 )
 
 // Kind says how a key differs.
@@ -59,14 +59,15 @@ func differenceOf(original, copied state) Kind {
 // original is the state of a key in all memcached servers together.
 type original struct {
 	state
+	source    int // the index of the server that has state
 	ambiguous bool
 }
 
 // add includes the state of one more server.
-func (o *original) add(s state) {
+func (o *original) add(source int, s state) {
 	switch {
 	case !o.exists():
-		o.state = s
+		o.state, o.source = s, source
 	case s.exists() && differenceOf(o.state, s) != same:
 		o.ambiguous = true
 	}
@@ -82,26 +83,30 @@ func (o original) compare(copied state) Kind {
 // suspect is a key that has not matched yet.
 type suspect struct {
 	key []byte
-	// originals are the last states in memcached, oldest first. copied is the last state in the cluster.
+	// originals are the last states in memcached, and copies those in the cluster, oldest first.
 	originals []original
-	copied    state
+	copies    []state
 	// changed is when either side was last seen to have a new version.
 	changed time.Time
 	kind    Kind
 }
 
-// matches records a read of memcached and a following read of the cluster. It reports whether the cluster has been
-// seen with a state that memcached had during the comparison. No more can be asked of a key that is written all the
-// time, because its copy is always behind.
+func (s *suspect) lastCopy() state { return s.copies[len(s.copies)-1] }
+
+// matches records a read of memcached and a following read of the cluster. It reports whether one side has been seen
+// with a state that the other had during the comparison. No more can be asked of a key that is written all the time,
+// because the side that is not in charge is always behind.
 func (s *suspect) matches(o original, copied state) bool {
-	first := len(s.originals) == 0
-	if !first && o.compare(s.copied) == same {
+	if slices.ContainsFunc(s.copies, func(earlier state) bool { return o.compare(earlier) == same }) {
 		return true
 	}
-	if first || o.token != s.originals[len(s.originals)-1].token || copied.token != s.copied.token {
+	first := len(s.originals) == 0
+	if first || o.token != s.originals[len(s.originals)-1].token || copied.token != s.lastCopy().token {
 		s.changed = time.Now()
 	}
-	s.originals = append(s.originals[max(0, len(s.originals)+1-recentOriginals):], o)
-	s.copied, s.kind = copied, o.compare(copied)
+	oldest := max(0, len(s.originals)+1-recentStates)
+	s.originals = append(s.originals[oldest:], o)
+	s.copies = append(s.copies[oldest:], copied)
+	s.kind = o.compare(copied)
 	return slices.ContainsFunc(s.originals, func(o original) bool { return o.compare(copied) == same })
 }

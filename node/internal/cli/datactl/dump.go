@@ -77,7 +77,7 @@ func parseCommand(key, flags, expiry string) (Record, error) {
 	if expires < 0 {
 		expires = longAgo
 	}
-	return Record{Key: []byte(key), Flags: uint32(f), Expires: expires}, CheckKey([]byte(key))
+	return Record{Key: []byte(key), Flags: uint32(f), Expires: expires, dumped: true}, CheckKey([]byte(key))
 }
 
 // readValue reads a value and its line end. That must be the one of its command, or a conversion of line ends could

@@ -31,6 +31,7 @@ type traits struct {
 	ahead         int64
 	isKai         bool
 	hasLibevent   bool
+	hasEvicted    bool // it has dropped an unexpired key since its start
 	canPeek       bool
 	isProxy       bool // memcached's own, which lists none of its backends' keys
 	starting      bool // it holds requests until it can serve them
@@ -81,6 +82,9 @@ func (c *conn) readTraits() (traits, error) {
 			t.hasLibevent = true
 		case name == "proxy_conn_requests":
 			t.isProxy = true
+		case name == "evictions", name == "slab_reassign_evictions_nomem", name == "slab_reassign_busy_deletes",
+			name == "extstore_objects_evicted":
+			t.hasEvicted = t.hasEvicted || n > 0
 		case name == "kai_starting":
 			t.starting = true
 		case name == "kai_nearest_gets":

@@ -82,13 +82,14 @@ type batch struct {
 
 type importer struct {
 	ImportOptions
-	target Server
-	memory *semaphore.Weighted
-	mode   storeMode
-	moving bool    // a move is under way, so its stage is checked before each batch
-	origin *origin // nil unless deletions are followed
-	mu     sync.Mutex
-	counts Imported
+	target   Server
+	memory   *semaphore.Weighted
+	mode     storeMode
+	admitted bool    // admit has run
+	moving   bool    // a move is under way, so its stage is checked before each batch
+	origin   *origin // nil unless deletions are followed
+	mu       sync.Mutex
+	counts   Imported
 }
 
 // Import stores the records of source. Those of one key use one connection, so they take effect in order. A record
@@ -99,14 +100,10 @@ func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imp
 	if o.Missing {
 		im.mode = storeAdd
 	}
-	if s.isKai && o.From.isMemcached() {
-		c := s.unconnected()
-		moving, err := c.admitImport(ctx, o)
-		c.close()
-		if err != nil {
+	if o.From.isMemcached() {
+		if err := im.admit(ctx); err != nil {
 			return Imported{}, err
 		}
-		im.moving = moving
 	}
 	if o.Missing && o.From.isMemcached() {
 		known, err := s.knowsMeta(ctx)
@@ -131,6 +128,18 @@ func (s Server) Import(ctx context.Context, source Source, o ImportOptions) (Imp
 	return im.counts, err
 }
 
+// admit checks, before the first record from a memcached or its dump, that the cluster's move allows the import.
+func (im *importer) admit(ctx context.Context) (err error) {
+	if im.admitted || !im.target.isKai {
+		return nil
+	}
+	c := im.target.unconnected()
+	defer c.close()
+	im.admitted = true
+	im.moving, err = c.admitImport(ctx, im.ImportOptions)
+	return err
+}
+
 func (im *importer) distribute(ctx context.Context, source Source, queues []chan batch) error {
 	open := make([]batch, len(queues))
 	enqueue := func(i int) error {
@@ -148,6 +157,11 @@ func (im *importer) distribute(ctx context.Context, source Source, queues []chan
 	}
 	seed := maphash.MakeSeed()
 	err := source(ctx, func(line int64, r Record, bad error) error {
+		if r.dumped {
+			if err := im.admit(ctx); err != nil {
+				return err
+			}
+		}
 		switch {
 		case bad != nil:
 			im.reject(item{r, line}, bad)

@@ -105,7 +105,7 @@ func FuzzRoundTrip(f *testing.F) {
 		}
 		var file bytes.Buffer
 		w := NewWriter(&file)
-		if w.Record(Record{key, value, flags, lastExpiry, false}) != nil || w.Flush() != nil {
+		if w.Record(Record{key, value, flags, lastExpiry, false, false}) != nil || w.Flush() != nil {
 			t.Fatal("cannot write")
 		}
 		if strings.ContainsFunc(strings.TrimSpace(file.String()), func(r rune) bool { return !strconv.IsGraphic(r) }) {

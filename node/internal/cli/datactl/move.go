@@ -121,21 +121,7 @@ func (c *comparison) catchUp(ctx context.Context) error {
 		return fmt.Errorf("%d of the keys could not be repaired; check that all clients use the proxies, and that "+
 			"KAI_MAX_VALUE_BYTES is at least memcached's -I", c.counts.Different)
 	}
-	return nil
-}
-
-// Back puts memcached in charge again, unless it has lost too many keys.
-func (m *Move) Back(ctx context.Context, o CompareOptions) error {
-	if err := m.require("going back", moveplan.Copying, moveplan.Switching, moveplan.Switched); err != nil {
-		return err
-	}
-	if m.State.Stage == moveplan.Switched {
-		err := m.with(ctx, o, func(ctx context.Context, c *comparison) error { return c.limitExtra(ctx) })
-		if err != nil {
-			return err
-		}
-	}
-	return m.enter(ctx, moveplan.Copying)
+	return c.placeMarks(ctx)
 }
 
 // Finish ends the copies to memcached. With force, it does not read the sources.
@@ -155,15 +141,15 @@ func (m *Move) Finish(ctx context.Context, o CompareOptions, force bool) error {
 func (m *Move) requireNoBypass(ctx context.Context, o CompareOptions) error {
 	o.Proxy = nil // a repair would erase that record
 	err := m.with(ctx, o, func(ctx context.Context, c *comparison) error {
-		if err := c.compareSources(ctx); err != nil || c.counts.Different == 0 {
+		if err := c.compareRetained(ctx); err != nil || c.counts.Different == 0 {
 			return err
 		}
 		return fmt.Errorf("memcached differs in %d of its keys, because a client has bypassed the proxies or a write "+
-			"has failed; only after a bypass, run kai move back, which gives up the keys that memcached has evicted, "+
-			"point all clients at the proxies, and switch again", c.counts.Different)
+			"has failed; point all clients at the proxies, and write or delete these keys there", c.counts.Different)
 	})
 	if err != nil {
-		return fmt.Errorf("%w; to give up what only memcached has, run kai move finish --force", err)
+		return fmt.Errorf("%w; to keep Kai's records and give up what only memcached has, run kai move finish --force",
+			err)
 	}
 	return nil
 }
@@ -218,8 +204,12 @@ func (m *Move) enter(ctx context.Context, stage moveplan.Stage) error {
 
 // dropCachedStage makes the proxies read the stage from Kai.
 func (c *comparison) dropCachedStage(ctx context.Context) error {
+	return c.deleteFromSources(ctx, moveplan.CacheKey)
+}
+
+func (c *comparison) deleteFromSources(ctx context.Context, key string) error {
 	for _, source := range c.sources {
-		if err := source.server.Delete(ctx, []byte(moveplan.CacheKey)); err != nil && !errors.Is(err, ErrNotFound) {
+		if err := source.server.Delete(ctx, []byte(key)); err != nil && !errors.Is(err, ErrNotFound) {
 			return err
 		}
 	}

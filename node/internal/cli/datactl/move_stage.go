@@ -80,7 +80,8 @@ func (c *conn) visibleMove(ctx context.Context) (moveplan.State, error) {
 	return s, err
 }
 
-// admitImport refuses an import from memcached that could undo a write. It reports whether a move is under way.
+// admitImport refuses an import from memcached, or from its dump, that could undo a write. It reports whether a move is
+// under way.
 func (c *conn) admitImport(ctx context.Context, o ImportOptions) (moving bool, err error) {
 	s, err := c.visibleMove(ctx)
 	switch {
@@ -88,7 +89,7 @@ func (c *conn) admitImport(ctx context.Context, o ImportOptions) (moving bool, e
 		return false, err
 	case s.Stage == moveplan.Copying && (!o.Missing || o.DropExpiry):
 		return true, errors.New("proxies are copying newer values to the cluster; use --missing, without --drop-expiry")
-	case s.Stage == moveplan.Copying && !slices.Contains(s.Sources, o.From.Addr):
+	case s.Stage == moveplan.Copying && o.From.isMemcached() && !slices.Contains(s.Sources, o.From.Addr):
 		return true, fmt.Errorf("%s is not a source of the move, which has %s; import it after the move",
 			o.From.Addr, strings.Join(s.Sources, ", "))
 	case s.Stage == moveplan.Copying:

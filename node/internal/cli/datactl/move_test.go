@@ -116,6 +116,9 @@ var moveStories = map[string]struct {
 		}
 		return m.Finish(t.Context(), f.options, true)
 	}},
+	"datactl.BackOverNewer": {"the stage is copying", func(t *testing.T) error {
+		return newSwitchedMove(t).play("kai-delete b").back("b")
+	}},
 	"datactl.DeleteAnyShare": {"the repair went on", func(t *testing.T) error {
 		const keys = 100
 		f := newFakeMove(t, "", func(f *fakeMove) { // the source restarts after the count
@@ -157,5 +160,44 @@ func TestImportsThatUndoWritesAreRefused(t *testing.T) {
 		newFakeMove(t, moveplan.Copying, nil).refusesImport(false, "--missing"))
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+func TestADumpObeysTheStage(t *testing.T) {
+	const dump, lines = "add k 0 0 1\r\nx\r\n", `{"key":"k","value":"x"}`
+	for _, c := range []struct {
+		stage   moveplan.Stage
+		input   string
+		missing bool
+		refusal string
+	}{
+		{"", dump, true, ""},
+		{moveplan.Planned, dump, true, ""},
+		{moveplan.Copying, dump, true, ""},
+		{moveplan.Copying, dump, false, "--missing"},
+		{moveplan.Switching, dump, true, `stage "switching"`},
+		{moveplan.Switched, dump, true, `stage "switched"`},
+		{moveplan.Switched, zipped(t, "Dumping memcache contents\n"+dump), false, `stage "switched"`},
+		{moveplan.Finished, dump, true, `stage "finished"`},
+		{moveplan.Finished, lines, true, ""},
+	} {
+		f := newFakeMove(t, c.stage, nil)
+		_, _, err := importText(t, f.to, c.input, ImportOptions{Missing: c.missing})
+		_, stored := f.kai.get("k")
+		if stored != (c.refusal == "") || stored != (err == nil) || !strings.Contains(fmt.Sprint(err), c.refusal) {
+			t.Errorf("%q in the stage %q: stored: %v, %v", c.input, c.stage, stored, err)
+		}
+	}
+}
+
+func TestASwitchStopsTheImportOfADump(t *testing.T) {
+	f := newFakeMove(t, moveplan.Copying, nil)
+	counts, err := f.to.Import(t.Context(), func(_ context.Context, yield func(int64, Record, error) error) error {
+		_, err := ReadFile(strings.NewReader("add k 0 0 1\r\nx\r\n"), yield)
+		f.setStage(moveplan.Switched)
+		return err
+	}, ImportOptions{Missing: true, Progress: func(int64) {}})
+	if counts.Stored > 0 || !strings.Contains(fmt.Sprint(err), `stage "switched"`) {
+		t.Errorf("got %+v, %v", counts, err)
 	}
 }

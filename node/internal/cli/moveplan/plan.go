@@ -19,6 +19,8 @@ const (
 	StateKey = KeyPrefix + "stage"
 	// CacheKey holds the proxies' copy of the State in each source, but only in the stage Copying.
 	CacheKey = KeyPrefix + "copying"
+	// MarkKey is rewritten in a source after each write of a proxy, from the switch on. Its flags are the Unix time.
+	MarkKey = KeyPrefix + "mark"
 	// IDKey is stored nowhere. A proxy answers a meta get of it with the ID of its plan.
 	IDKey = KeyPrefix + "id"
 )

@@ -12,7 +12,12 @@ local queues = {}
 function mcp_config_pools()
   mcp.backend_read_timeout(10) -- seconds; more than KAI_REQUEST_TIMEOUT
   mcp.add_stat(1, "failed_copies")
-  local pools = { kai = mcp.pool({ mcp.backend("kai", plan.kai.host, plan.kai.port) }) }
+  -- Kai runs a connection's commands at once only while they are of one kind. The proxy's own reads and its copies
+  -- therefore have their own connections. Clients' requests share one in each thread, which keeps their order.
+  local pools = {}
+  for _, name in ipairs({ "kai", "kai_reads", "kai_copies" }) do
+    pools[name] = mcp.pool({ mcp.backend(name, plan.kai.host, plan.kai.port) })
+  end
   for i, source in ipairs(plan.sources) do
     pools["source" .. i] = mcp.pool({ mcp.backend("source" .. i, source.host, source.port) })
   end
@@ -54,7 +59,10 @@ end
 function Call:send(pool, request) return self.context:enqueue_and_wait(request, self:handle(pool)) end
 
 -- Returns the text of the reply, which is empty after a failure.
-function Call:ask(pool, line, value) return self:send(pool, mcp.request(line .. "\r\n", value)):raw_string() or "" end
+function Call:ask(pool, line, value)
+  if pool == "kai" then pool = line:find("^mg") and "kai_reads" or "kai_copies" end
+  return self:send(pool, mcp.request(line .. "\r\n", value)):raw_string() or ""
+end
 
 function Call:meta(pool, command, flags, value)
   return self:ask(pool, command .. " " .. self.key .. " " .. flags .. self.key_flag, value)
@@ -135,6 +143,12 @@ function Call:copy(from, to, epoch)
   return false
 end
 
+-- Writes a source's mark, by which kai move back recognizes later writes as not the proxies'. Only a switch creates the
+-- mark (mode S). A write replaces it (mode R), so that it stays absent after a restart of the source.
+function Call:mark(source, mode)
+  return self:ask(source, ("ms kai-move:mark 0 F%d M%s"):format(os.time(), mode), "\r\n") ~= ""
+end
+
 -- The proxy would pass noreply on as "noreplY", with which a server refuses a delete. It still omits the reply.
 local function without_noreply(r)
   local line = r:raw_line():match("^([^mg]%S+ +%S.-) +noreply *$")
@@ -147,10 +161,14 @@ local function is_read(r)
     command == mcp.CMD_MG and not (r:has_flag("N") or r:has_flag("R") or r:has_flag("T"))
 end
 
--- Answers the questions of kai move check. Returns nil for any other request.
+-- Answers the requests of kai move check and switch. Returns nil for any other request.
 function Call:describe(r)
   if r:command() ~= mcp.CMD_MG then return nil end
   if self.key == "kai-move:id" then return "HD " .. plan.id .. "\r\n" end
+  if self.key == "kai-move:mark" and r:has_flag("P") then
+    for i in ipairs(plan.sources) do self:mark("source" .. i, "S") end
+    return "HD\r\n"
+  end
   if not r:raw_line():find(" u Pkai%-move$") then return nil end
   local reply = self:meta(self.source, "mg", "u"):sub(1, 2)
   if reply ~= "HD" and reply ~= "EN" then return "SERVER_ERROR " .. self.source .. " does not answer\r\n" end
@@ -170,12 +188,15 @@ function Call:route(r)
   end
   local reply = self:send(from, without_noreply(r))
   if stage == "finished" or is_read(r) then return reply end
-  if self:copy(from, to, epoch) then return reply end -- after a write, or the "me" by which a repair asks for a copy
+  local copied = self:copy(from, to, epoch) -- after a write, or the "me" by which a repair asks for a copy
+  local marked = stage == "copying" or self:mark(self.source, "R")
+  if copied and marked then return reply end
   mcp.stat(1, 1)
   local stage_now, epoch_now = self:state()
   if stage_now == "copying" and epoch_now == epoch then return reply end -- a switch will find and repair the key
   if stage_now == "switched" and epoch_now ~= epoch then -- or the write would look as if it had bypassed the proxies
     self:copy("kai", self.source, epoch_now)
+    self:mark(self.source, "R")
   end
   return "SERVER_ERROR the write has not reached both memcached and Kai (outcome unknown)\r\n"
 end
@@ -198,8 +219,10 @@ end
 function mcp_config_routes(pools)
   local types = debug.getregistry()
   assert(types["mcp.response"].raw_string and types["mcp.request"].raw_line, "use memcached 1.6.45 or later")
-  mcp.attach(mcp.CMD_ANY_STORAGE, generator(pools, function(name) return (name == "kai" and 3 or 2) * attempts + 5 end))
+  local per_write = { kai = 1, kai_reads = 3 * attempts + 4, kai_copies = attempts }
+  local per_get = { kai = 1, kai_reads = 1, kai_copies = 0 }
+  mcp.attach(mcp.CMD_ANY_STORAGE, generator(pools, function(name) return per_write[name] or 2 * attempts + 7 end))
   for _, command in ipairs({ mcp.CMD_GET, mcp.CMD_GETS }) do -- they come in bulk, and each handle takes memory
-    mcp.attach(command, generator(pools, function() return 3 end))
+    mcp.attach(command, generator(pools, function(name) return per_get[name] or 3 end))
   end
 end
