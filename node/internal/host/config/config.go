@@ -124,7 +124,7 @@ type Config struct {
 
 	Reads Reads `env:"KAI_READS" envDefault:"quorum" agree:"value" topic:"clients" means:"Whether retrievals are linearizable (quorum), or come from the nearest replica and may be out of date (nearest); a rule in KAI_AUTH_FILE overrides it for one user" want:"quorum or nearest"`
 
-	Errors Errors `env:"KAI_ERRORS" envDefault:"reply" agree:"no" topic:"clients" means:"Whether a command that cannot be carried out gets SERVER_ERROR (reply), or closes its connection, for libraries that take that error for a miss (close); a rule in KAI_AUTH_FILE overrides it for one user" want:"reply or close"`
+	Errors Errors `env:"KAI_ERRORS" envDefault:"reply" agree:"value" topic:"clients" means:"Whether a command that cannot be carried out gets SERVER_ERROR (reply), or closes its connection, for libraries that take that error for a miss (close); a rule in KAI_AUTH_FILE overrides it for one user" want:"reply or close"`
 
 	Stats Stats `env:"KAI_STATS" envDefault:"full" agree:"no" topic:"clients" means:"Whether the stats command has all of Kai's own lines (full), or fits into the 4 KiB that collectd reads (short)" want:"full or short"`
 
