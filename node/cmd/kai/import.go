@@ -79,8 +79,7 @@ refused from kai move switch on.`,
 		if out.isJSON() {
 			err = errors.Join(err, printJSON(a.stdout, counts))
 		} else if err == nil || counts != (datactl.Imported{}) {
-			a.printer().line(fmt.Sprintf("stored %s; skipped %d existing and %d expired; rejected %d",
-				recordsAndDeletions(counts.Stored, counts.Deleted), counts.Existing, counts.Expired, counts.Rejected))
+			a.printer().line(importSummary(counts))
 		}
 		if err == nil && counts.Rejected > 0 {
 			err = fmt.Errorf("%s could not be imported: correct the errors above and run the import again",
@@ -89,6 +88,18 @@ refused from kai move switch on.`,
 		return dataExit(err)
 	}
 	return cmd
+}
+
+func importSummary(counts datactl.Imported) string {
+	summary := fmt.Sprintf("stored %s; skipped %d existing and %d expired; rejected %d",
+		recordsAndDeletions(counts.Stored, counts.Deleted), counts.Existing, counts.Expired, counts.Rejected)
+	switch counts.IgnoredDeletions {
+	case 0:
+		return summary
+	case 1:
+		return summary + "; ignored 1 deletion because of --missing"
+	}
+	return fmt.Sprintf("%s; ignored %d deletions because of --missing", summary, counts.IgnoredDeletions)
 }
 
 func (a app) importFile(

@@ -76,6 +76,7 @@ func TestFilesInAndOut(t *testing.T) {
 		{"export " + archive, exitOK, "exported 2 records"},
 		{"delete a", exitOK, ""},
 		{"import " + archive, exitOK, "stored 2 records"},
+		{"import --missing " + textFile(t, `{"key":"a","deleted":true}`), exitOK, "ignored 1 deletion"},
 		{"get a -o json", exitOK, `{"key":"a","value":"\u009b\u202e"}`},
 		{"get brief -o json", exitOK, `"expires":`},
 		{"get a --server http://" + environ["KAI_LISTEN"], exitUsage, "not a URL"},

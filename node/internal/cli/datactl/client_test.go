@@ -96,7 +96,7 @@ func TestImportAccountsForEveryRecord(t *testing.T) {
 		{"key":"future","value":"","expires":4000000000}`
 	counts, rejected, err := importText(t, s, file, ImportOptions{Missing: true, DropExpiry: true})
 	slices.Sort(rejected)
-	if err != nil || counts != (Imported{1, 1, 1, 2, 0}) || fmt.Sprint(rejected) != "[line 2 line 3]" {
+	if err != nil || counts != (Imported{1, 1, 1, 2, 0, 0}) || fmt.Sprint(rejected) != "[line 2 line 3]" {
 		t.Errorf("counts %+v, rejected %v, error %v", counts, rejected, err)
 	}
 	if _, _, err := importText(t, s, file, ImportOptions{}); !strings.Contains(fmt.Sprint(err), "line 5 has an expiry") {
@@ -128,7 +128,7 @@ func TestImportDeletes(t *testing.T) {
 		counts, _, err := importText(t, s, file, ImportOptions{Missing: missing})
 		wantCounts := Imported{Stored: 1, Deleted: 2}
 		if missing {
-			wantCounts.Deleted = 0
+			wantCounts = Imported{Stored: 1, IgnoredDeletions: 2}
 		}
 		mu.Lock()
 		if got := strings.Join(commands, " "); err != nil || got != want || counts != wantCounts {

@@ -97,3 +97,15 @@ func TestATruncatedGzipFileIsAnError(t *testing.T) {
 		}
 	}
 }
+
+func TestCarriageReturnsAsLineEndsAreNamed(t *testing.T) {
+	const line = recordLine + "\r"
+	for _, input := range []string{line + line, line + "\r " + recordLine, "# users\r" + line} {
+		if got := parse(t, input); len(got) != 1 || !strings.Contains(got[0], "carriage return") {
+			t.Errorf("%q: got %q", input, got)
+		}
+	}
+	if got := parse(t, strings.Replace(line, ",", ",\r", 1)); fmt.Sprint(got) != "[1: theme=dark 0 0]" {
+		t.Errorf("as white space in an object: got %q", got)
+	}
+}

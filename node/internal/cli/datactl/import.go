@@ -46,6 +46,8 @@ type Imported struct {
 	Rejected int64 `json:"rejected"`
 	// Deleted counts the deletions, whether or not their keys had values.
 	Deleted int64 `json:"deleted"`
+	// IgnoredDeletions counts the deletions that were skipped because of ImportOptions.Missing.
+	IgnoredDeletions int64 `json:"ignored_deletions"`
 }
 
 // Source calls yield with each record, or with what is wrong with it. line is 0 where there are no lines.
@@ -167,6 +169,7 @@ func (im *importer) distribute(ctx context.Context, source Source, queues []chan
 			im.reject(item{r, line}, bad)
 			return ctx.Err()
 		case r.Deleted && im.Missing:
+			im.count(Imported{IgnoredDeletions: 1})
 			return ctx.Err()
 		case r.Expires >= longAgo && r.Expires <= im.target.now():
 			im.count(Imported{Expired: 1})
@@ -290,5 +293,6 @@ func (im *importer) count(more Imported) {
 	c.Stored, c.Existing = c.Stored+more.Stored, c.Existing+more.Existing
 	c.Expired, c.Rejected = c.Expired+more.Expired, c.Rejected+more.Rejected
 	c.Deleted += more.Deleted
-	im.Progress(c.Stored + c.Existing + c.Expired + c.Rejected + c.Deleted)
+	c.IgnoredDeletions += more.IgnoredDeletions
+	im.Progress(c.Stored + c.Existing + c.Expired + c.Rejected + c.Deleted + c.IgnoredDeletions)
 }

@@ -118,6 +118,9 @@ func textOrBase64(b []byte) (text, encoded *string) {
 	return nil, new(base64.StdEncoding.EncodeToString(b))
 }
 
+// objectAfterCR matches a line that holds several, because they end without a line feed.
+var objectAfterCR = regexp.MustCompile(`\r\s*\{`)
+
 // readLines calls yield with each line that is not blank: with its number, and its record or what is wrong with it.
 // If the first is not in braces, the file has another format, in which a line that looks like a record may be none.
 // A comment is a bad line, but says nothing about the format.
@@ -133,6 +136,9 @@ func readLines(r io.Reader, yield func(line int64, r Record, bad error) error) e
 			continue
 		}
 		record, bad := parseLine(line)
+		if bad != nil && objectAfterCR.Match(line) {
+			bad = errors.New(`lines end with a carriage return alone; pipe the file through tr '\r' '\n'`)
+		}
 		comment := line[0] == '#' || bytes.HasPrefix(line, []byte("//"))
 		if recognized = recognized || line[0] == '{' && line[len(line)-1] == '}'; !recognized && !comment {
 			return cmp.Or(lines.Err(), unrecognized(fmt.Errorf("line %d: %w", number, bad)))
@@ -142,7 +148,8 @@ func readLines(r io.Reader, yield func(line int64, r Record, bad error) error) e
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
-		return fmt.Errorf("line %d is longer than the largest value allows; write one JSON object per line", number+1)
+		return fmt.Errorf("line %d is longer than the largest value allows; write one JSON object per line, "+
+			"and end each with a line feed", number+1)
 	}
 	return lines.Err()
 }
