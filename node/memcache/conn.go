@@ -32,6 +32,7 @@ type conn struct {
 	waking   waking
 	presence presence
 	arrival  arrival
+	patience patience
 	uses     features
 	group    groupMode
 
@@ -90,6 +91,7 @@ func (c *conn) flush() bool {
 }
 
 func (c *conn) write(b []byte) bool {
+	c.reportReply()
 	n, err := c.socket.send(b, nil)
 	c.counts[bytesWritten] += uint64(n)
 	c.addCounts()
@@ -98,6 +100,7 @@ func (c *conn) write(b []byte) bool {
 
 // writeWith writes the reply buffer and v behind it, without copying v.
 func (c *conn) writeWith(v []byte) bool {
+	c.reportReply()
 	n, err := c.socket.send(c.out, v)
 	c.from -= len(c.out)
 	c.out = c.out[:0]
@@ -123,9 +126,7 @@ func (c *conn) close() {
 	c.server.order.leave(c)
 	c.addCounts()
 	c.chargeTo(nil, 0) // before the client can see the end and connect again
-	if c.owner != nil && c.owner.shedder.active() && c.leftContent() {
-		c.owner.shedder.vacate()
-	}
+	c.reportEnd()
 	c.hangUp()
 	if c.access != nil {
 		c.unwatch()

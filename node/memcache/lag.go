@@ -83,10 +83,8 @@ func (c *conn) measureInput(now int64) (at int64) {
 	s, wait := &c.owner.shedder, time.Duration(now-at)
 	if c.arrival.later {
 		wait = min(wait, time.Duration(now-c.arrival.idleSince))
-		s.noteRead(now, wait)
-	} else {
-		s.noteArrival(now, wait)
 	}
+	c.reportWait(now, wait)
 	c.owner.lag.note(now, wait, s.active())
 	return at
 }

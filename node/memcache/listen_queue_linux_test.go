@@ -53,18 +53,17 @@ func hasFilter(t *testing.T, socket any) bool {
 	return instructions > 0
 }
 
-// A long queue closes. No connect succeeds from then on, and the clients that are queued keep what they send.
+// A queue beyond the credit closes. No connect succeeds from then on, and the queued clients keep what they send.
 func TestListenQueueBehindANodesWrappers(t *testing.T) {
 	ln, closed := listenLocally(t)
 	guarded := limits.GuardClients(ln, slog.New(slog.DiscardHandler))
-	var s shedder
-	s.init(slog.New(slog.DiscardHandler), newListenQueue(idle.NewListener(guarded.(idle.Socket))))
+	s := shedder{queue: newListenQueue(idle.NewListener(guarded.(idle.Socket))), credit: fullCredit}
 	s.shedding.Store(true)
 	var clients []net.Conn
-	for range 4 * longQueue {
+	for range fullCredit {
 		clients = append(clients, dial(t, ln.Addr().String()))
 	}
-	testwait.Until(t, "the queue is closed", func() bool { s.lookAtQueue(); return closed() })
+	testwait.Until(t, "the queue is closed", func() bool { s.regulate(0); return closed() && s.queue.share == 0 })
 	if nc, err := net.DialTimeout("tcp", ln.Addr().String(), 50*time.Millisecond); err == nil {
 		_ = nc.Close()
 		t.Error("a client has connected to a closed queue")
@@ -80,7 +79,7 @@ func TestListenQueueBehindANodesWrappers(t *testing.T) {
 		}
 		expect(t, nc, quietSet)
 		_ = nc.Close()
-		s.lookAtQueue()
+		s.regulate(0)
 	}
 	dial(t, ln.Addr().String())
 }
@@ -134,8 +133,9 @@ func startShedding(ctx context.Context, t *testing.T, ln net.Listener) (*shedder
 	s.mu.Unlock()
 	at := monotonic() + int64(time.Hour)
 	for range 100 {
-		at += int64(standingWait)
+		at += int64(wastingFor)
 		shedder.noteRead(at, time.Second)
+		shedder.noteWaste(at)
 	}
 	if !shedder.active() {
 		t.Error("the server sheds no load")
@@ -169,7 +169,7 @@ func TestServerShedsLoadAndRecovers(t *testing.T) {
 	testwait.Until(t, "the shedding ends", func() bool {
 		shedder.mu.Lock()
 		defer shedder.mu.Unlock()
-		shedder.pressedAt = monotonic() - int64(calmFor)
+		shedder.lateAt, shedder.limitedAt = -int64(time.Hour), -int64(time.Hour)
 		return !shedder.active() && !closed()
 	})
 	stop()
@@ -265,18 +265,18 @@ func TestStopReportsTheConnectionsThatItCouldNotAccept(t *testing.T) {
 }
 
 // Overload takes a while to show, in which a flood would fill the kernel's queue with many seconds of work.
-func TestFloodClosesTheQueueBeforeTheSheddingBegins(t *testing.T) {
+func TestFloodClosesTheQueueOnceAClientHasGivenUp(t *testing.T) {
 	ln, closed := listenLocally(t)
-	var s shedder
-	s.init(slog.New(slog.DiscardHandler), newListenQueue(ln))
+	m := newMeter()
+	m.queue = newListenQueue(ln)
 	queueWrites(t, ln, floodedQueue)
-	if s.lookForFlood(standingWait / 2); closed() {
-		t.Error("a burst has closed the queue")
+	if m.serve(1000, 0, time.Second, time.Second); closed() {
+		t.Error("a burst of patient clients has closed the queue")
 	}
-	if s.lookForFlood(standingWait); !closed() || s.active() {
-		t.Errorf("closed: %t; shedding: %t", closed(), s.active())
+	if m.serve(1, 100, time.Second, regulateEvery); !closed() || m.active() {
+		t.Errorf("closed: %t; shedding: %t", closed(), m.active())
 	}
-	if s.review(monotonic()); !closed() {
+	if m.review(m.now); !closed() {
 		t.Error("a sweep has opened the flooded queue")
 	}
 	nc, err := ln.Accept()
@@ -284,7 +284,7 @@ func TestFloodClosesTheQueueBeforeTheSheddingBegins(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = nc.Close()
-	if s.review(monotonic()); closed() {
+	if m.addCredit(m.now, -1); closed() {
 		t.Error("the queue stays closed")
 	}
 }

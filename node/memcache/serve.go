@@ -32,7 +32,7 @@ const (
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	l := &listening{server: s, ctx: ctx, began: time.Now()}
 	rawio.StampInput(ln)
-	l.shedder.init(s.opt.Logger, newListenQueue(ln))
+	l.shedder.log, l.shedder.queue = s.opt.Logger, newListenQueue(ln)
 	closed := make(chan time.Time, 1)
 	closeListener := func(limit time.Time) {
 		l.shedder.release()
@@ -128,8 +128,8 @@ func (l *listening) start(nc net.Conn) {
 	c.waking.number = s.order.accepted.Add(1)
 	c.socket.removeFilter()
 	l.noteQueued(c)
-	l.pace(c)
 	c.arrival.idleSince = monotonic()
+	l.shedder.addCredit(c.arrival.idleSince, -1)
 	s.mu.Lock()
 	refused := !s.makeRoom()
 	if !refused {

@@ -1,140 +1,153 @@
 package memcache
 
 import (
-	"context"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
 // This file sheds load. Refusing a command costs a good part of what serving it does, so a node that refused its excess
-// load would have no time left for the rest. It limits its connections instead: those that it has are served at its
-// capacity, and the kernel turns new ones away at no cost to the process.
+// load would have no time left for the rest. It limits new connections instead, which the kernel turns away at no cost
+// to the process. A connection that the kernel has admitted is served like any other.
+//
+// The limit is a credit. A new connection takes one unit, and returns it at its end unless its client has given up.
+// Each reply that is in time earns a fraction. A client gives up only once on a connection, so that fraction bounds
+// the wasted work, and it is also the share by which new connections gain on established ones.
 
 const (
-	// A node is overloaded once its input has waited standingWait on average, for standingFor. The backlog of a pause
-	// or of a burst is gone sooner.
-	standingWait = 100 * time.Millisecond
-	standingFor  = 250 * time.Millisecond
-	// calmFor is the time without a sign of overload after which shedding ends.
+	// behindAt is the average wait of input from which a node is behind. Clients that give up on a node that reads
+	// promptly have waited for something that shedding cannot help, such as a quorum.
+	behindAt = 40 * time.Millisecond
+
+	// Shedding begins once more than one client has given up for every repliesPerWaste replies, by a margin of minWaste
+	// clients, and for wastingFor. The backlog of a pause is gone sooner.
+	repliesPerWaste, minWaste = 8, 16
+	wastingFor                = 250 * time.Millisecond
+	// calmFor is the time without a limit on new connections after which shedding ends.
 	calmFor = time.Second
-	// targetWait is the average wait of established connections up to which a node that sheds load takes more.
-	targetWait = 40 * time.Millisecond
 
-	// maxQueueWait is the age at which a connection is served although the node is behind.
-	maxQueueWait = time.Second
-	// grantEvery is the interval at which new connections are granted.
-	grantEvery = 10 * time.Millisecond
-
-	// floodedQueue is the length from which a late listen queue closes even before the node sheds load.
+	// fullCredit admits all attempts to connect, and a part of it admits that part of them.
+	fullCredit = 64
+	// A reply earns earnedBehind while the node is behind, and earnedPrompt otherwise.
+	earnedBehind, earnedPrompt = 1.0 / 64, 1.0 / 8
+	// A listen queue of floodedQueue connections closes if the node is behind and any client has given up within
+	// floodWatch. Until the shedding begins, a flood would otherwise queue many seconds of work that nobody waits for.
 	floodedQueue = 128
-	// floodLook is the shortest interval at which the accept loop looks for that.
-	floodLook = time.Millisecond
+	floodWatch   = 10 * time.Second
+	// regulateEvery bounds the cost of replacing the listen queue's filter.
+	regulateEvery = 25 * time.Millisecond
+
+	fixOverload = "give the nodes more CPU, add nodes, or send fewer requests"
 )
 
-// trend follows the waits in one queue. It averages them, because a CPU quota makes a node work in bursts, at the end
-// of which even an overloaded one reads promptly.
-type trend struct {
-	mean   time.Duration // of about the last 64 waits
-	since  int64         // when the queue began to stand, or 0
-	longAt int64         // the last long wait
-}
-
-// add reports whether the queue has been standing for standingFor.
-func (t *trend) add(now int64, wait time.Duration) bool {
-	t.mean += (min(wait, 2*standingWait) - t.mean) / 64
-	if t.mean < standingWait {
-		t.since = 0
-		return false
-	}
-	if wait < standingWait {
-		return false
-	}
-	if t.since == 0 || now-t.longAt > int64(2*standingFor) {
-		t.since = now
-	}
-	t.longAt = now
-	return now-t.since >= int64(standingFor)
-}
-
-// shedder decides when the connections of one listener overload the node. Times are by monotonic.
+// shedder limits the new connections of one listener while its work is being wasted. Times are by monotonic.
 type shedder struct {
 	log      *slog.Logger
 	shedding atomic.Bool
-	// vacancies holds the places of clients that have left content.
-	vacancies chan struct{}
 
-	// The accept loop may take granted more connections, of the allowance of the current interval.
-	granted, allowance int
-	// lookAt is when the accept loop next looks for a flood.
-	lookAt int64
+	mu       sync.Mutex
+	queue    listenQueue
+	flooded  bool // see floodedQueue
+	stopping bool // see stopAdmitting
+	// meanWait covers about the last 64 reads. It is an average because a CPU quota makes a node work in bursts, at the
+	// end of which even an overloaded one reads promptly.
+	meanWait time.Duration
+	lateAt   int64 // the last read that had waited for behindAt
 
-	mu           sync.Mutex
-	queue        listenQueue
-	valve        valve
-	flooded      bool  // see lookForFlood
-	stopping     bool  // see stopAdmitting
-	reads        trend // of established connections
-	arrivals     trend // of first input, which includes the listen queue
-	lateReads    int   // since the last grant
-	pressedAt    int64 // the last sign of overload
+	waste                  float64 // the clients that have given up, beyond those that repliesPerWaste allows
+	wastingSince, wastedAt int64
+
+	credit       float64
+	regulatedAt  int64
+	limitedAt    int64 // when the listen queue was last not fully open
 	countedUntil int64 // see review
-}
-
-func (s *shedder) init(log *slog.Logger, queue listenQueue) {
-	s.log, s.queue = log, queue
-	s.vacancies = make(chan struct{}, 2*longQueue)
 }
 
 func (s *shedder) active() bool { return s.shedding.Load() }
 
-// noteRead takes the time for which the input of an established connection was unread.
+// noteRead takes the time for which input was unread, including any time in the listen queue.
 func (s *shedder) noteRead(now int64, wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if wait >= promptWithin {
-		s.lateReads++
-	}
-	if s.reads.add(now, wait) {
-		s.press(now)
+	s.meanWait += (min(wait, 5*behindAt) - s.meanWait) / 64
+	if wait >= behindAt {
+		s.lateAt = now
 	}
 }
 
-// noteArrival takes the time for which a connection's first input was unread.
-func (s *shedder) noteArrival(now int64, wait time.Duration) {
+// behind reports whether input waits to be read. The caller holds mu.
+func (s *shedder) behind(now int64) bool {
+	return s.meanWait >= behindAt && now-s.lateAt < int64(lookEvery)
+}
+
+// noteReply counts a reply whose client has not given up.
+func (s *shedder) noteReply(now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.arrivals.add(now, wait) {
-		s.press(now)
-	}
-}
-
-// press begins or prolongs the shedding. The caller holds mu.
-func (s *shedder) press(now int64) {
-	s.pressedAt = now
-	if !s.shedding.Swap(true) {
-		s.countedUntil = now - int64(time.Second) + 1 // a second counts from its beginning
-		s.regulate(now)
-		s.log.Warn("the node is overloaded, and delays new client connections", "fix", fixOverload)
-	}
-}
-
-// regulate closes a long listen queue, which prolongs the shedding, and opens a short one. The caller holds mu.
-func (s *shedder) regulate(now int64) {
-	s.flooded = s.flooded && s.queue.length() >= floodedQueue
-	share := 1.0
-	if s.active() {
-		s.valve.see(s.queue.length())
-		if s.valve.length >= longQueue {
-			s.pressedAt = max(s.pressedAt, now)
-		}
-		share = s.valve.share()
+	s.waste = max(0, s.waste-1.0/repliesPerWaste)
+	if s.behind(now) {
+		s.earn(now, earnedBehind)
 	} else {
-		s.valve = valve{}
+		s.earn(now, earnedPrompt)
 	}
-	if s.flooded || s.stopping {
+}
+
+// noteWaste counts a client that has given up. Nothing else begins the shedding.
+func (s *shedder) noteWaste(now int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.meanWait < behindAt {
+		return
+	}
+	if s.waste == 0 || now-s.wastedAt > int64(2*wastingFor) {
+		s.waste, s.wastingSince = 0, now
+	}
+	s.waste, s.wastedAt = min(s.waste+1, 2*minWaste), now
+	if s.active() || s.waste < minWaste || now-s.wastingSince < int64(wastingFor) {
+		s.earn(now, 0)
+		return
+	}
+	s.shedding.Store(true)
+	s.credit, s.limitedAt = fullCredit, now
+	s.countedUntil = now - int64(time.Second) + 1 // a second counts from its beginning
+	s.regulate(now)
+	s.log.Warn("the node is overloaded, and delays new client connections", "fix", fixOverload)
+}
+
+// addCredit takes the unit of a new connection, or returns that of one that has ended.
+func (s *shedder) addCredit(now int64, units float64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.earn(now, units)
+}
+
+// earn is addCredit for a caller that holds mu.
+func (s *shedder) earn(now int64, units float64) {
+	s.credit += units
+	if s.flooded && units < 0 || now-s.regulatedAt >= int64(regulateEvery) {
+		s.regulate(now)
+	}
+}
+
+// regulate has the listen queue admit the share that the credit allows. The caller holds mu.
+func (s *shedder) regulate(now int64) {
+	share, queued := 1.0, 0.0 // queued connections have yet to take their units
+	if s.active() || s.wastedAt != 0 && now-s.wastedAt < int64(floodWatch) {
+		queued = float64(s.queue.length())
+	}
+	s.regulatedAt = now
+	s.credit = min(s.credit, queued+2*fullCredit)
+	s.flooded = queued >= floodedQueue && s.meanWait >= behindAt
+	switch {
+	case s.stopping || s.flooded:
 		share = 0
+	case s.active():
+		share = min(1, max(0, math.Floor(s.credit-queued)/fullCredit))
+	}
+	if share < 1 {
+		s.limitedAt = now
 	}
 	if err := s.queue.admit(share); err != nil {
 		s.log.Warn("cannot turn new client connections away, so overload may last longer",
@@ -142,26 +155,8 @@ func (s *shedder) regulate(now int64) {
 	}
 }
 
-// lookAtQueue is regulate for the accept loop.
-func (s *shedder) lookAtQueue() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.regulate(monotonic())
-}
-
-// lookForFlood takes the time for which a connection was queued, and closes a listen queue that is both late and very
-// long. Overload takes half a second to recognize, in which a flood would queue many seconds of work.
-func (s *shedder) lookForFlood(age time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.flooded = s.flooded || age >= standingWait
-	s.regulate(monotonic())
-}
-
-const fixOverload = "give the nodes more CPU, add nodes, or send fewer requests"
-
-// review ends the shedding once the node has been calm. It returns the seconds of shedding that have begun since the
-// last call.
+// review runs at each sweep, and ends the shedding once the node has been calm. It returns the seconds of shedding
+// that have begun since the last call.
 func (s *shedder) review(now int64) (seconds uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,12 +167,14 @@ func (s *shedder) review(now int64) (seconds uint64) {
 	for ; now-s.countedUntil >= int64(time.Second); s.countedUntil += int64(time.Second) {
 		seconds++
 	}
-	s.valve.widen()
+	if !s.behind(now) {
+		s.credit = max(0, s.credit) + fullCredit/4 // there may be no connection left that could earn any
+	} else if s.credit < 0 {
+		s.credit *= 0.75 // the debt of a flood must not keep out those who come after it
+	}
 	s.regulate(now)
-	if now-s.pressedAt >= int64(calmFor) {
+	if now-s.limitedAt >= int64(calmFor) {
 		s.shedding.Store(false)
-		s.reads, s.arrivals = trend{}, trend{}
-		s.regulate(now)
 		s.log.Info("the node is no longer overloaded")
 	}
 	return seconds
@@ -200,88 +197,4 @@ func (s *shedder) release() {
 	defer s.mu.Unlock()
 	s.queue.open()
 	s.queue = listenQueue{}
-}
-
-// vacate lets a new connection take the place of one that has ended. Clients that connect for each request thus keep
-// their share beside those that stay.
-func (s *shedder) vacate() {
-	select {
-	case s.vacancies <- struct{}{}:
-	default:
-	}
-}
-
-// hold delays the accept loop until the node can take another connection. That one has waited in the listen queue for
-// age, and waits for maxQueueWait at most.
-func (s *shedder) hold(ctx context.Context, age time.Duration) {
-	for began := time.Now(); s.granted == 0; {
-		if age+time.Since(began) >= maxQueueWait || !s.active() {
-			return
-		}
-		slept := time.Now()
-		select {
-		case <-s.vacancies:
-			return
-		case <-ctx.Done():
-			return
-		case <-time.After(grantEvery):
-			s.grant(time.Since(slept))
-			s.lookAtQueue()
-		}
-	}
-	s.granted--
-}
-
-// grant ends an interval. The effect of new connections shows only later, so their allowance grows slowly, and only
-// while the node has time to spare.
-func (s *shedder) grant(interval time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	// If the interval took much longer than it should, the process has not run, and a lack of reads means nothing.
-	if s.lateReads == 0 && interval < grantEvery+promptWithin {
-		s.reads.mean -= s.reads.mean / 16
-	}
-	s.lateReads = 0
-	switch {
-	case s.reads.mean >= targetWait:
-		s.allowance = 0
-	case s.reads.mean >= targetWait/4:
-		s.allowance = max(1, s.allowance/2)
-	default:
-		s.allowance++
-	}
-	s.granted = s.allowance
-}
-
-// pace runs in the accept loop, before a connection is served.
-func (l *listening) pace(c *conn) {
-	s := &l.shedder
-	if !s.active() {
-		s.granted, s.allowance = 0, 0
-		if now := monotonic(); now >= s.lookAt {
-			s.lookAt = now + int64(floodLook)
-			age, _ := c.socket.queuedFor()
-			s.lookForFlood(age)
-		}
-		return
-	}
-	s.lookAtQueue()
-	age, _ := c.socket.queuedFor()
-	s.hold(l.ctx, age)
-}
-
-// leftContent reports that the client has ended the connection after it had its replies. One that has timed out
-// answers its reply with a reset, or closes before the connection waits for it again.
-func (c *conn) leftContent() bool {
-	return c.presence.closedIn == 0 && (c.arrival.idleSince != 0 || c.life.ending()) && !c.socket.broken()
-}
-
-// worthHandshake reports whether a TLS client is still there. The waits of handshakes are measured, because under
-// overload no connection may get as far as a command.
-func (c *conn) worthHandshake() bool {
-	s, now := &c.owner.shedder, monotonic()
-	age := c.socket.inputAge()
-	s.noteArrival(now, age)
-	s.noteRead(now, min(age, time.Duration(now-c.arrival.idleSince)))
-	return age < c.server.longWait || !c.closed()
 }

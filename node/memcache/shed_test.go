@@ -3,7 +3,6 @@ package memcache
 import (
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -16,38 +15,43 @@ type meter struct {
 
 func newMeter() *meter {
 	m := &meter{now: int64(time.Hour)}
-	m.init(slog.New(slog.DiscardHandler), listenQueue{})
+	m.log = slog.New(slog.DiscardHandler)
 	return m
 }
 
-// read reports n reads with the same wait, evenly spread over a period.
-func (m *meter) read(n int, wait, period time.Duration) {
-	for range n {
+// serve reports n requests with the same wait, evenly spread over a period. The given percentage of them is wasted.
+func (m *meter) serve(n, wasted int, wait, period time.Duration) {
+	for i := range n {
+		sweeps := m.now / int64(lookEvery)
 		m.now += int64(period) / int64(n)
 		m.noteRead(m.now, wait)
-		m.seconds += m.review(m.now)
+		if i*wasted%100 < wasted {
+			m.noteWaste(m.now)
+		} else {
+			m.noteReply(m.now)
+		}
+		if m.now/int64(lookEvery) > sweeps {
+			m.seconds += m.review(m.now)
+		}
 	}
 }
 
-func TestOnlyAStandingQueueIsOverload(t *testing.T) {
+func TestOnlyLastingWasteIsOverload(t *testing.T) {
 	for name, traffic := range map[string]func(*meter){
-		"the backlog of a pause": func(m *meter) { m.read(4000, 5*time.Second, standingFor/2) },
-		"short waits":            func(m *meter) { m.read(4000, standingWait/2, time.Minute) },
-		"a few slow reads":       func(m *meter) { m.read(30, time.Second, 2*time.Second) },
+		"patient clients":        func(m *meter) { m.serve(4000, 0, 5*time.Second, time.Minute) },
+		"a few impatient ones":   func(m *meter) { m.serve(4000, 10, time.Second, time.Minute) },
+		"an outage of the Store": func(m *meter) { m.serve(4000, 100, 0, time.Minute) },
+		"the backlog of a pause": func(m *meter) { m.serve(4000, 100, 5*time.Second, wastingFor/2) },
 		"pauses with silence between": func(m *meter) {
 			for range 10 {
-				m.read(100, time.Second, time.Millisecond)
+				m.serve(100, 100, time.Second, time.Millisecond)
 				m.now += int64(time.Second)
 			}
 		},
-		"light traffic after a pause": func(m *meter) {
-			m.read(4000, 5*time.Second, standingFor/2)
-			m.read(10, 0, time.Second)
-		},
 		"bursts that drain": func(m *meter) {
 			for range 10 {
-				m.read(1000, time.Second, standingFor/2)
-				m.read(100, 0, time.Millisecond)
+				m.serve(1000, 100, time.Second, wastingFor/2)
+				m.serve(1000, 0, 0, time.Millisecond)
 			}
 		},
 	} {
@@ -59,64 +63,58 @@ func TestOnlyAStandingQueueIsOverload(t *testing.T) {
 	}
 }
 
-func TestSheddingEndsWithTheOverload(t *testing.T) {
-	m := newMeter()
-	m.read(10_000, time.Second, 10*time.Second)
-	if !m.active() {
-		t.Fatal("the node does not shed load")
-	}
-	m.read(1000, 0, 10*time.Second)
-	if m.active() || m.seconds != 11 {
-		t.Errorf("shedding: %t, for %d s; want 11 s that have ended", m.active(), m.seconds)
-	}
-}
-
 func TestBurstsOfACPUQuotaDoNotHideOverload(t *testing.T) {
 	m := newMeter()
 	for range 10 {
-		m.read(90, time.Second, 90*time.Millisecond)
-		m.read(10, 0, 10*time.Millisecond)
+		m.serve(90, 50, time.Second, 90*time.Millisecond)
+		m.serve(10, 0, 0, 10*time.Millisecond)
 	}
 	if !m.active() {
 		t.Error("the node does not shed load")
 	}
 }
 
-func TestNewConnectionsWaitWhileTheNodeIsBehind(t *testing.T) {
-	for _, c := range []struct {
-		name        string
-		wait        time.Duration // of established connections, which are not read at all if it is negative
-		age, want   time.Duration
-		connections int
-		vacate      bool
-	}{
-		{name: "until the queue's limit", wait: time.Second, connections: 1, want: maxQueueWait},
-		{name: "with the time in the queue", wait: time.Second, connections: 1, age: maxQueueWait / 2,
-			want: maxQueueWait / 2},
-		{name: "not for a vacated place", wait: time.Second, connections: 1, vacate: true},
-		{name: "one at a time near the target", wait: targetWait / 2, connections: 55, want: 55 * grantEvery},
-		{name: "ever more with time to spare", connections: 55, want: 10 * grantEvery},
-		{name: "briefly once reads cease", wait: -1, connections: 1, want: 26 * grantEvery},
+// flooded returns a shedder that has admitted far more connections than its credit.
+func flooded(t *testing.T) *meter {
+	m := newMeter()
+	m.serve(1000, 100, time.Second, time.Second)
+	m.addCredit(m.now, -1000)
+	m.serve(1000, 100, time.Second, 2*time.Second)
+	if !m.active() || m.credit >= 1 || m.seconds != 3 {
+		t.Fatalf("shedding: %t, for %d s, with a credit of %.0f", m.active(), m.seconds, m.credit)
+	}
+	return m
+}
+
+func TestSheddingEndsWithTheWaste(t *testing.T) {
+	for name, traffic := range map[string]func(*meter){
+		"prompt replies":                  func(m *meter) { m.serve(1000, 0, 0, 3*time.Second) },
+		"late replies to patient clients": func(m *meter) { m.serve(10_000, 0, time.Second, 10*time.Second) },
+		"silence": func(m *meter) {
+			for range 2 * time.Second / lookEvery {
+				m.now += int64(lookEvery)
+				m.review(m.now)
+			}
+		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			m, began := newMeter(), time.Now()
-			m.read(1000, time.Second, time.Second)
-			if c.wait >= 0 {
-				m.read(1000, c.wait, time.Millisecond)
-				for at := grantEvery / 2; at < 2*maxQueueWait; at += grantEvery {
-					defer time.AfterFunc(at, func() { m.noteRead(m.now, c.wait) }).Stop()
-				}
-			}
-			if c.vacate {
-				m.vacate()
-			}
-			for range c.connections {
-				m.hold(t.Context(), c.age)
-			}
-			if got := time.Since(began); got != c.want {
-				t.Errorf("%s: waited %v, want %v", c.name, got, c.want)
-			}
-		})
+		m := flooded(t)
+		if traffic(m); m.active() {
+			t.Errorf("%s: the node still sheds load", name)
+		}
+	}
+}
+
+func TestNewConnectionsGetAShareBesideEstablishedOnes(t *testing.T) {
+	const replies = 64_000
+	m, admitted := flooded(t), 0
+	for range replies / 100 {
+		m.serve(100, 0, time.Second, 100*time.Millisecond)
+		for ; m.active() && m.credit >= 1; admitted++ {
+			m.addCredit(m.now, -1)
+		}
+	}
+	if share := int(replies * earnedBehind); admitted < share*9/10 || admitted > share {
+		t.Errorf("%d connections were admitted, want about %d", admitted, share)
 	}
 }
 

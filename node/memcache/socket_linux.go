@@ -64,6 +64,16 @@ func (s *socket) inputAge() time.Duration {
 	return time.Duration(info.Last_data_recv) * time.Millisecond
 }
 
+// silenceBeforeClose returns the time between the last data of a client that has closed and its last segment. That is
+// the close, unless the client has acknowledged a reply since.
+func (s *socket) silenceBeforeClose() time.Duration {
+	info := tcpInfo(rawConnOf(s.nc))
+	if info == nil {
+		return 0
+	}
+	return (time.Duration(info.Last_data_recv) - time.Duration(info.Last_ack_recv)) * time.Millisecond
+}
+
 // unread reports whether the kernel holds input that has not been read.
 func (s *socket) unread() bool {
 	var n int

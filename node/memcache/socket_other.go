@@ -9,3 +9,4 @@ func (*socket) queuedFor() (age time.Duration, hasInput bool)      { return 0, f
 func (*socket) inputAge() time.Duration                            { return 0 }
 func (*socket) unread() bool                                       { return false }
 func (s *socket) broken() bool                                     { return s.writeErr != nil }
+func (*socket) silenceBeforeClose() time.Duration                  { return 0 }
