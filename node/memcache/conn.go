@@ -33,6 +33,7 @@ type conn struct {
 	presence presence
 	arrival  arrival
 	patience patience
+	arrived  arrived
 	uses     features
 	group    groupMode
 
@@ -119,6 +120,7 @@ func (c *conn) survives(err error) bool {
 }
 
 func (c *conn) close() {
+	c.countLeft()
 	if c.long != nil {
 		c.releaseLongGet()
 	}
@@ -138,6 +140,7 @@ func (c *conn) close() {
 	if c.work != nil {
 		c.putWork()
 	}
+	c.noteIdle()
 }
 
 // op appends an operation to the batch and its place in the order of replies. Every operation of every protocol

@@ -97,6 +97,7 @@ func (c *conn) execute() bool {
 			ok = c.flush()
 		}
 	}
+	c.arrived.leftCommands = len(b.ops)
 	c.caller.Reset()
 	c.carried = nil
 	clear(c.ops) // they must not keep a grown buffer alive
@@ -233,6 +234,7 @@ func (c *conn) settleGroup(b *batch) {
 func (c *conn) answerGroup(b *batch) bool {
 	entries, ops, results := b.group()
 	b.entries, b.ops = b.entries[len(results):], b.ops[len(results):]
+	c.arrived.noteResults(ops, results)
 	c.totals.latencies.add(ops, results, b.took)
 	b.sinceFlush += b.took
 	if len(b.entries) > 0 && slices.ContainsFunc(results, session.Failed) {

@@ -133,6 +133,8 @@ type Options struct {
 	// take their answers; 0 means 5 s. It should exceed the Store's request timeout, or answers to
 	// requests in flight may come too late to be sent.
 	DrainTimeout time.Duration
+	// Overtime reports whether Serve may exceed DrainTimeout for noreply writes that have arrived; nil means never.
+	Overtime func() bool
 	// Logger may be nil: no logs. Keys and values are never logged.
 	Logger *slog.Logger
 	// Now is the clock; nil means time.Now.

@@ -99,7 +99,7 @@ func (c *conn) awaitToken(rate *users.Rate, bound time.Duration, gone func() boo
 		return waitTooLong
 	}
 	defer place.Leave()
-	for !place.Take() && c.access.ctx.Err() == nil {
+	for !place.Take() && c.access.ctx.Err() == nil && !c.arrived.awaited() {
 		if c.hold.contended() {
 			return waitContended
 		}

@@ -57,6 +57,7 @@ func (c *conn) step() rawio.Then {
 	if !c.ready() {
 		return rawio.End
 	}
+	c.noteBusy()
 	space, measure := c.space(), c.expectInput()
 	n, err := c.socket.receive(space)
 	if err == syscall.EAGAIN {
@@ -141,6 +142,7 @@ func (c *conn) rest() {
 		c.presence.waited = 0
 		c.putWork()
 	}
+	c.noteIdle()
 }
 
 func (c *conn) putWork() {

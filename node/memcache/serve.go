@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -27,8 +28,8 @@ const (
 
 // Serve accepts connections on ln until ctx ends. It then accepts those that are queued (on Linux), closes ln, lets
 // every connection answer the requests that have arrived, and closes it. It returns when all connections are gone:
-// after at most DrainTimeout plus the Store's request timeout. It returns nil then, or the error that made accepting
-// impossible. Serve may be called once for each of several listeners.
+// after at most DrainTimeout, any Overtime and the Store's request timeout. It returns nil then, or the error that made
+// accepting impossible. Serve may be called once for each of several listeners.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	l := &listening{server: s, ctx: ctx, began: time.Now()}
 	rawio.StampInput(ln)
@@ -69,6 +70,7 @@ type listening struct {
 	caughtUp bool // see noteQueued
 	lag      lag
 	shedder  shedder
+	left     struct{ connections, commands, bytes atomic.Int64 } // see countLeft
 }
 
 // accept hands connections to their goroutines. Errors such as EMFILE pass when connections close,
@@ -114,7 +116,7 @@ func (l *listening) awaitNewcomers(limit time.Time, count func() int) {
 // opening counts the connections that have input and are not opened yet. An interrupted read would end them.
 func (l *listening) opening() (n int) {
 	l.each(func(c *conn) {
-		if !c.life.opened.Load() && c.socket.unread() {
+		if !c.life.opened.Load() && c.socket.unread() > 0 {
 			n++
 		}
 	})
@@ -190,7 +192,20 @@ func (l *listening) drain(limit time.Time) {
 		c.socket.writeUntil(limit)
 		c.socket.interruptRead()
 	})
-	late := time.AfterFunc(time.Until(limit), func() { l.each(func(c *conn) { c.life.late.Store(true) }) })
+	opt := &l.server.opt
+	late := time.AfterFunc(time.Until(limit), func() {
+		if opt.Overtime != nil && opt.Overtime() {
+			for pending := l.server.MarkInput(); pending() && opt.Overtime(); {
+				time.Sleep(deliveryPoll)
+			}
+		}
+		l.each(func(c *conn) { c.life.late.Store(true) })
+	})
 	defer late.Stop()
 	l.wg.Wait()
+	if n := l.left.connections.Load(); n > 0 {
+		opt.Logger.Warn("the node stops before it has carried out all client input; noreply writes in it are lost",
+			"connections", n, "commands", l.left.commands.Load(), "further_bytes", l.left.bytes.Load(),
+			"fix", "repeat the load, and end it with a command that has a reply")
+	}
 }

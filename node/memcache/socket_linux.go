@@ -74,14 +74,13 @@ func (s *socket) silenceBeforeClose() time.Duration {
 	return (time.Duration(info.Last_data_recv) - time.Duration(info.Last_ack_recv)) * time.Millisecond
 }
 
-// unread reports whether the kernel holds input that has not been read.
-func (s *socket) unread() bool {
-	var n int
+// unread returns the bytes of input that the kernel holds.
+func (s *socket) unread() (n int) {
 	if raw := rawConnOf(s.nc); raw != nil {
 		// Both calls fail only if the connection is closed.
 		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCINQ) })
 	}
-	return n > 0
+	return n
 }
 
 // broken reports whether the connection has been reset, which is how a closed socket answers a reply.

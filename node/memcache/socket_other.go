@@ -7,6 +7,6 @@ import "time"
 func (*socket) lastSent() (age time.Duration, pending, known bool) { return 0, false, false }
 func (*socket) queuedFor() (age time.Duration, hasInput bool)      { return 0, false }
 func (*socket) inputAge() time.Duration                            { return 0 }
-func (*socket) unread() bool                                       { return false }
+func (*socket) unread() int                                        { return 0 }
 func (s *socket) broken() bool                                     { return s.writeErr != nil }
 func (*socket) silenceBeforeClose() time.Duration                  { return 0 }

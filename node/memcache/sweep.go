@@ -64,7 +64,7 @@ func (l *listening) sweep(ctx context.Context) {
 			l.server.expelOverdue()
 			l.each(func(c *conn) {
 				c.endSilentUpload(now)
-				if rawio.ShortIsAll && c.trust.overdue() && c.socket.source.Over() {
+				if rawio.ShortIsAll && !c.arrived.awaited() && c.trust.overdue() && c.socket.source.Over() {
 					c.socket.interruptRead()
 				}
 			})

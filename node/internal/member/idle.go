@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"time"
 
 	"kai/backup"
 	"kai/node/internal/contract/replicas"
@@ -100,6 +101,15 @@ func (m *Member) alone() bool {
 // stopIdle drains a node whose clients are being disconnected. signal ends when the process is told to exit.
 func (m *Member) stopIdle(ctx, signal context.Context, p *clientPort, clientWaits func() bool) error {
 	m.log.Info("stopping because no client has sent a command", "for", m.cfg.IdleStop.String())
+	// A load may have crossed the decision to stop. Nothing kills the node before a signal, so there is time for it.
+	m.overtime.Store(true)
+	select {
+	case <-p.served:
+	case <-signal.Done():
+	case <-m.o.Cloud.Noticed():
+	case <-time.After(m.cfg.DrainTimeout):
+	}
+	m.overtime.Store(false)
 	<-p.served
 	result := m.Drain.StopIdle(ctx, signal.Done(), clientWaits)
 	if m.cfg.Hibernate && !result.Hibernated && signal.Err() == nil {

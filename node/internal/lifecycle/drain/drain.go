@@ -33,6 +33,9 @@ type Drainer struct {
 	hungSince atomic.Pointer[time.Time]
 	abandoned atomic.Bool
 
+	// hasInput is set while a stop waits, or is going to wait, for client input. See input.go.
+	hasInput atomic.Bool
+
 	// backedUp is set while a peer's final snapshot is known to hold every write of the cluster.
 	backedUp atomic.Bool
 

@@ -34,7 +34,9 @@ type Options struct {
 	Loading func() bool
 	// MayHoldWrites reports, before Attach, whether the disk may hold acknowledged writes.
 	MayHoldWrites func() bool
-	Timing        Timing
+	// MarkInput marks the client input that has arrived. pending reports whether it is still being carried out.
+	MarkInput func() (pending func() bool)
+	Timing    Timing
 	// Wall names final snapshots.
 	Wall   func() time.Time
 	Logger *slog.Logger

@@ -52,6 +52,7 @@ type stop struct {
 	delay     time.Duration
 	left      <-chan error // ready once the node has left scheduled snapshots
 	finished  <-chan error // the result of beginFinish
+	pending   func() bool  // see Options.MarkInput
 
 	risk        risk
 	surveyed    time.Time
@@ -93,7 +94,11 @@ func (d *Drainer) runStop(ctx context.Context, signal <-chan struct{}, idle *idl
 		Waiting: s.wait, HandingOver: s.handOver, Delaying: s.serveDelay,
 		Checking: s.checkOrRescue, Snapshotting: s.snapshot, Lingering: s.linger,
 	}
+	s.markInput() // before any peer can see that this node is stopping
 	for state := Waiting; ctx.Err() == nil; state = steps[state](ctx) {
+		if state == Checking {
+			s.awaitInput(ctx)
+		}
 		d.mu.Lock()
 		d.enter(state)
 		d.mu.Unlock()
@@ -127,6 +132,7 @@ func (s *stop) noteSignal() bool {
 // refresh surveys the peers.
 func (s *stop) refresh(ctx context.Context) {
 	s.noteSignal()
+	s.hasInput.Store(s.hasInput.Load() && s.pending())
 	var flags byte
 	switch state := s.State(); {
 	case state == HandingOver && s.hardDeadline():

@@ -67,6 +67,7 @@ type answer struct {
 	locked     bool // see Backup.Locked
 	waking     bool // see Drainer.waking
 	damaged    bool // see Cluster.Damaged
+	hasInput   bool // see Drainer.hasInput
 }
 
 // stopping reports whether the node answers and is on its way out.
@@ -82,7 +83,7 @@ func (d *Drainer) ownAnswer() answer {
 	case state == Stopped && a.frozenAt != 0:
 		a.stance = finished
 	}
-	a.damaged = c.Damaged()
+	a.damaged, a.hasInput = c.Damaged(), d.hasInput.Load()
 	if a.hibernates = d.o.Hibernate && c.Hibernations != nil; a.hibernates {
 		if number, durable := c.Gate.Suspended(); durable {
 			a.joined, a.locked = number, c.Backup != nil && c.Backup.Locked()
@@ -114,7 +115,13 @@ func (d *Drainer) Answer(call *message.Call) {
 		items[len(items)-1] |= flagWaking
 	}
 	items = binary.LittleEndian.AppendUint32(items, a.joined)
-	if a.damaged {
+	// Releases that do not know these last bytes ignore them.
+	switch {
+	case a.hasInput && a.damaged:
+		items = append(items, 1, 1)
+	case a.hasInput:
+		items = append(items, 0, 1)
+	case a.damaged:
 		items = append(items, 1)
 	}
 	call.Reply = message.Reply{Status: message.OK, Items: items}
@@ -212,6 +219,7 @@ func parseAnswer(reply *message.Reply, draining bool) answer {
 			stance: stance(body[0]), frozenAt: int64(binary.LittleEndian.Uint64(body[1:])),
 			hibernates: body[9] != 0, locked: body[9]&flagLocked != 0, waking: body[9]&flagWaking != 0,
 			joined: binary.LittleEndian.Uint32(body[10:]), damaged: len(body) > 14 && body[14] != 0,
+			hasInput: len(body) > 15 && body[15] != 0,
 		}
 	case draining:
 		return answer{stance: oldDraining}

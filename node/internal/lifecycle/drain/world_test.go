@@ -29,6 +29,8 @@ type world struct {
 
 type fakeNode struct {
 	*Drainer
+	inputUntil time.Time // when its clients' input is carried out
+
 	down, failed, released, frozen atomic.Bool
 	signal                         chan struct{}
 	log                            bytes.Buffer
@@ -63,7 +65,8 @@ func newWorld(t *testing.T, size int, tune func(*Options, *Cluster)) *world {
 		o := Options{
 			Self: id, View: w.view, SetDraining: func(bool) {}, Timeout: drainTimeout, RequestTimeout: time.Second,
 			SetStopping: func(string) {}, Notice: noNotice, Loading: never, Wall: time.Now,
-			WasReady: func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
+			MarkInput: func() func() bool { return func() bool { return time.Now().Before(n.inputUntil) } },
+			WasReady:  func() bool { return true }, Logger: slog.New(slog.NewTextHandler(&n.log, nil)),
 		}
 		c := Cluster{
 			Damaged: never, Gate: openGate{}, Meta: openGate{},

@@ -1,0 +1,66 @@
+package drain
+
+import (
+	"context"
+	"time"
+)
+
+// inputBeforeLog is how long client input may delay the last upload of the log. Continuous backup is meant for
+// platforms that kill a node about ten seconds after the signal, whatever the drain timeout.
+const inputBeforeLog = 2 * time.Second
+
+func (s *stop) markInput() {
+	s.pending = s.o.MarkInput()
+	s.hasInput.Store(s.pending())
+}
+
+// awaitInput lets the node carry out what its clients have sent. It follows any handover, and precedes state Checking,
+// from which on the node or its peers may refuse writes.
+func (s *stop) awaitInput(ctx context.Context) {
+	defer s.hasInput.Store(false)
+	if s.o.Timeout == 0 {
+		return
+	}
+	s.markInput()
+	for began := time.Now(); (s.pending() || s.neededForInput()) && s.mayAwaitInput() && s.tick(ctx); {
+		if time.Since(began) >= s.o.Timing.Settle {
+			s.progress.Do(func() {
+				s.o.Logger.Info("waiting for client input to be carried out", "on_this_node", s.pending(),
+					"gives_up_after", remaining(s.inputCutoff()))
+			})
+		}
+	}
+}
+
+// neededForInput reports whether another stopping node has input, for which it would lack a quorum without this one.
+func (s *stop) neededForInput() bool {
+	for id, a := range s.risk.answers {
+		if id != s.o.Self && a.hasInput {
+			return len(s.risk.critical) > 0
+		}
+	}
+	return false
+}
+
+// mayAwaitInput reports whether writes can still succeed, and nothing that protects acknowledged writes is due.
+func (s *stop) mayAwaitInput() bool {
+	rescueDue := !s.handedOver && s.canRescue()
+	return s.risk.writable > 0 && !s.Hibernating() && !rescueDue && !s.snapshotDue() && !passed(s.inputCutoff())
+}
+
+// inputCutoff is when the wait for input ends.
+func (s *stop) inputCutoff() time.Time {
+	quarter := s.halfway(s.halfway(s.timeout()))
+	switch {
+	case len(s.risk.critical) == 0 || s.c.Backup == nil:
+		// The connections still have to end, and a peer that stops meanwhile may make a final snapshot necessary.
+		end := s.timeout().Add(-s.o.Timing.Exit - s.o.RequestTimeout)
+		if s.c.Backup != nil && !s.result.Drained {
+			return earliest(end, s.halfway(s.timeout()))
+		}
+		return end
+	case s.c.Backup.FinishLog != nil:
+		return earliest(quarter, s.began.Add(inputBeforeLog))
+	}
+	return quarter
+}

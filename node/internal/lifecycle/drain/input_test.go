@@ -1,0 +1,48 @@
+package drain
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestStopWaitsForClientInput(t *testing.T) {
+	const second, endless = time.Second, time.Hour
+	withLog := func(_ *Options, c *Cluster) {
+		c.Backup.FinishLog = func(context.Context) (int, error) { return 0, nil }
+	}
+	// Node a has the input. The first of the stopped nodes must exit within three seconds after the given time.
+	for name, tt := range map[string]struct {
+		size         int
+		tune         func(*Options, *Cluster)
+		stop, down   string
+		input, after time.Duration
+		snapshot     bool
+	}{
+		"restart":               {size: 3, stop: "a", input: 10 * second, after: 10 * second},
+		"until the deadline":    {size: 3, stop: "a", tune: noBucket, input: endless, after: drainTimeout - 6*second},
+		"a snapshot may follow": {size: 3, stop: "a", input: endless, after: drainTimeout / 2},
+		"a snapshot follows":    {size: 1, stop: "a", input: endless, after: drainTimeout / 4, snapshot: true},
+		"the log follows":       {size: 1, stop: "a", tune: withLog, input: endless, after: 2 * second, snapshot: true},
+		"peers keep the quorum": {size: 3, stop: "bca", input: 6 * second, after: 6 * second, snapshot: true},
+		"a peer is not needed":  {size: 4, stop: "da", tune: noBucket, input: endless},
+		"no quorum":             {size: 3, stop: "a", down: "bc", tune: noBucket, input: endless},
+		"no drain timeout":      {size: 3, stop: "a", input: endless, tune: func(o *Options, _ *Cluster) { o.Timeout = 0 }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t, tt.size, tt.tune)
+				w.node("a").inputUntil = time.Now().Add(tt.input)
+				for _, id := range nodeIDs(tt.down) {
+					w.node(id).down.Store(true)
+				}
+				w.stop(tt.stop)
+				n := w.node(nodeIDs(tt.stop)[0])
+				if n.took < tt.after || n.took > tt.after+3*second || (n.result.Snapshot != "") != tt.snapshot {
+					t.Errorf("stopped after %v with %+v, want %v\n%s", n.took, n.result, tt.after, &n.log)
+				}
+			})
+		})
+	}
+}

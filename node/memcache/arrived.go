@@ -1,0 +1,162 @@
+package memcache
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"kai/node/record"
+)
+
+// This file lets a stop wait for the input that has arrived, while the server still serves everybody.
+
+// sendBuffers is how much input may still come from a client that has finished sending. Linux buffers up to 4 MiB.
+const sendBuffers = 8 << 20
+
+// arrived is a connection's progress through its input. A stop's goroutine uses the atomics. Times are by monotonic.
+type arrived struct {
+	// progressAt is when the connection became busy, or last had a mutation decided. It is 0 while it is idle.
+	progressAt atomic.Int64
+	// awaitedSince is when a stop began to wait for the connection, or 0.
+	awaitedSince atomic.Int64
+
+	inBacklog bool // the stop waits for the socket's backlog, and for nothing behind it
+	endless   bool // the client keeps sending, so it will notice the end of its connection
+
+	leftCommands int // of the last batch, which were not carried out
+}
+
+// MarkInput marks the input that has arrived, for a stop that wants it carried out before Serve ends. pending reports
+// whether waiting still helps. It ignores clients that keep sending or do not read, and connections that have had no
+// mutation decided for DrainTimeout.
+func (s *Server) MarkInput() (pending func() bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var marked []*conn
+	for _, c := range s.conns {
+		if c.arrived.progressAt.Load() != 0 || c.socket.unread() > 0 {
+			c.arrived.awaitedSince.CompareAndSwap(0, monotonic())
+			marked = append(marked, c)
+		}
+	}
+	return func() bool { return slices.ContainsFunc(marked, (*conn).worthAwaiting) }
+}
+
+func (a *arrived) awaited() bool { return a.awaitedSince.Load() != 0 }
+
+func (c *conn) worthAwaiting() bool {
+	a, now := &c.arrived, monotonic()
+	if blocked := c.hold.since.Load(); !a.awaited() || blocked != 0 && now-blocked > int64(lastFor) {
+		return false
+	}
+	progress := a.progressAt.Load()
+	if progress == 0 { // the connection has yet to notice its input, or was marked just as it became idle
+		return c.socket.unread() > 0 && now-a.awaitedSince.Load() < int64(c.server.opt.DrainTimeout)
+	}
+	return now-progress < int64(c.server.opt.DrainTimeout)
+}
+
+// noteResults follows a group. Reads are no progress, because a stop that cuts them loses nothing.
+func (a *arrived) noteResults(ops []record.Op, results []record.Result) {
+	for i := range ops {
+		if ops[i].Mutates() && outcomeOf(results[i].Status) < endUnavailable {
+			a.progressAt.Store(monotonic())
+			return
+		}
+	}
+}
+
+// noteIdle precedes a wait for input, and follows the close. A connection may wait without having found its socket
+// empty, so an awaited one looks.
+func (c *conn) noteIdle() {
+	a := &c.arrived
+	if a.awaited() {
+		if c.socket.unread() > 0 {
+			return
+		}
+		if c.work != nil { // the rest of a request is probably on its way
+			c.hold.awaitClient()
+			return
+		}
+		a.inBacklog = false
+		a.awaitedSince.Store(0)
+	}
+	a.progressAt.Store(0)
+}
+
+// noteBusy precedes a read. Most awaited connections soon become idle. Any other finds the end of its input.
+func (c *conn) noteBusy() {
+	a := &c.arrived
+	if a.progressAt.Load() == 0 {
+		a.progressAt.Store(monotonic())
+	}
+	if !a.awaited() {
+		return
+	}
+	if !a.inBacklog && !a.endless && monotonic()-a.awaitedSince.Load() >= int64(lastFor) {
+		a.inBacklog, a.endless = true, !c.readToPause()
+	}
+	if a.endless || a.inBacklog && c.socket.backlog.left() == 0 {
+		a.inBacklog = false
+		a.awaitedSince.Store(0)
+	}
+}
+
+// readToPause moves input to the backlog, and reports whether the client has then paused or closed. Behind a full
+// receive buffer, a script that has exited looks the same as a client that never stops.
+func (c *conn) readToPause() bool {
+	if c.socket.backlog == nil {
+		c.socket.backlog = &backlog{spool: &c.server.spool, rest: make([]byte, 0, spoolBlock)}
+	}
+	b := c.socket.backlog
+	limit := b.len() + c.socket.unread() + sendBuffers
+	// Only sleeps count as time, so that a slow node does not blame its client.
+	for slept, quiet := time.Duration(0), time.Duration(0); b.len() < limit && slept-quiet < lastFor; {
+		if len(b.rest) == spoolBlock {
+			if !b.spool.append(&b.front, b.rest) {
+				return false
+			}
+			b.rest = b.rest[:0]
+		}
+		switch n, err := c.socket.source.Receive(b.rest[len(b.rest):spoolBlock]); {
+		case err == nil:
+			b.rest, quiet = b.rest[:len(b.rest)+n], 0
+		case err != syscall.EAGAIN || quiet >= backlogQuiet:
+			return true
+		default:
+			time.Sleep(backlogPoll)
+			slept, quiet = slept+backlogPoll, quiet+backlogPoll
+		}
+	}
+	return false
+}
+
+// left returns the bytes that the connection has yet to receive. b may be nil.
+func (b *backlog) left() int {
+	if b == nil || b.failed {
+		return 0
+	}
+	return b.len() - b.next
+}
+
+// countLeft precedes the close, and adds the input that a stop has cut off to its report.
+func (c *conn) countLeft() {
+	if c.owner == nil || c.owner.ctx.Err() == nil {
+		return
+	}
+	bytes := c.socket.unread() + c.socket.backlog.left()
+	if c.work != nil {
+		bytes += c.w - c.r + c.upload.len()
+	}
+	// An ordinary request that crosses the stop is no news: its client gets a reset, and repeats it.
+	cut := c.uses.noreply || c.life.late.Load() || errors.Is(c.socket.writeErr, os.ErrDeadlineExceeded)
+	if cut && bytes+c.arrived.leftCommands > 0 {
+		left := &c.owner.left
+		left.connections.Add(1)
+		left.commands.Add(int64(c.arrived.leftCommands))
+		left.bytes.Add(int64(bytes))
+	}
+}

@@ -1,0 +1,167 @@
+package memcache
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"log/slog"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kai/node/internal/test/testwait"
+	"kai/node/record"
+)
+
+// loadedServer is a server whose Store counts its operations, and is slow until the test hurries it.
+type loadedServer struct {
+	*Server
+	client         net.Conn
+	stop           func()
+	log            strings.Builder
+	applied        atomic.Int64
+	hurried, fails atomic.Bool
+}
+
+func (s *loadedServer) Session() Session { return s }
+func (*loadedServer) Close()             {}
+
+func (s *loadedServer) Execute(ops []record.Op, results []record.Result) time.Duration {
+	if !s.hurried.Load() {
+		time.Sleep(10 * time.Millisecond)
+	}
+	for i := range ops {
+		switch {
+		case s.fails.Load():
+			results[i] = record.Result{Status: record.Unknown}
+		case ops[i].Mutates():
+			results[i] = record.Result{Status: record.Stored}
+		default:
+			results[i] = record.Result{Status: record.Found, Value: make([]byte, 1<<20)}
+		}
+	}
+	s.applied.Add(int64(len(ops)))
+	return 0
+}
+
+func startLoaded(t *testing.T, encrypted bool, o Options) *loadedServer {
+	t.Parallel()
+	s := new(loadedServer)
+	o.Store, o.Logger = s, slog.New(slog.NewTextHandler(&s.log, nil))
+	o.SpoolDir, o.SpoolBytes = t.TempDir(), func() int64 { return 1 << 30 }
+	ln, _ := listenLocally(t)
+	s.client = dial(t, ln.Addr().String())
+	if encrypted {
+		s.client = tls.Client(s.client, withTLS(t, &o))
+	}
+	s.Server = NewServer(o)
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = s.Serve(ctx, ln) // only the stop closes the listener
+	}()
+	s.stop = func() { cancel(); <-done }
+	t.Cleanup(func() { s.hurried.Store(true); _ = s.client.Close(); s.stop() })
+	return s
+}
+
+// send sends input so many times, and returns once the Store has begun with it.
+func (s *loadedServer) send(t *testing.T, input string, times int, pause time.Duration) {
+	go func() {
+		for range times {
+			if _, err := io.WriteString(s.client, input); err != nil {
+				return
+			}
+			time.Sleep(pause)
+		}
+	}()
+	testwait.Until(t, "the Store is asked", func() bool { return s.applied.Load() > 0 })
+}
+
+// A load of loadSets exceeds a receive buffer, and would take a loadedServer half a minute.
+const loadSets = 3000
+
+var (
+	loadSet     = "set k 0 0 1000 noreply\r\n" + strings.Repeat("v", 1000) + "\r\n"
+	noreplyLoad = strings.Repeat(loadSet, loadSets)
+)
+
+// hurryOnceSpooled ends the slowness when the server has read ahead.
+func (s *loadedServer) hurryOnceSpooled() {
+	if spoolUsed(s.Server) > 0 {
+		s.hurried.Store(true)
+	}
+}
+
+func TestMarkedInputIsPendingUntilItIsCarriedOut(t *testing.T) {
+	for _, transport := range []string{"plaintext", "TLS"} {
+		t.Run(transport, func(t *testing.T) {
+			s := startLoaded(t, transport == "TLS", Options{DrainTimeout: time.Hour})
+			s.send(t, noreplyLoad, 1, 0)
+			pending := s.MarkInput()
+			testwait.Until(t, "nothing is pending", func() bool { s.hurryOnceSpooled(); return !pending() })
+			if n := s.applied.Load(); n != loadSets {
+				t.Errorf("%d of %d sets are applied", n, loadSets)
+			}
+			if s.stop(); s.log.Len() > 0 {
+				t.Errorf("the log says: %s", &s.log)
+			}
+		})
+	}
+}
+
+func TestMarkedInputIsNotAwaitedInVain(t *testing.T) {
+	const forever = 1 << 30
+	for name, c := range map[string]struct {
+		input string
+		times int
+		pause time.Duration
+		fails bool
+	}{
+		"an idle client":              {input: loadSet, times: 1},
+		"half a request":              {input: loadSet + loadSet[:100], times: 1},
+		"a chatty client":             {input: loadSet, times: forever, pause: 20 * time.Millisecond},
+		"a paced stream":              {input: loadSet, times: forever, pause: time.Millisecond},
+		"an endless stream":           {input: noreplyLoad, times: forever},
+		"a client that does not read": {input: strings.Repeat("get k\r\n"+loadSet, 100), times: 1},
+		"a Store that fails":          {input: noreplyLoad, times: 1, fails: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := Options{DrainTimeout: time.Hour}
+			if c.fails {
+				o.DrainTimeout = 100 * time.Millisecond
+			}
+			s := startLoaded(t, false, o)
+			s.fails.Store(c.fails)
+			s.send(t, c.input, c.times, c.pause)
+			pending := s.MarkInput()
+			testwait.Until(t, "nothing is pending", func() bool { return !pending() })
+			if n := s.applied.Load(); n >= loadSets/3 {
+				t.Errorf("the stop has waited for %d commands", n)
+			}
+		})
+	}
+}
+
+func TestOvertimeFinishesALoad(t *testing.T) {
+	var s *loadedServer
+	s = startLoaded(t, false, Options{
+		DrainTimeout: time.Second, Overtime: func() bool { s.hurryOnceSpooled(); return true },
+	})
+	s.send(t, noreplyLoad, 1, 0)
+	if s.stop(); s.applied.Load() != loadSets {
+		t.Errorf("%d of %d sets are applied", s.applied.Load(), loadSets)
+	}
+}
+
+func TestStopLogsTheInputThatItLeaves(t *testing.T) {
+	s := startLoaded(t, false, Options{DrainTimeout: time.Millisecond})
+	s.send(t, noreplyLoad, 1, 0)
+	s.stop()
+	if log := s.log.String(); !strings.Contains(log, "connections=1 commands=") || strings.Contains(log, "bytes=0") {
+		t.Errorf("the log says: %s", log)
+	}
+}
