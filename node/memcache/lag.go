@@ -9,8 +9,6 @@ import (
 const (
 	// promptWithin is the longest time for which a node that keeps up leaves input unread.
 	promptWithin = 20 * time.Millisecond
-	// longWait is far above the latency of a healthy node, and below the timeouts of common client libraries.
-	longWait = 250 * time.Millisecond
 	// sampleEvery is the interval at which a node that keeps up asks the kernel for the age of some input.
 	sampleEvery = 10 * time.Millisecond
 	// waryFor is how long the age of all input is measured after a late read, or after as long without any read.

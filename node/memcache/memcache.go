@@ -195,8 +195,7 @@ type Server struct {
 	order    startOrder
 	large    bufferBudget
 	spool    spool
-	longWait time.Duration // for input in the kernel; see lag
-	guard    *guard        // nil without Options.Security
+	guard    *guard // nil without Options.Security
 
 	mu     sync.Mutex
 	conns  map[int]*conn // by ID: an order that depends on addresses would not replay in simulations
@@ -207,11 +206,10 @@ type Server struct {
 func NewServer(o Options) *Server {
 	o = o.withDefaults()
 	s := &Server{
-		opt:      o,
-		started:  o.Now(),
-		longWait: longWait,
-		totals:   make([]shard, 2*runtime.GOMAXPROCS(0)),
-		conns:    make(map[int]*conn),
+		opt:     o,
+		started: o.Now(),
+		totals:  make([]shard, 2*runtime.GOMAXPROCS(0)),
+		conns:   make(map[int]*conn),
 	}
 	s.buffers.max = max(maxLine, maxShortLine+o.MaxValueBytes+2)
 	s.spool.init(&o)

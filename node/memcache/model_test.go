@@ -116,7 +116,6 @@ func start(t testing.TB, o Options) (*Server, string) {
 		t.Fatal(err)
 	}
 	s := NewServer(o)
-	s.longWait = time.Hour // talk half-closes, which must not depend on the machine's load
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- s.Serve(ctx, ln) }()

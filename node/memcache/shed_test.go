@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// longWait is far above the latency of a healthy node.
+const longWait = 250 * time.Millisecond
+
 // meter feeds a shedder with waits on a clock of its own.
 type meter struct {
 	shedder

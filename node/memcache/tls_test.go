@@ -144,7 +144,6 @@ func serveWith(t *testing.T, s *Server, wrap func(net.Listener) net.Listener) st
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
-	s.longWait = time.Hour // as in start
 	go func() { done <- s.Serve(ctx, ln) }()
 	t.Cleanup(func() { cancel(); <-done })
 	return ln.Addr().String()
