@@ -28,6 +28,8 @@ var notFollowed = []struct{ finding, words, reason string }{
 	{"node_silent", "Run `kai doctor` again",
 		"a node must stall long enough to miss a query but not to lose its links, which a test hits only by chance"},
 	{"refusals", "send the unanswered commands", "only a process that is about to exit has these refusals"},
+	{"requests_failed", "Nodes were overloaded",
+		"shedding fails no command, so requests of an overloaded node fail only by chance"},
 	{"memory_thrashing", "If other processes share",
 		"under such a limit, the kernel decides whether the node thrashes or is killed"},
 	{"purge_behind", "If that does not help, check the clocks",

@@ -116,24 +116,32 @@ func TestFindingRequestsFail(t *testing.T) {
 	c.resolved()
 }
 
+// getImpatiently sends a get on a new connection, and soon gives up.
+func getImpatiently(n *rig.Node) {
+	const patience = 200 * time.Millisecond
+	nc, err := net.DialTimeout("tcp", n.Client(), patience)
+	if err != nil {
+		return
+	}
+	// Failures are the purpose.
+	_ = nc.SetDeadline(time.Now().Add(patience))
+	_, _ = io.WriteString(nc, "get key-1\r\n")
+	_, _ = nc.Read(make([]byte, 4096))
+	_ = nc.Close()
+}
+
 func TestFindingOverloaded(t *testing.T) {
 	rig.NeedsRoot(t, "make a cgroup")
-	c := start(t, 1, "KAI_REQUEST_TIMEOUT=100ms")
+	c := start(t, 1)
 	group, err := cgroup.LimitCPU(fmt.Sprint("kai-e2e-", c.pid(c.asked)), 1)
 	if err != nil {
 		t.Skipf("SKIPPED: this machine cannot limit processor time with a cgroup: %v", err)
 	}
 	t.Cleanup(func() { _ = group.Remove() }) // in case the test ends early
-	var clients []*rig.Client
-	for range 300 {
-		clients = append(clients, c.Client(0))
-	}
 	c.Check(group.Add(c.pid(c.asked)))
 	var stops []func()
-	for _, cl := range clients {
-		stops = append(stops, c.repeat(200*time.Millisecond, func() {
-			cl.Pipeline([]rig.Command{{Verb: "get", Key: "key-1"}})
-		}))
+	for range 300 {
+		stops = append(stops, c.repeat(200*time.Millisecond, func() { getImpatiently(c.asked) }))
 	}
 	c.await("the node sheds load", func() error {
 		if !strings.Contains(c.asked.Logged(), "overloaded") {
@@ -146,8 +154,7 @@ func TestFindingOverloaded(t *testing.T) {
 	for _, stop := range stops {
 		stop()
 	}
-	c.expect(advice{"overloaded", "Give the nodes more CPU"}, advice{"overloaded", "Shedding ends by itself"},
-		advice{"requests_failed", "Nodes were overloaded"})
+	c.expect(advice{"overloaded", "Give the nodes more CPU"}, advice{"overloaded", "Shedding ends by itself"})
 	c.patience += forgetting
 	c.resolved()
 }
