@@ -247,7 +247,10 @@ func TestNoUndoWithoutAVote(t *testing.T) {
 }
 
 func TestStopBeforeBootstrap(t *testing.T) {
-	d := New(Options{SetStopping: func(string) {}, Notice: noNotice, Loading: never, Timeout: time.Hour})
+	d := New(Options{
+		SetStopping: func(string) {}, Notice: noNotice, Loading: never, Timeout: time.Hour,
+		MarkInput: func() func() bool { return never },
+	})
 	if r := d.Stop(t.Context(), nil); r != (Result{}) || d.State() != Stopped {
 		t.Errorf("result %+v, state %s", r, d.State())
 	}
