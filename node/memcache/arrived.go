@@ -26,7 +26,7 @@ type arrived struct {
 	inBacklog bool // the stop waits for the socket's backlog, and for nothing behind it
 	endless   bool // the client keeps sending, so it will notice the end of its connection
 
-	leftCommands int // of the last batch, which were not carried out
+	leftCommands int32 // of the last batch, which were not carried out
 }
 
 // MarkInput marks the input that has arrived, for a stop that wants it carried out before Serve ends. pending reports
@@ -153,7 +153,7 @@ func (c *conn) countLeft() {
 	}
 	// An ordinary request that crosses the stop is no news: its client gets a reset, and repeats it.
 	cut := c.uses.noreply || c.life.late.Load() || errors.Is(c.socket.writeErr, os.ErrDeadlineExceeded)
-	if cut && bytes+c.arrived.leftCommands > 0 {
+	if cut && (bytes > 0 || c.arrived.leftCommands > 0) {
 		left := &c.owner.left
 		left.connections.Add(1)
 		left.commands.Add(int64(c.arrived.leftCommands))

@@ -14,12 +14,14 @@ import (
 // conn is one client connection, served by one goroutine. Its fields belong to that goroutine unless their comments or
 // types say otherwise.
 type conn struct {
-	server *Server
-	owner  *listening
-	life   life
-	socket socket
-	trust  trust
-	client net.Addr // see Options.Client; may be nil
+	server   *Server
+	owner    *listening
+	life     life
+	presence presence
+	patience patience
+	socket   socket
+	trust    trust
+	client   net.Addr // see Options.Client; may be nil
 
 	*work // nil while idle
 	parser
@@ -27,15 +29,13 @@ type conn struct {
 	long *longGet // nil unless a line longer than maxLine is being read or answered
 	hold hold
 
-	session  session.Session
-	caller   caller.Caller
-	waking   waking
-	presence presence
-	arrival  arrival
-	patience patience
-	arrived  arrived
-	uses     features
-	group    groupMode
+	session session.Session
+	caller  caller.Caller
+	waking  waking
+	arrival arrival
+	arrived arrived
+	uses    features
+	group   groupMode
 
 	access     *access        // nil without Options.Security
 	restricted *users.User    // nil if the client may do everything

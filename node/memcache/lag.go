@@ -39,11 +39,11 @@ func (g *lag) note(now int64, wait time.Duration, shedding bool) {
 type arrival struct {
 	// idleSince is when the connection was accepted or began to wait for its client, and 0 once it has read since.
 	idleSince int64
-	// later is false until the connection's first input, which may also have waited in the listen queue.
-	later bool
 	// at is a time by which all input that has been read had arrived. late says that it was not read promptly.
 	at   int64
 	late bool
+	// later is false until the connection's first input, which may also have waited in the listen queue.
+	later bool
 }
 
 // expectInput precedes a read, and reports whether its input is to be measured: because the node may be lagging, or

@@ -14,11 +14,11 @@ const (
 
 // waking is a connection's state for a Store that is starting.
 type waking struct {
-	storeStarted bool // Options.AwaitStart has reported the start, or is nil
-
 	// number orders the connections by their acceptance. entered is true while it is in startOrder.undone.
 	number  uint64
 	entered bool
+
+	storeStarted bool // Options.AwaitStart has reported the start, or is nil
 
 	// The other fields show whether input has waited for the Store elsewhere than in awaitStore. They are kept up to
 	// date only until storeStarted.
