@@ -84,10 +84,9 @@ func (s *loadedServer) send(t *testing.T, input string, times int, pause time.Du
 // A load of loadSets exceeds a receive buffer, and would take a loadedServer half a minute.
 const loadSets = 3000
 
-var (
-	loadSet     = "set k 0 0 1000 noreply\r\n" + strings.Repeat("v", 1000) + "\r\n"
-	noreplyLoad = strings.Repeat(loadSet, loadSets)
-)
+var loadSet = "set k 0 0 1000 noreply\r\n" + strings.Repeat("v", 1000) + "\r\n"
+
+func noreplyLoad() string { return strings.Repeat(loadSet, loadSets) }
 
 // hurryOnceSpooled ends the slowness when the server has read ahead.
 func (s *loadedServer) hurryOnceSpooled() {
@@ -100,7 +99,7 @@ func TestMarkedInputIsPendingUntilItIsCarriedOut(t *testing.T) {
 	for _, transport := range []string{"plaintext", "TLS"} {
 		t.Run(transport, func(t *testing.T) {
 			s := startLoaded(t, transport == "TLS", Options{DrainTimeout: time.Hour})
-			s.send(t, noreplyLoad, 1, 0)
+			s.send(t, noreplyLoad(), 1, 0)
 			pending := s.MarkInput()
 			testwait.Until(t, "nothing is pending", func() bool { s.hurryOnceSpooled(); return !pending() })
 			if n := s.applied.Load(); n != loadSets {
@@ -125,9 +124,9 @@ func TestMarkedInputIsNotAwaitedInVain(t *testing.T) {
 		"half a request":              {input: loadSet + loadSet[:100], times: 1},
 		"a chatty client":             {input: loadSet, times: forever, pause: 20 * time.Millisecond},
 		"a paced stream":              {input: loadSet, times: forever, pause: time.Millisecond},
-		"an endless stream":           {input: noreplyLoad, times: forever},
+		"an endless stream":           {input: noreplyLoad(), times: forever},
 		"a client that does not read": {input: strings.Repeat("get k\r\n"+loadSet, 100), times: 1},
-		"a Store that fails":          {input: noreplyLoad, times: 1, fails: true},
+		"a Store that fails":          {input: noreplyLoad(), times: 1, fails: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := Options{DrainTimeout: time.Hour}
@@ -151,7 +150,7 @@ func TestOvertimeFinishesALoad(t *testing.T) {
 	s = startLoaded(t, false, Options{
 		DrainTimeout: time.Second, Overtime: func() bool { s.hurryOnceSpooled(); return true },
 	})
-	s.send(t, noreplyLoad, 1, 0)
+	s.send(t, noreplyLoad(), 1, 0)
 	if s.stop(); s.applied.Load() != loadSets {
 		t.Errorf("%d of %d sets are applied", s.applied.Load(), loadSets)
 	}
@@ -159,7 +158,7 @@ func TestOvertimeFinishesALoad(t *testing.T) {
 
 func TestStopLogsTheInputThatItLeaves(t *testing.T) {
 	s := startLoaded(t, false, Options{DrainTimeout: time.Millisecond})
-	s.send(t, noreplyLoad, 1, 0)
+	s.send(t, noreplyLoad(), 1, 0)
 	s.stop()
 	if log := s.log.String(); !strings.Contains(log, "connections=1 commands=") || strings.Contains(log, "bytes=0") {
 		t.Errorf("the log says: %s", log)
