@@ -76,7 +76,7 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 
 ##@ Test
 .PHONY: test race lint compat sim fleet fuzz servers e2e trials jaeger clients soak containers kubernetes infra packages
-.PHONY: stories mutants seeds contract check-full vulncheck
+.PHONY: ordinary stories mutants seeds contract check-full vulncheck
 
 test race compat sim fleet mutants seeds contract e2e jaeger clients kubernetes infra packages: bin/testrun
 stories: bin/testrun
@@ -148,6 +148,9 @@ jaeger: ## Test traces, exemplars and the dashboards' queries against a real Jae
 
 clients: ## Run real client libraries and frameworks against three nodes (Debian; installs them as root)
 	@.dev/clients
+
+ordinary: $(if $(KAI),,build) ## Compare how clients fare with the release; needs root (KAI=path CONDITIONS=stall)
+	@.dev/ordinary '$(or $(KAI),bin/kai)' '$(or $(RELEASE),$(RELEASED))'
 
 soak: ## Run the long end-to-end tests (RECORDS=1000000)
 	KAI_E2E=1 KAI_E2E_SOAK=1 RECORDS=$(RECORDS) go test ./node/e2e -v -count=1 -timeout 3h \

@@ -25,7 +25,12 @@ func LimitMemory(name string, bytes uint64) (Group, error) {
 // LimitCPU creates a group whose processes may use that percentage of one core, in the kernel's default periods of
 // 100 ms.
 func LimitCPU(name string, percent uint64) (Group, error) {
-	return create("cpu", name, "cpu.cfs_quota_us", "cpu.max", percent*1000)
+	return LimitCPUTime(name, time.Duration(percent)*time.Millisecond)
+}
+
+// LimitCPUTime is LimitCPU with the processor time in each period, which allows fractions of a percent.
+func LimitCPUTime(name string, quota time.Duration) (Group, error) {
+	return create("cpu", name, "cpu.cfs_quota_us", "cpu.max", uint64(quota.Microseconds()))
 }
 
 func create(controller, name, fileV1, fileV2 string, limit uint64) (Group, error) {

@@ -1,0 +1,55 @@
+<?php
+
+// Serves pages with PHP's memcached extension; see ../worker_test.go. The argument is the habit.
+
+declare(strict_types=1);
+
+function connect(string $habit, string $host, int $port): Memcached
+{
+    $client = new Memcached($habit === 'persistent' ? "$host:$port" : null);
+    if ($client->isPristine()) {
+        $client->setOptions(match ($habit) {
+            'page', 'persistent' => [],
+            'buffered' => [Memcached::OPT_BUFFER_WRITES => true],
+            'crowd' => [
+                Memcached::OPT_BINARY_PROTOCOL => true,
+                Memcached::OPT_CONNECT_TIMEOUT => 500,
+                Memcached::OPT_POLL_TIMEOUT => 500,
+            ],
+        });
+        $client->addServer($host, $port);
+    }
+    return $client;
+}
+
+function read(Memcached $client, string $key): bool
+{
+    return $client->get($key) !== false || $client->getResultCode() === Memcached::RES_NOTFOUND;
+}
+
+/**
+ * Returns the keys that the page believes it has stored.
+ *
+ * @param list<string> $keys
+ * @return list<string>
+ */
+function serve(Memcached $client, int $reads, array $keys): array
+{
+    for ($i = 0; $i < $reads; $i++) {
+        if (!read($client, "shared-$i")) {
+            return [];
+        }
+    }
+    $store = fn (string $key): bool => $client->set($key, $key) || $client->getResultCode() === Memcached::RES_BUFFERED;
+    return array_values(array_filter($keys, $store));
+}
+
+$habit = $argv[1];
+echo "ready\n";
+while (($line = fgets(STDIN)) !== false) {
+    $words = explode(' ', trim($line));
+    // A read would wait out a stall, so that the buffered writes behind it would never meet one.
+    $reads = $habit === 'buffered' ? 0 : 3;
+    $stored = serve(connect($habit, $words[0], (int) $words[1]), $reads, array_slice($words, 2));
+    echo implode(' ', $stored), "\n";
+}

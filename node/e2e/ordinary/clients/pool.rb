@@ -1,0 +1,30 @@
+# frozen_string_literal: true
+
+# Serves a page for each key, on threads that share a pool of Dalli's connections; see ../worker_test.go.
+
+require 'logger'
+require 'connection_pool'
+require 'dalli'
+
+# @param pool [ConnectionPool]
+# @param key [String]
+# @return [String, nil] the key, if the page has stored it
+def serve(pool, key)
+  pool.with do |client|
+    client.get('shared-0')
+    key if client.set(key, key)
+  end
+rescue Dalli::DalliError, Timeout::Error, SystemCallError
+  nil
+end
+
+Dalli.logger = Logger.new(nil)
+pools = Hash.new { |all, server| all[server] = ConnectionPool.new { Dalli::Client.new(server) } }
+$stdout.sync = true
+puts 'ready'
+$stdin.each_line do |line|
+  host, port, *keys = line.split
+  pool = pools["#{host}:#{port}"]
+  threads = keys.map { |key| Thread.new { serve(pool, key) } }
+  puts threads.filter_map(&:value).join(' ')
+end

@@ -1,0 +1,3 @@
+// Package ordinary compares how ordinary clients fare with a build, the release and memcached; see "Ordinary clients"
+// in .ci/DESIGN.md.
+package ordinary

@@ -1,0 +1,42 @@
+//go:build linux
+
+package ordinary
+
+import "time"
+
+// habit is one way in which applications use a server. Its unit of work is a request: a page, a load or a script's run.
+type habit struct {
+	name    string
+	program []string      // takes the name as its last argument
+	workers int           // on each route
+	writes  int           // in each request
+	pause   time.Duration // between a worker's requests, on average
+	noreply bool          // the manual gives such clients their own port of HAProxy
+}
+
+func (h habit) String() string { return h.name }
+
+var (
+	php    = []string{"php", "ordinary/clients/pages.php"}
+	python = []string{"/usr/bin/python3", "ordinary/clients/writers.py"}
+	ruby   = []string{"ruby", "ordinary/clients/pool.rb"}
+	shell  = []string{"bash", "ordinary/clients/scripts.sh"}
+)
+
+// brief is short enough for a worker to begin a request in the first half of every stall.
+const brief = 200 * time.Millisecond
+
+var habits = []habit{
+	{name: "page", program: php, workers: 1, writes: 1, pause: brief},
+	{name: "persistent", program: php, workers: 1, writes: 1, pause: brief},
+	{name: "pool", program: ruby, workers: 1, writes: 3, pause: brief},
+	{name: "buffered", program: php, workers: 1, writes: 2, pause: brief},
+	{name: "noreply", program: python, workers: 1, writes: 1, pause: brief, noreply: true},
+	{name: "noreply-bulk", program: python, workers: 1, writes: 100, pause: time.Second, noreply: true},
+	{name: "bulk", program: python, workers: 1, writes: 20, pause: time.Second},
+	{name: "netcat", program: shell, workers: 1, writes: 32, pause: brief},
+	{name: "script", program: shell, workers: 1, writes: 1, pause: brief},
+}
+
+// crowd is a PHP-FPM pool whose workers are all busy. It is the load that saturates a node, so it connects directly.
+var crowd = habit{name: "crowd", program: php, workers: 100, writes: 1, pause: 100 * time.Millisecond}
