@@ -21,7 +21,7 @@ func (m *Member) newDrainer() *drain.Drainer {
 		Hibernate: cfg.Hibernate, ReplaceAfter: cfg.ReplaceAfter,
 		Loading: m.joining, MayHoldWrites: m.mayHoldWrites,
 		MarkInput: func() func() bool { return m.Clients.MarkInput() },
-		WasReady: m.Lifecycle.WasReady, SetStopping: m.Lifecycle.SetStopping, Wall: m.clocks.Cluster, Logger: m.log,
+		WasReady:  m.Lifecycle.WasReady, SetStopping: m.Lifecycle.SetStopping, Wall: m.clocks.Cluster, Logger: m.log,
 	}))
 }
 

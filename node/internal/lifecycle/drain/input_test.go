@@ -28,7 +28,8 @@ func TestStopWaitsForClientInput(t *testing.T) {
 		"peers keep the quorum": {size: 3, stop: "bca", input: 6 * second, after: 6 * second, snapshot: true},
 		"a peer is not needed":  {size: 4, stop: "da", tune: noBucket, input: endless},
 		"no quorum":             {size: 3, stop: "a", down: "bc", tune: noBucket, input: endless},
-		"no drain timeout":      {size: 3, stop: "a", input: endless, tune: func(o *Options, _ *Cluster) { o.Timeout = 0 }},
+		"no drain timeout": {size: 3, stop: "a", input: endless,
+			tune: func(o *Options, _ *Cluster) { o.Timeout = 0 }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
