@@ -17,6 +17,7 @@ import (
 var logScripts = map[string]struct {
 	adjust func(*logScenario)
 	play   func(*logRun)
+	seed   uint64 // 0 for 1
 }{
 	"late accept": {play: (*logRun).lateAccept},
 	"unnoticed move": {
@@ -33,6 +34,7 @@ var logScripts = map[string]struct {
 	"long catch-up": {
 		adjust: func(s *logScenario) { s.config.Partitions, s.journalBytes, s.scanTime = 16, 200, logInterval },
 		play:   (*logRun).longCatchUp,
+		seed:   4, // with most seeds, some partitions are scanned again
 	},
 	"lost object": {play: (*logRun).lostObject},
 	"idle":        {adjust: func(s *logScenario) { s.objectBytes = 0 }, play: (*logRun).idle},
@@ -46,8 +48,9 @@ func playLogScript(t *testing.T, name string) (fault error) {
 	if script.adjust != nil {
 		script.adjust(&s)
 	}
-	simtest.Run(t, 1, func(*testing.T) {
-		r := s.start(1)
+	seed := max(script.seed, 1)
+	simtest.Run(t, seed, func(*testing.T) {
+		r := s.start(seed)
 		defer r.stop()
 		time.Sleep(2 * r.margin()) // no journal has a gap after this
 		script.play(r)
