@@ -139,3 +139,11 @@ func request(ctx context.Context, addr, route, accept string) (*http.Response, [
 	body, err := io.ReadAll(res.Body)
 	return res, body, err
 }
+
+// awaitSettled makes the status of /settledz independent of how fast the nodes have started.
+func (c *cluster) awaitSettled(ctx context.Context) error {
+	return await(ctx, "the cluster has settled", func() bool {
+		res, _, err := request(ctx, c.addr(0, 11214), "GET /settledz", "")
+		return err == nil && res.StatusCode == http.StatusOK
+	})
+}

@@ -11,6 +11,7 @@ import (
 
 // routes lists every route of the release. Requests that would change the cluster are refused or have no effect.
 var routes = []string{
+	"GET /settledz",
 	"GET /", "GET /livez", "GET /readyz", "GET /metrics", "GET /api/status", "GET /api/config", "GET /api/ring",
 	"GET /api/plan?with=1", "GET /api/plan?with=x", "GET /api/plan?without=nobody", "GET /api/plan?with=1&weight=x",
 	"GET /api/drain", "GET /api/recover", "GET /api/requests?class=sampled", "GET /api/requests?class=slow&limit=0",
@@ -20,7 +21,7 @@ var routes = []string{
 	"GET /api/events?limit=0", "GET /api/ring/ownership", "GET /api/requests/cluster", "GET /api/keys/inspect?key=key0",
 	"GET /api/keys/inspect", "GET /api/keys/top", "GET /api/backups", "POST /api/nodes/drain?node=other&confirm=other",
 	"POST /api/backups/snapshot?confirm=other", "POST /api/restore/missing", "POST /api/restore/dry-run?mode=merge",
-	"POST /api/backups/register?confirm=other", "GET /settledz",
+	"POST /api/backups/register?confirm=other",
 	"GET /debug/pprof/", "GET /debug/pprof/cmdline", "GET /debug/pprof/symbol", "GET /debug/pprof/heap",
 	"GET /debug/pprof/profile?seconds=1", "GET /debug/pprof/trace?seconds=0.01",
 }
@@ -38,7 +39,7 @@ var commandLines = []string{
 	"backup salvage one --confirm other", "scale-in", "demo extra",
 	"usage", "passwd shop", "passwd", "rollout kai 1s --version", "rollout kai never", "backup seal --lagging-copy",
 	"backup register", "backup register --confirm other", "backup register --confirm kai -o json", "compare",
-	"settled", "move status", "move plan", "move check", "move switch", "move back", "move finish",
+	"settled --wait 1m", "move status", "move plan", "move check", "move switch", "move back", "move finish",
 	"version", "healthcheck", "drain --undo", "backup show absent", "backup seal", "status --unknown", "unknown",
 }
 
@@ -89,6 +90,9 @@ func (c *cluster) scenario(ctx context.Context, optional map[string]bool) error 
 			return err
 		}
 		b.replies.addReply(command, reply)
+	}
+	if err := c.awaitSettled(ctx); err != nil {
+		return err
 	}
 	for _, route := range routes {
 		if err := b.routes.addRoute(ctx, c.addr(0, 11214), route, optional); err != nil {
