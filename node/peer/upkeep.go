@@ -16,6 +16,9 @@ func (l *link) upkeep() {
 	timer := time.NewTimer(o.Heartbeat)
 	defer timer.Stop()
 	beat := int64(clock.Now())
+	if o.Clocks != nil { // writes can be compared only from the first reading on
+		l.ping(beat)
+	}
 	var late []uint64
 	for {
 		select {

@@ -213,7 +213,7 @@ func (c *Coordinator) prepare(
 	l.era = c.Era()
 	req := message.Request{Kind: message.Prepare, Era: l.era, Hash: l.hash, Key: l.key, Ballot: b}
 	req.Next, req.Before = c.offerState(l, g, &batch[0].op, first), asBefore(l.limit)
-	req.Arrival = c.askForMark()
+	req.Arrival = c.askForMark(batch)
 	if l.oversize != 0 {
 		return b, false, failedDeadline
 	}

@@ -220,7 +220,7 @@ func (b *batch) hold(life time.Duration) int {
 		}
 		k.ballot = record.Ballot{Epoch: k.g.conf.Epoch, Stamp: stamp}
 		b.ask(k, &message.Request{
-			Kind: message.Prepare, Hold: true, Ballot: k.ballot, Arrival: b.s.c.askForMark(),
+			Kind: message.Prepare, Hold: true, Ballot: k.ballot, Arrival: b.s.c.askForMark(k.batch),
 			Before: message.Before{Known: true, Holds: uint32(b.limit)}, Bulk: b.limit > BulkBytes,
 			Next: b.s.c.offerState(k.lane, k.g, &k.batch[0].op, false),
 		}, bothQuorums, life)

@@ -154,5 +154,12 @@ func (c *Coordinator) sendable(m arrival.Mark) arrival.Mark {
 	return m
 }
 
-// askForMark returns the Arrival of a prepare.
-func (c *Coordinator) askForMark() arrival.Mark { return c.sendable(c.opts.Clocks.Mark(clock.Now())) }
+// askForMark returns the Arrival of a prepare. Kai's own operations need no marks.
+func (c *Coordinator) askForMark(batch []*mutation) arrival.Mark {
+	for _, m := range batch {
+		if m.arrival.Known() {
+			return c.sendable(m.arrival)
+		}
+	}
+	return arrival.Mark{}
+}

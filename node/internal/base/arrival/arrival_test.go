@@ -72,6 +72,19 @@ func TestProvenOrderIsTrue(t *testing.T) {
 	}
 }
 
+func TestOrderIsProvenAfterMinutes(t *testing.T) {
+	own, peer := NewClocks(1), NewClocks(2)
+	for now := time.Hour; now < 70*time.Minute; now += 250 * time.Millisecond {
+		own.Observe(peer.Mark(now), now-time.Millisecond, now+time.Millisecond)
+	}
+	if lead, proven := own.Lead(own.Mark(65*time.Minute), peer.Mark(65*time.Minute+time.Second)); !proven {
+		t.Errorf("a lead of %v is not proven", lead)
+	}
+	if n := len(*(*own.peers.Load())[peer.id].Load()); n > maxReadings {
+		t.Errorf("%d readings are kept", n)
+	}
+}
+
 func TestUnknownClockOrdersNothing(t *testing.T) {
 	own, stranger := NewClocks(1), NewClocks(2)
 	a, b := own.Mark(time.Hour), stranger.Mark(2*time.Hour)

@@ -12,7 +12,7 @@ import (
 const (
 	// driftShare is the inverse of the rate at which two clocks may drift apart: 200 parts per million.
 	driftShare = 5000
-	// maxReadings is how many readings of a clock are kept. None is added while its link is silent.
+	// maxReadings is how many readings of a clock are kept.
 	maxReadings = 128
 	// forgetAfter is how long a clock is remembered without a reading.
 	forgetAfter = time.Hour
@@ -38,6 +38,20 @@ type reading struct{ at, asked, answered time.Duration }
 
 // readings are those of one clock, the oldest first. There is at least one, and none is ever modified.
 type readings []reading
+
+// thinned makes room for a reading. It drops every other one of the older half, so that some reach far back.
+func (rs readings) thinned() readings {
+	if len(rs) < maxReadings {
+		return rs
+	}
+	kept := make(readings, 0, maxReadings)
+	for i, r := range rs {
+		if i%2 == 0 || i >= maxReadings/2 {
+			kept = append(kept, r)
+		}
+	}
+	return kept
+}
 
 // extrapolate returns the local times between which the clock shows at, if neither clock stands still. It uses the
 // reading i, and those beyond it in the direction step for as long as they agree and can narrow the range.
@@ -85,7 +99,7 @@ func (c *Clocks) Observe(m Mark, asked, answered time.Duration) {
 	}
 	rs := *slot.Load()
 	if r.at > rs[len(rs)-1].at { // the two connections of a link can overtake each other
-		rs = append(rs[max(0, len(rs)+1-maxReadings):], r)
+		rs = append(rs.thinned(), r)
 		slot.Store(&rs)
 	}
 }
