@@ -61,8 +61,6 @@ type backCheck struct {
 	*comparison
 	// switched is the token that Kai gave to the switch.
 	switched uint64
-	// bypassed means that a client is known to have written to memcached, so it may also have deleted keys there.
-	bypassed bool
 }
 
 // marks is what the sources show of the proxies' last writes.
@@ -114,7 +112,7 @@ func (b *backCheck) neverCopied(m marks, inKai state) bool {
 	if tokenNumber(inKai.token) <= b.switched {
 		return false
 	}
-	return m.precede(inKai) || !m.evicted && !b.bypassed
+	return m.precede(inKai) || !m.evicted
 }
 
 // undone returns those of the differing keys in which going back could undo a write.
@@ -127,9 +125,7 @@ func (b *backCheck) undone(ctx context.Context, different []*suspect) ([]*suspec
 		if !s.originals[len(s.originals)-1].exists() {
 			return !b.neverCopied(m, s.lastCopy())
 		}
-		newer := m.newerInMemcached(s)
-		b.bypassed = b.bypassed || newer
-		return newer
+		return m.newerInMemcached(s)
 	}), nil
 }
 

@@ -89,18 +89,19 @@ func (f *fakeMove) back(want string) error {
 func TestGoingBackUndoesNoWriteOfKai(t *testing.T) {
 	t.Parallel()
 	for steps, refusedFor := range map[string]string{
-		"proxy a, proxy c":                "",
-		"evict a, evict b":                "",
-		"restart":                         "",
-		"memcached a, memcached c":        "",
-		"memcached-delete a":              "",
-		"memcached c, memcached-delete b": "",
-		"kai a, proxy a":                  "",
+		"proxy a, proxy c":         "",
+		"evict a, evict b":         "",
+		"restart":                  "",
+		"memcached a, memcached c": "",
+		"memcached-delete a":       "",
+		"kai a, proxy a":           "",
 
 		"kai a":                            "a",
 		"kai b, proxy c":                   "b",
 		"kai-delete b":                     "b",
 		"kai c, proxy a":                   "c",
+		"kai c, proxy a, memcached d":      "c",
+		"memcached c, memcached-delete b":  "b", // it looks the same
 		"evict a, kai c":                   "c",
 		"memcached a, kai a":               "a",
 		"memcached a, kai b":               "b",
