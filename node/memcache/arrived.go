@@ -13,8 +13,9 @@ import (
 
 // This file lets a stop wait for the input that has arrived, while the server still serves everybody.
 
-// sendBuffers is how much input may still come from a client that has finished sending. Linux buffers up to 4 MiB.
-const sendBuffers = 8 << 20
+// sendBuffers is how much input may still come from a client that has finished sending. Linux buffers up to 4 MiB,
+// and a balancer adds two more buffers.
+const sendBuffers = 32 << 20
 
 // arrived is a connection's progress through its input. A stop's goroutine uses the atomics. Times are by monotonic.
 type arrived struct {
@@ -35,9 +36,10 @@ type arrived struct {
 func (s *Server) MarkInput() (pending func() bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.marked.Store(true)
 	var marked []*conn
 	for _, c := range s.conns {
-		if c.arrived.progressAt.Load() != 0 || c.socket.unread() > 0 {
+		if c.socket.pollable() && (c.arrived.progressAt.Load() != 0 || c.socket.unread() > 0) {
 			c.arrived.awaitedSince.CompareAndSwap(0, monotonic())
 			marked = append(marked, c)
 		}
@@ -144,7 +146,7 @@ func (b *backlog) left() int {
 
 // countLeft precedes the close, and adds the input that a stop has cut off to its report.
 func (c *conn) countLeft() {
-	if c.owner == nil || c.owner.ctx.Err() == nil {
+	if c.owner == nil || c.owner.ctx.Err() == nil && !c.server.marked.Load() {
 		return
 	}
 	bytes := c.socket.unread() + c.socket.backlog.left()

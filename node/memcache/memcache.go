@@ -187,6 +187,7 @@ type Server struct {
 	resetAt [numCounters]atomic.Uint64
 
 	closedOnError rate.Sometimes // limits the log lines of closeInsteadOf
+	marked        atomic.Bool    // a stop has called MarkInput
 
 	refusals [numCauses]refusals
 	lines    lineBudget

@@ -81,7 +81,7 @@ func (s *stop) check(ctx context.Context) State {
 	switch {
 	case ctx.Err() != nil:
 		return Stopped
-	case !s.wantsSnapshot() && !s.delayOver():
+	case !s.wantsSnapshot() && !s.delayOver(), s.missedInput():
 		return Delaying
 	case !s.hibernated() && len(s.risk.critical) == 0:
 		return Stopped

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// inputBeforeLog is how long client input may delay the last upload of the log. Continuous backup is meant for
-// platforms that kill a node about ten seconds after the signal, whatever the drain timeout.
-const inputBeforeLog = 2 * time.Second
+// inputOnShortNotice is how long client input may delay a hibernation, or the last upload of the log. Both are meant
+// for platforms that kill a node about ten seconds after the signal, whatever the drain timeout.
+const inputOnShortNotice = 2 * time.Second
 
 func (s *stop) markInput() {
 	s.pending = s.o.MarkInput()
@@ -42,6 +42,16 @@ func (s *stop) neededForInput() bool {
 	return false
 }
 
+// missedInput reports that the survey of state Checking shows input of a peer that was signalled a moment after this
+// node. It does so only once, or busy nodes could keep each other waiting.
+func (s *stop) missedInput() bool {
+	if s.returnedForInput || s.o.Timeout == 0 {
+		return false
+	}
+	s.returnedForInput = s.neededForInput() && s.mayAwaitInput()
+	return s.returnedForInput
+}
+
 // mayAwaitInput reports whether writes can still succeed, and nothing that protects acknowledged writes is due.
 func (s *stop) mayAwaitInput() bool {
 	rescueDue := !s.handedOver && s.canRescue()
@@ -59,8 +69,8 @@ func (s *stop) inputCutoff() time.Time {
 			return earliest(end, s.halfway(s.timeout()))
 		}
 		return end
-	case s.c.Backup.FinishLog != nil:
-		return earliest(quarter, s.began.Add(inputBeforeLog))
+	case s.o.Hibernate || s.c.Backup.FinishLog != nil:
+		return earliest(quarter, s.began.Add(inputOnShortNotice))
 	}
 	return quarter
 }

@@ -25,6 +25,8 @@ func TestStopWaitsForClientInput(t *testing.T) {
 		"a snapshot may follow": {size: 3, stop: "a", input: endless, after: drainTimeout / 2},
 		"a snapshot follows":    {size: 1, stop: "a", input: endless, after: drainTimeout / 4, snapshot: true},
 		"the log follows":       {size: 1, stop: "a", tune: withLog, input: endless, after: 2 * second, snapshot: true},
+		"a hibernation follows": {size: 1, stop: "a", input: endless, after: 2 * second, snapshot: true,
+			tune: func(o *Options, _ *Cluster) { o.Hibernate = true }},
 		"peers keep the quorum": {size: 3, stop: "bca", input: 6 * second, after: 6 * second, snapshot: true},
 		"a peer is not needed":  {size: 4, stop: "da", tune: noBucket, input: endless},
 		"no quorum":             {size: 3, stop: "a", down: "bc", tune: noBucket, input: endless},

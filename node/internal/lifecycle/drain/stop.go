@@ -54,6 +54,8 @@ type stop struct {
 	finished  <-chan error // the result of beginFinish
 	pending   func() bool  // see Options.MarkInput
 
+	returnedForInput bool // see missedInput
+
 	risk        risk
 	surveyed    time.Time
 	tooFew      streak // a receiver that gossip suspects briefly must not start a shrink
