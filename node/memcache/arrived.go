@@ -27,7 +27,7 @@ type arrived struct {
 	inBacklog bool // the stop waits for the socket's backlog, and for nothing behind it
 	endless   bool // the client keeps sending, so it will notice the end of its connection
 
-	leftCommands int32 // of the last batch, which were not carried out
+	leftCommands int32 // which were not carried out
 }
 
 // MarkInput marks the input that has arrived, for a stop that wants it carried out before Serve ends. pending reports
@@ -51,7 +51,8 @@ func (a *arrived) awaited() bool { return a.awaitedSince.Load() != 0 }
 
 func (c *conn) worthAwaiting() bool {
 	a, now := &c.arrived, monotonic()
-	if blocked := c.hold.since.Load(); !a.awaited() || blocked != 0 && now-blocked > int64(lastFor) {
+	blocked := c.hold.since.Load() // it may be negated
+	if !a.awaited() || blocked != 0 && now-max(blocked, -blocked) > int64(lastFor) {
 		return false
 	}
 	progress := a.progressAt.Load()
@@ -99,6 +100,7 @@ func (c *conn) noteBusy() {
 		return
 	}
 	if !a.inBacklog && !a.endless && monotonic()-a.awaitedSince.Load() >= int64(lastFor) {
+		c.hold.resume() // the client is not the one that stalls
 		a.inBacklog, a.endless = true, !c.readToPause()
 	}
 	if a.endless || a.inBacklog && c.socket.backlog.left() == 0 {

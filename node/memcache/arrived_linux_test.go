@@ -164,3 +164,14 @@ func TestStopLogsTheInputThatItLeaves(t *testing.T) {
 		t.Errorf("the log says: %s", log)
 	}
 }
+
+func TestStopWaitsForALoadBetweenTwoReads(t *testing.T) {
+	s := newStepped(t, "plaintext", func(o *Options) { o.DrainTimeout = time.Hour })
+	defer s.close()
+	s.arrived.awaitedSince.Store(monotonic())
+	s.arrived.progressAt.Store(monotonic())
+	s.hold.since.Store(-monotonic() - int64(time.Hour)) // as by awaitRequest, but it cannot become old
+	if !s.worthAwaiting() {
+		t.Error("a connection with a grown buffer counts as stalled")
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"kai/node/internal/contract/session"
 	"kai/node/internal/security/users"
 	"kai/node/record"
 )
@@ -167,6 +168,9 @@ func (c *conn) countFailure(res *record.Result, noreply bool) {
 		c.refused(causeClientGone, string(appendStatus(nil, res)), false)
 	case noreply && (res.Status == record.NotNumeric || outcomeOf(res.Status) >= endUnavailable):
 		c.refused(causeNoreplyFailed, string(appendStatus(nil, res)), true)
+		if session.Failed(*res) && c.server.marked.Load() {
+			c.arrived.leftCommands++
+		}
 	}
 }
 
