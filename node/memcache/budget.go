@@ -219,7 +219,7 @@ func (c *conn) openSession() {
 	c.session = c.server.opt.Open(session.Client{
 		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.group.ordered },
 		Noreply: func() bool { return c.group.noreply && !c.life.late.Load() },
-		Arrival: func() (time.Duration, bool) { return time.Duration(c.arrival.at), c.group.noreply },
+		Arrival: c.groupArrival,
 		Nearest: c.unlessQuorumReads(c.nearest()), Closed: c.closed,
 	})
 }

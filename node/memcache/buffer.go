@@ -24,10 +24,12 @@ const (
 // work is what a connection needs only while it is busy: buffers and one batch. It comes from the
 // server's pool when bytes arrive, and goes back when the connection waits with nothing pending.
 type work struct {
-	base    [baseBuffer]byte
-	in      []byte  // base, or a grown buffer
-	r, w    int     // in[r:w] is read but not consumed
-	upload  spooled // the beginning of the request at in[r], if it is in the spool; conn.need excludes it
+	base   [baseBuffer]byte
+	in     []byte  // base, or a grown buffer
+	r, w   int     // in[r:w] is read but not consumed
+	upload spooled // the beginning of the request at in[r], if it is in the spool; conn.need excludes it
+	// begunAt is when the first unanswered request began to arrive, if this node was late to read that; or 0.
+	begunAt int64
 	out     []byte
 	entries []entry
 	// ops and results grow with the batches that are seen, to maxBatch.

@@ -92,6 +92,7 @@ func (c *conn) execute() bool {
 		default:
 			ok = c.executeGroup(&b)
 		}
+		c.begunAt = 0
 		if ok && (b.sinceFlush >= slow || len(c.out) >= flushAt) && !c.life.late.Load() {
 			b.sinceFlush = 0
 			ok = c.flush()
@@ -188,6 +189,13 @@ func (c *conn) screenGroup(b *batch) bool {
 	}
 	if c.presence != (presence{}) && !c.screenGone(b) {
 		return false
+	}
+	// A large request has a time of its own. For a small one, that is not worth a group.
+	if c.begunAt != 0 && len(b.ops[0].Value) >= direct && !b.entries[0].noreply {
+		b.results = b.results[:1]
+		c.group.noreply = false
+	} else {
+		c.begunAt = 0
 	}
 	if c.arrival.late && c.group.noreply { // only noreply commands are exempt from the rule for late writes
 		c.cutToDemand(b)

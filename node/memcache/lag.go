@@ -62,7 +62,19 @@ func (c *conn) noteInput(measure bool) {
 	if measure {
 		at = c.measureInput(now)
 	}
+	// The rest of a large request cannot arrive before the node reads its beginning.
+	switch {
+	case c.need == 0 && !c.spooling():
+		c.begunAt = 0
+	case c.begunAt == 0 && c.arrival.late:
+		c.begunAt = c.arrival.at
+	}
 	c.arrival = arrival{later: true, at: at, late: now-at >= int64(promptWithin)}
+}
+
+// groupArrival implements session.Client.Arrival.
+func (c *conn) groupArrival() (at time.Duration, exempt bool) {
+	return time.Duration(cmp.Or(c.begunAt, c.arrival.at)), c.group.noreply
 }
 
 // measureInput returns a time by which the input that was just read had arrived. If the connection was waiting for
@@ -83,6 +95,7 @@ func (c *conn) measureInput(now int64) (at int64) {
 		wait = min(wait, time.Duration(now-c.arrival.idleSince))
 	}
 	c.reportWait(now, wait)
+	c.noteTimeout(wait)
 	c.owner.lag.note(now, wait, s.active())
 	return at
 }

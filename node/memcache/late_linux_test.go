@@ -97,3 +97,36 @@ func TestOvertakenWriteDoesNotEndItsPipeline(t *testing.T) {
 		t.Errorf("%d commands are counted as client_gone, want 1", got)
 	}
 }
+
+func TestLargeRequestIsDatedByItsBeginning(t *testing.T) {
+	var arrivals []time.Duration
+	s := newStepped(t, "plaintext", watchArrivals(func(at time.Duration, _ bool) { arrivals = append(arrivals, at) }))
+	large := setOf("large", direct)
+	s.age(t, large[:1000])
+	s.resume()
+	resumed := clock.Now()
+	sendText(t, s.client, large[1000:]+olderSet)
+	s.halfClose(t)
+	if err := s.finish(lineStored+lineStored, "older"); err != nil {
+		t.Fatal(err)
+	}
+	if len(arrivals) != 2 || arrivals[0] >= resumed || arrivals[1] < resumed {
+		t.Errorf("the requests are dated %v, and the node resumed at %v", arrivals, resumed)
+	}
+}
+
+func TestOnlyATimeoutCancelsAWriteDuringAnUpgrade(t *testing.T) {
+	for _, closes := range []bool{true, false} {
+		s := newStepped(t, "plaintext", func(o *Options) { o.Yields = func() bool { return false } })
+		s.age(t, olderSet)
+		time.Sleep(2 * queueTick)
+		replies, value := lineStored, "older"
+		if closes {
+			s.halfClose(t)
+			replies, value = lineGone, ""
+		}
+		if err := s.finish(replies, value); err != nil {
+			t.Errorf("closes=%t: %v", closes, err)
+		}
+	}
+}

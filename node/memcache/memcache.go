@@ -117,6 +117,9 @@ type Options struct {
 	Order Order
 	// OrderedGroups reports whether the sessions of Open obey session.Client.InOrder. Other programs leave it nil.
 	OrderedGroups func() bool
+	// Yields, if not nil, reports whether the Store lets a late write yield to a newer one. While it does not, a write
+	// is refused if its client has timed out before it was read.
+	Yields func() bool
 	// NearestReads sets session.Client.Nearest for users without a rule of their own (KAI_READS). Other programs leave
 	// it false.
 	NearestReads bool

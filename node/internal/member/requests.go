@@ -63,7 +63,7 @@ func (m *Member) wireRequests() {
 		Upgraded:     m.upgrade.Reached(upgrade.V2), OrderedGroups: m.upgrade.Reached(upgrade.V3),
 		CloseOnError: cfg.Errors == config.ErrorsClose, ShortStats: cfg.Stats == config.StatsShort,
 		RequestTimeout: cfg.RequestTimeout, DrainTimeout: cfg.RequestTimeout + 3*time.Second,
-		Overtime: m.overtime.Load,
+		Overtime: m.overtime.Load, Yields: m.upgrade.Reached(upgrade.V6),
 	}))
 }
 
