@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/session"
 	"kai/node/internal/data/upgrade"
 	"kai/node/message"
@@ -143,6 +144,34 @@ func twoLateDeletes(s *stage, node, other int) error {
 	return s.outcome(first()+" "+second(), "deleted not_found = new")
 }
 
+// fillAndInvalidate has a delete miss, before or after the arrival of a set that then waits.
+func fillAndInvalidate(deleteFirst bool, want string) script {
+	return withWrongClocks(nil, func(s *stage, node, other int) error {
+		s.remove(other)
+		invalidate := s.receive(lateInput{node: other, commands: "delete"})
+		time.Sleep(50 * time.Millisecond)
+		fill := s.receive(lateInput{node: node, commands: "set old", closed: true})
+		time.Sleep(50 * time.Millisecond)
+		if !deleteFirst {
+			invalidate = s.receive(lateInput{node: other, commands: "delete"})
+		}
+		return s.outcome(invalidate()+" "+fill(), want)
+	})
+}
+
+// newerOriginIsGone leaves no reading that could prove the order.
+func newerOriginIsGone(s *stage, node, _ int) error {
+	beat.Sleep(s.t.Context(), s.heartbeat)
+	time.Sleep(20 * time.Millisecond)
+	late := s.receive(lateInput{node: node, commands: "set old", closed: true})
+	time.Sleep(50 * time.Millisecond)
+	s.receive(lateInput{node: 2, commands: "set new"})()
+	s.crash(2)
+	s.start(2)
+	time.Sleep(time.Second)
+	return s.outcome(late(), "stored = new")
+}
+
 // alreadyRunning holds up all messages of a node that has begun a set, so that the set is retried or forwarded late.
 func alreadyRunning(s *stage, node, other int) error {
 	s.net.hold(node, 1200*time.Millisecond)
@@ -210,6 +239,8 @@ func lateScripts() map[string]scriptedTale {
 		"two deletes":          tale(withWrongClocks(nil, twoLateDeletes), "late.OneDelete"),
 		"already running":      tale(withWrongClocks(nil, alreadyRunning), "late.Yield"),
 		"evidence elsewhere":   tale(withWrongClocks(nil, missedByTheCoordinator), "late.Prepare"),
+		"a delete that misses": tale(fillAndInvalidate(false, "not_found unavailable = "), "late.Missed"),
+		"without a proof":      tale(withWrongClocks(nil, newerOriginIsGone), "late.Trust"),
 		"cas, client closed":   tale(inSocket(closed("set old"), "cas new", "unavailable = new"), ""),
 
 		"not to a cas while open": tale(inSocket(open("set old"), "cas new", "stored = old"), "late.Open"),
@@ -217,6 +248,7 @@ func lateScripts() map[string]scriptedTale {
 		"not to a modification":   tale(inSocket(closed("set old"), "incr, append 0, touch", "stored = old"), ""),
 		"not to an older write":   tale(withWrongClocks(nil, bothLate), "late.WallClock"),
 		"not after a suspension":  tale(withWrongClocks(nil, afterASuspension), "late.Proof"),
+		"not to an older miss":    tale(fillAndInvalidate(true, "not_found stored = old"), ""),
 		"not with noreply":        tale(inSocket(quiet, "set new", "stored = old"), ""),
 		"no incr or append":       tale(inSocket(closed("incr, append 0"), "set 5", "counted stored = 60"), ""),
 		"not before its own incr": tale(inSocket(closed("incr, set 9"), "set 5", "counted stored = 9"), "late.Own"),

@@ -13,7 +13,7 @@ const (
 	// proofWait bounds the wait of a late input for fresh readings of the clocks. Links take one every 250 ms.
 	proofWait = 600 * time.Millisecond
 	proofPoll = 50 * time.Millisecond
-	// maxEarlier bounds lateness.earlier.
+	// maxEarlier bounds lateness.earlier. Modifications may fill it to twice that.
 	maxEarlier = 1024
 )
 
@@ -30,6 +30,7 @@ type lateness struct {
 	since   time.Duration
 	earlier []earlierOp
 	waited  time.Duration // for proofs, since then
+	trusts  bool          // that wait is over, and the client has closed
 }
 
 // earlierOp restricts the later writes of a connection to one key.
@@ -43,7 +44,7 @@ func (l *lateness) begin(ended time.Duration) {
 	l.arrived, l.exempt = l.arrival()
 	l.since = max(l.since, l.arrived)
 	if l.since >= ended {
-		l.earlier, l.waited = nil, 0
+		l.earlier, l.waited, l.trusts = nil, 0, false
 	}
 }
 
@@ -65,7 +66,10 @@ func (s *Session) markFor(op *record.Op, hash uint64) arrival.Mark {
 // policy returns the strictest policy that the connection's earlier commands demand of a set or delete.
 func (l *lateness) policy(kind record.OpKind, hash uint64) arrival.Policy {
 	policy := arrival.Yield
-	if len(l.earlier) == maxEarlier {
+	if l.trusts {
+		policy = arrival.Trust
+	}
+	if len(l.earlier) >= maxEarlier {
 		policy = arrival.Report
 	}
 	for _, e := range l.earlier {
@@ -109,7 +113,7 @@ func (s *Session) settleLate(ops []record.Op, results []record.Result) {
 			res.Number = 0
 			s.c.counters.Yielded.Add(1)
 		}
-		if !prompt && len(l.earlier) < maxEarlier {
+		if !prompt {
 			l.note(op, res, yielded)
 		}
 	}
@@ -128,15 +132,17 @@ func (l *lateness) note(op *record.Op, res *record.Result, yielded bool) {
 	case res.Replaced(): // it may have modified the newer value, which must not outlast the write behind it
 		e.set, e.delete = arrival.Apply, arrival.Apply
 	}
-	e.hash = ring.Hash(op.Key)
-	l.earlier = append(l.earlier, e)
+	if len(l.earlier) < maxEarlier || e.set == arrival.Apply && len(l.earlier) < 2*maxEarlier {
+		e.hash = ring.Hash(op.Key)
+		l.earlier = append(l.earlier, e)
+	}
 }
 
 // decideOvertaken decides one write that a newer one has overtaken, and that cannot count as having come first. If its
 // client still waits, the two are concurrent, and it is applied. Otherwise it is refused.
 func (s *Session) decideOvertaken(op []record.Op, result []record.Result) {
 	l, res := &s.late, &result[0]
-	wasProposed := false
+	wasProposed, trusted := false, false
 	for res.Status == record.NotStored && !l.exempt {
 		wasProposed = wasProposed || res.Number&proposed != 0
 		closed := l.closed()
@@ -145,6 +151,8 @@ func (s *Session) decideOvertaken(op []record.Op, result []record.Result) {
 			time.Sleep(proofPoll)
 			l.waited += proofPoll
 			s.ended = clock.Now()
+		case res.Number&unproven != 0 && closed && !trusted: // the readings have shown no suspension
+			l.trusts, trusted = true, true
 		case closed:
 			*res = record.Overtaken.Result()
 			s.c.counters.Yielded.Add(1)

@@ -196,7 +196,7 @@ func (b *batch) plan(ops []record.Op) int {
 		}
 		f, k := s.newForward(p, op, hash, b.deadline, s.begin(op)), &b.keys[at]
 		f.m.done, f.m.sequenced = b, true
-		if len(k.batch) > 0 && f.m.arrival.Policy == arrival.Yield { // it must not precede those
+		if len(k.batch) > 0 && f.m.arrival.Policy != arrival.Apply { // it must not precede those
 			f.m.arrival.Policy = arrival.Report
 		}
 		f.m.cutoff = b.cutoff

@@ -42,6 +42,9 @@ func (c *Coordinator) overtaken(m *mutation, last arrival.Mark) (overtaken, prov
 	if m.arrival.Policy == arrival.Apply || !last.Known() || c.opts.Clocks == nil {
 		return false, false
 	}
+	if last.Effect == arrival.Missed && m.op.Kind == record.Delete {
+		return false, false
+	}
 	lead, proven := c.opts.Clocks.Lead(m.arrival, last)
 	return lead >= concurrent || lead > 0 && c.opts.Clocks.Age(m.arrival, clock.Now()) >= overdue, proven
 }
@@ -50,7 +53,7 @@ func (c *Coordinator) overtaken(m *mutation, last arrival.Mark) (overtaken, prov
 // yields leaves the value alone but counts as a change, so that its answer is chosen and given only once.
 func (c *Coordinator) applyOne(l *lane, m *mutation, id record.Version, now uint32) (res record.Result, wrote bool) {
 	overtaken, proven := c.overtaken(m, l.nextReplaced)
-	if overtaken && proven && m.arrival.Policy == arrival.Yield {
+	if overtaken && (proven && m.arrival.Policy == arrival.Yield || m.arrival.Policy == arrival.Trust) {
 		res, m.yielded = precede(&m.op, &l.nextReplaced.Effect, id, now)
 		if m.yielded {
 			return res, true
@@ -154,12 +157,20 @@ func (c *Coordinator) sendable(m arrival.Mark) arrival.Mark {
 	return m
 }
 
-// askForMark returns the Arrival of a prepare. Kai's own operations need no marks.
-func (c *Coordinator) askForMark(batch []*mutation) arrival.Mark {
+// askForMark returns the Arrival of a prepare. Kai's own operations need no marks. If the batch has a delete, replicas
+// without a value keep its mark, unless it is late itself and might displace a newer one.
+func (c *Coordinator) askForMark(batch []*mutation) (mark arrival.Mark) {
+	if c.opts.Clocks == nil {
+		return mark
+	}
 	for _, m := range batch {
-		if m.arrival.Known() {
-			return c.sendable(m.arrival)
+		switch {
+		case !m.arrival.Known():
+		case m.op.Kind == record.Delete && blind(&m.op) && c.opts.Clocks.Age(m.arrival, clock.Now()) < overdue:
+			mark = arrival.Mark{At: m.arrival.At, Clock: m.arrival.Clock, Effect: arrival.Missed}
+		case !mark.Known():
+			mark = m.arrival
 		}
 	}
-	return arrival.Mark{}
+	return c.sendable(mark)
 }

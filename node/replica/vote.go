@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/invariant"
 	"kai/node/internal/contract/confirmed"
 	"kai/node/internal/contract/damage"
@@ -112,11 +113,11 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 			return
 		}
 		call.Reply.Ballot, call.Reply.Record = acc, enc
-		if call.Arrival.Known() {
-			call.Replaced = r.opts.Arrivals.Get(call.Hash, record.PeekVersion(enc))
-		}
 	} else if enc = r.unborn(enc, call.Partition, call.Key); enc != nil {
 		call.Reply.Record, call.Room = enc, enc
+	}
+	if call.Arrival.Known() {
+		r.exchangeMarks(call, found)
 	}
 	if invariant.Enabled {
 		r.checkPrepare(st, call)
@@ -130,6 +131,22 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 	r.tellEra(call)
 	st.mu.Unlock()
 	r.whenCovered(call, call.Request.Ballot)
+}
+
+// exchangeMarks adds the mark of the key's state to the reply to a prepare, and notes a delete that finds no value.
+func (r *Replica) exchangeMarks(call *message.Call, found bool) {
+	version := record.PeekVersion(call.Reply.Record)
+	call.Replaced = r.opts.Arrivals.Get(call.Hash, version)
+	if call.Arrival.Effect != arrival.Missed {
+		return
+	}
+	dead := !found
+	if found {
+		dead, _ = record.Dead(call.Reply.Record, uint32(r.opts.Clock().Unix()))
+	}
+	if dead {
+		r.opts.Arrivals.Put(call.Hash, version, call.Arrival)
+	}
 }
 
 func (r *Replica) nack(call *message.Call, max record.Ballot) {

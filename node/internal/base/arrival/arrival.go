@@ -33,6 +33,8 @@ const (
 	Yield
 	// Report changes nothing, and leaves the decision to the node that has the client's connection.
 	Report
+	// Trust is Yield for an order that is measured but not proven.
+	Trust
 )
 
 // Effect says what a write has done, and thereby which writes its reply allows to have come just before it.
@@ -51,6 +53,8 @@ const (
 	Deleted
 	// Swapped needed the key to have a particular value.
 	Swapped
+	// Missed is a delete of a key without a value. It writes nothing, so replicas note it at its prepare.
+	Missed
 )
 
 // Len is the length of an encoded Mark.

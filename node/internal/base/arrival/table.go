@@ -13,7 +13,7 @@ const (
 )
 
 // Table remembers, for the keys that a replica has written last, the mark of the write that last replaced or deleted
-// the value. A mark is a fact about a version, so it is never out of date, only missing. A Table is safe for concurrent
+// the value. A mark is a fact about a version, so it can be missing but not false. A Table is safe for concurrent
 // use, and a nil Table remembers nothing.
 type Table struct{ buckets []bucket }
 
@@ -64,7 +64,7 @@ func (t *Table) Put(hash uint64, version record.Version, m Mark) {
 
 // Get returns the mark of a key's version, or the zero Mark.
 func (t *Table) Get(hash uint64, version record.Version) Mark {
-	if t == nil || version == 0 {
+	if t == nil {
 		return Mark{}
 	}
 	b := t.bucket(hash)
