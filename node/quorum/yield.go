@@ -65,7 +65,9 @@ func (c *Coordinator) applyOne(l *lane, m *mutation, id record.Version, now uint
 	live := l.next.Live(now)
 	res, wrote = m.op.Apply(&l.next, id, now, c.opts.MaxValue)
 	if effect := effectOf(&m.op, live); wrote && effect != 0 {
-		l.nextReplaced = arrival.Mark{At: m.arrival.At, Clock: m.arrival.Clock, Effect: effect}
+		l.nextReplaced = m.markWith(effect)
+	} else if !live && c.marksAMiss(m) { // in case the round writes a version for another reason
+		l.nextReplaced = m.markWith(arrival.Missed)
 	}
 	return res, wrote
 }
@@ -157,20 +159,25 @@ func (c *Coordinator) sendable(m arrival.Mark) arrival.Mark {
 	return m
 }
 
-// askForMark returns the Arrival of a prepare. Kai's own operations need no marks. If the batch has a delete, replicas
-// without a value keep its mark, unless it is late itself and might displace a newer one.
+// askForMark returns the Arrival of a prepare. Kai's own operations need no marks.
 func (c *Coordinator) askForMark(batch []*mutation) (mark arrival.Mark) {
-	if c.opts.Clocks == nil {
-		return mark
-	}
 	for _, m := range batch {
-		switch {
-		case !m.arrival.Known():
-		case m.op.Kind == record.Delete && blind(&m.op) && c.opts.Clocks.Age(m.arrival, clock.Now()) < overdue:
-			mark = arrival.Mark{At: m.arrival.At, Clock: m.arrival.Clock, Effect: arrival.Missed}
-		case !mark.Known():
+		if c.marksAMiss(m) {
+			mark = m.markWith(arrival.Missed)
+		} else if !mark.Known() {
 			mark = m.arrival
 		}
 	}
 	return c.sendable(mark)
+}
+
+// marksAMiss reports whether m is a delete that leaves its mark even if the key has no value. A late one does not,
+// because it might displace a newer mark.
+func (c *Coordinator) marksAMiss(m *mutation) bool {
+	deletes := m.op.Kind == record.Delete && blind(&m.op)
+	return deletes && m.arrival.Known() && c.opts.Clocks != nil && c.opts.Clocks.Age(m.arrival, clock.Now()) < overdue
+}
+
+func (m *mutation) markWith(effect arrival.Effect) arrival.Mark {
+	return arrival.Mark{At: m.arrival.At, Clock: m.arrival.Clock, Effect: effect}
 }

@@ -144,7 +144,8 @@ func (r *Replica) exchangeMarks(call *message.Call, found bool) {
 	if found {
 		dead, _ = record.Dead(call.Reply.Record, uint32(r.opts.Clock().Unix()))
 	}
-	if dead {
+	retried := call.Replaced.Clock == call.Arrival.Clock && call.Replaced.At == call.Arrival.At
+	if dead && !retried {
 		r.opts.Arrivals.Put(call.Hash, version, call.Arrival)
 	}
 }
