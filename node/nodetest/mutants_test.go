@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kai/node/internal/data/upgrade"
 )
 
 // scenarioMutant is a mutant, and the change of the base scenario in which its pinned seed shows the symptom.
@@ -29,7 +31,9 @@ func TestMutants(t *testing.T) {
 		{"no prepare, ballots by the clock", "quorum.Prepare", illegal, func(s *Scenario) {
 			s.Config.Skew = 50 * time.Millisecond
 		}},
-		{"unknown called not applied", "quorum.Unknown", illegal, unchanged},
+		{"unknown called not applied", "quorum.Unknown", illegal, func(s *Scenario) {
+			s.Config.hold = upgrade.V5 // with overtime, few writes end while their proposals can still win
+		}},
 		{"moved in one step", "placement.Joint", illegal, moving},
 		{"joint quorum closed before the transfer ended", "placement.Pulled", illegal, moving},
 		{"dead records purged when a quorum has them", "repair.PurgeAll", illegal, purging},

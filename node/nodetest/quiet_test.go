@@ -263,7 +263,7 @@ func quietTales() tales {
 		"incr, add":   {changeNothingFirst(incrAdd), "order.WholeFold", lacking},
 		"append, set": {changeNothingFirst(appendSet), "order.WholeFold", lacking},
 		"a batch is finished after a pause": {
-			outlastDeadline(func(q *quietCluster) { q.pause(2500 * time.Millisecond) }), "order.FinishNoreply", lacking,
+			outlastDeadline(func(q *quietCluster) { q.pause(10 * time.Second) }), "order.FinishNoreply", lacking,
 		},
 		"a batch is finished after an outage": {
 			outlastDeadline(func(q *quietCluster) { q.isolate(8 * time.Second) }), "order.FinishNoreply", lacking,
