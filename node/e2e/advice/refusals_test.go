@@ -206,7 +206,7 @@ func TestFindingLimitsOfAUser(t *testing.T) {
 
 // Writes wait while the disk hangs, until the node has no memory for more.
 func TestFindingRefusedAsOverloaded(t *testing.T) {
-	c := start(t, 1, "KAI_REQUEST_TIMEOUT=500ms")
+	c := start(t, 1, "KAI_REQUEST_TIMEOUT=1m") // longer than a write may wait for admission
 	release := c.hang(c.asked)
 	value := random(1_000_000)
 	var stops []func()
