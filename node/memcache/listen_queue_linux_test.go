@@ -265,7 +265,7 @@ func TestStopReportsTheConnectionsThatItCouldNotAccept(t *testing.T) {
 }
 
 // Overload takes a while to show, in which a flood would fill the kernel's queue with many seconds of work.
-func TestFloodClosesTheQueueOnceAClientHasGivenUp(t *testing.T) {
+func TestFloodClosesTheQueueOnceClientsGiveUp(t *testing.T) {
 	ln, closed := listenLocally(t)
 	m := newMeter()
 	m.queue = newListenQueue(ln)
@@ -273,7 +273,10 @@ func TestFloodClosesTheQueueOnceAClientHasGivenUp(t *testing.T) {
 	if m.serve(1000, 0, time.Second, time.Second); closed() {
 		t.Error("a burst of patient clients has closed the queue")
 	}
-	if m.serve(1, 100, time.Second, regulateEvery); !closed() || m.active() {
+	if m.serve(1, 100, time.Second, regulateEvery); closed() {
+		t.Error("one impatient client has closed the queue")
+	}
+	if m.serve(floodWaste, 100, time.Second, floodWaste*regulateEvery); !closed() || m.active() {
 		t.Errorf("closed: %t; shedding: %t", closed(), m.active())
 	}
 	if m.review(m.now); !closed() {

@@ -32,9 +32,11 @@ const (
 	fullCredit = 64
 	// A reply earns earnedBehind while the node is behind, and earnedPrompt otherwise.
 	earnedBehind, earnedPrompt = 1.0 / 64, 1.0 / 8
-	// A listen queue of floodedQueue connections closes if the node is behind and any client has given up within
-	// floodWatch. Until the shedding begins, a flood would otherwise queue many seconds of work that nobody waits for.
+	// A listen queue of floodedQueue connections closes if the node is behind and the waste has reached floodWaste
+	// within floodWatch. Until the shedding begins, a flood would otherwise queue many seconds of work that nobody waits
+	// for.
 	floodedQueue = 128
+	floodWaste   = 4
 	floodWatch   = 10 * time.Second
 	// regulateEvery bounds the cost of replacing the listen queue's filter.
 	regulateEvery = 25 * time.Millisecond
@@ -58,6 +60,7 @@ type shedder struct {
 
 	waste                  float64 // the clients that have given up, beyond those that repliesPerWaste allows
 	wastingSince, wastedAt int64
+	watchedUntil           int64 // see floodWatch
 
 	credit       float64
 	regulatedAt  int64
@@ -105,6 +108,9 @@ func (s *shedder) noteWaste(now int64) {
 		s.waste, s.wastingSince = 0, now
 	}
 	s.waste, s.wastedAt = min(s.waste+1, 2*minWaste), now
+	if s.waste >= floodWaste {
+		s.watchedUntil = now + int64(floodWatch)
+	}
 	if s.active() || s.waste < minWaste || now-s.wastingSince < int64(wastingFor) {
 		s.earn(now, 0)
 		return
@@ -134,7 +140,7 @@ func (s *shedder) earn(now int64, units float64) {
 // regulate has the listen queue admit the share that the credit allows. The caller holds mu.
 func (s *shedder) regulate(now int64) {
 	share, queued := 1.0, 0.0 // queued connections have yet to take their units
-	if s.active() || s.wastedAt != 0 && now-s.wastedAt < int64(floodWatch) {
+	if s.active() || now < s.watchedUntil {
 		queued = float64(s.queue.length())
 	}
 	s.regulatedAt = now
