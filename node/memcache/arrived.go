@@ -91,15 +91,15 @@ func (c *conn) noteIdle() {
 }
 
 // noteBusy precedes a read. Most awaited connections soon become idle. Any other finds the end of its input.
-func (c *conn) noteBusy() {
+func (c *conn) noteBusy(now int64) {
 	a := &c.arrived
 	if a.progressAt.Load() == 0 {
-		a.progressAt.Store(monotonic())
+		a.progressAt.Store(now)
 	}
 	if !a.awaited() {
 		return
 	}
-	if !a.inBacklog && !a.endless && monotonic()-a.awaitedSince.Load() >= int64(lastFor) {
+	if !a.inBacklog && !a.endless && now-a.awaitedSince.Load() >= int64(lastFor) {
 		c.hold.resume() // the client is not the one that stalls
 		a.inBacklog, a.endless = true, !c.readToPause()
 	}

@@ -48,10 +48,10 @@ type arrival struct {
 
 // expectInput precedes a read, and reports whether its input is to be measured: because the node may be lagging, or
 // because it may have waited behind slow commands of its own connection.
-func (c *conn) expectInput() (measure bool) {
-	now, a := monotonic(), &c.arrival
+func (c *conn) expectInput(now int64) (measure bool) {
+	a := &c.arrival
 	measure = now >= c.owner.lag.trustedUntil.Load() || cmp.Or(a.idleSince, now)-a.at >= int64(promptWithin)
-	c.socket.source.Stamp(measure)
+	c.socket.source.Stamp(measure && now-a.at >= int64(promptWithin)) // input is not older than that before it
 	return measure
 }
 

@@ -57,8 +57,9 @@ func (c *conn) step() rawio.Then {
 	if !c.ready() {
 		return rawio.End
 	}
-	c.noteBusy()
-	space, measure := c.space(), c.expectInput()
+	now := monotonic()
+	c.noteBusy(now)
+	space, measure := c.space(), c.expectInput(now)
 	n, err := c.socket.receive(space)
 	if err == syscall.EAGAIN {
 		c.rest()
