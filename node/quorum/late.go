@@ -97,6 +97,10 @@ func (s *Session) settleLate(ops []record.Op, results []record.Result) {
 	if l.arrival == nil {
 		return
 	}
+	if len(s.muts) == 0 && s.ended-l.arrived < concurrent { // only prompt reads
+		l.since, l.earlier = s.ended, nil
+		return
+	}
 	for i := range ops {
 		if results[i].Status == record.NotStored && blind(&ops[i]) {
 			s.decideOvertaken(ops[i:i+1], results[i:i+1])
