@@ -33,8 +33,8 @@ const (
 	// A reply earns earnedBehind while the node is behind, and earnedPrompt otherwise.
 	earnedBehind, earnedPrompt = 1.0 / 64, 1.0 / 8
 	// A listen queue of floodedQueue connections closes if the node is behind and the waste has reached floodWaste
-	// within floodWatch. Until the shedding begins, a flood would otherwise queue many seconds of work that nobody waits
-	// for.
+	// within floodWatch. Until the shedding begins, a flood would otherwise queue many seconds of work that nobody
+	// waits for.
 	floodedQueue = 128
 	floodWaste   = 4
 	floodWatch   = 10 * time.Second
