@@ -200,3 +200,22 @@ func TestAnUnknownOutcomeIsReportedNotRetried(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestRewrittenRecordHasItsOwnExpiry(t *testing.T) {
+	const ttl = 3600
+	expires := time.Now().Unix() + ttl
+	s := serve(t, func(words []string) string {
+		switch words[0] {
+		case "lru_crawler":
+			return fmt.Sprintf("key=k exp=%d cas=1\nEND\r\n", expires-1)
+		case "gets":
+			return "VALUE k 0 3 2\r\nnew\r\nEND\r\n"
+		}
+		return fmt.Sprintf("VA 3 f0 t%d\r\nnew\r\n", ttl)
+	})
+	var got Record
+	err := s.Records(t.Context(), "", func(r Record) error { got = r; return nil })
+	if err != nil || got.Expires < expires {
+		t.Errorf("the record expires at %d, want %d or later: %v", got.Expires, expires, err)
+	}
+}

@@ -264,6 +264,7 @@ func (f *fetcher) fetchPlain() error {
 		delete(f.plain, string(l.key))
 		f.conn.progressed = true
 		if rewritten { // the listed expiry belongs to another value
+			l.expires = 0
 			f.single = append(f.single, l)
 		} else if err := f.yield(Record{Key: l.key, Value: value, Flags: uint32(flags), Expires: l.expires}); err != nil {
 			return err
