@@ -338,10 +338,11 @@ func (a *AWS) describe(w http.ResponseWriter, filter, from string, refuse func(s
 		return
 	}
 	first := 0
-	if _, err := fmt.Sscanf(from, "from-%d", &first); from != "" && err != nil || first > len(a.instances) {
+	if _, err := fmt.Sscanf(from, "from-%d", &first); from != "" && err != nil {
 		refuse("NextToken %q", from)
 		return
 	}
+	first = min(first, len(a.instances)) // instances may have ended since the last page
 	end := min(first+a.PageSize, len(a.instances))
 	var items strings.Builder
 	for _, i := range a.instances[first:end] {
