@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -100,12 +101,17 @@ func TestFindingRefusedClients(t *testing.T) {
 	c.kai("kai delete --prefix old- --yes")
 	c.data["old-0"], c.data["old-1"], c.data["old-2"] = "", "", ""
 
-	impatient := c.Client(0)
+	// The newer set ends long before the 500 synced writes. The late one cannot come before the get that has seen it.
+	impatient, newer := c.Client(0), c.Client(0)
 	c.asked.Pause()
-	_, err = io.WriteString(impatient.Conn, "set key-1 0 0 4\r\nlate\r\n")
+	_, err = io.WriteString(impatient.Conn,
+		strings.Repeat("set other 0 0 0\r\n\r\n", 500)+"get cart\r\nset cart 0 0 4\r\nlate\r\n")
 	c.Check(err)
-	impatient.Close()
+	c.Check(impatient.Conn.(*net.TCPConn).CloseWrite())
 	time.Sleep(3 * time.Second) // the length of the pause
+	_, err = io.WriteString(newer.Conn, "set cart 0 0 5\r\nnewer\r\n")
+	c.Check(err)
+	c.data["cart"] = "newer"
 	c.asked.Resume()
 	c.expect(advice{"refusals", "Find out why the node was slow or paused"})
 
