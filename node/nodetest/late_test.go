@@ -41,14 +41,19 @@ type lateInput struct {
 	closed, noreply, ordered bool
 }
 
+// connect opens a session for in, whose input arrives now.
+func (s *stage) connect(in lateInput) session.Session {
+	arrived := clock.Now()
+	return s.node(in.node).Admission.Open(session.Client{
+		Arrival: func() (time.Duration, bool) { return arrived, in.noreply },
+		Closed:  func() bool { return in.closed }, InOrder: func() bool { return in.ordered },
+	})
+}
+
 // receive notes the arrival of in, and returns the function that executes it and describes its results.
 func (s *stage) receive(in lateInput) func() string {
-	arrived := clock.Now()
+	client := s.connect(in)
 	return func() string {
-		client := s.node(in.node).Admission.Open(session.Client{
-			Arrival: func() (time.Duration, bool) { return arrived, in.noreply },
-			Closed:  func() bool { return in.closed }, InOrder: func() bool { return in.ordered },
-		})
 		defer client.Close()
 		var ops []record.Op
 		for command := range strings.SplitSeq(in.commands, ", ") {
@@ -172,6 +177,35 @@ func newerOriginIsGone(s *stage, node, _ int) error {
 	return s.outcome(late(), "stored = new")
 }
 
+// manyAwaitTheProof has a pipeline of late sets run before the clocks have been read again. One wait must serve them all.
+func manyAwaitTheProof(s *stage, node, other int) error {
+	const keys = 50
+	onEachKey := func(client session.Session, kind record.OpKind, value string) []record.Result {
+		ops, results := make([]record.Op, keys), make([]record.Result, keys)
+		for i := range ops {
+			ops[i] = record.Op{Kind: kind, Key: fmt.Appendf(nil, "key-%d", i), Value: []byte(value)}
+		}
+		session.Complete(client, ops, results)
+		return results
+	}
+	late := s.connect(lateInput{node: node})
+	defer late.Close()
+	var newer session.Session
+	s.without(node, func() {
+		time.Sleep(500 * time.Millisecond)
+		newer = s.connect(lateInput{node: other})
+		onEachKey(newer, record.Set, "new")
+	})
+	defer newer.Close()
+	replies := onEachKey(late, record.Set, "old")
+	for i, res := range onEachKey(newer, record.Get, "") {
+		if replies[i].Status != record.Stored || string(res.Value) != "new" {
+			return fmt.Errorf("%s %v and %q for key %d", wrongOutcome, replies[i].Status, res.Value, i)
+		}
+	}
+	return nil
+}
+
 // alreadyRunning holds up all messages of a node that has begun a set, so that the set is retried or forwarded late.
 func alreadyRunning(s *stage, node, other int) error {
 	s.net.hold(node, 1200*time.Millisecond)
@@ -241,6 +275,7 @@ func lateScripts() map[string]scriptedTale {
 		"evidence elsewhere":   tale(withWrongClocks(nil, missedByTheCoordinator), "late.Prepare"),
 		"a delete that misses": tale(fillAndInvalidate(false, "not_found unavailable = "), "late.Missed"),
 		"without a proof":      tale(withWrongClocks(nil, newerOriginIsGone), "late.Trust"),
+		"many await the proof": tale(withWrongClocks(nil, manyAwaitTheProof), "late.SharedWait"),
 		"cas, client closed":   tale(inSocket(closed("set old"), "cas new", "unavailable = new"), ""),
 
 		"not to a cas while open": tale(inSocket(open("set old"), "cas new", "stored = old"), "late.Open"),

@@ -101,9 +101,10 @@ func (s *Session) settleLate(ops []record.Op, results []record.Result) {
 		l.since, l.earlier = s.ended, nil
 		return
 	}
+	waited := l.waited
 	for i := range ops {
 		if results[i].Status == record.NotStored && blind(&ops[i]) {
-			s.decideOvertaken(ops[i:i+1], results[i:i+1])
+			s.decideOvertaken(ops[i:i+1], results[i:i+1], l.waited > waited)
 		}
 	}
 	prompt := s.ended-l.arrived < concurrent
@@ -144,13 +145,18 @@ func (l *lateness) note(op *record.Op, res *record.Result, yielded bool) {
 
 // decideOvertaken decides one write that a newer one has overtaken, and that cannot count as having come first. If its
 // client still waits, the two are concurrent, and it is applied. Otherwise it is refused.
-func (s *Session) decideOvertaken(op []record.Op, result []record.Result) {
+//
+// outdated says that the session has waited for a proof since the result was given. All writes of the input share that
+// wait, so this one asks again before it spends more of it or gives up.
+func (s *Session) decideOvertaken(op []record.Op, result []record.Result, outdated bool) {
 	l, res := &s.late, &result[0]
 	wasProposed, trusted := false, false
 	for res.Status == record.NotStored && !l.exempt {
 		wasProposed = wasProposed || res.Number&proposed != 0
 		closed := l.closed()
 		switch {
+		case outdated:
+			outdated = false
 		case res.Number&unproven != 0 && l.waited < proofWait && (closed || s.ended-l.arrived >= overdue):
 			time.Sleep(proofPoll)
 			l.waited += proofPoll
