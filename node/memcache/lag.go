@@ -46,20 +46,24 @@ type arrival struct {
 	later bool
 }
 
-// expectInput precedes a read, and reports whether its input is to be measured: because the node may be lagging, or
-// because it may have waited behind slow commands of its own connection.
-func (c *conn) expectInput(now int64) (measure bool) {
+// expectInput precedes a read, and returns the time from which its input is to be measured. That is at once if the node
+// may be lagging, or if the input may have waited behind slow commands of its own connection. Otherwise it is measured
+// only if the process is paused during the read.
+func (c *conn) expectInput(now int64) (measureFrom int64) {
 	a := &c.arrival
-	measure = now >= c.owner.lag.trustedUntil.Load() || cmp.Or(a.idleSince, now)-a.at >= int64(promptWithin)
+	measure := now >= c.owner.lag.trustedUntil.Load() || cmp.Or(a.idleSince, now)-a.at >= int64(promptWithin)
 	c.socket.source.Stamp(measure && now-a.at >= int64(promptWithin)) // input is not older than that before it
-	return measure
+	if measure {
+		return now
+	}
+	return now + int64(promptWithin)
 }
 
 // noteInput follows a read.
-func (c *conn) noteInput(measure bool) {
+func (c *conn) noteInput(measureFrom int64) {
 	now := monotonic()
 	at := now
-	if measure {
+	if now >= measureFrom {
 		at = c.measureInput(now)
 	}
 	// The rest of a large request cannot arrive before the node reads its beginning.

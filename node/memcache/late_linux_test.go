@@ -2,6 +2,7 @@ package memcache
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -46,6 +47,21 @@ func TestTimeInTheSocketCounts(t *testing.T) {
 		if err := timeInTheSocket(t, transport); err != nil {
 			t.Errorf("%s: %v", transport, err)
 		}
+	}
+}
+
+// A node that keeps up does not ask the kernel for the age of input, but it may be paused right after that decision.
+func TestPauseWithinAReadCounts(t *testing.T) {
+	s := newStepped(t, "plaintext", nil)
+	s.establish(t)
+	s.owner.lag.trustedUntil.Store(math.MaxInt64)
+	s.arrival.idleSince = s.arrival.at
+	s.ready()
+	decision := s.expectInput(monotonic())
+	s.age(t, olderSet)
+	s.noteInput(decision)
+	if !s.arrival.late {
+		t.Errorf("input that has waited for %v is dated by its read", longWait)
 	}
 }
 

@@ -2,6 +2,7 @@ package memcache
 
 import (
 	"errors"
+	"math"
 	"os"
 	"syscall"
 
@@ -59,7 +60,7 @@ func (c *conn) step() rawio.Then {
 	}
 	now := monotonic()
 	c.noteBusy(now)
-	space, measure := c.space(), c.expectInput(now)
+	space, measureFrom := c.space(), c.expectInput(now)
 	n, err := c.socket.receive(space)
 	if err == syscall.EAGAIN {
 		c.rest()
@@ -73,7 +74,7 @@ func (c *conn) step() rawio.Then {
 		c.countStall(err)
 		return rawio.End
 	}
-	c.noteInput(measure)
+	c.noteInput(measureFrom)
 	if !c.waking.storeStarted {
 		c.waking.readAt = monotonic()
 	}
@@ -100,7 +101,7 @@ func (c *conn) read() error {
 		return errDone
 	}
 	n, err := c.socket.nc.Read(c.space())
-	c.noteInput(false)
+	c.noteInput(math.MaxInt64) // only the kernel knows the age of input
 	answer := c.answer
 	if c.spooling() {
 		answer = c.answerSpooled
