@@ -164,6 +164,39 @@ func fillAndInvalidate(deleteFirst bool, want string) script {
 	})
 }
 
+// bothLateOnAnAbsentKey has a set and then a delete wait, and carries them out in the opposite order.
+func bothLateOnAnAbsentKey(s *stage, node, other int) error {
+	s.remove(other)
+	fill := s.receive(lateInput{node: node, commands: "set old", closed: true})
+	time.Sleep(500 * time.Millisecond)
+	invalidate := s.receive(lateInput{node: node, commands: "delete"})
+	time.Sleep(time.Second)
+	return s.outcome(invalidate()+" "+fill(), "not_found unavailable = ")
+}
+
+// olderMissComesLast has a delete miss after a newer one. A set that arrived between them must still yield.
+func olderMissComesLast(s *stage, node, other int) error {
+	older := s.receive(lateInput{node: node, commands: "delete"})
+	time.Sleep(100 * time.Millisecond)
+	fill := s.receive(lateInput{node: node, commands: "set old", closed: true})
+	time.Sleep(time.Second)
+	s.receive(lateInput{node: other, commands: "delete"})()
+	return s.outcome(older()+" "+fill(), "not_found stored = ")
+}
+
+// missWithoutTheCoordinator has a delete miss while the coordinator is away, which keeps its promise for the key.
+func missWithoutTheCoordinator(s *stage, node, _ int) error {
+	s.receive(lateInput{node: node, commands: "delete"})()
+	fill := s.receive(lateInput{node: node, commands: "set old", closed: true})
+	time.Sleep(500 * time.Millisecond)
+	s.without(0, func() {
+		s.node(2).Pace.Node(nodeID(0)).Far.Store(true) // a takeover from it would write a version
+		s.receive(lateInput{node: 2, commands: "delete"})()
+	})
+	time.Sleep(time.Second)
+	return s.outcome(fill(), "unavailable = ")
+}
+
 // newerOriginIsGone leaves no reading that could prove the order.
 func newerOriginIsGone(s *stage, node, _ int) error {
 	beat.Sleep(s.t.Context(), s.heartbeat)
@@ -263,20 +296,23 @@ func lateScripts() map[string]scriptedTale {
 	quiet := lateInput{commands: "set old", noreply: true}
 	held := func(cfg *Config) { cfg.hold = upgrade.V5 }
 	return map[string]scriptedTale{
-		"set before set":       tale(inSocket(closed("set old"), "set new", "stored = new"), "late.Yield"),
-		"set before delete":    tale(inSocket(open("set old"), "delete", "stored = "), ""),
-		"set before set, incr": tale(inSocket(open("set old"), "set 5, incr, touch", "stored = 6"), ""),
-		"delete before set":    tale(inSocket(open("delete"), "set new", "deleted = new"), ""),
-		"delete before add":    tale(inSocket(open("delete"), "delete, add new", "not_found = new"), ""),
-		"a pipeline":           tale(inSocket(open("delete, set a, set b"), "set c", "deleted stored stored = c"), ""),
-		"an ordered run":       tale(inSocket(run, "set new", "stored stored stored stored = new"), "late.Ordered"),
-		"two deletes":          tale(withWrongClocks(nil, twoLateDeletes), "late.OneDelete"),
-		"already running":      tale(withWrongClocks(nil, alreadyRunning), "late.Yield"),
-		"evidence elsewhere":   tale(withWrongClocks(nil, missedByTheCoordinator), "late.Prepare"),
-		"a delete that misses": tale(fillAndInvalidate(false, "not_found unavailable = "), "late.Missed"),
-		"without a proof":      tale(withWrongClocks(nil, newerOriginIsGone), "late.Trust"),
-		"many await the proof": tale(withWrongClocks(nil, manyAwaitTheProof), "late.SharedWait"),
-		"cas, client closed":   tale(inSocket(closed("set old"), "cas new", "unavailable = new"), ""),
+		"set before set":            tale(inSocket(closed("set old"), "set new", "stored = new"), "late.Yield"),
+		"set before delete":         tale(inSocket(open("set old"), "delete", "stored = "), ""),
+		"set before set, incr":      tale(inSocket(open("set old"), "set 5, incr, touch", "stored = 6"), ""),
+		"delete before set":         tale(inSocket(open("delete"), "set new", "deleted = new"), ""),
+		"delete before add":         tale(inSocket(open("delete"), "delete, add new", "not_found = new"), ""),
+		"a pipeline":                tale(inSocket(open("delete, set a, set b"), "set c", "deleted stored stored = c"), ""),
+		"an ordered run":            tale(inSocket(run, "set new", "stored stored stored stored = new"), "late.Ordered"),
+		"two deletes":               tale(withWrongClocks(nil, twoLateDeletes), "late.OneDelete"),
+		"already running":           tale(withWrongClocks(nil, alreadyRunning), "late.Yield"),
+		"evidence elsewhere":        tale(withWrongClocks(nil, missedByTheCoordinator), "late.Prepare"),
+		"a delete that misses":      tale(fillAndInvalidate(false, "not_found unavailable = "), "late.Missed"),
+		"a late delete that misses": tale(withWrongClocks(nil, bothLateOnAnAbsentKey), ""),
+		"a miss after a newer one":  tale(withWrongClocks(nil, olderMissComesLast), "late.LastMark"),
+		"a miss elsewhere":          tale(withWrongClocks(nil, missWithoutTheCoordinator), "late.Abandoned"),
+		"without a proof":           tale(withWrongClocks(nil, newerOriginIsGone), "late.Trust"),
+		"many await the proof":      tale(withWrongClocks(nil, manyAwaitTheProof), "late.SharedWait"),
+		"cas, client closed":        tale(inSocket(closed("set old"), "cas new", "unavailable = new"), ""),
 
 		"not to a cas while open": tale(inSocket(open("set old"), "cas new", "stored = old"), "late.Open"),
 		"not to a read":           tale(inSocket(closed("set a, set b"), "get", "stored stored = b"), ""),

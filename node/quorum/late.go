@@ -23,8 +23,9 @@ type lateness struct {
 	arrival func() (at time.Duration, exempt bool) // see session.Client; may be nil
 	closed  func() bool                            // likewise, but not nil if arrival is set
 
-	arrived time.Duration // of the current group, by clock.Now
-	exempt  bool
+	arrived   time.Duration // of the current group, by clock.Now
+	exempt    bool
+	abandoned bool // see arrival.Mark
 	// since is the time in the group's marks. The connection's commands that ended after it are in earlier, unless
 	// that is full.
 	since   time.Duration
@@ -39,9 +40,10 @@ type earlierOp struct {
 	set, delete arrival.Policy
 }
 
-// begin precedes a group. The one before it has ended at the given time.
-func (l *lateness) begin(ended time.Duration) {
+// begin precedes a group. The one before it has ended at the time ended.
+func (l *lateness) begin(ended, now time.Duration) {
 	l.arrived, l.exempt = l.arrival()
+	l.abandoned = !l.exempt && now-l.arrived >= overdue && l.closed()
 	l.since = max(l.since, l.arrived)
 	if l.since >= ended {
 		l.earlier, l.waited, l.trusts = nil, 0, false
@@ -59,6 +61,7 @@ func (s *Session) markFor(op *record.Op, hash uint64) arrival.Mark {
 	mark := s.c.opts.Clocks.Mark(s.late.since)
 	if !s.late.exempt && blind(op) {
 		mark.Policy = s.late.policy(op.Kind, hash)
+		mark.Abandoned = s.late.abandoned
 	}
 	return mark
 }

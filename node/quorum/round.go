@@ -388,9 +388,7 @@ func (r *round) take(call *message.Call) {
 			r.state = append(r.state[:0], rep.Record...)
 		case c == 0:
 			r.atMax |= bit
-			if !r.replaced.Known() || rep.Replaced.Effect == arrival.Missed {
-				r.replaced = rep.Replaced
-			}
+			r.replaced = r.c.opts.Clocks.Last(r.replaced, rep.Replaced)
 			if rep.Ballot.IsZero() && record.PeekFloor(rep.Record) > record.PeekFloor(r.state) {
 				r.state = append(r.state[:0], rep.Record...) // nothing, but of an age: see replica's unborn
 			}

@@ -116,10 +116,10 @@ func (s *Session) Execute(ops []record.Op, results []record.Result) time.Duratio
 		return 0
 	}
 	s.recycle()
-	if s.late.arrival != nil {
-		s.late.begin(s.ended)
-	}
 	began := clock.Now()
+	if s.late.arrival != nil {
+		s.late.begin(s.ended, began)
+	}
 	s.ended, s.apart = began, 0
 	s.beginLimits(len(ops))
 	if s.own != nil && s.own.recent.full() {

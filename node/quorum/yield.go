@@ -66,8 +66,8 @@ func (c *Coordinator) applyOne(l *lane, m *mutation, id record.Version, now uint
 	res, wrote = m.op.Apply(&l.next, id, now, c.opts.MaxValue)
 	if effect := effectOf(&m.op, live); wrote && effect != 0 {
 		l.nextReplaced = m.markWith(effect)
-	} else if !live && c.marksAMiss(m) { // in case the round writes a version for another reason
-		l.nextReplaced = m.markWith(arrival.Missed)
+	} else if !live && m.marksAMiss() { // in case the round writes a version for another reason
+		l.nextReplaced = c.opts.Clocks.Last(l.nextReplaced, m.markWith(arrival.Missed))
 	}
 	return res, wrote
 }
@@ -133,14 +133,19 @@ func effectOf(op *record.Op, live bool) arrival.Effect {
 }
 
 // recallReplaced looks up the mark of a state that came from the local replica. It reports false if the round should
-// prepare instead: a replica that got a recent state by repair lacks the mark, and a late write needs it.
+// prepare instead, because a late write needs a mark that this replica may lack. That has two causes:
+//
+//   - The replica got a recent state by repair.
+//   - A delete has missed without it. That wrote nothing, so a proposal that only this replica accepts would be the
+//     newest state, and the retry would complete it. Only an abandoned set gives way to such a delete.
 func (c *Coordinator) recallReplaced(l *lane, batch []*mutation) bool {
 	l.replaced = c.opts.Arrivals.Get(l.hash, l.state.Version)
-	if l.replaced.Known() || l.state.Version == 0 || c.opts.Clocks == nil {
-		return true
-	}
+	lacksMark := !l.replaced.Known() && l.state.Version != 0 && c.opts.Clocks != nil
 	for _, m := range batch {
-		if m.arrival.Policy == arrival.Apply {
+		if m.arrival.Abandoned && !l.state.Live(c.now()) {
+			return false
+		}
+		if !lacksMark || m.arrival.Policy == arrival.Apply {
 			continue
 		}
 		age := c.opts.Clocks.Age(m.arrival, clock.Now())
@@ -160,22 +165,20 @@ func (c *Coordinator) sendable(m arrival.Mark) arrival.Mark {
 }
 
 // askForMark returns the Arrival of a prepare. Kai's own operations need no marks.
-func (c *Coordinator) askForMark(batch []*mutation) (mark arrival.Mark) {
+func (c *Coordinator) askForMark(batch []*mutation) arrival.Mark {
+	var mark, missed arrival.Mark
 	for _, m := range batch {
-		if c.marksAMiss(m) {
-			mark = m.markWith(arrival.Missed)
-		} else if !mark.Known() {
-			mark = m.arrival
+		if m.marksAMiss() {
+			missed = c.opts.Clocks.Last(missed, m.markWith(arrival.Missed))
 		}
+		mark = cmp.Or(mark, m.arrival)
 	}
-	return c.sendable(mark)
+	return c.sendable(cmp.Or(missed, mark))
 }
 
-// marksAMiss reports whether m is a delete that leaves its mark even if the key has no value. A late one does not,
-// because it might displace a newer mark.
-func (c *Coordinator) marksAMiss(m *mutation) bool {
-	deletes := m.op.Kind == record.Delete && blind(&m.op)
-	return deletes && m.arrival.Known() && c.opts.Clocks != nil && c.opts.Clocks.Age(m.arrival, clock.Now()) < overdue
+// marksAMiss reports whether m is a delete that leaves its mark even if the key has no value.
+func (m *mutation) marksAMiss() bool {
+	return m.op.Kind == record.Delete && blind(&m.op) && m.arrival.Known()
 }
 
 func (m *mutation) markWith(effect arrival.Effect) arrival.Mark {

@@ -144,8 +144,7 @@ func (r *Replica) exchangeMarks(call *message.Call, found bool) {
 	if found {
 		dead, _ = record.Dead(call.Reply.Record, uint32(r.opts.Clock().Unix()))
 	}
-	retried := call.Replaced.Clock == call.Arrival.Clock && call.Replaced.At == call.Arrival.At
-	if dead && !retried {
+	if dead {
 		r.opts.Arrivals.Put(call.Hash, version, call.Arrival)
 	}
 }

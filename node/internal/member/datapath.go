@@ -181,7 +181,9 @@ func (m *Member) wireReplication(d *DataPath) error {
 		EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
 		ChangeIndexBytes:    int(min(m.background().ChangeIndex, 128<<20)),
 		QueueBytes:          int(m.o.Budget.Buffer(64 << 20)),
-		Arrivals:            arrival.NewTable(tuned(m, arrival.TableOptions{Bytes: min(m.o.Budget.Limit/128, 32<<20)})),
+		Arrivals: arrival.NewTable(tuned(m, arrival.TableOptions{
+			Bytes: min(m.o.Budget.Limit/128, 32<<20), Clocks: m.Monotonic,
+		})),
 	}
 	var absent []string
 	if d.horizon != nil {

@@ -14,8 +14,10 @@ type Mark struct {
 	// At is the time by the monotonic clock of the process that received the write, and Clock identifies that clock.
 	At    time.Duration
 	Clock uint32
-	// Policy belongs to a write that is still to be applied.
-	Policy Policy
+	// Policy and Abandoned belong to a write that is still to be applied. Abandoned says that it is long overdue, and
+	// that its client has closed the connection.
+	Policy    Policy
+	Abandoned bool
 	// Effect belongs to a write that has replaced or deleted its key's value.
 	Effect Effect
 }
@@ -60,11 +62,17 @@ const (
 // Len is the length of an encoded Mark.
 const Len = 14
 
-// Append appends the encoding of m: time (8), clock (4), policy (1), effect (1).
+const abandonedBit = 0x80
+
+// Append appends the encoding of m: time (8), clock (4), policy with abandonedBit (1), effect (1).
 func (m Mark) Append(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(m.At))
 	dst = binary.LittleEndian.AppendUint32(dst, m.Clock)
-	return append(dst, byte(m.Policy), byte(m.Effect))
+	policy := byte(m.Policy)
+	if m.Abandoned {
+		policy |= abandonedBit
+	}
+	return append(dst, policy, byte(m.Effect))
 }
 
 // Parse is the inverse of Append. It returns the zero Mark if b is too short.
@@ -74,6 +82,6 @@ func Parse(b []byte) Mark {
 	}
 	return Mark{
 		At: time.Duration(binary.LittleEndian.Uint64(b)), Clock: binary.LittleEndian.Uint32(b[8:]),
-		Policy: Policy(b[12]), Effect: Effect(b[13]),
+		Policy: Policy(b[12] &^ abandonedBit), Abandoned: b[12]&abandonedBit != 0, Effect: Effect(b[13]),
 	}
 }

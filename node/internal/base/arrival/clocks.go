@@ -164,3 +164,17 @@ func (c *Clocks) Lead(first, second Mark) (lead time.Duration, proven bool) {
 	b, surelyB := c.locate(second)
 	return b.lo - a.hi, surelyB.lo > surelyA.hi
 }
+
+// Last returns the mark of the write that arrived last. That is next, unless next is unknown or known to be no later.
+func (c *Clocks) Last(previous, next Mark) Mark {
+	switch {
+	case !next.Known(), previous.Clock == next.Clock && previous.At >= next.At:
+		return previous
+	case c == nil || !previous.Known():
+		return next
+	}
+	if lead, _ := c.Lead(next, previous); lead > 0 {
+		return previous
+	}
+	return next
+}

@@ -15,7 +15,10 @@ const (
 // Table remembers, for the keys that a replica has written last, the mark of the write that last replaced or deleted
 // the value. A mark is a fact about a version, so it can be missing but not false. A Table is safe for concurrent
 // use, and a nil Table remembers nothing.
-type Table struct{ buckets []bucket }
+type Table struct {
+	buckets []bucket
+	clocks  *Clocks
+}
 
 type bucket struct {
 	mu      sync.Mutex
@@ -30,15 +33,19 @@ type entry struct {
 	effect Effect
 }
 
+func (e *entry) mark() Mark { return Mark{At: e.at, Clock: e.clock, Effect: e.effect} }
+
 // TableOptions configure a Table.
 type TableOptions struct {
 	// Bytes is its size. A key takes 26.
 	Bytes int64
+	// Clocks orders the marks of one version.
+	Clocks *Clocks
 }
 
 // NewTable returns an empty Table.
 func NewTable(o TableOptions) *Table {
-	return &Table{make([]bucket, max(o.Bytes/bucketBytes, 64))}
+	return &Table{make([]bucket, max(o.Bytes/bucketBytes, 64)), o.Clocks}
 }
 
 // bucket uses the low half of the hash, because the high bits select the partition, and a node has only some.
@@ -46,7 +53,8 @@ func (t *Table) bucket(hash uint64) *bucket {
 	return &t.buckets[uint64(uint32(hash))*uint64(len(t.buckets))>>32]
 }
 
-// Put notes the mark of a key's version.
+// Put notes the mark of a key's version. A version without a value gets another from each delete that misses, and keeps
+// the one that arrived last.
 func (t *Table) Put(hash uint64, version record.Version, m Mark) {
 	if t == nil || !m.Known() {
 		return
@@ -58,8 +66,12 @@ func (t *Table) Put(hash uint64, version record.Version, m Mark) {
 	for drop < ways-1 && b.entries[drop].key != key {
 		drop++
 	}
+	state := hash ^ uint64(version)
+	if old := &b.entries[drop]; old.state == state {
+		m = t.clocks.Last(old.mark(), m)
+	}
 	copy(b.entries[1:], b.entries[:drop])
-	b.entries[0] = entry{hash ^ uint64(version), m.At, m.Clock, key, m.Effect}
+	b.entries[0] = entry{state, m.At, m.Clock, key, m.Effect}
 }
 
 // Get returns the mark of a key's version, or the zero Mark.
@@ -72,7 +84,7 @@ func (t *Table) Get(hash uint64, version record.Version) Mark {
 	defer b.mu.Unlock()
 	for i := range b.entries {
 		if e := &b.entries[i]; e.state == hash^uint64(version) {
-			return Mark{At: e.at, Clock: e.clock, Effect: e.effect}
+			return e.mark()
 		}
 	}
 	return Mark{}
