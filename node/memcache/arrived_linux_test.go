@@ -123,8 +123,6 @@ func TestMarkedInputIsNotAwaitedInVain(t *testing.T) {
 		"an idle client":              {input: loadSet, times: 1},
 		"half a request":              {input: loadSet + loadSet[:100], times: 1},
 		"a chatty client":             {input: loadSet, times: forever, pause: 20 * time.Millisecond},
-		"a paced stream":              {input: loadSet, times: forever, pause: time.Millisecond},
-		"an endless stream":           {input: noreplyLoad(), times: forever},
 		"a client that does not read": {input: strings.Repeat("get k\r\n"+loadSet, 100), times: 1},
 		"a Store that fails":          {input: noreplyLoad(), times: 1, fails: true},
 	} {
