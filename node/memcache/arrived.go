@@ -31,8 +31,8 @@ type arrived struct {
 }
 
 // MarkInput marks the input that has arrived, for a stop that wants it carried out before Serve ends. pending reports
-// whether waiting still helps. It ignores clients that keep sending or do not read, and connections that have had no
-// mutation decided for DrainTimeout.
+// whether waiting still helps. It ignores the further input of clients that keep sending, clients that do not read,
+// and connections that have had no mutation decided for DrainTimeout.
 func (s *Server) MarkInput() (pending func() bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +103,8 @@ func (c *conn) noteBusy(now int64) {
 		c.hold.resume() // the client is not the one that stalls
 		a.inBacklog, a.endless = true, !c.readToPause()
 	}
-	if a.endless || a.inBacklog && c.socket.backlog.left() == 0 {
+	// What was read ahead is awaited in either case: its client has seen those sends succeed.
+	if (a.endless || a.inBacklog) && c.socket.backlog.left() == 0 {
 		a.inBacklog = false
 		a.awaitedSince.Store(0)
 	}
@@ -144,6 +145,16 @@ func (b *backlog) left() int {
 		return 0
 	}
 	return b.len() - b.next
+}
+
+// noteUnanswered counts the commands with which a batch has ended. Before DrainTimeout, the client learns from the
+// reset that those with a reply have failed.
+func (c *conn) noteUnanswered(entries []entry) {
+	for i := range entries {
+		if entries[i].noreply || c.life.late.Load() {
+			c.arrived.leftCommands++
+		}
+	}
 }
 
 // countLeft precedes the close, and adds the input that a stop has cut off to its report.

@@ -112,8 +112,31 @@ func TestMarkedInputIsPendingUntilItIsCarriedOut(t *testing.T) {
 	}
 }
 
+const forever = 1 << 30
+
+// The stop ends although the client keeps sending, but not before it has carried out what it has read ahead.
+func TestStreamIsAwaitedAsFarAsItWasRead(t *testing.T) {
+	for name, c := range map[string]struct {
+		input string
+		pause time.Duration
+	}{"paced": {loadSet, time.Millisecond}, "at full speed": {noreplyLoad(), 0}} {
+		t.Run(name, func(t *testing.T) {
+			s := startLoaded(t, false, Options{DrainTimeout: time.Hour})
+			s.send(t, c.input, forever, c.pause)
+			pending, readAhead := s.MarkInput(), int64(0)
+			testwait.Until(t, "nothing is pending", func() bool {
+				readAhead = max(readAhead, int64(spoolUsed(s.Server)))
+				s.hurryOnceSpooled()
+				return !pending()
+			})
+			if applied := s.applied.Load() * int64(len(loadSet)); applied < readAhead {
+				t.Errorf("the stop has read %d bytes ahead, and waited for %d", readAhead, applied)
+			}
+		})
+	}
+}
+
 func TestMarkedInputIsNotAwaitedInVain(t *testing.T) {
-	const forever = 1 << 30
 	for name, c := range map[string]struct {
 		input string
 		times int
@@ -160,6 +183,19 @@ func TestStopLogsTheInputThatItLeaves(t *testing.T) {
 	s.stop()
 	if log := s.log.String(); !strings.Contains(log, "connections=1 commands=") || strings.Contains(log, "bytes=0") {
 		t.Errorf("the log says: %s", log)
+	}
+}
+
+// A client notices that its command has no reply, so only a noreply write behind that command is lost.
+func TestOnlyNoreplyWritesCountAsLeft(t *testing.T) {
+	for input, want := range map[string]int32{"get k\r\n": 0, olderSet: 0, "get k\r\n" + loadSet: 1} {
+		s := newStepped(t, "plaintext", nil)
+		s.life.on(eventRestrict)
+		sendText(t, s.client, loadSet+input)
+		testwait.Until(t, "the connection ends", func() bool { s.resume(); return s.life.ending() })
+		if s.arrived.leftCommands != want {
+			t.Errorf("%.10q: %d commands count as left, want %d", input, s.arrived.leftCommands, want)
+		}
 	}
 }
 

@@ -98,7 +98,7 @@ func (c *conn) execute() bool {
 			ok = c.flush()
 		}
 	}
-	c.arrived.leftCommands += int32(len(b.ops))
+	c.noteUnanswered(b.entries)
 	c.caller.Reset()
 	c.carried = nil
 	clear(c.ops) // they must not keep a grown buffer alive
