@@ -210,7 +210,7 @@ func newerOriginIsGone(s *stage, node, _ int) error {
 	return s.outcome(late(), "stored = new")
 }
 
-// manyAwaitTheProof has a pipeline of late sets run before the clocks have been read again. One wait must serve them all.
+// manyAwaitTheProof has a pipeline of late sets run before the next reading of the clocks. One wait must serve all.
 func manyAwaitTheProof(s *stage, node, other int) error {
 	const keys = 50
 	onEachKey := func(client session.Session, kind record.OpKind, value string) []record.Result {
@@ -296,23 +296,23 @@ func lateScripts() map[string]scriptedTale {
 	quiet := lateInput{commands: "set old", noreply: true}
 	held := func(cfg *Config) { cfg.hold = upgrade.V5 }
 	return map[string]scriptedTale{
-		"set before set":            tale(inSocket(closed("set old"), "set new", "stored = new"), "late.Yield"),
-		"set before delete":         tale(inSocket(open("set old"), "delete", "stored = "), ""),
-		"set before set, incr":      tale(inSocket(open("set old"), "set 5, incr, touch", "stored = 6"), ""),
-		"delete before set":         tale(inSocket(open("delete"), "set new", "deleted = new"), ""),
-		"delete before add":         tale(inSocket(open("delete"), "delete, add new", "not_found = new"), ""),
-		"a pipeline":                tale(inSocket(open("delete, set a, set b"), "set c", "deleted stored stored = c"), ""),
-		"an ordered run":            tale(inSocket(run, "set new", "stored stored stored stored = new"), "late.Ordered"),
-		"two deletes":               tale(withWrongClocks(nil, twoLateDeletes), "late.OneDelete"),
-		"already running":           tale(withWrongClocks(nil, alreadyRunning), "late.Yield"),
-		"evidence elsewhere":        tale(withWrongClocks(nil, missedByTheCoordinator), "late.Prepare"),
-		"a delete that misses":      tale(fillAndInvalidate(false, "not_found unavailable = "), "late.Missed"),
-		"a late delete that misses": tale(withWrongClocks(nil, bothLateOnAnAbsentKey), ""),
-		"a miss after a newer one":  tale(withWrongClocks(nil, olderMissComesLast), "late.LastMark"),
-		"a miss elsewhere":          tale(withWrongClocks(nil, missWithoutTheCoordinator), "late.Abandoned"),
-		"without a proof":           tale(withWrongClocks(nil, newerOriginIsGone), "late.Trust"),
-		"many await the proof":      tale(withWrongClocks(nil, manyAwaitTheProof), "late.SharedWait"),
-		"cas, client closed":        tale(inSocket(closed("set old"), "cas new", "unavailable = new"), ""),
+		"set before set":       tale(inSocket(closed("set old"), "set new", "stored = new"), "late.Yield"),
+		"set before delete":    tale(inSocket(open("set old"), "delete", "stored = "), ""),
+		"set before set, incr": tale(inSocket(open("set old"), "set 5, incr, touch", "stored = 6"), ""),
+		"delete before set":    tale(inSocket(open("delete"), "set new", "deleted = new"), ""),
+		"delete before add":    tale(inSocket(open("delete"), "delete, add new", "not_found = new"), ""),
+		"a pipeline":           tale(inSocket(open("delete, set a, set b"), "set c", "deleted stored stored = c"), ""),
+		"an ordered run":       tale(inSocket(run, "set new", "stored stored stored stored = new"), "late.Ordered"),
+		"two deletes":          tale(withWrongClocks(nil, twoLateDeletes), "late.OneDelete"),
+		"already running":      tale(withWrongClocks(nil, alreadyRunning), "late.Yield"),
+		"evidence elsewhere":   tale(withWrongClocks(nil, missedByTheCoordinator), "late.Prepare"),
+		"a delete that misses": tale(fillAndInvalidate(false, "not_found unavailable = "), "late.Missed"),
+		"a late delete misses": tale(withWrongClocks(nil, bothLateOnAnAbsentKey), ""),
+		"an older miss last":   tale(withWrongClocks(nil, olderMissComesLast), "late.LastMark"),
+		"a miss elsewhere":     tale(withWrongClocks(nil, missWithoutTheCoordinator), "late.Abandoned"),
+		"without a proof":      tale(withWrongClocks(nil, newerOriginIsGone), "late.Trust"),
+		"many await the proof": tale(withWrongClocks(nil, manyAwaitTheProof), "late.SharedWait"),
+		"cas, client closed":   tale(inSocket(closed("set old"), "cas new", "unavailable = new"), ""),
 
 		"not to a cas while open": tale(inSocket(open("set old"), "cas new", "stored = old"), "late.Open"),
 		"not to a read":           tale(inSocket(closed("set a, set b"), "get", "stored stored = b"), ""),
