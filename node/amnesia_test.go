@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/test/testwait"
 	"kai/node/store"
 )
 
@@ -68,6 +69,7 @@ func TestPowerCutOfOne(t *testing.T) {
 			t.Fatalf("it says %q", st.Reasons)
 		}
 	}
+	testwait.Until(t, "the other nodes serve", func() bool { return stores(addrs[0]) && stores(addrs[4]) })
 	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		r, err := console.Client{Addr: addrs[11]}.Recover(t.Context(), "kai")
 		if err != nil && strings.Contains(err.Error(), "must not rejoin them") {
