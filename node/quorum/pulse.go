@@ -18,14 +18,17 @@ type pulse struct {
 const hung = 2 * time.Second
 
 // Beat says that this process runs. Who calls it goes on with that, several times in 2 s. A replica that is unhealthy
-// at two beats in a row counts as down, and requests that would need it fail at once.
+// at two beats in a row counts as down, and requests that would need it fail at once. Replicas are not judged
+// directly after a pause of this process, because the pause itself has ended its links.
 func (c *Coordinator) Beat() {
-	c.roster.look()
 	now := int64(clock.Now())
 	if beat := c.pulse.beat.Load(); beat != 0 && now-beat > int64(hung) {
 		c.pulse.late.Store(now + int64(hung))
 	}
 	c.pulse.beat.Store(now)
+	if !c.pulse.stale(time.Duration(now)) {
+		c.roster.look()
+	}
 }
 
 // stale reports whether what is met at now may have come before this process stopped running for a while.

@@ -288,6 +288,29 @@ func TestAMutationWhoseTicketAllRefuseIsSentWithout(t *testing.T) {
 	})
 }
 
+// A node that has been paused reconnects, and that says nothing about its peers until it has had time for it.
+func TestAPauseIsNoEvidenceOfAMissingQuorum(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUpgradedRig(t)
+		woken := r.nodes[0]
+		woken.Beat()
+		time.Sleep(2 * hung)
+		r.each(0, []int{1, 2}, func(w *wire) { w.answer(message.Unreachable); w.sick.Store(true) })
+		woken.Beat()
+		woken.Beat()
+		if res := r.do(0, get()); res.Detail == failedDown.String() {
+			t.Errorf("directly after the pause: %+v", res)
+		}
+		for range 5 {
+			time.Sleep(hung / 4)
+			woken.Beat()
+		}
+		if res := r.do(0, get()); res.Detail != failedDown.String() {
+			t.Errorf("once the peers have had time to answer: %+v", res)
+		}
+	})
+}
+
 // The coordinators that a get has tried for its round are tried again once only those that are down remain.
 func TestAGetRetriesItsRoundBesideANodeThatIsDown(t *testing.T) {
 	bubble(t, func(t *testing.T) {
