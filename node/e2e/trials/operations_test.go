@@ -28,6 +28,11 @@ func (tr *trial) insist(command string, args ...string) kaiRun {
 		}
 	}
 	defer tr.calm()()
+	return tr.succeeded(tr.onceSettled(command, args...))
+}
+
+// onceSettled runs a command when the cluster has settled. The caller keeps the trial calm.
+func (tr *trial) onceSettled(command string, args ...string) kaiRun {
 	tr.settle()
 	tr.awaitConfirmedTime()
 	r := tr.kai(command, args...)
@@ -35,7 +40,7 @@ func (tr *trial) insist(command string, args ...string) kaiRun {
 		tr.settle()
 		r = tr.kai(command, args...)
 	}
-	return tr.succeeded(r)
+	return r
 }
 
 // awaitConfirmedTime waits for the minute in which nodes doubt a forward step of their clocks, and refuse snapshots.
@@ -374,8 +379,9 @@ func (tr *trial) withSnapshot(name, command string, args ...string) (kaiRun, boo
 	r, _ := tr.kaiUnderFault(command, args...)
 	if r.code != 0 && !tr.mayBePruned(name) {
 		defer tr.calm()()
-		if tr.settle(); !tr.mayBePruned(name) {
-			r = tr.insist(command, args...)
+		r = tr.onceSettled(command, args...)
+		if r.code != 0 && !tr.mayBePruned(name) {
+			tr.succeeded(r)
 		}
 	}
 	return r, r.code == 0
