@@ -29,6 +29,7 @@ func (c *Coordinator) tryExpress(l *lane, m *mutation, s *Session) bool {
 	if g == nil || g.self < 0 {
 		return false
 	}
+	c.opts.Arrivals.Warm(l.hash)
 	l.batch = append(l.batch[:0], m)
 	l.limitTo(l.batch)
 	b, ok := c.fromSticky(l, g, false)

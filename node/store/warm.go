@@ -1,6 +1,10 @@
 package store
 
-import "unsafe"
+import (
+	"unsafe"
+
+	"kai/node/internal/base/prefetch"
+)
 
 // A look-up waits for memory two or three times, one after the other: for the index, then for the
 // entry. Look-ups of several keys can wait together: whoever is about to do them says so, with
@@ -11,7 +15,7 @@ func (s *Store) WarmIndex(hash uint64) {
 	sh := s.shard(hash)
 	sh.mu.Lock()
 	if slots := sh.index.slots; len(slots) > 0 {
-		prefetch(unsafe.Pointer(&slots[sh.index.start(hash)]))
+		prefetch.Line(unsafe.Pointer(&slots[sh.index.start(hash)]))
 	}
 	sh.mu.Unlock()
 }
@@ -32,5 +36,5 @@ func (s *Store) WarmEntry(hash uint64) {
 	} else {
 		entry = &sh.cache.bytes(at)[0]
 	}
-	prefetchEntry(unsafe.Pointer(entry))
+	prefetch.Lines(unsafe.Pointer(entry))
 }

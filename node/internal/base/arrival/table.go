@@ -3,7 +3,9 @@ package arrival
 import (
 	"sync"
 	"time"
+	"unsafe"
 
+	"kai/node/internal/base/prefetch"
 	"kai/node/record"
 )
 
@@ -51,6 +53,13 @@ func NewTable(o TableOptions) *Table {
 // bucket uses the low half of the hash, because the high bits select the partition, and a node has only some.
 func (t *Table) bucket(hash uint64) *bucket {
 	return &t.buckets[uint64(uint32(hash))*uint64(len(t.buckets))>>32]
+}
+
+// Warm says that a key is about to be looked up. The table is larger than the processor's caches.
+func (t *Table) Warm(hash uint64) {
+	if t != nil {
+		prefetch.Lines(unsafe.Pointer(t.bucket(hash)))
+	}
 }
 
 // Put notes the mark of a key's version. A version without a value gets another from each delete that misses, and keeps
