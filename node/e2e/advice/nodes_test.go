@@ -197,7 +197,7 @@ func TestFindingNodeSlow(t *testing.T) {
 			_ = try(n, rig.Command{Verb: "set", Key: "load-" + random(2), Value: "1"}, "STORED")
 		})
 	}
-	c.repeat(100*time.Millisecond, func() {
+	endPauses := c.repeat(100*time.Millisecond, func() {
 		slow.Pause()
 		time.Sleep(200 * time.Millisecond)
 		slow.Resume()
@@ -209,6 +209,7 @@ func TestFindingNodeSlow(t *testing.T) {
 		c.knownTo(slow)
 	}
 	c.run("kai drain", "NODE", id)
+	endPauses() // the rig sends no further signal to a node that it is stopping, so a paused one would stay so
 	c.stop(slow)
 	c.resolved()
 }
