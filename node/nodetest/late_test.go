@@ -239,6 +239,24 @@ func manyAwaitTheProof(s *stage, node, other int) error {
 	return nil
 }
 
+// usesItsToken has a set yield, and its client use the token. That must be older than the value's.
+func usesItsToken(s *stage, node, other int) error {
+	late := s.connect(lateInput{node: node})
+	defer late.Close()
+	time.Sleep(500 * time.Millisecond)
+	s.receive(lateInput{node: other, commands: "set new"})()
+	store := func(kind record.OpKind, mode record.Mode, token record.Version, value string) record.Result {
+		results := make([]record.Result, 1)
+		op := record.Op{Kind: kind, Mode: mode, CAS: token, Key: []byte("key"), Value: []byte(value)}
+		session.Complete(late, []record.Op{op}, results)
+		return results[0]
+	}
+	token := store(record.Set, record.Describe, 0, "old").CAS
+	plain := store(record.CompareAndSwap, 0, token, "blind")
+	invalidating := store(record.CompareAndSwap, record.Invalidate, token, "stale")
+	return s.outcome(plain.Status.String()+" "+invalidating.Status.String(), "exists stored = stale")
+}
+
 // alreadyRunning holds up all messages of a node that has begun a set, so that the set is retried or forwarded late.
 func alreadyRunning(s *stage, node, other int) error {
 	s.net.hold(node, 1200*time.Millisecond)
@@ -312,6 +330,7 @@ func lateScripts() map[string]scriptedTale {
 		"a miss elsewhere":     tale(withWrongClocks(nil, missWithoutTheCoordinator), "late.Abandoned"),
 		"without a proof":      tale(withWrongClocks(nil, newerOriginIsGone), "late.Trust"),
 		"many await the proof": tale(withWrongClocks(nil, manyAwaitTheProof), "late.SharedWait"),
+		"an older token":       tale(withWrongClocks(nil, usesItsToken), "late.Token"),
 		"cas, client closed":   tale(inSocket(closed("set old"), "cas new", "unavailable = new"), ""),
 
 		"not to a cas while open": tale(inSocket(open("set old"), "cas new", "stored = old"), "late.Open"),

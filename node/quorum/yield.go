@@ -54,7 +54,7 @@ func (c *Coordinator) overtaken(m *mutation, last arrival.Mark) (overtaken, prov
 func (c *Coordinator) applyOne(l *lane, m *mutation, id record.Version, now uint32) (res record.Result, wrote bool) {
 	overtaken, proven := c.overtaken(m, l.nextReplaced)
 	if overtaken && (proven && m.arrival.Policy == arrival.Yield || m.arrival.Policy == arrival.Trust) {
-		res, m.yielded = precede(&m.op, &l.nextReplaced.Effect, id, now)
+		res, m.yielded = precede(&m.op, &l.nextReplaced.Effect, now)
 		if m.yielded {
 			return res, true
 		}
@@ -74,11 +74,11 @@ func (c *Coordinator) applyOne(l *lane, m *mutation, id record.Version, now uint
 
 // precede returns the result that op would have had just before a write with the given effect. It fails if that write
 // would then have had another result. Of several late writes, the deletes count as having come before the sets.
-func precede(op *record.Op, effect *arrival.Effect, id record.Version, now uint32) (res record.Result, ok bool) {
+func precede(op *record.Op, effect *arrival.Effect, now uint32) (res record.Result, ok bool) {
 	if op.Kind == record.Set {
 		res = record.Result{Status: record.Stored, Number: cameFirst}
 		if op.Mode&record.Describe != 0 {
-			res.CAS = cmp.Or(op.Token, id) // see supersede
+			res.CAS = cmp.Or(op.Token, yieldedToken)
 		}
 		needsValue := *effect == arrival.Replaced || *effect == arrival.Deleted
 		leavesValue := op.Expiry == 0 || op.Expiry > now
