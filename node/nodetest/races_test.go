@@ -246,7 +246,9 @@ func (s *stage) learnAfterAPurge() error {
 		Completion: completion(func(*message.Call) {}),
 	})
 	time.Sleep(time.Second)
-	if s.finds(2, "key") {
+	var found bool
+	s.without(0, func() { found = s.finds(2, "key") }) // so that the quorum includes node 2
+	if found {
 		return errors.New(deletedKeyBack)
 	}
 	return nil
