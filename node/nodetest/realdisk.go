@@ -49,7 +49,8 @@ func (d *realDisk) crash() { d.disk, d.table = d.disk.Crash(d.rng), d.table.Cras
 func (d *realDisk) open(o store.Options, m *mood) (*realVolume, error) {
 	o.Disk, o.Table = d.disk, &slowTable{d.table, m}
 	o.MaxRecordBytes, o.CacheBytes, o.OverlayBytes, o.HeadroomBytes, o.QueueBytes = 4<<10, 64<<10, 32<<10, 0, 64<<10
-	o.SegmentBytes, o.MemTableBytes, o.MemTables, o.ReserveBytes, o.BlobBytes = 16<<10, 16<<10, 1, -1, blobBytes
+	o.SegmentBytes, o.MemTableBytes, o.MemTables, o.ReserveBytes = 16<<10, 16<<10, 1, -1
+	o.BlobBytes = 54 // base files take eight times that, which leaves the largest values to the log
 	o.Bases.MinBytes, o.Bases.FileBytes = 1, 512
 	o.Salvage = false // no scenario damages the disk, so a start must not pass over what a crash has left
 	s, err := store.Open(o)

@@ -35,6 +35,21 @@ func (s *Store) osDisk() *OSDisk {
 	return d
 }
 
+// announceRead tells a file of the file system that a range will be read soon.
+func announceRead(f File, off, length int64) {
+	if own, ok := f.(bufferedFile); ok {
+		willNeed(own.File, off, length)
+	}
+}
+
+// freedBy returns the size of the value that a write replaces, if its writer knows it.
+func freedBy(done Completion) (bytes int64, known bool) {
+	if writer, ok := done.(interface{ Frees() uint32 }); ok {
+		return int64(writer.Frees()), true
+	}
+	return 0, false
+}
+
 // replacedBy returns the ballot of the record that a write replaces, if its writer knows it.
 func replacedBy(done Completion) (b record.Ballot, known bool) {
 	if writer, ok := done.(damage.Replacer); ok {

@@ -48,7 +48,7 @@ func (s *Store) hurried() bool {
 	return s.noSpace.Load() && s.purgesWait() || s.flushID.Load() > s.appliedID.Load()
 }
 
-// applySome applies the oldest sealed chunks, some applyAt() bytes of them, if there are least bytes.
+// applySome applies the oldest sealed chunks, a batch of them, if there are least bytes.
 func (s *Store) applySome(least int64) bool {
 	if s.aborted() || s.failed() != nil {
 		signal(s.roomWake) // the committer must look why
@@ -86,6 +86,7 @@ func (s *Store) applySome(least int64) bool {
 	s.bases.noteRows(rows)
 	s.drop(chunks, bytes, written)
 	if s.blobs.on.Load() {
+		s.nextBatch = s.batchAfter(bytes)
 		signal(s.collectWake)
 	}
 	return true
@@ -104,7 +105,7 @@ func (s *Store) applicable() (chunks []*chunk, bytes, ready int64, durable uint6
 		}
 		durable = c.id + 1
 		ready += int64(len(c.buf))
-		if bytes < s.applyAt() {
+		if bytes < max(s.nextBatch, s.applyAt()) {
 			chunks, bytes = append(chunks, c), bytes+int64(len(c.buf))
 		}
 	}

@@ -50,7 +50,7 @@ func (s *Store) newBases() *bases {
 	}
 	return &bases{
 		Directory: basefile.New(disk, basefile.Options{
-			FileBytes: s.opts.Bases.FileBytes, RecordBytes: s.opts.BlobBytes, Admit: s.admitBase,
+			FileBytes: s.opts.Bases.FileBytes, RecordBytes: s.opts.baseRecordBytes(), Admit: s.admitBase,
 			Busy: ErrBusy, Closed: ErrClosed, Logger: s.log, Salvage: s.opts.Salvage,
 		}),
 		shrinking: make(slowLock, 1), wake: make(chan struct{}, 1),
@@ -205,9 +205,11 @@ type outcome chan error
 func (c outcome) Committed(err error) { c <- err }
 
 // getBelow is blobs.get for a record, which may be in a base file.
-func (s *Store) getBelow(dst []byte, p ring.Partition, tableKey []byte, limit int) (enc []byte, found bool, err error) {
+func (s *Store) getBelow(
+	dst []byte, p ring.Partition, tableKey []byte, how reading,
+) (enc []byte, found bool, err error) {
 	if !s.bases.on.Load() {
-		if enc, found, err = s.blobs.get(dst, tableKey, limit); !s.bases.on.Load() {
+		if enc, found, err = s.blobs.get(dst, tableKey, how); !s.bases.on.Load() {
 			return enc, found, err
 		}
 	}
@@ -216,7 +218,7 @@ func (s *Store) getBelow(dst []byte, p ring.Partition, tableKey []byte, limit in
 		if err != nil {
 			return dst, false, err
 		}
-		enc, found, err = s.blobs.get(dst, tableKey, limit)
+		enc, found, err = s.blobs.get(dst, tableKey, how)
 		id, marked := parseMarker(tableKey, enc[len(dst):])
 		if err == nil && marked && files.Has(id) { // no other file of these can hold the key
 			enc, found = enc[:len(dst)], false

@@ -10,9 +10,11 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"kai/node/internal/base/invariant"
 	"kai/node/internal/base/limits"
+	"kai/node/internal/storage/badgertable"
 	"kai/node/record"
 )
 
@@ -20,7 +22,9 @@ import (
 type blobs struct {
 	disk      Disk
 	table     Table
-	least     int   // length of the smallest record that goes to a file
+	least     int   // length of the smallest record that may go to a file
+	large     int   // length from which every record does
+	runBytes  int64 // see leastFor
 	fileBytes int64 // a file ends with the entry that reaches this size
 	handles   blobHandles
 	fds       *descriptors
@@ -33,11 +37,17 @@ type blobs struct {
 	sharing atomic.Bool // likewise, for touches
 	lastID  atomic.Uint64
 	writer  blobWriter // guarded by Store.applyMu
+	lastRun int64      // the mean run of the last batch; likewise
 	// failure is the error that ended apply or move; guarded by Store.applyMu. The other one may already be waiting for
 	// the lock, and would commit the size of entries that the file lacks.
 	failure error
 	// stored and moved count the bytes appended for writers and by the collector.
 	stored, moved atomic.Int64
+	// freed counts the bytes of the entries that writers have replaced. freeing estimates those that the overlay
+	// will replace.
+	freed, freeing atomic.Int64
+	// collecting is when the collector last had nothing to do; nil while it has nothing.
+	collecting atomic.Pointer[time.Time]
 
 	mu    sync.RWMutex
 	files map[uint64]*blobFile
@@ -59,8 +69,9 @@ func (f *blobFile) usageRow() Row {
 
 func newBlobs(disk Disk, table Table, o *Options) *blobs {
 	b := &blobs{
-		disk: disk, table: table, least: o.BlobBytes, fileBytes: min(2*o.SegmentBytes, 64<<20),
-		files: map[uint64]*blobFile{}, handles: blobHandles{disk: disk, most: maxOpenBlobs(limits.FileLimit())},
+		disk: disk, table: table, least: o.BlobBytes, large: o.baseRecordBytes(), runBytes: o.runBytes,
+		fileBytes: min(2*o.SegmentBytes, 64<<20),
+		files:     map[uint64]*blobFile{}, handles: blobHandles{disk: disk, most: maxOpenBlobs(limits.FileLimit())},
 		fds: o.fds, log: o.Logger, salvage: o.Salvage,
 	}
 	b.writer.blobs = b
@@ -122,7 +133,7 @@ func (b *blobs) addFile(id uint64) error {
 // create returns an empty file with a durable name, open for writing. Readers and the collector see it after grow.
 func (b *blobs) create() (f *blobFile, out File, err error) {
 	err = b.fds.retry(func() (err error) {
-		f = &blobFile{id: b.lastID.Add(1), handles: &b.handles}
+		f = &blobFile{id: b.lastID.Add(1), handles: &b.handles, summed: true, expiries: expiries{began: time.Now()}}
 		name := fmt.Sprintf("%016x%s", f.id, newBlobSuffix)
 		if out, err = b.disk.Create(name, 0); err != nil {
 			return err
@@ -188,8 +199,9 @@ func (b *blobs) pin() *atomic.Int64 {
 	}
 }
 
-// get is Table.Get that follows pointers, except to a value beyond limit: see Preload.
-func (b *blobs) get(dst, key []byte, limit int) ([]byte, bool, error) {
+// get is Table.Get that follows pointers. For a value beyond the limit it appends the record's head, and fails with
+// tooLarge.
+func (b *blobs) get(dst, key []byte, how reading) ([]byte, bool, error) {
 	defer b.pin().Add(-1)
 	value, found, err := b.table.Get(dst, key)
 	if err != nil || !found || key[0] != spaceRecord || !isPointer(value[len(dst):]) {
@@ -200,8 +212,11 @@ func (b *blobs) get(dst, key []byte, limit int) ([]byte, bool, error) {
 	if err != nil {
 		return dst, false, err
 	}
-	if size := int(p.length) - len(p.head); limit != anySize && size > limit {
-		return dst, false, tooLarge(size)
+	if size := int(p.length) - len(p.head); how.limit != 0 && size > how.limit {
+		return append(value[:len(dst)], p.head...), false, tooLarge(size)
+	}
+	if how.bulk {
+		b.readAround(key, p)
 	}
 	if value, err = b.read(value[:len(dst)], key, p); err != nil {
 		return value, false, blobError{err}
@@ -234,7 +249,13 @@ func (b *blobs) current(buf *[]byte, key []byte) (p pointer, ok bool, err error)
 	return p, err == nil, err
 }
 
-// takes reports whether a row's value belongs in a blob file.
+// holds reports whether the table points to a file for key.
+func (b *blobs) holds(key []byte) bool {
+	_, ok, _ := b.current(new([]byte), key)
+	return ok
+}
+
+// takes reports whether a row's value may go to a blob file.
 func (b *blobs) takes(r Row) bool { return len(r.Value) >= b.least && r.Key[0] == spaceRecord }
 
 // apply is Table.Apply that moves large records to files. Each key occurs at most once. It changes rows.
@@ -246,8 +267,10 @@ func (b *blobs) apply(rows []Row) (err error) {
 	if !b.on.Load() {
 		return b.table.Apply(rows)
 	}
-	freed := map[uint64]int64{}
+	freed := map[uint64]entries{}
 	var buf, enc []byte
+	var placed []*Row
+	var spread runs
 	for i, r := range rows {
 		if r.Key[0] != spaceRecord {
 			continue
@@ -264,50 +287,79 @@ func (b *blobs) apply(rows []Row) (err error) {
 			continue
 		}
 		if ok {
-			freed[old.file] += old.entrySize(r.Key)
+			freed[old.file] = freed[old.file].with(r.Key, old)
+			b.noteReplaced(r.Key, old)
+			b.freed.Add(old.entrySize(r.Key))
+			b.freeing.Add(-min(old.entrySize(r.Key), max(b.freeing.Load(), 0)))
+		}
+		if ok && r.Delete {
+			rows[i] = badgertable.DeletePresent(r.Key)
 		}
 		if b.takes(r) {
-			if rows[i].Value, err = b.writer.append(r.Key, r.Value); err != nil {
-				return fmt.Errorf("store: write blob file: %w", err)
-			}
-			b.stored.Add(int64(len(r.Value)))
+			placed = append(placed, &rows[i])
+			spread.add(r.Key, len(r.Value))
 		}
 	}
-	return b.commit(rows, freed)
+	b.lastRun = spread.mean()
+	least := b.leastFor(spread)
+	for _, r := range placed {
+		if len(r.Value) < least {
+			continue
+		}
+		b.stored.Add(int64(len(r.Value)))
+		if r.Value, err = b.writer.append(r.Key, r.Value); err != nil {
+			return fmt.Errorf("store: write blob file: %w", err)
+		}
+	}
+	return b.commit(rows, freed, nil)
 }
 
-// commit syncs the writer and applies rows, which replace pointers to the freed bytes of each file. Live bytes fall
-// before the rows and rise after them, so that no crash can hide garbage from the collector.
-func (b *blobs) commit(rows []Row, freed map[uint64]int64) error {
+// commit syncs the writer and applies rows, which replace the pointers to the freed entries of each file. The rows of
+// the emptied files are deleted last.
+//
+// A crash may end the batch at any row. Live bytes fall before the rows and rise after them, so that no crash can hide
+// garbage from the collector. Sums do the opposite, so that no crash can hide a pointer.
+func (b *blobs) commit(rows []Row, freed map[uint64]entries, emptied []Row) error {
 	grown, err := b.writer.sync()
 	if err != nil {
 		return fmt.Errorf("store: sync blob file: %w", err)
 	}
 	var before, after []Row
 	b.mu.Lock()
-	for id, bytes := range freed {
+	for id, gone := range freed {
 		if f := b.files[id]; f != nil {
-			f.live, f.stuck = max(f.live-bytes, 0), false
+			f.live, f.stuck = max(f.live-gone.bytes, 0), false
 			f.changes++
 			before = append(before, f.usageRow())
 		}
 	}
 	for _, g := range grown {
 		without, with := b.grow(g)
-		before, after = append(before, without), append(after, with)
+		before, after = g.file.appendSumRow(append(before, without)), append(after, with)
+		if len(g.cuts) > 0 {
+			after = append(after, g.file.extentsRow())
+		}
 	}
+	for id, gone := range freed {
+		if f := b.files[id]; f != nil {
+			f.sum -= gone.sum
+			after = f.appendSumRow(after)
+		}
+	}
+	rows = slices.Concat(before, rows, after, emptied)
 	if invariant.Enabled {
 		b.checkPointers(rows)
 	}
 	b.mu.Unlock()
-	return b.table.Apply(slices.Concat(before, rows, after))
+	return b.table.Apply(rows)
 }
 
 // grow accounts for synced entries, and returns the file's row without and with their live bytes. The caller holds mu.
 func (b *blobs) grow(g growth) (without, with Row) {
 	f := g.file
 	b.files[f.id] = f
-	f.size += g.bytes
+	f.size, f.sum, f.cuts = f.size+g.bytes, f.sum+g.sum, append(f.cuts, g.cuts...)
+	f.expiries.merge(g.expiries)
 	without = f.usageRow()
 	f.live += g.bytes
 	return without, f.usageRow()

@@ -16,16 +16,18 @@ import (
 // The collector takes a file once its live share has fallen to one of these. Moving a share s writes s/(1-s) bytes for
 // each byte that it frees.
 const (
-	liveShareBusy  = 0.3 // large values are being written, so the share is likely to fall further
+	liveShareBusy  = 0.3 // large records are changing, so the share is likely to fall further
 	liveShareIdle  = 0.5
 	liveShareShort = 0.9 // there is more garbage than free space
 )
 
 const (
 	collectEvery = 5 * time.Second
-	// collectIdle is how long after the last large write the store counts as idle. It also bounds how long the overlay
-	// holds back deletions, whose few bytes may free many.
+	// collectIdle is how long after the last change of a large record the store counts as idle. It also bounds how long
+	// the overlay holds back deletions, whose few bytes may free many.
 	collectIdle = time.Minute
+	// flushShare is the part of the blob files that the overlay must replace to be applied before it is full.
+	flushShare = 16
 )
 
 // collector reclaims the space of overwritten and deleted records in blob files.
@@ -33,7 +35,7 @@ type collector struct {
 	s    *Store
 	stop <-chan struct{}
 
-	stored    int64 // blobs.stored as of lastWrite
+	changed   int64 // the bytes that writers had stored and freed at lastWrite
 	lastWrite time.Time
 	lastFlush time.Time
 	retired   []retirement // oldest first
@@ -48,16 +50,16 @@ type retirement struct {
 // victim is a file being collected.
 type victim struct {
 	*blobFile
-	records []located // that the table pointed to
-	err     error
+	err error
 	// expected is the file's count of changes, unless somebody else has changed it since it was chosen.
 	expected int
 }
 
-// located is a table key and its pointer.
+// located is a table key, and its pointer into a victim.
 type located struct {
 	key []byte
 	pointer
+	in *victim
 }
 
 func (s *Store) collectLoop(stop <-chan struct{}) {
@@ -75,9 +77,12 @@ func (s *Store) collectLoop(stop <-chan struct{}) {
 			return
 		}
 		c.flushOverlay()
+		s.blobs.collecting.Store(new(time.Now()))
 		for c.removeRetired(); c.round(); {
 			c.removeRetired()
+			c.flushOverlay()
 		}
+		s.blobs.collecting.Store(nil)
 	}
 }
 
@@ -90,40 +95,62 @@ func (c *collector) stopped() bool {
 	}
 }
 
-// flushOverlay has the applier take the entries that have waited long, or all of them if the disk is full.
-func (c *collector) flushOverlay() {
-	s := c.s
-	if s.noSpace.Load() && s.bases.on.Load() {
-		signal(s.bases.wake) // less garbage is worth reclaiming now
-	} else if bytes, _ := s.blobs.usage(); bytes == 0 {
+// noteFreed counts what a write will free once it is applied. A writer that cannot tell may free anything.
+func (s *Store) noteFreed(e *entry, done Completion) {
+	if !s.blobs.on.Load() || !e.kind.ofRecord() || e.omitted > 0 {
 		return
 	}
-	due := collectIdle - stagger(s, uint64(c.lastFlush.UnixNano()), collectIdle/2)
-	if since := time.Since(c.lastFlush); since >= due || since >= collectEvery && s.noSpace.Load() {
+	if bytes, known := freedBy(done); !known {
+		s.blobs.freeing.Add(s.opts.OverlayBytes)
+	} else if bytes+record.Overhead >= int64(s.opts.BlobBytes) {
+		s.blobs.freeing.Add(bytes)
+	}
+}
+
+// flushOverlay has the applier take the overlay if that holds back much garbage, or if the disk is full. Otherwise it
+// lets the overlay fill, because small batches scatter a partition's records (see leastFor).
+func (c *collector) flushOverlay() {
+	s := c.s
+	bytes, _ := s.blobs.usage()
+	if s.noSpace.Load() && s.bases.on.Load() {
+		signal(s.bases.wake) // less garbage is worth reclaiming now
+	} else if bytes == 0 {
+		return
+	}
+	since := time.Since(c.lastFlush)
+	due := since >= collectIdle-stagger(s, uint64(c.lastFlush.UnixNano()), collectIdle/2)
+	worthwhile := s.blobs.freeing.Load() >= min(bytes/flushShare, s.opts.OverlayBytes)
+	if due && worthwhile || since >= collectEvery && s.noSpace.Load() {
 		c.lastFlush = time.Now()
+		s.blobs.freeing.Store(0)
 		s.flush()
 	}
 }
 
 // liveShare is the highest live share of a file that is worth collecting now.
 func (c *collector) liveShare() float64 {
-	if stored := c.s.blobs.stored.Load(); stored != c.stored {
-		c.stored, c.lastWrite = stored, time.Now()
+	b := c.s.blobs
+	if changed := b.stored.Load() + b.freed.Load(); changed != c.changed {
+		c.changed, c.lastWrite = changed, time.Now()
 	}
-	if _, garbage := c.s.blobs.usage(); garbage > 0 {
+	bytes, garbage := b.usage()
+	if garbage > 0 {
 		if room, err := c.s.Room(); err == nil && room < garbage {
 			return liveShareShort
 		}
 	}
-	if time.Since(c.lastWrite) < collectIdle {
-		return liveShareBusy
+	switch {
+	case time.Since(c.lastWrite) >= collectIdle:
+		return liveShareIdle
+	case garbage < bytes/3: // files of expiring values empty by themselves, and then cost nothing
+		return 0
 	}
-	return liveShareIdle
+	return liveShareBusy
 }
 
 // choose returns the emptiest files: enough to keep up with the applier, whose batches alternate with the collector's.
 func (c *collector) choose() (victims []*victim) {
-	s, share := c.s, c.liveShare()
+	s, share, now := c.s, c.liveShare(), time.Now()
 	type candidate struct {
 		file        *blobFile
 		live, bytes int64
@@ -133,7 +160,9 @@ func (c *collector) choose() (victims []*victim) {
 	files := s.blobs.all()
 	s.blobs.mu.RLock()
 	for _, f := range files {
-		if n := f.size + f.torn; !f.stuck && !f.retired && (f.tainted || float64(f.live) <= share*float64(n)) {
+		n := f.size + f.torn
+		worthwhile := float64(f.live) <= share*float64(n) && (share == liveShareShort || !f.emptiesSoon(now))
+		if !f.stuck && !f.retired && (f.tainted || worthwhile) {
 			all = append(all, candidate{f, f.live, max(n, 1), f.changes})
 		}
 	}
@@ -164,20 +193,26 @@ func (c *collector) round() bool {
 	if slices.ContainsFunc(victims, func(v *victim) bool { return v.blobFile == s.blobs.writer.file }) {
 		_ = s.blobs.writer.close() // it has been synced
 	}
+	inUse := slices.DeleteFunc(slices.Clone(victims), func(v *victim) bool { return s.blobs.unused(v.blobFile) })
 	s.applyMu.Unlock()
 	var live int64
-	for _, v := range victims {
-		v.err = s.blobs.eachLive(v.blobFile, c.stopped, func(key []byte, p pointer) error {
+	var records []located
+	for _, v := range inUse {
+		s.blobs.mu.RLock()
+		freed := slices.Clone(v.freed)
+		s.blobs.mu.RUnlock()
+		v.err = s.blobs.eachLive(v.blobFile, freed, c.stopped, func(key []byte, p pointer) error {
 			p.head = bytes.Clone(p.head)
-			v.records, live = append(v.records, located{bytes.Clone(key), p}), live+int64(p.length)
+			records, live = append(records, located{bytes.Clone(key), p, v}), live+int64(p.length)
 			return nil
 		})
 	}
 	if c.stopped() || !s.roomFor(live) || s.opts.fds.check() != nil {
 		return false
 	}
+	slices.SortFunc(records, func(a, b located) int { return bytes.Compare(a.key, b.key) })
 	s.applyMu.Lock()
-	err := s.blobs.move(victims)
+	err := s.blobs.move(victims, records)
 	s.applyMu.Unlock()
 	if err != nil {
 		if !s.aborted() {
@@ -188,8 +223,9 @@ func (c *collector) round() bool {
 	return c.retire(victims)
 }
 
-// eachLive calls fn for the entries of f that the table points to. Its arguments are valid until it returns.
-func (b *blobs) eachLive(f *blobFile, stopped func() bool, fn func(key []byte, p pointer) error) error {
+// eachLive calls fn for the entries of f that the table points to, without looking up those in freed. Its arguments are
+// valid until it returns.
+func (b *blobs) eachLive(f *blobFile, freed freedSet, stopped func() bool, fn func(key []byte, p pointer) error) error {
 	b.mu.RLock()
 	size := f.size
 	b.mu.RUnlock()
@@ -199,6 +235,9 @@ func (b *blobs) eachLive(f *blobFile, stopped func() bool, fn func(key []byte, p
 	err := f.each(size, func(key []byte, entry pointer) error {
 		if stopped() {
 			return errStopping
+		}
+		if freed.has(entry.offset, entry.entrySize(key)) {
+			return nil
 		}
 		p, ok, err := b.current(&buf, key)
 		if ok && p.file == f.id && p.offset == entry.offset {
@@ -214,48 +253,57 @@ func (b *blobs) eachLive(f *blobFile, stopped func() bool, fn func(key []byte, p
 	return b.eachPointer(f, next, stopped, fn)
 }
 
-// move copies the victims' live records to the newest file, and deletes the rows of those that it could read in full.
-// The caller holds Store.applyMu.
-func (b *blobs) move(victims []*victim) (err error) {
+// move places the victims' live records anew, and deletes the rows of the files that it could read in full. The records
+// are sorted. The caller holds Store.applyMu.
+func (b *blobs) move(victims []*victim, records []located) (err error) {
 	if b.failure != nil {
 		return b.failure
 	}
 	defer func() { b.failure = err }()
+	var spread runs
+	for _, r := range records {
+		spread.add(r.key, int(r.length))
+	}
+	least := b.leastFor(spread)
 	var rows, gone []Row
 	var row, enc []byte
-	freed := map[uint64]int64{}
-	for _, v := range victims {
-		for _, r := range v.records {
-			key, p := r.key, r.pointer
-			now, ok, err := b.current(&row, key)
-			if err == nil && (!ok || now.file != v.id) {
-				continue // overwritten or purged since
-			}
-			if err == nil {
-				p = now // it may have been touched since
-				enc, err = v.readChecked(enc, key, p)
-			}
-			if err != nil {
-				v.err = err
-				b.leaveToRepair(v.blobFile, key, err)
-				continue
-			}
-			moved, err := b.writer.append(key, enc)
-			if err != nil {
-				return err
-			}
-			rows = append(rows, Row{Key: key, Value: moved})
-			freed[v.id] += p.entrySize(key)
-			b.moved.Add(int64(len(enc)))
+	freed := map[uint64]entries{}
+	for _, r := range records {
+		v, key, p := r.in, r.key, r.pointer
+		now, ok, err := b.current(&row, key)
+		if err == nil && (!ok || now.file != v.id) {
+			continue // overwritten or purged since
 		}
-		if freed[v.id] > 0 {
+		if err == nil {
+			p = now // it may have been touched since
+			enc, err = v.readChecked(enc, key, p)
+		}
+		if err != nil {
+			v.err = err
+			b.leaveToRepair(v.blobFile, key, err)
+			continue
+		}
+		var moved []byte
+		if len(enc) < least {
+			moved = bytes.Clone(enc)
+		} else if moved, err = b.writer.append(key, enc); err != nil {
+			return err
+		}
+		rows = append(rows, Row{Key: key, Value: moved})
+		freed[v.id] = freed[v.id].with(key, p)
+		b.moved.Add(int64(len(enc)))
+	}
+	for _, v := range victims {
+		if freed[v.id].bytes > 0 {
 			v.expected++
 		}
 		if v.err == nil {
-			gone = append(gone, Row{Key: usageKey(v.id), Delete: true})
+			for _, key := range [][]byte{extentsKey(v.id), sumKey(v.id), usageKey(v.id)} {
+				gone = append(gone, Row{Key: key, Delete: true})
+			}
 		}
 	}
-	return b.commit(append(rows, gone...), freed)
+	return b.commit(rows, freed, gone)
 }
 
 // retire queues the emptied victims for removal. It returns false if some must wait for a file descriptor.
@@ -323,7 +371,7 @@ func (b *blobs) verifyFile(f *blobFile) error {
 	var live int64
 	var enc []byte
 	checked := map[uint32]bool{}
-	err := b.eachLive(f, func() bool { return false }, func(key []byte, p pointer) (err error) {
+	err := b.eachLive(f, nil, func() bool { return false }, func(key []byte, p pointer) (err error) {
 		checked[p.offset] = !p.shared // a shared pointer leaves the head of its entry unread
 		live += p.entrySize(key)
 		enc, err = f.readChecked(enc, key, p)

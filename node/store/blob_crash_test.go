@@ -197,7 +197,7 @@ func TestNothingIsCommittedAfterAFailedBlobWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk.SetFaults(MemDiskFaults{})
-	if s.blobs.move(nil) == nil || apply("later") == nil {
+	if s.blobs.move(nil, nil) == nil || apply("later") == nil {
 		t.Error("a commit followed the failure")
 	}
 	if err := errors.Join(s.Close(), recovers(opts, map[string]uint64{"kept": 1})); err != nil {

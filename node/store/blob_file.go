@@ -33,6 +33,12 @@ type blobFile struct {
 	tainted bool  // it has damage
 	stuck   bool  // the collector could not read a live record, and waits for a change
 	retired bool  // collected, and kept only for readers
+	// sum stands for the entries that the table may point to, if summed is set: see blob_sum.go.
+	sum      uint64
+	summed   bool
+	cuts     []uint32 // the offsets between its extents: see blob_extent.go
+	expiries expiries
+	freed    freedSet
 }
 
 const (
@@ -197,12 +203,15 @@ type blobWriter struct {
 	end   int64          // of the entries in file and buf
 	buf   []byte         // not yet written
 	grown []growth       // since the last sync
+	extentCutter
 }
 
 // growth is what a writer has added to a file.
 type growth struct {
-	file  *blobFile
-	bytes int64
+	file *blobFile
+	entries
+	cuts     []uint32
+	expiries expiries
 }
 
 // blobBuffer is how much a writer gathers for one write.
@@ -218,7 +227,7 @@ func (w *blobWriter) append(key, enc []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		w.file, w.out, w.end = f, sliced.NewWriter(out), 0
+		w.file, w.out, w.end, w.extentCutter = f, sliced.NewWriter(out), 0, extentCutter{}
 	}
 	w.dirty = true
 	if n := len(w.grown); n == 0 || w.grown[n-1].file != w.file {
@@ -228,7 +237,12 @@ func (w *blobWriter) append(key, enc []byte) ([]byte, error) {
 	record.View(enc, &r)
 	p := pointer{file: w.file.id, offset: uint32(w.end), length: uint32(len(enc)), head: enc[:len(enc)-len(r.Value)]}
 	p.stored = p.length
-	w.grown[len(w.grown)-1].bytes += p.entrySize(key)
+	grown := &w.grown[len(w.grown)-1]
+	if w.cutsAt(key, w.end, grown.bytes == 0) {
+		grown.cuts = append(grown.cuts, p.offset)
+	}
+	grown.entries = grown.with(key, p)
+	grown.expiries.note(p.head, p.length)
 
 	at := len(w.buf)
 	w.buf = binary.LittleEndian.AppendUint32(append(w.buf, 0, 0, 0, 0), p.length)
@@ -318,6 +332,7 @@ func (d blobDisk) open(name string, flag int) (File, error) {
 	if err != nil {
 		return nil, err
 	}
+	noReadAhead(f) // the neighbors of a record are of no use to a get, and scans announce their reads
 	return bufferedFile{&osFile{File: f}}, nil
 }
 

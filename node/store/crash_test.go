@@ -209,6 +209,7 @@ func crashes(t *testing.T, seed uint64, interval bool) {
 	}
 	if seed%2 == 1 {
 		withBlobs(&opts)
+		opts.runBytes = int64(seed % 4 / 2 * 500) // some batches then stay in the table
 	}
 	var least int64
 	for life := range 8 {

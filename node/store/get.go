@@ -19,7 +19,8 @@ func (s *Store) Get(dst []byte, p ring.Partition, hash uint64, key []byte) (enc 
 // maxTorn bounds how often a torn read is tried again; each needs a write to the shard meanwhile.
 const maxTorn = 16
 
-func (s *Store) get(dst []byte, want *entry, limit int) (enc []byte, found bool, err error) {
+// get appends the record's head if the error is tooLarge.
+func (s *Store) get(dst []byte, want *entry, how reading) (enc []byte, found bool, err error) {
 	var tableKey []byte
 	for try := 0; ; try++ {
 		enc, l := s.peek(dst, want)
@@ -30,16 +31,20 @@ func (s *Store) get(dst []byte, want *entry, limit int) (enc []byte, found bool,
 			tableKey = want.tableKey(make([]byte, 0, recordPrefixLen+len(want.key)))
 		}
 		if want.kind == kindRecord {
-			enc, found, err = s.getBelow(dst, want.p, tableKey, limit)
+			enc, found, err = s.getBelow(dst, want.p, tableKey, how)
 		} else {
-			enc, found, err = s.blobs.get(dst, tableKey, limit)
+			enc, found, err = s.blobs.get(dst, tableKey, how)
+		}
+		if _, skipped := errors.AsType[tooLarge](err); skipped {
+			return enc, false, err
 		}
 		value := enc[len(dst):]
 		_, inBlob := errors.AsType[blobError](err)
 		if err == nil && found && want.kind == kindRecord {
-			err, inBlob = record.Check(want.key, value), s.blobs.on.Load() && len(value) >= s.opts.BlobBytes
+			err = record.Check(want.key, value)
+			inBlob = err != nil && s.blobs.holds(tableKey)
 		}
-		unchanged := s.keep(want, value, found, err == nil, l)
+		unchanged := s.keep(want, value, found, err == nil && !how.bulk, l)
 		if err == nil {
 			return enc, found, nil
 		}

@@ -28,6 +28,9 @@ func TestMutantsInStories(t *testing.T) {
 	}{
 		{"store.SyncBlobs", "is missing or truncated", losePowerAfterEachRow},
 		{"store.MoveFirst", "was acknowledged", losePowerAfterEachRow},
+		{"store.BlobSum", ".blob is missing", freeTwice},
+		{"store.FreedSlot", ".blob is missing", freeBesideAShortEntry},
+		{"store.BlobSumFirst", ".blob is missing", losePowerAfterEachRow},
 		{"store.MoveCurrent", "the record is 1", overwriteDuringCollection},
 		{"store.AwaitReaders", ".blob is missing", scanDuringCollection},
 		{"base.BaseCurrent", "a purged key holds 1", getDuringDissolve},

@@ -87,7 +87,8 @@ type Options struct {
 	// Blobs reports whether large records may go to blob files; nil: no. The first such record makes the directory
 	// unreadable for release 2f1a035, and Blobs is not asked again. It must not block.
 	Blobs func() bool
-	// BlobBytes is the length from which an encoded record is large; default 4 KiB.
+	// BlobBytes is the length from which an encoded record is large. By default that is 4 KiB, or 512 bytes if the
+	// record is written together with enough others of its partition.
 	BlobBytes int
 	// Bases says when incoming partitions go to base files. Other programs leave it zero.
 	Bases basefile.Policy
@@ -96,6 +97,8 @@ type Options struct {
 
 	// chunkBytes is the unit of the overlay; tests make it small.
 	chunkBytes int
+	// runBytes is the mean run from which medium records go to blob files; 0 if BlobBytes is given.
+	runBytes int64
 	// fds is set by Open, unless Disk and Table are given.
 	fds *descriptors
 }
@@ -132,7 +135,9 @@ func (o *Options) fill() error {
 	def(&o.TableMemoryBytes, 256<<20)
 	def(&o.MemTableBytes, badgertable.MemTableBytes(o.TableMemoryBytes))
 	def(&o.MemTables, 2)
-	def(&o.BlobBytes, 4<<10)
+	if o.BlobBytes == 0 {
+		o.BlobBytes, o.runBytes = 512, defaultRunBytes
+	}
 	def(&o.Bases.MinBytes, 32<<10)
 	def(&o.Bases.FileBytes, int(min(max(o.TableMemoryBytes/32, 1<<20), 32<<20)))
 	def(&o.VerifyEvery, 24*time.Hour)
@@ -146,6 +151,10 @@ func (o *Options) fill() error {
 	def(&o.chunkBytes, int(min(1<<20, max(o.OverlayBytes/32, 4<<10))))
 	return nil
 }
+
+// baseRecordBytes is the length from which a record is too large for a base file. Base files are never compacted, so
+// they can hold larger records than the table. That spares a move the log, and the second copy of each value.
+func (o *Options) baseRecordBytes() int { return 8 * o.BlobBytes }
 
 // lastReserve is the free space below which purges, too, are refused.
 func (o *Options) lastReserve() int64 { return o.ReserveBytes / 4 * 3 }

@@ -7,8 +7,16 @@ import (
 	"kai/node/ring"
 )
 
-// anySize is the limit of a read that takes every value.
-const anySize = 0
+// reading says how a get treats a value in a blob file.
+type reading struct {
+	// limit is the size of the largest value that is read; 0 for any.
+	limit int
+	// bulk is for a caller that goes through many keys of a partition. It leaves the record cache to the clients.
+	bulk bool
+}
+
+// anySize is the reading of a client that takes every value.
+var anySize reading
 
 // tooLarge is the size of a value that a read has left in its blob file.
 type tooLarge int
@@ -27,9 +35,27 @@ func (s *Store) Preload(p ring.Partition, hash uint64, key []byte, limit int) (s
 func (s *Store) GetWithin(
 	dst []byte, p ring.Partition, hash uint64, key []byte, limit int,
 ) (enc []byte, found bool, skipped int, err error) {
-	enc, found, err = s.get(dst, &entry{kind: kindRecord, p: p, hash: hash, key: key}, limit)
+	enc, found, err = s.get(dst, &entry{kind: kindRecord, p: p, hash: hash, key: key}, reading{limit: limit})
 	if size, ok := errors.AsType[tooLarge](err); ok {
 		return dst, false, int(size), nil
 	}
 	return enc, found, 0, err
+}
+
+// GetHead is ScanHeads for one key. It reads no blob file, and leaves the record cache as it is.
+func (s *Store) GetHead(
+	dst []byte, p ring.Partition, hash uint64, key []byte,
+) (head []byte, omitted int, found bool, err error) {
+	want := entry{kind: kindRecord, p: p, hash: hash, key: key}
+	head, found, err = s.get(dst, &want, reading{limit: 1, bulk: true})
+	if size, ok := errors.AsType[tooLarge](err); ok {
+		return head, int(size), true, nil
+	}
+	return head, 0, found, err
+}
+
+// GetInBulk is Get for a caller that goes through many keys of a partition. It reads blob files as a scan does, and
+// leaves the record cache as it is.
+func (s *Store) GetInBulk(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found bool, err error) {
+	return s.get(dst, &entry{kind: kindRecord, p: p, hash: hash, key: key}, reading{bulk: true})
 }

@@ -109,7 +109,7 @@ func (k *shrinker) shrink(removed int64) {
 	s := k.s
 	// Repeated writes to a key and large values fill the log, but hardly the table.
 	logBytes, rows := s.counts.logBytes.Load(), s.counts.applied.Load()
-	written := min(logBytes-k.logBytes, (rows-k.rows)*int64(s.opts.BlobBytes))
+	written := min(logBytes-k.logBytes, (rows-k.rows)*int64(s.opts.baseRecordBytes()))
 	k.logBytes, k.rows = logBytes, rows
 	if written >= s.opts.MemTableBytes { // the writes drive Badger's own compactions
 		return

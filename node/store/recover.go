@@ -38,6 +38,10 @@ func (s *Store) recover() error {
 	if err := s.reverify(st); err != nil {
 		return err
 	}
+	staleSums, err := s.blobs.openSums(st.Summed && !s.lostIn(spaceBlob) && !s.lostIn(spaceBlobSum))
+	if err != nil {
+		return fmt.Errorf("store: open blob files: %w", err)
+	}
 	if !st.Known || st.Damaged {
 		st.Verified = time.Now().Unix()
 	}
@@ -75,7 +79,7 @@ func (s *Store) recover() error {
 	s.previousRun, s.run = st.Run, rand.Uint64()|1
 	s.cleanStop = !st.Known || st.Clean
 	s.amnesia.Store(st.Amnesia || !s.cleanStop && st.Interval && (st.BootID != s.opts.BootID || st.BootID == ""))
-	if err := s.begin(seqs, st); err != nil {
+	if err := s.begin(seqs, st, staleSums); err != nil {
 		return fmt.Errorf("store: initialize the log: %w", err)
 	}
 	s.watchLosses()
@@ -105,14 +109,15 @@ func (s *Store) listLog() ([]uint64, error) {
 // next start understands: first the table learns that there need not be a log, then that the old segments
 // are done with, whatever is left of them; then they become spares; then the new one is made; and only when it is there, that
 // there must be one.
-func (s *Store) begin(seqs []uint64, st state) error {
+func (s *Store) begin(seqs []uint64, st state, staleSums []Row) error {
 	next := st.applied.segment + 1
 	if len(seqs) > 0 {
 		next = max(next, seqs[len(seqs)-1]+1)
 	}
 	st.Amnesia, st.Logging, st.Damaged = s.amnesia.Load(), false, false
 	start := position{segment: next}
-	if err := s.table.Apply(append(s.applied.rows(start), st.row(), appliedRow(start))); err != nil {
+	rows := append(slices.Concat(staleSums, s.applied.rows(start)), st.row(), appliedRow(start))
+	if err := s.table.Apply(rows); err != nil {
 		return err
 	}
 	s.segments.last = next - 1

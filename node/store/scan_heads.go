@@ -33,6 +33,7 @@ func (s *Store) ScanWhere(
 			return fn(key, head)
 		}
 		tableKey = appendTableKey(tableKey[:0], p, key)
+		s.blobs.readAround(tableKey, *rest)
 		if enc, err = s.blobs.read(enc[:0], tableKey, *rest); err == nil {
 			err = record.Check(key, enc)
 		}

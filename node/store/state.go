@@ -31,6 +31,8 @@ type state struct {
 	Run uint64 `json:"run,omitempty"`
 	// Tallied: the row of the tallies is current. Releases up to 0.4.0 drop it.
 	Tallied bool `json:"tallied,omitempty"`
+	// Summed: the sums of the blob files are current. Releases up to 0.6.0 drop it.
+	Summed bool `json:"summed,omitempty"`
 
 	applied position
 	// blobs: the table may point into blob files.
@@ -154,7 +156,7 @@ func (s *Store) writeState(clean bool) error {
 	s.liveMu.Unlock()
 	st := state{Known: true, Clean: clean, Logging: logging, Interval: s.opts.Interval, BootID: s.opts.BootID, Amnesia: s.amnesia.Load(), Verified: s.verified.Load()}
 	st.blobs, st.bases, st.Run = s.blobs.on.Load(), s.bases.on.Load(), s.run
-	st.touches, st.Tallied = s.blobs.sharing.Load(), s.keepsTallies()
+	st.touches, st.Tallied, st.Summed = s.blobs.sharing.Load(), s.keepsTallies(), true
 	if err := s.table.Apply([]Row{st.row()}); err != nil {
 		return fmt.Errorf("store: write %s: %w", stateKey, err)
 	}

@@ -33,6 +33,8 @@ type Stats struct {
 	OverlayBytes, Segments int64
 	// BlobBytes are in blob files, BlobGarbage of them awaiting collection. The collector has copied BlobMoved.
 	BlobBytes, BlobGarbage, BlobMoved int64
+	// Collecting is how long the collector has worked without catching up.
+	Collecting time.Duration
 	// BaseBytes are in base files, BaseGarbage of them known to be superseded. BaseWritten were written to such files,
 	// and BaseDissolved copied from them to the table.
 	BaseBytes, BaseGarbage, BaseWritten, BaseDissolved int64
@@ -125,6 +127,9 @@ func (s *Store) Stats() Stats {
 		Waiting: s.waiting(), Corrupt: c.damaged.Load(), Full: s.noSpace.Load(), Failed: s.failed() != nil,
 	}
 	st.BlobBytes, st.BlobGarbage = s.blobs.usage()
+	if since := s.blobs.collecting.Load(); since != nil {
+		st.Collecting = time.Since(*since)
+	}
 	st.BaseBytes, st.BaseGarbage, st.BaseWritten = s.bases.Usage()
 	st.BaseDissolved = s.bases.dissolved.Load()
 	st.IndexBytes, st.ResidentIndexBytes = c.indexBytes.Load(), c.residentIndexBytes.Load()

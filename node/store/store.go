@@ -85,6 +85,9 @@ type Store struct {
 	segments segments // retained segment files
 
 	applied tallies // as of the table's position in the log; the applier's
+	// nextBatch is the size of the next batch, if it is above applyAt; the applier's.
+	nextBatch int64
+
 	damage  damageWatch
 	salvage salvage
 
@@ -361,6 +364,7 @@ func (s *Store) Put(p ring.Partition, hash uint64, key, enc []byte, done interfa
 }
 
 func (s *Store) stage(e entry, done interface{ Committed(error) }) {
+	s.noteFreed(&e, done)
 	first, err := s.tail.append(&e, done)
 	if err != nil {
 		s.counts.refused.Add(1)

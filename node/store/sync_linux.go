@@ -19,6 +19,16 @@ func fdatasync(f *os.File) error {
 	}
 }
 
+// willNeed starts to read a range of f into the page cache. It is only advice, and f may have been closed.
+func willNeed(f *os.File, off, length int64) {
+	if conn, err := f.SyscallConn(); err == nil {
+		_ = conn.Control(func(fd uintptr) { _ = unix.Fadvise(int(fd), off, length, unix.FADV_WILLNEED) })
+	}
+}
+
+// noReadAhead has the kernel read no more of f than is asked for. It is only advice.
+func noReadAhead(f *os.File) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM) }
+
 // unit is the length of the blocks that st counts. Bsize is the best length of a transfer, which is more
 // where a directory of another machine is mounted (FUSE): 1 MiB for one of macOS in Docker.
 func unit(st *unix.Statfs_t) uint64 { return uint64(st.Frsize) }

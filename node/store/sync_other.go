@@ -10,4 +10,8 @@ import (
 
 func fdatasync(f *os.File) error { return f.Sync() }
 
+func willNeed(*os.File, int64, int64) {}
+
 func unit(st *unix.Statfs_t) uint64 { return uint64(st.Bsize) }
+
+func noReadAhead(*os.File) {}

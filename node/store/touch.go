@@ -14,9 +14,10 @@ import (
 // Touch is Put of a record that has the same value as the last one that was put for key. A large value is not written
 // again: see "Touches" in DESIGN.md. The first such touch makes the directory unreadable for releases up to 0.3.0.
 func (s *Store) Touch(p ring.Partition, hash uint64, key, enc []byte, done interface{ Committed(error) }) {
-	// A small value may be in a base file, which replay does not read.
 	omitted := len(enc) - record.HeadLen(enc)
-	if omitted < s.opts.BlobBytes || len(key) > record.MaxInternalKey || len(enc) > s.opts.MaxRecordBytes {
+	mayBeInBase := omitted < s.opts.baseRecordBytes() && !s.bases.IsCurrent(p, nil) // replay does not read base files
+	if omitted < s.opts.BlobBytes || mayBeInBase || len(key) > record.MaxInternalKey ||
+		len(enc) > s.opts.MaxRecordBytes {
 		s.Put(p, hash, key, enc, done)
 		return
 	}
@@ -107,5 +108,10 @@ func (b *blobs) share(buf *[]byte, r *Row, old pointer) bool {
 	}
 	old.head, old.length, old.shared = r.Value[:len(r.Value)-len(after.Value)], uint32(len(r.Value)), true
 	r.Value = old.encode(r.Key)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if f := b.files[old.file]; f != nil {
+		f.expiries.note(old.head, old.length)
+	}
 	return true
 }

@@ -286,6 +286,7 @@ var touchStories = []struct {
 	{"store.TouchKeepsValue", "was acknowledged", touchWithPowerLosses},
 	{"store.TouchMoved", "is not the touched record", touchDuringCollection},
 	{"store.TouchDropped", "record: corrupt", dropBelowATouch},
+	{"store.TouchBase", "record: corrupt", touchAboveABaseFile},
 	{"store.TouchCompares", "checksum mismatch", putWithTheSameToken},
 }
 
