@@ -113,6 +113,14 @@ func put(ctx context.Context, b *Bucket, key string, content []byte, fresh bool)
 	return nil
 }
 
+// received counts downloaded bytes, and waits until the limit allows them.
+func (b *Bucket) received(ctx context.Context, bytes int64) error {
+	if b.Downloaded != nil {
+		b.Downloaded.Add(bytes)
+	}
+	return b.Down.wait(ctx, bytes)
+}
+
 // get reads a whole object.
 func get(ctx context.Context, b *Bucket, key string) (content []byte, err error) {
 	err = retryWithin(ctx, firstTimeout, func(ctx context.Context, progress func()) error {
@@ -129,12 +137,12 @@ func get(ctx context.Context, b *Bucket, key string) (content []byte, err error)
 	if err != nil {
 		return nil, fmt.Errorf("backup: read %s: %w", key, err)
 	}
-	return content, b.Down.wait(ctx, int64(len(content)))
+	return content, b.received(ctx, int64(len(content)))
 }
 
 // getRange reads a part of an object. What is too short is ErrDamaged.
 func getRange(ctx context.Context, b *Bucket, key string, offset, length int64) (content []byte, err error) {
-	if err := b.Down.wait(ctx, length); err != nil {
+	if err := b.received(ctx, length); err != nil {
 		return nil, err
 	}
 	err = retryWithin(ctx, firstTimeout, func(ctx context.Context, progress func()) error {

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gocloud.dev/blob"
@@ -24,6 +25,8 @@ type Bucket struct {
 	Key *Key
 	// Up and Down limit what is written and read; nil: nothing does.
 	Up, Down *Pace
+	// Downloaded, if not nil, counts the bytes that are read.
+	Downloaded *atomic.Int64
 	// AllowUnauthenticated accepts snapshots that Key cannot authenticate, such as those taken before it was set.
 	AllowUnauthenticated bool
 	// RequireSigned rejects the encrypted snapshots of releases that did not sign manifests.

@@ -45,7 +45,7 @@ func checkPack(ctx context.Context, b *Bucket, id PackID) error {
 	if err != nil {
 		return fmt.Errorf("backup: read %s: %w", packKey(id), err)
 	}
-	if err = b.Down.wait(ctx, size); err == nil && PackID(hash.Sum(nil)) != id {
+	if err = b.received(ctx, size); err == nil && PackID(hash.Sum(nil)) != id {
 		return fmt.Errorf("backup: %s: %w", packKey(id), errPackChecksum)
 	}
 	return err

@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// scrubExtra is how many bytes a snapshot reads back ahead of schedule, so small data sets heal at once.
-	scrubExtra = 16 << 20
+	// A snapshot whose parent has at most scrubSmall bytes reads back scrubExtra ahead of schedule on each node, so
+	// small data sets heal at once. Of a larger parent, it would only read the same few packs again and again.
+	scrubExtra, scrubSmall = 16 << 20, 64 << 20
 	// scrubDiscount scales what Options.GiveWay is charged: hashing is cheaper than scanning and compressing.
 	scrubDiscount      = 8
 	maxUrgentAncestors = 8
@@ -26,8 +27,15 @@ type scrubber struct {
 	limit    int64     // bytes left for packs that are due
 }
 
-func newScrubber(o Options, from, to time.Time) scrubber {
-	s := scrubber{period: o.ScrubPeriod, from: from, to: to, extra: scrubExtra, limit: 1 << 62}
+func newScrubber(o Options, from, to time.Time, parent map[PackID]int64) scrubber {
+	s := scrubber{period: o.ScrubPeriod, from: from, to: to, limit: 1 << 62}
+	var bytes int64
+	for _, size := range parent {
+		bytes += size
+	}
+	if bytes <= scrubSmall {
+		s.extra = scrubExtra
+	}
 	if down := o.Bucket.Down; down != nil { // a low download limit must not make the snapshot expire
 		s.extra, s.limit = min(s.extra, down.rate), down.rate*int64(o.Patience.Seconds())/8
 	}

@@ -59,7 +59,7 @@ func TestScrubCoversEveryPackWithinItsBudget(t *testing.T) {
 	o := Options{Bucket: &Bucket{}, ScrubPeriod: hours * time.Hour, Patience: time.Hour}
 	read := map[int]bool{}
 	pass := func(from, to int64) (count int) {
-		s := newScrubber(o, time.Unix(from*3600, 0), time.Unix(to*3600, 0))
+		s := newScrubber(o, time.Unix(from*3600, 0), time.Unix(to*3600, 0), nil)
 		for i := range packs {
 			if s.selects(Pack{sha256.Sum256(fmt.Append(nil, i)), packSize}) {
 				read[i] = true
@@ -79,6 +79,16 @@ func TestScrubCoversEveryPackWithinItsBudget(t *testing.T) {
 	o.Bucket.Down = NewPace(64 << 10)
 	if n := pass(0, hours); n == 0 || n*packSize/(64<<10) > 3600/8 {
 		t.Errorf("%d packs under a download limit", n)
+	}
+}
+
+func TestOnlySmallSnapshotsAreScrubbedAheadOfSchedule(t *testing.T) {
+	o, now := Options{Bucket: &Bucket{}, ScrubPeriod: 24 * time.Hour}, time.Now()
+	for _, size := range []int64{scrubSmall, scrubSmall + 1} {
+		s := newScrubber(o, now, now, map[PackID]int64{{1}: size - packSize, {2}: packSize})
+		if read := s.selects(Pack{PackID{2}, packSize}); read != (size == scrubSmall) {
+			t.Errorf("a pack of a snapshot of %d bytes is read before it is due: %v", size, read)
+		}
 	}
 }
 

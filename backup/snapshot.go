@@ -249,7 +249,7 @@ func (t *taking) enter(ctx context.Context, id string) error {
 	if m == nil {
 		return err
 	}
-	t.scrubber = newScrubber(o, scrubbedUntil(ctx, o, m.Begin), t.begin.Cut)
+	t.scrubber = newScrubber(o, scrubbedUntil(ctx, o, m.Begin), t.begin.Cut, m.Packs())
 	t.downloadable = t.scrubber.limit
 	if t.lost, err = Unusable(ctx, o.Bucket, m); err != nil {
 		return err
