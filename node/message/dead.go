@@ -3,6 +3,7 @@ package message
 import (
 	"time"
 
+	"kai/node/internal/base/due"
 	"kai/node/record"
 )
 
@@ -17,6 +18,8 @@ type Dead struct {
 	// Later is the number of those others, and LastDue how long it takes until all of them may follow.
 	Later   int
 	LastDue time.Duration
+	// LaterBytes has their sizes, by the time until each may follow.
+	LaterBytes due.Histogram
 	// More says that the list was full, and goes on behind the key After.
 	After []byte
 	More  bool

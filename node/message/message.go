@@ -79,7 +79,8 @@ const (
 	// Eras only exchanges eras with a member of Partition.
 	Eras
 	// History asks a replica's change index about Partition. Items are questions (AppendQuestion), and Items of the
-	// reply are the answers to the first of them, at least one (AppendChanges).
+	// reply are the answers to the first of them, at least one (AppendChanges). With Digest, the replica may read its
+	// change log from the disk; releases up to 0.6.0 ignore that.
 	History
 	// Fetch asks a replica for the records of keys of Partition (AppendKey). Items of the reply are the records of the
 	// first keys, at least one (AppendFetched).

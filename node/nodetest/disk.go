@@ -120,6 +120,18 @@ func (v *volume) GetWithin(
 	return enc, found, 0, err
 }
 
+func (v *volume) GetHead(
+	dst []byte, p ring.Partition, hash uint64, key []byte,
+) (head []byte, omitted int, found bool, err error) {
+	enc, found, err := v.Get(dst, p, hash, key)
+	omitted = omittedOf(enc[len(dst):])
+	return enc[:len(enc)-omitted], omitted, found, err
+}
+
+func (v *volume) GetInBulk(dst []byte, p ring.Partition, hash uint64, key []byte) ([]byte, bool, error) {
+	return v.Get(dst, p, hash, key)
+}
+
 // omittedOf is the size of a value that the real store would keep in a blob file, and otherwise zero.
 func omittedOf(enc []byte) int {
 	if len(enc) < blobBytes {

@@ -127,8 +127,20 @@ func (w *increments) snapshot(node int, final bool) (*backup.Manifest, error) {
 
 // playIncrements expects snapshots to hold every acknowledged write, although replicas miss writes, restart and purge
 // between them.
-func playIncrements(seed uint64) error {
-	w := newIncrements(seed, func(c *Config) { c.PurgeAge = time.Millisecond })
+func playIncrements(seed uint64) error { return playIncrementsWith(seed, func(*Config) {}) }
+
+// playIncrementsFromLog is playIncrements on replicas whose change log has to answer everything.
+func playIncrementsFromLog(seed uint64) error { return playIncrementsWith(seed, withoutChangeIndex) }
+
+func withoutChangeIndex(c *Config) {
+	adjust(c, func(_ *incarnation, o *replica.Options) { o.ChangeIndexBytes = 0 })
+}
+
+func playIncrementsWith(seed uint64, configure func(*Config)) error {
+	w := newIncrements(seed, func(c *Config) {
+		c.PurgeAge = time.Millisecond
+		configure(c)
+	})
 	defer w.end()
 	w.write(0, 300)
 	purged := uint64(0)
@@ -162,10 +174,14 @@ func playIncrements(seed uint64) error {
 	return nil
 }
 
-func TestIncrementalSnapshots(t *testing.T) { check(t, "all rules", playIncrements) }
+func TestIncrementalSnapshots(t *testing.T) {
+	check(t, "all rules", playIncrements)
+	check(t, "from the change log", playIncrementsFromLog)
+}
 
 func TestIncrementalSnapshotMutants(t *testing.T) {
 	catch(t, "the index answers without reaching the sum", " records instead of ", playIncrements, "replica.ReachSum")
+	catch(t, "the log answers without reaching the sum", "snapshot after-", playIncrementsFromLog, "changes.LogReaches")
 }
 
 // countedVolume counts the records that a replica scans.
@@ -183,10 +199,16 @@ func (v countedVolume) Scan(p ring.Partition, after []byte, fn func(key, enc []b
 
 // Neither repair nor a snapshot, ordinary or final, scans a partition to find a few changes.
 func TestChangesAreFoundWithoutScans(t *testing.T) {
+	t.Run("index", func(t *testing.T) { findChangesWithoutScans(t, func(*Config) {}) })
+	t.Run("log", func(t *testing.T) { findChangesWithoutScans(t, withoutChangeIndex) })
+}
+
+func findChangesWithoutScans(t *testing.T, configure func(*Config)) {
 	simtest.Run(t, 1, func(t *testing.T) {
 		var scanned atomic.Int64
 		w := newIncrements(1, func(c *Config) {
 			adjust(c, func(_ *incarnation, o *replica.Options) { o.Storage = countedVolume{o.Storage, &scanned} })
+			configure(c)
 		})
 		defer w.end()
 		w.nodes[0].current().Repairer.Pass(t.Context()) // replicas scan once after they start

@@ -13,10 +13,12 @@ import (
 	"kai/node/internal/data/topology"
 	"kai/node/internal/lifecycle/drain"
 	"kai/node/internal/member"
+	"kai/node/internal/storage/changelog"
 	"kai/node/placement"
 	"kai/node/quorum"
 	"kai/node/repair"
 	"kai/node/replica"
+	"kai/node/store"
 )
 
 const (
@@ -74,6 +76,11 @@ func (i *incarnation) tune(options any) {
 		}
 	case *replica.Options:
 		o.PromiseSlots, o.ChangeIndexBytes = 256, 1 // the index keeps 18 writes a leaf
+	case *changelog.Options:
+		o.MemoryBytes = 4 << 10
+		o.Create = func() (changelog.File, error) {
+			return store.NewMemDisk(store.MemDiskOptions{}).Create("changes", 0)
+		}
 	case *quorum.Options:
 		o.StickyKeys, o.WideAfter = 64, cmp.Or(c.WideAfter, -1)
 		if c.Faults.Stall > 0 {

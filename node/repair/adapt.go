@@ -37,6 +37,12 @@ type narrowLocal struct {
 // EarlierSums is not called: without a history, the leaves that differ are compared in full.
 func (narrowLocal) EarlierSums(ring.Partition, int) []uint64 { return nil }
 
+// MortalBytes leaves it to the number of writes to end a rest.
+func (narrowLocal) MortalBytes(ring.Partition) int64 { return 0 }
+
+// Born makes purging keep its ordinary pace.
+func (narrowLocal) Born() (keys, bytes int64) { return 0, 0 }
+
 // undamaged stands in for a replica that does not notice damage.
 type undamaged struct{}
 

@@ -15,32 +15,51 @@ import (
 	"kai/node/ring"
 )
 
+// maxListed bounds the answers that are held at a time, in bytes.
+const maxListed = 2 << 20
+
 // changes returns the changes of each leaf that the replica's index can answer for. A failure, such as that of a
-// peer of an earlier release, only makes it return fewer leaves.
-func (f *fetcher) changes(ctx context.Context, questions []message.Question) map[int][]message.Change {
-	byLeaf := map[int][]message.Change{}
-	for len(questions) > 0 && ctx.Err() == nil {
+// peer of an earlier release, only makes it return fewer leaves. Once the answers reach maxListed, it returns the
+// questions that it has not asked.
+func (f *fetcher) changes(
+	ctx context.Context, questions []message.Question,
+) (byLeaf map[int][]message.Change, unasked []message.Question) {
+	byLeaf = map[int][]message.Change{}
+	for listed := 0; len(questions) > 0 && ctx.Err() == nil; {
+		if listed >= maxListed {
+			return byLeaf, questions
+		}
 		var items []byte
 		for _, q := range questions {
 			items = message.AppendQuestion(items, q)
 		}
 		reply := f.Ask(ctx, f.Node, message.Request{
-			Kind: message.History, Partition: f.Partition, Epoch: f.Epoch, Items: items, Trace: flight.Of(ctx),
+			Kind: message.History, Digest: true, Partition: f.Partition, Epoch: f.Epoch, Items: items,
+			Trace: flight.Of(ctx),
 		})
 		if reply.Status != message.OK || len(reply.Items) == 0 {
 			break
 		}
+		listed += len(reply.Items)
 		for rest := reply.Items; len(rest) > 0 && len(questions) > 0; questions = questions[1:] {
 			changes, known, next, ok := message.NextChanges(rest)
 			if rest = next; !ok {
-				return nil
+				return nil, nil
 			}
 			if known {
 				byLeaf[questions[0].Leaf] = changes
 			}
 		}
 	}
-	return byLeaf
+	return byLeaf, nil
+}
+
+// asked returns the questions before the unasked ones.
+func asked(questions, unasked []message.Question) []message.Question {
+	if len(unasked) == 0 {
+		return questions
+	}
+	return questions[:slices.IndexFunc(questions, func(q message.Question) bool { return q.Leaf == unasked[0].Leaf })]
 }
 
 // fetcher reads the records of listed keys from a replica, a page at a time.
@@ -48,6 +67,8 @@ type fetcher struct {
 	replicas.Source
 	keys [][]byte // not yet read
 	page []byte   // the records of the first keys
+	// moved has, for each leaf with listed keys, the change of its sum by the records that were read.
+	moved map[int]uint64
 }
 
 // next returns the first key and its record, which is nil if the key is absent. The record stays valid.
@@ -88,22 +109,24 @@ func (r *Repairer) takeChanges(
 	for i, leaf := range leaves {
 		questions[i] = message.Question{Leaf: leaf, Sums: r.local.EarlierSums(p, leaf)}
 	}
-	f := fetcher{Source: r.source(id, p, c.Epoch)}
-	byLeaf := f.changes(ctx, questions)
-	for _, leaf := range leaves {
-		changes, known := byLeaf[leaf]
-		if !known {
-			unknown = append(unknown, leaf)
+	f, offers := fetcher{Source: r.source(id, p, c.Epoch)}, r.newOffers(ctx, p, c)
+	for len(questions) > 0 && err == nil && !offers.failed() {
+		byLeaf, unasked := f.changes(ctx, questions)
+		for _, q := range asked(questions, unasked) {
+			changes, known := byLeaf[q.Leaf]
+			if !known {
+				unknown = append(unknown, q.Leaf)
+			}
+			for _, change := range changes {
+				f.keys = append(f.keys, change.Key)
+			}
 		}
-		for _, change := range changes {
-			f.keys = append(f.keys, change.Key)
-		}
-	}
-	offers := r.newOffers(ctx, p, c)
-	for len(f.keys) > 0 && err == nil && !offers.failed() {
-		var key, enc []byte
-		if key, enc, err = f.next(ctx); enc != nil {
-			offers.add(key, enc)
+		questions = unasked
+		for len(f.keys) > 0 && err == nil && !offers.failed() {
+			var key, enc []byte
+			if key, enc, err = f.next(ctx); enc != nil {
+				offers.add(key, enc)
+			}
 		}
 	}
 	open, failed := offers.wait()
@@ -120,21 +143,32 @@ func (r *Repairer) OwnChanges(
 	ctx context.Context, p ring.Partition, since []message.Question,
 	yield func(c message.Change, enc []byte) error, pause func() error,
 ) (unknown []int, err error) {
-	f := &fetcher{Source: r.source(r.o.Self, p, r.o.Configuration(p).Epoch)}
-	byLeaf, previous := f.changes(ctx, since), map[string]message.Change{}
-	for _, q := range since {
-		changes, known := byLeaf[q.Leaf]
-		if !known {
-			unknown = append(unknown, q.Leaf)
+	source := r.source(r.o.Self, p, r.o.Configuration(p).Epoch)
+	for len(since) > 0 && err == nil {
+		f, previous := &fetcher{Source: source}, map[string]message.Change{}
+		byLeaf, unasked := f.changes(ctx, since)
+		for _, q := range asked(since, unasked) {
+			changes, known := byLeaf[q.Leaf]
+			if !known {
+				unknown = append(unknown, q.Leaf)
+			}
+			f.list(q.Leaf, changes, previous)
 		}
-		f.list(changes, previous)
+		_, err = mergeFetched(ctx, []*fetcher{f}, since, previous, yield, pause)
+		since = unasked
 	}
-	_, err = mergeFetched(ctx, []*fetcher{f}, previous, yield, pause)
 	return unknown, err
 }
 
-// list adds the keys of changes to those that f reads, and the changes to all.
-func (f *fetcher) list(changes []message.Change, all map[string]message.Change) {
+// list adds the keys of a leaf's changes to those that f reads, and the changes to all.
+func (f *fetcher) list(leaf int, changes []message.Change, all map[string]message.Change) {
+	if len(changes) == 0 {
+		return
+	}
+	if f.moved == nil {
+		f.moved = map[int]uint64{}
+	}
+	f.moved[leaf] = 0
 	for _, c := range changes {
 		f.keys, all[string(c.Key)] = append(f.keys, c.Key), c
 	}
@@ -149,6 +183,20 @@ func (m *Merger) Changes(
 	if err := m.summed(ctx, p); err != nil {
 		return nil, err
 	}
+	for len(since) > 0 && err == nil {
+		var n int
+		var more []int
+		n, more, err = m.someChanges(ctx, p, since, yield, pause)
+		since, unknown = since[n:], append(unknown, more...)
+	}
+	return unknown, err
+}
+
+// someChanges is Changes for the first n questions: as many as maxListed allows.
+func (m *Merger) someChanges(
+	ctx context.Context, p ring.Partition, since []message.Question,
+	yield func(c message.Change, enc []byte) error, pause func() error,
+) (n int, unknown []int, err error) {
 	type state struct {
 		leaf int
 		sum  uint64
@@ -160,9 +208,11 @@ func (m *Merger) Changes(
 	fetchers, answers := make([]*fetcher, len(m.replicas)), make([]map[int][]message.Change, len(m.replicas))
 	for i, replica := range m.replicas {
 		fetchers[i] = &fetcher{Source: m.r.source(replica.id, p, m.epoch)}
-		answers[i] = fetchers[i].changes(ctx, slices.DeleteFunc(slices.Clone(since), func(q message.Question) bool {
+		questions := slices.DeleteFunc(slices.Clone(since), func(q message.Question) bool {
 			return explained[state{q.Leaf, replica.sums[q.Leaf]}]
-		}))
+		})
+		answers[i], questions = fetchers[i].changes(ctx, questions)
+		since = asked(since, questions)
 		for leaf := range answers[i] {
 			explained[state{leaf, replica.sums[leaf]}] = true
 		}
@@ -175,20 +225,20 @@ func (m *Merger) Changes(
 			continue
 		}
 		for i, f := range fetchers {
-			f.list(answers[i][q.Leaf], previous)
+			f.list(q.Leaf, answers[i][q.Leaf], previous)
 		}
 	}
-	failed, err := mergeFetched(ctx, fetchers, previous, yield, pause)
+	failed, err := mergeFetched(ctx, fetchers, since, previous, yield, pause)
 	if failed != "" {
 		m.r.unreadable.Store(p, failed)
 	}
-	return unknown, err
+	return len(since), unknown, err
 }
 
 // mergeFetched yields each changed key with the highest state among the replicas that list it. The others still
 // hold the earlier state. If a replica cannot be read, it is returned with the error.
 func mergeFetched(
-	ctx context.Context, fetchers []*fetcher, previous map[string]message.Change,
+	ctx context.Context, fetchers []*fetcher, since []message.Question, previous map[string]message.Change,
 	yield func(c message.Change, enc []byte) error, pause func() error,
 ) (failed ring.NodeID, err error) {
 	for _, f := range fetchers {
@@ -205,6 +255,7 @@ func mergeFetched(
 			if err != nil {
 				return f.Node, err
 			}
+			f.noteFetched(previous[key], enc)
 			if enc != nil && (newest == nil || record.PeekBallot(newest).Less(record.PeekBallot(enc))) {
 				newest = enc
 			}
@@ -216,6 +267,11 @@ func mergeFetched(
 			if size, err = 0, pause(); err != nil {
 				return "", err
 			}
+		}
+	}
+	for _, f := range fetchers {
+		if err := f.prove(ctx, since); err != nil {
+			return f.Node, err
 		}
 	}
 	return "", nil

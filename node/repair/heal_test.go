@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +28,7 @@ type ward struct {
 	t       *testing.T
 	nodes   map[ring.NodeID]*patient
 	members ring.Configuration
+	tune    func(*replica.Options)
 }
 
 type patient struct {
@@ -39,6 +41,7 @@ type patient struct {
 	down  bool
 	// failures is how many more lookups of records in the table fail.
 	failures int
+	scans    atomic.Int64 // of the table
 }
 
 // failingTable is the table of a patient.
@@ -55,14 +58,21 @@ func (t failingTable) Get(dst, key []byte) ([]byte, bool, error) {
 	return t.MemTable.Get(dst, key)
 }
 
+func (t failingTable) Scan(from, to []byte, fn func(key, value []byte) error) error {
+	t.n.scans.Add(1)
+	return t.MemTable.Scan(from, to, fn)
+}
+
 func (n *patient) Healthy() bool { return !n.down }
 
 func (w *ward) Configuration(ring.Partition) ring.Configuration { return w.members }
 func (w *ward) Adopt(ring.Partition, ring.Configuration) bool   { return false }
 
-func newWard(t *testing.T) *ward {
+func newWard(t *testing.T) *ward { return newWardWith(t, func(*replica.Options) {}) }
+
+func newWardWith(t *testing.T, tune func(*replica.Options)) *ward {
 	time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // synctest starts before the records' epoch
-	w := &ward{t: t, nodes: map[ring.NodeID]*patient{}}
+	w := &ward{t: t, nodes: map[ring.NodeID]*patient{}, tune: tune}
 	w.members = ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b", "c"}}
 	for _, id := range w.members.Members {
 		w.nodes[id] = &patient{disk: store.NewMemDisk(store.MemDiskOptions{}), table: store.NewMemTable()}
@@ -96,11 +106,13 @@ func (w *ward) start(id ring.NodeID) {
 	}
 	fence, err := replica.OpenFence(s, time.Now)
 	w.must(err)
-	n.Replica = replica.New(replica.Options{
+	o := replica.Options{
 		Self: id, Storage: s, Journal: s, Fence: fence, Configurations: w, Partitions: 1, PromiseSlots: 256,
 		Refused: func(err error) bool { return errors.Is(err, store.ErrBusy) }, Wall: time.Now, Logger: log,
 		ChangeIndexBytes: 1 << 20,
-	})
+	}
+	w.tune(&o)
+	n.Replica = replica.New(o)
 	w.must(n.LoadPulled(s.Meta))
 	n.Repairer = New(Options{
 		Self: id, Partitions: 1, Configuration: w.Configuration, Local: n.Replica, Timeout: 10 * time.Second,

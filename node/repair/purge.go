@@ -19,32 +19,43 @@ var errSealed = errors.New("tombstones not confirmed: a member is sealed or does
 
 // purge removes the records of p that have been dead for long enough and that every member either holds in the same
 // state or does not hold. A member that was not asked could bring an older state back, so all must be available. The
-// first member purges, and the others later purge what they are left with. The local sums of p must be known.
-func (r *Repairer) purge(ctx context.Context, p ring.Partition, c ring.Configuration, diverged int) error {
-	if r.o.PurgeAge == nil {
-		return nil
-	}
+// local sums of p must be known.
+//
+// The first member purges. The others do so only if the replicas differ for longer than a write takes, because one of
+// them may have been left with purged records.
+func (w *purgeRound) purge(ctx context.Context, p ring.Partition, c ring.Configuration, differs bool) error {
+	r := w.r
+	first := c.Members[0] == r.o.Self
 	enough := func() time.Duration {
-		if diverged > 0 || c.Members[0] != r.o.Self {
-			return 2 * r.o.PurgeAge()
+		if first {
+			return r.o.PurgeAge()
 		}
-		return r.o.PurgeAge()
+		return 2 * r.o.PurgeAge()
 	}
 	st := &r.purges[p]
 	defer r.backlog.publish(p, st)
-	st.observe(r.o.Local.Mortals(p))
+	st.observe(r.o.Local.Mortals(p), r.local.MortalBytes(p))
 	st.running = true
 	age := enough()
-	if r.awaitsSnapshot = r.awaitsSnapshot || age < 0; age <= 0 {
+	if age < 0 {
+		w.awaitsSnapshot.Store(true)
+	}
+	if age <= 0 {
 		st.obstacle = NoSnapshot
 		return nil
 	}
-	full := r.o.Full()
-	if !st.ready(age, full) {
+	if first || differs {
+		st.takeBack()
+	}
+	if !st.ready(age, w.full || differs) {
+		return nil
+	}
+	if !first && !differs {
+		st.delegate()
 		return nil
 	}
 	s := sweep{horizon: time.Now().Add(-age)}
-	for after, more := []byte(nil), true; more; {
+	for after := []byte(nil); ; {
 		began := time.Now()
 		dead, err := r.o.Local.Dead(p, after, age, purgeAtOnce)
 		if err != nil {
@@ -54,33 +65,27 @@ func (r *Repairer) purge(ctx context.Context, p ring.Partition, c ring.Configura
 		s.add(dead, began.Add(-age))
 		if len(dead.Items) > 0 {
 			if err := r.purgeItems(ctx, p, c, dead, &s); err != nil {
-				first := st.retry.IsZero()
-				if st.postpone(age, Failing); first && errors.Is(err, errSealed) {
+				firstTry := st.retry.IsZero()
+				if st.postpone(age, Failing); firstTry && errors.Is(err, errSealed) {
 					st.retry = time.Now() // members resume moments apart, and the wake may be short
 					r.Wake()
 				}
 				return err
 			}
 		}
-		if after, more = dead.After, dead.More; more {
-			r.rest(ctx, time.Since(began))
-			now := enough()
-			if now <= 0 || ctx.Err() != nil { // the snapshot may have been lost
-				return nil
-			}
-			age = max(age, now) // a record that died after the snapshot's cut must never become old enough
+		if !dead.More {
+			st.swept(s, age, w.full)
+			r.backlog.publish(p, st)
+			w.rest(ctx, &dead, len(c.Members), time.Since(began))
+			return nil
 		}
+		w.rest(ctx, &dead, len(c.Members), time.Since(began))
+		now := enough()
+		if now <= 0 || ctx.Err() != nil { // the snapshot may have been lost
+			return nil
+		}
+		after, age = dead.After, max(age, now) // a record that died after the snapshot's cut must never be old enough
 	}
-	st.swept(s, age, full)
-	return nil
-}
-
-// rest comes between two pages of a purge. It is a third of that between partitions: where there is more than a page,
-// clients delete faster than others purge, and what is not purged is read, kept and copied.
-func (r *Repairer) rest(ctx context.Context, worked time.Duration) {
-	began := time.Now()
-	sleep(ctx, min(time.Duration(r.o.Rest+2)/3*worked, maxRest))
-	r.rested += time.Since(began)
 }
 
 // purgeItems asks all members to confirm dead records, and then to purge those that all confirmed. It notes the others

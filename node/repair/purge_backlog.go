@@ -23,7 +23,7 @@ const (
 	Unconfirmed Obstacle = "unconfirmed"
 	// Failing means that a scan or a message has failed.
 	Failing Obstacle = "failing"
-	// Slow means that the records are due, and wait for a pass.
+	// Slow means that the records are due, and wait for their turn.
 	Slow Obstacle = "slow"
 )
 
@@ -31,9 +31,11 @@ const (
 type waiting struct {
 	since    time.Time // about when the oldest one may have died, but not before this run; zero: there is none
 	obstacle Obstacle
+	// rests is the time before which too few of them are due to be worth a scan.
+	rests time.Time
 }
 
-// backlog is the pass's view of each partition, for other goroutines.
+// backlog is the purger's view of each partition, for other goroutines.
 type backlog struct {
 	mu    sync.Mutex
 	parts []waiting
@@ -45,22 +47,16 @@ func (b *backlog) publish(p ring.Partition, st *purgeState) {
 	b.parts[p] = st.waiting
 }
 
-// skipPurge records why a pass cannot try to purge p.
+// skipPurge records why a round cannot try to purge p.
 func (r *Repairer) skipPurge(p ring.Partition, why Obstacle) {
-	if r.o.PurgeAge == nil {
-		return
-	}
 	st := &r.purges[p]
-	st.observe(r.o.Local.Mortals(p))
+	st.observe(r.o.Local.Mortals(p), r.local.MortalBytes(p))
 	st.obstacle = why
 	r.backlog.publish(p, st)
 }
 
 // endPurging forgets the state of a partition that this node does not hold.
 func (r *Repairer) endPurging(p ring.Partition) {
-	if r.o.PurgeAge == nil {
-		return
-	}
 	st := &r.purges[p]
 	*st = purgeState{running: true, mortals: st.mortals}
 	r.backlog.publish(p, st)
@@ -76,7 +72,8 @@ type Backlog struct {
 	Obstacle Obstacle
 }
 
-// Backlog returns the state of purging. A partition is overdue if its lag exceeds the allowance.
+// Backlog returns the state of purging. A partition is overdue if its lag exceeds the allowance, and so does the
+// time since its rest.
 func (r *Repairer) Backlog(allowance time.Duration) (b Backlog) {
 	r.backlog.mu.Lock()
 	defer r.backlog.mu.Unlock()
@@ -86,7 +83,7 @@ func (r *Repairer) Backlog(allowance time.Duration) (b Backlog) {
 			continue
 		}
 		lag := now.Sub(w.since)
-		if b.Lag = max(b.Lag, lag); lag <= allowance {
+		if b.Lag = max(b.Lag, lag); min(lag, now.Sub(w.rests)) <= allowance {
 			continue
 		}
 		b.Overdue++

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kai/node/internal/contract"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -33,9 +34,9 @@ func (e *expiring) PurgeFence(ring.Partition) record.Ballot { return record.Ball
 // purgeFor has r purge for so long, and returns how many times more the partition was read.
 func purgeFor(t *testing.T, r *Repairer, read *int, d time.Duration) int {
 	t.Helper()
-	before := *read
+	before, c := *read, ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b"}}
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(30 * time.Second) {
-		if err := r.purge(context.Background(), 0, ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a", "b"}}, 0); err != nil {
+		if err := r.newRound().purge(context.Background(), 0, c, false); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -122,4 +123,36 @@ func TestRestEndsWhenAllRecordsHaveExpired(t *testing.T) {
 			t.Errorf("read %d times before the records expired, and %d times just after", before, after)
 		}
 	})
+}
+
+// mixed is a replica with many permanent records, and a few expiring ones of any size.
+type mixed struct {
+	contract.Repairable
+	writes, read int
+	bytes        int64
+}
+
+func (m *mixed) Mortals(ring.Partition) uint32           { return uint32(m.writes) }
+func (m *mixed) MortalBytes(ring.Partition) int64        { return m.bytes }
+func (m *mixed) Born() (keys, bytes int64)               { return 0, 0 }
+func (m *mixed) PurgeFence(ring.Partition) record.Ballot { return record.Ballot{} }
+
+func (m *mixed) Dead(ring.Partition, []byte, time.Duration, int) (message.Dead, error) {
+	m.read++
+	return message.Dead{Due: -1, Records: 100_000, Bytes: 32 << 20}, nil
+}
+
+func TestFewLargeValuesEndARest(t *testing.T) {
+	for size, want := range map[int64]int{100: 0, 100_000: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			local := &mixed{writes: 1}
+			r := New(Options{Self: "a", Partitions: 1, Local: local, Logger: slog.New(slog.DiscardHandler),
+				PurgeAge: func() time.Duration { return time.Second }})
+			purgeFor(t, r, &local.read, 5*time.Minute)
+			local.writes, local.bytes = local.writes+100, 100*size
+			if n := purgeFor(t, r, &local.read, 5*time.Minute); n != want {
+				t.Errorf("read %d times after 100 writes of %d bytes", n, size)
+			}
+		})
+	}
 }

@@ -3,15 +3,16 @@ package repair
 import (
 	"time"
 
+	"kai/node/internal/base/due"
 	"kai/node/message"
 	"kai/node/record"
 )
 
 const (
-	// A partition of purgeLarge bytes rests for purgeRest if less than one in purgeShare of its records was dead,
-	// unless as many are written meanwhile. Where all records expire, something is due at any time, and a node would
-	// read all of its data every few minutes.
-	purgeRest  = time.Hour
+	// A partition of purgeLarge bytes rests if less than one in purgeShare of its records was dead. The rest ends when
+	// that share of its bytes is due, when that share of its records or bytes has been written, or after purgeRest.
+	// Where all records expire, something is always due, and a node would otherwise scan them every few minutes.
+	purgeRest  = 24 * time.Hour
 	purgeLarge = 1 << 20
 	purgeShare = 16
 	// purgeRetry is the first wait after records were left. It grows fourfold each time, up to the purge age.
@@ -28,9 +29,11 @@ type purgeState struct {
 	fresh   bool      // it had changed then; the records may still be on their way to the disk
 	due     time.Time // the horizon at which the next scan is worthwhile; zero: none
 
-	// No scan starts before rests, unless Local.Mortals reaches enough.
-	rests  time.Time
-	enough uint32
+	// enough is the value of Local.Mortals that ends a rest, and enoughBytes that of MortalBytes.
+	enough             uint32
+	bytes, enoughBytes int64
+	// delegated says that a scan was due, and was left to the first member.
+	delegated bool
 
 	// Records that the last scan left are tried again at retry, whatever the horizon.
 	retry   time.Time
@@ -53,7 +56,8 @@ func earliest(a, b time.Time) time.Time {
 
 // observe takes note of the partition's Local.Mortals. What an earlier run has left is due at once, or a node that is
 // never up for long would never purge.
-func (st *purgeState) observe(mortals uint32) {
+func (st *purgeState) observe(mortals uint32, bytes int64) {
+	st.bytes = bytes
 	if st.fresh = mortals != st.mortals; !st.fresh {
 		return
 	}
@@ -62,22 +66,34 @@ func (st *purgeState) observe(mortals uint32) {
 	switch {
 	case !st.running:
 		st.due = longAgo
-	case now.Before(st.rests) && int32(mortals-st.enough) >= 0:
-		st.rests, st.due = time.Time{}, now // a scan is worthwhile once these records are old enough
+	case now.Before(st.rests) && (int32(mortals-st.enough) >= 0 || bytes >= st.enoughBytes):
+		st.rests, st.due = now, now // a scan is worthwhile once these records are old enough
 	}
 }
 
-// ready reports whether to scan now.
-func (st *purgeState) ready(age time.Duration, full bool) bool {
+// delegate stands in for a scan on a member that holds the same records as the first one, which purges for both.
+func (st *purgeState) delegate() {
+	*st = purgeState{running: true, mortals: st.mortals, delegated: true}
+}
+
+// takeBack makes the scans that were delegated due.
+func (st *purgeState) takeBack() {
+	if st.delegated {
+		st.delegated, st.due = false, longAgo
+	}
+}
+
+// ready reports whether to scan now. An urgent scan ends a rest.
+func (st *purgeState) ready(age time.Duration, urgent bool) bool {
 	now := time.Now()
-	due := !st.due.IsZero() && !now.Add(-age).Before(st.due)
+	reached := !st.due.IsZero() && !now.Add(-age).Before(st.due)
 	if st.retry.IsZero() {
 		st.obstacle = Slow
-		if !due {
+		if !reached {
 			st.obstacle = OldSnapshot
 		}
 	}
-	return (due || !st.retry.IsZero() && !now.Before(st.retry)) && (full || !now.Before(st.rests))
+	return (reached || !st.retry.IsZero() && !now.Before(st.retry)) && (urgent || !now.Before(st.rests))
 }
 
 // postpone schedules another attempt: after a wait, or with the next snapshot if that comes first.
@@ -95,6 +111,7 @@ type sweep struct {
 	next           time.Time     // the earliest death after the horizon; zero: none
 	later          int           // records that die after the horizon
 	lastDue        time.Duration // until they are all due
+	laterBytes     due.Histogram
 	incomplete     bool          // some member still holds a record that was found
 	left           record.Ballot // the lowest that was not confirmed
 }
@@ -103,6 +120,7 @@ type sweep struct {
 func (s *sweep) add(dead message.Dead, horizon time.Time) {
 	s.records, s.found, s.bytes = s.records+dead.Records, s.found+dead.Count, s.bytes+dead.Bytes
 	s.later, s.lastDue = s.later+dead.Later, max(s.lastDue, dead.LastDue)
+	s.laterBytes.Merge(&dead.LaterBytes)
 	if dead.Due >= 0 {
 		s.next = earliest(s.next, horizon.Add(dead.Due))
 	}
@@ -138,6 +156,10 @@ func (st *purgeState) swept(s sweep, age time.Duration, full bool) {
 		if s.later > s.records/purgeShare { // a scan is worthwhile once these are due
 			rest = min(rest, s.lastDue)
 		}
+		if wait, ok := s.laterBytes.Until(s.bytes / purgeShare); ok {
+			rest = min(rest, wait)
+		}
 		st.rests, st.enough = now.Add(rest), st.mortals+uint32(s.records/purgeShare)
+		st.enoughBytes = st.bytes + s.bytes/purgeShare
 	}
 }

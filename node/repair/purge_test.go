@@ -45,7 +45,8 @@ func TestLongPurgeKeepsToTheCut(t *testing.T) {
 			Peer: func(ring.NodeID) Replica { return &own.scripted }, Local: own,
 			PurgeAge: func() time.Duration { return time.Since(cut) }})
 		r.purges[0] = purgeState{}
-		if err := r.purge(t.Context(), 0, ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a"}}, 0); err != nil {
+		c := ring.Configuration{Epoch: 1, Members: []ring.NodeID{"a"}}
+		if err := r.newRound().purge(t.Context(), 0, c, false); err != nil {
 			t.Fatal(err)
 		}
 		if last := slices.MaxFunc(own.until, time.Time.Compare); len(own.until) != own.pages || last.After(cut) {

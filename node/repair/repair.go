@@ -95,19 +95,19 @@ type Repairer struct {
 	local      contract.Repairable // o.Local, completed
 	hasHistory bool                // see adapt
 	counters   Counters
-	purges     []purgeState         // by partition; Pass's own
+	purges     []purgeState         // by partition; the purge round's own
+	looked     chan struct{}        // capacity 1; a pass has added to looks
 	wake       chan struct{}        // capacity 1
 	pulls      atomic.Int32         // Hints that are worked on
 	away       map[ring.NodeID]bool // members that the pass could not ask; the pass' own
 	missed     int64                // as Counters.Missed, of the pass that goes on
 	asked      time.Time            // when the comparison of the current partitions began; the pass' own
-	rested     time.Duration        // between pages of purges, in all; the pass' own
 	learnt     bool                 // see learn
 	refused    int                  // hints that peers did not take, in all; HandOff's own
 
-	healing        healing
-	backlog        backlog
-	awaitsSnapshot bool // the pass could not purge for lack of a snapshot; the pass' own
+	healing healing
+	backlog backlog
+	looks   looks
 }
 
 // Counters count what was done since start; Diverged is a gauge.
@@ -135,16 +135,20 @@ func New(o Options) *Repairer {
 		healing: healing{turn: make(chan struct{}, 1), obstacles: map[ring.Partition]error{}},
 		o:       o, purges: make([]purgeState, o.Partitions), wake: make(chan struct{}, 1),
 		backlog: backlog{parts: make([]waiting, o.Partitions)},
+		looks:   looks{parts: make([]lastLook, o.Partitions)}, looked: make(chan struct{}, 1),
 	}
 }
 
 // Counters returns the counters.
 func (r *Repairer) Counters() *Counters { return &r.counters }
 
-// Run passes over the partitions until ctx ends.
+// Run passes over the partitions, and purges them, until ctx ends.
 func (r *Repairer) Run(ctx context.Context) error {
+	var purger sync.WaitGroup
+	defer purger.Wait()
+	purger.Go(func() { r.purgeLoop(ctx) })
 	for ctx.Err() == nil {
-		r.counters.Diverged.Store(r.Pass(ctx))
+		r.counters.Diverged.Store(r.pass(ctx))
 		r.counters.Passes.Add(1)
 		r.pause(ctx)
 	}
@@ -159,9 +163,16 @@ const maxRest = 10 * time.Second
 const leastRest = 10 * time.Millisecond
 
 // Pass compares every partition of this node with each of its other members, once, and tells how many
-// leaves differed.
+// leaves differed. It then purges what is due.
 func (r *Repairer) Pass(ctx context.Context) (diverged int64) {
-	r.away, r.missed, r.awaitsSnapshot = map[ring.NodeID]bool{}, 0, false
+	diverged = r.pass(ctx)
+	r.purgeAll(ctx)
+	return diverged
+}
+
+// pass is Pass without the purges.
+func (r *Repairer) pass(ctx context.Context) (diverged int64) {
+	r.away, r.missed = map[ring.NodeID]bool{}, 0
 	r.learn(ctx)
 	parts := make([]ring.Partition, 0, together)
 	for p := range ring.Partition(r.o.Partitions) {
@@ -169,12 +180,9 @@ func (r *Repairer) Pass(ctx context.Context) (diverged int64) {
 			break
 		}
 		if c := r.o.Configuration(p); !c.Has(r.o.Self) {
-			r.endPurging(p)
 			r.drop(ctx, p)
 		} else if r.stays(c) {
 			parts = append(parts, p)
-		} else {
-			r.skipPurge(p, Moving)
 		}
 		if len(parts) == together || int(p) == r.o.Partitions-1 {
 			diverged += r.compareAll(ctx, parts)
@@ -182,6 +190,7 @@ func (r *Repairer) Pass(ctx context.Context) (diverged int64) {
 		}
 	}
 	r.counters.Missed.Store(r.missed)
+	poke(r.looked)
 	return diverged
 }
 
@@ -241,9 +250,9 @@ func (r *Repairer) compareAll(ctx context.Context, parts []ring.Partition) (dive
 		if !r.stays(c) {
 			continue
 		}
-		began, rested := time.Now(), r.rested
+		began := time.Now()
 		diverged += int64(r.look(ctx, p, c, alike[i]))
-		owed = r.pace(ctx, owed+time.Since(began)-(r.rested-rested), leastRest)
+		owed = r.pace(ctx, owed+time.Since(began), leastRest)
 	}
 	r.pace(ctx, owed, 0)
 	return diverged
@@ -267,6 +276,7 @@ func (r *Repairer) drop(ctx context.Context, p ring.Partition) {
 // look compares one partition with each of its other members but those in alike, which have just been found to hold the same.
 func (r *Repairer) look(ctx context.Context, p ring.Partition, c ring.Configuration, alike []ring.NodeID) (diverged int) {
 	var others []ring.NodeID // to be compared
+	var differing []int
 	there, complete := 0, true
 	for _, id := range c.Members {
 		switch {
@@ -286,13 +296,13 @@ func (r *Repairer) look(ctx context.Context, p ring.Partition, c ring.Configurat
 		own, err := r.own(ctx, p, c)
 		if err != nil {
 			r.failed(p, r.o.Self, err)
-			r.skipPurge(p, Failing)
+			r.looks.note(p, c.Epoch, true, nil)
 			return 0
 		}
 		for _, id := range others {
-			n, err := r.compare(ctx, p, c, own, id)
-			complete = complete && err == nil
-			if diverged += n; err != nil && !errors.Is(err, errOpen) {
+			leaves, err := r.compareLeaves(ctx, p, c, own, id)
+			complete, differing = complete && err == nil, append(differing, leaves...)
+			if err != nil && !errors.Is(err, errOpen) {
 				r.failed(p, id, err)
 			}
 		}
@@ -300,12 +310,8 @@ func (r *Repairer) look(ctx context.Context, p ring.Partition, c ring.Configurat
 	if complete && (there > 0 || len(c.Members) == 1) && r.o.Repaired != nil {
 		r.o.Repaired(p, r.asked)
 	}
-	if there < len(c.Members)-1 {
-		r.skipPurge(p, MemberAway)
-	} else if err := r.purge(ctx, p, c, diverged); err != nil {
-		r.o.Logger.Debug("purge failed", "partition", p, "error", err)
-	}
-	return diverged
+	r.looks.note(p, c.Epoch, false, differing)
+	return len(differing)
 }
 
 func (r *Repairer) failed(p ring.Partition, id ring.NodeID, err error) {
@@ -327,20 +333,29 @@ func sleep(ctx context.Context, d time.Duration) {
 // compare copies the records that another replica holds in a newer state, and returns how many of its leaves differed
 // from own, the local replica's sums.
 func (r *Repairer) compare(ctx context.Context, p ring.Partition, c ring.Configuration, own []uint64, id ring.NodeID) (diverged int, err error) {
+	leaves, err := r.compareLeaves(ctx, p, c, own, id)
+	return len(leaves), err
+}
+
+// compareLeaves is compare, and returns the leaves that differed.
+func (r *Repairer) compareLeaves(
+	ctx context.Context, p ring.Partition, c ring.Configuration, own []uint64, id ring.NodeID,
+) (leaves []int, err error) {
 	r.counters.Compared.Add(1)
 	theirs, err := r.sums(ctx, p, c, id, own)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	leaves := replicas.Differing(own, theirs)
-	if diverged = len(leaves); diverged == 0 {
-		return 0, nil
+	leaves = replicas.Differing(own, theirs)
+	diverged := len(leaves)
+	if diverged == 0 {
+		return nil, nil
 	}
 	taken, reconciled := r.counters.Taken.Load(), r.counters.Reconciled.Load()
 	ctx, end := flight.Work(ctx, "repair", "", nil, attribute.Int("kai.partition", int(p)), attribute.String("kai.peer.id", string(id)), attribute.Int("kai.diverged_leaves", diverged))
 	err = r.take(ctx, p, c, id, leaves)
 	end(err, attribute.Int64("kai.records.taken", int64(r.counters.Taken.Load()-taken)), attribute.Int64("kai.records.reconciled", int64(r.counters.Reconciled.Load()-reconciled)))
-	return diverged, err
+	return leaves, err
 }
 
 // sums returns a replica's sums, or nil if they equal own.

@@ -19,8 +19,7 @@ const backPoll = time.Second
 
 // pause waits until the next pass is due. One that could not ask a member is not worth waiting for, once
 // the member is there again: both have missed what the other did meanwhile. And one that found differences
-// is worth another look soon: were they a moment's, or is a member still behind? A node that has just started purges as
-// soon as it has found a snapshot, because it may not be up for long.
+// is worth another look soon: were they a moment's, or is a member still behind?
 func (r *Repairer) pause(ctx context.Context) {
 	pause := r.o.Pause
 	if r.counters.Diverged.Load() > 0 {
@@ -36,9 +35,6 @@ func (r *Repairer) pause(ctx context.Context) {
 			case <-r.wake: // the pass that follows is for these, too
 			default:
 			}
-			return
-		}
-		if r.awaitsSnapshot && r.o.PurgeAge() > 0 {
 			return
 		}
 		for id := range r.away {

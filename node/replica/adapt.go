@@ -68,6 +68,17 @@ func (s narrowStorage) GetWithin(
 	return enc, found, 0, err
 }
 
+func (s narrowStorage) GetHead(
+	dst []byte, p ring.Partition, hash uint64, key []byte,
+) (head []byte, omitted int, found bool, err error) {
+	head, found, err = s.Get(dst, p, hash, key)
+	return head, 0, found, err
+}
+
+func (s narrowStorage) GetInBulk(dst []byte, p ring.Partition, hash uint64, key []byte) ([]byte, bool, error) {
+	return s.Get(dst, p, hash, key)
+}
+
 func (s narrowStorage) Preload(p ring.Partition, hash uint64, key []byte, limit int) (skipped int) {
 	if own, ok := s.Storage.(interface {
 		Preload(ring.Partition, uint64, []byte, int) int

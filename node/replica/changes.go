@@ -2,7 +2,6 @@ package replica
 
 import (
 	"bytes"
-	"slices"
 
 	"kai/node/message"
 	"kai/node/record"
@@ -28,62 +27,36 @@ func (r *Replica) EarlierSums(p ring.Partition, leaf int) []uint64 {
 	return sums
 }
 
-// undoUntil returns a leaf's entries, newest first, back to the last time at which it had one of the sums.
-func (r *Replica) undoUntil(p ring.Partition, q message.Question) (entries []logged, reached bool) {
-	st, l := &r.stripes[q.Leaf], &r.leaves(p)[q.Leaf]
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	if !l.known {
-		return nil, false
-	}
-	sum := l.sum
-	if reached = slices.Contains(q.Sums, sum); !reached {
-		r.history.undo(p, q.Leaf, func(e logged) bool {
-			e.Key = bytes.Clone(e.Key)
-			entries, sum = append(entries, e), sum-e.after+e.Term
-			reached = slices.Contains(q.Sums, sum)
-			return !reached
-		})
-	}
-	return entries, reached
-}
-
-// changesSince answers a question with one change for each key.
-func (r *Replica) changesSince(p ring.Partition, q message.Question) (changes []message.Change, known bool) {
-	entries, reached := r.undoUntil(p, q)
-	if !reached {
-		return nil, false
-	}
-	index := map[string]int{}
-	for _, e := range entries {
-		switch i, again := index[string(e.Key)]; {
-		case !again:
-			index[string(e.Key)], changes = len(changes), append(changes, e.Change)
-		case changes[i].Term == e.after:
-			changes[i] = e.Change
-		default: // two commits of the key finished out of order
-			return nil, false
-		}
-	}
-	return changes, true
-}
-
-// answerHistory answers a History request.
+// answerHistory answers a History request. With Digest, the change log answers where the index in memory cannot.
 func (r *Replica) answerHistory(call *message.Call, patient bool) {
-	if !patient { // it needs no disk, but may take a while
+	if !patient {
 		r.aside(call)
 		return
 	}
-	answers := call.Room[:0]
-	for rest, more := call.Request.Items, true; more && len(rest) > 0; {
+	var questions []message.Question
+	for rest := call.Request.Items; len(rest) > 0; {
 		q, next, ok := message.NextQuestion(rest)
-		if rest = next; !ok {
+		if !ok {
 			call.Reply.Status = message.Invalid
 			call.Completion.Done(call)
 			return
 		}
-		changes, known := r.changesSince(call.Partition, q)
-		answers, more = message.AppendChanges(answers, changes, known)
+		questions, rest = append(questions, q), next
+	}
+	answers, more := call.Room[:0], true
+	for ; more && len(questions) > 0; questions = questions[1:] {
+		u := r.fromIndex(call.Partition, questions[0])
+		if !u.reached && call.Digest && r.opts.Changes != nil {
+			break
+		}
+		answers, more = message.AppendChanges(answers, u.changes, u.reached)
+	}
+	if more && len(questions) > 0 {
+		for _, u := range r.fromLog(call.Partition, questions) {
+			if answers, more = message.AppendChanges(answers, u.changes, u.reached); !more {
+				break
+			}
+		}
 	}
 	r.answerIfServing(call, answers)
 }
@@ -107,7 +80,7 @@ func (r *Replica) fetch(call *message.Call, patient bool) {
 		}
 		var found bool
 		var err error
-		if enc, found, _, err = r.load(call.Partition, hash, key, enc[:0], true); err != nil {
+		if enc, found, err = r.loadInBulk(call.Partition, hash, key, enc[:0]); err != nil {
 			r.refuse(call, err)
 			call.Completion.Done(call)
 			return
@@ -127,6 +100,23 @@ func (r *Replica) fetch(call *message.Call, patient bool) {
 		}
 	}
 	r.answerIfServing(call, answers)
+}
+
+// loadInBulk reads one of many records of a partition.
+func (r *Replica) loadInBulk(p ring.Partition, hash uint64, key, dst []byte) (enc []byte, found bool, err error) {
+	if r.Unloaded(p) {
+		enc, found, _, err = r.loadThrough(p, hash, key, dst, true)
+		return enc, found, err
+	}
+	r.countDiskRead(p, hash, key)
+	return r.storage.GetInBulk(dst, p, hash, key)
+}
+
+// countDiskRead counts the lookup of a key that is not in memory.
+func (r *Replica) countDiskRead(p ring.Partition, hash uint64, key []byte) {
+	if _, _, known := r.storage.PeekBallot(p, hash, key); !known {
+		r.counters.DiskReads.Add(1)
+	}
 }
 
 // contradictsIndex reports whether the key's last entry in the change index differs from enc, which was just read, and

@@ -84,6 +84,7 @@ func (c *commit) finish() {
 	}
 	if err == nil && !c.lost {
 		r.history.add(c, now)
+		r.logChange(c)
 	}
 	waiting := st.ended(c.hash)
 	st.mu.Unlock()

@@ -177,5 +177,8 @@ func (r *Replica) forgetDamage(p ring.Partition) {
 
 var _ damage.Replacer = (*commit)(nil)
 
+// Frees tells the store how much the key held before the write.
+func (c *commit) Frees() uint32 { return c.before }
+
 // Replaces implements damage.Replacer.
 func (c *commit) Replaces() (record.Ballot, bool) { return c.replaced, c.replacesLocal }

@@ -156,31 +156,37 @@ func (r *Replica) purgeItems(call *message.Call, f record.Ballot) {
 // purgeOne confirms, or forgets, one key's state at b.
 func (r *Replica) purgeOne(call *message.Call, w *purging, key []byte, b, fence record.Ballot, snapshot coverage) byte {
 	p, hash := call.Partition, ring.Hash(key)
-	// Into memory first, so that the stripe's lock is not held while the disk works.
-	enc, _, _, _ := r.load(p, hash, key, nil, true)
-	st := r.stripe(hash)
+	st, l := r.stripe(hash), &r.leaves(p)[message.Leaf(hash)]
+	// The disk works without the stripe's lock. What it returns is current if no write of the leaf has ended since.
+	st.mu.Lock()
+	sum := l.sum
+	st.mu.Unlock()
+	head, omitted, found, err := r.loadHead(p, hash, key, w.head[:0])
 	st.mu.Lock()
 	if s := r.serve(p, call.Epoch, len(key)); s != message.OK || st.pending(hash) != nil {
 		st.mu.Unlock()
 		return 0
 	}
-	enc, found, _, err := r.load(p, hash, key, enc[:0], true)
+	if !l.known || l.sum != sum {
+		head, omitted, found, err = r.loadHead(p, hash, key, head[:0])
+	}
+	w.head = head
 	var answer byte
 	switch {
 	case err != nil:
 	case !found:
 		answer = 1
-	case record.PeekBallot(enc) != b:
+	case record.PeekBallot(head) != b:
 	case call.Digest:
-		dead, _ := record.Dead(enc, r.expiredBy())
-		if dead && record.PeekVersion(enc) <= fence.Stamp && snapshot.covers(enc) {
+		dead, _ := record.Dead(head, r.expiredBy())
+		if dead && record.PeekVersion(head) <= fence.Stamp && snapshot.covers(head) {
 			answer = 1
 		}
 	default:
 		one := &message.Call{Request: message.Request{Kind: message.Purge, Partition: p, Epoch: call.Epoch, Hash: hash, Key: key}, Completion: w}
 		one.Reply.Status = message.OK
 		w.wait.Add(1)
-		answered := r.stage(st, one, record.Ballot{}, state{b, record.Holds(key, enc)}, true)
+		answered := r.stage(st, one, record.Ballot{}, state{b, headHolds(key, head, omitted)}, true)
 		st.mu.Unlock()
 		if answered != nil {
 			answered.finish()
@@ -191,6 +197,14 @@ func (r *Replica) purgeOne(call *message.Call, w *purging, key []byte, b, fence 
 	return answer
 }
 
+// loadHead reads a record of a loaded partition, without a value that lies in a blob file.
+func (r *Replica) loadHead(
+	p ring.Partition, hash uint64, key, dst []byte,
+) (head []byte, omitted int, found bool, err error) {
+	r.countDiskRead(p, hash, key)
+	return r.storage.GetHead(dst, p, hash, key)
+}
+
 // expiredBy returns the latest expiry time that has passed for every coordinator. A purge cannot be undone, so both of
 // the node's times must have reached it.
 func (r *Replica) expiredBy() uint32 {
@@ -199,6 +213,7 @@ func (r *Replica) expiredBy() uint32 {
 
 // purging waits for the records that a message has forgotten.
 type purging struct {
+	head []byte // a buffer for purgeOne
 	wait sync.WaitGroup
 	mu   sync.Mutex
 	err  error
@@ -221,6 +236,12 @@ func (w *purging) Done(call *message.Call) {
 // none of those.
 func (r *Replica) Mortals(p ring.Partition) uint32 { return r.parts[p].mortals.Load() }
 
+// MortalBytes counts the bytes of the records that were written to p, and are dead or expire some day.
+func (r *Replica) MortalBytes(p ring.Partition) int64 { return r.parts[p].mortalBytes.Load() }
+
+// Born counts the keys that were new to this replica, and came with an expiry or as a tombstone. Each needs a purge.
+func (r *Replica) Born() (keys, bytes int64) { return r.born.records.Load(), r.born.bytes.Load() }
+
 // Dead lists records of p behind the key after that have been dead for age, at most limit of them, for a
 // Purge. It reads the disk.
 func (r *Replica) Dead(p ring.Partition, after []byte, age time.Duration, limit int) (message.Dead, error) {
@@ -233,8 +254,9 @@ func (r *Replica) Dead(p ring.Partition, after []byte, age time.Duration, limit 
 	}
 	now, expiredBy := r.opts.Wall(), r.expiredBy()
 	err := r.storage.ScanHeads(p, after, func(key, enc []byte, omitted int) error {
+		size := int64(len(key) + len(enc) + omitted)
 		dead.Records++
-		dead.Bytes += int64(len(key) + len(enc) + omitted)
+		dead.Bytes += size
 		b, version := record.PeekBallot(enc), record.PeekVersion(enc)
 		is, expires := record.Dead(enc, expiredBy)
 		if !is && expires == 0 {
@@ -252,6 +274,7 @@ func (r *Replica) Dead(p ring.Partition, after []byte, age time.Duration, limit 
 			}
 			dead.Later++
 			dead.LastDue = max(dead.LastDue, wait)
+			dead.LaterBytes.Add(wait, size)
 			return nil
 		}
 		if dead.Count == limit {

@@ -21,6 +21,7 @@ import (
 	"kai/node/internal/contract/confirmed"
 	"kai/node/internal/contract/damage"
 	"kai/node/internal/contract/receipt"
+	"kai/node/internal/storage/changelog"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -78,6 +79,8 @@ type Options struct {
 	Reaches func(ring.NodeID) bool
 	// ChangeIndexBytes is the memory for recent changes, which spare repair and snapshots a scan; 0 for none.
 	ChangeIndexBytes int
+	// Changes continues that index on the disk, back to the newest snapshot; nil for none.
+	Changes *changelog.Log
 	// QueueBytes bounds the calls that wait for the disk, and those that wait for the origin; 0 for 64 MiB.
 	// The large values that they read at a time take a quarter as much.
 	QueueBytes int
@@ -107,6 +110,7 @@ type Replica struct {
 	commits   sync.Pool // of *commit
 	answers   sync.Pool // of *message.Call, to answer with
 	counters  Counters
+	born      tally // see Born
 	held      held
 	history   history
 	disk      diskQueue
@@ -141,6 +145,8 @@ type part struct {
 	noFiles atomic.Bool
 	// mortals changes when a record is written, or met by the scan for the sums, that is dead, or that expires.
 	mortals atomic.Uint32
+	// mortalBytes counts the bytes that those writes have brought.
+	mortalBytes atomic.Int64
 	// newest is the time of the newest ballot accepted in this life, in ticks, or up to newestStep less.
 	newest atomic.Uint64
 }

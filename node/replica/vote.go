@@ -261,7 +261,12 @@ func (r *Replica) take(st *stripe, call *message.Call, top, b record.Ballot, acc
 			call.Completion.Done(call)
 			return
 		}
-		r.parts[call.Partition].mortals.Add(1)
+		part, bytes := &r.parts[call.Partition], int64(len(call.Key)+len(call.Request.Record))
+		part.mortalBytes.Add(bytes)
+		part.mortals.Add(1)
+		if acc.ballot.IsZero() {
+			r.born.add(1, bytes)
+		}
 	}
 	r.promise(call.Partition, call.Hash, top)
 	if newest, t := &r.parts[call.Partition].newest, b.Stamp.Ticks(); t > newest.Load()+newestStep {

@@ -37,6 +37,7 @@ var notFollowed = []struct{ finding, words, reason string }{
 	{"purge_behind", "look for `purge failed`",
 		"a fault of the disk or of a link that fails a purge is reported as damage or as a missing replica first"},
 	{"purge_behind", "Check the nodes' disks and CPUs, or add nodes", "a pass must have hours of data to scan"},
+	{"collection_behind", "Raise the volumes' throughput", "the collector must be behind for half an hour"},
 }
 
 // relayed has the files of the remedies that package health only passes on, by the expression that it passes.

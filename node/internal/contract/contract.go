@@ -33,6 +33,8 @@ type Records interface {
 	GetWithin(
 		dst []byte, p ring.Partition, hash uint64, key []byte, limit int,
 	) (enc []byte, found bool, skipped int, err error)
+	GetHead(dst []byte, p ring.Partition, hash uint64, key []byte) (head []byte, omitted int, found bool, err error)
+	GetInBulk(dst []byte, p ring.Partition, hash uint64, key []byte) (enc []byte, found bool, err error)
 	Preload(p ring.Partition, hash uint64, key []byte, limit int) (skipped int)
 	WarmIndex(hash uint64)
 	WarmEntry(hash uint64)
@@ -105,6 +107,8 @@ type Receiver interface {
 type Repairable interface {
 	Learn(call *message.Call)
 	Mortals(p ring.Partition) uint32
+	MortalBytes(p ring.Partition) int64
+	Born() (keys, bytes int64)
 	Dead(p ring.Partition, after []byte, age time.Duration, limit int) (message.Dead, error)
 	PurgeFence(p ring.Partition) record.Ballot
 	Page(

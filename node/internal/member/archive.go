@@ -35,6 +35,10 @@ func (m *Member) wireArchiver(d *DataPath) {
 			Hourly: cfg.BackupKeepHourly, Daily: cfg.BackupKeepDaily, Weekly: cfg.BackupKeepWeekly,
 		},
 		Horizon: d.horizon, Wall: m.clocks.Now, ClusterTime: m.clocks.Cluster, Pacer: pacer, DataBytes: m.dataBytes,
+		ExpiringBytes: func() int64 {
+			_, bytes := d.Replica.Born()
+			return bytes
+		},
 		Quiet: m.Lifecycle.Closed, Ended: m.Seal.Ended, End: m.Seal.End, Upgraded: m.upgrade.Reached(upgrade.V2),
 		Inherits: m.upgrade.Reached(upgrade.V3), NeverFlushed: m.Keys.NeverFlushed,
 		Source: archive.Source{Replica: d.Repairer, Quorum: d.Founding.Quorum},

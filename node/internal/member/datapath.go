@@ -179,12 +179,12 @@ func (m *Member) wireReplication(d *DataPath) error {
 		Refused: notWritten, NoRoom: func(err error) bool { return errors.Is(err, store.ErrFull) },
 		Confirmed: d.confirmed, Reaches: func(id ring.NodeID) bool { return m.Mesh.Peer(id).Healthy() },
 		EncodeConfiguration: func(c ring.Configuration) []byte { return placement.AppendConfiguration(nil, c) },
-		ChangeIndexBytes:    int(min(m.background().ChangeIndex, 128<<20)),
 		QueueBytes:          int(m.o.Budget.Buffer(64 << 20)),
 		Arrivals: arrival.NewTable(tuned(m, arrival.TableOptions{
 			Bytes: min(m.o.Budget.Limit/128, 32<<20), Clocks: m.Monotonic,
 		})),
 	}
+	m.wireChanges(d, &o)
 	var absent []string
 	if d.horizon != nil {
 		o.PurgeAge = d.purgeAge

@@ -7,8 +7,8 @@ import (
 	"kai/node/repair"
 )
 
-// purgeAllowance is how long a dead record may wait before its partition is overdue. It may take twice the purge age,
-// an hour of rest, and two snapshots after the next; the second hour is for passes and uploads.
+// purgeAllowance is how long a dead record may wait before its partition is overdue, beyond any rest of the
+// partition. It may take twice the purge age and two snapshots after the next; two hours are for scans and uploads.
 func (m *Member) purgeAllowance() time.Duration {
 	allowance := 2*m.cfg.PurgeAfter + 2*time.Hour
 	if m.bucket != nil {

@@ -65,6 +65,7 @@ type Options struct {
 	Horizon       *Horizon
 	Pacer         Pacer
 	DataBytes     func() int64 // size of the node's data on disk
+	ExpiringBytes func() int64 // of all new records with an expiry that it has stored; may be nil
 	GatherBytes   int          // see backup.Options
 
 	Upgraded func() bool                 // all nodes can read backup.FormatLayered; nil for never
@@ -85,6 +86,7 @@ type Archiver struct {
 	o        Options
 	rests    bool // polls cost money
 	counters counters
+	inflow   inflow
 	wake     chan struct{}
 	leaving  chan struct{}
 	leave    sync.Once
@@ -117,18 +119,24 @@ func New(o Options) *Archiver {
 	if o.Wall == nil {
 		o.Wall = time.Now
 	}
+	if o.ExpiringBytes == nil {
+		o.ExpiringBytes = func() int64 { return 0 }
+	}
 	if strings.HasPrefix(o.URL, "file:") {
 		o.Poll = cmp.Or(o.Poll, directoryPoll)
 	}
 	a := &Archiver{o: o, wake: make(chan struct{}, 1), leaving: make(chan struct{}), jobs: map[string]*job{}}
 	a.o.Poll, a.rests = cmp.Or(o.Poll, cloudPoll), o.Poll == 0
+	a.inflow.at = time.Now()
 	a.catalog.Cluster, a.catalog.Origin = o.Founding.ClusterID, o.Founding.Snapshot
 	a.o.Bucket = func(ctx context.Context) (*backup.Bucket, error) {
 		b, err := o.Bucket(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return b.WithKey(a.WriteKey()), nil
+		counted := *b.WithKey(a.WriteKey())
+		counted.Downloaded = &a.counters.downloaded
+		return &counted, nil
 	}
 	for i := range a.warnings {
 		a.warnings[i].Interval = time.Minute

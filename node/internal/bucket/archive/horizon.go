@@ -50,6 +50,15 @@ func (h *Horizon) Observe(newest, pinned time.Time) {
 // Pinned reports whether a restore holds the horizon behind the newest snapshot.
 func (h *Horizon) Pinned() bool { return h.pinned.Load() }
 
+// Covered returns a time before which the newest usable snapshot holds all writes, or zero if none is known.
+func (h *Horizon) Covered() time.Time {
+	cut := h.cut.Load()
+	if cut == nil || cut.IsZero() {
+		return time.Time{}
+	}
+	return cut.Add(-h.o.Margin)
+}
+
 // PurgeAge returns how long a record must have been dead to be purged. It is 0 if purging is disabled, and
 // negative while no usable snapshot is known: one in progress may still hold the record alive.
 func (h *Horizon) PurgeAge() time.Duration {

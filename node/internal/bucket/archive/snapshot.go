@@ -11,7 +11,6 @@ import (
 
 	"kai/backup"
 	"kai/node/flight"
-	"kai/node/placement"
 )
 
 // A turn is how long a snapshot must stall before the next member of a partition takes over. A look is the time
@@ -23,32 +22,6 @@ const (
 	urgentLook   = time.Second
 	finalLook    = 200 * time.Millisecond
 )
-
-// Rates are in bytes per second. Each byte counts twice (see backup.Options.GiveWay).
-const (
-	idleRate   = 4 << 30 // more than a node can do
-	busyRate   = 3 << 19 // while the node serves requests, without a latency budget
-	leastRate  = 1 << 20 // while client latency is elevated
-	busyTarget = 90 * time.Minute
-)
-
-// NewPacer returns the pacer for Options.Pacer, which the caller runs. See placement.PacerOptions.
-func NewPacer(budget time.Duration, latency func() (time.Duration, bool), served func() uint64) *placement.Pacer {
-	return placement.NewPacer(placement.PacerOptions{
-		Most: idleRate, Budget: budget, Well: 1.25, Strained: 1.5, Latency: latency, Served: served,
-	})
-}
-
-// rates scales the pacer to the data. A full upload takes at most half of Patience. Without a latency budget, it
-// takes at least busyTarget or a quarter of the interval, whichever is less.
-func rates(dataBytes int64, interval time.Duration) (least, busy int64) {
-	target := busyTarget
-	if interval > 0 {
-		target = min(target, interval/4)
-	}
-	within := func(d time.Duration) int64 { return int64(2 * float64(dataBytes) / d.Seconds()) }
-	return max(leastRate, within(Patience/2)), max(busyRate, within(target))
-}
 
 // request says how to take part in a snapshot.
 type request struct {
@@ -181,7 +154,7 @@ func (a *Archiver) take(ctx context.Context, r request) (done backup.Done, err e
 		o.Bucket, o.Look, o.ReadBack, o.ReadBackUntil = b.Unlimited(), finalLook, r.readBack, r.readBackUntil
 		o.ScrubPeriod = 0
 	case !r.urgent:
-		a.o.Pacer.SetRates(rates(a.o.DataBytes(), a.o.Interval))
+		a.o.Pacer.SetRates(rates(a.o.DataBytes(), a.inflow.perSecond(a.o.ExpiringBytes()), a.o.Interval))
 		turn, o.Look, o.Leave, o.GiveWay = ordinaryTurn, min(ordinaryLook, a.o.Poll), a.leaving, a.giveWay
 	}
 	ctx, end := flight.Work(ctx, "snapshot", "snapshot "+f.ClusterID+" "+r.name, nil,
@@ -213,11 +186,4 @@ func (a *Archiver) take(ctx context.Context, r request) (done backup.Done, err e
 			"before discarding the disks", "snapshot", r.name, "packs", done.Unread)
 	}
 	return done, nil
-}
-
-// giveWay yields to clients, unless a seal or a shutdown is waiting for the snapshot.
-func (a *Archiver) giveWay(ctx context.Context, bytes int) {
-	if !a.left() && !a.o.Quiet() {
-		a.o.Pacer.Spend(ctx, bytes)
-	}
 }

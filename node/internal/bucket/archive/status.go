@@ -28,6 +28,7 @@ const (
 // counters count since the node started.
 type counters struct {
 	snapshots, failures, bytes, puts, partitions, leaves, unchanged, scrubbed, damaged atomic.Uint64
+	downloaded                                                                         atomic.Int64
 }
 
 func (c *counters) add(done backup.Done) {
@@ -107,6 +108,7 @@ func (a *Archiver) Measure(emit func(name string, v uint64)) {
 	emit("backup_snapshots", c.snapshots.Load())
 	emit("backup_failures", c.failures.Load())
 	emit("backup_bytes", c.bytes.Load())
+	emit("backup_downloaded_bytes", uint64(c.downloaded.Load()))
 	emit("backup_puts", c.puts.Load())
 	emit("backup_partitions", c.partitions.Load())
 	emit("backup_leaves", c.leaves.Load())

@@ -20,6 +20,8 @@ type Usage struct {
 	Size, Free uint64 // of its file system; 0 if unknown
 	Room       int64  // what the store may write before it refuses writes
 	SetAside   int64  // allocated to the data of an earlier generation; see FreeSetAside
+	// FullIn is the time until Room is used up at the rate of the last hours; 0 if it does not shrink.
+	FullIn time.Duration
 }
 
 // Store is the part of *store.Store that Disk observes.
@@ -32,6 +34,7 @@ type Disk struct {
 	dir   string
 	store Store
 	usage atomic.Pointer[Usage]
+	trend forecast // only sample uses it
 }
 
 // NewDisk takes the first sample.
@@ -55,7 +58,8 @@ func (d *Disk) sample() {
 	u := Usage{Data: allocatedBytes(d.dir), Room: d.Usage().Room}
 	u.SetAside = allocatedBytes(filepath.Join(d.dir, supersededName))
 	if room, err := d.store.Room(); err == nil {
-		u.Room = room
+		d.trend.add(time.Now(), room)
+		u.Room, u.FullIn = room, d.trend.fullIn(room)
 	}
 	if size, free, err := store.Space(d.dir); err == nil {
 		u.Size, u.Free = size, free

@@ -40,7 +40,7 @@ var purgeCauses = []struct{ cause, because, fix string }{
 			"all nodes reach the bucket and run the same version."},
 	{"failing", "scans or purge requests fail",
 		"Check the nodes' disks, and look for `purge failed` with KAI_LOG_LEVEL=debug."},
-	{"slow", "repair passes take too long", "Check the nodes' disks and CPUs, or add nodes."},
+	{"slow", "purges take too long", "Check the nodes' disks and CPUs, or add nodes."},
 }
 
 func purgeCause(p *Purging) int {
@@ -69,8 +69,8 @@ func checkPurging(a *assessment) outcome {
 		id: "purge_behind", severity: api.SeverityWarning, one: "is " + what, many: "are " + what, fix: c.fix,
 		detail: func(n *Node) string {
 			p := n.Report.Purging
-			return fmt.Sprintf("%s, for up to %s: %s", count(p.Overdue, "partition"), span(p.Lag),
-				purgeCauses[purgeCause(p)].because)
+			return fmt.Sprintf("%s, for up to %s: %s%s", count(p.Overdue, "partition"), span(p.Lag),
+				purgeCauses[purgeCause(p)].because, diskForecast(n.Report))
 		},
 	})
 	return passed("deleted and expired records are purged on schedule")

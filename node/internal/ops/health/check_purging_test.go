@@ -39,6 +39,23 @@ func TestPurgingNamesCauseAndFix(t *testing.T) {
 	}
 }
 
+func TestFindingsSayWhenTheDiskIsFull(t *testing.T) {
+	for want, behind := range map[string]func(*Report){
+		"":                          func(r *Report) { r.Collecting = 20 * time.Minute }, // a load fills the disk
+		"purge_behind:warning":      func(r *Report) { r.Purging = &Purging{Lag: 9 * time.Hour, Overdue: 7} },
+		"collection_behind:warning": func(r *Report) { r.Collecting = time.Hour },
+		"disk_low:warning":          func(r *Report) { r.DiskSizeBytes, r.DiskFreeBytes = 100<<30, 10<<30 },
+	} {
+		f := flawless(3)
+		f.Nodes[1].Report.DiskFullIn = 5 * time.Hour
+		behind(f.Nodes[1].Report)
+		h := Assess(*f)
+		if summarize(h) != want || want != "" && !strings.Contains(h.Findings[0].Details[0], "is full in 5h") {
+			t.Errorf("want %q: %+v", want, h.Findings)
+		}
+	}
+}
+
 func TestDescriptorsInUse(t *testing.T) {
 	for _, c := range []struct {
 		open, limit int

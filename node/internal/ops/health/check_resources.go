@@ -13,6 +13,8 @@ import (
 const (
 	// lowDisk is the free share of a disk below which the alert KaiDiskNearlyFull fires, too.
 	lowDisk = 0.15
+	// longCollection is how long the collector of blob files may work without catching up.
+	longCollection = 30 * time.Minute
 	// manyFiles is the share of the descriptors above which the alert KaiOpenFilesHigh fires, too. Under a low limit,
 	// clients are refused from 75%.
 	manyFiles = 0.7
@@ -27,6 +29,14 @@ func freeShare(r *Report) float64 {
 	return float64(r.DiskFreeBytes) / float64(r.DiskSizeBytes)
 }
 
+// diskForecast continues a finding's detail, if the node's disk is filling.
+func diskForecast(r *Report) string {
+	if r.DiskFullIn <= 0 || r.DiskFull {
+		return ""
+	}
+	return "; at the recent rate, its disk is full in " + span(r.DiskFullIn)
+}
+
 func checkDisks(a *assessment) outcome {
 	free := func(n *Node) string {
 		if n.Report == nil {
@@ -36,7 +46,7 @@ func checkDisks(a *assessment) outcome {
 		if reserve := n.Report.DiskReserveBytes; reserve > 0 {
 			text += "; writes need more than a reserve of " + formatBytes(reserve)
 		}
-		return text
+		return text + diskForecast(n.Report)
 	}
 	full := func(n *Node) bool {
 		return n.Report != nil && n.Report.DiskFull || n.Report == nil && n.State == api.NodeFull
@@ -63,6 +73,15 @@ func checkDisks(a *assessment) outcome {
 		one: "has less than 15% of its disk free", many: "have less than 15% of their disks free",
 		fix: "Enlarge the disks, or add nodes until there are more than a key has replicas (N of KAI_QUORUM). " +
 			"A full node refuses writes.",
+	})
+	a.flag(a.reportsWhere(func(r *Report) bool { return r.Collecting > longCollection }), problem{
+		id: "collection_behind", severity: api.SeverityWarning,
+		one:  "is behind with reclaiming the space of overwritten and deleted values",
+		many: "are behind with reclaiming the space of overwritten and deleted values",
+		fix:  "Raise the volumes' throughput, or add nodes. After a large deletion, wait for it to finish.",
+		detail: func(n *Node) string {
+			return "for " + span(n.Report.Collecting) + diskForecast(n.Report)
+		},
 	})
 	if len(a.reporting) == 0 {
 		return noReports

@@ -179,7 +179,8 @@ var metrics = []metric{
 	{name: "repair_purge_lag_seconds", stat: "repair_purge_lag_seconds", kind: gauge,
 		help: "Longest time that a tombstone or expired value may have waited for its purge since the node started."},
 	{name: "repair_purge_overdue_partitions", stat: "repair_purge_overdue_partitions", kind: gauge,
-		help: "Partitions whose purge lags by more than two hours, twice KAI_PURGE_AFTER and three backup intervals."},
+		help: "Partitions whose purge is due, and lags by more than two hours, twice KAI_PURGE_AFTER and three " +
+			"backup intervals."},
 	{name: "repair_passes_total", stat: "repair_passes", kind: counter,
 		help: "Completed repair passes over all partitions."},
 	{name: "diverged_leaves", stat: "diverged_leaves", kind: gauge,
@@ -321,6 +322,8 @@ var metrics = []metric{
 	{name: "backup_failures_total", stat: "backup_failures", kind: counter,
 		help: "Failed backup operations on this node."},
 	{name: "backup_bytes_total", stat: "backup_bytes", kind: counter, help: "Bytes that this node uploaded."},
+	{name: "backup_downloaded_bytes_total", stat: "backup_downloaded_bytes", kind: counter,
+		help: "Bytes that this node read from the bucket to take, check and prune snapshots."},
 	{name: "backup_puts_total", stat: "backup_puts", kind: counter, help: "Objects that this node wrote."},
 	{name: "backup_partitions_total", stat: "backup_partitions", kind: counter,
 		help: "Partitions that this node uploaded."},

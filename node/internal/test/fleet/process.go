@@ -18,6 +18,7 @@ import (
 	"kai/node/internal/lifecycle"
 	"kai/node/internal/member"
 	"kai/node/internal/ops/admin"
+	"kai/node/internal/storage/changelog"
 	"kai/node/internal/test/fleet/simnet"
 	"kai/node/membership"
 	"kai/node/message"
@@ -144,7 +145,8 @@ func (p *process) parts() (member.Options, error) {
 	identity, files, table := m.disk.open()
 	o := p.StoreOptions(cfg, budget)
 	o.Disk, o.Table, o.Logger = files, table, log
-	o.MaxRecordBytes, o.SegmentBytes, o.BlobBytes, o.ReserveBytes = 8<<10, 32<<10, 256, -1
+	o.MaxRecordBytes, o.SegmentBytes, o.ReserveBytes = 8<<10, 32<<10, -1
+	o.BlobBytes = 54 // base files take eight times that, which leaves the largest values to the log
 	o.Bases.MinBytes, o.Bases.FileBytes = 1, 1<<10
 	if f.Cached {
 		o.CacheBytes = 1 << 20
@@ -227,7 +229,16 @@ func (f *fleet) tune(options any) {
 		o.Bytes = 32 << 10
 	case *quorum.Options:
 		o.StickyKeys = 256 // the default takes megabytes
+	case *changelog.Options:
+		o.MemoryBytes = 8 << 10
+		o.Create = func() (changelog.File, error) {
+			f.count("files of a change log")
+			return &scratchFile{faults: f.CopyFaults}, nil
+		}
 	case *replica.Options:
+		if o.Changes != nil {
+			o.ChangeIndexBytes = 1 // busy leaves overflow it
+		}
 		attached := o.Attached
 		o.Attached = func(p ring.Partition) {
 			if f.count("partitions attached as files"); attached != nil {
