@@ -49,7 +49,7 @@ func TestPurgeReadsNoMoreThanIsWorth(t *testing.T) {
 		local, full := &expiring{began: time.Now()}, false
 		r := New(Options{Self: "a", Partitions: 1, Local: local, Full: func() bool { return full }, PurgeAge: func() time.Duration { return 10 * time.Minute }, Logger: slog.New(slog.DiscardHandler)})
 		pass := func(d time.Duration) int { return purgeFor(t, r, &local.read, d) }
-		if n := pass(10 * time.Hour); n < 8 || n > 12 {
+		if n := pass(10 * time.Hour); n < 5 || n > 7 { // once for each sixteenth of the records that is written
 			t.Errorf("read %d times in 10 hours", n)
 		}
 		for range 3 {
