@@ -32,6 +32,7 @@ var brokenBuilds = []struct {
 		{"trials.CountExpiry", ruleLinearizable, ""},
 	}},
 	{"lifetimes", "1 expiry sessions", []brokenBuild{{"trials.Lifetime", judge.RuleExpiryTime, ""}}},
+	{"space", "1 expiry purge expiring level-off", []brokenBuild{{"trials.Purge", ruleSpace, ""}}},
 	{"import", "1 expiry import", []brokenBuild{
 		{"trials.ImportFlags", judge.RuleFlags, importCheck},
 		{"trials.ImportExpiry", judge.RuleExpiryTime, importCheck},

@@ -47,13 +47,14 @@ const (
 	ruleAvailable rule = "keys are served while a healthy quorum could serve them"
 	ruleFullDisk  rule = "the advice of kai doctor ends a full disk"
 	ruleHooks     rule = "no launch is abandoned, and no hook times out"
+	ruleSpace     rule = "space levels off while keys expire"
 )
 
 // timed reports whether a slow machine could break the rule.
 func timed(r rule) bool {
 	return slices.Contains([]rule{
 		judge.RuleNearest, judge.RuleExpiry, ruleResets, ruleLimits, ruleStops, ruleRecovery, ruleHealthy, ruleCommands,
-		ruleAvailable, ruleFullDisk, ruleHooks,
+		ruleAvailable, ruleFullDisk, ruleHooks, ruleSpace,
 	}, r)
 }
 

@@ -103,6 +103,7 @@ func workloads() []option {
 		{name: "bulk", chance: 2, needs: "!throttled", run: (*trial).bulk},
 		{name: "large", chance: 1.5, needs: "!throttled", run: (*trial).largeValues},
 		{name: "sessions", chance: 2, needs: "expiry", run: (*trial).sessions},
+		{name: "expiring", chance: 6, needs: "expiry purge !throttled", run: (*trial).expiring},
 		{name: "impatient", chance: 1.5, run: (*trial).impatient},
 		{name: "pool", chance: 1, run: (*trial).pool},
 		{name: "scripts", chance: 1, run: (*trial).scripts},
@@ -173,6 +174,9 @@ func operations() []option {
 		{name: "lose-all", chance: 1.5, needs: "bucket", run: (*trial).loseAll},
 		{name: "lose-quorum", chance: 1, needs: "nodes !auto-recover", run: (*trial).loseQuorum},
 		{name: "lose-unattended", chance: 3, needs: "auto-recover", run: (*trial).loseUnattended},
+		// A restore and a wrong clock hold purging back by design.
+		{name: "level-off", chance: 12, run: (*trial).levelOff,
+			needs: "expiring !bulk !large !wrong-clock !restore !restore-time"},
 	}
 }
 

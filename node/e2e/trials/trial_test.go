@@ -49,6 +49,7 @@ type trial struct {
 	attended  atomic.Int32 // while positive, a node that would sleep is kept awake
 	upgraded  atomic.Bool  // no node runs the previous release
 	serial    atomic.Int64
+	streamed  atomic.Int64 // bytes that the workload expiring has stored
 
 	// These belong to the operator.
 	damaged  *member  // its files were damaged, so no other disk may be lost
