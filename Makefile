@@ -222,11 +222,15 @@ screenshot-trace: ## Take docs/waterfall.png in Jaeger, and more pictures in bin
 
 ##@ Measure
 .PHONY: bench bench-peers bench-released bench-nearest bench-telemetry bench-scale bench-resume bench-tls
-.PHONY: bench-sets bench-faults bench-zones bench-backup bench-order bench-write floor cost study
+.PHONY: bench-sets bench-faults bench-zones bench-backup bench-order bench-write bench-sessions floor cost study
 
 bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
 	bin/kaibench $(BENCH)
+
+bench-sessions: ## Measure expiring sessions beside the released build and Redis (40 minutes; root; SESSIONS=-h)
+	@.dev/build-commit $(RELEASED) >/dev/null
+	$(MAKE) bench BENCH="sessions -earlier bin/kai-$(RELEASED) $(SESSIONS)"
 
 bench-peers: ## Compare Kai with memcached, Redis and etcd: the table in docs/benchmarks.md
 	$(MAKE) bench BENCH="compare -keys 50000 -rounds 5 -duration 1500ms -stop=false -shares 0 \

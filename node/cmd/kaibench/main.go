@@ -2,6 +2,7 @@
 //
 //	kaibench run       one load against one system
 //	kaibench compare   Kai, memcached, Redis and etcd, in one interleaved run
+//	kaibench sessions  expiring sessions beyond memory, in Kai and Redis
 //	kaibench scale     large values, many records, snapshots and rebalancing
 //	kaibench resume    hibernation and resume, with a distant S3 server
 //	kaibench faults    latency and errors while one of three nodes is sick, and the rate of quiet sets
@@ -41,6 +42,10 @@ Start several systems and compare them in interleaved rounds:
   kaibench compare -kai bin/kai
   kaibench compare -systems memcached,kai-3-always,etcd-3
   kaibench compare -systems kai-3-always,kai-3-always-earlier -earlier old/kai -check
+
+Measure a steady stream of expiring sessions on throttled volumes, beside Redis (Linux; needs root):
+  kaibench sessions -kai bin/kai -earlier old/kai
+  kaibench sessions -systems kai-3-always -ttl 60s -small=false
 
 Measure loads, lookups, joins, drains and snapshots on three nodes, beside Redis and a file copy:
   kaibench scale -kai bin/kai -earlier old/kai             500,000 and 5 million records in 512 MiB
@@ -85,6 +90,8 @@ func command(ctx context.Context, args []string, out, note io.Writer) int {
 		err = runCommand(ctx, args[1:], out, note)
 	case "compare":
 		err = compareCommand(ctx, args[1:], out, note)
+	case "sessions":
+		err = sessionsCommand(ctx, args[1:], out, note)
 	case "scale":
 		err = scaleCommand(ctx, args[1:], out, note)
 	case "resume":

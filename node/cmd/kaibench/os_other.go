@@ -14,6 +14,10 @@ func zonesCommand(context.Context, []string, io.Writer, io.Writer) error {
 	return errors.New("the zones command needs Linux")
 }
 
+func sessionsCommand(context.Context, []string, io.Writer, io.Writer) error {
+	return errors.New("the sessions command needs Linux")
+}
+
 func inNamespace(string, func() error) error { return errors.New("network namespaces need Linux") }
 
 func ownCPU() time.Duration { return 0 }

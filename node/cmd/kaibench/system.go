@@ -27,7 +27,8 @@ type system struct {
 	targets []string
 	admins  []string // of the nodes that have one
 	dir     string
-	keep    bool // close leaves dir in place
+	keep    bool     // close leaves dir in place
+	env     []string // settings of a Kai that override the others
 	tls     protection
 	claim   net.Listener // see reserve
 
@@ -261,6 +262,7 @@ func (s *system) kai(ctx context.Context, binary string) error {
 		}
 		env = slices.Concat(env, continuousBackup, []string{"KAI_BACKUP_URL=file://" + bucket})
 	}
+	env = append(env, s.env...)
 	for n := range nodes {
 		if err := s.runNode(fmt.Sprintf("%s-%c", s.name, 'a'+n), exec.Command(binary, "node"), ports, env); err != nil {
 			return err

@@ -9,7 +9,7 @@ import (
 	"kai/node/internal/test/cgroup"
 )
 
-// zone is where "kaibench zones" runs one node of each system, and a third of the clients.
+// zone is where "kaibench zones" and "kaibench sessions" run one node of each system, and a third of the clients.
 type zone struct {
 	namespace string // the path of its network namespace
 	ip        string

@@ -39,7 +39,7 @@ type region struct {
 // checkRegionTools reports what this machine lacks for a region.
 func checkRegionTools() error {
 	if os.Geteuid() != 0 {
-		return errors.New("the zones command needs root, to create network namespaces, loop devices and cgroups")
+		return errors.New("this command needs root, to create network namespaces, loop devices and cgroups")
 	}
 	for _, tool := range [][2]string{{"ip", "iproute2"}, {"mkfs.xfs", "xfsprogs"}, {"mount", "mount"}} {
 		if _, err := exec.LookPath(tool[0]); err != nil {
@@ -94,7 +94,7 @@ func (r *region) addVolume(z *zone, name string) (err error) {
 		return err
 	}
 	if err := runTool("mount", "-o", "loop", image, volume); err != nil {
-		return fmt.Errorf("the zones command needs loop devices and XFS: %w", err)
+		return fmt.Errorf("this command needs loop devices and XFS: %w", err)
 	}
 	r.undo = append(r.undo, func() error { return runTool("umount", volume) }) // which also frees the loop device
 	z.volume = volume
