@@ -108,7 +108,9 @@ func TestNoKeyIsExported(t *testing.T) {
 	c := start(t, 1, withBucket(bucket, withLog("KAI_MEMORY_LIMIT=256MiB", "KAI_REQUEST_TIMEOUT=30s",
 		"KAI_LOG_LEVEL=debug", "KAI_DRAIN_TIMEOUT=0s", "OTEL_EXPORTER_OTLP_ENDPOINT="+endpoint,
 		"OTEL_EXPORTER_OTLP_COMPRESSION=none", "OTEL_BSP_SCHEDULE_DELAY=100",
-		"OTEL_METRIC_EXPORT_INTERVAL=1000")...)...)
+		"OTEL_METRIC_EXPORT_INTERVAL=1000",
+		"KAI_PARTITIONS=1024", // so many that the values stay in the table
+	)...)...)
 	n := c.Nodes[0]
 	c.storeUntilCompacted()
 	mustGet(t, c.Client(0), markedKey(0), fmt.Sprintf("%3000d", 0))

@@ -216,7 +216,7 @@ var tableGarbageImage = &diskImage{name: "table-garbage", from: compactableImage
 		if !rig.Within(rig.Slow, compacted) {
 			tr.T.Fatal("level 0 was not compacted")
 		}
-		return tr.setAll("garbage-", 3500, 3500)
+		return tr.setAll("garbage-", 25_000, tableValue)
 	})
-	tr.session(func() error { return tr.setAll("garbage-", 3400, 30) })
+	tr.session(func() error { return tr.setAll("garbage-", 24_500, 30) })
 }}

@@ -135,7 +135,7 @@ func (tr *diskTrial) shrinkLargeValues() error {
 	var changes []judge.Change
 	for _, key := range tr.keys.Keys("") {
 		value, _ := tr.keys.Acknowledged(key)
-		if spared := value.Size < 10_000 && value.Write%11 == 0; value.Size > 4096 && !spared {
+		if spared := value.Size < 10_000 && value.Write%11 == 0; value.Size > tableValue && !spared {
 			changes = append(changes, judge.Change{Verb: "set", Key: key, Size: 30})
 		}
 	}

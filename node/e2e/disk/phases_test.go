@@ -101,7 +101,7 @@ func flushMemTable(tr *phaseTrial) error {
 	if err := tr.churn(); err != nil {
 		return err
 	}
-	if err := tr.setAll("flush-", 4500, 3500); err != nil {
+	if err := tr.setAll("flush-", 28_000, tableValue); err != nil {
 		return err
 	}
 	return tr.await("a memtable is flushed", flushed)

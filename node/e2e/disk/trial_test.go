@@ -158,10 +158,13 @@ func (tr *diskTrial) faultyLog() (restore func()) {
 	return func() { n.Log = healthy }
 }
 
+// tableValue is about the largest value that never goes to a blob file.
+const tableValue = 440
+
 // churnKeys is the number of keys that churn changes.
 const churnKeys = 600
 
-// churn overwrites, deletes and touches a part of the keys. Every fifth value is large enough for a blob file.
+// churn overwrites, deletes and touches a part of the keys. Every fifth value is too large for a base file.
 func (tr *diskTrial) churn() error {
 	var changes []judge.Change
 	for i := range churnKeys {

@@ -194,16 +194,16 @@ func (c *trialClient) newSparseValue(size int) string {
 	return value + strings.Repeat(".", max(0, size-len(value)))
 }
 
-// bulk loads as many bytes as the node has memory, in small records, and then keeps changing them. That takes the
-// store through compactions of several levels.
+// bulk loads many records, and then keeps changing them. Small ones take the table through compactions. Larger ones
+// have as many bytes as the node has memory, and mostly go to blob files.
 func (tr *trial) bulk(t *turn) {
 	const depth = 100
-	keys := tr.volume(90_000)
+	keys, size := tr.volume(90_000), oneOf(t, 400, 3000)
 	tr.inParallel("the bulk load", t, 1, func(c *trialClient, _ int) {
 		for loaded := 0; c.next(30 * time.Second * depth / time.Duration(keys)); {
 			var batch []rig.Command
 			for i := range depth {
-				q := rig.Command{Verb: "set", Key: trialKey("bulk", loaded+i), Value: c.newSparseValue(3000)}
+				q := rig.Command{Verb: "set", Key: trialKey("bulk", loaded+i), Value: c.newSparseValue(size)}
 				if loaded >= keys {
 					q.Verb, q.Key = judge.Pick(c.Rand, "set", "delete", "get"), trialKey("bulk", c.IntN(keys))
 				}
