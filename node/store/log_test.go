@@ -242,7 +242,8 @@ func FuzzParseEntry(f *testing.F) {
 func TestUnreadableLog(t *testing.T) {
 	disk, table := NewMemDisk(MemDiskOptions{}), NewMemTable()
 	opts := small(Options{Disk: disk, Table: table})
-	_, stop := running(t, opts)
+	s, stop := running(t, opts)
+	s.Abort() // after a clean stop the log is not needed
 	stop()
 	disk.SetFaults(MemDiskFaults{Read: syscall.EIO})
 	if _, err := Open(opts); !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), whatToDo) {

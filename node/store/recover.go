@@ -184,6 +184,10 @@ func (r *replay) run(seqs []uint64, st state) error {
 			return fmt.Errorf("%w: segment %s is missing. %s", ErrLogCorrupt, segmentName(next), whatToDo)
 		}
 		next++
+		if seq <= st.Spent {
+			r.cut = true // entries in a later segment would be those of a run that the table has lost
+			continue
+		}
 		if err := r.segment(seq); err != nil {
 			return err
 		}

@@ -120,6 +120,13 @@ func (g *segments) make(disk Disk, size int64) (*segment, error) {
 	return seg, nil
 }
 
+// newest returns the sequence number of the last segment that was made.
+func (g *segments) newest() uint64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.last
+}
+
 // missing has an error that is fs.ErrNotExist if a segment in use has lost its name.
 func (g *segments) missing(disk Disk) error {
 	g.mu.Lock()

@@ -33,6 +33,9 @@ type state struct {
 	Tallied bool `json:"tallied,omitempty"`
 	// Summed: the sums of the blob files are current. Releases up to 0.6.0 drop it.
 	Summed bool `json:"summed,omitempty"`
+	// Spent is the last segment of a log that a clean stop has brought into the table whole. The next start does not
+	// read it, nor those before it. Releases up to 0.6.0 drop it.
+	Spent uint64 `json:"spent,omitempty"`
 
 	applied position
 	// blobs: the table may point into blob files.
@@ -157,6 +160,9 @@ func (s *Store) writeState(clean bool) error {
 	st := state{Known: true, Clean: clean, Logging: logging, Interval: s.opts.Interval, BootID: s.opts.BootID, Amnesia: s.amnesia.Load(), Verified: s.verified.Load()}
 	st.blobs, st.bases, st.Run = s.blobs.on.Load(), s.bases.on.Load(), s.run
 	st.touches, st.Tallied, st.Summed = s.blobs.sharing.Load(), s.keepsTallies(), true
+	if !logging {
+		st.Spent = s.segments.newest()
+	}
 	if err := s.table.Apply([]Row{st.row()}); err != nil {
 		return fmt.Errorf("store: write %s: %w", stateKey, err)
 	}
