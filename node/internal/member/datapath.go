@@ -118,8 +118,9 @@ func (m *Member) buildDataPath(ctx context.Context) (*DataPath, error) {
 		return nil, err
 	}
 	m.table.Store(d.Table)
-	m.clocks.Await(ctx, slices.ContainsFunc(f.Nodes, func(n ring.Node) bool { return n.ID == m.self }))
-	if err := m.watchVersion(d); err != nil {
+	founder := slices.ContainsFunc(f.Nodes, func(n ring.Node) bool { return n.ID == m.self })
+	m.clocks.Await(ctx, founder)
+	if err := m.watchVersion(ctx, d, founder); err != nil {
 		return nil, err
 	}
 	m.wireRepair(d)

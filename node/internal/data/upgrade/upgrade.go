@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +43,8 @@ const (
 	pollInterval = 100 * time.Millisecond
 	// restInterval replaces pollInterval while the version is Latest and the view does not change.
 	restInterval = time.Second
+	// meetLimit bounds Meet. Gossip needs well under a second.
+	meetLimit = 5 * time.Second
 )
 
 // Tracker follows the cluster version. It is at V1 until Watch is called.
@@ -89,6 +92,20 @@ type Options struct {
 	Logger     *slog.Logger
 	// Poll is the pause between two decisions. The default is 100 ms.
 	Poll time.Duration
+}
+
+// Meet waits until gossip has told a new node the release of every replica, or for a few seconds. A founder may learn
+// of the founding first, and would then load the whole snapshot before it serves, as version 1 requires.
+func Meet(ctx context.Context, o Options) {
+	if stored, err := o.Meta.Meta(metaName); err != nil || len(stored) > 0 {
+		return // Watch reports the error
+	}
+	ctx, cancel := context.WithTimeout(ctx, meetLimit)
+	defer cancel()
+	w, unheard := watcher{Options: o}, func(n standing) bool { return n.supports == 0 }
+	for ctx.Err() == nil && slices.ContainsFunc(w.relevantNodes(), unheard) {
+		beat.Sleep(ctx, cmp.Or(o.Poll, pollInterval))
+	}
 }
 
 // Watch sets the version from the disk and the current view, and returns the task that keeps it current.

@@ -57,7 +57,7 @@ func (n *node) PutMeta(_ string, value []byte, done interface{ Committed(error) 
 	done.Committed(nil)
 }
 
-func (n *node) watch(t *testing.T) (*Tracker, func(context.Context) error) {
+func (n *node) options(t *testing.T) Options {
 	f := ring.Founding{
 		Quorum: ring.Quorum{N: 3, R: 2, W: 2}, Partitions: 4, VNodes: 4,
 		Nodes: []ring.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}},
@@ -66,10 +66,12 @@ func (n *node) watch(t *testing.T) (*Tracker, func(context.Context) error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return Options{Hold: n.hold, Table: table, Membership: n, Meta: n, Logger: slog.New(slog.DiscardHandler)}
+}
+
+func (n *node) watch(t *testing.T) (*Tracker, func(context.Context) error) {
 	g := new(Tracker)
-	run, err := g.Watch(Options{
-		Hold: n.hold, Table: table, Membership: n, Meta: n, Logger: slog.New(slog.DiscardHandler),
-	})
+	run, err := g.Watch(n.options(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,5 +162,37 @@ func TestVersionSurvivesARestartAndFallsOnlyForAnOldNode(t *testing.T) {
 func TestOpenGateOfReleaseTwoIsVersionTwo(t *testing.T) {
 	if tracker, _ := (&node{stored: []byte{1}}).watch(t); tracker.State().Version != V2 {
 		t.Errorf("got %+v", tracker.State())
+	}
+}
+
+func TestMeetWaitsOnlyForUnknownReleases(t *testing.T) {
+	for name, c := range map[string]struct {
+		node         *node
+		heardAfter   time.Duration
+		least, limit time.Duration
+		want         Version
+	}{
+		"all known":   {&node{peers: nodes(current("b"), current("c"))}, time.Hour, 0, 0, Latest},
+		"an old one":  {&node{peers: nodes(current("b"), first("c"))}, time.Hour, 0, 0, V1},
+		"a restart":   {&node{stored: []byte{byte(Latest - 1)}}, time.Hour, 0, 0, Latest},
+		"late gossip": {&node{peers: nodes(current("b"))}, time.Second, time.Second, 2 * time.Second, Latest},
+		"a dead one":  {&node{peers: nodes(current("b"))}, time.Hour, meetLimit, meetLimit, V1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				gossip := time.AfterFunc(c.heardAfter, func() {
+					c.node.mu.Lock()
+					defer c.node.mu.Unlock()
+					c.node.peers = nodes(current("b"), current("c"))
+				})
+				defer gossip.Stop()
+				began := time.Now()
+				Meet(t.Context(), c.node.options(t))
+				g, _ := c.node.watch(t)
+				if took, got := time.Since(began), g.State().Version; took < c.least || took > c.limit || got != c.want {
+					t.Errorf("version %d after %v, want %d after %v to %v", got, took, c.want, c.least, c.limit)
+				}
+			})
+		})
 	}
 }
