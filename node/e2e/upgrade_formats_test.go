@@ -58,7 +58,7 @@ func upgradeFormats(t *testing.T, commit string) {
 		t.Fatal(err)
 	}
 
-	c.startSlowly()
+	c.startSlowlyAcquainted()
 	late := c.fill(2, "late", 100)
 	c.mustBeLoading()
 	for _, n := range c.Nodes {
@@ -78,6 +78,40 @@ func upgradeFormats(t *testing.T, commit string) {
 	check(old, recent, late)
 	c = hibernating(t, 3, "file://"+copied, settings...)
 	check(old, recent)
+}
+
+// startSlowlyAcquainted is startSlowly for releases up to 0.6.0, whose founders serve while they load only if they
+// know each other at the founding. The node with the lowest id proposes, after it has contacted every seed. So it
+// starts last, when the others have met.
+func (c *cluster) startSlowlyAcquainted() {
+	c.T.Helper()
+	ids := map[*rig.Node]string{}
+	for _, n := range c.Nodes {
+		c.MustLaunch(n, withLog(slowLoad)...)
+		rig.Eventually(c.T, time.Minute, "the node has an id", func() error {
+			s, err := n.Status()
+			ids[n] = s.NodeID
+			return err
+		})
+		n.Kill()
+	}
+	order := slices.SortedFunc(slices.Values(c.Nodes), func(a, b *rig.Node) int { return strings.Compare(ids[b], ids[a]) })
+	voters, proposer := order[:len(order)-1], order[len(order)-1]
+	for _, n := range voters {
+		c.MustLaunch(n, withLog(slowLoad)...)
+	}
+	for _, n := range voters {
+		rig.Eventually(c.T, time.Minute, "the voters have met", func() error {
+			s, err := n.Status()
+			if err == nil && len(s.Nodes) < len(voters) {
+				err = fmt.Errorf("node %s knows %d nodes", n.Name, len(s.Nodes))
+			}
+			return err
+		})
+	}
+	c.MustLaunch(proposer, withLog(slowLoad)...)
+	c.mustBecomeReady(c.Nodes...)
+	c.mustBeLoading()
 }
 
 // mustHaveSnapshotFormat fails unless the newest snapshot in the directory is complete and has that format.
