@@ -271,17 +271,16 @@ func (b *blobs) apply(rows []Row) (err error) {
 	var buf, enc []byte
 	var placed []*Row
 	var spread runs
+	used, _ := b.usage()
 	for i, r := range rows {
 		if r.Key[0] != spaceRecord {
 			continue
 		}
-		// A damaged row must stay writable. The daily check finds the garbage that it hides.
-		old, ok, err := b.current(&buf, r.Key)
-		for b.fds.patient(err) {
-			old, ok, err = b.current(&buf, r.Key)
-		}
-		if err != nil && !errors.Is(err, record.ErrCorrupt) {
-			return err
+		old, ok := pointer{}, false
+		if used > 0 {
+			if old, ok, err = b.replaced(&buf, r.Key); err != nil {
+				return err
+			}
 		}
 		if ok && b.share(&enc, &rows[i], old) {
 			continue
@@ -294,6 +293,7 @@ func (b *blobs) apply(rows []Row) (err error) {
 		}
 		if ok && r.Delete {
 			rows[i] = badgertable.DeletePresent(r.Key)
+			b.notePurged(old.file)
 		}
 		if b.takes(r) {
 			placed = append(placed, &rows[i])
@@ -312,6 +312,19 @@ func (b *blobs) apply(rows []Row) (err error) {
 		}
 	}
 	return b.commit(rows, freed, nil)
+}
+
+// replaced is current for a row that is about to be written. A damaged row must stay writable, and counts as no pointer.
+// The daily check finds the garbage that it hides.
+func (b *blobs) replaced(buf *[]byte, key []byte) (p pointer, ok bool, err error) {
+	p, ok, err = b.current(buf, key)
+	for b.fds.patient(err) {
+		p, ok, err = b.current(buf, key)
+	}
+	if errors.Is(err, record.ErrCorrupt) {
+		err = nil
+	}
+	return p, ok, err
 }
 
 // commit syncs the writer and applies rows, which replace the pointers to the freed entries of each file. The rows of

@@ -95,14 +95,19 @@ func (c *collector) stopped() bool {
 	}
 }
 
-// noteFreed counts what a write will free once it is applied. A writer that cannot tell may free anything.
+// noteFreed counts what a write will free once it is applied. A writer that cannot tell may free anything. A medium
+// record that replaces another does not count, because it fills the overlay about as fast as it frees space.
 func (s *Store) noteFreed(e *entry, done Completion) {
 	if !s.blobs.on.Load() || !e.kind.ofRecord() || e.omitted > 0 {
 		return
 	}
+	least := s.blobs.least
+	if len(e.value) >= least {
+		least = s.blobs.large
+	}
 	if bytes, known := freedBy(done); !known {
 		s.blobs.freeing.Add(s.opts.OverlayBytes)
-	} else if bytes+record.Overhead >= int64(s.opts.BlobBytes) {
+	} else if bytes+record.Overhead >= int64(least) {
 		s.blobs.freeing.Add(bytes)
 	}
 }

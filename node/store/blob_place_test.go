@@ -16,6 +16,7 @@ type spreadStore struct {
 	t          *testing.T
 	partitions int
 	expires    uint32
+	frees      uint32 // what each write replaces
 }
 
 func withSpreadStore(t *testing.T, overlay int64, partitions int, test func(s spreadStore)) {
@@ -39,7 +40,7 @@ func (s spreadStore) write(from, to, size int) {
 			enc := record.Append(nil, key, &record.Record{
 				Kind: record.Value, Expiry: s.expires, Value: make([]byte, size),
 			})
-			s.Put(p, ring.Hash(key), key, enc, freeing{w, 0})
+			s.Put(p, ring.Hash(key), key, enc, freeing{w, s.frees})
 		}
 		if err := <-w; err != nil {
 			s.t.Fatal(err)
@@ -88,6 +89,23 @@ func TestBatchDoublesToMakeRunsLongEnough(t *testing.T) {
 	})
 }
 
+// One large record must not make each minute's overwrites a batch that is too small for the files.
+func TestSlowOverwritesFillTheirBatch(t *testing.T) {
+	const keys, each = 400, 40
+	withSpreadStore(t, 0, 16, func(s spreadStore) {
+		s.write(keys, keys+1, 5000)
+		flushed(t, s.Store)
+		s.frees = 2000
+		for from := 0; from < keys; from += each {
+			s.write(from, from+each, 2000)
+			time.Sleep(collectIdle)
+		}
+		if n := s.inFiles(0, keys); n != keys {
+			t.Errorf("%d of %d records are in files", n, keys)
+		}
+	})
+}
+
 func TestCollectorReturnsScatteredRecordsToTheTable(t *testing.T) {
 	const keys = 400
 	for kept, want := range map[int]int{8: 0, 100: 100} {
@@ -103,15 +121,16 @@ func TestCollectorReturnsScatteredRecordsToTheTable(t *testing.T) {
 	}
 }
 
-// The collector leaves records that are about to be purged, but not for ever, and no others.
+// The collector leaves records that are being purged, but not for ever, and no others.
 func TestCollectorLeavesExpiringRecordsToThePurge(t *testing.T) {
 	const keys, kept = 400, 100
 	for _, c := range []struct {
 		ttl, after time.Duration
+		size       int // of what replaces the other records
 		moved      bool
 	}{
-		{time.Second, 3 * collectIdle, false}, {time.Second, 2 * purgeWait, true},
-		{time.Hour, 3 * collectIdle, true}, {0, 3 * collectIdle, true},
+		{time.Second, 3 * collectIdle, 0, false}, {time.Second, 2 * purgeWait, 0, true},
+		{time.Hour, 3 * collectIdle, 0, true}, {0, 3 * collectIdle, 0, true}, {time.Second, 3 * collectIdle, 10, true},
 	} {
 		withSpreadStore(t, 0, 4, func(s spreadStore) {
 			if c.ttl > 0 {
@@ -119,7 +138,8 @@ func TestCollectorLeavesExpiringRecordsToThePurge(t *testing.T) {
 			}
 			s.write(0, keys, 2000)
 			flushed(t, s.Store)
-			s.write(kept, keys, 0)
+			s.frees = 2000
+			s.write(kept, keys, c.size)
 			time.Sleep(c.after)
 			if moved := s.Stats().BlobMoved; moved > 0 != c.moved {
 				t.Errorf("%+v: %d bytes were moved", c, moved)
