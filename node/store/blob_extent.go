@@ -52,8 +52,8 @@ func (f *blobFile) parseExtents(value []byte) {
 	}
 }
 
-// extentAt returns the extent with the entry at offset. A file of an earlier release has none, and gives an aligned
-// range instead. The caller holds blobs.mu.
+// extentAt returns the extent with the entry at offset. A file of an earlier release has none, nor has one that is read
+// offline. They give an aligned range instead. The caller holds blobs.mu.
 func (f *blobFile) extentAt(offset uint32) (from, to int64) {
 	i, _ := slices.BinarySearch(f.cuts, offset+1)
 	if i > 0 {
@@ -63,7 +63,7 @@ func (f *blobFile) extentAt(offset uint32) (from, to int64) {
 	if i < len(f.cuts) {
 		to = int64(f.cuts[i])
 	}
-	if to-from > 2*maxExtent {
+	if to-from > 2*maxExtent || to <= int64(offset) {
 		from = int64(offset) &^ (minExtent - 1)
 		to = from + minExtent
 	}

@@ -210,6 +210,7 @@ func (s *OfflineScan) storedRecord(buf []byte) ([]byte, error) {
 	if blobs.files[p.file] == nil {
 		blobs.files[p.file] = &blobFile{id: p.file, handles: &blobs.handles}
 	}
+	blobs.readAround(s.tableKey, p)
 	return blobs.files[p.file].readChecked(buf, s.tableKey, p)
 }
 
