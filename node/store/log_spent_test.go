@@ -45,6 +45,28 @@ func TestStartReadsTheLogOnlyAfterACrash(t *testing.T) {
 	}
 }
 
+// stopOnAFullDisk stops a store that has no room to bring its log into the table.
+func stopOnAFullDisk(t *testing.T) error {
+	disk := NewMemDisk(MemDiskOptions{})
+	opts := small(Options{Disk: disk, Table: NewMemTable()})
+	opts.ReserveBytes = 0
+	s, stop := running(t, opts)
+	put(t, s, "key", 1, 0)
+	disk.SetCapacity(disk.used + 2<<20)
+	stop()
+	disk.SetCapacity(0)
+	if s, stop = running(t, opts); !s.CleanStop() {
+		t.Fatal("the stop was not noted")
+	}
+	defer stop()
+	if got(t, s, "key") != 1 {
+		return errors.New("an acknowledged write is lost")
+	}
+	return nil
+}
+
+func TestLogThatTheStopCouldNotApplyIsRead(t *testing.T) { mustPass(t, stopOnAFullDisk) }
+
 // The directory as of a clean stop, with the log of the next run copied into it.
 func TestLaterLogBesideASpentOneIsRefused(t *testing.T) {
 	dir, mixed := t.TempDir(), t.TempDir()

@@ -31,6 +31,7 @@ func TestMutantsInStories(t *testing.T) {
 		{"store.BlobSum", ".blob is missing", freeTwice},
 		{"store.FreedSlot", ".blob is missing", freeBesideAShortEntry},
 		{"store.BlobSumFirst", ".blob is missing", losePowerAfterEachRow},
+		{"store.SpentLog", "an acknowledged write is lost", stopOnAFullDisk},
 		{"store.MoveCurrent", "the record is 1", overwriteDuringCollection},
 		{"store.AwaitReaders", ".blob is missing", scanDuringCollection},
 		{"base.BaseCurrent", "a purged key holds 1", getDuringDissolve},
