@@ -16,6 +16,9 @@ func TestForecast(t *testing.T) {
 		"steady growth": {
 			func(d time.Duration) float64 { return 2 * d.Hours() }, 10 * time.Hour, 40 * time.Hour,
 		},
+		"level, and then filling": {
+			func(d time.Duration) float64 { return 20 + 20*max(0, d.Hours()-9) }, 10 * time.Hour, 3 * time.Hour,
+		},
 		"purged each hour": {func(d time.Duration) float64 { return 50 + 9*hourly(d) }, 630 * time.Minute, 0},
 		"growth beside purges": {
 			func(d time.Duration) float64 { return d.Hours() + hourly(d) }, 20 * time.Hour, 80 * time.Hour,
@@ -29,8 +32,8 @@ func TestForecast(t *testing.T) {
 			room = int64((100 - c.used(d)) * gb)
 			f.add(start.Add(d), room)
 		}
-		if got := f.fullIn(room); (got-c.want).Abs() > c.want/10 || len(f.peaks) > forecastSteps {
-			t.Errorf("%s: full in %v, want %v; %d peaks", name, got, c.want, len(f.peaks))
+		if got := f.fullIn(room); (got-c.want).Abs() > c.want/10 || len(f.lows) > forecastSteps {
+			t.Errorf("%s: full in %v, want %v; %d lows", name, got, c.want, len(f.lows))
 		}
 	}
 }
