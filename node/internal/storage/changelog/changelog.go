@@ -76,7 +76,7 @@ const entryHead = 22
 // Size returns the bytes that e takes in the log.
 func (e Entry) Size() int { return entryHead + len(e.Key) }
 
-// Add appends an entry to p. It does not block, and drops the entry if the disk has not kept up.
+// Add appends an entry to p. It does not block, and drops the entry while the disk is behind.
 func (l *Log) Add(p ring.Partition, e Entry) {
 	part := &l.parts[p]
 	part.mu.Lock()
