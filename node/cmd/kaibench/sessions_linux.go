@@ -76,7 +76,7 @@ func parseSessionsPlan(args []string, note io.Writer) (*sessionsPlan, error) {
 	fs.StringVar(&p.redis, "redis", "redis-server", "path of the Redis server")
 	fs.StringVar(&p.dir, "dir", "bin", "directory for the volumes' images and the bucket, with 40 GB free")
 	memory := fs.Uint64("memory", 256, "memory of each Kai node, in MiB")
-	fs.DurationVar(&p.ttl, "ttl", 180*time.Second, "expiry of a session; Redis gets a fifth of it")
+	fs.DurationVar(&p.ttl, "ttl", 195*time.Second, "expiry of a session; Redis gets a fifth of it")
 	fs.IntVar(&p.lifetimes, "lifetimes", 4, "length of a run; the second half is measured")
 	fs.IntVar(&p.conns, "conns", 48, "connections")
 	fs.IntVar(&p.depth, "depth", 8, "requests that a connection pipelines while the rate is measured")
@@ -88,11 +88,8 @@ func parseSessionsPlan(args []string, note io.Writer) (*sessionsPlan, error) {
 	if err := parse(fs, args, note); err != nil {
 		return nil, err
 	}
-	for name := range strings.SplitSeq(*systems, ",") {
-		if !slices.Contains(all, name) || slices.Contains(p.systems, name) {
-			return nil, usagef("-systems %q: must be among %s, each at most once", name, strings.Join(all, ","))
-		}
-		p.systems = append(p.systems, name)
+	if err := p.choose(*systems, all); err != nil {
+		return nil, err
 	}
 	if p.earlier != "" {
 		p.systems = slices.Insert(p.systems, 1, zonesKai+earlier)
@@ -221,6 +218,22 @@ func (r *sessionsRun) runFor(ctx context.Context, d time.Duration, rate float64,
 	return cmp.Or(r.load.run(limited, rate, depth), ctx.Err())
 }
 
+// runWarmingUp is runFor. An unlimited load is slowed during the warm-up, to half of the rate with which it begins:
+// nothing is removed yet, so a system would take more than it can sustain, and pay for that while it is measured.
+func (r *sessionsRun) runWarmingUp(ctx context.Context, total, warmUp time.Duration, rate float64) error {
+	if rate > 0 {
+		return r.runFor(ctx, total, rate, r.depth)
+	}
+	trial := warmUp / 10
+	if err := r.runFor(ctx, trial, 0, r.depth); err != nil {
+		return err
+	}
+	if err := r.runFor(ctx, warmUp-trial, float64(r.load.created.Load())/trial.Seconds()/2, r.depth); err != nil {
+		return err
+	}
+	return r.runFor(ctx, total-warmUp, 0, r.depth)
+}
+
 // measureFull measures the rate that the system sustains, and then its latencies at half of that rate.
 func (r *sessionsRun) measureFull(ctx context.Context) error {
 	r.load.ttl = r.ttl
@@ -266,11 +279,14 @@ func (r *sessionsRun) sustain(ctx context.Context, rate float64) error {
 	if !isRedis(r.system.name) {
 		cycle = max(cycle, r.interval)
 	}
-	total := time.Duration(r.lifetimes) * cycle
+	total, unpurged := time.Duration(r.lifetimes)*cycle, r.load.ttl
+	if !isRedis(r.system.name) {
+		unpurged += r.interval + r.purgeAfter
+	}
 	r.result.ttl, r.result.active = r.load.ttl, r.load.active
 	r.progress("sessions expire after %v, and the run takes %v", r.load.ttl, total)
 	running, stop := context.WithCancelCause(ctx)
-	go func() { stop(r.runFor(ctx, total, rate, r.depth)) }()
+	go func() { stop(r.runWarmingUp(ctx, total, min(unpurged, total/3), rate)) }()
 	var failure error
 	for began := time.Now(); pause(running, sampleEvery); {
 		s, err := r.sample(ctx)

@@ -110,9 +110,9 @@ func (c sizingCheck) holds() bool { return math.Abs(c.predicted/c.measured-1) <=
 // sizing applies the formulas of docs/sizing.md, "Sessions", to a rate of new sessions. It returns the bytes on a
 // node's disk, and those that it writes a second.
 func (p *sessionsPlan) sizing(rate float64, lifetime time.Duration) (disk, written float64) {
-	const overhead, amplification, fixed = 150, 2.5, 120e6
+	const overhead, amplification, fixed = 150, 2.5, 60e6
 	inflow := rate * sessionWrites * (sessionKeyLen + meanSession + overhead)
-	kept := lifetime + p.interval*5/2 + p.purgeAfter
+	kept := lifetime + 2*p.interval + p.purgeAfter
 	return inflow*kept.Seconds() + fixed, inflow * amplification
 }
 

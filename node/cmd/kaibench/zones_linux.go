@@ -99,11 +99,8 @@ func parseZonesPlan(args []string, note io.Writer) (*zonesPlan, error) {
 	if err := parse(fs, args, note); err != nil {
 		return nil, err
 	}
-	for name := range strings.SplitSeq(*systems, ",") {
-		if !slices.Contains(all, name) || slices.Contains(p.systems, name) {
-			return nil, usagef("-systems %q: must be among %s, each at most once", name, strings.Join(all, ","))
-		}
-		p.systems = append(p.systems, name)
+	if err := p.choose(*systems, all); err != nil {
+		return nil, err
 	}
 	if p.earlier != "" {
 		p.systems = append(p.systems, zonesKai+earlier)
@@ -115,6 +112,17 @@ func parseZonesPlan(args []string, note io.Writer) (*zonesPlan, error) {
 		return nil, usagef("-conns %d: each of the %d zones needs a connection", l.Conns, zoneCount)
 	}
 	return p, l.check()
+}
+
+// choose sets the systems from the value of -systems, which may name each of all once.
+func (p *plan) choose(list string, all []string) error {
+	for name := range strings.SplitSeq(list, ",") {
+		if !slices.Contains(all, name) || slices.Contains(p.systems, name) {
+			return usagef("-systems %q: must be among %s, each at most once", name, strings.Join(all, ","))
+		}
+		p.systems = append(p.systems, name)
+	}
+	return nil
 }
 
 func (r *zonesRun) progress(format string, args ...any) {
