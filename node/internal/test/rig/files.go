@@ -3,6 +3,7 @@
 package rig
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -42,7 +43,8 @@ func NewestManifest(t *testing.T, dir string) *backup.Manifest {
 	return all[len(all)-1].Manifest
 }
 
-// DamageRecords overwrites four bytes in the largest pack of m that holds records rather than tables.
+// DamageRecords overwrites four bytes in the largest pack of m that holds records rather than tables. A pack can
+// have frames that m does not use, so it takes the first place from the middle on that a restore needs.
 func DamageRecords(t *testing.T, dir string, m *backup.Manifest) {
 	t.Helper()
 	packs := m.Packs()
@@ -61,14 +63,35 @@ func DamageRecords(t *testing.T, dir string, m *backup.Manifest) {
 	if len(paths) != 1 {
 		t.Fatalf("found %d files for pack %s", len(paths), largest)
 	}
-	content, err := os.ReadFile(paths[0])
-	if err == nil {
-		copy(content[len(content)/2:], "????")
-		err = os.WriteFile(paths[0], content, 0o600)
-	}
+	sound, err := os.ReadFile(paths[0])
 	if err != nil {
 		t.Fatal(err)
 	}
+	const places = 16
+	for i := range places {
+		content := slices.Clone(sound)
+		copy(content[(places/2+i)%places*len(content)/places:], "????")
+		if err := os.WriteFile(paths[0], content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if !restores(t, dir, m) {
+			return
+		}
+	}
+	t.Fatalf("a restore needs nothing of pack %s", largest)
+}
+
+// restores reports whether all records of m can be read. Those of an encrypted bucket cannot.
+func restores(t *testing.T, dir string, m *backup.Manifest) bool {
+	t.Helper()
+	raw, err := backup.OpenDir(dir, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = raw.Close() }()
+	_, err = backup.Restore(t.Context(), &backup.Bucket{Bucket: raw}, m, func(int) bool { return true }, false,
+		func(context.Context, int, []backup.Item) error { return nil })
+	return err == nil
 }
 
 // SmallDisk mounts a tmpfs of a few MiB for a node's data. It skips the test where that is forbidden.
