@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"testing"
 	"testing/synctest"
@@ -142,17 +143,18 @@ func (m *mixed) Dead(ring.Partition, []byte, time.Duration, int) (message.Dead, 
 	return message.Dead{Due: -1, Records: 100_000, Bytes: 32 << 20}, nil
 }
 
-func TestFewLargeValuesEndARest(t *testing.T) {
-	for size, want := range map[int64]int{100: 0, 100_000: 1} {
-		synctest.Test(t, func(t *testing.T) {
-			local := &mixed{writes: 1}
-			r := New(Options{Self: "a", Partitions: 1, Local: local, Logger: slog.New(slog.DiscardHandler),
-				PurgeAge: func() time.Duration { return time.Second }})
-			purgeFor(t, r, &local.read, 5*time.Minute)
-			local.writes, local.bytes = local.writes+100, 100*size
-			if n := purgeFor(t, r, &local.read, 5*time.Minute); n != want {
-				t.Errorf("read %d times after 100 writes of %d bytes", n, size)
-			}
-		})
+func TestFewLargeValuesEndARest(t *testing.T) { mustPlay(t, fewLargeValues) }
+
+func fewLargeValues(t *testing.T) error {
+	for _, c := range []struct{ size, want int }{{100, 0}, {100_000, 1}} {
+		local := &mixed{writes: 1}
+		r := New(Options{Self: "a", Partitions: 1, Local: local, Logger: slog.New(slog.DiscardHandler),
+			PurgeAge: func() time.Duration { return time.Second }})
+		purgeFor(t, r, &local.read, 5*time.Minute)
+		local.writes, local.bytes = local.writes+100, int64(100*c.size)
+		if n := purgeFor(t, r, &local.read, 5*time.Minute); n != c.want {
+			return fmt.Errorf("read %d times after 100 writes of %d bytes", n, c.size)
+		}
 	}
+	return nil
 }

@@ -2,6 +2,8 @@ package repair
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"testing"
@@ -79,14 +81,14 @@ func (s *stream) backlog(t *testing.T) time.Duration {
 	return time.Duration(float64(left) / s.rate * float64(time.Second))
 }
 
-func TestPurgingKeepsPaceOnASaturatedNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &stream{rate: 5000, latency: 300 * time.Millisecond} // one page at a time would purge 1,700 a second
-		if lag := s.backlog(t); lag > 2*time.Minute || s.busiest > maxPurgers {
-			t.Errorf("the keys of %v are left, with up to %d pages at a time",
-				lag, s.busiest)
-		}
-	})
+func TestPurgingKeepsPaceOnASaturatedNode(t *testing.T) { mustPlay(t, saturatedNode) }
+
+func saturatedNode(t *testing.T) error {
+	s := &stream{rate: 5000, latency: 300 * time.Millisecond} // one page at a time would purge 1,700 a second
+	if lag := s.backlog(t); lag > 2*time.Minute || s.busiest > maxPurgers {
+		return fmt.Errorf("the keys of %v are left, with up to %d pages at a time", lag, s.busiest)
+	}
+	return nil
 }
 
 func TestPurgingRestsWhileItIsAhead(t *testing.T) {
@@ -99,43 +101,45 @@ func TestPurgingRestsWhileItIsAhead(t *testing.T) {
 	})
 }
 
-func TestOtherMembersScanOnlyIfReplicasKeepDiffering(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cut := time.Now().Add(time.Hour)
-		g, r := newGrave(&cut)
-		c := ring.Configuration{Epoch: 1, Members: []ring.NodeID{"b", "a"}}
-		r.o.Configuration = func(ring.Partition) ring.Configuration { return c }
-		look := func(differing ...int) {
-			time.Sleep(time.Minute)
-			r.looks.note(0, 1, false, differing)
-			r.purgeAll(t.Context())
-		}
-		for leaf := range 50 { // writes in flight
-			look(leaf)
-		}
-		if b := r.Backlog(time.Minute); g.scans > 0 || b.Overdue > 0 {
-			t.Fatalf("%d scans beside a first member that holds the same; %+v", g.scans, b)
-		}
-		look(7, 9)
-		look(9)
-		if !g.purged {
-			t.Error("the tombstone that only this member holds is not purged")
-		}
-	})
+func TestOtherMembersScanOnlyIfReplicasKeepDiffering(t *testing.T) { mustPlay(t, differingReplicas) }
+
+func differingReplicas(t *testing.T) error {
+	cut := time.Now().Add(time.Hour)
+	g, r := newGrave(&cut)
+	c := ring.Configuration{Epoch: 1, Members: []ring.NodeID{"b", "a"}}
+	r.o.Configuration = func(ring.Partition) ring.Configuration { return c }
+	look := func(differing ...int) {
+		time.Sleep(time.Minute)
+		r.looks.note(0, 1, false, differing)
+		r.purgeAll(t.Context())
+	}
+	for leaf := range 50 { // writes in flight
+		look(leaf)
+	}
+	if b := r.Backlog(time.Minute); g.scans > 0 || b.Overdue > 0 {
+		return fmt.Errorf("%d scans beside a first member that holds the same; %+v", g.scans, b)
+	}
+	look(7, 9)
+	look(9)
+	if !g.purged {
+		return errors.New("the tombstone that only this member holds is not purged")
+	}
+	return nil
 }
 
-func TestNewFirstMemberScansWhatItHadLeftToTheOldOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cut := time.Now().Add(time.Hour)
-		g, r := newGrave(&cut)
-		for _, first := range []ring.NodeID{"b", "a"} {
-			time.Sleep(30 * time.Minute)
-			c := ring.Configuration{Epoch: 1, Members: []ring.NodeID{first, "c"}}
-			if err := r.newRound().purge(t.Context(), 0, c, false); err != nil || g.purged != (first == "a") {
-				t.Errorf("with %s first: purged %v, %v", first, g.purged, err)
-			}
+func TestNewFirstMemberScansWhatItHadLeftToTheOldOne(t *testing.T) { mustPlay(t, newFirstMember) }
+
+func newFirstMember(t *testing.T) error {
+	cut := time.Now().Add(time.Hour)
+	g, r := newGrave(&cut)
+	for _, first := range []ring.NodeID{"b", "a"} {
+		time.Sleep(30 * time.Minute)
+		c := ring.Configuration{Epoch: 1, Members: []ring.NodeID{first, "c"}}
+		if err := r.newRound().purge(t.Context(), 0, c, false); err != nil || g.purged != (first == "a") {
+			return fmt.Errorf("with %s first: purged %v, %v", first, g.purged, err)
 		}
-	})
+	}
+	return nil
 }
 
 // monthly is a large partition whose records expire evenly over a month, and to which nobody writes.
@@ -164,20 +168,21 @@ func (d *daily) Dead(ring.Partition, []byte, time.Duration, int) (message.Dead, 
 	return dead, nil
 }
 
-func TestScansFollowTheExpiryTimes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		slow, fast := &monthly{}, &daily{}
-		for _, c := range []struct {
-			local       Local
-			read        *int
-			least, most int // in three days
-		}{{slow, &slow.read, 3, 4}, {fast, &fast.read, 3 * 13, 3 * purgeShare}} {
-			r := New(Options{Self: "a", Partitions: 1, Local: c.local, Logger: slog.New(slog.DiscardHandler),
-				PurgeAge: func() time.Duration { return 10 * time.Minute }})
-			n := purgeFor(t, r, c.read, 71*time.Hour)
-			if b := r.Backlog(2 * time.Hour); n < c.least || n > c.most || b.Overdue > 0 {
-				t.Errorf("%T: %d scans, want %d to %d; %+v", c.local, n, c.least, c.most, b)
-			}
+func TestScansFollowTheExpiryTimes(t *testing.T) { mustPlay(t, spreadExpiries) }
+
+func spreadExpiries(t *testing.T) error {
+	slow, fast := &monthly{}, &daily{}
+	for _, c := range []struct {
+		local       Local
+		read        *int
+		least, most int // in three days
+	}{{slow, &slow.read, 3, 4}, {fast, &fast.read, 3 * 13, 3 * purgeShare}} {
+		r := New(Options{Self: "a", Partitions: 1, Local: c.local, Logger: slog.New(slog.DiscardHandler),
+			PurgeAge: func() time.Duration { return 10 * time.Minute }})
+		n := purgeFor(t, r, c.read, 71*time.Hour)
+		if b := r.Backlog(2 * time.Hour); n < c.least || n > c.most || b.Overdue > 0 {
+			return fmt.Errorf("%T: %d scans, want %d to %d; %+v", c.local, n, c.least, c.most, b)
 		}
-	})
+	}
+	return nil
 }
