@@ -43,6 +43,16 @@ func (s *Store) flush() {
 	signal(s.wake) // for hasten
 }
 
+// unapplied returns the bytes of the entries in the overlay.
+func (s *Store) unapplied() (n int64) {
+	s.liveMu.Lock()
+	defer s.liveMu.Unlock()
+	for _, c := range s.live {
+		n += c.published.Load()
+	}
+	return n
+}
+
 // hurried reports whether the overlay holds entries that must not wait for it to fill.
 func (s *Store) hurried() bool {
 	return s.noSpace.Load() && s.purgesWait() || s.flushID.Load() > s.appliedID.Load()

@@ -394,7 +394,7 @@ func (s *Store) enableBlobs() error {
 		return err
 	}
 	s.blobs.on.Store(true)
-	s.log.Info("store_blobs_enabled: large values now go to blob files; earlier releases cannot open this directory")
+	s.log.Info("store_blobs_enabled: large values may now go to blob files; earlier releases cannot open this directory")
 	return nil
 }
 

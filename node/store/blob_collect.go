@@ -95,25 +95,20 @@ func (c *collector) stopped() bool {
 	}
 }
 
-// noteFreed counts what a write will free once it is applied. A writer that cannot tell may free anything. A medium
-// record that replaces another does not count, because it fills the overlay about as fast as it frees space.
+// noteFreed counts what a write will free once it is applied. A writer that cannot tell may free anything.
 func (s *Store) noteFreed(e *entry, done Completion) {
 	if !s.blobs.on.Load() || !e.kind.ofRecord() || e.omitted > 0 {
 		return
 	}
-	least := s.blobs.least
-	if len(e.value) >= least {
-		least = s.blobs.large
-	}
 	if bytes, known := freedBy(done); !known {
 		s.blobs.freeing.Add(s.opts.OverlayBytes)
-	} else if bytes+record.Overhead >= int64(least) {
+	} else if bytes+record.Overhead >= int64(s.opts.BlobBytes) {
 		s.blobs.freeing.Add(bytes)
 	}
 }
 
-// flushOverlay has the applier take the overlay if that holds back much garbage, or if the disk is full. Otherwise it
-// lets the overlay fill, because small batches scatter a partition's records (see leastFor).
+// flushOverlay has the applier take the overlay if that holds back much garbage, and more than its own size, or if the
+// disk is full. Otherwise it lets the overlay fill, because small batches scatter a partition's records (see leastFor).
 func (c *collector) flushOverlay() {
 	s := c.s
 	bytes, _ := s.blobs.usage()
@@ -124,7 +119,7 @@ func (c *collector) flushOverlay() {
 	}
 	since := time.Since(c.lastFlush)
 	due := since >= collectIdle-stagger(s, uint64(c.lastFlush.UnixNano()), collectIdle/2)
-	worthwhile := s.blobs.freeing.Load() >= min(bytes/flushShare, s.opts.OverlayBytes)
+	worthwhile := s.blobs.freeing.Load() >= max(min(bytes/flushShare, s.opts.OverlayBytes), s.unapplied())
 	if due && worthwhile || since >= collectEvery && s.noSpace.Load() {
 		c.lastFlush = time.Now()
 		s.blobs.freeing.Store(0)

@@ -89,15 +89,19 @@ func TestBatchDoublesToMakeRunsLongEnough(t *testing.T) {
 	})
 }
 
-// One large record must not make each minute's overwrites a batch that is too small for the files.
-func TestSlowOverwritesFillTheirBatch(t *testing.T) {
+// Small blob files must not make each minute's overwrites and deletions a batch that is too small for the files.
+func TestSlowWritesFillTheirBatch(t *testing.T) {
 	const keys, each = 400, 40
-	withSpreadStore(t, 0, 16, func(s spreadStore) {
+	withSpreadStore(t, 0, 8, func(s spreadStore) {
 		s.write(keys, keys+1, 5000)
 		flushed(t, s.Store)
-		s.frees = 2000
 		for from := 0; from < keys; from += each {
-			s.write(from, from+each, 2000)
+			s.frees = 0
+			s.write(from, from+each/2, 2000)
+			s.write(2*keys, 2*keys+each, 2000)
+			s.frees = 2000
+			s.write(from+each/2, from+each, 2000)
+			s.write(2*keys, 2*keys+each, 10)
 			time.Sleep(collectIdle)
 		}
 		if n := s.inFiles(0, keys); n != keys {
