@@ -120,6 +120,9 @@ func (p *sessionsPlan) partitions() int {
 // activeShare is the part of a node's memory that the sessions in use would fill.
 const activeShare = 8
 
+// pacedPerConn is the most requests a second that a connection sends for the latencies. More would wait for each other.
+const pacedPerConn = 50
+
 // shortestTTL is well above expiryMargin.
 const shortestTTL = 9 * time.Second
 
@@ -243,8 +246,14 @@ func (r *sessionsRun) measureFull(ctx context.Context) error {
 	if err := r.sustain(ctx, 0); err != nil {
 		return err
 	}
-	r.progress("latencies at %.0f sessions/s", r.result.rate()/2)
-	if err := r.runFor(ctx, r.paced, r.result.rate()/2, 1); err != nil {
+	rate := r.result.rate() / 2
+	r.progress("latencies at %.0f sessions/s", rate)
+	if more := int(rate)*len(sessionSteps)/pacedPerConn - r.conns; more > 0 {
+		if err := r.load.addClients(ctx, r.system.targets, dialectOf(r.system.name), more); err != nil {
+			return err
+		}
+	}
+	if err := r.runFor(ctx, r.paced, rate, 1); err != nil {
 		return err
 	}
 	for _, c := range r.load.clients {

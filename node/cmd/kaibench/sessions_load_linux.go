@@ -66,12 +66,16 @@ type sessionClient struct {
 // dialSessions spreads the clients over the targets. The caller closes the load, also after an error.
 func dialSessions(ctx context.Context, targets []string, d dialect, conns int) (*sessionLoad, error) {
 	l := &sessionLoad{}
+	return l, l.addClients(ctx, targets, d, conns)
+}
+
+func (l *sessionLoad) addClients(ctx context.Context, targets []string, d dialect, conns int) error {
 	base := Load{Targets: targets, Conns: conns, ValueBytes: 1 << 20, Seed: rand.Uint64(), dialect: d}
 	clients, err := base.dial(ctx)
 	for _, c := range clients {
 		l.clients = append(l.clients, &sessionClient{client: c, load: l})
 	}
-	return l, err
+	return err
 }
 
 func (l *sessionLoad) close() {
