@@ -22,7 +22,7 @@ func steadyReport(factor func(second int) float64) *sessionsReport {
 	const rate = 1000
 	plan := &sessionsPlan{memory: 256 << 20, interval: time.Minute, purgeAfter: 10 * time.Second}
 	result := sessionsResult{system: zonesKai, ttl: 200 * time.Second}
-	disk, written := plan.sizing(rate, result.ttl)
+	disk, written := plan.sizing(rate, result.ttl, true)
 	for second := range 800 {
 		result.samples = append(result.samples, sessionSample{
 			at: time.Unix(int64(second), 0), created: float64(rate * second),

@@ -109,10 +109,13 @@ func (c sizingCheck) holds() bool { return math.Abs(c.predicted/c.measured-1) <=
 
 // sizing applies the formulas of docs/sizing.md, "Sessions", to a rate of new sessions. It returns the bytes on a
 // node's disk, and those that it writes a second.
-func (p *sessionsPlan) sizing(rate float64, lifetime time.Duration) (disk, written float64) {
+func (p *sessionsPlan) sizing(rate float64, lifetime time.Duration, saturated bool) (disk, written float64) {
 	const overhead, amplification, fixed = 150, 2.5, 60e6
 	inflow := rate * sessionWrites * (sessionKeyLen + meanSession + overhead)
 	kept := lifetime + 2*p.interval + p.purgeAfter
+	if saturated {
+		kept += 2 * p.interval
+	}
 	return inflow*kept.Seconds() + fixed, inflow * amplification
 }
 
@@ -126,7 +129,7 @@ func (r *sessionsReport) sizingChecks() (checks []sizingCheck) {
 		if res == nil {
 			continue
 		}
-		disk, written := r.plan.sizing(res.rate(), res.lifetime())
+		disk, written := r.plan.sizing(res.rate(), res.lifetime(), res != r.small)
 		measured := res.rate() * res.perSession(func(s sessionSample) float64 { return s.written })
 		at := fmt.Sprintf("%s MB live: ", grouped(res.live()/1e6))
 		checks = append(checks,
