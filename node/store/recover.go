@@ -114,7 +114,7 @@ func (s *Store) begin(seqs []uint64, st state, staleSums []Row) error {
 	if len(seqs) > 0 {
 		next = max(next, seqs[len(seqs)-1]+1)
 	}
-	st.Amnesia, st.Logging, st.Damaged = s.amnesia.Load(), false, false
+	st.Amnesia, st.Logging, st.Damaged, st.Spent = s.amnesia.Load(), false, false, 0
 	start := position{segment: next}
 	rows := append(slices.Concat(staleSums, s.applied.rows(start)), st.row(), appliedRow(start))
 	if err := s.table.Apply(rows); err != nil {
