@@ -95,7 +95,8 @@ func (c *cluster) startSlowlyAcquainted() {
 		})
 		n.Kill()
 	}
-	order := slices.SortedFunc(slices.Values(c.Nodes), func(a, b *rig.Node) int { return strings.Compare(ids[b], ids[a]) })
+	order := slices.Clone(c.Nodes)
+	slices.SortFunc(order, func(a, b *rig.Node) int { return strings.Compare(ids[b], ids[a]) })
 	voters, proposer := order[:len(order)-1], order[len(order)-1]
 	for _, n := range voters {
 		c.MustLaunch(n, withLog(slowLoad)...)
