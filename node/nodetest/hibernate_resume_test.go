@@ -68,6 +68,7 @@ func (f *founder) View() *ring.View {
 	v := &ring.View{Self: f.id}
 	for _, other := range f.of.founders {
 		info := ring.NodeInfo{Node: ring.Node{ID: nodeID(other.index)}, Slot: -1}
+		info.PeerAddr = string(info.ID) // gossip has told of it, so no founder waits for that
 		info.Alive = other == f || !other.dead() && !other.cutOff.Load() && !f.cutOff.Load()
 		info.Draining, info.Hung = other.draining.Load(), other.hung.Load()
 		if other.loaded.Load() && (other == f || !f.slowGossip.Load()) {
