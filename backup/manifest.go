@@ -20,9 +20,17 @@ func (t *taking) complete(ctx context.Context, covered map[int]Entry) error {
 		m.Entries = append(m.Entries, covered[p])
 	}
 	m.Format, m.Cut = formatOf(m.Entries), t.cut
+	if err := t.readSuspects(ctx, m); err != nil {
+		return err
+	}
 	lost, err := Unusable(ctx, t.o.Bucket, m)
 	if err != nil {
 		return err
+	}
+	for id := range m.Packs() {
+		if t.lost[id] { // its marker may not have been written
+			lost[id] = true
+		}
 	}
 	if len(lost) > 0 {
 		t.o.Logger.Warn("packs were lost or damaged during the snapshot; uploading their records again",

@@ -47,6 +47,37 @@ func (t *taking) openOrigin(ctx context.Context) (*Manifest, error) {
 	return m, nil
 }
 
+// readSuspects reads the origin's packs that m reuses, if a load has met damage by now. A node may load a partition
+// after this snapshot began, but it does so before it uploads that partition. Damaged packs are marked.
+func (t *taking) readSuspects(ctx context.Context, m *Manifest) error {
+	if !t.fromOrigin {
+		return nil
+	}
+	suspect, err := exists(ctx, t.o.Bucket, suspectKey(t.begin.Parent))
+	if err != nil || !suspect {
+		return err
+	}
+	t.o.ReadBack = true
+	reused := m.Packs()
+	var packs []Pack
+	for p := range t.o.Partitions {
+		for _, pack := range t.parent[p].Packs {
+			if _, is := reused[pack.ID]; is && !t.intact[pack.ID] && !t.lost[pack.ID] {
+				packs = append(packs, pack)
+				delete(reused, pack.ID)
+			}
+		}
+	}
+	for batch := range slices.Chunk(packs, readers) {
+		batch = slices.DeleteFunc(batch, func(p Pack) bool { return !t.needsRead(p) })
+		t.scrub(ctx, batch)
+		if slices.ContainsFunc(batch, func(p Pack) bool { return !t.intact[p.ID] && !t.lost[p.ID] }) {
+			return errors.New("backup: cannot read back the packs of the initial snapshot, in which a load found damage")
+		}
+	}
+	return nil
+}
+
 func suspectKey(snapshot string) string { return snapshotsDir + snapshot + "/SUSPECT" }
 
 // NoteDamage records that a load of m has met damaged records, if the faults of its Restore say so. A rebuilt partition

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -114,7 +115,26 @@ func TestOriginThatCannotBeReused(t *testing.T) {
 	}
 }
 
+// lateSource calls load before it returns the sums of its last partition, as a node does that serves while it loads.
+type lateSource struct {
+	*replica
+	last int
+	load func()
+}
+
+func (s lateSource) Sums(ctx context.Context, p int) ([]uint64, error) {
+	if p == s.last {
+		s.load()
+	}
+	return s.replica.Sums(ctx, p)
+}
+
 func TestPacksThatTheLoadFoundDamagedAreNotReused(t *testing.T) {
+	t.Run("before the snapshot", func(t *testing.T) { reuseAfterDamage(t, false) })
+	t.Run("during the snapshot", func(t *testing.T) { reuseAfterDamage(t, true) })
+}
+
+func reuseAfterDamage(t *testing.T, during bool) {
 	f, b := newFaultBucket(1)
 	r := newReplica(4)
 	r.write("plain", 40, recordBytes, valueAt(1))
@@ -127,7 +147,15 @@ func TestPacksThatTheLoadFoundDamagedAreNotReused(t *testing.T) {
 	discard := func(context.Context, int, []Item) error { return nil }
 	loaded, err := Restore(t.Context(), b, origin.Manifest, func(int) bool { return true }, true, discard)
 	check(t, err)
-	check(t, NoteDamage(t.Context(), b, origin.Manifest, loaded.Faults))
-	check(t, CheckResumable(t.Context(), b, "s0"))
-	r.checkRestore(t, b, takeWith(t, r.options(b, "c1", "s0"), "s1").Manifest)
+	note := sync.OnceFunc(func() {
+		check(t, NoteDamage(t.Context(), b, origin.Manifest, loaded.Faults))
+		check(t, CheckResumable(t.Context(), b, "s0"))
+	})
+	o := r.options(b, "c1", "s0")
+	if o.Look = time.Millisecond; during {
+		o.Source = lateSource{r, o.Partitions - 1, note}
+	} else {
+		note()
+	}
+	r.checkRestore(t, b, takeWith(t, o, "s1").Manifest)
 }

@@ -133,6 +133,7 @@ func (t *taking) scrub(ctx context.Context, packs []Pack) {
 		if !unread(errs[i]) {
 			t.done.Scrubbed += p.Size
 		}
+		t.intact[p.ID] = errs[i] == nil
 		if t.checked[p.ID] = errs[i] == nil; errs[i] != nil && ctx.Err() == nil {
 			t.reject(ctx, p.ID, errs[i])
 		}

@@ -112,6 +112,7 @@ type taking struct {
 	scrubber     scrubber
 	downloadable int64           // bytes of the parent that may still be read to find changes
 	checked      map[PackID]bool // results of reusable
+	intact       map[PackID]bool // the packs of the parent that this node has read back
 	parent       map[int]Entry   // by partition
 	lost         map[PackID]bool // packs known to be missing or damaged
 	pack         *packer         // of records
@@ -160,7 +161,7 @@ func (s *Snapshotter) Take(ctx context.Context, id string, turn func(partition i
 	var done Done
 	for {
 		t := &taking{Snapshotter: New(s.o), done: done, strict: s.requiresSignatures(),
-			lost: map[PackID]bool{}, checked: map[PackID]bool{}}
+			lost: map[PackID]bool{}, checked: map[PackID]bool{}, intact: map[PackID]bool{}}
 		var err error
 		if done, err = t.take(ctx, id, turn); !errors.Is(err, errModeChanged) {
 			return done, err
