@@ -251,7 +251,7 @@ func TestDowngradedNodeReusesNoRestrictedFrame(t *testing.T) {
 }
 
 func FuzzHeader(f *testing.F) {
-	f.Add(header{true, []int64{0, 3, 0, 0, 1 << 20}}.appendTo(nil))
+	f.Add(header{signedOnly: true, others: []int64{0, 3, 0, 0, 1 << 20}}.appendTo(nil))
 	f.Add(header{others: []int64{0}}.appendTo(nil))
 	f.Add(bytes.Repeat(headerMagic, 2))
 	f.Fuzz(func(t *testing.T, frame []byte) {

@@ -24,9 +24,9 @@ const (
 	maxRaw    = 1 << 30
 )
 
-// A lookup of one key reads the whole frames of its leaf. A snapshot's frame of records therefore ends with the first
-// leaf that brings it to leafFrameSize. Smaller frames would compress worse, and each adds about 30 bytes to a table.
-// A frame within a large leaf ends at recordFrameSize, unless one record is larger.
+// A snapshot's frame of records ends with the first leaf that brings it to leafFrameSize, so a leaf can be read alone.
+// Smaller frames would compress worse, and each adds about 30 bytes to a table. A frame within a large leaf ends at
+// recordFrameSize, unless one record is larger, and is divided into blocks for lookups.
 const leafFrameSize, recordFrameSize = 12 << 10, 128 << 10
 
 const (
@@ -202,15 +202,33 @@ func (b *Bucket) open(f Ref, frame []byte) (raw []byte, h header, err error) {
 	if h.signedOnly && b.unsigned {
 		return nil, h, errStripped
 	}
-	const slack = 32 // lets the decoder copy in whole words
-	raw, err = unzip.DecodeAll(frame, make([]byte, 0, min(f.Raw, frameSize*2)+slack))
+	raw, err = decompress(f, frame)
+	return raw, h, err
+}
+
+// openBlock is open for a block that lies at an offset of its frame.
+func (b *Bucket) openBlock(f Ref, stored, nonce []byte, offset int64) ([]byte, error) {
+	if sumOf(stored) != f.Sum {
+		return nil, fmt.Errorf("%w block at %d of pack %s: its checksum does not match", ErrDamaged, f.Offset, f.Pack)
+	}
+	plain, err := b.Key.decryptPart(stored, nonce, offset)
 	if err != nil {
-		return nil, h, fmt.Errorf("%w frame at %d of pack %s: %w", ErrDamaged, f.Offset, f.Pack, err)
+		return nil, fmt.Errorf("block at %d of pack %s: %w", f.Offset, f.Pack, err)
+	}
+	return decompress(f, plain)
+}
+
+func decompress(f Ref, frame []byte) ([]byte, error) {
+	const slack = 32 // lets the decoder copy in whole words
+	raw, err := unzip.DecodeAll(frame, make([]byte, 0, min(f.Raw, frameSize*2)+slack))
+	if err != nil {
+		return nil, fmt.Errorf("%w frame at %d of pack %s: %w", ErrDamaged, f.Offset, f.Pack, err)
 	}
 	if int64(len(raw)) != f.Raw {
-		return nil, h, fmt.Errorf("%w frame at %d of pack %s: %d bytes instead of %d", ErrDamaged, f.Offset, f.Pack, len(raw), f.Raw)
+		return nil, fmt.Errorf("%w frame at %d of pack %s: %d bytes instead of %d",
+			ErrDamaged, f.Offset, f.Pack, len(raw), f.Raw)
 	}
-	return raw, h, nil
+	return raw, nil
 }
 
 // snapshotOf takes the snapshot's id out of the name of a directory.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"gocloud.dev/blob"
+	"golang.org/x/crypto/chacha20"
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
@@ -67,6 +68,7 @@ func (b *Bucket) WithPriority() *Bucket {
 // states what it guarantees against someone who can write to the bucket.
 type Key struct {
 	aead    cipher.AEAD
+	raw     [KeySize]byte
 	id      string
 	signing [sha256.Size]byte
 	next    *Key // see NewKeyRing
@@ -95,7 +97,9 @@ func NewKey(raw []byte) (*Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Key{aead: aead, id: hex.EncodeToString(sum[:6]), signing: [sha256.Size]byte(signing)}, nil
+	return &Key{
+		aead: aead, raw: [KeySize]byte(raw), id: hex.EncodeToString(sum[:6]), signing: [sha256.Size]byte(signing),
+	}, nil
 }
 
 // ID tells keys apart, and nothing about them; "" for none.
@@ -108,6 +112,9 @@ func (k *Key) ID() string {
 
 // sealedMagic begins an encrypted frame; no frame of zstd begins so. The nonce and what is encrypted follow.
 var sealedMagic = []byte("KaX1")
+
+// sealedHead is the length of sealedMagic and the nonce.
+const sealedHead = 4 + chacha20poly1305.NonceSizeX
 
 // encrypt appends frame, encrypted, to dst.
 func (k *Key) encrypt(dst, frame []byte) []byte {
@@ -138,6 +145,29 @@ func (k *Key) decrypt(stored []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%w: not encrypted with this key", ErrDamaged)
 	}
 	return frame, nil
+}
+
+// decryptPart decrypts the bytes that lie at an offset of a stored frame. It cannot check the frame's own tag, so the
+// caller must have compared them with a SHA-256 from an authenticated frame. Only a nil key accepts plaintext.
+func (k *Key) decryptPart(part, nonce []byte, offset int64) ([]byte, error) {
+	switch {
+	case k == nil && len(nonce) == 0:
+		return part, nil
+	case k == nil:
+		return nil, fmt.Errorf("%w needed: set KAI_BACKUP_KEY", ErrKey)
+	case len(nonce) != chacha20.NonceSizeX || offset < sealedHead:
+		return nil, fmt.Errorf("%w or forged: plaintext in an encrypted snapshot", ErrDamaged)
+	}
+	stream, err := chacha20.NewUnauthenticatedCipher(k.raw[:], nonce)
+	if err != nil {
+		return nil, err
+	}
+	const streamBlock = 64
+	offset -= sealedHead
+	stream.SetCounter(1 + uint32(offset/streamBlock)) // the first block is the tag's key (RFC 8439, section 2.8)
+	plain := append(make([]byte, offset%streamBlock, streamBlock+len(part)), part...)
+	stream.XORKeyStream(plain, plain)
+	return plain[offset%streamBlock:], nil
 }
 
 // Pace limits bytes a second, on the average of some objects: one goes as fast as it can, and the next waits. Safe for concurrent use.

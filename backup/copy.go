@@ -92,7 +92,7 @@ func framesOf(ctx context.Context, b *Bucket, m *Manifest, entries []Entry, want
 			var frames []Ref
 			for i := group[0]; i < group[1]; i++ {
 				if o, _, err := entries[i].decode(b, tables[i], m.Leaves); err == nil && want(entries[i].Partition) {
-					frames = append(frames, o.last().usedRefs()...)
+					frames = slices.Concat(frames, o.last().usedRefs(), locatorRefs(o.last().frames))
 				}
 			}
 			if !yield(frames) {

@@ -12,6 +12,8 @@ type header struct {
 	signedOnly bool
 	// others is set in tables. For each leaf it counts the records that are not user records; nil if unknown.
 	others []int64
+	// locators is set in tables. It has an item, which may be nil, for each frame that the table lists.
+	locators []*storedLocator
 }
 
 var headerMagic = []byte{0x5b, 0x2a, 0x4d, 0x18}
@@ -19,6 +21,7 @@ var headerMagic = []byte{0x5b, 0x2a, 0x4d, 0x18}
 const (
 	flagSignedOnly = 1 << iota
 	flagCounts
+	flagLocators
 )
 
 // maxLeaves bounds what a damaged object can make a reader allocate.
@@ -52,6 +55,10 @@ func (h header) appendTo(dst []byte) []byte {
 		body = binary.AppendUvarint(body, uint64(len(h.others)))
 		body = append(binary.AppendUvarint(body, uint64(count)), pairs...)
 	}
+	if h.locators != nil {
+		body[0] |= flagLocators
+		body = appendLocators(body, h.locators)
+	}
 	if body[0] == 0 {
 		return dst
 	}
@@ -81,6 +88,9 @@ func headerOf(frame []byte) (h header, ok bool) {
 			}
 			h.others[leaf], next = c.uvarint(maxRecords), leaf+1
 		}
+	}
+	if flags&flagLocators != 0 {
+		h.locators = c.locators()
 	}
 	return h, !c.bad
 }

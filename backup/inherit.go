@@ -76,6 +76,12 @@ func (t *taking) inherit(ctx context.Context, b *built, sums []uint64) (changed 
 	return rewrite(t.inheritLeaves(ctx, b, e, tables, sums, recounted))
 }
 
+// reusableFrame reports whether a frame of the parent's entry, and its locator, may be reused.
+func (t *taking) reusableFrame(ctx context.Context, e Entry, f frame) bool {
+	inPack := f.locator != nil && f.locator.in != nil
+	return t.reusable(ctx, e.pack(f.Pack)) && (!inPack || t.reusable(ctx, e.pack(f.locator.in.Pack)))
+}
+
 // keep makes b the parent's entry.
 func (b *built) keep(e Entry, old *table, h header) {
 	b.table, b.entry, b.kept = *old, e, true
@@ -107,7 +113,7 @@ func (t *taking) inheritLeaves(
 	}
 	gone := goneFrames(old.frames, used)
 	for i, f := range old.frames {
-		gone[i] = gone[i] || !t.reusable(ctx, e.pack(f.Pack))
+		gone[i] = gone[i] || !t.reusableFrame(ctx, e, f)
 	}
 	if same && !slices.Contains(gone, true) {
 		b.keep(e, old, h)

@@ -74,7 +74,7 @@ func (t *taking) addLayer(
 	for i := range next.leaves {
 		l := &next.leaves[i]
 		l.sum, l.pieces = l.sum-h.bias(i, *l), slices.Clone(l.pieces)
-		unusable := func(p piece) bool { return !t.reusable(ctx, e.pack(old.frames[p.frame].Pack)) }
+		unusable := func(p piece) bool { return !t.reusableFrame(ctx, e, old.frames[p.frame]) }
 		switch {
 		case sums[i] == 0 && l.records > 0:
 			emptied = append(emptied, i)
@@ -121,7 +121,7 @@ func (t *taking) addLayer(
 		return 0, false, err
 	}
 	b.dropUnusedFrames()
-	for _, id := range packsOf(b.table.frames[:len(b.table.frames)-len(b.frames)]) {
+	for _, id := range packsWithLocators(b.table.frames[:len(b.table.frames)-len(b.frames)]) {
 		b.entry.Packs = append(b.entry.Packs, e.pack(id))
 	}
 	if b.table.hasInherited() {

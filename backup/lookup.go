@@ -1,106 +1,119 @@
 package backup
 
 import (
-	"cmp"
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
-	"unsafe"
 )
 
-// Index locates the leaves of one partition of a snapshot. It is safe for concurrent use.
-type Index struct {
+// Lookup is the plan for reading one key of a snapshot.
+type Lookup struct {
 	manifest *Manifest
-	*columns // a pointer, so that Index stays comparable
+	sheet    *sheet
+	leaf     int
+	// key is nil if the whole leaf is read. Otherwise only the candidates may have it, the newest first.
+	key        []byte
+	candidates []candidate
 }
 
-// columns holds a table in a quarter of the table's memory, so that a node can keep all of its indexes.
-type columns struct {
-	frames    []frame
-	inherited int
-	records   []int64
-	starts    []int32 // leaf i has the pieces from starts[i] to starts[i+1]
-	pieces    []smallPiece
-}
+// candidate is a block, or an undivided frame, that has a row with a key's tag.
+type candidate struct{ piece, block int }
 
-type smallPiece struct{ frame, offset, length int32 }
-
-// OpenIndex reads the table of a partition.
-func OpenIndex(ctx context.Context, b *Bucket, m *Manifest, partition int) (*Index, error) {
-	indexes, errs := OpenIndexes(ctx, b, m, partition, partition+1)
-	return indexes[0], errs[0]
-}
-
-// OpenIndexes returns the index or the error of each partition from one up to end. The tables of neighbors usually
-// lie side by side, and take one request.
-func OpenIndexes(ctx context.Context, b *Bucket, m *Manifest, from, end int) ([]*Index, []error) {
-	indexes, errs := make([]*Index, end-from), make([]error, end-from)
-	b, err := b.reader(m)
+// Lookup plans the read of a key in its leaf, or of the whole leaf if key is nil. It makes no request, and fails only
+// if the index was moved to a file that is faulty.
+func (x *Index) Lookup(leaf int, key []byte) (*Lookup, error) {
+	s, err := x.sheetOf(leaf)
 	if err != nil {
-		return indexes, slices.Repeat([]error{err}, end-from)
+		return nil, err
 	}
-	unavailable := func(e Entry) bool { return e.Unavailable != "" }
-	tables := fetchTables(ctx, b, slices.DeleteFunc(slices.Clone(m.Entries[from:end]), unavailable))
-	for i, e := range m.Entries[from:end] {
-		if unavailable(e) {
-			errs[i] = e.errUnavailable()
-			continue
-		}
-		o, _, err := e.decode(b, tables[0], m.Leaves)
-		if tables, errs[i] = tables[1:], cmp.Or(ctx.Err(), err); errs[i] == nil {
-			indexes[i], errs[i] = newIndex(m, e, o.last())
-		}
+	l := &Lookup{manifest: x.manifest, sheet: s, leaf: leaf}
+	if key == nil || !s.located() {
+		return l, nil
 	}
-	return indexes, errs
-}
-
-func newIndex(m *Manifest, e Entry, t *table) (*Index, error) {
-	if records, _ := t.rows(); records != e.Records {
-		return nil, fmt.Errorf("%w: the table has %d records instead of %d", ErrDamaged, records, e.Records)
-	}
-	x := &Index{manifest: m, columns: &columns{frames: t.frames, inherited: t.inherited}}
-	x.records, x.starts = make([]int64, len(t.leaves)), make([]int32, len(t.leaves)+1)
-	for i, l := range t.leaves {
-		x.records[i], x.starts[i+1] = l.records, x.starts[i]+int32(len(l.pieces))
-	}
-	x.pieces = slices.Grow(x.pieces, int(x.starts[len(t.leaves)]))
-	for _, l := range t.leaves {
-		for _, p := range l.pieces { // maxRaw bounds each number
-			x.pieces = append(x.pieces, smallPiece{int32(p.frame), int32(p.offset), int32(p.length)})
+	tag := tagOf(key)
+	for i, loc := range slices.Backward(s.locators) {
+		for _, r := range loc.runs {
+			if r.has(tag) {
+				l.candidates = append(l.candidates, candidate{i, r.block})
+			}
 		}
 	}
-	return x, nil
-}
-
-// Size is the memory that x takes.
-func (x *Index) Size() int64 {
-	const leafBytes, pieceBytes = 8 + 4, 3 * 4
-	return int64(cap(x.frames)*int(unsafe.Sizeof(frame{})) + len(x.records)*leafBytes + cap(x.pieces)*pieceBytes)
-}
-
-// tableOf returns a table that has only one of the leaves.
-func (x *Index) tableOf(i int) *table {
-	l := leaf{records: x.records[i]}
-	for _, p := range x.pieces[x.starts[i]:x.starts[i+1]] {
-		l.pieces = append(l.pieces, piece{int(p.frame), int(p.offset), int(p.length)})
+	sameRead := len(l.candidates) > 0 && len(s.locators) == 1 && len(s.locators[0].blocks) == 0
+	if !sameRead {
+		l.key = key
 	}
-	return &table{frames: x.frames, inherited: x.inherited, leaves: []leaf{l}}
+	return l, nil
 }
 
-// LeafCost is the memory that reading a leaf takes.
-func (x *Index) LeafCost(leaf int) (bytes int64) {
-	for _, p := range x.pieces[x.starts[leaf]:x.starts[leaf+1]] {
-		bytes += x.frames[p.frame].Length + x.frames[p.frame].Raw
+// located reports whether locators cover all rows of the leaf. Only then does a missing tag prove a key absent.
+func (s *sheet) located() bool {
+	var tags int64
+	for _, l := range s.locators {
+		if l == nil || len(l.runs) == 0 {
+			return false
+		}
+		for _, r := range l.runs {
+			tags += int64(len(r.tags) / tagBytes)
+		}
+	}
+	return tags >= s.leaves[0].records
+}
+
+// Whole reports whether Read returns all records of the leaf. It does if that costs no more than the key's alone, or if
+// an earlier release wrote a part of the leaf.
+func (l *Lookup) Whole() bool { return l.key == nil }
+
+// Cost is the memory that Read takes.
+func (l *Lookup) Cost() (bytes int64) {
+	if l.Whole() {
+		for _, f := range l.sheet.frames {
+			bytes += f.Length + f.Raw
+		}
+		return bytes
+	}
+	for _, c := range l.candidates {
+		ref := l.refOf(c)
+		bytes = max(bytes, ref.Length+ref.Raw)
 	}
 	return bytes
 }
 
-// Leaf returns the records of one leaf, as Restore would. They share memory with those of other leaves.
-func (x *Index) Leaf(ctx context.Context, b *Bucket, leaf int) (items []Item, err error) {
-	if b, err = b.reader(x.manifest); err != nil {
+func (l *Lookup) refOf(c candidate) Ref {
+	f, blocks := l.sheet.frames[c.piece].Ref, l.sheet.locators[c.piece].blocks
+	if len(blocks) == 0 {
+		return f
+	}
+	k := blocks[c.block]
+	return Ref{Pack: f.Pack, Offset: f.Offset + k.offset, Length: k.length, Raw: k.raw, Sum: k.sum}
+}
+
+// Read returns the key's record if it has one, or all records of the leaf, as Restore would. They share memory with
+// other records.
+func (l *Lookup) Read(ctx context.Context, b *Bucket) ([]Item, error) {
+	b, err := b.reader(l.manifest)
+	if err != nil {
 		return nil, err
 	}
-	_, err = x.tableOf(leaf).read(ctx, b, keySet{}, func(r row) {
+	if l.Whole() {
+		return l.readLeaf(ctx, b)
+	}
+	for _, c := range l.candidates {
+		r, found, err := l.search(ctx, b, c)
+		switch {
+		case err != nil:
+			return nil, err
+		case found && r.removed:
+			return nil, nil
+		case found:
+			return []Item{r.Item}, nil
+		}
+	}
+	return nil, nil
+}
+
+func (l *Lookup) readLeaf(ctx context.Context, b *Bucket) (items []Item, err error) {
+	_, err = l.sheet.read(ctx, b, keySet{}, func(r row) {
 		if !r.removed && !r.superseded {
 			items = append(items, r.Item)
 		}
@@ -108,8 +121,35 @@ func (x *Index) Leaf(ctx context.Context, b *Bucket, leaf int) (items []Item, er
 	if err != nil {
 		return nil, err
 	}
-	if want := x.records[leaf]; int64(len(items)) != want {
-		return nil, fmt.Errorf("%w: leaf %d has %d records instead of %d", ErrDamaged, leaf, len(items), want)
+	if want := l.sheet.leaves[0].records; int64(len(items)) != want {
+		return nil, fmt.Errorf("%w: leaf %d has %d records instead of %d", ErrDamaged, l.leaf, len(items), want)
 	}
 	return items, nil
+}
+
+// search looks for the key's row in the part of a piece that lies in one block.
+func (l *Lookup) search(ctx context.Context, b *Bucket, c candidate) (r row, found bool, err error) {
+	f, loc, p := l.sheet.frames[c.piece], l.sheet.locators[c.piece], l.sheet.leaves[0].pieces[c.piece]
+	ref := l.refOf(c)
+	stored := fetchRun(ctx, b, []Ref{ref}, []int{0}, nil).frames[0]
+	var raw []byte
+	switch {
+	case stored.err != nil:
+		err = stored.err
+	case len(loc.blocks) == 0:
+		raw, _, err = b.open(ref, stored.frame)
+	default:
+		raw, err = b.openBlock(ref, stored.frame, loc.nonce, loc.blocks[c.block].offset)
+		p.offset -= int(loc.blocks[c.block].rawOffset)
+	}
+	if err != nil {
+		return r, false, packError{f.Pack, err}
+	}
+	clip := func(offset int) int { return min(max(offset, 0), len(raw)) }
+	for rest := raw[clip(p.offset):clip(p.offset+p.length)]; len(rest) > 0; {
+		if r, rest, err = l.sheet.nextRow(f, rest); err != nil || bytes.Equal(r.Key, l.key) {
+			return r, err == nil, err
+		}
+	}
+	return r, false, nil
 }

@@ -288,7 +288,7 @@ func (e Entry) decode(b *Bucket, s stored, leaves int) (o opened, bad PackID, er
 		if err != nil {
 			return nil, ref.Pack, err
 		}
-		t, err := decodeTable(raw, base, leaves)
+		t, err := decodeTable(raw, base, leaves, e.kept(o[i].locators)...)
 		if err != nil {
 			return nil, ref.Pack, fmt.Errorf("partition %d: %w", e.Partition, err)
 		}
@@ -296,6 +296,17 @@ func (e Entry) decode(b *Bucket, s stored, leaves int) (o opened, bad PackID, er
 		o[i].table, o[i].ref, o[i].pack, base = t, ref, e.pack(ref.Pack), t
 	}
 	return o, PackID{}, nil
+}
+
+// kept drops the locators whose pack the entry does not name. An earlier release has then continued the table, and a
+// prune may have removed that pack.
+func (e Entry) kept(locators []*storedLocator) []*storedLocator {
+	for i, l := range locators {
+		if l != nil && l.in != nil && !slices.ContainsFunc(e.Packs, func(p Pack) bool { return p.ID == l.in.Pack }) {
+			locators[i] = nil
+		}
+	}
+	return locators
 }
 
 // open reads the table.

@@ -30,6 +30,8 @@ type packer struct {
 	bytes   int64            // written, in all
 	sent    []*pack          // being written, the oldest first
 	failed  error            // of a pack that was not written: for good
+	// recent holds the sizes of the last frames of records, from which their compression is estimated.
+	recent struct{ raw, stored int }
 }
 
 // pack is one that is being written, until done is closed.
@@ -53,6 +55,7 @@ const aheadBytes = 8 << 20
 // job is a frame that is being compressed, until done is closed.
 type job struct {
 	ref        *Ref
+	division   *division // nil unless the frame has records
 	raw, frame []byte
 	sum        Sum
 	done       chan struct{}
@@ -89,18 +92,56 @@ func (w *packer) buffer() []byte {
 
 // add compresses raw, which is the packer's from then on, into a frame. ref is filled in, at the latest by flush.
 func (w *packer) add(ctx context.Context, h header, raw []byte, ref *Ref) error {
-	j := &job{ref: ref, raw: raw, frame: h.appendTo(w.buffer()), done: make(chan struct{})}
+	return w.addRecords(ctx, h, raw, nil, ref)
+}
+
+// addRecords is add for a frame that may be divided. d is filled in with ref's offset, at the latest by settle.
+func (w *packer) addRecords(ctx context.Context, h header, raw []byte, d *division, ref *Ref) error {
+	j := &job{ref: ref, division: d, raw: raw, frame: h.appendTo(w.buffer()), done: make(chan struct{})}
 	w.jobs = append(w.jobs, j)
-	go func() {
-		defer close(j.done)
-		j.frame = w.compress(ctx, j.raw, j.frame)
-		if key := w.bucket.Key; key != nil {
-			j.frame = key.encrypt(nil, j.frame)
-		}
-		j.sum = sumOf(j.frame)
-	}()
+	go w.encode(ctx, j)
 	w.queued += len(raw)
 	return w.settle(ctx, ahead)
+}
+
+// encode compresses each block of a frame by itself. A reader of the whole frame decompresses them as one stream.
+func (w *packer) encode(ctx context.Context, j *job) {
+	defer close(j.done)
+	var blocks []block
+	if j.division == nil || len(j.division.cuts) == 0 {
+		j.frame = w.compress(ctx, j.raw, j.frame)
+	} else {
+		from := 0
+		for _, end := range append(slices.Clone(j.division.cuts), len(j.raw)) {
+			k := block{offset: int64(len(j.frame)), rawOffset: int64(from), raw: int64(end - from)}
+			j.frame = w.compress(ctx, j.raw[from:end], j.frame)
+			k.length = int64(len(j.frame)) - k.offset
+			blocks, from = append(blocks, k), end
+		}
+	}
+	var nonce []byte
+	var shift int64
+	if key := w.bucket.Key; key != nil {
+		j.frame = key.encrypt(nil, j.frame)
+		nonce, shift = j.frame[len(sealedMagic):sealedHead], sealedHead
+	}
+	j.sum = sumOf(j.frame)
+	for i := range blocks {
+		k := &blocks[i]
+		k.offset += shift
+		k.sum = sumOf(j.frame[k.offset:][:k.length])
+	}
+	if blocks != nil {
+		j.division.blocks, j.division.nonce = blocks, bytes.Clone(nonce)
+	}
+}
+
+// rawFor estimates how many bytes of records compress to a size.
+func (w *packer) rawFor(stored int) int {
+	if w.recent.stored == 0 {
+		return stored
+	}
+	return int(int64(stored) * int64(w.recent.raw) / int64(w.recent.stored))
 }
 
 // compress appends raw, compressed, to frame.
@@ -141,6 +182,9 @@ func (w *packer) settle(ctx context.Context, left int) error {
 		*j.ref = Ref{Offset: int64(len(w.buf)), Length: int64(len(j.frame)), Raw: int64(len(j.raw)), Sum: j.sum}
 		w.buf, w.open = append(w.buf, j.frame...), append(w.open, j.ref)
 		w.jobs, w.queued = w.jobs[1:], w.queued-len(j.raw)
+		if r := &w.recent; j.division != nil {
+			r.raw, r.stored = r.raw-r.raw/16+len(j.raw), r.stored-r.stored/16+len(j.frame)
+		}
 		for _, b := range [][]byte{j.raw, j.frame} {
 			if cap(b) <= 2*recordFrameSize && len(w.spare) < 2*ahead {
 				w.spare = append(w.spare, b)

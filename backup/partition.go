@@ -180,10 +180,17 @@ func (t *taking) endPartition(ctx context.Context, b *built) error {
 	if b.layer > 0 {
 		small = sharedLayerSize
 	}
-	if err := t.writeHeld(ctx, b); err != nil || len(t.open.raw) < small {
+	err := t.writeHeld(ctx, b)
+	if err == nil && len(t.open.raw) >= small {
+		err = t.endFrame(ctx)
+	}
+	if err != nil {
 		return err
 	}
-	return t.endFrame(ctx)
+	if t.open.raw != nil {
+		t.open.division.shared = true
+	}
+	return t.storeLocators(ctx, b)
 }
 
 // writeHeld moves the held records into frames and enters them in b's table.
@@ -191,17 +198,19 @@ func (t *taking) writeHeld(ctx context.Context, b *built) error {
 	of := int32(-1) // the leaf of the piece that grows; -1: none
 	for _, r := range t.held.byLeaf(t.o.Leaves) {
 		full := len(t.open.raw) > 0 && len(t.open.raw)+int(r.length) > recordFrameSize
+		full = full || len(t.open.raw) >= minBlockRaw && t.open.division.shared
 		if full || r.leaf != of && len(t.open.raw) >= leafFrameSize {
 			if err := t.endFrame(ctx); err != nil {
 				return err
 			}
 		}
 		if t.open.raw == nil {
-			t.open.raw, t.open.ref = t.pack.buffer(), &Ref{}
+			t.open.raw, t.open.ref, t.open.division = t.pack.buffer(), &Ref{}, &division{}
 		}
 		if n := len(b.frames); n == 0 || b.frames[n-1] != t.open.ref {
 			b.frames, of = append(b.frames, t.open.ref), -1
 			b.table.frames = append(b.table.frames, frame{layer: b.layer})
+			b.locators = append(b.locators, draftLocator{division: t.open.division})
 		}
 		l, own := &b.table.leaves[r.leaf], &b.table.frames[len(b.table.frames)-1].own
 		if r.leaf != of {
@@ -209,7 +218,9 @@ func (t *taking) writeHeld(ctx context.Context, b *built) error {
 		}
 		l.pieces[len(l.pieces)-1].length += int(r.length)
 		*own += int64(r.length)
-		t.open.raw = append(t.open.raw, t.held.raw[r.offset:r.offset+r.length]...)
+		row := t.held.raw[r.offset : r.offset+r.length]
+		t.locate(b, int(r.leaf), row)
+		t.open.raw = append(t.open.raw, row...)
 	}
 	t.held.reset()
 	return nil
@@ -235,7 +246,7 @@ func (t *taking) endFrame(ctx context.Context) error {
 	if t.open.raw, t.open.ref = nil, nil; raw == nil {
 		return nil
 	}
-	return t.pack.add(ctx, header{signedOnly: t.strict}, raw, ref)
+	return t.pack.addRecords(ctx, header{signedOnly: t.strict}, raw, t.open.division, ref)
 }
 
 // settle enters where the new frames lie, whose packs have names by now.
@@ -245,6 +256,9 @@ func (b *built) settle(sizes map[PackID]int64) {
 		f := &b.table.frames[old+i]
 		f.Ref = *ref
 		b.entry.Uploaded += f.Length * f.own / f.Raw
+	}
+	for _, ref := range b.locatorFrames {
+		b.entry.Uploaded += ref.Length
 	}
 	known := len(b.entry.Packs)
 	for _, id := range b.table.packs() {
@@ -259,9 +273,9 @@ const maxBases = 4
 
 // encode returns the table: what differs from the parent's. But where that is as large as the last of the tables that the parent's consists of, both become one, and so on: as in a binary counter,
 // so that they are few, and each difference is written again a few times only.
-func (b *built) encode() []byte {
+func (b *built) encode() ([]byte, []*storedLocator) {
 	for bases := b.old; len(bases) > 0; bases = bases[:len(bases)-1] {
-		differs := b.table.encode(bases.last())
+		differs, locators := b.table.encodeLocated(bases.last())
 		if int64(len(differs)) >= bases[len(bases)-1].ref.Raw || len(bases) > maxBases {
 			continue
 		}
@@ -271,7 +285,7 @@ func (b *built) encode() []byte {
 				b.entry.Packs = append(b.entry.Packs, base.pack)
 			}
 		}
-		return differs
+		return differs, locators
 	}
-	return b.table.encode(nil)
+	return b.table.encodeLocated(nil)
 }

@@ -56,6 +56,10 @@ func (t *taking) tellIfDue(ctx context.Context, urgent bool) error {
 		}
 	case t.pack.bytes-t.told.bytes < tellBytes && time.Since(t.told.at) < tellEvery:
 		return nil
+	default: // so that the next part can name their partitions
+		if err := t.writeLocators(ctx); err != nil {
+			return err
+		}
 	}
 	t.startExchange(ctx, urgent)
 	return nil
@@ -75,14 +79,14 @@ func (t *taking) closePack(ctx context.Context) error {
 	if len(t.ready) == 0 {
 		return nil
 	}
-	return errors.Join(t.endFrame(ctx), t.pack.begin(ctx))
+	return errors.Join(t.endFrame(ctx), t.writeLocators(ctx), t.pack.begin(ctx))
 }
 
 // startExchange publishes the partitions whose packs have names by now. With look, it then reads the others' progress.
 func (t *taking) startExchange(ctx context.Context, look bool) {
 	t.told.bytes, t.told.at = t.pack.bytes, time.Now()
 	n := slices.IndexFunc(t.ready, func(b *built) bool {
-		return slices.ContainsFunc(b.frames, func(r *Ref) bool { return r.Pack == PackID{} })
+		return slices.ContainsFunc(slices.Concat(b.frames, b.locatorFrames), func(r *Ref) bool { return r.Pack == PackID{} })
 	})
 	if n < 0 {
 		n = len(t.ready)
@@ -138,7 +142,8 @@ func (t *taking) publish(ctx context.Context, x *exchange, ready []*built, packs
 		if b.kept {
 			continue
 		}
-		if err := t.tables.add(ctx, header{t.strict, b.others}, b.encode(), &b.ref); err != nil {
+		raw, locators := b.encode()
+		if err := t.tables.add(ctx, header{t.strict, b.others, locators}, raw, &b.ref); err != nil {
 			return err
 		}
 	}

@@ -83,17 +83,11 @@ func (t *table) read(
 		}
 		for _, p := range inFrame[number] {
 			for rest := raw[p.offset : p.offset+p.length]; len(rest) > 0; {
-				r, ok := row{leaf: p.leaf, size: len(rest)}, false
-				if r.Key, r.Value, rest, ok = NextRecord(rest); !ok {
-					return packError{f.Pack,
-						fmt.Errorf("%w record in the frame at %d of pack %s", ErrDamaged, f.Offset, f.Pack)}
+				var r row
+				if r, rest, err = t.nextRow(f, rest); err != nil {
+					return err
 				}
-				if r.size -= len(rest); f.layer > 0 && len(r.Key) == 0 {
-					r.Key, r.Value, r.removed = r.Value, nil, true
-				}
-				if f.layer < t.inherited && !r.removed {
-					record.Carry(r.Key, r.Value, 0)
-				}
+				r.leaf = p.leaf
 				if r.superseded = newer.has(r.Key); !r.superseded && !p.oldest && newer != nil {
 					newer.add(r.Key)
 				}
@@ -135,6 +129,22 @@ func (t *table) read(
 		}
 	}
 	return fetched, nil
+}
+
+// nextRow takes the first row from a part of frame f.
+func (t *table) nextRow(f frame, rows []byte) (r row, rest []byte, err error) {
+	var ok bool
+	if r.Key, r.Value, rest, ok = NextRecord(rows); !ok {
+		return r, nil, packError{f.Pack,
+			fmt.Errorf("%w record in the frame at %d of pack %s", ErrDamaged, f.Offset, f.Pack)}
+	}
+	if r.size = len(rows) - len(rest); f.layer > 0 && len(r.Key) == 0 {
+		r.Key, r.Value, r.removed = r.Value, nil, true
+	}
+	if f.layer < t.inherited && !r.removed {
+		record.Carry(r.Key, r.Value, 0)
+	}
+	return r, rest, nil
 }
 
 // only returns a table with the named leaves of t.

@@ -124,15 +124,17 @@ type taking struct {
 	exchange     *exchange // nil unless one is running or has not been applied
 	// open is the frame that grows, behind the records of several partitions if they are few; ref is filled in once it is in a pack.
 	open struct {
-		raw []byte // nil: there is none
-		ref *Ref
+		raw      []byte // nil: there is none
+		ref      *Ref
+		division *division
 	}
-	held  gathering       // gather's, used again
-	read  int             // bytes of records, of which GiveWay was not told yet
-	parts int             // numbers of this node's parts that are taken
-	known map[string]bool // parts that were read, of all nodes
-	there map[int]Entry   // what they name, by partition
-	told  struct {        // when a part was last written
+	locators pendingLocators
+	held     gathering       // gather's, used again
+	read     int             // bytes of records, of which GiveWay was not told yet
+	parts    int             // numbers of this node's parts that are taken
+	known    map[string]bool // parts that were read, of all nodes
+	there    map[int]Entry   // what they name, by partition
+	told     struct {        // when a part was last written
 		bytes int64     // of pack by then
 		at    time.Time // or was to be, had there been anything to tell
 		last  time.Time
@@ -150,6 +152,9 @@ type built struct {
 	ref    Ref     // of the table
 	others []int64 // see header
 	layer  int     // of the new frames
+	// locators are those of the new frames, until the partition ends. Large ones then lie in locatorFrames.
+	locators      []draftLocator
+	locatorFrames []*Ref
 }
 
 // Take takes part in the snapshot named id: it begins it if nobody has, uploads the partitions for which turn says so and which nobody has uploaded yet, and

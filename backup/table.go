@@ -25,6 +25,8 @@ type frame struct {
 	// layer orders frames by age. A key occurs once in a layer, and supersedes the same key in lower ones. Above
 	// layer 0, a record with an empty key marks the key in its value as removed.
 	layer int
+	// locator is nil if the frame has none. It is stored in the table's header.
+	locator *storedLocator
 }
 
 // leaf is one of the parts that a partition's records are compared in.
@@ -39,8 +41,18 @@ type leaf struct {
 // piece is a run of a frame's raw bytes: records of one leaf, one behind the other.
 type piece struct{ frame, offset, length int }
 
-// packs lists what the frames lie in.
-func (t *table) packs() []PackID { return packsOf(t.frames) }
+// packs lists what the frames and their locators lie in.
+func (t *table) packs() []PackID { return packsWithLocators(t.frames) }
+
+func packsWithLocators(frames []frame) []PackID {
+	ids := packsOf(frames)
+	for _, r := range locatorRefs(frames) {
+		if !slices.Contains(ids, r.Pack) {
+			ids = append(ids, r.Pack)
+		}
+	}
+	return ids
+}
 
 func packsOf(frames []frame) []PackID {
 	var ids []PackID
@@ -60,6 +72,12 @@ var tableMagic, layeredMagic = []byte{0, Format}, []byte{0, FormatLayered}
 // encode writes what differs from base, or, where that is nil, from a table without records. Behind the lists of packs and of frames that base does not have come
 // columns of the leaves that differ, and of their pieces: numbers of one kind side by side are what compresses.
 func (t *table) encode(base *table) []byte {
+	b, _ := t.encodeLocated(base)
+	return b
+}
+
+// encodeLocated is encode, and also returns the locators of the frames that it lists.
+func (t *table) encodeLocated(base *table) (_ []byte, locators []*storedLocator) {
 	if base == nil {
 		base = &table{leaves: make([]leaf, len(t.leaves))}
 	}
@@ -72,7 +90,7 @@ func (t *table) encode(base *table) []byte {
 	for _, f := range t.frames {
 		if _, known := numbers[f]; !known {
 			numbers[f] = len(base.frames) + len(frames)
-			frames = append(frames, f)
+			frames, locators = append(frames, f), append(locators, f.locator)
 		}
 	}
 	var differ []int
@@ -141,7 +159,7 @@ func (t *table) encode(base *table) []byte {
 		b = binary.AppendVarint(b, int64(p.offset-last.behind(p.frame)))
 		last = p
 	})
-	return b
+	return b, locators
 }
 
 // behind is where the next piece of a frame most likely begins.
@@ -170,7 +188,8 @@ func (t *table) sharedPieces(o *table, i int) (n int) {
 }
 
 // decodeTable reads what encode wrote, and leaves base as it is.
-func decodeTable(b []byte, base *table, leaves int) (*table, error) {
+// locators is nil, or has an item for each frame that the table lists.
+func decodeTable(b []byte, base *table, leaves int, locators ...*storedLocator) (*table, error) {
 	layered := bytes.HasPrefix(b, layeredMagic)
 	if !layered && !bytes.HasPrefix(b, tableMagic) {
 		return decodeTable1(b, leaves)
@@ -179,8 +198,14 @@ func decodeTable(b []byte, base *table, leaves int) (*table, error) {
 		base = &table{leaves: make([]leaf, leaves)}
 	}
 	c := &cursor{b: b[len(tableMagic):]}
-	t := &table{frames: append(slices.Clone(base.frames), c.frames(int(b[1]))...), leaves: slices.Clone(base.leaves),
-		layered: layered}
+	listed := c.frames(int(b[1]))
+	if len(locators) > 0 && len(locators) != len(listed) {
+		return nil, fmt.Errorf("%w table", ErrDamaged)
+	}
+	for i, l := range locators {
+		listed[i].locator = l
+	}
+	t := &table{frames: slices.Concat(base.frames, listed), leaves: slices.Clone(base.leaves), layered: layered}
 	differ := make([]*leaf, c.count(11))
 	next := 0
 	for k := range differ {

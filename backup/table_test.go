@@ -12,7 +12,7 @@ import (
 func someTable(r *rand.Rand, leaves int) *table {
 	t := &table{leaves: make([]leaf, leaves)}
 	for i := range 1 + r.IntN(4) {
-		t.frames = append(t.frames, frame{Ref{PackID{byte(i / 2)}, int64(i) * 500, 400, 1000, Sum{byte(i)}}, 100 + int64(i), 0})
+		t.frames = append(t.frames, frame{Ref{PackID{byte(i / 2)}, int64(i) * 500, 400, 1000, Sum{byte(i)}}, 100 + int64(i), 0, nil})
 	}
 	for i := range t.leaves {
 		t.change(r, i)
@@ -80,7 +80,7 @@ func TestTable(t *testing.T) {
 // What is read may be anything: it is a table, which comes back from what is written of it, or ErrDamaged.
 func FuzzTable(f *testing.F) {
 	base := someTable(rand.New(rand.NewPCG(1, 1)), testLeaves)
-	t := &table{frames: append([]frame{{Ref{Offset: 5, Length: 6, Raw: 7}, 6, 0}}, base.frames...), leaves: make([]leaf, testLeaves)}
+	t := &table{frames: append([]frame{{Ref{Offset: 5, Length: 6, Raw: 7}, 6, 0, nil}}, base.frames...), leaves: make([]leaf, testLeaves)}
 	t.leaves[2] = leaf{sum: 1, records: 1, pieces: []piece{{0, 1, 6}}}
 	f.Add(t.encode(nil))
 	f.Add(t.encode(base))

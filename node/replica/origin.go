@@ -27,6 +27,11 @@ type Origin interface {
 	Hurry(p ring.Partition)
 }
 
+// keyFetcher is an Origin that reads less if it is given the key.
+type keyFetcher interface {
+	FetchKey(ctx context.Context, p ring.Partition, hash uint64, key []byte)
+}
+
 const (
 	// keyWait and partitionWait bound how long a request waits for the origin.
 	keyWait       = 2 * time.Second
@@ -214,16 +219,25 @@ func (r *Replica) needsOrigin(p ring.Partition, hash uint64, key []byte) bool {
 // fetchKey is the part of preload that waits for the origin.
 func (r *Replica) fetchKey(p ring.Partition, hash uint64, key []byte) {
 	if r.needsOrigin(p, hash, key) {
-		r.fetchAll([]uint64{hash}, keyWait)
+		r.fetchAll([][]byte{key}, keyWait)
 	}
 }
 
-func (r *Replica) fetchAll(hashes []uint64, patience time.Duration) {
+func (r *Replica) fetchAll(keys [][]byte, patience time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	var fetches sync.WaitGroup
-	for _, hash := range hashes {
-		fetches.Go(func() { r.deferred.Load().origin.Fetch(ctx, ring.PartitionOf(hash, len(r.parts)), hash) })
+	origin := r.deferred.Load().origin
+	for _, key := range keys {
+		hash := ring.Hash(key)
+		p := ring.PartitionOf(hash, len(r.parts))
+		fetches.Go(func() {
+			if exact, ok := origin.(keyFetcher); ok {
+				exact.FetchKey(ctx, p, hash, key)
+			} else {
+				origin.Fetch(ctx, p, hash)
+			}
+		})
 	}
 	fetches.Wait()
 }
@@ -234,17 +248,17 @@ func (r *Replica) divert(call *message.Call) bool {
 	if d == nil || d.left.Load() == 0 {
 		return false
 	}
-	var cold []uint64
+	var cold [][]byte
 	switch call.Kind {
 	case message.Read, message.Prepare, message.Accept:
 		if r.needsOrigin(call.Partition, call.Hash, call.Key) {
-			cold = append(cold, call.Hash)
+			cold = append(cold, call.Key)
 		}
 	case message.ReadMany:
 		for it, rest, ok := message.NextItem(call.Request.Items); ok; it, rest, ok = message.NextItem(rest) {
 			hash, summed := ring.Hash(it.Key), it.Digest && call.Digest // message.OriginSum answers that
 			if !summed && r.needsOrigin(ring.PartitionOf(hash, len(r.parts)), hash, it.Key) {
-				cold = append(cold, hash)
+				cold = append(cold, it.Key)
 			}
 		}
 	case message.Sums, message.Transfer, message.List, message.Fetch:

@@ -81,6 +81,7 @@ func (b *Background) open(m *backup.Manifest, prepared *attempt) {
 		tail.Stored, prepared.Tail = func(ring.Partition, uint64, []byte) bool { return false }, &tail
 	}
 	b.leaves.Store(newLeaves(b.download.cached(b.o.Quarantine.o.Bucket), m, prepared, prepared.sortBytes/2))
+	context.AfterFunc(b.life, b.leaves.Load().indexes.close)
 	close(b.opened)
 }
 
@@ -94,6 +95,11 @@ func (b *Background) Peek(p ring.Partition, hash uint64, key []byte) (enc []byte
 
 // Fetch implements replica.Origin.
 func (b *Background) Fetch(ctx context.Context, p ring.Partition, hash uint64) {
+	b.FetchKey(ctx, p, hash, nil)
+}
+
+// FetchKey is Fetch for one key, or for all with its leaf if key is nil.
+func (b *Background) FetchKey(ctx context.Context, p ring.Partition, hash uint64, key []byte) {
 	select {
 	case <-b.opened:
 	case <-b.life.Done():
@@ -106,7 +112,7 @@ func (b *Background) Fetch(ctx context.Context, p ring.Partition, hash uint64) {
 	b.lookups.Add(1)
 	defer b.lookups.Add(-1)
 	defer b.download.watchLookup()()
-	if l.fetch(ctx, b.life, leafID{p, message.Leaf(hash)}) != nil {
+	if l.fetch(ctx, b.life, lookupID{p, message.Leaf(hash), string(key)}) != nil {
 		b.Hurry(p) // its load reports the error, or rebuilds the leaf
 		return
 	}
@@ -272,8 +278,10 @@ func (r *backgroundRun) pin(ctx context.Context) error {
 		}
 		r.open(m, a)
 	}
+	stopIndexing := r.leaves.Load().indexes.prefetch(r.life, r.replica.Unloaded)
 	downloaded, dropCopy := r.startDownload(ctx, m)
 	r.release = func() {
+		stopIndexing()
 		dropCopy()
 		release()
 	}

@@ -38,6 +38,17 @@ func (c *cache[K, V]) peek(key K) (value V, ok bool) {
 	return e.value, true
 }
 
+// forget drops a value that has been read.
+func (c *cache[K, V]) forget(key K) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.entries[key]; e != nil && e.place != nil {
+		c.used.Remove(e.place)
+		c.bytes -= e.bytes
+		delete(c.entries, key)
+	}
+}
+
 // get returns the value of key, or waits for it until ctx ends. The read goes on regardless. Errors are not kept.
 func (c *cache[K, V]) get(ctx context.Context, key K, read func() (V, int64, error)) (value V, err error) {
 	c.mu.Lock()

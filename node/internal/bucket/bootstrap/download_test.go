@@ -36,7 +36,13 @@ func startCopying(t *testing.T, room int64, wrap func(*os.File) Scratch) *copyin
 	check(t, err)
 	t.Cleanup(func() { _ = n.file.Close() })
 	n.room.Store(room)
-	n.Room, n.Scratch = n.room.Load, func() (Scratch, error) { return wrap(n.file), nil }
+	var files atomic.Int64
+	n.Room, n.Scratch = n.room.Load, func() (Scratch, error) {
+		if files.Add(1) == 1 { // for the indexes
+			return datadir.Scratch(n.dir)
+		}
+		return wrap(n.file), nil
+	}
 	*n.carry = func(_ context.Context, key string) error {
 		if strings.HasSuffix(key, ".kp") {
 			n.reads.Add(1)
@@ -171,4 +177,27 @@ func TestDownloadYieldsToDelayedLookups(t *testing.T) {
 				prompt, delayed, after)
 		}
 	})
+}
+
+func TestIndexFileDoesNotGrowWithTheLookups(t *testing.T) {
+	n := newLazyNode(t, 400)
+	n.Scratch = func() (Scratch, error) { return datadir.Scratch(t.TempDir()) }
+	m, release, err := n.Snapshots.Open(t.Context(), "s", "test")
+	check(t, err)
+	defer release()
+	reserve := func(context.Context, int64) (func(), error) { return func() {}, nil }
+	x := newIndexes(n.Quarantine.o.Bucket, m, n.Options, 1, reserve) // with memory for a single group
+	defer x.close()
+	x.group = 1
+	var sizes [2]int64
+	for round := range sizes {
+		for p := range ring.Partition(m.Partitions) {
+			_, err := x.plan(t.Context(), t.Context(), lookupID{p: p})
+			check(t, err)
+		}
+		sizes[round] = x.end.Load()
+	}
+	if sizes[0] == 0 || sizes[1] != sizes[0] {
+		t.Errorf("the file has grown from %d to %d bytes", sizes[0], sizes[1])
+	}
 }

@@ -147,7 +147,11 @@ func lookUp(ctx context.Context, bucket opener, m *backup.Manifest, key []byte) 
 	if err != nil {
 		return nil, err
 	}
-	items, err := index.Leaf(ctx, b, message.Leaf(hash))
+	plan, err := index.Lookup(message.Leaf(hash), key)
+	if err != nil {
+		return nil, err
+	}
+	items, err := plan.Read(ctx, b)
 	if i := slices.IndexFunc(items, func(item backup.Item) bool { return slices.Equal(item.Key, key) }); i >= 0 {
 		return items[i].Value, nil
 	}

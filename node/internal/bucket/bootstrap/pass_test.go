@@ -218,7 +218,7 @@ func TestLoadYieldsToLookupsThatSucceed(t *testing.T) {
 			switch lookup {
 			case "succeeds":
 				cached := func() ([]backup.Item, int64, error) { return nil, 0, nil }
-				_, err := b.leaves.Load().records.get(ctx, leafID{}, cached)
+				_, err := b.leaves.Load().records.get(ctx, lookupID{}, cached)
 				check(t, err)
 				b.Fetch(ctx, 0, 0)
 			case "fails":
