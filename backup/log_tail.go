@@ -23,8 +23,9 @@ const formatTail = FormatInherited
 // formatCompacted is the version of a tail that has a compacted log. It requires cluster version 4.
 const formatCompacted = formatTail + 1
 
-// Tail lists the objects of the log that bring a snapshot, its base, up to a hibernation. Its name stands wherever that
-// of a snapshot does for what a generation ends or begins with. It is written once, and removed with its base:
+// Tail lists the objects of the log that bring a snapshot, its base, up to a hibernation or a recovery. Its name
+// stands wherever that of a snapshot does for what a generation ends or begins with. It is written once, and removed
+// with its base:
 //
 //	snapshots/<base>/tails/<id>    a sealed object
 type Tail struct {

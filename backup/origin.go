@@ -39,7 +39,7 @@ func (t *taking) openOrigin(ctx context.Context) (*Manifest, error) {
 			"snapshot", m.Snapshot)
 		return nil, nil
 	}
-	suspect, err := exists(ctx, o.Bucket, suspectKey(m.Snapshot))
+	suspect, err := DamageNoted(ctx, o.Bucket, m.Snapshot)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (t *taking) readSuspects(ctx context.Context, m *Manifest) error {
 	if !t.fromOrigin {
 		return nil
 	}
-	suspect, err := exists(ctx, t.o.Bucket, suspectKey(t.begin.Parent))
+	suspect, err := DamageNoted(ctx, t.o.Bucket, t.begin.Parent)
 	if err != nil || !suspect {
 		return err
 	}
@@ -89,6 +89,11 @@ func NoteDamage(ctx context.Context, b *Bucket, m *Manifest, faults []Fault) err
 	}
 	note := []byte("A load found damage. Snapshots must read these packs before they reuse them.\n")
 	return put(ctx, b.Unlimited(), suspectKey(m.Snapshot), note, false)
+}
+
+// DamageNoted reports whether NoteDamage has recorded damage to a snapshot.
+func DamageNoted(ctx context.Context, b *Bucket, snapshot string) (bool, error) {
+	return exists(ctx, b, suspectKey(snapshot))
 }
 
 // inheritedLayers returns Entry.Inherited for a partition that takes over old from its parent's entry e.

@@ -22,10 +22,11 @@ bootstrap the next generation from that snapshot.
 
 Use --lost if all nodes and their disks are lost. The next generation then starts from
 SNAPSHOT, by default the newest with the continuous backup after it, and later writes
-are lost. The command refuses if the snapshot cannot be read in full, if the continuous
-backup has a gap or extends a damaged partition (see --partial), or if any node responds
-through the bucket within --wait. Old nodes that return later stop serving when they see
-the seal.
+are lost. The command refuses if it finds the snapshot damaged, if the continuous backup
+has a gap or extends a damaged partition (see --partial), or if any node responds through
+the bucket within --wait. It does not read a large snapshot back, unless that is named
+or suspect, or --partial or --lagging-copy is set. Old nodes that return later stop
+serving when they see the seal.
 
 Add --lagging-copy if the bucket is a replica in another region, which may lack any of
 the recent objects. The next generation then starts from the newest point that is
@@ -87,8 +88,15 @@ func (a app) backupSealCommand() *cobra.Command {
 }
 
 func printSeal(p printer, r backupctl.SealResult) {
-	p.line(fmt.Sprintf("generation %d has ended with verified snapshot %s: %s, taken %s ago",
-		r.Generation, r.Snapshot, snapshotRecords(r.Count), time.Since(r.Cut).Round(time.Second)))
+	kind := "verified snapshot"
+	if r.Unread {
+		kind = "snapshot"
+	}
+	p.line(fmt.Sprintf("generation %d has ended with %s %s: %s, taken %s ago",
+		r.Generation, kind, r.Snapshot, snapshotRecords(r.Count), time.Since(r.Cut).Round(time.Second)))
+	if r.Unread {
+		p.line("its packs are present, but were not read back; the new nodes check them as they load")
+	}
 	if r.Gap != "" {
 		p.line(p.bad("some writes and deletions after that time are lost: " + r.Gap))
 	}

@@ -55,6 +55,7 @@ type Point struct {
 	knownEra   uint32          // of the nodes
 	inexact    map[int]fate    // by partition of the base; see CheckBase
 	ahead      []backup.Period // see noteAhead
+	indexed    bool            // ReadBase yields the records of Base as they are stored
 	bucket     *backup.Bucket
 	objects    []object
 	// origin names what Cluster has started from, if that is Base or a tail of it. tail is nil unless it is a tail.
@@ -88,14 +89,15 @@ func (o *object) readHeader(ctx context.Context, b *backup.Bucket) (err error) {
 // Open reads the headers of the log objects that a target needs.
 func Open(ctx context.Context, b *backup.Bucket, t Target, progress Progress) (*Point, error) {
 	t.Overlap, t.MemoryBytes = cmp.Or(t.Overlap, backup.LogOverlap), cmp.Or(t.MemoryBytes, source.MemoryBytes)
-	if t.ReadBase == nil {
+	indexed := t.ReadBase == nil
+	if indexed {
 		t.ReadBase = source.Snapshot(b, t.Base)
 	}
 	sources, err := backup.LatestSources(ctx, b, []backup.Summary{{Begin: t.Base.Begin, Manifest: t.Base}}, t.Cluster)
 	if err != nil {
 		return nil, err
 	}
-	p := &Point{Target: t, bucket: b, Complete: t.Base.Cut, End: t.Base.Cut, origin: sources.Origin}
+	p := &Point{Target: t, bucket: b, Complete: t.Base.Cut, End: t.Base.Cut, origin: sources.Origin, indexed: indexed}
 	if p.tail, err = source.OpenTail(ctx, b, p.origin); err != nil {
 		return nil, err
 	}

@@ -54,7 +54,11 @@ func (p *Point) latestFlush(ctx context.Context, partial bool) (flush flushRegis
 	}
 	key := record.CutoffKey()
 	home := p.partitionOf(key)
-	_, err = p.merge(ctx, func(i int) bool { return i == home }, partial, 0,
+	reader := *p
+	if p.indexed {
+		reader.ReadBase = p.readRegister
+	}
+	_, err = reader.merge(ctx, func(i int) bool { return i == home }, partial, 0,
 		func(_ context.Context, _ int, items []backup.Item) error {
 			for _, it := range items {
 				var r record.Record

@@ -18,6 +18,7 @@ import (
 // A partition that cannot be rebuilt exactly is an error, unless CheckBase has decided what becomes of it.
 func (p *Point) rebuildingBase() *Point {
 	q, intact := *p, map[int]bool{}
+	q.indexed = false
 	q.ReadBase = func(
 		ctx context.Context, want func(int) bool, partial bool, sink backup.Sink,
 	) (backup.Restored, error) {

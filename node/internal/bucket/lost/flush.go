@@ -49,10 +49,10 @@ func (p *Plan) inheritedFlush(ctx context.Context) (record.Cutoff, error) {
 	return bootstrap.InheritedFlush(ctx, p.Bucket, p.founding, resumed)
 }
 
-// Start returns the name that the seal must record for m, which is the result of Fold. wholeRegister means that the
+// Start returns the name that the seal must record for m, which is the result of Apply. wholeRegister means that the
 // bucket has every acknowledged write to the flush register.
 func (p *Plan) Start(ctx context.Context, m *backup.Manifest, wholeRegister bool) (string, error) {
-	return p.passOn(ctx, m, p.pending, wholeRegister)
+	return p.passOn(ctx, m, p.Tail, p.pending, wholeRegister)
 }
 
 // StartAlone is Start for a generation without survivors. Its register is whole only after a complete hibernation,
@@ -74,26 +74,34 @@ func (w Workflow) StartAfter(ctx context.Context, final *backup.Manifest) (strin
 	if err != nil && !errors.Is(err, backup.ErrKey) {
 		return "", fmt.Errorf("cannot check for a delayed flush_all: %w", err)
 	}
-	return w.passOn(ctx, final, flush, true)
+	return w.passOn(ctx, final, nil, flush, true)
 }
 
-// passOn gives m a tail that holds only the flush, so that the next generation inherits it as from a hibernation.
-// Below cluster version 3, a flush has no era of its own, and nodes may not know tails.
-func (w Workflow) passOn(ctx context.Context, m *backup.Manifest, flush record.Cutoff, safe bool) (string, error) {
-	if flush.Delay == 0 {
-		return m.Snapshot, nil
+// passOn stores the tail of m, which may be nil, with the pending flush. The next generation inherits that as from a
+// hibernation. Below cluster version 3, a flush has no era of its own, and nodes may not know tails.
+func (w Workflow) passOn(
+	ctx context.Context, m *backup.Manifest, logs *backup.Tail, flush record.Cutoff, safe bool,
+) (string, error) {
+	t := backup.Tail{Cluster: m.Cluster, Cut: m.Cut}
+	if logs != nil {
+		t = *logs
 	}
 	due := continuous.FormatTime(flush.Due)
-	if !safe || flush.Next == 0 {
+	if safe && flush.Next != 0 && flush.Delay != 0 {
+		t.Flush = string(flush.Encode())
+	} else if flush.Delay != 0 {
 		w.Progress.Notef("warning: the recovery cancels a delayed flush_all that is due at %s; send it again if it "+
 			"is needed", due)
+	}
+	if t.Flush == "" && len(t.Logs) == 0 {
 		return m.Snapshot, nil
 	}
-	t := backup.Tail{Cluster: m.Cluster, Cut: m.Cut, Flush: string(flush.Encode())}
 	name, err := backup.PutTail(ctx, w.Bucket, m.Snapshot, "seal"+w.Suffix, t)
 	if err != nil {
-		return "", fmt.Errorf("cannot store the delayed flush_all: %w", err)
+		return "", fmt.Errorf("cannot store what follows snapshot %s: %w", m.Snapshot, err)
 	}
-	w.Progress.Notef("the next generation inherits a delayed flush_all that is due at %s", due)
+	if t.Flush != "" {
+		w.Progress.Notef("the next generation inherits a delayed flush_all that is due at %s", due)
+	}
 	return name, nil
 }

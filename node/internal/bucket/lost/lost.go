@@ -1,9 +1,10 @@
 // Package lost prepares the seal of a generation that cannot take a final snapshot: it finds the latest point in the
-// bucket, checks that no node is running, and folds the log into a snapshot. "kai backup seal --lost" and the nodes'
-// unattended recovery both run these steps.
+// bucket, checks that no node is running, and makes the log a tail of the snapshot or folds it into a new one.
+// "kai backup seal --lost" and the nodes' unattended recovery both run these steps.
 package lost
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"kai/node/internal/bucket/catalog"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/bucket/generation"
+	"kai/node/internal/bucket/source"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -39,15 +41,22 @@ type Workflow struct {
 	Suffix string
 	// MemoryBytes bounds the records that are held at once.
 	MemoryBytes int64
+	// ReadBackBytes is the size up to which a snapshot is read back and folded although nothing seems wrong with it.
+	// The default is 64 MiB, which takes a few seconds.
+	ReadBackBytes int64
 }
 
-// Plan is a pinned snapshot that has been read back, from which a lost generation can continue.
+// Plan is a pinned snapshot from which a lost generation can continue.
 type Plan struct {
 	Workflow
 	Base  *backup.Manifest
 	Count catalog.Count
 	// Era is the latest flush era that a surviving node knew, if any.
 	Era uint32
+	// Unread is set while the result of Apply has not been read back.
+	Unread bool
+	// Tail is what Apply has made of the log, unless that was a snapshot.
+	Tail *backup.Tail
 
 	generation backup.Founded
 	faults     []backup.Fault // of Base
@@ -57,8 +66,8 @@ type Plan struct {
 	unpin      func()
 }
 
-// Prepare reads back the named snapshot. The default is the generation's newest, or else the one that it was
-// bootstrapped from. The caller must close the plan.
+// Prepare checks the named snapshot. The default is the generation's newest, or else the one that it was bootstrapped
+// from. The caller must close the plan.
 func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.Manifest) (*Plan, error) {
 	all, err := backup.List(ctx, w.Bucket)
 	if err != nil {
@@ -79,6 +88,10 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 	} else if err != nil {
 		return nil, err
 	}
+	if p.Unread = named == nil && w.resumable(ctx, p.Base); p.Unread {
+		p.Count = catalog.CountOf(p.Base)
+		return p, nil
+	}
 	p.Count, err = w.readBack(ctx, p.Base)
 	var damaged *DamagedError
 	if named == nil && p.Base.Cluster != g.Cluster && errors.As(err, &damaged) {
@@ -91,6 +104,23 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 		return nil, fmt.Errorf("the cluster was not sealed: %w", err)
 	}
 	return p, nil
+}
+
+// resumable reports whether m is too large to be read back, and nothing is known against it: no pack is missing or
+// marked, and no load has met damage. The nodes that load it find any other damage.
+func (w Workflow) resumable(ctx context.Context, m *backup.Manifest) bool {
+	var bytes int64
+	for _, e := range m.Entries {
+		if e.Unavailable != "" || e.Records > 0 && e.Sum == 0 { // releases that omit the sum cannot read a tail
+			return false
+		}
+		bytes += e.Bytes
+	}
+	if bytes <= cmp.Or(w.ReadBackBytes, 64<<20) {
+		return false
+	}
+	noted, err := backup.DamageNoted(ctx, w.Bucket, m.Snapshot)
+	return err == nil && !noted && backup.CheckResumable(ctx, w.Bucket, m.Snapshot) == nil
 }
 
 // newPlan returns a plan that has no base yet.
@@ -172,12 +202,24 @@ func (p *Plan) checkStillNewest(ctx context.Context) error {
 	return nil
 }
 
-// Fold returns a snapshot of point that has been read back. That is the base if the log adds nothing to it.
-// It follows CheckBase.
-func (p *Plan) Fold(ctx context.Context, point *continuous.Point) (*backup.Manifest, catalog.Count, error) {
+// Apply returns a snapshot that, with p.Tail if that is set, holds point. It follows CheckBase.
+func (p *Plan) Apply(ctx context.Context, point *continuous.Point) (*backup.Manifest, catalog.Count, error) {
 	flushed := point.EnterEra(p.Era)
 	if _, records := point.Size(); records == 0 && !flushed {
 		return p.Base, p.Count, nil
+	}
+	if p.Unread {
+		t, err := point.Tail(ctx, "seal"+p.Suffix)
+		if err == nil {
+			_, logged := (&source.Tail{Tail: *t}).Size()
+			p.Tail = t
+			return p.Base, catalog.Count{Records: p.Count.Records + logged, Exact: p.Count.Exact && logged == 0}, nil
+		}
+		if !errors.Is(err, continuous.ErrNeedsFold) {
+			return nil, p.Count, fmt.Errorf("the cluster was not sealed: cannot compare the log with snapshot %s: %w; "+
+				"if a pack is damaged, restore it from the bucket's old versions, or else name an older snapshot from "+
+				"kai backup list, which gives up the log", p.Base.Snapshot, err)
+		}
 	}
 	name := continuous.FoldedPrefix + catalog.Timestamp() + p.Suffix
 	step, finish := p.Progress.Start("applying the log", "partitions")
@@ -187,6 +229,7 @@ func (p *Plan) Fold(ctx context.Context, point *continuous.Point) (*backup.Manif
 		return nil, p.Count, fmt.Errorf("the cluster was not sealed: cannot apply the log to snapshot %s: %w",
 			p.Base.Snapshot, err)
 	}
+	p.Unread = false
 	count, err := p.readBack(ctx, folded)
 	if err != nil {
 		err = fmt.Errorf("the cluster was not sealed: %w", err)

@@ -23,6 +23,8 @@ type Controller struct {
 	// Timeout bounds a short admin request.
 	Timeout  time.Duration
 	Progress progress.Reporter
+	// ReadBackBytes is optional; see lost.Workflow.
+	ReadBackBytes int64
 }
 
 // ClientFactory returns the client for an admin address.

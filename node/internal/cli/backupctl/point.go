@@ -113,15 +113,20 @@ func (c Controller) writerAfter(ctx context.Context, m *backup.Manifest, t time.
 		return m.Cluster, err
 	}
 	seal, err := generation.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation)
-	if seal == nil || seal.Lost && !strings.HasPrefix(m.Snapshot, continuous.FoldedPrefix) {
+	if !passesOnLog(seal) && (seal == nil || !strings.HasPrefix(m.Snapshot, continuous.FoldedPrefix)) {
 		return m.Cluster, err
 	}
 	for i++; i+1 < len(all) && extends(all[i+1]); i++ {
-		if seal, err := generation.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation); seal == nil || seal.Lost {
+		if seal, err := generation.SealOf(ctx, c.Bucket, all[i].Name, all[i].Generation); !passesOnLog(seal) {
 			return all[i].Cluster, err
 		}
 	}
 	return all[i].Cluster, nil
+}
+
+// passesOnLog reports whether the generation after a seal has started with all that the one before has logged.
+func passesOnLog(seal *backup.Sealed) bool {
+	return seal != nil && (!seal.Lost || backup.IsTail(seal.Snapshot))
 }
 
 // findLatest returns the named snapshot alone, or else the latest point, which must have no gap.

@@ -36,6 +36,8 @@ type SealResult struct {
 	Gap string `json:"gap,omitempty"`
 	// Point is what SealLostOptions.LaggingCopy has recovered. It has no write from after its Time.
 	Point *PointInfo `json:"point,omitempty"`
+	// Unread is true if the snapshot's packs were only checked for their presence.
+	Unread bool `json:"unread,omitempty"`
 }
 
 // sealPhase is a step of sealing a running cluster:
@@ -283,7 +285,7 @@ func (c Controller) writeSeal(
 	case ended.Snapshot != end.Snapshot:
 		return SealResult{}, fmt.Errorf("another command sealed the cluster first, with snapshot %s", ended.Snapshot)
 	}
-	return SealResult{g.Cluster, g.Generation, m.Snapshot, m.Cut, count, end.Lost, "", nil}, nil
+	return SealResult{g.Cluster, g.Generation, m.Snapshot, m.Cut, count, end.Lost, "", nil, false}, nil
 }
 
 // UnsealResult is the result of Unseal.

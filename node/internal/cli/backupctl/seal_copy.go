@@ -28,7 +28,7 @@ func (c Controller) sealCopy(ctx context.Context, opts SealLostOptions) (none Se
 	if err := plan.CheckBase(ctx, point, false, false); err != nil {
 		return none, err
 	}
-	m, count, err := plan.Fold(ctx, point)
+	m, count, err := plan.Apply(ctx, point)
 	if err != nil {
 		return none, err
 	}

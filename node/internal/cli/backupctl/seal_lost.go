@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"kai/backup"
@@ -31,7 +32,7 @@ type SealLostOptions struct {
 	LaggingCopy bool
 }
 
-// SealLost ends a cluster whose nodes and disks are all lost. It first reads back the snapshot that the next
+// SealLost ends a cluster whose nodes and disks are all lost. It first checks the snapshot that the next
 // generation will start from, and then checks that no node is running.
 func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none SealResult, err error) {
 	if opts.Confirm != "" && opts.Confirm != opts.Cluster { // never suggest confirming a different cluster
@@ -55,7 +56,11 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 			return none, err
 		}
 	}
-	plan, err := c.workflow().Prepare(ctx, g, named)
+	w := c.workflow()
+	if opts.Partial { // what is given up must be known
+		w.ReadBackBytes = math.MaxInt64
+	}
+	plan, err := w.Prepare(ctx, g, named)
 	if err != nil {
 		return none, err
 	}
@@ -90,7 +95,7 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 		}
 		if err == nil {
 			gap = describePoint(p).Gap
-			m, count, err = plan.Fold(ctx, p)
+			m, count, err = plan.Apply(ctx, p)
 		}
 		if err == nil {
 			start, err = plan.StartAlone(ctx, m, opts.Partial)
@@ -101,7 +106,10 @@ func (c Controller) SealLost(ctx context.Context, opts SealLostOptions) (none Se
 	}
 	end := backup.Sealed{Snapshot: start, Lost: true, Latest: named == nil && !opts.Partial}
 	result, err := c.writeSeal(ctx, g, m, count, end)
-	result.Gap = gap
+	result.Gap, result.Unread = gap, plan.Unread
+	if err == nil && plan.Tail != nil {
+		result.Snapshot, result.Cut = start, plan.Tail.Cut
+	}
 	return result, err
 }
 
@@ -118,7 +126,7 @@ func confirmOrphan(ctx context.Context, orphan *generation.OrphanError, opts Sea
 
 // workflow returns the steps that the commands share with the nodes.
 func (c Controller) workflow() lost.Workflow {
-	w := lost.Workflow{Bucket: c.Bucket, Progress: lostProgress{c.Progress}}
+	w := lost.Workflow{Bucket: c.Bucket, Progress: lostProgress{c.Progress}, ReadBackBytes: c.ReadBackBytes}
 	w.ReadBack = func(ctx context.Context, m *backup.Manifest) (catalog.Count, error) {
 		if c.lacksKey(m) {
 			return c.verifyChecksums(ctx, m)

@@ -95,7 +95,7 @@ func tailError(base string, err error) error {
 	if !backup.IsDamage(err) {
 		return err
 	}
-	return damagedTail{fmt.Errorf("cannot read the changes up to the last hibernation: %w; restore the object from "+
+	return damagedTail{fmt.Errorf("cannot read the changes up to the last hibernation or recovery: %w; restore the object from "+
 		"the bucket's old versions, name snapshot %s to go without those changes, or recover what is left with "+
 		"kai backup restore --time latest --partial or kai backup seal --lost --partial", err, base)}
 }
@@ -135,7 +135,7 @@ func (c Controller) NoteTail(ctx context.Context) {
 		return
 	}
 	if name, _ := c.tailAfter(ctx, m.Cluster); name != "" {
-		c.Progress.Notef("the newest backup is %s: that snapshot and the log up to a hibernation; "+
+		c.Progress.Notef("the newest backup is %s: that snapshot and the log up to a hibernation or a recovery; "+
 			"restore, export, verify and drill use it by default", name)
 	}
 }

@@ -33,7 +33,7 @@ func (r *Recoverer) lead(ctx context.Context) {
 			finished = s.Generation
 		case ctx.Err() == nil && !errors.Is(err, errWaiting):
 			r.setObstacle(err)
-			// An attempt reads all data. The pause also lets another node take over.
+			// An attempt may read all data. The pause also lets another node take over.
 			beat.Sleep(ctx, max(2*takeOverAfter, 2*time.Since(began)))
 		}
 	}
@@ -92,6 +92,7 @@ func (r *Recoverer) attempt(ctx context.Context, g backup.Generation) error {
 	}
 	w := lost.Workflow{
 		Bucket: b, Progress: logProgress{r.o.Logger}, Suffix: "-" + string(r.o.Self), MemoryBytes: r.o.MemoryBytes,
+		ReadBackBytes: r.o.ReadBackBytes,
 	}
 	plan, err := w.Prepare(ctx, newest.Registration, nil)
 	if err != nil {
@@ -106,8 +107,8 @@ func (r *Recoverer) attempt(ctx context.Context, g backup.Generation) error {
 	return r.complete(ctx, g, newest, plan)
 }
 
-// decide returns nil if this node has won the decision. Everything that could prevent the seal is checked before,
-// because the decision ends the partitions that still serve.
+// decide returns nil if this node has won the decision. What could prevent the seal is checked before, because the
+// decision ends the partitions that still serve. Only unknown damage to a large snapshot is found later.
 func (r *Recoverer) decide(ctx context.Context, g backup.Generation, plan *lost.Plan) error {
 	if logged, err := backup.HasLog(ctx, plan.Bucket); err != nil {
 		return err
@@ -185,7 +186,7 @@ func (r *Recoverer) complete(ctx context.Context, g backup.Generation, state gen
 	if err := plan.CheckBase(ctx, point, false, false); err != nil {
 		return err
 	}
-	m, count, err := plan.Fold(ctx, point)
+	m, count, err := plan.Apply(ctx, point)
 	if err != nil {
 		return err
 	}
@@ -206,7 +207,7 @@ func (r *Recoverer) complete(ctx context.Context, g backup.Generation, state gen
 	}
 	if ended.Snapshot == start {
 		r.o.Logger.Warn("unattended recovery has sealed the lost generation",
-			"generation", g.Number, "snapshot", m.Snapshot, "records", count.Records)
+			"generation", g.Number, "snapshot", start, "records", count.Records)
 	}
 	return nil
 }

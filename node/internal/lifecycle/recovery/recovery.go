@@ -78,6 +78,8 @@ type Options struct {
 	MarksCalls func() bool
 	// MemoryBytes bounds the records that are held while the log is applied.
 	MemoryBytes int64
+	// ReadBackBytes is optional; see lost.Workflow.
+	ReadBackBytes int64
 }
 
 // Recoverer is one node's part in recoveries. Its methods are safe for concurrent use.

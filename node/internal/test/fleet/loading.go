@@ -7,6 +7,7 @@ import (
 
 	"kai/node/internal/base/beat"
 	"kai/node/internal/bucket/bootstrap"
+	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/storage/basefile"
 	"kai/node/ring"
 )
@@ -19,10 +20,20 @@ func (p *process) tune(options any) {
 		if f.LoadTime > 0 {
 			o.LazyFrom = 1
 		}
+	case *recovery.Options:
+		o.ReadBackBytes = f.readBackBytes()
 	case *bootstrap.Deferrer:
 		*o = slowLoader{*o, p.machine}
 	}
 	f.tune(options)
+}
+
+// readBackBytes makes a recovery take the snapshot for a large one in those plans too, so that it leaves a tail.
+func (f *fleet) readBackBytes() int64 {
+	if f.LoadTime > 0 {
+		return 1
+	}
+	return 0
 }
 
 // freedEvent, followed by a machine's name, counts how often it would have deleted data that it had set aside.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kai/backup"
+	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/test/fleet/history"
 	"kai/node/internal/test/fleet/simbucket"
 )
@@ -147,6 +148,28 @@ func TestOriginDigestMutant(t *testing.T) {
 	catchForced(t, notLinearizable, quietLoads, loadingStory{tell: missWritesWhileLoading}.play, "origin.OriginDigest")
 }
 
+// readLayers resumes from a snapshot in which half of the keys have a newer layer.
+func readLayers(e *episode) error {
+	if err := errors.Join(e.writeColdKeys(), e.fillSnapshotNow()); err != nil {
+		return err
+	}
+	if err := errors.Join(e.through(e.all()[0], changeHalf), e.snapshotNow()); err != nil {
+		return err
+	}
+	e.together(e.all(), 0, func(m *machine) { m.terminate(e.ample()) })()
+	defer during(&e.outages.slowLoad)()
+	if err := e.awaitReady(e.launch(3, time.Second)...); err != nil {
+		return err
+	}
+	return e.through(e.all()[1], getAll)
+}
+
+func TestColdGetsOfLayers(t *testing.T) { tell(t, quietLoads, readLayers) }
+
+func TestOldestLayerMutant(t *testing.T) {
+	catchForced(t, notLinearizable, quietLoads, readLayers, "backup.NewestLayerFirst")
+}
+
 func TestUncheckedCopyMutant(t *testing.T) {
 	const broken = "a faulty copy fails requests"
 	story := loadingStory{tell: func(e *episode, load func()) error {
@@ -159,6 +182,23 @@ func TestUncheckedCopyMutant(t *testing.T) {
 	allWrong := func(p *Plan) { faultyCopies(p); p.CopyFaults, p.Quiet = 100, true }
 	t.Run("without it", func(t *testing.T) { tell(t, allWrong, story.play) })
 	catchForced(t, broken, allWrong, story.play, "backup.TrustsCopy")
+
+	holes := func(p *Plan) {
+		quietLoads(p)
+		p.Tune = tune(func(o *bootstrap.Options) {
+			o.Scratch = func() (bootstrap.Scratch, error) { return holeyFile{new(scratchFile)}, nil }
+		})
+	}
+	t.Run("holes without it", func(t *testing.T) { tell(t, holes, story.play) })
+	catchForced(t, broken, holes, story.play, "backup.TrustsIndexFile")
+}
+
+// holeyFile has lost all that was written to it, and reports no error.
+type holeyFile struct{ *scratchFile }
+
+func (holeyFile) ReadAt(p []byte, _ int64) (int, error) {
+	clear(p)
+	return len(p), nil
 }
 
 func (s loadingStory) play(e *episode) error {

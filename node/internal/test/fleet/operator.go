@@ -20,7 +20,7 @@ var errRestore = errors.New("the restore after a recovery failed")
 func (f *fleet) operator() backupctl.Controller {
 	transport := &http.Transport{DialContext: f.outside(3).DialContext, DisableKeepAlives: true}
 	return backupctl.Controller{
-		Bucket: f.openBucket(f.ctx, new(bucketFaults)), Timeout: 30 * time.Second,
+		Bucket: f.openBucket(f.ctx, new(bucketFaults)), Timeout: 30 * time.Second, ReadBackBytes: f.readBackBytes(),
 		Client: backupctl.ClientsLike(console.Client{HTTP: &http.Client{Transport: transport}}),
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/lifecycle/recovery"
 )
@@ -21,6 +22,18 @@ func (e *episode) recoverWithoutLoss() error {
 		return err
 	}
 	return e.awaitReady(e.launch(e.Size, time.Second)...)
+}
+
+// fillSnapshotNow writes every key, and has the nodes take a snapshot.
+func (e *episode) fillSnapshotNow() error {
+	e.setAll(e.all()[0])
+	return e.snapshotNow()
+}
+
+func (e *episode) snapshotNow() error {
+	create := backupctl.CreateOptions{URL: "s3://fleet", Wait: 5 * time.Minute}
+	_, err := (&ledger{episode: e}).operator().Create(e.ctx, create)
+	return err
 }
 
 // lateLog leaves a story's last writes to the stop.
@@ -91,6 +104,15 @@ var orderlyStops = []struct {
 func TestOrderlyStopFinishesTheLog(t *testing.T) {
 	for _, s := range orderlyStops {
 		t.Run(s.name, func(t *testing.T) { tell(t, s.plan, s.story) })
+		t.Run(s.name+" without a fold", func(t *testing.T) {
+			tell(t, func(p *Plan) { s.plan(p); quickLoads(p) }, func(e *episode) error {
+				err := errors.Join(e.fillSnapshotNow(), s.story(e))
+				if folds := e.bucket.Keys("snapshots/" + continuous.FoldedPrefix); len(folds) > 0 {
+					err = errors.Join(err, fmt.Errorf("the recovery has written %s", folds[0]))
+				}
+				return err
+			})
+		})
 	}
 }
 
