@@ -27,6 +27,7 @@ import (
 	"kai/node/internal/ops/health"
 	"kai/node/internal/ops/observe"
 	"kai/node/internal/security/secure"
+	"kai/node/internal/storage/handover"
 	"kai/node/membership"
 	"kai/node/memcache"
 	"kai/node/store"
@@ -54,6 +55,7 @@ type node struct {
 	wrongTokens atomic.Uint64 // on the admin port
 
 	store      *store.Store
+	handover   *handover.Dir
 	disk       *datadir.Disk
 	bucket     *archive.Bucket // nil without KAI_BACKUP_URL
 	membership *membership.Membership
@@ -167,7 +169,8 @@ func (n *node) assemble(clientSecurity memcache.Security, started time.Time) (er
 		Config: n.cfg, Budget: n.budget, Identity: n.id, Version: n.opts.Version, Logger: n.log,
 		Store: n.store, Usage: n.disk.Usage, Links: member.Links{Trust: n.trust}, Wall: time.Now, Cloud: n.cloud,
 		ClientSecurity: clientSecurity, Flights: n.tracer.Recorder(), Served: n.tracer.Served,
-		Ready: n.opts.Ready, FreeSetAside: n.freeSetAside, Scratch: n.scratch, Audit: n.auditErasure,
+		Ready: n.opts.Ready, FreeSetAside: n.freeSetAside, Scratch: n.scratch, Handover: n.handover,
+		Audit:  n.auditErasure,
 		Stats:  func(emit func(name, value string)) { n.metrics.Stats(emit) },
 		Opened: func(d *member.DataPath) { n.attachMetrics(d); n.attachMonitor(d) },
 	}

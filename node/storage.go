@@ -15,6 +15,7 @@ import (
 	"kai/node/internal/base/limits"
 	"kai/node/internal/bucket/bootstrap"
 	"kai/node/internal/host/datadir"
+	"kai/node/internal/storage/handover"
 	"kai/node/store"
 )
 
@@ -41,6 +42,7 @@ func (n *node) openStore() (err error) {
 	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	o := n.StoreOptions(cfg, n.budget)
 	o.Dir, o.BootID, o.Logger = cfg.DataDir, strings.TrimSpace(string(bootID)), n.log
+	n.handover = handover.OpenDir(cfg.DataDir)
 	n.store, err = store.Open(o)
 	if err == nil {
 		n.disk = datadir.NewDisk(cfg.DataDir, n.store)

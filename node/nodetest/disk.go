@@ -342,3 +342,9 @@ func (v *volume) abort() {
 		s.done.Committed(errClosed)
 	}
 }
+
+// CleanStop implements member.Store. The protocol simulator hands nothing over from one run to the next.
+func (*volume) CleanStop() bool { return false }
+
+// Tally implements member.Store. A volume keeps none.
+func (*volume) Tally(ring.Partition) (sum uint64, exact bool) { return 0, false }

@@ -78,7 +78,7 @@ func (i *incarnation) tune(options any) {
 		o.PromiseSlots, o.ChangeIndexBytes = 256, 1 // the index keeps 18 writes a leaf
 	case *changelog.Options:
 		o.MemoryBytes = 4 << 10
-		o.Create = func() (changelog.File, error) {
+		o.Create = func(int64) (changelog.File, error) {
 			return store.NewMemDisk(store.MemDiskOptions{}).Create("changes", 0)
 		}
 	case *quorum.Options:

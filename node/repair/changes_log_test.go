@@ -28,9 +28,9 @@ func newLoggingWard(t *testing.T) *ward {
 		o.Changes = changelog.New(changelog.Options{
 			Partitions: 1, MemoryBytes: 64 << 10, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 			DiskBytes: func(int64) int64 { return 1 << 30 }, Since: func() (all time.Time) { return all },
-			Create: func() (changelog.File, error) { return os.CreateTemp(dir, "") },
+			Create: func(int64) (changelog.File, error) { return os.CreateTemp(dir, "") },
 		})
-		go func() { _ = o.Changes.Run(t.Context()) }()
+		go func() { _ = o.Changes.Run(t.Context()); o.Changes.Close() }()
 	})
 	for _, id := range w.members.Members {
 		w.ask(id, message.Request{Kind: message.Sums})

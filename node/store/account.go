@@ -135,6 +135,18 @@ func (s *Store) await(done outcome) error {
 	}
 }
 
+// Tally returns the sum of message.Term over the records that were written to p. It is exact unless a change had an
+// unknown effect, or the partition is damaged.
+func (s *Store) Tally(p ring.Partition) (sum uint64, isExact bool) {
+	s.tail.mu.Lock()
+	defer s.tail.mu.Unlock()
+	t := s.tail.rest
+	if a := s.tail.accounts[p]; a != nil {
+		t = a.staged.tally
+	}
+	return t.sum, t.is(exact) && !t.is(damaged)
+}
+
 // amendAccount calls change with the account of p, under the tail's lock.
 func (s *Store) amendAccount(p ring.Partition, change func(*account)) {
 	s.tail.mu.Lock()

@@ -19,6 +19,7 @@ import (
 	"kai/node/internal/data/upgrade"
 	"kai/node/internal/lifecycle/recovery"
 	"kai/node/internal/lifecycle/seal"
+	"kai/node/internal/storage/changelog"
 	"kai/node/placement"
 	"kai/node/quorum"
 	"kai/node/repair"
@@ -43,11 +44,13 @@ type DataPath struct {
 	Topology    *topology.Topology
 
 	// These are nil without a bucket. A nil Quarantine withholds nothing.
-	Archiver   *archive.Archiver
-	Quarantine *bootstrap.Quarantine
-	horizon    *archive.Horizon
-	recoverer  *recovery.Recoverer
-	snapshots  bootstrap.Snapshots
+	Archiver    *archive.Archiver
+	Quarantine  *bootstrap.Quarantine
+	horizon     *archive.Horizon
+	recoverer   *recovery.Recoverer
+	snapshots   bootstrap.Snapshots
+	changes     *changelog.Log
+	changeFiles changeFiles
 
 	// These are nil without continuous backup.
 	Continuous *continuous.Log
@@ -151,6 +154,8 @@ func (m *Member) buildDataPath(ctx context.Context) (*DataPath, error) {
 			return g.Phase == generation.Sealed, err
 		}
 	}
+	m.takeOver(d)
+	m.built.Store(d)
 	m.wireTopology(d)
 	return d, errors.Join(m.checkVote(d), m.Seal.Attach(tuned(m, sealable)))
 }

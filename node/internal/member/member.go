@@ -34,6 +34,7 @@ import (
 	"kai/node/internal/ops/admin"
 	"kai/node/internal/ops/hotkeys"
 	"kai/node/internal/ops/query"
+	"kai/node/internal/storage/handover"
 	"kai/node/memcache"
 	"kai/node/message"
 	"kai/node/peer"
@@ -83,6 +84,8 @@ type Options struct {
 	FreeSetAside func(needed func() bool)
 	// Scratch creates a temporary file on the disk of Usage.
 	Scratch func() (bootstrap.Scratch, error)
+	// Handover keeps files from one run to the next, on that disk too. A member with a bucket needs it.
+	Handover handover.Files
 	// Tune receives a pointer to the options of each component before it is built, and to each Task before it starts.
 	// The simulators use it to change intervals and to replace dependencies.
 	Tune func(options any)
@@ -160,6 +163,7 @@ type Member struct {
 	activity   *idle.Activity // nil without KAI_IDLE_STOP
 	upgrade    upgrade.Tracker
 	table      atomic.Pointer[placement.Table] // set before the data path opens
+	built      atomic.Pointer[DataPath]        // set before it opens
 	data       atomic.Pointer[DataPath]
 	claiming   atomic.Bool // see WatchFounding
 

@@ -88,7 +88,7 @@ func (m *Member) stop(h Host, stages ...func() error) error {
 		if h.Stopped != nil {
 			h.Stopped()
 		}
-		stopped <- errors.Join(err, m.store.Close())
+		stopped <- errors.Join(err, m.closeStore(err == nil))
 	}()
 	select {
 	case err := <-stopped:

@@ -14,6 +14,7 @@ import (
 	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 	"kai/node/replica"
+	"kai/node/ring"
 	"kai/node/store"
 )
 
@@ -25,6 +26,8 @@ type Store interface {
 	Backlogged() bool
 	Build() (*store.Build, error)
 	Runs() (previous, current uint64)
+	CleanStop() bool
+	Tally(ring.Partition) (sum uint64, exact bool)
 	Run(context.Context) error
 	Failed() <-chan struct{}
 	Close() error

@@ -25,7 +25,8 @@ const (
 
 // isNodeFile reports whether a name in the data directory belongs to the node. Others, such as lost+found, stay.
 func isNodeFile(name string) bool {
-	return slices.Contains([]string{identityName, foundingName, startsName, "log", "blobs", "base", "table"}, name) ||
+	names := []string{identityName, foundingName, startsName, "log", "blobs", "base", "table", "handover"}
+	return slices.Contains(names, name) ||
 		strings.HasPrefix(name, "table.")
 }
 

@@ -1,7 +1,7 @@
 // Package changelog lists a replica's writes and purges since the newest snapshot, by partition. It continues the
 // change index on the disk, so that a snapshot finds the changed keys however many there are.
 //
-// Nothing here is durable, and any entry may be dropped. A reader undoes entries until a leaf has an earlier sum, and
+// Nothing here is synced, and any entry may be dropped. A reader undoes entries until a leaf has an earlier sum, and
 // does not reach that sum if one is missing (../../../repair/DESIGN.md, "Change index").
 package changelog
 
@@ -18,7 +18,7 @@ import (
 	"kai/node/ring"
 )
 
-// File is a temporary file. Closing it frees its space, and so does a crash.
+// File holds a range of the log. Closing it frees its space.
 type File interface {
 	sliced.File
 	io.ReaderAt
@@ -32,9 +32,10 @@ type Options struct {
 	// DiskBytes bounds the files, given their present size. The oldest is dropped first.
 	DiskBytes func(size int64) int64
 	// Since returns the time from which entries are needed, or zero if all are.
-	Since  func() time.Time
-	Now    func() time.Time
-	Create func() (File, error)
+	Since func() time.Time
+	Now   func() time.Time
+	// Create returns the file for the range that begins at start.
+	Create func(start int64) (File, error)
 	Logger *slog.Logger
 }
 
@@ -55,6 +56,7 @@ type Log struct {
 
 	mu    sync.Mutex
 	files []*file // oldest first; only Run changes them
+	end   int64   // of the sequence of runs; Run's own
 }
 
 // partition has the newest entries of a partition, and the place of the run before them.

@@ -96,7 +96,7 @@ func play(t *testing.T, story func(*rig)) {
 				r.set(func() { since = r.since })
 				return since
 			},
-			Create: func() (File, error) {
+			Create: func(int64) (File, error) {
 				f := &memoryFile{r: r}
 				r.set(func() { r.open[f] = true })
 				return f, nil
@@ -107,6 +107,7 @@ func play(t *testing.T, story func(*rig)) {
 		story(r)
 		cancel()
 		synctest.Wait()
+		r.Close()
 		if files, _ := r.disk(); files > 0 {
 			t.Errorf("%d files stay open", files)
 		}
@@ -219,6 +220,39 @@ func TestFaultsOfTheDiskOnlyShortenTheLog(t *testing.T) {
 		synctest.Wait()
 		if added := r.Count(0) - before; added >= n || r.reach() < n {
 			r.t.Errorf("a stalled disk has taken %d entries, and %d remain", added, r.reach())
+		}
+	})
+}
+
+func TestLogContinuesInTheNextRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, files := &rig{t: t, open: map[*memoryFile]bool{}}, map[int64]File{}
+		o := Options{
+			Partitions: partitions, MemoryBytes: memory, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+			DiskBytes: func(int64) int64 { return 1 << 30 }, Since: func() (all time.Time) { return all },
+			Create: func(start int64) (File, error) {
+				files[start] = &memoryFile{r: r}
+				return files[start], nil
+			},
+		}
+		const each = 700
+		for run := range uint64(3) {
+			next := New(o)
+			if r.Log != nil {
+				next.ResumeFiles(r.SaveFiles(), func(start int64) (File, error) { return files[start], nil })
+				for p := range ring.Partition(partitions) {
+					next.Resume(p, r.Save(p))
+				}
+			}
+			r.Log = next
+			ctx, cancel := context.WithCancel(t.Context())
+			go func() { _ = next.Run(ctx) }()
+			r.add(each)
+			cancel()
+			synctest.Wait()
+			if got := r.reach(); got != (run+1)*each {
+				t.Fatalf("run %d reaches %d entries", run, got)
+			}
 		}
 	})
 }

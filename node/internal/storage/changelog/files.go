@@ -49,7 +49,6 @@ type file struct {
 // writer is the state of Run.
 type writer struct {
 	*Log
-	end     int64 // of the sequence
 	buf     []byte
 	scratch []byte
 	runs    []pendingRun // in buf
@@ -66,7 +65,6 @@ type pendingRun struct {
 // Run moves entries to the disk, and drops the files that are not needed, until ctx ends. It returns nil.
 func (l *Log) Run(ctx context.Context) error {
 	w := &writer{Log: l}
-	defer w.dropWhile(func(*file) bool { return true })
 	for {
 		select {
 		case <-ctx.Done():
@@ -80,6 +78,9 @@ func (l *Log) Run(ctx context.Context) error {
 		w.trim()
 	}
 }
+
+// Close closes the files, after Run has ended.
+func (l *Log) Close() { (&writer{Log: l}).dropWhile(func(*file) bool { return true }) }
 
 // writeBatch writes a run for each partition that has entries in memory.
 func (w *writer) writeBatch() {
@@ -154,7 +155,7 @@ func (w *writer) current() (*file, error) {
 			return f, nil
 		}
 	}
-	created, err := w.o.Create()
+	created, err := w.o.Create(w.end)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"kai/node/internal/contract/damage"
 	"kai/node/internal/host/datadir"
+	"kai/node/internal/storage/handover"
 	"kai/node/membership"
 	"kai/node/ring"
 	"kai/node/store"
@@ -31,6 +32,9 @@ type disk struct {
 	failed   bool
 	syncs    int
 	alarms   map[int]func() // by the number of a sync
+	// handover holds the handoverFiles.
+	handover       map[string]keptFile
+	removedSummary keptFile
 	// forgetful: a story has removed records from the table.
 	forgetful atomic.Bool
 }
@@ -48,6 +52,7 @@ func (d *disk) empty() {
 	d.log, d.table = store.NewMemDisk(store.MemDiskOptions{SyncLatency: d.sync}), store.NewMemTable()
 	d.identity = datadir.Identity{Node: ring.NodeID(fmt.Sprintf("%016x", d.random.Uint64()))}
 	d.founding, d.starts = membership.FoundingState{}, nil
+	d.handover, d.removedSummary = map[string]keptFile{}, keptFile{}
 }
 
 // open counts a start.
@@ -66,6 +71,9 @@ func (d *disk) crash() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.log, d.table = d.log.Crash(d.random.Rand), d.table.Crash(d.random.Rand)
+	if _, newer := d.handover[handover.SummaryName]; !newer && d.removedSummary.scratchFile != nil {
+		d.handover[handover.SummaryName] = d.removedSummary
+	}
 }
 
 // sync waits for the end of a hang, and returns how long the sync takes after that.
@@ -127,6 +135,35 @@ func (d *disk) state() (id ring.NodeID, sound bool) {
 type watchedStore struct {
 	*store.Store
 	process *process
+}
+
+// scanEvent counts the scans that begin at the first key of a partition.
+const scanEvent = "partitions scanned"
+
+func (s watchedStore) countScan(after []byte) {
+	if len(after) == 0 {
+		s.process.machine.fleet.count(scanEvent)
+	}
+}
+
+// Scan overrides the store's.
+func (s watchedStore) Scan(p ring.Partition, after []byte, fn func(key, enc []byte) error) error {
+	s.countScan(after)
+	return s.Store.Scan(p, after, fn)
+}
+
+// ScanHeads overrides the store's.
+func (s watchedStore) ScanHeads(p ring.Partition, after []byte, fn func(key, head []byte, omitted int) error) error {
+	s.countScan(after)
+	return s.Store.ScanHeads(p, after, fn)
+}
+
+// ScanWhere overrides the store's.
+func (s watchedStore) ScanWhere(
+	p ring.Partition, after []byte, want func(key, head []byte) bool, fn func(key, enc []byte) error,
+) error {
+	s.countScan(after)
+	return s.Store.ScanWhere(p, after, want, fn)
 }
 
 // WatchDamage overrides the store's.

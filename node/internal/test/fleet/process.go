@@ -165,7 +165,7 @@ func (p *process) parts() (member.Options, error) {
 		Store: watchedStore{p.store, p}, Usage: func() datadir.Usage { return datadir.Usage{Room: math.MaxInt64} },
 		Links: member.Links{Dialer: p.host}, Wall: m.wall, Cloud: &m.notice,
 		Bucket: mountedBucket{openBucket{bucket}, m}, Machines: machines, Tune: p.tune,
-		FreeSetAside: p.freeSetAside, Scratch: p.scratch,
+		FreeSetAside: p.freeSetAside, Scratch: p.scratch, Handover: handoverFiles{m.disk, p},
 	}, err
 }
 
@@ -231,10 +231,6 @@ func (f *fleet) tune(options any) {
 		o.StickyKeys = 256 // the default takes megabytes
 	case *changelog.Options:
 		o.MemoryBytes = 8 << 10
-		o.Create = func() (changelog.File, error) {
-			f.count("files of a change log")
-			return &scratchFile{faults: f.CopyFaults}, nil
-		}
 	case *replica.Options:
 		if o.Changes != nil {
 			o.ChangeIndexBytes = 1 // busy leaves overflow it

@@ -37,10 +37,13 @@ func (f *scratchFile) WriteAt(p []byte, at int64) (int, error) {
 func (f *scratchFile) ReadAt(p []byte, at int64) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if int(at)+len(p) > len(f.content) {
+	if int(at) >= len(f.content) {
 		return 0, io.EOF
 	}
-	copy(p, f.content[at:])
+	var end error
+	if n := copy(p, f.content[at:]); n < len(p) {
+		p, end = p[:n], io.EOF
+	}
 	if rand.IntN(100) < f.faults {
 		if rand.IntN(2) == 0 {
 			clear(p)
@@ -48,7 +51,7 @@ func (f *scratchFile) ReadAt(p []byte, at int64) (int, error) {
 		}
 		p[rand.IntN(len(p))] ^= 1
 	}
-	return len(p), nil
+	return len(p), end
 }
 
 func (f *scratchFile) Sync() error { return nil }
