@@ -222,6 +222,7 @@ screenshot-trace: ## Take docs/waterfall.png in Jaeger, and more pictures in bin
 
 ##@ Measure
 .PHONY: bench bench-peers bench-released bench-nearest bench-telemetry bench-scale bench-resume bench-tls
+.PHONY: bench-life
 .PHONY: bench-sets bench-faults bench-zones bench-backup bench-order bench-write bench-sessions floor cost study
 
 bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
@@ -283,6 +284,10 @@ bench-scale: ## Measure 5 million records and moves beside the released build an
 bench-resume: servers ## Measure a resume and a hibernation beside the released build (3 × 8 minutes; Linux; RESUME=-h)
 	@.dev/build-commit $(RELEASED) >/dev/null
 	$(MAKE) bench BENCH="resume -earlier bin/kai-$(RELEASED) $(RESUME)"
+
+bench-life: servers ## Measure what a large node's life costs for each gigabyte (hours; Linux; LIFE="-data 1GB")
+	@.dev/build-commit $(RELEASED) >/dev/null
+	$(MAKE) bench BENCH="life -earlier bin/kai-$(RELEASED) $(LIFE)"
 
 bench-faults: ## Measure Kai and etcd with one sick node, and quiet sets (3 × 5 minutes; Linux; FAULTS=-h)
 	$(MAKE) bench BENCH="faults $(FAULTS)"

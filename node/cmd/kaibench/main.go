@@ -5,6 +5,7 @@
 //	kaibench sessions  expiring sessions beyond memory, in Kai and Redis
 //	kaibench scale     large values, many records, snapshots and rebalancing
 //	kaibench resume    hibernation and resume, with a distant S3 server
+//	kaibench life      what a wake, a restart, a move, a hibernation and a recovery cost for each gigabyte
 //	kaibench faults    latency and errors while one of three nodes is sick, and the rate of quiet sets
 //	kaibench zones     Kai, Redis and etcd across three zones, and Kai's bytes between zones
 //
@@ -56,6 +57,10 @@ Measure a resume on empty nodes and a hibernation under load, with a delay befor
   kaibench resume -kai bin/kai -earlier old/kai            500,000 and 5 million records, 30 ms
   kaibench resume -records 100000 -delay 100ms
 
+Measure a large node's wake, restart, join, drain, hibernation and recovery:
+  kaibench life -kai bin/kai -earlier old/kai              1 and 10 GB of values of 2,000 and 100 bytes
+  kaibench life -data 1GB -values 2000
+
 Measure latency and errors while one of three nodes is sick, and the rate of quiet sets:
   kaibench faults -kai bin/kai
   kaibench faults -systems kai-3-always -rows healthy,paused -delays 0 -quiet=false
@@ -96,6 +101,8 @@ func command(ctx context.Context, args []string, out, note io.Writer) int {
 		err = scaleCommand(ctx, args[1:], out, note)
 	case "resume":
 		err = resumeCommand(ctx, args[1:], out, note)
+	case "life":
+		err = lifeCommand(ctx, args[1:], out, note)
 	case "faults":
 		err = faultsCommand(ctx, args[1:], out, note)
 	case "zones":

@@ -49,8 +49,10 @@ func (s *system) startS3(ctx context.Context, binary, dir string) (settings []st
 
 // generateSnapshot writes a snapshot of the records that a load of count keys would leave. That takes seconds, where
 // a load through clients takes minutes.
-func generateSnapshot(ctx context.Context, b *backup.Bucket, f ring.Founding, count int) (*backup.Manifest, error) {
-	l := Load{Targets: []string{""}, Conns: 1, ValueBytes: smallValue, Compressible: true}
+func generateSnapshot(
+	ctx context.Context, b *backup.Bucket, f ring.Founding, count, value int,
+) (*backup.Manifest, error) {
+	l := Load{Targets: []string{""}, Conns: 1, ValueBytes: value, Compressible: true}
 	source := generated{keys: make([][]uint32, f.Partitions), values: l.clients()[0], first: record.Ticks(time.Now())}
 	source.first -= uint64(count)
 	var name []byte

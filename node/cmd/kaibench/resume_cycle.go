@@ -35,6 +35,25 @@ type resumeRun struct {
 func (r *resumeRun) note(name string, value float64) { r.record(sizeName(r.count)+": "+name, value) }
 
 func (p resumePlan) measure(ctx context.Context, report reporter, count int) error {
+	return p.withBucket(ctx, report, count, smallValue, func(r *resumeRun) error {
+		before := r.snapshotBytes()
+		if err := r.resume(ctx); err != nil {
+			return err
+		}
+		if err := r.hibernate(ctx); err != nil {
+			return err
+		}
+		r.note("snapshots before the cycle, MB", before/1e6)
+		r.note("snapshots added by the cycle, MB", (r.snapshotBytes()-before)/1e6)
+		r.note("log added by the cycle, MB", float64(dirSize(r.cluster.bucket()+"/log"))/1e6)
+		return nil
+	})
+}
+
+// withBucket calls use when a distant bucket holds a hibernated cluster with count values of a size.
+func (p resumePlan) withBucket(
+	ctx context.Context, report reporter, count, value int, use func(*resumeRun) error,
+) error {
 	c, err := newScaleCluster(p.scalePlan, p.binaries[report.build])
 	defer c.close()
 	if err != nil {
@@ -62,20 +81,10 @@ func (p resumePlan) measure(ctx context.Context, report reporter, count int) err
 	if p.delay > 0 { // otherwise there is no proxy that counts
 		r.server = server
 	}
-	if err := r.prepare(ctx); err != nil {
+	if err := r.prepare(ctx, value); err != nil {
 		return fmt.Errorf("prepare the bucket: %w", err)
 	}
-	before := r.snapshotBytes()
-	if err := r.resume(ctx); err != nil {
-		return err
-	}
-	if err := r.hibernate(ctx); err != nil {
-		return err
-	}
-	r.note("snapshots before the cycle, MB", before/1e6)
-	r.note("snapshots added by the cycle, MB", (r.snapshotBytes()-before)/1e6)
-	r.note("log added by the cycle, MB", float64(dirSize(c.bucket()+"/log"))/1e6)
-	return nil
+	return use(r)
 }
 
 // sleepAndWake hibernates the cluster, and resumes it on empty nodes.
@@ -103,7 +112,7 @@ func (r *resumeRun) snapshotBytes() float64 {
 }
 
 // prepare bootstraps an empty cluster, destroys it, and records a hibernation with generated records for it.
-func (r *resumeRun) prepare(ctx context.Context) error {
+func (r *resumeRun) prepare(ctx context.Context, value int) error {
 	c := r.cluster
 	if err := c.addNodes(); err != nil {
 		return err
@@ -127,7 +136,7 @@ func (r *resumeRun) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m, err := generateSnapshot(ctx, r.bucket, f, r.count)
+	m, err := generateSnapshot(ctx, r.bucket, f, r.count, value)
 	if err != nil {
 		return err
 	}

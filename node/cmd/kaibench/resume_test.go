@@ -29,7 +29,7 @@ func TestResumeRejectsBadFlags(t *testing.T) {
 
 func TestGeneratedSnapshotHoldsTheKeysOfALoad(t *testing.T) {
 	b := &backup.Bucket{Bucket: memblob.OpenBucket(nil)}
-	m, err := generateSnapshot(t.Context(), b, ring.Founding{ClusterID: "c", Partitions: 4}, 1000)
+	m, err := generateSnapshot(t.Context(), b, ring.Founding{ClusterID: "c", Partitions: 4}, 1000, smallValue)
 	if err != nil {
 		t.Fatal(err)
 	}

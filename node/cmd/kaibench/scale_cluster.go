@@ -76,6 +76,11 @@ func (c *scaleCluster) destroyNodes() (err error) {
 		p.kill()
 		err = errors.Join(err, os.RemoveAll(filepath.Join(c.dir, p.name)))
 	}
+	return errors.Join(err, c.forgetNodes())
+}
+
+// forgetNodes lets nodes that have ended start again on their disks.
+func (c *scaleCluster) forgetNodes() (err error) {
 	for _, group := range c.cgroups {
 		err = errors.Join(err, group.Remove())
 	}
@@ -106,7 +111,11 @@ func (c *scaleCluster) addNode() error {
 		c.cgroups = append(c.cgroups, group)
 		cmd = exec.Command("sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$1" node`, string(group), c.binary)
 	}
-	return c.runNode(name, cmd, c.ports, append(bootstrapEnv(c.ports, c.plan.size()), c.settings()...))
+	env := bootstrapEnv(c.ports, c.plan.size())
+	if c.plan.size() == 1 && len(c.procs) > 0 { // a single node needs no discovery, but one that joins it does
+		env = []string{"KAI_BOOTSTRAP_EXPECT=2", "KAI_DISCOVERY=static:" + c.ports[2]}
+	}
+	return c.runNode(name, cmd, c.ports, append(env, c.settings()...))
 }
 
 func (c *scaleCluster) close() {
