@@ -77,7 +77,8 @@ func TestLookupReadsOneBlockOfALargeLeaf(t *testing.T) {
 			done := takeWith(t, layered(b, h), "first")
 			hits, hitReads, missReads, largest := openLookups(t, m, b, done.Manifest).match(h, 2*keys, 13)
 			if hitReads > hits*101/100 || missReads > hits/100 || largest > 20_000 {
-				t.Errorf("%d hits take %d reads of up to %d bytes, and as many misses %d", hits, hitReads, largest, missReads)
+				t.Errorf("%d hits take %d reads of up to %d bytes, and as many misses %d",
+					hits, hitReads, largest, missReads)
 			}
 			same(t, restored(t, b, done.Manifest), h.clone())
 			verify(t, b, done.Manifest)

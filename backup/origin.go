@@ -72,7 +72,7 @@ func (t *taking) readSuspects(ctx context.Context, m *Manifest) error {
 		batch = slices.DeleteFunc(batch, func(p Pack) bool { return !t.needsRead(p) })
 		t.scrub(ctx, batch)
 		if slices.ContainsFunc(batch, func(p Pack) bool { return !t.intact[p.ID] && !t.lost[p.ID] }) {
-			return errors.New("backup: cannot read back the packs of the initial snapshot, in which a load found damage")
+			return errors.New("backup: cannot read back the initial snapshot, in which a load found damage")
 		}
 	}
 	return nil

@@ -86,7 +86,8 @@ func (t *taking) closePack(ctx context.Context) error {
 func (t *taking) startExchange(ctx context.Context, look bool) {
 	t.told.bytes, t.told.at = t.pack.bytes, time.Now()
 	n := slices.IndexFunc(t.ready, func(b *built) bool {
-		return slices.ContainsFunc(slices.Concat(b.frames, b.locatorFrames), func(r *Ref) bool { return r.Pack == PackID{} })
+		unnamed := func(r *Ref) bool { return r.Pack == PackID{} }
+		return slices.ContainsFunc(b.frames, unnamed) || slices.ContainsFunc(b.locatorFrames, unnamed)
 	})
 	if n < 0 {
 		n = len(t.ready)

@@ -28,7 +28,8 @@ type phaseUsage struct {
 }
 
 func (l *life) watch(ctx context.Context) *phaseUsage {
-	u := &phaseUsage{life: l, ctx: ctx, began: time.Now(), first: map[*process]consumed{}, last: map[*process]consumed{}}
+	u := &phaseUsage{life: l, ctx: ctx, began: time.Now()}
+	u.first, u.last = map[*process]consumed{}, map[*process]consumed{}
 	_, u.downloaded, u.err = l.traffic(ctx)
 	u.sample(u.first)
 	done := make(chan struct{})

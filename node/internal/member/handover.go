@@ -100,7 +100,9 @@ func (m *Member) closeStore(orderly bool) error {
 	var failure error
 	if handsOver {
 		_, run := m.store.Runs()
-		failure = handover.Write(files, run, func(put func(handover.Kind, ring.Partition, []byte)) { m.summarize(d, put) })
+		failure = handover.Write(files, run, func(put func(handover.Kind, ring.Partition, []byte)) {
+			m.summarize(d, put)
+		})
 		d.changeFiles.kept.Store(failure == nil)
 	}
 	if d != nil && d.changes != nil {

@@ -69,7 +69,8 @@ func newIndexes(
 // abandon has later indexes stay in memory.
 func (x *indexes) abandon(err error) {
 	if !x.abandoned.Swap(true) && !errors.Is(err, errors.ErrUnsupported) {
-		x.logger.Warn("cannot keep the snapshot's index on the disk; gets may be slower until it is loaded", "error", err)
+		x.logger.Warn("cannot keep the snapshot's index on the disk; gets may be slower until it is loaded",
+			"error", err)
 	}
 }
 

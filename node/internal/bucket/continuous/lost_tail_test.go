@@ -204,7 +204,8 @@ func TestTailRebuildsWhatItMustCompare(t *testing.T) {
 	h := newHistory(t, state{key: "a", value: "base", written: -1})
 	older := h.snapshot(1)
 	begin := backup.Begin{
-		Cluster: "c", Snapshot: "newest", Partitions: 8, Leaves: older.Leaves, Cut: older.Cut.Add(time.Second), Full: true,
+		Cluster: "c", Snapshot: "newest", Partitions: 8, Leaves: older.Leaves, Full: true,
+		Cut: older.Cut.Add(time.Second),
 	}
 	err := backup.Announce(t.Context(), h.bucket, &begin, time.Since(cut)+time.Hour)
 	if err != nil {
@@ -215,7 +216,8 @@ func TestTailRebuildsWhatItMustCompare(t *testing.T) {
 		t.Fatal(err)
 	}
 	done, err := backup.New(backup.Options{
-		Bucket: h.bucket, Cluster: "c", Node: "n", Partitions: 8, Leaves: older.Leaves, Logger: slog.New(slog.DiscardHandler),
+		Bucket: h.bucket, Cluster: "c", Node: "n", Partitions: 8, Leaves: older.Leaves,
+		Logger: slog.New(slog.DiscardHandler),
 		Source: &foldSource{point: p, fail: func(err error) { t.Error(err) }}, Patience: time.Hour, JoinOnly: true,
 	}).Take(t.Context(), "newest", func(int) time.Duration { return 0 })
 	if err != nil {

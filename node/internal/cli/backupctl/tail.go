@@ -95,9 +95,9 @@ func tailError(base string, err error) error {
 	if !backup.IsDamage(err) {
 		return err
 	}
-	return damagedTail{fmt.Errorf("cannot read the changes up to the last hibernation or recovery: %w; restore the object from "+
-		"the bucket's old versions, name snapshot %s to go without those changes, or recover what is left with "+
-		"kai backup restore --time latest --partial or kai backup seal --lost --partial", err, base)}
+	return damagedTail{fmt.Errorf("cannot read the changes up to the last hibernation or recovery: %w; restore the "+
+		"object from the bucket's old versions, name snapshot %s to go without those changes, or recover what is left "+
+		"with kai backup restore --time latest --partial or kai backup seal --lost --partial", err, base)}
 }
 
 // checkTail fails if the latest point of a cluster's log lacks a part of a hibernation. The log alone does not show

@@ -30,9 +30,9 @@ type Files interface {
 	Open(name string) (File, error)
 	Remove(name string) error
 	Names() ([]string, error)
-	// Seal is called when the store has closed, and Untouched reports whether nobody had changed the store's files since
-	// then, before this process opened it.
+	// Seal is called when the store has closed.
 	Seal() error
+	// Untouched reports whether this process has found the store's files as they were at the last Seal.
 	Untouched() bool
 }
 

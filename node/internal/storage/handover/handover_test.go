@@ -87,7 +87,8 @@ func TestNoDamagedItemIsTaken(t *testing.T) {
 		s, err := Take(OpenDir(data), 7)
 		check(t, err)
 		for id, content := range s {
-			if want := map[ring.Partition]string{1: "first", 2: "second"}[id.p]; id.kind != Sums || string(content) != want {
+			want := map[ring.Partition]string{1: "first", 2: "second"}[id.p]
+			if id.kind != Sums || string(content) != want {
 				t.Errorf("after damage to byte %d, %v is %q", i, id, content)
 			}
 		}
