@@ -174,3 +174,17 @@ func (d noDamage) ScanRemains(
 ) error {
 	return d.scans.ScanWhere(p, after, want, fn)
 }
+
+// adaptOrigin completes an Origin that fetches only by hash.
+func adaptOrigin(origin Origin) keyedOrigin {
+	if keyed, ok := origin.(keyedOrigin); ok {
+		return keyed
+	}
+	return hashedOrigin{origin}
+}
+
+type hashedOrigin struct{ Origin }
+
+func (o hashedOrigin) FetchKey(ctx context.Context, p ring.Partition, hash uint64, _ []byte) {
+	o.Fetch(ctx, p, hash)
+}

@@ -27,8 +27,9 @@ type Origin interface {
 	Hurry(p ring.Partition)
 }
 
-// keyFetcher is an Origin that reads less if it is given the key.
-type keyFetcher interface {
+// keyedOrigin is an Origin that reads less, because it is given the key.
+type keyedOrigin interface {
+	Origin
 	FetchKey(ctx context.Context, p ring.Partition, hash uint64, key []byte)
 }
 
@@ -43,7 +44,7 @@ var errNotLoaded = errors.New("replica: the partition has not been loaded from t
 
 // deferred is the state of the partitions that Defer has named.
 type deferred struct {
-	origin Origin
+	origin keyedOrigin
 	loads  []*deferredLoad // nil for the other partitions
 	left   atomic.Int64    // loads that have not ended
 	// waiting and waitingBytes count the calls that wait for the origin.
@@ -72,7 +73,8 @@ func (r *Replica) CanDefer(ctx context.Context) bool {
 // Defer makes the replica read partitions from origin until Fill has loaded them, in this run or an earlier one. It
 // must precede all messages, in every run.
 func (r *Replica) Defer(origin Origin, partitions []ring.Partition) error {
-	d := &deferred{origin: origin, loads: make([]*deferredLoad, len(r.parts)), maxBytes: int64(r.opts.QueueBytes)}
+	d := &deferred{origin: adaptOrigin(origin), maxBytes: int64(r.opts.QueueBytes)}
+	d.loads = make([]*deferredLoad, len(r.parts))
 	for _, p := range partitions {
 		if mark, err := r.opts.Journal.Meta(loadedName(p)); err != nil {
 			return fmt.Errorf("replica: load marker of partition %d: %w", p, err)
@@ -231,13 +233,7 @@ func (r *Replica) fetchAll(keys [][]byte, patience time.Duration) {
 	for _, key := range keys {
 		hash := ring.Hash(key)
 		p := ring.PartitionOf(hash, len(r.parts))
-		fetches.Go(func() {
-			if exact, ok := origin.(keyFetcher); ok {
-				exact.FetchKey(ctx, p, hash, key)
-			} else {
-				origin.Fetch(ctx, p, hash)
-			}
-		})
+		fetches.Go(func() { origin.FetchKey(ctx, p, hash, key) })
 	}
 	fetches.Wait()
 }

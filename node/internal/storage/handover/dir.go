@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"kai/node/durable"
 )
 
 // DirName is the subdirectory of the data directory that Dir uses.
@@ -73,7 +75,7 @@ func (d *Dir) Seal() error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(d.path(listingName), listing, 0o640)
+	return durable.WriteFile(d.path(listingName), listing, 0o640)
 }
 
 // Create implements Files.
