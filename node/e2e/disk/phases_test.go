@@ -101,8 +101,11 @@ func flushMemTable(tr *phaseTrial) error {
 	if err := tr.churn(); err != nil {
 		return err
 	}
-	if err := tr.setAll("flush-", 28_000, tableValue); err != nil {
-		return err
+	// A memtable is full after about 28,000 values. The store draws the exact point at random.
+	for thousands := 0; thousands < 45 && !flushed(); thousands++ {
+		if err := tr.setAll(fmt.Sprint("flush-", thousands, "-"), 1000, tableValue); err != nil {
+			return err
+		}
 	}
 	return tr.await("a memtable is flushed", flushed)
 }
