@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -64,29 +63,15 @@ func (p lifePlan) runLives(ctx context.Context, table *scaleTable, out, note io.
 
 func parseLife(args []string, note io.Writer) (p lifePlan, err error) {
 	fs := flag.NewFlagSet("kaibench life", flag.ContinueOnError)
-	fs.StringVar(&p.binaries[thisBuild], "kai", "bin/kai", "path of the kai binary")
-	fs.StringVar(&p.binaries[earlierBuild], "earlier", "", "path of another build to compare with")
-	fs.StringVar(&p.server, "server", "bin/versitygw", "path of the S3 server, which make servers builds")
-	fs.DurationVar(&p.delay, "delay", 30*time.Millisecond, "time to add to each round trip to the S3 server")
 	data := fs.String("data", "1GB,10GB", "sizes of the node's records; each needs four times that of disk space")
 	values := fs.String("values", "2000,100", "sizes of the values in bytes")
-	memory := fs.String("memory", "1GiB", "limit of each node's cgroup (needs root); 0 for none")
-	fs.StringVar(&p.dir, "dir", os.TempDir(), "directory for temporary data, on the disk to measure")
-	fs.Func("env", "a `NAME=value` setting for each node; may be repeated", func(s string) error {
-		p.env = append(p.env, s)
-		return nil
-	})
 	fs.IntVar(&p.rounds, "rounds", 1, roundsUsage)
 	fs.DurationVar(&p.window, "duration", 10*time.Second, "time under load before a stop or a move")
 	fs.DurationVar(&p.moveLimit, "limit", time.Hour, "longest time for one phase")
-	fs.BoolVar(&p.keep, "keep", false, "keep the nodes' logs and the bucket")
-	if err := parse(fs, args, note); err != nil {
+	if err := p.parseFlags(fs, args, note); err != nil {
 		return p, err
 	}
 	p.nodes = 1
-	if p.memory, err = humanize.ParseBytes(*memory); err != nil {
-		return p, usagef("-memory %q: must be a size such as 512MiB, or 0", *memory)
-	}
 	for text := range strings.SplitSeq(*values, ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < keyLen || n > 100_000 {
@@ -104,10 +89,6 @@ func parseLife(args []string, note io.Writer) (p lifePlan, err error) {
 	switch {
 	case p.delay <= 0 || p.delay > time.Second:
 		return p, usagef("-delay %v: must be positive, and at most 1s", p.delay)
-	case p.rounds < 1:
-		return p, usagef("-rounds %d: must be positive", p.rounds)
-	case p.window <= 0:
-		return p, usagef("-duration %v: must be positive", p.window)
 	case p.moveLimit <= 0:
 		return p, usagef("-limit %v: must be positive", p.moveLimit)
 	}

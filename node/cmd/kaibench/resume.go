@@ -51,29 +51,44 @@ func (p resumePlan) runSizes(ctx context.Context, table *scaleTable, out, note i
 	return failures
 }
 
-func parseResume(args []string, note io.Writer) (p resumePlan, err error) {
-	fs := flag.NewFlagSet("kaibench resume", flag.ContinueOnError)
+// parseFlags adds the flags of all benchmarks with a bucket to fs, and parses args. The caller defines -rounds and
+// -duration, whose defaults differ.
+func (p *resumePlan) parseFlags(fs *flag.FlagSet, args []string, note io.Writer) (err error) {
 	fs.StringVar(&p.binaries[thisBuild], "kai", "bin/kai", "path of the kai binary")
 	fs.StringVar(&p.binaries[earlierBuild], "earlier", "", "path of another build to compare with")
 	fs.StringVar(&p.server, "server", "bin/versitygw", "path of the S3 server, which make servers builds")
 	fs.DurationVar(&p.delay, "delay", 30*time.Millisecond, "time to add to each round trip to the S3 server")
-	sizes := fs.String("records", "500000,5000000", "numbers of 100-byte records, ascending; each gets a new bucket")
 	memory := fs.String("memory", "1GiB", "limit of each node's cgroup (needs root); 0 for none")
 	fs.StringVar(&p.dir, "dir", os.TempDir(), "directory for temporary data, on the disk to measure")
 	fs.Func("env", "a `NAME=value` setting for each node; may be repeated", func(s string) error {
 		p.env = append(p.env, s)
 		return nil
 	})
+	fs.BoolVar(&p.keep, "keep", false, "keep the nodes' logs and the bucket")
+	if err := parse(fs, args, note); err != nil {
+		return err
+	}
+	if p.memory, err = humanize.ParseBytes(*memory); err != nil {
+		return usagef("-memory %q: must be a size such as 512MiB, or 0", *memory)
+	}
+	switch {
+	case p.rounds < 1:
+		return usagef("-rounds %d: must be positive", p.rounds)
+	case p.window <= 0:
+		return usagef("-duration %v: must be positive", p.window)
+	}
+	return nil
+}
+
+func parseResume(args []string, note io.Writer) (p resumePlan, err error) {
+	fs := flag.NewFlagSet("kaibench resume", flag.ContinueOnError)
+	sizes := fs.String("records", "500000,5000000", "numbers of 100-byte records, ascending; each gets a new bucket")
 	fs.IntVar(&p.rounds, "rounds", 3, roundsUsage)
 	fs.DurationVar(&p.window, "duration", 15*time.Second, "time under load before SIGTERM")
 	fs.IntVar(&p.nodes, "nodes", scaleNodes, "number of nodes, 1 or 3")
 	fs.Float64Var(&p.rate, "rate", 0, "gets a second during the load; 0 for as many as possible")
-	fs.BoolVar(&p.keep, "keep", false, "keep the nodes' logs and the bucket")
-	if err := parse(fs, args, note); err != nil {
+	if err := p.parseFlags(fs, args, note); err != nil {
 		return p, err
-	}
-	if p.memory, err = humanize.ParseBytes(*memory); err != nil {
-		return p, usagef("-memory %q: must be a size such as 512MiB, or 0", *memory)
 	}
 	switch {
 	case p.delay < 0 || p.delay > time.Second:
@@ -82,10 +97,6 @@ func parseResume(args []string, note io.Writer) (p resumePlan, err error) {
 		return p, usagef("-nodes %d: must be 1 or 3", p.nodes)
 	case p.rate < 0:
 		return p, usagef("-rate %v: must not be negative", p.rate)
-	case p.rounds < 1:
-		return p, usagef("-rounds %d: must be positive", p.rounds)
-	case p.window <= 0:
-		return p, usagef("-duration %v: must be positive", p.window)
 	}
 	p.sizes, err = parseSizes(*sizes)
 	return p, err
