@@ -20,7 +20,7 @@ type Usage struct {
 	Size, Free uint64 // of its file system; 0 if unknown
 	Room       int64  // what the store may write before it refuses writes
 	SetAside   int64  // allocated to the data of an earlier generation; see FreeSetAside
-	// FullIn is the time until Room is used up at the rate of the last hours; 0 if it does not shrink.
+	// FullIn is the time until Room is used up at the rate of the last hour; 0 if it does not shrink.
 	FullIn time.Duration
 }
 

@@ -43,7 +43,7 @@ type Report struct {
 	Damage *Damage `json:"damage,omitempty"`
 	// DiskReserveBytes is the free space below which the disk counts as full.
 	DiskReserveBytes int64 `json:"disk_reserve_bytes,omitempty"`
-	// DiskFullIn is the time until the disk is full at the rate of the last hours; 0 if it is not filling.
+	// DiskFullIn is the time until the disk is full at the rate of the last hour; 0 if it is not filling.
 	DiskFullIn time.Duration `json:"disk_full_in_ns,omitempty"`
 	// Collecting is how long the store has been reclaiming blob files without catching up.
 	Collecting time.Duration `json:"collecting_ns,omitempty"`
