@@ -13,6 +13,8 @@ type Dead struct {
 	Items []byte
 	Count int
 	Fence record.Ballot
+	// DueBytes is the size of the records in Items.
+	DueBytes int64
 	// Due is how long it takes until others, alive or not dead for long enough, may follow; -1 for never.
 	Due time.Duration
 	// Later is the number of those others, and LastDue how long it takes until all of them may follow.

@@ -22,7 +22,7 @@ var errSealed = errors.New("tombstones not confirmed: a member is sealed or does
 // local sums of p must be known.
 //
 // The first member purges. The others do so only if the replicas differ for longer than a write takes, because one of
-// them may have been left with purged records.
+// them may have been left with purged records, or if their disk is full, which the first member does not know.
 func (w *purgeRound) purge(ctx context.Context, p ring.Partition, c ring.Configuration, differs bool) error {
 	r := w.r
 	first := c.Members[0] == r.o.Self
@@ -44,13 +44,14 @@ func (w *purgeRound) purge(ctx context.Context, p ring.Partition, c ring.Configu
 		st.obstacle = NoSnapshot
 		return nil
 	}
-	if first || differs {
+	urgent := w.full || differs
+	if first || urgent {
 		st.takeBack()
 	}
-	if !st.ready(age, w.full || differs) {
+	if !st.ready(age, urgent) {
 		return nil
 	}
-	if !first && !differs {
+	if !first && !urgent {
 		st.delegate()
 		return nil
 	}

@@ -31,6 +31,8 @@ func TestMutantsOfThePurgeSchedule(t *testing.T) {
 		{"schedule.Lasting", "scans beside a first member", differingReplicas},
 		{"schedule.WrittenBytes", "read 0 times", fewLargeValues},
 		{"schedule.DueBytes", "daily", spreadExpiries},
+		{"schedule.Unconfirmed", "purged false", unconfirmedValues},
+		{"schedule.Full", "with a full disk true", fullMember},
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			mutant.Catch(t, m.symptom, func() error { return play(t, m.story) }, m.name)

@@ -158,3 +158,32 @@ func fewLargeValues(t *testing.T) error {
 	}
 	return nil
 }
+
+// buried is a grave among many small permanent records.
+type buried struct {
+	*grave
+	dueBytes int64
+}
+
+func (b buried) Dead(p ring.Partition, after []byte, age time.Duration, limit int) (message.Dead, error) {
+	dead, err := b.grave.Dead(p, after, age, limit)
+	dead.Records, dead.Bytes, dead.DueBytes = 100_000, 32<<20, int64(dead.Count)*b.dueBytes
+	return dead, err
+}
+
+func TestUnconfirmedLargeValuesPreventARest(t *testing.T) { mustPlay(t, unconfirmedValues) }
+
+func unconfirmedValues(t *testing.T) error {
+	for _, size := range []int64{100, 8 << 20} {
+		cut := time.Now().Add(24 * time.Hour)
+		g, r := newGrave(&cut)
+		r.o.Local, g.confirms = buried{g, size}, false
+		time.Sleep(time.Hour)
+		purgeFor(t, r, &g.scans, time.Minute)
+		g.confirms = true
+		if purgeFor(t, r, &g.scans, time.Hour); g.purged != (size > 100) {
+			return fmt.Errorf("an hour after %d bytes were not confirmed: purged %v", size, g.purged)
+		}
+	}
+	return nil
+}

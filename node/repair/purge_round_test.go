@@ -127,6 +127,22 @@ func differingReplicas(t *testing.T) error {
 	return nil
 }
 
+func TestFullMemberPurgesWithoutTheFirstOne(t *testing.T) { mustPlay(t, fullMember) }
+
+func fullMember(t *testing.T) error {
+	cut := time.Now().Add(time.Hour)
+	g, r := newGrave(&cut)
+	c := ring.Configuration{Epoch: 1, Members: []ring.NodeID{"b", "a"}}
+	for _, full := range []bool{false, true} {
+		time.Sleep(30 * time.Minute)
+		r.o.Full = func() bool { return full }
+		if err := r.newRound().purge(t.Context(), 0, c, false); err != nil || g.purged != full {
+			return fmt.Errorf("with a full disk %v: purged %v, %v", full, g.purged, err)
+		}
+	}
+	return nil
+}
+
 func TestNewFirstMemberScansWhatItHadLeftToTheOldOne(t *testing.T) { mustPlay(t, newFirstMember) }
 
 func newFirstMember(t *testing.T) error {

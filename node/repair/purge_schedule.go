@@ -108,6 +108,7 @@ type sweep struct {
 	horizon        time.Time // when it began
 	records, found int
 	bytes          int64
+	foundBytes     int64
 	next           time.Time     // the earliest death after the horizon; zero: none
 	later          int           // records that die after the horizon
 	lastDue        time.Duration // until they are all due
@@ -119,6 +120,7 @@ type sweep struct {
 // add accounts for a page that was listed at a horizon.
 func (s *sweep) add(dead message.Dead, horizon time.Time) {
 	s.records, s.found, s.bytes = s.records+dead.Records, s.found+dead.Count, s.bytes+dead.Bytes
+	s.foundBytes += dead.DueBytes
 	s.later, s.lastDue = s.later+dead.Later, max(s.lastDue, dead.LastDue)
 	s.laterBytes.Merge(&dead.LaterBytes)
 	if dead.Due >= 0 {
@@ -156,7 +158,11 @@ func (st *purgeState) swept(s sweep, age time.Duration, full bool) {
 		if s.later > s.records/purgeShare { // a scan is worthwhile once these are due
 			rest = min(rest, s.lastDue)
 		}
-		if wait, ok := s.laterBytes.Until(s.bytes / purgeShare); ok {
+		wanted := s.bytes / purgeShare
+		if s.incomplete { // what was found may still be there, and is due
+			wanted -= s.foundBytes
+		}
+		if wait, ok := s.laterBytes.Until(wanted); ok {
 			rest = min(rest, wait)
 		}
 		st.rests, st.enough = now.Add(rest), st.mortals+uint32(s.records/purgeShare)

@@ -282,6 +282,7 @@ func (r *Replica) Dead(p ring.Partition, after []byte, age time.Duration, limit 
 			return errPageFull
 		}
 		dead.Count++
+		dead.DueBytes += size
 		dead.After = append(dead.After[:0], key...)
 		dead.Items = message.AppendDead(dead.Items, key, b)
 		dead.Fence = record.Ballot{Epoch: max(dead.Fence.Epoch, b.Epoch), Stamp: max(dead.Fence.Stamp, b.Stamp+1, version)}

@@ -173,6 +173,9 @@ func TestDeadLists(t *testing.T) {
 	if err != nil || !first.More || string(first.After) != "a" || string(first.Items) != string(dead("a", ballot(5))) {
 		t.Fatalf("%+v %v", first, err)
 	}
+	if first.DueBytes == 0 || first.DueBytes >= first.Bytes { // it has read "b" too
+		t.Errorf("%d of %d bytes are listed", first.DueBytes, first.Bytes)
+	}
 	rest, err := r.Dead(0, first.After, time.Minute, 1)
 	if err != nil || rest.More || string(rest.Items) != string(dead("b", ballot(7))) {
 		t.Fatalf("%+v %v", rest, err)
