@@ -47,8 +47,8 @@ func (m *Member) wireContinuous(d *DataPath) (err error) {
 		Voting: d.Replica.Healthy, Peers: m.Mesh.Peer, Bucket: m.logBucket(d), Newest: d.Archiver.Newest,
 		Logger: m.log, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		URL: m.cfg.PublicBackupURL(), RequireSnapshot: d.Archiver.RequireSnapshot, RememberedCut: d.newestCut.cut,
-		FlushDue: m.Keys.FlushDue,
-		Enabled:  func() bool { return upgraded() && !m.Seal.Ended() },
+		FlushDue: m.Keys.FlushDue, GiveWay: d.Archiver.GiveWay,
+		Enabled: func() bool { return upgraded() && !m.Seal.Ended() },
 		Get: func(dst []byte, p ring.Partition, hash uint64, key []byte) ([]byte, bool, error) {
 			if err := d.refuseLost(p); err != nil {
 				return dst, false, err

@@ -59,8 +59,8 @@ func (f *inflow) perSecond(bytes int64) int64 {
 	return f.rate
 }
 
-// giveWay yields to clients, unless a seal or a shutdown is waiting for the snapshot.
-func (a *Archiver) giveWay(ctx context.Context, bytes int) {
+// GiveWay yields to clients after so many bytes of work for a backup, unless a seal or a shutdown is waiting for it.
+func (a *Archiver) GiveWay(ctx context.Context, bytes int) {
 	if !a.left() && !a.o.Quiet() {
 		a.o.Pacer.Spend(ctx, bytes)
 	}

@@ -32,6 +32,7 @@ type busyNode struct {
 	down    atomic.Bool // the bucket
 	records int         // old ones in each partition
 	perScan time.Duration
+	giveWay func(context.Context, int)
 
 	mu     sync.Mutex
 	states map[string][]byte
@@ -113,7 +114,7 @@ func (n *busyNode) start(t *testing.T, partitions int) {
 			return ring.Configuration{Epoch: 1, Members: []ring.NodeID{"n"}}
 		},
 		Peers: func(ring.NodeID) quorum.Replica { return n }, Nodes: func() []ring.NodeID { return nil },
-		Newest: func() time.Time { return n.began }, Logger: slog.New(slog.DiscardHandler),
+		Newest: func() time.Time { return n.began }, Logger: slog.New(slog.DiscardHandler), GiveWay: n.giveWay,
 		Bucket: func(context.Context) (*backup.Bucket, error) {
 			if n.down.Load() {
 				return nil, errors.New("the bucket is down")
@@ -182,6 +183,47 @@ func TestLogLeavesScanMode(t *testing.T) {
 				time.Sleep(2 * busyInterval)
 				if lacks := n.missing(t, written); lacks > 0 || n.log.RecoveryPoint().Before(now) {
 					t.Errorf("the log lacks %d keys, and is %v behind", lacks, time.Since(n.log.RecoveryPoint()))
+				}
+			})
+		})
+	}
+}
+
+func TestCatchUpGivesWayToClients(t *testing.T) {
+	const partitions, pages = 8, 3
+	for name, c := range map[string]struct{ perScan, rest, want time.Duration }{
+		"the pacer asks for a rest":           {0, time.Second, time.Second},
+		"the rest would outlast the timeout":  {0, time.Hour, 2500 * time.Millisecond},
+		"a slow disk leaves no time for rest": {pages * 4 * time.Second, time.Hour, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var charged atomic.Int64
+				n := &busyNode{records: pages * scanRecords, perScan: c.perScan}
+				n.giveWay = func(ctx context.Context, bytes int) {
+					began := time.Now()
+					charged.Add(int64(bytes))
+					beat.Sleep(ctx, c.rest)
+					if rested := time.Since(began); bytes == scanRecords*recordCost && rested != c.want {
+						t.Errorf("a page rested for %v, want %v", rested, c.want)
+					}
+				}
+				n.start(t, partitions)
+				time.Sleep(time.Minute)
+				if charged.Load() != 0 {
+					t.Errorf("ordinary rounds were charged %d bytes", charged.Load())
+				}
+				n.down.Store(true)
+				time.Sleep(10 * time.Minute)
+				n.down.Store(false)
+				returned := time.Now()
+				time.Sleep(4 * time.Minute)
+				scans := int64(n.log.counters.scans.Load())
+				if scans == 0 || scans > partitions || n.log.RecoveryPoint().Before(returned) {
+					t.Errorf("after %d scans, the log is %v behind", scans, time.Since(n.log.RecoveryPoint()))
+				}
+				if least := scans * int64(n.records) * recordCost; charged.Load() < least {
+					t.Errorf("%d scans were charged %d bytes, want at least %d", scans, charged.Load(), least)
 				}
 			})
 		})

@@ -84,6 +84,8 @@ type Options struct {
 	RememberedCut time.Time
 	// FlushDue returns the due time of the latest delayed flush, or the zero time.
 	FlushDue func() time.Time
+	// GiveWay paces the scans of a catch-up. It waits until so many bytes of work are due, or ctx ends.
+	GiveWay func(ctx context.Context, bytes int)
 	// ObjectBytes is the size, before compression, at which a round starts another object. MaxValueBytes limits the
 	// number of concurrent reads, so that their values take about as much memory.
 	ObjectBytes, MaxValueBytes int

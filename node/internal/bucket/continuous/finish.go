@@ -117,14 +117,14 @@ func (f *finisher) add(ctx context.Context, p ring.Partition, entries []byte) er
 // scan adds the records that were proposed since a time. No scan stays open during an upload.
 func (f *finisher) scan(ctx context.Context, p ring.Partition, since time.Time) error {
 	for after := []byte(nil); ; {
-		entries, last, err := f.scanLocal(p, after, since)
+		page, err := f.scanLocal(p, after, since)
 		if err != nil {
 			f.unreadable = fmt.Errorf("cannot scan partition %d: %w", p, err)
 		}
-		if err := f.add(ctx, p, entries); err != nil || last == nil {
+		if err := f.add(ctx, p, page.entries); err != nil || page.last == nil {
 			return err
 		}
-		after = last
+		after = page.last
 	}
 }
 

@@ -2,6 +2,7 @@ package continuous
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -17,6 +18,9 @@ const (
 	maxScans = 4
 	// scanRecords bounds the records that one request examines.
 	scanRecords = 20_000
+	// recordCost is what Options.GiveWay is told for each of them. At the lowest rate of the latency budget, a node
+	// examines 65,000 records a second.
+	recordCost = 64
 )
 
 var errPageFull = errors.New("page full")
@@ -131,34 +135,47 @@ func proposal(head []byte) record.Stamp {
 	return max(record.PeekBallot(head).Stamp, record.PeekVersion(head))
 }
 
-// scanLocal lists one page of the records that were proposed since a time, in place of a journal that lacks them. last
-// is the key to continue after, or nil at the end.
-func (l *Log) scanLocal(p ring.Partition, after []byte, since time.Time) (entries, last []byte, err error) {
-	examined, ticks := 0, record.Ticks(since)
+// scanned is one page of a scan.
+type scanned struct {
+	entries  []byte
+	last     []byte // the key to continue after, or nil at the end
+	examined int
+}
+
+// scanLocal lists one page of the records that were proposed since a time, in place of a journal that lacks them.
+func (l *Log) scanLocal(p ring.Partition, after []byte, since time.Time) (page scanned, err error) {
+	ticks := record.Ticks(since)
 	err = l.o.Scan(p, after, func(key, head []byte) error {
 		if proposal(head).Ticks() >= ticks {
-			entries = appendEntry(entries, key, record.PeekBallot(head))
+			page.entries = appendEntry(page.entries, key, record.PeekBallot(head))
 		}
-		if examined++; examined < scanRecords && len(entries) < pageBytes {
+		if page.examined++; page.examined < scanRecords && len(page.entries) < pageBytes {
 			return nil
 		}
-		last = slices.Clone(key)
+		page.last = slices.Clone(key)
 		return errPageFull
 	})
 	if errors.Is(err, errPageFull) {
 		err = nil
 	}
-	return entries, last, err
+	return page, err
 }
 
-// scanPage answers opScan.
+// scanPage answers opScan. It holds the answer back to give way to clients, but only for the first half of the time
+// that the asking node waits: a timeout would make that node scan the partition again.
 func (l *Log) scanPage(p ring.Partition, epoch uint32, after []byte, since time.Time) message.Reply {
-	entries, last, err := l.scanLocal(p, after, since)
+	ctx, cancel := context.WithTimeout(l.stopped, scanTimeouts*l.o.Timeout/2)
+	defer cancel()
+	page, err := l.scanLocal(p, after, since)
 	if err != nil {
 		return message.Reply{Status: message.Corrupt}
+	}
+	if l.o.GiveWay != nil {
+		l.o.GiveWay(ctx, recordCost*page.examined)
 	}
 	if _, member := l.follows(p, epoch); !member { // the partition may have been dropped during the scan
 		return message.Reply{Status: message.NotReplica}
 	}
-	return message.Reply{Status: message.OK, Items: slices.Concat([]byte{byte(len(last))}, last, entries)}
+	items := slices.Concat([]byte{byte(len(page.last))}, page.last, page.entries)
+	return message.Reply{Status: message.OK, Items: items}
 }
