@@ -12,7 +12,7 @@ import (
 	"kai/node/console"
 )
 
-// life takes one node of one build through a wake, a restart, a join, a drain, a hibernation and a recovery.
+// life takes one node of one build through a wake, a restart, a crash, two moves, a hibernation and a recovery.
 type life struct {
 	*resumeRun
 	name      string
@@ -24,7 +24,7 @@ func (l *life) run(ctx context.Context, p resumePlan, report reporter) error {
 	p.env = append([]string{"KAI_QUORUM=1:1:1"}, p.env...)
 	return p.withBucket(ctx, report, int(l.gigabytes*1e9/recordBytes(l.value)), l.value, func(r *resumeRun) error {
 		l.resumeRun = r
-		for _, phase := range []func(context.Context) error{l.wake, l.restart, l.moves, l.sleep, l.recover} {
+		for _, phase := range []func(context.Context) error{l.wake, l.restart, l.crash, l.moves, l.sleep, l.recover} {
 			if err := phase(ctx); err != nil {
 				return err
 			}
@@ -152,6 +152,39 @@ func (l *life) restart(ctx context.Context) error {
 		return err
 	}
 	return spent.record("restart", l.gigabytes)
+}
+
+// crash measures from a start after SIGKILL until the node has repaired, and its backup log has caught up.
+func (l *life) crash(ctx context.Context) error {
+	c := l.cluster
+	if _, err := l.serve(ctx); err != nil {
+		return err
+	}
+	c.procs[0].kill()
+	if err := c.forgetNodes(); err != nil {
+		return err
+	}
+	spent := l.watch(ctx)
+	defer spent.stop()
+	if err := l.start(ctx); err != nil {
+		return err
+	}
+	l.record(l.name+": crash, first reply, s", time.Since(spent.began).Seconds())
+	err := l.underLoad(ctx, "crash", func() error {
+		err := c.procs[0].await(ctx, l.moveLimit, func() bool {
+			age, err := stat(ctx, c.targets, "kai_backup_recovery_point_age_seconds")
+			return err == nil && age > 0 && age < time.Since(spent.began).Seconds()
+		})
+		if err != nil {
+			return err
+		}
+		l.record(l.name+": crash, log caught up, s", time.Since(spent.began).Seconds())
+		return l.awaitRepair(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	return spent.record("crash", l.gigabytes)
 }
 
 // moves has a second node take half of the data, and give it back.
