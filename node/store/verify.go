@@ -30,7 +30,7 @@ func (s *Store) verifyLoop(stop <-chan struct{}) {
 		}
 		return errStopping
 	}
-	for wait(s.untilVerify()) == nil {
+	for first := true; wait(s.untilVerify(first)) == nil; first = false {
 		started := time.Now()
 		err := s.checkAll(func(took time.Duration) error { return wait(verifyRest * took) })
 		if err == nil {
@@ -61,11 +61,16 @@ func (s *Store) verify(pause func(took time.Duration) error) error {
 }
 
 // untilVerify is the time until the next check, which begins up to half an hour before it is due. Restarts do not
-// postpone it, or a node that restarts daily would never be checked. But a start has other things to read first.
-func (s *Store) untilVerify() time.Duration {
+// postpone it, or a node that restarts daily would never be checked. But a start after a crash has other things to read
+// first. One after a clean stop reads nothing, and may be as short as the runs that have let the check become overdue.
+func (s *Store) untilVerify(first bool) time.Duration {
 	every := s.opts.VerifyEvery
 	hour, last := every/24, s.verified.Load()
 	due := min(time.Until(time.Unix(last, 0).Add(every)), every)
+	if first && due <= 0 && s.CleanStop() {
+		minute := hour / 60
+		return minute/2 - stagger(s, uint64(last), minute/4)
+	}
 	return max(due, hour) - stagger(s, uint64(last), hour/2)
 }
 

@@ -81,6 +81,23 @@ func TestVerifiedThoughRestarted(t *testing.T) {
 	})
 }
 
+func TestShortRunsAreVerifiedOncePerDay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := &counting{MemTable: NewMemTable()}
+		opts := small(Options{Disk: NewMemDisk(MemDiskOptions{}), Table: table})
+		opts.VerifyEvery = 24 * time.Hour
+		for run := range 12 {
+			_, stop := running(t, opts)
+			time.Sleep(2 * time.Minute)
+			stop()
+			if n := int(table.checks.Load()); n != run/4 {
+				t.Fatalf("verified %d times in %d runs, six hours apart", n, run+1)
+			}
+			time.Sleep(6 * time.Hour)
+		}
+	})
+}
+
 type slowVerify struct {
 	*MemTable
 	began chan struct{}
