@@ -17,7 +17,7 @@ import (
 const (
 	// Up to indexGroup neighboring partitions share a read of their indexes, as far as indexGroupBytes allows.
 	indexGroup, indexGroupBytes = 32, 64 << 10
-	// indexPrefetches is how many groups are read at once before anybody needs them.
+	// indexPrefetches is how many groups are read at once before anybody needs them, at most.
 	indexPrefetches = 16
 	// indexSyncBytes bounds the dirty pages of the file, which count against the memory limit.
 	indexSyncBytes = 8 << 20
@@ -179,7 +179,8 @@ func (x *indexes) prefetch(life context.Context, want func(ring.Partition) bool)
 	var task sync.WaitGroup
 	task.Go(func() {
 		var reads errgroup.Group
-		reads.SetLimit(indexPrefetches)
+		// Gets keep half of the memory for reads, which is twice the limit of groups.
+		reads.SetLimit(int(min(max(x.groups.limit/(x.bytes*int64(x.group)), 1), indexPrefetches)))
 		for p := 0; p < len(x.manifest.Entries) && ctx.Err() == nil && !x.abandoned.Load(); p++ {
 			if !want(ring.Partition(p)) {
 				continue
