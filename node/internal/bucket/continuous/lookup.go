@@ -19,7 +19,8 @@ import (
 const leafLookups = 4
 
 // lookUp calls found with the base's record of each item's key, if it has one. Calls for different items may overlap.
-// If the partition is damaged, it is rebuilt, and found may hear of a record twice.
+// If the partition is damaged, it is rebuilt, and found may hear of a record twice. If that fails, what is left of it
+// counts only once an operator has accepted the loss.
 func (p *Point) lookUp(
 	ctx context.Context, partition int, items []*backup.Item, found func(it *backup.Item, stored []byte),
 ) error {
@@ -31,7 +32,11 @@ func (p *Point) lookUp(
 	for _, it := range items {
 		byKey[string(it.Key)] = it
 	}
-	o := rebuild.Options{Partitions: []int{partition}}
+	accepted, _, err := backup.SalvageRequests(ctx, p.bucket, p.Base.Snapshot)
+	if err != nil {
+		return err
+	}
+	o := rebuild.Options{Partitions: []int{partition}, Accepted: accepted}
 	result, err := rebuild.Read(ctx, p.bucket, p.Base, o, func(_ context.Context, _ int, all []backup.Item) error {
 		for _, stored := range all {
 			if it := byKey[string(stored.Key)]; it != nil {

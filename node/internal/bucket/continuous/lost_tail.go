@@ -20,6 +20,16 @@ var ErrNeedsFold = errors.New("the log must be folded into a snapshot")
 // Tail returns a tail that reads like the latest point of a cluster that has stopped, so that the next generation can
 // start without a fold. node names the objects that it adds to the log. See "The tail of a lost cluster" in DESIGN.md.
 func (p *Point) Tail(ctx context.Context, node string) (*backup.Tail, error) {
+	return p.makeTail(ctx, &settling{Point: p, node: node})
+}
+
+// CheckTail reads what Tail would, and writes nothing.
+func (p *Point) CheckTail(ctx context.Context) error {
+	_, err := p.makeTail(ctx, &settling{Point: p, dry: true})
+	return err
+}
+
+func (p *Point) makeTail(ctx context.Context, w *settling) (*backup.Tail, error) {
 	unavailable := func(e backup.Entry) bool { return e.Unavailable != "" }
 	if p.Gap != nil || !p.Time.IsZero() || slices.ContainsFunc(p.Base.Entries, unavailable) {
 		return nil, ErrNeedsFold
@@ -32,7 +42,7 @@ func (p *Point) Tail(ctx context.Context, node string) (*backup.Tail, error) {
 		return nil, ErrNeedsFold
 	}
 	rounds, loose := p.divide()
-	added, err := p.settle(ctx, node, rounds, loose)
+	added, err := p.settle(ctx, w, rounds, loose)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +142,7 @@ func (p *Point) connectedRounds() map[string]backup.Bitmap {
 // settle adds objects to the log that hold, for each key of the loose objects, the newer of its state there and in the
 // base.
 func (p *Point) settle(
-	ctx context.Context, node string, rounds []listedObject, loose []object,
+	ctx context.Context, w *settling, rounds []listedObject, loose []object,
 ) (added []listedObject, err error) {
 	if len(loose) == 0 {
 		return nil, nil
@@ -141,7 +151,7 @@ func (p *Point) settle(
 	for _, o := range loose {
 		log.Objects = append(log.Objects, source.Object{LogObject: o.LogObject, Header: o.header})
 	}
-	w := &settling{Point: p, node: node, partitions: partitions, named: p.objects[len(p.objects)-1].Time}
+	w.partitions, w.named = partitions, p.objects[len(p.objects)-1].Time
 	if p.Base.Cluster == p.Cluster {
 		if w.epochs, err = p.epochsAfterBase(ctx, rounds); err != nil {
 			return nil, err
@@ -180,6 +190,7 @@ func (p *Point) epochsAfterBase(ctx context.Context, rounds []listedObject) ([]u
 type settling struct {
 	*Point
 	node       string
+	dry        bool // nothing is uploaded
 	partitions int
 	epochs     []uint32 // see epochsAfterBase; nil if the log always wins, because the base is an earlier generation's
 
@@ -220,7 +231,8 @@ func (w *settling) flush(ctx context.Context) error {
 	if len(w.held) == 0 {
 		return nil
 	}
-	if err := w.compare(ctx); err != nil {
+	if err := w.compare(ctx); err != nil || w.dry {
+		w.held, w.bytes = nil, 0
 		return err
 	}
 	var builder backup.LogBuilder

@@ -2,6 +2,7 @@ package lost
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -52,4 +53,29 @@ func (p *Plan) CheckBase(ctx context.Context, point *continuous.Point, accept, s
 			"missing or have an earlier value, and deleted keys may reappear", len(accepted), name)
 	}
 	return nil
+}
+
+// CheckTail finds the damage that would stop Apply, as far as point shows it. It follows CheckBase.
+func (p *Plan) CheckTail(ctx context.Context, point *continuous.Point) error {
+	if !p.Unread {
+		return nil
+	}
+	switch err := point.CheckTail(ctx); {
+	case errors.Is(err, continuous.ErrNeedsFold):
+		_, err = p.readBack(ctx, p.Base)
+		return err
+	case err != nil:
+		return p.comparisonFailed(err)
+	}
+	return nil
+}
+
+func (p *Plan) comparisonFailed(err error) error {
+	err = fmt.Errorf("the cluster was not sealed: cannot compare the log with snapshot %s: %w", p.Base.Snapshot, err)
+	if !backup.IsDamage(err) {
+		return err
+	}
+	return fmt.Errorf("%w; put the pack back, or run kai backup salvage %s --from DIR with an old data directory. "+
+		"To give up the damaged records instead, run kai backup salvage %[2]s --confirm %s",
+		err, p.Base.Snapshot, p.generation.Name)
 }

@@ -216,9 +216,7 @@ func (p *Plan) Apply(ctx context.Context, point *continuous.Point) (*backup.Mani
 			return p.Base, catalog.Count{Records: p.Count.Records + logged, Exact: p.Count.Exact && logged == 0}, nil
 		}
 		if !errors.Is(err, continuous.ErrNeedsFold) {
-			return nil, p.Count, fmt.Errorf("the cluster was not sealed: cannot compare the log with snapshot %s: %w; "+
-				"if a pack is damaged, restore it from the bucket's old versions, or else name an older snapshot from "+
-				"kai backup list, which gives up the log", p.Base.Snapshot, err)
+			return nil, p.Count, p.comparisonFailed(err)
 		}
 	}
 	name := continuous.FoldedPrefix + catalog.Timestamp() + p.Suffix

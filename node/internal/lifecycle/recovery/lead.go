@@ -108,7 +108,7 @@ func (r *Recoverer) attempt(ctx context.Context, g backup.Generation) error {
 }
 
 // decide returns nil if this node has won the decision. What could prevent the seal is checked before, because the
-// decision ends the partitions that still serve. Only unknown damage to a large snapshot is found later.
+// decision ends the partitions that still serve. Only unknown damage to a large snapshot may be found later.
 func (r *Recoverer) decide(ctx context.Context, g backup.Generation, plan *lost.Plan) error {
 	if logged, err := backup.HasLog(ctx, plan.Bucket); err != nil {
 		return err
@@ -124,8 +124,12 @@ func (r *Recoverer) decide(ctx context.Context, g backup.Generation, plan *lost.
 		}
 	}
 	point, err := plan.ReadLog(ctx, false)
+	survivors := len(r.live(g)) > 0
 	if err == nil {
-		err = plan.CheckBase(ctx, point, false, len(r.live(g)) > 0)
+		err = plan.CheckBase(ctx, point, false, survivors)
+	}
+	if err == nil && survivors {
+		err = plan.CheckTail(ctx, point)
 	}
 	if err != nil {
 		return err

@@ -165,7 +165,7 @@ func recoverAfterASalvage(s *stage) error {
 		return err
 	}
 	refused := s.undecided(150*time.Second, d.salvageCommand())
-	if err := backup.RequestSalvage(s.ctx, s.refereeBucket.bucket, d.origin.Snapshot, []int{0, 1, 2, 3}); err != nil {
+	if err := d.acceptTheLoss(); err != nil {
 		return err
 	}
 	if err := s.recovered(); err != nil {
@@ -216,6 +216,72 @@ func recoverWithoutWrites(s *stage) error {
 	return d.expectEverything(nil)
 }
 
+// loseAQuorumOverUnknownDamage leaves a survivor, and a log whose last rounds must be compared with the cluster's own
+// snapshot. Nobody knows yet that this is damaged.
+func (s *stage) loseAQuorumOverUnknownDamage() (*damagedOrigin, error) {
+	b := s.refereeBucket.bucket
+	s.paused.Store(true)
+	s.sleep(replyTimeout)
+	err := s.writeColdKeys()
+	s.sleep(backup.LogOverlap + 3*s.BackupContinuous)
+	older, logged := s.bucket.Keys("packs/"), s.bucket.Keys("log/")
+	if err = errors.Join(err, s.snapshotNow()); err != nil {
+		return nil, err
+	}
+	d := &damagedOrigin{stage: s}
+	if d.origin, err = (backupctl.Controller{Bucket: b}).Find(s.ctx, ""); err != nil {
+		return nil, err
+	}
+	for _, key := range logged { // as a prune would; it would rebuild the packs
+		err = errors.Join(err, b.Delete(s.ctx, key))
+	}
+	s.setAll(s.all()[0]) // so that a salvage loses none of the keys whose histories are checked
+	err = errors.Join(err, s.writeColdKeys())
+	s.sleep(3 * s.BackupContinuous)
+	s.together(s.all()[1:], 0, (*machine).lose)()
+	var repairs []func()
+	for _, key := range s.bucket.Keys("packs/") {
+		if !slices.Contains(older, key) {
+			repairs = append(repairs, s.bucket.Damage(key, 0.3))
+		}
+	}
+	d.putBack = func() {
+		for _, repair := range repairs {
+			repair()
+		}
+	}
+	s.launch(2, time.Second)
+	return d, err
+}
+
+// recoverOverUnknownDamage expects the survivor to keep its vote until fix has run.
+func recoverOverUnknownDamage(fix func(*damagedOrigin) error) func(*stage) error {
+	return func(s *stage) error {
+		d, err := s.loseAQuorumOverUnknownDamage()
+		if err == nil {
+			err = s.undecided(150*time.Second, d.salvageCommand())
+		}
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(fix(d), s.recovered()); err != nil {
+			return err
+		}
+		return d.expect(true, coldKeyNames(0, coldKeys)...)
+	}
+}
+
+func unknownDamageIsUndone() recoveryStory {
+	story := overDamage("unknown damage is undone", 5*time.Second, recoverOverUnknownDamage(
+		func(d *damagedOrigin) error { d.putBack(); return nil }), "recovery.Compares")
+	story.symptom = errDecided.Error()
+	return story
+}
+
+func (d *damagedOrigin) acceptTheLoss() error {
+	return backup.RequestSalvage(d.ctx, d.refereeBucket.bucket, d.origin.Snapshot, []int{0, 1, 2, 3})
+}
+
 // overDamage makes a story of a recovery over a damaged snapshot. rounds is KAI_BACKUP_CONTINUOUS.
 func overDamage(name string, rounds time.Duration, tell func(*stage) error, mutants ...string) recoveryStory {
 	return recoveryStory{
@@ -233,6 +299,8 @@ var damageStories = []recoveryStory{
 	overDamage("an operator accepts the loss", 5*time.Second, recoverAfterASalvage),
 	overDamage("only a survivor has the write", time.Minute, recoverWithASurvivor, "recovery.Consent"),
 	overDamage("nothing was written", 5*time.Second, recoverWithoutWrites),
+	unknownDamageIsUndone(),
+	overDamage("unknown damage is accepted", 5*time.Second, recoverOverUnknownDamage((*damagedOrigin).acceptTheLoss)),
 }
 
 func TestRecoveryOverADamagedOrigin(t *testing.T) { tellRecoveries(t, damageStories) }
