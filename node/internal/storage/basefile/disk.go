@@ -67,6 +67,9 @@ func (d Path) ReadAt(name string, b []byte, off int64) error {
 		return err
 	}
 	defer func() { _ = unix.Close(fd) }()
+	if len(b) <= 2*blockBytes {
+		noReadAhead(fd)
+	}
 	for len(b) > 0 {
 		n, err := unix.Pread(fd, b, off)
 		switch {
