@@ -65,6 +65,7 @@ func (s *Store) recover() error {
 	if err := s.openBases(); err != nil {
 		return err
 	}
+	s.bases.recallGarbage(st.Garbage)
 	if err := s.reverifyBases(st); err != nil {
 		return err
 	}

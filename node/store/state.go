@@ -36,6 +36,8 @@ type state struct {
 	// Spent is the last segment of a log that a clean stop has brought into the table whole. The next start does not
 	// read it, nor those before it. Releases up to 0.6.0 drop it.
 	Spent uint64 `json:"spent,omitempty"`
+	// Garbage is the garbageNote of a clean stop. Releases up to 0.6.0 drop it.
+	Garbage string `json:"garbage,omitempty"`
 
 	applied position
 	// blobs: the table may point into blob files.
@@ -161,7 +163,7 @@ func (s *Store) writeState(clean bool) error {
 	st.blobs, st.bases, st.Run = s.blobs.on.Load(), s.bases.on.Load(), s.run
 	st.touches, st.Tallied, st.Summed = s.blobs.sharing.Load(), s.keepsTallies(), true
 	if !logging {
-		st.Spent = s.segments.newest()
+		st.Spent, st.Garbage = s.segments.newest(), s.bases.garbageNote()
 	}
 	if err := s.table.Apply([]Row{st.row()}); err != nil {
 		return fmt.Errorf("store: write %s: %w", stateKey, err)

@@ -207,7 +207,7 @@ func (d *Directory) Partitions() []ring.Partition {
 	return slices.Sorted(maps.Keys(d.sets))
 }
 
-// Files returns all current files. They are not held, so only ID, Index and Garbage may be called.
+// Files returns all current files. They are not held, so only ID, Index, Garbage and SetGarbage may be called.
 func (d *Directory) Files() (files []*File) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -217,6 +217,13 @@ func (d *Directory) Files() (files []*File) {
 		}
 	}
 	return files
+}
+
+// FilesOf is Files for one partition.
+func (d *Directory) FilesOf(p ring.Partition) []*File {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	return d.sets[p].Files()
 }
 
 // Usage returns the bytes of the current files, how many of them are known to be superseded, and the bytes written.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"runtime/debug"
 	"sort"
 	"sync/atomic"
@@ -52,6 +53,9 @@ func (f *File) Range() (after, last []byte) { return f.first[:len(f.first)-1], f
 
 // Garbage is the share of the file that the last complete scan found superseded.
 func (f *File) Garbage() float64 { return float64(f.garbage.Load()) / 1e6 }
+
+// SetGarbage restores what an earlier run has measured.
+func (f *File) SetGarbage(share float64) { f.garbage.Store(int32(math.Round(share * 1e6))) }
 
 // open maps and verifies the index.
 func (f *File) open() error {
