@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -140,10 +141,16 @@ func request(ctx context.Context, addr, route, accept string) (*http.Response, [
 	return res, body, err
 }
 
-// awaitSettled makes the status of /settledz independent of how fast the nodes have started.
-func (c *cluster) awaitSettled(ctx context.Context) error {
+// addSettled records the first answer of /settledz that says yes. On a busy machine, the next one may say no again.
+func (c *cluster) addSettled(ctx context.Context, f facts, optional map[string]bool) error {
+	const route = "GET /settledz"
 	return await(ctx, "the cluster has settled", func() bool {
-		res, _, err := request(ctx, c.addr(0, 11214), "GET /settledz", "")
-		return err == nil && res.StatusCode == http.StatusOK
+		answer := facts{}
+		err := answer.addRoute(ctx, c.addr(0, 11214), route, optional)
+		if err != nil || !strings.HasPrefix(answer[route], "200 ") {
+			return false
+		}
+		maps.Copy(f, answer)
+		return true
 	})
 }

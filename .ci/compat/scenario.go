@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// routes lists every route of the release. Requests that would change the cluster are refused or have no effect.
+// routes lists every route of the release but /settledz. Requests that would change the cluster are refused or have no
+// effect.
 var routes = []string{
-	"GET /settledz",
 	"GET /", "GET /livez", "GET /readyz", "GET /metrics", "GET /api/status", "GET /api/config", "GET /api/ring",
 	"GET /api/plan?with=1", "GET /api/plan?with=x", "GET /api/plan?without=nobody", "GET /api/plan?with=1&weight=x",
 	"GET /api/drain", "GET /api/recover", "GET /api/requests?class=sampled", "GET /api/requests?class=slow&limit=0",
@@ -91,7 +91,7 @@ func (c *cluster) scenario(ctx context.Context, optional map[string]bool) error 
 		}
 		b.replies.addReply(command, reply)
 	}
-	if err := c.awaitSettled(ctx); err != nil {
+	if err := c.addSettled(ctx, b.routes, optional); err != nil {
 		return err
 	}
 	for _, route := range routes {
