@@ -55,15 +55,18 @@ func (p *Plan) CheckBase(ctx context.Context, point *continuous.Point, accept, s
 	return nil
 }
 
-// CheckTail finds the damage that would stop Apply, as far as point shows it. It follows CheckBase.
+// CheckTail finds the damage that would stop Apply, as far as point shows it. It follows CheckBase, while survivors
+// have yet to add their last writes.
 func (p *Plan) CheckTail(ctx context.Context, point *continuous.Point) error {
 	if !p.Unread {
 		return nil
 	}
 	switch err := point.CheckTail(ctx); {
 	case errors.Is(err, continuous.ErrNeedsFold):
-		_, err = p.readBack(ctx, p.Base)
-		return err
+		if err := p.readBase(ctx, false); err != nil {
+			return err
+		}
+		return p.CheckBase(ctx, point, false, true)
 	case err != nil:
 		return p.comparisonFailed(err)
 	}

@@ -92,18 +92,28 @@ func (w Workflow) Prepare(ctx context.Context, g *backup.Founded, named *backup.
 		p.Count = catalog.CountOf(p.Base)
 		return p, nil
 	}
-	p.Count, err = w.readBack(ctx, p.Base)
-	var damaged *DamagedError
-	if named == nil && p.Base.Cluster != g.Cluster && errors.As(err, &damaged) {
-		w.Progress.Notef("warning: the cluster's initial snapshot %s is damaged; a partition that cannot be rebuilt "+
-			"stays unavailable, or, if it has later writes, loses its damaged records with --partial", p.Base.Snapshot)
-		p.faults, err = damaged.Faults, nil // see CheckBase
-	}
-	if err != nil {
+	if err := p.readBase(ctx, named != nil); err != nil {
 		p.Close()
-		return nil, fmt.Errorf("the cluster was not sealed: %w", err)
+		return nil, err
 	}
 	return p, nil
+}
+
+// readBase reads the base back. Damage to the generation's initial snapshot is left to CheckBase, unless an operator
+// has named that snapshot.
+func (p *Plan) readBase(ctx context.Context, named bool) error {
+	count, err := p.readBack(ctx, p.Base)
+	var damaged *DamagedError
+	if !named && p.Base.Cluster != p.generation.Cluster && errors.As(err, &damaged) {
+		p.Progress.Notef("warning: the cluster's initial snapshot %s is damaged; a partition that cannot be rebuilt "+
+			"stays unavailable, or, if it has later writes, loses its damaged records with --partial", p.Base.Snapshot)
+		p.faults, err = damaged.Faults, nil
+	}
+	if err != nil {
+		return fmt.Errorf("the cluster was not sealed: %w", err)
+	}
+	p.Count, p.Unread = count, false
+	return nil
 }
 
 // resumable reports whether m is too large to be read back, and nothing is known against it: no pack is missing or
