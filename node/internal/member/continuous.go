@@ -38,6 +38,12 @@ func (m *Member) wireContinuous(d *DataPath) (err error) {
 	}
 	f, objectBytes := d.Founding, min(continuous.ObjectBytes, m.background().LogObject)
 	upgraded := m.upgrade.Reached(upgrade.V2)
+	pacer := continuous.NewPacer(m.cfg.LatencyBudget, d.Coordinator.Tail())
+	giveWay := func(ctx context.Context, bytes int) {
+		if d.Archiver.Yields() {
+			pacer.Spend(ctx, bytes)
+		}
+	}
 	d.Continuous = continuous.New(tuned(m, continuous.Options{
 		Self: m.self, Cluster: f.ClusterID, Partitions: f.Partitions, Quorum: f.Quorum, Origin: f.Snapshot,
 		Interval: m.cfg.BackupContinuous, Timeout: max(time.Second, m.cfg.RequestTimeout),
@@ -47,7 +53,7 @@ func (m *Member) wireContinuous(d *DataPath) (err error) {
 		Voting: d.Replica.Healthy, Peers: m.Mesh.Peer, Bucket: m.logBucket(d), Newest: d.Archiver.Newest,
 		Logger: m.log, Wall: m.clocks.Cluster, Clock: m.clocks.Now,
 		URL: m.cfg.PublicBackupURL(), RequireSnapshot: d.Archiver.RequireSnapshot, RememberedCut: d.newestCut.cut,
-		FlushDue: m.Keys.FlushDue, GiveWay: d.Archiver.GiveWay,
+		FlushDue: m.Keys.FlushDue, GiveWay: giveWay,
 		Enabled: func() bool { return upgraded() && !m.Seal.Ended() },
 		Get: func(dst []byte, p ring.Partition, hash uint64, key []byte) ([]byte, bool, error) {
 			if err := d.refuseLost(p); err != nil {
@@ -71,6 +77,7 @@ func (m *Member) wireContinuous(d *DataPath) (err error) {
 		},
 	}))
 	d.add("continuous backup", d.Continuous.Run)
+	d.add("catch-up pacer", pacer.Run)
 	return nil
 }
 

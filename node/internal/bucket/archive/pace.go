@@ -59,9 +59,12 @@ func (f *inflow) perSecond(bytes int64) int64 {
 	return f.rate
 }
 
-// GiveWay yields to clients after so many bytes of work for a backup, unless a seal or a shutdown is waiting for it.
-func (a *Archiver) GiveWay(ctx context.Context, bytes int) {
-	if !a.left() && !a.o.Quiet() {
+// Yields reports whether work for a backup should yield to clients: no seal or shutdown is waiting for it.
+func (a *Archiver) Yields() bool { return !a.left() && !a.o.Quiet() }
+
+// giveWay paces a snapshot after so many bytes of work.
+func (a *Archiver) giveWay(ctx context.Context, bytes int) {
+	if a.Yields() {
 		a.o.Pacer.Spend(ctx, bytes)
 	}
 }

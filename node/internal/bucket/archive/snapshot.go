@@ -155,7 +155,7 @@ func (a *Archiver) take(ctx context.Context, r request) (done backup.Done, err e
 		o.ScrubPeriod = 0
 	case !r.urgent:
 		a.o.Pacer.SetRates(rates(a.o.DataBytes(), a.inflow.perSecond(a.o.ExpiringBytes()), a.o.Interval))
-		turn, o.Look, o.Leave, o.GiveWay = ordinaryTurn, min(ordinaryLook, a.o.Poll), a.leaving, a.GiveWay
+		turn, o.Look, o.Leave, o.GiveWay = ordinaryTurn, min(ordinaryLook, a.o.Poll), a.leaving, a.giveWay
 	}
 	ctx, end := flight.Work(ctx, "snapshot", "snapshot "+f.ClusterID+" "+r.name, nil,
 		attribute.String("kai.snapshot", r.name), attribute.String("kai.node.id", o.Node))

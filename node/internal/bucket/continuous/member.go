@@ -18,9 +18,6 @@ const (
 	maxScans = 4
 	// scanRecords bounds the records that one request examines.
 	scanRecords = 20_000
-	// recordCost is what Options.GiveWay is told for each of them. At the lowest rate of the latency budget, a node
-	// examines 65,000 records a second.
-	recordCost = 64
 )
 
 var errPageFull = errors.New("page full")
