@@ -285,7 +285,7 @@ bench-resume: servers ## Measure a resume and a hibernation beside the released 
 	@.dev/build-commit $(RELEASED) >/dev/null
 	$(MAKE) bench BENCH="resume -earlier bin/kai-$(RELEASED) $(RESUME)"
 
-bench-life: servers ## Measure what a large node's life costs for each gigabyte (hours; Linux; LIFE="-data 1GB")
+bench-life: servers ## Measure what a large node's life costs for each gigabyte (an hour; Linux; LIFE="-data 1GB")
 	@.dev/build-commit $(RELEASED) >/dev/null
 	$(MAKE) bench BENCH="life -earlier bin/kai-$(RELEASED) $(LIFE)"
 
