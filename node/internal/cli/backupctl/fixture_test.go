@@ -39,6 +39,7 @@ type fixture struct {
 	cluster  console.Cluster
 	sealing  console.Sealing
 	restores int
+	peers    func() []console.Node // the other nodes in a status reply
 }
 
 func newFixture(t *testing.T, key []byte) *fixture {
@@ -69,10 +70,13 @@ func (f *fixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	reply := json.NewEncoder(w)
 	switch r.URL.Path {
 	case "/api/status":
+		nodes := []console.Node{{ID: "n1", Alive: true, Partitions: 1, AdminAddr: r.Host}}
+		if f.peers != nil {
+			nodes = append(nodes, f.peers()...)
+		}
 		_ = reply.Encode(console.Status{
 			Now: time.Now(), Backup: &console.Backup{Key: f.bucket.Key.ID()},
-			Cluster: f.cluster,
-			Nodes:   []console.Node{{ID: "n1", Alive: true, Partitions: 1, AdminAddr: r.Host}},
+			Cluster: f.cluster, Nodes: nodes,
 		})
 	case "/api/seal", "/api/settle":
 		if state := r.URL.Query().Get("state"); state != "" {

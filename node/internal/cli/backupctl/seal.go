@@ -106,7 +106,12 @@ func (c Controller) Seal(ctx context.Context, opts SealOptions) (SealResult, err
 
 // prepare waits until no partition is moving, and checks that every live node can be reached. Sealed nodes could
 // not finish a move, and a moving partition cannot be snapshotted.
-func (s *sealer) prepare(ctx context.Context) (next sealPhase, err error) {
+func (s *sealer) prepare(ctx context.Context) (sealPhase, error) {
+	patience := min(gossipDelay, time.Until(s.deadline))
+	return phaseFreeze, s.awaitGossip(ctx, patience, func() error { return s.findNodes(ctx) })
+}
+
+func (s *sealer) findNodes(ctx context.Context) error {
 	task := s.Progress.Start("waiting for moves", "partitions")
 	defer task.Finish()
 	st, err := s.status(ctx)
@@ -114,21 +119,21 @@ func (s *sealer) prepare(ctx context.Context) (next sealPhase, err error) {
 		total = max(total, st.Moving)
 		task.Step(total-st.Moving, total)
 		if time.Now().After(s.deadline) {
-			return next, fmt.Errorf("%d partitions are still moving: try again later, or raise --wait", st.Moving)
+			return fmt.Errorf("%d partitions are still moving: try again later, or raise --wait", st.Moving)
 		}
 		if !beat.Sleep(ctx, pollInterval) {
-			return next, ctx.Err()
+			return ctx.Err()
 		}
 	}
 	if err != nil {
-		return next, err
+		return err
 	}
 	s.nodes = s.nodesOf(st)
 	if err := s.nodes.checkQuorum(st.Cluster.Quorum); err != nil {
-		return next, err
+		return err
 	}
 	_, err = s.nodes.states(ctx)
-	return phaseFreeze, err
+	return err
 }
 
 // freeze stops client writes, lets the replicas converge, and then has them refuse all proposals.
@@ -296,11 +301,15 @@ type UnsealResult struct {
 }
 
 // Unseal reopens the nodes after an interrupted Seal. It needs no bucket: each node checks for the seal itself.
-func (c Controller) Unseal(ctx context.Context) (UnsealResult, error) {
-	st, err := c.status(ctx)
-	if err != nil {
-		return UnsealResult{}, err
-	}
-	nodes := c.nodesOf(st)
-	return UnsealResult{len(nodes.live), nodes.down}, nodes.reopen(ctx)
+func (c Controller) Unseal(ctx context.Context) (result UnsealResult, err error) {
+	err = c.awaitGossip(ctx, gossipDelay, func() error {
+		st, err := c.status(ctx)
+		if err != nil {
+			return err
+		}
+		nodes := c.nodesOf(st)
+		result = UnsealResult{len(nodes.live), nodes.down}
+		return nodes.reopen(ctx)
+	})
+	return result, err
 }

@@ -9,12 +9,16 @@ import (
 	"time"
 
 	"kai/node/console"
+	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/replicas"
 	"kai/node/ring"
 )
 
 // settleTimeout is longer than the node's own limit, so that the node's more specific error arrives first.
 const settleTimeout = 3 * time.Minute
+
+// gossipDelay is how long gossip may take to report a killed node as dead.
+const gossipDelay = 20 * time.Second
 
 // nodeSet sends seal requests to all live nodes of a cluster.
 type nodeSet struct {
@@ -34,6 +38,25 @@ func (c Controller) nodesOf(st console.Status) nodeSet {
 		}
 	}
 	return s
+}
+
+// awaitGossip repeats attempt, which must list the nodes anew, while a node that gossip reports alive does not answer.
+// Silence alone does not show that a node is down: its admin port may only be out of reach from here. So the error
+// stands if gossip has not changed its mind within patience.
+func (c Controller) awaitGossip(ctx context.Context, patience time.Duration, attempt func() error) error {
+	silent := func(err error) bool {
+		return errors.Is(err, console.ErrUnreachable) && !errors.As(err, new(*StatusError)) && ctx.Err() == nil
+	}
+	err := attempt()
+	if !silent(err) || patience <= 0 {
+		return err
+	}
+	c.Progress.Notef("a node does not answer; waiting up to %s for its peers to report it dead",
+		patience.Round(time.Second))
+	for end := time.Now().Add(patience); silent(err) && time.Now().Before(end) && beat.Sleep(ctx, pollInterval); {
+		err = attempt()
+	}
+	return err
 }
 
 // checkQuorum fails if the nodes that are down could form a write quorum, or if the live ones cannot.
