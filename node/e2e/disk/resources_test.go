@@ -124,6 +124,10 @@ func (tr *phaseTrial) breakExt4(fail func(dir string) error) *resourceFault {
 	}
 	return &resourceFault{t: tr.T, exhaust: exhaust, restore: func() {
 		unmount()
+		// A mount namespace that another process has made meanwhile keeps the broken file system alive, and mounting
+		// the same file would return to it.
+		tr.must(rig.RunQuietly("cp", "--sparse=always", device, device+".copy"))
+		tr.must(os.Rename(device+".copy", device))
 		tr.must(mount())
 	}}
 }
