@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"kai/node/internal/test/rig"
@@ -93,6 +94,29 @@ func TestStartOfANewcomerWithAnotherBucket(t *testing.T) {
 	first.Resume()
 	s.stop()
 	s.startsIntact()
+}
+
+// A group abandons a node that blames its own settings. Those are not to blame if the members wait for the same bucket.
+func TestStartOfANewcomerWhileMembersWaitForTheBucket(t *testing.T) {
+	mount := t.TempDir()
+	s := stopped(t, 1, "KAI_BACKUP_URL=file://"+filepath.Join(mount, "bucket"), "KAI_BACKUP_CONTINUOUS=1s",
+		"KAI_AUTO_RECOVER=1h")
+	s.Check(errors.Join(os.Rename(mount, mount+".away"), os.WriteFile(mount, nil, 0o600)))
+	s.waits(says("--without-bucket"))
+	first := s.node
+	s.node = s.Add()
+	s.set("KAI_DISCOVERY=static:" + first.Gossip())
+	s.waits(says("does not join", "differs from that of node"), "KAI_BACKUP_URL=file://"+filepath.Join(mount, "other"))
+	s.stop()
+	s.moveAside()
+
+	before := len(s.node.Logged())
+	s.logs(says("data path open"))
+	if log := s.node.Logged()[before:]; strings.Contains(log, "does not join") {
+		t.Errorf("the node blames its settings:\n%s", log)
+	}
+	s.Check(errors.Join(os.Remove(mount), os.Rename(mount+".away", mount)))
+	s.intact()
 }
 
 // hibernated returns a single node that has hibernated, with that many incompressible values of 512 KiB.

@@ -29,6 +29,8 @@ type bucketLocation struct {
 	URL     string `json:"url"`
 	Failing bool   `json:"failing"`
 	Joined  bool   `json:"joined"`
+	// Waits means that the node has restarted, and does not serve until its bucket has confirmed its generation.
+	Waits bool `json:"waits"`
 	// Answers means that a read has succeeded just now. Failing lags behind the start of an outage.
 	Answers bool `json:"answers"`
 }
@@ -36,7 +38,7 @@ type bucketLocation struct {
 // answerBucketLocation reads from the bucket. Only a node whose own bucket fails asks.
 func (m *Member) answerBucketLocation(ctx context.Context, _ struct{}) (bucketLocation, error) {
 	d := m.data.Load()
-	l := bucketLocation{URL: m.cfg.PublicBackupURL(), Joined: d != nil}
+	l := bucketLocation{URL: m.cfg.PublicBackupURL(), Joined: d != nil, Waits: m.unconfirmed.Load()}
 	l.Failing = d == nil || d.Archiver == nil || d.Archiver.Status().LastError != ""
 	if !l.Failing {
 		ctx, cancel := context.WithTimeout(ctx, bucketChangeTimeout/2)
@@ -112,7 +114,7 @@ func (m *Member) probeBucket(ctx context.Context) error {
 }
 
 // doubtAboutBucket compares this node's URL with those of the members. It returns nothing if one has the same URL, or
-// if none of those that answer is known to have a working bucket.
+// if all that answer serve without a working bucket.
 func (m *Member) doubtAboutBucket(ctx context.Context) (doubt string) {
 	ctx, cancel := context.WithTimeout(ctx, bucketProbeTimeout)
 	defer cancel()
@@ -120,11 +122,11 @@ func (m *Member) doubtAboutBucket(ctx context.Context) (doubt string) {
 	for _, peer := range query.AskAll[bucketLocation](ctx, m.Queries, topicBucket, struct{}{}) {
 		switch {
 		case errors.Is(peer.Err, query.ErrUnsupported): // releases up to 0.5.0 do not say
-		case peer.Err != nil || !peer.Value.Joined:
+		case peer.Err != nil || !peer.Value.Joined && !peer.Value.Waits:
 			continue
 		case peer.Value.URL == m.cfg.PublicBackupURL():
 			return ""
-		case !peer.Value.Failing:
+		case !peer.Value.Failing || peer.Value.Waits:
 			doubt = fmt.Sprintf("which differs from that of node %s", peer.Node)
 		}
 		answered = true
