@@ -46,7 +46,8 @@ help:
 
 build: ## Build bin/kai
 	@mkdir -p bin
-	$(GOBUILD) -o bin/kai ./node/cmd/kai
+	@[ -e bin/kai ] || echo "Building bin/kai; the first build takes a few minutes." >&2
+	@$(GOBUILD) -o bin/kai ./node/cmd/kai
 
 run: build ## Run one node on 127.0.0.1:11211 until Ctrl-C, with data in ./data
 	@exec env KAI_LOG_FORMAT="$${KAI_LOG_FORMAT:-text}" KAI_EXPIRATION="$${KAI_EXPIRATION:-true}" bin/kai node --hints

@@ -15,7 +15,7 @@ type (
 	Fault = config.Fault
 	// Setting describes the effective value of one variable.
 	Setting = config.Setting
-	// ListenAddr is an IP address and port to listen on.
+	// ListenAddr is an IP address and port to listen on. That of the clients can also be a Unix socket, or both.
 	ListenAddr = config.ListenAddr
 	// Ranges is a list of IP address ranges.
 	Ranges = config.Ranges

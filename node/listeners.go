@@ -3,17 +3,24 @@ package node
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
+	"slices"
+	"strings"
 
 	"kai/node/internal/base/limits"
+	"kai/node/internal/base/unixsocket"
+	"kai/node/internal/host/config"
 	"kai/node/membership"
 )
 
-// Listeners are a node's sockets. Run binds those that are nil.
+// Listeners are a node's sockets. Run binds those that are nil and that its Config names.
 type Listeners struct {
 	Clients, Peers, Admin net.Listener
 	Gossip                *membership.Sockets
+	// Socket serves clients on a Unix socket, beside Clients or instead of it.
+	Socket net.Listener
 }
 
 // ListenLoopback binds all of a node's sockets to ports that the system chooses.
@@ -31,14 +38,14 @@ func ListenLoopback() (l Listeners, err error) {
 // Environ returns the variables that name l's addresses. All sockets must be bound.
 func (l Listeners) Environ() map[string]string {
 	return map[string]string{
-		"KAI_LISTEN": l.Clients.Addr().String(), "KAI_PEER_LISTEN": l.Peers.Addr().String(),
+		"KAI_LISTEN": l.clientAddrs(), "KAI_PEER_LISTEN": l.Peers.Addr().String(),
 		"KAI_ADMIN_LISTEN": l.Admin.Addr().String(), "KAI_GOSSIP_LISTEN": l.Gossip.Addr(),
 	}
 }
 
 // Close closes the sockets that are still open.
 func (l Listeners) Close() {
-	for _, ln := range []net.Listener{l.Clients, l.Peers, l.Admin} {
+	for _, ln := range []net.Listener{l.Clients, l.Socket, l.Peers, l.Admin} {
 		if ln != nil {
 			_ = ln.Close()
 		}
@@ -50,9 +57,43 @@ func (l Listeners) Close() {
 
 // guarded returns listeners that refuse connections before the store runs out of file descriptors.
 func (l Listeners) guarded(log *slog.Logger) Listeners {
-	l.Clients = limits.GuardClients(l.Clients, log)
+	for _, ln := range []*net.Listener{&l.Clients, &l.Socket} {
+		if *ln != nil {
+			*ln = limits.GuardClients(*ln, log)
+		}
+	}
 	l.Peers, l.Admin = limits.GuardPeers(l.Peers, log), limits.GuardPeers(l.Admin, log)
 	return l
+}
+
+// forClients returns the listeners of memcache clients.
+func (l Listeners) forClients() []net.Listener {
+	return slices.DeleteFunc([]net.Listener{l.Clients, l.Socket}, func(ln net.Listener) bool { return ln == nil })
+}
+
+// clientAddrs names those listeners as KAI_LISTEN does.
+func (l Listeners) clientAddrs() string {
+	var all []string
+	if l.Clients != nil {
+		all = append(all, l.Clients.Addr().String())
+	}
+	if l.Socket != nil {
+		all = append(all, unixsocket.Scheme+l.Socket.Addr().String())
+	}
+	return strings.Join(all, ",")
+}
+
+// bindAll opens the missing listeners of c.
+func (l *Listeners) bindAll(c Config) error {
+	err := l.bind(config.TCPAddr(c.Listen), c.PeerListen.String(), c.AdminListen.String())
+	path := config.SocketPath(c.Listen)
+	if err != nil || path == "" || l.Socket != nil {
+		return err
+	}
+	if l.Socket, err = unixsocket.Listen(path, fs.FileMode(c.SocketMode)); err != nil {
+		return fmt.Errorf("KAI_LISTEN: %w", err)
+	}
+	return nil
 }
 
 // bind opens the missing TCP listeners, up to the first failure. Package membership binds the gossip port.
@@ -61,7 +102,7 @@ func (l *Listeners) bind(clients, peers, admin string) (err error) {
 	var plain net.ListenConfig
 	plain.SetMultipathTCP(false)
 	open := func(ln *net.Listener, variable, addr string) {
-		if err != nil || *ln != nil {
+		if err != nil || *ln != nil || addr == "" {
 			return
 		}
 		if *ln, err = plain.Listen(context.Background(), "tcp", addr); err != nil {

@@ -135,7 +135,7 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		})
 	}
 	if err == nil {
-		err = l.bind(cfg.Listen.String(), cfg.PeerListen.String(), cfg.AdminListen.String())
+		err = l.bindAll(cfg)
 	}
 	if err != nil {
 		n.metrics.Freeze()
@@ -199,7 +199,7 @@ func (n *node) assemble(clientSecurity memcache.Security, started time.Time) (er
 func (n *node) run(ctx context.Context, l Listeners) error {
 	gossip := func(ctx context.Context) error { return n.id.RunMembership(ctx, n.membership, n.log) }
 	host := member.Host{
-		Clients: l.Clients, Peers: l.Peers, ClientWaits: n.opts.ClientWaits, Stopped: n.metrics.Freeze,
+		Clients: l.forClients(), Peers: l.Peers, ClientWaits: n.opts.ClientWaits, Stopped: n.metrics.Freeze,
 		Disk: []member.Task{{Name: "disk usage", Run: n.disk.Run}},
 		Gossip: []member.Task{
 			{Name: "membership", Run: gossip},
@@ -213,7 +213,7 @@ func (n *node) run(ctx context.Context, l Listeners) error {
 		},
 	}
 	n.log.Info("node started", "version", n.opts.Version, "boot", n.id.Boot, "data_dir", n.cfg.DataDir,
-		"listen", l.Clients.Addr().String(), "peer_addr", n.cfg.PeerAddr(), "admin", l.Admin.Addr().String())
+		"listen", l.clientAddrs(), "peer_addr", n.cfg.PeerAddr(), "admin", l.Admin.Addr().String())
 	watch, stopWatching := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup
 	watcher.Go(func() { n.cloud.Run(watch) })

@@ -1,6 +1,9 @@
 package node
 
-import "kai/node/internal/ops/observe"
+import (
+	"kai/node/internal/host/config"
+	"kai/node/internal/ops/observe"
+)
 
 type (
 	// TraceExport describes the process's trace exporter.
@@ -10,9 +13,12 @@ type (
 )
 
 func (n *node) newTracer() *observe.Tracer {
-	cfg := n.cfg
+	cfg, clientAddr := n.cfg, ""
+	if config.TCPAddr(cfg.Listen) != "" {
+		clientAddr = cfg.ClientAddr()
+	}
 	return observe.NewTracer(observe.TracerOptions{
-		Self: n.id.Node, Cluster: cfg.Cluster, ClientAddr: cfg.ClientAddr(), PeerAddr: cfg.PeerAddr(),
+		Self: n.id.Node, Cluster: cfg.Cluster, ClientAddr: clientAddr, PeerAddr: cfg.PeerAddr(),
 		Links: n.Mesh.Links, Slow: cfg.TraceSlow, Ratio: cfg.TraceRatio, RatioIsSet: cfg.TraceRatioIsSet(),
 		Export: n.opts.Traces, Spans: n.opts.Spans, Logger: n.log, NameOf: n.names.of,
 		RequestTimeout: cfg.RequestTimeout,

@@ -105,7 +105,7 @@ func TestSleepAndWake(t *testing.T) {
 }
 
 func TestUnusablePassedSocket(t *testing.T) {
-	for setting, fix := range map[string]string{"LISTEN_FDS=1": "Accept=no", "LISTEN_FDS=2": "exactly one"} {
+	for setting, fix := range map[string]string{"LISTEN_FDS=1": "Accept=no", "LISTEN_FDS=3": "at most one"} {
 		n := prepare(t, 1).Nodes[0]
 		datagrams, err := net.ListenPacket("udp", n.Client())
 		if err != nil {

@@ -15,7 +15,9 @@ func (c *conn) identified(e caller.Erasure) caller.Erasure {
 	if c.access != nil && c.access.login.User != nil {
 		e.User = c.access.login.User.Name
 	}
-	e.Remote, _, _ = net.SplitHostPort(c.clientAddr().String())
+	if e.Remote, _, _ = net.SplitHostPort(c.clientAddr().String()); c.socket.isUnix() {
+		e.Remote = socketName(c.clientAddr())
+	}
 	return e
 }
 

@@ -50,5 +50,5 @@ func (c *conn) clientAddr() net.Addr {
 	if c.client != nil {
 		return c.client
 	}
-	return c.socket.nc.RemoteAddr()
+	return c.socket.peerAddr()
 }

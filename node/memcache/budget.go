@@ -215,7 +215,7 @@ func (c *conn) awaitSlot(class *bufferClass, complete bool) bool {
 }
 
 func (c *conn) openSession() {
-	c.caller.Peer, c.caller.Client = c.socket.nc.RemoteAddr(), c.client
+	c.caller.Peer, c.caller.Client = c.socket.peerAddr(), c.client
 	c.session = c.server.opt.Open(session.Client{
 		Caller: &c.caller, Abandoned: c.abandoned, InOrder: func() bool { return c.group.ordered },
 		Noreply: func() bool { return c.group.noreply && !c.life.late.Load() },

@@ -146,7 +146,13 @@ func (c *conn) close() {
 // op appends an operation to the batch and its place in the order of replies. Every operation of every protocol
 // enters here, so this is where one is permitted or refused.
 func (c *conn) op(op record.Op, e entry) {
-	if c.restricted != nil && !c.permit(&op, &e) || c.account != nil && !c.withinLimits(&op, &e) {
+	if c.restricted != nil && !c.permit(&op, &e) {
+		return
+	}
+	if limit := c.maxExpiry(); limit != 0 && !c.limitExpiry(&op, &e, limit) {
+		return
+	}
+	if c.account != nil && !c.withinLimits(&op, &e) {
 		return
 	}
 	if !c.waking.storeStarted {

@@ -48,7 +48,7 @@ func (c *conn) statsConns() {
 			continue
 		}
 		if p.client == nil {
-			p.client = other.socket.nc.RemoteAddr()
+			p.client = other.socket.peerAddr()
 		}
 		id := strconv.Itoa(p.id) + ":"
 		c.stat(id+"addr", socketName(p.client))

@@ -52,7 +52,8 @@ type arrival struct {
 func (c *conn) expectInput(now int64) (measureFrom int64) {
 	a := &c.arrival
 	measure := now >= c.owner.lag.trustedUntil.Load() || cmp.Or(a.idleSince, now)-a.at >= int64(promptWithin)
-	c.socket.source.Stamp(measure && now-a.at >= int64(promptWithin)) // input is not older than that before it
+	// Input is not older than that before it. A Unix socket would deliver the client's file descriptors for a stamp.
+	c.socket.source.Stamp(measure && now-a.at >= int64(promptWithin) && !c.socket.isUnix())
 	if measure {
 		return now
 	}

@@ -6,6 +6,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"kai/node/internal/base/unixsocket"
 )
 
 // listenQueue is the kernel's queue of connections that have not been accepted. It admits a share of the attempts to
@@ -14,8 +16,10 @@ import (
 // A filter chooses the attempts. A shorter backlog would let some handshakes succeed for the client and then drop
 // them, together with the noreply writes that the client has sent.
 type listenQueue struct {
-	raw   syscall.RawConn
-	share float64
+	raw syscall.RawConn
+	// unixRaw replaces raw for a Unix socket, which admits every attempt.
+	unixRaw syscall.RawConn
+	share   float64
 	// spare is a second descriptor while there is a filter, and otherwise 0. It can remove the filter from a
 	// supervisor's socket after the node has closed its listener.
 	spare int
@@ -40,6 +44,9 @@ func synFilter(share float64) []unix.SockFilter {
 // newListenQueue returns an open queue, even if a process that has crashed left a filter on a supervisor's socket.
 func newListenQueue(ln net.Listener) listenQueue {
 	raw := rawConnOf(ln)
+	if _, isUnix := ln.Addr().(*net.UnixAddr); isUnix {
+		return listenQueue{unixRaw: raw}
+	}
 	if tcpInfo(raw) == nil {
 		return listenQueue{}
 	}
@@ -95,8 +102,12 @@ func (s *socket) removeFilter() {
 	}
 }
 
-// length returns the number of queued connections, which Linux reports as Unacked for a listener.
+// length returns the number of queued connections, which Linux reports as Unacked for a TCP listener. A Unix socket
+// only shows whether there is one.
 func (q *listenQueue) length() int {
+	if q.unixRaw != nil && unixsocket.HasBacklog(q.unixRaw) {
+		return 1
+	}
 	if info := tcpInfo(q.raw); info != nil {
 		return int(info.Unacked)
 	}

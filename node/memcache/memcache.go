@@ -108,6 +108,8 @@ type Options struct {
 	Starved func() bool
 	// Expiration allows an exptime other than 0 (KAI_EXPIRATION).
 	Expiration bool
+	// MaxExpiry, unless 0, is the longest life that a command may give a value (KAI_MAX_EXPIRY). It needs Expiration.
+	MaxExpiry time.Duration
 	// FlushAll allows flush_all (KAI_FLUSH_ALL).
 	FlushAll bool
 	// Upgraded reports whether every node can execute operations that are record.Op.Extended. Commands that need them

@@ -52,7 +52,11 @@ func (c *conn) startGet(rest []byte, size int, g getState) bool {
 	}
 	if g.touch {
 		var fault string
-		if g.expiry, fault = c.expiry(first, lineBadExpiry); fault != "" {
+		g.expiry, fault = c.expiry(first, lineBadExpiry)
+		if fault == "" && c.maxExpiry() != 0 {
+			fault = c.awaitClock() // limitExpiry would refuse each key by itself
+		}
+		if fault != "" {
 			c.say(fault, false)
 			return true
 		}

@@ -34,6 +34,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	l := &listening{server: s, ctx: ctx, began: time.Now()}
 	rawio.StampInput(ln)
 	l.shedder.log, l.shedder.queue = s.opt.Logger, newListenQueue(ln)
+	_, isUnix := ln.Addr().(*net.UnixAddr)
+	l.caughtUp = isUnix && l.shedder.queued() == 0
 	closed := make(chan time.Time, 1)
 	closeListener := func(limit time.Time) {
 		l.shedder.release()

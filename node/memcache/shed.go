@@ -186,6 +186,13 @@ func (s *shedder) review(now int64) (seconds uint64) {
 	return seconds
 }
 
+// queued returns the length of the listen queue.
+func (s *shedder) queued() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.queue.length()
+}
+
 // stopAdmitting closes the listen queue until release, unless it is empty. It returns the queue's length.
 func (s *shedder) stopAdmitting() (queued int) {
 	s.mu.Lock()

@@ -10,8 +10,9 @@ import (
 	"kai/node/rawio"
 )
 
-// socket is a connection's transport: TCP, TLS over it, or a net.Conn without a file descriptor, such as a net.Pipe.
-// Only its methods ask what the net.Conn can do. Other goroutines may set deadlines and look for the client's close.
+// socket is a connection's transport: TCP or a Unix socket, TLS over either, or a net.Conn without a file descriptor,
+// such as a net.Pipe. Only its methods ask what the net.Conn can do. Other goroutines may set deadlines and look for the
+// client's close.
 type socket struct {
 	nc      net.Conn      // the bare connection, also under TLS
 	source  *rawio.Source // nil without a file descriptor
@@ -28,6 +29,20 @@ type socket struct {
 
 func newSocket(nc net.Conn, h *hold) socket {
 	return socket{nc: nc, source: rawio.NewSource(nc), try: rawio.NewWriter(nc), hold: h}
+}
+
+// isUnix reports whether the transport is a Unix socket, which has no resets and does not date its input.
+func (s *socket) isUnix() bool {
+	_, is := s.nc.(*net.UnixConn)
+	return is
+}
+
+// peerAddr returns the address of the other end. The client of a Unix socket has none, so the socket's path stands in.
+func (s *socket) peerAddr() net.Addr {
+	if s.isUnix() {
+		return s.nc.LocalAddr()
+	}
+	return s.nc.RemoteAddr()
 }
 
 // pollable reports whether the socket has a file descriptor, which poll and receive need.

@@ -26,6 +26,9 @@ func (c *conn) stats(words [][]byte) {
 				c.stat(name, value)
 			}
 		})
+		if limit := c.maxExpiry(); limit != 0 {
+			c.stat("kai_max_expiry", strconv.FormatInt(limit, 10))
+		}
 	case "settings":
 		c.server.settings(c.stat)
 	case "items":

@@ -33,9 +33,15 @@ type waking struct {
 }
 
 // noteQueued marks a new connection whose input is older than Serve, as after a socket activation. Connections are
-// accepted in the order of their arrival, so the kernel is asked only until one is younger.
+// accepted in the order of their arrival, so the kernel is asked only until one is younger. Those of a Unix socket have
+// no age, and count as older until the queue has been empty.
 func (l *listening) noteQueued(c *conn) {
 	if l.caughtUp || c.waking.storeStarted {
+		return
+	}
+	if c.socket.isUnix() {
+		l.caughtUp = l.shedder.queued() == 0
+		c.waking.queued = c.socket.unread() > 0
 		return
 	}
 	serving := time.Since(l.began)

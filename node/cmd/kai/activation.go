@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -9,73 +10,87 @@ import (
 	"strconv"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"kai/node"
+	"kai/node/internal/base/unixsocket"
+	"kai/node/internal/host/config"
 )
 
 // firstPassedFile is the descriptor of the first socket that a supervisor passes; see sd_listen_fds(3).
 const firstPassedFile = 3
 
-// passedSocket returns the client socket that a supervisor has passed to this process, or nil. The caller keeps it
-// open until the process exits, so that it outlives a restart of the node.
-func passedSocket(environ map[string]string) (*os.File, error) {
-	count := environ["LISTEN_FDS"]
-	if count == "" || count == "0" || environ["LISTEN_PID"] != strconv.Itoa(os.Getpid()) {
-		return nil, nil //nolint:nilnil // most nodes bind their own socket
+const oneOfEach = "Kai takes one TCP socket and one Unix socket, for its clients; " +
+	"give the socket unit at most one ListenStream= of each kind"
+
+// passedSockets returns the client sockets that a supervisor has passed to this process. The caller keeps them open
+// until the process exits, so that they outlive a restart of the node.
+func passedSockets(environ map[string]string) (sockets []*os.File, err error) {
+	text := environ["LISTEN_FDS"]
+	if text == "" || text == "0" || environ["LISTEN_PID"] != strconv.Itoa(os.Getpid()) {
+		return nil, nil
 	}
-	if count != "1" {
-		return nil, fmt.Errorf("LISTEN_FDS=%s: Kai takes one socket, for its clients; "+
-			"give the socket unit exactly one ListenStream=", count)
+	count := map[string]int{"1": 1, "2": 2}[text]
+	if count == 0 {
+		return nil, fmt.Errorf("LISTEN_FDS=%s: %s", text, oneOfEach)
 	}
-	if err := checkListening(firstPassedFile); err != nil {
-		return nil, fmt.Errorf("LISTEN_FDS: the passed descriptor is not a listening TCP socket (%w); "+
-			"use ListenStream= with a port, and Accept=no", err)
+	kinds := map[bool]bool{}
+	for fd := firstPassedFile; fd < firstPassedFile+count; fd++ {
+		isUnix, err := checkListening(fd)
+		if err != nil {
+			return nil, fmt.Errorf("LISTEN_FDS: a passed descriptor is not a listening stream socket (%w); "+
+				"use ListenStream= with a port or a path, and Accept=no", err)
+		}
+		if kinds[isUnix] {
+			return nil, errors.New("LISTEN_FDS: " + oneOfEach)
+		}
+		kinds[isUnix] = true
+		syscall.CloseOnExec(fd)
+		sockets = append(sockets, os.NewFile(uintptr(fd), "a client socket"))
 	}
-	syscall.CloseOnExec(firstPassedFile)
-	return os.NewFile(firstPassedFile, "the client socket"), nil
+	return sockets, nil
 }
 
-func checkListening(fd int) error {
+func checkListening(fd int) (isUnix bool, err error) {
 	addr, err := syscall.Getsockname(fd)
 	if err != nil {
-		return err
+		return false, err
 	}
 	switch addr.(type) {
 	case *syscall.SockaddrInet4, *syscall.SockaddrInet6:
+	case *syscall.SockaddrUnix:
+		isUnix = true
 	default:
-		return syscall.EAFNOSUPPORT
+		return false, syscall.EAFNOSUPPORT
 	}
 	if kind, err := syscall.GetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_TYPE); kind != syscall.SOCK_STREAM {
-		return cmp.Or(err, error(syscall.EPROTOTYPE))
+		return false, cmp.Or(err, error(syscall.EPROTOTYPE))
 	}
 	if _, err := syscall.Getpeername(fd); err == nil {
-		return syscall.EISCONN
+		return false, syscall.EISCONN
 	}
-	return nil
+	return isUnix, nil
 }
 
-// listenOn returns a listener on a copy of socket, and c with its address in place of KAI_LISTEN.
-func listenOn(socket *os.File, c node.Config) (net.Listener, node.Config, error) {
-	l, err := net.FileListener(socket)
-	if err != nil {
-		return nil, c, fmt.Errorf("LISTEN_FDS: %w", err)
+// listenOn returns listeners on copies of the sockets, and the value that they give KAI_LISTEN.
+func listenOn(sockets []*os.File) (l node.Listeners, listen node.ListenAddr, err error) {
+	var path string
+	for _, socket := range sockets {
+		ln, err := net.FileListener(socket)
+		if err != nil {
+			l.Close()
+			return l, listen, fmt.Errorf("LISTEN_FDS: %w", err)
+		}
+		if tcp, ok := ln.Addr().(*net.TCPAddr); ok {
+			addr := tcp.AddrPort()
+			l.Clients, listen = ln, node.MakeListenAddr(netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()))
+		} else {
+			l.Socket, path = ln, ln.Addr().String()
+		}
 	}
-	addr := l.Addr().(*net.TCPAddr).AddrPort() //nolint:forcetypeassert // passedSocket has checked it
-	c.Listen = node.MakeListenAddr(netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()))
-	return l, c, nil
+	return l, config.WithSocket(listen, path), nil
 }
 
 // hasBacklog reports whether a connection to a listening socket waits to be accepted. It is false after an error.
-func hasBacklog(socket *os.File) (waits bool) {
+func hasBacklog(socket *os.File) bool {
 	raw, err := socket.SyscallConn()
-	if err != nil {
-		return false
-	}
-	_ = raw.Control(func(fd uintptr) {
-		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-		_, err := unix.Poll(fds, 0)
-		waits = err == nil && fds[0].Revents&unix.POLLIN != 0
-	})
-	return waits
+	return err == nil && unixsocket.HasBacklog(raw)
 }

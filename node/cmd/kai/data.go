@@ -36,7 +36,7 @@ func newDataFlags(cmd *cobra.Command, timeout time.Duration) *dataFlags {
 	useSettingsFile(cmd)
 	f := &dataFlags{}
 	cmd.Flags().StringVar(&f.server, "server", "",
-		"host:port or tls://host:port of a node or load balancer (default: KAI_LISTEN)")
+		"host:port, tls://host:port or unix:PATH of a node or balancer (default: KAI_LISTEN)")
 	cmd.Long += dataHelp
 	durationFlag(cmd, &f.timeout, "timeout", timeout, "maximum time to wait for a response")
 	return f

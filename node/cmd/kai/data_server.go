@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"kai/node"
+	"kai/node/internal/base/unixsocket"
 	"kai/node/internal/cli/datactl"
 	"kai/node/internal/security/secure"
 	"kai/node/internal/security/users"
@@ -78,9 +79,12 @@ func (a app) dataConfig(f *dataFlags) (node.Config, error) {
 // parseServer parses the value of a flag that names a server.
 func parseServer(flag, value string) (addr string, useTLS bool, err error) {
 	addr, useTLS = strings.CutPrefix(value, tlsScheme)
+	if path, ok := unixsocket.Path(addr); ok {
+		return unixsocket.Scheme + path, useTLS, nil
+	}
 	if addr == "" || strings.ContainsAny(addr, "/@, ") { // the value is not repeated, because a URL may hold a password
-		return "", false, fmt.Errorf("%s takes one HOST:PORT or tls://HOST:PORT: the address of a memcache port, "+
-			"not a URL or the admin port", flag)
+		return "", false, fmt.Errorf("%s takes one HOST:PORT, tls://HOST:PORT or unix:PATH: the address of a "+
+			"memcache port, not a URL or the admin port", flag)
 	}
 	return withMemcachePort(addr), useTLS, nil
 }
@@ -133,8 +137,7 @@ func (t tlsSettings) config(addr string) (*tls.Config, error) {
 		config.Certificates = []tls.Certificate{*pair.Get()}
 	}
 	if t.name != "" {
-		host, _, _ := net.SplitHostPort(addr)
-		acceptNames(config, host, t.name)
+		acceptNames(config, datactl.HostOf(addr), t.name)
 	}
 	return config, nil
 }

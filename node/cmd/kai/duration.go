@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"time"
 
+	"kai/node/internal/base/amount"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"kai/node/internal/host/config"
 )
 
 // durationFlag adds a duration flag that accepts what settings accept, such as 1d.
@@ -23,7 +23,7 @@ func durationFlag(cmd *cobra.Command, target *time.Duration, name string, value 
 type durationValue struct{ pflag.Value }
 
 func (v durationValue) Set(text string) error {
-	d, err := config.ParseDuration(text)
+	d, err := amount.ParseDuration(text)
 	if err != nil {
 		return fmt.Errorf("the value %w", err)
 	}

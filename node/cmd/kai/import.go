@@ -123,6 +123,9 @@ func (a app) runImport(
 	ctx context.Context, target datactl.Server, source datactl.Source, total func() int64, opts datactl.ImportOptions,
 ) (datactl.Imported, error) {
 	reporter, rejected := progress.New(a.stderr), 0
+	if limit := target.MaxExpiry(); limit > 0 {
+		reporter.Notef("warning: the server has a maximum expiry, so all imported records expire within %v", limit)
+	}
 	task := reporter.Start("importing", "records")
 	defer task.Finish()
 	opts.Progress = func(done int64) {

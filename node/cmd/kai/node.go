@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"log/slog"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -15,7 +16,6 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"kai/node"
-	"kai/node/console"
 	"kai/node/flight"
 	"kai/node/internal/base/limits"
 	"kai/telemetry"
@@ -32,6 +32,8 @@ func (a app) nodeCommand() *cobra.Command {
 		Long: `Run a node until SIGINT, SIGTERM or SIGHUP. A second signal exits at once, without
 draining or a final snapshot; acknowledged writes stay on disk. Logs go to stderr.
 No signal reloads: the node reads changed certificate, token and user files by itself.
+With hints and KAI_LOG_FORMAT=text on a terminal, a node without KAI_DISCOVERY or a
+bucket logs only warnings and errors, unless you set KAI_LOG_LEVEL.
 
 The node serves clients once its cluster is bootstrapped: at once if
 KAI_BOOTSTRAP_EXPECT is 1, otherwise when that many nodes have found each other
@@ -41,8 +43,8 @@ With KAI_HIBERNATE, a node whose stop should have hibernated and has not exits w
 So does one whose autoscaling group terminates it while the cluster needs its disk.
 Keep its data directory, and start it again.
 
-A single node also stops after KAI_IDLE_STOP without a client command. A client socket
-that systemd passes (LISTEN_FDS) takes the place of KAI_LISTEN. In a service of
+A single node also stops after KAI_IDLE_STOP without a client command. Client sockets
+that systemd passes (LISTEN_FDS) take the place of KAI_LISTEN. In a service of
 Type=notify, the node reports its start once it is ready or has run for two seconds.`,
 		Example: `  # one node
   kai node
@@ -58,7 +60,7 @@ Type=notify, the node reports its start once it is ready or has run for two seco
 		if err != nil {
 			return err
 		}
-		socket, err := passedSocket(a.environ)
+		sockets, err := passedSockets(a.environ)
 		if err != nil {
 			return failed{exitUsage, err}
 		}
@@ -67,7 +69,7 @@ Type=notify, the node reports its start once it is ready or has run for two seco
 		}
 		// With KAI_HIBERNATE, a signal does not cancel a restart: only a running node can save what its disk holds.
 		for cmd.Context().Err() == nil || err == nil || c.Hibernate {
-			if err = a.runNode(cmd.Context(), c, socket, hints); !errors.Is(err, node.ErrSuperseded) {
+			if err = a.runNode(cmd.Context(), c, sockets, hints); !errors.Is(err, node.ErrSuperseded) {
 				return err
 			}
 		}
@@ -76,19 +78,26 @@ Type=notify, the node reports its start once it is ready or has run for two seco
 	return cmd
 }
 
-// runNode runs a node and telemetry around it. socket is nil unless a supervisor has passed one for clients.
-func (a app) runNode(ctx context.Context, c node.Config, socket *os.File, hints bool) (err error) {
+// runNode runs a node and telemetry around it. sockets are those that a supervisor has passed for clients.
+func (a app) runNode(ctx context.Context, c node.Config, sockets []*os.File, hints bool) (err error) {
 	var listeners node.Listeners
 	var clientWaits func() bool
-	if socket != nil {
-		clientWaits = func() bool { return hasBacklog(socket) }
-		if listeners.Clients, c, err = listenOn(socket, c); err != nil {
+	if len(sockets) > 0 {
+		clientWaits = func() bool { return slices.ContainsFunc(sockets, hasBacklog) }
+		if listeners, c.Listen, err = listenOn(sockets); err != nil {
 			return failed{exitFailure, err}
 		}
 	}
 	signal.Ignore(syscall.SIGPIPE) // else the end of whatever reads the log (a pager, a shipper) ends the node at the next line
 	logger := telemetry.NewLogger(a.logOutput(),
 		telemetry.LogOptions{Text: c.LogFormat == node.LogText, Level: c.LogLevel})
+	ready, stopping, stopped := func() {}, func() {}, func() {}
+	if g := a.greeting(c); hints && g != nil {
+		logger = slog.New(greetingHandler{logger.Handler(), g})
+		ready, stopping, stopped = g.ready, g.busy, g.stopped
+	} else if hints {
+		ready = func() { _, _ = fmt.Fprint(a.stdout, howToTry(c, "")) }
+	}
 	for _, w := range otelWarnings(a.environ) {
 		logger.Warn("check this setting", "variable", w.Variable, "value", w.Value, "problem", w.Problem, "fix", w.Fix)
 	}
@@ -103,6 +112,7 @@ func (a app) runNode(ctx context.Context, c node.Config, socket *os.File, hints 
 		<-following.Done()
 		select {
 		case s := <-a.stoppedBy:
+			stopping()
 			logger.Info("stopping after a signal", "signal", signalNames[s])
 		default:
 		}
@@ -123,10 +133,6 @@ func (a app) runNode(ctx context.Context, c node.Config, socket *os.File, hints 
 		})
 		return err
 	}
-	ready := func() {}
-	if hints {
-		ready = func() { _, _ = fmt.Fprint(a.stdout, howToTry(c)) }
-	}
 	err = a.run(ctx, c, node.Options{Logger: logger, Version: a.version, Ready: ready, Identified: identified,
 		Traces: traceExport(a.environ, &queue), Hostname: a.environ["HOSTNAME"], Listeners: listeners,
 		ClientWaits: clientWaits,
@@ -140,6 +146,9 @@ func (a app) runNode(ctx context.Context, c node.Config, socket *os.File, hints 
 	}
 	if err != nil && !errors.Is(err, node.ErrSuperseded) {
 		return failed{exitFailure, err}
+	}
+	if err == nil {
+		stopped()
 	}
 	return err
 }
@@ -155,23 +164,4 @@ func describe(self node.Self) (all []attribute.KeyValue) {
 		}
 	}
 	return all
-}
-
-// howToTry is what a newcomer may paste.
-func howToTry(c node.Config) string {
-	host, port, err := net.SplitHostPort(c.Listen.Dial())
-	if err != nil { // a ListenAddr always splits
-		return ""
-	}
-	admin := console.Client{Addr: c.AdminListen.Dial(), TLS: c.AdminTLSCertFile != ""}
-	return fmt.Sprintf(`
-Kai serves memcache clients on %[1]s. Try, in another terminal:
-
-  printf 'set greeting 0 0 5\r\nhello\r\nget greeting\r\nquit\r\n' | nc %[2]s %[3]s
-
-  console:  %[4]s/
-  health:   curl http://%[5]s/readyz
-  stop:     Ctrl-C
-
-`, c.Listen, host, port, admin.URL(), admin.Addr)
 }

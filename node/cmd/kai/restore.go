@@ -13,10 +13,10 @@ import (
 
 	"kai/node/console"
 	"kai/node/flight"
+	"kai/node/internal/base/amount"
 	"kai/node/internal/bucket/continuous"
 	"kai/node/internal/cli/backupctl"
 	"kai/node/internal/contract/tracing"
-	"kai/node/internal/host/config"
 )
 
 const restoreHelp = `Restore a snapshot, by default the newest, into a running cluster of any size.
@@ -102,7 +102,7 @@ func parseRestoreTime(text string, now time.Time) (time.Time, error) {
 	t, err := time.Parse(time.RFC3339, text)
 	if ago, relative := strings.CutPrefix(text, "-"); relative {
 		var d time.Duration
-		d, err = config.ParseDuration(ago)
+		d, err = amount.ParseDuration(ago)
 		t = now.Add(-d)
 	}
 	switch {

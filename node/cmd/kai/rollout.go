@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node/console"
+	"kai/node/internal/base/amount"
 	"kai/node/internal/cli/kube"
 	"kai/node/internal/contract/api"
-	"kai/node/internal/host/config"
 	"kai/node/internal/lifecycle"
 )
 
@@ -40,7 +40,7 @@ The Helm chart runs the command in a Job after each upgrade and rollback.`,
 	}
 	cmd.Flags().BoolVar(&printVersion, "version", false, "print the version first")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		timeout, err := config.ParseDuration(args[1])
+		timeout, err := amount.ParseDuration(args[1])
 		if err != nil || timeout <= 0 {
 			return fmt.Errorf("the timeout %q is not a duration above 0, such as 30m", args[1])
 		}

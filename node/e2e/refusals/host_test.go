@@ -94,11 +94,11 @@ func TestStartOnAnUnusableSocket(t *testing.T) {
 	datagrams, err := net.ListenPacket("udp", s.node.Client())
 	s.Check(err)
 	s.node.PassSocket(t, datagrams.(*net.UDPConn))
-	s.refuses(2, says("use ListenStream= with a port, and Accept=no"))
+	s.refuses(2, says("use ListenStream= with a port or a path, and Accept=no"))
 	stream, err := net.Listen("tcp", s.node.Client())
 	s.Check(err)
 	s.node.PassSocket(t, stream.(*net.TCPListener))
-	s.refuses(2, says("give the socket unit exactly one ListenStream="), "LISTEN_FDS=2")
+	s.refuses(2, says("give the socket unit at most one ListenStream= of each kind"), "LISTEN_FDS=3")
 	s.startsIntact()
 }
 

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"kai/backup"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
@@ -22,50 +24,67 @@ var ErrNotHibernated = errors.New("the idle node could not hibernate")
 
 // clientPort serves clients. With KAI_IDLE_STOP, it can end before the drain does.
 type clientPort struct {
-	m        *Member
-	listener net.Listener
-	// pausable is listener with KAI_IDLE_STOP, and nil without.
-	pausable *idle.Listener
+	m         *Member
+	listeners []net.Listener
+	// pausable holds the same listeners with KAI_IDLE_STOP, and none without.
+	pausable []*idle.Listener
 	// supervised is true if a supervisor keeps the socket open for the next start.
 	supervised bool
 	// idle is closed when the node should stop for lack of commands, and served when all connections are closed.
 	idle, served chan struct{}
 }
 
-func (m *Member) newClientPort(l net.Listener, supervised bool) *clientPort {
-	p := &clientPort{m: m, listener: l, supervised: supervised, idle: make(chan struct{}), served: make(chan struct{})}
-	if socket, ok := l.(idle.Socket); ok && m.cfg.IdleStop > 0 {
-		p.pausable = idle.NewListener(socket)
-		p.listener = p.pausable
+func (m *Member) newClientPort(listeners []net.Listener, supervised bool) *clientPort {
+	p := &clientPort{m: m, supervised: supervised, idle: make(chan struct{}), served: make(chan struct{})}
+	for _, l := range listeners {
+		if socket, ok := l.(idle.Socket); ok && m.cfg.IdleStop > 0 {
+			pausable := idle.NewListener(socket)
+			l, p.pausable = pausable, append(p.pausable, pausable)
+		}
+		p.listeners = append(p.listeners, l)
 	}
 	return p
 }
 
 func (p *clientPort) serve(ctx context.Context) error {
-	if p.pausable == nil {
-		return p.m.Clients.Serve(ctx, p.listener)
+	if len(p.pausable) == 0 {
+		return p.serveAll(ctx)
 	}
 	ctx, dismiss := context.WithCancel(ctx)
 	group, _ := p.m.startAll(ctx, Task{"idle stop", func(ctx context.Context) error {
 		if idle.Await(ctx, p.m.idleOptions(p)) {
 			if p.supervised {
-				p.pausable.Withdraw() // it is paused, so the server would wait in vain for its queue to empty
+				p.withdrawAll() // they are paused, so the server would wait in vain for their queues to empty
 			}
 			close(p.idle)
 			dismiss()
 		}
 		return nil
 	}})
-	err := p.m.Clients.Serve(ctx, p.listener)
+	err := p.serveAll(ctx)
 	close(p.served)
 	dismiss()
 	return errors.Join(err, group.Wait())
 }
 
+func (p *clientPort) serveAll(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for _, l := range p.listeners {
+		group.Go(func() error { return p.m.Clients.Serve(ctx, l) })
+	}
+	return group.Wait()
+}
+
 // withdraw leaves new connections to the next start, if the node is one that sleeps.
 func (p *clientPort) withdraw() {
-	if p.pausable != nil && p.m.alone() {
-		p.pausable.Withdraw()
+	if len(p.pausable) > 0 && p.m.alone() {
+		p.withdrawAll()
+	}
+}
+
+func (p *clientPort) withdrawAll() {
+	for _, l := range p.pausable {
+		l.Withdraw()
 	}
 }
 
@@ -79,7 +98,7 @@ func (m *Member) idleOptions(p *clientPort) idle.Options {
 		},
 	}
 	if p.supervised {
-		o.Listener = p.pausable
+		o.Listeners = p.pausable
 	}
 	if m.bucket != nil && m.cfg.DrainTimeout > 0 { // the stop takes a final snapshot, with or without a hibernation
 		o.Probe = m.ProbeBucket

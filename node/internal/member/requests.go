@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"strconv"
@@ -44,7 +45,7 @@ func (m *Member) wireRequests() {
 		DrainTimeout: max(2*time.Second, cfg.RequestTimeout), // other nodes' clients wait for forwarded requests
 	}))
 	m.Admission = m.newAdmission()
-	endpoints := &admin.Endpoints{View: m.membership.View, Port: strconv.Itoa(int(cfg.Listen.Port()))}
+	endpoints := &admin.Endpoints{View: m.membership.View, Port: strconv.Itoa(int(cmp.Or(cfg.Listen.Port(), 11211)))}
 	endpoints.Share(m.Queries)
 	var client func(net.Conn) (net.Addr, error)
 	if trusted := cfg.ProxyProtocolFrom.Prefixes(); len(trusted) > 0 {
@@ -58,7 +59,7 @@ func (m *Member) wireRequests() {
 		BufferBytes: m.o.Budget.Requests, Starved: m.Admission.Starved,
 		SpoolDir: cfg.DataDir, SpoolBytes: m.spoolBytes,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
-		Expiration: cfg.Expiration, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
+		Expiration: cfg.Expiration, MaxExpiry: cfg.MaxExpiry, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
 		NearestReads: cfg.Reads == config.ReadsNearest,
 		Upgraded:     m.upgrade.Reached(upgrade.V2), OrderedGroups: m.upgrade.Reached(upgrade.V3),
 		CloseOnError: cfg.Errors == config.ErrorsClose, ShortStats: cfg.Stats == config.StatsShort,

@@ -25,8 +25,9 @@ type Task struct {
 
 // Host is what the process around a member adds to Run.
 type Host struct {
-	Clients, Peers net.Listener
-	// ClientWaits reports whether a connection waits for the next start, after Clients is closed. It may be nil.
+	Clients []net.Listener
+	Peers   net.Listener
+	// ClientWaits reports whether a connection waits for the next start, after Clients are closed. It may be nil.
 	ClientWaits func() bool
 	// Disk, Gossip and Background run in the stages of the store, of gossip and of the data path. Gossip must include
 	// the Membership.

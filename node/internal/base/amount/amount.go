@@ -1,5 +1,5 @@
-// Package amount reads the sizes and numbers that operators write, so that variables and the user file agree on them.
-// Its errors complete a sentence whose subject is the text, such as "is not a size".
+// Package amount reads the sizes, numbers and durations that operators write, so that variables and the user file agree
+// on them. Its errors complete a sentence whose subject is the text, such as "is not a size".
 package amount
 
 import (

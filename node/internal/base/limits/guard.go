@@ -20,8 +20,14 @@ const tooMany = "ERROR Too many open connections\r\n"
 // used again.
 var clients = struct {
 	sync.Mutex
-	byFile map[uintptr]*net.TCPConn
-}{byFile: map[uintptr]*net.TCPConn{}}
+	byFile map[uintptr]clientConn
+}{byFile: map[uintptr]clientConn{}}
+
+// clientConn is a TCP or Unix connection.
+type clientConn interface {
+	syscall.Conn
+	CloseRead() error
+}
 
 // guard is a listener that closes new connections while too few descriptors are free. It does not wrap the others.
 type guard struct {
@@ -88,15 +94,15 @@ func (g *guard) SyscallConn() (syscall.RawConn, error) {
 }
 
 func (g *guard) track(conn net.Conn) {
-	tcp, ok := conn.(*net.TCPConn)
+	client, ok := conn.(clientConn)
 	if !ok || !g.clients {
 		return
 	}
-	if raw, err := tcp.SyscallConn(); err == nil {
+	if raw, err := client.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
 			clients.Lock()
 			defer clients.Unlock()
-			clients.byFile[fd] = tcp
+			clients.byFile[fd] = client
 		})
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"kai/node/internal/base/oneline"
+	"kai/node/internal/base/unixsocket"
 )
 
 // Record is a key with its value.
@@ -164,7 +165,11 @@ func (c *conn) connect(ctx context.Context) error {
 }
 
 func (c *conn) open(ctx context.Context) error {
-	nc, err := (&net.Dialer{Timeout: c.server.Timeout}).DialContext(ctx, "tcp", c.server.Addr)
+	network, addr := "tcp", c.server.Addr
+	if path, ok := unixsocket.Path(addr); ok {
+		network, addr = "unix", path
+	}
+	nc, err := (&net.Dialer{Timeout: c.server.Timeout}).DialContext(ctx, network, addr)
 	if err != nil {
 		return fmt.Errorf("%w at %s: %w", ErrUnreachable, c.server.Addr, err)
 	}

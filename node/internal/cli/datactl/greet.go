@@ -36,6 +36,7 @@ type traits struct {
 	isProxy       bool // memcached's own, which lists none of its backends' keys
 	starting      bool // it holds requests until it can serve them
 	latencyBudget time.Duration
+	maxExpiry     time.Duration // of this user, or 0
 	nearestGets   int64
 	// nearestFallbacks counts the gets that one replica was allowed to answer, but could not.
 	nearestFallbacks int64
@@ -87,6 +88,8 @@ func (c *conn) readTraits() (traits, error) {
 			t.hasEvicted = t.hasEvicted || n > 0
 		case name == "kai_starting":
 			t.starting = true
+		case name == "kai_max_expiry":
+			t.maxExpiry = time.Duration(n) * time.Second
 		case name == "kai_nearest_gets":
 			t.nearestGets = n
 		case name == "kai_nearest_fallbacks":
@@ -99,6 +102,9 @@ func (c *conn) readTraits() (traits, error) {
 	}
 	return t, err
 }
+
+// MaxExpiry returns the longest life that the server lets this user give a value, or 0. It needs Greet.
+func (s Server) MaxExpiry() time.Duration { return s.maxExpiry }
 
 // now returns the server's time in Unix seconds.
 func (s Server) now() int64 { return time.Now().Unix() + s.ahead }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kai/node/internal/base/oneline"
+	"kai/node/internal/base/unixsocket"
 )
 
 // ErrDenied means that the server refused the credentials, requires some, or does not let the user make the request.
@@ -66,10 +67,19 @@ func (c *conn) connectionError(err error) error {
 	return &brokenError{c.server.Addr, err}
 }
 
+// HostOf returns the name that the certificate of the server at addr must have.
+func HostOf(addr string) string {
+	if _, ok := unixsocket.Path(addr); ok {
+		return "localhost"
+	}
+	host, _, _ := net.SplitHostPort(addr)
+	return host
+}
+
 // startTLS runs the handshake on a new connection.
 func (c *conn) startTLS(ctx context.Context) error {
 	config := c.server.TLS.Clone()
-	config.ServerName, _, _ = net.SplitHostPort(c.server.Addr)
+	config.ServerName = HostOf(c.server.Addr)
 	secured := tls.Client(c.nc, config)
 	ctx, cancel := context.WithTimeout(ctx, c.server.Timeout)
 	defer cancel()

@@ -10,13 +10,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"kai/node/internal/contract/session"
 )
 
 // The keys that a move uses for itself. proxy.lua has them too.
 const (
 	KeyPrefix = "kai-move:"
 	// StateKey holds the State in Kai.
-	StateKey = KeyPrefix + "stage"
+	StateKey = session.MoveStateKey
 	// CacheKey holds the proxies' copy of the State in each source, but only in the stage Copying.
 	CacheKey = KeyPrefix + "copying"
 	// MarkKey is rewritten in a source after each write of a proxy, from the switch on. Its flags are the Unix time.

@@ -88,3 +88,6 @@ func Fail(results []record.Result, detail string) {
 func Failed(r record.Result) bool {
 	return (r.Status == record.Unavailable || r.Status == record.Unknown) && r.Cause != record.Overtaken
 }
+
+// MoveStateKey holds the state of kai move. A maximum expiry does not apply to it, because the proxies depend on it.
+const MoveStateKey = "kai-move:stage"

@@ -99,12 +99,12 @@ func (c Config) AdminAddr() string {
 }
 
 // ClientAddr returns the host:port of the client listener. The host is empty if the node listens on all interfaces, or
-// on the one that it advertises.
+// on the one that it advertises. The port is 0 if it has only a Unix socket.
 func (c Config) ClientAddr() string {
-	if ip := c.Listen.IP(); ip.IsUnspecified() || ip.String() == c.Advertise {
+	if ip := c.Listen.IP(); c.Listen.socketOnly() || ip.IsUnspecified() || ip.String() == c.Advertise {
 		return ":" + strconv.Itoa(int(c.Listen.Port()))
 	}
-	return c.Listen.String()
+	return TCPAddr(c.Listen)
 }
 
 func (c Config) advertised(l ListenAddr) string {

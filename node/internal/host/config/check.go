@@ -12,6 +12,7 @@ import (
 	"kai/discovery"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/host/datadir"
+	"kai/node/internal/security/users"
 	"kai/node/ring"
 )
 
@@ -57,6 +58,9 @@ func (l *loader) check(c *Config) {
 		l.rejectWith("KAI_HIBERNATE", "needs a bucket", "set KAI_BACKUP_URL, or unset KAI_HIBERNATE")
 	} else if c.Hibernate && c.DrainTimeout == 0 {
 		l.warn("KAI_DRAIN_TIMEOUT", "leaves no time to hibernate", "raise it, or unset KAI_HIBERNATE")
+	}
+	if c.MaxExpiry > 0 && !c.Expiration {
+		l.rejectWith("KAI_MAX_EXPIRY", "needs expiry times", "set KAI_EXPIRATION=true on all nodes, or unset it")
 	}
 	if c.AutoRecover > 0 && c.BackupContinuous == 0 {
 		l.rejectWith("KAI_AUTO_RECOVER", "needs continuous backup",
@@ -137,6 +141,7 @@ func (l *loader) checkRanges(c *Config) {
 	zeroOrBetween(l, "KAI_BACKUP_INTERVAL", c.BackupInterval, time.Minute, year)
 	zeroOrBetween(l, "KAI_BACKUP_CONTINUOUS", c.BackupContinuous, 100*time.Millisecond, 5*time.Minute)
 	zeroOrBetween(l, "KAI_IDLE_STOP", c.IdleStop, time.Second, year)
+	zeroOrBetween(l, "KAI_MAX_EXPIRY", c.MaxExpiry, time.Second, users.LongestExpiry)
 	zeroOrBetween(l, "KAI_AUTO_RECOVER", c.AutoRecover, time.Second, year)
 	zeroOrBetween(l, "KAI_BACKUP_SCRUB_PERIOD", c.BackupScrubPeriod, time.Hour, year)
 	zeroOrBetween(l, "KAI_BACKUP_UPLOAD_RATE", c.BackupUploadRate, 64<<10, 1<<40)
@@ -183,6 +188,9 @@ func (l *loader) checkListeners(c *Config) {
 	peer, gossip := listener{"KAI_PEER_LISTEN", c.PeerListen}, listener{"KAI_GOSSIP_LISTEN", c.GossipListen}
 	all := []listener{{"KAI_LISTEN", c.Listen}, peer, gossip, {"KAI_ADMIN_LISTEN", c.AdminListen}}
 	for i, one := range all {
+		if i > 0 && one.socket != "" {
+			l.reject(one.variable, "only KAI_LISTEN takes a Unix socket")
+		}
 		for _, earlier := range all[:i] {
 			if collide(one.ListenAddr, earlier.ListenAddr) {
 				l.rejectWith(one.variable, fmt.Sprintf("the port is taken by %s=%s", earlier.variable, earlier),

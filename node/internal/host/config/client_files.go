@@ -2,6 +2,8 @@ package config
 
 import (
 	"crypto/x509"
+	"errors"
+	"slices"
 	"time"
 
 	"kai/node/internal/security/secure"
@@ -33,7 +35,7 @@ func (c Config) ClientSecurity(files *secure.Watcher) (memcache.Security, error)
 		s.ClientCAs = func() *x509.CertPool { return *pool.Get() }
 	}
 	if c.AuthFile != "" {
-		table, err := secure.Watch(usersParser(), secure.File{Variable: authFile, Path: c.AuthFile})
+		table, err := secure.Watch(usersParser(c.Expiration), secure.File{Variable: authFile, Path: c.AuthFile})
 		if err != nil {
 			return s, err
 		}
@@ -44,14 +46,19 @@ func (c Config) ClientSecurity(files *secure.Watcher) (memcache.Security, error)
 }
 
 // usersParser returns a function that parses successive versions of one user file.
-func usersParser() func([][]byte) (*users.Table, time.Time, error) {
+func usersParser(expiration bool) func([][]byte) (*users.Table, time.Time, error) {
 	var latest *users.Table
 	return func(contents [][]byte) (*users.Table, time.Time, error) {
 		table, err := users.Parse(contents[0])
-		if err == nil {
-			table.Inherit(latest)
-			latest = table
+		if err != nil {
+			return nil, time.Time{}, err
 		}
-		return table, time.Time{}, err
+		if !expiration && slices.ContainsFunc(table.All(), func(u *users.User) bool { return u.MaxExpiry != 0 }) {
+			return nil, time.Time{}, errors.New("a limit of a user's expiry needs expiry times; " +
+				"set KAI_EXPIRATION=true on all nodes, or remove that rule")
+		}
+		table.Inherit(latest)
+		latest = table
+		return table, time.Time{}, nil
 	}
 }

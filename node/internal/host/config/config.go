@@ -22,7 +22,9 @@ import (
 // After a change, run `make docs manifests`.
 type Config struct {
 	// Listen defaults to loopback because TLS and authentication are off by default.
-	Listen ListenAddr `env:"KAI_LISTEN" envDefault:"127.0.0.1:11211" agree:"no" topic:"common" means:"Address for memcache clients (TCP)" want:"ip:port, such as 127.0.0.1:11211, or :11211 for all interfaces"`
+	Listen ListenAddr `env:"KAI_LISTEN" envDefault:"127.0.0.1:11211" agree:"no" topic:"common" means:"Address for memcache clients: TCP, a Unix socket, or one of each" want:"ip:port, such as 127.0.0.1:11211, or :11211 for all interfaces; or unix:PATH; or both, with a comma between them"`
+
+	SocketMode SocketMode `env:"KAI_SOCKET_MODE" envDefault:"0660" agree:"no" topic:"clients" means:"Permissions of the Unix socket in KAI_LISTEN; the default admits the node's user and group" want:"an octal mode from 0600 to 0777, in quotes in YAML"`
 
 	PeerListen ListenAddr `env:"KAI_PEER_LISTEN" envDefault:"127.0.0.1:11212" agree:"no" topic:"common" means:"Address for replication traffic from other nodes (TCP)" want:"ip:port, such as 127.0.0.1:11212"`
 
@@ -165,6 +167,8 @@ type Config struct {
 
 	// Expiration is off by default: a client that sets an expiry time out of habit would lose data.
 	Expiration bool `env:"KAI_EXPIRATION" envDefault:"false" agree:"value" topic:"clients" means:"Allow expiry times other than 0" want:"true or false"`
+
+	MaxExpiry time.Duration `env:"KAI_MAX_EXPIRY" envDefault:"0s" agree:"value" topic:"clients" means:"Longest life that a client can give a value; writes with a longer expiry time or none get this one; needs KAI_EXPIRATION; 0 is no limit" want:"0, or a duration from 1s to 3650d"`
 
 	// FlushAll is off by default: one stray command would empty the store.
 	FlushAll bool `env:"KAI_FLUSH_ALL" envDefault:"false" agree:"value" topic:"clients" means:"Allow flush_all" want:"true or false"`

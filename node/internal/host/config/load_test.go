@@ -68,6 +68,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		"KAI_CLI_AUTH_FILE": "", "KAI_CLI_TLS_CA_FILE": "/ca", "KAI_CLI_TLS_CERT_FILE": "/c", "KAI_CLI_TLS_KEY_FILE": "/k",
 		"KAI_CLI_TLS_NAME": "kai.internal", "KAI_PROXY_PROTOCOL_FROM": "10.0.0.0/16", "KAI_REQUIRE_DATA": "true",
 		"KAI_ERRORS": "close", "KAI_STATS": "short", "KAI_KEEP_AWAKE": "connections",
+		"KAI_SOCKET_MODE": "666", "KAI_MAX_EXPIRY": "1d",
 	}
 	if names := variables(); len(names) != len(environ) {
 		t.Fatalf("%d variables, %d in this test: %v", len(names), len(environ), names)
@@ -83,6 +84,7 @@ func TestLoadReadsEveryVariable(t *testing.T) {
 		c.Weight != 2500 || c.ReplaceAfter != 10*time.Second || c.Moves != 3 || c.HoldClusterVersion != 2 || c.DrainTimeout != time.Minute || c.ShutdownDelay != 30*time.Second || c.PurgeAfter != 2*time.Minute || c.TransferRate != 2<<20 || c.BackupURL != "file:///b" || c.BackupInterval != 10*time.Minute || c.BackupKeep != 5 || len(c.BackupKey.Bytes()) != 32 || c.BackupUploadRate != 3<<20 || c.BackupDownloadRate != 64<<10 || c.CacheBytes != 0 || !c.Expiration || !c.FlushAll || c.LogLevel.Level() != slog.LevelDebug || c.LogFormat != LogText ||
 		c.PipelineOrder != memcache.OrderStrict || !c.BackupRequireSigned || c.BackupScrubPeriod != day ||
 		c.LatencyBudget != 25*time.Millisecond || c.Reads != ReadsNearest || !c.RequireData ||
+		c.SocketMode != 0o666 || c.MaxExpiry != day ||
 		c.Errors != ErrorsClose || c.Stats != StatsShort || c.KeepAwake != KeepAwakeConnections ||
 		c.Durability != DurabilityInterval || len(c.GossipKey) != 2 || string(c.GossipKey[1].Bytes()) != "0123456789abcdef" {
 		t.Errorf("%+v", c)

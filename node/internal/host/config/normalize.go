@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode"
 
+	"kai/node/internal/base/unixsocket"
 	"kai/node/internal/host/datadir"
 )
 
@@ -65,7 +66,7 @@ func (l *loader) normalize() {
 		case field.Name == "Advertise":
 			value = strings.Trim(value, "[]")
 		case field.Type == reflect.TypeFor[ListenAddr]():
-			value = l.listenAddr(variable, value, fallback)
+			value = l.listenAddrs(variable, value, fallback)
 		case strings.HasSuffix(variable, "_RATE"):
 			value = perSecond.ReplaceAllString(value, "$1")
 		}
@@ -76,6 +77,19 @@ func (l *loader) normalize() {
 			l.readSecretFile(field.Tag.Get("env"))
 		}
 	}
+}
+
+// listenAddrs cleans each address of a list, and completes those of TCP.
+func (l *loader) listenAddrs(variable, value, fallback string) string {
+	parts := strings.Split(value, ",")
+	for i := range parts {
+		parts[i] = trim(parts[i])
+		_, isSocket := unixsocket.Path(parts[i])
+		if !isSocket && parts[i] != "" {
+			parts[i] = l.listenAddr(variable, parts[i], fallback)
+		}
+	}
+	return strings.Join(parts, ",")
 }
 
 // listenAddr completes a bare port or host from the default address, so a bare port never exposes a listener.

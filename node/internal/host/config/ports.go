@@ -16,7 +16,7 @@ func (c Config) Ports() []Port {
 }
 
 func (p Port) at(name string, listen ListenAddr) Port {
-	p.Name, p.Listen, p.Exposed = name, listen.String(), !listen.IP().IsLoopback()
+	p.Name, p.Listen, p.Exposed = name, listen.String(), !listen.socketOnly() && !listen.IP().IsLoopback()
 	if !p.Exposed {
 		p.Problem, p.Fix = "", ""
 	}

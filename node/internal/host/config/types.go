@@ -4,64 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"net/netip"
-	"strconv"
 	"strings"
 )
-
-// ListenAddr is an IP address and a port to listen on.
-type ListenAddr struct{ addr netip.AddrPort }
-
-// MakeListenAddr wraps addr, which must be valid.
-func MakeListenAddr(addr netip.AddrPort) ListenAddr { return ListenAddr{addr} }
-
-// String is host:port, as net.Listen takes it.
-func (a ListenAddr) String() string { return a.addr.String() }
-
-// IP is the address to listen on; the unspecified address means all interfaces.
-func (a ListenAddr) IP() netip.Addr { return a.addr.Addr() }
-
-// Port is from 1 to 65535 in a Config that Load made.
-func (a ListenAddr) Port() uint16 { return a.addr.Port() }
-
-// Dial is where a process on the same machine reaches the address.
-func (a ListenAddr) Dial() string {
-	switch ip := a.IP(); {
-	case !ip.IsUnspecified():
-		return a.String()
-	case ip.Is4():
-		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), a.Port()).String()
-	default:
-		return net.JoinHostPort("localhost", strconv.Itoa(int(a.Port())))
-	}
-}
-
-// UnmarshalText accepts ip:port, localhost:port, and :port for all interfaces. The latter becomes
-// 0.0.0.0:port, which package net takes for IPv6 too where there is IPv6; [::]:port would fail where
-// there is none.
-func (a *ListenAddr) UnmarshalText(text []byte) error {
-	host, port, err := net.SplitHostPort(string(text))
-	if err != nil {
-		return errors.New("is not host:port")
-	}
-	switch strings.ToLower(host) {
-	case "", "*":
-		host = "0.0.0.0"
-	case "localhost":
-		host = "127.0.0.1"
-	}
-	ip, err := netip.ParseAddr(host)
-	if err != nil {
-		return errors.New("the host is not an IP address")
-	}
-	n, err := strconv.ParseUint(port, 10, 16)
-	if err != nil || n == 0 {
-		return errors.New("the port is not a number from 1 to 65535")
-	}
-	a.addr = netip.AddrPortFrom(ip, uint16(n))
-	return nil
-}
 
 // Durability says when a write is flushed to disk.
 type Durability uint8

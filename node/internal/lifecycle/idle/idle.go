@@ -25,9 +25,9 @@ type Options struct {
 	// After is KAI_IDLE_STOP.
 	After    time.Duration
 	Activity *Activity
-	// Listener is nil unless a supervisor keeps the socket open. Without one, a connection that waited in the backlog
-	// would be lost together with what its client has sent.
-	Listener *Listener
+	// Listeners is empty unless a supervisor keeps the sockets open. Without one, a connection that waited in the
+	// backlog would be lost together with what its client has sent.
+	Listeners []*Listener
 	// Connections counts the open client connections. With AwaitClose, any of them prevents a stop.
 	Connections func() int
 	AwaitClose  bool
@@ -40,7 +40,7 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Await returns true once the node should stop, and leaves any listener paused. It returns false when ctx ends.
+// Await returns true once the node should stop, and leaves the listeners paused. It returns false when ctx ends.
 func Await(ctx context.Context, o Options) bool {
 	tick := min(o.After/10, time.Second)
 	refusal := rate.Sometimes{Interval: time.Hour}
@@ -82,11 +82,16 @@ func (o Options) canSave(ctx context.Context) bool {
 	return err == nil
 }
 
-// staysQuiet pauses the listener, and resumes it unless the connections that are open stay without a command.
+// staysQuiet pauses the listeners, and resumes them unless the connections that are open stay without a command.
 func (o Options) staysQuiet(ctx context.Context, seen uint64) bool {
 	quiet := func() bool { return o.Activity.quietSince(seen) && !o.connected() }
-	if !quiet() || o.Listener != nil && !o.Listener.pause(ctx) {
+	if !quiet() {
 		return false
+	}
+	for _, l := range o.Listeners {
+		if !l.pause(ctx) {
+			return false
+		}
 	}
 	for began := time.Now(); o.Connections() > 0 && quiet() && time.Since(began) < grace; {
 		if !beat.Sleep(ctx, grace/100) {
@@ -96,8 +101,8 @@ func (o Options) staysQuiet(ctx context.Context, seen uint64) bool {
 	if quiet() {
 		return true
 	}
-	if o.Listener != nil {
-		o.Listener.resume()
+	for _, l := range o.Listeners {
+		l.resume()
 	}
 	return false
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Socket is a listener whose Accept can be interrupted. *net.TCPListener implements it.
+// Socket is a listener whose Accept can be interrupted. Those of package net implement it.
 type Socket interface {
 	net.Listener
 	SetDeadline(time.Time) error

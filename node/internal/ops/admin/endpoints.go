@@ -16,6 +16,8 @@ import (
 
 const (
 	endpointsTopic = "endpoints"
+	// noPort is the client address of a node that has only a Unix socket.
+	noPort = ":0"
 	// endpointsTimeout bounds how long a client waits for another node, well below the clients' own timeouts.
 	endpointsTimeout = 250 * time.Millisecond
 )
@@ -54,7 +56,8 @@ func (e *Endpoints) Share(queries *query.Service) {
 	})
 }
 
-// List returns the live nodes that have joined and neither drain nor have a hung disk, or else this node.
+// List returns the live nodes that have joined and neither drain nor have a hung disk, or else this node. It omits
+// nodes that have only a Unix socket.
 func (e *Endpoints) List() (version uint64, nodes []memcache.Endpoint) {
 	current, nodes := e.adopt(e.askFirst())
 	return current.Version, nodes
@@ -100,14 +103,14 @@ func (e *Endpoints) adopt(other listVersion) (listVersion, []memcache.Endpoint) 
 func (e *Endpoints) list(view *ring.View) (first ring.NodeID, nodes []memcache.Endpoint, digest string) {
 	first = view.Self
 	for _, n := range view.Nodes {
-		if n.Alive && n.Slot >= 0 && !n.Draining && !n.Hung {
+		if n.Alive && n.Slot >= 0 && !n.Draining && !n.Hung && n.ClientAddr != noPort {
 			if len(nodes) == 0 {
 				first = n.ID
 			}
 			nodes = append(nodes, e.endpoint(n))
 		}
 	}
-	if self, ok := view.Find(view.Self); ok && len(nodes) == 0 {
+	if self, ok := view.Find(view.Self); ok && len(nodes) == 0 && self.ClientAddr != noPort {
 		nodes = append(nodes, e.endpoint(self))
 	}
 	return first, nodes, fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, nodes)))

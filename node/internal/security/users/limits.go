@@ -15,8 +15,11 @@ import (
 	"kai/node/internal/contract/api"
 )
 
-const limitForms = `write "limit USER connections 100", "limit USER requests 5000" (per second) or ` +
-	`"limit USER storage 10GiB"`
+const limitForms = `write "limit USER connections 100", "limit USER requests 5000" (per second), ` +
+	`"limit USER storage 10GiB" or "limit USER expiry 7d"`
+
+// LongestExpiry bounds a maximum expiry.
+const LongestExpiry = 3650 * 24 * time.Hour
 
 var (
 	quoted    = regexp.MustCompile(`^(?:"(.*)"|'(.*)')$`)
@@ -40,6 +43,9 @@ func (u *User) addLimit(text string) (Warning, error) {
 	case "storage":
 		limit = &u.Limits.StoredBytes
 		n, err = amount.ParseSize(text)
+	case "expiry":
+		limit = (*int64)(&u.MaxExpiry)
+		n, err = parseExpiry(text)
 	default:
 		return Warning{}, errors.New("has no valid kind of limit; " + limitForms)
 	}
@@ -55,6 +61,17 @@ func (u *User) addLimit(text string) (Warning, error) {
 		u.Rate = newRate(int(n))
 	}
 	return reviewLimit(kind, n), nil
+}
+
+func parseExpiry(text string) (int64, error) {
+	d, err := amount.ParseDuration(text)
+	switch {
+	case err != nil: // its message may quote the text
+		return 0, errors.New("is not a duration with a unit, such as 90m, 12h or 7d")
+	case d > 0 && d < time.Second || d > LongestExpiry:
+		return 0, errors.New("is not from 1s to 3650d")
+	}
+	return int64(d), nil
 }
 
 func parseCount(text string) (int64, error) {

@@ -19,7 +19,9 @@ func TestLimitRules(t *testing.T) {
 			t.Errorf("%s: %+v", name, u)
 		}
 	}
-	for _, more := range []string{"limit app connections 1", "limit app storage 1", hashed(t, "app", "p")} {
+	for _, more := range []string{
+		"limit app connections 1", "limit app storage 1", "limit app expiry 1 week", hashed(t, "app", "p"),
+	} {
 		if mustParse(t, twoUsers+more).Digest().Equal(mustParse(t, twoUsers).Digest()) {
 			t.Errorf("%q does not change the digest", more)
 		}
@@ -29,6 +31,8 @@ func TestLimitRules(t *testing.T) {
 		"app requests 5/m", "app requests 1.5", "app requests 5.000", "app requests 5KB", "app requests 99999999999",
 		"app storage 10Gbit", "app storage 1,5GB", "app storage 1.5", "app storage 1.2.3GB", "app storage 0GB",
 		"app storage 99999999TiB", "app storage 1GB # note", "app connections 11",
+		"app expiry", "app expiry 3600", "app expiry 0s", "app expiry -1h", "app expiry 10ms", "app expiry 1M",
+		"app expiry 4000d",
 	} {
 		_, err := Parse([]byte("app:1\nlimit app connections 10\nlimit " + bad))
 		if err == nil || !strings.HasPrefix(err.Error(), "line 3 ") {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -37,6 +38,8 @@ type User struct {
 	// Reads overrides KAI_READS unless it is empty.
 	Reads  string
 	Limits api.UserLimits
+	// MaxExpiry, unless 0, is the longest life that the user may give a value.
+	MaxExpiry time.Duration
 	// Rate is nil without a limit of requests. It holds up to one second's worth.
 	Rate    *Rate
 	Account *Account
@@ -125,6 +128,9 @@ func (t *Table) computeDigest() secure.Digest {
 		}
 		if u.Limits != (api.UserLimits{}) {
 			facts = append(facts, fmt.Sprintf("limits %s %d", u.Name, u.Limits))
+		}
+		if u.MaxExpiry != 0 {
+			facts = append(facts, fmt.Sprintf("expiry %s %d", u.Name, u.MaxExpiry))
 		}
 		for _, h := range u.hashes {
 			facts = append(facts, fmt.Sprintf("hashed %s %s %t", u.Name, h.text, u.ReadOnly))

@@ -276,9 +276,12 @@ func (n *Node) AwaitExit(ctx context.Context) error {
 
 // Activate starts n on an empty disk whenever a connection waits and n does not run, until ctx ends.
 func (n *Node) Activate(ctx context.Context, exits *atomic.Int32) error {
-	socket := []unix.PollFd{{Fd: int32(n.Files[0].Fd()), Events: unix.POLLIN}}
+	var sockets []unix.PollFd
+	for _, file := range n.Files {
+		sockets = append(sockets, unix.PollFd{Fd: int32(file.Fd()), Events: unix.POLLIN})
+	}
 	for ctx.Err() == nil {
-		if waiting, _ := unix.Poll(socket, 100); waiting <= 0 { // an error is an interruption
+		if waiting, _ := unix.Poll(sockets, 100); waiting <= 0 { // an error is an interruption
 			continue
 		}
 		if err := errors.Join(os.RemoveAll(n.Data), n.Start()); err != nil {
