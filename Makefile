@@ -31,7 +31,6 @@ FUZZTIME    ?= 10s
 SEEDS       ?= 1000
 RECORDS     ?= 1000000
 BENCH       ?= compare -kai bin/kai
-DURABILITY  ?= always
 IMAGE       ?= kai:dev
 GO_IMAGE    ?= golang:1.26
 
@@ -224,7 +223,7 @@ screenshot-trace: ## Take docs/waterfall.png in Jaeger, and more pictures in bin
 ##@ Measure
 .PHONY: bench bench-peers bench-released bench-nearest bench-telemetry bench-scale bench-resume bench-tls
 .PHONY: bench-life
-.PHONY: bench-sets bench-faults bench-zones bench-backup bench-order bench-write bench-sessions floor cost study
+.PHONY: bench-sets bench-faults bench-zones bench-backup bench-order bench-write bench-sessions cost study
 
 bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
 	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
@@ -269,9 +268,8 @@ bench-backup: ## Measure the share of throughput that continuous backup costs (a
 	$(MAKE) bench BENCH="compare -keys 50000 -rounds 5 -duration 15s -stop=false -shares 0 \
 	  -systems kai-3-always,kai-3-always-backup"
 
-bench-write: ## Compare the CPU time of a request with that of its messages and syncs alone (about 1 minute; Linux)
-	$(GOBUILD) -o bin/kaifloor ./node/cmd/kaifloor
-	$(MAKE) bench BENCH="compare -keys 50000 -gets 50 -depths 1 -shares 0 -systems kai-3-always,kai-3-always-floor"
+bench-write: ## Measure the CPU time of a request (about 1 minute; Linux)
+	$(MAKE) bench BENCH="compare -keys 50000 -gets 50 -depths 1 -shares 0 -systems kai-3-always"
 
 bench-order: ## Measure each KAI_PIPELINE_ORDER, and print the medians of five runs (about 2 minutes)
 	@mkdir -p bin
@@ -296,19 +294,12 @@ bench-faults: ## Measure Kai and etcd with one sick node, and quiet sets (3 × 5
 bench-zones: ## Measure Kai, Redis and etcd across three zones, and bytes between zones (3 minutes; root; ZONES=-h)
 	$(MAKE) bench BENCH="zones $(ZONES)"
 
-floor: ## Compare Kai with the cost of its messages and syncs alone (17 minutes; Linux; DURABILITY=always)
-	$(GOBUILD) -o bin/kaifloor ./node/cmd/kaifloor
-	$(MAKE) bench BENCH="compare -rounds 20 -anew 4 -wake 1500ms -duration 1s -shares 25 \
-	  -systems memcached,kai-1-$(DURABILITY),kai-1-$(DURABILITY)-floor,kai-3-$(DURABILITY),kai-3-$(DURABILITY)-floor"
-
 cost: ## Measure the per-request cost of telemetry (needs an idle machine)
 	go test -vet=off -run '^$$' -bench Cost -p 1 $(call testing,^func BenchmarkCost)
 
-study: ## Measure scaling to 1,000 nodes and update node/study.csv and node/study.svg (20 minutes)
+study: ## Measure gossip with up to 300 nodes, into bin/gossip.csv
 	rm -f bin/gossip.csv && mkdir -p bin
 	STUDY="$(CURDIR)/bin/gossip.csv" go test ./node/membership -run TestStudyGossip -v -count=3 -timeout 2h
-	$(GOBUILD) -o bin/kaistudy ./node/cmd/kaistudy
-	bin/kaistudy -figures node/study.csv -gossip bin/gossip.csv -plot node/study.svg
 
 ##@ Package
 .PHONY: install dist release push image image-local up-docker down-docker

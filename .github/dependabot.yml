@@ -22,7 +22,6 @@ updates:
       - /.ci/testrun
       - /backup/servers
       - /node/e2e/clients/gomemcache
-      - /node/peer/compare
       - /telemetry/dashboards/generate
       - /telemetry/jaeger
       - /terraform/kubernetes/check

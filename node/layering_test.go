@@ -30,8 +30,8 @@ var layers = []layer{
 	{name: "process", folders: "node"},
 	{name: "commands", folders: "node/internal/cli telemetry"},
 	{name: "programs", separate: true, folders: "node/cmd/kai node/internal/packaging node/internal/prove"},
-	{name: "tests", folders: "node/internal/test node/nodetest node/e2e node/cmd/kaibench node/cmd/kaifloor " +
-		"node/cmd/kaistudy backup/buckettest discovery/cloudtest docs terraform"},
+	{name: "tests", folders: "node/internal/test node/nodetest node/e2e node/cmd/kaibench " +
+		"backup/buckettest discovery/cloudtest docs terraform"},
 }
 
 func isIn(name, folder string) bool { return name == folder || strings.HasPrefix(name, folder+"/") }

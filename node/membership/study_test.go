@@ -11,9 +11,8 @@ import (
 	"time"
 )
 
-// TestStudyGossip measures what gossip costs in clusters of many sizes, for node/cmd/kaistudy: STUDY is
-// the file that the figures are appended to, SIZES the numbers of nodes (default "3 10 30 100 300": of 1,000 it
-// would take hours, all on one machine).
+// TestStudyGossip measures what gossip costs in clusters of many sizes. It appends its figures to the file STUDY. SIZES
+// has the numbers of nodes, by default "3 10 30 100 300"; a thousand nodes on one machine would take hours.
 // All nodes run, memberlist included, in virtual time over the in-memory network (1 ms, nothing lost).
 func TestStudyGossip(t *testing.T) {
 	path := os.Getenv("STUDY")
@@ -41,7 +40,7 @@ func TestStudyGossip(t *testing.T) {
 		began := time.Now()
 		synctest.Test(t, func(t *testing.T) {
 			studyGossip(t, n, func(measure string, value float64, unit string) {
-				if _, err := fmt.Fprintf(out, "%s,%d,0,%.4g,%s\n", measure, n, value, unit); err != nil {
+				if _, err := fmt.Fprintf(out, "%s,%d,%.4g,%s\n", measure, n, value, unit); err != nil {
 					t.Error(err)
 				}
 			})

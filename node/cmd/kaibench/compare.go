@@ -20,7 +20,6 @@ type plan struct {
 	load    Load // of every cell, but for targets, depth and rate
 	kai     string
 	earlier string // another build
-	floor   string // kaifloor
 	etcd    string
 	redis   string
 	dir     string
@@ -106,7 +105,6 @@ func parsePlan(args []string, note io.Writer) (*plan, error) {
 	fs.StringVar(&p.kai, "kai", "bin/kai", "path of the kai binary")
 	fs.StringVar(&p.etcd, "etcd", "etcd", "path of the etcd binary, for the system etcd-3")
 	fs.StringVar(&p.redis, "redis", "redis-server", "path of redis-server, for the system redis-3")
-	fs.StringVar(&p.floor, "floor", "bin/kaifloor", "path of kaifloor, for systems with the suffix -floor")
 	fs.StringVar(&p.earlier, "earlier", "bin/kai-earlier",
 		"path of another kai binary, for systems with the suffix -earlier")
 	fs.StringVar(&p.dir, "dir", os.TempDir(), "directory for temporary data, on the disk to measure")
@@ -125,7 +123,7 @@ func parsePlan(args []string, note io.Writer) (*plan, error) {
 	systems := fs.String("systems", strings.Join(systemNames(), ","),
 		"systems to measure; also etcd-3, etcd-3-serializable, redis-3, redis-3-wait, memcached-tls, "+
 			"and kai names with the suffix "+
-			"-earlier, -floor, -nearest, -nearest-earlier, -untraced, -backup (continuous), "+
+			"-earlier, -nearest, -nearest-earlier, -untraced, -backup (continuous), "+
 			"-tls (client TLS) or -peertls (cluster secret)")
 	depths := fs.String("depths", "1,16", "pipeline depths of the closed loops")
 	rates := fs.String("rates", "", "rates of the open loops, requests per second; overrides -shares")
@@ -242,9 +240,6 @@ func (p *plan) binary(name string) string {
 	}
 	if strings.HasSuffix(strings.TrimSuffix(name, untraced), earlier) {
 		return p.earlier
-	}
-	if strings.HasSuffix(name, floor) {
-		return p.floor
 	}
 	return p.kai
 }

@@ -85,7 +85,7 @@ func parseFaultPlan(args []string, note io.Writer) (*faultPlan, error) {
 	}
 	p.systems = strings.Split(*systems, ",")
 	for _, s := range p.systems {
-		if s != etcdName && (!known(s) || !strings.HasPrefix(s, "kai-3-") || strings.HasSuffix(s, floor)) {
+		if s != etcdName && (!known(s) || !strings.HasPrefix(s, "kai-3-")) {
 			return nil, usagef("-systems: %q is not a system of three nodes; see kaibench faults -h", s)
 		}
 	}

@@ -75,7 +75,7 @@ func TestFaultTableHasMediansAndCountsFailedRequests(t *testing.T) {
 
 func TestFaultsRejectsInvalidFlags(t *testing.T) {
 	for _, args := range []string{
-		"-systems memcached", "-systems kai-1-always", "-systems kai-3-always-floor", "-rows sick", "-rows none,paused",
+		"-systems memcached", "-systems kai-1-always", "-systems kai-3-never", "-rows sick", "-rows none,paused",
 		"-delays 1", "-delays -1ms", "-rate 0", "-rounds 0", "-duration 0", "-rows none -quiet=false",
 	} {
 		if code := command(t.Context(), strings.Fields("faults "+args), io.Discard, io.Discard); code != exitUsage {

@@ -244,7 +244,6 @@ func (r *report) check() {
 		if strings.HasPrefix(w.Column, "depth") {
 			r.hold(w, w.System+earlier, 0.95)
 			r.hold(w, w.System+untraced, 0.97)
-			r.hold(w, w.System+floor, 0)
 			r.checkTLS(w)
 			for _, suffix := range []string{nearest, serializable, backedUp} {
 				if base, ok := strings.CutSuffix(w.System, suffix); ok {

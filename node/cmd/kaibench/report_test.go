@@ -21,7 +21,7 @@ func TestReport(t *testing.T) {
 		cell(memcachedName, 2, 1, 0, 100, 1), cell("kai-1-always", 2, 1, 0, 90, 1), cell("kai-3-always", 2, 1, 0, 30, 1),
 		cell(memcachedName, 0, 0, 100, 100, 10), cell("kai-1-always", 0, 0, 100, 100, 99), cell("kai-3-always", 0, 0, 100, 100, 15),
 		cell("kai-1-always"+earlier, 0, 1, 0, 378, 1), cell("kai-3-always"+earlier, 0, 1, 0, 106, 1),
-		cell("kai-3-always"+floor, 0, 1, 0, 200, 1), cell(etcdName, 0, 1, 0, 20, 1),
+		cell("kai-3-always"+nearest, 0, 1, 0, 50, 1), cell(etcdName, 0, 1, 0, 20, 1),
 	}}
 	r.sum()
 	want := map[string]float64{"kai-1-always": 0.9, "kai-3-always": 0.3}

@@ -119,15 +119,12 @@ const backedUp = "-backup"
 // earlier ends the name of a Kai of another build, for instance the one before a change.
 const earlier = "-earlier"
 
-// floor ends the name of what stands in for a Kai, with its messages and syncs and nothing else: node/cmd/kaifloor.
-const floor = "-floor"
-
 // plain is the name without what is special about the system.
 func plain(name string) string {
 	if kai, ok := strings.CutSuffix(name, nearest+earlier); ok {
 		return kai
 	}
-	for _, suffix := range []string{floor, nearest, backedUp} {
+	for _, suffix := range []string{nearest, backedUp} {
 		if kai, ok := strings.CutSuffix(name, suffix); ok {
 			return kai
 		}
@@ -348,8 +345,6 @@ func missing(name, binary string) string {
 		return binary + " was not found; install it (apt-get install etcd-server) or set -etcd"
 	case isRedis(name):
 		return binary + " was not found; install it (apt-get install redis-server) or set -redis"
-	case strings.HasSuffix(name, floor):
-		return binary + " was not found; run make floor or set -floor"
 	case strings.Contains(name, earlier):
 		return binary + " was not found; run make bench-released or set -earlier"
 	}

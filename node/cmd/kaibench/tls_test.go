@@ -5,8 +5,8 @@ import "testing"
 func TestTLSSystemNames(t *testing.T) {
 	for name, want := range map[string]bool{
 		"memcached-tls": true, "kai-1-always-tls": true, "kai-3-interval-peertls": true,
-		"memcached-peertls": false, "etcd-3-tls": false, "kai-3-always-earlier-tls": false, "kai-3-always-tls-floor": false,
-		"kai-3-always-nearest-earlier": true, "kai-3-always-backup": true,
+		"memcached-peertls": false, "etcd-3-tls": false, "kai-3-always-earlier-tls": false,
+		"kai-3-always-tls-backup": false, "kai-3-always-nearest-earlier": true, "kai-3-always-backup": true,
 	} {
 		if known(name) != want {
 			t.Errorf("%s: known is %t", name, !want)
