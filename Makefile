@@ -30,7 +30,9 @@ RACE        ?= ./...
 FUZZTIME    ?= 10s
 SEEDS       ?= 1000
 RECORDS     ?= 1000000
-BENCH       ?= compare -kai bin/kai
+# The preset of make bench, and further flags for kaibench. Without a preset, BENCH is its whole command line.
+PRESET      ?=
+BENCH       ?=
 IMAGE       ?= kai:dev
 GO_IMAGE    ?= golang:1.26
 
@@ -221,85 +223,107 @@ screenshot-trace: ## Take docs/waterfall.png in Jaeger, and more pictures in bin
 	cp bin/waterfalls/default-hung.png docs/waterfall.png
 
 ##@ Measure
-.PHONY: bench bench-peers bench-released bench-nearest bench-telemetry bench-scale bench-resume bench-tls
-.PHONY: bench-life
-.PHONY: bench-sets bench-faults bench-zones bench-backup bench-order bench-write bench-sessions cost study
+.PHONY: bench bin/kaibench
 
-bench: build ## Compare Kai with memcached (BENCH="compare -h" or "run -h" lists the options)
-	$(GOBUILD) -o bin/kaibench ./node/cmd/kaibench
-	bin/kaibench $(BENCH)
+# A preset NAME is three variables: about.NAME has its duration and its description, needs.NAME its prerequisites, and
+# run.NAME its commands. BENCH follows the flags of kaibench, and so overrides them.
+PRESETS = $(sort $(patsubst about.%,%,$(filter about.%,$(.VARIABLES))))
+EARLIER = bin/kai-$(RELEASED)
+# kaibench compare with closed loops only, and without pausing the systems between their turns.
+COMPARE    = bin/kaibench compare -stop=false -shares 0
+REGRESSION = $(COMPARE) -check -earlier $(EARLIER) -rounds 24 -anew 8 -duration 300ms -warmup 50ms
 
-bench-sessions: ## Measure expiring sessions beside the released build and Redis (40 minutes; root; SESSIONS=-h)
+about.sessions = "40 min" "Expiring sessions beside the released build and Redis (root)"
+needs.sessions = bin/kaibench $(EARLIER)
+run.sessions   = bin/kaibench sessions -earlier $(EARLIER) $(BENCH)
+
+about.peers = "3 min" "Throughput beside memcached, Redis and etcd, with 90% gets"
+needs.peers = bin/kaibench
+run.peers   = $(COMPARE) -keys 50000 -rounds 5 -duration 1500ms -systems \
+  memcached,kai-1-always,kai-3-always,kai-3-always-nearest,redis-3,redis-3-wait,etcd-3,etcd-3-serializable $(BENCH)
+
+about.sets = "2 min" "Throughput beside memcached, Redis and etcd, with 50% sets"
+needs.sets = bin/kaibench
+run.sets   = $(COMPARE) -keys 50000 -gets 50 -rounds 5 -duration 1500ms \
+  -systems memcached,kai-3-always,redis-3,etcd-3 $(BENCH)
+
+about.write = "1 min" "The CPU time of a request, with 50% sets (Linux)"
+needs.write = bin/kaibench
+run.write   = bin/kaibench compare -keys 50000 -gets 50 -depths 1 -shares 0 -systems kai-3-always $(BENCH)
+
+about.released = "2 min" "Throughput relative to the released build; fails below 0.95"
+needs.released = bin/kaibench $(EARLIER)
+run.released   = $(REGRESSION) -wake 4s \
+  -systems kai-1-always,kai-1-always-earlier,kai-3-always,kai-3-always-earlier $(BENCH)
+
+about.nearest = "2 min" "Throughput of nearest reads relative to the released build; fails below 0.95"
+needs.nearest = bin/kaibench $(EARLIER)
+run.nearest   = $(REGRESSION) -wake 12s -systems kai-3-always-nearest,kai-3-always-nearest-earlier $(BENCH)
+
+about.tls = "6 min" "The share of throughput that peer TLS and client TLS cost, beside memcached"
+needs.tls = bin/kaibench
+run.tls   = $(COMPARE) -keys 50000 -rounds 60 -anew 12 -duration 400ms -warmup 50ms \
+  -systems kai-3-always,kai-3-always-peertls $(BENCH) && \
+  $(COMPARE) -keys 50000 -rounds 18 -anew 6 -duration 500ms -warmup 50ms \
+  -systems memcached,memcached-tls,kai-1-always,kai-1-always-tls,kai-3-always,kai-3-always-tls $(BENCH)
+
+about.telemetry = "15 min" "Throughput with default telemetry over OTLP relative to none; fails below 0.97"
+needs.telemetry = bin/kaibench
+run.telemetry   = $(COMPARE) -check -otlp -keys 50000 -rounds 144 -anew 12 -duration 500ms -warmup 50ms -wake 4s \
+  -systems kai-1-always,kai-1-always-untraced,kai-3-always,kai-3-always-untraced $(BENCH)
+
+about.backup = "6 min" "The share of throughput that continuous backup costs"
+needs.backup = bin/kaibench
+run.backup   = $(COMPARE) -keys 50000 -rounds 5 -duration 15s -systems kai-3-always,kai-3-always-backup $(BENCH)
+
+about.scale = "105 min" "5 million records and moves beside the released build and Redis"
+needs.scale = bin/kaibench $(EARLIER)
+run.scale   = bin/kaibench scale -earlier $(EARLIER) $(BENCH)
+
+about.resume = "24 min" "A resume and a hibernation beside the released build (Linux)"
+needs.resume = bin/kaibench $(EARLIER) servers
+run.resume   = bin/kaibench resume -earlier $(EARLIER) $(BENCH)
+
+about.life = "60 min" "What each event in a large node's life costs for each gigabyte (Linux)"
+needs.life = bin/kaibench $(EARLIER) servers
+run.life   = bin/kaibench life -earlier $(EARLIER) $(BENCH)
+
+about.faults = "15 min" "Kai and etcd with one sick node, and quiet sets (Linux)"
+needs.faults = bin/kaibench
+run.faults   = bin/kaibench faults $(BENCH)
+
+about.zones = "3 min" "Kai, Redis and etcd across three zones, and the bytes between zones (root)"
+needs.zones = bin/kaibench
+run.zones   = bin/kaibench zones $(BENCH)
+
+about.order = "2 min" "Each KAI_PIPELINE_ORDER, as medians of five runs (ignores BENCH)"
+run.order   = mkdir -p bin && \
+  { go test -vet=off ./node -run '^$$' -bench PipelineOrder -count 5 >bin/order.txt || ! cat bin/order.txt; } && \
+  awk '$$NF == "commands/s" { print $$1, $$(NF-1) }' bin/order.txt | LC_ALL=C sort -k1,1 -k2,2n | awk '++n[$$1] == 3'
+
+about.cost = "1 min" "The time that telemetry adds to a request (needs an idle machine; ignores BENCH)"
+run.cost   = go test -vet=off -run '^$$' -bench Cost -p 1 $(call testing,^func BenchmarkCost)
+
+about.gossip = "20 min" "Gossip with up to 300 simulated nodes, as medians of three runs (ignores BENCH)"
+run.gossip   = mkdir -p bin && rm -f bin/gossip.csv && \
+  STUDY="$(CURDIR)/bin/gossip.csv" go test ./node/membership -run TestStudyGossip -v -count=3 -timeout 2h && \
+  LC_ALL=C sort -t, -k1,1 -k2,2n -k3,3g bin/gossip.csv | awk -F, '++n[$$1, $$2] == 2'
+
+run.list = @echo 'make bench PRESET=NAME runs a preset, and BENCH=-h lists its flags. Durations are approximate.'; \
+  printf '  %-10s %7s  %s\n' $(foreach name,$(PRESETS),$(name) $(about.$(name)))
+
+bench: $(if $(PRESET),$(needs.$(PRESET)),bin/kaibench) ## Run a benchmark (PRESET=list names them; BENCH=-h)
+ifeq ($(PRESET),)
+	bin/kaibench $(or $(BENCH),compare)
+else
+	$(or $(run.$(PRESET)),$(error unknown preset "$(PRESET)"; make bench PRESET=list describes these: $(PRESETS)))
+endif
+
+bin/kaibench: build
+	$(GOBUILD) -o $@ ./node/cmd/kaibench
+
+$(EARLIER):
 	@.dev/build-commit $(RELEASED) >/dev/null
-	$(MAKE) bench BENCH="sessions -earlier bin/kai-$(RELEASED) $(SESSIONS)"
-
-bench-peers: ## Compare Kai with memcached, Redis and etcd: the table in docs/benchmarks.md
-	$(MAKE) bench BENCH="compare -keys 50000 -rounds 5 -duration 1500ms -stop=false -shares 0 \
-	  -systems memcached,kai-1-always,kai-3-always,kai-3-always-nearest,redis-3,redis-3-wait,etcd-3,etcd-3-serializable"
-
-bench-sets: ## The same with 50% sets, for the systems of the README (about 2 minutes)
-	$(MAKE) bench BENCH="compare -keys 50000 -gets 50 -rounds 5 -duration 1500ms -stop=false -shares 0 \
-	  -systems memcached,kai-3-always,redis-3,etcd-3"
-
-bench-released: ## Compare Kai with the released build; fails below 0.95 of its throughput
-	@.dev/build-commit $(RELEASED) >/dev/null
-	$(MAKE) bench BENCH="compare -check -earlier bin/kai-$(RELEASED) \
-	  -systems kai-1-always,kai-1-always-earlier,kai-3-always,kai-3-always-earlier \
-	  -rounds 24 -anew 8 -duration 300ms -warmup 50ms -stop=false -wake 4s -shares 0"
-
-bench-nearest: ## The same for nearest reads
-	@.dev/build-commit $(RELEASED) >/dev/null
-	$(MAKE) bench BENCH="compare -check -earlier bin/kai-$(RELEASED) \
-	  -systems kai-3-always-nearest,kai-3-always-nearest-earlier \
-	  -rounds 24 -anew 8 -duration 300ms -warmup 50ms -stop=false -wake 12s -shares 0"
-
-bench-tls: ## Measure the share of throughput that peer TLS and client TLS cost, beside memcached (about 6 minutes)
-	$(MAKE) bench BENCH="compare -keys 50000 -rounds 60 -anew 12 -duration 400ms -warmup 50ms -stop=false -shares 0 \
-	  -systems kai-3-always,kai-3-always-peertls"
-	$(MAKE) bench BENCH="compare -keys 50000 -rounds 18 -anew 6 -duration 500ms -warmup 50ms -stop=false -shares 0 \
-	  -systems memcached,memcached-tls,kai-1-always,kai-1-always-tls,kai-3-always,kai-3-always-tls"
-
-bench-telemetry: ## Compare default telemetry, exported over OTLP, with none; fails below 0.97 (about 15 minutes)
-	$(MAKE) bench BENCH="compare -check -otlp -keys 50000 \
-	  -systems kai-1-always,kai-1-always-untraced,kai-3-always,kai-3-always-untraced \
-	  -rounds 144 -anew 12 -duration 500ms -warmup 50ms -stop=false -wake 4s -shares 0"
-
-bench-backup: ## Measure the share of throughput that continuous backup costs (about 6 minutes)
-	$(MAKE) bench BENCH="compare -keys 50000 -rounds 5 -duration 15s -stop=false -shares 0 \
-	  -systems kai-3-always,kai-3-always-backup"
-
-bench-write: ## Measure the CPU time of a request (about 1 minute; Linux)
-	$(MAKE) bench BENCH="compare -keys 50000 -gets 50 -depths 1 -shares 0 -systems kai-3-always"
-
-bench-order: ## Measure each KAI_PIPELINE_ORDER, and print the medians of five runs (about 2 minutes)
-	@mkdir -p bin
-	go test -vet=off ./node -run '^$$' -bench PipelineOrder -count 5 >bin/order.txt || { cat bin/order.txt; exit 1; }
-	@awk '$$NF == "commands/s" { print $$1, $$(NF-1) }' bin/order.txt | LC_ALL=C sort -k1,1 -k2,2n | awk '++n[$$1] == 3'
-
-bench-scale: ## Measure 5 million records and moves beside the released build and Redis (3 × 35 minutes; SCALE=-h)
-	@.dev/build-commit $(RELEASED) >/dev/null
-	$(MAKE) bench BENCH="scale -earlier bin/kai-$(RELEASED) $(SCALE)"
-
-bench-resume: servers ## Measure a resume and a hibernation beside the released build (3 × 8 minutes; Linux; RESUME=-h)
-	@.dev/build-commit $(RELEASED) >/dev/null
-	$(MAKE) bench BENCH="resume -earlier bin/kai-$(RELEASED) $(RESUME)"
-
-bench-life: servers ## Measure what a large node's life costs for each gigabyte (an hour; Linux; LIFE="-data 1GB")
-	@.dev/build-commit $(RELEASED) >/dev/null
-	$(MAKE) bench BENCH="life -earlier bin/kai-$(RELEASED) $(LIFE)"
-
-bench-faults: ## Measure Kai and etcd with one sick node, and quiet sets (3 × 5 minutes; Linux; FAULTS=-h)
-	$(MAKE) bench BENCH="faults $(FAULTS)"
-
-bench-zones: ## Measure Kai, Redis and etcd across three zones, and bytes between zones (3 minutes; root; ZONES=-h)
-	$(MAKE) bench BENCH="zones $(ZONES)"
-
-cost: ## Measure the per-request cost of telemetry (needs an idle machine)
-	go test -vet=off -run '^$$' -bench Cost -p 1 $(call testing,^func BenchmarkCost)
-
-study: ## Measure gossip with up to 300 nodes, into bin/gossip.csv
-	rm -f bin/gossip.csv && mkdir -p bin
-	STUDY="$(CURDIR)/bin/gossip.csv" go test ./node/membership -run TestStudyGossip -v -count=3 -timeout 2h
 
 ##@ Package
 .PHONY: install dist release push image image-local up-docker down-docker

@@ -346,7 +346,7 @@ func missing(name, binary string) string {
 	case isRedis(name):
 		return binary + " was not found; install it (apt-get install redis-server) or set -redis"
 	case strings.Contains(name, earlier):
-		return binary + " was not found; run make bench-released or set -earlier"
+		return binary + " was not found; run make bench PRESET=released or set -earlier"
 	}
 	return binary + " was not found; run make build or set -kai"
 }
