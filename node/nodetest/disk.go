@@ -193,7 +193,6 @@ func (v *volume) Failed() <-chan struct{}          { return v.failure }
 func (*volume) Amnesia() bool                      { return false }
 func (*volume) Forgive() error                     { return nil }
 func (*volume) Backlogged() bool                   { return false }
-func (*volume) Build() (*store.Build, error)       { return nil, nil }
 func (*volume) Run(context.Context) error          { return nil }
 func (*volume) Close() error                       { return nil }
 

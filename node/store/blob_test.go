@@ -320,39 +320,3 @@ func TestBlobFileThatChangesDuringItsCollectionIsTriedAgain(t *testing.T) {
 		}
 	})
 }
-
-func TestBuildWritesBlobs(t *testing.T) {
-	const count = 1000
-	dir := t.TempDir()
-	opts := blobOptions(dir)
-	opts.BlobBytes = 100
-	s, stop := running(t, opts)
-	b := built(t, s, count, false)
-	if !b.Fits(64<<20) || len(blobNames(t, dir)) < 2 {
-		t.Fatalf("files: %v", blobNames(t, dir))
-	}
-	crashed := opts
-	crashed.Dir = copyDir(t, dir)
-	if b.Discard(); len(blobNames(t, dir)) > 0 || s.blobs.on.Load() {
-		t.Fatalf("after Discard: %v", blobNames(t, dir))
-	}
-	built(t, s, count, true)
-	for range 2 {
-		for i := range count {
-			if have := got(t, s, numberedKey(i)); have != uint64(i+1) {
-				t.Fatalf("%s is %d", numberedKey(i), have)
-			}
-		}
-		if st := s.Stats(); st.BlobBytes < count*100 || st.BlobGarbage != 0 || !s.blobs.on.Load() {
-			t.Fatalf("%d bytes, %d of garbage", st.BlobBytes, st.BlobGarbage)
-		}
-		stop()
-		s, stop = running(t, opts)
-	}
-
-	s, _ = running(t, crashed)
-	signal(s.collectWake)
-	testwait.Until(t, "the files of an unfinished build are removed", func() bool {
-		return len(blobNames(t, crashed.Dir)) == 0
-	})
-}

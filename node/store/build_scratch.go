@@ -3,12 +3,19 @@ package store
 import (
 	"fmt"
 	"os"
+	"sync"
 )
 
 // Scratch is a temporary file for sorting the input of a Build. It has no name, so a crash frees its space.
 type Scratch struct {
 	store *Store
 	file  *os.File
+}
+
+// scratchFiles are closed by Discard, unless their users have closed them.
+type scratchFiles struct {
+	mu    sync.Mutex
+	files []*Scratch
 }
 
 // Scratch creates a scratch file on the store's disk. The caller closes it before Finish; Discard closes it too.
@@ -25,9 +32,9 @@ func (b *Build) Scratch() (*Scratch, error) {
 		_ = f.Close()
 		return nil, fmt.Errorf("store: create scratch file: %w", err)
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.scratch = append(b.scratch, f)
+	b.scratch.mu.Lock()
+	defer b.scratch.mu.Unlock()
+	b.scratch.files = append(b.scratch.files, f)
 	return f, nil
 }
 

@@ -5,11 +5,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 
+	"kai/node/record"
 	"kai/node/ring"
 )
 
@@ -50,6 +53,29 @@ func built(t *testing.T, s *Store, count int, finish bool) *Build {
 		}
 	}
 	return b
+}
+
+// wantRecords checks that gets and the scans of all partitions find exactly want.
+func wantRecords(t *testing.T, s *Store, want map[string]uint64) {
+	t.Helper()
+	for key, n := range want {
+		if have := got(t, s, key); have != n {
+			t.Fatalf("%s is %d, want %d", key, have, n)
+		}
+	}
+	scanned := map[string]uint64{}
+	for p := range ring.Partition(testPartitions) {
+		err := s.Scan(p, nil, func(key, enc []byte) error {
+			scanned[string(key)] = uint64(record.PeekBallot(enc).Stamp)
+			return record.Check(key, enc)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !maps.Equal(scanned, want) {
+		t.Fatalf("the scans find %v, want %v", scanned, want)
+	}
 }
 
 func meta(t *testing.T, s *Store, name, value string) {
@@ -128,6 +154,75 @@ func TestBuildWantsOrder(t *testing.T) {
 		if err := stream.Put(c.p, []byte(c.key), counted([]byte(c.key), 1, 10)); !errors.Is(err, c.err) {
 			t.Errorf("record %d: %v", i, err)
 		}
+	}
+}
+
+// Streams run at once, their records may be larger than a transaction, and Put keeps no slice.
+func TestBuildOfLargeRecords(t *testing.T) {
+	opts := blobOptions(t.TempDir())
+	opts.MaxRecordBytes, opts.SegmentBytes = 1<<20, 2<<20
+	s, stop := running(t, opts)
+	b, err := s.Build()
+	if err != nil || !b.Fits(64<<20) {
+		t.Fatalf("build: %v, %v", b, err)
+	}
+	want := map[string]uint64{}
+	keys := map[ring.Partition][]string{}
+	for i := range 40 {
+		p, _ := place([]byte(numberedKey(i)))
+		keys[p], want[numberedKey(i)] = append(keys[p], numberedKey(i)), uint64(i+1)
+	}
+	var streams sync.WaitGroup
+	for p := range keys {
+		streams.Go(func() {
+			stream := b.Stream(int(p))
+			for _, key := range slices.Sorted(slices.Values(keys[p])) {
+				enc := counted([]byte(key), want[key], 400_000*int(want[key]%2))
+				if err := stream.Put(p, []byte(key), enc); err != nil {
+					t.Error(err)
+				}
+				clear(enc)
+			}
+			if err := stream.Close(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	streams.Wait()
+	if err := b.Finish(); err != nil {
+		t.Fatal(err)
+	}
+	wantRecords(t, s, want)
+	put(t, s, numberedKey(0), 9000, large)
+	want[numberedKey(0)] = 9000
+	stop()
+	s, _ = running(t, opts)
+	wantRecords(t, s, want)
+	if err := s.verify(unpaced); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestBuildIsDiscarded(t *testing.T) {
+	dir := t.TempDir()
+	s, err := Open(small(Options{Dir: dir})) // not running, so that nothing resets noSpace
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.Close() }()
+	b := built(t, s, 100, false)
+	s.noSpace.Store(true)
+	if err := b.Stream(2).Close(); !errors.Is(err, ErrFull) {
+		t.Errorf("a write into the reserve: %v", err)
+	}
+	s.noSpace.Store(false)
+	b.Discard()
+	if left, _ := filepath.Glob(filepath.Join(dir, "table.*")); len(left) > 0 || got(t, s, "key-5") != 0 {
+		t.Errorf("Discard has left a record or the tables %q", left)
+	}
+	built(t, s, 100, true)
+	if n := got(t, s, "key-5"); n != 6 {
+		t.Errorf("key-5 of the second build: %d", n)
 	}
 }
 

@@ -73,7 +73,7 @@ func TestMoreBlobFilesThanDescriptors(t *testing.T) {
 	wantAll(t, s, keys)
 }
 
-func TestBuildWithMoreBlobFilesThanDescriptors(t *testing.T) {
+func TestBuildWithFewDescriptors(t *testing.T) {
 	if !withFileLimit(t, 64) {
 		return
 	}

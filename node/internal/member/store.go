@@ -24,7 +24,6 @@ type Store interface {
 	topology.Store
 	lifecycle.Store
 	Backlogged() bool
-	Build() (*store.Build, error)
 	Runs() (previous, current uint64)
 	CleanStop() bool
 	Tally(ring.Partition) (sum uint64, exact bool)

@@ -7,29 +7,23 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
-
-	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/pb"
-	"github.com/dgraph-io/ristretto/v2/z"
 
 	"kai/node/durable"
 )
 
-const (
-	// wholeName is a file that marks the directory of a finished Build.
-	wholeName = "WHOLE"
-	// buildBuffer is how much of a stream is handed to Badger at once.
-	buildBuffer = 1 << 20
-)
+// wholeName is a file that marks the directory of a finished Build.
+const wholeName = "WHOLE"
 
-// Build is a table that is written from sorted rows, in a directory beside the one in use. Its user calls Discard, or
-// Finish and then Table.Replace.
+// Build is a second table, in a directory beside the one in use. Its user calls Discard, or Finish and then
+// Table.Replace.
 type Build struct {
-	db       *badger.DB
-	w        *badger.StreamWriter
-	dir      string
-	pieceLen int
+	dir   string
+	close func() error
+
+	mu    sync.Mutex // a table takes one Apply at a time
+	table *Table
 }
 
 // Build begins a table that is to replace t.
@@ -46,77 +40,33 @@ func (t *Table) Build() (*Build, error) {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	bo := badgerOptions(dir, &t.opts).WithNumCompactors(0) // nothing would check their work
-	b := &Build{dir: dir, pieceLen: pieceLen(bo)}
-	var err error
-	if b.db, err = badger.Open(bo); err != nil {
-		b.Discard()
-		return nil, err
+	// A failure of the build must not fail t. Damage is not salvaged, because nobody would learn of the loss.
+	o := t.opts
+	o.failure, o.salvager, o.Salvage = nil, nil, false
+	table, err := openBadger(dir, o)
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	b.w = b.db.NewStreamWriter()
-	if err := b.w.Prepare(); err != nil {
-		b.Discard()
-		return nil, err
-	}
-	return b, nil
+	return &Build{dir: dir, close: sync.OnceValue(table.Close), table: table}, nil
 }
 
 // Dir is the directory of the build. Open removes it unless the build has replaced the table.
 func (b *Build) Dir() string { return b.dir }
 
-// MaxValue is the length of the longest value that a Stream takes.
-func (b *Build) MaxValue() int { return b.pieceLen }
-
-// Stream is a range of keys of a Build that overlaps no other. It is for one goroutine.
-type Stream struct {
-	b   *Build
-	id  uint32
-	buf *z.Buffer
+// Apply is Table.Apply. It may be called concurrently.
+func (b *Build) Apply(rows []Row) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.table.Apply(rows)
 }
 
-// Stream returns the stream with a number.
-func (b *Build) Stream(id int) *Stream {
-	return &Stream{b: b, id: uint32(id), buf: z.NewBuffer(buildBuffer+buildBuffer/8, "store.Build")}
-}
-
-// Add buffers a row, and reports whether Write is due. Badger ends the process unless the keys ascend.
-func (s *Stream) Add(key, value []byte) (due bool) {
-	badger.KVToBuffer(&pb.KV{Key: key, Value: value, Version: 1, StreamId: s.id}, s.buf)
-	return s.buf.LenNoPadding() >= buildBuffer
-}
-
-// End buffers the end of the stream. Write and Release follow.
-func (s *Stream) End() { badger.KVToBuffer(&pb.KV{StreamId: s.id, StreamDone: true}, s.buf) }
-
-// Write hands the buffered rows to Badger. It may wait for the disk.
-func (s *Stream) Write() error {
-	defer s.buf.Reset()
-	return s.b.w.Write(s.buf)
-}
-
-// Release frees the buffer.
-func (s *Stream) Release() error { return s.buf.Release() }
-
-// Finish makes the build durable. All its streams have ended.
-func (b *Build) Finish() error {
-	if err := b.w.Flush(); err != nil {
-		return withoutKeys(err)
-	}
-	b.w = nil
-	err := b.db.Close()
-	b.db = nil
-	return err
-}
+// Finish closes the build, after its last Apply has returned.
+func (b *Build) Finish() error { return errors.Join(b.close(), b.table.Failure()) }
 
 // Discard removes the build.
 func (b *Build) Discard() {
-	if b.w != nil {
-		b.w.Cancel()
-	}
-	if b.db != nil {
-		_ = b.db.Close()
-	}
-	_ = os.RemoveAll(b.dir)
+	_ = b.close()
+	_ = os.RemoveAll(b.dir) // or the next start does
 }
 
 // Replace makes a finished build, with rows added, the table's contents. It is not called concurrently with Apply.

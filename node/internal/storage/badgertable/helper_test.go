@@ -2,15 +2,19 @@ package badgertable
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
 	"maps"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/pb"
+	"github.com/dgraph-io/ristretto/v2/z"
 )
 
 // filled returns o with the store's defaults.
@@ -56,6 +60,25 @@ func started(t testing.TB, o Options, bo badger.Options) (*Table, *database) {
 	}
 	t.Cleanup(func() { _ = table.Close() })
 	return table, table.current.Load()
+}
+
+// writeFiles creates a table whose lowest level has the given runs of sorted rows. No compaction decides their files.
+func writeFiles(t *testing.T, o Options, runs ...[]Row) error {
+	t.Helper()
+	db, err := badger.Open(badgerOptions(filepath.Join(o.Dir, "table"), &o).WithNumCompactors(0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	buf, w := z.NewBuffer(1<<20, "test"), db.NewStreamWriter()
+	for id, rows := range runs {
+		for _, r := range rows {
+			badger.KVToBuffer(&pb.KV{Key: r.Key, Value: r.Value, Version: 1, StreamId: uint32(id)}, buf)
+		}
+	}
+	if err := errors.Join(w.Prepare(), w.Write(buf), buf.Release()); err != nil {
+		t.Fatal(err)
+	}
+	return errors.Join(w.Flush(), db.Close())
 }
 
 // dropFiles removes all table files, as a compaction does with its inputs.

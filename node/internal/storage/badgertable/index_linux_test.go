@@ -2,7 +2,6 @@ package badgertable
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -19,19 +18,15 @@ import (
 // keeperOf returns a keeper that cannot lock, for a table of some 6 MiB. lent is what it last told the cache to give
 // up.
 func keeperOf(t *testing.T, tableMemory, share int64) (k *IndexKeeper, lent *int64) {
-	table := openedBadger(t, filled(Options{Dir: t.TempDir(), MemTableBytes: 1 << 20, TableMemoryBytes: tableMemory}))
-	b, err := table.Build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := b.Stream(0)
+	o := filled(Options{Dir: t.TempDir(), MemTableBytes: 1 << 20, TableMemoryBytes: tableMemory})
+	var rows []Row
 	for i := range 40_000 {
-		s.Add(fmt.Appendf(nil, "r....key-%05d", i), make([]byte, 150))
+		rows = append(rows, Row{Key: fmt.Appendf(nil, "r....key-%05d", i), Value: make([]byte, 150)})
 	}
-	s.End()
-	if err := errors.Join(s.Write(), s.Release(), b.Finish(), table.Replace(b, nil)); err != nil {
+	if err := writeFiles(t, o, rows); err != nil {
 		t.Fatal(err)
 	}
+	table := openedBadger(t, o)
 	lent = new(int64)
 	k = table.NewIndexKeeper(share, func() []Index { return nil }, func(bytes int64) { *lent = bytes })
 	k.lock = func([]byte) bool { return false }

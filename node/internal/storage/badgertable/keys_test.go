@@ -62,20 +62,7 @@ func TestErrorsHideKeys(t *testing.T) {
 
 // Badger dumps the keys of files that overlap.
 func TestOverlappingFilesHideKeys(t *testing.T) {
-	table, _ := newBadger(t)
-	defer func() { _ = table.Close() }()
-	b, err := table.Build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer b.Discard()
-	for id := range 2 {
-		s := b.Stream(id)
-		s.Add(secretKey, []byte("value"))
-		s.End()
-		if err := errors.Join(s.Write(), s.Release()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	mustHideKey(t, fmt.Sprint(b.Finish()), "Biggest")
+	rows := []Row{{Key: secretKey, Value: []byte("value")}}
+	err := writeFiles(t, filled(Options{Dir: t.TempDir(), MemTableBytes: 1 << 20}), rows, rows)
+	mustHideKey(t, fmt.Sprint(withoutKeys(err)), "Biggest")
 }

@@ -15,7 +15,7 @@ import (
 // background, so the logger passes some of them on to the database, on the goroutine that sent them.
 type badgerLogger struct {
 	log  *slog.Logger
-	db   *database        // nil for a Build
+	db   *database        // nil unless start has opened Badger
 	said *lograte.Limiter // by format; nil disables throttling
 }
 
