@@ -122,7 +122,7 @@ func (r *readAhead) loadFile(f *tableFile, key []byte) (due []byte, err error) {
 				return nil, err
 			}
 		}
-		if !checksumMatches(cutTail((*buf)[from-start : to-start])) {
+		if !blockIsIntact((*buf)[from-start : to-start]) {
 			return nil, y.ErrChecksumMismatch
 		}
 	}

@@ -2,7 +2,6 @@ package badgertable
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"io/fs"
 	"os"
@@ -20,6 +19,7 @@ import (
 	"github.com/dgraph-io/badger/v4/y"
 
 	"kai/node/internal/base/limits"
+	"kai/node/internal/storage/basefile"
 )
 
 const (
@@ -254,9 +254,8 @@ func (f *tableFile) blocks() (*blockIndex, error) {
 	}
 	index := new(blockIndex)
 	runtime.AddCleanup(index, (*indexFile).unmap, end)
-	rest, checksum := cutTail(end.pages)
-	_, encoded := cutTail(rest)
-	if !checksumMatches(encoded, checksum) {
+	_, encoded, intact := basefile.CutIndex(end.pages)
+	if !intact {
 		end.unmap()
 		return nil, y.ErrChecksumMismatch
 	}
@@ -268,13 +267,6 @@ func (f *tableFile) blocks() (*blockIndex, error) {
 		f.index.Store(index)
 	}
 	return index, nil
-}
-
-// cutTail splits b, which ends with a part and that part's length. It panics if the length is wrong.
-func cutTail(b []byte) (rest, part []byte) {
-	end := len(b) - 4
-	start := end - int(binary.BigEndian.Uint32(b[end:]))
-	return b[:start], b[start:end]
 }
 
 // blocksOf returns the blocks that may hold the newest version of key: the last one that starts before key, and the

@@ -4,14 +4,17 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"math"
+
+	"kai/node/internal/storage/basefile"
 )
 
 func blockIsIntact(b []byte) bool {
-	return len(b) >= 4 && int(binary.BigEndian.Uint32(b[len(b)-4:])) <= len(b)-4 && checksumMatches(cutTail(b))
+	_, intact := basefile.ParseBlock(b)
+	return intact
 }
 
 // emptyBlock returns a block of the given length, or nil. The index names a first key, so that is its only row: a
-// deletion, whose value pads the block. See searchBlock for the layout.
+// deletion, whose value pads the block. basefile/format.go has the layout.
 func emptyBlock(key []byte, length int) []byte {
 	const rowHeader, valueHeader, trailer = 4, 3, 12
 	// The checksum's encoding has a variable length, so the row's user byte is varied until the total is right.

@@ -2,7 +2,6 @@ package badgertable
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4/y"
 
+	"kai/node/internal/storage/basefile"
 	"kai/node/record"
 )
 
@@ -141,8 +141,8 @@ func (l *fileLookup) search(f *tableFile) (err error) {
 		if err := f.readAt(*buf, from); err != nil {
 			return err
 		}
-		block, checksum := cutTail(*buf)
-		if !checksumMatches(block, checksum) {
+		block, intact := basefile.ParseBlock(*buf)
+		if !intact {
 			return y.ErrChecksumMismatch
 		}
 		if l.searchBlock(block) {
@@ -152,40 +152,17 @@ func (l *fileLookup) search(f *tableFile) (err error) {
 	return nil
 }
 
-// checksumMatches compares with a protocol buffer of Badger's, whose field 2 is the CRC-32C and is omitted if zero.
-func checksumMatches(block, checksum []byte) bool {
-	sum := crc32.Checksum(block, castagnoli)
-	if sum == 0 {
-		return len(checksum) == 0
-	}
-	want := [1 + binary.MaxVarintLen32]byte{2 << 3}
-	return bytes.Equal(checksum, binary.AppendUvarint(want[:1], uint64(sum)))
-}
-
-// searchBlock reports whether the block has the key. A block is its rows, their offsets and their number. A row is the
-// length of the prefix that its key shares with the first row's, the length of the rest, that rest, and the value. Keys
-// end with their version, and the newest comes first.
-func (l *fileLookup) searchBlock(block []byte) bool {
-	count := int(binary.BigEndian.Uint32(block[len(block)-4:]))
-	rows, offsets := block[:len(block)-4-4*count], block[len(block)-4-4*count:]
-	var room [usualKeyLen + 8]byte
-	row := func(i int) (key, value []byte) {
-		end := len(rows)
-		if i+1 < count {
-			end = int(binary.NativeEndian.Uint32(offsets[4*i+4:]))
-		}
-		r := rows[binary.NativeEndian.Uint32(offsets[4*i:]):end]
-		shared, rest := int(binary.NativeEndian.Uint16(r)), int(binary.NativeEndian.Uint16(r[2:]))
-		return append(append(room[:0], rows[4:4+shared]...), r[4:4+rest]...), r[4+rest:]
-	}
-	i := sort.Search(count, func(i int) bool {
-		key, _ := row(i)
+// searchBlock reports whether the block has the key. Keys end with their version, and the newest comes first.
+func (l *fileLookup) searchBlock(block basefile.Block) bool {
+	var buf [usualKeyLen + 8]byte
+	i := sort.Search(block.Len(), func(i int) bool {
+		key, _ := block.Row(i, buf[:])
 		return bytes.Compare(y.ParseKey(key), l.key) >= 0
 	})
-	if i == count {
+	if i == block.Len() {
 		return false
 	}
-	key, value := row(i)
+	key, value := block.Row(i, buf[:])
 	if !bytes.Equal(y.ParseKey(key), l.key) {
 		return false
 	}

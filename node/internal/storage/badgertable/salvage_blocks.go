@@ -237,10 +237,12 @@ func correctBlock(b []byte) bool {
 	if bitflip.Search(b[len(b)-maxTrailer:], intact) {
 		return true
 	}
-	if n := binary.BigEndian.Uint32(b[len(b)-4:]); n == 0 || n > maxTrailer-4 {
+	checksumLen := binary.BigEndian.Uint32(b[len(b)-4:])
+	if checksumLen == 0 || checksumLen > maxTrailer-4 {
 		return false
 	}
-	rows, checksum := cutTail(b)
+	rows := b[:len(b)-4-int(checksumLen)]
+	checksum := b[len(rows) : len(b)-4]
 	want, _ := binary.Uvarint(checksum[1:])
 	return bitflip.Correct(rows, uint32(want), intact)
 }

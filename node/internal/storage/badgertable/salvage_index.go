@@ -50,9 +50,8 @@ func (s *salvager) refreshIndex(name string, at int64) error {
 
 // indexIsIntact verifies the end of a file from indexOffset on.
 func indexIsIntact(end []byte) bool {
-	rest, checksum := cutTail(end)
-	_, index := cutTail(rest)
-	return len(index) > 0 && checksumMatches(index, checksum)
+	_, _, intact := basefile.CutIndex(end)
+	return intact
 }
 
 // rebuildIndex builds a file again from its blocks in r, which must all be intact. While Badger has the file mapped,

@@ -47,14 +47,21 @@ func appendChecksum(dst, data []byte) []byte {
 	return dst
 }
 
-// parseIndex returns the verified index, given the end of a file from its start on.
-func parseIndex(tail []byte) ([]byte, bool) {
+// CutIndex splits the end of a file into its index and what precedes that, and reports whether the index is intact.
+func CutIndex(tail []byte) (before, index []byte, ok bool) {
 	rest, sum, ok := cutLast(tail)
 	if !ok {
-		return nil, false
+		return nil, nil, false
 	}
-	before, index, ok := cutLast(rest)
-	return index, ok && len(before) == 0 && matches(index, sum)
+	before, index, ok = cutLast(rest)
+	// Zeros would pass for an empty index, because the checksum of that is omitted.
+	return before, index, ok && len(index) > 0 && matches(index, sum)
+}
+
+// parseIndex returns the verified index, given the end of a file from its start on.
+func parseIndex(tail []byte) ([]byte, bool) {
+	before, index, ok := CutIndex(tail)
+	return index, ok && len(before) == 0
 }
 
 // Block is a verified block of a file in Badger's table format.
