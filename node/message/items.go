@@ -25,7 +25,7 @@ type Answer struct {
 	Summed bool
 	Sum    uint64
 	// Confirmed says that the replica may answer a nearest read alone with Record. A replica sets it only if the
-	// ReadMany asks for that: see node/internal/contract/confirmed.
+	// ReadMany asks for that: see node/internal/contract/field.
 	Confirmed bool
 }
 

@@ -161,6 +161,8 @@ func Sampled(trace *[TraceLen]byte) bool { return trace[TraceLen-1]&1 != 0 }
 
 // Request is one message to one node. Slices belong to the caller of Send and need to stay valid
 // until Send returns.
+//
+// The meaning of several fields depends on Kind, here and in Reply. Package node/internal/contract/field names each.
 type Request struct {
 	Kind   Kind
 	Digest bool

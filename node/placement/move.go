@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -91,10 +92,11 @@ func needsPull(c ring.Configuration, id ring.NodeID, q ring.Quorum) bool {
 		replicas.Cover.Size(q, before) > replicas.Cover.Size(q, after)
 }
 
-// ask asks a new member whether it has pulled, and sends it the configuration if it is behind. Digest makes the member
-// hold its answer until it has pulled, for a short time. Release 0.1.0 ignores that, and is polled.
+// ask asks a new member whether it has pulled, and sends it the configuration if it is behind. Release 0.1.0
+// ignores field.AwaitPull, and is polled.
 func (m *Mover) ask(ctx context.Context, p ring.Partition, c ring.Configuration, id ring.NodeID) message.Status {
-	q := message.Request{Kind: message.Pulled, Digest: true, Partition: p, Epoch: c.Epoch}
+	q := message.Request{Kind: message.Pulled, Partition: p, Epoch: c.Epoch}
+	field.AwaitPull.Set(&q, true)
 	reply := m.send(ctx, id, q)
 	if reply.Status == message.WrongEpoch {
 		if reply.Configuration.Epoch > c.Epoch {

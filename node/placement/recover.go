@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -109,8 +110,8 @@ func (m *Mover) haveGathered(ctx context.Context, p ring.Partition, c ring.Confi
 	for _, other := range survivors {
 		m.tell(p, c, other) // replicas answer only requests of their own epoch
 	}
-	from := ring.Configuration{Epoch: c.Epoch, Members: survivors}
-	q := message.Request{Kind: message.Gather, Partition: p, Epoch: c.Epoch, Configuration: from, Timeout: m.o.Timeout}
+	q := message.Request{Kind: message.Gather, Partition: p, Epoch: c.Epoch, Timeout: m.o.Timeout}
+	field.SetSources(&q, ring.Configuration{Epoch: c.Epoch, Members: survivors})
 	peers := replicas.Route(m.o.Self, m.AnswerGather, m.o.Peer)
 	for retry := newBackOff(m.o.Tick); ; {
 		switch status := replicas.Ask(ctx, peers(id), q).Status; status {
@@ -136,7 +137,7 @@ type gathering struct {
 
 // AnswerGather answers a Gather: Busy until all is here. It does not block.
 func (m *Mover) AnswerGather(call *message.Call) {
-	p, from := call.Partition, call.Request.Configuration
+	p, from := call.Partition, field.Sources(&call.Request)
 	from.Members = slices.Clone(from.Members)
 	m.mu.Lock()
 	call.Reply = message.Reply{Status: message.Busy}

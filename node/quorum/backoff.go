@@ -3,6 +3,7 @@ package quorum
 import (
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -75,8 +76,9 @@ func (c *Coordinator) rivalHasProposed(l *lane) bool {
 	call := c.call()
 	defer c.recycle(call)
 	call.Request = message.Request{
-		Kind: message.Read, Partition: l.p, Epoch: g.conf.Epoch, Hash: l.hash, Key: l.key, Digest: true, InMemory: true,
+		Kind: message.Read, Partition: l.p, Epoch: g.conf.Epoch, Hash: l.hash, Key: l.key, InMemory: true,
 	}
+	field.BallotOnly.Set(&call.Request, true)
 	call.Completion, l.local.ballot = &l.local, record.Ballot{}
 	g.members[g.self].replica.Send(call)
 	return l.rival.lost.Less(l.local.ballot) && l.local.ballot.Stamp.Slot() == l.rival.slot

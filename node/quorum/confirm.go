@@ -7,6 +7,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -65,7 +66,8 @@ func gatherSums(ctx context.Context, comparisons []*comparison, timeout time.Dur
 	var calls replicas.Calls[answer]
 	for _, x := range comparisons {
 		g := x.g
-		q := message.Request{Kind: message.Sums, Digest: true, Partition: x.p, Epoch: g.conf.Epoch, Timeout: timeout}
+		q := message.Request{Kind: message.Sums, Partition: x.p, Epoch: g.conf.Epoch, Timeout: timeout}
+		field.FromMemory.Set(&q, true)
 		reply := replicas.Ask(ctx, g.members[g.self].replica, q)
 		if reply.Status != message.OK {
 			continue
@@ -125,7 +127,7 @@ func (c *Coordinator) unconditionalWrite(l *lane, batch []*mutation) *mutation {
 // markUnconditional spares the replicas the confirmation of a proposal that is an unconditionalWrite.
 func (c *Coordinator) markUnconditional(l *lane, batch []*mutation, req *message.Request) {
 	if c.unconditionalWrite(l, batch) != nil {
-		confirmed.MarkUnconditional(req)
+		field.Unconditional.Set(req, true)
 	}
 }
 

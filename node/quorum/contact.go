@@ -9,6 +9,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -92,9 +93,9 @@ func (c *Coordinator) probe(ctx context.Context, routes *Routes, view *ring.View
 	var calls replicas.Calls[probed]
 	for _, m := range nodes {
 		for some := range slices.Chunk(shared[m.id], message.MaxItems) {
-			q := message.Request{
-				Kind: message.ReadMany, Key: []byte(routes.self), Digest: true, Era: c.Era(), Timeout: probeEvery,
-			}
+			q := message.Request{Kind: message.ReadMany, Era: c.Era(), Timeout: probeEvery}
+			field.SetSender(&q, routes.self)
+			field.LeafSums.Set(&q, true)
 			for _, p := range some {
 				item := message.Item{Epoch: routes.group(p).conf.Epoch, Digest: true, Key: keys[p]}
 				q.Items = message.AppendItem(q.Items, item)

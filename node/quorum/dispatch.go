@@ -10,6 +10,7 @@ import (
 	"kai/node/clock"
 	"kai/node/flight"
 	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/receipt"
 	"kai/node/message"
 	"kai/node/record"
@@ -251,9 +252,10 @@ func (f *forward) send(l *leg, origins receipt.Origins, flush bool) {
 	call.Completion = l
 	call.Request = message.Request{
 		Kind: message.Mutate, Partition: f.p, Epoch: f.g.conf.Epoch, Hash: f.m.hash, Key: f.m.op.Key, Op: f.m.op,
-		Items: f.ticket.Append(f.items[:0]), Timeout: max(left, time.Millisecond), Before: asBefore(f.m.limit),
+		Items: f.ticket.Append(f.items[:0]), Timeout: max(left, time.Millisecond),
 		Bulk: f.s.grant > 0 && f.m.op.Kind == record.GetAndTouch, Origins: origins, Arrival: c.sendable(f.m.arrival),
 	}
+	field.SetSizeLimit(&call.Request, f.m.limit)
 	if c.opts.Flights != nil {
 		if f.m.context == (flight.Context{}) {
 			f.m.context = flight.NewContext()
@@ -319,14 +321,14 @@ func (l *leg) Done(call *message.Call) {
 	if l.span != 0 {
 		l.note(flight.Answer{At: max(came(rep.Came)-f.m.began, 1), Timing: rep.Timing, Status: rep.Status})
 	}
-	c.hear(rep.Ballot.Stamp)
-	l.version = rep.Ballot.Stamp
+	l.version = field.ResultVersion(rep)
+	c.hear(l.version)
 	p, g, newer := f.p, f.g, false
 	switch {
 	case rep.Status == message.OK && res.Status != record.NoStatus:
 		l.to.pace.Decide(came(rep.Came))
-	case rep.Status == message.Busy && res.Number > 0:
-		res = noMemory(res.Number)
+	case field.Oversize(rep) > 0:
+		res = noMemory(field.Oversize(rep))
 	case !rep.Status.Refused():
 		res = record.Result{Status: record.Unknown, Detail: whySilent}
 	default:

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -82,8 +83,9 @@ func (r *round) proposeAll(note, origins []byte, timeout time.Duration, s *Sessi
 	g, x := r.g, &r.express
 	call := r.c.call()
 	call.Request = message.Request{Kind: message.Accept, Partition: r.p, Epoch: g.conf.Epoch, Hash: x.l.hash,
-		Era: r.era, Key: x.l.key, Record: x.l.enc, Items: note, Origins: origins, Next: x.next, Timeout: timeout,
+		Era: r.era, Key: x.l.key, Record: x.l.enc, Items: note, Origins: origins, Timeout: timeout,
 		Came: r.began, Arrival: r.c.sendable(x.l.nextReplaced)}
+	field.SetNextPromise(&call.Request, x.next)
 	r.c.describeBefore(x.l, g, &call.Request)
 	r.c.markTouch(x.l, &call.Request)
 	r.c.markUnconditional(x.l, x.l.batch, &call.Request)

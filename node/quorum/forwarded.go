@@ -3,6 +3,7 @@ package quorum
 import (
 	"kai/node/clock"
 	"kai/node/flight"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/receipt"
 	"kai/node/message"
 	"kai/node/record"
@@ -38,7 +39,8 @@ func (c *Coordinator) Forwarded(call *message.Call) {
 			began: began, context: flight.Context(call.Trace), steps: f.m.steps[:0], ticket: ticket}
 		f.m.arrival = call.Arrival
 		f.origins = append(f.origins[:0], call.Origins...)
-		f.m.limit, f.m.origins = call.Before.Holds, f.origins
+		f.m.origins = f.origins
+		f.m.limit, _ = field.SizeLimit(&call.Request)
 		if call.Timeout > timeout && c.getsOvertime(&op) { // the origin waits that long
 			f.m.cutoff = deadline.Add(min(call.Timeout-timeout, c.overtime()))
 		}
@@ -68,7 +70,8 @@ func (f *forwarded) mutated(m *mutation) {
 	call := f.c.call()
 	call.Index, call.Reply = f.index, message.Reply{Status: message.OK, Result: m.res}
 	if m.ticket.ID != 0 { // an older node would not understand these
-		call.Recorded, call.Reply.Ballot.Stamp = m.recorded, m.version
+		call.Recorded = m.recorded
+		field.SetResultVersion(&call.Reply, m.version)
 	}
 	switch {
 	case m.res.Status == record.NoStatus && m.unclear:

@@ -5,6 +5,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/internal/base/arrival"
+	"kai/node/internal/contract/field"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -116,9 +117,9 @@ func (s *Session) settleLate(ops []record.Op, results []record.Result) {
 	}
 	for i := range ops {
 		op, res := &ops[i], &results[i]
-		yielded := res.Number == cameFirst && blind(op) && !undecided(*res)
+		yielded := field.LateOf(res) == field.CameFirst && blind(op) && !undecided(*res)
 		if yielded {
-			res.Number = 0
+			field.SetLate(res, 0)
 			s.c.counters.Yielded.Add(1)
 		}
 		if !prompt {
@@ -155,16 +156,17 @@ func (s *Session) decideOvertaken(op []record.Op, result []record.Result, outdat
 	l, res := &s.late, &result[0]
 	wasProposed, trusted := false, false
 	for res.Status == record.NotStored && !l.exempt {
-		wasProposed = wasProposed || res.Number&proposed != 0
+		wasProposed = wasProposed || field.LateOf(res)&field.Proposed != 0
+		unproven := field.LateOf(res)&field.Unproven != 0
 		closed := l.closed()
 		switch {
 		case outdated:
 			outdated = false
-		case res.Number&unproven != 0 && l.waited < proofWait && (closed || s.ended-l.arrived >= overdue):
+		case unproven && l.waited < proofWait && (closed || s.ended-l.arrived >= overdue):
 			time.Sleep(proofPoll)
 			l.waited += proofPoll
 			s.ended = clock.Now()
-		case res.Number&unproven != 0 && closed && !trusted: // the readings have shown no suspension
+		case unproven && closed && !trusted: // the readings have shown no suspension
 			l.trusts, trusted = true, true
 		case closed:
 			*res = record.Overtaken.Result()

@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 
-	"kai/node/message"
 	"kai/node/record"
 )
 
@@ -51,9 +50,6 @@ func (s *Session) limitFor(op *record.Op) uint32 {
 
 // withGrowth returns the limit for a key that held size bytes. It leaves room for concurrent appends.
 func withGrowth(size int) int { return size + size/4 }
-
-// asBefore returns a limit as a request carries it.
-func asBefore(limit uint32) message.Before { return message.Before{Known: limit != 0, Holds: limit} }
 
 // bound is the limit that applies to m now. A mutation that may have been accepted can no longer be refused.
 func (m *mutation) bound() uint32 {

@@ -2,7 +2,7 @@ package quorum
 
 import (
 	"kai/node/flight"
-	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -81,9 +81,10 @@ func (m *manyRead) send() {
 	if m.context.Sampled() {
 		call.Trace = m.context
 	}
-	call.Bulk, call.Digest = m.large, c.opts.Upgraded()
+	call.Bulk = m.large
+	field.LeafSums.Set(&call.Request, c.opts.Upgraded())
 	if m.nearest {
-		confirmed.Ask(&call.Request)
+		field.SetNearest(&call.Request)
 	}
 	call.Completion = m
 	m.replica.Send(call)

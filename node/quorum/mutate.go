@@ -6,6 +6,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -212,7 +213,8 @@ func (c *Coordinator) prepare(
 	b = record.Ballot{Epoch: g.conf.Epoch, Stamp: stamp}
 	l.era = c.Era()
 	req := message.Request{Kind: message.Prepare, Era: l.era, Hash: l.hash, Key: l.key, Ballot: b}
-	req.Next, req.Before = c.offerState(l, g, &batch[0].op, first), asBefore(l.limit)
+	field.SetKnownState(&req, c.offerState(l, g, &batch[0].op, first))
+	field.SetSizeLimit(&req, l.limit)
 	req.Arrival = c.askForMark(batch)
 	if l.oversize != 0 {
 		return b, false, failedDeadline
@@ -362,7 +364,8 @@ func (c *Coordinator) propose(l *lane, g *Group, batch []*mutation, f fold, b re
 	}
 	l.next.Ballot = b
 	l.enc = record.Append(l.enc[:0], l.key, &l.next)
-	req := message.Request{Kind: message.Accept, Era: l.era, Hash: l.hash, Key: l.key, Record: l.enc, Next: next}
+	req := message.Request{Kind: message.Accept, Era: l.era, Hash: l.hash, Key: l.key, Record: l.enc}
+	field.SetNextPromise(&req, next)
 	req.Arrival = c.sendable(l.nextReplaced)
 	req.Items = c.writeNote(l, g, batch, f, id)
 	req.Origins = c.askForVotes(l, batch, f, req.Items)

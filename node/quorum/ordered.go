@@ -9,6 +9,7 @@ import (
 	"kai/node/clock"
 	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/session"
 	"kai/node/message"
 	"kai/node/record"
@@ -219,11 +220,13 @@ func (b *batch) hold(life time.Duration) int {
 			break
 		}
 		k.ballot = record.Ballot{Epoch: k.g.conf.Epoch, Stamp: stamp}
-		b.ask(k, &message.Request{
+		prepare := message.Request{
 			Kind: message.Prepare, Hold: true, Ballot: k.ballot, Arrival: b.s.c.askForMark(k.batch),
-			Before: message.Before{Known: true, Holds: uint32(b.limit)}, Bulk: b.limit > BulkBytes,
-			Next: b.s.c.offerState(k.lane, k.g, &k.batch[0].op, false),
-		}, bothQuorums, life)
+			Bulk: b.limit > BulkBytes,
+		}
+		field.SetSizeLimit(&prepare, uint32(b.limit))
+		field.SetKnownState(&prepare, b.s.c.offerState(k.lane, k.g, &k.batch[0].op, false))
+		b.ask(k, &prepare, bothQuorums, life)
 	}
 	b.s.flush()
 	held := 0

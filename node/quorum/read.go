@@ -8,7 +8,7 @@ import (
 	"kai/node/clock"
 	"kai/node/flight"
 	"kai/node/internal/base/invariant"
-	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -175,13 +175,14 @@ func (o *readOp) send(i int, digest bool) {
 	if i < len(o.answers) {
 		o.answers[i].sent = clock.Now()
 	}
-	call.Request = message.Request{Kind: message.Read, Digest: digest, Partition: o.p, Epoch: o.g.conf.Epoch, Hash: o.hash, Key: o.key,
+	call.Request = message.Request{Kind: message.Read, Partition: o.p, Epoch: o.g.conf.Epoch, Hash: o.hash, Key: o.key,
 		Era: o.era, Bulk: o.large && !digest, Timeout: o.timeout, Trace: o.answers.tell(i, &o.context)}
+	field.BallotOnly.Set(&call.Request, digest)
 	if i == o.g.self && !digest && o.meter != nil && !o.large { // see Done
-		call.Before = asBefore(unchargedBytes)
+		field.SetSizeLimit(&call.Request, unchargedBytes)
 	}
 	if o.nearest.asked.has(i) {
-		confirmed.Ask(&call.Request)
+		field.SetNearest(&call.Request)
 	}
 	to := o.g.members[i].replica
 	o.mu.Unlock()
@@ -196,11 +197,11 @@ func (o *readOp) send(i int, digest bool) {
 // Done takes the reply to a message of its own.
 func (o *readOp) Done(call *message.Call) {
 	rep := &call.Reply
-	if rep.Status == message.Busy && rep.Result.Number > 0 { // an unexpected large value is charged before it is read
-		o.fetchLarge(call.Index>>1, int(rep.Result.Number)+record.Overhead)
+	if size := field.Oversize(rep); size > 0 { // an unexpected large value is charged before it is read
+		o.fetchLarge(call.Index>>1, int(size)+record.Overhead)
 		return
 	}
-	a := message.Answer{Status: rep.Status, Ballot: rep.Ballot, Record: rep.Record, Confirmed: rep.Recorded}
+	a := message.Answer{Status: rep.Status, Ballot: rep.Ballot, Record: rep.Record, Confirmed: field.Confirmed(rep)}
 	o.answered(call.Index>>1, call.Index&1 != 0, a, rep.LaterEra, rep.Timing, o.c.heard(rep))
 }
 

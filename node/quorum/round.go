@@ -9,6 +9,7 @@ import (
 	"kai/node/flight"
 	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/invariant"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/receipt"
 	"kai/node/message"
 	"kai/node/record"
@@ -416,7 +417,7 @@ func (r *round) take(call *message.Call) {
 			r.full |= bit
 		case rep.Status == message.Busy:
 			r.busy |= bit
-			r.size = max(r.size, rep.Result.Number)
+			r.size = max(r.size, field.Oversize(rep))
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -118,7 +119,7 @@ type localRead struct {
 // Done implements message.Completion.
 func (r *localRead) Done(call *message.Call) {
 	r.done, r.status, r.ballot, r.record = true, call.Reply.Status, call.Reply.Ballot, call.Reply.Record
-	r.size = call.Reply.Result.Number
+	r.size = field.Oversize(&call.Reply)
 }
 
 // fromSticky reports whether the Prepare can be skipped. If so, it fills l.state and returns the ballot to propose
@@ -156,7 +157,8 @@ func (c *Coordinator) readLocal(l *lane, g *Group, mayBlock bool) bool {
 	defer c.recycle(call)
 	r.done = false
 	call.Request = message.Request{Kind: message.Read, Partition: l.p, Epoch: g.conf.Epoch, Hash: l.hash, Key: l.key,
-		InMemory: true, Unborn: true, Before: asBefore(l.limit)}
+		InMemory: true, Unborn: true}
+	field.SetSizeLimit(&call.Request, l.limit)
 	call.Completion, call.Room = r, r.room
 	local := g.members[g.self].replica
 	local.Send(call)
@@ -189,5 +191,7 @@ type diskRead struct{ done chan localRead }
 // Done implements message.Completion.
 func (w diskRead) Done(call *message.Call) {
 	rep := &call.Reply
-	w.done <- localRead{status: rep.Status, ballot: rep.Ballot, size: rep.Result.Number, record: slices.Clone(rep.Record)}
+	w.done <- localRead{
+		status: rep.Status, ballot: rep.Ballot, size: field.Oversize(rep), record: slices.Clone(rep.Record),
+	}
 }

@@ -3,6 +3,7 @@ package quorum
 import (
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -19,10 +20,11 @@ func (c *Coordinator) describeBefore(l *lane, g *Group, req *message.Request) {
 		return
 	}
 	if sum, ok := local.SumWith(l.p, l.hash, l.key, l.local.ballot); ok {
-		req.Ballot, req.Before = l.local.ballot, message.Before{Known: true, Sum: sum}
+		prior := field.Prior{Ballot: l.local.ballot, LeafSum: sum}
 		if len(l.local.record) > 0 {
-			req.Before.Holds = record.Holds(l.key, l.local.record)
+			prior.Holds = record.Holds(l.key, l.local.record)
 		}
+		field.SetPriorState(req, prior)
 	}
 }
 

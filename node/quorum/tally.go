@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"kai/node/flight"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/receipt"
 	"kai/node/message"
 	"kai/node/record"
-	"kai/node/ring"
 )
 
 // tally is the votes for a forwarded mutation. Its forward's mutex guards it.
@@ -127,7 +127,7 @@ func (f *forward) count(vote *message.Call, outcome *receipt.Outcome) {
 	if b != t.ballot {
 		t.ballot, t.votes = b, 0
 	}
-	t.votes |= f.g.named(ring.NodeID(vote.Key))
+	t.votes |= f.g.named(field.Sender(&vote.Request))
 	c, now := f.s.c, came(vote.Request.Came)
 	// Votes must be as fresh as the replies to a round: see roundTime.
 	if !f.g.writes(t.votes) || now-t.leg.sent > c.opts.Timeout {

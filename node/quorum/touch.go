@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -13,7 +14,7 @@ func (c *Coordinator) markTouch(l *lane, req *message.Request) {
 	before, after := l.state.Value, l.next.Value
 	kept := len(after) >= c.opts.TouchBytes && len(before) == len(after) && &before[0] == &after[0]
 	if kept && (!l.prepared || l.unanimous) && c.opts.Touches() {
-		req.Touch, req.Ballot = true, l.state.Ballot
+		field.SetTouch(req, l.state.Ballot)
 	}
 }
 

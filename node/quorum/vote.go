@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/receipt"
 	"kai/node/message"
 	"kai/node/record"
@@ -67,9 +68,8 @@ func (v *voter) vote() {
 	defer c.recycle(call)
 	v.self = append(v.self[:0], c.routes.Load().self...)
 	for id := range v.origins.IDs {
-		call.Request = message.Request{
-			Kind: message.Vote, Key: v.self, Ballot: v.ballot, Items: v.note, Timeout: c.opts.Timeout,
-		}
+		call.Request = message.Request{Kind: message.Vote, Ballot: v.ballot, Items: v.note, Timeout: c.opts.Timeout}
+		field.SetSender(&call.Request, v.self)
 		call.Completion = ignore{}
 		if string(id) == string(v.self) {
 			c.Count(call)

@@ -6,6 +6,7 @@ import (
 
 	"kai/node/clock"
 	"kai/node/internal/base/arrival"
+	"kai/node/internal/contract/field"
 	"kai/node/record"
 )
 
@@ -19,17 +20,6 @@ const (
 	overdue    = 250 * time.Millisecond
 	// versionLag is how far a version's time can be behind this node's: twice what a clock may be off.
 	versionLag = 20 * time.Second
-)
-
-// The result of an overtaken write has these bits in its Number, which the origin removes. If the coordinator leaves
-// the decision to the origin, the status is NotStored, which a set or delete never has otherwise.
-const (
-	// cameFirst says that the write counts as having come before the newer one.
-	cameFirst = 1 << iota
-	// unproven says that the next readings of the clocks may settle the order.
-	unproven
-	// proposed says that a replica may have stored the write for a while, so that a nearest read could return it.
-	proposed
 )
 
 // blind reports whether op replaces or deletes a value without regard to what it is.
@@ -76,7 +66,7 @@ func (c *Coordinator) applyOne(l *lane, m *mutation, id record.Version, now uint
 // would then have had another result. Of several late writes, the deletes count as having come before the sets.
 func precede(op *record.Op, effect *arrival.Effect, now uint32) (res record.Result, ok bool) {
 	if op.Kind == record.Set {
-		res = record.Result{Status: record.Stored, Number: cameFirst}
+		res = cameFirst(record.Stored)
 		if op.Mode&record.Describe != 0 {
 			res.CAS = cmp.Or(op.Token, yieldedToken)
 		}
@@ -87,24 +77,33 @@ func precede(op *record.Op, effect *arrival.Effect, now uint32) (res record.Resu
 	switch *effect {
 	case arrival.Overwrote:
 		*effect = arrival.Created // only one delete can have found the old value
-		return record.Result{Status: record.Deleted, Number: cameFirst}, true
+		return cameFirst(record.Deleted), true
 	case arrival.Created, arrival.Added:
-		return record.Result{Status: record.NotFound, Number: cameFirst}, true
+		return cameFirst(record.NotFound), true
 	case arrival.Deleted: // the other delete has found the value, so this one comes just after it
 		return record.Result{Status: record.NotFound}, true
 	}
 	return res, false
 }
 
+// cameFirst returns the result of an overtaken write that counts as having come before the newer one.
+func cameFirst(status record.Status) record.Result {
+	res := record.Result{Status: status}
+	field.SetLate(&res, field.CameFirst)
+	return res
+}
+
 // handBack returns the result that leaves an overtaken write to its origin.
 func (m *mutation) handBack(proven bool) record.Result {
-	res := record.Result{Status: record.NotStored}
+	var late field.Late
 	if !proven {
-		res.Number |= unproven
+		late |= field.Unproven
 	}
 	if len(m.attempts) > 0 || m.exposed || m.ticket.Takeover {
-		res.Number |= proposed
+		late |= field.Proposed
 	}
+	res := record.Result{Status: record.NotStored}
+	field.SetLate(&res, late)
 	return res
 }
 

@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -23,7 +24,8 @@ func (r *Repairer) alike(ctx context.Context, parts []ring.Partition) [][]ring.N
 	var calls replicas.Calls[answer]
 	for i, p := range parts {
 		c := r.o.Configuration(p)
-		q := message.Request{Kind: message.Sums, Digest: true, Partition: p, Epoch: c.Epoch, Timeout: r.o.Timeout}
+		q := message.Request{Kind: message.Sums, Partition: p, Epoch: c.Epoch, Timeout: r.o.Timeout}
+		field.FromMemory.Set(&q, true)
 		own := r.send(ctx, r.o.Self, q)
 		if own.Status != message.OK {
 			continue

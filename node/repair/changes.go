@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"kai/node/flight"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -33,10 +34,11 @@ func (f *fetcher) changes(
 		for _, q := range questions {
 			items = message.AppendQuestion(items, q)
 		}
-		reply := f.Ask(ctx, f.Node, message.Request{
-			Kind: message.History, Digest: true, Partition: f.Partition, Epoch: f.Epoch, Items: items,
-			Trace: flight.Of(ctx),
-		})
+		request := message.Request{
+			Kind: message.History, Partition: f.Partition, Epoch: f.Epoch, Items: items, Trace: flight.Of(ctx),
+		}
+		field.UseChangeLog.Set(&request, true)
+		reply := f.Ask(ctx, f.Node, request)
 		if reply.Status != message.OK || len(reply.Items) == 0 {
 			break
 		}

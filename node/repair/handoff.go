@@ -11,6 +11,7 @@ import (
 
 	"kai/node/flight"
 	"kai/node/internal/base/beat"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -106,7 +107,9 @@ func (r *Repairer) tell(ctx context.Context, id ring.NodeID, batch []hint) bool 
 	for _, x := range batch {
 		items = message.AppendItem(items, message.Item{Epoch: r.o.Configuration(x.p).Epoch, Key: []byte(x.key)})
 	}
-	reply := r.send(ctx, id, message.Request{Kind: message.Hints, Key: []byte(r.o.Self), Items: items, Trace: flight.Of(ctx)})
+	q := message.Request{Kind: message.Hints, Items: items, Trace: flight.Of(ctx)}
+	field.SetSender(&q, r.o.Self)
+	reply := r.send(ctx, id, q)
 	rest, taken, left := reply.Items, 0, 0
 	for _, x := range batch {
 		s := reply.Status

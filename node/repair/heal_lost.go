@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/node/internal/contract/damage"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -106,10 +107,11 @@ func (b *rebuild) closeRounds(ctx context.Context, members []ring.NodeID) error 
 	}
 	for _, id := range members {
 		q := message.Request{Kind: message.PrepareAll, Partition: b.p, Epoch: b.c.Epoch, Ballot: barrier}
-		reply := b.send(ctx, id, damage.ForRepair(q))
+		field.SetForRepair(&q)
+		reply := b.send(ctx, id, q)
 		for try := 1; reply.Status == message.Nack && try < barrierTries; try++ {
 			q.Ballot = reply.Ballot
-			reply = b.send(ctx, id, damage.ForRepair(q))
+			reply = b.send(ctx, id, q)
 		}
 		if reply.Status != message.OK && reply.Status != message.Corrupt {
 			return fmt.Errorf("its replica on node %s answers %s", id, reply.Status)
@@ -135,7 +137,8 @@ func (b *rebuild) read(s source) cursor {
 	from := b.source(s.id, b.p, b.c.Epoch)
 	if !s.intact {
 		from.Ask = func(ctx context.Context, id ring.NodeID, q message.Request) message.Reply {
-			return b.send(ctx, id, damage.ForRepair(q))
+			field.SetForRepair(&q)
+			return b.send(ctx, id, q)
 		}
 	}
 	return cursor{id: s.id, pages: from.Pages(replicas.AllLeaves())}

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -31,7 +32,8 @@ func (r *Repairer) Pull(call *message.Call) {
 	}
 	call = call.Keep()
 	go func() {
-		answers, ok := r.pull(context.Background(), ring.NodeID(call.Key), call.Request.Items, time.Now().Add(call.Timeout))
+		from := field.Sender(&call.Request)
+		answers, ok := r.pull(context.Background(), from, call.Request.Items, time.Now().Add(call.Timeout))
 		r.pulls.Add(-1)
 		call.Reply = message.Reply{Status: message.OK, Items: answers}
 		if !ok {

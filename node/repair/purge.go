@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -93,7 +94,9 @@ func (w *purgeRound) purge(ctx context.Context, p ring.Partition, c ring.Configu
 // in s.
 func (r *Repairer) purgeItems(ctx context.Context, p ring.Partition, c ring.Configuration, dead message.Dead, s *sweep) error {
 	items := dead.Items
-	q := message.Request{Kind: message.Purge, Digest: true, Partition: p, Epoch: c.Epoch, Ballot: dead.Fence, Items: items}
+	q := message.Request{Kind: message.Purge, Partition: p, Epoch: c.Epoch, Items: items}
+	field.SetPurgeFence(&q, dead.Fence)
+	field.ConfirmOnly.Set(&q, true)
 	count := 0
 	for rest := items; len(rest) > 0; count++ {
 		_, _, next, ok := message.NextDead(rest)
@@ -129,7 +132,8 @@ func (r *Repairer) purgeItems(ctx context.Context, p ring.Partition, c ring.Conf
 	if n == 0 {
 		return nil
 	}
-	q.Digest, q.Items = false, confirmed
+	q.Items = confirmed
+	field.ConfirmOnly.Set(&q, false)
 	for i, reply := range r.askAll(ctx, c.Members, q) {
 		if reply.Status != message.OK || slices.Contains(reply.Items, 0) {
 			s.incomplete = true

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/node/flight"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -109,15 +110,17 @@ func (o *offers) wait() (open bool, err error) {
 // promises: a state that only a minority accepted must not reach a quorum while a round that was prepared without
 // seeing it can still succeed.
 func (r *Repairer) offer(ctx context.Context, p ring.Partition, c ring.Configuration, key, enc []byte) error {
-	q := message.Request{Kind: message.Read, Digest: true, Partition: p, Epoch: c.Epoch, Hash: ring.Hash(key), Key: key}
-	have := r.send(ctx, r.o.Self, q)
+	q := message.Request{Kind: message.Read, Partition: p, Epoch: c.Epoch, Hash: ring.Hash(key), Key: key}
+	read := q
+	field.BallotOnly.Set(&read, true)
+	have := r.send(ctx, r.o.Self, read)
 	if have.Status == message.OK && !have.Ballot.Less(record.PeekBallot(enc)) {
 		return nil
 	}
 	if have.Status == message.TimedOut { // purgedHere would take the key for absent
 		return fmt.Errorf("local replica: %s", have.Status)
 	}
-	q.Kind, q.Digest, q.Record, q.Copied = message.Accept, false, enc, true
+	q.Kind, q.Record, q.Copied = message.Accept, enc, true
 	switch reply := r.send(ctx, r.o.Self, q); reply.Status {
 	case message.OK:
 		r.counters.Taken.Add(1)
@@ -126,8 +129,7 @@ func (r *Repairer) offer(ctx context.Context, p ring.Partition, c ring.Configura
 			return nil // the replica that still holds it will purge it too
 		}
 		r.reconcile(ctx, q)
-		q.Kind, q.Digest, q.Record = message.Read, true, nil
-		if now := r.send(ctx, r.o.Self, q); now.Status != message.OK || now.Ballot.Less(record.PeekBallot(enc)) {
+		if now := r.send(ctx, r.o.Self, read); now.Status != message.OK || now.Ballot.Less(record.PeekBallot(enc)) {
 			return errOpen
 		}
 	case message.NotVoting:

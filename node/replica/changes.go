@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -27,7 +28,7 @@ func (r *Replica) EarlierSums(p ring.Partition, leaf int) []uint64 {
 	return sums
 }
 
-// answerHistory answers a History request. With Digest, the change log answers where the index in memory cannot.
+// answerHistory answers a History request. With field.UseChangeLog, the log answers where the index in memory cannot.
 func (r *Replica) answerHistory(call *message.Call, patient bool) {
 	if !patient {
 		r.aside(call)
@@ -46,7 +47,7 @@ func (r *Replica) answerHistory(call *message.Call, patient bool) {
 	answers, more := call.Room[:0], true
 	for ; more && len(questions) > 0; questions = questions[1:] {
 		u := r.fromIndex(call.Partition, questions[0])
-		if !u.reached && call.Digest && r.opts.Changes != nil {
+		if !u.reached && field.UseChangeLog.In(&call.Request) && r.opts.Changes != nil {
 			break
 		}
 		answers, more = message.AppendChanges(answers, u.changes, u.reached)

@@ -3,6 +3,7 @@ package replica
 import (
 	"kai/node/clock"
 	"kai/node/internal/contract/confirmed"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -29,7 +30,7 @@ func (r *Replica) ConfirmLeaves(p ring.Partition, c *confirmed.Contact, agreed f
 
 // beginRead notes the time of a nearest read before any record is read, unless the link has done so.
 func beginRead(call *message.Call) {
-	if confirmed.IsAsked(&call.Request) && call.Request.Came == 0 {
+	if field.IsNearest(&call.Request) && call.Request.Came == 0 {
 		call.Request.Came = clock.Now()
 	}
 }
@@ -37,11 +38,11 @@ func beginRead(call *message.Call) {
 // answersAlone reports whether q is a nearest read that the record at ballot b may decide.
 func (r *Replica) answersAlone(q *message.Request, epoch uint32, hash uint64, b record.Ballot) bool {
 	p := ring.PartitionOf(hash, len(r.parts))
-	return confirmed.IsAsked(q) && r.opts.Confirmed.Contact(p, epoch, clock.Now()).Covers(hash, b, q.Came)
+	return field.IsNearest(q) && r.opts.Confirmed.Contact(p, epoch, clock.Now()).Covers(hash, b, q.Came)
 }
 
 // cannotReach reports whether q is the probe of a node to which this one has no link. The prober then misses the
 // writes that this node coordinates, although its own link works.
 func (r *Replica) cannotReach(q *message.Request) bool {
-	return q.Kind == message.ReadMany && len(q.Key) > 0 && !r.opts.Reaches(ring.NodeID(q.Key))
+	return field.IsProbe(q) && !r.opts.Reaches(field.Sender(q))
 }

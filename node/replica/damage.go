@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"kai/node/internal/contract/damage"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -52,7 +53,7 @@ func (r *Replica) DamageFound() <-chan struct{} { return r.damages.found }
 // servesDespiteLoss reports whether a request about a Lost partition is answered. None of these depends on its records
 // being complete.
 func servesDespiteLoss(q *message.Request) bool {
-	repairs := (q.Kind == message.Transfer || q.Kind == message.PrepareAll) && damage.IsForRepair(q)
+	repairs := (q.Kind == message.Transfer || q.Kind == message.PrepareAll) && field.IsForRepair(q)
 	return repairs || q.Kind == message.Eras
 }
 
@@ -100,7 +101,7 @@ func (r *Replica) DiscardDamage(p ring.Partition) error { return r.storage.Disca
 // promises nor the purge fence. It follows BeginRepair, and may wait for the disk.
 func (r *Replica) Repair(call *message.Call) {
 	p, b := call.Partition, record.Ballot{}
-	call.Request = damage.ForRepair(call.Request)
+	field.SetForRepair(&call.Request)
 	if len(call.Request.Record) > 0 {
 		b = record.PeekBallot(call.Request.Record)
 	}

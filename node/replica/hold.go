@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kai/node/clock"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -107,8 +108,8 @@ func (t *holds) end(h *hold) (waiting []*message.Call) {
 }
 
 func holdLimit(call *message.Call) uint32 {
-	if call.Before.Known {
-		return call.Before.Holds
+	if bytes, limited := field.SizeLimit(&call.Request); limited {
+		return bytes
 	}
 	return maxHeldBytes
 }
@@ -118,7 +119,7 @@ func (r *Replica) refuseLarge(call *message.Call, bytes uint32) bool {
 	if bytes <= holdLimit(call) {
 		return false
 	}
-	call.Reply = message.Reply{Status: message.Busy, Result: record.Result{Number: uint64(bytes)}}
+	field.SetOversize(&call.Reply, bytes)
 	return true
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -16,10 +17,10 @@ const largeBytes = 64 << 10
 
 // limitOf returns the most that the key of call may hold, or 0 if its sender has named no limit.
 func limitOf(call *message.Call) int {
-	if !call.Before.Known || call.Kind == message.Accept {
-		return 0
+	if bytes, limited := field.SizeLimit(&call.Request); limited {
+		return int(bytes)
 	}
-	return int(call.Before.Holds)
+	return 0
 }
 
 // refuseBeyondLimit refuses call if enc, the record of its key, holds more than its limit, and reports whether it did.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kai/node/internal/contract/damage"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -38,7 +39,7 @@ func (r *Replica) list(call *message.Call, patient bool) {
 	}
 	items, era, seen := call.Room[:0], r.Era(), 0
 	var cursor []byte
-	err := r.Heads(call.Partition, call.Key, func(key, head []byte, omitted int) error {
+	err := r.Heads(call.Partition, field.Cursor(&call.Request), func(key, head []byte, omitted int) error {
 		if record.Holds(key, head) > 0 && !record.Flushed(key, head, era) {
 			var rec record.Record
 			record.View(head, &rec)
@@ -57,7 +58,8 @@ func (r *Replica) list(call *message.Call, patient bool) {
 	case err != nil && !errors.Is(err, errPageFull):
 		r.refuse(call, err)
 	case r.admit(call): // again, because the partition may have moved away and been dropped during the scan
-		call.Reply.Items, call.Reply.Result.Value, call.Room = items, cursor, items
+		call.Reply.Items, call.Room = items, items
+		field.SetNextCursor(&call.Reply, cursor)
 	}
 	call.Completion.Done(call)
 }

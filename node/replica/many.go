@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -104,12 +105,12 @@ func (r *Replica) answerCold(dst []byte, q *message.Request, items []message.Ite
 }
 
 // answer appends the answer to one item of q; known=false: that takes the disk, and this goroutine is not patient.
-// With q.Digest, a value comes with the sum of its leaf, and a digest that would take the disk is replaced by that sum.
-// A value on the disk that exceeds limit, unless that is 0, is Busy.
+// With field.LeafSums, a value comes with the sum of its leaf, and a digest that would take the disk is replaced by
+// that sum. A value on the disk that exceeds limit, unless that is 0, is Busy.
 func (r *Replica) answer(
 	dst []byte, q *message.Request, it *message.Item, hash uint64, patient bool, limit int,
 ) (answers []byte, known bool) {
-	at, sums := len(dst), q.Digest
+	at, sums := len(dst), field.LeafSums.In(q)
 	dst = message.BeginAnswer(dst)
 	p := ring.PartitionOf(hash, len(r.parts))
 	if s := r.serve(p, it.Epoch, len(it.Key)); s != message.OK {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -252,7 +253,8 @@ func (r *Replica) divert(call *message.Call) bool {
 		}
 	case message.ReadMany:
 		for it, rest, ok := message.NextItem(call.Request.Items); ok; it, rest, ok = message.NextItem(rest) {
-			hash, summed := ring.Hash(it.Key), it.Digest && call.Digest // message.OriginSum answers that
+			hash := ring.Hash(it.Key)
+			summed := it.Digest && field.LeafSums.In(&call.Request) // message.OriginSum answers that
 			if !summed && r.needsOrigin(ring.PartitionOf(hash, len(r.parts)), hash, it.Key) {
 				cold = append(cold, it.Key)
 			}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -91,12 +92,12 @@ func (r *Replica) unborn(dst []byte, p ring.Partition, key []byte) []byte {
 	return record.Append(dst, key, &record.Record{Floor: f.Stamp})
 }
 
-// purge answers a Purge: for each dead record of its items, one byte. With Digest it confirms: 1 says that
+// purge answers a Purge: for each dead record of its items, one byte. With field.ConfirmOnly it confirms: 1 says that
 // this replica holds exactly that state, and it is dead here, too, or that it holds nothing; and that nothing
 // older can come to it any more, by the fence. Without, which is for states that all members confirmed, it
 // forgets those that it still holds: 1 says that it holds nothing now.
 func (r *Replica) purge(call *message.Call, patient bool) {
-	f := call.Request.Ballot
+	f := field.PurgeFence(&call.Request)
 	conf := r.opts.Configurations.Configuration(call.Partition)
 	switch {
 	case r.lacks.purges || conf.Epoch != call.Epoch || len(conf.Next) > 0:
@@ -116,7 +117,7 @@ func (r *Replica) purge(call *message.Call, patient bool) {
 }
 
 func (r *Replica) purgeItems(call *message.Call, f record.Ballot) {
-	if call.Digest {
+	if field.ConfirmOnly.In(&call.Request) {
 		if err := r.raisePurgeFence(call.Partition, f); err != nil {
 			r.refuse(call, err)
 			call.Completion.Done(call)
@@ -126,7 +127,7 @@ func (r *Replica) purgeItems(call *message.Call, f record.Ballot) {
 	fence := r.PurgeFence(call.Partition)
 	w := &purging{}
 	var snapshot coverage
-	if call.Digest {
+	if field.ConfirmOnly.In(&call.Request) {
 		snapshot = r.coverageOf(call.Partition)
 	}
 	answers := call.Room[:0]
@@ -177,7 +178,7 @@ func (r *Replica) purgeOne(call *message.Call, w *purging, key []byte, b, fence 
 	case !found:
 		answer = 1
 	case record.PeekBallot(head) != b:
-	case call.Digest:
+	case field.ConfirmOnly.In(&call.Request):
 		dead, _ := record.Dead(head, r.expiredBy())
 		if dead && record.PeekVersion(head) <= fence.Stamp && snapshot.covers(head) {
 			answer = 1

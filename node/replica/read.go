@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -12,7 +13,7 @@ func (r *Replica) read(call *message.Call, patient bool) {
 	if r.readAwaitsHold(call, call.Hash) {
 		return
 	}
-	if call.Digest {
+	if field.BallotOnly.In(&call.Request) {
 		if b, _, known := r.peekBallot(call.Partition, call.Hash, call.Key); known {
 			call.Reply.Ballot = b
 			r.tellEra(call)
@@ -46,7 +47,7 @@ func (r *Replica) answerRead(call *message.Call, enc []byte, found, patient bool
 	case found && r.refuseBeyondLimit(call, enc):
 	case found:
 		call.Reply.Ballot = record.PeekBallot(enc)
-		if !call.Digest {
+		if !field.BallotOnly.In(&call.Request) {
 			call.Reply.Record = enc
 		}
 	case patient && !r.admit(call): // the partition may have been dropped while the disk worked
@@ -56,7 +57,7 @@ func (r *Replica) answerRead(call *message.Call, enc []byte, found, patient bool
 		}
 	}
 	if call.Reply.Status == message.OK {
-		call.Recorded = r.answersAlone(&call.Request, call.Epoch, call.Hash, call.Reply.Ballot)
+		field.SetConfirmed(&call.Reply, r.answersAlone(&call.Request, call.Epoch, call.Hash, call.Reply.Ballot))
 	}
 	r.tellEra(call)
 	call.Completion.Done(call)

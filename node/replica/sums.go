@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -77,11 +78,11 @@ func (l *leaf) ended(change uint64, lost bool) {
 // Two replicas hold the same exactly if their sums are equal, but for one in 2^64. A replica that is told
 // the root of the asker's, and has the same, answers with nothing.
 func (r *Replica) sumsOf(call *message.Call, patient bool) {
-	call.Reply.Ballot = r.PurgeFence(call.Partition)
+	field.SetReplicaFence(&call.Reply, r.PurgeFence(call.Partition))
 	// While the partition moves, they stand for all that counted for a quorum of the old members: see settle.
 	settled := r.isSettled(call.Partition, call.Epoch)
 	all, known := r.knownSums(call.Partition)
-	if call.Digest && !(settled && known) {
+	if field.FromMemory.In(&call.Request) && !(settled && known) {
 		call.Reply.Status = message.Busy
 		call.Completion.Done(call)
 		return

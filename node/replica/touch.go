@@ -3,11 +3,12 @@ package replica
 import (
 	"slices"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 )
 
-// touch is accept for a record that keeps the value of the state at call.Ballot. It refuses one that came without that
+// touch is accept for a record that keeps the value of its field.TouchedState. It refuses one that came without that
 // value, unless this replica holds that very state.
 func (r *Replica) touch(call *message.Call, patient bool) {
 	whole := *call
@@ -33,7 +34,7 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 	}
 	// A duplicate finds its own state. The checksum alone would not identify the value: a client can make two collide.
 	held := record.PeekBallot(enc)
-	same := held == call.Request.Ballot || held == record.PeekBallot(head)
+	same := held == field.TouchedState(&call.Request) || held == record.PeekBallot(head)
 	whole.Request.Record = slices.Concat(head, enc[record.HeadLen(enc):])
 	switch {
 	case err != nil:
@@ -49,7 +50,7 @@ func (r *Replica) touch(call *message.Call, patient bool) {
 
 // put stages the record of call in the place of the state at the given ballot. Its stripe is locked.
 func (r *Replica) put(call *message.Call, replaced record.Ballot, c *commit) {
-	if call.Touch && replaced == call.Request.Ballot {
+	if call.Touch && replaced == field.TouchedState(&call.Request) {
 		r.storage.Touch(call.Partition, call.Hash, call.Key, call.Request.Record, c)
 		return
 	}

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kai/node/internal/contract/damage"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -145,7 +145,8 @@ func (r *Replica) transfer(call *message.Call, patient bool) {
 	if err != nil {
 		r.refuse(call, err)
 	} else {
-		call.Reply.Items, call.Reply.Ballot = page, r.PurgeFence(call.Partition)
+		call.Reply.Items = page
+		field.SetReplicaFence(&call.Reply, r.PurgeFence(call.Partition))
 	}
 	call.Completion.Done(call)
 	if cap(page) <= maxPooledPage {
@@ -163,8 +164,7 @@ var pages = sync.Pool{New: func() any { return new([]byte) }}
 // not, because a page's last key is the position. So a request for few records of a large partition cannot time out.
 const maxDeltaScan = 16 * message.BulkPageBytes
 
-// fillPage appends the records that a Transfer asks for: with Digest, only the cluster's registers.
-// Pages of a partition that moves are larger.
+// fillPage appends the records that a Transfer asks for. Pages of a partition that moves are larger.
 func (r *Replica) fillPage(page []byte, call *message.Call, leaves *message.LeafSet, moving bool) ([]byte, error) {
 	appendRow := message.AppendRow
 	if moving {
@@ -178,11 +178,11 @@ func (r *Replica) fillPage(page []byte, call *message.Call, leaves *message.Leaf
 		}
 	}
 	scan := r.scanWhere
-	if damage.IsForRepair(&call.Request) {
+	if field.IsForRepair(&call.Request) {
 		scan = r.scanRemains
 	}
-	err := scan(call.Partition, call.Key, want, func(key, enc []byte) error {
-		if call.Digest && !record.Internal(key) {
+	err := scan(call.Partition, field.Cursor(&call.Request), want, func(key, enc []byte) error {
+		if field.RegistersOnly.In(&call.Request) && !record.Internal(key) {
 			return nil
 		}
 		var ok bool
@@ -302,7 +302,7 @@ func (r *Replica) quiescent(p ring.Partition) bool {
 
 // answerPulled answers Pulled. A replica that stays needs nothing, if even without what it may have
 // missed a read quorum of the new members meets every write that counted: see placement's DESIGN.
-// With Digest, one request per partition waits for the pull, so that a move ends without a polling delay.
+// With field.AwaitPull, one request per partition waits for the pull, so that a move ends without a polling delay.
 func (r *Replica) answerPulled(call *message.Call) {
 	answer := func(call *message.Call) {
 		if !r.Pulled(call.Partition, call.Epoch) {
@@ -312,7 +312,7 @@ func (r *Replica) answerPulled(call *message.Call) {
 	}
 	t, p, released := &r.transfers, call.Partition, make(chan struct{})
 	t.mu.Lock()
-	waits := call.Digest && t.askers[p] == nil && !r.Pulled(p, call.Epoch)
+	waits := field.AwaitPull.In(&call.Request) && t.askers[p] == nil && !r.Pulled(p, call.Epoch)
 	if waits {
 		t.askers[p] = released
 	}

@@ -8,9 +8,8 @@ import (
 	"kai/node/clock"
 	"kai/node/internal/base/arrival"
 	"kai/node/internal/base/invariant"
-	"kai/node/internal/contract/confirmed"
-	"kai/node/internal/contract/damage"
 	"kai/node/internal/contract/decision"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -125,7 +124,7 @@ func (r *Replica) prepare(call *message.Call, patient bool) {
 	if !call.Hold || r.grantHold(call) {
 		r.promise(call.Partition, call.Hash, call.Request.Ballot)
 	}
-	if !call.Next.IsZero() && call.Reply.Ballot == call.Next { // the coordinator has this state
+	if offered := field.KnownState(&call.Request); !offered.IsZero() && call.Reply.Ballot == offered {
 		call.Reply.Record = nil
 	}
 	r.tellEra(call)
@@ -154,12 +153,12 @@ func (r *Replica) nack(call *message.Call, max record.Ballot) {
 	call.Reply = message.Reply{Status: message.Nack, Ballot: max}
 }
 
-// accept stores call.Record unless a higher ballot was promised, and promises call.Next with it.
+// accept stores call.Record unless a higher ballot was promised, and makes its field.NextPromise with it.
 func (r *Replica) accept(call *message.Call, patient bool) {
 	b := record.PeekBallot(call.Request.Record)
 	top := b
-	if top.Less(call.Next) {
-		top = call.Next
+	if next := field.NextPromise(&call.Request); top.Less(next) {
+		top = next
 	}
 	switch {
 	case b.IsZero():
@@ -272,7 +271,7 @@ func (r *Replica) take(st *stripe, call *message.Call, top, b record.Ballot, acc
 	if newest, t := &r.parts[call.Partition].newest, b.Stamp.Ticks(); t > newest.Load()+newestStep {
 		newest.Store(t)
 	}
-	if !confirmed.IsUnconditional(&call.Request) {
+	if !field.Unconditional.In(&call.Request) {
 		r.opts.Confirmed.Doubt(call.Partition, call.Hash, b)
 	}
 	answered := r.stage(st, call, b, acc, readable)
@@ -314,10 +313,10 @@ func (r *Replica) accepted(st *stripe, call *message.Call, patient bool) (acc st
 	if acc.ballot, acc.holds, known = r.peekBallot(call.Partition, call.Hash, call.Key); known {
 		return acc, true, true
 	}
-	if call.Before.Known {
+	if prior, described := field.PriorState(&call.Request); described {
 		sum, ok := r.leafSum(call.Partition, call.Hash)
-		if ok && sum == call.Before.Sum {
-			return state{call.Request.Ballot, call.Before.Holds}, true, true
+		if ok && sum == prior.LeafSum {
+			return state{prior.Ballot, prior.Holds}, true, true
 		}
 	}
 	if !patient {
@@ -355,7 +354,7 @@ func (r *Replica) stage(st *stripe, call *message.Call, b record.Ballot, acc sta
 	c.key, c.ballot, c.term = append(c.key[:0], call.Key...), b, message.Term(call.Hash, acc.ballot)
 	c.change, c.lost, c.undone = message.Term(call.Hash, b)-c.term, !readable, false
 	c.replaced, c.replacesLocal = acc.ballot, readable && !r.Unloaded(c.p)
-	if damage.IsForRepair(&call.Request) { // it brings back what the tally has already
+	if field.IsForRepair(&call.Request) { // it brings back what the tally has already
 		c.replaced, c.replacesLocal = b, true
 	}
 	c.before, c.after = acc.holds, now.holds

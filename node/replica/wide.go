@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"kai/node/internal/contract/damage"
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -58,7 +59,7 @@ func (r *Replica) prepareAll(call *message.Call, patient bool) {
 
 // promiseAll makes the promise of a PrepareAll, and returns when what was admitted before it is durable.
 func (r *Replica) promiseAll(call *message.Call) error {
-	p, forRepair := call.Partition, damage.IsForRepair(&call.Request)
+	p, forRepair := call.Partition, field.IsForRepair(&call.Request)
 	if r.raiseFloor(p, call.Request.Ballot); forRepair {
 		r.endHolds(p)
 		if !r.opts.Fence.Staged(call.Request.Ballot.Stamp.Ticks()) { // a refusal below must imply the promise too

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/ring"
 )
@@ -55,7 +56,7 @@ func (r *Replica) serveCall(call *message.Call) message.Status {
 	case message.Eras, message.Pulled:
 		return message.OK
 	case message.Transfer:
-		if call.Digest { // it asks only for the registers
+		if field.RegistersOnly.In(&call.Request) {
 			return message.OK
 		}
 	}

@@ -1,9 +1,9 @@
 package member
 
 import (
+	"kai/node/internal/contract/field"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/host/config"
-	"kai/node/internal/lifecycle/drain"
 	"kai/node/message"
 	"kai/node/peer"
 	"kai/node/quorum"
@@ -26,7 +26,7 @@ func (m *Member) Send(call *message.Call) {
 		d.Repairer.Pull(call)
 	case call.Kind == message.Changes:
 		d.Continuous.Serve(call)
-	case drain.IsSurvey(call):
+	case field.IsSurvey(&call.Request):
 		m.Drain.Answer(call)
 	case topology.Serves(call.Kind):
 		d.Topology.Serve(call)

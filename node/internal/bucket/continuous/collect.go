@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/record"
@@ -181,9 +182,11 @@ func (r *round) scan(ctx context.Context, id ring.NodeID, d *duty, since time.Ti
 		if r.pending >= pendingBytes {
 			r.resolve(ctx, all)
 		}
-		if q.Key = reply[1:][:reply[0]]; len(q.Key) == 0 {
+		cursor := reply[1:][:reply[0]]
+		if len(cursor) == 0 {
 			return true
 		}
+		field.SetCursor(&q, cursor)
 		if !r.catchUp.pause(ctx, r) {
 			return false
 		}

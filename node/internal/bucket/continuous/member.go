@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -31,15 +32,15 @@ func (l *Log) Serve(call *message.Call) {
 		case op == opPoll:
 			call.Reply = l.answerPoll(body)
 		case op == opConfirm:
-			call.Reply = l.answerConfirm(body, bytes.Equal(call.Request.Key, l.location[:]))
+			call.Reply = l.answerConfirm(body, bytes.Equal(field.VerifiedBucket(&call.Request), l.location[:]))
 		case op == opDiscard:
 			call.Reply = l.answerDiscard(body)
 		case op == opProof:
-			call.Reply = l.answerProof(ring.NodeID(call.Request.Key), body)
+			call.Reply = l.answerProof(field.Sender(&call.Request), body)
 		case op == opScan && len(body) == 8 && l.exists(call.Partition):
 			since := time.Unix(0, int64(binary.LittleEndian.Uint64(body)))
 			answerLater(call, l.scans, func(q *message.Request) message.Reply {
-				return l.scanPage(q.Partition, q.Epoch, q.Key, since)
+				return l.scanPage(q.Partition, q.Epoch, field.Cursor(q), since)
 			})
 			return
 		case op == opRead && l.exists(call.Partition):

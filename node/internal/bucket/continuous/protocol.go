@@ -3,27 +3,28 @@ package continuous
 import (
 	"encoding/binary"
 
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
 )
 
 // The first byte of a message.Changes request is one of these. Fixed-size little-endian structs follow.
+// Package upgrade declares the cluster version of each.
 const (
 	// opPoll carries queries. The reply has a pageHead and its entries for each of the first few.
 	opPoll = 1 + iota
-	// opScan carries a time in Unix nanoseconds, and Request.Key is the key to continue after. The reply is a
-	// length-prefixed key to continue after, empty at the end, and entries.
+	// opScan carries a time in Unix nanoseconds, and a field.Cursor. The reply is a length-prefixed key to continue
+	// after, empty at the end, and entries.
 	opScan
-	// opConfirm carries receipts. Request.Key is the digest of the sender's bucket URL, if it has verified their marks
-	// there. Releases up to 0.5.0 neither send nor read it.
+	// opConfirm carries receipts. It has a field.VerifiedBucket if the sender has verified their marks.
 	opConfirm
 	// opDiscard carries recordings to stop. Older builds refuse it, and keep them until they overflow.
 	opDiscard
 	// opRead carries entries of Request.Partition. The reply has a record without a key for each of the first few:
-	// the member's state if its ballot is above the entry's, and otherwise nothing. It needs cluster version 3.
+	// the member's state if its ballot is above the entry's, and otherwise nothing.
 	opRead
-	// opProof carries one proofNews, and Request.Key is its sender. Older builds refuse it, and all prove the log.
+	// opProof carries one proofNews, and its field.Sender. Older builds refuse it, and all prove the log.
 	opProof
 )
 
@@ -118,5 +119,7 @@ func (l *Log) peer(id ring.NodeID) replicas.Sender {
 // sendReceipts sends receipts to a node without waiting for the reply. location is nil unless they are verified.
 func (l *Log) sendReceipts(to ring.NodeID, receipts []receipt, location []byte) {
 	items := encode([]byte{opConfirm}, receipts)
-	replicas.Tell(l.peer(to), message.Request{Kind: message.Changes, Key: location, Items: items, Timeout: l.o.Timeout})
+	q := message.Request{Kind: message.Changes, Items: items, Timeout: l.o.Timeout}
+	field.SetVerifiedBucket(&q, location)
+	replicas.Tell(l.peer(to), q)
 }

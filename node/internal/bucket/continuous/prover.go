@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kai/node/internal/base/beat"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -75,7 +76,8 @@ func (l *Log) currentProver() prover {
 func (k *closer) announce(stage uint8) {
 	k.announced = time.Now()
 	items := encode([]byte{opProof}, proofNews{k.Number, stage})
-	q := message.Request{Kind: message.Changes, Key: []byte(k.o.Self), Items: items, Timeout: k.o.Timeout}
+	q := message.Request{Kind: message.Changes, Items: items, Timeout: k.o.Timeout}
+	field.SetSender(&q, k.o.Self)
 	replicas.Tell(k.peer(k.o.Self), q)
 	for _, id := range k.o.Nodes() {
 		if id != k.o.Self {

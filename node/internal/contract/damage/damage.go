@@ -5,9 +5,7 @@ package damage
 import (
 	"errors"
 	"fmt"
-	"math"
 
-	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
 )
@@ -58,17 +56,3 @@ type Replacer interface {
 	// Replaces returns the ballot of the key's newest staged or stored record, which is zero if there is none.
 	Replaces() (b record.Ballot, known bool)
 }
-
-// marker is a value of Request.Next that no release uses in a PrepareAll or a Transfer, and that all of them ignore.
-var marker = record.Ballot{Epoch: math.MaxUint32}
-
-// ForRepair marks a request as part of the repair of a Lost partition. A PrepareAll then also ends the partition's
-// holds. A Transfer returns what is readable, even from a replica that is damaged itself. A local write leaves the
-// partition's tally as it is.
-func ForRepair(q message.Request) message.Request {
-	q.Next = marker
-	return q
-}
-
-// IsForRepair reports whether q has the mark of ForRepair.
-func IsForRepair(q *message.Request) bool { return q.Next == marker }

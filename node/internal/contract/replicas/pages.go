@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 )
@@ -72,7 +73,7 @@ func (s Source) Delta(leaves *message.LeafSet, d message.Delta) *Pager {
 // Registers returns a Pager for the cluster's own records, which a replica serves even if it withholds the partition.
 func (s Source) Registers() *Pager {
 	p := s.Pages(AllLeaves())
-	p.request.Digest = true
+	field.RegistersOnly.Set(&p.request, true)
 	return p
 }
 
@@ -80,7 +81,7 @@ func (s Source) Registers() *Pager {
 func (p *Pager) More() bool { return !p.done }
 
 // After returns the last key that Next has returned, or nil.
-func (p *Pager) After() []byte { return p.request.Key }
+func (p *Pager) After() []byte { return field.Cursor(&p.request) }
 
 // Next fetches the next page. An error leaves the position unchanged.
 func (p *Pager) Next(ctx context.Context) (Page, error) {
@@ -94,8 +95,8 @@ func (p *Pager) Next(ctx context.Context) (Page, error) {
 		return Page{}, fmt.Errorf("cannot read records of partition %d from node %s: %w", s.Partition, s.Node, err)
 	}
 	if n := len(page.Rows); n > 0 {
-		p.request.Key = slices.Clone(page.Rows[n-1].Key)
+		field.SetCursor(&p.request, slices.Clone(page.Rows[n-1].Key))
 	}
-	page.Fence, p.done = reply.Ballot, !more
+	page.Fence, p.done = field.ReplicaFence(&reply), !more
 	return page, nil
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/record"
 	"kai/node/ring"
@@ -40,7 +41,7 @@ func (s Source) Sums(ctx context.Context, own []uint64) (sums []uint64, fence re
 	case !same && len(reply.Items) != 8*message.Leaves:
 		err = fmt.Errorf("malformed reply of %d bytes", len(reply.Items))
 	default:
-		return ParseSums(reply.Items), reply.Ballot, nil
+		return ParseSums(reply.Items), field.ReplicaFence(&reply), nil
 	}
 	return nil, fence, fmt.Errorf("cannot read sums of partition %d from node %s: %w", s.Partition, s.Node, err)
 }

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kai/node/internal/base/beat"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/contract/session"
 	"kai/node/message"
@@ -85,8 +86,8 @@ func (k *Keyspace) flushPartition(ctx context.Context, c *Cluster, p ring.Partit
 
 // flushMember asks a member of p to delete the keys it holds, and reports whether it did.
 //
-// A member that runs out of time replies Busy with a cursor in Result.Value, and resumes from the next request's
-// Key. Builds without cursors ignore that value and never return one.
+// A member that runs out of time replies Busy with a cursor, and resumes from it in the next request. Builds without
+// cursors ignore it and never return one.
 func (k *Keyspace) flushMember(ctx context.Context, c *Cluster, id ring.NodeID, p ring.Partition, epoch uint32) bool {
 	peers := replicas.Route(k.opts.Self, func(call *message.Call) { k.serveFlush(ctx, c, call) }, c.Peers)
 	request := message.Request{Kind: message.Flush, Partition: p, Epoch: epoch, Timeout: inFlightLimit}
@@ -95,9 +96,11 @@ func (k *Keyspace) flushMember(ctx context.Context, c *Cluster, id ring.NodeID, 
 		if reply.Status == message.TimedOut {
 			beat.Sleep(ctx, inFlightLimit) // the member, or a request that it sent, may still delete
 		}
-		if request.Key = reply.Result.Value; reply.Status != message.Busy || len(request.Key) == 0 {
+		cursor := field.NextCursor(&reply)
+		if reply.Status != message.Busy || len(cursor) == 0 {
 			return reply.Status == message.OK
 		}
+		field.SetCursor(&request, cursor)
 	}
 }
 
@@ -116,8 +119,9 @@ func (k *Keyspace) serveFlush(ctx context.Context, c *Cluster, call *message.Cal
 	if !member() {
 		return
 	}
-	cursor, err := k.deleteAfter(ctx, c, p, call.Key)
-	resumable := errors.Is(err, context.DeadlineExceeded) && !slices.Equal(cursor, call.Key)
+	after := field.Cursor(&call.Request)
+	cursor, err := k.deleteAfter(ctx, c, p, after)
+	resumable := errors.Is(err, context.DeadlineExceeded) && !slices.Equal(cursor, after)
 	switch {
 	case err != nil && !resumable:
 		k.opts.Logger.Warn("flush_all failed on a partition", "partition", p, "error", err)
@@ -127,7 +131,8 @@ func (k *Keyspace) serveFlush(ctx context.Context, c *Cluster, call *message.Cal
 		}
 	case !member():
 	case resumable:
-		call.Reply.Status, call.Reply.Result.Value = message.Busy, cursor
+		call.Reply.Status = message.Busy
+		field.SetNextCursor(&call.Reply, cursor)
 	default:
 		call.Reply.Status = message.OK
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/contract/session"
 	"kai/node/internal/data/cluster"
@@ -112,7 +113,8 @@ func (l *lister) page(p ring.Partition, after []byte) (page listPage, err error)
 	}
 	var all []message.Listed
 	for _, reply := range replies {
-		if end := reply.Result.Value; len(end) > 0 && (page.cursor == nil || bytes.Compare(end, page.cursor) < 0) {
+		end := field.NextCursor(&reply)
+		if len(end) > 0 && (page.cursor == nil || bytes.Compare(end, page.cursor) < 0) {
 			page.cursor = end
 		}
 		for rest, ok := reply.Items, true; len(rest) > 0; {
@@ -184,8 +186,9 @@ func (l *lister) askQuorum(p ring.Partition, after []byte) (pages []message.Repl
 	members := slices.Clone(conf.Members)
 	slices.SortStableFunc(members, func(a, b ring.NodeID) int { return cmp.Compare(l.rank(a), l.rank(b)) })
 	request := message.Request{
-		Kind: message.List, Partition: p, Epoch: conf.Epoch, Era: c.era(), Key: after, Timeout: listTimeout, Bulk: true,
+		Kind: message.List, Partition: p, Epoch: conf.Epoch, Era: c.era(), Timeout: listTimeout, Bulk: true,
 	}
+	field.SetCursor(&request, after)
 	var calls replicas.Calls[message.Reply]
 	for _, id := range members[:needed] {
 		calls.Send(c.Peers(id), request, replicas.Copy)

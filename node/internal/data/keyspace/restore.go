@@ -16,6 +16,7 @@ import (
 	"kai/node/flight"
 	"kai/node/internal/base/beat"
 	"kai/node/internal/contract/api"
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/session"
 	"kai/node/record"
 	"kai/node/ring"
@@ -147,10 +148,11 @@ func (r *restore) operation(ctx context.Context, key, enc []byte) (op record.Op,
 		return op, cmp.Or(ctx.Err(), errors.New(whyUnchecked+": check kai status, then try again"))
 	}
 	opts := &r.keys.opts
-	op = record.Op{Kind: record.Bury, Key: key, Delta: uint64(rec.Version)}
+	op = record.Op{Kind: record.Bury, Key: key}
+	field.SetRestoredVersion(&op, rec.Version)
 	live := rec.Live(uint32(opts.Wall().Unix()))
 	if r.mode == api.RestoreOverwrite && (live || rec.Kind == record.Tombstone) {
-		op.Delta = math.MaxUint64 // newer than any version
+		field.SetRestoredVersion(&op, math.MaxUint64) // newer than any version
 	}
 	switch {
 	case !live:

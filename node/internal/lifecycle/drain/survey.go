@@ -8,22 +8,18 @@ import (
 	"slices"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/ring"
 )
 
-// A survey is a message.Report with a key. Builds without surveys ignore the key and send an ordinary report.
+// The items of the reply to a field.Survey are:
 //
-//	request key: surveyTag, flags (1 byte), hibernation to join or 0 (4), sender's node ID
-//	reply items: surveyTag, stance (1 byte), time of the freeze (8), hibernation flags (1), hibernation joined (4)
+//	field.SurveyTag, stance (1 byte), time of the freeze (8), hibernation flags (1), hibernation joined (4)
 //
 // A node with damaged partitions appends one byte, which releases up to 0.5.0 neither send nor read.
-const (
-	surveyTag    = "kai:stop"
-	surveyHeader = len(surveyTag) + 5
-)
 
 // Flags of a survey request.
 const (
@@ -93,18 +89,13 @@ func (d *Drainer) ownAnswer() answer {
 	return a
 }
 
-// IsSurvey reports whether a peer's request is for Answer.
-func IsSurvey(call *message.Call) bool {
-	return call.Kind == message.Report && len(call.Key) > surveyHeader && bytes.HasPrefix(call.Key, []byte(surveyTag))
-}
-
-// Answer completes a call for which IsSurvey is true. It does not block.
+// Answer completes a call for which field.IsSurvey is true. It does not block.
 func (d *Drainer) Answer(call *message.Call) {
-	flags, sender := call.Key[len(surveyTag)], ring.NodeID(call.Key[surveyHeader:])
-	d.note(sender, flags)
-	d.join(binary.LittleEndian.Uint32(call.Key[len(surveyTag)+1:]))
+	survey := field.SurveyOf(&call.Request)
+	d.note(survey.Sender, survey.Flags)
+	d.join(survey.Hibernation)
 	a := d.ownAnswer()
-	items := binary.LittleEndian.AppendUint64(append([]byte(surveyTag), byte(a.stance)), uint64(a.frozenAt))
+	items := binary.LittleEndian.AppendUint64(append([]byte(field.SurveyTag), byte(a.stance)), uint64(a.frozenAt))
 	if items = append(items, 0); a.hibernates {
 		items[len(items)-1] = flagHibernates
 	}
@@ -198,8 +189,8 @@ func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte, hibernatio
 	}
 	delete(draining, d.o.Self)
 
-	key := append(binary.LittleEndian.AppendUint32(append([]byte(surveyTag), flags), hibernation), d.o.Self...)
-	request := message.Request{Kind: message.Report, Key: key, Timeout: d.o.Timing.SurveyTimeout}
+	request := message.Request{Kind: message.Report, Timeout: d.o.Timing.SurveyTimeout}
+	field.SetSurvey(&request, field.Survey{Flags: flags, Hibernation: hibernation, Sender: d.o.Self})
 	replies := replicas.AskEach(ctx, c.Peers, slices.Sorted(maps.Keys(draining)), request)
 	answers := map[ring.NodeID]answer{d.o.Self: d.ownAnswer()}
 	for id, reply := range replies {
@@ -210,7 +201,7 @@ func (d *Drainer) survey(ctx context.Context, c *Cluster, flags byte, hibernatio
 
 // parseAnswer decodes a reply. For a build without surveys, the gossiped drain flag stands in for the stance.
 func parseAnswer(reply *message.Reply, draining bool) answer {
-	body, tagged := bytes.CutPrefix(reply.Items, []byte(surveyTag))
+	body, tagged := bytes.CutPrefix(reply.Items, []byte(field.SurveyTag))
 	switch {
 	case reply.Status != message.OK && reply.Status != message.Unsupported:
 		return answer{}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/message"
 	"kai/node/placement"
 	"kai/node/quorum"
@@ -142,7 +143,7 @@ func (n *fakeNode) Send(call *message.Call) {
 	go func() {
 		time.Sleep(time.Millisecond)
 		switch {
-		case call.Check() != nil || !IsSurvey(call):
+		case call.Check() != nil || !field.IsSurvey(&call.Request):
 			panic("invalid survey")
 		case n.down.Load():
 			call.Reply.Status = message.Unreachable

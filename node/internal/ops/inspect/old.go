@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/internal/ops/query"
 	"kai/node/message"
@@ -49,10 +50,12 @@ func (in *Inspector) readOldReplicas(ctx context.Context, l *location) {
 
 // read asks one replica for a record, or with digest for its ballot.
 func (in *Inspector) read(ctx context.Context, l *location, node ring.NodeID, digest bool) (head, error) {
-	reply := replicas.Ask(ctx, in.o.Peers(node), message.Request{
-		Kind: message.Read, Digest: digest, Bulk: !digest, Partition: l.partition, Epoch: l.conf.Epoch,
+	q := message.Request{
+		Kind: message.Read, Bulk: !digest, Partition: l.partition, Epoch: l.conf.Epoch,
 		Key: l.key, Hash: ring.Hash(l.key), Timeout: oldTimeout,
-	})
+	}
+	field.BallotOnly.Set(&q, digest)
+	reply := replicas.Ask(ctx, in.o.Peers(node), q)
 	switch {
 	case reply.Status == message.Corrupt:
 		return corruptHead, nil

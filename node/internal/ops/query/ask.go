@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
 	"kai/node/ring"
@@ -107,9 +108,9 @@ func (s *Service) exchange(
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reply := replicas.Ask(ctx, replicas.Route(s.o.Self, s.Serve, s.o.Peers)(node), message.Request{
-		Kind: message.Query, Bulk: bulk, Key: []byte(topic), Items: items, Timeout: timeout,
-	})
+	q := message.Request{Kind: message.Query, Bulk: bulk, Items: items, Timeout: timeout}
+	field.SetTopic(&q, topic)
+	reply := replicas.Ask(ctx, replicas.Route(s.o.Self, s.Serve, s.o.Peers)(node), q)
 	return reply.Items, errorOf(&reply)
 }
 

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"kai/node/internal/contract/field"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
 	"kai/node/ring"
@@ -98,7 +99,7 @@ func (s *Service) Run(ctx context.Context) error {
 
 // Serve answers a message.Query. It does not block.
 func (s *Service) Serve(call *message.Call) {
-	t, refusal := s.admit(string(call.Key))
+	t, refusal := s.admit(field.Topic(&call.Request))
 	if t == nil {
 		call.Reply = message.Reply{Status: refusal}
 		call.Completion.Done(call)
