@@ -1,6 +1,7 @@
 package member
 
 import (
+	"kai/node/internal/base/invariant"
 	"kai/node/internal/contract/field"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/host/config"
@@ -12,6 +13,9 @@ import (
 
 // Send passes a request from another node to the component that answers it. It implements peer.Handler.
 func (m *Member) Send(call *message.Call) {
+	if invariant.Enabled {
+		m.upgrade.NoteReceived(&call.Request)
+	}
 	switch d := m.data.Load(); {
 	case call.Kind == message.Query:
 		m.Queries.Serve(call)

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"kai/node/internal/base/invariant"
 	"kai/node/internal/contract"
 	"kai/node/internal/data/cluster"
 	"kai/node/message"
@@ -60,12 +61,30 @@ func (m *Mesh) Peer(id ring.NodeID) quorum.Replica {
 		return local.Replica
 	}
 	if l, ok := (*m.links.Load())[id]; ok {
-		return contract.Link(l.Client)
+		return m.checked(l.Client)
 	}
 	if l, ok := m.fixed[id]; ok {
-		return l
+		return m.checked(l)
 	}
 	return unknownNode{}
+}
+
+func (m *Mesh) checked(l contract.Link) contract.Link {
+	if invariant.Enabled && m.check != nil {
+		return checkedLink{l, m}
+	}
+	return l
+}
+
+// checkedLink holds the mesh instead of its function, because the coordinator compares links.
+type checkedLink struct {
+	contract.Link
+	mesh *Mesh
+}
+
+func (l checkedLink) Send(call *message.Call) {
+	l.mesh.check(&call.Request)
+	l.Link.Send(call)
 }
 
 // unknownNode stands in for a node without a known address.

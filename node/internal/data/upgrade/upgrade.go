@@ -51,7 +51,10 @@ const (
 //
 // The version rises to the highest one that all nodes support and no node's hold forbids. It falls only while a node
 // of an earlier release is present: a hold never lowers it.
-type Tracker struct{ state atomic.Pointer[State] }
+type Tracker struct {
+	state atomic.Pointer[State]
+	seen  atomic.Uint32 // the highest Version that this process has had or heard of: see CheckSent
+}
 
 // State is the cluster version as one node sees it.
 type State struct {
@@ -152,6 +155,7 @@ func (w *watcher) run(ctx context.Context) error {
 
 func (w *watcher) set(s State) {
 	old := w.tracker.State().Version
+	w.tracker.see(s.Version) // before any gate can open
 	first := w.tracker.state.Swap(&s) == nil
 	if !first && s.Version == old {
 		return
