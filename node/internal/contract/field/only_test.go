@@ -1,0 +1,180 @@
+package field_test
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// mayUse has the reused fields, each with the code that needs its plain meaning: see the package's comment. All paths
+// are prefixes below node.
+var mayUse = map[string][]string{
+	"Request.Digest": nil,
+	"Request.Next":   nil,
+	"Request.Before": nil,
+	"Request.Key": {
+		"quorum/", "replica/", "peer/slots.go", "placement/writer.go", "repair/heal_lost.go", "repair/pull.go",
+		"repair/take.go", "internal/bucket/bootstrap/", "internal/data/keyspace/era_register.go",
+		"internal/data/keyspace/keyspace.go", "internal/data/keyspace/predict.go", "internal/ops/inspect/old.go",
+	},
+	"Request.Ballot": {
+		"quorum/fence.go", "quorum/mutate.go", "quorum/ordered.go", "quorum/tally.go", "quorum/vote.go",
+		"quorum/wide.go", "repair/heal_lost.go", "replica/hold.go", "replica/replica.go", "replica/vote.go",
+		"replica/wide.go",
+	},
+	"Request.Configuration": {
+		"internal/data/topology/table.go", "placement/move.go", "placement/places.go", "quorum/coordinator.go",
+		"replica/replica.go", "replica/vote.go",
+	},
+	"Reply.Ballot": {
+		"internal/data/keyspace/predict.go", "internal/ops/inspect/old.go", "quorum/era.go", "quorum/fence.go",
+		"quorum/read.go", "quorum/round.go", "quorum/sticky.go", "quorum/wide.go", "repair/heal_lost.go",
+		"repair/take.go", "replica/invariants.go", "replica/read.go", "replica/vote.go",
+	},
+	"Reply.Recorded": {"quorum/dispatch.go", "quorum/forwarded.go"},
+	"Reply.Result":   {"quorum/dispatch.go", "quorum/forwarded.go", "internal/contract/replicas/ask.go"},
+}
+
+// definers give the fields their meanings.
+var definers = []string{"message/", "internal/contract/field/"}
+
+func TestReusedFieldsHaveNames(t *testing.T) {
+	s, needed := loadMember(t), map[string]bool{}
+	for _, u := range s.uses {
+		within := func(prefix string) bool { return strings.HasPrefix(u.file, prefix) }
+		i := slices.IndexFunc(mayUse[u.field], within)
+		switch {
+		case slices.ContainsFunc(definers, within):
+		case i < 0 || u.converted:
+			t.Errorf("node/%s:%d uses %s, which has several meanings; use package field", u.file, u.line, u.field)
+		default:
+			needed[u.field+mayUse[u.field][i]] = true
+		}
+	}
+	for name, prefixes := range mayUse {
+		for _, prefix := range prefixes {
+			if !needed[name+prefix] {
+				t.Errorf("node/%s does not use %s: remove it from mayUse", prefix, name)
+			}
+		}
+	}
+
+	s.uses = nil
+	s.check(t, "kai/node/sample", s.parse(t, "sample.go", `package sample
+		import ("kai/node/message"; "kai/node/ring")
+		func f(call *message.Call, item message.Item, c ring.Configuration) {
+			_, _, _ = message.Request{Next: call.Reply.Ballot}, call.Digest, ring.NodeID(call.Key)
+			_, _ = item.Digest, c.Next
+		}`))
+	if len(s.uses) != 4 || !s.uses[3].converted {
+		t.Errorf("the scan of a sample with four uses finds %+v", s.uses)
+	}
+}
+
+// rawUse is a place that names one of the fields of mayUse.
+type rawUse struct {
+	field, file string
+	line        int
+	// converted says that a Key is converted to or from a string, as an ID or a topic would be.
+	converted bool
+}
+
+// source type-checks packages, because many other types have fields named Key, Next or Ballot.
+type source struct {
+	files    *token.FileSet
+	packages map[string]*types.Package
+	fields   map[types.Object]string
+	uses     []rawUse
+}
+
+// loadMember scans package node and all that it imports. It skips other modules, which would take long, and therefore
+// ignores type errors.
+func loadMember(t *testing.T) *source {
+	const format = `{{if or .Standard .Module.Main}}{{.ImportPath}}|{{.Dir}}|{{join .GoFiles "|"}}{{end}}`
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", format, "kai/node").Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	s := &source{files: token.NewFileSet(), packages: map[string]*types.Package{}, fields: map[types.Object]string{}}
+	for line := range strings.Lines(string(out)) { // each package follows its imports
+		words := strings.Split(strings.TrimSpace(line), "|")
+		var files []*ast.File
+		for _, name := range words[2:] {
+			files = append(files, s.parse(t, filepath.Join(words[1], name), nil))
+		}
+		s.check(t, words[0], files...)
+	}
+	return s
+}
+
+func (s *source) parse(t *testing.T, name string, text any) *ast.File {
+	file, err := parser.ParseFile(s.files, name, text, parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// Import implements types.Importer.
+func (s *source) Import(name string) (*types.Package, error) {
+	if name == "unsafe" {
+		return types.Unsafe, nil
+	}
+	if p := s.packages[name]; p != nil {
+		return p, nil
+	}
+	return nil, fmt.Errorf("%s is skipped", name)
+}
+
+// check adds a package and its uses.
+func (s *source) check(t *testing.T, name string, files ...*ast.File) {
+	own := strings.HasPrefix(name, "kai/")
+	config := types.Config{Importer: s, IgnoreFuncBodies: !own, Error: func(error) {}}
+	info := &types.Info{Uses: map[*ast.Ident]types.Object{}, Types: map[ast.Expr]types.TypeAndValue{}}
+	s.packages[name], _ = config.Check(name, s.files, files, info)
+	if name == "kai/node/message" {
+		for full := range mayUse {
+			owner, member, _ := strings.Cut(full, ".")
+			p := s.packages[name]
+			object, _, _ := types.LookupFieldOrMethod(p.Scope().Lookup(owner).Type(), false, p, member)
+			if object == nil {
+				t.Fatalf("package message has no %s", full)
+			}
+			s.fields[object] = full
+		}
+	}
+	for _, file := range files {
+		if own {
+			s.scan(strings.TrimPrefix(name+"/", "kai/node/"), file, info)
+		}
+	}
+}
+
+func (s *source) scan(folder string, file *ast.File, info *types.Info) {
+	isConversion := func(n ast.Node) bool {
+		call, ok := n.(*ast.CallExpr)
+		return ok && info.Types[call.Fun].IsType()
+	}
+	ast.PreorderStack(file, nil, func(n ast.Node, outer []ast.Node) bool {
+		id, ok := n.(*ast.Ident)
+		if !ok || s.fields[info.Uses[id]] == "" {
+			return true
+		}
+		at := s.files.Position(id.Pos())
+		u := rawUse{field: s.fields[info.Uses[id]], file: path.Join(folder, filepath.Base(at.Filename)), line: at.Line}
+		if u.field == "Request.Key" {
+			pair, inLiteral := outer[len(outer)-1].(*ast.KeyValueExpr)
+			u.converted = isConversion(outer[len(outer)-2]) || inLiteral && isConversion(pair.Value)
+		}
+		s.uses = append(s.uses, u)
+		return true
+	})
+}
