@@ -77,20 +77,33 @@ clean: down ## Stop the local cluster and remove ./bin and ./run; ./data is kept
 	rm -rf bin run
 
 ##@ Test
-.PHONY: test race lint compat sim fleet fuzz servers e2e trials jaeger clients soak containers kubernetes infra packages
+.PHONY: test test-long race lint compat sim fleet fuzz servers e2e trials jaeger clients soak containers kubernetes infra packages
 .PHONY: ordinary stories mutants seeds contract check-full vulncheck
 
 test race compat sim fleet mutants seeds contract e2e jaeger clients kubernetes infra packages: bin/testrun
-stories: bin/testrun
+stories test-long: bin/testrun
 bin/testrun: $(wildcard .ci/testrun/*)
 	go build -C .ci/testrun -buildvcs=false -o "$(CURDIR)/$@" . && touch $@
 
-test: ## Run the unit tests
+# The lines of .ci/tests.txt that name the long tests; their names as a pattern; and their packages.
+long_lines    = awk '/^[^ ]/ { long = /make test-long$$/ } long && /^ /' .ci/tests.txt
+long_names    = ^($(shell $(long_lines) | cut -d' ' -f4- | xargs | sed 's/ /|/g; s/\*/.*/g'))$$
+long_packages = $(sort $(shell $(long_lines) | cut -d' ' -f3))
+# These packages test tools and deployments, or skip most of their tests unless another target runs them.
+TOOLING := ./node/e2e/... ./node/cmd/kaibench ./node/internal/packaging ./node/internal/prove ./terraform
+
+test: ## Run the quick unit tests
+	@$(GOTEST) -skip 'Mutant|$(long_names)' -p $(TEST_JOBS) -timeout 20m \
+	  $$(go list ./... | grep -vxF "$$(go list $(SIMULATORS) $(TOOLING))")
+	@echo "make test-long runs the exhaustive unit tests, and those of the tools."
+
+test-long: ## Run the other unit tests: the exhaustive ones, and those of the tools
 	.dev/simtest -check
 	cd .ci/testrun && ../../$(GOTEST) -count=1 .
 	cd .ci/overlay && ../../$(GOTEST) .
 	cd telemetry/dashboards/generate && ../../../$(GOTEST) .
-	$(GOTEST) -skip Mutant -p $(TEST_JOBS) -timeout 20m $$(go list ./... | grep -vxF $(SIMULATORS:./%=-e kai/%))
+	$(GOTEST) -skip Mutant -p $(TEST_JOBS) -timeout 20m $(TOOLING)
+	@$(GOTEST) -skip Mutant -run '$(long_names)' -p $(TEST_JOBS) -timeout 20m $(long_packages)
 
 stories: ## Play the simulators' stories and first seeds; their build compiles the dependencies a second time
 	$(SIMTEST) -skip Mutant -timeout 30m $(SIMULATORS)

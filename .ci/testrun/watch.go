@@ -49,7 +49,7 @@ func watch(command []string, resultsDir string, report func(string)) error {
 			count[r.Action]++
 		}
 	}
-	report(skips(results))
+	report(countSkips(results))
 	report(fmt.Sprintf("%d passed, %d failed, %d skipped\n", count["pass"], count["fail"], count["skip"]))
 	return errors.Join(cmd.Wait(), saveResults(resultsDir, results))
 }
@@ -117,6 +117,22 @@ func (e event) reason() string {
 		return "no reason given"
 	}
 	return logged[len(logged)-1][1]
+}
+
+// countSkips counts the skipped tests and subtests for each reason, beginning with the most common.
+func countSkips(results []event) (text string) {
+	count := map[string]int{}
+	for _, r := range results {
+		if r.Action == "skip" && r.Test != "" {
+			count[r.reason()]++
+		}
+	}
+	reasons := slices.Sorted(maps.Keys(count))
+	slices.SortStableFunc(reasons, func(a, b string) int { return cmp.Compare(count[b], count[a]) })
+	for _, reason := range reasons {
+		text += fmt.Sprintf("%4d skipped: %s\n", count[reason], reason)
+	}
+	return text
 }
 
 // skips describes the skipped tests, grouped by package and reason.

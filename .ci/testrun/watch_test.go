@@ -45,7 +45,7 @@ func TestWatch(t *testing.T) {
 	}
 	for _, want := range []string{
 		"ok  \tm/good", "wrong answer", "--- FAIL: TestFail", "UNFINISHED: TestExit", "last words",
-		"undefined: nowhere", "SKIPPED in m/good: needs root\n    TestSkip\n", "\n1 passed, 1 failed, 1 skipped\n",
+		"undefined: nowhere", "\n   1 skipped: needs root\n1 passed, 1 failed, 1 skipped\n",
 	} {
 		if !strings.Contains(output, want) {
 			t.Errorf("%q is missing from:\n%s", want, output)
