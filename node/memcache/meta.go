@@ -3,6 +3,7 @@ package memcache
 import (
 	"cmp"
 
+	"kai/node/internal/contract/field"
 	"kai/node/record"
 )
 
@@ -88,8 +89,8 @@ func (c *conn) metaGet(op *record.Op, r *metaRequest, flags []byte) (fault strin
 		op.NewExpiry, op.Token = r.newExpiry, r.token
 	}
 	if r.recache != 0 {
-		op.Mode |= record.Recache | record.Describe
-		op.Delta = uint64(r.recache)
+		op.Mode |= record.Describe
+		field.SetRecacheBefore(op, r.recache)
 		if r.touchFirst {
 			op.Mode |= record.TouchFirst
 		}

@@ -74,7 +74,7 @@ func (op *Op) wins(marks Marks, expiry uint32) bool {
 	if op.Mode&TouchFirst != 0 {
 		expiry = op.Expiry
 	}
-	expiring := op.Mode&Recache != 0 && expiry != 0 && uint64(expiry) < op.Delta
+	expiring := op.Mode&Recache != 0 && expiry != 0 && uint64(expiry) < op.recacheBefore()
 	return marks&Claimed == 0 && (marks&Stale != 0 || expiring)
 }
 

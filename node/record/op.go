@@ -57,7 +57,7 @@ type Op struct {
 	Expiry uint32
 	// CAS is the token of cas.
 	CAS Version
-	// Delta is the amount of incr and decr, the version of restore and bury.
+	// Delta is the amount of incr and decr. Restore, Bury and Recache reuse it: see their comments.
 	Delta uint64
 	// Token, unless 0, is the cas token that a changed value gets in place of its version.
 	Token Version
@@ -164,7 +164,7 @@ func (op *Op) mutate(r *Record, live bool, id Version, maxValue int) (Result, bo
 	case !live && op.Mode&Vivify != 0:
 		return op.vivify(r, token), true
 	case op.Kind == Restore || op.Kind == Bury:
-		if !r.outdated(Version(op.Delta), id) || op.Kind == Bury && r.Kind != Value {
+		if !r.outdated(op.restoredVersion(), id) || op.Kind == Bury && r.Kind != Value {
 			return Result{Status: NotStored}, false
 		}
 		if op.Kind == Bury {
@@ -322,3 +322,9 @@ func parseCounter(v []byte) (n uint64, ok bool) {
 	}
 	return n, len(v) > 0 && (n == 0 || !negative)
 }
+
+// restoredVersion is the version that the record of a Restore or Bury had in its snapshot.
+func (op *Op) restoredVersion() Version { return Version(op.Delta) }
+
+// recacheBefore is the Unix time before which a value must expire for Recache to apply.
+func (op *Op) recacheBefore() uint64 { return op.Delta }

@@ -7,12 +7,13 @@
 //	Request.Key            the key of a record
 //	Request.Ballot         the ballot that a Prepare, PrepareAll, Release or Vote is about
 //	Request.Configuration  the configuration that a Configure announces
+//	Op.Delta               the amount of an incr or decr
 //	Reply.Ballot           the ballot of the key's state, or the higher ballot behind a Nack
 //	Reply.Result           the result of a Mutate
 //	Reply.Recorded         the result of a Mutate has a receipt in the key's chosen history
 //
-// message.Delta names the two ballots of a Transfer. Package upgrade declares the cluster version of each use. The
-// compiler inlines the accessors, so they cost the request path nothing.
+// message.Delta names the two ballots of a Transfer, and package record executes an Op. Package upgrade declares the
+// cluster version of each use. The compiler inlines the accessors, so they cost the request path nothing.
 package field
 
 import (

@@ -80,3 +80,9 @@ func Sources(q *message.Request) ring.Configuration { return q.Configuration }
 
 // SetRestoredVersion sets the version that the record of a Restore or Bury had in its snapshot.
 func SetRestoredVersion(op *record.Op, v record.Version) { op.Delta = uint64(v) }
+
+// SetRecacheBefore makes a get count a value as about to expire if it expires before the given Unix time.
+func SetRecacheBefore(op *record.Op, expiry uint32) {
+	op.Mode |= record.Recache
+	op.Delta = uint64(expiry)
+}

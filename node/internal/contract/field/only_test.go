@@ -39,9 +39,13 @@ var mayUse = map[string][]string{
 		"quorum/read.go", "quorum/round.go", "quorum/sticky.go", "quorum/wide.go", "repair/heal_lost.go",
 		"repair/take.go", "replica/invariants.go", "replica/read.go", "replica/vote.go",
 	},
+	"Op.Delta":       {"record/op.go", "memcache/binary.go", "memcache/meta.go", "memcache/parse.go"},
 	"Reply.Recorded": {"quorum/dispatch.go", "quorum/forwarded.go"},
 	"Reply.Result":   {"quorum/dispatch.go", "quorum/forwarded.go", "internal/contract/replicas/ask.go"},
 }
+
+// homes has the package of each type in mayUse.
+var homes = map[string]string{"Request": "kai/node/message", "Reply": "kai/node/message", "Op": "kai/node/record"}
 
 // definers give the fields their meanings.
 var definers = []string{"message/", "internal/contract/field/"}
@@ -140,16 +144,17 @@ func (s *source) check(t *testing.T, name string, files ...*ast.File) {
 	config := types.Config{Importer: s, IgnoreFuncBodies: !own, Error: func(error) {}}
 	info := &types.Info{Uses: map[*ast.Ident]types.Object{}, Types: map[ast.Expr]types.TypeAndValue{}}
 	s.packages[name], _ = config.Check(name, s.files, files, info)
-	if name == "kai/node/message" {
-		for full := range mayUse {
-			owner, member, _ := strings.Cut(full, ".")
-			p := s.packages[name]
-			object, _, _ := types.LookupFieldOrMethod(p.Scope().Lookup(owner).Type(), false, p, member)
-			if object == nil {
-				t.Fatalf("package message has no %s", full)
-			}
-			s.fields[object] = full
+	for full := range mayUse {
+		owner, member, _ := strings.Cut(full, ".")
+		if name != homes[owner] {
+			continue
 		}
+		p := s.packages[name]
+		object, _, _ := types.LookupFieldOrMethod(p.Scope().Lookup(owner).Type(), false, p, member)
+		if object == nil {
+			t.Fatalf("%s has no %s", name, full)
+		}
+		s.fields[object] = full
 	}
 	for _, file := range files {
 		if own {

@@ -166,7 +166,8 @@ func (r *restore) operation(ctx context.Context, key, enc []byte) (op record.Op,
 	}
 	op.Kind, op.Value, op.Flags, op.Expiry, op.Marks = record.Restore, rec.Value, rec.Flags, rec.Expiry, rec.Marks
 	if r.mode == api.RestoreMissing {
-		op.Kind, op.Delta = record.Add, 0
+		op.Kind = record.Add
+		field.SetRestoredVersion(&op, 0)
 	}
 	return op, nil
 }
