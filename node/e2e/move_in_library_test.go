@@ -173,3 +173,18 @@ func TestClientsMoveChecksTheSetUp(t *testing.T) {
 	}
 	m.mustApply("get", "bypass", 10, m.kai.Client())
 }
+
+// The application's keys last an hour in memcached, and the trial writes of kai move check up to 30 minutes.
+func TestClientsMoveWithAMaximumExpiry(t *testing.T) {
+	m := newMove(t, "pymemcache")
+	m.kai.Kill()
+	startAlone(t, m.kai, "KAI_MAX_EXPIRY=10m")
+	m.mustApply("set", "before", 50, m.caches...)
+	m.begin()
+	m.mustApply("set", "during", 50, m.proxies[0].addr)
+	for _, step := range []int{importRest, compareAndRepair, switchToKai, goBack, switchToKai, finishMove} {
+		m.mustRun(step)
+	}
+	m.mustApply("get", "before", 50, m.kai.Client())
+	m.mustApply("get", "during", 50, m.kai.Client())
+}

@@ -31,7 +31,7 @@ func (c *conn) config(words [][]byte) {
 
 // identify runs Options.Client, and reports whether the connection is to be served.
 func (c *conn) identify() bool {
-	if c.server.opt.Client == nil {
+	if c.server.opt.Client == nil || c.socket.isUnix() {
 		return true
 	}
 	client, err := c.server.opt.Client(c.socket.nc)

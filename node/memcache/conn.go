@@ -149,7 +149,7 @@ func (c *conn) op(op record.Op, e entry) {
 	if c.restricted != nil && !c.permit(&op, &e) {
 		return
 	}
-	if limit := c.maxExpiry(); limit != 0 && !c.limitExpiry(&op, &e, limit) {
+	if c.maxExpiry() != 0 && !c.limitExpiry(&op, &e) {
 		return
 	}
 	if c.account != nil && !c.withinLimits(&op, &e) {

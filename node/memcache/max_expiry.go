@@ -1,6 +1,7 @@
 package memcache
 
 import (
+	"cmp"
 	"time"
 
 	"kai/node/internal/contract/session"
@@ -18,9 +19,9 @@ func (c *conn) maxExpiry() int64 {
 	return int64(limit / time.Second)
 }
 
-// limitExpiry shortens the expiry times that op stores to limit seconds from now. It refuses op, and returns false, if
-// the time is not known.
-func (c *conn) limitExpiry(op *record.Op, e *entry, limit int64) bool {
+// limitExpiry shortens the expiry times that op stores to the maximum. It refuses op, and returns false, if the time is
+// not known.
+func (c *conn) limitExpiry(op *record.Op, e *entry) bool {
 	sets, creates := setsExpiry(op), op.Mode&record.Vivify != 0
 	if !sets && !creates || string(op.Key) == session.MoveStateKey {
 		return true
@@ -29,14 +30,23 @@ func (c *conn) limitExpiry(op *record.Op, e *entry, limit int64) bool {
 		c.refuseOp(fault, op, e)
 		return false
 	}
-	latest := uint32(min(c.server.opt.Now().Unix()+limit, wrappedFrom-1))
-	if sets && (op.Expiry == 0 || op.Expiry > latest) {
-		op.Expiry = latest
+	if sets {
+		op.Expiry = c.storedExpiry(op, op.Expiry)
 	}
-	if creates && (op.NewExpiry == 0 || op.NewExpiry > latest) {
-		op.NewExpiry = latest
+	if creates {
+		op.NewExpiry = c.storedExpiry(op, op.NewExpiry)
 	}
 	return true
+}
+
+// storedExpiry returns the expiry time that op stores if its client asks for the given one.
+func (c *conn) storedExpiry(op *record.Op, expiry uint32) uint32 {
+	limit := c.maxExpiry()
+	if limit == 0 || string(op.Key) == session.MoveStateKey {
+		return expiry
+	}
+	latest := uint32(min(c.server.opt.Now().Unix()+limit, wrappedFrom-1))
+	return min(cmp.Or(expiry, latest), latest)
 }
 
 // setsExpiry reports whether op may store its Expiry. The others keep that of the value which they change.

@@ -1,6 +1,7 @@
 package memcache
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -83,6 +84,20 @@ func TestMaxExpiry(t *testing.T) {
 			if got := parsedExpiries(o, c.input); !slices.Equal(got, want) {
 				t.Errorf("%q with a maximum of %v: got %d, want %d", c.input, limit, got, want)
 			}
+		}
+	}
+}
+
+func TestMetaRepliesShowTheMaxExpiry(t *testing.T) {
+	for request, want := range map[string]string{
+		"mg k T0 t": "HD t60", "mg k T5000 t": "HD t60", "mg k T30 t": "HD t30", "ma k T0 t": "HD t60",
+		"mg new N0 t": "HD t60 W", "ma new N5000 t": "HD t60",
+	} {
+		o := permissive(newModel())
+		o.MaxExpiry, o.Now = time.Minute, func() time.Time { return time.Unix(math.MaxInt32, 0) }
+		got := play(NewServer(o), []byte(setLine("k", "1")+request+"\r\n"), 1<<20)
+		if got != "STORED\r\n"+want+"\r\n" {
+			t.Errorf("%s: got %q, want %s", request, got, want)
 		}
 	}
 }

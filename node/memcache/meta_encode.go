@@ -101,6 +101,7 @@ func (c *conn) appendMetaFlags(e *entry, op *record.Op, res *record.Result, ok b
 			c.appendTTL(" t", expiry)
 		case letter == 'T' && hasItem, letter == 'N' && res.Marks&record.Created != 0:
 			expiry, _ = c.expiry(w[1:], "")
+			expiry = c.storedExpiry(op, expiry)
 		}
 	}
 }

@@ -82,6 +82,9 @@ func parseServer(flag, value string) (addr string, useTLS bool, err error) {
 	if path, ok := unixsocket.Path(addr); ok {
 		return unixsocket.Scheme + path, useTLS, nil
 	}
+	if name, ok := strings.CutPrefix(addr, unixsocket.Scheme); ok && strings.Trim(name, "0123456789") != "" {
+		return "", false, fmt.Errorf("%s has a socket without a directory; use a path such as unix:./kai.sock", flag)
+	}
 	if addr == "" || strings.ContainsAny(addr, "/@, ") { // the value is not repeated, because a URL may hold a password
 		return "", false, fmt.Errorf("%s takes one HOST:PORT, tls://HOST:PORT or unix:PATH: the address of a "+
 			"memcache port, not a URL or the admin port", flag)

@@ -104,6 +104,7 @@ func TestDataCommandsWithCredentials(t *testing.T) {
 		{noTLS, "get a" + on, exitDenied, "tls://"},
 		{env{"KAI_CLI_TLS_CA_FILE": ""}, "get a --server tls://" + protected, exitFailure, "KAI_CLI_TLS_CA_FILE"},
 		{nil, "get a --server " + open, exitFailure, "without TLS"},
+		{nil, "get a --server unix:kai.sock", exitUsage, "unix:./kai.sock"},
 
 		// A server without users must not store the login.
 		{noTLS, "set b one --server " + open, exitOK, ""},

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -47,10 +48,26 @@ func Listen(path string, mode fs.FileMode) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; use a path in an existing directory that this user can write to", err)
 	}
-	if err := os.Chmod(path, mode); err != nil {
+	file, err := os.Lstat(path)
+	if err = errors.Join(err, os.Chmod(path, mode)); err != nil {
 		return nil, errors.Join(fmt.Errorf("%w; use a file system that has permissions", err), l.Close())
 	}
-	return l, nil
+	return &listener{UnixListener: l.(*net.UnixListener), file: file}, nil //nolint:forcetypeassert // see the network
+}
+
+// listener leaves its path alone if that has become the socket of another process.
+type listener struct {
+	*net.UnixListener
+	file    fs.FileInfo
+	closing sync.Once
+}
+
+func (l *listener) Close() error {
+	l.closing.Do(func() { // while the socket is open, no other file can have its inode
+		now, err := os.Lstat(l.Addr().String())
+		l.SetUnlinkOnClose(err == nil && os.SameFile(now, l.file))
+	})
+	return l.UnixListener.Close()
 }
 
 // removeStale removes the socket that a crash has left. Only a refused connection shows that a socket is unused.

@@ -1,8 +1,8 @@
 package unixsocket
 
 import (
+	"errors"
 	"io/fs"
-	"net"
 	"os"
 	"strings"
 	"testing"
@@ -36,8 +36,9 @@ func TestListenReplacesOnlyAStaleSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused("k.sock", "another process listens")
-	live.(*net.UnixListener).SetUnlinkOnClose(false)
-	if err := live.Close(); err != nil {
+	crashed := live.(*listener).UnixListener
+	crashed.SetUnlinkOnClose(false)
+	if err := crashed.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Symlink("k.sock", "link"); err != nil {
@@ -56,5 +57,26 @@ func TestListenReplacesOnlyAStaleSocket(t *testing.T) {
 	defer func() { _ = next.Close() }()
 	if info, err := os.Stat("k.sock"); err != nil || info.Mode() != fs.ModeSocket|0o660 {
 		t.Errorf("the socket is %v (%v)", info, err)
+	}
+}
+
+func TestCloseRemovesOnlyItsOwnSocket(t *testing.T) {
+	t.Chdir(t.TempDir())
+	old, err := Listen("k.sock", 0o600)
+	if err = errors.Join(err, os.Remove("k.sock")); err != nil {
+		t.Fatal(err)
+	}
+	next, err := Listen("k.sock", 0o600)
+	if err = errors.Join(err, old.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat("k.sock"); err != nil {
+		t.Errorf("the old listener has removed its successor's socket: %v", err)
+	}
+	if err := next.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat("k.sock"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the socket outlives its listener: %v", err)
 	}
 }

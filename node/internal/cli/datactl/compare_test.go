@@ -170,6 +170,27 @@ func TestCompareNamesEachDifference(t *testing.T) {
 	}
 }
 
+func TestCompareAllowsForAMaximumExpiry(t *testing.T) {
+	t.Parallel()
+	source, kai := newStore(), newStore()
+	for key, ttls := range map[string][2]int{
+		"never": {-1, 900}, "longer": {5000, 1000}, "shorter": {600, 600}, "older": {5000, 5000},
+		"cut": {600, 300}, "lengthened": {600, 900}, "unlimited": {5000, -1}, "beyond": {-1, 5000},
+	} {
+		source.put(key, fakeItem{ttl: ttls[0]})
+		kai.put(key, fakeItem{ttl: ttls[1]})
+	}
+	const always = "beyond:expiry cut:expiry lengthened:expiry "
+	for stats, want := range map[string]string{
+		kaiStats + "STAT kai_max_expiry 1000\r\n": always + "unlimited:expiry",
+		kaiStats: always + "longer:expiry never:expiry unlimited:expiry",
+	} {
+		if got, _, err := compare(t, kai.serve(t, stats), nil, source.serve(t, memcachedStats)); got != want || err != nil {
+			t.Errorf("got %s, %v; want %s", got, err, want)
+		}
+	}
+}
+
 func TestCompareToleratesWritesInFlight(t *testing.T) {
 	t.Parallel()
 	source, kai := newStore("late=new", "hot=0", "lost=0"), newStore("late=old", "hot=-1", "lost=-1")

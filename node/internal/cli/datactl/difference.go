@@ -50,6 +50,8 @@ func differenceOf(original, copied state) Kind {
 		return OtherValue
 	case original.flags != copied.flags:
 		return OtherFlags
+	case copied.shortens(original.expires):
+		return same
 	case max(original.expires-copied.expires, copied.expires-original.expires) > expirySlack:
 		return OtherExpiry
 	}

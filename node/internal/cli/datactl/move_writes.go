@@ -43,8 +43,11 @@ func (w trialWrite) hasLeft(s state) bool {
 	if w.value == "" {
 		return !s.exists()
 	}
-	elapsed := time.Now().Unix() + w.ttl - s.expires
-	return s.digest == sha256.Sum256([]byte(w.value)) && max(elapsed, -elapsed) < trialSlack
+	want := time.Now().Unix() + w.ttl
+	if s.ceiling != 0 {
+		want = min(want, s.ceiling)
+	}
+	return s.digest == sha256.Sum256([]byte(w.value)) && max(want-s.expires, s.expires-want) < trialSlack
 }
 
 // checkWrites sends each kind of write through the proxy to each source, with and without a reply.

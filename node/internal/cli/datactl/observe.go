@@ -22,9 +22,17 @@ type state struct {
 	flags  uint32
 	// expires is in Unix seconds by this machine's clock; 0 means never.
 	expires int64
+	// ceiling is the latest expiry time that the server allowed at that instant, or 0 without a maximum expiry.
+	ceiling int64
 }
 
 func (s state) exists() bool { return s.token != "" }
+
+// shortens reports whether s may have been stored with the given expiry time, which a maximum expiry has shortened.
+func (s state) shortens(expires int64) bool {
+	exceeds := expires == 0 || expires > s.ceiling
+	return s.ceiling != 0 && exceeds && s.expires != 0 && s.expires <= s.ceiling+expirySlack
+}
 
 // observe returns the state of each key, without a digest unless withValues is set. After Greet, no state relies on one
 // replica.
@@ -96,6 +104,9 @@ func (c *conn) readState(withValue bool) (s state, err error) {
 	}
 	if ttl >= 0 {
 		s.expires = time.Now().Unix() + ttl
+	}
+	if limit := c.server.maxExpiry; limit > 0 {
+		s.ceiling = time.Now().Add(limit).Unix()
 	}
 	if !withValue {
 		return s, nil

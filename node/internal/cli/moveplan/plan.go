@@ -70,7 +70,7 @@ func (p Plan) Validate() error {
 	addrs := append([]string{p.Kai}, p.Sources...)
 	for i, addr := range addrs {
 		if host, port := split(addr); !hostPattern.MatchString(host) || port == 0 {
-			return fmt.Errorf("%q is not a HOST:PORT", addr)
+			return fmt.Errorf("%q is not a HOST:PORT; the proxies need the TCP address of each server", addr)
 		}
 		if slices.Contains(addrs[:i], addr) {
 			return fmt.Errorf("%s is named twice", addr)
