@@ -47,7 +47,8 @@ func TestGreeting(t *testing.T) {
 		{"a person", []string{text}, []string{"(new and empty)", "without a backup", "Kai has stopped."},
 			[]string{"starting an empty cluster", "not backed up"}},
 		{"a real warning", []string{text, "KAI_QUORUM=2:2:2"}, []string{"check this setting", "Kai has stopped."}, nil},
-		{"a chosen level", []string{text, "KAI_LOG_LEVEL=info"}, []string{routine, "not backed up"}, []string{"Kai has"}},
+		{"a chosen level", []string{text, "KAI_LOG_LEVEL=info"},
+			[]string{routine, "not backed up"}, []string{"Kai has"}},
 		{"JSON", nil, []string{routine, "starting an empty cluster", "not backed up"}, []string{"Kai has"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {

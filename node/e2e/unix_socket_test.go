@@ -66,7 +66,8 @@ func TestUnixSocket(t *testing.T) {
 
 // TestUnixSocketWakesANode has clients of both passed sockets wake a node in turn.
 func TestUnixSocketWakesANode(t *testing.T) {
-	c := prepare(t, 1, "KAI_IDLE_STOP=1s", "KAI_HIBERNATE=true", "KAI_PARTITIONS=16", "KAI_BACKUP_URL=file://"+t.TempDir())
+	c := prepare(t, 1, "KAI_IDLE_STOP=1s", "KAI_HIBERNATE=true", "KAI_PARTITIONS=16",
+		"KAI_BACKUP_URL=file://"+t.TempDir())
 	n, path := c.Nodes[0], socketPath(t)
 	local, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
 	c.Check(err)

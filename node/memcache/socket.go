@@ -11,8 +11,8 @@ import (
 )
 
 // socket is a connection's transport: TCP or a Unix socket, TLS over either, or a net.Conn without a file descriptor,
-// such as a net.Pipe. Only its methods ask what the net.Conn can do. Other goroutines may set deadlines and look for the
-// client's close.
+// such as a net.Pipe. Only its methods ask what the net.Conn can do. Other goroutines may set deadlines and look for
+// the client's close.
 type socket struct {
 	nc      net.Conn      // the bare connection, also under TLS
 	source  *rawio.Source // nil without a file descriptor

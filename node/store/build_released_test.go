@@ -76,5 +76,7 @@ func TestRemovesWhatAReleaseLeftUnfinished(t *testing.T) {
 	wantOnlyTable(t, s, "table")
 	wantRecords(t, s, map[string]uint64{})
 	signal(s.collectWake)
-	testwait.Until(t, "the files of an unfinished build are removed", func() bool { return len(blobNames(t, dir)) == 0 })
+	testwait.Until(t, "the files of an unfinished build are removed", func() bool {
+		return len(blobNames(t, dir)) == 0
+	})
 }

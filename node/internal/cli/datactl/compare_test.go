@@ -185,7 +185,8 @@ func TestCompareAllowsForAMaximumExpiry(t *testing.T) {
 		kaiStats + "STAT kai_max_expiry 1000\r\n": always + "unlimited:expiry",
 		kaiStats: always + "longer:expiry never:expiry unlimited:expiry",
 	} {
-		if got, _, err := compare(t, kai.serve(t, stats), nil, source.serve(t, memcachedStats)); got != want || err != nil {
+		got, _, err := compare(t, kai.serve(t, stats), nil, source.serve(t, memcachedStats))
+		if got != want || err != nil {
 			t.Errorf("got %s, %v; want %s", got, err, want)
 		}
 	}

@@ -17,7 +17,8 @@ func TestUnixSocketForms(t *testing.T) {
 		for form := range strings.SplitSeq(c.forms, "|") {
 			got := load(t, "KAI_LISTEN", form)
 			if got.Listen.String() != c.want || got.Listen.Dial() != c.dial || got.ClientAddr() != c.gossiped {
-				t.Errorf("%q is %s, dialed at %s and gossiped as %s", form, got.Listen, got.Listen.Dial(), got.ClientAddr())
+				t.Errorf("%q is %s, dialed at %s and gossiped as %s",
+					form, got.Listen, got.Listen.Dial(), got.ClientAddr())
 			}
 			if port := got.Ports()[0]; port.Exposed != (c.gossiped == ":1") {
 				t.Errorf("%q is %+v", form, port)

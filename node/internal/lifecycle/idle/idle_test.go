@@ -43,8 +43,9 @@ func TestALateCommandCancelsTheStop(t *testing.T) {
 	var activity Activity
 	var pauses atomic.Int32
 	stops := Await(t.Context(), Options{
-		After: 10 * time.Millisecond, Activity: &activity, Listeners: []*Listener{l}, Logger: slog.New(slog.DiscardHandler),
-		Alone: func() bool { return true }, Settled: func() bool { return true },
+		After: 10 * time.Millisecond, Activity: &activity, Listeners: []*Listener{l},
+		Logger: slog.New(slog.DiscardHandler),
+		Alone:  func() bool { return true }, Settled: func() bool { return true },
 		Probe: func(context.Context) error {
 			if pauses.Load() == 1 {
 				check(t, (<-accepted).Close()) // the listener has resumed

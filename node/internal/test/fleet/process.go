@@ -113,7 +113,8 @@ func (p *process) run(stop context.Context) error {
 	parts.Logger.Info("node started", "id", p.id, "boot", parts.Identity.Boot, "old", m.old.Load())
 	runGossip := func(ctx context.Context) error { return parts.Identity.RunMembership(ctx, gossip, parts.Logger) }
 	return p.Run(stop, member.Host{
-		Clients: []net.Listener{p.host.Listen(clientPort)}, Peers: p.host.Listen(peerPort), ClientWaits: m.clientWaits.Load,
+		Clients: []net.Listener{p.host.Listen(clientPort)}, Peers: p.host.Listen(peerPort),
+		ClientWaits: m.clientWaits.Load,
 		Gossip: []member.Task{
 			{Name: "membership", Run: runGossip}, {Name: "console", Run: adminPort.Run},
 			{Name: "kill", Run: p.awaitKill},
