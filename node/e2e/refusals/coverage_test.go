@@ -21,7 +21,7 @@ var startPath = []string{
 	"node.go", "storage.go", "listeners.go", "gossip.go", "security.go", "cmd/kai/activation.go",
 	"internal/host/config/*.go", "internal/host/datadir/*.go", "internal/host/trust/*.go",
 	"internal/host/config/normalize.go syntaxHint", "internal/host/config/cluster_tls.go weakness",
-	"internal/base/amount/amount.go", "ring/ring.go Check", "../discovery/discovery.go",
+	"internal/base/amount/*.go", "internal/base/unixsocket/*.go", "ring/ring.go Check", "../discovery/discovery.go",
 	"internal/security/secure/certificates.go", "internal/security/secure/watch.go",
 	"internal/security/users/parse.go", "internal/security/users/limits.go",
 	"internal/security/users/hash.go addHash checkName", "internal/security/users/warnings.go explain",
@@ -72,6 +72,7 @@ var notFollowed = map[string]string{
 	"the text in the file":                     onReload,
 	"is missing or holds no node id":           "only commands that read a stopped node's directory report it",
 	"must hold exactly one USER:PASSWORD line": "only commands read KAI_CLI_AUTH",
+	"use a file system that has permissions":   "it takes a file system that has sockets, but refuses chmod",
 	"Run was called twice":                     aMistake,
 	"conflicting bootstrap records":            "it takes two clusters with the same random 128-bit ID",
 	"only one process may use a node id": "it stops a node that is running, or the loser of a race between two " +

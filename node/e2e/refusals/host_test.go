@@ -102,6 +102,30 @@ func TestStartOnAnUnusableSocket(t *testing.T) {
 	s.startsIntact()
 }
 
+func TestStartOnAUnixSocket(t *testing.T) {
+	s := stopped(t, 1)
+	dir := filepath.Join(s.Dir, "run")
+	path := filepath.Join(dir, "kai.sock")
+	s.set("KAI_LISTEN=" + s.node.Client() + ",unix:" + path)
+	s.refuses(1, says("use a path in an existing directory"))
+	s.Check(os.Mkdir(dir, 0o700))
+
+	s.Check(os.WriteFile(path, nil, 0o600))
+	s.refuses(1, says("exists and is not a socket; remove it"))
+	s.Check(os.Remove(path))
+
+	live, err := net.Listen("unix", path)
+	s.Check(err)
+	s.refuses(1, says("another process listens on", "stop it"))
+	s.Check(live.Close())
+
+	datagrams, err := net.ListenPacket("unixgram", path)
+	s.Check(err)
+	s.refuses(1, says("cannot replace the socket", "remove it"))
+	s.Check(errors.Join(datagrams.Close(), os.Remove(path)))
+	s.startsIntact()
+}
+
 func TestStartWithAnUnknownName(t *testing.T) {
 	s := stopped(t, 1)
 	// Resolvers refuse this domain without sending a query (RFC 7686).

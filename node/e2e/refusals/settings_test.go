@@ -105,6 +105,7 @@ const (
 
 func TestSettingsAreCorrected(t *testing.T) {
 	const everywhere = "KAI_PEER_LISTEN=:11212|KAI_GOSSIP_LISTEN=:11213"
+	const socket = "KAI_LISTEN=unix:/run/kai/kai.sock"
 	dir := t.TempDir()
 	follow(t, []correction{
 		correct(says("there is no such variable", "did you mean KAI_QUORUM?"),
@@ -112,7 +113,7 @@ func TestSettingsAreCorrected(t *testing.T) {
 		correct(says("includes the assignment of another variable", "its own line"),
 			"KAI_ZONE=a KAI_ADMIN_TOKEN=0123456789abcdef", "KAI_ZONE=a|KAI_ADMIN_TOKEN=0123456789abcdef"),
 		correct(says("includes a trailing # comment"), "KAI_MOVES=4 # few", "KAI_MOVES=4"),
-		correct(says("that was not expanded"), "KAI_MOVES=$MOVES", "KAI_MOVES=4"),
+		correct(says("variable that was not expanded"), "KAI_MOVES=$MOVES", "KAI_MOVES=4"),
 		correct(says("has a stray quote"), `KAI_MOVES="4`, "KAI_MOVES=4"),
 		correct(says("or create the path first", "remove it"), `KAI_DATA_DIR=`+dir+`/data"`, "KAI_DATA_DIR="+dir),
 		correct(slices.Concat(says("the home directory for"), says("use an absolute path")),
@@ -121,6 +122,16 @@ func TestSettingsAreCorrected(t *testing.T) {
 		correct(says("is not host:port"), "KAI_LISTEN=a:b:c", "KAI_LISTEN=127.0.0.1:11211", "KAI_LISTEN=:11211"),
 		correct(says("the host is not an IP address"), "KAI_LISTEN=kai:1", "KAI_LISTEN=127.0.0.1:1"),
 		correct(says("the port is not a number"), "KAI_LISTEN=:70000", "KAI_LISTEN=:65535", "KAI_LISTEN=:1"),
+		correct(says("has more than one TCP address or Unix socket"), "KAI_LISTEN=:1,:2", "KAI_LISTEN=:1,unix:/run/k"),
+		correct(says("the path of the socket has no directory"), "KAI_LISTEN=unix:k.sock", "KAI_LISTEN=unix:./k.sock"),
+		correct(says("the path of the socket is too long", "at most 107 bytes"),
+			"KAI_LISTEN=/"+strings.Repeat("k", 107), "KAI_LISTEN=/"+strings.Repeat("k", 106)),
+		correct(says("an abstract socket has no permissions"), "KAI_LISTEN=unix:@a/k", socket),
+		correct(says("includes a ~ that was not expanded"), "KAI_LISTEN=unix:~/k", socket),
+		correct(says("names a directory; use the path of the socket"), "KAI_LISTEN=unix:/run/kai/", socket),
+		correct(says("only KAI_LISTEN takes a Unix socket"), "KAI_ADMIN_LISTEN=unix:/run/k", "KAI_ADMIN_LISTEN=:11214"),
+		correct(says("is not an octal mode"), "KAI_SOCKET_MODE=rw", "KAI_SOCKET_MODE=0777"),
+		correct(says("does not let the node's own user connect"), "KAI_SOCKET_MODE=432", "KAI_SOCKET_MODE=0660"),
 		correct(says("give each listener its own port"), "KAI_LISTEN=:11212", "KAI_LISTEN=:11211"),
 		correct(says("are on different hosts"), "KAI_PEER_LISTEN=127.0.0.2:11212", "KAI_ADVERTISE=kai.internal"),
 		correct(says("is on loopback, but", "use :11212, or put both on loopback"), "KAI_GOSSIP_LISTEN=:11213",
@@ -166,6 +177,17 @@ func TestSettingsAreCorrected(t *testing.T) {
 			"KAI_BACKUP_URL=file://backups", "KAI_BACKUP_URL=file:///backups"),
 		correct(says("must name a bucket"), "KAI_BACKUP_URL=s3://b/a?prefix=c/", "KAI_BACKUP_URL=s3://b?prefix=a/c/"),
 		correct(says("has a prefix that does not end in /"), bucket+"?prefix=a", bucket+"?prefix=a/"),
+		correct(says("needs expiry times; set KAI_EXPIRATION=true on all nodes, or unset it"), "KAI_MAX_EXPIRY=1d",
+			"KAI_EXPIRATION=true", "KAI_MAX_EXPIRY="),
+		correct(says("a limit of a user's expiry needs expiry times"),
+			"KAI_AUTH_FILE="+file(t, "app:secret\nlimit app expiry 1d"),
+			"KAI_EXPIRATION=true", "KAI_AUTH_FILE="+file(t, "app:secret")),
+		correct(says("is not from 1s to 3650d"),
+			"KAI_EXPIRATION=true|KAI_AUTH_FILE="+file(t, "app:secret\nlimit app expiry 3651d"),
+			"KAI_AUTH_FILE="+file(t, "app:secret\nlimit app expiry 3650d")),
+		correct(says("is not a duration with a unit"),
+			"KAI_EXPIRATION=true|KAI_AUTH_FILE="+file(t, "app:secret\nlimit app expiry 90"),
+			"KAI_AUTH_FILE="+file(t, "app:secret\nlimit app expiry 90m")),
 		correct(says("needs a bucket"), "KAI_HIBERNATE=true", bucket, "KAI_HIBERNATE="),
 		correct(says("needs continuous backup", "to 5s"), bucket+"|KAI_AUTO_RECOVER=1h",
 			"KAI_BACKUP_CONTINUOUS=5s", "KAI_AUTO_RECOVER="),
@@ -218,6 +240,7 @@ func TestValuesInAdviceAreAccepted(t *testing.T) {
 	base := strings.Join([]string{
 		bucket, "KAI_BACKUP_CONTINUOUS=5s", "KAI_CLUSTER_SECRET=" + keygen(), "KAI_AUTH_FILE=" + file(t, "app:secret"),
 		pair.as("KAI_TLS"), "KAI_TLS_CLIENT_CA_FILE=" + pair.cert, "KAI_CLUSTER_TLS_CA_FILE=" + pair.cert,
+		"KAI_EXPIRATION=true",
 	}, "|")
 	needs := map[string]string{"KAI_BOOTSTRAP_EXPECT": discovered, "KAI_BACKUP_INTERVAL": "KAI_BACKUP_CONTINUOUS="}
 	tried := 0

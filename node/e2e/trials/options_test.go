@@ -207,10 +207,11 @@ var irrelevantSettings = map[string][]string{
 		prefixed("KAI_CLI_", "AUTH", "TLS_CA_FILE", "TLS_NAME", "TLS_CERT_FILE", "TLS_KEY_FILE"),
 		prefixed("KAI_CLUSTER_TLS_", "MODE", "CERT_FILE", "KEY_FILE", "CA_FILE", "NAME"),
 		prefixed("KAI_ADMIN_", "TOKEN", "READ_TOKEN", "TLS_CERT_FILE", "TLS_KEY_FILE", "TLS_CA_FILE", "TLS_NAME"),
-		prefixed("KAI_", "GOSSIP_KEY", "GOSSIP_KEY_IS_NEW", "PROXY_PROTOCOL_FROM", "MAX_CONNECTIONS"),
+		prefixed("KAI_", "GOSSIP_KEY", "GOSSIP_KEY_IS_NEW", "PROXY_PROTOCOL_FROM", "MAX_CONNECTIONS", "SOCKET_MODE"),
 	),
-	"it only decides which input is refused": {"KAI_MAX_VALUE_BYTES", "KAI_BACKUP_ALLOW_UNAUTHENTICATED"},
-	"it only changes a report":               {"KAI_STATS", "KAI_LOG_FORMAT"},
+	"it only decides which input is refused":               {"KAI_MAX_VALUE_BYTES", "KAI_BACKUP_ALLOW_UNAUTHENTICATED"},
+	"it only changes the expiry time that a command names": {"KAI_MAX_EXPIRY"},
+	"it only changes a report":                             {"KAI_STATS", "KAI_LOG_FORMAT"},
 }
 
 // trialCommands are the commands that trials run; trial.kai accepts no other.
