@@ -138,6 +138,10 @@ func requestUses() []use[request] {
 		{"SetRestoredVersion", request{Kind: message.Mutate, Key: key, Op: record.Op{Kind: record.Restore}},
 			func(q *request) { field.SetRestoredVersion(&q.Op, 7) }, func(q *request) bool { return q.Op.Delta == 7 },
 			"04 2000 KEY 0c ZERO4 ZERO4 ZERO8 0700000000000000 ZERO4"},
+		{"SetRecacheBefore", request{Kind: message.Mutate, Key: key, Op: record.Op{Kind: record.GetAndTouch}},
+			func(q *request) { field.SetRecacheBefore(&q.Op, 7) },
+			func(q *request) bool { return q.Op.Delta == 7 && q.Op.Mode == record.Recache },
+			"04 2002 KEY 0b ZERO4 ZERO4 ZERO8 0700000000000000 ZERO4 00 8000 ZERO4 ZERO8 ZERO8"},
 	}
 }
 
