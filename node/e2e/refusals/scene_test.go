@@ -100,7 +100,12 @@ func (s *scene) write() {
 // put stores a value through the first node that runs. An empty value deletes the key.
 func (s *scene) put(key, value string) {
 	s.T.Helper()
-	cl, err := rig.Dial(s.Live()[0].Client())
+	s.putThrough(s.Live()[0], key, value)
+}
+
+func (s *scene) putThrough(n *rig.Node, key, value string) {
+	s.T.Helper()
+	cl, err := rig.Dial(n.Client())
 	s.Check(err)
 	defer cl.Close()
 	q, acknowledgements := rig.Command{Verb: "set", Key: key, Value: value}, []string{"STORED"}
@@ -123,7 +128,7 @@ func (s *scene) intact() {
 			s.T.Fatalf("%s is %.40q instead of %.40q: %v", key, got[key], want, err)
 		}
 	}
-	s.put("probe", "written")
+	s.putThrough(s.node, "probe", "written")
 }
 
 // startsIntact starts s.node, with further settings for this run.
