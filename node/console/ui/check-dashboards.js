@@ -2,10 +2,9 @@
 // dashboard is compiled as a literal of its type. The check lives here to share the console's tools.
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import ts from "typescript";
 
-const root = fileURLToPath(new URL(".", import.meta.url));
+const root = import.meta.dirname;
 const dashboards = join(root, "../../../telemetry/dashboards");
 const plugins = "@grafana/schema/dist/esm/raw/composable";
 

@@ -25,7 +25,7 @@ interface Props {
 /** A time series chart. Its legend shows the values under the cursor, or else the latest ones. */
 export function Chart({ title, hint, times, lines, format }: Props) {
   const box = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot>();
+  const plot = useRef<uPlot>(undefined);
   const [cursor, setCursor] = useState<number | null>(null);
   const currentTheme = useStore(theme);
 

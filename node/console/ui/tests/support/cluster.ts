@@ -5,11 +5,10 @@ import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, openSync, closeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import type { Queries } from "../../src/api/client";
 
-const kai = fileURLToPath(new URL("../../../../../bin/kai", import.meta.url));
+const kai = join(import.meta.dirname, "../../../../../bin/kai");
 const ports = { client: 21311, peer: 21312, gossip: 21313, admin: 21314 };
 
 export interface ClusterOptions {
