@@ -5,7 +5,7 @@
 #
 # Without a network, vendor the modules first (go mod vendor) and set GO_IMAGE to a local Go image.
 
-ARG GO_IMAGE=golang:1.26
+ARG GO_IMAGE=golang:1.27
 # The stage that supplies the binary: build, or prebuilt for make push, which compiles on the host.
 ARG BINARIES=build
 

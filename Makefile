@@ -34,7 +34,7 @@ RECORDS     ?= 1000000
 PRESET      ?=
 BENCH       ?=
 IMAGE       ?= kai:dev
-GO_IMAGE    ?= golang:1.26
+GO_IMAGE    ?= golang:1.27
 
 .DEFAULT_GOAL := help
 .PHONY: help
@@ -122,7 +122,7 @@ lint: ## Run gofmt, go vet, staticcheck and shellcheck; on new files also errche
 	@.dev/lint
 
 vulncheck: ## Report the known vulnerabilities that the kai binary can reach (needs a network)
-	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 -tags disable_grpc_modules ./node/cmd/kai
+	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 -tags disable_grpc_modules ./node/cmd/kai
 
 compat: build ## Check that programs written against the released build still work (Linux)
 	@.dev/build-commit $(RELEASED) >/dev/null
@@ -205,7 +205,7 @@ prove-aws-remove: ## Finish the removal after prove-aws was killed
 	@go build -buildvcs=false -o bin/prove ./node/internal/prove
 	@exec bin/prove -remove
 
-##@ Console (needs Node.js 20.19 or later and npm; the tests also need Linux and Chromium)
+##@ Console (needs Node.js 26 and npm; the tests also need Linux and Chromium)
 .PHONY: console-tools console console-lint console-test screenshot screenshot-trace
 
 UI       := node/console/ui
@@ -360,7 +360,7 @@ release: ## Build those and the Helm chart from the checked-out tag, reproducibl
 push: ## Publish an image for amd64 and arm64 (IMAGE=REGISTRY/kai:TAG)
 	@IMAGE="$(IMAGE)" VERSION="$(VERSION)" PLATFORMS="$(IMAGE_PLATFORMS)" GO_IMAGE="$(GO_IMAGE)" .dev/push
 
-image: ## Build the container image (IMAGE=kai:dev GO_IMAGE=golang:1.26)
+image: ## Build the container image (IMAGE=kai:dev GO_IMAGE=golang:1.27)
 	docker build --build-arg GO_IMAGE=$(GO_IMAGE) --build-arg VERSION=$(VERSION) $(DOCKER_FLAGS) -t $(IMAGE) .
 
 image-local: ## Build the image with the local Go toolchain, without an image registry

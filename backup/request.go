@@ -11,7 +11,7 @@ import (
 	"time"
 	"weak"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 )

@@ -48,7 +48,7 @@ func checkFacts(t *testing.T, fixture string, add func(facts, string) error, edi
 // load type-checks a module whose files each start with a line "-- path". Single quotes stand for backquotes.
 func load(t *testing.T, text string) []*types.Package {
 	t.Helper()
-	dir, files := t.TempDir(), fstest.MapFS{"go.mod": {Data: []byte("module kai\ngo 1.26\n")}}
+	dir, files := t.TempDir(), fstest.MapFS{"go.mod": {Data: []byte("module kai\ngo 1.27\n")}}
 	for _, file := range strings.Split(text, "-- ")[1:] {
 		name, content, _ := strings.Cut(file, "\n")
 		files[name] = &fstest.MapFile{Data: []byte(strings.ReplaceAll(content, "'", "`"))}

@@ -1,6 +1,6 @@
 module kai/ci/compat
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/hashicorp/hcl/v2 v2.25.0

@@ -91,7 +91,7 @@ func repository(t *testing.T, files map[string]string) (root string, edits []*ed
 
 func TestEachEditActsOnlyWhileOn(t *testing.T) {
 	root, edits := repository(t, map[string]string{
-		"go.mod": "module kai\ngo 1.26\n", "product.go": product, "main.go": driver, "a.mutants": faults,
+		"go.mod": "module kai\ngo 1.27\n", "product.go": product, "main.go": driver, "a.mutants": faults,
 	})
 	files, err := mutate(root, edits)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 
 // fittingRelease is the Go release for which runtimeEdits were written. After adapting them to another, run the replay
 // tests of both simulators, and then make seeds.
-const fittingRelease = "go1.26"
+const fittingRelease = "go1.27"
 
 //go:embed turns.go.txt
 var turns string
@@ -54,9 +54,9 @@ var runtimeEdits = []struct{ file, old, new string }{
 	// Hashes, and so the order of maps, are the same in every process and do not depend on the processor's features.
 	{"runtime/rand.go", "//go:linkname rand\nfunc rand() uint64 {", "//go:linkname realRand\nfunc realRand() uint64 {"},
 	{"runtime/rand.go", "func maps_rand() uint64 {\n\treturn rand()", "func maps_rand() uint64 {\n\treturn hashRand()"},
-	{"hash/maphash/maphash_runtime.go", "runtime_rand runtime.rand", "runtime_rand runtime.hashRand"},
-	{"runtime/alg.go", "func alginit() {\n",
-		"func alginit() { if true { for i := range hashkey { hashkey[i] = uintptr(mix64(uint64(i + 1))) }; return }\n"},
+	{"hash/maphash/maphash.go", "runtime_rand runtime.rand", "runtime_rand runtime.hashRand"},
+	{"internal/runtime/maps/runtime_alg.go", "func AlgInit() {\n", "func AlgInit() { if true { " +
+		"for i := range hashkey { hashkey[i] = uintptr(uint64(i+1) * 0x9e3779b97f4a7c15) }; return }\n"},
 	// The names of temporary files stay random, since processes share a directory.
 	{"os/tempfile.go", "runtime_rand runtime.rand", "runtime_rand runtime.realRand"},
 

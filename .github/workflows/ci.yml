@@ -80,7 +80,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false # a release uses nothing that another job has written
       - run: make release

@@ -1,7 +1,7 @@
 // This module only pins the Jaeger that make jaeger builds and tests against.
 module kai/telemetry/jaeger
 
-go 1.26
+go 1.27.0
 
 tool github.com/jaegertracing/jaeger/cmd/all-in-one
 

@@ -10,7 +10,7 @@ import (
 )
 
 // nfpm runs as a command, which keeps its many dependencies out of Kai's go.mod.
-const nfpm = "github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0"
+const nfpm = "github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1"
 
 // deb returns the Debian package that debian/nfpm.yaml describes. Go and Debian use the same names for the supported
 // architectures.

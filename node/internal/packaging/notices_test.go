@@ -96,7 +96,7 @@ func TestPackageCarriesTheNotices(t *testing.T) {
 func TestModuleWithoutALicenseStopsTheRelease(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for name, text := range map[string]string{
-		"go.mod":     "module app\ngo 1.26\nrequire example.com/dep v1.0.0\nreplace example.com/dep => ./dep\n",
+		"go.mod":     "module app\ngo 1.27\nrequire example.com/dep v1.0.0\nreplace example.com/dep => ./dep\n",
 		"main.go":    "package main\nimport _ \"example.com/dep\"\nfunc main() {}\n",
 		"dep/go.mod": "module example.com/dep\n", "dep/license.go": "package dep\n",
 	} {

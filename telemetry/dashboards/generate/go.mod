@@ -1,5 +1,5 @@
 module kai/telemetry/dashboards/generate
 
-go 1.26
+go 1.27.0
 
 require github.com/grafana/grafana-foundation-sdk/go v0.0.22

@@ -1,6 +1,6 @@
 module kai/node/e2e/clients/gomemcache
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/QuangTung97/go-memcache v0.3.5

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"kai/node/internal/base/oneline"
 	"kai/node/internal/base/unixsocket"

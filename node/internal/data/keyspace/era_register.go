@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"kai/node/internal/contract/replicas"
 	"kai/node/message"
@@ -27,9 +27,9 @@ func retryBriefly[T any](ctx context.Context, try func() (T, error)) (T, error) 
 		InitialInterval: 2 * time.Millisecond, Multiplier: 2, MaxInterval: time.Second,
 	}))
 	if err != nil && ctx.Err() != nil && last != nil {
-		err = last
+		return result, last
 	}
-	return result, err
+	return result, backoff.LastError(err)
 }
 
 // updateCutoff applies change to the flush register atomically, and adopts the result. change must be idempotent,

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"kai/node/internal/contract/field"
 	"kai/node/internal/contract/replicas"
@@ -71,7 +71,7 @@ type listPage struct {
 }
 
 func (l *lister) retryPage(ctx context.Context, p ring.Partition, after []byte) (listPage, error) {
-	return backoff.Retry(ctx, func() (listPage, error) {
+	page, err := backoff.Retry(ctx, func() (listPage, error) {
 		if l.keys.opts.Gate.Refusal() == lifecycle.ErrEnded {
 			return listPage{}, backoff.Permanent(lifecycle.ErrEnded)
 		}
@@ -95,6 +95,7 @@ func (l *lister) retryPage(ctx context.Context, p ring.Partition, after []byte) 
 		backoff.WithBackOff(&backoff.ExponentialBackOff{
 			InitialInterval: 100 * time.Millisecond, Multiplier: 2, MaxInterval: listTimeout,
 		}))
+	return page, backoff.LastError(err)
 }
 
 // probe runs a get in p and reports whether it was decided.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"kai/node/internal/base/beat"
 	"kai/node/record"
@@ -57,7 +57,7 @@ func (r *retrier) decide(
 		backoff.WithMaxTries(r.tries), backoff.WithBackOff(&backoff.ExponentialBackOff{
 			InitialInterval: 100 * time.Millisecond, Multiplier: 2, MaxInterval: 5 * time.Second,
 		}))
-	return err
+	return backoff.LastError(err)
 }
 
 // awaitInFlight waits until no attempt with an unknown outcome can still take effect.
