@@ -88,9 +88,9 @@ func (r *Recovery) add(what string, written time.Time) {
 	} else if node, ok := strings.CutPrefix(what, answersDir); ok {
 		r.Answers[node] = written
 	} else if name, ok := strings.CutPrefix(what, uploadedDir); ok {
-		dash := strings.LastIndexByte(name, '-')
-		if era, err := strconv.ParseUint(name[dash+1:], 10, 32); err == nil && dash > 0 {
-			r.Uploaded[name[:dash]] = max(r.Uploaded[name[:dash]], uint32(era))
+		node, number, _ := strings.CutLast(name, "-")
+		if era, err := strconv.ParseUint(number, 10, 32); err == nil && node != "" {
+			r.Uploaded[node] = max(r.Uploaded[node], uint32(era))
 		}
 	}
 	r.Decided, r.Acknowledged = r.Decided || what == decidedName, r.Acknowledged || what == acknowledgedName

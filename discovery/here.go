@@ -27,8 +27,8 @@ func (p Place) Region() string {
 	case "aws":
 		return awsRegion.FindString(p.Zone)
 	case "gcp":
-		if at := strings.LastIndexByte(p.Zone, '-'); at > 0 {
-			return p.Zone[:at]
+		if region, _, ok := strings.CutLast(p.Zone, "-"); ok {
+			return region
 		}
 	}
 	return ""

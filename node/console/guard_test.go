@@ -357,8 +357,7 @@ func TestRestoreBatchesAreSummarized(t *testing.T) {
 			reply(g, request("POST", "/api/restore?overwrite=true", adminToken, bytes.NewReader(batch)))
 		}
 		reply(g, request("POST", "/api/restore?overwrite=true", adminToken, bytes.NewReader(batch[:8])))
-		time.Sleep(summaryInterval)
-		synctest.Wait()
+		synctest.Sleep(summaryInterval)
 		var got []string
 		for _, l := range lines() {
 			got = append(got, fmt.Sprint(l["parameters"], " ", l["outcome"], " ", l["requests"], l["bytes"]))

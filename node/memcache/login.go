@@ -280,8 +280,8 @@ func (c *conn) refuseMechanism(name string) {
 
 // withoutRealm returns name, and also its first part if it has the form USER@HOST, as Cyrus SASL may send it.
 func withoutRealm(name []byte) [][]byte {
-	if at := bytes.LastIndexByte(name, '@'); at > 0 {
-		return [][]byte{name, name[:at]}
+	if user, _, ok := bytes.CutLast(name, []byte("@")); ok && len(user) > 0 {
+		return [][]byte{name, user}
 	}
 	return [][]byte{name}
 }

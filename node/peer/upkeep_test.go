@@ -90,8 +90,7 @@ func quietly(t *testing.T, o ClientOptions, f func(c *Client, s *silent)) {
 
 func TestHeartbeat(t *testing.T) {
 	quietly(t, ClientOptions{}, func(c *Client, s *silent) {
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if conns, pings := s.seen(); !c.Healthy() || conns != 1 || pings < 200 || pings > 241 {
 			t.Fatalf("a quiet minute: healthy %v, %d connections, %d pings", c.Healthy(), conns, pings)
 		}
@@ -107,8 +106,7 @@ func TestHeartbeat(t *testing.T) {
 		if conns, _ := s.seen(); conns != 1 {
 			t.Error("reconnected too early")
 		}
-		time.Sleep(5 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Second)
 		if conns, _ := s.seen(); conns != 2 {
 			t.Errorf("%d connections after 6.3 s of silence, want a second one", conns)
 		}
@@ -257,8 +255,7 @@ func TestRetry(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var all sync.WaitGroup
 		all.Go(func() { _ = c.Run(ctx) })
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		before := dials.n
 		c.Retry()
 		synctest.Wait()

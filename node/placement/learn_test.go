@@ -90,8 +90,7 @@ func TestMoverLearnsBeforeItPlans(t *testing.T) {
 		if planned.Load() != 0 {
 			t.Errorf("planned %d times while a live node had told nothing", planned.Load())
 		}
-		time.Sleep(awaitsLong)
-		synctest.Wait()
+		synctest.Sleep(awaitsLong)
 		if said := log.String(); !strings.Contains(said, "node=c") || !strings.Contains(said, "KAI_PEER_LISTEN") {
 			t.Errorf("it does not say whom it waits for: %s", said)
 		}

@@ -31,8 +31,7 @@ func TestIdleMoverRestsUntilTheViewChanges(t *testing.T) {
 		go func() { _ = m.Run(t.Context()) }()
 		plansIn := func(ticks time.Duration) int64 {
 			before := plans.Load()
-			time.Sleep(ticks * tick)
-			synctest.Wait()
+			synctest.Sleep(ticks * tick)
 			return plans.Load() - before
 		}
 		busy := plansIn(restAfter)

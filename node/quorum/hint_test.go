@@ -100,8 +100,7 @@ func TestMissedWrites(t *testing.T) {
 					if tt.later > 0 {
 						r.do(0, record.Op{Kind: record.Get, Key: []byte("other")})
 					}
-					time.Sleep(tt.later)
-					synctest.Wait()
+					synctest.Sleep(tt.later)
 					if got := h.since(); !slices.Equal(got, want) {
 						t.Fatalf("heard %v, want %v", got, want)
 					}
@@ -112,8 +111,7 @@ func TestMissedWrites(t *testing.T) {
 				// By Prepare and Accept, on a worker's goroutine.
 				r.nodes[0].sticky.init(64)
 				want := sets(20)
-				time.Sleep(tt.later)
-				synctest.Wait()
+				synctest.Sleep(tt.later)
 				if got := h.since(); !slices.Equal(got, want) {
 					t.Fatalf("without sticky states: heard %v, want %v", got, want)
 				}

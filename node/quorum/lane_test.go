@@ -117,8 +117,7 @@ func TestFoldIsRetried(t *testing.T) {
 			}
 		}
 		r.each(0, []int{1, 2}, func(w *wire) { w.release() })
-		time.Sleep(timeout)
-		synctest.Wait()
+		synctest.Sleep(timeout)
 		for i, want := range []record.Result{{Status: record.Counted, Number: 1}, {Status: record.Counted, Number: 2},
 			{Status: record.NotStored}, {Status: record.Stored}, {Status: record.Counted, Number: 8}} {
 			if got := all[i].res; got.Status != want.Status || got.Number != want.Number || all[i].heard != 1 {

@@ -25,8 +25,7 @@ func TestTransferredMinorityIsNotChosen(t *testing.T) {
 		var acknowledged record.Result
 		var clients sync.WaitGroup
 		clients.Go(func() { acknowledged = r.do(a, op(record.AppendTo, "x")) })
-		time.Sleep(10 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Millisecond)
 		if s := string(r.state(a).Value); s != "1x" {
 			t.Fatalf("a holds %q", s)
 		}
@@ -60,8 +59,7 @@ func TestTransferredMinorityIsNotChosen(t *testing.T) {
 		dead(r.nodes[c].wires[d], func(*message.Call) {})
 		dead(r.nodes[c].wires[c], func(*message.Call) {})
 		clients.Go(func() { r.want("y", r.do(c, op(record.AppendTo, "y")), record.Unknown, "") })
-		time.Sleep(10 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Millisecond)
 		if late == nil {
 			t.Fatal("c has proposed nothing")
 		}

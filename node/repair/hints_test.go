@@ -133,8 +133,7 @@ func TestHandOffToAFullPeer(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- r.HandOff(ctx) }()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if n := len(peer.seen); n < 50 || n > 70 {
 			t.Errorf("%d messages in a minute", n)
 		}
@@ -142,8 +141,7 @@ func TestHandOffToAFullPeer(t *testing.T) {
 			t.Errorf("%d of %d hints are left", h.Waiting(), hints)
 		}
 		full.Store(false)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if h.Waiting() != 300 {
 			t.Errorf("%d hints are left, though the peer refuses only 300", h.Waiting())
 		}

@@ -32,8 +32,7 @@ func (r *rig) writeHeld(b record.Ballot) *asked {
 }
 
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func TestOthersWaitForAHold(t *testing.T) {

@@ -15,8 +15,7 @@ func TestDamageToTheLastWriteIsNoticed(t *testing.T) {
 		s, _ := running(t, small(Options{Disk: disk, Table: NewMemTable(), MarkAfter: 100 * time.Millisecond}))
 		for round, key := range []string{"first-key", "second-key"} {
 			put(t, s, key, 1, 0)
-			time.Sleep(200 * time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(200 * time.Millisecond)
 			crashed := disk.Clone()
 			flip := func(b []byte) { b[bytes.Index(b, []byte(key))] ^= 1 }
 			if err := crashed.Corrupt(segmentName(1), flip); err != nil {

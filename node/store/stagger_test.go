@@ -62,8 +62,7 @@ func TestReplicasDoNotApplyTheirOverlaysOnTheSameMinute(t *testing.T) {
 		flushed(t, s)
 		putLarge(t, s, 1, 2)
 		for before := s.appliedID.Load(); s.appliedID.Load() == before; {
-			time.Sleep(collectEvery)
-			synctest.Wait()
+			synctest.Sleep(collectEvery)
 		}
 	})
 	if n < 3 {
@@ -76,8 +75,7 @@ func TestReplicasDoNotVerifyTogether(t *testing.T) {
 	daily := func(o *Options) { o.VerifyEvery = 24 * hour }
 	n := delays(t, daily, 23*hour, 24*hour, func(_ *testing.T, s *Store) {
 		for before := s.verified.Load(); s.verified.Load() == before; {
-			time.Sleep(hour / 10)
-			synctest.Wait()
+			synctest.Sleep(hour / 10)
 		}
 	})
 	if n < 3 {

@@ -175,8 +175,7 @@ func (r *rig) run(a *Archiver) *Archiver {
 func (r *rig) start(i int) *Archiver { return r.run(r.node(i, r.bucket)) }
 
 func (r *rig) polls(n int) {
-	time.Sleep(time.Duration(n) * directoryPoll)
-	synctest.Wait()
+	synctest.Sleep(time.Duration(n) * directoryPoll)
 }
 
 func (r *rig) announce(begin backup.Begin) {

@@ -142,8 +142,7 @@ func (w *world) lag(judges, suspects string) (end func()) {
 // expect waits, and then checks on every node who has handed over and whose clients suffer.
 func (w *world) expect(wait time.Duration, slow, suffering string) {
 	w.t.Helper()
-	time.Sleep(wait)
-	synctest.Wait()
+	synctest.Sleep(wait)
 	for id, n := range w.nodes {
 		handedOver := ""
 		for _, peer := range n.table.Nodes() {

@@ -46,8 +46,7 @@ func (n *node) see(peers ...ring.NodeInfo) {
 		n.changed = nil
 	}
 	n.mu.Unlock()
-	time.Sleep(2 * pollInterval)
-	synctest.Wait()
+	synctest.Sleep(2 * pollInterval)
 }
 
 func (n *node) SetClusterVersion(v uint8)   { n.published = Version(v) }

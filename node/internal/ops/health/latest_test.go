@@ -29,8 +29,7 @@ func TestOnlyObserversHaveALatestVerdictAndItExpires(t *testing.T) {
 		f := newFleet(t, 5, true)
 		expect := func(after time.Duration, want string) {
 			t.Helper()
-			time.Sleep(after)
-			synctest.Wait()
+			synctest.Sleep(after)
 			queries, start := f.queries.Load(), time.Now()
 			if got := latestVerdicts(f); got != want {
 				t.Errorf("got %q, want %q", got, want)
