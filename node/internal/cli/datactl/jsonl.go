@@ -220,7 +220,7 @@ func hasLoneSurrogate(line []byte) bool {
 func explainJSON(err error) error {
 	var mistyped *json.UnmarshalTypeError
 	switch {
-	case errors.As(err, &mistyped) && mistyped.Field == "deleted":
+	case errors.As(err, &mistyped) && strings.EqualFold(mistyped.Field, "deleted"): // as the input spells it
 		return errors.New(`"deleted" must be true or false, without quotes`)
 	case errors.As(err, &mistyped):
 		return fmt.Errorf("%q must be a string; quote it", mistyped.Field)

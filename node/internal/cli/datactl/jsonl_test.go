@@ -52,6 +52,7 @@ func TestBadLinesAreNumberedAndSkipped(t *testing.T) {
 		`{"key":"a","val":"b"}`:                           `unknown field "val"`,
 		`{"key":"a","value":"","deleted":true}`:           "a deletion has only a key",
 		`{"key":"a","deleted":"true"}`:                    "true or false",
+		`{"key":"a","Deleted":"true"}`:                    "true or false",
 		`{"key":"a","deleted":false}`:                     `either "value" or "value_base64"`,
 		`{"key":"a","value":5}`:                           `"value" must be a string`,
 		`{"key":"","value":"b"}`:                          "1 to 250",
