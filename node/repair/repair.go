@@ -321,7 +321,7 @@ func (r *Repairer) failed(p ring.Partition, id ring.NodeID, err error) {
 }
 
 func sleep(ctx context.Context, d time.Duration) {
-	if d <= 0 { // as often in simulated time, where work takes none; with the race detector two timers of a bubble that are due at once may crash Go 1.26
+	if d <= 0 { // as often in simulated time, where work takes none
 		return
 	}
 	select {
