@@ -173,7 +173,7 @@ func TestSamplerSettings(t *testing.T) {
 		"OTEL_TRACES_SAMPLER=always_off KAI_TRACE_RATIO=1":                0,
 		"OTEL_TRACES_SAMPLER=always_on KAI_TRACE_RATIO=0":                 0,
 		"OTEL_TRACES_SAMPLER=always_on KAI_TRACE_SLOW=0":                  0,
-		"KAI_TRACE_RATIO=0":                                               0,
+		"KAI_TRACE_RATIO=0": 0,
 	} {
 		t.Run(settings, func(t *testing.T) {
 			to := receive(t)
