@@ -55,9 +55,13 @@ func (d *disk) empty() {
 	d.handover, d.removedSummary = map[string]keptFile{}, keptFile{}
 }
 
-// open counts a start of p.
-func (d *disk) open(p *process) (datadir.Identity, *store.MemDisk, *store.MemTable) {
+// open counts a start of p. If p has been killed, the disk already belongs to the next process.
+func (d *disk) open(p *process) (datadir.Identity, *store.MemDisk, *store.MemTable, error) {
 	d.mu.Lock()
+	if !p.alive() {
+		d.mu.Unlock()
+		return datadir.Identity{}, nil, nil, errKilled
+	}
 	stored, random, log, table := d.identity, d.random.Uint64(), d.log, d.table
 	if d.failed {
 		d.log.SetFaults(store.MemDiskFaults{Write: errDisk, Sync: errDisk})
@@ -74,7 +78,7 @@ func (d *disk) open(p *process) (datadir.Identity, *store.MemDisk, *store.MemTab
 	}
 	files := datadir.Files{Founding: foundingFile{d, p}, Starts: startsFile{d, p}, Save: save}
 	identity, _ := stored.Start(files, random) // the store does not open on a disk that has failed
-	return identity, log, table
+	return identity, log, table, nil
 }
 
 // crash loses a random part of what was not synced. The process that had the disk open can no longer use it.

@@ -145,7 +145,10 @@ func (p *process) parts() (member.Options, error) {
 	}
 	f.tune(&cfg)
 	log := f.journal.logger(p.life, f.began, m.name)
-	identity, files, table := m.disk.open(p)
+	identity, files, table, err := m.disk.open(p)
+	if err != nil {
+		return member.Options{}, err
+	}
 	o := p.StoreOptions(cfg, budget)
 	o.Disk, o.Table, o.Logger = files, table, log
 	o.MaxRecordBytes, o.SegmentBytes, o.ReserveBytes = 8<<10, 32<<10, -1
