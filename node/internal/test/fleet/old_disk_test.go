@@ -135,18 +135,21 @@ func oldDiskOfARepeatedCount(e *episode) error {
 // admittedWithoutKnowing restarts a sound disk that has not recorded that peers have admitted its last start.
 func admittedWithoutKnowing(e *episode) error {
 	m := e.all()[0]
+	restart := func() error {
+		m.ready.Store(false) // the last health check was of the previous process
+		m.restart(0)
+		return e.awaitReady(m)
+	}
 	for range 3 {
 		m.powerOff()
-		m.restart(0)
-		if err := e.awaitReady(m); err != nil {
+		if err := restart(); err != nil {
 			return err
 		}
 		m.powerOff()
 		m.disk.mu.Lock()
 		m.disk.identity.Series = uint32(m.disk.identity.Process >> 32)
 		m.disk.mu.Unlock()
-		m.restart(0)
-		if err := e.awaitReady(m); err != nil {
+		if err := restart(); err != nil {
 			return err
 		}
 	}
