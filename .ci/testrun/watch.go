@@ -45,7 +45,9 @@ func watch(command []string, resultsDir string, report func(string)) error {
 	results := follow(events, verbose, report)
 	count := map[string]int{}
 	for _, r := range results {
-		if r.Test != "" && !strings.Contains(r.Test, "/") {
+		// A subtest that passes or fails counts as its parent. A skipped one would be hidden by a parent that passes.
+		isSubtest := strings.Contains(r.Test, "/")
+		if r.Test != "" && (!isSubtest || r.Action == "skip") {
 			count[r.Action]++
 		}
 	}

@@ -28,6 +28,7 @@ func TestWatch(t *testing.T) {
 	writeFiles(t, module, map[string]string{
 		"go.mod": "module m\n",
 		"good/a_test.go": header + `func TestPass(t *testing.T) { t.Log("chatter") }
+			func TestPart(t *testing.T) { t.Run("s3", func(t *testing.T) { t.Skip("needs root") }) }
 			func TestSkip(t *testing.T) { t.Log("first"); t.Skip("SKIPPED: needs root") }`,
 		"bad/a_test.go": header + `func TestFail(t *testing.T) { t.Error("wrong answer") }
 			func TestExit(t *testing.T) { t.Log("last words"); os.Exit(3) }`,
@@ -45,7 +46,7 @@ func TestWatch(t *testing.T) {
 	}
 	for _, want := range []string{
 		"ok  \tm/good", "wrong answer", "--- FAIL: TestFail", "UNFINISHED: TestExit", "last words",
-		"undefined: nowhere", "\n   1 skipped: needs root\n1 passed, 1 failed, 1 skipped\n",
+		"undefined: nowhere", "\n   2 skipped: needs root\n2 passed, 1 failed, 2 skipped\n",
 	} {
 		if !strings.Contains(output, want) {
 			t.Errorf("%q is missing from:\n%s", want, output)
