@@ -90,7 +90,8 @@ long_lines    = awk '/^[^ ]/ { long = /make test-long$$/ } long && /^ /' .ci/tes
 long_names    = ^($(shell $(long_lines) | cut -d' ' -f4- | xargs | sed 's/ /|/g; s/\*/.*/g'))$$
 long_packages = $(sort $(shell $(long_lines) | cut -d' ' -f3))
 # These packages test tools and deployments, or skip most of their tests unless another target runs them.
-TOOLING := ./node/e2e/... ./node/cmd/kaibench ./node/internal/packaging ./node/internal/prove ./terraform
+TOOLING := ./node/e2e/... ./node/cmd/kaibench ./node/internal/packaging ./node/internal/prove ./terraform \
+  $(addprefix ./node/internal/test/,grouptest judge rig fleet/history fleet/simbucket)
 
 test: ## Run the quick unit tests
 	@$(GOTEST) -skip 'Mutant|$(long_names)' -p $(TEST_JOBS) -timeout 20m \
