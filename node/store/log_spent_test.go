@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 )
 
 // countingLog counts the bytes that are read from the log.
@@ -52,6 +53,7 @@ func stopOnAFullDisk(t *testing.T) error {
 	opts.ReserveBytes = 0
 	s, stop := running(t, opts)
 	put(t, s, "key", 1, 0)
+	synctest.Wait() // the store creates a spare segment in the background
 	disk.SetCapacity(disk.used + 2<<20)
 	stop()
 	disk.SetCapacity(0)
