@@ -62,7 +62,7 @@ func (c *conn) stats(words [][]byte) {
 // inShortStats reports whether Options.ShortStats keeps a line. Of Kai's own, it keeps those that kai commands read.
 func inShortStats(name string) bool {
 	switch name {
-	case "kai_version", "kai_starting", "kai_latency_budget_us":
+	case "kai_version", "kai_starting", "kai_latency_budget_us", "kai_nearest_gets", "kai_nearest_fallbacks":
 		return true
 	}
 	return !strings.HasPrefix(name, "kai_")
