@@ -25,7 +25,7 @@ const (
 
 // isNodeFile reports whether a name in the data directory belongs to the node. Others, such as lost+found, stay.
 func isNodeFile(name string) bool {
-	names := []string{identityName, foundingName, startsName, "log", "blobs", "base", "table", "handover"}
+	names := []string{identityName, foundingName, startsName, "log", "log-end", "blobs", "base", "table", "handover"}
 	return slices.Contains(names, name) ||
 		strings.HasPrefix(name, "table.")
 }

@@ -1,10 +1,16 @@
 package datadir
 
 import (
+	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"kai/node/internal/test/testwait"
+	"kai/node/store"
 )
 
 func TestSetAside(t *testing.T) {
@@ -64,5 +70,46 @@ func TestSetAside(t *testing.T) {
 	}
 	if FreeSetAside(dir, 1, needless, log); has(supersededName) {
 		t.Error("the data was kept although there is no room")
+	}
+}
+
+type commitResult chan error
+
+func (c commitResult) Committed(err error) { c <- err }
+
+// An export needs all of a store's files, including the note that shows whether the log has lost its end.
+func TestSetAsideLeavesNoFileOfTheStoreBehind(t *testing.T) {
+	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	s, err := store.Open(store.Options{Dir: dir, Logger: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	committed, ended := make(commitResult, 1), make(chan error, 1)
+	go func() { ended <- s.Run(ctx) }()
+	s.PutMeta("name", []byte("value"), committed)
+	if err := <-committed; err != nil {
+		t.Fatal(err)
+	}
+	testwait.Until(t, "the store notes the end of its log", func() bool {
+		found, _ := exists(filepath.Join(dir, "log-end"))
+		return found
+	})
+	stop()
+	if err := errors.Join(<-ended, s.Close()); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := SetAside(dir, log); err != nil {
+		t.Fatal(err)
+	}
+	left, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range left {
+		if !slices.Contains([]string{supersededName, "LOCK", "crash"}, e.Name()) {
+			t.Errorf("%s was not set aside", e.Name())
+		}
 	}
 }
