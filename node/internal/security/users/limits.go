@@ -18,6 +18,9 @@ import (
 const limitForms = `write "limit USER connections 100", "limit USER requests 5000" (per second), ` +
 	`"limit USER storage 10GiB" or "limit USER expiry 7d"`
 
+// limitKinds matches the KIND of every rule that addLimit accepts.
+const limitKinds = `connections|requests|storage|expiry`
+
 // LongestExpiry bounds a maximum expiry.
 const LongestExpiry = 3650 * 24 * time.Hour
 

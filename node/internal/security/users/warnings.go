@@ -47,7 +47,7 @@ func (t *Table) warn(line int, w Warning) {
 const (
 	// wholeRule matches a rule up to the end of a line. One of its groups is the user.
 	wholeRule = `(?:read-only\s+(\S+)|prefix\s+(\S+)\s+(?:\S+|".*")|reads\s+(\S+)\s+(?:nearest|quorum)|` +
-		`errors\s+(\S+)\s+(?:close|reply)|limit\s+(\S+)\s+(?:connections|requests|storage)\s.*)\s*$`
+		`errors\s+(\S+)\s+(?:close|reply)|limit\s+(\S+)\s+(?:` + limitKinds + `)\s.*)\s*$`
 	wholeHash = `hashed\s+\S+\s+pbkdf2-sha256:`
 )
 
@@ -64,7 +64,7 @@ var (
 	commentInPassword = regexp.MustCompile(`\S(\s+(#|//|;)|#\s)`)
 	// optionInPassword matches a rule that was written as a further field of the entry.
 	optionInPassword = regexp.MustCompile(`(?i)\S[\s:,;]+((r[ow]|read.?(only|write))\s*$|prefix[=:]|prefix\s+\S+\s*$|` +
-		`(connections|requests|storage)[\s=:]+\d|reads[\s=:]+(nearest|quorum)|errors[\s=:]+(close|reply))`)
+		`(` + limitKinds + `)[\s=:]+\d|reads[\s=:]+(nearest|quorum)|errors[\s=:]+(close|reply))`)
 
 	// A line that was commented out on purpose has a space or a # before it.
 	hashInComment = regexp.MustCompile(`[^\s#]` + wholeHash)

@@ -2,6 +2,7 @@ package users
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -52,10 +53,16 @@ func TestLinesThatRanTogetherAreReported(t *testing.T) {
 		"limit app storage 1MiB": "", "limit app requests 10": "", "limit app connections 2": "",
 		"# " + hash: "", "#" + hash: "", "# old: " + hash: "", "app:" + generated: "",
 		"app:Zq1x#k4mVt": "", "app:the sky has no limit at all": "", "app:Zq1xk4mVtro": "", "prefix app a#b": "",
+		"app:the expiry is far away": "", "limit app expiry 7d": "",
 	}
-	for _, rule := range []string{
+	rules := []string{
 		"read-only app", "prefix app a:", "reads app quorum", "errors app close", "limit reporting storage 1GB",
-	} {
+	}
+	for _, form := range regexp.MustCompile(`limit USER ([^"]+)`).FindAllStringSubmatch(limitForms, -1) {
+		rules = append(rules, "limit app "+form[1])
+		warnings["app:"+secret+" "+form[1]] = "a rule"
+	}
+	for _, rule := range rules {
 		warnings["app:"+secret+rule], warnings["app:"+secret+" "+rule] = "a rule", "a rule"
 		warnings["# a note"+rule] = "a rule"
 		warnings["# "+rule], warnings["#"+rule], warnings["# was: "+rule] = "", "", ""
