@@ -20,6 +20,11 @@ import (
 	"kai/node/internal/test/securetest"
 )
 
+// settledOperator is a source that also offers /settledz.
+type settledOperator struct{ operator }
+
+func (*settledOperator) Settled(context.Context) Settlement { return Settlement{Settled: true} }
+
 // protected runs a server with both tokens until the test ends. headerWait replaces headerTimeout.
 func protected(t *testing.T, certificate func() *tls.Certificate, headerWait time.Duration) (addr string) {
 	t.Helper()
@@ -37,7 +42,7 @@ func protectedBehind(
 	}
 	access := *bothTokens
 	access.Certificate = certificate
-	o := Options{Listener: l, Source: &operator{}, Logger: slog.New(slog.DiscardHandler), Access: &access}
+	o := Options{Listener: l, Source: &settledOperator{}, Logger: slog.New(slog.DiscardHandler), Access: &access}
 	if balancers != nil {
 		o.Balancers = balancers
 	}
@@ -89,7 +94,7 @@ func TestTLSFollowsTheCertificateAndKeepsProbesWorking(t *testing.T) {
 			t.Errorf("over TLS: %d %s", code, body)
 		}
 	}
-	for path, want := range map[string]int{"/livez": 200, "/readyz": 200, "/": 400, "/metrics": 400} {
+	for path, want := range map[string]int{"/livez": 200, "/readyz": 200, "/settledz": 200, "/": 400, "/metrics": 400} {
 		code, body := exchange(t, dial(t, addr, ""), "GET "+path, adminToken, "")
 		if code != want || want == 400 && !strings.Contains(body, "https://") {
 			t.Errorf("%s in plaintext: %d %s", path, code, body)

@@ -54,7 +54,8 @@ func TestCLIReference(t *testing.T) {
 		fmt.Fprintf(&details, "\n## %s\n\n```text\n%s\n", path, cmd.UseLine())
 		shared := hideCommonFlags(cmd, common)
 		plainSwitches(cmd.LocalFlags())
-		long := strings.Replace(cmd.Long, dataHelp, "", 1) // the introduction has it
+		// The introduction has dataHelp, so its variables are not below a command's text.
+		long := strings.NewReplacer(dataHelp, "", "the variables below", "the KAI_CLI_ variables").Replace(cmd.Long)
 		for _, part := range [][2]string{
 			{"", long}, {"Examples:\n", cmd.Example}, {"Flags:\n", cmd.LocalFlags().FlagUsagesWrapped(120)},
 			{"Common flags: ", shared},

@@ -110,7 +110,7 @@ type Config struct {
 
 	AuthMode Requirement `env:"KAI_AUTH_MODE" agree:"value" topic:"client-security" means:"With optional, clients that do not authenticate keep full access while they migrate; if unset, KAI_AUTH_FILE makes authentication required" want:"required or optional"`
 
-	CLIAuth Withheld `env:"KAI_CLI_AUTH" agree:"no" topic:"client-security" means:"USER:PASSWORD with which kai get, set, delete, keys, export and import authenticate" want:"USER:PASSWORD"`
+	CLIAuth Withheld `env:"KAI_CLI_AUTH" agree:"no" topic:"client-security" means:"USER:PASSWORD with which kai get and the other commands that use the client port authenticate" want:"USER:PASSWORD"`
 
 	CLIAuthFile string `env:"KAI_CLI_AUTH_FILE" agree:"no" topic:"client-security" means:"File that contains KAI_CLI_AUTH" want:"the path of a file with one USER:PASSWORD line"`
 
