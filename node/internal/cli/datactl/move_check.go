@@ -9,23 +9,36 @@ import (
 	"kai/node/internal/cli/moveplan"
 )
 
-// requireQuorumReads refuses a cluster that could give a proxy an outdated stage or record.
+// requireQuorumReads refuses a cluster that could give a proxy an outdated stage or record. It reads without a login,
+// as a proxy does, because a user's rule overrides KAI_READS.
 func (m *Move) requireQuorumReads(ctx context.Context) error {
-	return m.kai.retry(ctx, func() error {
-		before, err := m.kai.readTraits()
-		if err != nil {
-			return err
-		}
-		if _, err := m.kai.value([]byte(moveplan.StateKey)); err != nil {
-			return err
-		}
-		after, err := m.kai.readTraits()
-		if err == nil && after.nearestGets+after.nearestFallbacks != before.nearestGets+before.nearestFallbacks {
-			return errors.New("the cluster serves nearest reads, which may be outdated; " +
-				"set KAI_READS=quorum until the move has finished")
-		}
+	anonymous := m.kai.server
+	anonymous.User, anonymous.Password = "", ""
+	c := anonymous.unconnected()
+	defer c.close()
+	err := c.retry(ctx, c.probeReads)
+	if errors.Is(err, ErrDenied) {
+		return errors.New("the cluster requires a login, which a proxy cannot give; " +
+			"set KAI_AUTH_MODE=optional until the move has finished")
+	}
+	return err
+}
+
+// probeReads fails if the node counts a get of this connection as a nearest read.
+func (c *conn) probeReads() error {
+	before, err := c.readTraits()
+	if err != nil {
 		return err
-	})
+	}
+	if _, err := c.value([]byte(moveplan.StateKey)); err != nil {
+		return err
+	}
+	after, err := c.readTraits()
+	if err == nil && after.nearestGets+after.nearestFallbacks != before.nearestGets+before.nearestFallbacks {
+		return errors.New("the cluster serves nearest reads, which may be outdated; " +
+			"set KAI_READS=quorum until the move has finished")
+	}
+	return err
 }
 
 func (m *Move) checkProxy(ctx context.Context, c *comparison) error {
