@@ -17,7 +17,7 @@ SIMULATORS = ./node/nodetest ./node/internal/test/fleet
 # The packages whose tests contain a text.
 testing = $(sort $(dir $(shell grep -rlE --include='*_test.go' '$(1)' ./node)))
 # The released commit. node/internal/test/rig/releases.go names it too.
-RELEASED := 62546079
+RELEASED := 1d79ccbb
 
 # Variables to set on the command line.
 PORT        ?= 11211

@@ -53,7 +53,7 @@ func TestCommitHashesAreFound(t *testing.T) {
 }
 
 // oldRelease matches the version of a release, but not a part of an address such as 10.0.1.0.
-var oldRelease = regexp.MustCompile(`(?:^|[^.\d])(0\.[1-6]\.0)\b`)
+var oldRelease = regexp.MustCompile(`(?:^|[^.\d])(0\.[1-7]\.0)\b`)
 
 func TestOnlyUpgradePagesNameOldReleases(t *testing.T) {
 	// The command line reference is generated from the help, which must be complete without the manual.

@@ -22,7 +22,7 @@ func TestExportDirectories(t *testing.T) { exportDirectoriesOf(t, "") }
 
 func TestExportDirectoriesOfReleases(t *testing.T) {
 	for _, commit := range []string{rig.FirstRelease, rig.SecondRelease, rig.ThirdRelease, rig.FourthRelease,
-		rig.FifthRelease, rig.SixthRelease} {
+		rig.FifthRelease, rig.SixthRelease, rig.SeventhRelease} {
 		t.Run(commit, func(t *testing.T) { exportDirectoriesOf(t, rig.Older(t, commit)) })
 	}
 }

@@ -12,6 +12,8 @@ import (
 // TestUpgradeKeepsBucket checks that this build uses an encrypted bucket of the released build without any option.
 func TestUpgradeKeepsBucket(t *testing.T) { upgradeBucket(t, rig.ReleasedBuild) }
 
+func TestUpgradeKeepsBucketOfSixthRelease(t *testing.T) { upgradeBucket(t, rig.SixthRelease) }
+
 func TestUpgradeKeepsBucketOfFifthRelease(t *testing.T) { upgradeBucket(t, rig.FifthRelease) }
 
 func TestUpgradeKeepsBucketOfFourthRelease(t *testing.T) { upgradeBucket(t, rig.FourthRelease) }

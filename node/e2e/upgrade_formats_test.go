@@ -25,6 +25,8 @@ func (c *cluster) useBuild(bin string) {
 
 func TestUpgradeOpensFormats(t *testing.T) { upgradeFormats(t, rig.ReleasedBuild) }
 
+func TestUpgradeOpensFormatsOfSixthRelease(t *testing.T) { upgradeFormats(t, rig.SixthRelease) }
+
 func TestUpgradeOpensFormatsOfFifthRelease(t *testing.T) { upgradeFormats(t, rig.FifthRelease) }
 
 func TestUpgradeOpensFormatsOfFourthRelease(t *testing.T) { upgradeFormats(t, rig.FourthRelease) }

@@ -90,6 +90,8 @@ func TestUpgradeAndBack(t *testing.T) { upgradeAndBack(t, rig.ReleasedBuild, 3, 
 
 func TestUpgradeAndBackFiveNodes(t *testing.T) { upgradeAndBack(t, rig.ReleasedBuild, 5, "interval") }
 
+func TestUpgradeFromSixthRelease(t *testing.T) { upgradeFrom(t, rig.SixthRelease) }
+
 func TestUpgradeFromFifthRelease(t *testing.T) { upgradeFrom(t, rig.FifthRelease) }
 
 func TestUpgradeFromFourthRelease(t *testing.T) { upgradeFrom(t, rig.FourthRelease) }

@@ -78,6 +78,8 @@ func TestHoldClusterVersion(t *testing.T) {
 
 func TestUpgradeOpensDisks(t *testing.T) { upgradeDisks(t, rig.ReleasedBuild) }
 
+func TestUpgradeOpensDisksOfSixthRelease(t *testing.T) { upgradeDisks(t, rig.SixthRelease) }
+
 func TestUpgradeOpensDisksOfFifthRelease(t *testing.T) { upgradeDisks(t, rig.FifthRelease) }
 
 func TestUpgradeOpensDisksOfFourthRelease(t *testing.T) { upgradeDisks(t, rig.FourthRelease) }

@@ -13,23 +13,24 @@ import (
 
 // Commits whose disks, buckets and peers this build must work with.
 const (
-	FirstBuild    = "20c0f14" // protocol 1, log format 1, no partition moves
-	EarlyBuild    = "70a8d06"
-	FirstRelease  = "2f1a035"  // 0.1.0
-	SecondRelease = "d30f2ac"  // 0.2.0
-	ThirdRelease  = "638aa25b" // 0.3.0
-	FourthRelease = "082f74d5" // 0.4.0
-	FifthRelease  = "8183720f" // 0.5.0
-	SixthRelease  = "62546079" // 0.6.0
+	FirstBuild     = "20c0f14" // protocol 1, log format 1, no partition moves
+	EarlyBuild     = "70a8d06"
+	FirstRelease   = "2f1a035"  // 0.1.0
+	SecondRelease  = "d30f2ac"  // 0.2.0
+	ThirdRelease   = "638aa25b" // 0.3.0
+	FourthRelease  = "082f74d5" // 0.4.0
+	FifthRelease   = "8183720f" // 0.5.0
+	SixthRelease   = "62546079" // 0.6.0
+	SeventhRelease = "1d79ccbb" // 0.7.0
 
 	// ReleasedBuild is RELEASED in the Makefile. A test of one release's formats names that release instead.
-	ReleasedBuild = SixthRelease
+	ReleasedBuild = SeventhRelease
 )
 
 // ClusterVersions has the highest cluster version that each commit supports.
 var ClusterVersions = map[string]int{
 	EarlyBuild: 1, FirstRelease: 1, SecondRelease: 2, ThirdRelease: 3, FourthRelease: 4, FifthRelease: 4,
-	SixthRelease: 5,
+	SixthRelease: 5, SeventhRelease: 6,
 }
 
 // Older returns kai built from a commit of this repository. It skips the test if the clone lacks that commit.
