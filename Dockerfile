@@ -47,7 +47,8 @@ COPY --from=binaries /binaries/${TARGETOS}_${TARGETARCH}/LICENSE \
 # A new volume inherits the owner of this directory.
 COPY --from=base --chown=65532:65532 /out/data /data
 
-# Listen on all interfaces: the container network decides who can connect.
+# Without a cluster secret, the node keeps the peer and gossip ports on loopback. Without a token, the admin port serves
+# only probes and metrics to other containers.
 ENV KAI_LISTEN=:11211 KAI_PEER_LISTEN=:11212 KAI_GOSSIP_LISTEN=:11213 KAI_ADMIN_LISTEN=:11214 KAI_DATA_DIR=/data
 USER 65532:65532
 VOLUME /data

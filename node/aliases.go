@@ -50,6 +50,7 @@ const (
 // Values of ClusterTLSMode.
 const (
 	ClusterTLSDefault = config.ClusterTLSDefault
+	ClusterTLSOff     = config.ClusterTLSOff
 	ClusterTLSAccept  = config.ClusterTLSAccept
 	ClusterTLSSend    = config.ClusterTLSSend
 	ClusterTLSRequire = config.ClusterTLSRequire

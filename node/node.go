@@ -87,8 +87,11 @@ func Run(ctx context.Context, cfg Config, opts Options) error {
 		opts.Logger.Warn("check this setting",
 			"variable", w.Variable, "value", w.Value, "problem", w.Problem, "fix", w.Fix)
 	}
-	cfg, err := cfg.ResolveAdvertise(InterfaceAddrs)
+	cfg, err := restrictPeerPorts(cfg, opts.Logger)
 	if err != nil {
+		return err
+	}
+	if cfg, err = cfg.ResolveAdvertise(InterfaceAddrs); err != nil {
 		return err
 	}
 	started := time.Now()

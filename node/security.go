@@ -1,11 +1,24 @@
 package node
 
 import (
+	"log/slog"
+
 	"kai/node/console"
+	"kai/node/internal/host/config"
 	"kai/node/internal/host/trust"
 	"kai/node/internal/ops/health"
 	"kai/node/memcache"
 )
+
+// restrictPeerPorts applies config.RestrictPeerPorts, and logs how to open the ports that it closes.
+func restrictPeerPorts(cfg Config, log *slog.Logger) (Config, error) {
+	restricted, err := config.RestrictPeerPorts(cfg)
+	if restricted.PeerListen != cfg.PeerListen || restricted.GossipListen != cfg.GossipListen {
+		log.Info("the peer and gossip ports stay on loopback, because this node has no cluster secret",
+			"fix", "to let other nodes join, give all the same KAI_CLUSTER_SECRET (kai keygen)")
+	}
+	return restricted, err
+}
 
 // loadCredentials reads the tokens and the files of the client port, and logs probable mistakes, also after a reload.
 func (n *node) loadCredentials() (clients memcache.Security, err error) {
@@ -30,7 +43,11 @@ func (n *node) loadCredentials() (clients memcache.Security, err error) {
 
 // protectAdminPort prepares the admin port's tokens and certificate.
 func (n *node) protectAdminPort() error {
-	n.access = &console.Access{Tokens: n.credentials.Tokens}
+	derived, err := trust.AdminTokens(n.cfg.ClusterSecret)
+	if err != nil {
+		return err
+	}
+	n.access = &console.Access{Tokens: n.credentials.Tokens, ClusterTokens: derived}
 	n.access.OnWrongToken = func() { n.wrongTokens.Add(1) }
 	if n.cfg.AdminReadToken.IsSet() && !n.cfg.AdminToken.IsSet() {
 		n.log.Warn("the admin port is read-only, so drain, recover, seal and restore will be refused",

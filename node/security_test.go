@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 )
@@ -41,8 +42,9 @@ func TestExposedPortsAreReportedOnce(t *testing.T) {
 	}
 	log, metrics, _ := logOfStart(t, map[string]string{
 		"KAI_LISTEN": ":11211", "KAI_PEER_LISTEN": ":11212", "KAI_GOSSIP_LISTEN": ":11213", "KAI_ADMIN_LISTEN": ":11214",
+		"KAI_CLUSTER_TLS_MODE": "off",
 	})
-	for _, port := range []string{"client", "peer", "gossip", "admin"} {
+	for _, port := range []string{"client", "peer", "gossip"} {
 		if strings.Count(log, warning+port) != 1 || !strings.Contains(metrics, port) {
 			t.Errorf("%s: %s%s", port, log, metrics)
 		}
@@ -53,6 +55,28 @@ func TestExposedPortsAreReportedOnce(t *testing.T) {
 	if strings.Contains(log, warning) || metrics != "" || !strings.Contains(log, "tokens travel in plaintext") ||
 		!strings.Contains(log, "the admin port is read-only") {
 		t.Errorf("with a read token: %s%s", log, metrics)
+	}
+}
+
+func TestUnprotectedNodeThatSeeksPeersChangesNothing(t *testing.T) {
+	data, bucket := t.TempDir(), t.TempDir()
+	cfg, err := Load(map[string]string{
+		"KAI_PEER_LISTEN": ":11212", "KAI_GOSSIP_LISTEN": ":11213", "KAI_DISCOVERY": "127.0.0.1:1",
+		"KAI_DATA_DIR": data, "KAI_BACKUP_URL": "file://" + bucket,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = Run(t.Context(), cfg, Options{
+		Logger: slog.New(slog.DiscardHandler), Identified: func(Self) error { return errors.New("it started") },
+	})
+	if !strings.Contains(err.Error(), "KAI_CLUSTER_SECRET") {
+		t.Error(err)
+	}
+	for _, dir := range []string{data, bucket} {
+		if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
+			t.Errorf("%s has %v, %v", dir, files, err)
+		}
 	}
 }
 

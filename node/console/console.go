@@ -54,6 +54,8 @@ type Access struct {
 	AdminTokens, ReadTokens []string
 	// Tokens, if set, replaces both lists. It is called for every request. A token in both lists is a read token.
 	Tokens func() (admin, read []string)
+	// ClusterTokens act as admin tokens while there are no others. Unlike those, they do not lock out local callers.
+	ClusterTokens []string
 	// Certificate, if set, turns on TLS. It is called for every handshake.
 	Certificate func() *tls.Certificate
 	// OnWrongToken, if set, is called for each request with a token that is not accepted.

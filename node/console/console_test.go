@@ -45,7 +45,7 @@ func example() Status {
 
 func get(t *testing.T, h http.Handler, path, accept string) *httptest.ResponseRecorder {
 	t.Helper()
-	r := httptest.NewRequest(http.MethodGet, path, nil)
+	r := request(http.MethodGet, path, "", nil)
 	r.Header.Set("Accept", accept)
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
@@ -90,7 +90,7 @@ func TestAnswers(t *testing.T) {
 	if w := get(t, h, "/nowhere", ""); w.Code != 404 {
 		t.Error(w.Code)
 	}
-	r := httptest.NewRequest(http.MethodPost, "/api/status", nil)
+	r := request(http.MethodPost, "/api/status", "", nil)
 	w := httptest.NewRecorder()
 	if h.ServeHTTP(w, r); w.Code != 405 {
 		t.Error("POST:", w.Code)

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -20,6 +22,7 @@ type guard struct {
 
 	access   Access
 	throttle secure.Throttle
+	own      netip.Addr // the listener's address, unless it listens on all
 
 	audit    *audit
 	refusals *refusalLog
@@ -30,6 +33,11 @@ func newGuard(table []route, o Options) *guard {
 	g := &guard{mux: http.NewServeMux(), routes: map[string]route{}}
 	if o.Access != nil {
 		g.access = *o.Access
+	}
+	if o.Listener != nil {
+		if addr, ok := o.Listener.Addr().(*net.TCPAddr); ok && !addr.IP.IsUnspecified() {
+			g.own = addr.AddrPort().Addr().Unmap()
+		}
 	}
 	log := o.Logger
 	if log == nil {
@@ -64,11 +72,15 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		g.turnAway(w, r, route, http.StatusBadRequest, errNeedsTLS)
 		return
 	}
-	if route.role == roleOpen {
+	if route.role == roleOpen || route.role == roleMetrics && !g.hasTokens() {
 		g.serveOpen(w, r, route, conn)
 		return
 	}
 	who, err := g.authenticate(r)
+	if errors.Is(err, errNotLocal) { // not 401, for which the console would ask for a token
+		g.turnAway(w, r, route, http.StatusForbidden, err)
+		return
+	}
 	if err != nil {
 		challenge := `Bearer realm="kai"`
 		if errors.Is(err, errWrongToken) {
@@ -117,7 +129,7 @@ func (g *guard) serveOpen(w http.ResponseWriter, r *http.Request, route route, c
 		return
 	}
 	skipBody(w, r)
-	if route.givesReasons() && (!conn.lacksTLS() || !g.hasTokens()) {
+	if route.givesReasons() && (!conn.lacksTLS() || !g.hasTokens() && isLocal(r, g.own)) {
 		if who, err := g.authenticate(r); err == nil {
 			r = withCaller(r, who)
 		} else if errors.Is(err, errWrongToken) {
@@ -135,12 +147,19 @@ func (g *guard) turnAway(w http.ResponseWriter, r *http.Request, route route, co
 
 // authenticate identifies the caller. A request without a token guesses nothing, and is therefore not throttled.
 func (g *guard) authenticate(r *http.Request) (caller, error) {
+	unknown, wrong := errNoToken, errWrongToken
 	if !g.hasTokens() {
-		return caller{role: anonymous}, nil
+		if isLocal(r, g.own) {
+			return caller{role: anonymous}, nil
+		}
+		if len(g.access.ClusterTokens) == 0 {
+			return caller{}, errNotLocal
+		}
+		unknown, wrong = errNotLocal, errNotLocal
 	}
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if token = strings.TrimSpace(token); !strings.EqualFold(scheme, "Bearer") || token == "" {
-		return caller{}, errNoToken
+		return caller{}, unknown
 	}
 	source := secure.Source(r.RemoteAddr)
 	if err := g.throttle.Wait(r.Context(), source); err != nil {
@@ -152,7 +171,7 @@ func (g *guard) authenticate(r *http.Request) (caller, error) {
 		if g.access.OnWrongToken != nil {
 			g.access.OnWrongToken()
 		}
-		return caller{}, errWrongToken
+		return caller{}, wrong
 	}
 	return who, nil
 }
@@ -172,6 +191,10 @@ func (g *guard) hasTokens() bool {
 // identify looks a token up in constant time. The last match counts, so a token in both lists may only read.
 func (g *guard) identify(token string) (who caller, ok bool) {
 	admin, read := g.tokens()
+	variable := "KAI_ADMIN_TOKEN"
+	if len(admin)+len(read) == 0 {
+		admin, variable = g.access.ClusterTokens, "KAI_CLUSTER_SECRET"
+	}
 	var digests []secure.Digest
 	for _, accepted := range slices.Concat(admin, read) {
 		digests = append(digests, secure.DigestOf([]byte(accepted)))
@@ -180,7 +203,7 @@ func (g *guard) identify(token string) (who caller, ok bool) {
 	case i < 0:
 		return caller{}, false
 	case i < len(admin):
-		return caller{role: roleAdmin, token: fmt.Sprintf("KAI_ADMIN_TOKEN[%d]", i+1)}, true
+		return caller{role: roleAdmin, token: fmt.Sprintf("%s[%d]", variable, i+1)}, true
 	default:
 		name := fmt.Sprintf("KAI_ADMIN_READ_TOKEN[%d]", i-len(admin)+1)
 		return caller{role: roleRead, token: name, readOnlyNode: len(admin) == 0}, true

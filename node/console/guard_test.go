@@ -102,7 +102,9 @@ func TestEveryRouteRequiresItsRole(t *testing.T) {
 			g := newGuard(stubbed(), Options{Access: c.access})
 			defer g.audit.flush()
 			for _, r := range stubbed() {
-				want := map[role]int{roleOpen: ok, roleRead: c.read, roleAdmin: c.admin, roleKeys: c.keys}[r.role]
+				want := map[role]int{
+					roleOpen: ok, roleMetrics: c.read, roleRead: c.read, roleAdmin: c.admin, roleKeys: c.keys,
+				}[r.role]
 				var body io.Reader
 				if want != ok {
 					body = unreadable{t}
@@ -169,45 +171,6 @@ func TestReadinessGivesReasonsOnlyWithAToken(t *testing.T) {
 		if w.Code != http.StatusServiceUnavailable || strings.Contains(w.Body.String(), "10.0.0.7") != want {
 			t.Errorf("token %q: %d %q", token, w.Code, w.Body)
 		}
-	}
-}
-
-func TestWithoutTokensKeysAndConsoleActionsAreLocal(t *testing.T) {
-	g, sessions := newGuard(stubbed(), Options{}), Handler(&fake{})
-	for _, c := range []struct {
-		local   bool
-		headers []string
-	}{
-		{true, nil},
-		{true, []string{"Host", "LocalHost:11214"}},
-		{true, []string{"Host", "[::1]", "Remote", "[::1]:50000"}},
-		{true, []string{"Remote", "[::ffff:127.0.0.1]:50000"}},
-		{false, []string{"Remote", "192.0.2.1:50000"}},
-		{false, []string{"Host", "rebound.example:11214"}},
-		{false, []string{"Host", "127.0.0.1.rebound.example"}},
-		{false, []string{"Host", ""}},
-		{false, []string{"X-Forwarded-For", "192.0.2.1"}},
-		{false, []string{"Forwarded", "for=192.0.2.1"}},
-		{false, []string{"X-Real-IP", ""}},
-	} {
-		browser := append([]string{"Sec-Fetch-Site", "same-origin"}, c.headers...)
-		keys := reply(g, request("GET", keysRoute.path, "", nil, c.headers...)).Code
-		change := reply(g, request("POST", "/api/drain", "", nil, browser...)).Code
-		if want := map[bool]int{true: 204, false: 403}[c.local]; keys != want || change != want {
-			t.Errorf("%q: keys %d, change %d, want %d", c.headers, keys, change, want)
-		}
-		if w := reply(g, request("POST", "/api/drain", "", nil, c.headers...)); w.Code != http.StatusNoContent {
-			t.Errorf("%q: the kai command gets %d", c.headers, w.Code)
-		}
-		var s Session
-		err := json.Unmarshal(reply(sessions, request("GET", "/api/session", "", nil, browser...)).Body.Bytes(), &s)
-		if err != nil || s.Role != "anonymous" || s.CanChange != c.local || s.CanReadKeys != c.local ||
-			(s.ChangeRefusal == "") != c.local || (s.KeysRefusal == "") != c.local {
-			t.Errorf("%q: %+v, %v", c.headers, s, err)
-		}
-	}
-	if w := reply(g, request("GET", keysRoute.path, "", nil, "Sec-Fetch-Site", "cross-site")); w.Code != 403 {
-		t.Errorf("another site reads keys: %d", w.Code)
 	}
 }
 

@@ -129,12 +129,13 @@ func TestPagesCannotAct(t *testing.T) {
 		}{
 			"a form":             {"POST", nil, 403},
 			"a page of its own":  {"POST", map[string]string{ActionHeader: "1", "Origin": "http://kai.example"}, 403},
-			"a newer browser":    {"POST", map[string]string{ActionHeader: "1", "Sec-Fetch-Site": "same-origin"}, 403},
+			"a newer browser":    {"POST", map[string]string{ActionHeader: "1", "Sec-Fetch-Site": "cross-site"}, 403},
 			"a link":             {"GET", map[string]string{ActionHeader: "1"}, 200},
 			"another method":     {"PUT", map[string]string{ActionHeader: "1"}, 405},
 			"asking for consent": {"OPTIONS", map[string]string{"Origin": "http://kai.example", "Access-Control-Request-Headers": ActionHeader}, 405},
 		} {
-			r := httptest.NewRequest(c.method, path, nil)
+			r := request(c.method, path, "", nil)
+			r.Header.Del(ActionHeader)
 			for k, v := range c.header {
 				r.Header.Set(k, v)
 			}
@@ -148,8 +149,7 @@ func TestPagesCannotAct(t *testing.T) {
 			}
 		}
 	}
-	r := httptest.NewRequest(http.MethodPost, "/api/drain", nil)
-	r.Header.Set(ActionHeader, "1")
+	r := request(http.MethodPost, "/api/drain", "", nil)
 	if h.ServeHTTP(httptest.NewRecorder(), r); !o.drain.Asked {
 		t.Error("the command cannot act either")
 	}

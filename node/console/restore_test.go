@@ -56,7 +56,7 @@ func TestRestore(t *testing.T) {
 		t.Errorf("too large: %v", err)
 	}
 	w := httptest.NewRecorder()
-	Handler(v).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/api/restore", bytes.NewReader(body)))
+	Handler(v).ServeHTTP(w, request(http.MethodPost, "/api/restore", "", bytes.NewReader(body), ActionHeader, ""))
 	if w.Code != http.StatusForbidden {
 		t.Errorf("without the header: %d", w.Code)
 	}

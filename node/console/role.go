@@ -15,14 +15,16 @@ type role string
 const (
 	// roleOpen needs no credential.
 	roleOpen role = "open"
-	// roleRead needs either token, if the node has one.
+	// roleMetrics is roleRead on a node with tokens, and otherwise roleOpen.
+	roleMetrics role = "metrics"
+	// roleRead needs either token. On a node without tokens, this role and the following ones need a local caller.
 	roleRead role = "read"
-	// roleAdmin needs the admin token, if the node has a token. Every route that is not a GET has at least this role.
+	// roleAdmin needs the admin token. Every route that is not a GET has at least this role.
 	roleAdmin role = "admin"
-	// roleKeys reveals keys or values. It needs the admin token or, on a node without tokens, a local caller.
+	// roleKeys is roleAdmin for a route that reveals keys or values, and is therefore audited.
 	roleKeys role = "keys"
 
-	// anonymous is the role of every caller on a node without tokens. No route has it.
+	// anonymous is the role of a local caller on a node without tokens. No route has it.
 	anonymous role = "anonymous"
 )
 
@@ -30,7 +32,7 @@ func (r route) pattern() string { return r.method + " " + r.path }
 
 func (r route) hasValidRole() bool {
 	return r.role == roleAdmin || r.role == roleKeys ||
-		r.method == http.MethodGet && (r.role == roleOpen || r.role == roleRead)
+		r.method == http.MethodGet && (r.role == roleOpen || r.role == roleMetrics || r.role == roleRead)
 }
 
 func (r route) isAudited() bool { return r.method != http.MethodGet || r.role == roleKeys }
@@ -45,10 +47,9 @@ var (
 		"restart it with KAI_ADMIN_TOKEN")
 	errNoAction  = errors.New("a request that changes something needs the header " + ActionHeader + ": 1")
 	errOtherSite = errors.New("the request comes from a page of another site: use this node's console or the kai command")
-	errKeysLocal = errors.New("without KAI_ADMIN_TOKEN, a node shows keys only to callers on its own machine that " +
-		"connect to localhost without a proxy: set KAI_ADMIN_TOKEN on the node")
-	errPageLocal = errors.New("without KAI_ADMIN_TOKEN, a node accepts changes only from a browser on its own machine " +
-		"that opens it as localhost without a proxy: set KAI_ADMIN_TOKEN on the node, or use the kai command")
+	errNotLocal  = errors.New("without KAI_ADMIN_TOKEN, a node serves this only to callers on its own machine that " +
+		"connect to localhost without a proxy: run the command there, give it the node's KAI_CLUSTER_SECRET, " +
+		"or set KAI_ADMIN_TOKEN on the node")
 )
 
 // caller is who sent a request.
@@ -62,28 +63,23 @@ type caller struct {
 
 // authorize returns why c may not send r to route, or nil.
 func (c caller) authorize(route route, r *http.Request) error {
-	if route.role == roleRead {
+	if route.role == roleRead || route.role == roleMetrics {
 		return nil
 	}
 	if err := c.mayAdminister(); err != nil {
 		return err
 	}
-	if route.role == roleKeys {
-		if err := c.mayReadKeys(r); err != nil {
-			return err
-		}
-	}
-	switch {
+	switch site := r.Header.Get("Sec-Fetch-Site"); {
+	case route.method == http.MethodGet && c.role == anonymous && (site == "cross-site" || site == "same-site"):
+		return errOtherSite // such a page cannot read the reply, but could time it or start a profile
 	case route.method == http.MethodGet:
 		return nil
 	case r.Header.Get(ActionHeader) == "":
 		return errNoAction
-	case r.Header.Get("Origin") == "" && r.Header.Get("Sec-Fetch-Site") == "": // not a browser
-		return nil
 	case new(http.CrossOriginProtection).Check(r) != nil:
 		return errOtherSite
 	}
-	return c.mayChangeFromPage(r)
+	return nil
 }
 
 func (c caller) mayAdminister() error {
@@ -96,44 +92,27 @@ func (c caller) mayAdminister() error {
 	return errReadToken
 }
 
-func (c caller) mayReadKeys(r *http.Request) error {
-	switch site := r.Header.Get("Sec-Fetch-Site"); {
-	case c.role != anonymous:
-		return c.mayAdminister()
-	case !isLocal(r):
-		return errKeysLocal
-	case site == "cross-site" || site == "same-site": // such a page cannot read the reply, but could time it
-		return errOtherSite
-	}
-	return nil
-}
-
-func (c caller) mayChangeFromPage(r *http.Request) error {
-	if c.role == anonymous && !isLocal(r) {
-		return errPageLocal
-	}
-	return c.mayAdminister()
-}
-
 // forwardingHeaders show that a caller on loopback is a proxy for someone else.
 var forwardingHeaders = []string{
 	"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip",
 }
 
 // isLocal reports whether r comes from this machine and is addressed to it. The Host excludes DNS rebinding, in which
-// a page of another site has its own name resolve to loopback.
-func isLocal(r *http.Request) bool {
+// a page of another site has its own name resolve to loopback. own is the listener's address if it has only one: local
+// callers then cannot use loopback.
+func isLocal(r *http.Request, own netip.Addr) bool {
+	here := func(ip netip.Addr) bool { return ip.IsLoopback() || own.IsValid() && ip.Unmap() == own }
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr)
 	host, _, err := net.SplitHostPort(r.Host)
 	if err != nil {
 		host = strings.Trim(r.Host, "[]")
 	}
 	ip, _ := netip.ParseAddr(host)
-	return remote.Addr().IsLoopback() && (ip.IsLoopback() || strings.EqualFold(host, "localhost")) &&
+	return here(remote.Addr()) && (here(ip) || strings.EqualFold(host, "localhost")) &&
 		!slices.ContainsFunc(forwardingHeaders, func(name string) bool { return r.Header[name] != nil })
 }
 
-// Session tells a caller what it may do. On a node with tokens, a caller without a valid one gets 401 instead.
+// Session tells a caller what it may do. A caller who may not even read gets 401 or 403 instead.
 type Session struct {
 	// Role is "admin" or "read" for the token that the caller sent, or "anonymous" on a node without tokens.
 	Role string `json:"role"`
@@ -148,11 +127,8 @@ type Session struct {
 func serveSession(w http.ResponseWriter, r *http.Request) {
 	who, _ := callerOf(r)
 	s := Session{Role: string(who.role), CanChange: true, CanReadKeys: true}
-	if err := who.mayChangeFromPage(r); err != nil {
-		s.CanChange, s.ChangeRefusal = false, err.Error()
-	}
-	if err := who.mayReadKeys(r); err != nil {
-		s.CanReadKeys, s.KeysRefusal = false, err.Error()
+	if err := who.mayAdminister(); err != nil {
+		s = Session{Role: s.Role, ChangeRefusal: err.Error(), KeysRefusal: err.Error()}
 	}
 	answer(w, http.StatusOK, s)
 }

@@ -21,11 +21,11 @@ var routes = []route{
 	{"GET", "/livez", roleOpen, fixed(livez), "200 while the process responds."},
 	{"GET", "/readyz", roleOpen, readyHandler,
 		"200 if the node can take traffic, otherwise 503. `Readiness` if JSON is accepted. " +
-			"A node with tokens gives its reasons only to a caller with a token."},
+			"Only a caller with the role read gets the reasons."},
 	{"GET", "/settledz", roleOpen, needs(settledHandler),
 		"200 if a group [may take another node away](lifecycle.md#settled), otherwise 503. `Settlement` if JSON is " +
-			"accepted. A node with tokens gives its message only to a caller with a token."},
-	{"GET", "/metrics", roleRead, func(s Source) http.HandlerFunc { return s.Metrics().ServeHTTP },
+			"accepted. Only a caller with the role read gets the message."},
+	{"GET", "/metrics", roleMetrics, func(s Source) http.HandlerFunc { return s.Metrics().ServeHTTP },
 		"[Metrics](metrics.md) in the Prometheus or OpenMetrics format."},
 	{"GET", "/api/session", roleRead, fixed(serveSession), "`Session`: the caller's role and what it may do."},
 	{"GET", "/api/status", roleRead, query(statusOf), "`Status`: the node's view of itself and the cluster."},
@@ -104,8 +104,8 @@ type FullSource interface {
 	SelectiveRestorer
 }
 
-// Handler serves the admin port from source, without tokens or an audit log. Routes whose interface source lacks (see
-// FullSource) are left out.
+// Handler serves the admin port from source, without tokens or an audit log, so other machines get only probes and
+// metrics. Routes whose interface source lacks (see FullSource) are left out.
 func Handler(source Source) http.Handler {
 	return withHeaders(newGuard(routes, Options{Source: source}))
 }

@@ -58,9 +58,10 @@ func TestHTTPReference(t *testing.T) {
 		"[Security](../security.md) describes\nthe set-up. Each route has a role:\n\n" +
 		"| Role | On a node with tokens | On a node without tokens |\n|---|---|---|\n" +
 		"| open | Anyone | Anyone |\n" +
-		"| read | `KAI_ADMIN_READ_TOKEN` or `KAI_ADMIN_TOKEN` | Anyone |\n" +
-		"| admin | `KAI_ADMIN_TOKEN` | Anyone; for a POST from a browser, as for keys |\n" +
-		"| keys | `KAI_ADMIN_TOKEN` | A caller on loopback, with a loopback `Host` and no forwarding header |\n\n" +
+		"| metrics | As for read | Anyone |\n" +
+		"| read | `KAI_ADMIN_READ_TOKEN` or `KAI_ADMIN_TOKEN` | A [local caller](../security-admin.md#without-tokens), " +
+		"or a command that has `KAI_CLUSTER_SECRET` |\n" +
+		"| admin, keys | `KAI_ADMIN_TOKEN` | As for read |\n\n" +
 		"A POST needs the header `" + ActionHeader + ": 1`, and from a browser the same origin. " +
 		"Parameters go in the query string.\nA refused request gets a `Refusal`: 401 without a valid token, " +
 		"403 without the right, 400 or 409 for its\nparameters, and 413 for a body over " +

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kai/node"
+	"kai/node/internal/host/config"
 	"kai/node/internal/security/secure"
 )
 
@@ -33,6 +34,9 @@ If a setting is invalid, list all variables, report the errors and exit with cod
 				a.printer().line("")
 			}
 			return err
+		}
+		if _, err := config.RestrictPeerPorts(c); err != nil {
+			return failed{exitUsage, err}
 		}
 		suspect, err := credentialWarnings(c)
 		if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -23,5 +24,26 @@ func TestKeygenPrintsASecretThatEverySettingAccepts(t *testing.T) {
 	_, out, errs := command(t, map[string]string{"KAI_CLUSTER_SECRET": secret}, nil, "config")
 	if !strings.Contains(out, "KAI_CLUSTER_SECRET") || strings.Contains(out+errs, secret[:16]) {
 		t.Errorf("kai config printed:\n%s%s", out, errs)
+	}
+}
+
+func TestKeygenCreatesAFileOnce(t *testing.T) {
+	path := t.TempDir() + "/secret"
+	var contents [2][]byte
+	for i := range contents {
+		if code, out, errs := command(t, nil, nil, "keygen", "--file", path); code != 0 || out != "" {
+			t.Fatalf("exit %d: %s%s", code, out, errs)
+		}
+		contents[i], _ = os.ReadFile(path)
+	}
+	info, err := os.Stat(path)
+	if err != nil || info.Mode().Perm() != 0o600 || string(contents[0]) != string(contents[1]) {
+		t.Errorf("%q, %v, %v", contents, info, err)
+	}
+	if code, _, errs := command(t, map[string]string{"KAI_CLUSTER_SECRET_FILE": path}, nil, "config"); code != 0 {
+		t.Error(errs)
+	}
+	if code, _, _ := command(t, nil, nil, "keygen", "--file", path+"/below"); code != exitFailure {
+		t.Errorf("an impossible path: exit %d", code)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"kai/node"
 	"kai/node/flight"
 	"kai/node/internal/base/limits"
+	"kai/node/internal/host/config"
 	"kai/telemetry"
 )
 
@@ -49,8 +50,9 @@ Type=notify, the node reports its start once it is ready or has run for two seco
 		Example: `  # one node
   kai node
 
-  # a three-node cluster: run this on each machine
+  # a three-node cluster: run this on each machine, with the same file from kai keygen
   KAI_LISTEN=:11211 KAI_PEER_LISTEN=:11212 KAI_GOSSIP_LISTEN=:11213 KAI_ADMIN_LISTEN=:11214 \
+    KAI_CLUSTER_SECRET_FILE=cluster.secret \
     KAI_BOOTSTRAP_EXPECT=3 KAI_DISCOVERY=static:10.0.0.1:11213,10.0.0.2:11213,10.0.0.3:11213 kai node`,
 		Args: cobra.NoArgs,
 	}
@@ -143,6 +145,9 @@ func (a app) runNode(ctx context.Context, c node.Config, sockets []*os.File, hin
 	defer cancel()
 	if err := shutdown(stop); err != nil {
 		logger.Warn("cannot export the last spans and metrics", "error", err) // the node has stopped all the same
+	}
+	if errors.As(err, new(*config.Error)) {
+		return failed{exitUsage, err}
 	}
 	if err != nil && !errors.Is(err, node.ErrSuperseded) {
 		return failed{exitFailure, err}

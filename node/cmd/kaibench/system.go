@@ -299,6 +299,11 @@ func (s *system) runNode(name string, cmd *exec.Cmd, ports, env []string) error 
 	}, env)
 	if s.zones != nil {
 		cmd.Env = append(cmd.Env, fmt.Sprint("KAI_ZONE=zone-", n))
+		if !slices.ContainsFunc(env, func(s string) bool { return strings.HasPrefix(s, "KAI_CLUSTER_SECRET=") }) {
+			// Zones are beyond loopback. Unlike off, this mode gives plaintext links in earlier builds too.
+			cmd.Env = append(cmd.Env, "KAI_CLUSTER_TLS_MODE=accept",
+				"KAI_CLUSTER_SECRET=q83vEjRWeJCrze8SNFZ4kRI0VniQq83vAQIEBwsQFh0=")
+		}
 	}
 	if err := s.run(name, cmd); err != nil {
 		return err

@@ -226,7 +226,7 @@ func wired(t *testing.T, nodes int, env ...string) (*cluster, *rig.Network) {
 		rig.InNamespace(t)
 		return nil, nil
 	}
-	c := prepare(t, nodes, env...)
+	c := prepare(t, nodes, append(env, rig.WiredSecret)...) // also for the commands
 	w := rig.Wire(t, c.Cluster)
 	return c.bootstrap(), w
 }

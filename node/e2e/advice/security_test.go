@@ -68,8 +68,6 @@ func (p pki) client() *tls.Config {
 // protectAdmin follows the advice for the admin port. It comes last, because the rig probes readiness without TLS.
 func (c *cluster) protectAdmin(p pki) {
 	c.T.Helper()
-	c.expect(advice{"port_unprotected", "Set KAI_ADMIN_TOKEN"})
-	c.restart(c.Nodes, "KAI_ADMIN_TOKEN="+strings.TrimSpace(c.kai("kai keygen")))
 	c.expect(advice{"port_unencrypted", "Set KAI_ADMIN_TLS_CERT_FILE"})
 	set(c.Nodes, append(p.settings("KAI_ADMIN_TLS"),
 		"KAI_ADMIN_TLS_CA_FILE="+p.ca.CertFile, "KAI_ADMIN_TLS_NAME="+serverName)...)
@@ -82,7 +80,7 @@ func (c *cluster) protectAdmin(p pki) {
 
 // The cluster keeps serving at every step.
 func TestFindingOpenPorts(t *testing.T) {
-	c, _ := wired(t, 3)
+	c, _ := wired(t, 3, "KAI_CLUSTER_TLS_MODE=off")
 	if c == nil {
 		return
 	}
@@ -115,14 +113,14 @@ func TestFindingOpenPorts(t *testing.T) {
 }
 
 func TestFindingOpenPortsAlone(t *testing.T) {
-	c, _ := wired(t, 1)
+	c, _ := wired(t, 1, "KAI_CLUSTER_TLS_MODE=off")
 	if c == nil {
 		return
 	}
 	p := newPKI(t)
 	c.expect(advice{"port_unprotected", "Set KAI_CLUSTER_SECRET"}, advice{"port_unprotected", "Set KAI_AUTH_FILE, or"})
 	c.restart(c.Nodes, append(p.settings("KAI_TLS"), "KAI_CLUSTER_SECRET="+keygen(), "KAI_TLS_MODE=optional",
-		"KAI_TLS_CLIENT_CA_FILE="+p.ca.CertFile, "KAI_TLS_CLIENT_CERT_MODE=optional")...)
+		"KAI_CLUSTER_TLS_MODE=", "KAI_TLS_CLIENT_CA_FILE="+p.ca.CertFile, "KAI_TLS_CLIENT_CERT_MODE=optional")...)
 	c.expect(advice{"port_unprotected", "once all clients have certificates"})
 	c.greet(p.client(), "")
 	c.restart(c.Nodes, "KAI_TLS_MODE=required", "KAI_TLS_CLIENT_CERT_MODE=required")

@@ -33,6 +33,9 @@ func load(settings string) error {
 	if err != nil {
 		return err
 	}
+	if c, err = config.RestrictPeerPorts(c); err != nil {
+		return err
+	}
 	if c, err = c.ResolveAdvertise(func() ([]netip.Addr, error) { return nil, nil }); err != nil {
 		return err
 	}
@@ -106,7 +109,7 @@ const (
 func TestSettingsAreCorrected(t *testing.T) {
 	const everywhere = "KAI_PEER_LISTEN=:11212|KAI_GOSSIP_LISTEN=:11213"
 	const socket = "KAI_LISTEN=unix:/run/kai/kai.sock"
-	dir := t.TempDir()
+	dir, secret := t.TempDir(), "KAI_CLUSTER_SECRET="+keygen()
 	follow(t, []correction{
 		correct(says("there is no such variable", "did you mean KAI_QUORUM?"),
 			"KAI_QUORM=3:2:2", "KAI_QUORM=|KAI_QUORUM=3:2:2"),
@@ -135,8 +138,11 @@ func TestSettingsAreCorrected(t *testing.T) {
 		correct(says("give each listener its own port"), "KAI_LISTEN=:11212", "KAI_LISTEN=:11211"),
 		correct(says("are on different hosts"), "KAI_PEER_LISTEN=127.0.0.2:11212", "KAI_ADVERTISE=kai.internal"),
 		correct(says("is on loopback, but", "use :11212, or put both on loopback"), "KAI_GOSSIP_LISTEN=:11213",
-			"KAI_PEER_LISTEN=:11212|KAI_ADVERTISE=kai.internal", "KAI_GOSSIP_LISTEN=127.0.0.1:11213"),
-		correct(says("and none has a"), everywhere, "KAI_ADVERTISE=kai.internal"),
+			"KAI_PEER_LISTEN=:11212|KAI_ADVERTISE=kai.internal|"+secret, "KAI_GOSSIP_LISTEN=127.0.0.1:11213"),
+		correct(says("and none has a"), everywhere+"|"+secret, "KAI_ADVERTISE=kai.internal"),
+		correct(slices.Concat(says("is needed beyond loopback"), says("If other nodes already run without")),
+			everywhere+"|KAI_ADVERTISE=kai.internal|"+discovered,
+			secret, secret+"|KAI_CLUSTER_TLS_MODE=accept", "KAI_CLUSTER_TLS_MODE=off"),
 		correct(says("is not a host that other nodes can connect to", "without a port"),
 			"KAI_ADVERTISE=kai.internal:1", "KAI_ADVERTISE=kai.internal"),
 		correct(says("neither an IP address nor a CIDR range"),

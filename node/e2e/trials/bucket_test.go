@@ -128,6 +128,7 @@ func (tr *trial) sharedBucket(t *turn) {
 	n.Env = []string{
 		"KAI_CLUSTER=staging", "KAI_PARTITIONS=4", "KAI_MEMORY_LIMIT=256MiB", "KAI_BACKUP_KEEP=1",
 		"KAI_BACKUP_URL=" + tr.setting("KAI_BACKUP_URL"), "KAI_BACKUP_KEY=" + tr.neighborKey(),
+		rig.WiredSecret,
 	}
 	tr.must(n.Start())
 	defer n.Kill()

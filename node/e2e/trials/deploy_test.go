@@ -49,6 +49,7 @@ func (tr *trial) deploy(t *testing.T) {
 	}
 	if tr.plan.has("wired") {
 		tr.links, tr.host = rig.Wire(t, tr.Cluster), "10.213.0.254"
+		tr.set(rig.WiredSecret) // also for the commands
 	}
 	if tr.plan.has("delay-jumps") {
 		tr.delayLinks()

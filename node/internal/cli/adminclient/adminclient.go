@@ -13,19 +13,21 @@ import (
 
 	"kai/node/console"
 	"kai/node/internal/host/config"
+	hosttrust "kai/node/internal/host/trust"
 )
 
 // idleConnections is enough for the concurrent requests of a restore.
 const idleConnections = 16
 
 // New returns a client for address, which is host:port or an http:// or https:// URL. An empty address means the node
-// that environ configures. Otherwise only the admin port's variables are read, so that faults in others do not matter.
+// that environ configures. Otherwise only the credentials are read, so that faults in other variables do not matter.
 // A copy of the client with another Addr reaches another node of the cluster. keepAlive is for many requests in a row.
 func New(address string, environ map[string]string, keepAlive bool) (console.Client, error) {
+	used := environ
 	if address != "" {
-		environ = adminVariables(environ)
+		used = only(environ, isAdminCredential)
 	}
-	cfg, err := config.Load(environ)
+	cfg, err := config.Load(used)
 	if err != nil {
 		return console.Client{}, err
 	}
@@ -51,17 +53,33 @@ func New(address string, environ map[string]string, keepAlive bool) (console.Cli
 		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	if tokens := slices.Concat(cfg.AdminToken.Reveal(), cfg.AdminReadToken.Reveal()); len(tokens) > 0 {
+	tokens := slices.Concat(cfg.AdminToken.Reveal(), cfg.AdminReadToken.Reveal(), clusterTokens(environ))
+	if len(tokens) > 0 {
 		c.HTTP.Transport = withToken(transport, tokens[0])
 	}
 	return c, nil
 }
 
-// adminVariables returns environ without Kai's variables for anything but the admin port's credentials.
-func adminVariables(environ map[string]string) map[string]string {
+// clusterTokens returns the tokens that the cluster secret gives. A secret that cannot be read gives none, because the
+// command may need no token.
+func clusterTokens(environ map[string]string) []string {
+	cfg, err := config.Load(only(environ, func(name string) bool { return strings.HasPrefix(name, "KAI_CLUSTER_SECRET") }))
+	if err != nil {
+		return nil
+	}
+	tokens, _ := hosttrust.AdminTokens(cfg.ClusterSecret)
+	return tokens
+}
+
+func isAdminCredential(name string) bool {
+	return strings.HasPrefix(name, "KAI_ADMIN_") && name != "KAI_ADMIN_LISTEN"
+}
+
+// only returns environ without those of Kai's variables that keep rejects.
+func only(environ map[string]string, keep func(name string) bool) map[string]string {
 	kept := map[string]string{}
 	for _, s := range (config.Config{}).Settings() {
-		if strings.HasPrefix(s.Name, "KAI_ADMIN_") && s.Name != "KAI_ADMIN_LISTEN" {
+		if keep(s.Name) {
 			kept[s.Name] = environ[s.Name]
 		}
 	}

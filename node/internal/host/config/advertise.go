@@ -90,10 +90,12 @@ func (c Config) PeerAddr() string { return c.advertised(c.PeerListen) }
 // GossipAddr returns the advertised host:port of the gossip listener.
 func (c Config) GossipAddr() string { return c.advertised(c.GossipListen) }
 
-// AdminAddr returns the advertised host:port of the admin listener. A loopback listener is advertised as such.
+// AdminAddr returns the advertised host:port of the admin listener. A loopback listener is advertised as such, and so
+// is that of a lone node which only its own machine can administer.
 func (c Config) AdminAddr() string {
-	if c.AdminListen.IP().IsLoopback() {
-		return c.AdminListen.String()
+	alone := c.PeerListen.IP().IsLoopback() && c.advertiseResolved
+	if c.AdminListen.IP().IsLoopback() || alone && !c.acceptsTokens() {
+		return c.AdminListen.Dial()
 	}
 	return c.advertised(c.AdminListen)
 }

@@ -12,7 +12,7 @@ const ClusterSecretBytes = 32
 type ClusterTLSMode uint8
 
 const (
-	// ClusterTLSDefault is ClusterTLSRequire on a node that has a credential, and no protection on any other.
+	// ClusterTLSDefault is ClusterTLSRequire on a node that has a credential, and keeps any other on loopback.
 	ClusterTLSDefault ClusterTLSMode = iota
 	// ClusterTLSAccept sends as a node without the credential does, and accepts both forms.
 	ClusterTLSAccept
@@ -20,16 +20,20 @@ const (
 	ClusterTLSSend
 	// ClusterTLSRequire sends and accepts protected traffic only.
 	ClusterTLSRequire
+	// ClusterTLSOff opens the peer port without protection, even if the node has a credential.
+	ClusterTLSOff
 )
 
-func (m ClusterTLSMode) String() string { return [...]string{"", "accept", "send", "require"}[m] }
+func (m ClusterTLSMode) String() string {
+	return [...]string{"", "accept", "send", "require", "off"}[m]
+}
 
-// UnmarshalText accepts accept, send and require (or required, as in KAI_TLS_MODE).
+// UnmarshalText accepts off, accept, send and require (or required, as in KAI_TLS_MODE).
 func (m *ClusterTLSMode) UnmarshalText(text []byte) error {
 	if bytes.EqualFold(text, []byte(required)) {
 		text = []byte("require")
 	}
-	return oneOf(m, text, ClusterTLSDefault, ClusterTLSAccept, ClusterTLSSend, ClusterTLSRequire)
+	return oneOf(m, text, ClusterTLSDefault, ClusterTLSOff, ClusterTLSAccept, ClusterTLSSend, ClusterTLSRequire)
 }
 
 // Migrating reports whether a node in this mode still accepts nodes that have no credential.
@@ -37,12 +41,13 @@ func (m ClusterTLSMode) Migrating() bool { return m == ClusterTLSAccept || m == 
 
 // HasClusterCredential reports whether the node can authenticate itself to other nodes.
 func (c Config) HasClusterCredential() bool {
-	return len(c.ClusterSecret) > 0 || c.ClusterTLSCertFile != ""
+	return c.ClusterTLSMode != ClusterTLSOff && (len(c.ClusterSecret) > 0 || c.ClusterTLSCertFile != "")
 }
 
 // GossipKeyIgnored reports whether KAI_CLUSTER_SECRET has replaced a KAI_GOSSIP_KEY that is still set.
 func (c Config) GossipKeyIgnored() bool {
-	return len(c.GossipKey) > 0 && len(c.ClusterSecret) > 0 && c.ClusterTLSCAFile == "" && !c.ClusterTLSMode.Migrating()
+	return len(c.GossipKey) > 0 && len(c.ClusterSecret) > 0 && c.ClusterTLSCAFile == "" &&
+		!c.ClusterTLSMode.Migrating() && c.ClusterTLSMode != ClusterTLSOff
 }
 
 // checkClusterTLS validates the settings that protect the peer and gossip ports. The node reads the certificates.
@@ -73,7 +78,7 @@ func (l *loader) checkClusterTLS(c *Config) {
 	switch ownCert := c.ClusterTLSCertFile != ""; {
 	case !hasSecret && !ownCert && c.ClusterTLSCAFile != "":
 		needs(ca, cert)
-	case !hasSecret && !ownCert && c.ClusterTLSMode != ClusterTLSDefault:
+	case !hasSecret && !ownCert && c.ClusterTLSMode != ClusterTLSDefault && c.ClusterTLSMode != ClusterTLSOff:
 		l.rejectWith(mode, "needs a credential", "set "+secret+" to the output of kai keygen, or unset "+mode)
 	case !hasSecret && ownCert && l.values["KAI_GOSSIP_KEY"] == "" && c.GossipKeyFile == "":
 		l.rejectWith("KAI_GOSSIP_KEY", "is needed with "+cert+", because certificates do not protect gossip",

@@ -58,7 +58,7 @@ func TestClusterTLSRefusals(t *testing.T) {
 		{env{secret + "_FILE": good}, "cannot open"},
 		{env{secret + "_FILE": long}, "cannot open"},
 		{env{"KAI_CLUSTER_TLS_MODE": "require"}, "needs a credential"},
-		{env{secret: good, "KAI_CLUSTER_TLS_MODE": "off"}, "accept, send or require"},
+		{env{secret: good, "KAI_CLUSTER_TLS_MODE": "none"}, "accept, send or require"},
 		{env{secret: good, cert: "c", ca: "a"}, key + `="": is needed`},
 		{env{secret: good, cert: "c", key: "k"}, ca + `="": is needed`},
 		{env{ca: "a"}, cert + `="": is needed`},

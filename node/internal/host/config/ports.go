@@ -67,13 +67,19 @@ func (c Config) clusterPort(hasKey bool, problem string) Port {
 		Fix: "set KAI_CLUSTER_SECRET (kai keygen); in a running cluster, start with KAI_CLUSTER_TLS_MODE=accept"}
 }
 
+// adminPort is always protected: without a token, it serves only probes and metrics to other machines.
 func (c Config) adminPort() Port {
-	p := Port{Protected: c.AdminToken.IsSet() || c.AdminReadToken.IsSet(), Encrypted: c.AdminTLSCertFile != ""}
-	switch {
-	case !p.Protected:
-		p.Problem, p.Fix = "anyone who can connect can stop writes or overwrite data", "set KAI_ADMIN_TOKEN (kai keygen)"
-	case !p.Encrypted:
+	p := Port{Protected: true, Encrypted: c.AdminTLSCertFile != ""}
+	if !p.Encrypted {
 		p.Problem, p.Fix = "tokens travel in plaintext", "set KAI_ADMIN_TLS_CERT_FILE and KAI_ADMIN_TLS_KEY_FILE"
 	}
+	if !p.Encrypted && !c.acceptsTokens() {
+		p.Problem = "metrics travel in plaintext"
+	}
 	return p
+}
+
+// acceptsTokens reports whether a command on another machine can authenticate itself to the admin port.
+func (c Config) acceptsTokens() bool {
+	return c.AdminToken.IsSet() || c.AdminReadToken.IsSet() || len(c.ClusterSecret) > 0
 }

@@ -14,20 +14,21 @@ func TestPorts(t *testing.T) {
 	)
 	// One letter each for the client, peer, gossip and admin port: Warning, Note or nothing.
 	for _, c := range [][2]string{
-		{"", "WWWW"},
+		{"", "WWWN"},
 		{"KAI_LISTEN=127.0.0.2:1 KAI_ADMIN_LISTEN=[::1]:4", "-WW-"},
-		{secret, "W--W"},
-		{secret + "KAI_CLUSTER_TLS_MODE=accept", "WWWW"},
-		{secret + gossipKey + "KAI_CLUSTER_TLS_MODE=send", "WW-W"},
-		{secret + gossipKey + "KAI_CLUSTER_TLS_MODE=send KAI_GOSSIP_KEY_IS_NEW=true", "WWWW"},
-		{gossipKey, "WW-W"},
+		{secret, "W--N"},
+		{secret + "KAI_CLUSTER_TLS_MODE=accept", "WWWN"},
+		{secret + gossipKey + "KAI_CLUSTER_TLS_MODE=send", "WW-N"},
+		{secret + gossipKey + "KAI_CLUSTER_TLS_MODE=send KAI_GOSSIP_KEY_IS_NEW=true", "WWWN"},
+		{secret + "KAI_CLUSTER_TLS_MODE=off", "WWWN"},
+		{gossipKey, "WW-N"},
 		{"KAI_AUTH_FILE=/u KAI_ADMIN_READ_TOKEN=" + testToken, "NWWN"},
-		{"KAI_AUTH_FILE=/u KAI_AUTH_MODE=optional", "WWWW"},
-		{clientTLS + adminTLS, "WWWW"},
-		{clientTLS + "KAI_AUTH_FILE=/u KAI_TLS_MODE=optional", "NWWW"},
-		{clientTLS + "KAI_TLS_CLIENT_CA_FILE=/ca", "-WWW"},
-		{clientTLS + "KAI_TLS_CLIENT_CA_FILE=/ca KAI_TLS_MODE=optional", "WWWW"},
-		{clientTLS + "KAI_TLS_CLIENT_CA_FILE=/ca KAI_TLS_CLIENT_CERT_MODE=optional", "WWWW"},
+		{"KAI_AUTH_FILE=/u KAI_AUTH_MODE=optional", "WWWN"},
+		{clientTLS + adminTLS, "WWW-"},
+		{clientTLS + "KAI_AUTH_FILE=/u KAI_TLS_MODE=optional", "NWWN"},
+		{clientTLS + "KAI_TLS_CLIENT_CA_FILE=/ca", "-WWN"},
+		{clientTLS + "KAI_TLS_CLIENT_CA_FILE=/ca KAI_TLS_MODE=optional", "WWWN"},
+		{clientTLS + "KAI_TLS_CLIENT_CA_FILE=/ca KAI_TLS_CLIENT_CERT_MODE=optional", "WWWN"},
 		{secret + clientTLS + adminTLS + "KAI_AUTH_FILE=/u KAI_ADMIN_TOKEN=" + testToken, "----"},
 	} {
 		environ := map[string]string{

@@ -17,6 +17,7 @@ import (
 const (
 	authorityLabel = "kai cluster v1 ed25519 certificate authority"
 	gossipLabel    = "kai cluster v1 gossip key"
+	adminLabel     = "kai cluster v1 admin token"
 )
 
 func derive(secret []byte, label string) ([]byte, error) {

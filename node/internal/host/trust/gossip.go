@@ -11,6 +11,9 @@ import (
 // encrypts gossip never accepts plaintext on the way.
 func gossipFor(cfg config.Config) (Gossip, error) {
 	var given, derived [][]byte
+	if cfg.ClusterTLSMode == config.ClusterTLSOff {
+		cfg.ClusterSecret = nil
+	}
 	if !cfg.GossipKeyIgnored() {
 		for _, key := range cfg.GossipKey {
 			given = append(given, key.Bytes())

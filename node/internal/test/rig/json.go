@@ -47,7 +47,7 @@ func (n *Node) AdminGet(path, token string, answer any) error {
 	return requestJSON(http.MethodGet, "http://"+n.Admin()+path, token, answer)
 }
 
-// CallAdmin is for a node without tokens.
+// CallAdmin sends the credential of the node's own environment.
 func (n *Node) CallAdmin(method, path string, answer any) error {
-	return requestJSON(method, "http://"+n.Admin()+path, "", answer)
+	return requestJSON(method, "http://"+n.Admin()+path, n.token(), answer)
 }

@@ -76,13 +76,13 @@ func (n *Node) Start(more ...string) error {
 	defer func() { _ = log.Close() }()
 	p := &Process{Done: make(chan struct{})}
 	if n.Box != nil {
-		p.Cmd, p.Box = n.Box.command(n, slices.Concat(n.Env, more)), n.Box.named(n)
+		p.Cmd, p.Box = n.Box.command(n, slices.Concat(n.defaults(), n.Env, more)), n.Box.named(n)
 	} else {
 		args := append(append([]string{}, n.Wrap...), cmp.Or(n.Bin, os.Getenv("KAI_E2E_BIN")), "node")
 		p.Cmd = exec.Command(args[0], args[1:]...)
 		p.Cmd.Env = slices.Concat(Foreign(os.Environ()), []string{"KAI_DATA_DIR=" + n.Data,
 			"KAI_LISTEN=" + n.Client(), "KAI_PEER_LISTEN=" + n.IP + ":11212",
-			"KAI_GOSSIP_LISTEN=" + n.Gossip(), "KAI_ADMIN_LISTEN=" + n.Admin()}, n.Env, more)
+			"KAI_GOSSIP_LISTEN=" + n.Gossip(), "KAI_ADMIN_LISTEN=" + n.Admin()}, n.defaults(), n.Env, more)
 	}
 	p.Cmd.Stdout, p.Cmd.Stderr, p.Cmd.ExtraFiles = log, log, n.Files
 	// Killed with the test, also when the test itself is killed; not reached by Ctrl-C before it.
@@ -188,6 +188,9 @@ func (n *Node) Readyz() (ready bool, text string) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Admin()+"/readyz", nil)
 	if err != nil {
 		return false, err.Error()
+	}
+	if n.defaults() != nil { // a caller on another machine needs a token for the reasons
+		n.authorize(req)
 	}
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {

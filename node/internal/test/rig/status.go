@@ -94,11 +94,7 @@ func (n *Node) Status() (s Status, err error) {
 	if err != nil {
 		return s, err
 	}
-	for _, setting := range n.Env {
-		if token, ok := strings.CutPrefix(setting, "KAI_ADMIN_TOKEN="); ok {
-			req.Header.Set("Authorization", "Bearer "+token)
-		}
-	}
+	n.authorize(req)
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return s, err
