@@ -36,6 +36,7 @@ type work struct {
 	ops     []record.Op
 	results []record.Result
 	carried []record.Result // of the next operations, or nil; see carry
+	subset  subset
 	words   [maxWords][]byte
 }
 

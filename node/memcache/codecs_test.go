@@ -118,6 +118,7 @@ func TestMixedCluster(t *testing.T) {
 	wantRefusals(t, s, map[string]uint64{"not_upgraded": uint64(len(refused) + 2)})
 
 	// A token is read back, unless another value has replaced the client's own.
+	s.opt.Order = OrderKey // two sets share a group
 	for _, c := range []struct {
 		in   []frame
 		lost bool

@@ -49,7 +49,7 @@ func (s *deferring) Execute(ops []record.Op, results []record.Result) time.Durat
 
 func TestMutationsBehindADeferredOneAreAnsweredOnceAndInPlace(t *testing.T) {
 	for _, c := range []struct{ lines, applied, replies string }{
-		{"incr a 1;incr B 1;incr c 1;incr D 1;incr E 1;incr f 1;decr g 1", "acf B D E g", "97;66;99;68;69;102;103;"},
+		{"incr a 1;incr B 1;incr c 1;incr D 1;incr E 1;incr f 1;decr g 1", "acfg B D E", "97;66;99;68;69;102;103;"},
 		{"incr a 1;incr B 1;incr C 1", "a B C", "97;66;67;"},
 		{"gat 0 a B c;gat 0 D e", "ace B D",
 			"VALUE a 0 1;a;VALUE B 0 1;B;VALUE c 0 1;c;END;VALUE D 0 1;D;VALUE e 0 1;e;END;"},
@@ -58,7 +58,7 @@ func TestMutationsBehindADeferredOneAreAnsweredOnceAndInPlace(t *testing.T) {
 	} {
 		var applied []string
 		server := NewServer(Options{
-			Open: func(session.Client) session.Session { return &deferring{t: t, applied: &applied} },
+			Order: OrderKey, Open: func(session.Client) session.Session { return &deferring{t: t, applied: &applied} },
 		})
 		replies := strings.ReplaceAll(pipeline(server, c.lines), "\r\n", ";")
 		if got := strings.Join(applied, " "); got != c.applied || replies != c.replies {

@@ -38,6 +38,7 @@ func (b *batch) group() ([]entry, []record.Op, []record.Result) {
 // groupMode says how the current group is executed. The Store reads it through session.Client.
 type groupMode struct {
 	ordered      bool // the Store applies the operations in order, and stops at the first that is not applied
+	writesFirst  bool // the group is an explicit batch with several writes; see write_order.go
 	noreply      bool // the group has a noreply command
 	retriesSpent bool // the last group with such a command ran out of retries
 }
@@ -147,14 +148,14 @@ func (c *conn) executeGroup(b *batch) bool {
 // selectGroup chooses the operations that run together. While results are carried, those are the deferred operations
 // at their front. There are none if the keys of a failed retrieval before them were skipped.
 func (c *conn) selectGroup(b *batch) {
-	b.took = 0
+	b.took, c.group.writesFirst = 0, false
 	if c.carried != nil {
 		b.results = c.carried[:session.DeferredLen(c.carried)]
 	} else {
 		n := c.server.orderedLen(b.entries, b.ops)
 		c.group.ordered = n > 0
 		if n == 0 {
-			n = c.server.groupLen(b.entries, b.ops)
+			n, c.group.writesFirst = c.server.groupLen(b.entries, b.ops)
 		}
 		if c.uses.followUp {
 			n = claimSafeLen(b.entries[:n], b.ops[:n])
@@ -207,6 +208,10 @@ func (c *conn) screenGroup(b *batch) bool {
 func (c *conn) applyGroup(b *batch) {
 	if c.session == nil {
 		c.openSession()
+	}
+	if c.group.writesFirst {
+		c.applyWritesFirst(b)
+		return
 	}
 	b.took = c.session.Execute(b.ops[:len(b.results)], b.results)
 }

@@ -16,7 +16,7 @@ import (
 type Order uint8
 
 const (
-	// OrderBatch applies commands in connection order, except within an explicit batch: adjacent get and set
+	// OrderBatch applies commands in connection order, except the reads of an explicit batch: adjacent get and set
 	// commands, or a run of one command, where each asks for its reply.
 	OrderBatch Order = iota
 	// OrderStrict applies every command in connection order.
@@ -49,22 +49,22 @@ func (o *Order) UnmarshalText(text []byte) error {
 }
 
 // groupLen returns how many leading operations may be passed to the Store together: at least one. entries[0] belongs
-// to ops[0]. A command without an operation, such as version, ends the group in every mode.
-func (s *Server) groupLen(entries []entry, ops []record.Op) int {
+// to ops[0]. A command without an operation, such as version, ends the group in every mode. writesFirst reports that the
+// group has several writes whose order must be kept.
+func (s *Server) groupLen(entries []entry, ops []record.Op) (n int, writesFirst bool) {
 	switch s.opt.Order {
 	case OrderKey:
-		return keyGroupLen(entries, ops)
+		return keyGroupLen(entries, ops), false
 	case OrderStrict:
-		return 1
+		return 1, false
 	}
 	first := batchClass(&ops[0], entries[0].form)
-	n := 1
-	for ; n < len(entries) && entries[n].form != formText; n++ {
+	for n = 1; n < len(entries) && entries[n].form != formText; n++ {
 		if entries[0].noreply || entries[n].noreply || batchClass(&ops[n], entries[n].form) != first {
 			break
 		}
 	}
-	return n
+	return s.writesFirstLen(ops[:n])
 }
 
 // orderedLen returns how many leading mutations the Store should apply in order, or 0. That is faster than passing
@@ -76,16 +76,16 @@ func (s *Server) orderedLen(entries []entry, ops []record.Op) int {
 		return 0
 	}
 	n := 0
-	// A retrieval with a touch is left out, because a batch does not meter the values that it returns.
-	for n < len(entries) && entries[n].form != formText && (strict || entries[n].noreply) &&
-		ops[n].Mutates() && ops[n].Kind != record.GetAndTouch {
+	for n < len(entries) && entries[n].form != formText && (strict || entries[n].noreply) && isWrite(&ops[n]) {
 		n++
 	}
-	if n < session.MinOrdered || s.opt.OrderedGroups == nil || !s.opt.OrderedGroups() {
+	if n < session.MinOrdered || !s.ordersGroups() {
 		return 0
 	}
 	return n
 }
+
+func (s *Server) ordersGroups() bool { return s.opt.OrderedGroups != nil && s.opt.OrderedGroups() }
 
 // extendsOneKey reports whether ops begins with two appends, or prepends, to one key. The Store writes those together.
 func extendsOneKey(ops []record.Op) bool {

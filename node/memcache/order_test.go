@@ -77,8 +77,8 @@ func TestConcurrentGroups(t *testing.T) {
 		{"get a b;set c 0 0 1;1;get d", "abcd", "a b c d", "abcd"},
 		{"add a 0 0 1;1;get b;set c 0 0 1;1;delete d", "a bc d", "a b c d", "abcd"},
 		{"set a 0 0 1 noreply;1;set b 0 0 1;1;set c 0 0 1 noreply;1", "a b c", "a b c", "abc"},
-		{"delete a;delete b;delete c noreply;delete d noreply", "ab c d", "a b c d", "abcd"},
-		{"incr a 1;incr b 1;decr c 1", "ab c", "a b c", "abc"},
+		{"delete a;delete b;delete c noreply;delete d noreply", "a b c d", "a b c d", "abcd"},
+		{"incr a 1;incr b 1;decr c 1", "a b c", "a b c", "abc"},
 		{"get a;gets b;gets c;set d 0 0 1;1", "a bc d", "a b c d", "abcd"},
 		{"gat 0 a b;gats 0 c;touch d 0", "ab c d", "a b c d", "abcd"},
 		{"get a;version;get b;verbosity 1 noreply;get c", "a b c", "a b c", "a b c"},
@@ -252,7 +252,13 @@ func TestOrderedGroups(t *testing.T) {
 		{quiet, OrderBatch, false, "a b c a"},
 		{quiet + ";mn;" + quiet, OrderBatch, true, "[abca] [abca]"},
 		{"delete a noreply;delete b noreply;delete c noreply;get d", OrderBatch, true, "a b c d"},
-		{"delete a;delete b;delete c;delete d", OrderBatch, true, "abcd"},
+		{"delete a;delete b;delete c;delete d", OrderBatch, true, "[abcd]"},
+		{"delete a;delete b;delete c;delete d", OrderKey, true, "abcd"},
+		{"get a;ms b 1;1;get c d", OrderBatch, true, "abcd"},
+		{"get a;ms b 1;1;get c;set d 0 0 1;1;get e", OrderBatch, true, "[b] acde"},
+		{"get a;ms b 1;1;get c;set d 0 0 1;1;get e", OrderBatch, false, "abc de"},
+		{"ms a 1;1;get b;ms c 1;1;ms d 1;1;get a;ms e 1;1;ms b 1;1", OrderBatch, true, "[acde] ba b"},
+		{"gat 0 a b c d", OrderBatch, true, "abcd"},
 		{"gat 0 a b c d", OrderStrict, true, "a b c d"},
 	} {
 		r := newRecorder(0)
@@ -281,4 +287,22 @@ func TestNoreplyIsRetriedInItsPlaceInAnOrderedGroup(t *testing.T) {
 			t.Errorf("groups %q, want %q", got, want)
 		}
 	})
+}
+
+// A write that fails ends its ordered group. Every command still gets its own reply, and each key keeps its order.
+func TestWritesOfABatchKeepTheirOrderAroundAFailure(t *testing.T) {
+	r := newRecorder(0)
+	r.fail = func(op *record.Op) (record.Result, bool) {
+		return record.Result{Status: record.Unavailable}, string(op.Key) == "c"
+	}
+	got := pipeline(orderedServer(r, OrderBatch, true),
+		"set a 0 0 1;1;get a b;set c 0 0 1;2;get d;set e 0 0 1;3;set f 0 0 1;4;get e;set e 0 0 1;5;get e")
+	want := "STORED;VALUE a 0 1;1;END;SERVER_ERROR unavailable (not applied);END;STORED;STORED;VALUE e 0 1;3;END;" +
+		"STORED;VALUE e 0 1;5;END;"
+	if got = strings.ReplaceAll(got, "\r\n", ";"); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if got, want := strings.Join(r.groups, " "), "[ac] ab [e] dfe ee"; got != want {
+		t.Errorf("groups %q, want %q", got, want)
+	}
 }

@@ -36,25 +36,13 @@ type orderRun struct {
 type orderedWrite struct {
 	verb    string
 	noreply bool
+	read    bool // a get of another key follows it
 }
 
 // observation is a reader's finding that the key of write later exists.
 type observation struct {
 	earlier, later int
 	earlierFound   bool
-}
-
-// promised is the rule of docs/consistency.md: whether write i takes effect before the later write j.
-func (o *orderRun) promised(i, j int) bool {
-	if o.order != memcache.OrderBatch {
-		return o.order == memcache.OrderStrict
-	}
-	for _, w := range o.writes[i : j+1] {
-		if w.noreply || w.verb != o.writes[i].verb {
-			return true
-		}
-	}
-	return false
 }
 
 // outcomeTap is a session that records the outcomes of its writes.
@@ -91,6 +79,9 @@ func (o *orderRun) write(nc net.Conn) {
 			pipeline.WriteString(" noreply")
 		}
 		pipeline.WriteString("\r\nx\r\n")
+		if w.read {
+			pipeline.WriteString("get other\r\n")
+		}
 	}
 	_, _ = io.WriteString(nc, pipeline.String()+"quit\r\n")
 	_, _ = io.Copy(io.Discard, nc)
@@ -162,9 +153,14 @@ func (o *orderRun) run(seed uint64) {
 func playOrder(t *testing.T, order memcache.Order, seed uint64) (observed excuses, err error) {
 	o := &orderRun{order: order, outcomes: map[string]record.Status{}}
 	r := rng{seed: mix(seed, 101)}
-	quiet := []int{40, 40, 90}[seed%3] // long runs of noreply become ordered batches
+	// The chances are in percent. Long runs of noreply, and of sets with replies, become ordered batches.
+	mixture := []struct{ add, quiet, read int }{{50, 40, 0}, {10, 0, 40}, {50, 90, 0}}[seed%3]
 	for range 24 {
-		o.writes = append(o.writes, orderedWrite{[]string{"set", "add"}[r.intn(2)], r.chance(quiet)})
+		w := orderedWrite{verb: "set", noreply: r.chance(mixture.quiet), read: r.chance(mixture.read)}
+		if r.chance(mixture.add) {
+			w.verb = "add"
+		}
+		o.writes = append(o.writes, w)
 	}
 	simtest.Run(t, seed, func(*testing.T) { o.run(seed) })
 	for i, w := range o.writes {
@@ -173,7 +169,7 @@ func playOrder(t *testing.T, order memcache.Order, seed uint64) (observed excuse
 		}
 	}
 	for _, s := range o.seen {
-		if !o.promised(s.earlier, s.later) {
+		if order == memcache.OrderKey { // it promises no order of different keys
 			continue
 		}
 		stored := o.outcomes[fmt.Sprint("k", s.earlier)] == record.Stored
@@ -217,7 +213,7 @@ func orderTrial(order memcache.Order) trial {
 
 func TestMutantsOfConnectionOrder(t *testing.T) {
 	batch, strict := orderTrial(memcache.OrderBatch), orderTrial(memcache.OrderStrict)
-	catchTrial(t, "noreply joins a batch", outOfOrder, batch, "memcache.NoreplyAlone")
+	catchTrial(t, "the writes of a batch run together", outOfOrder, batch, "memcache.WritesFirst")
 	catchTrial(t, "different commands form a batch", outOfOrder, batch, "memcache.SameCommand")
 	catchTrial(t, "strict order allows batches", outOfOrder, strict, "memcache.Strict")
 }
