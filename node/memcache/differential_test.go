@@ -59,7 +59,7 @@ var sameAsMemcached = []string{
 	"add a 0 0 1\r\n1\r\nadd a 0 0 1\r\n2\r\nreplace a 5 0 1\r\n3\r\nreplace b 0 0 1\r\n1\r\nget a b\r\n",
 	"append a 0 0 1\r\n1\r\nset a 7 0 1\r\n1\r\nappend a 9 0 2\r\n23\r\nprepend a 1 0 1\r\n0\r\nget a\r\nprepend b 0 0 1\r\n1\r\n",
 	"cas a 0 0 1 1\r\n1\r\nset a 0 0 1\r\n1\r\ncas a 0 0 1 0\r\n1\r\ncas a 0 0 1 18446744073709551615\r\n1\r\n",
-	"cas a 0 0 1 x\r\ncas a 0 0 1\r\ncas a 0 0 1 1 noreply x\r\ncas a 0 0 1 noreply\r\n",
+	"cas a 0 0 1 1 noreply x\r\n", "cas a 0 0 1 noreply\r\n",
 	"cas a 0 0 1 1 noreply\r\n1\r\nget a\r\n",
 	"incr a 1\r\nset a 0 0 2\r\n99\r\nincr a 1\r\ndecr a 91\r\nget a\r\ndecr a 100\r\nget a\r\nincr a 18446744073709551615\r\nincr a 2\r\nget a\r\n",
 	"set a 0 0 1\r\nx\r\nincr a 1\r\ndecr a 1\r\nset a 0 0 0\r\n\r\nincr a 1\r\nset a 0 0 21\r\n184467440737095516151\r\nincr a 1\r\n",
@@ -69,9 +69,9 @@ var sameAsMemcached = []string{
 	"touch a 0\r\nset a 0 0 1\r\n1\r\ntouch a 0\r\ntouch a 10\r\ntouch a noreply\r\ntouch a 10 noreply\r\ntouch a x\r\ntouch a\r\ntouch a 1 2\r\ntouch a 1 2 3\r\nget a\r\ntouch a -1\r\nget a\r\n",
 	"gat 0\r\ngat\r\ngat x a\r\ngat 0 a\r\nset a 0 0 1\r\n1\r\ngat 100 a b\r\ngats 0 a b\r\ngats\r\ngat -1 a\r\nget a\r\n",
 	"set a 0 -1 1\r\n1\r\nget a\r\nset a 0 100 1\r\n1\r\nget a\r\nset a 0 2592001 1\r\n1\r\nget a\r\nset a 0 2000000000 1\r\n1\r\nget a\r\n",
-	"set a 0 0 1 noreply\r\n1\r\nget a\r\nset a 0 0 1 nope\r\n2\r\nget a\r\nadd a 0 0 1 noreply\r\n1\r\nset a 0 0 2 noreply\r\n123\r\nget a\r\n",
-	"set a 0 0 5\r\nhe\r\nversion\r\nget a\r\n", "set a 0 0 5\r\nhelloworld\r\nget a\r\n", "set a 0 0 2\r\nab\n\nversion\r\n", "set a 0 0 2\r\nabcd\r\nget a\r\n",
-	"set a 0 0 -1\r\nset a 0 0 x\r\nset a 0 0\r\nset a 0 0 noreply\r\nset a 0 0 1 2 3\r\nset\r\nreplace\r\nadd a 0 0\r\nappend\r\nprepend x\r\n",
+	"set a 0 0 1 noreply\r\n1\r\nget a\r\nset a 0 0 1 nope\r\n2\r\nget a\r\nadd a 0 0 1 noreply\r\n1\r\nget a\r\n",
+	"set a 0 0 2\r\nab\n\n", "set a 0 0 2\r\nabcd", "set a 0 0 -1\r\n", "set a 0 0 x\r\n", "set a 0 0\r\n",
+	"set a 0 0 1 2 3\r\n", "set\r\n", "replace\r\n", "add a 0 0\r\n", "append\r\n", "prepend x\r\n",
 	"set a -0 0 1\r\n1\r\nset a +5 +0 +1\r\n1\r\nget a\r\n",
 	"get\r\nget \r\ngets\r\n\r\n\n \r\na\r\ng\r\na b\r\nGET a\r\nget  a  \r\n get a\r\nget a\r\r\nversion\r\r\ngets a\tb\r\nget \x01\x7f\xff\r\n",
 	"get " + longKey + "\r\n", "get a " + longKey + " b\r\nversion\r\n", "gat 0 " + longKey + "\r\n", "gats 0 a " + longKey + "\r\n",
@@ -84,8 +84,8 @@ var sameAsMemcached = []string{
 	"verbosity\r\nverbosity 1\r\nverbosity 1 noreply\r\nverbosity noreply\r\nverbosity x\r\nverbosity 1 2 3\r\nverbosity 1 2\r\n",
 	"set a 0 0 1\r\n1\r\nflush_all\r\nget a\r\nflush_all 0\r\nflush_all noreply\r\nflush_all 0 noreply\r\nflush_all x\r\nflush_all x noreply\r\nflush_all 1 2 3\r\nflush_all -1\r\n",
 	"quit\r\nversion\r\n", "version\r\nquit noreply\r\nversion\r\n", "quitx\r\n",
-	"GET / HTTP/1.1\r\n\r\nversion\r\n", "POST / HTTP/1.0\r\nversion\r\n", "x HTTP/1.1\r\nget / HTTP/1.1\r\nset / HTTP/1.1\r\ndelete / HTTP/1.1\r\n", "delete HTTP/1\r\n",
-	"set a 0 0 2147483647\r\nset a 0 0 4294967295\r\nversion\r\n",
+	"GET / HTTP/1.1\r\n\r\nversion\r\n", "POST / HTTP/1.0\r\nversion\r\n", "x HTTP/1.1\r\nget / HTTP/1.1\r\ndelete / HTTP/1.1\r\nset / HTTP/1.1\r\n", "delete HTTP/1\r\n",
+	"set a 0 0 2147483647\r\n", "set a 0 0 4294967295\r\n",
 	"set a 0 4294967295 1\r\n1\r\nget a\r\nset a 0 0 1\r\n1\r\ntouch a 4294963696\r\nget a\r\n",
 	"set a 0 0 1\r\n1\r\ngat 4294967295 a\r\nget a\r\nset a 0 0 1\r\n1\r\nflush_all 4294967295\r\nget a\r\n",
 	"stats nosuch\r\nstats noreply\r\nstats sizes\r\nstats reset\r\nstats detail\r\nstats detail on\r\nstats detail off\r\nstats detail x\r\n",
@@ -93,7 +93,6 @@ var sameAsMemcached = []string{
 	"set a 0 0 3\r\nabc", "get a", "set a 0 0 3\r\nabc\r\nget a", "set a 0 0 1\r",
 	"set a 0 0 3000000\r\n" + strings.Repeat("version\r\n", 333333) + "xxx\r\nversion\r\n",
 	"set a 0 0 3000000 noreply\r\n" + strings.Repeat("x", 3000000) + "\r\nversion\r\n",
-	"set a 0 0 3000000\r\n" + strings.Repeat("x", 3000001) + "\r\nversion\r\n",
 	"set a 0 0 700000\r\n" + strings.Repeat("y", 700000) + "\r\nget a a\r\nappend a 0 0 3\r\nabc\r\nget a\r\nget b\r\n",
 	"set a 0 0 6\r\n\r\n\x00\xffEN\r\nget a\r\n",
 }
@@ -106,10 +105,15 @@ var deviations = []exchange{
 	{"the same with bad flags", "set a -1 0 7\r\nversion\r\n", lineBadFormat},
 	{"the same with a bad cas", "cas a 0 0 7 x\r\nversion\r\n", lineBadFormat},
 	{"flags beyond 32 bits are refused, not cut", "set a 4294967296 0 1\r\n1\r\n", lineBadFormat},
-	{"exptime beyond 32 bits is refused, not cut", "set a 0 4294967296 1\r\n1\r\n", lineBadFormat},
+	{"exptime beyond 32 bits is a date, not cut", "set a 0 4297559297 1\r\n1\r\nget a\r\n",
+		"STORED\r\nVALUE a 0 1\r\n1\r\nEND\r\n"},
+	{"an invalid length ends the connection (as memcached 1.6.46)", "set a 0 0 -1\r\nversion\r\n", lineBadFormat},
+	{"so does a wrong length", "set a 0 0 2\r\nabcd\r\nversion\r\n", lineBadChunk},
+	{"also that of a refused value", "set a 0 0 3000000\r\n" + strings.Repeat("x", 3000001) + "\r\nversion\r\n",
+		lineTooLarge},
 	{"exptime beyond 2038 is a time, not a negative number", "set a 0 4000000000 1\r\n1\r\nget a\r\n",
 		"STORED\r\nVALUE a 0 1\r\n1\r\nEND\r\n"},
-	{"length beyond 32 bits is refused, not cut", "set a 0 0 4294967297\r\n1\r\n", lineBadFormat + lineError},
+	{"length beyond 32 bits is refused, not cut", "set a 0 0 4294967297\r\n1\r\n", lineBadFormat},
 	{"cas without its token (as memcached 1.6.45)", "cas a 0 0 7\r\nversion\r\n", lineBadFormat},
 	{"an endless line gets an error", strings.Repeat("x", 3000), lineTooLong},
 	{"an endless set gets an error", "set " + strings.Repeat("x", 3000), lineTooLong},
@@ -239,9 +243,6 @@ func conversation(rnd *rand.Rand, round int) string {
 				v = pick("1", "99", "18446744073709551614", "18446744073709551615", "18446744073709551616", "x", "-1", "-0", "+5", " 5", "5  ", "\t5", "007", "")
 			}
 			n := len(v)
-			if rnd.IntN(10) == 0 {
-				n += rnd.IntN(5) - 2 // a bad data chunk, now and then
-			}
 			cas := ""
 			if verb == "cas" {
 				cas = " 999999999"

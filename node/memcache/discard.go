@@ -24,12 +24,26 @@ func (c *conn) replyAfter(length uint64, line string) {
 	}
 }
 
-// discard consumes what has arrived of a refused request, and replies once that is complete.
+// discard consumes what has arrived of a refused request, and replies once that is complete. A data block that does not
+// end where its length says ends the connection, as in refuseUnframed.
 func (c *conn) discard() {
+	const end = "\r\n"
 	n := min(c.swallow, uint64(c.w-c.r))
+	framed := true
+	if c.protocol == protocolText {
+		for i := max(c.swallow, 2) - 2; i < n; i++ {
+			framed = framed && c.in[c.r+int(i)] == end[2-(c.swallow-i)]
+		}
+	}
 	c.r += int(n)
-	if c.swallow -= n; c.swallow == 0 && c.lateReply != "" {
+	if c.swallow -= n; c.swallow > 0 && framed {
+		return
+	}
+	if c.lateReply != "" {
 		c.reply(c.lateReply)
 		c.lateReply = ""
+	}
+	if !framed {
+		c.life.on(eventClose)
 	}
 }

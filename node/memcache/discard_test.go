@@ -35,3 +35,26 @@ func TestAHugeValueIsRefusedAtOnce(t *testing.T) {
 		}
 	}
 }
+
+// Whatever is wrong with the length of a value, no part of the value runs as a command.
+func TestAValueOfUnknownLengthEndsTheConnection(t *testing.T) {
+	for line, want := range map[string]string{
+		"set k 0 0 -1": lineBadFormat, "add k 0 0 None noreply": lineBadFormat, "cas k 0 0 12.0 7": lineBadFormat,
+		"append k 0 0 4294967295": lineBadFormat, "ms k -1": lineBadFormat, "ms k": lineBadFormat,
+		"set  0 0 20": lineError, "set a b c 0 0 20": lineError, // an empty key, and one with spaces
+		"set my key 0 0 20": lineBadFormat, "set k 1 0 0 20": lineBadChunk, "ms my 1 20": lineInvalidFlag,
+		"set k 0 0 2": lineBadChunk, "set k 0 0 2 noreply": lineBadChunk, "ms k 2 q": lineBadChunk, // too short
+		"set k x 0 2 noreply": "",
+	} {
+		for _, readSize := range []int{1, 1000} {
+			m := newModel()
+			in := "set other 0 0 1\r\nx\r\n" + line + "\r\nvalue\r\ndelete other\r\nversion\r\n"
+			if got := play(NewServer(Options{Store: m}), []byte(in), readSize); got != lineStored+want {
+				t.Errorf("%s: got %q, want %q", line, got, lineStored+want)
+			}
+			if string(m.records["other"].Value) != "x" {
+				t.Errorf("%s: the value has run as a command", line)
+			}
+		}
+	}
+}

@@ -191,7 +191,7 @@ func request(rnd *rand.Rand) (string, int) {
 			cas = " " + number()
 		}
 		return verb + " " + key() + " " + number() + " " + number() + " " + strconv.Itoa(size) + cas + quiet + "\r\n" +
-			block + pick("\r\n", "\r\n", "\r\n", "xx"), n
+			block + "\r\n", n
 	case 3, 4:
 		return pick("get ", "gets ", "gat 0 ", "gats 9 ", "gat x ") + key() + strings.Repeat(" "+key(), rnd.IntN(300)) + "\r\n", 1
 	case 5:

@@ -88,10 +88,13 @@ func (c *conn) turnAway() {
 }
 
 // refuseLogin refuses a login, or a request in its place. Only a stranger may try again: any other connection would
-// continue with rights that its client did not ask for.
+// continue with rights that its client did not ask for. As in memcached, a wrong password ends a text connection.
 func (c *conn) refuseLogin(line string) {
 	c.say(line, false) // also with noreply, as in memcached
 	c.failLogin()
+	if line == lineAuthFailed && c.protocol == protocolText {
+		c.life.on(eventClose)
+	}
 }
 
 func (c *conn) failLogin() {

@@ -84,10 +84,10 @@ func TestTextLogin(t *testing.T) {
 	for name, c := range map[string]struct{ in, want string }{
 		"right":                   {appLogin + "get auth\r\nmn\r\n", lineStored + miss + "MN\r\n"},
 		"missing":                 {"get a\r\nmg a v\r\nstats\r\nflush_all\r\n", strings.Repeat(lineUnauthenticated, 4)},
-		"wrong":                   {login("app s3cret") + "get a\r\n", lineAuthFailed + lineUnauthenticated},
+		"wrong":                   {login("app s3cret") + "get a\r\n", lineAuthFailed},
 		"unknown":                 {login("nobody s3cret: #x"), lineAuthFailed},
 		"another user's password": {login("app ro"), lineAuthFailed},
-		"second try":              {login("app x") + appLogin + "get a\r\n", lineAuthFailed + lineStored + miss},
+		"second try":              {login("app x") + appLogin + "get a\r\n", lineAuthFailed},
 		"repeated":                {appLogin + appLogin + "get auth\r\n", lineStored + lineStored + miss},
 		"unstorable form":         {"set auth x 0 7\r\ncart pw\r\n", lineStored},
 		"a set after it is a set": {appLogin + setLine("a", "app x") + "get a\r\n",
@@ -129,9 +129,12 @@ func TestLoginRepliesMatchMemcached(t *testing.T) {
 	}
 	theirs := memcached(t, "-Y", file)
 	_, ours := start(t, guarded(t, newModel()))
-	for _, first := range []string{
-		"get some-key\r\n", login("app wrong"), login("nobody pw"), login("app"), "set auth 0 0 6\r\ncart pw\r",
-	} {
+	for _, wrong := range []string{login("app wrong"), login("nobody pw")} { // 1.6.47 then closes, as Kai does
+		if got, want := takeTurns(t, ours, []string{wrong}), takeTurns(t, theirs, []string{wrong}); got != want {
+			t.Errorf("%q: got %q, memcached %q", wrong, got, want)
+		}
+	}
+	for _, first := range []string{"get some-key\r\n", login("app"), "set auth 0 0 6\r\ncart pw\r"} {
 		for _, second := range []string{login("cart pw"), "set auth x 0 7\r\ncart pw\r\n"} {
 			in := []string{first, second, "get cart:1\r\n", "mn\r\n"}
 			if got, want := takeTurns(t, ours, in), takeTurns(t, theirs, in); got != want {

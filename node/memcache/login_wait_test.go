@@ -86,8 +86,6 @@ func TestDeadlineSparesLoginsThatAwaitTheirVerdict(t *testing.T) {
 		expect(t, nc, lineStored)
 	}
 	expect(t, wrong, lineAuthFailed)
-	h.passDeadline()
-	expect(t, wrong, lineLoginLate)
 }
 
 // The write behind the login could otherwise overwrite one that its client has since sent on another connection.

@@ -125,9 +125,7 @@ func (c *conn) metaSet(r *metaRequest, args []byte, end, size int) bool {
 	lengthWord, flags := word(args)
 	length, ok := parseUint(lengthWord, maxLength)
 	if !ok {
-		c.r += size
-		c.say(lineBadFormat, false)
-		return true
+		return c.refuseUnframed(size, lineBadFormat)
 	}
 	var op record.Op
 	c.expectBlock(size, length)

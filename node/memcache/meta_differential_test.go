@@ -100,10 +100,9 @@ var metaCases = []metaCase{
 		out: "CLIENT_ERROR duplicate flag;CLIENT_ERROR invalid flag;CLIENT_ERROR bad token in command line format;" +
 			"CLIENT_ERROR error decoding key;CLIENT_ERROR bad token in command line format;" +
 			"CLIENT_ERROR opaque token too long"},
-	{name: "bad lines", in: "mg;ms a;ms a x;md;ma;me;mg " + longKey + ";ms " + longKey + " 2;mn;ms a 2 Fx;mn",
-		out: strings.Repeat(";CLIENT_ERROR bad command line format", 9)[1:], current: true},
+	{name: "bad lines", in: "mg;md;ma;me;mg " + longKey + ";ms " + longKey + " 2;mn;ms a 2 Fx;mn",
+		out: strings.Repeat(";CLIENT_ERROR bad command line format", 7)[1:], current: true},
 	{name: "too many flags", in: "mg a" + strings.Repeat(" v", 19), out: "CLIENT_ERROR options flags are too long"},
-	{name: "bad block", in: "ms a 1 q;1xxmn", out: "CLIENT_ERROR bad data chunk;MN"},
 	{name: "too large", in: "ms a 3000000 q;" + strings.Repeat("x", 3000000) + ";mn",
 		out: "SERVER_ERROR object too large for cache;MN"},
 	{name: "large", in: "ms a 70000;" + strings.Repeat("x", 70000) + ";mg a v;mn",

@@ -33,10 +33,9 @@ func TestKai(t *testing.T) {
 		{"block of a refused set is not executed", "set " + longKey + " 0 0 7\r\nversion\r\nversion\r\n",
 			lineBadFormat + "VERSION 1.6.27\r\n"},
 		{"flags beyond 32 bits", "set a 4294967296 0 7\r\nversion\r\nget a\r\n", lineBadFormat + lineEnd},
-		{"exptime beyond 32 bits", "set a 0 4294967296 1\r\n1\r\nget a\r\n", lineBadFormat + lineEnd},
-		{"length beyond 32 bits", "set a 0 0 4294967298\r\nget a\r\n", lineBadFormat + lineEnd},
-		{"impossible lengths", "set a 0 0 2147483646\r\nset a 0 0 2147483647\r\nset a 0 0 4294967295\r\n" +
-			"add a 0 0 4294967295 noreply\r\nget a\r\n", strings.Repeat(lineBadFormat, 4) + lineEnd},
+		{"exptime beyond 32 bits", "set a 0 4294967296 1\r\n1\r\nget a\r\n", "STORED\r\nVALUE a 0 1\r\n1\r\nEND\r\n"},
+		{"length beyond 32 bits", "set a 0 0 4294967298\r\nget a\r\n", lineBadFormat},
+		{"least impossible length", "set a 0 0 2147483646 noreply\r\nget a\r\n", lineBadFormat},
 		{"greatest length", "set a 0 0 2147483645\r\nget a\r\n", lineTooLarge},
 		{"cas without its token", "cas a 0 0 7 \r\nversion\r\nget a\r\n", lineBadFormat + lineEnd},
 		{"block of a too large set keeps the old value", "set a 0 0 1\r\n1\r\nset a 0 0 1048577\r\n" +
@@ -174,12 +173,13 @@ func TestExpiry(t *testing.T) {
 		"0": 0, "-0": 0, "1": now + 1, "2592000": now + month, "2592001": 1, "-1": 1, "-99999999999": 1,
 		"1799999999": 1, "1800000000": 1, "1800000001": now + 1, "2147483648": 1 << 31,
 		"4102444800": 4102444800, "4260211199": 4260211199, "4260211200": 1, "4294963696": 1, "4294967295": 1,
+		"4294967296": 4260211199, "9223372036854775807": 4260211199,
 	} {
 		if at, fault := c.expiry([]byte(word), "malformed"); at != want || fault != "" {
 			t.Errorf("%s: %d %q, want %d", word, at, fault, want)
 		}
 	}
-	for _, word := range []string{"", "x", "1x", "4294967296", "99999999999999999999"} {
+	for _, word := range []string{"", "x", "1x", "99999999999999999999"} {
 		if at, fault := c.expiry([]byte(word), "malformed"); at != 0 || fault != "malformed" {
 			t.Errorf("%s: %d %q", word, at, fault)
 		}

@@ -20,15 +20,11 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 		args = 5
 	}
 	if len(words) < 4 || len(words) > args+1 {
-		c.r += size
-		c.say(lineError, false)
-		return true
+		return c.refuseUnframed(size, lineError)
 	}
 	length, ok := parseUint(words[3], maxLength)
 	if !ok {
-		c.r += size
-		c.say(lineBadFormat, quiet && length <= maxLength) // memcached rejects such a length before it sees noreply
-		return true
+		return c.refuseUnframed(size, lineBadFormat)
 	}
 	op := record.Op{Kind: kind, Key: words[0]}
 	loginForm := c.access != nil && kind == record.Set && length <= maxToken
@@ -53,6 +49,15 @@ func (c *conn) storage(kind record.OpKind, words [][]byte, size int) bool {
 		c.op(op, entry{form: formStatus, noreply: quiet})
 	}
 	return ok
+}
+
+// refuseUnframed consumes size bytes of a storage command whose length is missing or wrong, and ends the connection with
+// an error, also under noreply. The end of the value is unknown, so any further input could be a part of it.
+func (c *conn) refuseUnframed(size int, line string) (consumed bool) {
+	c.r += size
+	c.say(line, false)
+	c.life.on(eventClose)
+	return true
 }
 
 // expectBlock notes until dataBlock whether the block behind a line is incomplete. The line is then parsed again later,
@@ -83,8 +88,7 @@ func (c *conn) dataBlock(size int, length uint64, fault string, quiet bool) (val
 	c.r += total
 	c.counts[cmdSet]++
 	if have[total-2] != '\r' || have[total-1] != '\n' {
-		c.say(lineBadChunk, quiet)
-		return nil, false, true
+		return nil, false, c.refuseUnframed(0, lineBadChunk)
 	}
 	return have[size : total-2 : total-2], true, true
 }
@@ -123,13 +127,14 @@ const (
 	wrappedFrom = 4_260_211_200
 )
 
-// parseExptime reads an exptime and restores the sign of a wrapped negative one.
+// parseExptime reads an exptime and restores the sign of a wrapped negative one. A date beyond 32 bits becomes the last
+// one that a record can hold.
 func parseExptime(word []byte) (int64, bool) {
 	exptime, ok := parseInt(word)
-	if !ok || exptime > math.MaxUint32 {
-		return 0, false
+	if exptime > math.MaxUint32 {
+		return wrappedFrom - 1, ok
 	}
-	return unwrapExptime(exptime), true
+	return unwrapExptime(exptime), ok
 }
 
 func unwrapExptime(exptime int64) int64 {
