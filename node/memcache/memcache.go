@@ -223,6 +223,7 @@ func NewServer(o Options) *Server {
 	s.lines = lineBudget{shared: make(chan struct{}, sharedChunks), overdraft: make(chan struct{}, 1)}
 	if security := &s.opt.Security; security.enabled() {
 		s.guard = &guard{tls: security.tlsConfig(), admitWithin: admitWithin}
+		s.guard.skippedLogins.Interval = time.Minute
 	}
 	s.closedOnError.Interval = time.Minute
 	for k := range s.refusals {

@@ -113,7 +113,11 @@ func (c *conn) refusedTo(u *users.User, k cause, line string, noreply bool) {
 		if u != nil {
 			log = log.With("user", u.Name)
 		}
-		log.Warn("client request refused", "cause", causes[k].name, "fix", causes[k].fix,
+		fix := causes[k].fix
+		if k == causeUnauthenticated && u == nil && c.cannotLogIn() {
+			fix = fixSocketLogin
+		}
+		log.Warn("client request refused", "cause", causes[k].name, "fix", fix,
 			"refusal", strings.TrimSpace(line), "noreply", noreply, "client", c.clientAddr().String(),
 			"total", total)
 	})

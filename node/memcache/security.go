@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"kai/node/internal/security/secure"
 	"kai/node/internal/security/users"
 )
@@ -46,6 +48,8 @@ type guard struct {
 	strangers   list.List // of *conn, oldest first; guarded by Server.mu
 	slowLogins  sync.Once // see reportSlowLogin
 	census      [numTransports][2]tally
+
+	skippedLogins rate.Sometimes // limits the warning of enterCensus
 }
 
 // transport says how a connection is encrypted.
@@ -198,8 +202,20 @@ func (c *conn) enterCensus() {
 	a := c.access
 	if a.counted == nil && !a.stranger && !(c.protocol == protocolBinary && precedesLogin(c.request.opcode)) {
 		a.countAs(&c.server.guard.census[a.transport][0])
+		if c.server.opt.Security.Users != nil && c.cannotLogIn() {
+			c.server.guard.skippedLogins.Do(func() {
+				c.server.opt.Logger.Warn("a client on a Unix socket has not logged in, so no user's rules apply to it",
+					"fix", fixSocketLogin, "client", c.clientAddr().String())
+			})
+		}
 	}
 }
+
+const fixSocketLogin = "libmemcached (PHP memcached, pylibmc) sends no login on a Unix socket: connect it over TCP; " +
+	"give any other client a user and password from KAI_AUTH_FILE"
+
+// cannotLogIn reports whether the client may be libmemcached on a Unix socket, which skips its SASL login there.
+func (c *conn) cannotLogIn() bool { return c.protocol == protocolBinary && c.socket.isUnix() }
 
 // countAs moves the connection to another tally, which may be nil.
 func (a *access) countAs(to *tally) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"strings"
 	"testing"
@@ -96,5 +97,31 @@ func TestStopReadsTheQueueOfAUnixSocket(t *testing.T) {
 	}
 	if got := play(NewServer(permissive(m)), []byte("get a b c\r\n"), 1<<20); strings.Count(got, "VALUE") != 3 {
 		t.Errorf("got %q", got)
+	}
+}
+
+// libmemcached skips its SASL login on a Unix socket. The log names that cause, also where a login is optional.
+func TestLogNamesTheLoginThatAUnixClientSkips(t *testing.T) {
+	anonymous := requests(setFrame(opSet, "k", "v"))
+	for name, c := range map[string]struct {
+		optional, named bool
+		request         string
+	}{
+		"required":      {request: anonymous, named: true},
+		"optional":      {request: anonymous, optional: true, named: true},
+		"a text client": {request: "get k\r\n"},
+		"a login":       {request: requests(plain("\x00cart\x00pw")) + anonymous, optional: true},
+	} {
+		var log strings.Builder
+		ln, o := listenUnix(t), guarded(t, newModel())
+		o.Security.AuthOptional, o.Logger = c.optional, slog.New(slog.NewTextHandler(&log, nil))
+		ctx, stop := context.WithCancel(t.Context())
+		done := make(chan error)
+		go func() { done <- NewServer(o).Serve(ctx, ln) }()
+		sendUnix(t, c.request)()
+		stop()
+		if err := <-done; err != nil || strings.Contains(log.String(), "libmemcached") != c.named {
+			t.Errorf("%s: %v; the log says: %s", name, err, &log)
+		}
 	}
 }
