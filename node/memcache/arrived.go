@@ -26,13 +26,14 @@ type arrived struct {
 
 	inBacklog bool // the stop waits for the socket's backlog, and for nothing behind it
 	endless   bool // the client keeps sending, so it will notice the end of its connection
+	cutOff    bool // the client can send nothing more, and the stop waits for all that it has sent
 
 	leftCommands int32 // which were not carried out
 }
 
 // MarkInput marks the input that has arrived, for a stop that wants it carried out before Serve ends. pending reports
-// whether waiting still helps. It ignores the further input of clients that keep sending, clients that do not read,
-// and connections that have had no mutation decided for DrainTimeout.
+// whether waiting still helps. It ignores clients that do not read, and connections that have had no mutation decided
+// for DrainTimeout. A client that keeps sending is cut off if it uses noreply; otherwise its further input is ignored.
 func (s *Server) MarkInput() (pending func() bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,17 +97,37 @@ func (c *conn) noteBusy(now int64) {
 	if a.progressAt.Load() == 0 {
 		a.progressAt.Store(now)
 	}
-	if !a.awaited() {
+	if !a.awaited() || a.cutOff {
 		return
 	}
 	if !a.inBacklog && !a.endless && now-a.awaitedSince.Load() >= int64(lastFor) {
 		c.hold.resume() // the client is not the one that stalls
 		a.inBacklog, a.endless = true, !c.readToPause()
+		if a.endless && c.uses.noreply {
+			c.cutOff()
+			return
+		}
 	}
 	// What was read ahead is awaited in either case: its client has seen those sends succeed.
 	if (a.endless || a.inBacklog) && c.socket.backlog.left() == 0 {
 		a.inBacklog = false
 		a.awaitedSince.Store(0)
+	}
+}
+
+// cutOff makes the client's next send fail, and keeps the input that has been received. Otherwise a noreply client
+// would fill the buffers again while that input is carried out, and those writes would be lost without an error.
+func (c *conn) cutOff() {
+	c.arrived.cutOff = true
+	c.socket.writeErr = syscall.EPIPE // as the kernel would report; see conn.survives
+	c.socket.disconnect()
+}
+
+// cutOffAfterLoss follows a noreply write that has failed for good. A stopping node is unlikely to take the next one.
+func (c *conn) cutOffAfterLoss() {
+	if c.server.marked.Load() && c.socket.pollable() && !c.arrived.cutOff {
+		c.readToPause()
+		c.cutOff()
 	}
 }
 
@@ -119,7 +140,7 @@ func (c *conn) readToPause() bool {
 	b := c.socket.backlog
 	limit := b.len() + c.socket.unread() + sendBuffers
 	// Only sleeps count as time, so that a slow node does not blame its client.
-	for slept, quiet := time.Duration(0), time.Duration(0); b.len() < limit && slept-quiet < lastFor; {
+	for slept, quiet := time.Duration(0), time.Duration(0); b.len() < limit; {
 		if len(b.rest) == spoolBlock {
 			if !b.spool.append(&b.front, b.rest) {
 				return false
@@ -131,6 +152,8 @@ func (c *conn) readToPause() bool {
 			b.rest, quiet = b.rest[:len(b.rest)+n], 0
 		case err != syscall.EAGAIN || quiet >= backlogQuiet:
 			return true
+		case slept-quiet >= lastFor: // the socket is empty, so a reset now destroys no input
+			return false
 		default:
 			time.Sleep(backlogPoll)
 			slept, quiet = slept+backlogPoll, quiet+backlogPoll

@@ -3,6 +3,7 @@ package memcache
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -46,14 +47,23 @@ func (s *loadedServer) Execute(ops []record.Op, results []record.Result) time.Du
 	return 0
 }
 
-func startLoaded(t *testing.T, encrypted bool, o Options) *loadedServer {
+func startLoaded(t *testing.T, transport string, o Options) *loadedServer {
 	t.Parallel()
 	s := new(loadedServer)
 	o.Store, o.Logger = s, slog.New(slog.NewTextHandler(&s.log, nil))
 	o.SpoolDir, o.SpoolBytes = t.TempDir(), func() int64 { return 1 << 30 }
-	ln, _ := listenLocally(t)
-	s.client = dial(t, ln.Addr().String())
-	if encrypted {
+	network, address := "tcp", "127.0.0.1:0"
+	if transport == "Unix" {
+		network, address = "unix", "" // the kernel chooses a name
+	}
+	ln, err := net.Listen(network, address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s.client, err = net.Dial(network, ln.Addr().String()); err != nil {
+		t.Fatal(err)
+	}
+	if transport == "TLS" {
 		s.client = tls.Client(s.client, withTLS(t, &o))
 	}
 	s.Server = NewServer(o)
@@ -98,7 +108,7 @@ func (s *loadedServer) hurryOnceSpooled() {
 func TestMarkedInputIsPendingUntilItIsCarriedOut(t *testing.T) {
 	for _, transport := range []string{"plaintext", "TLS"} {
 		t.Run(transport, func(t *testing.T) {
-			s := startLoaded(t, transport == "TLS", Options{DrainTimeout: time.Hour})
+			s := startLoaded(t, transport, Options{DrainTimeout: time.Hour})
 			s.send(t, noreplyLoad(), 1, 0)
 			pending := s.MarkInput()
 			testwait.Until(t, "nothing is pending", func() bool { s.hurryOnceSpooled(); return !pending() })
@@ -121,7 +131,7 @@ func TestStreamIsAwaitedAsFarAsItWasRead(t *testing.T) {
 		pause time.Duration
 	}{"paced": {loadSet, time.Millisecond}, "at full speed": {noreplyLoad(), 0}} {
 		t.Run(name, func(t *testing.T) {
-			s := startLoaded(t, false, Options{DrainTimeout: time.Hour})
+			s := startLoaded(t, "plaintext", Options{DrainTimeout: time.Hour})
 			s.send(t, c.input, forever, c.pause)
 			pending, readAhead := s.MarkInput(), int64(0)
 			testwait.Until(t, "nothing is pending", func() bool {
@@ -134,6 +144,52 @@ func TestStreamIsAwaitedAsFarAsItWasRead(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A client that never pauses gets an error. Every write that it has sent before is carried out, whether the stop has
+// marked its input or the stream has begun later.
+func TestStopCutsOffANoreplyStream(t *testing.T) {
+	for _, transport := range []string{"plaintext", "TLS", "Unix"} {
+		for _, marked := range []bool{true, false} {
+			t.Run(fmt.Sprint(transport, "/marked=", marked), func(t *testing.T) {
+				s := startLoaded(t, transport, Options{DrainTimeout: time.Hour, Overtime: func() bool { return true }})
+				var sent atomic.Int64
+				go func() {
+					defer s.hurried.Store(true)
+					for ; ; time.Sleep(time.Millisecond) {
+						if _, err := io.WriteString(s.client, loadSet); err != nil {
+							return
+						}
+						sent.Add(1)
+					}
+				}()
+				testwait.Until(t, "the stream is ahead", func() bool { return sent.Load() > s.applied.Load()+50 })
+				if marked {
+					pending := s.MarkInput()
+					testwait.Until(t, "nothing is pending", func() bool { return !pending() })
+				} else {
+					s.stop()
+				}
+				const crossing = 20 // writes may cross the reset
+				if !s.hurried.Load() || s.applied.Load() < sent.Load()-crossing {
+					t.Errorf("%d of %d sets are applied; the client has failed: %t", s.applied.Load(), sent.Load(),
+						s.hurried.Load())
+				}
+			})
+		}
+	}
+}
+
+// A stopping node that refuses writes tells a noreply client so, by the only means that it has.
+func TestStopCutsOffAClientWhoseWritesItRefuses(t *testing.T) {
+	t.Parallel()
+	m := newModel()
+	m.fail = func(*record.Op) (record.Result, bool) { return record.Result{Status: record.Unavailable}, true }
+	s, addr := start(t, Options{Store: m})
+	nc := dial(t, addr)
+	s.MarkInput()
+	sendText(t, nc, loadSet)
+	reset(t, nc)
 }
 
 func TestMarkedInputIsNotAwaitedInVain(t *testing.T) {
@@ -154,7 +210,7 @@ func TestMarkedInputIsNotAwaitedInVain(t *testing.T) {
 			if c.fails {
 				o.DrainTimeout = 100 * time.Millisecond
 			}
-			s := startLoaded(t, false, o)
+			s := startLoaded(t, "plaintext", o)
 			s.fails.Store(c.fails)
 			s.send(t, c.input, c.times, c.pause)
 			pending := s.MarkInput()
@@ -168,7 +224,7 @@ func TestMarkedInputIsNotAwaitedInVain(t *testing.T) {
 
 func TestOvertimeFinishesALoad(t *testing.T) {
 	var s *loadedServer
-	s = startLoaded(t, false, Options{
+	s = startLoaded(t, "plaintext", Options{
 		DrainTimeout: time.Second, Overtime: func() bool { s.hurryOnceSpooled(); return true },
 	})
 	s.send(t, noreplyLoad(), 1, 0)
@@ -178,7 +234,7 @@ func TestOvertimeFinishesALoad(t *testing.T) {
 }
 
 func TestStopLogsTheInputThatItLeaves(t *testing.T) {
-	s := startLoaded(t, false, Options{DrainTimeout: time.Millisecond})
+	s := startLoaded(t, "plaintext", Options{DrainTimeout: time.Millisecond})
 	s.send(t, noreplyLoad(), 1, 0)
 	s.stop()
 	if log := s.log.String(); !strings.Contains(log, "connections=1 commands=") || strings.Contains(log, "bytes=0") {

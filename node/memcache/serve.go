@@ -195,11 +195,13 @@ func (l *listening) drain(limit time.Time) {
 		c.socket.interruptRead()
 	})
 	opt := &l.server.opt
+	overtime := func() bool { return opt.Overtime != nil && opt.Overtime() }
+	if overtime() {
+		l.server.MarkInput() // a stream that began after the last mark is cut off too
+	}
 	late := time.AfterFunc(time.Until(limit), func() {
-		if opt.Overtime != nil && opt.Overtime() {
-			for pending := l.server.MarkInput(); pending() && opt.Overtime(); {
-				time.Sleep(deliveryPoll)
-			}
+		for overtime() && l.server.MarkInput()() {
+			time.Sleep(deliveryPoll)
 		}
 		l.each(func(c *conn) { c.life.late.Store(true) })
 	})

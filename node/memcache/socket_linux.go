@@ -1,8 +1,10 @@
 package memcache
 
 import (
+	"net"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -87,4 +89,17 @@ func (s *socket) unread() (n int) {
 func (s *socket) broken() bool {
 	info := tcpInfo(rawConnOf(s.nc))
 	return info != nil && info.State == unix.BPF_TCP_CLOSE
+}
+
+// disconnect makes the client's sends fail, but keeps the descriptor open. A Unix socket keeps its unread input. A TCP
+// connection is reset, which discards that.
+func (s *socket) disconnect() {
+	if local, ok := s.nc.(*net.UnixConn); ok {
+		_ = local.CloseRead() // it fails only if the connection has ended, like the calls below
+	} else if raw := rawConnOf(s.nc); raw != nil {
+		_ = raw.Control(func(fd uintptr) {
+			none := unix.RawSockaddr{Family: unix.AF_UNSPEC} // see connect(2)
+			_, _, _ = unix.Syscall(unix.SYS_CONNECT, fd, uintptr(unsafe.Pointer(&none)), unsafe.Sizeof(none))
+		})
+	}
 }

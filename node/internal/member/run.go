@@ -70,12 +70,22 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 	if failed.Err() == nil {
 		port.withdraw()
 		// A failure ends the drain: a node that a copy has superseded must not keep voting.
+		deadline := time.Now().Add(cmp.Or(m.cfg.DrainTimeout, drain.InputWithoutDrain))
 		result = m.Drain.Stop(failed, ctx.Done())
+		defer m.allowOvertime(deadline)()
 	} else {
 		m.Lifecycle.SetStopping("a part of the node has ended")
 	}
 	unsaved := m.release(result)
 	return cmp.Or(m.stop(h, clients, peers, links, gossip, disk), unsaved)
+}
+
+// allowOvertime lets the client port finish the noreply loads that began during the drain, while stop has time left
+// before the deadline. It returns a function that frees its timer.
+func (m *Member) allowOvertime(deadline time.Time) (release func() bool) {
+	left := min(time.Until(deadline)-m.cfg.RequestTimeout-5*time.Second, stopTimeout*3/4)
+	m.overtime.Store(left > 0)
+	return time.AfterFunc(left, func() { m.overtime.Store(false) }).Stop
 }
 
 // stop ends the stages in order. The wait is bounded because peers do not replace a node while its process runs.

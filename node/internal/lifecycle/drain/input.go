@@ -9,6 +9,9 @@ import (
 // for platforms that kill a node about ten seconds after the signal, whatever the drain timeout.
 const inputOnShortNotice = 2 * time.Second
 
+// InputWithoutDrain takes the place of a drain timeout of 0 in the wait for input, which that setting does not skip.
+const InputWithoutDrain = 100 * time.Second
+
 func (s *stop) markInput() {
 	s.pending = s.o.MarkInput()
 	s.hasInput.Store(s.pending())
@@ -18,10 +21,9 @@ func (s *stop) markInput() {
 // from which on the node or its peers may refuse writes.
 func (s *stop) awaitInput(ctx context.Context) {
 	defer s.hasInput.Store(false)
-	if s.o.Timeout == 0 {
-		return
+	if s.markInput(); s.o.Timeout == 0 && s.pending() {
+		s.refresh(ctx) // such a stop may not have surveyed its peers yet
 	}
-	s.markInput()
 	for began := time.Now(); (s.pending() || s.neededForInput()) && s.mayAwaitInput() && s.tick(ctx); {
 		if time.Since(began) >= s.o.Timing.Settle {
 			s.progress.Do(func() {
@@ -45,7 +47,7 @@ func (s *stop) neededForInput() bool {
 // missedInput reports that the survey of state Checking shows input of a peer that was signalled a moment after this
 // node. It does so only once, or busy nodes could keep each other waiting.
 func (s *stop) missedInput() bool {
-	if s.returnedForInput || s.o.Timeout == 0 {
+	if s.returnedForInput {
 		return false
 	}
 	s.returnedForInput = s.neededForInput() && s.mayAwaitInput()
@@ -62,6 +64,10 @@ func (s *stop) mayAwaitInput() bool {
 func (s *stop) inputCutoff() time.Time {
 	quarter := s.halfway(s.halfway(s.timeout()))
 	switch {
+	case s.o.Timeout == 0 && len(s.risk.critical) > 0 && s.c.Backup != nil && s.c.Backup.FinishLog != nil:
+		return s.clamp(s.began.Add(inputOnShortNotice))
+	case s.o.Timeout == 0: // no snapshot follows
+		return s.clamp(s.began.Add(InputWithoutDrain))
 	case len(s.risk.critical) == 0 || s.c.Backup == nil:
 		// The connections still have to end, and a peer that stops meanwhile may make a final snapshot necessary.
 		end := s.timeout().Add(-s.o.Timing.Exit - s.o.RequestTimeout)

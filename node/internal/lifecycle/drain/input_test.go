@@ -12,6 +12,7 @@ func TestStopWaitsForClientInput(t *testing.T) {
 	withLog := func(_ *Options, c *Cluster) {
 		c.Backup.FinishLog = func(context.Context) (int, error) { return 0, nil }
 	}
+	noDrain := func(o *Options, _ *Cluster) { o.Timeout = 0 }
 	// Node a has the input. The first of the stopped nodes must exit within three seconds after the given time.
 	for name, tt := range map[string]struct {
 		size         int
@@ -30,8 +31,9 @@ func TestStopWaitsForClientInput(t *testing.T) {
 		"peers keep the quorum": {size: 3, stop: "bca", input: 6 * second, after: 6 * second, snapshot: true},
 		"a peer is not needed":  {size: 4, stop: "da", tune: noBucket, input: endless},
 		"no quorum":             {size: 3, stop: "a", down: "bc", tune: noBucket, input: endless},
-		"no drain timeout": {size: 3, stop: "a", input: endless,
-			tune: func(o *Options, _ *Cluster) { o.Timeout = 0 }},
+		"no drain timeout":      {size: 3, stop: "a", tune: noDrain, input: 10 * second, after: 10 * second},
+		"nor an end":            {size: 3, stop: "a", tune: noDrain, input: endless, after: InputWithoutDrain},
+		"nor a peer that stays": {size: 3, stop: "bca", tune: noDrain, input: 6 * second, after: 6 * second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
