@@ -37,6 +37,8 @@ type work struct {
 	results []record.Result
 	carried []record.Result // of the next operations, or nil; see carry
 	subset  subset
+	// resumed has the keys of the retrieval that began in an earlier batch, or is nil.
+	resumed []byte
 	words   [maxWords][]byte
 }
 

@@ -41,10 +41,11 @@ func (c *conn) refuseFlush(line string, noreply bool) {
 }
 
 // failsWith reports whether the reply to an operation is such an error. A noreply command of the text protocol has no
-// reply to replace, and a close would lose the commands behind it. So would a close for an overtaken write.
+// reply to replace, and a close would lose the commands behind it. So would a close for a write that another
+// value has displaced, which some libraries would also send again.
 func (e *entry) failsWith(res *record.Result) bool {
 	return outcomeOf(res.Status) >= endUnavailable && !(e.noreply && e.form == formStatus) &&
-		res.Cause != record.Overtaken
+		!res.Cause.OfOneKey()
 }
 
 // closeInsteadOf sends the replies so far, and ends the connection in the place of an error. No further command is

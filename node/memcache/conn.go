@@ -58,6 +58,8 @@ type features struct {
 	noreply     bool // a noreply operation: the client may close without reading, and still expects it to be applied
 	followUp    bool // a command that may need followUp
 	quorumReads bool // kai_bulk: every read asks a quorum; measure also sets it for its own read
+	// failedMultiGet: a key of the current binary multi-get has failed, and libmemcached drops the replies behind it.
+	failedMultiGet bool
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -149,10 +151,8 @@ func (c *conn) op(op record.Op, e entry) {
 	if c.restricted != nil && !c.permit(&op, &e) {
 		return
 	}
-	if c.maxExpiry() != 0 && !c.limitExpiry(&op, &e) {
-		return
-	}
-	if c.account != nil && !c.withinLimits(&op, &e) {
+	if c.maxExpiry() != 0 && !c.limitExpiry(&op, &e) || c.account != nil && !c.withinLimits(&op, &e) {
+		c.noteRefusedRead(&op, &e)
 		return
 	}
 	if !c.waking.storeStarted {
@@ -161,6 +161,9 @@ func (c *conn) op(op record.Op, e entry) {
 	if needsUpgrade(&op) && !c.server.opt.Upgraded() {
 		c.say(lineNotUpgraded, false)
 		return
+	}
+	if op.Kind == record.Set && !e.noreply && c.guarded() && c.server.opt.ReadGuard.Protects(c.profile.id, op.Key) {
+		op.Kind, e.onlyCreates = record.Add, true
 	}
 	c.uses.noreply = c.uses.noreply || e.noreply
 	c.ops = append(c.ops, op)

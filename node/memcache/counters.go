@@ -42,6 +42,7 @@ const (
 	sslNewSessions
 	sslHandshakeErrors
 	sheddingSeconds
+	shortenedExpiries
 	numCounters
 
 	// numBatched counters are those that a connection collects in conn.counts. It adds to the others directly.
@@ -62,7 +63,7 @@ var counterNames = [numCounters]string{
 	outcomeUnknown: "kai_outcome_unknown", outcomeCorrupt: "kai_corrupt",
 	authCmds: "auth_cmds", authErrors: "auth_errors",
 	sslNewSessions: "ssl_new_sessions", sslHandshakeErrors: "ssl_handshake_errors",
-	sheddingSeconds: "kai_shedding_seconds",
+	sheddingSeconds: "kai_shedding_seconds", shortenedExpiries: "kai_shortened_expiries",
 }
 
 // shard holds the totals of some of the connections. A connection counts in plain integers and adds

@@ -33,6 +33,8 @@ type entry struct {
 	// quiet omits the usual reply of a meta or binary request: a retrieval's miss, or a mutation's success.
 	quiet      bool
 	readsToken bool // see askForToken
+	// onlyCreates marks a set that runs as an add, and cutOff a failed read of a node that is cut off; see ReadGuard.
+	onlyCreates, cutOff bool
 
 	// A meta request has the flags b and v, and all its flags in the read buffer.
 	base64, withValue  bool
@@ -52,7 +54,7 @@ func (c *conn) encode(entries []entry, ops []record.Op, results []record.Result)
 	for i := range entries {
 		e, op, res := &entries[i], &ops[i], &results[i]
 		c.tally(op.Kind, res.Status)
-		if e.failsWith(res) && c.closesOnError() {
+		if e.failsWith(res) && c.closesOnError() || e.cutOff && e.form == formBinary {
 			return c.closeAtResult(res)
 		}
 		switch e.form {
@@ -102,7 +104,7 @@ func (c *conn) undecided(entries []entry, results []record.Result) {
 				c.out = c.out[:c.from]
 			}
 			if !c.closesOnError() { // otherwise encode ends the connection when it reaches that key
-				c.out = appendStatus(c.out, &results[i])
+				c.out = appendFailedRead(c.out, &entries[i], &results[i])
 			}
 			c.get.failed = true
 			return

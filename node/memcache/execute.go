@@ -100,6 +100,10 @@ func (c *conn) execute() bool {
 		}
 	}
 	c.noteUnanswered(b.entries)
+	if len(b.ops) > 0 {
+		c.noteDroppedReads(b.ops)
+	}
+	c.resumed = nil
 	c.caller.Reset()
 	c.carried = nil
 	clear(c.ops) // they must not keep a grown buffer alive
@@ -114,6 +118,7 @@ func (c *conn) answerFixed(b *batch) bool {
 		return c.closeInsteadOf(e.text)
 	}
 	c.appendFixed(e)
+	c.uses.failedMultiGet = false // a no-op ends it
 	b.entries = b.entries[1:]
 	return true
 }
@@ -246,6 +251,9 @@ func (c *conn) settleGroup(b *batch) {
 // connection ends.
 func (c *conn) answerGroup(b *batch) bool {
 	entries, ops, results := b.group()
+	if c.guarded() {
+		c.guardGroup(b)
+	}
 	b.entries, b.ops = b.entries[len(results):], b.ops[len(results):]
 	c.arrived.noteResults(ops, results)
 	c.totals.latencies.add(ops, results, b.took)

@@ -30,13 +30,27 @@ func (c *conn) limitExpiry(op *record.Op, e *entry) bool {
 		c.refuseOp(fault, op, e)
 		return false
 	}
+	asked := [2]uint32{op.Expiry, op.NewExpiry}
 	if sets {
 		op.Expiry = c.storedExpiry(op, op.Expiry)
 	}
 	if creates {
 		op.NewExpiry = c.storedExpiry(op, op.NewExpiry)
 	}
+	if asked != [2]uint32{op.Expiry, op.NewExpiry} {
+		c.countShortened()
+	}
 	return true
+}
+
+// countShortened counts a command whose expiry was shortened, because its client is not told. It logs once an hour.
+func (c *conn) countShortened() {
+	c.totals.n[shortenedExpiries].Add(1)
+	c.server.shortened.Do(func() {
+		c.server.opt.Logger.Info("the maximum expiry has shortened the life of a value",
+			"max_expiry_seconds", c.maxExpiry(), "client", c.clientAddr().String(),
+			"total", c.server.total(shortenedExpiries))
+	})
 }
 
 // storedExpiry returns the expiry time that op stores if its client asks for the given one.

@@ -130,3 +130,12 @@ func TestMaxExpiryNeedsAConfirmedClock(t *testing.T) {
 		}
 	}
 }
+
+func TestShortenedExpiriesAreCounted(t *testing.T) {
+	o := permissive(newModel())
+	o.MaxExpiry = time.Hour
+	got := pipeline(NewServer(o), "set a 0 0 1;1;set b 0 7200 1;1;touch b 0;set c 0 60 1;1;incr a 1;get a;stats")
+	if want := "STAT kai_shortened_expiries 3\r\n"; !strings.Contains(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

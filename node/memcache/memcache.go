@@ -122,6 +122,8 @@ type Options struct {
 	// Yields, if not nil, reports whether the Store lets a late write yield to a newer one. While it does not, a write
 	// is refused if its client has timed out before it was read.
 	Yields func() bool
+	// ReadGuard, if not nil, keeps a set from replacing a value that its client may have taken for absent.
+	ReadGuard ReadGuard
 	// NearestReads sets session.Client.Nearest for users without a rule of their own (KAI_READS). Other programs leave
 	// it false.
 	NearestReads bool
@@ -192,6 +194,7 @@ type Server struct {
 	resetAt [numCounters]atomic.Uint64
 
 	closedOnError rate.Sometimes // limits the log lines of closeInsteadOf
+	shortened     rate.Sometimes // limits those of countShortened
 	marked        atomic.Bool    // a stop has called MarkInput
 
 	refusals [numCauses]refusals
@@ -225,7 +228,7 @@ func NewServer(o Options) *Server {
 		s.guard = &guard{tls: security.tlsConfig(), admitWithin: admitWithin}
 		s.guard.skippedLogins.Interval = time.Minute
 	}
-	s.closedOnError.Interval = time.Minute
+	s.closedOnError.Interval, s.shortened.Interval = time.Minute, time.Hour
 	for k := range s.refusals {
 		s.refusals[k].log.Interval = time.Minute
 	}

@@ -42,6 +42,7 @@ const (
 	causeUserRate
 	causeUserStorage
 	causeClientGone
+	causeUnread
 	numCauses
 )
 
@@ -62,6 +63,7 @@ var causes = [numCauses]struct{ name, fix string }{
 	causeShuttingDown:       {"shutting_down", "send the unanswered commands to another node"},
 	causeOverloaded:         {"overloaded", "write more slowly, check the nodes' disks and CPU, or raise KAI_MEMORY_LIMIT"},
 	causeClientGone:         {"client_gone", "find out why the node was slow or paused, or raise the client's timeout"},
+	causeUnread:             {"unread_value", "find out why reads failed; a client can get the key and set it again"},
 	causeNotUpgraded:        {"not_upgraded", "finish the rolling upgrade, or remove the nodes of the earlier release"},
 
 	causeTLSRequired:     {"tls_required", "turn on TLS in the client, or set KAI_TLS_MODE=optional while it migrates"},
@@ -170,6 +172,8 @@ func (c *conn) countFailure(res *record.Result, noreply bool) {
 		c.refused(causeTooLarge, lineTooLarge, noreply)
 	case res.Cause == record.Overtaken:
 		c.refused(causeClientGone, string(appendStatus(nil, res)), false)
+	case res.Cause == record.Unread:
+		c.refused(causeUnread, string(appendStatus(nil, res)), false)
 	case noreply && (res.Status == record.NotNumeric || outcomeOf(res.Status) >= endUnavailable):
 		c.refused(causeNoreplyFailed, string(appendStatus(nil, res)), true)
 		if session.Failed(*res) && c.server.marked.Load() {

@@ -19,6 +19,7 @@ type getState struct {
 	// failed: an earlier key was undecided and its error line is sent, which ends the reply.
 	failed bool
 	expiry uint32
+	all    []byte // the keys of the line; of a longGet, those of its first chunk
 	keys   []byte // not yet asked for; part of a longGet, or of the read buffer, which does not move meanwhile
 }
 
@@ -80,7 +81,7 @@ func (c *conn) startGet(rest []byte, size int, g getState) bool {
 			return true
 		}
 	}
-	g.active, g.first, g.keys = true, true, rest
+	g.active, g.first, g.keys, g.all = true, true, rest, rest
 	c.get = g
 	c.continueGet()
 	return true
@@ -99,6 +100,9 @@ func (c *conn) continueGet() {
 	if g.failed { // nothing more to say: the error line has ended the reply
 		c.get = getState{}
 		return
+	}
+	if !g.first {
+		c.resumed = g.all
 	}
 	for limit := c.getLimit(); g.active && c.gets < limit && len(c.entries) < maxBatch; c.gets++ {
 		key, more := word(g.keys)

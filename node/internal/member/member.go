@@ -20,6 +20,7 @@ import (
 	"kai/node/internal/data/admission"
 	"kai/node/internal/data/keyspace"
 	"kai/node/internal/data/mesh"
+	"kai/node/internal/data/readguard"
 	"kai/node/internal/data/timekeeper"
 	"kai/node/internal/data/topology"
 	"kai/node/internal/data/upgrade"
@@ -140,6 +141,7 @@ type Member struct {
 	Queries   *query.Service
 	Clients   *memcache.Server
 	Admission *admission.Controller
+	ReadGuard *readguard.Guard
 	Keys      *keyspace.Keyspace
 	Sampler   *hotkeys.Sampler
 	Lifecycle *lifecycle.Machine

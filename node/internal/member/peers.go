@@ -67,6 +67,7 @@ func (m *Member) admitPeer(id peer.Identity) error {
 func (m *Member) peerUp() {
 	m.o.Identity.NoteAdmitted() // the accepting end has decided first
 	m.Time.Wake()
+	m.ReadGuard.LinkUp()
 	if d := m.data.Load(); d != nil {
 		d.Hints.Wake()
 		d.Repairer.Wake()

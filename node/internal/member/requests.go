@@ -44,7 +44,7 @@ func (m *Member) wireRequests() {
 		Backlogged: m.store.Backlogged, MaxQueueBytes: int(m.o.Budget.LinkQueue),
 		DrainTimeout: max(2*time.Second, cfg.RequestTimeout), // other nodes' clients wait for forwarded requests
 	}))
-	m.Admission = m.newAdmission()
+	m.Admission, m.ReadGuard = m.newAdmission(), m.newReadGuard()
 	endpoints := &admin.Endpoints{View: m.membership.View, Port: strconv.Itoa(int(cmp.Or(cfg.Listen.Port(), 11211)))}
 	endpoints.Share(m.Queries)
 	var client func(net.Conn) (net.Addr, error)
@@ -60,8 +60,8 @@ func (m *Member) wireRequests() {
 		SpoolDir: cfg.DataDir, SpoolBytes: m.spoolBytes,
 		MaxValueBytes: int(cfg.MaxValueBytes), MaxConnections: limits.MaxConnections(cfg.MaxConnections, m.log),
 		Expiration: cfg.Expiration, MaxExpiry: cfg.MaxExpiry, FlushAll: cfg.FlushAll, Order: cfg.PipelineOrder,
-		NearestReads: cfg.Reads == config.ReadsNearest,
-		Upgraded:     m.upgrade.Reached(upgrade.V2), OrderedGroups: m.upgrade.Reached(upgrade.V3),
+		NearestReads: cfg.Reads == config.ReadsNearest, ReadGuard: m.ReadGuard,
+		Upgraded: m.upgrade.Reached(upgrade.V2), OrderedGroups: m.upgrade.Reached(upgrade.V3),
 		CloseOnError: cfg.Errors == config.ErrorsClose, ShortStats: cfg.Stats == config.StatsShort,
 		RequestTimeout: cfg.RequestTimeout, DrainTimeout: cfg.RequestTimeout + 3*time.Second,
 		Overtime: m.overtime.Load, Yields: m.upgrade.Reached(upgrade.V6),

@@ -50,7 +50,7 @@ func (m *Member) Run(ctx context.Context, h Host) error {
 		Task{"tail compaction", m.compactOrigin})...)
 	peers := m.startStage("peers", fail,
 		Task{"peers", func(ctx context.Context) error { return m.Peers.Serve(ctx, h.Peers) }},
-		Task{"queries", m.Queries.Run})
+		Task{"queries", m.Queries.Run}, Task{"read guard", m.ReadGuard.Run})
 	port := m.newClientPort(h.Clients, h.ClientWaits != nil)
 	if ctx.Err() != nil {
 		port.withdraw() // this run only hibernates, and must not take the clients that wait for the next one

@@ -226,6 +226,9 @@ func (im *importer) send(ctx context.Context, queue <-chan batch) error {
 // store sends a batch and leaves in it what must be repeated: the records that failed temporarily, and later ones of
 // the same keys.
 func (im *importer) store(c *conn, b *batch) (failure error) {
+	if err := c.requireQuorum(); err != nil { // which also exempts the sets from the protection after failed reads
+		return err
+	}
 	for _, it := range b.items {
 		if it.Deleted {
 			c.writeDelete(it.Key)

@@ -96,16 +96,26 @@ func (s Server) Get(ctx context.Context, key []byte) (r Record, err error) {
 	return r, err
 }
 
-// Set stores a record.
+// Set stores a record, also over a value that the cluster protects because a read of it has just failed.
 func (s Server) Set(ctx context.Context, r Record) error {
 	return s.once(ctx, func(c *conn) error {
-		c.writeStore(r, storeSet)
-		if err := c.w.Flush(); err != nil {
-			return err
+		err := c.set(r)
+		if reply, ok := errors.AsType[*ReplyError](err); ok && reply.says(record.Unread.Result().Detail) {
+			if _, err = c.value(r.Key); err == nil || errors.Is(err, ErrNotFound) {
+				err = c.set(r)
+			}
 		}
-		_, _, err := c.readStored()
 		return err
 	})
+}
+
+func (c *conn) set(r Record) error {
+	c.writeStore(r, storeSet)
+	if err := c.w.Flush(); err != nil {
+		return err
+	}
+	_, _, err := c.readStored()
+	return err
 }
 
 // Delete removes a key, or returns ErrNotFound.

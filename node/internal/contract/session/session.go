@@ -86,7 +86,7 @@ func Fail(results []record.Result, detail string) {
 
 // Failed reports whether a result shows trouble that the operations behind it would probably meet too.
 func Failed(r record.Result) bool {
-	return (r.Status == record.Unavailable || r.Status == record.Unknown) && r.Cause != record.Overtaken
+	return (r.Status == record.Unavailable || r.Status == record.Unknown) && !r.Cause.OfOneKey()
 }
 
 // MoveStateKey holds the state of kai move. A maximum expiry does not apply to it, because the proxies depend on it.

@@ -43,6 +43,8 @@ var metrics = []metric{
 			"fix."},
 	{name: "shedding_seconds_total", kind: counter,
 		help: "Time for which the node was overloaded, and delayed or ignored new client connections."},
+	{name: "shortened_expiries_total", kind: counter,
+		help: "Commands that asked for a longer life than the maximum expiry, or for no expiry, and got the maximum."},
 	{name: "oversized_values_total", kind: counter,
 		help: "Values refused because they were larger than KAI_MAX_VALUE_BYTES."},
 

@@ -90,15 +90,16 @@ func oneIf(b bool) float64 {
 
 // clientMetrics maps memcached's stats names to metrics.
 var clientMetrics = map[string]string{
-	"total_connections":    "connections_total",
-	"rejected_connections": "connections_rejected_total",
-	"kai_shedding_seconds": "shedding_seconds_total",
-	"bytes_read":           "received_bytes_total",
-	"bytes_written":        "sent_bytes_total",
-	"store_too_large":      "oversized_values_total",
-	"auth_cmds":            "client_auth_attempts_total",
-	"auth_errors":          "client_auth_failures_total",
-	"ssl_handshake_errors": "client_tls_handshake_failures_total",
+	"total_connections":      "connections_total",
+	"rejected_connections":   "connections_rejected_total",
+	"kai_shedding_seconds":   "shedding_seconds_total",
+	"kai_shortened_expiries": "shortened_expiries_total",
+	"bytes_read":             "received_bytes_total",
+	"bytes_written":          "sent_bytes_total",
+	"store_too_large":        "oversized_values_total",
+	"auth_cmds":              "client_auth_attempts_total",
+	"auth_errors":            "client_auth_failures_total",
+	"ssl_handshake_errors":   "client_tls_handshake_failures_total",
 }
 
 func (s scrape) clients() {

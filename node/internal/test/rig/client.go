@@ -174,7 +174,7 @@ func (c *Client) Block(q Command, line string) (Reply, error) {
 }
 
 // Judge reads a reply of one line. The replies a command may get are those of protocol.txt, and the
-// two SERVER_ERRORs by which Kai says that it could not decide.
+// errors by which Kai says that it could not decide.
 func (q Command) Judge(line string) Reply {
 	allowed := map[string]string{
 		"get": "END", "gets": "END", "set": "STORED", "add": "STORED NOT_STORED", "replace": "STORED NOT_STORED",
@@ -191,7 +191,8 @@ func (q Command) Judge(line string) Reply {
 		return Reply{Word: line}
 	case counts && line == "CLIENT_ERROR cannot increment or decrement non-numeric value":
 		return Reply{Word: "NON_NUMERIC"}
-	case strings.HasPrefix(line, "SERVER_ERROR ") && strings.Contains(line, "(not applied)"):
+	case strings.HasPrefix(line, "SERVER_ERROR ") && strings.Contains(line, "(not applied)"),
+		strings.HasPrefix(q.Verb, "get") && strings.HasPrefix(line, "CLIENT_ERROR unavailable (not applied)"):
 		return Reply{Fate: NotApplied, Why: line}
 	case strings.HasPrefix(line, "SERVER_ERROR ") && strings.Contains(line, "(outcome unknown)"):
 		return Reply{Fate: Unknown, Why: line}
