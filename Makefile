@@ -51,7 +51,7 @@ build: ## Build bin/kai
 	@$(GOBUILD) -o bin/kai ./node/cmd/kai
 
 run: build ## Run one node on 127.0.0.1:11211 until Ctrl-C, with data in ./data
-	@exec env KAI_LOG_FORMAT="$${KAI_LOG_FORMAT:-text}" KAI_EXPIRATION="$${KAI_EXPIRATION:-true}" bin/kai node --hints
+	@exec env KAI_LOG_FORMAT="$${KAI_LOG_FORMAT:-text}" bin/kai node --hints
 
 up: build ## Start a local cluster, with data and logs in ./run (PORT=11211 NODES=3)
 	@PORT=$(PORT) NODES=$(NODES) .dev/up

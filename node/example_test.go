@@ -25,7 +25,6 @@ func startKai(t *testing.T) (memcache, admin string) {
 	settings["KAI_DATA_DIR"] = t.TempDir()
 	settings["KAI_QUORUM"] = "1:1:1"
 	settings["KAI_PARTITIONS"] = "16"
-	settings["KAI_EXPIRATION"] = "true" // sessions and caches send expiry times
 	config, err := node.Load(settings)
 	if err != nil {
 		t.Fatal(err)

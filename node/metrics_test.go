@@ -109,7 +109,9 @@ func TestStatusDoesNotAskTheDisk(t *testing.T) {
 
 func TestStatusAndMetricsShowRefusalsZonesAndDepartures(t *testing.T) {
 	t.Parallel()
-	addrs, stops := runNodes(t, 3, func(i int) map[string]string { return map[string]string{"KAI_ZONE": "aab"[i : i+1]} })
+	addrs, stops := runNodes(t, 3, func(i int) map[string]string {
+		return map[string]string{"KAI_ZONE": "aab"[i : i+1], "KAI_EXPIRATION": "false"}
+	})
 	ask(t, addrs[0], "set k 0 60 1 noreply\r\nv\r\n")
 	stops[2]()
 	var st console.Status

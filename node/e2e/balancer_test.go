@@ -15,7 +15,7 @@ import (
 )
 
 func TestProxyProtocol(t *testing.T) {
-	c := start(t, 1, "KAI_PARTITIONS=16", "KAI_PROXY_PROTOCOL_FROM=127.0.0.0/8")
+	c := start(t, 1, "KAI_PARTITIONS=16", "KAI_PROXY_PROTOCOL_FROM=127.0.0.0/8", "KAI_EXPIRATION=false")
 	stalled, err := net.Dial("tcp", c.Nodes[0].Client())
 	if err != nil {
 		t.Fatal(err)

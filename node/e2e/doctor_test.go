@@ -78,7 +78,7 @@ func TestDoctor(t *testing.T) {
 	c.awaitDoctor(a, 3, console.Unavailable, "no_quorum")
 
 	notADirectory := filepath.Join(other.Log, "bucket")
-	changed := map[*rig.Node]string{b: "KAI_EXPIRATION=true", other: "KAI_BACKUP_URL=file://" + notADirectory}
+	changed := map[*rig.Node]string{b: "KAI_EXPIRATION=false", other: "KAI_BACKUP_URL=file://" + notADirectory}
 	for n, setting := range changed {
 		if err := n.Start(setting); err != nil {
 			t.Fatal(err)

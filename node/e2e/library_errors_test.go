@@ -245,7 +245,7 @@ func (tr *errorTrial) checkRecipes() {
 	replies, closes := []string{noQuorum, overLimit}, []string{noQuorumClose, limitClose}
 	advice := map[string][]string{
 		"pymemcache": replies, "spymemcached text": replies, "memjs": replies, "gomemcache": replies,
-		"Django cache": replies, "Rails sessions": replies,
+		"Django cache": replies, "Django sessions": replies, "Rails sessions": replies,
 		"PHP memcached text": closes, "PHP memcached binary": closes, "spymemcached binary": closes,
 		"PHP sessions": closes,
 		"Laravel text": slices.Concat(replies, closes), "Laravel binary": slices.Concat(replies, closes),

@@ -19,7 +19,7 @@ func TestClientsSeeRefusals(t *testing.T) {
 		return l.Name == "Django sessions" || l.Name == "PHP sessions" // they cannot flush
 	})
 	probes := rig.StartProbes(t, slices.Concat(recipes, caches, withDefaults(recipes)))
-	c := prepare(t, 2, "KAI_PARTITIONS=16")
+	c := prepare(t, 2, "KAI_PARTITIONS=16", "KAI_EXPIRATION=false")
 	c.Nodes[1].Env = append(slices.Clone(c.Nodes[1].Env), "KAI_ERRORS=close")
 	c.found().MustServe()
 

@@ -23,8 +23,8 @@ func TestClientsShareAProxy(t *testing.T) {
 	memcached := []string{filepath.Join(clientsBuild(t), "memcached"), "-u", "root", "-t", "1"}
 	c := prepare(t, 2, "KAI_PARTITIONS=16", "KAI_REQUEST_TIMEOUT=30s")
 	expiring, plain := c.Nodes[0], c.Nodes[1] // two clusters of one node
-	startAlone(t, expiring, "KAI_EXPIRATION=true")
-	startAlone(t, plain)
+	startAlone(t, expiring)
+	startAlone(t, plain, "KAI_EXPIRATION=false")
 	subnet := strings.TrimSuffix(plain.IP, "2")
 	control := subnet + "3"
 	rig.StartServer(t, control+":11211", append(memcached, "-l", control)...)
@@ -43,7 +43,7 @@ func TestClientsShareAProxy(t *testing.T) {
 		{"Kai with large value", "memcached", expiring.IP, oversized, tooLarge, false},
 		{"memcached with expiry", "memcached", control, expiry, "STORED", false},
 		{"Kai with expiry", "memcached", expiring.IP, expiry, "STORED", false},
-		// This proxy reconnects after any CLIENT_ERROR, which is why the manual requires KAI_EXPIRATION=true with it.
+		// This proxy reconnects after any CLIENT_ERROR.
 		{"memcached with client error", "memcached", control, "incr text 1\r\n", "CLIENT_ERROR", true},
 		{"Kai with refused expiry", "memcached", plain.IP, expiry, "CLIENT_ERROR", true},
 	} {

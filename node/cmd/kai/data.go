@@ -143,7 +143,7 @@ func (a app) setCommand() *cobra.Command {
 	var r datactl.Record
 	var ttl time.Duration
 	cmd.Flags().Uint32Var(&r.Flags, "flags", 0, "client flags to store with the value")
-	durationFlag(cmd, &ttl, "ttl", 0, "expire the value after this time; the nodes need KAI_EXPIRATION=true")
+	durationFlag(cmd, &ttl, "ttl", 0, "expire the value after this time")
 	cmd.RunE = a.withKey(f, func(cmd *cobra.Command, s datactl.Server, key []byte, rest []string) (err error) {
 		if r.Expires, err = datactl.Exptime(ttl); err != nil {
 			return failed{exitUsage, fmt.Errorf("--ttl %w", err)}

@@ -36,7 +36,7 @@ Tombstones are kept only until the next snapshot, so an older snapshot can bring
 deleted keys back. The default mode therefore needs --older for any of the cluster's
 snapshots but the newest. Repeating a restore from another cluster has the same risk.
 
-Restored keys get new CAS tokens. Keys with an expiry time need KAI_EXPIRATION=true.
+Restored keys get new CAS tokens.
 
 Exit codes: 0 success; 1 failure, skipped partitions, or no match for --key or for a
 --prefix that looks like a pattern; 2 invalid usage; 3 node unreachable.`

@@ -39,7 +39,7 @@ func (c *cluster) send(request string) { _ = c.replies(request, "") }
 
 // A setting ends these refusals, and the same request then succeeds.
 func TestFindingRefusedBySettings(t *testing.T) {
-	c := start(t, 1)
+	c := start(t, 1, "KAI_EXPIRATION=false")
 	large := "set large 0 0 1100000\r\n" + strings.Repeat("x", 1100000) + "\r\n"
 	for _, r := range []struct {
 		advice
@@ -117,6 +117,30 @@ func TestFindingRefusedClients(t *testing.T) {
 
 	c.expect(advice{"refusals", "that the client reads its replies"})
 	c.write("stalled", 1, 900_000)
+	c.resolved()
+}
+
+func TestFindingRefusedAfterAFailedRead(t *testing.T) {
+	c := start(t, 2)
+	c.patience += forgetting
+	const set = "set key-1 0 0 3\r\nnew\r\n"
+	other := c.Nodes[0]
+	if other == c.asked {
+		other = c.Nodes[1]
+	}
+	other.Pause()
+	c.Check(c.replies("get key-1\r\n", "SERVER_ERROR"))
+	other.Resume()
+	c.MustServe()
+	c.Check(c.replies(set, "SERVER_ERROR unavailable (not applied): a read of this key"))
+	c.expect(advice{"refusals", "Find out why reads failed"})
+	client := c.Client(0)
+	for _, q := range []rig.Command{{Verb: "get", Key: "key-1"}, {Verb: "set", Key: "key-1", Value: "new"}} {
+		if reply, err := client.Do(q); err != nil || reply.Fate != rig.Definite {
+			t.Fatalf("%s: %v (%v)", q.Verb, reply, err)
+		}
+	}
+	c.data["key-1"] = "new"
 	c.resolved()
 }
 

@@ -158,7 +158,7 @@ func TestFindingSettingsDiffer(t *testing.T) {
 	files(c.Nodes[0], "", "")
 	files(c.Nodes[1], "", "")
 	files(c.last(), "revoked:"+keygen(), keygen())
-	set(c.Nodes[2:], "KAI_EXPIRATION=true")
+	set(c.Nodes[2:], "KAI_EXPIRATION=false")
 	c.greet(nil, "app "+password)
 	c.bootstrap()
 	c.expect(advice{"credentials_differ", "Nodes reload a token file"},
@@ -167,7 +167,7 @@ func TestFindingSettingsDiffer(t *testing.T) {
 	files(c.last(), "", "")
 	c.resolved()
 	c.expect(advice{"settings_differ", "restart the changed nodes one at a time"})
-	c.restart(c.Nodes[:2], "KAI_EXPIRATION=true")
+	c.restart(c.Nodes[:2], "KAI_EXPIRATION=false")
 	c.resolved()
 }
 

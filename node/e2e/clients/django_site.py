@@ -1,7 +1,7 @@
 """Serves a Django site that counts a session's visits. Arguments: a settings file, and the address to listen on."""
 
-import runpy
 import sys
+from importlib.machinery import SourceFileLoader
 
 from django.conf import settings
 from django.core.servers.basehttp import run
@@ -17,7 +17,8 @@ def visit(request: HttpRequest) -> HttpResponse:
 
 urlpatterns = [path("", visit)]
 
-recipe = {name: value for name, value in runpy.run_path(sys.argv[1]).items() if name.isupper()}
+module = SourceFileLoader("recipe", sys.argv[1]).load_module()
+recipe = {name: value for name, value in vars(module).items() if name.isupper()}
 settings.configure(
     SECRET_KEY="test",
     ALLOWED_HOSTS=["*"],

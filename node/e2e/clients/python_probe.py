@@ -1,7 +1,7 @@
 """Runs commands with one of Python's clients; see rig/probes.go. Arguments: the client, and Django's settings file."""
 
-import runpy
 import sys
+from importlib.machinery import SourceFileLoader
 from typing import Any, Callable
 
 LIBRARY = sys.argv[1]
@@ -44,7 +44,7 @@ class DjangoCache:
         from django.utils.module_loading import import_string
 
         if not settings.configured:
-            recipe = runpy.run_path(sys.argv[2])
+            recipe = vars(SourceFileLoader("recipe", sys.argv[2]).load_module())
             settings.configure(SECRET_KEY="test", **{name: recipe[name] for name in recipe if name.isupper()})
         cache = settings.CACHES["default"]
         self.cache = import_string(cache["BACKEND"])(server, {"OPTIONS": {**cache["OPTIONS"], "timeout": timeout}})

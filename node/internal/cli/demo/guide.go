@@ -21,7 +21,7 @@ func (c *cluster) guide() string {
 	if names := settings(c.o.Environ); len(names) > 0 {
 		fmt.Fprintf(&b, "  # These variables would affect the commands below\n  unset %s\n", strings.Join(names, " "))
 	}
-	fmt.Fprintf(&b, `  # Write through one node and read through another (--ttl needs KAI_EXPIRATION=true)
+	fmt.Fprintf(&b, `  # Write through one node and read through another
   %[1]s set greeting hello --ttl 1h --server %[2]s
   %[1]s get greeting --server %[3]s
   # Look at the cluster, the replicas of a key, and the hottest keys

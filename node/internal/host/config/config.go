@@ -165,10 +165,9 @@ type Config struct {
 
 	BackupDownloadRate Bytes `env:"KAI_BACKUP_DOWNLOAD_RATE" envDefault:"0" agree:"no" topic:"backups" means:"Maximum average bytes per second that a node or kai backup downloads; 0 is unlimited" want:"0, or a rate from 64KiB to 1TiB"`
 
-	// Expiration is off by default: a client that sets an expiry time out of habit would lose data.
-	Expiration bool `env:"KAI_EXPIRATION" envDefault:"false" agree:"value" topic:"clients" means:"Allow expiry times other than 0" want:"true or false"`
+	Expiration bool `env:"KAI_EXPIRATION" envDefault:"true" agree:"value" topic:"clients" means:"Whether clients may give values an expiry time; with false, such writes are refused" want:"true or false"`
 
-	MaxExpiry time.Duration `env:"KAI_MAX_EXPIRY" envDefault:"0s" agree:"value" topic:"clients" means:"Longest life that a client can give a value; writes with a longer expiry time or none get this one; needs KAI_EXPIRATION; 0 is no limit" want:"0, or a duration from 1s to 3650d"`
+	MaxExpiry time.Duration `env:"KAI_MAX_EXPIRY" envDefault:"0s" agree:"value" topic:"clients" means:"Longest life that a client can give a value; writes with a longer expiry time or none get this one; 0 is no limit" want:"0, or a duration from 1s to 3650d"`
 
 	// FlushAll is off by default: one stray command would empty the store.
 	FlushAll bool `env:"KAI_FLUSH_ALL" envDefault:"false" agree:"value" topic:"clients" means:"Allow flush_all" want:"true or false"`

@@ -43,13 +43,19 @@ func TestSocketAndExpiryMistakes(t *testing.T) {
 		{"KAI_SOCKET_MODE", "rw", "octal"},
 		{"KAI_SOCKET_MODE", "1777", "octal"},
 		{"KAI_SOCKET_MODE", "432", "own user"},
-		{"KAI_MAX_EXPIRY", "1d", "KAI_EXPIRATION=true"},
 		{"KAI_MAX_EXPIRY", "86400", "no unit"},
 		{"KAI_MAX_EXPIRY", "10ms", "range"},
 	} {
 		if _, err := Load(map[string]string{c.name: c.value}); err == nil || !strings.Contains(err.Error(), c.problem) {
 			t.Errorf("%s=%q: got %v, want %q", c.name, c.value, err, c.problem)
 		}
+	}
+}
+
+func TestMaxExpiryNeedsExpiration(t *testing.T) {
+	_, err := Load(map[string]string{"KAI_MAX_EXPIRY": "1d", "KAI_EXPIRATION": "false"})
+	if err == nil || !strings.Contains(err.Error(), "KAI_EXPIRATION=true") {
+		t.Errorf("without expiry times: %v", err)
 	}
 }
 
